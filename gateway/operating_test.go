@@ -11,9 +11,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/metrics"
 )
 
-var update = flag.Bool("update", false, "write the tables of docs/operating.md anew")
-
-const operating = "../docs/operating.md"
+var update = flag.Bool("update", false, "regenerate the tables of docs/configuration.md and docs/metrics.md")
 
 // cell makes text fit for a cell of a table.
 func cell(text string) string { return strings.ReplaceAll(text, "|", `\|`) }
@@ -47,37 +45,33 @@ func figureTable() string {
 	return b.String()
 }
 
-// replaced returns the text with the table between the marks, or fails.
-func replaced(t *testing.T, text, mark, table string) string {
+// checkTable compares the table between the marks of a page with the given one. With -update it
+// rewrites the page.
+func checkTable(t *testing.T, page, table string) {
 	t.Helper()
-	begin := strings.Index(text, "<!-- "+mark)
-	if begin < 0 {
-		t.Fatalf("%s has no mark %q", operating, mark)
-	}
-	begin += strings.Index(text[begin:], "\n") + 1
-	end := strings.Index(text[begin:], "<!-- end -->")
-	if end < 0 {
-		t.Fatalf("%s: the table of %q has no end", operating, mark)
-	}
-	return text[:begin] + table + text[begin+end:]
-}
-
-// The document lists every key and every figure there is, and no others.
-func TestOperatingDocumentIsComplete(t *testing.T) {
-	t.Parallel()
-	text, err := os.ReadFile(operating)
+	text, err := os.ReadFile(page)
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := replaced(t, string(text), "table of keys", keyTable())
-	want = replaced(t, want, "table of figures", figureTable())
-	if want == string(text) {
-		return
+	const begin, end = "-update` -->\n", "<!-- end -->"
+	before, rest, _ := strings.Cut(string(text), begin)
+	found, after, marked := strings.Cut(rest, end)
+	switch {
+	case !marked:
+		t.Errorf("%s has no table between %q and %q", page, begin, end)
+	case found == table:
+	case !*update:
+		t.Errorf("%s is not up to date; run: go test ./gateway -run Operating -update", page)
+	default:
+		if err := os.WriteFile(page, []byte(before+begin+table+end+after), 0o644); err != nil {
+			t.Error(err)
+		}
 	}
-	if !*update {
-		t.Fatalf("%s is not up to date; run: go test ./gateway -run Operating -update", operating)
-	}
-	if err := os.WriteFile(operating, []byte(want), 0o644); err != nil {
-		t.Fatal(err)
-	}
+}
+
+// The reference pages list every key and every metric, and no others.
+func TestOperatingDocumentIsComplete(t *testing.T) {
+	t.Parallel()
+	checkTable(t, "../docs/configuration.md", keyTable())
+	checkTable(t, "../docs/metrics.md", figureTable())
 }
