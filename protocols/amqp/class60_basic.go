@@ -118,7 +118,8 @@ func (ch *channel) qos(m *wire.BasicQos) error {
 	}
 	if m.Global { // for the channel as a whole, at once
 		ch.ledger.change(func() { ch.ledger.limit = int(m.PrefetchCount) })
-	} else { // for each consumer to come
+	} else { // for each consumer to come; as in RabbitMQ, the channel's limit ends
+		ch.ledger.change(func() { ch.ledger.limit = 0 })
 		ch.prefetch = int(m.PrefetchCount)
 	}
 	return ch.reply(&wire.BasicQosOk{})

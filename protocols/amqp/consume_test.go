@@ -164,10 +164,7 @@ func TestPrefetchOfTheChannelChangesAtOnceAndThatOfConsumersForNewOnes(t *testin
 		t.Fatal(err)
 	}
 	until(t, "ten come", func() bool { return b.server.Figures().Delivered == 10 })
-	if err := ch.Qos(1, 0, false); err != nil { // for consumers to come
-		t.Fatal(err)
-	}
-	if err := ch.Qos(0, 0, true); err != nil {
+	if err := ch.Qos(1, 0, false); err != nil { // limits later consumers, and lifts the channel's limit
 		t.Fatal(err)
 	}
 	until(t, "all come", func() bool { return b.server.Figures().Delivered == 100 })

@@ -45,7 +45,6 @@ func TestDeclareOfAQueueThatIsOtherwise(t *testing.T) {
 	}{
 		{"not durable", "orders", false, false, false, nil, "inequivalent arg 'durable' for queue 'orders' in vhost '/': received 'false' but current is 'true'"},
 		{"auto-delete", "orders", true, true, false, nil, "auto_delete"},
-		{"exclusive", "orders", true, false, true, nil, "exclusive"},
 		{"with an argument", "orders", true, false, false, client.Table{"x-queue-mode": "lazy"}, "x-queue-mode"},
 		{"without an argument", "lazy", true, false, false, nil, "x-queue-mode"},
 	} {
@@ -61,6 +60,43 @@ func TestDeclareOfAQueueThatIsOtherwise(t *testing.T) {
 	}
 	if _, err := b.open().QueueDeclarePassive("lazy", false, true, true, false, nil); err != nil {
 		t.Errorf("a passive declaration looks at the name alone: %v", err)
+	}
+}
+
+func TestSecondDeclarationIsComparedAsByRabbitMQ(t *testing.T) {
+	t.Parallel()
+	b := newBroker(t)
+	type declaration struct {
+		durable, exclusive bool
+		args               client.Table
+	}
+	plain := declaration{durable: true}
+	classic := declaration{durable: true, args: client.Table{"x-queue-type": "classic"}}
+	quorum := declaration{durable: true, args: client.Table{"x-queue-type": "quorum"}}
+	exclusive := declaration{durable: true, exclusive: true}
+	for name, c := range map[string]struct {
+		first, second declaration
+		refused       wire.Code
+	}{
+		"no type, then classic":     {plain, classic, 0},
+		"classic, then no type":     {classic, plain, 0},
+		"no type, then quorum":      {plain, quorum, wire.PreconditionFailed},
+		"quorum, then no type":      {quorum, plain, wire.PreconditionFailed},
+		"exclusive, then transient": {exclusive, declaration{exclusive: true}, 0},
+		"shared, then exclusive":    {plain, exclusive, wire.ResourceLocked},
+		"exclusive, then shared":    {exclusive, plain, wire.ResourceLocked},
+	} {
+		t.Log(name)
+		ch := b.open()
+		if _, err := ch.QueueDeclare(name, c.first.durable, false, c.first.exclusive, false, c.first.args); err != nil {
+			t.Fatal(err)
+		}
+		_, err := ch.QueueDeclare(name, c.second.durable, false, c.second.exclusive, false, c.second.args)
+		if c.refused != 0 {
+			refusedWith(t, err, c.refused)
+		} else if err != nil {
+			t.Error(err)
+		}
 	}
 }
 

@@ -37,6 +37,17 @@ func meaningful(name string) bool {
 	return notServed[name]
 }
 
+// equivalent tells whether two values of an argument declare the same queue. A queue without a type
+// is a classic queue: some frameworks name that type, and others leave it out.
+func equivalent(name string, a, b message.Value) bool {
+	return a.Equal(b) || name == argType && isClassic(a) && isClassic(b)
+}
+
+func isClassic(queueType message.Value) bool {
+	text, _ := queueType.Text()
+	return queueType.IsZero() || queueType.IsVoid() || string(text) == "classic"
+}
+
 // Limits of quorum queues, as RabbitMQ has them.
 const (
 	quorumTimeout       = 30 * time.Minute

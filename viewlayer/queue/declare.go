@@ -124,18 +124,19 @@ func (v *View) lookForOrphan(d Declaration) {
 	})
 }
 
-// matches returns an *InequivalentError unless the topic is what the declaration says.
+// matches returns an *InequivalentError or a *LockedError unless the topic is what the declaration
+// says.
 func (d *Declaration) matches(t *topic.Topic) error {
 	differs := func(property, has, wanted string) error {
 		return &InequivalentError{Namespace: t.Namespace, Name: t.Name, Property: property, Has: has, Wanted: wanted}
 	}
-	for _, p := range []struct {
-		name        string
-		has, wanted bool
-	}{{"durable", t.Durable, d.Durable}, {"auto_delete", t.AutoDelete, d.AutoDelete}, {"exclusive", t.Owner != "", d.Exclusive}} {
-		if p.has != p.wanted {
-			return differs(p.name, strconv.FormatBool(p.has), strconv.FormatBool(p.wanted))
-		}
+	switch {
+	case d.Exclusive != (t.Owner != ""):
+		return &LockedError{t.Namespace, t.Name}
+	case d.Durable != t.Durable && !d.Exclusive: // an exclusive queue ends with its connection anyway
+		return differs("durable", strconv.FormatBool(t.Durable), strconv.FormatBool(d.Durable))
+	case d.AutoDelete != t.AutoDelete:
+		return differs("auto_delete", strconv.FormatBool(t.AutoDelete), strconv.FormatBool(d.AutoDelete))
 	}
 	var has message.Table
 	if t.Arguments != nil {
@@ -160,7 +161,7 @@ func firstDifference(has, wanted message.Table) (name, a, b string, differ bool)
 			n := string(it.Field().Name)
 			x, _ := has.Get(n)
 			y, _ := wanted.Get(n)
-			if meaningful(n) && !x.Equal(y) {
+			if meaningful(n) && !equivalent(n, x, y) {
 				return n, valueText(x), valueText(y), true
 			}
 		}

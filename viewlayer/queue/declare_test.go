@@ -33,7 +33,7 @@ func TestDeclarations(t *testing.T) {
 		{"passive", Declaration{Name: "q", Passive: true}, ok},
 		{"not durable", Declaration{Name: "q", Arguments: args("x-queue-type", "classic", "x-requeue", "tail")}, is[*InequivalentError]},
 		{"auto-delete", Declaration{Name: "q", Durable: true, AutoDelete: true, Arguments: args("x-requeue", "tail", "x-queue-type", "classic")}, is[*InequivalentError]},
-		{"an argument less", Declaration{Name: "q", Durable: true, Arguments: args("x-requeue", "tail")}, is[*InequivalentError]},
+		{"an argument less", Declaration{Name: "q", Durable: true, Arguments: args("x-queue-type", "classic")}, is[*InequivalentError]},
 		{"another argument", Declaration{Name: "q", Durable: true, Arguments: args("x-requeue", "original", "x-queue-type", "classic")}, is[*InequivalentError]},
 		{"reserved", Declaration{Name: "amq.mine"}, is[*topic.NameError]},
 		{"reserved, by the broker", Declaration{Name: "amq.gen-1", ServerNamed: true}, ok},

@@ -2,11 +2,12 @@ package queue
 
 import "fmt"
 
-// LockedError means that the queue is exclusive to another connection.
+// LockedError means that the queue is exclusive to another connection, or that a declaration and
+// the queue disagree on whether it is exclusive.
 type LockedError struct{ Namespace, Name string }
 
 func (e *LockedError) Error() string {
-	return fmt.Sprintf("cannot obtain exclusive access to locked queue '%s' in vhost '%s': it belongs to another connection", e.Name, e.Namespace)
+	return fmt.Sprintf("cannot obtain exclusive access to locked queue '%s' in vhost '%s': it belongs to another connection, or was declared with another value of 'exclusive'", e.Name, e.Namespace)
 }
 
 // InequivalentError means that a queue was declared that exists with other properties.
