@@ -56,6 +56,10 @@ func (l *loader) readFile(file string, text []byte) {
 	doc, err := parseYAML(text)
 	if err != nil {
 		if e, is := errors.AsType[*yaml.LoadError](err); is {
+			if line, remedy := syntaxHint(text, e.Mark.Line); remedy != "" {
+				l.wrong("%s: not valid YAML: %s", at(file, line), remedy)
+				return
+			}
 			what := e.Message
 			if e.ContextMsg != "" {
 				what += " " + e.ContextMsg
@@ -81,7 +85,11 @@ func (l *loader) readSection(file, prefix string, n *yaml.Node) {
 		if prefix != "" {
 			what = strings.TrimSuffix(prefix, ".")
 		}
-		l.wrong("%s: %s must be keys with values, like %q", at(file, n.Line), what, l.firstBelow(prefix)+": ...")
+		remedy := ""
+		if strings.Contains(n.Value, ":") {
+			remedy = "; a plain space must follow the colon of a key"
+		}
+		l.wrong("%s: %s must be keys with values, like %q%s", at(file, n.Line), what, l.firstBelow(prefix)+": ...", remedy)
 		return
 	}
 	seen := map[string]int{}
@@ -116,7 +124,11 @@ func (l *loader) setNode(s setting, n *yaml.Node, file, where string) {
 		l.took(s, v.parseNode(n, file), "what is there", where)
 		return
 	}
-	switch {
+	switch list, isList := s.to.(words); {
+	case isList && n.Kind == yaml.SequenceNode:
+		var err error
+		*list.to, err = names(n, file)
+		l.took(s, err, "a list", where)
 	case isNull(n):
 		l.took(s, errors.New("to take the default remove the line"), "without a value", where)
 	case n.Kind != yaml.ScalarNode:

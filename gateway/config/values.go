@@ -55,7 +55,7 @@ type choice struct {
 	of []string
 }
 
-func (v choice) parse(s string) error { *v.to = s; return nil }
+func (v choice) parse(s string) error { *v.to = strings.ToLower(s); return nil }
 func (v choice) text() string         { return *v.to }
 func (v choice) allowed() string      { return strings.Join(v.of, ", ") }
 func (v choice) check() error {
@@ -155,7 +155,7 @@ func within[T int | int64 | time.Duration](v, low, high T) error {
 type yes struct{ to *bool }
 
 func (v yes) parse(s string) error {
-	switch s {
+	switch strings.ToLower(s) {
 	case "true":
 		*v.to = true
 	case "false":
@@ -172,7 +172,7 @@ func (v yes) check() error    { return nil }
 type syncPolicy struct{ to *logstore.SyncPolicy }
 
 func (v syncPolicy) parse(s string) error {
-	p, err := logstore.ParseSyncPolicy(s)
+	p, err := logstore.ParseSyncPolicy(strings.ToLower(s))
 	if err != nil {
 		return errNotAllowed
 	}
@@ -278,7 +278,7 @@ func (v secret) check() error {
 
 const notShown = "(not shown)"
 
-// words is a list in one word, with commas between.
+// words is a comma-separated list. In the file it may also be a YAML list.
 type words struct {
 	to   *[]string
 	what string
