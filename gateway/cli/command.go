@@ -107,6 +107,12 @@ func (env Env) Parse(fs *flag.FlagSet, args []string) (code int, ok bool) {
 		env.printUsage(env.Stdout, fs)
 		return ExitOK, false
 	}
+	// Package flag has no type for this error.
+	if typed, unknown := strings.CutPrefix(err.Error(), "flag provided but not defined: -"); unknown {
+		if near := nearestFlag(typed, fs); near != "" {
+			return env.Misused("%v, did you mean %s?", err, near), false
+		}
+	}
 	return env.Misused("%v", err), false
 }
 
