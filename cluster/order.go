@@ -102,7 +102,7 @@ func (r *order) Attach(s *logstore.Store) (err error) {
 // Follow implements logstore.Sequencer.
 func (r *order) Follow(ctx context.Context, after uint64, deliver func(uint64, []byte) error) error {
 	r.begin(after)
-	c, err := r.subscribe(ctx, r.from)
+	c, err := r.awaitSubscription(ctx)
 	if err != nil {
 		return err
 	}
@@ -322,6 +322,18 @@ const (
 	// forgetAfter is when the server forgets a consumer that nobody asks any more.
 	forgetAfter = 30 * time.Second
 )
+
+// awaitSubscription subscribes at r.from. It waits out an election, which is part of every restart
+// and which the caller of Follow would log as a failure.
+func (r *order) awaitSubscription(ctx context.Context) (c *subscription, err error) {
+	err = retry(ctx, r.o, "subscribing to the order", func(ctx context.Context) error {
+		if c, err = r.subscribe(ctx, r.from); err != nil && !unanswered(err) {
+			return &permanentError{err}
+		}
+		return err
+	})
+	return c, err
+}
 
 // subscribe begins to read at a sequence.
 func (r *order) subscribe(ctx context.Context, from uint64) (*subscription, error) {

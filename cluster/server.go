@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
@@ -73,7 +72,7 @@ func (b *broker) startServer(o *Options) error {
 	}
 	system := server.NewAccount("SYS")
 	opts := &server.Options{
-		ServerName: b.name, Host: "127.0.0.1", Port: server.RANDOM_PORT, NoSigs: true,
+		ServerName: b.name, Host: "127.0.0.1", Port: server.RANDOM_PORT, NoSigs: true, ConnectErrorReports: routeReportEvery,
 		Accounts: []*server.Account{system}, SystemAccount: "SYS",
 		Users:      []*server.User{{Username: clientUser, Password: o.Secret}, {Username: systemUser, Password: o.Secret, Account: system}},
 		MaxPayload: payloadMax, MaxPending: 256 << 20, MaxControlLine: 4 << 10, WriteDeadline: 10 * time.Second,
@@ -89,8 +88,13 @@ func (b *broker) startServer(o *Options) error {
 	if b.srv, err = server.NewServer(opts); err != nil {
 		return fmt.Errorf("the embedded NATS server: %w", err)
 	}
-	b.srv.SetLoggerV2(natsLog{o.Logf}, false, false, false)
+	log := &natsLog{logf: o.Logf}
+	b.srv.SetLoggerV2(log, false, false, false)
 	b.srv.Start()
+	if fatal := log.fatal.Load(); fatal != nil {
+		b.srv.Shutdown()
+		return fmt.Errorf("the embedded NATS server in %s: %s", dir, *fatal)
+	}
 	if !b.srv.ReadyForConnections(startLimit) {
 		b.srv.Shutdown()
 		return fmt.Errorf("the embedded NATS server does not listen on %s after %v; is the port taken?", o.Listen, startLimit)
@@ -145,22 +149,6 @@ func splitAddress(addr string) (host string, port int, err error) {
 	port, err = strconv.Atoi(text)
 	return host, port, err
 }
-
-// natsLog passes what is serious on; the rest is noise of a server that nobody operates by itself.
-type natsLog struct {
-	logf func(format string, args ...any)
-}
-
-func (natsLog) Noticef(string, ...any) {}
-func (l natsLog) Warnf(format string, args ...any) {
-	if !strings.HasPrefix(format, "Plaintext passwords") { // they are in memory only
-		l.logf("nats: "+format, args...)
-	}
-}
-func (l natsLog) Fatalf(format string, args ...any) { l.logf("nats: fatal: "+format, args...) }
-func (l natsLog) Errorf(format string, args ...any) { l.logf("nats: "+format, args...) }
-func (natsLog) Debugf(format string, args ...any)   {}
-func (natsLog) Tracef(format string, args ...any)   {}
 
 // stop ends the connection and the server, in order.
 func (b *broker) stop() {

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go/jetstream"
 )
 
@@ -92,7 +93,7 @@ func (s *stream) info(ctx context.Context) (*jetstream.StreamInfo, error) {
 	return s.s.Info(ctx)
 }
 
-// retry calls try until it succeeds or ctx ends. It tells what is waited for, now and then.
+// retry calls try until it succeeds or ctx ends. It logs what it waits for every tellEvery.
 func retry(ctx context.Context, o *Options, what string, try func(ctx context.Context) error) error {
 	told := time.Now()
 	for {
@@ -106,7 +107,11 @@ func retry(ctx context.Context, o *Options, what string, try func(ctx context.Co
 		}
 		if time.Since(told) > tellEvery {
 			told = time.Now()
-			o.Logf("still %s: %v", what, err)
+			if unanswered(err) {
+				o.Logf("still %s: no answer yet; a majority of the nodes must be running and elect a leader", what)
+			} else {
+				o.Logf("still %s: %v", what, err)
+			}
 		}
 		select {
 		case <-ctx.Done():
@@ -114,6 +119,14 @@ func retry(ctx context.Context, o *Options, what string, try func(ctx context.Co
 		case <-time.After(retryPause):
 		}
 	}
+}
+
+// unanswered reports whether a request failed as all do while JetStream has no leader.
+func unanswered(err error) bool {
+	if api, is := errors.AsType[*jetstream.APIError](err); is {
+		return api.ErrorCode == jetstream.ErrorCode(server.JSClusterNotAvailErr)
+	}
+	return errors.Is(err, context.DeadlineExceeded)
 }
 
 // permanentError ends a retry.

@@ -1,0 +1,73 @@
+package cluster
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+)
+
+// routeReportEvery is after how many attempts, one a second, NATS reports again that it has never
+// reached a seed. Such a report is logged as the error that it is by then.
+const routeReportEvery = 30
+
+// routine lists the beginnings of the warnings that NATS gives in every start. If a start does not
+// get on, retry logs what the node waits for.
+var routine = []string{
+	"Plaintext passwords", // they are in memory only
+	"Waiting for routing to be established",
+	"JetStream has not established contact with a meta leader",
+	"JetStream is still recovering meta layer",
+	"Metalayer blocking snapshot took 0.", // less than a second
+}
+
+// natsLog passes on the warnings and errors of the embedded server, except those of a normal start.
+type natsLog struct {
+	logf    func(format string, args ...any)
+	awaited sync.Map               // the addresses that were logged as not listening yet
+	fatal   atomic.Pointer[string] // the first fatal error
+}
+
+func (*natsLog) Noticef(string, ...any) {}
+func (*natsLog) Debugf(string, ...any)  {}
+func (*natsLog) Tracef(string, ...any)  {}
+
+func (l *natsLog) Warnf(format string, args ...any) {
+	line := fmt.Sprintf(format, args...)
+	if !slices.ContainsFunc(routine, func(begin string) bool { return strings.HasPrefix(line, begin) }) {
+		l.logf("nats: %s", line)
+	}
+}
+
+func (l *natsLog) Errorf(format string, args ...any) {
+	addr, expected := firstRefusal(format, args)
+	if !expected {
+		l.logf("nats: "+format, args...)
+	} else if _, told := l.awaited.LoadOrStore(addr, true); !told {
+		l.logf("waiting for the node at %s", addr)
+	}
+}
+
+func (l *natsLog) Fatalf(format string, args ...any) {
+	line := fmt.Sprintf(format, args...)
+	l.fatal.CompareAndSwap(nil, &line)
+	l.logf("nats: fatal: %s", line)
+}
+
+// firstRefusal reports whether a line says that the first attempt to reach a node was refused, and
+// returns the node's address. That is normal, because one node starts before the others.
+func firstRefusal(format string, args []any) (addr string, is bool) {
+	if !strings.HasPrefix(format, "Error trying to connect to route") || len(args) != 2 || args[0] != 1 {
+		return "", false
+	}
+	err, _ := args[1].(error)
+	dial, is := errors.AsType[*net.OpError](err)
+	if !is || !errors.Is(err, syscall.ECONNREFUSED) {
+		return "", false
+	}
+	return fmt.Sprint(dial.Addr), true
+}
