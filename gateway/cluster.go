@@ -24,12 +24,7 @@ import (
 // Serve runs a broker until ctx ends. A node of a cluster that the others declared gone, or whose log can follow the order no more, drops its connections and begins anew.
 func Serve(ctx context.Context, o Options) error {
 	if o.Config.Clustered() {
-		if err := os.MkdirAll(o.Config.Data, 0o750); err != nil {
-			return fmt.Errorf("the broker could not start: making the data directory: %w", err)
-		}
-		co := newPlan(o.Config).cluster
-		co.Logf = printer(o.Log, "cluster")
-		p, err := cluster.Start(co)
+		p, err := startPeer(o)
 		if err != nil {
 			return fmt.Errorf("the broker could not start: %w", err)
 		}
@@ -58,6 +53,21 @@ func Serve(ctx context.Context, o Options) error {
 			return err
 		}
 	}
+}
+
+// startPeer starts the embedded NATS server, or connects to the external one.
+func startPeer(o Options) (*cluster.Peer, error) {
+	p := newPlan(o.Config)
+	if err := checkClusterPort(o.Config, p); err != nil {
+		return nil, err
+	}
+	dir := p.cluster.Dir
+	if err := os.MkdirAll(dir, 0o750); err != nil {
+		return nil, fmt.Errorf("making the data directory: %w", withDirectoryAdvice(dir, err))
+	}
+	p.cluster.Logf = printer(o.Log, "cluster")
+	peer, err := cluster.Start(p.cluster)
+	return peer, withDirectoryAdvice(dir, err)
 }
 
 // anewPause is how long a node waits that could not even begin.

@@ -113,7 +113,9 @@ func New(ctx context.Context, o Options) (_ *Gateway, err error) {
 // serveHTTP starts to answer on the administration listener.
 func (g *Gateway) serveHTTP() {
 	if g.httpLn != nil {
+		a := g.Addresses()
 		g.admin = admin.Start(g.httpLn, admin.Options{
+			About:   admin.About{Version: g.opts.Version, Node: g.opts.Config.Node, AMQP: a["amqp"], Kafka: a["kafka"]},
 			Metrics: g.metricsHandler(), Health: g.health, Ready: g.ready, Pprof: g.plan.http.pprof, Logf: printer(g.log, "http"), Cluster: g.clusterHandler(),
 		})
 	}
@@ -171,7 +173,7 @@ func (g *Gateway) openError(dir string, err error) error {
 	case errors.As(err, new(*logstore.CorruptError)):
 		return fmt.Errorf("opening the log in %s: %w; 'polylog check %s' says what is wrong with it, and with -repair drops what is damaged", dir, err, dir)
 	}
-	return fmt.Errorf("opening the log in %s: %w", dir, err)
+	return fmt.Errorf("opening the log in %s: %w", dir, withDirectoryAdvice(dir, err))
 }
 
 // logOpened says what the opening of the log has found.
@@ -191,27 +193,6 @@ func (g *Gateway) logOpened(dir string, began time.Time) {
 	if o.Sync != logstore.SyncAlways {
 		g.log.Warn("confirmed messages may be lost when the power fails, as sync.policy says", zap.Stringer("sync", o.Sync))
 	}
-}
-
-// openSockets listens, and accepts nothing yet.
-func (g *Gateway) openSockets() error {
-	for _, p := range g.plan.listeners {
-		ln, err := listen(p.protocol+".listen", p.addr, p.source)
-		if err != nil {
-			return err
-		}
-		g.listeners = append(g.listeners, &listener{
-			name: p.protocol, ln: ln, log: g.log.Named(p.protocol), now: g.now, own: room{max: p.most}, all: g.all,
-		})
-	}
-	if p := g.plan.http; p.addr != "" {
-		ln, err := listen("http.listen", p.addr, p.source)
-		if err != nil {
-			return err
-		}
-		g.httpLn = ln
-	}
-	return nil
 }
 
 // Run serves until ctx ends, and then brings everything to an orderly end; or until the log fails, which is its error. It is called once.

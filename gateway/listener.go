@@ -68,15 +68,6 @@ const (
 	acceptMax = time.Second
 )
 
-// listen opens a socket. source is where the address was configured.
-func listen(key, addr, source string) (net.Listener, error) {
-	ln, err := net.Listen("tcp", addr)
-	if err != nil {
-		return nil, fmt.Errorf("%s is %q (%s): %w", key, addr, source, err)
-	}
-	return ln, nil
-}
-
 // start accepts until stop.
 func (l *listener) start() {
 	l.wg.Add(1)

@@ -43,7 +43,7 @@ func (e *echo) Drain(context.Context) error {
 // accepting starts a listener of a front-end that echoes.
 func accepting(t *testing.T, own int64, all *room) (*listener, *observer.ObservedLogs) {
 	t.Helper()
-	ln, err := listen("test.listen", "127.0.0.1:0", "test")
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}

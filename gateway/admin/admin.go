@@ -1,7 +1,8 @@
-// Package admin is the HTTP side of a broker: /metrics for Prometheus, /healthz and /readyz for whoever keeps the process running, and profiles if they are wanted.
+// Package admin is the HTTP side of a broker: a first page, /metrics for Prometheus, /healthz and
+// /readyz for a supervisor, and optional profiles.
 //
-// It promises that a slow or silent client holds one connection for a bounded time, of which there is a bounded number. It asks nobody who they are: what it
-// shows are figures, no messages. It changes nothing in the broker, save that nodes of a cluster are removed by who knows the cluster's secret. It listens on this machine only unless the configuration says otherwise.
+// The number of connections and the time of each are bounded. No route shows messages, and none
+// needs a login, except that removing a node from a cluster needs the cluster's secret.
 package admin
 
 import (
@@ -18,6 +19,7 @@ import (
 
 // Options are what a Server shows.
 type Options struct {
+	About   About
 	Metrics http.Handler
 	// Health returns why the process should be restarted, or nil.
 	Health func() error
@@ -82,6 +84,7 @@ func (c *counted) Close() error {
 // Start serves on the listener until Close.
 func Start(ln net.Listener, o Options) *Server {
 	mux := http.NewServeMux()
+	mux.Handle("GET /{$}", bounded(writeTimeout, index(o)))
 	mux.Handle("GET /metrics", bounded(writeTimeout, o.Metrics.ServeHTTP))
 	mux.Handle("GET /healthz", bounded(writeTimeout, answer(o.Health)))
 	mux.Handle("GET /readyz", bounded(writeTimeout, answer(o.Ready)))
