@@ -149,6 +149,7 @@ func (r *socketReader) Read(p []byte) (int, error) {
 	n, err := c.sock.Read(p)
 	if n > 0 {
 		c.s.counts.bytesRead.Add(int64(n))
+		c.out.Alive(2 * c.heartbeat) // a client behind a slow handler sends, but does not read
 	}
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		c.mu.Lock()

@@ -5,7 +5,7 @@
 //   - Reader holds at most what the caller allows, and its memory follows the bytes that have arrived, not the length that a peer claims. After a read
 //     that timed out it goes on where it was.
 //   - Writer takes bytes from any number of goroutines under one small lock and hands what has gathered to the connection in one write. It says how much
-//     waits, tells once when there is room again, and gives up on a peer that takes nothing.
+//     waits, tells once when there is room again, and gives up on a peer that takes nothing and shows no sign of life.
 //   - Roster knows the connections of a server, and sees to it that all of them end.
 //   - An idle connection keeps a small read buffer and no write buffer.
 //

@@ -22,7 +22,7 @@ var bufferPool = sync.Pool{New: func() any { b := make([]byte, 0, calmBytes); re
 type Writer struct {
 	conn     net.Conn
 	limit    int
-	patience time.Duration
+	deadline writeDeadline
 	drained  func()
 	done     chan struct{}
 
@@ -32,16 +32,17 @@ type Writer struct {
 	buf     *[]byte   // gathered; nil: nothing is
 	flying  int       // bytes in the connection's hands
 	wanted  bool      // somebody was told that there is no room
+	ceiling int       // Await blocks when more bytes wait; 0 until Await finds the limit exceeded
 	closing bool
 	err     error // why nothing is written any more
 	written int64
 }
 
 // NewWriter returns a writer whose limit, in bytes, is what Room and Await measure by, and starts its goroutine, which ends with Close. A peer that takes less than pieceBytes
-// within patience is given up: the connection is closed and what waits is dropped. drained, if not nil, is called from that goroutine when at most half of limit
+// within patience, and is not Alive, is given up: the connection is closed and what waits is dropped. drained, if not nil, is called from that goroutine when at most half of limit
 // waits and somebody was refused since; it must not block.
 func NewWriter(conn net.Conn, limit int, patience time.Duration, drained func()) *Writer {
-	w := &Writer{conn: conn, limit: limit, patience: patience, drained: drained, done: make(chan struct{})}
+	w := &Writer{conn: conn, limit: limit, deadline: writeDeadline{conn: conn, patience: patience}, drained: drained, done: make(chan struct{})}
 	w.work.L, w.room.L = &w.mu, &w.mu
 	go w.run()
 	return w
@@ -101,11 +102,24 @@ func (w *Writer) Room() int {
 	return left
 }
 
-// Await returns at once while at most limit waits, else when it is half of it. It returns the error that ended the writing, or ErrWriterClosed.
+// Alive records a sign of life from the peer. The peer is not given up for the longer of d and the
+// writer's patience from now, even if it takes nothing. Close cuts that time to the patience.
+func (w *Writer) Alive(d time.Duration) {
+	w.deadline.set(&w.deadline.alive, time.Now().Add(max(d, w.deadline.patience)))
+}
+
+// Await blocks while answers pile up, until half of limit waits. It returns the error that ended
+// the writing, or ErrWriterClosed.
+//
+// Deliveries alone can exceed the limit, and a caller that blocks hears no signs of life. So Await
+// blocks only when another limit of bytes was added since it first found the limit exceeded.
 func (w *Writer) Await() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.waiting() > w.limit {
+	if w.ceiling == 0 && w.waiting() > w.limit {
+		w.ceiling = w.waiting() + w.limit
+	}
+	if w.ceiling > 0 && w.waiting() > w.ceiling {
 		for w.err == nil && !w.closing && w.waiting() > w.limit/2 {
 			w.room.Wait()
 		}
@@ -132,6 +146,7 @@ func (w *Writer) Err() error {
 
 // Close takes nothing more, and returns when what was handed over is written or the peer was given up. The connection stays open if all went well.
 func (w *Writer) Close() error {
+	w.deadline.windDown()
 	w.mu.Lock()
 	w.closing = true
 	w.mu.Unlock()
@@ -173,10 +188,7 @@ func (w *Writer) flush(b []byte) {
 	for len(b) > 0 && w.err == nil {
 		n := min(len(b), pieceBytes)
 		w.mu.Unlock()
-		err := w.conn.SetWriteDeadline(time.Now().Add(w.patience))
-		if err == nil {
-			_, err = w.conn.Write(b[:n])
-		}
+		err := w.deadline.write(b[:n])
 		if err != nil {
 			w.conn.Close()
 		}
@@ -187,6 +199,9 @@ func (w *Writer) flush(b []byte) {
 			w.err = err
 		} else {
 			w.written += int64(n)
+		}
+		if w.waiting() <= w.limit {
+			w.ceiling = 0
 		}
 		if w.waiting() > w.limit/2 && w.err == nil {
 			continue
