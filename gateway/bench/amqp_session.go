@@ -137,6 +137,10 @@ func productOf(properties []byte) string {
 	if err != nil {
 		return ""
 	}
+	if v, ok := t.Get("polylog_version"); ok { // Polylog's product and version name its dialect
+		version, _ := v.Text()
+		return "Polylog " + string(version)
+	}
 	var name string
 	for _, key := range []string{"product", "version"} {
 		if v, ok := t.Get(key); ok {

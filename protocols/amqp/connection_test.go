@@ -21,7 +21,7 @@ import (
 func TestOtherProtocolVersionIsToldWhichOneIsSpoken(t *testing.T) {
 	t.Parallel()
 	b := newBroker(t)
-	for _, header := range []string{"AMQP\x00\x01\x00\x00", "AMQP\x01\x01\x00\x09", "AMQP\x00\x00\x09\x00", "AMQP\x03\x01\x00\x00"} {
+	for _, header := range []string{"AMQP\x00\x01\x00\x00", "AMQP\x01\x01\x00\x0a", "AMQP\x00\x00\x09\x00", "AMQP\x03\x01\x00\x00"} {
 		r := b.connect()
 		r.write([]byte(header))
 		got, err := io.ReadAll(r.sock)
@@ -49,7 +49,7 @@ func TestServerSaysWhatItIs(t *testing.T) {
 	t.Parallel()
 	b := newBroker(t)
 	c := b.dial()
-	if c.Properties["product"] != "Polylog" || c.Properties["version"] != "test" || c.Properties["cluster_name"] != "n1" {
+	if c.Properties["product"] != "RabbitMQ" || c.Properties["version"] != "3.13.0" || c.Properties["polylog_version"] != "test" || c.Properties["cluster_name"] != "n1" {
 		t.Errorf("properties %v", c.Properties)
 	}
 	can, ok := c.Properties["capabilities"].(client.Table)
@@ -79,14 +79,15 @@ func TestTuneAgreesOnTheLowerOfBothLimits(t *testing.T) {
 			ok.FrameMax, ok.ChannelMax = c.frameMax, c.channelMax
 		})
 		r.channel(c.wantMax)
-		// A body of one whole frame is taken, and comes back so.
+		// A payload of the whole frame-max is taken, and comes back in frames that keep the limit.
+		r.frames.SetMax(c.wantFrame)
 		r.send(c.wantMax, &wire.QueueDeclare{Exclusive: true})
 		name := expect[wire.QueueDeclareOk](r, c.wantMax).Queue
 		m := (&wire.BasicPublish{RoutingKey: name}).AppendFrame(nil, c.wantMax)
-		r.write(wire.AppendContent(m, c.wantMax, []byte{0, 0}, make([]byte, c.wantFrame-8), c.wantFrame))
+		r.write(wire.AppendContent(m, c.wantMax, []byte{0, 0}, make([]byte, c.wantFrame), c.wantFrame+8))
 		r.send(c.wantMax, &wire.BasicGet{Queue: name, NoAck: true})
 		expect[wire.BasicGetOk](r, c.wantMax)
-		if _, body := r.content(c.wantMax); len(body) != c.wantFrame-8 {
+		if _, body := r.content(c.wantMax); len(body) != c.wantFrame {
 			t.Errorf("frame-max %d: %d bytes came back", c.frameMax, len(body))
 		}
 		if c.wantMax < 65535 {
@@ -99,7 +100,7 @@ func TestTuneAgreesOnTheLowerOfBothLimits(t *testing.T) {
 		})
 		r.channel(1)
 		m = (&wire.BasicPublish{RoutingKey: name}).AppendFrame(nil, 1)
-		r.sock.Write(wire.AppendContent(m, 1, []byte{0, 0}, make([]byte, c.wantFrame-7), c.wantFrame+1)) //nolint:errcheck // it is closed meanwhile
+		r.sock.Write(wire.AppendContent(m, 1, []byte{0, 0}, make([]byte, c.wantFrame+1), c.wantFrame+9)) //nolint:errcheck // it is closed meanwhile
 		r.closed(wire.FrameErrorCode)
 	}
 }

@@ -3,6 +3,7 @@ package amqp
 import (
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
@@ -23,8 +24,19 @@ type exception struct {
 
 func (e *exception) Error() string { return fmt.Sprintf("%d %s - %s", uint16(e.code), e.code, e.text) }
 
-// replyText is what goes into the close method.
-func (e *exception) replyText() []byte { return []byte(e.code.String() + " - " + e.text) }
+// replyTextMax is the length of a short string.
+const replyTextMax = 255
+
+// replyText returns the text of the close method. It is always UTF-8, also when it quotes a name
+// that is not or has to be cut, because clients decode it.
+func (e *exception) replyText() []byte {
+	text := strings.ToValidUTF8(e.code.String()+" - "+e.text, "\uFFFD")
+	if len(text) > replyTextMax {
+		const more = "..."
+		text = strings.ToValidUTF8(text[:replyTextMax-len(more)], "") + more
+	}
+	return []byte(text)
+}
 
 func raise(code wire.Code, format string, args ...any) error {
 	return &exception{code: code, text: fmt.Sprintf(format, args...)}

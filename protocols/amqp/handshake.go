@@ -56,7 +56,7 @@ func (c *connection) version() error {
 		return err
 	}
 	switch {
-	case string(got) == wire.Header0091:
+	case string(got) == wire.Header0091, string(got) == wire.Header09:
 		return nil
 	case string(got[:4]) == wire.Header0091[:4]:
 		c.out.Write([]byte(wire.Header0091))
@@ -152,7 +152,8 @@ func (c *connection) tune() error {
 	if ok.FrameMax != 0 {
 		c.frameMax = int(min(uint32(c.frameMax), ok.FrameMax))
 	}
-	c.frames.SetMax(c.frameMax)
+	// amqpstorm, rabbitpy and rabbitmq-client fill a frame's payload to frame-max. RabbitMQ allows it.
+	c.frames.SetMax(c.frameMax + wire.FrameOverhead)
 	heartbeat := time.Duration(ok.Heartbeat) * time.Second
 	if heartbeat > 0 {
 		c.pulse = newPulse(c, heartbeat)
@@ -166,6 +167,13 @@ var capabilitiesServed = []string{
 	"publisher_confirms", "basic.nack", "consumer_cancel_notify", "connection.blocked", "authentication_failure_close", "per_consumer_qos",
 }
 
+// Clients choose their behaviour by product and version, so these two name the dialect that the
+// broker speaks (docs/decisions/0021-server-properties.md).
+const (
+	dialectProduct = "RabbitMQ"
+	dialectVersion = "3.13.0"
+)
+
 // properties is the table of connection.start that says what the broker is.
 func (s *Server) properties() []byte {
 	var b message.TableBuilder
@@ -175,11 +183,12 @@ func (s *Server) properties() []byte {
 	}
 	b.Close()
 	b.Text("cluster_name", s.o.Node)
-	b.Text("product", "Polylog")
-	b.Text("version", s.o.Version)
-	b.Text("platform", runtime.Version())
+	b.Text("product", dialectProduct)
+	b.Text("version", dialectVersion)
+	b.Text("polylog_version", s.o.Version)
+	b.Text("platform", "Polylog "+s.o.Version+" on "+runtime.Version())
 	b.Text("copyright", "The Polylog authors")
-	b.Text("information", "Licensed under the Apache License 2.0")
+	b.Text("information", "This is Polylog, which speaks RabbitMQ's dialect. Licensed under the Apache License 2.0")
 	t, err := b.Table()
 	if err != nil {
 		panic("amqp: the server's properties are no table: " + err.Error()) // names and texts are short and ours

@@ -29,6 +29,9 @@ const (
 // Header0091 is what a client sends first, and what a server answers to any other (4.2.2).
 const Header0091 = "AMQP\x00\x00\x09\x01"
 
+// Header09 is the header of AMQP 0-9. Some clients of 0-9-1 (aioamqp) send it, and RabbitMQ takes it.
+const Header09 = "AMQP\x01\x01\x00\x09"
+
 // HeartbeatFrame is the whole frame.
 var HeartbeatFrame = []byte{FrameHeartbeat, 0, 0, 0, 0, 0, 0, frameEnd}
 
