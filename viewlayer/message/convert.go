@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math/bits"
+	"unicode/utf8"
 
 	"github.com/polylog-broker/polylog/logstore/record"
 )
@@ -87,9 +88,10 @@ type Converter struct {
 
 const (
 	// propertiesMin is the smallest limit: all properties but the headers (ten short strings, the rest is 12 bytes), and the entries that the converter itself
-	// adds, without a record's key, fit into half of it. The smallest frame that AMQP allows (4096 bytes) has room for as much.
+	// adds, without a record's key, fit into it. The smallest frame that AMQP allows (4096 bytes) has room for as much.
 	propertiesMin = 4000
-	fixedMax      = 10*256 + 12 + 512
+	// addedMax bounds the entries that the converter adds without asking for room.
+	addedMax = 256
 )
 
 var recordKeyName = []byte(HeaderRecordKey)
@@ -157,8 +159,9 @@ func (c *Converter) AppendAMQP(b *record.Builder, now int64, p *Published) error
 		first |= hasExchange
 		c.meta = appendShort(c.meta, p.Exchange)
 	}
-	// A default exchange's routing key is the topic's name, unless the message goes to other queues too; that of a named one is the key, unless that is another.
-	if len(p.Exchange) > 0 && c.keyEntry >= 0 || len(p.Exchange) == 0 && (addressed || p.Addressed) {
+	// A default exchange's routing key is the topic's name, unless the message goes to other queues too; that of a named one is the key, unless that is another
+	// or is no text.
+	if len(p.Exchange) > 0 && (c.keyEntry >= 0 || !utf8.Valid(p.RoutingKey)) || len(p.Exchange) == 0 && (addressed || p.Addressed) {
 		first |= hasRoutingKey
 		c.meta = appendShort(c.meta, p.RoutingKey)
 	}
@@ -234,6 +237,22 @@ func (c *Converter) ToAMQP(rec record.Record, ts int64, o Origin, d *Delivered) 
 	if len(o.Topic) > shortStringMax {
 		return &PropertiesError{At: -1, Reason: fmt.Sprintf("the topic's name has %d bytes, a routing key has at most %d", len(o.Topic), shortStringMax)}
 	}
+	c.room = 0
+	if c.PropertiesMax > 0 {
+		c.room = max(c.PropertiesMax, propertiesMin)
+	}
+	c.convert(rec, ts, &o, d)
+	if c.room > 0 && len(d.Properties) > c.room {
+		// The size of the other properties is known now, so the table gets what they leave.
+		others := len(c.out) - int(binary.BigEndian.Uint32(c.out[c.table:]))
+		c.room -= others + addedMax
+		c.convert(rec, ts, &o, d)
+	}
+	return nil
+}
+
+// convert fills d, and leaves out the entries that would make the headers table exceed c.room.
+func (c *Converter) convert(rec record.Record, ts int64, o *Origin, d *Delivered) {
 	headers := rec.Headers()
 	count := rec.HeaderCount()
 	next := headers
@@ -243,22 +262,17 @@ func (c *Converter) ToAMQP(rec record.Record, ts int64, o Origin, d *Delivered) 
 			count--
 			next.Next()
 		}
-		if h := next.Header(); string(h.Key) == ReservedHeader && c.home(rec, h.Value, next, count-1, &o, d) {
-			return nil
+		if h := next.Header(); string(h.Key) == ReservedHeader && c.home(rec, h.Value, next, count-1, o, d) {
+			return
 		}
 	}
-	c.abroad(rec, headers, ts, &o, d)
-	return nil
+	c.abroad(rec, headers, ts, o, d)
 }
 
 // openTable begins the headers table in c.out.
 func (c *Converter) openTable(o *Origin) {
 	c.table, c.omitted = len(c.out), 0
 	c.told, c.counted = o.Acquired > 0, o.Counted && o.Failed > 0
-	c.room = 0
-	if c.PropertiesMax > 0 {
-		c.room = max(c.PropertiesMax, propertiesMin) - fixedMax
-	}
 	c.out = append(c.out, 0, 0, 0, 0)
 }
 

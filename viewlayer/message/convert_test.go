@@ -205,8 +205,8 @@ func TestHeadersFitTheFrame(t *testing.T) {
 		t.Fatalf("%d bytes of properties, %v", len(d.Properties), err)
 	}
 	v, _ := p.Headers.Get("x-omitted-headers")
-	if n, _ := v.Int(); n != 4 { // the key and three headers
-		t.Errorf("%d headers were left out, want 4", n)
+	if n, _ := v.Int(); n != 3 { // the key and two headers fit
+		t.Errorf("%d headers were left out, want 3", n)
 	}
 	c.PropertiesMax = 1 // counts as the smallest that makes sense
 	if err := c.ToAMQP(rec, ts, here, &d); err != nil {

@@ -14,6 +14,7 @@ import (
 type foreign struct {
 	headers []foreignHeader
 	byName  []int32 // indexes of headers, by name and then by place
+	names   []byte  // the names that had to be made UTF-8
 }
 
 // foreignHeader is a header of such a record.
@@ -27,11 +28,11 @@ type foreignHeader struct {
 
 // gather takes the headers of the record and finds out what becomes of each.
 func (f *foreign) gather(it record.HeaderIter, set func(name []byte) bool) (properties uint16) {
-	f.headers, f.byName = f.headers[:0], f.byName[:0]
+	f.headers, f.byName, f.names = f.headers[:0], f.byName[:0], f.names[:0]
 	for it.Next() {
 		h := it.Header()
 		f.byName = append(f.byName, int32(len(f.headers)))
-		f.headers = append(f.headers, foreignHeader{name: fieldName(h.Key), value: h.Value})
+		f.headers = append(f.headers, foreignHeader{name: f.fieldName(h.Key), value: h.Value})
 	}
 	slices.SortFunc(f.byName, func(i, j int32) int {
 		if n := bytes.Compare(f.headers[i].name, f.headers[j].name); n != 0 {
@@ -67,17 +68,21 @@ func (f *foreign) property(flag uint16) []byte {
 	return nil
 }
 
-// fieldName shortens a header's name to what a field may have, between two characters if it is text.
-func fieldName(name []byte) []byte {
+// fieldName returns a header's name as every AMQP client can decode it: UTF-8, and cut between two
+// characters if it is too long for a field.
+func (f *foreign) fieldName(name []byte) []byte {
+	name = name[:min(len(name), FieldNameMax+utf8.UTFMax)]
+	if !utf8.Valid(name) {
+		start := len(f.names)
+		f.names = appendValid(f.names, name)
+		name = f.names[start:]
+	}
 	if len(name) <= FieldNameMax {
 		return name
 	}
 	end := FieldNameMax
-	for end > FieldNameMax-utf8.UTFMax && !utf8.RuneStart(name[end]) {
+	for !utf8.RuneStart(name[end]) {
 		end--
-	}
-	if !utf8.RuneStart(name[end]) {
-		end = FieldNameMax // no text
 	}
 	return name[:end]
 }
@@ -101,7 +106,7 @@ func (c *Converter) abroad(rec record.Record, it record.HeaderIter, ts int64, o 
 		}
 		return false
 	})
-	if ts >= 0 {
+	if ts >= 0 && ts/1000 <= lastFormable { // the dates of Python and .NET end with the year 9999
 		flags |= FlagTimestamp
 	}
 	c.out = binary.BigEndian.AppendUint16(c.out[:0], flags)

@@ -38,6 +38,8 @@ func TestReservedHeaderThatDoesNotFitIsOrdinary(t *testing.T) {
 		{name: "exchange over the end", reserved: "\x15\x05ex"},
 		{name: "routing key over the end", reserved: "\x16\x05r"},
 		{name: "a key that is no routing key", reserved: "\x15\x02ex", key: []byte(long)},
+		{name: "a binary key as routing key", reserved: "\x15\x02ex", key: []byte("\xff")},
+		{name: "a plain name that is no text", reserved: entry("S"), plain: []header{h("\xff", "1")}},
 		{name: "a plain header too many", reserved: "\x14", plain: []header{h("a", "1")}},
 		{name: "a plain header too few", reserved: entry("S")},
 		{name: "an entry too few", reserved: "\x10\x20\x00\x01S", plain: []header{h("a", "1"), h("b", "2")}},

@@ -160,7 +160,9 @@ func (c *Converter) home(rec record.Record, reserved []byte, plain record.Header
 	case first&hasRoutingKey != 0:
 		d.RoutingKey = r.short()
 	case first&hasExchange != 0:
-		d.RoutingKey = rec.Key
+		if d.RoutingKey = rec.Key; !utf8.Valid(rec.Key) {
+			return false // a Kafka client copied the headers to a record with a binary key
+		}
 	default:
 		d.RoutingKey = c.topicKey(o)
 	}
@@ -239,6 +241,9 @@ func (c *Converter) homeEntries(r *reader, key []byte, plain *record.HeaderIter,
 			count--
 			plain.Next()
 			name, text = plain.Header().Key, plain.Header().Value
+			if !utf8.Valid(name) {
+				return false // appendEntry writes no such name
+			}
 		}
 		if details&exactName != 0 {
 			name = r.short()

@@ -67,6 +67,11 @@ func FromKafka() []KafkaCase {
 			In:   record(h(long, "1"), h(strings.Repeat("x", 300), "2"), Header{strings.Repeat("x", 255), b("3")}),
 			AMQP: got("value", none, nil, Field{strings.Repeat("ö", 127), "1"}, Field{strings.Repeat("x", 255), Array{"2", "3"}}),
 		},
+		{
+			Name: "header names that are no text",
+			In:   record(h("a\xff", "1"), h("a\xfe", "2"), h(strings.Repeat("\x80", 100), "3")),
+			AMQP: got("value", none, nil, Field{"a\uFFFD", Array{"1", "2"}}, Field{strings.Repeat("\uFFFD", 85), "3"}),
+		},
 		{Name: "damaged reserved header", In: record(h("_amqp", "\x10"), h("a", "1")), AMQP: got("value", none, nil, Field{"_amqp", "\x10"}, Field{"a", "1"})},
 		{Name: "reserved header of another version", In: record(Header{"_amqp", b("\xf4")}), AMQP: got("value", none, nil, Field{"_amqp", b("\xf4")})},
 		{Name: "reserved header not in front", In: record(h("a", "1"), h("_amqp", "\x14")), AMQP: got("value", none, nil, Field{"a", "1"}, Field{"_amqp", "\x14"})},
