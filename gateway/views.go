@@ -34,11 +34,11 @@ func (g *Gateway) openViews(ctx context.Context) (err error) {
 	if v.cluster, err = clusterID(ctx, g.store); err != nil {
 		return err
 	}
-	v.topics = topic.Open(topic.Options{Store: g.store, Now: g.now, NewID: func() (id topic.ID) {
-		rand.Read(id[:]) //nolint:errcheck // crypto/rand does not fail
-		return id
-	}})
-	v.router = exchange.New(v.topics)
+	v.topics = topic.Open(topic.Options{Store: g.store, Now: g.now, NewID: randomID})
+	v.router, err = exchange.Open(ctx, exchange.Options{Topics: v.topics, NewID: randomID, Logf: printer(g.log, "exchanges")})
+	if err != nil {
+		return fmt.Errorf("exchanges: %w", err)
+	}
 	q := g.plan.queues
 	q.Store, q.Topics, q.Now, q.After, q.Go, q.Logf = g.store, v.topics, g.now, time.After, func(f func()) { go f() }, printer(g.log, "queues")
 	if g.node != nil {
@@ -73,6 +73,11 @@ func (g *Gateway) openViews(ctx context.Context) (err error) {
 		return fmt.Errorf("producers: %w", err)
 	}
 	return nil
+}
+
+func randomID() (id topic.ID) {
+	rand.Read(id[:]) //nolint:errcheck // crypto/rand does not fail
+	return id
 }
 
 // randomText is 22 letters, digits, - and _ that nobody can guess: 16 random bytes.

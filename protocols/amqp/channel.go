@@ -25,6 +25,7 @@ type channel struct {
 	lastQueue  string // declared last: what an empty name stands for
 	prefetch   int    // of consumers to come, 0: no limit
 	consumers  map[string]*consumer
+	replies    replyConsumer
 	unsynced   bool // it acknowledged something since its last durable reply
 
 	// out orders what is written for the channel: the order of delivery tags is that of their frames, and nothing follows a close.
@@ -35,6 +36,8 @@ type channel struct {
 	size      atomic.Int64 // of the deliveries' frames lately, on average, in bytes
 
 	run run // of confirms in the gathering that is being filled; the publisher guards it
+	// refused says that a message failed when it was routed again. The publisher's goroutine owns it.
+	refused bool
 }
 
 func newChannel(c *connection, id uint16) *channel {
@@ -167,6 +170,9 @@ func (ch *channel) drop(tag string, c *consumer) error {
 // remove forgets a consumer.
 func (ch *channel) remove(tag string) {
 	delete(ch.consumers, tag)
+	if tag == ch.replies.tag {
+		ch.replies = replyConsumer{}
+	}
 	ch.c.s.counts.consumers.Add(-1)
 }
 

@@ -1,16 +1,12 @@
 package amqp
 
-import "github.com/polylog-broker/polylog/protocols/amqp/wire"
+import (
+	"context"
 
-// errDefaultExchange refuses what would change the default exchange, to which every queue is bound by its name for good.
-func errDefaultExchange() error {
-	return raise(wire.AccessRefused, "operation not permitted on the default exchange")
-}
-
-// errNoExchanges refuses what needs exchanges of the client's own.
-func errNoExchanges(id wire.MethodID) error {
-	return raise(wire.NotImplemented, "%v is not implemented; only the default exchange is served", id)
-}
+	"github.com/polylog-broker/polylog/protocols/amqp/wire"
+	"github.com/polylog-broker/polylog/viewlayer/exchange"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+)
 
 func (ch *channel) classExchange(id wire.MethodID, args []byte) error {
 	m := wire.New(id)
@@ -20,21 +16,71 @@ func (ch *channel) classExchange(id wire.MethodID, args []byte) error {
 	if err := m.Decode(args); err != nil {
 		return err
 	}
-	onDefault := false
+	router := ch.c.s.o.Router
 	switch m := m.(type) {
 	case *wire.ExchangeDeclare:
-		onDefault = len(m.Exchange) == 0
+		return ch.answer(ch.declareExchange(m), m.NoWait, &wire.ExchangeDeclareOk{})
 	case *wire.ExchangeDelete:
-		onDefault = len(m.Exchange) == 0
+		return ch.answer(ch.deleteExchange(m), m.NoWait, &wire.ExchangeDeleteOk{})
 	case *wire.ExchangeBind:
-		onDefault = len(m.Source) == 0 || len(m.Destination) == 0
+		return ch.answer(ch.bindExchange(router.Bind, m), m.NoWait, &wire.ExchangeBindOk{})
 	case *wire.ExchangeUnbind:
-		onDefault = len(m.Source) == 0 || len(m.Destination) == 0
-	default:
-		return ch.unknown(id)
+		return ch.answer(ch.bindExchange(router.Unbind, (*wire.ExchangeBind)(m)), m.NoWait, &wire.ExchangeUnbindOk{})
 	}
-	if onDefault {
-		return errDefaultExchange()
+	return ch.unknown(id)
+}
+
+// answer replies to a method, unless it failed or the client wants no reply.
+func (ch *channel) answer(err error, noWait bool, ok wire.Method) error {
+	if err != nil || noWait {
+		return err
 	}
-	return errNoExchanges(id)
+	return ch.reply(ok)
+}
+
+func (ch *channel) declareExchange(m *wire.ExchangeDeclare) error {
+	c := ch.c
+	args, _, err := message.ParseTable(m.Arguments)
+	if err != nil {
+		return err
+	}
+	if err := c.publisher.awaitRouted(); err != nil {
+		return err
+	}
+	if m.Passive {
+		return c.s.o.Router.Check(c.waits, c.vhost, string(m.Exchange))
+	}
+	return c.s.o.Router.Declare(c.waits, exchange.Declaration{
+		Namespace: c.vhost, Name: string(m.Exchange), Type: exchange.Type(m.Type),
+		Durable: m.Durable, AutoDelete: m.AutoDelete, Internal: m.Internal, Arguments: args,
+	})
+}
+
+func (ch *channel) deleteExchange(m *wire.ExchangeDelete) error {
+	c := ch.c
+	if err := c.publisher.awaitRouted(); err != nil {
+		return err
+	}
+	return c.s.o.Router.Delete(c.waits, c.vhost, string(m.Exchange), m.IfUnused)
+}
+
+// bindingChange is the router's Bind or Unbind.
+type bindingChange func(context.Context, exchange.Binding) error
+
+func (ch *channel) bindExchange(change bindingChange, m *wire.ExchangeBind) error {
+	b := exchange.Binding{
+		Source: string(m.Source), Destination: string(m.Destination), ToExchange: true, Key: string(m.RoutingKey),
+	}
+	return ch.changeBinding(change, b, m.Arguments)
+}
+
+func (ch *channel) changeBinding(change bindingChange, b exchange.Binding, arguments []byte) (err error) {
+	if b.Arguments, _, err = message.ParseTable(arguments); err != nil {
+		return err
+	}
+	if err := ch.c.publisher.awaitRouted(); err != nil {
+		return err
+	}
+	b.Namespace = ch.c.vhost
+	return change(ch.c.waits, b)
 }

@@ -5,8 +5,10 @@ import (
 	"encoding/base64"
 
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
+	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 func (ch *channel) classQueue(id wire.MethodID, args []byte) error {
@@ -34,22 +36,38 @@ func (ch *channel) classQueue(id wire.MethodID, args []byte) error {
 		if err := m.Decode(args); err != nil {
 			return err
 		}
-		return ch.refuseBinding(id, m.Exchange)
+		err := ch.bindQueue(ch.c.s.o.Router.Bind, m.Queue, m.Exchange, m.RoutingKey, m.Arguments)
+		return ch.answer(err, m.NoWait, &wire.QueueBindOk{})
 	case wire.QueueUnbindID:
 		var m wire.QueueUnbind
 		if err := m.Decode(args); err != nil {
 			return err
 		}
-		return ch.refuseBinding(id, m.Exchange)
+		err := ch.bindQueue(ch.c.s.o.Router.Unbind, m.Queue, m.Exchange, m.RoutingKey, m.Arguments)
+		return ch.answer(err, false, &wire.QueueUnbindOk{})
 	}
 	return ch.unknown(id)
 }
 
-func (ch *channel) refuseBinding(id wire.MethodID, exchange []byte) error {
-	if len(exchange) == 0 {
-		return errDefaultExchange()
+// bindQueue binds or unbinds a queue. If both name and key are empty, both stand for the queue that
+// was declared last (1.7.2.3).
+func (ch *channel) bindQueue(change bindingChange, name, source, key, arguments []byte) (err error) {
+	b := exchange.Binding{Source: string(source), Key: string(key)}
+	if b.Source == "" {
+		return &exchange.ReservedError{}
 	}
-	return errNoExchanges(id)
+	if b.Destination, err = ch.queueName(name); err != nil {
+		return err
+	}
+	if len(name) == 0 && len(key) == 0 {
+		b.Key = b.Destination
+	}
+	// Find refuses another connection's exclusive queue. The router decides about a missing one.
+	_, err = ch.c.s.o.Queues.Find(ch.c.vhost, b.Destination, ch.c.owner)
+	if err != nil && !is[*topic.UnknownError](err) {
+		return err
+	}
+	return ch.changeBinding(change, b, arguments)
 }
 
 // queueName returns the queue that a method is about: an empty name is the queue that was declared last on the channel (1.7.2.1).
@@ -75,6 +93,9 @@ func (ch *channel) declare(m *wire.QueueDeclare) error {
 	args, _, err := message.ParseTable(m.Arguments)
 	if err != nil {
 		return err
+	}
+	if isReplyName(string(m.Queue)) {
+		return ch.probeReplyName(m)
 	}
 	d := queue.Declaration{
 		Namespace: c.vhost, Name: string(m.Queue), Passive: m.Passive, Durable: m.Durable, Exclusive: m.Exclusive, AutoDelete: m.AutoDelete, Arguments: args, Owner: c.owner,

@@ -28,6 +28,12 @@ func (ch *channel) consume(m *wire.BasicConsume) error {
 	if err := c.settled(); err != nil {
 		return err
 	}
+	if name == replyToName {
+		if name, err = ch.declareReplyQueue(tag, m.NoAck); err != nil {
+			return err
+		}
+		args = message.Table{} // RabbitMQ ignores them too
+	}
 	q, err := c.s.o.Queues.Find(c.vhost, name, c.owner)
 	if err != nil {
 		return err
@@ -58,6 +64,10 @@ func (ch *channel) consume(m *wire.BasicConsume) error {
 func (ch *channel) cancel(m *wire.BasicCancel) error {
 	tag := string(m.ConsumerTag)
 	if to := ch.consumers[tag]; to != nil {
+		// An auto-delete queue is deleted with its consumer, and may take an exchange along.
+		if err := ch.c.publisher.awaitRouted(); err != nil {
+			return err
+		}
 		if err := ch.drop(tag, to); isOutOfTouch(err) {
 			return err
 		}

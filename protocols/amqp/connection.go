@@ -14,9 +14,9 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 	"github.com/polylog-broker/polylog/protocols/stream"
+	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
-	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // connection is one client. Its reader, the goroutine of Handle, owns all fields but those that say otherwise.
@@ -49,7 +49,8 @@ type connection struct {
 	publisher publisher
 	settler   settler
 
-	routes     []*topic.Topic // scratch of publish
+	route      exchange.Route // scratch of publish
+	rewritten  []byte         // scratch for properties with a direct reply-to
 	properties message.Properties
 	taken      []entry // scratch of acknowledgements
 	unfinished int     // bytes of messages that are half received, over all channels

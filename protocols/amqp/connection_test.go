@@ -369,12 +369,6 @@ func TestConnectionErrors(t *testing.T) {
 		{"tx.select", method(1, &wire.TxSelect{}), wire.NotImplemented},
 		{"tx.commit", method(1, &wire.TxCommit{}), wire.NotImplemented},
 		{"tx.rollback", method(1, &wire.TxRollback{}), wire.NotImplemented},
-		{"exchange.declare", method(1, &wire.ExchangeDeclare{Exchange: []byte("x"), Type: []byte("direct")}), wire.NotImplemented},
-		{"exchange.delete", method(1, &wire.ExchangeDelete{Exchange: []byte("x")}), wire.NotImplemented},
-		{"exchange.bind", method(1, &wire.ExchangeBind{Source: []byte("x"), Destination: []byte("y")}), wire.NotImplemented},
-		{"exchange.unbind", method(1, &wire.ExchangeUnbind{Source: []byte("x"), Destination: []byte("y")}), wire.NotImplemented},
-		{"queue.bind", method(1, &wire.QueueBind{Queue: []byte("q"), Exchange: []byte("x")}), wire.NotImplemented},
-		{"queue.unbind", method(1, &wire.QueueUnbind{Queue: []byte("q"), Exchange: []byte("x")}), wire.NotImplemented},
 		{"malformed properties", append(bytes.Clone(publishTo(t, b, "orders")), payload(2, 1, 0, 60, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0x80, 0)...), wire.SyntaxErrorCode},
 	} {
 		t.Run(c.name, func(t *testing.T) {

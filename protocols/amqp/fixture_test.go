@@ -111,15 +111,20 @@ func newNode(t testing.TB, lo logstore.Options, qo queue.Options, change ...func
 	if b.store, err = logstore.Open(lo); err != nil {
 		t.Fatal(err)
 	}
-	b.topics = topic.Open(topic.Options{Store: b.store, Now: time.Now, NewID: func() (id topic.ID) {
+	newID := func() (id topic.ID) {
 		rand.Read(id[:]) //nolint:errcheck // crypto/rand does not fail
 		return id
-	}})
+	}
+	b.topics = topic.Open(topic.Options{Store: b.store, Now: time.Now, NewID: newID})
+	router, err := exchange.Open(context.Background(), exchange.Options{Topics: b.topics, NewID: newID})
+	if err != nil {
+		t.Fatal(err)
+	}
 	qo.Store, qo.Topics, qo.Now, qo.After, qo.Go = b.store, b.topics, time.Now, time.After, func(f func()) { go f() }
 	if b.queues, err = queue.Open(context.Background(), qo); err != nil {
 		t.Fatal(err)
 	}
-	o := Options{Store: b.store, Router: exchange.New(b.topics), Queues: b.queues, Auth: onlyGuest{}, Node: qo.Node, Epoch: qo.Epoch, Version: "test"}
+	o := Options{Store: b.store, Router: router, Queues: b.queues, Auth: onlyGuest{}, Node: qo.Node, Epoch: qo.Epoch, Version: "test"}
 	for _, f := range change {
 		f(&o)
 	}
@@ -128,6 +133,11 @@ func newNode(t testing.TB, lo logstore.Options, qo queue.Options, change ...func
 	}
 	t.Cleanup(b.stop)
 	return b
+}
+
+// afterPowerCut starts another broker on what a power cut at this moment would leave on the disk.
+func (b *broker) afterPowerCut() *broker {
+	return startBroker(b.t, b.fs.(*vfs.Mem).Snapshot().Crash(vfs.CrashPlan{Kind: vfs.DropUnsynced}))
 }
 
 // stop ends the broker in order. Whatever runs for a connection must end with it.

@@ -134,51 +134,79 @@ func (ch *channel) contentBody(payload []byte) error {
 // published takes a message that is complete.
 func (ch *channel) published(properties, body []byte) error {
 	c, t := ch.c, &ch.content
-	m := message.Published{Exchange: t.names[:t.exchange], RoutingKey: t.names[t.exchange:], Properties: properties, Body: body}
-	if err := ch.route(&m); err != nil {
+	properties, err := ch.checkProperties(properties)
+	if err != nil {
 		return err
 	}
-	if len(c.routes) == 0 && c.s.o.Store.IsFollowing() {
-		// Another node may have just answered that the queue is there.
-		if err := c.s.o.Store.CatchUp(context.Background()); err != nil {
-			return err
-		}
-		m.Properties = properties
-		if err := ch.route(&m); err != nil {
-			return err
-		}
+	m := publication{ch: ch, mandatory: t.mandatory, Published: message.Published{
+		Exchange: t.names[:t.exchange], RoutingKey: t.names[t.exchange:], Properties: properties, Body: body,
+	}}
+	to := &c.route
+	defer func() { to.Message.Body = nil }() // an idle connection must not hold on to a large body
+	if err := c.findRoute(&m); err != nil {
+		return err
 	}
 	c.s.counts.published.Add(1)
-	if len(c.routes) == 0 {
-		c.s.counts.unroutable.Add(1)
-		if t.mandatory {
-			ch.sendBack(&m)
-			if err := c.out.Await(); err != nil { // a client that does not take what it gets back is not read on
-				return err
-			}
+	switch {
+	case len(to.Queues) > 0:
+	case m.mandatory:
+		ch.sendBack(&to.Message)
+		if err := c.out.Await(); err != nil { // a client that does not take its returns is not read on
+			return err
 		}
+	case to.Version == nil:
+		c.s.counts.unroutable.Add(1)
 	}
-	return c.publisher.add(ch, &m)
+	return c.publisher.add(&m, to)
 }
 
-// route finds the queues for a message.
-func (ch *channel) route(m *message.Published) (err error) {
-	c := ch.c
-	if c.routes, err = c.s.o.Router.Route(c.vhost, m.Exchange, m.RoutingKey, c.routes[:0]); err != nil {
-		return err
+// checkProperties acts on the properties that concern the connection, user-id and a direct
+// reply-to, and returns the properties to publish.
+func (ch *channel) checkProperties(raw []byte) ([]byte, error) {
+	if len(raw) < 2 || binary.BigEndian.Uint16(raw)&(message.FlagUserID|message.FlagReplyTo) == 0 {
+		return raw, nil
 	}
-	if p := m.Properties; len(p) >= 2 && binary.BigEndian.Uint16(p)&(message.FlagUserID|message.FlagHeaders) != 0 {
-		return ch.routeByProperties(m)
+	c, p := ch.c, &ch.c.properties
+	if err := p.Parse(raw); err != nil {
+		return nil, err
 	}
-	return nil
+	if p.Has(message.FlagUserID) && string(p.UserID) != c.user {
+		return nil, raise(wire.PreconditionFailed, "user_id property set to '%s' but authenticated user was '%s'", p.UserID, c.user)
+	}
+	if p.Has(message.FlagReplyTo) && string(p.ReplyTo) == replyToName {
+		return ch.addressReplies()
+	}
+	return raw, nil
 }
 
-// sendBack returns a mandatory message that no queue is for. Its confirm, if one is due, comes later.
+// findRoute routes a message into c.route. The route keeps its version only if it is provisional:
+// it may be outdated, and the commit has to check it.
+func (c *connection) findRoute(m *publication) error {
+	router, to := c.s.o.Router, &c.route
+	err := router.Route(c.vhost, &m.Published, to)
+	if c.s.o.Store.IsFollowing() {
+		if err == nil && !to.Missed && (len(to.Queues) > 0 || !m.mandatory) {
+			return nil
+		}
+		// Another node may have just answered that the exchange, binding or queue exists.
+		if err := router.CatchUp(context.Background()); err != nil {
+			return err
+		}
+		err = router.Route(c.vhost, &m.Published, to)
+	}
+	to.Version = nil
+	return err
+}
+
+// sendBack returns an unroutable mandatory message. Its confirm, if one is due, comes later.
 func (ch *channel) sendBack(m *message.Published) {
+	ch.c.s.counts.unroutable.Add(1)
 	ch.c.s.counts.returned.Add(1)
 	r := wire.BasicReturn{ReplyCode: uint16(wire.NoRoute), ReplyText: []byte(wire.NoRoute.String()), Exchange: m.Exchange, RoutingKey: m.RoutingKey}
 	ch.out.Lock()
-	b := r.AppendFrame(ch.c.out.Begin(), ch.id)
-	ch.c.out.End(wire.AppendContent(b, ch.id, m.Properties, m.Body, ch.c.frameMax))
-	ch.out.Unlock()
+	defer ch.out.Unlock()
+	if !ch.silent {
+		b := r.AppendFrame(ch.c.out.Begin(), ch.id)
+		ch.c.out.End(wire.AppendContent(b, ch.id, m.Properties, m.Body, ch.c.frameMax))
+	}
 }

@@ -9,13 +9,14 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
-	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
 // publisher commits what a connection published. The reader fills one gathering while the publisher's goroutine commits the other in one transaction, and then confirms it: the more
 // comes in while the disk works, the larger the next transaction. A gathering in which nobody waits for a confirm is committed without waiting for the disk.
 type publisher struct {
 	c *connection
+	// provisional says that a message may still be routed again. Only the reader uses it.
+	provisional bool
 
 	mu       sync.Mutex
 	work     sync.Cond // the goroutine waits here
@@ -31,19 +32,41 @@ type publisher struct {
 	done     chan struct{}
 }
 
-const (
-	// recordFraming bounds what a record takes beside its body and twice its properties: names, and its place in the batch.
-	recordFraming = 4 << 10
-	// transactionMax bounds what is stored together, all copies of all messages. The rest of a transaction's room is for what surrounds them.
-	transactionMax = logstore.MaxTxn - 512<<10
-)
-
 // gathering is what is committed together.
 type gathering struct {
-	messages *exchange.Gathering
+	messages exchange.Gathering
 	runs     []*channel // that have confirms due, in the order of their first
 	number   uint64     // of this filling
 	count    int        // messages, those without a queue too
+
+	// Only a node of a cluster uses these, see reroute.go.
+	spool      spool
+	version    *exchange.Version // of the first provisional route; nil if there is none
+	unroutable int64             // messages whose provisional route has no queue
+}
+
+// isFull reports whether the gathering must be committed before it takes one more message.
+func (g *gathering) isFull(to *exchange.Route, bytesMax int) bool {
+	size := max(g.messages.Bytes(), len(g.spool.bytes)) + len(to.Message.Body) + len(to.Message.Properties)
+	return g.count > 0 && (g.count >= publishCountMax || size > bytesMax || !g.messages.Fits(to.Queues, &to.Message))
+}
+
+// keep notes what routing a message again takes.
+func (g *gathering) keep(m *publication, to *exchange.Route) {
+	g.spool.add(m)
+	if g.version == nil {
+		g.version = to.Version
+	}
+	if len(to.Queues) == 0 {
+		g.unroutable++
+	}
+}
+
+func (g *gathering) reset() {
+	clear(g.runs)
+	g.runs, g.count, g.version, g.unroutable = g.runs[:0], 0, nil, 0
+	g.messages.Reset()
+	g.spool.reset()
 }
 
 // run is the confirms of one channel in one gathering: sequence numbers up to last.
@@ -64,30 +87,30 @@ func (p *publisher) init(c *connection) {
 	p.done = make(chan struct{})
 }
 
-// add gives a message to the queues in c.routes, and counts it for the confirms of its channel. It waits while too much has gathered.
-func (p *publisher) add(ch *channel, m *message.Published) error {
-	l := &p.c.s.limits
+// add gives a message to its queues, and counts it for the confirms of its channel. It waits while
+// too much has gathered.
+func (p *publisher) add(m *publication, to *exchange.Route) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.filling == nil {
-		p.filling = p.newGathering()
+		p.filling = &gathering{number: 1}
 	}
-	size := len(p.c.routes) * (len(m.Body) + 2*len(m.Properties) + recordFraming)
-	if size > transactionMax {
-		return raise(wire.PreconditionFailed, "a message of %d bytes for %d queues at once: it takes %d bytes, at most %d are stored together",
-			len(m.Body), len(p.c.routes), size, transactionMax)
-	}
-	for p.err == nil && p.filling.count > 0 && (p.filling.count >= publishCountMax || p.filling.messages.Bytes()+size > min(l.PublishBytes, transactionMax)) {
+	for p.err == nil && p.filling.isFull(to, p.c.s.limits.PublishBytes) {
 		p.idle.Wait()
 	}
 	if p.err != nil {
 		return p.err
 	}
-	g := p.filling
-	if len(p.c.routes) > 0 {
-		if err := g.messages.Add(p.c.routes, m, p.c.s.o.Now().UnixMilli()); err != nil {
+	g, ch := p.filling, m.ch
+	if len(to.Queues) > 0 {
+		if err := g.messages.Add(to.Queues, &to.Message, p.c.s.o.Now().UnixMilli()); err != nil {
 			return err
 		}
+	}
+	dropped := len(to.Queues) == 0 && to.Version == nil
+	if !dropped && p.c.s.o.Store.IsFollowing() {
+		g.keep(m, to)
+		p.provisional = p.provisional || to.Version != nil
 	}
 	if ch.confirming {
 		ch.sequence++
@@ -96,14 +119,14 @@ func (p *publisher) add(ch *channel, m *message.Published) error {
 			g.runs = append(g.runs, ch)
 		}
 		ch.run.last = ch.sequence
-	} else if len(p.c.routes) == 0 {
+	} else if dropped {
 		return nil
 	}
 	g.count++
 	if g.count == 1 {
 		if !p.running {
 			p.running = true
-			p.spare = p.newGathering()
+			p.spare = &gathering{}
 			go p.run()
 		}
 		p.work.Signal()
@@ -111,16 +134,12 @@ func (p *publisher) add(ch *channel, m *message.Published) error {
 	return nil
 }
 
-func (p *publisher) newGathering() *gathering {
-	return &gathering{messages: p.c.s.o.Router.NewGathering(), number: 1}
-}
-
 // rest lets go of memory that was not used since the last call.
 func (p *publisher) rest() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !p.used && p.spare != nil && p.filling.count == 0 {
-		p.filling.messages, p.spare.messages = p.c.s.o.Router.NewGathering(), p.c.s.o.Router.NewGathering()
+		p.filling, p.spare = &gathering{number: p.filling.number}, &gathering{}
 	}
 	p.used = false
 }
@@ -156,7 +175,8 @@ func (p *publisher) run() {
 		if len(dues) > 0 {
 			wait = logstore.Durable
 		}
-		err := p.commit(g, wait)
+		err := p.store(g, wait)
+		p.c.s.counts.unroutable.Add(g.unroutable)
 		p.c.confirm(dues, err == nil)
 		if isOutOfTouch(err) && !p.c.isGone() {
 			// Who has confirms knows, and may try again here or elsewhere. To others nothing was promised.
@@ -166,9 +186,7 @@ func (p *publisher) run() {
 			err = nil
 		}
 
-		clear(g.runs)
-		g.runs, g.count = g.runs[:0], 0
-		g.messages.Reset()
+		g.reset()
 		p.mu.Lock()
 		p.spare = g
 		if wait == logstore.Relaxed {
@@ -184,20 +202,21 @@ func (p *publisher) run() {
 	}
 }
 
-// commit puts a gathering into the log. While the disk is full it waits and tells the client, for what was published shall not be lost for that, and the client not think that it was
-// stored. Without a majority of the cluster it does so for clients that would not hear of it otherwise.
-func (p *publisher) commit(g *gathering, wait logstore.Durability) error {
-	if g.messages.Len() == 0 {
+// commit commits a transaction with a gathering's messages. While the disk is full, it retries and
+// sends connection.blocked, so that no message is lost or taken for stored. Without a majority of
+// the cluster it does the same for clients that have no confirms.
+func (p *publisher) commit(g *gathering, txn logstore.Txn) error {
+	if g.messages.Len() == 0 && len(txn.If) == 0 {
 		return nil
 	}
 	blocked := false
 	for {
-		err := g.messages.Commit(context.Background(), wait)
+		err := g.messages.Commit(context.Background(), p.c.s.o.Store, txn)
 		var reason string
 		switch {
 		case is[*logstore.DiskFullError](err):
 			reason = "low on disk"
-		case wait == logstore.Relaxed && is[*logstore.UnavailableError](err):
+		case txn.Wait == logstore.Relaxed && is[*logstore.UnavailableError](err):
 			reason = "no majority of the cluster"
 		}
 		if blocked || reason != "" {
@@ -269,7 +288,7 @@ func (c *connection) confirm(dues []due, safe bool) {
 		d.ch.out.Lock()
 		if !d.ch.silent {
 			b := c.out.Begin()
-			if safe {
+			if safe && !d.ch.refused {
 				b = (&wire.BasicAck{DeliveryTag: d.last, Multiple: n > 1}).AppendFrame(b, d.ch.id)
 				c.s.counts.confirmed.Add(n)
 			} else {

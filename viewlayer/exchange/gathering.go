@@ -11,10 +11,9 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Gathering is messages that were published and wait to be put into the log together: one batch for each shard, one transaction for all. It belongs to one goroutine.
-// What it is given is copied.
+// Gathering is messages that wait to be put into the log together: one batch for each shard, one
+// transaction for all. It copies the messages and belongs to one goroutine. The zero value is empty.
 type Gathering struct {
-	store     *logstore.Store
 	converter message.Converter
 	batches   []*gathered // in the order of first use; the first n are in use
 	n         int
@@ -36,35 +35,42 @@ type gathered struct {
 // batchesKept bounds the batches that an empty gathering keeps the memory of.
 const batchesKept = 64
 
-// NewGathering returns an empty gathering.
-func (r *Router) NewGathering() *Gathering {
-	return &Gathering{store: r.topics.Store(), byShard: map[logstore.Shard]*gathered{}}
-}
-
-// FullError means that a gathering has no room for one more message of this size; commit it first.
-type FullError struct{ Bytes int }
+// FullError means that a transaction has no room for a message with all its queues.
+type FullError struct{ Bytes, Queues int }
 
 func (e *FullError) Error() string {
-	return fmt.Sprintf("the messages that wait to be stored together leave no room for one of %d bytes", e.Bytes)
+	return fmt.Sprintf("no room for a message of %d bytes for %d queues at once: at most %d bytes are stored together",
+		e.Bytes, e.Queues, GatheringMax)
 }
 
-// framingMax bounds what a record takes beside its body and twice its properties.
-const framingMax = 4 << 10
+const (
+	// GatheringMax bounds the bytes of a gathering, and shardsMax its appends. The rest of a
+	// transaction is left to the operations that are committed with them.
+	GatheringMax = logstore.MaxTxn - 512<<10
+	shardsMax    = logstore.MaxOps / 2
+	// framingMax bounds what a record takes beside its body and twice its properties.
+	framingMax = 4 << 10
+)
 
-// Add adds a message for the topics that it was routed to; the time is its arrival. The error is a *FullError, or that of message.Converter.AppendAMQP, and the message is
-// not added then.
+// Fits reports whether the gathering has room for a message to these topics.
+func (g *Gathering) Fits(to []*topic.Topic, m *message.Published) bool {
+	size := len(to) * (len(m.Body) + 2*len(m.Properties) + framingMax)
+	return g.bytes+size <= GatheringMax && g.n+len(to) <= shardsMax
+}
+
+// Add adds a message for the topics that it was routed to; the time is its arrival. The error is a
+// *FullError or that of message.Converter.AppendAMQP, and the message is not added then.
 func (g *Gathering) Add(to []*topic.Topic, m *message.Published, nowMillis int64) error {
+	if !g.Fits(to, m) {
+		return &FullError{len(m.Body), len(to)}
+	}
 	g.to = g.to[:0]
 	for _, t := range to {
 		sh, err := g.partition(t, m)
 		if err != nil {
 			return err
 		}
-		b := g.batch(sh)
-		if size := len(m.Body) + 2*len(m.Properties) + framingMax; b.Len() > 0 && b.Size()+size > record.MaxBatchSize {
-			return &FullError{len(m.Body)}
-		}
-		g.to = append(g.to, b)
+		g.to = append(g.to, g.batch(sh))
 	}
 	for i, b := range g.to {
 		before := b.Size()
@@ -76,6 +82,18 @@ func (g *Gathering) Add(to []*topic.Topic, m *message.Published, nowMillis int64
 		}
 		g.bytes += b.Size() - before
 	}
+	g.messages++
+	return nil
+}
+
+// AddMoved adds a copy of a stored record, marked as moved, for the tail of a shard.
+func (g *Gathering) AddMoved(sh logstore.Shard, rec record.Record, ts int64, moved message.Moved) error {
+	b := g.batch(sh)
+	before := b.Size()
+	if err := g.converter.AppendMoved(b, rec, ts, moved); err != nil {
+		return err
+	}
+	g.bytes += b.Size() - before
 	g.messages++
 	return nil
 }
@@ -110,6 +128,9 @@ func (g *Gathering) batch(sh logstore.Shard) *record.Builder {
 		g.n++
 		e.shard = sh
 		e.b.Reset()
+		if g.byShard == nil {
+			g.byShard = map[logstore.Shard]*gathered{}
+		}
 		g.byShard[sh] = e
 	}
 	g.last = e
@@ -132,32 +153,47 @@ func (g *Gathering) Reset() {
 	g.n, g.last, g.messages, g.bytes = 0, nil, 0, 0
 }
 
-// Commit appends all messages in one transaction and leaves them in the gathering. Topics that were deleted since the messages were routed count as reached: their
-// messages went with them. On an error nothing was appended, unless it is a *logstore.UnknownOutcomeError or *logstore.FailedError.
-func (g *Gathering) Commit(ctx context.Context, wait logstore.Durability) error {
-	gone := map[logstore.Shard]bool(nil)
-	for {
-		clear(g.ops)
-		g.ops = g.ops[:0]
-		for _, e := range g.batches[:g.n] {
-			if e.b.Len() == 0 || gone[e.shard] {
-				continue
-			}
-			batch, err := e.b.Build()
-			if err != nil {
-				return fmt.Errorf("storing what was published: %w", err)
-			}
-			g.ops = append(g.ops, logstore.AppendBatch(e.shard, batch))
-		}
-		_, err := g.store.Commit(ctx, logstore.Txn{Do: g.ops, Wait: wait})
-		var unknown *logstore.UnknownShardError
-		if errors.As(err, &unknown) && !gone[unknown.Shard] {
-			if gone == nil {
-				gone = map[logstore.Shard]bool{}
-			}
-			gone[unknown.Shard] = true
+// AppendOps appends the operations that store the messages to those of a transaction. They are
+// valid until the gathering changes.
+func (g *Gathering) AppendOps(ops []logstore.Op) ([]logstore.Op, error) {
+	for _, e := range g.batches[:g.n] {
+		if e.b.Len() == 0 {
 			continue
 		}
-		return err
+		batch, err := e.b.Build()
+		if err != nil {
+			return ops, fmt.Errorf("storing messages: %w", err)
+		}
+		ops = append(ops, logstore.AppendBatch(e.shard, batch))
+	}
+	return ops, nil
+}
+
+// DropDeleted drops the messages for topics that were deleted since the messages were routed, and
+// reports whether there were any. Call it after a *logstore.UnknownShardError.
+func (g *Gathering) DropDeleted(s *logstore.Store) (dropped bool) {
+	for _, e := range g.batches[:g.n] {
+		if _, err := s.Live(e.shard); err != nil && e.b.Len() > 0 {
+			e.b.Reset()
+			dropped = true
+		}
+	}
+	return dropped
+}
+
+// Commit commits a transaction together with all messages, which stay in the gathering. Topics
+// that were deleted meanwhile count as reached. On an error nothing was appended, unless it is a
+// *logstore.UnknownOutcomeError or *logstore.FailedError.
+func (g *Gathering) Commit(ctx context.Context, s *logstore.Store, txn logstore.Txn) (err error) {
+	for own := txn.Do; ; {
+		clear(g.ops)
+		if g.ops, err = g.AppendOps(append(g.ops[:0], own...)); err != nil {
+			return err
+		}
+		txn.Do = g.ops
+		_, err = s.Commit(ctx, txn)
+		if _, unknown := errors.AsType[*logstore.UnknownShardError](err); !unknown || !g.DropDeleted(s) {
+			return err
+		}
 	}
 }

@@ -1,55 +1,102 @@
-// Package exchange says which topics a published message goes to, and puts what was published into the log.
-//
-// It promises: a message that goes to several topics is appended to all of them in one transaction; what was published one after another to a topic lies in it in
-// that order.
-//
-// It serves the default exchange, which leads to the queue that the routing key names. It does not convert messages (package message) and does not know who
-// consumes them.
-//
-// Start with router.go; gathering.go makes transactions of messages.
 package exchange
 
 import (
-	"fmt"
+	"context"
+	"errors"
+	"sync/atomic"
 
+	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// UnknownError means that there is no exchange of this name.
-type UnknownError struct{ Namespace, Name string }
-
-func (e *UnknownError) Error() string {
-	return fmt.Sprintf("no exchange '%s' in vhost '%s'", e.Name, e.Namespace)
+// Options are what a router needs of the world.
+type Options struct {
+	Topics *topic.Catalog
+	NewID  func() topic.ID // a random one; two are never equal
+	// Logf is told what an operator may want to know. Default: nobody is.
+	Logf func(format string, args ...any)
 }
 
-// InternalTopicError means that somebody published to a topic of the broker's own.
-type InternalTopicError struct{ Name string }
+// Router is the exchanges and bindings of all namespaces. Its methods may be called from any
+// goroutine.
+type Router struct {
+	store  *logstore.Store
+	topics *topic.Catalog
+	newID  func() topic.ID
+	logf   func(format string, args ...any)
 
-func (e *InternalTopicError) Error() string {
-	return fmt.Sprintf("'%s' is an internal topic of the broker, to which nobody can publish", e.Name)
+	table  atomic.Pointer[table]
+	mirror mirror
+	seed   topic.ID      // of the choices of x-random exchanges
+	draws  atomic.Uint64 // counts those choices
 }
 
-// Router finds the topics that a message goes to. Its methods may be called from any goroutine.
-type Router struct{ topics *topic.Catalog }
-
-// New returns a router for the topics of a catalog.
-func New(topics *topic.Catalog) *Router { return &Router{topics} }
-
-// Route adds to dst the topics that a message published to an exchange with a routing key goes to; none means that it cannot be routed. The default exchange has the empty
-// name. It returns an *UnknownError for an exchange that is not there, an *InternalTopicError, or why a topic could not be read. The bytes are not kept.
-func (r *Router) Route(namespace string, exchange, key []byte, dst []*topic.Topic) ([]*topic.Topic, error) {
-	if len(exchange) > 0 {
-		return dst, &UnknownError{namespace, string(exchange)}
+// Open loads the exchanges of a catalog's store. A node that is not in a cluster also deletes its
+// transient exchanges, and finishes the deletions that a crash interrupted.
+func Open(ctx context.Context, o Options) (*Router, error) {
+	r := &Router{store: o.Topics.Store(), topics: o.Topics, newID: o.NewID, logf: o.Logf, seed: o.NewID()}
+	if r.logf == nil {
+		r.logf = func(string, ...any) {}
 	}
-	t, err := r.topics.FindBytes(namespace, key)
-	if err != nil {
-		if _, ok := err.(*topic.UnknownError); ok {
-			return dst, nil
+	r.topics.Attach(r)
+	r.mirror.restart(r.store)
+	r.Refresh()
+	if r.store.IsFollowing() {
+		return r, nil
+	}
+	if err := r.deleteTransient(ctx); err != nil {
+		return nil, err
+	}
+	return r, r.Sweep(ctx)
+}
+
+// CatchUp returns when Route sees every change that any node has answered before the call.
+func (r *Router) CatchUp(ctx context.Context) error {
+	defer r.Refresh()
+	return r.store.CatchUp(ctx)
+}
+
+// update runs a client's request on the current state, and again if another request interfered.
+// It then waits until the state is durable, even if the request changed nothing: the client may
+// rely on an equal request that is not on the disk yet.
+func (r *Router) update(ctx context.Context, try func() error) error {
+	if err := r.store.CatchUp(ctx); err != nil {
+		return err
+	}
+	defer r.Refresh()
+	if err := untilNoConflict(try); err != nil {
+		return err
+	}
+	_, err := r.store.Commit(ctx, logstore.Txn{Wait: logstore.Durable})
+	return err
+}
+
+func untilNoConflict(try func() error) error {
+	for {
+		if err := try(); !errors.Is(err, logstore.ErrConflict) {
+			return err
 		}
-		return dst, err
 	}
-	if t.Internal {
-		return dst, &InternalTopicError{t.Name}
+}
+
+// commit changes exchanges or bindings, without waiting for the disk. The version is the last
+// operation, so that a table with this version has all of the transaction.
+func (r *Router) commit(ctx context.Context, txn logstore.Txn) error {
+	txn.Do, txn.Wait = append(txn.Do, r.restamp(versionKey)), logstore.Relaxed
+	_, err := r.store.Commit(ctx, txn)
+	return err
+}
+
+// restamp gives a key a value that it never had.
+func (r *Router) restamp(key string) logstore.Op {
+	stamp := r.newID()
+	return logstore.Put(key, stamp[:])
+}
+
+// stampIs is the condition that a key has this stamp, or no value if the stamp is nil.
+func stampIs(key string, stamp []byte) logstore.Condition {
+	if stamp == nil {
+		return logstore.KeyAbsent(key)
 	}
-	return append(dst, t), nil
+	return logstore.KeyIs(key, stamp)
 }

@@ -31,9 +31,8 @@ func BenchmarkConsumeAndSettle(b *testing.B) {
 	if _, err := v.Declare(ctx, Declaration{Namespace: "/", Name: "q", Durable: true}); err != nil {
 		b.Fatal(err)
 	}
-	r := exchange.New(topics)
-	g := r.NewGathering()
-	to, err := r.Route("/", nil, []byte("q"), nil)
+	var g exchange.Gathering
+	to, err := topics.Find("/", "q")
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -41,11 +40,11 @@ func BenchmarkConsumeAndSettle(b *testing.B) {
 	for i := 0; i < b.N; {
 		g.Reset()
 		for ; i < b.N && g.Len() < 500; i++ {
-			if err := g.Add(to, &message.Published{RoutingKey: []byte("q"), Properties: []byte{0x10, 0, 2}, Body: body}, 1); err != nil {
+			if err := g.Add([]*topic.Topic{to}, &message.Published{RoutingKey: []byte("q"), Properties: []byte{0x10, 0, 2}, Body: body}, 1); err != nil {
 				b.Fatal(err)
 			}
 		}
-		if err := g.Commit(ctx, logstore.Durable); err != nil {
+		if err := g.Commit(ctx, topics.Store(), logstore.Txn{}); err != nil {
 			b.Fatal(err)
 		}
 	}

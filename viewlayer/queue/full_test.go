@@ -35,18 +35,17 @@ func TestFullDiskCanBeDrained(t *testing.T) {
 		t.Fatal(err)
 	}
 	mem.SetCapacity(16 * segment)
-	r := exchange.New(topics)
-	to, err := r.Route("/", nil, []byte("q"), nil)
+	to, err := topics.Find("/", "q")
 	if err != nil {
 		t.Fatal(err)
 	}
-	g := r.NewGathering()
+	var g exchange.Gathering
 	publish := func() error {
 		g.Reset()
-		if err := g.Add(to, &message.Published{RoutingKey: []byte("q"), Body: bytes.Repeat([]byte("x"), 1000)}, 1); err != nil {
+		if err := g.Add([]*topic.Topic{to}, &message.Published{RoutingKey: []byte("q"), Body: bytes.Repeat([]byte("x"), 1000)}, 1); err != nil {
 			t.Fatal(err)
 		}
-		return g.Commit(ctx, logstore.Durable)
+		return g.Commit(ctx, topics.Store(), logstore.Txn{})
 	}
 	n := 0
 	var full *logstore.DiskFullError

@@ -71,18 +71,17 @@ func (s *stand) declare(name string, args ...any) {
 // publish appends messages with these bodies, in one transaction each.
 func (s *stand) publish(queue string, bodies ...string) {
 	s.t.Helper()
-	r := exchange.New(s.topics)
-	g := r.NewGathering()
+	var g exchange.Gathering
 	for _, b := range bodies {
-		to, err := r.Route("/", nil, []byte(queue), nil)
+		to, err := s.topics.Find("/", queue)
 		if err != nil {
 			s.t.Fatal(err)
 		}
 		g.Reset()
-		if err := g.Add(to, &message.Published{RoutingKey: []byte(queue), Body: []byte(b)}, s.clock.Load()); err != nil {
+		if err := g.Add([]*topic.Topic{to}, &message.Published{RoutingKey: []byte(queue), Body: []byte(b)}, s.clock.Load()); err != nil {
 			s.t.Fatal(err)
 		}
-		if err := g.Commit(context.Background(), logstore.Durable); err != nil {
+		if err := g.Commit(context.Background(), s.topics.Store(), logstore.Txn{}); err != nil {
 			s.t.Fatal(err)
 		}
 	}

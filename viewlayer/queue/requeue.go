@@ -7,6 +7,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
@@ -79,7 +80,7 @@ func (h *Holder) planRequeue(end *claimEnd, why Why, deleted *[]logstore.Range) 
 	tail := c.q.rules.placement == Tail && !c.q.retains()
 	var back []span
 	for k, i := range c.touched {
-		if h.mover.size > moveBytes {
+		if h.mover.moved.Bytes() > moveBytes {
 			c.later = append(c.later, c.touched[k:]...)
 			c.touched = c.touched[:k]
 			break
@@ -119,18 +120,13 @@ func (w *entryWriter) returnedRecords(q *Queue, part int, back []span, at int64)
 
 // mover copies records to the tail of their shard. It belongs to a holder.
 type mover struct {
-	buf       logstore.Buffer
-	scratch   record.Scratch
-	converter message.Converter
-	builders  []*record.Builder // one for each shard, in the order of first use
-	shards    []logstore.Shard
-	size      int // bytes moved since the last reset
+	buf     logstore.Buffer
+	scratch record.Scratch
+	moved   exchange.Gathering
 }
 
 // moveBytes is how many bytes one transaction moves to the tail before the rest is left to the next: far less than a transaction may have.
 const moveBytes = 4 << 20
-
-func (m *mover) reset() { m.shards, m.size = m.shards[:0], 0 }
 
 // errNotThere means that the log has no record at the offset, though its claim is live: somebody deleted it, which is no reason to bring another one back.
 var errNotThere = errors.New("the record was deleted")
@@ -144,15 +140,12 @@ func (m *mover) move(sh logstore.Shard, s *logstore.Store, offset int64, acquire
 	if err != nil {
 		return err
 	}
-	b := m.builder(sh)
-	before := b.Size()
-	defer func() { m.size += b.Size() - before }()
 	moved, ok := message.MovedOf(rec)
 	if !ok || moved.First >= offset {
 		moved.First = offset
 	}
 	moved.Acquired, moved.Failed = acquired, failed
-	return m.converter.AppendMoved(b, rec, ts, moved)
+	return m.moved.AddMoved(sh, rec, ts, moved)
 }
 
 func (m *mover) find(sh logstore.Shard, s *logstore.Store, offset int64) (rec record.Record, ts int64, err error) {
@@ -172,37 +165,6 @@ func (m *mover) find(sh logstore.Shard, s *logstore.Store, offset int64) (rec re
 		}
 	}
 	return rec, 0, errNotThere
-}
-
-// builder returns the batch for a shard.
-func (m *mover) builder(sh logstore.Shard) *record.Builder {
-	for i, s := range m.shards {
-		if s == sh {
-			return m.builders[i]
-		}
-	}
-	m.shards = append(m.shards, sh)
-	if len(m.shards) > len(m.builders) {
-		m.builders = append(m.builders, record.NewBuilder())
-	}
-	b := m.builders[len(m.shards)-1]
-	b.Reset()
-	return b
-}
-
-// ops adds the appends of what was moved.
-func (m *mover) ops(txn *logstore.Txn) error {
-	for i, sh := range m.shards {
-		if m.builders[i].Len() == 0 {
-			continue
-		}
-		batch, err := m.builders[i].Build()
-		if err != nil {
-			return fmt.Errorf("moving messages to the tail: %w", err)
-		}
-		txn.Do = append(txn.Do, logstore.AppendBatch(sh, batch))
-	}
-	return nil
 }
 
 // movedCounters returns the counters that a message brought along which was moved to the tail.

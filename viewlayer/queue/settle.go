@@ -114,7 +114,7 @@ type claimEnd struct {
 func (h *Holder) plan(claims []*claim, how *settlement) (*ending, error) {
 	e := &ending{h: h, how: how, txn: logstore.Txn{Wait: logstore.Relaxed, MakesRoom: true}, ends: make([]claimEnd, 0, len(claims))}
 	h.w.reset()
-	h.mover.reset()
+	h.mover.moved.Reset()
 	var records []logstore.Range // of the index topic, to be deleted
 	for _, c := range claims {
 		c.touched, c.later = append(c.touched, c.later...), nil
@@ -159,7 +159,9 @@ func (h *Holder) plan(claims []*claim, how *settlement) (*ending, error) {
 		}
 		e.txn.Do, e.appended = append(e.txn.Do, op), true
 	}
-	return e, h.mover.ops(&e.txn)
+	var err error
+	e.txn.Do, err = h.mover.moved.AppendOps(e.txn.Do)
+	return e, err
 }
 
 // done remembers what the transaction did.

@@ -2,13 +2,10 @@ package exchange
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"testing"
-	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/vfs"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -16,46 +13,17 @@ import (
 // open returns a log with some topics: names and how many partitions they have.
 func open(t *testing.T, partitions map[string]int) (*topic.Catalog, *Router) {
 	t.Helper()
-	s, err := logstore.Open(logstore.Options{Dir: "log", FS: vfs.NewMem()})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { s.Close() }) //nolint:errcheck // the test is over
-	id := byte(0)
-	c := topic.Open(topic.Options{Store: s, Now: time.Now, NewID: func() topic.ID { id++; return topic.ID{id} }})
+	s := newStand(t)
 	for name, n := range partitions {
-		if _, err := c.Create(context.Background(), topic.Spec{Namespace: "/", Name: name, Partitions: n, Internal: name == "__own"}); err != nil {
-			t.Fatal(err)
-		}
+		_, err := s.topics.Create(t.Context(), topic.Spec{Namespace: "/", Name: name, Partitions: n})
+		s.must(err)
 	}
-	return c, New(c)
-}
-
-func TestDefaultExchangeLeadsToTheQueueOfTheKey(t *testing.T) {
-	t.Parallel()
-	_, r := open(t, map[string]int{"orders": 1, "__own": 1})
-	to, err := r.Route("/", nil, []byte("orders"), nil)
-	if err != nil || len(to) != 1 || to[0].Name != "orders" {
-		t.Fatalf("%v, %v", to, err)
-	}
-	for _, where := range [][2]string{{"/", "nowhere"}, {"v", "orders"}} {
-		if to, err := r.Route(where[0], nil, []byte(where[1]), nil); err != nil || len(to) != 0 {
-			t.Errorf("%v: %v, %v", where, to, err)
-		}
-	}
-	var unknown *UnknownError
-	if _, err := r.Route("/", []byte("amq.direct"), []byte("orders"), nil); !errors.As(err, &unknown) {
-		t.Errorf("an exchange that is not there: %v", err)
-	}
-	var internal *InternalTopicError
-	if _, err := r.Route("/", nil, []byte("__own"), nil); !errors.As(err, &internal) {
-		t.Errorf("the broker's own topic: %v", err)
-	}
+	return s.topics, s.Router
 }
 
 func TestGatheringIsOneTransaction(t *testing.T) {
 	t.Parallel()
-	c, r := open(t, map[string]int{"a": 1, "b": 1, "gone": 1})
+	c, _ := open(t, map[string]int{"a": 1, "b": 1, "gone": 1})
 	s, ctx := c.Store(), context.Background()
 	find := func(name string) *topic.Topic {
 		x, err := c.Find("/", name)
@@ -64,7 +32,7 @@ func TestGatheringIsOneTransaction(t *testing.T) {
 		}
 		return x
 	}
-	g := r.NewGathering()
+	var g Gathering
 	for i := range 10 {
 		to := []*topic.Topic{find("a")}
 		if i%2 == 1 {
@@ -85,7 +53,7 @@ func TestGatheringIsOneTransaction(t *testing.T) {
 		t.Fatal(err)
 	}
 	before := s.Stats().Entries
-	if err := g.Commit(ctx, logstore.Durable); err != nil {
+	if err := g.Commit(ctx, c.Store(), logstore.Txn{}); err != nil {
 		t.Fatal(err)
 	}
 	if n := s.Stats().Entries - before; n != 1 {
@@ -114,7 +82,7 @@ func TestGatheringIsOneTransaction(t *testing.T) {
 
 func TestKeyPicksThePartition(t *testing.T) {
 	t.Parallel()
-	c, r := open(t, map[string]int{"t": 5})
+	c, _ := open(t, map[string]int{"t": 5})
 	x, err := c.Find("/", "t")
 	if err != nil {
 		t.Fatal(err)
@@ -126,7 +94,7 @@ func TestKeyPicksThePartition(t *testing.T) {
 		t.Fatal(err)
 	}
 	keyed := append([]byte{0x20, 0}, headers.Bytes()...) // the flag of the headers property
-	g := r.NewGathering()
+	var g Gathering
 	for range 10 {
 		for _, props := range [][]byte{keyed, nil} {
 			if err := g.Add([]*topic.Topic{x}, &message.Published{RoutingKey: []byte("t"), Properties: props, Body: []byte("m")}, 1); err != nil {
@@ -134,7 +102,7 @@ func TestKeyPicksThePartition(t *testing.T) {
 			}
 		}
 	}
-	if err := g.Commit(context.Background(), logstore.Durable); err != nil {
+	if err := g.Commit(context.Background(), c.Store(), logstore.Txn{}); err != nil {
 		t.Fatal(err)
 	}
 	for p, sh := range x.Shards {
@@ -151,16 +119,15 @@ func TestKeyPicksThePartition(t *testing.T) {
 // What a plain message costs until it is handed to the log: nothing is allocated for it.
 func TestAllocGathering(t *testing.T) {
 	_, r := open(t, map[string]int{"orders": 1})
-	g := r.NewGathering()
+	var g Gathering
 	body, props, key := make([]byte, 1024), []byte{0x10, 0, 2}, []byte("orders")
-	var to []*topic.Topic
+	var to Route
 	n := testing.AllocsPerRun(100, func() {
 		for range 100 {
-			var err error
-			if to, err = r.Route("/", nil, key, to[:0]); err != nil {
+			if err := r.Route("/", &message.Published{RoutingKey: key, Properties: props, Body: body}, &to); err != nil {
 				t.Fatal(err)
 			}
-			if err := g.Add(to, &message.Published{RoutingKey: key, Properties: props, Body: body}, 1); err != nil {
+			if err := g.Add(to.Queues, &to.Message, 1); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -1,0 +1,115 @@
+package amqp
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	client "github.com/rabbitmq/amqp091-go"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/vfs"
+	"github.com/polylog-broker/polylog/protocols/amqp/wire"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
+	"github.com/polylog-broker/polylog/viewlayer/queue/sameorder"
+)
+
+// lagging is a node's access to the order with the longest possible delay: the node hears of other
+// nodes' transactions only when it proposes one itself.
+type lagging struct {
+	*sameorder.Order
+	heard    atomic.Uint64
+	proposed chan struct{}
+}
+
+func (l *lagging) Propose(ctx context.Context, proposal []byte) error {
+	err := l.Order.Propose(ctx, proposal)
+	select {
+	case l.proposed <- struct{}{}:
+	default:
+	}
+	return err
+}
+
+func (l *lagging) Follow(ctx context.Context, after uint64, deliver func(uint64, []byte) error) error {
+	return l.Order.Follow(ctx, after, func(seq uint64, proposal []byte) error {
+		for seq > l.heard.Load() {
+			select {
+			case <-l.proposed:
+				l.heard.Store(uint64(l.Len()))
+			case <-ctx.Done():
+				return ctx.Err()
+			}
+		}
+		return deliver(seq, proposal)
+	})
+}
+
+func newLaggingCluster(t *testing.T) (current, behind *broker) {
+	order, nodes := newCluster(t, 1)
+	late := &lagging{Order: order, proposed: make(chan struct{}, 1)}
+	return nodes[0], startNode(t, logstore.Options{FS: vfs.NewMem(), Sequencer: late}, queue.Options{Node: "n2", Epoch: 2, Shared: true})
+}
+
+func TestEveryNodeRoutesTheSameFromBindOk(t *testing.T) {
+	t.Parallel()
+	current, behind := newLaggingCluster(t)
+	admin, a := current.app("q", "r"), behind.app().confirming()
+	admin.exchange("x", "fanout", nil)
+	if a.send("x", "no binding yet", nil) {
+		t.Error("the message was not returned")
+	}
+	admin.bind("x", "q", "", nil)
+	c, err := a.PublishWithDeferredConfirm("x", "", false, false, client.Publishing{Body: []byte("not mandatory")})
+	a.ok(err)
+	c.Wait()
+	admin.bind("x", "r", "", nil)
+	a.send("x", "both", nil)
+	admin.ok(admin.QueueUnbind("q", "", "x", nil))
+	a.send("x", "second", nil)
+	admin.ok(admin.QueueUnbind("r", "", "x", nil))
+	if a.send("x", "no binding left", nil) {
+		t.Error("the message was not returned")
+	}
+	a.holds("q", "not mandatory", "both")
+	a.holds("r", "both", "second")
+	if f := behind.server.Figures(); f.Unroutable != 2 || f.Returned != 2 {
+		t.Errorf("%d unroutable and %d returned messages, want 2 each", f.Unroutable, f.Returned)
+	}
+
+	admin.ok(admin.ExchangeDelete("x", false, false))
+	c, err = a.PublishWithDeferredConfirm("x", "", false, false, client.Publishing{})
+	if a.ok(err); c.Wait() {
+		t.Fatal("a message to a deleted exchange was confirmed")
+	}
+	refusedWith(t, <-a.closes, wire.NotFound)
+}
+
+func TestMessagesKeepTheirOrderWhileBindingsChange(t *testing.T) {
+	t.Parallel()
+	_, nodes := newCluster(t, 2)
+	admin, a := nodes[0].app("q", "other"), nodes[1].app()
+	var done atomic.Bool
+	var churn sync.WaitGroup
+	defer func() { done.Store(true); churn.Wait() }()
+	churn.Go(func() {
+		for !done.Load() {
+			admin.bind("amq.fanout", "other", "", nil)
+			admin.ok(admin.QueueUnbind("other", "", "amq.fanout", nil))
+		}
+	})
+	var want []string
+	for range 20 {
+		a.ok(a.Publish("amq.fanout", "", false, false, client.Publishing{Body: []byte("before the bind")}))
+		a.ok(a.QueueBind("q", "", "amq.fanout", true, nil))
+		for i := range 10 {
+			body := fmt.Sprint(len(want))
+			a.ok(a.Publish([]string{"", "amq.fanout"}[i%2], "q", false, false, client.Publishing{Body: []byte(body)}))
+			want = append(want, body)
+		}
+		a.ok(a.QueueUnbind("q", "", "amq.fanout", nil))
+	}
+	a.holds("q", want...)
+}

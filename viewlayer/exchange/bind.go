@@ -1,0 +1,122 @@
+package exchange
+
+import (
+	"cmp"
+	"context"
+	"errors"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// Binding leads from an exchange to a queue or to another exchange.
+type Binding struct {
+	Namespace           string
+	Source, Destination string
+	ToExchange          bool // the destination is an exchange
+	Key                 string
+	Arguments           message.Table
+}
+
+func (b *Binding) check() error {
+	if b.Source == "" || b.ToExchange && b.Destination == "" {
+		return &ReservedError{}
+	}
+	return cmp.Or(
+		checkLength("routing key", len(b.Key), nameMax),
+		checkLength("arguments", len(b.Arguments.Bytes()), argumentsMax),
+	)
+}
+
+// Bind adds a binding, unless an equal one exists. Errors: *UnknownError, *topic.UnknownError,
+// *ReservedError, *InternalTopicError, *ArgumentError, or the store's.
+func (r *Router) Bind(ctx context.Context, b Binding) error {
+	if err := b.check(); err != nil {
+		return err
+	}
+	return r.update(ctx, func() error {
+		source, key, endsExist, err := r.resolve(ctx, &b)
+		if err != nil {
+			return err
+		}
+		if _, err := source.Type.paths(&b); err != nil {
+			return err
+		}
+		if _, exists := r.store.Get(key); exists {
+			return nil
+		}
+		raw, err := encodeBinding(source.Type, &b)
+		if err != nil {
+			return err
+		}
+		return r.commit(ctx, logstore.Txn{
+			If: append(endsExist, logstore.KeyAbsent(key)),
+			Do: []logstore.Op{logstore.Put(key, raw), r.restamp(stampPrefix + source.id)},
+		})
+	})
+}
+
+// Unbind removes the binding with the same ends, key and arguments. As in RabbitMQ, it is no error
+// if the binding or one of its ends does not exist.
+func (r *Router) Unbind(ctx context.Context, b Binding) error {
+	if err := b.check(); err != nil {
+		return err
+	}
+	return r.update(ctx, func() error {
+		_, key, _, err := r.resolve(ctx, &b)
+		if isUnknown(err) || errors.As(err, new(*topic.UnknownError)) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		if _, exists := r.store.Get(key); !exists {
+			return nil
+		}
+		return r.removeBindings(ctx, []string{key})
+	})
+}
+
+// resolve returns a binding's source, its key in the store, and the conditions that its ends exist.
+func (r *Router) resolve(ctx context.Context, b *Binding) (*exchange, string, []logstore.Condition, error) {
+	source, err := r.findStored(ctx, b.Namespace, b.Source)
+	if err != nil {
+		return nil, "", nil, err
+	}
+	id, exists, err := r.findDestination(ctx, b)
+	if err != nil {
+		return nil, "", nil, err
+	}
+	return source, bindingKey(source.id, id, b), []logstore.Condition{source.exists(), exists}, nil
+}
+
+func (r *Router) findDestination(ctx context.Context, b *Binding) (id string, exists logstore.Condition, err error) {
+	if b.ToExchange {
+		x, err := r.findStored(ctx, b.Namespace, b.Destination)
+		if err != nil {
+			return "", exists, err
+		}
+		return x.id, x.exists(), nil
+	}
+	t, err := r.topics.Find(b.Namespace, b.Destination)
+	if err != nil {
+		return "", exists, err
+	}
+	if t.Internal {
+		return "", exists, &InternalTopicError{t.Name}
+	}
+	return idText(t.ID), t.Exists(), nil
+}
+
+// findStored is find, but stores a predeclared exchange so that it has an id.
+func (r *Router) findStored(ctx context.Context, namespace, name string) (*exchange, error) {
+	x, err := r.find(namespace, name)
+	if err != nil || x.id != "" {
+		return x, err
+	}
+	if err := r.create(ctx, &x.Declaration); err != nil {
+		return nil, err
+	}
+	return r.find(namespace, name)
+}

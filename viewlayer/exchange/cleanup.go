@@ -1,0 +1,156 @@
+package exchange
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// A queue or exchange may have more bindings than one transaction can remove. So it is deleted
+// first, which stops new bindings, and its bindings follow before the client gets its answer.
+// Sweep finishes the work if the node fails in between.
+
+// removedAtOnce keeps a transaction small enough to be accepted on a full disk.
+const removedAtOnce = 512
+
+// delete deletes an exchange under some conditions, and then its bindings.
+func (r *Router) delete(ctx context.Context, x *exchange, only ...logstore.Condition) error {
+	err := r.commit(ctx, logstore.Txn{
+		If:        append(only, x.exists()),
+		Do:        []logstore.Op{logstore.Remove(x.key()), logstore.Remove(stampPrefix + x.id)},
+		MakesRoom: true,
+	})
+	if err != nil {
+		return err
+	}
+	return r.removeBindings(ctx, r.bindingsOf(x.id))
+}
+
+// bindingsOf returns the keys of the bindings from and to an exchange or queue.
+func (r *Router) bindingsOf(id string) (keys []string) {
+	r.inspect(func(m *mirror) {
+		if d := m.destinations[id]; d != nil {
+			keys = slices.Sorted(maps.Keys(d.bindings))
+		}
+	})
+	r.store.Scan(bindingPrefix+id, func(key string, _ []byte) bool {
+		keys = append(keys, key)
+		return true
+	})
+	return keys
+}
+
+// removeBindings removes bindings, and then the auto-delete exchanges that are left without any.
+func (r *Router) removeBindings(ctx context.Context, keys []string) error {
+	sources := map[string]bool{}
+	for chunk := range slices.Chunk(keys, removedAtOnce) {
+		txn := logstore.Txn{MakesRoom: true}
+		for _, key := range chunk {
+			txn.Do = append(txn.Do, logstore.Remove(key))
+			source, _ := bindingEnds(key)
+			sources[source] = true
+		}
+		if err := r.commit(ctx, txn); err != nil {
+			return err
+		}
+		r.Refresh()
+	}
+	for _, id := range slices.Sorted(maps.Keys(sources)) {
+		if err := r.autoDelete(ctx, id); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// autoDelete deletes an auto-delete exchange that once had a binding and has none now.
+func (r *Router) autoDelete(ctx context.Context, id string) error {
+	x := r.table.Load().byID.get(id)
+	if x == nil || !x.AutoDelete {
+		return nil
+	}
+	return untilNoConflict(func() error {
+		stamp, inUse := r.usage(x)
+		if stamp == nil || inUse {
+			return nil
+		}
+		return r.delete(ctx, x, stampIs(stampPrefix+id, stamp))
+	})
+}
+
+func (r *Router) deleteTransient(ctx context.Context) error {
+	for _, x := range r.table.Load().byID.all {
+		if x.Durable {
+			continue
+		}
+		// A conflict means that the exchange was auto-deleted with an earlier one.
+		if err := r.delete(ctx, x); err != nil && !errors.Is(err, logstore.ErrConflict) {
+			return err
+		}
+	}
+	return nil
+}
+
+// Sweep removes the bindings whose source or destination is gone, and the auto-delete exchanges
+// that have lost their last binding. It finds any only after a deletion was interrupted, or was
+// made by a node of a version without exchanges.
+func (r *Router) Sweep(ctx context.Context) error {
+	for _, id := range r.deletedEnds() {
+		if err := r.removeBindings(ctx, r.bindingsOf(id)); err != nil {
+			return err
+		}
+	}
+	t := r.table.Load()
+	for id := range t.byID.all {
+		if t.tries.get(id) != nil {
+			continue
+		}
+		if err := r.autoDelete(ctx, id); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// deletedEnds returns the ids of the exchanges and queues that are gone and still have bindings.
+func (r *Router) deletedEnds() (ids []string) {
+	var queues []string
+	r.inspect(func(m *mirror) {
+		for id := range m.sources {
+			// The stamp is removed with its exchange, and is there even if the exchange is unreadable.
+			if _, exists := r.store.Get(stampPrefix + id); !exists {
+				ids = append(ids, id)
+			}
+		}
+		for id, d := range m.destinations {
+			if !d.isExchange {
+				queues = append(queues, id)
+			} else if m.next.byID.get(id) == nil && !m.incomplete {
+				ids = append(ids, id)
+			}
+		}
+	})
+	for _, id := range queues {
+		if _, err := r.topics.FindID(topic.ID([]byte(id))); errors.As(err, new(*topic.UnknownIDError)) {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
+// Creating implements topic.Dependent: a new queue has no bindings.
+func (r *Router) Creating(*topic.Topic) []logstore.Op { return nil }
+
+// Deleting implements topic.Dependent: the bindings are removed afterwards, by Deleted.
+func (r *Router) Deleting(*topic.Topic) []logstore.Op { return nil }
+
+// Deleted implements topic.Dependent: it removes the bindings to the queue.
+func (r *Router) Deleted(t *topic.Topic) {
+	if err := r.removeBindings(context.Background(), r.bindingsOf(idText(t.ID))); err != nil {
+		r.logf("the bindings of deleted queue '%s' in vhost '%s' are removed later: %v", t.Name, t.Namespace, err)
+	}
+}

@@ -1,0 +1,111 @@
+package exchange
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"strings"
+
+	"github.com/polylog-broker/polylog/logstore"
+)
+
+// Declare creates an exchange, or checks that it exists with the same properties. Errors:
+// *ReservedError, *TypeError, *ArgumentError, *InequivalentError, or the store's.
+func (r *Router) Declare(ctx context.Context, d Declaration) error {
+	if d.Name == "" {
+		return &ReservedError{}
+	}
+	if _, err := newExchange(d); err != nil {
+		return err
+	}
+	return r.update(ctx, func() error {
+		x, err := r.find(d.Namespace, d.Name)
+		switch {
+		case err == nil:
+			return x.checkEquivalent(&d)
+		case !isUnknown(err):
+			return err
+		case strings.HasPrefix(d.Name, reservedPrefix):
+			return &ReservedError{d.Name}
+		}
+		return r.create(ctx, &d)
+	})
+}
+
+// Check is a passive declaration: it returns an *UnknownError unless the exchange exists.
+func (r *Router) Check(ctx context.Context, namespace, name string) error {
+	if name == "" {
+		return &ReservedError{}
+	}
+	return r.update(ctx, func() error {
+		_, err := r.find(namespace, name)
+		return err
+	})
+}
+
+// Delete deletes an exchange with the bindings from and to it. An exchange that does not exist is
+// no error. Errors: *ReservedError, *InUseError, or the store's.
+func (r *Router) Delete(ctx context.Context, namespace, name string, ifUnused bool) error {
+	if name == "" || strings.HasPrefix(name, reservedPrefix) {
+		return &ReservedError{name}
+	}
+	return r.update(ctx, func() error {
+		x, err := r.find(namespace, name)
+		if isUnknown(err) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		if !ifUnused {
+			return r.delete(ctx, x)
+		}
+		stamp, inUse := r.usage(x)
+		if inUse {
+			return &InUseError{namespace, name}
+		}
+		return r.delete(ctx, x, stampIs(stampPrefix+x.id, stamp))
+	})
+}
+
+// find reads an exchange from the store. A predeclared exchange that is not stored has no id.
+func (r *Router) find(namespace, name string) (*exchange, error) {
+	err := cmp.Or(checkLength("vhost", len(namespace), nameMax), checkLength("exchange name", len(name), nameMax))
+	if err != nil {
+		return nil, err
+	}
+	if raw, ok := r.store.Get(exchangeKey(namespace, name)); ok {
+		return decodeExchange(raw)
+	}
+	if x := predeclared[name]; x != nil {
+		named := *x
+		named.Namespace, named.Name = namespace, name
+		return &named, nil
+	}
+	return nil, &UnknownError{namespace, name}
+}
+
+func isUnknown(err error) bool { return errors.As(err, new(*UnknownError)) }
+
+func (r *Router) create(ctx context.Context, d *Declaration) error {
+	key := exchangeKey(d.Namespace, d.Name)
+	raw, err := encodeExchange(idText(r.newID()), d)
+	if err != nil {
+		return err
+	}
+	return r.commit(ctx, logstore.Txn{
+		If: []logstore.Condition{logstore.KeyAbsent(key)},
+		Do: []logstore.Op{logstore.Put(key, raw)},
+	})
+}
+
+// usage reports whether an exchange is the source of a binding. It gets no new binding while its
+// stamp stays the same, and has never had one if the stamp is nil.
+func (r *Router) usage(x *exchange) (stamp []byte, inUse bool) {
+	stamp, _ = r.store.Get(stampPrefix + x.id)
+	r.store.Scan(bindingPrefix+x.id, func(string, []byte) bool {
+		inUse = true
+		return false
+	})
+	return stamp, inUse
+}

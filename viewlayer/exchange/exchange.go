@@ -1,0 +1,145 @@
+package exchange
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// Type says how an exchange chooses among its bindings.
+type Type string
+
+// The types, under the names that clients use.
+const (
+	Direct         Type = "direct"
+	Fanout         Type = "fanout"
+	Topic          Type = "topic"
+	Headers        Type = "headers"
+	ConsistentHash Type = "x-consistent-hash"
+	Random         Type = "x-random"
+)
+
+var types = []Type{Direct, Fanout, Topic, Headers, ConsistentHash, Random}
+
+const (
+	argAlternate    = "alternate-exchange"
+	argHashHeader   = "hash-header"
+	argHashProperty = "hash-property"
+
+	// reservedPrefix begins the names that AMQP keeps for the broker (AMQP 0-9-1, 1.6.2.1).
+	reservedPrefix = "amq."
+	// nameMax bounds names and routing keys: they are short strings in AMQP.
+	nameMax = 255
+	// argumentsMax bounds the arguments of an exchange or binding, which every node holds in memory.
+	argumentsMax = 64 << 10
+)
+
+// Declaration describes an exchange.
+type Declaration struct {
+	Namespace, Name string
+	Type            Type
+	Durable         bool
+	AutoDelete      bool // the exchange is deleted with the last binding of which it is the source
+	Internal        bool // clients cannot publish to the exchange
+	Arguments       message.Table
+}
+
+// exchange is a checked declaration. It never changes once it is in a table.
+type exchange struct {
+	Declaration
+	id  string // differs from that of every other exchange or topic; empty until it is stored
+	raw []byte // its value in the store
+
+	alternate    []byte // nil: none; empty: the default exchange
+	hashHeader   string
+	hashProperty string
+}
+
+// predeclared are the exchanges that every namespace has. Each is stored when it is first bound.
+var predeclared = map[string]*exchange{
+	"amq.direct":         {Declaration: Declaration{Type: Direct, Durable: true}},
+	"amq.fanout":         {Declaration: Declaration{Type: Fanout, Durable: true}},
+	"amq.topic":          {Declaration: Declaration{Type: Topic, Durable: true}},
+	"amq.headers":        {Declaration: Declaration{Type: Headers, Durable: true}},
+	"amq.match":          {Declaration: Declaration{Type: Headers, Durable: true}},
+	"amq.rabbitmq.trace": {Declaration: Declaration{Type: Topic, Durable: true, Internal: true}},
+}
+
+// newExchange checks a declaration and interprets its arguments.
+func newExchange(d Declaration) (*exchange, error) {
+	if !slices.Contains(types, d.Type) {
+		return nil, &TypeError{d.Type}
+	}
+	if err := checkLength("arguments", len(d.Arguments.Bytes()), argumentsMax); err != nil {
+		return nil, err
+	}
+	for _, name := range d.Type.arguments() {
+		if v, ok := d.Arguments.Get(name); ok && v.Type() != message.TypeText {
+			return nil, &ArgumentError{"arg '" + name + "'", fmt.Sprintf("its type is '%c', expected a text", v.Type())}
+		}
+	}
+	x := &exchange{Declaration: d, alternate: textOf(d.Arguments, argAlternate)}
+	if d.Type == ConsistentHash {
+		return x, x.parseHashArguments()
+	}
+	return x, nil
+}
+
+// arguments names the arguments that have an effect on an exchange of this type. All are texts.
+func (t Type) arguments() []string {
+	if t == ConsistentHash {
+		return []string{argAlternate, argHashHeader, argHashProperty}
+	}
+	return []string{argAlternate}
+}
+
+func checkLength(what string, length, most int) error {
+	if length > most {
+		return &ArgumentError{what, fmt.Sprintf("%d bytes, at most %d are allowed", length, most)}
+	}
+	return nil
+}
+
+// checkEquivalent returns an *InequivalentError if a second declaration differs. As in RabbitMQ,
+// arguments without an effect do not count.
+func (x *exchange) checkEquivalent(d *Declaration) error {
+	has, wanted := x.properties(), d.properties()
+	for i := range has {
+		if has[i] != wanted[i] {
+			return &InequivalentError{d.Namespace, d.Name, has[i].name, has[i].value, wanted[i].value}
+		}
+	}
+	return nil
+}
+
+type property struct{ name, value string }
+
+// properties lists what two declarations must agree on. The type is first, as it decides the rest.
+func (d *Declaration) properties() []property {
+	quoted := func(s string) string { return "'" + s + "'" }
+	list := []property{
+		{"type", quoted(string(d.Type))},
+		{"durable", quoted(strconv.FormatBool(d.Durable))},
+		{"auto_delete", quoted(strconv.FormatBool(d.AutoDelete))},
+		{"internal", quoted(strconv.FormatBool(d.Internal))},
+	}
+	for _, name := range d.Type.arguments() {
+		value := "none"
+		if text := textOf(d.Arguments, name); text != nil {
+			value = quoted(string(text))
+		}
+		list = append(list, property{name, value})
+	}
+	return list
+}
+
+func (x *exchange) key() string { return exchangeKey(x.Namespace, x.Name) }
+
+// exists is the condition that the exchange was not deleted.
+func (x *exchange) exists() logstore.Condition { return logstore.KeyIs(x.key(), x.raw) }
+
+func idText(id topic.ID) string { return string(id[:]) }

@@ -1,0 +1,91 @@
+package exchange
+
+import (
+	"bytes"
+	"slices"
+	"strings"
+
+	"github.com/polylog-broker/polylog/viewlayer/message"
+)
+
+// A term is what a binding can ask of a message's headers: a name with a canonical value, or a
+// name alone. A path of a headers exchange is a sorted list of terms, and matches a message that
+// has them all. So the cost of matching does not grow with the bindings that do not match.
+
+const argMatch = "x-match"
+
+// headerPaths returns one path of all terms for x-match=all, and one for each term for any.
+func headerPaths(arguments message.Table) ([]path, error) {
+	mode := "all"
+	if _, ok := arguments.Get(argMatch); ok {
+		mode = string(textOf(arguments, argMatch))
+	}
+	mode, withX := strings.CutSuffix(mode, "-with-x")
+	if mode != "all" && mode != "any" {
+		return nil, &ArgumentError{"arg '" + argMatch + "'", "expected the text all, any, all-with-x or any-with-x"}
+	}
+	var terms path
+	for it := arguments.Fields(); it.Next(); {
+		f := it.Field()
+		if string(f.Name) == argMatch || !withX && bytes.HasPrefix(f.Name, []byte("x-")) {
+			continue
+		}
+		term := appendName(nil, f.Name)
+		if !f.Value.IsVoid() { // a void value asks only that the header is there
+			term = appendCanonical(term, f.Value)
+		}
+		terms = append(terms, string(term))
+	}
+	slices.Sort(terms)
+	terms = slices.Compact(terms)
+	if mode == "all" {
+		return []path{terms}, nil
+	}
+	return slices.Collect(slices.Chunk(terms, 1)), nil
+}
+
+// headerTerms is the sorted terms of one message.
+type headerTerms struct {
+	list []string // borrowed from text
+	text []byte
+}
+
+// of returns the terms of a message's headers. It computes them once between two resets.
+func (h *headerTerms) of(headers message.Table) []string {
+	if len(h.list) > 0 {
+		return h.list
+	}
+	for it := headers.Fields(); it.Next(); {
+		f, start := it.Field(), len(h.text)
+		h.text = appendName(h.text, f.Name)
+		h.list = append(h.list, borrow(h.text[start:]))
+		h.text = appendCanonical(h.text, f.Value)
+		h.list = append(h.list, borrow(h.text[start:]))
+	}
+	slices.Sort(h.list)
+	h.list = slices.Compact(h.list)
+	return h.list
+}
+
+func (h *headerTerms) reset() { h.list, h.text = h.list[:0], h.text[:0] }
+
+// matchHeaders adds to found the nodes whose paths below n consist of the given terms only. At
+// each node it walks the shorter list, of children or of terms, and searches the other.
+func matchHeaders(n *node, terms []string, found *set[*node]) {
+	if n.targets.len() > 0 {
+		found.add(n)
+	}
+	if n.children.len() < len(terms) {
+		for term, child := range n.children.all {
+			if i, ok := slices.BinarySearch(terms, term); ok {
+				matchHeaders(child, terms[i+1:], found)
+			}
+		}
+		return
+	}
+	for i, term := range terms {
+		if child := n.children.get(term); child != nil {
+			matchHeaders(child, terms[i+1:], found)
+		}
+	}
+}

@@ -1,0 +1,154 @@
+package exchange
+
+import (
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// Route is where one message goes, and the memory that finding it out takes. It belongs to one
+// goroutine and is valid until it is used for the next message. The zero value is ready.
+type Route struct {
+	// Queues has each queue once. It is empty if the message is unroutable.
+	Queues []*topic.Topic
+	// Message is the message as it is to be stored: without its BCC header.
+	Message message.Published
+	// Version is that of the bindings that were used, or nil for the default exchange. In a cluster
+	// the caller commits under Version.Unchanged. After a conflict it calls Router.Refresh and
+	// routes again; it then needs no condition, since the node has caught up.
+	Version *Version
+	// Missed says that the default exchange found no queue for a routing key. The version does not
+	// cover queues, so in a cluster the caller calls Router.CatchUp and routes again.
+	Missed bool
+
+	address
+	reached   set[topic.ID]
+	exchanges set[*exchange] // that the message has reached; each routes it once, which ends cycles
+	found     set[*node]     // the matching bindings of one exchange
+	matcher   topicMatcher
+	terms     headerTerms
+	buffer    []byte
+}
+
+// Route finds the queues of a message: by its routing key and those in its CC and BCC headers,
+// through bindings to queues and exchanges, and through alternate exchanges. Errors: *UnknownError,
+// *InternalError, *InternalTopicError, *ArgumentError, *message.PropertiesError.
+func (r *Router) Route(namespace string, m *message.Published, to *Route) error {
+	to.Queues, to.Message, to.Version, to.Missed = to.Queues[:0], *m, nil, false
+	to.reached.reset()
+	if err := to.address.read(&to.Message); err != nil {
+		return err
+	}
+	if len(m.Exchange) == 0 {
+		return r.routeByName(namespace, to)
+	}
+	t := r.table.Load()
+	x := to.lookUp(t, namespace, m.Exchange)
+	switch {
+	case x == nil:
+		return &UnknownError{namespace, string(m.Exchange)}
+	case x.Internal:
+		return &InternalError{namespace, string(m.Exchange)}
+	}
+	to.Version = t.version
+	to.terms.reset()
+	to.exchanges.reset()
+	to.exchanges.add(x)
+	for i := 0; i < len(to.exchanges.list); i++ {
+		if err := r.routeThrough(t, to.exchanges.list[i], to); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// routeByName is the default exchange: each routing key names a queue.
+func (r *Router) routeByName(namespace string, to *Route) error {
+	for _, key := range to.keys {
+		t, err := r.topics.FindBytes(namespace, key)
+		switch _, unknown := err.(*topic.UnknownError); {
+		case unknown:
+			to.Missed = true
+		case err != nil:
+			return err
+		case t.Internal:
+			return &InternalTopicError{t.Name}
+		default:
+			to.addQueue(t)
+		}
+	}
+	return nil
+}
+
+// routeThrough follows the matching bindings of one exchange, or else its alternate exchange.
+func (r *Router) routeThrough(t *table, x *exchange, to *Route) error {
+	if root := t.tries.get(x.id); root != nil && r.match(t, x, root, to) || x.alternate == nil {
+		return nil
+	}
+	if len(x.alternate) == 0 {
+		return r.routeByName(x.Namespace, to)
+	}
+	if alternate := to.lookUp(t, x.Namespace, x.alternate); alternate != nil {
+		to.exchanges.add(alternate)
+	}
+	return nil
+}
+
+// match adds the destinations of an exchange's matching bindings, and reports whether it has any.
+func (r *Router) match(t *table, x *exchange, root *node, to *Route) (matched bool) {
+	switch x.Type {
+	case Random:
+		return to.add(t, r.pickAtRandom(root))
+	case ConsistentHash:
+		to.buffer = x.appendHashed(to.buffer[:0], to.Message.RoutingKey, &to.properties)
+		return to.add(t, pickByHash(root, to.buffer))
+	case Fanout:
+		to.found.add(root)
+	case Headers:
+		matchHeaders(root, to.terms.of(to.properties.Headers), &to.found)
+	case Topic:
+		for _, key := range to.keys {
+			to.matcher.match(root, borrow(key), &to.found)
+		}
+	case Direct:
+		for _, key := range to.keys {
+			if n := root.children.get(borrow(key)); n != nil {
+				to.found.add(n)
+			}
+		}
+	}
+	for _, n := range to.found.list {
+		for _, target := range n.targets.all {
+			matched = to.add(t, target.destination) || matched
+		}
+	}
+	to.found.reset()
+	return matched
+}
+
+// add sends the message on to a destination, and reports false if the destination is gone.
+func (to *Route) add(t *table, d *destination) bool {
+	if d.queue != nil {
+		to.addQueue(d.queue)
+		return true
+	}
+	x := t.byID.get(d.id)
+	if x != nil {
+		to.exchanges.add(x)
+	}
+	return x != nil
+}
+
+func (to *Route) addQueue(q *topic.Topic) {
+	if to.reached.add(q.ID) {
+		to.Queues = append(to.Queues, q)
+	}
+}
+
+// lookUp returns the exchange of a name, or nil.
+func (to *Route) lookUp(t *table, namespace string, name []byte) *exchange {
+	to.buffer = appendExchangeKey(to.buffer[:0], namespace, name)
+	if x := t.byKey.get(borrow(to.buffer)); x != nil {
+		return x
+	}
+	return predeclared[string(name)]
+}

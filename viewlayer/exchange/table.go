@@ -1,0 +1,179 @@
+package exchange
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"strings"
+	"sync"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// table is the exchanges and bindings at one point of the order. It never changes, so Route reads
+// it without a lock. Its successor shares with it all that did not change.
+type table struct {
+	version *Version
+	byKey   frozen[*exchange] // by their keys in the store
+	byID    frozen[*exchange]
+	tries   frozen[*node] // the bindings, by the id of their source
+}
+
+// Version names one state of all exchanges and bindings. A version never comes back.
+type Version struct{ stamp []byte }
+
+// Unchanged is the condition that no exchange or binding has changed since this version.
+func (v *Version) Unchanged() logstore.Condition { return stampIs(versionKey, v.stamp) }
+
+// IsOutdated reports whether this node already knows of a change since the version.
+func (r *Router) IsOutdated(v *Version) bool {
+	stamp, _ := r.store.Get(versionKey)
+	return !bytes.Equal(stamp, v.stamp)
+}
+
+// destination is a queue or exchange that bindings lead to.
+type destination struct {
+	id, name   string
+	isExchange bool
+	// queue is nil for an exchange, and for a queue that was gone when its binding was loaded. The
+	// topic is looked up only once, because its shards never change.
+	queue *topic.Topic
+	// bindings holds the stored bindings by their keys. The mirror's lock guards it.
+	bindings map[string][]byte
+}
+
+// mirror builds tables from the changes of the store's keys.
+type mirror struct {
+	mu           sync.Mutex
+	watcher      *logstore.Watcher
+	next         table
+	destinations map[string]*destination // by id
+	sources      map[string]int          // the number of bindings, by the id of their source
+	incomplete   bool                    // a key was unreadable; a later version may have written it
+}
+
+// restart empties the mirror. The new watcher begins with all keys that exist.
+func (m *mirror) restart(s *logstore.Store) {
+	m.watcher, m.next, m.incomplete = s.Watch(routingPrefix), table{version: &Version{}}, false
+	m.destinations, m.sources = map[string]*destination{}, map[string]int{}
+}
+
+// Refresh makes Route see every change that this node's store has applied. Only the changes of
+// other nodes need it.
+func (r *Router) Refresh() { r.inspect(func(*mirror) {}) }
+
+// inspect brings mirror and table up to date, and calls f with the mirror's lock held.
+func (r *Router) inspect(f func(*mirror)) {
+	noWait, cancel := context.WithCancel(context.Background())
+	cancel()
+	m := &r.mirror
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for {
+		e, err := m.watcher.Next(noWait)
+		if errors.Is(err, logstore.ErrWatchLagged) {
+			m.restart(r.store)
+			continue
+		}
+		if err != nil {
+			break
+		}
+		if err := m.apply(e, r.topics); err != nil {
+			m.incomplete = true
+			r.logf("routing ignores the key %q: %v", e.Key, err)
+		}
+	}
+	r.table.Store(new(m.next))
+	f(m)
+}
+
+func (m *mirror) apply(e logstore.Event, topics *topic.Catalog) error {
+	switch {
+	case e.Key == versionKey:
+		m.next.version = &Version{e.Value}
+	case strings.HasPrefix(e.Key, exchangePrefix):
+		return m.applyExchange(e)
+	case strings.HasPrefix(e.Key, bindingPrefix) && len(e.Key) == bindingKeyLength:
+		if err := m.removeBinding(e.Key); err != nil || e.Removed {
+			return err
+		}
+		return m.addBinding(e.Key, e.Value, topics)
+	}
+	return nil
+}
+
+func (m *mirror) applyExchange(e logstore.Event) error {
+	t := &m.next
+	if old := t.byKey.get(e.Key); old != nil {
+		t.byKey, t.byID = t.byKey.without(e.Key), t.byID.without(old.id)
+	}
+	if e.Removed {
+		return nil
+	}
+	x, err := decodeExchange(e.Value)
+	if err == nil {
+		t.byKey, t.byID = t.byKey.with(e.Key, x), t.byID.with(x.id, x)
+	}
+	return err
+}
+
+func (m *mirror) addBinding(key string, raw []byte, topics *topic.Catalog) error {
+	b, paths, err := loadBinding(raw)
+	if err != nil {
+		return err
+	}
+	source, id := bindingEnds(key)
+	d := m.destinations[id]
+	if d == nil {
+		d = &destination{id: id, name: b.Destination, isExchange: b.ToExchange, bindings: map[string][]byte{}}
+		if !b.ToExchange {
+			d.queue, err = topics.FindID(topic.ID([]byte(id)))
+			if err != nil && !errors.As(err, new(*topic.UnknownIDError)) {
+				return err
+			}
+		}
+		m.destinations[id] = d
+	}
+	d.bindings[key] = raw
+	m.count(source, paths, d, +1)
+	return nil
+}
+
+func (m *mirror) removeBinding(key string) error {
+	source, id := bindingEnds(key)
+	d := m.destinations[id]
+	if d == nil || d.bindings[key] == nil {
+		return nil
+	}
+	_, paths, err := loadBinding(d.bindings[key])
+	if err != nil {
+		return err
+	}
+	if delete(d.bindings, key); len(d.bindings) == 0 {
+		delete(m.destinations, id)
+	}
+	m.count(source, paths, d, -1)
+	return nil
+}
+
+func loadBinding(raw []byte) (Binding, []path, error) {
+	sourceType, b, err := decodeBinding(raw)
+	if err != nil {
+		return b, nil, err
+	}
+	paths, err := sourceType.paths(&b)
+	return b, paths, err
+}
+
+// count adds a binding to the trie of its source (delta is +1), or removes it (-1).
+func (m *mirror) count(source string, paths []path, d *destination, delta int) {
+	if m.sources[source] += delta; m.sources[source] == 0 {
+		delete(m.sources, source)
+	}
+	root := m.next.tries.get(source)
+	for _, p := range paths {
+		root = root.changed(p, d, delta)
+	}
+	m.next.tries = withNode(m.next.tries, source, root)
+}
