@@ -58,6 +58,48 @@ func (c *cleaner) account() (seq uint64, err error) {
 	return seq, nil
 }
 
+// measurement is what a walk through the index of a segment with shared batches has found.
+type measurement struct {
+	live      uint64 // offsets at that time; 0: there was no walk yet
+	deadBytes int64  // that rewriting the segment would give back
+}
+
+// useBytes is roughly what a shard's use of a batch takes in the metadata and in the index.
+const useBytes = 16
+
+// needsMeasuring reports whether rewriting a segment with shared batches may have become worth it:
+// half of its offsets are deleted, and a quarter of those that the last measurement saw.
+func (g *sealedSegment) needsMeasuring() bool {
+	return g.header.Shares && g.live > 0 && g.live*2 <= g.offsets() &&
+		(g.measured.live == 0 || g.live*4 <= g.measured.live*3)
+}
+
+// measure finds out how many bytes are dead in the segments that need it.
+func (c *cleaner) measure() error {
+	s := c.s
+	s.mu.RLock()
+	sealed := s.segs.sealed
+	s.mu.RUnlock()
+	for _, g := range sealed {
+		if !g.needsMeasuring() || c.skip[g.name] {
+			continue
+		}
+		s.mu.Lock()
+		st := s.st.snapshot()
+		s.mu.Unlock()
+		uses, _, err := liveUses(s.files, g, st)
+		if err != nil {
+			c.skip[g.name] = true
+			return err
+		}
+		_, live := uses.bytes()
+		s.mu.Lock()
+		g.measured = measurement{g.live, max(0, g.size-live-int64(len(uses.list))*useBytes)}
+		s.mu.Unlock()
+	}
+	return nil
+}
+
 // subtract takes freed ranges off the counted segments: live gets the new counts.
 func (c *cleaner) subtract(sealed []*sealedSegment, freed map[Shard][]Range, live map[*sealedSegment]uint64) error {
 	for sh, ranges := range freed {

@@ -18,13 +18,16 @@ func (c *checker) measure() error {
 		if err := c.ctx.Err(); err != nil {
 			return err
 		}
-		err := walkLive(c.files, g, c.st, func(l segment.Loc, live int64, _ []Range) {
-			liveBytes := int64(l.Size) * live / int64(l.Span)
-			r.LiveBytes += liveBytes
-			r.DeadBytes += int64(l.Size) - liveBytes
+		var uses batchUses
+		err := walkLive(c.files, g, c.st, func(l segment.Loc, live int64, runs []Range) {
+			uses.add(l, runs)
 			r.DeadRecords += int64(l.Span) - live
 		})
 		c.indexUnreadable(err)
+		uses.sort()
+		all, live := uses.bytes()
+		r.LiveBytes += live
+		r.DeadBytes += all - live
 	}
 	c.st.shards.all(func(id Shard, sh *shard) bool {
 		live := sh.live()

@@ -61,6 +61,7 @@ func (c *checker) checkSegment(i int, g *foundSegment) error {
 	c.lastSeq = max(c.lastSeq, s.lastSeq, g.header.LastSeq)
 	r := c.report
 	r.Segments++
+	r.Format = max(r.Format, g.header.Version())
 	r.SegmentBytes += g.size
 	if g.index != nil {
 		r.Sealed++
@@ -278,6 +279,12 @@ func (s *segmentScan) checkBatches(e *segment.Entry) {
 		}
 		r.Batches++
 		r.Records += int64(o.batch.Count())
+		if o.shared {
+			if !s.g.header.Shares && s.g.headErr == nil {
+				r.problem(s.g.name, int64(e.Pos), "shard %d shares a batch in a file of format version 1", o.shard)
+			}
+			continue // the records were read for the first shard
+		}
 		err := o.batch.Validate(record.Limits{})
 		switch {
 		case errors.Is(err, record.ErrTooLarge):

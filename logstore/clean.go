@@ -85,6 +85,9 @@ func (c *cleaner) round() error {
 		if err != nil {
 			return err
 		}
+		if err := c.measure(); err != nil {
+			return err
+		}
 		dead, rewrite := c.choose()
 		if len(dead) == 0 && len(rewrite) == 0 {
 			return nil
@@ -127,6 +130,7 @@ func (c *cleaner) choose() (dead, rewrite []*sealedSegment) {
 	var (
 		run         []*sealedSegment
 		runLive     int64
+		runSize     int64
 		runDeadMost bool
 		blocked     int64 // bytes that a checkpoint holds back
 	)
@@ -134,7 +138,7 @@ func (c *cleaner) choose() (dead, rewrite []*sealedSegment) {
 		if rewrite == nil && (runDeadMost || len(run) >= smallRun) {
 			rewrite = run
 		}
-		run, runLive, runDeadMost = nil, 0, false
+		run, runLive, runSize, runDeadMost = nil, 0, 0, false
 	}
 	for _, g := range sealed {
 		if !g.counted || g.live > 0 && c.skip[g.name] {
@@ -142,7 +146,7 @@ func (c *cleaner) choose() (dead, rewrite []*sealedSegment) {
 			continue
 		}
 		live := g.liveBytes()
-		mostlyDead := g.live*2 <= g.offsets() && g.size-live > 4<<10
+		mostlyDead := g.live*2 <= g.offsets() && live*2 <= g.size && g.size-live > 4<<10
 		small := live < s.opts.SegmentBytes/4
 		if !mostlyDead && !small {
 			end()
@@ -160,11 +164,13 @@ func (c *cleaner) choose() (dead, rewrite []*sealedSegment) {
 			end()
 			continue
 		}
-		if runLive+live > limit {
+		// The live bytes are an estimate. The sizes keep the new file within the format's limit.
+		if runLive+live > limit || runSize+g.size > maxSegmentBytes {
 			end()
 		}
 		run = append(run, g)
 		runLive += live
+		runSize += g.size
 		runDeadMost = runDeadMost || mostlyDead
 	}
 	end()

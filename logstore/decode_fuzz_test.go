@@ -30,6 +30,7 @@ func everyTxn() []Txn {
 	big := record.Empty(0, 1<<20, 5, nil)
 	return []Txn{
 		{},
+		{Do: slices.Concat(sharedBy(batchOf(1, "a", "b"), 300, 1, 2), sharedBy(big, 1), sharedBy(big, 2, 2))},
 		{Do: []Op{AppendBatch(1, batchOf(1000, "a", "b"))}},
 		{Do: []Op{AppendBatch(1, batchOf(1000, "a")), AppendBatch(300, batchOf(-1, "", "c")), AppendBatch(1, big)}},
 		{Do: []Op{Delete(1, Range{0, 1}, Range{5, 900}, Range{2, 3}), Delete(2), TrimBefore(1, 1<<40)}},
@@ -59,9 +60,9 @@ func encodedEntry(t *Txn) (meta, body []byte) {
 	appends := 0
 	for i := range t.Do {
 		if t.Do[i].kind == opAppend {
-			at := len(body)
-			body = append(body, t.Do[i].batch.Bytes()...)
-			record.SetBase(body[at:], out.bases[appends], 0)
+			if !t.sharesAt(i) {
+				body = appendStored(body, t.Do[i].batch, out.bases[appends], t.sharesAt(i+1))
+			}
 			appends++
 		}
 	}
@@ -91,13 +92,13 @@ func repairEntry(meta, body []byte) {
 				return
 			}
 			repairBatch(body[:size])
-			record.SetBase(body, int64(base), 0)
+			record.SetBase(body, int64(base), storedEpoch(len(d.b) > 0 && opKind(d.b[0]) == opShare))
 			copy(crc[:4], binary.LittleEndian.AppendUint32(nil, binary.BigEndian.Uint32(body[17:])))
 			body = body[size:]
 		case opDelete:
 			d.uvarint()
 			d.ranges()
-		case opTrimBefore:
+		case opTrimBefore, opShare:
 			d.uvarint()
 			d.uvarint()
 		case opPut:
@@ -151,10 +152,12 @@ func checkDecodedEntry(t *testing.T, e *segment.Entry) {
 		}
 		switch o.kind {
 		case opAppend:
-			if int(o.pos) != int(e.BodyPos())+len(body) || o.batch.LastOffset() < o.base {
+			if !o.shared {
+				body = append(body, o.batch.Bytes()...)
+			}
+			if int(o.pos)+o.batch.Len() != int(e.BodyPos())+len(body) || o.base+int64(o.batch.LastOffsetDelta()) < o.base {
 				t.Fatalf("the batch at %d goes from %d to %d", o.pos, o.base, o.batch.LastOffset())
 			}
-			body = append(body, o.batch.Bytes()...)
 			out.bases = append(out.bases, o.base)
 		case opCreateShard:
 			out.shards = append(out.shards, o.shard)
@@ -214,7 +217,7 @@ func FuzzDecodeProposal(f *testing.F) {
 				var limit *LimitError
 				var invalid *InvalidError
 				known := errors.As(err, &limit) || errors.As(err, &invalid) || errors.Is(err, errBadProposal)
-				if !known && (len(b) == 0 || b[0] <= proposalVersion) {
+				if !known && (len(b) == 0 || b[0] <= ProposalVersion) {
 					t.Fatalf("only a newer version may stop a node that reads the order: %v", err)
 				}
 				return

@@ -21,6 +21,7 @@ import (
 //	  remove       length and bytes of the key
 //	  create shard number, length and bytes of the key
 //	  drop shard   shard
+//	  share        shard, base offset; the batch is that of the operation before
 const (
 	entryOverhead = segment.EntryHeaderSize
 	opOverhead    = 1 + 10 + 10 + 5 + 4 // the most that the fixed fields of an operation take
@@ -34,7 +35,11 @@ func encodeMeta(dst []byte, t *Txn, out *outcome) []byte {
 		dst = append(dst, byte(o.kind))
 		switch o.kind {
 		case opAppend:
-			dst = encodeAppended(dst[:len(dst)-1], o.shard, out.bases[appends], o.batch.Len(), o.batch.CRC())
+			if t.sharesAt(i) {
+				dst = encodeShared(dst[:len(dst)-1], o.shard, out.bases[appends])
+			} else {
+				dst = encodeAppended(dst[:len(dst)-1], o.shard, out.bases[appends], o.batch.Len(), o.batch.CRC())
+			}
 			appends++
 		case opDelete:
 			dst = binary.AppendUvarint(dst, uint64(o.shard))
@@ -66,6 +71,13 @@ func encodeAppended(dst []byte, sh Shard, base int64, size int, crc uint32) []by
 	dst = binary.AppendUvarint(dst, uint64(base))
 	dst = binary.AppendUvarint(dst, uint64(size))
 	return binary.LittleEndian.AppendUint32(dst, crc)
+}
+
+// encodeShared appends an append that shares the batch of the operation before it.
+func encodeShared(dst []byte, sh Shard, base int64) []byte {
+	dst = append(dst, byte(opShare))
+	dst = binary.AppendUvarint(dst, uint64(sh))
+	return binary.AppendUvarint(dst, uint64(base))
 }
 
 // locOf says where a batch lies: at pos in the file, its records from offset base on.
@@ -107,7 +119,7 @@ func decodeEntry(e *segment.Entry, ops []appliedOp) ([]appliedOp, error) {
 		if n == MaxOps {
 			return ops, fmt.Errorf("entry %d has more than %d operations", e.Seq, MaxOps)
 		}
-		if e.Kind == segment.KindKept && o.kind != opAppend {
+		if e.Kind == segment.KindKept && o.kind != opAppend && o.kind != opShare {
 			return ops, fmt.Errorf("entry %d keeps batches and has an operation of kind %d", e.Seq, o.kind)
 		}
 		switch o.kind {
@@ -121,16 +133,26 @@ func decodeEntry(e *segment.Entry, ops []appliedOp) ([]appliedOp, error) {
 			if size > uint64(len(body)) {
 				return ops, fmt.Errorf("a batch of shard %d claims %d bytes, %d are left of the entry", o.shard, size, len(body))
 			}
+			shared := len(d.b) > 0 && opKind(d.b[0]) == opShare
 			b, rest, err := record.Parse(body[:size])
 			switch {
 			case err != nil:
 				return ops, fmt.Errorf("batch at offset %d of shard %d: %w", o.base, o.shard, err)
-			case len(rest) != 0 || b.BaseOffset() != o.base || b.CRC() != crc || b.LeaderEpoch() != 0:
+			case len(rest) != 0 || b.BaseOffset() != o.base || b.CRC() != crc || b.LeaderEpoch() != storedEpoch(shared):
 				return ops, fmt.Errorf("batch at offset %d of shard %d: its header says offset %d, CRC %08x, leader epoch %d and %d bytes; the entry says CRC %08x and %d bytes",
 					o.base, o.shard, b.BaseOffset(), b.CRC(), b.LeaderEpoch(), b.Len(), crc, size)
 			}
 			o.batch, o.pos = b, pos
 			body, pos = body[size:], pos+uint32(size)
+		case opShare:
+			if n == 0 || ops[len(ops)-1].kind != opAppend {
+				return ops, fmt.Errorf("operation %d of entry %d shares a batch, and follows no append", n, e.Seq)
+			}
+			o = ops[len(ops)-1]
+			o.shared, o.shard, o.base = true, d.shard(), d.offset()
+			if o.base >= math.MaxInt64-int64(o.batch.LastOffsetDelta()) {
+				d.fail()
+			}
 		case opDelete:
 			o.shard = d.shard()
 			o.ranges = d.ranges()

@@ -31,6 +31,7 @@ func newSparseOrder(r *rand.Rand) *sparseOrder {
 	return &sparseOrder{r: r, last: r.Uint64N(1 << 50), grown: make(chan struct{})}
 }
 
+func (o *sparseOrder) CanShare() bool      { return true }
 func (o *sparseOrder) Attach(*Store) error { return nil }
 func (o *sparseOrder) Available() error    { return nil }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -19,6 +20,7 @@ type sharedOrder struct {
 	proposals [][]byte
 	grown     chan struct{} // closed and replaced when the list grows
 	stall     error         // what Follow fails with now and then
+	hasOld    atomic.Bool   // a follower reads format version 1 only
 }
 
 func newSharedOrder() *sharedOrder { return &sharedOrder{grown: make(chan struct{})} }
@@ -34,6 +36,7 @@ func (o *sharedOrder) Propose(_ context.Context, p []byte) error {
 	return nil
 }
 
+func (o *sharedOrder) CanShare() bool      { return !o.hasOld.Load() }
 func (o *sharedOrder) Attach(*Store) error { return nil }
 func (o *sharedOrder) Available() error    { return nil }
 

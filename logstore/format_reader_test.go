@@ -59,7 +59,8 @@ type readerLoc struct {
 
 // tellSegment reads a segment file.
 func tellSegment(b []byte) (lines []string) {
-	insist(string(b[:8]) == "PLOGSEG1" && le.Uint32(b[8:]) == 1 && crc(b[:60]) == le.Uint32(b[60:]), "header %x", b[:64])
+	version := le.Uint32(b[8:])
+	insist(string(b[:8]) == "PLOGSEG1" && (version == 1 || version == 2) && crc(b[:60]) == le.Uint32(b[60:]), "header %x", b[:64])
 	lines = append(lines, fmt.Sprintf("segment %d generation %d covers to %d, after entry %d, up to entry %d, %d live",
 		le.Uint64(b[16:]), le.Uint32(b[12:]), le.Uint64(b[24:]), le.Uint64(b[32:]), le.Uint64(b[40:]), le.Uint64(b[48:])))
 
@@ -78,6 +79,7 @@ func tellSegment(b []byte) (lines []string) {
 			break
 		}
 		words, size := tellEntry(b, pos, le.Uint32(b[56:]), &locs)
+		insist(version == 2 || !strings.Contains(words, "; share with "), "sharing in version 1, at %d", pos)
 		lines = append(lines, words)
 		pos += size
 	}
@@ -114,6 +116,14 @@ func tellOp(meta, batches *fields, at func() int, locs *[]readerLoc) string {
 		batch := batches.take(int(size))
 		words, span, newest := tellBatch(batch, int64(base), sum)
 		*locs = append(*locs, readerLoc{shard, uint64(pos), size, uint64(span), int64(base), newest})
+		epoch := uint32(0)
+		for len(meta.b) > 0 && meta.b[0] == 8 {
+			meta.u8()
+			l := readerLoc{meta.uvarint(), uint64(pos), size, uint64(span), int64(meta.uvarint()), newest}
+			*locs, epoch = append(*locs, l), 1
+			words += fmt.Sprintf("; share with %d from %d", l.shard, l.base)
+		}
+		insist(binary.BigEndian.Uint32(batch[12:]) == epoch, "leader epoch of the batch at %d", pos)
 		return fmt.Sprintf("append to %d %s", shard, words)
 	case 2:
 		words := fmt.Sprintf("delete from %d", meta.uvarint())
@@ -142,7 +152,7 @@ func tellOp(meta, batches *fields, at func() int, locs *[]readerLoc) string {
 // tellBatch reads a Kafka v2 batch. Of compressed records it tells only that they are, and of many the first and the last.
 func tellBatch(b []byte, base int64, sum uint32) (words string, span, newest int64) {
 	be := binary.BigEndian
-	insist(int64(be.Uint64(b)) == base && int(be.Uint32(b[8:])) == len(b)-12 && be.Uint32(b[12:]) == 0 && b[16] == 2, "batch header %x", b[:61])
+	insist(int64(be.Uint64(b)) == base && int(be.Uint32(b[8:])) == len(b)-12 && b[16] == 2, "batch header %x", b[:61])
 	insist(be.Uint32(b[17:]) == sum && crc(b[21:]) == sum, "CRC of the batch at offset %d", base)
 	attributes := be.Uint16(b[21:])
 	span, newest = int64(be.Uint32(b[23:]))+1, int64(be.Uint64(b[35:]))

@@ -143,15 +143,15 @@ func makeGolden(t *testing.T) map[string][]byte {
 	return files
 }
 
-func readGolden(t *testing.T) map[string][]byte {
+func readGolden(t *testing.T, dir string) map[string][]byte {
 	t.Helper()
-	entries, err := os.ReadDir(formatDir)
+	entries, err := os.ReadDir(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
 	files := map[string][]byte{}
 	for _, e := range entries {
-		if files[e.Name()], err = os.ReadFile(filepath.Join(formatDir, e.Name())); err != nil {
+		if files[e.Name()], err = os.ReadFile(filepath.Join(dir, e.Name())); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -162,21 +162,26 @@ func readGolden(t *testing.T) map[string][]byte {
 // older ones, may not read what this one writes; then the format needs a new version, and the golden files of this one stay.
 func TestFormatIsWrittenAsEver(t *testing.T) {
 	t.Parallel()
-	made := makeGolden(t)
+	expectGolden(t, formatDir, makeGolden(t))
+}
+
+// expectGolden compares files with those in a golden directory.
+func expectGolden(t *testing.T, dir string, made map[string][]byte) {
+	t.Helper()
 	if *update {
-		if err := os.RemoveAll(formatDir); err != nil {
+		if err := os.RemoveAll(dir); err != nil {
 			t.Fatal(err)
 		}
-		if err := os.MkdirAll(formatDir, 0o755); err != nil {
+		if err := os.MkdirAll(dir, 0o755); err != nil {
 			t.Fatal(err)
 		}
 		for name, b := range made {
-			if err := os.WriteFile(filepath.Join(formatDir, name), b, 0o644); err != nil {
+			if err := os.WriteFile(filepath.Join(dir, name), b, 0o644); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
-	golden := readGolden(t)
+	golden := readGolden(t, dir)
 	if got, want := slices.Sorted(maps.Keys(made)), slices.Sorted(maps.Keys(golden)); !slices.Equal(got, want) {
 		t.Fatalf("files %q, want %q", got, want)
 	}
@@ -235,7 +240,12 @@ const formatTold = `0000000000000001-1.seg
 
 func TestFormatIsAsTheDocumentSays(t *testing.T) {
 	t.Parallel()
-	files := readGolden(t)
+	expectTold(t, readGolden(t, formatDir), formatTold)
+}
+
+// expectTold compares what the second reader finds in the files with a transcript.
+func expectTold(t *testing.T, files map[string][]byte, transcript string) {
+	t.Helper()
 	var told strings.Builder
 	for _, name := range slices.Sorted(maps.Keys(files)) {
 		tell := tellSegment
@@ -247,7 +257,7 @@ func TestFormatIsAsTheDocumentSays(t *testing.T) {
 			fmt.Fprintf(&told, "\t%s\n", line)
 		}
 	}
-	got, want := strings.Split(told.String(), "\n"), strings.Split(formatTold, "\n")
+	got, want := strings.Split(told.String(), "\n"), strings.Split(transcript, "\n")
 	for i := range max(len(got), len(want)) {
 		g, w := "", ""
 		if i < len(got) {
@@ -336,10 +346,10 @@ func TestSecondReaderReadsWhatRandomLivesLeave(t *testing.T) {
 	}
 }
 
-func TestDirectoryOfThisVersionOpensAndReads(t *testing.T) {
+func TestDirectoryOfVersion1OpensAndReads(t *testing.T) {
 	t.Parallel()
 	disk := vfs.NewMem()
-	for name, b := range readGolden(t) {
+	for name, b := range readGolden(t, formatDir) {
 		if err := disk.Put("d/"+name, b); err != nil {
 			t.Fatal(err)
 		}

@@ -4,7 +4,6 @@ import (
 	"runtime"
 	"time"
 
-	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/logstore/segment"
 )
 
@@ -63,6 +62,9 @@ type orderer struct {
 	retry   time.Time    // when to ask again then
 	// emergency: the disk is full and the reserve in use; only what makes room is taken.
 	emergency bool
+	// sharing: a transaction with a shared batch has come, so new segments get format version 2.
+	// Until then the log stays readable for a program that knows version 1 only.
+	sharing bool
 }
 
 // fullRetry is how often a full disk is asked for room.
@@ -238,6 +240,12 @@ func (o *orderer) fits(r *request, squeeze bool) stop {
 	if seg == nil || o.keptOut(r) {
 		return stopRoll
 	}
+	if !seg.shares && r.txn.shares() {
+		o.sharing = true
+		if seg.firstSeq != 0 {
+			return stopRoll // the header is written, with version 1
+		}
+	}
 	room := seg.room(r.txn.batches())
 	if !squeeze {
 		room -= seg.capacity / 32
@@ -267,7 +275,7 @@ func (o *orderer) enter(r *request) {
 	if len(g.buf) == 0 {
 		g.seg, g.pos = seg, seg.pos
 		if seg.firstSeq == 0 {
-			g.pos = 0
+			g.pos, seg.shares = 0, o.sharing
 			g.buf = seg.header().AppendTo(g.buf)
 		}
 	}
@@ -278,16 +286,18 @@ func (o *orderer) enter(r *request) {
 	g.buf = append(g.buf, make([]byte, segment.EntryHeaderSize)...)
 	g.buf = encodeMeta(g.buf, t, &o.out)
 	meta := len(g.buf) - start - segment.EntryHeaderSize
-	appends := 0
+	appends, body := 0, 0
 	for i := range t.Do {
 		op := &t.Do[i]
 		if op.kind != opAppend {
 			continue
 		}
-		base, body := o.out.bases[appends], len(g.buf)
+		base := o.out.bases[appends]
 		appends++
-		g.buf = append(g.buf, op.batch.Bytes()...)
-		record.SetBase(g.buf[body:], base, 0)
+		if !t.sharesAt(i) {
+			body = len(g.buf)
+			g.buf = appendStored(g.buf, op.batch, base, t.sharesAt(i+1))
+		}
 		tail := &s.st.shards.own(op.shard).local
 		tail.advance(uint32(seg.id))
 		seg.index.Append(&tail.chain, locOf(op.shard, base, op.batch, seg.pos+uint32(body-start)))

@@ -163,6 +163,12 @@ func (g *txns) txn(m *model) Txn {
 		used[o.shard] = used[o.shard] || isShardOp
 		dropped[o.shard] = dropped[o.shard] || o.kind == opDropShard
 		t.Do = append(t.Do, o)
+		for o.kind == opAppend && g.r.IntN(5) < 2 {
+			if sh := g.shard(m); !dropped[sh] { // it may be the same shard again
+				used[sh] = true
+				t.Do = append(t.Do, ShareBatch(sh, o.batch))
+			}
+		}
 	}
 	return t
 }
@@ -342,6 +348,9 @@ func readAll(s *Store, sh Shard, from int64, max int) (map[int64]string, error) 
 			return nil, err
 		}
 		for _, b := range c.Batches {
+			if b.LeaderEpoch() != 0 {
+				return nil, fmt.Errorf("the batch at offset %d has leader epoch %d", b.BaseOffset(), b.LeaderEpoch())
+			}
 			it := b.Iter(nil)
 			for it.Next() {
 				if it.Offset() <= last {

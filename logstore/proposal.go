@@ -8,8 +8,21 @@ import (
 	"github.com/polylog-broker/polylog/logstore/record"
 )
 
-// proposalVersion is the first byte of an encoded proposal. An unknown one is refused, so that a node never half-understands another.
-const proposalVersion = 1
+// The first byte of an encoded proposal is the lowest version that can express it. An unknown one
+// is refused, so that a node never half-understands another.
+const (
+	plainProposal = 1
+	// ProposalVersion is the highest version that this program reads. Version 2 adds shared batches.
+	ProposalVersion = 2
+)
+
+// VersionOf returns the version of an encoded proposal, or 0 if the proposal is empty.
+func VersionOf(proposal []byte) int {
+	if len(proposal) == 0 {
+		return 0
+	}
+	return int(proposal[0])
+}
 
 // errBadProposal means that a batch in a proposal is damaged.
 var errBadProposal = errors.New("bad proposal")
@@ -21,7 +34,11 @@ var errBadProposal = errors.New("bad proposal")
 //
 // with the absent fields of a kind left out.
 func encodeProposal(dst []byte, id ProposalID, t *Txn) []byte {
-	dst = append(dst, proposalVersion)
+	version := byte(plainProposal)
+	if t.shares() {
+		version = ProposalVersion
+	}
+	dst = append(dst, version)
 	dst = binary.LittleEndian.AppendUint64(dst, id.Writer)
 	dst = binary.LittleEndian.AppendUint64(dst, id.Number)
 	dst = binary.AppendUvarint(dst, uint64(len(t.If)))
@@ -43,6 +60,10 @@ func encodeProposal(dst []byte, id ProposalID, t *Txn) []byte {
 	dst = binary.AppendUvarint(dst, uint64(len(t.Do)))
 	for i := range t.Do {
 		o := &t.Do[i]
+		if t.sharesAt(i) {
+			dst = binary.AppendUvarint(append(dst, byte(opShare)), uint64(o.shard))
+			continue
+		}
 		dst = append(dst, byte(o.kind))
 		switch o.kind {
 		case opAppend:
@@ -71,12 +92,13 @@ func encodeProposal(dst []byte, id ProposalID, t *Txn) []byte {
 // decodeProposal reads a proposal. The transaction points into b.
 func decodeProposal(b []byte) (id ProposalID, t Txn, err error) {
 	d := decoder{b: b}
-	switch v := d.byte(); v {
-	case proposalVersion:
+	version := d.byte()
+	switch version {
+	case plainProposal, ProposalVersion:
 	case 0: // no version, or no byte at all: no node will ever read it
 		return id, t, &InvalidError{"the proposal is empty, or none"}
 	default:
-		return id, t, fmt.Errorf("proposal has version %d, this program knows %d; update this node", v, proposalVersion)
+		return id, t, fmt.Errorf("proposal has version %d, this program knows %d; update this node", version, ProposalVersion)
 	}
 	id = ProposalID{Writer: d.uint64(), Number: d.uint64()}
 	n := d.uvarint()
@@ -115,6 +137,12 @@ func decodeProposal(b []byte) (id ProposalID, t Txn, err error) {
 			if len(rest) != 0 {
 				return id, t, &InvalidError{fmt.Sprintf("%d bytes behind the batch for shard %d", len(rest), o.shard)}
 			}
+		case opShare:
+			last := len(t.Do) - 1
+			if version == plainProposal || last < 0 || t.Do[last].kind != opAppend {
+				return id, t, &InvalidError{"a shared batch needs a proposal of version 2, and an append before it"}
+			}
+			o = ShareBatch(Shard(d.uvarint()), t.Do[last].batch)
 		case opDelete:
 			o.shard, o.ranges = Shard(d.uvarint()), d.ranges()
 		case opTrimBefore:

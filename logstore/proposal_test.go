@@ -52,10 +52,12 @@ func TestProposalIsLaidOutAsDrawn(t *testing.T) {
 
 func TestBadProposalsAreToldApart(t *testing.T) {
 	t.Parallel()
-	head := append([]byte{proposalVersion}, make([]byte, 16)...)
+	head := append([]byte{ProposalVersion}, make([]byte, 16)...)
 	good := encodeProposal(nil, ProposalID{}, &Txn{Do: []Op{AppendBatch(1, batchOf(1, "x"))}})
 	flipped := append([]byte{}, good...)
 	flipped[len(flipped)-1] ^= 1
+	mislabelled := encodeProposal(nil, ProposalID{}, &Txn{Do: sharedBy(batchOf(1, "x"), 1, 2)})
+	mislabelled[0] = plainProposal
 	long := encodeProposal(nil, ProposalID{}, &Txn{})
 	for name, c := range map[string]struct {
 		b    []byte
@@ -63,13 +65,16 @@ func TestBadProposalsAreToldApart(t *testing.T) {
 	}{
 		"empty":                {nil, "invalid: the proposal is empty, or none"},
 		"zeros":                {make([]byte, 30), "invalid: the proposal is empty, or none"},
-		"newer version":        {[]byte{7}, "proposal has version 7, this program knows 1; update this node"},
+		"newer version":        {[]byte{7}, "proposal has version 7, this program knows 2; update this node"},
 		"header only":          {head, "invalid: the proposal is cut off, or has bytes behind its end"},
 		"bytes behind":         {append(long, 0), "invalid: the proposal is cut off, or has bytes behind its end"},
 		"too many conditions":  {binary.AppendUvarint(head, MaxConditions+1), "conditions of a transaction: 4097, allowed at most 4096"},
 		"too many operations":  {binary.AppendUvarint(append(head[:17:17], 0), 1<<63), "operations of a transaction: 2147483648, allowed at most 65536"},
 		"negative trim":        {binary.AppendUvarint(append(head[:17:17], 0, 1, byte(opTrimBefore), 1), 1<<63), "invalid: the proposal is cut off, or has bytes behind its end"},
 		"damaged batch":        {flipped, "bad proposal: batch for shard 1: record: CRC mismatch"},
+		"sharing in version 1": {mislabelled, "invalid: a shared batch needs"},
+		"sharing comes first":  {append(head[:17:17], 0, 1, byte(opShare), 1), "invalid: a shared batch needs"},
+		"sharing after a drop": {append(head[:17:17], 0, 2, byte(opDropShard), 2, byte(opShare), 1), "invalid: a shared batch needs"},
 		"half a batch":         {good[:len(good)-1], "invalid: the proposal is cut off, or has bytes behind its end"},
 		"a range that is none": {append(head[:17:17], 0, 1, byte(opDelete), 1, 1, 2, 0), "invalid: the proposal is cut off, or has bytes behind its end"},
 	} {

@@ -181,7 +181,7 @@ func (s *Store) loadRun(f *cachedFile, sealed bool, items []located, buf *Buffer
 	for i := range items {
 		it := &items[i]
 		raw := p[it.Pos-start : it.Pos-start+it.Size]
-		b, err := parseStored(raw, it.Base)
+		b, err := parseStored(raw, &it.Loc)
 		if err != nil {
 			return s.corruptRead(name, int64(it.Pos), err)
 		}
@@ -206,14 +206,18 @@ func (s *Store) loadRun(f *cachedFile, sealed bool, items []located, buf *Buffer
 	return nil
 }
 
-// parseStored checks a batch that was read from the log.
-func parseStored(raw []byte, base int64) (record.Batch, error) {
+// parseStored checks a batch that was read from the log against its index entry. A shared batch
+// gets the base offset of the entry's shard, in raw.
+func parseStored(raw []byte, l *segment.Loc) (record.Batch, error) {
 	b, rest, err := record.ParseTrusted(raw)
-	switch {
-	case err != nil:
+	if err != nil {
 		return b, err
-	case len(rest) > 0 || b.BaseOffset() != base:
-		return b, fmt.Errorf("the index says offset %d and %d bytes, the batch says offset %d and %d bytes", base, len(raw), b.BaseOffset(), b.Len())
+	}
+	if isSharedAt(b, l) {
+		record.SetBase(raw, l.Base, 0)
+	}
+	if len(rest) > 0 || b.BaseOffset() != l.Base {
+		return b, fmt.Errorf("the index says offset %d and %d bytes, the batch says offset %d and %d bytes", l.Base, len(raw), b.BaseOffset(), b.Len())
 	}
 	return b, b.VerifyCRC()
 }

@@ -433,6 +433,7 @@ type collected struct {
 	dropped           bool    // some of it was, be it the header only
 	good              []Range // positions of the good entries, when some of it was dropped
 	runFrom           uint32
+	shares            bool // an entry has a shared batch
 }
 
 // scanRun reads entries until the end (nil) or the first bad one.
@@ -475,6 +476,7 @@ func (r *recovery) scanRun(sc *segment.Scanner, g *foundSegment, c *collected) (
 			c.lastSeq = max(c.lastSeq, e.Seq)
 		}
 		c.locs = appendLocs(c.locs, r.ops)
+		c.shares = c.shares || slices.ContainsFunc(r.ops, func(o appliedOp) bool { return o.shared })
 	}
 }
 

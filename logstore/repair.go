@@ -106,6 +106,7 @@ func (r *recovery) rewriteGood(g *foundSegment, f io.ReaderAt, c *collected) err
 		name := segmentName(h.ID, h.Generation)
 		taken = slices.ContainsFunc(r.found, func(o *foundSegment) bool { return o.name == name })
 	}
+	h.Shares = c.shares // the old header may be the damage
 	h.LastSeq = max(h.LastSeq, c.lastSeq)
 	name := segmentName(h.ID, h.Generation)
 	var size int64

@@ -12,6 +12,8 @@ type Report struct {
 	Entries      int64 `json:"entries"`
 	Batches      int64 `json:"batches"`
 	Records      int64 `json:"records"`
+	// Format is the highest format version of the segment files.
+	Format int `json:"format"`
 	// Segment files that the next start removes: prepared and not used yet, or replaced by others.
 	Unused   int `json:"unused"`
 	Replaced int `json:"replaced"`
@@ -26,7 +28,7 @@ type Report struct {
 	KeyBytes int64  `json:"key_bytes"` // keys and values
 
 	// LiveRecords are the offsets that are not deleted, DeadRecords those that are and still take room in a file. The bytes are those of the batches; of a batch
-	// that is partly dead, in proportion.
+	// that is partly dead, in proportion. Batches and records count for each shard that shares them, bytes once.
 	LiveRecords int64         `json:"live_records"`
 	DeadRecords int64         `json:"dead_records"`
 	LiveBytes   int64         `json:"live_bytes"`
@@ -45,7 +47,7 @@ const maxProblems = 1000
 
 // newReport returns an empty report; its lists are empty in JSON too, and not null.
 func newReport() *Report {
-	return &Report{Checkpoints: []CheckpointReport{}, Largest: []ShardReport{}, Notes: []string{}, Problems: []Problem{}}
+	return &Report{Format: 1, Checkpoints: []CheckpointReport{}, Largest: []ShardReport{}, Notes: []string{}, Problems: []Problem{}}
 }
 
 // OK reports whether the log is undamaged.

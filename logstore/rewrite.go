@@ -3,7 +3,7 @@ package logstore
 import (
 	"fmt"
 	"path/filepath"
-	"slices"
+	"sort"
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore/record"
@@ -47,7 +47,7 @@ func (c *cleaner) rewrite(old []*sealedSegment) error {
 		if err := k.end(firstSeq); err != nil {
 			return err
 		}
-		h.Live = k.live
+		h.Live, h.Shares = k.live, k.shares
 		_, err := f.WriteAt(h.AppendTo(nil), 0)
 		return err
 	})
@@ -92,50 +92,25 @@ type keeper struct {
 	copied  int64
 	live    uint64 // offsets kept
 	start   time.Time
-	runs    []Range
+	shares  bool // a batch was kept for several shards
 	scratch record.Scratch
-}
-
-// kept is a batch to copy, with its live runs when some of it is dead.
-type kept struct {
-	segment.Loc
-	from, to int // in keeper.runs; equal: all is live
 }
 
 // copyLive copies the batches of a segment that have live records, in the order in which they lie in the file.
 func (k *keeper) copyLive(g *sealedSegment, st *state) error {
-	var list []kept
-	k.runs = k.runs[:0]
-	err := walkLive(k.c.s.files, g, st, func(l segment.Loc, live int64, runs []Range) {
-		if live == 0 {
-			return
-		}
-		k.live += uint64(live)
-		b := kept{Loc: l, from: len(k.runs)}
-		// Taking few records out of a batch is not worth coding it anew.
-		if live*4 <= int64(l.Span)*3 {
-			k.runs = append(k.runs, runs...)
-		}
-		b.to = len(k.runs)
-		list = append(list, b)
-	})
+	u, live, err := liveUses(k.c.s.files, g, st)
 	if err != nil {
 		return err
 	}
-	slices.SortFunc(list, func(a, b kept) int { return int(int64(a.Pos) - int64(b.Pos)) })
+	k.live += live
 	f, err := k.c.s.files.acquire(g.name)
 	if err != nil {
 		return err
 	}
 	defer k.c.s.files.release(f)
 	var buf []byte
-	for i := 0; i < len(list); {
-		// One read serves all neighbours.
-		start, end := list[i].Pos, list[i].Pos+list[i].Size
-		j := i + 1
-		for ; j < len(list) && list[j].Pos-end <= gapBytes && list[j].Pos+list[j].Size-start <= copyBytes; j++ {
-			end = list[j].Pos + list[j].Size
-		}
+	for list := u.list; len(list) > 0; {
+		n, start, end := neighbours(list)
 		if cap(buf) < int(end-start) {
 			buf = make([]byte, max(int(end-start), copyBytes))
 		}
@@ -143,39 +118,70 @@ func (k *keeper) copyLive(g *sealedSegment, st *state) error {
 		if err := segment.ReadFull(f, p, int64(start)); err != nil {
 			return fmt.Errorf("reading %s: %w", g.name, err)
 		}
-		for ; i < j; i++ {
-			b := &list[i]
-			batch, err := parseStored(p[b.Pos-start:b.Pos-start+b.Size], b.Base)
+		for uses := range byBatch(list[:n]) {
+			l := &uses[0].Loc
+			batch, err := parseStored(p[l.Pos-start:][:l.Size], l)
 			if err != nil {
-				return &CorruptError{File: g.name, Pos: int64(b.Pos), What: err.Error()}
+				return &CorruptError{File: g.name, Pos: int64(l.Pos), What: err.Error()}
 			}
-			if err := k.add(b, batch); err != nil {
+			// Taking few records out of a batch is not worth coding it anew.
+			if runs, live := u.liveIn(uses); live*4 <= int64(l.Span)*3 {
+				if batch, err = k.filter(batch, runs); err != nil {
+					return err
+				}
+			}
+			if err := k.add(batch, uses); err != nil {
 				return err
 			}
 		}
+		list = list[n:]
 	}
 	return nil
 }
 
-func (k *keeper) add(b *kept, batch record.Batch) error {
-	if runs := k.runs[b.from:b.to]; len(runs) > 0 {
-		var err error
-		batch, _, err = batch.Filter(func(o int64) bool {
-			i, _ := slices.BinarySearchFunc(runs, o, func(r Range, o int64) int {
-				if r.To <= o {
-					return -1
-				}
-				return 1
-			})
-			return i < len(runs) && runs[i].From <= o
-		}, &k.scratch, nil)
-		if err != nil {
+// neighbours returns how many uses at the front of the list one read serves, and the positions
+// between which it reads. The uses of one batch stay together.
+func neighbours(list []batchUse) (n int, start, end uint32) {
+	start, end = list[0].Pos, list[0].Pos+list[0].Size
+	for n = 1; n < len(list); n++ {
+		l := &list[n]
+		if l.Pos == list[n-1].Pos {
+			continue
+		}
+		if l.Pos-end > gapBytes || l.Pos+l.Size-start > copyBytes {
+			break
+		}
+		end = l.Pos + l.Size
+	}
+	return n, start, end
+}
+
+// filter returns the batch with only the records in runs, which count from its base offset.
+func (k *keeper) filter(batch record.Batch, runs []Range) (record.Batch, error) {
+	base := batch.BaseOffset()
+	out, _, err := batch.Filter(func(o int64) bool {
+		i := sort.Search(len(runs), func(i int) bool { return runs[i].To > o-base })
+		return i < len(runs) && runs[i].From <= o-base
+	}, &k.scratch, nil)
+	return out, err
+}
+
+// add puts a batch into the entry that is being gathered, once for all its uses.
+func (k *keeper) add(batch record.Batch, uses []batchUse) error {
+	if len(k.pending)+len(uses) > MaxOps {
+		if err := k.endEntry(); err != nil {
 			return err
 		}
 	}
-	k.meta = encodeAppended(k.meta, Shard(b.Shard), b.Base, batch.Len(), batch.CRC())
-	k.pending = append(k.pending, locOf(Shard(b.Shard), b.Base, batch, uint32(len(k.body))))
-	k.body = append(k.body, batch.Bytes()...)
+	for i, use := range uses {
+		if i == 0 {
+			k.meta = encodeAppended(k.meta, Shard(use.Shard), use.Base, batch.Len(), batch.CRC())
+		} else {
+			k.meta, k.shares = encodeShared(k.meta, Shard(use.Shard), use.Base), true
+		}
+		k.pending = append(k.pending, locOf(Shard(use.Shard), use.Base, batch, uint32(len(k.body))))
+	}
+	k.body = appendStored(k.body, batch, uses[0].Base, len(uses) > 1)
 	if len(k.body) >= keptEntryBytes {
 		return k.endEntry()
 	}

@@ -27,6 +27,7 @@ type openSegment struct {
 	initialised int64
 
 	salt     uint32 // of the entries' CRCs
+	shares   bool   // see segment.Header; decided with the first entry
 	pos      uint32 // where the next entry goes
 	prevSeq  uint64 // the last one ordered before the segment's first entry
 	firstSeq uint64 // 0: no entry yet
@@ -35,7 +36,7 @@ type openSegment struct {
 }
 
 func (g *openSegment) header() segment.Header {
-	return segment.Header{ID: g.id, CoversTo: g.id, PrevSeq: g.prevSeq, Salt: g.salt}
+	return segment.Header{ID: g.id, CoversTo: g.id, PrevSeq: g.prevSeq, Salt: g.salt, Shares: g.shares}
 }
 
 // indexReserve is the room kept for the index when the segment is sealed, for each batch and in all: an index entry takes 9 bytes
@@ -58,8 +59,9 @@ type sealedSegment struct {
 	index  *segment.Sealed
 
 	// How much of it is live. Written by the accountant under the store's lock.
-	counted bool
-	live    uint64 // offsets
+	counted  bool
+	live     uint64      // offsets
+	measured measurement // zero unless the segment has shared batches and was measured
 }
 
 // offsets is how many offsets of the segment were live when its file was written.
@@ -70,11 +72,16 @@ func (g *sealedSegment) offsets() uint64 {
 	return g.index.Offsets
 }
 
-// liveBytes estimates the bytes of live batches by the share of offsets that are.
+// liveBytes estimates the bytes of live batches by the fraction of offsets that are live. That
+// fraction says little about shared batches, which stay while one shard needs them: there the last
+// measurement counts, and the whole file before the first.
 func (g *sealedSegment) liveBytes() int64 {
 	all := g.offsets()
-	if all == 0 {
+	switch {
+	case all == 0 || g.live == 0:
 		return 0
+	case g.header.Shares:
+		return g.size - g.measured.deadBytes
 	}
 	return int64(float64(g.size) * float64(g.live) / float64(all))
 }

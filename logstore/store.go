@@ -70,6 +70,7 @@ type Store struct {
 // durable. With an outside order, one without conditions too does not travel: what this store has applied the order has for good. Errors are there also *UnavailableError (nothing
 // was changed). The bytes that t points to are not used after Commit returns.
 func (s *Store) Commit(ctx context.Context, t Txn) (Result, error) {
+	t.copies = t.shares() && !s.CanShare()
 	r := s.intake.request(t)
 	var err error
 	if r.size, err = r.txn.validate(); err != nil {

@@ -46,6 +46,8 @@ type Txn struct {
 	// Patient says that the committer must know the outcome. It matters where the order is made outside the store: Commit then waits through a loss of the majority (Store.Interrupt)
 	// for a transaction that is on its way, until it comes back or the store is closed. Others end with an *UnknownOutcomeError.
 	Patient bool
+
+	copies bool // ShareBatch stores a copy, as AppendBatch does; set by Commit
 }
 
 // makesRoomMax is how large an entry may be that adds something and claims to make room, a sixteenth of the smallest segment that stores of the standard size have.
@@ -122,11 +124,14 @@ const (
 	opRemove
 	opCreateShard
 	opDropShard
+	// opShare exists in entries and proposals only. In memory it is an opAppend with Op.shared.
+	opShare
 )
 
-// Op is one change. Make one with AppendBatch, Delete, TrimBefore, Put, Remove, CreateShard or DropShard.
+// Op is one change. Make one with AppendBatch, ShareBatch, Delete, TrimBefore, Put, Remove, CreateShard or DropShard.
 type Op struct {
 	kind   opKind
+	shared bool // made by ShareBatch; Txn.sharesAt says whether it does share
 	shard  Shard
 	offset int64
 	key    string
@@ -173,7 +178,7 @@ type Result struct {
 	shards []Shard
 }
 
-// Base returns the base offset that the i-th AppendBatch (counted from 0 among the appends) was given.
+// Base returns the base offset that the i-th AppendBatch or ShareBatch (counted from 0 among the appends) was given.
 func (r *Result) Base(i int) int64 {
 	if i == 0 {
 		return r.base
@@ -229,7 +234,9 @@ func (t *Txn) validate() (int, error) {
 			return 0, err
 		}
 		meta += n
-		batches += t.Do[i].batch.Len()
+		if !t.sharesAt(i) {
+			batches += t.Do[i].batch.Len()
+		}
 		drops = drops || t.Do[i].kind == opDropShard
 	}
 	if batches > MaxTxn {

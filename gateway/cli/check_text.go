@@ -75,6 +75,9 @@ func writeFigures(w io.Writer, r *logstore.Report) {
 			parts = append(parts, thousands(p.n)+" "+p.what)
 		}
 	}
+	if r.Format > 1 {
+		parts = append(parts, fmt.Sprintf("format version %d", r.Format))
+	}
 	row("segments", thousands(r.Segments), inBytes(r.SegmentBytes), strings.Join(parts, ", "))
 	row("entries", thousands(r.Entries), "", fmt.Sprintf("with %s of %s", counted(r.Batches, "batch"), counted(r.Records, "record")))
 	row("live records", thousands(r.LiveRecords), inBytes(r.LiveBytes), "")

@@ -9,7 +9,7 @@ import (
 // HeaderSize is the number of bytes before the first entry of a segment file.
 //
 //	 0  [8]  "PLOGSEG1"
-//	 8  u32  format version, 1
+//	 8  u32  format version, 1 or 2
 //	12  u32  generation: 0 as first written, one more each time cleaning rewrote it
 //	16  u64  segment id
 //	24  u64  covers to: the last segment id whose live batches this file holds (its own id unless cleaning merged several)
@@ -20,8 +20,8 @@ import (
 //	60  u32  CRC-32C of bytes 0 .. 60
 const HeaderSize = 64
 
-// Version is the format version that this code writes. An unknown one is refused.
-const Version = 1
+// Version is the highest format version that this code reads. An unknown one is refused.
+const Version = 2
 
 var headerMagic = [8]byte{'P', 'L', 'O', 'G', 'S', 'E', 'G', '1'}
 
@@ -37,6 +37,16 @@ type Header struct {
 	LastSeq    uint64
 	Live       uint64
 	Salt       uint32
+	// Shares says that the file may hold batches that several shards share.
+	Shares bool
+}
+
+// Version returns the format version of the file: the lowest that can express its entries.
+func (h Header) Version() int {
+	if h.Shares {
+		return 2
+	}
+	return 1
 }
 
 // ErrVersion means that the file was written by a newer format.
@@ -49,7 +59,7 @@ var ErrBadHeader = errors.New("bad segment header")
 func (h Header) AppendTo(b []byte) []byte {
 	var p [HeaderSize]byte
 	copy(p[:], headerMagic[:])
-	binary.LittleEndian.PutUint32(p[8:], Version)
+	binary.LittleEndian.PutUint32(p[8:], uint32(h.Version()))
 	binary.LittleEndian.PutUint32(p[12:], h.Generation)
 	binary.LittleEndian.PutUint64(p[16:], h.ID)
 	binary.LittleEndian.PutUint64(p[24:], h.CoversTo)
@@ -72,7 +82,8 @@ func ParseHeader(b []byte) (Header, error) {
 	if got, want := Checksum(b[:60]), binary.LittleEndian.Uint32(b[60:]); got != want {
 		return Header{}, fmt.Errorf("%w: CRC is %08x, stored %08x", ErrBadHeader, got, want)
 	}
-	if v := binary.LittleEndian.Uint32(b[8:]); v != Version {
+	v := binary.LittleEndian.Uint32(b[8:])
+	if v < 1 || v > Version {
 		return Header{}, fmt.Errorf("%w: segment has version %d, this program knows %d; use a newer polylog", ErrVersion, v, Version)
 	}
 	h := Header{
@@ -83,6 +94,7 @@ func ParseHeader(b []byte) (Header, error) {
 		LastSeq:    binary.LittleEndian.Uint64(b[40:]),
 		Live:       binary.LittleEndian.Uint64(b[48:]),
 		Salt:       binary.LittleEndian.Uint32(b[56:]),
+		Shares:     v >= 2,
 	}
 	if h.ID == 0 || h.CoversTo < h.ID || h.CoversTo > MaxID {
 		return Header{}, fmt.Errorf("%w: segment %d covers to %d (allowed: 1 to %d, ascending)", ErrBadHeader, h.ID, h.CoversTo, uint32(MaxID))

@@ -20,6 +20,7 @@ func TestSegmentHeaderReadsAsWritten(t *testing.T) {
 	t.Parallel()
 	for _, h := range []Header{
 		{ID: 1, CoversTo: 1},
+		{ID: 1, CoversTo: 1, Shares: true},
 		{ID: 7, CoversTo: 7, PrevSeq: 100},
 		{Generation: 3, ID: 7, CoversTo: 12, PrevSeq: 100, LastSeq: 900, Live: 17, Salt: math.MaxUint32},
 		{Generation: math.MaxUint32, ID: MaxID, CoversTo: MaxID, PrevSeq: math.MaxUint64, LastSeq: math.MaxUint64, Live: math.MaxUint64},
@@ -72,7 +73,7 @@ func TestSegmentHeadersThatCannotBeAreRefused(t *testing.T) {
 		{"empty file", func(b []byte) []byte { return nil }, ErrBadHeader, "0 bytes"},
 		{"zeros", func(b []byte) []byte { return make([]byte, HeaderSize) }, ErrBadHeader, "magic"},
 		{"another magic", func(b []byte) []byte { b[7] = '2'; return b }, ErrBadHeader, `magic is "PLOGSEG2"`},
-		{"newer version", func(b []byte) []byte { b[8] = 2; return b }, ErrVersion, "version 2, this program knows 1"},
+		{"newer version", func(b []byte) []byte { b[8] = 3; return b }, ErrVersion, "version 3, this program knows 2"},
 		{"version 0", func(b []byte) []byte { b[8] = 0; return b }, ErrVersion, "version 0"},
 		{"id 0", func(b []byte) []byte { clear(b[16:24]); return b }, ErrBadHeader, "segment 0"},
 		{"covers backwards", func(b []byte) []byte { b[24] = 6; return b }, ErrBadHeader, "segment 7 covers to 6"},

@@ -1,0 +1,77 @@
+package logstore
+
+import (
+	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/logstore/segment"
+)
+
+// ShareBatch has the effect of AppendBatch. If the operation directly before it appends the same
+// batch (the same memory, not equal bytes), the batch is stored and replicated once for both, and
+// counts once against MaxTxn. Each shard has offsets and deletions of its own for the records.
+//
+// While Store.CanShare is false, each shard gets a copy.
+func ShareBatch(sh Shard, b record.Batch) Op {
+	return Op{kind: opAppend, shared: true, shard: sh, batch: b}
+}
+
+// SharingSequencer is a Sequencer that knows which formats its followers read. With any other
+// Sequencer a store proposes no shared batches.
+type SharingSequencer interface {
+	Sequencer
+	// CanShare reports whether every store that follows the order reads format version 2.
+	CanShare() bool
+}
+
+// CanShare reports whether ShareBatch saves the copies at the moment.
+func (s *Store) CanShare() bool {
+	if s.follower == nil {
+		return true
+	}
+	seq, knows := s.follower.seq.(SharingSequencer)
+	return knows && seq.CanShare()
+}
+
+// sharesAt reports whether operation i exists and uses the stored batch of the operation before it.
+func (t *Txn) sharesAt(i int) bool {
+	if i == 0 || i >= len(t.Do) || !t.Do[i].shared || t.copies {
+		return false
+	}
+	own, before := t.Do[i].batch.Bytes(), t.Do[i-1].batch.Bytes()
+	return len(own) > 0 && len(own) == len(before) && &own[0] == &before[0]
+}
+
+// shares reports whether the transaction has a shared batch, and so needs format version 2.
+func (t *Txn) shares() bool {
+	for i := range t.Do {
+		if t.sharesAt(i) {
+			return true
+		}
+	}
+	return false
+}
+
+// sharedEpoch, as the leader epoch of a stored batch, marks the batch as shared: its base offset is
+// that of the first shard only. Neither field is covered by the batch's CRC.
+const sharedEpoch = 1
+
+// storedEpoch returns the leader epoch that a batch has in a segment file.
+func storedEpoch(shared bool) int32 {
+	if shared {
+		return sharedEpoch
+	}
+	return 0
+}
+
+// appendStored appends a batch to dst as it lies in a segment file.
+func appendStored(dst []byte, b record.Batch, base int64, shared bool) []byte {
+	at := len(dst)
+	dst = append(dst, b.Bytes()...)
+	record.SetBase(dst[at:], base, storedEpoch(shared))
+	return dst
+}
+
+// isSharedAt reports whether b is a shared batch that fits the index entry. The base offset cannot
+// confirm that, as it does for other batches, so span and timestamp are compared.
+func isSharedAt(b record.Batch, l *segment.Loc) bool {
+	return b.LeaderEpoch() == sharedEpoch && uint32(b.LastOffsetDelta())+1 == l.Span && b.MaxTimestamp() == l.MaxTime
+}

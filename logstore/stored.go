@@ -1,0 +1,97 @@
+package logstore
+
+import (
+	"cmp"
+	"iter"
+	"slices"
+
+	"github.com/polylog-broker/polylog/logstore/segment"
+)
+
+// batchUse is one shard's use of a stored batch. A shared batch has several, at the same position.
+type batchUse struct {
+	segment.Loc
+	from, to int // of the live records in batchUses.runs
+}
+
+// batchUses is the index of a sealed segment in the order of the file.
+type batchUses struct {
+	list  []batchUse
+	runs  []Range // counted from the base offset, so that those of different shards compare
+	union []Range // the memory of liveIn
+}
+
+// add notes an index entry and its live offsets.
+func (u *batchUses) add(l segment.Loc, runs []Range) {
+	from := len(u.runs)
+	for _, r := range runs {
+		u.runs = append(u.runs, Range{r.From - l.Base, r.To - l.Base})
+	}
+	u.list = append(u.list, batchUse{l, from, len(u.runs)})
+}
+
+// sort is called after the last add.
+func (u *batchUses) sort() {
+	slices.SortFunc(u.list, func(a, b batchUse) int {
+		if a.Pos != b.Pos {
+			return cmp.Compare(a.Pos, b.Pos)
+		}
+		return cmp.Or(cmp.Compare(a.Shard, b.Shard), cmp.Compare(a.Base, b.Base))
+	})
+}
+
+// liveUses returns the uses in a segment that have live offsets, and the number of those offsets.
+func liveUses(files *fileCache, g *sealedSegment, st *state) (u *batchUses, offsets uint64, err error) {
+	u = &batchUses{}
+	err = walkLive(files, g, st, func(l segment.Loc, live int64, runs []Range) {
+		if live > 0 {
+			offsets += uint64(live)
+			u.add(l, runs)
+		}
+	})
+	u.sort()
+	return u, offsets, err
+}
+
+// byBatch yields the uses of one stored batch after another.
+func byBatch(sorted []batchUse) iter.Seq[[]batchUse] {
+	return func(yield func([]batchUse) bool) {
+		for from, to := 0, 0; from < len(sorted); from = to {
+			for to < len(sorted) && sorted[to].Pos == sorted[from].Pos {
+				to++
+			}
+			if !yield(sorted[from:to]) {
+				return
+			}
+		}
+	}
+}
+
+// liveIn returns the records of a batch that are live in any of its uses, and their number. The
+// runs ascend, count from the base offset, and are valid until the next call.
+func (u *batchUses) liveIn(uses []batchUse) (runs []Range, n int64) {
+	u.union = u.union[:0]
+	for _, use := range uses {
+		u.union = append(u.union, u.runs[use.from:use.to]...)
+	}
+	slices.SortFunc(u.union, func(a, b Range) int { return cmp.Compare(a.From, b.From) })
+	runs = u.union[:0]
+	end := int64(0)
+	for _, r := range u.union {
+		if r.From = max(r.From, end); r.From < r.To {
+			runs, n, end = append(runs, r), n+r.To-r.From, r.To
+		}
+	}
+	return runs, n
+}
+
+// bytes returns the size of the batches, each counted once, and how much of it is live. A batch
+// that is partly live counts in proportion.
+func (u *batchUses) bytes() (all, live int64) {
+	for uses := range byBatch(u.list) {
+		_, n := u.liveIn(uses)
+		size := int64(uses[0].Size)
+		all, live = all+size, live+size*n/int64(uses[0].Span)
+	}
+	return all, live
+}
