@@ -5,11 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+
+	"github.com/polylog-broker/polylog/logstore"
 )
 
 // A chunk is one message of the stream: proposals of one writer, gathered.
 //
-//	u8  version, 1
+//	u8  version: the highest of its proposals, at least 1
 //	u8  kind
 //	u16 length of the writer's name
 //	u32 CRC-32C of everything else
@@ -22,7 +24,7 @@ import (
 // (JSON); of gone, leave and forget, the name (to its end) of whom they are about behind the epoch (u64). Numbers are little-endian. The server notices damage to a stored
 // message only sometimes, so the chunk has a checksum of its own.
 const (
-	chunkVersion = 1
+	chunkVersion = logstore.ProposalVersion // the highest that this program reads
 	chunkHeader  = 32
 )
 
@@ -74,7 +76,7 @@ var errBadChunk = errors.New("damaged chunk")
 
 // beginChunk appends an unfinished header; what follows is the body.
 func beginChunk(b []byte, k kind, writer string, epoch, incarnation uint64) []byte {
-	b = append(b, chunkVersion, byte(k))
+	b = append(b, 1, byte(k))
 	b = binary.LittleEndian.AppendUint16(b, uint16(len(writer)))
 	b = append(b, 0, 0, 0, 0)
 	b = binary.LittleEndian.AppendUint64(b, epoch)
@@ -82,6 +84,11 @@ func beginChunk(b []byte, k kind, writer string, epoch, incarnation uint64) []by
 	b = binary.LittleEndian.AppendUint64(b, incarnation)
 	return append(b, writer...)
 }
+
+// raiseVersion gives a chunk at least the version of a proposal in it. A node that cannot read the
+// proposal must stop before the chunk: once its roster has counted the chunk, it would skip the
+// rest as a repetition.
+func raiseVersion(chunk []byte, version int) { chunk[0] = max(chunk[0], byte(version)) }
 
 // finishChunk gives a chunk its number and its checksum.
 func finishChunk(b []byte, number uint64) {
@@ -111,7 +118,7 @@ func parseChunk(b []byte) (c chunk, err error) {
 	if got, want := chunkSum(b), binary.LittleEndian.Uint32(b[4:]); got != want {
 		return c, fmt.Errorf("%w: its CRC is %08x, stored %08x", errBadChunk, got, want)
 	}
-	if b[0] != chunkVersion {
+	if b[0] < 1 || b[0] > chunkVersion {
 		return c, &VersionError{"a chunk of the order", int(b[0]), chunkVersion}
 	}
 	n := int(binary.LittleEndian.Uint16(b[2:]))

@@ -192,7 +192,7 @@ func (n *Node) Store() *logstore.Store { return n.store }
 // Join makes the node a member with a new epoch, which it returns. m says how clients reach it.
 func (n *Node) Join(ctx context.Context, m Member) (epoch uint64, err error) {
 	m.Name, m.Server = n.o.Node, n.p.b.name
-	description, err := json.Marshal(m)
+	description, err := json.Marshal(m.withFormat())
 	if err != nil {
 		return 0, fmt.Errorf("describing the node: %w", err)
 	}

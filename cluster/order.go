@@ -23,6 +23,8 @@ type order struct {
 
 	// unavailable says why proposals are refused now; nil: they are not. The membership's clock sets it.
 	unavailable atomic.Pointer[logstore.UnavailableError]
+	// canShare: all nodes read shared batches (format.go).
+	canShare atomic.Bool
 
 	// Of the following goroutine.
 	roster *roster // as of next-1
@@ -244,6 +246,7 @@ func (r *order) chunk(sequence uint64, c *chunk, deliver func(uint64, []byte) er
 
 // changed tells the membership.
 func (r *order) changed(c *chunk, mine bool) {
+	r.noteFormats()
 	r.mu.Lock()
 	if c.kind == kindJoin && mine && !r.isIn {
 		r.isIn = true

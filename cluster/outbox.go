@@ -149,6 +149,7 @@ func (o *outbox) gather(l *lane, p []byte) {
 		l.add(o.beginChunk(kindData, max(len(p)+binary.MaxVarintLen32, 4<<10)))
 	}
 	last := &l.chunks[len(l.chunks)-1]
+	raiseVersion(*last, logstore.VersionOf(p))
 	before := len(*last)
 	*last = append(binary.AppendUvarint(*last, uint64(len(p))), p...)
 	l.bytes += len(*last) - before
@@ -169,12 +170,15 @@ func (o *outbox) control(k kind, name string, epoch uint64) error {
 
 // split has a large proposal sent in pieces.
 func (o *outbox) split(p []byte) {
+	version := logstore.VersionOf(p)
 	for len(p) > 0 {
 		n, k := min(len(p), chunkMax/2), kindPart
 		if n == len(p) {
 			k = kindLast
 		}
-		o.bulk.add(append(o.beginChunk(k, n), p[:n]...))
+		piece := append(o.beginChunk(k, n), p[:n]...)
+		raiseVersion(piece, version)
+		o.bulk.add(piece)
 		p = p[n:]
 	}
 }

@@ -29,7 +29,7 @@ type Member struct {
 	ID      int32             `json:"id"`
 	Server  string            `json:"server,omitempty"`  // the name of its embedded NATS server, one for each disk that it ever had
 	Version string            `json:"version,omitempty"` // of its program
-	Serves  map[string]string `json:"serves,omitempty"`  // protocol -> address for clients
+	Serves  map[string]string `json:"serves,omitempty"`  // protocol -> address for clients; see also formatEntry
 }
 
 // writer is how far a node's chunks have come into the order.

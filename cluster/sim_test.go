@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -97,6 +98,9 @@ type simNode struct {
 	store *logstore.Store
 	epoch uint64
 
+	member Member // what the node joins as
+	seeds  []string
+
 	events chan event
 	isCut  atomic.Bool // now: nothing that it sends gets out
 }
@@ -110,7 +114,7 @@ func (n *simNode) publish(b []byte) error {
 
 func (n *simNode) start() {
 	n.t.Helper()
-	n.o = &Options{Name: "sim", Node: n.name, Logf: func(string, ...any) {}}
+	n.o = &Options{Name: "sim", Node: n.name, Seeds: n.seeds, Logf: func(string, ...any) {}}
 	n.events = make(chan event, 64)
 	r := &order{o: n.o, s: &stream{identity: "sim"}, events: n.events, incarnation: randomNumber(), joined: make(chan struct{})}
 	r.out = newOutbox(n.name, r.incarnation, n.publish, 5*time.Millisecond, time.Millisecond)
@@ -130,7 +134,11 @@ func (n *simNode) start() {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
-	if n.epoch, err = n.order.join(ctx, w.epoch, []byte("{}")); err != nil {
+	description, err := json.Marshal(n.member)
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	if n.epoch, err = n.order.join(ctx, w.epoch, description); err != nil {
 		n.t.Fatalf("%s joins: %v", n.name, err)
 	}
 }

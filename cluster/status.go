@@ -14,14 +14,17 @@ type Status struct {
 	Unavailable string         `json:"unavailable,omitempty"` // why this node takes no writes
 	Members     []MemberStatus `json:"members"`
 	Order       OrderStatus    `json:"order"`
+	// SharesBatches is false while a node may be too old to read shared batches.
+	SharesBatches bool `json:"shares_batches"`
 }
 
 // MemberStatus is a member and how it does.
 type MemberStatus struct {
 	Member
-	SilentMillis int64  `json:"silent_ms"` // since it was last heard
-	Last         uint64 `json:"last"`      // the last entry of the order that has come to it
-	Lag          uint64 `json:"lag"`       // how many it is behind
+	SilentMillis int64  `json:"silent_ms"`  // since it was last heard
+	Last         uint64 `json:"last"`       // the last entry of the order that has come to it
+	Lag          uint64 `json:"lag"`        // how many it is behind
+	LogFormat    int    `json:"log_format"` // the highest that it reads
 }
 
 // OrderStatus is the stream's.
@@ -38,7 +41,7 @@ type OrderStatus struct {
 
 // Status asks the stream and returns what this node knows.
 func (n *Node) Status(ctx context.Context) Status {
-	st := Status{Cluster: n.o.Name, Node: n.o.Node, Epoch: n.Epoch(), Leader: n.Leader()}
+	st := Status{Cluster: n.o.Name, Node: n.o.Node, Epoch: n.Epoch(), Leader: n.Leader(), SharesBatches: n.order.CanShare()}
 	if err := n.store.Available(); err != nil {
 		st.Unavailable = err.Error()
 	}
@@ -64,7 +67,7 @@ func (n *Node) Status(ctx context.Context) Status {
 		last = max(last, b.Last)
 	}
 	for _, m := range n.view.members {
-		s := MemberStatus{Member: m, SilentMillis: n.view.silence(m.Name, now).Milliseconds(), Last: n.view.beats[m.Name].Last}
+		s := MemberStatus{Member: m.withoutFormat(), LogFormat: m.format(), SilentMillis: n.view.silence(m.Name, now).Milliseconds(), Last: n.view.beats[m.Name].Last}
 		s.Lag = last - s.Last
 		st.Members = append(st.Members, s)
 	}

@@ -1,0 +1,105 @@
+package cluster
+
+import (
+	"encoding/json"
+	"slices"
+	"testing"
+	"testing/synctest"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/logstore/vfs"
+)
+
+// mixedCluster is three simulated nodes that join as the older program or as this one.
+type mixedCluster struct {
+	t      *testing.T
+	stream *simStream
+	nodes  map[string]*simNode
+}
+
+func (c *mixedCluster) start(name string, m Member) {
+	if c.nodes[name] == nil {
+		c.nodes[name] = &simNode{t: c.t, s: c.stream, name: name, disk: vfs.NewMem(), seeds: make([]string, 3)}
+	} else {
+		c.nodes[name].stop()
+	}
+	c.nodes[name].member = m
+	c.nodes[name].start()
+	synctest.Wait()
+}
+
+// tell puts a change of the membership into the order.
+func (c *mixedCluster) tell(k kind, name string) {
+	if err := c.nodes["n1"].order.out.control(k, name, c.nodes[name].epoch); err != nil {
+		c.t.Fatal(err)
+	}
+	synctest.Wait()
+}
+
+// expectChunks appends one batch to two shards, and checks the version of all chunks that carry it.
+func (c *mixedCluster) expectChunks(when string, size int, version byte) {
+	c.t.Helper()
+	b := record.NewBuilder()
+	b.Append(1, nil, make([]byte, size), nil)
+	batch, err := b.Build()
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	before := len(c.stream.messages)
+	c.commit(logstore.AppendBatch(1, batch), logstore.ShareBatch(2, batch))
+	chunks := c.stream.messages[before:]
+	if len(chunks) == 0 || slices.ContainsFunc(chunks, func(b []byte) bool { return b[0] != version }) {
+		c.t.Errorf("%s: not all %d chunks have version %d", when, len(chunks), version)
+	}
+}
+
+func (c *mixedCluster) commit(ops ...logstore.Op) {
+	if _, err := c.nodes["n1"].store.Commit(c.t.Context(), logstore.Txn{Do: ops}); err != nil {
+		c.t.Fatal(err)
+	}
+	synctest.Wait()
+}
+
+func TestBatchesAreSharedOnlyWhenAllMembersReadThem(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := &mixedCluster{t, &simStream{grown: make(chan struct{})}, map[string]*simNode{}}
+		older, current := Member{}, Member{}.withFormat()
+		c.start("n1", current)
+		c.start("n2", current)
+		c.commit(logstore.CreateShard("a"), logstore.CreateShard("b"))
+		c.expectChunks("a seed has not joined", 10, 1)
+		c.start("n3", older)
+		c.expectChunks("a member is older", 10, 1)
+		c.tell(kindGone, "n3")
+		c.start("n1", current)
+		c.expectChunks("the older member is offline", chunkMax, 1)
+		c.start("n3", current)
+		c.expectChunks("all are upgraded", 10, 2)
+		c.expectChunks("the proposal travels in pieces", chunkMax, 2)
+		c.start("n3", older)
+		c.expectChunks("a member went back", 10, 1)
+		c.tell(kindGone, "n3")
+		c.tell(kindForget, "n3")
+		c.expectChunks("the older member was removed", 10, 2)
+
+		_, want := c.nodes["n1"].store.Hash()
+		for name, n := range c.nodes {
+			if _, got := n.store.Hash(); got != want {
+				t.Errorf("%s has state %x, n1 has %x", name, got, want)
+			}
+			n.stop()
+		}
+	})
+}
+
+// An older node must encode a member to the same bytes, so Member may get no new field.
+func TestAMemberHasOnlyFieldsThatOlderNodesKeep(t *testing.T) {
+	t.Parallel()
+	got, err := json.Marshal(Member{Name: "n", Serves: map[string]string{"amqp": "a:1"}}.withFormat())
+	want := `{"name":"n","epoch":0,"live":false,"id":0,"serves":{"amqp":"a:1","log-format":"2"}}`
+	if err != nil || string(got) != want {
+		t.Errorf("got %s (%v), want %s", got, err, want)
+	}
+}
