@@ -10,7 +10,12 @@ import (
 
 // Compaction says how CompactKeys works.
 type Compaction struct {
-	// TombstonesBefore: the newest record of a key is deleted too when its value is null and its timestamp (Unix milliseconds) is older than this.
+	// From is the End of an earlier compaction: no two records below it have the same key.
+	From int64
+	// End is the first offset that is left alone: records from there on are not deleted and replace
+	// no older ones. 0 stands for the end of the shard.
+	End int64
+	// TombstonesBefore is the offset below which records with a key and a null value are deleted too.
 	TombstonesBefore int64
 	// MaxKeys bounds the keys remembered at a time, 40 bytes of memory or so each; more keys cost more passes over the shard. Default 1 million.
 	MaxKeys int
@@ -30,8 +35,8 @@ func hashKey(key []byte) (h keyHash) {
 	return h
 }
 
-// CompactKeys deletes every record of the shard that has a key for which there is a newer readable record, and returns how many it
-// deleted. Records without a key and control batches stay. Errors are those of Read and Commit.
+// CompactKeys deletes every record whose key has a newer record below how.End, and returns how many
+// it deleted. Records without a key and control batches stay. Errors are those of Read and Commit.
 func (s *Store) CompactKeys(ctx context.Context, sh Shard, how Compaction) (deleted int64, err error) {
 	if how.MaxKeys <= 0 {
 		how.MaxKeys = 1 << 20
@@ -40,8 +45,11 @@ func (s *Store) CompactKeys(ctx context.Context, sh Shard, how Compaction) (dele
 	if err != nil {
 		return 0, err
 	}
+	if how.End > 0 {
+		end = min(end, how.End)
+	}
 	c := &compactor{s: s, sh: sh, how: how, newest: make(map[keyHash]int64)}
-	for from := first; from < end; {
+	for from := max(first, how.From); ; {
 		clear(c.newest)
 		passEnd := end
 		err = c.each(ctx, from, end, func(it *record.Iter) bool {
@@ -56,12 +64,11 @@ func (s *Store) CompactKeys(ctx context.Context, sh Shard, how Compaction) (dele
 		if err != nil {
 			return c.deleted, err
 		}
-		if err = c.deleteOlder(ctx, passEnd); err != nil {
+		if err = c.deleteOlder(ctx, passEnd); err != nil || passEnd == end {
 			return c.deleted, err
 		}
 		from = passEnd
 	}
-	return c.deleted, nil
 }
 
 // compactor is one run of CompactKeys.
@@ -124,10 +131,8 @@ func (c *compactor) deleteOlder(ctx context.Context, end int64) error {
 	var failed error
 	err = c.each(ctx, first, end, func(it *record.Iter) bool {
 		rec := it.Record()
-		newest, has := c.newest[hashKey(rec.Key)]
-		obsolete := has && (it.Offset() < newest ||
-			it.Offset() == newest && rec.Value == nil && it.Timestamp() < c.how.TombstonesBefore)
-		if obsolete {
+		// Deletions ascend, so a tombstone never goes before the values that it deletes.
+		if it.Offset() < c.newest[hashKey(rec.Key)] || rec.Value == nil && it.Offset() < c.how.TombstonesBefore {
 			failed = c.delete(ctx, it.Offset())
 		}
 		return failed == nil

@@ -8,20 +8,21 @@ import (
 // Retention says what Retain takes away from the beginning of a shard.
 type Retention struct {
 	Before   int64 // batches whose records are all older than this, in Unix milliseconds; 0: none for their age
+	Below    int64 // offsets below this one, whatever their timestamps; batches without a timestamp age only so
 	MaxBytes int64 // the oldest batches until at most this many bytes are left; 0: none for their size
 }
 
 // Retain trims the shard as the retention says, and returns its lowest live offset after that. It takes whole batches from the beginning only, and
 // sees what is readable. Errors are those of Read and Commit.
 func (s *Store) Retain(ctx context.Context, sh Shard, keep Retention) (first int64, err error) {
-	first, _, err = s.Bounds(sh)
+	first, next, err := s.Bounds(sh)
 	if err != nil {
 		return 0, err
 	}
-	cut := first
+	cut := max(first, min(keep.Below, next))
 	if keep.Before > 0 {
-		err = s.walkShard(ctx, sh, first, func(b *located) bool {
-			if b.MaxTime >= keep.Before {
+		err = s.walkShard(ctx, sh, cut, func(b *located) bool {
+			if b.MaxTime >= keep.Before || b.MaxTime < 0 {
 				return false
 			}
 			cut = b.End()
@@ -52,6 +53,25 @@ func (s *Store) Retain(ctx context.Context, sh Shard, keep Retention) (first int
 	}
 	first, _, err = s.Bounds(sh)
 	return first, err
+}
+
+// LastPiece cuts the batches in the range into pieces of at most size bytes, from the front, and
+// returns the offset at which the last piece begins. A larger batch is a piece of its own. It reads
+// indexes only. Errors are those of Read.
+func (s *Store) LastPiece(ctx context.Context, sh Shard, r Range, size int64) (start int64, err error) {
+	start = r.From
+	var filled int64
+	err = s.walkShard(ctx, sh, r.From, func(b *located) bool {
+		if b.Base >= r.To {
+			return false
+		}
+		if filled > 0 && filled+int64(b.Size) > size {
+			start, filled = b.Base, 0
+		}
+		filled += int64(b.Size)
+		return true
+	})
+	return start, err
 }
 
 // walkShard calls f for each readable batch of the shard that has live records, from offset from on, until f returns false. It reads indexes only.

@@ -4,6 +4,8 @@ package record
 type Limits struct {
 	Decompressed int  // most bytes of the records once decompressed; 0 is DefaultDecompressedLimit
 	Dense        bool // every offset from the base to the last has a record, and there is at least one: what a producer must send
+	// Each, if set, is called for every record. Validate returns its first error unchanged.
+	Each func(offset, timestamp int64, hasKey bool) error
 }
 
 // Validate walks every record. A batch that passes iterates without error under the same limit. The CRC is Parse's business.
@@ -19,18 +21,24 @@ func (b Batch) Validate(l Limits) error {
 		if n := len(b.Payload()); n > limit {
 			return failure(ErrTooLarge, b.BaseOffset(), "%d bytes of records, at most %d are allowed", n, limit)
 		}
-		return b.walk(nil)
+		return b.walk(nil, l)
 	}
 	s := borrowScratch()
 	defer s.giveBack()
 	s.Limit = limit
-	return b.walk(s)
+	return b.walk(s, l)
 }
 
 // walk reads the batch to its end. Ascending offsets within the range of a dense header leave no gap, so dense needs no more than that.
-func (b Batch) walk(s *Scratch) error {
+func (b Batch) walk(s *Scratch, l Limits) error {
 	it := b.Iter(s)
 	for it.Next() {
+		if l.Each == nil {
+			continue
+		}
+		if err := l.Each(it.Offset(), it.Timestamp(), it.Record().Key != nil); err != nil {
+			return err
+		}
 	}
 	return it.Err()
 }

@@ -92,11 +92,7 @@ func (c *call) createTopic(rt *kmsg.CreateTopicsRequestTopic, out *kmsg.CreateTo
 	}
 	out.NumPartitions, out.ReplicationFactor = int32(wish.partitions), int16(len(ids))
 	for _, cf := range c.server.topicConfigs(&topic.Topic{AckPolicy: topic.Retain, Config: wish.config}) {
-		source := sourceDefault
-		if cf.set {
-			source = sourceTopic
-		}
-		out.Configs = append(out.Configs, kmsg.CreateTopicsResponseTopicConfig{Name: cf.name, Value: &cf.value, ReadOnly: true, Source: int8(source)})
+		out.Configs = append(out.Configs, kmsg.CreateTopicsResponseTopicConfig{Name: cf.name, Value: &cf.value, Source: int8(cf.source())})
 	}
 }
 
@@ -108,6 +104,10 @@ func (s *Server) wish(rt *kmsg.CreateTopicsRequestTopic, ids []int32) (topicWish
 			return w, &wishError{codeInvalidConfig, "configuration " + rc.Name + " has a null value"}
 		}
 		w.config[rc.Name] = *rc.Value
+	}
+	var err error
+	if w.config, err = topic.ParseConfig(w.config); err != nil {
+		return w, err
 	}
 	if len(rt.ReplicaAssignment) > 0 {
 		return w, assigned(rt, ids, &w)
@@ -163,9 +163,6 @@ func (c *connection) mayCreate(w topicWish) error {
 	}
 	if w.partitions > topic.PartitionsMax {
 		return &topic.PartitionsError{Got: w.partitions}
-	}
-	if err := topic.CheckConfig(w.config); err != nil {
-		return err
 	}
 	t, err := c.server.opts.Topics.FindKafka(c.namespace, w.name)
 	if _, unknown := errors.AsType[*topic.UnknownError](err); unknown {

@@ -18,38 +18,28 @@ import (
 type config struct {
 	name, value string
 	kind        kmsg.ConfigType
-	standard    string // what holds where the topic does not say
-	set         bool   // the topic says
-	broker      string // the broker's configuration that standard comes from
+	ofTopic     bool
+	set         bool   // the topic has a value of its own
+	standard    string // the value of a topic that has none of its own
+	synonym     string // the broker setting that standard comes from; may be empty
 	about       string
 }
 
-// topicConfigs are all configurations that a topic has here.
+var configTypes = [...]kmsg.ConfigType{
+	topic.Boolean: kmsg.ConfigTypeBoolean, topic.String: kmsg.ConfigTypeString, topic.Int: kmsg.ConfigTypeInt,
+	topic.Long: kmsg.ConfigTypeLong, topic.Double: kmsg.ConfigTypeDouble, topic.List: kmsg.ConfigTypeList,
+}
+
+// topicConfigs returns all settings of a topic with their values.
 func (s *Server) topicConfigs(t *topic.Topic) []config {
-	d := s.opts.Defaults
-	millis, size := d.Retention.Milliseconds(), d.RetentionBytes
-	if d.Retention < 0 || t.AckPolicy == topic.Delete {
-		millis = -1
-	}
-	if size < 0 || t.AckPolicy == topic.Delete {
-		size = -1
-	}
-	text := func(n int64) string { return strconv.FormatInt(n, 10) }
-	all := []config{
-		{name: topic.ConfigCleanupPolicy, kind: kmsg.ConfigTypeList, standard: "delete", broker: "log.cleanup.policy", about: "What retention does: delete old records, keep the last of each key (compact), or both."},
-		{name: topic.ConfigCompression, kind: kmsg.ConfigTypeString, standard: "producer", broker: "compression.type", about: "Batches are stored as their producer compressed them."},
-		{name: topic.ConfigDeleteRetention, kind: kmsg.ConfigTypeLong, standard: text(d.DeleteRetention.Milliseconds()), broker: "log.cleaner.delete.retention.ms", about: "How long compaction keeps the last record of a key when its value is null."},
-		{name: topic.ConfigMaxMessageBytes, kind: kmsg.ConfigTypeInt, standard: text(d.MaxMessageBytes), broker: "message.max.bytes", about: "The largest batch that a producer may append."},
-		{name: topic.ConfigTimestampType, kind: kmsg.ConfigTypeString, standard: "CreateTime", broker: "log.message.timestamp.type", about: "Whose time a record has: its producer's, or that of its arrival (LogAppendTime)."},
-		{name: topic.ConfigMinInSync, kind: kmsg.ConfigTypeInt, standard: "1", broker: "min.insync.replicas", about: "There is one log."},
-		{name: topic.ConfigRetentionBytes, kind: kmsg.ConfigTypeLong, standard: text(size), broker: "log.retention.bytes", about: "How many bytes of a partition are kept; -1: all."},
-		{name: topic.ConfigRetentionMillis, kind: kmsg.ConfigTypeLong, standard: text(millis), broker: "log.retention.ms", about: "For how long records are kept; -1: for ever, or until a queue's consumer acknowledges them."},
-	}
-	for i := range all {
-		all[i].value, all[i].set = t.Config[all[i].name]
-		if !all[i].set {
-			all[i].value = all[i].standard
+	settings := t.Settings(s.opts.Defaults)
+	all := make([]config, len(settings))
+	for i, st := range settings {
+		cf := config{name: st.Name, kind: configTypes[st.Values.Type], ofTopic: true, standard: st.Default, synonym: st.Synonym, about: st.About}
+		if cf.value, cf.set = t.Config[st.Name]; !cf.set {
+			cf.value = st.Default
 		}
+		all[i] = cf
 	}
 	return all
 }
@@ -134,23 +124,27 @@ func (c *call) configsOf(rr *kmsg.DescribeConfigsRequestResource) ([]config, err
 	return nil, &wishError{codeInvalidRequest, fmt.Sprintf("resources of type %d have no configurations here; topics (2) and brokers (4) have", rr.ResourceType)}
 }
 
-// describe puts a configuration in the words of the answer. Nothing can be changed once a topic is made.
+func (cf *config) source() kmsg.ConfigSource {
+	switch {
+	case !cf.ofTopic:
+		return sourceBroker
+	case cf.set:
+		return sourceTopic
+	}
+	return sourceDefault
+}
+
+// describe returns the configuration's entry in the answer. A topic's settings are not marked
+// read-only, because MirrorMaker would leave them out of the topic's copy.
 func (cf *config) describe(req *kmsg.DescribeConfigsRequest) kmsg.DescribeConfigsResponseResourceConfig {
 	out := kmsg.NewDescribeConfigsResponseResourceConfig()
-	out.Name, out.Value, out.ReadOnly, out.ConfigType = cf.name, &cf.value, true, cf.kind
-	switch {
-	case cf.broker == "":
-		out.Source = sourceBroker
-	case cf.set:
-		out.Source = sourceTopic
-	default:
-		out.Source, out.IsDefault = sourceDefault, true
+	out.Name, out.Value, out.ReadOnly, out.ConfigType = cf.name, &cf.value, !cf.ofTopic, cf.kind
+	out.Source, out.IsDefault = cf.source(), cf.source() == sourceDefault
+	if req.IncludeSynonyms && cf.set {
+		out.ConfigSynonyms = append(out.ConfigSynonyms, kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{Name: cf.name, Value: &cf.value, Source: sourceTopic})
 	}
-	if req.IncludeSynonyms && cf.broker != "" {
-		if cf.set {
-			out.ConfigSynonyms = append(out.ConfigSynonyms, kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{Name: cf.name, Value: &cf.value, Source: sourceTopic})
-		}
-		out.ConfigSynonyms = append(out.ConfigSynonyms, kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{Name: cf.broker, Value: &cf.standard, Source: sourceDefault})
+	if req.IncludeSynonyms && cf.synonym != "" {
+		out.ConfigSynonyms = append(out.ConfigSynonyms, kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{Name: cf.synonym, Value: &cf.standard, Source: sourceDefault})
 	}
 	if req.IncludeDocumentation {
 		out.Documentation = &cf.about

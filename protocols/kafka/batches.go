@@ -3,6 +3,7 @@ package kafka
 import (
 	"errors"
 	"fmt"
+	"math"
 
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -55,7 +56,7 @@ func (s *Server) checkBatch(raw []byte, version int16, t *topic.Topic, now int64
 	case b.ProducerID() >= 0 && (b.BaseSequence() < 0 || b.ProducerEpoch() < 0):
 		return none, batchErrorf(codeInvalidRecord, "producer id %d with epoch %d and sequence %d", b.ProducerID(), b.ProducerEpoch(), b.BaseSequence())
 	}
-	if err := s.checkRecords(b); err != nil {
+	if err := s.checkRecords(b, rulesOf(t, now)); err != nil {
 		return none, err
 	}
 	if t.LogAppendTime() {
@@ -67,18 +68,52 @@ func (s *Server) checkBatch(raw []byte, version int16, t *topic.Topic, now int64
 	return b, nil
 }
 
+// recordRules are what a topic's settings demand of each record.
+type recordRules struct {
+	needsKey         bool
+	earliest, latest int64 // timestamps
+}
+
+// noRules are the rules of a topic that accepts every record.
+var noRules = recordRules{false, math.MinInt64, math.MaxInt64}
+
+// noTimestamp is the timestamp of a record that has none.
+const noTimestamp = -1
+
+func rulesOf(t *topic.Topic, now int64) recordRules {
+	earliest, latest := t.Timestamps(now)
+	return recordRules{t.Compacts(), earliest, latest}
+}
+
+func (r recordRules) check(index, timestamp int64, hasKey bool) error {
+	switch {
+	case r.needsKey && !hasKey:
+		return batchErrorf(codeInvalidRecord, "record %d of the batch has no key, and the topic is compacted", index)
+	case timestamp > r.latest:
+		return batchErrorf(codeInvalidTimestamp, "record %d of the batch has timestamp %d; the latest allowed is %d (%s)", index, timestamp, r.latest, topic.ConfigTimestampAfter)
+	case timestamp < r.earliest && timestamp != noTimestamp:
+		return batchErrorf(codeInvalidTimestamp, "record %d of the batch has timestamp %d; the earliest allowed is %d (%s)", index, timestamp, r.earliest, topic.ConfigTimestampBefore)
+	}
+	return nil
+}
+
 // usualExpansion is what compressed records are first allowed to expand to, as a multiple. What needs more is decompressed anew with the full limit.
 const usualExpansion = 32
 
 // checkRecords walks the records. Memory that decompression takes comes out of the server's allowance, so that a crowd of small requests cannot each have the most.
-func (s *Server) checkRecords(b record.Batch) error {
+func (s *Server) checkRecords(b record.Batch, rules recordRules) error {
+	limits := record.Limits{Dense: true}
+	if rules != noRules {
+		limits.Each = rules.check
+	}
 	if b.Codec() == record.None {
-		return b.Validate(record.Limits{Dense: true})
+		return b.Validate(limits)
 	}
 	limit := min(usualExpansion*b.Len()+64<<10, record.DefaultDecompressedLimit)
 	for {
 		n, _ := s.decode.take(int64(limit), nil)
-		err := b.Validate(record.Limits{Dense: true, Decompressed: limit})
+		limits.Decompressed = limit
+		err := b.Validate(limits)
 		s.decode.give(n)
 		if !errors.Is(err, record.ErrTooLarge) || limit == record.DefaultDecompressedLimit {
 			return err

@@ -262,8 +262,8 @@ func (c *Catalog) Create(ctx context.Context, s Spec) (*Topic, error) {
 	}
 }
 
-// check holds the wish to what a topic can be.
-func (s *Spec) check() error {
+// check validates the spec and replaces its Config by the canonical form.
+func (s *Spec) check() (err error) {
 	if s.Partitions < 1 || s.Partitions > PartitionsMax {
 		return &PartitionsError{s.Partitions}
 	}
@@ -273,7 +273,8 @@ func (s *Spec) check() error {
 	if s.Name == "" || len(s.Name) > 255 {
 		return &NameError{Name: s.Name, Reason: "a topic's name has 1 to 255 bytes"}
 	}
-	return CheckConfig(s.Config)
+	s.Config, err = ParseConfig(s.Config)
+	return err
 }
 
 // Delete deletes the topic with its records, and what views keep for it, durably. also is done in the same transaction, which has no effect and is an error

@@ -270,7 +270,7 @@ func TestRetentionSweepTakesWhatIsDue(t *testing.T) {
 	for _, tc := range []struct {
 		topic *Topic
 		want  int64
-	}{{standard, 4}, {short, 2}, {ever, 4}, {small, 1}, {compact, 2}, {queue, 4}} {
+	}{{standard, 4}, {short, 2}, {ever, 4}, {small, 1}, {compact, 4}, {queue, 4}} {
 		if n := live(tc.topic); n != tc.want {
 			t.Errorf("%s has %d records, want %d", tc.topic.Name, n, tc.want)
 		}
@@ -279,7 +279,7 @@ func TestRetentionSweepTakesWhatIsDue(t *testing.T) {
 	if err := c.SweepRetention(ctx, StandardDefaults); err != nil {
 		t.Fatal(err)
 	}
-	if live(standard) != 0 || live(ever) != 4 || live(queue) != 4 {
-		t.Errorf("after eight days: %d %d %d", live(standard), live(ever), live(queue))
+	if live(standard) != 0 || live(ever) != 4 || live(queue) != 4 || live(compact) != 2 {
+		t.Errorf("after eight days: %d %d %d %d", live(standard), live(ever), live(queue), live(compact))
 	}
 }

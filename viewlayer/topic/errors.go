@@ -32,5 +32,5 @@ func (e *PartitionsError) Error() string {
 type ConfigError struct{ Key, Value, Reason string }
 
 func (e *ConfigError) Error() string {
-	return fmt.Sprintf("topic configuration %s=%s: %s", e.Key, e.Value, e.Reason)
+	return fmt.Sprintf("topic configuration %.100s=%.100s: %s", e.Key, e.Value, e.Reason)
 }

@@ -12,6 +12,7 @@
 //	s/<id in hex>/<partition>    the number of a partition's shard, put by CreateShard
 //	i/<id>                       the key of the topic with this id
 //	k/<namespace><kafka name>    the name behind a Kafka name that is a digest, see name.go
+//	cleanup/<shard>              a partition's clocks for retention and compaction, see progress.go
 //
 // Start with catalog.go.
 package topic
@@ -92,7 +93,7 @@ type Spec struct {
 	Hidden                        bool
 	Owner                         string
 	Arguments                     []byte
-	Config                        map[string]string // see policy.go
+	Config                        map[string]string // see settings.go
 }
 
 func (s *Spec) topic() *Topic {

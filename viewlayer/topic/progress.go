@@ -1,0 +1,58 @@
+package topic
+
+import (
+	"encoding/binary"
+	"strconv"
+
+	"github.com/polylog-broker/polylog/logstore"
+)
+
+const (
+	progressPrefix  = "cleanup/"
+	progressVersion = 1
+)
+
+func progressKey(sh logstore.Shard) string {
+	return progressPrefix + strconv.FormatUint(uint64(sh), 10)
+}
+
+// progress holds a partition's clocks for retention and compaction. It is stored as a key, so the
+// clocks survive a restart and a change of leader. Always purged <= compacted <= active.
+//
+// The value is the version in one byte, then the fields in their order, numbers as varints.
+type progress struct {
+	active      int64 // the first offset of the active segment, which compaction leaves alone
+	activeSince int64 // Unix milliseconds when a sweep first saw a record there; 0: not yet
+	compacted   int64 // below this offset no two records have the same key
+	purged      int64 // below this offset there is no tombstone
+
+	retention  timeline // of arrivals, for retention.ms
+	lag        timeline // of arrivals, for min.compaction.lag.ms
+	tombstones timeline // of first compactions, for delete.retention.ms
+}
+
+// encode returns nil if there is nothing to remember.
+func (p *progress) encode() []byte {
+	if p.active == 0 && p.activeSince == 0 && len(p.retention) == 0 {
+		return nil
+	}
+	b := []byte{progressVersion}
+	for _, n := range []int64{p.active, p.activeSince, p.compacted, p.purged} {
+		b = binary.AppendVarint(b, n)
+	}
+	return p.tombstones.appendTo(p.lag.appendTo(p.retention.appendTo(b)))
+}
+
+// decodeProgress returns the zero progress for a value that it cannot read. The clocks then
+// restart, which only keeps records longer.
+func decodeProgress(b []byte) progress {
+	if len(b) == 0 || b[0] != progressVersion {
+		return progress{}
+	}
+	r := valueReader{b: b[1:]}
+	p := progress{r.varint(), r.varint(), r.varint(), r.varint(), r.timeline(), r.timeline(), r.timeline()}
+	if r.err != nil {
+		return progress{}
+	}
+	return p
+}

@@ -1,0 +1,121 @@
+package topic
+
+import (
+	"math"
+	"strconv"
+)
+
+// Names of the topic settings that have an effect.
+const (
+	ConfigCleanupPolicy    = "cleanup.policy"
+	ConfigDeleteRetention  = "delete.retention.ms"
+	ConfigMaxCompactionLag = "max.compaction.lag.ms"
+	ConfigMaxMessageBytes  = "max.message.bytes"
+	ConfigMinCompactionLag = "min.compaction.lag.ms"
+	ConfigRetentionBytes   = "retention.bytes"
+	ConfigRetentionMillis  = "retention.ms"
+	ConfigSegmentBytes     = "segment.bytes"
+	ConfigSegmentMillis    = "segment.ms"
+	ConfigTimestampAfter   = "message.timestamp.after.max.ms"
+	ConfigTimestampBefore  = "message.timestamp.before.max.ms"
+	ConfigTimestampType    = "message.timestamp.type"
+
+	// configSmallSegments is segment.bytes without its minimum. Kafka shows it only where it is set.
+	configSmallSegments = "internal.segment.bytes"
+	configRemoteStorage = "remote.storage.enable"
+)
+
+// Kafka's defaults for the active segment.
+const (
+	defaultSegmentBytes  = 1 << 30
+	defaultSegmentMillis = 7 * 24 * 60 * 60 * 1000
+)
+
+// Setting describes a key of a topic's configuration.
+type Setting struct {
+	Name    string
+	Values  Values
+	Default string
+	Synonym string // Kafka's name of the broker setting that gives the default; may be empty
+	About   string
+}
+
+// Why a setting has no effect.
+const (
+	noEffect      = "No effect: "
+	noCompression = noEffect + "batches are stored as their producer compressed them."
+	noFiles       = noEffect + "all topics share the files of one log."
+	noFlush       = noEffect + "the broker's sync.policy holds for all topics."
+	noReplicas    = noEffect + "every node has every topic, and a write needs a majority of the nodes."
+	noTiers       = noEffect + "there is no tiered storage."
+)
+
+var unlimited = decimal(math.MaxInt64)
+
+// settings are the topic settings of Kafka 4 with its types and ranges, sorted by name. Topic.Settings
+// fills in the defaults that the broker's configuration gives.
+var settings = []Setting{
+	{ConfigCleanupPolicy, policies, "delete", "log.cleanup.policy", "Whether old records are removed (delete), the last of each key is kept (compact), or both."},
+	{"compression.gzip.level", gzipLevels, "-1", "compression.gzip.level", noCompression},
+	{"compression.lz4.level", between(Int, 1, 17), "9", "compression.lz4.level", noCompression},
+	{"compression.type", oneOf("producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"), "producer", "compression.type", noCompression},
+	{"compression.zstd.level", between(Int, -131072, 22), "3", "compression.zstd.level", noCompression},
+	{ConfigDeleteRetention, longFrom(0), "", "log.cleaner.delete.retention.ms", "How long a tombstone stays after its first compaction."},
+	{"file.delete.delay.ms", longFrom(0), "60000", "log.segment.delete.delay.ms", noFiles},
+	{"flush.messages", longFrom(1), unlimited, "log.flush.interval.messages", noFlush},
+	{"flush.ms", longFrom(0), unlimited, "log.flush.interval.ms", noFlush},
+	{"follower.replication.throttled.replicas", replicas, "", "", noReplicas},
+	{"index.interval.bytes", intFrom(0), "4096", "log.index.interval.bytes", noFiles},
+	{configSmallSegments, intFrom(math.MinInt32), "", "", "Replaces segment.bytes, and has no minimum."},
+	{"leader.replication.throttled.replicas", replicas, "", "", noReplicas},
+	{"local.retention.bytes", longFrom(-2), "-2", "log.local.retention.bytes", noTiers},
+	{"local.retention.ms", longFrom(-2), "-2", "log.local.retention.ms", noTiers},
+	{ConfigMaxCompactionLag, longFrom(1), unlimited, "log.cleaner.max.compaction.lag.ms", "Replaces segment.ms if it is shorter."},
+	{ConfigMaxMessageBytes, intFrom(0), "", "message.max.bytes", "The largest batch that a producer may append. No batch can exceed 64 MiB."},
+	{ConfigTimestampAfter, longFrom(0), unlimited, "log.message.timestamp.after.max.ms", "How far a producer's timestamp may lie ahead of the broker's clock."},
+	{ConfigTimestampBefore, longFrom(0), unlimited, "log.message.timestamp.before.max.ms", "How far a producer's timestamp may lie behind the broker's clock."},
+	{ConfigTimestampType, oneOf("CreateTime", "LogAppendTime"), "CreateTime", "log.message.timestamp.type", "Whether a record has its producer's time (CreateTime) or that of its arrival (LogAppendTime)."},
+	{"min.cleanable.dirty.ratio", ratios, "0.5", "log.cleaner.min.cleanable.ratio", noEffect + "every closed segment is compacted."},
+	{ConfigMinCompactionLag, longFrom(0), "0", "log.cleaner.min.compaction.lag.ms", "How long after its arrival a record is safe from compaction."},
+	{"min.insync.replicas", intFrom(1), "1", "min.insync.replicas", noReplicas},
+	{"preallocate", booleans, "false", "log.preallocate", noFiles},
+	{"remote.log.copy.disable", booleans, "false", "", noTiers},
+	{"remote.log.delete.on.disable", booleans, "false", "", noTiers},
+	{configRemoteStorage, booleans, "false", "", noTiers},
+	{ConfigRetentionBytes, longFrom(math.MinInt64), "", "log.retention.bytes", "How many bytes of a partition are kept; -1: all."},
+	{ConfigRetentionMillis, longFrom(-1), "", "log.retention.ms", "How long records are kept; -1: for ever, or until a queue's consumer acknowledges them."},
+	{ConfigSegmentBytes, intFrom(1 << 20), decimal(defaultSegmentBytes), "log.segment.bytes", "The size at which a partition's active segment is closed for compaction."},
+	{"segment.index.bytes", intFrom(4), "10485760", "log.index.size.max.bytes", noFiles},
+	{"segment.jitter.ms", longFrom(0), "0", "log.roll.jitter.ms", noFiles},
+	{ConfigSegmentMillis, longFrom(1), decimal(defaultSegmentMillis), "log.roll.ms", "The age at which a partition's active segment is closed for compaction."},
+	{"unclean.leader.election.enable", booleans, "false", "unclean.leader.election.enable", noReplicas},
+}
+
+// Settings returns the topic's settings with their defaults, sorted by name. Config has the values
+// that the topic sets.
+func (t *Topic) Settings(d Defaults) []Setting {
+	if t.AckPolicy == Delete {
+		d.Retention, d.RetentionBytes = -1, -1
+	}
+	all := make([]Setting, 0, len(settings))
+	for _, s := range settings {
+		switch s.Name {
+		case ConfigDeleteRetention:
+			s.Default = decimal(d.DeleteRetention.Milliseconds())
+		case ConfigMaxMessageBytes:
+			s.Default = decimal(d.MaxMessageBytes)
+		case ConfigRetentionBytes:
+			s.Default = decimal(max(d.RetentionBytes, -1))
+		case ConfigRetentionMillis:
+			s.Default = decimal(d.retentionMillis())
+		case configSmallSegments:
+			if t.Config[s.Name] == "" {
+				continue
+			}
+		}
+		all = append(all, s)
+	}
+	return all
+}
+
+func decimal(n int64) string { return strconv.FormatInt(n, 10) }

@@ -1,0 +1,179 @@
+package topic
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+
+	"github.com/polylog-broker/polylog/logstore"
+)
+
+// SweepRetention applies retention and compaction to every topic of policy Retain. A partition
+// that fails does not stop the others; the first error is returned. Records are read only where a
+// compaction is due.
+func (c *Catalog) SweepRetention(ctx context.Context, d Defaults) error {
+	topics, err := c.All()
+	if err != nil {
+		return err
+	}
+	var failed error
+	for _, t := range topics {
+		if t.AckPolicy != Retain || t.Internal {
+			continue
+		}
+		for i, sh := range t.Shards {
+			if err := ctx.Err(); err != nil {
+				return err
+			}
+			s := sweep{catalog: c, topic: t, shard: sh, defaults: d}
+			if err := s.run(ctx); err != nil && !isDropped(err) && failed == nil {
+				failed = fmt.Errorf("partition %d of topic '%s': %w", i, t.Name, err)
+			}
+		}
+	}
+	return cmp.Or(failed, c.forgetDropped(ctx))
+}
+
+func isDropped(err error) bool {
+	_, dropped := errors.AsType[*logstore.UnknownShardError](err)
+	return dropped
+}
+
+// forgetDropped removes the progress of deleted topics. Delete cannot be relied on for that,
+// because a node of an earlier release may have deleted the topic.
+func (c *Catalog) forgetDropped(ctx context.Context) error {
+	var ops []logstore.Op
+	c.store.Scan(progressPrefix, func(key string, _ []byte) bool {
+		if sh, err := strconv.ParseUint(key[len(progressPrefix):], 10, 64); err == nil {
+			if _, _, err := c.store.Bounds(logstore.Shard(sh)); isDropped(err) {
+				ops = append(ops, logstore.Remove(key))
+			}
+		}
+		return true
+	})
+	const perTxn = 1024 // small enough for the reserve of a full disk
+	for some := range slices.Chunk(ops, perTxn) {
+		if _, err := c.store.Commit(ctx, logstore.Txn{Do: some, Wait: logstore.Relaxed}); err != nil {
+			return fmt.Errorf("removing the retention clocks of deleted topics: %w", err)
+		}
+	}
+	return nil
+}
+
+// sweep is one round of retention and compaction in one partition.
+type sweep struct {
+	catalog  *Catalog
+	topic    *Topic
+	shard    logstore.Shard
+	defaults Defaults
+
+	progress
+	first, next int64 // the partition's bounds
+	now         int64 // Unix milliseconds; all records below next had arrived by then
+}
+
+func (s *sweep) run(ctx context.Context) (err error) {
+	stored, _ := s.catalog.store.Get(progressKey(s.shard))
+	s.progress = decodeProgress(stored)
+	if s.first, s.next, err = s.catalog.store.Bounds(s.shard); err != nil {
+		return err
+	}
+	// A clock that has not been set yet must not date arrivals before the topic's creation.
+	s.now = max(s.catalog.now().UnixMilli(), s.topic.Created)
+	if s.first < s.next && s.topic.deletes() {
+		if err := s.retain(ctx); err != nil {
+			return err
+		}
+	}
+	if s.first >= s.next {
+		s.progress = progress{}
+	} else if s.topic.Compacts() {
+		err = s.compact(ctx)
+	}
+	return cmp.Or(err, s.save(ctx, stored))
+}
+
+// retain trims the partition by age and by size. A batch's age counts from its timestamp or from
+// its arrival, whichever is earlier.
+func (s *sweep) retain(ctx context.Context) (err error) {
+	var keep logstore.Retention
+	if wait := s.topic.number(ConfigRetentionMillis, s.defaults.retentionMillis()); wait >= 0 {
+		s.retention.note(s.next, s.now, wait)
+		keep.Before, keep.Below = max(s.now-wait, 0), s.retention.due(s.now, wait)
+	}
+	if n := s.topic.number(ConfigRetentionBytes, s.defaults.RetentionBytes); n >= 0 {
+		keep.MaxBytes = max(n, 1)
+	}
+	s.first, err = s.catalog.store.Retain(ctx, s.shard, keep)
+	return err
+}
+
+// compact compacts the closed segments that are past their lag, and removes expired tombstones.
+func (s *sweep) compact(ctx context.Context) error {
+	if err := s.roll(ctx); err != nil {
+		return err
+	}
+	end := s.active
+	if wait := s.topic.number(ConfigMinCompactionLag, 0); wait > 0 {
+		s.lag.note(s.next, s.now, wait)
+		end = max(min(end, s.lag.due(s.now, wait)), s.compacted)
+	}
+	wait := s.topic.number(ConfigDeleteRetention, s.defaults.DeleteRetention.Milliseconds())
+	expired := max(s.tombstones.due(s.now, wait), s.purged)
+	if end > s.compacted || expired > s.purged {
+		how := logstore.Compaction{From: s.compacted, End: end, TombstonesBefore: expired}
+		if _, err := s.catalog.store.CompactKeys(ctx, s.shard, how); err != nil {
+			return err
+		}
+		s.compacted, s.purged = end, expired
+	}
+	// The clock is read again, because a long compaction must not use up the tombstones' time.
+	s.tombstones.note(s.compacted, max(s.catalog.now().UnixMilli(), s.now), wait)
+	return nil
+}
+
+// roll closes the active segment if it is old or full. The segment is a range of the partition's
+// offsets and no file of the log, so traffic on other topics does not close it.
+func (s *sweep) roll(ctx context.Context) error {
+	if s.active >= s.next {
+		return nil
+	}
+	t := s.topic
+	age := min(t.number(ConfigSegmentMillis, defaultSegmentMillis), t.number(ConfigMaxCompactionLag, math.MaxInt64))
+	if s.activeSince != 0 && s.now-s.activeSince >= age {
+		s.active, s.activeSince = s.next, 0
+		return nil
+	}
+	size := t.number(configSmallSegments, t.number(ConfigSegmentBytes, defaultSegmentBytes))
+	start, err := s.catalog.store.LastPiece(ctx, s.shard, logstore.Range{From: s.active, To: s.next}, size)
+	if err == nil && (start > s.active || s.activeSince == 0) {
+		s.active, s.activeSince = start, s.now
+	}
+	return err
+}
+
+// save stores the progress if it has changed. It is ordered after the deletions that it records,
+// so a crash cannot keep the progress and lose the deletions.
+func (s *sweep) save(ctx context.Context, stored []byte) error {
+	key, value := progressKey(s.shard), s.encode()
+	if bytes.Equal(value, stored) {
+		return nil
+	}
+	unchanged, op := logstore.KeyIs(key, stored), logstore.Put(key, value)
+	if stored == nil {
+		unchanged = logstore.KeyAbsent(key)
+	}
+	if value == nil {
+		op = logstore.Remove(key)
+	}
+	_, err := s.catalog.store.Commit(ctx, logstore.Txn{If: []logstore.Condition{unchanged}, Do: []logstore.Op{op}, Wait: logstore.Relaxed})
+	if errors.Is(err, logstore.ErrConflict) {
+		return nil // a new leader has swept the partition meanwhile
+	}
+	return err
+}
