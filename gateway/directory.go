@@ -19,10 +19,14 @@ func withDirectoryAdvice(dir string, err error) error {
 	case errors.Is(err, syscall.ENOTDIR):
 		return fmt.Errorf("%w; %s", err, another)
 	case errors.Is(err, fs.ErrPermission):
-		// The advice is not recursive, since a mistyped --data may be a directory of the system.
-		quoted := "'" + strings.ReplaceAll(dir, "'", `'\''`) + "'"
-		return fmt.Errorf("%w; the broker's user (uid %d) must be able to read and write the data directory and all files in it: "+
-			"%s, or give this one to that user (a new one: sudo install -d -m 700 -o %[2]d %[4]s)", err, os.Geteuid(), another, quoted)
+		remedy := "make that user the owner of " + dir + " and its files"
+		if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
+			// An existing directory gets no command to paste: it may be one of the system's.
+			quoted := "'" + strings.ReplaceAll(dir, "'", `'\''`) + "'"
+			remedy = fmt.Sprintf("create it with: sudo install -d -m 700 -o %d %s", os.Geteuid(), quoted)
+		}
+		return fmt.Errorf("%w; the broker's user (uid %d) must be able to reach, read and write the data directory: %s, or %s",
+			err, os.Geteuid(), another, remedy)
 	}
 	return err
 }

@@ -67,6 +67,9 @@ func TestUnusableDataDirectoryComesWithAdvice(t *testing.T) {
 			t.Errorf("the error is %v, want %q and --data in it", err, want)
 		}
 	}
+	if err := withDirectoryAdvice(t.TempDir(), syscall.EACCES); !strings.Contains(err.Error(), "make that user the owner") {
+		t.Errorf("for an existing directory the error is %v", err)
+	}
 	file := filepath.Join(t.TempDir(), "file")
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
 		t.Fatal(err)
