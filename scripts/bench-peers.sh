@@ -8,6 +8,7 @@
 #
 # One node of each:
 #   amqp                  RabbitMQ
+#   exchanges             RabbitMQ: fanout to 10 queues, topic with 1,000 bindings, headers with 100
 #   kafka                 Kafka with its defaults
 #   kafka-synced          Kafka that syncs before it acknowledges
 # Three nodes of each, on this machine. The exit status is 1 if Polylog's rate is less than twice the other's somewhere:
@@ -24,7 +25,7 @@ only=" $* "
 only=${only##* -only }
 only=,${only%% *},
 needed=()
-case $only in *,amqp,* | *,amqp-cluster,*) needed+=(rabbitmq) ;; esac
+case $only in *,amqp,* | *,exchanges,* | *,amqp-cluster,*) needed+=(rabbitmq) ;; esac
 case $only in *,kafka,* | *,kafka-*) needed+=(kafka) ;; esac
 if [ ${#needed[@]} -gt 0 ]; then scripts/peers.sh "${needed[@]}" >&2; elif [ "$only" != ,lag, ]; then scripts/peers.sh >&2; fi
 make --no-print-directory build >&2

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"flag"
@@ -29,6 +30,7 @@ type comparison struct {
 
 var comparisons = []comparison{
 	{"amqp", "amqp", 1, one(harness.LaunchRabbitMQ), []string{"-producers", "1,2,4", "-consumers", "1,2,4"}},
+	{"exchanges", "amqp", 1, one(harness.LaunchRabbitMQ), []string{"-exchange", "fanout,topic,headers", "-steady", "0", "-latency-target", "0"}},
 	{"kafka", "kafka", 1, one(harness.LaunchKafka), kafkaLoads("3")},
 	{"kafka-synced", "kafka", 1, named("Kafka, synced", one(harness.LaunchKafka, synced)), kafkaLoads("3")},
 	{
@@ -201,15 +203,22 @@ func (c comparison) run(ctx context.Context, serve, more []string) (err error) {
 			return err
 		}
 		defer func() { err = errors.Join(err, theirs.close()) }()
-		args = append(args, "-against-name", theirs.name)
+		args = []string{"-json", "-against-name", theirs.name}
 	}
 	args = slices.Concat([]string{"bench", c.part}, c.between(ours, theirs), args, c.loads, more)
 	fmt.Printf("    polylog %s\n\n", shown(args))
 	cmd := exec.CommandContext(ctx, binary, args...)
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
+	var result bytes.Buffer
+	if theirs != nil {
+		cmd.Stdout = &result
+	}
 	// It deletes its queues and topics when it is interrupted.
 	cmd.Cancel, cmd.WaitDelay = func() error { return cmd.Process.Signal(os.Interrupt) }, 30*time.Second
 	err = cmd.Run()
+	if result.Len() > 0 { // a run that failed may have rows too
+		err = errors.Join(err, writeTable(os.Stdout, result.Bytes()))
+	}
 	fmt.Println()
 	return err
 }

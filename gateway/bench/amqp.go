@@ -2,18 +2,17 @@ package bench
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"net"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
-	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
-// AMQP drives a broker through AMQP 0-9-1: durable queues, publisher confirms, and the default exchange.
+// AMQP drives a broker through AMQP 0-9-1, with durable queues and publisher confirms.
 type AMQP struct {
 	URL       string // amqp://user:password@host:port/vhost; guest, guest, 5672 and / where they are missing. Several nodes: with commas between
 	Queue     string // the queues of the rounds begin with it
@@ -66,77 +65,20 @@ func (a *AMQP) Addresses() (all []string) {
 	return all
 }
 
-func (a *AMQP) queue(r *round, i int) []byte {
-	return fmt.Appendf(nil, "%s-%016x-%d", a.Queue, r.id, i)
-}
-
-func (a *AMQP) setup(ctx context.Context, r *round) error {
-	if err := a.Check(); err != nil {
-		return err
-	}
-	var b message.TableBuilder
-	if a.QueueType != "" {
-		b.Text("x-queue-type", a.QueueType)
-	}
-	arguments, err := b.Table()
-	if err != nil {
-		return err
-	}
-	// Where a queue is declared there is its leader with some brokers, so the nodes take turns.
-	for node := range min(len(a.nodes), r.load.Queues) {
-		s, err := a.dial(ctx, r, node)
-		if err != nil && node > 0 {
-			err = errors.Join(err, a.delete(ctx, r, new(int64)))
-		}
-		if err != nil {
-			return err
-		}
-		a.product = s.product
-		for i := node; i < r.load.Queues && err == nil; i += len(a.nodes) {
-			err = s.call(&wire.QueueDeclare{Queue: a.queue(r, i), Durable: true, Arguments: arguments.Bytes()}, new(wire.QueueDeclareOk))
-		}
-		if err == nil {
-			err = s.end()
-		}
-		if err != nil {
-			s.conn.Close()
-			return errors.Join(err, a.delete(ctx, r, new(int64)))
-		}
-	}
-	return nil
-}
-
-func (a *AMQP) remove(ctx context.Context, r *round) (left int64, err error) {
-	return left, a.delete(ctx, r, &left)
-}
-
-// delete deletes the queues of a round and counts what was in them.
-func (a *AMQP) delete(ctx context.Context, r *round, left *int64) error {
-	s, err := a.dial(ctx, r, 0)
-	if err != nil {
-		return err
-	}
-	defer s.conn.Close()
-	for i := range r.load.Queues {
-		var ok wire.QueueDeleteOk
-		if err := s.call(&wire.QueueDelete{Queue: a.queue(r, i)}, &ok); err != nil {
-			return err
-		}
-		*left += int64(ok.MessageCount)
-	}
-	return s.end()
-}
-
 // amqpProducer publishes with confirms: one goroutine writes, another one reads the confirms.
 type amqpProducer struct {
 	r      *round
 	index  int
 	s      *session
 	window *window
-	// A message is the template with its stamp written over the bytes from stampAt on.
-	template []byte
-	stampAt  int
+	// A message is the envelope of its binding and then the body frames, with its stamp written
+	// over the beginning of the body.
+	envelopes [][]byte
+	body      []byte
 }
+
+// payloadAt is where the payload of a frame begins.
+const payloadAt = wire.FrameOverhead - 1
 
 func (a *AMQP) producer(ctx context.Context, r *round, index int) (client, error) {
 	s, err := a.dial(ctx, r, producersNode(index, len(a.nodes)))
@@ -148,15 +90,15 @@ func (a *AMQP) producer(ctx context.Context, r *round, index int) (client, error
 		return nil, err
 	}
 	p := &amqpProducer{r: r, index: index, s: s, window: newWindow(r.load.Window)}
-	persistence := byte(2)
-	if a.Transient {
-		persistence = 1
+	p.envelopes = make([][]byte, max(r.load.Bindings, 1))
+	for i := range p.envelopes {
+		if p.envelopes[i], err = a.envelope(r, index, i); err != nil {
+			s.conn.Close()
+			return nil, err
+		}
 	}
-	properties := append(binary.BigEndian.AppendUint16(nil, message.FlagDeliveryMode), persistence)
-	publish := wire.BasicPublish{RoutingKey: a.queue(r, index%r.load.Queues)}
-	p.template = publish.AppendFrame(p.template, theChannel)
-	p.stampAt = len(p.template) + wire.ContentBytes(len(properties), 0, s.frameMax) + wire.FrameOverhead - 1 // behind the header of the first body frame
-	p.template = wire.AppendContent(p.template, theChannel, properties, noise(r.load.Size), s.frameMax)
+	content := wire.AppendContent(nil, theChannel, nil, noise(r.load.Size), s.frameMax)
+	p.body = content[wire.ContentBytes(0, 0, s.frameMax):]
 	return p, nil
 }
 
@@ -184,8 +126,9 @@ func (p *amqpProducer) run(ctx context.Context) error {
 
 func (p *amqpProducer) write(ctx context.Context) error {
 	pace := p.r.pace(p.index)
-	out := make([]byte, 0, max(writeBytes, len(p.template)))
-	burst := cap(out) / len(p.template)
+	longest := len(p.envelopes[len(p.envelopes)-1]) + len(p.body)
+	out := make([]byte, 0, max(writeBytes, longest))
+	burst := cap(out) / longest
 	for {
 		room := p.window.room(ctx)
 		if room == 0 {
@@ -197,10 +140,9 @@ func (p *amqpProducer) write(ctx context.Context) error {
 		}
 		out = out[:0]
 		for range n {
-			begin := len(out)
 			s := pace.stamp(at)
-			out = append(out, p.template...)
-			s.put(out[begin+p.stampAt:])
+			out = append(append(out, p.envelopes[p.r.load.bindingOf(s)]...), p.body...)
+			s.put(out[len(out)-len(p.body)+payloadAt:])
 			p.window.send(s.at)
 		}
 		p.r.sent(p.index, pace.sent)
@@ -263,7 +205,7 @@ type amqpConsumer struct {
 	r    *round
 	a    *AMQP
 	s    *session
-	tags [][]byte      // of what it consumes
+	tags [][]byte      // consumer tags: the numbers of its queues
 	done chan struct{} // closed when run is over
 
 	latency Histogram
@@ -290,7 +232,7 @@ func (a *AMQP) consumer(ctx context.Context, r *round, index int) (client, error
 	}
 	c := &amqpConsumer{r: r, a: a, s: s, done: make(chan struct{})}
 	for _, q := range r.queuesOf(index) {
-		tag := fmt.Appendf(nil, "bench-%d", q)
+		tag := []byte(strconv.Itoa(q))
 		if err == nil {
 			err = s.call(&wire.BasicConsume{Queue: a.queue(r, q), ConsumerTag: tag, NoAck: a.AutoAck}, new(wire.BasicConsumeOk))
 		}
@@ -319,7 +261,7 @@ func (c *amqpConsumer) run(context.Context) error {
 		}
 		switch m := m.(type) {
 		case *wire.BasicDeliver:
-			if err := c.take(m.DeliveryTag, m.Redelivered); err != nil {
+			if err := c.take(m); err != nil {
 				return err
 			}
 		case *wire.BasicCancelOk: // finish asked for it
@@ -340,14 +282,18 @@ func (c *amqpConsumer) run(context.Context) error {
 }
 
 // take reads the content of a delivery.
-func (c *amqpConsumer) take(tag uint64, redelivered bool) error {
+func (c *amqpConsumer) take(m *wire.BasicDeliver) error {
+	queue, err := strconv.Atoi(string(m.ConsumerTag))
+	if err != nil || queue < 0 || queue >= c.r.load.Queues {
+		return fmt.Errorf("the broker delivered to the unknown consumer %q", m.ConsumerTag)
+	}
 	body, err := c.s.body()
 	if err != nil {
 		return err
 	}
-	c.r.arrived(body, redelivered, c.s.heard, &c.latency)
+	c.r.arrivedIn(queue, body, m.Redelivered, c.s.heard, &c.latency)
 	c.got++
-	c.last = tag
+	c.last = m.DeliveryTag
 	if c.a.AutoAck {
 		return nil
 	}

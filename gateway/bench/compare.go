@@ -25,7 +25,7 @@ type Comparison struct {
 // tally is what the rounds of one broker have shown.
 type tally struct {
 	broker                                   Broker
-	rates, cpu                               []float64
+	rates, cpu, disk                         []float64
 	confirm50, confirm99, arrive50, arrive99 []float64
 	unsound                                  []string // what did not add up
 }
@@ -33,6 +33,7 @@ type tally struct {
 func (t *tally) add(r *Result) {
 	t.rates = append(t.rates, r.Rate())
 	t.cpu = append(t.cpu, r.perMessage(r.ServerCPUSeconds))
+	t.disk = append(t.disk, r.perMessage(float64(r.ServerWritten)))
 	t.confirm50, t.confirm99 = append(t.confirm50, r.ConfirmLatency.P50), append(t.confirm99, r.ConfirmLatency.P99)
 	t.arrive50, t.arrive99 = append(t.arrive50, r.DeliverLatency.P50), append(t.arrive99, r.DeliverLatency.P99)
 	if !r.Sound() {
@@ -48,6 +49,10 @@ func (c *Comparison) Run(ctx context.Context, logf Logf) ([]logbench.Row, error)
 	}
 	ours, theirs := &tally{broker: c.Ours}, &tally{broker: c.Theirs}
 	name := fmt.Sprintf("%d+%d ", load.Producers, load.Consumers)
+	if load.Exchange != "" {
+		name = load.Exchange + " " + name
+		logf("%s exchange, %d queues", load.Exchange, load.Queues)
+	}
 	logf("%d producers, %d consumers, %s", load.Producers, load.Consumers, speed(load))
 	if err := c.inTurn(ctx, load, c.Warmup, logf, ours, theirs); err != nil {
 		return nil, err
@@ -132,5 +137,9 @@ func (c *Comparison) rowsOf(name, is string, ours, theirs *tally) []logbench.Row
 	times("deliver p50", ours.arrive50, theirs.arrive50, 0)
 	times("deliver p99", ours.arrive99, theirs.arrive99, c.LatencyTarget)
 	times("cpu", ours.cpu, theirs.cpu, 0)
+	// A broker may write nothing for messages that are consumed at once, and then there is no ratio.
+	if r := row("disk", logbench.Bytes, ours.disk, theirs.disk); c.Load.Exchange != "" && r.Measured.Value > 0 && r.Against.Value > 0 {
+		rows = append(rows, r)
+	}
 	return rows
 }

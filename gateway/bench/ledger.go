@@ -52,5 +52,5 @@ func (s *numbers) without(other *numbers) (n int64) {
 type account struct {
 	sent      atomic.Uint64 // how many: the numbers below it
 	confirmed numbers
-	arrived   numbers
+	arrived   []numbers // one set for each copy: see Load.copyIn
 }

@@ -20,6 +20,7 @@ type Load struct {
 	Time     time.Duration
 	// Patience is how long nothing may move before the round gives up on what it waits for; default 15 s.
 	Patience time.Duration
+	Routing  // AMQP only
 }
 
 const (
@@ -61,7 +62,9 @@ func (l Load) withDefaults() (Load, error) {
 	if l.Patience <= 0 {
 		l.Patience = 15 * time.Second
 	}
-	return l, nil
+	var err error
+	l.Routing, err = l.routing()
+	return l, err
 }
 
 // share returns how many of n things the one with index i of count has, when they are dealt in turn.

@@ -13,6 +13,8 @@ type Result struct {
 	Broker    string `json:"broker"`
 	Producers int    `json:"producers"`
 	Consumers int    `json:"consumers"`
+	// Copies is in how many queues each message must arrive. Deliveries are counted for each queue.
+	Copies int `json:"copies"`
 
 	// Seconds is the time from the first message until all had been delivered and acknowledged; until all had been confirmed without consumers.
 	Seconds float64 `json:"seconds"`
@@ -26,7 +28,7 @@ type Result struct {
 	Acknowledged int64 `json:"acknowledged"` // by consumers; AMQP only
 	Duplicates   int64 `json:"duplicates"`   // deliveries of a message that had arrived before
 	Redelivered  int64 `json:"redelivered"`  // deliveries that carried the mark for it; AMQP only
-	Unexplained  int64 `json:"unexplained"`  // deliveries of what this round did not send
+	Unexplained  int64 `json:"unexplained"`  // deliveries that this round did not send, or not to that queue
 	// Missing is how many confirmed messages did not arrive. Anything but 0 is a lost message, or a broker that stood still.
 	Missing int64 `json:"missing"`
 	// Left is how many messages were in the queues at the end, -1 if the protocol does not say.
@@ -37,6 +39,7 @@ type Result struct {
 
 	ServerCPUSeconds float64 `json:"server_cpu_s"` // of the broker's processes; 0 if they are not on this machine or cannot be seen
 	ServerMemory     int64   `json:"server_memory"`
+	ServerWritten    int64   `json:"server_written"` // bytes written to the disk
 	DriverCPUSeconds float64 `json:"driver_cpu_s"`
 
 	confirm, deliver *Histogram
@@ -48,7 +51,7 @@ func (r *Result) Rate() float64 {
 		return 0
 	}
 	if r.Consumers > 0 {
-		return float64(r.Delivered-r.Duplicates-r.Unexplained) / r.Seconds
+		return float64(r.Delivered-r.Duplicates-r.Unexplained) / float64(max(r.Copies, 1)) / r.Seconds
 	}
 	return float64(r.Confirmed) / r.Seconds
 }
@@ -73,10 +76,13 @@ func (r *Result) sum() string {
 		return fmt.Sprintf("published %d, confirmed %d, refused %d", r.Published, r.Confirmed, r.Refused)
 	}
 	s := fmt.Sprintf("confirmed %d, arrived %d, missing %d, duplicates %d", r.Confirmed, r.Delivered-r.Duplicates-r.Unexplained, r.Missing, r.Duplicates)
+	if r.Copies > 1 {
+		s = fmt.Sprintf("%d copies of each message: %s", r.Copies, s)
+	}
 	for _, more := range []struct {
 		n    int64
 		what string
-	}{{r.Refused, "refused"}, {r.Unexplained, "of other origin"}, {max(r.Left, 0), "left in the queues"}} {
+	}{{r.Refused, "refused"}, {r.Unexplained, "of other origin or misrouted"}, {max(r.Left, 0), "left in the queues"}} {
 		if more.n > 0 {
 			s += fmt.Sprintf(", %d %s", more.n, more.what)
 		}

@@ -34,6 +34,9 @@ type round struct {
 
 func newRound(l Load) *round {
 	r := &round{load: l, id: rand.Uint64(), accounts: make([]account, l.Producers), halted: make(chan struct{})}
+	for i := range r.accounts {
+		r.accounts[i].arrived = make([]numbers, l.copies())
+	}
 	r.begun = time.Now()
 	return r
 }
@@ -69,17 +72,24 @@ func (r *round) settled(counter *atomic.Int64, n int, now time.Duration) {
 	r.moved.Store(int64(now))
 }
 
-// arrived notes a message that a consumer has received at the time now, and how long it took. It returns the stamp of one of this round's that came for the first time.
+// arrived is arrivedIn for a load without an exchange, where the queue does not matter.
 func (r *round) arrived(body []byte, again bool, now time.Duration, h *Histogram) (s stamp, fresh bool) {
+	return r.arrivedIn(0, body, again, now, h)
+}
+
+// arrivedIn records a message that a consumer received from a queue at the time now, and its
+// latency. fresh is true for the first delivery of a message that belongs in this round and queue.
+func (r *round) arrivedIn(queue int, body []byte, again bool, now time.Duration, h *Histogram) (s stamp, fresh bool) {
 	s, ok := stampOf(body)
-	if !ok || s.round != r.id || int(s.producer) >= len(r.accounts) || s.number >= numbersMax {
+	which, routed := r.load.copyIn(queue, s)
+	if !ok || !routed || s.round != r.id || int(s.producer) >= len(r.accounts) || s.number >= numbersMax {
 		r.unexplained.Add(1)
 		return s, false
 	}
 	if again {
 		r.redelivered.Add(1)
 	}
-	if !r.accounts[s.producer].arrived.add(s.number) {
+	if !r.accounts[s.producer].arrived[which].add(s.number) {
 		r.duplicates.Add(1)
 		return s, false
 	}
@@ -100,15 +110,18 @@ func (r *round) measured(into, h *Histogram) {
 	into.Merge(h)
 }
 
-// distinct is how many different messages have arrived.
+// distinct is how many different messages have arrived. All copies of a message count as one.
 func (r *round) distinct() int64 {
-	return r.delivered.Load() - r.duplicates.Load() - r.unexplained.Load()
+	return (r.delivered.Load() - r.duplicates.Load() - r.unexplained.Load()) / int64(r.load.copies())
 }
 
-// missing counts the messages that were confirmed and have not arrived.
+// missing counts the copies of confirmed messages that have not arrived.
 func (r *round) missing() (n int64) {
 	for i := range r.accounts {
-		n += r.accounts[i].confirmed.without(&r.accounts[i].arrived)
+		a := &r.accounts[i]
+		for which := range a.arrived {
+			n += a.confirmed.without(&a.arrived[which])
+		}
 	}
 	return n
 }
@@ -218,7 +231,7 @@ func (r *round) drive(ctx context.Context, b Broker, logf Logf) (result *Result,
 		}
 	}
 	server := watchServer(b.Addresses()...)
-	serverCPU, driverCPU := server.processorTime(), ownProcessorTime()
+	serverCPU, driverCPU, written := server.processorTime(), ownProcessorTime(), server.written()
 	r.begun = time.Now() // after what takes milliseconds: messages are due from now on
 	var producing, consuming sync.WaitGroup
 	for i, cl := range c.clients {
@@ -260,7 +273,7 @@ func (r *round) drive(ctx context.Context, b Broker, logf Logf) (result *Result,
 		Duplicates: r.duplicates.Load(), Redelivered: r.redelivered.Load(), Unexplained: r.unexplained.Load(),
 		Missing: r.missingIfConsumed(), Consumers: r.load.Consumers, Producers: r.load.Producers,
 		ServerCPUSeconds: server.spentSince(serverCPU), DriverCPUSeconds: (ownProcessorTime() - driverCPU).Seconds(),
-		ServerMemory: server.memory(),
+		ServerMemory: server.memory(), ServerWritten: max(server.written()-written, 0), Copies: r.load.copies(),
 	}, nil
 }
 

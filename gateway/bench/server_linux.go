@@ -66,6 +66,28 @@ func (s *server) memory() (sum int64) {
 	return sum
 }
 
+// written returns how many bytes the processes and their descendants have sent towards the disk, or
+// 0 if this user may not see that (write_bytes in proc_pid_io(5)).
+func (s *server) written() (sum int64) {
+	if s == nil {
+		return 0
+	}
+	for _, pid := range below(readProcesses("/proc"), s.pids...) {
+		if text, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", pid)); err == nil {
+			sum += parseWritten(string(text))
+		}
+	}
+	return sum
+}
+
+// parseWritten reads write_bytes from the text of /proc/PID/io, or returns 0.
+func parseWritten(text string) int64 {
+	_, rest, _ := strings.Cut(text, "\nwrite_bytes: ")
+	number, _, _ := strings.Cut(rest, "\n")
+	n, _ := strconv.ParseInt(number, 10, 64)
+	return n
+}
+
 // listenerOf returns the id of the process that listens at an address of this machine.
 func listenerOf(address string) (pid int, err error) {
 	host, service, err := net.SplitHostPort(address)

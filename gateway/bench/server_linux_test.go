@@ -117,3 +117,10 @@ func TestServerOfSeveralNodesIsKnownAsAWholeOrNotAtAll(t *testing.T) {
 		t.Errorf("%+v is a part of the broker only", some)
 	}
 }
+
+func TestWrittenBytesAreThoseForTheDisk(t *testing.T) {
+	t.Parallel()
+	if n := parseWritten("wchar: 1\nread_bytes: 2\nwrite_bytes: 4096\ncancelled_write_bytes: 3\n"); n != 4096 {
+		t.Errorf("read %d, want 4096", n)
+	}
+}

@@ -15,3 +15,5 @@ func (*server) processorTime() time.Duration { return 0 }
 func (*server) spentSince(time.Duration) float64 { return 0 }
 
 func (*server) memory() int64 { return 0 }
+
+func (*server) written() int64 { return 0 }

@@ -2,6 +2,8 @@ package cli
 
 import (
 	"context"
+	"errors"
+	"strings"
 
 	"github.com/polylog-broker/polylog/gateway/bench"
 )
@@ -14,6 +16,9 @@ func benchAMQPCommand() Command {
 
 Publishes persistent messages with confirms to durable queues of a broker, consumes and acknowledges them, and prints how many a second went all the way, how long
 they took to be confirmed and delivered, and what processor time that cost. The queues are made for it and deleted at the end.
+
+With -exchange the messages go through an exchange to 10 queues (-queues), and the target is 10. A fanout exchange copies each message to every queue; in a topic or
+headers exchange each message matches one of the bindings. A message that is missing in one of its queues, or arrives in another, fails the run.
 ` + loadHelp,
 		Run: runBenchAMQP,
 	}
@@ -23,6 +28,12 @@ they took to be confirmed and delivered, and what processor time that cost. The 
 const (
 	amqpTarget        = 4
 	amqpLatencyTarget = 1
+)
+
+// The defaults of -queues and -target with -exchange.
+const (
+	exchangeQueues = 10
+	exchangeTarget = 10
 )
 
 func runBenchAMQP(ctx context.Context, env Env, args []string) int {
@@ -36,10 +47,12 @@ func runBenchAMQP(ctx context.Context, env Env, args []string) int {
 	fs.IntVar(&a.Prefetch, "prefetch", 200, "a consumer has at most `N` messages unacknowledged; 0: no bound")
 	fs.BoolVar(&a.AutoAck, "auto-ack", false, "consume without acknowledgements")
 	fs.IntVar(&a.Multiple, "multiple", 1, "acknowledge up to `N` messages with one frame")
+	exchanges := fs.String("exchange", "", "publish through an exchange of this `TYPE`: fanout, topic or headers; with -against also a list")
+	bindings := fs.Int("bindings", 0, "give a topic or headers exchange `N` bindings (default 1000 and 100)")
 	if code, ok := env.Parse(fs, args); !ok {
 		return code
 	}
-	loads, err := l.loads()
+	loads, err := l.routedLoads(*exchanges, *bindings)
 	if err == nil {
 		err = a.Check()
 	}
@@ -55,4 +68,31 @@ func runBenchAMQP(ctx context.Context, env Env, args []string) int {
 		return env.Misused("-against: %v", err)
 	}
 	return l.drive(ctx, loads, &a, &other)
+}
+
+// routedLoads returns the loads for each exchange type of a comma-separated list.
+func (l *loadFlags) routedLoads(exchanges string, bindings int) (routed []bench.Load, err error) {
+	if strings.Contains(exchanges, ",") && *l.against == "" {
+		return nil, errors.New("a list of -exchange goes with -against")
+	}
+	if exchanges != "" && !given(l.fs, "queues") {
+		*l.queues = exchangeQueues
+	}
+	if exchanges != "" && !given(l.fs, "target") {
+		*l.target = exchangeTarget
+	}
+	loads, err := l.loads()
+	if err != nil {
+		return nil, err
+	}
+	for exchange := range strings.SplitSeq(exchanges, ",") {
+		for _, load := range loads {
+			load.Routing = bench.Routing{Exchange: exchange, Bindings: bindings}
+			if err := load.Check(); err != nil {
+				return nil, err
+			}
+			routed = append(routed, load)
+		}
+	}
+	return routed, nil
 }
