@@ -11,7 +11,7 @@ import (
 	"github.com/polylog-broker/polylog/e2e/harness"
 )
 
-// TestGoInstallsFromAGitRepository follows the README: outside the source, the go command fetches
+// TestGoInstallsFromAGitRepository follows operating.md: outside the source, the go command fetches
 // the module by its name from a git repository on this disk and builds a binary that knows its
 // version. The test then publishes to that binary with AMQP and reads with Kafka.
 func TestGoInstallsFromAGitRepository(t *testing.T) {
