@@ -11,7 +11,8 @@ import (
 	"testing"
 )
 
-// Every error that a view exports has its row in the table, and no row is for an error that is gone.
+// Every error of a view that a Kafka request can reach has its row in the table, and no row
+// is for an error that is gone.
 func TestEveryViewErrorHasACode(t *testing.T) {
 	t.Parallel()
 	exported := exportedErrors(t, "../../viewlayer")
@@ -25,14 +26,17 @@ func TestEveryViewErrorHasACode(t *testing.T) {
 		}
 		rows = append(rows, r.name)
 	}
+	ofUsedView := func(name string) bool {
+		pkg, _, _ := strings.Cut(name, ".")
+		return slices.Contains([]string{"topic", "queue", "group", "message"}, pkg)
+	}
 	for _, e := range exported {
-		if !slices.Contains(rows, e) {
+		if ofUsedView(e) && !slices.Contains(rows, e) {
 			t.Errorf("%s has no row in errorCodes", e)
 		}
 	}
 	for _, r := range rows {
-		pkg, _, _ := strings.Cut(r, ".")
-		if views := []string{"topic", "exchange", "queue", "group", "message"}; slices.Contains(views, pkg) && !slices.Contains(exported, r) {
+		if ofUsedView(r) && !slices.Contains(exported, r) {
 			t.Errorf("errorCodes has a row for %s, which does not exist", r)
 		}
 	}
