@@ -59,6 +59,7 @@ demo: ## publish with AMQP, read with Kafka, take with AMQP, and see that every 
 conformance: ## install clients in other languages and run them against the broker
 	scripts/clients.sh
 	go run ./e2e/clients $(ARGS)
+	$(if $(ARGS),,go test -count=1 ./e2e/groups -all-clients)
 
 peers: ## install RabbitMQ and Apache Kafka and run the same clients against them
 	scripts/peers.sh

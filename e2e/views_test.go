@@ -179,9 +179,12 @@ func TestBookmarksDoNotDeleteAndAcksDoNotMoveThem(t *testing.T) {
 		if n := ready(t, ch, topic); n != 1 {
 			t.Errorf("%s: after nine acknowledgements %d messages wait, expected 1", topic, n)
 		}
-		if o := at(); o != 7 {
-			t.Errorf("%s: acknowledgements moved the bookmark from 7 to %d", topic, o)
+		if o, want := at(), map[string]int64{"events": 7, "orders": 9}[topic]; o != want {
+			t.Errorf("%s: the committed offset is %d, expected %d, the first unread message", topic, o, want)
 		}
+	}
+	if first, _ := bounds(t, b, "orders"); first[0] != 7 {
+		t.Errorf("the earliest offset is %d, expected 7, where the bookmark is stored", first[0])
 	}
 	if rs := fetchAll(t, b, "events"); len(rs) != 10 {
 		t.Errorf("a topic made by Kafka holds %d of 10 records after they were settled over AMQP; it should hold all", len(rs))

@@ -114,7 +114,7 @@ func (s *scene) showBounds(ctx context.Context, first, next int64) error {
 }
 
 // showBookmark shows where the group stands and how far it is behind.
-func (s *scene) showBookmark(ctx context.Context) error {
+func (s *scene) showBookmark(ctx context.Context, want int64) error {
 	lags, err := s.kadm.Lag(ctx, s.group)
 	if err != nil {
 		return fmt.Errorf("asking for the group's lag: %w", err)
@@ -124,8 +124,8 @@ func (s *scene) showBookmark(ctx context.Context) error {
 		s.check("Kafka: the group has a bookmark for the topic", false)
 		return nil
 	}
-	s.number("Kafka: the group's bookmark", lag.Commit.At, s.bookmark())
-	s.number("Kafka: the group's lag", lag.Lag, s.all()-s.bookmark())
+	s.number("Kafka: the group's bookmark", lag.Commit.At, want)
+	s.number("Kafka: the group's lag", lag.Lag, s.all()-want)
 	return nil
 }
 
@@ -149,7 +149,7 @@ func (s *scene) readWithGroup(ctx context.Context) error {
 		}
 	}
 	s.number("of them in order, at their offset, with their body", inPlace, s.all())
-	if err := s.showBookmark(ctx); err != nil {
+	if err := s.showBookmark(ctx, s.bookmark()); err != nil {
 		return err
 	}
 	return s.showReady("AMQP: messages ready, as a commit deletes nothing", s.all())
@@ -231,13 +231,17 @@ func (s *scene) takeHalf(ctx context.Context, t *taking) error {
 	return s.showReady("AMQP: messages ready once the consumers are gone", s.all()-s.half())
 }
 
-// lookFromKafka shows that acks took messages away and moved no bookmark.
+// lookFromKafka shows that acks took messages away for Kafka too.
 func (s *scene) lookFromKafka(ctx context.Context, t *taking) error {
-	s.headline("Kafka: look at what is left; acks took messages away and moved no bookmark")
+	s.headline("Kafka: look at what is left; acks took messages away")
 	if err := s.showBounds(ctx, -1, s.all()); err != nil {
 		return err
 	}
-	if err := s.showBookmark(ctx); err != nil {
+	unread := s.bookmark()
+	for unread < s.all() && t.isAcked(unread) {
+		unread++
+	}
+	if err := s.showBookmark(ctx, unread); err != nil {
 		return err
 	}
 	left, err := s.readAll(ctx, s.queue)
@@ -269,11 +273,11 @@ func (s *scene) drain(ctx context.Context, t *taking) error {
 	if err := s.showReady("AMQP: messages ready", 0); err != nil {
 		return err
 	}
-	if err := s.showBounds(ctx, s.all(), s.all()); err != nil {
+	// The first offset stays at the group's commit, so that the group is never out of range.
+	if err := s.showBounds(ctx, s.bookmark(), s.all()); err != nil {
 		return err
 	}
-	// The bookmark now points at records that are gone, and still says how far the group came.
-	if err := s.showBookmark(ctx); err != nil {
+	if err := s.showBookmark(ctx, s.all()); err != nil {
 		return err
 	}
 	var claims claims

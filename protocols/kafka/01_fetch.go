@@ -37,7 +37,7 @@ func (c *call) fetch() {
 	req := c.req.(*kmsg.FetchRequest)
 	f := &fetch{
 		call: c, minBytes: int(req.MinBytes), maxBytes: min(int(req.MaxBytes), c.server.opts.Limits.ResponseBytes),
-		reader: fetchReader{conn: c.conn, version: c.version},
+		reader: fetchReader{conn: c.conn, version: c.version, noEmptyBatch: misreadsEmptyBatch(req)},
 	}
 	if code := f.begin(req); code != codeNone {
 		f.respond(&wire.FetchResponse{ErrorCode: code})

@@ -8,8 +8,9 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// ListOffsets (2): v1 to v11.
+// ListOffsets (2): v0 to v11.
 //
+// v0 answers with a list of offsets. Kafka 4 has dropped it, but Burrow sends it.
 // v1 asks for one offset by time, v2 has the isolation level, v4 the leader epoch (KIP-320), v6 is flexible, v7 asks for the largest timestamp (KIP-734), v8 for the
 // earliest local offset (KIP-405), v9 for the latest tiered one (KIP-1005), v10 has a timeout for tiered storage, v11 asks for the earliest that waits to be
 // tiered (KIP-1023).
@@ -25,7 +26,7 @@ const (
 )
 
 // timeSince is the version that brought a special timestamp.
-var timeSince = map[int64]int16{timeLatest: 1, timeEarliest: 1, timeMax: 7, timeEarliestLocal: 8, timeLatestTiered: 9, timeEarliestPending: 11}
+var timeSince = map[int64]int16{timeLatest: 0, timeEarliest: 0, timeMax: 7, timeEarliestLocal: 8, timeLatestTiered: 9, timeEarliestPending: 11}
 
 // listOffsets answers with offsets. Looking for a time walks the shard's index, so a request that asks for that leaves the reading goroutine.
 func (c *call) listOffsets() {
@@ -121,7 +122,7 @@ func (c *call) fillOffset(name string, rp *kmsg.ListOffsetsRequestTopicPartition
 	case timeLatest:
 		out.Offset = b.next
 	case timeEarliest, timeEarliestLocal:
-		out.Offset = b.first
+		out.Offset, err = c.server.earliest(t, rp.Partition, b)
 	case timeLatestTiered, timeEarliestPending:
 		found = false // nothing is tiered
 	case timeMax:
@@ -131,12 +132,17 @@ func (c *call) fillOffset(name string, rp *kmsg.ListOffsetsRequestTopicPartition
 	}
 	switch {
 	case err != nil:
-		out.Default()
-		out.ErrorCode = code(err)
+		out.Offset, out.Timestamp, out.ErrorCode = -1, -1, code(err)
 	case !found:
 		out.Offset, out.Timestamp = -1, -1
 	default:
 		out.LeaderEpoch = leaderEpoch
+	}
+	if c.version == 0 && err == nil && rp.MaxNumOffsets > 0 {
+		out.OldStyleOffsets = []int64{out.Offset}
+		if !found {
+			out.OldStyleOffsets[0] = b.next // all records are older than the time
+		}
 	}
 }
 

@@ -121,7 +121,7 @@ func (c *call) allOffsets(name string) ([]kmsg.OffsetFetchResponseGroupTopic, er
 			topics = append(topics, kmsg.OffsetFetchResponseGroupTopic{Topic: topic.KafkaName(current.Name), TopicID: current.ID})
 		}
 		t := &topics[len(topics)-1]
-		t.Partitions = append(t.Partitions, fetchedOffset(b, true))
+		t.Partitions = append(t.Partitions, fetchedOffset(c.server.skipAcknowledged(current, b), true))
 	}
 	return topics, nil
 }
@@ -144,6 +144,9 @@ func (c *call) theseOffsets(asked *kmsg.OffsetFetchRequestGroup) ([]kmsg.OffsetF
 					return nil, e
 				}
 				b.Partition = p
+			}
+			if found {
+				b = c.server.skipAcknowledged(t, b)
 			}
 			out.Partitions[j] = fetchedOffset(b, found)
 			if err != nil && c.version >= 10 { // by name, a topic that is not there just has no offsets

@@ -31,7 +31,8 @@ type connection struct {
 	in       *bufio.Reader
 	deadline time.Time // of reading, as it was last set
 	probes   map[int16]kmsg.Request
-	// passed has, for a partition, the offset + 1 that was last answered by a batch without records. It belongs to the fetch that is worked on.
+	// passed holds, by partition, the offset that was last answered with an empty batch. Only the
+	// running fetch uses it.
 	passed map[fetchKey]int64
 	// fetching and searching have room for one: the fetch, and the look for a time, that are worked on.
 	fetching, searching chan struct{}

@@ -2,7 +2,6 @@ package kafka
 
 import (
 	"errors"
-	"math"
 	"sync"
 	"sync/atomic"
 
@@ -109,6 +108,8 @@ type fetchReader struct {
 	last    fetchKey     // whose topic was looked up last: partitions of a topic come together
 	topic   *topic.Topic // of last
 	err     error        // of last
+
+	noEmptyBatch bool // see misreadsEmptyBatch
 }
 
 // read fills in the results, in the order of the targets: whole batches until max bytes are reached, but the first one found is returned whatever its size (KIP-74).
@@ -175,7 +176,7 @@ func (r *fetchReader) target(t *fetchTarget, res *fetchResult) {
 			return
 		}
 		if from >= b.next {
-			r.moveOn(t, b.next, res)
+			r.skipTail(t, b.next, res)
 			return
 		}
 		err = r.records(t, from, res)
@@ -203,7 +204,7 @@ func (r *fetchReader) records(t *fetchTarget, from int64, res *fetchResult) erro
 		return err
 	}
 	if len(chunk.Batches) == 0 {
-		r.moveOn(t, chunk.Next, res)
+		r.skipTail(t, chunk.Next, res)
 		return nil
 	}
 	size := 0
@@ -221,36 +222,4 @@ func (r *fetchReader) records(t *fetchTarget, from int64, res *fetchResult) erro
 	r.bytes += size
 	r.left -= size
 	return nil
-}
-
-// moveOn answers a fetch behind which all is deleted up to next: with a batch that covers these offsets and has no records, as compaction leaves in Kafka. So
-// who reads until the end of a queue that others have emptied gets there. A client that does not move on for it, and asks again, is not sent it again, since it
-// would ask again and again: for it there is nothing until there is.
-func (r *fetchReader) moveOn(t *fetchTarget, next int64, res *fetchResult) {
-	next = min(next, t.offset+math.MaxInt32)
-	if next <= t.offset || r.bytes > 0 && r.left < record.HeaderSize || r.conn.passed[t.fetchKey] == t.offset+1 {
-		return
-	}
-	empty := record.Empty(t.offset, next-1, -1, nil)
-	record.SetBase(empty.Bytes(), t.offset, leaderEpoch)
-	res.records = [][]byte{empty.Bytes()}
-	res.passed = true
-	r.bytes += empty.Len()
-	r.left -= empty.Len()
-}
-
-// mostPassed bounds what is remembered of a connection's empty answers; beyond it all are forgotten, and may be sent once more.
-const mostPassed = 10_000
-
-// remember notes which targets were sent a batch without records.
-func (r *fetchReader) remember(targets []fetchTarget, results []fetchResult) {
-	for i := range results {
-		if !results[i].passed {
-			continue
-		}
-		if r.conn.passed == nil || len(r.conn.passed) >= mostPassed {
-			r.conn.passed = map[fetchKey]int64{}
-		}
-		r.conn.passed[targets[i].fetchKey] = targets[i].offset + 1
-	}
 }

@@ -136,3 +136,16 @@ func TestMaxTimestampAmongMany(t *testing.T) {
 		}
 	}
 }
+
+func TestListOffsetsV0(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t, nil)
+	r := b.dial()
+	r.produce(b.topic("events", nil), 0, timed(t, 100, 200, 300))
+	for ts, want := range map[int64]int64{timeEarliest: 0, timeLatest: 3, 150: 1, 400: 3} {
+		p := r.ask(listRequest(0, "events", ts)).(*kmsg.ListOffsetsResponse).Topics[0].Partitions[0]
+		if p.ErrorCode != codeNone || len(p.OldStyleOffsets) != 1 || p.OldStyleOffsets[0] != want {
+			t.Errorf("time %d: %v, error %d; want [%d]", ts, p.OldStyleOffsets, p.ErrorCode, want)
+		}
+	}
+}

@@ -18,7 +18,7 @@ func apis() []api {
 	return slices.Concat([]api{
 		{0, 0, 13, (*call).produce},
 		{1, 4, 18, (*call).fetch},
-		{2, 1, 11, (*call).listOffsets},
+		{2, 0, 11, (*call).listOffsets},
 		{3, 0, 13, (*call).metadata},
 		{18, 0, 4, (*call).apiVersions},
 		{19, 0, 7, (*call).createTopics},

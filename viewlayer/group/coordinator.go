@@ -99,7 +99,8 @@ type Coordinator struct {
 	taking sync.Mutex // guards taken; held while groups are taken over
 	taken  uint64     // the term whose groups are in memory
 
-	sweeping sweepPlace
+	sweeping  sweepPlace
+	committed offsetIndex
 }
 
 // group is a classic group with its lock and what is known of its stored state.
@@ -452,6 +453,7 @@ func (c *Coordinator) Close() {
 	c.mu.Lock()
 	c.closed = true
 	c.mu.Unlock()
+	c.committed.close()
 	c.cancel() // who waits for the outcome of a change waits no longer
 	for _, g := range c.loaded() {
 		g.turn.lock()

@@ -145,7 +145,7 @@ def kafka_to_waiting_consumer():
     until("the acks to take the records away", lambda: bounds(queue) == (1000, 1000))
 
 
-@check("acks take messages from the log and move no bookmark; commits move a bookmark and take nothing")
+@check("commits take nothing; acks take messages, and a group goes on at the first that is left")
 def main_job():
     with Channel() as ch:
         queue, group = name("queue"), name("group")
@@ -165,9 +165,9 @@ def main_job():
         ch.basic_ack(method.delivery_tag, multiple=True)
         equal(ch.queue_declare(queue, passive=True).method.message_count, 40, "messages ready after the acks")
         at = c.committed([TopicPartition(queue, 0)], 30)[0].offset
-        equal(at, 40, "the group's offset after the acks")
+        equal(at, 60, "the group's offset after the acks")
         c.close()
-        equal(bounds(queue), (60, 100), "bounds after the acks")
+        equal(bounds(queue), (40, 100), "bounds after the acks")
         equal([m.offset() for m in read(queue, 40, 60)], list(range(60, 100)), "offsets left")
         # A group that stands on records that are gone goes on with those that are there, as Kafka's consumers do.
         c = consumer(group)

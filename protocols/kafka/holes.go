@@ -1,0 +1,88 @@
+package kafka
+
+import (
+	"math"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/group"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// AMQP acknowledgements leave holes in a partition, at its head and its tail too. This file holds the
+// rules that lead Kafka clients across the holes. docs/decisions/0017 has the reasons.
+
+// earliest returns the first record that is left, or the lowest committed offset if that is lower
+// and still in range. sarama compares its committed offset with the earliest one, and skips to the
+// end of the partition if the committed offset is lower.
+func (s *Server) earliest(t *topic.Topic, partition int32, b bounds) (int64, error) {
+	if b.start == b.first {
+		return b.first, nil
+	}
+	lowest, err := s.opts.Groups.Lowest(group.TopicPartition{Topic: t.ID, Partition: partition}, b.first)
+	return max(lowest, b.start), err
+}
+
+// skipAcknowledged advances a committed offset over the acknowledged messages that follow it, so
+// that they do not count as lag. Only the answer changes: the stored offset must keep holding
+// earliest down while the client makes its next request.
+func (s *Server) skipAcknowledged(t *topic.Topic, b group.Bookmark) group.Bookmark {
+	sh, ok := t.Partition(b.Partition)
+	if !ok || t.AckPolicy != topic.Delete || b.Offset < 0 {
+		return b
+	}
+	// NextLive fails only if the topic was deleted meanwhile.
+	if next, err := s.opts.Store.NextLive(sh, b.Offset); err == nil {
+		b.Offset = next
+	}
+	return b
+}
+
+// misreadsEmptyBatch reports whether the request may come from the Reader of segmentio/kafka-go,
+// which restarts at offset 1 after a batch without records. Applications choose the client id, so
+// the request's form decides. sarama set to Kafka 2.1 or 2.2 sends the same form, and does not need
+// the batch.
+func misreadsEmptyBatch(req *kmsg.FetchRequest) bool {
+	return req.Version == 10 && req.SessionEpoch == -1
+}
+
+// skipTail answers a fetch whose offsets up to next are all deleted. The answer is a batch that
+// covers these offsets and has no records, so that the client's position reaches the end.
+func (r *fetchReader) skipTail(t *fetchTarget, next int64, res *fetchResult) {
+	if r.noEmptyBatch {
+		// kafka-go accepts an answer without records only if its offset is the high watermark.
+		res.high = t.offset
+		return
+	}
+	next = min(next, t.offset+math.MaxInt32)
+	if next <= t.offset || r.bytes > 0 && r.left < record.HeaderSize {
+		return
+	}
+	empty := record.Empty(t.offset, next-1, -1, nil)
+	record.SetBase(empty.Bytes(), t.offset, leaderEpoch)
+	res.records = [][]byte{empty.Bytes()}
+	res.passed = true
+	r.left -= empty.Len()
+	// kafkajs ignores the batch and asks for the same offset again. A repeated batch does not count
+	// towards the fetch's minimum size, so such a client waits instead of spinning.
+	if last, sent := r.conn.passed[t.fetchKey]; !sent || last != t.offset {
+		r.bytes += empty.Len()
+	}
+}
+
+// mostPassed bounds the partitions for which a connection remembers its last empty batch.
+const mostPassed = 10_000
+
+// remember notes the offsets that were answered with an empty batch.
+func (r *fetchReader) remember(targets []fetchTarget, results []fetchResult) {
+	for i := range results {
+		if !results[i].passed {
+			continue
+		}
+		if r.conn.passed == nil || len(r.conn.passed) >= mostPassed {
+			r.conn.passed = map[fetchKey]int64{}
+		}
+		r.conn.passed[targets[i].fetchKey] = targets[i].offset
+	}
+}

@@ -1,0 +1,95 @@
+package kafka
+
+import (
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+func asQueue(s *topic.Spec) { s.AckPolicy = topic.Delete }
+
+// topicOfTen returns the topic "orders" with the offsets 0 to 9.
+func (b *broker) topicOfTen(change func(*topic.Spec)) *topic.Topic {
+	tp := b.topic("orders", change)
+	records := record.NewBuilder()
+	for i := range byte(10) {
+		records.Append(0, []byte{i}, []byte{i}, nil)
+	}
+	raw, err := records.AppendTo(nil)
+	if p := b.dial().produce(tp, 0, raw); err != nil || p.ErrorCode != codeNone {
+		b.t.Fatal(err, p.ErrorCode)
+	}
+	return tp
+}
+
+func commitInOrders(t *testing.T, admin *kadm.Client, group string, offset int64) {
+	t.Helper()
+	var offsets kadm.Offsets
+	offsets.AddOffset("orders", 0, offset, -1)
+	if err := admin.CommitAllOffsets(t.Context(), group, offsets); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestEarliestAndCommittedAroundHoles(t *testing.T) {
+	t.Parallel()
+	compacted := func(s *topic.Spec) { s.Config = map[string]string{"cleanup.policy": "compact"} }
+	for name, c := range map[string]struct {
+		kind                        func(*topic.Spec)
+		hole                        logstore.Range
+		commit, earliest, committed int64
+	}{
+		"before the first message": {asQueue, logstore.Range{To: 7}, 5, 5, 7},
+		"behind the first message": {asQueue, logstore.Range{To: 3}, 5, 3, 5},
+		"in a hole":                {asQueue, logstore.Range{From: 4, To: 8}, 5, 0, 8},
+		"behind the last message":  {asQueue, logstore.Range{From: 1, To: 10}, 1, 0, 10},
+		"in an empty queue":        {asQueue, logstore.Range{To: 10}, 5, 5, 10},
+		"beyond the end":           {asQueue, logstore.Range{To: 10}, 99, 10, 99},
+		"no offset":                {asQueue, logstore.Range{To: 7}, -1, 7, -1},
+		"after compaction":         {compacted, logstore.Range{To: 7}, 5, 5, 5},
+		"after retention":          {nil, logstore.Range{To: 7}, 5, 7, 5},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := startBroker(t, nil)
+			admin := kadm.NewClient(b.client())
+			b.remove(b.topicOfTen(c.kind), c.hole)
+			commitInOrders(t, admin, "readers", c.commit)
+			starts, err := admin.ListStartOffsets(t.Context(), "orders")
+			if got := starts["orders"][0].Offset; err != nil || got != c.earliest {
+				t.Errorf("earliest is %d, want %d: %v", got, c.earliest, err)
+			}
+			all, named := []kmsg.OffsetFetchRequestTopic(nil), []kmsg.OffsetFetchRequestTopic{{Topic: "orders", Partitions: []int32{0}}}
+			for _, topics := range [][]kmsg.OffsetFetchRequestTopic{all, named} {
+				resp := b.dial().ask(&kmsg.OffsetFetchRequest{Version: 7, Group: "readers", Topics: topics})
+				if got := resp.(*kmsg.OffsetFetchResponse).Topics[0].Partitions[0].Offset; got != c.committed {
+					t.Errorf("asked for %v, committed is %d, want %d", topics, got, c.committed)
+				}
+			}
+		})
+	}
+}
+
+// A client that seeks back must reach the end again, and a client that ignores the batch must not spin.
+func TestRepeatedEmptyBatchComesAfterTheWait(t *testing.T) {
+	t.Parallel()
+	inBubble(t, nil, func(t *testing.T, b *broker) {
+		tp := b.topicOfTen(asQueue)
+		b.remove(tp, logstore.Range{To: 10})
+		r, req := b.dial(), fetchRequest(12, tp, 0)
+		req.MaxWaitMillis = 1000
+		for _, want := range []time.Duration{0, time.Second, time.Second} {
+			began := time.Now()
+			p := r.ask(req).(*kmsg.FetchResponse).Topics[0].Partitions[0]
+			batch, _, err := record.Parse(p.RecordBatches)
+			if took := time.Since(began); err != nil || batch.LastOffset() != 9 || took != want {
+				t.Fatalf("got % x after %v, want an empty batch after %v", p.RecordBatches, took, want)
+			}
+		}
+	})
+}
