@@ -36,6 +36,9 @@ func (g *Gateway) maintain(ctx context.Context) (failed <-chan error) {
 	})
 	g.loop(ctx, "forgetting offsets of groups", g.ifLeading(func(context.Context) (time.Duration, error) { return g.views.groups.Sweep() }))
 	g.loop(ctx, "forgetting producers", g.ifLeading(func(context.Context) (time.Duration, error) { return g.views.producers.Sweep() }))
+	if g.kafka != nil {
+		g.loop(ctx, "copying committed offsets to __consumer_offsets", g.ifLeading(g.kafka.MirrorOffsets))
+	}
 	if g.node != nil {
 		g.loops.Go(func() { g.mindMembers(ctx) })
 		g.loop(ctx, "following what other nodes do with queues", func(ctx context.Context) (time.Duration, error) {

@@ -53,7 +53,7 @@ func (c *call) metadata() {
 		byID := rt.TopicID != [16]byte{}
 		if key := (fetchKey{name: name, id: rt.TopicID}); (byID || rt.Topic != nil) && !seen[key] {
 			seen[key] = true
-			if c.addMetadata(req, resp, name, rt.TopicID, byID) && mayCreate {
+			if c.addMetadata(req, resp, name, rt.TopicID, byID) && (mayCreate || name == offsetsTopic) {
 				missing = append(missing, len(resp.Topics)-1)
 			}
 		}
@@ -130,7 +130,7 @@ func (c *call) describeTopic(req *kmsg.MetadataRequest, name string, t *topic.To
 func (c *call) createMissing(req *kmsg.MetadataRequest, resp *kmsg.MetadataResponse, missing []int) {
 	c.server.inParallel(len(missing), func(i int) {
 		out := &resp.Topics[missing[i]]
-		t, err := c.conn.create(c.conn.ctx, topicWish{name: *out.Topic, partitions: c.server.opts.Partitions})
+		t, err := c.autoCreate(*out.Topic)
 		if exists, ok := errors.AsType[*topic.ExistsError](err); ok {
 			t, err = c.conn.visible(exists.Topic, nil)
 		}
@@ -142,4 +142,11 @@ func (c *call) createMissing(req *kmsg.MetadataRequest, resp *kmsg.MetadataRespo
 		}
 		*out = c.describeTopic(req, *out.Topic, t)
 	})
+}
+
+func (c *call) autoCreate(name string) (*topic.Topic, error) {
+	if name == offsetsTopic {
+		return c.server.createOffsetsTopic(c.conn.ctx)
+	}
+	return c.conn.create(c.conn.ctx, topicWish{name: name, partitions: c.server.opts.Partitions})
 }

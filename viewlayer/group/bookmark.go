@@ -169,6 +169,19 @@ func (c *Coordinator) FetchAll(namespace, group string) (all []Bookmark, err err
 	return all, err
 }
 
+// EachBookmark calls f for the bookmarks of all groups in the namespace, whichever node coordinates
+// them. It leaves out a bookmark that cannot be decoded; Fetch reports that to its own group.
+func (c *Coordinator) EachBookmark(namespace string, f func(group string, b Bookmark)) {
+	c.opts.Store.Scan(bookmarkPrefix+keyText(namespace), func(key string, v []byte) bool {
+		if n, rest, err := parseName(bookmarkPrefix, key); err == nil {
+			if b, err := decodeBookmarkAt(key[:len(key)-len(rest)], key, v); err == nil {
+				f(n.group, b)
+			}
+		}
+		return true
+	})
+}
+
 // decodeBookmarkAt decodes a bookmark of the group whose keys begin with prefix.
 func decodeBookmarkAt(prefix, key string, v []byte) (Bookmark, error) {
 	p, ok := parsePartition(key[len(prefix):])
