@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs the clients in other languages that `make conformance` runs, on Debian 12 or alike: Debian packages where commands are missing, and Python and
+# Installs the clients in other languages that `make conformance` runs, on Debian 12 or alike: Debian packages where commands are missing, and Python, Java and
 # JavaScript packages of fixed versions under bin/clients (which git ignores and `make clean` removes). Where all is there it does nothing, in well under a second.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -11,6 +11,8 @@ have_all amqp-publish amqp-get amqp-consume amqp-declare-queue || missing+=(amqp
 have_all python3 || missing+=(python3)
 have_all node || missing+=(nodejs)
 have_all npm || missing+=(npm)
+have_all javac || missing+=(default-jdk-headless)
+ruby -e 'require "bunny"' 2>/dev/null || missing+=(ruby ruby-bunny)
 # Debian's python3 comes without what makes virtual environments.
 if have_all python3 && python3 -c 'import ensurepip, venv' 2>/dev/null; then :; else missing+=(python3-venv); fi
 if [ ${#missing[@]} -gt 0 ]; then
@@ -37,4 +39,5 @@ if changed $list $into; then
 	filled $list $into
 fi
 
+install_jars clients e2e/clients/spring/pom.xml bin/clients/spring
 scripts/peers.sh kafka

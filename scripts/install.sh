@@ -34,3 +34,21 @@ apt_install() {
 # changed LIST FOLDER: whether FOLDER was not yet filled from LIST as it is now. filled LIST FOLDER notes that it was.
 changed() { ! cmp -s "$1" "$2/.filled-from"; }
 filled() { cp "$1" "$2/.filled-from"; }
+
+# install_jars WHO POM FOLDER: fills FOLDER with the jars that POM names, unless that is done. WHO begins the messages.
+install_jars() {
+	local who=$1 list=$2 into=$3 said
+	changed "$list" "$into" || return 0
+	if ! have_all mvn; then
+		printf '%s: installing maven\n' "$who"
+		apt_install maven
+	fi
+	printf '%s: installing what %s names into %s\n' "$who" "$list" "$into"
+	rm -rf "$into"
+	mkdir -p "$into"
+	said=$(mvn --quiet --batch-mode --file "$list" dependency:copy-dependencies -DoutputDirectory="$PWD/$into" -DincludeScope=runtime 2>&1) || {
+		printf '%s: Maven failed:\n%s\n' "$who" "$said" >&2
+		exit 1
+	}
+	filled "$list" "$into"
+}

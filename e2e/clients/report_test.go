@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -55,10 +56,13 @@ func TestProgramsExist(t *testing.T) {
 		t.Fatal(err)
 	}
 	named := map[string]bool{}
+	var sources string // a program names the files that it runs in turn, such as node/drain.js
 	for _, p := range append(programs[:len(programs):len(programs)], overRestart) {
 		file := p.argv[len(p.argv)-1]
 		named[file] = true
-		if _, err := os.Stat(filepath.Join(root, file)); err != nil {
+		source, err := os.ReadFile(filepath.Join(root, file))
+		sources += string(source)
+		if err != nil {
 			t.Errorf("%s: %v", p.name, err)
 		}
 		if p.needs&needOneLog != 0 && p.needs != needAMQP|needKafka|needOneLog {
@@ -74,8 +78,9 @@ func TestProgramsExist(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		program := strings.HasSuffix(name, ".py") || strings.HasSuffix(name, ".js") || strings.HasSuffix(name, ".sh")
-		if program && !strings.HasPrefix(filepath.Base(name), "checks.") && !named[filepath.ToSlash(name)] {
+		program := slices.Contains([]string{".py", ".js", ".sh", ".rb", ".java"}, filepath.Ext(name))
+		helper := strings.Contains(sources, strings.TrimPrefix(name, "e2e/clients/"))
+		if program && !helper && !strings.HasPrefix(filepath.Base(name), "checks.") && !named[filepath.ToSlash(name)] {
 			t.Errorf("%s is a program that nothing runs", name)
 		}
 	}

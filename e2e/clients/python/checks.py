@@ -85,8 +85,8 @@ def _late(*_):
     raise TimeoutError(f"not done within {LIMIT} s")
 
 
-def run():
-    """Runs all checks, or those whose names contain one of the program's arguments. Exits with 1 if one failed."""
+def run(clean_up=lambda: None):
+    """Runs all checks, or those whose names contain one of the program's arguments, and then clean_up. Exits with 1 if one failed."""
     failed = 0
     signal.signal(signal.SIGALRM, _late)
     for what, function in _checks:
@@ -107,6 +107,7 @@ def run():
                 raise
         finally:
             signal.alarm(0)
+    clean_up()
     # Threads of a client that hangs must not keep the program.
     sys.stdout.flush()
     os._exit(1 if failed else 0)
