@@ -41,6 +41,9 @@ func TestBenchFindsEveryMessageOfTheBroker(t *testing.T) {
 		{amqp + "-messages 1000 -producers 2 -consumers 3 -auto-ack -transient", 1000, 1000, 0},
 		{amqp + "-messages 20 -size 300000 -confirm-window 3", 20, 20, 20}, // bodies of several frames
 		{amqp + "-messages 100 -rate 1000 -consumers 0", 100, 0, 0},
+		{amqp + "-messages 300 -exchange fanout -producers 2 -consumers 3", 300, 3000, 3000},
+		{amqp + "-messages 300 -exchange topic -bindings 35 -producers 2", 300, 300, 300},
+		{amqp + "-messages 300 -exchange headers -bindings 35 -queues 4 -consumers 5", 300, 300, 300},
 		{kafka + "-messages 20000", 20000, 20000, 0},
 		{kafka + "-messages 5000 -producers 3 -consumers 2 -partitions 4 -acks 1", 5000, 5000, 0},
 		{kafka + "-messages 2000 -compression zstd -linger 1ms -acks 0", 2000, 2000, 0},
@@ -85,6 +88,18 @@ func TestBenchComparesTwoBrokers(t *testing.T) {
 			if !strings.Contains(out, want) {
 				t.Errorf("polylog bench %s: no %q in\n%s", args, want, out)
 			}
+		}
+	}
+}
+
+func TestBenchComparesExchangesInOneRun(t *testing.T) {
+	t.Parallel()
+	url := "amqp://" + harness.Start(t, harness.Options{}).AMQP
+	args := "amqp -url " + url + " -against " + url + " -exchange topic,headers -bindings 4 -queues 2 -messages 50 -rounds 1 -warmup 0 -steady 0"
+	out := string(polylogBench(t, strings.Fields(args)...))
+	for _, want := range []string{"\ntopic 1+1 rate ", "\nheaders 1+1 rate ", "≥ 10.00"} {
+		if !strings.Contains(out, want) {
+			t.Errorf("polylog bench %s: no %q in\n%s", args, want, out)
 		}
 	}
 }
