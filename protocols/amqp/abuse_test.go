@@ -242,7 +242,7 @@ func TestNoGoroutineOutlivesItsConnection(t *testing.T) {
 			r.ended()
 		},
 		func(r *raw) {
-			r.send(1, &wire.TxSelect{})
+			r.send(1, &wire.BasicQos{PrefetchSize: 1})
 			r.closed(wire.NotImplemented)
 		},
 		func(r *raw) {

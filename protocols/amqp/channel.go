@@ -19,6 +19,7 @@ type channel struct {
 
 	closing bool // channel.close was sent: frames are dropped until it is answered
 	content content
+	tx      *transaction // nil until tx.select
 
 	confirming bool   // confirm.select
 	sequence   uint64 // of the last message published since
@@ -176,11 +177,12 @@ func (ch *channel) remove(tag string) {
 	ch.c.s.counts.consumers.Add(-1)
 }
 
-// release gives back what the channel holds unsettled.
+// release rolls the channel's transaction back and requeues its unsettled messages.
 func (ch *channel) release(why queue.Why) {
 	if ch.holder == nil {
 		return
 	}
+	ch.takeTx()
 	if err := ch.holder.Close(ch.c.waits, why); err != nil {
 		ch.c.s.o.Logf("connection %s: messages of channel %d go back later: %v", ch.c.name, ch.id, err)
 	}

@@ -33,7 +33,7 @@ func (ch *channel) method(id wire.MethodID, args []byte) error {
 	case wire.ClassExchange:
 		return ch.classExchange(id, args)
 	case wire.ClassTx:
-		return ch.classTx(id)
+		return ch.classTx(id, args)
 	case wire.ClassAccess:
 		return ch.classAccess(id, args)
 	case wire.ClassConnection:

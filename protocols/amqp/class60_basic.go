@@ -85,6 +85,9 @@ func (ch *channel) settle(tag uint64, multiple bool, how settlement) error {
 	if c.taken, ok = ch.ledger.take(tag, multiple, c.taken[:0]); !ok {
 		return raise(wire.PreconditionFailed, "unknown delivery tag %d", tag)
 	}
+	if ch.tx != nil {
+		return ch.tx.settle(how, c.taken)
+	}
 	ch.unsynced = true
 	ch.hand(how)
 	return nil

@@ -10,6 +10,9 @@ func (ch *channel) classConfirm(id wire.MethodID, args []byte) error {
 	if err := m.Decode(args); err != nil {
 		return err
 	}
+	if ch.tx != nil {
+		return raise(wire.PreconditionFailed, "cannot switch from tx to confirm mode")
+	}
 	ch.confirming = true // a second one changes nothing
 	if m.NoWait {
 		return nil

@@ -1,11 +1,180 @@
 package amqp
 
-import "github.com/polylog-broker/polylog/protocols/amqp/wire"
+import (
+	"errors"
+	"slices"
 
-func (ch *channel) classTx(id wire.MethodID) error {
-	switch id {
-	case wire.TxSelectID, wire.TxCommitID, wire.TxRollbackID:
-		return raise(wire.NotImplemented, "%v is not implemented; confirm.select tells when a message is safe", id)
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/protocols/amqp/wire"
+	"github.com/polylog-broker/polylog/viewlayer/exchange"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
+)
+
+// transaction is what a channel has published and settled since tx.select, commit or rollback. It
+// is in memory only, so closing the channel rolls it back.
+type transaction struct {
+	published spool
+	bytes     int // of published, as the limits count them
+	// settled holds the deliveries that were taken out of the ledger, by how they end. They count
+	// against the prefetch until the commit. basic.recover is not transactional.
+	settled    [recovered][]entry
+	deliveries int // in settled
+}
+
+const (
+	// txDeliveriesMax bounds the deliveries that one transaction settles.
+	txDeliveriesMax = 1 << 18
+	// txMessageOverhead is what a message counts beside its bytes, so that empty ones are bounded too.
+	txMessageOverhead = 64
+	// uncommittedMax bounds the bytes in the transactions of all channels of a connection.
+	uncommittedMax = 128 << 20
+)
+
+func (ch *channel) classTx(id wire.MethodID, args []byte) error {
+	if id != wire.TxSelectID && id != wire.TxCommitID && id != wire.TxRollbackID {
+		return ch.unknown(id)
 	}
-	return ch.unknown(id)
+	if err := wire.New(id).Decode(args); err != nil {
+		return err
+	}
+	switch {
+	case id == wire.TxSelectID:
+		return ch.selectTx()
+	case ch.tx == nil:
+		return raise(wire.PreconditionFailed, "channel is not transactional")
+	case id == wire.TxCommitID:
+		return ch.answer(ch.commitTx(ch.takeTx()), false, &wire.TxCommitOk{})
+	}
+	tx := ch.takeTx()
+	ch.ledger.restore(slices.Concat(tx.settled[:]...))
+	return ch.reply(&wire.TxRollbackOk{})
+}
+
+func (ch *channel) selectTx() error {
+	if ch.confirming {
+		return raise(wire.PreconditionFailed, "cannot switch from confirm to tx mode")
+	}
+	if ch.tx == nil {
+		ch.tx = &transaction{}
+	}
+	return ch.reply(&wire.TxSelectOk{})
+}
+
+// takeTx returns the channel's transaction, if it is transactional, and begins the next one.
+func (ch *channel) takeTx() *transaction {
+	tx := ch.tx
+	if tx != nil {
+		ch.c.uncommitted -= tx.bytes
+		ch.tx = &transaction{}
+	}
+	return tx
+}
+
+func (tx *transaction) publish(m *publication) error {
+	c := m.ch.c
+	size := len(m.Exchange) + len(m.RoutingKey) + len(m.Properties) + len(m.Body) + txMessageOverhead
+	switch {
+	case tx.bytes+size > exchange.GatheringMax:
+		return raise(wire.PreconditionFailed, "a transaction publishes at most %d bytes; commit more often", exchange.GatheringMax)
+	case c.uncommitted+size > uncommittedMax:
+		return raise(wire.PreconditionFailed, "the open transactions of a connection hold at most %d bytes; commit more often", uncommittedMax)
+	}
+	tx.bytes += size
+	c.uncommitted += size
+	tx.published.add(m)
+	return nil
+}
+
+func (tx *transaction) settle(how settlement, es []entry) error {
+	if tx.deliveries += len(es); tx.deliveries > txDeliveriesMax {
+		return raise(wire.PreconditionFailed, "a transaction settles at most %d deliveries; commit more often", txDeliveriesMax)
+	}
+	tx.settled[how] = append(tx.settled[how], es...)
+	return nil
+}
+
+func (tx *transaction) leases(how settlement) []queue.Lease {
+	leases := make([]queue.Lease, len(tx.settled[how]))
+	for i, e := range tx.settled[how] {
+		leases[i] = e.lease
+	}
+	return leases
+}
+
+// commitTx stores publishes, acks and rejects as one transaction of the log.
+func (ch *channel) commitTx(tx *transaction) error {
+	c := ch.c
+	if err := c.settled(); err != nil {
+		return err
+	}
+	r, err := c.routeTx(tx)
+	if err != nil {
+		return err
+	}
+	err = ch.holder.Commit(c.waits, tx.leases(acknowledged), tx.leases(rejected), &r.messages)
+	if is[*logstore.LimitError](err) || errors.Is(err, logstore.ErrConflict) {
+		return raise(wire.PreconditionFailed, "the transaction was rolled back: %v", err)
+	}
+	if err != nil {
+		return err
+	}
+	c.countTx(tx, r)
+	for m := range r.returns.all {
+		ch.sendBack(&m.Published)
+	}
+	// Requeueing may follow the transaction, because a crash in between requeues too. The credit is
+	// freed after it, or later messages would overtake the requeued ones.
+	c.settler.add(ch, nacked, tx.settled[nacked])
+	c.settler.add(ch, refused, tx.settled[refused])
+	err = c.settler.flush()
+	wake(ch.ledger.free(slices.Concat(tx.settled[acknowledged], tx.settled[rejected]), nil))
+	return err
+}
+
+// routedTx is the messages of a transaction after routing.
+type routedTx struct {
+	messages exchange.Gathering
+	returns  spool // unroutable and mandatory
+	dropped  int64 // unroutable and not mandatory
+}
+
+// routeTx routes a transaction's messages by the current bindings.
+func (c *connection) routeTx(tx *transaction) (*routedTx, error) {
+	r, router, now := &routedTx{}, c.s.o.Router, c.s.o.Now().UnixMilli()
+	if tx.bytes > 0 && c.s.o.Store.IsFollowing() {
+		if err := router.CatchUp(c.waits); err != nil {
+			return nil, err
+		}
+	}
+	var to exchange.Route
+	for m := range tx.published.all {
+		err := router.Route(c.vhost, &m.Published, &to)
+		switch {
+		case err != nil:
+		case len(to.Queues) > 0:
+			err = r.messages.Add(to.Queues, &to.Message, now)
+		case m.mandatory:
+			r.returns.add(&publication{Published: to.Message})
+		default:
+			r.dropped++
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return r, nil
+}
+
+func (c *connection) countTx(tx *transaction, r *routedTx) {
+	counts := &c.s.counts
+	acks, rejects := int64(len(tx.settled[acknowledged])), int64(len(tx.settled[rejected]))
+	counts.acknowledged.Add(acks)
+	counts.rejected.Add(rejects)
+	counts.unroutable.Add(r.dropped)
+	if acks+rejects > 0 {
+		counts.settleCommits.Add(1)
+	}
+	if r.messages.Len() > 0 {
+		counts.publishCommits.Add(1)
+	}
 }

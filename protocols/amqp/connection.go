@@ -49,11 +49,12 @@ type connection struct {
 	publisher publisher
 	settler   settler
 
-	route      exchange.Route // scratch of publish
-	rewritten  []byte         // scratch for properties with a direct reply-to
-	properties message.Properties
-	taken      []entry // scratch of acknowledgements
-	unfinished int     // bytes of messages that are half received, over all channels
+	route       exchange.Route // scratch of publish
+	rewritten   []byte         // scratch for properties with a direct reply-to
+	properties  message.Properties
+	taken       []entry // scratch of acknowledgements
+	unfinished  int     // bytes of messages that are half received, over all channels
+	uncommitted int     // bytes of messages in the transactions of all channels
 
 	gone    chan struct{} // closed when nothing is worth waiting for any more: the client is gone, or was cut off
 	goneOne sync.Once

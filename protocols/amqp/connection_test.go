@@ -366,9 +366,6 @@ func TestConnectionErrors(t *testing.T) {
 		{"prefetch size", method(1, &wire.BasicQos{PrefetchSize: 1}), wire.NotImplemented},
 		{"recover without requeue", method(1, &wire.BasicRecover{}), wire.NotImplemented},
 		{"recover-async without requeue", method(1, &wire.BasicRecoverAsync{}), wire.NotImplemented},
-		{"tx.select", method(1, &wire.TxSelect{}), wire.NotImplemented},
-		{"tx.commit", method(1, &wire.TxCommit{}), wire.NotImplemented},
-		{"tx.rollback", method(1, &wire.TxRollback{}), wire.NotImplemented},
 		{"malformed properties", append(bytes.Clone(publishTo(t, b, "orders")), payload(2, 1, 0, 60, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0x80, 0)...), wire.SyntaxErrorCode},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -416,12 +413,12 @@ func TestFramesAfterAConnectionErrorAreIgnored(t *testing.T) {
 	declare(t, b.open(), "orders")
 	r := b.login()
 	r.channel(1)
-	r.send(1, &wire.TxSelect{})
+	r.send(1, &wire.BasicQos{PrefetchSize: 1})
 	r.publish(1, "orders", "too late")
 	r.send(1, &wire.ChannelClose{}, &wire.ChannelOpen{})
 	r.send(0, &wire.ConnectionClose{}) // it crosses the broker's
 	m := expect[wire.ConnectionClose](r, 0)
-	if m.ClassID != wire.ClassTx || m.MethodID != 10 {
+	if m.ClassID != wire.ClassBasic || m.MethodID != 10 {
 		t.Errorf("closed about method %d of class %d", m.MethodID, m.ClassID)
 	}
 	expect[wire.ConnectionCloseOk](r, 0)
@@ -437,7 +434,7 @@ func TestClientThatDoesNotAnswerAConnectionErrorIsCutOff(t *testing.T) {
 		r := b.login()
 		r.channel(1)
 		began := time.Now()
-		r.send(1, &wire.TxSelect{})
+		r.send(1, &wire.BasicQos{PrefetchSize: 1})
 		expect[wire.ConnectionClose](r, 0)
 		r.ended()
 		if took := time.Since(began); took != limit {

@@ -4,6 +4,7 @@
 // What it promises:
 //
 //   - A message is confirmed once every queue it goes to has it on the disk; confirms of a channel ascend, and each message is answered once.
+//   - The publishes, acks and rejects of a tx are one transaction of the log.
 //   - A synchronous method sees all that its connection sent before it, and its reply means that the acknowledgements of its channel before it are on the disk.
 //   - A delivery is in the channel's ledger before its frames leave, so no acknowledgement comes too early; what a channel held when it ends goes back at once.
 //   - While there is no majority of the cluster, no client waits for an answer, and none gets one that is not true: a message that is to be confirmed is

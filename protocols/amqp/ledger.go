@@ -1,6 +1,8 @@
 package amqp
 
 import (
+	"cmp"
+	"slices"
 	"sort"
 	"sync"
 	"time"
@@ -207,6 +209,18 @@ func (l *ledger) takeUpTo(end int, dst []entry) []entry {
 	l.head = end
 	l.tidy()
 	return dst
+}
+
+// restore puts back entries that were taken and whose credit was not freed.
+func (l *ledger) restore(es []entry) {
+	if len(es) == 0 {
+		return
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.run = append(slices.DeleteFunc(l.run[l.head:], func(e entry) bool { return e.settled }), es...)
+	slices.SortFunc(l.run, func(a, b entry) int { return cmp.Compare(a.tag, b.tag) })
+	l.head, l.live = 0, len(l.run)
 }
 
 // tidyMin is the length of a run below which its holes do not matter.

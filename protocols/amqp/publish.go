@@ -148,6 +148,8 @@ func (ch *channel) published(properties, body []byte) error {
 	}
 	c.s.counts.published.Add(1)
 	switch {
+	case ch.tx != nil: // the route has only shown that the message is valid; the commit routes again
+		return ch.tx.publish(&m)
 	case len(to.Queues) > 0:
 	case m.mandatory:
 		ch.sendBack(&to.Message)

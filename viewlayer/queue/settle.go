@@ -36,6 +36,8 @@ type settlement struct {
 	requeue bool
 	discard bool
 	why     Why // of a requeue
+	// discarded counts the rejected messages of each claim, where the others are acknowledged.
+	discarded map[*claim]int64
 }
 
 // end ends what is touched of the claims. The acting lock is held. Whatever happens, nothing is touched when it returns.
@@ -196,7 +198,8 @@ func (e *ending) done(res *logstore.Result) {
 		case e.how.discard:
 			counts.discarded.Add(n)
 		default:
-			counts.settled.Add(n)
+			counts.settled.Add(n - e.how.discarded[c])
+			counts.discarded.Add(e.how.discarded[c])
 		}
 		q.out.Add(-n)
 		if e.how.requeue {
