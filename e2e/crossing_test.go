@@ -24,7 +24,7 @@ import (
 
 // The table of protocols: what is published by one comes out by each. The messages and what becomes of them are those of package mappingcases, where they are written out;
 // package message holds the converter to them byte for byte, and these tests hold the broker to them as clients see it. Left out are the cases that no client library can send or
-// tell apart. Messages to an exchange with a name go to the default exchange here.
+// tell apart.
 
 // TestWhatAMQPPublishesComesOutByEachProtocol is the first row.
 func TestWhatAMQPPublishesComesOutByEachProtocol(t *testing.T) {
@@ -41,12 +41,12 @@ func TestWhatAMQPPublishesComesOutByEachProtocol(t *testing.T) {
 			continue
 		}
 		if c.In.Exchange != "" {
-			c.In.Exchange, c.In.RoutingKey = "", mappingcases.Topic
-			if !c.In.Properties.Has(message.FlagHeaders) || !hasRecordKey(c.In.Properties.Headers) {
-				c.Kafka.Key = nil // only a named exchange's routing key is one
+			if !strings.HasPrefix(c.In.Exchange, "amq.") {
+				must(t, ch.ExchangeDeclare(c.In.Exchange, "direct", true, false, false, false, nil))
 			}
+			must(t, ch.QueueBind(mappingcases.Topic, c.In.RoutingKey, c.In.Exchange, false, nil))
 		}
-		d, err := ch.PublishWithDeferredConfirm("", c.In.RoutingKey, true, false, publishing(t, c.In))
+		d, err := ch.PublishWithDeferredConfirm(c.In.Exchange, c.In.RoutingKey, true, false, publishing(t, c.In))
 		must(t, err)
 		if ok, err := d.WaitContext(t.Context()); err != nil || !ok {
 			t.Fatalf("%s: not confirmed: %v", c.Name, err)
@@ -96,12 +96,6 @@ func TestWhatAMQPPublishesComesOutByEachProtocol(t *testing.T) {
 func sameJSON(a, b []byte) bool {
 	var x, y any
 	return json.Unmarshal(a, &x) == nil && json.Unmarshal(b, &y) == nil && len(a) == len(b) && reflect.DeepEqual(x, y)
-}
-
-// hasRecordKey reports whether a message names its record's key.
-func hasRecordKey(headers message.Table) bool {
-	_, has := headers.Get("x-record-key")
-	return has
 }
 
 // TestWhatKafkaProducesComesOutByEachProtocol is the second row.
