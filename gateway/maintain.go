@@ -34,6 +34,7 @@ func (g *Gateway) maintain(ctx context.Context) (failed <-chan error) {
 		next, err := g.views.queues.Sweep(ctx)
 		return min(next, sweepMax), err
 	})
+	g.loop(ctx, "expiry", g.expiry())
 	g.loop(ctx, "forgetting offsets of groups", g.ifLeading(func(context.Context) (time.Duration, error) { return g.views.groups.Sweep() }))
 	g.loop(ctx, "forgetting producers", g.ifLeading(func(context.Context) (time.Duration, error) { return g.views.producers.Sweep() }))
 	if g.kafka != nil {

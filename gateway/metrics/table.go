@@ -182,6 +182,8 @@ var rows = []row{
 	counter("polylog_queue_returned_total", "Messages that came back to their queue.", func(s *Snapshot) int64 { return s.Queues.Returned }),
 	counter("polylog_queue_discarded_total", "Messages rejected without going back to their queue.", func(s *Snapshot) int64 { return s.Queues.Discarded }),
 	counter("polylog_queue_over_limit_total", "Messages dropped because they came back more often than their queue's delivery limit.", func(s *Snapshot) int64 { return s.Queues.OverLimit }),
+	counter("polylog_queue_expired_total", "Messages dropped because their TTL had passed.", func(s *Snapshot) int64 { return s.Queues.Expired }),
+	counter("polylog_queues_expired_total", "Queues deleted because they were unused for their x-expires.", func(s *Snapshot) int64 { return s.Queues.ExpiredQueues }),
 	counter("polylog_queue_timed_out_total", "Messages held longer than their queue's consumer timeout.", func(s *Snapshot) int64 { return s.Queues.TimedOut }),
 	gauge("polylog_groups", "Consumer groups with members, or waiting for some.", func(s *Snapshot) int64 { return s.Groups.Groups }),
 	counter("polylog_group_generations_total", "Generations of consumer groups that began: rebalances.", func(s *Snapshot) int64 { return s.Groups.Generations }),

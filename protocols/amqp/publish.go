@@ -162,10 +162,10 @@ func (ch *channel) published(properties, body []byte) error {
 	return c.publisher.add(&m, to)
 }
 
-// checkProperties acts on the properties that concern the connection, user-id and a direct
-// reply-to, and returns the properties to publish.
+// checkProperties checks user-id and expiration, resolves a direct reply-to, and returns the
+// properties to publish.
 func (ch *channel) checkProperties(raw []byte) ([]byte, error) {
-	if len(raw) < 2 || binary.BigEndian.Uint16(raw)&(message.FlagUserID|message.FlagReplyTo) == 0 {
+	if len(raw) < 2 || binary.BigEndian.Uint16(raw)&(message.FlagUserID|message.FlagExpiration|message.FlagReplyTo) == 0 {
 		return raw, nil
 	}
 	c, p := ch.c, &ch.c.properties
@@ -174,6 +174,11 @@ func (ch *channel) checkProperties(raw []byte) ([]byte, error) {
 	}
 	if p.Has(message.FlagUserID) && string(p.UserID) != c.user {
 		return nil, raise(wire.PreconditionFailed, "user_id property set to '%s' but authenticated user was '%s'", p.UserID, c.user)
+	}
+	if p.Has(message.FlagExpiration) {
+		if _, ok := message.ParseExpiration(p.Expiration); !ok {
+			return nil, raise(wire.PreconditionFailed, "invalid expiration '%s': it must be a whole number of milliseconds from 0 to %d", p.Expiration, message.TTLMax)
+		}
 	}
 	if p.Has(message.FlagReplyTo) && string(p.ReplyTo) == replyToName {
 		return ch.addressReplies()

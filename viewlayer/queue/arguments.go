@@ -16,13 +16,15 @@ const (
 	argRequeue       = "x-requeue"          // original (default) or tail: where messages go that come back
 	argTimeout       = "x-consumer-timeout" // ms that a message may be held
 	argDeliveryLimit = "x-delivery-limit"   // how often a message may fail before it is dropped; -1: no limit
+	argMessageTTL    = "x-message-ttl"      // ms that a message may wait
+	argExpires       = "x-expires"          // ms that the queue may be unused
 	argQueueMode     = "x-queue-mode"       // default or lazy; the same here, as all messages are on disk
 	argQueueVersion  = "x-queue-version"    // 1 or 2; the same here
 )
 
 // notServed are arguments that change what a queue does and that this version does not know. A queue that would not do what its declaration says is refused.
 var notServed = map[string]bool{
-	"x-message-ttl": true, "x-expires": true, "x-max-length": true, "x-max-length-bytes": true, "x-overflow": true, "x-dead-letter-exchange": true,
+	"x-max-length": true, "x-max-length-bytes": true, "x-overflow": true, "x-dead-letter-exchange": true,
 	"x-dead-letter-routing-key": true, "x-dead-letter-strategy": true, "x-max-priority": true, "x-single-active-consumer": true,
 	"x-message-deduplication": true, "x-delayed-retry-type": true, "x-delayed-retry-min": true, "x-delayed-retry-max": true, "x-max-age": true,
 	"x-stream-max-segment-size-bytes": true,
@@ -31,7 +33,7 @@ var notServed = map[string]bool{
 // meaningful tells whether an argument means something here.
 func meaningful(name string) bool {
 	switch name {
-	case argType, argRequeue, argTimeout, argDeliveryLimit, argQueueMode, argQueueVersion:
+	case argType, argRequeue, argTimeout, argDeliveryLimit, argMessageTTL, argExpires, argQueueMode, argQueueVersion:
 		return true
 	}
 	return notServed[name]
@@ -57,19 +59,16 @@ const (
 
 // rulesOf reads what a topic's declaration says.
 func rulesOf(t *topic.Topic, standard Placement) (rules, error) {
-	if t.Arguments == nil {
-		return parseRules(t.Name, message.Table{}, standard)
-	}
-	args, _, err := message.ParseTable(t.Arguments)
+	args, err := argumentsOf(t)
 	if err != nil {
-		return rules{}, fmt.Errorf("the arguments of queue '%s': %w", t.Name, err)
+		return rules{}, err
 	}
 	return parseRules(t.Name, args, standard)
 }
 
 // parseRules checks the arguments of a declaration and says what they mean. Those that it does not know are allowed and mean nothing, as in RabbitMQ.
 func parseRules(queue string, args message.Table, standard Placement) (rules, error) {
-	r := rules{placement: standard, limit: -1}
+	r := rules{placement: standard, limit: -1, ttl: never}
 	a := arguments{queue: queue, table: args}
 	if a.word(argType, "classic", "quorum") == "quorum" {
 		r.counted, r.limit, r.timeout = true, quorumDeliveryLimit, quorumTimeout
@@ -85,6 +84,12 @@ func parseRules(queue string, args message.Table, standard Placement) (rules, er
 	}
 	if n, ok := a.number(argDeliveryLimit, -1, 1<<31-1); ok {
 		r.limit = n
+	}
+	if ms, ok := a.number(argMessageTTL, 0, message.TTLMax); ok {
+		r.ttl = ms
+	}
+	if ms, ok := a.number(argExpires, 1, message.TTLMax); ok {
+		r.expires = time.Duration(ms) * time.Millisecond
 	}
 	a.word(argQueueMode, "default", "lazy")
 	a.number(argQueueVersion, 1, 2)

@@ -48,6 +48,9 @@ func (v *View) Deleting(t *topic.Topic) []logstore.Op {
 		ops = append(ops, logstore.Remove(newCursor(t.ID, i).key), logstore.Remove(doubtKey(t.ID, i)))
 	}
 	ops = append(ops, logstore.Remove(ofTopic(exclusivePrefix, t.ID)), logstore.Remove(ofTopic(latestPrefix, t.ID)))
+	if t.Arguments != nil {
+		ops = append(ops, logstore.Remove(ofTopic(usePrefix, t.ID)))
+	}
 	if isBound(t) {
 		ops = append(ops, logstore.Remove(ofTopic(boundPrefix, t.ID)))
 	}

@@ -17,6 +17,7 @@ const (
 	consumerPrefix  = "u/"
 	latestPrefix    = "n/"
 	exclusivePrefix = "x/"
+	usePrefix       = "used/"
 )
 
 // cursor is how far the messages of one partition have been taken, as last read. It is only a guess until a transaction with its condition goes through.
@@ -61,11 +62,14 @@ func parseNumber(raw []byte) (uint64, error) {
 }
 
 // unchanged is the condition that the cursor is still as it was read.
-func (c *cursor) unchanged() logstore.Condition {
-	if c.raw == nil {
-		return logstore.KeyAbsent(c.key)
+func (c *cursor) unchanged() logstore.Condition { return keyUnchanged(c.key, c.raw) }
+
+// keyUnchanged is the condition that a key still has the value that was read; nil: it was absent.
+func keyUnchanged(key string, read []byte) logstore.Condition {
+	if read == nil {
+		return logstore.KeyAbsent(key)
 	}
-	return logstore.KeyIs(c.key, c.raw)
+	return logstore.KeyIs(key, read)
 }
 
 // move is the operation that moves the cursor, and moved what the cursor is after that.

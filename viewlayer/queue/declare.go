@@ -64,13 +64,19 @@ func (v *View) Declare(ctx context.Context, d Declaration) (Status, error) {
 		if err != nil {
 			return Status{}, err
 		}
-		ready, err := q.Ready()
-		var gone *GoneError
-		if errors.As(err, &gone) {
-			continue
+		if status, err := q.declared(ctx); !isDeleted(err) {
+			return status, err
 		}
-		return Status{Name: t.Name, Ready: ready, Consumers: q.Consumers()}, err
 	}
+}
+
+// declared counts a declaration as a use of the queue, and returns its answer.
+func (q *Queue) declared(ctx context.Context) (Status, error) {
+	if err := q.noteUse(ctx); err != nil {
+		return Status{}, err
+	}
+	ready, err := q.Ready()
+	return Status{Name: q.t.Name, Ready: ready, Consumers: q.Consumers()}, err
 }
 
 func (v *View) create(ctx context.Context, d Declaration) (*topic.Topic, error) {
@@ -79,7 +85,8 @@ func (v *View) create(ctx context.Context, d Declaration) (*topic.Topic, error) 
 			return nil, err
 		}
 	}
-	if _, err := parseRules(d.Name, d.Arguments, v.requeue); err != nil {
+	r, err := parseRules(d.Name, d.Arguments, v.requeue)
+	if err != nil {
 		return nil, err
 	}
 	if err := d.consistent(); err != nil {
@@ -92,8 +99,11 @@ func (v *View) create(ctx context.Context, d Declaration) (*topic.Topic, error) 
 	if d.Exclusive {
 		s.Owner = d.Owner
 	}
-	if !d.Arguments.IsEmpty() {
-		s.Arguments = d.Arguments.Bytes()
+	if s.Arguments, err = encodeArguments(d.Arguments); err != nil {
+		return nil, err
+	}
+	if r.ttl != never { // the TTL counts from a record's arrival, whatever time a Kafka producer sets
+		s.Config = map[string]string{topic.ConfigTimestampType: "LogAppendTime"}
 	}
 	t, err := v.topics.Create(ctx, s)
 	var outcome *logstore.UnknownOutcomeError
@@ -138,12 +148,9 @@ func (d *Declaration) matches(t *topic.Topic) error {
 	case d.AutoDelete != t.AutoDelete:
 		return differs("auto_delete", strconv.FormatBool(t.AutoDelete), strconv.FormatBool(d.AutoDelete))
 	}
-	var has message.Table
-	if t.Arguments != nil {
-		var err error
-		if has, _, err = message.ParseTable(t.Arguments); err != nil {
-			return err
-		}
+	has, err := argumentsOf(t)
+	if err != nil {
+		return err
 	}
 	if name, a, b, differ := firstDifference(has, d.Arguments); differ {
 		return differs(name, a, b)
@@ -184,6 +191,7 @@ func (q *Queue) purge(ctx context.Context) (int64, error) {
 		return 0, err
 	}
 	defer q.taking.pass()
+	q.expireBeforeCount(ctx)
 	q.taker.ahead = q.taker.ahead[:0]
 	n := int64(0)
 	for part := range q.parts {

@@ -67,6 +67,9 @@ func (q *Queue) Consume(ctx context.Context, s Subscription) (*Consumer, error) 
 		return nil, errors.Join(&GoneError{q.t.Namespace, q.t.Name}, q.v.leave(ctx, reg))
 	}
 	c.q = q
+	if len(q.consumers) == 0 {
+		q.noteWaiting(q.appendEnds(make([]int64, 0, 1)))
+	}
 	q.consumers = append(q.consumers[:len(q.consumers):len(q.consumers)], c)
 	start := !q.running
 	q.running = true
@@ -178,6 +181,7 @@ func (q *Queue) dispatch() (int, error) {
 	}
 	q.turn++
 	t.used = true
+	t.ends = q.appendEnds(t.ends[:0]) // before the credit is read: a later message may find some
 	for i := range consumers {
 		c := consumers[(q.turn+i)%len(consumers)]
 		n := c.sub.Sink.Reserve(takeMax)
@@ -186,6 +190,9 @@ func (q *Queue) dispatch() (int, error) {
 		}
 	}
 	if len(t.grants) == 0 {
+		q.mu.Lock()
+		q.noteWaiting(t.ends)
+		q.mu.Unlock()
 		return 0, nil
 	}
 	n, err := q.take(context.Background())
@@ -212,20 +219,26 @@ func (t *taker) grant(h *Holder, c *Consumer, to Sink, noAck bool, n int) {
 	*g = grant{h: h, c: c, sink: to, noAck: noAck, n: n, items: g.items[:0]}
 }
 
-// deal says who gets which of n messages: by turns, of one message while there are few and of more when there are many, so that consumers share evenly and a
-// claim is still a few ranges.
-func (q *Queue) deal(n int) {
+// deal says who gets which of the n live items: by turns, of one message while there are few and of
+// more when there are many, so that consumers share evenly and a claim is still a few ranges.
+func (q *Queue) deal(items []item, n int) {
 	gs := q.taker.grants
 	for i := range gs {
 		gs[i].items = gs[i].items[:0]
 	}
+	if n == 0 {
+		return
+	}
 	stride := max(1, n/(8*len(gs)))
-	for k := 0; k < n; {
+	for k := 0; n > 0; {
 		before := k
 		for i := range gs {
-			for j := 0; j < stride && k < n && len(gs[i].items) < gs[i].n; j++ {
+			for j := 0; j < stride && n > 0 && len(gs[i].items) < gs[i].n; j++ {
+				for items[k].expired {
+					k++
+				}
 				gs[i].items = append(gs[i].items, k)
-				k++
+				k, n = k+1, n-1
 			}
 		}
 		if k == before {

@@ -23,6 +23,9 @@
 // (reap.go). What a node has not heard of yet costs it a conflict, never a message: all that it takes and returns is conditional. While there is no majority of
 // the nodes, calls end with the store's *logstore.UnavailableError, and what could not be given back or taken away the sweep does later (sweep.go).
 //
+// A take removes the expired messages that it meets (ttl.go). The Expirer does so for queues that
+// nobody takes from (expirer.go, head.go), and deletes queues that are unused (unused.go).
+//
 // It does not route (package exchange), knows no delivery tags (those are AMQP's), and reads no clock.
 //
 // The keys and shards it owns:
@@ -35,6 +38,7 @@
 //	u/<topic id><epoch><serial><node>  a consumer
 //	n/<topic id>              1 for an auto-delete queue, else 0, and the name of the last key above that was put; absent: it never had a consumer
 //	x/<topic id>              the name of the key of its exclusive consumer; absent: it has none
+//	used/<topic id>           of a queue with x-expires: changes with every declaration and Get
 //	topic __claims            the index topic
 //
 // Start with take.go (from the log to a consumer), then settle.go (how it ends) and requeue.go (how it comes back). Package sameorder is for tests.

@@ -1,6 +1,9 @@
 package queue
 
-import "fmt"
+import (
+	"errors"
+	"fmt"
+)
 
 // LockedError means that the queue is exclusive to another connection, or that a declaration and
 // the queue disagree on whether it is exclusive.
@@ -53,6 +56,12 @@ type ExclusiveError struct{ Namespace, Name string }
 
 func (e *ExclusiveError) Error() string {
 	return fmt.Sprintf("queue '%s' in vhost '%s' in exclusive use", e.Name, e.Namespace)
+}
+
+// isDeleted reports whether an error is a *GoneError.
+func isDeleted(err error) bool {
+	_, gone := errors.AsType[*GoneError](err)
+	return gone
 }
 
 // GoneError means that the queue was deleted while it was in use.

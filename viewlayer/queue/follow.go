@@ -57,6 +57,11 @@ const followRetry = time.Second
 // commit is Store.Commit for a transaction whose outcome the view must know.
 func (v *View) commit(ctx context.Context, txn logstore.Txn) (logstore.Result, error) {
 	txn.Patient = true
+	return v.propose(ctx, txn)
+}
+
+// propose is Store.Commit. After an unknown outcome, the view reads its own index records too.
+func (v *View) propose(ctx context.Context, txn logstore.Txn) (logstore.Result, error) {
 	res, err := v.store.Commit(ctx, txn)
 	var unknown *logstore.UnknownOutcomeError
 	if errors.As(err, &unknown) && v.unsure.CompareAndSwap(sure, unsureSince) {

@@ -58,6 +58,10 @@ type partition struct {
 	from int64
 	// doubt is the offset below which a message may have been out before a crash though the log does not know; see doubt.go.
 	doubt int64
+	// waited is the offset below which messages have had to wait for a consumer of this node. It
+	// changes with Queue.mu held.
+	waited  atomic.Int64
+	outlook outlook
 }
 
 // rules are what a queue's declaration says of it.
@@ -66,6 +70,8 @@ type rules struct {
 	timeout   time.Duration // how long a message may be held; 0: for ever
 	limit     int64         // a message that failed more often is dropped; negative: never
 	counted   bool          // deliveries show the count of failures
+	ttl       int64         // ms that a message may wait, or never
+	expires   time.Duration // how long the queue may be unused; 0: for ever
 }
 
 func newQueue(v *View, t *topic.Topic) (*Queue, error) {
@@ -82,7 +88,7 @@ func newQueue(v *View, t *topic.Topic) (*Queue, error) {
 		if err != nil {
 			return nil, err
 		}
-		q.parts[i] = partition{shard: sh, cursor: newCursor(t.ID, i), doubt: doubt}
+		q.parts[i] = partition{shard: sh, cursor: newCursor(t.ID, i), doubt: doubt, outlook: outlook{noHeads, never}}
 	}
 	return q, nil
 }
@@ -103,13 +109,15 @@ func (q *Queue) nudge() {
 	}
 }
 
-// Ready returns how many messages wait: neither settled nor out.
+// Ready returns how many messages wait: neither settled nor out. It first removes the expired
+// messages at the head of the queue.
 func (q *Queue) Ready() (int64, error) {
 	q, err := q.lock(context.Background())
 	if err != nil {
 		return 0, err
 	}
 	defer q.taking.pass()
+	q.expireBeforeCount(context.Background())
 	return q.ready()
 }
 

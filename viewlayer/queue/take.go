@@ -10,6 +10,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
 const (
@@ -37,6 +38,8 @@ type item struct {
 	rec              record.Record
 	ts, offset       int64
 	acquired, failed uint32
+	unmarked         bool // the record is known to have no expiration of its own
+	expired          bool // the current take removes it; see sift
 }
 
 // taker is the memory of a queue's takers. Queue.taking guards it.
@@ -58,6 +61,7 @@ type taker struct {
 	spans      []span
 	ranges     []logstore.Range
 	deliveries []Delivery
+	ends       []int64 // of the partitions, when the current dispatch began
 
 	used bool // since the last call of rest
 }
@@ -135,19 +139,24 @@ func (q *Queue) take(ctx context.Context) (int, error) {
 	for i := range q.taker.grants {
 		want += q.taker.grants[i].n
 	}
-	want = min(want, takeMax)
+	d := demand{want: min(want, takeMax)}
+	if q.taker.grants[0].c != nil { // consumers wait for messages, a Get does not
+		d.grace = graceLocal
+	}
 	for i := range q.parts {
 		part := (q.turn + i) % len(q.parts)
-		if n, err := q.takeReturned(ctx, part, want); n > 0 || err != nil {
+		if n, err := q.takeReturned(ctx, part, d); n > 0 || err != nil {
+			return n, err
+		}
+	}
+	if len(q.taker.ahead) > 0 { // what was read is served before another partition is read
+		if n, err := q.takeFresh(ctx, q.taker.part, d); n > 0 || err != nil {
 			return n, err
 		}
 	}
 	for i := range q.parts {
 		part := (q.turn + i) % len(q.parts)
-		if len(q.taker.ahead) > 0 {
-			part = q.taker.part // what was read is served before another partition is read
-		}
-		if n, err := q.takeFresh(ctx, part, want); n > 0 || err != nil {
+		if n, err := q.takeFresh(ctx, part, d); n > 0 || err != nil {
 			return n, err
 		}
 	}
@@ -155,20 +164,20 @@ func (q *Queue) take(ctx context.Context) (int, error) {
 }
 
 // takeFresh takes from behind the cursor.
-func (q *Queue) takeFresh(ctx context.Context, part, want int) (int, error) {
+func (q *Queue) takeFresh(ctx context.Context, part int, d demand) (int, error) {
 	p, t := &q.parts[part], &q.taker
-	for {
+	for piece := readBytes; ; {
 		if err := q.load(part); err != nil {
 			return 0, err
 		}
-		if err := q.fill(part); err != nil {
+		if err := q.fill(part, piece); err != nil {
 			return 0, q.goneOr(err)
 		}
-		items := t.ahead[:min(want, len(t.ahead))]
+		items, live := q.sift(part, t.ahead, d)
 		if len(items) == 0 {
 			return 0, nil
 		}
-		q.deal(len(items))
+		q.deal(items, live)
 		move, moved := p.cursor.move(items[len(items)-1].offset + 1)
 		// The message's condition holds off a take from a queue that was deleted, cursor and all, since it was read.
 		txn := logstore.Txn{
@@ -196,19 +205,22 @@ func (q *Queue) takeFresh(ctx context.Context, part, want int) (int, error) {
 		p.cursor, p.from = moved, moved.at
 		n := q.hand(part, items)
 		t.ahead = t.ahead[len(items):]
-		return n, nil
+		if n > 0 {
+			return n, nil
+		}
+		piece = min(2*piece, expiredReadBytes)
 	}
 }
 
-// fill reads what lies behind the cursor, unless something was read that has not been taken.
-func (q *Queue) fill(part int) error {
+// fill reads about piece bytes behind the cursor, unless something was read that has not been taken.
+func (q *Queue) fill(part, piece int) error {
 	p, t := &q.parts[part], &q.taker
 	if len(t.ahead) > 0 {
 		return nil
 	}
 	t.part, t.ahead = part, t.space[:0]
 	for len(t.ahead) == 0 {
-		chunk, more, err := readFrom(q.v.store, p.shard, p.from, readBytes, &t.buf)
+		chunk, more, err := readFrom(q.v.store, p.shard, p.from, piece, &t.buf)
 		if err != nil {
 			return fmt.Errorf("reading queue '%s': %w", q.t.Name, err)
 		}
@@ -219,7 +231,7 @@ func (q *Queue) fill(part int) error {
 		for _, b := range chunk.Batches {
 			s := (*record.Scratch)(nil)
 			if b.Codec() != record.None {
-				if size > readBytes {
+				if size > piece {
 					break // a small batch can hold much: read it with the next piece
 				}
 				if compressed == len(t.scratch) {
@@ -270,7 +282,9 @@ func readFrom(s *logstore.Store, sh logstore.Shard, from int64, bytes int, buf *
 // newItem reads a message's counters along: one that went to the tail brought them.
 func newItem(it *record.Iter) item {
 	i := item{rec: it.Record(), ts: it.Timestamp(), offset: it.Offset()}
-	i.acquired, i.failed = movedCounters(i.rec, i.offset)
+	if i.unmarked = message.IsUnmarked(&i.rec); !i.unmarked {
+		i.acquired, i.failed = movedCounters(i.rec, i.offset)
+	}
 	return i
 }
 
@@ -312,10 +326,15 @@ func (q *Queue) commitTake(ctx context.Context, txn logstore.Txn, part int, item
 		}
 		txn.Do = append(txn.Do, op)
 	}
-	txn.MakesRoom = true // a message can leave a full disk only if it can be taken
-	res, err := q.v.commit(ctx, txn)
+	expired := q.removeExpired(&txn, part, items)
+	txn.Patient = len(t.grants) > 0 // only a take that delivers must learn its outcome
+	txn.MakesRoom = true            // a message can leave a full disk only if it can be taken
+	res, err := q.v.propose(ctx, txn)
 	if err != nil {
 		return 0, err
+	}
+	if expired > 0 {
+		q.v.counts.expired.Add(int64(expired))
 	}
 	if t.w.len() > 0 {
 		base = res.Base(0)

@@ -10,11 +10,12 @@ import (
 )
 
 // takeReturned takes from what has come back.
-func (q *Queue) takeReturned(ctx context.Context, part, want int) (int, error) {
+func (q *Queue) takeReturned(ctx context.Context, part int, d demand) (int, error) {
 	p, t, set := &q.parts[part], &q.taker, &q.returned[part]
-	for {
+	d.grace = graceNone
+	for reach := max(d.want, 1); ; {
 		q.mu.Lock()
-		spans, from := set.pick(int64(want))
+		spans, from := set.pick(int64(reach))
 		q.mu.Unlock()
 		if len(from) == 0 {
 			return 0, nil
@@ -35,6 +36,10 @@ func (q *Queue) takeReturned(ctx context.Context, part, want int) (int, error) {
 			putBack(from)
 			return 0, q.goneOr(err)
 		}
+		items, live := q.sift(part, t.back.items, d)
+		if len(items) < len(t.back.items) {
+			cut, t.back.items = t.back.items[len(items)].offset, items
+		}
 		// Records of which nothing could be read at once wait for the next take.
 		used := from[:0:0]
 		for _, r := range from {
@@ -44,7 +49,10 @@ func (q *Queue) takeReturned(ctx context.Context, part, want int) (int, error) {
 				putBack([]*returnedRecord{r})
 			}
 		}
-		q.deal(len(t.back.items))
+		if len(used) == 0 {
+			return 0, nil // no message is wanted, and the first has not expired
+		}
+		q.deal(items, live)
 		rest, err := q.commitReturned(ctx, part, used, cut)
 		var conflict *logstore.ConflictError
 		if errors.As(err, &conflict) {
@@ -60,10 +68,10 @@ func (q *Queue) takeReturned(ctx context.Context, part, want int) (int, error) {
 			return 0, q.goneOr(err)
 		}
 		putBack(rest)
-		if len(t.back.items) > 0 {
-			return q.hand(part, t.back.items), nil
+		if live > 0 {
+			return q.hand(part, items), nil
 		}
-		// All that was picked had been deleted.
+		reach = takeMax // all that was picked had expired or been deleted, and more may follow
 	}
 }
 
@@ -94,7 +102,7 @@ func (q *Queue) readBack(sh logstore.Shard, spans []span) (cut int64, err error)
 			}
 			if next < len(spans) && spans[next].first <= o && !batch.Control() {
 				sp := &spans[next]
-				b.items = append(b.items, item{it.Record(), it.Timestamp(), o, sp.acquired, sp.failed})
+				b.items = append(b.items, item{rec: it.Record(), ts: it.Timestamp(), offset: o, acquired: sp.acquired, failed: sp.failed})
 			}
 		}
 		if err := it.Err(); err != nil {

@@ -45,7 +45,7 @@ type View struct {
 	shared  bool
 	stamp   []byte        // of this node's index records
 	ownMark []byte        // what those that it returned have and no other
-	serial  atomic.Uint64 // of its consumers
+	serial  atomic.Uint64 // of its consumers, and of uses of queues
 	index   logstore.Shard
 	now     func() time.Time
 	after   func(time.Duration) <-chan time.Time
@@ -54,6 +54,7 @@ type View struct {
 	logf    func(format string, args ...any)
 
 	counts counts
+	peeks  sync.Pool // of *peekMemory
 
 	// What Follow has: how far it has read the index, and whether it takes this node's own records in.
 	followed  atomic.Int64
@@ -75,6 +76,7 @@ type View struct {
 // counts are the figures that only grow.
 type counts struct {
 	taken, settled, returned, discarded, overLimit, timedOut, conflicts atomic.Int64
+	expired, expiredQueues                                              atomic.Int64
 }
 
 // Figures are what the view has done since it was opened, and what it has now.
@@ -89,6 +91,9 @@ type Figures struct {
 	Queues    int64 // queues in use: with consumers, or with messages out
 	Consumers int64
 	Out       int64 // messages delivered and not settled
+
+	Expired       int64 // messages removed because their TTL had passed
+	ExpiredQueues int64 // queues deleted because they were unused for their x-expires
 }
 
 // Open opens the queues of a store: it makes the index topic if there is none, gives this start of the node an epoch if it has none, and brings back what earlier
@@ -100,6 +105,7 @@ func Open(ctx context.Context, o Options) (*View, error) {
 		owned: map[string][]*topic.Topic{}, epoch: o.Epoch, shared: o.Shared, grown: make(chan struct{}, 1),
 	}
 	v.follower.v = v
+	v.peeks.New = func() any { return new(peekMemory) }
 	if v.logf == nil {
 		v.logf = func(string, ...any) {}
 	}
@@ -172,7 +178,7 @@ func (v *View) Figures() Figures {
 	c := &v.counts
 	f := Figures{
 		Taken: c.taken.Load(), Settled: c.settled.Load(), Returned: c.returned.Load(), Discarded: c.discarded.Load(), OverLimit: c.overLimit.Load(),
-		TimedOut: c.timedOut.Load(), Conflicts: c.conflicts.Load(),
+		TimedOut: c.timedOut.Load(), Conflicts: c.conflicts.Load(), Expired: c.expired.Load(), ExpiredQueues: c.expiredQueues.Load(),
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()

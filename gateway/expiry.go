@@ -1,0 +1,18 @@
+package gateway
+
+import (
+	"context"
+	"time"
+)
+
+// expiry returns the round that expires messages and unused queues while this node leads.
+func (g *Gateway) expiry() func(context.Context) (time.Duration, error) {
+	expirer := g.views.queues.NewExpirer()
+	return func(ctx context.Context) (time.Duration, error) {
+		if !g.leads() || g.store.Available() != nil {
+			expirer.Reset()
+			return idleLeader, nil
+		}
+		return expirer.Round(ctx)
+	}
+}

@@ -1,0 +1,95 @@
+package message
+
+import (
+	"encoding/binary"
+	"math/bits"
+	"strconv"
+
+	"github.com/polylog-broker/polylog/logstore/record"
+)
+
+// TTLMax is the longest time to live in milliseconds: ten years, as in RabbitMQ.
+const TTLMax int64 = 315_360_000_000
+
+// ParseExpiration returns the milliseconds of an expiration property. ok is false unless the text
+// is a decimal number from 0 to TTLMax.
+func ParseExpiration(text []byte) (ms int64, ok bool) {
+	ms, err := strconv.ParseInt(string(text), 10, 64)
+	return ms, err == nil && ms >= 0 && ms <= TTLMax
+}
+
+// IsUnmarked reports whether a record has neither a MovedHeader nor an expiration. It reads one
+// header, and saves a queue the calls of MovedOf and ExpirationOf for most messages.
+func IsUnmarked(rec *record.Record) bool {
+	it := rec.Headers()
+	if !it.Next() {
+		return true
+	}
+	h := it.Header()
+	if string(h.Key) != ReservedHeader {
+		return string(h.Key) != MovedHeader
+	}
+	r := reader{b: h.Value}
+	return r.propertyFlags()&FlagExpiration == 0
+}
+
+// ExpirationOf returns the expiration property of a stored message in milliseconds. ok is false if
+// the record has no valid one.
+func ExpirationOf(rec record.Record) (ms int64, ok bool) {
+	r := reader{b: reservedOf(rec)}
+	flags := r.propertyFlags()
+	if flags&FlagExpiration == 0 {
+		return 0, false
+	}
+	if flags&FlagHeaders != 0 {
+		r.skipEntries()
+	}
+	r.take(uint64(bits.OnesCount16(flags & (FlagDeliveryMode | FlagPriority)))) // one byte each
+	return ParseExpiration(r.short())
+}
+
+// reservedOf returns the value of a record's reserved header, or nil.
+func reservedOf(rec record.Record) []byte {
+	it := rec.Headers()
+	if !it.Next() || string(it.Header().Key) == MovedHeader && !it.Next() {
+		return nil
+	}
+	if h := it.Header(); string(h.Key) == ReservedHeader {
+		return h.Value
+	}
+	return nil
+}
+
+// propertyFlags reads a reserved header as far as the flags of its property list, and returns them.
+func (r *reader) propertyFlags() uint16 {
+	first := r.uint8()
+	if first&(versionMask|noProperties) != reservedVersion {
+		return 0
+	}
+	if first&hasExchange != 0 {
+		r.short()
+	}
+	if first&hasRoutingKey != 0 {
+		r.short()
+	}
+	if b := r.take(2); b != nil {
+		return binary.BigEndian.Uint16(b)
+	}
+	return 0
+}
+
+// skipEntries skips the reserved header's description of the headers table.
+func (r *reader) skipEntries() {
+	for left := r.uvarint(); left > 0 && !r.bad; left-- {
+		if r.uint8()&hasDetails == 0 {
+			continue
+		}
+		details := r.uint8()
+		if details&exactName != 0 {
+			r.short()
+		}
+		if details&exactValue != 0 {
+			r.take(r.uvarint())
+		}
+	}
+}

@@ -1,0 +1,172 @@
+package queue
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"sync/atomic"
+	"time"
+
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+const (
+	// A round looks at every topic, so the pause after it grows with their number. That bounds the
+	// share of a processor that the rounds take.
+	expiryPause         = 100 * time.Millisecond
+	expiryPausePerTopic = 200 * time.Microsecond
+	// expiryWorkers is how many queues a round works on at once, so that they share disk syncs.
+	expiryWorkers = 16
+	// expiryRetry is how long a queue is left alone after a failure, so that it delays no other.
+	expiryRetry = 30 * time.Second
+)
+
+// Expirer removes the expired messages that no take meets, and deletes the queues that have been
+// unused for their x-expires. One node of a cluster runs it; two at once remove nothing twice. An
+// Expirer belongs to one goroutine.
+type Expirer struct {
+	v       *View
+	watches map[topic.ID]*watch // nil before the first round
+	round   uint64
+}
+
+// watch is what the Expirer remembers of a queue between two rounds.
+type watch struct {
+	t       *topic.Topic
+	cursor  cursor
+	round   uint64  // the last round that found the queue
+	outlook outlook // due is 0 until the heads have been read
+	retryAt int64   // Unix ms
+
+	expires   time.Duration // 0: the queue does not expire
+	use       lastUse
+	idleSince time.Time // zero while the queue has consumers
+	unused    bool      // the queue has been idle for expires
+}
+
+// NewExpirer returns an Expirer for all queues of the log.
+func (v *View) NewExpirer() *Expirer { return &Expirer{v: v} }
+
+// Reset restarts the x-expires period of every queue. The caller resets the Expirer while the node
+// does not lead or has no majority, because clients may be unable to use their queues then.
+func (e *Expirer) Reset() { e.watches = nil }
+
+// Round expires what is due, and returns the pause before the next round.
+func (e *Expirer) Round(ctx context.Context) (pause time.Duration, err error) {
+	if e.watches == nil {
+		if err := e.v.removeStrayUses(ctx); err != nil {
+			return 0, fmt.Errorf("removing keys of deleted queues: %w", err)
+		}
+		e.watches = map[topic.ID]*watch{}
+	}
+	topics, err := e.v.topics.All()
+	if err != nil {
+		return 0, err
+	}
+	return expiryPause + time.Duration(len(topics))*expiryPausePerTopic, e.expireAll(ctx, e.findDue(topics))
+}
+
+// findDue updates the watches and returns those with work to do. It reads nothing from the disk.
+func (e *Expirer) findDue(topics []*topic.Topic) (due []*watch) {
+	e.round++
+	now := e.v.now().UnixMilli()
+	for _, t := range topics {
+		if t.AckPolicy == topic.Retain {
+			continue // there is nothing to delete, and takes and counts skip what has expired
+		}
+		w := e.watches[t.ID]
+		if w == nil {
+			w = &watch{t: t, cursor: newCursor(t.ID, 0), outlook: outlook{noHeads, never}}
+			if r, err := rulesOf(t, e.v.requeue); err == nil { // every use of the queue reports the error
+				w.expires = r.expires
+			}
+			e.watches[t.ID] = w
+		}
+		w.round, w.unused = e.round, w.expires > 0 && e.idleTime(w) >= w.expires
+		if now >= w.retryAt && (w.unused || e.isHeadDue(w, now)) {
+			due = append(due, w)
+		}
+	}
+	maps.DeleteFunc(e.watches, func(_ topic.ID, w *watch) bool { return w.round != e.round })
+	return due
+}
+
+// idleTime returns for how long the rounds have found the queue unused.
+func (e *Expirer) idleTime(w *watch) time.Duration {
+	use := e.v.lastUseOf(w.t.ID) // before the count, so that a consumer that comes later changes it
+	if e.v.countConsumers(w.t.ID) > 0 {
+		w.idleSince = time.Time{}
+		return 0
+	}
+	now := e.v.now()
+	if w.idleSince.IsZero() || !use.equal(w.use) {
+		w.use, w.idleSince = use, now
+	}
+	return now.Sub(w.idleSince)
+}
+
+// isHeadDue reports whether a queue's heads have expired or have to be read. Heads that have moved
+// since the last round are not read: the takes that move them remove the expired messages.
+func (e *Expirer) isHeadDue(w *watch, now int64) bool {
+	e.v.mu.Lock()
+	q := e.v.queues[w.t.ID]
+	e.v.mu.Unlock()
+	h, err := e.v.headsOf(q, 0, w.t.Shards[0], w.cursor) // a declared queue has one partition
+	if err != nil {
+		return true // expire meets the error again and reports it
+	}
+	if h != w.outlook.heads {
+		w.outlook = outlook{heads: h}
+		return false
+	}
+	return h != noHeads && now >= w.outlook.due
+}
+
+// expireAll works on the queues that are due, and returns one of their errors.
+func (e *Expirer) expireAll(ctx context.Context, due []*watch) (err error) {
+	var next atomic.Int64
+	results := make(chan error)
+	for range min(expiryWorkers, len(due)) {
+		e.v.spawn(func() {
+			for i := next.Add(1) - 1; i < int64(len(due)); i = next.Add(1) - 1 {
+				results <- e.expire(ctx, due[i])
+			}
+		})
+	}
+	for range due {
+		if failed := <-results; failed != nil {
+			err = failed
+		}
+	}
+	return err
+}
+
+func (e *Expirer) expire(ctx context.Context, w *watch) (err error) {
+	switch {
+	case ctx.Err() != nil:
+		return ctx.Err()
+	case w.unused:
+		err = e.v.deleteExpired(ctx, w.t, w.use)
+	default:
+		err = e.expireMessages(ctx, w)
+	}
+	if err == nil || isDeleted(err) {
+		return nil
+	}
+	w.retryAt = e.v.now().Add(expiryRetry).UnixMilli()
+	return fmt.Errorf("queue '%s' in vhost '%s': %w", w.t.Name, w.t.Namespace, err)
+}
+
+func (e *Expirer) expireMessages(ctx context.Context, w *watch) error {
+	q, err := e.v.queue(w.t)
+	if err != nil {
+		return err
+	}
+	if q, err = q.lock(ctx); err != nil {
+		return err
+	}
+	defer q.taking.pass()
+	err = q.expireHeads(ctx)
+	w.outlook = q.parts[0].outlook
+	return err
+}

@@ -1,0 +1,133 @@
+package queue
+
+import (
+	"math"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+)
+
+// Messages expire inside a take. The take removes the expired messages that it meets in the same
+// transaction, and so under the same conditions, that claims the others. A message is therefore
+// either delivered or expired, whichever nodes try and whatever their clocks say.
+
+const (
+	// never is the deadline of a message that does not expire.
+	never = math.MaxInt64
+
+	// arrivalGrace is how many milliseconds a message may need from its publisher, through the
+	// disk and the cluster, to a consumer that is waiting for it. A shorter TTL does not expire it
+	// on that way. Without the grace, a TTL of 0 would deliver nothing.
+	arrivalGrace = 2000
+
+	// expiredReadBytes bounds the reads of a take that finds only expired messages. Its reads grow
+	// so that it removes a backlog in few transactions.
+	expiredReadBytes = 8 * readBytes
+)
+
+// deadline returns when a message expires, in Unix milliseconds. The lower TTL wins.
+func (r *rules) deadline(it *item) int64 {
+	ttl := r.ttl
+	if !it.unmarked {
+		if own, ok := message.ExpirationOf(it.rec); ok {
+			ttl = min(ttl, own)
+		}
+	}
+	if ttl == never || it.ts < 0 || it.ts > never-ttl { // a Kafka producer may send any timestamp
+		return never
+	}
+	return it.ts + ttl
+}
+
+// grace says which messages a take spares during their arrivalGrace.
+type grace uint8
+
+const (
+	graceNone  grace = iota // no consumer is waiting
+	graceLocal              // messages that have not had to wait for a consumer of this node
+	graceAll                // consumers of other nodes may be waiting
+)
+
+// demand is what a take is asked to do.
+type demand struct {
+	want  int // messages to deliver; with 0, the take only removes expired ones
+	grace grace
+	// asOf is the time at which a take without deliveries judges all messages, so that it ends
+	// although publishers go on. A take that delivers reads the clock for each transaction.
+	asOf int64
+}
+
+// sift returns the longest prefix of items with at most d.want live messages, and their number. It
+// marks the other messages of the prefix as expired.
+func (q *Queue) sift(part int, items []item, d demand) (prefix []item, live int) {
+	now := d.asOf
+	for i := range items {
+		it := &items[i]
+		it.expired = false
+		if deadline := q.rules.deadline(it); deadline != never {
+			if now == 0 {
+				now = q.v.now().UnixMilli()
+			}
+			it.expired = now >= deadline && !q.parts[part].spares(it, d.grace, now)
+		}
+		if it.expired {
+			continue
+		}
+		if live == d.want {
+			return items[:i], live
+		}
+		live++
+	}
+	return items, live
+}
+
+// spares reports whether a message is still on its way to a waiting consumer.
+func (p *partition) spares(it *item, g grace, now int64) bool {
+	if it.acquired > 0 || now-it.ts >= arrivalGrace {
+		return false
+	}
+	return g == graceAll || g == graceLocal && it.offset >= p.waited.Load()
+}
+
+// appendEnds appends the offset behind the last readable message of each partition.
+func (q *Queue) appendEnds(ends []int64) []int64 {
+	for i := range q.parts {
+		_, next, err := q.v.store.Bounds(q.parts[i].shard)
+		if err != nil {
+			next = 0 // the queue was deleted, which the next take reports
+		}
+		ends = append(ends, next)
+	}
+	return ends
+}
+
+// noteWaiting records that the messages below ends have found no consumer with credit on this
+// node, which ends their grace. Queue.mu is held.
+func (q *Queue) noteWaiting(ends []int64) {
+	for i, end := range ends {
+		waited := &q.parts[i].waited
+		waited.Store(max(waited.Load(), end))
+	}
+}
+
+// removeExpired adds the removal of the expired items to the transaction of their take, and
+// returns their number. It is the only place where expiry removes messages. A topic that retains
+// keeps the records: the take only moves past them.
+func (q *Queue) removeExpired(txn *logstore.Txn, part int, items []item) (n int) {
+	var ranges []logstore.Range
+	for i := range items {
+		if !items[i].expired {
+			continue
+		}
+		n++
+		if last := len(ranges) - 1; last >= 0 && ranges[last].To == items[i].offset {
+			ranges[last].To++
+		} else {
+			ranges = append(ranges, one(items[i].offset))
+		}
+	}
+	if n > 0 && !q.retains() {
+		txn.Do = append(txn.Do, logstore.Delete(q.parts[part].shard, ranges...))
+	}
+	return n
+}
