@@ -1,17 +1,22 @@
 #!/usr/bin/env bash
-# Installs the brokers that Polylog is compared with: RabbitMQ from Debian's packages, without starting its service, and Apache Kafka under bin/peers. Tests and
-# measurements start them by themselves (e2e/harness). Names of brokers (rabbitmq, kafka) may be given; the default is both.
+# Installs the brokers that Polylog is compared with: RabbitMQ and Mosquitto from Debian's packages,
+# without starting their services, and Apache Kafka and mochi-mqtt under bin/peers. e2e/harness
+# starts them. The arguments name some of rabbitmq, kafka, mosquitto and mochi; the default is all.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . scripts/install.sh
 
-rabbitmq() {
-	have_all rabbitmq-server && return
-	echo 'peers: installing rabbitmq-server'
-	apt_install rabbitmq-server
+# debian_service NAME: installs the package whose command and service have this name too.
+debian_service() {
+	PATH=$PATH:/usr/sbin have_all "$1" && return
+	echo "peers: installing $1"
+	apt_install "$1"
 	# It would be started at the next boot.
-	if [ -d /run/systemd/system ]; then as_root systemctl disable --now --quiet rabbitmq-server; fi
+	if [ -d /run/systemd/system ]; then as_root systemctl disable --now --quiet "$1"; fi
 }
+
+# With a version, `go install` builds outside of our module and leaves go.mod alone.
+mochi() { GOBIN=$PWD/bin/peers/mochi go install github.com/mochi-mqtt/server/v2/cmd@v2.7.9; }
 
 kafka() {
 	local list=e2e/clients/java/pom.xml into=bin/peers/kafka missing=()
@@ -34,12 +39,14 @@ kafka() {
 	fi
 }
 
-[ $# -gt 0 ] || set -- rabbitmq kafka
+[ $# -gt 0 ] || set -- rabbitmq kafka mosquitto mochi
 for peer in "$@"; do
 	case $peer in
-	rabbitmq | kafka) "$peer" ;;
+	rabbitmq) debian_service rabbitmq-server ;;
+	mosquitto) debian_service mosquitto ;;
+	kafka | mochi) "$peer" ;;
 	*)
-		printf 'peers: unknown broker %q; rabbitmq and kafka are known\n' "$peer" >&2
+		printf 'peers: unknown broker %q; rabbitmq, kafka, mosquitto and mochi are known\n' "$peer" >&2
 		exit 2
 		;;
 	esac

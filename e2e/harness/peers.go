@@ -25,7 +25,7 @@ func (e *NotInstalledError) Error() string {
 
 // Peer is a running broker that is not ours.
 type Peer struct {
-	Name    string // "RabbitMQ" or "Kafka"
+	Name    string // such as "RabbitMQ"
 	Address string // where it serves, host:port
 	Version string // as it is installed
 	Dir     string // where its data lies

@@ -31,6 +31,8 @@ func TestPeersStartOrSayHow(t *testing.T) {
 	}{
 		{"RabbitMQ", LaunchRabbitMQ, speaksAMQP},
 		{"Kafka", LaunchKafka, func(a string) error { return speaksKafka(a, 1) }},
+		{"Mosquitto", LaunchMosquitto, dialable},
+		{"mochi-mqtt", LaunchMochi, dialable},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()

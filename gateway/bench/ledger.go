@@ -5,44 +5,56 @@ import (
 	"sync/atomic"
 )
 
-// numbers is a set of the numbers 0 to numbersMax-1 that many goroutines may add to.
+// numbers is a set of the numbers 0 to numbersMax-1 that many goroutines may add to. It is a bitmap
+// in three levels, so that the sets of thousands of clients are small and quick to compare.
 type numbers struct {
-	pages [numbersMax / pageNumbers]atomic.Pointer[page]
+	books [numbersMax / bookNumbers]atomic.Pointer[book]
 }
 
 const (
 	pageNumbers = 1 << 16
+	bookNumbers = 1 << 24
 	// numbersMax bounds what one producer sends in a round: hours at a million a second.
 	numbersMax = 1 << 32
 )
 
-type page [pageNumbers / 64]atomic.Uint64
+type (
+	book [bookNumbers / pageNumbers]atomic.Pointer[page]
+	page [pageNumbers / 64]atomic.Uint64
+)
+
+func loadOrCreate[T any](at *atomic.Pointer[T]) *T {
+	if at.Load() == nil {
+		at.CompareAndSwap(nil, new(T))
+	}
+	return at.Load()
+}
 
 // add puts n into the set and reports whether it was new. n must be below numbersMax.
 func (s *numbers) add(n uint64) bool {
-	at := &s.pages[n/pageNumbers]
-	p := at.Load()
-	if p == nil {
-		at.CompareAndSwap(nil, new(page))
-		p = at.Load()
-	}
+	b := loadOrCreate(&s.books[n/bookNumbers])
+	p := loadOrCreate(&b[n%bookNumbers/pageNumbers])
 	bit := uint64(1) << (n % 64)
 	return p[n%pageNumbers/64].Or(bit)&bit == 0
 }
 
 // without counts the numbers that are in s and not in other.
 func (s *numbers) without(other *numbers) (n int64) {
-	for i := range s.pages {
-		p, q := s.pages[i].Load(), other.pages[i].Load()
-		if p == nil {
-			continue
+	for i := range s.books {
+		if b := s.books[i].Load(); b != nil {
+			n += b.without(loadOrCreate(&other.books[i]))
 		}
-		for j := range p {
-			w := p[j].Load()
-			if q != nil {
-				w &^= q[j].Load()
+	}
+	return n
+}
+
+func (b *book) without(other *book) (n int64) {
+	for i := range b {
+		if p := b[i].Load(); p != nil {
+			q := loadOrCreate(&other[i])
+			for j := range p {
+				n += int64(bits.OnesCount64(p[j].Load() &^ q[j].Load()))
 			}
-			n += int64(bits.OnesCount64(w))
 		}
 	}
 	return n

@@ -21,6 +21,8 @@ type Load struct {
 	// Patience is how long nothing may move before the round gives up on what it waits for; default 15 s.
 	Patience time.Duration
 	Routing  // AMQP only
+	// Broadcast means that every consumer gets every message, as if it had its own queue. MQTT only.
+	Broadcast bool
 }
 
 const (

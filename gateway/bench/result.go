@@ -25,9 +25,9 @@ type Result struct {
 	Confirmed    int64 `json:"confirmed"`
 	Refused      int64 `json:"refused"` // answered with a negative confirm, or an error
 	Delivered    int64 `json:"delivered"`
-	Acknowledged int64 `json:"acknowledged"` // by consumers; AMQP only
+	Acknowledged int64 `json:"acknowledged"` // by consumers; not with Kafka
 	Duplicates   int64 `json:"duplicates"`   // deliveries of a message that had arrived before
-	Redelivered  int64 `json:"redelivered"`  // deliveries that carried the mark for it; AMQP only
+	Redelivered  int64 `json:"redelivered"`  // deliveries that carried the mark for it; not with Kafka
 	Unexplained  int64 `json:"unexplained"`  // deliveries that this round did not send, or not to that queue
 	// Missing is how many confirmed messages did not arrive. Anything but 0 is a lost message, or a broker that stood still.
 	Missing int64 `json:"missing"`

@@ -24,8 +24,8 @@ const (
 
 	bindingsMax = 100_000
 	// fanoutSetsMax bounds producers times queues of a fanout: each pair has a set of numbers,
-	// which takes half a megabyte.
-	fanoutSetsMax = 1000
+	// which takes at least 12 KiB.
+	fanoutSetsMax = 40_000
 )
 
 // routing returns the load's routing with its defaults, or what is wrong with it.
@@ -46,14 +46,20 @@ func (l *Load) routing() (Routing, error) {
 	default:
 		return r, fmt.Errorf("the exchange is one of fanout, topic and headers, not %q", r.Exchange)
 	}
+	if sets := l.Producers * l.Consumers; l.Broadcast && sets > fanoutSetsMax {
+		return r, fmt.Errorf("producers times consumers must be at most %d, not %d", fanoutSetsMax, sets)
+	}
 	if sets := l.Producers * l.Queues; r.Exchange == fanoutExchange && sets > fanoutSetsMax {
 		return r, fmt.Errorf("with a fanout exchange, producers times queues must be at most %d, not %d", fanoutSetsMax, sets)
 	}
 	return r, nil
 }
 
-// copies returns in how many queues each message must arrive.
+// copies returns how many times each message must arrive.
 func (l *Load) copies() int {
+	if l.Broadcast {
+		return max(l.Consumers, 1)
+	}
 	if l.Exchange == fanoutExchange {
 		return l.Queues
 	}
@@ -70,7 +76,7 @@ func (l *Load) bindingOf(s stamp) int {
 
 // copyIn returns which copy of a message lies in a queue, or false if none belongs there.
 func (l *Load) copyIn(queue int, s stamp) (int, bool) {
-	if l.Exchange == fanoutExchange {
+	if l.Exchange == fanoutExchange || l.Broadcast {
 		return queue, true
 	}
 	return 0, l.Exchange == "" || l.bindingOf(s)%l.Queues == queue

@@ -35,7 +35,7 @@ func TestBenchOfBrokersRefusesWhatItDoesNotUnderstand(t *testing.T) {
 		{"amqp -exchange fanout,topic", "a list of -exchange goes with -against"},
 		{"amqp -exchange topic -bindings -1", "bindings must be from 1 to 100000, not -1"},
 		{"amqp -bindings 5", "bindings goes with a topic or headers exchange"},
-		{"amqp -exchange fanout -producers 101", "producers times queues must be at most 1000, not 1010"},
+		{"amqp -exchange fanout -producers 4001", "producers times queues must be at most 40000, not 40010"},
 		{"kafka -acks 2", `acks is one of all, 1 and 0, not "2"`},
 		{"kafka -acks 1 -idempotent", "an idempotent producer needs acks=all, not 1"},
 		{"kafka -compression br", "the compression is one of [none gzip snappy lz4 zstd]"},
@@ -55,7 +55,10 @@ func TestBenchOfBrokersRefusesWhatItDoesNotUnderstand(t *testing.T) {
 		{"lag -reader a:1 -producers 0", "without -producers there is nothing to measure"},
 		{"lag -reader a:1 -share 2", "the share must be above 0 and up to 1, not 2"},
 		{"lag -reader a:1 -acks 1 -idempotent", "an idempotent producer needs acks=all, not 1"},
-		{"mqtt", `unknown command "mqtt"`},
+		{"mqtt -qos 3", "the QoS is 0, 1 or 2, not 3"},
+		{"mqtt -against localhost", `-against: "localhost" is not of the form mqtt://`},
+		{"mqtt -producers 201 -consumers 200", "producers times consumers must be at most 40000, not 40200"},
+		{"stomp", `unknown command "stomp"`},
 	} {
 		code, stdout, stderr := output(func(env Env) int { return Run(t.Context(), env, append([]string{"bench"}, strings.Fields(c.args)...)) })
 		if code != ExitUsage || stdout != "" || !strings.Contains(stderr, c.stderr) {
