@@ -39,7 +39,7 @@ func FromAMQP() []AMQPCase {
 				message.FlagCorrelationID | message.FlagReplyTo | message.FlagExpiration | message.FlagMessageID | message.FlagTimestamp |
 				message.FlagType | message.FlagUserID | message.FlagAppID | message.FlagClusterID,
 			ContentType: []byte("application/json"), ContentEncoding: []byte("gzip"), Headers: Table(Field{"region", "eu"}, Field{"tries", int32(2)}),
-			DeliveryMode: 2, Priority: 9, CorrelationID: []byte("c-1"), ReplyTo: []byte("amq.gen-1"), Expiration: []byte("60000"),
+			DeliveryMode: 2, Priority: 9, CorrelationID: []byte("c-1"), ReplyTo: []byte("amq.gen-1"), Expiration: []byte("3600000"),
 			MessageID: []byte("m-1"), Timestamp: 1764636300, Type: []byte("order"), UserID: []byte("guest"), AppID: []byte("shop"),
 			ClusterID: []byte("cluster"),
 		}},
@@ -67,7 +67,7 @@ func singleProperties() []AMQPCase {
 		{Name: "priority", In: toQueue(message.Properties{Flags: message.FlagPriority, Priority: 7}), Kafka: seen()},
 		{Name: "correlation-id", In: toQueue(message.Properties{Flags: message.FlagCorrelationID, CorrelationID: b("c-1")}), Kafka: seen(h("correlation-id", "c-1"))},
 		{Name: "reply-to", In: toQueue(message.Properties{Flags: message.FlagReplyTo, ReplyTo: b("answers")}), Kafka: seen(h("reply-to", "answers"))},
-		{Name: "expiration", In: toQueue(message.Properties{Flags: message.FlagExpiration, Expiration: b("1000")}), Kafka: seen()},
+		{Name: "expiration", In: toQueue(message.Properties{Flags: message.FlagExpiration, Expiration: b("3600000")}), Kafka: seen()},
 		{Name: "message-id", In: toQueue(message.Properties{Flags: message.FlagMessageID, MessageID: b("m-1")}), Kafka: seen(h("message-id", "m-1"))},
 		{Name: "timestamp", In: toQueue(message.Properties{Flags: message.FlagTimestamp, Timestamp: 1764636300}), Kafka: seen()},
 		{Name: "timestamp beyond all calendars", In: toQueue(message.Properties{Flags: message.FlagTimestamp, Timestamp: math.MaxUint64}), Kafka: seen(), OnlyRaw: true},
