@@ -91,6 +91,7 @@ func (f *foreign) fieldName(name []byte) []byte {
 func (c *Converter) abroad(rec record.Record, it record.HeaderIter, ts int64, o *Origin, d *Delivered) {
 	d.Exchange, d.RoutingKey, d.Body = nil, c.topicKey(o), rec.Value
 	tombstone, timed := rec.Value == nil, ts != noTime
+	deliveryMode := skipMQTTHeader(&it)
 	flags := FlagHeaders | c.foreign.gather(it, func(name []byte) bool {
 		switch string(name) {
 		case HeaderRecordKey:
@@ -108,6 +109,9 @@ func (c *Converter) abroad(rec record.Record, it record.HeaderIter, ts int64, o 
 	})
 	if ts >= 0 && ts/1000 <= lastFormable { // the dates of Python and .NET end with the year 9999
 		flags |= FlagTimestamp
+	}
+	if deliveryMode != 0 {
+		flags |= FlagDeliveryMode
 	}
 	c.out = binary.BigEndian.AppendUint16(c.out[:0], flags)
 	for flag := FlagContentType; flag >= FlagClusterID; flag >>= 1 {
@@ -132,6 +136,8 @@ func (c *Converter) abroad(rec record.Record, it record.HeaderIter, ts int64, o 
 			}
 			c.foreignEntries()
 			c.closeTable(o)
+		case flag == FlagDeliveryMode:
+			c.out = append(c.out, deliveryMode)
 		case flag == FlagTimestamp:
 			c.out = binary.BigEndian.AppendUint64(c.out, uint64(ts/1000))
 		default:

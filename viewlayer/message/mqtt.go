@@ -1,0 +1,182 @@
+package message
+
+import (
+	"encoding/binary"
+	"math"
+	"math/bits"
+	"strconv"
+	"unicode/utf8"
+
+	"github.com/polylog-broker/polylog/logstore/record"
+)
+
+// MQTT is an application message of MQTT. A nil property is absent.
+type MQTT struct {
+	Topic, Payload  []byte
+	ContentType     []byte
+	ResponseTopic   []byte
+	CorrelationData []byte
+	User            []record.RecordHeader // the user properties, in order
+	// Publisher identifies a client that does not want its own messages back. It is 0 for others.
+	Publisher uint64
+	Expiry    uint32 // seconds from the record's timestamp, if Expires is set
+	Expires   bool
+	QoS       uint8
+	Retain    bool
+	UTF8      bool // the payload format indicator
+}
+
+// MQTTHeader is the name of the header that makes a record an MQTT message. It comes first. The
+// user properties follow it, and then content-type, reply-to and correlation-id.
+//
+//	uint8    0001 urqq: version 1, UTF-8 payload, retain, QoS
+//	uint8    000p ecrt: publisher, expiry, correlation data, response topic, content type
+//	uvarint  if e: the message expiry interval
+//	uvarint  if p: the publisher
+const MQTTHeader = "_mqtt"
+
+const (
+	mqttVersion     = 0x10
+	mqttVersionMask = 0xf0
+	mqttQoSMask     = 3
+	mqttRetain      = 4
+	mqttUTF8        = 8
+
+	mqttNamedMask    = 7 // a bit for each of mqttNames
+	mqttHasExpiry    = 8
+	mqttHasPublisher = 16
+)
+
+var (
+	mqttHeaderName = []byte(MQTTHeader)
+	mqttNames      = [...][]byte{[]byte("content-type"), []byte("reply-to"), []byte("correlation-id")}
+)
+
+// named returns the properties that are stored under mqttNames.
+func (m *MQTT) named() [len(mqttNames)]*[]byte {
+	return [...]*[]byte{&m.ContentType, &m.ResponseTopic, &m.CorrelationData}
+}
+
+// AppendMQTT appends a message that an MQTT client published to a batch; now is its arrival in
+// milliseconds. The error is a *TooLargeError, and the batch is unchanged then.
+func (c *Converter) AppendMQTT(b *record.Builder, now int64, m *MQTT) error {
+	c.meta = append(c.meta[:0], mqttVersion|m.QoS, 0)
+	if m.Retain {
+		c.meta[0] |= mqttRetain
+	}
+	if m.UTF8 {
+		c.meta[0] |= mqttUTF8
+	}
+	if m.Expires {
+		c.meta[1] |= mqttHasExpiry
+		c.meta = binary.AppendUvarint(c.meta, uint64(m.Expiry))
+	}
+	if m.Publisher != 0 {
+		c.meta[1] |= mqttHasPublisher
+		c.meta = binary.AppendUvarint(c.meta, m.Publisher)
+	}
+	c.headers = append(c.headers[:0], record.RecordHeader{Key: mqttHeaderName, Value: c.meta})
+	c.headers = append(c.headers, m.User...)
+	for i, value := range m.named() {
+		if *value != nil {
+			c.meta[1] |= 1 << i
+			c.headers = append(c.headers, record.RecordHeader{Key: mqttNames[i], Value: *value})
+		}
+	}
+	value := m.Payload
+	if value == nil {
+		value = noFields[:0] // an empty payload is no tombstone
+	}
+	return appendRecord(b, now, m.Topic, value, c.headers)
+}
+
+// parseHeader sets the fields that MQTTHeader holds, and returns how many of the record's last
+// headers are properties. If h is not that header, m is unchanged.
+func (m *MQTT) parseHeader(h record.RecordHeader) (properties int, ok bool) {
+	if string(h.Key) != MQTTHeader {
+		return 0, false
+	}
+	r := reader{b: h.Value}
+	first, has := r.uint8(), r.uint8()
+	var expiry, publisher uint64
+	if has&mqttHasExpiry != 0 {
+		expiry = r.uvarint()
+	}
+	if has&mqttHasPublisher != 0 {
+		publisher = r.uvarint()
+	}
+	if r.bad || len(r.b) > 0 || first&mqttVersionMask != mqttVersion || first&mqttQoSMask > 2 ||
+		expiry > math.MaxUint32 {
+		return 0, false
+	}
+	m.QoS, m.Retain, m.UTF8 = first&mqttQoSMask, first&mqttRetain != 0, first&mqttUTF8 != 0
+	m.Expires, m.Expiry, m.Publisher = has&mqttHasExpiry != 0, uint32(expiry), publisher
+	return bits.OnesCount8(has & mqttNamedMask), true
+}
+
+// deliveryMode is transient (1) for QoS 0 and persistent (2) for QoS 1 and 2.
+func (m *MQTT) deliveryMode() uint8 { return min(m.QoS+1, 2) }
+
+// skipMQTTHeader moves the iterator past MQTTHeader and returns the message's delivery mode. It
+// returns 0 if the next header is another one.
+func skipMQTTHeader(it *record.HeaderIter) (deliveryMode uint8) {
+	var m MQTT
+	if next := *it; next.Next() {
+		if _, ok := m.parseHeader(next.Header()); ok {
+			*it = next
+			return m.deliveryMode()
+		}
+	}
+	return 0
+}
+
+var topicExchangeName = []byte(TopicExchange)
+
+// Republish makes p the AMQP message that queues bound to TopicExchange get of an MQTT message. p
+// is valid until the converter's next call. It reports false if the topic is too long for a
+// routing key.
+func (c *Converter) Republish(m *MQTT, p *Published) bool {
+	if len(m.Topic) > shortStringMax {
+		return false
+	}
+	c.key = AppendSwapped(c.key[:0], m.Topic)
+	c.headers = append(c.headers[:0], m.User...)
+	props := Properties{Flags: FlagDeliveryMode, DeliveryMode: m.deliveryMode()}
+	for i, value := range m.named() {
+		switch {
+		case *value == nil:
+		case len(*value) <= shortStringMax && utf8.Valid(*value):
+			flag := readableProperty(mqttNames[i])
+			props.Flags |= flag
+			*props.shortString(flag) = *value
+		default:
+			c.headers = append(c.headers, record.RecordHeader{Key: mqttNames[i], Value: *value})
+		}
+	}
+	if m.Expires {
+		c.text = strconv.AppendInt(c.text[:0], 1000*int64(m.Expiry), 10)
+		props.Flags, props.Expiration = props.Flags|FlagExpiration, c.text
+	}
+	if len(c.headers) > 0 {
+		props.Flags, props.Headers = props.Flags|FlagHeaders, c.tableOf(c.headers)
+	}
+	var err error
+	c.out, err = props.AppendTo(c.out[:0])
+	*p = Published{Exchange: topicExchangeName, RoutingKey: c.key, Properties: c.out, Body: m.Payload}
+	return err == nil
+}
+
+// tableOf returns headers as a field table. It leaves out those that a table has no room for, and
+// CC and BCC, which would be taken for routing keys.
+func (c *Converter) tableOf(headers []record.RecordHeader) Table {
+	c.meta, c.foreign.names = append(c.meta[:0], 0, 0, 0, 0), c.foreign.names[:0]
+	for _, h := range headers {
+		longer := appendForeignField(c.meta, c.foreign.fieldName(h.Key), h.Value)
+		if len(longer) <= TableBytesMax && string(h.Key) != "CC" && string(h.Key) != "BCC" {
+			c.meta = longer
+		}
+	}
+	binary.BigEndian.PutUint32(c.meta, uint32(len(c.meta)-4))
+	t, _, _ := ParseTable(c.meta) // well formed by construction
+	return t
+}

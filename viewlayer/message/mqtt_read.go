@@ -1,0 +1,121 @@
+package message
+
+import (
+	"bytes"
+	"math"
+	"slices"
+	"strconv"
+
+	"github.com/polylog-broker/polylog/logstore/record"
+)
+
+// Arena is the memory of the messages that ToMQTT makes. They stay valid until Reset, however many
+// are added. The zero value is ready.
+type Arena struct {
+	bytes []byte
+	user  []record.RecordHeader
+}
+
+// Reset empties the arena and makes room for about this many bytes.
+func (a *Arena) Reset(room int) { a.bytes, a.user = slices.Grow(a.bytes[:0], room), a.user[:0] }
+
+// Size returns the bytes in use.
+func (a *Arena) Size() int {
+	const headerSize = 48 // two slices
+	return len(a.bytes) + headerSize*len(a.user)
+}
+
+// keep returns a copy of b, which is never nil.
+func (a *Arena) keep(b []byte) []byte {
+	if len(b) == 0 {
+		return noFields[:0]
+	}
+	a.bytes = append(a.bytes, b...)
+	return slices.Clip(a.bytes[len(a.bytes)-len(b):])
+}
+
+// ToMQTT makes m what an MQTT subscriber gets of a record in the named topic of the log. It reports
+// false for a copy of a message that subscribers get from elsewhere: a requeued record, or one that
+// TopicExchange routed to a queue.
+func (c *Converter) ToMQTT(rec record.Record, topic string, a *Arena, m *MQTT) bool {
+	*m = MQTT{QoS: 2} // the subscription decides the QoS of other protocols' messages
+	key, headers := rec.Key, rec.Headers()
+	userOnly, isText := 0, isMQTTText
+	if rest := headers; rest.Next() {
+		first := rest.Header()
+		if properties, ok := m.parseHeader(first); ok {
+			headers, userOnly, isText = rest, rec.HeaderCount()-1-properties, isMQTTString
+		} else if _, moved := parseMoved(first); moved {
+			return false
+		} else if d, ok := c.asAMQP(rec, rest); ok {
+			headers = rest
+			if key, ok = c.readAMQP(&d, key, topic, m); !ok {
+				return false
+			}
+		}
+	}
+	m.Topic, m.Payload = a.keep(c.mqttTopic(topic, key)), a.keep(rec.Value)
+	start := len(a.user)
+	for i := 0; headers.Next(); i++ {
+		h := headers.Header()
+		if property := m.propertyFor(h, isText); property != nil && i >= userOnly {
+			*property = a.keep(h.Value)
+		} else if isText(h.Key) && isText(h.Value) {
+			a.user = append(a.user, record.RecordHeader{Key: a.keep(h.Key), Value: a.keep(h.Value)})
+		}
+	}
+	m.User = slices.Clip(a.user[start:])
+	return true
+}
+
+// asAMQP decodes a record that came from AMQP. The iterator stands on its first header.
+func (c *Converter) asAMQP(rec record.Record, it record.HeaderIter) (d Delivered, ok bool) {
+	h := it.Header()
+	ok = string(h.Key) == ReservedHeader && c.home(rec, h.Value, it, rec.HeaderCount()-1, &Origin{}, &d)
+	return d, ok
+}
+
+// readAMQP sets the expiry of an AMQP message, and returns the key that its MQTT topic is made of.
+func (c *Converter) readAMQP(d *Delivered, key []byte, topic string, m *MQTT) (_ []byte, ok bool) {
+	if p := &c.properties; p.Parse(d.Properties) == nil && p.Has(FlagExpiration) {
+		if ms, err := strconv.ParseUint(string(p.Expiration), 10, 63); err == nil {
+			m.Expires, m.Expiry = true, uint32(min((ms+999)/1000, math.MaxUint32))
+		}
+	}
+	switch {
+	case string(d.Exchange) == TopicExchange:
+		c.text = AppendSwapped(c.text[:0], d.RoutingKey)
+		return c.text, string(HomeOf(c.text)) == topic
+	case len(d.Exchange) > 0 && bytes.Equal(key, d.RoutingKey):
+		return nil, true
+	}
+	return key, true
+}
+
+// mqttTopic returns the key if it is an MQTT topic that belongs in this topic of the log, else
+// "topic/key" if that is an MQTT topic, else the topic's name.
+func (c *Converter) mqttTopic(topic string, key []byte) []byte {
+	legal := IsMQTTTopic(key)
+	if legal && string(HomeOf(key)) == topic {
+		return key
+	}
+	c.key = append(c.key[:0], topic...)
+	if legal && len(topic)+1+len(key) <= math.MaxUint16 {
+		c.key = append(append(c.key, '/'), key...)
+	}
+	return c.key
+}
+
+// propertyFor returns the property that a header can become, or nil.
+func (m *MQTT) propertyFor(h record.RecordHeader, isText func([]byte) bool) *[]byte {
+	switch name, v := string(h.Key), h.Value; {
+	case v == nil:
+	case name == "content-type" && isText(v):
+		return &m.ContentType
+	case name == "reply-to" && IsMQTTTopic(v):
+		return &m.ResponseTopic
+	case name == "correlation-id" && len(v) <= math.MaxUint16:
+		return &m.CorrelationData
+	}
+	return nil
+}
