@@ -25,6 +25,7 @@ type Writer struct {
 	deadline writeDeadline
 	drained  func()
 	done     chan struct{}
+	lazy     bool // the goroutine ends whenever nothing waits
 
 	mu      sync.Mutex
 	work    sync.Cond // the writing goroutine waits here for something to do
@@ -33,6 +34,7 @@ type Writer struct {
 	flying  int       // bytes in the connection's hands
 	wanted  bool      // somebody was told that there is no room
 	ceiling int       // Await blocks when more bytes wait; 0 until Await finds the limit exceeded
+	resting bool      // a lazy writer has no goroutine now
 	closing bool
 	err     error // why nothing is written any more
 	written int64
@@ -42,10 +44,27 @@ type Writer struct {
 // within patience, and is not Alive, is given up: the connection is closed and what waits is dropped. drained, if not nil, is called from that goroutine when at most half of limit
 // waits and somebody was refused since; it must not block.
 func NewWriter(conn net.Conn, limit int, patience time.Duration, drained func()) *Writer {
+	w := NewLazyWriter(conn, limit, patience, drained)
+	w.lazy = false
+	w.start()
+	return w
+}
+
+// NewLazyWriter is NewWriter for a connection that is mostly idle: the goroutine, and its stack,
+// exist only while something waits.
+func NewLazyWriter(conn net.Conn, limit int, patience time.Duration, drained func()) *Writer {
 	w := &Writer{conn: conn, limit: limit, deadline: writeDeadline{conn: conn, patience: patience}, drained: drained, done: make(chan struct{})}
 	w.work.L, w.room.L = &w.mu, &w.mu
-	go w.run()
+	w.lazy, w.resting = true, true
 	return w
+}
+
+// start starts the goroutine of a writer that has none.
+func (w *Writer) start() {
+	if w.resting {
+		w.resting = false
+		go w.run()
+	}
 }
 
 // Begin locks the writer and returns the buffer to append to. End must follow at once.
@@ -64,6 +83,12 @@ func (w *Writer) End(b []byte) {
 	}
 	*w.buf = b
 	wake := len(b) > 0 && w.flying == 0
+	if wake {
+		w.start()
+	} else if w.lazy && len(b) == 0 {
+		bufferPool.Put(w.buf)
+		w.buf = nil
+	}
 	w.mu.Unlock()
 	if wake {
 		w.work.Signal()
@@ -149,6 +174,7 @@ func (w *Writer) Close() error {
 	w.deadline.windDown()
 	w.mu.Lock()
 	w.closing = true
+	w.start()
 	w.mu.Unlock()
 	w.work.Signal()
 	w.room.Broadcast()
@@ -157,12 +183,16 @@ func (w *Writer) Close() error {
 }
 
 func (w *Writer) run() {
-	defer close(w.done)
 	w.mu.Lock()
 	for w.err == nil {
 		if w.buf == nil || len(*w.buf) == 0 {
 			if w.closing {
 				break
+			}
+			if w.lazy {
+				w.resting = true
+				w.mu.Unlock()
+				return
 			}
 			w.work.Wait()
 			continue
@@ -181,6 +211,7 @@ func (w *Writer) run() {
 	w.flying = 0
 	w.mu.Unlock()
 	w.room.Broadcast()
+	close(w.done)
 }
 
 // flush writes b. The lock is held before and after, and not while it writes.
