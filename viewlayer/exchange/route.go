@@ -19,6 +19,8 @@ type Route struct {
 	// Missed says that the default exchange found no queue for a routing key. The version does not
 	// cover queues, so in a cluster the caller calls Router.CatchUp and routes again.
 	Missed bool
+	// FromMQTT is set by the caller for a message that MQTT's subscribers have already.
+	FromMQTT bool
 
 	address
 	reached   set[topic.ID]
@@ -58,7 +60,7 @@ func (r *Router) Route(namespace string, m *message.Published, to *Route) error 
 			return err
 		}
 	}
-	return nil
+	return r.routeToSubscribers(namespace, to)
 }
 
 // routeByName is the default exchange: each routing key names a queue.

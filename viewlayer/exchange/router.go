@@ -25,6 +25,8 @@ type Router struct {
 	newID  func() topic.ID
 	logf   func(format string, args ...any)
 
+	subscribers Subscribers
+
 	table  atomic.Pointer[table]
 	mirror mirror
 	seed   topic.ID      // of the choices of x-random exchanges

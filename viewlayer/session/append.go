@@ -1,0 +1,174 @@
+package session
+
+import (
+	"bytes"
+	"errors"
+	"sync"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/exchange"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// appender turns published messages into one transaction. It is pooled, so an idle client has none.
+type appender struct {
+	v         *View
+	namespace string
+	now       int64
+	messages  int
+
+	converter message.Converter
+	home      *topic.Topic // of the message before
+	batches   map[logstore.Shard]*record.Builder
+	spare     []*record.Builder
+	retained  map[string]*message.MQTT // the last retained message of each topic
+	txn       logstore.Txn
+
+	republished message.Published
+	route       exchange.Route
+	copies      exchange.Gathering // for the queues bound to amq.topic
+}
+
+var appenders = sync.Pool{New: func() any {
+	return &appender{batches: map[logstore.Shard]*record.Builder{}, retained: map[string]*message.MQTT{}}
+}}
+
+// append commits a transaction together with the new messages among the packets. The error is
+// ErrTooLarge if they do not fit into it.
+func (v *View) append(namespace string, packets []Incoming, txn logstore.Txn) error {
+	a := appenders.Get().(*appender)
+	defer appenders.Put(a)
+	// In a cluster, another node may have confirmed a binding that this one does not know yet.
+	for checkBindings := v.store.IsFollowing(); ; {
+		a.v, a.namespace, a.now = v, namespace, v.now()
+		a.txn.If, a.txn.Do, a.txn.Wait = append(a.txn.If, txn.If...), append(a.txn.Do, txn.Do...), txn.Wait
+		err := a.commit(packets, checkBindings)
+		a.reset()
+		conflict, isConflict := errors.AsType[*logstore.ConflictError](err)
+		switch {
+		case isConflict && conflict.Condition >= len(txn.If):
+			v.opts.Router.Refresh()
+			checkBindings = false
+		case is[*logstore.UnknownShardError](err): // a topic was deleted, and is created again
+		case is[*message.TooLargeError](err), is[*exchange.FullError](err), is[*logstore.LimitError](err):
+			return ErrTooLarge
+		default:
+			return err
+		}
+	}
+}
+
+func (a *appender) commit(packets []Incoming, checkBindings bool) error {
+	bound := a.v.opts.Router.HasTopicBindings(a.namespace, &a.route)
+	if checkBindings {
+		a.txn.If = append(a.txn.If, a.route.Version.Unchanged())
+	}
+	for i := range packets {
+		if packets[i].isNew() {
+			if err := a.add(&packets[i].Message, bound); err != nil {
+				return err
+			}
+		}
+	}
+	if err := a.build(); err != nil {
+		return err
+	}
+	if len(a.txn.Do) == 0 && a.txn.Wait == logstore.Relaxed {
+		return nil
+	}
+	err := a.copies.Commit(a.v.ctx, a.v.store, a.txn)
+	if err == nil {
+		a.v.published.Add(int64(a.messages))
+	}
+	return err
+}
+
+func (a *appender) add(m *message.MQTT, bound bool) (err error) {
+	if t := a.replyQueue(m.Topic); t != nil {
+		a.home = t
+	} else if name := message.HomeOf(m.Topic); a.home == nil || a.home.Name != string(name) {
+		if a.home, err = a.v.findOrCreate(a.namespace, name); err != nil {
+			return err
+		}
+	}
+	partition := 0
+	if n := len(a.home.Shards); n > 1 {
+		partition = topic.PartitionOf(m.Topic, n)
+	}
+	if err := a.converter.AppendMQTT(a.batch(a.home.Shards[partition]), a.now, m); err != nil {
+		return err
+	}
+	a.messages++
+	if m.Retain {
+		a.retained[string(m.Topic)] = m
+	}
+	if bound {
+		return a.copyToQueues(m)
+	}
+	return nil
+}
+
+// replyQueue returns the server-named queue that an MQTT topic names, or nil. An AMQP client gives
+// such a name as the address for replies.
+func (a *appender) replyQueue(name []byte) *topic.Topic {
+	if !bytes.HasPrefix(name, []byte("amq.gen-")) {
+		return nil
+	}
+	t, _ := a.v.topics.FindBytes(a.namespace, name) // without the queue it is an ordinary MQTT topic
+	return t
+}
+
+func (v *View) findOrCreate(namespace string, name []byte) (*topic.Topic, error) {
+	t, err := v.topics.FindBytes(namespace, name)
+	if !is[*topic.UnknownError](err) {
+		return t, err
+	}
+	t, err = v.topics.Create(v.ctx, topic.Spec{
+		Namespace: namespace, Name: string(name), Partitions: v.opts.Limits.Partitions,
+		AckPolicy: topic.Retain, Durable: true,
+	})
+	if exists, ok := errors.AsType[*topic.ExistsError](err); ok {
+		return exists.Topic, nil
+	}
+	return t, err
+}
+
+func (a *appender) batch(sh logstore.Shard) *record.Builder {
+	b := a.batches[sh]
+	if b == nil {
+		if len(a.batches) == len(a.spare) {
+			a.spare = append(a.spare, record.NewBuilder())
+		}
+		b = a.spare[len(a.batches)]
+		b.Reset()
+		a.batches[sh] = b
+	}
+	return b
+}
+
+// build adds the operations that store the batches and the retained messages.
+func (a *appender) build() error {
+	for sh, b := range a.batches {
+		batch, err := b.Build()
+		if err != nil {
+			return err
+		}
+		a.txn.Do = append(a.txn.Do, logstore.AppendBatch(sh, batch))
+	}
+	for name, m := range a.retained {
+		if err := a.retain(scoped(a.namespace, name), m); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (a *appender) reset() {
+	clear(a.batches)
+	clear(a.retained)
+	clear(a.txn.Do)
+	a.copies.Reset()
+	a.v, a.home, a.messages, a.txn.If, a.txn.Do = nil, nil, 0, a.txn.If[:0], a.txn.Do[:0]
+}

@@ -1,0 +1,224 @@
+package session
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"math"
+	"time"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+)
+
+// Forever is the expiry interval of a session that never expires.
+const Forever = math.MaxUint32
+
+// Request is what a client asks for when it connects.
+type Request struct {
+	Namespace, ClientID string
+	CleanStart          bool
+	Expiry              uint32        // seconds that the session outlives the connection
+	Will                *message.MQTT // nil: none
+	WillDelay           uint32        // seconds
+	// SendMax is the client's receive maximum, and ReceiveMax the one it was told. 0: no limit.
+	SendMax, ReceiveMax int
+	Sink                Sink
+}
+
+// Connect gives a connection its session, and reports whether the session was there before. It ends
+// any other connection with the same client identifier. Deliveries wait for Session.Resume.
+func (v *View) Connect(r Request) (s *Session, present bool, err error) {
+	if r.ClientID == "" || len(r.ClientID) > ClientIDMax {
+		return nil, false, ErrClientID
+	}
+	s = v.newSession(&r)
+	will, err := s.willOp(r.Will)
+	if err != nil {
+		return nil, false, err
+	}
+	if err := v.store.Available(); err != nil {
+		return nil, false, err
+	}
+	v.enter(s)
+	for err = logstore.ErrConflict; errors.Is(err, logstore.ErrConflict); {
+		present, err = s.claim(r.CleanStart, will)
+	}
+	if err == nil {
+		err = s.load()
+	}
+	if err != nil {
+		s.Close(r.Expiry, false) // the claim may have taken effect
+		return nil, false, err
+	}
+	s.checkOwner()
+	return s, present, nil
+}
+
+func (v *View) newSession(r *Request) *Session {
+	s := &Session{
+		v: v, id: sessionID(scoped(r.Namespace, r.ClientID)), sink: r.Sink,
+		header: header{
+			stamp: v.opts.NewID(), owner: v.process, expiry: r.Expiry,
+			hasWill: r.Will != nil, willDelay: r.WillDelay,
+		},
+		persistent: r.Expiry > 0, publisher: xxhash.Sum64String(r.ClientID) | 1,
+		window:     min(cmp.Or(r.SendMax, math.MaxUint16), v.opts.Limits.InFlight),
+		receiveMax: cmp.Or(r.ReceiveMax, math.MaxUint16),
+		done:       make(chan struct{}), paused: true,
+
+		subscriptions: map[string]*subscription{}, homes: map[string]int{},
+		cursors: map[logstore.Shard]*cursor{},
+	}
+	s.owned = logstore.KeyIs(s.id.key(""), encode(&s.header))
+	return s
+}
+
+// willOp returns the operation that replaces the will of the connection before.
+func (s *Session) willOp(will *message.MQTT) (logstore.Op, error) {
+	if will == nil {
+		return logstore.Remove(s.id.key(willPart)), nil
+	}
+	if err := checkTopic(will.Topic); err != nil {
+		return logstore.Op{}, err
+	}
+	b, err := pack(new(message.Converter), will, 0)
+	return logstore.Put(s.id.key(willPart), b.Bytes()), err
+}
+
+// enter makes s this node's only session with its identifier.
+func (v *View) enter(s *Session) {
+	for {
+		v.mu.Lock()
+		old := v.online[s.id]
+		if old == nil {
+			v.online[s.id] = s
+			v.mu.Unlock()
+			return
+		}
+		v.mu.Unlock()
+		old.sink.Disconnect(ErrTakenOver)
+		<-old.done
+	}
+}
+
+// claim makes the connection the owner of the stored session. It returns logstore.ErrConflict if it
+// must be called again, also after a step that clears the way.
+func (s *Session) claim(cleanStart bool, will logstore.Op) (present bool, err error) {
+	v := s.v
+	old, err := v.stored(s.id)
+	switch {
+	case err != nil:
+		return false, err
+	case old == nil:
+	case old.owner != "":
+		return false, cmp.Or(v.evict(old), logstore.ErrConflict)
+	case cleanStart || old.due <= v.now() || old.due == old.left:
+		return false, cmp.Or(v.advance(old, cleanStart), logstore.ErrConflict)
+	}
+	txn := logstore.Txn{
+		If:   []logstore.Condition{logstore.KeyAbsent(s.id.key(""))},
+		Do:   []logstore.Op{will, logstore.Put(s.id.key(""), encode(&s.header)), logstore.Put(s.id.ownerKey(v.process), nil)},
+		Wait: s.durability(),
+	}
+	if s.header.hasWill {
+		txn.Wait = logstore.Durable
+	}
+	if old != nil {
+		txn.If[0], txn.Do = old.unchanged(), append(txn.Do, logstore.Remove(s.id.dueKey(old.due)))
+	}
+	return old != nil, v.commit(txn)
+}
+
+const (
+	handoverPolls = 200
+	handoverPause = 10 * time.Millisecond
+)
+
+// evict takes a session from another process. A live owner is asked first, because only the owner
+// knows the latest acknowledgements, and whether the client has withdrawn its will.
+func (v *View) evict(old *stored) error {
+	if old.owner != v.process && !v.isDead(old.owner) {
+		err := v.commit(logstore.Txn{
+			If: []logstore.Condition{old.unchanged()}, Wait: logstore.Relaxed,
+			Do: []logstore.Op{logstore.Put(old.id.ownerKey(old.owner), []byte{1})},
+		})
+		if err != nil {
+			return err
+		}
+		for i := 0; i < handoverPolls && v.pause(handoverPause); i++ {
+			if raw, _ := v.store.Get(old.id.key("")); !bytes.Equal(raw, old.raw) {
+				return nil
+			}
+		}
+	}
+	return v.suspend(old)
+}
+
+// followTakeovers disconnects the clients whose sessions another node has asked for or taken.
+func (v *View) followTakeovers() {
+	prefix := sessionID("").ownerKey(v.process)
+	for err := logstore.ErrWatchLagged; errors.Is(err, logstore.ErrWatchLagged); {
+		w := v.store.Watch(prefix)
+		for _, s := range v.sessions() {
+			s.checkOwner()
+		}
+		var e logstore.Event
+		for e, err = w.Next(v.ctx); err == nil; e, err = w.Next(v.ctx) {
+			v.mu.RLock()
+			s := v.online[sessionID(e.Key[len(prefix):])]
+			v.mu.RUnlock()
+			if s != nil {
+				s.checkOwner()
+			}
+		}
+		w.Stop()
+	}
+}
+
+func (s *Session) checkOwner() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	request, owned := s.v.store.Get(s.id.ownerKey(s.v.process))
+	if s.loaded && !s.closed && (!owned || len(request) > 0) {
+		s.sink.Disconnect(ErrTakenOver)
+	}
+}
+
+// Close ends the connection's hold on the session, which then lasts for expiry seconds. will says
+// whether the will is to be published. If the log cannot take this now, the view tries again.
+func (s *Session) Close(expiry uint32, will bool) {
+	v, h := s.v, s.header
+	h.expiry, h.hasWill = expiry, h.hasWill && will
+	s.saving.Lock()
+	s.mu.Lock()
+	s.final = append(v.suspendOps(s.id, h), s.snapshot()...)
+	s.closed, s.paused = true, true
+	s.mu.Unlock()
+	s.saving.Unlock()
+	s.forget(s.subscriptions)
+	s.finish()
+	v.mu.Lock()
+	delete(v.online, s.id)
+	v.mu.Unlock()
+	close(s.done)
+}
+
+// finish writes the disconnection to the log.
+func (s *Session) finish() {
+	v := s.v
+	switch err := s.commit(logstore.Txn{Do: s.final, Wait: logstore.Relaxed}); {
+	case err == nil:
+		_ = v.advanceIfDue(s.id) // Sweep repeats it, and reports an error that lasts
+	case is[*logstore.LimitError](err) && len(s.final) > suspendOpCount:
+		v.opts.Logf("the progress of client %q is too large to save: %v", s.id.client(), err)
+		s.final = s.final[:suspendOpCount]
+		s.finish()
+	case !errors.Is(err, ErrTakenOver):
+		v.mu.Lock()
+		v.unclosed = append(v.unclosed, s)
+		v.mu.Unlock()
+	}
+}

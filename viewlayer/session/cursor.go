@@ -1,0 +1,173 @@
+package session
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// cursor is a session's place in a shard. Session.mu guards it.
+//
+// A live cursor gets its messages from the feed. When the client has no room for one, the cursor
+// falls behind, and the session's pump reads the log for it until it has caught up.
+type cursor struct {
+	feed    *feed
+	topic   *topic.Topic
+	next    int64 // the first offset that was not offered; see position
+	resumed int64 // QoS 0 messages before this offset arrived while the client was offline
+	live    bool
+	busy    bool // the last page had a message for the session, so summaries would not help
+}
+
+// position returns the offset to resume from. The feed does not touch a live cursor for the
+// records that do not concern it.
+func (c *cursor) position() int64 {
+	if c.live {
+		return max(c.next, c.feed.done.Load())
+	}
+	return c.next
+}
+
+// openCursor gives the session a cursor in a shard, unless it has one. The caller holds s.mu, as
+// for all methods of Session in this file except offerLive.
+func (s *Session) openCursor(t *topic.Topic, sh logstore.Shard, next, resumed int64) {
+	if s.closed || s.cursors[sh] != nil {
+		return
+	}
+	if f := s.v.holdFeed(t, sh); f != nil {
+		c := &cursor{feed: f, topic: t, next: next, resumed: resumed}
+		s.cursors[sh] = c
+		s.schedule(c)
+	}
+}
+
+// schedule makes a cursor live if it has caught up, and else queues it for the pump.
+func (s *Session) schedule(c *cursor) {
+	if c.live = c.next >= c.feed.begun.Load(); !c.live {
+		s.behind = append(s.behind, c)
+	}
+}
+
+func (s *Session) closeCursor(c *cursor) {
+	if s.isOpen(c) {
+		delete(s.cursors, c.feed.shard)
+		c.feed.release()
+	}
+}
+
+func (s *Session) isOpen(c *cursor) bool { return c != nil && s.cursors[c.feed.shard] == c }
+
+// reads reports whether one of the session's own filters reaches a topic.
+func (s *Session) reads(t *topic.Topic) bool {
+	return s.homes[t.Name] > 0 && reaches(t.Name, t) || s.homes[anyHome] > 0 && reaches(anyHome, t)
+}
+
+// offerLive sends the client the entries with these indexes, as far as it has room.
+func (s *Session) offerLive(f *feed, entries []entry, indexes []int32, now int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	c := s.cursors[f.shard]
+	if c == nil || c.feed != f || !c.live {
+		return
+	}
+	for _, i := range indexes {
+		if e := &entries[i]; e.offset >= c.next && !s.offer(c, e, now) {
+			s.schedule(c)
+			break
+		}
+	}
+	s.wake()
+}
+
+// catchUp offers one page to the cursor that has waited longest.
+func (s *Session) catchUp() (err error) {
+	c := s.behind[0]
+	if s.behind = s.behind[1:]; !s.isOpen(c) {
+		return nil
+	}
+	from, end := c.next, c.feed.begun.Load()
+	var stems []uint32
+	if !c.busy && blockEnd(from) <= end {
+		stems = s.stemsIn(c.feed.topic)
+	}
+	var p *page
+	s.unlocked(func() {
+		if stems != nil {
+			from, err = c.feed.skip(stems, from, end)
+		}
+		if err == nil {
+			p, err = s.v.pageAt(c.feed.source, from)
+		}
+	})
+	switch {
+	case is[*logstore.UnknownShardError](err):
+		s.closeCursor(c)
+	case err != nil:
+		return err
+	case s.isOpen(c):
+		s.offerPage(c, p, from)
+		s.schedule(c)
+	}
+	return nil
+}
+
+func (s *Session) offerPage(c *cursor, p *page, from int64) {
+	if p.trimmed {
+		s.v.overtaken.Add(1)
+	}
+	c.busy = false
+	now, entries := s.v.now(), p.since(from)
+	for i := range entries {
+		if !s.offer(c, &entries[i], now) {
+			return
+		}
+	}
+	c.next = p.next
+}
+
+// topicCreated lets the subscriptions that were waiting for a topic read it from its beginning.
+func (v *View) topicCreated(t *topic.Topic) {
+	v.eachReader(t.Namespace, t.Name, func(s *Session) {
+		if s.reads(t) {
+			for _, sh := range t.Shards {
+				s.openCursor(t, sh, 0, 0)
+			}
+			s.wake()
+		}
+	})
+	v.mu.RLock()
+	defer v.mu.RUnlock()
+	for _, g := range v.groups {
+		if g.namespace == t.Namespace && reaches(g.home, t) {
+			g.outdated.Store(true)
+			g.wake()
+		}
+	}
+}
+
+// closeDeletedFeeds closes the cursors in topics that were deleted.
+func (v *View) closeDeletedFeeds() {
+	v.mu.RLock()
+	feeds := slices.Collect(maps.Values(v.feeds))
+	v.mu.RUnlock()
+	for _, f := range feeds {
+		if _, _, err := v.store.Bounds(f.shard); err != nil {
+			v.eachReader(f.namespace, f.topic, func(s *Session) { s.closeCursor(s.cursors[f.shard]) })
+		}
+	}
+}
+
+// eachReader calls f, with the session's lock held, for the sessions that may read a topic.
+func (v *View) eachReader(namespace, name string, f func(*Session)) {
+	v.mu.RLock()
+	readers := slices.Collect(maps.Keys(v.readers[place{namespace, name}]))
+	readers = slices.AppendSeq(readers, maps.Keys(v.readers[place{namespace, anyHome}]))
+	v.mu.RUnlock()
+	for _, s := range readers {
+		s.mu.Lock()
+		f(s)
+		s.mu.Unlock()
+	}
+}

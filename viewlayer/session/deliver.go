@@ -1,0 +1,207 @@
+package session
+
+import "github.com/polylog-broker/polylog/viewlayer/message"
+
+// offer delivers an entry if the session's subscriptions ask for it, and moves the cursor past it.
+// If the client has no room, it leaves the cursor at the entry and reports false. The caller holds
+// s.mu, as for all unexported methods in this file.
+func (s *Session) offer(c *cursor, e *entry, now int64) bool {
+	f := flight{location: location{c.feed.shard, e.offset}, name: c.feed.topic}
+	wanted := false
+	s.matched = s.filters.match(s.matched[:0], e.Topic)
+	for _, sub := range s.matched {
+		if e.offset >= sub.since[f.shard] && !s.isEcho(sub, e) && (sub.home != anyHome || !c.topic.Hidden) {
+			wanted, c.busy = true, true
+			sub.apply(e, &f)
+		}
+	}
+	switch {
+	case !wanted || f.qos == 0 && e.offset < c.resumed:
+	case f.qos == 0 && !c.live && c.feed.done.Load()-e.offset > int64(s.v.opts.Limits.QoS0Backlog):
+		s.v.dropped.Add(1)
+	case !s.takes(f.qos):
+		c.next = e.offset
+		return false
+	default:
+		s.launch(&f, e, now)
+	}
+	c.next = e.offset + 1
+	return true
+}
+
+func (s *Session) isEcho(sub *subscription, e *entry) bool {
+	return sub.NoLocal && e.Publisher == s.publisher
+}
+
+// takes reports whether a cursor can deliver a message of this QoS now.
+func (s *Session) takes(qos uint8) bool {
+	switch {
+	case s.paused || len(s.walks) > 0:
+		return false
+	case qos == 0 && s.flights.queued.len() == 0:
+		return s.sink.HasRoom()
+	}
+	return s.hasRoom()
+}
+
+// launch numbers a flight and sends its message, or queues it for the pump.
+//
+// The identifier of a QoS 2 message is saved first: sent under another one after a crash, the
+// message would reach the client twice.
+func (s *Session) launch(f *flight, e *entry, now int64) {
+	s.flights.number(f)
+	f.unsaved = f.qos == 2 && (s.persistent || f.claim != "")
+	if f.qos == 2 {
+		s.settle(f) // no other member may get it from now on (MQTT 5, 4.8.2)
+	}
+	if f.unsaved || s.paused || s.flights.queued.len() > 0 || f.qos > 0 && s.flights.len() >= s.window {
+		s.flights.queued.push(f)
+		return
+	}
+	s.send(f, e, now)
+}
+
+// send sends the message of a flight. e is nil if the message has left the log.
+func (s *Session) send(f *flight, e *entry, now int64) {
+	switch sent := e != nil && s.transmit(f, e, now); {
+	case f.qos == 0:
+		return
+	case sent:
+		s.flights.sent.push(f)
+	case f.qos == 2 && f.dup:
+		// The client may still hold the identifier, and would discard the next message that has it.
+		f.released, s.releases = true, append(s.releases, f.packetID())
+		s.flights.sent.push(f)
+	default:
+		s.settle(f)
+	}
+	s.noteChange()
+}
+
+func (s *Session) transmit(f *flight, e *entry, now int64) bool {
+	left, expired := e.lifeLeft(now)
+	if expired && !f.dup {
+		s.v.expired.Add(1)
+		return false
+	}
+	d := Delivery{
+		Message: &e.MQTT, SubscriptionIDs: f.subscriptions, Expiry: left,
+		QoS: f.qos, Retain: f.retain, Dup: f.dup,
+	}
+	if f.qos > 0 {
+		d.PacketID = f.packetID()
+	}
+	if !s.sink.Send(d) {
+		s.v.dropped.Add(1)
+		return false
+	}
+	s.v.delivered.Add(1)
+	return true
+}
+
+// sendQueued reads the message of the first queued flight and sends it.
+func (s *Session) sendQueued() (err error) {
+	f := s.flights.queued.all()[0]
+	var e *entry
+	s.unlocked(func() {
+		if f.location == (location{}) {
+			e, err = s.v.retained(scoped(s.id.namespace(), f.name))
+		} else {
+			e, err = s.v.entryAt(source{f.shard, f.name}, f.offset)
+		}
+	})
+	if err == nil && !s.closed {
+		s.flights.queued.remove(0)
+		s.send(&f, e, s.v.now())
+	}
+	return err
+}
+
+// settle lets the next save remove the flight's claim, if it has one.
+func (s *Session) settle(f *flight) {
+	if f.claim != "" {
+		s.settled, f.claim = append(s.settled, f.claim), ""
+	}
+}
+
+// Acknowledged handles a PUBACK. Call Wake after a series of acknowledgements of any kind.
+func (s *Session) Acknowledged(packetID uint16) { s.land(packetID, 1, false) }
+
+// Refused handles a PUBREC with an error code.
+func (s *Session) Refused(packetID uint16) { s.land(packetID, 2, false) }
+
+// Completed handles a PUBCOMP.
+func (s *Session) Completed(packetID uint16) { s.land(packetID, 2, true) }
+
+// land takes s.mu and ends a flight, if it is in the given state.
+func (s *Session) land(packetID uint16, qos uint8, released bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	sent := &s.flights.sent
+	if i := sent.index(packetID); i >= 0 && sent.all()[i].qos == qos && sent.all()[i].released == released {
+		f := sent.remove(i)
+		s.settle(&f)
+		s.noteChange()
+	}
+}
+
+// Received handles a PUBREC. A persistent session sends the PUBREL once the log knows that the
+// message must not be sent again. The error is ErrUnknownID.
+func (s *Session) Received(packetID uint16) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	i, sent := s.flights.sent.index(packetID), s.flights.sent.all()
+	switch {
+	case i < 0 && s.flights.queued.index(packetID) >= 0:
+		// The message is about to be sent again, and the client will answer again.
+	case i < 0 || sent[i].qos != 2:
+		return ErrUnknownID
+	case sent[i].released:
+	case s.persistent:
+		sent[i].released, s.releases = true, append(s.releases, packetID)
+	default:
+		sent[i].released = true
+		s.sink.Release(packetID)
+	}
+	return nil
+}
+
+// Announce sends messages that are not in the log, such as those of $SYS, with QoS 0 as far as the
+// client has room. If filter is not empty, they go to that subscription only, as its retained
+// messages. Announce may be called from any goroutine.
+func (s *Session) Announce(messages []message.MQTT, filter string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for i := range messages {
+		e, f, wanted := entry{MQTT: messages[i]}, flight{retain: filter != ""}, false
+		s.matched = s.filters.match(s.matched[:0], e.Topic)
+		for _, sub := range s.matched {
+			if filter == "" || filter == sub.Filter {
+				wanted = true
+				sub.apply(&e, &f)
+			}
+		}
+		if f.qos = 0; wanted && !s.paused && s.sink.HasRoom() {
+			s.transmit(&f, &e, 0)
+		}
+	}
+}
+
+// Announce calls Session.Announce for the sessions that subscribe to any of the messages.
+func (v *View) Announce(messages []message.MQTT) {
+	sessions := sessionSet{}
+	v.mu.RLock()
+	for _, filters := range v.filters {
+		for i := range messages {
+			for _, subscribers := range filters.match(nil, messages[i].Topic) {
+				for s := range *subscribers {
+					sessions[s] = struct{}{}
+				}
+			}
+		}
+	}
+	v.mu.RUnlock()
+	for s := range sessions {
+		s.Announce(messages, "")
+	}
+}

@@ -1,0 +1,31 @@
+package session
+
+import (
+	"errors"
+	"fmt"
+)
+
+// Limits on names, which become parts of keys.
+const (
+	ClientIDMax = 1024 // bytes of a client identifier
+	NameMax     = 4096 // bytes of a topic or filter
+	LevelsMax   = 128  // levels of a filter
+
+	// filterBytesMax bounds the keys of a session's subscriptions: one transaction removes them all.
+	filterBytesMax = 4 << 20
+)
+
+// The refusals of this package. Other errors are the store's.
+var (
+	ErrTakenOver = errors.New("another connection has taken the session over")
+	ErrClientID  = fmt.Errorf("a client identifier has 1 to %d bytes", ClientIDMax)
+	ErrTopic     = fmt.Errorf("a topic has 1 to %d bytes, and no wildcard or control character", NameMax)
+	ErrReserved  = errors.New("clients cannot publish to $SYS or $share")
+	ErrFilter    = fmt.Errorf("a filter has 1 to %d bytes and at most %d levels; "+
+		"a wildcard is a whole level, and # the last one", NameMax, LevelsMax)
+	ErrSubscriptions  = errors.New("the session has too many subscriptions")
+	ErrNoSubscription = errors.New("the session has no such subscription")
+	ErrTooLarge       = errors.New("the message is too large to store for all queues that are bound to it")
+	ErrUnknownID      = errors.New("no message with this packet identifier is in flight")
+	ErrReceiveMaximum = errors.New("the client has more publishes in flight than the receive maximum")
+)

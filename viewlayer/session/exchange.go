@@ -1,0 +1,54 @@
+package session
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// copyToQueues adds an MQTT message for the queues that amq.topic routes it to.
+func (a *appender) copyToQueues(m *message.MQTT) error {
+	if !a.converter.Republish(m, &a.republished) {
+		return nil
+	}
+	a.route.FromMQTT = true
+	if err := a.v.opts.Router.Route(a.namespace, &a.republished, &a.route); err != nil {
+		return err
+	}
+	queues := slices.DeleteFunc(a.route.Queues, func(t *topic.Topic) bool { return t.ID == a.home.ID })
+	if len(queues) == 0 {
+		return nil
+	}
+	return a.copies.Add(queues, &a.route.Message, a.now)
+}
+
+// subscribedHome returns the topic in which subscribers find an AMQP message to amq.topic, or nil
+// if no session, online or offline on any node, subscribes to it.
+func (v *View) subscribedHome(namespace string, routingKey []byte) (*topic.Topic, error) {
+	if !v.anyUnder(filterPrefix) {
+		return nil, nil
+	}
+	name := message.AppendSwapped(nil, routingKey)
+	if checkTopic(name) != nil || !v.isSubscribed(filterPrefix+scoped(namespace, ""), string(name), name[0] != '$') {
+		return nil, nil
+	}
+	return v.findOrCreate(namespace, message.HomeOf(name))
+}
+
+// isSubscribed walks the sorted keys of all filters like a trie. parent is the key up to the level
+// that name begins with.
+func (v *View) isSubscribed(parent, name string, wildcards bool) bool {
+	if !v.anyUnder(parent) {
+		return false
+	}
+	level, rest, more := strings.Cut(name, "/")
+	below := func(level string) bool {
+		if more {
+			return v.isSubscribed(parent+level+"/", rest, true)
+		}
+		return v.anyUnder(parent+level+"\x00") || v.anyUnder(parent+level+"/#")
+	}
+	return wildcards && v.anyUnder(parent+"#") || below(level) || wildcards && below("+")
+}

@@ -1,0 +1,115 @@
+package session
+
+import (
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// filter is a topic filter. That of a shared subscription is written "$share/<share>/<pattern>".
+type filter struct{ share, pattern string }
+
+func parseFilter(s string) (filter, error) {
+	f := filter{pattern: s}
+	if rest, shared := strings.CutPrefix(s, "$share/"); shared {
+		f.share, f.pattern, _ = strings.Cut(rest, "/")
+		if f.share == "" || strings.ContainsAny(f.share, "+#") {
+			return f, ErrFilter
+		}
+	}
+	if f.pattern == "" || len(s) > NameMax || strings.Count(f.pattern, "/") >= LevelsMax ||
+		strings.Contains(f.pattern, "#/") {
+		return f, ErrFilter
+	}
+	for level := range strings.SplitSeq(f.pattern, "/") {
+		if len(level) > 1 && strings.ContainsAny(level, "+#") {
+			return f, ErrFilter
+		}
+	}
+	return f, nil
+}
+
+func (f filter) group(namespace string) groupID {
+	return groupID(scoped(namespace, f.pattern+"\x00"+f.share+"\x00"))
+}
+
+// anyHome is the home of a filter that begins with a wildcard.
+const anyHome = ""
+
+// home returns the name of the log's topic that stores the filter's messages.
+func (f filter) home() string {
+	if f.pattern[0] == '+' || f.pattern[0] == '#' {
+		return anyHome
+	}
+	return string(message.HomeOf([]byte(f.pattern)))
+}
+
+// stem returns the levels before the first wildcard.
+func (f filter) stem() string {
+	if i := strings.IndexAny(f.pattern, "+#"); i >= 0 {
+		return f.pattern[:max(i-1, 0)]
+	}
+	return f.pattern
+}
+
+// reaches reports whether the filters with this home read a topic of the log.
+func reaches(home string, t *topic.Topic) bool {
+	if t.Internal || t.Owner != "" || home != t.Name && (home != anyHome || t.Hidden) {
+		return false
+	}
+	name := []byte(t.Name)
+	return message.IsMQTTTopic(name) && string(message.HomeOf(name)) == t.Name
+}
+
+// reached returns the topics of the log that the filters with this home read.
+func (v *View) reached(namespace, home string) ([]*topic.Topic, error) {
+	if home == anyHome {
+		ts, err := v.topics.List(namespace)
+		return slices.DeleteFunc(ts, func(t *topic.Topic) bool { return !reaches(home, t) }), err
+	}
+	t, err := v.topics.Find(namespace, home)
+	switch {
+	case is[*topic.UnknownError](err):
+		return nil, nil
+	case err != nil || !reaches(home, t):
+		return nil, err
+	}
+	return []*topic.Topic{t}, nil
+}
+
+func is[E error](err error) bool {
+	_, ok := errors.AsType[E](err)
+	return ok
+}
+
+// seekMatch reports whether a pattern matches a topic. It also returns a greater name to go on
+// from, such that no topic between the two matches. A walk over sorted topics thus skips the same
+// branches as a walk through a trie.
+func seekMatch(pattern, name string) (matches bool, next string) {
+	if name[0] == '$' && (pattern[0] == '+' || pattern[0] == '#') {
+		return false, "$" + pastText
+	}
+	for at := 0; ; {
+		parent, rest := name[:at], name[at:]
+		want, wantRest, wantsMore := strings.Cut(pattern, "/")
+		level, _, hasMore := strings.Cut(rest, "/")
+		switch differs := want != "+" && want != level; {
+		case want == "#":
+			return true, name + "\x00"
+		case differs && rest < want:
+			return false, parent + want
+		case differs && rest < want+"/":
+			return false, parent + want + "/"
+		case differs:
+			return false, parent + pastText
+		case !hasMore:
+			return !wantsMore || wantRest == "#", name + "\x00"
+		case !wantsMore:
+			return false, parent + level + "/" + pastText
+		}
+		pattern, at = wantRest, at+len(level)+1
+	}
+}

@@ -1,0 +1,109 @@
+package session
+
+import (
+	"math"
+	"slices"
+)
+
+// flight is a message that is assigned to the client and not yet acknowledged. It refers to the
+// message and holds no copy.
+type flight struct {
+	location               // zero for a retained message
+	name          string   // of the shard's topic, or the MQTT topic of a retained message
+	subscriptions []uint32 // their identifiers
+	claim         string   // the key of its claim, while it can go back to a shared subscription
+	serial        uint64   // counts the session's flights, and gives the packet identifier
+	qos           uint8
+	retain        bool
+	released      bool // PUBREC has come
+	dup           bool // an earlier connection may have sent it
+	unsaved       bool // it must be on the disk before it is sent
+}
+
+func (f *flight) packetID() uint16 { return uint16(f.serial%math.MaxUint16) + 1 }
+
+func (f *flight) fields(c *codec) {
+	f.location.fields(c)
+	text(c, &f.name)
+	list(c, &f.subscriptions, number)
+	number(c, &f.serial)
+	number(c, &f.qos)
+	flag(c, &f.retain)
+	flag(c, &f.released)
+}
+
+// flights is a session's window.
+type flights struct {
+	sent   flightList
+	queued flightList // to be sent by the pump, which alone removes from it
+	serial uint64     // of the next flight
+	oldest uint64     // no flight has a lower serial
+}
+
+func (fs *flights) len() int { return fs.sent.len() + fs.queued.len() }
+
+// number gives a flight a packet identifier that no other has.
+func (fs *flights) number(f *flight) {
+	for {
+		f.serial = fs.serial
+		fs.serial++
+		if f.serial-fs.oldest < math.MaxUint16 {
+			return
+		}
+		// The identifiers have wrapped around since the oldest flight that is known.
+		fs.oldest = fs.queued.lowestSerial(fs.sent.lowestSerial(f.serial))
+		if fs.sent.index(f.packetID()) < 0 && fs.queued.index(f.packetID()) < 0 {
+			return
+		}
+	}
+}
+
+// flightList is a queue that reuses its memory. Clients acknowledge in order, so searching and
+// removing happen at the front.
+type flightList struct {
+	items []flight
+	head  int
+}
+
+func (l *flightList) all() []flight { return l.items[l.head:] }
+func (l *flightList) len() int      { return len(l.items) - l.head }
+
+func (l *flightList) push(f *flight) {
+	if len(l.items) == cap(l.items) && l.head >= l.len() {
+		l.items, l.head = slices.Delete(l.items, 0, l.head), 0
+	}
+	l.items = append(l.items, *f)
+}
+
+func (l *flightList) remove(i int) flight {
+	all := l.all()
+	f := all[i]
+	copy(all[1:], all[:i])
+	all[0] = flight{}
+	l.head++
+	return f
+}
+
+func (l *flightList) index(packetID uint16) int {
+	all := l.all()
+	for i := range all {
+		if all[i].packetID() == packetID {
+			return i
+		}
+	}
+	return -1
+}
+
+func (l *flightList) lowestSerial(lowest uint64) uint64 {
+	for i := l.head; i < len(l.items); i++ {
+		lowest = min(lowest, l.items[i].serial)
+	}
+	return lowest
+}
+
+// shrink frees the memory of an empty list.
+func (l *flightList) shrink() {
+	if l.len() == 0 {
+		*l = flightList{}
+	}
+}

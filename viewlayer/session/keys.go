@@ -1,0 +1,106 @@
+package session
+
+import (
+	"encoding/binary"
+	"iter"
+	"strings"
+
+	"github.com/polylog-broker/polylog/logstore"
+)
+
+// The package comment lists the keys.
+const (
+	sessionPrefix  = "m/s/"
+	ownerPrefix    = "m/o/"
+	duePrefix      = "m/d/"
+	filterPrefix   = "m/f/"
+	groupPrefix    = "m/g/"
+	retainedPrefix = "m/r/"
+	largePrefix    = "m/l/"
+
+	willPart     = "w"
+	filterPart   = "f"
+	progressPart = "p"
+	incomingPart = "i"
+	claimPart    = "c"
+	returnedPart = "r"
+
+	// pastText sorts after every string of UTF-8.
+	pastText = "\xff"
+)
+
+func scoped(namespace, name string) string {
+	return string([]byte{byte(len(namespace))}) + namespace + name
+}
+
+// sessionID is a client identifier with its namespace.
+type sessionID string
+
+func (id sessionID) namespace() string { return string(id[1 : 1+int(id[0])]) }
+func (id sessionID) client() string    { return string(id[1+int(id[0]):]) }
+
+// key returns the key of a part of the session. The header's part is empty.
+func (id sessionID) key(part string) string { return sessionPrefix + string(id) + "\x00" + part }
+
+func (id sessionID) ownerKey(process string) string {
+	return ownerPrefix + process + "\x00" + string(id)
+}
+
+func (id sessionID) dueKey(millis int64) string {
+	return duePrefix + sortable(millis) + string(id)
+}
+
+func (id sessionID) filterKey(f filter) string {
+	return filterPrefix + string(f.group(id.namespace())) + id.client()
+}
+
+// groupID is a filter with its namespace and share name.
+type groupID string
+
+func (id groupID) key(part string) string { return groupPrefix + string(id) + part }
+
+// location is the place of a record in the log.
+type location struct {
+	shard  logstore.Shard
+	offset int64
+}
+
+const (
+	numberBytes   = 8
+	locationBytes = 2 * numberBytes
+)
+
+func (l location) text() string { return sortable(int64(l.shard)) + sortable(l.offset) }
+
+func parseLocation(s string) location {
+	return location{logstore.Shard(parseSortable(s)), parseSortable(s[numberBytes:])}
+}
+
+func sortable(n int64) string {
+	var b [numberBytes]byte
+	binary.BigEndian.PutUint64(b[:], uint64(n))
+	return string(b[:])
+}
+
+func parseSortable(s string) int64 { return int64(binary.BigEndian.Uint64([]byte(s[:numberBytes]))) }
+
+// under yields the keys that have a prefix, without it, and their values. It sees changes made
+// meanwhile: a snapshot for each of many short scans would slow down every writer.
+func (v *View) under(prefix string) iter.Seq2[string, []byte] {
+	return func(yield func(string, []byte) bool) {
+		for from := prefix; ; {
+			key, value, _ := v.store.Seek(from)
+			rest, ok := strings.CutPrefix(key, prefix)
+			if !ok || !yield(rest, value) {
+				return
+			}
+			from = key + "\x00"
+		}
+	}
+}
+
+// anyUnder reports whether any key has a prefix.
+func (v *View) anyUnder(prefix string) bool {
+	key, _, _ := v.store.Seek(prefix)
+	return strings.HasPrefix(key, prefix)
+}

@@ -1,0 +1,178 @@
+package session
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"strings"
+
+	"github.com/polylog-broker/polylog/logstore"
+)
+
+// A session goes offline in two transactions. The first (suspend) takes it from its owner, so that
+// its keys stop changing, and makes it due at once. The second (advance) does what is due, and is
+// repeated when the will's delay and the session's expiry interval have passed. Any node can do
+// either, since each has the header that it read as its condition.
+
+// never is the due time of a session that has nothing left to wait for.
+const never = math.MaxInt64
+
+// header is the root of a stored session.
+type header struct {
+	stamp             string // differs for each connection
+	owner             string // the process that has the connection; empty: offline
+	expiry, willDelay uint32 // seconds
+	hasWill           bool
+	left, due         int64 // Unix ms: when the client left, and when advance has work
+}
+
+func (h *header) fields(c *codec) {
+	text(c, &h.stamp)
+	text(c, &h.owner)
+	number(c, &h.expiry)
+	number(c, &h.willDelay)
+	flag(c, &h.hasWill)
+	number(c, &h.left)
+	number(c, &h.due)
+}
+
+func (h *header) after(seconds uint32) int64 {
+	if seconds == Forever {
+		return never
+	}
+	return h.left + 1000*int64(seconds)
+}
+
+// stored is a header as it was read from the store.
+type stored struct {
+	header
+	id  sessionID
+	raw []byte
+}
+
+func (s *stored) unchanged() logstore.Condition { return logstore.KeyIs(s.id.key(""), s.raw) }
+
+// stored returns a session's header, or nil if there is no such session.
+func (v *View) stored(id sessionID) (*stored, error) {
+	raw, ok := v.store.Get(id.key(""))
+	if !ok {
+		return nil, nil
+	}
+	s := &stored{id: id, raw: raw}
+	if err := decode(raw, &s.header); err != nil {
+		return nil, fmt.Errorf("the session of client %q: %w", id.client(), err)
+	}
+	return s, nil
+}
+
+const suspendOpCount = 3
+
+func (v *View) suspendOps(id sessionID, h header) []logstore.Op {
+	owner, now := h.owner, v.now()
+	h.owner, h.left, h.due = "", now, now
+	ops := [suspendOpCount]logstore.Op{
+		logstore.Remove(id.ownerKey(owner)), logstore.Put(id.key(""), encode(&h)), logstore.Put(id.dueKey(now), nil),
+	}
+	return ops[:]
+}
+
+// suspend records the loss of a connection on behalf of its owner.
+func (v *View) suspend(s *stored) error {
+	return v.commit(logstore.Txn{
+		If: []logstore.Condition{s.unchanged()}, Do: v.suspendOps(s.id, s.header), Wait: logstore.Relaxed,
+	})
+}
+
+func (v *View) advanceIfDue(id sessionID) error {
+	s, err := v.stored(id)
+	if s == nil || s.owner != "" || s.due > v.now() {
+		return err
+	}
+	return unlessConflict(v.advance(s, false))
+}
+
+// unlessConflict hides the error that means that somebody else has done the work.
+func unlessConflict(err error) error {
+	if errors.Is(err, logstore.ErrConflict) {
+		return nil
+	}
+	return err
+}
+
+// advance returns an offline session's claims, publishes its will if that is due, and deletes the
+// session if it has expired or end is set.
+func (v *View) advance(s *stored, end bool) error {
+	h, now := s.header, max(v.now(), s.left) // another node's clock may be ahead
+	end = end || h.after(h.expiry) <= now
+	willDue := h.hasWill && (end || h.after(h.willDelay) <= now)
+	h.hasWill, h.due = h.hasWill && !willDue, h.after(h.expiry)
+
+	ops, groups := v.cleanupOps(s.id, end)
+	ops = append(ops, logstore.Remove(s.id.dueKey(s.due)))
+	if h.hasWill {
+		h.due = min(h.due, h.after(h.willDelay))
+	} else {
+		ops = append(ops, logstore.Remove(s.id.key(willPart)))
+	}
+	if !end {
+		ops = append(ops, logstore.Put(s.id.key(""), encode(&h)))
+	}
+	if !end && h.due != never {
+		ops = append(ops, logstore.Put(s.id.dueKey(h.due), nil))
+	}
+	txn := logstore.Txn{If: []logstore.Condition{s.unchanged()}, Do: ops, Wait: logstore.Relaxed}
+	var err error
+	if willDue {
+		err = v.commitWithWill(s.id, txn)
+	} else {
+		err = v.commit(txn)
+	}
+	for id := range groups {
+		if v.wakeGroup(id); err == nil {
+			err = v.dropIfEmpty(id)
+		}
+	}
+	return err
+}
+
+// cleanupOps returns the operations that give a session's claims back to their groups and, if end
+// is set, remove all its keys. It also returns the groups concerned.
+func (v *View) cleanupOps(id sessionID, end bool) (ops []logstore.Op, groups map[groupID]bool) {
+	groups = map[groupID]bool{}
+	for claim := range v.under(id.key(claimPart)) {
+		g := groupID(claim[locationBytes:])
+		groups[g] = true
+		ops = append(ops, logstore.Remove(id.key(claimPart+claim)),
+			logstore.Put(g.key(returnedPart+claim[:locationBytes]), nil))
+	}
+	if !end {
+		return ops, groups
+	}
+	for part := range v.under(id.key("")) {
+		ops = append(ops, logstore.Remove(id.key(part)))
+		if name, ok := strings.CutPrefix(part, filterPart); ok {
+			f, _ := parseFilter(name) // it was checked before it was stored
+			if ops = append(ops, logstore.Remove(id.filterKey(f))); f.share != "" {
+				groups[f.group(id.namespace())] = true
+			}
+		}
+	}
+	return ops, groups
+}
+
+func (v *View) commitWithWill(id sessionID, txn logstore.Txn) error {
+	raw, ok := v.store.Get(id.key(willPart))
+	if !ok {
+		return v.commit(txn) // a conflict: the header has changed too
+	}
+	will, err := unpack(raw)
+	if err != nil {
+		return err
+	}
+	err = v.append(id.namespace(), []Incoming{{Message: will.MQTT}}, txn)
+	if errors.Is(err, ErrTooLarge) {
+		v.opts.Logf("the will of client %q is dropped: %v", id.client(), err)
+		return v.commit(txn)
+	}
+	return err
+}

@@ -1,0 +1,185 @@
+package session
+
+import (
+	"errors"
+	"slices"
+	"sort"
+	"sync"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+)
+
+const (
+	blockRecords = 1024      // offsets of a block; no page crosses a multiple of it
+	pageBytes    = 128 << 10 // a page ends with the batch that reaches this size
+	entryBytes   = 176       // memory of an entry, for the cache's accounts
+)
+
+// source is a shard, with the name of its topic.
+type source struct {
+	shard logstore.Shard
+	topic string
+}
+
+// entry is a record as an MQTT message.
+type entry struct {
+	message.MQTT
+	offset int64
+	time   int64 // Unix ms
+}
+
+// lifeLeft returns the seconds until the message expires, rounded up, and whether it has expired.
+// An interval of 0 lasts a second, so that the message reaches connected subscribers.
+func (e *entry) lifeLeft(now int64) (seconds uint32, expired bool) {
+	if !e.Expires {
+		return 0, false
+	}
+	waited := max(now-e.time, 0) / 1000
+	if waited >= max(int64(e.Expiry), 1) {
+		return 0, true
+	}
+	return e.Expiry - uint32(waited), false
+}
+
+// page is the messages at the offsets from <= o < next of a shard. A cached page never changes.
+type page struct {
+	from, next int64
+	entries    []entry
+	arena      message.Arena
+	trimmed    bool // the offsets lie before the shard's first one
+}
+
+// since returns the entries from an offset on.
+func (p *page) since(offset int64) []entry {
+	return p.entries[sort.Search(len(p.entries), func(i int) bool { return p.entries[i].offset >= offset }):]
+}
+
+// decoder is the memory that reading a page takes.
+type decoder struct {
+	buffer    logstore.Buffer
+	scratch   record.Scratch
+	converter message.Converter
+}
+
+var decoders = sync.Pool{New: func() any { return new(decoder) }}
+
+// read fills a page from an offset on. At the end of the shard, p.next equals from.
+func (v *View) read(src source, from int64, p *page) error {
+	d := decoders.Get().(*decoder)
+	defer decoders.Put(d)
+	p.from, p.entries, p.trimmed = from, p.entries[:0], false
+	chunk, err := v.store.Read(src.shard, from, pageBytes, &d.buffer)
+	if outside, ok := errors.AsType[*logstore.OffsetRangeError](err); ok {
+		p.next, p.trimmed = max(from, outside.First), from < outside.First
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	p.next = min(chunk.Next, blockEnd(from))
+	p.reserve(chunk.Batches)
+	for _, b := range chunk.Batches {
+		if p.arena.Size() >= pageBytes || b.BaseOffset() >= p.next {
+			p.next = min(p.next, b.BaseOffset())
+			break
+		}
+		if err := d.decode(b, src.topic, p); err != nil {
+			return err
+		}
+	}
+	v.recordsRead.Add(int64(len(p.entries)))
+	return nil
+}
+
+func blockEnd(offset int64) int64 { return (offset/blockRecords + 1) * blockRecords }
+
+// reserve makes room for the page's share of the batches.
+func (p *page) reserve(batches []record.Batch) {
+	var bytes, records int64
+	for _, b := range batches {
+		bytes, records = bytes+int64(b.Len()), records+int64(b.Count())
+	}
+	share := min(records, p.next-p.from)
+	p.arena.Reset(int(bytes * share / max(records, 1)))
+	p.entries = slices.Grow(p.entries, int(share))
+}
+
+// decode adds the records of a batch that belong to the page.
+func (d *decoder) decode(b record.Batch, topic string, p *page) error {
+	if b.Control() {
+		return nil
+	}
+	it := b.Iter(&d.scratch)
+	for it.Next() && it.Offset() < p.next {
+		if it.Offset() < p.from {
+			continue
+		}
+		last := len(p.entries)
+		p.entries = append(p.entries, entry{offset: it.Offset(), time: it.Timestamp()})
+		if !d.converter.ToMQTT(it.Record(), topic, &p.arena, &p.entries[last].MQTT) {
+			p.entries = p.entries[:last]
+		}
+	}
+	return it.Err()
+}
+
+// pageAt returns a page that covers an offset, unless the shard ends there. Sessions that are
+// behind at about the same place share it.
+func (v *View) pageAt(src source, offset int64) (*page, error) {
+	at := location{src.shard, offset}
+	if p, ok := v.pages.find(at, func(p *page) bool { return p.from <= offset && offset < p.next }); ok {
+		return p, nil
+	}
+	p := new(page)
+	if err := v.read(src, offset, p); err != nil {
+		return nil, err
+	}
+	if p.next > offset {
+		v.pages.add(at, p, p.arena.Size()+entryBytes*cap(p.entries))
+	}
+	return p, nil
+}
+
+// entryAt returns the message at an offset, or nil if it has left the log.
+func (v *View) entryAt(src source, offset int64) (*entry, error) {
+	p, err := v.pageAt(src, offset)
+	if is[*logstore.UnknownShardError](err) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	if rest := p.since(offset); len(rest) > 0 && rest[0].offset == offset {
+		return &rest[0], nil
+	}
+	return nil, nil
+}
+
+// pack encodes a message as a batch of one record: the stored form of wills and retained messages.
+func pack(c *message.Converter, m *message.MQTT, now int64) (record.Batch, error) {
+	b := record.NewBuilder()
+	if err := c.AppendMQTT(b, now, m); err != nil {
+		return record.Batch{}, err
+	}
+	return b.Build()
+}
+
+func unpack(raw []byte) (*entry, error) {
+	b, _, err := record.ParseTrusted(raw)
+	if err != nil {
+		return nil, err
+	}
+	d := decoders.Get().(*decoder)
+	defer decoders.Put(d)
+	it := b.Iter(&d.scratch)
+	if !it.Next() {
+		return nil, errUnreadable
+	}
+	e, rec := &entry{time: it.Timestamp()}, it.Record()
+	if !d.converter.ToMQTT(rec, string(message.HomeOf(rec.Key)), new(message.Arena), &e.MQTT) {
+		return nil, errUnreadable
+	}
+	return e, nil
+}

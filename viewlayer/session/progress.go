@@ -1,0 +1,183 @@
+package session
+
+import (
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/polylog-broker/polylog/logstore"
+)
+
+// progress is how far a persistent session has got. Every message before a cursor is acknowledged
+// or among the flights.
+type progress struct {
+	cursors positions
+	serial  uint64
+	flights []flight
+	walks   []walk
+}
+
+func (p *progress) fields(c *codec) {
+	p.cursors.fields(c)
+	number(c, &p.serial)
+	list(c, &p.flights, func(c *codec, f *flight) { f.fields(c) })
+	list(c, &p.walks, func(c *codec, w *walk) {
+		text(c, &w.filter)
+		text(c, &w.from)
+	})
+}
+
+// snapshot returns the operations that save the session's progress. The caller holds s.mu.
+func (s *Session) snapshot() (ops []logstore.Op) {
+	for _, key := range s.settled {
+		ops = append(ops, logstore.Remove(key))
+	}
+	if !s.persistent || !s.loaded {
+		return ops
+	}
+	p := progress{serial: s.flights.serial, walks: s.walks}
+	for sh, c := range s.cursors {
+		p.cursors.set(sh, c.position())
+	}
+	p.flights = slices.DeleteFunc(slices.Concat(s.flights.sent.all(), s.flights.queued.all()),
+		func(f flight) bool { return f.qos == 0 || f.claim != "" })
+	return append(ops, logstore.Put(s.id.key(progressPart), encode(&p)))
+}
+
+// save writes the session's progress, together with other operations.
+func (s *Session) save(wait logstore.Durability, also ...logstore.Op) error {
+	s.saving.Lock()
+	defer s.saving.Unlock()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.closed {
+		return nil // Close has saved
+	}
+	ops, settled := append(s.snapshot(), also...), len(s.settled)
+	if len(ops) == 0 {
+		return nil
+	}
+	var err error
+	s.unlocked(func() { err = s.commit(logstore.Txn{Do: ops, Wait: wait}) })
+	if err == nil {
+		s.settled = slices.Delete(s.settled, 0, settled)
+	}
+	return err
+}
+
+// commit commits a transaction without conditions, if this connection still owns the session.
+func (s *Session) commit(txn logstore.Txn) error {
+	txn.If = []logstore.Condition{s.owned}
+	err := s.v.commit(txn)
+	if errors.Is(err, logstore.ErrConflict) {
+		return ErrTakenOver
+	}
+	return err
+}
+
+// durability is what a change of the session needs before the client is told of it.
+func (s *Session) durability() logstore.Durability {
+	if s.persistent {
+		return logstore.Durable
+	}
+	return logstore.Relaxed
+}
+
+// saveFlights is the pump's step that lets waiting QoS 2 packets go out, all with one sync.
+func (s *Session) saveFlights() (err error) {
+	queued, releases := s.flights.queued.len(), len(s.releases)
+	if s.unlocked(func() { err = s.save(logstore.Durable) }); err != nil || s.closed {
+		return err
+	}
+	for i := range queued {
+		s.flights.queued.all()[i].unsaved = false
+	}
+	for _, id := range s.releases[:releases] {
+		s.sink.Release(id)
+	}
+	s.releases = slices.Delete(s.releases, 0, releases)
+	return nil
+}
+
+func (s *Session) saveSettled() (err error) {
+	s.unlocked(func() { err = s.save(logstore.Relaxed) })
+	return err
+}
+
+// noteChange enters the session for the next regular save. The caller holds s.mu.
+func (s *Session) noteChange() {
+	if !s.changed {
+		s.changed = true
+		s.v.mu.Lock()
+		s.v.unsaved[s] = struct{}{}
+		s.v.mu.Unlock()
+	}
+}
+
+// saveChanges is the regular save. It bounds the QoS 1 messages that a crash repeats.
+func (s *Session) saveChanges() {
+	s.mu.Lock()
+	s.changed = false
+	s.flights.sent.shrink()
+	s.flights.queued.shrink()
+	s.mu.Unlock()
+	if err := s.save(logstore.Relaxed); err != nil {
+		s.sink.Disconnect(err)
+	}
+}
+
+// load reads a stored session, which this connection owns by now.
+func (s *Session) load() (err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var p progress
+	for part, raw := range s.v.under(s.id.key("")) {
+		switch filter, isFilter := strings.CutPrefix(part, filterPart); {
+		case isFilter:
+			err = s.loadSubscription(filter, raw)
+		case part == progressPart:
+			err = decode(raw, &p)
+		case part == incomingPart:
+			err = decode(raw, &s.incoming)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	s.flights.serial, s.walks = p.serial, p.walks
+	for _, f := range p.flights {
+		if f.dup = true; f.released {
+			s.flights.sent.push(&f)
+			s.releases = append(s.releases, f.packetID())
+		} else {
+			s.flights.queued.push(&f)
+		}
+	}
+	err = s.loadCursors(p.cursors)
+	s.loaded = err == nil
+	return err
+}
+
+func (s *Session) loadSubscription(filter string, raw []byte) error {
+	sub, err := newSubscription(Subscription{Filter: filter})
+	if err == nil {
+		err = decode(raw, sub)
+	}
+	if err == nil {
+		s.add(sub)
+	}
+	return err
+}
+
+func (s *Session) loadCursors(saved positions) error {
+	for home := range s.homes {
+		topics, err := s.v.reached(s.id.namespace(), home)
+		if err != nil {
+			return err
+		}
+		for t, end := range s.v.ends(topics) {
+			s.openCursor(t, end.shard, saved[end.shard], end.offset)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,101 @@
+package session
+
+import (
+	"bytes"
+	"errors"
+	"slices"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+)
+
+// Incoming is a PUBLISH or PUBREL of the client.
+type Incoming struct {
+	Message  message.MQTT
+	PacketID uint16
+	Release  bool // it is a PUBREL, and has no message
+	// Err is set by Publish if this packet alone was refused: ErrTopic, ErrReserved, ErrTooLarge,
+	// ErrReceiveMaximum or ErrUnknownID.
+	Err error
+
+	repeated bool // a QoS 2 message that is stored already
+}
+
+func (in *Incoming) isNew() bool { return !in.Release && !in.repeated && in.Err == nil }
+
+// Publish stores a series of packets, in one transaction if they fit. When it returns nil, the
+// connection may acknowledge them. After an error the connection must end.
+//
+// The identifier of a QoS 2 message is stored in the same transaction as the message. A client that
+// repeats the message after any crash is therefore recognized.
+func (s *Session) Publish(packets []Incoming) error {
+	incoming, changed := s.screen(packets)
+	txn := logstore.Txn{If: []logstore.Condition{s.owned}, Wait: logstore.Relaxed}
+	if changed && s.persistent {
+		txn.Do, txn.Wait = []logstore.Op{logstore.Put(s.id.key(incomingPart), encode(new(incoming)))}, logstore.Durable
+	}
+	for i := range packets {
+		if packets[i].Message.QoS > 0 {
+			txn.Wait = logstore.Durable
+		}
+	}
+	switch err := s.v.append(s.id.namespace(), packets, txn); {
+	case err == nil:
+		s.incoming = incoming
+		return nil
+	case errors.Is(err, logstore.ErrConflict):
+		return ErrTakenOver
+	case !errors.Is(err, ErrTooLarge):
+		return err
+	case len(packets) == 1:
+		packets[0].Err = err
+		return nil
+	}
+	if err := s.Publish(packets[:len(packets)/2]); err != nil {
+		return err
+	}
+	return s.Publish(packets[len(packets)/2:])
+}
+
+// screen marks the packets that store no message, and returns the QoS 2 identifiers that are in use
+// after all of them.
+func (s *Session) screen(packets []Incoming) (ids packetIDs, changed bool) {
+	ids = slices.Clone(s.incoming)
+	for i := range packets {
+		in := &packets[i]
+		in.Err, in.repeated = nil, false
+		if s.noLocal > 0 {
+			in.Message.Publisher = s.publisher
+		}
+		if !in.Release {
+			in.Err = checkTopic(in.Message.Topic)
+		}
+		switch at, known := slices.BinarySearch(ids, in.PacketID); {
+		case in.Release && known:
+			ids, changed = slices.Delete(ids, at, at+1), true
+		case in.Release:
+			in.Err = ErrUnknownID
+		case in.Err != nil || in.Message.QoS == 0:
+		case in.Message.QoS == 2 && known:
+			in.repeated = true
+		case len(ids) >= s.receiveMax:
+			in.Err = ErrReceiveMaximum
+		case in.Message.QoS == 2:
+			ids, changed = slices.Insert(ids, at, in.PacketID), true
+		}
+	}
+	return ids, changed
+}
+
+// checkTopic reports whether clients may publish to an MQTT topic.
+func checkTopic(name []byte) error {
+	if len(name) > NameMax || !message.IsMQTTTopic(name) {
+		return ErrTopic
+	}
+	if name[0] == '$' {
+		if level, _, _ := bytes.Cut(name, []byte("/")); string(level) == "$SYS" || string(level) == "$share" {
+			return ErrReserved
+		}
+	}
+	return nil
+}

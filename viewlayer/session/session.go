@@ -1,0 +1,140 @@
+package session
+
+import (
+	"sync"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+)
+
+// Delivery is a message on its way to one client. It is valid during the call it is passed to.
+type Delivery struct {
+	Message         *message.MQTT
+	SubscriptionIDs []uint32
+	Expiry          uint32 // seconds left, if the message expires
+	PacketID        uint16
+	QoS             uint8
+	Retain, Dup     bool
+}
+
+// Sink is a session's connection. Its methods must neither block nor call the session. Except for
+// Disconnect, they are called one at a time.
+type Sink interface {
+	// HasRoom reports whether the connection takes another message. After false, the connection
+	// calls Session.Wake when it has room again.
+	HasRoom() bool
+	// Send sends a PUBLISH. It reports false if the packet is larger than the client accepts.
+	Send(Delivery) bool
+	// Release sends a PUBREL.
+	Release(packetID uint16)
+	// Disconnect makes the connection end and call Session.Close.
+	Disconnect(reason error)
+}
+
+// Session is the session of a connected client. Wake may be called from any goroutine, the other
+// methods from the one that reads the connection.
+type Session struct {
+	v          *View
+	id         sessionID
+	sink       Sink
+	header     header
+	owned      logstore.Condition // that the stored header is still this connection's
+	persistent bool               // the session outlives the connection
+	publisher  uint64             // marks the client's own messages
+	window     int                // messages that may be in flight to the client
+	receiveMax int                // QoS 2 messages that may be in flight from the client
+	done       chan struct{}      // closed when the session has left View.online
+
+	incoming packetIDs // QoS 2 publishes that are stored and not released
+	noLocal  int       // subscriptions with that option
+
+	saving sync.Mutex // keeps saves in the order of their snapshots
+
+	mu            sync.Mutex
+	subscriptions map[string]*subscription // by their filters as the client wrote them
+	filterBytes   int
+	filters       trie[subscription] // those that are not shared
+	homes         map[string]int     // how many of those have each home
+	matched       []*subscription
+	cursors       map[logstore.Shard]*cursor
+	behind        []*cursor
+	walks         []walk // retained messages to send, before anything from the cursors
+	flights       flights
+	releases      []uint16      // PUBRELs that wait for a save
+	settled       []string      // keys of claims that the next save removes
+	waiting       []*group      // groups that found no room here
+	final         []logstore.Op // record the disconnection
+
+	loaded, paused, pumping, failed, closed bool
+	changed                                 bool // the session is in View.unsaved
+}
+
+// Resume lets messages flow after Connect or Subscribe, once the connection has sent its answer.
+func (s *Session) Resume() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.paused = false
+	s.wake()
+}
+
+// Wake tells the session that the connection has room again, or that acknowledgements came.
+func (s *Session) Wake() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.wake()
+}
+
+func (s *Session) wake() {
+	s.wakeGroups()
+	if !s.pumping && s.nextStep() != nil {
+		s.pumping = true
+		s.v.spawn(s.pump)
+	}
+}
+
+// pump does the session's work that needs the disk. Its goroutine runs only while there is any.
+func (s *Session) pump() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for step := s.nextStep(); step != nil && s.v.ctx.Err() == nil; step = s.nextStep() {
+		if err := step(s); err != nil {
+			s.failed = true
+			s.sink.Disconnect(err)
+		}
+		s.wakeGroups()
+	}
+	s.pumping = false
+}
+
+// settledMax bounds the claims that wait for the regular save.
+const settledMax = 256
+
+// nextStep returns what the pump can do now, or nil. A step is called with s.mu held, and releases
+// it while it reads or writes the log.
+func (s *Session) nextStep() func(*Session) error {
+	queued := s.flights.queued.all()
+	switch {
+	case s.closed || s.failed || s.paused:
+		return nil
+	case len(queued) > 0 && !queued[0].unsaved && s.flights.sent.len() < s.window && s.sink.HasRoom():
+		return (*Session).sendQueued
+	case len(s.walks) > 0 && s.hasRoom():
+		return (*Session).sendRetained
+	case len(s.releases) > 0 || len(queued) > 0 && queued[0].unsaved:
+		return (*Session).saveFlights
+	case len(s.settled) >= settledMax:
+		return (*Session).saveSettled
+	case len(s.behind) > 0 && s.hasRoom():
+		return (*Session).catchUp
+	}
+	return nil
+}
+
+func (s *Session) hasRoom() bool { return s.flights.len() < s.window && s.sink.HasRoom() }
+
+// unlocked runs f without s.mu, which the caller holds.
+func (s *Session) unlocked(f func()) {
+	s.mu.Unlock()
+	defer s.mu.Lock()
+	f()
+}

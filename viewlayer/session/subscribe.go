@@ -1,0 +1,216 @@
+package session
+
+import (
+	"iter"
+	"slices"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// RetainHandling says when a subscription gets the retained messages (MQTT 5, 3.8.3.1).
+type RetainHandling uint8
+
+// The values are those of the protocol.
+const (
+	SendRetained RetainHandling = iota
+	SendRetainedIfNew
+	SendNoRetained
+)
+
+// Subscription is a filter with its options.
+type Subscription struct {
+	Filter                     string
+	ID                         uint32 // 0: none
+	QoS                        uint8
+	NoLocal, RetainAsPublished bool
+	RetainHandling             RetainHandling
+}
+
+// Outcome is the answer to one Subscription.
+type Outcome struct {
+	Err      error // nil, ErrFilter or ErrSubscriptions
+	Retained bool  // the retained messages are due
+}
+
+// subscription is a Subscription of a session.
+type subscription struct {
+	Subscription
+	filter
+	home string
+	// since is where the subscription begins in the shards in which the session was behind.
+	since positions
+}
+
+func newSubscription(wish Subscription) (*subscription, error) {
+	f, err := parseFilter(wish.Filter)
+	if err != nil {
+		return nil, err
+	}
+	return &subscription{Subscription: wish, filter: f, home: f.home()}, nil
+}
+
+func (sub *subscription) fields(c *codec) {
+	number(c, &sub.ID)
+	number(c, &sub.QoS)
+	flag(c, &sub.NoLocal)
+	flag(c, &sub.RetainAsPublished)
+	sub.since.fields(c)
+}
+
+// apply adds what the subscription asks for to the flight of a message. Overlapping subscriptions
+// get one message, with the highest QoS and all identifiers.
+func (sub *subscription) apply(e *entry, f *flight) {
+	f.qos = max(f.qos, min(sub.QoS, e.QoS))
+	f.retain = f.retain || e.Retain && sub.RetainAsPublished
+	if sub.ID != 0 {
+		f.subscriptions = append(f.subscriptions, sub.ID)
+	}
+}
+
+// Subscribe adds or replaces subscriptions. It holds deliveries back until Resume. After an error
+// the connection must end.
+func (s *Session) Subscribe(wishes []Subscription) ([]Outcome, error) {
+	// Earlier publishes must be readable, or the new subscriptions would take them for new ones.
+	if err := s.v.store.CatchUp(s.v.ctx); err != nil {
+		return nil, err
+	}
+	if err := s.v.commit(logstore.Txn{Wait: logstore.Durable}); err != nil {
+		return nil, err
+	}
+	outcomes, granted := make([]Outcome, len(wishes)), map[string]*subscription{}
+	for i, wish := range wishes {
+		sub, err := s.admit(wish)
+		if outcomes[i].Err = err; err != nil {
+			continue
+		}
+		if outcomes[i].Retained, err = s.subscribe(sub); err != nil {
+			return nil, err
+		}
+		granted[sub.Filter] = sub
+	}
+	ops := s.v.opts.Router.SubscribersChanged()
+	for _, sub := range granted {
+		ops = append(ops, s.putOps(sub)...)
+	}
+	return outcomes, s.save(s.durability(), ops...)
+}
+
+// admit checks a subscription. It needs no lock, as only its own goroutine changes subscriptions.
+func (s *Session) admit(wish Subscription) (*subscription, error) {
+	full := len(s.subscriptions) >= s.v.opts.Limits.Subscriptions || s.filterBytes >= filterBytesMax
+	if full && s.subscriptions[wish.Filter] == nil {
+		return nil, ErrSubscriptions
+	}
+	return newSubscription(wish)
+}
+
+func (s *Session) putOps(sub *subscription) []logstore.Op {
+	return []logstore.Op{
+		logstore.Put(s.id.key(filterPart+sub.Filter), encode(sub)),
+		logstore.Put(s.id.filterKey(sub.filter), nil),
+	}
+}
+
+func (s *Session) subscribe(sub *subscription) (retained bool, err error) {
+	old := s.subscriptions[sub.Filter]
+	if sub.share != "" && old == nil {
+		if err := s.enrol(sub); err != nil {
+			return false, err
+		}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.paused = true
+	retained = sub.share == "" &&
+		(sub.RetainHandling == SendRetained || sub.RetainHandling == SendRetainedIfNew && old == nil)
+	if retained {
+		s.startWalk(sub.Filter, old != nil)
+	}
+	if old != nil {
+		s.account(old, -1)
+		old.Subscription, sub.since = sub.Subscription, old.since
+		s.account(old, +1)
+		return retained, nil
+	}
+	if s.add(sub); sub.share != "" {
+		return false, nil
+	}
+	return retained, s.begin(sub)
+}
+
+// begin makes a subscription start at the present end of its shards. The feeds must match it
+// already, so that no record falls between the two. The caller holds s.mu.
+func (s *Session) begin(sub *subscription) error {
+	topics, err := s.v.reached(s.id.namespace(), sub.home)
+	s.homes[sub.home]-- // so that s.reads speaks of the older subscriptions
+	for t, end := range s.v.ends(topics) {
+		start := end.offset
+		if s.reads(t) {
+			start = 0 // a missing cursor means that topicCreated is still to come
+		}
+		s.openCursor(t, end.shard, start, 0)
+		if c := s.cursors[end.shard]; c != nil && c.position() < end.offset {
+			sub.since.set(end.shard, end.offset)
+		}
+	}
+	s.homes[sub.home]++
+	return err
+}
+
+// ends yields the end of each shard of the topics, except those deleted meanwhile.
+func (v *View) ends(topics []*topic.Topic) iter.Seq2[*topic.Topic, location] {
+	return func(yield func(*topic.Topic, location) bool) {
+		for _, t := range topics {
+			for _, sh := range t.Shards {
+				if _, end, err := v.store.Bounds(sh); err == nil && !yield(t, location{sh, end}) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// Unsubscribe removes subscriptions, and returns nil, ErrFilter or ErrNoSubscription for each.
+// Messages in flight are completed. After an error the connection must end.
+func (s *Session) Unsubscribe(filters []string) ([]error, error) {
+	outcomes, removed := make([]error, len(filters)), map[string]*subscription{}
+	var ops []logstore.Op
+	for i, name := range filters {
+		if sub := s.subscriptions[name]; sub != nil && removed[name] == nil {
+			removed[name] = sub
+			ops = append(ops, logstore.Remove(s.id.key(filterPart+name)), logstore.Remove(s.id.filterKey(sub.filter)))
+		} else if _, outcomes[i] = parseFilter(name); outcomes[i] == nil {
+			outcomes[i] = ErrNoSubscription
+		}
+	}
+	// The keys go first: a stored subscription without its cursor would read from the beginning.
+	if err := s.commit(logstore.Txn{Do: ops, Wait: s.durability()}); err != nil {
+		return nil, err
+	}
+	s.forget(removed)
+	for _, sub := range removed {
+		if sub.share != "" {
+			if err := s.v.dropIfEmpty(sub.group(s.id.namespace())); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return outcomes, nil
+}
+
+// forget removes subscriptions from memory, with the cursors and walks that only they needed.
+func (s *Session) forget(subs map[string]*subscription) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, sub := range subs {
+		s.remove(sub)
+	}
+	for _, c := range s.cursors {
+		if !s.reads(c.topic) {
+			s.closeCursor(c)
+		}
+	}
+	s.behind = slices.DeleteFunc(s.behind, func(c *cursor) bool { return !s.isOpen(c) })
+	s.walks = slices.DeleteFunc(s.walks, func(w walk) bool { return s.subscriptions[w.filter] == nil })
+}

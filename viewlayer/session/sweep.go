@@ -1,0 +1,122 @@
+package session
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	maintainEvery    = time.Second
+	sweepEvery       = 200 * time.Millisecond
+	sweepGroupsEvery = time.Minute
+	sweepMax         = 4096 // sessions in one round
+	workersMax       = 64   // transactions on their way at once; in a cluster each is a round trip
+)
+
+// maintain does this node's regular work until the view is closed.
+func (v *View) maintain() {
+	for v.pause(maintainEvery) {
+		v.pages.age()
+		v.closeDeletedFeeds()
+		if err := v.store.Available(); err != nil {
+			// A node without a majority gets no messages, so its clients should try another one.
+			for _, s := range v.sessions() {
+				s.sink.Disconnect(err)
+			}
+			continue
+		}
+		v.mu.Lock()
+		unsaved, unclosed := slices.Collect(maps.Keys(v.unsaved)), v.unclosed
+		v.unsaved, v.unclosed = sessionSet{}, nil
+		for _, g := range v.groups {
+			g.wake() // for messages that members on other nodes have returned
+		}
+		v.mu.Unlock()
+		v.inParallel(len(unclosed), func(i int) { unclosed[i].finish() })
+		v.inParallel(len(unsaved), func(i int) { unsaved[i].saveChanges() })
+	}
+}
+
+func (v *View) inParallel(n int, do func(i int)) {
+	var next atomic.Int64
+	var workers sync.WaitGroup
+	for range min(n, workersMax) {
+		workers.Add(1)
+		v.opts.Go(func() {
+			defer workers.Done()
+			for i := int(next.Add(1)); i <= n; i = int(next.Add(1)) {
+				do(i - 1)
+			}
+		})
+	}
+	workers.Wait()
+}
+
+// Sweep takes the sessions of dead processes offline, publishes the wills that are due and deletes
+// expired sessions. It returns when to call it again. Several nodes may sweep at once.
+func (v *View) Sweep() (next time.Duration, err error) {
+	ids := append(v.orphans(), v.dueSessions()...)
+	errs := make([]error, len(ids))
+	v.inParallel(len(ids), func(i int) { errs[i] = v.sweepSession(ids[i]) })
+	if now := v.now(); now-v.groupsSwept.Load() >= sweepGroupsEvery.Milliseconds() {
+		v.groupsSwept.Store(now)
+		errs = append(errs, v.dropEmptyGroups())
+	}
+	if len(ids) >= sweepMax {
+		return 0, cmp.Or(errs...)
+	}
+	return sweepEvery, cmp.Or(errs...)
+}
+
+func (v *View) sweepSession(id sessionID) error {
+	s, err := v.stored(id)
+	if s != nil && s.owner != "" && v.isDead(s.owner) {
+		err = unlessConflict(v.suspend(s))
+	}
+	if err != nil {
+		return err
+	}
+	return v.advanceIfDue(id)
+}
+
+// isDead reports whether the process that a header names as its owner has ended.
+func (v *View) isDead(process string) bool {
+	_, rest, _ := strings.Cut(process, " ")
+	digits, node, _ := strings.Cut(rest, " ")
+	epoch, _ := strconv.ParseUint(digits, 10, 64)
+	return process != v.process && (v.opts.Dead == nil || epoch == 0 || v.opts.Dead(node, epoch))
+}
+
+// orphans returns sessions that dead processes own.
+func (v *View) orphans() (ids []sessionID) {
+	for from := ownerPrefix; len(ids) < sweepMax; {
+		key, _, _ := v.store.Seek(from)
+		rest, ok := strings.CutPrefix(key, ownerPrefix)
+		if !ok {
+			break
+		}
+		if process, id, _ := strings.Cut(rest, "\x00"); v.isDead(process) {
+			ids, from = append(ids, sessionID(id)), key+"\x00"
+		} else {
+			from = ownerPrefix + process + "\x01"
+		}
+	}
+	return ids
+}
+
+func (v *View) dueSessions() (ids []sessionID) {
+	now := v.now()
+	for rest := range v.under(duePrefix) {
+		if parseSortable(rest) > now || len(ids) == sweepMax {
+			break
+		}
+		ids = append(ids, sessionID(rest[numberBytes:]))
+	}
+	return ids
+}

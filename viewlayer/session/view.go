@@ -1,0 +1,169 @@
+package session
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/exchange"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// Options are what the view needs of the world.
+type Options struct {
+	Topics *topic.Catalog
+	Router *exchange.Router
+	Limits Limits
+
+	// Node and Epoch name this process in its cluster, and Dead tells whether another's epoch has
+	// ended. A node that is alone leaves Epoch and Dead zero.
+	Node  string
+	Epoch uint64
+	Dead  func(node string, epoch uint64) bool
+
+	NewID func() string // random text without spaces; two are never equal
+	Now   func() time.Time
+	After func(time.Duration) <-chan time.Time
+	Go    func(func())
+	Logf  func(format string, args ...any)
+}
+
+// Limits bound what a session may hold. Zero stands for the default.
+type Limits struct {
+	InFlight      int // unacknowledged messages to a client; default 256
+	Subscriptions int // default 10,000
+	// QoS0Backlog is how many records a subscriber may be behind in a shard before it loses QoS 0
+	// messages. Default 100,000.
+	QoS0Backlog int
+	Partitions  int // of a topic that a publish creates; default 1
+}
+
+// View is the MQTT sessions of one node. Its methods may be called from any goroutine.
+//
+// Locks are taken in this order: Session.saving, Session.mu, View.mu.
+type View struct {
+	opts    Options
+	store   *logstore.Store
+	topics  *topic.Catalog
+	process string // "<random> <epoch> <node>": the owner in the headers of this node's sessions
+
+	ctx      context.Context // ends with Close
+	stop     context.CancelFunc
+	tasks    sync.WaitGroup
+	spawning sync.RWMutex // keeps tasks from starting after Close
+
+	mu       sync.RWMutex
+	online   map[sessionID]*Session
+	filters  map[string]*trie[sessionSet] // by namespace
+	readers  map[place]sessionSet         // the sessions with a filter that has this home
+	feeds    map[logstore.Shard]*feed
+	groups   map[groupID]*group
+	unsaved  sessionSet // those with progress to save
+	unclosed []*Session // those whose disconnection the log could not take
+
+	pages       cache[*page]
+	summaries   cache[summary]
+	groupsSwept atomic.Int64 // Unix ms
+
+	published, delivered, dropped, expired, overtaken, recordsRead, subscriptions atomic.Int64
+}
+
+type sessionSet map[*Session]struct{}
+
+// place is the home of a filter in a namespace.
+type place struct{ namespace, home string }
+
+// Open starts the view. One node of a cluster must call Sweep regularly.
+func Open(o Options) *View {
+	l := &o.Limits
+	l.InFlight, l.Subscriptions = cmp.Or(l.InFlight, 256), cmp.Or(l.Subscriptions, 10_000)
+	l.QoS0Backlog, l.Partitions = cmp.Or(l.QoS0Backlog, 100_000), cmp.Or(l.Partitions, 1)
+	v := &View{
+		opts: o, store: o.Topics.Store(), topics: o.Topics,
+		process: fmt.Sprintf("%s %d %s", o.NewID(), o.Epoch, o.Node),
+		online:  map[sessionID]*Session{}, filters: map[string]*trie[sessionSet]{},
+		readers: map[place]sessionSet{}, feeds: map[logstore.Shard]*feed{},
+		groups: map[groupID]*group{}, unsaved: sessionSet{},
+	}
+	v.ctx, v.stop = context.WithCancel(context.Background())
+	o.Router.AttachSubscribers(v.subscribedHome)
+	v.spawn(func() { _ = v.topics.FollowCreations(v.ctx, v.topicCreated) }) // it ends with the view
+	v.spawn(v.maintain)
+	if v.store.IsFollowing() {
+		v.spawn(v.followTakeovers)
+	}
+	return v
+}
+
+// Close ends the view's goroutines. Sessions that are still open are left as after a crash.
+func (v *View) Close() {
+	v.spawning.Lock()
+	v.stop()
+	v.spawning.Unlock()
+	v.tasks.Wait()
+}
+
+func (v *View) spawn(f func()) {
+	v.spawning.RLock()
+	defer v.spawning.RUnlock()
+	if v.ctx.Err() != nil {
+		return
+	}
+	v.tasks.Add(1)
+	v.opts.Go(func() {
+		defer v.tasks.Done()
+		f()
+	})
+}
+
+// pause waits, and reports false if the view was closed meanwhile.
+func (v *View) pause(d time.Duration) bool {
+	select {
+	case <-v.ctx.Done():
+		return false
+	case <-v.opts.After(d):
+		return true
+	}
+}
+
+func (v *View) now() int64 { return v.opts.Now().UnixMilli() }
+
+func (v *View) commit(txn logstore.Txn) error {
+	_, err := v.store.Commit(v.ctx, txn)
+	return err
+}
+
+func (v *View) sessions() []*Session {
+	v.mu.RLock()
+	defer v.mu.RUnlock()
+	return slices.Collect(maps.Values(v.online))
+}
+
+// Figures are what the view has now, and what it has done since it was opened.
+type Figures struct {
+	Connected     int64 // sessions
+	Subscriptions int64 // of those sessions
+	Published     int64 // messages stored
+	Delivered     int64 // messages sent, repetitions included
+	Dropped       int64 // QoS 0 messages to slow clients, and messages over a client's packet size
+	Expired       int64 // messages not sent because their expiry interval had passed
+	Overtaken     int64 // times that records were removed before a session had looked at them
+	RecordsRead   int64 // from the log, for subscribers
+}
+
+// Figures returns the view's figures.
+func (v *View) Figures() Figures {
+	v.mu.RLock()
+	defer v.mu.RUnlock()
+	return Figures{
+		Connected: int64(len(v.online)), Subscriptions: v.subscriptions.Load(),
+		Published: v.published.Load(), Delivered: v.delivered.Load(), Dropped: v.dropped.Load(),
+		Expired: v.expired.Load(), Overtaken: v.overtaken.Load(), RecordsRead: v.recordsRead.Load(),
+	}
+}

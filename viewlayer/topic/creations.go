@@ -1,0 +1,34 @@
+package topic
+
+import (
+	"context"
+	"errors"
+
+	"github.com/polylog-broker/polylog/logstore"
+)
+
+// FollowCreations calls found for each topic that exists, and then for each that any node creates,
+// until ctx ends or the store is closed. It may report a topic more than once.
+func (c *Catalog) FollowCreations(ctx context.Context, found func(*Topic)) error {
+	for {
+		if err := c.followCreated(ctx, found); !errors.Is(err, logstore.ErrWatchLagged) {
+			return err
+		}
+	}
+}
+
+func (c *Catalog) followCreated(ctx context.Context, found func(*Topic)) error {
+	w := c.store.Watch(topicPrefix)
+	defer w.Stop()
+	for {
+		e, err := w.Next(ctx)
+		if err != nil {
+			return err
+		}
+		if p, ok := splitKey(e.Key); ok && !e.Removed {
+			if t, err := c.Find(p.namespace, p.name); err == nil {
+				found(t)
+			}
+		}
+	}
+}
