@@ -1,0 +1,101 @@
+package mqtt
+
+import (
+	"crypto/rand"
+	"time"
+
+	"github.com/polylog-broker/polylog/protocols/mqtt/wire"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/session"
+)
+
+// connect handles CONNECT. The caller sends the refusal, if there is one.
+func (c *connection) connect() error {
+	f, err := c.next()
+	if err != nil {
+		return err
+	}
+	c.in.keep() // the packet is still needed after those of an enhanced authentication
+	var p wire.Connect
+	err = p.Decode(f)
+	if c.decoder.Version = p.Version; err != nil {
+		return err
+	}
+	c.client = string(p.ClientID)
+	ack := wire.Connack{Properties: c.negotiate(&p)}
+	if err := c.login(&p, &ack); err != nil {
+		return err
+	}
+	if c.client == "" && (p.Version == wire.V5 || p.Version == wire.V311 && p.CleanStart) {
+		c.client = "auto-" + rand.Text()
+		ack.Properties = ack.Properties.AddString(wire.AssignedClientIdentifier, c.client)
+	}
+	if len(ack.Append(nil, p.Version)) > c.packetMax {
+		return wire.Errorf(wire.PacketTooLarge, "the maximum packet size leaves no room for CONNACK")
+	}
+	s, present, err := c.server.opts.Sessions.Connect(c.request(&p))
+	if err != nil {
+		return err
+	}
+	ack.SessionPresent = present
+	c.write(&ack)
+	c.session.Store(s)
+	c.decoder.MaxSize, c.due, c.heard = c.server.opts.Limits.PacketMax, time.Time{}, true
+	s.Resume()
+	return nil
+}
+
+// negotiate notes the client's limits, and returns the properties that tell it the server's.
+func (c *connection) negotiate(p *wire.Connect) (told wire.Properties) {
+	l := &c.server.opts.Limits
+	told = told.AddInt(wire.ReceiveMaximum, uint32(l.ReceiveMax)).
+		AddInt(wire.MaximumPacketSize, uint32(l.PacketMax)).AddInt(wire.TopicAliasMaximum, aliasesMax)
+
+	if size, found := p.Properties.Int(wire.MaximumPacketSize); found {
+		c.packetMax = int(min(size, wire.MaxPacketSize))
+	}
+	aliases, _ := p.Properties.Int(wire.TopicAliasMaximum)
+	c.outgoing.aliasesMax = int(min(aliases, aliasesMax))
+	wanted, found := p.Properties.Int(wire.RequestProblemInformation)
+	c.explainAcks = !found || wanted == 1
+
+	keepAlive := time.Duration(p.KeepAlive) * time.Second
+	if p.Version == wire.V5 && l.KeepAliveMax > 0 && (keepAlive == 0 || keepAlive > l.KeepAliveMax) {
+		keepAlive = l.KeepAliveMax
+		told = told.AddInt(wire.ServerKeepAlive, uint32(keepAlive/time.Second))
+	}
+	c.patience = keepAlive * 3 / 2
+
+	expiry, _ := p.Properties.Int(wire.SessionExpiry)
+	if p.Version != wire.V5 && !p.CleanStart {
+		expiry = session.Forever
+	}
+	if c.expiry = c.server.limitExpiry(expiry); c.expiry != expiry {
+		told = told.AddInt(wire.SessionExpiry, c.expiry)
+	}
+	return told
+}
+
+func (s *Server) limitExpiry(seconds uint32) uint32 {
+	if limit := s.opts.Limits.SessionExpiryMax; limit > 0 {
+		return uint32(min(time.Duration(seconds), limit/time.Second))
+	}
+	return seconds
+}
+
+func (c *connection) request(p *wire.Connect) session.Request {
+	sendMax, _ := p.Properties.Int(wire.ReceiveMaximum)
+	r := session.Request{
+		Namespace: c.account.vhost, ClientID: c.client, CleanStart: p.CleanStart, Expiry: c.expiry,
+		SendMax: int(sendMax), Sink: c,
+	}
+	if p.Version == wire.V5 {
+		r.ReceiveMax = c.server.opts.Limits.ReceiveMax
+	}
+	if w := &p.Will; p.HasWill {
+		r.Will = &message.MQTT{Topic: w.Topic, Payload: w.Payload, QoS: w.QoS, Retain: w.Retain}
+		r.WillDelay, _ = w.Properties.Int(wire.WillDelay)
+		readProperties(w.Properties, r.Will, nil)
+	}
+	return r
+}

@@ -1,0 +1,117 @@
+package mqtt
+
+import (
+	"errors"
+	"io"
+	"time"
+
+	"github.com/polylog-broker/polylog/protocols/mqtt/wire"
+)
+
+const (
+	// lastWords is how long the server reads on after it has decided to end a connection. The
+	// acknowledgements and the DISCONNECT of a client that has just reconnected may still be unread.
+	lastWords = 20 * time.Millisecond
+	// farewell is how long a client has to take its last packets.
+	farewell = 2 * time.Second
+)
+
+// disconnect handles the client's DISCONNECT.
+func (c *connection) disconnect(f wire.Frame) error {
+	var p wire.Disconnect
+	if err := p.Decode(f); err != nil {
+		return err
+	}
+	if expiry, found := p.Properties.Int(wire.SessionExpiry); found {
+		if c.expiry == 0 && expiry > 0 {
+			return wire.Errorf(wire.ProtocolError, "the session expiry interval was 0 and cannot be raised")
+		}
+		c.expiry = c.server.limitExpiry(expiry)
+	}
+	c.noWill = p.Code == wire.Success
+	return errGone
+}
+
+// Disconnect implements session.Sink. It may be called from any goroutine.
+func (c *connection) Disconnect(reason error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.reason == nil {
+		c.reason, c.cutoff = reason, time.AfterFunc(farewell, c.cut)
+		c.conn.SetReadDeadline(time.Now()) //nolint:errcheck // the read fails too
+	}
+}
+
+// setReadDeadline prepares a read, and returns the reason if the server is ending the connection.
+func (c *connection) setReadDeadline() (reason error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	deadline := c.due
+	if c.reason != nil {
+		if c.lastRead.IsZero() {
+			c.lastRead = time.Now().Add(lastWords)
+		}
+		deadline = c.lastRead
+	}
+	c.conn.SetReadDeadline(deadline) //nolint:errcheck // the read fails too
+	return c.reason
+}
+
+func (c *connection) cut() { c.conn.Close() } //nolint:errcheck // nothing is left to lose
+
+// end closes the session, tells the client why, and closes the connection.
+func (c *connection) end(cause error) {
+	c.Disconnect(cause)
+	c.cutoff.Stop() // the time that the log takes is not the client's
+	s := c.session.Load()
+	if s != nil {
+		s.Close(c.expiry, !c.noWill)
+	}
+	c.cutoff.Reset(farewell)
+	defer c.cutoff.Stop()
+	defer c.cut()
+	told := !errors.Is(cause, errGone)
+	if told {
+		c.tell(cause, s != nil)
+	}
+	if c.out.Close() == nil && told {
+		c.linger()
+	}
+}
+
+// tell counts, logs and sends the reason for which the server ends the connection.
+func (c *connection) tell(cause error, connected bool) {
+	code, text := explain(cause)
+	switch {
+	case !connected:
+		c.server.refused.Add(1)
+	case code == wire.KeepAliveTimeout:
+		c.server.silent.Add(1)
+	case code == wire.MalformedPacket || code == wire.ProtocolError:
+		c.server.violations.Add(1)
+	}
+	if code != wire.ServerShuttingDown && code != wire.UseAnotherServer {
+		c.server.opts.Logf("closing the connection of client %.64q from %v: %v", c.client, c.conn.RemoteAddr(), cause)
+	}
+	switch {
+	case !connected:
+		c.write(&wire.Connack{Code: connackCode(code), Properties: c.reasonString(text)})
+	case c.decoder.Version == wire.V5:
+		c.write(&wire.Disconnect{Code: disconnectCode(code), Properties: c.reasonString(text)})
+	}
+}
+
+// linger reads until the client closes or pauses. Closing a socket with unread input resets the
+// connection, and the client could lose the packet that tells it the reason.
+func (c *connection) linger() {
+	const pause = 200 * time.Millisecond
+	half, ok := c.conn.(interface{ CloseWrite() error })
+	if !ok || half.CloseWrite() != nil {
+		return
+	}
+	for err := error(nil); err == nil; {
+		if err = c.conn.SetReadDeadline(time.Now().Add(pause)); err == nil {
+			_, err = io.CopyN(io.Discard, c.conn, 4<<10)
+		}
+	}
+}

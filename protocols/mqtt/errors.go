@@ -1,0 +1,77 @@
+package mqtt
+
+import (
+	"errors"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/protocols/mqtt/wire"
+	"github.com/polylog-broker/polylog/viewlayer/session"
+)
+
+var (
+	errGone         = errors.New("the client has gone") // so it is told nothing
+	errShuttingDown = wire.Errorf(wire.ServerShuttingDown, "the broker is stopping")
+	errSilent       = wire.Errorf(wire.KeepAliveTimeout, "no packet came for one and a half times the keep alive")
+	errCredentials  = wire.Errorf(wire.BadUserNameOrPassword, "the user name or the password is wrong")
+)
+
+// codes has the reason code for each refusal of package session.
+var codes = map[error]wire.Code{
+	session.ErrTakenOver:      wire.SessionTakenOver,
+	session.ErrClientID:       wire.ClientIdentifierNotValid,
+	session.ErrTopic:          wire.TopicNameInvalid,
+	session.ErrReserved:       wire.NotAuthorized,
+	session.ErrFilter:         wire.TopicFilterInvalid,
+	session.ErrSubscriptions:  wire.QuotaExceeded,
+	session.ErrNoSubscription: wire.NoSubscriptionExisted,
+	session.ErrTooLarge:       wire.QuotaExceeded,
+	session.ErrUnknownID:      wire.PacketIdentifierNotFound,
+	session.ErrReceiveMaximum: wire.ReceiveMaximumExceeded,
+}
+
+// explain returns the reason code and the reason string for an error. The store's own texts name
+// files, and are for the operator only.
+func explain(err error) (wire.Code, string) {
+	if e, ok := errors.AsType[*wire.Error](err); ok {
+		return e.Code, e.Text
+	}
+	for refusal, code := range codes {
+		if errors.Is(err, refusal) {
+			return code, refusal.Error()
+		}
+	}
+	switch {
+	case errors.As(err, new(*logstore.DiskFullError)):
+		return wire.QuotaExceeded, "the broker's disk is full"
+	case errors.As(err, new(*logstore.LimitError)):
+		return wire.QuotaExceeded, "the session is too large to store"
+	case errors.As(err, new(*logstore.UnavailableError)), errors.As(err, new(*logstore.UnknownOutcomeError)):
+		return wire.UseAnotherServer, "this node is not in touch with a majority of its cluster"
+	}
+	return wire.UnspecifiedError, "the broker has failed; its log says why"
+}
+
+// connackCode replaces the codes that CONNACK lacks, or that clients take for a redirection.
+func connackCode(code wire.Code) wire.Code {
+	if code == wire.UseAnotherServer || !code.AllowedIn(wire.CONNACK) {
+		return wire.ServerUnavailable
+	}
+	return code
+}
+
+// disconnectCode replaces the codes of a failed login, which DISCONNECT lacks.
+func disconnectCode(code wire.Code) wire.Code {
+	if !code.AllowedIn(wire.DISCONNECT) {
+		return wire.NotAuthorized
+	}
+	return code
+}
+
+// reasonString returns a text as the only property of a short packet, if the client accepts that.
+func (c *connection) reasonString(text string) wire.Properties {
+	const framing = 16
+	if framing+len(text) > c.packetMax || !wire.ValidString([]byte(text)) {
+		return nil
+	}
+	return wire.Properties(nil).AddString(wire.ReasonString, text)
+}

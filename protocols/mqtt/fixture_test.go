@@ -1,0 +1,190 @@
+package mqtt
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"net"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/vfs"
+	"github.com/polylog-broker/polylog/viewlayer/exchange"
+	"github.com/polylog-broker/polylog/viewlayer/queue/sameorder"
+	"github.com/polylog-broker/polylog/viewlayer/session"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// broker is a server with everything below it, on a disk in memory. It runs in a bubble of
+// testing/synctest, so a test can wait until nothing more happens, and the clock is exact.
+type broker struct {
+	t *testing.T
+	setup
+	store    *logstore.Store
+	topics   *topic.Catalog
+	sessions *session.View
+	server   *Server
+	stop     func()
+}
+
+type setup struct {
+	disk    *vfs.Mem
+	order   logstore.Sequencer
+	options Options
+	view    session.Options
+}
+
+// scene runs a test with one broker.
+func scene(t *testing.T, f func(*testing.T, *broker), changes ...func(*setup)) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) { f(t, newBroker(t, changes...)) })
+}
+
+func newBroker(t *testing.T, changes ...func(*setup)) *broker {
+	b := &broker{t: t, setup: setup{disk: vfs.NewMem(), options: Options{Anonymous: AnonymousLocal}}}
+	for _, change := range changes {
+		change(&b.setup)
+	}
+	b.start()
+	return b
+}
+
+// cluster is three brokers that follow one order.
+type cluster struct {
+	nodes []*broker
+	order *sameorder.Order
+	dead  sync.Map // by the nodes' names
+}
+
+func newCluster(t *testing.T) *cluster {
+	c := &cluster{order: sameorder.New()}
+	for _, name := range []string{"n0", "n1", "n2"} {
+		c.nodes = append(c.nodes, newBroker(t, func(s *setup) {
+			s.order, s.view.Node, s.view.Epoch = c.order, name, 1
+			s.view.Dead = func(node string, _ uint64) bool {
+				_, dead := c.dead.Load(node)
+				return dead
+			}
+		}))
+	}
+	return c
+}
+
+func (b *broker) start() {
+	store, err := logstore.Open(logstore.Options{Dir: "log", FS: b.disk, SegmentBytes: 1 << 20, Sequencer: b.order})
+	must(b.t, err)
+	newID := func() topic.ID { return topic.ID([]byte(rand.Text())) }
+	b.store, b.topics = store, topic.Open(topic.Options{Store: store, Now: time.Now, NewID: newID})
+	v, o := b.view, b.options
+	v.Router, err = exchange.Open(b.t.Context(), exchange.Options{Topics: b.topics, NewID: newID})
+	must(b.t, err)
+	v.Topics, v.NewID, v.Logf = b.topics, rand.Text, b.t.Logf
+	v.Now, v.After, v.Go = time.Now, time.After, func(f func()) { go f() }
+	o.Sessions, o.Auth, o.Version, o.Logf = session.Open(v), users{}, "test", b.t.Logf
+	server := New(o)
+	b.sessions, b.server = o.Sessions, server
+
+	ctx, cancel := context.WithCancel(context.Background())
+	go func() {
+		for ctx.Err() == nil {
+			next, _ := o.Sessions.Sweep() // it fails while a test has cut the order
+			select {
+			case <-ctx.Done():
+			case <-time.After(next):
+			}
+		}
+	}()
+	// The store closes first, so the connections end as in a crash: they write nothing more.
+	b.stop = sync.OnceFunc(func() {
+		cancel()
+		must(b.t, store.Close())
+		o.Sessions.Close()
+		_ = server.Drain(ctx)
+	})
+	b.t.Cleanup(b.stop)
+}
+
+// cutPower restarts the broker with only what it had synced.
+func (b *broker) cutPower() {
+	disk := b.disk.Snapshot().Crash(vfs.CrashPlan{})
+	b.stop()
+	b.disk = disk
+	b.start()
+}
+
+// keys returns the keys of package session that have a prefix.
+func (b *broker) keys(prefix string) (keys []string) {
+	synctest.Wait()
+	b.store.Scan("m/"+prefix, func(key string, _ []byte) bool {
+		keys = append(keys, key)
+		return true
+	})
+	return keys
+}
+
+func (b *broker) expectNoKeys() {
+	b.t.Helper()
+	if keys := b.keys(""); len(keys) > 0 {
+		b.t.Fatalf("keys are left: %q", keys)
+	}
+}
+
+// trim removes all records of a topic, as retention would.
+func (b *broker) trim(name string) {
+	t, err := b.topics.Find("/", name)
+	must(b.t, err)
+	_, end, _ := b.store.Bounds(t.Shards[0])
+	_, err = b.store.Commit(b.t.Context(), logstore.Txn{Do: []logstore.Op{logstore.TrimBefore(t.Shards[0], end)}})
+	must(b.t, err)
+}
+
+// pipe returns a connection to the broker that appears to come from an address.
+func (b *broker) pipe(from net.IP) net.Conn {
+	near, far := net.Pipe()
+	go b.server.Handle(addressed{far, from})
+	b.t.Cleanup(func() { near.Close() })
+	return near
+}
+
+type addressed struct {
+	net.Conn
+	from net.IP
+}
+
+func (a addressed) RemoteAddr() net.Addr { return &net.TCPAddr{IP: a.from} }
+
+// users admits "ann" with the password "secret" to the vhosts "/" and "other".
+type users struct{}
+
+func (users) Password(user string) (string, bool) { return "secret", user == "ann" }
+
+func (users) Login(user, password string, _ net.Addr) error {
+	if user != "ann" || password != "secret" {
+		return errors.New("wrong")
+	}
+	return nil
+}
+
+func (users) OpenVhost(_, vhost string) error {
+	if vhost != "/" && vhost != "other" {
+		return errors.New("refused")
+	}
+	return nil
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func equal[T comparable](t *testing.T, what string, got, want T) {
+	t.Helper()
+	if got != want {
+		t.Fatalf("%s: got %v, want %v", what, got, want)
+	}
+}

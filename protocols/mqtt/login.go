@@ -1,0 +1,50 @@
+package mqtt
+
+import (
+	"net"
+	"strings"
+
+	"github.com/polylog-broker/polylog/protocols/mqtt/wire"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// account is who a client is. The user of an anonymous client is empty.
+type account struct{ vhost, user string }
+
+// parseAccount reads a user name, which may be "vhost:user" as in RabbitMQ.
+func parseAccount(name string) account {
+	if i := strings.LastIndexByte(name, ':'); i >= 0 {
+		return account{name[:i], name[i+1:]}
+	}
+	return account{topic.DefaultNamespace, name}
+}
+
+// login authenticates a new client, and sets its account.
+func (c *connection) login(p *wire.Connect, ack *wire.Connack) error {
+	if method, found := p.Properties.Bytes(wire.AuthenticationMethod); found {
+		c.method = string(method)
+		proof, err := c.authenticate(p.Properties)
+		ack.Properties = append(ack.Properties, proof...)
+		return err
+	}
+	c.account = parseAccount(string(p.UserName))
+	if len(p.UserName) > 0 || len(p.Password) > 0 {
+		return c.admit(c.account, string(p.Password))
+	}
+	remote, isTCP := c.conn.RemoteAddr().(*net.TCPAddr)
+	if a := c.server.opts.Anonymous; a == AnonymousAll || a == AnonymousLocal && isTCP && remote.IP.IsLoopback() {
+		return nil
+	}
+	return wire.Errorf(wire.NotAuthorized, "a user name is needed (see the broker's key mqtt.anonymous)")
+}
+
+func (c *connection) admit(a account, password string) error {
+	users := c.server.opts.Auth
+	if err := users.Login(a.user, password, c.conn.RemoteAddr()); err != nil {
+		return wire.Errorf(wire.BadUserNameOrPassword, "%v", err)
+	}
+	if users.OpenVhost(a.user, a.vhost) != nil {
+		return wire.Errorf(wire.NotAuthorized, "user %q has no access to vhost %.255q", a.user, a.vhost)
+	}
+	return nil
+}

@@ -1,0 +1,145 @@
+package mqtt
+
+import (
+	"bytes"
+	"errors"
+	"sync"
+
+	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/protocols/mqtt/wire"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/session"
+)
+
+const (
+	aliasesMax = 64   // topic aliases in each direction
+	batchMax   = 1024 // packets in one transaction
+)
+
+// batch is the PUBLISH and PUBREL packets of one read. They point into the read buffer.
+type batch struct {
+	packets []session.Incoming
+	user    []record.RecordHeader
+}
+
+var batches = sync.Pool{New: func() any { return new(batch) }}
+
+// gather adds an empty packet to the connection's batch.
+func (c *connection) gather() (*session.Incoming, error) {
+	if c.batch != nil && len(c.batch.packets) == batchMax {
+		if err := c.flush(); err != nil {
+			return nil, err
+		}
+	}
+	if c.batch == nil {
+		c.batch = batches.Get().(*batch)
+	}
+	c.batch.packets = append(c.batch.packets, session.Incoming{})
+	return &c.batch.packets[len(c.batch.packets)-1], nil
+}
+
+func (c *connection) publish(f wire.Frame) error {
+	var p wire.Publish
+	if err := p.Decode(f); err != nil {
+		return err
+	}
+	if len(p.Properties) > propertiesMax {
+		return wire.Errorf(wire.PacketTooLarge, "the properties of a message have at most %d bytes", propertiesMax)
+	}
+	if err := c.resolveAlias(&p); err != nil {
+		return err
+	}
+	in, err := c.gather()
+	if err != nil {
+		return err
+	}
+	in.PacketID = p.PacketID
+	in.Message = message.MQTT{Topic: p.Topic, Payload: p.Payload, QoS: p.QoS, Retain: p.Retain}
+	c.batch.user = readProperties(p.Properties, &in.Message, c.batch.user)
+	return nil
+}
+
+func (c *connection) resolveAlias(p *wire.Publish) error {
+	switch alias, found := p.Properties.Int(wire.TopicAlias); {
+	case !found:
+	case alias == 0 || alias > aliasesMax:
+		return wire.Errorf(wire.TopicAliasInvalid, "a topic alias is 1 to %d, not %d", aliasesMax, alias)
+	case len(p.Topic) == 0:
+		if p.Topic = c.aliases[alias]; p.Topic == nil {
+			return wire.Errorf(wire.ProtocolError, "topic alias %d is not defined", alias)
+		}
+	case !bytes.Equal(c.aliases[alias], p.Topic):
+		if c.aliases == nil {
+			c.aliases = map[uint32][]byte{}
+		}
+		c.aliases[alias] = bytes.Clone(p.Topic)
+	}
+	return nil
+}
+
+// flush stores the batch and acknowledges its packets.
+func (c *connection) flush() error {
+	b := c.batch
+	if b == nil {
+		return nil
+	}
+	err := c.session.Load().Publish(b.packets)
+	out := c.out.Begin()
+	for i := 0; i < len(b.packets) && err == nil; i++ {
+		out, err = c.appendAnswer(out, &b.packets[i])
+	}
+	c.out.End(out)
+	clear(b.packets)
+	clear(b.user)
+	c.batch, b.packets, b.user = nil, b.packets[:0], b.user[:0]
+	batches.Put(b)
+	return err
+}
+
+// appendAnswer appends the acknowledgement of a packet. It returns a refusal that no
+// acknowledgement can carry, which ends the connection.
+func (c *connection) appendAnswer(out []byte, in *session.Incoming) ([]byte, error) {
+	ack := wire.Ack{Type: wire.PUBACK, PacketID: in.PacketID}
+	switch {
+	case in.Release:
+		ack.Type = wire.PUBCOMP
+	case in.Message.QoS == 0:
+		return out, in.Err
+	case in.Err != nil && (c.decoder.Version != wire.V5 || errors.Is(in.Err, session.ErrReceiveMaximum)):
+		return out, in.Err
+	case in.Message.QoS == 2:
+		ack.Type = wire.PUBREC
+	}
+	if in.Err != nil {
+		var text string
+		if ack.Code, text = explain(in.Err); c.explainAcks {
+			ack.Properties = c.reasonString(text)
+		}
+	}
+	return ack.Append(out, c.decoder.Version), nil
+}
+
+// acknowledge handles PUBACK, PUBREC, PUBREL and PUBCOMP.
+func (c *connection) acknowledge(f wire.Frame) error {
+	var p wire.Ack
+	if err := p.Decode(f); err != nil {
+		return err
+	}
+	switch s := c.session.Load(); {
+	case p.Type == wire.PUBACK:
+		s.Acknowledged(p.PacketID)
+	case p.Type == wire.PUBCOMP:
+		s.Completed(p.PacketID)
+	case p.Type == wire.PUBREL:
+		in, err := c.gather()
+		if err != nil {
+			return err
+		}
+		in.PacketID, in.Release = p.PacketID, true
+	case p.Code.Failed():
+		s.Refused(p.PacketID)
+	case s.Received(p.PacketID) != nil:
+		c.write(&wire.Ack{Type: wire.PUBREL, PacketID: p.PacketID, Code: wire.PacketIdentifierNotFound})
+	}
+	return nil
+}

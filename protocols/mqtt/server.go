@@ -1,0 +1,104 @@
+package mqtt
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"net"
+	"sync/atomic"
+	"time"
+
+	"github.com/polylog-broker/polylog/protocols/stream"
+	"github.com/polylog-broker/polylog/viewlayer/session"
+)
+
+// Authenticator knows the users.
+type Authenticator interface {
+	// Login checks a user's password, and whether the user may come from this address.
+	Login(user, password string, remote net.Addr) error
+	// OpenVhost checks that a user who has logged in may use a vhost.
+	OpenVhost(user, vhost string) error
+	// Password returns a user's password, for SCRAM. It reports false if only a hash is known.
+	Password(user string) (string, bool)
+}
+
+// Anonymous says which clients may connect without a user name.
+type Anonymous string
+
+// Any other value admits none.
+const (
+	AnonymousLocal Anonymous = "local" // those on this machine
+	AnonymousAll   Anonymous = "all"
+)
+
+// Options are what a Server is made of.
+type Options struct {
+	Sessions  *session.View
+	Auth      Authenticator
+	Anonymous Anonymous
+	Limits    Limits
+	Version   string // of the broker
+	Logf      func(format string, args ...any)
+}
+
+// Limits bound what a client may ask for. Zero stands for the default.
+type Limits struct {
+	PacketMax        int           // bytes; default 16 MiB
+	ReceiveMax       int           // unacknowledged publishes of a client; default 1024
+	KeepAliveMax     time.Duration // for version 5, which can be told; default: no limit
+	SessionExpiryMax time.Duration // default: no limit
+	ConnectTimeout   time.Duration // default 10 s
+	WriteTimeout     time.Duration // default 1 min
+}
+
+// Server serves the connections that it is handed. Its methods may be called from any goroutine.
+type Server struct {
+	opts    Options
+	roster  *stream.Roster[*connection]
+	started time.Time
+	secret  string // makes the salts of SCRAM
+
+	refused, violations, silent, bytesRead, bytesWritten atomic.Int64
+}
+
+// New returns a server. Its owner calls PublishSystem regularly.
+func New(o Options) *Server {
+	l := &o.Limits
+	l.PacketMax, l.ReceiveMax = cmp.Or(l.PacketMax, 16<<20), cmp.Or(l.ReceiveMax, 1024)
+	l.ConnectTimeout, l.WriteTimeout = cmp.Or(l.ConnectTimeout, 10*time.Second), cmp.Or(l.WriteTimeout, time.Minute)
+	return &Server{opts: o, roster: stream.NewRoster[*connection](), started: time.Now(), secret: rand.Text()}
+}
+
+// Handle serves a connection until it ends, and closes it. A read deadline that passes must leave
+// the connection usable.
+func (s *Server) Handle(conn net.Conn) {
+	c := newConnection(s, conn)
+	if !s.roster.Enter(c) {
+		c.cut()
+		return
+	}
+	defer s.roster.Leave(c)
+	c.end(c.serve())
+}
+
+// Drain disconnects all clients, and cuts off those that are left when ctx ends.
+func (s *Server) Drain(ctx context.Context) error {
+	return s.roster.Drain(ctx, func(c *connection) { c.Disconnect(errShuttingDown) }, (*connection).cut)
+}
+
+// Figures are what the server and its sessions have done since the start.
+type Figures struct {
+	session.Figures
+	Refused                 int64 // CONNECT packets
+	Violations              int64 // connections ended for a malformed packet or a protocol error
+	KeepAlivesMissed        int64
+	BytesRead, BytesWritten int64
+}
+
+// Figures returns the server's figures.
+func (s *Server) Figures() Figures {
+	return Figures{
+		Figures: s.opts.Sessions.Figures(), Refused: s.refused.Load(), Violations: s.violations.Load(),
+		KeepAlivesMissed: s.silent.Load(), BytesRead: s.bytesRead.Load(), BytesWritten: s.bytesWritten.Load(),
+	}
+}

@@ -1,0 +1,76 @@
+package mqtt
+
+import (
+	"strings"
+
+	"github.com/polylog-broker/polylog/protocols/mqtt/wire"
+	"github.com/polylog-broker/polylog/viewlayer/session"
+)
+
+func (c *connection) subscribe(f wire.Frame) error {
+	var p wire.Subscribe
+	if err := p.Decode(f); err != nil {
+		return err
+	}
+	id, _ := p.Properties.Int(wire.SubscriptionIdentifier)
+	wishes := make([]session.Subscription, len(p.Subscriptions))
+	for i, w := range p.Subscriptions {
+		wishes[i] = session.Subscription{
+			Filter: string(w.Filter), ID: id, QoS: w.QoS, NoLocal: w.NoLocal,
+			RetainAsPublished: w.RetainAsPublished, RetainHandling: session.RetainHandling(w.RetainHandling),
+		}
+	}
+	s := c.session.Load()
+	outcomes, err := s.Subscribe(wishes)
+	if err != nil {
+		return err
+	}
+	ack := wire.Suback{PacketID: p.PacketID, Codes: make([]wire.Code, len(wishes))}
+	for i, o := range outcomes {
+		if ack.Codes[i] = wire.Code(wishes[i].QoS); o.Err != nil {
+			ack.Codes[i], _ = explain(o.Err)
+		}
+	}
+	if err := c.writeWithin(&ack); err != nil {
+		return err
+	}
+	s.Resume()
+	for i, o := range outcomes {
+		if o.Retained && strings.HasPrefix(wishes[i].Filter, "$SYS/") {
+			s.Announce(c.server.systemMessages(), wishes[i].Filter)
+		}
+	}
+	return nil
+}
+
+func (c *connection) unsubscribe(f wire.Frame) error {
+	var p wire.Unsubscribe
+	if err := p.Decode(f); err != nil {
+		return err
+	}
+	filters := make([]string, len(p.Filters))
+	for i, filter := range p.Filters {
+		filters[i] = string(filter)
+	}
+	refusals, err := c.session.Load().Unsubscribe(filters)
+	if err != nil {
+		return err
+	}
+	ack := wire.Unsuback{PacketID: p.PacketID, Codes: make([]wire.Code, len(filters))}
+	for i, refusal := range refusals {
+		if refusal != nil {
+			ack.Codes[i], _ = explain(refusal)
+		}
+	}
+	return c.writeWithin(&ack)
+}
+
+// writeWithin writes an answer, unless it is larger than the client accepts.
+func (c *connection) writeWithin(p packet) error {
+	b := p.Append(nil, c.decoder.Version)
+	if len(b) > c.packetMax {
+		return wire.Errorf(wire.PacketTooLarge, "the answer exceeds the client's maximum packet size")
+	}
+	c.out.Write(b)
+	return nil
+}
