@@ -128,7 +128,7 @@ func TestSecondProcessOnTheSameDataIsRefused(t *testing.T) {
 	must(t, err)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	text, err := exec.CommandContext(ctx, binary, "serve", "--data", b.Dir, "--amqp", "127.0.0.1:0", "--kafka", "", "--http", "").CombinedOutput()
+	text, err := exec.CommandContext(ctx, binary, "serve", "--data", b.Dir, "--amqp", "127.0.0.1:0", "--kafka", "", "--mqtt", "", "--http", "").CombinedOutput()
 	var exit *exec.ExitError
 	if !errors.As(err, &exit) || exit.ExitCode() != 1 || !strings.Contains(string(text), "in use") || !strings.Contains(string(text), b.Dir) {
 		t.Errorf("the second process ended with %v and said\n%s\nexpected exit status 1 and a message that names the directory", err, text)

@@ -57,6 +57,9 @@ func (g *Gateway) Close() error {
 	g.stopLoops()
 	ctx, cancel := context.WithTimeout(context.Background(), lingering)
 	defer cancel()
+	if v := g.views; v != nil && v.sessions != nil {
+		v.sessions.Close() // first, so that no connection or loop goes on waiting for the log
+	}
 	cut, cutNow := context.WithCancel(ctx)
 	cutNow()
 	for _, f := range g.fronts {

@@ -4,24 +4,23 @@ import "github.com/polylog-broker/polylog/gateway/metrics"
 
 // makeFronts makes the front-ends that are to be served.
 func (g *Gateway) makeFronts() (err error) {
-	for _, l := range g.plan.listeners {
-		f := front{protocol: l.protocol}
-		switch l.protocol {
+	for _, l := range g.listeners {
+		f := front{protocol: l.name}
+		switch l.name {
 		case "amqp":
 			g.amqp, err = g.newAMQP()
 			f.frontEnd = g.amqp
 		case "kafka":
 			g.kafka = g.newKafka()
 			f.frontEnd = g.kafka
+		case "mqtt":
+			g.mqtt = g.newMQTT()
+			f.frontEnd = g.mqtt
 		}
 		if err != nil {
 			return err
 		}
-		for _, at := range g.listeners {
-			if at.name == l.protocol {
-				at.serve = f.frontEnd
-			}
-		}
+		l.serve = f.frontEnd
 		g.fronts = append(g.fronts, f)
 	}
 	return nil
@@ -45,6 +44,9 @@ func (g *Gateway) snapshot() *metrics.Snapshot {
 	if g.kafka != nil {
 		f := g.kafka.Figures()
 		s.Kafka = &f
+	}
+	if g.mqtt != nil {
+		s.MQTT = new(g.mqtt.Figures())
 	}
 	if g.node != nil {
 		f := g.node.Figures()

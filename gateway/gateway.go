@@ -23,6 +23,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 	"github.com/polylog-broker/polylog/protocols/amqp"
 	"github.com/polylog-broker/polylog/protocols/kafka"
+	"github.com/polylog-broker/polylog/protocols/mqtt"
 )
 
 // Options are what a Gateway is made of.
@@ -51,6 +52,7 @@ type Gateway struct {
 	fronts    []front
 	amqp      *amqp.Server  // nil if it is off
 	kafka     *kafka.Server // likewise
+	mqtt      *mqtt.Server  // nil if it is off
 	httpLn    net.Listener
 	admin     *admin.Server
 
@@ -115,7 +117,7 @@ func (g *Gateway) serveHTTP() {
 	if g.httpLn != nil {
 		a := g.Addresses()
 		g.admin = admin.Start(g.httpLn, admin.Options{
-			About:   admin.About{Version: g.opts.Version, Node: g.opts.Config.Node, AMQP: a["amqp"], Kafka: a["kafka"]},
+			About:   admin.About{Version: g.opts.Version, Node: g.opts.Config.Node, AMQP: a["amqp"], Kafka: a["kafka"], MQTT: a["mqtt"]},
 			Metrics: g.metricsHandler(), Health: g.health, Ready: g.ready, Pprof: g.plan.http.pprof, Logf: printer(g.log, "http"), Cluster: g.clusterHandler(),
 		})
 	}
@@ -263,7 +265,7 @@ func onlyHere(a net.Addr) bool {
 	return is && t.IP.IsLoopback()
 }
 
-// Addresses returns where each protocol ("amqp", "kafka", "http") is served: as it really is, also when port 0 was asked for.
+// Addresses returns where each protocol ("amqp", "kafka", "mqtt", "http") is served: as it really is, also when port 0 was asked for.
 func (g *Gateway) Addresses() map[string]string {
 	a := map[string]string{}
 	for _, l := range g.listeners {

@@ -45,7 +45,7 @@ type settings map[string]string
 // configure makes a configuration of free ports and a directory of the test's own, with some keys set.
 func configure(t *testing.T, s settings) *config.Config {
 	t.Helper()
-	keys := settings{"data": filepath.Join(t.TempDir(), "data"), "amqp.listen": "127.0.0.1:0", "kafka.listen": "127.0.0.1:0", "http.listen": "127.0.0.1:0"}
+	keys := settings{"data": filepath.Join(t.TempDir(), "data"), "amqp.listen": "127.0.0.1:0", "kafka.listen": "127.0.0.1:0", "mqtt.listen": "127.0.0.1:0", "http.listen": "127.0.0.1:0"}
 	for k, v := range s {
 		keys[k] = v
 	}
@@ -351,7 +351,7 @@ func TestSilentClientsHoldUpNobody(t *testing.T) {
 
 func TestFrontEndsThatAreOffAreNotThere(t *testing.T) {
 	t.Parallel()
-	b := launch(t, Options{Config: configure(t, settings{"amqp.listen": "", "kafka.listen": ""})})
+	b := launch(t, Options{Config: configure(t, settings{"amqp.listen": "", "kafka.listen": "", "mqtt.listen": ""})})
 	a := b.Addresses()
 	if len(a) != 1 || a["http"] == "" {
 		t.Errorf("addresses are %v", a)

@@ -8,8 +8,10 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/protocols/amqp"
 	"github.com/polylog-broker/polylog/protocols/kafka"
+	"github.com/polylog-broker/polylog/protocols/mqtt"
 	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
+	"github.com/polylog-broker/polylog/viewlayer/session"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -26,6 +28,8 @@ type plan struct {
 	producers group.ProducerOptions
 	amqp      amqp.Options
 	kafka     kafka.Options
+	mqtt      mqtt.Options
+	sessions  session.Options
 	advertise string
 	users     []config.User
 	vhosts    []string
@@ -38,6 +42,10 @@ type listenerPlan struct {
 	protocol, addr, source string
 	most                   int64 // connections
 }
+
+// isOptional reports whether the broker starts without this socket if it cannot be bound. Another
+// node or broker may have MQTT's port, and that must not stop a broker that was not asked for MQTT.
+func (l listenerPlan) isOptional() bool { return l.protocol == "mqtt" && l.source == "the default" }
 
 type httpPlan struct {
 	addr, source string
@@ -60,6 +68,8 @@ func newPlan(c *config.Config) *plan {
 		most:      int64(c.Limits.Connections),
 		amqp:      amqpOptions(c),
 		kafka:     kafkaOptions(c),
+		mqtt:      mqttOptions(c),
+		sessions:  sessionOptions(c),
 		advertise: c.Kafka.Advertise,
 		users:     c.Users,
 		vhosts:    c.Vhosts,
@@ -69,6 +79,7 @@ func newPlan(c *config.Config) *plan {
 	for _, l := range []listenerPlan{
 		{"amqp", c.AMQP.Listen, c.Source("amqp.listen"), int64(c.AMQP.Connections)},
 		{"kafka", c.Kafka.Listen, c.Source("kafka.listen"), int64(c.Kafka.Connections)},
+		{"mqtt", c.MQTT.Listen, c.Source("mqtt.listen"), int64(c.MQTT.Connections)},
 	} {
 		if l.addr != "" {
 			p.listeners = append(p.listeners, l)

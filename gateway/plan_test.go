@@ -14,7 +14,7 @@ import (
 
 // elsewhere are the keys that do not act through the plan, with the test that shows that they act.
 var elsewhere = map[string]string{
-	"log.level": "TestLogIsWrittenAsConfigured", "log.format": "TestLogIsWrittenAsConfigured", "mqtt.listen": "of package config: only empty is allowed",
+	"log.level": "TestLogIsWrittenAsConfigured", "log.format": "TestLogIsWrittenAsConfigured",
 }
 
 // others are values that are not the defaults.
@@ -32,6 +32,9 @@ var others = settings{
 	"group.offsets_retention": "0s", "retention.time": "0s", "retention.bytes": "31KiB", "retention.tombstones": "32s", "retention.interval": "33s", "shutdown.timeout": "34s",
 	"cluster.listen": "127.0.0.1:5", "cluster.advertise": "there:6", "cluster.seeds": "there:7,there:8", "cluster.name": "other", "cluster.secret": "other", "cluster.nats": "nats://there:9",
 	"cluster.replicas": "5", "cluster.stream_bytes": "65MiB", "cluster.backlog_bytes": "2MiB", "cluster.gone_after": "35s",
+	"mqtt.listen": ":10", "mqtt.anonymous": "all", "mqtt.connections": "40", "mqtt.partitions": "41", "mqtt.packet_max": "42KiB", "mqtt.receive_max": "43",
+	"mqtt.in_flight": "44", "mqtt.subscriptions_max": "45", "mqtt.qos0_backlog": "46", "mqtt.keep_alive_max": "47s", "mqtt.session_expiry_max": "48s",
+	"mqtt.connect_timeout": "49s", "mqtt.write_timeout": "50s",
 	"vhosts": "[/, other]", "users": "[{name: other, password: x}]",
 }
 
@@ -70,6 +73,7 @@ func TestEveryBoundOfTheCodeHasAKey(t *testing.T) {
 	p := newPlan(config.Default())
 	for name, options := range map[string]any{
 		"logstore": p.store, "topic": p.topics, "group": p.groups, "producers": p.producers, "kafka": p.kafka.Limits, "amqp": p.amqp.Limits, "cluster": p.cluster,
+		"mqtt": p.mqtt.Limits, "sessions": p.sessions.Limits,
 	} {
 		v := reflect.ValueOf(options)
 		for i := range v.NumField() {

@@ -41,16 +41,23 @@ func (b *binder) err() error {
 
 // openSockets listens, and accepts nothing yet.
 func (g *Gateway) openSockets() error {
-	var b binder
+	var required, optional binder
 	for _, p := range g.plan.listeners {
+		b := &required
+		if p.isOptional() {
+			b = &optional
+		}
 		if ln := b.listen(p.protocol, p.addr, p.source); ln != nil {
 			g.listeners = append(g.listeners, &listener{
 				name: p.protocol, ln: ln, log: g.log.Named(p.protocol), now: g.now, own: room{max: p.most}, all: g.all,
 			})
 		}
 	}
-	g.httpLn = b.listen("http", g.plan.http.addr, g.plan.http.source)
-	return b.err()
+	g.httpLn = required.listen("http", g.plan.http.addr, g.plan.http.source)
+	if err := optional.err(); err != nil && required.err() == nil {
+		g.log.Warn("starting without MQTT: " + err.Error())
+	}
+	return required.err()
 }
 
 // checkClusterPort fails if the embedded NATS server could not listen. That server starts before
@@ -66,7 +73,9 @@ func checkClusterPort(c *config.Config, p *plan) error {
 		return nil
 	}
 	for _, l := range p.listeners {
-		try(l.protocol, l.addr, l.source)
+		if !l.isOptional() {
+			try(l.protocol, l.addr, l.source)
+		}
 	}
 	try("http", p.http.addr, p.http.source)
 	return b.err()

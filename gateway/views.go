@@ -12,15 +12,17 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
+	"github.com/polylog-broker/polylog/viewlayer/session"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // views are what the log's content means to clients.
 type views struct {
-	topics *topic.Catalog
-	queues *queue.View
-	router *exchange.Router
-	groups *group.Coordinator
+	topics   *topic.Catalog
+	queues   *queue.View
+	router   *exchange.Router
+	groups   *group.Coordinator
+	sessions *session.View
 	// producers are those of Kafka that may send a batch twice.
 	producers *group.Producers
 	wake      chan struct{} // has a value when the groups' timers are due earlier than they said
@@ -72,6 +74,7 @@ func (g *Gateway) openViews(ctx context.Context) (err error) {
 	if v.producers, err = group.NewProducers(p); err != nil {
 		return fmt.Errorf("producers: %w", err)
 	}
+	g.openSessions()
 	return nil
 }
 

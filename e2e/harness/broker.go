@@ -27,8 +27,8 @@ type Options struct {
 
 // Broker is a polylog process with its addresses and its data. One goroutine at a time may start, stop, kill or restart it; the addresses never change.
 type Broker struct {
-	AMQP, Kafka, HTTP string // addresses, host:port
-	Dir               string // data directory
+	AMQP, Kafka, MQTT, HTTP string // addresses, host:port
+	Dir                     string // data directory
 
 	Name    string // in a cluster, the node's
 	Cluster string // in a cluster, where the other nodes reach it
@@ -69,12 +69,12 @@ func Launch(o Options) (*Broker, error) {
 	if b.Dir == "" {
 		b.Dir = filepath.Join(temp, "data")
 	}
-	for _, a := range []*string{&b.AMQP, &b.Kafka, &b.HTTP} {
+	for _, a := range []*string{&b.AMQP, &b.Kafka, &b.MQTT, &b.HTTP} {
 		if *a, err = FreeAddress(); err != nil {
 			return nil, errors.Join(err, os.RemoveAll(temp))
 		}
 	}
-	b.args = append([]string{binary, "serve", "--data", b.Dir, "--amqp", b.AMQP, "--kafka", b.Kafka, "--http", b.HTTP}, o.Args...)
+	b.args = append([]string{binary, "serve", "--data", b.Dir, "--amqp", b.AMQP, "--kafka", b.Kafka, "--mqtt", b.MQTT, "--http", b.HTTP}, o.Args...)
 	if err := b.Start(); err != nil {
 		return nil, errors.Join(err, os.RemoveAll(temp))
 	}

@@ -114,14 +114,14 @@ func (c *Cluster) node(name string, p place, address string) (*Broker, error) {
 		b.prefix = []string{"ip", "netns", "exec", p.space}
 		b.env = append(b.env, "POLYLOG_USERS=[{name: guest, password: guest, loopback_only: false}]") // the test comes from elsewhere
 	}
-	for _, a := range []*string{&b.AMQP, &b.Kafka, &b.HTTP} {
+	for _, a := range []*string{&b.AMQP, &b.Kafka, &b.MQTT, &b.HTTP} {
 		if *a, _, err = freeAddressOf(p.client); err != nil {
 			return nil, err
 		}
 	}
 	b.args = append([]string{
 		binary, "serve", "--node", name, "--data", b.Dir, "--cluster", address, "--seeds", strings.Join(c.Seeds, ","),
-		"--amqp", b.AMQP, "--kafka", b.Kafka, "--http", b.HTTP,
+		"--amqp", b.AMQP, "--kafka", b.Kafka, "--mqtt", b.MQTT, "--http", b.HTTP,
 	}, c.options.Args...)
 	return b, nil
 }

@@ -34,7 +34,11 @@ func launchSpread(o Options, nodes int) (*Broker, error) {
 	}
 	b := c.Nodes[0]
 	b.cluster = c
-	for _, at := range []func(*Broker) *string{func(b *Broker) *string { return &b.AMQP }, func(b *Broker) *string { return &b.Kafka }} {
+	for _, at := range []func(*Broker) *string{
+		func(b *Broker) *string { return &b.AMQP },
+		func(b *Broker) *string { return &b.Kafka },
+		func(b *Broker) *string { return &b.MQTT },
+	} {
 		s := &spread{}
 		for _, n := range c.Nodes {
 			s.to = append(s.to, *at(n))

@@ -9,8 +9,8 @@ import (
 
 // About describes the broker on the first page.
 type About struct {
-	Version, Node string
-	AMQP, Kafka   string // listening addresses; empty if the protocol is off
+	Version, Node     string
+	AMQP, Kafka, MQTT string // listening addresses; empty if the protocol is off
 }
 
 const indexHead = `<!doctype html>
@@ -24,7 +24,7 @@ body { max-width: 42rem; margin: 3rem auto; padding: 0 1rem }
 th { padding-right: 2rem; text-align: left }
 </style>
 <h1>Polylog</h1>
-<p>A message broker that serves AMQP 0-9-1 and Kafka from one log.
+<p>A message broker that serves AMQP 0-9-1, Kafka and MQTT from one log.
 This port serves metrics and health checks. It has no management interface.</p>
 <table>
 `
@@ -49,6 +49,7 @@ func index(o Options) http.HandlerFunc {
 		row("State", state)
 		row("AMQP", o.About.AMQP)
 		row("Kafka", o.About.Kafka)
+		row("MQTT", o.About.MQTT)
 		link("metrics", "metrics for Prometheus")
 		link("healthz", "200 while the log takes writes")
 		link("readyz", "200 while clients are served")

@@ -98,6 +98,15 @@ func (us *Users) Login(name, password string, remote net.Addr) error {
 	return nil
 }
 
+// Password returns a user's password, for a challenge that the client answers without sending it. It
+// reports false if there is no such user, or the configuration has only a hash.
+func (us *Users) Password(name string) (string, bool) {
+	if u := us.byName[name]; u != nil && u.PasswordHash == "" {
+		return u.Password, true
+	}
+	return "", false
+}
+
 // proves reports whether the password is the user's.
 func (us *Users) proves(u *user, password string) bool {
 	d := us.digest(password)

@@ -19,8 +19,8 @@ func serveCommand() Command {
 		Usage: `polylog serve [flags]
 
 Runs the broker until it is told to stop. It needs no configuration: by default the log is in ./data, AMQP is served on port 5672 to
-everybody (the user guest with the password guest may log in from this machine only), Kafka on port 9092 and metrics and health on port
-15672 to this machine.
+everybody (the user guest with the password guest may log in from this machine only), Kafka on port 9092, MQTT on port 1883 and
+metrics and health on port 15672 to this machine.
 
 'polylog config -example' prints every key of the configuration file. The environment variable POLYLOG_AMQP_LISTEN sets the key
 amqp.listen, and so on; --set amqp.listen=... does too, and a flag of its own if there is one. Flags win over variables, variables over

@@ -75,7 +75,7 @@ type process struct {
 func serveProcess(t *testing.T, dir string, args ...string) *process {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "addresses")
-	args = append([]string{"serve", "--data", dir, "--amqp", "127.0.0.1:0", "--kafka", "127.0.0.1:0", "--http", "127.0.0.1:0", "--addresses", file}, args...)
+	args = append([]string{"serve", "--data", dir, "--amqp", "127.0.0.1:0", "--kafka", "127.0.0.1:0", "--mqtt", "", "--http", "127.0.0.1:0", "--addresses", file}, args...)
 	p := &process{t: t, cmd: exec.Command(build(t), args...), ended: make(chan struct{})}
 	p.cmd.Stderr = &p.stderr
 	return p.start(file)
@@ -221,7 +221,7 @@ func TestBrokerGoesOnWithoutAReaderOfItsLog(t *testing.T) {
 	defer w.Close()
 	file := filepath.Join(t.TempDir(), "addresses")
 	p := &process{t: t, ended: make(chan struct{})}
-	p.cmd = exec.Command(build(t), "serve", "--data", filepath.Join(t.TempDir(), "data"), "--amqp", "", "--kafka", "127.0.0.1:0", "--http", "127.0.0.1:0", "--addresses", file)
+	p.cmd = exec.Command(build(t), "serve", "--data", filepath.Join(t.TempDir(), "data"), "--amqp", "", "--kafka", "127.0.0.1:0", "--mqtt", "", "--http", "127.0.0.1:0", "--addresses", file)
 	p.cmd.Stderr = w
 	r.Close()
 	p.start(file)
@@ -285,7 +285,7 @@ func TestSecondProcessOnTheSameDataIsRefused(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
 	p := serveProcess(t, dir)
 	code, stdout, stderr := output(func(env Env) int {
-		return Run(t.Context(), env, []string{"serve", "--data", dir, "--amqp", "", "--kafka", "", "--http", ""})
+		return Run(t.Context(), env, []string{"serve", "--data", dir, "--amqp", "", "--kafka", "", "--mqtt", "", "--http", ""})
 	})
 	if code != ExitFailed || stdout != "" || !strings.Contains(stderr, "the data directory "+dir+" is in use by") {
 		t.Errorf("exit status %d, stdout %q, stderr %q", code, stdout, stderr)
@@ -319,7 +319,7 @@ func TestServeRefusesWhatItDoesNotUnderstand(t *testing.T) {
 			stderr []string
 		}{
 			{[]string{"now"}, []string{`takes no arguments, got "now"`}},
-			{[]string{"--mqtt", ":1883"}, []string{"--mqtt: mqtt.listen is \":1883\": MQTT is not served yet"}},
+			{[]string{"--mqtt", "x"}, []string{"--mqtt: mqtt.listen is \"x\": not HOST:PORT"}},
 			{[]string{"--amqp", "5672"}, []string{`--amqp: amqp.listen is "5672": not HOST:PORT`}},
 			{[]string{"--set", "amqp.listen"}, []string{"write it as KEY=VALUE"}},
 			{[]string{"--set", "sync.policy=never"}, []string{`--set: sync.policy is "never"`}},
@@ -361,7 +361,9 @@ func TestConfigPrintsWhatServeWouldUse(t *testing.T) {
 
 func TestConfigWarnsOfWhatWasProbablyNotMeant(t *testing.T) {
 	t.Setenv("POLYLOG_PORT_5672_TCP_ADDR", "10.0.0.1")
-	code, stdout, stderr := output(func(env Env) int { return Run(t.Context(), env, []string{"config", "--amqp", "", "--kafka", ""}) })
+	code, stdout, stderr := output(func(env Env) int {
+		return Run(t.Context(), env, []string{"config", "--amqp", "", "--kafka", "", "--mqtt", ""})
+	})
 	if code != ExitOK || stdout == "" || !strings.Contains(stderr, "POLYLOG_PORT_5672_TCP_ADDR") || !strings.Contains(stderr, "no client can connect") {
 		t.Errorf("exit status %d, stderr %q", code, stderr)
 	}
@@ -409,7 +411,7 @@ func TestServeEndsWithItsContext(t *testing.T) {
 		}
 	}()
 	code, stdout, stderr := output(func(env Env) int {
-		return Run(ctx, env, []string{"serve", "--data", filepath.Join(t.TempDir(), "data"), "--amqp", "", "--kafka", "127.0.0.1:0", "--http", "", "--addresses", file})
+		return Run(ctx, env, []string{"serve", "--data", filepath.Join(t.TempDir(), "data"), "--amqp", "", "--kafka", "127.0.0.1:0", "--mqtt", "", "--http", "", "--addresses", file})
 	})
 	if code != ExitOK || stdout != "" || !strings.Contains(stderr, `"msg":"ready"`) {
 		t.Errorf("exit status %d, stdout %q, stderr %q", code, stdout, stderr)

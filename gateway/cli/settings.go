@@ -19,7 +19,7 @@ var settingFlags = []struct{ name, key, usage string }{
 	{"data", "data", "keep the log in `DIR`"},
 	{"amqp", "amqp.listen", "serve AMQP 0-9-1 at `ADDR`, like :5672; \"\" turns it off"},
 	{"kafka", "kafka.listen", "serve Kafka at `ADDR`, like 127.0.0.1:9092; \"\" turns it off"},
-	{"mqtt", "mqtt.listen", "serve MQTT at `ADDR`; not there yet, so only \"\" is taken"},
+	{"mqtt", "mqtt.listen", "serve MQTT at `ADDR`, like :1883; \"\" turns it off"},
 	{"node", "node", "call this node `NAME`; in a cluster each has its own"},
 	{"cluster", "cluster.listen", "be a node of a cluster, which the others reach at `ADDR`"},
 	{"seeds", "cluster.seeds", "the `ADDRS` of the nodes that the cluster begins with, with commas between"},

@@ -111,9 +111,21 @@ type Kafka struct {
 	Batches     int           // of them in memory
 }
 
-// MQTT configures the MQTT front-end, of which there is nothing yet: Listen is always empty.
+// MQTT configures the MQTT front-end.
 type MQTT struct {
-	Listen string
+	Listen           string // empty: off
+	Anonymous        string // none, local, all
+	Connections      int
+	Partitions       int
+	PacketMax        int64
+	ReceiveMax       int
+	InFlight         int
+	Subscriptions    int
+	QoS0Backlog      int
+	KeepAliveMax     time.Duration // 0: no limit
+	SessionExpiryMax time.Duration // 0: no limit
+	ConnectTimeout   time.Duration
+	WriteTimeout     time.Duration
 }
 
 // HTTP configures the administration listener.
@@ -189,6 +201,10 @@ func Default() *Config {
 			Listen: "127.0.0.1:9092", NodeID: 1, Connections: 10_000, AutoCreate: true, Partitions: 1, RequestMax: 100 << 20, OtherMax: 4 << 20,
 			ResponseMax: 55 << 20, MessageMax: 1<<20 + 12, InFlight: 1000, Memory: 128 << 20, Decoding: 1 << 30, Sessions: 1000, IdleTimeout: 10 * time.Minute,
 			StallTime: time.Minute, Producers: day, Batches: 16 << 10,
+		},
+		MQTT: MQTT{
+			Listen: "127.0.0.1:1883", Anonymous: "local", Connections: 10_000, Partitions: 1, PacketMax: 16 << 20, ReceiveMax: 1024,
+			InFlight: 256, Subscriptions: 10_000, QoS0Backlog: 100_000, ConnectTimeout: 10 * time.Second, WriteTimeout: time.Minute,
 		},
 		HTTP:   HTTP{Listen: "127.0.0.1:15672"},
 		Limits: Limits{Connections: 10_000},

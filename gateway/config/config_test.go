@@ -40,7 +40,7 @@ func TestNoConfigurationIsTheDefault(t *testing.T) {
 	if !reflect.DeepEqual(c, Default()) {
 		t.Errorf("without a configuration there is\n%+v, the default is\n%+v", c, Default())
 	}
-	if c.AMQP.Listen != ":5672" || c.Kafka.Listen != "127.0.0.1:9092" || c.HTTP.Listen != "127.0.0.1:15672" || c.MQTT.Listen != "" {
+	if c.AMQP.Listen != ":5672" || c.Kafka.Listen != "127.0.0.1:9092" || c.HTTP.Listen != "127.0.0.1:15672" || c.MQTT.Listen != "127.0.0.1:1883" {
 		t.Errorf("the default addresses are %q, %q, %q, %q", c.AMQP.Listen, c.Kafka.Listen, c.HTTP.Listen, c.MQTT.Listen)
 	}
 	if len(c.Users) != 1 || c.Users[0].Name != "guest" || !c.Users[0].LoopbackOnly {
@@ -107,7 +107,7 @@ func TestErrorsNameTheValueThePlaceAndTheRemedy(t *testing.T) {
 		{file: "data: a\ndata: b\n", want: []string{"FILE:2: data is set a second time, the first time is in line 1"}},
 		{file: "data: a\n---\ndata: b\n", want: []string{"FILE:2: not valid YAML: a second document begins"}},
 		{file: "data: [\n", want: []string{"FILE:2: not valid YAML: did not find expected node content while parsing a flow node"}},
-		{file: "mqtt: {listen: ':1883'}\n", want: []string{`FILE:1: mqtt.listen is ":1883": MQTT is not served yet`}},
+		{file: "mqtt: {anonymous: some}\n", want: []string{`FILE:1: mqtt.anonymous is "some"`}},
 		{file: "group: {session_timeout_min: 1h}\n", want: []string{"FILE:1: group.session_timeout_min is 1h, which is over group.session_timeout_max, 30m (the default)"}},
 		{file: "vhosts: []\n", want: []string{"FILE:1: vhosts is as it is: empty; allowed: a list of names"}},
 		{file: "vhosts: [a, b, a]\n", want: []string{`"a" is there twice`}},
@@ -123,7 +123,7 @@ func TestErrorsNameTheValueThePlaceAndTheRemedy(t *testing.T) {
 		{flags: []Override{{"kafka.listen", "x", "--kafka"}}, want: []string{`--kafka: kafka.listen is "x": not HOST:PORT`}},
 		{flags: []Override{{"kafka.lsten", "x", "--set"}}, want: []string{`--set: unknown key "kafka.lsten", did you mean "kafka.listen"?`}},
 		{ // all of it at once
-			file: "a: 1\nnode: ''\n", env: []string{"POLYLOG_LOG_LEVEL=loud"}, flags: []Override{{"mqtt.listen", ":1883", "--mqtt"}},
+			file: "a: 1\nnode: ''\n", env: []string{"POLYLOG_LOG_LEVEL=loud"}, flags: []Override{{"mqtt.listen", "x", "--mqtt"}},
 			want: []string{`FILE:1: unknown key "a"`, `FILE:2: node is "": empty`, `POLYLOG_LOG_LEVEL: log.level is "loud": out of range`, "--mqtt: mqtt.listen"},
 		},
 	} {
@@ -251,8 +251,6 @@ func unlike(t *testing.T, s setting) string {
 		return "[/, other]"
 	case users:
 		return "[{name: other, password: secret}]"
-	case unserved:
-		return ""
 	}
 	t.Fatalf("%s has a value of an unknown kind, %T", s.key, s.to)
 	return ""
@@ -261,7 +259,7 @@ func unlike(t *testing.T, s setting) string {
 func TestEveryKeyCanBeSetEverywhereAndIsPrinted(t *testing.T) {
 	t.Parallel()
 	for _, s := range Default().settings() {
-		if s.key == "mqtt.listen" || s.key == "cluster.secret" { // TestSecretIsNotPrinted
+		if s.key == "cluster.secret" { // TestSecretIsNotPrinted
 			continue
 		}
 		want := unlike(t, s)

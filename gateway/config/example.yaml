@@ -191,9 +191,49 @@ kafka:
   producer_batches: 16384
 
 mqtt:
-  # Where MQTT is served. This version does not serve it, so it must be empty.
-  # Allowed: "".
-  listen: ""
+  # Where MQTT is served. If this key is not set and the port is taken, the broker warns and starts without MQTT.
+  # Allowed: HOST:PORT, :PORT for all addresses, or "": off.
+  listen: 127.0.0.1:1883
+  # Which MQTT clients may connect without a user name; local means those on this machine. They may read and
+  # write everything in the vhost /.
+  # Allowed: none, local, all.
+  anonymous: local
+  # How many MQTT connections there may be. Further ones are closed at once.
+  # Allowed: 1 to 1048576.
+  connections: 10000
+  # The partitions of a topic that an MQTT publish creates.
+  # Allowed: 1 to 10000.
+  partitions: 1
+  # The largest packet that a client may send.
+  # Allowed: 1KiB to 63MiB.
+  packet_max: 16MiB
+  # The receive maximum that clients of version 5 are told: how many of their publishes may be unacknowledged.
+  # Allowed: 1 to 65535.
+  receive_max: 1024
+  # How many messages to a client may be unacknowledged, unless its receive maximum is lower.
+  # Allowed: 1 to 4096.
+  in_flight: 256
+  # How many subscriptions a session may have.
+  # Allowed: 1 to 20000.
+  subscriptions_max: 10000
+  # How many records of a partition a slow subscriber may be behind. It loses the QoS 0 messages that are further
+  # back.
+  # Allowed: 1 to 1073741824.
+  qos0_backlog: 100000
+  # The keep alive that a client of version 5 is told to use if it asks for a longer one or for none.
+  # Allowed: 1s to 18h12m15s in steps of 1s, or 0: no limit.
+  keep_alive_max: 0s
+  # The longest time that a session outlives its connection. It also applies to persistent sessions of version 3,
+  # which name no time.
+  # Allowed: 1s to 36500d in steps of 1s, or 0: no limit.
+  session_expiry_max: 0s
+  # How long a new connection may take to send CONNECT and authenticate.
+  # Allowed: 100ms to 10m.
+  connect_timeout: 10s
+  # How long a client may take to receive the next 256 KiB. A slower one is cut off, unless it still meets its
+  # keep alive.
+  # Allowed: 100ms to 24h.
+  write_timeout: 1m
 
 http:
   # Where /metrics, /healthz and /readyz are served, to everybody who reaches this address.

@@ -231,22 +231,6 @@ func checkHostPort(addr string, lowest int) error {
 	return nil
 }
 
-// unserved is an address of something that this version does not have.
-type unserved struct {
-	to   *string
-	what string
-}
-
-func (v unserved) parse(s string) error { *v.to = s; return nil }
-func (v unserved) text() string         { return *v.to }
-func (v unserved) allowed() string      { return "\"\"" }
-func (v unserved) check() error {
-	if *v.to != "" {
-		return fmt.Errorf("%s is not served yet", v.what)
-	}
-	return nil
-}
-
 // optional is a word that may be empty.
 type optional struct {
 	to   *string

@@ -5,6 +5,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/protocols/amqp"
 	"github.com/polylog-broker/polylog/protocols/kafka"
+	"github.com/polylog-broker/polylog/protocols/mqtt"
 	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
@@ -28,6 +29,7 @@ type Snapshot struct {
 	Groups    group.Figures
 	AMQP      *amqp.Figures
 	Kafka     *kafka.Figures
+	MQTT      *mqtt.Figures
 	Cluster   *cluster.Figures
 }
 
@@ -123,7 +125,7 @@ func one(b bool) int64 {
 }
 
 // rows is the table.
-var rows = []row{
+var rows = append([]row{
 	{Description{"polylog_info", "Always 1; the label says which version runs.", Gauge, []string{"version"}},
 		func(s *Snapshot, out func(float64, ...string)) { out(1, s.Version) }},
 	{Description{"polylog_ready", "1 while clients are served, as /readyz says.", Gauge, nil},
@@ -229,4 +231,4 @@ var rows = []row{
 	ofKafka(Counter, "polylog_kafka_fetches_waited_total", "Fetches that had to wait for records.", func(f *kafka.Figures) int64 { return f.FetchesWaited }),
 	ofKafka(Gauge, "polylog_kafka_fetch_sessions", "Fetch sessions held.", func(f *kafka.Figures) int64 { return f.FetchSessions }),
 	ofKafka(Counter, "polylog_kafka_fetch_sessions_evicted_total", "Fetch sessions that had to make room for others.", func(f *kafka.Figures) int64 { return f.FetchEvictions }),
-}
+}, mqttRows...)

@@ -1,0 +1,64 @@
+package gateway
+
+import (
+	"context"
+	"time"
+
+	"github.com/polylog-broker/polylog/gateway/auth"
+	"github.com/polylog-broker/polylog/gateway/config"
+	"github.com/polylog-broker/polylog/protocols/mqtt"
+	"github.com/polylog-broker/polylog/viewlayer/session"
+)
+
+// mqttOptions is what the configuration says of MQTT's connections.
+func mqttOptions(c *config.Config) mqtt.Options {
+	m := &c.MQTT
+	return mqtt.Options{
+		Anonymous: mqtt.Anonymous(m.Anonymous),
+		Limits: mqtt.Limits{
+			PacketMax: int(m.PacketMax), ReceiveMax: m.ReceiveMax,
+			KeepAliveMax: orElse(m.KeepAliveMax, -1), SessionExpiryMax: orElse(m.SessionExpiryMax, -1),
+			ConnectTimeout: m.ConnectTimeout, WriteTimeout: m.WriteTimeout,
+		},
+	}
+}
+
+// sessionOptions is what the configuration says of MQTT's sessions.
+func sessionOptions(c *config.Config) session.Options {
+	m := &c.MQTT
+	return session.Options{Node: c.Node, Limits: session.Limits{
+		InFlight: m.InFlight, Subscriptions: m.Subscriptions, QoS0Backlog: m.QoS0Backlog, Partitions: m.Partitions,
+	}}
+}
+
+// openSessions opens the session view. A node that serves no MQTT needs it too: it may lead the
+// cluster, and its AMQP clients publish to subscribers on other nodes.
+func (g *Gateway) openSessions() {
+	o := g.plan.sessions
+	o.Topics, o.Router, o.Logf = g.views.topics, g.views.router, printer(g.log, "sessions")
+	o.NewID, o.Now, o.After, o.Go = randomText, g.now, time.After, func(f func()) { go f() }
+	if g.node != nil {
+		o.Epoch, o.Dead = g.node.Epoch(), g.node.Dead
+	}
+	g.views.sessions = session.Open(o)
+}
+
+// newMQTT makes the MQTT front-end.
+func (g *Gateway) newMQTT() *mqtt.Server {
+	o := g.plan.mqtt
+	o.Sessions, o.Auth = g.views.sessions, auth.New(g.plan.users, g.plan.vhosts)
+	o.Version, o.Logf = g.opts.Version, printer(g.log, "mqtt")
+	return mqtt.New(o)
+}
+
+// maintainMQTT starts the loops for wills, session expiry and $SYS.
+func (g *Gateway) maintainMQTT(ctx context.Context) {
+	g.loop(ctx, "sweeping MQTT sessions", g.ifLeading(func(context.Context) (time.Duration, error) {
+		return g.views.sessions.Sweep()
+	}))
+	if g.mqtt != nil {
+		g.loop(ctx, "publishing $SYS", func(context.Context) (time.Duration, error) {
+			return g.mqtt.PublishSystem(), nil
+		})
+	}
+}
