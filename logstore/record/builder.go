@@ -33,6 +33,19 @@ func (b *Builder) Reset() {
 	b.err = nil
 }
 
+// Mark is a state of a Builder between two records.
+type Mark struct {
+	size int
+	h    Header
+	err  error
+}
+
+// Mark returns the current state, for Rewind. It is valid until Reset.
+func (b *Builder) Mark() Mark { return Mark{len(b.buf), b.h, b.err} }
+
+// Rewind takes back the records that were appended since the mark.
+func (b *Builder) Rewind(m Mark) { b.buf, b.h, b.err = b.buf[:m.size], m.h, m.err }
+
 // SetBaseOffset sets the offset that the deltas add to; it is 0 without.
 func (b *Builder) SetBaseOffset(base int64) { b.h.BaseOffset = base }
 

@@ -141,6 +141,7 @@ type routedTx struct {
 // routeTx routes a transaction's messages by the current bindings.
 func (c *connection) routeTx(tx *transaction) (*routedTx, error) {
 	r, router, now := &routedTx{}, c.s.o.Router, c.s.o.Now().UnixMilli()
+	r.messages.Log = c.s.o.Store
 	if tx.bytes > 0 && c.s.o.Store.IsFollowing() {
 		if err := router.CatchUp(c.waits); err != nil {
 			return nil, err

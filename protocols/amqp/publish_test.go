@@ -494,10 +494,10 @@ func TestErrorsOfTheClientAreNotLost(t *testing.T) {
 	refusedWith(t, <-closed, wire.InternalError)
 }
 
-func TestMessageForMoreQueuesThanOneTransactionHoldsIsRefused(t *testing.T) {
+func TestMoreCopiesThanOneTransactionHoldsAreRefused(t *testing.T) {
 	t.Parallel()
-	b := newBroker(t)
-	ch := b.open()
+	_, nodes := newCluster(t, 1) // its order shares no batches, like a cluster with an older member
+	ch := nodes[0].open()
 	var queues []any
 	for i := range 8 {
 		declare(t, ch, fmt.Sprint(i))

@@ -93,7 +93,7 @@ func (p *publisher) add(m *publication, to *exchange.Route) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.filling == nil {
-		p.filling = &gathering{number: 1}
+		p.filling = p.newGathering(1)
 	}
 	for p.err == nil && p.filling.isFull(to, p.c.s.limits.PublishBytes) {
 		p.idle.Wait()
@@ -126,7 +126,7 @@ func (p *publisher) add(m *publication, to *exchange.Route) error {
 	if g.count == 1 {
 		if !p.running {
 			p.running = true
-			p.spare = &gathering{}
+			p.spare = p.newGathering(0)
 			go p.run()
 		}
 		p.work.Signal()
@@ -134,12 +134,16 @@ func (p *publisher) add(m *publication, to *exchange.Route) error {
 	return nil
 }
 
+func (p *publisher) newGathering(number uint64) *gathering {
+	return &gathering{messages: exchange.Gathering{Log: p.c.s.o.Store}, number: number}
+}
+
 // rest lets go of memory that was not used since the last call.
 func (p *publisher) rest() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !p.used && p.spare != nil && p.filling.count == 0 {
-		p.filling, p.spare = &gathering{number: p.filling.number}, &gathering{}
+		p.filling, p.spare = p.newGathering(p.filling.number), p.newGathering(0)
 	}
 	p.used = false
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
@@ -11,36 +12,30 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Gathering is messages that wait to be put into the log together: one batch for each shard, one
-// transaction for all. It copies the messages and belongs to one goroutine. The zero value is empty.
+// Gathering is messages that wait to be put into the log in one transaction. It copies the messages
+// and belongs to one goroutine. The zero value is empty.
 type Gathering struct {
+	// Log is the store that will get the messages. If it is set and can share batches, a message
+	// for several queues may be stored once. Otherwise each queue gets a copy.
+	Log interface{ CanShare() bool }
+
 	converter message.Converter
-	batches   []*gathered // in the order of first use; the first n are in use
-	n         int
-	byShard   map[logstore.Shard]*gathered
-	last      *gathered // that the message before went to, most often the next one's too
+	batches   batches
 	messages  int
-	bytes     int
+	bytes     int // of the records
 	turn      uint32
-	to        []*record.Builder // where the message goes that is being added
+	to        []logstore.Shard // of the message that is being added
+	run       []logstore.Shard // of the last messages that were copied
+	runBytes  int              // of those messages
 	ops       []logstore.Op
 }
-
-// gathered is the batch for one shard.
-type gathered struct {
-	shard logstore.Shard
-	b     *record.Builder
-}
-
-// batchesKept bounds the batches that an empty gathering keeps the memory of.
-const batchesKept = 64
 
 // FullError means that a transaction has no room for a message with all its queues.
 type FullError struct{ Bytes, Queues int }
 
 func (e *FullError) Error() string {
-	return fmt.Sprintf("no room for a message of %d bytes for %d queues at once: at most %d bytes are stored together",
-		e.Bytes, e.Queues, GatheringMax)
+	return fmt.Sprintf("no room for a message of %d bytes for %d queues at once: at most %d bytes and %d batches are stored together",
+		e.Bytes, e.Queues, GatheringMax, shardsMax)
 }
 
 const (
@@ -48,19 +43,38 @@ const (
 	// transaction is left to the operations that are committed with them.
 	GatheringMax = logstore.MaxTxn - 512<<10
 	shardsMax    = logstore.MaxOps / 2
-	// framingMax bounds what a record takes beside its body and twice its properties.
+	// framingMax is the room that Fits asks for a record beside its body and twice its properties.
 	framingMax = 4 << 10
+	// shareBytes is the size from which messages are worth a batch of their own. Such a batch costs
+	// each queue an index entry and a read, and splits the queue's other messages into two batches.
+	shareBytes = 4 << 10
 )
 
 // Fits reports whether the gathering has room for a message to these topics.
 func (g *Gathering) Fits(to []*topic.Topic, m *message.Published) bool {
-	size := len(to) * (len(m.Body) + 2*len(m.Properties) + framingMax)
-	return g.bytes+size <= GatheringMax && g.n+len(to) <= shardsMax
+	copies := len(to)
+	if copies > 1 && g.canShare() {
+		copies = 1
+	}
+	return g.hasRoom(copies, m) && g.batches.appends+len(to) <= shardsMax
 }
 
-// Add adds a message for the topics that it was routed to; the time is its arrival. The error is a
-// *FullError or that of message.Converter.AppendAMQP, and the message is not added then.
+func (g *Gathering) canShare() bool { return g.Log != nil && g.Log.CanShare() }
+
+func (g *Gathering) hasRoom(copies int, m *message.Published) bool {
+	return copies*(len(m.Body)+2*len(m.Properties)+framingMax) <= g.room()
+}
+
+// room returns how many more bytes the gathering takes.
+func (g *Gathering) room() int { return GatheringMax - g.bytes - g.batches.n*record.HeaderSize }
+
+// Add adds a message for the topics that it was routed to, each named once; the time is its
+// arrival. The error is a *FullError or that of message.Converter.AppendAMQP, and the message is
+// not added then.
 func (g *Gathering) Add(to []*topic.Topic, m *message.Published, nowMillis int64) error {
+	if len(to) == 0 {
+		return nil
+	}
 	if !g.Fits(to, m) {
 		return &FullError{len(m.Body), len(to)}
 	}
@@ -70,15 +84,36 @@ func (g *Gathering) Add(to []*topic.Topic, m *message.Published, nowMillis int64
 		if err != nil {
 			return err
 		}
-		g.to = append(g.to, g.batch(sh))
+		g.to = append(g.to, sh)
 	}
-	for i, b := range g.to {
-		before := b.Size()
+	first, copies := g.to[:1], g.to[1:]
+	if len(copies) > 0 && g.shouldShare(m) {
+		first, copies = g.to, nil
+	}
+	return g.addRecords(first, copies, m, nowMillis)
+}
+
+// addRecords adds a message to one batch for the first shards, and a copy for each further shard.
+func (g *Gathering) addRecords(first, copies []logstore.Shard, m *message.Published, nowMillis int64) error {
+	b := g.batches.builder(first...)
+	mark, before := b.Mark(), b.Size()
+	if err := g.converter.AppendAMQP(b, nowMillis, m); err != nil {
+		b.Rewind(mark)
+		return err
+	}
+	// Headers that are stored as JSON can make the record larger than Fits has estimated.
+	size := b.Size() - before
+	if (1+len(copies))*size > g.room() {
+		b.Rewind(mark)
+		return &FullError{len(m.Body), len(g.to)}
+	}
+	g.bytes += size
+	for _, sh := range copies {
+		b = g.batches.builder(sh)
+		before = b.Size()
 		if err := g.converter.AppendAMQP(b, nowMillis, m); err != nil {
-			if i > 0 {
-				panic("a message could be stored for one topic and not for the next: " + err.Error()) // the conversion depends on no topic, and there is room
-			}
-			return err
+			// The conversion depends on no topic, and there is room.
+			panic("a message could be stored for one topic and not for the next: " + err.Error())
 		}
 		g.bytes += b.Size() - before
 	}
@@ -86,9 +121,31 @@ func (g *Gathering) Add(to []*topic.Topic, m *message.Published, nowMillis int64
 	return nil
 }
 
+// shouldShare decides whether the message for the shards g.to is stored once. Small messages whose
+// queues keep changing are copied, because they would need a batch each.
+func (g *Gathering) shouldShare(m *message.Published) bool {
+	if !g.hasRoom(len(g.to), m) {
+		return true // Fits has counted on it
+	}
+	if !g.canShare() {
+		return false
+	}
+	if g.batches.open(g.to) != nil || !g.batches.hasAny(g.to) {
+		return true // it takes no more appends than copies would
+	}
+	if !slices.Equal(g.run, g.to) {
+		g.run, g.runBytes = append(g.run[:0], g.to...), 0
+	}
+	if g.runBytes += len(m.Body) + len(m.Properties); g.runBytes < shareBytes {
+		return false
+	}
+	g.runBytes = 0
+	return true
+}
+
 // AddMoved adds a copy of a stored record, marked as moved, for the tail of a shard.
 func (g *Gathering) AddMoved(sh logstore.Shard, rec record.Record, ts int64, moved message.Moved) error {
-	b := g.batch(sh)
+	b := g.batches.builder(sh)
 	before := b.Size()
 	if err := g.converter.AppendMoved(b, rec, ts, moved); err != nil {
 		return err
@@ -114,29 +171,6 @@ func (g *Gathering) partition(t *topic.Topic, m *message.Published) (logstore.Sh
 	return t.Shards[g.turn%uint32(len(t.Shards))], nil
 }
 
-// batch returns the batch for a shard.
-func (g *Gathering) batch(sh logstore.Shard) *record.Builder {
-	if g.last != nil && g.last.shard == sh {
-		return g.last.b
-	}
-	e := g.byShard[sh]
-	if e == nil {
-		if g.n == len(g.batches) {
-			g.batches = append(g.batches, &gathered{b: record.NewBuilder()})
-		}
-		e = g.batches[g.n]
-		g.n++
-		e.shard = sh
-		e.b.Reset()
-		if g.byShard == nil {
-			g.byShard = map[logstore.Shard]*gathered{}
-		}
-		g.byShard[sh] = e
-	}
-	g.last = e
-	return e.b
-}
-
 // Len returns the number of messages.
 func (g *Gathering) Len() int { return g.messages }
 
@@ -145,40 +179,20 @@ func (g *Gathering) Bytes() int { return g.bytes }
 
 // Reset takes everything out.
 func (g *Gathering) Reset() {
-	if len(g.batches) > batchesKept {
-		clear(g.batches[batchesKept:])
-		g.batches = g.batches[:batchesKept]
-	}
-	clear(g.byShard)
-	g.n, g.last, g.messages, g.bytes = 0, nil, 0, 0
+	g.batches.reset()
+	g.messages, g.bytes, g.runBytes = 0, 0, 0
 }
 
 // AppendOps appends the operations that store the messages to those of a transaction. They are
 // valid until the gathering changes.
 func (g *Gathering) AppendOps(ops []logstore.Op) ([]logstore.Op, error) {
-	for _, e := range g.batches[:g.n] {
-		if e.b.Len() == 0 {
-			continue
-		}
-		batch, err := e.b.Build()
-		if err != nil {
-			return ops, fmt.Errorf("storing messages: %w", err)
-		}
-		ops = append(ops, logstore.AppendBatch(e.shard, batch))
-	}
-	return ops, nil
+	return g.batches.appendOps(ops)
 }
 
 // DropDeleted drops the messages for topics that were deleted since the messages were routed, and
 // reports whether there were any. Call it after a *logstore.UnknownShardError.
 func (g *Gathering) DropDeleted(s *logstore.Store) (dropped bool) {
-	for _, e := range g.batches[:g.n] {
-		if _, err := s.Live(e.shard); err != nil && e.b.Len() > 0 {
-			e.b.Reset()
-			dropped = true
-		}
-	}
-	return dropped
+	return g.batches.dropDeleted(s)
 }
 
 // Commit commits a transaction together with all messages, which stay in the gathering. Topics

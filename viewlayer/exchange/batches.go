@@ -1,0 +1,121 @@
+package exchange
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/record"
+)
+
+// batches are the record batches of a gathering, in the order in which they are appended. A batch
+// takes a message only while it is the newest batch of all its shards, so that each shard gets its
+// messages in order.
+type batches struct {
+	list    []*batch // the first n are in use
+	n       int
+	newest  map[logstore.Shard]*batch
+	last    *batch // that open or begin returned last; most often the next message's too
+	appends int    // operations: one for each shard of each batch
+}
+
+// batch is a record batch for one shard, or shared by several.
+type batch struct {
+	shards  []logstore.Shard
+	records *record.Builder
+}
+
+// batchesKept bounds the batches that an empty gathering keeps the memory of.
+const batchesKept = 64
+
+// open returns the batch that takes messages for exactly these shards, or nil. The shards differ
+// from each other.
+func (l *batches) open(shards []logstore.Shard) *batch {
+	if l.last != nil && slices.Equal(l.last.shards, shards) {
+		return l.last
+	}
+	b := l.newest[shards[0]]
+	if b == nil || len(b.shards) != len(shards) {
+		return nil
+	}
+	for _, sh := range shards[1:] {
+		if l.newest[sh] != b {
+			return nil
+		}
+	}
+	l.last = b
+	return b
+}
+
+// begin adds an empty batch for the shards.
+func (l *batches) begin(shards []logstore.Shard) *batch {
+	if l.n == len(l.list) {
+		l.list = append(l.list, &batch{records: record.NewBuilder()})
+	}
+	if l.newest == nil {
+		l.newest = map[logstore.Shard]*batch{}
+	}
+	b := l.list[l.n]
+	b.shards = append(b.shards[:0], shards...)
+	b.records.Reset()
+	for _, sh := range shards {
+		l.newest[sh] = b
+	}
+	l.n++
+	l.appends += len(shards)
+	l.last = b
+	return b
+}
+
+// builder returns where the next message for exactly these shards goes.
+func (l *batches) builder(shards ...logstore.Shard) *record.Builder {
+	if b := l.open(shards); b != nil {
+		return b.records
+	}
+	return l.begin(shards).records
+}
+
+// hasAny reports whether one of the shards has a batch.
+func (l *batches) hasAny(shards []logstore.Shard) bool {
+	return slices.ContainsFunc(shards, func(sh logstore.Shard) bool { return l.newest[sh] != nil })
+}
+
+func (l *batches) appendOps(ops []logstore.Op) ([]logstore.Op, error) {
+	for _, b := range l.list[:l.n] {
+		if b.records.Len() == 0 || len(b.shards) == 0 {
+			continue
+		}
+		built, err := b.records.Build()
+		if err != nil {
+			return ops, fmt.Errorf("storing messages: %w", err)
+		}
+		ops = append(ops, logstore.AppendBatch(b.shards[0], built))
+		for _, sh := range b.shards[1:] {
+			ops = append(ops, logstore.ShareBatch(sh, built))
+		}
+	}
+	return ops, nil
+}
+
+// dropDeleted takes the shards that the store has no more out of all batches.
+func (l *batches) dropDeleted(s *logstore.Store) (dropped bool) {
+	for sh := range l.newest {
+		if _, err := s.Live(sh); err != nil {
+			delete(l.newest, sh)
+			dropped = true
+		}
+	}
+	for _, b := range l.list[:l.n] {
+		b.shards = slices.DeleteFunc(b.shards, func(sh logstore.Shard) bool { return l.newest[sh] == nil })
+	}
+	return dropped
+}
+
+func (l *batches) reset() {
+	if len(l.list) > batchesKept {
+		clear(l.list[batchesKept:])
+		l.list = l.list[:batchesKept]
+	}
+	clear(l.newest)
+	l.n, l.last, l.appends = 0, nil, 0
+}
