@@ -8,6 +8,7 @@
 #   nodes     all end-to-end tests, with brokers of three nodes
 #   random    the random tests of all packages, with ten times as many histories
 #   fuzz      each fuzz target
+#   upgrade   a rolling upgrade from the last release, which is built from the git history
 #   peers     starting and stopping RabbitMQ and Apache Kafka, where they are installed
 #
 # A failure is printed with the command that repeats it. The run goes on, and ends with status 1.
@@ -25,7 +26,7 @@ m) total=$((total * 60)) ;;
 h) total=$((total * 3600)) ;;
 esac
 shift
-parts='chaos kills nodes random fuzz peers'
+parts='chaos kills nodes random fuzz upgrade peers'
 [ $# -gt 0 ] || set -- $parts
 for name in "$@"; do
 	[[ $name =~ ^(${parts// /|})$ ]] || usage
@@ -39,6 +40,7 @@ part() {
 	nodes) E2E_NODES=3 go test -count=1 -timeout 30m -skip "$own_nodes" ./e2e ;;
 	random) CGO_ENABLED=1 go test -count=1 -timeout 60m -race $(go list ./... | grep -v /e2e) ;;
 	fuzz) FUZZTIME=$((share / $(grep -rhE --include='*_test.go' '^func Fuzz' . | wc -l) + 1))s scripts/fuzz.sh ;;
+	upgrade) go test -count=1 -timeout 30m -run RollingUpgrade ./e2e ;;
 	peers) go test -count=1 -run Peers ./e2e/harness ;;
 	esac
 }
@@ -59,7 +61,7 @@ for name in "$@"; do
 			cat "$printed"
 			printf '%s: FAILED after %d s\n' "$name" "$((SECONDS - began))"
 		fi
-		[ "$name" != peers ] && [ "$SECONDS" -lt "$until" ] || break # peers has nothing random
+		[[ $name != peers && $name != upgrade ]] && [ "$SECONDS" -lt "$until" ] || break # these have nothing random
 	done
 done
 printf '%d runs, %d failed\n' "$runs" "$failed"

@@ -1,0 +1,36 @@
+package harness
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+)
+
+// releasedCommit is the last release, from which an upgrade must work.
+const releasedCommit = "237a151"
+
+// BuildReleased builds the last release from the git history in an empty folder, and returns the
+// path of the binary.
+func BuildReleased(dir string) (string, error) {
+	root, err := Root()
+	if err != nil {
+		return "", err
+	}
+	archive, binary := filepath.Join(dir, "source.tar"), filepath.Join(dir, "polylog")
+	for _, args := range [][]string{
+		{"git", "-C", root, "archive", "-o", archive, releasedCommit},
+		{"tar", "-xf", archive},
+		{"go", "build", "-trimpath", "-buildvcs=false", "-o", binary, "."},
+	} {
+		cmd := exec.Command(args[0], args[1:]...)
+		cmd.Dir, cmd.Env = dir, append(os.Environ(), "CGO_ENABLED=0")
+		if text, err := cmd.CombinedOutput(); err != nil {
+			return "", fmt.Errorf("building release %s: %q: %w\n%s", releasedCommit, args, err, text)
+		}
+	}
+	return binary, nil
+}
+
+// UseBinary sets the program for the broker's next starts.
+func (b *Broker) UseBinary(path string) { b.args[0] = path }

@@ -1,0 +1,165 @@
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/logstore/seed"
+)
+
+// testdata/released is the data directory that the last release left after a clean shutdown. It had
+// got the messages "old 0" to "old 4" for the queues q0 and q1, and for q0 the acknowledgement of
+// the first two. A Kafka client had produced "event 0" to "event 2" to the topic events.
+func TestADirectoryOfTheLastReleaseOpensAndGoesOn(t *testing.T) {
+	t.Parallel()
+	dir := filepath.Join(t.TempDir(), "data")
+	must(t, os.CopyFS(dir, os.DirFS("testdata/released")))
+	b := harness.Start(t, harness.Options{Alone: true, Dir: dir})
+	conn := dialAMQP(t, b)
+	bindFanout(t, conn, 2)
+	publishVia(t, conn, "amq.fanout", "", nil, 1, numbered("new", 3))
+	must(t, b.Stop())
+	if r := checkedLog(t, b); r.Format != 2 {
+		t.Errorf("the log has format %d", r.Format)
+	}
+	must(t, b.Start())
+	want := slices.Concat(numbered("old", 5), numbered("new", 3))
+	expectFetched(t, b, "events", 0, numbered("event", 3))
+	expectFetched(t, b, "q0", 2, want[2:])
+	expectConsumed(t, dialAMQP(t, b), "q1", want)
+}
+
+// upgrade is a cluster whose nodes run the last release or the current program.
+type upgrade struct {
+	*harness.Cluster
+	t                 *testing.T
+	released, current string
+	sent              []string // to the queues a and b
+}
+
+// publish sends messages for two queues through each node, and reads all back from each.
+func (u *upgrade) publish() {
+	u.t.Helper()
+	must(u.t, awaitSettled(u.Cluster))
+	for _, b := range u.Nodes {
+		texts := bodies(fmt.Sprint(len(u.sent)), 30, 5000)
+		publishVia(u.t, dialAMQP(u.t, b), "", "a", amqp.Table{"CC": []any{"b"}}, 1, texts)
+		u.sent = append(u.sent, texts...)
+	}
+	must(u.t, u.AwaitEqual(patience))
+	for _, b := range u.Nodes {
+		expectFetched(u.t, b, "b", 0, u.sent)
+	}
+}
+
+// restart stops a node, whose log must have this format, and starts it with a program.
+func (u *upgrade) restart(b *harness.Broker, format int, binary string) {
+	u.t.Helper()
+	must(u.t, b.Stop())
+	if got := checkedLog(u.t, b).Format; got != format {
+		u.t.Fatalf("the log of %s has format %d, want %d", b.Name, got, format)
+	}
+	b.UseBinary(binary)
+	must(u.t, b.Start())
+}
+
+// replaceDisk has a node begin with a copy of another node's log.
+func (u *upgrade) replaceDisk(b *harness.Broker) {
+	u.t.Helper()
+	await(u.t, "the order to be trimmed", func() error {
+		s, err := b.Status()
+		if err == nil && s.Order.First <= 1 {
+			err = fmt.Errorf("it is %+v", s.Order)
+		}
+		return err
+	})
+	must(u.t, b.Stop())
+	must(u.t, os.RemoveAll(b.Dir))
+	must(u.t, b.Start())
+	if !strings.Contains(b.Log(), "copied the log") {
+		u.t.Fatalf("%s did not copy a log", b.Name)
+	}
+	await(u.t, "three current copies of the order", func() error {
+		s, err := b.Status()
+		if err == nil && (s.Order.Error != "" || len(s.Order.Behind) > 0) {
+			err = fmt.Errorf("it is %+v", s.Order)
+		}
+		return err
+	})
+}
+
+// expectRefusal starts a stopped node with the last release, which must end and say why. Then it
+// starts the node with the current program.
+func (u *upgrade) expectRefusal(b *harness.Broker, says string) {
+	u.t.Helper()
+	b.UseBinary(u.released)
+	must(u.t, b.Begin())
+	await(u.t, "the last release to give up", func() error {
+		if !b.Ended() || !strings.Contains(b.Log(), says) {
+			return fmt.Errorf("it has not ended with %q", says)
+		}
+		return nil
+	})
+	b.UseBinary(u.current)
+	must(u.t, b.Start())
+}
+
+func TestRollingUpgradeFromTheLastRelease(t *testing.T) {
+	seed.Soak(t)
+	t.Parallel()
+	released, err := harness.BuildReleased(t.TempDir())
+	must(t, err)
+	current, err := harness.Binary()
+	must(t, err)
+	c := harness.StartCluster(t, harness.ClusterOptions{Idle: true, Args: []string{"--set", "shutdown.timeout=2s"}})
+	u := &upgrade{Cluster: c, t: t, released: released, current: current}
+	n1, n2, n3 := c.Nodes[0], c.Nodes[1], c.Nodes[2]
+	for _, b := range c.Nodes {
+		b.UseBinary(released)
+	}
+	must(t, c.Start())
+	must(t, awaitSettled(c))
+	for _, q := range []string{"a", "b"} {
+		declare(t, openChannel(t, dialAMQP(t, n1)), q, nil)
+	}
+	load := startLoad(t, c, "orders")
+	u.publish()
+
+	for _, b := range []*harness.Broker{n1, n2} {
+		u.restart(b, 1, current)
+		u.publish()
+	}
+	u.replaceDisk(n3) // the older program reads a copy from a newer one
+	u.publish()
+	u.restart(n3, 1, current)
+
+	// n3 misses the first shared batch, so the older program opens its log and meets it in the order.
+	must(t, awaitSettled(c))
+	must(t, n3.Stop())
+	await(t, "writes without n3", func() error { return writes(n1) })
+	publishVia(t, dialAMQP(t, n1), "", "a", amqp.Table{"CC": []any{"b"}}, 1, []string{"shared"})
+	u.sent = append(u.sent, "shared")
+	u.expectRefusal(n3, "a chunk of the order has version 2, this program knows 1; update this node")
+	u.publish()
+
+	const refusal = "segment has version 2, this program knows 1; use a newer polylog"
+	must(t, n1.Stop())
+	if text, err := exec.Command(released, "check", n1.Dir).CombinedOutput(); err == nil || !strings.Contains(string(text), refusal) {
+		t.Errorf("check of the last release: %v\n%s", err, text)
+	}
+	u.expectRefusal(n1, refusal)
+	u.publish()
+	u.replaceDisk(n2)
+	u.restart(n2, 2, current)
+	u.publish()
+	expectConsumed(t, dialAMQP(t, n2), "a", u.sent)
+	load.check(t, n3)
+}
