@@ -70,7 +70,7 @@ func (g *Gateway) openViews(ctx context.Context) (err error) {
 		return fmt.Errorf("groups: %w", err)
 	}
 	p := g.plan.producers
-	p.Store, p.Now, p.Shared = g.store, g.now, g.node != nil
+	p.Store, p.Now = g.store, g.now
 	if v.producers, err = group.NewProducers(p); err != nil {
 		return fmt.Errorf("producers: %w", err)
 	}

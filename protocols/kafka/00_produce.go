@@ -24,6 +24,7 @@ import (
 
 // produced is one partition of a produce request.
 type produced struct {
+	in    *kmsg.ProduceRequestTopic
 	out   *kmsg.ProduceResponseTopicPartition
 	topic *topic.Topic
 	shard logstore.Shard
@@ -40,10 +41,13 @@ func (c *call) produce() {
 	req := c.req.(*kmsg.ProduceRequest)
 	resp := req.ResponseKind().(*kmsg.ProduceResponse)
 	acks := req.Acks
-	parts := c.checkProduce(req, resp)
+	now := c.server.opts.Now()
+	c.conn.retries.expire(now)
+	parts := c.checkProduce(req, resp, now.UnixMilli())
 	ctx, cancel := c.produceContext(req)
 	seq := c.appendProduced(ctx, parts)
 	cancel()
+	c.conn.retries.note(req, resp, c.server.opts.Now)
 	switch {
 	case acks == 0:
 		if err := firstError(resp); err != nil {
@@ -113,8 +117,7 @@ func firstError(resp *kmsg.ProduceResponse) error {
 }
 
 // checkProduce fills in the answer with what is wrong, and returns the partitions that can be appended to.
-func (c *call) checkProduce(req *kmsg.ProduceRequest, resp *kmsg.ProduceResponse) []produced {
-	now := c.server.opts.Now().UnixMilli()
+func (c *call) checkProduce(req *kmsg.ProduceRequest, resp *kmsg.ProduceResponse, now int64) []produced {
 	all := 0
 	resp.Topics = make([]kmsg.ProduceResponseTopic, len(req.Topics))
 	for i := range req.Topics {
@@ -143,7 +146,7 @@ func (c *call) checkProduce(req *kmsg.ProduceRequest, resp *kmsg.ProduceResponse
 			rp, po := &rt.Partitions[j], &out.Partitions[j]
 			po.Default()
 			po.Partition = rp.Partition
-			p := produced{out: po, topic: t}
+			p := produced{in: rt, out: po, topic: t}
 			perr := err
 			if perr == nil {
 				p.shard, perr = partition(t, rp.Partition)
@@ -281,17 +284,20 @@ func (c *call) judge(p *produced) (d group.Decision, err error) {
 	if err != nil {
 		return d, err
 	}
-	return c.server.opts.Producers.Begin(group.Batch{
-		Shard: p.shard, Since: p.topic.Created, Next: next,
+	d, err = c.server.opts.Producers.Begin(group.Batch{
+		Shard: p.shard, Next: next,
 		ProducerID: b.ProducerID(), Epoch: b.ProducerEpoch(), First: b.BaseSequence(), Count: b.LastOffsetDelta() + 1,
 	})
+	if want, due := c.conn.retries.before(p.in, p.out.Partition, b); due && d.Unknown {
+		return d, &group.OutOfOrderSequenceError{ProducerID: b.ProducerID(), Epoch: b.ProducerEpoch(), Got: b.BaseSequence(), Want: want}
+	}
+	return d, err
 }
 
-// isGap reports whether the producer goes on where nothing of the kind is known.
+// isGap reports whether a batch was refused because earlier sequences are missing.
 func isGap(err error) bool {
 	_, gap := errors.AsType[*group.OutOfOrderSequenceError](err)
-	_, unknown := errors.AsType[*group.UnknownProducerError](err)
-	return gap || unknown
+	return gap
 }
 
 // isFinal reports whether trying the rest of a failed transaction is of no use, or of harm.

@@ -166,7 +166,7 @@ func (c *cluster) open(nd *node) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	producers, err := group.NewProducers(group.ProducerOptions{Store: nd.store, Now: time.Now, Shared: true})
+	producers, err := group.NewProducers(group.ProducerOptions{Store: nd.store, Now: time.Now})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -39,7 +39,6 @@ const (
 	codeInvalidProducerEpoch       int16 = 47
 	codeInvalidTxnState            int16 = 48
 	codeKafkaStorageError          int16 = 56
-	codeUnknownProducerID          int16 = 59
 	codeNonEmptyGroup              int16 = 68
 	codeGroupIDNotFound            int16 = 69
 	codeFetchSessionIDNotFound     int16 = 70

@@ -27,6 +27,7 @@ type connection struct {
 	namespace string
 	// clientID is that of the request being handled. It belongs to the reading goroutine: a handler that goes on elsewhere takes it along.
 	clientID string
+	retries  retries
 
 	in       *bufio.Reader
 	deadline time.Time // of reading, as it was last set

@@ -90,7 +90,6 @@ var errorCodes = []errorCode{
 	onType[*group.NotCoordinatorError](codeNotCoordinator),
 	onType[*group.UnavailableError](codeCoordinatorNotAvailable),
 	onType[*group.OutOfOrderSequenceError](codeOutOfOrderSequenceNumber),
-	onType[*group.UnknownProducerError](codeUnknownProducerID),
 	onType[*group.InvalidEpochError](codeInvalidProducerEpoch),
 	onType[*group.CorruptValueError](codeUnknownServerError),
 

@@ -275,7 +275,6 @@ func TestIdempotentProducer(t *testing.T) {
 		req.Version = 4
 		return r.ask(req).(*kmsg.InitProducerIDResponse).ProducerID
 	}
-	eventually(t, "the topic is older than the producer", func() bool { return time.Now().UnixMilli() > tp.Created+1 })
 	id := newID()
 	if other := newID(); other == id {
 		t.Fatalf("id %d twice", id)
@@ -287,7 +286,6 @@ func TestIdempotentProducer(t *testing.T) {
 		code      int16
 		base      int64
 	}{
-		{"a first sequence over 0", 0, sequenced(t, id, 0, 1, "x"), codeOutOfOrderSequenceNumber, -1},
 		{"the first", 0, sequenced(t, id, 0, 0, "a", "b"), 0, 0},
 		{"the first again", 0, sequenced(t, id, 0, 0, "a", "b"), 0, 0},
 		{"a gap", 0, sequenced(t, id, 0, 3, "x"), codeOutOfOrderSequenceNumber, -1},
@@ -304,7 +302,7 @@ func TestIdempotentProducer(t *testing.T) {
 		{"a new epoch with a sequence over 0", 0, sequenced(t, id, 1, 7, "x"), codeOutOfOrderSequenceNumber, -1},
 		{"a new epoch", 0, sequenced(t, id, 1, 0, "h"), 0, 7},
 		{"the old epoch", 0, sequenced(t, id, 0, 7, "x"), codeInvalidProducerEpoch, -1},
-		{"an id that was never given out", 0, sequenced(t, 1<<40, 0, 5, "x"), codeUnknownProducerID, -1},
+		{"an unknown producer with a sequence over 0", 1, sequenced(t, 1<<40, 0, 5, "B"), 0, 1},
 	}
 	for _, s := range steps {
 		p := r.produce(tp, s.partition, s.raw)

@@ -35,7 +35,7 @@ func FuzzValues(f *testing.F) {
 	f.Add((&member{id: "i", protocols: []Protocol{{"range", []byte{1}}}}).encode())
 	f.Add((&Bookmark{Offset: 5, Metadata: "m"}).encode())
 	f.Add((&producerState{batches: []batchRange{{1, 2, 3}}}).encode())
-	f.Add((&producerIDs{next: 5, marks: []idMark{{1, 2}}}).encode())
+	f.Add((&producerIDs{next: 5}).encode())
 	f.Add([]byte{valueVersion, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		check := func(err error, encode func() []byte, again func([]byte) error) {

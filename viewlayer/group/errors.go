@@ -139,17 +139,6 @@ func (e *OutOfOrderSequenceError) Error() string {
 	return fmt.Sprintf("producer %d, epoch %d: sequence %d, the next is %d; batches between them were not stored", e.ProducerID, e.Epoch, e.Got, e.Want)
 }
 
-// UnknownProducerError means that nothing is known of a producer that goes on with a sequence: it was idle for so long that it is forgotten, or wrote to a topic of
-// this name that is gone. The client begins anew.
-type UnknownProducerError struct {
-	ProducerID int64
-	Sequence   int32
-}
-
-func (e *UnknownProducerError) Error() string {
-	return fmt.Sprintf("producer %d goes on with sequence %d and is not known (any more); it begins anew with sequence 0 and a new id or epoch", e.ProducerID, e.Sequence)
-}
-
 // InvalidEpochError means that a producer has been replaced by one with the same id and a higher epoch.
 type InvalidEpochError struct {
 	ProducerID int64

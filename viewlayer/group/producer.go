@@ -18,8 +18,6 @@ type ProducerOptions struct {
 	Expiry time.Duration
 	// OffsetsKept bounds the recent batches whose offsets are in memory, so that a duplicate is answered without reading; default 16,384, some 100 bytes each.
 	OffsetsKept int
-	// Shared says that others, on stores that follow the same order, give out ids too.
-	Shared bool
 }
 
 // Producers keep what makes a producer idempotent (KIP-98): for each shard and producer the epoch and the sequences of the last batches, as a key that is changed
@@ -29,14 +27,12 @@ type ProducerOptions struct {
 type Producers struct {
 	opts ProducerOptions
 
-	idMu    sync.Mutex // guards the three below; held while ids are reserved on the disk
-	from    int64      // the first id of the block
+	idMu    sync.Mutex // guards next and blocked; held while ids are reserved on the disk
 	next    int64      // the id to give out next
 	blocked int64      // ids below this one are reserved in the store
 
-	mu     sync.Mutex // guards the two below
+	mu     sync.Mutex // guards recent
 	recent offsetCache
-	given  []idsGiven // when ids were given out here lately, ascending; at most marksKept
 
 	sweeping sweepPlace
 }
@@ -54,9 +50,6 @@ func NewProducers(opts ProducerOptions) (*Producers, error) {
 		return nil, err
 	}
 	p.next, p.blocked = ids.next, ids.next
-	if !opts.Shared { // else those of blocks that others have are yet to be given out
-		p.given = []idsGiven{{0, ids.next, opts.Now().UnixMilli()}}
-	}
 	return p, nil
 }
 
@@ -65,6 +58,7 @@ type Decision struct {
 	Conditions []logstore.Condition
 	Ops        []logstore.Op
 	Duplicate  *Duplicate
+	Unknown    bool // the shard has no state of the producer, so any sequence is accepted
 }
 
 // Duplicate is a batch that is stored already.
@@ -79,7 +73,6 @@ type Duplicate struct {
 // Batch is what somebody wants to append.
 type Batch struct {
 	Shard      logstore.Shard
-	Since      int64 // Unix milliseconds when the shard was made; 0: not known
 	Next       int64 // the shard's next offset as it is known, which may be too low
 	ProducerID int64
 	Epoch      int16
@@ -90,7 +83,10 @@ type Batch struct {
 // Begin decides on a batch. Whoever appends it commits with the decision's conditions and operations, once for each batch, calls Begin again when the commit is a
 // conflict, and tells Appended when it is ordered.
 //
-// The error is *OutOfOrderSequenceError, *UnknownProducerError, *InvalidEpochError or *CorruptValueError.
+// A producer that the shard does not know may start at any sequence, as in Kafka: its state may
+// have expired, or its topic may have been recreated.
+//
+// The error is *OutOfOrderSequenceError, *InvalidEpochError or *CorruptValueError.
 func (p *Producers) Begin(in Batch) (Decision, error) {
 	sh, producerID, epoch, first := in.Shard, in.ProducerID, in.Epoch, in.First
 	if producerID < 0 || epoch < 0 || first < 0 || in.Count < 1 {
@@ -101,11 +97,8 @@ func (p *Producers) Begin(in Batch) (Decision, error) {
 	now := p.opts.Now()
 	b := batchRange{first, advance(first, in.Count-1), in.Next}
 	if !known {
-		if first != 0 {
-			return Decision{}, p.unknown(&in, now)
-		}
 		s := producerState{epoch: epoch, at: now.UnixMilli(), batches: []batchRange{b}}
-		return Decision{Conditions: []logstore.Condition{logstore.KeyAbsent(key)}, Ops: []logstore.Op{logstore.Put(key, s.encode())}}, nil
+		return Decision{Unknown: true, Conditions: []logstore.Condition{logstore.KeyAbsent(key)}, Ops: []logstore.Op{logstore.Put(key, s.encode())}}, nil
 	}
 	s, err := decodeProducer(key, raw)
 	if err != nil {
@@ -119,23 +112,6 @@ func (p *Producers) Begin(in Batch) (Decision, error) {
 	}
 	s.at = now.UnixMilli()
 	return Decision{Conditions: []logstore.Condition{logstore.KeyIs(key, raw)}, Ops: []logstore.Op{logstore.Put(key, s.encode())}}, nil
-}
-
-// unknown is the error for a producer that goes on where nothing is known of it. An id that is older than states are kept may have been forgotten, and one that is
-// older than the shard has written to a topic of this name that is gone; the client then begins anew. Any other has lost its first batch on the way, and is
-// to send that first.
-//
-// DEVIATES: Kafka takes any first sequence where it knows nothing, so that a second batch may be stored whose first is not.
-func (p *Producers) unknown(in *Batch, now time.Time) error {
-	ids, _, err := p.readIDs()
-	if err != nil {
-		return err
-	}
-	old := max(in.Since, now.Add(-p.opts.Expiry).UnixMilli())
-	if in.ProducerID >= ids.next || in.ProducerID < givenBefore(ids.marks, old) || p.gaveBefore(in.ProducerID, old) {
-		return &UnknownProducerError{in.ProducerID, in.First}
-	}
-	return &OutOfOrderSequenceError{in.ProducerID, in.Epoch, in.First, 0}
 }
 
 // Appended tells the offset that a batch was given, so that a duplicate of it need not be looked for in the log.
@@ -183,7 +159,7 @@ func (p *Producers) Locate(ctx context.Context, d *Duplicate) (int64, error) {
 				if b.BaseSequence() == d.First {
 					return b.BaseOffset(), nil
 				}
-				if after(b.BaseSequence(), d.Last) {
+				if SequenceAfter(b.BaseSequence(), d.Last) {
 					return -1, nil // what came after it is there, so it is not
 				}
 			}
@@ -199,8 +175,8 @@ func (p *Producers) Locate(ctx context.Context, d *Duplicate) (int64, error) {
 // advance is the sequence n after s; behind 2^31-1 comes 0.
 func advance(s, n int32) int32 { return int32((uint32(s) + uint32(n)) & math.MaxInt32) }
 
-// after reports whether sequence a comes after b: the way from b to a is shorter than the way back.
-func after(a, b int32) bool {
+// SequenceAfter reports whether sequence a comes after b. Sequences wrap around at 2^31.
+func SequenceAfter(a, b int32) bool {
 	d := (uint32(a) - uint32(b)) & math.MaxInt32
 	return d != 0 && d < 1<<30
 }

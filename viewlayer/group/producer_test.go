@@ -20,7 +20,6 @@ type shop struct {
 	fs    *vfs.Mem
 	store *logstore.Store
 	sh    logstore.Shard
-	since int64 // when the shard was made
 	p     *Producers
 	now   time.Time
 }
@@ -74,7 +73,7 @@ func (s *shop) produce(id int64, epoch int16, first, count int32, remember bool)
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	d, err := s.p.Begin(Batch{s.sh, s.since, next, id, epoch, first, count})
+	d, err := s.p.Begin(Batch{s.sh, next, id, epoch, first, count})
 	if err != nil {
 		return -1, false, err
 	}
@@ -118,11 +117,9 @@ func TestSequencesAreHeldTo(t *testing.T) {
 			t.Fatalf("sequence %d of epoch %d: duplicate %v, %v", first, epoch, dup, err)
 		}
 	}
-	_, _, err := s.produce(id, 0, 3, 1, true)
-	wantError[*OutOfOrderSequenceError](t, err) // a new id begins with 0
 	next(0, 0, 3)
 	next(0, 3, 1)
-	_, _, err = s.produce(id, 0, 5, 1, true)
+	_, _, err := s.produce(id, 0, 5, 1, true)
 	wantError[*OutOfOrderSequenceError](t, err) // 4 is missing
 	_, _, err = s.produce(id, 0, 3, 2, true)
 	wantError[*OutOfOrderSequenceError](t, err) // begins like a batch and is another
@@ -132,8 +129,6 @@ func TestSequencesAreHeldTo(t *testing.T) {
 	_, _, err = s.produce(id, 0, 4, 1, true)
 	wantError[*InvalidEpochError](t, err)
 	next(1, 3, 1)
-	_, _, err = s.produce(id+1_000_000, 0, 1, 1, true)
-	wantError[*UnknownProducerError](t, err) // an id that was never given out here
 }
 
 func TestDuplicateIsAnsweredWithTheOffsetOfTheFirst(t *testing.T) {
@@ -308,14 +303,16 @@ func TestIdleProducersAreForgotten(t *testing.T) {
 		seq++
 		sweep()
 	}
-	_, _, err := s.produce(idle, 0, 1, 1, true)
-	wantError[*UnknownProducerError](t, err)
-	young := s.newID()
-	_, _, err = s.produce(young, 0, 1, 1, true)
-	wantError[*OutOfOrderSequenceError](t, err)
-	if _, _, err := s.produce(idle, 1, 0, 1, true); err != nil {
-		t.Fatalf("it begins anew: %v", err)
+	if _, known := s.store.Get(producerKey(s.sh, idle)); known {
+		t.Fatal("the idle producer is still known")
 	}
+	for _, again := range []bool{false, true} {
+		if _, dup, err := s.produce(idle, 0, 1, 1, true); err != nil || dup != again {
+			t.Fatalf("the forgotten producer goes on: duplicate %v, want %v; %v", dup, again, err)
+		}
+	}
+	_, _, err := s.produce(busy, 0, seq+1, 1, true)
+	wantError[*OutOfOrderSequenceError](t, err)
 
 	if _, err := s.store.Commit(t.Context(), logstore.Txn{Do: []logstore.Op{logstore.DropShard(s.sh), logstore.Remove("t")}}); err != nil {
 		t.Fatal(err)
@@ -325,85 +322,17 @@ func TestIdleProducersAreForgotten(t *testing.T) {
 		t.Errorf("%q is left of a shard that is gone", key)
 		return true
 	})
-	ids, _, err := s.p.readIDs()
-	if err != nil || len(ids.marks) > 2 {
-		t.Fatalf("%d marks for few ids, %v", len(ids.marks), err)
-	}
 }
 
-// A topic that is deleted and made anew under a producer: the client is told to begin anew, not that something is missing.
-func TestProducerOlderThanItsShardBeginsAnew(t *testing.T) {
+func TestIDsOfAnEarlierReleaseAreRead(t *testing.T) {
 	t.Parallel()
 	s := newShop(t)
-	old := s.newID()
-	if _, _, err := s.produce(old, 0, 0, 3, true); err != nil {
+	withPairs := logstore.Put(idsKey, []byte{1, 100, 2, 10, 20, 30, 40})
+	if _, err := s.store.Commit(t.Context(), logstore.Txn{Do: []logstore.Op{withPairs}}); err != nil {
 		t.Fatal(err)
 	}
-	s.now = s.now.Add(time.Second)
-	res, err := s.store.Commit(t.Context(), logstore.Txn{Do: []logstore.Op{logstore.DropShard(s.sh), logstore.Remove("t"), logstore.CreateShard("again")}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	s.sh, s.since = res.Shard(0), s.now.UnixMilli()
-	s.now = s.now.Add(time.Second)
-	young := s.newID()
-	for _, crash := range []bool{false, true} {
-		if crash {
-			s.crash()
-		}
-		_, _, err = s.produce(old, 0, 3, 1, true)
-		if crash { // when exactly it was given out is not known any more
-			wantError[*OutOfOrderSequenceError](t, err)
-		} else {
-			wantError[*UnknownProducerError](t, err)
-		}
-		_, _, err = s.produce(young, 0, 3, 1, true)
-		wantError[*OutOfOrderSequenceError](t, err)
-	}
-	for range 3 * marksKept {
-		s.newID()
-	}
-	if len(s.p.given) > marksKept {
-		t.Errorf("%d marks are kept", len(s.p.given))
-	}
-}
-
-// Ids that another node has yet to give out are not taken for old, whatever this one gave out or marked meanwhile.
-func TestIDsOfOtherNodesAreNotTakenForOld(t *testing.T) {
-	t.Parallel()
-	s := newShop(t)
-	shared := func() *Producers {
-		p, err := NewProducers(ProducerOptions{Store: s.store, Now: func() time.Time { return s.now }, Shared: true})
-		if err != nil {
-			t.Fatal(err)
-		}
-		return p
-	}
-	newID := func(p *Producers) int64 {
-		id, err := p.NewID(t.Context())
-		if err != nil {
-			t.Fatal(err)
-		}
-		return id
-	}
-	a, b := shared(), shared()
-	newID(a)
-	newID(b)
-	for _, mark := range []bool{false, true} {
-		s.now = s.now.Add(2 * time.Hour)
-		if mark {
-			if _, err := b.Sweep(); err != nil {
-				t.Fatal(err)
-			}
-		}
-		s.since = s.now.UnixMilli()
-		s.now = s.now.Add(time.Second)
-		id := newID(a) // of the block that it had before b gave one out, and marked
-		for _, p := range []*Producers{a, b} {
-			s.p = p
-			_, _, err := s.produce(id, 0, 3, 1, true)
-			wantError[*OutOfOrderSequenceError](t, err)
-		}
+	if id := s.newID(); id != 100 {
+		t.Errorf("the next id is %d, want 100", id)
 	}
 }
 

@@ -1,0 +1,58 @@
+package kafka
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// expectSequence sends one record of producer 7 and checks the answer's error code.
+func (r *rawConn) expectSequence(tp *topic.Topic, sequence int32, want int16) {
+	r.t.Helper()
+	if p := r.produce(tp, 0, sequenced(r.t, 7, 0, sequence, string('0'+sequence))); p.ErrorCode != want {
+		r.t.Fatalf("sequence %d: error %d, want %d", sequence, p.ErrorCode, want)
+	}
+}
+
+func TestProducerGoesOnInARecreatedTopic(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t, nil)
+	tp, r := b.topic("again", nil), b.dial()
+	for sequence := range int32(3) {
+		r.expectSequence(tp, sequence, codeNone)
+	}
+	if err := b.opts.Topics.Delete(t.Context(), tp); err != nil {
+		t.Fatal(err)
+	}
+	tp = b.topic("again", nil)
+	for _, sequence := range []int32{3, 3, 4, 5} {
+		r.expectSequence(tp, sequence, codeNone)
+	}
+	r.expectSequence(tp, 7, codeOutOfOrderSequenceNumber)
+	if got := valuesOf(recordsOf(t, r.fetch(tp, 0).RecordBatches)); !slices.Equal(got, []string{"3", "4", "5"}) {
+		t.Errorf("the topic has %q", got)
+	}
+}
+
+func TestBatchDoesNotOvertakeAFailedFirstBatch(t *testing.T) {
+	t.Parallel()
+	inBubble(t, nil, func(t *testing.T, b *broker) {
+		r := b.dial()
+		for _, name := range []string{"retried", "dropped"} {
+			r.expectSequence(&topic.Topic{Name: name}, 0, codeUnknownTopicOrPartition)
+			r.expectSequence(&topic.Topic{Name: name}, 1, codeUnknownTopicOrPartition)
+		}
+		retried, dropped := b.topic("retried", nil), b.topic("dropped", nil)
+		r.expectSequence(b.topic("other", nil), 2, codeNone)
+		r.expectSequence(retried, 2, codeOutOfOrderSequenceNumber)
+		r.expectSequence(retried, 1, codeOutOfOrderSequenceNumber)
+		for sequence := range int32(3) {
+			r.expectSequence(retried, sequence, codeNone)
+		}
+		r.expectSequence(dropped, 2, codeOutOfOrderSequenceNumber)
+		time.Sleep(retryWait + time.Millisecond)
+		r.expectSequence(dropped, 2, codeNone)
+	})
+}
