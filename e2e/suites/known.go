@@ -69,10 +69,9 @@ const (
 
 var saramaKnown = map[string]string{
 	"TestFuncAdminQuotas":                                 noAdmin + ": DescribeClientQuotas, AlterClientQuotas",
-	"TestFuncAdminDeleteRecords":                          noAdmin + ": DeleteRecords",
 	"TestFuncAdminDescribeLogDirs":                        noAdmin + ": DescribeLogDirs; and " + wantsCluster,
 	"TestFuncAdminElectLeadersV1":                         noAdmin + ": ElectLeaders",
-	"TestFuncAdminIncrementalAlterConfigs":                noAdmin + ": IncrementalAlterConfigs",
+	"TestFuncAdminIncrementalAlterConfigs":                noAdmin + ": IncrementalAlterConfigs of a broker",
 	"TestFuncAdminAlterConfig":                            noAdmin + ": AlterConfigs",
 	"TestFuncAdminUpdateFeatures":                         noAdmin + ": UpdateFeatures",
 	"TestFuncDescribeProducers":                           noAdmin + ": DescribeProducers",

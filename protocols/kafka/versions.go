@@ -23,9 +23,11 @@ func apis() []api {
 		{18, 0, 4, (*call).apiVersions},
 		{19, 0, 7, (*call).createTopics},
 		{20, 0, 6, (*call).deleteTopics},
+		{21, 0, 2, (*call).deleteRecords},
 		{22, 0, 5, (*call).initProducerID},
 		{23, 0, 4, (*call).offsetForLeaderEpoch},
 		{32, 0, 4, (*call).describeConfigs},
+		{44, 0, 1, (*call).incrementalAlterConfigs},
 	}, groupAPIs())
 }
 

@@ -64,8 +64,8 @@ func (t *Topic) Timestamps(now int64) (earliest, latest int64) {
 // Compacts reports whether the topic's cleanup policy includes compaction.
 func (t *Topic) Compacts() bool { return strings.Contains(t.Config[ConfigCleanupPolicy], "compact") }
 
-// deletes reports whether the topic's cleanup policy includes retention by age and size.
-func (t *Topic) deletes() bool {
+// Deletes reports whether the topic's cleanup policy includes retention by age and size.
+func (t *Topic) Deletes() bool {
 	policy, set := t.Config[ConfigCleanupPolicy]
 	return !set || strings.Contains(policy, "delete")
 }

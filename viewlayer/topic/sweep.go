@@ -41,7 +41,8 @@ func (c *Catalog) SweepRetention(ctx context.Context, d Defaults) error {
 
 func isDropped(err error) bool {
 	_, dropped := errors.AsType[*logstore.UnknownShardError](err)
-	return dropped
+	_, deleted := errors.AsType[*UnknownError](err)
+	return dropped || deleted
 }
 
 // forgetDropped removes the progress of deleted topics. Delete cannot be relied on for that,
@@ -78,6 +79,10 @@ type sweep struct {
 }
 
 func (s *sweep) run(ctx context.Context) (err error) {
+	// The settings may have changed while other partitions were swept.
+	if s.topic, err = s.catalog.current(s.topic); err != nil {
+		return err
+	}
 	stored, _ := s.catalog.store.Get(progressKey(s.shard))
 	s.progress = decodeProgress(stored)
 	if s.first, s.next, err = s.catalog.store.Bounds(s.shard); err != nil {
@@ -85,15 +90,18 @@ func (s *sweep) run(ctx context.Context) (err error) {
 	}
 	// A clock that has not been set yet must not date arrivals before the topic's creation.
 	s.now = max(s.catalog.now().UnixMilli(), s.topic.Created)
-	if s.first < s.next && s.topic.deletes() {
+	if s.first < s.next && s.topic.Deletes() {
 		if err := s.retain(ctx); err != nil {
 			return err
 		}
 	}
-	if s.first >= s.next {
+	switch {
+	case s.first >= s.next:
 		s.progress = progress{}
-	} else if s.topic.Compacts() {
+	case s.topic.Compacts():
 		err = s.compact(ctx)
+	default:
+		s.progress = progress{retention: s.retention} // compaction restarts if it is turned on again
 	}
 	return cmp.Or(err, s.save(ctx, stored))
 }

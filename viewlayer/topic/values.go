@@ -20,16 +20,13 @@ func ParseConfig(config map[string]string) (map[string]string, error) {
 	t := Topic{Config: maps.Clone(config)}
 	for _, name := range slices.Sorted(maps.Keys(config)) {
 		value := config[name]
-		i := slices.IndexFunc(settings, func(s Setting) bool { return s.Name == name })
-		if i < 0 {
-			return nil, &ConfigError{name, value, "there is no such setting"}
-		}
-		if len(value) > valueMax {
-			return nil, &ConfigError{name, value, fmt.Sprintf("a value has at most %d bytes", valueMax)}
+		s, err := findSetting(name, value)
+		if err != nil {
+			return nil, err
 		}
 		var ok bool
-		if t.Config[name], ok = settings[i].Values.parse(strings.TrimSpace(value)); !ok {
-			return nil, &ConfigError{name, value, "must be " + settings[i].Values.allowed}
+		if t.Config[name], ok = s.Values.parse(strings.TrimSpace(value)); !ok {
+			return nil, &ConfigError{name, value, "must be " + s.Values.allowed}
 		}
 	}
 	if t.Config[configRemoteStorage] == "true" {
@@ -39,6 +36,18 @@ func ParseConfig(config map[string]string) (map[string]string, error) {
 		return nil, &ConfigError{ConfigMinCompactionLag, decimal(least), "must not exceed " + ConfigMaxCompactionLag}
 	}
 	return t.Config, nil
+}
+
+// findSetting returns the named setting, or a *ConfigError if there is none or the value is too long.
+func findSetting(name, value string) (*Setting, error) {
+	i := slices.IndexFunc(settings, func(s Setting) bool { return s.Name == name })
+	if i < 0 {
+		return nil, &ConfigError{name, value, "there is no such setting"}
+	}
+	if len(value) > valueMax {
+		return nil, &ConfigError{name, value, fmt.Sprintf("a value has at most %d bytes", valueMax)}
+	}
+	return &settings[i], nil
 }
 
 // Type is the type of a setting's value.
@@ -98,11 +107,15 @@ func oneOf(words ...string) Values {
 func listOf(allowed, pattern string) Values {
 	whole := regexp.MustCompile(`^(` + pattern + `)$`)
 	return Values{List, allowed, func(v string) (string, bool) {
-		items := strings.Split(v, ",")
-		for i := range items {
-			items[i] = strings.TrimSpace(items[i])
-		}
-		v = strings.Join(items, ",")
+		v = strings.Join(splitList(v), ",")
 		return v, whole.MatchString(v)
 	}}
+}
+
+func splitList(list string) []string {
+	items := strings.Split(list, ",")
+	for i := range items {
+		items[i] = strings.TrimSpace(items[i])
+	}
+	return items
 }

@@ -1,0 +1,70 @@
+package kafka
+
+import (
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/polylog-broker/polylog/logstore"
+)
+
+// DeleteRecords (21): v0 to v2.
+//
+// v2 is flexible. Kafka Streams creates its repartition topics without retention and empties them
+// with this request.
+
+// upToHighWatermark is the offset that asks to delete all records.
+const upToHighWatermark = -1
+
+// deleteRecords moves the start of partitions forward, and answers once that is durable.
+func (c *call) deleteRecords() {
+	req := c.req.(*kmsg.DeleteRecordsRequest)
+	resp := req.ResponseKind().(*kmsg.DeleteRecordsResponse)
+	resp.Topics = make([]kmsg.DeleteRecordsResponseTopic, len(req.Topics))
+	c.conn.work.Go(func() {
+		behind := c.server.catchUp(c.conn.ctx) // the offset may have been read at another node
+		for i, rt := range req.Topics {
+			outs := make([]kmsg.DeleteRecordsResponseTopicPartition, len(rt.Partitions))
+			c.server.inParallel(len(outs), func(j int) {
+				rp, out, err := &rt.Partitions[j], &outs[j], behind
+				out.Partition, out.LowWatermark = rp.Partition, -1
+				if err == nil {
+					out.LowWatermark, err = c.conn.trim(rt.Topic, rp.Partition, rp.Offset)
+				}
+				out.ErrorCode = code(err)
+			})
+			resp.Topics[i].Topic, resp.Topics[i].Partitions = rt.Topic, outs
+		}
+		c.respond(resp)
+	})
+}
+
+// trim deletes a partition's records below offset and returns its new start, or -1 and an error.
+func (c *connection) trim(name string, p int32, offset int64) (start int64, err error) {
+	t, err := c.findRetaining(name)
+	if err != nil {
+		return -1, err
+	}
+	sh, err := partition(t, p)
+	if err != nil {
+		return -1, err
+	}
+	store := c.server.opts.Store
+	first, next, err := store.Bounds(sh)
+	switch {
+	case err != nil:
+		return -1, err
+	case t.Compacts() && !t.Deletes():
+		return -1, &wishError{codePolicyViolation, "the topic's cleanup.policy does not include delete"}
+	case offset == upToHighWatermark:
+		offset = next
+	case offset < 0 || offset > next:
+		return -1, &wishError{codeOffsetOutOfRange, "the partition has no such offset"}
+	}
+	var txn logstore.Txn // without an operation it still waits until an earlier trim is durable
+	if offset > first {
+		txn.Do = []logstore.Op{logstore.TrimBefore(sh, offset)}
+	}
+	if _, err := store.Commit(c.ctx, txn); err != nil {
+		return -1, err
+	}
+	return max(first, offset), nil
+}

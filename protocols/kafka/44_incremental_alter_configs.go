@@ -1,0 +1,97 @@
+package kafka
+
+import (
+	"fmt"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// IncrementalAlterConfigs (44): v0 to v1.
+//
+// v1 is flexible. MirrorMaker stops copying to a broker that lacks this request.
+
+// incrementalAlterConfigs changes the settings of topics, and answers once they are durable.
+func (c *call) incrementalAlterConfigs() {
+	req := c.req.(*kmsg.IncrementalAlterConfigsRequest)
+	resp := req.ResponseKind().(*kmsg.IncrementalAlterConfigsResponse)
+	count := map[resource]int{}
+	var asked []*kmsg.IncrementalAlterConfigsRequestResource
+	for i := range req.Resources {
+		rr := &req.Resources[i]
+		key := resource{rr.ResourceType, rr.ResourceName}
+		if count[key]++; count[key] == 1 {
+			asked = append(asked, rr)
+		}
+	}
+	resp.Resources = make([]kmsg.IncrementalAlterConfigsResponseResource, len(asked))
+	c.conn.work.Go(func() {
+		behind := c.server.catchUp(c.conn.ctx) // another node may just have created the topic
+		c.server.inParallel(len(asked), func(i int) {
+			rr, out, err := asked[i], &resp.Resources[i], behind
+			if count[resource{rr.ResourceType, rr.ResourceName}] > 1 {
+				err = &wishError{codeInvalidRequest, "the request has the resource more than once"}
+			} else if err == nil {
+				err = c.conn.alter(rr, req.ValidateOnly)
+			}
+			out.ResourceType, out.ResourceName = rr.ResourceType, rr.ResourceName
+			out.ErrorCode, out.ErrorMessage = adminCode(err), errorMessage(err)
+		})
+		c.respond(resp)
+	})
+}
+
+func (c *connection) alter(rr *kmsg.IncrementalAlterConfigsRequestResource, validateOnly bool) error {
+	if rr.ResourceType != resourceTopic {
+		return &wishError{codeInvalidRequest, "only the settings of topics can be changed while the broker runs"}
+	}
+	changes, err := changesOf(rr.Configs)
+	if err != nil {
+		return err
+	}
+	t, err := c.findRetaining(rr.ResourceName)
+	if err != nil {
+		return err
+	}
+	if validateOnly {
+		_, err = t.Altered(changes)
+		return err
+	}
+	return c.server.opts.Topics.Alter(c.ctx, t, changes)
+}
+
+func changesOf(configs []kmsg.IncrementalAlterConfigsRequestResourceConfig) (changes []topic.Change, err error) {
+	seen := map[string]bool{}
+	for _, rc := range configs {
+		change := topic.Change{Op: topic.Operation(rc.Op), Name: rc.Name}
+		switch {
+		case seen[rc.Name]:
+			return nil, &wishError{codeInvalidRequest, fmt.Sprintf("the request changes %.100s more than once", rc.Name)}
+		case change.Op < topic.Set || change.Op > topic.Subtract:
+			return nil, &wishError{codeInvalidRequest, fmt.Sprintf("operation %d; set (0), delete (1), append (2) and subtract (3) exist", rc.Op)}
+		case rc.Value != nil:
+			change.Value = *rc.Value
+		case change.Op != topic.Reset:
+			return nil, &wishError{codeInvalidRequest, fmt.Sprintf("configuration %.100s has a null value", rc.Name)}
+		}
+		seen[rc.Name] = true
+		changes = append(changes, change)
+	}
+	return changes, nil
+}
+
+// findRetaining returns a topic whose retention Kafka clients may manage. A queue is refused,
+// because its messages must stay until they are acknowledged.
+func (c *connection) findRetaining(name string) (*topic.Topic, error) {
+	t, err := c.find(name)
+	switch {
+	case err != nil:
+		return nil, err
+	case t.Internal:
+		return nil, &readOnlyError{t.Name}
+	case t.AckPolicy != topic.Retain:
+		return nil, &wishError{codePolicyViolation, "topic '" + name + "' is an AMQP queue; its declaration and its consumers decide what it keeps"}
+	}
+	return t, nil
+}
