@@ -8,10 +8,11 @@ import (
 )
 
 const (
-	failureStep = 100 * time.Millisecond // between two looks whether the log has failed
-	sweepMin    = 10 * time.Millisecond  // between two rounds of a loop
-	sweepMax    = time.Minute
-	sweepRetry  = 5 * time.Second // after a round that failed
+	failureStep  = 100 * time.Millisecond // between two looks whether the log has failed
+	sweepMin     = 10 * time.Millisecond  // between two rounds of a loop
+	sweepMax     = time.Minute
+	sweepRetry   = 5 * time.Second // after a round that failed
+	bindingsStep = 5 * time.Second // between two looks for bindings that a failed node left behind
 )
 
 // maintain starts the loops that do what falls due, each on its own goroutine, so that a long round of one delays no other. They end with ctx. The channel gets the error of
@@ -35,6 +36,10 @@ func (g *Gateway) maintain(ctx context.Context) (failed <-chan error) {
 		return min(next, sweepMax), err
 	})
 	g.loop(ctx, "expiry", g.expiry())
+	// Every node sweeps, because during an upgrade the leader may know nothing of bindings.
+	g.loop(ctx, "removing leftover bindings", func(ctx context.Context) (time.Duration, error) {
+		return bindingsStep, g.views.router.Sweep(ctx)
+	})
 	g.loop(ctx, "forgetting offsets of groups", g.ifLeading(func(context.Context) (time.Duration, error) { return g.views.groups.Sweep() }))
 	g.loop(ctx, "forgetting producers", g.ifLeading(func(context.Context) (time.Duration, error) { return g.views.producers.Sweep() }))
 	if g.kafka != nil {
