@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 )
 
 // releasedCommit is the last release, from which an upgrade must work.
@@ -32,5 +33,12 @@ func BuildReleased(dir string) (string, error) {
 	return binary, nil
 }
 
-// UseBinary sets the program for the broker's next starts.
-func (b *Broker) UseBinary(path string) { b.args[0] = path }
+// UseBinary sets the program for the broker's next starts. It turns MQTT off unless the program is
+// the current one, because the last release refuses an address for it.
+func (b *Broker) UseBinary(path string) {
+	mqtt := ""
+	if current, err := Binary(); err == nil && path == current {
+		mqtt = b.MQTT
+	}
+	b.args[0], b.args[slices.Index(b.args, "--mqtt")+1] = path, mqtt
+}
