@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/eclipse/paho.golang/paho"
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
@@ -130,6 +131,25 @@ func TestAFanoutStoresEachBodyOnce(t *testing.T) {
 				expectConsumed(t, conn, q, want)
 			}
 		})
+	}
+}
+
+func TestQueuesShareTheBodyOfAnMQTTMessage(t *testing.T) {
+	t.Parallel()
+	b := harness.Start(t, harness.Options{Alone: true})
+	conn, sent := dialAMQP(t, b), bodies("reading", 1, 100_000)
+	ch, queues := openChannel(t, conn), []string{"a", "b", "c", "d"}
+	for _, q := range queues {
+		declare(t, ch, q, nil)
+		must(t, ch.QueueBind(q, "#", "amq.topic", false, nil))
+	}
+	dialPaho(t, b, "other").publish(&paho.Publish{Topic: "sensors/1", Payload: []byte(sent[0]), QoS: 1})
+	for _, q := range queues {
+		expectConsumed(t, conn, q, sent)
+	}
+	must(t, b.Stop())
+	if n := checkedLog(t, b).SegmentBytes; n > 250_000 {
+		t.Errorf("the log has %d bytes, want one body for the topic and one for the queues", n)
 	}
 }
 

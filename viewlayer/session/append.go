@@ -170,5 +170,6 @@ func (a *appender) reset() {
 	clear(a.retained)
 	clear(a.txn.Do)
 	a.copies.Reset()
+	a.copies.Log = nil
 	a.v, a.home, a.messages, a.txn.If, a.txn.Do = nil, nil, 0, a.txn.If[:0], a.txn.Do[:0]
 }
