@@ -58,20 +58,27 @@ func newConnection(s *Server, conn net.Conn) *connection {
 		server: s, conn: conn, due: time.Now().Add(l.ConnectTimeout), packetMax: wire.MaxPacketSize,
 		decoder: wire.Decoder{MaxSize: min(l.PacketMax, connectBytes)},
 	}
-	c.out = stream.NewLazyWriter(counting{conn, &s.bytesWritten}, writeBytes, l.WriteTimeout, c.wake)
+	c.out = stream.NewLazyWriter(output{conn, c}, writeBytes, l.WriteTimeout, c.wake)
 	return c
 }
 
-// counting counts the bytes that are written to a connection.
-type counting struct {
+// output is the connection as its writer sees it.
+type output struct {
 	net.Conn
-	written *atomic.Int64
+	c *connection
 }
 
-func (c counting) Write(p []byte) (int, error) {
-	n, err := c.Conn.Write(p)
-	c.written.Add(int64(n))
+func (o output) Write(p []byte) (int, error) {
+	n, err := o.Conn.Write(p)
+	o.c.server.bytesWritten.Add(int64(n))
 	return n, err
+}
+
+// Close follows a failed write. It leaves the socket open: a client that has closed its end may have
+// sent a DISCONNECT before, which withdraws its will.
+func (o output) Close() error {
+	o.c.Disconnect(errGone)
+	return nil
 }
 
 func (c *connection) wake() {
@@ -81,16 +88,41 @@ func (c *connection) wake() {
 }
 
 // serve handles packets, and returns why the connection ends.
+//
+// An idle client waits in read. The frames from Server.Handle down to there are kept small, because
+// Go halves a stack only when less than a quarter of it is in use.
 func (c *connection) serve() error {
-	err := c.connect()
-	for err == nil {
-		var f wire.Frame
-		if f, err = c.next(); err == nil {
-			c.heard = true
-			err = c.handle(f)
+	err := aside(c.connect)
+	for size := 0; err == nil; {
+		if size, err = c.handleBuffered(); err == nil {
+			err = c.read(size)
 		}
 	}
-	return cmp.Or(c.flush(), err) // the publishes before a bad packet count
+	return err
+}
+
+// aside runs f on another goroutine and waits for it. The stack that f needs is freed at once,
+// which matters when very many clients connect and subscribe together.
+func aside(f func() error) error {
+	done := make(chan error)
+	go func() { done <- f() }()
+	return <-done
+}
+
+// handleBuffered handles the whole packets that were read, and returns the size of the next one.
+func (c *connection) handleBuffered() (size int, err error) {
+	for err == nil {
+		var f wire.Frame
+		if f, size, err = c.decoder.Split(c.in.pending()); err != nil || !c.in.take(size) {
+			break
+		}
+		c.heard = true
+		err = c.handle(f)
+	}
+	if err == nil {
+		c.wake()
+	}
+	return size, cmp.Or(c.flush(), err) // the publishes before a bad packet count
 }
 
 func (c *connection) handle(f wire.Frame) error {
@@ -105,7 +137,7 @@ func (c *connection) handle(f wire.Frame) error {
 	}
 	switch f.Type {
 	case wire.SUBSCRIBE:
-		return c.subscribe(f)
+		return aside(func() error { return c.subscribe(f) })
 	case wire.UNSUBSCRIBE:
 		return c.unsubscribe(f)
 	case wire.PINGREQ:
@@ -120,19 +152,11 @@ func (c *connection) handle(f wire.Frame) error {
 	return wire.Errorf(wire.ProtocolError, "a client cannot send %v", f.Type)
 }
 
-// next returns the next packet. Before it reads, it completes the work of the packets before.
+// next returns the next packet of the handshake.
 func (c *connection) next() (wire.Frame, error) {
 	for {
 		f, size, err := c.decoder.Split(c.in.pending())
-		if err != nil {
-			return f, err
-		}
-		if size <= len(c.in.pending()) {
-			c.in.from += size
-			return f, nil
-		}
-		c.wake()
-		if err := c.flush(); err != nil {
+		if err != nil || c.in.take(size) {
 			return f, err
 		}
 		if err := c.read(size); err != nil {
@@ -141,21 +165,31 @@ func (c *connection) next() (wire.Frame, error) {
 	}
 }
 
-// read reads once. It waits while the client lets answers pile up.
+// read reads once, towards a packet of this size.
 func (c *connection) read(size int) error {
-	if c.out.Await() != nil {
-		return errGone
+	ending := c.prepareRead()
+	n, err := c.conn.Read(c.in.room(size))
+	if n == 0 && err != nil {
+		return c.readFailed(err, ending)
 	}
+	c.in.add(n)
+	c.server.bytesRead.Add(int64(n))
+	return nil
+}
+
+// prepareRead waits while the client lets answers pile up, and sets the deadline. It returns the
+// reason if the server is ending the connection.
+func (c *connection) prepareRead() (ending error) {
+	_ = c.out.Await() // after a failure, output.Close has ended the connection
 	if c.heard && c.patience > 0 {
 		c.heard, c.due = false, time.Now().Add(c.patience)
 		c.out.Alive(c.patience)
 	}
-	ending := c.setReadDeadline()
-	n, err := c.in.fill(c.conn, size)
-	c.server.bytesRead.Add(int64(n))
+	return c.setReadDeadline()
+}
+
+func (c *connection) readFailed(err, ending error) error {
 	switch {
-	case err == nil:
-		return nil
 	case !errors.Is(err, os.ErrDeadlineExceeded):
 		return errGone
 	case ending != nil:

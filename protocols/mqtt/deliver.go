@@ -2,6 +2,7 @@ package mqtt
 
 import (
 	"github.com/polylog-broker/polylog/protocols/mqtt/wire"
+	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/session"
 )
 
@@ -40,7 +41,11 @@ func (c *connection) Send(d session.Delivery) bool {
 	if cap(p.Properties) <= propertiesKept {
 		o.properties = p.Properties
 	}
-	c.out.End(p.Append(c.out.Begin(), version))
+	if len(p.Payload) >= message.ConstantBytes {
+		c.out.EndWith(p.AppendHeader(c.out.Begin(), version), p.Payload)
+	} else {
+		c.out.End(p.Append(c.out.Begin(), version))
+	}
 	return true
 }
 

@@ -2,7 +2,10 @@ package mqtt
 
 import (
 	"fmt"
+	"runtime"
+	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -66,5 +69,31 @@ func TestReturningDevicesDoNotEachReadTheBacklog(t *testing.T) {
 		if read := b.sessions.Figures().RecordsRead; read > 4*backlog {
 			t.Fatalf("%d devices read %d records of a backlog of %d", devices, read, backlog)
 		}
+	})
+}
+
+// The test is not parallel, because it measures the memory of the process.
+func TestSubscribersShareALargeMessage(t *testing.T) {
+	allocated := func() int {
+		var m runtime.MemStats
+		runtime.ReadMemStats(&m)
+		return int(m.TotalAlloc)
+	}
+	synctest.Test(t, func(t *testing.T) {
+		const subscribers = 200
+		b := newBroker(t)
+		reader, before := b.connect("a").subscribe("t", 1), allocated()
+		for i := range subscribers {
+			if i == subscribers/2 {
+				b.publish(msg("t=before", 1), retained(msg("t="+large, 1)), msg("t=after", 1))
+			}
+			c := b.connect("")
+			c.stall()
+			c.subscribe("t", 1)
+		}
+		if copies := (allocated() - before) / len(large); copies > subscribers/2 {
+			t.Errorf("%d subscribers took the memory of %d copies", subscribers, copies)
+		}
+		equal(t, "all arrives whole", slices.Equal(reader.drain(), []string{"before", large, "after"}), true)
 	})
 }

@@ -1,7 +1,5 @@
 package mqtt
 
-import "io"
-
 const (
 	calmBytes = 256       // the buffer of an idle connection
 	busyBytes = 512 << 10 // the most that is read, and so stored, at once, except for a larger packet
@@ -18,15 +16,24 @@ type input struct {
 
 func (in *input) pending() []byte { return in.buf[in.from:in.to] }
 
-// fill reads once, towards a packet of this size. Earlier packets are invalid afterwards. The buffer
-// grows only when it was full, so a length that a client merely claims costs nothing.
-func (in *input) fill(src io.Reader, size int) (int, error) {
+// take takes a packet of this size, and reports false if it has not arrived whole.
+func (in *input) take(size int) bool {
+	whole := size <= in.to-in.from
+	if whole {
+		in.from += size
+	}
+	return whole
+}
+
+// room returns where to read the rest of a packet of this size. Earlier packets become invalid. The
+// buffer grows only when it was full, so a length that a client merely claims costs nothing.
+func (in *input) room(size int) []byte {
 	rest, want := in.pending(), max(len(in.buf), calmBytes)
 	switch {
 	case in.to == want:
 		want = min(4*want, max(busyBytes, size))
 	case len(rest) == 0 && want > busyBytes:
-		want = calmBytes
+		want = busyBytes
 	case in.reads >= calmReads:
 		if 4*in.peak < want {
 			want = max(2*in.peak, calmBytes)
@@ -39,13 +46,14 @@ func (in *input) fill(src io.Reader, size int) (int, error) {
 	} else if in.from > 0 {
 		copy(in.buf, rest)
 	}
-	n, err := src.Read(in.buf[len(rest):])
-	in.from, in.to = 0, len(rest)+n
+	in.from, in.to = 0, len(rest)
+	return in.buf[in.to:]
+}
+
+// add notes that n bytes were read into the room.
+func (in *input) add(n int) {
+	in.to += n
 	in.reads, in.peak = in.reads+1, max(in.peak, in.to)
-	if n > 0 {
-		return n, nil // an error that came with the bytes comes again
-	}
-	return 0, err
 }
 
 // calm shrinks the buffer at the next read, if the last read was small.
@@ -54,6 +62,6 @@ func (in *input) calm() { in.reads, in.peak = calmReads, in.to }
 // keep gives up the buffer, so that the packets in it stay valid.
 func (in *input) keep() {
 	rest := in.pending()
-	in.buf = make([]byte, len(rest)+calmBytes)
+	in.buf = make([]byte, max(len(rest), calmBytes))
 	in.from, in.to = 0, copy(in.buf, rest)
 }

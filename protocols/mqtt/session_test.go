@@ -168,3 +168,25 @@ func TestWillsSurviveACrash(t *testing.T) {
 		heir.expect("w/later=gone")
 	})
 }
+
+func TestDiscardedSessionStaysGoneAfterAPowerCut(t *testing.T) {
+	scene(t, func(t *testing.T, b *broker) {
+		b.connect("a", persistent).drop()
+		b.connect("a")
+		b.cutPower()
+		equal(t, "session present", b.connect("a", persistent).connack.SessionPresent, false)
+	})
+}
+
+func TestDisconnectCountsAfterAWriteHasFailed(t *testing.T) {
+	scene(t, func(t *testing.T, b *broker) {
+		heir, c := b.connect("heir").subscribe("w", 0), b.connect("a", will("w", 0))
+		c.stall()
+		c.send(ping).expect("PINGRESP")
+		c.send(ping)
+		time.Sleep(time.Minute + lastWords/2)
+		c.send(&wire.Disconnect{})
+		time.Sleep(time.Second)
+		heir.expect()
+	})
+}

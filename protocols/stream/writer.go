@@ -27,17 +27,19 @@ type Writer struct {
 	done     chan struct{}
 	lazy     bool // the goroutine ends whenever nothing waits
 
-	mu      sync.Mutex
-	work    sync.Cond // the writing goroutine waits here for something to do
-	room    sync.Cond // Await waits here
-	buf     *[]byte   // gathered; nil: nothing is
-	flying  int       // bytes in the connection's hands
-	wanted  bool      // somebody was told that there is no room
-	ceiling int       // Await blocks when more bytes wait; 0 until Await finds the limit exceeded
-	resting bool      // a lazy writer has no goroutine now
-	closing bool
-	err     error // why nothing is written any more
-	written int64
+	mu       sync.Mutex
+	work     sync.Cond // the writing goroutine waits here for something to do
+	room     sync.Cond // Await waits here
+	buf      *[]byte   // gathered; nil: nothing is
+	inserts  []insert  // into buf
+	inserted int       // their bytes
+	flying   int       // bytes in the connection's hands
+	wanted   bool      // somebody was told that there is no room
+	ceiling  int       // Await blocks when more bytes wait; 0 until Await finds the limit exceeded
+	resting  bool      // a lazy writer has no goroutine now
+	closing  bool
+	err      error // why nothing is written any more
+	written  int64
 }
 
 // NewWriter returns a writer whose limit, in bytes, is what Room and Await measure by, and starts its goroutine, which ends with Close. A peer that takes less than pieceBytes
@@ -79,7 +81,7 @@ func (w *Writer) Begin() []byte {
 // End unlocks the writer and hands over what was appended since Begin. b is Begin's buffer, possibly moved by append. After an error, or Close, it is dropped.
 func (w *Writer) End(b []byte) {
 	if w.err != nil || w.closing {
-		b = b[:0]
+		b = b[:len(*w.buf)]
 	}
 	*w.buf = b
 	wake := len(b) > 0 && w.flying == 0
@@ -95,6 +97,21 @@ func (w *Writer) End(b []byte) {
 	}
 }
 
+// insert is bytes that are written at a position of the buffer without being copied into it.
+type insert struct {
+	at    int
+	bytes []byte
+}
+
+// EndWith is End for a buffer that is not empty, followed by bytes that never change. These are not
+// copied, so many writers can wait with one large message.
+func (w *Writer) EndWith(b, constant []byte) {
+	if w.err == nil && !w.closing {
+		w.inserts, w.inserted = append(w.inserts, insert{len(b), constant}), w.inserted+len(constant)
+	}
+	w.End(b)
+}
+
 // Write appends p.
 func (w *Writer) Write(p []byte) {
 	w.End(append(w.Begin(), p...))
@@ -105,7 +122,7 @@ func (w *Writer) waiting() int {
 	if w.buf == nil {
 		return w.flying
 	}
-	return w.flying + len(*w.buf)
+	return w.flying + len(*w.buf) + w.inserted
 }
 
 // Waiting returns how many bytes wait for the peer.
@@ -197,9 +214,14 @@ func (w *Writer) run() {
 			w.work.Wait()
 			continue
 		}
-		out := w.buf
-		w.buf, w.flying = nil, len(*out)
-		w.flush(*out)
+		out, inserts, from := w.buf, w.inserts, 0
+		w.buf, w.flying, w.inserts, w.inserted = nil, w.waiting(), nil, 0
+		for _, in := range inserts {
+			w.flush((*out)[from:in.at])
+			w.flush(in.bytes)
+			from = in.at
+		}
+		w.flush((*out)[from:])
 		if cap(*out) <= keepBytes {
 			*out = (*out)[:0]
 			bufferPool.Put(out)
@@ -208,7 +230,7 @@ func (w *Writer) run() {
 	if w.buf != nil {
 		*w.buf = (*w.buf)[:0]
 	}
-	w.flying = 0
+	w.flying, w.inserts, w.inserted = 0, nil, 0
 	w.mu.Unlock()
 	w.room.Broadcast()
 	close(w.done)

@@ -9,26 +9,37 @@ import (
 	"github.com/polylog-broker/polylog/logstore/record"
 )
 
+// ConstantBytes is the size from which a payload of ToMQTT has memory of its own. Such a payload
+// never changes, so connections can hold it instead of a copy.
+const ConstantBytes = 32 << 10
+
 // Arena is the memory of the messages that ToMQTT makes. They stay valid until Reset, however many
 // are added. The zero value is ready.
 type Arena struct {
-	bytes []byte
-	user  []record.RecordHeader
+	bytes    []byte
+	user     []record.RecordHeader
+	constant int // bytes in memory of their own
 }
 
 // Reset empties the arena and makes room for about this many bytes.
-func (a *Arena) Reset(room int) { a.bytes, a.user = slices.Grow(a.bytes[:0], room), a.user[:0] }
+func (a *Arena) Reset(room int) {
+	a.bytes, a.user, a.constant = slices.Grow(a.bytes[:0], room), a.user[:0], 0
+}
 
 // Size returns the bytes in use.
 func (a *Arena) Size() int {
 	const headerSize = 48 // two slices
-	return len(a.bytes) + headerSize*len(a.user)
+	return len(a.bytes) + a.constant + headerSize*len(a.user)
 }
 
 // keep returns a copy of b, which is never nil.
 func (a *Arena) keep(b []byte) []byte {
 	if len(b) == 0 {
 		return noFields[:0]
+	}
+	if len(b) >= ConstantBytes {
+		a.constant += len(b)
+		return bytes.Clone(b)
 	}
 	a.bytes = append(a.bytes, b...)
 	return slices.Clip(a.bytes[len(a.bytes)-len(b):])

@@ -10,12 +10,33 @@ const (
 // cache keeps items by the block of offsets that they describe. It has two generations, and drops
 // the older one when the newer one is full. The zero value is empty.
 type cache[T any] struct {
+	loading [16]sync.Mutex // by block
+
 	mu          sync.RWMutex
 	generations [2]map[location][]T // the newer one first
 	bytes       int                 // of the newer one
 }
 
 func blockOf(at location) location { return location{at.shard, at.offset / blockRecords} }
+
+// get returns an item of a block that fits, and loads one if there is none. Thousands of sessions
+// may ask at once: one of them loads while the others wait.
+func (c *cache[T]) get(at location, fits func(T) bool, load func() (_ T, bytes int, _ error)) (T, error) {
+	if item, ok := c.find(at, fits); ok {
+		return item, nil
+	}
+	loading := &c.loading[(uint64(at.shard)+uint64(blockOf(at).offset))%uint64(len(c.loading))]
+	loading.Lock()
+	defer loading.Unlock()
+	if item, ok := c.find(at, fits); ok {
+		return item, nil
+	}
+	item, bytes, err := load()
+	if err == nil && fits(item) {
+		c.add(at, item, bytes)
+	}
+	return item, err
+}
 
 func (c *cache[T]) find(at location, fits func(T) bool) (_ T, found bool) {
 	c.mu.RLock()

@@ -64,19 +64,24 @@ func (s *Session) reads(t *topic.Topic) bool {
 	return s.homes[t.Name] > 0 && reaches(t.Name, t) || s.homes[anyHome] > 0 && reaches(anyHome, t)
 }
 
+// nearRecords is how far a cursor may be behind and still profit from pages that the feed caches.
+const nearRecords = 16 * blockRecords
+
 // offerLive sends the client the entries with these indexes, as far as it has room.
 func (s *Session) offerLive(f *feed, entries []entry, indexes []int32, now int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	c := s.cursors[f.shard]
-	if c == nil || c.feed != f || !c.live {
+	if c == nil || c.feed != f {
 		return
 	}
-	for _, i := range indexes {
-		if e := &entries[i]; e.offset >= c.next && !s.offer(c, e, now) {
+	for i := 0; i < len(indexes) && c.live; i++ {
+		if e := &entries[indexes[i]]; e.offset >= c.next && !s.offer(c, e, now) {
 			s.schedule(c)
-			break
 		}
+	}
+	if !c.live && f.done.Load()-c.next < nearRecords || s.flights.queued.len() > 0 {
+		f.trailed.Store(true)
 	}
 	s.wake()
 }

@@ -4,7 +4,7 @@ import "github.com/polylog-broker/polylog/viewlayer/message"
 
 // offer delivers an entry if the session's subscriptions ask for it, and moves the cursor past it.
 // If the client has no room, it leaves the cursor at the entry and reports false. The caller holds
-// s.mu, as for all unexported methods in this file.
+// s.mu, as for the other unexported methods in this file except land.
 func (s *Session) offer(c *cursor, e *entry, now int64) bool {
 	f := flight{location: location{c.feed.shard, e.offset}, name: c.feed.topic}
 	wanted := false
@@ -105,7 +105,7 @@ func (s *Session) sendQueued() (err error) {
 	var e *entry
 	s.unlocked(func() {
 		if f.location == (location{}) {
-			e, err = s.v.retained(scoped(s.id.namespace(), f.name))
+			e, err = s.v.retained(s.id.namespace(), f.name)
 		} else {
 			e, err = s.v.entryAt(source{f.shard, f.name}, f.offset)
 		}

@@ -27,7 +27,7 @@ type feed struct {
 	// by going live. It has offered every record before done to the live cursors.
 	begun, done atomic.Int64
 
-	summarizing sync.Mutex // lets one session summarize a block while the others wait
+	trailed atomic.Bool // a session could not take the last page, so the next one is cached
 }
 
 // holdFeed returns the feed of a shard for one more cursor, or nil if the shard is gone.
@@ -83,23 +83,33 @@ func (f *feed) run(ctx context.Context) {
 func (f *feed) dispatch() (more bool, err error) {
 	r := rounds.Get().(*round)
 	defer rounds.Put(r)
-	if err := f.v.read(f.source, f.done.Load(), &r.page); err != nil || r.next == r.from {
+	from, p := f.done.Load(), &r.page
+	if _, end, err := f.v.store.Bounds(f.shard); err != nil || end <= from {
 		return false, err
 	}
-	f.begun.Store(r.next)
-	r.match(f.v, f.namespace)
+	if f.trailed.Swap(false) {
+		p, err = f.v.pageAt(f.source, from)
+	} else {
+		err = f.v.read(f.source, from, p)
+	}
+	if err != nil {
+		return false, err
+	}
+	f.begun.Store(p.next)
+	entries := p.since(from)
+	r.match(f.v, f.namespace, entries)
 	now := f.v.now()
 	for s, h := range r.bySession {
-		s.offerLive(f, r.entries, h.inOrder(), now)
+		s.offerLive(f, entries, h.inOrder(), now)
 	}
 	clear(r.bySession)
-	f.done.Store(r.next)
-	return true, nil
+	f.done.Store(p.next)
+	return p.next > from, nil
 }
 
 // round is the memory of one dispatch. It is pooled, so a feed at rest holds none.
 type round struct {
-	page
+	page      page
 	matched   []*sessionSet
 	byFilter  map[*sessionSet]int // indexes into lists
 	lists     [][]int32
@@ -134,15 +144,15 @@ func (h hits) inOrder() []int32 {
 
 // match fills bySession. Its cost is that of the entries plus that of the subscribers, not their
 // product.
-func (r *round) match(v *View, namespace string) {
+func (r *round) match(v *View, namespace string, entries []entry) {
 	v.mu.RLock()
 	defer v.mu.RUnlock()
 	filters := v.filters[namespace]
 	if filters == nil {
 		return
 	}
-	for i := range r.entries {
-		r.matched = filters.match(r.matched[:0], r.entries[i].Topic)
+	for i := range entries {
+		r.matched = filters.match(r.matched[:0], entries[i].Topic)
 		for _, subscribers := range r.matched {
 			n := r.listOf(subscribers)
 			r.lists[n] = append(r.lists[n], int32(i))

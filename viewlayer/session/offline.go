@@ -100,10 +100,10 @@ func unlessConflict(err error) error {
 }
 
 // advance returns an offline session's claims, publishes its will if that is due, and deletes the
-// session if it has expired or end is set.
-func (v *View) advance(s *stored, end bool) error {
+// session if it has expired or discard is set.
+func (v *View) advance(s *stored, discard bool) error {
 	h, now := s.header, max(v.now(), s.left) // another node's clock may be ahead
-	end = end || h.after(h.expiry) <= now
+	end := discard || h.after(h.expiry) <= now
 	willDue := h.hasWill && (end || h.after(h.willDelay) <= now)
 	h.hasWill, h.due = h.hasWill && !willDue, h.after(h.expiry)
 
@@ -121,6 +121,9 @@ func (v *View) advance(s *stored, end bool) error {
 		ops = append(ops, logstore.Put(s.id.dueKey(h.due), nil))
 	}
 	txn := logstore.Txn{If: []logstore.Condition{s.unchanged()}, Do: ops, Wait: logstore.Relaxed}
+	if discard {
+		txn.Wait = logstore.Durable // the client is about to be told
+	}
 	var err error
 	if willDue {
 		err = v.commitWithWill(s.id, txn)

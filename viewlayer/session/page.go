@@ -69,6 +69,7 @@ var decoders = sync.Pool{New: func() any { return new(decoder) }}
 func (v *View) read(src source, from int64, p *page) error {
 	d := decoders.Get().(*decoder)
 	defer decoders.Put(d)
+	clear(p.entries) // they may hold large payloads
 	p.from, p.entries, p.trimmed = from, p.entries[:0], false
 	chunk, err := v.store.Read(src.shard, from, pageBytes, &d.buffer)
 	if outside, ok := errors.AsType[*logstore.OffsetRangeError](err); ok {
@@ -102,7 +103,7 @@ func (p *page) reserve(batches []record.Batch) {
 		bytes, records = bytes+int64(b.Len()), records+int64(b.Count())
 	}
 	share := min(records, p.next-p.from)
-	p.arena.Reset(int(bytes * share / max(records, 1)))
+	p.arena.Reset(int(min(bytes*share/max(records, 1), 2*pageBytes)))
 	p.entries = slices.Grow(p.entries, int(share))
 }
 
@@ -129,22 +130,23 @@ func (d *decoder) decode(b record.Batch, topic string, p *page) error {
 // behind at about the same place share it.
 func (v *View) pageAt(src source, offset int64) (*page, error) {
 	at := location{src.shard, offset}
-	if p, ok := v.pages.find(at, func(p *page) bool { return p.from <= offset && offset < p.next }); ok {
-		return p, nil
-	}
-	p := new(page)
-	if err := v.read(src, offset, p); err != nil {
-		return nil, err
-	}
-	if p.next > offset {
-		v.pages.add(at, p, p.arena.Size()+entryBytes*cap(p.entries))
-	}
-	return p, nil
+	covers := func(p *page) bool { return p.from <= offset && offset < p.next }
+	return v.pages.get(at, covers, func() (*page, int, error) {
+		p := new(page)
+		err := v.read(src, offset, p)
+		return p, p.arena.Size() + entryBytes*cap(p.entries), err
+	})
 }
 
 // entryAt returns the message at an offset, or nil if it has left the log.
 func (v *View) entryAt(src source, offset int64) (*entry, error) {
 	p, err := v.pageAt(src, offset)
+	if err == nil && p.next <= offset {
+		// A key can name a record that another node has read and this one has not written yet.
+		if err = v.awaitReadable(); err == nil {
+			p, err = v.pageAt(src, offset)
+		}
+	}
 	if is[*logstore.UnknownShardError](err) {
 		return nil, nil
 	}

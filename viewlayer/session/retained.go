@@ -56,53 +56,44 @@ func (v *View) largeShard(name string) (logstore.Shard, bool) {
 	return sh, err == nil
 }
 
-// retained returns the retained message of a topic, given with its namespace, or nil. It removes a
-// message that has expired.
-func (v *View) retained(name string) (*entry, error) {
+// retained returns the retained message of an MQTT topic, or nil. It removes one that has expired.
+func (v *View) retained(namespace, mqttTopic string) (e *entry, err error) {
+	name := scoped(namespace, mqttTopic)
 	key := retainedPrefix + name
 	raw, ok := v.store.Get(key)
 	if !ok {
 		return nil, nil
 	}
-	removal := logstore.Txn{
-		If: []logstore.Condition{logstore.KeyIs(key, raw)}, Do: []logstore.Op{logstore.Remove(key)}, Wait: logstore.Relaxed,
+	var large source
+	if len(raw) > 0 {
+		e, err = unpack(raw)
+	} else if large.shard, ok = v.largeShard(name); ok {
+		large.topic = string(message.HomeOf([]byte(mqttTopic)))
+		e, err = v.lastEntry(large)
 	}
-	if len(raw) == 0 {
-		sh, _ := v.largeShard(name)
-		b, err := v.lastBatch(sh)
-		if b.IsZero() {
-			return nil, err
-		}
-		raw = b.Bytes()
-		removal.If = append(removal.If, logstore.NextIs(sh, b.LastOffset()+1))
-		removal.Do = append(removal.Do, logstore.DropShard(sh), logstore.Remove(largePrefix+name))
-	}
-	e, err := unpack(raw)
-	if err != nil {
+	if e == nil {
 		return nil, err
 	}
-	if _, expired := e.lifeLeft(v.now()); expired {
-		_ = v.commit(removal) // if it fails, the next subscriber tries again
-		return nil, nil
+	if _, expired := e.lifeLeft(v.now()); !expired {
+		return e, nil
 	}
-	return e, nil
+	txn := logstore.Txn{Wait: logstore.Relaxed}
+	txn.If, txn.Do = []logstore.Condition{logstore.KeyIs(key, raw)}, []logstore.Op{logstore.Remove(key)}
+	if len(raw) == 0 {
+		txn.If = append(txn.If, logstore.NextIs(large.shard, e.offset+1))
+		txn.Do = append(txn.Do, logstore.DropShard(large.shard), logstore.Remove(largePrefix+name))
+	}
+	_ = v.commit(txn) // if it fails, the next subscriber tries again
+	return nil, nil
 }
 
-// lastBatch returns no batch while the message is being replaced. A subscriber then gets the new
-// message through its cursor.
-func (v *View) lastBatch(sh logstore.Shard) (record.Batch, error) {
-	first, end, err := v.store.Bounds(sh)
-	if err != nil || first == end {
-		return record.Batch{}, nil
+// lastEntry returns nil while the message is being replaced or removed. A subscriber then gets the
+// new message through its cursor.
+func (v *View) lastEntry(src source) (*entry, error) {
+	if first, end, err := v.store.Bounds(src.shard); err == nil && first < end {
+		return v.entryAt(src, end-1)
 	}
-	chunk, err := v.store.Read(sh, end-1, 1, nil)
-	switch {
-	case is[*logstore.UnknownShardError](err), is[*logstore.OffsetRangeError](err):
-		return record.Batch{}, nil
-	case len(chunk.Batches) == 0:
-		return record.Batch{}, err
-	}
-	return chunk.Batches[0], nil
+	return nil, nil
 }
 
 // walk is a new subscription's place among the retained topics. It advances as the client has
@@ -148,7 +139,7 @@ func (v *View) nextRetained(namespace string, w walk) (*entry, error) {
 			return nil, nil
 		}
 		if ok, w.from = seekMatch(w.filter, name); ok {
-			if e, err := v.retained(key[len(retainedPrefix):]); e != nil || err != nil {
+			if e, err := v.retained(namespace, name); e != nil || err != nil {
 				return e, err
 			}
 		}

@@ -7,7 +7,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
-// Delivery is a message on its way to one client. It is valid during the call it is passed to.
+// Delivery is a message on its way to one client. It is valid during the call it is passed to,
+// except that a payload of message.ConstantBytes or more may be kept.
 type Delivery struct {
 	Message         *message.MQTT
 	SubscriptionIDs []uint32

@@ -75,7 +75,7 @@ func (s *Session) Subscribe(wishes []Subscription) ([]Outcome, error) {
 	if err := s.v.store.CatchUp(s.v.ctx); err != nil {
 		return nil, err
 	}
-	if err := s.v.commit(logstore.Txn{Wait: logstore.Durable}); err != nil {
+	if err := s.v.awaitReadable(); err != nil {
 		return nil, err
 	}
 	outcomes, granted := make([]Outcome, len(wishes)), map[string]*subscription{}

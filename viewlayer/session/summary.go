@@ -64,29 +64,21 @@ func (f *feed) skip(stems []uint32, from, end int64) (int64, error) {
 }
 
 func (f *feed) summaryAt(offset int64) (summary, error) {
-	at, always := location{f.shard, offset}, func(summary) bool { return true }
-	if s, ok := f.v.summaries.find(at, always); ok {
-		return s, nil
-	}
-	f.summarizing.Lock()
-	defer f.summarizing.Unlock()
-	s, ok := f.v.summaries.find(at, always)
-	if ok {
-		return s, nil
-	}
-	end := blockEnd(offset)
-	for from := end - blockRecords; from < end; {
-		p, err := f.v.pageAt(f.source, from)
-		if err != nil {
-			return nil, err
+	always := func(summary) bool { return true }
+	return f.v.summaries.get(location{f.shard, offset}, always, func() (s summary, _ int, _ error) {
+		end := blockEnd(offset)
+		for from := end - blockRecords; from < end; {
+			p, err := f.v.pageAt(f.source, from)
+			if err != nil {
+				return nil, 0, err
+			}
+			for i := range p.entries {
+				s = appendStems(s, p.entries[i].Topic)
+			}
+			from = p.next
 		}
-		for i := range p.entries {
-			s = appendStems(s, p.entries[i].Topic)
-		}
-		from = p.next
-	}
-	slices.Sort(s)
-	s = slices.Clone(slices.Compact(s))
-	f.v.summaries.add(at, s, 4*len(s))
-	return s, nil
+		slices.Sort(s)
+		s = slices.Clone(slices.Compact(s))
+		return s, 4 * len(s), nil
+	})
 }
