@@ -80,3 +80,16 @@ func TestNodeWithoutAMajoritySendsItsClientsAway(t *testing.T) {
 		b.expectNoKeys()
 	})
 }
+
+func TestFormerOwnerCannotChangeTheSession(t *testing.T) {
+	clusterScene(t, func(t *testing.T, c *cluster) {
+		old := c.nodes[0].connect("a", lasting(2))
+		c.order.Cut()
+		old.drop() // its node tries again in a second to record this
+		c.order.Mend()
+		c.dead.Store("n0", true)
+		owner := c.nodes[1].connect("a", persistent).subscribe("t", 0)
+		time.Sleep(5 * time.Second)
+		owner.send(msg("t=x", 0)).expect("t=x")
+	})
+}

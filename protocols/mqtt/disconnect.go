@@ -2,7 +2,6 @@ package mqtt
 
 import (
 	"errors"
-	"io"
 	"time"
 
 	"github.com/polylog-broker/polylog/protocols/mqtt/wire"
@@ -104,14 +103,15 @@ func (c *connection) tell(cause error, connected bool) {
 // linger reads until the client closes or pauses. Closing a socket with unread input resets the
 // connection, and the client could lose the packet that tells it the reason.
 func (c *connection) linger() {
-	const pause = 200 * time.Millisecond
+	const pause = 500 * time.Millisecond
 	half, ok := c.conn.(interface{ CloseWrite() error })
 	if !ok || half.CloseWrite() != nil {
 		return
 	}
+	discard := make([]byte, 4<<10)
 	for err := error(nil); err == nil; {
 		if err = c.conn.SetReadDeadline(time.Now().Add(pause)); err == nil {
-			_, err = io.CopyN(io.Discard, c.conn, 4<<10)
+			_, err = c.conn.Read(discard)
 		}
 	}
 }

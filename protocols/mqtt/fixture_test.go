@@ -32,6 +32,7 @@ type broker struct {
 
 type setup struct {
 	disk    *vfs.Mem
+	syncing time.Duration // how long a sync takes
 	order   logstore.Sequencer
 	options Options
 	view    session.Options
@@ -74,7 +75,13 @@ func newCluster(t *testing.T) *cluster {
 }
 
 func (b *broker) start() {
-	store, err := logstore.Open(logstore.Options{Dir: "log", FS: b.disk, SegmentBytes: 1 << 20, Sequencer: b.order})
+	disk := vfs.NewFault(b.disk, func(op vfs.Op) error {
+		if op.Kind == vfs.OpSync {
+			time.Sleep(b.syncing)
+		}
+		return nil
+	})
+	store, err := logstore.Open(logstore.Options{Dir: "log", FS: disk, SegmentBytes: 1 << 20, Sequencer: b.order})
 	must(b.t, err)
 	newID := func() topic.ID { return topic.ID([]byte(rand.Text())) }
 	b.store, b.topics = store, topic.Open(topic.Options{Store: store, Now: time.Now, NewID: newID})

@@ -26,11 +26,11 @@ func (in *input) take(size int) bool {
 }
 
 // room returns where to read the rest of a packet of this size. Earlier packets become invalid. The
-// buffer grows only when it was full, so a length that a client merely claims costs nothing.
+// buffer grows only as it fills up, so a length that a client merely claims costs nothing.
 func (in *input) room(size int) []byte {
 	rest, want := in.pending(), max(len(in.buf), calmBytes)
 	switch {
-	case in.to == want:
+	case 3*in.to >= 2*want && want < max(busyBytes, size): // a WebSocket never fills it to the end
 		want = min(4*want, max(busyBytes, size))
 	case len(rest) == 0 && want > busyBytes:
 		want = busyBytes

@@ -132,3 +132,12 @@ func TestSystemTopics(t *testing.T) {
 		all.expect()
 	})
 }
+
+func TestSubscriptionBeginsAfterPublishesThatAreNotSyncedYet(t *testing.T) {
+	scene(t, func(t *testing.T, b *broker) {
+		c := b.connect("a").send(retained(msg("t/a=small", 0)), retained(msg("t/b="+large[:5000], 0)))
+		c.subscribe("t/+", 0).send(msg("t/c=new", 0))
+		time.Sleep(5 * time.Second)
+		c.expect("t/a=small retain", "t/b="+large[:20]+" retain", "t/c=new")
+	}, func(s *setup) { s.syncing = 100 * time.Millisecond })
+}

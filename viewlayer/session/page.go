@@ -142,8 +142,8 @@ func (v *View) pageAt(src source, offset int64) (*page, error) {
 func (v *View) entryAt(src source, offset int64) (*entry, error) {
 	p, err := v.pageAt(src, offset)
 	if err == nil && p.next <= offset {
-		// A key can name a record that another node has read and this one has not written yet.
-		if err = v.awaitReadable(); err == nil {
+		// Keys are visible before records, which this node must write to its disk first.
+		if err = v.commit(logstore.Txn{Wait: logstore.Durable}); err == nil {
 			p, err = v.pageAt(src, offset)
 		}
 	}

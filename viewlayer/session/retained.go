@@ -87,10 +87,10 @@ func (v *View) retained(namespace, mqttTopic string) (e *entry, err error) {
 	return nil, nil
 }
 
-// lastEntry returns nil while the message is being replaced or removed. A subscriber then gets the
+// lastEntry returns nil if the message is replaced or removed meanwhile. A subscriber then gets the
 // new message through its cursor.
 func (v *View) lastEntry(src source) (*entry, error) {
-	if first, end, err := v.store.Bounds(src.shard); err == nil && first < end {
+	if end, err := v.end(src.shard); err == nil && end > 0 {
 		return v.entryAt(src, end-1)
 	}
 	return nil, nil

@@ -2,6 +2,7 @@ package session
 
 import (
 	"iter"
+	"math"
 	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
@@ -71,11 +72,8 @@ func (sub *subscription) apply(e *entry, f *flight) {
 // Subscribe adds or replaces subscriptions. It holds deliveries back until Resume. After an error
 // the connection must end.
 func (s *Session) Subscribe(wishes []Subscription) ([]Outcome, error) {
-	// Earlier publishes must be readable, or the new subscriptions would take them for new ones.
+	// Earlier publishes on other nodes must arrive first, or they would pass for new ones.
 	if err := s.v.store.CatchUp(s.v.ctx); err != nil {
-		return nil, err
-	}
-	if err := s.v.awaitReadable(); err != nil {
 		return nil, err
 	}
 	outcomes, granted := make([]Outcome, len(wishes)), map[string]*subscription{}
@@ -158,12 +156,23 @@ func (s *Session) begin(sub *subscription) error {
 	return err
 }
 
+// end returns the offset of a shard's next record. Unlike Bounds, it counts the records that are on
+// their way to the disk.
+func (v *View) end(sh logstore.Shard) (int64, error) {
+	_, readable, err := v.store.Bounds(sh)
+	if err != nil {
+		return 0, err
+	}
+	pending, err := v.store.LiveBetween(sh, readable, math.MaxInt64)
+	return readable + pending, err
+}
+
 // ends yields the end of each shard of the topics, except those deleted meanwhile.
 func (v *View) ends(topics []*topic.Topic) iter.Seq2[*topic.Topic, location] {
 	return func(yield func(*topic.Topic, location) bool) {
 		for _, t := range topics {
 			for _, sh := range t.Shards {
-				if _, end, err := v.store.Bounds(sh); err == nil && !yield(t, location{sh, end}) {
+				if end, err := v.end(sh); err == nil && !yield(t, location{sh, end}) {
 					return
 				}
 			}

@@ -139,9 +139,6 @@ func (v *View) commit(txn logstore.Txn) error {
 	return err
 }
 
-// awaitReadable returns when every record that this node has applied can be read.
-func (v *View) awaitReadable() error { return v.commit(logstore.Txn{Wait: logstore.Durable}) }
-
 func (v *View) sessions() []*Session {
 	v.mu.RLock()
 	defer v.mu.RUnlock()
