@@ -4,19 +4,20 @@
 #
 # TIME is a whole number with s, m or h (90s, 30m, 8h). The parts share it; each runs at least once:
 #   chaos     three nodes that are killed, paused and cut off from each other while clients work
-#   kills     one broker that is killed at random moments, or has clients that misbehave
+#   kills     one broker that is killed at random moments, or has clients that misbehave; MQTT also on three
+#   scale     100,000 idle MQTT clients and a million offline sessions
 #   nodes     all end-to-end tests, with brokers of three nodes
 #   random    the random tests of all packages, with ten times as many histories
 #   fuzz      each fuzz target
 #   upgrade   a rolling upgrade from the last release, which is built from the git history
-#   peers     starting and stopping RabbitMQ and Apache Kafka, where they are installed
+#   peers     starting and stopping the brokers to compare with, where they are installed
 #
 # A failure is printed with the command that repeats it. The run goes on, and ends with status 1.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 # End-to-end tests that have clusters of their own, or look at single processes.
-own_nodes='Chaos|Histories|NodeEnds|Minority|EmptyNode|FirstOfThree|Rolling|Belong|Operator|Bench|HasNoRaces|Hostile'
+own_nodes='Chaos|Histories|NodeEnds|Minority|EmptyNode|FirstOfThree|Rolling|Belong|Operator|Bench|HasNoRaces|Hostile|MQTTKeeps|MQTTScales'
 
 usage() { sed -n '2,/^set /s/^# \{0,1\}//p' "$0" >&2 && exit 2; }
 [[ ${1-} =~ ^([0-9]+)([smh])$ ]] || usage
@@ -26,7 +27,7 @@ m) total=$((total * 60)) ;;
 h) total=$((total * 3600)) ;;
 esac
 shift
-parts='chaos kills nodes random fuzz upgrade peers'
+parts='chaos kills scale nodes random fuzz upgrade peers'
 [ $# -gt 0 ] || set -- $parts
 for name in "$@"; do
 	[[ $name =~ ^(${parts// /|})$ ]] || usage
@@ -37,6 +38,7 @@ part() {
 	case $1 in
 	chaos) go test -count=1 -timeout 30m -run 'Chaos|Histories' ./e2e ;;
 	kills) go test -count=1 -timeout 30m -run 'Kill|Hostile' ./e2e ;;
+	scale) go test -count=1 -timeout 60m -run MQTTScales ./e2e ;;
 	nodes) E2E_NODES=3 go test -count=1 -timeout 30m -skip "$own_nodes" ./e2e ;;
 	random) CGO_ENABLED=1 go test -count=1 -timeout 60m -race $(go list ./... | grep -v /e2e) ;;
 	fuzz) FUZZTIME=$((share / $(grep -rhE --include='*_test.go' '^func Fuzz' . | wc -l) + 1))s scripts/fuzz.sh ;;
@@ -61,7 +63,7 @@ for name in "$@"; do
 			cat "$printed"
 			printf '%s: FAILED after %d s\n' "$name" "$((SECONDS - began))"
 		fi
-		[[ $name != peers && $name != upgrade ]] && [ "$SECONDS" -lt "$until" ] || break # these have nothing random
+		[[ $name != peers && $name != scale && $name != upgrade ]] && [ "$SECONDS" -lt "$until" ] || break # these have nothing random
 	done
 done
 printf '%d runs, %d failed\n' "$runs" "$failed"
