@@ -9,6 +9,7 @@
 //	chaos_test.go       in a cluster nothing is lost or forged either, whatever befalls its nodes and what connects them
 //	failover_test.go    a cluster goes on when a node ends; a minority refuses, and catches up
 //	join_test.go        nodes come, come back, and are refused
+//	mqtt_*_test.go      MQTT keeps its QoS under kills, scales to many sessions, and works over WebSocket
 //	install_test.go     go install from a git repository gives a broker that works
 //	rerun_test.go       running failed tests again hides no broken test
 //	promises_test.go    the tests that documents name exist

@@ -16,6 +16,8 @@ func (g *Gateway) makeFronts() (err error) {
 		case "mqtt":
 			g.mqtt = g.newMQTT()
 			f.frontEnd = g.mqtt
+		case "websocket":
+			f.frontEnd = g.newWebSocket()
 		}
 		if err != nil {
 			return err

@@ -117,7 +117,7 @@ func (g *Gateway) serveHTTP() {
 	if g.httpLn != nil {
 		a := g.Addresses()
 		g.admin = admin.Start(g.httpLn, admin.Options{
-			About:   admin.About{Version: g.opts.Version, Node: g.opts.Config.Node, AMQP: a["amqp"], Kafka: a["kafka"], MQTT: a["mqtt"]},
+			About:   admin.About{Version: g.opts.Version, Node: g.opts.Config.Node, AMQP: a["amqp"], Kafka: a["kafka"], MQTT: a["mqtt"], WebSocket: a["websocket"]},
 			Metrics: g.metricsHandler(), Health: g.health, Ready: g.ready, Pprof: g.plan.http.pprof, Logf: printer(g.log, "http"), Cluster: g.clusterHandler(),
 		})
 	}
@@ -265,7 +265,7 @@ func onlyHere(a net.Addr) bool {
 	return is && t.IP.IsLoopback()
 }
 
-// Addresses returns where each protocol ("amqp", "kafka", "mqtt", "http") is served: as it really is, also when port 0 was asked for.
+// Addresses returns where each protocol ("amqp", "kafka", "mqtt", "websocket", "http") is served: as it really is, also when port 0 was asked for.
 func (g *Gateway) Addresses() map[string]string {
 	a := map[string]string{}
 	for _, l := range g.listeners {

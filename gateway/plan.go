@@ -30,6 +30,7 @@ type plan struct {
 	kafka     kafka.Options
 	mqtt      mqtt.Options
 	sessions  session.Options
+	origins   []string // of the web pages that may use WebSocket
 	advertise string
 	users     []config.User
 	vhosts    []string
@@ -70,20 +71,18 @@ func newPlan(c *config.Config) *plan {
 		kafka:     kafkaOptions(c),
 		mqtt:      mqttOptions(c),
 		sessions:  sessionOptions(c),
+		origins:   c.WebSocket.Origins,
 		advertise: c.Kafka.Advertise,
 		users:     c.Users,
 		vhosts:    c.Vhosts,
 		drain:     c.Shutdown.Timeout,
 		cluster:   clusterOptions(c),
 	}
-	for _, l := range []listenerPlan{
+	p.listeners = []listenerPlan{ // An empty address opens no socket.
 		{"amqp", c.AMQP.Listen, c.Source("amqp.listen"), int64(c.AMQP.Connections)},
 		{"kafka", c.Kafka.Listen, c.Source("kafka.listen"), int64(c.Kafka.Connections)},
 		{"mqtt", c.MQTT.Listen, c.Source("mqtt.listen"), int64(c.MQTT.Connections)},
-	} {
-		if l.addr != "" {
-			p.listeners = append(p.listeners, l)
-		}
+		{"websocket", c.WebSocket.Listen, c.Source("websocket.listen"), int64(c.WebSocket.Connections)},
 	}
 	return p
 }

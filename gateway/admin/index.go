@@ -9,8 +9,8 @@ import (
 
 // About describes the broker on the first page.
 type About struct {
-	Version, Node     string
-	AMQP, Kafka, MQTT string // listening addresses; empty if the protocol is off
+	Version, Node                string
+	AMQP, Kafka, MQTT, WebSocket string // listening addresses; empty if the protocol is off
 }
 
 const indexHead = `<!doctype html>
@@ -50,6 +50,7 @@ func index(o Options) http.HandlerFunc {
 		row("AMQP", o.About.AMQP)
 		row("Kafka", o.About.Kafka)
 		row("MQTT", o.About.MQTT)
+		row("MQTT over WebSocket", o.About.WebSocket)
 		link("metrics", "metrics for Prometheus")
 		link("healthz", "200 while the log takes writes")
 		link("readyz", "200 while clients are served")

@@ -20,6 +20,7 @@ var settingFlags = []struct{ name, key, usage string }{
 	{"amqp", "amqp.listen", "serve AMQP 0-9-1 at `ADDR`, like :5672; \"\" turns it off"},
 	{"kafka", "kafka.listen", "serve Kafka at `ADDR`, like 127.0.0.1:9092; \"\" turns it off"},
 	{"mqtt", "mqtt.listen", "serve MQTT at `ADDR`, like :1883; \"\" turns it off"},
+	{"websocket", "websocket.listen", "serve MQTT over WebSocket at `ADDR`, like 127.0.0.1:8083"},
 	{"node", "node", "call this node `NAME`; in a cluster each has its own"},
 	{"cluster", "cluster.listen", "be a node of a cluster, which the others reach at `ADDR`"},
 	{"seeds", "cluster.seeds", "the `ADDRS` of the nodes that the cluster begins with, with commas between"},

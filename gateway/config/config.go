@@ -13,19 +13,20 @@ type Config struct {
 	Data string
 	Node string
 
-	Cluster  Cluster
-	Log      Log
-	Sync     Sync
-	Storage  Storage
-	AMQP     AMQP
-	Kafka    Kafka
-	MQTT     MQTT
-	HTTP     HTTP
-	Limits   Limits
-	Queue    Queue
-	Group    Group
-	Retain   Retain
-	Shutdown Shutdown
+	Cluster   Cluster
+	Log       Log
+	Sync      Sync
+	Storage   Storage
+	AMQP      AMQP
+	Kafka     Kafka
+	MQTT      MQTT
+	WebSocket WebSocket
+	HTTP      HTTP
+	Limits    Limits
+	Queue     Queue
+	Group     Group
+	Retain    Retain
+	Shutdown  Shutdown
 
 	Vhosts []string
 	Users  []User
@@ -128,6 +129,13 @@ type MQTT struct {
 	WriteTimeout     time.Duration
 }
 
+// WebSocket configures the listener for MQTT over WebSocket.
+type WebSocket struct {
+	Listen      string // empty: off
+	Origins     []string
+	Connections int
+}
+
 // HTTP configures the administration listener.
 type HTTP struct {
 	Listen string // empty: off
@@ -206,9 +214,10 @@ func Default() *Config {
 			Listen: "127.0.0.1:1883", Anonymous: "local", Connections: 10_000, Partitions: 1, PacketMax: 16 << 20, ReceiveMax: 1024,
 			InFlight: 256, Subscriptions: 10_000, QoS0Backlog: 100_000, ConnectTimeout: 10 * time.Second, WriteTimeout: time.Minute,
 		},
-		HTTP:   HTTP{Listen: "127.0.0.1:15672"},
-		Limits: Limits{Connections: 10_000},
-		Queue:  Queue{Requeue: "original"},
+		WebSocket: WebSocket{Connections: 10_000},
+		HTTP:      HTTP{Listen: "127.0.0.1:15672"},
+		Limits:    Limits{Connections: 10_000},
+		Queue:     Queue{Requeue: "original"},
 		Group: Group{
 			SessionTimeoutMin: 6 * time.Second, SessionTimeoutMax: 30 * time.Minute, InitialDelay: 3 * time.Second, GroupsMax: 100_000, MembersMax: 10_000, MetadataMax: 4 << 10,
 			Offsets: 7 * day,

@@ -107,6 +107,7 @@ func TestErrorsNameTheValueThePlaceAndTheRemedy(t *testing.T) {
 		{file: "data: a\ndata: b\n", want: []string{"FILE:2: data is set a second time, the first time is in line 1"}},
 		{file: "data: a\n---\ndata: b\n", want: []string{"FILE:2: not valid YAML: a second document begins"}},
 		{file: "data: [\n", want: []string{"FILE:2: not valid YAML: did not find expected node content while parsing a flow node"}},
+		{file: "websocket: {origins: [https://a/]}\n", want: []string{`websocket.origins (FILE:1): "https://a/" is not an origin`}},
 		{file: "mqtt: {anonymous: some}\n", want: []string{`FILE:1: mqtt.anonymous is "some"`}},
 		{file: "group: {session_timeout_min: 1h}\n", want: []string{"FILE:1: group.session_timeout_min is 1h, which is over group.session_timeout_max, 30m (the default)"}},
 		{file: "vhosts: []\n", want: []string{"FILE:1: vhosts is as it is: empty; allowed: a list of names"}},
@@ -246,6 +247,9 @@ func unlike(t *testing.T, s setting) string {
 	case optional:
 		return "there:1"
 	case words:
+		if s.key == "websocket.origins" {
+			return "*,https://a:1"
+		}
 		return "a:1,b:2"
 	case vhosts:
 		return "[/, other]"

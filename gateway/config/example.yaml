@@ -235,6 +235,19 @@ mqtt:
   # Allowed: 100ms to 24h.
   write_timeout: 1m
 
+websocket:
+  # Where MQTT over WebSocket is served, like 127.0.0.1:8083. The keys of mqtt apply, except listen and
+  # connections.
+  # Allowed: HOST:PORT, :PORT for all addresses, or "": off.
+  listen: ""
+  # The web pages that may connect, besides those from localhost. With *, any page that a user opens can reach
+  # the broker through that user's browser.
+  # Allowed: origins like https://app.example.com, separated by commas, or *.
+  origins: ""
+  # How many WebSocket connections there may be. Further ones are closed at once.
+  # Allowed: 1 to 1048576.
+  connections: 10000
+
 http:
   # Where /metrics, /healthz and /readyz are served, to everybody who reaches this address.
   # Allowed: HOST:PORT, :PORT for all addresses, or "": off.

@@ -169,7 +169,8 @@ func (l *loader) check() {
 	if c.Clustered() {
 		l.checkCluster()
 	}
-	if c.AMQP.Listen == "" && c.Kafka.Listen == "" && c.MQTT.Listen == "" {
+	l.checkOrigins()
+	if c.AMQP.Listen == "" && c.Kafka.Listen == "" && c.MQTT.Listen == "" && c.WebSocket.Listen == "" {
 		c.Warnings = append(c.Warnings, "amqp.listen, kafka.listen and mqtt.listen are empty: no client can connect")
 	}
 	if c.AMQP.Listen != "" && len(c.Users) == 0 {

@@ -159,6 +159,13 @@ func (c *Config) settings() []setting {
 		{"mqtt.write_timeout", duration{to: &c.MQTT.WriteTimeout, min: 100 * time.Millisecond, max: day},
 			"How long a client may take to receive the next 256 KiB. A slower one is cut off, unless it still meets its keep alive."},
 
+		{"websocket.listen", address{&c.WebSocket.Listen},
+			"Where MQTT over WebSocket is served, like 127.0.0.1:8083. The keys of mqtt apply, except listen and connections."},
+		{"websocket.origins", words{&c.WebSocket.Origins, "origins like https://app.example.com, separated by commas, or *"},
+			"The web pages that may connect, besides those from localhost. With *, any page that a user opens can reach the broker through that user's browser."},
+		{"websocket.connections", number{&c.WebSocket.Connections, 1, 1 << 20},
+			"How many WebSocket connections there may be. Further ones are closed at once."},
+
 		{"http.listen", address{&c.HTTP.Listen},
 			"Where /metrics, /healthz and /readyz are served, to everybody who reaches this address."},
 		{"http.pprof", yes{&c.HTTP.Pprof},

@@ -1,0 +1,30 @@
+package gateway
+
+import (
+	"net"
+
+	"github.com/polylog-broker/polylog/gateway/websocket"
+)
+
+// overWebSocket hands a front-end the streams of WebSocket connections.
+type overWebSocket struct {
+	frontEnd
+	options websocket.Options
+}
+
+func (w *overWebSocket) Handle(conn net.Conn) { w.frontEnd.Handle(websocket.Server(conn, &w.options)) }
+
+// newWebSocket serves MQTT over WebSocket, with the server of the TCP listener if there is one.
+func (g *Gateway) newWebSocket() frontEnd {
+	if g.mqtt == nil {
+		g.mqtt = g.newMQTT()
+	}
+	logf := printer(g.log, "websocket")
+	return &overWebSocket{g.mqtt, websocket.Options{
+		Subprotocols: []string{"mqtt", "mqttv3.1"}, // Clients of MQTT 3.1 offer the second.
+		Origins:      g.plan.origins,
+		OriginRefused: func(origin string) {
+			logf("a page from %.200q may not connect; websocket.origins lists those that may", origin)
+		},
+	}}
+}

@@ -1,0 +1,155 @@
+// Package websocket carries a byte stream in binary WebSocket frames (RFC 6455), as MQTT needs it.
+//
+// A Conn wraps an accepted connection the way a TLS connection does: the first Read makes the
+// handshake. So the listener's limits and the protocol's timeouts cover the handshake too, and no
+// HTTP server is involved. A Conn holds no buffer for data, whatever length a frame claims, and
+// after the handshake a Read or Write that timed out can be repeated. No extension is offered.
+//
+// The library gobwas/ws parses and checks the handshake and the frames. Start with conn.go;
+// handshake.go decides which web pages may connect.
+package websocket
+
+import (
+	"bytes"
+	"fmt"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/gobwas/ws"
+)
+
+const (
+	pongTimeout = 10 * time.Second
+	// closeTimeout is short because callers expect Close not to block. It only passes when the
+	// socket is full, and then the client would not see the close frame soon anyway.
+	closeTimeout = 100 * time.Millisecond
+)
+
+// Conn is the server's side of a WebSocket connection. One goroutine at a time may call Read; any
+// goroutine may call the other methods.
+type Conn struct {
+	net.Conn
+	options *Options
+	reader  reader // belongs to the goroutine that calls Read
+
+	ping       atomic.Pointer[[]byte] // the payload of the latest unanswered ping
+	closeFrame atomic.Pointer[[]byte] // the status and reason to send; nil for a normal closure
+
+	deadlineMu    sync.Mutex
+	writeDeadline time.Time // the caller's, restored after a control frame
+
+	writeMu  sync.Mutex
+	writable bool // false before the handshake, and after a close frame or a failed pong
+	unsent   int  // payload bytes of the unfinished frame
+	scratch  [ws.MaxHeaderSize]byte
+	header   bytes.Buffer // the unsent part of that frame's header
+	parts    [2][]byte
+	frame    net.Buffers
+}
+
+// Server returns the stream that the client of conn sends and receives by WebSocket.
+func Server(conn net.Conn, o *Options) *Conn { return &Conn{Conn: conn, options: o} }
+
+// Write sends p as a binary frame. After a timeout, the next Write continues that frame.
+func (c *Conn) Write(p []byte) (n int, err error) {
+	c.writeMu.Lock()
+	for n < len(p) && err == nil {
+		var k int
+		k, err = c.writeFrame(ws.OpBinary, p[n:])
+		n += k
+	}
+	c.writeMu.Unlock()
+	if err == nil {
+		err = c.sendPong()
+	}
+	return n, err
+}
+
+// writeFrame begins a frame, or continues the unfinished one, and returns how much of the payload
+// it sent. Header and payload take one system call. The caller holds writeMu.
+func (c *Conn) writeFrame(op ws.OpCode, payload []byte) (int, error) {
+	if !c.writable {
+		return 0, net.ErrClosed
+	}
+	if c.unsent == 0 {
+		c.unsent = len(payload)
+		h := ws.Header{Fin: true, OpCode: op, Length: int64(len(payload))}
+		if err := ws.WriteHeaderBuffer(&c.header, h, c.scratch[:]); err != nil {
+			return 0, err
+		}
+	}
+	c.frame = append(c.parts[:0], c.header.Bytes(), payload[:min(c.unsent, len(payload))])
+	written, err := c.frame.WriteTo(c.Conn)
+	n := int(written) - len(c.header.Next(int(written)))
+	c.unsent -= n
+	return n, err
+}
+
+// sendPong answers the latest ping. While a frame is being written, it leaves the pong to the end
+// of that Write, so that Read does not wait for the frame.
+func (c *Conn) sendPong() (err error) {
+	for idle := true; idle && err == nil && c.ping.Load() != nil && c.writeMu.TryLock(); {
+		if idle = c.unsent == 0; idle && c.ping.Load() != nil {
+			err = c.writeControl(ws.OpPong, *c.ping.Swap(nil), pongTimeout)
+		}
+		c.writeMu.Unlock()
+	}
+	return err
+}
+
+// writeControl sends a control frame with its own timeout, because the deadline of the last Write
+// may be long past. The caller holds writeMu.
+func (c *Conn) writeControl(op ws.OpCode, payload []byte, timeout time.Duration) error {
+	if !c.writable || c.unsent > 0 {
+		return nil
+	}
+	if err := c.Conn.SetWriteDeadline(time.Now().Add(timeout)); err != nil {
+		return err
+	}
+	_, err := c.writeFrame(op, payload)
+	if c.writable = err == nil && op != ws.OpClose; err != nil {
+		// The error is not wrapped, because the caller would try again after a timeout.
+		return fmt.Errorf("WebSocket: sending a control frame: %v", err)
+	}
+	c.deadlineMu.Lock()
+	defer c.deadlineMu.Unlock()
+	return c.Conn.SetWriteDeadline(c.writeDeadline)
+}
+
+// SetWriteDeadline is part of net.Conn.
+func (c *Conn) SetWriteDeadline(t time.Time) error {
+	c.deadlineMu.Lock()
+	defer c.deadlineMu.Unlock()
+	c.writeDeadline = t
+	return c.Conn.SetWriteDeadline(t)
+}
+
+// SetDeadline is part of net.Conn.
+func (c *Conn) SetDeadline(t time.Time) error {
+	if err := c.SetReadDeadline(t); err != nil {
+		return err
+	}
+	return c.SetWriteDeadline(t)
+}
+
+// CloseWrite sends a close frame, unless a Write is in progress. The client answers with its own,
+// which ends Read.
+func (c *Conn) CloseWrite() error {
+	if !c.writeMu.TryLock() {
+		return nil
+	}
+	defer c.writeMu.Unlock()
+	body := ws.NewCloseFrameBody(ws.StatusNormalClosure, "")
+	if refusal := c.closeFrame.Load(); refusal != nil {
+		body = *refusal
+	}
+	return c.writeControl(ws.OpClose, body, closeTimeout)
+}
+
+// Close sends a close frame if it can, and closes the connection.
+func (c *Conn) Close() error {
+	c.CloseWrite() //nolint:errcheck // the connection ends either way
+	return c.Conn.Close()
+}

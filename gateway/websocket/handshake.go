@@ -1,0 +1,104 @@
+package websocket
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/gobwas/ws"
+)
+
+// requestMax limits the HTTP request. Browsers send all cookies of the host with it.
+const requestMax = 32 << 10
+
+// Options say which clients may connect. The path of the URL does not matter.
+type Options struct {
+	// Subprotocols must not be empty. A client must offer one of them.
+	Subprotocols []string
+	// Origins are the web pages that may connect besides those from localhost, each in the form
+	// "https://host" or "https://host:port". "*" allows all pages.
+	Origins []string
+	// OriginRefused is told of each page that is refused, because browsers do not show the reason.
+	OriginRefused func(origin string)
+}
+
+// request is the part of the client's handshake that decides whether it may connect.
+type request struct {
+	host, origin         string
+	browser, subprotocol bool
+}
+
+func (c *Conn) handshake() error {
+	var r request
+	upgrader := ws.Upgrader{
+		OnHost:   func(host []byte) error { r.host = string(host); return nil },
+		OnHeader: r.noteHeader,
+		Protocol: func(name []byte) bool {
+			r.subprotocol = slices.Contains(c.options.Subprotocols, string(name))
+			return r.subprotocol
+		},
+		OnBeforeUpgrade: func() (ws.HandshakeHeader, error) { return nil, c.options.admit(r) },
+	}
+	limited := struct {
+		io.Reader
+		io.Writer
+	}{io.LimitReader(c.Conn, requestMax), c.Conn}
+	if _, err := upgrader.Upgrade(limited); err != nil {
+		// The error is not wrapped, because a handshake cannot be continued after a timeout.
+		return fmt.Errorf("WebSocket handshake: %v", err)
+	}
+	c.writeMu.Lock()
+	defer c.writeMu.Unlock()
+	c.writable = true
+	return nil
+}
+
+func (r *request) noteHeader(name, value []byte) error {
+	switch string(name) {
+	case "Origin":
+		r.origin = string(value)
+	case "User-Agent":
+		r.browser = bytes.HasPrefix(value, []byte("Mozilla/"))
+	}
+	return nil
+}
+
+func (o *Options) admit(r request) error {
+	switch {
+	case !o.allowsOrigin(r):
+		o.OriginRefused(r.origin)
+		return reject(http.StatusForbidden, "pages of this origin may not connect")
+	case !r.subprotocol:
+		return reject(http.StatusBadRequest, "the client must offer the subprotocol "+o.Subprotocols[0])
+	}
+	return nil
+}
+
+func reject(status int, reason string) error {
+	return ws.RejectConnectionError(ws.RejectionStatus(status), ws.RejectionReason(reason))
+}
+
+// allowsOrigin keeps foreign web pages out. A browser lets any page open a WebSocket to localhost
+// or into a private network, where a broker may need no password.
+//
+// Some libraries send the broker's own address as their origin, so that origin is allowed, but not
+// for a browser: the broker serves no pages, so the page's DNS name was rebound to the broker. A
+// page can change neither Origin nor User-Agent of a handshake.
+func (o *Options) allowsOrigin(r request) bool {
+	listed := func(origin string) bool { return origin == "*" || strings.EqualFold(origin, r.origin) }
+	if r.origin == "" || slices.ContainsFunc(o.Origins, listed) {
+		return true
+	}
+	page, err := url.Parse(r.origin)
+	if err != nil || page.Host == "" {
+		return false
+	}
+	name, broker := page.Hostname(), url.URL{Host: r.host}
+	return name == "localhost" || net.ParseIP(name).IsLoopback() ||
+		!r.browser && strings.EqualFold(name, broker.Hostname())
+}
