@@ -8,6 +8,7 @@ cd "$(dirname "$0")/.."
 missing=()
 have_all kcat || missing+=(kcat)
 have_all amqp-publish amqp-get amqp-consume amqp-declare-queue || missing+=(amqp-tools)
+have_all mosquitto_pub mosquitto_sub mosquitto_rr || missing+=(mosquitto-clients)
 have_all python3 || missing+=(python3)
 have_all node || missing+=(nodejs)
 have_all npm || missing+=(npm)

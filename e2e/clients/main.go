@@ -1,9 +1,9 @@
 // The command clients runs client programs in several languages against a broker and tells what passed: `make conformance`.
 //
 // Each program is a folder's file beside this one (python/pika_client.py, node/kafkajs_client.js, tools/kcat.sh ...). It gets addresses in its environment
-// (AMQP_ADDRESS, KAFKA_ADDRESS, NAME_PREFIX), checks what its client library can do, and prints one line per check, `ok NAME` or `FAIL NAME: why`. The programs know
-// nothing of Polylog: with -peers they run against RabbitMQ and Apache Kafka, which is how one sees that a check asks for the right thing. Only those called
-// crossing, which use both protocols on one log, need a Polylog.
+// (AMQP_ADDRESS, KAFKA_ADDRESS, MQTT_ADDRESS, MQTT_WS_ADDRESS, NAME_PREFIX), checks what its client library can do, and prints one line per check, `ok NAME` or `FAIL NAME: why`. The programs know
+// nothing of Polylog: with -peers they run against RabbitMQ, Apache Kafka and Mosquitto, which is how one sees that a check asks for the right thing. Only those called
+// crossing, which use several protocols on one log, need a Polylog.
 //
 // scripts/clients.sh installs what the programs need. This command starts the broker itself, unless addresses are given, and holds it to more: it must still run in the end,
 // stop in order, and leave a log in which `polylog check` finds nothing wrong.
@@ -18,6 +18,7 @@ import (
 	"os/exec"
 	"os/signal"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -30,8 +31,10 @@ func main() {
 	var o options
 	flag.StringVar(&o.amqp, "amqp", "", "serve AMQP checks from the broker at this `ADDRESS` instead of starting one")
 	flag.StringVar(&o.kafka, "kafka", "", "serve Kafka checks from the broker at this `ADDRESS` instead of starting one")
-	flag.BoolVar(&o.crossing, "crossing", false, "with -amqp and -kafka: they are one Polylog, so run the checks that cross as well")
-	flag.BoolVar(&o.peers, "peers", false, "run against RabbitMQ and Apache Kafka, which are started, to see that the checks are right")
+	flag.StringVar(&o.mqtt, "mqtt", "", "serve MQTT checks from the broker at this `ADDRESS` instead of starting one")
+	flag.StringVar(&o.websocket, "websocket", "", "with -mqtt: that broker serves MQTT over WebSocket at this `ADDRESS`")
+	flag.BoolVar(&o.crossing, "crossing", false, "the given addresses are one Polylog, so run the checks that cross as well")
+	flag.BoolVar(&o.peers, "peers", false, "run against RabbitMQ, Apache Kafka and Mosquitto, which are started, to see that the checks are right")
 	flag.StringVar(&o.only, "only", "", "run only the programs whose name contains this `WORD`")
 	flag.IntVar(&o.jobs, "jobs", 3, "how many programs run at once")
 	flag.Parse()
@@ -51,6 +54,7 @@ func main() {
 // options are the command's flags.
 type options struct {
 	amqp, kafka     string
+	mqtt, websocket string
 	crossing, peers bool
 	only            string
 	jobs            int
@@ -70,7 +74,8 @@ type need int
 const (
 	needAMQP need = 1 << iota
 	needKafka
-	needOneLog // the two addresses are views of one log
+	needMQTT
+	needOneLog // the addresses are views of one log
 )
 
 const (
@@ -97,6 +102,10 @@ var programs = []program{
 	{"rabbitmq-client", needAMQP, []string{node, "e2e/clients/node/rabbitmq_client.js"}},
 	{"amqpstorm", needAMQP, []string{python, "e2e/clients/python/amqpstorm_client.py"}},
 	{"aioamqp", needAMQP, []string{python, "e2e/clients/python/aioamqp_client.py"}},
+	{"mqtt: paho", needMQTT, []string{python, "e2e/clients/python/paho_client.py"}},
+	{"mqtt: mqtt.js", needMQTT, []string{node, "e2e/clients/node/mqttjs_client.js"}},
+	{"mqtt: mosquitto's tools", needMQTT, []string{bash, "e2e/clients/tools/mosquitto.sh"}},
+	{"crossing: mqtt, amqp-tools, kcat", needAMQP | needKafka | needMQTT | needOneLog, []string{bash, "e2e/clients/tools/crossing_mqtt.sh"}},
 	{"amqp-tools", needAMQP, []string{bash, "e2e/clients/tools/amqp_tools.sh"}},
 	{"crossing: pika, confluent-kafka", needAMQP | needKafka | needOneLog, []string{python, "e2e/clients/python/crossing.py"}},
 	{"crossing: amqplib, kafkajs", needAMQP | needKafka | needOneLog, []string{node, "e2e/clients/node/crossing.js"}},
@@ -135,54 +144,81 @@ type suite struct {
 	report  *report
 	prefix  string // begins all names that the programs make
 
-	amqp, kafka string
-	has         need
-	broker      *harness.Broker // if it was started here
+	amqp, kafka     string
+	mqtt, websocket string
+	has             need
+	broker          *harness.Broker // if it was started here
 }
 
 // start has the brokers run. The function it returns ends them, and reports how that went.
 func (s *suite) start() (end func(), err error) {
+	if s.websocket, err = harness.FreeAddress(); err != nil {
+		return nil, err
+	}
 	o := s.options
 	switch {
 	case o.peers:
 		return s.startPeers()
-	case o.amqp != "" || o.kafka != "":
-		s.amqp, s.kafka = o.amqp, o.kafka
+	case o.amqp != "" || o.kafka != "" || o.mqtt != "":
+		s.amqp, s.kafka, s.mqtt, s.websocket = o.amqp, o.kafka, o.mqtt, o.websocket
 		if o.amqp != "" {
 			s.has |= needAMQP
 		}
 		if o.kafka != "" {
 			s.has |= needKafka
 		}
+		if o.mqtt != "" {
+			s.has |= needMQTT
+		}
 		if o.crossing {
 			s.has |= needOneLog
 		}
 		return func() {}, nil
 	}
-	b, err := harness.Launch(harness.Options{})
+	args := []string{"--websocket", s.websocket}
+	if os.Getenv("E2E_NODES") != "" { // Several nodes cannot share the address.
+		args, s.websocket = nil, ""
+	}
+	b, err := harness.Launch(harness.Options{Args: args})
 	if err != nil {
 		return nil, err
 	}
-	s.amqp, s.kafka, s.has = b.AMQP, b.Kafka, needAMQP|needKafka|needOneLog
+	s.amqp, s.kafka, s.mqtt, s.has = b.AMQP, b.Kafka, b.MQTT, needAMQP|needKafka|needMQTT|needOneLog
 	s.broker = b
 	return func() { s.endBroker(b) }, nil
 }
 
+// startPeers starts the other brokers, as far as the chosen programs need them.
 func (s *suite) startPeers() (end func(), err error) {
-	rabbit, err := harness.LaunchRabbitMQ()
-	if err != nil {
-		return nil, err
+	var started []*harness.Peer
+	end = func() {
+		for _, p := range started {
+			s.report.check(p.Name, "it ends", p.Close(), 0)
+		}
 	}
-	kafka, err := harness.LaunchKafka()
-	if err != nil {
-		return nil, errors.Join(err, rabbit.Close())
+	for _, peer := range []struct {
+		serves  need
+		address *string
+		launch  func(...string) (*harness.Peer, error)
+		config  []string
+	}{
+		{needAMQP, &s.amqp, harness.LaunchRabbitMQ, nil},
+		{needKafka, &s.kafka, harness.LaunchKafka, nil},
+		{needMQTT, &s.mqtt, harness.LaunchMosquitto, []string{harness.MosquittoListener(s.websocket), "protocol websockets"}},
+	} {
+		uses := func(p program) bool { return p.needs == peer.serves && strings.Contains(p.name, s.options.only) }
+		if !slices.ContainsFunc(programs, uses) {
+			continue
+		}
+		p, err := peer.launch(peer.config...)
+		if err != nil {
+			end()
+			return nil, err
+		}
+		fmt.Printf("against %s %s\n", p.Name, p.Version)
+		started, *peer.address, s.has = append(started, p), p.Address, s.has|peer.serves
 	}
-	fmt.Printf("against RabbitMQ %s and Apache Kafka %s\n", rabbit.Version, kafka.Version)
-	s.amqp, s.kafka, s.has = rabbit.Address, kafka.Address, needAMQP|needKafka
-	return func() {
-		s.report.check("RabbitMQ", "it ends", rabbit.Close(), 0)
-		s.report.check("Kafka", "it ends", kafka.Close(), 0)
-	}, nil
+	return end, nil
 }
 
 // endBroker holds the broker to what it owes after all programs have run.
@@ -260,6 +296,7 @@ func (s *suite) runProgram(ctx context.Context, p program, env ...string) {
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
 	cmd.Dir = s.root
 	cmd.Env = append(os.Environ(), "AMQP_ADDRESS="+s.amqp, "KAFKA_ADDRESS="+s.kafka, "NAME_PREFIX="+s.prefix,
+		"MQTT_ADDRESS="+s.mqtt, "MQTT_WS_ADDRESS="+s.websocket,
 		"NODE_PATH="+filepath.Join(s.root, "bin/clients/node/node_modules"), "PYTHONDONTWRITEBYTECODE=1")
 	cmd.Env = append(cmd.Env, env...)
 	// A group of its own, since programs have children that must go with it.

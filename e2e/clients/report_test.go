@@ -65,7 +65,7 @@ func TestProgramsExist(t *testing.T) {
 		if err != nil {
 			t.Errorf("%s: %v", p.name, err)
 		}
-		if p.needs&needOneLog != 0 && p.needs != needAMQP|needKafka|needOneLog {
+		if p.needs&needOneLog != 0 && p.needs&^needMQTT != needAMQP|needKafka|needOneLog {
 			t.Errorf("%s needs one log and not both protocols", p.name)
 		}
 	}
