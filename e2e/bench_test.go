@@ -32,6 +32,7 @@ func TestBenchFindsEveryMessageOfTheBroker(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{})
 	amqp, kafka := "amqp -url amqp://"+b.AMQP+"/ -json ", "kafka -broker "+b.Kafka+" -json "
+	mqtt := "mqtt -url mqtt://guest:guest@" + b.MQTT + " -json "
 	for _, c := range []struct {
 		args                              string
 		confirmed, delivered, acknowledge int64
@@ -44,6 +45,10 @@ func TestBenchFindsEveryMessageOfTheBroker(t *testing.T) {
 		{amqp + "-messages 300 -exchange fanout -producers 2 -consumers 3", 300, 3000, 3000},
 		{amqp + "-messages 300 -exchange topic -bindings 35 -producers 2", 300, 300, 300},
 		{amqp + "-messages 300 -exchange headers -bindings 35 -queues 4 -consumers 5", 300, 300, 300},
+		{mqtt + "-messages 3000 -producers 3 -consumers 2 -backlog 300", 3000, 6000, 6000},
+		{mqtt + "-messages 1000 -qos 2 -version 3.1.1", 1000, 1000, 1000},
+		{mqtt + "-messages 1000 -qos 0 -version 3.1", 1000, 1000, 0},
+		{mqtt + "-messages 100 -rate 1000 -consumers 0", 100, 0, 0},
 		{kafka + "-messages 20000", 20000, 20000, 0},
 		{kafka + "-messages 5000 -producers 3 -consumers 2 -partitions 4 -acks 1", 5000, 5000, 0},
 		{kafka + "-messages 2000 -compression zstd -linger 1ms -acks 0", 2000, 2000, 0},
@@ -67,7 +72,7 @@ func TestBenchFindsEveryMessageOfTheBroker(t *testing.T) {
 				t.Fatalf("%v in %s", err, out)
 			}
 			wrong := r.Published != c.confirmed || r.Confirmed != c.confirmed || r.Delivered-r.Duplicates != c.delivered || r.Acknowledged != c.acknowledge ||
-				r.Missing != 0 || r.Left > 0 && c.delivered > 0 || r.Seconds <= 0 || r.Confirm.P99 <= 0 ||
+				r.Missing != 0 || r.Left > 0 && c.delivered > 0 || r.Seconds <= 0 || r.Confirm.P99 <= 0 && !strings.Contains(c.args, "-qos 0") ||
 				runtime.GOOS == "linux" && r.Memory < 1<<20 // other systems do not tell it
 			if wrong || strings.HasPrefix(c.args, "amqp") && !strings.HasPrefix(r.Broker, "Polylog ") {
 				t.Errorf("printed %s", out)

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Measures Polylog beside RabbitMQ and Apache Kafka on this machine and prints the tables of docs/benchmarks.md; progress goes to stderr. It takes about an hour and a
+# Measures Polylog beside other brokers on this machine and prints the tables of docs/benchmarks.md; progress goes to stderr. It takes about an hour and a
 # half, during which nothing else should run. What it needs is installed first (scripts/peers.sh); what it starts is ended, and its data removed, at the end.
 #
 #   scripts/bench-peers.sh                               all
@@ -11,6 +11,7 @@
 #   exchanges             RabbitMQ: fanout to 10 queues, topic with 1,000 bindings, headers with 100
 #   kafka                 Kafka with its defaults
 #   kafka-synced          Kafka that syncs before it acknowledges
+#   mqtt                  Mosquitto and mochi-mqtt: 1 to 1, 1,000 to 1 and 1 to 1,000; always three rounds
 # Three nodes of each, on this machine. The exit status is 1 if Polylog's rate is less than twice the other's somewhere:
 #   amqp-cluster          RabbitMQ with quorum queues
 #   kafka-cluster         Kafka with three copies, two of which are there before it acknowledges, with its defaults otherwise
@@ -20,13 +21,14 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-# Which of them is known from the word behind -only; without it, both.
+# Which of them is known from the word behind -only; without it, all.
 only=" $* "
 only=${only##* -only }
 only=,${only%% *},
 needed=()
 case $only in *,amqp,* | *,exchanges,* | *,amqp-cluster,*) needed+=(rabbitmq) ;; esac
 case $only in *,kafka,* | *,kafka-*) needed+=(kafka) ;; esac
+case $only in *,mqtt,*) needed+=(mosquitto mochi) ;; esac
 if [ ${#needed[@]} -gt 0 ]; then scripts/peers.sh "${needed[@]}" >&2; elif [ "$only" != ,lag, ]; then scripts/peers.sh >&2; fi
 make --no-print-directory build >&2
 

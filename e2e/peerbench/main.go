@@ -22,7 +22,7 @@ import (
 // comparison is the broker to compare with, and what `polylog bench` is told about the two.
 type comparison struct {
 	name   string
-	part   string // of polylog bench: amqp, kafka or lag
+	part   string // of polylog bench: amqp, kafka, mqtt or lag
 	nodes  int    // of each of the two: with more than one they are clusters
 	theirs func() (*contestant, error)
 	loads  []string
@@ -33,6 +33,7 @@ var comparisons = []comparison{
 	{"exchanges", "amqp", 1, one(harness.LaunchRabbitMQ), []string{"-exchange", "fanout,topic,headers", "-steady", "0", "-latency-target", "0"}},
 	{"kafka", "kafka", 1, one(harness.LaunchKafka), kafkaLoads("3")},
 	{"kafka-synced", "kafka", 1, named("Kafka, synced", one(harness.LaunchKafka, synced)), kafkaLoads("3")},
+	{name: "mqtt", part: "mqtt"}, // see mqtt.go
 	{
 		// As many queues as there are clients, on the nodes in turn: each queue of RabbitMQ has a leader of its own, so that all nodes have work.
 		"amqp-cluster", "amqp", 3, named("RabbitMQ, quorum queues", several(harness.LaunchRabbitMQCluster)),
@@ -62,6 +63,7 @@ var kafkaClusterLoads = kafkaLoads("5", clusterTargets...)
 type contestant struct {
 	name        string
 	amqp, kafka []string // addresses of the nodes; of a broker that is not ours, those of its protocol
+	mqtt        string   // the address of a single node
 	close       func() error
 }
 
@@ -71,7 +73,7 @@ func one(launch func(...string) (*harness.Peer, error), config ...string) func()
 		if err != nil {
 			return nil, err
 		}
-		return &contestant{p.Name, []string{p.Address}, []string{p.Address}, p.Close}, nil
+		return &contestant{p.Name, []string{p.Address}, []string{p.Address}, p.Address, p.Close}, nil
 	}
 }
 
@@ -81,7 +83,7 @@ func several(launch func(int, ...string) (*harness.PeerCluster, error), config .
 		if err != nil {
 			return nil, err
 		}
-		return &contestant{c.Name, c.Addresses(), c.Addresses(), c.Close}, nil
+		return &contestant{c.Name, c.Addresses(), c.Addresses(), "", c.Close}, nil
 	}
 }
 
@@ -103,7 +105,7 @@ func polylog(nodes int, serve []string) (*contestant, error) {
 		if err != nil {
 			return nil, err
 		}
-		return &contestant{"Polylog", []string{b.AMQP}, []string{b.Kafka}, b.Close}, nil
+		return &contestant{"Polylog", []string{b.AMQP}, []string{b.Kafka}, b.MQTT, b.Close}, nil
 	}
 	c, err := harness.LaunchCluster(harness.ClusterOptions{Nodes: nodes, Args: serve})
 	if err != nil {
@@ -150,7 +152,7 @@ func run(ctx context.Context, args []string) error {
 	only := fs.String("only", "", "make only the comparisons `NAME,...` of "+names())
 	serve := fs.String("serve", "", "more `FLAGS` for polylog serve, separated by blanks")
 	fs.Usage = func() {
-		fmt.Fprint(fs.Output(), "usage: peerbench [flags] [flags of polylog bench amqp, kafka or lag]\n\nBehind -- the flags of polylog bench, for all comparisons that are made.\n\n")
+		fmt.Fprint(fs.Output(), "usage: peerbench [flags] [flags of polylog bench amqp, kafka, mqtt or lag]\n\nBehind -- the flags of polylog bench, for all comparisons that are made.\n\n")
 		fs.PrintDefaults()
 	}
 	if err := fs.Parse(args); errors.Is(err, flag.ErrHelp) {
@@ -187,6 +189,9 @@ func names() string {
 
 // run starts both brokers, has `polylog bench` compare them, and ends them.
 func (c comparison) run(ctx context.Context, serve, more []string) (err error) {
+	if c.part == "mqtt" {
+		return compareMQTT(ctx, serve, more)
+	}
 	binary, err := harness.Binary()
 	if err != nil {
 		return err
