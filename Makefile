@@ -53,7 +53,7 @@ lint: ## gofmt, go vet and staticcheck; build and vet for PLATFORMS (default: ma
 bench: build ## measure the log on this machine: bin/polylog bench log ARGS
 	bin/polylog bench log $(ARGS)
 
-demo: ## publish with AMQP, read with Kafka, take with AMQP, and see that every number adds up
+demo: ## send messages between AMQP, Kafka and MQTT, and see that every number adds up
 	go run ./e2e/demo $(ARGS)
 
 conformance: ## install clients in other languages and run them against the broker
@@ -61,7 +61,7 @@ conformance: ## install clients in other languages and run them against the brok
 	go run ./e2e/clients $(ARGS)
 	$(if $(ARGS),,go test -count=1 ./e2e/groups -all-clients)
 
-peers: ## install RabbitMQ and Apache Kafka and run the same clients against them
+peers: ## install RabbitMQ, Apache Kafka and Mosquitto and run the same clients against them
 	scripts/peers.sh
 	scripts/clients.sh
 	go run ./e2e/clients -peers $(ARGS)

@@ -1,10 +1,11 @@
 // The command demo shows what Polylog is for, with clients that are not ours, and checks every number that it shows: `make demo`.
 //
 // It publishes messages with AMQP confirms, reads them with a Kafka consumer group, takes half of them with AMQP's Get and Consume at once, sends some back, and
-// looks at it from both sides: bounds, lag, who holds what. At the end everything is settled and the log is empty. It starts a broker of its own on free ports with
+// looks at it from both sides: bounds, lag, who holds what. When the queue is empty, an MQTT device sends readings to both and gets a command from each.
+// The demo starts a broker of its own on free ports with
 // a temporary data directory, unless the addresses of a running one are given. The exit status is 0 only if every number was right.
 //
-// The story is scene.go; orders.go, taking.go, kafka.go and claims.go have what its actors do.
+// The story is scene.go and mqtt.go; orders.go, taking.go, kafka.go and claims.go have what its actors do.
 package main
 
 import (
@@ -26,6 +27,7 @@ func main() {
 	var o options
 	flag.StringVar(&o.amqp, "amqp", "", "the `ADDRESS` at which a running broker serves AMQP; \"\" starts one")
 	flag.StringVar(&o.kafka, "kafka", "", "the `ADDRESS` at which the same broker serves Kafka")
+	flag.StringVar(&o.mqtt, "mqtt", "", "the `ADDRESS` at which the same broker serves MQTT; without it that part is left out")
 	flag.IntVar(&o.messages, "messages", 10_000, "how many messages are published: a multiple of 100")
 	flag.Parse()
 	if err := o.valid(); err != nil || flag.NArg() > 0 {
@@ -45,13 +47,16 @@ func main() {
 
 // options are the command's flags.
 type options struct {
-	amqp, kafka string
-	messages    int
+	amqp, kafka, mqtt string
+	messages          int
 }
 
 func (o options) valid() error {
 	if (o.amqp == "") != (o.kafka == "") {
 		return errors.New("-amqp and -kafka must be given together: they are two views of one broker")
+	}
+	if o.mqtt != "" && o.amqp == "" {
+		return errors.New("-mqtt needs -amqp and -kafka")
 	}
 	if o.messages < 100 || o.messages%100 != 0 || o.messages > 1_000_000 {
 		return fmt.Errorf("-messages is %d, it must be a multiple of 100 up to a million", o.messages)
@@ -78,10 +83,11 @@ func run(ctx context.Context, out io.Writer, o options) (ok bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	o.amqp, o.kafka = b.AMQP, b.Kafka
-	say.headline("One broker, one log, two protocols")
+	o.amqp, o.kafka, o.mqtt = b.AMQP, b.Kafka, b.MQTT
+	say.headline("One broker, one log, three protocols")
 	say.fact("AMQP 0-9-1", o.amqp)
 	say.fact("Kafka", o.kafka)
+	say.fact("MQTT", o.mqtt)
 	say.fact("data", b.Dir)
 	if err := newScene(say, o).play(ctx); err != nil {
 		return false, errors.Join(err, errors.New(b.Log()), b.Close())

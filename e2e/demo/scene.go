@@ -55,6 +55,7 @@ func (s *scene) play(ctx context.Context) error {
 		func(ctx context.Context) error { return s.takeHalf(ctx, taken) },
 		func(ctx context.Context) error { return s.lookFromKafka(ctx, taken) },
 		func(ctx context.Context) error { return s.drain(ctx, taken) },
+		s.playDevice,
 	} {
 		if err := step(ctx); err != nil {
 			return err
