@@ -4,7 +4,7 @@ import os
 
 import amqpstorm
 
-from checks import AMQP, check, equal, name, raises, run
+from checks import AMQP, check, equal, name, raises, run, until
 
 
 def connect():
@@ -42,6 +42,19 @@ def inequivalent_exchange():
         ch, exchange = connection.channel(), name("exchange")
         ch.exchange.declare(exchange, "direct")
         equal(raises(amqpstorm.AMQPChannelError, ch.exchange.declare, exchange, "topic").error_code, 406, "the code")
+
+
+@check("only a committed transaction publishes")
+def transaction():
+    with connect() as connection, connection.channel() as ch:
+        queue = ch.queue.declare(exclusive=True)["queue"]
+        ch.tx.select()
+        ch.basic.publish("rolled back", queue)
+        ch.tx.rollback()
+        ch.basic.publish("committed", queue)
+        equal(ch.basic.get(queue), None, "the message before the commit")
+        ch.tx.commit()
+        equal(until("a message", lambda: ch.basic.get(queue)).body, "committed", "the first message")
 
 
 run()

@@ -1,4 +1,4 @@
-"""AMQP with Celery: a real worker with its default pool, prefetch, gossip and remote control. Results lie in files, as a chord needs a store."""
+"""AMQP with Celery: a real worker with default settings. Results lie in files, as a chord needs a store."""
 
 import os
 import shutil
@@ -8,7 +8,7 @@ import tempfile
 import time
 
 import amqp
-from celery import chord
+from celery import Celery, chord
 
 from checks import check, equal, name, raises, run, true, until
 
@@ -59,6 +59,12 @@ def countdown_blocks_nothing():
 @check("a chord joins its tasks")
 def joins():
     equal(result(chord(add.s(i, i) for i in range(10))(total.s())), 90, "the sum")
+
+
+@check("a result comes back through the broker (rpc://)")
+def rpc_result():
+    caller = Celery(broker=app.conf.broker_url, backend="rpc://", set_as_current=False)
+    equal(result(caller.send_task("celery_tasks.echo", ["hello"], queue=app.conf.task_default_queue, expires=600)), "hello", "the result")
 
 
 @check("remote control reaches the worker")

@@ -4,18 +4,12 @@ import os
 import signal
 
 from celery import Celery
+from celery.backends.rpc import RPCBackend
 
 from checks import AMQP
 
 app = Celery("celery_tasks", broker=f"amqp://guest:guest@{AMQP}//", backend="file://" + os.environ["TASK_RESULTS"])
-app.conf.update(
-    task_default_queue=os.environ["TASK_QUEUE"],
-    # By default these queues have x-message-ttl and x-expires, which Polylog does not serve.
-    control_queue_ttl=None,
-    control_queue_expires=None,
-    event_queue_ttl=None,
-    event_queue_expires=None,
-)
+app.conf.task_default_queue = os.environ["TASK_QUEUE"]
 
 
 @app.task
@@ -26,6 +20,11 @@ def add(a, b):
 @app.task
 def total(numbers):
     return sum(numbers)
+
+
+@app.task(backend=RPCBackend(app))
+def echo(text):
+    return text
 
 
 @app.task(bind=True)

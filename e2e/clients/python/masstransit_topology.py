@@ -8,7 +8,7 @@ import contextlib
 
 import pika
 
-from checks import amqp_host_port, check, equal, name, run, until
+from checks import amqp_host_port, check, equal, name, raises, run, until
 
 CONTENT_TYPE = "application/vnd.masstransit+json"
 
@@ -32,7 +32,7 @@ def message_type(ch, called, implements=()):
 
 def endpoint(ch, called, consumes=(), temporary=False, arguments=None):
     ch.exchange_declare(called, "fanout", durable=not temporary, auto_delete=temporary)
-    ch.queue_declare(called, durable=not temporary, auto_delete=temporary, arguments=arguments)
+    ch.queue_declare(called, durable=not temporary, arguments=arguments)
     ch.queue_bind(called, called, "")
     for exchange in consumes:
         ch.exchange_declare(exchange, "fanout", durable=True)
@@ -85,22 +85,17 @@ def fault():
         equal((body, properties.headers), (b"bad", headers), "the moved message")
 
 
-@check("a temporary endpoint goes with its consumer, and its exchange with it")
-def temporary_endpoint():
-    def gone():
-        try:
-            with bus() as other:
-                other.exchange_declare(queue, passive=True)
-        except pika.exceptions.ChannelClosedByBroker as e:
-            return e.reply_code == 404
-
+@check("the bus endpoint outlives its connection, and its exchange goes with its queue")
+def bus_endpoint():
     with bus() as ch:
-        event = message_type(ch, "OrderEvent")
-        # MassTransit's default is x-expires in place of auto-delete, which Polylog does not serve.
-        queue = endpoint(ch, name("bus"), [event], temporary=True)
-        send(ch, event, b"event")
-        equal(next(ch.consume(queue))[2], b"event", "the body")
-    until("the end of the exchange", gone)
+        queue = endpoint(ch, name("bus"), temporary=True, arguments={"x-expires": 60_000})
+        send(ch, queue, b"response")
+        equal(next(ch.consume(queue))[2], b"response", "the body")
+    with bus() as ch:
+        equal(until("the unacknowledged message", lambda: bodies(ch, queue)), [b"response"], "what is left")
+        ch.queue_delete(queue)
+        missing = raises(pika.exceptions.ChannelClosedByBroker, until, "the end of the exchange", lambda: not ch.exchange_declare(queue, passive=True))
+        equal(missing.reply_code, 404, "the code")
 
 
 @check("a request is answered by direct reply-to")

@@ -25,6 +25,7 @@ public class SpringClient implements AutoCloseable {
         checks.put("an anonymous queue is declared and bound again on a new connection", SpringClient::anonymousQueue);
         checks.put("correlated confirms tell routed messages from returned ones", SpringClient::confirms);
         checks.put("RabbitTemplate gets its answers by direct reply-to", SpringClient::directReplyTo);
+        checks.put("a transacted listener that fails takes back what it sent", SpringClient::transactedListener);
         int status = 0;
         for (var check : checks.entrySet()) {
             if (wanted.length > 0 && Arrays.stream(wanted).noneMatch(check.getKey()::contains)) continue;
@@ -130,6 +131,22 @@ public class SpringClient implements AutoCloseable {
             equal(text(template.sendAndReceive(queue.getName(), new Message(("call " + i).getBytes()))), "re call " + i, "the answer");
             hear("direct");
         }
+    }
+
+    void transactedListener() {
+        Queue in = queue(), out = queue();
+        var container = new SimpleMessageListenerContainer(factory);
+        container.setChannelTransacted(true);
+        template.setChannelTransacted(true);
+        listen(container, in, m -> {
+            boolean again = m.getMessageProperties().isRedelivered();
+            template.convertAndSend(out.getName(), again ? "committed" : "rolled back");
+            if (!again) throw new IllegalStateException("failed");
+        });
+        template.convertAndSend(in.getName(), "body");
+        equal(receive(out), "committed", "the listener's first message");
+        container.stop();
+        equal(text(template.receive(in.getName())), null, "the message left for the listener");
     }
 
     Queue queue() {
