@@ -19,24 +19,11 @@ debian_service() {
 mochi() { GOBIN=$PWD/bin/peers/mochi go install github.com/mochi-mqtt/server/v2/cmd@v2.7.9; }
 
 kafka() {
-	local list=e2e/clients/java/pom.xml into=bin/peers/kafka missing=()
-	have_all java || missing+=(default-jre-headless)
-	changed $list $into && ! have_all mvn && missing+=(maven)
-	if [ ${#missing[@]} -gt 0 ]; then
-		printf 'peers: installing %s\n' "${missing[*]}"
-		apt_install "${missing[@]}"
+	if ! have_all java; then
+		echo 'peers: installing default-jre-headless'
+		apt_install default-jre-headless
 	fi
-	if changed $list $into; then
-		printf 'peers: installing what %s names into %s\n' $list $into
-		rm -rf $into
-		mkdir -p $into
-		local said
-		said=$(mvn --quiet --batch-mode --file $list dependency:copy-dependencies -DoutputDirectory="$PWD/$into" -DincludeScope=runtime 2>&1) || {
-			printf 'peers: fetching Kafka failed:\n%s\n' "$said" >&2
-			exit 1
-		}
-		filled $list $into
-	fi
+	install_jars peers e2e/clients/java/pom.xml bin/peers/kafka
 }
 
 [ $# -gt 0 ] || set -- rabbitmq kafka mosquitto mochi

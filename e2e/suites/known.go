@@ -2,11 +2,9 @@ package main
 
 // The reasons why tests fail.
 const (
-	noExchanges    = "exchanges other than the default one are not there yet"
-	noTransactions = "AMQP transactions (tx) are not there yet"
-	noTTL          = "message TTL is not there yet"
-	noMaxLength    = "queue length limits are not there yet"
-	noManagement   = "the test closes connections through RabbitMQ's management API at port 15672, which is not there yet"
+	noDeadLetters = "dead-letter exchanges are not there yet"
+	noMaxLength   = "queue length limits are not there yet"
+	noManagement  = "the test closes connections through RabbitMQ's management API at port 15672, which is not there yet"
 )
 
 // amqp091Excluded crash the test process.
@@ -15,36 +13,23 @@ var amqp091Excluded = []string{"TestIntegrationConsumeFlow"}
 const amqp091WhyExcluded = "it crashes when channel.flow(false) is no error: RabbitMQ refuses it, Polylog serves it"
 
 var amqp091Known = map[string]string{
-	"TestIntegrationExchangeDeclarePassiveOnDeclaredShouldNotError": noExchanges,
-	"TestIntegrationExchange":                        noExchanges,
-	"TestIntegrationExchangeToExchangeBindAndUnbind": noExchanges,
-	"TestIntegrationBasicQueueOperations":            noExchanges,
-	"TestIntegrationQueueUnbind":                     noExchanges,
-	"TestIntegrationQueuePurge":                      noExchanges,
-	"TestIntegrationTxCommit":                        noTransactions,
-	"TestIntegrationTxRollback":                      noTransactions,
-	"TestDeclareArgsXMessageTTL":                     noTTL,
-	"TestDeclareArgsRejectToDeadLetterQueue":         noExchanges,
-	"TestChannelExceptionWithCloseIssue43":           noExchanges,
-	"TestExchangeDeclarePrecondition":                noExchanges,
-	"TestIntegrationGetNextPublishSeqNo":             noExchanges,
-	"TestIntegrationGetNextPublishSeqNoRace":         noExchanges,
+	"TestDeclareArgsRejectToDeadLetterQueue": noDeadLetters,
 
-	"TestConnectionRecoveryPublish":                                    noExchanges,
-	"TestConnectionRecoveryConsume":                                    noExchanges,
-	"TestConnectionRecoveryCustomSASLPlainAuth":                        noExchanges,
-	"TestConnectionRecoveryChannelIDReservation":                       noExchanges,
-	"TestConnectionRecoveryLifeCycleNotifyStateChange":                 noExchanges,
-	"TestConnectionRecoveryCancelInterrupt":                            noExchanges,
+	"TestConnectionRecoveryPublish":                                    noManagement,
+	"TestConnectionRecoveryConsume":                                    noManagement,
+	"TestConnectionRecoveryCustomSASLPlainAuth":                        noManagement,
+	"TestConnectionRecoveryChannelIDReservation":                       noManagement,
+	"TestConnectionRecoveryLifeCycleNotifyStateChange":                 noManagement,
+	"TestConnectionRecoveryCancelInterrupt":                            noManagement,
 	"TestConnectionRecoveryExclusiveQueue":                             noManagement,
-	"TestConnectionRecoveryDeletedQueueSkip":                           noExchanges,
-	"TestConnectionRecoveryTopologyOnlyTransient":                      noExchanges,
-	"TestConnectionRecoveryMultiChannelTopology":                       noExchanges,
-	"TestConnectionRecoveryTopologyAllEnabled":                         noExchanges,
-	"TestConnectionRecoveryTopologyDisabled":                           noExchanges,
-	"TestConnectionRecoveryExhaustionDoesNotPanic":                     noExchanges,
+	"TestConnectionRecoveryDeletedQueueSkip":                           noManagement,
+	"TestConnectionRecoveryTopologyOnlyTransient":                      noManagement,
+	"TestConnectionRecoveryMultiChannelTopology":                       noManagement,
+	"TestConnectionRecoveryTopologyAllEnabled":                         noManagement,
+	"TestConnectionRecoveryTopologyDisabled":                           noManagement,
+	"TestConnectionRecoveryExhaustionDoesNotPanic":                     noMaxLength,
 	"TestConnectionRecoveryAutoDeleteTopologyForgotten":                noManagement,
-	"TestConnectionRecoveryAutoDeleteExchangeCascade":                  noExchanges,
+	"TestConnectionRecoveryAutoDeleteExchangeCascade":                  noManagement,
 	"TestConnectionRecoverySkipAndContinue":                            noMaxLength,
 	"TestConnectionRecoverySkipAndContinueNoInfiniteLoop":              noMaxLength,
 	"TestConnectionRecoveryConsumerNotForgottenAfterFailedResubscribe": noManagement,

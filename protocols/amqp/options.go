@@ -45,7 +45,7 @@ type Limits struct {
 	WriteBytes       int           // waiting to be written, beyond which nothing more is delivered; default 1 MiB
 	UnackedMax       int           // messages that a channel may hold unacknowledged when it has set no prefetch; default 262144
 	HandshakeTimeout time.Duration // from the first byte to connection.open-ok; default 10 s
-	WriteTimeout     time.Duration // in which a client must take the next 256 KiB; default 60 s
+	WriteTimeout     time.Duration // in which a silent client must take the next 256 KiB; default 60 s
 	CloseTimeout     time.Duration // in which a client must answer connection.close; default 5 s
 }
 
