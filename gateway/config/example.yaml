@@ -119,7 +119,7 @@ amqp:
   # How long a new connection may take until it is open.
   # Allowed: 100ms to 10m.
   handshake_timeout: 10s
-  # How long a client may take to receive the next 256 KiB. A slower one is cut off.
+  # How long a client may take to receive the next 256 KiB. A slower one is cut off once it is silent.
   # Allowed: 100ms to 24h.
   write_timeout: 1m
   # How long a client may take to answer when its connection is closed by the broker.

@@ -91,7 +91,7 @@ func (c *Config) settings() []setting {
 		{"amqp.handshake_timeout", duration{to: &c.AMQP.HandshakeTimeout, min: 100 * time.Millisecond, max: 10 * time.Minute},
 			"How long a new connection may take until it is open."},
 		{"amqp.write_timeout", duration{to: &c.AMQP.WriteTimeout, min: 100 * time.Millisecond, max: day},
-			"How long a client may take to receive the next 256 KiB. A slower one is cut off."},
+			"How long a client may take to receive the next 256 KiB. A slower one is cut off once it is silent."},
 		{"amqp.close_timeout", duration{to: &c.AMQP.CloseTimeout, min: 10 * time.Millisecond, max: time.Hour},
 			"How long a client may take to answer when its connection is closed by the broker."},
 
