@@ -12,6 +12,25 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
+func TestFiltersAreCheckedAndSplit(t *testing.T) {
+	for _, good := range []string{"#", "+", "/", "a/#", "+/+", "/+/", "a//b", "+/#", "$SYS/#", "$shared", "a b"} {
+		for prefix, want := range map[string]string{"": "", "$share/g/": "g"} {
+			f, err := parseFilter(prefix + good)
+			if err != nil || f != (filter{want, good}) {
+				t.Errorf("%q: got %q, %v", prefix+good, f, err)
+			}
+		}
+	}
+	for _, bad := range []string{
+		"", "a#", "#/", "#/a", "##", "a+", "+a", "a/++",
+		"$share/", "$share/g", "$share/g/", "$share//a", "$share/+/a", "$share/g/a#",
+	} {
+		if _, err := parseFilter(bad); err != ErrFilter {
+			t.Errorf("%q: got %v", bad, err)
+		}
+	}
+}
+
 // matches is the rule of the specification, written plainly.
 func matches(pattern, name string) bool {
 	want, got := strings.Split(pattern, "/"), strings.Split(name, "/")

@@ -164,25 +164,6 @@ func TestTheFiltersOfAPacketAreLimited(t *testing.T) {
 	}
 }
 
-func TestFiltersAreCheckedAndSplit(t *testing.T) {
-	for _, good := range []string{"#", "+", "/", "a/#", "+/+", "/+/", "a//b", "+/#", "$SYS/#", "$shared", "a b"} {
-		for prefix, want := range map[string]string{"": "", "$share/g/": "g"} {
-			group, filter, err := ParseFilter(text(prefix + good))
-			if err != nil || string(group) != want || string(filter) != good {
-				t.Errorf("%q: got %q, %q, %v", prefix+good, group, filter, err)
-			}
-		}
-	}
-	for _, bad := range []string{
-		"", "a#", "#/", "#/a", "##", "a+", "+a", "a/++", "a\x00",
-		"$share/", "$share/g", "$share/g/", "$share//a", "$share/+/a", "$share/g/a#",
-	} {
-		if _, _, err := ParseFilter(text(bad)); codeOf(err) != TopicFilterInvalid {
-			t.Errorf("%q: got %v", bad, err)
-		}
-	}
-}
-
 func TestPropertiesAreFoundAndListedInOrder(t *testing.T) {
 	list := Properties(spell("26 'k 'v 02 00010000 01 01 03 't 0b 8001 23 0102 26 'k 'w"))
 	var copied Properties

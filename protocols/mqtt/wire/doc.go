@@ -14,7 +14,7 @@
 //   - Decoded fields are views of the input. Decoding and encoding allocate nothing, except for
 //     errors and for the lists of SUBSCRIBE and UNSUBSCRIBE, which are reused.
 //
-// The caller checks topic filters with ParseFilter, because a bad filter does not spoil the others
+// The caller checks topic filters itself, because a bad filter does not spoil the others
 // in its packet. The caller also checks client identifiers, the range of topic aliases, and whether
 // a payload matches its format. Append trusts its input: a field over MaxFieldSize or a packet over
 // MaxPacketSize is a bug of the caller and panics.

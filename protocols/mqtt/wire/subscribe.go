@@ -20,7 +20,7 @@ const (
 
 // Subscription is one entry of SUBSCRIBE. Versions before 5 have only Filter and QoS.
 type Subscription struct {
-	Filter            []byte // a valid string; ParseFilter checks the rest
+	Filter            []byte // a valid string; the caller checks the rest
 	QoS               byte
 	NoLocal           bool
 	RetainAsPublished bool
@@ -136,7 +136,7 @@ func (p *Suback) Append(b []byte, v Version) []byte {
 type Unsubscribe struct {
 	PacketID   uint16
 	Properties Properties
-	Filters    [][]byte // valid strings; ParseFilter checks the rest
+	Filters    [][]byte // valid strings; the caller checks the rest
 }
 
 // Decode fills p from an UNSUBSCRIBE frame. It reuses the array of p.Filters.
