@@ -26,6 +26,13 @@ func TestTakenMQTTPortStopsOnlyABrokerThatWasGivenIt(t *testing.T) {
 		t.Errorf("the addresses are %v, and the log is %v", b.Addresses(), b.logs.All())
 	}
 
+	both := *c
+	both.Data, both.AMQP.Listen = t.TempDir(), c.MQTT.Listen
+	_, err = New(t.Context(), Options{Config: &both, Log: zap.NewNop()})
+	if err == nil || !strings.Contains(err.Error(), "mqtt.listen") {
+		t.Errorf("a start that fails anyway does not name MQTT's port: %v", err)
+	}
+
 	_, err = New(t.Context(), Options{Config: configure(t, settings{"mqtt.listen": c.MQTT.Listen}), Log: zap.NewNop()})
 	if err == nil || !strings.Contains(err.Error(), "mqtt.listen") {
 		t.Errorf("a start on the configured port ends with %v", err)

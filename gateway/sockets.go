@@ -54,7 +54,9 @@ func (g *Gateway) openSockets() error {
 		}
 	}
 	g.httpLn = required.listen("http", g.plan.http.addr, g.plan.http.source)
-	if err := optional.err(); err != nil && required.err() == nil {
+	if required.err() != nil {
+		required.failures = append(required.failures, optional.failures...)
+	} else if err := optional.err(); err != nil {
 		g.log.Warn("starting without MQTT: " + err.Error())
 	}
 	return required.err()
@@ -73,9 +75,7 @@ func checkClusterPort(c *config.Config, p *plan) error {
 		return nil
 	}
 	for _, l := range p.listeners {
-		if !l.isOptional() {
-			try(l.protocol, l.addr, l.source)
-		}
+		try(l.protocol, l.addr, l.source)
 	}
 	try("http", p.http.addr, p.http.source)
 	return b.err()
