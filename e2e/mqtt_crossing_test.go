@@ -121,6 +121,9 @@ func TestKafkaAndAMQPReachMQTTSubscribers(t *testing.T) {
 	replies, err := ch.QueueDeclare("", false, false, true, false, nil)
 	must(t, err)
 
+	declare(t, ch, "cmd", nil)
+	member := dialPaho(t, b, "$share/g/cmd/direct")
+
 	must(t, ch.Publish("amq.topic", "cmd.1/2", true, false, amqp.Publishing{
 		Body: []byte("ask"), ContentType: "text/plain", ContentEncoding: "e", CorrelationId: "c", ReplyTo: replies.Name,
 		MessageId: "m", Type: "t", AppId: "a", Expiration: "3600000", Priority: 1, DeliveryMode: 2, UserId: "guest",
@@ -129,6 +132,17 @@ func TestKafkaAndAMQPReachMQTTSubscribers(t *testing.T) {
 	c.expect("cmd/1.2|ask|2|text/plain|" + replies.Name + "|c|[{n 7} {content-encoding e} {message-id m} {type t} {app-id a}]|true")
 	c.publish(&paho.Publish{Topic: replies.Name, Payload: []byte("answer"), QoS: 1})
 	expectFields(t, "answer", string(get(t, ch, replies.Name).Body))
+
+	direct, err := ch.Consume("amq.rabbitmq.reply-to", "", true, false, false, false, nil)
+	must(t, err)
+	late := dialPaho(t, b, "cmd/+")
+	must(t, ch.Publish("amq.topic", "cmd.direct", true, false, amqp.Publishing{ReplyTo: "amq.rabbitmq.reply-to"}))
+	for _, responder := range []*pahoClient{c, member, late} {
+		request := arrival(t, responder.messages)
+		responder.publish(&paho.Publish{Topic: request.Properties.ResponseTopic, Payload: []byte(request.Topic), QoS: 1})
+		expectFields(t, "cmd/direct", string(next(t, direct).Body))
+	}
+	expectEmpty(t, ch, "cmd") // subscribers feed no queue that is not bound
 
 	must(t, ch.Publish("amq.topic", "nobody.listens", true, false, amqp.Publishing{}))
 	expectFields(t, "nobody.listens", arrival(t, returns).RoutingKey)
@@ -159,7 +173,7 @@ func TestOfflineMQTT3ClientGetsAnAMQPCommandAfterARestart(t *testing.T) {
 		complete(c.Connect())
 		return c
 	}
-	complete(connect().Subscribe("+/42", 1, nil))
+	complete(connect().Subscribe("cmd/42", 1, nil))
 	must(t, b.Restart())
 
 	ch := openChannel(t, dialAMQP(t, b))

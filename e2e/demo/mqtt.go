@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	paho "github.com/eclipse/paho.mqtt.golang"
@@ -115,7 +116,8 @@ func (s *scene) sendCommands(ctx context.Context, d device) error {
 		}
 		return command
 	}
-	s.check("the Kafka record with the key room1/set arrives", next() == "heating on")
-	s.check("the AMQP message to amq.topic arrives", next() == "window shut")
+	got := []string{next(), next()} // from two topics of the log, so in any order
+	s.check("the Kafka record with the key room1/set arrives", slices.Contains(got, "heating on"))
+	s.check("the AMQP message to amq.topic arrives", slices.Contains(got, "window shut"))
 	return nil
 }

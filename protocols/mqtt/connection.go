@@ -117,6 +117,7 @@ func (c *connection) handleBuffered() (size int, err error) {
 			break
 		}
 		c.heard = true
+		c.server.packetsRead.Add(1)
 		err = c.handle(f)
 	}
 	if err == nil {
@@ -142,7 +143,7 @@ func (c *connection) handle(f wire.Frame) error {
 		return c.unsubscribe(f)
 	case wire.PINGREQ:
 		c.in.calm()
-		c.out.End(wire.AppendPingresp(c.out.Begin()))
+		c.answer(wire.AppendPingresp(c.out.Begin()))
 		return nil
 	case wire.AUTH:
 		return c.reauthenticate(f)
@@ -157,6 +158,7 @@ func (c *connection) next() (wire.Frame, error) {
 	for {
 		f, size, err := c.decoder.Split(c.in.pending())
 		if err != nil || c.in.take(size) {
+			c.server.packetsRead.Add(1)
 			return f, err
 		}
 		if err := c.read(size); err != nil {
@@ -207,4 +209,10 @@ type packet interface {
 	Append([]byte, wire.Version) []byte
 }
 
-func (c *connection) write(p packet) { c.out.End(p.Append(c.out.Begin(), c.decoder.Version)) }
+func (c *connection) write(p packet) { c.answer(p.Append(c.out.Begin(), c.decoder.Version)) }
+
+// answer ends the writing of one packet other than PUBLISH.
+func (c *connection) answer(out []byte) {
+	c.out.End(out)
+	c.server.answers.Add(1)
+}

@@ -70,5 +70,5 @@ func (o *outgoing) abbreviate(p *wire.Publish) {
 // Release implements session.Sink.
 func (c *connection) Release(packetID uint16) {
 	p := wire.Ack{Type: wire.PUBREL, PacketID: packetID}
-	c.out.End(p.Append(c.out.Begin(), c.decoder.Version))
+	c.answer(p.Append(c.out.Begin(), c.decoder.Version))
 }

@@ -116,6 +116,7 @@ func (c *connection) appendAnswer(out []byte, in *session.Incoming) ([]byte, err
 			ack.Properties = c.reasonString(text)
 		}
 	}
+	c.server.answers.Add(1)
 	return ack.Append(out, c.decoder.Version), nil
 }
 

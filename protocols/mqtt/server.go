@@ -59,6 +59,9 @@ type Server struct {
 	secret  string // makes the salts of SCRAM
 
 	refused, violations, silent, bytesRead, bytesWritten atomic.Int64
+
+	packetsRead atomic.Int64
+	answers     atomic.Int64 // packets sent, other than PUBLISH
 }
 
 // New returns a server. Its owner calls PublishSystem regularly.

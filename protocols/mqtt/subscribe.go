@@ -71,6 +71,6 @@ func (c *connection) writeWithin(p packet) error {
 	if len(b) > c.packetMax {
 		return wire.Errorf(wire.PacketTooLarge, "the answer exceeds the client's maximum packet size")
 	}
-	c.out.Write(b)
+	c.answer(append(c.out.Begin(), b...))
 	return nil
 }

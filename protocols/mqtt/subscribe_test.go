@@ -125,10 +125,15 @@ func TestPrivateQueuesAreNotRead(t *testing.T) {
 func TestSystemTopics(t *testing.T) {
 	scene(t, func(t *testing.T, b *broker) {
 		c := b.connect("a").subscribe("$SYS/broker/clients/+", 1)
-		c.expect("$SYS/broker/clients/connected=1 retain")
+		c.expect("$SYS/broker/clients/connected=1 retain", "$SYS/broker/clients/total=1 retain")
+		c.subscribe("$SYS/broker/messages/+", 0).
+			expect("$SYS/broker/messages/received=3 retain", "$SYS/broker/messages/sent=5 retain")
+		c.subscribe("$SYS/broker/retained messages/count", 0).take()
 		all := b.connect("b").subscribe("#", 0)
+		b.connect("offline", persistent).subscribe("t", 1).send(retained(msg("$x=1", 1))).drop()
+		time.Sleep(systemEvery)
 		b.server.PublishSystem()
-		c.expect("$SYS/broker/clients/connected=2")
+		equal(t, "connected, total, retained, received, sent", fmt.Sprint(c.drain()), "[2 3 1 9 14]")
 		all.expect()
 	})
 }

@@ -12,7 +12,9 @@ const systemEvery = 10 * time.Second
 
 // PublishSystem sends this node's $SYS topics to their subscribers, and returns when it is due again.
 func (s *Server) PublishSystem() (next time.Duration) {
-	s.opts.Sessions.Announce(s.systemMessages())
+	if s.opts.Sessions.HasSystemSubscribers() {
+		s.opts.Sessions.Announce(s.systemMessages())
+	}
 	return systemEvery
 }
 
@@ -23,9 +25,14 @@ func (s *Server) systemMessages() (messages []message.MQTT) {
 			message.MQTT{Topic: []byte("$SYS/broker/" + name), Payload: fmt.Append(nil, value), Retain: true})
 	}
 	f := s.Figures()
+	sessions, retained := s.opts.Sessions.Census()
 	add("version", "polylog version "+s.opts.Version)
 	add("uptime", fmt.Sprintf("%d seconds", time.Since(s.started)/time.Second))
 	add("clients/connected", f.Connected)
+	add("clients/total", sessions)
+	add("retained messages/count", retained)
+	add("messages/received", s.packetsRead.Load())
+	add("messages/sent", s.answers.Load()+f.Delivered)
 	add("subscriptions/count", f.Subscriptions)
 	add("publish/messages/received", f.Published)
 	add("publish/messages/sent", f.Delivered)

@@ -12,6 +12,9 @@ const (
 	TopicExchange = "amq.topic"
 	// OtherTopic stores the MQTT topics whose first level cannot name a topic of the log.
 	OtherTopic = "mqtt.other"
+	// BridgeTopic stores the messages to TopicExchange that MQTT sessions subscribe to. In the topic
+	// of their first level they would also reach the consumers of a queue that is not bound.
+	BridgeTopic = "mqtt.from-amqp"
 )
 
 var otherTopicName = []byte(OtherTopic)

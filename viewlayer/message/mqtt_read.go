@@ -60,12 +60,27 @@ func (c *Converter) ToMQTT(rec record.Record, topic string, a *Arena, m *MQTT) b
 			return false
 		} else if d, ok := c.asAMQP(rec, rest); ok {
 			headers = rest
-			if key, ok = c.readAMQP(&d, key, topic, m); !ok {
-				return false
+			c.readExpiration(&d, m)
+			if string(d.Exchange) == TopicExchange {
+				c.key = AppendSwapped(c.key[:0], d.RoutingKey)
+				if m.Topic = c.key; topic != BridgeTopic || !IsMQTTTopic(m.Topic) {
+					return false
+				}
+			} else if len(d.Exchange) > 0 && bytes.Equal(key, d.RoutingKey) {
+				key = nil // the routing key of another exchange is no part of an MQTT topic
 			}
 		}
 	}
-	m.Topic, m.Payload = a.keep(c.mqttTopic(topic, key)), a.keep(rec.Value)
+	if m.Topic == nil {
+		m.Topic = c.mqttTopic(topic, key)
+	}
+	m.Topic, m.Payload = a.keep(m.Topic), a.keep(rec.Value)
+	m.readHeaders(headers, userOnly, isText, a)
+	return true
+}
+
+// readHeaders makes properties of headers. The first userOnly of them can only be user properties.
+func (m *MQTT) readHeaders(headers record.HeaderIter, userOnly int, isText func([]byte) bool, a *Arena) {
 	start := len(a.user)
 	for i := 0; headers.Next(); i++ {
 		h := headers.Header()
@@ -76,7 +91,6 @@ func (c *Converter) ToMQTT(rec record.Record, topic string, a *Arena, m *MQTT) b
 		}
 	}
 	m.User = slices.Clip(a.user[start:])
-	return true
 }
 
 // asAMQP decodes a record that came from AMQP. The iterator stands on its first header.
@@ -86,21 +100,12 @@ func (c *Converter) asAMQP(rec record.Record, it record.HeaderIter) (d Delivered
 	return d, ok
 }
 
-// readAMQP sets the expiry of an AMQP message, and returns the key that its MQTT topic is made of.
-func (c *Converter) readAMQP(d *Delivered, key []byte, topic string, m *MQTT) (_ []byte, ok bool) {
+func (c *Converter) readExpiration(d *Delivered, m *MQTT) {
 	if p := &c.properties; p.Parse(d.Properties) == nil && p.Has(FlagExpiration) {
 		if ms, err := strconv.ParseUint(string(p.Expiration), 10, 63); err == nil {
 			m.Expires, m.Expiry = true, uint32(min((ms+999)/1000, math.MaxUint32))
 		}
 	}
-	switch {
-	case string(d.Exchange) == TopicExchange:
-		c.text = AppendSwapped(c.text[:0], d.RoutingKey)
-		return c.text, string(HomeOf(c.text)) == topic
-	case len(d.Exchange) > 0 && bytes.Equal(key, d.RoutingKey):
-		return nil, true
-	}
-	return key, true
 }
 
 // mqttTopic returns the key if it is an MQTT topic that belongs in this topic of the log, else

@@ -113,7 +113,7 @@ func (a *appender) add(m *message.MQTT, bound bool) (err error) {
 // replyQueue returns the server-named queue that an MQTT topic names, or nil. An AMQP client gives
 // such a name as the address for replies.
 func (a *appender) replyQueue(name []byte) *topic.Topic {
-	if !bytes.HasPrefix(name, []byte("amq.gen-")) {
+	if !bytes.HasPrefix(name, []byte("amq.gen-")) && !bytes.HasPrefix(name, []byte("amq.rabbitmq.reply-to.")) {
 		return nil
 	}
 	t, _ := a.v.topics.FindBytes(a.namespace, name) // without the queue it is an ordinary MQTT topic

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -59,9 +60,17 @@ func (s *Session) closeCursor(c *cursor) {
 
 func (s *Session) isOpen(c *cursor) bool { return c != nil && s.cursors[c.feed.shard] == c }
 
-// reads reports whether one of the session's own filters reaches a topic.
-func (s *Session) reads(t *topic.Topic) bool {
-	return s.homes[t.Name] > 0 && reaches(t.Name, t) || s.homes[anyHome] > 0 && reaches(anyHome, t)
+// filtersFor returns how many of the session's own filters reach a topic.
+func (s *Session) filtersFor(t *topic.Topic) (n int) {
+	switch {
+	case !reaches(t.Name, t):
+		return 0
+	case t.Name == message.BridgeTopic:
+		return s.unshared
+	case t.Hidden:
+		return s.homes[t.Name]
+	}
+	return s.homes[t.Name] + s.homes[anyHome]
 }
 
 // nearRecords is how far a cursor may be behind and still profit from pages that the feed caches.
@@ -135,7 +144,7 @@ func (s *Session) offerPage(c *cursor, p *page, from int64) {
 // topicCreated lets the subscriptions that were waiting for a topic read it from its beginning.
 func (v *View) topicCreated(t *topic.Topic) {
 	v.eachReader(t.Namespace, t.Name, func(s *Session) {
-		if s.reads(t) {
+		if s.filtersFor(t) > 0 {
 			for _, sh := range t.Shards {
 				s.openCursor(t, sh, 0, 0)
 			}
@@ -170,6 +179,9 @@ func (v *View) eachReader(namespace, name string, f func(*Session)) {
 	readers := slices.Collect(maps.Keys(v.readers[place{namespace, name}]))
 	readers = slices.AppendSeq(readers, maps.Keys(v.readers[place{namespace, anyHome}]))
 	v.mu.RUnlock()
+	if name == message.BridgeTopic {
+		readers = slices.DeleteFunc(v.sessions(), func(s *Session) bool { return s.id.namespace() != namespace })
+	}
 	for _, s := range readers {
 		s.mu.Lock()
 		f(s)

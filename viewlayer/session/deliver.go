@@ -1,7 +1,5 @@
 package session
 
-import "github.com/polylog-broker/polylog/viewlayer/message"
-
 // offer delivers an entry if the session's subscriptions ask for it, and moves the cursor past it.
 // If the client has no room, it leaves the cursor at the entry and reports false. The caller holds
 // s.mu, as for the other unexported methods in this file except land.
@@ -164,44 +162,4 @@ func (s *Session) Received(packetID uint16) error {
 		s.sink.Release(packetID)
 	}
 	return nil
-}
-
-// Announce sends messages that are not in the log, such as those of $SYS, with QoS 0 as far as the
-// client has room. If filter is not empty, they go to that subscription only, as its retained
-// messages. Announce may be called from any goroutine.
-func (s *Session) Announce(messages []message.MQTT, filter string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for i := range messages {
-		e, f, wanted := entry{MQTT: messages[i]}, flight{retain: filter != ""}, false
-		s.matched = s.filters.match(s.matched[:0], e.Topic)
-		for _, sub := range s.matched {
-			if filter == "" || filter == sub.Filter {
-				wanted = true
-				sub.apply(&e, &f)
-			}
-		}
-		if f.qos = 0; wanted && !s.paused && s.sink.HasRoom() {
-			s.transmit(&f, &e, 0)
-		}
-	}
-}
-
-// Announce calls Session.Announce for the sessions that subscribe to any of the messages.
-func (v *View) Announce(messages []message.MQTT) {
-	sessions := sessionSet{}
-	v.mu.RLock()
-	for _, filters := range v.filters {
-		for i := range messages {
-			for _, subscribers := range filters.match(nil, messages[i].Topic) {
-				for s := range *subscribers {
-					sessions[s] = struct{}{}
-				}
-			}
-		}
-	}
-	v.mu.RUnlock()
-	for s := range sessions {
-		s.Announce(messages, "")
-	}
 }

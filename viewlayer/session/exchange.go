@@ -25,9 +25,9 @@ func (a *appender) copyToQueues(m *message.MQTT) error {
 	return a.copies.Add(queues, &a.route.Message, a.now)
 }
 
-// subscribedHome returns the topic in which subscribers find an AMQP message to amq.topic, or nil
+// bridgeFor returns the topic in which subscribers find an AMQP message to amq.topic, or nil
 // if no session, online or offline on any node, subscribes to it.
-func (v *View) subscribedHome(namespace string, routingKey []byte) (*topic.Topic, error) {
+func (v *View) bridgeFor(namespace string, routingKey []byte) (*topic.Topic, error) {
 	if !v.anyUnder(filterPrefix) {
 		return nil, nil
 	}
@@ -35,7 +35,7 @@ func (v *View) subscribedHome(namespace string, routingKey []byte) (*topic.Topic
 	if checkTopic(name) != nil || !v.isSubscribed(filterPrefix+scoped(namespace, ""), string(name), name[0] != '$') {
 		return nil, nil
 	}
-	return v.findOrCreate(namespace, message.HomeOf(name))
+	return v.findOrCreate(namespace, []byte(message.BridgeTopic))
 }
 
 // isSubscribed walks the sorted keys of all filters like a trie. parent is the key up to the level

@@ -55,9 +55,11 @@ func (f filter) stem() string {
 	return f.pattern
 }
 
-// reaches reports whether the filters with this home read a topic of the log.
+// reaches reports whether the filters with this home read a topic of the log. All filters read
+// message.BridgeTopic.
 func reaches(home string, t *topic.Topic) bool {
-	if t.Internal || t.Owner != "" || home != t.Name && (home != anyHome || t.Hidden) {
+	named := t.Name == home || t.Name == message.BridgeTopic
+	if t.Internal || t.Owner != "" || !named && (home != anyHome || t.Hidden) {
 		return false
 	}
 	name := []byte(t.Name)
@@ -70,14 +72,17 @@ func (v *View) reached(namespace, home string) ([]*topic.Topic, error) {
 		ts, err := v.topics.List(namespace)
 		return slices.DeleteFunc(ts, func(t *topic.Topic) bool { return !reaches(home, t) }), err
 	}
-	t, err := v.topics.Find(namespace, home)
-	switch {
-	case is[*topic.UnknownError](err):
-		return nil, nil
-	case err != nil || !reaches(home, t):
-		return nil, err
+	var ts []*topic.Topic
+	for _, name := range slices.Compact([]string{home, message.BridgeTopic}) {
+		switch t, err := v.topics.Find(namespace, name); {
+		case is[*topic.UnknownError](err):
+		case err != nil:
+			return nil, err
+		case reaches(home, t):
+			ts = append(ts, t)
+		}
 	}
-	return []*topic.Topic{t}, nil
+	return ts, nil
 }
 
 func is[E error](err error) bool {

@@ -56,6 +56,9 @@ func (s *Session) remove(sub *subscription) {
 func (s *Session) account(sub *subscription, delta int) {
 	s.v.subscriptions.Add(int64(delta))
 	s.filterBytes += delta * (len(s.id) + len(sub.Filter))
+	if sub.share == "" {
+		s.unshared += delta
+	}
 	if sub.NoLocal {
 		s.noLocal += delta
 	}

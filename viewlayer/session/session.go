@@ -55,6 +55,7 @@ type Session struct {
 	subscriptions map[string]*subscription // by their filters as the client wrote them
 	filterBytes   int
 	filters       trie[subscription] // those that are not shared
+	unshared      int                // their number
 	homes         map[string]int     // how many of those have each home
 	matched       []*subscription
 	cursors       map[logstore.Shard]*cursor

@@ -141,18 +141,16 @@ func (s *Session) subscribe(sub *subscription) (retained bool, err error) {
 // already, so that no record falls between the two. The caller holds s.mu.
 func (s *Session) begin(sub *subscription) error {
 	topics, err := s.v.reached(s.id.namespace(), sub.home)
-	s.homes[sub.home]-- // so that s.reads speaks of the older subscriptions
 	for t, end := range s.v.ends(topics) {
 		start := end.offset
-		if s.reads(t) {
-			start = 0 // a missing cursor means that topicCreated is still to come
+		if s.filtersFor(t) > 1 {
+			start = 0 // if an older filter has no cursor here, topicCreated is still to come
 		}
 		s.openCursor(t, end.shard, start, 0)
 		if c := s.cursors[end.shard]; c != nil && c.position() < end.offset {
 			sub.since.set(end.shard, end.offset)
 		}
 	}
-	s.homes[sub.home]++
 	return err
 }
 
@@ -216,7 +214,7 @@ func (s *Session) forget(subs map[string]*subscription) {
 		s.remove(sub)
 	}
 	for _, c := range s.cursors {
-		if !s.reads(c.topic) {
+		if s.filtersFor(c.topic) == 0 {
 			s.closeCursor(c)
 		}
 	}

@@ -4,6 +4,8 @@ import (
 	"slices"
 
 	"github.com/cespare/xxhash/v2"
+
+	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
 // summary lists the stems of all MQTT topics in a full block, as sorted hashes: for "a/b/c" those
@@ -39,7 +41,7 @@ func (s *Session) stemsIn(topic string) (stems []uint32) {
 		case sub.share != "":
 		case sub.home == anyHome:
 			return nil
-		case sub.home == topic:
+		case sub.home == topic || topic == message.BridgeTopic:
 			all := appendStems(nil, []byte(sub.stem()))
 			stems = append(stems, all[len(all)-1])
 		}

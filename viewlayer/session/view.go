@@ -69,6 +69,7 @@ type View struct {
 
 	pages       cache[*page]
 	summaries   cache[summary]
+	census      census
 	groupsSwept atomic.Int64 // Unix ms
 
 	published, delivered, dropped, expired, overtaken, recordsRead, subscriptions atomic.Int64
@@ -92,7 +93,7 @@ func Open(o Options) *View {
 		groups: map[groupID]*group{}, unsaved: sessionSet{},
 	}
 	v.ctx, v.stop = context.WithCancel(context.Background())
-	o.Router.AttachSubscribers(v.subscribedHome)
+	o.Router.AttachSubscribers(v.bridgeFor)
 	v.spawn(func() { _ = v.topics.FollowCreations(v.ctx, v.topicCreated) }) // it ends with the view
 	v.spawn(v.maintain)
 	if v.store.IsFollowing() {
