@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -23,6 +24,9 @@ const mqttRounds = 3
 
 // mosquittoConfig lifts the limits that would slow Mosquitto down or make it drop messages.
 var mosquittoConfig = []string{"max_inflight_messages 1000", "max_queued_messages 100000", "set_tcp_nodelay true"}
+
+// sameWindow lets Polylog have as many messages in flight to a subscriber as Mosquitto.
+var sameWindow = []string{"--set", "mqtt.in_flight=1000"}
 
 // mqttLoad is one line of the table.
 type mqttLoad struct{ producers, consumers, qos, size int }
@@ -76,7 +80,7 @@ func (l mqttLoad) row(rates []float64) []string {
 func (l mqttLoad) compare(ctx context.Context, serve, more []string) (rates []float64, err error) {
 	var brokers []*contestant
 	for _, launch := range []func() (*contestant, error){
-		func() (*contestant, error) { return polylog(1, serve) },
+		func() (*contestant, error) { return polylog(1, slices.Concat(sameWindow, serve)) },
 		one(harness.LaunchMosquitto, mosquittoConfig...),
 		one(harness.LaunchMochi),
 	} {
@@ -90,11 +94,13 @@ func (l mqttLoad) compare(ctx context.Context, serve, more []string) (rates []fl
 	rounds := make([][]float64, len(brokers))
 	for range mqttRounds {
 		for i, b := range brokers {
-			rate, err := l.measure(ctx, b.mqtt, more)
-			if err != nil {
+			r, err := l.measure(ctx, b.mqtt, more)
+			// A peer that drops messages is rated by those that arrived. Polylog may drop none.
+			if err != nil && (i == 0 || r.Missing == 0) {
 				return nil, fmt.Errorf("%s: %w", b.name, err)
 			}
-			fmt.Fprintf(os.Stderr, "%+v, %s: %.0f/s\n", l, b.name, rate)
+			rate := r.Rate() * float64(r.Copies)
+			fmt.Fprintf(os.Stderr, "%+v, %s: %.0f/s, %d missing\n", l, b.name, rate, r.Missing)
 			rounds[i] = append(rounds[i], rate)
 		}
 	}
@@ -104,11 +110,11 @@ func (l mqttLoad) compare(ctx context.Context, serve, more []string) (rates []fl
 	return rates, nil
 }
 
-// measure runs `polylog bench mqtt` once. A lost message is an error.
-func (l mqttLoad) measure(ctx context.Context, address string, more []string) (float64, error) {
+// measure runs `polylog bench mqtt` once. A lost message is an error that comes with the result.
+func (l mqttLoad) measure(ctx context.Context, address string, more []string) (r bench.Result, err error) {
 	binary, err := harness.Binary()
 	if err != nil {
-		return 0, err
+		return r, err
 	}
 	args := fmt.Sprintf("bench mqtt -json -url mqtt://%s -producers %d -consumers %d -qos %d -size %d",
 		address, l.producers, l.consumers, l.qos, l.size)
@@ -117,10 +123,8 @@ func (l mqttLoad) measure(ctx context.Context, address string, more []string) (f
 	cmd.Stderr = &progress
 	unix.Sync() // One broker must not pay for the writes of another.
 	out, err := cmd.Output()
-	if err != nil {
-		return 0, fmt.Errorf("%w\n%s%s", err, &progress, out)
+	if err = cmp.Or(err, json.Unmarshal(out, &r)); err != nil {
+		return r, fmt.Errorf("%w\n%s%s", err, &progress, out)
 	}
-	var r bench.Result
-	err = json.Unmarshal(out, &r)
-	return r.Rate() * float64(r.Copies), err
+	return r, nil
 }

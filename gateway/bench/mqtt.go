@@ -31,7 +31,7 @@ type MQTT struct {
 
 // deliveriesMax limits the backlog times the subscribers, so that a wide fan-out ends soon after
 // its publishers stop.
-const deliveriesMax = 100_000
+const deliveriesMax = 50_000
 
 var mqttVersions = map[string]wire.Version{"3.1": wire.V31, "3.1.1": wire.V311, "5": wire.V5}
 
