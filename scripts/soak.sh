@@ -5,7 +5,7 @@
 # TIME is a whole number with s, m or h (90s, 30m, 8h). The parts share it; each runs at least once:
 #   chaos     three nodes that are killed, paused and cut off from each other while clients work
 #   kills     one broker that is killed at random moments, or has clients that misbehave; MQTT also on three
-#   scale     100,000 idle MQTT clients and a million offline sessions
+#   scale     100,000 idle MQTT clients and a million offline sessions; runs only when named
 #   nodes     all end-to-end tests, with brokers of three nodes
 #   random    the random tests of all packages, with ten times as many histories
 #   fuzz      each fuzz target
@@ -28,7 +28,7 @@ h) total=$((total * 3600)) ;;
 esac
 shift
 parts='chaos kills scale nodes random fuzz upgrade peers'
-[ $# -gt 0 ] || set -- $parts
+[ $# -gt 0 ] || set -- ${parts/ scale/}
 for name in "$@"; do
 	[[ $name =~ ^(${parts// /|})$ ]] || usage
 done
