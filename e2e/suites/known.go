@@ -41,7 +41,7 @@ var kgoExcluded = []string{"TestTxnEtl"}
 const kgoWhyExcluded = "Kafka transactions are not there yet"
 
 var kgoKnown = map[string]string{
-	"TestConsumeRegex": "it wants a topic __consumer_offsets; Polylog keeps committed offsets elsewhere",
+	"TestConsumeRegex": "it wants a topic __consumer_offsets, which is listed only after a client has named it",
 }
 
 const (
