@@ -30,8 +30,14 @@ var buildOnce struct {
 	err    error
 }
 
-// TestMain removes the binary that tests built.
+// TestMain hides the caller's POLYLOG_ variables, which the commands would read as configuration,
+// and removes the binary that tests built.
 func TestMain(m *testing.M) {
+	for _, variable := range os.Environ() {
+		if name, _, _ := strings.Cut(variable, "="); strings.HasPrefix(name, "POLYLOG_") {
+			os.Unsetenv(name) //nolint:errcheck // it cannot fail on Unix
+		}
+	}
 	code := m.Run()
 	if buildOnce.binary != "" {
 		os.RemoveAll(filepath.Dir(buildOnce.binary)) //nolint:errcheck // it may be left over
