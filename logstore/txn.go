@@ -89,6 +89,15 @@ func KeyIs(key string, value []byte) Condition {
 // KeyAbsent holds while the key has no value.
 func KeyAbsent(key string) Condition { return Condition{kind: condKeyAbsent, key: key} }
 
+// KeyUnchanged holds while the key is as Get returned it: with the value read, or absent if read is
+// nil. Get never returns nil for a key that exists, even if its value is empty.
+func KeyUnchanged(key string, read []byte) Condition {
+	if read == nil {
+		return KeyAbsent(key)
+	}
+	return KeyIs(key, read)
+}
+
 // Live holds while the shard has the record at offset and it is not deleted.
 func Live(sh Shard, offset int64) Condition {
 	return Condition{kind: condLive, shard: sh, offset: offset}

@@ -52,24 +52,9 @@ func (s *Store) Watch(prefix string) *Watcher {
 // Next waits for the next change. It returns ErrWatchLagged when the watcher was too slow and some are lost, ErrClosed when the store is
 // closed or the watcher stopped, or the context's error.
 func (w *Watcher) Next(ctx context.Context) (Event, error) {
-	if len(w.start) > 0 {
-		e := w.start[0]
-		w.start = w.start[1:]
-		return e, nil
-	}
 	for {
-		w.mu.Lock()
-		if len(w.events) > 0 {
-			e := w.events[0]
-			w.events[0] = Event{}
-			w.events = w.events[1:]
-			w.mu.Unlock()
-			return e, nil
-		}
-		err := w.err
-		w.mu.Unlock()
-		if err != nil {
-			return Event{}, err
+		if e, ok, err := w.Poll(); ok || err != nil {
+			return e, err
 		}
 		select {
 		case <-w.ready:
@@ -77,6 +62,25 @@ func (w *Watcher) Next(ctx context.Context) (Event, error) {
 			return Event{}, ctx.Err()
 		}
 	}
+}
+
+// Poll is Next without the wait: ok is false if no change is pending.
+func (w *Watcher) Poll() (e Event, ok bool, err error) {
+	if len(w.start) > 0 {
+		e, w.start = w.start[0], w.start[1:]
+		if len(w.start) == 0 {
+			w.start = nil // an empty slice would keep all initial keys in memory
+		}
+		return e, true, nil
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if len(w.events) == 0 {
+		return Event{}, false, w.err
+	}
+	e, w.events[0] = w.events[0], Event{}
+	w.events = w.events[1:]
+	return e, true, nil
 }
 
 // Stop ends the watch.

@@ -5,10 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -203,18 +203,5 @@ const mostParallel = 64
 
 // inParallel calls f with 0 to n-1, many at a time, so that they share a sync of the log.
 func (s *Server) inParallel(n int, f func(i int)) {
-	if n == 1 {
-		f(0)
-		return
-	}
-	var wg sync.WaitGroup
-	places := make(chan struct{}, mostParallel)
-	for i := range n {
-		places <- struct{}{}
-		wg.Go(func() {
-			f(i)
-			<-places
-		})
-	}
-	wg.Wait()
+	logstore.InParallel(func(worker func()) { go worker() }, mostParallel, n, f)
 }

@@ -3,7 +3,6 @@ package kafka
 import (
 	"errors"
 	"fmt"
-	"strings"
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -90,7 +89,7 @@ type bounds struct {
 func (s *Server) bounds(t *topic.Topic, sh logstore.Shard) (bounds, error) {
 	first, next, err := s.opts.Store.Bounds(sh)
 	b := bounds{start: first, first: first, next: next}
-	if t.AckPolicy == topic.Delete || strings.Contains(t.Config[topic.ConfigCleanupPolicy], "compact") {
+	if t.AckPolicy == topic.Delete || t.Compacts() {
 		b.start = 0
 	}
 	return b, err

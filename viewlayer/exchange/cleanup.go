@@ -78,7 +78,7 @@ func (r *Router) autoDelete(ctx context.Context, id string) error {
 		if stamp == nil || inUse {
 			return nil
 		}
-		return r.delete(ctx, x, stampIs(stampPrefix+id, stamp))
+		return r.delete(ctx, x, logstore.KeyUnchanged(stampPrefix+id, stamp))
 	})
 }
 

@@ -64,7 +64,7 @@ func (r *Router) Delete(ctx context.Context, namespace, name string, ifUnused bo
 		if inUse {
 			return &InUseError{namespace, name}
 		}
-		return r.delete(ctx, x, stampIs(stampPrefix+x.id, stamp))
+		return r.delete(ctx, x, logstore.KeyUnchanged(stampPrefix+x.id, stamp))
 	})
 }
 

@@ -94,11 +94,3 @@ func (r *Router) restamp(key string) logstore.Op {
 	stamp := r.newID()
 	return logstore.Put(key, stamp[:])
 }
-
-// stampIs is the condition that a key has this stamp, or no value if the stamp is nil.
-func stampIs(key string, stamp []byte) logstore.Condition {
-	if stamp == nil {
-		return logstore.KeyAbsent(key)
-	}
-	return logstore.KeyIs(key, stamp)
-}

@@ -2,7 +2,6 @@ package exchange
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"strings"
 	"sync"
@@ -24,7 +23,7 @@ type table struct {
 type Version struct{ stamp []byte }
 
 // Unchanged is the condition that no exchange or binding has changed since this version.
-func (v *Version) Unchanged() logstore.Condition { return stampIs(versionKey, v.stamp) }
+func (v *Version) Unchanged() logstore.Condition { return logstore.KeyUnchanged(versionKey, v.stamp) }
 
 // IsOutdated reports whether this node already knows of a change since the version.
 func (r *Router) IsOutdated(v *Version) bool {
@@ -65,18 +64,16 @@ func (r *Router) Refresh() { r.inspect(func(*mirror) {}) }
 
 // inspect brings mirror and table up to date, and calls f with the mirror's lock held.
 func (r *Router) inspect(f func(*mirror)) {
-	noWait, cancel := context.WithCancel(context.Background())
-	cancel()
 	m := &r.mirror
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for {
-		e, err := m.watcher.Next(noWait)
+		e, ok, err := m.watcher.Poll()
 		if errors.Is(err, logstore.ErrWatchLagged) {
 			m.restart(r.store)
 			continue
 		}
-		if err != nil {
+		if !ok {
 			break
 		}
 		if err := m.apply(e, r.topics); err != nil {

@@ -342,10 +342,7 @@ func (g *group) write(ops []logstore.Op) error {
 
 // condition holds as long as nobody but this coordinator changed the group.
 func (g *group) condition() logstore.Condition {
-	if g.raw == nil {
-		return logstore.KeyAbsent(g.headKey)
-	}
-	return logstore.KeyIs(g.headKey, g.raw)
+	return logstore.KeyUnchanged(g.headKey, g.raw)
 }
 
 // mark is what this coordinator writes into heads. A sweep of a group that is another's has a mark of its own, so that not even the coordinator beside it moves

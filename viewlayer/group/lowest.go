@@ -1,7 +1,6 @@
 package group
 
 import (
-	"context"
 	"errors"
 	"sync"
 
@@ -37,21 +36,16 @@ type offsetIndex struct {
 
 // update applies all changes that the store has made since the last call.
 func (x *offsetIndex) update(store *logstore.Store) error {
-	// With a context that has ended, Next returns the pending changes and does not wait for more.
-	noWait, cancel := context.WithCancel(context.Background())
-	cancel()
 	for {
 		if x.changes == nil {
 			x.changes, x.offsets = store.Watch(bookmarkPrefix), map[TopicPartition]map[groupName]int64{}
 		}
-		change, err := x.changes.Next(noWait)
+		change, ok, err := x.changes.Poll()
 		switch {
-		case err == nil:
+		case ok:
 			x.apply(change)
 		case errors.Is(err, logstore.ErrWatchLagged):
 			x.changes = nil
-		case errors.Is(err, context.Canceled):
-			return nil
 		default:
 			return err
 		}

@@ -71,10 +71,7 @@ func (p *Producers) reserve(ctx context.Context) error {
 
 // writeIDs replaces what was read of the ids; false without an error: another node was faster.
 func (p *Producers) writeIDs(ctx context.Context, ids *producerIDs, raw []byte) (bool, error) {
-	cond := logstore.KeyAbsent(idsKey)
-	if raw != nil {
-		cond = logstore.KeyIs(idsKey, raw)
-	}
+	cond := logstore.KeyUnchanged(idsKey, raw)
 	_, err := p.opts.Store.Commit(ctx, logstore.Txn{If: []logstore.Condition{cond}, Do: []logstore.Op{logstore.Put(idsKey, ids.encode())}, Wait: logstore.Durable})
 	if errors.Is(err, logstore.ErrConflict) {
 		return false, nil

@@ -62,15 +62,7 @@ func parseNumber(raw []byte) (uint64, error) {
 }
 
 // unchanged is the condition that the cursor is still as it was read.
-func (c *cursor) unchanged() logstore.Condition { return keyUnchanged(c.key, c.raw) }
-
-// keyUnchanged is the condition that a key still has the value that was read; nil: it was absent.
-func keyUnchanged(key string, read []byte) logstore.Condition {
-	if read == nil {
-		return logstore.KeyAbsent(key)
-	}
-	return logstore.KeyIs(key, read)
-}
+func (c *cursor) unchanged() logstore.Condition { return logstore.KeyUnchanged(c.key, c.raw) }
 
 // move is the operation that moves the cursor, and moved what the cursor is after that.
 func (c *cursor) move(to int64) (logstore.Op, cursor) {

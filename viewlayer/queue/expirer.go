@@ -1,12 +1,13 @@
 package queue
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
-	"sync/atomic"
 	"time"
 
+	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -123,22 +124,10 @@ func (e *Expirer) isHeadDue(w *watch, now int64) bool {
 }
 
 // expireAll works on the queues that are due, and returns one of their errors.
-func (e *Expirer) expireAll(ctx context.Context, due []*watch) (err error) {
-	var next atomic.Int64
-	results := make(chan error)
-	for range min(expiryWorkers, len(due)) {
-		e.v.spawn(func() {
-			for i := next.Add(1) - 1; i < int64(len(due)); i = next.Add(1) - 1 {
-				results <- e.expire(ctx, due[i])
-			}
-		})
-	}
-	for range due {
-		if failed := <-results; failed != nil {
-			err = failed
-		}
-	}
-	return err
+func (e *Expirer) expireAll(ctx context.Context, due []*watch) error {
+	errs := make([]error, len(due))
+	logstore.InParallel(e.v.spawn, expiryWorkers, len(due), func(i int) { errs[i] = e.expire(ctx, due[i]) })
+	return cmp.Or(errs...)
 }
 
 func (e *Expirer) expire(ctx context.Context, w *watch) (err error) {

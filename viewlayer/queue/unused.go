@@ -48,7 +48,8 @@ func (u lastUse) equal(o lastUse) bool {
 // deleteExpired deletes a queue, unless it was used after u or is deleted already.
 func (v *View) deleteExpired(ctx context.Context, t *topic.Topic, u lastUse) error {
 	err := v.topics.Delete(ctx, t,
-		keyUnchanged(ofTopic(latestPrefix, t.ID), u.consumer), keyUnchanged(ofTopic(usePrefix, t.ID), u.other))
+		logstore.KeyUnchanged(ofTopic(latestPrefix, t.ID), u.consumer),
+		logstore.KeyUnchanged(ofTopic(usePrefix, t.ID), u.other))
 	if err == nil {
 		v.counts.expiredQueues.Add(1)
 	}

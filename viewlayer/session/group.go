@@ -42,7 +42,7 @@ func (s *Session) enrol(sub *subscription) error {
 			return err
 		}
 		txn := logstore.Txn{
-			If: []logstore.Condition{s.owned, v.stampIs(id)}, Wait: logstore.Relaxed,
+			If: []logstore.Condition{s.owned, v.groupUnchanged(id)}, Wait: logstore.Relaxed,
 			Do: append(s.putOps(sub), logstore.Put(id.key(""), []byte(v.opts.NewID()))),
 		}
 		if _, exists := v.store.Get(id.key(progressPart)); !exists {
@@ -65,18 +65,16 @@ func (s *Session) enrol(sub *subscription) error {
 	}
 }
 
-// stampIs is the condition that nobody joins or drops a group from now on.
-func (v *View) stampIs(id groupID) logstore.Condition {
-	if stamp, ok := v.store.Get(id.key("")); ok {
-		return logstore.KeyIs(id.key(""), stamp)
-	}
-	return logstore.KeyAbsent(id.key(""))
+// groupUnchanged is the condition that nobody joins or drops a group from now on.
+func (v *View) groupUnchanged(id groupID) logstore.Condition {
+	stamp, _ := v.store.Get(id.key(""))
+	return logstore.KeyUnchanged(id.key(""), stamp)
 }
 
 // dropIfEmpty removes the keys of a group to which no session subscribes.
 func (v *View) dropIfEmpty(id groupID) error {
 	for {
-		txn := logstore.Txn{If: []logstore.Condition{v.stampIs(id)}, Wait: logstore.Relaxed}
+		txn := logstore.Txn{If: []logstore.Condition{v.groupUnchanged(id)}, Wait: logstore.Relaxed}
 		if v.anyUnder(filterPrefix+string(id)) || !v.anyUnder(id.key("")) {
 			return nil
 		}

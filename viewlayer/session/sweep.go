@@ -6,9 +6,9 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"time"
+
+	"github.com/polylog-broker/polylog/logstore"
 )
 
 const (
@@ -44,18 +44,7 @@ func (v *View) maintain() {
 }
 
 func (v *View) inParallel(n int, do func(i int)) {
-	var next atomic.Int64
-	var workers sync.WaitGroup
-	for range min(n, workersMax) {
-		workers.Add(1)
-		v.opts.Go(func() {
-			defer workers.Done()
-			for i := int(next.Add(1)); i <= n; i = int(next.Add(1)) {
-				do(i - 1)
-			}
-		})
-	}
-	workers.Wait()
+	logstore.InParallel(v.opts.Go, workersMax, n, do)
 }
 
 // Sweep takes the sessions of dead processes offline, publishes the wills that are due and deletes

@@ -172,10 +172,7 @@ func (s *sweep) save(ctx context.Context, stored []byte) error {
 	if bytes.Equal(value, stored) {
 		return nil
 	}
-	unchanged, op := logstore.KeyIs(key, stored), logstore.Put(key, value)
-	if stored == nil {
-		unchanged = logstore.KeyAbsent(key)
-	}
+	unchanged, op := logstore.KeyUnchanged(key, stored), logstore.Put(key, value)
 	if value == nil {
 		op = logstore.Remove(key)
 	}
