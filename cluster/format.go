@@ -12,12 +12,15 @@ import (
 // older node, which drops unknown fields, would come to another state.
 const formatEntry = "log-format"
 
+// revisionEntry is the entry of Member.Serves in which a node announces its logstore.Revision.
+const revisionEntry = "revision"
+
 // sharingFormat is the log format that adds shared batches.
 const sharingFormat = 2
 
-// withFormat returns the member with the announcement of this program's log format.
+// withFormat returns the member with the announcement of this program's log format and revision.
 func (m Member) withFormat() Member {
-	serves := map[string]string{formatEntry: strconv.Itoa(logstore.ProposalVersion)}
+	serves := map[string]string{formatEntry: strconv.Itoa(logstore.ProposalVersion), revisionEntry: strconv.Itoa(logstore.Revision)}
 	maps.Copy(serves, m.Serves)
 	m.Serves = serves
 	return m
@@ -27,6 +30,7 @@ func (m Member) withFormat() Member {
 func (m Member) withoutFormat() Member {
 	m.Serves = maps.Clone(m.Serves)
 	delete(m.Serves, formatEntry)
+	delete(m.Serves, revisionEntry)
 	return m
 }
 
@@ -39,11 +43,19 @@ func (m Member) format() int {
 	return v
 }
 
-// allRead reports whether every node is known to read a log format. Offline members count, because
+func (m Member) readsShared() bool { return m.format() >= sharingFormat }
+
+// upgraded reports whether the member had at least this program's revision when it last joined.
+func (m Member) upgraded() bool {
+	v, err := strconv.Atoi(m.Serves[revisionEntry])
+	return err == nil && v >= logstore.Revision
+}
+
+// allAre reports whether every node is known to have an ability. Offline members count, because
 // they will follow the order or copy a log. So do seeds that have not joined yet.
-func (r *roster) allRead(format, seeds int) bool {
+func (r *roster) allAre(able func(Member) bool, seeds int) bool {
 	for _, m := range r.members {
-		if m.format() < format {
+		if !able(m) {
 			return false
 		}
 	}
@@ -55,5 +67,13 @@ var _ logstore.SharingSequencer = (*order)(nil)
 // CanShare implements logstore.SharingSequencer.
 func (r *order) CanShare() bool { return r.canShare.Load() }
 
-// noteFormats updates CanShare after the members have changed.
-func (r *order) noteFormats() { r.canShare.Store(r.roster.allRead(sharingFormat, len(r.o.Seeds))) }
+var _ logstore.UpgradingSequencer = (*order)(nil)
+
+// AllUpgraded implements logstore.UpgradingSequencer.
+func (r *order) AllUpgraded() bool { return r.allUpgraded.Load() }
+
+// noteFormats updates CanShare and AllUpgraded after the members have changed.
+func (r *order) noteFormats() {
+	r.canShare.Store(r.roster.allAre(Member.readsShared, len(r.o.Seeds)))
+	r.allUpgraded.Store(r.roster.allAre(Member.upgraded, len(r.o.Seeds)))
+}

@@ -52,6 +52,9 @@ func (c *mixedCluster) expectChunks(when string, size int, version byte) {
 	if len(chunks) == 0 || slices.ContainsFunc(chunks, func(b []byte) bool { return b[0] != version }) {
 		c.t.Errorf("%s: not all %d chunks have version %d", when, len(chunks), version)
 	}
+	if got := c.nodes["n1"].store.AllUpgraded(); got != (version == 2) {
+		c.t.Errorf("%s: AllUpgraded is %v", when, got)
+	}
 }
 
 func (c *mixedCluster) commit(ops ...logstore.Op) {
@@ -98,7 +101,7 @@ func TestBatchesAreSharedOnlyWhenAllMembersReadThem(t *testing.T) {
 func TestAMemberHasOnlyFieldsThatOlderNodesKeep(t *testing.T) {
 	t.Parallel()
 	got, err := json.Marshal(Member{Name: "n", Serves: map[string]string{"amqp": "a:1"}}.withFormat())
-	want := `{"name":"n","epoch":0,"live":false,"id":0,"serves":{"amqp":"a:1","log-format":"2"}}`
+	want := `{"name":"n","epoch":0,"live":false,"id":0,"serves":{"amqp":"a:1","log-format":"2","revision":"1"}}`
 	if err != nil || string(got) != want {
 		t.Errorf("got %s (%v), want %s", got, err, want)
 	}

@@ -25,6 +25,8 @@ type order struct {
 	unavailable atomic.Pointer[logstore.UnavailableError]
 	// canShare: all nodes read shared batches (format.go).
 	canShare atomic.Bool
+	// allUpgraded: all nodes have this program's revision (format.go).
+	allUpgraded atomic.Bool
 
 	// Of the following goroutine.
 	roster *roster // as of next-1

@@ -10,35 +10,6 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Arguments that a declaration may have and that have an effect.
-const (
-	argType          = "x-queue-type"       // classic (default) or quorum
-	argRequeue       = "x-requeue"          // original (default) or tail: where messages go that come back
-	argTimeout       = "x-consumer-timeout" // ms that a message may be held
-	argDeliveryLimit = "x-delivery-limit"   // how often a message may fail before it is dropped; -1: no limit
-	argMessageTTL    = "x-message-ttl"      // ms that a message may wait
-	argExpires       = "x-expires"          // ms that the queue may be unused
-	argQueueMode     = "x-queue-mode"       // default or lazy; the same here, as all messages are on disk
-	argQueueVersion  = "x-queue-version"    // 1 or 2; the same here
-)
-
-// notServed are arguments that change what a queue does and that this version does not know. A queue that would not do what its declaration says is refused.
-var notServed = map[string]bool{
-	"x-max-length": true, "x-max-length-bytes": true, "x-overflow": true, "x-dead-letter-exchange": true,
-	"x-dead-letter-routing-key": true, "x-dead-letter-strategy": true, "x-max-priority": true, "x-single-active-consumer": true,
-	"x-message-deduplication": true, "x-delayed-retry-type": true, "x-delayed-retry-min": true, "x-delayed-retry-max": true, "x-max-age": true,
-	"x-stream-max-segment-size-bytes": true,
-}
-
-// meaningful tells whether an argument means something here.
-func meaningful(name string) bool {
-	switch name {
-	case argType, argRequeue, argTimeout, argDeliveryLimit, argMessageTTL, argExpires, argQueueMode, argQueueVersion:
-		return true
-	}
-	return notServed[name]
-}
-
 // equivalent tells whether two values of an argument declare the same queue. A queue without a type
 // is a classic queue: some frameworks name that type, and others leave it out.
 func equivalent(name string, a, b message.Value) bool {
@@ -70,32 +41,9 @@ func rulesOf(t *topic.Topic, standard Placement) (rules, error) {
 func parseRules(queue string, args message.Table, standard Placement) (rules, error) {
 	r := rules{placement: standard, limit: -1, ttl: never}
 	a := arguments{queue: queue, table: args}
-	if a.word(argType, "classic", "quorum") == "quorum" {
-		r.counted, r.limit, r.timeout = true, quorumDeliveryLimit, quorumTimeout
-	}
-	switch a.word(argRequeue, "original", "tail") {
-	case "original":
-		r.placement = Original
-	case "tail":
-		r.placement = Tail
-	}
-	if ms, ok := a.number(argTimeout, 0, timeoutMax); ok {
-		r.timeout = time.Duration(ms) * time.Millisecond
-	}
-	if n, ok := a.number(argDeliveryLimit, -1, 1<<31-1); ok {
-		r.limit = n
-	}
-	if ms, ok := a.number(argMessageTTL, 0, message.TTLMax); ok {
-		r.ttl = ms
-	}
-	if ms, ok := a.number(argExpires, 1, message.TTLMax); ok {
-		r.expires = time.Duration(ms) * time.Millisecond
-	}
-	a.word(argQueueMode, "default", "lazy")
-	a.number(argQueueVersion, 1, 2)
-	for it := args.Fields(); it.Next() && a.err == nil; {
-		if name := string(it.Field().Name); notServed[name] {
-			a.refuse(name, "this version does not serve it; declare the queue without it")
+	for _, row := range queueArguments {
+		if v, ok := args.Get(row.name); ok && !v.IsVoid() {
+			row.read(&a, row.name, &r)
 		}
 	}
 	return r, a.err

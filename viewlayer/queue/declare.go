@@ -92,6 +92,9 @@ func (v *View) create(ctx context.Context, d Declaration) (*topic.Topic, error) 
 	if err := d.consistent(); err != nil {
 		return nil, err
 	}
+	if err := v.checkUpgraded(d); err != nil {
+		return nil, err
+	}
 	s := topic.Spec{
 		Namespace: d.Namespace, Name: d.Name, Partitions: 1, AckPolicy: topic.Delete, Durable: d.Durable, AutoDelete: d.AutoDelete,
 		Hidden: d.Exclusive || d.AutoDelete || d.ServerNamed,
@@ -168,7 +171,7 @@ func firstDifference(has, wanted message.Table) (name, a, b string, differ bool)
 			n := string(it.Field().Name)
 			x, _ := has.Get(n)
 			y, _ := wanted.Get(n)
-			if meaningful(n) && !equivalent(n, x, y) {
+			if _, meaningful := findArgument(n); meaningful && !equivalent(n, x, y) {
 				return n, valueText(x), valueText(y), true
 			}
 		}

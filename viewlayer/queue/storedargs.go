@@ -13,9 +13,6 @@ import (
 // that the release refuses. A queue with such arguments therefore stores a table without them,
 // followed by the complete table.
 
-// refusedByFirstRelease reports whether a served argument must stay out of the first table.
-func refusedByFirstRelease(name string) bool { return name == argMessageTTL || name == argExpires }
-
 // encodeArguments returns the stored form of a declaration's arguments.
 func encodeArguments(args message.Table) ([]byte, error) {
 	if args.IsEmpty() {
@@ -23,8 +20,8 @@ func encodeArguments(args message.Table) ([]byte, error) {
 	}
 	var b message.TableBuilder
 	for it := args.Fields(); it.Next(); {
-		if name := string(it.Field().Name); !refusedByFirstRelease(name) {
-			b.Value(name, it.Field().Value)
+		if f := it.Field(); supportOf(f) == allNodes {
+			b.Value(string(f.Name), f.Value)
 		}
 	}
 	first, err := b.Table()

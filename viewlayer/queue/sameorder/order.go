@@ -5,12 +5,16 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 
 	"github.com/polylog-broker/polylog/logstore"
 )
 
 // Order is a list of proposals that all stores follow. Its methods may be called from any goroutine.
 type Order struct {
+	// HasOlder makes the stores believe that a node with an older program follows the order.
+	HasOlder atomic.Bool
+
 	mu        sync.Mutex
 	proposals [][]byte
 	grown     chan struct{} // closed and replaced when something changes
@@ -105,3 +109,6 @@ func (o *Order) Follow(ctx context.Context, after uint64, deliver func(uint64, [
 		}
 	}
 }
+
+// AllUpgraded implements logstore.UpgradingSequencer.
+func (o *Order) AllUpgraded() bool { return !o.HasOlder.Load() }

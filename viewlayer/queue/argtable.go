@@ -1,0 +1,124 @@
+package queue
+
+import (
+	"time"
+
+	"github.com/polylog-broker/polylog/viewlayer/message"
+)
+
+// Names of arguments that are also used outside queueArguments.
+const (
+	argType          = "x-queue-type"
+	argRequeue       = "x-requeue"
+	argTimeout       = "x-consumer-timeout"
+	argDeliveryLimit = "x-delivery-limit"
+	argMessageTTL    = "x-message-ttl"
+	argExpires       = "x-expires"
+)
+
+// support says how older nodes of a cluster cope with an argument.
+type support uint8
+
+const (
+	allNodes      support = iota // the first release serves the argument
+	olderIgnore                  // hidden from the first release, which does no harm without it
+	upgradedNodes                // hidden likewise, and refused until all members are upgraded
+)
+
+// queueArgument is an argument of queue.declare that has a meaning.
+type queueArgument struct {
+	name    string
+	support support
+	// read checks the value and notes its meaning. It is called only if the argument is present and
+	// not void.
+	read func(a *arguments, name string, r *rules)
+}
+
+// queueArguments are read in this order, so a row may rely on the rules that earlier rows have set.
+var queueArguments = []queueArgument{
+	{argType, allNodes, readType},
+	{argRequeue, allNodes, readRequeue},
+	{argTimeout, allNodes, whole(0, timeoutMax, func(r *rules, ms int64) { r.timeout = millis(ms) })},
+	{argDeliveryLimit, allNodes, whole(-1, 1<<31-1, func(r *rules, n int64) { r.limit = n })},
+	// The mode and the version change nothing, because all messages are in the log.
+	{"x-queue-mode", allNodes, func(a *arguments, name string, _ *rules) { a.word(name, "default", "lazy") }},
+	{"x-queue-version", allNodes, func(a *arguments, name string, _ *rules) { a.number(name, 1, 2) }},
+
+	{argMessageTTL, olderIgnore, whole(0, message.TTLMax, func(r *rules, ms int64) { r.ttl = ms })},
+	{argExpires, olderIgnore, whole(1, message.TTLMax, func(r *rules, ms int64) { r.expires = millis(ms) })},
+
+	{"x-dead-letter-exchange", upgradedNodes, notServed},
+	{"x-dead-letter-routing-key", upgradedNodes, notServed},
+	{"x-dead-letter-strategy", upgradedNodes, notServed},
+
+	{"x-max-length", upgradedNodes, notServed},
+	{"x-max-length-bytes", upgradedNodes, notServed},
+	{"x-overflow", upgradedNodes, notServed},
+
+	{"x-max-priority", upgradedNodes, notServed},
+	{"x-single-active-consumer", upgradedNodes, notServed},
+
+	{"x-delayed-retry-type", upgradedNodes, notServed},
+	{"x-delayed-retry-min", upgradedNodes, notServed},
+	{"x-delayed-retry-max", upgradedNodes, notServed},
+
+	{"x-message-deduplication", upgradedNodes, notServed},
+
+	{"x-max-age", upgradedNodes, notServed},
+	{"x-stream-max-segment-size-bytes", upgradedNodes, notServed},
+}
+
+// findArgument returns the row of an argument, if the argument has a meaning.
+func findArgument(name string) (queueArgument, bool) {
+	for _, row := range queueArguments {
+		if row.name == name {
+			return row, true
+		}
+	}
+	return queueArgument{}, false
+}
+
+// supportOf returns how older nodes cope with one argument of a declaration.
+func supportOf(f message.Field) support {
+	row, _ := findArgument(string(f.Name))
+	return row.support
+}
+
+// checkUpgraded refuses the arguments that an older member of the cluster would get wrong.
+func (v *View) checkUpgraded(d Declaration) error {
+	for it := d.Arguments.Fields(); it.Next(); {
+		if supportOf(it.Field()) == upgradedNodes && !v.store.AllUpgraded() {
+			return &ArgumentError{d.Name, string(it.Field().Name), "it is served once all members of the cluster have joined and are upgraded"}
+		}
+	}
+	return nil
+}
+
+// notServed refuses an argument, because the queue would not do what its declaration says.
+func notServed(a *arguments, name string, _ *rules) {
+	a.refuse(name, "this version does not serve it; declare the queue without it")
+}
+
+// whole returns the reader of a whole number within bounds.
+func whole(from, to int64, set func(*rules, int64)) func(*arguments, string, *rules) {
+	return func(a *arguments, name string, r *rules) {
+		if n, ok := a.number(name, from, to); ok {
+			set(r, n)
+		}
+	}
+}
+
+func millis(ms int64) time.Duration { return time.Duration(ms) * time.Millisecond }
+
+func readType(a *arguments, name string, r *rules) {
+	if a.word(name, "classic", "quorum") == "quorum" {
+		r.counted, r.limit, r.timeout = true, quorumDeliveryLimit, quorumTimeout
+	}
+}
+
+func readRequeue(a *arguments, name string, r *rules) {
+	r.placement = Original
+	if a.word(name, "original", "tail") == "tail" {
+		r.placement = Tail
+	}
+}
