@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"sync"
 
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/logstore/segment"
@@ -62,11 +63,17 @@ const keptBytes = 4 << 20
 // gapBytes is how much of other shards' data is read along to save a read call: what a call costs.
 const gapBytes = 8 << 10
 
+// gapsMax bounds the gaps of one read call together.
+const gapsMax = 256 << 10
+
+// sparseRuns has memory for runs that are mostly gaps. A reader keeps only its own batches of them.
+var sparseRuns = sync.Pool{New: func() any { return new([2 * gapsMax]byte) }}
+
 // take returns n bytes that stay untouched until the next Read.
 func (b *Buffer) take(n int) []byte {
 	if cap(b.bytes)-len(b.bytes) < n {
 		// What was taken before stays where it is, so doubling a large one would only hold more.
-		b.bytes = make([]byte, 0, max(n, min(2*cap(b.bytes), 256<<10), 64<<10))
+		b.bytes = make([]byte, 0, max(n, min(2*cap(b.bytes), 256<<10)))
 		b.held += cap(b.bytes)
 	}
 	at := len(b.bytes)
@@ -135,7 +142,7 @@ func (s *Store) load(st *step, buf *Buffer, got *int, max int) error {
 	}
 	defer s.files.release(f)
 	for i := 0; i < len(buf.items); {
-		j, total := i, 0
+		j, total, gaps := i, 0, int64(0)
 		for ; j < len(buf.items); j++ {
 			it := &buf.items[j]
 			if *got+total > 0 && *got+total+int(it.Size) > max {
@@ -143,7 +150,8 @@ func (s *Store) load(st *step, buf *Buffer, got *int, max int) error {
 			}
 			if j > i {
 				before := &buf.items[j-1]
-				if gap := int64(it.Pos) - int64(before.Pos) - int64(before.Size); gap < 0 || gap > gapBytes {
+				gap := int64(it.Pos) - int64(before.Pos) - int64(before.Size)
+				if gaps += gap; gap < 0 || gap > gapBytes || gaps > gapsMax {
 					break
 				}
 			}
@@ -153,7 +161,7 @@ func (s *Store) load(st *step, buf *Buffer, got *int, max int) error {
 			st.end = buf.items[i].Base
 			return nil
 		}
-		if err := s.loadRun(f, st.sealed, buf.items[i:j], buf); err != nil {
+		if err := s.loadRun(f, st.sealed, buf.items[i:j], total, buf); err != nil {
 			return err
 		}
 		*got += total
@@ -162,12 +170,21 @@ func (s *Store) load(st *step, buf *Buffer, got *int, max int) error {
 	return nil
 }
 
-// loadRun reads neighbouring batches with one call. Behind the end of a file that still grows there is nothing to fetch ahead but space that was put aside.
-func (s *Store) loadRun(f *cachedFile, sealed bool, items []located, buf *Buffer) error {
+// loadRun reads neighbouring batches of size bytes with one call. Behind the end of a file that
+// still grows there is nothing to fetch ahead but space that was put aside.
+func (s *Store) loadRun(f *cachedFile, sealed bool, items []located, size int, buf *Buffer) error {
 	name := f.name
 	start := items[0].Pos
 	last := &items[len(items)-1]
-	p := buf.take(int(last.Pos + last.Size - start))
+	span := int(last.Pos + last.Size - start)
+	var p, kept []byte
+	if span > 2*size {
+		run := sparseRuns.Get().(*[2 * gapsMax]byte)
+		defer sparseRuns.Put(run)
+		p, kept = run[:span], buf.take(size)
+	} else {
+		p = buf.take(span)
+	}
 	if n, err := f.ReadAt(p, int64(start)); n < len(p) {
 		if err == nil || err == io.EOF {
 			err = io.ErrUnexpectedEOF
@@ -181,6 +198,10 @@ func (s *Store) loadRun(f *cachedFile, sealed bool, items []located, buf *Buffer
 	for i := range items {
 		it := &items[i]
 		raw := p[it.Pos-start : it.Pos-start+it.Size]
+		if kept != nil {
+			n := copy(kept, raw)
+			raw, kept = kept[:n:n], kept[n:]
+		}
 		b, err := parseStored(raw, &it.Loc)
 		if err != nil {
 			return s.corruptRead(name, int64(it.Pos), err)
