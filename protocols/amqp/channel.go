@@ -20,6 +20,7 @@ type channel struct {
 	closing bool // channel.close was sent: frames are dropped until it is answered
 	content content
 	tx      *transaction // nil until tx.select
+	outcome chan error   // of the method that runs in the background, nil: there is none
 
 	confirming bool   // confirm.select
 	sequence   uint64 // of the last message published since
@@ -170,6 +171,7 @@ func (ch *channel) drop(tag string, c *consumer) error {
 
 // remove forgets a consumer.
 func (ch *channel) remove(tag string) {
+	ch.ledger.dismiss(ch.consumers[tag])
 	delete(ch.consumers, tag)
 	if tag == ch.replies.tag {
 		ch.replies = replyConsumer{}

@@ -19,23 +19,16 @@ func (ch *channel) classExchange(id wire.MethodID, args []byte) error {
 	router := ch.c.s.o.Router
 	switch m := m.(type) {
 	case *wire.ExchangeDeclare:
-		return ch.answer(ch.declareExchange(m), m.NoWait, &wire.ExchangeDeclareOk{})
+		return ch.declareExchange(m)
 	case *wire.ExchangeDelete:
-		return ch.answer(ch.deleteExchange(m), m.NoWait, &wire.ExchangeDeleteOk{})
+		return ch.deleteExchange(m)
 	case *wire.ExchangeBind:
-		return ch.answer(ch.bindExchange(router.Bind, m), m.NoWait, &wire.ExchangeBindOk{})
+		return ch.bindExchange(bindingChange{id, router.Bind, m.NoWait, &wire.ExchangeBindOk{}}, m)
 	case *wire.ExchangeUnbind:
-		return ch.answer(ch.bindExchange(router.Unbind, (*wire.ExchangeBind)(m)), m.NoWait, &wire.ExchangeUnbindOk{})
+		change := bindingChange{id, router.Unbind, m.NoWait, &wire.ExchangeUnbindOk{}}
+		return ch.bindExchange(change, (*wire.ExchangeBind)(m))
 	}
 	return ch.unknown(id)
-}
-
-// answer replies to a method, unless it failed or the client wants no reply.
-func (ch *channel) answer(err error, noWait bool, ok wire.Method) error {
-	if err != nil || noWait {
-		return err
-	}
-	return ch.reply(ok)
 }
 
 func (ch *channel) declareExchange(m *wire.ExchangeDeclare) error {
@@ -47,12 +40,15 @@ func (ch *channel) declareExchange(m *wire.ExchangeDeclare) error {
 	if err := c.publisher.awaitRouted(); err != nil {
 		return err
 	}
-	if m.Passive {
-		return c.s.o.Router.Check(c.waits, c.vhost, string(m.Exchange))
-	}
-	return c.s.o.Router.Declare(c.waits, exchange.Declaration{
+	d := exchange.Declaration{
 		Namespace: c.vhost, Name: string(m.Exchange), Type: exchange.Type(m.Type),
-		Durable: m.Durable, AutoDelete: m.AutoDelete, Internal: m.Internal, Arguments: args,
+		Durable: m.Durable, AutoDelete: m.AutoDelete, Internal: m.Internal, Arguments: args.Clone(),
+	}
+	return ch.perform(wire.ExchangeDeclareID, m.NoWait, func() (wire.Method, error) {
+		if m.Passive {
+			return &wire.ExchangeDeclareOk{}, c.s.o.Router.Check(c.waits, c.vhost, d.Name)
+		}
+		return &wire.ExchangeDeclareOk{}, c.s.o.Router.Declare(c.waits, d)
 	})
 }
 
@@ -61,11 +57,19 @@ func (ch *channel) deleteExchange(m *wire.ExchangeDelete) error {
 	if err := c.publisher.awaitRouted(); err != nil {
 		return err
 	}
-	return c.s.o.Router.Delete(c.waits, c.vhost, string(m.Exchange), m.IfUnused)
+	name := string(m.Exchange)
+	return ch.perform(wire.ExchangeDeleteID, m.NoWait, func() (wire.Method, error) {
+		return &wire.ExchangeDeleteOk{}, c.s.o.Router.Delete(c.waits, c.vhost, name, m.IfUnused)
+	})
 }
 
-// bindingChange is the router's Bind or Unbind.
-type bindingChange func(context.Context, exchange.Binding) error
+// bindingChange is a method that adds or removes a binding.
+type bindingChange struct {
+	id     wire.MethodID
+	apply  func(context.Context, exchange.Binding) error // the router's Bind or Unbind
+	noWait bool
+	reply  wire.Method
+}
 
 func (ch *channel) bindExchange(change bindingChange, m *wire.ExchangeBind) error {
 	b := exchange.Binding{
@@ -81,6 +85,8 @@ func (ch *channel) changeBinding(change bindingChange, b exchange.Binding, argum
 	if err := ch.c.publisher.awaitRouted(); err != nil {
 		return err
 	}
-	b.Namespace = ch.c.vhost
-	return change(ch.c.waits, b)
+	b.Namespace, b.Arguments = ch.c.vhost, b.Arguments.Clone()
+	return ch.perform(change.id, change.noWait, func() (wire.Method, error) {
+		return change.reply, change.apply(ch.c.waits, b)
+	})
 }

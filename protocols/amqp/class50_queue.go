@@ -36,15 +36,15 @@ func (ch *channel) classQueue(id wire.MethodID, args []byte) error {
 		if err := m.Decode(args); err != nil {
 			return err
 		}
-		err := ch.bindQueue(ch.c.s.o.Router.Bind, m.Queue, m.Exchange, m.RoutingKey, m.Arguments)
-		return ch.answer(err, m.NoWait, &wire.QueueBindOk{})
+		change := bindingChange{id, ch.c.s.o.Router.Bind, m.NoWait, &wire.QueueBindOk{}}
+		return ch.bindQueue(change, m.Queue, m.Exchange, m.RoutingKey, m.Arguments)
 	case wire.QueueUnbindID:
 		var m wire.QueueUnbind
 		if err := m.Decode(args); err != nil {
 			return err
 		}
-		err := ch.bindQueue(ch.c.s.o.Router.Unbind, m.Queue, m.Exchange, m.RoutingKey, m.Arguments)
-		return ch.answer(err, false, &wire.QueueUnbindOk{})
+		change := bindingChange{id, ch.c.s.o.Router.Unbind, false, &wire.QueueUnbindOk{}}
+		return ch.bindQueue(change, m.Queue, m.Exchange, m.RoutingKey, m.Arguments)
 	}
 	return ch.unknown(id)
 }
@@ -98,7 +98,8 @@ func (ch *channel) declare(m *wire.QueueDeclare) error {
 		return ch.probeReplyName(m)
 	}
 	d := queue.Declaration{
-		Namespace: c.vhost, Name: string(m.Queue), Passive: m.Passive, Durable: m.Durable, Exclusive: m.Exclusive, AutoDelete: m.AutoDelete, Arguments: args, Owner: c.owner,
+		Namespace: c.vhost, Name: string(m.Queue), Passive: m.Passive, Durable: m.Durable,
+		Exclusive: m.Exclusive, AutoDelete: m.AutoDelete, Arguments: args.Clone(), Owner: c.owner,
 	}
 	if d.Name == "" && m.Passive {
 		if d.Name, err = ch.queueName(nil); err != nil {
@@ -112,15 +113,13 @@ func (ch *channel) declare(m *wire.QueueDeclare) error {
 		return err
 	}
 	c.hasOwn = c.hasOwn || m.Exclusive && !m.Passive
-	st, err := c.s.o.Queues.Declare(c.waits, d)
-	if err != nil {
-		return err
-	}
-	ch.lastQueue = st.Name
-	if m.NoWait {
-		return nil
-	}
-	return ch.reply(&wire.QueueDeclareOk{Queue: []byte(st.Name), MessageCount: clamp(st.Ready), ConsumerCount: clamp(st.Consumers)})
+	ch.lastQueue = d.Name // a failure closes the channel
+	return ch.perform(wire.QueueDeclareID, m.NoWait, func() (wire.Method, error) {
+		st, err := c.s.o.Queues.Declare(c.waits, d)
+		return &wire.QueueDeclareOk{
+			Queue: []byte(st.Name), MessageCount: clamp(st.Ready), ConsumerCount: clamp(st.Consumers),
+		}, err
+	})
 }
 
 // clamp brings a count into the four bytes that it has on the wire.
@@ -134,11 +133,10 @@ func (ch *channel) purge(m *wire.QueuePurge) error {
 	if err := ch.c.settled(); err != nil {
 		return err
 	}
-	n, err := ch.c.s.o.Queues.Purge(ch.c.waits, ch.c.vhost, name, ch.c.owner)
-	if err != nil || m.NoWait {
-		return err
-	}
-	return ch.reply(&wire.QueuePurgeOk{MessageCount: clamp(n)})
+	return ch.perform(wire.QueuePurgeID, m.NoWait, func() (wire.Method, error) {
+		n, err := ch.c.s.o.Queues.Purge(ch.c.waits, ch.c.vhost, name, ch.c.owner)
+		return &wire.QueuePurgeOk{MessageCount: clamp(n)}, err
+	})
 }
 
 func (ch *channel) deleteQueue(m *wire.QueueDelete) error {
@@ -149,9 +147,8 @@ func (ch *channel) deleteQueue(m *wire.QueueDelete) error {
 	if err := ch.c.settled(); err != nil {
 		return err
 	}
-	n, err := ch.c.s.o.Queues.Delete(ch.c.waits, ch.c.vhost, name, ch.c.owner, m.IfUnused, m.IfEmpty)
-	if err != nil || m.NoWait {
-		return err
-	}
-	return ch.reply(&wire.QueueDeleteOk{MessageCount: clamp(n)})
+	return ch.perform(wire.QueueDeleteID, m.NoWait, func() (wire.Method, error) {
+		n, err := ch.c.s.o.Queues.Delete(ch.c.waits, ch.c.vhost, name, ch.c.owner, m.IfUnused, m.IfEmpty)
+		return &wire.QueueDeleteOk{MessageCount: clamp(n)}, err
+	})
 }

@@ -55,8 +55,7 @@ func (ch *channel) consume(m *wire.BasicConsume) error {
 	} else {
 		err = ch.reply(&wire.BasicConsumeOk{ConsumerTag: to.tag})
 	}
-	ch.ledger.change(func() { to.ready = true }) // the client knows the tag, deliveries may begin
-	to.wake()
+	ch.ledger.admit(to) // the client knows the tag now
 	return err
 }
 

@@ -303,6 +303,11 @@ func (c *connection) take(f wire.Frame) error {
 	if ch == nil {
 		return c.takeUnopened(f)
 	}
+	if ch.outcome != nil {
+		if err := ch.finishBackground(); err != nil {
+			return err
+		}
+	}
 	return c.onChannel(ch, ch.take(f))
 }
 

@@ -1,6 +1,7 @@
 package amqp
 
 import (
+	"container/list"
 	"slices"
 	"sync/atomic"
 
@@ -22,10 +23,11 @@ type consumer struct {
 	starved bool // it is in the connection's list, whose lock guards it
 
 	// The channel's ledger guards these.
-	ready  bool // consume-ok is written
-	limit  int  // its prefetch, 0: none
-	used   int  // of it: reserved and unacknowledged
-	hungry bool // it was refused, and is in the ledger's list
+	ready  bool          // consume-ok is written
+	limit  int           // its prefetch, 0: none
+	used   int           // of it: reserved and unacknowledged
+	full   bool          // it was refused for its own prefetch
+	inLine *list.Element // its place in the ledger's line
 }
 
 const (

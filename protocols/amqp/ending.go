@@ -53,6 +53,7 @@ func (c *connection) sayGoodbye(e *exception) {
 // takeDown gives back all that the connection has. Nothing is delivered to it any more when it returns.
 func (c *connection) takeDown(why queue.Why) {
 	for _, ch := range c.channels {
+		ch.awaitBackground() //nolint:errcheck // nobody is left to tell
 		ch.silence()
 	}
 	c.cancelConsumers(slices.Collect(maps.Values(c.channels))...)

@@ -2,6 +2,7 @@ package amqp
 
 import (
 	"cmp"
+	"container/list"
 	"slices"
 	"sort"
 	"sync"
@@ -27,8 +28,11 @@ type ledger struct {
 	stopped  bool // by the client's channel.flow
 	closed   bool // nothing is delivered any more
 
-	hungry []*consumer // were refused since, and are woken when something changes
-	calm   sync.Cond   // nothing is reserved
+	calm sync.Cond // nothing is reserved
+
+	line        list.List // of the consumers that wait for the channel's limits; see credit.go
+	rechecking  bool      // recheck is scheduled
+	wokenInVain int       // by recheck, since a consumer last took credit
 }
 
 // entry is one delivered message. consumer is nil if it came from basic.get.
@@ -66,58 +70,6 @@ func waitFor(c *sync.Cond, d time.Duration) {
 	t.Stop()
 }
 
-// reserve sets aside room for up to n messages to a consumer and returns for how many.
-func (l *ledger) reserve(c *consumer, n int) int {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if !c.ready || l.closed || l.stopped {
-		n = 0
-	}
-	if !c.noAck {
-		if c.limit > 0 {
-			n = min(n, c.limit-c.used)
-		}
-		if l.limit > 0 {
-			n = min(n, l.limit-l.used)
-		}
-		n = min(n, l.most-l.live-l.reserved)
-	}
-	if n <= 0 {
-		l.starve(c)
-		return 0
-	}
-	if !c.noAck {
-		c.used += n
-		l.used += n
-	}
-	l.reserved += n
-	return n
-}
-
-// starve remembers that a consumer was refused. The lock is held.
-func (l *ledger) starve(c *consumer) {
-	if !c.hungry {
-		c.hungry = true
-		l.hungry = append(l.hungry, c)
-	}
-}
-
-// release gives back what was reserved and not used.
-func (l *ledger) release(c *consumer, n int) {
-	l.mu.Lock()
-	l.unreserve(c, n)
-	l.mu.Unlock()
-}
-
-func (l *ledger) unreserve(c *consumer, n int) {
-	l.reserved -= n
-	l.calm.Signal()
-	if !c.noAck {
-		c.used -= n
-		l.used -= n
-	}
-}
-
 // enter gives tags to messages for which room was reserved and returns the first. It is false if the channel takes no more.
 func (l *ledger) enter(c *consumer, ds []queue.Delivery) (first uint64, ok bool) {
 	l.mu.Lock()
@@ -136,6 +88,7 @@ func (l *ledger) enter(c *consumer, ds []queue.Delivery) (first uint64, ok bool)
 		}
 		l.live += len(ds)
 	}
+	l.recheckSoon()
 	return first, true
 }
 
@@ -251,45 +204,6 @@ func (l *ledger) tidy() {
 		clear(l.run[len(kept):])
 	}
 	l.run, l.head = kept, 0
-}
-
-// free gives back the credit of entries that were taken, and returns the consumers that wait for some, appended to dst.
-func (l *ledger) free(es []entry, dst []*consumer) []*consumer {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for i := range es {
-		if c := es[i].consumer; c != nil {
-			c.used--
-			l.used--
-		}
-	}
-	return l.feed(dst)
-}
-
-// feed returns those who were refused, who are to be woken. The lock is held.
-func (l *ledger) feed(dst []*consumer) []*consumer {
-	for i, c := range l.hungry {
-		c.hungry = false
-		dst = append(dst, c)
-		l.hungry[i] = nil
-	}
-	l.hungry = l.hungry[:0]
-	return dst
-}
-
-// change makes a change under the lock and wakes those who were refused.
-func (l *ledger) change(f func()) {
-	l.mu.Lock()
-	f()
-	woken := l.feed(nil)
-	l.mu.Unlock()
-	wake(woken)
-}
-
-func wake(cs []*consumer) {
-	for _, c := range cs {
-		c.wake()
-	}
 }
 
 // close makes the ledger take nothing more.

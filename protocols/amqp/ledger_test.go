@@ -151,11 +151,11 @@ func TestLedgerKeepsAllBounds(t *testing.T) {
 	if n := l.reserve(other, 100); n != 2 {
 		t.Errorf("%d were reserved where the channel's prefetch leaves 2", n)
 	}
-	if n := l.reserve(c, 1); n != 0 || !c.hungry {
+	if n := l.reserve(c, 1); n != 0 {
 		t.Errorf("%d were reserved where none are left", n)
 	}
-	if woken := l.free(nil, nil); len(woken) != 1 || woken[0] != c || c.hungry {
-		t.Errorf("woken are %v", woken)
+	if woken := l.free(nil, nil); len(woken) != 0 {
+		t.Errorf("%d were woken without credit", len(woken))
 	}
 	l.close()
 	if n := l.reserve(c, 1); n != 0 {

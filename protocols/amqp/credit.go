@@ -1,0 +1,157 @@
+package amqp
+
+import "time"
+
+// A consumer that was refused credit waits either for its own prefetch or for the channel's limits.
+// Only a settlement of its own deliveries wakes the first kind. The second kind stands in line, and
+// the ledger wakes as many as the channel has room for.
+
+// recheckAfter is how long the channel's room may stay unused while consumers stand in line. A
+// woken consumer whose queue has run empty never asks for credit, and nothing else would tell.
+const recheckAfter = time.Millisecond
+
+// room returns how many more deliveries the channel's limits allow. The lock is held.
+func (l *ledger) room() int {
+	if l.closed || l.stopped {
+		return 0
+	}
+	room := l.most - l.live - l.reserved
+	if l.limit > 0 {
+		room = min(room, l.limit-l.used)
+	}
+	return room
+}
+
+// reserve sets aside credit for up to n messages to a consumer and returns for how many.
+func (l *ledger) reserve(c *consumer, n int) int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !c.ready || l.closed {
+		return 0
+	}
+	if !c.noAck && c.limit > 0 {
+		if n = min(n, c.limit-c.used); n <= 0 {
+			c.full = true
+			return 0
+		}
+	}
+	if !c.noAck || l.stopped {
+		n = min(n, l.room())
+	}
+	if n <= 0 {
+		if c.inLine == nil {
+			c.inLine = l.line.PushBack(c)
+		}
+		return 0
+	}
+	if !c.noAck {
+		c.used += n
+		l.used += n
+		l.wokenInVain = 0
+	}
+	l.reserved += n
+	return n
+}
+
+// release gives back what was reserved and not used.
+func (l *ledger) release(c *consumer, n int) {
+	l.mu.Lock()
+	l.unreserve(c, n)
+	l.mu.Unlock()
+}
+
+func (l *ledger) unreserve(c *consumer, n int) {
+	l.reserved -= n
+	l.calm.Signal()
+	if !c.noAck {
+		c.used -= n
+		l.used -= n
+	}
+	l.recheckSoon()
+}
+
+// free gives back the credit of entries that were taken, and appends to dst the consumers that can
+// use it.
+func (l *ledger) free(es []entry, dst []*consumer) []*consumer {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for i := range es {
+		c := es[i].consumer
+		if c == nil {
+			continue
+		}
+		c.used--
+		l.used--
+		if c.full {
+			c.full = false
+			dst = append(dst, c)
+		}
+	}
+	return l.nextInLine(l.room(), dst)
+}
+
+// nextInLine moves up to n consumers from the line to dst. The lock is held.
+func (l *ledger) nextInLine(n int, dst []*consumer) []*consumer {
+	for ; n > 0 && l.line.Len() > 0; n-- {
+		c := l.line.Remove(l.line.Front()).(*consumer)
+		c.inLine = nil
+		dst = append(dst, c)
+	}
+	l.recheckSoon()
+	return dst
+}
+
+// recheckSoon schedules recheck if consumers stand in line though there is room. The lock is held.
+func (l *ledger) recheckSoon() {
+	if l.line.Len() > 0 && !l.rechecking && l.room() > 0 {
+		l.rechecking = true
+		time.AfterFunc(recheckAfter, l.recheck)
+	}
+}
+
+// recheck offers unused room to the next in line. It doubles their number each time, so that it
+// passes thousands of consumers of empty queues in a few rounds.
+func (l *ledger) recheck() {
+	var woken []*consumer
+	l.mu.Lock()
+	l.rechecking = false
+	if room := l.room(); room > 0 {
+		woken = l.nextInLine(room+l.wokenInVain, nil)
+		l.wokenInVain += len(woken)
+	}
+	l.mu.Unlock()
+	wake(woken)
+}
+
+// change changes the channel's limits under the lock and wakes the whole line.
+func (l *ledger) change(f func()) {
+	l.mu.Lock()
+	f()
+	woken := l.nextInLine(l.line.Len(), nil)
+	l.mu.Unlock()
+	wake(woken)
+}
+
+// admit lets deliveries to a consumer begin.
+func (l *ledger) admit(c *consumer) {
+	l.mu.Lock()
+	c.ready = true
+	l.mu.Unlock()
+	c.wake()
+}
+
+// dismiss gives a consumer no more credit.
+func (l *ledger) dismiss(c *consumer) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if c.inLine != nil {
+		l.line.Remove(c.inLine)
+	}
+	c.ready, c.inLine = false, nil
+}
+
+func wake(cs []*consumer) {
+	for _, c := range cs {
+		c.wake()
+	}
+}
