@@ -180,21 +180,15 @@ func (c *connection) create(ctx context.Context, w topicWish) (*topic.Topic, err
 	if err != nil {
 		return nil, err
 	}
-	c.warnOfCollision(w.name)
+	c.warnOfCollision(spec.Name)
 	return c.server.opts.Topics.Create(ctx, spec)
 }
 
 // warnOfCollision says so when a name differs from that of another topic only by '.' and '_', which Kafka's own tools then cannot tell apart in their metrics.
 // DEVIATES: Kafka refuses the name. Queues have such names side by side, so it is allowed here.
 func (c *connection) warnOfCollision(name string) {
-	topics, err := c.server.opts.Topics.List(c.namespace)
-	if err != nil {
-		return // whoever creates the topic is told
-	}
-	for _, t := range topics {
-		if other := topic.KafkaName(t.Name); topic.Collide(name, other) {
-			c.server.opts.Logf("kafka: the new topic '%s' and topic '%s' have the same name in metrics, where '.' and '_' are one", name, other)
-		}
+	if other, found := c.server.opts.Topics.FindColliding(c.namespace, name); found {
+		c.server.opts.Logf("kafka: the new topic '%s' and topic '%s' have the same name in metrics, where '.' and '_' are one", name, other)
 	}
 }
 

@@ -149,9 +149,3 @@ func FromKafkaName(kafka string) (name string, err error) {
 	}
 	return name, nil
 }
-
-// Collide tells whether two different Kafka names are one to Kafka's metrics, which write '_' for '.'. Kafka creates no topic whose name collides with
-// another's.
-func Collide(a, b string) bool {
-	return a != b && len(a) == len(b) && strings.ReplaceAll(a, ".", "_") == strings.ReplaceAll(b, ".", "_")
-}

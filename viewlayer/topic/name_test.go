@@ -121,21 +121,6 @@ func TestNamesOfAMQP(t *testing.T) {
 	}
 }
 
-// TestCollidingNames has the names that Kafka's metrics cannot tell apart.
-func TestCollidingNames(t *testing.T) {
-	t.Parallel()
-	for _, c := range []struct {
-		a, b string
-		want bool
-	}{
-		{"a.b", "a_b", true}, {"a_b.c", "a.b_c", true}, {"a.b", "a.b", false}, {"a.b", "a-b", false}, {"a.b", "a_bc", false}, {"", "", false},
-	} {
-		if got := Collide(c.a, c.b); got != c.want {
-			t.Errorf("Collide(%q, %q) = %v, want %v", c.a, c.b, got, c.want)
-		}
-	}
-}
-
 // FuzzFromKafkaName looks for a Kafka name that is not what its topic's name becomes.
 func FuzzFromKafkaName(f *testing.F) {
 	for _, s := range []string{"orders", "amqp--a-20b", "amqp--a-2db", "amqp---00-ff", "amqp--sha256--" + strings.Repeat("0", 64)} {
