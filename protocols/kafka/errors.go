@@ -83,6 +83,7 @@ var errorCodes = []errorCode{
 	onType[*group.IllegalGenerationError](codeIllegalGeneration),
 	onType[*group.RebalanceInProgressError](codeRebalanceInProgress),
 	onType[*group.FullGroupError](codeGroupMaxSizeReached),
+	onType[*group.TooManyGroupsError](codeGroupMaxSizeReached),
 	onType[*group.NonEmptyGroupError](codeNonEmptyGroup),
 	onType[*group.NotFoundError](codeGroupIDNotFound),
 	onType[*group.SubscribedError](codeGroupSubscribedToTopic),

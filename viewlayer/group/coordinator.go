@@ -96,6 +96,8 @@ type Coordinator struct {
 	cutOff time.Time // when Tick found that there is no majority; zero: there is one
 	closed bool
 
+	refusalLogged time.Time // see admitGroup
+
 	taking sync.Mutex // guards taken; held while groups are taken over
 	taken  uint64     // the term whose groups are in memory
 
@@ -160,10 +162,6 @@ func (c *Coordinator) take(n groupName) (*group, error) {
 			return nil, &UnavailableError{n.group, nil}
 		}
 		g := c.groups[n]
-		if g == nil && len(c.groups) >= c.opts.GroupsMax {
-			c.mu.Unlock()
-			return nil, &UnavailableError{n.group, &logstore.LimitError{What: "groups with members", Got: c.opts.GroupsMax + 1, Max: c.opts.GroupsMax}}
-		}
 		if g == nil {
 			g = c.newGroup(n)
 			c.groups[n] = g
@@ -372,6 +370,11 @@ func (c *Coordinator) Join(r *JoinRequest, answer func(JoinResult, error)) {
 	if err == nil && r.MemberID != "" && !g.exists() {
 		c.unlock(g)
 		err = &UnknownMemberError{r.Group, r.MemberID, r.InstanceID}
+	}
+	if err == nil && g.idle() {
+		if err = c.admitGroup(r.Group); err != nil {
+			c.unlock(g)
+		}
 	}
 	if err != nil {
 		answer(JoinResult{}, err)

@@ -63,7 +63,7 @@ func TestMembersAndGroupsAreCounted(t *testing.T) {
 	s := newStage(t, Options{MembersMax: 2, GroupsMax: 2})
 	for _, c := range []struct{ command, said string }{
 		{"join A", ""}, {"join B ask", "B join: MemberIDRequiredError B-2"}, {"join C ask", "C join: FullGroupError"}, {"join C", "C join: FullGroupError"},
-		{"join B", ""}, {"join D group=h", ""}, {"join E group=i", "E join: UnavailableError"}, {"heartbeat A member=A-1 gen=0", "heartbeat: RebalanceInProgressError"},
+		{"join B", ""}, {"join D group=h", ""}, {"join E group=i", "E join: TooManyGroupsError"}, {"heartbeat A member=A-1 gen=0", "heartbeat: RebalanceInProgressError"},
 	} {
 		s.said = nil
 		s.play(c.command)

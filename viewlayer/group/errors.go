@@ -78,6 +78,16 @@ func (e *FullGroupError) Error() string {
 	return fmt.Sprintf("group '%s' has its %d members, more are not allowed", e.Group, e.Max)
 }
 
+// TooManyGroupsError means that no further group may have members.
+type TooManyGroupsError struct {
+	Group string
+	Max   int
+}
+
+func (e *TooManyGroupsError) Error() string {
+	return fmt.Sprintf("group '%s' is refused: %d groups have members; raise group.groups_max to allow more", e.Group, e.Max)
+}
+
 // NonEmptyGroupError means that what was asked is for groups without members.
 type NonEmptyGroupError struct{ Group string }
 

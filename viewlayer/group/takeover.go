@@ -120,9 +120,6 @@ func (c *Coordinator) readAll() (err error) {
 		err = errors.Join(err, e)
 		return true
 	})
-	c.mu.Lock()
-	c.opts.GroupsMax = max(c.opts.GroupsMax, len(withMembers)) // what is there stays
-	c.mu.Unlock()
 	for _, n := range withMembers {
 		err = errors.Join(err, c.read(n))
 	}
