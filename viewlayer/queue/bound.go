@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"context"
 	"encoding/binary"
 	"fmt"
 
@@ -61,4 +62,14 @@ func (v *View) Deleting(t *topic.Topic) []logstore.Op {
 		return n < removedAtOnce
 	})
 	return ops
+}
+
+// deletedAtOnce is how many deletions of queues share a sync of the log.
+const deletedAtOnce = 256
+
+// deleteTopics deletes many queues, and returns the error of each.
+func (v *View) deleteTopics(ctx context.Context, ts []*topic.Topic) []error {
+	errs := make([]error, len(ts))
+	logstore.InParallel(v.spawn, deletedAtOnce, len(ts), func(i int) { errs[i] = v.deleteTopic(ctx, ts[i]) })
+	return errs
 }

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -353,14 +354,13 @@ func (v *View) OwnerGone(ctx context.Context, owner string) error {
 	ts := v.owned[owner]
 	delete(v.owned, owner)
 	v.mu.Unlock()
-	var err error
-	for _, t := range ts {
-		if failed := v.deleteTopic(ctx, t); failed != nil {
-			err = errors.Join(err, failed)
+	errs := v.deleteTopics(ctx, ts)
+	for i, t := range ts {
+		if errs[i] != nil {
 			v.later(func(ctx context.Context) (bool, error) { return true, v.deleteTopic(ctx, t) })
 		}
 	}
-	return err
+	return cmp.Or(errs...)
 }
 
 // Deleted implements topic.Dependent: consumers are told.
@@ -411,6 +411,9 @@ func (v *View) forget(q *Queue, records []logstore.Range) {
 		if _, err := v.store.Commit(ctx, txn); err != nil {
 			v.logf("deleting the index records of queue '%s': %v", q.t.Name, err)
 		}
+	}
+	if q.out.Load() == 0 {
+		return
 	}
 	v.mu.Lock()
 	holders := slices.Collect(maps.Keys(v.holders))

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -125,33 +126,28 @@ func (r *reaping) bound(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	var ts []*topic.Topic
 	for _, id := range ids {
 		t, err := v.topics.FindID(id)
-		var unknown *topic.UnknownIDError
 		if err == nil {
-			err = v.deleteTopic(ctx, t)
-		}
-		if err != nil && !errors.As(err, &unknown) {
+			ts = append(ts, t)
+		} else if !errors.As(err, new(*topic.UnknownIDError)) {
 			return err
 		}
 	}
-	if !r.opening {
-		return nil
+	if err := cmp.Or(v.deleteTopics(ctx, ts)...); err != nil || !r.opening {
+		return err
 	}
 	// Earlier versions did not write down what such a queue goes with. It was the process.
 	all, err := v.topics.All()
 	if err != nil {
 		return err
 	}
-	for _, t := range all {
-		if _, known := v.store.Get(ofTopic(boundPrefix, t.ID)); !isBound(t) || known {
-			continue
-		}
-		if err := v.deleteTopic(ctx, t); err != nil {
-			return err
-		}
-	}
-	return nil
+	ts = slices.DeleteFunc(all, func(t *topic.Topic) bool {
+		_, known := v.store.Get(ofTopic(boundPrefix, t.ID))
+		return known || !isBound(t)
+	})
+	return cmp.Or(v.deleteTopics(ctx, ts)...)
 }
 
 // unused deletes the auto-delete queues whose last consumer is gone. One that is alone with the log leaves them their messages when it starts again: the
