@@ -197,6 +197,10 @@ func (c *claim) finish() {
 
 // lose forgets a claim that somebody else took away. The acting lock is held.
 func (c *claim) lose() {
+	if v := c.h.v; v.unsure.Load() != sure {
+		v.claimLost.Store(true)
+	}
+	c.q.out.Add(-int64(c.left))
 	c.gone = true
 	c.untouch()
 	c.h.drop(c)

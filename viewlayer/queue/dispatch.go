@@ -293,6 +293,7 @@ func (q *Queue) giveBack(c *claim, ds []Delivery) {
 	}
 	h := c.h
 	if err := h.Requeue(context.Background(), ls, Undelivered); err != nil {
-		h.v.strand(h, Undelivered)
+		// Closing the holder cannot do this: a holder that was closed already lacks the claim.
+		h.v.later(func(ctx context.Context) (bool, error) { return true, h.Requeue(ctx, ls, Undelivered) })
 	}
 }

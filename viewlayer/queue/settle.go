@@ -178,7 +178,6 @@ func (e *ending) done(res *logstore.Result) {
 		c, q := end.c, end.c.q
 		if q.isGone() {
 			// Nobody asks for the rest of it any more.
-			q.out.Add(-int64(c.left))
 			c.lose()
 			continue
 		}

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// strand remembers a holder whose messages could not be given back.
+// strand remembers a closed holder whose messages could not be given back.
 func (v *View) strand(h *Holder, why Why) {
 	v.mu.Lock()
 	v.stranded[h] = why
@@ -30,7 +30,7 @@ func (v *View) catchUp(ctx context.Context) error {
 	v.mu.Unlock()
 	var all error
 	for h, why := range stranded {
-		all = errors.Join(all, h.retry(ctx, why))
+		all = errors.Join(all, h.Close(ctx, why))
 	}
 	for _, f := range chores {
 		done, err := f(ctx)
@@ -39,7 +39,7 @@ func (v *View) catchUp(ctx context.Context) error {
 		}
 		all = errors.Join(all, err)
 	}
-	return all
+	return errors.Join(all, v.sweepOrphans(ctx))
 }
 
 // sweepEvery is how long it takes until the sweep is due again.
@@ -68,19 +68,6 @@ func (v *View) Sweep(ctx context.Context) (next time.Duration, err error) {
 		v.rest(q)
 	}
 	return sweepEvery, err
-}
-
-// retry gives back what a closed holder still has, or what nobody took.
-func (h *Holder) retry(ctx context.Context, why Why) error {
-	h.mu.Lock()
-	closed := h.closed
-	h.mu.Unlock()
-	if closed {
-		return h.Close(ctx, why)
-	}
-	// Only claims of which a consumer did not take a part get here, and such a consumer's channel is closing: its messages come back when it has closed.
-	h.v.strand(h, why)
-	return nil
 }
 
 // expire gives back what the holder has had for too long. A consumer that had it is cancelled first, or it might get it once more.

@@ -1,0 +1,92 @@
+package queue
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/polylog-broker/polylog/logstore"
+)
+
+// An orphan is a claim of this view that no holder knows. A settlement of part of a claim replaces
+// the claim's record. If the caller stops waiting for the outcome, the holder never learns the
+// offset of the new record, and its next settlement finds the old one deleted.
+
+// sweepOrphans requeues the messages of orphans, if a holder has lost a claim since the last call.
+func (v *View) sweepOrphans(ctx context.Context) error {
+	if !v.claimLost.Swap(false) {
+		return nil
+	}
+	if err := v.requeueOrphans(ctx); err != nil {
+		v.claimLost.Store(true)
+		return fmt.Errorf("requeuing messages that no consumer holds: %w", err)
+	}
+	return nil
+}
+
+// requeueOrphans reads the index before it asks the holders. A claim that was read and that no
+// holder has afterwards is an orphan, or was settled meanwhile and fails the requeue's condition.
+func (v *View) requeueOrphans(ctx context.Context) error {
+	r := reaping{v: v, dead: func(o origin) bool { return o == origin{v.node, v.epoch} }}
+	if err := r.readOwnClaims(ctx); err != nil {
+		return err
+	}
+	held, err := v.heldRecords(ctx)
+	if err != nil {
+		return err
+	}
+	r.gone = slices.DeleteFunc(r.gone, func(g logstore.Range) bool { return held[g.From] })
+	orphans := slices.DeleteFunc(r.back, func(c deadClaim) bool { return held[c.rec] })
+	for {
+		n := min(len(orphans), reapedAtOnce)
+		r.back, orphans = orphans[:n], orphans[n:]
+		if err := r.flush(ctx); err != nil || len(orphans) == 0 {
+			return err
+		}
+	}
+}
+
+// readOwnClaims collects the claims that this view has in the index.
+func (r *reaping) readOwnClaims(ctx context.Context) error {
+	v := r.v
+	if err := v.store.CatchUp(ctx); err != nil {
+		return err
+	}
+	from, next, err := v.store.Bounds(v.index)
+	if err != nil {
+		return err
+	}
+	walk := indexReader{v: v}
+	return walk.each(from, next, func(offset int64, value []byte) error {
+		if !r.concerns(value) {
+			return nil
+		}
+		return r.record(offset, value)
+	})
+}
+
+// heldRecords returns the index offsets of the claims of all holders. It waits for takes and
+// settlements under way, because their records reach the index before they reach the holder.
+func (v *View) heldRecords(ctx context.Context) (map[int64]bool, error) {
+	v.mu.Lock()
+	queues, holders := slices.Collect(maps.Values(v.queues)), slices.Collect(maps.Keys(v.holders))
+	v.mu.Unlock()
+	for _, q := range queues {
+		if err := q.taking.take(ctx, v); err != nil {
+			return nil, err
+		}
+		q.taking.pass()
+	}
+	held := map[int64]bool{}
+	for _, h := range holders {
+		if err := h.acting.take(ctx, v); err != nil {
+			return nil, err
+		}
+		for _, c := range h.all() {
+			held[c.rec] = true
+		}
+		h.acting.pass()
+	}
+	return held, nil
+}
