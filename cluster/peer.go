@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"sync"
 	"time"
 
@@ -21,6 +22,7 @@ type Peer struct {
 	js jetstream.JetStream
 	id string // of this process: two with the same name are told apart by it
 
+	lock   io.Closer // of the data directory
 	copies copies
 
 	mu      sync.Mutex
@@ -45,8 +47,11 @@ func Start(o Options) (*Peer, error) {
 	}
 	p := &Peer{o: o, id: randomText(10), copies: copies{open: map[string]*givenCopy{}}}
 	p.self = greeting{Node: o.Node, Process: p.id}
-	if p.b, err = startBroker(&p.o); err != nil {
+	if p.lock, err = lockDirectory(o.Dir); err != nil {
 		return nil, err
+	}
+	if p.b, err = startBroker(&p.o); err != nil {
+		return nil, errors.Join(err, p.lock.Close())
 	}
 	if p.js, err = jetstream.New(p.b.nc); err != nil {
 		return nil, errors.Join(err, p.Close())
@@ -81,7 +86,7 @@ func reply(m *nats.Msg, v any) {
 // Close ends the connection and the embedded server, after the Node.
 func (p *Peer) Close() error {
 	p.b.stop()
-	return nil
+	return p.lock.Close()
 }
 
 // helloWait is how long nodes may take to say who they are.

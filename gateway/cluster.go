@@ -18,6 +18,7 @@ import (
 
 	"github.com/polylog-broker/polylog/cluster"
 	"github.com/polylog-broker/polylog/gateway/config"
+	"github.com/polylog-broker/polylog/logstore/vfs"
 	"github.com/polylog-broker/polylog/protocols/kafka"
 )
 
@@ -67,6 +68,9 @@ func startPeer(o Options) (*cluster.Peer, error) {
 	}
 	p.cluster.Logf = printer(o.Log, "cluster")
 	peer, err := cluster.Start(p.cluster)
+	if errors.Is(err, vfs.ErrLocked) {
+		return nil, &LockedError{dir, max(lockHolder(dir), lockHolder(cluster.OrderDir(dir)))}
+	}
 	return peer, withDirectoryAdvice(dir, err)
 }
 
