@@ -28,6 +28,7 @@ type Node struct {
 	view       clusterView
 	orderBytes atomic.Int64 // as the leader last saw it
 	held       *heldCopy    // until this node has joined
+	deadVoters []voterID    // found by the last round of removeServers
 
 	ctx   context.Context
 	stop  context.CancelFunc

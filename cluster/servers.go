@@ -1,75 +1,79 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
-
-	"github.com/nats-io/nats.go"
 
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// removeServers takes embedded servers that will not come back out of the NATS cluster: their votes would count for ever, and their copies of the order would be missed.
+// removeServers takes the vote from embedded servers that belong to no member and are not running:
+// those of lost disks, of removed nodes and of processes that never joined. Each would count
+// against the majority for ever. Every round looks at the groups again, so no answer is trusted.
 func (n *Node) removeServers() {
-	if n.p.b.srv == nil {
+	voters := n.p.b.voters()
+	if len(voters) == 0 {
 		return
 	}
-	var names []string
-	n.store.Scan(serverPrefix, func(key string, _ []byte) bool {
-		names = append(names, strings.TrimPrefix(key, serverPrefix))
-		return true
-	})
-	for _, name := range names {
-		if err := n.removeServer(name); err != nil {
-			n.o.Logf("removing the server '%s' of a node that is gone for good failed and is tried again: %v", name, err)
-			continue
-		}
-		ctx, cancel := context.WithTimeout(n.ctx, apiSlow)
-		_, err := n.store.Commit(ctx, logstore.Txn{Do: []logstore.Op{logstore.Remove(serverPrefix + name)}})
-		cancel()
-		if err != nil {
-			return
-		}
+	followers, err := n.p.streamFollowers(n.ctx)
+	if err != nil {
+		return // an election is under way
 	}
+	connected, err := n.p.b.connected()
+	if err != nil {
+		return
+	}
+	all := slices.AppendSeq(followers, maps.Keys(voters))
+	dead := deadVoters(all, n.Members(), connected)
+	for _, id := range dead {
+		if !slices.Contains(n.deadVoters, id) {
+			continue // one round of grace, for a server that is restarting
+		}
+		remove := n.p.removeVoter
+		if _, votes := voters[id]; !votes {
+			remove = n.p.removeStreamFollower
+		}
+		name := cmp.Or(voters[id], string(id))
+		if err := remove(n.ctx, id); err != nil {
+			n.o.Logf("removing the server '%s', which belongs to no member, failed and is tried again: %v", name, err)
+			break
+		}
+		n.o.Logf("the server '%s' belongs to no member and has no vote any more", name)
+	}
+	n.deadVoters = dead
+	n.forgetServers(dead)
 }
 
-// serverUnknown is JetStream's code for a server that is not in its cluster.
-const serverUnknown = 10044
+// deadVoters returns the voters that are neither a member's nor connected, each once.
+func deadVoters(voters []voterID, members []Member, connected map[voterID]bool) []voterID {
+	dead := slices.DeleteFunc(slices.Clone(voters), func(id voterID) bool {
+		return connected[id] || slices.ContainsFunc(members, func(m Member) bool { return voterOf(m.Server) == id })
+	})
+	slices.Sort(dead)
+	return slices.Compact(dead)
+}
 
-func (n *Node) removeServer(name string) error {
-	nc, err := nats.Connect("", nats.InProcessServer(n.p.b.srv), nats.UserInfo(systemUser, n.o.Secret))
-	if err != nil {
-		return err
-	}
-	defer nc.Close()
-	q, err := json.Marshal(map[string]string{"peer": name})
-	if err != nil {
-		return err
+// forgetServers deletes the notes of replaced servers, except those of dead voters. A leader of the
+// first release removes whichever server has such a note.
+func (n *Node) forgetServers(dead []voterID) {
+	var ops []logstore.Op
+	n.store.Scan(serverPrefix, func(key string, _ []byte) bool {
+		if !slices.Contains(dead, voterOf(strings.TrimPrefix(key, serverPrefix))) {
+			ops = append(ops, logstore.Remove(key))
+		}
+		return true
+	})
+	if len(ops) == 0 {
+		return
 	}
 	ctx, cancel := context.WithTimeout(n.ctx, apiSlow)
 	defer cancel()
-	m, err := nc.RequestWithContext(ctx, "$JS.API.SERVER.REMOVE", q)
-	if err != nil {
-		return err
-	}
-	var answer struct {
-		Success bool `json:"success"`
-		Error   *struct {
-			Code        int    `json:"err_code"`
-			Description string `json:"description"`
-		} `json:"error"`
-	}
-	if err := json.Unmarshal(m.Data, &answer); err != nil {
-		return err
-	}
-	if e := answer.Error; e != nil && e.Code != serverUnknown {
-		return errors.New(e.Description)
-	}
-	n.o.Logf("the server '%s' is no part of the NATS cluster any more", name)
-	return nil
+	n.store.Commit(ctx, logstore.Txn{Do: ops}) //nolint:errcheck // the next round does it again
 }
 
 // Remove makes a node that was stopped, or is gone, no member any more, for good. A live one is not removed.

@@ -3,6 +3,8 @@ package cluster
 import (
 	"context"
 	"errors"
+	"os"
+	"slices"
 	"testing"
 )
 
@@ -20,7 +22,50 @@ func TestStoppingNodeDoesNotWaitForTheRemovalOfAServer(t *testing.T) {
 	n := &Node{o: &p.o, p: p}
 	n.ctx, n.stop = context.WithCancel(t.Context())
 	n.stop()
-	if err := n.removeServer("n2-lost"); !errors.Is(err, context.Canceled) {
+	if err := p.removeVoter(n.ctx, voterOf("n2-lost")); !errors.Is(err, context.Canceled) {
 		t.Errorf("the removal ended with %v, want %v", err, context.Canceled)
 	}
+}
+
+func TestOnlyAVoterWithoutMemberAndProcessIsDead(t *testing.T) {
+	voters := []voterID{voterOf("lost"), voterOf("offline"), voterOf("joining"), voterOf("lost")}
+	got := deadVoters(voters, []Member{{Server: "offline"}}, map[voterID]bool{voterOf("joining"): true})
+	if want := voters[:1]; !slices.Equal(got, want) {
+		t.Errorf("dead are %v, want %v", got, want)
+	}
+}
+
+// After all nodes have restarted, no server knows the name of the one whose disk was lost.
+func TestAVoterWhoseNameNobodyKnowsIsRemoved(t *testing.T) {
+	t.Parallel()
+	c := newTrio(t)
+	c.start()
+	for _, m := range c.nodes {
+		if got, want := voterOf(m.p.b.name), voterID(m.p.b.srv.Node()); got != want {
+			t.Fatalf("the id of %s is %s, NATS says %s", m.p.b.name, got, want)
+		}
+		m.stop()
+	}
+	if err := os.RemoveAll(c.nodes[2].dir); err != nil {
+		t.Fatal(err)
+	}
+	c.start()
+	c.awaitOwnVoters()
+}
+
+// awaitOwnVoters waits until the three running servers, and no others, vote in both groups.
+func (c *trio) awaitOwnVoters() {
+	c.t.Helper()
+	p := c.nodes[0].p
+	c.await("only the nodes' servers vote", func() bool {
+		voters := p.b.voters()
+		followers, err := p.streamFollowers(c.t.Context())
+		whole := err == nil && len(voters) == 3 && len(followers) == 2
+		for _, m := range c.nodes {
+			own := voterOf(m.p.b.name)
+			delete(voters, own)
+			followers = slices.DeleteFunc(followers, func(id voterID) bool { return id == own })
+		}
+		return whole && len(voters)+len(followers) == 0
+	})
 }

@@ -1,0 +1,112 @@
+package cluster
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
+)
+
+// voterID is the id under which the Raft groups of NATS know a server. They store no names: after
+// a restart, NATS knows the names of only those servers that it has met since.
+type voterID string
+
+// voterOf returns the id that NATS derives from a server's name.
+func voterOf(serverName string) voterID {
+	const base62 = "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"
+	sum := sha256.Sum256([]byte(serverName))
+	id := sum[:8]
+	for i, b := range id {
+		id[i] = base62[int(b)%len(base62)]
+	}
+	return voterID(id)
+}
+
+// voters returns the meta group as the embedded server knows it, with the servers' names where it
+// knows them. The result is empty if there is no embedded server or its JetStream is off.
+func (b *broker) voters() map[voterID]string {
+	const metaGroup = "_meta_"
+	all := map[voterID]string{}
+	if b.srv == nil {
+		return all
+	}
+	accounts := b.srv.Raftz(&server.RaftzOptions{GroupFilter: metaGroup})
+	if accounts == nil {
+		return all
+	}
+	for _, groups := range *accounts {
+		all[voterID(groups[metaGroup].ID)] = b.name
+		for id, peer := range groups[metaGroup].Peers {
+			all[voterID(id)] = peer.Name
+		}
+	}
+	return all
+}
+
+// connected returns the embedded server and the servers to which it has a route.
+func (b *broker) connected() (map[voterID]bool, error) {
+	routes, err := b.srv.Routez(nil)
+	if err != nil {
+		return nil, err
+	}
+	all := map[voterID]bool{voterOf(b.name): true}
+	for _, r := range routes.Routes {
+		all[voterOf(r.RemoteName)] = true
+	}
+	return all, nil
+}
+
+// streamFollowers returns the servers, except the stream's leader, that vote on the stream.
+func (p *Peer) streamFollowers(ctx context.Context) ([]voterID, error) {
+	var info server.JSApiStreamInfoResponse // the client library leaves the ids out
+	subject := fmt.Sprintf(server.JSApiStreamInfoT, p.o.streamName())
+	if err := callJetStream(ctx, p.b.nc, subject, struct{}{}, &info); err != nil {
+		return nil, err
+	}
+	var ids []voterID
+	if info.StreamInfo != nil && info.Cluster != nil {
+		for _, r := range info.Cluster.Replicas {
+			ids = append(ids, voterID(r.Peer))
+		}
+	}
+	return ids, nil
+}
+
+// removeVoter takes a server out of the meta group, whose leader then takes it out of the stream.
+func (p *Peer) removeVoter(ctx context.Context, id voterID) error {
+	nc, err := nats.Connect("", nats.InProcessServer(p.b.srv), nats.UserInfo(systemUser, p.o.Secret))
+	if err != nil {
+		return err
+	}
+	defer nc.Close()
+	request := server.JSApiMetaServerRemoveRequest{Peer: string(id)}
+	return callJetStream(ctx, nc, server.JSApiRemoveServer, request, &server.ApiResponse{})
+}
+
+// removeStreamFollower takes a server out of the stream only.
+func (p *Peer) removeStreamFollower(ctx context.Context, id voterID) error {
+	subject := fmt.Sprintf(server.JSApiStreamRemovePeerT, p.o.streamName())
+	request := server.JSApiStreamRemovePeerRequest{Peer: string(id)}
+	return callJetStream(ctx, p.b.nc, subject, request, &server.ApiResponse{})
+}
+
+// callJetStream makes one request of JetStream's API.
+func callJetStream(ctx context.Context, nc *nats.Conn, subject string, request any, answer interface{ ToError() error }) error {
+	q, err := json.Marshal(request)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, apiSlow)
+	defer cancel()
+	m, err := nc.RequestWithContext(ctx, subject, q)
+	if err != nil {
+		return err
+	}
+	if err := json.Unmarshal(m.Data, answer); err != nil {
+		return err
+	}
+	return answer.ToError()
+}
