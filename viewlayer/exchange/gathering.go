@@ -155,8 +155,12 @@ func (g *Gathering) AddMoved(sh logstore.Shard, rec record.Record, ts int64, mov
 	return nil
 }
 
-// partition chooses the partition of a topic with several: messages with a key go where Kafka's own producers would send them, others take turns.
+// partition chooses a message's partition by its priority, if the topic has priorities. Otherwise a
+// message with a key goes where Kafka's own producers would send it, and the others take turns.
 func (g *Gathering) partition(t *topic.Topic, m *message.Published) (logstore.Shard, error) {
+	if t.Priorities != nil {
+		return t.PriorityShard(m.Priority()), nil
+	}
 	if len(t.Shards) == 1 {
 		return t.Shards[0], nil
 	}

@@ -15,6 +15,8 @@ type foreign struct {
 	headers []foreignHeader
 	byName  []int32 // indexes of headers, by name and then by place
 	names   []byte  // the names that had to be made UTF-8
+
+	priority int
 }
 
 // foreignHeader is a header of such a record.
@@ -29,8 +31,12 @@ type foreignHeader struct {
 // gather takes the headers of the record and finds out what becomes of each.
 func (f *foreign) gather(it record.HeaderIter, set func(name []byte) bool) (properties uint16) {
 	f.headers, f.byName, f.names = f.headers[:0], f.byName[:0], f.names[:0]
+	f.priority = NoPriority
 	for it.Next() {
 		h := it.Header()
+		if f.priority == NoPriority {
+			f.priority = parsePriority(h)
+		}
 		f.byName = append(f.byName, int32(len(f.headers)))
 		f.headers = append(f.headers, foreignHeader{name: f.fieldName(h.Key), value: h.Value})
 	}
@@ -113,6 +119,9 @@ func (c *Converter) abroad(rec record.Record, it record.HeaderIter, ts int64, o 
 	if deliveryMode != 0 {
 		flags |= FlagDeliveryMode
 	}
+	if c.foreign.priority != NoPriority {
+		flags |= FlagPriority
+	}
 	c.out = binary.BigEndian.AppendUint16(c.out[:0], flags)
 	for flag := FlagContentType; flag >= FlagClusterID; flag >>= 1 {
 		switch {
@@ -138,6 +147,8 @@ func (c *Converter) abroad(rec record.Record, it record.HeaderIter, ts int64, o 
 			c.closeTable(o)
 		case flag == FlagDeliveryMode:
 			c.out = append(c.out, deliveryMode)
+		case flag == FlagPriority:
+			c.out = append(c.out, uint8(c.foreign.priority))
 		case flag == FlagTimestamp:
 			c.out = binary.BigEndian.AppendUint64(c.out, uint64(ts/1000))
 		default:

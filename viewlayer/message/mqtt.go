@@ -157,6 +157,9 @@ func (c *Converter) Republish(m *MQTT, p *Published) bool {
 		c.text = strconv.AppendInt(c.text[:0], 1000*int64(m.Expiry), 10)
 		props.Flags, props.Expiration = props.Flags|FlagExpiration, c.text
 	}
+	if priority := m.Priority(); priority != NoPriority {
+		props.Flags, props.Priority = props.Flags|FlagPriority, uint8(priority)
+	}
 	if len(c.headers) > 0 {
 		props.Flags, props.Headers = props.Flags|FlagHeaders, c.tableOf(c.headers)
 	}

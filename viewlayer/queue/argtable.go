@@ -55,7 +55,7 @@ var queueArguments = []queueArgument{
 	{"x-max-length-bytes", upgradedNodes, notServed},
 	{"x-overflow", upgradedNodes, notServed},
 
-	{"x-max-priority", upgradedNodes, notServed},
+	{"x-max-priority", upgradedNodes, whole(0, 255, func(r *rules, n int64) { r.priorityMax = uint8(n) })},
 	{"x-single-active-consumer", upgradedNodes, notServed},
 
 	{"x-delayed-retry-type", upgradedNodes, notServed},

@@ -10,11 +10,12 @@ import (
 // claim is what one holder took in one transaction from one partition, and has not settled whole. The holder's acting lock guards it, but for the immutable
 // fields.
 type claim struct {
-	q    *Queue
-	part int
-	h    *Holder
-	c    *Consumer // that it was delivered to; nil for Get
-	at   int64     // Unix ms
+	q     *Queue
+	part  int
+	shard logstore.Shard // of the partition
+	h     *Holder
+	c     *Consumer // that it was delivered to; nil for Get
+	at    int64     // Unix ms
 
 	rec  int64  // the offset of its record in the index topic
 	held []held // ascending offsets

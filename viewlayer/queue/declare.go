@@ -103,6 +103,7 @@ func (v *View) create(ctx context.Context, d Declaration) (*topic.Topic, error) 
 	if d.Exclusive {
 		s.Owner = d.Owner
 	}
+	r.prioritize(&s)
 	if s.Arguments, err = encodeArguments(d.Arguments); err != nil {
 		return nil, err
 	}

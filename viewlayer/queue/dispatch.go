@@ -110,9 +110,6 @@ const fullRetry = 200 * time.Millisecond
 // serve is the dispatching goroutine: it hands messages to consumers with credit for as long as there are consumers.
 func (q *Queue) serve() {
 	var cancels []func()
-	for i := range q.parts {
-		cancels = append(cancels, q.v.store.NotifyGrowth(q.parts[i].shard, q.wake))
-	}
 	defer func() {
 		for _, cancel := range cancels {
 			cancel()
@@ -121,6 +118,7 @@ func (q *Queue) serve() {
 	failing := false
 	for {
 		n, err := q.dispatch()
+		cancels = q.watchGrowth(cancels)
 		var gone *GoneError
 		switch {
 		case err == nil:

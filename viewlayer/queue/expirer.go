@@ -34,15 +34,20 @@ type Expirer struct {
 // watch is what the Expirer remembers of a queue between two rounds.
 type watch struct {
 	t       *topic.Topic
-	cursor  cursor
-	round   uint64  // the last round that found the queue
-	outlook outlook // due is 0 until the heads have been read
-	retryAt int64   // Unix ms
+	parts   []partWatch
+	round   uint64 // the last round that found the queue
+	retryAt int64  // Unix ms
 
 	expires   time.Duration // 0: the queue does not expire
 	use       lastUse
 	idleSince time.Time // zero while the queue has consumers
 	unused    bool      // the queue has been idle for expires
+}
+
+// partWatch is what the Expirer remembers of a partition.
+type partWatch struct {
+	cursor  cursor
+	outlook outlook // due is 0 until the heads have been read
 }
 
 // NewExpirer returns an Expirer for all queues of the log.
@@ -77,11 +82,14 @@ func (e *Expirer) findDue(topics []*topic.Topic) (due []*watch) {
 		}
 		w := e.watches[t.ID]
 		if w == nil {
-			w = &watch{t: t, cursor: newCursor(t.ID, 0), outlook: outlook{noHeads, never}}
+			w = &watch{}
 			if r, err := rulesOf(t, e.v.requeue); err == nil { // every use of the queue reports the error
 				w.expires = r.expires
 			}
 			e.watches[t.ID] = w
+		}
+		for w.t = t; len(w.parts) < len(t.Shards); {
+			w.parts = append(w.parts, partWatch{newCursor(t.ID, len(w.parts)), outlook{noHeads, never}})
 		}
 		w.round, w.unused = e.round, w.expires > 0 && e.idleTime(w) >= w.expires
 		if now >= w.retryAt && (w.unused || e.isHeadDue(w, now)) {
@@ -108,19 +116,23 @@ func (e *Expirer) idleTime(w *watch) time.Duration {
 
 // isHeadDue reports whether a queue's heads have expired or have to be read. Heads that have moved
 // since the last round are not read: the takes that move them remove the expired messages.
-func (e *Expirer) isHeadDue(w *watch, now int64) bool {
+func (e *Expirer) isHeadDue(w *watch, now int64) (due bool) {
 	e.v.mu.Lock()
 	q := e.v.queues[w.t.ID]
 	e.v.mu.Unlock()
-	h, err := e.v.headsOf(q, 0, w.t.Shards[0], w.cursor) // a declared queue has one partition
-	if err != nil {
-		return true // expire meets the error again and reports it
+	for i, sh := range w.t.Shards {
+		p := &w.parts[i]
+		h, err := e.v.headsOf(q, i, sh, p.cursor)
+		switch {
+		case err != nil:
+			return true // expire meets the error again and reports it
+		case h != p.outlook.heads:
+			p.outlook = outlook{heads: h}
+		case h != noHeads && now >= p.outlook.due:
+			due = true
+		}
 	}
-	if h != w.outlook.heads {
-		w.outlook = outlook{heads: h}
-		return false
-	}
-	return h != noHeads && now >= w.outlook.due
+	return due
 }
 
 // expireAll works on the queues that are due, and returns one of their errors.
@@ -156,6 +168,8 @@ func (e *Expirer) expireMessages(ctx context.Context, w *watch) error {
 	}
 	defer q.taking.pass()
 	err = q.expireHeads(ctx)
-	w.outlook = q.parts[0].outlook
+	for i := range min(len(w.parts), len(q.parts)) {
+		w.parts[i].outlook = q.parts[i].outlook
+	}
 	return err
 }

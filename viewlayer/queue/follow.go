@@ -24,6 +24,7 @@ func (v *View) Follow(ctx context.Context) error {
 		ended <- v.topics.FollowDeletions(within, v.deletedElsewhere, v.lookForDeleted)
 		cancel()
 	})
+	v.spawn(func() { _ = v.topics.FollowCreations(within, v.topicChanged) }) // it ends as the above does
 	defer v.store.NotifyGrowth(v.index, v.grown)()
 	v.followers.Add(1)
 	defer v.followers.Add(-1)
@@ -177,7 +178,7 @@ func (v *View) takeInRecord(offset int64, value []byte) error {
 	q, err := v.queueByID(id)
 	var unknown *topic.UnknownIDError
 	switch {
-	case errors.As(err, &unknown) || err == nil && e.Partition >= len(q.parts):
+	case errors.As(err, &unknown) || err == nil && e.Partition >= len(q.returned):
 		return nil // the queue was deleted, and who did it forgets the record
 	case err != nil:
 		return err

@@ -33,16 +33,17 @@ type Queue struct {
 	out atomic.Int64 // messages claimed and not settled, on this node
 
 	// taking is held by who takes messages on this node, so that takers of one node do not run into each other's conflicts. It guards parts and taker.
-	taking turn
-	parts  []partition
-	taker  taker
-	turn   int // the consumer, and the partition, to begin with
+	taking     turn
+	parts      []partition // grows with mu held too
+	byPriority []int       // the partitions, highest priority first; nil if they take turns
+	taker      taker
+	turn       int // the consumer, and the partition, to begin with
 	// retired says that the view has forgotten this Queue, since nothing was going on in it; another one may be in its place. It changes with mu held too.
 	retired bool
 
 	mu        sync.Mutex // after taking; held for a few instructions
 	consumers []*Consumer
-	returned  []returnedSet // for each partition
+	returned  []returnedSet // for each partition that the topic can have
 	gone      bool
 	running   bool // a goroutine serves the consumers
 
@@ -72,6 +73,8 @@ type rules struct {
 	counted   bool          // deliveries show the count of failures
 	ttl       int64         // ms that a message may wait, or never
 	expires   time.Duration // how long the queue may be unused; 0: for ever
+
+	priorityMax uint8 // of a classic queue; 0: it has no priorities
 }
 
 func newQueue(v *View, t *topic.Topic) (*Queue, error) {
@@ -80,17 +83,10 @@ func newQueue(v *View, t *topic.Topic) (*Queue, error) {
 		return nil, err
 	}
 	q := &Queue{
-		v: v, t: t, rules: r, infix: infix(t), indexKey: indexKey(t), parts: make([]partition, len(t.Shards)), returned: make([]returnedSet, len(t.Shards)),
+		v: v, t: t, rules: r, infix: infix(t), indexKey: indexKey(t), returned: make([]returnedSet, t.PartitionsAtMost()),
 		taking: newTurn(), wake: make(chan struct{}, 1),
 	}
-	for i, sh := range t.Shards {
-		doubt, err := v.readDoubt(t.ID, i)
-		if err != nil {
-			return nil, err
-		}
-		q.parts[i] = partition{shard: sh, cursor: newCursor(t.ID, i), doubt: doubt, outlook: outlook{noHeads, never}}
-	}
-	return q, nil
+	return q, q.grow()
 }
 
 // Topic returns the topic that the queue is a view of.
@@ -197,11 +193,16 @@ func (q *Queue) lock(ctx context.Context) (*Queue, error) {
 			return nil, err
 		}
 		if !q.retired {
-			return q, nil
+			break
 		}
 		q.taking.pass()
 		q = q.successor()
 	}
+	if err := q.grow(); err != nil {
+		q.taking.pass()
+		return nil, err
+	}
+	return q, nil
 }
 
 // successor returns the Queue that is in the place of one that is retired.

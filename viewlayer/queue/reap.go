@@ -285,7 +285,7 @@ func (r *reaping) record(offset int64, value []byte) error {
 	}
 	q, err := r.v.queueByID(id)
 	var unknown *topic.UnknownIDError
-	if errors.As(err, &unknown) || err == nil && e.Partition >= len(q.parts) {
+	if errors.As(err, &unknown) || err == nil && e.Partition >= len(q.returned) {
 		if dead || !claimed {
 			r.gone = append(r.gone, one(offset)) // the queue was deleted
 		}

@@ -94,7 +94,7 @@ func (h *Holder) planRequeue(end *claimEnd, why Why, deleted *[]logstore.Range) 
 			h.v.logf("queue '%s' in vhost '%s': the message at offset %d was dropped: it failed %d times and the queue's delivery limit is %d",
 				c.q.t.Name, c.q.t.Namespace, m.offset, failed, c.q.rules.limit)
 		case tail:
-			if err := h.mover.move(c.q.parts[c.part].shard, h.v.store, m.offset, acquired, failed); err != nil {
+			if err := h.mover.move(c.shard, h.v.store, m.offset, acquired, failed); err != nil {
 				return fmt.Errorf("moving a message of queue '%s' to its tail: %w", c.q.t.Name, err)
 			}
 			*deleted = append(*deleted, one(m.offset))

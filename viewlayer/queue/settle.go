@@ -80,7 +80,7 @@ func (h *Holder) endSome(ctx context.Context, claims []*claim, how *settlement) 
 		case errors.As(err, &unknown) && unknown.Shard != h.v.index:
 			// Its queue was deleted: its messages went with it, and only the claim is to be taken away.
 			for _, c := range claims {
-				if c.q.parts[c.part].shard == unknown.Shard {
+				if c.shard == unknown.Shard {
 					c.q.stop()
 				}
 			}
@@ -138,7 +138,7 @@ func (h *Holder) plan(claims []*claim, how *settlement) (*ending, error) {
 			continue
 		}
 		if len(deleted) > 0 {
-			e.txn.Do = append(e.txn.Do, logstore.Delete(c.q.parts[c.part].shard, deleted...))
+			e.txn.Do = append(e.txn.Do, logstore.Delete(c.shard, deleted...))
 		}
 		// What a queue that deletes has settled can be told from its offsets. Elsewhere the claim says what is still held.
 		stays := !gone && len(c.touched) < c.left

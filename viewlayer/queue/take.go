@@ -87,11 +87,14 @@ type grant struct {
 
 // hasSome reports whether there is, or may be, a message to take.
 func (q *Queue) hasSome() (bool, error) {
+	if err := q.grow(); err != nil {
+		return false, err
+	}
 	if len(q.taker.ahead) > 0 {
 		return true, nil
 	}
 	q.mu.Lock()
-	for i := range q.returned {
+	for i := range q.parts {
 		if !q.returned[i].isEmpty() {
 			q.mu.Unlock()
 			return true, nil
@@ -99,16 +102,8 @@ func (q *Queue) hasSome() (bool, error) {
 	}
 	q.mu.Unlock()
 	for i := range q.parts {
-		p := &q.parts[i]
-		if err := q.load(i); err != nil {
-			return false, err
-		}
-		first, next, err := q.v.store.Bounds(p.shard)
-		if err != nil {
-			return false, q.goneOr(err)
-		}
-		if max(first, p.from) < next {
-			return true, nil
+		if some, err := q.hasFresh(i); some || err != nil {
+			return some, err
 		}
 	}
 	return false, nil
@@ -142,6 +137,9 @@ func (q *Queue) take(ctx context.Context) (int, error) {
 	d := demand{want: min(want, takeMax)}
 	if q.taker.grants[0].c != nil { // consumers wait for messages, a Get does not
 		d.grace = graceLocal
+	}
+	if q.byPriority != nil {
+		return q.takeByPriority(ctx, d)
 	}
 	for i := range q.parts {
 		part := (q.turn + i) % len(q.parts)
@@ -305,7 +303,7 @@ func (q *Queue) commitTake(ctx context.Context, txn logstore.Txn, part int, item
 			}
 			continue
 		}
-		c := &claim{q: q, part: part, h: g.h, c: g.c, at: at, held: make([]held, 0, len(g.items)), left: len(g.items)}
+		c := &claim{q: q, part: part, shard: q.parts[part].shard, h: g.h, c: g.c, at: at, held: make([]held, 0, len(g.items)), left: len(g.items)}
 		t.spans = t.spans[:0]
 		for j, k := range g.items {
 			it := &items[k]

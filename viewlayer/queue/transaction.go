@@ -83,6 +83,6 @@ func (h *Holder) learnFrom(err error, claims []*claim, published *exchange.Gathe
 }
 
 func (c *claim) isOfDeletedQueue() bool {
-	_, err := c.q.v.store.Live(c.q.parts[c.part].shard)
+	_, err := c.q.v.store.Live(c.shard)
 	return err != nil
 }

@@ -111,6 +111,7 @@ func Open(ctx context.Context, o Options) (*View, error) {
 		v.logf = func(string, ...any) {}
 	}
 	v.topics.Attach(v)
+	v.topics.OnGrowth(v.topicChanged)
 	index, err := v.indexTopic(ctx)
 	if err != nil {
 		return nil, err

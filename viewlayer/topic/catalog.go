@@ -41,6 +41,7 @@ type Catalog struct {
 	known map[place]*Topic // decoded topics; one is used only while the store has the very same value
 
 	views []Dependent
+	grown []func(*Topic)
 }
 
 // place is where a topic is.
@@ -160,6 +161,10 @@ func (c *Catalog) load(key string, p place) (*Topic, error) {
 				continue // it was deleted between the two looks
 			}
 			return nil, fmt.Errorf("topic '%s' in vhost '%s' has partitions without a shard: %w", p.name, p.namespace, err)
+		}
+		if t.Priorities != nil {
+			t.Priorities.catalog = c
+			t.Priorities.latest.Store(t)
 		}
 		c.mu.Lock()
 		c.known[p] = t

@@ -29,6 +29,7 @@ const (
 //	shards   uvarint number of partitions
 //	owner, arguments: uvarint length, bytes
 //	config   uvarint number, then key and value of each, by key: uvarint length, bytes
+//	priorities, if any: uvarint length, then a byte each: maximum, default, that of each partition
 func (t *Topic) encode(partitions int) []byte {
 	b := append([]byte{valueVersion}, t.ID[:]...)
 	flags := byte(0)
@@ -48,7 +49,7 @@ func (t *Topic) encode(partitions int) []byte {
 	for _, k := range slices.Sorted(maps.Keys(t.Config)) {
 		b = appendText(appendText(b, k), t.Config[k])
 	}
-	return b
+	return t.Priorities.appendTo(b)
 }
 
 func appendText(b []byte, s string) []byte {
@@ -91,6 +92,7 @@ func (t *Topic) decode(b []byte) (partitions int, err error) {
 	if r.err == nil && (n < 1 || n > PartitionsMax) {
 		return 0, &PartitionsError{int(min(n, 1<<31))}
 	}
+	t.Priorities = r.priorities(n)
 	return int(n), r.err
 }
 

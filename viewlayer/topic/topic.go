@@ -63,6 +63,7 @@ type Topic struct {
 	Arguments       []byte // of its declaration: an AMQP field table as on the wire, with its length; nil if there are none
 	Created         int64  // Unix milliseconds
 	Config          map[string]string
+	Priorities      *Priorities // nil unless the partitions stand for message priorities
 
 	key string // of the topic in the store
 	raw []byte // its value there
@@ -94,11 +95,12 @@ type Spec struct {
 	Owner                         string
 	Arguments                     []byte
 	Config                        map[string]string // see settings.go
+	Priorities                    *Priorities
 }
 
 func (s *Spec) topic() *Topic {
 	return &Topic{
 		Namespace: s.Namespace, Name: s.Name, AckPolicy: s.AckPolicy, Internal: s.Internal, Durable: s.Durable, AutoDelete: s.AutoDelete, Owner: s.Owner,
-		Hidden: s.Hidden, Arguments: slices.Clone(s.Arguments), Config: s.Config,
+		Hidden: s.Hidden, Arguments: slices.Clone(s.Arguments), Config: s.Config, Priorities: s.Priorities,
 	}
 }

@@ -1,0 +1,138 @@
+package queue
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// Each message priority has a partition of the queue's topic, and a take serves the highest one
+// that has messages. A quorum queue has priorities without asking for them, so it begins with one
+// partition and gets the others as they are needed.
+
+// The priorities of a quorum queue, as in RabbitMQ 4.3.
+const (
+	quorumPriorityMax     = 31
+	quorumPriorityDefault = 4
+)
+
+// prioritize gives a new queue's topic the priorities that its rules ask for.
+func (r *rules) prioritize(s *topic.Spec) {
+	switch {
+	case r.counted: // RabbitMQ ignores x-max-priority here too
+		s.Priorities = &topic.Priorities{Max: quorumPriorityMax, Default: quorumPriorityDefault}
+	case r.priorityMax > 0:
+		s.Partitions, s.Priorities = int(r.priorityMax)+1, &topic.Priorities{Max: r.priorityMax}
+		for level := range s.Partitions {
+			s.Priorities.Of = append(s.Priorities.Of, uint8(level))
+		}
+	}
+}
+
+// grow adds the partitions that the topic has and the Queue lacks. The taking lock is held.
+func (q *Queue) grow() error {
+	t := q.t.Grown()
+	if len(t.Shards) <= len(q.parts) {
+		return nil
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	parts := slices.Grow(q.parts, len(t.Shards)-len(q.parts))
+	for i := len(parts); i < len(t.Shards); i++ {
+		doubt, err := q.v.readDoubt(t.ID, i)
+		if err != nil {
+			return err
+		}
+		parts = append(parts, partition{shard: t.Shards[i], cursor: newCursor(t.ID, i), doubt: doubt, outlook: outlook{noHeads, never}})
+	}
+	q.parts, q.byPriority = parts, highestFirst(t)
+	return nil
+}
+
+// highestFirst returns a topic's partitions by falling priority, or nil if they are all equal.
+func highestFirst(t *topic.Topic) (parts []int) {
+	if t.Priorities == nil || len(t.Shards) == 1 {
+		return nil
+	}
+	for part := range t.Shards {
+		parts = append(parts, part)
+	}
+	of := t.Priorities.Of
+	slices.SortFunc(parts, func(a, b int) int { return cmp.Compare(of[b], of[a]) })
+	return parts
+}
+
+// topicChanged makes the queue's dispatcher look for new partitions.
+func (v *View) topicChanged(t *topic.Topic) { v.nudge(t.ID) }
+
+// nudge wakes the dispatcher of a queue, if the queue is in use on this node.
+func (v *View) nudge(id topic.ID) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if q := v.queues[id]; q != nil {
+		q.nudge()
+	}
+}
+
+// watchGrowth has the partitions that are not yet in cancels wake the dispatcher.
+func (q *Queue) watchGrowth(cancels []func()) []func() {
+	if len(cancels) == q.t.PartitionsAtMost() {
+		return cancels
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for i := len(cancels); i < len(q.parts); i++ {
+		cancels = append(cancels, q.v.store.NotifyGrowth(q.parts[i].shard, q.wake))
+		q.nudge() // messages may have arrived before
+	}
+	return cancels
+}
+
+// takeByPriority takes from the highest priority that has messages. As in RabbitMQ, a requeued
+// message keeps its priority in a classic queue, and precedes all others in a quorum queue.
+func (q *Queue) takeByPriority(ctx context.Context, d demand) (int, error) {
+	if q.rules.counted {
+		for _, part := range q.byPriority {
+			if n, err := q.takeReturned(ctx, part, d); n > 0 || err != nil {
+				return n, err
+			}
+		}
+	}
+	for _, part := range q.byPriority {
+		if n, err := q.takePriority(ctx, part, d); n > 0 || err != nil {
+			return n, err
+		}
+	}
+	return 0, nil
+}
+
+// takePriority takes from one partition. It drops the messages that were read ahead in another
+// partition only if this one has messages of its own.
+func (q *Queue) takePriority(ctx context.Context, part int, d demand) (int, error) {
+	if n, err := q.takeReturned(ctx, part, d); n > 0 || err != nil {
+		return n, err
+	}
+	if t := &q.taker; t.part != part {
+		if some, err := q.hasFresh(part); !some {
+			return 0, err
+		}
+		t.ahead = t.ahead[:0]
+	}
+	return q.takeFresh(ctx, part, d)
+}
+
+// hasFresh reports whether a partition may have messages behind its cursor.
+func (q *Queue) hasFresh(part int) (bool, error) {
+	p := &q.parts[part]
+	first, next, err := q.v.store.Bounds(p.shard)
+	if err != nil {
+		return false, q.goneOr(err)
+	}
+	if max(first, p.from) >= next {
+		return false, nil
+	}
+	err = q.load(part)
+	return err == nil && p.from < next, err
+}

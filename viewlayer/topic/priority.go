@@ -1,0 +1,136 @@
+package topic
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync/atomic"
+
+	"github.com/polylog-broker/polylog/logstore"
+)
+
+// Priorities describe a topic that keeps each message priority in a partition of its own.
+type Priorities struct {
+	Max     uint8 // a higher priority counts as this one
+	Default uint8 // the priority of a message that has none
+	// Of holds the priority of each partition. If it is empty, the first message gives the only
+	// partition its priority. A priority that is not listed gets a partition when it first appears.
+	Of []uint8
+
+	catalog *Catalog
+	// latest is the newest known version of the topic. Bindings and queues keep an old version.
+	latest atomic.Pointer[Topic]
+}
+
+// level returns the priority that a message counts as. A negative priority stands for none.
+func (p *Priorities) level(priority int) uint8 {
+	if priority < 0 {
+		return p.Default
+	}
+	return uint8(min(priority, int(p.Max)))
+}
+
+// nearest returns the partition whose priority differs least from level.
+func (p *Priorities) nearest(level uint8) (part int) {
+	distance := func(i int) uint8 { return max(p.Of[i], level) - min(p.Of[i], level) }
+	for i := range p.Of {
+		if distance(i) < distance(part) {
+			part = i
+		}
+	}
+	return part
+}
+
+// PartitionsAtMost returns how many partitions the topic can ever have.
+func (t *Topic) PartitionsAtMost() int {
+	if t.Priorities == nil {
+		return len(t.Shards)
+	}
+	return int(t.Priorities.Max) + 1
+}
+
+// Grown returns the topic with the partitions that were added since it was looked up. For a deleted
+// topic it returns the last known version.
+func (t *Topic) Grown() *Topic {
+	if len(t.Shards) == t.PartitionsAtMost() {
+		return t
+	}
+	p := t.Priorities
+	now, err := p.catalog.current(t)
+	if err != nil || now.Priorities == nil { // the first release drops them when it alters a setting
+		return p.latest.Load()
+	}
+	p.latest.Store(now)
+	return now
+}
+
+// PriorityShard returns the shard for a message to a topic with Priorities; a negative priority
+// stands for none. The first call for a priority without a partition commits a transaction that
+// adds one. If the log cannot take it, or a node of the cluster is not upgraded, the message goes
+// with the nearest priority. Any error is left to the append that follows.
+func (t *Topic) PriorityShard(priority int) logstore.Shard {
+	level := t.Priorities.level(priority)
+	now := t.Priorities.latest.Load()
+	if part := slices.Index(now.Priorities.Of, level); part >= 0 {
+		return now.Shards[part]
+	}
+	_ = t.Priorities.catalog.addPriority(t, level) // nearest copes with every outcome
+	now = t.Grown()
+	return now.Shards[now.Priorities.nearest(level)]
+}
+
+// OnGrowth has f called after this catalog has added a partition to a topic. It is called before
+// the catalog is used. FollowCreations also reports the partitions that other nodes add.
+func (c *Catalog) OnGrowth(f func(*Topic)) { c.grown = append(c.grown, f) }
+
+// addPriority gives a priority a partition, unless it has one.
+func (c *Catalog) addPriority(t *Topic, level uint8) (err error) {
+	for c.store.AllUpgraded() {
+		if t, err = c.current(t); err != nil || t.Priorities == nil || slices.Contains(t.Priorities.Of, level) {
+			return err
+		}
+		if _, err = c.store.Commit(context.Background(), t.addition(level)); errors.Is(err, logstore.ErrConflict) {
+			continue
+		}
+		for _, f := range c.grown {
+			f(t)
+		}
+		return err
+	}
+	return nil
+}
+
+// addition returns the transaction that gives a priority the next partition. It need not be
+// durable, because the messages follow it in the log.
+func (t *Topic) addition(level uint8) logstore.Txn {
+	p, grown := t.Priorities, *t
+	grown.Priorities = &Priorities{Max: p.Max, Default: p.Default, Of: append(slices.Clip(p.Of), level)}
+	txn := logstore.Txn{If: []logstore.Condition{t.Unchanged()}, Wait: logstore.Relaxed, MakesRoom: true}
+	part := len(p.Of)
+	if part > 0 {
+		txn.Do = append(txn.Do, logstore.CreateShard(shardKey(t.ID, part)))
+	}
+	txn.Do = append(txn.Do, logstore.Put(t.key, grown.encode(part+1)))
+	return txn
+}
+
+// appendTo appends the end of a topic's value, which the first release does not read.
+func (p *Priorities) appendTo(b []byte) []byte {
+	if p == nil {
+		return b
+	}
+	return appendText(b, string(append([]byte{p.Max, p.Default}, p.Of...)))
+}
+
+// priorities reads what appendTo wrote.
+func (r *valueReader) priorities(partitions uint64) *Priorities {
+	if len(r.b) == 0 {
+		return nil
+	}
+	b := []byte(r.text())
+	if len(b) < 2 || uint64(max(len(b)-2, 1)) != partitions || partitions > uint64(b[0])+1 {
+		r.err = errors.New("the topic's priorities do not match its partitions")
+		return nil
+	}
+	return &Priorities{Max: b[0], Default: b[1], Of: b[2:]}
+}
