@@ -44,6 +44,10 @@ func (c *call) produce() {
 	now := c.server.opts.Now()
 	c.conn.retries.expire(now)
 	parts := c.checkProduce(req, resp, now.UnixMilli())
+	if l := c.conn.successors(); l != nil && acks != 0 { // Without an answer, a refusal would be a loss.
+		l.redirectProduce(parts, resp)
+		parts = nil
+	}
 	ctx, cancel := c.produceContext(req)
 	seq := c.appendProduced(ctx, parts)
 	cancel()

@@ -131,7 +131,7 @@ func (f *fetch) wait() {
 	}
 	timer := time.NewTimer(time.Until(f.until))
 	defer timer.Stop()
-	pause := time.Duration(0)
+	pause, redirecting := time.Duration(0), c.server.redirecting
 	for over := false; ; {
 		f.reader.read(f.targets, f.results, f.maxBytes)
 		if over || f.isEnough() {
@@ -148,6 +148,8 @@ func (f *fetch) wait() {
 			over = true
 		case <-c.server.draining:
 			over = true
+		case <-redirecting:
+			redirecting = nil // The next read finds out whether another broker takes over.
 		case <-c.conn.ctx.Done():
 			f.reader.memory.release()
 			<-c.conn.fetching
@@ -204,10 +206,13 @@ func (f *fetch) answer() {
 		}
 		last := &topics[len(topics)-1]
 		last.Partitions = append(last.Partitions, wire.FetchPartition{
-			Partition: t.partition, ErrorCode: r.code, HighWatermark: r.high, LogStart: r.start, Records: r.records,
+			Partition: t.partition, ErrorCode: r.code, HighWatermark: r.high, LogStart: r.start, Records: r.records, Leader: r.leader,
 		})
 	}
 	resp.Topics = topics
+	if l := f.reader.successors; l != nil {
+		resp.Endpoints = l.endpoints()
+	}
 	f.reader.remember(f.targets, f.results)
 	c.server.figures.fetchedBytes.Add(int64(f.reader.bytes))
 	f.respond(resp)

@@ -109,7 +109,7 @@ func (c *call) fillOffset(name string, rp *kmsg.ListOffsetsRequestTopicPartition
 		out.ErrorCode = code(err)
 		return
 	}
-	if out.ErrorCode = checkEpoch(rp.CurrentLeaderEpoch); out.ErrorCode != codeNone {
+	if out.ErrorCode = c.server.checkEpoch(rp.CurrentLeaderEpoch); out.ErrorCode != codeNone {
 		return
 	}
 	b, err := c.server.bounds(t, sh)

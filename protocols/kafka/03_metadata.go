@@ -120,7 +120,7 @@ func (c *call) describeTopic(req *kmsg.MetadataRequest, name string, t *topic.To
 		leader := c.nodes.leader(t.ID, int32(i))
 		replicas := c.nodes.replicas[leader]
 		out.Partitions[i] = kmsg.MetadataResponseTopicPartition{
-			Partition: int32(i), Leader: leader, LeaderEpoch: leaderEpoch, Replicas: replicas, ISR: replicas, OfflineReplicas: []int32{},
+			Partition: int32(i), Leader: leader, LeaderEpoch: c.nodes.epoch, Replicas: replicas, ISR: replicas, OfflineReplicas: []int32{},
 		}
 	}
 	return out

@@ -33,13 +33,15 @@ func (s *Server) isClustered() bool { return s.opts.Brokers != nil }
 
 // layout is who leads what.
 type layout struct {
+	epoch    int32 // of all leaders
 	brokers  []Broker
 	ids      []int32           // ascending
 	replicas map[int32][]int32 // all ids, the key first
 }
 
 func (s *Server) layout(conn net.Conn) *layout {
-	l := &layout{brokers: s.brokers(conn), replicas: map[int32][]int32{}}
+	// The epoch is read first. A client that got an old leader with a new epoch would ignore a redirect.
+	l := &layout{epoch: s.opts.LeaderEpoch(), brokers: s.brokers(conn), replicas: map[int32][]int32{}}
 	for _, b := range l.brokers {
 		l.ids = append(l.ids, b.ID)
 	}

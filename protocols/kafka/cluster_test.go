@@ -103,6 +103,7 @@ type cluster struct {
 	nodes []*node
 	mu    sync.Mutex
 	live  []*node
+	epoch atomic.Int32 // of the leaders
 	// topics counts the topics that were made. Their ids are made of it, because they decide which
 	// node leads a partition: with random ids a node may lead none.
 	topics atomic.Uint64
@@ -177,8 +178,9 @@ func (c *cluster) open(nd *node) {
 			binary.BigEndian.PutUint64(id[:], c.topics.Add(1))
 			return id
 		}}),
-		Advertise: func(conn net.Conn) (string, int32) { return "127.0.0.1", int32(conn.LocalAddr().(*net.TCPAddr).Port) },
-		Brokers:   func(net.Conn) []Broker { return c.brokers() },
+		Advertise:   func(conn net.Conn) (string, int32) { return "127.0.0.1", int32(conn.LocalAddr().(*net.TCPAddr).Port) },
+		Brokers:     func(net.Conn) []Broker { return c.brokers() },
+		LeaderEpoch: c.epoch.Load,
 	}
 	done := make(chan struct{})
 	var ticking sync.WaitGroup

@@ -7,6 +7,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/protocols/kafka/wire"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -20,6 +21,7 @@ type fetchResult struct {
 	records [][]byte       // batches; they lie in the memory of fetchMemory
 	passed  bool           // records has no record and says that offsets are past
 	ahead   bool           // the offset lies beyond the end that this node knows, which may not be the end
+	leader  *wire.Leader   // where the client is redirected to; nil: nowhere
 }
 
 // fetchMemory is the memory of one fetch's records. What is small is copied together, so that a fetch of many partitions with little in each does not need a read
@@ -109,13 +111,15 @@ type fetchReader struct {
 	topic   *topic.Topic // of last
 	err     error        // of last
 
-	noEmptyBatch bool // see misreadsEmptyBatch
+	noEmptyBatch bool    // see misreadsEmptyBatch
+	successors   *layout // the brokers that clients are redirected to; nil: none
 }
 
 // read fills in the results, in the order of the targets: whole batches until max bytes are reached, but the first one found is returned whatever its size (KIP-74).
 func (r *fetchReader) read(targets []fetchTarget, results []fetchResult, max int) {
 	r.memory.release()
 	r.left, r.bytes, r.failed, r.ahead, r.topic, r.err = max, 0, false, false, nil, nil
+	r.successors = r.conn.successors()
 	for i := range targets {
 		results[i] = fetchResult{high: -1, start: -1}
 		r.target(&targets[i], &results[i])
@@ -151,7 +155,11 @@ func (r *fetchReader) target(t *fetchTarget, res *fetchResult) {
 		res.code = code(err)
 		return
 	}
-	if res.code = checkEpoch(t.epoch); res.code != codeNone {
+	if r.successors != nil {
+		res.code, res.leader = codeNotLeaderOrFollower, r.successors.fetchLeader(res.topic.ID, t.partition)
+		return
+	}
+	if res.code = r.conn.server.checkEpoch(t.epoch); res.code != codeNone {
 		return
 	}
 	for {

@@ -23,9 +23,12 @@ type Options struct {
 	NodeID    int32
 	// Advertise returns the address that the client behind conn reaches this node by.
 	Advertise func(conn net.Conn) (host string, port int32)
-	// Brokers returns the live nodes, by ascending id, this one always among them, as the client behind conn reaches them. nil: there is only this node. Groups.Mine
+	// Brokers returns the live nodes, by ascending id, at least one, as the client behind conn reaches them. nil: there is only this node. Groups.Mine
 	// must go by the same nodes (group.CoordinatorOf).
 	Brokers func(conn net.Conn) []Broker
+	// LeaderEpoch returns a number that grows whenever Brokers changes. Clients follow a redirect only
+	// to a leader with a later epoch than they know. Default: always 0.
+	LeaderEpoch func() int32
 
 	AutoCreate bool // a topic that a client asks for and that does not exist is made, if the request allows it too
 	Partitions int  // of a topic whose creator names no number; default 1
@@ -68,6 +71,9 @@ func (o *Options) setDefaults() {
 	orDefault(&o.Partitions, 1)
 	if o.Defaults == (topic.Defaults{}) {
 		o.Defaults = topic.StandardDefaults
+	}
+	if o.LeaderEpoch == nil {
+		o.LeaderEpoch = func() int32 { return leaderEpoch }
 	}
 	if o.Now == nil {
 		o.Now = time.Now

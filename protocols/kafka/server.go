@@ -21,6 +21,10 @@ type Server struct {
 
 	complained atomic.Int64 // when something was last complained of, Unix seconds
 
+	redirecting chan struct{} // closed when Redirect begins
+	redirect    sync.Once
+	redirected  chan struct{} // room for one: a client was redirected
+
 	draining chan struct{} // closed when Drain begins
 	drain    sync.Once
 	roster   *stream.Roster[*connection]
@@ -41,6 +45,9 @@ func New(opts Options) *Server {
 		searching: make(chan struct{}, mostSearching),
 		draining:  make(chan struct{}),
 		roster:    stream.NewRoster[*connection](),
+
+		redirecting: make(chan struct{}),
+		redirected:  make(chan struct{}, 1),
 	}
 }
 

@@ -8,7 +8,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// leaderEpoch is the epoch of every partition: there is one log, its leader never changes.
+// leaderEpoch is the epoch of all records and offsets. Only the current leader of a partition can
+// have a later one (Options.LeaderEpoch).
 const leaderEpoch int32 = 0
 
 // find returns the topic that the client calls name: a *topic.UnknownError if there is none, a *topic.NameError if there can be none, a *privateError if it is
@@ -61,17 +62,6 @@ func partition(t *topic.Topic, p int32) (logstore.Shard, error) {
 		return sh, nil
 	}
 	return 0, &partitionError{t.Name, p, len(t.Shards)}
-}
-
-// checkEpoch compares the leader epoch that a client knows (-1: none, KIP-320) with the one there is.
-func checkEpoch(known int32) int16 {
-	switch {
-	case known == -1 || known == leaderEpoch:
-		return codeNone
-	case known < leaderEpoch:
-		return codeFencedLeaderEpoch
-	}
-	return codeUnknownLeaderEpoch
 }
 
 // bounds are the offsets of a partition as Kafka sees it.

@@ -12,6 +12,7 @@ type FetchPartition struct {
 	HighWatermark int64 // also the last stable offset: there are no open transactions
 	LogStart      int64
 	Records       [][]byte // batches; they go into the answer as they lie
+	Leader        *Leader  // nil: not named
 }
 
 // size returns how many bytes of records there are.
@@ -36,6 +37,7 @@ type FetchResponse struct {
 	ErrorCode   int16
 	SessionID   int32
 	Topics      []FetchTopic
+	Endpoints   []Endpoint // of the leaders that partitions name
 }
 
 // Encode encodes a whole frame, size included, as parts of which those between the records lie in dst, which is appended to and returned.
@@ -83,11 +85,11 @@ func (r *FetchResponse) Encode(version int16, dst []byte, parts [][]byte) ([]byt
 				records += n
 				cuts = append(cuts, len(dst))
 			}
-			dst = appendTags(dst, flexible)
+			dst = appendLeaderTags(dst, p.Leader, version)
 		}
 		dst = appendTags(dst, flexible)
 	}
-	dst = appendTags(dst, flexible)
+	dst = appendEndpointTags(dst, r.Endpoints, version)
 	binary.BigEndian.PutUint32(dst[start:], uint32(len(dst)-start-4+records))
 	return dst, r.interleave(dst, start, cuts, parts)
 }

@@ -1,0 +1,82 @@
+package kafka
+
+import (
+	"context"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/polylog-broker/polylog/protocols/kafka/wire"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// redirectQuiet is how long no client must have been redirected before Redirect returns.
+const redirectQuiet = 250 * time.Millisecond
+
+// Redirect moves clients to the other brokers before Drain. From the call on, Produce and Fetch are
+// answered NOT_LEADER_OR_FOLLOWER with the new leader (KIP-951). Options.Brokers must no longer name
+// this node. Redirect returns when clients have stopped coming, or ctx ends.
+func (s *Server) Redirect(ctx context.Context) {
+	s.redirect.Do(func() { close(s.redirecting) })
+	for s.figures.connections.Load() > 0 {
+		select {
+		case <-s.redirected:
+		case <-time.After(redirectQuiet):
+			return
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// successors returns the brokers that take this node's clients, or nil if the node still serves them.
+func (c *connection) successors() *layout {
+	select {
+	case <-c.server.redirecting:
+	default:
+		return nil
+	}
+	l := c.server.layout(c.net)
+	if l.replicas[c.server.opts.NodeID] != nil {
+		return nil // The other brokers are stopping too.
+	}
+	wake(c.server.redirected)
+	return l
+}
+
+// redirectProduce refuses the partitions of a request and names their leaders.
+func (l *layout) redirectProduce(parts []produced, resp *kmsg.ProduceResponse) {
+	for _, p := range parts {
+		p.fail(batchErrorf(codeNotLeaderOrFollower, "%v", errDrain))
+		p.out.CurrentLeader.LeaderID, p.out.CurrentLeader.LeaderEpoch = l.leader(p.topic.ID, p.out.Partition), l.epoch
+	}
+	for _, b := range l.brokers {
+		resp.Brokers = append(resp.Brokers, kmsg.ProduceResponseBroker{NodeID: b.ID, Host: b.Host, Port: b.Port, Rack: textOrNull(b.Rack)})
+	}
+}
+
+// fetchLeader names a partition's leader in a fetch response.
+func (l *layout) fetchLeader(t topic.ID, partition int32) *wire.Leader {
+	return &wire.Leader{ID: l.leader(t, partition), Epoch: l.epoch}
+}
+
+// endpoints names the brokers in a fetch response.
+func (l *layout) endpoints() []wire.Endpoint {
+	all := make([]wire.Endpoint, len(l.brokers))
+	for i, b := range l.brokers {
+		all[i] = wire.Endpoint(b)
+	}
+	return all
+}
+
+// checkEpoch judges the leader epoch that a client knows (-1: none, KIP-320). In a cluster every
+// epoch is good: all nodes serve all partitions, and a new leader never truncates the log.
+func (s *Server) checkEpoch(known int32) int16 {
+	switch {
+	case known < -1:
+		return codeFencedLeaderEpoch
+	case known > leaderEpoch && !s.isClustered():
+		return codeUnknownLeaderEpoch
+	}
+	return codeNone
+}

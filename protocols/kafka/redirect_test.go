@@ -1,0 +1,71 @@
+package kafka
+
+import (
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// withdrawFirst takes node 0 out of the brokers, and has it redirect its clients.
+func (c *cluster) withdrawFirst() {
+	c.mu.Lock()
+	c.live = c.live[1:]
+	c.mu.Unlock()
+	c.epoch.Add(1)
+	c.t.Cleanup(c.nodes[0].stop)
+	c.nodes[0].server.Redirect(c.t.Context())
+}
+
+func TestStoppingNodeNamesTheNewLeader(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 2)
+	tp := c.topic("events", 1)
+	r, successor := c.nodes[0].dial(), c.brokers()[1]
+	waiting := fetchRequest(16, tp, 0)
+	waiting.MinBytes, waiting.MaxWaitMillis = 1, 3_600_000
+	sent := r.send(waiting)
+	eventually(t, "the fetch waits", func() bool { return c.nodes[0].server.figures.fetchesWaited.Load() == 1 })
+	c.withdrawFirst()
+	if p := r.receive(waiting, sent).(*kmsg.FetchResponse).Topics[0].Partitions[0]; p.ErrorCode != codeNotLeaderOrFollower {
+		t.Errorf("the waiting fetch got %+v", p)
+	}
+	for v := int16(4); v <= 18; v++ {
+		resp := r.ask(fetchRequest(v, tp, 0)).(*kmsg.FetchResponse)
+		p := resp.Topics[0].Partitions[0]
+		if p.ErrorCode != codeNotLeaderOrFollower || v >= 12 && (p.CurrentLeader.LeaderID != 1 || p.CurrentLeader.LeaderEpoch != 1) {
+			t.Errorf("Fetch v%d: %+v", v, p)
+		}
+		if b := resp.Brokers; v >= 16 && (len(b) != 1 || (Broker{b[0].NodeID, b[0].Host, b[0].Port, text(b[0].Rack)}) != successor) {
+			t.Errorf("Fetch v%d names the brokers %+v", v, b)
+		}
+	}
+	resp := r.ask(produceRequest(10, tp, 0, -1, batchOf(t, nil, "refused"))).(*kmsg.ProduceResponse)
+	p := resp.Topics[0].Partitions[0]
+	if p.ErrorCode != codeNotLeaderOrFollower || p.CurrentLeader.LeaderID != 1 || p.CurrentLeader.LeaderEpoch != 1 ||
+		len(resp.Brokers) != 1 || resp.Brokers[0].Port != successor.Port {
+		t.Errorf("Produce: %+v", resp)
+	}
+
+	// A producer that wants no answer cannot be redirected, so its records are stored.
+	r.send(produceRequest(10, tp, 0, 0, batchOf(t, nil, "unanswered")))
+	if p := r.ask(metadataRequest(12, false, tp.Name)).(*kmsg.MetadataResponse).Topics[0].Partitions[0]; p.Leader != 1 || p.LeaderEpoch != 1 {
+		t.Errorf("Metadata: %+v", p)
+	}
+	c.caughtUp(c.nodes[1])
+	for epoch := range int32(3) { // The client may be behind this node, or ahead of it.
+		req := fetchRequest(16, tp, 0)
+		req.Topics[0].Partitions[0].CurrentLeaderEpoch = epoch
+		p := c.nodes[1].dial().ask(req).(*kmsg.FetchResponse).Topics[0].Partitions[0]
+		if got := valuesOf(recordsOf(t, p.RecordBatches)); len(got) != 1 || got[0] != "unanswered" {
+			t.Errorf("a fetch in epoch %d got %q and error %d", epoch, got, p.ErrorCode)
+		}
+	}
+}
+
+func TestLastNodeServesUntilItDrains(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 1)
+	tp := c.topic("events", 1)
+	c.nodes[0].server.Redirect(t.Context())
+	c.nodes[0].dial().mustProduce(tp, "stored")
+}
