@@ -91,6 +91,7 @@ func New(ctx context.Context, o Options) (_ *Gateway, err error) {
 	if o.peer == nil {
 		err = g.openStore()
 	} else if err = g.openSockets(); err == nil {
+		g.refuseClients()
 		g.serveHTTP() // it may take long until enough nodes are there, and one wants to see why
 		err = g.joinCluster(ctx)
 	}
@@ -102,9 +103,12 @@ func New(ctx context.Context, o Options) (_ *Gateway, err error) {
 		return nil, fmt.Errorf("opening what is in the log: %w", err)
 	}
 	if o.peer == nil {
-		if err := g.openSockets(); err != nil {
-			return nil, err
-		}
+		err = g.openSockets()
+	} else {
+		err = g.admitClients()
+	}
+	if err != nil {
+		return nil, err
 	}
 	if err := g.makeFronts(); err != nil {
 		return nil, err

@@ -41,6 +41,7 @@ func (r *room) leave() { r.used.Add(-1) }
 // goroutine.
 type listener struct {
 	name  string // of the protocol, as the configuration has it
+	plan  listenerPlan
 	ln    net.Listener
 	serve frontEnd
 	log   *zap.Logger

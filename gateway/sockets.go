@@ -5,7 +5,10 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"slices"
 	"strings"
+
+	"go.uber.org/zap"
 
 	"github.com/polylog-broker/polylog/gateway/config"
 )
@@ -39,27 +42,66 @@ func (b *binder) err() error {
 	return errors.New(strings.Join(b.failures, "; "))
 }
 
+// binders tell the sockets that a broker needs from those that it can start without.
+type binders struct{ required, optional binder }
+
+func (b *binders) listen(p listenerPlan) net.Listener {
+	if p.isOptional() {
+		return b.optional.listen(p.protocol, p.addr, p.source)
+	}
+	return b.required.listen(p.protocol, p.addr, p.source)
+}
+
+// err returns all failures if a required socket is among them. Otherwise it logs them.
+func (b *binders) err(log *zap.Logger) error {
+	if b.required.err() != nil {
+		b.required.failures = append(b.required.failures, b.optional.failures...)
+	} else if err := b.optional.err(); err != nil {
+		log.Warn("starting without MQTT: " + err.Error())
+	}
+	return b.required.err()
+}
+
 // openSockets listens, and accepts nothing yet.
 func (g *Gateway) openSockets() error {
-	var required, optional binder
+	var b binders
 	for _, p := range g.plan.listeners {
-		b := &required
-		if p.isOptional() {
-			b = &optional
-		}
-		if ln := b.listen(p.protocol, p.addr, p.source); ln != nil {
+		if ln := b.listen(p); ln != nil {
 			g.listeners = append(g.listeners, &listener{
-				name: p.protocol, ln: ln, log: g.log.Named(p.protocol), now: g.now, own: room{max: p.most}, all: g.all,
+				name: p.protocol, plan: p, ln: ln, log: g.log.Named(p.protocol), now: g.now, own: room{max: p.most}, all: g.all,
 			})
 		}
 	}
-	g.httpLn = required.listen("http", g.plan.http.addr, g.plan.http.source)
-	if required.err() != nil {
-		required.failures = append(required.failures, optional.failures...)
-	} else if err := optional.err(); err != nil {
-		g.log.Warn("starting without MQTT: " + err.Error())
+	g.httpLn = b.required.listen("http", g.plan.http.addr, g.plan.http.source)
+	return b.err(g.log)
+}
+
+// refuseClients closes the clients' sockets until admitClients. A socket that listens and accepts
+// nothing would keep a client waiting that could use another node. A port that the system chose
+// stays open: no client knows it yet, and it might not be free again.
+func (g *Gateway) refuseClients() {
+	for _, l := range g.listeners {
+		if l.plan.hasFixedPort() {
+			l.ln.Close() //nolint:errcheck // it has accepted nothing
+		}
 	}
-	return required.err()
+}
+
+// admitClients opens the sockets that refuseClients closed.
+func (g *Gateway) admitClients() error {
+	var b binders
+	g.listeners = slices.DeleteFunc(g.listeners, func(l *listener) bool {
+		if l.plan.hasFixedPort() {
+			l.ln = b.listen(l.plan)
+		}
+		return l.ln == nil
+	})
+	return b.err(g.log)
+}
+
+func (l listenerPlan) hasFixedPort() bool {
+	_, port := split(l.addr)
+	return port != 0
 }
 
 // checkClusterPort fails if the embedded NATS server could not listen. That server starts before

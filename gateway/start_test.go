@@ -53,6 +53,16 @@ func TestAllPortsInUseAreNamedWithTheirFlags(t *testing.T) {
 	}
 }
 
+func TestClientsAreRefusedWhileTheLogOpens(t *testing.T) {
+	t.Parallel()
+	// The broker would name this port if it tried to listen before the log is open.
+	c := configure(t, settings{"amqp.listen": takenAddress(t)})
+	disk := vfs.NewFault(vfs.OS, func(vfs.Op) error { return syscall.EIO })
+	if err := Serve(t.Context(), Options{Config: c, Log: zap.NewNop(), fs: disk}); !errors.Is(err, syscall.EIO) {
+		t.Errorf("the error is %v, want that of the log", err)
+	}
+}
+
 func TestUnusableDataDirectoryComesWithAdvice(t *testing.T) {
 	t.Parallel()
 	c := configure(t, nil)
