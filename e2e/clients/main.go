@@ -103,6 +103,7 @@ var programs = []program{
 	{"amqpstorm", needAMQP, []string{python, "e2e/clients/python/amqpstorm_client.py"}},
 	{"aioamqp", needAMQP, []string{python, "e2e/clients/python/aioamqp_client.py"}},
 	{"mqtt: paho", needMQTT, []string{python, "e2e/clients/python/paho_client.py"}},
+	{"mqtt: paho.golang", needMQTT, []string{"go", "run", "./e2e/clients/paho"}},
 	{"mqtt: mqtt.js", needMQTT, []string{node, "e2e/clients/node/mqttjs_client.js"}},
 	{"mqtt: mosquitto's tools", needMQTT, []string{bash, "e2e/clients/tools/mosquitto.sh"}},
 	{"crossing: mqtt, amqp-tools, kcat", needAMQP | needKafka | needMQTT | needOneLog, []string{bash, "e2e/clients/tools/crossing_mqtt.sh"}},
