@@ -35,6 +35,10 @@ func TestMain(m *testing.M) {
 		}
 		os.Exit(0)
 	}
+	if setting := os.Getenv(deviceVar); setting != "" {
+		fmt.Fprintln(os.Stderr, "device:", runDevice(setting))
+		os.Exit(1)
+	}
 	os.Exit(m.Run())
 }
 
