@@ -1,0 +1,47 @@
+package e2e
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/eclipse/paho.golang/paho"
+
+	"github.com/polylog-broker/polylog/e2e/harness"
+)
+
+// This test follows "A Kafka topic for a filter" in docs/mqtt.md.
+func TestMQTTFilterGetsAKafkaTopicOfItsOwn(t *testing.T) {
+	t.Parallel()
+	b := harness.Start(t, harness.Options{})
+	createTopic(t, b, "sensors", 4)
+	createTopic(t, b, "temperatures", 3)
+	must(t, openChannel(t, dialAMQP(t, b)).QueueBind("temperatures", "*.*.temp", "amq.topic", false, nil))
+	must(t, b.Restart())
+
+	c := dialPaho(t, b, "#")
+	for round := range 3 {
+		for _, name := range []string{"sensors/1/temp", "sensors/2/temp", "sensors/1/door", "plant/7/temp", "plant/7/oil"} {
+			c.publish(&paho.Publish{Topic: name, Payload: fmt.Append(nil, round), QoS: 1})
+			c.expect(fmt.Sprintf("%s|%d|1||||[]|false", name, round)) // and never the copy
+		}
+	}
+	must(t, b.Settle())
+	for name, want := range map[string]string{
+		"sensors":      "map[sensors/1/door:012 sensors/1/temp:012 sensors/2/temp:012]",
+		"temperatures": "map[plant.7.temp:012 sensors.1.temp:012 sensors.2.temp:012]",
+	} {
+		values, partitionOf, used := map[string]string{}, map[string]int32{}, map[int32]bool{}
+		for _, r := range fetchAll(t, b, name) {
+			key := string(r.Key)
+			if p, seen := partitionOf[key]; seen && p != r.Partition {
+				t.Errorf("%s has %s in the partitions %d and %d", name, key, p, r.Partition)
+			}
+			values[key] += string(r.Value)
+			partitionOf[key], used[r.Partition] = r.Partition, true
+		}
+		expectFields(t, want, values)
+		if len(used) < 2 {
+			t.Errorf("%s uses one partition: %v", name, partitionOf)
+		}
+	}
+}
