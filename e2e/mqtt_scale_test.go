@@ -42,10 +42,9 @@ func TestMQTTScalesToIdleClients(t *testing.T) {
 
 func TestMQTTScalesToAMillionOfflineSessions(t *testing.T) {
 	seed.Soak(t)
-	const sessions = 1_000_000
-	// This limit only guards against growth. The target of 1 KiB is missed: see docs/benchmarks.md.
-	const limit = 1600
+	const sessions, limit = 1_000_000, 1 << 10
 	b := harness.Start(t, harness.Options{Alone: true})
+	commandDevice(t, b, 0) // This creates the topic, so that each session has a cursor.
 	before := memory(t, b)
 	subscribeDevices(t, b, sessions, func(_ int, l *mqttLink) { l.reset() })
 	checkMemoryOfEach(t, b, before, sessions, limit)

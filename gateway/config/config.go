@@ -122,6 +122,9 @@ type MQTT struct {
 	ReceiveMax       int
 	InFlight         int
 	Subscriptions    int
+	Sessions         int
+	Retained         int
+	DeniedFilters    []string
 	QoS0Backlog      int
 	KeepAliveMax     time.Duration // 0: no limit
 	SessionExpiryMax time.Duration // 0: no limit
@@ -212,6 +215,7 @@ func Default() *Config {
 		},
 		MQTT: MQTT{
 			Listen: "127.0.0.1:1883", Anonymous: "local", Connections: 10_000, Partitions: 1, PacketMax: 16 << 20, ReceiveMax: 1024,
+			Sessions: 2_000_000, Retained: 1_000_000,
 			InFlight: 256, Subscriptions: 10_000, QoS0Backlog: 100_000, ConnectTimeout: 10 * time.Second, WriteTimeout: time.Minute,
 		},
 		WebSocket: WebSocket{Connections: 10_000},

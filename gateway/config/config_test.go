@@ -108,6 +108,7 @@ func TestErrorsNameTheValueThePlaceAndTheRemedy(t *testing.T) {
 		{file: "data: a\n---\ndata: b\n", want: []string{"FILE:2: not valid YAML: a second document begins"}},
 		{file: "data: [\n", want: []string{"FILE:2: not valid YAML: did not find expected node content while parsing a flow node"}},
 		{file: "websocket: {origins: [https://a/]}\n", want: []string{`websocket.origins (FILE:1): "https://a/" is not an origin`}},
+		{file: "mqtt: {denied_filters: ['#', 'a#']}\n", want: []string{`mqtt.denied_filters (FILE:1): "a#" is not a topic filter`}},
 		{file: "mqtt: {anonymous: some}\n", want: []string{`FILE:1: mqtt.anonymous is "some"`}},
 		{file: "group: {session_timeout_min: 1h}\n", want: []string{"FILE:1: group.session_timeout_min is 1h, which is over group.session_timeout_max, 30m (the default)"}},
 		{file: "vhosts: []\n", want: []string{"FILE:1: vhosts is as it is: empty; allowed: a list of names"}},

@@ -216,6 +216,18 @@ mqtt:
   # How many subscriptions a session may have.
   # Allowed: 1 to 20000.
   subscriptions_max: 10000
+  # How many sessions the cluster may have, online and offline. Further persistent sessions are refused. An
+  # offline one takes about 1 KiB of memory on each node.
+  # Allowed: 1 to 1073741824.
+  sessions_max: 2000000
+  # How many retained messages the cluster may have. Retained publishes to further topics are refused. Each node
+  # holds those up to 4 KiB in memory.
+  # Allowed: 1 to 1073741824.
+  retained_max: 1000000
+  # Filters that nobody may subscribe to, like "#,+/#". They are compared as text, so other filters still match
+  # the same topics.
+  # Allowed: topic filters, separated by commas.
+  denied_filters: ""
   # How many records of a partition a slow subscriber may be behind. It loses the QoS 0 messages that are further
   # back.
   # Allowed: 1 to 1073741824.

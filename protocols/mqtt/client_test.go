@@ -150,7 +150,7 @@ func (c *client) describe(f wire.Frame) (r received, err error) {
 	case wire.SUBACK:
 		var p wire.Suback
 		err = p.Decode(f)
-		r.line += describeCodes(p.Codes...)
+		r.line, r.properties = r.line+describeCodes(p.Codes...), p.Properties
 	case wire.UNSUBACK:
 		var p wire.Unsuback
 		err = p.Decode(f)

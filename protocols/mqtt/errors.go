@@ -22,11 +22,16 @@ var codes = map[error]wire.Code{
 	session.ErrTopic:          wire.TopicNameInvalid,
 	session.ErrReserved:       wire.NotAuthorized,
 	session.ErrFilter:         wire.TopicFilterInvalid,
+	session.ErrSessions:       wire.QuotaExceeded,
+	session.ErrRetained:       wire.QuotaExceeded,
 	session.ErrSubscriptions:  wire.QuotaExceeded,
 	session.ErrNoSubscription: wire.NoSubscriptionExisted,
 	session.ErrTooLarge:       wire.QuotaExceeded,
 	session.ErrUnknownID:      wire.PacketIdentifierNotFound,
 	session.ErrReceiveMaximum: wire.ReceiveMaximumExceeded,
+
+	// Version 3 has only this code, and Paho's interoperability suite expects it of version 5 too.
+	session.ErrDenied: wire.UnspecifiedError,
 }
 
 // explain returns the reason code and the reason string for an error. The store's own texts name

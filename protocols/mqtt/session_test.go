@@ -24,7 +24,7 @@ func TestSessionIsPresentUntilItExpiresOrIsDiscarded(t *testing.T) {
 		time.Sleep(11 * time.Second)
 		b.expectNoKeys()
 		visit(false, v311, persistent)
-		equal(t, "sessions that will expire", len(b.keys("d/")), 0)
+		equal(t, "sessions that are never due", len(b.keys("d/\x7f\xff")), 1)
 		visit(true, lasting(0))
 		b.connect("a", persistent).send(&wire.Disconnect{Properties: none.AddInt(wire.SessionExpiry, 0)})
 		b.expectNoKeys()

@@ -25,13 +25,7 @@ func (c *connection) subscribe(f wire.Frame) error {
 	if err != nil {
 		return err
 	}
-	ack := wire.Suback{PacketID: p.PacketID, Codes: make([]wire.Code, len(wishes))}
-	for i, o := range outcomes {
-		if ack.Codes[i] = wire.Code(wishes[i].QoS); o.Err != nil {
-			ack.Codes[i], _ = explain(o.Err)
-		}
-	}
-	if err := c.writeWithin(&ack); err != nil {
+	if err := c.writeWithin(c.suback(p.PacketID, wishes, outcomes)); err != nil {
 		return err
 	}
 	s.Resume()
@@ -41,6 +35,22 @@ func (c *connection) subscribe(f wire.Frame) error {
 		}
 	}
 	return nil
+}
+
+// suback returns the answer to SUBSCRIBE. Its reason string explains the last refusal.
+func (c *connection) suback(id uint16, wishes []session.Subscription, outcomes []session.Outcome) *wire.Suback {
+	ack, reason := &wire.Suback{PacketID: id, Codes: make([]wire.Code, len(wishes))}, ""
+	for i, o := range outcomes {
+		if ack.Codes[i] = wire.Code(wishes[i].QoS); o.Err != nil {
+			ack.Codes[i], reason = explain(o.Err)
+		}
+	}
+	if reason != "" && c.explainAcks {
+		if ack.Properties = c.reasonString(reason); len(ack.Append(nil, c.decoder.Version)) > c.packetMax {
+			ack.Properties = nil
+		}
+	}
+	return ack
 }
 
 func (c *connection) unsubscribe(f wire.Frame) error {

@@ -36,7 +36,7 @@ var appenders = sync.Pool{New: func() any {
 }}
 
 // append commits a transaction together with the new messages among the packets. The error is
-// ErrTooLarge if they do not fit into it.
+// ErrTooLarge if they do not fit into it, and ErrRetained if too many of them are retained.
 func (v *View) append(namespace string, packets []Incoming, txn logstore.Txn) error {
 	a := appenders.Get().(*appender)
 	defer appenders.Put(a)
@@ -150,6 +150,9 @@ func (a *appender) batch(sh logstore.Shard) *record.Builder {
 
 // build adds the operations that store the batches and the retained messages.
 func (a *appender) build() error {
+	if err := a.checkRetained(); err != nil {
+		return err
+	}
 	for sh, b := range a.batches {
 		batch, err := b.Build()
 		if err != nil {

@@ -42,6 +42,9 @@ func (v *View) Connect(r Request) (s *Session, present bool, err error) {
 	if err := v.store.Available(); err != nil {
 		return nil, false, err
 	}
+	if err := s.checkSessions(); err != nil {
+		return nil, false, err
+	}
 	v.enter(s)
 	for err = logstore.ErrConflict; errors.Is(err, logstore.ErrConflict); {
 		present, err = s.claim(r.CleanStart, will)
@@ -128,6 +131,7 @@ func (s *Session) claim(cleanStart bool, will logstore.Op) (present bool, err er
 	}
 	if old != nil {
 		txn.If[0], txn.Do = old.unchanged(), append(txn.Do, logstore.Remove(s.id.dueKey(old.due)))
+		txn.Do = append(txn.Do, old.unfold()...)
 	}
 	return old != nil, v.commit(txn)
 }

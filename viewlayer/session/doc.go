@@ -26,13 +26,15 @@
 //	m/s/<id>0i                       identifiers of QoS 2 publishes that are not released yet
 //	m/s/<id>0c<shard><offset><group> a claim on a message of a shared subscription
 //	m/o/<process>0<id>               the sessions by owner; a value asks the owner to let go
-//	m/d/<time><id>                   the offline sessions by due time
+//	m/d/<time><id>                   all offline sessions, by due time
 //	m/f/<group><client id>           the subscriptions by filter; the share name may be empty
 //	m/g/<group>                      a shared subscription: a stamp that each new member replaces
 //	m/g/<group>p                     its cursors
 //	m/g/<group>r<shard><offset>      a message that a member left unacknowledged
 //	m/r/<namespace><topic>           a retained message; empty if the message is large
 //	m/l/<namespace><topic>           the shard that holds a large retained message
+//
+// While a session is offline, its header holds the keys f, p and i as far as they fit (fold.go).
 //
 // Start with publish.go (into the log), feed.go and deliver.go (out of it), then connect.go and
 // offline.go (the life of a session).

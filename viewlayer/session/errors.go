@@ -23,6 +23,9 @@ var (
 	ErrReserved  = errors.New("clients cannot publish to $SYS or $share")
 	ErrFilter    = fmt.Errorf("a filter has 1 to %d bytes and at most %d levels; "+
 		"a wildcard is a whole level, and # the last one", NameMax, LevelsMax)
+	ErrDenied         = errors.New("nobody may subscribe to this filter (mqtt.denied_filters)")
+	ErrSessions       = errors.New("the broker has too many sessions (mqtt.sessions_max)")
+	ErrRetained       = errors.New("the broker has too many retained messages (mqtt.retained_max)")
 	ErrSubscriptions  = errors.New("the session has too many subscriptions")
 	ErrNoSubscription = errors.New("the session has no such subscription")
 	ErrTooLarge       = errors.New("the message is too large to store for all queues that are bound to it")

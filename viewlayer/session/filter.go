@@ -32,6 +32,12 @@ func parseFilter(s string) (filter, error) {
 	return f, nil
 }
 
+// IsPlainFilter reports whether s is a valid filter, and not that of a shared subscription.
+func IsPlainFilter(s string) bool {
+	f, err := parseFilter(s)
+	return err == nil && f.share == ""
+}
+
 func (f filter) group(namespace string) groupID {
 	return groupID(scoped(namespace, f.pattern+"\x00"+f.share+"\x00"))
 }

@@ -33,11 +33,20 @@ func scoped(namespace, name string) string {
 	return string([]byte{byte(len(namespace))}) + namespace + name
 }
 
+func unscoped(s string) (namespace, name string) { return s[1 : 1+int(s[0])], s[1+int(s[0]):] }
+
 // sessionID is a client identifier with its namespace.
 type sessionID string
 
-func (id sessionID) namespace() string { return string(id[1 : 1+int(id[0])]) }
-func (id sessionID) client() string    { return string(id[1+int(id[0]):]) }
+func (id sessionID) namespace() string {
+	namespace, _ := unscoped(string(id))
+	return namespace
+}
+
+func (id sessionID) client() string {
+	_, client := unscoped(string(id))
+	return client
+}
 
 // key returns the key of a part of the session. The header's part is empty.
 func (id sessionID) key(part string) string { return sessionPrefix + string(id) + "\x00" + part }

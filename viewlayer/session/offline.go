@@ -24,6 +24,7 @@ type header struct {
 	expiry, willDelay uint32 // seconds
 	hasWill           bool
 	left, due         int64 // Unix ms: when the client left, and when advance has work
+	folded            []foldedKey
 }
 
 func (h *header) fields(c *codec) {
@@ -34,6 +35,9 @@ func (h *header) fields(c *codec) {
 	flag(c, &h.hasWill)
 	number(c, &h.left)
 	number(c, &h.due)
+	if !c.reading || len(c.b) > 0 { // older headers end here
+		list(c, &h.folded, func(c *codec, k *foldedKey) { k.fields(c) })
+	}
 }
 
 func (h *header) after(seconds uint32) int64 {
@@ -107,7 +111,7 @@ func (v *View) advance(s *stored, discard bool) error {
 	willDue := h.hasWill && (end || h.after(h.willDelay) <= now)
 	h.hasWill, h.due = h.hasWill && !willDue, h.after(h.expiry)
 
-	ops, groups := v.cleanupOps(s.id, end)
+	ops, groups := v.cleanupOps(s, end)
 	ops = append(ops, logstore.Remove(s.id.dueKey(s.due)))
 	if h.hasWill {
 		h.due = min(h.due, h.after(h.willDelay))
@@ -115,10 +119,8 @@ func (v *View) advance(s *stored, discard bool) error {
 		ops = append(ops, logstore.Remove(s.id.key(willPart)))
 	}
 	if !end {
-		ops = append(ops, logstore.Put(s.id.key(""), encode(&h)))
-	}
-	if !end && h.due != never {
-		ops = append(ops, logstore.Put(s.id.dueKey(h.due), nil))
+		ops = append(ops, v.fold(s.id, &h)...)
+		ops = append(ops, logstore.Put(s.id.key(""), encode(&h)), logstore.Put(s.id.dueKey(h.due), nil))
 	}
 	txn := logstore.Txn{If: []logstore.Condition{s.unchanged()}, Do: ops, Wait: logstore.Relaxed}
 	if discard {
@@ -140,8 +142,8 @@ func (v *View) advance(s *stored, discard bool) error {
 
 // cleanupOps returns the operations that give a session's claims back to their groups and, if end
 // is set, remove all its keys. It also returns the groups concerned.
-func (v *View) cleanupOps(id sessionID, end bool) (ops []logstore.Op, groups map[groupID]bool) {
-	groups = map[groupID]bool{}
+func (v *View) cleanupOps(s *stored, end bool) (ops []logstore.Op, groups map[groupID]bool) {
+	id, groups := s.id, map[groupID]bool{}
 	for claim := range v.under(id.key(claimPart)) {
 		g := groupID(claim[locationBytes:])
 		groups[g] = true
@@ -151,7 +153,7 @@ func (v *View) cleanupOps(id sessionID, end bool) (ops []logstore.Op, groups map
 	if !end {
 		return ops, groups
 	}
-	for part := range v.under(id.key("")) {
+	for _, part := range v.parts(s) {
 		ops = append(ops, logstore.Remove(id.key(part)))
 		if name, ok := strings.CutPrefix(part, filterPart); ok {
 			f, _ := parseFilter(name) // it was checked before it was stored
@@ -173,6 +175,11 @@ func (v *View) commitWithWill(id sessionID, txn logstore.Txn) error {
 		return err
 	}
 	err = v.append(id.namespace(), []Incoming{{Message: will.MQTT}}, txn)
+	if errors.Is(err, ErrRetained) {
+		v.opts.Logf("the will of client %q is not retained: %v", id.client(), err)
+		will.Retain = false
+		err = v.append(id.namespace(), []Incoming{{Message: will.MQTT}}, txn)
+	}
 	if errors.Is(err, ErrTooLarge) {
 		v.opts.Logf("the will of client %q is dropped: %v", id.client(), err)
 		return v.commit(txn)

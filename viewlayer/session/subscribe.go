@@ -30,7 +30,7 @@ type Subscription struct {
 
 // Outcome is the answer to one Subscription.
 type Outcome struct {
-	Err      error // nil, ErrFilter or ErrSubscriptions
+	Err      error // nil, ErrFilter, ErrDenied or ErrSubscriptions
 	Retained bool  // the retained messages are due
 }
 
@@ -100,7 +100,11 @@ func (s *Session) admit(wish Subscription) (*subscription, error) {
 	if full && s.subscriptions[wish.Filter] == nil {
 		return nil, ErrSubscriptions
 	}
-	return newSubscription(wish)
+	sub, err := newSubscription(wish)
+	if err == nil && slices.Contains(s.v.opts.DeniedFilters, sub.pattern) {
+		return nil, ErrDenied
+	}
+	return sub, err
 }
 
 func (s *Session) putOps(sub *subscription) []logstore.Op {

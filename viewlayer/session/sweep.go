@@ -48,11 +48,13 @@ func (v *View) inParallel(n int, do func(i int)) {
 }
 
 // Sweep takes the sessions of dead processes offline, publishes the wills that are due and deletes
-// expired sessions. It returns when to call it again. Several nodes may sweep at once.
+// expired sessions and retained messages. It returns when to call it again. Several nodes may sweep
+// at once.
 func (v *View) Sweep() (next time.Duration, err error) {
 	ids := append(v.orphans(), v.dueSessions()...)
 	errs := make([]error, len(ids))
 	v.inParallel(len(ids), func(i int) { errs[i] = v.sweepSession(ids[i]) })
+	errs = append(errs, v.sweepRetained())
 	if now := v.now(); now-v.groupsSwept.Load() >= sweepGroupsEvery.Milliseconds() {
 		v.groupsSwept.Store(now)
 		errs = append(errs, v.dropEmptyGroups())

@@ -1,12 +1,6 @@
 package session
 
-import (
-	"strings"
-	"sync"
-	"time"
-
-	"github.com/polylog-broker/polylog/viewlayer/message"
-)
+import "github.com/polylog-broker/polylog/viewlayer/message"
 
 // Announce sends messages that are not in the log, such as those of $SYS, with QoS 0 as far as the
 // client has room. If filter is not empty, they go to that subscription only, as its retained
@@ -58,35 +52,4 @@ func (v *View) HasSystemSubscribers() bool {
 		}
 	}
 	return false
-}
-
-// censusEvery bounds how often clients can make the view walk its keys.
-const censusEvery = 5 * time.Second
-
-type census struct {
-	mu                 sync.Mutex
-	taken              time.Time
-	sessions, retained int
-}
-
-// Census returns the recent numbers of sessions and retained messages of the whole cluster.
-func (v *View) Census() (sessions, retained int) {
-	c := &v.census
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if now := v.opts.Now(); now.Sub(c.taken) >= censusEvery {
-		c.taken, c.sessions, c.retained = now, 0, 0
-		header := pastText
-		v.store.Scan(sessionPrefix, func(key string, _ []byte) bool {
-			if !strings.HasPrefix(key, header) {
-				header, c.sessions = key, c.sessions+1
-			}
-			return true
-		})
-		v.store.Scan(retainedPrefix, func(string, []byte) bool {
-			c.retained++
-			return true
-		})
-	}
-	return c.sessions, c.retained
 }

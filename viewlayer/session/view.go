@@ -20,6 +20,8 @@ type Options struct {
 	Topics *topic.Catalog
 	Router *exchange.Router
 	Limits Limits
+	// DeniedFilters are refused in new subscriptions, also shared ones. They are compared as text.
+	DeniedFilters []string
 
 	// Node and Epoch name this process in its cluster, and Dead tells whether another's epoch has
 	// ended. A node that is alone leaves Epoch and Dead zero.
@@ -34,7 +36,7 @@ type Options struct {
 	Logf  func(format string, args ...any)
 }
 
-// Limits bound what a session may hold. Zero stands for the default.
+// Limits bound what sessions may hold. Zero stands for the default.
 type Limits struct {
 	InFlight      int // unacknowledged messages to a client; default 256
 	Subscriptions int // default 10,000
@@ -42,6 +44,8 @@ type Limits struct {
 	// messages. Default 100,000.
 	QoS0Backlog int
 	Partitions  int // of a topic that a publish creates; default 1
+	Sessions    int // of the cluster, from which no persistent one is added; default 2,000,000
+	Retained    int // retained messages of the cluster; default 1,000,000
 }
 
 // View is the MQTT sessions of one node. Its methods may be called from any goroutine.
@@ -67,10 +71,10 @@ type View struct {
 	unsaved  sessionSet // those with progress to save
 	unclosed []*Session // those whose disconnection the log could not take
 
-	pages       cache[*page]
-	summaries   cache[summary]
-	census      census
-	groupsSwept atomic.Int64 // Unix ms
+	pages        cache[*page]
+	summaries    cache[summary]
+	retainedPass retainedPass
+	groupsSwept  atomic.Int64 // Unix ms
 
 	published, delivered, dropped, expired, overtaken, recordsRead, subscriptions atomic.Int64
 }
@@ -85,6 +89,7 @@ func Open(o Options) *View {
 	l := &o.Limits
 	l.InFlight, l.Subscriptions = cmp.Or(l.InFlight, 256), cmp.Or(l.Subscriptions, 10_000)
 	l.QoS0Backlog, l.Partitions = cmp.Or(l.QoS0Backlog, 100_000), cmp.Or(l.Partitions, 1)
+	l.Sessions, l.Retained = cmp.Or(l.Sessions, 2_000_000), cmp.Or(l.Retained, 1_000_000)
 	v := &View{
 		opts: o, store: o.Topics.Store(), topics: o.Topics,
 		process: fmt.Sprintf("%s %d %s", o.NewID(), o.Epoch, o.Node),
@@ -148,6 +153,8 @@ func (v *View) sessions() []*Session {
 
 // Figures are what the view has now, and what it has done since it was opened.
 type Figures struct {
+	Sessions      int64 // of the whole cluster, also those that are offline
+	Retained      int64 // messages of the whole cluster
 	Connected     int64 // sessions
 	Subscriptions int64 // of those sessions
 	Published     int64 // messages stored
@@ -160,9 +167,11 @@ type Figures struct {
 
 // Figures returns the view's figures.
 func (v *View) Figures() Figures {
+	sessions, retained := v.sessionCount(), v.retainedCount()
 	v.mu.RLock()
 	defer v.mu.RUnlock()
 	return Figures{
+		Sessions: int64(sessions), Retained: int64(retained),
 		Connected: int64(len(v.online)), Subscriptions: v.subscriptions.Load(),
 		Published: v.published.Load(), Delivered: v.delivered.Load(), Dropped: v.dropped.Load(),
 		Expired: v.expired.Load(), Overtaken: v.overtaken.Load(), RecordsRead: v.recordsRead.Load(),

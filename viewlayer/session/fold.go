@@ -1,0 +1,60 @@
+package session
+
+import (
+	"strings"
+
+	"github.com/polylog-broker/polylog/logstore"
+)
+
+// A key costs the store over 100 bytes of memory, several times what a subscription has to say. So
+// an offline session's small keys are folded into its header, and unfolded when a client connects.
+
+// foldedMax bounds the bytes folded into a header, which transactions repeat as their condition.
+const foldedMax = 1 << 10
+
+// foldedKey is a key of an offline session that is stored in the header.
+type foldedKey struct{ part, value string }
+
+func (k *foldedKey) fields(c *codec) {
+	text(c, &k.part)
+	text(c, &k.value)
+}
+
+// fold copies the keys that only an owner reads into h, as far as they fit, and returns the
+// operations that remove them.
+func (v *View) fold(id sessionID, h *header) (ops []logstore.Op) {
+	if len(h.folded) > 0 {
+		return nil
+	}
+	room := foldedMax
+	for part, value := range v.under(id.key("")) {
+		if part != progressPart && part != incomingPart && !strings.HasPrefix(part, filterPart) {
+			continue
+		}
+		if room -= len(part) + len(value); room < 0 {
+			break
+		}
+		h.folded = append(h.folded, foldedKey{part, string(value)})
+		ops = append(ops, logstore.Remove(id.key(part)))
+	}
+	return ops
+}
+
+// unfold returns the operations that restore the folded keys.
+func (s *stored) unfold() (ops []logstore.Op) {
+	for _, k := range s.folded {
+		ops = append(ops, logstore.Put(s.id.key(k.part), []byte(k.value)))
+	}
+	return ops
+}
+
+// parts returns the names of all keys of a session, folded or not.
+func (v *View) parts(s *stored) (parts []string) {
+	for _, k := range s.folded {
+		parts = append(parts, k.part)
+	}
+	for part := range v.under(s.id.key("")) {
+		parts = append(parts, part)
+	}
+	return parts
+}
