@@ -33,7 +33,7 @@ var importRules = []importRule{
 	{"e2e", []string{"."}},
 	{"gateway", []string{"protocols", "viewlayer", "cluster", "logstore"}},
 	{"protocols", []string{"viewlayer", "logstore"}},
-	{"protocols/stream", []string{"logstore/seed"}},
+	{"protocols/stream", []string{"logstore/budget", "logstore/seed"}},
 	{"protocols/amqp", []string{"protocols/stream", "viewlayer", "logstore"}},
 	{"protocols/kafka", []string{"protocols/stream", "viewlayer", "logstore"}},
 	{"protocols/mqtt", []string{"protocols/stream", "viewlayer", "logstore"}},
@@ -45,11 +45,12 @@ var importRules = []importRule{
 	{"viewlayer/group", []string{"viewlayer/message", "viewlayer/topic", "viewlayer/exchange", "logstore"}},
 	{"viewlayer/session", []string{"viewlayer/message", "viewlayer/topic", "viewlayer/exchange", "logstore"}},
 	{"cluster", []string{"logstore"}},
-	{"logstore", []string{"logstore/segment", "logstore/record", "logstore/vfs", "logstore/seed"}},
+	{"logstore", []string{"logstore/budget", "logstore/segment", "logstore/record", "logstore/vfs", "logstore/seed"}},
 	{"logstore/logbench", []string{"logstore"}},
 	{"logstore/segment", []string{"logstore/record", "logstore/vfs", "logstore/seed"}},
-	{"logstore/record", []string{"logstore/seed"}},
+	{"logstore/record", []string{"logstore/budget", "logstore/seed"}},
 	{"logstore/vfs", []string{"logstore/seed"}},
+	{"logstore/budget", []string{"logstore/seed"}},
 	{"logstore/seed", nil},
 }
 

@@ -23,6 +23,16 @@ type located struct {
 	from, to int
 }
 
+// locatedSize is about the memory of one located.
+const locatedSize = 64
+
+func locatedBytes(items []located) (n int) {
+	for i := range items {
+		n += int(items[i].Size)
+	}
+	return n
+}
+
 // step is the part of a read that lies in one segment file.
 type step struct {
 	name   string // of the file; empty: nothing left to read

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
@@ -61,6 +62,8 @@ type Options struct {
 	Repair bool
 	// Sequencer makes the order outside this store, and several stores equal. Default: the store's own log is the order.
 	Sequencer Sequencer
+	// Memory is the budget that the users of the store share. Default: there is no limit.
+	Memory *budget.Budget
 	// Logf is told what an operator may want to know. Default: nobody is.
 	Logf func(format string, args ...any)
 
@@ -79,6 +82,9 @@ const (
 	maxSegmentBytes = 1 << 30
 	maxSyncInterval = time.Minute
 )
+
+// Memory returns Options.Memory.
+func (s *Store) Memory() *budget.Budget { return s.opts.Memory }
 
 func (o Options) withDefaults() (Options, error) {
 	if o.Dir == "" {

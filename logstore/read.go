@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"sync"
 
+	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/logstore/segment"
 )
@@ -22,6 +23,9 @@ type Chunk struct {
 // Buffer is memory that Read uses again from call to call. The zero value is ready. It belongs to one goroutine, and what
 // Read returned is valid until it is passed to Read again.
 type Buffer struct {
+	// Memory, if set, must admit what Read loads. Read returns budget.ErrShort if it admits nothing.
+	Memory *budget.Reservation
+
 	bytes   []byte
 	batches []record.Batch
 	items   []located
@@ -34,7 +38,7 @@ type Buffer struct {
 }
 
 // Size returns how many bytes of memory the buffer and what Read last returned hold, spare room included.
-func (b *Buffer) Size() int { return b.held }
+func (b *Buffer) Size() int { return b.held + b.scratch.Size() }
 
 // readAhead sees when a file is read from front to back in large pieces, and has the next piece fetched while the last one is looked at: the
 // system's own read-ahead is shorter than a piece.
@@ -69,6 +73,17 @@ const gapsMax = 256 << 10
 // sparseRuns has memory for runs that are mostly gaps. A reader keeps only its own batches of them.
 var sparseRuns = sync.Pool{New: func() any { return new([2 * gapsMax]byte) }}
 
+// reset prepares the buffer for a read of about max bytes.
+func (b *Buffer) reset(max int) {
+	clear(b.batches) // they may point into memory that is dropped
+	b.bytes, b.batches = b.bytes[:0], b.batches[:0]
+	if cap(b.bytes) > 4*max && cap(b.bytes) > keptBytes {
+		b.bytes = nil // one large batch does not make every reader keep its size
+	}
+	b.held = cap(b.bytes)
+	b.scratch.Memory = b.Memory
+}
+
 // take returns n bytes that stay untouched until the next Read.
 func (b *Buffer) take(n int) []byte {
 	if cap(b.bytes)-len(b.bytes) < n {
@@ -90,21 +105,23 @@ func (s *Store) Read(sh Shard, from int64, max int, buf *Buffer) (Chunk, error) 
 	if buf == nil {
 		buf = &Buffer{}
 	}
-	buf.bytes, buf.batches = buf.bytes[:0], buf.batches[:0]
-	if cap(buf.bytes) > 4*max && cap(buf.bytes) > keptBytes {
-		buf.bytes = nil // one large batch does not make every reader keep its size
-	}
-	buf.held = cap(buf.bytes)
+	buf.reset(max)
 	c := Chunk{Next: from}
 	got, strict := 0, true
 	for got == 0 || got < max {
-		files := s.filesVersion()
+		files, loaded := s.filesVersion(), len(buf.batches)
 		st, err := s.locate(sh, c.Next, max-got, strict, buf)
 		if err == nil && st.name != "" {
 			err = s.load(&st, buf, &got, max)
 		}
 		if errors.Is(err, fs.ErrNotExist) && files != s.filesVersion() {
 			continue // by cleaning, between finding it and opening it
+		}
+		if errors.Is(err, budget.ErrShort) {
+			// The batches of a step that was cut short lie beyond c.Next.
+			if buf.batches = buf.batches[:loaded]; loaded == 0 {
+				return Chunk{Next: c.Next}, err
+			}
 		}
 		if err != nil {
 			if got > 0 {
@@ -136,20 +153,32 @@ func (s *Store) filesVersion() uint64 {
 
 // load reads the located batches that fit into max, verifies them and takes the deleted records out. It sets st.end to where it stopped.
 func (s *Store) load(st *step, buf *Buffer, got *int, max int) error {
+	size := locatedBytes(buf.items)
+	if *got > 0 && *got+size > max {
+		size = 0 // a single batch, which is left to the next Read
+	}
+	if err := buf.Memory.Admit(size); err != nil {
+		return err
+	}
 	f, err := s.files.acquire(st.name)
 	if err != nil {
 		return err
 	}
 	defer s.files.release(f)
-	for i := 0; i < len(buf.items); {
+	return s.loadFrom(f, st, buf.items, buf, got, max)
+}
+
+// loadFrom is load for batches of a file that is open.
+func (s *Store) loadFrom(f *cachedFile, st *step, items []located, buf *Buffer, got *int, max int) error {
+	for i := 0; i < len(items); {
 		j, total, gaps := i, 0, int64(0)
-		for ; j < len(buf.items); j++ {
-			it := &buf.items[j]
+		for ; j < len(items); j++ {
+			it := &items[j]
 			if *got+total > 0 && *got+total+int(it.Size) > max {
 				break
 			}
 			if j > i {
-				before := &buf.items[j-1]
+				before := &items[j-1]
 				gap := int64(it.Pos) - int64(before.Pos) - int64(before.Size)
 				if gaps += gap; gap < 0 || gap > gapBytes || gaps > gapsMax {
 					break
@@ -158,10 +187,10 @@ func (s *Store) load(st *step, buf *Buffer, got *int, max int) error {
 			total += int(it.Size)
 		}
 		if j == i {
-			st.end = buf.items[i].Base
+			st.end = items[i].Base
 			return nil
 		}
-		if err := s.loadRun(f, st.sealed, buf.items[i:j], total, buf); err != nil {
+		if err := s.loadRun(f, st.sealed, items[i:j], total, buf); err != nil {
 			return err
 		}
 		*got += total
@@ -214,6 +243,9 @@ func (s *Store) loadRun(f *cachedFile, sealed bool, items []located, size int, b
 				}
 				return at < len(runs) && runs[at].From <= o
 			}, &buf.scratch, nil)
+			if errors.Is(err, budget.ErrShort) {
+				return err
+			}
 			if err != nil {
 				return s.corruptRead(name, int64(it.Pos), err)
 			}

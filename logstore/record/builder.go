@@ -79,6 +79,9 @@ func (b *Builder) Len() int { return int(b.h.Count) }
 // Size returns the size in bytes that the batch would have now, uncompressed.
 func (b *Builder) Size() int { return len(b.buf) }
 
+// Cap returns the bytes of memory that the Builder keeps.
+func (b *Builder) Cap() int { return cap(b.buf) + cap(b.out) }
+
 // Append adds a record at the next offset. The timestamp is in milliseconds. A nil key or value is null. All bytes are copied.
 func (b *Builder) Append(ts int64, key, value []byte, headers []RecordHeader) {
 	if b.h.LastOffsetDelta == math.MaxInt32 {

@@ -19,9 +19,28 @@ func (b Batch) decompress(s *Scratch) ([]byte, error) {
 		s.buf = nil
 		defer func() { s.buf = keep }()
 	}
-	var out []byte
-	var err error
-	src, limit := b.Payload(), s.limit()
+	if s.Memory == nil {
+		return b.decompressUpTo(s, s.limit())
+	}
+	// The size is unknown beforehand, so the limit is raised in steps that Memory admits.
+	for limit := max(cap(s.buf), expansionStep*b.Len()+firstRead); ; limit *= expansionStep {
+		limit = min(limit, s.limit())
+		if err := s.Memory.Admit(limit); err != nil {
+			return nil, err
+		}
+		out, err := b.decompressUpTo(s, limit)
+		s.Memory.Return(limit - len(out))
+		if !errors.Is(err, ErrTooLarge) || limit == s.limit() {
+			return out, err
+		}
+	}
+}
+
+// expansionStep is more than most records expand by, so most batches are decompressed once.
+const expansionStep = 8
+
+func (b Batch) decompressUpTo(s *Scratch, limit int) (out []byte, err error) {
+	src := b.Payload()
 	switch b.Codec() {
 	case Gzip:
 		out, err = s.gunzip(src, limit)

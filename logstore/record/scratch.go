@@ -8,6 +8,8 @@ import (
 	"github.com/klauspost/compress/gzip"
 	"github.com/klauspost/compress/zstd"
 	"github.com/pierrec/lz4/v4"
+
+	"github.com/polylog-broker/polylog/logstore/budget"
 )
 
 // DefaultDecompressedLimit is how many bytes the records of a batch may have once decompressed: twice the largest batch, so that a batch
@@ -18,6 +20,8 @@ const DefaultDecompressedLimit = 2 * MaxBatchSize
 // one goroutine, and what an Iter returned from a compressed batch is valid until the Scratch is used for another.
 type Scratch struct {
 	Limit int // most bytes of one batch's records once decompressed; 0 is DefaultDecompressedLimit
+	// Memory, if set, must admit the decompressed records. Otherwise the error is budget.ErrShort.
+	Memory *budget.Reservation
 
 	buf        []byte // room for the records of one batch
 	kept       []byte // the records that Filter is about to compress
@@ -27,6 +31,9 @@ type Scratch struct {
 	zstd       *zstd.Decoder
 	compressor compressor
 }
+
+// Size returns the bytes of the buffers that the Scratch keeps.
+func (s *Scratch) Size() int { return cap(s.buf) + cap(s.kept) }
 
 func (s *Scratch) limit() int {
 	if s.Limit <= 0 {

@@ -5,6 +5,8 @@ import (
 	"net"
 	"sync"
 	"time"
+
+	"github.com/polylog-broker/polylog/logstore/budget"
 )
 
 const (
@@ -40,6 +42,9 @@ type Writer struct {
 	closing  bool
 	err      error // why nothing is written any more
 	written  int64
+
+	account   *budget.Account // of the buffers and the inserts; nil: they are not counted
+	flyingCap int             // capacity of the buffer that is being written
 }
 
 // NewWriter returns a writer whose limit, in bytes, is what Room and Await measure by, and starts its goroutine, which ends with Close. A peer that takes less than pieceBytes
@@ -59,6 +64,23 @@ func NewLazyWriter(conn net.Conn, limit int, patience time.Duration, drained fun
 	w.work.L, w.room.L = &w.mu, &w.mu
 	w.lazy, w.resting = true, true
 	return w
+}
+
+// Charge makes the writer count its memory in an account, and offer less Room while memory is
+// tight. It is called before the first write.
+func (w *Writer) Charge(a *budget.Account) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.account = a
+}
+
+// count updates the account. The lock is held.
+func (w *Writer) count() {
+	held := w.flyingCap
+	if w.buf != nil && len(*w.buf) > 0 {
+		held += cap(*w.buf)
+	}
+	w.account.Set(held)
 }
 
 // start starts the goroutine of a writer that has none.
@@ -84,6 +106,7 @@ func (w *Writer) End(b []byte) {
 		b = b[:len(*w.buf)]
 	}
 	*w.buf = b
+	w.count()
 	wake := len(b) > 0 && w.flying == 0
 	if wake {
 		w.start()
@@ -108,6 +131,7 @@ type insert struct {
 func (w *Writer) EndWith(b, constant []byte) {
 	if w.err == nil && !w.closing {
 		w.inserts, w.inserted = append(w.inserts, insert{len(b), constant}), w.inserted+len(constant)
+		w.account.Pin(constant)
 	}
 	w.End(b)
 }
@@ -136,7 +160,7 @@ func (w *Writer) Waiting() int {
 func (w *Writer) Room() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	left := w.limit - w.waiting()
+	left := w.account.Window(w.limit) - w.waiting()
 	if left <= 0 || w.err != nil {
 		w.wanted = true
 		return 0
@@ -216,21 +240,26 @@ func (w *Writer) run() {
 		}
 		out, inserts, from := w.buf, w.inserts, 0
 		w.buf, w.flying, w.inserts, w.inserted = nil, w.waiting(), nil, 0
-		for _, in := range inserts {
+		w.flyingCap = cap(*out)
+		for i, in := range inserts {
 			w.flush((*out)[from:in.at])
 			w.flush(in.bytes)
-			from = in.at
+			w.account.Unpin(in.bytes)
+			from, inserts[i] = in.at, insert{}
 		}
 		w.flush((*out)[from:])
-		if cap(*out) <= keepBytes {
+		w.flyingCap = 0
+		w.count()
+		if cap(*out) <= w.account.Window(keepBytes) {
 			*out = (*out)[:0]
 			bufferPool.Put(out)
 		}
 	}
-	if w.buf != nil {
-		*w.buf = (*w.buf)[:0]
+	for _, in := range w.inserts {
+		w.account.Unpin(in.bytes)
 	}
-	w.flying, w.inserts, w.inserted = 0, nil, 0
+	w.buf, w.flying, w.inserts, w.inserted = nil, 0, nil, 0
+	w.count()
 	w.mu.Unlock()
 	w.room.Broadcast()
 	close(w.done)
@@ -241,7 +270,9 @@ func (w *Writer) flush(b []byte) {
 	for len(b) > 0 && w.err == nil {
 		n := min(len(b), pieceBytes)
 		w.mu.Unlock()
+		w.account.BeginIO()
 		err := w.deadline.write(b[:n])
+		w.account.EndIO(n)
 		if err != nil {
 			w.conn.Close()
 		}
