@@ -113,15 +113,6 @@ func (s *Store) Get(key string) ([]byte, bool) {
 	return s.st.kv.get(key)
 }
 
-// Scan calls f for each key that begins with prefix, in the order of the keys, until f returns false. It sees the map as it is when Scan is
-// called, whatever f does. Values must not be changed.
-func (s *Store) Scan(prefix string, f func(key string, value []byte) bool) {
-	s.mu.Lock() // copying the tree marks its nodes as shared
-	view := s.st.kv.snapshot()
-	s.mu.Unlock()
-	view.scan(prefix, f)
-}
-
 // Bounds returns the shard's lowest live offset and the offset behind its last readable record; they are equal when there is nothing to
 // read. Under SyncAlways a record is readable once it is on the disk.
 func (s *Store) Bounds(sh Shard) (first, next int64, err error) {
