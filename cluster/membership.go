@@ -169,6 +169,7 @@ func (n *Node) startMembership(epoch uint64) error {
 	n.view.begin(epoch)
 	n.tasks.Go(n.watch)
 	n.tasks.Go(n.follow)
+	n.tasks.Go(n.resendAfterElections)
 	n.tasks.Go(func() {
 		n.tick()
 		sub.Unsubscribe() //nolint:errcheck // the connection may be gone

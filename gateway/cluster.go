@@ -157,7 +157,7 @@ func (g *Gateway) published(a net.Addr) string {
 // brokers are the live nodes as Kafka clients know them. A node that serves no Kafka is none.
 func (g *Gateway) brokers(net.Conn) []kafka.Broker {
 	var bs []kafka.Broker
-	for _, m := range g.node.Live() {
+	for _, m := range g.kafkaMembers() {
 		if a := m.Serves["kafka"]; a != "" {
 			host, port := split(a)
 			bs = append(bs, kafka.Broker{ID: m.ID, Host: host, Port: port})

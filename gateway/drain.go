@@ -23,6 +23,9 @@ func (g *Gateway) drain(ctx context.Context, failed bool) error {
 	began := g.now()
 	g.accepting.Store(false)
 	g.forgetAddresses()
+	if !failed {
+		g.handOver(ctx)
+	}
 	for _, l := range g.listeners {
 		l.stop()
 	}
@@ -83,8 +86,12 @@ func (g *Gateway) Close() error {
 	switch {
 	case g.node != nil:
 		if orderly {
+			stopping := g.opened.Load() && !g.isOver() // A node that begins anew keeps its server.
 			if err := g.node.Leave(ctx); err != nil {
 				g.log.Warn("the other nodes were not told of the end and will notice it by the silence", zap.Error(err))
+			}
+			if stopping {
+				g.node.StepDown(ctx)
 			}
 		}
 		if err = g.node.Close(); err != nil {

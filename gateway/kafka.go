@@ -27,6 +27,7 @@ func (g *Gateway) newKafka() *kafka.Server {
 	o.ClusterID, o.Advertise, o.Now, o.Logf = g.views.cluster, advertise(g.plan.advertise), g.now, printer(g.log, "kafka")
 	if g.node != nil {
 		o.NodeID, o.Brokers = g.brokerID(), g.brokers
+		o.LeaderEpoch = func() int32 { return int32(g.node.Generation()) }
 	}
 	return kafka.New(o)
 }

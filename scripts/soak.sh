@@ -36,7 +36,7 @@ share=$((total / $#))
 
 part() {
 	case $1 in
-	chaos) go test -count=1 -timeout 30m -run 'Chaos|Histories' ./e2e ;;
+	chaos) go test -count=1 -timeout 30m -run 'Chaos|HoldsUpNoClient|Histories' ./e2e ;;
 	kills) go test -count=1 -timeout 30m -run 'Kill|Hostile' ./e2e ;;
 	scale) go test -count=1 -timeout 60m -run MQTTScales ./e2e ;;
 	nodes) E2E_NODES=3 go test -count=1 -timeout 30m -skip "$own_nodes" ./e2e ;;

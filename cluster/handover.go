@@ -1,0 +1,117 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
+
+	"github.com/polylog-broker/polylog/logstore"
+)
+
+// stoppingPrefix and a node's name is the key that names the last epoch in which the node began a
+// clean shutdown.
+const stoppingPrefix = "cluster/stopping/"
+
+// stepDownLimit is how long a stopping node waits for the election of the stream's next leader.
+const stepDownLimit = time.Second
+
+// stoppingMark is the value under stoppingPrefix. It names the stream, in which epochs are unique.
+func (n *Node) stoppingMark(epoch uint64) string { return fmt.Sprint(n.s.identity, " ", epoch) }
+
+// isStopping reports whether the member has called Withdraw in its current epoch.
+func (n *Node) isStopping(m Member) bool {
+	mark, ok := n.store.Get(stoppingPrefix + m.Name)
+	return ok && string(mark) == n.stoppingMark(m.Epoch)
+}
+
+// allHandOver reports whether all members know stoppingPrefix and Generation, which came with the
+// first revision.
+func allHandOver(members []Member) bool {
+	return !slices.ContainsFunc(members, func(m Member) bool { return m.Serves[revisionEntry] == "" })
+}
+
+// Withdraw takes this node out of Serving on all nodes. The node stays a member, and can write until
+// Leave. Withdraw reports false if a member is too old to notice, and would send clients back.
+func (n *Node) Withdraw(ctx context.Context) (bool, error) {
+	if !allHandOver(n.Members()) {
+		return false, nil
+	}
+	mark := logstore.Put(stoppingPrefix+n.o.Node, []byte(n.stoppingMark(n.Epoch())))
+	_, err := n.store.Commit(ctx, logstore.Txn{Do: []logstore.Op{mark}})
+	return err == nil, err
+}
+
+// Serving returns the live members that are not shutting down, by their numbers.
+func (n *Node) Serving() []Member { return slices.DeleteFunc(n.Live(), n.isStopping) }
+
+// Generation returns a number that grows whenever Serving changes. It is equal on nodes that have
+// applied the same entries, and 0 while a member is too old to count it.
+//
+// Each epoch of each node counts once when it begins, and once more when the node stops serving.
+func (n *Node) Generation() (generation uint64) {
+	members := n.Members()
+	if !allHandOver(members) {
+		return 0
+	}
+	for _, m := range members {
+		generation += 2 * m.Epoch
+		if m.Live && !n.isStopping(m) {
+			generation--
+		}
+	}
+	n.store.Scan(writerPrefix, func(key string, value []byte) bool { // Removed nodes keep counting.
+		name := strings.TrimPrefix(key, writerPrefix)
+		w, err := parseWriter(value)
+		if err == nil && !slices.ContainsFunc(members, func(m Member) bool { return m.Name == name }) {
+			if w.live {
+				w.epoch-- // The node has just joined, and Members does not show it yet.
+			}
+			generation += 2 * w.epoch
+		}
+		return true
+	})
+	return generation
+}
+
+// electedSubject is where JetStream announces a new leader of the stream.
+func (o *Options) electedSubject() string {
+	return server.JSAdvisoryStreamLeaderElectedPre + "." + o.streamName()
+}
+
+// resendAfterElections resends the chunks in flight as soon as the stream has a new leader, until
+// the node closes. The old leader has dropped them, and the outbox's timer takes a second.
+func (n *Node) resendAfterElections() {
+	sub, err := n.p.b.nc.Subscribe(n.o.electedSubject(), func(*nats.Msg) {
+		n.order.out.resend()
+		n.order.out.wake()
+	})
+	if err != nil {
+		return // The connection is closed, so nothing can be resent either.
+	}
+	<-n.ctx.Done()
+	sub.Unsubscribe() //nolint:errcheck // the connection may be gone
+}
+
+// StepDown passes the lead of the stream to another server while the embedded one can still vote.
+// If that fails, the other servers elect a leader by themselves.
+func (n *Node) StepDown(ctx context.Context) {
+	srv, stream := n.p.b.srv, n.o.streamName()
+	if srv == nil || !srv.JetStreamIsStreamLeader(server.DEFAULT_GLOBAL_ACCOUNT, stream) || len(n.Serving()) == 0 {
+		return
+	}
+	elected, err := n.p.b.nc.SubscribeSync(n.o.electedSubject())
+	if err != nil {
+		return
+	}
+	defer elected.Unsubscribe() //nolint:errcheck // the connection may be gone
+	ctx, cancel := context.WithTimeout(ctx, stepDownLimit)
+	defer cancel()
+	if srv.JetStreamStepdownStream(server.DEFAULT_GLOBAL_ACCOUNT, stream) == nil {
+		elected.NextMsgWithContext(ctx) //nolint:errcheck // the node stops either way
+	}
+}

@@ -1,0 +1,42 @@
+package gateway
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/polylog-broker/polylog/cluster"
+)
+
+// handOverLimit bounds the move of Kafka's clients, for a client that keeps coming back and for a
+// cluster that has just lost its majority.
+const handOverLimit = 2 * time.Second
+
+// handOver gives this node's partitions and groups to the other nodes, and sends its Kafka clients
+// there. All listeners still serve meanwhile.
+func (g *Gateway) handOver(ctx context.Context) {
+	if g.node == nil || g.kafka == nil || g.store.Available() != nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, min(handOverLimit, g.plan.drain/2))
+	defer cancel()
+	withdrawn, err := g.node.Withdraw(ctx)
+	if err != nil {
+		g.log.Info("Kafka clients could not be sent to other nodes, and will look for them by themselves", zap.Error(err))
+	}
+	if withdrawn {
+		g.kafka.Redirect(ctx)
+	}
+}
+
+// kafkaMembers returns the nodes that Kafka clients are sent to, by their numbers. When all others
+// have gone, a stopping node names itself.
+func (g *Gateway) kafkaMembers() []cluster.Member {
+	members := slices.DeleteFunc(g.node.Serving(), func(m cluster.Member) bool { return m.Serves["kafka"] == "" })
+	if len(members) > 0 {
+		return members
+	}
+	return slices.DeleteFunc(g.node.Members(), func(m cluster.Member) bool { return m.Name != g.opts.Config.Node })
+}
