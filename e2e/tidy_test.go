@@ -44,6 +44,7 @@ var importRules = []importRule{
 	{"viewlayer/queue", []string{"viewlayer/message", "viewlayer/topic", "viewlayer/exchange", "logstore"}},
 	{"viewlayer/group", []string{"viewlayer/message", "viewlayer/topic", "viewlayer/exchange", "logstore"}},
 	{"viewlayer/session", []string{"viewlayer/message", "viewlayer/topic", "viewlayer/exchange", "logstore"}},
+	{"viewlayer/delay", []string{"viewlayer/message", "viewlayer/topic", "viewlayer/exchange", "logstore"}},
 	{"cluster", []string{"logstore"}},
 	{"logstore", []string{"logstore/budget", "logstore/segment", "logstore/record", "logstore/vfs", "logstore/seed"}},
 	{"logstore/logbench", []string{"logstore"}},

@@ -36,6 +36,7 @@ func (g *Gateway) maintain(ctx context.Context) (failed <-chan error) {
 		return min(next, sweepMax), err
 	})
 	g.loop(ctx, "expiry", g.expiry())
+	g.loop(ctx, "releasing delayed messages", g.ifLeading(g.releaseDelayed))
 	// Every node sweeps, because during an upgrade the leader may know nothing of bindings.
 	g.loop(ctx, "removing leftover bindings", func(ctx context.Context) (time.Duration, error) {
 		return bindingsStep, g.views.router.Sweep(ctx)

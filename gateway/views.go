@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/delay"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
@@ -23,6 +24,7 @@ type views struct {
 	router   *exchange.Router
 	groups   *group.Coordinator
 	sessions *session.View
+	delays   *delay.Scheduler
 	// producers are those of Kafka that may send a batch twice.
 	producers *group.Producers
 	wake      chan struct{} // has a value when the groups' timers are due earlier than they said
@@ -74,6 +76,7 @@ func (g *Gateway) openViews(ctx context.Context) (err error) {
 	if v.producers, err = group.NewProducers(p); err != nil {
 		return fmt.Errorf("producers: %w", err)
 	}
+	g.openDelays()
 	g.openSessions()
 	return nil
 }

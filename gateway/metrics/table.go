@@ -6,6 +6,7 @@ import (
 	"github.com/polylog-broker/polylog/protocols/amqp"
 	"github.com/polylog-broker/polylog/protocols/kafka"
 	"github.com/polylog-broker/polylog/protocols/mqtt"
+	"github.com/polylog-broker/polylog/viewlayer/delay"
 	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
@@ -27,6 +28,7 @@ type Snapshot struct {
 	Store     logstore.Stats
 	Queues    queue.Figures
 	Groups    group.Figures
+	Delays    delay.Figures
 	AMQP      *amqp.Figures
 	Kafka     *kafka.Figures
 	MQTT      *mqtt.Figures
@@ -194,6 +196,10 @@ var rows = append([]row{
 	counter("polylog_group_bookmarks_forgotten_total", "Committed offsets that were forgotten: of topics that are gone, and of groups that nobody used.",
 		func(s *Snapshot) int64 { return s.Groups.BookmarksForgotten }),
 	counter("polylog_queue_conflicts_total", "Takes that found the cursor moved by somebody else, and tried again.", func(s *Snapshot) int64 { return s.Queues.Conflicts }),
+
+	gauge("polylog_delayed_messages", "Messages that wait for their x-delay to pass, in the whole cluster.", func(s *Snapshot) int64 { return s.Delays.Waiting }),
+	counter("polylog_delayed_released_total", "Delayed messages that were due and had a queue.", func(s *Snapshot) int64 { return s.Delays.Released }),
+	counter("polylog_delayed_dropped_total", "Delayed messages that were due and had no queue.", func(s *Snapshot) int64 { return s.Delays.Dropped }),
 
 	ofAMQP(Gauge, "polylog_amqp_channels", "Open channels.", func(f *amqp.Figures) int64 { return f.Channels }),
 	ofAMQP(Gauge, "polylog_amqp_consumers", "Consumers.", func(f *amqp.Figures) int64 { return f.Consumers }),

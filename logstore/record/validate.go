@@ -5,7 +5,7 @@ type Limits struct {
 	Decompressed int  // most bytes of the records once decompressed; 0 is DefaultDecompressedLimit
 	Dense        bool // every offset from the base to the last has a record, and there is at least one: what a producer must send
 	// Each, if set, is called for every record. Validate returns its first error unchanged.
-	Each func(offset, timestamp int64, hasKey bool) error
+	Each func(offset, timestamp int64, r Record) error
 }
 
 // Validate walks every record. A batch that passes iterates without error under the same limit. The CRC is Parse's business.
@@ -36,7 +36,7 @@ func (b Batch) walk(s *Scratch, l Limits) error {
 		if l.Each == nil {
 			continue
 		}
-		if err := l.Each(it.Offset(), it.Timestamp(), it.Record().Key != nil); err != nil {
+		if err := l.Each(it.Offset(), it.Timestamp(), it.Record()); err != nil {
 			return err
 		}
 	}

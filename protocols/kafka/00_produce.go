@@ -31,6 +31,9 @@ type produced struct {
 	batch record.Batch
 	// duplicate is set when the batch is in the log already.
 	duplicate *group.Duplicate
+	// delayed says that the batch has delayed records. The operations in split then store it.
+	delayed bool
+	split   []logstore.Op
 }
 
 // appendBytes bounds the batches of one transaction, so that a request does not become one giant of the order. A larger batch is alone in its transaction.
@@ -156,7 +159,7 @@ func (c *call) checkProduce(req *kmsg.ProduceRequest, resp *kmsg.ProduceResponse
 				p.shard, perr = partition(t, rp.Partition)
 			}
 			if perr == nil {
-				p.batch, perr = c.server.checkBatch(rp.Records, c.version, t, now)
+				perr = c.server.checkBatch(&p, rp.Records, c.version, now)
 			}
 			if perr != nil {
 				p.fail(perr)
@@ -188,9 +191,13 @@ func (c *call) findWritable(rt *kmsg.ProduceRequestTopic) (*topic.Topic, error) 
 func (c *call) appendProduced(ctx context.Context, parts []produced) (seq uint64) {
 	sequenced := map[logstore.Shard]bool{}
 	for len(parts) > 0 {
+		if parts[0].delayed {
+			seq, parts = max(seq, c.appendDelayed(ctx, parts[:1])), parts[1:]
+			continue
+		}
 		n, size := 0, 0
 		clear(sequenced)
-		for n < len(parts) && (n == 0 || size+parts[n].batch.Len() <= appendBytes) {
+		for n < len(parts) && !parts[n].delayed && (n == 0 || size+parts[n].batch.Len() <= appendBytes) {
 			if parts[n].batch.ProducerID() >= 0 {
 				if sequenced[parts[n].shard] {
 					break // its sequence depends on the one before
@@ -277,7 +284,11 @@ func (c *call) addTo(ctx context.Context, txn *logstore.Txn, p *produced) bool {
 		txn.If = append(txn.If, d.Conditions...)
 		txn.Do = append(txn.Do, d.Ops...)
 	}
-	txn.Do = append(txn.Do, logstore.AppendBatch(p.shard, b))
+	if p.delayed {
+		txn.Do = append(txn.Do, p.split...)
+	} else {
+		txn.Do = append(txn.Do, logstore.AppendBatch(p.shard, b))
+	}
 	return true
 }
 
@@ -314,6 +325,9 @@ func isFinal(err error) bool {
 
 // placed fills in the answer for a batch that has its place.
 func (c *call) placed(p *produced, base int64) {
+	if p.delayed {
+		base = unknownOffset
+	}
 	b := p.batch
 	if b.ProducerID() >= 0 {
 		c.server.opts.Producers.Appended(p.shard, b.ProducerID(), b.ProducerEpoch(), b.BaseSequence(), base)

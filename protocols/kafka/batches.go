@@ -6,6 +6,7 @@ import (
 	"math"
 
 	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -26,68 +27,73 @@ const zstdSince = 7
 
 // checkBatch holds the records of a partition to what a producer may send: exactly one batch of format v2, whole, intact, no larger than the topic takes, a record at
 // every offset, and every record readable. Records are walked, and decompressed for that, since what is damaged here would be damage of the log later. The batch is
-// stamped with now if the topic has log append time.
-func (s *Server) checkBatch(raw []byte, version int16, t *topic.Topic, now int64) (record.Batch, error) {
-	var none record.Batch
+// stamped with now if the topic has log append time, and becomes p.batch.
+func (s *Server) checkBatch(p *produced, raw []byte, version int16, now int64) error {
+	t := p.topic
 	if len(raw) == 0 {
-		return none, batchErrorf(codeInvalidRecord, "there is no record batch")
+		return batchErrorf(codeInvalidRecord, "there is no record batch")
 	}
 	if most := t.MaxMessageBytes(s.opts.Defaults); int64(len(raw)) > most {
-		return none, batchErrorf(codeMessageTooLarge, "%d bytes of records; topic '%s' takes batches of at most %d (max.message.bytes)", len(raw), t.Name, most)
+		return batchErrorf(codeMessageTooLarge, "%d bytes of records; topic '%s' takes batches of at most %d (max.message.bytes)", len(raw), t.Name, most)
 	}
 	b, rest, err := record.Parse(raw)
 	switch {
 	case errors.Is(err, record.ErrMagic):
-		return none, batchErrorf(codeInvalidRecord, "%v; only record batches of format v2 are taken", err)
+		return batchErrorf(codeInvalidRecord, "%v; only record batches of format v2 are taken", err)
 	case err != nil:
-		return none, err
+		return err
 	case len(rest) > 0:
-		return none, batchErrorf(codeInvalidRecord, "%d bytes behind the batch; a partition takes one batch in a request", len(rest))
+		return batchErrorf(codeInvalidRecord, "%d bytes behind the batch; a partition takes one batch in a request", len(rest))
 	case b.Codec() == record.Zstd && version < zstdSince:
-		return none, batchErrorf(codeUnsupportedCompressionType, "zstd needs Produce v%d, this is v%d", zstdSince, version)
+		return batchErrorf(codeUnsupportedCompressionType, "zstd needs Produce v%d, this is v%d", zstdSince, version)
 	case b.BaseOffset() != 0:
-		return none, batchErrorf(codeInvalidRecord, "base offset %d; a producer's batch begins at 0", b.BaseOffset())
+		return batchErrorf(codeInvalidRecord, "base offset %d; a producer's batch begins at 0", b.BaseOffset())
 	case b.Control():
-		return none, batchErrorf(codeInvalidRecord, "control batches are the broker's")
+		return batchErrorf(codeInvalidRecord, "control batches are the broker's")
 	case b.Transactional():
-		return none, batchErrorf(codeInvalidTxnState, "transactions are not served")
+		return batchErrorf(codeInvalidTxnState, "transactions are not served")
 	case b.LogAppendTime():
-		return none, batchErrorf(codeInvalidTimestamp, "log append time is for the broker to set")
+		return batchErrorf(codeInvalidTimestamp, "log append time is for the broker to set")
 	case b.ProducerID() >= 0 && (b.BaseSequence() < 0 || b.ProducerEpoch() < 0):
-		return none, batchErrorf(codeInvalidRecord, "producer id %d with epoch %d and sequence %d", b.ProducerID(), b.ProducerEpoch(), b.BaseSequence())
+		return batchErrorf(codeInvalidRecord, "producer id %d with epoch %d and sequence %d", b.ProducerID(), b.ProducerEpoch(), b.BaseSequence())
 	}
-	if err := s.checkRecords(b, rulesOf(t, now)); err != nil {
-		return none, err
+	rules := rulesOf(t, now)
+	if err := s.checkRecords(b, &rules); err != nil {
+		return err
 	}
 	if t.LogAppendTime() {
 		record.SetLogAppendTime(raw, now)
 		if b, _, err = record.ParseTrusted(raw); err != nil {
-			return none, err
+			return err
 		}
 	}
-	return b, nil
+	p.batch, p.delayed = b, rules.delayed
+	return nil
 }
 
 // recordRules are what a topic's settings demand of each record.
 type recordRules struct {
 	needsKey         bool
 	earliest, latest int64 // timestamps
+	delays           bool  // the topic delays records that ask for it
+	delayed          bool  // set by check: a record has asked
 }
 
 // noRules are the rules of a topic that accepts every record.
-var noRules = recordRules{false, math.MinInt64, math.MaxInt64}
+var noRules = recordRules{earliest: math.MinInt64, latest: math.MaxInt64}
 
 // noTimestamp is the timestamp of a record that has none.
 const noTimestamp = -1
 
 func rulesOf(t *topic.Topic, now int64) recordRules {
 	earliest, latest := t.Timestamps(now)
-	return recordRules{t.Compacts(), earliest, latest}
+	return recordRules{needsKey: t.Compacts(), earliest: earliest, latest: latest, delays: t.Delays()}
 }
 
-func (r recordRules) check(index, timestamp int64, hasKey bool) error {
+func (r *recordRules) check(index, timestamp int64, rec record.Record) error {
+	r.delayed = r.delayed || r.delays && message.DelayOf(rec) > 0
 	switch {
-	case r.needsKey && !hasKey:
+	case r.needsKey && rec.Key == nil:
 		return batchErrorf(codeInvalidRecord, "record %d of the batch has no key, and the topic is compacted", index)
 	case timestamp > r.latest:
 		return batchErrorf(codeInvalidTimestamp, "record %d of the batch has timestamp %d; the latest allowed is %d (%s)", index, timestamp, r.latest, topic.ConfigTimestampAfter)
@@ -101,9 +107,9 @@ func (r recordRules) check(index, timestamp int64, hasKey bool) error {
 const usualExpansion = 32
 
 // checkRecords walks the records. Memory that decompression takes comes out of the server's allowance, so that a crowd of small requests cannot each have the most.
-func (s *Server) checkRecords(b record.Batch, rules recordRules) error {
+func (s *Server) checkRecords(b record.Batch, rules *recordRules) error {
 	limits := record.Limits{Dense: true}
-	if rules != noRules {
+	if *rules != noRules {
 		limits.Each = rules.check
 	}
 	if b.Codec() == record.None {

@@ -73,6 +73,6 @@ func (a *address) hideBCC(m *message.Published) (err error) {
 		return err
 	}
 	a.encoded, err = a.properties.AppendTo(a.encoded[:0])
-	m.Properties, m.Addressed = a.encoded, true
+	m.WithBCC, m.Properties, m.Addressed = m.Properties, a.encoded, true
 	return err
 }

@@ -40,13 +40,13 @@ func (r *Router) Bind(ctx context.Context, b Binding) error {
 		if err != nil {
 			return err
 		}
-		if _, err := source.Type.paths(&b); err != nil {
+		if _, err := source.matches.paths(&b); err != nil {
 			return err
 		}
 		if _, exists := r.store.Get(key); exists {
 			return nil
 		}
-		raw, err := encodeBinding(source.Type, &b)
+		raw, err := encodeBinding(source.matches, &b)
 		if err != nil {
 			return err
 		}

@@ -88,6 +88,11 @@ func (r *Router) find(namespace, name string) (*exchange, error) {
 func isUnknown(err error) bool { return errors.As(err, new(*UnknownError)) }
 
 func (r *Router) create(ctx context.Context, d *Declaration) error {
+	if d.Type == Delayed {
+		if _, err := CreateDelayInbox(ctx, r.store); err != nil {
+			return err
+		}
+	}
 	key := exchangeKey(d.Namespace, d.Name)
 	raw, err := encodeExchange(idText(r.newID()), d)
 	if err != nil {

@@ -20,6 +20,7 @@
 //	r/b/<source id><destination id><digest>  a binding, see encode.go
 //	r/s/<exchange id>                        a random stamp, replaced by each new binding
 //	r/v                                      the version: a random stamp, replaced by each change
+//	delay/inbox                              the shard of new delayed messages, see delayed.go
 //
 // Start with route.go. declare.go, bind.go and cleanup.go change the keys, table.go mirrors them
 // in memory, and gathering.go makes transactions of messages.

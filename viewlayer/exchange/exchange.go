@@ -21,9 +21,10 @@ const (
 	Headers        Type = "headers"
 	ConsistentHash Type = "x-consistent-hash"
 	Random         Type = "x-random"
+	Delayed        Type = "x-delayed-message"
 )
 
-var types = []Type{Direct, Fanout, Topic, Headers, ConsistentHash, Random}
+var types = []Type{Direct, Fanout, Topic, Headers, ConsistentHash, Random, Delayed}
 
 const (
 	argAlternate    = "alternate-exchange"
@@ -54,7 +55,9 @@ type exchange struct {
 	id  string // differs from that of every other exchange or topic; empty until it is stored
 	raw []byte // its value in the store
 
-	alternate    []byte // nil: none; empty: the default exchange
+	matches      Type         // see Declaration.matching
+	standIn      *topic.Topic // of a delayed exchange in a table, see delayed.go
+	alternate    []byte       // nil: none; empty: the default exchange
 	hashHeader   string
 	hashProperty string
 }
@@ -77,24 +80,31 @@ func newExchange(d Declaration) (*exchange, error) {
 	if err := checkLength("arguments", len(d.Arguments.Bytes()), argumentsMax); err != nil {
 		return nil, err
 	}
-	for _, name := range d.Type.arguments() {
+	for _, name := range d.effective() {
 		if v, ok := d.Arguments.Get(name); ok && v.Type() != message.TypeText {
 			return nil, &ArgumentError{"arg '" + name + "'", fmt.Sprintf("its type is '%c', expected a text", v.Type())}
 		}
 	}
-	x := &exchange{Declaration: d, alternate: textOf(d.Arguments, argAlternate)}
-	if d.Type == ConsistentHash {
+	if err := d.checkDelayedType(); err != nil {
+		return nil, err
+	}
+	x := &exchange{Declaration: d, matches: d.matching(), alternate: textOf(d.Arguments, argAlternate)}
+	if x.matches == ConsistentHash {
 		return x, x.parseHashArguments()
 	}
 	return x, nil
 }
 
-// arguments names the arguments that have an effect on an exchange of this type. All are texts.
-func (t Type) arguments() []string {
-	if t == ConsistentHash {
-		return []string{argAlternate, argHashHeader, argHashProperty}
+// effective names the arguments that have an effect on the exchange. All are texts.
+func (d *Declaration) effective() []string {
+	names := []string{argAlternate}
+	if d.Type == Delayed {
+		names = append(names, argDelayedType)
 	}
-	return []string{argAlternate}
+	if d.matching() == ConsistentHash {
+		names = append(names, argHashHeader, argHashProperty)
+	}
+	return names
 }
 
 func checkLength(what string, length, most int) error {
@@ -127,7 +137,7 @@ func (d *Declaration) properties() []property {
 		{"auto_delete", quoted(strconv.FormatBool(d.AutoDelete))},
 		{"internal", quoted(strconv.FormatBool(d.Internal))},
 	}
-	for _, name := range d.Type.arguments() {
+	for _, name := range d.effective() {
 		value := "none"
 		if text := textOf(d.Arguments, name); text != nil {
 			value = quoted(string(text))

@@ -28,6 +28,7 @@ type Gathering struct {
 	run       []logstore.Shard // of the last messages that were copied
 	runBytes  int              // of those messages
 	ops       []logstore.Op
+	envelope  []byte // the key of a delayed message
 }
 
 // FullError means that a transaction has no room for a message with all its queues.
@@ -80,6 +81,9 @@ func (g *Gathering) Add(to []*topic.Topic, m *message.Published, nowMillis int64
 	}
 	g.to = g.to[:0]
 	for _, t := range to {
+		if isStandIn(t) {
+			return g.addDelayed(to, m, nowMillis)
+		}
 		sh, err := g.partition(t, m)
 		if err != nil {
 			return err

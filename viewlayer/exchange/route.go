@@ -8,7 +8,8 @@ import (
 // Route is where one message goes, and the memory that finding it out takes. It belongs to one
 // goroutine and is valid until it is used for the next message. The zero value is ready.
 type Route struct {
-	// Queues has each queue once. It is empty if the message is unroutable.
+	// Queues has each queue once. It is empty if the message is unroutable. A delayed exchange that
+	// holds the message back is listed like a queue, see delayed.go.
 	Queues []*topic.Topic
 	// Message is the message as it is to be stored: without its BCC header.
 	Message message.Published
@@ -29,15 +30,14 @@ type Route struct {
 	matcher   topicMatcher
 	terms     headerTerms
 	buffer    []byte
+	negated   []byte // the properties of a delayed message that is due
 }
 
 // Route finds the queues of a message: by its routing key and those in its CC and BCC headers,
 // through bindings to queues and exchanges, and through alternate exchanges. Errors: *UnknownError,
 // *InternalError, *InternalTopicError, *ArgumentError, *message.PropertiesError.
 func (r *Router) Route(namespace string, m *message.Published, to *Route) error {
-	to.Queues, to.Message, to.Version, to.Missed = to.Queues[:0], *m, nil, false
-	to.reached.reset()
-	if err := to.address.read(&to.Message); err != nil {
+	if err := to.begin(m); err != nil {
 		return err
 	}
 	if len(m.Exchange) == 0 {
@@ -51,6 +51,21 @@ func (r *Router) Route(namespace string, m *message.Published, to *Route) error 
 	case x.Internal:
 		return &InternalError{namespace, string(m.Exchange)}
 	}
+	if err := r.routeFrom(t, x, to); err != nil {
+		return err
+	}
+	return r.routeToSubscribers(namespace, to)
+}
+
+// begin empties the route for a new message.
+func (to *Route) begin(m *message.Published) error {
+	to.Queues, to.Message, to.Version, to.Missed = to.Queues[:0], *m, nil, false
+	to.reached.reset()
+	return to.address.read(&to.Message)
+}
+
+// routeFrom routes through an exchange and all exchanges that it leads to.
+func (r *Router) routeFrom(t *table, x *exchange, to *Route) error {
 	to.Version = t.version
 	to.terms.reset()
 	to.exchanges.reset()
@@ -60,7 +75,7 @@ func (r *Router) Route(namespace string, m *message.Published, to *Route) error 
 			return err
 		}
 	}
-	return r.routeToSubscribers(namespace, to)
+	return nil
 }
 
 // routeByName is the default exchange: each routing key names a queue.
@@ -83,6 +98,10 @@ func (r *Router) routeByName(namespace string, to *Route) error {
 
 // routeThrough follows the matching bindings of one exchange, or else its alternate exchange.
 func (r *Router) routeThrough(t *table, x *exchange, to *Route) error {
+	if x.standIn != nil && to.properties.Delay() > 0 {
+		to.addQueue(x.standIn)
+		return nil
+	}
 	if root := t.tries.get(x.id); root != nil && r.match(t, x, root, to) || x.alternate == nil {
 		return nil
 	}
@@ -97,7 +116,7 @@ func (r *Router) routeThrough(t *table, x *exchange, to *Route) error {
 
 // match adds the destinations of an exchange's matching bindings, and reports whether it has any.
 func (r *Router) match(t *table, x *exchange, root *node, to *Route) (matched bool) {
-	switch x.Type {
+	switch x.matches {
 	case Random:
 		return to.add(t, r.pickAtRandom(root))
 	case ConsistentHash:

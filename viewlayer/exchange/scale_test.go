@@ -87,7 +87,7 @@ func TestRouterThatFellFarBehindLoadsEverythingAgain(t *testing.T) {
 func TestAllocRouting(t *testing.T) {
 	s := newStand(t)
 	for _, kind := range types {
-		s.declare(string(kind), kind)
+		s.declare(string(kind), kind, argDelayedType, "topic")
 	}
 	for i := range 40 {
 		q := s.queue(fmt.Sprint("q", i))

@@ -90,7 +90,7 @@ func (m *mirror) apply(e logstore.Event, topics *topic.Catalog) error {
 	case e.Key == versionKey:
 		m.next.version = &Version{e.Value}
 	case strings.HasPrefix(e.Key, exchangePrefix):
-		return m.applyExchange(e)
+		return m.applyExchange(e, topics.Store())
 	case strings.HasPrefix(e.Key, bindingPrefix) && len(e.Key) == bindingKeyLength:
 		if err := m.removeBinding(e.Key); err != nil || e.Removed {
 			return err
@@ -100,7 +100,7 @@ func (m *mirror) apply(e logstore.Event, topics *topic.Catalog) error {
 	return nil
 }
 
-func (m *mirror) applyExchange(e logstore.Event) error {
+func (m *mirror) applyExchange(e logstore.Event, s *logstore.Store) error {
 	t := &m.next
 	if old := t.byKey.get(e.Key); old != nil {
 		t.byKey, t.byID = t.byKey.without(e.Key), t.byID.without(old.id)
@@ -109,6 +109,9 @@ func (m *mirror) applyExchange(e logstore.Event) error {
 		return nil
 	}
 	x, err := decodeExchange(e.Value)
+	if err == nil && x.Type == Delayed {
+		err = x.attachInbox(s)
+	}
 	if err == nil {
 		t.byKey, t.byID = t.byKey.with(e.Key, x), t.byID.with(x.id, x)
 	}

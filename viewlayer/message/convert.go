@@ -29,6 +29,8 @@ type Published struct {
 	Body       []byte
 	// Addressed says that the message goes to queues that its routing key does not name, so that the key must be kept. A CC or BCC header says so too.
 	Addressed bool
+	// WithBCC holds the properties as they were published, if routing has removed a BCC header.
+	WithBCC []byte
 }
 
 // Delivered is a message as an AMQP client gets it. All of it is valid until the converter's next call, and no longer than the record.

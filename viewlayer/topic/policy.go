@@ -69,3 +69,11 @@ func (t *Topic) Deletes() bool {
 	policy, set := t.Config[ConfigCleanupPolicy]
 	return !set || strings.Contains(policy, "delete")
 }
+
+// Delays reports whether a Kafka producer can delay the topic's records by a header.
+func (t *Topic) Delays() bool {
+	if enabled, set := t.Config[configDelay]; set {
+		return enabled == "true"
+	}
+	return t.AckPolicy == Delete
+}

@@ -23,6 +23,8 @@ const (
 	// configSmallSegments is segment.bytes without its minimum. Kafka shows it only where it is set.
 	configSmallSegments = "internal.segment.bytes"
 	configRemoteStorage = "remote.storage.enable"
+	// configDelay is not one of Kafka's settings, so it too is shown only where it is set.
+	configDelay = "delay.enable"
 )
 
 // Kafka's defaults for the active segment.
@@ -60,6 +62,7 @@ var settings = []Setting{
 	{"compression.lz4.level", between(Int, 1, 17), "9", "compression.lz4.level", noCompression},
 	{"compression.type", oneOf("producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"), "producer", "compression.type", noCompression},
 	{"compression.zstd.level", between(Int, -131072, 22), "3", "compression.zstd.level", noCompression},
+	{configDelay, booleans, "", "", "Whether the header x-delay delays a producer's record. By default it does on queues only."},
 	{ConfigDeleteRetention, longFrom(0), "", "log.cleaner.delete.retention.ms", "How long a tombstone stays after its first compaction."},
 	{"file.delete.delay.ms", longFrom(0), "60000", "log.segment.delete.delay.ms", noFiles},
 	{"flush.messages", longFrom(1), unlimited, "log.flush.interval.messages", noFlush},
@@ -108,7 +111,7 @@ func (t *Topic) Settings(d Defaults) []Setting {
 			s.Default = decimal(max(d.RetentionBytes, -1))
 		case ConfigRetentionMillis:
 			s.Default = decimal(d.retentionMillis())
-		case configSmallSegments:
+		case configSmallSegments, configDelay:
 			if t.Config[s.Name] == "" {
 				continue
 			}

@@ -1,0 +1,21 @@
+package gateway
+
+import (
+	"context"
+	"time"
+
+	"github.com/polylog-broker/polylog/viewlayer/delay"
+)
+
+func (g *Gateway) openDelays() {
+	v := g.views
+	v.delays = delay.NewScheduler(delay.Options{
+		Topics: v.topics, Router: v.router, Now: g.now, After: time.After, Logf: printer(g.log, "delays"),
+	})
+}
+
+// releaseDelayed is the round that stores delayed messages in their queues when they are due.
+func (g *Gateway) releaseDelayed(ctx context.Context) (time.Duration, error) {
+	g.views.delays.Await(ctx)
+	return 0, g.views.delays.Release(ctx)
+}

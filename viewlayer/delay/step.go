@@ -1,0 +1,242 @@
+package delay
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/exchange"
+)
+
+// The bounds of a step keep its transaction as small as a publisher's.
+const (
+	stepBytes   = 4 << 20
+	stepRecords = 16 << 10
+	readBytes   = 512 << 10
+)
+
+// step is one transaction. It takes envelopes from the buckets that have started and then from the
+// inbox, and either releases each or moves it to a later bucket.
+type step struct {
+	*Scheduler
+	clock clock
+	txn   logstore.Txn
+
+	limit, records, bytes int
+	full                  bool // the step has left envelopes for lack of room
+	behind                bool // another step should follow at once
+
+	due      *record.Builder
+	moved    map[tick]*record.Builder // by the start of their bucket
+	messages exchange.Gathering
+	route    exchange.Route
+	headers  []record.RecordHeader
+}
+
+func newStep(s *Scheduler, limit int) *step {
+	st := &step{Scheduler: s, limit: limit, due: record.NewBuilder(), moved: map[tick]*record.Builder{}}
+	c, unchanged := readClock(s.store)
+	st.clock, st.txn.If, st.messages.Log = c, []logstore.Condition{unchanged}, s.store
+	return st
+}
+
+// isOvertaken reports whether the step failed because another scheduler was faster.
+func (st *step) isOvertaken(err error) bool {
+	c, _ := readClock(st.store)
+	return errors.Is(err, logstore.ErrConflict) || c.steps != st.clock.steps
+}
+
+func (st *step) run(ctx context.Context, inbox logstore.Shard) error {
+	if err := st.takeAll(inbox); err != nil || len(st.txn.Do) == 0 {
+		return err
+	}
+	if err := st.appendMoved(ctx); err != nil {
+		return err
+	}
+	released, err := st.openDue(ctx)
+	if err != nil {
+		return err
+	}
+	st.txn.Do = append(st.txn.Do, clock{st.clock.tick, st.clock.steps + 1}.put())
+	if err := st.messages.Commit(ctx, st.store, st.txn); err != nil {
+		return err
+	}
+	st.released.Add(int64(released))
+	st.dropped.Add(int64(st.due.Len() - released))
+	return nil
+}
+
+// takeAll sets the step's clock and takes as many envelopes as the step has room for.
+func (st *step) takeAll(inbox logstore.Shard) error {
+	b, err := nextBucket(st.store, 0)
+	// The clock stands still until the buckets that have started are empty. Otherwise the end of a
+	// bucket could be released while its beginning waits in a narrower one.
+	now := tickAt(st.opts.Now().UnixMilli())
+	if b.start > st.clock.tick || now < st.clock.tick {
+		st.clock.tick = now
+	}
+	for ; err == nil && !st.full && b.start <= st.clock.tick; b, err = nextBucket(st.store, b.start+1) {
+		if err := st.takeBucket(b); err != nil {
+			return err
+		}
+	}
+	if err != nil {
+		return err
+	}
+	taken, err := st.take(inbox)
+	if taken.From < taken.To {
+		st.txn.Do = append(st.txn.Do, logstore.TrimBefore(inbox, taken.To))
+	}
+	st.behind = st.full || st.clock.tick < now
+	return err
+}
+
+func (st *step) takeBucket(b bucket) error {
+	taken, err := st.take(b.shard)
+	if st.full {
+		st.txn.Do = append(st.txn.Do, logstore.TrimBefore(b.shard, taken.To))
+		return err
+	}
+	// Another scheduler may have appended envelopes that are not readable yet.
+	st.txn.If = append(st.txn.If, logstore.NextIs(b.shard, taken.To))
+	st.txn.Do = append(st.txn.Do, logstore.DropShard(b.shard), logstore.Remove(bucketKey(b.start)))
+	return err
+}
+
+// take adds envelopes from the head of a shard to the step, and returns their offsets.
+func (st *step) take(sh logstore.Shard) (logstore.Range, error) {
+	first, next, err := st.store.Bounds(sh)
+	taken := logstore.Range{From: first, To: first}
+	for err == nil && !st.full && taken.To < next {
+		var chunk logstore.Chunk
+		if chunk, err = st.store.Read(sh, taken.To, readBytes, &st.buffer); err == nil {
+			taken.To, err = st.takeChunk(chunk, taken.To)
+		}
+	}
+	return taken, err
+}
+
+// takeChunk adds the envelopes from an offset on, and returns the first offset that it has left.
+func (st *step) takeChunk(chunk logstore.Chunk, from int64) (int64, error) {
+	for _, batch := range chunk.Batches {
+		it := batch.Iter(nil)
+		for it.Next() {
+			if it.Offset() >= from && !st.add(it.Record(), it.Timestamp()) {
+				st.full = true
+				return it.Offset(), nil
+			}
+		}
+		if it.Err() != nil {
+			return from, it.Err()
+		}
+	}
+	return chunk.Next, nil
+}
+
+// add copies an envelope to where it goes next, and reports false if the step has no room for it.
+func (st *step) add(envelope record.Record, dueMillis int64) bool {
+	st.headers = appendHeaders(st.headers[:0], envelope)
+	size := len(envelope.Key) + len(envelope.Value)
+	for _, h := range st.headers {
+		size += 2 + len(h.Key) + len(h.Value) // each length takes a byte at least
+	}
+	if st.records >= st.limit || st.records > 0 && st.bytes+size > stepBytes {
+		return false
+	}
+	st.records, st.bytes = st.records+1, st.bytes+size
+	to := st.due
+	if due := dueTick(dueMillis); due > st.clock.tick {
+		start := bucketFor(due, st.clock.tick)
+		if to = st.moved[start]; to == nil {
+			to = record.NewBuilder()
+			st.moved[start] = to
+		}
+	}
+	to.Append(dueMillis, envelope.Key, envelope.Value, st.headers)
+	return true
+}
+
+// appendMoved adds the appends of the envelopes that are not due. It first creates their missing
+// buckets, because a transaction cannot append to a shard that it creates.
+func (st *step) appendMoved(ctx context.Context) error {
+	starts := slices.Sorted(maps.Keys(st.moved))
+	create := logstore.Txn{If: st.txn.If, Wait: logstore.Relaxed}
+	for _, start := range starts {
+		if _, exists := st.store.Get(bucketKey(start)); !exists {
+			create.Do = append(create.Do, logstore.CreateShard(bucketKey(start)))
+		}
+	}
+	if len(create.Do) > 0 {
+		if _, err := st.store.Commit(ctx, create); err != nil {
+			return err
+		}
+	}
+	for _, start := range starts {
+		raw, _ := st.store.Get(bucketKey(start))
+		shard, err := logstore.ParseShardValue(raw)
+		if err != nil {
+			return err
+		}
+		batch, err := st.moved[start].Build()
+		if err != nil {
+			return err
+		}
+		st.txn.Do = append(st.txn.Do, logstore.AppendBatch(shard, batch))
+	}
+	return nil
+}
+
+// openDue gathers the due messages for their queues, soonest first, and returns how many have one.
+func (st *step) openDue(ctx context.Context) (released int, err error) {
+	if st.due.Len() == 0 {
+		return 0, nil
+	}
+	batch, err := st.due.Build()
+	if err != nil {
+		return 0, err
+	}
+	envelopes := make([]record.Record, 0, batch.Count())
+	for it := batch.Iter(nil); it.Next(); {
+		envelopes = append(envelopes, it.Record())
+	}
+	slices.SortFunc(envelopes, func(a, b record.Record) int {
+		return cmp.Or(cmp.Compare(a.TimestampDelta, b.TimestampDelta), cmp.Compare(a.OffsetDelta, b.OffsetDelta))
+	})
+	if err := st.opts.Router.CatchUp(ctx); err != nil {
+		return 0, err
+	}
+	now := st.opts.Now().UnixMilli()
+	for _, envelope := range envelopes {
+		switch routed, err := st.open(envelope, now); {
+		case isTooLarge(err) && st.records > 1:
+			return 0, err
+		case err != nil: // the message would fail again, and hold up all others
+			st.opts.Logf("a delayed message cannot be stored and is dropped: %v", err)
+		case routed:
+			released++
+		}
+	}
+	return released, nil
+}
+
+// open gathers the message of an envelope, and reports whether it has a queue.
+func (st *step) open(envelope record.Record, now int64) (routed bool, err error) {
+	if envelope.HeaderCount() > 0 {
+		return st.openProduced(envelope, now)
+	}
+	if err := st.opts.Router.RouteDue(envelope, &st.route); err != nil {
+		return false, err
+	}
+	return len(st.route.Queues) > 0, st.messages.Add(st.route.Queues, &st.route.Message, now)
+}
+
+func appendHeaders(dst []record.RecordHeader, rec record.Record) []record.RecordHeader {
+	for it := rec.Headers(); it.Next(); {
+		dst = append(dst, it.Header())
+	}
+	return dst
+}
