@@ -36,13 +36,17 @@ func (k Kind) String() string {
 	return [Kinds]string{"incoming", "outgoing", "scratch", "read_ahead", "spare"}[k]
 }
 
-const (
-	// Small is the most that an account holds without being counted, and the unit of counting.
-	Small = 64 << 10
-	// IncomingCopies is how often a published message is in memory on its way to the disk: as it
-	// arrived, as a record, and in the log's write buffer.
-	IncomingCopies = 3
-)
+// Small is the most that an account holds without being counted, and the unit of counting.
+const Small = 64 << 10
+
+// ForIncoming returns what to reserve for published messages of so many bytes. They are in memory
+// three times on their way to the disk: as they arrived, as records, and in the log's write buffer.
+func ForIncoming(bytes int) int {
+	if bytes <= Small {
+		return 0
+	}
+	return 3 * bytes
+}
 
 // Budget is the memory of one broker. Its methods may be called from any goroutine.
 type Budget struct {

@@ -49,6 +49,7 @@ func (c *call) fetch() {
 		c.respondNothing()
 		return
 	}
+	f.reader.memory.reservation = c.conn.accounts.fetching
 	f.results = make([]fetchResult, len(f.targets))
 	f.reader.current.Store(!c.server.isClustered())
 	f.reader.read(f.targets, f.results, f.maxBytes)
@@ -56,7 +57,7 @@ func (c *call) fetch() {
 	if f.reader.ahead {
 		wait = max(wait, aheadWait)
 	}
-	if wait <= 0 || f.isEnough() || len(f.targets) == 0 {
+	if !f.needsMemory() && (wait <= 0 || f.isEnough() || len(f.targets) == 0) {
 		f.answer()
 		return
 	}
@@ -70,7 +71,22 @@ const aheadWait = time.Second / 2
 
 // isEnough reports whether the answer need not wait. With nothing but an offset that is beyond the end here, it waits to learn whether that is the end.
 func (f *fetch) isEnough() bool {
-	return f.reader.failed || f.reader.bytes >= f.minBytes && (f.reader.bytes > 0 || !f.reader.ahead)
+	r := &f.reader
+	return r.failed || r.partial && r.bytes > 0 || r.bytes >= f.minBytes && (r.bytes > 0 || !r.ahead)
+}
+
+// needsMemory reports whether the fetch has no records only because the budget had no room.
+func (f *fetch) needsMemory() bool { return f.reader.refused && f.reader.bytes == 0 }
+
+// readInTurn reads, and waits for memory if it must. It may outlast the client's wait, because an
+// empty answer would cost the client its turn.
+func (f *fetch) readInTurn() {
+	for {
+		f.reader.read(f.targets, f.results, f.maxBytes)
+		if !f.needsMemory() || f.reader.memory.reservation.Await(f.call.conn.ctx) != nil {
+			return
+		}
+	}
 }
 
 // begin finds out what is to be fetched (KIP-227).
@@ -133,11 +149,17 @@ func (f *fetch) wait() {
 	defer timer.Stop()
 	pause, redirecting := time.Duration(0), c.server.redirecting
 	for over := false; ; {
-		f.reader.read(f.targets, f.results, f.maxBytes)
+		c.conn.accounts.requests.EndIO(0)
+		f.readInTurn()
 		if over || f.isEnough() {
 			f.answer()
 			return
 		}
+		// The client decides how long this takes, so the fetch holds no records meanwhile.
+		f.reader.memory.release()
+		f.reader.memory.reservation.Release()
+		clear(f.results)
+		c.conn.accounts.requests.BeginIO()
 		if pause > 0 {
 			over = !f.sleep(min(pause, time.Until(f.until)))
 		}
@@ -151,7 +173,6 @@ func (f *fetch) wait() {
 		case <-redirecting:
 			redirecting = nil // The next read finds out whether another broker takes over.
 		case <-c.conn.ctx.Done():
-			f.reader.memory.release()
 			<-c.conn.fetching
 			c.respondNothing()
 			return
@@ -206,7 +227,8 @@ func (f *fetch) answer() {
 		}
 		last := &topics[len(topics)-1]
 		last.Partitions = append(last.Partitions, wire.FetchPartition{
-			Partition: t.partition, ErrorCode: r.code, HighWatermark: r.high, LogStart: r.start, Records: r.records, Leader: r.leader,
+			Partition: t.partition, ErrorCode: r.code, HighWatermark: r.high, LogStart: r.start, Leader: r.leader,
+			Records: r.records, Streamed: r.streamed(),
 		})
 	}
 	resp.Topics = topics
@@ -216,6 +238,7 @@ func (f *fetch) answer() {
 	f.reader.remember(f.targets, f.results)
 	c.server.figures.fetchedBytes.Add(int64(f.reader.bytes))
 	f.respond(resp)
+	c.conn.accounts.fetching.Release() // the connection counts the answer from here on
 	<-c.conn.fetching
 }
 
@@ -226,6 +249,7 @@ func (f *fetch) respond(resp *wire.FetchResponse) {
 	var parts [][]byte
 	*head, parts = resp.Encode(f.call.version, (*head)[:0], nil)
 	memory := &f.reader.memory
+	f.call.extents = memory.extents
 	f.call.respondParts(parts, cap(*head)+memory.size(), func() {
 		memory.release()
 		if cap(*head) <= keepBuffer {

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"math"
@@ -117,10 +118,9 @@ func (s *Server) checkRecords(b record.Batch, rules *recordRules) error {
 	}
 	limit := min(usualExpansion*b.Len()+64<<10, record.DefaultDecompressedLimit)
 	for {
-		n, _ := s.decode.take(int64(limit), nil)
 		limits.Decompressed = limit
-		err := b.Validate(limits)
-		s.decode.give(n)
+		// A buffer that grows is in memory beside its predecessor of half the size.
+		err := s.withScratch(context.Background(), limit+limit/2, func() error { return b.Validate(limits) })
 		if !errors.Is(err, record.ErrTooLarge) || limit == record.DefaultDecompressedLimit {
 			return err
 		}

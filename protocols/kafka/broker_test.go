@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -34,6 +35,7 @@ type broker struct {
 	server  *Server
 	ln      net.Listener // nil in a bubble
 	addr    string
+	dir     string // of the log
 	serving sync.WaitGroup
 	pass    func(time.Duration) // puts the clock of the groups forward, if startGroups started the broker
 }
@@ -69,7 +71,8 @@ func inBubble(t *testing.T, change func(*Options), f func(*testing.T, *broker)) 
 func (b *broker) prepare(change func(*Options)) {
 	t := b.t
 	t.Helper()
-	store, err := logstore.Open(logstore.Options{Dir: t.TempDir(), Sync: logstore.SyncOS, SegmentBytes: 8 << 20})
+	b.dir = t.TempDir()
+	store, err := logstore.Open(logstore.Options{Dir: b.dir, Sync: logstore.SyncOS, SegmentBytes: 8 << 20, Memory: budget.New(testMemory)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -141,6 +144,9 @@ func (b *broker) stop() {
 		b.t.Errorf("drain: %v", err)
 	}
 	b.serving.Wait()
+	if m := b.server.memory; m != nil && m.Figures().Used != [budget.Kinds]int64{} {
+		b.t.Errorf("memory in use after the end: %v", m.Figures().Used)
+	}
 }
 
 // topic makes a topic.

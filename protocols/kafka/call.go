@@ -5,6 +5,8 @@ import (
 	"sync"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/polylog-broker/polylog/logstore"
 )
 
 // call is one request on its way to an answer. Its place in the connection's queue is the place of its answer.
@@ -19,12 +21,14 @@ type call struct {
 	req     kmsg.Request
 
 	correlation int32
-	nodes       *layout // of the answer to Metadata
-	frame       *frame  // what req was decoded from; nil: nobody's to give back
-	held        int64   // bytes that the connection accounts to this call
+	nodes       *layout            // of the answer to Metadata
+	frame       *frame             // what req was decoded from; nil: nobody's to give back
+	held        int64              // bytes of the request
+	extents     []*logstore.Extent // of a fetch answer, one for each nil among parts
 
 	// Guarded by conn.mu: the answer.
 	answered bool
+	size     int64    // bytes of memory
 	parked   bool     // it may take as long as others like; a drain does not wait for it
 	head     *[]byte  // the answer as one piece, from answerBuffers
 	parts    [][]byte // or in several

@@ -28,6 +28,7 @@ type connection struct {
 	// clientID is that of the request being handled. It belongs to the reading goroutine: a handler that goes on elsewhere takes it along.
 	clientID string
 	retries  retries
+	accounts accounts
 
 	in       *bufio.Reader
 	deadline time.Time // of reading, as it was last set
@@ -78,6 +79,7 @@ func (c *connection) serve() {
 		c.write()
 	}()
 	err := c.read()
+	c.accounts.receiving.Set(0)
 	if errors.Is(err, errDrain) {
 		c.settle()
 	}
@@ -144,6 +146,7 @@ func (c *connection) read() error {
 		if err := c.handle(f); err != nil {
 			return err
 		}
+		c.accounts.receiving.Set(0)
 		if c.ctx.Err() != nil {
 			return context.Cause(c.ctx)
 		}
@@ -158,7 +161,7 @@ func (c *connection) awaitRoom() error {
 			return errDrain
 		}
 		c.mu.Lock()
-		full := len(c.queue) >= l.Inflight || c.held >= int64(l.ConnectionBytes)
+		full := len(c.queue) >= l.Inflight || c.held >= int64(l.ConnectionBytes) || c.accounts.isFull(l.ConnectionBytes)
 		c.mu.Unlock()
 		if !full {
 			return nil
@@ -224,22 +227,37 @@ func (c *connection) readFrame() (*frame, error) {
 		return nil, requestErrorf("a request with key %d of %d bytes; allowed are %d to %d", key, size, wire.HeaderMin, most)
 	}
 	c.in.Discard(4)
+	f, err := c.readBody(key, size)
+	switch {
+	case err == nil:
+		c.server.figures.bytesIn.Add(int64(size) + 4)
+		return f, nil
+	case c.isDraining():
+		return nil, errDrain
+	}
+	return nil, fmt.Errorf("in the middle of a request: %w", err)
+}
+
+// readBody reads the bytes of a request that follow its size.
+func (c *connection) readBody(key int16, size int) (*frame, error) {
+	if err := c.reserve(key, size); err != nil {
+		return nil, err
+	}
 	f := takeFrame(size)
 	for len(f.bytes) < size {
 		at := len(f.bytes)
 		n := f.grow(size)
 		if c.in.Buffered() < n {
-			c.extend(l.StallTimeout)
+			c.extend(c.server.opts.Limits.StallTimeout)
 		}
-		if _, err := io.ReadFull(c.in, f.bytes[at:at+n]); err != nil {
+		c.accounts.receiving.BeginIO()
+		n, err := io.ReadFull(c.in, f.bytes[at:at+n])
+		c.accounts.receiving.EndIO(n)
+		if err != nil {
 			f.giveBack()
-			if c.isDraining() {
-				return nil, errDrain
-			}
-			return nil, fmt.Errorf("in the middle of a request: %w", err)
+			return nil, err
 		}
 	}
-	c.server.figures.bytesIn.Add(int64(size) + 4)
 	return f, nil
 }
 
@@ -293,6 +311,7 @@ func (c *connection) enqueue(cl *call, held int64) {
 	cl.held = held
 	c.mu.Lock()
 	c.held += held
+	c.accounts.add(held, 0)
 	c.queue = append(c.queue, cl)
 	c.mu.Unlock()
 }

@@ -3,6 +3,7 @@ package kafka
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/protocols/kafka/wire"
 )
 
@@ -23,18 +24,13 @@ func (c *connection) decode(req kmsg.Request, body []byte) (held int64, err erro
 		}
 		return int64(len(body)) + arrays, decode(req, body)
 	}
-	claimed, ok := c.server.decode.take(claimedPerByte*int64(len(body)), c.ctx.Done())
-	if !ok {
-		return 0, c.ctx.Err()
-	}
-	defer c.server.decode.give(claimed)
-	if err := decode(req, body); err != nil {
-		return 0, err
-	}
-	if err := c.checkEnd(req, body); err != nil {
-		return 0, err
-	}
-	return realPerByte*int64(len(body)) + 1<<10, nil
+	err = c.server.withScratch(c.ctx, claimedPerByte*len(body), func() error {
+		if err := decode(req, body); err != nil {
+			return err
+		}
+		return c.checkEnd(req, body)
+	})
+	return realPerByte*int64(len(body)) + 1<<10, err
 }
 
 func decode(req kmsg.Request, body []byte) error {
@@ -65,6 +61,9 @@ func (c *connection) checkEnd(req kmsg.Request, body []byte) error {
 	if probe == nil {
 		probe = kmsg.RequestForKey(req.Key())
 		c.probes[req.Key()] = probe
+	}
+	if len(body) > budget.Small {
+		delete(c.probes, req.Key()) // it would keep the request in memory
 	}
 	probe.SetVersion(req.GetVersion())
 	if probe.(unsafeReader).UnsafeReadFrom(body[:short]) == nil {

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/protocols/kafka/wire"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -14,14 +15,23 @@ import (
 // fetchResult is what was found for a fetchTarget.
 type fetchResult struct {
 	code    int16
-	topic   *topic.Topic   // nil: it was not found
-	shard   logstore.Shard // 0: none
-	high    int64          // high watermark, -1: not known
-	start   int64          // log start, -1: not known
-	records [][]byte       // batches; they lie in the memory of fetchMemory
-	passed  bool           // records has no record and says that offsets are past
-	ahead   bool           // the offset lies beyond the end that this node knows, which may not be the end
-	leader  *wire.Leader   // where the client is redirected to; nil: nowhere
+	topic   *topic.Topic     // nil: it was not found
+	shard   logstore.Shard   // 0: none
+	high    int64            // high watermark, -1: not known
+	start   int64            // log start, -1: not known
+	records [][]byte         // batches; they lie in the memory of fetchMemory
+	extent  *logstore.Extent // instead of records
+	passed  bool             // records has no record and says that offsets are past
+	ahead   bool             // the offset lies beyond the end that this node knows, which may not be the end
+	leader  *wire.Leader     // where the client is redirected to; nil: nowhere
+}
+
+// streamed returns the bytes of the extent.
+func (r *fetchResult) streamed() int {
+	if r.extent == nil {
+		return 0
+	}
+	return r.extent.Bytes
 }
 
 // fetchMemory is the memory of one fetch's records. What is small is copied together, so that a fetch of many partitions with little in each does not need a read
@@ -30,6 +40,11 @@ type fetchMemory struct {
 	scratch *logstore.Buffer   // to read with
 	kept    []*logstore.Buffer // have records in them
 	small   []byte             // records that were copied together; replaced when it is full
+	blocks  int                // bytes of small and of its predecessors
+
+	extents     []*logstore.Extent
+	piece       int                 // bytes of the buffer that writing the extents takes
+	reservation *budget.Reservation // the connection's
 }
 
 // smallRead is up to what size records are copied.
@@ -53,6 +68,7 @@ func (m *fetchMemory) keep(batches []record.Batch, size int) [][]byte {
 	}
 	if cap(m.small)-len(m.small) < size {
 		m.small = make([]byte, 0, max(size, min(smallBlock, 4*cap(m.small))))
+		m.blocks += cap(m.small)
 	}
 	at := len(m.small)
 	for i := range batches {
@@ -65,13 +81,17 @@ func (m *fetchMemory) keep(batches []record.Batch, size int) [][]byte {
 func (m *fetchMemory) buffer() *logstore.Buffer {
 	if m.scratch == nil {
 		m.scratch = readBuffers.Get().(*logstore.Buffer)
+		m.scratch.Memory = m.reservation
 	}
 	return m.scratch
 }
 
 // size returns how many bytes of memory the records hold.
 func (m *fetchMemory) size() int {
-	n := cap(m.small)
+	n := m.blocks + m.piece
+	for _, e := range m.extents {
+		n += e.Size()
+	}
 	for _, b := range m.kept {
 		n += b.Size()
 	}
@@ -83,6 +103,7 @@ const pooledBytes = 1 << 20
 
 func giveBackBuffer(b *logstore.Buffer) {
 	if b != nil && b.Size() <= pooledBytes {
+		b.Memory = nil
 		readBuffers.Put(b)
 	}
 }
@@ -93,8 +114,17 @@ func (m *fetchMemory) release() {
 		giveBackBuffer(b)
 		m.kept[i] = nil
 	}
+	for _, e := range m.extents {
+		e.Close()
+	}
+	m.endReading()
+	m.kept, m.small, m.blocks, m.extents, m.piece = m.kept[:0], m.small[:0], cap(m.small), nil, 0
+}
+
+// endReading gives back the buffer that holds no records.
+func (m *fetchMemory) endReading() {
 	giveBackBuffer(m.scratch)
-	m.kept, m.scratch, m.small = m.kept[:0], nil, m.small[:0]
+	m.scratch = nil
 }
 
 // fetchReader reads what a fetch asks for.
@@ -104,6 +134,8 @@ type fetchReader struct {
 	left    int // bytes that may be read yet
 	bytes   int // that were read
 	failed  bool
+	refused bool        // the memory budget had no room for a partition
+	partial bool        // records may have been left out although the client would take them
 	ahead   bool        // an offset lies beyond the end that this node knows
 	current atomic.Bool // all is here that was there when the fetch came: what is beyond the end is out of range
 	memory  fetchMemory
@@ -118,7 +150,9 @@ type fetchReader struct {
 // read fills in the results, in the order of the targets: whole batches until max bytes are reached, but the first one found is returned whatever its size (KIP-74).
 func (r *fetchReader) read(targets []fetchTarget, results []fetchResult, max int) {
 	r.memory.release()
-	r.left, r.bytes, r.failed, r.ahead, r.topic, r.err = max, 0, false, false, nil, nil
+	r.left, r.bytes, r.failed, r.ahead, r.topic, r.err = r.memory.reservation.Restart(max), 0, false, false, nil, nil
+	r.refused, r.partial = false, r.left < max
+	defer r.memory.endReading()
 	r.successors = r.conn.successors()
 	for i := range targets {
 		results[i] = fetchResult{high: -1, start: -1}
@@ -180,7 +214,7 @@ func (r *fetchReader) target(t *fetchTarget, res *fetchResult) {
 			return
 		}
 		from := max(t.offset, b.first)
-		if t.offset == b.next || r.left <= 0 && r.bytes > 0 {
+		if t.offset == b.next || r.refused || r.left <= 0 && r.bytes > 0 {
 			return
 		}
 		if from >= b.next {
@@ -191,7 +225,9 @@ func (r *fetchReader) target(t *fetchTarget, res *fetchResult) {
 		if _, moved := errors.AsType[*logstore.OffsetRangeError](err); moved {
 			continue // the log start moved between the two calls
 		}
-		if err != nil {
+		if errors.Is(err, budget.ErrShort) {
+			r.refused, r.partial = true, true
+		} else if err != nil {
 			r.conn.server.complain("kafka: reading topic '%s', partition %d, offset %d: %v", res.topic.Name, t.partition, from, err)
 			res.code = code(err)
 		}
@@ -203,6 +239,9 @@ func (r *fetchReader) target(t *fetchTarget, res *fetchResult) {
 func (r *fetchReader) records(t *fetchTarget, from int64, res *fetchResult) error {
 	store := r.conn.server.opts.Store
 	most := max(min(int(t.maxBytes), r.left), 0)
+	if r.stream(from, most, res) {
+		return nil
+	}
 	chunk, err := store.Read(res.shard, from, most, r.memory.buffer())
 	if _, corrupt := errors.AsType[*logstore.CorruptError](err); corrupt {
 		// What lies before the damage can be had, batch by batch.
@@ -218,12 +257,13 @@ func (r *fetchReader) records(t *fetchTarget, from int64, res *fetchResult) erro
 	size := 0
 	for i := range chunk.Batches {
 		size += chunk.Batches[i].Len()
-		if r.version < 10 && chunk.Batches[i].Codec() == record.Zstd {
+		if r.version < zstdReadSince && chunk.Batches[i].Codec() == record.Zstd {
 			res.code = codeUnsupportedCompressionType // KIP-110
 			return nil
 		}
 	}
 	if size > most && r.bytes > 0 {
+		r.memory.reservation.Return(size)
 		return nil // one batch, too large for what is left; it is the first of a later answer
 	}
 	res.records = r.memory.keep(chunk.Batches, size)

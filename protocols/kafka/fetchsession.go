@@ -252,8 +252,9 @@ func (f *fetchSession) tell(targets []fetchTarget, results []fetchResult) []bool
 
 // told notes what the client is told about the partition, and reports whether that is news to it.
 func (p *sessionPartition) told(r *fetchResult) (news bool) {
-	news = len(r.records) > 0 || r.code != codeNone || r.high != p.high || r.start != p.start
-	p.high, p.start, p.gave = r.high, r.start, len(r.records) > 0
+	gave := len(r.records) > 0 || r.extent != nil
+	news = gave || r.code != codeNone || r.high != p.high || r.start != p.start
+	p.high, p.start, p.gave = r.high, r.start, gave
 	if r.code != codeNone {
 		p.high = -1 // that the error is over is news again
 	}

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/protocols/stream"
 )
 
@@ -15,6 +16,7 @@ type Server struct {
 	table     *apiTable
 	figures   figures
 	decode    *allowance
+	memory    *budget.Budget
 	sessions  *fetchSessions
 	durable   durability
 	searching chan struct{} // holds who looks for a time
@@ -40,6 +42,7 @@ func New(opts Options) *Server {
 		opts:      opts,
 		table:     newAPITable(apis()),
 		decode:    newAllowance(int64(opts.Limits.DecodingBytes)),
+		memory:    opts.Store.Memory(),
 		sessions:  newFetchSessions(opts.Limits.FetchSessions, opts.Now),
 		durable:   durability{store: opts.Store},
 		searching: make(chan struct{}, mostSearching),
@@ -62,6 +65,7 @@ func (s *Server) Handle(nc net.Conn) {
 	s.figures.connections.Add(1)
 	defer s.figures.connections.Add(-1)
 	s.figures.connectionsTotal.Add(1)
+	c.openAccounts()
 	c.serve()
 }
 

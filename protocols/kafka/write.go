@@ -15,7 +15,8 @@ func (c *connection) answer(cl *call, head *[]byte, parts [][]byte, size int64, 
 		panic("kafka: a call is answered twice")
 	}
 	cl.answered, cl.head, cl.parts, cl.release = true, head, parts, release
-	cl.held += size
+	cl.size = size
+	c.accounts.add(-cl.held, size)
 	c.held += size
 	first := c.queue[0] == cl
 	over := c.over
@@ -97,7 +98,7 @@ func (c *connection) takeAnswered(dst []*call) []*call {
 
 // letGo gives back what written answers held.
 func (c *connection) letGo(calls []*call) {
-	freed := int64(0)
+	var requests, answers int64
 	for i, cl := range calls {
 		if cl.release != nil {
 			cl.release()
@@ -105,11 +106,12 @@ func (c *connection) letGo(calls []*call) {
 		if b := cl.head; b != nil && cap(*b) <= keepBuffer {
 			answerBuffers.Put(b)
 		}
-		freed += cl.held
+		requests, answers = requests+cl.held, answers+cl.size
 		calls[i] = nil
 	}
 	c.mu.Lock()
-	c.held -= freed
+	c.held -= requests + answers
+	c.accounts.add(0, -answers)
 	c.mu.Unlock()
 	wake(c.room)
 }
@@ -151,7 +153,13 @@ func (w *answerWriter) send(calls []*call) error {
 			}
 		}
 		for _, p := range cl.parts {
-			if err := w.add(p); err != nil {
+			var err error
+			if p != nil {
+				err = w.add(p)
+			} else {
+				err, cl.extents = w.addExtent(cl.extents[0]), cl.extents[1:]
+			}
+			if err != nil {
 				return err
 			}
 		}
@@ -205,7 +213,9 @@ func (w *answerWriter) flush() error {
 		return c.ctx.Err() // the deadline that ended the connection was just taken back
 	}
 	whole := w.parts
+	c.accounts.answers.BeginIO()
 	_, err := w.parts.WriteTo(c.net)
+	c.accounts.answers.EndIO(w.size)
 	c.server.figures.bytesOut.Add(int64(w.size))
 	clear(whole)
 	w.parts, w.small, w.open, w.size = whole[:0], w.small[:0], 0, 0

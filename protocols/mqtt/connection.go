@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/protocols/mqtt/wire"
 	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/session"
@@ -29,6 +30,8 @@ type connection struct {
 	heard   bool      // a whole packet has come since the last read
 	due     time.Time // of the next packet; zero: never
 
+	receiving *budget.Account // of a large packet, until it is stored
+
 	// CONNECT sets these.
 	session     atomic.Pointer[session.Session]
 	client      string
@@ -47,9 +50,10 @@ type connection struct {
 	outgoing outgoing // belongs to the session
 
 	mu       sync.Mutex
-	reason   error       // why the server ends the connection
-	lastRead time.Time   // until when it still reads then
-	cutoff   *time.Timer // closes a connection that does not end by itself
+	reason   error         // why the server ends the connection
+	lastRead time.Time     // until when it still reads then
+	cutoff   *time.Timer   // closes a connection that does not end by itself
+	ended    chan struct{} // see ending
 }
 
 func newConnection(s *Server, conn net.Conn) *connection {
@@ -59,6 +63,7 @@ func newConnection(s *Server, conn net.Conn) *connection {
 		decoder: wire.Decoder{MaxSize: min(l.PacketMax, connectBytes)},
 	}
 	c.out = stream.NewLazyWriter(output{conn, c}, writeBytes, l.WriteTimeout, c.wake)
+	c.openAccounts()
 	return c
 }
 
@@ -169,8 +174,14 @@ func (c *connection) next() (wire.Frame, error) {
 
 // read reads once, towards a packet of this size.
 func (c *connection) read(size int) error {
+	if err := c.reserve(size); err != nil {
+		return err
+	}
+	room := c.in.room(size)
+	c.receiving.BeginIO()
 	ending := c.prepareRead()
-	n, err := c.conn.Read(c.in.room(size))
+	n, err := c.conn.Read(room)
+	c.receiving.EndIO(n)
 	if n == 0 && err != nil {
 		return c.readFailed(err, ending)
 	}

@@ -37,6 +37,9 @@ func (c *connection) Disconnect(reason error) {
 	defer c.mu.Unlock()
 	if c.reason == nil {
 		c.reason, c.cutoff = reason, time.AfterFunc(farewell, c.cut)
+		if c.ended != nil {
+			close(c.ended)
+		}
 		c.conn.SetReadDeadline(time.Now()) //nolint:errcheck // the read fails too
 	}
 }
@@ -61,6 +64,7 @@ func (c *connection) cut() { c.conn.Close() } //nolint:errcheck // nothing is le
 // end closes the session, tells the client why, and closes the connection.
 func (c *connection) end(cause error) {
 	c.Disconnect(cause)
+	c.releaseInput()
 	c.cutoff.Stop() // the time that the log takes is not the client's
 	s := c.session.Load()
 	if s != nil {

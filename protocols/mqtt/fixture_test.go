@@ -81,7 +81,7 @@ func (b *broker) start() {
 		}
 		return nil
 	})
-	store, err := logstore.Open(logstore.Options{Dir: "log", FS: disk, SegmentBytes: 1 << 20, Sequencer: b.order})
+	store, err := logstore.Open(logstore.Options{Dir: "log", FS: disk, SegmentBytes: 1 << 20, Sequencer: b.order, Memory: b.options.Memory})
 	must(b.t, err)
 	newID := func() topic.ID { return topic.ID([]byte(rand.Text())) }
 	b.store, b.topics = store, topic.Open(topic.Options{Store: store, Now: time.Now, NewID: newID})

@@ -1,5 +1,7 @@
 package mqtt
 
+import "github.com/polylog-broker/polylog/logstore/budget"
+
 const (
 	calmBytes = 256       // the buffer of an idle connection
 	busyBytes = 512 << 10 // the most that is read, and so stored, at once, except for a larger packet
@@ -10,8 +12,9 @@ const (
 // MQTT clients are idle, and grows larger, because one read becomes one transaction.
 type input struct {
 	buf         []byte
-	from, to    int // buf[from:to] is read and not handled
-	reads, peak int // since the last look at the size: the number of reads, and the highest fill
+	from, to    int             // buf[from:to] is read and not handled
+	reads, peak int             // since the last look at the size: the number of reads, and the highest fill
+	account     *budget.Account // of the buffer, up to busyBytes
 }
 
 func (in *input) pending() []byte { return in.buf[in.from:in.to] }
@@ -32,15 +35,13 @@ func (in *input) room(size int) []byte {
 	switch {
 	case 3*in.to >= 2*want && want < max(busyBytes, size): // a WebSocket never fills it to the end
 		want = min(4*want, max(busyBytes, size))
-	case len(rest) == 0 && want > busyBytes:
-		want = busyBytes
 	case in.reads >= calmReads:
 		if 4*in.peak < want {
 			want = max(2*in.peak, calmBytes)
 		}
 		in.reads, in.peak = 0, 0
 	}
-	if want != len(in.buf) {
+	if want = in.afford(want, size); want != len(in.buf) {
 		in.buf = make([]byte, want)
 		copy(in.buf, rest)
 	} else if in.from > 0 {
@@ -48,6 +49,19 @@ func (in *input) room(size int) []byte {
 	}
 	in.from, in.to = 0, len(rest)
 	return in.buf[in.to:]
+}
+
+// afford returns how much of the wanted buffer the connection may have. A reserved packet of this
+// size always has room. Anything more is optional, and the budget may refuse it.
+func (in *input) afford(want, size int) int {
+	needed := budget.Small
+	if len(in.pending()) >= budget.Small {
+		needed = size
+	}
+	if optional := min(want, busyBytes); in.account.TrySet(optional) {
+		return min(want, max(optional, needed))
+	}
+	return min(want, needed)
 }
 
 // add notes that n bytes were read into the room.

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/session"
 )
@@ -37,7 +38,8 @@ type Options struct {
 	Auth      Authenticator
 	Anonymous Anonymous
 	Limits    Limits
-	Version   string // of the broker
+	Memory    *budget.Budget // nil: no limit
+	Version   string         // of the broker
 	Logf      func(format string, args ...any)
 }
 

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
@@ -65,13 +66,31 @@ type decoder struct {
 
 var decoders = sync.Pool{New: func() any { return new(decoder) }}
 
-// read fills a page from an offset on. At the end of the shard, p.next equals from.
+// decoderKept is the most memory that a pooled decoder has.
+const decoderKept = 8 << 20
+
+func (d *decoder) giveBack() {
+	if d.buffer.Memory, d.scratch.Memory = nil, nil; d.buffer.Size()+d.scratch.Size() <= decoderKept {
+		decoders.Put(d)
+	}
+}
+
+// read fills a page from an offset on. At the end of the shard, p.next equals from. It waits if
+// the records are large and the memory budget has no room.
 func (v *View) read(src source, from int64, p *page) error {
+	const copies = 2 // in the decoder and in the page
+	return v.store.Memory().Run(v.ctx, budget.Outgoing, copies, func(r *budget.Reservation) error {
+		return v.readWithin(r, src, from, p)
+	})
+}
+
+func (v *View) readWithin(r *budget.Reservation, src source, from int64, p *page) error {
 	d := decoders.Get().(*decoder)
-	defer decoders.Put(d)
+	defer d.giveBack()
+	d.buffer.Memory, d.scratch.Memory = r, r
 	clear(p.entries) // they may hold large payloads
 	p.from, p.entries, p.trimmed = from, p.entries[:0], false
-	chunk, err := v.store.Read(src.shard, from, pageBytes, &d.buffer)
+	chunk, err := v.store.Read(src.shard, from, r.Restart(pageBytes), &d.buffer)
 	if outside, ok := errors.AsType[*logstore.OffsetRangeError](err); ok {
 		p.next, p.trimmed = max(from, outside.First), from < outside.First
 		return nil

@@ -12,12 +12,13 @@ type FetchPartition struct {
 	HighWatermark int64 // also the last stable offset: there are no open transactions
 	LogStart      int64
 	Records       [][]byte // batches; they go into the answer as they lie
+	Streamed      int      // bytes of further batches, which the caller writes in the place of a nil part
 	Leader        *Leader  // nil: not named
 }
 
 // size returns how many bytes of records there are.
 func (p *FetchPartition) size() int {
-	n := 0
+	n := p.Streamed
 	for _, b := range p.Records {
 		n += len(b)
 	}
@@ -126,6 +127,9 @@ func (r *FetchResponse) interleave(dst []byte, start int, cuts []int, parts [][]
 			parts = append(parts, dst[start:cuts[0]])
 			start, cuts = cuts[0], cuts[1:]
 			parts = append(parts, p.Records...)
+			if p.Streamed > 0 {
+				parts = append(parts, nil)
+			}
 		}
 	}
 	return append(parts, dst[start:])
