@@ -247,17 +247,20 @@ func TestCountersSurviveRestartAndCrash(t *testing.T) {
 	awaitNoClaims(t, b)
 }
 
-// TestMessageThatBreaksItsConsumersIsDropped has a message whose consumers break off each time, in a queue with a delivery limit of 3: it is delivered four times, with a restart
-// half-way, and then it is gone, and counted.
-func TestMessageThatBreaksItsConsumersIsDropped(t *testing.T) {
+// A message whose consumers break off is delivered four times with a limit of 3, although the broker
+// is killed half-way. Then it is in the dead-letter queue once, and counted.
+func TestMessageThatBreaksItsConsumersIsDeadLettered(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{})
 	conn := dialAMQP(t, b)
-	declare(t, openChannel(t, conn), "jobs", amqp.Table{"x-delivery-limit": int32(3)})
-	publishConfirmed(t, conn, "jobs", "poison", "good")
+	declare(t, openChannel(t, conn), "jobs", amqp.Table{"x-delivery-limit": 3, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
+	declare(t, openChannel(t, conn), "dead", nil)
+	publishConfirmed(t, conn, "jobs", "poison")
 	for i := range 4 {
 		if i == 2 {
-			must(t, b.Restart())
+			publishConfirmed(t, conn, "jobs", "good") // the confirm shows that the counters are on the disk
+			must(t, b.Kill())
+			must(t, b.Start())
 		}
 		c := dialToDrop(t, b)
 		d := get(t, openChannel(t, c.Connection), "jobs")
@@ -267,7 +270,7 @@ func TestMessageThatBreaksItsConsumersIsDropped(t *testing.T) {
 		c.drop()
 		admin := openChannel(t, dialAMQP(t, b))
 		await(t, "the broker to notice", func() error {
-			if n, want := ready(t, admin, "jobs"), 2-i/3; n != want {
+			if n, want := ready(t, admin, "jobs"), []int{1, 1, 2, 1}[i]; n != want {
 				return fmt.Errorf("%d messages wait, expected %d", n, want)
 			}
 			return nil
@@ -276,13 +279,16 @@ func TestMessageThatBreaksItsConsumersIsDropped(t *testing.T) {
 	}
 	ch := openChannel(t, dialAMQP(t, b))
 	d := get(t, ch, "jobs")
-	if string(d.Body) != "good" || d.Redelivered {
-		t.Errorf("behind it came %q, redelivered %v", d.Body, d.Redelivered)
+	if string(d.Body) != "good" {
+		t.Errorf("behind it came %q", d.Body)
+	}
+	if n := ready(t, ch, "dead"); n != 1 {
+		t.Errorf("the dead-letter queue has %d messages", n)
 	}
 	must(t, d.Ack(false))
 	expectEmpty(t, ch, "jobs")
 	awaitNoClaims(t, b)
 	if n, err := figure(b, "polylog_queue_over_limit_total"); err != nil || n != 1 {
-		t.Errorf("the counter of dropped messages is %v, %v", n, err)
+		t.Errorf("the counter of messages over the limit is %v, %v", n, err)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -38,6 +39,9 @@ func wantFigures(t *testing.T, text string) {
 	for _, d := range metrics.Table() {
 		if strings.HasPrefix(d.Name, "polylog_cluster_") {
 			continue // this node is alone; the end-to-end tests have others
+		}
+		if slices.Contains(d.Labels, "queue") {
+			continue // this node has no queues
 		}
 		if !strings.Contains(text, "# HELP "+d.Name+" ") || !strings.Contains(text, "# TYPE "+d.Name+" "+string(d.Kind)+"\n"+d.Name) {
 			t.Errorf("/metrics has no %s %s", d.Kind, d.Name)

@@ -32,6 +32,7 @@ func (g *Gateway) makeFronts() (err error) {
 func (g *Gateway) snapshot() *metrics.Snapshot {
 	s := &metrics.Snapshot{
 		Version: g.opts.Version, Ready: g.ready() == nil, Failed: g.store.Failure() != nil, Store: g.store.Stats(), Queues: g.views.queues.Figures(),
+		Deaths: g.views.queues.DeathCounts(),
 		Groups: g.views.groups.Figures(), Delays: g.views.delays.Figures(),
 	}
 	for _, l := range g.listeners {

@@ -44,6 +44,7 @@ func (g *Gateway) openViews(ctx context.Context) (err error) {
 		return fmt.Errorf("exchanges: %w", err)
 	}
 	q := g.plan.queues
+	q.Router = v.router
 	q.Store, q.Topics, q.Now, q.After, q.Go, q.Logf = g.store, v.topics, g.now, time.After, func(f func()) { go f() }, printer(g.log, "queues")
 	if g.node != nil {
 		q.Epoch, q.Shared = g.node.Epoch(), true

@@ -2,9 +2,7 @@ package main
 
 // The reasons why tests fail.
 const (
-	noDeadLetters = "dead-letter exchanges are not there yet"
-	noMaxLength   = "queue length limits are not there yet"
-	noManagement  = "the test closes connections through RabbitMQ's management API at port 15672, which is not there yet"
+	noManagement = "the test closes connections through RabbitMQ's management API at port 15672, which is not there yet"
 )
 
 // amqp091Excluded crash the test process.
@@ -13,8 +11,6 @@ var amqp091Excluded = []string{"TestIntegrationConsumeFlow"}
 const amqp091WhyExcluded = "it crashes when channel.flow(false) is no error: RabbitMQ refuses it, Polylog serves it"
 
 var amqp091Known = map[string]string{
-	"TestDeclareArgsRejectToDeadLetterQueue": noDeadLetters,
-
 	"TestConnectionRecoveryPublish":                                    noManagement,
 	"TestConnectionRecoveryConsume":                                    noManagement,
 	"TestConnectionRecoveryCustomSASLPlainAuth":                        noManagement,
@@ -27,11 +23,11 @@ var amqp091Known = map[string]string{
 	"TestConnectionRecoveryMultiChannelTopology":                       noManagement,
 	"TestConnectionRecoveryTopologyAllEnabled":                         noManagement,
 	"TestConnectionRecoveryTopologyDisabled":                           noManagement,
-	"TestConnectionRecoveryExhaustionDoesNotPanic":                     noMaxLength,
+	"TestConnectionRecoveryExhaustionDoesNotPanic":                     noManagement,
 	"TestConnectionRecoveryAutoDeleteTopologyForgotten":                noManagement,
 	"TestConnectionRecoveryAutoDeleteExchangeCascade":                  noManagement,
-	"TestConnectionRecoverySkipAndContinue":                            noMaxLength,
-	"TestConnectionRecoverySkipAndContinueNoInfiniteLoop":              noMaxLength,
+	"TestConnectionRecoverySkipAndContinue":                            noManagement,
+	"TestConnectionRecoverySkipAndContinueNoInfiniteLoop":              noManagement,
 	"TestConnectionRecoveryConsumerNotForgottenAfterFailedResubscribe": noManagement,
 }
 

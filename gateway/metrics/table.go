@@ -27,6 +27,7 @@ type Snapshot struct {
 	Listeners []Listener
 	Store     logstore.Stats
 	Queues    queue.Figures
+	Deaths    []queue.DeathCount
 	Groups    group.Figures
 	Delays    delay.Figures
 	AMQP      *amqp.Figures
@@ -185,8 +186,10 @@ var rows = append([]row{
 	counter("polylog_queue_settled_total", "Messages acknowledged, or taken without acknowledgement.", func(s *Snapshot) int64 { return s.Queues.Settled }),
 	counter("polylog_queue_returned_total", "Messages that came back to their queue.", func(s *Snapshot) int64 { return s.Queues.Returned }),
 	counter("polylog_queue_discarded_total", "Messages rejected without going back to their queue.", func(s *Snapshot) int64 { return s.Queues.Discarded }),
-	counter("polylog_queue_over_limit_total", "Messages dropped because they came back more often than their queue's delivery limit.", func(s *Snapshot) int64 { return s.Queues.OverLimit }),
-	counter("polylog_queue_expired_total", "Messages dropped because their TTL had passed.", func(s *Snapshot) int64 { return s.Queues.Expired }),
+	counter("polylog_queue_over_limit_total", "Messages removed because they came back more often than their queue's delivery limit.", func(s *Snapshot) int64 { return s.Queues.OverLimit }),
+	counter("polylog_queue_expired_total", "Messages removed because their TTL had passed.", func(s *Snapshot) int64 { return s.Queues.Expired }),
+	ofDeaths("polylog_queue_dead_lettered_total", "Messages that became dead letters, parked ones included.", func(c queue.DeathCount) int64 { return c.DeadLettered }),
+	ofDeaths("polylog_queue_dropped_total", "Messages that a queue removed or refused without a dead letter.", func(c queue.DeathCount) int64 { return c.Dropped }),
 	counter("polylog_queues_expired_total", "Queues deleted because they were unused for their x-expires.", func(s *Snapshot) int64 { return s.Queues.ExpiredQueues }),
 	counter("polylog_queue_timed_out_total", "Messages held longer than their queue's consumer timeout.", func(s *Snapshot) int64 { return s.Queues.TimedOut }),
 	gauge("polylog_groups", "Consumer groups with members, or waiting for some.", func(s *Snapshot) int64 { return s.Groups.Groups }),

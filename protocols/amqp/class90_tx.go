@@ -112,7 +112,7 @@ func (ch *channel) commitTx(tx *transaction) error {
 		return err
 	}
 	err = ch.holder.Commit(c.waits, tx.leases(acknowledged), tx.leases(rejected), &r.messages)
-	if is[*logstore.LimitError](err) || errors.Is(err, logstore.ErrConflict) {
+	if is[*logstore.LimitError](err) || is[*exchange.OverflowError](err) || errors.Is(err, logstore.ErrConflict) {
 		return raise(wire.PreconditionFailed, "the transaction was rolled back: %v", err)
 	}
 	if err != nil {
@@ -141,7 +141,7 @@ type routedTx struct {
 // routeTx routes a transaction's messages by the current bindings.
 func (c *connection) routeTx(tx *transaction) (*routedTx, error) {
 	r, router, now := &routedTx{}, c.s.o.Router, c.s.o.Now().UnixMilli()
-	r.messages.Log = c.s.o.Store
+	r.messages.Log, r.messages.Gate = c.s.o.Store, router.Gate()
 	if tx.bytes > 0 && c.s.o.Store.IsFollowing() {
 		if err := router.CatchUp(c.waits); err != nil {
 			return nil, err

@@ -81,7 +81,7 @@ func explain(err error) *exception {
 		return &exception{code: wire.PreconditionFailed, text: text}
 	case is[*exchange.TypeError](err):
 		return &exception{code: wire.CommandInvalid, text: text}
-	case is[*message.TooLargeError](err), is[*exchange.FullError](err):
+	case is[*message.TooLargeError](err), is[*exchange.FullError](err), is[*exchange.OverflowError](err):
 		return &exception{code: wire.PreconditionFailed, text: text}
 	case is[*wire.SyntaxError](err), is[*message.PropertiesError](err), is[*message.TableError](err):
 		return &exception{code: wire.SyntaxErrorCode, text: text}

@@ -34,6 +34,7 @@ func TestEveryErrorOfTheViewsHasItsReplyCode(t *testing.T) {
 		"exchange.UnknownError":       {&exchange.UnknownError{}, wire.NotFound},
 		"exchange.InternalTopicError": {&exchange.InternalTopicError{}, wire.AccessRefused},
 		"exchange.FullError":          {&exchange.FullError{}, wire.PreconditionFailed},
+		"exchange.OverflowError":      {&exchange.OverflowError{}, wire.PreconditionFailed},
 		"exchange.ReservedError":      {&exchange.ReservedError{}, wire.AccessRefused},
 		"exchange.InternalError":      {&exchange.InternalError{}, wire.AccessRefused},
 		"exchange.InequivalentError":  {&exchange.InequivalentError{}, wire.PreconditionFailed},

@@ -121,6 +121,7 @@ func newNode(t testing.TB, lo logstore.Options, qo queue.Options, change ...func
 		t.Fatal(err)
 	}
 	qo.Store, qo.Topics, qo.Now, qo.After, qo.Go = b.store, b.topics, time.Now, time.After, func(f func()) { go f() }
+	qo.Router = router
 	if b.queues, err = queue.Open(context.Background(), qo); err != nil {
 		t.Fatal(err)
 	}

@@ -38,6 +38,7 @@ type gathering struct {
 	runs     []*channel // that have confirms due, in the order of their first
 	number   uint64     // of this filling
 	count    int        // messages, those without a queue too
+	overflow overflow
 
 	// Only a node of a cluster uses these, see reroute.go.
 	spool      spool
@@ -67,6 +68,7 @@ func (g *gathering) reset() {
 	g.runs, g.count, g.version, g.unroutable = g.runs[:0], 0, nil, 0
 	g.messages.Reset()
 	g.spool.reset()
+	g.overflow.reset()
 }
 
 // run is the confirms of one channel in one gathering: sequence numbers up to last.
@@ -79,6 +81,7 @@ type run struct {
 type due struct {
 	ch          *channel
 	first, last uint64
+	refused     bool // by a full queue
 }
 
 func (p *publisher) init(c *connection) {
@@ -102,8 +105,11 @@ func (p *publisher) add(m *publication, to *exchange.Route) error {
 		return p.err
 	}
 	g, ch := p.filling, m.ch
+	if ch.confirming {
+		m.sequence = ch.sequence + 1
+	}
 	if len(to.Queues) > 0 {
-		if err := g.messages.Add(to.Queues, &to.Message, p.c.s.o.Now().UnixMilli()); err != nil {
+		if err := g.add(m, to, p.c.s.o.Now().UnixMilli()); err != nil {
 			return err
 		}
 	}
@@ -135,7 +141,7 @@ func (p *publisher) add(m *publication, to *exchange.Route) error {
 }
 
 func (p *publisher) newGathering(number uint64) *gathering {
-	return &gathering{messages: exchange.Gathering{Log: p.c.s.o.Store}, number: number}
+	return &gathering{messages: exchange.Gathering{Log: p.c.s.o.Store, Gate: p.c.s.o.Router.Gate()}, number: number}
 }
 
 // rest lets go of memory that was not used since the last call.
@@ -170,7 +176,7 @@ func (p *publisher) run() {
 		p.used = true
 		dues = dues[:0]
 		for _, ch := range g.runs {
-			dues = append(dues, due{ch, ch.run.first, ch.run.last})
+			dues = append(dues, due{ch: ch, first: ch.run.first, last: ch.run.last})
 		}
 		p.idle.Broadcast() // there is room
 		p.mu.Unlock()
@@ -181,7 +187,7 @@ func (p *publisher) run() {
 		}
 		err := p.store(g, wait)
 		p.c.s.counts.unroutable.Add(g.unroutable)
-		p.c.confirm(dues, err == nil)
+		p.c.confirm(g.overflow.split(dues), err == nil)
 		if isOutOfTouch(err) && !p.c.isGone() {
 			// Who has confirms knows, and may try again here or elsewhere. To others nothing was promised.
 			if len(dues) == 0 {
@@ -231,6 +237,9 @@ func (p *publisher) commit(g *gathering, txn logstore.Txn) error {
 				p.c.write(&wire.ConnectionUnblocked{})
 			}
 			p.c.s.counts.publishCommits.Add(1)
+			if err == nil {
+				g.overflow.noteRefused(g.messages.Refused())
+			}
 			return err
 		}
 		if !blocked {
@@ -292,7 +301,7 @@ func (c *connection) confirm(dues []due, safe bool) {
 		d.ch.out.Lock()
 		if !d.ch.silent {
 			b := c.out.Begin()
-			if safe && !d.ch.refused {
+			if safe && !d.refused && !d.ch.refused {
 				b = (&wire.BasicAck{DeliveryTag: d.last, Multiple: n > 1}).AppendFrame(b, d.ch.id)
 				c.s.counts.confirmed.Add(n)
 			} else {

@@ -50,7 +50,7 @@ func (p *publisher) reroute(g *gathering, txn logstore.Txn) error {
 		switch {
 		case err != nil:
 		case len(to.Queues) > 0:
-			err = g.messages.Add(to.Queues, &to.Message, c.s.o.Now().UnixMilli())
+			err = g.add(m, &to, c.s.o.Now().UnixMilli())
 		case m.mandatory:
 			m.ch.sendBack(&to.Message)
 		default:

@@ -14,11 +14,13 @@ type publication struct {
 	message.Published
 	ch        *channel
 	mandatory bool
+	sequence  uint64 // of its confirm; 0 if none is due
 }
 
 type spoolEntry struct {
 	ch                              *channel
 	mandatory                       bool
+	sequence                        uint64
 	exchange, key, properties, body int // their lengths in bytes
 }
 
@@ -26,7 +28,7 @@ func (s *spool) add(m *publication) {
 	s.bytes = append(append(s.bytes, m.Exchange...), m.RoutingKey...)
 	s.bytes = append(append(s.bytes, m.Properties...), m.Body...)
 	s.entries = append(s.entries, spoolEntry{
-		m.ch, m.mandatory, len(m.Exchange), len(m.RoutingKey), len(m.Properties), len(m.Body),
+		m.ch, m.mandatory, m.sequence, len(m.Exchange), len(m.RoutingKey), len(m.Properties), len(m.Body),
 	})
 }
 
@@ -39,7 +41,7 @@ func (s *spool) all(yield func(*publication) bool) {
 	}
 	var m publication
 	for _, e := range s.entries {
-		m.ch, m.mandatory = e.ch, e.mandatory
+		m.ch, m.mandatory, m.sequence = e.ch, e.mandatory, e.sequence
 		m.Exchange, m.RoutingKey, m.Properties, m.Body = cut(e.exchange), cut(e.key), cut(e.properties), cut(e.body)
 		if !yield(&m) {
 			return

@@ -197,7 +197,7 @@ func (c *call) appendProduced(ctx context.Context, parts []produced) (seq uint64
 		}
 		n, size := 0, 0
 		clear(sequenced)
-		for n < len(parts) && !parts[n].delayed && (n == 0 || size+parts[n].batch.Len() <= appendBytes) {
+		for n < len(parts) && !parts[n].delayed && (n == 0 || size+parts[n].batch.Len() <= appendBytes && !parts[0].isLimited() && !parts[n].isLimited()) {
 			if parts[n].batch.ProducerID() >= 0 {
 				if sequenced[parts[n].shard] {
 					break // its sequence depends on the one before
@@ -226,7 +226,7 @@ func (c *call) appendTogether(ctx context.Context, parts []produced) (seq uint64
 		if appends == 0 {
 			return 0
 		}
-		res, err := c.server.opts.Store.Commit(ctx, txn)
+		res, err := c.commitAdmitted(ctx, txn, &parts[0])
 		switch {
 		case err == nil:
 			appends = 0

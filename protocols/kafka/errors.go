@@ -65,6 +65,7 @@ var errorCodes = []errorCode{
 	onType[*exchange.UnknownError](codeUnknownTopicOrPartition),
 	onType[*exchange.FullError](codeMessageTooLarge),
 	onType[*exchange.InternalTopicError](codeTopicAuthorizationFailed),
+	onType[*exchange.OverflowError](codePolicyViolation),
 	onType[*queue.LockedError](codeTopicAuthorizationFailed),
 	onType[*queue.InequivalentError](codeInvalidRequest),
 	onType[*queue.ArgumentError](codeInvalidRequest),

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -18,6 +19,7 @@ type Options struct {
 
 	Groups    *group.Coordinator
 	Producers *group.Producers
+	Gate      exchange.Gate // applies the length limits of queues; nil if there are no queues
 
 	ClusterID string // the same for the life of the data
 	NodeID    int32

@@ -27,6 +27,7 @@ var codes = map[error]wire.Code{
 	session.ErrSubscriptions:  wire.QuotaExceeded,
 	session.ErrNoSubscription: wire.NoSubscriptionExisted,
 	session.ErrTooLarge:       wire.QuotaExceeded,
+	session.ErrQueueFull:      wire.QuotaExceeded,
 	session.ErrUnknownID:      wire.PacketIdentifierNotFound,
 	session.ErrReceiveMaximum: wire.ReceiveMaximumExceeded,
 

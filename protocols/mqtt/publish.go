@@ -103,6 +103,8 @@ func (c *connection) appendAnswer(out []byte, in *session.Incoming) ([]byte, err
 	switch {
 	case in.Release:
 		ack.Type = wire.PUBCOMP
+	case in.Message.QoS == 0 && errors.Is(in.Err, session.ErrQueueFull):
+		return out, nil // the client did nothing wrong, and QoS 0 may lose messages
 	case in.Message.QoS == 0:
 		return out, in.Err
 	case in.Err != nil && (c.decoder.Version != wire.V5 || errors.Is(in.Err, session.ErrReceiveMaximum)):

@@ -17,6 +17,7 @@ const (
 type address struct {
 	keys       [][]byte // the routing key, then those of CC and BCC
 	properties message.Properties
+	deadLetter bool // no publisher is there to be refused
 
 	shown   message.TableBuilder // the headers without BCC
 	encoded []byte               // the properties without BCC
@@ -50,7 +51,7 @@ func (a *address) read(m *message.Published) error {
 // addKeys adds the texts of a CC or BCC header. It skips other entries, as RabbitMQ does.
 func (a *address) addKeys(f message.Field) error {
 	keys, ok := f.Value.Array()
-	if !ok {
+	if !ok && !a.deadLetter {
 		reason := fmt.Sprintf("its type is '%c', expected an array of routing keys", f.Value.Type())
 		return &ArgumentError{"header '" + string(f.Name) + "'", reason}
 	}

@@ -23,6 +23,7 @@ type batches struct {
 type batch struct {
 	shards  []logstore.Shard
 	records *record.Builder
+	refused []candidate // during an admission
 }
 
 // batchesKept bounds the batches that an empty gathering keeps the memory of.
@@ -88,6 +89,12 @@ func (l *batches) appendOps(ops []logstore.Op) ([]logstore.Op, error) {
 		built, err := b.records.Build()
 		if err != nil {
 			return ops, fmt.Errorf("storing messages: %w", err)
+		}
+		if len(b.refused) > 0 {
+			if ops, err = b.appendAdmitted(ops, built); err != nil {
+				return ops, err
+			}
+			continue
 		}
 		ops = append(ops, logstore.AppendBatch(b.shards[0], built))
 		for _, sh := range b.shards[1:] {

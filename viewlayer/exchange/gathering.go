@@ -18,9 +18,12 @@ type Gathering struct {
 	// Log is the store that will get the messages. If it is set and can share batches, a message
 	// for several queues may be stored once. Otherwise each queue gets a copy.
 	Log interface{ CanShare() bool }
+	// Gate, if set, applies the length limits of queues when the messages are committed.
+	Gate Gate
 
 	converter message.Converter
 	batches   batches
+	limits    limits
 	messages  int
 	bytes     int // of the records
 	turn      uint32
@@ -91,10 +94,25 @@ func (g *Gathering) Add(to []*topic.Topic, m *message.Published, nowMillis int64
 		g.to = append(g.to, sh)
 	}
 	first, copies := g.to[:1], g.to[1:]
-	if len(copies) > 0 && g.shouldShare(m) {
+	switch {
+	case len(copies) == 0:
+	case !slices.ContainsFunc(to, refuses):
+		if g.shouldShare(m) {
+			first, copies = g.to, nil
+		}
+	case len(m.Body) >= shareBytes && g.canShare() || !g.hasRoom(len(g.to), m):
 		first, copies = g.to, nil
+		g.batches.begin(first) // see candidate
 	}
-	return g.addRecords(first, copies, m, nowMillis)
+	if err := g.addRecords(first, copies, m, nowMillis); err != nil {
+		return err
+	}
+	for i, t := range to {
+		if t.Overflow != topic.Unlimited {
+			g.noteLimited(t, g.to[i], len(m.Body))
+		}
+	}
+	return nil
 }
 
 // addRecords adds a message to one batch for the first shards, and a copy for each further shard.
@@ -188,6 +206,7 @@ func (g *Gathering) Bytes() int { return g.bytes }
 // Reset takes everything out.
 func (g *Gathering) Reset() {
 	g.batches.reset()
+	g.limits.reset()
 	g.messages, g.bytes, g.runBytes = 0, 0, 0
 }
 
@@ -205,8 +224,15 @@ func (g *Gathering) DropDeleted(s *logstore.Store) (dropped bool) {
 
 // Commit commits a transaction together with all messages, which stay in the gathering. Topics
 // that were deleted meanwhile count as reached. On an error nothing was appended, unless it is a
-// *logstore.UnknownOutcomeError or *logstore.FailedError.
-func (g *Gathering) Commit(ctx context.Context, s *logstore.Store, txn logstore.Txn) (err error) {
+// *logstore.UnknownOutcomeError or *logstore.FailedError. A full queue is no error: see Refused.
+func (g *Gathering) Commit(ctx context.Context, s *logstore.Store, txn logstore.Txn) error {
+	if len(g.limits.queues) > 0 {
+		return g.commitAdmitted(ctx, s, txn)
+	}
+	return g.commit(ctx, s, txn)
+}
+
+func (g *Gathering) commit(ctx context.Context, s *logstore.Store, txn logstore.Txn) (err error) {
 	for own := txn.Do; ; {
 		clear(g.ops)
 		if g.ops, err = g.AppendOps(append(g.ops[:0], own...)); err != nil {

@@ -48,7 +48,7 @@ func (r *Router) Route(namespace string, m *message.Published, to *Route) error 
 	switch {
 	case x == nil:
 		return &UnknownError{namespace, string(m.Exchange)}
-	case x.Internal:
+	case x.Internal && !to.deadLetter:
 		return &InternalError{namespace, string(m.Exchange)}
 	}
 	if err := r.routeFrom(t, x, to); err != nil {

@@ -26,6 +26,7 @@ type Router struct {
 	logf   func(format string, args ...any)
 
 	subscribers Subscribers
+	gate        Gate
 
 	table  atomic.Pointer[table]
 	mirror mirror

@@ -47,13 +47,13 @@ var queueArguments = []queueArgument{
 	{argMessageTTL, olderIgnore, whole(0, message.TTLMax, func(r *rules, ms int64) { r.ttl = ms })},
 	{argExpires, olderIgnore, whole(1, message.TTLMax, func(r *rules, ms int64) { r.expires = millis(ms) })},
 
-	{"x-dead-letter-exchange", upgradedNodes, notServed},
-	{"x-dead-letter-routing-key", upgradedNodes, notServed},
-	{"x-dead-letter-strategy", upgradedNodes, notServed},
+	{"x-dead-letter-exchange", upgradedNodes, readLetterExchange},
+	{"x-dead-letter-routing-key", upgradedNodes, readLetterKey},
+	{"x-dead-letter-strategy", upgradedNodes, readLetterStrategy},
 
-	{"x-max-length", upgradedNodes, notServed},
-	{"x-max-length-bytes", upgradedNodes, notServed},
-	{"x-overflow", upgradedNodes, notServed},
+	{"x-max-length", upgradedNodes, whole(0, never, func(r *rules, n int64) { r.length.most.messages = n })},
+	{"x-max-length-bytes", upgradedNodes, whole(0, never, func(r *rules, n int64) { r.length.most.bytes = n })},
+	{"x-overflow", upgradedNodes, readOverflow},
 
 	{"x-max-priority", upgradedNodes, whole(0, 255, func(r *rules, n int64) { r.priorityMax = uint8(n) })},
 	{"x-single-active-consumer", upgradedNodes, notServed},

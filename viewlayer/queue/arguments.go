@@ -2,6 +2,7 @@ package queue
 
 import (
 	"fmt"
+	"math"
 	"strconv"
 	"strings"
 	"time"
@@ -39,7 +40,7 @@ func rulesOf(t *topic.Topic, standard Placement) (rules, error) {
 
 // parseRules checks the arguments of a declaration and says what they mean. Those that it does not know are allowed and mean nothing, as in RabbitMQ.
 func parseRules(queue string, args message.Table, standard Placement) (rules, error) {
-	r := rules{placement: standard, limit: -1, ttl: never}
+	r := rules{placement: standard, limit: -1, ttl: never, length: lengthLimit{most: noLimit}}
 	a := arguments{queue: queue, table: args}
 	for _, row := range queueArguments {
 		if v, ok := args.Get(row.name); ok && !v.IsVoid() {
@@ -108,6 +109,16 @@ func (a *arguments) word(name string, some ...string) string {
 	}
 	a.refuse(name, fmt.Sprintf("it must be %s, and is '%s'", strings.Join(some, " or "), text))
 	return ""
+}
+
+// shortText returns a copy of a text that fits an AMQP short string. An empty text is not nil.
+func (a *arguments) shortText(name string) []byte {
+	v, _ := a.table.Get(name)
+	text, ok := v.Text()
+	if !ok || len(text) > math.MaxUint8 {
+		a.refuse(name, "it must be a text of at most 255 bytes, and is '"+valueText(v)+"'")
+	}
+	return append([]byte{}, text...)
 }
 
 // number returns a whole number that must lie between two; ok is false if it is not there.

@@ -24,7 +24,7 @@ func BenchmarkConsumeAndSettle(b *testing.B) {
 	defer store.Close() //nolint:errcheck // the benchmark is over
 	id := byte(0)
 	topics := topic.Open(topic.Options{Store: store, Now: time.Now, NewID: func() topic.ID { id++; return topic.ID{id} }})
-	v, err := Open(ctx, Options{Store: store, Topics: topics, Node: "n", Now: time.Now, After: time.After, Go: func(f func()) { go f() }})
+	v, err := Open(ctx, Options{Store: store, Topics: topics, Router: routerOf(b, topics), Node: "n", Now: time.Now, After: time.After, Go: func(f func()) { go f() }})
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -128,7 +128,7 @@ func BenchmarkConsumeAndCancel(b *testing.B) {
 	defer store.Close() //nolint:errcheck // the benchmark is over
 	id := byte(0)
 	topics := topic.Open(topic.Options{Store: store, Now: time.Now, NewID: func() topic.ID { id++; return topic.ID{id} }})
-	v, err := Open(ctx, Options{Store: store, Topics: topics, Node: "n", Now: time.Now, After: time.After, Go: func(f func()) { go f() }})
+	v, err := Open(ctx, Options{Store: store, Topics: topics, Router: routerOf(b, topics), Node: "n", Now: time.Now, After: time.After, Go: func(f func()) { go f() }})
 	if err != nil {
 		b.Fatal(err)
 	}

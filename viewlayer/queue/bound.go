@@ -32,10 +32,11 @@ func isBound(t *topic.Topic) bool { return !t.Durable || t.Owner != "" }
 
 // Creating implements topic.Dependent: a queue that goes with this node says so.
 func (v *View) Creating(t *topic.Topic) []logstore.Op {
-	if !isBound(t) {
-		return nil
+	ops := v.creatingParked(t)
+	if isBound(t) {
+		ops = append(ops, logstore.Put(ofTopic(boundPrefix, t.ID), origin{v.node, v.epoch}.value()))
 	}
-	return []logstore.Op{logstore.Put(ofTopic(boundPrefix, t.ID), origin{v.node, v.epoch}.value())}
+	return ops
 }
 
 // removedAtOnce bounds the consumers that go in the transaction that deletes their queue. Others go when they are told.
@@ -51,6 +52,7 @@ func (v *View) Deleting(t *topic.Topic) []logstore.Op {
 	ops = append(ops, logstore.Remove(ofTopic(exclusivePrefix, t.ID)), logstore.Remove(ofTopic(latestPrefix, t.ID)))
 	if t.Arguments != nil {
 		ops = append(ops, logstore.Remove(ofTopic(usePrefix, t.ID)))
+		ops = append(ops, v.deletingParked(t)...)
 	}
 	if isBound(t) {
 		ops = append(ops, logstore.Remove(ofTopic(boundPrefix, t.ID)))

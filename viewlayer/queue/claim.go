@@ -57,6 +57,7 @@ type Holder struct {
 	acting turn // one settlement at a time
 	w      entryWriter
 	mover  mover
+	deaths deaths
 
 	mu     sync.Mutex // after acting
 	claims map[*claim]struct{}
@@ -209,3 +210,8 @@ func (c *claim) lose() {
 
 // untouch ends the current settlement without effect.
 func (c *claim) untouch() { c.touched, c.later = c.touched[:0], nil }
+
+// postpone leaves the touched messages from the k-th on to the settlement's next transaction.
+func (c *claim) postpone(k int) {
+	c.touched, c.later = c.touched[:k], append(c.later, c.touched[k:]...)
+}

@@ -49,7 +49,7 @@ func (c *crowd) start(name string) *stand {
 	s.topics = topic.Open(topic.Options{Store: store, Now: s.now, NewID: func() topic.ID { return topic.ID([]byte(fmt.Sprintf("%016d", c.ids.Add(1)))) }})
 	c.passed(s)
 	if s.v, err = Open(context.Background(), Options{
-		Store: store, Topics: s.topics, Node: name, Epoch: epoch, Shared: true, Now: s.now, After: time.After, Go: func(f func()) { go f() }, Logf: c.t.Logf,
+		Store: store, Topics: s.topics, Router: routerOf(c.t, s.topics), Node: name, Epoch: epoch, Shared: true, Now: s.now, After: time.After, Go: func(f func()) { go f() }, Logf: c.t.Logf,
 	}); err != nil {
 		c.t.Fatal(err)
 	}

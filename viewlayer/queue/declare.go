@@ -98,7 +98,7 @@ func (v *View) create(ctx context.Context, d Declaration) (*topic.Topic, error) 
 	}
 	s := topic.Spec{
 		Namespace: d.Namespace, Name: d.Name, Partitions: 1, AckPolicy: topic.Delete, Durable: d.Durable, AutoDelete: d.AutoDelete,
-		Hidden: d.Exclusive || d.AutoDelete || d.ServerNamed,
+		Hidden: d.Exclusive || d.AutoDelete || d.ServerNamed, Overflow: r.length.overflow(),
 	}
 	if d.Exclusive {
 		s.Owner = d.Owner
@@ -107,7 +107,8 @@ func (v *View) create(ctx context.Context, d Declaration) (*topic.Topic, error) 
 	if s.Arguments, err = encodeArguments(d.Arguments); err != nil {
 		return nil, err
 	}
-	if r.ttl != never { // the TTL counts from a record's arrival, whatever time a Kafka producer sets
+	// The TTL and the arrivalGrace count from a record's arrival, whatever time a Kafka producer sets.
+	if r.ttl != never || s.Overflow == topic.DropHead {
 		s.Config = map[string]string{topic.ConfigTimestampType: "LogAppendTime"}
 	}
 	t, err := v.topics.Create(ctx, s)
@@ -212,7 +213,7 @@ func (q *Queue) purge(ctx context.Context) (int64, error) {
 			break
 		}
 	}
-	return n, nil
+	return n, q.purgeParked(ctx)
 }
 
 // purgePart deletes what waits in a partition, and returns how many messages also with an error, which is a *logstore.ConflictError if somebody took from it

@@ -43,7 +43,7 @@ func TestDeclarations(t *testing.T) {
 		{"wrong type of argument", Declaration{Name: "w", Arguments: args("x-consumer-timeout", "soon")}, is[*ArgumentError]},
 		{"argument out of range", Declaration{Name: "w", Arguments: args("x-consumer-timeout", -1)}, is[*ArgumentError]},
 		{"wrong word", Declaration{Name: "w", Arguments: args("x-queue-type", "marvellous")}, is[*ArgumentError]},
-		{"not served", Declaration{Name: "w", Arguments: args("x-max-length", 1000)}, is[*ArgumentError]},
+		{"negative length", Declaration{Name: "w", Arguments: args("x-max-length", -1)}, is[*ArgumentError]},
 		{"unknown argument", Declaration{Name: "u", Arguments: args("x-mine", true)}, ok},
 		{"unknown argument left out", Declaration{Name: "u"}, ok},
 		{"quorum, not durable", Declaration{Name: "w", Arguments: args("x-queue-type", "quorum")}, is[*ArgumentError]},

@@ -169,6 +169,9 @@ func (q *Queue) dispatch() (int, error) {
 	if err != nil || !some {
 		return 0, err
 	}
+	if err := q.trim(context.Background()); err != nil {
+		return 0, err
+	}
 	t := &q.taker
 	t.grants = t.grants[:0]
 	q.mu.Lock()
@@ -191,7 +194,7 @@ func (q *Queue) dispatch() (int, error) {
 		q.mu.Lock()
 		q.noteWaiting(t.ends)
 		q.mu.Unlock()
-		return 0, nil
+		return 0, q.trim(context.Background())
 	}
 	n, err := q.take(context.Background())
 	for i := range t.grants {
@@ -232,7 +235,7 @@ func (q *Queue) deal(items []item, n int) {
 		before := k
 		for i := range gs {
 			for j := 0; j < stride && n > 0 && len(gs[i].items) < gs[i].n; j++ {
-				for items[k].expired {
+				for items[k].dead {
 					k++
 				}
 				gs[i].items = append(gs[i].items, k)

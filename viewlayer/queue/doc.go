@@ -25,6 +25,8 @@
 //
 // A take removes the expired messages that it meets (ttl.go). The Expirer does so for queues that
 // nobody takes from (expirer.go, head.go), and deletes queues that are unused (unused.go).
+// Messages that leave unacknowledged become dead letters (deadletter.go). A length limit drops the
+// oldest messages (maxlength.go) or refuses new ones (admit.go).
 //
 // It does not route (package exchange), knows no delivery tags (those are AMQP's), and reads no clock.
 //
@@ -39,6 +41,7 @@
 //	n/<topic id>              1 for an auto-delete queue, else 0, and the name of the last key above that was put; absent: it never had a consumer
 //	x/<topic id>              the name of the key of its exclusive consumer; absent: it has none
 //	used/<topic id>           of a queue with x-expires: changes with every declaration and Get
+//	parked/<topic id>         the shard of dead letters that wait for a target (parked.go)
 //	topic __claims            the index topic
 //
 // Start with take.go (from the log to a consumer), then settle.go (how it ends) and requeue.go (how it comes back). Package sameorder is for tests.

@@ -38,6 +38,9 @@ type watch struct {
 	round   uint64 // the last round that found the queue
 	retryAt int64  // Unix ms
 
+	parks    bool  // the queue may have parked dead letters
+	resendAt int64 // Unix ms
+
 	expires   time.Duration // 0: the queue does not expire
 	use       lastUse
 	idleSince time.Time // zero while the queue has consumers
@@ -72,7 +75,8 @@ func (e *Expirer) Round(ctx context.Context) (pause time.Duration, err error) {
 	return expiryPause + time.Duration(len(topics))*expiryPausePerTopic, e.expireAll(ctx, e.findDue(topics))
 }
 
-// findDue updates the watches and returns those with work to do. It reads nothing from the disk.
+// findDue updates the watches and returns those with work to do. It reads from the disk only to
+// measure a queue whose bytes are limited.
 func (e *Expirer) findDue(topics []*topic.Topic) (due []*watch) {
 	e.round++
 	now := e.v.now().UnixMilli()
@@ -84,7 +88,7 @@ func (e *Expirer) findDue(topics []*topic.Topic) (due []*watch) {
 		if w == nil {
 			w = &watch{}
 			if r, err := rulesOf(t, e.v.requeue); err == nil { // every use of the queue reports the error
-				w.expires = r.expires
+				w.expires, w.parks = r.expires, r.letters.atLeastOnce
 			}
 			e.watches[t.ID] = w
 		}
@@ -92,7 +96,7 @@ func (e *Expirer) findDue(topics []*topic.Topic) (due []*watch) {
 			w.parts = append(w.parts, partWatch{newCursor(t.ID, len(w.parts)), outlook{noHeads, never}})
 		}
 		w.round, w.unused = e.round, w.expires > 0 && e.idleTime(w) >= w.expires
-		if now >= w.retryAt && (w.unused || e.isHeadDue(w, now)) {
+		if now >= w.retryAt && (w.unused || e.isHeadDue(w, now) || e.isOverLimit(w) || e.isResendDue(w, now)) {
 			due = append(due, w)
 		}
 	}
@@ -135,6 +139,15 @@ func (e *Expirer) isHeadDue(w *watch, now int64) (due bool) {
 	return due
 }
 
+func (e *Expirer) isOverLimit(w *watch) bool {
+	l, err := e.v.overLimit(w.t)
+	return l.messages > 0 || err != nil
+}
+
+func (e *Expirer) isResendDue(w *watch, now int64) bool {
+	return w.parks && now >= w.resendAt && e.v.countParked(w.t) > 0
+}
+
 // expireAll works on the queues that are due, and returns one of their errors.
 func (e *Expirer) expireAll(ctx context.Context, due []*watch) error {
 	errs := make([]error, len(due))
@@ -162,6 +175,12 @@ func (e *Expirer) expireMessages(ctx context.Context, w *watch) error {
 	q, err := e.v.queue(w.t)
 	if err != nil {
 		return err
+	}
+	if e.isResendDue(w, e.v.now().UnixMilli()) {
+		if err := q.resendParked(ctx); err != nil {
+			return err
+		}
+		w.resendAt = e.v.now().UnixMilli() + parkedPause + e.v.countParked(w.t)/parkedPerMilli
 	}
 	if q, err = q.lock(ctx); err != nil {
 		return err

@@ -65,6 +65,14 @@ func (q *Queue) get(ctx context.Context, h *Holder, noAck bool, g *getter) (left
 	}
 	defer q.taking.pass()
 	n, err := q.takeFor(ctx, h, noAck, g)
+	if err == nil && n == 0 && !q.v.shared {
+		// A dead letter is counted as soon as it is ordered, and is readable a disk sync later.
+		if left, err = q.ready(); left > 0 {
+			if err = q.v.awaitReadable(ctx); err == nil {
+				n, err = q.takeFor(ctx, h, noAck, g)
+			}
+		}
+	}
 	if err == nil && n == 0 && q.v.shared {
 		// To who asks, what another node has confirmed is there.
 		if err = q.v.comeUp(ctx); err == nil {
@@ -81,6 +89,9 @@ func (q *Queue) get(ctx context.Context, h *Holder, noAck bool, g *getter) (left
 func (q *Queue) takeFor(ctx context.Context, h *Holder, noAck bool, g *getter) (int, error) {
 	some, err := q.hasSome()
 	if err != nil || !some {
+		return 0, err
+	}
+	if err := q.trim(ctx); err != nil {
 		return 0, err
 	}
 	t := &q.taker

@@ -2,6 +2,7 @@ package queue
 
 import (
 	"context"
+	"crypto/rand"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -49,7 +50,7 @@ func (s *stand) open(node string, change ...func(*Options)) (*topic.Catalog, *Vi
 		return topic.ID([]byte(fmt.Sprintf("%s-%013d", node[:2], s.ids.Add(1))))
 	}})
 	o := Options{
-		Store: s.store, Topics: topics, Node: node, Now: s.now, After: time.After, Go: func(f func()) { go f() }, Logf: s.t.Logf,
+		Store: s.store, Topics: topics, Router: routerOf(s.t, topics), Node: node, Now: s.now, After: time.After, Go: func(f func()) { go f() }, Logf: s.t.Logf,
 	}
 	for _, f := range change {
 		f(&o)
@@ -59,6 +60,15 @@ func (s *stand) open(node string, change ...func(*Options)) (*topic.Catalog, *Vi
 		s.t.Fatal(err)
 	}
 	return topics, v
+}
+
+func routerOf(t testing.TB, topics *topic.Catalog) *exchange.Router {
+	t.Helper()
+	r, err := exchange.Open(context.Background(), exchange.Options{Topics: topics, NewID: func() topic.ID { return topic.ID([]byte(rand.Text())) }})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return r
 }
 
 func (s *stand) declare(name string, args ...any) {

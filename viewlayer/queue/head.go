@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/record"
 )
 
 // As in RabbitMQ, messages expire at the head of their queue. A partition has two heads: its lowest
@@ -71,47 +70,31 @@ func (q *Queue) look(part int) error {
 	return nil
 }
 
-// peekMemory is the memory for reading a head. All queues share a pool of it.
-type peekMemory struct {
-	buf     logstore.Buffer
-	scratch record.Scratch
-}
-
 // deadlineAt returns the deadline of the first message at or behind an offset.
 func (q *Queue) deadlineAt(part int, offset int64) (int64, error) {
 	if t := &q.taker; t.part == part && len(t.ahead) > 0 && t.ahead[0].offset == offset {
 		return q.rules.deadline(&t.ahead[0]), nil
 	}
-	m := q.v.peeks.Get().(*peekMemory)
-	defer q.v.peeks.Put(m)
-	for {
-		chunk, more, err := readFrom(q.v.store, q.parts[part].shard, offset, 1, &m.buf)
-		if err != nil || !more {
-			return never, err
-		}
-		for _, b := range chunk.Batches {
-			it := b.Iter(&m.scratch)
-			for it.Next() {
-				if it.Offset() >= offset && !b.Control() {
-					return q.rules.deadline(&item{rec: it.Record(), ts: it.Timestamp()}), nil
-				}
-			}
-			if err := it.Err(); err != nil {
-				return never, err
-			}
-		}
-		offset = chunk.Next
+	f := q.v.finders.Get().(*finder)
+	defer q.v.finders.Put(f)
+	items, err := f.from(q.v.store, q.parts[part].shard, offset)
+	if len(items) == 0 {
+		return never, err
 	}
+	return q.rules.deadline(&items[0]), nil
 }
 
-// expireHeads removes the expired messages at the heads of all partitions, and updates their
-// outlooks. The taking lock is held.
+// expireHeads removes the messages at the heads of all partitions that have expired or exceed the
+// length limit, and updates the outlooks. The taking lock is held.
 func (q *Queue) expireHeads(ctx context.Context) error {
+	if err := q.trim(ctx); err != nil {
+		return err
+	}
 	now := q.v.now().UnixMilli()
 	for part := range q.parts {
 		err := q.look(part)
 		if err == nil && now >= q.parts[part].outlook.due {
-			err = q.takeExpired(ctx, part, now)
+			err = q.takeDead(ctx, part, demand{asOf: now})
 		}
 		if err != nil {
 			return q.goneOr(err)
@@ -128,9 +111,9 @@ func (q *Queue) expireBeforeCount(ctx context.Context) {
 	}
 }
 
-// takeExpired runs takes that deliver nothing, until neither head of the partition has expired.
-func (q *Queue) takeExpired(ctx context.Context, part int, now int64) error {
-	t, d := &q.taker, demand{asOf: now}
+// takeDead runs takes that deliver nothing, until neither head of the partition has to be removed.
+func (q *Queue) takeDead(ctx context.Context, part int, d demand) error {
+	t := &q.taker
 	q.mu.Lock()
 	local := int64(len(q.consumers))
 	q.mu.Unlock()

@@ -69,10 +69,12 @@ type partition struct {
 type rules struct {
 	placement Placement
 	timeout   time.Duration // how long a message may be held; 0: for ever
-	limit     int64         // a message that failed more often is dropped; negative: never
+	limit     int64         // a message that failed more often dies; negative: never
 	counted   bool          // deliveries show the count of failures
 	ttl       int64         // ms that a message may wait, or never
 	expires   time.Duration // how long the queue may be unused; 0: for ever
+	letters   deadLettering
+	length    lengthLimit
 
 	priorityMax uint8 // of a classic queue; 0: it has no priorities
 }
@@ -137,6 +139,9 @@ func (q *Queue) ready() (n int64, err error) {
 	}
 	if !q.counts() {
 		n -= q.out.Load()
+	}
+	if q.t.Overflow == topic.DropHead { // the rest is about to be delivered or dropped
+		n = min(n, q.rules.length.most.messages)
 	}
 	return max(n, 0), nil
 }

@@ -38,7 +38,7 @@ func (w Why) counters(acquired, failed uint32) (uint32, uint32) {
 }
 
 // Requeue ends the leases and makes their messages available again, with their counters raised as why says, at the place that the queue's rules name. A message that
-// has failed more often than its queue's delivery limit is dropped. Whatever brings a message back, it comes back by this function, or for the claims of earlier
+// has failed more often than its queue's delivery limit dies. Whatever brings a message back, it comes back by this function, or for the claims of earlier
 // processes by its like in reap.go. Leases that are settled already, or were taken away, have no effect and are no error.
 func (h *Holder) Requeue(ctx context.Context, ls []Lease, why Why) error {
 	if err := h.acting.take(ctx, h.v); err != nil {
@@ -75,24 +75,30 @@ func (h *Holder) requeueAll(ctx context.Context, why Why) error {
 const returnedSpansMax = 128
 
 // planRequeue plans how what is touched of a claim comes back. Offsets that leave the queue are added to deleted.
-func (h *Holder) planRequeue(end *claimEnd, why Why, deleted *[]logstore.Range) error {
+func (h *Holder) planRequeue(ctx context.Context, end *claimEnd, why Why, deleted *[]logstore.Range) error {
 	c := end.c
 	tail := c.q.rules.placement == Tail && !c.q.retains()
 	var back []span
+messages:
 	for k, i := range c.touched {
-		if h.mover.moved.Bytes() > moveBytes {
-			c.later = append(c.later, c.touched[k:]...)
-			c.touched = c.touched[:k]
-			break
-		}
 		m := &c.held[i]
 		acquired, failed := why.counters(m.acquired, m.failed)
+		dies := c.q.rules.limit >= 0 && int64(failed) > c.q.rules.limit
+		// Moved messages and dead letters take turns, because either kind may fill a transaction.
+		if moved := h.mover.moved.Bytes(); moved > moveBytes || dies && moved > 0 || !dies && tail && h.deaths.post != nil {
+			c.postpone(k)
+			break
+		}
 		switch {
-		case c.q.rules.limit >= 0 && int64(failed) > c.q.rules.limit:
-			end.dropped++
+		case dies:
+			if err := h.deaths.addHeld(ctx, c, m.offset, message.DeliveryLimit); errors.Is(err, errNoRoom) {
+				c.postpone(k)
+				break messages
+			} else if err != nil {
+				return err
+			}
+			end.died++
 			*deleted = append(*deleted, one(m.offset))
-			h.v.logf("queue '%s' in vhost '%s': the message at offset %d was dropped: it failed %d times and the queue's delivery limit is %d",
-				c.q.t.Name, c.q.t.Namespace, m.offset, failed, c.q.rules.limit)
 		case tail:
 			if err := h.mover.move(c.shard, h.v.store, m.offset, acquired, failed); err != nil {
 				return fmt.Errorf("moving a message of queue '%s' to its tail: %w", c.q.t.Name, err)
@@ -120,51 +126,25 @@ func (w *entryWriter) returnedRecords(q *Queue, part int, back []span, at int64)
 
 // mover copies records to the tail of their shard. It belongs to a holder.
 type mover struct {
-	buf     logstore.Buffer
-	scratch record.Scratch
-	moved   exchange.Gathering
+	finder finder
+	moved  exchange.Gathering
 }
 
-// moveBytes is how many bytes one transaction moves to the tail before the rest is left to the next: far less than a transaction may have.
+// moveBytes is how many bytes one transaction moves to the tail, or to dead-letter queues, before the rest is left to the next: far less than a transaction may have.
 const moveBytes = 4 << 20
 
-// errNotThere means that the log has no record at the offset, though its claim is live: somebody deleted it, which is no reason to bring another one back.
-var errNotThere = errors.New("the record was deleted")
-
-// move adds a copy of the record at exactly this offset.
+// move adds a copy of the record at exactly this offset, unless the record was deleted.
 func (m *mover) move(sh logstore.Shard, s *logstore.Store, offset int64, acquired, failed uint32) error {
-	rec, ts, err := m.find(sh, s, offset)
-	if errors.Is(err, errNotThere) {
-		return nil
-	}
-	if err != nil {
+	it, err := m.finder.find(s, sh, offset)
+	if it == nil {
 		return err
 	}
-	moved, ok := message.MovedOf(rec)
+	moved, ok := message.MovedOf(it.rec)
 	if !ok || moved.First >= offset {
 		moved.First = offset
 	}
 	moved.Acquired, moved.Failed = acquired, failed
-	return m.moved.AddMoved(sh, rec, ts, moved)
-}
-
-func (m *mover) find(sh logstore.Shard, s *logstore.Store, offset int64) (rec record.Record, ts int64, err error) {
-	chunk, _, err := readFrom(s, sh, offset, 1, &m.buf)
-	if err != nil {
-		return rec, 0, err
-	}
-	for _, b := range chunk.Batches {
-		it := b.Iter(&m.scratch)
-		for it.Next() {
-			if it.Offset() == offset {
-				return it.Record(), it.Timestamp(), nil
-			}
-		}
-		if err := it.Err(); err != nil {
-			return rec, 0, err
-		}
-	}
-	return rec, 0, errNotThere
+	return m.moved.AddMoved(sh, it.rec, it.ts, moved)
 }
 
 // movedCounters returns the counters that a message brought along which was moved to the tail.

@@ -22,7 +22,7 @@ func (h *Holder) Settle(ctx context.Context, ls []Lease) error {
 	return h.end(ctx, touch(ls), &settlement{})
 }
 
-// Discard ends the leases of messages that their consumer rejected for good.
+// Discard ends the leases of messages that their consumer rejected for good, and dead-letters them.
 func (h *Holder) Discard(ctx context.Context, ls []Lease) error {
 	if err := h.acting.take(ctx, h.v); err != nil {
 		return err
@@ -36,8 +36,8 @@ type settlement struct {
 	requeue bool
 	discard bool
 	why     Why // of a requeue
-	// discarded counts the rejected messages of each claim, where the others are acknowledged.
-	discarded map[*claim]int64
+	// rejected are the leases that a client's transaction rejects. It acknowledges the others.
+	rejected map[Lease]bool
 }
 
 // end ends what is touched of the claims. The acting lock is held. Whatever happens, nothing is touched when it returns.
@@ -58,10 +58,11 @@ func (h *Holder) end(ctx context.Context, claims []*claim, how *settlement) erro
 	return nil
 }
 
-// endSome ends what is touched of a few claims in one transaction, or in several if the messages are large and go to the tail. A claim that is no longer there, or whose queue is gone, is left out.
+// endSome ends what is touched of a few claims in one transaction, or in several if the messages are large and have to be copied. A claim that is no longer there, or whose queue is gone, is left out.
 func (h *Holder) endSome(ctx context.Context, claims []*claim, how *settlement) error {
+	defer h.deaths.reset()
 	for len(claims) > 0 {
-		e, err := h.plan(claims, how)
+		e, err := h.plan(ctx, claims, how)
 		if err != nil {
 			return err
 		}
@@ -79,6 +80,7 @@ func (h *Holder) endSome(ctx context.Context, claims []*claim, how *settlement) 
 			claims = without(claims, conflict.Condition)
 		case errors.As(err, &unknown) && unknown.Shard != h.v.index:
 			// Its queue was deleted: its messages went with it, and only the claim is to be taken away.
+			// If the shard was that of a dead-letter queue, the next plan routes without it.
 			for _, c := range claims {
 				if c.shard == unknown.Shard {
 					c.q.stop()
@@ -109,14 +111,16 @@ type claimEnd struct {
 	narrowed int // place among the index records, -1: it is not narrowed
 	// What has come back, and where its records are.
 	returned []*returnedRecord
-	dropped  int // messages over the delivery limit
+	died     int64 // messages that were rejected, or are over the delivery limit
 }
 
 // plan makes the transaction that ends what is touched of the claims.
-func (h *Holder) plan(claims []*claim, how *settlement) (*ending, error) {
+func (h *Holder) plan(ctx context.Context, claims []*claim, how *settlement) (*ending, error) {
 	e := &ending{h: h, how: how, txn: logstore.Txn{Wait: logstore.Relaxed, MakesRoom: true}, ends: make([]claimEnd, 0, len(claims))}
 	h.w.reset()
 	h.mover.moved.Reset()
+	h.deaths.reset()
+	h.deaths.whole = how.rejected != nil
 	var records []logstore.Range // of the index topic, to be deleted
 	for _, c := range claims {
 		c.touched, c.later = append(c.touched, c.later...), nil
@@ -124,14 +128,10 @@ func (h *Holder) plan(claims []*claim, how *settlement) (*ending, error) {
 		end := claimEnd{c: c, narrowed: -1}
 		gone := c.q.isGone()
 		var deleted []logstore.Range // of the queue's shard
-		switch {
-		case gone: // nothing is left to settle but the claim itself
-		case how.requeue:
-			if err := h.planRequeue(&end, how.why, &deleted); err != nil {
+		if !gone {                   // else nothing is left to settle but the claim itself
+			if err := h.planMessages(ctx, &end, how, &deleted); err != nil {
 				return nil, err
 			}
-		case !c.q.retains():
-			deleted = c.ranges(nil)
 		}
 		if len(c.touched) == 0 {
 			e.ends = append(e.ends, end)
@@ -162,8 +162,25 @@ func (h *Holder) plan(claims []*claim, how *settlement) (*ending, error) {
 		e.txn.Do, e.appended = append(e.txn.Do, op), true
 	}
 	var err error
+	if e.txn.Do, err = h.deaths.appendOps(e.txn.Do); err != nil {
+		return nil, err
+	}
 	e.txn.Do, err = h.mover.moved.AppendOps(e.txn.Do)
 	return e, err
+}
+
+// planMessages plans what happens to the touched messages of a claim, and may postpone some.
+func (h *Holder) planMessages(ctx context.Context, end *claimEnd, how *settlement, deleted *[]logstore.Range) (err error) {
+	if how.requeue {
+		return h.planRequeue(ctx, end, how.why, deleted)
+	}
+	if how.discard || len(how.rejected) > 0 {
+		err = h.planRejects(ctx, end, how)
+	}
+	if !end.c.q.retains() {
+		*deleted = end.c.ranges(nil)
+	}
+	return err
 }
 
 // done remembers what the transaction did.
@@ -172,6 +189,7 @@ func (e *ending) done(res *logstore.Result) {
 	if e.appended {
 		base = res.Base(0)
 	}
+	e.h.deaths.committed()
 	counts := &e.h.v.counts
 	for i := range e.ends {
 		end := &e.ends[i]
@@ -189,20 +207,16 @@ func (e *ending) done(res *logstore.Result) {
 			r.rec += base
 		}
 		c.finish()
-		switch {
-		case e.how.requeue:
+		if e.how.requeue {
 			q.comeBack(c.part, end.returned)
-			counts.returned.Add(n - int64(end.dropped))
-			counts.overLimit.Add(int64(end.dropped))
-		case e.how.discard:
-			counts.discarded.Add(n)
-		default:
-			counts.settled.Add(n - e.how.discarded[c])
-			counts.discarded.Add(e.how.discarded[c])
+			counts.returned.Add(n - end.died)
+		} else {
+			counts.settled.Add(n - end.died)
 		}
 		q.out.Add(-n)
 		if e.how.requeue {
 			q.nudge()
+			q.v.trimSoon(q.t)
 		}
 	}
 }

@@ -67,6 +67,7 @@ func (v *View) Sweep(ctx context.Context) (next time.Duration, err error) {
 		}
 		v.rest(q)
 	}
+	v.pruneAccounts()
 	return sweepEvery, err
 }
 

@@ -39,7 +39,7 @@ type item struct {
 	ts, offset       int64
 	acquired, failed uint32
 	unmarked         bool // the record is known to have no expiration of its own
-	expired          bool // the current take removes it; see sift
+	dead             bool // the current take removes it; see sift
 }
 
 // taker is the memory of a queue's takers. Queue.taking guards it.
@@ -56,6 +56,7 @@ type taker struct {
 		items   []item
 	}
 
+	deaths     deaths
 	grants     []grant
 	w          entryWriter
 	spans      []span
@@ -164,16 +165,23 @@ func (q *Queue) take(ctx context.Context) (int, error) {
 // takeFresh takes from behind the cursor.
 func (q *Queue) takeFresh(ctx context.Context, part int, d demand) (int, error) {
 	p, t := &q.parts[part], &q.taker
-	for piece := readBytes; ; {
+	piece := readBytes
+	if d.trimBelow > 0 {
+		piece = trimReadBytes
+	}
+	for {
 		if err := q.load(part); err != nil {
+			return 0, err
+		}
+		if err := q.weigh(&d, part, true); err != nil {
 			return 0, err
 		}
 		if err := q.fill(part, piece); err != nil {
 			return 0, q.goneOr(err)
 		}
-		items, live := q.sift(part, t.ahead, d)
+		items, live, err := q.sift(ctx, part, t.ahead, d)
 		if len(items) == 0 {
-			return 0, nil
+			return 0, q.goneOr(err)
 		}
 		q.deal(items, live)
 		move, moved := p.cursor.move(items[len(items)-1].offset + 1)
@@ -187,7 +195,7 @@ func (q *Queue) takeFresh(ctx context.Context, part int, d demand) (int, error) 
 			txn.Wait = logstore.Durable // see doubt.go
 		}
 		t.w.reset()
-		_, err := q.commitTake(ctx, txn, part, items, true)
+		_, err = q.commitTake(ctx, txn, part, items, true)
 		var conflict *logstore.ConflictError
 		if errors.As(err, &conflict) {
 			// Another node was quicker, or the messages were deleted by retention, and what was read with them may be too.
@@ -324,15 +332,11 @@ func (q *Queue) commitTake(ctx context.Context, txn logstore.Txn, part int, item
 		}
 		txn.Do = append(txn.Do, op)
 	}
-	expired := q.removeExpired(&txn, part, items)
 	txn.Patient = len(t.grants) > 0 // only a take that delivers must learn its outcome
 	txn.MakesRoom = true            // a message can leave a full disk only if it can be taken
-	res, err := q.v.propose(ctx, txn)
+	res, err := q.proposeTake(ctx, txn, part, items)
 	if err != nil {
 		return 0, err
-	}
-	if expired > 0 {
-		q.v.counts.expired.Add(int64(expired))
 	}
 	if t.w.len() > 0 {
 		base = res.Base(0)

@@ -14,6 +14,9 @@ func (q *Queue) takeReturned(ctx context.Context, part int, d demand) (int, erro
 	p, t, set := &q.parts[part], &q.taker, &q.returned[part]
 	d.grace = graceNone
 	for reach := max(d.want, 1); ; {
+		if err := q.weigh(&d, part, false); err != nil {
+			return 0, err
+		}
 		q.mu.Lock()
 		spans, from := set.pick(int64(reach))
 		q.mu.Unlock()
@@ -36,7 +39,11 @@ func (q *Queue) takeReturned(ctx context.Context, part int, d demand) (int, erro
 			putBack(from)
 			return 0, q.goneOr(err)
 		}
-		items, live := q.sift(part, t.back.items, d)
+		items, live, err := q.sift(ctx, part, t.back.items, d)
+		if err != nil {
+			putBack(from)
+			return 0, q.goneOr(err)
+		}
 		if len(items) < len(t.back.items) {
 			cut, t.back.items = t.back.items[len(items)].offset, items
 		}

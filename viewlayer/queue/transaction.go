@@ -13,14 +13,20 @@ import (
 // Commit settles and discards leases and stores messages in one durable transaction. The parts
 // that concern a deleted queue are left out. If a lease was taken away, another consumer may have
 // processed its message: nothing takes effect then, and the error matches logstore.ErrConflict.
+// Nothing takes effect either if a queue is full, and the error is an *exchange.OverflowError.
 func (h *Holder) Commit(ctx context.Context, settled, discarded []Lease, published *exchange.Gathering) error {
+	defer published.EndAdmission(ctx, false)
+	if err := published.AdmitAll(ctx); err != nil {
+		return err
+	}
 	if err := h.acting.take(ctx, h.v); err != nil {
 		return err
 	}
 	defer h.acting.pass()
-	how := &settlement{discarded: map[*claim]int64{}}
+	defer h.deaths.reset()
+	how := &settlement{rejected: map[Lease]bool{}}
 	for _, l := range discarded {
-		how.discarded[l.c]++
+		how.rejected[l] = true
 	}
 	leases := slices.Concat(settled, discarded)
 	for {
@@ -43,7 +49,7 @@ func (h *Holder) commitWith(ctx context.Context, claims []*claim, how *settlemen
 		c.order()
 		defer c.untouch()
 	}
-	e, err := h.plan(claims, how)
+	e, err := h.plan(ctx, claims, how)
 	if err != nil {
 		return err
 	}

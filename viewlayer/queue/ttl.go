@@ -1,6 +1,8 @@
 package queue
 
 import (
+	"context"
+	"errors"
 	"math"
 
 	"github.com/polylog-broker/polylog/logstore"
@@ -50,35 +52,47 @@ const (
 
 // demand is what a take is asked to do.
 type demand struct {
-	want  int // messages to deliver; with 0, the take only removes expired ones
+	want  int // messages to deliver; with 0, the take only removes dead ones
 	grace grace
 	// asOf is the time at which a take without deliveries judges all messages, so that it ends
 	// although publishers go on. A take that delivers reads the clock for each transaction.
 	asOf int64
+	// trimBelow is the offset below which the take drops the messages that exceed the length limit.
+	trimBelow int64
+	waiting   length // see weigh
 }
 
-// sift returns the longest prefix of items with at most d.want live messages, and their number. It
-// marks the other messages of the prefix as expired.
-func (q *Queue) sift(part int, items []item, d demand) (prefix []item, live int) {
-	now := d.asOf
+// sift returns a prefix of items with at most d.want live messages, and their number. It marks the
+// other messages of the prefix as dead and collects them in taker.deaths.
+func (q *Queue) sift(ctx context.Context, part int, items []item, d demand) (prefix []item, live int, err error) {
+	deaths, now := &q.taker.deaths, d.asOf
+	deaths.reset()
 	for i := range items {
-		it := &items[i]
-		it.expired = false
+		it, reason := &items[i], message.MaxLength
+		it.dead = it.offset < d.trimBelow && d.waiting.exceeds(q.rules.length.most)
 		if deadline := q.rules.deadline(it); deadline != never {
 			if now == 0 {
 				now = q.v.now().UnixMilli()
 			}
-			it.expired = now >= deadline && !q.parts[part].spares(it, d.grace, now)
+			if now >= deadline {
+				it.dead, reason = true, message.Expired
+			}
 		}
-		if it.expired {
+		if it.dead = it.dead && !q.parts[part].spares(it, d.grace, now); !it.dead {
+			if live == d.want {
+				return items[:i], live, nil
+			}
+			live++
 			continue
 		}
-		if live == d.want {
-			return items[:i], live
+		if err := deaths.add(ctx, q, part, it, reason); errors.Is(err, errNoRoom) {
+			return items[:i], live, nil
+		} else if err != nil {
+			return nil, 0, err
 		}
-		live++
+		d.waiting = d.waiting.minus(lengthOf(it))
 	}
-	return items, live
+	return items, live, nil
 }
 
 // spares reports whether a message is still on its way to a waiting consumer.
@@ -110,24 +124,38 @@ func (q *Queue) noteWaiting(ends []int64) {
 	}
 }
 
-// removeExpired adds the removal of the expired items to the transaction of their take, and
-// returns their number. It is the only place where expiry removes messages. A topic that retains
-// keeps the records: the take only moves past them.
-func (q *Queue) removeExpired(txn *logstore.Txn, part int, items []item) (n int) {
-	var ranges []logstore.Range
+// proposeTake commits a take together with the removal of its dead items and with their dead
+// letters. A topic that retains keeps the records: the take only moves past them.
+func (q *Queue) proposeTake(ctx context.Context, txn logstore.Txn, part int, items []item) (res logstore.Result, err error) {
+	deaths := &q.taker.deaths
+	if len(deaths.runs) == 0 {
+		return q.v.propose(ctx, txn)
+	}
+	defer deaths.reset()
+	if !q.retains() {
+		txn.Do = append(txn.Do, logstore.Delete(q.parts[part].shard, deadRanges(items)...))
+	}
+	if txn.Do, err = deaths.appendOps(txn.Do); err != nil {
+		return res, err
+	}
+	if res, err = q.v.propose(ctx, txn); err == nil {
+		deaths.committed()
+	} else if deaths.lostTarget(err) {
+		err = &logstore.ConflictError{Condition: len(txn.If), What: "all dead-letter queues exist"}
+	}
+	return res, err
+}
+
+func deadRanges(items []item) (ranges []logstore.Range) {
 	for i := range items {
-		if !items[i].expired {
+		if !items[i].dead {
 			continue
 		}
-		n++
 		if last := len(ranges) - 1; last >= 0 && ranges[last].To == items[i].offset {
 			ranges[last].To++
 		} else {
 			ranges = append(ranges, one(items[i].offset))
 		}
 	}
-	if n > 0 && !q.retains() {
-		txn.Do = append(txn.Do, logstore.Delete(q.parts[part].shard, ranges...))
-	}
-	return n
+	return ranges
 }

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/exchange"
+	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -18,7 +20,8 @@ import (
 type Options struct {
 	Store  *logstore.Store
 	Topics *topic.Catalog
-	Node   string // this node's name; each start of it has another epoch
+	Router *exchange.Router // of dead letters; the view becomes its gate
+	Node   string           // this node's name; each start of it has another epoch
 	// Epoch is the node's epoch in its cluster. Default: the view counts the starts of the node itself.
 	Epoch uint64
 	// Shared says that other nodes use the same log: what they hold stays theirs until Reap is told otherwise, and Follow is run.
@@ -38,6 +41,7 @@ type Options struct {
 type View struct {
 	store   *logstore.Store
 	topics  *topic.Catalog
+	router  *exchange.Router
 	node    string
 	epoch   uint64
 	counted bool // the epoch was given by the view itself
@@ -53,8 +57,9 @@ type View struct {
 	requeue Placement
 	logf    func(format string, args ...any)
 
-	counts counts
-	peeks  sync.Pool // of *peekMemory
+	counts  counts
+	finders sync.Pool // of *finder
+	posts   sync.Pool // of *post
 
 	// What Follow has: how far it has read the index, and whether it takes this node's own records in.
 	followed  atomic.Int64
@@ -68,6 +73,7 @@ type View struct {
 
 	mu       sync.Mutex
 	queues   map[topic.ID]*Queue
+	accounts map[topic.ID]*account
 	holders  map[*Holder]struct{}
 	stranded map[*Holder]Why           // closed, but what they held could not be given back yet
 	owned    map[string][]*topic.Topic // exclusive queues, by the connection that they go with
@@ -76,8 +82,9 @@ type View struct {
 
 // counts are the figures that only grow.
 type counts struct {
-	taken, settled, returned, discarded, overLimit, timedOut, conflicts atomic.Int64
-	expired, expiredQueues                                              atomic.Int64
+	taken, settled, returned, timedOut, conflicts atomic.Int64
+	died                                          [message.Reasons]atomic.Int64
+	expiredQueues                                 atomic.Int64
 }
 
 // Figures are what the view has done since it was opened, and what it has now.
@@ -86,7 +93,7 @@ type Figures struct {
 	Settled   int64 // messages acknowledged, or taken without acknowledgement
 	Returned  int64 // messages that came back to their queue
 	Discarded int64 // messages rejected without requeue
-	OverLimit int64 // messages dropped because they came back more often than their queue's delivery limit
+	OverLimit int64 // messages removed because they came back more often than their queue's delivery limit
 	TimedOut  int64 // messages that were held longer than their queue's consumer timeout
 	Conflicts int64 // takes that found the cursor moved by somebody else
 	Queues    int64 // queues in use: with consumers, or with messages out
@@ -101,16 +108,17 @@ type Figures struct {
 // epochs of it held. Queues that were to go with a connection or with the process are deleted.
 func Open(ctx context.Context, o Options) (*View, error) {
 	v := &View{
-		store: o.Store, topics: o.Topics, node: o.Node, now: o.Now, after: o.After, spawn: o.Go, requeue: o.Requeue, logf: o.Logf,
-		queues: map[topic.ID]*Queue{}, holders: map[*Holder]struct{}{}, stranded: map[*Holder]Why{},
+		store: o.Store, topics: o.Topics, router: o.Router, node: o.Node, now: o.Now, after: o.After, spawn: o.Go, requeue: o.Requeue, logf: o.Logf,
+		queues: map[topic.ID]*Queue{}, holders: map[*Holder]struct{}{}, stranded: map[*Holder]Why{}, accounts: map[topic.ID]*account{},
 		owned: map[string][]*topic.Topic{}, epoch: o.Epoch, shared: o.Shared, grown: make(chan struct{}, 1),
 	}
 	v.follower.v = v
-	v.peeks.New = func() any { return new(peekMemory) }
+	v.finders.New = func() any { return new(finder) }
 	if v.logf == nil {
 		v.logf = func(string, ...any) {}
 	}
 	v.topics.Attach(v)
+	v.router.AttachGate(v)
 	v.topics.OnGrowth(v.topicChanged)
 	index, err := v.indexTopic(ctx)
 	if err != nil {
@@ -179,8 +187,8 @@ func (v *View) newEpoch(ctx context.Context) error {
 func (v *View) Figures() Figures {
 	c := &v.counts
 	f := Figures{
-		Taken: c.taken.Load(), Settled: c.settled.Load(), Returned: c.returned.Load(), Discarded: c.discarded.Load(), OverLimit: c.overLimit.Load(),
-		TimedOut: c.timedOut.Load(), Conflicts: c.conflicts.Load(), Expired: c.expired.Load(), ExpiredQueues: c.expiredQueues.Load(),
+		Taken: c.taken.Load(), Settled: c.settled.Load(), Returned: c.returned.Load(), Discarded: c.died[message.Rejected].Load(), OverLimit: c.died[message.DeliveryLimit].Load(),
+		TimedOut: c.timedOut.Load(), Conflicts: c.conflicts.Load(), Expired: c.died[message.Expired].Load(), ExpiredQueues: c.expiredQueues.Load(),
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()

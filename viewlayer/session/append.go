@@ -28,7 +28,7 @@ type appender struct {
 
 	republished message.Published
 	route       exchange.Route
-	copies      exchange.Gathering // for the queues bound to amq.topic
+	copies      exchange.Gathering // for the queues bound to amq.topic, and those with a length limit
 }
 
 var appenders = sync.Pool{New: func() any {
@@ -36,7 +36,8 @@ var appenders = sync.Pool{New: func() any {
 }}
 
 // append commits a transaction together with the new messages among the packets. The error is
-// ErrTooLarge if they do not fit into it, and ErrRetained if too many of them are retained.
+// ErrTooLarge if they do not fit into it, ErrQueueFull if a queue has no room for them, and
+// ErrRetained if too many of them are retained.
 func (v *View) append(namespace string, packets []Incoming, txn logstore.Txn) error {
 	a := appenders.Get().(*appender)
 	defer appenders.Put(a)
@@ -54,6 +55,8 @@ func (v *View) append(namespace string, packets []Incoming, txn logstore.Txn) er
 		case is[*logstore.UnknownShardError](err): // a topic was deleted, and is created again
 		case is[*message.TooLargeError](err), is[*exchange.FullError](err), is[*logstore.LimitError](err):
 			return ErrTooLarge
+		case is[*exchange.OverflowError](err):
+			return ErrQueueFull
 		default:
 			return err
 		}
@@ -75,8 +78,13 @@ func (a *appender) commit(packets []Incoming, checkBindings bool) error {
 	if err := a.build(); err != nil {
 		return err
 	}
-	if len(a.txn.Do) == 0 && a.txn.Wait == logstore.Relaxed {
+	if len(a.txn.Do)+a.copies.Len() == 0 && a.txn.Wait == logstore.Relaxed {
 		return nil
+	}
+	a.copies.Gate = a.v.opts.Router.Gate()
+	if err := a.copies.AdmitAll(a.v.ctx); err != nil {
+		a.copies.EndAdmission(a.v.ctx, len(packets) == 1) // Publish tries several packets again in halves
+		return err
 	}
 	err := a.copies.Commit(a.v.ctx, a.v.store, a.txn)
 	if err == nil {
@@ -97,7 +105,12 @@ func (a *appender) add(m *message.MQTT, bound bool) (err error) {
 	if n := len(a.home.Shards); n > 1 {
 		partition = topic.PartitionOf(m.Topic, n)
 	}
-	if err := a.converter.AppendMQTT(a.batch(a.home.Shards[partition]), a.now, m); err != nil {
+	if sh := a.home.Shards[partition]; a.home.Overflow == topic.Unlimited {
+		err = a.converter.AppendMQTT(a.batch(sh), a.now, m)
+	} else {
+		err = a.copies.AddMQTT(a.home, sh, m, a.now)
+	}
+	if err != nil {
 		return err
 	}
 	a.messages++
@@ -173,6 +186,6 @@ func (a *appender) reset() {
 	clear(a.retained)
 	clear(a.txn.Do)
 	a.copies.Reset()
-	a.copies.Log = nil
+	a.copies.Log, a.copies.Gate = nil, nil
 	a.v, a.home, a.messages, a.txn.If, a.txn.Do = nil, nil, 0, a.txn.If[:0], a.txn.Do[:0]
 }

@@ -29,6 +29,7 @@ var (
 	ErrSubscriptions  = errors.New("the session has too many subscriptions")
 	ErrNoSubscription = errors.New("the session has no such subscription")
 	ErrTooLarge       = errors.New("the message is too large to store for all queues that are bound to it")
+	ErrQueueFull      = errors.New("a queue for the message is at its length limit")
 	ErrUnknownID      = errors.New("no message with this packet identifier is in flight")
 	ErrReceiveMaximum = errors.New("the client has more publishes in flight than the receive maximum")
 )

@@ -180,7 +180,7 @@ func (v *View) commitWithWill(id sessionID, txn logstore.Txn) error {
 		will.Retain = false
 		err = v.append(id.namespace(), []Incoming{{Message: will.MQTT}}, txn)
 	}
-	if errors.Is(err, ErrTooLarge) {
+	if errors.Is(err, ErrTooLarge) || errors.Is(err, ErrQueueFull) {
 		v.opts.Logf("the will of client %q is dropped: %v", id.client(), err)
 		return v.commit(txn)
 	}

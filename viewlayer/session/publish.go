@@ -15,7 +15,7 @@ type Incoming struct {
 	PacketID uint16
 	Release  bool // it is a PUBREL, and has no message
 	// Err is set by Publish if this packet alone was refused: ErrTopic, ErrReserved, ErrTooLarge,
-	// ErrRetained, ErrReceiveMaximum or ErrUnknownID.
+	// ErrQueueFull, ErrRetained, ErrReceiveMaximum or ErrUnknownID.
 	Err error
 
 	repeated bool // a QoS 2 message that is stored already
@@ -45,7 +45,7 @@ func (s *Session) Publish(packets []Incoming) error {
 		return nil
 	case errors.Is(err, logstore.ErrConflict):
 		return ErrTakenOver
-	case !errors.Is(err, ErrTooLarge) && !errors.Is(err, ErrRetained):
+	case !errors.Is(err, ErrTooLarge) && !errors.Is(err, ErrQueueFull) && !errors.Is(err, ErrRetained):
 		return err
 	case len(packets) == 1:
 		packets[0].Err = err

@@ -18,13 +18,15 @@ const (
 	flagDurable
 	flagAutoDelete
 	flagHidden
+
+	overflowShift = 6
 )
 
 // encode gives the value that the topic's key has:
 //
 //	version  u8      1
 //	id       16
-//	flags    u8      bit 0 retain, 1 internal, 2 durable, 3 auto-delete, 4 hidden
+//	flags    u8      bit 0 retain, 1 internal, 2 durable, 3 auto-delete, 4 hidden, 6 and 7 overflow
 //	created  varint  Unix milliseconds
 //	shards   uvarint number of partitions
 //	owner, arguments: uvarint length, bytes
@@ -32,7 +34,7 @@ const (
 //	priorities, if any: uvarint length, then a byte each: maximum, default, that of each partition
 func (t *Topic) encode(partitions int) []byte {
 	b := append([]byte{valueVersion}, t.ID[:]...)
-	flags := byte(0)
+	flags := byte(t.Overflow) << overflowShift
 	for bit, on := range map[byte]bool{
 		flagRetain: t.AckPolicy == Retain, flagInternal: t.Internal, flagDurable: t.Durable, flagAutoDelete: t.AutoDelete, flagHidden: t.Hidden,
 	} {
@@ -68,6 +70,7 @@ func (t *Topic) decode(b []byte) (partitions int, err error) {
 	}
 	copy(t.ID[:], b[1:17])
 	flags := b[17]
+	t.Overflow = Overflow(flags >> overflowShift)
 	if flags&flagRetain != 0 {
 		t.AckPolicy = Retain
 	}

@@ -55,6 +55,7 @@ type Topic struct {
 	Namespace, Name string
 	Shards          []logstore.Shard // one for each partition
 	AckPolicy       AckPolicy
+	Overflow        Overflow
 	Internal        bool   // the broker's own: clients may read it, not write it
 	Durable         bool   // is there after a restart
 	AutoDelete      bool   // goes with its last consumer
@@ -68,6 +69,15 @@ type Topic struct {
 	key string // of the topic in the store
 	raw []byte // its value there
 }
+
+// Overflow says what a queue does at its length limit. The limit itself is among its arguments.
+type Overflow uint8
+
+const (
+	Unlimited     Overflow = iota // the topic has no length limit
+	DropHead                      // the oldest messages make room
+	RejectPublish                 // new messages are refused
+)
 
 // Partition returns the shard of a partition; ok is false if there is no such partition.
 func (t *Topic) Partition(p int32) (sh logstore.Shard, ok bool) {
@@ -90,6 +100,7 @@ type Spec struct {
 	Namespace, Name               string
 	Partitions                    int // 1 to PartitionsMax
 	AckPolicy                     AckPolicy
+	Overflow                      Overflow
 	Durable, AutoDelete, Internal bool
 	Hidden                        bool
 	Owner                         string
@@ -101,6 +112,6 @@ type Spec struct {
 func (s *Spec) topic() *Topic {
 	return &Topic{
 		Namespace: s.Namespace, Name: s.Name, AckPolicy: s.AckPolicy, Internal: s.Internal, Durable: s.Durable, AutoDelete: s.AutoDelete, Owner: s.Owner,
-		Hidden: s.Hidden, Arguments: slices.Clone(s.Arguments), Config: s.Config, Priorities: s.Priorities,
+		Hidden: s.Hidden, Overflow: s.Overflow, Arguments: slices.Clone(s.Arguments), Config: s.Config, Priorities: s.Priorities,
 	}
 }

@@ -1,0 +1,100 @@
+package e2e
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/eclipse/paho.golang/paho"
+	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/logstore/seed"
+)
+
+// storedIn returns the bodies in the topics of some queues, whether they are ready or not.
+func storedIn(t *testing.T, b *harness.Broker, queues ...string) (bodies []string) {
+	t.Helper()
+	for _, queue := range queues {
+		for _, r := range fetchAll(t, b, queue) {
+			bodies = append(bodies, string(r.Value))
+		}
+	}
+	return bodies
+}
+
+func TestRejectedMessagesAreInTheSourceOrTheTargetAfterAKill(t *testing.T) {
+	t.Parallel()
+	b, r := harness.Start(t, harness.Options{}), seed.Rand(t)
+	conn := dialAMQP(t, b)
+	declare(t, openChannel(t, conn), "dead", nil)
+	declare(t, openChannel(t, conn), "jobs", amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
+	ids := numbered("job", 10_000)
+	publishConfirmed(t, conn, "jobs", ids...)
+	slices.Sort(ids)
+	for kill := range 3 {
+		ch := openChannel(t, dialAMQP(t, b))
+		must(t, ch.Qos(500, 0, false))
+		deliveries, err := ch.Consume("jobs", "", false, false, false, false, nil)
+		must(t, err)
+		for i := range 2000 + r.IntN(1300) {
+			if must(t, next(t, deliveries).Reject(false)); i == 0 {
+				must(t, get(t, ch, "dead").Nack(false, true)) // at least one dead letter is on the disk
+			}
+		}
+		must(t, b.Kill())
+		must(t, b.Start())
+		if found := storedIn(t, b, "jobs", "dead"); !slices.Equal(slices.Sorted(slices.Values(found)), ids) {
+			t.Fatalf("after kill %d the queues have %d messages, and not each of the %d once", kill, len(found), len(ids))
+		}
+	}
+	must(t, b.Stop())
+	checkLog(t, b)
+}
+
+func TestLengthLimitsHoldForKafkaAndMQTT(t *testing.T) {
+	t.Parallel()
+	b := harness.Start(t, harness.Options{})
+	ch := openChannel(t, dialAMQP(t, b))
+	declare(t, ch, "dead", nil)
+	declare(t, ch, "ring", amqp.Table{"x-max-length-bytes": 2})
+	declare(t, ch, "full", amqp.Table{
+		"x-max-length": 2, "x-overflow": "reject-publish-dlx", "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead",
+	})
+	must(t, ch.QueueBind("full", "bound", "amq.topic", false, nil))
+	kafka, mqtt := kafkaClient(t, b), dialPaho(t, b, "unused")
+	for _, queue := range []string{"ring", "full"} {
+		produce(t, kafka, &kgo.Record{Topic: queue, Value: []byte("a")})
+		mqtt.publish(&paho.Publish{Topic: queue, QoS: 1, Payload: []byte("b")})
+	}
+	for _, result := range kafka.ProduceSync(t.Context(), &kgo.Record{Topic: "ring", Value: []byte("c")}, &kgo.Record{Topic: "full", Value: []byte("c")}) {
+		if errors.Is(result.Err, kerr.PolicyViolation) != (result.Record.Topic == "full") {
+			t.Errorf("producing to %s: %v", result.Record.Topic, result.Err)
+		}
+	}
+	mqtt.publish(&paho.Publish{Topic: "full", Payload: []byte("d")})
+	for _, topic := range []string{"full", "bound"} {
+		if ack, err := mqtt.Publish(t.Context(), &paho.Publish{Topic: topic, QoS: 1, Payload: []byte("e")}); ack == nil || ack.ReasonCode != 0x97 {
+			t.Errorf("publishing to %s: %+v, %v", topic, ack, err)
+		}
+	}
+	must(t, get(t, ch, "full").Ack(false))
+	produce(t, kafka, &kgo.Record{Topic: "full", Value: []byte("f")})
+	await(t, "the queues to settle", func() error {
+		if got := fmt.Sprint(storedIn(t, b, "ring"), storedIn(t, b, "full"), storedIn(t, b, "dead")); got != "[b c] [b f] [c d e e]" {
+			return fmt.Errorf("they have %s", got)
+		}
+		return nil
+	})
+	var counted float64
+	for _, node := range b.All() { // only the nodes that refused a message have the series
+		n, _ := figureOf(node, `polylog_queue_dead_lettered_total{queue="full",reason="maxlen",vhost="/"}`)
+		counted += n
+	}
+	if counted != 4 {
+		t.Errorf("%v dead letters were counted, want 4", counted)
+	}
+}

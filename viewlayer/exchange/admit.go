@@ -1,0 +1,242 @@
+package exchange
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// Gate enforces the length limits of queues on publishers. The queue view implements it.
+type Gate interface {
+	// Admit begins the admission of messages to queues with a limit, each named once. Other
+	// publishers to a queue that refuses messages wait until the admission ends.
+	Admit(ctx context.Context, queues []*topic.Topic) (Admission, error)
+}
+
+// Admission decides on the messages of one transaction.
+type Admission interface {
+	// Takes reports whether the queue has room for one more body of this size, and counts it if so.
+	Takes(ctx context.Context, queue *topic.Topic, bytes int) (bool, error)
+	// Refuse counts a message that was refused for good, and dead-letters it if the queue says so.
+	Refuse(ctx context.Context, queue *topic.Topic, rec record.Record, ts int64)
+	// End is called when the transaction has been ordered, has failed or was given up.
+	End(ctx context.Context)
+}
+
+// AttachGate sets the gate that Gate returns. It is called before the router is used.
+func (r *Router) AttachGate(g Gate) { r.gate = g }
+
+// Gate returns the gate for the gatherings of publishers.
+func (r *Router) Gate() Gate { return r.gate }
+
+// OverflowError means that messages were refused because a queue is at its length limit.
+type OverflowError struct{ Namespace, Queue string }
+
+func (e *OverflowError) Error() string {
+	return fmt.Sprintf("queue '%s' in vhost '%s' would exceed its x-max-length or x-max-length-bytes", e.Queue, e.Namespace)
+}
+
+// AdmitBatch admits all records of a batch to a queue with a limit, or refuses them all with an
+// *OverflowError. Without an error, the caller ends the admission.
+func AdmitBatch(ctx context.Context, gate Gate, queue *topic.Topic, b record.Batch) (Admission, error) {
+	a, err := gate.Admit(ctx, []*topic.Topic{queue})
+	if err != nil || !refuses(queue) {
+		return a, err
+	}
+	var scratch record.Scratch
+	takes := true
+	for it := b.Iter(&scratch); takes && it.Next(); {
+		takes, err = a.Takes(ctx, queue, len(it.Record().Value))
+	}
+	if takes {
+		return a, nil
+	}
+	defer a.End(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for it := b.Iter(&scratch); it.Next(); {
+		a.Refuse(ctx, queue, it.Record(), it.Timestamp())
+	}
+	return nil, &OverflowError{queue.Namespace, queue.Name}
+}
+
+func refuses(t *topic.Topic) bool { return t.Overflow == topic.RejectPublish }
+
+// limits is the part of a gathering that concerns queues with a length limit.
+type limits struct {
+	queues     []*topic.Topic
+	known      set[topic.ID] // of queues
+	candidates []candidate
+	admission  Admission // nil outside an admission
+	refused    []int
+}
+
+// candidate is a message for a queue that may refuse it. Its batch is either that queue's alone or
+// has only this message, so that leaving a message out never makes a transaction larger.
+type candidate struct {
+	queue   *topic.Topic
+	shard   logstore.Shard
+	batch   *batch
+	offset  int64 // in the batch
+	message int   // its number in the gathering
+	bytes   int
+}
+
+func (l *limits) reset() {
+	l.known.reset()
+	l.queues, l.candidates, l.refused = l.queues[:0], l.candidates[:0], l.refused[:0]
+}
+
+// noteLimited notes the message that was just added to a shard of a queue with a limit.
+func (g *Gathering) noteLimited(queue *topic.Topic, sh logstore.Shard, bytes int) {
+	l := &g.limits
+	if l.known.add(queue.ID) {
+		l.queues = append(l.queues, queue)
+	}
+	if refuses(queue) {
+		b := g.batches.newest[sh]
+		l.candidates = append(l.candidates, candidate{queue, sh, b, int64(b.records.Len() - 1), g.messages - 1, bytes})
+	}
+}
+
+// AddMQTT adds an MQTT message for a shard of a queue with a length limit. The error is that of
+// message.Converter.AppendMQTT.
+func (g *Gathering) AddMQTT(queue *topic.Topic, sh logstore.Shard, m *message.MQTT, nowMillis int64) error {
+	b := g.batches.builder(sh)
+	before := b.Size()
+	if err := g.converter.AppendMQTT(b, nowMillis, m); err != nil {
+		return err
+	}
+	g.bytes += b.Size() - before
+	g.messages++
+	g.noteLimited(queue, sh, len(m.Payload))
+	return nil
+}
+
+// Limited returns the queues with a length limit that the gathering has messages for.
+func (g *Gathering) Limited() []*topic.Topic { return g.limits.queues }
+
+// Refused returns the numbers of the messages that a full queue refused in the last Commit, in
+// ascending order. A message's number is Len before it was added. Its other queues have it.
+func (g *Gathering) Refused() []int { return g.limits.refused }
+
+// admit begins an admission, unless one is under way, and marks the messages that find no room. It
+// returns a queue that refuses some.
+func (g *Gathering) admit(ctx context.Context) (full *topic.Topic, err error) {
+	l := &g.limits
+	if len(l.queues) == 0 || g.Gate == nil || l.admission != nil {
+		return nil, nil
+	}
+	if l.admission, err = g.Gate.Admit(ctx, l.queues); err != nil {
+		return nil, err
+	}
+	l.refused = l.refused[:0]
+	for _, c := range l.candidates {
+		takes, err := l.admission.Takes(ctx, c.queue, c.bytes)
+		if err != nil {
+			g.EndAdmission(ctx, false)
+			return nil, err
+		}
+		if !takes {
+			full, c.batch.refused, l.refused = c.queue, append(c.batch.refused, c), append(l.refused, c.message)
+		}
+	}
+	l.refused = slices.Compact(l.refused)
+	return full, nil
+}
+
+// AdmitAll is for publishers whose messages are stored together or not at all. It returns an
+// *OverflowError unless all messages have room. In any case the caller ends the admission.
+func (g *Gathering) AdmitAll(ctx context.Context) error {
+	full, err := g.admit(ctx)
+	if full != nil {
+		return &OverflowError{full.Namespace, full.Name}
+	}
+	return err
+}
+
+// EndAdmission ends the admission, if one is under way. final says that the messages without room
+// are refused for good, and will not be tried again.
+func (g *Gathering) EndAdmission(ctx context.Context, final bool) {
+	a := g.limits.admission
+	if a == nil {
+		return
+	}
+	for _, b := range g.batches.list[:g.batches.n] {
+		if final && len(b.refused) > 0 {
+			b.reportRefused(ctx, a)
+		}
+		b.refused = b.refused[:0]
+	}
+	a.End(ctx)
+	g.limits.admission = nil
+}
+
+// commitAdmitted is Commit for a gathering with messages for queues with a limit. It waits for the
+// disk after the admission, so that the publishers of one queue share syncs.
+func (g *Gathering) commitAdmitted(ctx context.Context, s *logstore.Store, txn logstore.Txn) error {
+	if _, err := g.admit(ctx); err != nil {
+		return err
+	}
+	wait := txn.Wait
+	txn.Wait = logstore.Relaxed
+	err := g.commit(ctx, s, txn)
+	g.EndAdmission(ctx, err == nil)
+	if err == nil && wait == logstore.Durable {
+		_, err = s.Commit(context.WithoutCancel(ctx), logstore.Txn{Wait: wait})
+	}
+	return err
+}
+
+func (b *batch) reportRefused(ctx context.Context, a Admission) {
+	built, err := b.records.Build()
+	if err != nil {
+		return // a gathering adds no record that its batch cannot take
+	}
+	refused := b.refused
+	for it := built.Iter(nil); len(refused) > 0 && it.Next(); {
+		for ; len(refused) > 0 && refused[0].offset == it.Offset(); refused = refused[1:] {
+			a.Refuse(ctx, refused[0].queue, it.Record(), it.Timestamp())
+		}
+	}
+}
+
+// appendAdmitted appends the operations of a batch that has refused messages.
+func (b *batch) appendAdmitted(ops []logstore.Op, built record.Batch) ([]logstore.Op, error) {
+	if b.records.Len() == 1 {
+		full := map[logstore.Shard]bool{}
+		for _, c := range b.refused {
+			full[c.shard] = true
+		}
+		for _, sh := range b.shards {
+			if !full[sh] {
+				ops = append(ops, logstore.ShareBatch(sh, built))
+			}
+		}
+		return ops, nil
+	}
+	rest, refused := record.NewBuilder(), b.refused
+	var headers []record.RecordHeader
+	for it := built.Iter(nil); it.Next(); {
+		if len(refused) > 0 && refused[0].offset == it.Offset() {
+			refused = refused[1:]
+			continue
+		}
+		headers = headers[:0]
+		for h := it.Record().Headers(); h.Next(); {
+			headers = append(headers, h.Header())
+		}
+		rest.Append(it.Timestamp(), it.Record().Key, it.Record().Value, headers)
+	}
+	if rest.Len() == 0 {
+		return ops, nil
+	}
+	built, err := rest.Build()
+	return append(ops, logstore.AppendBatch(b.shards[0], built)), err
+}

@@ -1,0 +1,167 @@
+package queue
+
+import (
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// fate is what became of a message that died.
+type fate uint8
+
+const (
+	fateSent fate = iota
+	fateParked
+	fateNoExchange // this and all later fates lose the message
+	fateUnroutable
+	fateCycle
+	fateTooLarge
+	fateTargetFull
+	fateRefused
+	fates
+)
+
+var fateTexts = [fates]string{
+	fateSent:       "dead-lettered",
+	fateParked:     "parked until the dead-letter exchange can deliver them",
+	fateNoExchange: "dropped: the queue has no dead-letter exchange",
+	fateUnroutable: "dropped: the dead-letter exchange does not exist or routes them to no queue",
+	fateCycle:      "dropped: they would close a dead-letter cycle without a rejection",
+	fateTooLarge:   "dropped: their dead letters are too large to store",
+	fateTargetFull: "dropped: the dead-letter queue is full",
+	fateRefused:    "refused: the queue is full",
+}
+
+// account is what a node keeps about a queue even while the Queue is not in memory. Only a queue that
+// has a length limit, or in which messages have died, has one.
+type account struct {
+	t     *topic.Topic
+	limit lengthLimit
+	gauge gauge
+	// admitting is held from measuring the queue until the admitted messages are ordered. It is
+	// taken before Queue.taking and Holder.acting.
+	admitting turn
+	trimsDue  atomic.Int64 // calls of trimSoon that no finished trim has covered
+
+	mu      sync.Mutex
+	tallies []tally
+}
+
+// tally counts the deaths with one reason and one fate.
+type tally struct {
+	reason   message.Reason
+	fate     fate
+	n        int64
+	loggedAt int64 // Unix ms
+}
+
+const (
+	// deathLogPause is the least number of milliseconds between two log lines of one tally.
+	deathLogPause = 60_000
+	// accountsChecked is how many accounts one sweep checks for a deleted queue.
+	accountsChecked = 1024
+)
+
+func (v *View) accountOf(t *topic.Topic) *account {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	a := v.accounts[t.ID]
+	if a == nil {
+		r, _ := rulesOf(t, v.requeue) // every use of the queue reports the error
+		a = &account{t: t, limit: r.length, admitting: newTurn()}
+		v.accounts[t.ID] = a
+	}
+	return a
+}
+
+// exists reports whether a topic has not been deleted.
+func (v *View) exists(t *topic.Topic) bool {
+	_, err := v.store.Live(t.Shards[0])
+	return err == nil
+}
+
+// pruneAccounts forgets deleted queues. The map's random order gives each account its turn.
+func (v *View) pruneAccounts() {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	kept := 0
+	for id, a := range v.accounts {
+		if !v.exists(a.t) {
+			delete(v.accounts, id)
+		} else if kept++; kept == accountsChecked {
+			return
+		}
+	}
+}
+
+// countDeaths counts and logs messages that have died.
+func (q *Queue) countDeaths(reason message.Reason, f fate, n int64) {
+	v := q.v
+	v.counts.died[reason].Add(n)
+	total, due := v.accountOf(q.t).count(reason, f, n, v.now().UnixMilli())
+	// A queue without a dead-letter exchange is meant to drop, but a delivery limit may be a default.
+	if due && (f != fateNoExchange || reason == message.DeliveryLimit) {
+		v.logf("queue '%s' in vhost '%s': messages with reason '%s' are %s (%d so far)", q.t.Name, q.t.Namespace, reason, fateTexts[f], total)
+	}
+}
+
+// count raises a tally, and reports whether a log line is due.
+func (a *account) count(reason message.Reason, f fate, n, now int64) (total int64, due bool) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	i := slices.IndexFunc(a.tallies, func(t tally) bool { return t.reason == reason && t.fate == f })
+	if i < 0 {
+		i, a.tallies = len(a.tallies), append(a.tallies, tally{reason: reason, fate: f})
+	}
+	t := &a.tallies[i]
+	if t.n += n; now-t.loggedAt >= deathLogPause {
+		t.loggedAt, due = now, true
+	}
+	return t.n, due
+}
+
+// DeathCount is how many messages this node has removed from one queue for one reason.
+type DeathCount struct {
+	Namespace, Queue string
+	Reason           message.Reason
+	DeadLettered     int64 // stored in at least one target, or parked
+	Dropped          int64
+}
+
+// DeathCounts returns the counts of all existing queues in which messages have died.
+func (v *View) DeathCounts() (all []DeathCount) {
+	v.mu.Lock()
+	accounts := slices.Collect(maps.Values(v.accounts))
+	v.mu.Unlock()
+	for _, a := range accounts {
+		if v.exists(a.t) {
+			all = a.appendCounts(all)
+		}
+	}
+	return all
+}
+
+func (a *account) appendCounts(all []DeathCount) []DeathCount {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for reason := range message.Reasons {
+		c := DeathCount{Namespace: a.t.Namespace, Queue: a.t.Name, Reason: reason}
+		for _, t := range a.tallies {
+			switch {
+			case t.reason != reason:
+			case t.fate < fateNoExchange:
+				c.DeadLettered += t.n
+			default:
+				c.Dropped += t.n
+			}
+		}
+		if c.DeadLettered+c.Dropped > 0 {
+			all = append(all, c)
+		}
+	}
+	return all
+}

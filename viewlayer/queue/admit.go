@@ -1,0 +1,163 @@
+package queue
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/exchange"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// room is how full a queue with the overflow reject-publish is, during one transaction.
+type room struct {
+	*account
+	stored, added length
+	credit        int64 // how many messages the queue's consumers on this node would take at once
+	surveyed      bool
+}
+
+// roomIn measures a queue. A deleted queue is empty.
+func (v *View) roomIn(ctx context.Context, a *account, p precision) (r *room, err error) {
+	r = &room{account: a}
+	if a.limit.most.bytes != never {
+		err = v.awaitReadable(ctx)
+	}
+	if err == nil {
+		r.stored, err = v.measure(a, p)
+	}
+	if err != nil && !v.exists(a.t) {
+		return &room{account: a, surveyed: true}, nil
+	}
+	return r, err
+}
+
+// fits reports whether one more message stays within the limit. The messages for which consumers
+// have credit will not wait, and are taken to be of average size.
+func (r *room) fits(size int) bool {
+	l := r.stored.plus(r.added).plus(length{1, int64(size)})
+	if gone := min(r.credit, l.messages-1); gone > 0 {
+		l = l.minus(length{gone, (l.bytes - int64(size)) / (l.messages - 1) * gone})
+	}
+	return !l.exceeds(r.limit.most)
+}
+
+func (r *room) add(size int) { r.added = r.added.plus(length{1, int64(size)}) }
+
+// admission implements exchange.Admission.
+type admission struct {
+	v       *View
+	queues  []*topic.Topic
+	rooms   map[topic.ID]*room // of the queues whose admitting lock it holds
+	refused deaths
+}
+
+// Admit implements exchange.Gate.
+func (v *View) Admit(ctx context.Context, queues []*topic.Topic) (exchange.Admission, error) {
+	a := &admission{v: v, queues: queues, rooms: map[topic.ID]*room{}}
+	refusing := slices.DeleteFunc(slices.Clone(queues), func(t *topic.Topic) bool { return t.Overflow != topic.RejectPublish })
+	if len(refusing) > 0 && v.shared { // messages that other nodes have confirmed or delivered count
+		if err := v.comeUp(ctx); err != nil {
+			return nil, err
+		}
+	}
+	// All admissions lock in the same order, so none waits for another that waits for it.
+	slices.SortFunc(refusing, func(a, b *topic.Topic) int { return bytes.Compare(a.ID[:], b.ID[:]) })
+	for _, t := range refusing {
+		account := v.accountOf(t)
+		err := account.admitting.take(ctx, v)
+		if err == nil {
+			a.rooms[t.ID], err = v.roomIn(ctx, account, atMost)
+		}
+		if err != nil {
+			a.End(ctx)
+			return nil, err
+		}
+	}
+	return a, nil
+}
+
+func (a *admission) Takes(ctx context.Context, t *topic.Topic, size int) (bool, error) {
+	r := a.rooms[t.ID]
+	if !r.surveyed && !r.fits(size) {
+		if err := a.survey(ctx, r); err != nil && a.v.exists(t) {
+			return false, err
+		}
+	}
+	if !r.fits(size) {
+		return false, nil
+	}
+	r.add(size)
+	return true, nil
+}
+
+// survey looks closely before the first refusal: it removes expired messages, measures exactly and
+// asks the consumers for their credit.
+func (a *admission) survey(ctx context.Context, r *room) error {
+	r.surveyed = true
+	q, err := a.v.lockQueue(ctx, r.t)
+	if err != nil {
+		return err
+	}
+	defer q.taking.pass()
+	q.expireBeforeCount(ctx)
+	r.credit = q.credit()
+	r.stored, err = a.v.measure(r.account, exactly)
+	return err
+}
+
+// creditMax bounds the credit of a consumer without a prefetch.
+const creditMax = 1 << 16
+
+// credit returns how many messages this node's consumers would take now. The taking lock is held.
+func (q *Queue) credit() (sum int64) {
+	q.mu.Lock()
+	consumers := q.consumers
+	q.mu.Unlock()
+	for _, c := range consumers {
+		if n := c.sub.Sink.Reserve(creditMax); n > 0 {
+			defer c.sub.Sink.Release(n) // only at the end, because consumers of one channel share credit
+			sum += int64(n)
+		}
+	}
+	return sum
+}
+
+func (a *admission) Refuse(ctx context.Context, t *topic.Topic, rec record.Record, ts int64) {
+	q, err := a.v.queue(t)
+	if err != nil {
+		return // every other use of the queue reports the error
+	}
+	it := &item{rec: rec, ts: ts}
+	if err = a.refused.addRefused(ctx, q, it); errors.Is(err, errNoRoom) {
+		a.storeRefused(ctx)
+		err = a.refused.addRefused(ctx, q, it)
+	}
+	if err != nil {
+		q.countDeaths(message.MaxLength, fateRefused, 1)
+	}
+}
+
+// storeRefused commits the dead letters of refused messages. They need no place in the publisher's
+// transaction, because the publisher is told that the messages were not stored.
+func (a *admission) storeRefused(ctx context.Context) {
+	if p := a.refused.post; p != nil && p.letters.Len() > 0 {
+		if err := p.letters.Commit(ctx, a.v.store, logstore.Txn{Wait: logstore.Relaxed}); err != nil {
+			a.v.logf("%d refused messages could not be dead-lettered: %v", p.letters.Len(), err)
+			a.refused.reset()
+		}
+	}
+	a.refused.committed()
+}
+
+func (a *admission) End(ctx context.Context) {
+	for _, r := range a.rooms {
+		r.admitting.pass()
+	}
+	a.storeRefused(ctx)
+	a.v.trimSoon(a.queues...)
+}

@@ -1,0 +1,171 @@
+package queue
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+)
+
+// A message dies when it is rejected, expires, is pushed out by a length limit or exceeds the
+// delivery limit. The transaction that removes it also appends its dead letters, so after any crash
+// the message is in its queue or in the targets (docs/decisions/0033-dead-letters.md).
+
+// deadLettering is what a queue's declaration says about its dead letters.
+type deadLettering struct {
+	exchange    []byte // nil: messages that die are dropped
+	routingKey  []byte // nil: they keep their own
+	atLeastOnce bool   // letters that cannot be delivered are parked, see parked.go
+}
+
+func readLetterExchange(a *arguments, name string, r *rules) { r.letters.exchange = a.shortText(name) }
+
+func readLetterKey(a *arguments, name string, r *rules) {
+	r.letters.routingKey = a.shortText(name)
+	if r.letters.exchange == nil {
+		a.refuse(name, "it needs x-dead-letter-exchange")
+	}
+}
+
+func readLetterStrategy(a *arguments, name string, r *rules) {
+	r.letters.atLeastOnce = a.word(name, "at-most-once", "at-least-once") == "at-least-once" && r.letters.exchange != nil
+}
+
+// deaths collects the messages that die in one transaction. The zero value is empty.
+type deaths struct {
+	runs []deathRun
+	post *post // nil until a message needs a dead letter
+	// whole says that the transaction is a client's, which cannot leave messages to the next one.
+	whole bool
+}
+
+// deathRun counts consecutive messages with the same fate.
+type deathRun struct {
+	q      *Queue
+	reason message.Reason
+	fate   fate
+	n      int64
+}
+
+// errNoRoom means that a message has to wait for the next transaction. The first message of a
+// transaction never gets it.
+var errNoRoom = errors.New("the transaction has no room for more dead letters")
+
+// add notes the death of a message that has been read, and writes its dead letter.
+func (d *deaths) add(ctx context.Context, q *Queue, part int, it *item, reason message.Reason) (err error) {
+	if d.post != nil && !d.whole && d.post.letters.Bytes() > moveBytes {
+		return errNoRoom
+	}
+	f := fateNoExchange
+	if q.rules.letters.exchange != nil {
+		f, err = d.open(q.v).sendDead(ctx, q, part, it, reason)
+	}
+	if err == nil && q.rules.letters.atLeastOnce && f != fateSent && f != fateTooLarge {
+		f, err = d.post.park(q)
+	}
+	if err == nil {
+		d.note(q, reason, f)
+	}
+	return err
+}
+
+// addRefused notes a message that a full queue has refused. Its letter is never parked, or the
+// queue would grow without bound.
+func (d *deaths) addRefused(ctx context.Context, q *Queue, it *item) (err error) {
+	f := fateRefused
+	if q.rules.length.lettersRefused && q.rules.letters.exchange != nil {
+		f, err = d.open(q.v).sendDead(ctx, q, 0, it, message.MaxLength)
+	}
+	if err == nil {
+		d.note(q, message.MaxLength, f)
+	}
+	return err
+}
+
+func (d *deaths) note(q *Queue, reason message.Reason, f fate) {
+	if last := len(d.runs) - 1; last < 0 || d.runs[last] != (deathRun{q, reason, f, d.runs[last].n}) {
+		d.runs = append(d.runs, deathRun{q, reason, f, 0})
+	}
+	d.runs[len(d.runs)-1].n++
+}
+
+// addHeld is add for a message of a claim. It reads the message only if a letter is due.
+func (d *deaths) addHeld(ctx context.Context, c *claim, offset int64, reason message.Reason) error {
+	q := c.q
+	if q.rules.letters.exchange == nil {
+		return d.add(ctx, q, c.part, nil, reason)
+	}
+	it, err := d.open(q.v).finder.find(q.v.store, c.shard, offset)
+	if err != nil && !isDeleted(q.goneOr(err)) {
+		return fmt.Errorf("reading queue '%s' for a dead letter: %w", q.t.Name, err)
+	}
+	if it == nil {
+		return nil // the message was deleted while it was out
+	}
+	return d.add(ctx, q, c.part, it, reason)
+}
+
+func (d *deaths) open(v *View) *post {
+	if d.post == nil {
+		d.post = v.openPost()
+	}
+	return d.post
+}
+
+// appendOps appends the operations that store the dead letters.
+func (d *deaths) appendOps(ops []logstore.Op) ([]logstore.Op, error) {
+	if d.post == nil {
+		return ops, nil
+	}
+	return d.post.letters.AppendOps(ops)
+}
+
+// lostTarget reports whether a commit has failed because a target was deleted. The caller then
+// collects the deaths again.
+func (d *deaths) lostTarget(err error) bool {
+	_, unknown := errors.AsType[*logstore.UnknownShardError](err)
+	return unknown && d.post != nil && d.post.letters.DropDeleted(d.post.v.store)
+}
+
+// committed counts the deaths, and empties d.
+func (d *deaths) committed() {
+	for _, run := range d.runs {
+		run.q.countDeaths(run.reason, run.fate, run.n)
+	}
+	if p := d.post; p != nil {
+		p.v.trimSoon(p.letters.Limited()...)
+	}
+	d.reset()
+}
+
+func (d *deaths) reset() {
+	if d.post != nil {
+		d.post.close()
+	}
+	clear(d.runs)
+	d.runs, d.post = d.runs[:0], nil
+}
+
+// planRejects collects the deaths of the rejected messages among those touched in a claim.
+func (h *Holder) planRejects(ctx context.Context, end *claimEnd, how *settlement) error {
+	c := end.c
+	for k, i := range c.touched {
+		if !how.discard && !how.rejected[Lease{c, i}] {
+			continue
+		}
+		switch err := h.deaths.addHeld(ctx, c, c.held[i].offset, message.Rejected); {
+		case err == nil:
+			end.died++
+		case !errors.Is(err, errNoRoom):
+			return err
+		case how.discard:
+			c.postpone(k)
+			return nil
+		default:
+			return &logstore.LimitError{What: "rejected messages of this size in a transaction", Got: len(how.rejected), Max: h.deaths.post.letters.Len()}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,80 @@
+package queue
+
+import (
+	"cmp"
+	"iter"
+	"slices"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/record"
+)
+
+// finder reads messages by their offsets. It keeps the batch that it read last, so that the
+// messages of one batch cost one read.
+type finder struct {
+	buf     logstore.Buffer
+	scratch record.Scratch
+	shard   logstore.Shard
+	items   []item
+}
+
+// from returns some messages from an offset on, or none at the shard's readable end. They are valid
+// until the next call.
+func (f *finder) from(s *logstore.Store, sh logstore.Shard, offset int64) ([]item, error) {
+	for f.shard, f.items = sh, f.items[:0]; len(f.items) == 0; {
+		chunk, more, err := readFrom(s, sh, offset, 1, &f.buf)
+		if err != nil || !more {
+			return nil, err
+		}
+		for _, b := range chunk.Batches { // at most one, so the scratch memory is not used twice
+			it := b.Iter(&f.scratch)
+			for it.Next() {
+				if it.Offset() >= offset && !b.Control() {
+					f.items = append(f.items, item{rec: it.Record(), ts: it.Timestamp(), offset: it.Offset()})
+				}
+			}
+			if err := it.Err(); err != nil {
+				return nil, err
+			}
+		}
+		offset = chunk.Next
+	}
+	return f.items, nil
+}
+
+// find returns the message at exactly this offset, or nil if it was deleted.
+func (f *finder) find(s *logstore.Store, sh logstore.Shard, offset int64) (*item, error) {
+	if live, err := s.LiveBetween(sh, offset, offset+1); err != nil || live == 0 {
+		return nil, err
+	}
+	i, kept := slices.BinarySearchFunc(f.items, offset, func(it item, o int64) int { return cmp.Compare(it.offset, o) })
+	if kept && f.shard == sh {
+		return &f.items[i], nil
+	}
+	items, err := f.from(s, sh, offset)
+	if len(items) == 0 || items[0].offset != offset {
+		return nil, err
+	}
+	return &items[0], nil
+}
+
+// between iterates over the readable messages at from <= offset < end, until the first error.
+func (f *finder) between(s *logstore.Store, sh logstore.Shard, from, end int64) iter.Seq2[*item, error] {
+	return func(yield func(*item, error) bool) {
+		for next := from; next < end; {
+			items, err := f.from(s, sh, next)
+			if err != nil {
+				yield(nil, err)
+			}
+			if len(items) == 0 {
+				return
+			}
+			for i := range items {
+				if items[i].offset >= end || !yield(&items[i], nil) {
+					return
+				}
+			}
+			next = items[len(items)-1].offset + 1
+		}
+	}
+}

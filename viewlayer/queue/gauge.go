@@ -1,0 +1,215 @@
+package queue
+
+import (
+	"sync"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// length is a number of messages and the bytes of their bodies.
+type length struct{ messages, bytes int64 }
+
+// noLimit is the limit of a queue without x-max-length and x-max-length-bytes.
+var noLimit = length{never, never}
+
+func lengthOf(it *item) length { return length{1, int64(len(it.rec.Value))} }
+
+func (l length) plus(o length) length  { return length{l.messages + o.messages, l.bytes + o.bytes} }
+func (l length) minus(o length) length { return length{l.messages - o.messages, l.bytes - o.bytes} }
+
+func (l length) exceeds(limit length) bool {
+	return l.messages > limit.messages || l.bytes > limit.bytes
+}
+
+// gauge measures the ready messages of a queue with a length limit. The log knows their number.
+// For a limit in bytes, the gauge reads each message once and keeps sums. It takes nobody's word for
+// a change, so it is right whichever node or protocol has added or removed messages.
+type gauge struct {
+	mu       sync.Mutex
+	shards   map[logstore.Shard]*weights
+	returned map[int64]length // by the offset of the index record
+}
+
+// weights are the lengths of consecutive pieces of a shard.
+type weights struct {
+	pieces []piece
+	sum    length
+	end    int64 // of the last piece
+}
+
+// piece is the messages from the previous piece up to an offset, as last read.
+type piece struct {
+	end int64
+	length
+}
+
+// A piece ends at this length. It is read again when a part of it has left the queue.
+var pieceMax = length{128, 256 << 10}
+
+// precision says how much work a measurement may save.
+type precision bool
+
+const (
+	atMost  precision = false // the result may include messages that have left the queue
+	exactly precision = true
+)
+
+// measuring is one measurement of a queue.
+type measuring struct {
+	*gauge
+	v         *View
+	precision precision
+	finder    *finder // nil if bytes do not matter
+}
+
+// measure returns the length of a queue. The bytes are 0 unless they are limited, and they leave out
+// the messages that are not readable yet.
+func (v *View) measure(a *account, p precision) (total length, err error) {
+	m := measuring{gauge: &a.gauge, v: v, precision: p}
+	if a.limit.most.bytes != never {
+		m.finder = v.finders.Get().(*finder)
+		defer v.finders.Put(m.finder)
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	t := a.t.Grown()
+	for part, sh := range t.Shards {
+		c := newCursor(t.ID, part)
+		if err := c.read(v.store); err != nil {
+			return total, err
+		}
+		if err := m.addShard(&total, sh, c.at); err != nil {
+			return total, err
+		}
+	}
+	// Parked letters hold publishers back, as in RabbitMQ. They must not push other messages out.
+	if sh, ok := v.parkedShard(t); ok && t.Overflow == topic.RejectPublish {
+		if err := m.addShard(&total, sh, 0); err != nil {
+			return total, err
+		}
+	}
+	err = m.addReturned(&total, t)
+	return total, err
+}
+
+// addShard adds the messages from an offset on.
+func (m *measuring) addShard(total *length, sh logstore.Shard, from int64) error {
+	n, err := m.v.store.LiveBetween(sh, from, maxOffset)
+	if total.messages += n; err != nil || m.finder == nil {
+		return err
+	}
+	first, end, err := m.v.store.Bounds(sh)
+	if err != nil {
+		return err
+	}
+	w := m.weightsOf(sh)
+	from = max(from, first)
+	for len(w.pieces) > 0 && w.pieces[0].end <= from {
+		w.sum, w.pieces = w.sum.minus(w.pieces[0].length), w.pieces[1:]
+	}
+	for it, err := range m.finder.between(m.v.store, sh, max(from, w.end), end) {
+		if err != nil {
+			return err
+		}
+		w.add(it)
+	}
+	if m.precision == exactly {
+		err = m.reweigh(w, sh, from)
+	}
+	total.bytes += w.sum.bytes
+	return err
+}
+
+func (g *gauge) weightsOf(sh logstore.Shard) *weights {
+	if g.shards == nil {
+		g.shards = map[logstore.Shard]*weights{}
+	}
+	if g.shards[sh] == nil {
+		g.shards[sh] = &weights{}
+	}
+	return g.shards[sh]
+}
+
+func (w *weights) add(it *item) {
+	l := lengthOf(it)
+	if n := len(w.pieces); n == 0 || w.pieces[n-1].plus(l).exceeds(pieceMax) {
+		w.pieces = append(w.pieces, piece{})
+	}
+	last := &w.pieces[len(w.pieces)-1]
+	w.end, w.sum = it.offset+1, w.sum.plus(l)
+	*last = piece{w.end, last.plus(l)}
+}
+
+// reweigh reads the pieces again that have lost messages. Usually that is the first one.
+func (m *measuring) reweigh(w *weights, sh logstore.Shard, from int64) error {
+	all, err := m.v.store.LiveBetween(sh, from, w.end)
+	for i := 0; err == nil && i < len(w.pieces) && w.sum.messages > all; i++ {
+		p := &w.pieces[i]
+		var now length
+		if now.messages, err = m.v.store.LiveBetween(sh, from, p.end); err == nil && now.messages != p.messages {
+			if now, err = m.between(sh, from, p.end); err == nil {
+				w.sum, p.length = w.sum.minus(p.length).plus(now), now
+			}
+		}
+		from = p.end
+	}
+	return err
+}
+
+// between returns the length of the messages at from <= offset < end.
+func (m *measuring) between(sh logstore.Shard, from, end int64) (l length, err error) {
+	if m.finder == nil {
+		l.messages, err = m.v.store.LiveBetween(sh, from, end)
+		return l, err
+	}
+	for it, err := range m.finder.between(m.v.store, sh, from, end) {
+		if err != nil {
+			return l, err
+		}
+		l = l.plus(lengthOf(it))
+	}
+	return l, nil
+}
+
+// addReturned adds the messages that were requeued.
+func (m *measuring) addReturned(total *length, t *topic.Topic) error {
+	m.v.mu.Lock()
+	q := m.v.queues[t.ID]
+	m.v.mu.Unlock()
+	known := m.returned
+	m.returned = nil
+	for part := 0; q != nil && part < len(t.Shards); part++ {
+		var records []*returnedRecord
+		q.mu.Lock()
+		if set := &q.returned[part]; m.precision == atMost && m.finder == nil {
+			total.messages += set.size()
+		} else {
+			records = append(records, set.heap...)
+		}
+		q.mu.Unlock()
+		for _, r := range m.v.alive(records) {
+			if err := m.addRecord(total, t.Shards[part], r, known); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// addRecord adds the messages of a returned record. After a crash its spans include settled ones.
+func (m *measuring) addRecord(total *length, sh logstore.Shard, r *returnedRecord, known map[int64]length) error {
+	l, measured := known[r.rec]
+	for i := 0; !measured && i < len(r.spans); i++ {
+		part, err := m.between(sh, r.spans[i].first, r.spans[i].end)
+		if err != nil {
+			return err
+		}
+		l = l.plus(part)
+	}
+	if m.returned == nil {
+		m.returned = make(map[int64]length, len(known))
+	}
+	m.returned[r.rec], *total = l, total.plus(l)
+	return nil
+}

@@ -1,0 +1,155 @@
+package queue
+
+import (
+	"context"
+	"slices"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// A queue with the overflow drop-head stores every message. Before it delivers or counts, and soon
+// after a publish, a take without deliveries removes its oldest messages. The other two modes refuse
+// messages instead, see admit.go (docs/decisions/0034-length-limits.md).
+
+// lengthLimit is what a queue's declaration says about its length.
+type lengthLimit struct {
+	most           length
+	refuses        bool
+	lettersRefused bool // refused messages are dead-lettered
+}
+
+// trimReadBytes is the first read of a trim, which often drops only one message.
+const trimReadBytes = 4 << 10
+
+func readOverflow(a *arguments, name string, r *rules) {
+	mode := a.word(name, "drop-head", "reject-publish", "reject-publish-dlx")
+	r.length.refuses, r.length.lettersRefused = mode != "drop-head", mode == "reject-publish-dlx"
+}
+
+func (l *lengthLimit) overflow() topic.Overflow {
+	switch {
+	case l.most == noLimit:
+		return topic.Unlimited
+	case l.refuses:
+		return topic.RejectPublish
+	}
+	return topic.DropHead
+}
+
+// overLimit returns the length of a queue that has to drop messages, and zero for any other.
+func (v *View) overLimit(t *topic.Topic) (l length, err error) {
+	if t.Overflow != topic.DropHead {
+		return length{}, nil
+	}
+	a := v.accountOf(t)
+	for _, p := range [...]precision{atMost, exactly} {
+		if l, err = v.measure(a, p); err != nil || !l.exceeds(a.limit.most) {
+			return length{}, err
+		}
+	}
+	return l, nil
+}
+
+// trim drops messages from the head until the queue is within its limit. It spares the messages that
+// are on their way to a waiting consumer. The taking lock is held.
+func (q *Queue) trim(ctx context.Context) error {
+	if q.t.Overflow != topic.DropHead {
+		return nil
+	}
+	for _, part := range q.dropOrder() {
+		l, err := q.v.overLimit(q.t)
+		if err == nil && l.messages > 0 {
+			d := demand{asOf: q.v.now().UnixMilli()}
+			if _, d.trimBelow, err = q.v.store.Bounds(q.parts[part].shard); d.trimBelow > 0 {
+				err = q.takeDead(ctx, part, d)
+			}
+		}
+		if err != nil || l.messages == 0 {
+			return q.goneOr(err)
+		}
+	}
+	return nil
+}
+
+// weigh sets d.waiting before each transaction of a trim, because other nodes may take or trim too.
+// Fresh messages stay while an older one has just been requeued; the requeue starts its own trim.
+func (q *Queue) weigh(d *demand, part int, fresh bool) (err error) {
+	if d.trimBelow == 0 {
+		return nil
+	}
+	if d.waiting, err = q.v.overLimit(q.t); err != nil {
+		return q.goneOr(err)
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if fresh && !q.returned[part].isEmpty() {
+		d.waiting = length{}
+	}
+	return nil
+}
+
+var onlyPartition = []int{0}
+
+// dropOrder returns the partitions in the order in which they lose messages. A classic queue drops
+// the message that it would deliver next, and a quorum queue begins with its lowest priority.
+func (q *Queue) dropOrder() []int {
+	if q.byPriority == nil {
+		return onlyPartition
+	}
+	order := slices.Clone(q.byPriority)
+	if q.rules.counted {
+		slices.Reverse(order)
+	}
+	return order
+}
+
+// trimSoon trims the queues that have just got messages, in the background. The caller may hold the
+// locks of any queue. After a failure the Expirer tries again and reports it.
+func (v *View) trimSoon(queues ...*topic.Topic) {
+	for _, t := range queues {
+		if t.Overflow != topic.DropHead {
+			continue
+		}
+		a := v.accountOf(t)
+		if a.trimsDue.Add(1) > 1 {
+			continue
+		}
+		v.spawn(func() {
+			for due := int64(1); due > 0; due = a.trimsDue.Add(-due) {
+				_ = v.trimReadable(context.Background(), t)
+			}
+		})
+	}
+}
+
+func (v *View) trimReadable(ctx context.Context, t *topic.Topic) error {
+	if err := v.awaitReadable(ctx); err != nil {
+		return err
+	}
+	l, err := v.overLimit(t)
+	if err != nil || l.messages == 0 {
+		return err
+	}
+	q, err := v.lockQueue(ctx, t)
+	if err != nil {
+		return err
+	}
+	defer q.taking.pass()
+	return q.expireHeads(ctx)
+}
+
+// awaitReadable waits until all messages that have been ordered can be read.
+func (v *View) awaitReadable(ctx context.Context) error {
+	_, err := v.store.Commit(ctx, logstore.Txn{Wait: logstore.Durable})
+	return err
+}
+
+// lockQueue returns a topic's Queue with its taking lock held.
+func (v *View) lockQueue(ctx context.Context, t *topic.Topic) (*Queue, error) {
+	q, err := v.queue(t)
+	if err != nil {
+		return nil, err
+	}
+	return q.lock(ctx)
+}

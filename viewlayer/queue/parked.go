@@ -1,0 +1,140 @@
+package queue
+
+import (
+	"context"
+	"errors"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// A queue with the dead-letter strategy at-least-once has a shard of its own for the dead letters
+// that cannot be delivered yet. The Expirer tries them again.
+
+const (
+	parkedPrefix = "parked/"
+	// The pause between two tries is parkedPause ms, and one more for each parkedPerMilli letters
+	// that stayed. That bounds the share of a processor that undeliverable letters take.
+	parkedPause    = 1000
+	parkedPerMilli = 10
+)
+
+// creatingParked returns the operation that creates the shard, if the queue needs one.
+func (v *View) creatingParked(t *topic.Topic) []logstore.Op {
+	if r, err := rulesOf(t, v.requeue); err != nil || !r.letters.atLeastOnce {
+		return nil
+	}
+	return []logstore.Op{logstore.CreateShard(ofTopic(parkedPrefix, t.ID))}
+}
+
+func (v *View) deletingParked(t *topic.Topic) []logstore.Op {
+	sh, ok := v.parkedShard(t)
+	if !ok {
+		return nil
+	}
+	return []logstore.Op{logstore.DropShard(sh), logstore.Remove(ofTopic(parkedPrefix, t.ID))}
+}
+
+func (v *View) parkedShard(t *topic.Topic) (sh logstore.Shard, ok bool) {
+	raw, ok := v.store.Get(ofTopic(parkedPrefix, t.ID))
+	if !ok {
+		return 0, false
+	}
+	sh, err := logstore.ParseShardValue(raw)
+	return sh, err == nil
+}
+
+// countParked returns how many dead letters a queue has parked.
+func (v *View) countParked(t *topic.Topic) (n int64) {
+	if sh, ok := v.parkedShard(t); ok {
+		n, _ = v.store.Live(sh) // a deleted queue has none
+	}
+	return n
+}
+
+// park adds p.letter to the parked letters of its queue.
+func (p *post) park(q *Queue) (fate, error) {
+	sh, ok := p.v.parkedShard(q.t)
+	if !ok {
+		return fateUnroutable, nil // the queue was deleted, which the commit reports
+	}
+	return p.add([]*topic.Topic{{Shards: []logstore.Shard{sh}}}, &p.letter, fateParked)
+}
+
+// purgeParked drops a queue's parked letters.
+func (q *Queue) purgeParked(ctx context.Context) error {
+	sh, ok := q.v.parkedShard(q.t)
+	if !ok {
+		return nil
+	}
+	_, next, err := q.v.store.Bounds(sh)
+	if err == nil {
+		_, err = q.v.commit(ctx, logstore.Txn{Do: []logstore.Op{logstore.TrimBefore(sh, next)}})
+	}
+	return q.goneOr(err)
+}
+
+// resendParked tries each parked letter once.
+func (q *Queue) resendParked(ctx context.Context) error {
+	sh, ok := q.v.parkedShard(q.t)
+	if !ok {
+		return nil
+	}
+	from, end, err := q.v.store.Bounds(sh)
+	for err == nil && from < end {
+		from, err = q.resendSome(ctx, sh, from, end)
+	}
+	return q.goneOr(err)
+}
+
+// resendSome sends parked letters in one transaction, and returns the offset to go on from.
+func (q *Queue) resendSome(ctx context.Context, sh logstore.Shard, from, end int64) (next int64, err error) {
+	var d deaths
+	defer d.reset()
+	sent, next, err := d.open(q.v).resend(ctx, q, sh, from, end)
+	if err != nil || len(sent) == 0 {
+		return next, err
+	}
+	txn := logstore.Txn{Wait: logstore.Relaxed}
+	for _, r := range sent { // a second Expirer may have sent any of the letters
+		txn.If = append(txn.If, logstore.Live(sh, r.From))
+	}
+	if txn.Do, err = d.appendOps([]logstore.Op{logstore.Delete(sh, mergeRanges(sent)...)}); err != nil {
+		return 0, err
+	}
+	if _, err = q.v.store.Commit(ctx, txn); errors.Is(err, logstore.ErrConflict) || d.lostTarget(err) {
+		return from, nil
+	}
+	if err == nil {
+		d.committed()
+	}
+	return next, err
+}
+
+// resend adds the parked letters that have targets now, and returns a range for each of them.
+func (p *post) resend(ctx context.Context, q *Queue, sh logstore.Shard, from, end int64) (sent []logstore.Range, next int64, err error) {
+	var converter message.Converter
+	var m message.Delivered
+	for it, err := range p.finder.between(p.v.store, sh, from, end) {
+		if err == nil {
+			err = converter.ToAMQP(it.rec, it.ts, message.Origin{}, &m)
+		}
+		if err != nil {
+			return nil, 0, err
+		}
+		if len(sent) == takeMax || p.letters.Bytes() > moveBytes {
+			return sent, it.offset, nil
+		}
+		p.letter = message.Published{Exchange: m.Exchange, RoutingKey: m.RoutingKey, Properties: m.Properties, Body: m.Body, Addressed: true}
+		switch f, err := p.send(ctx, q); {
+		case errors.Is(err, errNoRoom):
+			return sent, it.offset, nil
+		case err != nil:
+			return nil, 0, err
+		case f == fateSent:
+			sent = append(sent, one(it.offset))
+		}
+	}
+	return sent, end, nil
+}
