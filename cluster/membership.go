@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
-	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/polylog-broker/polylog/logstore"
 )
@@ -19,14 +18,11 @@ const (
 	beatEvery = 250 * time.Millisecond
 	// quietAfter is after how much silence a node does not count for a majority.
 	quietAfter = 8 * beatEvery
-	// stuckAfter is after how long without progress writes are refused although a majority is heard. An election after the loss of the leader takes 4 to 9 s.
+	// stuckAfter is after how long without progress writes are refused although a majority is heard.
+	// It outlasts one election (docs/cluster.md, "Failover").
 	stuckAfter = 12 * time.Second
 	// leapAfter is how late the membership's clock may be before this process takes it that it was stopped, and has not heard others for that reason.
 	leapAfter = time.Second
-	// syncEvery is how often the log is forced to the disk, so that the order can be trimmed.
-	syncEvery = 2 * time.Second
-	// trimEvery is how often the leader looks whether it can.
-	trimEvery = 2 * time.Second
 )
 
 // beat is what a node says of itself all the time.
@@ -42,14 +38,15 @@ type beat struct {
 type clusterView struct {
 	self string
 
-	mu      sync.Mutex
-	own     uint64 // epoch; 0: not joined
-	members []Member
-	leader  leaderRef
-	beats   map[string]beat
-	heard   map[string]time.Time // its process
-	lived   map[string]time.Time // it as a member, or as one that is about to be
-	since   time.Time            // silence counts from here on
+	mu       sync.Mutex
+	own      uint64 // epoch; 0: not joined
+	members  []Member
+	leader   leaderRef
+	beats    map[string]beat
+	heard    map[string]time.Time // its process
+	lived    map[string]time.Time // it as a member, or as one that is about to be
+	advanced map[string]time.Time // when it last had applied more, or all that this node had
+	since    time.Time            // silence counts from here on
 }
 
 // leaderRef is who leads, as the order has it.
@@ -60,9 +57,10 @@ type leaderRef struct {
 
 func (v *clusterView) init(self string) {
 	v.self, v.beats, v.heard, v.lived, v.since = self, map[string]beat{}, map[string]time.Time{}, map[string]time.Time{}, time.Now()
+	v.advanced = map[string]time.Time{}
 }
 
-// begin makes this node a member. It is called when the node has begun to listen to the others,
+// begin sets this node's epoch, or 0. It is called when the node has begun to listen to the others,
 // because silence counts from here on: a node that was opening its log has heard nobody, however
 // long that took.
 func (v *clusterView) begin(epoch uint64) {
@@ -152,8 +150,25 @@ func (n *Node) Leader() string {
 	return n.view.leader.Node
 }
 
-// startMembership begins to listen to the other nodes, and takes part in the membership with this
-// epoch.
+// listen begins to hear the other nodes and to trim the order. A node does so before it joins,
+// because the order may be too full for its join.
+func (n *Node) listen() error {
+	if err := n.view.refresh(n.store); err != nil {
+		return err
+	}
+	sub, err := n.p.b.nc.Subscribe(n.o.subject("beat"), n.hear)
+	if err != nil {
+		return fmt.Errorf("listening to the other nodes: %w", err)
+	}
+	n.view.begin(0)
+	n.tasks.Go(func() {
+		n.keepTrimmed()
+		sub.Unsubscribe() //nolint:errcheck // the connection may be gone
+	})
+	return nil
+}
+
+// startMembership takes part in the membership with this epoch.
 func (n *Node) startMembership(epoch uint64) error {
 	if err := n.view.refresh(n.store); err != nil {
 		return err
@@ -162,20 +177,14 @@ func (n *Node) startMembership(epoch uint64) error {
 	if err != nil {
 		return err
 	}
-	sub, err := n.p.b.nc.Subscribe(n.o.subject("beat"), n.hear)
-	if err != nil {
-		return fmt.Errorf("listening to the other nodes: %w", err)
-	}
 	n.view.begin(epoch)
-	n.tasks.Go(n.watch)
 	n.tasks.Go(n.follow)
 	n.tasks.Go(n.resendAfterElections)
 	n.tasks.Go(func() {
 		n.tick()
-		sub.Unsubscribe() //nolint:errcheck // the connection may be gone
 		stopGiving()
 	})
-	n.tasks.Go(n.keepTrimmed)
+	n.tasks.Go(n.watchDisk)
 	return nil
 }
 
@@ -208,6 +217,9 @@ func (n *Node) hear(m *nats.Msg) {
 		return
 	}
 	n.view.mu.Lock()
+	if b.Last != n.view.beats[b.Node].Last || b.Last >= n.order.last.Load() {
+		n.view.advanced[b.Node] = time.Now()
+	}
 	n.view.beats[b.Node] = b
 	n.view.heard[b.Node] = time.Now()
 	if b.Epoch != 0 {
@@ -247,6 +259,8 @@ func (n *Node) speak() {
 	for {
 		n.say()
 		select {
+		case <-n.over: // closing may wait for the disk, and the others must not
+			return
 		case <-n.ctx.Done():
 			return
 		case <-t.C:
@@ -363,75 +377,5 @@ func (n *Node) takeLead(epoch uint64) {
 	defer cancel()
 	if _, err := n.store.Commit(ctx, logstore.Txn{If: []logstore.Condition{is}, Do: []logstore.Op{logstore.Put(leaderKey, v)}}); err == nil {
 		n.o.Logf("this node leads the cluster now")
-	}
-}
-
-// keepTrimmed is the goroutine that forces the log to the disk, and has the order trimmed when this node leads.
-func (n *Node) keepTrimmed() {
-	sync, trim := time.NewTicker(syncEvery), time.NewTicker(trimEvery)
-	defer sync.Stop()
-	defer trim.Stop()
-	var synced uint64
-	for {
-		select {
-		case <-n.ctx.Done():
-			return
-		case <-sync.C:
-			if at, _ := n.store.Following(); at != synced {
-				if err := n.store.Sync(n.ctx); err == nil {
-					synced = at
-				}
-			}
-		case <-trim.C:
-			if n.Leads() && n.store.Available() == nil {
-				n.trim()
-				n.removeServers()
-			} else {
-				n.orderBytes.Store(0)
-			}
-		}
-	}
-}
-
-// trimMin is how many entries are worth a trim.
-const trimMin = 64
-
-// trim takes away the order's front that no node needs any more. A member that is away holds it, but not for ever: then it begins with another one's log when it comes back.
-func (n *Node) trim() {
-	info, err := n.s.info(n.ctx)
-	if err != nil {
-		return
-	}
-	n.orderBytes.Store(int64(info.State.Bytes))
-	first, last := info.State.FirstSeq, info.State.LastSeq
-	if c := info.Cluster; c != nil && int64(info.State.Bytes) < n.o.BacklogBytes {
-		for _, r := range c.Replicas {
-			if !r.Current && !r.Offline {
-				return // its server takes the order from its front on, and begins anew when that is gone
-			}
-		}
-	}
-	floor := last
-	n.view.mu.Lock()
-	now := time.Now()
-	for _, m := range n.view.members {
-		b, heard := n.view.beats[m.Name]
-		away := n.view.silence(m.Name, now) >= quietAfter
-		switch {
-		case !m.Live && int64(info.State.Bytes) > n.o.BacklogBytes && (away || !heard):
-		case !heard || b.Need == 0:
-			floor = first
-		default:
-			floor = min(floor, b.Need)
-		}
-	}
-	n.view.mu.Unlock()
-	if floor < first+trimMin {
-		return
-	}
-	ctx, cancel := context.WithTimeout(n.ctx, apiSlow)
-	defer cancel()
-	if err := n.s.s.Purge(ctx, jetstream.WithPurgeSequence(floor)); err != nil {
-		n.o.Logf("trimming the order up to %d failed and is tried again: %v", floor, err)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -11,8 +12,8 @@ import (
 	"syscall"
 )
 
-// routeReportEvery is after how many attempts, one a second, NATS reports again that it has never
-// reached a seed. Such a report is logged as the error that it is by then.
+// routeReportEvery is after how many attempts, one a second, NATS reports again that it cannot
+// reach a node. Such a report is logged as the error that it is by then.
 const routeReportEvery = 30
 
 // routine lists the beginnings of the warnings that NATS gives in every start. If a start does not
@@ -25,9 +26,15 @@ var routine = []string{
 	"Metalayer blocking snapshot took 0.", // less than a second
 }
 
+// critical matches the errors after which JetStream, or one of its streams, stores nothing more.
+// NATS tells an embedding program of them in no other way.
+var critical = regexp.MustCompile(`(?i)critical write error|will be disabled|disabling JetStream`)
+
 // natsLog passes on the warnings and errors of the embedded server, except those of a normal start.
 type natsLog struct {
 	logf    func(format string, args ...any)
+	errorf  func(format string, args ...any)
+	fail    func(reason string)    // is told of critical errors
 	awaited sync.Map               // the addresses that were logged as not listening yet
 	fatal   atomic.Pointer[string] // the first fatal error
 }
@@ -44,6 +51,11 @@ func (l *natsLog) Warnf(format string, args ...any) {
 }
 
 func (l *natsLog) Errorf(format string, args ...any) {
+	if line := fmt.Sprintf(format, args...); critical.MatchString(line) {
+		l.errorf("nats: %s", line)
+		l.fail(line)
+		return
+	}
 	addr, expected := firstRefusal(format, args)
 	if !expected {
 		l.logf("nats: "+format, args...)
@@ -55,7 +67,8 @@ func (l *natsLog) Errorf(format string, args ...any) {
 func (l *natsLog) Fatalf(format string, args ...any) {
 	line := fmt.Sprintf(format, args...)
 	l.fatal.CompareAndSwap(nil, &line)
-	l.logf("nats: fatal: %s", line)
+	l.errorf("nats: fatal: %s", line)
+	l.fail(line)
 }
 
 // firstRefusal reports whether a line says that the first attempt to reach a node was refused, and

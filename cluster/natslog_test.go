@@ -41,14 +41,14 @@ func TestOnlyTheRoutineLinesOfNATSAreLeftOut(t *testing.T) {
 
 func TestFatalErrorOfNATSIsTheErrorOfTheStart(t *testing.T) {
 	t.Parallel()
-	o := Options{Name: "c", Node: "n1", Dir: t.TempDir(), Listen: "127.0.0.1:0", Secret: "s", Logf: func(string, ...any) {}}
+	o := Options{Name: "c", Node: "n1", Dir: t.TempDir(), Listen: "127.0.0.1:0", Secret: "s"}
 	if err := os.Mkdir(filepath.Join(o.Dir, "order"), 0o700); err != nil {
 		t.Fatal(err)
 	}
 	if err := os.WriteFile(filepath.Join(o.Dir, "order", "jetstream"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := startBroker(&o); err == nil || !strings.Contains(err.Error(), "not a directory") {
+	if _, err := Start(o); err == nil || !strings.Contains(err.Error(), "not a directory") {
 		t.Errorf("with a file in place of its directory, the server's error is %v", err)
 	}
 }

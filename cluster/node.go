@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -38,6 +39,8 @@ type Node struct {
 // Open finds the order, brings the log in so.Dir up to it, with a copy of another node's log if need be, and opens it. The log then follows; Join makes the node a member. It waits for other
 // nodes as long as ctx lasts.
 func (p *Peer) Open(ctx context.Context, so logstore.Options) (*Node, error) {
+	ctx, cancel := endingWith(ctx, p.b.life)
+	defer cancel()
 	for {
 		n, err := p.open(ctx, so)
 		if behind := (*BehindError)(nil); errors.As(err, &behind) && ctx.Err() == nil { // it was trimmed since its bounds were asked for, or is damaged
@@ -73,6 +76,9 @@ func (p *Peer) open(ctx context.Context, so logstore.Options) (_ *Node, err erro
 	p.mu.Lock()
 	p.self.Last, p.self.Identity, p.self.Ready = last, identity, !unfinished
 	p.mu.Unlock()
+	if err := retry(ctx, &p.o, "connecting to NATS", p.b.checkPayload); err != nil {
+		return nil, err
+	}
 	if err := retry(ctx, &p.o, "taking the node's name", p.checkAlone); err != nil {
 		return nil, err
 	}
@@ -203,6 +209,17 @@ func (n *Node) Join(ctx context.Context, m Member) (epoch uint64, err error) {
 			return 0, err
 		}
 	}
+	if err := n.listen(); err != nil {
+		return 0, err
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	n.tasks.Go(func() {
+		stop := context.AfterFunc(n.p.b.life, func() { n.order.lose(context.Cause(n.p.b.life)) })
+		defer stop()
+		n.watch()
+		cancel(n.overErr) // a node that follows no more would wait for its join for ever
+	})
 	told := time.AfterFunc(tellEvery, func() { n.o.Logf("still joining: the cluster has no majority, or no leader yet") })
 	defer told.Stop()
 	if epoch, err = n.order.join(ctx, w.epoch, description); err != nil {
@@ -229,7 +246,7 @@ func (n *Node) awaitEpoch(ctx context.Context, epoch uint64) error {
 	for {
 		e, err := w.Next(ctx)
 		if err != nil {
-			return err
+			return cmp.Or(context.Cause(ctx), err)
 		}
 		var m Member
 		if e.Key == memberPrefix+n.o.Node && json.Unmarshal(e.Value, &m) == nil && m.Epoch >= epoch {
@@ -242,7 +259,7 @@ func (n *Node) awaitEpoch(ctx context.Context, epoch uint64) error {
 // Peer.Open.
 func (n *Node) Over() <-chan struct{} { return n.over }
 
-// Err returns why Over is closed: ErrGone, a *BehindError or a *VersionError.
+// Err returns why Over is closed: ErrGone, a *BehindError, a *VersionError or a *FaultError.
 func (n *Node) Err() error { return n.overErr }
 
 // Changed has a value when the members, or who leads, may have changed since it was last read.
@@ -269,7 +286,9 @@ func (n *Node) Leave(ctx context.Context) error {
 func (n *Node) Close() error {
 	n.stop()
 	n.order.out.end(logstore.ErrClosed)
+	abort := time.AfterFunc(logFullAfter, n.abortLog)
 	n.tasks.Wait()
+	abort.Stop()
 	err := n.store.Close()
 	n.order.out.close()
 	return err
@@ -291,6 +310,7 @@ func (n *Node) watch() {
 				n.p.lost(err)
 			}
 			n.overErr = err
+			n.order.out.end(&logstore.UnavailableError{Err: err})
 			n.store.GiveUp(err)
 			close(n.over)
 			return

@@ -28,6 +28,8 @@ type Options struct {
 	GoneAfter    time.Duration // after how much silence a node is declared gone; default 10 s
 	// Logf is told what an operator may want to know. Default: nobody is.
 	Logf func(format string, args ...any)
+	// Errorf is told what an operator must attend to. Default: Logf.
+	Errorf func(format string, args ...any)
 }
 
 var namePattern = regexp.MustCompile(`^[A-Za-z0-9_-]{1,64}$`)
@@ -63,6 +65,9 @@ func (o Options) withDefaults() (Options, error) {
 	}
 	if o.Logf == nil {
 		o.Logf = func(string, ...any) {}
+	}
+	if o.Errorf == nil {
+		o.Errorf = o.Logf
 	}
 	return o, nil
 }

@@ -8,8 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/nats-io/nats.go/jetstream"
-
 	"github.com/polylog-broker/polylog/logstore"
 )
 
@@ -33,8 +31,7 @@ type order struct {
 	next   uint64  // the sequence of the stream that must come now; 0: following has not begun
 	done   int     // the last place of the chunk next that the log has already; -1: it has nothing of it
 	from   uint64  // pieces of proposals are read again from here up to next
-	// elsewhere: the copy here did not bring what there is, so that another server's is read for once.
-	elsewhere bool
+	avoid  avoidance
 
 	last  atomic.Uint64 // the last sequence that was delivered here
 	floor atomic.Uint64 // everything from here on is needed for what is not whole yet; 0: nothing
@@ -49,7 +46,7 @@ type order struct {
 	description []byte
 	isIn        bool
 	joined      chan struct{}
-	lost        error // a *BehindError or *VersionError: this node cannot follow any more
+	lost        error // a *BehindError, *VersionError or *FaultError: this node cannot follow any more
 }
 
 // event is something of the order that the membership must know at once.
@@ -106,12 +103,7 @@ func (r *order) Attach(s *logstore.Store) (err error) {
 // Follow implements logstore.Sequencer.
 func (r *order) Follow(ctx context.Context, after uint64, deliver func(uint64, []byte) error) error {
 	r.begin(after)
-	c, err := r.awaitSubscription(ctx)
-	if err != nil {
-		return err
-	}
-	defer c.end()
-	err = c.each(ctx, func(sequence uint64, data []byte) error {
+	err := r.read(ctx, func(sequence uint64, data []byte) error {
 		switch {
 		case sequence < r.from:
 			return nil
@@ -124,17 +116,19 @@ func (r *order) Follow(ctx context.Context, after uint64, deliver func(uint64, [
 		}
 		return err
 	})
-	if errors.Is(err, errSilent) {
-		r.elsewhere = !r.elsewhere
-	}
 	if errors.As(err, new(*BehindError)) || errors.As(err, new(*VersionError)) {
-		r.mu.Lock()
-		r.lost = err
-		r.mu.Unlock()
-		r.tell(eventLost)
+		r.lose(err)
 		<-ctx.Done() // it would fail in the same way each time
 	}
 	return err
+}
+
+// lose tells the membership that this node cannot follow any more.
+func (r *order) lose(why error) {
+	r.mu.Lock()
+	r.lost = why
+	r.mu.Unlock()
+	r.tell(eventLost)
 }
 
 // begin finds where following begins, when it does for the first time.
@@ -308,132 +302,4 @@ func (r *order) askAgain(refused uint64) {
 	}
 	r.epoch = r.roster.writers[r.o.Node].epoch + 1
 	r.out.begin(r.epoch, r.description)
-}
-
-// subscription is a consumer of the stream on this node's own server, as long as there is a copy of the stream there.
-type subscription struct {
-	r    *order
-	name string
-	it   jetstream.MessagesContext
-}
-
-const (
-	// pinTries is how often a consumer is made until it is on this node's own server. Where one is put is the cluster's choice.
-	pinTries = 12
-	// pullBytes is what is asked for at a time.
-	pullBytes = 4 << 20
-	// pullSilence is how long nothing, not even a sign of life, may come before the subscription is made anew.
-	pullSilence = 2 * time.Second
-	// forgetAfter is when the server forgets a consumer that nobody asks any more.
-	forgetAfter = 30 * time.Second
-)
-
-// awaitSubscription subscribes at r.from. It waits out an election, which is part of every restart
-// and which the caller of Follow would log as a failure.
-func (r *order) awaitSubscription(ctx context.Context) (c *subscription, err error) {
-	err = retry(ctx, r.o, "subscribing to the order", func(ctx context.Context) error {
-		if c, err = r.subscribe(ctx, r.from); err != nil && !unanswered(err) {
-			return &permanentError{err}
-		}
-		return err
-	})
-	return c, err
-}
-
-// subscribe begins to read at a sequence.
-func (r *order) subscribe(ctx context.Context, from uint64) (*subscription, error) {
-	c := &subscription{r: r}
-	for try := range pinTries {
-		consumer, err := r.consumer(ctx, from)
-		if err != nil {
-			return nil, fmt.Errorf("following the order from %d: %w", from, err)
-		}
-		info := consumer.CachedInfo()
-		c.name = info.Name
-		if here := r.b.name == "" || info.Cluster == nil || info.Cluster.Leader == r.b.name; here == r.elsewhere && try < pinTries-1 && r.hasCopy() {
-			c.remove()
-			continue
-		}
-		c.it, err = consumer.Messages(jetstream.PullMaxBytes(pullBytes), jetstream.PullHeartbeat(pullSilence/2), jetstream.PullExpiry(30*time.Second))
-		if err != nil {
-			c.remove()
-			return nil, fmt.Errorf("following the order from %d: %w", from, err)
-		}
-		break
-	}
-	return c, nil
-}
-
-// hasCopy reports whether the embedded server has a copy of the stream.
-func (r *order) hasCopy() bool {
-	return r.b.srv != nil && r.b.srv.JetStreamIsStreamAssigned("$G", r.o.streamName())
-}
-
-func (r *order) consumer(ctx context.Context, from uint64) (jetstream.Consumer, error) {
-	ctx, cancel := context.WithTimeout(ctx, 2*apiTry)
-	defer cancel()
-	return r.s.js.CreateConsumer(ctx, r.o.streamName(), jetstream.ConsumerConfig{
-		DeliverPolicy: jetstream.DeliverByStartSequencePolicy, OptStartSeq: from, AckPolicy: jetstream.AckNonePolicy, MemoryStorage: true, Replicas: 1,
-		InactiveThreshold: forgetAfter,
-	})
-}
-
-// remove takes the consumer away, without waiting for it: the server forgets it by itself too.
-func (c *subscription) remove() {
-	c.r.b.nc.Publish("$JS.API.CONSUMER.DELETE."+c.r.o.streamName()+"."+c.name, nil) //nolint:errcheck // see above
-}
-
-func (c *subscription) end() {
-	c.it.Stop()
-	c.remove()
-}
-
-// errSilent means that a subscription brought nothing although there is something.
-var errSilent = errors.New("the stream has more than it delivers; it is read anew")
-
-// each calls f for every message until it fails or ctx ends.
-func (c *subscription) each(ctx context.Context, f func(sequence uint64, data []byte) error) error {
-	stop := context.AfterFunc(ctx, c.it.Stop)
-	defer stop()
-	watch := time.NewTicker(pullSilence)
-	defer watch.Stop()
-	silent := make(chan struct{})
-	done := make(chan struct{})
-	defer close(done)
-	go func() {
-		for {
-			select {
-			case <-done:
-				return
-			case <-watch.C:
-				quiet := time.Since(time.Unix(0, c.r.heard.Load())) > pullSilence
-				if quiet && c.r.known.Load() > c.r.last.Load() {
-					close(silent)
-					c.it.Stop()
-					return
-				}
-			}
-		}
-	}()
-	for {
-		m, err := c.it.Next()
-		if err != nil {
-			select {
-			case <-silent:
-				return errSilent
-			default:
-			}
-			if ctx.Err() != nil {
-				return ctx.Err()
-			}
-			return fmt.Errorf("following the order: %w", err)
-		}
-		meta, err := m.Metadata()
-		if err != nil {
-			return fmt.Errorf("following the order: %w", err)
-		}
-		if err := f(meta.Sequence.Stream, m.Data()); err != nil {
-			return err
-		}
-	}
 }

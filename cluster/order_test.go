@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"testing"
 	"time"
 
@@ -16,8 +17,12 @@ import (
 )
 
 // outsideServer starts a NATS server that is no node's, and returns its URL.
-func outsideServer(t *testing.T) string {
-	s, err := server.NewServer(&server.Options{Host: "127.0.0.1", Port: server.RANDOM_PORT, NoSigs: true, NoLog: true, JetStream: true, StoreDir: t.TempDir()})
+func outsideServer(t *testing.T) string { return outsideServerWith(t, payloadMax) }
+
+func outsideServerWith(t *testing.T, maxPayload int32) string {
+	s, err := server.NewServer(&server.Options{
+		MaxPayload: maxPayload, Host: "127.0.0.1", Port: server.RANDOM_PORT, NoSigs: true, NoLog: true, JetStream: true, StoreDir: t.TempDir(),
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -99,78 +104,36 @@ func TestWhatIsTrimmedWhileANodeStartsComesWithACopy(t *testing.T) {
 	}
 }
 
-// TestWhatTheOwnServerDoesNotBringIsReadFromAnother has a node know of more than its own server's
-// copy of the order delivers, as when that copy is still being made. The node must turn to another
-// server's copy.
-func TestWhatTheOwnServerDoesNotBringIsReadFromAnother(t *testing.T) {
+func TestAnOutsideNATSThatCannotCarryTheOrderIsRefusedAtTheStart(t *testing.T) {
 	t.Parallel()
-	c := newTrio(t)
-	c.start()
-	m := c.nodes[2]
-	c.await("somebody leads", func() bool { return m.n.Leader() != "" })
-	c.equal() // nothing is written from here on
-	r := newOrder(&m.p.o, m.p.b, m.n.s, make(chan event, 64))
-	defer r.out.close()
-	if err := r.Attach(m.n.store); err != nil {
-		t.Fatal(err)
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-	defer cancel()
-	r.next, r.done = m.n.order.last.Load()+1, -1
-	r.from = r.next
-	r.know(r.next)
-	if err := r.Follow(ctx, 0, func(uint64, []byte) error { return nil }); !errors.Is(err, errSilent) {
-		t.Fatalf("following a copy that does not bring what there is ended with: %v", err)
-	}
-	s, err := r.subscribe(ctx, r.from)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer s.end()
-	if m.p.b.srv.JetStreamIsConsumerLeader("$G", m.p.o.streamName(), s.name) {
-		t.Error("the node reads from its own server again")
-	}
-}
-
-// watchedStream is a stream that says how its copies are and counts how often it is trimmed.
-type watchedStream struct {
-	jetstream.Stream
-	info  jetstream.StreamInfo
-	trims int
-}
-
-func (s *watchedStream) Info(context.Context, ...jetstream.StreamInfoOpt) (*jetstream.StreamInfo, error) {
-	return &s.info, nil
-}
-
-func (s *watchedStream) Purge(context.Context, ...jetstream.StreamPurgeOpt) error {
-	s.trims++
-	return nil
-}
-
-// TestTheOrderIsNotTrimmedWhileACopyIsMade has a server still make its copy of the order. It does
-// so from the front on, and would begin anew if that was gone. Nobody waits for a server that is
-// away, or when the order has become too large.
-func TestTheOrderIsNotTrimmedWhileACopyIsMade(t *testing.T) {
-	t.Parallel()
-	for _, c := range []struct {
-		name    string
-		replica jetstream.PeerInfo
-		bytes   uint64
-		trims   int
-	}{
-		{"all are made", jetstream.PeerInfo{Current: true}, 1000, 1},
-		{"one is being made", jetstream.PeerInfo{}, 1000, 0},
-		{"one is away", jetstream.PeerInfo{Offline: true}, 1000, 1},
-		{"the order is too large", jetstream.PeerInfo{}, 1 << 20, 1},
+	for advice, o := range map[string]Options{
+		"set max_payload: 2MB":      {External: []string{outsideServerWith(t, 1<<20)}, Replicas: 1},
+		"set cluster.replicas to 1": {External: []string{outsideServer(t)}},
 	} {
-		s := &watchedStream{info: jetstream.StreamInfo{
-			State:   jetstream.StreamState{FirstSeq: 1, LastSeq: 1000, Bytes: c.bytes},
-			Cluster: &jetstream.ClusterInfo{Replicas: []*jetstream.PeerInfo{&c.replica}},
-		}}
-		n := &Node{o: &Options{BacklogBytes: 1 << 20}, s: &stream{s: s}, ctx: context.Background()}
-		if n.trim(); s.trims != c.trims {
-			t.Errorf("%s: trimmed %d times, not %d", c.name, s.trims, c.trims)
+		o.Name, o.Node, o.Dir = "test", "n1", t.TempDir()
+		p, err := Start(o)
+		if err != nil {
+			t.Fatal(err)
 		}
+		defer p.Close()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		if _, err := p.Open(ctx, logstore.Options{Dir: o.Dir}); err == nil || ctx.Err() != nil || !strings.Contains(err.Error(), advice) {
+			t.Errorf("the start ended with %v, want the advice %q", err, advice)
+		}
+	}
+}
+
+// A node meets damage between catching up and joining, so it never reads its own join.
+func TestJoiningEndsWhenTheNodeCannotFollow(t *testing.T) {
+	t.Parallel()
+	n, _ := openOutside(t, Options{Node: "n1", Dir: t.TempDir(), External: []string{outsideServer(t)}})
+	if _, err := n.s.js.Publish(t.Context(), n.o.subject("order"), []byte("no chunk")); err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	if _, err := n.Join(ctx, Member{}); !errors.As(err, new(*BehindError)) {
+		t.Errorf("joining ended with %v", err)
 	}
 }

@@ -134,8 +134,9 @@ func (p *Peer) checkAlone(ctx context.Context) error {
 
 // founding says who founds a new order, as all nodes that the seeds name see it.
 type founding struct {
-	mine bool
-	base uint64
+	mine   bool
+	base   uint64
+	copies int // of the order; resize adds those for which there are no nodes yet
 }
 
 // decideFounder looks at what the nodes have said and returns why it cannot be decided yet, or ever (*permanentError).
@@ -170,7 +171,7 @@ func (p *Peer) decideFounder(all map[string][]greeting) (founding, error) {
 			}
 		}
 	}
-	return founding{founder == p.o.Node, baseFor(base)}, nil
+	return founding{founder == p.o.Node, baseFor(base), min(p.o.Replicas, max(ready, 2))}, nil
 }
 
 // findOrder finds the order, or founds it.
@@ -185,7 +186,7 @@ func (p *Peer) findOrder(ctx context.Context) (s *stream, err error) {
 		var f founding
 		if len(p.o.External) > 0 {
 			p.mu.Lock()
-			f = founding{true, baseFor(p.self.Last)}
+			f = founding{true, baseFor(p.self.Last), p.o.Replicas}
 			p.mu.Unlock()
 		} else {
 			all, err := p.greet(ctx)
@@ -199,7 +200,7 @@ func (p *Peer) findOrder(ctx context.Context) (s *stream, err error) {
 		if !f.mine {
 			return errors.New("another node is about to found it")
 		}
-		s, err = createStream(ctx, p.js, &p.o, f.base)
+		s, err = createStream(ctx, p.js, &p.o, f.base, f.copies)
 		if err == nil {
 			p.o.Logf("founded the order of cluster '%s' with %d copies", p.o.Name, s.replicas)
 		}

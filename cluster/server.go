@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net"
@@ -30,11 +31,15 @@ type broker struct {
 	srv  *server.Server // nil: it is elsewhere
 	name string         // of srv
 	nc   *nats.Conn
+
+	life context.Context // ends with stop, or with a *FaultError
+	end  context.CancelCauseFunc
 }
 
 // startBroker starts the embedded server, or connects to the one outside.
 func startBroker(o *Options) (_ *broker, err error) {
 	b := &broker{}
+	b.life, b.end = context.WithCancelCause(context.Background())
 	options := []nats.Option{
 		nats.Name("polylog " + o.Node), nats.MaxReconnects(-1), nats.ReconnectWait(200 * time.Millisecond), nats.RetryOnFailedConnect(true), nats.ReconnectBufSize(-1),
 		nats.PingInterval(5 * time.Second), nats.MaxPingsOutstanding(2),
@@ -72,7 +77,8 @@ func (b *broker) startServer(o *Options) error {
 	}
 	system := server.NewAccount("SYS")
 	opts := &server.Options{
-		ServerName: b.name, Host: "127.0.0.1", Port: server.RANDOM_PORT, NoSigs: true, ConnectErrorReports: routeReportEvery,
+		ServerName: b.name, Host: "127.0.0.1", Port: server.RANDOM_PORT, NoSigs: true,
+		ConnectErrorReports: routeReportEvery, ReconnectErrorReports: routeReportEvery,
 		Accounts: []*server.Account{system}, SystemAccount: "SYS",
 		Users:      []*server.User{{Username: clientUser, Password: o.Secret}, {Username: systemUser, Password: o.Secret, Account: system}},
 		MaxPayload: payloadMax, MaxPending: 256 << 20, MaxControlLine: 4 << 10, WriteDeadline: 10 * time.Second,
@@ -88,7 +94,7 @@ func (b *broker) startServer(o *Options) error {
 	if b.srv, err = server.NewServer(opts); err != nil {
 		return fmt.Errorf("the embedded NATS server: %w", err)
 	}
-	log := &natsLog{logf: o.Logf}
+	log := &natsLog{logf: o.Logf, errorf: o.Errorf, fail: b.fail}
 	b.srv.SetLoggerV2(log, false, false, false)
 	b.srv.Start()
 	if fatal := log.fatal.Load(); fatal != nil {
@@ -99,6 +105,7 @@ func (b *broker) startServer(o *Options) error {
 		b.srv.Shutdown()
 		return fmt.Errorf("the embedded NATS server does not listen on %s after %v; is the port taken?", o.Listen, startLimit)
 	}
+	go b.supervise()
 	return nil
 }
 
@@ -155,6 +162,7 @@ func (b *broker) stop() {
 	if b.nc != nil {
 		b.nc.Close()
 	}
+	b.end(nil)
 	if b.srv != nil {
 		b.srv.Shutdown()
 		b.srv.WaitForShutdown()

@@ -14,6 +14,7 @@ type Status struct {
 	Unavailable string         `json:"unavailable,omitempty"` // why this node takes no writes
 	Members     []MemberStatus `json:"members"`
 	Order       OrderStatus    `json:"order"`
+	Tolerates   Tolerance      `json:"tolerates"`
 	// SharesBatches is false while a node may be too old to read shared batches.
 	SharesBatches bool `json:"shares_batches"`
 }
@@ -32,6 +33,7 @@ type OrderStatus struct {
 	First  uint64 `json:"first"`
 	Last   uint64 `json:"last"`
 	Bytes  uint64 `json:"bytes"`
+	Limit  int64  `json:"bytes_max"`
 	Copies int    `json:"copies"`           // that there should be
 	Leader string `json:"leader,omitempty"` // the server that has the say
 	// Behind are servers whose copy is not up to date.
@@ -49,7 +51,7 @@ func (n *Node) Status(ctx context.Context) Status {
 	if err != nil {
 		st.Order.Error = err.Error()
 	} else {
-		st.Order = OrderStatus{First: info.State.FirstSeq, Last: info.State.LastSeq, Bytes: info.State.Bytes, Copies: info.Config.Replicas}
+		st.Order = OrderStatus{First: info.State.FirstSeq, Last: info.State.LastSeq, Bytes: info.State.Bytes, Limit: info.Config.MaxBytes, Copies: info.Config.Replicas}
 		if c := info.Cluster; c != nil {
 			st.Order.Leader = c.Leader
 			for _, r := range c.Replicas {
@@ -59,6 +61,12 @@ func (n *Node) Status(ctx context.Context) Status {
 			}
 		}
 	}
+	st.Members = n.memberStatuses()
+	st.Tolerates = toleranceOf(&st, info, n.p.b.voters(), n.p.b.srv != nil)
+	return st
+}
+
+func (n *Node) memberStatuses() (all []MemberStatus) {
 	now := time.Now()
 	n.view.mu.Lock()
 	defer n.view.mu.Unlock()
@@ -69,9 +77,9 @@ func (n *Node) Status(ctx context.Context) Status {
 	for _, m := range n.view.members {
 		s := MemberStatus{Member: m.withoutFormat(), LogFormat: m.format(), SilentMillis: n.view.silence(m.Name, now).Milliseconds(), Last: n.view.beats[m.Name].Last}
 		s.Lag = last - s.Last
-		st.Members = append(st.Members, s)
+		all = append(all, s)
 	}
-	return st
+	return all
 }
 
 // Figures are what a node measures of its part.

@@ -71,19 +71,38 @@ func readStream(s jetstream.Stream, js jetstream.JetStream) (*stream, error) {
 }
 
 // createStream makes the stream. If another node does so at the same time, one of them gets an error.
-func createStream(ctx context.Context, js jetstream.JetStream, o *Options, base uint64) (*stream, error) {
+func createStream(ctx context.Context, js jetstream.JetStream, o *Options, base uint64, copies int) (*stream, error) {
 	ctx, cancel := context.WithTimeout(ctx, apiSlow)
 	defer cancel()
 	s, err := js.CreateStream(ctx, jetstream.StreamConfig{
 		Name: o.streamName(), Subjects: []string{o.subject("order")}, Description: "the order of entries of the Polylog cluster " + o.Name,
 		Retention: jetstream.LimitsPolicy, Discard: jetstream.DiscardNew, MaxBytes: o.StreamBytes, MaxMsgs: -1, MaxConsumers: -1, MaxMsgsPerSubject: -1, MaxMsgSize: payloadMax,
-		Storage: jetstream.FileStorage, Replicas: o.Replicas, DenyDelete: true, Duplicates: 100 * time.Millisecond, AllowDirect: false,
-		Metadata: map[string]string{metaFormat: strconv.Itoa(streamFormat), metaBase: strconv.FormatUint(base, 10), metaIdentity: randomText(12)},
+		Storage: jetstream.FileStorage, Replicas: copies, DenyDelete: true, Duplicates: 100 * time.Millisecond, AllowDirect: false,
+		Metadata: map[string]string{
+			metaFormat: strconv.Itoa(streamFormat), metaBase: strconv.FormatUint(base, 10), metaIdentity: randomText(12),
+			metaCopies: strconv.Itoa(o.Replicas),
+		},
 	})
+	if api, is := errors.AsType[*jetstream.APIError](err); is && api.ErrorCode == jetstream.ErrorCode(server.JSStreamReplicasNotSupportedErr) {
+		return nil, &permanentError{fmt.Errorf("cluster.nats names a single server, which cannot keep %d copies: set cluster.replicas to 1", copies)}
+	}
 	if err != nil {
 		return nil, err
 	}
 	return readStream(s, js)
+}
+
+// checkPayload fails for good if NATS would refuse the largest chunk. The node would send such a
+// chunk again for ever, and nothing behind it.
+func (b *broker) checkPayload(context.Context) error {
+	if !b.nc.IsConnected() {
+		return errors.New("no server of cluster.nats answers")
+	}
+	if limit := b.nc.MaxPayload(); limit < payloadMax {
+		return &permanentError{fmt.Errorf("the NATS server at %s limits messages to %d bytes, and %d are needed: set max_payload: 2MB on all of its servers",
+			b.nc.ConnectedUrlRedacted(), limit, payloadMax)}
+	}
+	return nil
 }
 
 // info asks for the stream's bounds and its leader.

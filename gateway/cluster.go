@@ -22,40 +22,6 @@ import (
 	"github.com/polylog-broker/polylog/protocols/kafka"
 )
 
-// Serve runs a broker until ctx ends. A node of a cluster that the others declared gone, or whose log can follow the order no more, drops its connections and begins anew.
-func Serve(ctx context.Context, o Options) error {
-	if o.Config.Clustered() {
-		p, err := startPeer(o)
-		if err != nil {
-			return fmt.Errorf("the broker could not start: %w", err)
-		}
-		defer p.Close() //nolint:errcheck // what it has is on the disk
-		o.peer = p
-	}
-	for {
-		g, err := New(ctx, o)
-		if err != nil && ctx.Err() == nil && (errors.Is(err, cluster.ErrGone) || errors.As(err, new(*cluster.BehindError))) {
-			o.Log.Error("beginning anew", zap.Error(err))
-			select {
-			case <-ctx.Done():
-			case <-time.After(anewPause):
-			}
-			continue
-		}
-		if err != nil && o.peer != nil && ctx.Err() != nil {
-			return nil // it was told to end while it waited for the other nodes
-		}
-		if err != nil {
-			return fmt.Errorf("the broker could not start: %w", err)
-		}
-		err = g.Run(ctx)
-		var over *membershipError
-		if !errors.As(err, &over) || ctx.Err() != nil {
-			return err
-		}
-	}
-}
-
 // startPeer starts the embedded NATS server, or connects to the external one.
 func startPeer(o Options) (*cluster.Peer, error) {
 	p := newPlan(o.Config)
@@ -66,16 +32,13 @@ func startPeer(o Options) (*cluster.Peer, error) {
 	if err := os.MkdirAll(dir, 0o750); err != nil {
 		return nil, fmt.Errorf("making the data directory: %w", withDirectoryAdvice(dir, err))
 	}
-	p.cluster.Logf = printer(o.Log, "cluster")
+	p.cluster.Logf, p.cluster.Errorf = printer(o.Log, "cluster"), errorPrinter(o.Log, "cluster")
 	peer, err := cluster.Start(p.cluster)
 	if errors.Is(err, vfs.ErrLocked) {
 		return nil, &LockedError{dir, max(lockHolder(dir), lockHolder(cluster.OrderDir(dir)))}
 	}
 	return peer, withDirectoryAdvice(dir, err)
 }
-
-// anewPause is how long a node waits that could not even begin.
-const anewPause = time.Second
 
 // membershipError means that this node's part in the cluster is over, and that it can begin anew.
 type membershipError struct{ err error }
@@ -100,6 +63,9 @@ func clusterOptions(c *config.Config) cluster.Options {
 
 // joinCluster opens the log as a node of the cluster, and makes this process a member. Sockets are open already, so that their addresses can be told.
 func (g *Gateway) joinCluster(ctx context.Context) error {
+	if fault := g.opts.peer.Fault(); fault != nil { // it waits here, where HTTP tells why
+		return errors.Join(fault, g.opts.peer.AwaitRoom(ctx))
+	}
 	dir, err := filepath.Abs(g.plan.store.Dir)
 	if err != nil {
 		return fmt.Errorf("finding the data directory: %w", err)
@@ -290,6 +256,10 @@ func (g *Gateway) clusterHandler() http.Handler {
 		}
 	})
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if err := g.fault(); err != nil {
+			http.Error(w, err.Error(), http.StatusServiceUnavailable)
+			return
+		}
 		if !g.opened.Load() {
 			http.Error(w, "this node is starting and is no member yet", http.StatusServiceUnavailable)
 			return

@@ -34,8 +34,9 @@ type Options struct {
 	// AddressesFile is where the addresses are written once connections are accepted (see addresses.go). Empty: nowhere.
 	AddressesFile string
 
-	fs   vfs.FS        // of the log; nil is the operating system's
-	peer *cluster.Peer // nil: this node is alone
+	fs    vfs.FS        // of the log; nil is the operating system's
+	peer  *cluster.Peer // nil: this node is alone
+	fault error         // why this node of a cluster starts again, if its disk is the reason
 }
 
 // Gateway is a broker process.
@@ -295,6 +296,9 @@ func (g *Gateway) health() error {
 // ready says why no clients should come now, if they should not.
 func (g *Gateway) ready() error {
 	if err := g.health(); err != nil {
+		return err
+	}
+	if err := g.fault(); err != nil {
 		return err
 	}
 	if !g.accepting.Load() {

@@ -185,8 +185,8 @@ func TestLinesOfOnePartAreBounded(t *testing.T) {
 	core, logs := observer.New(zapcore.DebugLevel)
 	now := time.Unix(1000, 0)
 	p := &throttle{log: zap.New(core), now: func() time.Time { return now }}
-	for range 3 * linesMax {
-		p.print("a client sent %s", "garbage")
+	for i := range 3 * linesMax {
+		p.print("client %d sent garbage", i)
 	}
 	if n := logs.Len(); n != linesMax {
 		t.Errorf("in a second %d lines are printed, want %d", n, linesMax)

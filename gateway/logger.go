@@ -50,22 +50,36 @@ func printer(log *zap.Logger, part string) func(format string, args ...any) {
 	return p.print
 }
 
+// errorPrinter is printer at the level error.
+func errorPrinter(log *zap.Logger, part string) func(format string, args ...any) {
+	p := &throttle{log: log.Named(part), level: zapcore.ErrorLevel, now: time.Now}
+	return p.print
+}
+
 // linesMax is how many lines a second a part of the log has.
 const linesMax = 50
 
 type throttle struct {
-	log *zap.Logger
-	now func() time.Time
+	log   *zap.Logger
+	level zapcore.Level
+	now   func() time.Time
 
 	mu      sync.Mutex
+	repeats repeats
 	second  int64
 	printed int
 	left    int64 // out, and not said yet
 }
 
 func (t *throttle) print(format string, args ...any) {
-	second := t.now().Unix()
+	now, line := t.now(), fmt.Sprintf(format, args...)
+	second := now.Unix()
 	t.mu.Lock()
+	folded, due := t.repeats.note(line, now)
+	if !due {
+		t.mu.Unlock()
+		return
+	}
 	if second != t.second {
 		t.second, t.printed = second, 0
 	}
@@ -83,5 +97,9 @@ func (t *throttle) print(format string, args ...any) {
 	if left > 0 {
 		t.log.Warn("lines were left out: there were too many in a second", zap.Int64("lines", left))
 	}
-	t.log.Info(fmt.Sprintf(format, args...))
+	if folded > 0 {
+		t.log.Log(t.level, line, zap.Int("repeated", folded))
+	} else {
+		t.log.Log(t.level, line)
+	}
 }

@@ -49,6 +49,12 @@ func (s *Store) Following() (applied uint64, pending int) {
 	return s.st.seq, pending
 }
 
+// WaitsForRoom reports whether a full disk holds up proposals that the order has delivered.
+func (s *Store) WaitsForRoom() bool {
+	_, pending := s.Following()
+	return s.stuck.Load() != nil || pending > 0 && s.diskFull.Load()
+}
+
 // CatchUp returns when everything that had its place in the order before the call can be read here. Only with an outside order does that take something: a way through it. Else what other
 // stores have answered a moment ago may not have come yet. The error is as that of Commit.
 func (s *Store) CatchUp(ctx context.Context) error {

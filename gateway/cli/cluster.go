@@ -36,7 +36,8 @@ func clusterCommands() []Command {
 			Name: "status", Summary: "show the nodes, who leads, and how far each has come",
 			Usage: `polylog cluster status [flags]
 
-Shows the cluster as the asked node sees it. The exit status is 1 if it cannot be asked, or takes no writes.`,
+Shows the cluster as the asked node sees it, and how many more nodes may fail.
+The exit status is 1 if it cannot be asked, or takes no writes.`,
 			Run: runClusterStatus,
 		},
 		{
@@ -140,6 +141,9 @@ func printStatus(out io.Writer, st *cluster.Status) error {
 	fmt.Fprintf(out, "cluster %s, as node %s sees it\n", st.Cluster, st.Node) //nolint:errcheck // the flush at the end tells
 	if st.Unavailable != "" {
 		fmt.Fprintf(out, "WRITES ARE REFUSED: %s\n", st.Unavailable) //nolint:errcheck // likewise
+	}
+	if t := st.Tolerates; len(t.Reasons) > 0 { // a node of the first release does not say
+		fmt.Fprintf(out, "node failures it can bear now: %d\n  %s\n", t.Failures, strings.Join(t.Reasons, "\n  ")) //nolint:errcheck // likewise
 	}
 	o := &st.Order
 	if o.Error != "" {

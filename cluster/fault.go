@@ -1,0 +1,102 @@
+package cluster
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"os"
+	"path/filepath"
+	"time"
+)
+
+// FaultError means that this node can no longer store the order, most often because its disk is
+// full. JetStream never recovers from a failed write, so the Peer must be closed and started again.
+type FaultError struct{ Reason string }
+
+func (e *FaultError) Error() string { return "this node cannot store the order: " + e.Reason }
+
+const (
+	// faultEvery is how often a node looks for a fault, and for room after one.
+	faultEvery = time.Second
+	// logFullAfter is how long the log may wait for room before the node gives up its clients.
+	logFullAfter = 5 * time.Second
+	// probeBytes is the room that a server needs to start: a block each for the stream and its Raft log.
+	probeBytes = 16 << 20
+)
+
+// Fault returns the *FaultError that has ended this Peer, or nil.
+func (p *Peer) Fault() error {
+	if fault, is := errors.AsType[*FaultError](context.Cause(p.b.life)); is {
+		return fault
+	}
+	return nil
+}
+
+// fail ends the broker's life. Only the first reason counts.
+func (b *broker) fail(reason string) { b.end(&FaultError{reason}) }
+
+// supervise shuts the server down after a fault, and takes it for a fault when JetStream is off.
+// The other servers would otherwise go on counting on this one.
+func (b *broker) supervise() {
+	t := time.NewTicker(faultEvery)
+	defer t.Stop()
+	for {
+		select {
+		case <-b.life.Done():
+			b.srv.Shutdown()
+			return
+		case <-t.C:
+			if !b.srv.JetStreamEnabled() {
+				b.fail("the embedded NATS server has switched JetStream off")
+			}
+		}
+	}
+}
+
+// endingWith returns a context that also ends with another one, and for the same cause.
+func endingWith(ctx, other context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	stop := context.AfterFunc(other, func() { cancel(context.Cause(other)) })
+	return ctx, func() { stop(); cancel(nil) }
+}
+
+// AwaitRoom returns when the data directory takes writes, or ctx ends.
+func (p *Peer) AwaitRoom(ctx context.Context) error {
+	name, filling := filepath.Join(OrderDir(p.o.Dir), "probe"), make([]byte, probeBytes)
+	rand.Read(filling) //nolint:errcheck // crypto/rand does not fail; zeros may take no room
+	for {
+		err := os.WriteFile(name, filling, 0o600)
+		os.Remove(name)                                   //nolint:errcheck // the next probe replaces it
+		if err == nil || errors.Is(err, os.ErrNotExist) { // a start makes the directory again
+			return nil
+		}
+		p.o.Errorf("this node waits until its disk takes writes again: %v", err)
+		select {
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-time.After(faultEvery):
+		}
+	}
+}
+
+// watchDisk declares a fault when the log has applied nothing for want of room. A member in that
+// state would keep its messages, partitions and leadership without serving them.
+func (n *Node) watchDisk() {
+	var before uint64
+	since := time.Now()
+	n.every(faultEvery, func() {
+		applied, _ := n.store.Following()
+		if applied != before || !n.store.WaitsForRoom() {
+			before, since = applied, time.Now()
+		} else if time.Since(since) >= logFullAfter {
+			n.p.b.fail("the disk of its log is full")
+			n.abortLog()
+		}
+	})
+}
+
+// abortLog closes the log under its users. Nothing else ends a commit that was ordered and now
+// waits for room.
+func (n *Node) abortLog() {
+	n.store.Close() //nolint:errcheck // Node.Close gets the same error
+}

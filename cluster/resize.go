@@ -1,0 +1,55 @@
+package cluster
+
+import (
+	"context"
+	"strconv"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/polylog-broker/polylog/logstore"
+)
+
+const (
+	// metaCopies is the number of copies that the order was meant to have when it was founded.
+	metaCopies = "polylog-copies"
+	// overdraftStep is room for the send windows of a few nodes.
+	overdraftStep = 8 * windowBytes
+	// overdraftMax bounds how far the limit is raised beyond Options.StreamBytes.
+	overdraftMax = 2 * logstore.MaxTxn
+)
+
+// resize raises the stream's limit and its number of copies, and reports whether both are as this
+// node wants them. It never lowers the limit, because JetStream would drop entries to meet it.
+func (n *Node) resize(info *jetstream.StreamInfo) bool {
+	c := info.Config
+	c.MaxBytes = n.limitFor(info)
+	if meant, err := strconv.Atoi(c.Metadata[metaCopies]); err == nil && n.Leads() && c.MaxBytes == info.Config.MaxBytes {
+		c.Replicas = max(c.Replicas, min(meant, len(n.Live())))
+	}
+	if c.MaxBytes == info.Config.MaxBytes && c.Replicas == info.Config.Replicas {
+		return true
+	}
+	ctx, cancel := context.WithTimeout(n.ctx, apiSlow)
+	defer cancel()
+	if _, err := n.s.js.UpdateStream(ctx, c); err != nil {
+		n.o.Logf("giving the order %d MiB and %d copies failed and is tried again: %v", c.MaxBytes>>20, c.Replicas, err)
+		return false
+	}
+	n.o.Logf("the order now holds up to %d MiB, in %d copies", c.MaxBytes>>20, c.Replicas)
+	return true
+}
+
+// limitFor returns the limit that the stream should have now. A full order gets an overdraft if only
+// a further entry can free it: it begins with an unfinished proposal, or holds only repeated chunks.
+func (n *Node) limitFor(info *jetstream.StreamInfo) int64 {
+	limit := max(info.Config.MaxBytes, n.o.StreamBytes)
+	applied, _ := n.store.Following()
+	needed, _ := n.s.split(applied)
+	if part := n.order.floor.Load(); part != 0 {
+		needed = min(needed, part)
+	}
+	if isNearlyFull(info, limit) && needed <= info.State.FirstSeq && n.order.applied(n.store) >= info.State.LastSeq {
+		return max(limit, min(limit+overdraftStep, n.o.StreamBytes+overdraftMax))
+	}
+	return limit
+}

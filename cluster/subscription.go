@@ -1,0 +1,206 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go/jetstream"
+)
+
+// subscription is a consumer of the stream. It reads the copy on this node's own server if that
+// copy works, and another server's otherwise.
+type subscription struct {
+	r      *order
+	name   string
+	server string // whose copy it reads; "": not known
+	it     jetstream.MessagesContext
+}
+
+const (
+	// pinTries bounds the consumers that are made to get one on the preferred server. JetStream
+	// chooses the server at random.
+	pinTries = 12
+	// pullBytes is what is asked for at a time.
+	pullBytes = 4 << 20
+	// pullSilence is how long a subscription may deliver nothing although the stream has more.
+	pullSilence = 2 * time.Second
+	// forgetAfter is when the server forgets a consumer that nobody asks any more.
+	forgetAfter = 30 * time.Second
+	// avoidFor is how long other copies are preferred to one that stopped delivering.
+	avoidFor = 20 * time.Second
+)
+
+var (
+	errSilent  = errors.New("the stream has more than it delivers; it is read anew")
+	errOwnCopy = errors.New("this node's own copy of the stream is up to date again")
+)
+
+// avoidance names a server whose copy stopped delivering.
+type avoidance struct {
+	server string
+	until  time.Time
+}
+
+func (a avoidance) covers(server string) bool {
+	return a.server == server && time.Now().Before(a.until)
+}
+
+// read calls f for every message from r.from on, until f or a subscription fails or ctx ends.
+func (r *order) read(ctx context.Context, f func(sequence uint64, data []byte) error) error {
+	for {
+		c, err := r.awaitSubscription(ctx)
+		if err != nil {
+			return err
+		}
+		err = c.each(ctx, f)
+		c.end()
+		if errors.Is(err, errSilent) {
+			r.avoid = avoidance{c.server, time.Now().Add(avoidFor)}
+		}
+		if !errors.Is(err, errOwnCopy) {
+			return err
+		}
+	}
+}
+
+// awaitSubscription subscribes at r.from. It waits out an election, which is part of every restart
+// and which the caller of Follow would log as a failure.
+func (r *order) awaitSubscription(ctx context.Context) (c *subscription, err error) {
+	err = retry(ctx, r.o, "subscribing to the order", func(ctx context.Context) error {
+		if c, err = r.subscribe(ctx, r.from); err != nil && !unanswered(err) {
+			return &permanentError{err}
+		}
+		return err
+	})
+	return c, err
+}
+
+// subscribe begins to read at a sequence.
+func (r *order) subscribe(ctx context.Context, from uint64) (*subscription, error) {
+	consumer, err := r.placeConsumer(ctx, from)
+	if err != nil {
+		return nil, fmt.Errorf("following the order from %d: %w", from, err)
+	}
+	c := &subscription{r: r, name: consumer.CachedInfo().Name, server: serverOf(consumer)}
+	c.it, err = consumer.Messages(jetstream.PullMaxBytes(pullBytes), jetstream.PullHeartbeat(pullSilence/2), jetstream.PullExpiry(30*time.Second))
+	if err != nil {
+		r.removeConsumer(c.name)
+		return nil, fmt.Errorf("following the order from %d: %w", from, err)
+	}
+	return c, nil
+}
+
+// placeConsumer makes consumers until one is on a preferred server. It keeps each until it has the
+// next, because the preferred server may be the one that never answers.
+func (r *order) placeConsumer(ctx context.Context, from uint64) (jetstream.Consumer, error) {
+	kept, err := r.consumer(ctx, from)
+	if err != nil {
+		return nil, err
+	}
+	for try := 1; try < pinTries && !r.prefers(serverOf(kept)); try++ {
+		next, err := r.consumer(ctx, from)
+		if err != nil {
+			break
+		}
+		r.removeConsumer(kept.CachedInfo().Name)
+		kept = next
+	}
+	return kept, nil
+}
+
+func serverOf(c jetstream.Consumer) string {
+	if placed := c.CachedInfo().Cluster; placed != nil {
+		return placed.Leader
+	}
+	return ""
+}
+
+// prefers reports whether no copy is better to read than that of a server.
+func (r *order) prefers(server string) bool {
+	if r.hasCopy() && !r.avoid.covers(r.b.name) {
+		return server == r.b.name
+	}
+	return server == "" || !r.avoid.covers(server)
+}
+
+// hasCopy reports whether the embedded server has a copy of the stream.
+func (r *order) hasCopy() bool {
+	return r.b.srv != nil && r.b.srv.JetStreamIsStreamAssigned(server.DEFAULT_GLOBAL_ACCOUNT, r.o.streamName())
+}
+
+// hasCurrentCopy reports whether the embedded server has a copy that is up to date.
+func (r *order) hasCurrentCopy() bool {
+	return r.hasCopy() && r.b.srv.JetStreamIsCurrent() &&
+		r.b.srv.JetStreamIsStreamCurrent(server.DEFAULT_GLOBAL_ACCOUNT, r.o.streamName())
+}
+
+func (r *order) consumer(ctx context.Context, from uint64) (jetstream.Consumer, error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*apiTry)
+	defer cancel()
+	return r.s.js.CreateConsumer(ctx, r.o.streamName(), jetstream.ConsumerConfig{
+		DeliverPolicy: jetstream.DeliverByStartSequencePolicy, OptStartSeq: from, AckPolicy: jetstream.AckNonePolicy,
+		MemoryStorage: true, Replicas: 1, InactiveThreshold: forgetAfter,
+	})
+}
+
+// removeConsumer deletes a consumer and does not wait for the answer.
+func (r *order) removeConsumer(name string) {
+	r.b.nc.Publish("$JS.API.CONSUMER.DELETE."+r.o.streamName()+"."+name, nil) //nolint:errcheck // it expires too
+}
+
+func (c *subscription) end() {
+	c.it.Stop()
+	c.r.removeConsumer(c.name)
+}
+
+// each calls f for every message until it fails, another copy should be read, or ctx ends.
+func (c *subscription) each(ctx context.Context, f func(sequence uint64, data []byte) error) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	avoid := c.r.avoid
+	go func() {
+		cancel(c.watch(ctx, avoid))
+		c.it.Stop()
+	}()
+	for {
+		m, err := c.it.Next()
+		if err != nil {
+			if ctx.Err() != nil {
+				return context.Cause(ctx)
+			}
+			return fmt.Errorf("following the order: %w", err)
+		}
+		meta, err := m.Metadata()
+		if err != nil {
+			return fmt.Errorf("following the order: %w", err)
+		}
+		if err := f(meta.Sequence.Stream, m.Data()); err != nil {
+			return err
+		}
+	}
+}
+
+// watch returns when another copy should be read, or ctx ends. A node returns to its own copy,
+// because it would otherwise stall when the other server fails.
+func (c *subscription) watch(ctx context.Context, avoid avoidance) error {
+	r := c.r
+	t := time.NewTicker(pullSilence)
+	defer t.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-t.C:
+		}
+		quiet := time.Since(time.Unix(0, r.heard.Load())) > pullSilence
+		switch {
+		case quiet && r.known.Load() > r.last.Load():
+			return errSilent
+		case c.server != r.b.name && !avoid.covers(r.b.name) && r.hasCurrentCopy():
+			return errOwnCopy
+		}
+	}
+}

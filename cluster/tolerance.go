@@ -1,0 +1,98 @@
+package cluster
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/nats-io/nats.go/jetstream"
+)
+
+// Tolerance says how many more nodes may fail, whichever they are, while writes go on.
+type Tolerance struct {
+	Failures int `json:"failures"`
+	// Reasons has one line for each majority that a write needs.
+	Reasons []string `json:"reasons"`
+}
+
+// lagMax is how many entries a copy may lack only because they are in flight.
+const lagMax = 8 * windowChunks
+
+// quorum is a group of which a part must work.
+type quorum struct {
+	what          string // completes "2 of 3 ..."
+	total, needed int
+	missing       []string
+}
+
+func majorityOf(total int, what string) quorum {
+	return quorum{what: what, total: total, needed: total/2 + 1}
+}
+
+func (q quorum) String() string {
+	s := fmt.Sprintf("%d of %d %s, %d needed", q.total-len(q.missing), q.total, q.what, q.needed)
+	if len(q.missing) > 0 {
+		s += "; missing: " + strings.Join(slices.Sorted(slices.Values(q.missing)), ", ")
+	}
+	return s
+}
+
+// toleranceOf judges a status. stream is nil if the order did not answer. voters are the members
+// of JetStream's meta group; embedded is false if NATS is operated elsewhere.
+func toleranceOf(st *Status, stream *jetstream.StreamInfo, voters map[voterID]string, embedded bool) Tolerance {
+	nodes := majorityOf(len(st.Members), "nodes are live")
+	heard := map[voterID]bool{}
+	for _, m := range st.Members {
+		isHeard := m.SilentMillis < quietAfter.Milliseconds()
+		heard[voterOf(m.Server)] = isHeard
+		if !m.Live || !isHeard {
+			nodes.missing = append(nodes.missing, m.Name)
+		}
+	}
+	quorums := []quorum{nodes}
+	if embedded {
+		quorums = append(quorums, voterQuorum(voters, heard))
+	} else {
+		quorums[0].needed = 1
+	}
+	t := Tolerance{Failures: nodes.total}
+	if stream == nil || stream.Cluster != nil && stream.Cluster.Leader == "" {
+		t = Tolerance{Reasons: []string{"the order has no leader, or does not answer"}}
+	} else {
+		quorums = append(quorums, copyQuorum(stream))
+	}
+	if st.Unavailable != "" {
+		t = Tolerance{Reasons: append(t.Reasons, "this node takes no writes")}
+	}
+	for _, q := range quorums {
+		t.Failures = max(0, min(t.Failures, q.total-len(q.missing)-q.needed))
+		t.Reasons = append(t.Reasons, q.String())
+	}
+	return t
+}
+
+func voterQuorum(voters map[voterID]string, heard map[voterID]bool) quorum {
+	q := majorityOf(len(voters), "voting servers are heard")
+	for id, name := range voters {
+		if !heard[id] {
+			q.missing = append(q.missing, cmp.Or(name, string(id)))
+		}
+	}
+	return q
+}
+
+func copyQuorum(stream *jetstream.StreamInfo) quorum {
+	var followers []*jetstream.PeerInfo
+	if stream.Cluster != nil {
+		followers = stream.Cluster.Replicas
+	}
+	q := majorityOf(1+len(followers), "copies of the order are up to date")
+	for _, f := range followers {
+		keepsUp := f.Current || f.Active > 0 && f.Lag <= lagMax
+		if f.Offline || f.Active >= quietAfter || !keepsUp {
+			q.missing = append(q.missing, f.Name)
+		}
+	}
+	return q
+}

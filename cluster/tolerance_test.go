@@ -1,0 +1,52 @@
+package cluster
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+)
+
+func TestToleranceIsThatOfTheWeakestMajority(t *testing.T) {
+	t.Parallel()
+	type scene struct {
+		Status
+		stream   *jetstream.StreamInfo
+		copy3    *jetstream.PeerInfo
+		voters   map[voterID]string
+		embedded bool
+	}
+	const behind = "2 of 3 copies of the order are up to date, 2 needed; missing: n3-s"
+	for name, c := range map[string]struct {
+		change   func(s *scene)
+		failures int
+		reason   string
+	}{
+		"all is well":           {func(*scene) {}, 1, "3 of 3 nodes are live, 2 needed"},
+		"a node is silent":      {func(s *scene) { s.Members[1].SilentMillis = 3000 }, 0, "live, 2 needed; missing: n2"},
+		"a node catches up":     {func(s *scene) { s.Members[1].Live = false }, 0, "live, 2 needed; missing: n2"},
+		"a dead voter":          {func(s *scene) { s.voters["id"] = "" }, 0, "3 of 4 voting servers are heard, 3 needed; missing: id"},
+		"entries are in flight": {func(s *scene) { s.copy3.Current, s.copy3.Lag = false, 5 }, 1, "3 of 3 copies"},
+		"a copy is far behind":  {func(s *scene) { s.copy3.Current, s.copy3.Lag = false, 5000 }, 0, behind},
+		"a copy was never seen": {func(s *scene) { s.copy3.Current, s.copy3.Active = false, 0 }, 0, behind},
+		"a copy is silent":      {func(s *scene) { s.copy3.Active = 5 * time.Second }, 0, behind},
+		"one copy":              {func(s *scene) { s.stream.Cluster = nil }, 0, "1 of 1 copies"},
+		"an election":           {func(s *scene) { s.stream.Cluster.Leader = "" }, 0, "no leader"},
+		"no answer":             {func(s *scene) { s.stream = nil }, 0, "does not answer"},
+		"writes are refused":    {func(s *scene) { s.Unavailable = "stuck" }, 0, "takes no writes"},
+		"an outside NATS":       {func(s *scene) { s.embedded, s.Members[1].Live = false, false }, 1, "2 of 3 nodes are live, 1 needed"},
+	} {
+		s := scene{embedded: true, voters: map[voterID]string{}, copy3: &jetstream.PeerInfo{Name: "n3-s", Current: true, Active: time.Millisecond}}
+		s.stream = &jetstream.StreamInfo{Cluster: &jetstream.ClusterInfo{Leader: "n1-s", Replicas: []*jetstream.PeerInfo{{Current: true}, s.copy3}}}
+		for _, node := range []string{"n1", "n2", "n3"} {
+			s.Members = append(s.Members, MemberStatus{Member: Member{Name: node, Server: node + "-s", Live: true}})
+			s.voters[voterOf(node+"-s")] = node + "-s"
+		}
+		c.change(&s)
+		got := toleranceOf(&s.Status, s.stream, s.voters, s.embedded)
+		if got.Failures != c.failures || !strings.Contains(strings.Join(got.Reasons, "\n"), c.reason) {
+			t.Errorf("%s: got %+v, want %d because of %q", name, got, c.failures, c.reason)
+		}
+	}
+}

@@ -1,0 +1,115 @@
+package cluster
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+)
+
+const (
+	// trimEvery is how often the log is forced to the disk and the order is trimmed behind it.
+	trimEvery = 2 * time.Second
+	// trimMin is how many entries are worth a trim while the order has room.
+	trimMin = 64
+	// stalledAfter is how long a node that is heard may apply nothing before it counts as away.
+	stalledAfter = 30 * time.Second
+)
+
+// every calls f at an interval until the node is closed.
+func (n *Node) every(interval time.Duration, f func()) {
+	t := time.NewTicker(interval)
+	defer t.Stop()
+	for {
+		select {
+		case <-n.ctx.Done():
+			return
+		case <-t.C:
+			f()
+		}
+	}
+}
+
+// keepTrimmed forces the log to the disk and trims the order. A full order lets no node write, lead
+// or join. So besides the leader, every node trims whose chunks do not get in, member or not.
+func (n *Node) keepTrimmed() {
+	var synced uint64
+	raised := false // the order's limit is at least this node's setting
+	n.every(trimEvery, func() {
+		if at, _ := n.store.Following(); at != synced && n.store.Sync(n.ctx) == nil {
+			synced = at
+		}
+		leads := n.Leads()
+		if !leads {
+			n.orderBytes.Store(0)
+		}
+		trims := leads || n.order.out.stuckFor(time.Now()) > trimEvery
+		if !trims && raised {
+			return
+		}
+		info, err := n.s.info(n.ctx)
+		if err != nil {
+			return
+		}
+		if leads {
+			n.orderBytes.Store(int64(info.State.Bytes))
+		}
+		if trims {
+			n.trim(info)
+		}
+		raised = n.resize(info)
+		if leads && n.store.Available() == nil {
+			n.removeServers()
+		}
+	})
+}
+
+// isNearlyFull reports whether less than an eighth of a limit is free.
+func isNearlyFull(info *jetstream.StreamInfo, limit int64) bool {
+	return limit > 0 && int64(info.State.Bytes) > limit-limit/8
+}
+
+// trim removes the front of the order that no node needs any more. A member that is away keeps its
+// place until the order has outgrown the backlog, and then starts with a copy of another log.
+func (n *Node) trim(info *jetstream.StreamInfo) {
+	crowded := int64(info.State.Bytes) >= n.o.BacklogBytes || isNearlyFull(info, info.Config.MaxBytes)
+	copying := func(r *jetstream.PeerInfo) bool { return !r.Current && !r.Offline }
+	if c := info.Cluster; c != nil && !crowded && slices.ContainsFunc(c.Replicas, copying) {
+		return // a server copies the order from its front, and starts again when that is gone
+	}
+	first, floor := info.State.FirstSeq, n.firstNeeded(info.State.LastSeq, crowded)
+	if floor <= first || floor < first+trimMin && !crowded {
+		return
+	}
+	ctx, cancel := context.WithTimeout(n.ctx, apiSlow)
+	defer cancel()
+	if err := n.s.s.Purge(ctx, jetstream.WithPurgeSequence(floor)); err != nil && n.ctx.Err() == nil {
+		n.o.Logf("trimming the order failed and is tried again: %v", err)
+	}
+}
+
+// firstNeeded returns the lowest sequence that a member may read again, or 0 if that is not known.
+// If the order is crowded, it leaves out members that are away, provided that a majority remains:
+// a trimmed entry exists only in the logs of those that were counted.
+func (n *Node) firstNeeded(last uint64, crowded bool) uint64 {
+	v := &n.view
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	now, floor, counted := time.Now(), last, 0
+	for _, m := range v.members {
+		patience := quietAfter
+		if m.Live { // a full order has no room for the entry that declares it gone
+			patience = max(patience, n.o.GoneAfter)
+		}
+		if crowded && (v.silence(m.Name, now) >= patience || v.lasting(v.advanced, m.Name, now) >= stalledAfter) {
+			continue
+		}
+		counted++
+		floor = min(floor, v.beats[m.Name].Need)
+	}
+	if counted == 0 || len(n.o.External) == 0 && 2*counted <= len(v.members) {
+		return 0
+	}
+	return floor
+}

@@ -1,0 +1,171 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/polylog-broker/polylog/logstore"
+)
+
+// purgedStream notes up to which sequence it was trimmed.
+type purgedStream struct {
+	jetstream.Stream
+	request jetstream.StreamPurgeRequest
+}
+
+func (s *purgedStream) Purge(_ context.Context, options ...jetstream.StreamPurgeOpt) error {
+	return options[0](&s.request)
+}
+
+// The members n1, n2 and n3 need the order from 900, 800 and 100 on.
+func TestHowFarTheOrderIsTrimmed(t *testing.T) {
+	t.Parallel()
+	const backlog = 1000
+	current := jetstream.PeerInfo{Current: true}
+	for _, c := range []struct {
+		name            string
+		replica         jetstream.PeerInfo
+		first, bytes    uint64
+		limit           int64
+		silent, stalled []string
+		want            uint64
+	}{
+		{name: "all is well", replica: current, want: 100},
+		{name: "a server copies the order"},
+		{name: "a server copies an order beyond the backlog", bytes: backlog, want: 100},
+		{name: "a server is offline", replica: jetstream.PeerInfo{Offline: true}, want: 100},
+		{name: "few entries", replica: current, first: 90},
+		{name: "few entries fill the order", first: 90, bytes: 95, limit: 100, want: 100},
+		{name: "a member is silent", replica: current, silent: []string{"n3"}, want: 100},
+		{name: "a member is silent beyond the backlog", bytes: backlog, silent: []string{"n3"}, want: 800},
+		{name: "the limit is below the backlog", bytes: 95, limit: 100, silent: []string{"n3"}, want: 800},
+		{name: "a member is heard and applies nothing", bytes: backlog, stalled: []string{"n3"}, want: 800},
+		{name: "the majority is silent", bytes: backlog, silent: []string{"n2", "n3"}},
+	} {
+		s := &purgedStream{}
+		n := &Node{o: &Options{BacklogBytes: backlog, GoneAfter: time.Minute}, s: &stream{s: s}, ctx: t.Context()}
+		n.view.init("n1")
+		n.view.since = time.Now().Add(-time.Hour)
+		for name, need := range map[string]uint64{"n1": 900, "n2": 800, "n3": 100} {
+			n.view.members = append(n.view.members, Member{Name: name, Live: true})
+			n.view.beats[name], n.view.heard[name], n.view.advanced[name] = beat{Need: need}, time.Now(), time.Now()
+		}
+		for _, name := range c.silent {
+			delete(n.view.heard, name)
+		}
+		for _, name := range c.stalled {
+			delete(n.view.advanced, name)
+		}
+		n.trim(&jetstream.StreamInfo{
+			Config:  jetstream.StreamConfig{MaxBytes: c.limit},
+			State:   jetstream.StreamState{FirstSeq: max(c.first, 1), LastSeq: 1000, Bytes: c.bytes},
+			Cluster: &jetstream.ClusterInfo{Replicas: []*jetstream.PeerInfo{&c.replica}},
+		})
+		if s.request.Sequence != c.want {
+			t.Errorf("%s: trimmed up to %d, want %d", c.name, s.request.Sequence, c.want)
+		}
+	}
+}
+
+// openOutside opens a node on an outside server. stop ends it without leaving.
+func openOutside(t *testing.T, o Options) (n *Node, stop func()) {
+	t.Helper()
+	o.Name, o.Replicas, o.Logf = "test", 1, t.Logf
+	p, err := Start(o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if n, err = p.Open(t.Context(), logstore.Options{Dir: o.Dir}); err != nil {
+		t.Fatal(errors.Join(err, p.Close()))
+	}
+	stop = sync.OnceFunc(func() {
+		if err := errors.Join(n.Close(), p.Close()); err != nil {
+			t.Error(err)
+		}
+	})
+	t.Cleanup(stop)
+	return n, stop
+}
+
+func joinOutside(t *testing.T, o Options) (n *Node, stop func()) {
+	t.Helper()
+	n, stop = openOutside(t, o)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	if _, err := n.Join(ctx, Member{}); err != nil {
+		t.Fatal(err)
+	}
+	return n, stop
+}
+
+// writeBytes commits one transaction of about this size, however long writes are refused.
+func writeBytes(t *testing.T, n *Node, size int) {
+	t.Helper()
+	const value = 32 << 10
+	var txn logstore.Txn
+	for i := range size / value {
+		txn.Do = append(txn.Do, logstore.Put(fmt.Sprint("k", i), make([]byte, value)))
+	}
+	(&trio{t: t}).await("a write", func() bool {
+		_, err := n.store.Commit(t.Context(), txn)
+		return err == nil
+	})
+}
+
+// The leader has died, and the order has no room for another node's taking the lead.
+func TestAFullOrderWithoutALeaderIsTrimmed(t *testing.T) {
+	t.Parallel()
+	o := Options{Node: "n1", Dir: t.TempDir(), External: []string{outsideServer(t)}, StreamBytes: 1 << 20, BacklogBytes: 1 << 30, GoneAfter: 3 * time.Second}
+	leader, kill := joinOutside(t, o)
+	(&trio{t: t}).await("the first node leads", leader.Leads)
+	o.Node, o.Dir = "n2", t.TempDir()
+	n, _ := joinOutside(t, o)
+	kill()
+	for range 24 {
+		writeBytes(t, n, 64<<10)
+	}
+	if limit := n.Status(t.Context()).Order.Limit; limit > o.StreamBytes {
+		t.Errorf("the limit was raised to %d, where trimming was enough", limit)
+	}
+}
+
+func TestANodeJoinsAFullOrderAndRaisesItsLimit(t *testing.T) {
+	t.Parallel()
+	o := Options{Node: "n1", Dir: t.TempDir(), External: []string{outsideServer(t)}, StreamBytes: 256 << 10, BacklogBytes: 1 << 30}
+	n, stop := joinOutside(t, o)
+	writeBytes(t, n, 192<<10)
+	writeBytes(t, n, 32<<10)
+	stop()
+
+	n, stop = openOutside(t, o)
+	for size := 64 << 10; size > 0; { // chunks of a stranger, which no node counts
+		chunk := append(beginChunk(nil, kindPart, "x", 1, 1), make([]byte, size)...)
+		finishChunk(chunk, 2)
+		if _, err := n.s.js.Publish(t.Context(), n.o.subject("order"), chunk); err != nil {
+			size /= 2
+		}
+	}
+	stop()
+	_, stop = joinOutside(t, o)
+	stop()
+
+	o.StreamBytes = 256 << 20
+	n, _ = joinOutside(t, o)
+	(&trio{t: t}).await("the new limit", func() bool { return n.Status(t.Context()).Order.Limit == o.StreamBytes })
+}
+
+// The pieces of a proposal cannot be trimmed before the last one is in the order.
+func TestAProposalLargerThanTheOrderGetsThrough(t *testing.T) {
+	t.Parallel()
+	n, _ := joinOutside(t, Options{Node: "n1", Dir: t.TempDir(), External: []string{outsideServer(t)}, StreamBytes: 1100 << 10})
+	writeBytes(t, n, 2<<20)
+	if _, ok := n.store.Get("k63"); !ok {
+		t.Error("the end of the proposal was not applied")
+	}
+}

@@ -1,0 +1,41 @@
+package gateway
+
+import "time"
+
+const (
+	// repeatsFree is how often a line is logged before it counts as a repeat. A state that changes
+	// back and forth a few times is logged in full.
+	repeatsFree = 3
+	// repeatEvery is how often a line is logged that keeps repeating.
+	repeatEvery = 10 * time.Second
+	// repeatsMax bounds the lines that are remembered.
+	repeatsMax = 256
+)
+
+// repeats folds the identical lines that a loop logs while it retries. The zero value is ready.
+type repeats struct{ lines map[string]repeat }
+
+type repeat struct {
+	seen, logged  time.Time
+	count, folded int
+}
+
+// note reports whether a line is to be logged now, and how often it was left out since it last was.
+func (rs *repeats) note(line string, now time.Time) (folded int, due bool) {
+	r, known := rs.lines[line]
+	if rs.lines == nil || !known && len(rs.lines) == repeatsMax {
+		rs.lines = map[string]repeat{}
+	}
+	if now.Sub(r.seen) >= repeatEvery {
+		r.count = 0
+	}
+	r.seen = now
+	r.count++
+	if due = r.count <= repeatsFree || now.Sub(r.logged) >= repeatEvery; due {
+		folded, r.folded, r.logged = r.folded, 0, now
+	} else {
+		r.folded++
+	}
+	rs.lines[line] = r
+	return folded, due
+}

@@ -1,0 +1,96 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/polylog-broker/polylog/cluster"
+	"github.com/polylog-broker/polylog/logstore/vfs"
+)
+
+// anewPause is how long a node waits after a start that failed.
+const anewPause = time.Second
+
+// Serve runs a broker until ctx ends. A node of a cluster drops its connections and starts again
+// when it was declared gone, cannot follow the order any more, or could not write to its disk.
+func Serve(ctx context.Context, o Options) error {
+	if !o.Config.Clustered() {
+		g, err := New(ctx, o)
+		if err != nil {
+			return startError(err)
+		}
+		return g.Run(ctx)
+	}
+	for {
+		err := serveWithPeer(ctx, o)
+		fault, is := errors.AsType[*cluster.FaultError](err)
+		if !is {
+			return err
+		}
+		if o.fault = fault; !pauseAfter(ctx, o.Log, err) {
+			return nil
+		}
+	}
+}
+
+func startError(err error) error { return fmt.Errorf("the broker could not start: %w", err) }
+
+// serveWithPeer runs a node for as long as one start of NATS lasts.
+func serveWithPeer(ctx context.Context, o Options) (err error) {
+	if o.peer, err = startPeer(o); err != nil {
+		return errors.Join(startError(err), o.fault) // after a fault, the disk may be full again
+	}
+	defer o.peer.Close() //nolint:errcheck // what it has is on the disk
+	for {
+		awaitsRoom := o.peer.Fault() != nil
+		g, err := New(ctx, o)
+		switch {
+		case err == nil:
+			o.fault = nil
+			if err := g.Run(ctx); !errors.As(err, new(*membershipError)) || ctx.Err() != nil {
+				return err
+			}
+			continue
+		case ctx.Err() != nil:
+			return nil // it was told to end while it waited for the other nodes
+		case awaitsRoom:
+			return err
+		case vfs.IsNoSpace(err):
+			o.fault = &cluster.FaultError{Reason: err.Error()}
+		case o.peer.Fault() == nil && !errors.Is(err, cluster.ErrGone) && !errors.As(err, new(*cluster.BehindError)):
+			return startError(err)
+		}
+		if !pauseAfter(ctx, o.Log, err) {
+			return nil
+		}
+	}
+}
+
+// pauseAfter logs why a node starts again and waits a moment. It returns false if ctx ends.
+func pauseAfter(ctx context.Context, log *zap.Logger, why error) bool {
+	log.Error("beginning anew", zap.Error(why))
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(anewPause):
+		return true
+	}
+}
+
+// fault says that this node is out of its cluster because of its disk, until it serves again.
+func (g *Gateway) fault() error {
+	if g.opts.peer == nil {
+		return nil
+	}
+	if err := g.opts.peer.Fault(); err != nil {
+		return fmt.Errorf("%w; it starts again when the disk takes writes", err)
+	}
+	if g.opts.fault != nil && !g.opened.Load() {
+		return fmt.Errorf("starting again after a fault: %w", g.opts.fault)
+	}
+	return nil
+}
