@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,14 +23,26 @@ import (
 // The nodes are n1, n2, n3; leader is the node that leads the cluster when the fault begins, order the one whose server leads the order, other one that does neither. A node
 // that something else has befallen already is passed over for the next. Faults may overlap.
 //
+// A fault that ends in "alone" (9s+5s kill n1 alone) waits until the cluster has healed from all
+// earlier ones, and lasts until the other nodes have served clients. The script's clock stands
+// still meanwhile. The cluster also heals before and after a wipe, because Raft replaces a voter
+// only while the others are there.
+//
 // There is no slow disk among them, for want of a way to slow a disk without a device of one's own; busy comes near, which keeps the disk of all nodes at syncing. And no
 // clock jumps: namespaces of time leave the time of day alone.
 type fault struct {
 	at, hold  time.Duration
 	kind, who string
+	alone     bool
 }
 
-func (f fault) String() string { return fmt.Sprintf("%v+%v %s %s", f.at, f.hold, f.kind, f.who) }
+func (f fault) String() string {
+	s := fmt.Sprintf("%v+%v %s %s", f.at, f.hold, f.kind, f.who)
+	if f.alone {
+		s += " alone"
+	}
+	return s
+}
 
 // script is faults in the order of their beginnings.
 type script []fault
@@ -48,7 +59,8 @@ func parseScript(text string) (s script, err error) {
 	for part := range strings.SplitSeq(text, ";") {
 		var f fault
 		words := strings.Fields(part)
-		if len(words) != 3 {
+		f.alone = len(words) == 4 && words[3] == "alone"
+		if len(words) != 3 && !f.alone {
 			return nil, fmt.Errorf("%q is no fault: it is like 1s+4s kill n1", part)
 		}
 		at, hold, _ := strings.Cut(words[0], "+")
@@ -136,6 +148,15 @@ var faultKinds = map[string]faultKind{
 	// Between the node and the next one; both hear the third.
 	"sever":  {time.Second, 9 * time.Second, 3, true, true, func(w *chaosWorld, i int) (func() error, error) { return w.c.Net.Sever(i, w.next(i)) }},
 	"oneway": {time.Second, 8 * time.Second, 2, true, true, func(w *chaosWorld, i int) (func() error, error) { return w.c.Net.Cut(i, w.next(i)) }},
+	// The node's disk is full, and then has room again.
+	"fill": {time.Second, 9 * time.Second, 3, false, true, func(w *chaosWorld, i int) (func() error, error) {
+		return w.c.Nodes[i].FillDisk()
+	}},
+	// The node dies, and comes back with an empty disk.
+	"wipe": {500 * time.Millisecond, 7 * time.Second, 2, false, true, func(w *chaosWorld, i int) (func() error, error) {
+		b := w.c.Nodes[i]
+		return b.Begin, errors.Join(b.Kill(), os.RemoveAll(b.Dir))
+	}},
 	// All nodes at once.
 	"blackout": {200 * time.Millisecond, 2 * time.Second, 1, false, true, func(w *chaosWorld, _ int) (func() error, error) {
 		var err error
@@ -163,12 +184,9 @@ func background(f func(ctx context.Context) error) (end func() error) {
 func (w *chaosWorld) next(i int) int { return (i + 1) % len(w.c.Nodes) }
 
 // drawScript draws faults for about so long.
-func drawScript(r *rand.Rand, length time.Duration, cuts bool) (s script) {
+func drawScript(r *rand.Rand, length time.Duration) (s script) {
 	var kinds []string
 	for name, k := range faultKinds {
-		if k.cuts && !cuts {
-			continue
-		}
 		for range k.weight {
 			kinds = append(kinds, name)
 		}
@@ -184,11 +202,12 @@ func drawScript(r *rand.Rand, length time.Duration, cuts bool) (s script) {
 		if r.IntN(2) == 0 {
 			hold = between(k.least, (k.least+k.most)/2)
 		}
-		return fault{at, hold, kind, []string{"n1", "n2", "n3", "leader", "leader", "order", "other"}[r.IntN(7)]}
+		return fault{at, hold, kind, []string{"n1", "n2", "n3", "leader", "leader", "order", "other"}[r.IntN(7)], false}
 	}
 	for at := between(500*time.Millisecond, 2*time.Second); at < length-4*time.Second; {
 		f := draw(at)
 		f.hold = min(f.hold, length-at)
+		f.alone = slices.Contains(losses, f.kind) && r.IntN(3) == 0
 		s = append(s, f)
 		end := f.at + f.hold
 		if f.hold > 2*time.Second && f.kind != "blackout" && r.IntN(3) == 0 { // another one within it, or beyond its end
@@ -256,69 +275,10 @@ func (w *chaosWorld) victim(who string) int {
 	return -1
 }
 
-// play lets the faults of a script happen, and heals them all.
-func (w *chaosWorld) play(s script) {
-	began := time.Now()
-	var all sync.WaitGroup
-	for _, f := range slices.SortedStableFunc(slices.Values(s), func(a, b fault) int { return cmp.Compare(a.at, b.at) }) {
-		w.pause(w.t.Context(), f.at-time.Since(began))
-		for i, b := range w.c.Nodes {
-			w.faulty.mu.Lock()
-			has := w.faulty.has[i]
-			w.faulty.mu.Unlock()
-			if has != "kill" && has != "stop" && has != "blackout" && b.Ended() {
-				w.t.Errorf("%s has ended by itself", b.Name)
-				return
-			}
-		}
-		k := faultKinds[f.kind]
-		if k.cuts && w.c.Net == nil {
-			continue
-		}
-		i := w.victim(f.who)
-		if i < 0 {
-			continue
-		}
-		befallen := []int{i}
-		w.faulty.mu.Lock()
-		if f.kind == "blackout" {
-			if len(w.faulty.has) > 0 {
-				w.faulty.mu.Unlock()
-				continue
-			}
-			befallen = []int{0, 1, 2}
-		}
-		for _, i := range befallen {
-			w.faulty.has[i] = f.kind
-		}
-		w.faulty.mu.Unlock()
-		w.t.Logf("%v: %s %s (%s) for %v", time.Since(w.ledger.began).Round(time.Millisecond), f.kind, w.c.Nodes[i].Name, f.who, f.hold)
-		all.Go(func() {
-			end, err := k.begin(w, i)
-			if err != nil {
-				w.t.Errorf("%v: %v", f, err)
-			}
-			if end == nil {
-				return
-			}
-			w.pause(w.t.Context(), f.hold)
-			if err := end(); err != nil {
-				w.t.Errorf("ending %v: %v", f, err)
-			}
-			w.faulty.mu.Lock()
-			for _, i := range befallen {
-				delete(w.faulty.has, i)
-			}
-			w.faulty.mu.Unlock()
-		})
-	}
-	all.Wait()
-}
-
 func TestFaultScriptsAreReadAsTheyAreWritten(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(50) {
-		s := drawScript(rand.New(rand.NewPCG(seed, 0)), time.Minute, true)
+		s := drawScript(rand.New(rand.NewPCG(seed, 0)), time.Minute)
 		got, err := parseScript(s.String())
 		if err != nil || got.String() != s.String() {
 			t.Fatalf("%s became %s (%v)", s, got, err)

@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"math/rand/v2"
 	"testing"
 
 	"github.com/polylog-broker/polylog/logstore/seed"
@@ -25,6 +24,12 @@ var chaosHistories = []struct{ name, script string }{
 		"GoneWhileItJoins",
 		"1.48s+3.88s sever n1; 4.89s+2.19s isolate leader; 11.29s+6.4s mute order; 17.69s+2.55s isolate order; 23.96s+8.56s isolate n3",
 	},
+	{
+		// A claim outlived its holder. In another run a node found no copy of the order to read.
+		"ClaimWithoutAHolder",
+		"810ms+3.28s isolate n2; 2.18s+1.6s isolate other; 7.29s+3.93s crawl order; 11.22s+4.4s mute other; 15.62s+6.62s oneway n2; " +
+			"22.76s+2.04s kill leader; 24.8s+6.8s isolate order; 35.32s+4.18s pause n3; 39.39s+4s oneway leader",
+	},
 }
 
 // TestHistoriesThatFailedOnce plays them again.
@@ -35,7 +40,7 @@ func TestHistoriesThatFailedOnce(t *testing.T) {
 		t.Run(h.name, func(t *testing.T) {
 			s, err := parseScript(h.script)
 			must(t, err)
-			chaosRun(t, seed.Rand(t), func(*rand.Rand, bool) script { return s })
+			chaosRun(t, seed.Rand(t), s)
 		})
 	}
 }

@@ -25,7 +25,7 @@ const (
 	scriptVar = "POLYLOG_CHAOS_SCRIPT"
 )
 
-// TestNothingIsLostInChaos lets three nodes be killed, stopped, paused and cut off from each other at random while AMQP and Kafka clients work with all of them, and then
+// TestNothingIsLostInChaos lets three nodes be killed, stopped, paused, cut off and deprived of their disks at random while AMQP and Kafka clients work with all of them, and then
 // holds what every client was told against what all nodes have in the end.
 func TestNothingIsLostInChaos(t *testing.T) {
 	if os.Getenv(chaosVar) == "" && os.Getenv(scriptVar) == "" { // either variable asks for this test
@@ -38,14 +38,14 @@ func TestNothingIsLostInChaos(t *testing.T) {
 		length, err = time.ParseDuration(text)
 		must(t, err)
 	}
-	chaosRun(t, seed.Rand(t), func(r *rand.Rand, cuts bool) script {
-		if text := os.Getenv(scriptVar); text != "" {
-			s, err := parseScript(text)
-			must(t, err)
-			return s
-		}
-		return drawScript(r, length, cuts)
-	})
+	r := seed.Rand(t)
+	s := drawScript(r, length)
+	if text := os.Getenv(scriptVar); text != "" {
+		var err error
+		s, err = parseScript(text)
+		must(t, err)
+	}
+	chaosRun(t, r, s)
 }
 
 // The topics of the chaos test.
@@ -85,10 +85,9 @@ func (w *chaosWorld) pause(ctx context.Context, d time.Duration) {
 	}
 }
 
-func chaosRun(t *testing.T, r *rand.Rand, faults func(r *rand.Rand, cuts bool) script) {
-	w := startChaos(t, r)
+func chaosRun(t *testing.T, r *rand.Rand, s script) {
+	w := startChaos(t, r, s.diskBytes())
 	defer w.stop()
-	s := faults(r, w.c.Net != nil)
 	t.Cleanup(func() {
 		if t.Failed() {
 			t.Logf("the same faults once more: %s='%s'", scriptVar, s)
@@ -102,10 +101,10 @@ func chaosRun(t *testing.T, r *rand.Rand, faults func(r *rand.Rand, cuts bool) s
 	w.ledger.report(t)
 }
 
-// startChaos starts a cluster and clients.
-func startChaos(t *testing.T, r *rand.Rand) *chaosWorld {
+// startChaos starts a cluster and clients. diskBytes is as in harness.ClusterOptions.
+func startChaos(t *testing.T, r *rand.Rand, diskBytes int64) *chaosWorld {
 	w := &chaosWorld{t: t, ledger: newChaosLedger(), faulty: faulty{has: map[int]string{}}}
-	w.c = harness.StartCluster(t, harness.ClusterOptions{Apart: true, Args: []string{
+	w.c = harness.StartCluster(t, harness.ClusterOptions{Apart: true, DiskBytes: diskBytes, Args: []string{
 		"--set", "cluster.gone_after=3s", "--set", "group.initial_delay=0s", "--set", "group.session_timeout_min=1s", "--set", "shutdown.timeout=2s",
 		// Small files, so that segments are sealed and cleaned and checkpoints written; and a short memory of the order, so that who was away needs a copy.
 		"--set", "storage.segment_bytes=4MiB", "--set", "storage.checkpoint_bytes=1MiB", "--set", "cluster.backlog_bytes=1MiB",
@@ -150,8 +149,7 @@ func (w *chaosWorld) stop() {
 // conclude sees that all nodes serve, ends the clients, and compares what is there with what should be.
 func (w *chaosWorld) conclude() {
 	began := time.Now()
-	if err := awaitSettled(w.c); err != nil {
-		w.t.Errorf("the nodes do not all come back by themselves: %v", err)
+	if !w.heal() {
 		return
 	}
 	w.t.Logf("all nodes serve %v after the last fault", time.Since(began).Round(time.Millisecond))

@@ -3,6 +3,7 @@ package harness
 import (
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -38,6 +39,7 @@ type Broker struct {
 	apart   []string // what Single took out of args
 	env     []string
 	logFile string
+	disk    *disk  // nil: Dir is on the disk of the machine
 	temp    string // folder to remove in the end
 
 	cluster *Cluster // this is the first of its nodes and stands for all; nil: it stands for itself
@@ -116,9 +118,10 @@ func (b *Broker) Ready() error {
 	if err != nil {
 		return err
 	}
-	defer res.Body.Close() //nolint:errcheck // nothing of it is read
+	defer res.Body.Close() //nolint:errcheck // it was read
 	if res.StatusCode != http.StatusOK {
-		return fmt.Errorf("readyz says %s", res.Status)
+		why, err := io.ReadAll(res.Body)
+		return errors.Join(fmt.Errorf("readyz says %s: %s", res.Status, strings.TrimSpace(string(why))), err)
 	}
 	return nil
 }
@@ -207,6 +210,7 @@ func (b *Broker) Close() error {
 		}
 		return c.Close()
 	}
+	defer b.disk.close()
 	p := b.process()
 	if p == nil { // it was never started
 		return os.RemoveAll(b.temp)

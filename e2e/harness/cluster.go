@@ -18,11 +18,13 @@ import (
 
 // ClusterOptions say how a cluster is started. The zero value is three nodes on the loopback.
 type ClusterOptions struct {
-	Nodes int      // how many; 0: three
-	Apart bool     // each in a network namespace of its own, where that is possible
-	Idle  bool     // the nodes are not started
-	Args  []string // further arguments of polylog serve, for all
-	Env   []string // further environment, for all
+	Nodes int  // how many; 0: three
+	Apart bool // each in a network namespace of its own, where that is possible
+	// DiskBytes gives each node a disk of this size that can be filled, where that is possible.
+	DiskBytes int64
+	Idle      bool     // the nodes are not started
+	Args      []string // further arguments of polylog serve, for all
+	Env       []string // further environment, for all
 }
 
 // Cluster is some polylog processes that are one broker.
@@ -109,6 +111,12 @@ func (c *Cluster) node(name string, p place, address string) (*Broker, error) {
 	b := &Broker{
 		Name: name, Cluster: address, Dir: filepath.Join(temp, "data"), temp: temp, logFile: filepath.Join(temp, "log"),
 		env: append([]string{"POLYLOG_CLUSTER_SECRET=" + ClusterSecret}, c.options.Env...),
+	}
+	if size := c.options.DiskBytes; size > 0 && SmallDisks() == nil {
+		if b.disk, err = mountDisk(size); err != nil {
+			return nil, err
+		}
+		b.Dir = filepath.Join(b.disk.path(), "data")
 	}
 	if p.space != "" {
 		b.prefix = []string{"ip", "netns", "exec", p.space}
@@ -250,6 +258,10 @@ type ClusterStatus struct {
 		ID     int32
 		Server string
 		Lag    uint64
+	}
+	Tolerates struct {
+		Failures int
+		Reasons  []string
 	}
 	Order struct {
 		First, Last, Bytes uint64

@@ -1,0 +1,103 @@
+package e2e
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/logstore/seed"
+)
+
+// losses are the faults by which a node is lost.
+var losses = []string{"kill", "isolate", "wipe", "fill"}
+
+// TestClientsGoOnAfterASecondFailure loses one node, and another as soon as the cluster says that it
+// can bear that. The clients and the checks are those of the chaos test.
+func TestClientsGoOnAfterASecondFailure(t *testing.T) {
+	seed.Soak(t)
+	t.Parallel()
+	const hold = 5 * time.Second // longer than a node takes to be declared gone
+	for _, first := range losses {
+		for _, second := range losses {
+			t.Run(first+"_"+second, func(t *testing.T) {
+				t.Parallel()
+				r := seed.Rand(t)
+				nodes := r.Perm(3)
+				chaosRun(t, r, script{
+					{at: time.Second, hold: hold, kind: first, who: fmt.Sprint("n", 1+nodes[0]), alone: true},
+					{at: time.Second + hold, hold: hold, kind: second, who: fmt.Sprint("n", 1+nodes[1]), alone: true},
+				})
+			})
+		}
+	}
+}
+
+// awaitTolerance waits until each of the nodes says that the cluster can bear this many failures.
+func awaitTolerance(failures int, nodes ...*harness.Broker) error {
+	return harness.Await(2*patience, fmt.Sprintf("the cluster to bear %d failures", failures), func() error {
+		for _, b := range nodes {
+			s, err := b.Status()
+			if err != nil {
+				return err
+			}
+			if s.Tolerates.Failures != failures {
+				return fmt.Errorf("%s says %+v", b.Name, s.Tolerates)
+			}
+		}
+		return nil
+	})
+}
+
+// awaitStatusText waits until `polylog cluster status` prints all of the words.
+func awaitStatusText(t *testing.T, b *harness.Broker, words ...string) {
+	t.Helper()
+	must(t, harness.Await(2*patience, fmt.Sprintf("the status to say %q", words), func() error {
+		out, _ := polylogCluster(t, "status", "--http", b.HTTP)
+		for _, w := range words {
+			if !strings.Contains(out, w) {
+				return errors.New(out)
+			}
+		}
+		return nil
+	}))
+}
+
+// Two nodes found a cluster, and a third makes it bear a failure. That node's disk is then full for
+// a moment, where disks can be made. Afterwards the cluster needs the node's vote.
+func TestAThirdNodeCountsAlsoAfterItsDiskWasFull(t *testing.T) {
+	t.Parallel()
+	c := harness.StartCluster(t, harness.ClusterOptions{Nodes: 2, DiskBytes: 128 << 20, Args: []string{"--set", "storage.segment_bytes=4MiB"}})
+	first := c.Nodes[0]
+	awaitStatusText(t, first, "can bear now: 0", "2 of 2 copies of the order are up to date, 2 needed")
+	third, err := c.Add("n3")
+	must(t, err)
+	must(t, third.Start())
+	awaitStatusText(t, first, "can bear now: 1", "3 of 3 copies")
+
+	if harness.SmallDisks() == nil {
+		free, err := third.FillDisk()
+		must(t, err)
+		defer free() //nolint:errcheck // only a test that has failed needs this call
+		await(t, "the node to say why it is not ready", func() error {
+			written := writes(first)
+			if err := third.Ready(); err == nil || !strings.Contains(err.Error(), "cannot store the order") {
+				return fmt.Errorf("it says %v, after a write that ended with %v", err, written)
+			}
+			return nil
+		})
+		awaitStatusText(t, third, "cannot store the order")
+		awaitStatusText(t, first, "can bear now: 0", "2 of 3 nodes are live, 2 needed; missing: n3")
+		if !regexp.MustCompile(`"level":"error".*no space left`).MatchString(third.Log()) {
+			t.Error("the full disk is not logged as an error")
+		}
+		must(t, free())
+		must(t, awaitTolerance(1, c.Nodes...))
+	}
+
+	must(t, first.Stop())
+	must(t, harness.Await(2*patience, "a write without the first node", func() error { return writes(third) }))
+}
