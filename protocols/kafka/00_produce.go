@@ -31,7 +31,9 @@ type produced struct {
 	batch record.Batch
 	// duplicate is set when the batch is in the log already.
 	duplicate *group.Duplicate
-	// delayed says that the batch has delayed records. The operations in split then store it.
+	// isSplit says that records are delayed, or belong in other partitions by their priority. The
+	// operations in split then store the batch.
+	isSplit bool
 	delayed bool
 	split   []logstore.Op
 }
@@ -191,13 +193,13 @@ func (c *call) findWritable(rt *kmsg.ProduceRequestTopic) (*topic.Topic, error) 
 func (c *call) appendProduced(ctx context.Context, parts []produced) (seq uint64) {
 	sequenced := map[logstore.Shard]bool{}
 	for len(parts) > 0 {
-		if parts[0].delayed {
-			seq, parts = max(seq, c.appendDelayed(ctx, parts[:1])), parts[1:]
+		if parts[0].isSplit {
+			seq, parts = max(seq, c.appendSplit(ctx, parts[:1])), parts[1:]
 			continue
 		}
 		n, size := 0, 0
 		clear(sequenced)
-		for n < len(parts) && !parts[n].delayed && (n == 0 || size+parts[n].batch.Len() <= appendBytes && !parts[0].isLimited() && !parts[n].isLimited()) {
+		for n < len(parts) && !parts[n].isSplit && (n == 0 || size+parts[n].batch.Len() <= appendBytes && !parts[0].isLimited() && !parts[n].isLimited()) {
 			if parts[n].batch.ProducerID() >= 0 {
 				if sequenced[parts[n].shard] {
 					break // its sequence depends on the one before
@@ -284,7 +286,7 @@ func (c *call) addTo(ctx context.Context, txn *logstore.Txn, p *produced) bool {
 		txn.If = append(txn.If, d.Conditions...)
 		txn.Do = append(txn.Do, d.Ops...)
 	}
-	if p.delayed {
+	if p.isSplit {
 		txn.Do = append(txn.Do, p.split...)
 	} else {
 		txn.Do = append(txn.Do, logstore.AppendBatch(p.shard, b))
@@ -325,7 +327,7 @@ func isFinal(err error) bool {
 
 // placed fills in the answer for a batch that has its place.
 func (c *call) placed(p *produced, base int64) {
-	if p.delayed {
+	if p.isSplit {
 		base = unknownOffset
 	}
 	b := p.batch

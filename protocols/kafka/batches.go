@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 
+	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -59,6 +60,9 @@ func (s *Server) checkBatch(p *produced, raw []byte, version int16, now int64) e
 		return batchErrorf(codeInvalidRecord, "producer id %d with epoch %d and sequence %d", b.ProducerID(), b.ProducerEpoch(), b.BaseSequence())
 	}
 	rules := rulesOf(t, now)
+	if t.Priorities != nil {
+		rules.prioritized, rules.named = t, p.shard
+	}
 	if err := s.checkRecords(b, &rules); err != nil {
 		return err
 	}
@@ -68,7 +72,7 @@ func (s *Server) checkBatch(p *produced, raw []byte, version int16, now int64) e
 			return err
 		}
 	}
-	p.batch, p.delayed = b, rules.delayed
+	p.batch, p.delayed, p.isSplit = b, rules.delayed, rules.delayed || rules.misplaced
 	return nil
 }
 
@@ -78,6 +82,10 @@ type recordRules struct {
 	earliest, latest int64 // timestamps
 	delays           bool  // the topic delays records that ask for it
 	delayed          bool  // set by check: a record has asked
+
+	prioritized *topic.Topic   // the topic, if priorities decide the partitions
+	named       logstore.Shard // of the partition that the producer has named
+	misplaced   bool           // set by check: a record belongs in another partition
 }
 
 // noRules are the rules of a topic that accepts every record.
@@ -93,6 +101,7 @@ func rulesOf(t *topic.Topic, now int64) recordRules {
 
 func (r *recordRules) check(index, timestamp int64, rec record.Record) error {
 	r.delayed = r.delayed || r.delays && message.DelayOf(rec) > 0
+	r.misplaced = r.misplaced || r.prioritized != nil && r.prioritized.PriorityShard(message.PriorityOf(rec)) != r.named
 	switch {
 	case r.needsKey && rec.Key == nil:
 		return batchErrorf(codeInvalidRecord, "record %d of the batch has no key, and the topic is compacted", index)

@@ -4,18 +4,24 @@ import (
 	"context"
 	"errors"
 
+	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/viewlayer/delay"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 )
 
-// unknownOffset answers a batch with delayed records, which get their offsets when they are due.
+// unknownOffset answers a batch that was split, because its records have no consecutive offsets.
 const unknownOffset = -1
 
-// appendDelayed stores one batch with delayed records, together with its producer's sequence.
-func (c *call) appendDelayed(ctx context.Context, one []produced) (seq uint64) {
+// appendSplit stores one batch in parts, together with its producer's sequence. The sequence stays
+// with the named partition, so a repeated batch is still recognized.
+func (c *call) appendSplit(ctx context.Context, one []produced) (seq uint64) {
 	p, s := &one[0], c.server
-	inbox, err := exchange.CreateDelayInbox(ctx, s.opts.Store)
+	var inbox logstore.Shard
+	var err error
+	if p.delayed {
+		inbox, err = exchange.CreateDelayInbox(ctx, s.opts.Store)
+	}
 	if _, tooOld := errors.AsType[*exchange.ArgumentError](err); tooOld {
 		err = batchErrorf(codeInvalidRecord, "%v", err)
 	}

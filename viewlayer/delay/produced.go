@@ -23,12 +23,10 @@ const (
 const SplitMax = 16 << 20
 
 // Split returns the operations that store a Kafka producer's valid batch: its records with a
-// message.HeaderDelay in the inbox, and the others in their partition. The error of a batch that is
-// too large matches record.ErrTooLarge.
+// message.HeaderDelay in the inbox, and the others in the named partition or that of their priority.
+// The error of a batch that is too large matches record.ErrTooLarge.
 func Split(b record.Batch, t *topic.Topic, partition int32, inbox logstore.Shard, nowMillis int64) ([]logstore.Op, error) {
-	prompt, delayed := record.NewBuilder(), record.NewBuilder()
-	prompt.SetLogAppendTime(b.LogAppendTime())
-	prompt.SetCodec(b.Codec())
+	prompt, delayed := map[logstore.Shard]*record.Builder{}, record.NewBuilder()
 	headers := []record.RecordHeader{{Key: []byte{}, Value: binary.BigEndian.AppendUint32(t.ID[:], uint32(partition))}}
 	var negated []byte
 	it := b.Iter(&record.Scratch{Limit: SplitMax})
@@ -36,8 +34,16 @@ func Split(b record.Batch, t *topic.Topic, partition int32, inbox logstore.Shard
 		rec := it.Record()
 		headers = appendHeaders(headers[:1], rec)
 		ms := message.DelayOf(rec)
-		if ms == 0 {
-			prompt.Append(it.Timestamp(), rec.Key, rec.Value, headers[1:])
+		if ms == 0 || !t.Delays() {
+			sh := shardFor(t, t.Shards[partition], rec)
+			if prompt[sh] == nil {
+				prompt[sh] = record.NewBuilder()
+				prompt[sh].SetLogAppendTime(b.LogAppendTime())
+				if c := b.Codec(); c != record.Gzip && c != record.Snappy { // a Builder writes neither
+					prompt[sh].SetCodec(c)
+				}
+			}
+			prompt[sh].Append(it.Timestamp(), rec.Key, rec.Value, headers[1:])
 			continue
 		}
 		negated = strconv.AppendInt(negated[:0], -ms, 10)
@@ -52,10 +58,20 @@ func Split(b record.Batch, t *topic.Topic, partition int32, inbox logstore.Shard
 		return nil, it.Err()
 	}
 	ops, err := appendBuilt(nil, inbox, delayed)
-	if err != nil {
-		return nil, err
+	for sh, records := range prompt {
+		if err == nil {
+			ops, err = appendBuilt(ops, sh, records)
+		}
 	}
-	return appendBuilt(ops, t.Shards[partition], prompt)
+	return ops, err
+}
+
+// shardFor returns the shard of a record's priority, or the named one if the topic has no priorities.
+func shardFor(t *topic.Topic, named logstore.Shard, rec record.Record) logstore.Shard {
+	if t.Priorities == nil {
+		return named
+	}
+	return t.PriorityShard(message.PriorityOf(rec))
 }
 
 func appendBuilt(ops []logstore.Op, sh logstore.Shard, b *record.Builder) ([]logstore.Op, error) {
@@ -82,6 +98,7 @@ func (st *step) openProduced(envelope record.Record, now int64) (exists bool, er
 	}
 	sh, exists := t.Partition(int32(binary.BigEndian.Uint32(target[idLength:])))
 	if exists {
+		sh = shardFor(t, sh, envelope)
 		st.messages.AddRecord(sh, now, envelope.Key, envelope.Value, st.headers[1:])
 	}
 	return exists, nil

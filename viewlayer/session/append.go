@@ -101,11 +101,7 @@ func (a *appender) add(m *message.MQTT, bound bool) (err error) {
 			return err
 		}
 	}
-	partition := 0
-	if n := len(a.home.Shards); n > 1 {
-		partition = topic.PartitionOf(m.Topic, n)
-	}
-	if sh := a.home.Shards[partition]; a.home.Overflow == topic.Unlimited {
+	if sh := shardFor(a.home, m); a.home.Overflow == topic.Unlimited {
 		err = a.converter.AppendMQTT(a.batch(sh), a.now, m)
 	} else {
 		err = a.copies.AddMQTT(a.home, sh, m, a.now)
@@ -121,6 +117,17 @@ func (a *appender) add(m *message.MQTT, bound bool) (err error) {
 		return a.copyToQueues(m)
 	}
 	return nil
+}
+
+// shardFor chooses a message's partition.
+func shardFor(t *topic.Topic, m *message.MQTT) logstore.Shard {
+	switch {
+	case t.Priorities != nil:
+		return t.PriorityShard(m.Priority())
+	case len(t.Shards) > 1:
+		return t.Shards[topic.PartitionOf(m.Topic, len(t.Shards))]
+	}
+	return t.Shards[0]
 }
 
 // replyQueue returns the server-named queue that an MQTT topic names, or nil. An AMQP client gives
