@@ -35,6 +35,7 @@ func (g *Gateway) maintain(ctx context.Context) (failed <-chan error) {
 		next, err := g.views.queues.Sweep(ctx)
 		return min(next, sweepMax), err
 	})
+	g.loop(ctx, "delayed retries", g.ifLeading(g.views.queues.NewRetrier().Round))
 	g.loop(ctx, "expiry", g.expiry())
 	g.loop(ctx, "releasing delayed messages", g.ifLeading(g.releaseDelayed))
 	// Every node sweeps, because during an upgrade the leader may know nothing of bindings.

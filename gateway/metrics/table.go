@@ -182,6 +182,7 @@ var rows = append([]row{
 	gauge("polylog_queues", "Queues in use: with consumers, or with messages delivered and not settled.", func(s *Snapshot) int64 { return s.Queues.Queues }),
 	gauge("polylog_queue_consumers", "Consumers of queues.", func(s *Snapshot) int64 { return s.Queues.Consumers }),
 	gauge("polylog_queue_unsettled_messages", "Messages delivered and not settled.", func(s *Snapshot) int64 { return s.Queues.Out }),
+	gauge("polylog_queue_delayed_messages", "Messages that wait for a delayed retry, in the whole cluster.", func(s *Snapshot) int64 { return s.Queues.Delayed }),
 	counter("polylog_queue_taken_total", "Messages handed to consumers.", func(s *Snapshot) int64 { return s.Queues.Taken }),
 	counter("polylog_queue_settled_total", "Messages acknowledged, or taken without acknowledgement.", func(s *Snapshot) int64 { return s.Queues.Settled }),
 	counter("polylog_queue_returned_total", "Messages that came back to their queue.", func(s *Snapshot) int64 { return s.Queues.Returned }),

@@ -166,7 +166,7 @@ func (ch *channel) fail(e *exception) error {
 // drop takes a consumer away. The error is logged.
 func (ch *channel) drop(tag string, c *consumer) error {
 	ch.remove(tag)
-	return c.cancel()
+	return c.cancel((*queue.Consumer).Cancel)
 }
 
 // remove forgets a consumer.

@@ -56,7 +56,7 @@ func TestServerSaysWhatItIs(t *testing.T) {
 	if !ok {
 		t.Fatalf("capabilities %v", c.Properties["capabilities"])
 	}
-	for _, name := range []string{"publisher_confirms", "basic.nack", "consumer_cancel_notify", "connection.blocked", "authentication_failure_close", "per_consumer_qos"} {
+	for _, name := range []string{"publisher_confirms", "basic.nack", "consumer_cancel_notify", "connection.blocked", "authentication_failure_close", "per_consumer_qos", "consumer_priorities"} {
 		if can[name] != true {
 			t.Errorf("it does not announce %s", name)
 		}

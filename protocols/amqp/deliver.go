@@ -2,6 +2,7 @@ package amqp
 
 import (
 	"container/list"
+	"context"
 	"slices"
 	"sync/atomic"
 
@@ -57,9 +58,9 @@ func (c *consumer) Reserve(n int) int {
 	return ch.ledger.reserve(c, min(n, 1+room/int(ch.size.Load())))
 }
 
-// cancel ends it at the queue, and logs what fails.
-func (c *consumer) cancel() error {
-	err := c.queue.Load().Cancel(c.ch.c.waits)
+// cancel ends the consumer at its queue in the given way, and logs a failure.
+func (c *consumer) cancel(how func(*queue.Consumer, context.Context) error) error {
+	err := how(c.queue.Load(), c.ch.c.waits)
 	if err != nil {
 		c.ch.c.s.o.Logf("connection %s: cancelling consumer '%s': %v", c.ch.c.name, c.tag, err)
 	}

@@ -98,7 +98,7 @@ func (c *connection) cancelConsumers(chs ...*channel) {
 			room <- struct{}{}
 			all.Go(func() {
 				defer func() { <-room }()
-				to.cancel() //nolint:errcheck // it is logged, and what is left of it is done later
+				to.cancel((*queue.Consumer).CancelBeforeClose) //nolint:errcheck // it is logged, and what is left of it is done later
 			})
 		}
 	}

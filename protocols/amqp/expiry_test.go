@@ -15,11 +15,12 @@ import (
 type timedQueue struct {
 	*client.Channel
 	t *testing.T
+	b *broker
 }
 
 func withTimedQueue(t *testing.T, args client.Table, f func(timedQueue)) {
 	inBubble(t, func(t *testing.T, b *broker) {
-		q := timedQueue{t: t}
+		q := timedQueue{t: t, b: b}
 		guest := &client.PlainAuth{Username: "guest", Password: "guest"}
 		conn, err := client.Open(b.connect().sock, client.Config{SASL: []client.Authentication{guest}, Vhost: "/"})
 		q.check(err)

@@ -165,7 +165,7 @@ func (c *connection) tune() error {
 // capabilitiesServed are told to clients, under the names that RabbitMQ uses. They say what works here.
 var capabilitiesServed = []string{
 	"publisher_confirms", "basic.nack", "consumer_cancel_notify", "connection.blocked", "authentication_failure_close", "per_consumer_qos",
-	"exchange_exchange_bindings", "direct_reply_to",
+	"exchange_exchange_bindings", "direct_reply_to", "consumer_priorities",
 }
 
 // Clients choose their behaviour by product and version, so these two name the dialect that the

@@ -203,7 +203,11 @@ func TestInvalidServiceArgumentsAreRefusedByName(t *testing.T) {
 	t.Parallel()
 	b := newBroker(t)
 	for name, tables := range map[string][]client.Table{
-		"x-max-priority": {{"x-max-priority": -1}, {"x-max-priority": 256}, {"x-max-priority": "high"}},
+		"x-max-priority":           {{"x-max-priority": -1}, {"x-max-priority": 256}, {"x-max-priority": "high"}},
+		"x-single-active-consumer": {{"x-single-active-consumer": "yes"}},
+		"x-delayed-retry-type":     {{"x-delayed-retry-type": "some", "x-delayed-retry-min": 1}},
+		"x-delayed-retry-min":      {{"x-delayed-retry-type": "all"}, {"x-delayed-retry-min": -1}},
+		"x-delayed-retry-max":      {{"x-delayed-retry-min": 5, "x-delayed-retry-max": 4}},
 	} {
 		for _, args := range tables {
 			_, err := b.open().QueueDeclare("q", true, false, false, false, args)

@@ -115,9 +115,7 @@ const creditMax = 1 << 16
 
 // credit returns how many messages this node's consumers would take now. The taking lock is held.
 func (q *Queue) credit() (sum int64) {
-	q.mu.Lock()
-	consumers := q.consumers
-	q.mu.Unlock()
+	consumers, _ := q.mayServe() // the dispatcher reports the error
 	for _, c := range consumers {
 		if n := c.sub.Sink.Reserve(creditMax); n > 0 {
 			defer c.sub.Sink.Release(n) // only at the end, because consumers of one channel share credit

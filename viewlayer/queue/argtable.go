@@ -56,11 +56,11 @@ var queueArguments = []queueArgument{
 	{"x-overflow", upgradedNodes, readOverflow},
 
 	{"x-max-priority", upgradedNodes, whole(0, 255, func(r *rules, n int64) { r.priorityMax = uint8(n) })},
-	{"x-single-active-consumer", upgradedNodes, notServed},
+	{"x-single-active-consumer", upgradedNodes, func(a *arguments, name string, r *rules) { r.singleActive = a.flag(name) }},
 
-	{"x-delayed-retry-type", upgradedNodes, notServed},
-	{"x-delayed-retry-min", upgradedNodes, notServed},
-	{"x-delayed-retry-max", upgradedNodes, notServed},
+	{argRetryMin, upgradedNodes, readRetryMin},
+	{"x-delayed-retry-max", upgradedNodes, readRetryMax},
+	{"x-delayed-retry-type", upgradedNodes, readRetryType},
 
 	{"x-message-deduplication", upgradedNodes, notServed},
 
@@ -84,11 +84,13 @@ func supportOf(f message.Field) support {
 	return row.support
 }
 
+const needsUpgrade = "it is served once all members of the cluster have joined and are upgraded"
+
 // checkUpgraded refuses the arguments that an older member of the cluster would get wrong.
 func (v *View) checkUpgraded(d Declaration) error {
 	for it := d.Arguments.Fields(); it.Next(); {
 		if supportOf(it.Field()) == upgradedNodes && !v.store.AllUpgraded() {
-			return &ArgumentError{d.Name, string(it.Field().Name), "it is served once all members of the cluster have joined and are upgraded"}
+			return &ArgumentError{d.Name, string(it.Field().Name), needsUpgrade}
 		}
 	}
 	return nil

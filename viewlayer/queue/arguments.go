@@ -69,9 +69,6 @@ func (d *Declaration) consistent() error {
 // checkConsumerArguments holds the arguments of a subscription to what is served.
 func checkConsumerArguments(queue string, args message.Table) error {
 	a := arguments{queue: queue, table: args}
-	if _, ok := args.Get("x-priority"); ok {
-		a.refuse("x-priority", "this version does not serve consumer priorities")
-	}
 	if _, ok := args.Get("x-stream-offset"); ok {
 		a.refuse("x-stream-offset", "this version does not serve streams to AMQP; read the topic with Kafka")
 	}
@@ -137,6 +134,16 @@ func (a *arguments) number(name string, from, to int64) (n int64, ok bool) {
 		return 0, false
 	}
 	return n, true
+}
+
+// flag returns a boolean argument that is present.
+func (a *arguments) flag(name string) bool {
+	v, _ := a.table.Get(name)
+	on, ok := v.Bool()
+	if !ok {
+		a.refuse(name, "it must be a boolean, and is '"+valueText(v)+"'")
+	}
+	return on
 }
 
 // valueText shows a value in an error.

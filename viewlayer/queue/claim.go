@@ -54,14 +54,16 @@ type Holder struct {
 	// expired is told which queue's consumer timeout one of its messages outlived, after that message went back; nil: nobody is told.
 	expired func(q *Queue, c *Consumer)
 
-	acting turn // one settlement at a time
-	w      entryWriter
-	mover  mover
-	deaths deaths
+	acting  turn // one settlement at a time
+	w       entryWriter
+	mover   mover
+	deaths  deaths
+	retries retryWriter
 
-	mu     sync.Mutex // after acting
-	claims map[*claim]struct{}
-	closed bool
+	mu      sync.Mutex // after acting
+	claims  map[*claim]struct{}
+	closed  bool
+	leaving []registration // single active consumers that are unregistered after the requeue
 }
 
 // NewHolder returns a holder with nothing. The name stands in its claims, for people to read. expired is called, without any lock, when a message was held longer than its

@@ -39,9 +39,6 @@ func parseConsumerKey(key string) (id topic.ID, o origin, err error) {
 
 func ofTopic(prefix string, id topic.ID) string { return prefix + string(id[:]) }
 
-// consumerValue is the value of a consumer's key: a version, for what may once stand there.
-var consumerValue = []byte{1}
-
 // The first byte of what stands under a queue's latest consumer, before the name of its key: whether the queue goes with its last one.
 const (
 	latestStays = iota
@@ -73,18 +70,22 @@ func (v *View) noneCame(id topic.ID) (c logstore.Condition, ok bool) {
 }
 
 // register puts a new consumer of a queue into the log: an *ExclusiveError, a *GoneError, or the store's. If its outcome is unknown it is taken back later.
-func (v *View) register(ctx context.Context, t *topic.Topic, exclusive bool) (registration, error) {
+func (q *Queue) register(ctx context.Context, exclusive bool, priority int64) (registration, error) {
+	v, t := q.v, q.t
 	r := registration{t: t, key: consumerKey(t.ID, v.epoch, v.serial.Add(1), v.node), exclusive: exclusive}
 	only := ofTopic(exclusivePrefix, t.ID)
 	for {
 		txn := logstore.Txn{
 			If:   []logstore.Condition{t.Exists(), logstore.KeyAbsent(only)},
-			Do:   []logstore.Op{logstore.Put(r.key, consumerValue), logstore.Put(ofTopic(latestPrefix, t.ID), latestValue(r))},
+			Do:   []logstore.Op{logstore.Put(ofTopic(latestPrefix, t.ID), latestValue(r))},
 			Wait: logstore.Relaxed, MakesRoom: true, // who would empty the queue can come though the disk is full
+		}
+		if err := q.enrol(&txn, standing{key: r.key, priority: priority}); err != nil {
+			return r, err
 		}
 		if exclusive {
 			none, _ := v.noneCame(t.ID)
-			if v.countConsumers(t.ID) > 0 {
+			if q.rules.singleActive || v.countConsumers(t.ID) > 0 {
 				return r, &ExclusiveError{t.Namespace, t.Name}
 			}
 			txn.If, txn.Do = append(txn.If, none), append(txn.Do, logstore.Put(only, []byte(r.key)))
@@ -123,6 +124,7 @@ func (v *View) unregister(ctx context.Context, r registration) error {
 			return err
 		}
 	}
+	v.nudge(r.t.ID) // a single active consumer may have a successor
 	if r.t.AutoDelete {
 		return v.deleteUnused(ctx, r.t)
 	}

@@ -18,6 +18,8 @@ const (
 	latestPrefix    = "n/"
 	exclusivePrefix = "x/"
 	usePrefix       = "used/"
+	ticketPrefix    = "ticket/"
+	retryPrefix     = "retry/"
 )
 
 // cursor is how far the messages of one partition have been taken, as last read. It is only a guess until a transaction with its condition goes through.

@@ -199,7 +199,10 @@ func (q *Queue) purge(ctx context.Context) (int64, error) {
 	defer q.taking.pass()
 	q.expireBeforeCount(ctx)
 	q.taker.ahead = q.taker.ahead[:0]
-	n := int64(0)
+	n, err := q.purgeDelayed(ctx)
+	if err != nil {
+		return n, err
+	}
 	for part := range q.parts {
 		for {
 			k, err := q.purgePart(ctx, part)
@@ -330,7 +333,7 @@ func (v *View) Delete(ctx context.Context, namespace, name, owner string, ifUnus
 		if err != nil {
 			return 0, err
 		}
-		if ifEmpty && ready > 0 {
+		if ifEmpty && ready+q.Delayed() > 0 {
 			return 0, &NotEmptyError{namespace, name}
 		}
 		if err := v.deleteTopic(ctx, q.t, only...); !errors.Is(err, logstore.ErrConflict) {

@@ -36,6 +36,8 @@ type Consumer struct {
 	q   *Queue
 	sub Subscription
 	reg registration
+	terms
+	blocked bool // its key may say so; the taking lock guards it
 	// leaving says that it was cancelled. Queue.mu guards it.
 	leaving bool
 }
@@ -51,11 +53,15 @@ func (q *Queue) Consume(ctx context.Context, s Subscription) (*Consumer, error) 
 	if err := checkConsumerArguments(q.t.Name, s.Arguments); err != nil {
 		return nil, err
 	}
-	reg, err := q.v.register(ctx, q.t, s.Exclusive)
+	terms, err := q.parseTerms(s.Arguments)
 	if err != nil {
 		return nil, err
 	}
-	c := &Consumer{sub: s, reg: reg}
+	reg, err := q.register(ctx, s.Exclusive, terms.priority)
+	if err != nil {
+		return nil, err
+	}
+	c := &Consumer{sub: s, reg: reg, terms: terms}
 	q.mu.Lock()
 	for q.retired {
 		q.mu.Unlock()
@@ -70,7 +76,7 @@ func (q *Queue) Consume(ctx context.Context, s Subscription) (*Consumer, error) 
 	if len(q.consumers) == 0 {
 		q.noteWaiting(q.appendEnds(make([]int64, 0, 1)))
 	}
-	q.consumers = append(q.consumers[:len(q.consumers):len(q.consumers)], c)
+	q.consumers = withConsumer(q.consumers, c)
 	start := !q.running
 	q.running = true
 	q.mu.Unlock()
@@ -85,23 +91,29 @@ func (q *Queue) Consume(ctx context.Context, s Subscription) (*Consumer, error) 
 // consumer. It waits for a delivery that is under way, so whoever calls it holds no lock that the sink needs. After an error, which is usually the store's
 // *logstore.UnavailableError, one more delivery may come, and the sweep does what is left to do.
 func (c *Consumer) Cancel(ctx context.Context) error {
+	first, err := c.stop(ctx)
+	if first {
+		err = errors.Join(err, c.q.v.leave(ctx, c.reg))
+	}
+	return err
+}
+
+// stop ends the deliveries to the consumer. The first caller has to unregister it.
+func (c *Consumer) stop(ctx context.Context) (first bool, err error) {
 	q := c.q
 	q.mu.Lock()
-	first := !c.leaving
+	first = !c.leaving
 	c.leaving = true
 	if i := slices.Index(q.consumers, c); i >= 0 {
 		q.consumers = without(q.consumers, i)
 	}
 	q.mu.Unlock()
-	err := q.taking.take(ctx, q.v)
+	err = q.taking.take(ctx, q.v)
 	if err == nil {
 		q.taking.pass()
 	}
 	q.nudge()
-	if first {
-		err = errors.Join(err, q.v.leave(ctx, c.reg))
-	}
-	return err
+	return first, err
 }
 
 // fullRetry is how long consumers wait when a claim cannot be written: the disk is full, or no majority of the cluster is in reach.
@@ -165,6 +177,15 @@ func (q *Queue) dispatch() (int, error) {
 		return 0, err
 	}
 	defer q.taking.pass()
+	n, err := q.takeForConsumers()
+	if n == 0 && err == nil && q.anyBlocked {
+		err = q.unblock()
+	}
+	return n, err
+}
+
+// takeForConsumers runs one take for the consumers whose turn it is. The taking lock is held.
+func (q *Queue) takeForConsumers() (int, error) {
 	some, err := q.hasSome()
 	if err != nil || !some {
 		return 0, err
@@ -174,27 +195,14 @@ func (q *Queue) dispatch() (int, error) {
 	}
 	t := &q.taker
 	t.grants = t.grants[:0]
-	q.mu.Lock()
-	consumers := q.consumers // never changed in place
-	q.mu.Unlock()
+	consumers, err := q.mayServe()
 	if len(consumers) == 0 {
-		return 0, nil
+		return 0, err
 	}
 	q.turn++
 	t.used = true
-	t.ends = q.appendEnds(t.ends[:0]) // before the credit is read: a later message may find some
-	for i := range consumers {
-		c := consumers[(q.turn+i)%len(consumers)]
-		n := c.sub.Sink.Reserve(takeMax)
-		if n > 0 {
-			t.grant(c.sub.Holder, c, c.sub.Sink, c.sub.NoAck, n)
-		}
-	}
-	if len(t.grants) == 0 {
-		q.mu.Lock()
-		q.noteWaiting(t.ends)
-		q.mu.Unlock()
-		return 0, q.trim(context.Background())
+	if err := q.grantHighest(consumers); len(t.grants) == 0 {
+		return 0, err
 	}
 	n, err := q.take(context.Background())
 	for i := range t.grants {

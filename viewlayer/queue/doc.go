@@ -14,7 +14,7 @@
 // instead. A message that comes back keeps its offset: a record "returned" takes the place of the claim's, and takers serve such offsets first, lowest
 // first. All of it are single transactions whose conditions are that the cursor is still the one that was read, or the claim still there.
 //
-// It promises: one claim at most covers an offset; every offset below the cursor is deleted, claimed or returned; nothing is claimed before a consumer with
+// It promises: one claim at most covers an offset; every offset below the cursor is deleted, claimed, returned or delayed; nothing is claimed before a consumer with
 // credit for it is chosen; what a dead node or process held comes back (reap.go); memory follows what is out and what has come back, not what waits.
 //
 // Several nodes may use one log, each with a View of its own. They need nothing of each other but the log: a cursor that somebody else moved is read anew, what
@@ -28,6 +28,9 @@
 // Messages that leave unacknowledged become dead letters (deadletter.go). A length limit drops the
 // oldest messages (maxlength.go) or refuses new ones (admit.go).
 //
+// The order of service is decided by message priorities (priority.go), consumer priorities
+// (rank.go), the single active consumer (active.go) and delayed retries (retry.go).
+//
 // It does not route (package exchange), knows no delivery tags (those are AMQP's), and reads no clock.
 //
 // The keys and shards it owns:
@@ -37,11 +40,13 @@
 //	c/<node>                  the node's last epoch that ended in order, likewise
 //	d/<topic id><partition>   after a crash, the offset below which messages may have been out unknown to the log; absent: 0
 //	b/<topic id>              the node and epoch that a queue goes with; absent: it goes with none
-//	u/<topic id><epoch><serial><node>  a consumer
+//	u/<topic id><epoch><serial><node>  a consumer; see standing.go
 //	n/<topic id>              1 for an auto-delete queue, else 0, and the name of the last key above that was put; absent: it never had a consumer
 //	x/<topic id>              the name of the key of its exclusive consumer; absent: it has none
 //	used/<topic id>           of a queue with x-expires: changes with every declaration and Get
 //	parked/<topic id>         the shard of dead letters that wait for a target (parked.go)
+//	ticket/<topic id>         a counter, once consumers have priorities or only one is active
+//	retry/<topic id><delay>   the shard of the messages that wait so many ms for a retry
 //	topic __claims            the index topic
 //
 // Start with take.go (from the log to a consumer), then settle.go (how it ends) and requeue.go (how it comes back). Package sameorder is for tests.

@@ -37,7 +37,8 @@ type Queue struct {
 	parts      []partition // grows with mu held too
 	byPriority []int       // the partitions, highest priority first; nil if they take turns
 	taker      taker
-	turn       int // the consumer, and the partition, to begin with
+	turn       int  // the consumer, and the partition, to begin with
+	anyBlocked bool // a consumer of this node may be marked as blocked
 	// retired says that the view has forgotten this Queue, since nothing was going on in it; another one may be in its place. It changes with mu held too.
 	retired bool
 
@@ -76,7 +77,9 @@ type rules struct {
 	letters   deadLettering
 	length    lengthLimit
 
-	priorityMax uint8 // of a classic queue; 0: it has no priorities
+	priorityMax  uint8 // of a classic queue; 0: it has no priorities
+	singleActive bool  // one consumer at a time is served
+	retry        retryRules
 }
 
 func newQueue(v *View, t *topic.Topic) (*Queue, error) {
@@ -138,7 +141,7 @@ func (q *Queue) ready() (n int64, err error) {
 		n += live
 	}
 	if !q.counts() {
-		n -= q.out.Load()
+		n -= q.out.Load() + q.Delayed()
 	}
 	if q.t.Overflow == topic.DropHead { // the rest is about to be delivered or dropped
 		n = min(n, q.rules.length.most.messages)

@@ -54,15 +54,19 @@ type deadClaim struct {
 }
 
 func (r *reaping) run(ctx context.Context) error {
-	for _, step := range []func(context.Context) error{r.consumers, r.bound, r.unused, r.index} {
-		if err := step(ctx); err != nil {
+	var full error
+	// Claims come before consumers, so that a single active consumer's successor keeps the order.
+	for _, step := range []func(context.Context) error{r.bound, r.index, r.consumers, r.unused} {
+		if err := step(ctx); errors.As(err, new(*logstore.DiskFullError)) {
+			full = err // dead consumers must still make way for those that can empty the disk
+		} else if err != nil {
 			return err
 		}
 	}
 	if r.claims > 0 {
 		r.v.logf("%d messages of %d claims whose node or process is gone are available again", r.messages, r.claims)
 	}
-	return nil
+	return full
 }
 
 // consumers takes dead consumers away.
@@ -311,10 +315,15 @@ func (r *reaping) flush(ctx context.Context) error {
 		var txn logstore.Txn
 		ranges := slices.Clone(r.gone)
 		r.w.reset()
+		var retries retryWriter
 		back := make([][]*returnedRecord, len(r.back))
 		for i, c := range r.back {
 			txn.If = append(txn.If, logstore.Live(r.v.index, c.rec))
 			ranges = append(ranges, one(c.rec))
+			if c.q.rules.retry.delays(NodeLost) {
+				retries.addLive(c.q, c.part, c.spans)
+				continue
+			}
 			back[i] = r.w.returnedRecords(c.q, c.part, c.spans, r.v.now().UnixMilli())
 		}
 		txn.Do = append(txn.Do, logstore.Delete(r.v.index, mergeRanges(ranges)...))
@@ -325,8 +334,12 @@ func (r *reaping) flush(ctx context.Context) error {
 			}
 			txn.Do = append(txn.Do, op)
 		}
+		var err error
+		if txn.Do, err = retries.appendOps(txn.Do); err != nil {
+			return err
+		}
 		res, err := r.v.commit(ctx, txn)
-		if errors.Is(err, logstore.ErrConflict) {
+		if isOvertaken(err) {
 			r.back = slices.DeleteFunc(r.back, func(c deadClaim) bool { return !r.v.isRecordLive(c.rec) })
 			continue
 		}

@@ -60,7 +60,7 @@ func (h *Holder) Close(ctx context.Context, why Why) error {
 	h.v.mu.Lock()
 	delete(h.v.holders, h)
 	h.v.mu.Unlock()
-	return nil
+	return h.handOver(ctx)
 }
 
 func (h *Holder) requeueAll(ctx context.Context, why Why) error {
@@ -99,6 +99,8 @@ messages:
 			}
 			end.died++
 			*deleted = append(*deleted, one(m.offset))
+		case c.q.rules.retry.delays(why):
+			h.retries.add(c.q, retry{c.part, m.offset, acquired, failed})
 		case tail:
 			if err := h.mover.move(c.shard, h.v.store, m.offset, acquired, failed); err != nil {
 				return fmt.Errorf("moving a message of queue '%s' to its tail: %w", c.q.t.Name, err)

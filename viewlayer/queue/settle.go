@@ -118,6 +118,7 @@ type claimEnd struct {
 func (h *Holder) plan(ctx context.Context, claims []*claim, how *settlement) (*ending, error) {
 	e := &ending{h: h, how: how, txn: logstore.Txn{Wait: logstore.Relaxed, MakesRoom: true}, ends: make([]claimEnd, 0, len(claims))}
 	h.w.reset()
+	defer func() { h.retries = retryWriter{} }()
 	h.mover.moved.Reset()
 	h.deaths.reset()
 	h.deaths.whole = how.rejected != nil
@@ -162,6 +163,9 @@ func (h *Holder) plan(ctx context.Context, claims []*claim, how *settlement) (*e
 		e.txn.Do, e.appended = append(e.txn.Do, op), true
 	}
 	var err error
+	if e.txn.Do, err = h.retries.appendOps(e.txn.Do); err != nil {
+		return nil, err
+	}
 	if e.txn.Do, err = h.deaths.appendOps(e.txn.Do); err != nil {
 		return nil, err
 	}
@@ -217,6 +221,8 @@ func (e *ending) done(res *logstore.Result) {
 		if e.how.requeue {
 			q.nudge()
 			q.v.trimSoon(q.t)
+		} else if q.rules.singleActive {
+			q.nudge() // the active consumer may yield now
 		}
 	}
 }

@@ -74,9 +74,13 @@ func (v *View) Sweep(ctx context.Context) (next time.Duration, err error) {
 // expire gives back what the holder has had for too long. A consumer that had it is cancelled first, or it might get it once more.
 func (h *Holder) expire(ctx context.Context) error {
 	late := h.overdue(h.v.now().UnixMilli())
+	if len(late) == 0 {
+		return nil
+	}
+	defer h.handOver(ctx) //nolint:errcheck // a later sweep repeats what fails
 	for _, c := range late {
 		if c.c != nil {
-			if err := c.c.Cancel(ctx); err != nil {
+			if err := c.c.CancelBeforeClose(ctx); err != nil {
 				return err
 			}
 		}
@@ -88,7 +92,7 @@ func (h *Holder) expire(ctx context.Context) error {
 	h.v.counts.timedOut.Add(n)
 	for _, c := range late {
 		h.v.logf("queue '%s' in vhost '%s': '%s' held messages longer than the consumer timeout of %v; they are available again",
-			c.q.t.Name, c.q.t.Namespace, h.name, c.q.rules.timeout)
+			c.q.t.Name, c.q.t.Namespace, h.name, c.timeout())
 		if h.expired != nil {
 			h.expired(c.q, c.c)
 		}
@@ -96,14 +100,14 @@ func (h *Holder) expire(ctx context.Context) error {
 	return nil
 }
 
-// overdue returns the claims that are older than their queue's consumer timeout.
+// overdue returns the claims that are older than their consumer timeout.
 func (h *Holder) overdue(now int64) (late []*claim) {
 	if !h.acting.try() {
 		return nil // the next sweep is soon enough
 	}
 	defer h.acting.pass()
 	for _, c := range h.all() {
-		if t := c.q.rules.timeout; t > 0 && now-c.at >= t.Milliseconds() {
+		if t := c.timeout(); t > 0 && now-c.at >= t.Milliseconds() {
 			late = append(late, c)
 		}
 	}

@@ -249,7 +249,7 @@ func TestANodeLeavesNewMessagesToTheConsumersOfAnother(t *testing.T) {
 	c := newCrowd(t, "a", "b")
 	a, b := c.nodes["a"], c.nodes["b"]
 	a.declare("q", argMessageTTL, 0)
-	_, err := a.v.register(t.Context(), a.find("q").t, false)
+	_, err := a.find("q").register(t.Context(), false, 0)
 	a.check(err)
 	b.publishExpiring("q", 0, "m")
 	e := b.v.NewExpirer()

@@ -99,6 +99,7 @@ type Figures struct {
 	Queues    int64 // queues in use: with consumers, or with messages out
 	Consumers int64
 	Out       int64 // messages delivered and not settled
+	Delayed   int64 // messages that wait for a retry, in the whole cluster
 
 	Expired       int64 // messages removed because their TTL had passed
 	ExpiredQueues int64 // queues deleted because they were unused for their x-expires
@@ -190,6 +191,7 @@ func (v *View) Figures() Figures {
 		Taken: c.taken.Load(), Settled: c.settled.Load(), Returned: c.returned.Load(), Discarded: c.died[message.Rejected].Load(), OverLimit: c.died[message.DeliveryLimit].Load(),
 		TimedOut: c.timedOut.Load(), Conflicts: c.conflicts.Load(), Expired: c.died[message.Expired].Load(), ExpiredQueues: c.expiredQueues.Load(),
 	}
+	f.Delayed = v.countDelayed(retryPrefix)
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	for _, q := range v.queues {

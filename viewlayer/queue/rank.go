@@ -1,0 +1,121 @@
+package queue
+
+import (
+	"context"
+	"math"
+	"slices"
+	"sort"
+)
+
+// A consumer gets messages only while all consumers of a higher priority are without credit. A node
+// knows the credit of its own consumers. For the other nodes it marks a consumer as blocked when
+// messages wait and the consumer has no credit, and removes the mark when the consumer has credit
+// and nothing to take. So the mark changes with the load, not with each message.
+
+// withConsumer returns a copy of consumers with c behind all those of its priority or a higher one.
+func withConsumer(consumers []*Consumer, c *Consumer) []*Consumer {
+	return slices.Insert(slices.Clip(consumers), countAtLeast(consumers, c.priority), c)
+}
+
+// countAtLeast returns how many of the consumers have the priority or a higher one.
+func countAtLeast(consumers []*Consumer, priority int64) int {
+	return sort.Search(len(consumers), func(i int) bool { return consumers[i].priority < priority })
+}
+
+// rivals are the priorities of a queue's consumers on other nodes.
+type rivals struct {
+	ready  int64 // the highest of those that are not blocked
+	lowest int64
+}
+
+func (q *Queue) rivals() rivals {
+	r := rivals{ready: math.MinInt64, lowest: math.MaxInt64}
+	if !q.v.shared || q.rules.singleActive {
+		return r
+	}
+	if _, ranked := q.v.store.Get(ofTopic(ticketPrefix, q.t.ID)); !ranked {
+		return r
+	}
+	q.eachStanding(func(s standing) {
+		if _, o, err := parseConsumerKey(s.key); err != nil || o == (origin{q.v.node, q.v.epoch}) {
+			return
+		}
+		r.lowest = min(r.lowest, s.priority)
+		if s.state != consumerBlocked {
+			r.ready = max(r.ready, s.priority)
+		}
+	})
+	return r
+}
+
+// grantHighest grants the next take to the consumers of the highest priority that has credit. It
+// grants nothing if a consumer on another node comes first. The taking lock is held.
+func (q *Queue) grantHighest(consumers []*Consumer) error {
+	t, others := &q.taker, q.rivals()
+	t.ends = q.appendEnds(t.ends[:0]) // before the credit is read: a later message may find some
+	for len(consumers) > 0 {
+		priority := consumers[0].priority
+		if priority < others.ready {
+			return nil
+		}
+		equals := consumers[:countAtLeast(consumers, priority)]
+		if q.grantInTurn(equals); len(t.grants) > 0 {
+			return nil
+		}
+		if priority > others.lowest {
+			if err := q.markBlocked(equals); err != nil {
+				return err
+			}
+		}
+		consumers = consumers[len(equals):]
+	}
+	q.mu.Lock()
+	q.noteWaiting(t.ends)
+	q.mu.Unlock()
+	return q.trim(context.Background())
+}
+
+// grantInTurn grants the next take to all the consumers that have credit.
+func (q *Queue) grantInTurn(consumers []*Consumer) {
+	for i := range consumers {
+		c := consumers[(q.turn+i)%len(consumers)]
+		if n := c.sub.Sink.Reserve(takeMax); n > 0 {
+			q.taker.grant(c.sub.Holder, c, c.sub.Sink, c.sub.NoAck, n)
+		}
+	}
+}
+
+func (q *Queue) markBlocked(consumers []*Consumer) error {
+	q.anyBlocked = true
+	for _, c := range consumers {
+		c.blocked = true
+		if err := q.v.setState(c.reg.key, consumerBlocked); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// unblock removes the mark of the blocked consumers that have credit again.
+func (q *Queue) unblock() error {
+	left := false
+	for _, c := range q.localConsumers() {
+		if c.blocked && c.sub.Sink.Reserve(1) > 0 {
+			c.sub.Sink.Release(1)
+			if err := q.v.setState(c.reg.key, consumerWaiting); err != nil {
+				return err
+			}
+			c.blocked = false
+		}
+		left = left || c.blocked
+	}
+	q.anyBlocked = left
+	return nil
+}
+
+// localConsumers returns this node's consumers, highest priority first. The slice never changes.
+func (q *Queue) localConsumers() []*Consumer {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.consumers
+}

@@ -1,0 +1,201 @@
+package queue
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// A message that waits for a delayed retry stays at its offset. The transaction that ends its claim
+// appends a small record to a retry shard instead of a "returned" record to the index topic. A queue
+// has one retry shard for each delay in use, so each shard is ordered by due time and only its head
+// needs watching (retrier.go).
+
+const argRetryMin = "x-delayed-retry-min"
+
+// retryRules say which requeued messages are delayed, and for how many milliseconds.
+type retryRules struct {
+	failed, returned bool // requeues that raise the delivery count; all others
+	min, max         int64
+}
+
+func readRetryMin(a *arguments, name string, r *rules) {
+	r.retry.min, _ = a.number(name, 0, message.TTLMax)
+	r.retry.max = r.retry.min
+}
+
+func readRetryMax(a *arguments, name string, r *rules) {
+	r.retry.max, _ = a.number(name, r.retry.min, message.TTLMax)
+}
+
+func readRetryType(a *arguments, name string, r *rules) {
+	kind := a.word(name, "disabled", "all", "failed", "returned")
+	r.retry.failed, r.retry.returned = kind == "all" || kind == "failed", kind == "all" || kind == "returned"
+	if r.retry.enabled() && r.retry.min == 0 {
+		a.refuse(argRetryMin, "it must be at least 1 if "+name+" is '"+kind+"'")
+	}
+}
+
+func (r *retryRules) enabled() bool { return r.failed || r.returned }
+
+// delays reports whether a message that comes back for this reason is delayed.
+func (r *retryRules) delays(why Why) bool {
+	acquired, failed := why.counters(0, 0)
+	if failed > 0 {
+		return r.failed
+	}
+	return r.returned && acquired > 0
+}
+
+// delay returns min(r.min * max(1, failed), r.max) without overflow.
+func (r *retryRules) delay(failed uint32) int64 {
+	if steps := int64(max(1, failed)); steps <= r.max/r.min {
+		return steps * r.min
+	}
+	return r.max
+}
+
+// retry is a record of a retry shard. The record's timestamp is the due time, and its value these
+// fields as uvarints.
+type retry struct {
+	part             int
+	offset           int64
+	acquired, failed uint32
+}
+
+func (r retry) appendTo(b []byte) []byte {
+	for _, n := range [...]uint64{uint64(r.part), uint64(r.offset), uint64(r.acquired), uint64(r.failed)} {
+		b = binary.AppendUvarint(b, n)
+	}
+	return b
+}
+
+func parseRetry(value []byte) (retry, error) {
+	var fields [4]uint64
+	for i, rest := 0, value; i < len(fields); i++ {
+		n, size := binary.Uvarint(rest)
+		if size <= 0 {
+			return retry{}, fmt.Errorf("the value %x is no delayed retry", value)
+		}
+		fields[i], rest = n, rest[size:]
+	}
+	return retry{int(fields[0]), int64(fields[1]), uint32(fields[2]), uint32(fields[3])}, nil
+}
+
+// retryShard is the shard of one queue and one delay, with the key that names it.
+type retryShard struct {
+	key   string
+	shard logstore.Shard
+}
+
+func (s retryShard) queueID() topic.ID { return topic.ID([]byte(s.key[len(retryPrefix):])) }
+
+// retryShards returns the retry shards whose keys have the prefix.
+func (v *View) retryShards(prefix string) (shards []retryShard) {
+	v.eachKey(prefix, func(key string, value []byte) {
+		if sh, err := logstore.ParseShardValue(value); err == nil { // only CreateShard puts such keys
+			shards = append(shards, retryShard{key, sh})
+		}
+	})
+	return shards
+}
+
+// countDelayed returns how many messages wait in the retry shards whose keys have the prefix.
+func (v *View) countDelayed(prefix string) (n int64) {
+	for _, s := range v.retryShards(prefix) {
+		live, _ := v.store.Live(s.shard) // a shard that was dropped meanwhile has none
+		n += live
+	}
+	return n
+}
+
+// Delayed returns how many messages wait for a retry. They are neither ready nor unacknowledged.
+func (q *Queue) Delayed() int64 {
+	if !q.rules.retry.enabled() {
+		return 0
+	}
+	return q.v.countDelayed(ofTopic(retryPrefix, q.t.ID))
+}
+
+// shardForDelay finds or creates a retry shard.
+func (q *Queue) shardForDelay(delay int64) (logstore.Shard, error) {
+	key := string(binary.BigEndian.AppendUint64([]byte(ofTopic(retryPrefix, q.t.ID)), uint64(delay)))
+	for {
+		if value, ok := q.v.store.Get(key); ok {
+			return logstore.ParseShardValue(value)
+		}
+		create := logstore.Txn{Do: []logstore.Op{logstore.CreateShard(key)}, Wait: logstore.Relaxed, MakesRoom: true}
+		if _, err := q.v.commit(context.Background(), create); err != nil && !errors.Is(err, logstore.ErrConflict) {
+			return 0, fmt.Errorf("delaying a message of queue '%s': %w", q.t.Name, err)
+		}
+	}
+}
+
+// retriesAtOnce bounds the records of a retry shard's batch, and those that one transaction removes.
+const retriesAtOnce = 1024
+
+// retryWriter gathers the retries of one transaction. The zero value is empty.
+type retryWriter struct {
+	batches map[retryTarget][]*record.Builder
+	value   []byte
+}
+
+type retryTarget struct {
+	q     *Queue
+	delay int64
+}
+
+func (w *retryWriter) add(q *Queue, r retry) {
+	if w.batches == nil {
+		w.batches = map[retryTarget][]*record.Builder{}
+	}
+	to := retryTarget{q, q.rules.retry.delay(r.failed)}
+	bs := w.batches[to]
+	if len(bs) == 0 || bs[len(bs)-1].Len() == retriesAtOnce {
+		bs = append(bs, record.NewBuilder())
+		w.batches[to] = bs
+	}
+	due := q.v.now().UnixMilli() + 1 + to.delay // 1, because UnixMilli rounds down
+	w.value = r.appendTo(w.value[:0])
+	bs[len(bs)-1].Append(due, nil, w.value, nil)
+}
+
+// addLive adds the messages of a dead claim. Its spans may include messages that were settled.
+func (w *retryWriter) addLive(q *Queue, part int, spans []span) {
+	shard, _ := q.t.Grown().Partition(int32(part))
+	for _, sp := range spans {
+		for offset := sp.first; ; offset++ {
+			var err error // means that the queue was deleted
+			if offset, err = q.v.store.NextLive(shard, offset); err != nil || offset >= sp.end {
+				break
+			}
+			w.add(q, retry{part, offset, sp.acquired, sp.failed})
+		}
+	}
+}
+
+// appendOps appends the operations that store the retries. If the Retrier drops an idle shard
+// before they are committed, the commit fails with a *logstore.UnknownShardError and can be planned
+// again.
+func (w *retryWriter) appendOps(ops []logstore.Op) ([]logstore.Op, error) {
+	for to, builders := range w.batches {
+		shard, err := to.q.shardForDelay(to.delay)
+		if err != nil {
+			return nil, err
+		}
+		for _, b := range builders {
+			batch, err := b.Build()
+			if err != nil {
+				return nil, err
+			}
+			ops = append(ops, logstore.AppendBatch(shard, batch))
+		}
+	}
+	return ops, nil
+}

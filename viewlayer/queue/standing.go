@@ -1,0 +1,125 @@
+package queue
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"strings"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// standing is what all nodes know of a consumer. It is the value of the consumer's key, which only
+// the consumer's own node changes.
+type standing struct {
+	key      string
+	priority int64
+	ticket   uint64 // orders the consumers of a queue with a single active consumer by arrival
+	state    consumerState
+}
+
+type consumerState uint8
+
+const (
+	consumerWaiting consumerState = iota
+	consumerBlocked               // it had no credit, so lower priorities are served
+	consumerActive                // it is the single active consumer
+)
+
+// standingVersion begins the value of a consumer's key. State (u8), priority (i64) and ticket (u64)
+// follow, unless all are 0.
+const (
+	standingVersion = 1
+	standingSize    = 18
+)
+
+func (s standing) value() []byte {
+	if s == (standing{key: s.key}) {
+		return []byte{standingVersion}
+	}
+	b := binary.BigEndian.AppendUint64([]byte{standingVersion, byte(s.state)}, uint64(s.priority))
+	return binary.BigEndian.AppendUint64(b, s.ticket)
+}
+
+func parseStanding(key string, value []byte) standing {
+	if len(value) < standingSize {
+		return standing{key: key}
+	}
+	return standing{key, int64(binary.BigEndian.Uint64(value[2:])), binary.BigEndian.Uint64(value[10:]), consumerState(value[1])}
+}
+
+// change returns the transaction that gives the consumer another state, unless it has left.
+func (s standing) change(to consumerState) logstore.Txn {
+	was := logstore.KeyIs(s.key, s.value())
+	s.state = to
+	return logstore.Txn{
+		If: []logstore.Condition{was}, Do: []logstore.Op{logstore.Put(s.key, s.value())},
+		Wait: logstore.Relaxed, MakesRoom: true, // consumers must work on a full disk
+	}
+}
+
+// setState tells all nodes the state of a consumer of this node, if the state is new.
+func (v *View) setState(key string, to consumerState) error {
+	value, ok := v.store.Get(key)
+	s := parseStanding(key, value)
+	if !ok || s.state == to {
+		return nil
+	}
+	if _, err := v.commit(context.Background(), s.change(to)); !errors.Is(err, logstore.ErrConflict) {
+		return err
+	}
+	return nil
+}
+
+// eachKey calls f for the keys with a prefix. Unlike Scan it takes no snapshot, which would slow
+// down the writes that follow.
+func (v *View) eachKey(prefix string, f func(key string, value []byte)) {
+	for key, value, ok := v.store.Seek(prefix); ok && strings.HasPrefix(key, prefix); key, value, ok = v.store.Seek(key + "\x00") {
+		f(key, value)
+	}
+}
+
+// eachStanding calls f for the queue's consumers on all nodes.
+func (q *Queue) eachStanding(f func(standing)) {
+	q.v.eachKey(ofTopic(consumerPrefix, q.t.ID), func(key string, value []byte) { f(parseStanding(key, value)) })
+}
+
+// ticketCounter reads the counter that rises with each new consumer and each activation. A queue
+// whose consumers are all served alike has none.
+func (q *Queue) ticketCounter() (cursor, error) {
+	c := cursor{key: ofTopic(ticketPrefix, q.t.ID)}
+	err := c.read(q.v.store)
+	return c, err
+}
+
+// enrol adds the key of a new consumer to the transaction that registers it.
+func (q *Queue) enrol(txn *logstore.Txn, s standing) error {
+	if q.rules.singleActive || s.priority != 0 {
+		counter, err := q.ticketCounter()
+		if err != nil {
+			return err
+		}
+		raise, raised := counter.move(counter.at + 1)
+		txn.Do = append(txn.Do, raise)
+		if q.rules.singleActive {
+			s.ticket, txn.If = uint64(raised.at), append(txn.If, counter.unchanged())
+		}
+	}
+	txn.Do = append(txn.Do, logstore.Put(s.key, s.value()))
+	return nil
+}
+
+// followConsumers wakes a queue's dispatcher when a consumer on any node leaves or changes its
+// state, until ctx ends or the store is closed.
+func (v *View) followConsumers(ctx context.Context) {
+	for err := logstore.ErrWatchLagged; errors.Is(err, logstore.ErrWatchLagged); {
+		// A new watch first reports all consumers, which makes up for the changes that were missed.
+		w := v.store.Watch(consumerPrefix)
+		var e logstore.Event
+		for e, err = w.Next(ctx); err == nil; e, err = w.Next(ctx) {
+			v.nudge(topic.ID([]byte(e.Key[len(consumerPrefix):])))
+		}
+		w.Stop()
+	}
+}

@@ -1,0 +1,37 @@
+package queue
+
+import (
+	"math"
+	"time"
+
+	"github.com/polylog-broker/polylog/viewlayer/message"
+)
+
+const argConsumerPriority = "x-priority"
+
+// terms are what a consumer's arguments say.
+type terms struct {
+	priority int64
+	timeout  time.Duration // how long the consumer may hold a message; 0: for ever
+}
+
+// parseTerms checks the arguments of a subscription and says what they mean.
+func (q *Queue) parseTerms(args message.Table) (terms, error) {
+	a, t := arguments{queue: q.t.Name, table: args}, terms{timeout: q.rules.timeout}
+	t.priority, _ = a.number(argConsumerPriority, math.MinInt64, math.MaxInt64)
+	if t.priority != 0 && !q.v.store.AllUpgraded() {
+		a.refuse(argConsumerPriority, needsUpgrade)
+	}
+	if ms, ok := a.number(argTimeout, 0, message.TTLMax); ok {
+		t.timeout = millis(ms)
+	}
+	return t, a.err
+}
+
+// timeout returns how long the claim may be held; 0: for ever.
+func (c *claim) timeout() time.Duration {
+	if c.c != nil {
+		return c.c.timeout
+	}
+	return c.q.rules.timeout
+}
