@@ -8,6 +8,7 @@
 //	shutdown_test.go    an orderly end tells clients and loses nothing
 //	chaos_test.go       in a cluster nothing is lost or forged either, whatever befalls its nodes and what connects them
 //	failover_test.go    a cluster goes on when a node ends; a minority refuses, and catches up
+//	second_*_test.go    a cluster heals from one failure and bears the next
 //	join_test.go        nodes come, come back, and are refused
 //	mqtt_*_test.go      MQTT keeps its QoS under kills, scales to many sessions, and works over WebSocket
 //	install_test.go     go install from a git repository gives a broker that works

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -16,11 +17,11 @@ import (
 )
 
 // These are the limits for how long writing may stand still. The tests add failoverSlack and what
-// the machine itself stood still (stalls); what was measured is in their logs.
+// the machine itself stood still (stalls); TestFailoverTimes measures the usual times.
 const (
 	failoverOther = 1 * time.Second // another node than those that lead has died, or one that leads was stopped in order
-	// failoverLead is for the death of a node that leads. An election takes 4 to 9 s, and one that
-	// ends in a draw is followed by another.
+	// failoverLead is for the death of a node that leads. It allows for two elections, because the
+	// first may end in a draw.
 	failoverLead = 20 * time.Second
 	// refusalLimit is how long a minority may take to say no. It notices the loss of the others
 	// after 2 s. If it did not, it would say no only because its writes have not come into the
@@ -130,41 +131,15 @@ func TestWritingGoesOnWhenANodeEnds(t *testing.T) {
 		if ends == r.order && step.limit == failoverOther && strings.Contains(step.what, "killed") {
 			t.Fatalf("roles %+v leave no other node", r)
 		}
-		var survivors []*harness.Broker
-		for i, b := range c.Nodes {
-			if i != ends {
-				survivors = append(survivors, b)
-			}
-		}
-		gaps := make(chan gap, len(survivors))
-		stop := make(chan struct{})
-		begun := make(chan error, len(survivors))
-		for _, b := range survivors {
-			go func() { gaps <- longestGap(b, "orders", begun, stop) }()
-		}
-		for range survivors {
-			must(t, <-begun)
-		}
-		machine.allowance() // what was before does not count
-		must(t, step.end(c.Nodes[ends]))
-		served := map[string]time.Duration{} // a new client
-		for _, b := range survivors {
-			took, err := confirming(b, "orders")
-			if err != nil {
-				t.Errorf("%s: %v", step.what, err)
-			}
-			served[b.Name] = took
-		}
-		close(stop)
-		var measured []gap
-		for range survivors {
-			measured = append(measured, <-gaps)
-		}
+		measured := gapsAfter(t, c, ends, func() {
+			machine.allowance() // what was before does not count
+			must(t, step.end(c.Nodes[ends]))
+		})
 		allowed := machine.allowance()
 		for _, g := range measured {
 			t.Logf("%s (%s; leader %s, order %s): %s was without a confirm for %v, and served a new client after %v; the machine may add %v", step.what, c.Nodes[ends].Name,
-				c.Nodes[r.leader].Name, c.Nodes[r.order].Name, g.node, g.longest.Round(time.Millisecond), served[g.node].Round(time.Millisecond), allowed.Round(time.Millisecond))
-			if longest := max(g.longest, served[g.node]); g.err != nil || longest > step.limit+failoverSlack+allowed {
+				c.Nodes[r.leader].Name, c.Nodes[r.order].Name, g.node, g.longest.Round(time.Millisecond), g.served.Round(time.Millisecond), allowed.Round(time.Millisecond))
+			if longest := max(g.longest, g.served); g.err != nil || longest > step.limit+failoverSlack+allowed {
 				t.Errorf("%s: %s: %v without a confirm; at most %v is promised (%v)", step.what, g.node, longest, step.limit, g.err)
 			}
 		}
@@ -174,10 +149,39 @@ func TestWritingGoesOnWhenANodeEnds(t *testing.T) {
 	must(t, c.AwaitEqual(patience))
 }
 
+// gapsAfter publishes to the queue orders on all nodes but one, calls fail, and returns the gaps.
+func gapsAfter(t *testing.T, c *harness.Cluster, lost int, fail func()) []gap {
+	survivors := slices.Delete(slices.Clone(c.Nodes), lost, lost+1)
+	gaps, stop, begun := make(chan gap, len(survivors)), make(chan struct{}), make(chan error, len(survivors))
+	for _, b := range survivors {
+		go func() { gaps <- longestGap(b, "orders", begun, stop) }()
+	}
+	for range survivors {
+		must(t, <-begun)
+	}
+	fail()
+	served := map[string]time.Duration{}
+	for _, b := range survivors {
+		var err error
+		if served[b.Name], err = confirming(b, "orders"); err != nil {
+			t.Error(err)
+		}
+	}
+	close(stop)
+	var measured []gap
+	for range survivors {
+		g := <-gaps
+		g.served = served[g.node]
+		measured = append(measured, g)
+	}
+	return measured
+}
+
 // gap is for how long a publisher was without a confirm at the most.
 type gap struct {
 	node    string
 	longest time.Duration
+	served  time.Duration // how long a new client waited for its first confirm
 	err     error
 }
 

@@ -3,7 +3,8 @@
 # Usage: scripts/soak.sh TIME [PART]...
 #
 # TIME is a whole number with s, m or h (90s, 30m, 8h). The parts share it; each runs at least once:
-#   chaos     three nodes that are killed, paused and cut off from each other while clients work
+#   chaos     three nodes that are killed, paused, cut off and deprived of their disks while clients work
+#   second    a node is lost, the cluster heals, and another is lost, in all pairs of ways
 #   kills     one broker that is killed at random moments, or has clients that misbehave; MQTT also on three
 #   scale     100,000 idle MQTT clients and a million offline sessions; runs only when named
 #   nodes     all end-to-end tests, with brokers of three nodes
@@ -17,7 +18,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 # End-to-end tests that have clusters of their own, or look at single processes.
-own_nodes='Chaos|Histories|NodeEnds|Minority|EmptyNode|FirstOfThree|Rolling|Belong|Operator|Bench|HasNoRaces|Hostile|MQTTKeeps|MQTTScales'
+own_nodes='SecondFailure|ThirdNode|FailoverTimes|Chaos|Histories|NodeEnds|Minority|EmptyNode|FirstOfThree|Rolling|Belong|Operator|Bench|HasNoRaces|Hostile|MQTTKeeps|MQTTScales'
 
 usage() { sed -n '2,/^set /s/^# \{0,1\}//p' "$0" >&2 && exit 2; }
 [[ ${1-} =~ ^([0-9]+)([smh])$ ]] || usage
@@ -27,7 +28,7 @@ m) total=$((total * 60)) ;;
 h) total=$((total * 3600)) ;;
 esac
 shift
-parts='chaos kills scale nodes random fuzz upgrade peers'
+parts='chaos second kills scale nodes random fuzz upgrade peers'
 [ $# -gt 0 ] || set -- ${parts/ scale/}
 for name in "$@"; do
 	[[ $name =~ ^(${parts// /|})$ ]] || usage
@@ -37,6 +38,7 @@ share=$((total / $#))
 part() {
 	case $1 in
 	chaos) go test -count=1 -timeout 30m -run 'Chaos|HoldsUpNoClient|Histories' ./e2e ;;
+	second) go test -count=1 -timeout 60m -run SecondFailure ./e2e ;;
 	kills) go test -count=1 -timeout 30m -run 'Kill|Hostile' ./e2e ;;
 	scale) go test -count=1 -timeout 60m -run MQTTScales ./e2e ;;
 	nodes) E2E_NODES=3 go test -count=1 -timeout 30m -skip "$own_nodes" ./e2e ;;

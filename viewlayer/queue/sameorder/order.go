@@ -42,6 +42,10 @@ func (o *Order) Cut() {
 // Hold delivers nothing more, and takes proposals still; they are delivered after Mend.
 func (o *Order) Hold() { o.change(func() { o.held = true }) }
 
+// Release ends a Hold and leaves a Cut in place: a node still applies what was ordered before it
+// lost its majority.
+func (o *Order) Release() { o.change(func() { o.held = false }) }
+
 // Mend makes the order available again, with all that it took.
 func (o *Order) Mend() { o.change(func() { o.out, o.held = false, false }) }
 
