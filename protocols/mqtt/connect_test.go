@@ -117,6 +117,12 @@ func TestViolationEndsOnlyItsConnection(t *testing.T) {
 			{"81", msg("t\xff=x", 0)},
 			{"81", raw("\x60\x02\x00\x01")}, // PUBREL without its flag
 			{"81", raw("\x40\x01\x00")},
+			{"81", raw("\x50\x01\x00")},
+			{"81", raw("\x70\x01\x00")},
+			{"81", raw("\xe0\x02\x00\x05")}, // DISCONNECT whose properties are cut off
+			{"81", raw("\xf0\x02\x19\x05")}, // AUTH whose properties are cut off
+			{"81", raw("\x00\x00")},
+			{"82", &wire.Connack{}},
 			{"81", raw("\x82\x04\x00\x01\x00\x00")},
 			{"81", raw("\xa2\x04\x00\x01\x00\x00")},
 			{"81", raw("\xc0\x01\x00")},
