@@ -40,9 +40,9 @@ part() {
 	chaos) go test -count=1 -timeout 30m -run 'Chaos|HoldsUpNoClient|Histories' ./e2e ;;
 	second) go test -count=1 -timeout 60m -run SecondFailure ./e2e ;;
 	kills) go test -count=1 -timeout 30m -run 'Kill|Hostile' ./e2e ;;
-	scale) go test -count=1 -timeout 60m -run MQTTScales ./e2e ;;
+	scale) go test -count=1 -timeout 60m -p 1 -run MQTTScales ./e2e ./protocols/mqtt ;;
 	nodes) E2E_NODES=3 go test -count=1 -timeout 30m -skip "$own_nodes" ./e2e ;;
-	random) CGO_ENABLED=1 go test -count=1 -timeout 60m -race $(go list ./... | grep -v /e2e) ;;
+	random) CGO_ENABLED=1 go test -count=1 -timeout 60m -race -skip MQTTScales $(go list ./... | grep -v /e2e) ;;
 	fuzz) FUZZTIME=$((share / $(grep -rhE --include='*_test.go' '^func Fuzz' . | wc -l) + 1))s scripts/fuzz.sh ;;
 	upgrade) go test -count=1 -timeout 30m -run RollingUpgrade ./e2e ;;
 	peers) go test -count=1 -run Peers ./e2e/harness ;;
