@@ -108,17 +108,11 @@ func lockRestore(fsys vfs.FS, dir string) (*Restoring, error) {
 
 // begin marks the directory, and only when that is sure to last removes what is in it.
 func (r *Restoring) begin() error {
-	f, err := r.fs.Create(filepath.Join(r.dir, restoringName))
-	if err == nil {
-		err = errors.Join(f.Sync(), f.Close())
-	} else if errors.Is(err, fs.ErrExist) {
-		err = nil
-	}
-	if err == nil {
-		err = r.fs.SyncDir(r.dir)
-	}
-	if err != nil {
+	if err := r.mark(restoringName); err != nil {
 		return fmt.Errorf("marking %s as one to be restored: %w", r.dir, err)
+	}
+	if err := r.finishMoves(); err != nil {
+		return err
 	}
 	return r.wipe()
 }
