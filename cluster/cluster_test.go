@@ -31,6 +31,8 @@ type member struct {
 	dir  string
 	p    *Peer
 	n    *Node
+
+	scoutLimit time.Duration
 }
 
 // freeAddress returns a loopback address on which nobody listens. The kernel gives neither the host
@@ -73,7 +75,7 @@ func newTrio(t testing.TB) *trio {
 
 func (m *member) options() Options {
 	return Options{
-		Name: "test", Node: m.name, Dir: m.dir, Listen: m.t.seeds[m.i], Seeds: m.t.seeds, Secret: "secret", GoneAfter: 3 * time.Second,
+		Name: "test", Node: m.name, Dir: m.dir, Listen: m.t.seeds[m.i], Seeds: m.t.seeds, Secret: "secret", scoutLimit: m.scoutLimit, GoneAfter: 3 * time.Second,
 		Logf: func(f string, a ...any) { m.t.t.Logf(m.name+": "+f, a...) },
 	}
 }

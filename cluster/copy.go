@@ -45,6 +45,7 @@ type givenCopy struct {
 
 // held returns the number of the order up to which the oldest open copy goes; 0: none is open.
 func (c *copies) held() (min uint64) {
+	c.expire(time.Now().Add(-copyIdle)) // all members make an offer, and only one is taken
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, g := range c.open {
@@ -57,12 +58,13 @@ func (c *copies) held() (min uint64) {
 
 // offer is what a node that asks for a copy is told.
 type offer struct {
-	Node     string                  `json:"node"`
-	ID       string                  `json:"id"`
-	Identity string                  `json:"identity"`
-	Seq      uint64                  `json:"seq"`
-	Files    []logstore.SnapshotFile `json:"files"`
-	Err      string                  `json:"error,omitempty"`
+	Node      string                  `json:"node"`
+	ID        string                  `json:"id"`
+	Identity  string                  `json:"identity"`
+	Seq       uint64                  `json:"seq"`
+	Files     []logstore.SnapshotFile `json:"files"`
+	Err       string                  `json:"error,omitempty"`
+	Refounded string                  `json:"refounded,omitempty"` // see Peer
 }
 
 // pieceRequest asks for a piece of a copy, or that it be closed.
@@ -103,10 +105,18 @@ func (n *Node) giveCopies() (stop func(), err error) {
 	}, err
 }
 
-// offer opens a copy for who asks.
+// offer opens a copy for the node that asks. A member without a majority does so too, because the
+// majority may be waiting for its log, but it lets members that are up to date answer first.
 func (n *Node) offer(c *copies, m *nats.Msg) {
-	if string(m.Data) == n.o.Node || n.store.Available() != nil {
+	if string(m.Data) == n.o.Node {
 		return
+	}
+	if n.store.Available() != nil {
+		select {
+		case <-time.After(copyTry / 5):
+		case <-n.ctx.Done():
+			return
+		}
 	}
 	c.expire(time.Now().Add(-copyIdle))
 	c.mu.Lock()
@@ -121,6 +131,7 @@ func (n *Node) offer(c *copies, m *nats.Msg) {
 		return
 	}
 	o := offer{Node: n.o.Node, ID: randomText(10), Identity: n.s.identity, Seq: s.Seq, Files: s.Files}
+	o.Refounded, _ = n.p.refounded.Load().(string)
 	c.mu.Lock()
 	c.open[o.ID] = &givenCopy{s, time.Now()}
 	c.mu.Unlock()
@@ -222,25 +233,35 @@ func (h *heldCopy) ask(ctx context.Context, r pieceRequest) ([]byte, error) {
 	return m.Data[4:], nil
 }
 
-// copyLog makes the log in so.Dir a copy of another member's.
-func (n *Node) copyLog(ctx context.Context, so logstore.Options, why string) error {
-	n.o.Logf("the log has to begin with a copy of another node's: %s", why)
-	return retry(ctx, n.o, "copying the log of another node", func(ctx context.Context) error {
-		o, err := n.askForCopy(ctx)
+// takeOffer makes the log in so.Dir a copy of the offered one. It clears m once the old log is out of
+// the way, because the caller tries again after an error.
+func (n *Node) takeOffer(ctx context.Context, so logstore.Options, o offer, m *misfit) (err error) {
+	h := &heldCopy{n.p, o.Node, o.ID}
+	defer func() {
 		if err != nil {
-			return err
-		}
-		if o.Identity != n.s.identity {
-			return &permanentError{fmt.Errorf("node '%s' follows another order", o.Node)}
-		}
-		h := &heldCopy{n.p, o.Node, o.ID}
-		if err := n.receive(ctx, h, o, so); err != nil {
 			h.close()
-			return err
 		}
-		n.held = h
-		return nil
-	})
+	}()
+	refounded := o.Refounded == n.s.identity
+	if o.Identity != n.s.identity && !refounded {
+		return &permanentError{fmt.Errorf("node '%s' follows another order", o.Node)}
+	}
+	if m.keep || refounded {
+		if err := n.setLogAside(so); err != nil {
+			return &permanentError{err}
+		}
+	}
+	*m = misfit{}
+	n.p.announceMisfit("")
+	if refounded {
+		n.p.refounded.Store(o.Refounded)
+		return &permanentError{errNewOrder}
+	}
+	if err := n.receive(ctx, h, o, so); err != nil {
+		return err
+	}
+	n.held = h
+	return nil
 }
 
 // askForCopy asks all members and takes the first offer.
@@ -249,7 +270,7 @@ func (n *Node) askForCopy(ctx context.Context) (o offer, err error) {
 	defer cancel()
 	m, err := n.p.b.nc.RequestWithContext(ctx, n.o.subject("copy"), []byte(n.o.Node))
 	if err != nil {
-		return o, fmt.Errorf("no member offers a copy of its log: %w", err)
+		return o, fmt.Errorf("no member offers a copy of its log (%v): start the other nodes; if all of them say this, %s", err, recoverAdvice)
 	}
 	if err := json.Unmarshal(m.Data, &o); err != nil {
 		return o, fmt.Errorf("an offer of a copy: %w", err)

@@ -1,12 +1,28 @@
 package cluster
 
 import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/vfs"
+)
+
+// Files in OrderDir, beside what JetStream stores.
+const (
+	lockFile = "lock"
+	nameFile = "name" // of the embedded server
+	homeFile = "home" // a home as JSON
 )
 
 // OrderDir returns the folder of a data directory that belongs to the embedded server.
@@ -15,11 +31,127 @@ func OrderDir(dir string) string { return filepath.Join(dir, "order") }
 // lockDirectory reserves a data directory for this process, or fails with vfs.ErrLocked. The log's
 // own lock is not enough, because the log is closed while the node waits for the others.
 func lockDirectory(dir string) (io.Closer, error) {
-	if err := logstore.CheckUnlocked(dir); err != nil {
-		return nil, err
-	}
 	if err := os.MkdirAll(OrderDir(dir), 0o750); err != nil {
 		return nil, err
 	}
-	return vfs.OS.Lock(filepath.Join(OrderDir(dir), "lock"))
+	lock, err := vfs.OS.Lock(filepath.Join(OrderDir(dir), lockFile))
+	if err != nil {
+		return nil, err
+	}
+	if err := logstore.CheckUnlocked(dir); err != nil {
+		return nil, errors.Join(err, lock.Close())
+	}
+	return lock, nil
+}
+
+// home says where a data directory belongs. It repeats what the log knows, because it is needed
+// before the embedded server starts, and also when the log is damaged.
+type home struct {
+	// Cluster, Node and Identity are as at the last join. They are empty before the first one, and
+	// in a directory of the first release.
+	Cluster  string `json:"cluster,omitempty"`
+	Node     string `json:"node,omitempty"`
+	Identity string `json:"identity,omitempty"`
+	// Replaces is the identity of the order that Recover has ended.
+	Replaces string `json:"replaces,omitempty"`
+
+	server string // the content of nameFile; "": no server has run here
+}
+
+func readHome(dir string) (h home, err error) {
+	name, err := os.ReadFile(filepath.Join(OrderDir(dir), nameFile))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return h, err
+	}
+	h.server = string(name)
+	file := filepath.Join(OrderDir(dir), homeFile)
+	text, err := os.ReadFile(file)
+	if errors.Is(err, fs.ErrNotExist) {
+		return h, nil
+	}
+	if err != nil {
+		return h, err
+	}
+	if err := json.Unmarshal(text, &h); err != nil {
+		return h, fmt.Errorf("%s is damaged (%w): delete it, the node writes it again", file, err)
+	}
+	return h, nil
+}
+
+func (h home) write(dir string) error {
+	text, err := json.Marshal(h)
+	if err != nil {
+		return err
+	}
+	return writeFile(filepath.Join(OrderDir(dir), homeFile), text)
+}
+
+// check returns why the embedded server of a node with these options may not use the directory.
+// Under another node's name it would be taken for the successor of that node's server.
+func (h home) check(o *Options) error {
+	if h.Cluster != "" && h.Cluster != o.Name {
+		return fmt.Errorf("the data directory %s belongs to the cluster '%s', and cluster.name is '%s': "+
+			"set cluster.name=%[2]s, or give the node an empty directory", o.Dir, h.Cluster, o.Name)
+	}
+	owner, err := h.owner(o)
+	if err != nil || owner == o.Node {
+		return err
+	}
+	return fmt.Errorf("the data directory %s belongs to node '%s', and this node is called '%s': start it "+
+		"with --node %[2]s, or give '%[3]s' its own directory or an empty one", o.Dir, owner, o.Node)
+}
+
+// owner returns the node that has joined with this directory, or o.Node if none has.
+func (h home) owner(o *Options) (string, error) {
+	if h.Node != "" {
+		return h.Node, nil
+	}
+	if h.server == "" || h.server[:max(strings.LastIndex(h.server, "-"), 0)] == o.Node {
+		return o.Node, nil
+	}
+	at, err := look(logstore.Options{Dir: o.Dir})
+	if err != nil || at.roster.members[o.Node].Server == h.server {
+		return o.Node, err
+	}
+	return cmp.Or(at.roster.nodeOf(h.server), o.Node), nil
+}
+
+// nodeOf returns the member that has an embedded server, or "".
+func (r *roster) nodeOf(server string) string {
+	for name, m := range r.members {
+		if server != "" && m.Server == server {
+			return name
+		}
+	}
+	return ""
+}
+
+// A replaced log or copy of the order is kept in a folder of the data directory whose name begins so.
+const (
+	asideLog   = "aside-log-"
+	asideOrder = "aside-order-"
+)
+
+func asideName(prefix string) string { return prefix + time.Now().UTC().Format("20060102T150405.000Z") }
+
+// setOrderAside moves the embedded server's name and store to a new folder, so that the next start
+// is that of a new voter. It returns the folder, or "" if there was nothing to move. The name goes
+// first: a server that has its name and not its store could vote twice.
+func setOrderAside(dir string) (to string, err error) {
+	folder := filepath.Join(dir, asideName(asideOrder))
+	for _, name := range []string{nameFile, server.JetStreamStoreDir} {
+		from := filepath.Join(OrderDir(dir), name)
+		if _, err := os.Stat(from); errors.Is(err, fs.ErrNotExist) {
+			continue
+		}
+		if err := vfs.OS.MkdirAll(folder); err != nil {
+			return "", err
+		}
+		err := os.Rename(from, filepath.Join(folder, name))
+		if err = errors.Join(err, vfs.OS.SyncDir(folder), vfs.OS.SyncDir(OrderDir(dir))); err != nil {
+			return "", err
+		}
+		to = folder
+	}
+	return to, nil
 }

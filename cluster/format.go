@@ -30,6 +30,7 @@ func (m Member) withFormat() Member {
 func (m Member) withoutFormat() Member {
 	m.Serves = maps.Clone(m.Serves)
 	delete(m.Serves, formatEntry)
+	delete(m.Serves, settingsEntry)
 	delete(m.Serves, revisionEntry)
 	return m
 }

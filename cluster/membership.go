@@ -240,16 +240,11 @@ func (n *Node) say() {
 
 // need is the first sequence of the stream that this node may ask for again: what it has not on its disk, or gives to another one, or needs for what is not whole.
 func (n *Node) need() uint64 {
-	seq, _ := n.s.split(n.store.DurableSeq())
-	seq = max(seq, 1)
-	if f := n.order.floor.Load(); f != 0 {
-		seq = min(seq, f)
+	end := n.store.DurableSeq()
+	if held := n.p.copies.held(); held != 0 {
+		end = min(end, held)
 	}
-	if h := n.p.copies.held(); h != 0 {
-		held, _ := n.s.split(h)
-		seq = min(seq, max(held, 1))
-	}
-	return seq
+	return n.order.neededFrom(end)
 }
 
 // speak is the goroutine that has this node heard, from the time on at which its log follows.

@@ -48,6 +48,7 @@ func TestFatalErrorOfNATSIsTheErrorOfTheStart(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(o.Dir, "order", "jetstream"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
+	must(t, os.WriteFile(filepath.Join(OrderDir(o.Dir), nameFile), []byte("n1-used"), 0o600))
 	if _, err := Start(o); err == nil || !strings.Contains(err.Error(), "not a directory") {
 		t.Errorf("with a file in place of its directory, the server's error is %v", err)
 	}

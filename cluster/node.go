@@ -43,6 +43,9 @@ func (p *Peer) Open(ctx context.Context, so logstore.Options) (*Node, error) {
 	defer cancel()
 	for {
 		n, err := p.open(ctx, so)
+		if errors.Is(err, errNewOrder) {
+			continue
+		}
 		if behind := (*BehindError)(nil); errors.As(err, &behind) && ctx.Err() == nil { // it was trimmed since its bounds were asked for, or is damaged
 			p.o.Logf("%v", err)
 			p.lost(behind)
@@ -69,12 +72,15 @@ func (p *Peer) open(ctx context.Context, so logstore.Options) (_ *Node, err erro
 	n := &Node{o: &p.o, p: p, events: make(chan event, 64), changed: make(chan struct{}, 1), over: make(chan struct{})}
 	n.ctx, n.stop = context.WithCancel(context.Background())
 	n.view.init(p.o.Node)
-	last, identity, unfinished, err := look(so)
+	at, err := look(so)
+	if errors.As(err, new(*logstore.CorruptError)) && p.home.Identity != "" { // other nodes have this log too
+		at.identity, at.damage, err = p.home.Identity, err, nil
+	}
 	if err != nil {
 		return nil, err
 	}
 	p.mu.Lock()
-	p.self.Last, p.self.Identity, p.self.Ready = last, identity, !unfinished
+	p.self.Last, p.self.Identity, p.self.Ready = at.last, at.identity, !at.unfinished
 	p.mu.Unlock()
 	if err := retry(ctx, &p.o, "connecting to NATS", p.b.checkPayload); err != nil {
 		return nil, err
@@ -82,10 +88,10 @@ func (p *Peer) open(ctx context.Context, so logstore.Options) (_ *Node, err erro
 	if err := retry(ctx, &p.o, "taking the node's name", p.checkAlone); err != nil {
 		return nil, err
 	}
-	if n.s, err = p.findOrder(ctx); err != nil {
+	if n.s, err = p.findOrder(ctx, &at); err != nil {
 		return nil, err
 	}
-	if err := n.prepare(ctx, so, last, identity, unfinished); err != nil {
+	if err := n.prepare(ctx, so, at); err != nil {
 		return nil, err
 	}
 	n.order = newOrder(&p.o, p.b, n.s, n.events)
@@ -99,42 +105,6 @@ func (p *Peer) open(ctx context.Context, so logstore.Options) (_ *Node, err erro
 		return nil, errors.Join(err, n.Close())
 	}
 	return n, nil
-}
-
-// prepare sees that the log in the directory can follow the stream, and replaces it by a copy of another node's if not.
-func (n *Node) prepare(ctx context.Context, so logstore.Options, last uint64, identity string, unfinished bool) error {
-	var first uint64
-	err := retry(ctx, n.o, "asking for the bounds of the order", func(ctx context.Context) error {
-		info, err := n.s.info(ctx)
-		if err == nil {
-			first = info.State.FirstSeq
-		}
-		return err
-	})
-	if err != nil {
-		return err
-	}
-	n.p.mu.Lock()
-	damaged := n.p.damaged
-	n.p.damaged = false
-	n.p.mu.Unlock()
-	switch {
-	case damaged:
-		return n.copyLog(ctx, so, "this node's copy of the order is damaged")
-	case unfinished:
-		return n.copyLog(ctx, so, "the last copy was not finished")
-	case identity != "" && identity != n.s.identity:
-		return fmt.Errorf("the log in %s follows another order (%s) than that of cluster '%s' (%s): it belongs to another cluster, or this one was founded anew; give the node an empty data directory, or "+
-			"another cluster.name", so.Dir, identity, n.o.Name, n.s.identity)
-	case identity == "" && last > 0 && baseFor(last) != n.s.base:
-		return fmt.Errorf("the log in %s has data of its own, and the cluster '%s' began with others': move that data away, or give the node another directory", so.Dir, n.o.Name)
-	case identity == "" && last == 0 && (n.s.base > 0 || first > 1):
-		return n.copyLog(ctx, so, "its log is empty")
-	}
-	if sequence, _ := n.s.split(last); sequence+1 < first {
-		return n.copyLog(ctx, so, fmt.Sprintf("the order begins at %d and its log ends at %d", first, sequence))
-	}
-	return nil
 }
 
 // catchUp waits until the log has applied what the order had when it is called.
@@ -199,7 +169,9 @@ func (n *Node) Store() *logstore.Store { return n.store }
 // Join makes the node a member with a new epoch, which it returns. m says how clients reach it.
 func (n *Node) Join(ctx context.Context, m Member) (epoch uint64, err error) {
 	m.Name, m.Server = n.o.Node, n.p.b.name
-	description, err := json.Marshal(m.withFormat())
+	m = m.withFormat()
+	m.Serves[settingsEntry] = encodeSettings(n.o.Settings)
+	description, err := json.Marshal(m)
 	if err != nil {
 		return 0, fmt.Errorf("describing the node: %w", err)
 	}
@@ -236,6 +208,12 @@ func (n *Node) Join(ctx context.Context, m Member) (epoch uint64, err error) {
 		n.held = nil
 	}
 	n.o.Logf("joined the cluster '%s' in epoch %d", n.o.Name, epoch)
+	if err := n.p.noteJoined(n); err != nil {
+		n.o.Errorf("recording whose data directory this is failed, and is tried at the next start: %v", err)
+	}
+	for _, w := range differingSettings(n.Members()) {
+		n.o.Errorf("%s", w)
+	}
 	return epoch, nil
 }
 
@@ -284,6 +262,9 @@ func (n *Node) Leave(ctx context.Context) error {
 
 // Close ends following and closes the log.
 func (n *Node) Close() error {
+	n.p.mu.Lock()
+	n.p.member = nil
+	n.p.mu.Unlock()
 	n.stop()
 	n.order.out.end(logstore.ErrClosed)
 	abort := time.AfterFunc(logFullAfter, n.abortLog)
@@ -329,7 +310,7 @@ func (n *Node) nudge() {
 func (n *Node) Dead(node string, epoch uint64) bool {
 	raw, ok := n.store.Get(writerPrefix + node)
 	if !ok {
-		return false
+		return true // it never joined, so it wrote as a single node, before the order began
 	}
 	w, err := parseWriter(raw)
 	return err == nil && (epoch < w.epoch || epoch == w.epoch && !w.live)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"regexp"
 	"strings"
+	"sync/atomic"
 	"time"
 )
 
@@ -26,10 +27,15 @@ type Options struct {
 	StreamBytes  int64         // how large the order may grow; default 8 GiB
 	BacklogBytes int64         // how much of it is kept for nodes that are away; default an eighth of StreamBytes
 	GoneAfter    time.Duration // after how much silence a node is declared gone; default 10 s
+	// Settings should be the same on all nodes. Nodes warn when they differ.
+	Settings map[string]string
 	// Logf is told what an operator may want to know. Default: nobody is.
 	Logf func(format string, args ...any)
 	// Errorf is told what an operator must attend to. Default: Logf.
 	Errorf func(format string, args ...any)
+
+	scoutLimit time.Duration // replaces the constant in tests
+	waiting    *atomic.Value // the string of Peer.Waiting
 }
 
 var namePattern = regexp.MustCompile(`^[A-Za-z0-9_-]{1,64}$`)
@@ -69,7 +75,15 @@ func (o Options) withDefaults() (Options, error) {
 	if o.Errorf == nil {
 		o.Errorf = o.Logf
 	}
+	o.waiting = new(atomic.Value)
 	return o, nil
+}
+
+// noteWait sets what Peer.Waiting returns.
+func (o *Options) noteWait(text string) {
+	if o.waiting != nil {
+		o.waiting.Store(text)
+	}
 }
 
 func randomText(n int) string {

@@ -7,12 +7,11 @@ import (
 	"fmt"
 	"io"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
-
-	"github.com/polylog-broker/polylog/logstore"
 )
 
 // Peer is this process's part of the NATS that carries the order. It lives as long as the process; a Node, which follows the order, may end before it and begin anew.
@@ -22,24 +21,32 @@ type Peer struct {
 	js jetstream.JetStream
 	id string // of this process: two with the same name are told apart by it
 
-	lock   io.Closer // of the data directory
-	copies copies
+	lock       io.Closer // of the data directory
+	home       home
+	replicaEnd uint64       // the last sequence that the embedded server had stored before its start
+	refounded  atomic.Value // the identity, a string, of an order that refoundIfDue has replaced
+	copies     copies
 
 	mu      sync.Mutex
 	self    greeting
-	damaged bool // this node's copy of the order, as the last Node that followed it has found
+	member  *Node // nil: this process is no member now
+	damaged bool  // this node's copy of the order, as the last Node that followed it has found
 }
 
-// greeting is what a node says of itself before it has joined.
+// greeting is what a process tells a starting node of itself.
 type greeting struct {
 	Node     string `json:"node"`
 	Process  string `json:"process"`
-	Last     uint64 `json:"last"`     // what its log has counted
-	Identity string `json:"identity"` // of the order that its log follows; "": none
-	Ready    bool   `json:"ready"`    // it looked at its log
+	Last     uint64 `json:"last"`               // what its log has counted
+	Identity string `json:"identity"`           // of the order that its log follows; "": none
+	Ready    bool   `json:"ready"`              // it looked at its log
+	Replaces string `json:"replaces,omitempty"` // see home
+	Misfit   string `json:"misfit,omitempty"`   // the kind of misfit for which it waits for a copy
+	Roll     *roll  `json:"roll,omitempty"`
 }
 
-// Start starts the embedded server, or connects to the cluster that is operated elsewhere. It does not wait for other nodes.
+// Start starts the embedded server, or connects to the cluster that is operated elsewhere.
+// It fails if the data directory or a running node shows that this node must not join.
 func Start(o Options) (*Peer, error) {
 	o, err := o.withDefaults()
 	if err != nil {
@@ -50,7 +57,10 @@ func Start(o Options) (*Peer, error) {
 	if p.lock, err = lockDirectory(o.Dir); err != nil {
 		return nil, err
 	}
-	if p.b, err = startBroker(&p.o); err != nil {
+	if err = p.admit(); err == nil {
+		p.b, err = startBroker(&p.o)
+	}
+	if err != nil {
 		return nil, errors.Join(err, p.lock.Close())
 	}
 	if p.js, err = jetstream.New(p.b.nc); err != nil {
@@ -59,6 +69,9 @@ func Start(o Options) (*Peer, error) {
 	if err := p.answer("hello", func(m *nats.Msg) {
 		p.mu.Lock()
 		g := p.self
+		if p.member != nil {
+			g.Roll = p.member.roll()
+		}
 		p.mu.Unlock()
 		reply(m, g)
 	}); err != nil {
@@ -94,26 +107,37 @@ const helloWait = 500 * time.Millisecond
 
 // greet asks all nodes who they are, and returns the answers by name, this one's own among them.
 func (p *Peer) greet(ctx context.Context) (map[string][]greeting, error) {
-	inbox := p.b.nc.NewInbox()
-	s, err := p.b.nc.SubscribeSync(inbox)
+	answers, err := sayHello(ctx, p.b.nc, &p.o, helloWait)
+	all := map[string][]greeting{}
+	for _, g := range answers {
+		if g.Node != "" {
+			all[g.Node] = append(all[g.Node], g)
+		}
+	}
+	return all, err
+}
+
+// sayHello returns the greetings that come within the wait.
+func sayHello(ctx context.Context, nc *nats.Conn, o *Options, wait time.Duration) (all []greeting, err error) {
+	inbox := nc.NewInbox()
+	s, err := nc.SubscribeSync(inbox)
 	if err != nil {
 		return nil, err
 	}
 	defer s.Unsubscribe() //nolint:errcheck // nothing comes any more
-	if err := p.b.nc.PublishRequest(p.o.subject("hello"), inbox, nil); err != nil {
+	if err := nc.PublishRequest(o.subject("hello"), inbox, nil); err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, helloWait)
+	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
-	all := map[string][]greeting{}
 	for {
 		m, err := s.NextMsgWithContext(ctx)
 		if err != nil {
 			return all, nil //nolint:nilerr // the time is over
 		}
 		var g greeting
-		if json.Unmarshal(m.Data, &g) == nil && g.Node != "" {
-			all[g.Node] = append(all[g.Node], g)
+		if json.Unmarshal(m.Data, &g) == nil {
+			all = append(all, g)
 		}
 	}
 }
@@ -126,7 +150,7 @@ func (p *Peer) checkAlone(ctx context.Context) error {
 	}
 	for _, g := range all[p.o.Node] {
 		if g.Process != p.id {
-			return fmt.Errorf("another process is the node '%s' already: give each node a name of its own (node)", p.o.Node)
+			return nameTaken(p.o.Node)
 		}
 	}
 	return nil
@@ -153,8 +177,7 @@ func (p *Peer) decideFounder(all map[string][]greeting) (founding, error) {
 		ready++
 		switch {
 		case g.Identity != "":
-			return founding{}, &permanentError{fmt.Errorf("the log of node '%s' follows an order that is not there any more: what the embedded servers keep (the folder order of each data directory) was "+
-				"lost on all nodes. Bring one of them back from a backup; what that log holds can be read by starting the node alone, without cluster.*", name)}
+			return founding{}, orderLost(name)
 		case g.Last > 0 && base > 0:
 			return founding{}, &permanentError{fmt.Errorf("the nodes '%s' and '%s' both have data of their own, and a cluster can begin with that of one: move the data of the others away", founder, name)}
 		case g.Last > 0:
@@ -175,7 +198,7 @@ func (p *Peer) decideFounder(all map[string][]greeting) (founding, error) {
 }
 
 // findOrder finds the order, or founds it.
-func (p *Peer) findOrder(ctx context.Context) (s *stream, err error) {
+func (p *Peer) findOrder(ctx context.Context, at *position) (s *stream, err error) {
 	err = retry(ctx, &p.o, "looking for the order of the cluster", func(ctx context.Context) error {
 		if s, err = findStream(ctx, p.js, &p.o); !errors.Is(err, errNoStream) {
 			if errors.As(err, new(*VersionError)) {
@@ -185,9 +208,10 @@ func (p *Peer) findOrder(ctx context.Context) (s *stream, err error) {
 		}
 		var f founding
 		if len(p.o.External) > 0 {
-			p.mu.Lock()
-			f = founding{true, baseFor(p.self.Last), p.o.Replicas}
-			p.mu.Unlock()
+			if at.identity != "" {
+				return orderLost(p.o.Node)
+			}
+			f = founding{true, baseFor(at.last), p.o.Replicas}
 		} else {
 			all, err := p.greet(ctx)
 			if err != nil {
@@ -200,7 +224,7 @@ func (p *Peer) findOrder(ctx context.Context) (s *stream, err error) {
 		if !f.mine {
 			return errors.New("another node is about to found it")
 		}
-		s, err = createStream(ctx, p.js, &p.o, f.base, f.copies)
+		s, err = createStream(ctx, p.js, &p.o, f.base, at.origin(), f.copies)
 		if err == nil {
 			p.o.Logf("founded the order of cluster '%s' with %d copies", p.o.Name, s.replicas)
 		}
@@ -209,16 +233,13 @@ func (p *Peer) findOrder(ctx context.Context) (s *stream, err error) {
 	return s, err
 }
 
-// look opens the log by itself, to see how far it has counted and what it follows. unfinished says that it is to become a copy of another one, which did not come to its end.
-func look(so logstore.Options) (last uint64, identity string, unfinished bool, err error) {
-	if unfinished, err = logstore.Unfinished(so.FS, so.Dir); err != nil || unfinished {
-		return 0, "", unfinished, err
-	}
-	s, err := logstore.Open(so)
-	if err != nil {
-		return 0, "", false, err
-	}
-	last, _ = s.Hash()
-	id, _ := s.Get(identityKey)
-	return last, string(id), false, s.Close()
+func orderLost(node string) error {
+	return &permanentError{fmt.Errorf("the log of node '%s' follows an order that is not there any more, "+
+		"as after the loss of most disks or the restore of a backup: %s", node, recoverAdvice)}
+}
+
+// Waiting returns what the node has last said that it waits for, or "".
+func (p *Peer) Waiting() string {
+	text, _ := p.o.waiting.Load().(string)
+	return text
 }

@@ -66,31 +66,16 @@ func startBroker(o *Options) (_ *broker, err error) {
 }
 
 // startServer starts the embedded server.
-func (b *broker) startServer(o *Options) error {
-	host, port, err := splitAddress(o.Listen)
-	if err != nil {
-		return fmt.Errorf("cluster.listen: %w", err)
-	}
-	dir := filepath.Join(o.Dir, "order")
+func (b *broker) startServer(o *Options) (err error) {
+	dir := OrderDir(o.Dir)
 	if b.name, err = serverName(dir, o.Node); err != nil {
 		return err
 	}
-	system := server.NewAccount("SYS")
-	opts := &server.Options{
-		ServerName: b.name, Host: "127.0.0.1", Port: server.RANDOM_PORT, NoSigs: true,
-		ConnectErrorReports: routeReportEvery, ReconnectErrorReports: routeReportEvery,
-		Accounts: []*server.Account{system}, SystemAccount: "SYS",
-		Users:      []*server.User{{Username: clientUser, Password: o.Secret}, {Username: systemUser, Password: o.Secret, Account: system}},
-		MaxPayload: payloadMax, MaxPending: 256 << 20, MaxControlLine: 4 << 10, WriteDeadline: 10 * time.Second,
-		JetStream: true, StoreDir: dir, JetStreamMaxStore: storeMax, JetStreamMaxMemory: 256 << 20, SyncAlways: true, DisableJetStreamBanner: true,
-		Cluster: server.ClusterOpts{
-			Name: o.Name, Host: host, Port: port, Advertise: o.Advertise, Username: clientUser, Password: o.Secret, PoolSize: 1,
-			PingInterval: 2 * time.Second, MaxPingsOut: 2, Compression: server.CompressionOpts{Mode: server.CompressionOff},
-		},
+	opts, err := serverOptions(o, b.name)
+	if err != nil {
+		return err
 	}
-	for _, seed := range o.Seeds {
-		opts.Routes = append(opts.Routes, &url.URL{Scheme: "nats", Host: seed, User: url.UserPassword(clientUser, o.Secret)})
-	}
+	opts.JetStream, opts.StoreDir = true, dir
 	if b.srv, err = server.NewServer(opts); err != nil {
 		return fmt.Errorf("the embedded NATS server: %w", err)
 	}
@@ -109,10 +94,35 @@ func (b *broker) startServer(o *Options) error {
 	return nil
 }
 
+// serverOptions returns the options of a server that connects to the other nodes, with JetStream off.
+func serverOptions(o *Options, name string) (*server.Options, error) {
+	host, port, err := splitAddress(o.Listen)
+	if err != nil {
+		return nil, fmt.Errorf("cluster.listen: %w", err)
+	}
+	system := server.NewAccount("SYS")
+	opts := &server.Options{
+		ServerName: name, Host: "127.0.0.1", Port: server.RANDOM_PORT, NoSigs: true,
+		ConnectErrorReports: routeReportEvery, ReconnectErrorReports: routeReportEvery,
+		Accounts: []*server.Account{system}, SystemAccount: "SYS",
+		Users:      []*server.User{{Username: clientUser, Password: o.Secret}, {Username: systemUser, Password: o.Secret, Account: system}},
+		MaxPayload: payloadMax, MaxPending: 256 << 20, MaxControlLine: 4 << 10, WriteDeadline: 10 * time.Second,
+		JetStreamMaxStore: storeMax, JetStreamMaxMemory: 256 << 20, SyncAlways: true, DisableJetStreamBanner: true,
+		Cluster: server.ClusterOpts{
+			Name: o.Name, Host: host, Port: port, Advertise: o.Advertise, Username: clientUser, Password: o.Secret, PoolSize: 1,
+			PingInterval: 2 * time.Second, MaxPingsOut: 2, Compression: server.CompressionOpts{Mode: server.CompressionOff},
+		},
+	}
+	for _, seed := range o.Seeds {
+		opts.Routes = append(opts.Routes, &url.URL{Scheme: "nats", Host: seed, User: url.UserPassword(clientUser, o.Secret)})
+	}
+	return opts, nil
+}
+
 // serverName returns the name of the server whose disk this is. It is drawn with the disk's first use: a node that comes back with an empty disk must not vote as the one that
 // it was, since it has forgotten what it voted for.
 func serverName(dir, node string) (string, error) {
-	file := filepath.Join(dir, "name")
+	file := filepath.Join(dir, nameFile)
 	b, err := os.ReadFile(file)
 	switch {
 	case err == nil && len(b) > 0:

@@ -15,6 +15,7 @@ type Status struct {
 	Members     []MemberStatus `json:"members"`
 	Order       OrderStatus    `json:"order"`
 	Tolerates   Tolerance      `json:"tolerates"`
+	Warnings    []string       `json:"warnings,omitempty"`
 	// SharesBatches is false while a node may be too old to read shared batches.
 	SharesBatches bool `json:"shares_batches"`
 }
@@ -61,7 +62,7 @@ func (n *Node) Status(ctx context.Context) Status {
 			}
 		}
 	}
-	st.Members = n.memberStatuses()
+	st.Members, st.Warnings = n.memberStatuses(), n.Warnings()
 	st.Tolerates = toleranceOf(&st, info, n.p.b.voters(), n.p.b.srv != nil)
 	return st
 }

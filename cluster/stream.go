@@ -14,6 +14,7 @@ import (
 const (
 	metaBase     = "polylog-base"
 	metaIdentity = "polylog-id"
+	metaOrigin   = "polylog-origin"
 	metaFormat   = "polylog-format"
 	// streamFormat is that of the chunks and their numbering. A node that does not know it does not join.
 	streamFormat = 1
@@ -32,6 +33,7 @@ func (o *Options) subject(what string) string {
 type stream struct {
 	numbering
 	identity string
+	origin   string // of the founder's log (position.origin); "": the first release founded the order
 	s        jetstream.Stream
 	js       jetstream.JetStream
 	replicas int
@@ -67,11 +69,11 @@ func readStream(s jetstream.Stream, js jetstream.JetStream) (*stream, error) {
 	if err != nil {
 		return nil, fmt.Errorf("the stream %s: its %s is %q", c.Name, metaBase, c.Metadata[metaBase])
 	}
-	return &stream{numbering: numbering{base}, identity: c.Metadata[metaIdentity], s: s, js: js, replicas: c.Replicas}, nil
+	return &stream{numbering: numbering{base}, identity: c.Metadata[metaIdentity], origin: c.Metadata[metaOrigin], s: s, js: js, replicas: c.Replicas}, nil
 }
 
 // createStream makes the stream. If another node does so at the same time, one of them gets an error.
-func createStream(ctx context.Context, js jetstream.JetStream, o *Options, base uint64, copies int) (*stream, error) {
+func createStream(ctx context.Context, js jetstream.JetStream, o *Options, base uint64, origin string, copies int) (*stream, error) {
 	ctx, cancel := context.WithTimeout(ctx, apiSlow)
 	defer cancel()
 	s, err := js.CreateStream(ctx, jetstream.StreamConfig{
@@ -80,7 +82,7 @@ func createStream(ctx context.Context, js jetstream.JetStream, o *Options, base 
 		Storage: jetstream.FileStorage, Replicas: copies, DenyDelete: true, Duplicates: 100 * time.Millisecond, AllowDirect: false,
 		Metadata: map[string]string{
 			metaFormat: strconv.Itoa(streamFormat), metaBase: strconv.FormatUint(base, 10), metaIdentity: randomText(12),
-			metaCopies: strconv.Itoa(o.Replicas),
+			metaCopies: strconv.Itoa(o.Replicas), metaOrigin: origin,
 		},
 	})
 	if api, is := errors.AsType[*jetstream.APIError](err); is && api.ErrorCode == jetstream.ErrorCode(server.JSStreamReplicasNotSupportedErr) {
@@ -115,6 +117,7 @@ func (s *stream) info(ctx context.Context) (*jetstream.StreamInfo, error) {
 // retry calls try until it succeeds or ctx ends. It logs what it waits for every tellEvery.
 func retry(ctx context.Context, o *Options, what string, try func(ctx context.Context) error) error {
 	told := time.Now()
+	defer o.noteWait("")
 	for {
 		err := try(ctx)
 		if err == nil {
@@ -126,11 +129,12 @@ func retry(ctx context.Context, o *Options, what string, try func(ctx context.Co
 		}
 		if time.Since(told) > tellEvery {
 			told = time.Now()
+			why := err.Error()
 			if unanswered(err) {
-				o.Logf("still %s: no answer yet; a majority of the nodes must be running and elect a leader", what)
-			} else {
-				o.Logf("still %s: %v", what, err)
+				why = "no answer yet; a majority of the nodes must be running and elect a leader; if it is lost for good, " + recoverAdvice
 			}
+			o.Logf("still %s: %s", what, why)
+			o.noteWait(what + ": " + why)
 		}
 		select {
 		case <-ctx.Done():

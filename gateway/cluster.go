@@ -2,7 +2,6 @@ package gateway
 
 import (
 	"context"
-	"crypto/subtle"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -11,7 +10,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"go.uber.org/zap"
@@ -33,9 +31,10 @@ func startPeer(o Options) (*cluster.Peer, error) {
 		return nil, fmt.Errorf("making the data directory: %w", withDirectoryAdvice(dir, err))
 	}
 	p.cluster.Logf, p.cluster.Errorf = printer(o.Log, "cluster"), errorPrinter(o.Log, "cluster")
+	p.cluster.Settings = o.Config.Alike()
 	peer, err := cluster.Start(p.cluster)
 	if errors.Is(err, vfs.ErrLocked) {
-		return nil, &LockedError{dir, max(lockHolder(dir), lockHolder(cluster.OrderDir(dir)))}
+		return nil, lockedError(dir)
 	}
 	return peer, withDirectoryAdvice(dir, err)
 }
@@ -245,9 +244,7 @@ func (g *Gateway) clusterHandler() http.Handler {
 		fmt.Fprintf(w, "{\"seq\": %d, \"hash\": \"%016x\"}\n", seq, hash) //nolint:errcheck // the client is gone
 	})
 	mux.HandleFunc("DELETE /cluster/{node}", func(w http.ResponseWriter, r *http.Request) {
-		given, _ := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
-		secret := g.opts.Config.Cluster.Secret
-		if secret == "" || subtle.ConstantTimeCompare([]byte(given), []byte(secret)) != 1 { // without one nobody knows it
+		if !hasSecret(r, g.opts.Config.Cluster.Secret) {
 			http.Error(w, "the cluster's secret (cluster.secret) is needed for this, as a bearer token", http.StatusUnauthorized)
 			return
 		}
@@ -261,7 +258,7 @@ func (g *Gateway) clusterHandler() http.Handler {
 			return
 		}
 		if !g.opened.Load() {
-			http.Error(w, "this node is starting and is no member yet", http.StatusServiceUnavailable)
+			http.Error(w, "this node is starting and is no member yet\n"+g.opts.peer.Waiting(), http.StatusServiceUnavailable)
 			return
 		}
 		mux.ServeHTTP(w, r)

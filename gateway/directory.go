@@ -1,12 +1,18 @@
 package gateway
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"strings"
 	"syscall"
+
+	"go.uber.org/zap"
+
+	"github.com/polylog-broker/polylog/cluster"
 )
 
 // withDirectoryAdvice adds the remedy to an error that says that the data directory cannot be used.
@@ -29,4 +35,23 @@ func withDirectoryAdvice(dir string, err error) error {
 			err, os.Geteuid(), another, remedy)
 	}
 	return err
+}
+
+// lockedError names the process that has the data directory, as a node of a cluster or alone.
+func lockedError(dir string) error {
+	return &LockedError{dir, cmp.Or(lockHolder(cluster.OrderDir(dir)), lockHolder(dir))}
+}
+
+// detach takes a cluster's log out of its order, before a single node writes to it.
+func (g *Gateway) detach(ctx context.Context, dir string) error {
+	wasClustered, err := cluster.Detach(ctx, g.store, dir)
+	if err != nil {
+		return g.openError(dir, err)
+	}
+	if wasClustered {
+		g.log.Warn("the log of a cluster is served alone, and what clients do here never reaches that cluster. "+
+			"If that is a mistake, start again with the cluster.* settings: the node then sets this log aside "+
+			"and copies another node's", zap.String("dir", dir))
+	}
+	return nil
 }

@@ -90,7 +90,7 @@ func New(ctx context.Context, o Options) (_ *Gateway, err error) {
 		}
 	}()
 	if o.peer == nil {
-		err = g.openStore()
+		err = g.openStore(ctx)
 	} else if err = g.openSockets(); err == nil {
 		g.refuseClients()
 		g.serveHTTP() // it may take long until enough nodes are there, and one wants to see why
@@ -155,7 +155,7 @@ func (e *LockedError) Error() string {
 }
 
 // openStore opens the log.
-func (g *Gateway) openStore() error {
+func (g *Gateway) openStore(ctx context.Context) error {
 	dir, err := filepath.Abs(g.plan.store.Dir)
 	if err != nil {
 		return fmt.Errorf("finding the data directory: %w", err)
@@ -169,14 +169,14 @@ func (g *Gateway) openStore() error {
 	}
 	g.store = s
 	g.logOpened(dir, began)
-	return nil
+	return g.detach(ctx, dir)
 }
 
 // openError says why the log could not be opened.
 func (g *Gateway) openError(dir string, err error) error {
 	switch {
 	case errors.Is(err, vfs.ErrLocked):
-		return &LockedError{dir, lockHolder(dir)}
+		return lockedError(dir)
 	case errors.As(err, new(*logstore.CorruptError)):
 		return fmt.Errorf("opening the log in %s: %w; 'polylog check %s' says what is wrong with it, and with -repair drops what is damaged", dir, err, dir)
 	}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/polylog-broker/polylog/cluster"
 	"github.com/polylog-broker/polylog/logstore"
 )
 
@@ -83,7 +84,8 @@ func (c *logCheck) run(ctx context.Context, repair bool) (err error) {
 	}
 	recovery := s.Recovery
 	c.repaired = &recovery
-	err = c.print(func(w io.Writer) { writeRepair(w, &recovery) })
+	_, err = cluster.Detach(context.WithoutCancel(ctx), s, c.dir) // the log lacks what other nodes have
+	err = errors.Join(err, c.print(func(w io.Writer) { writeRepair(w, &recovery) }))
 	if closeErr := s.Close(); closeErr != nil {
 		return errors.Join(err, fmt.Errorf("closing the log after the repair: %w", closeErr))
 	}

@@ -23,7 +23,7 @@ func clusterCommand() Command {
 		Summary: "see and change which nodes are one broker",
 		Usage: `polylog cluster COMMAND [flags]
 
-Asks a running node about its cluster, by HTTP.`,
+Asks a running node about its cluster, by HTTP. Only recover works on the directories of stopped nodes.`,
 		Run: func(ctx context.Context, env Env, args []string) int {
 			return Dispatch(ctx, env, clusterCommands(), args)
 		},
@@ -57,6 +57,7 @@ Removes a node for good: its vote does not count any more, and nothing is kept f
 secret, from -secret or the environment variable POLYLOG_CLUSTER_SECRET.`,
 			Run: runClusterRemove,
 		},
+		recoverCommand(),
 	}
 }
 
@@ -144,6 +145,9 @@ func printStatus(out io.Writer, st *cluster.Status) error {
 	}
 	if t := st.Tolerates; len(t.Reasons) > 0 { // a node of the first release does not say
 		fmt.Fprintf(out, "node failures it can bear now: %d\n  %s\n", t.Failures, strings.Join(t.Reasons, "\n  ")) //nolint:errcheck // likewise
+	}
+	for _, w := range st.Warnings {
+		fmt.Fprintf(out, "WARNING: %s\n", w) //nolint:errcheck // likewise
 	}
 	o := &st.Order
 	if o.Error != "" {

@@ -1,0 +1,129 @@
+package cluster
+
+import (
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+)
+
+// roll is what a member that takes writes tells a starting process about the cluster.
+type roll struct {
+	Voters  []voterID `json:"voters"`  // the meta group and the members' servers
+	Removed []string  `json:"removed"` // nodes that were members once
+}
+
+// admit decides whether the embedded server may start in the data directory. It comes first,
+// because NATS gives a vote to every server that connects.
+func (p *Peer) admit() (err error) {
+	o := &p.o
+	if p.home, err = readHome(o.Dir); err != nil || len(o.External) > 0 {
+		return err
+	}
+	p.self.Replaces = p.home.Replaces
+	if err := p.home.check(o); err != nil {
+		return err
+	}
+	others, err := p.scout()
+	if err != nil {
+		return err
+	}
+	for _, g := range others {
+		if err := g.objection(o, p.home); err != nil {
+			return err
+		}
+	}
+	if p.home.server != "" && !lostItsVote(p.home.server, others) {
+		p.replicaEnd, _ = findReplica(o.Dir, p.home.Identity).latest(math.MaxUint64)
+		return nil
+	}
+	to, err := setOrderAside(o.Dir)
+	if to != "" {
+		o.Logf("this node starts as a new voter; its outdated copy of the order is in %s and can be deleted", to)
+	}
+	return err
+}
+
+// objection returns why a process with these options and this directory must not join the process
+// that sent the greeting.
+func (g *greeting) objection(o *Options, h home) error {
+	switch {
+	case g.Node == o.Node:
+		return nameTaken(o.Node)
+	case h.Identity == "" && h.Replaces != "" && g.Identity == h.Replaces:
+		return fmt.Errorf("node '%s' still follows the order that 'polylog cluster recover' has replaced: "+
+			"stop it and give it an empty data directory, then start both nodes", g.Node)
+	case h.Identity == "":
+		return nil
+	case g.Replaces == h.Identity:
+		return fmt.Errorf("the data directory %s follows the order that 'polylog cluster recover' has "+
+			"replaced on node '%s': move it away, and start this node with an empty one", o.Dir, g.Node)
+	case g.Roll == nil:
+		return nil
+	case g.Identity != h.Identity:
+		return otherOrder(o, h.Identity, g.Identity)
+	case slices.Contains(g.Roll.Removed, o.Node):
+		return fmt.Errorf("node '%s' was removed from the cluster '%s': leave it stopped, or start it with "+
+			"an empty data directory to add it again", o.Node, o.Name)
+	}
+	return nil
+}
+
+func nameTaken(node string) error {
+	return fmt.Errorf("another process is the node '%s' already: give each node a name of its own (node)", node)
+}
+
+func otherOrder(o *Options, own, theirs string) error {
+	return fmt.Errorf("the log in %s follows another order (%s) than that of cluster '%s' (%s): it belongs "+
+		"to another cluster, or this one was founded anew; correct cluster.seeds and cluster.name, or give "+
+		"the node an empty data directory", o.Dir, own, o.Name, theirs)
+}
+
+// lostItsVote reports whether members have answered and none of them counts the server as a voter.
+// NATS does not take a removed server back for five minutes.
+func lostItsVote(server string, others []greeting) bool {
+	answered := false
+	for _, g := range others {
+		if g.Roll != nil && slices.Contains(g.Roll.Voters, voterOf(server)) {
+			return false
+		}
+		answered = answered || g.Roll != nil
+	}
+	return answered
+}
+
+// roll returns nil while this node takes no writes, because its knowledge may be stale then.
+func (n *Node) roll() *roll {
+	if n.store.Available() != nil {
+		return nil
+	}
+	r := &roll{Voters: slices.Collect(maps.Keys(n.p.b.voters()))}
+	n.store.Scan(writerPrefix, func(key string, _ []byte) bool {
+		r.Removed = append(r.Removed, strings.TrimPrefix(key, writerPrefix))
+		return true
+	})
+	members, err := readMembers(n.store)
+	if err != nil {
+		return nil
+	}
+	for _, m := range members {
+		r.Voters = append(r.Voters, voterOf(m.Server))
+		r.Removed = slices.DeleteFunc(r.Removed, func(name string) bool { return name == m.Name })
+	}
+	return r
+}
+
+// noteJoined records in the data directory and in the greeting that the node has joined.
+func (p *Peer) noteJoined(n *Node) error {
+	p.mu.Lock()
+	p.member, p.self.Identity, p.self.Ready = n, n.s.identity, true
+	p.mu.Unlock()
+	h := p.home
+	h.Cluster, h.Node, h.Identity = p.o.Name, p.o.Node, n.s.identity
+	if h == p.home {
+		return nil
+	}
+	p.home = h
+	return h.write(p.o.Dir)
+}

@@ -1,0 +1,102 @@
+package cluster
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore"
+)
+
+func TestGreetingsThatKeepANodeOut(t *testing.T) {
+	member, recovered := home{Identity: "old"}, home{Replaces: "old"}
+	removed := greeting{Identity: "old", Roll: &roll{Removed: []string{"n1"}}}
+	for name, c := range map[string]struct {
+		own   home
+		other greeting
+		want  string
+	}{
+		"a fellow member":         {member, greeting{Identity: "old", Roll: &roll{}}, ""},
+		"a taken name":            {home{}, greeting{Node: "n1"}, "another process is the node 'n1'"},
+		"another cluster":         {member, greeting{Identity: "new", Roll: &roll{}}, "belongs to another cluster"},
+		"a stranger that waits":   {member, greeting{Identity: "new"}, ""},
+		"removed":                 {member, removed, "was removed"},
+		"removed and emptied":     {home{}, removed, ""},
+		"not emptied":             {member, greeting{Replaces: "old"}, "start this node with an empty one"},
+		"another was not emptied": {recovered, greeting{Identity: "old"}, "still follows the order"},
+		"recovered long ago":      {home{Identity: "new", Replaces: "old"}, greeting{Identity: "old"}, ""},
+	} {
+		t.Run(name, func(t *testing.T) { wantError(t, c.other.objection(&Options{Node: "n1"}, c.own), c.want) })
+	}
+}
+
+func TestAServerKeepsItsStoreUnlessAllMembersDenyItsVote(t *testing.T) {
+	knows, denies := greeting{Roll: &roll{Voters: []voterID{voterOf("s")}}}, greeting{Roll: &roll{}}
+	if lostItsVote("s", []greeting{{}}) || lostItsVote("s", []greeting{denies, knows}) || !lostItsVote("s", []greeting{{}, denies}) {
+		t.Error("the vote is judged wrongly")
+	}
+}
+
+// In a directory of the first release only the log says whose it is.
+func TestADirectoryWithoutAHomeFileHasAnOwner(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	serveAlone(t, dir, func(s *logstore.Store) {
+		put(t, s, memberPrefix+"n1", []byte(`{"name":"n1","server":"n1-abc"}`))
+	})
+	wantError(t, home{server: "n1-abc"}.check(&Options{Dir: dir, Node: "n1"}), "")
+	wantError(t, home{server: "n1-abc"}.check(&Options{Dir: dir, Node: "n2"}), "belongs to node 'n1'")
+	wantError(t, home{server: "n1-neverjoined"}.check(&Options{Dir: dir, Node: "n2"}), "")
+}
+
+func TestWrongStartsAreRefusedBeforeTheyVote(t *testing.T) {
+	t.Parallel()
+	c := newTrio(t)
+	c.start()
+	first, last := c.nodes[0], c.nodes[2]
+	server := last.p.b.name
+	last.stop()
+	last.scoutLimit = time.Minute
+	refused := func(text string, change func(*Options)) {
+		t.Helper()
+		o := last.options()
+		change(&o)
+		p, err := Start(o)
+		if wantError(t, err, text); err == nil {
+			must(t, p.Close())
+		}
+	}
+	refused("belongs to node 'n3'", func(o *Options) { o.Node = "n4" })
+	refused("belongs to the cluster 'test'", func(o *Options) { o.Name = "other" })
+	empty := t.TempDir()
+	refused("another process is the node 'n1'", func(o *Options) { o.Node, o.Dir = "n1", empty })
+	if _, err := os.Stat(filepath.Join(OrderDir(empty), nameFile)); err == nil || len(first.p.b.voters()) > 3 {
+		t.Errorf("the refused process had a server; the voters are %v", first.p.b.voters())
+	}
+
+	c.await("n3 is removed and has no vote", func() bool {
+		first.n.Remove(t.Context(), "n3") //nolint:errcheck // it fails until n3 is declared gone
+		a, b := first.n.roll(), c.nodes[1].n.roll()
+		return a != nil && b != nil && lostItsVote(server, []greeting{{Roll: a}, {Roll: b}})
+	})
+	refused("was removed from the cluster", func(*Options) {})
+
+	// Without the file, the directory is that of a process that died before it had joined.
+	must(t, os.Remove(filepath.Join(OrderDir(last.dir), homeFile)))
+	must(t, last.start(limited(t)))
+	c.awaitOwnVoters()
+	c.equal()
+}
+
+func TestSettingsThatDifferAreNamed(t *testing.T) {
+	with := func(name, retention string) Member {
+		settings := encodeSettings(map[string]string{"retention.time": retention, "vhosts": "/"})
+		return Member{Name: name, Serves: map[string]string{settingsEntry: settings}}
+	}
+	got := differingSettings([]Member{with("n1", "7d"), with("n2", "1h"), with("n3", "7d"), {Name: "older"}})
+	if len(got) != 1 || !strings.HasPrefix(got[0], "retention.time differs (1h on n2; 7d on n1, n3)") {
+		t.Errorf("the warnings are %q", got)
+	}
+}

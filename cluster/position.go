@@ -1,0 +1,92 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"strconv"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/vfs"
+)
+
+// detachedKey marks a log that was changed outside its order. Its value is the last number that
+// the log had from the order. The key itself never goes through an order.
+const detachedKey = "cluster/detached"
+
+// position is how a log stands to an order.
+type position struct {
+	last, hash uint64 // of the log's state
+	identity   string // of the order that it follows or has followed; "": none
+	detached   uint64 // the value of detachedKey; 0: there is none
+	roster     *roster
+	unfinished bool  // it is to become a copy of another log, and is none yet
+	damage     error // why it cannot be opened
+}
+
+// look opens the log by itself and returns its position.
+func look(so logstore.Options) (at position, err error) {
+	at.roster = newRoster()
+	if at.unfinished, err = logstore.Unfinished(so.FS, so.Dir); err != nil || at.unfinished {
+		return at, err
+	}
+	s, err := logstore.Open(so)
+	if err != nil {
+		return at, err
+	}
+	at.last, at.hash = s.Hash()
+	id, _ := s.Get(identityKey)
+	at.identity = string(id)
+	at.roster, err = loadRoster(s)
+	if v, is := s.Get(detachedKey); is && err == nil {
+		at.detached, err = strconv.ParseUint(string(v), 10, 64)
+	}
+	return at, errors.Join(err, s.Close())
+}
+
+// origin describes the log with which an order begins. Its length alone would not do: any two
+// short logs have the same base.
+func (at *position) origin() string { return fmt.Sprintf("%d-%016x", at.last, at.hash) }
+
+// resumesAt returns the first sequence that following reads: that of the log's last entry, which the
+// log may have in part, or of the first piece of an incomplete proposal.
+func (at *position) resumesAt(n numbering) uint64 {
+	end, _ := n.split(at.last)
+	return max(cmp.Or(at.roster.firstPart(), end), 1)
+}
+
+// endsWith reports whether the log's last entry came from this chunk. A process draws its
+// incarnation at random, so no other history of the order has the same chunk in that place.
+func (at *position) endsWith(c *chunk) bool {
+	w := at.roster.writers[c.writer]
+	if w == nil || w.epoch != c.epoch || w.incarnation != c.incarnation {
+		return false
+	}
+	// The proposal that a last piece completes is applied before the piece is counted.
+	return c.number == w.number || c.kind == kindLast && c.number == w.number+1
+}
+
+// Detach must be called before a log that was opened without a cluster is changed. It reports
+// whether the log is a cluster's, and marks such a log so that it never follows its order again.
+// It fails with vfs.ErrLocked if a starting node has the directory.
+func Detach(ctx context.Context, s *logstore.Store, dir string) (wasClustered bool, err error) {
+	lock, err := vfs.OS.Lock(filepath.Join(OrderDir(dir), lockFile))
+	if err == nil {
+		err = lock.Close() // from here on the log's lock keeps nodes out
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return false, err
+	}
+	if _, is := s.Get(identityKey); !is {
+		return false, nil
+	}
+	if _, is := s.Get(detachedKey); is {
+		return true, nil
+	}
+	last, _ := s.Following()
+	_, err = s.Commit(ctx, logstore.Txn{Do: []logstore.Op{logstore.Put(detachedKey, strconv.AppendUint(nil, last, 10))}})
+	return true, err
+}

@@ -1,0 +1,128 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+
+	"github.com/polylog-broker/polylog/logstore"
+)
+
+// recoverAdvice ends the messages about states that a cluster may not leave by itself.
+const recoverAdvice = "stop all nodes and see 'polylog cluster recover -h'"
+
+// misfit says why a log must be replaced by a copy of another node's.
+type misfit struct {
+	why  string
+	keep bool   // the log may hold confirmed messages that no other node has
+	kind string // for the greeting; "": it is none of those below
+}
+
+// The kinds of misfit that a restore causes.
+const (
+	outOfStep  = "out-of-step" // the log ends before the stream begins, or has entries that it lacks
+	unreadable = "unreadable"
+)
+
+// prepare makes the log in the directory one that can follow the stream. A log that cannot stays
+// untouched until another node has offered its own.
+func (n *Node) prepare(ctx context.Context, so logstore.Options, at position) error {
+	if err := n.checkOrigin(&at); err != nil {
+		return err
+	}
+	var m *misfit
+	err := retry(ctx, n.o, "comparing the log with the order", func(ctx context.Context) (err error) {
+		if err = n.checkReplica(ctx); err == nil {
+			m, err = n.compare(ctx, &at)
+		}
+		return err
+	})
+	if err != nil || m == nil {
+		return err
+	}
+	n.p.announceMisfit(m.kind)
+	defer n.p.announceMisfit("")
+	n.o.Logf("the log has to begin with a copy of another node's: %s", m.why)
+	return retry(ctx, n.o, "copying the log of another node", func(ctx context.Context) error {
+		o, err := n.askForCopy(ctx)
+		if err == nil {
+			return n.takeOffer(ctx, so, o, m)
+		}
+		if m.kind == outOfStep {
+			if err := n.refoundIfDue(ctx, so, &at); err != nil {
+				return &permanentError{err}
+			}
+		}
+		return err
+	})
+}
+
+func (p *Peer) announceMisfit(kind string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.self.Misfit = kind
+}
+
+// checkOrigin refuses a log that has nothing to do with the order.
+func (n *Node) checkOrigin(at *position) error {
+	switch {
+	case at.identity != "" && at.identity != n.s.identity:
+		return otherOrder(n.o, at.identity, n.s.identity)
+	case at.identity == "" && at.last > 0 && at.origin() != n.s.origin:
+		return fmt.Errorf("the log in %s has data of its own, and the cluster '%s' began with others': "+
+			"move that data away, or give the node another directory", n.o.Dir, n.o.Name)
+	}
+	return nil
+}
+
+// compare returns nil if the log is a prefix of the order and the stream has all the rest.
+func (n *Node) compare(ctx context.Context, at *position) (*misfit, error) {
+	info, err := n.s.info(ctx)
+	if err != nil {
+		return nil, err
+	}
+	n.p.mu.Lock()
+	damaged := n.p.damaged
+	n.p.damaged = false
+	n.p.mu.Unlock()
+	first := info.State.FirstSeq
+	end, _ := n.s.split(at.last)
+	switch {
+	case at.damage != nil:
+		return &misfit{fmt.Sprintf("it is damaged (%v)", at.damage), true, unreadable}, nil
+	case at.detached != 0:
+		return &misfit{why: "it was served without the cluster's settings, or repaired, and has left the order", keep: true}, nil
+	case damaged:
+		return &misfit{why: "this node's copy of the order is damaged"}, nil
+	case at.unfinished:
+		return &misfit{why: "the last copy was not finished"}, nil
+	case at.last == 0 && (n.s.base > 0 || first > 1):
+		return &misfit{why: "its log is empty"}, nil
+	case max(end, 1) < first:
+		return &misfit{why: fmt.Sprintf("the order begins at %d and its log ends at %d", first, end), kind: outOfStep}, nil
+	case at.resumesAt(n.s.numbering) < first:
+		return &misfit{why: "it ends within a large transaction whose beginning was trimmed"}, nil
+	case end == 0:
+		return nil, nil
+	}
+	if forked, err := n.forked(ctx, end, info.State.LastSeq, at.endsWith); err != nil || !forked {
+		return nil, err
+	}
+	return &misfit{fmt.Sprintf("it ends with an entry %d that the order does not have, as when other nodes "+
+		"were put back to an earlier state", end), true, outOfStep}, nil
+}
+
+// setLogAside moves the log out of the way of a copy, and tells the operator where it is.
+func (n *Node) setLogAside(so logstore.Options) error {
+	folder := asideName(asideLog)
+	if err := logstore.SetAside(so.FS, so.Dir, folder); err != nil {
+		return err
+	}
+	n.o.Errorf("%s", asideAdvice(filepath.Join(so.Dir, folder)))
+	return nil
+}
+
+func asideAdvice(folder string) string {
+	return fmt.Sprintf("a log that was set aside may hold confirmed messages that the cluster lacks: read them "+
+		"with 'polylog serve --data %s' on other ports and without cluster.*, then delete that folder", folder)
+}

@@ -1,0 +1,153 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+
+	"github.com/polylog-broker/polylog/logstore"
+)
+
+// Survivor is the data directory of a stopped node, or a backup, with which a new order can begin.
+// It holds the directory's lock until Close.
+type Survivor struct {
+	Dir     string
+	Node    string   // whose directory it is; "": not known, as of a backup
+	Order   string   // the identity of the order that it followed
+	Members []string // of the cluster, as the log knows them
+	// Position says how far the log and the directory's copy of the order reach together. Of two
+	// directories of one order, the one with the higher position has all that the other has of it.
+	Position uint64
+	Beyond   uint64 // entries of the order that the log has not applied yet
+	Stranded uint64 // entries of the order behind a gap, which cannot be applied
+	Detached bool   // the log was changed outside the order
+
+	lock    io.Closer
+	at      position
+	replica *replica // nil: nothing can be taken in
+}
+
+// Examine locks a directory and finds out how far it has come. It leaves the content as it is.
+func Examine(dir string) (_ *Survivor, err error) {
+	if err := logstore.CheckHoldsLog(dir); err != nil {
+		return nil, err
+	}
+	s := &Survivor{Dir: dir}
+	if s.lock, err = lockDirectory(dir); err != nil {
+		return nil, err
+	}
+	if err := s.examine(); err != nil {
+		return nil, errors.Join(err, s.Close())
+	}
+	return s, nil
+}
+
+func (s *Survivor) examine() error {
+	h, err := readHome(s.Dir)
+	if err != nil {
+		return err
+	}
+	switch s.at, err = look(logstore.Options{Dir: s.Dir}); {
+	case err != nil:
+		return err
+	case s.at.unfinished:
+		return errors.New("it holds an unfinished copy of another log")
+	case s.at.identity == "":
+		return errors.New("its log follows no order, so a cluster can begin with it as it is")
+	}
+	s.Node, s.Order, s.Detached = cmp.Or(h.Node, s.at.roster.nodeOf(h.server)), s.at.identity, s.at.detached != 0
+	s.Members = slices.Sorted(maps.Keys(s.at.roster.members))
+	s.Position = cmp.Or(s.at.detached, s.at.last) >> placeBits
+	if s.replica = findReplica(s.Dir, s.Order); s.replica == nil {
+		return nil
+	}
+	end, _ := s.replica.split(cmp.Or(s.at.detached, s.at.last))
+	reached, highest, err := s.readOn(func(uint64, []byte) error { return nil })
+	if s.Detached || reached < end {
+		s.replica, reached = nil, end
+	}
+	s.Beyond, s.Stranded = reached-end, max(highest, reached)-reached
+	s.Position += s.Beyond
+	return err
+}
+
+// readOn visits the entries that following would read next, without a gap and each once. It returns
+// the last sequence that it has visited, and the highest one in the replica.
+func (s *Survivor) readOn(visit visitor) (reached, highest uint64, err error) {
+	end, _ := s.replica.split(s.at.last)
+	reached = s.at.resumesAt(s.replica.numbering) - 1
+	err = s.replica.each(func(sequence uint64, message []byte) error {
+		c, err := parseChunk(message)
+		if errors.Is(err, errBadChunk) {
+			return nil // the Raft log may have it whole
+		}
+		highest = max(highest, sequence)
+		if err != nil || sequence != reached+1 || sequence == end && !s.at.endsWith(&c) {
+			return err
+		}
+		reached++
+		return visit(sequence, message)
+	})
+	return reached, highest, err
+}
+
+// Close releases the directory.
+func (s *Survivor) Close() error { return s.lock.Close() }
+
+// Furthest returns the survivor that has most of the order. Among equals it prefers a log that was
+// not changed outside the order.
+func Furthest(all []*Survivor) (*Survivor, error) {
+	best := all[0]
+	for _, s := range all[1:] {
+		if s.Order != best.Order {
+			return nil, fmt.Errorf("%s and %s follow different orders: name directories of one cluster", best.Dir, s.Dir)
+		}
+		if s.Position > best.Position || s.Position == best.Position && best.Detached && !s.Detached {
+			best = s
+		}
+	}
+	return best, nil
+}
+
+// Recover applies what the directory's copy of the order has beyond the log, and makes the log one
+// that follows no order, like a single node's. It returns the folder to which the copy of the old
+// order went, if there was one. After a crash it can be done again.
+func (s *Survivor) Recover(ctx context.Context) (aside string, err error) {
+	if s.replica != nil {
+		if err := s.takeIn(ctx); err != nil {
+			return "", fmt.Errorf("applying the rest of the order: %w", err)
+		}
+	}
+	if aside, err = setOrderAside(s.Dir); err != nil {
+		return "", err
+	}
+	if err := (home{Replaces: s.Order}).write(s.Dir); err != nil {
+		return "", err
+	}
+	return aside, endOrder(ctx, logstore.Options{Dir: s.Dir})
+}
+
+// endOrder removes the order's identity and members from a log, and ends all epochs. Epochs go on
+// counting, so that claims from before are known to be dead.
+func endOrder(ctx context.Context, so logstore.Options) (err error) {
+	s, err := logstore.Open(so)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, s.Close()) }()
+	r, err := loadRoster(s)
+	if err != nil {
+		return err
+	}
+	ops := []logstore.Op{logstore.Remove(identityKey), logstore.Remove(detachedKey), logstore.Remove(leaderKey)}
+	for name, w := range r.writers {
+		w.live, w.parts = false, 0
+		ops = append(ops, logstore.Put(writerPrefix+name, w.encode()), logstore.Remove(memberPrefix+name))
+	}
+	_, err = s.Commit(ctx, logstore.Txn{Do: ops})
+	return err
+}

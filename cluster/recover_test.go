@@ -1,0 +1,85 @@
+package cluster
+
+import (
+	"bytes"
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/vfs"
+)
+
+// A power failure leaves a log that is behind the node's copy of the order. That copy is in the
+// stream's store, in its Raft log, or in both.
+func TestRecoveryTakesInWhatOnlyTheOrderHas(t *testing.T) {
+	t.Parallel()
+	c := newTrio(t)
+	c.start()
+	m := c.nodes[0]
+	var early bytes.Buffer
+	snapshot, err := m.n.store.Snapshot(t.Context())
+	must(t, err)
+	defer snapshot.Close() //nolint:errcheck // it only releases files
+	must(t, snapshot.WriteArchive(&early))
+	large := bytes.Repeat([]byte("compressed, and sent in pieces "), 20_000)
+	put(t, m.n.store, "large", large)
+	put(t, m.n.store, "small", nil)
+	if _, err := Examine(m.dir); !errors.Is(err, vfs.ErrLocked) {
+		t.Errorf("examining a running node: %v", err)
+	}
+	end, _ := m.n.store.Following()
+
+	// survivor has the early log, and the blocks that match a pattern. They are copied while the
+	// server runs, because it empties its Raft log when it stops.
+	survivor := func(blocks string) *Survivor {
+		dir := t.TempDir()
+		must(t, logstore.RestoreArchive(nil, dir, bytes.NewReader(early.Bytes())))
+		for _, pattern := range []string{homeFile, "jetstream/*/streams/*/meta.inf", "jetstream/" + blocks + "/msgs/*.blk"} {
+			copyMatching(t, OrderDir(m.dir), OrderDir(dir), pattern)
+		}
+		s, err := Examine(dir)
+		must(t, err)
+		t.Cleanup(func() { s.Close() })
+		return s
+	}
+	bare := survivor("none")
+	for _, blocks := range []string{"SYS/_js_/S-*", "*/streams/*"} {
+		var s *Survivor
+		c.await("the order is in "+blocks, func() bool {
+			s = survivor(blocks)
+			return s.Position >= end>>placeBits
+		})
+		if best, err := Furthest([]*Survivor{bare, s}); best != s || s.Node != "n1" || s.Beyond < 2 || s.Stranded != 0 {
+			t.Errorf("%s: %+v, %v", blocks, s, err)
+		}
+		_, err := s.Recover(t.Context())
+		must(t, errors.Join(err, s.Close()))
+		n, _ := mustJoin(t, outsideServer(t), "n2", s.Dir)
+		if got, _ := n.store.Get("large"); !bytes.Equal(got, large) || !has(n.store, "small") {
+			t.Errorf("%s: confirmed writes are missing", blocks)
+		}
+		if len(n.Members()) != 1 || n.Epoch() < 2 || !n.Dead("n1", 1) || !n.Dead("served-it-alone", 1) {
+			t.Errorf("%s: the old epochs go on: %+v", blocks, n.Members())
+		}
+	}
+}
+
+func copyMatching(t *testing.T, from, to, pattern string) {
+	names, _ := filepath.Glob(filepath.Join(from, pattern))
+	for _, name := range names {
+		content, err := os.ReadFile(name)
+		target := filepath.Join(to, name[len(from):])
+		must(t, errors.Join(err, os.MkdirAll(filepath.Dir(target), 0o700), os.WriteFile(target, content, 0o600)))
+	}
+}
+
+func TestTheFurthestSurvivorIsOfOneOrder(t *testing.T) {
+	detached, whole := &Survivor{Position: 5, Detached: true}, &Survivor{Position: 5}
+	if best, _ := Furthest([]*Survivor{detached, whole, {Position: 4}}); best != whole {
+		t.Errorf("the furthest is %+v", best)
+	}
+	_, err := Furthest([]*Survivor{whole, {Order: "other"}})
+	wantError(t, err, "different orders")
+}

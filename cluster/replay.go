@@ -1,0 +1,65 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore"
+)
+
+// replay is the logstore.Sequencer that feeds a log from a stopped server's copy of the order. It
+// judges chunks with the code of a running node, and takes no proposals.
+type replay struct {
+	order *order
+	from  *Survivor
+	done  chan error // gets one value when everything is delivered
+}
+
+func (r *replay) Propose(context.Context, []byte) error { return errNotJoined }
+func (r *replay) Available() error                      { return errNotJoined }
+func (r *replay) Attach(s *logstore.Store) error        { return r.order.Attach(s) }
+
+func (r *replay) Follow(ctx context.Context, after uint64, deliver func(uint64, []byte) error) error {
+	r.order.begin(after)
+	_, _, err := r.from.readOn(func(sequence uint64, message []byte) error {
+		return r.order.message(sequence, message, deliver)
+	})
+	r.done <- err
+	<-ctx.Done()
+	return err
+}
+
+// takeIn applies what the directory's copy of the order has beyond the log.
+func (s *Survivor) takeIn(ctx context.Context) error {
+	old := &stream{numbering: s.replica.numbering, identity: s.Order}
+	r := &replay{order: newOrder(&Options{}, nil, old, nil), from: s, done: make(chan error, 1)}
+	defer r.order.out.close()
+	store, err := logstore.Open(logstore.Options{Dir: s.Dir, Sequencer: r})
+	if err != nil {
+		return err
+	}
+	return errors.Join(r.await(ctx, store), store.Close())
+}
+
+// await returns when the log has everything on its disk.
+func (r *replay) await(ctx context.Context, s *logstore.Store) error {
+	for delivered := false; ; {
+		select {
+		case err := <-r.done:
+			if err != nil {
+				return err
+			}
+			delivered = true
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-time.After(retryPause):
+		}
+		switch _, pending := s.Following(); {
+		case delivered && pending == 0:
+			return s.Sync(ctx)
+		case s.WaitsForRoom():
+			return errors.New("the disk is full: make room and run the command again")
+		}
+	}
+}

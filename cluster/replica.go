@@ -1,0 +1,172 @@
+package cluster
+
+import (
+	"cmp"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strconv"
+
+	"github.com/klauspost/compress/s2"
+	"github.com/nats-io/nats-server/v2/server"
+)
+
+// replica reads the copy of the stream in the files of an embedded server. NATS offers no
+// way to do that without a majority, so this file knows its formats; the tests hold them to the
+// version in go.mod. Nothing read here is trusted before the chunk's own checksum has been checked.
+type replica struct {
+	numbering
+	files  fs.FS
+	stream string // its folder in files
+}
+
+// findReplica returns a data directory's copy of the order with this identity, or nil.
+func findReplica(dir, identity string) *replica {
+	files := os.DirFS(filepath.Join(OrderDir(dir), server.JetStreamStoreDir))
+	names, _ := fs.Glob(files, "*/streams/*/"+server.JetStreamMetaFile) // the pattern is well formed
+	for _, name := range names {
+		var config struct{ Metadata map[string]string }
+		text, err := fs.ReadFile(files, name)
+		if err != nil || json.Unmarshal(text, &config) != nil || config.Metadata[metaIdentity] != identity {
+			continue
+		}
+		if base, err := strconv.ParseUint(config.Metadata[metaBase], 10, 64); err == nil {
+			return &replica{numbering{base}, files, path.Dir(name)}
+		}
+	}
+	return nil
+}
+
+// visitor is called with a message and its sequence.
+type visitor func(sequence uint64, message []byte) error
+
+// each visits the messages of the stream's store, and then those of its Raft log. The two overlap.
+// Only the Raft log is synced before a confirm, and its last entries may not have been committed.
+func (r *replica) each(visit visitor) error {
+	for _, block := range r.blocks(r.stream) {
+		if err := r.eachRecord(block, visit); err != nil {
+			return err
+		}
+	}
+	for _, block := range r.blocks("SYS/_js_/S-*") {
+		if err := r.eachRecord(block, func(_ uint64, entry []byte) error { return eachProposed(entry, visit) }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// latest returns the last whole chunk up to a sequence in the stream's store, or sequence 0. r may be
+// nil, and the server may be running.
+func (r *replica) latest(upTo uint64) (sequence uint64, last chunk) {
+	if r == nil || upTo == 0 {
+		return 0, last
+	}
+	for _, block := range slices.Backward(r.blocks(r.stream)) {
+		err := r.eachRecord(block, func(at uint64, message []byte) error {
+			if c, err := parseChunk(message); err == nil && at <= upTo {
+				sequence, last = at, c
+			}
+			return nil
+		})
+		if err != nil || sequence != 0 { // a block that was trimmed meanwhile has none before it
+			break
+		}
+	}
+	return sequence, last
+}
+
+// copyTo copies the blocks of the stream's store to a new folder.
+func (r *replica) copyTo(dir string) error {
+	blocks, err := fs.Sub(r.files, r.stream+"/msgs")
+	if err = errors.Join(err, os.Mkdir(dir, 0o700)); err != nil {
+		return err
+	}
+	return os.CopyFS(dir, blocks)
+}
+
+// blocks returns the files of a store in the order of their numbers.
+func (r *replica) blocks(store string) []string {
+	names, _ := fs.Glob(r.files, store+"/msgs/*.blk") // a cluster's name has no special characters
+	slices.SortFunc(names, func(a, b string) int { return cmp.Or(len(a)-len(b), cmp.Compare(a, b)) })
+	return names
+}
+
+// eachRecord visits the records of a block, up to its end or a torn record.
+//
+//	length u32 | sequence u64 | time u64 | subject (u16 length) | message | hash u64
+func (r *replica) eachRecord(name string, visit visitor) error {
+	const tombstone = 1 << 62 // and the bit above it marks an erased record
+	content, err := fs.ReadFile(r.files, name)
+	for block := fields(content); len(block) > 0 && err == nil; {
+		record := block.take(block.number(4) - 4)
+		sequence := record.number(8)
+		record.take(8)
+		record.take(record.number(2))
+		if len(record) > 8 && sequence < tombstone {
+			err = visit(sequence, record[:len(record)-8])
+		}
+	}
+	return err
+}
+
+// eachProposed visits the stream's messages in one record of a Raft log.
+//
+//	record:  leader and positions, 40 bytes | count u16 | entries (u32 length each)
+//	entry:   type u8 | operation u8 | message, which may be compressed
+//	message: sequence before it u64 | time u64 | subject, reply, header (u16 length each) | body (u32 length)
+func eachProposed(record fields, visit visitor) error {
+	const plainMessage, compressedMessage = 4, 14
+	record.take(40)
+	for range record.number(2) {
+		entry := record.take(record.number(4))
+		if entry.number(1) != uint64(server.EntryNormal) {
+			continue
+		}
+		switch entry.number(1) {
+		case plainMessage:
+		case compressedMessage:
+			if size, err := s2.DecodedLen(entry); err != nil || size > 2*payloadMax {
+				continue
+			}
+			entry, _ = s2.Decode(nil, entry) // nil after an error
+		default:
+			continue
+		}
+		sequence := entry.number(8) + 1
+		entry.take(8)
+		for range 3 {
+			entry.take(entry.number(2))
+		}
+		if body := entry.take(entry.number(4)); len(body) > 0 {
+			if err := visit(sequence, body); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// fields are bytes that are read from the front. Reading past their end empties them.
+type fields []byte
+
+func (f *fields) take(n uint64) (front fields) {
+	if n > uint64(len(*f)) {
+		*f = nil
+		return nil
+	}
+	front, *f = (*f)[:n], (*f)[n:]
+	return front
+}
+
+// number reads a little-endian number of size bytes; past the end it is 0.
+func (f *fields) number(size uint64) uint64 {
+	var b [8]byte
+	copy(b[:], f.take(size))
+	return binary.LittleEndian.Uint64(b[:])
+}

@@ -1,0 +1,84 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
+)
+
+const (
+	// scoutLimit is how long a start waits for a node that accepts connections and does not answer.
+	scoutLimit = 3 * time.Second
+	// scoutRound is the first wait for answers. Each further one is longer by as much.
+	scoutRound = 20 * time.Millisecond
+	// dialLimit is how long a start waits for a seed whose machine is down.
+	dialLimit = 500 * time.Millisecond
+)
+
+// scout returns the greetings of the other running processes. It reaches them through a temporary
+// NATS server without JetStream, which has no vote and touches no file.
+func (p *Peer) scout() ([]greeting, error) {
+	running := countListening(p.o.Seeds)
+	if running == 0 {
+		return nil, nil
+	}
+	opts, err := serverOptions(&p.o, "scout-"+p.id)
+	if err != nil {
+		return nil, err
+	}
+	srv, err := server.NewServer(opts)
+	if err != nil {
+		return nil, fmt.Errorf("the embedded NATS server: %w", err)
+	}
+	srv.Start()
+	defer srv.WaitForShutdown()
+	defer srv.Shutdown()
+	nc, err := nats.Connect("", nats.InProcessServer(srv), nats.UserInfo(clientUser, p.o.Secret), nats.Timeout(startLimit))
+	if err != nil {
+		return nil, fmt.Errorf("connecting to NATS: %w", err)
+	}
+	defer nc.Close()
+	self := greeting{Process: p.id} // without a name, only other scouts count it
+	if _, err := nc.Subscribe(p.o.subject("hello"), func(m *nats.Msg) { reply(m, self) }); err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), cmp.Or(p.o.scoutLimit, scoutLimit))
+	defer cancel()
+	others := map[string]greeting{}
+	for wait := scoutRound; len(others) < max(running, srv.NumRemotes()) && ctx.Err() == nil; wait += scoutRound {
+		answers, err := sayHello(ctx, nc, &p.o, wait)
+		if err != nil {
+			return nil, err
+		}
+		for _, g := range answers {
+			others[g.Process] = g
+		}
+		delete(others, p.id)
+	}
+	return slices.Collect(maps.Values(others)), nil
+}
+
+// countListening returns how many of the addresses accept a connection.
+func countListening(addresses []string) int {
+	var count atomic.Int64
+	var dials sync.WaitGroup
+	for _, a := range addresses {
+		dials.Go(func() {
+			if conn, err := net.DialTimeout("tcp", a, dialLimit); err == nil {
+				count.Add(1)
+				conn.Close() //nolint:errcheck // nothing was sent
+			}
+		})
+	}
+	dials.Wait()
+	return int(count.Load())
+}

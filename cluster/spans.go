@@ -1,0 +1,49 @@
+package cluster
+
+import (
+	"slices"
+	"sync"
+)
+
+// spans remembers where the stream had proposals in pieces. A log that ends inside such a span, after
+// a power failure or as a copy, reads the pieces again, although this process has them whole.
+type spans struct {
+	mu  sync.Mutex
+	all []span // ascending
+}
+
+type span struct {
+	first uint64 // the sequence of the proposal's first piece
+	until uint64 // the number in the order from which on a log does not need the pieces
+}
+
+// noteFloor updates the floor after a chunk, and remembers the span that the chunk has ended.
+func (r *order) noteFloor(sequence uint64, c *chunk) {
+	floor := r.roster.firstPart()
+	if was := r.floor.Load(); was != 0 && was != floor {
+		ended := span{was, r.s.number(sequence, 0)}
+		if c.kind == kindLast {
+			ended.until++ // the proposal comes before the roster's change
+		}
+		r.spans.mu.Lock()
+		r.spans.all = append(r.spans.all, ended)
+		r.spans.mu.Unlock()
+	}
+	r.floor.Store(floor)
+}
+
+// neededFrom returns the first sequence needed by a log that ends with this number or later. It
+// forgets the spans before that number.
+func (r *order) neededFrom(number uint64) uint64 {
+	need, _ := r.s.split(number)
+	if floor := r.floor.Load(); floor != 0 {
+		need = min(need, floor)
+	}
+	s := &r.spans
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.all = slices.DeleteFunc(s.all, func(p span) bool { return p.until <= number }); len(s.all) > 0 {
+		need = min(need, s.all[0].first)
+	}
+	return max(need, 1)
+}

@@ -1,0 +1,61 @@
+package cluster
+
+import (
+	"fmt"
+	"maps"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// settingsEntry is the entry of Member.Serves in which a node announces Options.Settings, encoded as
+// the query of a URL. See formatEntry for why it is no field.
+const settingsEntry = "settings"
+
+func encodeSettings(settings map[string]string) string {
+	q := url.Values{}
+	for key, value := range settings {
+		q.Set(key, value)
+	}
+	return q.Encode()
+}
+
+// differingSettings returns a warning for each setting in which the members differ. They are not
+// refused for it, because a setting is changed one node at a time.
+func differingSettings(members []Member) (warnings []string) {
+	nodes := map[string]map[string][]string{} // by key and value
+	for _, m := range members {
+		q, _ := url.ParseQuery(m.Serves[settingsEntry]) // an older node announces none
+		for key := range q {
+			if nodes[key] == nil {
+				nodes[key] = map[string][]string{}
+			}
+			nodes[key][q.Get(key)] = append(nodes[key][q.Get(key)], m.Name)
+		}
+	}
+	for _, key := range slices.Sorted(maps.Keys(nodes)) {
+		var values []string
+		for _, value := range slices.Sorted(maps.Keys(nodes[key])) {
+			values = append(values, value+" on "+strings.Join(nodes[key][value], ", "))
+		}
+		if len(values) > 1 {
+			warnings = append(warnings, fmt.Sprintf("%s differs (%s), so its effect depends on which node "+
+				"leads or is asked: set it alike on all nodes", key, strings.Join(values, "; ")))
+		}
+	}
+	return warnings
+}
+
+// Warnings returns what the operator should put right although the node works.
+func (n *Node) Warnings() []string {
+	warnings := differingSettings(n.Members())
+	entries, _ := os.ReadDir(n.o.Dir) // the log reports a directory that cannot be read
+	for _, e := range entries {
+		if e.IsDir() && strings.HasPrefix(e.Name(), asideLog) {
+			warnings = append(warnings, asideAdvice(filepath.Join(n.o.Dir, e.Name())))
+		}
+	}
+	return warnings
+}

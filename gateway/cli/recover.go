@@ -1,0 +1,120 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"text/tabwriter"
+
+	"github.com/polylog-broker/polylog/cluster"
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/vfs"
+)
+
+func recoverCommand() Command {
+	return Command{
+		Name: "recover", Summary: "begin a new order with the furthest log, after a majority was lost",
+		Usage: `polylog cluster recover [-apply] DIR...
+
+The way back when a majority of the disks is lost for good, or when a backup is restored. Each DIR
+is the data directory of a stopped node, or a backup.
+
+  1. Stop all nodes.
+  2. Run the command on the directories that are left, together or on each machine. It shows their
+     positions in the order and changes nothing.
+  3. Run it with -apply on the directory with the highest position, and on no other machine. Given
+     several directories, it changes only the furthest.
+  4. Move the data directories of all other nodes away.
+  5. Start all nodes as before. The others copy the recovered log.
+
+Messages that only the lost disks had are missing afterwards.`,
+		Run: runRecover,
+	}
+}
+
+func runRecover(ctx context.Context, env Env, args []string) int {
+	fs := env.Flags()
+	apply := fs.Bool("apply", false, "make the furthest directory the beginning of a new order")
+	if code, ok := env.Parse(fs, args); !ok {
+		return code
+	}
+	if fs.NArg() == 0 || slices.ContainsFunc(fs.Args(), func(a string) bool { return strings.HasPrefix(a, "-") }) {
+		return env.Misused("takes its flags first, and then at least one data directory")
+	}
+	var all []*cluster.Survivor
+	for _, dir := range fs.Args() {
+		s, err := cluster.Examine(dir)
+		if err != nil {
+			return env.Failed(examineError(dir, err))
+		}
+		defer s.Close() //nolint:errcheck // it only releases the lock
+		all = append(all, s)
+	}
+	best, err := cluster.Furthest(all)
+	if err != nil {
+		return env.Failed(err)
+	}
+	printSurvivors(env.Stdout, all, best)
+	printMissing(env.Stdout, all, best)
+	if !*apply {
+		fmt.Fprintf(env.Stdout, "\nNothing was changed. Unless another machine shows a higher position, run:\n"+
+			"  polylog cluster recover -apply %s\n", best.Dir)
+		return ExitOK
+	}
+	aside, err := best.Recover(ctx)
+	if err != nil {
+		return env.Failed(fmt.Errorf("%s: %w", best.Dir, err))
+	}
+	fmt.Fprintf(env.Stdout, "\nA new order begins with %s. Entries taken in from its copy of the old one: %d.\n", best.Dir, best.Beyond)
+	if aside != "" {
+		fmt.Fprintf(env.Stdout, "That copy is now in %s; delete it when the cluster works.\n", aside)
+	}
+	fmt.Fprintln(env.Stdout, "Next: move the data directories of all other nodes away, and start all nodes.")
+	return ExitOK
+}
+
+// examineError adds the next step to the reason why a directory cannot be used.
+func examineError(dir string, err error) error {
+	switch {
+	case errors.Is(err, vfs.ErrLocked):
+		return fmt.Errorf("%s is in use: stop all nodes first, and name each directory once", dir)
+	case errors.As(err, new(*logstore.CorruptError)):
+		return fmt.Errorf("%s: %w; leave it out, or run 'polylog check -repair %[1]s' first", dir, err)
+	}
+	return fmt.Errorf("%s cannot be recovered: %w", dir, err)
+}
+
+func printSurvivors(out io.Writer, all []*cluster.Survivor, best *cluster.Survivor) {
+	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(w, "DIRECTORY\tNODE\tORDER\tPOSITION\tNOT IN ITS LOG YET")
+	for _, s := range all {
+		fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%d\n", s.Dir, orDash(s.Node), s.Order, s.Position, s.Beyond)
+	}
+	w.Flush() //nolint:errcheck // nothing can be told then
+	whose := ""
+	if best.Node != "" {
+		whose = ", of node " + best.Node
+	}
+	fmt.Fprintf(out, "\nThe furthest is %s%s.\n", best.Dir, whose)
+}
+
+// printMissing says what a new order that begins with best may lack.
+func printMissing(w io.Writer, all []*cluster.Survivor, best *cluster.Survivor) {
+	fmt.Fprintf(w, "Whatever the cluster confirmed after position %d will be missing.\n", best.Position)
+	unseen := slices.Clone(best.Members)
+	for _, s := range all {
+		unseen = slices.DeleteFunc(unseen, func(name string) bool { return name == s.Node })
+		if end := s.Position + s.Stranded; end > best.Position {
+			fmt.Fprintf(w, "The order had reached position %d, but %s cannot apply its last entries.\n", end, s.Dir)
+		}
+		if s.Detached {
+			fmt.Fprintf(w, "%s was served alone or repaired; no other directory has those changes.\n", s.Dir)
+		}
+	}
+	if len(unseen) > 0 {
+		fmt.Fprintf(w, "Not examined, and possibly further: %s.\n", strings.Join(unseen, ", "))
+	}
+}

@@ -1,0 +1,23 @@
+package config
+
+import "slices"
+
+// alike are the keys that act on what the nodes of a cluster share, each with the value of
+// whichever node leads or is asked. Users are left out, because the values are published.
+var alike = []string{
+	"cluster.replicas", "cluster.stream_bytes", "cluster.backlog_bytes", "cluster.gone_after",
+	"retention.time", "retention.bytes", "retention.tombstones", "group.offsets_retention",
+	"kafka.auto_create_topics", "kafka.partitions", "kafka.producer_retention",
+	"mqtt.partitions", "mqtt.session_expiry_max", "queue.requeue", "vhosts",
+}
+
+// Alike returns the settings that should be the same on all nodes of a cluster, by key.
+func (c *Config) Alike() map[string]string {
+	values := map[string]string{}
+	for _, s := range c.settings() {
+		if slices.Contains(alike, s.key) {
+			values[s.key] = s.to.text()
+		}
+	}
+	return values
+}
