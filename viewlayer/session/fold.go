@@ -21,9 +21,9 @@ func (k *foldedKey) fields(c *codec) {
 }
 
 // fold copies the keys that only an owner reads into h, as far as they fit, and returns the
-// operations that remove them.
+// operations that remove them. It folds nothing beside an older node, which would lose the keys.
 func (v *View) fold(id sessionID, h *header) (ops []logstore.Op) {
-	if len(h.folded) > 0 {
+	if len(h.folded) > 0 || !v.store.AllUpgraded() {
 		return nil
 	}
 	room := foldedMax
