@@ -17,7 +17,7 @@ type Tolerance struct {
 }
 
 // lagMax is how many entries a copy may lack only because they are in flight.
-const lagMax = 8 * windowChunks
+const lagMax = 2 * windowChunks
 
 // quorum is a group of which a part must work.
 type quorum struct {

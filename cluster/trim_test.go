@@ -104,6 +104,13 @@ func joinOutside(t *testing.T, o Options) (n *Node, stop func()) {
 	return n, stop
 }
 
+// strayChunk returns a chunk of a writer that is no member. It takes room and has no effect.
+func strayChunk(size int) []byte {
+	chunk := append(beginChunk(nil, kindPart, "x", 1, 1), make([]byte, size)...)
+	finishChunk(chunk, 2)
+	return chunk
+}
+
 // writeBytes commits one transaction of about this size, however long writes are refused.
 func writeBytes(t *testing.T, n *Node, size int) {
 	t.Helper()
@@ -144,10 +151,8 @@ func TestANodeJoinsAFullOrderAndRaisesItsLimit(t *testing.T) {
 	stop()
 
 	n, stop = openOutside(t, o)
-	for size := 64 << 10; size > 0; { // chunks of a stranger, which no node counts
-		chunk := append(beginChunk(nil, kindPart, "x", 1, 1), make([]byte, size)...)
-		finishChunk(chunk, 2)
-		if _, err := n.s.js.Publish(t.Context(), n.o.subject("order"), chunk); err != nil {
+	for size := 64 << 10; size > 0; {
+		if _, err := n.s.js.Publish(t.Context(), n.o.subject("order"), strayChunk(size)); err != nil {
 			size /= 2
 		}
 	}

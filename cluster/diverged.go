@@ -1,0 +1,69 @@
+package cluster
+
+import (
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
+)
+
+// A Raft leader that is cut off goes on appending entries that are never committed. Back as a
+// follower, NATS removes them at the rate of one in two seconds, and the server counts for no
+// majority until it has finished. A follower that is behind the leader's snapshot gets that
+// snapshot instead, which replaces its whole log at once.
+
+const (
+	// divergedAfter is how long a follower that answers may make no progress.
+	divergedAfter = 2 * time.Second
+	// snapshotRetry is short because NATS takes no snapshot while it sends entries to a follower,
+	// and pauses only briefly between two attempts at that.
+	snapshotRetry = 20 * time.Millisecond
+)
+
+// rescueFollowers takes a snapshot whenever the embedded server leads the stream and a follower is
+// stuck. The meta group is left alone: it has few entries, and a snapshot that is asked for from
+// outside may miss one that is being applied.
+func (n *Node) rescueFollowers() {
+	b := n.p.b
+	if b.srv == nil {
+		return
+	}
+	var before server.RaftzGroup
+	n.every(divergedAfter, func() {
+		now := b.ledGroup()
+		stuck := hasStuckFollower(&before, &now)
+		before = now
+		for end := time.Now().Add(divergedAfter); stuck && n.ctx.Err() == nil && time.Now().Before(end); {
+			if b.srv.JetStreamSnapshotStream(server.DEFAULT_GLOBAL_ACCOUNT, n.o.streamName()) == nil {
+				return
+			}
+			time.Sleep(snapshotRetry)
+		}
+	})
+}
+
+// ledGroup returns the stream's Raft group if the embedded server leads it, or else the zero value.
+func (b *broker) ledGroup() server.RaftzGroup {
+	if accounts := b.srv.Raftz(&server.RaftzOptions{AccountFilter: server.DEFAULT_GLOBAL_ACCOUNT}); accounts != nil {
+		for _, groups := range *accounts {
+			for _, g := range groups {
+				if g.Leader == g.ID {
+					return g
+				}
+			}
+		}
+	}
+	return server.RaftzGroup{}
+}
+
+// hasStuckFollower reports whether a follower that answers was behind and has come no further.
+func hasStuckFollower(before, now *server.RaftzGroup) bool {
+	for id, was := range before.Peers {
+		is := now.Peers[id]
+		silence, err := time.ParseDuration(is.LastSeen)
+		if err == nil && silence < divergedAfter &&
+			was.LastReplicatedIndex < before.Committed && is.LastReplicatedIndex <= was.LastReplicatedIndex {
+			return true
+		}
+	}
+	return false
+}
