@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -96,5 +97,38 @@ func TestLengthLimitsHoldForKafkaAndMQTT(t *testing.T) {
 	}
 	if counted != 4 {
 		t.Errorf("%v dead letters were counted, want 4", counted)
+	}
+}
+
+// No AMQP client touches the queues after their declaration, so the broker acts by itself.
+func TestKafkaSetsATTLAndReadsTheDeadLetter(t *testing.T) {
+	t.Parallel()
+	b := harness.Start(t, harness.Options{})
+	createTopic(t, b, "dead", 1)
+	declare(t, openChannel(t, dialAMQP(t, b)), "jobs", amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
+	kafka := kafkaClient(t, b)
+	produce(t, kafka, &kgo.Record{Topic: "jobs", Key: []byte("k"), Value: []byte("kafka"), Headers: []kgo.RecordHeader{
+		{Key: "trace", Value: []byte("7")}, {Key: "x-message-ttl", Value: []byte("50")},
+	}})
+	dialPaho(t, b, "unused").publish(&paho.Publish{Topic: "jobs", QoS: 1, Payload: []byte("mqtt"), Properties: &paho.PublishProperties{MessageExpiry: new(uint32(1))}})
+	produce(t, kafka, &kgo.Record{Topic: "jobs", Value: []byte("stays")})
+	await(t, "two messages to expire", func() error {
+		if _, next := bounds(t, b, "dead"); next[0] < 2 {
+			return fmt.Errorf("%d have", next[0])
+		}
+		return nil
+	})
+	if got := fmt.Sprint(storedIn(t, b, "jobs"), storedIn(t, b, "dead")); got != "[stays] [kafka mqtt]" {
+		t.Fatalf("the topics have %s", got)
+	}
+	letter, headers := fetchAll(t, b, "dead")[0], map[string]string{}
+	for _, h := range letter.Headers {
+		headers[h.Key] = string(h.Value)
+	}
+	var deaths []map[string]any
+	must(t, json.Unmarshal([]byte(headers["x-death"]), &deaths))
+	if string(letter.Key) != "k" || headers["trace"] != "7" || headers["x-last-death-reason"] != "expired" ||
+		len(deaths) != 1 || deaths[0]["queue"] != "jobs" || deaths[0]["original-expiration"] != "50" {
+		t.Errorf("the dead letter has key %q and headers %q", letter.Key, headers)
 	}
 }

@@ -11,6 +11,9 @@ import (
 // TTLMax is the longest time to live in milliseconds: ten years, as in RabbitMQ.
 const TTLMax int64 = 315_360_000_000
 
+// HeaderTTL is the Kafka header that sets a record's expiration. The first valid one counts.
+const HeaderTTL = "x-message-ttl"
+
 // ParseExpiration returns the milliseconds of an expiration property. ok is false unless the text
 // is a decimal number from 0 to TTLMax.
 func ParseExpiration(text []byte) (ms int64, ok bool) {
@@ -18,8 +21,8 @@ func ParseExpiration(text []byte) (ms int64, ok bool) {
 	return ms, err == nil && ms >= 0 && ms <= TTLMax
 }
 
-// IsUnmarked reports whether a record has neither a MovedHeader nor an expiration. It reads one
-// header, and saves a queue the calls of MovedOf and ExpirationOf for most messages.
+// IsUnmarked reports whether a record is sure to have neither a MovedHeader nor an expiration. It
+// reads one header, and saves a queue the calls of MovedOf and ExpirationOf for most messages.
 func IsUnmarked(rec *record.Record) bool {
 	it := rec.Headers()
 	if !it.Next() {
@@ -27,16 +30,19 @@ func IsUnmarked(rec *record.Record) bool {
 	}
 	h := it.Header()
 	if string(h.Key) != ReservedHeader {
-		return string(h.Key) != MovedHeader
+		return false
 	}
 	r := reader{b: h.Value}
 	return r.propertyFlags()&FlagExpiration == 0
 }
 
-// ExpirationOf returns the expiration property of a stored message in milliseconds. ok is false if
-// the record has no valid one.
+// ExpirationOf returns a stored message's own TTL in milliseconds: AMQP's expiration property,
+// MQTT's message expiry or HeaderTTL. ok is false if the record has no valid one.
 func ExpirationOf(rec record.Record) (ms int64, ok bool) {
 	r := reader{b: reservedOf(rec)}
+	if r.b == nil {
+		return foreignExpiration(rec.Headers())
+	}
 	flags := r.propertyFlags()
 	if flags&FlagExpiration == 0 {
 		return 0, false
@@ -46,6 +52,26 @@ func ExpirationOf(rec record.Record) (ms int64, ok bool) {
 	}
 	r.take(uint64(bits.OnesCount16(flags & (FlagDeliveryMode | FlagPriority)))) // one byte each
 	return ParseExpiration(r.short())
+}
+
+func foreignExpiration(it record.HeaderIter) (ms int64, ok bool) {
+	for !ok && it.Next() {
+		h := it.Header()
+		if ms, ok = parseTTL(h); string(h.Key) == MQTTHeader {
+			var m MQTT
+			m.parseHeader(h)
+			ms, ok = 1000*int64(m.Expiry), m.Expires
+		}
+	}
+	return ms, ok
+}
+
+// parseTTL returns the milliseconds of a valid HeaderTTL.
+func parseTTL(h record.RecordHeader) (ms int64, ok bool) {
+	if string(h.Key) != HeaderTTL || len(h.Value) > shortStringMax {
+		return 0, false
+	}
+	return ParseExpiration(h.Value)
 }
 
 // reservedOf returns the value of a record's reserved header, or nil.

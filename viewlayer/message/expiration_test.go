@@ -39,3 +39,35 @@ func TestExpirationIsFoundAmongAnyProperties(t *testing.T) {
 		}
 	}
 }
+
+func TestTheFirstValidTTLHeaderIsTheExpirationInEveryProtocol(t *testing.T) {
+	t.Parallel()
+	var headers []record.RecordHeader
+	for _, value := range []string{"soon", "-1", "", "1500", "9"} {
+		headers = append(headers, record.RecordHeader{Key: []byte(message.HeaderTTL), Value: []byte(value)})
+	}
+	b := record.NewBuilder()
+	b.Append(1, nil, []byte("valid"), headers)
+	b.Append(1, nil, []byte("invalid"), headers[:3])
+	batch, err := b.Build()
+	if err != nil {
+		t.Fatal(err)
+	}
+	var c message.Converter
+	for it := batch.Iter(nil); it.Next(); {
+		var d message.Delivered
+		var p message.Properties
+		var m message.MQTT
+		rec := it.Record()
+		if c.ToAMQP(rec, 1, message.Origin{}, &d) != nil || p.Parse(d.Properties) != nil {
+			t.Fatal("the record cannot be delivered")
+		}
+		c.ToMQTT(rec, "t", new(message.Arena), &m)
+		ms, ok := message.ExpirationOf(rec)
+		valid := string(rec.Value) == "valid"
+		if ok != valid || m.Expires != valid || p.Has(message.FlagExpiration) != valid ||
+			valid && (ms != 1500 || string(p.Expiration) != "1500" || m.Expiry != 2) {
+			t.Errorf("%s: %d ms (%v), AMQP gets %q, MQTT gets %d s", rec.Value, ms, ok, p.Expiration, m.Expiry)
+		}
+	}
+}

@@ -16,7 +16,8 @@ type foreign struct {
 	byName  []int32 // indexes of headers, by name and then by place
 	names   []byte  // the names that had to be made UTF-8
 
-	priority int
+	priority   int
+	expiration []byte // nil if there is none
 }
 
 // foreignHeader is a header of such a record.
@@ -31,11 +32,14 @@ type foreignHeader struct {
 // gather takes the headers of the record and finds out what becomes of each.
 func (f *foreign) gather(it record.HeaderIter, set func(name []byte) bool) (properties uint16) {
 	f.headers, f.byName, f.names = f.headers[:0], f.byName[:0], f.names[:0]
-	f.priority = NoPriority
+	f.priority, f.expiration = NoPriority, nil
 	for it.Next() {
 		h := it.Header()
 		if f.priority == NoPriority {
 			f.priority = parsePriority(h)
+		}
+		if _, ok := parseTTL(h); ok && f.expiration == nil {
+			f.expiration = h.Value
 		}
 		f.byName = append(f.byName, int32(len(f.headers)))
 		f.headers = append(f.headers, foreignHeader{name: f.fieldName(h.Key), value: h.Value})
@@ -122,6 +126,9 @@ func (c *Converter) abroad(rec record.Record, it record.HeaderIter, ts int64, o 
 	if c.foreign.priority != NoPriority {
 		flags |= FlagPriority
 	}
+	if c.foreign.expiration != nil {
+		flags |= FlagExpiration
+	}
 	c.out = binary.BigEndian.AppendUint16(c.out[:0], flags)
 	for flag := FlagContentType; flag >= FlagClusterID; flag >>= 1 {
 		switch {
@@ -149,6 +156,8 @@ func (c *Converter) abroad(rec record.Record, it record.HeaderIter, ts int64, o 
 			c.out = append(c.out, deliveryMode)
 		case flag == FlagPriority:
 			c.out = append(c.out, uint8(c.foreign.priority))
+		case flag == FlagExpiration:
+			c.out = appendShort(c.out, c.foreign.expiration)
 		case flag == FlagTimestamp:
 			c.out = binary.BigEndian.AppendUint64(c.out, uint64(ts/1000))
 		default:

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"math"
 	"slices"
-	"strconv"
 
 	"github.com/polylog-broker/polylog/logstore/record"
 )
@@ -60,7 +59,7 @@ func (c *Converter) ToMQTT(rec record.Record, topic string, a *Arena, m *MQTT) b
 			return false
 		} else if d, ok := c.asAMQP(rec, rest); ok {
 			headers = rest
-			c.readExpiration(&d, m)
+			m.readExpiry(rec)
 			if string(d.Exchange) == TopicExchange {
 				c.key = AppendSwapped(c.key[:0], d.RoutingKey)
 				if m.Topic = c.key; topic != BridgeTopic || !IsMQTTTopic(m.Topic) {
@@ -69,6 +68,8 @@ func (c *Converter) ToMQTT(rec record.Record, topic string, a *Arena, m *MQTT) b
 			} else if len(d.Exchange) > 0 && bytes.Equal(key, d.RoutingKey) {
 				key = nil // the routing key of another exchange is no part of an MQTT topic
 			}
+		} else {
+			m.readExpiry(rec)
 		}
 	}
 	if m.Topic == nil {
@@ -100,11 +101,10 @@ func (c *Converter) asAMQP(rec record.Record, it record.HeaderIter) (d Delivered
 	return d, ok
 }
 
-func (c *Converter) readExpiration(d *Delivered, m *MQTT) {
-	if p := &c.properties; p.Parse(d.Properties) == nil && p.Has(FlagExpiration) {
-		if ms, err := strconv.ParseUint(string(p.Expiration), 10, 63); err == nil {
-			m.Expires, m.Expiry = true, uint32(min((ms+999)/1000, math.MaxUint32))
-		}
+// readExpiry gives the message the TTL of a record from AMQP or Kafka, rounded up to seconds.
+func (m *MQTT) readExpiry(rec record.Record) {
+	if ms, ok := ExpirationOf(rec); ok {
+		m.Expires, m.Expiry = true, uint32((ms+999)/1000)
 	}
 }
 
