@@ -9,6 +9,7 @@
 # One node of each:
 #   amqp                  RabbitMQ
 #   exchanges             RabbitMQ: fanout to 10 queues, topic with 1,000 bindings, headers with 100
+#   features              RabbitMQ: TTL and length limit, reject to a dead-letter exchange, five priorities
 #   kafka                 Kafka with its defaults
 #   kafka-synced          Kafka that syncs before it acknowledges
 #   mqtt                  Mosquitto and mochi-mqtt: 1 to 1, 1,000 to 1 and 1 to 1,000; always three rounds
@@ -26,7 +27,7 @@ only=" $* "
 only=${only##* -only }
 only=,${only%% *},
 needed=()
-case $only in *,amqp,* | *,exchanges,* | *,amqp-cluster,*) needed+=(rabbitmq) ;; esac
+case $only in *,amqp,* | *,exchanges,* | *,features,* | *,amqp-cluster,*) needed+=(rabbitmq) ;; esac
 case $only in *,kafka,* | *,kafka-*) needed+=(kafka) ;; esac
 case $only in *,mqtt,*) needed+=(mosquitto mochi) ;; esac
 if [ ${#needed[@]} -gt 0 ]; then scripts/peers.sh "${needed[@]}" >&2; elif [ "$only" != ,lag, ]; then scripts/peers.sh >&2; fi

@@ -31,6 +31,7 @@ type comparison struct {
 var comparisons = []comparison{
 	{"amqp", "amqp", 1, one(harness.LaunchRabbitMQ), []string{"-producers", "1,2,4", "-consumers", "1,2,4"}},
 	{"exchanges", "amqp", 1, one(harness.LaunchRabbitMQ), []string{"-exchange", "fanout,topic,headers", "-steady", "0", "-latency-target", "0"}},
+	{"features", "amqp", 1, one(harness.LaunchRabbitMQ), []string{"-feature", "limits,dead-letter,priority", "-steady", "0", "-latency-target", "0"}},
 	{"kafka", "kafka", 1, one(harness.LaunchKafka), kafkaLoads("3")},
 	{"kafka-synced", "kafka", 1, named("Kafka, synced", one(harness.LaunchKafka, synced)), kafkaLoads("3")},
 	{name: "mqtt", part: "mqtt"}, // see mqtt.go

@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -90,7 +91,7 @@ func (a *AMQP) producer(ctx context.Context, r *round, index int) (client, error
 		return nil, err
 	}
 	p := &amqpProducer{r: r, index: index, s: s, window: newWindow(r.load.Window)}
-	p.envelopes = make([][]byte, max(r.load.Bindings, 1))
+	p.envelopes = make([][]byte, r.load.envelopes())
 	for i := range p.envelopes {
 		if p.envelopes[i], err = a.envelope(r, index, i); err != nil {
 			s.conn.Close()
@@ -141,7 +142,7 @@ func (p *amqpProducer) write(ctx context.Context) error {
 		out = out[:0]
 		for range n {
 			s := pace.stamp(at)
-			out = append(append(out, p.envelopes[p.r.load.bindingOf(s)]...), p.body...)
+			out = append(append(out, p.envelopes[p.r.load.envelopeOf(s)]...), p.body...)
 			s.put(out[len(out)-len(p.body)+payloadAt:])
 			p.window.send(s.at)
 		}
@@ -232,11 +233,13 @@ func (a *AMQP) consumer(ctx context.Context, r *round, index int) (client, error
 	}
 	c := &amqpConsumer{r: r, a: a, s: s, done: make(chan struct{})}
 	for _, q := range r.queuesOf(index) {
-		tag := []byte(strconv.Itoa(q))
-		if err == nil {
-			err = s.call(&wire.BasicConsume{Queue: a.queue(r, q), ConsumerTag: tag, NoAck: a.AutoAck}, new(wire.BasicConsumeOk))
+		for _, suffix := range r.load.queueSuffixes() {
+			tag := []byte(strconv.Itoa(q) + suffix)
+			if err == nil {
+				err = s.call(&wire.BasicConsume{Queue: a.queue(r, q, suffix), ConsumerTag: tag, NoAck: a.AutoAck}, new(wire.BasicConsumeOk))
+			}
+			c.tags = append(c.tags, tag)
 		}
-		c.tags = append(c.tags, tag)
 	}
 	if err != nil {
 		s.conn.Close()
@@ -283,6 +286,12 @@ func (c *amqpConsumer) run(context.Context) error {
 
 // take reads the content of a delivery.
 func (c *amqpConsumer) take(m *wire.BasicDeliver) error {
+	if bytes.HasSuffix(m.ConsumerTag, []byte(entranceSuffix)) {
+		tag := m.DeliveryTag
+		_, err := c.s.body()
+		c.s.out = (&wire.BasicReject{DeliveryTag: tag}).AppendFrame(c.s.out, theChannel)
+		return err
+	}
 	queue, err := strconv.Atoi(string(m.ConsumerTag))
 	if err != nil || queue < 0 || queue >= c.r.load.Queues {
 		return fmt.Errorf("the broker delivered to the unknown consumer %q", m.ConsumerTag)

@@ -11,21 +11,16 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
-func (a *AMQP) queue(r *round, i int) []byte {
-	return fmt.Appendf(nil, "%s-%016x-%d", a.Queue, r.id, i)
+func (a *AMQP) queue(r *round, i int, suffix string) []byte {
+	return fmt.Appendf(nil, "%s-%016x-%d%s", a.Queue, r.id, i, suffix)
 }
 
 func (a *AMQP) setup(ctx context.Context, r *round) error {
 	if err := a.Check(); err != nil {
 		return err
 	}
-	var b message.TableBuilder
-	if a.QueueType != "" {
-		b.Text("x-queue-type", a.QueueType)
-	}
-	arguments, err := b.Table()
-	if err != nil {
-		return err
+	if r.load.Feature == deadLetterFeature && a.AutoAck {
+		return errors.New("consumers without acknowledgements cannot reject messages")
 	}
 	// Some brokers put a queue's leader on the node that declares it, so the nodes take turns.
 	for node := range min(len(a.nodes), r.load.Queues) {
@@ -38,7 +33,7 @@ func (a *AMQP) setup(ctx context.Context, r *round) error {
 		}
 		a.product = s.product
 		for i := node; i < r.load.Queues && err == nil; i += len(a.nodes) {
-			err = s.call(&wire.QueueDeclare{Queue: a.queue(r, i), Durable: true, Arguments: arguments.Bytes()}, new(wire.QueueDeclareOk))
+			err = a.declare(s, r, i)
 		}
 		if err == nil {
 			err = s.end()
@@ -50,6 +45,19 @@ func (a *AMQP) setup(ctx context.Context, r *round) error {
 	}
 	if err := a.bind(ctx, r); err != nil {
 		return errors.Join(err, a.delete(context.WithoutCancel(ctx), r, new(int64)))
+	}
+	return nil
+}
+
+func (a *AMQP) declare(s *session, r *round, queue int) error {
+	for _, suffix := range r.load.queueSuffixes() {
+		arguments, err := a.queueArguments(r, queue, suffix)
+		if err == nil {
+			err = s.call(&wire.QueueDeclare{Queue: a.queue(r, queue, suffix), Durable: true, Arguments: arguments}, new(wire.QueueDeclareOk))
+		}
+		if err != nil {
+			return err
+		}
 	}
 	return nil
 }
@@ -66,11 +74,13 @@ func (a *AMQP) delete(ctx context.Context, r *round, left *int64) error {
 	}
 	defer s.conn.Close()
 	for i := range r.load.Queues {
-		var ok wire.QueueDeleteOk
-		if err := s.call(&wire.QueueDelete{Queue: a.queue(r, i)}, &ok); err != nil {
-			return err
+		for _, suffix := range r.load.queueSuffixes() {
+			var ok wire.QueueDeleteOk
+			if err := s.call(&wire.QueueDelete{Queue: a.queue(r, i, suffix)}, &ok); err != nil {
+				return err
+			}
+			*left += int64(ok.MessageCount)
 		}
-		*left += int64(ok.MessageCount)
 	}
 	if r.load.Exchange != "" {
 		if err := s.call(&wire.ExchangeDelete{Exchange: a.exchange(r)}, new(wire.ExchangeDeleteOk)); err != nil {
@@ -104,7 +114,7 @@ func (a *AMQP) bind(ctx context.Context, r *round) error {
 		return err
 	}
 	for i := range cmp.Or(r.load.Bindings, r.load.Queues) {
-		bind := wire.QueueBind{Queue: a.queue(r, i%r.load.Queues), Exchange: declare.Exchange}
+		bind := wire.QueueBind{Queue: a.queue(r, i%r.load.Queues, ""), Exchange: declare.Exchange}
 		switch r.load.Exchange {
 		case topicExchange:
 			bind.RoutingKey = topicPattern(i)
@@ -150,8 +160,8 @@ func shopHeaders(b *message.TableBuilder, binding int) ([]byte, error) {
 	return t.Bytes(), err
 }
 
-// envelope returns the frames before the body of a producer's messages for a binding: basic.publish
-// and the content header.
+// envelope returns the frames before the body of a producer's messages for a binding or a priority:
+// basic.publish and the content header.
 func (a *AMQP) envelope(r *round, producer, binding int) (frames []byte, err error) {
 	publish := wire.BasicPublish{Exchange: a.exchange(r)}
 	flags, persistence := message.FlagDeliveryMode, byte(2)
@@ -161,7 +171,8 @@ func (a *AMQP) envelope(r *round, producer, binding int) (frames []byte, err err
 	var headers []byte
 	switch r.load.Exchange {
 	case "":
-		publish.RoutingKey = a.queue(r, producer%r.load.Queues)
+		suffixes := r.load.queueSuffixes()
+		publish.RoutingKey = a.queue(r, producer%r.load.Queues, suffixes[len(suffixes)-1])
 	case topicExchange:
 		publish.RoutingKey = topicKey(binding)
 	case headersExchange:
@@ -171,6 +182,10 @@ func (a *AMQP) envelope(r *round, producer, binding int) (frames []byte, err err
 		}
 	}
 	properties := append(append(binary.BigEndian.AppendUint16(nil, flags), headers...), persistence)
+	if r.load.Feature == priorityFeature {
+		binary.BigEndian.PutUint16(properties, flags|message.FlagPriority)
+		properties = append(properties, byte(binding))
+	}
 	header := wire.AppendContent(nil, theChannel, properties, nil, frameMaxWish)
 	// The body's size follows class and weight (AMQP 4.2.6.1).
 	binary.BigEndian.PutUint64(header[payloadAt+4:], uint64(r.load.Size))

@@ -49,6 +49,9 @@ func (c *Comparison) Run(ctx context.Context, logf Logf) ([]logbench.Row, error)
 	}
 	ours, theirs := &tally{broker: c.Ours}, &tally{broker: c.Theirs}
 	name := fmt.Sprintf("%d+%d ", load.Producers, load.Consumers)
+	if load.Feature != "" {
+		name = load.Feature + " " + name
+	}
 	if load.Exchange != "" {
 		name = load.Exchange + " " + name
 		logf("%s exchange, %d queues", load.Exchange, load.Queues)

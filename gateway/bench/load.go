@@ -21,6 +21,8 @@ type Load struct {
 	// Patience is how long nothing may move before the round gives up on what it waits for; default 15 s.
 	Patience time.Duration
 	Routing  // AMQP only
+	// Feature is "", limits, dead-letter or priority, see feature.go. AMQP only.
+	Feature string
 	// Broadcast means that every consumer gets every message, as if it had its own queue. MQTT only.
 	Broadcast bool
 }
@@ -65,7 +67,9 @@ func (l Load) withDefaults() (Load, error) {
 		l.Patience = 15 * time.Second
 	}
 	var err error
-	l.Routing, err = l.routing()
+	if err = l.checkFeature(); err == nil {
+		l.Routing, err = l.routing()
+	}
 	return l, err
 }
 

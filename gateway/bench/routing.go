@@ -66,12 +66,9 @@ func (l *Load) copies() int {
 	return 1
 }
 
-// bindingOf returns the binding that a message matches, or 0 if all messages are routed alike.
-func (l *Load) bindingOf(s stamp) int {
-	if l.Bindings == 0 {
-		return 0
-	}
-	return int((s.number + uint64(s.producer)) % uint64(l.Bindings))
+// envelopeOf returns the binding that a message matches or its priority, or 0 if all are alike.
+func (l *Load) envelopeOf(s stamp) int {
+	return int((s.number + uint64(s.producer)) % uint64(l.envelopes()))
 }
 
 // copyIn returns which copy of a message lies in a queue, or false if none belongs there.
@@ -79,5 +76,5 @@ func (l *Load) copyIn(queue int, s stamp) (int, bool) {
 	if l.Exchange == fanoutExchange || l.Broadcast {
 		return queue, true
 	}
-	return 0, l.Exchange == "" || l.bindingOf(s)%l.Queues == queue
+	return 0, l.Exchange == "" || l.envelopeOf(s)%l.Queues == queue
 }

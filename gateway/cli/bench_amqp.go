@@ -19,6 +19,9 @@ they took to be confirmed and delivered, and what processor time that cost. The 
 
 With -exchange the messages go through an exchange to 10 queues (-queues), and the target is 10. A fanout exchange copies each message to every queue; in a topic or
 headers exchange each message matches one of the bindings. A message that is missing in one of its queues, or arrives in another, fails the run.
+
+With -feature the target is 8. "limits" gives the queues a TTL and a length limit that no message reaches. With "dead-letter" the consumers reject each message,
+and it counts when its dead letter arrives. "priority" gives the messages five priorities in turn.
 ` + loadHelp,
 		Run: runBenchAMQP,
 	}
@@ -36,6 +39,9 @@ const (
 	exchangeTarget = 10
 )
 
+// featureTarget is the default of -target with -feature.
+const featureTarget = 8
+
 func runBenchAMQP(ctx context.Context, env Env, args []string) int {
 	l := env.loadFlags("queues", 1, "spread the messages over `N` queues; 0: as many as there are producers, or consumers if they are more", "URL", amqpTarget, amqpLatencyTarget)
 	fs := l.fs
@@ -49,10 +55,14 @@ func runBenchAMQP(ctx context.Context, env Env, args []string) int {
 	fs.IntVar(&a.Multiple, "multiple", 1, "acknowledge up to `N` messages with one frame")
 	exchanges := fs.String("exchange", "", "publish through an exchange of this `TYPE`: fanout, topic or headers; with -against also a list")
 	bindings := fs.Int("bindings", 0, "give a topic or headers exchange `N` bindings (default 1000 and 100)")
+	features := fs.String("feature", "", "use this `FEATURE` of queues: limits, dead-letter or priority; with -against also a list")
 	if code, ok := env.Parse(fs, args); !ok {
 		return code
 	}
 	loads, err := l.routedLoads(*exchanges, *bindings)
+	if err == nil {
+		loads, err = l.withFeatures(loads, *features)
+	}
 	if err == nil {
 		err = a.Check()
 	}
@@ -95,4 +105,24 @@ func (l *loadFlags) routedLoads(exchanges string, bindings int) (routed []bench.
 		}
 	}
 	return routed, nil
+}
+
+// withFeatures returns the loads for each feature of a comma-separated list.
+func (l *loadFlags) withFeatures(loads []bench.Load, features string) (all []bench.Load, err error) {
+	if strings.Contains(features, ",") && *l.against == "" {
+		return nil, errors.New("a list of -feature goes with -against")
+	}
+	if features != "" && !given(l.fs, "target") {
+		*l.target = featureTarget
+	}
+	for feature := range strings.SplitSeq(features, ",") {
+		for _, load := range loads {
+			load.Feature = feature
+			if err := load.Check(); err != nil {
+				return nil, err
+			}
+			all = append(all, load)
+		}
+	}
+	return all, nil
 }
