@@ -1,6 +1,7 @@
 package amqp
 
 import (
+	"errors"
 	"maps"
 	"reflect"
 	"slices"
@@ -173,33 +174,23 @@ func TestADeadLetterWithoutATargetIsDropped(t *testing.T) {
 func TestATransactionDeadLettersOnlyItsRejects(t *testing.T) {
 	t.Parallel()
 	b := newBroker(t)
-	ch := b.open()
-	declare(t, ch, "dead")
+	ch := b.app("dead")
 	_, err := ch.QueueDeclare("q", true, false, false, false, lettersTo("dead", nil))
-	noError(t, err)
-	put(t, ch, "q", "acked", "rejected")
-	noError(t, ch.Tx())
+	ch.ok(err)
+	put(t, ch.Channel, "q", "acked", "rejected")
+	ch.ok(ch.Tx())
 	deliveries, err := ch.Consume("q", "", false, false, false, false, nil)
-	noError(t, err)
+	ch.ok(err)
 	first, second := next(t, deliveries), next(t, deliveries)
-	noError(t, first.Reject(false), ch.TxRollback(), first.Ack(false), second.Reject(false))
+	ch.ok(errors.Join(first.Reject(false), ch.TxRollback(), first.Ack(false), second.Reject(false)))
 	if _, ok, err := ch.Get("dead", true); ok || err != nil {
 		t.Fatalf("a dead letter before the commit: %v", err)
 	}
-	noError(t, ch.TxCommit())
+	ch.ok(ch.TxCommit())
 	after := b.afterPowerCut()
 	after.ready("q", 0)
 	if d, _, err := after.open().Get("dead", true); err != nil || string(d.Body) != "rejected" || d.MessageCount != 0 {
 		t.Errorf("got %q and %d more: %v", d.Body, d.MessageCount, err)
-	}
-}
-
-func noError(t *testing.T, errs ...error) {
-	t.Helper()
-	for _, err := range errs {
-		if err != nil {
-			t.Fatal(err)
-		}
 	}
 }
 

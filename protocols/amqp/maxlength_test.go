@@ -1,6 +1,7 @@
 package amqp
 
 import (
+	"errors"
 	"slices"
 	"strings"
 	"sync"
@@ -125,13 +126,13 @@ func TestExpiredMessagesLeaveRoom(t *testing.T) {
 func TestRacingPublishersFillAQueueExactly(t *testing.T) {
 	t.Parallel()
 	b := newBroker(t)
-	_, err := b.open().QueueDeclare("q", true, false, false, false, client.Table{"x-max-length": 700, "x-overflow": "reject-publish"})
-	noError(t, err)
+	ch := b.app()
+	_, err := ch.QueueDeclare("q", true, false, false, false, client.Table{"x-max-length": 700, "x-overflow": "reject-publish"})
+	ch.ok(err)
 	var nacked atomic.Int64
 	var wg sync.WaitGroup
 	for range 4 {
-		ch := b.open()
-		noError(t, ch.Confirm(false))
+		ch := b.app().confirming().Channel
 		wg.Go(func() { nacked.Add(int64(len(burst(t, ch, "", make([]string, 200)...)))) })
 	}
 	if wg.Wait(); nacked.Load() != 100 {
@@ -143,16 +144,31 @@ func TestRacingPublishersFillAQueueExactly(t *testing.T) {
 func TestATransactionThatOverflowsIsRolledBack(t *testing.T) {
 	t.Parallel()
 	b := newBroker(t)
-	ch := b.open()
-	declare(t, ch, "other")
+	ch := b.app("other")
 	_, err := ch.QueueDeclare("q", true, false, false, false, client.Table{"x-max-length": 2, "x-overflow": "reject-publish"})
-	noError(t, err, ch.Tx())
-	put(t, ch, "q", "a")
-	noError(t, ch.TxCommit())
-	put(t, ch, "other", "b")
-	put(t, ch, "q", "c", "d")
+	ch.ok(errors.Join(err, ch.Tx()))
+	put(t, ch.Channel, "q", "a")
+	ch.ok(ch.TxCommit())
+	put(t, ch.Channel, "other", "b")
+	put(t, ch.Channel, "q", "c", "d")
 	refusedWith(t, ch.TxCommit(), wire.PreconditionFailed)
 	b.ready("other", 0)
 	put(t, b.open(), "q", "e")
 	b.ready("q", 2)
+}
+
+func TestMessagesThatAreRoutedAgainAreRefusedOnce(t *testing.T) {
+	t.Parallel()
+	current, behind := newLaggingCluster(t)
+	admin, publisher := current.app("dead"), behind.app().confirming()
+	_, err := admin.QueueDeclare("q", true, false, false, false, lettersTo("dead", client.Table{"x-max-length": 1, "x-overflow": "reject-publish-dlx"}))
+	admin.ok(err)
+	admin.bind("amq.direct", "q", "q", nil)
+	first := burst(t, publisher.Channel, "amq.direct", "a", "b") // routed to no queue at first
+	admin.bind("amq.direct", "q", "another key", nil)
+	if nacked := append(first, burst(t, publisher.Channel, "amq.direct", "c")...); !slices.Equal(nacked, []string{"b", "c"}) {
+		t.Errorf("%q were refused", nacked)
+	}
+	admin.holds("q", "a")
+	admin.holds("dead", "b", "c")
 }

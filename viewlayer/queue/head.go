@@ -90,6 +90,10 @@ func (q *Queue) expireHeads(ctx context.Context) error {
 	if err := q.trim(ctx); err != nil {
 		return err
 	}
+	return q.removeExpired(ctx)
+}
+
+func (q *Queue) removeExpired(ctx context.Context) error {
 	now := q.v.now().UnixMilli()
 	for part := range q.parts {
 		err := q.look(part)

@@ -54,8 +54,13 @@ func (v *View) overLimit(t *topic.Topic) (l length, err error) {
 // trim drops messages from the head until the queue is within its limit. It spares the messages that
 // are on their way to a waiting consumer. The taking lock is held.
 func (q *Queue) trim(ctx context.Context) error {
-	if q.t.Overflow != topic.DropHead {
+	if l, err := q.v.overLimit(q.t); err != nil {
+		return q.goneOr(err)
+	} else if l.messages == 0 {
 		return nil
+	}
+	if err := q.removeExpired(ctx); err != nil { // no live message gives way to an expired one
+		return err
 	}
 	for _, part := range q.dropOrder() {
 		l, err := q.v.overLimit(q.t)
