@@ -26,12 +26,24 @@ func watchServer(addresses ...string) *server {
 	s := &server{}
 	for _, a := range addresses {
 		pid, err := listenerOf(a)
-		if err != nil {
+		if err != nil || isForwarder("/proc", pid) {
 			return nil
 		}
 		s.pids = append(s.pids, pid)
 	}
 	return s
+}
+
+// forwarders are programs that hold a port for a broker that runs elsewhere, such as in a container.
+var forwarders = []string{
+	"docker-proxy", "dockerd", "com.docker.", "rootlesskit", "rootlessport", "conmon", "slirp4netns", "pasta", "passt", "gvproxy",
+	"kubectl", "ssh", "socat", "haproxy",
+}
+
+// isForwarder reports whether the name of a process begins like that of one of the forwarders.
+func isForwarder(proc string, pid int) bool {
+	name, err := os.ReadFile(filepath.Join(proc, strconv.Itoa(pid), "comm"))
+	return err == nil && slices.ContainsFunc(forwarders, func(f string) bool { return strings.HasPrefix(string(name), f) })
 }
 
 // processorTime returns what the processes and those below them have used of the processors, in themselves and in the system, to 10 ms.

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/fstest"
 	"time"
 )
 
@@ -39,6 +40,19 @@ func TestListenerIsFoundByItsAddress(t *testing.T) {
 	for _, address := range []string{"192.0.2.1:5672", "127.0.0.1", "127.0.0.1:nowhere"} {
 		if _, err := listenerOf(address); err == nil {
 			t.Errorf("a process of this machine listens at %s", address)
+		}
+	}
+}
+
+func TestAPortMappingIsNotTakenForTheBroker(t *testing.T) {
+	t.Parallel()
+	for name, want := range map[string]bool{"docker-proxy": true, "pasta.avx2": true, "polylog": false, "beam.smp": false} {
+		proc := t.TempDir()
+		if err := os.CopyFS(proc, fstest.MapFS{"7/comm": {Data: []byte(name + "\n")}}); err != nil {
+			t.Fatal(err)
+		}
+		if got := isForwarder(proc, 7); got != want {
+			t.Errorf("%s is a forwarder: %t", name, got)
 		}
 	}
 }
