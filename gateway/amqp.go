@@ -3,7 +3,6 @@ package gateway
 import (
 	"fmt"
 
-	"github.com/polylog-broker/polylog/gateway/auth"
 	"github.com/polylog-broker/polylog/gateway/config"
 	"github.com/polylog-broker/polylog/protocols/amqp"
 )
@@ -23,7 +22,7 @@ func amqpOptions(c *config.Config) amqp.Options {
 // newAMQP makes the AMQP front-end.
 func (g *Gateway) newAMQP() (*amqp.Server, error) {
 	o := g.plan.amqp
-	o.Store, o.Router, o.Queues, o.Auth = g.store, g.views.router, g.views.queues, auth.New(g.plan.users, g.plan.vhosts)
+	o.Store, o.Router, o.Queues, o.Auth = g.store, g.views.router, g.views.queues, g.newUsers()
 	o.Version, o.Now, o.Logf = g.opts.Version, g.now, printer(g.log, "amqp")
 	if g.node != nil {
 		o.Epoch = g.node.Epoch()

@@ -17,7 +17,6 @@ import (
 	"github.com/polylog-broker/polylog/cluster"
 	"github.com/polylog-broker/polylog/gateway/config"
 	"github.com/polylog-broker/polylog/logstore/vfs"
-	"github.com/polylog-broker/polylog/protocols/kafka"
 )
 
 // startPeer starts the embedded NATS server, or connects to the external one.
@@ -81,9 +80,7 @@ func (g *Gateway) joinCluster(ctx context.Context) error {
 	if g.opts.Config.Source("kafka.node_id") != "the default" {
 		m.ID = int32(g.opts.Config.Kafka.NodeID)
 	}
-	for _, l := range g.listeners {
-		m.Serves[l.name] = g.published(l.ln.Addr())
-	}
+	g.publishListeners(m.Serves)
 	if g.httpLn != nil {
 		m.Serves["http"] = g.published(g.httpLn.Addr())
 	}
@@ -91,9 +88,6 @@ func (g *Gateway) joinCluster(ctx context.Context) error {
 		m.Serves["cluster"] = c.Advertise
 	} else if c.Listen != "" {
 		m.Serves["cluster"] = c.Listen
-	}
-	if a := g.plan.advertise; a != "" {
-		m.Serves["kafka"] = a
 	}
 	_, err = g.node.Join(ctx, m)
 	return err
@@ -119,18 +113,6 @@ func (g *Gateway) published(a net.Addr) string {
 	return net.JoinHostPort(host, port)
 }
 
-// brokers are the live nodes as Kafka clients know them. A node that serves no Kafka is none.
-func (g *Gateway) brokers(net.Conn) []kafka.Broker {
-	var bs []kafka.Broker
-	for _, m := range g.kafkaMembers() {
-		if a := m.Serves["kafka"]; a != "" {
-			host, port := split(a)
-			bs = append(bs, kafka.Broker{ID: m.ID, Host: host, Port: port})
-		}
-	}
-	return bs
-}
-
 // brokerID is this node's number among them.
 func (g *Gateway) brokerID() int32 {
 	for _, m := range g.node.Members() {
@@ -139,16 +121,6 @@ func (g *Gateway) brokerID() int32 {
 		}
 	}
 	return 0
-}
-
-// brokerIDs are the numbers of the live nodes that serve Kafka.
-func (g *Gateway) brokerIDs() []int32 {
-	bs := g.brokers(nil)
-	ids := make([]int32, len(bs))
-	for i := range bs {
-		ids[i] = bs[i].ID
-	}
-	return ids
 }
 
 // isOver reports whether this node's part in the cluster has ended by itself.

@@ -6,12 +6,14 @@ import "github.com/polylog-broker/polylog/gateway/metrics"
 func (g *Gateway) makeFronts() (err error) {
 	for _, l := range g.listeners {
 		f := front{protocol: l.name}
-		switch l.name {
+		switch l.plan.protocol {
 		case "amqp":
 			g.amqp, err = g.newAMQP()
 			f.frontEnd = g.amqp
 		case "kafka":
-			g.kafka = g.newKafka()
+			if g.kafka == nil {
+				g.kafka = g.newKafka()
+			}
 			f.frontEnd = g.kafka
 		case "mqtt":
 			g.mqtt = g.newMQTT()

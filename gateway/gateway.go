@@ -18,6 +18,7 @@ import (
 	"github.com/polylog-broker/polylog/cluster"
 	"github.com/polylog-broker/polylog/gateway/admin"
 	"github.com/polylog-broker/polylog/gateway/config"
+	"github.com/polylog-broker/polylog/gateway/container"
 	"github.com/polylog-broker/polylog/gateway/metrics"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/vfs"
@@ -49,6 +50,7 @@ type Gateway struct {
 	store     *logstore.Store
 	node      *cluster.Node // nil: this node is alone
 	views     *views
+	bridges   container.Bridges // nil: nothing is guessed about clients
 	listeners []*listener
 	fronts    []front
 	amqp      *amqp.Server  // nil if it is off
@@ -81,6 +83,7 @@ func New(ctx context.Context, o Options) (_ *Gateway, err error) {
 	for _, w := range o.Config.Warnings {
 		g.log.Warn(w)
 	}
+	g.discoverBridges()
 	if g.all.max, err = g.connectionsMax(); err != nil {
 		return nil, err
 	}
@@ -247,7 +250,7 @@ func (g *Gateway) announce() error {
 	a := g.Addresses()
 	for _, l := range g.listeners {
 		g.log.Info("listening", zap.String("protocol", l.name), zap.String("address", a[l.name]), zap.Int64("connections_max", l.own.max))
-		if l.name == "kafka" && !onlyHere(l.ln.Addr()) {
+		if l.plan.protocol == "kafka" && !onlyHere(l.ln.Addr()) {
 			g.log.Warn("Kafka clients do not log in in this version: whoever reaches this address may read and write everything in the vhost /", zap.String("address", a[l.name]))
 		}
 	}

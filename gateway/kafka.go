@@ -25,22 +25,12 @@ func (g *Gateway) newKafka() *kafka.Server {
 	o := g.plan.kafka
 	o.Store, o.Topics, o.Groups, o.Producers = g.store, g.views.topics, g.views.groups, g.views.producers
 	o.Gate = g.views.queues
-	o.ClusterID, o.Advertise, o.Now, o.Logf = g.views.cluster, advertise(g.plan.advertise), g.now, printer(g.log, "kafka")
+	o.ClusterID, o.Advertise, o.Now, o.Logf = g.views.cluster, g.advertiser(), g.now, printer(g.log, "kafka")
 	if g.node != nil {
 		o.NodeID, o.Brokers = g.brokerID(), g.brokers
 		o.LeaderEpoch = func() int32 { return int32(g.node.Generation()) }
 	}
 	return kafka.New(o)
-}
-
-// advertise says what address a client is told: the configured one, else that which it has reached us by. The latter is right wherever no proxy or port mapping is in
-// between, and whatever interface or port it came in by.
-func advertise(configured string) func(conn net.Conn) (host string, port int32) {
-	if configured != "" {
-		host, port := split(configured)
-		return func(net.Conn) (string, int32) { return host, port }
-	}
-	return func(conn net.Conn) (string, int32) { return split(conn.LocalAddr().String()) }
 }
 
 // split takes apart an address that was checked, or that a socket says of itself.

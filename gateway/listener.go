@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -40,7 +41,7 @@ func (r *room) leave() { r.used.Add(-1) }
 // listener accepts the connections of one front-end. Its loop waits for nobody but the operating system: what takes a client's time happens on the client's own
 // goroutine.
 type listener struct {
-	name  string // of the protocol, as the configuration has it
+	name  string // the protocol, or kafka/NAME for a further Kafka listener
 	plan  listenerPlan
 	ln    net.Listener
 	serve frontEnd
@@ -102,7 +103,8 @@ func (l *listener) run() {
 // admit serves the connection, or closes it if there is no room. It is the loop's.
 func (l *listener) admit(conn net.Conn) {
 	if !l.own.enter() {
-		l.refuse(conn, l.name+".connections", l.own.max)
+		protocol, _, _ := strings.Cut(l.name, "/")
+		l.refuse(conn, protocol+".connections", l.own.max)
 		return
 	}
 	if !l.all.enter() {

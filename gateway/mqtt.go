@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/polylog-broker/polylog/gateway/auth"
 	"github.com/polylog-broker/polylog/gateway/config"
 	"github.com/polylog-broker/polylog/protocols/mqtt"
 	"github.com/polylog-broker/polylog/viewlayer/session"
@@ -47,8 +46,9 @@ func (g *Gateway) openSessions() {
 // newMQTT makes the MQTT front-end.
 func (g *Gateway) newMQTT() *mqtt.Server {
 	o := g.plan.mqtt
-	o.Sessions, o.Auth = g.views.sessions, auth.New(g.plan.users, g.plan.vhosts)
+	o.Sessions, o.Auth = g.views.sessions, g.newUsers()
 	o.Version, o.Logf = g.opts.Version, printer(g.log, "mqtt")
+	o.Near = g.nearIf(g.plan.guess.anonymous)
 	return mqtt.New(o)
 }
 

@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"slices"
 	"time"
 
 	"github.com/polylog-broker/polylog/cluster"
@@ -31,7 +32,7 @@ type plan struct {
 	mqtt      mqtt.Options
 	sessions  session.Options
 	origins   []string // of the web pages that may use WebSocket
-	advertise string
+	guess     guessPlan
 	users     []config.User
 	vhosts    []string
 	drain     time.Duration
@@ -41,7 +42,9 @@ type plan struct {
 // listenerPlan is a socket of a front-end.
 type listenerPlan struct {
 	protocol, addr, source string
-	most                   int64 // connections
+	most                   int64  // connections
+	label                  string // in logs and metrics, if the protocol has an earlier socket
+	kafka                  config.KafkaListener
 }
 
 // isOptional reports whether the broker starts without this socket if it cannot be bound. Another
@@ -72,18 +75,21 @@ func newPlan(c *config.Config) *plan {
 		mqtt:      mqttOptions(c),
 		sessions:  sessionOptions(c),
 		origins:   c.WebSocket.Origins,
-		advertise: c.Kafka.Advertise,
+		guess:     planGuess(c),
 		users:     c.Users,
 		vhosts:    c.Vhosts,
 		drain:     c.Shutdown.Timeout,
 		cluster:   clusterOptions(c),
 	}
-	p.listeners = []listenerPlan{ // An empty address opens no socket.
-		{"amqp", c.AMQP.Listen, c.Source("amqp.listen"), int64(c.AMQP.Connections)},
-		{"kafka", c.Kafka.Listen, c.Source("kafka.listen"), int64(c.Kafka.Connections)},
-		{"mqtt", c.MQTT.Listen, c.Source("mqtt.listen"), int64(c.MQTT.Connections)},
-		{"websocket", c.WebSocket.Listen, c.Source("websocket.listen"), int64(c.WebSocket.Connections)},
+	one := func(protocol, addr string, most int) []listenerPlan { // An empty address opens no socket.
+		return []listenerPlan{{protocol: protocol, addr: addr, source: c.Source(protocol + ".listen"), most: int64(most)}}
 	}
+	p.listeners = slices.Concat(
+		one("amqp", c.AMQP.Listen, c.AMQP.Connections),
+		planKafkaListeners(c),
+		one("mqtt", c.MQTT.Listen, c.MQTT.Connections),
+		one("websocket", c.WebSocket.Listen, c.WebSocket.Connections),
+	)
 	return p
 }
 

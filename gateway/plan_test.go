@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
-	"net"
 	"reflect"
 	"strings"
 	"testing"
@@ -36,7 +35,7 @@ var others = settings{
 	"mqtt.in_flight": "44", "mqtt.subscriptions_max": "45", "mqtt.qos0_backlog": "46", "mqtt.keep_alive_max": "47s", "mqtt.session_expiry_max": "48s",
 	"mqtt.connect_timeout": "49s", "mqtt.write_timeout": "50s", "mqtt.sessions_max": "61", "mqtt.retained_max": "62", "mqtt.denied_filters": "#",
 	"websocket.listen": ":11", "websocket.origins": "*", "websocket.connections": "51",
-	"vhosts": "[/, other]", "users": "[{name: other, password: x}]",
+	"container.guess": "true", "vhosts": "[/, other]", "users": "[{name: other, password: x}]",
 }
 
 // A key that nobody hands on would be a promise that nothing keeps.
@@ -112,33 +111,6 @@ func TestLogIsWrittenAsConfigured(t *testing.T) {
 		isJSON := json.Unmarshal([]byte(last), &fields) == nil
 		if isJSON != c.isJSON || isJSON && (fields["level"] != "warn" || fields["msg"] != "look" || fields["logger"] != "part") || !isJSON && !strings.Contains(last, "WARN\tpart\tlook") {
 			t.Errorf("%v: a line is %q", c.log, last)
-		}
-	}
-}
-
-// here is a connection of which only the local address matters.
-type here struct {
-	net.Conn
-	addr net.TCPAddr
-}
-
-func (h *here) LocalAddr() net.Addr { return &h.addr }
-
-func TestKafkaClientsAreToldAnAddressThatTheyReach(t *testing.T) {
-	t.Parallel()
-	for _, c := range []struct {
-		configured string
-		local      net.TCPAddr
-		want       string
-	}{
-		{"", net.TCPAddr{IP: net.IPv4(10, 0, 0, 1), Port: 9092}, "10.0.0.1 9092"},
-		{"", net.TCPAddr{IP: net.IPv6loopback, Port: 1234}, "::1 1234"},
-		{"broker.example.org:19092", net.TCPAddr{IP: net.IPv4(10, 0, 0, 1), Port: 9092}, "broker.example.org 19092"},
-		{"[2001:db8::1]:9092", net.TCPAddr{}, "2001:db8::1 9092"},
-	} {
-		host, port := advertise(c.configured)(&here{addr: c.local})
-		if got := fmt.Sprint(host, " ", port); got != c.want {
-			t.Errorf("configured %q, reached at %v: %q, want %q", c.configured, &c.local, got, c.want)
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -68,7 +69,7 @@ func (g *Gateway) openSockets() error {
 	for _, p := range g.plan.listeners {
 		if ln := b.listen(p); ln != nil {
 			g.listeners = append(g.listeners, &listener{
-				name: p.protocol, plan: p, ln: ln, log: g.log.Named(p.protocol), now: g.now, own: room{max: p.most}, all: g.all,
+				name: cmp.Or(p.label, p.protocol), plan: p, ln: ln, log: g.log.Named(p.protocol), now: g.now, own: room{max: p.most}, all: g.all,
 			})
 		}
 	}

@@ -41,6 +41,10 @@ func (e *VhostRefusedError) Error() string {
 
 // Users are those who may log in. They do not change. Methods may be called from any goroutine.
 type Users struct {
+	// Near reports whether an address other than the loopback counts as this machine. It may be nil,
+	// and is set before the first login.
+	Near func(remote net.Addr) bool
+
 	byName map[string]*user
 	vhosts []string
 	decoy  *user // stands for users who do not exist, so that the answer takes as long
@@ -92,7 +96,7 @@ func (us *Users) Login(name, password string, remote net.Addr) error {
 	if right := us.proves(u, password); !right || !known {
 		return ErrCredentials
 	}
-	if u.LoopbackOnly && !isLoopback(remote) {
+	if u.LoopbackOnly && !isLoopback(remote) && (us.Near == nil || !us.Near(remote)) {
 		return &LoopbackError{name}
 	}
 	return nil

@@ -24,7 +24,9 @@ func TestReadyAnswersWithOneLineAndItsStatus(t *testing.T) {
 		return "--config=" + file
 	}
 	ready := serve(func(http.ResponseWriter, *http.Request) {})
-	starting := serve(func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "no\nmajority", http.StatusServiceUnavailable) })
+	starting := serve(func(w http.ResponseWriter, _ *http.Request) {
+		http.Error(w, "no\nmajority", http.StatusServiceUnavailable)
+	})
 	broken := serve(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })
 	for _, c := range []struct {
 		flag string

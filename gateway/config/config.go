@@ -14,6 +14,7 @@ type Config struct {
 	Node string
 
 	Cluster   Cluster
+	Container Container
 	Log       Log
 	Sync      Sync
 	Storage   Storage
@@ -172,6 +173,11 @@ type Retain struct {
 	Bytes      int64         // of each partition; 0: no limit
 	Tombstones time.Duration
 	Interval   time.Duration // between two looks at all topics
+}
+
+// Container says how the broker behaves in a container.
+type Container struct {
+	Guess bool // whether clients are told apart by the container's network
 }
 
 // Shutdown bounds the orderly end.

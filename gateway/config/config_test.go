@@ -243,7 +243,7 @@ func unlike(t *testing.T, s setting) string {
 		return "true"
 	case syncPolicy:
 		return "interval"
-	case address, advertised:
+	case address, endpoints[address], endpoints[advertised]:
 		return "127.0.0.1:1"
 	case optional:
 		return "there:1"

@@ -37,11 +37,11 @@ cluster:
   # Allowed: URLs (nats://USER:PASSWORD@HOST:PORT), separated by commas.
   nats: ""
   # How many nodes hold a copy of the order. A majority of them must have an entry on the disk before it is
-  # confirmed. It is decided when the cluster begins.
+  # confirmed. It is decided when the cluster begins; with fewer nodes, each has a copy.
   # Allowed: 1 to 5.
   replicas: 3
   # How large the order may be on each node's disk. It is trimmed as soon as all nodes have applied it; when it
-  # is full, writes wait.
+  # is full, writes wait. The largest value that a node was started with holds.
   # Allowed: 64MiB to 4TiB.
   stream_bytes: 8GiB
   # How much of the order is kept for a node that is away. One that was away for longer begins with a copy of
@@ -52,6 +52,13 @@ cluster:
   # auto-delete queues go.
   # Allowed: 1s to 1h.
   gone_after: 10s
+
+container:
+  # Whether clients on the host and in neighboring containers are recognized, on a default network of Docker or
+  # Podman. They count as this machine unless users is set, and a single node tells Kafka clients on the host
+  # 127.0.0.1. The image turns it on.
+  # Allowed: true, false.
+  guess: false
 
 log:
   # What is logged: this level and all that are more serious.
@@ -129,17 +136,17 @@ amqp:
 kafka:
   # Where Kafka is served. Kafka clients do not log in in this version: whoever reaches this address may read and
   # write everything in the vhost /. That is why it is this machine only unless you say otherwise.
-  # Allowed: HOST:PORT, :PORT for all addresses, or "": off.
+  # Allowed: HOST:PORT, :PORT for all addresses, or "": off; or NAME://HOST:PORT for each listener, separated by commas.
   listen: 127.0.0.1:9092
   # The address told to Kafka clients as the broker's. Set it when they reach the broker through a proxy or a
-  # port mapping.
-  # Allowed: HOST:PORT, or "": the address that the client has connected to.
+  # port mapping. Named listeners each have their own.
+  # Allowed: HOST:PORT, or "": the address that the client has connected to; or NAME://HOST:PORT for each listener, separated by commas.
   advertise: ""
   # The broker's number in the Kafka protocol. In a cluster 0 is a number that the cluster chooses, and so is the
   # default; one that another node has is not used.
   # Allowed: 0 to 2147483647.
   node_id: 1
-  # How many Kafka connections there may be. Further ones are closed at once.
+  # How many connections each Kafka listener may have. Further ones are closed at once.
   # Allowed: 1 to 1048576.
   connections: 10000
   # Whether a topic is made when a Kafka client that allows it asks for one that does not exist.

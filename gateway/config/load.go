@@ -170,6 +170,7 @@ func (l *loader) check() {
 		l.checkCluster()
 	}
 	l.checkOrigins()
+	l.checkListeners()
 	l.checkDeniedFilters()
 	if c.AMQP.Listen == "" && c.Kafka.Listen == "" && c.MQTT.Listen == "" && c.WebSocket.Listen == "" {
 		c.Warnings = append(c.Warnings, "amqp.listen, kafka.listen and mqtt.listen are empty: no client can connect")

@@ -51,6 +51,9 @@ func (c *Config) settings() []setting {
 		{"cluster.gone_after", duration{to: &c.Cluster.GoneAfter, min: time.Second, max: time.Hour},
 			"After how much silence a node is declared gone: what its consumers held comes back, its exclusive and auto-delete queues go."},
 
+		{"container.guess", yes{&c.Container.Guess},
+			"Whether clients on the host and in neighboring containers are recognized, on a default network of Docker or Podman. They count as this machine unless users is set, and a single node tells Kafka clients on the host 127.0.0.1. The image turns it on."},
+
 		{"log.level", choice{&c.Log.Level, []string{"debug", "info", "warn", "error"}},
 			"What is logged: this level and all that are more serious."},
 		{"log.format", choice{&c.Log.Format, []string{"auto", "console", "json"}},
@@ -95,14 +98,14 @@ func (c *Config) settings() []setting {
 		{"amqp.close_timeout", duration{to: &c.AMQP.CloseTimeout, min: 10 * time.Millisecond, max: time.Hour},
 			"How long a client may take to answer when its connection is closed by the broker."},
 
-		{"kafka.listen", address{&c.Kafka.Listen},
+		{"kafka.listen", endpoints[address]{&c.Kafka.Listen},
 			"Where Kafka is served. Kafka clients do not log in in this version: whoever reaches this address may read and write everything in the vhost /. That is why it is this machine only unless you say otherwise."},
-		{"kafka.advertise", advertised{&c.Kafka.Advertise},
-			"The address told to Kafka clients as the broker's. Set it when they reach the broker through a proxy or a port mapping."},
+		{"kafka.advertise", endpoints[advertised]{&c.Kafka.Advertise},
+			"The address told to Kafka clients as the broker's. Set it when they reach the broker through a proxy or a port mapping. Named listeners each have their own."},
 		{"kafka.node_id", number{&c.Kafka.NodeID, 0, math.MaxInt32},
 			"The broker's number in the Kafka protocol. In a cluster 0 is a number that the cluster chooses, and so is the default; one that another node has is not used."},
 		{"kafka.connections", number{&c.Kafka.Connections, 1, 1 << 20},
-			"How many Kafka connections there may be. Further ones are closed at once."},
+			"How many connections each Kafka listener may have. Further ones are closed at once."},
 		{"kafka.auto_create_topics", yes{&c.Kafka.AutoCreate},
 			"Whether a topic is made when a Kafka client that allows it asks for one that does not exist."},
 		{"kafka.partitions", number{&c.Kafka.Partitions, 1, 10_000},

@@ -31,11 +31,17 @@ func (c *connection) login(p *wire.Connect, ack *wire.Connack) error {
 	if len(p.UserName) > 0 || len(p.Password) > 0 {
 		return c.admit(c.account, string(p.Password))
 	}
-	remote, isTCP := c.conn.RemoteAddr().(*net.TCPAddr)
-	if a := c.server.opts.Anonymous; a == AnonymousAll || a == AnonymousLocal && isTCP && remote.IP.IsLoopback() {
+	if a := c.server.opts.Anonymous; a == AnonymousAll || a == AnonymousLocal && c.isLocal() {
 		return nil
 	}
 	return wire.Errorf(wire.NotAuthorized, "a user name is needed (see the broker's key mqtt.anonymous)")
+}
+
+// isLocal reports whether the client runs on this machine.
+func (c *connection) isLocal() bool {
+	remote, isTCP := c.conn.RemoteAddr().(*net.TCPAddr)
+	near := c.server.opts.Near
+	return isTCP && (remote.IP.IsLoopback() || near != nil && near(remote))
 }
 
 func (c *connection) admit(a account, password string) error {

@@ -37,6 +37,7 @@ type Options struct {
 	Sessions  *session.View
 	Auth      Authenticator
 	Anonymous Anonymous
+	Near      func(net.Addr) bool // reports further addresses that count as this machine; may be nil
 	Limits    Limits
 	Memory    *budget.Budget // nil: no limit
 	Version   string         // of the broker

@@ -1,0 +1,84 @@
+package gateway
+
+import (
+	"fmt"
+	"net"
+	"net/netip"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/polylog-broker/polylog/gateway/container"
+)
+
+func tcpAddr(text string) net.Addr { return net.TCPAddrFromAddrPort(netip.MustParseAddrPort(text)) }
+
+func TestKafkaClientsAreToldAnAddressThatTheyReach(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		configured, local string
+		origin            container.Origin
+		want              string
+	}{
+		{"", "10.0.0.1:9092", container.Elsewhere, "10.0.0.1 9092"},
+		{"", "[::1]:1234", container.Self, "::1 1234"},
+		{"", "172.17.0.2:9092", container.Neighbor, "172.17.0.2 9092"},
+		{"", "172.17.0.2:9093", container.Host, "127.0.0.1 9093"},
+		{"broker.example.org:19092", "172.17.0.2:9092", container.Host, "broker.example.org 19092"},
+		{"[2001:db8::1]:9092", "10.0.0.1:9092", container.Elsewhere, "2001:db8::1 9092"},
+	} {
+		if host, port := advertise(c.configured, tcpAddr(c.local), c.origin); fmt.Sprint(host, " ", port) != c.want {
+			t.Errorf("%+v: told %s %d", c, host, port)
+		}
+	}
+}
+
+func TestEachKafkaListenerHasItsOwnAddress(t *testing.T) {
+	t.Parallel()
+	b := launch(t, Options{Config: configure(t, settings{
+		"kafka.listen":    "in://127.0.0.1:0,out://127.0.0.1:0,plain://127.0.0.1:0",
+		"kafka.advertise": "out://out.invalid:2,in://in.invalid:1",
+	})})
+	at := b.Addresses()
+	for name, want := range map[string]string{"kafka": "in.invalid:1", "kafka/out": "out.invalid:2", "kafka/plain": at["kafka/plain"]} {
+		if at[name] == "" {
+			t.Fatalf("%s is not among the addresses %v", name, at)
+		}
+		client, err := kgo.NewClient(kgo.SeedBrokers(at[name]))
+		if err != nil {
+			t.Fatal(err)
+		}
+		resp, err := kmsg.NewPtrMetadataRequest().RequestWith(t.Context(), client.SeedBrokers()[0])
+		client.Close()
+		if err != nil || fmt.Sprint(resp.Brokers[0].Host, ":", resp.Brokers[0].Port) != want {
+			t.Errorf("%s answers %+v (%v), want %s", name, resp, err, want)
+		}
+	}
+	if code, text := b.get("/metrics"); code != 200 {
+		t.Errorf("/metrics answers %d: %s", code, text)
+	}
+}
+
+func TestSettingsWinOverTheGuess(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		set              settings
+		guest, anonymous bool
+	}{
+		{settings{}, false, false},
+		{settings{"container.guess": "true"}, true, true},
+		{settings{"container.guess": "true", "mqtt.anonymous": "local"}, true, false},
+		{settings{"container.guess": "true", "users": "[{name: guest, password: guest}]"}, false, false},
+	} {
+		g := &Gateway{plan: newPlan(configure(t, c.set)), bridges: container.Bridges{netip.MustParsePrefix("172.17.0.2/16")}}
+		for remote, want := range map[string]bool{"127.0.0.1:1": true, "172.17.0.1:1": c.guest, "172.17.0.3:1": c.guest, "203.0.113.9:1": false} {
+			if err := g.newUsers().Login("guest", "guest", tcpAddr(remote)); (err == nil) != want {
+				t.Errorf("%v: guest from %s: %v", c.set, remote, err)
+			}
+		}
+		if g.plan.guess.anonymous != c.anonymous {
+			t.Errorf("%v: anonymous MQTT clients on the host are admitted: %t", c.set, !c.anonymous)
+		}
+	}
+}

@@ -1,0 +1,95 @@
+package config
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// KafkaListener is one entry of kafka.listen, with its entry of kafka.advertise.
+type KafkaListener struct {
+	Name      string // in lower case; empty for a plain address
+	Listen    string
+	Advertise string // empty: not configured
+}
+
+// Listeners returns the listeners in the order of kafka.listen.
+func (k *Kafka) Listeners() (all []KafkaListener) {
+	for _, e := range splitEndpoints(k.Listen) {
+		l := KafkaListener{Name: e.name, Listen: e.address}
+		for _, a := range splitEndpoints(k.Advertise) {
+			if a.name == l.Name {
+				l.Advertise = a.address
+			}
+		}
+		all = append(all, l)
+	}
+	return all
+}
+
+type endpoint struct{ name, address string }
+
+// splitEndpoints reads a list of ADDRESS or NAME://ADDRESS. Names ignore case, as in Kafka.
+func splitEndpoints(list string) (all []endpoint) {
+	if list == "" {
+		return nil
+	}
+	for entry := range strings.SplitSeq(list, ",") {
+		e := endpoint{address: strings.TrimSpace(entry)}
+		if name, address, named := strings.Cut(e.address, "://"); named && name != "" {
+			e = endpoint{strings.ToLower(name), address}
+		}
+		all = append(all, e)
+	}
+	return all
+}
+
+// endpoints is one value of the type V, or a list of them with names.
+type endpoints[V interface {
+	address | advertised
+	value
+}] struct{ to *string }
+
+func (v endpoints[V]) parse(s string) error { *v.to = s; return nil }
+func (v endpoints[V]) text() string         { return *v.to }
+func (v endpoints[V]) allowed() string {
+	return V{v.to}.allowed() + "; or NAME://HOST:PORT for each listener, separated by commas"
+}
+
+var listenerName = regexp.MustCompile(`^[a-z0-9_-]{0,64}$`)
+
+func (v endpoints[V]) check() error {
+	all := splitEndpoints(*v.to)
+	for i, e := range all {
+		switch {
+		case e.address == "":
+			return errors.New("an entry has no address")
+		case e.name == "" && len(all) > 1:
+			return fmt.Errorf("%q is one of several and has no name", e.address)
+		case !listenerName.MatchString(e.name):
+			return fmt.Errorf("the name %q is not 1 to 64 letters, digits, - or _", e.name)
+		case e.name == "ssl" || e.name == "sasl_ssl" || e.name == "sasl_plaintext":
+			return fmt.Errorf("in Kafka the name %q turns on TLS or a login, and neither is served", e.name)
+		case slices.ContainsFunc(all[:i], func(other endpoint) bool { return other.name == e.name }):
+			return fmt.Errorf("the name %q is there twice", e.name)
+		}
+		if err := (V{&e.address}).check(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkListeners refuses an advertised address that belongs to no listener.
+func (l *loader) checkListeners() {
+	c := l.c
+	listeners := c.Kafka.Listeners()
+	for _, a := range splitEndpoints(c.Kafka.Advertise) {
+		if len(listeners) > 0 && !slices.ContainsFunc(listeners, func(k KafkaListener) bool { return k.Name == a.name }) {
+			l.wrong("%s: kafka.advertise has %s for a listener named %q, but kafka.listen is %q (%s): use the same names in both",
+				c.Source("kafka.advertise"), a.address, a.name, c.Kafka.Listen, c.Source("kafka.listen"))
+		}
+	}
+}

@@ -1,0 +1,136 @@
+// Package container guesses whether a client of a broker in a container runs on the same machine.
+//
+// A wrong yes would let strangers in, so the package recognizes one layout only: the private bridge
+// that Docker and Podman make by default. It sends no packet. Start reading at Discover.
+package container
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"os"
+	"slices"
+)
+
+// Origin says where a client runs.
+type Origin int
+
+// The origins.
+const (
+	Elsewhere Origin = iota // not known to be on this machine
+	Self                    // from an address of this container
+	Host                    // from the bridge's gateway, which relays published ports
+	Neighbor                // in another container on the same bridge
+)
+
+// Bridges are the container's addresses on the engine's bridges. Nil stands for no guess.
+type Bridges []netip.Prefix
+
+// link is a network interface other than the loopback.
+type link struct {
+	name      string
+	up        bool
+	kind      string // "veth", "bridge", "macvlan" and so on; empty for hardware
+	addresses []netip.Prefix
+}
+
+// network is what a process can see of its surroundings.
+type network struct {
+	inPod   bool
+	links   []link
+	routers []netip.Addr // the next hops of all routes
+}
+
+// Discover returns the bridges of this process's container, or why it guesses nothing.
+func Discover() (Bridges, error) {
+	n, err := readNetwork()
+	if err != nil {
+		return nil, err
+	}
+	_, n.inPod = os.LookupEnv("KUBERNETES_SERVICE_HOST")
+	return n.bridges()
+}
+
+func (n network) bridges() (found Bridges, err error) {
+	if n.inPod {
+		return nil, errors.New("this is a pod, whose gateway relays clients from anywhere")
+	}
+	for _, l := range n.links {
+		// The kernel puts idle tunnel devices into every namespace. A bridge shows the host's own.
+		if !l.up && l.kind != "bridge" {
+			continue
+		}
+		if l.kind != "veth" {
+			return nil, fmt.Errorf("the interface %s does not lead to a container bridge", l.name)
+		}
+		for _, own := range l.addresses {
+			if n.isBridge(own) {
+				found = append(found, own)
+			}
+		}
+	}
+	if len(found) == 0 {
+		return nil, errors.New("no subnet is a default of Docker or Podman")
+	}
+	return found, nil
+}
+
+// pools are the ranges from which engines take subnets by default, with the subnets' prefix length.
+// A subnet that somebody chose may be a LAN that is bridged in, or an overlay across machines.
+var pools = []struct {
+	within netip.Prefix
+	bits   int
+}{
+	{netip.MustParsePrefix("172.17.0.0/16"), 16}, // Docker
+	{netip.MustParsePrefix("172.18.0.0/15"), 16},
+	{netip.MustParsePrefix("172.20.0.0/14"), 16},
+	{netip.MustParsePrefix("172.24.0.0/13"), 16},
+	{netip.MustParsePrefix("192.168.0.0/16"), 20},
+	{netip.MustParsePrefix("10.88.0.0/16"), 16}, // Podman
+	{netip.MustParsePrefix("10.89.0.0/16"), 24},
+}
+
+// isBridge reports whether the subnet of an own address is laid out as an engine does it.
+func (n network) isBridge(own netip.Prefix) bool {
+	otherRouter := func(r netip.Addr) bool { return own.Contains(r) && r != gateway(own) }
+	if own.Addr() == gateway(own) || slices.ContainsFunc(n.routers, otherRouter) {
+		return false
+	}
+	for _, p := range pools {
+		if own.Bits() == p.bits && p.within.Contains(own.Addr()) {
+			return true
+		}
+	}
+	return false
+}
+
+// gateway returns the subnet's first address, which an engine gives to the host.
+func gateway(own netip.Prefix) netip.Addr { return own.Masked().Addr().Next() }
+
+// Origin returns where the client with this remote address runs.
+func (b Bridges) Origin(remote net.Addr) Origin {
+	tcp, is := remote.(*net.TCPAddr)
+	if !is {
+		return Elsewhere
+	}
+	ip := tcp.AddrPort().Addr().Unmap()
+	for _, own := range b {
+		switch {
+		case ip == own.Addr() || ip.IsLoopback():
+			return Self
+		case ip == gateway(own):
+			return Host
+		case own.Contains(ip):
+			return Neighbor
+		}
+	}
+	return Elsewhere
+}
+
+// IsNear reports whether a client runs on the host or in a neighboring container. The container's
+// own address does not count, because rootless Podman relays all clients from it.
+func (b Bridges) IsNear(remote net.Addr) bool {
+	o := b.Origin(remote)
+	return o == Host || o == Neighbor
+}

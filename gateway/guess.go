@@ -1,0 +1,55 @@
+package gateway
+
+import (
+	"net"
+
+	"go.uber.org/zap"
+
+	"github.com/polylog-broker/polylog/gateway/auth"
+	"github.com/polylog-broker/polylog/gateway/config"
+	"github.com/polylog-broker/polylog/gateway/container"
+)
+
+// guessPlan says what a broker in a container may conclude from a client's address.
+type guessPlan struct {
+	enabled   bool
+	guest     bool // the default user may come from the host and from neighboring containers
+	anonymous bool // MQTT clients without a user name may come from there
+}
+
+// planGuess lets every setting win. An operator who has set users wants passwords for MQTT too.
+func planGuess(c *config.Config) guessPlan {
+	set := c.Set()
+	guest := c.Container.Guess && set["users"] == ""
+	return guessPlan{enabled: c.Container.Guess, guest: guest, anonymous: guest && set["mqtt.anonymous"] == ""}
+}
+
+// discoverBridges looks at the container's network, if that is wanted, and logs what follows from it.
+func (g *Gateway) discoverBridges() {
+	if !g.plan.guess.enabled {
+		return
+	}
+	var err error
+	if g.bridges, err = container.Discover(); err != nil {
+		g.log.Info("only clients on the loopback count as local; others need an entry in users", zap.NamedError("because", err))
+	} else if g.plan.guess.guest {
+		g.log.Warn("guest may log in from the host and from containers on these networks, and so may every client that the engine's proxy relays "+
+			"(IPv6, rootless, Docker Desktop): publish ports on 127.0.0.1, or set users",
+			zap.Stringers("networks", g.bridges), zap.Bool("anonymous_mqtt", g.plan.guess.anonymous))
+	}
+}
+
+// nearIf returns the test for clients that count as local beside those on the loopback, or nil.
+func (g *Gateway) nearIf(allowed bool) func(net.Addr) bool {
+	if !allowed {
+		return nil
+	}
+	return g.bridges.IsNear
+}
+
+// newUsers makes the users for a front-end.
+func (g *Gateway) newUsers() *auth.Users {
+	users := auth.New(g.plan.users, g.plan.vhosts)
+	users.Near = g.nearIf(g.plan.guess.guest)
+	return users
+}
