@@ -1,11 +1,22 @@
-# Packs the static binary, which `make build` makes before: nothing is downloaded here, and nothing but the binary is in the image.
+# Packs the static binary that make has built. Nothing is downloaded. See docs/containers.md.
 #
-#   make build && docker build -t polylog .
+#   make image                                  # for amd64 and arm64, on any system
+#   make build && docker build -t polylog .     # for this machine, on Linux
 FROM scratch
-COPY bin/polylog /polylog
+ARG BINARY=bin/polylog
+ARG VERSION=unknown
+LABEL org.opencontainers.image.title="Polylog" \
+      org.opencontainers.image.description="One broker for AMQP 0-9-1, Kafka and MQTT" \
+      org.opencontainers.image.source="https://github.com/polylog-broker/polylog" \
+      org.opencontainers.image.licenses="Apache-2.0" \
+      org.opencontainers.image.version="${VERSION}"
+# This brings /data, which every user may write to. The default user is root, who owns older volumes.
+COPY bin/image/root/ /
+COPY ${BINARY} /polylog
 # 5672 AMQP, 9092 Kafka, 1883 MQTT, 15672 metrics and health, 7000 between the nodes of a cluster.
 EXPOSE 5672 9092 1883 15672 7000
 VOLUME /data
-ENV POLYLOG_DATA=/data POLYLOG_KAFKA_LISTEN=:9092 POLYLOG_MQTT_LISTEN=:1883 POLYLOG_HTTP_LISTEN=:15672
+ENV POLYLOG_DATA=/data POLYLOG_KAFKA_LISTEN=:9092 POLYLOG_MQTT_LISTEN=:1883 POLYLOG_HTTP_LISTEN=:15672 POLYLOG_CONTAINER_GUESS=true
+HEALTHCHECK --interval=5s --timeout=5s --start-period=10m --retries=6 CMD ["/polylog", "ready"]
 ENTRYPOINT ["/polylog"]
 CMD ["serve"]

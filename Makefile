@@ -5,13 +5,15 @@ FUZZTIME  ?= 5s
 SOAK      ?= 30m
 PARTS     ?=
 ARGS      ?=
+DOCKER    ?= docker
+ARCHES    ?= amd64 arm64
 PLATFORMS ?= darwin/arm64 darwin/amd64 freebsd/amd64 linux/amd64
 
 # -trimpath and the absence of cgo make the binary the same wherever it is built, and let it run without any library.
 # The version is given here, so the go tool need not ask git for it (which fails in a checkout that another user owns).
 BUILDFLAGS := -trimpath -buildvcs=false -ldflags '-s -w -X main.version=$(VERSION)'
 
-.PHONY: help build run cluster test soak ci fuzz lint bench demo conformance peers clean
+.PHONY: help build image run cluster test soak ci fuzz lint bench demo conformance peers clean
 .DEFAULT_GOAL := help
 
 help: ## list the targets
@@ -19,6 +21,16 @@ help: ## list the targets
 
 build: ## build the static binary bin/polylog
 	CGO_ENABLED=0 go build $(BUILDFLAGS) -o bin/polylog .
+	@scripts/image-root.sh
+
+image: ## build the images polylog:VERSION-ARCH for ARCHES (default: amd64 arm64); this machine's is also tagged polylog
+	@scripts/image-root.sh
+	@for arch in $(ARCHES); do \
+		tags="-t polylog:$(VERSION)-$$arch"; \
+		if [ $$arch = "$$(go env GOHOSTARCH)" ]; then tags="$$tags -t polylog"; fi; \
+		CGO_ENABLED=0 GOOS=linux GOARCH=$$arch go build $(BUILDFLAGS) -o bin/image/polylog-$$arch . && \
+		$(DOCKER) build --platform linux/$$arch --build-arg BINARY=bin/image/polylog-$$arch --build-arg VERSION=$(VERSION) $$tags . || exit 1; \
+	done
 
 run: build ## build and run the broker: bin/polylog serve ARGS, e.g. make run ARGS='--data /var/tmp/polylog'
 	@exec bin/polylog serve $(ARGS)

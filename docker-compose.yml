@@ -1,16 +1,28 @@
-# Three nodes that are one broker: make build && docker compose up --build
+# Three nodes that are one broker: make image && docker compose up
 #
-# From this machine: AMQP at 5672, 5673, 5674 (users: see POLYLOG_USERS), Kafka at 9092, 9093, 9094,
+# From this machine: AMQP at 5672, 5673, 5674 (users: see POLYLOG_USERS), Kafka at localhost:9092,
 # MQTT at 1884, 1885, 1886 (same users), `polylog cluster status` with --http 127.0.0.1:15672.
+# From a container: n1:5672, n1:9092 and n1:1883, or n2 or n3. Add an application under services:
+#
+#   app:
+#     image: your-application
+#     environment:
+#       KAFKA_BROKERS: n1:9092,n2:9092,n3:9092
+#       AMQP_URL: amqp://guest:guest@n1:5672/
+#     depends_on: {n1: {condition: service_healthy}}
 x-node: &node
   build: .
   image: polylog
   restart: unless-stopped
   stop_grace_period: 45s
+  read_only: true
+  cap_drop: [ALL]
   environment: &environment
     POLYLOG_CLUSTER_LISTEN: ":7000"
     POLYLOG_CLUSTER_SEEDS: n1:7000,n2:7000,n3:7000
     POLYLOG_CLUSTER_SECRET: ${POLYLOG_CLUSTER_SECRET:-change-me}
+    # Kafka clients are told the addresses of the listener that they came by. During an upgrade, older nodes tell the first one's.
+    POLYLOG_KAFKA_LISTEN: external://:9192,internal://:9092
     # guest may log in from other machines here, which the nodes of this network are to each other. Give it a password of your own.
     POLYLOG_USERS: '[{name: guest, password: guest, loopback_only: false}]'
 
@@ -22,9 +34,8 @@ services:
       <<: *environment
       POLYLOG_NODE: n1
       POLYLOG_CLUSTER_ADVERTISE: n1:7000
-      POLYLOG_KAFKA_LISTEN: ":9092"
-      POLYLOG_KAFKA_ADVERTISE: localhost:9092
-    ports: ["127.0.0.1:5672:5672", "127.0.0.1:9092:9092", "127.0.0.1:1884:1883", "127.0.0.1:15672:15672"]
+      POLYLOG_KAFKA_ADVERTISE: external://localhost:9092,internal://n1:9092
+    ports: ["127.0.0.1:5672:5672", "127.0.0.1:9092:9192", "127.0.0.1:1884:1883", "127.0.0.1:15672:15672"]
     volumes: ["n1:/data"]
   n2:
     <<: *node
@@ -33,9 +44,8 @@ services:
       <<: *environment
       POLYLOG_NODE: n2
       POLYLOG_CLUSTER_ADVERTISE: n2:7000
-      POLYLOG_KAFKA_LISTEN: ":9093"
-      POLYLOG_KAFKA_ADVERTISE: localhost:9093
-    ports: ["127.0.0.1:5673:5672", "127.0.0.1:9093:9093", "127.0.0.1:1885:1883", "127.0.0.1:15673:15672"]
+      POLYLOG_KAFKA_ADVERTISE: external://localhost:9093,internal://n2:9092
+    ports: ["127.0.0.1:5673:5672", "127.0.0.1:9093:9192", "127.0.0.1:1885:1883", "127.0.0.1:15673:15672"]
     volumes: ["n2:/data"]
   n3:
     <<: *node
@@ -44,9 +54,8 @@ services:
       <<: *environment
       POLYLOG_NODE: n3
       POLYLOG_CLUSTER_ADVERTISE: n3:7000
-      POLYLOG_KAFKA_LISTEN: ":9094"
-      POLYLOG_KAFKA_ADVERTISE: localhost:9094
-    ports: ["127.0.0.1:5674:5672", "127.0.0.1:9094:9094", "127.0.0.1:1886:1883", "127.0.0.1:15674:15672"]
+      POLYLOG_KAFKA_ADVERTISE: external://localhost:9094,internal://n3:9092
+    ports: ["127.0.0.1:5674:5672", "127.0.0.1:9094:9192", "127.0.0.1:1886:1883", "127.0.0.1:15674:15672"]
     volumes: ["n3:/data"]
 
 volumes:

@@ -8,6 +8,7 @@
 // started it. If that process is killed, only Linux ends the broker.
 //
 // A cluster is several of them (cluster.go), each in a network namespace of its own if a test wants to cut what connects them (netns.go).
+// Containers are built from such namespaces too (engine.go, image.go).
 //
 // Start reading at Start (in a test) or Launch (in a program); Await is how a test waits for anything.
 package harness

@@ -58,10 +58,13 @@ func NewNetwork() (_ *Network, err error) {
 }
 
 // ip runs the command of this name.
-func ip(args ...string) error {
-	text, err := exec.Command("ip", args...).CombinedOutput()
+func ip(args ...string) error { return runQuietly("ip", args...) }
+
+// runQuietly runs a program. Its output is only shown in the error.
+func runQuietly(program string, args ...string) error {
+	text, err := exec.Command(program, args...).CombinedOutput()
 	if err != nil {
-		return fmt.Errorf("ip %s: %w: %s", strings.Join(args, " "), err, strings.TrimSpace(string(text)))
+		return fmt.Errorf("%s %s: %w: %s", program, strings.Join(args, " "), err, strings.TrimSpace(string(text)))
 	}
 	return nil
 }
