@@ -117,7 +117,7 @@ func TestDelayedExchangeRoutesLikeRabbitMQs(t *testing.T) {
 func TestKafkaProducerDelaysByHeader(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{})
-	c := kafkaClient(t, b)
+	c := kafkaClient(t, b, kgo.ProducerBatchCompression(kgo.GzipCompression()))
 	declare(t, openChannel(t, dialAMQP(t, b)), "queue", nil)
 	createTopic(t, b, "plain", 1)
 	_, err := kadm.NewClient(c).CreateTopic(t.Context(), 1, 1, map[string]*string{"delay.enable": new("true")}, "enabled")
@@ -126,7 +126,8 @@ func TestKafkaProducerDelaysByHeader(t *testing.T) {
 		"queue": "[b:0 d:x c:-1000]", "enabled": "[b:0 d:x c:-1000]", "plain": "[a:3600000 b:0 d:x c:1000]",
 	} {
 		rec := func(key, delay string) *kgo.Record {
-			return &kgo.Record{Topic: topic, Key: []byte(key), Headers: []kgo.RecordHeader{{Key: "x-delay", Value: []byte(delay)}}}
+			headers := []kgo.RecordHeader{{Key: "x-delay", Value: []byte(delay)}, {Key: "compressible", Value: make([]byte, 1000)}}
+			return &kgo.Record{Topic: topic, Key: []byte(key), Headers: headers}
 		}
 		due := time.Now().Add(time.Second)
 		produce(t, c, rec("a", "3600000"), rec("b", "0"))

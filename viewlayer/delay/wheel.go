@@ -71,14 +71,11 @@ type clock struct {
 }
 
 func readClock(s *logstore.Store) (c clock, unchanged logstore.Condition) {
-	raw, ok := s.Get(clockKey)
-	if !ok {
-		return c, logstore.KeyAbsent(clockKey)
-	}
+	raw, _ := s.Get(clockKey)
 	if len(raw) >= 16 {
 		c = clock{tick(binary.BigEndian.Uint64(raw)), binary.BigEndian.Uint64(raw[8:])}
 	}
-	return c, logstore.KeyIs(clockKey, raw)
+	return c, logstore.KeyUnchanged(clockKey, raw)
 }
 
 func (c clock) put() logstore.Op {
