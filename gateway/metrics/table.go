@@ -193,6 +193,7 @@ var rows = append([]row{
 	ofDeaths("polylog_queue_dropped_total", "Messages that a queue removed or refused without a dead letter.", func(c queue.DeathCount) int64 { return c.Dropped }),
 	counter("polylog_queues_expired_total", "Queues deleted because they were unused for their x-expires.", func(s *Snapshot) int64 { return s.Queues.ExpiredQueues }),
 	counter("polylog_queue_timed_out_total", "Messages held longer than their queue's consumer timeout.", func(s *Snapshot) int64 { return s.Queues.TimedOut }),
+	counter("polylog_queue_duplicates_total", "Messages that a queue left out because it had their id.", func(s *Snapshot) int64 { return s.Queues.Duplicates }),
 	gauge("polylog_groups", "Consumer groups with members, or waiting for some.", func(s *Snapshot) int64 { return s.Groups.Groups }),
 	counter("polylog_group_generations_total", "Generations of consumer groups that began: rebalances.", func(s *Snapshot) int64 { return s.Groups.Generations }),
 	counter("polylog_group_members_lost_total", "Members of groups that were taken for dead, or were too late.", func(s *Snapshot) int64 { return s.Groups.MembersLost }),

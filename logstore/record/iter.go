@@ -19,6 +19,14 @@ func (r Record) HeaderCount() int { return r.headerCount }
 // Headers returns an iterator over the headers, in their order.
 func (r Record) Headers() HeaderIter { return HeaderIter{b: r.headers, left: r.headerCount} }
 
+// AppendHeaders appends the headers to dst. They share the record's memory.
+func (r Record) AppendHeaders(dst []RecordHeader) []RecordHeader {
+	for it := r.Headers(); it.Next(); {
+		dst = append(dst, it.Header())
+	}
+	return dst
+}
+
 // RecordHeader is a header of a record. Keys may repeat. A nil Value is null.
 type RecordHeader struct {
 	Key   []byte

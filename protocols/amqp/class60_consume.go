@@ -38,8 +38,9 @@ func (ch *channel) consume(m *wire.BasicConsume) error {
 	if err != nil {
 		return err
 	}
-	to := &consumer{
-		ch: ch, tag: []byte(tag), noAck: m.NoAck, topic: q.Topic().Name, retained: q.Topic().AckPolicy == topic.Retain, counted: q.Counted(), limit: ch.prefetch,
+	to := &consumer{ch: ch, tag: []byte(tag), noAck: m.NoAck, origin: originOf(q), limit: ch.prefetch}
+	if to.origin.Streamed = q.Streams(args); to.origin.Streamed && to.limit == 0 && !m.NoAck {
+		return raise(wire.PreconditionFailed, "consumer prefetch count is not set for stream queue '%s' in vhost '%s'", name, c.vhost)
 	}
 	of, err := q.Consume(c.waits, queue.Subscription{
 		Holder: ch.holder, NoAck: m.NoAck, Exclusive: m.Exclusive, Arguments: args.Clone(), Sink: to,
@@ -57,6 +58,11 @@ func (ch *channel) consume(m *wire.BasicConsume) error {
 	}
 	ch.ledger.admit(to) // the client knows the tag now
 	return err
+}
+
+func originOf(q *queue.Queue) message.Origin {
+	t := q.Topic()
+	return message.Origin{Topic: t.Name, Retained: t.AckPolicy == topic.Retain, Counted: q.Counted(), Partitioned: len(t.Shards) > 1}
 }
 
 // cancel acts on basic.cancel. What was delivered stays the channel's until it is settled; a tag that nobody has is no error.
@@ -102,7 +108,7 @@ func (ch *channel) get(m *wire.BasicGet) error {
 	left, ok, err := q.Get(c.waits, ch.holder, m.NoAck, func(d *queue.Delivery) {
 		ch.out.Lock() // guards the converter
 		defer ch.out.Unlock()
-		ch.convert(d, message.Origin{Topic: q.Topic().Name, Retained: q.Topic().AckPolicy == topic.Retain, Counted: q.Counted()})
+		ch.convert(d, originOf(q))
 		g.lease, g.Redelivered = d.Lease, d.Redelivered
 		g.content = append(append(g.content, ch.delivered.Exchange...), ch.delivered.RoutingKey...)
 		names := len(g.content)

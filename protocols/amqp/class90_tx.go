@@ -94,11 +94,7 @@ func (tx *transaction) settle(how settlement, es []entry) error {
 }
 
 func (tx *transaction) leases(how settlement) []queue.Lease {
-	leases := make([]queue.Lease, len(tx.settled[how]))
-	for i, e := range tx.settled[how] {
-		leases[i] = e.lease
-	}
-	return leases
+	return appendLeases(nil, tx.settled[how])
 }
 
 // commitTx stores publishes, acks and rejects as one transaction of the log.

@@ -13,13 +13,11 @@ import (
 
 // consumer is one consumer of a channel: the sink of its queue's messages. The queue's goroutine calls it.
 type consumer struct {
-	ch       *channel
-	tag      []byte
-	noAck    bool
-	topic    string
-	retained bool
-	counted  bool
-	queue    atomic.Pointer[queue.Consumer] // nil until Consume has returned
+	ch     *channel
+	tag    []byte
+	noAck  bool
+	origin message.Origin                 // the part that is the same for all deliveries
+	queue  atomic.Pointer[queue.Consumer] // nil until Consume has returned
 
 	starved bool // it is in the connection's list, whose lock guards it
 
@@ -98,7 +96,7 @@ func (c *consumer) Deliver(ds []queue.Delivery) int {
 // appendDelivery appends the frames of one delivery. The channel's out is held.
 func (c *consumer) appendDelivery(b []byte, d *queue.Delivery, tag uint64) []byte {
 	ch := c.ch
-	ch.convert(d, message.Origin{Topic: c.topic, Retained: c.retained, Counted: c.counted})
+	ch.convert(d, c.origin)
 	m := wire.BasicDeliver{
 		ConsumerTag: c.tag, DeliveryTag: tag, Redelivered: d.Redelivered, Exchange: ch.delivered.Exchange, RoutingKey: ch.delivered.RoutingKey,
 	}

@@ -69,6 +69,8 @@ func explain(err error) *exception {
 		return &exception{code: wire.NotFound, text: fmt.Sprintf("no queue '%s' in vhost '%s'", unknown.Name, unknown.Namespace)}
 	case is[*queue.GoneError](err), is[*exchange.UnknownError](err):
 		return &exception{code: wire.NotFound, text: text}
+	case is[*queue.StreamError](err):
+		return &exception{code: wire.NotImplemented, text: text}
 	case is[*queue.LockedError](err):
 		return &exception{code: wire.ResourceLocked, text: text}
 	case is[*queue.InequivalentError](err), is[*queue.ArgumentError](err), is[*queue.InUseError](err), is[*queue.NotEmptyError](err), is[*topic.ConfigError](err):

@@ -49,6 +49,7 @@ func TestEveryErrorOfTheViewsHasItsReplyCode(t *testing.T) {
 		"queue.NotEmptyError":         {&queue.NotEmptyError{}, wire.PreconditionFailed},
 		"queue.ExclusiveError":        {&queue.ExclusiveError{}, wire.AccessRefused},
 		"queue.GoneError":             {&queue.GoneError{}, wire.NotFound},
+		"queue.StreamError":           {&queue.StreamError{}, wire.NotImplemented},
 		"message.PropertiesError":     {&message.PropertiesError{}, wire.SyntaxErrorCode},
 		"message.TableError":          {&message.TableError{}, wire.SyntaxErrorCode},
 		"message.TooLargeError":       {&message.TooLargeError{}, wire.PreconditionFailed},

@@ -126,10 +126,7 @@ func (s *settler) run() {
 				woken = b.free(woken)
 			}
 			if err == nil {
-				leases = leases[:0]
-				for _, e := range b.entries {
-					leases = append(leases, e.lease)
-				}
+				leases = appendLeases(leases[:0], b.entries)
 				err = s.settle(b, leases)
 			}
 			if b.how.goesBack() { // not before they are back, or what waits behind them would be delivered first
@@ -156,6 +153,16 @@ func (s *settler) run() {
 	}
 }
 
+// appendLeases appends the leases of entries. A delivery from a stream has none.
+func appendLeases(dst []queue.Lease, es []entry) []queue.Lease {
+	for _, e := range es {
+		if e.lease != (queue.Lease{}) {
+			dst = append(dst, e.lease)
+		}
+	}
+	return dst
+}
+
 // settle ends the leases of one batch. On a full disk it tries again: what ends leases makes room sooner or later. So it does without a majority of the cluster.
 func (s *settler) settle(b *batch, leases []queue.Lease) error {
 	ctx, counts := context.Background(), &s.c.s.counts
@@ -174,8 +181,10 @@ func (s *settler) settle(b *batch, leases []queue.Lease) error {
 			err = b.holder.Requeue(ctx, leases, queue.Recovered)
 		}
 		if err == nil {
-			n := int64(len(leases))
-			counts.settleCommits.Add(1)
+			n := int64(len(b.entries))
+			if len(leases) > 0 {
+				counts.settleCommits.Add(1)
+			}
 			switch b.how {
 			case acknowledged:
 				counts.acknowledged.Add(n)

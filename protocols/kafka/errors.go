@@ -74,6 +74,7 @@ var errorCodes = []errorCode{
 	onType[*queue.NotEmptyError](codePolicyViolation),
 	onType[*queue.ExclusiveError](codeTopicAuthorizationFailed),
 	onType[*queue.GoneError](codeUnknownTopicOrPartition),
+	onType[*queue.StreamError](codeInvalidRequest),
 
 	onType[*group.InvalidGroupError](codeInvalidGroupID),
 	onType[*group.InvalidSessionTimeoutError](codeInvalidSessionTimeout),

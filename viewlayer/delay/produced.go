@@ -32,7 +32,7 @@ func Split(b record.Batch, t *topic.Topic, partition int32, inbox logstore.Shard
 	it := b.Iter(&record.Scratch{Limit: SplitMax})
 	for it.Next() {
 		rec := it.Record()
-		headers = appendHeaders(headers[:1], rec)
+		headers = rec.AppendHeaders(headers[:1])
 		ms := message.DelayOf(rec)
 		if ms == 0 || !t.Delays() {
 			sh := shardFor(t, t.Shards[partition], rec)
@@ -84,7 +84,7 @@ func appendBuilt(ops []logstore.Op, sh logstore.Shard, b *record.Builder) ([]log
 
 // openProduced gathers the Kafka record of an envelope, and reports whether its topic still exists.
 func (st *step) openProduced(envelope record.Record, now int64) (exists bool, err error) {
-	st.headers = appendHeaders(st.headers[:0], envelope)
+	st.headers = envelope.AppendHeaders(st.headers[:0])
 	target := st.headers[0].Value
 	if len(target) != targetLength {
 		return false, errors.New("its envelope names no partition")
@@ -99,7 +99,7 @@ func (st *step) openProduced(envelope record.Record, now int64) (exists bool, er
 	sh, exists := t.Partition(int32(binary.BigEndian.Uint32(target[idLength:])))
 	if exists {
 		sh = shardFor(t, sh, envelope)
-		st.messages.AddRecord(sh, now, envelope.Key, envelope.Value, st.headers[1:])
+		st.messages.AddRecord(t, sh, now, envelope.Key, envelope.Value, st.headers[1:])
 	}
 	return exists, nil
 }

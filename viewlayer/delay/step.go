@@ -40,7 +40,8 @@ type step struct {
 func newStep(s *Scheduler, limit int) *step {
 	st := &step{Scheduler: s, limit: limit, due: record.NewBuilder(), moved: map[tick]*record.Builder{}}
 	c, unchanged := readClock(s.store)
-	st.clock, st.txn.If, st.messages.Log = c, []logstore.Condition{unchanged}, s.store
+	st.clock, st.txn.If = c, []logstore.Condition{unchanged}
+	st.messages.Log, st.messages.Gate = s.store, s.opts.Router.Gate()
 	return st
 }
 
@@ -139,7 +140,7 @@ func (st *step) takeChunk(chunk logstore.Chunk, from int64) (int64, error) {
 
 // add copies an envelope to where it goes next, and reports false if the step has no room for it.
 func (st *step) add(envelope record.Record, dueMillis int64) bool {
-	st.headers = appendHeaders(st.headers[:0], envelope)
+	st.headers = envelope.AppendHeaders(st.headers[:0])
 	size := len(envelope.Key) + len(envelope.Value)
 	for _, h := range st.headers {
 		size += 2 + len(h.Key) + len(h.Value) // each length takes a byte at least
@@ -232,11 +233,4 @@ func (st *step) open(envelope record.Record, now int64) (routed bool, err error)
 		return false, err
 	}
 	return len(st.route.Queues) > 0, st.messages.Add(st.route.Queues, &st.route.Message, now)
-}
-
-func appendHeaders(dst []record.RecordHeader, rec record.Record) []record.RecordHeader {
-	for it := rec.Headers(); it.Next(); {
-		dst = append(dst, it.Header())
-	}
-	return dst
 }

@@ -7,15 +7,20 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/dedup"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Gate enforces the length limits of queues on publishers. The queue view implements it.
+// Gate enforces the length limits and deduplication of queues. The queue view implements it.
 type Gate interface {
 	// Admit begins the admission of messages to queues with a limit, each named once. Other
 	// publishers to a queue that refuses messages wait until the admission ends.
 	Admit(ctx context.Context, queues []*topic.Topic) (Admission, error)
+	// CheckIDs begins the deduplication of one transaction.
+	CheckIDs() *dedup.Check
+	// CountDuplicates counts the messages that a transaction has left out as duplicates.
+	CountDuplicates(n int)
 }
 
 // Admission decides on the messages of one transaction.
@@ -68,44 +73,59 @@ func AdmitBatch(ctx context.Context, gate Gate, queue *topic.Topic, b record.Bat
 
 func refuses(t *topic.Topic) bool { return t.Overflow == topic.RejectPublish }
 
-// limits is the part of a gathering that concerns queues with a length limit.
+// mayLeaveOut reports whether the messages for a topic can become candidates.
+func mayLeaveOut(t *topic.Topic) bool { return refuses(t) || t.DedupWindow > 0 }
+
+// limits is the part of a gathering that concerns queues with a length limit or deduplication.
 type limits struct {
 	queues     []*topic.Topic
 	known      set[topic.ID] // of queues
 	candidates []candidate
 	admission  Admission // nil outside an admission
 	refused    []int
+
+	keys       int          // candidates with a key
+	ids        *dedup.Check // nil outside an admission, and without keys
+	duplicates int
 }
 
 // candidate is a message for a queue that may refuse it. Its batch is either that queue's alone or
 // has only this message, so that leaving a message out never makes a transaction larger.
 type candidate struct {
-	queue   *topic.Topic
-	shard   logstore.Shard
-	batch   *batch
-	offset  int64 // in the batch
-	message int   // its number in the gathering
-	bytes   int
+	queue     *topic.Topic
+	shard     logstore.Shard
+	batch     *batch
+	offset    int64 // in the batch
+	message   int   // its number in the gathering
+	bytes     int
+	key       string // of its id, if the queue deduplicates it
+	duplicate bool
 }
 
 func (l *limits) reset() {
 	l.known.reset()
+	l.keys = 0
 	l.queues, l.candidates, l.refused = l.queues[:0], l.candidates[:0], l.refused[:0]
 }
 
-// noteLimited notes the message that was just added to a shard of a queue with a limit.
-func (g *Gathering) noteLimited(queue *topic.Topic, sh logstore.Shard, bytes int) {
+// noteLimited notes the message that was just added to a shard of a gated queue.
+func (g *Gathering) noteLimited(queue *topic.Topic, sh logstore.Shard, bytes int, id []byte) {
 	l := &g.limits
-	if l.known.add(queue.ID) {
+	if queue.Overflow != topic.Unlimited && l.known.add(queue.ID) {
 		l.queues = append(l.queues, queue)
 	}
-	if refuses(queue) {
+	key := ""
+	if queue.DedupWindow > 0 && len(id) > 0 {
+		key = dedup.Key(queue, id)
+		l.keys++
+	}
+	if refuses(queue) || key != "" {
 		b := g.batches.newest[sh]
-		l.candidates = append(l.candidates, candidate{queue, sh, b, int64(b.records.Len() - 1), g.messages - 1, bytes})
+		l.candidates = append(l.candidates, candidate{queue, sh, b, int64(b.records.Len() - 1), g.messages - 1, bytes, key, false})
 	}
 }
 
-// AddMQTT adds an MQTT message for a shard of a queue with a length limit. The error is that of
+// AddMQTT adds an MQTT message for a shard of a gated queue. The error is that of
 // message.Converter.AppendMQTT.
 func (g *Gathering) AddMQTT(queue *topic.Topic, sh logstore.Shard, m *message.MQTT, nowMillis int64) error {
 	b := g.batches.builder(sh)
@@ -115,7 +135,7 @@ func (g *Gathering) AddMQTT(queue *topic.Topic, sh logstore.Shard, m *message.MQ
 	}
 	g.bytes += b.Size() - before
 	g.messages++
-	g.noteLimited(queue, sh, len(m.Payload))
+	g.noteLimited(queue, sh, len(m.Payload), g.converter.DedupID())
 	return nil
 }
 
@@ -126,24 +146,29 @@ func (g *Gathering) Limited() []*topic.Topic { return g.limits.queues }
 // ascending order. A message's number is Len before it was added. Its other queues have it.
 func (g *Gathering) Refused() []int { return g.limits.refused }
 
-// admit begins an admission, unless one is under way, and marks the messages that find no room. It
-// returns a queue that refuses some.
+// admit begins an admission, unless one is under way, and marks duplicates and messages without
+// room. It returns a queue that refuses some.
 func (g *Gathering) admit(ctx context.Context) (full *topic.Topic, err error) {
 	l := &g.limits
-	if len(l.queues) == 0 || g.Gate == nil || l.admission != nil {
+	if len(l.queues)+l.keys == 0 || g.Gate == nil || l.admission != nil {
 		return nil, nil
 	}
 	if l.admission, err = g.Gate.Admit(ctx, l.queues); err != nil {
 		return nil, err
 	}
-	l.refused = l.refused[:0]
+	l.refused, l.duplicates = l.refused[:0], 0
+	if l.keys > 0 {
+		l.ids = g.Gate.CheckIDs()
+	}
 	for _, c := range l.candidates {
-		takes, err := l.admission.Takes(ctx, c.queue, c.bytes)
+		stored, err := l.judge(ctx, &c)
 		if err != nil {
 			g.EndAdmission(ctx, false)
 			return nil, err
 		}
-		if !takes {
+		if c.duplicate {
+			c.batch.refused, l.duplicates = append(c.batch.refused, c), l.duplicates+1
+		} else if !stored {
 			full, c.batch.refused, l.refused = c.queue, append(c.batch.refused, c), append(l.refused, c.message)
 		}
 	}
@@ -175,19 +200,26 @@ func (g *Gathering) EndAdmission(ctx context.Context, final bool) {
 		b.refused = b.refused[:0]
 	}
 	a.End(ctx)
-	g.limits.admission = nil
+	g.limits.admission, g.limits.ids = nil, nil
 }
 
-// commitAdmitted is Commit for a gathering with messages for queues with a limit. It waits for the
+// commitAdmitted is Commit for a gathering with messages for gated queues. It waits for the
 // disk after the admission, so that the publishers of one queue share syncs.
 func (g *Gathering) commitAdmitted(ctx context.Context, s *logstore.Store, txn logstore.Txn) error {
-	if _, err := g.admit(ctx); err != nil {
-		return err
-	}
-	wait := txn.Wait
+	wait, allOrNone := txn.Wait, g.limits.admission != nil
 	txn.Wait = logstore.Relaxed
-	err := g.commit(ctx, s, txn)
-	g.EndAdmission(ctx, err == nil)
+	err := errIDRace
+	for IsIDRace(err) {
+		if allOrNone {
+			err = g.AdmitAll(ctx)
+		} else {
+			_, err = g.admit(ctx)
+		}
+		if err == nil {
+			err = g.CommitIDs(ctx, txn, func(txn logstore.Txn) error { return g.commit(ctx, s, txn) })
+		}
+		g.EndAdmission(ctx, err == nil)
+	}
 	if err == nil && wait == logstore.Durable {
 		_, err = s.Commit(context.WithoutCancel(ctx), logstore.Txn{Wait: wait})
 	}
@@ -202,7 +234,9 @@ func (b *batch) reportRefused(ctx context.Context, a Admission) {
 	refused := b.refused
 	for it := built.Iter(nil); len(refused) > 0 && it.Next(); {
 		for ; len(refused) > 0 && refused[0].offset == it.Offset(); refused = refused[1:] {
-			a.Refuse(ctx, refused[0].queue, it.Record(), it.Timestamp())
+			if !refused[0].duplicate {
+				a.Refuse(ctx, refused[0].queue, it.Record(), it.Timestamp())
+			}
 		}
 	}
 }
@@ -228,10 +262,7 @@ func (b *batch) appendAdmitted(ops []logstore.Op, built record.Batch) ([]logstor
 			refused = refused[1:]
 			continue
 		}
-		headers = headers[:0]
-		for h := it.Record().Headers(); h.Next(); {
-			headers = append(headers, h.Header())
-		}
+		headers = it.Record().AppendHeaders(headers[:0])
 		rest.Append(it.Timestamp(), it.Record().Key, it.Record().Value, headers)
 	}
 	if rest.Len() == 0 {

@@ -113,7 +113,7 @@ func (g *Gathering) addDelayed(to []*topic.Topic, m *message.Published, nowMilli
 		if isStandIn(t) {
 			key := appendShort(appendShort(g.envelope[:0], t.Namespace), t.Name)
 			g.envelope = append(appendShort(appendShort(key, borrow(m.Exchange)), borrow(m.RoutingKey)), raw...)
-			g.AddRecord(t.Shards[0], nowMillis+properties.Delay(), g.envelope, m.Body, nil)
+			g.AddRecord(t, t.Shards[0], nowMillis+properties.Delay(), g.envelope, m.Body, nil)
 		}
 	}
 	return nil
@@ -121,13 +121,14 @@ func (g *Gathering) addDelayed(to []*topic.Topic, m *message.Published, nowMilli
 
 func appendShort(dst []byte, s string) []byte { return append(append(dst, byte(len(s))), s...) }
 
-// AddRecord adds a record as it is. The caller sees to it that the gathering has room.
-func (g *Gathering) AddRecord(sh logstore.Shard, ts int64, key, value []byte, headers []record.RecordHeader) {
+// AddRecord adds a record as it is, without deduplication. The gathering must have room for it.
+func (g *Gathering) AddRecord(t *topic.Topic, sh logstore.Shard, ts int64, key, value []byte, headers []record.RecordHeader) {
 	b := g.batches.builder(sh)
 	before := b.Size()
 	b.Append(ts, key, value, headers)
 	g.bytes += b.Size() - before
 	g.messages++
+	g.noteLimited(t, sh, len(value), nil)
 }
 
 // RouteDue routes the message of an envelope from its delayed exchange on, by the current bindings.

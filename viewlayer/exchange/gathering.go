@@ -8,6 +8,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/dedup"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -18,7 +19,7 @@ type Gathering struct {
 	// Log is the store that will get the messages. If it is set and can share batches, a message
 	// for several queues may be stored once. Otherwise each queue gets a copy.
 	Log interface{ CanShare() bool }
-	// Gate, if set, applies the length limits of queues when the messages are committed.
+	// Gate, if set, applies length limits and deduplication when the messages are committed.
 	Gate Gate
 
 	converter message.Converter
@@ -38,8 +39,8 @@ type Gathering struct {
 type FullError struct{ Bytes, Queues int }
 
 func (e *FullError) Error() string {
-	return fmt.Sprintf("no room for a message of %d bytes for %d queues at once: at most %d bytes and %d batches are stored together",
-		e.Bytes, e.Queues, GatheringMax, shardsMax)
+	return fmt.Sprintf("no room for a message of %d bytes for %d queues at once: at most %d bytes, %d batches and %d deduplication ids are stored together",
+		e.Bytes, e.Queues, GatheringMax, shardsMax, dedup.IDsMax)
 }
 
 const (
@@ -60,7 +61,7 @@ func (g *Gathering) Fits(to []*topic.Topic, m *message.Published) bool {
 	if copies > 1 && g.canShare() {
 		copies = 1
 	}
-	return g.hasRoom(copies, m) && g.batches.appends+len(to) <= shardsMax
+	return g.hasRoom(copies, m) && g.batches.appends+len(to) <= shardsMax && g.limits.hasRoomForIDs(to)
 }
 
 func (g *Gathering) canShare() bool { return g.Log != nil && g.Log.CanShare() }
@@ -96,7 +97,7 @@ func (g *Gathering) Add(to []*topic.Topic, m *message.Published, nowMillis int64
 	first, copies := g.to[:1], g.to[1:]
 	switch {
 	case len(copies) == 0:
-	case !slices.ContainsFunc(to, refuses):
+	case !slices.ContainsFunc(to, mayLeaveOut):
 		if g.shouldShare(m) {
 			first, copies = g.to, nil
 		}
@@ -108,8 +109,8 @@ func (g *Gathering) Add(to []*topic.Topic, m *message.Published, nowMillis int64
 		return err
 	}
 	for i, t := range to {
-		if t.Overflow != topic.Unlimited {
-			g.noteLimited(t, g.to[i], len(m.Body))
+		if t.IsGated() {
+			g.noteLimited(t, g.to[i], len(m.Body), g.converter.DedupID())
 		}
 	}
 	return nil
@@ -226,7 +227,7 @@ func (g *Gathering) DropDeleted(s *logstore.Store) (dropped bool) {
 // that were deleted meanwhile count as reached. On an error nothing was appended, unless it is a
 // *logstore.UnknownOutcomeError or *logstore.FailedError. A full queue is no error: see Refused.
 func (g *Gathering) Commit(ctx context.Context, s *logstore.Store, txn logstore.Txn) error {
-	if len(g.limits.queues) > 0 {
+	if len(g.limits.queues)+g.limits.keys > 0 {
 		return g.commitAdmitted(ctx, s, txn)
 	}
 	return g.commit(ctx, s, txn)

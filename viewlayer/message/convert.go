@@ -50,6 +50,9 @@ type Origin struct {
 	Counted   bool   // the queue's type tells failed deliveries (quorum)
 	Acquired  uint32 // times the message was returned
 	Failed    uint32 // times its delivery failed
+
+	Streamed    bool // the consumer reads a stream, so every message shows its offset
+	Partitioned bool // the topic has several partitions, so a streamed message shows its own
 }
 
 // told tells whether the queue's counters are added to the headers.
@@ -78,14 +81,15 @@ type Converter struct {
 	keyEntry   int                   // which entry of the headers table is the record's key, -1 for none
 	keyExact   bool                  // the key says all of that entry
 
-	out     []byte // the property list that is made
-	table   int    // where the headers table begins in it
-	omitted int    // entries that found no room
-	room    int    // most bytes of the table
-	told    bool   // the counters are added
-	counted bool   // the failed ones too
-	key     []byte // the topic's name
-	foreign foreign
+	out                   []byte // the property list that is made
+	table                 int    // where the headers table begins in it
+	omitted               int    // entries that found no room
+	room                  int    // most bytes of the table
+	told                  bool   // the counters are added
+	counted               bool   // the failed ones too
+	streamed, partitioned bool   // the offset is added, and the partition
+	key                   []byte // the topic's name
+	foreign               foreign
 }
 
 const (
@@ -275,17 +279,29 @@ func (c *Converter) convert(rec record.Record, ts int64, o *Origin, d *Delivered
 func (c *Converter) openTable(o *Origin) {
 	c.table, c.omitted = len(c.out), 0
 	c.told, c.counted = o.Acquired > 0, o.Counted && o.Failed > 0
+	c.streamed, c.partitioned = o.Streamed, o.Streamed && o.Partitioned
 	c.out = append(c.out, 0, 0, 0, 0)
 }
 
 // keepEntry looks at the entry that begins at mark and is the last one, and takes it back if there is no room for it or a counter of the queue takes its place.
 func (c *Converter) keepEntry(mark int, name []byte) {
 	switch {
-	case c.told && string(name) == HeaderAcquiredCount, c.counted && string(name) == HeaderDeliveryCount:
+	case c.told && string(name) == HeaderAcquiredCount, c.counted && string(name) == HeaderDeliveryCount,
+		c.streamed && string(name) == HeaderStreamOffset, c.partitioned && string(name) == HeaderPartition:
 		c.out = c.out[:mark]
 	case c.room > 0 && len(c.out)-c.table > c.room:
 		c.out = c.out[:mark]
 		c.omitted++
+	}
+}
+
+// appendPlace adds offset and partition to the headers of an AMQP message from a stream.
+func (c *Converter) appendPlace(o *Origin) {
+	if c.streamed {
+		c.out = appendInt64(c.out, HeaderStreamOffset, o.Offset)
+	}
+	if c.partitioned {
+		c.out = appendInt64(c.out, HeaderPartition, int64(o.Partition))
 	}
 }
 

@@ -183,7 +183,7 @@ func (c *Converter) home(rec record.Record, reserved []byte, plain record.Header
 		}
 	}
 	out := flags
-	if o.told() {
+	if o.told() || o.Streamed {
 		out |= FlagHeaders
 	}
 	c.out = binary.BigEndian.AppendUint16(c.out[:0], out)
@@ -202,6 +202,7 @@ func (c *Converter) home(rec record.Record, reserved []byte, plain record.Header
 			if flags&FlagHeaders != 0 && !c.homeEntries(&r, rec.Key, &plain, entries) {
 				return false
 			}
+			c.appendPlace(o)
 			c.closeTable(o)
 			entries = 0
 		case flag == FlagDeliveryMode, flag == FlagPriority:

@@ -52,7 +52,7 @@ var queueArguments = []queueArgument{
 	{"x-dead-letter-strategy", upgradedNodes, readLetterStrategy},
 
 	{"x-max-length", upgradedNodes, whole(0, never, func(r *rules, n int64) { r.length.most.messages = n })},
-	{"x-max-length-bytes", upgradedNodes, whole(0, never, func(r *rules, n int64) { r.length.most.bytes = n })},
+	{argMaxBytes, upgradedNodes, whole(0, never, func(r *rules, n int64) { r.length.most.bytes = n })},
 	{"x-overflow", upgradedNodes, readOverflow},
 
 	{"x-max-priority", upgradedNodes, whole(0, 255, func(r *rules, n int64) { r.priorityMax = uint8(n) })},
@@ -62,10 +62,10 @@ var queueArguments = []queueArgument{
 	{"x-delayed-retry-max", upgradedNodes, readRetryMax},
 	{"x-delayed-retry-type", upgradedNodes, readRetryType},
 
-	{"x-message-deduplication", upgradedNodes, notServed},
+	{argDedup, upgradedNodes, readDedup},
 
-	{"x-max-age", upgradedNodes, notServed},
-	{"x-stream-max-segment-size-bytes", upgradedNodes, notServed},
+	{argMaxAge, upgradedNodes, onlyStreams},
+	{argSegmentBytes, upgradedNodes, onlyStreams},
 }
 
 // findArgument returns the row of an argument, if the argument has a meaning.
@@ -80,6 +80,9 @@ func findArgument(name string) (queueArgument, bool) {
 
 // supportOf returns how older nodes cope with one argument of a declaration.
 func supportOf(f message.Field) support {
+	if string(f.Name) == argType && isStreamType(f.Value) {
+		return upgradedNodes
+	}
 	row, _ := findArgument(string(f.Name))
 	return row.support
 }
@@ -96,11 +99,6 @@ func (v *View) checkUpgraded(d Declaration) error {
 	return nil
 }
 
-// notServed refuses an argument, because the queue would not do what its declaration says.
-func notServed(a *arguments, name string, _ *rules) {
-	a.refuse(name, "this version does not serve it; declare the queue without it")
-}
-
 // whole returns the reader of a whole number within bounds.
 func whole(from, to int64, set func(*rules, int64)) func(*arguments, string, *rules) {
 	return func(a *arguments, name string, r *rules) {
@@ -113,7 +111,7 @@ func whole(from, to int64, set func(*rules, int64)) func(*arguments, string, *ru
 func millis(ms int64) time.Duration { return time.Duration(ms) * time.Millisecond }
 
 func readType(a *arguments, name string, r *rules) {
-	if a.word(name, "classic", "quorum") == "quorum" {
+	if a.word(name, "classic", "quorum", typeStream) == "quorum" {
 		r.counted, r.limit, r.timeout = true, quorumDeliveryLimit, quorumTimeout
 	}
 }

@@ -41,6 +41,9 @@ func rulesOf(t *topic.Topic, standard Placement) (rules, error) {
 // parseRules checks the arguments of a declaration and says what they mean. Those that it does not know are allowed and mean nothing, as in RabbitMQ.
 func parseRules(queue string, args message.Table, standard Placement) (rules, error) {
 	r := rules{placement: standard, limit: -1, ttl: never, length: lengthLimit{most: noLimit}}
+	if r.stream = declaresStream(args); r.stream {
+		return r, nil // its arguments are settings of the topic, see streamConfig
+	}
 	a := arguments{queue: queue, table: args}
 	for _, row := range queueArguments {
 		if v, ok := args.Get(row.name); ok && !v.IsVoid() {
@@ -53,24 +56,15 @@ func parseRules(queue string, args message.Table, standard Placement) (rules, er
 // consistent refuses combinations that RabbitMQ refuses.
 func (d *Declaration) consistent() error {
 	a := arguments{queue: d.Name, table: d.Arguments}
-	if a.word(argType, "classic", "quorum") == "quorum" {
+	if kind := a.word(argType, "classic", "quorum", typeStream); kind == "quorum" || kind == typeStream {
 		switch {
 		case !d.Durable:
-			a.refuse("durable", "a quorum queue is durable")
+			a.refuse("durable", "a "+kind+" queue is durable")
 		case d.Exclusive:
-			a.refuse("exclusive", "a quorum queue is not exclusive")
+			a.refuse("exclusive", "a "+kind+" queue is not exclusive")
 		case d.AutoDelete:
-			a.refuse("auto_delete", "a quorum queue is not deleted with its last consumer")
+			a.refuse("auto_delete", "a "+kind+" queue is not deleted with its last consumer")
 		}
-	}
-	return a.err
-}
-
-// checkConsumerArguments holds the arguments of a subscription to what is served.
-func checkConsumerArguments(queue string, args message.Table) error {
-	a := arguments{queue: queue, table: args}
-	if _, ok := args.Get("x-stream-offset"); ok {
-		a.refuse("x-stream-offset", "this version does not serve streams to AMQP; read the topic with Kafka")
 	}
 	return a.err
 }

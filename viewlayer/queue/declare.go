@@ -98,7 +98,7 @@ func (v *View) create(ctx context.Context, d Declaration) (*topic.Topic, error) 
 	}
 	s := topic.Spec{
 		Namespace: d.Namespace, Name: d.Name, Partitions: 1, AckPolicy: topic.Delete, Durable: d.Durable, AutoDelete: d.AutoDelete,
-		Hidden: d.Exclusive || d.AutoDelete || d.ServerNamed, Overflow: r.length.overflow(),
+		Hidden: d.Exclusive || d.AutoDelete || d.ServerNamed, Overflow: r.length.overflow(), DedupWindow: r.dedupWindow,
 	}
 	if d.Exclusive {
 		s.Owner = d.Owner
@@ -110,6 +110,12 @@ func (v *View) create(ctx context.Context, d Declaration) (*topic.Topic, error) 
 	// The TTL and the arrivalGrace count from a record's arrival, whatever time a Kafka producer sets.
 	if r.ttl != never || s.Overflow == topic.DropHead {
 		s.Config = map[string]string{topic.ConfigTimestampType: "LogAppendTime"}
+	}
+	if r.stream {
+		s.AckPolicy = topic.Retain
+		if s.Config, err = d.streamConfig(); err != nil {
+			return nil, err
+		}
 	}
 	t, err := v.topics.Create(ctx, s)
 	var outcome *logstore.UnknownOutcomeError
@@ -153,6 +159,8 @@ func (d *Declaration) matches(t *topic.Topic) error {
 		return differs("durable", strconv.FormatBool(t.Durable), strconv.FormatBool(d.Durable))
 	case d.AutoDelete != t.AutoDelete:
 		return differs("auto_delete", strconv.FormatBool(t.AutoDelete), strconv.FormatBool(d.AutoDelete))
+	case t.AckPolicy == topic.Retain && t.Arguments == nil && declaresStream(d.Arguments):
+		return d.matchesAsStream(t)
 	}
 	has, err := argumentsOf(t)
 	if err != nil {
@@ -174,7 +182,7 @@ func firstDifference(has, wanted message.Table) (name, a, b string, differ bool)
 			n := string(it.Field().Name)
 			x, _ := has.Get(n)
 			y, _ := wanted.Get(n)
-			if _, meaningful := findArgument(n); meaningful && !equivalent(n, x, y) {
+			if _, meaningful := findArgument(n); (meaningful || n == argCacheTTL && deduplicates(has)) && !equivalent(n, x, y) {
 				return n, valueText(x), valueText(y), true
 			}
 		}
@@ -187,6 +195,9 @@ func (v *View) Purge(ctx context.Context, namespace, name, owner string) (int64,
 	q, err := v.Find(namespace, name, owner)
 	if err != nil {
 		return 0, err
+	}
+	if q.rules.stream {
+		return 0, &StreamError{namespace, name, "queue.purge"}
 	}
 	return q.purge(ctx)
 }
@@ -395,6 +406,9 @@ func (v *View) dismiss(t *topic.Topic) (q *Queue, records []logstore.Range) {
 	q.gone = true
 	consumers := q.consumers
 	q.consumers = nil
+	for st := range q.streamers {
+		st.wake()
+	}
 	for i := range q.returned {
 		for _, r := range q.returned[i].drop() {
 			records = append(records, one(r.rec))

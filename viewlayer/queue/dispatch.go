@@ -39,19 +39,26 @@ type Consumer struct {
 	terms
 	blocked bool // its key may say so; the taking lock guards it
 	// leaving says that it was cancelled. Queue.mu guards it.
-	leaving bool
+	leaving  bool
+	streamer *streamer // nil unless it reads the queue as a stream
 }
 
 // Queue returns the consumer's queue.
 func (c *Consumer) Queue() *Queue { return c.q }
 
 // Wake tells that the consumer's credit or room has grown.
-func (c *Consumer) Wake() { c.q.nudge() }
+func (c *Consumer) Wake() {
+	if c.streamer != nil {
+		c.streamer.wake()
+	} else {
+		c.q.nudge()
+	}
+}
 
-// Consume adds a consumer, to which messages may be delivered before it returns. It returns an *ExclusiveError, *ArgumentError or *GoneError, or the store's error.
+// Consume adds a consumer, to which messages may be delivered before it returns. It returns an *ExclusiveError, *ArgumentError, *StreamError or *GoneError, or the store's error.
 func (q *Queue) Consume(ctx context.Context, s Subscription) (*Consumer, error) {
-	if err := checkConsumerArguments(q.t.Name, s.Arguments); err != nil {
-		return nil, err
+	if q.Streams(s.Arguments) {
+		return q.consumeStream(ctx, s)
 	}
 	terms, err := q.parseTerms(s.Arguments)
 	if err != nil {
@@ -62,12 +69,7 @@ func (q *Queue) Consume(ctx context.Context, s Subscription) (*Consumer, error) 
 		return nil, err
 	}
 	c := &Consumer{sub: s, reg: reg, terms: terms}
-	q.mu.Lock()
-	for q.retired {
-		q.mu.Unlock()
-		q = q.successor()
-		q.mu.Lock()
-	}
+	q = q.lockCurrent()
 	if q.gone {
 		q.mu.Unlock()
 		return nil, errors.Join(&GoneError{q.t.Namespace, q.t.Name}, q.v.leave(ctx, reg))
@@ -100,6 +102,9 @@ func (c *Consumer) Cancel(ctx context.Context) error {
 
 // stop ends the deliveries to the consumer. The first caller has to unregister it.
 func (c *Consumer) stop(ctx context.Context) (first bool, err error) {
+	if c.streamer != nil {
+		return c.streamer.stop(), nil
+	}
 	q := c.q
 	q.mu.Lock()
 	first = !c.leaving

@@ -44,6 +44,7 @@ type Queue struct {
 
 	mu        sync.Mutex // after taking; held for a few instructions
 	consumers []*Consumer
+	streamers map[*streamer]bool
 	returned  []returnedSet // for each partition that the topic can have
 	gone      bool
 	running   bool // a goroutine serves the consumers
@@ -68,14 +69,16 @@ type partition struct {
 
 // rules are what a queue's declaration says of it.
 type rules struct {
-	placement Placement
-	timeout   time.Duration // how long a message may be held; 0: for ever
-	limit     int64         // a message that failed more often dies; negative: never
-	counted   bool          // deliveries show the count of failures
-	ttl       int64         // ms that a message may wait, or never
-	expires   time.Duration // how long the queue may be unused; 0: for ever
-	letters   deadLettering
-	length    lengthLimit
+	placement   Placement
+	timeout     time.Duration // how long a message may be held; 0: for ever
+	limit       int64         // a message that failed more often dies; negative: never
+	counted     bool          // deliveries show the count of failures
+	ttl         int64         // ms that a message may wait, or never
+	expires     time.Duration // how long the queue may be unused; 0: for ever
+	dedupWindow int64         // ms for which an id is remembered; 0: no deduplication
+	stream      bool          // consumers take nothing away, see stream.go
+	letters     deadLettering
+	length      lengthLimit
 
 	priorityMax  uint8 // of a classic queue; 0: it has no priorities
 	singleActive bool  // one consumer at a time is served
@@ -113,6 +116,10 @@ func (q *Queue) nudge() {
 // Ready returns how many messages wait: neither settled nor out. It first removes the expired
 // messages at the head of the queue.
 func (q *Queue) Ready() (int64, error) {
+	if q.rules.stream {
+		n, err := q.v.store.Live(q.t.Shards[0])
+		return n, q.goneOr(err)
+	}
 	q, err := q.lock(context.Background())
 	if err != nil {
 		return 0, err
@@ -211,6 +218,17 @@ func (q *Queue) lock(ctx context.Context) (*Queue, error) {
 		return nil, err
 	}
 	return q, nil
+}
+
+// lockCurrent is lock for Queue.mu.
+func (q *Queue) lockCurrent() *Queue {
+	q.mu.Lock()
+	for q.retired {
+		q.mu.Unlock()
+		q = q.successor()
+		q.mu.Lock()
+	}
+	return q
 }
 
 // successor returns the Queue that is in the place of one that is retired.

@@ -25,6 +25,9 @@ func (q *Queue) parseTerms(args message.Table) (terms, error) {
 	if ms, ok := a.number(argTimeout, 0, message.TTLMax); ok {
 		t.timeout = millis(ms)
 	}
+	if _, ok := args.Get(argStreamOffset); ok {
+		a.refuse(argStreamOffset, "the queue is no stream: it deletes acknowledged messages")
+	}
 	return t, a.err
 }
 

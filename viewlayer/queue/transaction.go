@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/dedup"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 )
 
@@ -15,6 +16,14 @@ import (
 // processed its message: nothing takes effect then, and the error matches logstore.ErrConflict.
 // Nothing takes effect either if a queue is full, and the error is an *exchange.OverflowError.
 func (h *Holder) Commit(ctx context.Context, settled, discarded []Lease, published *exchange.Gathering) error {
+	for {
+		if err := h.admitAndCommit(ctx, settled, discarded, published); !exchange.IsIDRace(err) {
+			return err
+		}
+	}
+}
+
+func (h *Holder) admitAndCommit(ctx context.Context, settled, discarded []Lease, published *exchange.Gathering) error {
 	defer published.EndAdmission(ctx, false)
 	if err := published.AdmitAll(ctx); err != nil {
 		return err
@@ -59,13 +68,15 @@ func (h *Holder) commitWith(ctx context.Context, claims []*claim, how *settlemen
 	}
 	// The claims beyond the limit need no condition. This node takes a claim away only under the
 	// acting lock, and another node only after this node's epoch is fenced and can commit nothing.
-	txn.If = txn.If[:min(len(txn.If), logstore.MaxConditions)]
+	txn.If = txn.If[:min(len(txn.If), logstore.MaxConditions-dedup.IDsMax)]
 	txn.Wait, txn.MakesRoom = logstore.Durable, published.Len() == 0
-	res, err := h.v.commit(ctx, txn)
-	if err == nil {
-		e.done(&res)
-	}
-	return err
+	return published.CommitIDs(ctx, txn, func(txn logstore.Txn) error {
+		res, err := h.v.commit(ctx, txn)
+		if err == nil {
+			e.done(&res)
+		}
+		return err
+	})
 }
 
 // learnFrom notes the lost claim or deleted queues that made an attempt fail, and reports whether

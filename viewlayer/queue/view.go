@@ -82,24 +82,25 @@ type View struct {
 
 // counts are the figures that only grow.
 type counts struct {
-	taken, settled, returned, timedOut, conflicts atomic.Int64
-	died                                          [message.Reasons]atomic.Int64
-	expiredQueues                                 atomic.Int64
+	taken, settled, returned, timedOut, duplicates, conflicts atomic.Int64
+	died                                                      [message.Reasons]atomic.Int64
+	expiredQueues                                             atomic.Int64
 }
 
 // Figures are what the view has done since it was opened, and what it has now.
 type Figures struct {
-	Taken     int64 // messages handed to consumers
-	Settled   int64 // messages acknowledged, or taken without acknowledgement
-	Returned  int64 // messages that came back to their queue
-	Discarded int64 // messages rejected without requeue
-	OverLimit int64 // messages removed because they came back more often than their queue's delivery limit
-	TimedOut  int64 // messages that were held longer than their queue's consumer timeout
-	Conflicts int64 // takes that found the cursor moved by somebody else
-	Queues    int64 // queues in use: with consumers, or with messages out
-	Consumers int64
-	Out       int64 // messages delivered and not settled
-	Delayed   int64 // messages that wait for a retry, in the whole cluster
+	Taken      int64 // messages handed to consumers
+	Settled    int64 // messages acknowledged, or taken without acknowledgement
+	Returned   int64 // messages that came back to their queue
+	Discarded  int64 // messages rejected without requeue
+	OverLimit  int64 // messages removed because they came back more often than their queue's delivery limit
+	TimedOut   int64 // messages that were held longer than their queue's consumer timeout
+	Duplicates int64 // messages that deduplication has left out
+	Conflicts  int64 // takes that found the cursor moved by somebody else
+	Queues     int64 // queues in use: with consumers, or with messages out
+	Consumers  int64
+	Out        int64 // messages delivered and not settled
+	Delayed    int64 // messages that wait for a retry, in the whole cluster
 
 	Expired       int64 // messages removed because their TTL had passed
 	ExpiredQueues int64 // queues deleted because they were unused for their x-expires
@@ -189,7 +190,8 @@ func (v *View) Figures() Figures {
 	c := &v.counts
 	f := Figures{
 		Taken: c.taken.Load(), Settled: c.settled.Load(), Returned: c.returned.Load(), Discarded: c.died[message.Rejected].Load(), OverLimit: c.died[message.DeliveryLimit].Load(),
-		TimedOut: c.timedOut.Load(), Conflicts: c.conflicts.Load(), Expired: c.died[message.Expired].Load(), ExpiredQueues: c.expiredQueues.Load(),
+		Duplicates: c.duplicates.Load(),
+		TimedOut:   c.timedOut.Load(), Conflicts: c.conflicts.Load(), Expired: c.died[message.Expired].Load(), ExpiredQueues: c.expiredQueues.Load(),
 	}
 	f.Delayed = v.countDelayed(retryPrefix)
 	v.mu.Lock()
@@ -198,7 +200,7 @@ func (v *View) Figures() Figures {
 		f.Queues++
 		f.Out += q.out.Load()
 		q.mu.Lock()
-		f.Consumers += int64(len(q.consumers))
+		f.Consumers += int64(len(q.consumers) + len(q.streamers))
 		q.mu.Unlock()
 	}
 	return f

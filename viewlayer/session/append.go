@@ -28,7 +28,7 @@ type appender struct {
 
 	republished message.Published
 	route       exchange.Route
-	copies      exchange.Gathering // for the queues bound to amq.topic, and those with a length limit
+	copies      exchange.Gathering // for the queues bound to amq.topic, and the gated ones
 }
 
 var appenders = sync.Pool{New: func() any {
@@ -101,7 +101,7 @@ func (a *appender) add(m *message.MQTT, bound bool) (err error) {
 			return err
 		}
 	}
-	if sh := shardFor(a.home, m); a.home.Overflow == topic.Unlimited {
+	if sh := shardFor(a.home, m); !a.home.IsGated() {
 		err = a.converter.AppendMQTT(a.batch(sh), a.now, m)
 	} else {
 		err = a.copies.AddMQTT(a.home, sh, m, a.now)

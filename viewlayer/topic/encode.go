@@ -18,6 +18,7 @@ const (
 	flagDurable
 	flagAutoDelete
 	flagHidden
+	flagDedup
 
 	overflowShift = 6
 )
@@ -26,17 +27,19 @@ const (
 //
 //	version  u8      1
 //	id       16
-//	flags    u8      bit 0 retain, 1 internal, 2 durable, 3 auto-delete, 4 hidden, 6 and 7 overflow
+//	flags    u8      bit 0 retain, 1 internal, 2 durable, 3 auto-delete, 4 hidden, 5 dedup, 6 and 7 overflow
 //	created  varint  Unix milliseconds
 //	shards   uvarint number of partitions
 //	owner, arguments: uvarint length, bytes
 //	config   uvarint number, then key and value of each, by key: uvarint length, bytes
+//	window   varint  of deduplication in milliseconds, only with bit 5
 //	priorities, if any: uvarint length, then a byte each: maximum, default, that of each partition
 func (t *Topic) encode(partitions int) []byte {
 	b := append([]byte{valueVersion}, t.ID[:]...)
 	flags := byte(t.Overflow) << overflowShift
 	for bit, on := range map[byte]bool{
 		flagRetain: t.AckPolicy == Retain, flagInternal: t.Internal, flagDurable: t.Durable, flagAutoDelete: t.AutoDelete, flagHidden: t.Hidden,
+		flagDedup: t.DedupWindow > 0,
 	} {
 		if on {
 			flags |= bit
@@ -50,6 +53,9 @@ func (t *Topic) encode(partitions int) []byte {
 	b = binary.AppendUvarint(b, uint64(len(t.Config)))
 	for _, k := range slices.Sorted(maps.Keys(t.Config)) {
 		b = appendText(appendText(b, k), t.Config[k])
+	}
+	if t.DedupWindow > 0 {
+		b = binary.AppendVarint(b, t.DedupWindow)
 	}
 	return t.Priorities.appendTo(b)
 }
@@ -94,6 +100,9 @@ func (t *Topic) decode(b []byte) (partitions int, err error) {
 	}
 	if r.err == nil && (n < 1 || n > PartitionsMax) {
 		return 0, &PartitionsError{int(min(n, 1<<31))}
+	}
+	if flags&flagDedup != 0 {
+		t.DedupWindow = r.varint()
 	}
 	t.Priorities = r.priorities(n)
 	return int(n), r.err

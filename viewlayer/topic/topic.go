@@ -56,6 +56,7 @@ type Topic struct {
 	Shards          []logstore.Shard // one for each partition
 	AckPolicy       AckPolicy
 	Overflow        Overflow
+	DedupWindow     int64  // ms for which a message's id is remembered; 0: no deduplication
 	Internal        bool   // the broker's own: clients may read it, not write it
 	Durable         bool   // is there after a restart
 	AutoDelete      bool   // goes with its last consumer
@@ -79,6 +80,9 @@ const (
 	RejectPublish                 // new messages are refused
 )
 
+// IsGated reports whether a publisher's messages are subject to a length limit or deduplication.
+func (t *Topic) IsGated() bool { return t.Overflow != Unlimited || t.DedupWindow > 0 }
+
 // Partition returns the shard of a partition; ok is false if there is no such partition.
 func (t *Topic) Partition(p int32) (sh logstore.Shard, ok bool) {
 	if p < 0 || int(p) >= len(t.Shards) {
@@ -101,6 +105,7 @@ type Spec struct {
 	Partitions                    int // 1 to PartitionsMax
 	AckPolicy                     AckPolicy
 	Overflow                      Overflow
+	DedupWindow                   int64
 	Durable, AutoDelete, Internal bool
 	Hidden                        bool
 	Owner                         string
@@ -112,6 +117,6 @@ type Spec struct {
 func (s *Spec) topic() *Topic {
 	return &Topic{
 		Namespace: s.Namespace, Name: s.Name, AckPolicy: s.AckPolicy, Internal: s.Internal, Durable: s.Durable, AutoDelete: s.AutoDelete, Owner: s.Owner,
-		Hidden: s.Hidden, Overflow: s.Overflow, Arguments: slices.Clone(s.Arguments), Config: s.Config, Priorities: s.Priorities,
+		Hidden: s.Hidden, Overflow: s.Overflow, DedupWindow: s.DedupWindow, Arguments: slices.Clone(s.Arguments), Config: s.Config, Priorities: s.Priorities,
 	}
 }

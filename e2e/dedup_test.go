@@ -1,0 +1,171 @@
+package e2e
+
+import (
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/polylog-broker/polylog/e2e/harness"
+)
+
+// publishIDs publishes the ids 0 to n-1, with confirms or in transactions, and calls midway
+// while some are not confirmed.
+func publishIDs(ch *amqp.Channel, n int, tx bool, midway func()) (err error) {
+	if tx {
+		err = ch.Tx()
+	} else {
+		err = ch.Confirm(false)
+	}
+	confirms := ch.NotifyPublish(make(chan amqp.Confirmation, n))
+	for i := 0; i < n && err == nil; i++ {
+		err = ch.Publish("", "q", false, false, amqp.Publishing{MessageId: fmt.Sprint(i), Body: fmt.Append(nil, i)})
+		if i == n/4 {
+			midway()
+		}
+		if err == nil && tx && (n-i)%250 == 1 {
+			err = ch.TxCommit()
+		}
+	}
+	for i := 0; i < n && err == nil && !tx; i++ {
+		if !(<-confirms).Ack {
+			err = fmt.Errorf("id %d was not confirmed", i)
+		}
+	}
+	return err
+}
+
+func TestRacingPublishersLeaveOneCopyAcrossAKill(t *testing.T) {
+	t.Parallel()
+	const n = 6000
+	b := harness.Start(t, harness.Options{})
+	declare(t, openChannel(t, dialAMQP(t, b)), "q", amqp.Table{"x-message-deduplication": true})
+	race := func(midway func()) (errs [4]error) {
+		var channels [len(errs)]*amqp.Channel
+		for i := range channels {
+			channels[i] = openChannel(t, dialAMQP(t, b))
+		}
+		var publishers sync.WaitGroup
+		for i, ch := range channels {
+			publishers.Go(func() { errs[i] = publishIDs(ch, n, i%2 == 0, midway) })
+		}
+		publishers.Wait()
+		return errs
+	}
+	kill := sync.OnceValue(b.Kill)
+	race(func() { kill() }) //nolint:errcheck // the next line checks it
+	must(t, kill())
+	must(t, b.Start())
+	for _, err := range race(func() {}) {
+		must(t, err)
+	}
+	must(t, b.Settle())
+	records, seen := fetchAll(t, b, "q"), map[string]bool{}
+	for _, r := range records {
+		seen[string(r.Value)] = true
+	}
+	if len(records) != n || len(seen) != n {
+		t.Errorf("%d messages with %d ids, want %d", len(records), len(seen), n)
+	}
+}
+
+// confirmer is a channel that waits for the confirm of each message.
+type confirmer struct {
+	*amqp.Channel
+	t *testing.T
+}
+
+func (c confirmer) sends(exchange, key string, m amqp.Publishing, wantAck bool) {
+	c.t.Helper()
+	confirm, err := c.PublishWithDeferredConfirm(exchange, key, false, false, m)
+	if must(c.t, err); confirm.Wait() != wantAck {
+		c.t.Fatalf("message %q: the confirm is not %v", m.MessageId, wantAck)
+	}
+}
+
+func (c confirmer) holds(queue string, want int) {
+	c.t.Helper()
+	if got := ready(c.t, c.Channel, queue); got != want {
+		c.t.Fatalf("queue %s has %d messages, want %d", queue, got, want)
+	}
+}
+
+func TestDeduplicationAppliesToPublishesOnly(t *testing.T) {
+	t.Parallel()
+	b := harness.Start(t, harness.Options{})
+	conn := dialAMQP(t, b)
+	id := func(id string) amqp.Publishing { return amqp.Publishing{MessageId: id} }
+	declareDelayed(t, openChannel(t, conn))
+	on := func(queue string, args amqp.Table, test func(t *testing.T, c confirmer, queue string)) {
+		t.Run(queue, func(t *testing.T) {
+			c := confirmer{openChannel(t, conn), t}
+			must(t, c.Confirm(false))
+			args["x-message-deduplication"] = true
+			declare(t, c.Channel, queue, args)
+			must(t, c.QueueBind(queue, queue, "later", false, nil))
+			test(t, c, queue)
+		})
+	}
+	on("ids", amqp.Table{"x-max-priority": 9}, func(t *testing.T, c confirmer, q string) {
+		declare(t, c.Channel, "plain", nil)
+		must(t, c.QueueBind("plain", q, "later", false, nil))
+		for i, m := range []amqp.Publishing{
+			id("7"), {}, {}, {MessageId: "7", Headers: amqp.Table{"x-deduplication-header": "8"}}, // the rest are duplicates
+			id("7"), id("8"), {MessageId: "9", Headers: amqp.Table{"x-deduplication-header": 7}},
+		} {
+			m.Priority, m.Body = uint8(i), make([]byte, i%2*8000)
+			c.sends("later", q, m, true)
+			c.holds(q, min(i+1, 4))
+		}
+		c.holds("plain", 7)
+	})
+	on("waiting", amqp.Table{"x-cache-ttl": 1, "x-requeue": "tail"}, func(t *testing.T, c confirmer, q string) {
+		for range 5 {
+			c.sends("", q, id("a"), true)
+			c.holds(q, 1)
+			must(t, get(t, c.Channel, q).Nack(false, true))
+		}
+		must(t, get(t, c.Channel, q).Ack(false))
+		c.holds(q, 0)
+		c.sends("", q, id("a"), true)
+		c.holds(q, 1)
+	})
+	on("full", amqp.Table{"x-max-length": 1, "x-overflow": "reject-publish"}, func(t *testing.T, c confirmer, q string) {
+		c.sends("", q, id("a"), true)
+		c.sends("", q, id("a"), true)
+		c.sends("", q, id("b"), false)
+		must(t, get(t, c.Channel, q).Ack(false))
+		c.holds(q, 0)
+		c.sends("", q, id("a"), true)
+		c.sends("", q, id("b"), true)
+		c.holds(q, 1)
+	})
+	on("retried", amqp.Table{"x-dead-letter-exchange": "later"}, func(t *testing.T, c confirmer, q string) {
+		c.sends("", q, amqp.Publishing{MessageId: "a", Headers: amqp.Table{"x-delay": 1}}, true)
+		for copies := range int64(2) { // the first dead letter is delayed, and the second is not
+			must(t, get(t, c.Channel, q).Reject(false))
+			awaitAppended(t, b, q, copies+2)
+		}
+	})
+	on("delayed", amqp.Table{"x-max-length": 2, "x-overflow": "reject-publish-dlx", "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "over"},
+		func(t *testing.T, c confirmer, q string) {
+			declare(t, c.Channel, "over", nil)
+			for _, id := range []string{"a", "a", "b", "c"} {
+				c.sends("later", q, amqp.Publishing{MessageId: id, Headers: amqp.Table{"x-delay": 1}}, true)
+			}
+			awaitAppended(t, b, "over", 1)
+			if got := get(t, c.Channel, q).MessageId + get(t, c.Channel, q).MessageId + get(t, c.Channel, "over").MessageId; got != "abc" {
+				t.Errorf("got %s", got)
+			}
+		})
+	for queue, args := range map[string]amqp.Table{
+		"waiting":  {"x-message-deduplication": true, "x-cache-ttl": 2, "x-requeue": "tail"},
+		"negative": {"x-message-deduplication": true, "x-cache-ttl": -1},
+	} {
+		if _, err := openChannel(t, conn).QueueDeclare(queue, true, false, false, false, args); !strings.Contains(fmt.Sprint(err), "arg 'x-cache-ttl'") {
+			t.Errorf("%v: got %v", args, err)
+		}
+	}
+}

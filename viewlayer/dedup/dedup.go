@@ -1,0 +1,132 @@
+// Package dedup remembers the ids of the messages in queues with x-message-deduplication.
+//
+// An id is taken during the queue's window after its publish, and for as long as its message is in
+// the queue. The id is stored in the transaction that stores the message, on the condition that it
+// is still free, so racing publishers and crashes leave one copy.
+//
+// The keys it owns, with numbers as big-endian uint64:
+//
+//	dedup/id/<topic id><digest>  the end of the window, then the message's shard and offset or zeros
+//	dedup/read/<shard>           the offset below which messages have been located
+//
+// Start with Check. locate.go finds the offsets of messages, and sweep.go forgets free ids.
+package dedup
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+const (
+	idPrefix   = "dedup/id/"
+	readPrefix = "dedup/read/"
+	// digestLength makes a chance collision of two ids as unlikely as one of two UUIDs.
+	digestLength = 16
+)
+
+// IDsMax bounds the ids of one transaction. Each is a condition.
+const IDsMax = logstore.MaxConditions / 2
+
+// Key returns the key of a message's id in a queue.
+func Key(queue *topic.Topic, id []byte) string {
+	digest := sha256.Sum256(id)
+	return idPrefix + string(queue.ID[:]) + string(digest[:digestLength])
+}
+
+// entry is the value of an id's key.
+type entry struct {
+	until  int64          // Unix milliseconds; it rises with each use of the id
+	shard  logstore.Shard // 0, which no shard has, until the message is located
+	offset int64
+}
+
+// number returns the i-th number of a value, or 0 if the value is shorter.
+func number(raw []byte, i int) int64 {
+	if len(raw) < 8*(i+1) {
+		return 0
+	}
+	return int64(binary.BigEndian.Uint64(raw[8*i:]))
+}
+
+func numbers(ns ...int64) []byte {
+	raw := make([]byte, 0, 8*len(ns))
+	for _, n := range ns {
+		raw = binary.BigEndian.AppendUint64(raw, uint64(n))
+	}
+	return raw
+}
+
+func decode(raw []byte) entry {
+	return entry{number(raw, 0), logstore.Shard(number(raw, 1)), number(raw, 2)}
+}
+
+func (e entry) encode() []byte { return numbers(e.until, int64(e.shard), e.offset) }
+
+// isQueued reports whether the message is located and still in its queue.
+func (e entry) isQueued(s *logstore.Store) bool {
+	if e.shard == 0 {
+		return false
+	}
+	live, err := s.LiveBetween(e.shard, e.offset, e.offset+1)
+	return err == nil && live > 0
+}
+
+// Check decides on the ids of one transaction. After a conflict the caller begins a new Check.
+type Check struct {
+	// If and Do belong into the transaction that stores the messages.
+	If []logstore.Condition
+	Do []logstore.Op
+
+	store    *logstore.Store
+	now      int64 // Unix milliseconds
+	taken    map[string]bool
+	read     []byte // the value that IsDuplicate saw last
+	caughtUp bool
+	reused   map[topic.ID]*topic.Topic // queues with ids that are taken again
+}
+
+// NewCheck returns a Check without ids.
+func NewCheck(s *logstore.Store, nowMillis int64) *Check {
+	return &Check{store: s, now: nowMillis, taken: map[string]bool{}, reused: map[topic.ID]*topic.Topic{}}
+}
+
+// IsDuplicate reports whether the id of a Key is taken.
+func (c *Check) IsDuplicate(ctx context.Context, key string) (bool, error) {
+	c.read, _ = c.store.Get(key)
+	e := decode(c.read)
+	if c.taken[key] || c.now < e.until {
+		return true, nil
+	}
+	if e.shard != 0 && !c.caughtUp { // the message may have been acknowledged on another node
+		c.caughtUp = true
+		if err := c.store.CatchUp(ctx); err != nil {
+			return false, err
+		}
+	}
+	return e.isQueued(c.store), nil
+}
+
+// Take takes the id that IsDuplicate has just found free.
+func (c *Check) Take(queue *topic.Topic, key string) {
+	c.taken[key] = true
+	c.If = append(c.If, logstore.KeyUnchanged(key, c.read))
+	c.Do = append(c.Do, logstore.Put(key, entry{until: c.now + queue.DedupWindow}.encode()))
+	if c.read != nil {
+		c.reused[queue.ID] = queue
+	}
+}
+
+// Finish is called before the commit. If an id only seemed free because its message was not
+// located yet, Finish changes the id's key, and the commit ends in a conflict.
+func (c *Check) Finish(ctx context.Context) error {
+	for _, queue := range c.reused {
+		if err := locate(ctx, c.store, queue); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,96 @@
+package dedup
+
+import (
+	"context"
+	"errors"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/budget"
+	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+const readBytes = 256 << 10
+
+// locate notes the offsets of a queue's messages in the keys of their ids. A publisher cannot,
+// because it learns the offsets after its commit. locate reads each message once.
+func locate(ctx context.Context, s *logstore.Store, queue *topic.Topic) error {
+	// A key is visible before its message is readable.
+	if _, err := s.Commit(ctx, logstore.Txn{Wait: logstore.Durable}); err != nil {
+		return err
+	}
+	for _, sh := range queue.Grown().Shards {
+		l := locator{store: s, queue: queue, shard: sh}
+		err := l.run(ctx)
+		if _, deleted := errors.AsType[*logstore.UnknownShardError](err); err != nil && !deleted {
+			return err
+		}
+	}
+	return nil
+}
+
+// locator locates the messages of one partition.
+type locator struct {
+	store   *logstore.Store
+	queue   *topic.Topic
+	shard   logstore.Shard
+	txn     logstore.Txn
+	headers []record.RecordHeader
+}
+
+func (l *locator) run(ctx context.Context) error {
+	key := readPrefix + string(numbers(int64(l.shard)))
+	_, end, err := l.store.Bounds(l.shard)
+	for err == nil || errors.Is(err, logstore.ErrConflict) {
+		raw, _ := l.store.Get(key)
+		var from, next int64
+		if from, err = l.store.NextLive(l.shard, number(raw, 0)); err != nil || from >= end {
+			break
+		}
+		err = l.store.Memory().Run(ctx, budget.Scratch, 1, func(memory *budget.Reservation) (err error) {
+			l.txn = logstore.Txn{If: []logstore.Condition{logstore.KeyUnchanged(key, raw)}, Wait: logstore.Relaxed}
+			next, err = l.read(from, memory)
+			return err
+		})
+		if err == nil {
+			l.txn.Do = append(l.txn.Do, logstore.Put(key, numbers(next)))
+			_, err = l.store.Commit(ctx, l.txn)
+		}
+	}
+	return err
+}
+
+// read adds the places of some messages to the transaction, and returns the offset after them.
+func (l *locator) read(from int64, memory *budget.Reservation) (next int64, err error) {
+	chunk, _, err := l.store.ReadFrom(l.shard, from, readBytes, &logstore.Buffer{Memory: memory})
+	scratch := record.Scratch{Memory: memory}
+	for _, b := range chunk.Batches {
+		it := b.Iter(&scratch)
+		for it.Next() {
+			if len(l.txn.Do) == IDsMax {
+				return it.Offset(), nil
+			}
+			if it.Offset() >= from {
+				l.note(it.Record(), it.Offset())
+			}
+		}
+		if it.Err() != nil {
+			return from, it.Err()
+		}
+	}
+	return max(chunk.Next, from), err
+}
+
+func (l *locator) note(rec record.Record, offset int64) {
+	l.headers = rec.AppendHeaders(l.headers[:0])
+	id := message.DedupID(l.headers)
+	if len(id) == 0 {
+		return
+	}
+	key := Key(l.queue, id)
+	if raw, known := l.store.Get(key); known {
+		l.txn.If = append(l.txn.If, logstore.KeyIs(key, raw))
+		l.txn.Do = append(l.txn.Do, logstore.Put(key, entry{decode(raw).until, l.shard, offset}.encode()))
+	}
+}

@@ -1,0 +1,105 @@
+package dedup
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+const (
+	// A sweep looks at every id, so the pause after it grows with their number.
+	sweepPause      = time.Second
+	sweepPausePerID = 10 * time.Microsecond
+	// forgottenAtOnce keeps a transaction small enough to be accepted on a full disk.
+	forgottenAtOnce = 1024
+)
+
+// Sweep removes the keys of free ids and of deleted queues, and returns the pause before the next
+// sweep. It only frees memory: a Check does not depend on it.
+func Sweep(ctx context.Context, topics *topic.Catalog, nowMillis int64) (pause time.Duration, err error) {
+	sw := sweep{store: topics.Store(), free: map[string][]byte{}}
+	var current topic.ID
+	var unreadable error
+	sw.store.Scan(idPrefix, func(key string, raw []byte) bool {
+		var id topic.ID
+		if copy(id[:], key[len(idPrefix):]); id != current {
+			sw.forget(ctx)
+			current = id
+			sw.queue, unreadable = topics.FindID(id)
+			if _, deleted := errors.AsType[*topic.UnknownIDError](unreadable); deleted {
+				unreadable = nil
+			}
+			sw.err = cmp.Or(sw.err, unreadable)
+		}
+		if e := decode(raw); unreadable == nil && (sw.queue == nil || e.until <= nowMillis && !e.isQueued(sw.store)) {
+			sw.add(ctx, key, raw)
+		} else {
+			pause += sweepPausePerID
+		}
+		return ctx.Err() == nil
+	})
+	sw.forget(ctx)
+	sw.forgetDropped(ctx)
+	return sweepPause + pause, sw.err
+}
+
+// sweep collects keys to remove. A queue that fails does not stop the others.
+type sweep struct {
+	store *logstore.Store
+	queue *topic.Topic // of the keys in free; nil if it was deleted
+	free  map[string][]byte
+	err   error // the first
+}
+
+func (sw *sweep) add(ctx context.Context, key string, raw []byte) {
+	if sw.free[key] = raw; len(sw.free) == forgottenAtOnce {
+		sw.forget(ctx)
+	}
+}
+
+// forget removes the collected keys, except those whose message turns out to be in the queue.
+func (sw *sweep) forget(ctx context.Context) {
+	defer clear(sw.free)
+	var err error
+	if sw.queue != nil && len(sw.free) > 0 {
+		err = locate(ctx, sw.store, sw.queue)
+	}
+	if err == nil {
+		err = sw.removeUnchanged(ctx)
+	}
+	sw.err = cmp.Or(sw.err, err)
+}
+
+func (sw *sweep) removeUnchanged(ctx context.Context) error {
+	for {
+		txn := logstore.Txn{Wait: logstore.Relaxed}
+		for key, raw := range sw.free {
+			if now, _ := sw.store.Get(key); bytes.Equal(now, raw) {
+				txn.If, txn.Do = append(txn.If, logstore.KeyIs(key, raw)), append(txn.Do, logstore.Remove(key))
+			}
+		}
+		if len(txn.Do) == 0 {
+			return nil
+		}
+		if _, err := sw.store.Commit(ctx, txn); !errors.Is(err, logstore.ErrConflict) {
+			return err
+		}
+	}
+}
+
+// forgetDropped removes the read positions of shards that no longer exist.
+func (sw *sweep) forgetDropped(ctx context.Context) {
+	sw.queue = nil
+	sw.store.Scan(readPrefix, func(key string, raw []byte) bool {
+		if _, err := sw.store.Live(logstore.Shard(number([]byte(key[len(readPrefix):]), 0))); err != nil {
+			sw.add(ctx, key, raw)
+		}
+		return true
+	})
+	sw.forget(ctx)
+}

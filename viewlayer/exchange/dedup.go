@@ -1,0 +1,70 @@
+package exchange
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/dedup"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+var errIDRace = errors.New("the id of a message has changed since the admission")
+
+// IsIDRace reports whether CommitIDs has failed because the admission is outdated. The caller then
+// ends the admission and begins again.
+func IsIDRace(err error) bool { return errors.Is(err, errIDRace) }
+
+// hasRoomForIDs reports whether the transaction can take a message's id for these topics.
+func (l *limits) hasRoomForIDs(to []*topic.Topic) bool {
+	n := l.keys
+	if n+len(to) > dedup.IDsMax {
+		for _, t := range to {
+			if t.DedupWindow > 0 {
+				n++
+			}
+		}
+	}
+	return n <= dedup.IDsMax
+}
+
+// judge decides whether a queue stores a message. A duplicate takes no room, and a message without
+// room takes no id, so that its publisher can try again.
+func (l *limits) judge(ctx context.Context, c *candidate) (stored bool, err error) {
+	if c.key != "" {
+		if c.duplicate, err = l.ids.IsDuplicate(ctx, c.key); err != nil || c.duplicate {
+			return false, err
+		}
+	}
+	if refuses(c.queue) {
+		if takes, err := l.admission.Takes(ctx, c.queue, c.bytes); err != nil || !takes {
+			return false, err
+		}
+	}
+	if c.key != "" {
+		l.ids.Take(c.queue, c.key)
+	}
+	return true, nil
+}
+
+// CommitIDs adds the ids of the admitted messages to the transaction that stores the messages, and
+// passes it to commit. The transaction must have room for dedup.IDsMax more conditions.
+func (g *Gathering) CommitIDs(ctx context.Context, txn logstore.Txn, commit func(logstore.Txn) error) error {
+	ids, own := g.limits.ids, len(txn.If)
+	if ids == nil {
+		return commit(txn)
+	}
+	if err := ids.Finish(ctx); err != nil {
+		return err
+	}
+	txn.If, txn.Do = slices.Concat(txn.If, ids.If), slices.Concat(txn.Do, ids.Do)
+	err := commit(txn)
+	if conflict, ok := errors.AsType[*logstore.ConflictError](err); ok && conflict.Condition >= own {
+		return errIDRace
+	}
+	if err == nil {
+		g.Gate.CountDuplicates(g.limits.duplicates)
+	}
+	return err
+}

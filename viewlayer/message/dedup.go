@@ -1,0 +1,27 @@
+package message
+
+import "github.com/polylog-broker/polylog/logstore/record"
+
+// DedupID returns the id by which a queue recognizes a duplicate of the record with these headers:
+// its x-deduplication-header, or else its message-id. A dead letter has no id, so that it can come
+// back to its queue by any route.
+func DedupID(headers []record.RecordHeader) []byte {
+	var own, messageID []byte
+	for _, h := range headers {
+		switch string(h.Key) {
+		case "x-death":
+			return nil
+		case "x-deduplication-header":
+			own = h.Value
+		case "message-id":
+			messageID = h.Value
+		}
+	}
+	if len(own) > 0 {
+		return own
+	}
+	return messageID
+}
+
+// DedupID returns the DedupID of the record that the converter has just appended.
+func (c *Converter) DedupID() []byte { return DedupID(c.headers) }

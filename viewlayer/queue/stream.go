@@ -1,0 +1,72 @@
+package queue
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/stream"
+)
+
+// Arguments of a stream's consumer.
+const (
+	argStreamOffset     = "x-stream-offset"
+	argStreamFilter     = "x-stream-filter"
+	argStreamUnfiltered = "x-stream-match-unfiltered"
+)
+
+// StreamError refuses an operation that streams do not have.
+type StreamError struct{ Namespace, Name, Operation string }
+
+func (e *StreamError) Error() string {
+	return fmt.Sprintf("%s not supported by stream queue '%s' in vhost '%s'", e.Operation, e.Name, e.Namespace)
+}
+
+// Streams reports whether a consumer with these arguments reads the queue as a stream. Such a
+// consumer takes nothing away, and its deliveries have the zero Lease.
+func (q *Queue) Streams(consumerArguments message.Table) bool {
+	_, hasStart := consumerArguments.Get(argStreamOffset)
+	return q.rules.stream || hasStart && q.retains()
+}
+
+// consumeStream is Consume for a consumer of a stream.
+func (q *Queue) consumeStream(ctx context.Context, s Subscription) (*Consumer, error) {
+	if s.NoAck {
+		return nil, &StreamError{q.t.Namespace, q.t.Name, "automatic acknowledgement"}
+	}
+	start, filter, err := q.parseStreamConsumer(s.Arguments)
+	if err != nil {
+		return nil, err
+	}
+	// Registering also catches up with the cluster, so the start sees all confirmed messages. With
+	// the lowest priority the consumer holds up none of those that compete for the topic.
+	reg, err := q.register(ctx, s.Exclusive, math.MinInt64)
+	if err != nil {
+		return nil, err
+	}
+	reader, err := stream.Open(ctx, q.v.store, q.t, start, filter)
+	if err != nil {
+		return nil, errors.Join(q.goneOr(err), q.v.leave(ctx, reg))
+	}
+	st := newStreamer(q, s.Sink, reader)
+	q.v.spawn(st.serve)
+	return &Consumer{q: q, sub: s, reg: reg, streamer: st}, nil
+}
+
+func (q *Queue) parseStreamConsumer(args message.Table) (stream.Start, stream.Filter, error) {
+	a := arguments{queue: q.t.Name, table: args}
+	v, _ := args.Get(argStreamOffset)
+	start, err := stream.ParseStart(v, len(q.t.Shards), q.v.now().UnixMilli())
+	if err != nil {
+		a.refuse(argStreamOffset, err.Error())
+	}
+	_, unfiltered := args.Get(argStreamUnfiltered)
+	v, _ = args.Get(argStreamFilter)
+	filter, err := stream.ParseFilter(v, unfiltered && a.flag(argStreamUnfiltered))
+	if err != nil {
+		a.refuse(argStreamFilter, err.Error())
+	}
+	return start, filter, a.err
+}

@@ -1,0 +1,147 @@
+package queue
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/stream"
+)
+
+// streamRest is how long a stream's consumer may get nothing before its memory is freed.
+const streamRest = time.Second
+
+// streamer is the goroutine that delivers to one consumer of a stream.
+type streamer struct {
+	q          *Queue
+	sink       Sink
+	reader     *stream.Reader
+	deliveries []Delivery
+
+	woken, grown chan struct{}
+	rest         <-chan time.Time // nil while no memory is to be freed
+	active       bool             // the reader was used since rest was set
+
+	mu     sync.Mutex // held during a delivery, and to cancel
+	ctx    context.Context
+	cancel context.CancelFunc
+}
+
+func newStreamer(q *Queue, sink Sink, reader *stream.Reader) *streamer {
+	st := &streamer{q: q, sink: sink, reader: reader, woken: make(chan struct{}, 1), grown: make(chan struct{}, 1)}
+	st.ctx, st.cancel = context.WithCancel(context.Background())
+	return st
+}
+
+// wake says that the consumer's credit has grown, or that the topic was deleted.
+func (st *streamer) wake() {
+	select {
+	case st.woken <- struct{}{}:
+	default:
+	}
+}
+
+// stop ends the deliveries, and reports whether this was the first call.
+func (st *streamer) stop() (first bool) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	defer st.cancel()
+	return st.ctx.Err() == nil
+}
+
+// attach lists the streamer in its Queue, which then stays in the view and learns of a deletion.
+func (st *streamer) attach() (detach func()) {
+	q := st.q.lockCurrent()
+	defer q.mu.Unlock()
+	if q.streamers == nil {
+		q.streamers = map[*streamer]bool{}
+	}
+	q.streamers[st] = true
+	return func() {
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		delete(q.streamers, st)
+	}
+}
+
+func (st *streamer) serve() {
+	defer st.attach()()
+	v, t := st.q.v, st.q.t
+	for _, sh := range t.Shards {
+		defer v.store.NotifyGrowth(sh, st.grown)()
+	}
+	defer st.reader.Rest()
+	err := st.q.goneOr(st.run())
+	if st.ctx.Err() != nil || errors.Is(err, logstore.ErrClosed) {
+		return
+	}
+	if !isDeleted(err) {
+		v.logf("a consumer of stream '%s' in vhost '%s' is cancelled: %v", t.Name, t.Namespace, err)
+	}
+	st.sink.Cancelled(err.Error())
+}
+
+func (st *streamer) run() error {
+	for st.ctx.Err() == nil {
+		messages, atEnd, err := st.reader.Peek(st.ctx)
+		if err == nil && (atEnd || len(messages) > 0 && !st.deliver(messages)) {
+			err = st.sleep(atEnd)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// deliver hands messages to the sink, and reports false if the sink has no credit.
+func (st *streamer) deliver(messages []stream.Message) bool {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	if st.ctx.Err() != nil {
+		return false
+	}
+	st.deliveries = st.deliveries[:0]
+	for _, m := range messages[:st.sink.Reserve(len(messages))] {
+		st.deliveries = append(st.deliveries, Delivery{
+			Queue: st.q, Record: m.Record, Timestamp: m.Timestamp, Offset: m.Offset, Partition: m.Partition,
+		})
+	}
+	if len(st.deliveries) == 0 {
+		return false
+	}
+	took := st.sink.Deliver(st.deliveries)
+	clear(st.deliveries)
+	st.reader.Advance(took)
+	return took > 0
+}
+
+// sleep waits for credit, and at the end of the stream also for messages.
+func (st *streamer) sleep(atEnd bool) error {
+	st.reader.Pause()
+	var grown <-chan struct{}
+	if atEnd {
+		grown = st.grown
+	}
+	for st.active = true; ; {
+		if st.rest == nil && st.active {
+			st.rest, st.active = st.q.v.after(streamRest), false
+		}
+		select {
+		case <-st.ctx.Done():
+			return nil
+		case <-st.woken:
+			_, err := st.q.v.store.Live(st.q.t.Shards[0])
+			return err
+		case <-grown:
+			return nil
+		case <-st.rest:
+			if st.rest = nil; !st.active {
+				st.reader.Rest()
+				st.deliveries = nil
+			}
+		}
+	}
+}

@@ -1,0 +1,168 @@
+// Package stream reads a retained topic the way a consumer of a RabbitMQ stream does: from a start
+// of its choice, through all partitions, without changing the log.
+//
+// A reader returns each partition's messages once and in order. It skips those that retention or
+// compaction removes before it gets there. Its position is in memory only.
+//
+// Start with reader.go. start.go and filter.go interpret a consumer's arguments.
+package stream
+
+import (
+	"context"
+	"errors"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/budget"
+	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+const (
+	// readBytes is how much is read from a partition before the next one has its turn.
+	readBytes = 128 << 10
+	// peekMax bounds the records that one Peek decodes.
+	peekMax = 256
+)
+
+// Message is a record and its place.
+type Message struct {
+	Record            record.Record
+	Timestamp, Offset int64
+	Partition         int32
+}
+
+// Reader is one consumer's position in a topic. It belongs to one goroutine.
+type Reader struct {
+	store   *logstore.Store
+	shards  []logstore.Shard
+	filter  Filter
+	offsets []int64 // for each partition, the first offset that is not decoded
+	part    int     // the partition that was read last
+	readAhead
+
+	loading *budget.Reservation // counts readAhead while the reader is at work
+	kept    *budget.Account     // counts it during a pause
+}
+
+// readAhead is the memory of a reader.
+type readAhead struct {
+	buffer  logstore.Buffer
+	scratch record.Scratch
+	chunk   logstore.Chunk // without the batches that records has begun
+	records record.Iter
+	decoded []Message
+	ahead   []Message // the end of decoded that is not consumed
+}
+
+// Open returns a reader at a start. Errors are those of logstore.Store.Read.
+func Open(ctx context.Context, s *logstore.Store, t *topic.Topic, start Start, filter Filter) (_ *Reader, err error) {
+	r := &Reader{store: s, shards: t.Shards, filter: filter, offsets: make([]int64, len(t.Shards))}
+	r.loading = s.Memory().Reservation(budget.Outgoing, 2) // the records, and their frames
+	r.kept = s.Memory().Account(budget.ReadAhead, nil)
+	for i, sh := range t.Shards {
+		if r.offsets[i], err = start[i].resolve(ctx, s, sh); err != nil {
+			return nil, err
+		}
+	}
+	return r, nil
+}
+
+// Peek returns the next messages, which are valid until the next Peek, Pause or Rest. It does a
+// bounded amount of work, so it may return none before the reader is at the end of all partitions.
+// It waits for room in the memory budget. A deleted topic is a *logstore.UnknownShardError.
+func (r *Reader) Peek(ctx context.Context) (messages []Message, atEnd bool, err error) {
+	if len(r.ahead) > 0 {
+		return r.ahead, false, nil
+	}
+	decoded, err := r.decode()
+	if err == nil && decoded == 0 {
+		atEnd, err = r.read()
+	}
+	if errors.Is(err, budget.ErrShort) {
+		r.dropAhead()
+		err = r.loading.Await(ctx)
+	}
+	return r.ahead, atEnd, err
+}
+
+// Advance consumes the first n messages that Peek has returned.
+func (r *Reader) Advance(n int) { r.ahead = r.ahead[n:] }
+
+// Rest frees the reader's memory. Peek then reads the unconsumed messages again.
+// The owner calls Rest when it is done with the reader.
+func (r *Reader) Rest() {
+	r.dropAhead()
+	r.loading.Release()
+}
+
+// Pause is called before the owner waits. The reader keeps its memory only if the budget has room.
+func (r *Reader) Pause() {
+	r.loading.Release()
+	if !r.kept.TrySet(r.buffer.Size() + r.scratch.Size()) {
+		r.dropAhead()
+	}
+}
+
+func (r *Reader) dropAhead() {
+	r.kept.Set(0)
+	if len(r.ahead) > 0 {
+		r.offsets[r.part] = r.ahead[0].Offset
+	}
+	r.readAhead = readAhead{}
+}
+
+// decode fills r.ahead from the chunk, and returns how many records it has looked at.
+func (r *Reader) decode() (n int, err error) {
+	r.decoded = r.decoded[:0]
+	it, from := &r.records, &r.offsets[r.part]
+	for size := 0; n < peekMax && size < readBytes; {
+		if !it.Next() {
+			if it.Err() != nil || !r.nextBatch() {
+				break
+			}
+			continue
+		}
+		if n++; it.Offset() < *from {
+			continue
+		}
+		*from = it.Offset() + 1
+		if rec := it.Record(); r.filter.matches(rec) {
+			r.decoded = append(r.decoded, Message{rec, it.Timestamp(), it.Offset(), int32(r.part)})
+			size += len(rec.Value)
+		}
+	}
+	r.ahead = r.decoded
+	return n, it.Err()
+}
+
+// nextBatch begins the chunk's next batch, unless decompressing it could overwrite r.decoded.
+func (r *Reader) nextBatch() bool {
+	if len(r.chunk.Batches) == 0 {
+		return false
+	}
+	b := r.chunk.Batches[0]
+	if b.Codec() != record.None && len(r.decoded) > 0 {
+		return false
+	}
+	if r.chunk.Batches = r.chunk.Batches[1:]; !b.Control() {
+		r.records = b.Iter(&r.scratch)
+	}
+	return true
+}
+
+// read replaces the finished chunk by one of the next partition that has records.
+func (r *Reader) read() (atEnd bool, err error) {
+	r.offsets[r.part] = max(r.offsets[r.part], r.chunk.Next)
+	r.chunk = logstore.Chunk{}
+	r.buffer.Memory, r.scratch.Memory = r.loading, r.loading
+	size := r.loading.Restart(readBytes)
+	for range r.shards {
+		r.part = (r.part + 1) % len(r.shards)
+		chunk, more, err := r.store.ReadFrom(r.shards[r.part], r.offsets[r.part], size, &r.buffer)
+		if err != nil || more {
+			r.chunk = chunk
+			return false, err
+		}
+	}
+	return true, nil
+}

@@ -1,0 +1,98 @@
+package stream
+
+import (
+	"bytes"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/budget"
+	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/logstore/seed"
+	"github.com/polylog-broker/polylog/logstore/vfs"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func bodyAt(offset int64) []byte { return bytes.Repeat(fmt.Append(nil, offset), 100) }
+
+// fill creates a shard of plain and compressed batches with holes, and returns its live offsets.
+func fill(t *testing.T, s *logstore.Store, r *rand.Rand, name string) (sh logstore.Shard, live []int64) {
+	commit := func(op logstore.Op) logstore.Result {
+		res, err := s.Commit(t.Context(), logstore.Txn{Do: []logstore.Op{op}})
+		must(t, err)
+		return res
+	}
+	created, next := commit(logstore.CreateShard(name)), int64(0)
+	sh = created.Shard(0)
+	for range 30 {
+		b := record.NewBuilder()
+		if r.IntN(2) == 0 {
+			b.SetCodec(record.LZ4)
+		}
+		for range 1 + r.IntN(1<<r.IntN(11)) {
+			b.Append(next, nil, bodyAt(next), nil)
+			live, next = append(live, next), next+1
+		}
+		batch, err := b.Build()
+		must(t, err)
+		commit(logstore.AppendBatch(sh, batch))
+		hole := logstore.Range{From: r.Int64N(next)}
+		hole.To = min(next, hole.From+1+r.Int64N(20))
+		commit(logstore.Delete(sh, hole))
+		live = slices.DeleteFunc(live, func(o int64) bool { return hole.From <= o && o < hole.To })
+	}
+	return sh, live
+}
+
+func TestReaderReturnsEachLiveRecordOnceInOrder(t *testing.T) {
+	for _, limit := range []int64{256 << 10, 1 << 30} {
+		r, memory := seed.Rand(t), budget.New(limit)
+		s, err := logstore.Open(logstore.Options{Dir: "log", FS: vfs.NewMem(), SegmentBytes: 1 << 20, Memory: memory})
+		must(t, err)
+		defer s.Close()
+		top, want := &topic.Topic{Shards: make([]logstore.Shard, 3)}, make([][]int64, 3)
+		for i := range want {
+			top.Shards[i], want[i] = fill(t, s, r, fmt.Sprint(i))
+			want[i] = slices.DeleteFunc(want[i], func(o int64) bool { return o < 100*int64(i) })
+		}
+		reader, err := Open(t.Context(), s, top, Start{{}, {atOffset, 100}, {atTime, 200}}, Filter{})
+		must(t, err)
+		for i, got := range readAll(t, reader, r) {
+			if !slices.Equal(got, want[i]) {
+				t.Errorf("partition %d: got %d offsets that differ from the %d live ones", i, len(got), len(want[i]))
+			}
+		}
+		if reader.Rest(); memory.Figures().Used != [budget.Kinds]int64{} {
+			t.Errorf("the reader has kept %v", memory.Figures().Used)
+		}
+	}
+}
+
+// readAll returns the offsets of each partition, read in random portions with random breaks.
+func readAll(t *testing.T, reader *Reader, r *rand.Rand) [][]int64 {
+	got := make([][]int64, len(reader.shards))
+	for {
+		messages, atEnd, err := reader.Peek(t.Context())
+		if must(t, err); atEnd {
+			return got
+		}
+		n := min(len(messages), r.IntN(300))
+		for _, m := range messages[:n] {
+			if got[m.Partition] = append(got[m.Partition], m.Offset); !bytes.Equal(m.Record.Value, bodyAt(m.Offset)) {
+				t.Fatalf("offset %d has the body %.20q", m.Offset, m.Record.Value)
+			}
+		}
+		if reader.Advance(n); len(messages) > 0 && r.IntN(2) == 0 {
+			[]func(){reader.Pause, reader.Rest}[r.IntN(2)]()
+		}
+	}
+}
