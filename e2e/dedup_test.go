@@ -6,6 +6,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/eclipse/paho.golang/paho"
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
@@ -120,6 +121,15 @@ func TestDeduplicationAppliesToPublishesOnly(t *testing.T) {
 			c.holds(q, min(i+1, 4))
 		}
 		c.holds("plain", 7)
+	})
+	on("mqtt", amqp.Table{}, func(t *testing.T, c confirmer, q string) {
+		must(t, c.QueueBind(q, "bound", "amq.topic", false, nil))
+		client := dialPaho(t, b, "nothing")
+		for _, topic := range []string{q, q, "bound"} {
+			user := paho.UserProperties{{Key: "x-deduplication-header", Value: "a"}}
+			client.publish(&paho.Publish{Topic: topic, QoS: 1, Properties: &paho.PublishProperties{User: user}})
+			c.holds(q, 1)
+		}
 	})
 	on("waiting", amqp.Table{"x-cache-ttl": 1, "x-requeue": "tail"}, func(t *testing.T, c confirmer, q string) {
 		for range 5 {

@@ -213,6 +213,31 @@ func TestMessagesThatExceedATransactionAreReleasedInSeveral(t *testing.T) {
 	}
 }
 
+func TestAMessageIsRoutedWhenItIsDue(t *testing.T) {
+	s := newStand(t)
+	s.publish(1, func() int64 { return 1000 })
+	s.publish(1, func() int64 { return 2000 })
+	s.queue = s.bind("bound after the publish")
+	s.releaseAfter(1500)
+	s.check()
+	s.must(s.opts.Router.Delete(t.Context(), "/", "later", false))
+	s.releaseAfter(1500)
+	if got, want := s.Figures(), (Figures{Released: 1, Dropped: 1}); got != want {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}
+
+// BenchmarkDelay measures 10,000 messages of 100 bytes from their publish to their queue.
+func BenchmarkDelay(b *testing.B) {
+	s := newStandOn(b, logstore.Options{Dir: b.TempDir()})
+	s.padding = 100
+	for b.Loop() {
+		s.publish(10_000, func() int64 { return 1 + int64(len(s.due)) })
+		s.releaseAfter(1000)
+		s.due = s.due[:0]
+	}
+}
+
 func TestAwaitEndsWhenAMessageArrives(t *testing.T) {
 	s := newStand(t)
 	s.opts.After = func(time.Duration) <-chan time.Time {

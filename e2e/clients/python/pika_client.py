@@ -432,4 +432,18 @@ def compete():
         equal(ch.queue_delete(queue).method.message_count, 0, "messages left")
 
 
+@check("a stream is read from the start, from an offset and from a time")
+def stream():
+    with Channel() as ch:
+        queue = fill(ch, 5, arguments={"x-queue-type": "stream", "x-max-age": "7D"})
+        ch.basic_qos(prefetch_count=2)
+        for start, first in [("first", 0), (3, 3), (datetime.datetime(2020, 1, 1), 0)]:
+            deliveries = ch.consume(queue, arguments={"x-stream-offset": start}, inactivity_timeout=30)
+            for offset, (m, p, body) in zip(range(first, 5), deliveries):
+                equal((body, p.headers["x-stream-offset"]), (str(offset).encode(), offset), f"from {start}")
+                ch.basic_ack(m.delivery_tag)
+            ch.cancel()
+        ch.queue_delete(queue)
+
+
 run()
