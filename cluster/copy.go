@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"encoding/json"
@@ -65,6 +66,7 @@ type offer struct {
 	Files     []logstore.SnapshotFile `json:"files"`
 	Err       string                  `json:"error,omitempty"`
 	Refounded string                  `json:"refounded,omitempty"` // see Peer
+	Writers   map[string][]byte       `json:"writers,omitempty"`   // the keys under writerPrefix
 }
 
 // pieceRequest asks for a piece of a copy, or that it be closed.
@@ -132,6 +134,11 @@ func (n *Node) offer(c *copies, m *nats.Msg) {
 	}
 	o := offer{Node: n.o.Node, ID: randomText(10), Identity: n.s.identity, Seq: s.Seq, Files: s.Files}
 	o.Refounded, _ = n.p.refounded.Load().(string)
+	o.Writers = map[string][]byte{}
+	n.store.Scan(writerPrefix, func(key string, v []byte) bool {
+		o.Writers[key] = bytes.Clone(v)
+		return true
+	})
 	c.mu.Lock()
 	c.open[o.ID] = &givenCopy{s, time.Now()}
 	c.mu.Unlock()
@@ -233,9 +240,9 @@ func (h *heldCopy) ask(ctx context.Context, r pieceRequest) ([]byte, error) {
 	return m.Data[4:], nil
 }
 
-// takeOffer makes the log in so.Dir a copy of the offered one. It clears m once the old log is out of
-// the way, because the caller tries again after an error.
-func (n *Node) takeOffer(ctx context.Context, so logstore.Options, o offer, m *misfit) (err error) {
+// takeOffer makes the log in so.Dir a copy of the offered one. The caller tries again after an error,
+// so m and old are cleared when the old log is out of the way.
+func (n *Node) takeOffer(ctx context.Context, so logstore.Options, o offer, m *misfit, old *position) (err error) {
 	h := &heldCopy{n.p, o.Node, o.ID}
 	defer func() {
 		if err != nil {
@@ -246,12 +253,12 @@ func (n *Node) takeOffer(ctx context.Context, so logstore.Options, o offer, m *m
 	if o.Identity != n.s.identity && !refounded {
 		return &permanentError{fmt.Errorf("node '%s' follows another order", o.Node)}
 	}
-	if m.keep || refounded {
+	if m.keep || refounded || old.exceeds(o.Writers) {
 		if err := n.setLogAside(so); err != nil {
 			return &permanentError{err}
 		}
 	}
-	*m = misfit{}
+	*m, *old = misfit{}, position{roster: newRoster()}
 	n.p.announceMisfit("")
 	if refounded {
 		n.p.refounded.Store(o.Refounded)

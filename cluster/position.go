@@ -69,6 +69,21 @@ func (at *position) endsWith(c *chunk) bool {
 	return c.number == w.number || c.kind == kindLast && c.number == w.number+1
 }
 
+// exceeds reports whether the log has counted a chunk that another log, which has these writers' keys,
+// has not. That reveals a fork whose beginning was trimmed, unless each writer has a later epoch there.
+func (at *position) exceeds(writers map[string][]byte) bool {
+	if writers == nil {
+		return false // the first release does not tell them
+	}
+	for name, own := range at.roster.writers {
+		w, _ := parseWriter(writers[writerPrefix+name]) // an unknown writer has epoch 0
+		if own.epoch > w.epoch || own.epoch == w.epoch && (own.incarnation != w.incarnation || own.number > w.number) {
+			return true
+		}
+	}
+	return false
+}
+
 // Detach must be called before a log that was opened without a cluster is changed. It reports
 // whether the log is a cluster's, and marks such a log so that it never follows its order again.
 // It fails with vfs.ErrLocked if a starting node has the directory.

@@ -46,7 +46,7 @@ func (n *Node) prepare(ctx context.Context, so logstore.Options, at position) er
 	return retry(ctx, n.o, "copying the log of another node", func(ctx context.Context) error {
 		o, err := n.askForCopy(ctx)
 		if err == nil {
-			return n.takeOffer(ctx, so, o, m)
+			return n.takeOffer(ctx, so, o, m, &at)
 		}
 		if m.kind == outOfStep {
 			if err := n.refoundIfDue(ctx, so, &at); err != nil {

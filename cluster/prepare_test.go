@@ -130,9 +130,10 @@ func TestADamagedLogOfAMemberIsSetAside(t *testing.T) {
 }
 
 // The order is put back to its beginning, and has grown less far or further than the log since.
+// In the last case it is also trimmed beyond the log's end.
 func TestALogWithEntriesThatTheOrderLostIsSetAside(t *testing.T) {
 	t.Parallel()
-	for _, grown := range []int{0, 20} {
+	for _, grown := range []int{0, 20, 30} {
 		t.Run(strconv.Itoa(grown), func(t *testing.T) {
 			t.Parallel()
 			url, dir := outsideServer(t), t.TempDir()
@@ -150,6 +151,9 @@ func TestALogWithEntriesThatTheOrderLostIsSetAside(t *testing.T) {
 			other, _ := mustJoin(t, url, "n1", t.TempDir())
 			for range grown {
 				put(t, other.store, "new", nil)
+			}
+			if grown == 30 {
+				must(t, other.s.s.Purge(t.Context(), jetstream.WithPurgeSequence(25)))
 			}
 			n, _ = mustJoin(t, url, "n2", dir)
 			if onlyAside(t, n); has(n.store, "lost") {
