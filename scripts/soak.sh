@@ -6,6 +6,7 @@
 #   chaos     three nodes that are killed, paused, cut off and deprived of their disks while clients work
 #   second    a node is lost, the cluster heals, and another is lost, in all pairs of ways
 #   kills     one broker that is killed at random moments, or has clients that misbehave; MQTT also on three
+#   mistakes  an operator's mistakes with three nodes, backups and recovery
 #   scale     100,000 idle MQTT clients and a million offline sessions; runs only when named
 #   nodes     all end-to-end tests, with brokers of three nodes
 #   random    the random tests of all packages, with ten times as many histories
@@ -18,7 +19,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 # End-to-end tests that have clusters of their own, or look at single processes.
-own_nodes='SecondFailure|ThirdNode|FailoverTimes|Chaos|Histories|NodeEnds|Minority|EmptyNode|FirstOfThree|Rolling|Belong|Operator|Bench|HasNoRaces|Hostile|MQTTKeeps|MQTTScales'
+own_nodes='TestMistake|TestManual|SecondFailure|ThirdNode|FailoverTimes|Chaos|Histories|NodeEnds|Minority|EmptyNode|FirstOfThree|Rolling|Belong|Operator|Bench|HasNoRaces|Hostile|MQTTKeeps|MQTTScales'
 
 usage() { sed -n '2,/^set /s/^# \{0,1\}//p' "$0" >&2 && exit 2; }
 [[ ${1-} =~ ^([0-9]+)([smh])$ ]] || usage
@@ -28,7 +29,7 @@ m) total=$((total * 60)) ;;
 h) total=$((total * 3600)) ;;
 esac
 shift
-parts='chaos second kills scale nodes random fuzz upgrade peers'
+parts='chaos second kills mistakes scale nodes random fuzz upgrade peers'
 [ $# -gt 0 ] || set -- ${parts/ scale/}
 for name in "$@"; do
 	[[ $name =~ ^(${parts// /|})$ ]] || usage
@@ -40,6 +41,7 @@ part() {
 	chaos) go test -count=1 -timeout 30m -run 'Chaos|HoldsUpNoClient|Histories' ./e2e ;;
 	second) go test -count=1 -timeout 60m -run SecondFailure ./e2e ;;
 	kills) go test -count=1 -timeout 30m -run 'Kill|Hostile' ./e2e ;;
+	mistakes) go test -count=1 -timeout 30m -run 'TestMistake|TestManual' ./e2e ;;
 	scale) go test -count=1 -timeout 60m -p 1 -run MQTTScales ./e2e ./protocols/mqtt ;;
 	nodes) E2E_NODES=3 go test -count=1 -timeout 30m -skip "$own_nodes" ./e2e ;;
 	random) CGO_ENABLED=1 go test -count=1 -timeout 60m -race -skip MQTTScales $(go list ./... | grep -v /e2e) ;;

@@ -1,8 +1,8 @@
 // Package admin is the HTTP side of a broker: a first page, /metrics for Prometheus, /healthz and
 // /readyz for a supervisor, and optional profiles.
 //
-// The number of connections and the time of each are bounded. No route shows messages, and none
-// needs a login, except that removing a node from a cluster needs the cluster's secret.
+// The number of connections and the time of each are bounded. Only /backup shows messages. It needs a
+// secret, as does removing a node from a cluster; no other route needs a login.
 package admin
 
 import (
@@ -28,7 +28,9 @@ type Options struct {
 	Pprof bool
 	// Cluster answers what is asked of /cluster and below; nil: nothing does.
 	Cluster http.Handler
-	Logf    func(format string, args ...any)
+	// Backup answers GET /backup, and sets its own deadlines; nil: nothing does.
+	Backup http.HandlerFunc
+	Logf   func(format string, args ...any)
 }
 
 // Server answers HTTP requests on one listener.
@@ -91,6 +93,9 @@ func Start(ln net.Listener, o Options) *Server {
 	if o.Cluster != nil {
 		mux.Handle("/cluster", bounded(writeTimeout, o.Cluster.ServeHTTP))
 		mux.Handle("/cluster/", bounded(writeTimeout, o.Cluster.ServeHTTP))
+	}
+	if o.Backup != nil {
+		mux.Handle("GET /backup", o.Backup)
 	}
 	if o.Pprof {
 		mux.Handle("GET /debug/pprof/", bounded(profileTimeout, pprof.Index))

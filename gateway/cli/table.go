@@ -8,6 +8,7 @@ func commands() []Command {
 		configCommand(),
 		clusterCommand(),
 		checkCommand(),
+		backupCommand(),
 		benchCommand(),
 		versionCommand(),
 		helpCommand(),

@@ -142,8 +142,9 @@ type WebSocket struct {
 
 // HTTP configures the administration listener.
 type HTTP struct {
-	Listen string // empty: off
-	Pprof  bool
+	Listen       string // empty: off
+	Pprof        bool
+	BackupSecret string // empty: no backups are given
 }
 
 // Limits bound what clients together may take.

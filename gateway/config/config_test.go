@@ -264,7 +264,7 @@ func unlike(t *testing.T, s setting) string {
 func TestEveryKeyCanBeSetEverywhereAndIsPrinted(t *testing.T) {
 	t.Parallel()
 	for _, s := range Default().settings() {
-		if s.key == "cluster.secret" { // TestSecretIsNotPrinted
+		if _, is := s.to.(secret); is { // TestSecretIsNotPrinted
 			continue
 		}
 		want := unlike(t, s)

@@ -274,6 +274,9 @@ http:
   # Whether profiles of the process are served too, under /debug/pprof/.
   # Allowed: true, false.
   pprof: false
+  # What 'polylog backup' must know to get a copy of the whole log from http.listen. Empty: no backups are given.
+  # Allowed: any text.
+  backup_secret: ""
 
 limits:
   # How many connections of all protocols there may be. Further ones are closed at once.

@@ -179,6 +179,8 @@ func (c *Config) settings() []setting {
 			"Where /metrics, /healthz and /readyz are served, to everybody who reaches this address."},
 		{"http.pprof", yes{&c.HTTP.Pprof},
 			"Whether profiles of the process are served too, under /debug/pprof/."},
+		{"http.backup_secret", secret{&c.HTTP.BackupSecret},
+			"What 'polylog backup' must know to get a copy of the whole log from http.listen. Empty: no backups are given."},
 
 		{"limits.connections", number{&c.Limits.Connections, 1, 1 << 20},
 			"How many connections of all protocols there may be. Further ones are closed at once."},

@@ -1,0 +1,152 @@
+package e2e
+
+import (
+	"errors"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/logstore/seed"
+)
+
+// busyCluster begins a soak test with three nodes to which clients publish.
+func busyCluster(t *testing.T) (*harness.Cluster, *confirmedLoad) {
+	seed.Soak(t)
+	t.Parallel()
+	c := harness.StartCluster(t, harness.ClusterOptions{})
+	load := startLoad(t, c, "orders")
+	load.awaitMore(t, 50)
+	return c, load
+}
+
+// wantRefusal starts a node, which must say why it cannot join and exit with status 1.
+func wantRefusal(t *testing.T, b *harness.Broker, says string) {
+	t.Helper()
+	err := b.Start()
+	if err == nil || !strings.Contains(err.Error(), "exit status 1") || !strings.Contains(b.Log(), says) {
+		t.Fatalf("%s should be refused with %q: %v", b.Name, says, err)
+	}
+}
+
+// wantWhole starts the stopped nodes, restarts each node, and looks for every confirmed message.
+func wantWhole(t *testing.T, c *harness.Cluster, load *confirmedLoad) {
+	t.Helper()
+	must(t, c.Start())
+	for _, b := range c.Nodes {
+		must(t, awaitSettled(c))
+		must(t, b.Restart())
+	}
+	load.awaitMore(t, 50)
+	load.check(t, c.Nodes[2])
+	must(t, c.AwaitEqual(patience))
+}
+
+// awaitStatus waits until `polylog cluster status` says something of a node.
+func awaitStatus(t *testing.T, b *harness.Broker, says string) {
+	t.Helper()
+	await(t, "the status to say "+says, func() error {
+		if out, _ := polylogCluster(t, "status", "-http", b.HTTP); !strings.Contains(out, says) {
+			return errors.New(out)
+		}
+		return nil
+	})
+}
+
+func exchangeDirs(t *testing.T, a, b string) {
+	must(t, errors.Join(os.Rename(a, a+".x"), os.Rename(b, a), os.Rename(a+".x", b)))
+}
+
+func TestMistakeOfServingADirectoryAlone(t *testing.T) {
+	c, load := busyCluster(t)
+	b := c.Nodes[2]
+	must(t, b.Stop())
+	alone := harness.Start(t, harness.Options{Alone: true, Dir: b.Dir})
+	bodies := publishAndHold(t, alone)
+	if !strings.Contains(alone.Log(), "is served alone") {
+		t.Errorf("there is no warning:\n%s", alone.Log())
+	}
+	wantRefusal(t, b, "is in use by")
+	must(t, alone.Stop())
+	wantWhole(t, c, load)
+	aside, _ := filepath.Glob(filepath.Join(b.Dir, "aside-log-*"))
+	if len(aside) != 1 {
+		t.Fatalf("set aside: %q", aside)
+	}
+	awaitStatus(t, b, aside[0])
+	wantKept(t, harness.Start(t, harness.Options{Alone: true, Dir: aside[0]}), bodies)
+}
+
+func TestMistakeOfServingAllDirectoriesAlone(t *testing.T) {
+	c, load := busyCluster(t)
+	for _, b := range c.Nodes {
+		must(t, b.Stop())
+		must(t, harness.Start(t, harness.Options{Alone: true, Dir: b.Dir}).Stop())
+	}
+	for _, b := range c.Nodes {
+		must(t, b.Begin())
+	}
+	awaitStatus(t, c.Nodes[0], "no member offers a copy")
+	o := newOperator(t, c.Nodes...)
+	o.survivors = c.Nodes
+	o.follow("Recover from a lost majority")
+	wantWhole(t, c, load)
+}
+
+func TestMistakeOfUsingANameTwice(t *testing.T) {
+	c, load := busyCluster(t)
+	for i := range 4 {
+		twin, err := c.Aside("n1")
+		must(t, err)
+		if i == 0 { // a cloned machine
+			must(t, errors.Join(c.Nodes[0].Stop(), os.CopyFS(twin.Dir, os.DirFS(c.Nodes[0].Dir)), c.Start()))
+		}
+		wantRefusal(t, twin, "another process is the node 'n1' already")
+		must(t, twin.Close())
+	}
+	wantWhole(t, c, load)
+}
+
+func TestMistakeOfExchangingDirectories(t *testing.T) {
+	c, load := busyCluster(t)
+	a, b := c.Nodes[1], c.Nodes[2]
+	must(t, errors.Join(a.Stop(), b.Stop()))
+	exchangeDirs(t, a.Dir, b.Dir)
+	wantRefusal(t, a, "belongs to node 'n3'")
+	wantRefusal(t, b, "belongs to node 'n2'")
+	must(t, c.Nodes[0].Stop())
+	exchangeDirs(t, a.Dir, b.Dir)
+	wantWhole(t, c, load)
+}
+
+func TestMistakeOfRestoringCopiesOfRunningNodes(t *testing.T) {
+	c, load := busyCluster(t)
+	bodies := publishAndHold(t, c.Nodes[0])
+	for _, b := range c.Nodes {
+		load.awaitMore(t, 200)
+		exec.Command("cp", "-R", b.Dir, b.Dir+".copy").Run() //nolint:errcheck // files vanish meanwhile
+	}
+	load.stop()
+	for _, b := range c.Nodes {
+		must(t, b.Stop())
+		exchangeDirs(t, b.Dir, b.Dir+".copy")
+	}
+	must(t, c.Start())
+	must(t, awaitSettled(c))
+	wantKept(t, c.Nodes[0], bodies)
+	wantWhole(t, c, startLoad(t, c, "later"))
+}
+
+func TestMistakeOfGivingANodeOtherSettings(t *testing.T) {
+	c, _ := busyCluster(t)
+	b, err := c.Aside("n4", "POLYLOG_RETENTION_TIME=1h")
+	must(t, err)
+	defer b.Close() //nolint:errcheck // only the warning is of interest
+	must(t, b.Start())
+	awaitStatus(t, c.Nodes[0], "retention.time differs")
+	if !strings.Contains(b.Log(), "1h on n4") {
+		t.Errorf("there is no warning:\n%s", b.Log())
+	}
+}

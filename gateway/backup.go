@@ -1,0 +1,63 @@
+package gateway
+
+import (
+	"context"
+	"net/http"
+	"time"
+
+	"go.uber.org/zap"
+)
+
+const (
+	// StaleHeader says why a backup may lack messages that other nodes have confirmed.
+	StaleHeader = "Polylog-Stale"
+	// BackupStall is how long either side of a backup waits for the other. While a backup lasts, the
+	// log keeps the files that it would otherwise remove.
+	BackupStall = 2 * time.Minute
+	// backupCatchUp is how long a backup waits for the order, which covers an election.
+	backupCatchUp = 20 * time.Second
+)
+
+// serveBackup answers GET /backup with a snapshot of the log, as a tar archive.
+func (g *Gateway) serveBackup(w http.ResponseWriter, r *http.Request) {
+	switch secret := g.opts.Config.HTTP.BackupSecret; {
+	case secret == "":
+		http.Error(w, "backups are off: set http.backup_secret and restart the broker", http.StatusForbidden)
+	case !hasSecret(r, secret):
+		http.Error(w, "the broker's http.backup_secret is needed for this, as a bearer token", http.StatusUnauthorized)
+	case !g.opened.Load():
+		http.Error(w, "the broker is starting", http.StatusServiceUnavailable)
+	default:
+		g.sendBackup(w, r)
+	}
+}
+
+func (g *Gateway) sendBackup(w http.ResponseWriter, r *http.Request) {
+	ctx, cancel := context.WithTimeout(r.Context(), backupCatchUp)
+	defer cancel()
+	if err := g.store.CatchUp(ctx); err != nil {
+		w.Header().Set(StaleHeader, err.Error())
+	}
+	snapshot, err := g.store.Snapshot(r.Context())
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusServiceUnavailable)
+		return
+	}
+	defer snapshot.Close() //nolint:errcheck // it only releases files
+	w.Header().Set("Content-Type", "application/x-tar")
+	if err := snapshot.WriteArchive(stallWriter{w}); err != nil {
+		g.log.Warn("a backup was broken off", zap.String("client", r.RemoteAddr), zap.Error(err))
+		panic(http.ErrAbortHandler) // the client must not see a regular end
+	}
+	g.log.Info("a backup was sent", zap.String("client", r.RemoteAddr), zap.Int("files", len(snapshot.Files)))
+}
+
+// stallWriter gives each write its own deadline, because a whole backup may take hours.
+type stallWriter struct{ to http.ResponseWriter }
+
+func (w stallWriter) Write(p []byte) (int, error) {
+	if err := http.NewResponseController(w.to).SetWriteDeadline(time.Now().Add(BackupStall)); err != nil {
+		return 0, err
+	}
+	return w.to.Write(p)
+}

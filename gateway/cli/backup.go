@@ -1,0 +1,107 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/polylog-broker/polylog/gateway"
+	"github.com/polylog-broker/polylog/logstore"
+)
+
+func backupCommand() Command {
+	return Command{
+		Name:    "backup",
+		Summary: "copy the log of a running broker to a directory",
+		Usage: `polylog backup [flags] DIR
+
+Copies the log of a running broker, as it is at one moment, to the new directory DIR, and verifies
+the copy. It has everything that was confirmed before the command began. The backup of one node is
+that of its whole cluster.
+
+The broker must have http.backup_secret set. The command takes that secret from -secret or the
+environment variable POLYLOG_HTTP_BACKUP_SECRET.
+
+To restore a single node, make a copy of DIR its data directory. For a cluster, see
+'polylog cluster recover -h'.
+
+The exit status is 1 if there is no backup, or if its node had no majority and may have been behind.`,
+		Run: runBackup,
+	}
+}
+
+func runBackup(ctx context.Context, env Env, args []string) int {
+	fs := env.Flags()
+	address := fs.String("http", "127.0.0.1:15672", "ask the broker whose http.listen is `ADDR`")
+	secret := fs.String("secret", "", "the `SECRET` that is the broker's http.backup_secret")
+	if code, ok := env.Parse(fs, args); !ok {
+		return code
+	}
+	if fs.NArg() != 1 {
+		return env.Misused("name one directory, got %d", fs.NArg())
+	}
+	if *secret == "" {
+		*secret = os.Getenv("POLYLOG_HTTP_BACKUP_SECRET")
+	}
+	dir := fs.Arg(0)
+	entries, _ := os.ReadDir(dir) // writing reports a directory that cannot be used
+	if unfinished, _ := logstore.Unfinished(nil, dir); len(entries) > 0 && !unfinished {
+		return env.Failed(fmt.Errorf("%s is not empty: name a new directory", dir))
+	}
+	stale, err := fetchBackup(ctx, *address, *secret, dir)
+	if err != nil {
+		return env.Failed(err)
+	}
+	switch report, err := (&logCheck{env: env, dir: dir}).check(ctx); {
+	case err != nil:
+		return env.Failed(err)
+	case !report.OK():
+		return env.Failed(fmt.Errorf("the copy is damaged, and the broker's log may be too; 'polylog check %s' says where", dir))
+	case stale != "":
+		return env.Failed(fmt.Errorf("the backup in %s is usable, but may lack confirmed messages (%s): ask another node", dir, stale))
+	}
+	fmt.Fprintf(env.Stdout, "the backup in %s is complete and verified\n", dir)
+	return ExitOK
+}
+
+// fetchBackup fills dir from the broker. stale is why the broker may have been behind its cluster.
+func fetchBackup(ctx context.Context, address, secret, dir string) (stale string, err error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	silence := time.AfterFunc(gateway.BackupStall, func() { cancel(errors.New("the broker has stopped sending")) })
+	defer silence.Stop()
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+"/backup", nil)
+	if err != nil {
+		return "", err
+	}
+	req.Header.Set("Authorization", "Bearer "+secret)
+	res, err := http.DefaultClient.Do(req)
+	if err != nil {
+		return "", fmt.Errorf("asking the broker at %s: %w; is it running, and is that its http.listen?", address, err)
+	}
+	defer res.Body.Close() //nolint:errcheck // it was read
+	if res.StatusCode != http.StatusOK {
+		text, _ := io.ReadAll(io.LimitReader(res.Body, 1<<10))
+		return "", fmt.Errorf("the broker at %s gives no backup: %s", address, strings.TrimSpace(string(text)))
+	}
+	if err := logstore.RestoreArchive(nil, dir, watchedReader{res.Body, silence}); err != nil {
+		return "", fmt.Errorf("%w; %s holds no backup, run the command again", err, dir)
+	}
+	return res.Header.Get(gateway.StaleHeader), nil
+}
+
+// watchedReader restarts a timer with each read.
+type watchedReader struct {
+	from    io.Reader
+	silence *time.Timer
+}
+
+func (r watchedReader) Read(p []byte) (int, error) {
+	r.silence.Reset(gateway.BackupStall)
+	return r.from.Read(p)
+}
