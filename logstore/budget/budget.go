@@ -26,6 +26,7 @@ type Kind uint8
 const (
 	Incoming  Kind = iota // requests, bodies and transactions that are not stored yet
 	Outgoing              // deliveries and answers that are not written yet
+	Moving                // messages that are being copied within the log; its holders wait for no client
 	Scratch               // decoding; its holders wait neither for clients nor for more memory
 	ReadAhead             // records that queues keep for their next delivery; optional
 	Spare                 // buffers that connections keep for reuse; optional
@@ -33,7 +34,7 @@ const (
 )
 
 func (k Kind) String() string {
-	return [Kinds]string{"incoming", "outgoing", "scratch", "read_ahead", "spare"}[k]
+	return [Kinds]string{"incoming", "outgoing", "moving", "scratch", "read_ahead", "spare"}[k]
 }
 
 // Small is the most that an account holds without being counted, and the unit of counting.

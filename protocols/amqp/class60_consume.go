@@ -1,6 +1,9 @@
 package amqp
 
 import (
+	"slices"
+
+	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
@@ -112,10 +115,14 @@ func (ch *channel) get(m *wire.BasicGet) error {
 		g.lease, g.Redelivered = d.Lease, d.Redelivered
 		g.content = append(append(g.content, ch.delivered.Exchange...), ch.delivered.RoutingKey...)
 		names := len(g.content)
+		g.content = slices.Grow(g.content, wire.ContentBytes(len(ch.delivered.Properties), len(ch.delivered.Body), c.frameMax))
 		g.content = wire.AppendContent(g.content, ch.id, ch.delivered.Properties, ch.delivered.Body, c.frameMax)
 		g.Exchange, g.RoutingKey = g.content[:len(ch.delivered.Exchange)], g.content[len(ch.delivered.Exchange):names]
 		g.content = g.content[names:]
+		ch.forgetDelivered(len(g.content))
+		c.getting.Pin(g.content)
 	})
+	defer c.getting.Unpin(g.content)
 	if err != nil {
 		return err
 	}
@@ -130,7 +137,11 @@ func (ch *channel) get(m *wire.BasicGet) error {
 	}
 	ch.out.Lock()
 	g.DeliveryTag = ch.ledger.enterGot(g.lease, m.NoAck)
-	c.out.End(append(g.AppendFrame(c.out.Begin(), ch.id), g.content...))
+	if b := g.AppendFrame(c.out.Begin(), ch.id); len(g.content) > budget.Small {
+		c.out.EndWith(b, g.content)
+	} else {
+		c.out.End(append(b, g.content...))
+	}
 	ch.out.Unlock()
 	return c.out.Await()
 }

@@ -37,6 +37,7 @@ func (ch *channel) classTx(id wire.MethodID, args []byte) error {
 	if err := wire.New(id).Decode(args); err != nil {
 		return err
 	}
+	defer ch.c.countReceived() // a transaction counts until it is stored
 	switch {
 	case id == wire.TxSelectID:
 		return ch.selectTx()
@@ -82,7 +83,7 @@ func (tx *transaction) publish(m *publication) error {
 	tx.bytes += size
 	c.uncommitted += size
 	tx.published.add(m)
-	return nil
+	return m.ch.chargeTx()
 }
 
 func (tx *transaction) settle(how settlement, es []entry) error {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
@@ -55,6 +56,11 @@ type connection struct {
 	taken       []entry // scratch of acknowledgements
 	unfinished  int     // bytes of messages that are half received, over all channels
 	uncommitted int     // bytes of messages in the transactions of all channels
+	reserved    int     // full sizes of the half-received messages that have reserved memory
+
+	receiving *budget.Account // of reserved and uncommitted
+	getting   *budget.Account // of the answer to basic.get, until the writer has it
+	blocked   blockage
 
 	gone    chan struct{} // closed when nothing is worth waiting for any more: the client is gone, or was cut off
 	goneOne sync.Once
@@ -148,7 +154,9 @@ func (r *socketReader) Read(p []byte) (int, error) {
 		c.sock.SetReadDeadline(time.Now().Add(c.silence)) //nolint:errcheck // the read fails too
 	}
 	c.mu.Unlock()
+	c.receiving.BeginIO()
 	n, err := c.sock.Read(p)
+	c.receiving.EndIO(n)
 	if n > 0 {
 		c.s.counts.bytesRead.Add(int64(n))
 		c.out.Alive(2 * c.heartbeat) // a client behind a slow handler sends, but does not read
@@ -181,6 +189,7 @@ func (c *connection) run() {
 	defer c.endWaits()
 	defer c.sock.Close()
 	c.out = stream.NewWriter(countedWrites{c.sock, &c.s.counts.bytesWritten}, c.s.limits.WriteBytes, c.s.limits.WriteTimeout, c.drained)
+	c.openAccounts()
 	err := c.handshake()
 	if err == nil {
 		c.setSilence(2 * c.heartbeat)
@@ -211,6 +220,7 @@ func (c *connection) run() {
 		c.s.o.Logf("connection %s: lost: %v", c.name, err)
 	}
 	c.takeDown(why)
+	c.closeAccounts()
 	if errors.Is(err, errClosed) {
 		c.write(&wire.ConnectionCloseOk{})
 	}

@@ -79,13 +79,14 @@ func (c *consumer) Deliver(ds []queue.Delivery) int {
 	}
 	estimate := 0
 	for i := range ds {
-		estimate += len(ds[i].Record.Value) + framesAbout
+		estimate += wire.ContentBytes(framesAbout, len(ds[i].Record.Value), ch.c.frameMax)
 	}
 	b := slices.Grow(ch.c.out.Begin(), estimate)
 	before := len(b)
 	for i := range ds {
 		b = c.appendDelivery(b, &ds[i], tag+uint64(i))
 	}
+	ch.forgetDelivered(estimate)
 	size := int64((len(b) - before) / len(ds))
 	ch.size.Store(max(sizeLeast, size, (3*ch.size.Load()+size)/4))
 	ch.c.out.End(b)

@@ -14,6 +14,7 @@ import (
 	client "github.com/rabbitmq/amqp091-go"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 	"github.com/polylog-broker/polylog/protocols/stream"
@@ -107,7 +108,7 @@ func newNode(t testing.TB, lo logstore.Options, qo queue.Options, change ...func
 	t.Helper()
 	b := &broker{t: t, fs: lo.FS}
 	var err error
-	lo.Dir, lo.SegmentBytes = "log", segmentBytes
+	lo.Dir, lo.SegmentBytes, lo.Memory = "log", segmentBytes, budget.New(testMemory)
 	if b.store, err = logstore.Open(lo); err != nil {
 		t.Fatal(err)
 	}
@@ -159,6 +160,10 @@ func (b *broker) stop() {
 	if n := b.server.Figures(); n.Connections != 0 || n.Channels != 0 || n.Consumers != 0 {
 		b.t.Errorf("after the end there are %d connections, %d channels, %d consumers", n.Connections, n.Channels, n.Consumers)
 	}
+	until(b.t, "the connections have released their memory", func() bool {
+		used := b.store.Memory().Figures().Used
+		return used[budget.Incoming]+used[budget.Outgoing]+used[budget.Spare] == 0
+	})
 	if err := b.store.Close(); err != nil {
 		b.t.Errorf("closing the store: %v", err)
 	}

@@ -17,6 +17,7 @@ type content struct {
 	properties []byte
 	left       uint64 // of the body
 	body       []byte // what has come of a body of several frames
+	reserved   int    // bytes of the body in connection.reserved
 }
 
 type contentState uint8
@@ -50,6 +51,10 @@ func (t *content) reset() {
 func (ch *channel) forgetContent() {
 	ch.c.unfinished -= len(ch.content.body)
 	ch.content.reset()
+	if c := ch.c; ch.content.reserved > 0 {
+		c.reserved, ch.content.reserved = c.reserved-ch.content.reserved, 0
+		c.countReceived()
+	}
 }
 
 // publish acts on basic.publish.
@@ -118,6 +123,9 @@ func (ch *channel) contentBody(payload []byte) error {
 	if t.left > 0 || len(t.body) > 0 {
 		if l := unfinishedMax * ch.c.s.limits.MessageMax; ch.c.unfinished+len(payload) > l {
 			return raise(wire.ResourceError, "the channels of the connection have more than %d bytes of messages half sent; send fewer large ones at once", l)
+		}
+		if err := ch.growBody(len(payload)); err != nil {
+			return err
 		}
 		ch.c.unfinished += len(payload)
 		t.body = append(t.body, payload...)

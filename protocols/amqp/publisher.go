@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 )
@@ -30,6 +31,10 @@ type publisher struct {
 	stuck    error // why what is being committed waits for a majority of the cluster
 	err      error
 	done     chan struct{}
+
+	storing    *budget.Account // of the messages in both gatherings
+	keeping    *budget.Account // of their buffers
+	committing int             // the part of storing that is being committed
 }
 
 // gathering is what is committed together.
@@ -38,6 +43,7 @@ type gathering struct {
 	runs     []*channel // that have confirms due, in the order of their first
 	number   uint64     // of this filling
 	count    int        // messages, those without a queue too
+	kept     int        // bytes of its buffers after its last commit
 	overflow overflow
 
 	// Only a node of a cluster uses these, see reroute.go.
@@ -98,7 +104,7 @@ func (p *publisher) add(m *publication, to *exchange.Route) error {
 	if p.filling == nil {
 		p.filling = p.newGathering(1)
 	}
-	for p.err == nil && p.filling.isFull(to, p.c.s.limits.PublishBytes) {
+	for p.err == nil && p.filling.isFull(to, p.storing.Window(p.c.s.limits.PublishBytes)) {
 		p.idle.Wait()
 	}
 	if p.err != nil {
@@ -128,6 +134,7 @@ func (p *publisher) add(m *publication, to *exchange.Route) error {
 	} else if dropped {
 		return nil
 	}
+	p.storing.Set(p.committing + g.held())
 	g.count++
 	if g.count == 1 {
 		if !p.running {
@@ -150,6 +157,7 @@ func (p *publisher) rest() {
 	defer p.mu.Unlock()
 	if !p.used && p.spare != nil && p.filling.count == 0 {
 		p.filling, p.spare = p.newGathering(p.filling.number), p.newGathering(0)
+		p.keeping.Set(0)
 	}
 	p.used = false
 }
@@ -173,7 +181,7 @@ func (p *publisher) run() {
 		number++
 		p.filling, p.spare = p.spare, nil
 		p.filling.number = number
-		p.used = true
+		p.used, p.committing = true, g.held()
 		dues = dues[:0]
 		for _, ch := range g.runs {
 			dues = append(dues, due{ch: ch, first: ch.run.first, last: ch.run.last})
@@ -198,7 +206,7 @@ func (p *publisher) run() {
 
 		g.reset()
 		p.mu.Lock()
-		p.spare = g
+		p.spare = p.recycle(g)
 		if wait == logstore.Relaxed {
 			p.relaxed = true
 		}
@@ -233,8 +241,8 @@ func (p *publisher) commit(g *gathering, txn logstore.Txn) error {
 			p.wait(reason, err)
 		}
 		if reason == "" {
-			if blocked && p.c.can.blocked {
-				p.c.write(&wire.ConnectionUnblocked{})
+			if blocked {
+				p.c.unblock()
 			}
 			p.c.s.counts.publishCommits.Add(1)
 			if err == nil {
@@ -244,11 +252,8 @@ func (p *publisher) commit(g *gathering, txn logstore.Txn) error {
 		}
 		if !blocked {
 			blocked = true
-			p.c.s.counts.publishersBlocked.Add(1)
 			p.c.s.o.Logf("connection %s: publishing waits: %v", p.c.name, err)
-			if p.c.can.blocked {
-				p.c.write(&wire.ConnectionBlocked{Reason: []byte(reason)})
-			}
+			p.c.block(reason)
 		}
 		if !p.c.pause(retryEvery) {
 			return err

@@ -204,6 +204,14 @@ func (g *Gathering) Len() int { return g.messages }
 // Bytes returns their size in the log.
 func (g *Gathering) Bytes() int { return g.bytes }
 
+// Cap returns the bytes of memory that the gathering keeps for its records.
+func (g *Gathering) Cap() (n int) {
+	for _, b := range g.batches.list {
+		n += b.records.Cap()
+	}
+	return n
+}
+
 // Reset takes everything out.
 func (g *Gathering) Reset() {
 	g.batches.reset()

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
@@ -38,7 +39,8 @@ type deaths struct {
 	runs []deathRun
 	post *post // nil until a message needs a dead letter
 	// whole says that the transaction is a client's, which cannot leave messages to the next one.
-	whole bool
+	whole  bool
+	memory *budget.Reservation // for reading the messages; see finder.memory
 }
 
 // deathRun counts consecutive messages with the same fate.
@@ -110,6 +112,7 @@ func (d *deaths) addHeld(ctx context.Context, c *claim, offset int64, reason mes
 func (d *deaths) open(v *View) *post {
 	if d.post == nil {
 		d.post = v.openPost()
+		d.post.finder.memory = d.memory
 	}
 	return d.post
 }

@@ -402,6 +402,9 @@ func (v *View) dismiss(t *topic.Topic) (q *Queue, records []logstore.Range) {
 	if q == nil {
 		return nil, nil
 	}
+	if done, _ := q.dropWhenFree(context.Background()); !done {
+		v.later(q.dropWhenFree)
+	}
 	q.mu.Lock()
 	q.gone = true
 	consumers := q.consumers

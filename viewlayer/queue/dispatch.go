@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
@@ -134,7 +135,7 @@ func (q *Queue) serve() {
 	}()
 	failing := false
 	for {
-		n, err := q.dispatch()
+		n, err := withMemory(context.Background(), q.v, q.dispatch)
 		cancels = q.watchGrowth(cancels)
 		var gone *GoneError
 		switch {
@@ -177,12 +178,12 @@ func (q *Queue) stop() {
 }
 
 // dispatch hands out what there is to those who have credit, once, and returns how many messages that was.
-func (q *Queue) dispatch() (int, error) {
+func (q *Queue) dispatch(r *budget.Reservation) (int, error) {
 	if err := q.taking.take(context.Background(), q.v); err != nil {
 		return 0, err
 	}
 	defer q.taking.pass()
-	n, err := q.takeForConsumers()
+	n, err := q.takeForConsumers(r)
 	if n == 0 && err == nil && q.anyBlocked {
 		err = q.unblock()
 	}
@@ -190,7 +191,7 @@ func (q *Queue) dispatch() (int, error) {
 }
 
 // takeForConsumers runs one take for the consumers whose turn it is. The taking lock is held.
-func (q *Queue) takeForConsumers() (int, error) {
+func (q *Queue) takeForConsumers(r *budget.Reservation) (int, error) {
 	some, err := q.hasSome()
 	if err != nil || !some {
 		return 0, err
@@ -205,11 +206,10 @@ func (q *Queue) takeForConsumers() (int, error) {
 		return 0, err
 	}
 	q.turn++
-	t.used = true
 	if err := q.grantHighest(consumers); len(t.grants) == 0 {
 		return 0, err
 	}
-	n, err := q.take(context.Background())
+	n, err := q.takeWithin(context.Background(), r)
 	for i := range t.grants {
 		g := &t.grants[i]
 		if n == 0 {

@@ -2,10 +2,12 @@ package queue
 
 import (
 	"cmp"
+	"context"
 	"iter"
 	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/logstore/record"
 )
 
@@ -16,11 +18,38 @@ type finder struct {
 	scratch record.Scratch
 	shard   logstore.Shard
 	items   []item
+	// memory must admit the reads. If it is nil, each read waits for scratch memory.
+	memory *budget.Reservation
+}
+
+func (f *finder) size() int { return f.buf.Size() + f.scratch.Size() }
+
+// recycle returns a finder to the pool, unless it holds a large batch.
+func (v *View) recycle(f *finder) {
+	if f.size() <= copyKept {
+		v.finders.Put(f)
+	}
 }
 
 // from returns some messages from an offset on, or none at the shard's readable end. They are valid
 // until the next call.
-func (f *finder) from(s *logstore.Store, sh logstore.Shard, offset int64) ([]item, error) {
+func (f *finder) from(s *logstore.Store, sh logstore.Shard, offset int64) (items []item, err error) {
+	read := func(r *budget.Reservation) (err error) {
+		r.Restart(0) // the batch replaces the one before
+		f.buf.Memory, f.scratch.Memory = r, r
+		items, err = f.read(s, sh, offset)
+		return err
+	}
+	if f.memory != nil {
+		err = read(f.memory)
+	} else {
+		err = s.Memory().Run(context.Background(), budget.Scratch, 1, read)
+	}
+	return items, err
+}
+
+func (f *finder) read(s *logstore.Store, sh logstore.Shard, offset int64) ([]item, error) {
+	clear(f.items)
 	for f.shard, f.items = sh, f.items[:0]; len(f.items) == 0; {
 		chunk, more, err := readFrom(s, sh, offset, 1, &f.buf)
 		if err != nil || !more {

@@ -69,7 +69,7 @@ func (v *View) measure(a *account, p precision) (total length, err error) {
 	m := measuring{gauge: &a.gauge, v: v, precision: p}
 	if a.limit.most.bytes != never {
 		m.finder = v.finders.Get().(*finder)
-		defer v.finders.Put(m.finder)
+		defer v.recycle(m.finder)
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -3,12 +3,15 @@ package queue
 import (
 	"context"
 	"sync"
+
+	"github.com/polylog-broker/polylog/logstore/budget"
 )
 
 // getter is a Get in the eyes of a take.
 type getter struct {
-	f    func(*Delivery)
-	took bool
+	f      func(*Delivery)
+	took   bool
+	memory *budget.Reservation
 
 	mu   sync.Mutex
 	gone bool // he has stopped waiting: what comes goes back
@@ -63,6 +66,13 @@ func (q *Queue) Get(ctx context.Context, h *Holder, noAck bool, f func(*Delivery
 }
 
 func (q *Queue) get(ctx context.Context, h *Holder, noAck bool, g *getter) (left int64, err error) {
+	return withMemory(ctx, q.v, func(r *budget.Reservation) (int64, error) {
+		g.memory = r
+		return q.tryGet(ctx, h, noAck, g)
+	})
+}
+
+func (q *Queue) tryGet(ctx context.Context, h *Holder, noAck bool, g *getter) (left int64, err error) {
 	if q, err = q.lock(ctx); err != nil {
 		return 0, err
 	}
@@ -98,7 +108,7 @@ func (q *Queue) takeFor(ctx context.Context, h *Holder, noAck bool, g *getter) (
 		return 0, err
 	}
 	t := &q.taker
-	t.used, t.grants = true, t.grants[:0]
+	t.grants = t.grants[:0]
 	t.grant(h, nil, g, noAck, 1)
-	return q.take(ctx)
+	return q.takeWithin(ctx, g.memory)
 }

@@ -76,7 +76,7 @@ func (q *Queue) deadlineAt(part int, offset int64) (int64, error) {
 		return q.rules.deadline(&t.ahead[0]), nil
 	}
 	f := q.v.finders.Get().(*finder)
-	defer q.v.finders.Put(f)
+	defer q.v.recycle(f)
 	items, err := f.from(q.v.store, q.parts[part].shard, offset)
 	if len(items) == 0 {
 		return never, err

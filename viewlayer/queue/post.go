@@ -35,7 +35,9 @@ func (v *View) openPost() *post {
 func (p *post) close() {
 	p.letters.Reset()
 	clear(p.rooms)
-	p.v.posts.Put(p)
+	if p.finder.memory = nil; p.finder.size()+p.letters.Cap() <= 2*copyKept {
+		p.v.posts.Put(p)
+	}
 }
 
 // sendDead adds the dead letter of a message, and returns what becomes of the message.

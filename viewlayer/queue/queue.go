@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -37,8 +38,9 @@ type Queue struct {
 	parts      []partition // grows with mu held too
 	byPriority []int       // the partitions, highest priority first; nil if they take turns
 	taker      taker
-	turn       int  // the consumer, and the partition, to begin with
-	anyBlocked bool // a consumer of this node may be marked as blocked
+	readAhead  *budget.Account // of taker; nil while that is small
+	turn       int             // the consumer, and the partition, to begin with
+	anyBlocked bool            // a consumer of this node may be marked as blocked
 	// retired says that the view has forgotten this Queue, since nothing was going on in it; another one may be in its place. It changes with mu held too.
 	retired bool
 

@@ -119,7 +119,7 @@ type retryHead struct {
 // readRetries reads the first records of a retry shard, as far as they are due at a time.
 func (v *View) readRetries(shard logstore.Shard, asOf int64) (h retryHead, err error) {
 	m := v.finders.Get().(*finder)
-	defer v.finders.Put(m)
+	defer v.recycle(m)
 	m.items = m.items[:0] // they point into the buffer
 	chunk, more, err := readFrom(v.store, shard, 0, retryReadBytes, &m.buf)
 	if err != nil || !more {

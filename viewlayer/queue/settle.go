@@ -62,11 +62,10 @@ func (h *Holder) end(ctx context.Context, claims []*claim, how *settlement) erro
 func (h *Holder) endSome(ctx context.Context, claims []*claim, how *settlement) error {
 	defer h.deaths.reset()
 	for len(claims) > 0 {
-		e, err := h.plan(ctx, claims, how)
-		if err != nil {
+		e, res, err := h.planAndCommit(ctx, claims, how)
+		if e == nil {
 			return err
 		}
-		res, err := h.v.commit(ctx, e.txn)
 		if err == nil {
 			e.done(&res)
 			claims = slices.DeleteFunc(slices.Clone(claims), func(c *claim) bool { return len(c.touched) == 0 })

@@ -133,7 +133,7 @@ func (v *View) rest(q *Queue) {
 		return
 	}
 	defer q.taking.pass()
-	q.taker.rest()
+	q.restReadAhead()
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	q.mu.Lock()
@@ -148,5 +148,6 @@ func (v *View) rest(q *Queue) {
 	}
 	// Nobody has the queue but those who are about to use it, and for them it works as well as a new one.
 	q.retired = true
+	q.dropReadAhead()
 	delete(v.queues, q.t.ID)
 }

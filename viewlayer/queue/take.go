@@ -64,15 +64,8 @@ type taker struct {
 	deliveries []Delivery
 	ends       []int64 // of the partitions, when the current dispatch began
 
-	used bool // since the last call of rest
-}
-
-// rest lets go of the memory of a queue in which nothing was taken since the last call.
-func (t *taker) rest() {
-	if !t.used && len(t.ahead) == 0 {
-		*t = taker{}
-	}
-	t.used = false
+	lastPiece int // bytes that fill asked for last
+	idle      int // sweeps since the last take
 }
 
 // grant is who gets messages of a take: a consumer with credit, or a Get.
@@ -165,7 +158,7 @@ func (q *Queue) take(ctx context.Context) (int, error) {
 // takeFresh takes from behind the cursor.
 func (q *Queue) takeFresh(ctx context.Context, part int, d demand) (int, error) {
 	p, t := &q.parts[part], &q.taker
-	piece := readBytes
+	piece := t.pieceFor(d.want)
 	if d.trimBelow > 0 {
 		piece = trimReadBytes
 	}
@@ -224,9 +217,11 @@ func (q *Queue) fill(part, piece int) error {
 	if len(t.ahead) > 0 {
 		return nil
 	}
+	clear(t.space) // the items may point into a large buffer that the next read drops
 	t.part, t.ahead = part, t.space[:0]
 	for len(t.ahead) == 0 {
-		chunk, more, err := readFrom(q.v.store, p.shard, p.from, piece, &t.buf)
+		t.lastPiece = t.buf.Memory.Restart(piece)
+		chunk, more, err := readFrom(q.v.store, p.shard, p.from, t.lastPiece, &t.buf)
 		if err != nil {
 			return fmt.Errorf("reading queue '%s': %w", q.t.Name, err)
 		}
@@ -244,6 +239,7 @@ func (q *Queue) fill(part, piece int) error {
 					t.scratch = append(t.scratch, &record.Scratch{})
 				}
 				s = t.scratch[compressed]
+				s.Memory = t.buf.Memory
 				compressed++
 			}
 			it := b.Iter(s)

@@ -86,12 +86,13 @@ func (q *Queue) takeReturned(ctx context.Context, part int, d demand) (int, erro
 // there has been deleted.
 func (q *Queue) readBack(sh logstore.Shard, spans []span) (cut int64, err error) {
 	b := &q.taker.back
+	clear(b.items)
 	b.items = b.items[:0]
 	end := int64(0) // not that of the last one, for what another node took meanwhile may overlap
 	for _, sp := range spans {
 		end = max(end, sp.end)
 	}
-	chunk, more, err := readFrom(q.v.store, sh, spans[0].first, readBytes, &b.buf)
+	chunk, more, err := readFrom(q.v.store, sh, spans[0].first, b.buf.Memory.Restart(readBytes), &b.buf)
 	if err != nil {
 		return 0, fmt.Errorf("reading queue '%s': %w", q.t.Name, err)
 	}

@@ -1,0 +1,155 @@
+package amqp
+
+import (
+	"net"
+	"sync"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore/budget"
+	"github.com/polylog-broker/polylog/protocols/amqp/wire"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+)
+
+// blockedAfter is how long a publisher waits for memory before it gets connection.blocked.
+const blockedAfter = time.Second
+
+// converterKept is the size of a delivery up to which a channel reuses its converter.
+const converterKept = 1 << 20
+
+// openAccounts makes the connection count what it holds in the broker's memory budget.
+func (c *connection) openAccounts() {
+	b := c.s.o.Store.Memory()
+	c.receiving = b.Account(budget.Incoming, func() { c.post(c.evict) })
+	c.getting = b.Account(budget.Outgoing, nil)
+	c.publisher.storing = b.Account(budget.Incoming, nil)
+	c.publisher.keeping = b.Account(budget.Spare, nil)
+	c.out.Charge(b.Account(budget.Outgoing, func() {
+		c.s.o.Logf("connection %s: closed: %v", c.name, budget.ErrEvicted)
+		c.cut()
+	}))
+}
+
+// closeAccounts follows the end of the publisher's goroutine and of the pulse.
+func (c *connection) closeAccounts() {
+	c.receiving.Set(0)
+	c.publisher.storing.Set(0)
+	c.publisher.keeping.Set(0)
+}
+
+// evict drops bodies and transactions at once, because a silent client will not answer the close.
+func (c *connection) evict() error {
+	for _, ch := range c.channels {
+		ch.takeTx()
+		ch.forgetContent()
+	}
+	c.countReceived()
+	return raise(wire.ResourceError, "%v", budget.ErrEvicted)
+}
+
+// received returns the memory that the reserved bodies and the open transactions need.
+func (c *connection) received() int { return budget.ForIncoming(c.reserved + c.uncommitted) }
+
+func (c *connection) countReceived() { c.receiving.Set(c.received()) }
+
+// growBody makes room for n more bytes of a body of several frames. The whole body is reserved once
+// the connection has sent more than a small amount, so announcing a message reserves nothing.
+func (ch *channel) growBody(n int) error {
+	c, t := ch.c, &ch.content
+	need := len(t.body) + n
+	whole := need + int(t.left)
+	if t.reserved == 0 && c.unfinished+n > budget.Small {
+		t.reserved = whole
+		c.reserved += whole
+		if err := c.awaitMemory(); err != nil {
+			return err
+		}
+	}
+	if need > cap(t.body) {
+		t.body = append(make([]byte, 0, min(whole, 8*need)), t.body...)
+	}
+	return nil
+}
+
+// chargeTx counts the message that was just added to the channel's transaction.
+func (ch *channel) chargeTx() error {
+	if ch.content.reserved > 0 {
+		return nil // the transaction inherits the body's reservation in forgetContent
+	}
+	return ch.c.awaitMemory()
+}
+
+// awaitMemory stops reading until the budget has granted what the connection has received.
+func (c *connection) awaitMemory() error {
+	if c.receiving.TrySet(c.received()) {
+		return nil
+	}
+	granted := make(chan bool)
+	go func(bytes int) { granted <- c.receiving.Await(bytes, c.gone) }(c.received())
+	tick := time.NewTicker(blockedAfter)
+	defer tick.Stop()
+	for told := false; ; told = true {
+		select {
+		case ok := <-granted:
+			if told {
+				c.unblock()
+			}
+			if !ok {
+				return net.ErrClosed
+			}
+			return nil
+		case <-tick.C:
+			c.out.Alive(2 * c.heartbeat) // the client's heartbeats are not read meanwhile
+			if !told {
+				c.block("low on memory")
+			}
+		}
+	}
+}
+
+// forgetDelivered drops the channel's pointers into the queue's read buffer after a delivery of so
+// many bytes, so that an idle channel keeps no large message in memory. The channel's out is held.
+func (ch *channel) forgetDelivered(bytes int) {
+	ch.delivered = message.Delivered{}
+	if bytes > converterKept {
+		ch.converter = message.Converter{PropertiesMax: ch.converter.PropertiesMax}
+	}
+}
+
+// blockage counts the reasons for which a connection is blocked. The reader can wait for memory
+// while the publisher waits for the disk.
+type blockage struct {
+	mu      sync.Mutex
+	reasons int
+}
+
+func (c *connection) block(reason string) {
+	c.s.counts.publishersBlocked.Add(1)
+	c.blocked.mu.Lock()
+	defer c.blocked.mu.Unlock()
+	if c.blocked.reasons++; c.blocked.reasons == 1 && c.can.blocked {
+		c.write(&wire.ConnectionBlocked{Reason: []byte(reason)})
+	}
+}
+
+func (c *connection) unblock() {
+	c.blocked.mu.Lock()
+	defer c.blocked.mu.Unlock()
+	if c.blocked.reasons--; c.blocked.reasons == 0 && c.can.blocked {
+		c.write(&wire.ConnectionUnblocked{})
+	}
+}
+
+// held returns the memory of a gathering's messages, with the copies that committing them makes.
+func (g *gathering) held() int { return 2 * (g.messages.Bytes() + len(g.spool.bytes)) }
+
+// recycle returns a committed gathering for reuse, or a new one if the budget has no room for its
+// buffers. The caller holds p.mu.
+func (p *publisher) recycle(g *gathering) *gathering {
+	p.committing = 0
+	p.storing.Set(p.filling.held())
+	if g.kept = g.messages.Cap() + cap(g.spool.bytes); !p.keeping.TrySet(p.filling.kept + g.kept) {
+		p.keeping.Set(p.filling.kept)
+		return p.newGathering(0)
+	}
+	return g
+}

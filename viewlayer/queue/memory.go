@@ -1,0 +1,120 @@
+package queue
+
+import (
+	"context"
+	"unsafe"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/budget"
+)
+
+const (
+	// deliveryCopies is how often a take holds a message: as read, and as the sink encodes it.
+	deliveryCopies = 2
+	// guessedBytes is how much a queue's first read fetches for each message that is wanted.
+	guessedBytes = 4 << 10
+	// idleSweeps is how many sweeps without a take the records that were read ahead survive.
+	idleSweeps = 5
+)
+
+// withMemory runs work that locks a queue and calls takeWithin. If memory is short, the work is
+// repeated after a wait without the lock, so the queue can be counted, purged and left meanwhile.
+func withMemory[T any](ctx context.Context, v *View, work func(*budget.Reservation) (T, error)) (result T, err error) {
+	err = v.store.Memory().Run(ctx, budget.Outgoing, deliveryCopies, func(r *budget.Reservation) (err error) {
+		result, err = work(r)
+		return err
+	})
+	return result, err
+}
+
+// takeWithin is take with reads that r must admit. The taking lock is held.
+func (q *Queue) takeWithin(ctx context.Context, r *budget.Reservation) (int, error) {
+	q.taker.idle = 0
+	q.taker.charge(r)
+	n, err := q.take(ctx)
+	q.taker.charge(nil)
+	q.countReadAhead()
+	return n, err
+}
+
+func (t *taker) charge(r *budget.Reservation) {
+	t.buf.Memory, t.back.buf.Memory, t.back.scratch.Memory = r, r, r
+}
+
+// pieceFor returns how much to read for a take of so many messages. A queue begins with little, and
+// doubles that each time it has used it up.
+func (t *taker) pieceFor(want int) int {
+	return min(max(max(want, 1)*guessedBytes, 2*t.lastPiece), readBytes)
+}
+
+// size returns the memory of what was read.
+func (t *taker) size() int {
+	n := t.buf.Size() + t.back.buf.Size() + t.back.scratch.Size()
+	for _, s := range t.scratch {
+		n += s.Size()
+	}
+	return n + (cap(t.space)+cap(t.back.items))*int(unsafe.Sizeof(item{}))
+}
+
+// countReadAhead counts what the queue keeps between takes, or drops it if the budget has no room.
+// The next take then reads it again. The taking lock is held.
+func (q *Queue) countReadAhead() {
+	size := q.taker.size()
+	if q.readAhead == nil && size > budget.Small {
+		q.readAhead = q.v.store.Memory().Account(budget.ReadAhead, nil)
+	}
+	if !q.readAhead.TrySet(size) {
+		q.dropReadAhead()
+	}
+}
+
+func (q *Queue) dropReadAhead() {
+	q.taker = taker{grants: q.taker.grants, ends: q.taker.ends}
+	q.readAhead.Set(0)
+}
+
+// dropWhenFree drops the read-ahead of a deleted queue, unless a take is under way. It is a chore.
+func (q *Queue) dropWhenFree(context.Context) (done bool, _ error) {
+	if done = q.taking.try(); done {
+		q.dropReadAhead()
+		q.taking.pass()
+	}
+	return done, nil
+}
+
+// restReadAhead drops the buffers of a queue from which nothing was taken since the last sweep.
+// Records that were read ahead stay a little longer, unless busy queues need the room. The taking
+// lock is held.
+func (q *Queue) restReadAhead() {
+	t := &q.taker
+	worthKeeping := len(t.ahead) > 0 && t.idle < idleSweeps && !q.v.store.Memory().IsTight(budget.ReadAhead)
+	if t.idle > 0 && !worthKeeping {
+		*t = taker{}
+	}
+	t.idle++
+	q.countReadAhead()
+}
+
+// copyKept is the most memory that the buffers for reading or copying single messages keep.
+const copyKept = 8 << 20
+
+// planAndCommit commits one transaction of endSome. It waits for memory if large messages must be
+// copied to the tail or to dead-letter queues. The ending is nil if the planning has failed.
+func (h *Holder) planAndCommit(ctx context.Context, claims []*claim, how *settlement) (e *ending, res logstore.Result, err error) {
+	const copies = 3 // as read, as a new record, and in the log's write buffer
+	err = h.v.store.Memory().Run(ctx, budget.Moving, copies, func(r *budget.Reservation) error {
+		h.mover.finder.memory, h.deaths.memory = r, r
+		planned, err := h.plan(ctx, claims, how)
+		if err != nil {
+			h.deaths.reset()
+		} else {
+			e = planned
+			res, err = h.v.commit(ctx, e.txn)
+		}
+		if h.mover.finder.memory, h.deaths.memory = nil, nil; h.mover.finder.size() > copyKept {
+			h.mover = mover{}
+		}
+		return err
+	})
+	return e, res, err
+}
