@@ -3,10 +3,14 @@ package e2e
 import (
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
 	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
 	"github.com/polylog-broker/polylog/logstore/seed"
@@ -100,4 +104,46 @@ func TestAThirdNodeCountsAlsoAfterItsDiskWasFull(t *testing.T) {
 
 	must(t, first.Stop())
 	must(t, harness.Await(2*patience, "a write without the first node", func() error { return writes(third) }))
+}
+
+// The order fills up behind a dead leader, long before that leader could be declared gone. It is
+// then enlarged while the dead node is still away.
+func TestAFullOrderIsNoSecondFailure(t *testing.T) {
+	seed.Soak(t)
+	t.Parallel()
+	const limit, body = 64 << 20, 900 << 10
+	settings := filepath.Join(t.TempDir(), "polylog.yaml")
+	setLimit := func(bytes int) {
+		must(t, os.WriteFile(settings, fmt.Appendf(nil, "cluster: {stream_bytes: %d, gone_after: 30s}\n", bytes), 0o600))
+	}
+	setLimit(limit)
+	c := harness.StartCluster(t, harness.ClusterOptions{Args: []string{"--config", settings}})
+	must(t, awaitTolerance(1, c.Nodes...))
+	leader := rolesOf(t, c).leader
+	b := c.Nodes[(leader+1)%len(c.Nodes)]
+	ch := openChannel(t, dialAMQP(t, b))
+	declare(t, ch, "orders", nil)
+	must(t, ch.Confirm(false))
+	must(t, c.Nodes[leader].Kill())
+	for range 2 * limit / body {
+		must(t, harness.Await(2*patience, "a confirm", func() error {
+			d, err := ch.PublishWithDeferredConfirm("", "orders", false, false, amqp.Publishing{Body: make([]byte, body)})
+			if err == nil && !d.Wait() {
+				err = errors.New("the message was refused")
+			}
+			return err
+		}))
+	}
+
+	setLimit(4 * limit)
+	must(t, b.Restart())
+	await(t, "the larger limit", func() error {
+		if out, _ := polylogCluster(t, "status", "--json", "--http", b.HTTP); !strings.Contains(out, fmt.Sprint(`"bytes_max": `, 4*limit)) {
+			return errors.New(out)
+		}
+		return nil
+	})
+	must(t, c.Start())
+	must(t, awaitTolerance(1, c.Nodes...))
+	must(t, c.AwaitEqual(patience))
 }
