@@ -161,6 +161,7 @@ func (n *Node) listen() error {
 		return fmt.Errorf("listening to the other nodes: %w", err)
 	}
 	n.view.begin(0)
+	n.tasks.Go(n.rescueFollowers)
 	n.tasks.Go(func() {
 		n.keepTrimmed()
 		sub.Unsubscribe() //nolint:errcheck // the connection may be gone

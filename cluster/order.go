@@ -36,7 +36,6 @@ type order struct {
 	last  atomic.Uint64 // the last sequence that was delivered here
 	floor atomic.Uint64 // everything from here on is needed for what is not whole yet; 0: nothing
 	spans spans
-	heard atomic.Int64  // when something was last delivered, Unix ns
 	known atomic.Uint64 // a sequence that is known to exist, from acknowledgements and other nodes
 
 	refused     atomic.Int64
@@ -174,7 +173,6 @@ func (r *order) message(sequence uint64, data []byte, deliver func(uint64, []byt
 	r.next, r.done = sequence+1, -1
 	r.noteFloor(sequence, &c)
 	r.last.Store(sequence)
-	r.heard.Store(time.Now().UnixNano())
 	return nil
 }
 

@@ -187,7 +187,9 @@ func (c *subscription) each(ctx context.Context, f func(sequence uint64, data []
 // because it would otherwise stall when the other server fails.
 func (c *subscription) watch(ctx context.Context, avoid avoidance) error {
 	r := c.r
-	t := time.NewTicker(pullSilence)
+	began := time.Now()
+	last, keptUp := r.last.Load(), began
+	t := time.NewTicker(beatEvery)
 	defer t.Stop()
 	for {
 		select {
@@ -195,11 +197,13 @@ func (c *subscription) watch(ctx context.Context, avoid avoidance) error {
 			return nil
 		case <-t.C:
 		}
-		quiet := time.Since(time.Unix(0, r.heard.Load())) > pullSilence
+		if at := r.last.Load(); at != last || at >= r.known.Load() {
+			last, keptUp = at, time.Now()
+		}
 		switch {
-		case quiet && r.known.Load() > r.last.Load():
+		case time.Since(keptUp) >= pullSilence:
 			return errSilent
-		case c.server != r.b.name && !avoid.covers(r.b.name) && r.hasCurrentCopy():
+		case c.server != r.b.name && time.Since(began) >= pullSilence && !avoid.covers(r.b.name) && r.hasCurrentCopy():
 			return errOwnCopy
 		}
 	}

@@ -34,7 +34,6 @@ func (n *Node) every(interval time.Duration, f func()) {
 // keepTrimmed forces the log to the disk and trims the order. A full order lets no node write, lead
 // or join. So besides the leader, every node trims whose chunks do not get in, member or not.
 func (n *Node) keepTrimmed() {
-	n.tasks.Go(n.rescueFollowers)
 	var synced uint64
 	raised := false // the order's limit is at least this node's setting
 	n.every(trimEvery, func() {
