@@ -35,7 +35,7 @@ func (g *Gateway) snapshot() *metrics.Snapshot {
 	s := &metrics.Snapshot{
 		Version: g.opts.Version, Ready: g.ready() == nil, Failed: g.store.Failure() != nil, Store: g.store.Stats(), Queues: g.views.queues.Figures(),
 		Deaths: g.views.queues.DeathCounts(),
-		Groups: g.views.groups.Figures(), Delays: g.views.delays.Figures(),
+		Groups: g.views.groups.Figures(), Memory: g.store.Memory().Figures(), Delays: g.views.delays.Figures(),
 	}
 	for _, l := range g.listeners {
 		s.Listeners = append(s.Listeners, metrics.Listener{

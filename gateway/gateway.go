@@ -84,6 +84,7 @@ func New(ctx context.Context, o Options) (_ *Gateway, err error) {
 		g.log.Warn(w)
 	}
 	g.discoverBridges()
+	g.openBudget()
 	if g.all.max, err = g.connectionsMax(); err != nil {
 		return nil, err
 	}

@@ -60,6 +60,7 @@ func (g *Gateway) maintain(ctx context.Context) (failed <-chan error) {
 	}
 	g.loops.Go(func() { g.tickGroups(ctx) })
 	g.maintainMQTT(ctx)
+	g.maintainMemory(ctx)
 	return c
 }
 

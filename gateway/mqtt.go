@@ -49,6 +49,7 @@ func (g *Gateway) newMQTT() *mqtt.Server {
 	o.Sessions, o.Auth = g.views.sessions, g.newUsers()
 	o.Version, o.Logf = g.opts.Version, printer(g.log, "mqtt")
 	o.Near = g.nearIf(g.plan.guess.anonymous)
+	o.Memory = g.store.Memory()
 	return mqtt.New(o)
 }
 

@@ -25,6 +25,8 @@ type plan struct {
 	listeners []listenerPlan
 	http      httpPlan
 	most      int64 // connections of all listeners
+	memory    int64 // 0: by the machine
+	stall     time.Duration
 	groups    group.Options
 	producers group.ProducerOptions
 	amqp      amqp.Options
@@ -70,6 +72,8 @@ func newPlan(c *config.Config) *plan {
 		producers: group.ProducerOptions{Expiry: c.Kafka.Producers, OffsetsKept: c.Kafka.Batches},
 		http:      httpPlan{c.HTTP.Listen, c.Source("http.listen"), c.HTTP.Pprof},
 		most:      int64(c.Limits.Connections),
+		memory:    c.Limits.Memory,
+		stall:     c.Limits.StallTimeout,
 		amqp:      amqpOptions(c),
 		kafka:     kafkaOptions(c),
 		mqtt:      mqttOptions(c),

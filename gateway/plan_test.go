@@ -14,6 +14,7 @@ import (
 // elsewhere are the keys that do not act through the plan, with the test that shows that they act.
 var elsewhere = map[string]string{
 	"log.level": "TestLogIsWrittenAsConfigured", "log.format": "TestLogIsWrittenAsConfigured",
+	"http.backup_secret": "TestManualRestoresASingleNode",
 }
 
 // others are values that are not the defaults.
@@ -34,6 +35,7 @@ var others = settings{
 	"mqtt.listen": ":10", "mqtt.anonymous": "all", "mqtt.connections": "40", "mqtt.partitions": "41", "mqtt.packet_max": "42KiB", "mqtt.receive_max": "43",
 	"mqtt.in_flight": "44", "mqtt.subscriptions_max": "45", "mqtt.qos0_backlog": "46", "mqtt.keep_alive_max": "47s", "mqtt.session_expiry_max": "48s",
 	"mqtt.connect_timeout": "49s", "mqtt.write_timeout": "50s", "mqtt.sessions_max": "61", "mqtt.retained_max": "62", "mqtt.denied_filters": "#",
+	"limits.memory": "152MiB", "limits.stall_timeout": "53s",
 	"websocket.listen": ":11", "websocket.origins": "*", "websocket.connections": "51",
 	"container.guess": "true", "vhosts": "[/, other]", "users": "[{name: other, password: x}]",
 }

@@ -149,8 +149,13 @@ type HTTP struct {
 
 // Limits bound what clients together may take.
 type Limits struct {
-	Connections int
+	Connections  int
+	Memory       int64
+	StallTimeout time.Duration
 }
+
+// MemoryMin is the least limits.memory.
+const MemoryMin = 64 << 20
 
 // Queue are the defaults of AMQP queues.
 type Queue struct {
@@ -227,7 +232,7 @@ func Default() *Config {
 		},
 		WebSocket: WebSocket{Connections: 10_000},
 		HTTP:      HTTP{Listen: "127.0.0.1:15672"},
-		Limits:    Limits{Connections: 10_000},
+		Limits:    Limits{Connections: 10_000, StallTimeout: 10 * time.Second},
 		Queue:     Queue{Requeue: "original"},
 		Group: Group{
 			SessionTimeoutMin: 6 * time.Second, SessionTimeoutMax: 30 * time.Minute, InitialDelay: 3 * time.Second, GroupsMax: 100_000, MembersMax: 10_000, MetadataMax: 4 << 10,

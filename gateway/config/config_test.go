@@ -233,7 +233,7 @@ func unlike(t *testing.T, s setting) string {
 	case number:
 		return (number{to: new(*v.to + 1)}).text()
 	case size:
-		return FormatSize(max(*v.to/2, 2<<10))
+		return FormatSize(max(*v.to/2, 2<<10, v.min))
 	case duration:
 		return FormatDuration(*v.to/2 + time.Second)
 	case yes:

@@ -282,6 +282,13 @@ limits:
   # How many connections of all protocols there may be. Further ones are closed at once.
   # Allowed: 1 to 1048576.
   connections: 10000
+  # The memory for all clients together. At three quarters, large messages wait their turn. It is also the
+  # garbage collector's limit, unless GOMEMLIMIT is set.
+  # Allowed: 64MiB to 1TiB, or 0: two thirds of the machine's or the container's memory.
+  memory: 0
+  # A client that holds memory which others wait for is disconnected if it moves less than 1 MiB in this time.
+  # Allowed: 100ms to 24h.
+  stall_timeout: 10s
 
 queue:
   # Where a returned message goes: before those that have not been delivered yet (original), or behind all

@@ -184,6 +184,10 @@ func (c *Config) settings() []setting {
 
 		{"limits.connections", number{&c.Limits.Connections, 1, 1 << 20},
 			"How many connections of all protocols there may be. Further ones are closed at once."},
+		{"limits.memory", size{to: &c.Limits.Memory, min: MemoryMin, max: 1 << 40, zero: "two thirds of the machine's or the container's memory"},
+			"The memory for all clients together. At three quarters, large messages wait their turn. It is also the garbage collector's limit, unless GOMEMLIMIT is set."},
+		{"limits.stall_timeout", duration{to: &c.Limits.StallTimeout, min: 100 * time.Millisecond, max: day},
+			"A client that holds memory which others wait for is disconnected if it moves less than 1 MiB in this time."},
 
 		{"queue.requeue", choice{&c.Queue.Requeue, []string{"original", "tail"}},
 			"Where a returned message goes: before those that have not been delivered yet (original), or behind all (tail)."},

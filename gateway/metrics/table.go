@@ -3,6 +3,7 @@ package metrics
 import (
 	"github.com/polylog-broker/polylog/cluster"
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/protocols/amqp"
 	"github.com/polylog-broker/polylog/protocols/kafka"
 	"github.com/polylog-broker/polylog/protocols/mqtt"
@@ -26,6 +27,7 @@ type Snapshot struct {
 	Failed    bool // the log takes no more writes
 	Listeners []Listener
 	Store     logstore.Stats
+	Memory    budget.Figures
 	Queues    queue.Figures
 	Deaths    []queue.DeathCount
 	Groups    group.Figures
@@ -229,7 +231,7 @@ var rows = append([]row{
 	ofAMQP(Counter, "polylog_amqp_rejected_total", "Messages rejected for good.", func(f *amqp.Figures) int64 { return f.Rejected }),
 	ofAMQP(Counter, "polylog_amqp_publish_commits_total", "Transactions that published. polylog_amqp_published_total divided by it is how many messages share one.", func(f *amqp.Figures) int64 { return f.PublishCommits }),
 	ofAMQP(Counter, "polylog_amqp_settle_commits_total", "Transactions that acknowledged, requeued or rejected.", func(f *amqp.Figures) int64 { return f.SettleCommits }),
-	ofAMQP(Counter, "polylog_amqp_publishers_blocked_total", "Times that a connection's publishing had to wait for room on the disk.", func(f *amqp.Figures) int64 { return f.PublishersBlocked }),
+	ofAMQP(Counter, "polylog_amqp_publishers_blocked_total", "Times that a connection's publishing had to wait for room on the disk, or over a second for memory.", func(f *amqp.Figures) int64 { return f.PublishersBlocked }),
 
 	ofKafka(Counter, "polylog_kafka_requests_total", "Requests.", func(f *kafka.Figures) int64 { return f.Requests }),
 	ofKafka(Counter, "polylog_kafka_broken_connections_total", "Connections ended because of what their client sent.", func(f *kafka.Figures) int64 { return f.RequestErrors }),
@@ -242,4 +244,4 @@ var rows = append([]row{
 	ofKafka(Counter, "polylog_kafka_fetches_waited_total", "Fetches that had to wait for records.", func(f *kafka.Figures) int64 { return f.FetchesWaited }),
 	ofKafka(Gauge, "polylog_kafka_fetch_sessions", "Fetch sessions held.", func(f *kafka.Figures) int64 { return f.FetchSessions }),
 	ofKafka(Counter, "polylog_kafka_fetch_sessions_evicted_total", "Fetch sessions that had to make room for others.", func(f *kafka.Figures) int64 { return f.FetchEvictions }),
-}, mqttRows...)
+}, append(mqttRows, memoryRows...)...)

@@ -10,7 +10,7 @@
 //   - Sweep evicts stalled clients whose memory others wait for.
 //
 // The package has no clock and no goroutine. A nil *Budget, and the accounts and reservations that
-// it returns, grant everything.
+// it returns, grant everything. docs/decisions/0028-one-memory-budget.md has the reasons.
 package budget
 
 import (

@@ -6,6 +6,7 @@
 //     that timed out it goes on where it was.
 //   - Writer takes bytes from any number of goroutines under one small lock and hands what has gathered to the connection in one write. It says how much
 //     waits, tells once when there is room again, and gives up on a peer that takes nothing and shows no sign of life.
+//   - Writer counts what waits in the memory budget, if it is given an account.
 //   - Roster knows the connections of a server, and sees to it that all of them end.
 //   - An idle connection keeps a small read buffer and no write buffer.
 //

@@ -1,0 +1,60 @@
+package gateway
+
+import (
+	"context"
+	"os"
+	"runtime/debug"
+	"time"
+
+	"github.com/KimMachineGun/automemlimit/memlimit"
+	"go.uber.org/zap"
+
+	"github.com/polylog-broker/polylog/gateway/config"
+	"github.com/polylog-broker/polylog/logstore/budget"
+)
+
+// memoryUnknown is the budget on a system that does not tell how much memory it has.
+const memoryUnknown = 1 << 30
+
+// openBudget makes the memory budget, and gives its limit to the garbage collector too.
+func (g *Gateway) openBudget() {
+	limit := g.plan.memory
+	if limit == 0 {
+		limit = defaultMemory(memlimit.FromSystem, memlimit.FromCgroup)
+	}
+	if os.Getenv("GOMEMLIMIT") == "" {
+		debug.SetMemoryLimit(limit)
+	}
+	g.plan.store.Memory = budget.New(limit)
+	g.log.Info("memory is limited", zap.String("limit", config.FormatSize(limit)))
+}
+
+// defaultMemory returns two thirds of the least memory that a source reports, in whole MiB. The
+// rest is for peaks, socket buffers and the page cache.
+func defaultMemory(sources ...memlimit.Provider) int64 {
+	least := uint64(0)
+	for _, source := range sources {
+		if n, err := source(); err == nil && n > 0 && (least == 0 || n < least) {
+			least = n
+		}
+	}
+	if least == 0 {
+		return memoryUnknown
+	}
+	return max(int64(least>>20)*2/3<<20, config.MemoryMin)
+}
+
+// maintainMemory starts the loop that evicts stalled clients and logs back-pressure.
+func (g *Gateway) maintainMemory(ctx context.Context) {
+	memory, step := g.plan.store.Memory, min(g.plan.stall/10, time.Second)
+	var waits int64
+	var warned time.Time
+	g.loop(ctx, "watching memory", func(context.Context) (time.Duration, error) {
+		memory.Sweep(step, g.plan.stall)
+		if n := memory.Figures().Waits; n > waits && g.now().Sub(warned) >= time.Minute {
+			g.log.Warn("clients had to wait for memory; see limits.memory", zap.Int64("waits", n-waits))
+			waits, warned = n, g.now()
+		}
+		return step, nil
+	})
+}
