@@ -8,6 +8,7 @@
 #   kills     one broker that is killed at random moments, or has clients that misbehave; MQTT also on three
 #   mistakes  an operator's mistakes with three nodes, backups and recovery
 #   scale     100,000 idle MQTT clients and a million offline sessions; runs only when named
+#   memory    the growth cases with limits.memory at 512 MiB
 #   nodes     all end-to-end tests, with brokers of three nodes
 #   random    the random tests of all packages, with ten times as many histories
 #   fuzz      each fuzz target
@@ -29,7 +30,7 @@ m) total=$((total * 60)) ;;
 h) total=$((total * 3600)) ;;
 esac
 shift
-parts='chaos second kills mistakes scale nodes random fuzz upgrade peers'
+parts='chaos second kills mistakes scale memory nodes random fuzz upgrade peers'
 [ $# -gt 0 ] || set -- ${parts/ scale/}
 for name in "$@"; do
 	[[ $name =~ ^(${parts// /|})$ ]] || usage
@@ -43,6 +44,7 @@ part() {
 	kills) go test -count=1 -timeout 30m -run 'Kill|Hostile' ./e2e ;;
 	mistakes) go test -count=1 -timeout 30m -run 'TestMistake|TestManual' ./e2e ;;
 	scale) go test -count=1 -timeout 60m -p 1 -run MQTTScales ./e2e ./protocols/mqtt ;;
+	memory) go run ./e2e/growth -memory 512MiB ;;
 	nodes) E2E_NODES=3 go test -count=1 -timeout 30m -skip "$own_nodes" ./e2e ;;
 	random) CGO_ENABLED=1 go test -count=1 -timeout 60m -race -skip MQTTScales $(go list ./... | grep -v /e2e) ;;
 	fuzz) FUZZTIME=$((share / $(grep -rhE --include='*_test.go' '^func Fuzz' . | wc -l) + 1))s scripts/fuzz.sh ;;
@@ -67,7 +69,7 @@ for name in "$@"; do
 			cat "$printed"
 			printf '%s: FAILED after %d s\n' "$name" "$((SECONDS - began))"
 		fi
-		[[ $name != peers && $name != scale && $name != upgrade ]] && [ "$SECONDS" -lt "$until" ] || break # these have nothing random
+		[[ $name != peers && $name != scale && $name != memory && $name != upgrade ]] && [ "$SECONDS" -lt "$until" ] || break # these have nothing random
 	done
 done
 printf '%d runs, %d failed\n' "$runs" "$failed"
