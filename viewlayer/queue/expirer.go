@@ -84,6 +84,9 @@ func (e *Expirer) findDue(topics []*topic.Topic) (due []*watch) {
 		if t.AckPolicy == topic.Retain {
 			continue // there is nothing to delete, and takes and counts skip what has expired
 		}
+		if t.Arguments == nil && e.isEmpty(t) {
+			continue // nothing can be due, and a watch would add a quarter to an idle queue's memory
+		}
 		w := e.watches[t.ID]
 		if w == nil {
 			w = &watch{}
@@ -102,6 +105,12 @@ func (e *Expirer) findDue(topics []*topic.Topic) (due []*watch) {
 	}
 	maps.DeleteFunc(e.watches, func(_ topic.ID, w *watch) bool { return w.round != e.round })
 	return due
+}
+
+// isEmpty reports whether a queue of one partition has no messages.
+func (e *Expirer) isEmpty(t *topic.Topic) bool {
+	live, _ := e.v.store.Live(t.Shards[0]) // a deleted queue has none
+	return live == 0
 }
 
 // idleTime returns for how long the rounds have found the queue unused.

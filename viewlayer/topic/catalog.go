@@ -136,6 +136,7 @@ func same(a, b []byte) bool {
 
 // load reads a topic from the store.
 func (c *Catalog) load(key string, p place) (*Topic, error) {
+	p.name = key[len(key)-len(p.name):] // the topic keeps the key anyway
 	for {
 		raw, ok := c.store.Get(key)
 		if !ok {

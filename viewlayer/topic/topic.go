@@ -56,12 +56,12 @@ type Topic struct {
 	Shards          []logstore.Shard // one for each partition
 	AckPolicy       AckPolicy
 	Overflow        Overflow
-	DedupWindow     int64  // ms for which a message's id is remembered; 0: no deduplication
 	Internal        bool   // the broker's own: clients may read it, not write it
 	Durable         bool   // is there after a restart
 	AutoDelete      bool   // goes with its last consumer
-	Owner           string // the connection that an exclusive queue belongs to; empty: it is not exclusive
 	Hidden          bool   // not listed to protocols that did not make it
+	Owner           string // the connection that an exclusive queue belongs to; empty: it is not exclusive
+	DedupWindow     int64  // ms for which a message's id is remembered; 0: no deduplication
 	Arguments       []byte // of its declaration: an AMQP field table as on the wire, with its length; nil if there are none
 	Created         int64  // Unix milliseconds
 	Config          map[string]string
