@@ -1,0 +1,154 @@
+package queue
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// Delete deletes a queue and returns how many messages waited in it; a queue that is not there is no error. It returns an *InUseError or *NotEmptyError if it should be
+// deleted only when unused or empty, and is not; *LockedError, *InternalError or the store's error.
+func (v *View) Delete(ctx context.Context, namespace, name, owner string, ifUnused, ifEmpty bool) (int64, error) {
+	q, err := v.Find(namespace, name, owner)
+	var unknown *topic.UnknownError
+	if errors.As(err, &unknown) {
+		return 0, nil
+	}
+	if err != nil {
+		return 0, err
+	}
+	for {
+		var only []logstore.Condition
+		if ifUnused {
+			none, _ := v.noneCame(q.t.ID)
+			only = append(only, none)
+			if q.Consumers() > 0 {
+				return 0, &InUseError{namespace, name}
+			}
+		}
+		ready, err := q.Ready()
+		if err != nil {
+			return 0, err
+		}
+		if ifEmpty && ready+q.Delayed() > 0 {
+			return 0, &NotEmptyError{namespace, name}
+		}
+		if err := v.deleteTopic(ctx, q.t, only...); !errors.Is(err, logstore.ErrConflict) {
+			return ready, err
+		}
+	}
+}
+
+// deleteTopic deletes a queue's topic, unless that has happened already. It returns an error that matches logstore.ErrConflict if a condition does not hold.
+func (v *View) deleteTopic(ctx context.Context, t *topic.Topic, only ...logstore.Condition) error {
+	err := v.topics.Delete(ctx, t, only...)
+	var unknown *topic.UnknownError
+	if errors.As(err, &unknown) {
+		return nil
+	}
+	return err
+}
+
+// OwnerGone deletes the exclusive queues of a connection that has ended. Connections' names are not used again. What cannot be deleted now, as the error says,
+// the sweep deletes.
+func (v *View) OwnerGone(ctx context.Context, owner string) error {
+	v.mu.Lock()
+	ts := v.owned[owner]
+	delete(v.owned, owner)
+	v.mu.Unlock()
+	errs := v.deleteTopics(ctx, ts)
+	for i, t := range ts {
+		if errs[i] != nil {
+			v.later(func(ctx context.Context) (bool, error) { return true, v.deleteTopic(ctx, t) })
+		}
+	}
+	return cmp.Or(errs...)
+}
+
+// Deleted implements topic.Dependent: consumers are told.
+func (v *View) Deleted(t *topic.Topic) {
+	if q, records := v.dismiss(t); q != nil {
+		v.forget(q, records)
+	}
+}
+
+// dismiss tells the consumers of a queue that was deleted, and lets go of it. It returns the Queue if there was one, and the records of what had come back to it.
+func (v *View) dismiss(t *topic.Topic) (q *Queue, records []logstore.Range) {
+	v.mu.Lock()
+	q = v.queues[t.ID]
+	delete(v.queues, t.ID)
+	if mine := v.owned[t.Owner]; t.Owner != "" && len(mine) > 0 {
+		if mine = slices.DeleteFunc(mine, func(o *topic.Topic) bool { return o.ID == t.ID }); len(mine) == 0 {
+			delete(v.owned, t.Owner)
+		} else {
+			v.owned[t.Owner] = mine
+		}
+	}
+	v.mu.Unlock()
+	if q == nil {
+		return nil, nil
+	}
+	if done, _ := q.dropWhenFree(context.Background()); !done {
+		v.later(q.dropWhenFree)
+	}
+	q.mu.Lock()
+	q.gone = true
+	consumers := q.consumers
+	q.consumers = nil
+	for st := range q.streamers {
+		st.wake()
+	}
+	for i := range q.returned {
+		for _, r := range q.returned[i].drop() {
+			records = append(records, one(r.rec))
+		}
+	}
+	q.mu.Unlock()
+	q.nudge()
+	for _, c := range consumers {
+		c.sub.Sink.Cancelled("the queue was deleted")
+	}
+	return q, records
+}
+
+// forget takes the index records of a deleted queue away. They mean nothing any more; a crash before that leaves them to the next start.
+func (v *View) forget(q *Queue, records []logstore.Range) {
+	ctx := context.Background()
+	if len(records) > 0 {
+		txn := logstore.Txn{Do: []logstore.Op{logstore.Delete(v.index, mergeRanges(records)...)}, Wait: logstore.Relaxed}
+		if _, err := v.store.Commit(ctx, txn); err != nil {
+			v.logf("deleting the index records of queue '%s': %v", q.t.Name, err)
+		}
+	}
+	if q.out.Load() == 0 {
+		return
+	}
+	v.mu.Lock()
+	holders := slices.Collect(maps.Keys(v.holders))
+	v.mu.Unlock()
+	for _, h := range holders {
+		if err := h.leave(ctx, q); err != nil {
+			v.logf("deleting the claims on queue '%s': %v", q.t.Name, err)
+		}
+	}
+}
+
+// leave ends the holder's claims on a queue that was deleted.
+func (h *Holder) leave(ctx context.Context, q *Queue) error {
+	if err := h.acting.take(ctx, h.v); err != nil {
+		return err
+	}
+	defer h.acting.pass()
+	var of []*claim
+	for _, c := range h.all() {
+		if c.q == q {
+			of = append(of, c)
+		}
+	}
+	return h.end(ctx, touchAll(of), &settlement{discard: true})
+}

@@ -1,0 +1,138 @@
+package queue
+
+import (
+	"context"
+	"errors"
+
+	"github.com/polylog-broker/polylog/logstore"
+)
+
+// Purge deletes the messages that wait, and returns how many there were. Those that are out stay.
+func (v *View) Purge(ctx context.Context, namespace, name, owner string) (int64, error) {
+	q, err := v.Find(namespace, name, owner)
+	if err != nil {
+		return 0, err
+	}
+	if q.rules.stream {
+		return 0, &StreamError{namespace, name, "queue.purge"}
+	}
+	return q.purge(ctx)
+}
+
+func (q *Queue) purge(ctx context.Context) (int64, error) {
+	q, err := q.lock(ctx)
+	if err != nil {
+		return 0, err
+	}
+	defer q.taking.pass()
+	q.expireBeforeCount(ctx)
+	q.taker.ahead = q.taker.ahead[:0]
+	n, err := q.purgeDelayed(ctx)
+	if err != nil {
+		return n, err
+	}
+	for part := range q.parts {
+		for {
+			k, err := q.purgePart(ctx, part)
+			n += k
+			if errors.Is(err, logstore.ErrConflict) {
+				continue
+			}
+			if err != nil {
+				return n, q.goneOr(err)
+			}
+			break
+		}
+	}
+	return n, q.purgeParked(ctx)
+}
+
+// purgePart deletes what waits in a partition, and returns how many messages also with an error, which is a *logstore.ConflictError if somebody took from it
+// meanwhile.
+func (q *Queue) purgePart(ctx context.Context, part int) (int64, error) {
+	n, err := q.purgeReturned(ctx, part)
+	if err != nil {
+		return n, err
+	}
+	k, err := q.purgeFresh(ctx, part)
+	return n + k, err
+}
+
+// purgeFresh deletes what lies behind the cursor.
+func (q *Queue) purgeFresh(ctx context.Context, part int) (int64, error) {
+	p, s := &q.parts[part], q.v.store
+	if err := q.load(part); err != nil {
+		return 0, err
+	}
+	_, next, err := s.Bounds(p.shard)
+	if err != nil {
+		return 0, err
+	}
+	next = max(next, p.cursor.at)
+	n, err := s.LiveBetween(p.shard, p.cursor.at, next)
+	if err != nil {
+		return 0, err
+	}
+	move, moved := p.cursor.move(next)
+	txn := logstore.Txn{If: []logstore.Condition{p.cursor.unchanged()}, Do: p.passing([]logstore.Op{move}, q, part, next)}
+	if p.cursor.at < next && !q.retains() {
+		txn.Do = append(txn.Do, logstore.Delete(p.shard, logstore.Range{From: p.cursor.at, To: next}))
+	}
+	if _, err := q.v.commit(ctx, txn); err != nil {
+		return 0, err
+	}
+	p.cursor, p.read, p.from = moved, true, moved.at
+	return n, nil
+}
+
+// purgeReturned deletes what has come back, in as many transactions as it takes.
+func (q *Queue) purgeReturned(ctx context.Context, part int) (n int64, err error) {
+	q.mu.Lock()
+	rs := q.returned[part].drop()
+	q.mu.Unlock()
+	for rs = q.v.alive(rs); len(rs) > 0; rs = q.v.alive(rs) {
+		records, k, err := q.purgeRecords(ctx, part, rs)
+		var conflict *logstore.ConflictError
+		if errors.As(err, &conflict) && conflict.Condition < len(rs) {
+			q.v.counts.conflicts.Add(1)
+			rs = without(rs, conflict.Condition) // somebody else took this one
+			continue
+		}
+		if err != nil {
+			q.comeBack(part, rs)
+			return n, err
+		}
+		n, rs = n+k, rs[records:]
+	}
+	return n, nil
+}
+
+// purgeRecords deletes the messages of the first of some returned records, and says of how many records and how many messages they were.
+func (q *Queue) purgeRecords(ctx context.Context, part int, rs []*returnedRecord) (records int, n int64, err error) {
+	shard, s := q.parts[part].shard, q.v.store
+	var txn logstore.Txn
+	var gone, ranges []logstore.Range
+	for records < len(rs) && records < pickedMax && (records == 0 || len(ranges)+len(rs[records].spans) <= purgedRanges) {
+		r := rs[records]
+		records++
+		txn.If = append(txn.If, logstore.Live(q.v.index, r.rec))
+		gone = append(gone, one(r.rec))
+		for _, sp := range r.spans {
+			live, err := s.LiveBetween(shard, sp.first, sp.end)
+			if err != nil {
+				return 0, 0, err
+			}
+			n += live
+			ranges = append(ranges, logstore.Range{From: sp.first, To: sp.end})
+		}
+	}
+	txn.Do = append(txn.Do, logstore.Delete(q.v.index, mergeRanges(gone)...))
+	if !q.retains() {
+		txn.Do = append(txn.Do, logstore.Delete(shard, mergeRanges(ranges)...))
+	}
+	_, err = q.v.commit(ctx, txn)
+	return records, n, err
+}
+
+// purgedRanges bounds what one transaction of a purge deletes, save when one record has more.
+const purgedRanges = logstore.MaxRanges / 4
