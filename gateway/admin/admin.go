@@ -1,8 +1,9 @@
 // Package admin is the HTTP side of a broker: a first page, /metrics for Prometheus, /healthz and
 // /readyz for a supervisor, and optional profiles.
 //
-// The number of connections and the time of each are bounded. Only /backup shows messages. It needs a
-// secret, as does removing a node from a cluster; no other route needs a login.
+// The number of connections and the time of each are bounded. /backup and removing a node from a
+// cluster need a secret, and /queue/ needs a user's login. The other routes are open, and show no
+// messages.
 package admin
 
 import (
@@ -28,6 +29,8 @@ type Options struct {
 	Pprof bool
 	// Cluster answers what is asked of /cluster and below; nil: nothing does.
 	Cluster http.Handler
+	// Queue answers POST below /queue/; nil: nothing does.
+	Queue http.Handler
 	// Backup answers GET /backup, and sets its own deadlines; nil: nothing does.
 	Backup http.HandlerFunc
 	Logf   func(format string, args ...any)
@@ -44,6 +47,7 @@ const (
 	readTimeout    = 5 * time.Second // of a request
 	writeTimeout   = 30 * time.Second
 	profileTimeout = 15 * time.Minute // a profile takes as long as the client wants; this is the most it may want
+	queueTimeout   = 15 * time.Minute // a redrive may move millions of messages
 	idleTimeout    = time.Minute
 	headerBytes    = 16 << 10
 )
@@ -93,6 +97,9 @@ func Start(ln net.Listener, o Options) *Server {
 	if o.Cluster != nil {
 		mux.Handle("/cluster", bounded(writeTimeout, o.Cluster.ServeHTTP))
 		mux.Handle("/cluster/", bounded(writeTimeout, o.Cluster.ServeHTTP))
+	}
+	if o.Queue != nil {
+		mux.Handle("POST /queue/", bounded(queueTimeout, o.Queue.ServeHTTP))
 	}
 	if o.Backup != nil {
 		mux.Handle("GET /backup", o.Backup)

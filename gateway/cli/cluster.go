@@ -61,25 +61,28 @@ secret, from -secret or the environment variable POLYLOG_CLUSTER_SECRET.`,
 	}
 }
 
-// clusterClient asks a node.
-type clusterClient struct {
-	http   string
-	secret string
-	http1  http.Client
+// nodeClient asks a node.
+type nodeClient struct {
+	http           string
+	secret         string
+	user, password string
+	http1          http.Client
 }
 
-func (c *clusterClient) addTo(fs *flag.FlagSet) {
+func (c *nodeClient) addTo(fs *flag.FlagSet) {
 	fs.StringVar(&c.http, "http", "127.0.0.1:15672", "ask the node whose http.listen is `ADDR`")
 	c.http1.Timeout = 10 * time.Second
 }
 
-func (c *clusterClient) ask(ctx context.Context, method, path string) ([]byte, error) {
+func (c *nodeClient) ask(ctx context.Context, method, path string) ([]byte, error) {
 	req, err := http.NewRequestWithContext(ctx, method, "http://"+c.http+path, nil)
 	if err != nil {
 		return nil, err
 	}
 	if c.secret != "" {
 		req.Header.Set("Authorization", "Bearer "+c.secret)
+	} else if c.user != "" {
+		req.SetBasicAuth(c.user, c.password)
 	}
 	res, err := c.http1.Do(req)
 	if err != nil {
@@ -90,7 +93,7 @@ func (c *clusterClient) ask(ctx context.Context, method, path string) ([]byte, e
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("asking the node at %s: %w", c.http, err)
-	case res.StatusCode == http.StatusNotFound:
+	case res.StatusCode == http.StatusNotFound && strings.HasPrefix(path, "/cluster"):
 		return nil, fmt.Errorf("the node at %s is not one of a cluster (its cluster.listen is empty)", c.http)
 	case res.StatusCode != http.StatusOK:
 		return nil, errors.New(strings.TrimSpace(string(body)))
@@ -98,7 +101,7 @@ func (c *clusterClient) ask(ctx context.Context, method, path string) ([]byte, e
 	return body, nil
 }
 
-func (c *clusterClient) status(ctx context.Context) (st cluster.Status, err error) {
+func (c *nodeClient) status(ctx context.Context) (st cluster.Status, err error) {
 	body, err := c.ask(ctx, http.MethodGet, "/cluster")
 	if err != nil {
 		return st, err
@@ -108,7 +111,7 @@ func (c *clusterClient) status(ctx context.Context) (st cluster.Status, err erro
 
 func runClusterStatus(ctx context.Context, env Env, args []string) int {
 	fs := env.Flags()
-	var c clusterClient
+	var c nodeClient
 	c.addTo(fs)
 	asJSON := fs.Bool("json", false, "print JSON")
 	if code, ok := env.Parse(fs, args); !ok {
@@ -190,7 +193,7 @@ func orDash(s string) string {
 
 func runClusterAdd(ctx context.Context, env Env, args []string) int {
 	fs := env.Flags()
-	var c clusterClient
+	var c nodeClient
 	c.addTo(fs)
 	wait := fs.Duration("wait", 10*time.Minute, "how long to wait until the node has joined; 0: not at all")
 	if code, ok := env.Parse(fs, args); !ok {
@@ -244,7 +247,7 @@ func runClusterAdd(ctx context.Context, env Env, args []string) int {
 
 func runClusterRemove(ctx context.Context, env Env, args []string) int {
 	fs := env.Flags()
-	var c clusterClient
+	var c nodeClient
 	c.addTo(fs)
 	fs.StringVar(&c.secret, "secret", os.Getenv("POLYLOG_CLUSTER_SECRET"), "the cluster's `SECRET`")
 	if code, ok := env.Parse(fs, args); !ok {

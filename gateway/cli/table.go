@@ -6,6 +6,7 @@ func commands() []Command {
 		serveCommand(),
 		readyCommand(),
 		configCommand(),
+		queueCommand(),
 		clusterCommand(),
 		checkCommand(),
 		backupCommand(),

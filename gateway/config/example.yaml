@@ -268,7 +268,8 @@ websocket:
   connections: 10000
 
 http:
-  # Where /metrics, /healthz and /readyz are served, to everybody who reaches this address.
+  # Where /metrics, /healthz and /readyz are served, to everybody who reaches this address. The calls of `polylog
+  # queue` go there too, and need a login.
   # Allowed: HOST:PORT, :PORT for all addresses, or "": off.
   listen: 127.0.0.1:15672
   # Whether profiles of the process are served too, under /debug/pprof/.

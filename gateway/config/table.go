@@ -176,7 +176,7 @@ func (c *Config) settings() []setting {
 			"How many WebSocket connections there may be. Further ones are closed at once."},
 
 		{"http.listen", address{&c.HTTP.Listen},
-			"Where /metrics, /healthz and /readyz are served, to everybody who reaches this address."},
+			"Where /metrics, /healthz and /readyz are served, to everybody who reaches this address. The calls of `polylog queue` go there too, and need a login."},
 		{"http.pprof", yes{&c.HTTP.Pprof},
 			"Whether profiles of the process are served too, under /debug/pprof/."},
 		{"http.backup_secret", secret{&c.HTTP.BackupSecret},

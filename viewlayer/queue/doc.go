@@ -31,6 +31,9 @@
 // The order of service is decided by message priorities (priority.go), consumer priorities
 // (rank.go), the single active consumer (active.go) and delayed retries (retry.go).
 //
+// An operator can look at messages (peek.go), remove them (withdraw.go) and bring them back
+// (redrive.go, replay.go).
+//
 // It does not route (package exchange), knows no delivery tags (those are AMQP's), and reads no clock.
 //
 // The keys and shards it owns:

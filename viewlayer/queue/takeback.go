@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
@@ -109,8 +110,8 @@ func (q *Queue) readBack(sh logstore.Shard, spans []span) (cut int64, err error)
 				next++
 			}
 			if next < len(spans) && spans[next].first <= o && !batch.Control() {
-				sp := &spans[next]
-				b.items = append(b.items, item{rec: it.Record(), ts: it.Timestamp(), offset: o, acquired: sp.acquired, failed: sp.failed})
+				b.items = append(b.items, item{rec: it.Record(), ts: it.Timestamp(), offset: o})
+				b.items[len(b.items)-1].countFrom(&spans[next])
 			}
 		}
 		if err := it.Err(); err != nil {
@@ -131,6 +132,9 @@ func (q *Queue) commitReturned(ctx context.Context, part int, used []*returnedRe
 	for _, r := range used {
 		txn.If = append(txn.If, logstore.Live(q.v.index, r.rec))
 		gone = append(gone, one(r.rec))
+		if !q.v.shared && slices.ContainsFunc(r.spans, func(sp span) bool { return sp.acquired == 0 }) {
+			txn.Wait = logstore.Durable // after a crash, only the claim says that they were delivered
+		}
 	}
 	if items := t.back.items; len(items) > 0 {
 		txn.If = append(txn.If, logstore.Live(q.parts[part].shard, items[0].offset))

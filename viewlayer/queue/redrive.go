@@ -1,0 +1,143 @@
+package queue
+
+import (
+	"context"
+	"errors"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// Redriven counts the messages that a redrive has moved, and by cause those that it has left.
+type Redriven struct {
+	Moved       int64 `json:"moved"`
+	NoOrigin    int64 `json:"no_origin"`    // x-death names no other queue
+	OtherOrigin int64 `json:"other_origin"` // the caller has asked for another origin
+	OriginGone  int64 `json:"origin_gone"`
+	OriginFull  int64 `json:"origin_full"`
+}
+
+// redrive is the progress of one call of Redrive.
+type redrive struct {
+	Redriven
+	origin string
+	limit  int64
+	part   int
+	left   logstore.Range // the offsets of the partition that are still to be looked at
+}
+
+// Redrive moves up to limit ready dead letters to the tails of the queues in which they died last.
+// Unless origin is empty, it moves only the letters from that queue. It leaves out letters that
+// arrive after its start, so it ends even if they all die again. After an error, the counts are
+// those of the steps that are known to be done.
+func (q *Queue) Redrive(ctx context.Context, origin string, limit int64) (Redriven, error) {
+	if q.rules.stream {
+		return Redriven{}, &StreamError{q.t.Namespace, q.t.Name, "redrive"}
+	}
+	q, err := q.lockLatest(ctx)
+	if err != nil {
+		return Redriven{}, err
+	}
+	parts, ends := q.serviceOrder(), q.appendEnds(nil)
+	q.taking.pass()
+	r := redrive{origin: origin, limit: limit}
+	for _, part := range parts {
+		r.part, r.left = part, logstore.Range{To: ends[part]}
+		for r.left.From < r.left.To && r.Moved < limit {
+			before := r
+			if err = r.step(ctx, q); errors.Is(err, logstore.ErrConflict) {
+				r, err = before, q.v.awaitLatest(ctx)
+			}
+			if err != nil {
+				return before.Redriven, q.goneOr(err)
+			}
+		}
+	}
+	return r.Redriven, q.v.awaitReadable(ctx)
+}
+
+// step looks at a bounded number of messages, and moves those that can go in one transaction.
+func (r *redrive) step(ctx context.Context, q *Queue) error {
+	q, err := q.lock(ctx)
+	if err != nil {
+		return err
+	}
+	defer q.taking.pass()
+	var d deaths
+	defer d.reset()
+	w, err := r.gather(ctx, q, d.open(q.v))
+	if err != nil || len(w) == 0 {
+		return err
+	}
+	appends, err := d.appendOps(nil)
+	if err != nil {
+		return err
+	}
+	if err = q.withdraw(ctx, r.part, w, appends); err == nil {
+		d.committed()
+	} else if d.lostTarget(err) {
+		return logstore.ErrConflict
+	}
+	return err
+}
+
+// gather adds the letters of one step to the post, and returns their offsets.
+func (r *redrive) gather(ctx context.Context, q *Queue, p *post) (withdrawal, error) {
+	var converter message.Converter
+	var letter message.Delivered
+	var read length
+	w := withdrawal{}
+	err := q.eachReady(r.part, r.left, func(it *item, of *returnedRecord) error {
+		r.left.From = it.offset
+		if r.Moved == r.limit || read.messages == takeMax || read.bytes > moveBytes || p.letters.Bytes() > moveBytes {
+			return errNoRoom
+		}
+		read = read.plus(lengthOf(it))
+		if err := converter.ToAMQP(it.rec, it.ts, message.Origin{}, &letter); err != nil {
+			return err
+		}
+		count, err := r.sendBack(ctx, q, p, &letter)
+		if err != nil {
+			return err
+		}
+		if *count++; count == &r.Moved {
+			w[of] = append(w[of], it.offset)
+		}
+		return ctx.Err()
+	})
+	if errors.Is(err, errNoRoom) {
+		return w, nil
+	}
+	r.left.From = r.left.To
+	return w, err
+}
+
+// sendBack adds a letter to the post if it can go back, and returns the counter of its outcome.
+func (r *redrive) sendBack(ctx context.Context, q *Queue, p *post, letter *message.Delivered) (*int64, error) {
+	name, revived, ok := message.Revive(letter)
+	if !ok || name == q.t.Name {
+		return &r.NoOrigin, nil
+	}
+	if r.origin != "" && name != r.origin {
+		return &r.OtherOrigin, nil
+	}
+	t, err := q.v.topics.Find(q.t.Namespace, name)
+	if _, unknown := errors.AsType[*topic.UnknownError](err); unknown || err == nil && t.Internal {
+		return &r.OriginGone, nil // any publisher can write an x-death that names an internal topic
+	}
+	// A drop-head queue counts as full too: the letters would push other messages out.
+	if err == nil && t.Overflow != topic.Unlimited && p.rooms[t.ID] == nil {
+		p.rooms[t.ID], err = q.v.roomIn(ctx, q.v.accountOf(t), exactly)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if room := p.rooms[t.ID]; room != nil && !room.fits(len(revived.Body)) {
+		return &r.OriginFull, nil
+	}
+	if f, err := p.add([]*topic.Topic{t}, &revived, fateSent); err != nil || f != fateSent {
+		return &r.OriginFull, err
+	}
+	return &r.Moved, nil
+}

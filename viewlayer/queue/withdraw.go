@@ -1,0 +1,266 @@
+package queue
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/polylog-broker/polylog/logstore"
+)
+
+// An operator can withdraw ready messages from anywhere in a queue. Deleting them is not enough,
+// because a node may have read them ahead. A withdrawal therefore changes the cursor or the returned
+// record that a take of them has as its condition (docs/decisions/0039-operating-on-messages.md).
+
+// Position is where a message is stored in its queue's topic.
+type Position struct {
+	Partition int
+	Offset    int64
+}
+
+// readySpan is a span whose live offsets are ready.
+type readySpan struct {
+	span
+	of *returnedRecord // nil: the span is behind the cursor
+}
+
+// awaitLatest returns when the view can read all that any node has answered before the call.
+func (v *View) awaitLatest(ctx context.Context) error {
+	if err := v.awaitReadable(ctx); err != nil || !v.shared {
+		return err
+	}
+	return v.comeUp(ctx)
+}
+
+// lockLatest is lock for a caller that must see the latest messages and settlements.
+func (q *Queue) lockLatest(ctx context.Context) (*Queue, error) {
+	if err := q.v.awaitLatest(ctx); err != nil {
+		return nil, err
+	}
+	return q.lock(ctx)
+}
+
+// readySpans returns the ready spans of a partition within a range, in order. The taking lock is
+// held.
+func (q *Queue) readySpans(part int, within logstore.Range) (ready []readySpan, err error) {
+	if err := q.load(part); err != nil {
+		return nil, err
+	}
+	add := func(sp span, of *returnedRecord) {
+		sp.first, sp.end = max(sp.first, within.From), min(sp.end, within.To)
+		if sp.first < sp.end && (of == nil || q.v.isRecordLive(of.rec)) {
+			ready = append(ready, readySpan{sp, of})
+		}
+	}
+	q.mu.Lock()
+	records := slices.Clone(q.returned[part].heap)
+	q.mu.Unlock()
+	for _, r := range records {
+		for _, sp := range r.spans {
+			add(sp, r)
+		}
+	}
+	add(span{first: q.parts[part].cursor.at, end: maxOffset}, nil)
+	slices.SortFunc(ready, func(a, b readySpan) int { return cmp.Compare(a.first, b.first) })
+	return ready, nil
+}
+
+// eachReady reads the ready messages of a partition within a range, until visit returns an error.
+// The taking lock is held.
+func (q *Queue) eachReady(part int, within logstore.Range, visit func(*item, *returnedRecord) error) error {
+	ready, err := q.readySpans(part, within)
+	if err != nil {
+		return err
+	}
+	f := q.v.finders.Get().(*finder)
+	defer q.v.recycle(f)
+	for _, sp := range ready {
+		for it, err := range f.between(q.v.store, q.parts[part].shard, sp.first, sp.end) {
+			if err == nil {
+				it.countFrom(&sp.span)
+				err = visit(it, sp.of)
+			}
+			if err != nil {
+				return q.goneOr(err)
+			}
+		}
+	}
+	return nil
+}
+
+// countFrom sets a message's counters from its span. A span that a withdrawal has passed over has
+// none, and a message that was moved to the tail then has them in its record.
+func (it *item) countFrom(sp *span) {
+	if it.acquired, it.failed = sp.acquired, sp.failed; sp.acquired == 0 {
+		it.acquired, it.failed = movedCounters(it.rec, it.offset)
+	}
+}
+
+// withdrawal holds ascending offsets of one partition, by readySpan.of.
+type withdrawal map[*returnedRecord][]int64
+
+// withdraw removes ready messages in one transaction with further operations. The error matches
+// logstore.ErrConflict if another node was quicker. The taking lock is held.
+func (q *Queue) withdraw(ctx context.Context, part int, w withdrawal, with []logstore.Op) error {
+	p := &q.parts[part]
+	txn := logstore.Txn{Wait: logstore.Relaxed, MakesRoom: len(with) == 0}
+	var stay [][]span
+	var records []int64
+	for r, offsets := range w {
+		if r != nil {
+			txn.If = append(txn.If, logstore.Live(q.v.index, r.rec))
+			records, stay = append(records, r.rec), append(stay, spansWithout(r.spans, offsets))
+			continue
+		}
+		passed, err := q.passOver(&txn, part, offsets)
+		if err != nil {
+			return err
+		}
+		stay = append(stay, passed...)
+	}
+	removed := rangesOf(slices.Concat(slices.Collect(maps.Values(w))...))
+	txn.If = append(txn.If, logstore.Live(p.shard, removed[0].From))
+	if !q.retains() {
+		txn.Do = append(txn.Do, logstore.Delete(p.shard, removed...))
+	}
+	if len(records) > 0 {
+		txn.Do = append(txn.Do, logstore.Delete(q.v.index, rangesOf(records)...))
+	}
+	txn.Do = append(txn.Do, with...)
+	if err := q.commitReturning(ctx, txn, part, stay...); err != nil {
+		return err
+	}
+	q.mu.Lock()
+	q.returned[part].forget(records)
+	q.mu.Unlock()
+	return q.load(part)
+}
+
+// passedRecordsMax bounds the returned records for the messages that one withdrawal passes over.
+const passedRecordsMax = 4096
+
+// passOver adds to txn that the cursor moves behind the last offset, and returns the spans of the
+// other messages on its way. They come in pieces, because a limit in bytes measures a returned
+// record again after each take from it.
+func (q *Queue) passOver(txn *logstore.Txn, part int, offsets []int64) (pieces [][]span, err error) {
+	p, end := &q.parts[part], offsets[len(offsets)-1]+1
+	first, err := q.v.store.NextLive(p.shard, p.cursor.at)
+	if err != nil {
+		return nil, err
+	}
+	move, _ := p.cursor.move(end)
+	txn.If, txn.Do = append(txn.If, p.cursor.unchanged()), append(txn.Do, move)
+	txn.Wait = logstore.Durable // a queue's first cursor must be durable, see doubt.go
+	for step := max(takeMax, (end-first)/passedRecordsMax); first < end; first += step {
+		pieces = append(pieces, spansWithout([]span{{first: first, end: min(first+step, end)}}, offsets))
+	}
+	return pieces, nil
+}
+
+// commitReturning commits txn together with returned records for each list of spans.
+func (q *Queue) commitReturning(ctx context.Context, txn logstore.Txn, part int, lists ...[]span) error {
+	var w entryWriter
+	var records []*returnedRecord
+	w.reset()
+	for _, spans := range lists {
+		records = append(records, w.returnedRecords(q, part, spans, q.v.now().UnixMilli())...)
+	}
+	if len(records) > 0 {
+		op, err := w.op(q.v.index)
+		if err != nil {
+			return err
+		}
+		txn.Do = slices.Insert(txn.Do, 0, op)
+	}
+	res, err := q.v.commit(ctx, txn)
+	if err != nil {
+		return err
+	}
+	for _, r := range records {
+		r.rec += res.Base(0)
+	}
+	q.comeBack(part, records).nudge()
+	return nil
+}
+
+// spansWithout cuts ascending offsets out of spans.
+func spansWithout(spans []span, offsets []int64) (rest []span) {
+	for _, sp := range spans {
+		i, _ := slices.BinarySearch(offsets, sp.first)
+		for ; i < len(offsets) && offsets[i] < sp.end; i++ {
+			rest = append(rest, span{sp.first, offsets[i], sp.acquired, sp.failed})
+			sp.first = offsets[i] + 1
+		}
+		rest = append(rest, sp)
+	}
+	return slices.DeleteFunc(rest, func(sp span) bool { return sp.first == sp.end })
+}
+
+func rangesOf(offsets []int64) (ranges []logstore.Range) {
+	for _, offset := range offsets {
+		ranges = append(ranges, one(offset))
+	}
+	return mergeRanges(ranges)
+}
+
+// Drop removes one ready message durably, without reading it and without a dead letter. The error
+// is an *ArgumentError if no ready message is there.
+func (q *Queue) Drop(ctx context.Context, at Position) error {
+	if q.rules.stream {
+		return &StreamError{q.t.Namespace, q.t.Name, "drop"}
+	}
+	for {
+		if err := q.tryDrop(ctx, at); err == nil {
+			return q.v.awaitReadable(ctx)
+		} else if !errors.Is(err, logstore.ErrConflict) {
+			return q.goneOr(err)
+		}
+	}
+}
+
+func (q *Queue) tryDrop(ctx context.Context, at Position) error {
+	q, err := q.lockLatest(ctx)
+	if err != nil {
+		return err
+	}
+	defer q.taking.pass()
+	ready, err := q.readyAt(at)
+	if err != nil {
+		return err
+	}
+	if ready == nil {
+		return q.refuseOffset(at, "is not ready: it is unacknowledged, waits for a retry or is settled")
+	}
+	return q.withdraw(ctx, at.Partition, withdrawal{ready.of: {at.Offset}}, nil)
+}
+
+// readyAt returns the span of a ready message, nil for another stored message, and an
+// *ArgumentError if no message is stored at the position. The taking lock is held.
+func (q *Queue) readyAt(at Position) (*readySpan, error) {
+	if err := q.checkPartition(at.Partition); err != nil {
+		return nil, err
+	}
+	live, err := q.v.store.LiveBetween(q.parts[at.Partition].shard, at.Offset, min(at.Offset, maxOffset-1)+1)
+	if err != nil || live == 0 {
+		return nil, cmp.Or(err, q.refuseOffset(at, "does not exist"))
+	}
+	ready, err := q.readySpans(at.Partition, one(at.Offset))
+	if len(ready) == 0 {
+		return nil, err
+	}
+	return &ready[0], nil
+}
+
+func (q *Queue) checkPartition(part int) error {
+	if part < 0 || part >= len(q.parts) {
+		return &ArgumentError{q.t.Name, "partition", fmt.Sprintf("it must be from 0 to %d", len(q.parts)-1)}
+	}
+	return nil
+}
+
+func (q *Queue) refuseOffset(at Position, why string) error {
+	return &ArgumentError{q.t.Name, "offset", fmt.Sprintf("message %d of partition %d %s", at.Offset, at.Partition, why)}
+}
