@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
@@ -39,6 +40,8 @@ type Consumer struct {
 	reg registration
 	terms
 	blocked bool // its key may say so; the taking lock guards it
+	// spent says that the sink had no credit, and that Wake was not called since.
+	spent atomic.Bool
 	// leaving says that it was cancelled. Queue.mu guards it.
 	leaving  bool
 	streamer *streamer // nil unless it reads the queue as a stream
@@ -49,6 +52,7 @@ func (c *Consumer) Queue() *Queue { return c.q }
 
 // Wake tells that the consumer's credit or room has grown.
 func (c *Consumer) Wake() {
+	c.spent.Store(false)
 	if c.streamer != nil {
 		c.streamer.wake()
 	} else {

@@ -75,11 +75,20 @@ func (q *Queue) grantHighest(consumers []*Consumer) error {
 	return q.trim(context.Background())
 }
 
+// fewConsumers is how many consumers of one priority every take asks for credit, so that it also
+// finds credit whose Wake is still on its way. Of more, it asks only those that are not spent.
+const fewConsumers = 16
+
 // grantInTurn grants the next take to all the consumers that have credit.
 func (q *Queue) grantInTurn(consumers []*Consumer) {
 	for i := range consumers {
 		c := consumers[(q.turn+i)%len(consumers)]
+		if len(consumers) > fewConsumers && c.spent.Load() {
+			continue
+		}
+		c.spent.Store(true) // before the sink is asked, so that no Wake is lost
 		if n := c.sub.Sink.Reserve(takeMax); n > 0 {
+			c.spent.Store(false)
 			q.taker.grant(c.sub.Holder, c, c.sub.Sink, c.sub.NoAck, n)
 		}
 	}
