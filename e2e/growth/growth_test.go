@@ -7,15 +7,16 @@ import (
 	"testing"
 )
 
-// Without the budget, each of these cases takes more than twice the limit.
+// Without the budget, each of these cases takes more than twice the limit. The margin is wider
+// than the benchmark's, because the garbage collector falls behind on a busy machine.
 func TestPeakMemoryFollowsTheLimit(t *testing.T) {
+	const limit = 192 << 20
 	for _, name := range []string{"fetch", "bodies"} {
 		c := cases[slices.IndexFunc(cases, func(c growthCase) bool { return c.name == name })]
-		cost, err := c.measure(24, 256<<20)
-		if err != nil {
-			t.Errorf("%s: %v", name, err)
+		cost, err := c.measure(20, limit)
+		if err != nil || cost.peak > limit+limit/2 {
+			t.Errorf("%s: a peak of %d MiB, error %v", name, cost.peak>>20, err)
 		}
-		t.Logf("%s: a peak of %d MiB", name, cost.peak>>20)
 	}
 }
 

@@ -66,6 +66,9 @@ func (c growthCase) compare(limit int64) (cells string, err error) {
 		return "", err
 	}
 	b, err := c.measure(10*c.n, limit)
+	if peak := max(a.peak, b.peak); err == nil && limit > 0 && peak > limit+limit/4 {
+		err = fmt.Errorf("the peak is %d MiB", peak>>20)
+	}
 	return fmt.Sprintf("%s | %s | %d → %d | %.1f", times(a.wall, b.wall), times(a.processor, b.processor),
 		a.peak>>20, b.peak>>20, float64(b.peak)/float64(a.peak)), err
 }

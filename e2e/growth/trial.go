@@ -46,9 +46,6 @@ func (c growthCase) measure(n int, limit int64) (_ cost, err error) {
 	if err := t.run(c.run); err != nil {
 		return cost{}, fmt.Errorf("with %d: %w", n, err)
 	}
-	if limit > 0 && t.cost.peak > limit+limit/4 {
-		return cost{}, fmt.Errorf("with %d the peak is %d MiB", n, t.cost.peak>>20)
-	}
 	return t.cost, nil
 }
 

@@ -78,7 +78,8 @@ func (r *Reservation) Await(ctx context.Context) error {
 
 var reservations = sync.Pool{New: func() any { return new(Reservation) }}
 
-// Run calls work with a reservation, and again after each ErrShort once there is room.
+// Run calls work with a reservation, and again after each ErrShort once there is room. The
+// reservation is pooled: work must not leave it in a buffer that others will read with.
 func (b *Budget) Run(ctx context.Context, k Kind, copies int, work func(*Reservation) error) error {
 	if b == nil {
 		return work(nil)

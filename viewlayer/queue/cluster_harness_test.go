@@ -37,7 +37,7 @@ func newCrowd(t *testing.T, names ...string) *crowd {
 // start starts a node with an empty disk, which takes in the whole order, and gives it the next epoch.
 func (c *crowd) start(name string) *stand {
 	c.t.Helper()
-	store, err := logstore.Open(logstore.Options{Dir: "log", FS: vfs.NewMem(), SegmentBytes: 1 << 20, Sequencer: c.order})
+	store, err := logstore.Open(logstore.Options{Dir: "log", FS: vfs.NewMem(), SegmentBytes: 1 << 20, Sequencer: c.order, Memory: scarceMemory()})
 	if err != nil {
 		c.t.Fatal(err)
 	}

@@ -63,7 +63,7 @@ func newFeatureHistory(t *testing.T, r *rand.Rand) *featureHistory {
 }
 
 func (h *featureHistory) openStore(disk *vfs.Mem) *logstore.Store {
-	store, err := logstore.Open(logstore.Options{Dir: "log", FS: disk, SegmentBytes: 1 << 18})
+	store, err := logstore.Open(logstore.Options{Dir: "log", FS: disk, SegmentBytes: 1 << 18, Memory: scarceMemory()})
 	h.check(err)
 	return store
 }

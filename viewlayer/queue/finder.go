@@ -38,6 +38,7 @@ func (f *finder) from(s *logstore.Store, sh logstore.Shard, offset int64) (items
 		r.Restart(0) // the batch replaces the one before
 		f.buf.Memory, f.scratch.Memory = r, r
 		items, err = f.read(s, sh, offset)
+		f.buf.Memory, f.scratch.Memory = nil, nil // r goes back to a pool
 		return err
 	}
 	if f.memory != nil {

@@ -31,7 +31,7 @@ func newStand(t *testing.T, change ...func(*Options)) *stand {
 	t.Helper()
 	s := &stand{t: t}
 	s.clock.Store(1_700_000_000_000)
-	store, err := logstore.Open(logstore.Options{Dir: "log", FS: vfs.NewMem()})
+	store, err := logstore.Open(logstore.Options{Dir: "log", FS: vfs.NewMem(), Memory: scarceMemory()})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,0 +1,18 @@
+package queue
+
+import (
+	"testing"
+
+	"github.com/polylog-broker/polylog/logstore/budget"
+)
+
+// scarceMemory is the budget of the test stands. A few takes fill it.
+func scarceMemory() *budget.Budget { return budget.New(2 << 20) }
+
+func TestFinderKeepsNoReservation(t *testing.T) {
+	s := newStand(t)
+	var f finder
+	if _, err := f.from(s.v.store, s.v.index, 0); err != nil || f.buf.Memory != nil || f.scratch.Memory != nil {
+		t.Errorf("error %v, reservations %p and %p", err, f.buf.Memory, f.scratch.Memory)
+	}
+}
