@@ -18,7 +18,7 @@ import (
 // polylogQueue runs `polylog queue` against a broker, and returns its output and exit status.
 func polylogQueue(t *testing.T, b *harness.Broker, line string) (string, int) {
 	var out bytes.Buffer
-	args := slices.Insert(strings.Fields("queue "+line), 2, "-http", b.HTTP)
+	args := slices.Insert(strings.Fields("queue "+line), 2, "-http", b.HTTP, "-secret", httpSecret)
 	status := cli.Run(t.Context(), cli.Env{Stdout: &out, Stderr: &out}, args)
 	return out.String(), status
 }
@@ -33,7 +33,7 @@ func queueSays(t *testing.T, b *harness.Broker, line string, want int, words ...
 
 func TestOperatorPeeksDropsAndRedrivesDeadLetters(t *testing.T) {
 	t.Parallel()
-	b := harness.Start(t, harness.Options{})
+	b := harness.Start(t, harness.Options{Env: []string{httpSecretEnv}})
 	ch := openChannel(t, dialAMQP(t, b))
 	declare(t, ch, "dead/&", nil)
 	declare(t, ch, "jobs", amqp.Table{
@@ -68,7 +68,7 @@ func TestOperatorPeeksDropsAndRedrivesDeadLetters(t *testing.T) {
 
 func TestAReplaySurvivesAKillAndIsNotSeenByKafka(t *testing.T) {
 	t.Parallel()
-	b := harness.Start(t, harness.Options{})
+	b := harness.Start(t, harness.Options{Env: []string{httpSecretEnv}})
 	createTopic(t, b, "events", 1)
 	produce(t, kafkaClient(t, b), &kgo.Record{Topic: "events", Value: []byte("once")})
 	ch := openChannel(t, dialAMQP(t, b))
@@ -86,7 +86,7 @@ func TestAReplaySurvivesAKillAndIsNotSeenByKafka(t *testing.T) {
 
 func TestAKillDuringARedriveLosesAndDoublesNothing(t *testing.T) {
 	t.Parallel()
-	b := harness.Start(t, harness.Options{})
+	b := harness.Start(t, harness.Options{Env: []string{httpSecretEnv}})
 	conn := dialAMQP(t, b)
 	ch, ids := openChannel(t, conn), numbered("job", 10_000)
 	declare(t, ch, "dead", nil)
@@ -113,45 +113,48 @@ func TestAKillDuringARedriveLosesAndDoublesNothing(t *testing.T) {
 	}
 }
 
+func TestQueueCallsAreOffWithoutASecret(t *testing.T) {
+	t.Parallel()
+	queueSays(t, harness.Start(t, harness.Options{}), "peek -secret= q", 1, "set http.secret")
+}
+
 func TestQueueCallsRefuseStrangersAndBadInput(t *testing.T) {
 	t.Parallel()
-	b := harness.Start(t, harness.Options{})
+	b := harness.Start(t, harness.Options{Env: []string{httpSecretEnv}})
 	conn := dialAMQP(t, b)
 	ch := openChannel(t, conn)
 	declare(t, ch, "q", nil)
 	declare(t, ch, "stream", amqp.Table{"x-queue-type": "stream"})
 	_, err := ch.QueueDeclare("private", false, false, true, false, nil)
 	must(t, err)
-	publishConfirmed(t, conn, "q", "secret")
-	publishConfirmed(t, conn, "stream", "secret")
+	publishConfirmed(t, conn, "q", "confidential")
+	publishConfirmed(t, conn, "stream", "confidential")
 	expect := func(want int, call string, change func(*http.Request)) {
 		t.Helper()
 		req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+b.HTTP+"/queue/"+call, nil)
 		must(t, err)
-		req.SetBasicAuth("guest", "guest")
+		req.Header.Set("Authorization", "Bearer "+httpSecret)
 		change(req)
 		res, err := http.DefaultClient.Do(req)
 		must(t, err)
 		body, err := io.ReadAll(res.Body)
 		must(t, err)
 		must(t, res.Body.Close())
-		if res.StatusCode != want || bytes.Contains(body, []byte("secret")) != (want == http.StatusOK) {
+		if res.StatusCode != want || bytes.Contains(body, []byte("confidential")) != (want == http.StatusOK) {
 			t.Errorf("%s: %d %s, want %d", call, res.StatusCode, body, want)
 		}
 	}
 	for _, call := range []string{"peek?queue=q", "redrive?queue=q", "drop?queue=q&offset=0", "replay?queue=q&offset=0"} {
 		expect(401, call, func(r *http.Request) { r.Header.Del("Authorization") })
-		expect(401, call, func(r *http.Request) { r.SetBasicAuth("guest", "wrong") })
-		expect(401, call, func(r *http.Request) { r.Header.Set("X-Forwarded-For", "127.0.0.1") })
-		expect(403, call, func(r *http.Request) { r.Header.Set("Origin", "null") })
+		expect(401, call, func(r *http.Request) { r.Header.Set("Authorization", "Bearer wrong") })
 		expect(405, call, func(r *http.Request) { r.Method = http.MethodGet })
 		expect(400, call, func(r *http.Request) { r.Body = io.NopCloser(strings.NewReader("count=1")) })
 	}
 	for want, calls := range map[int][]string{
 		200: {"peek?queue=q", "peek?queue=stream"},
 		400: {"peek", "drop?queue=q", "drop?queue=q&offset=-1", "redrive?queue=q&cuont=1", "redrive?queue=q&count=", "peek?queue=q&count=1001"},
-		403: {"peek?queue=q&vhost=other", "peek?queue=private", "drop?queue=__claims&offset=0"},
-		404: {"peek?queue=absent", "purge?queue=q", "peek?queue=" + strings.Repeat("x", 5000)},
+		403: {"peek?queue=private", "drop?queue=__claims&offset=0"},
+		404: {"peek?queue=q&vhost=other", "peek?queue=absent", "purge?queue=q", "peek?queue=" + strings.Repeat("x", 5000)},
 		409: {
 			"peek?queue=q&partition=1", "drop?queue=q&offset=9223372036854775807", "replay?queue=q&offset=0",
 			"drop?queue=stream&offset=0", "replay?queue=stream&offset=0", "redrive?queue=stream",

@@ -15,7 +15,10 @@ import (
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
-const backupSecretEnv = "POLYLOG_HTTP_BACKUP_SECRET=only-for-this-test"
+const (
+	httpSecret    = "only-for-this-test"
+	httpSecretEnv = "POLYLOG_HTTP_SECRET=" + httpSecret
+)
 
 var (
 	manualStep    = regexp.MustCompile("(?m)^\\| ([a-z ]+) \\| `([^`]+)` \\|")
@@ -107,7 +110,7 @@ func (o *operator) execute(b *harness.Broker, command string) (out string, err e
 		must(o.t, err)
 	}
 	cmd := exec.CommandContext(o.t.Context(), args[0], args[1:]...)
-	cmd.Env = []string{backupSecretEnv}
+	cmd.Env = []string{httpSecretEnv}
 	text, err := cmd.CombinedOutput()
 	return string(text), err
 }
@@ -149,10 +152,10 @@ func wantKept(t *testing.T, b *harness.Broker, bodies []string) {
 
 func TestManualRestoresASingleNode(t *testing.T) {
 	t.Parallel()
-	b := harness.Start(t, harness.Options{Alone: true, Env: []string{backupSecretEnv}})
+	b := harness.Start(t, harness.Options{Alone: true, Env: []string{httpSecretEnv}})
 	bodies := publishAndHold(t, b)
 	o := newOperator(t, b)
-	o.fails(b, "polylog backup -http 127.0.0.1:15672 -secret wrong /backup/polylog", "http.backup_secret is needed")
+	o.fails(b, "polylog backup -http 127.0.0.1:15672 -secret wrong /backup/polylog", "http.secret is needed")
 	o.fails(harness.Start(t, harness.Options{Alone: true}), "polylog backup -http 127.0.0.1:15672 /backup/polylog", "backups are off")
 	o.fails(b, "polylog cluster recover /backup/polylog", "there is no directory")
 	o.follow("Make a backup")
@@ -228,7 +231,7 @@ func TestManualRecoversAfterEmptyNodesWereStarted(t *testing.T) {
 func TestManualRestoresACluster(t *testing.T) {
 	seed.Soak(t)
 	t.Parallel()
-	c := harness.StartCluster(t, harness.ClusterOptions{Env: []string{backupSecretEnv}})
+	c := harness.StartCluster(t, harness.ClusterOptions{Env: []string{httpSecretEnv}})
 	load := startLoad(t, c, "orders")
 	bodies := publishAndHold(t, c.Nodes[0])
 	o := newOperator(t, c.Nodes...)

@@ -20,19 +20,6 @@ const (
 
 // serveBackup answers GET /backup with a snapshot of the log, as a tar archive.
 func (g *Gateway) serveBackup(w http.ResponseWriter, r *http.Request) {
-	switch secret := g.opts.Config.HTTP.BackupSecret; {
-	case secret == "":
-		http.Error(w, "backups are off: set http.backup_secret and restart the broker", http.StatusForbidden)
-	case !hasSecret(r, secret):
-		http.Error(w, "the broker's http.backup_secret is needed for this, as a bearer token", http.StatusUnauthorized)
-	case !g.opened.Load():
-		http.Error(w, "the broker is starting", http.StatusServiceUnavailable)
-	default:
-		g.sendBackup(w, r)
-	}
-}
-
-func (g *Gateway) sendBackup(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), backupCatchUp)
 	defer cancel()
 	if err := g.store.CatchUp(ctx); err != nil {

@@ -128,7 +128,7 @@ func (g *Gateway) serveHTTP() {
 		g.admin = admin.Start(g.httpLn, admin.Options{
 			About:   admin.About{Version: g.opts.Version, Node: g.opts.Config.Node, AMQP: a["amqp"], Kafka: a["kafka"], MQTT: a["mqtt"], WebSocket: a["websocket"]},
 			Metrics: g.metricsHandler(), Health: g.health, Ready: g.ready, Pprof: g.plan.http.pprof, Logf: printer(g.log, "http"), Cluster: g.clusterHandler(),
-			Backup: g.serveBackup, Queue: g.queueHandler(),
+			Backup: g.guarded(g.serveBackup), Queue: g.guarded(g.serveQueue),
 		})
 	}
 }

@@ -14,7 +14,7 @@ import (
 // elsewhere are the keys that do not act through the plan, with the test that shows that they act.
 var elsewhere = map[string]string{
 	"log.level": "TestLogIsWrittenAsConfigured", "log.format": "TestLogIsWrittenAsConfigured",
-	"http.backup_secret": "TestManualRestoresASingleNode",
+	"http.secret": "TestManualRestoresASingleNode",
 }
 
 // others are values that are not the defaults.

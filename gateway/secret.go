@@ -11,3 +11,19 @@ func hasSecret(r *http.Request, secret string) bool {
 	given, _ := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
 	return secret != "" && subtle.ConstantTimeCompare([]byte(given), []byte(secret)) == 1
 }
+
+// guarded serves only the requests that have http.secret.
+func (g *Gateway) guarded(serve http.HandlerFunc) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		switch secret := g.opts.Config.HTTP.Secret; {
+		case secret == "":
+			http.Error(w, "queue commands and backups are off: set http.secret and restart the broker", http.StatusForbidden)
+		case !hasSecret(r, secret):
+			http.Error(w, "the broker's http.secret is needed for this, as a bearer token", http.StatusUnauthorized)
+		case !g.opened.Load():
+			http.Error(w, "the broker is starting", http.StatusServiceUnavailable)
+		default:
+			serve(w, r)
+		}
+	}
+}

@@ -1,9 +1,8 @@
 // Package admin is the HTTP side of a broker: a first page, /metrics for Prometheus, /healthz and
 // /readyz for a supervisor, and optional profiles.
 //
-// The number of connections and the time of each are bounded. /backup and removing a node from a
-// cluster need a secret, and /queue/ needs a user's login. The other routes are open, and show no
-// messages.
+// The number of connections and the time of each are bounded. /backup, /queue/ and removing a node
+// from a cluster need a secret. The other routes are open, and show no messages.
 package admin
 
 import (

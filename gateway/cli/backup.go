@@ -7,7 +7,6 @@ import (
 	"io"
 	"net/http"
 	"os"
-	"strings"
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway"
@@ -24,8 +23,8 @@ Copies the log of a running broker, as it is at one moment, to the new directory
 the copy. It has everything that was confirmed before the command began. The backup of one node is
 that of its whole cluster.
 
-The broker must have http.backup_secret set. The command takes that secret from -secret or the
-environment variable POLYLOG_HTTP_BACKUP_SECRET.
+The broker must have http.secret set. The command takes that secret from -secret or the
+environment variable POLYLOG_HTTP_SECRET.
 
 To restore a single node, make a copy of DIR its data directory. For a cluster, see
 'polylog cluster recover -h'.
@@ -37,23 +36,21 @@ The exit status is 1 if there is no backup, or if its node had no majority and m
 
 func runBackup(ctx context.Context, env Env, args []string) int {
 	fs := env.Flags()
-	address := fs.String("http", "127.0.0.1:15672", "ask the broker whose http.listen is `ADDR`")
-	secret := fs.String("secret", "", "the `SECRET` that is the broker's http.backup_secret")
+	var node nodeClient
+	node.addTo(fs)
+	node.addSecretTo(fs, "http.secret")
 	if code, ok := env.Parse(fs, args); !ok {
 		return code
 	}
 	if fs.NArg() != 1 {
 		return env.Misused("name one directory, got %d", fs.NArg())
 	}
-	if *secret == "" {
-		*secret = os.Getenv("POLYLOG_HTTP_BACKUP_SECRET")
-	}
 	dir := fs.Arg(0)
 	entries, _ := os.ReadDir(dir) // writing reports a directory that cannot be used
 	if unfinished, _ := logstore.Unfinished(nil, dir); len(entries) > 0 && !unfinished {
 		return env.Failed(fmt.Errorf("%s is not empty: name a new directory", dir))
 	}
-	stale, err := fetchBackup(ctx, *address, *secret, dir)
+	stale, err := fetchBackup(ctx, &node, dir)
 	if err != nil {
 		return env.Failed(err)
 	}
@@ -70,25 +67,16 @@ func runBackup(ctx context.Context, env Env, args []string) int {
 }
 
 // fetchBackup fills dir from the broker. stale is why the broker may have been behind its cluster.
-func fetchBackup(ctx context.Context, address, secret, dir string) (stale string, err error) {
+func fetchBackup(ctx context.Context, node *nodeClient, dir string) (stale string, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	silence := time.AfterFunc(gateway.BackupStall, func() { cancel(errors.New("the broker has stopped sending")) })
 	defer silence.Stop()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+"/backup", nil)
+	res, err := node.open(ctx, http.MethodGet, "/backup")
 	if err != nil {
 		return "", err
 	}
-	req.Header.Set("Authorization", "Bearer "+secret)
-	res, err := http.DefaultClient.Do(req)
-	if err != nil {
-		return "", fmt.Errorf("asking the broker at %s: %w; is it running, and is that its http.listen?", address, err)
-	}
 	defer res.Body.Close() //nolint:errcheck // it was read
-	if res.StatusCode != http.StatusOK {
-		text, _ := io.ReadAll(io.LimitReader(res.Body, 1<<10))
-		return "", fmt.Errorf("the broker at %s gives no backup: %s", address, strings.TrimSpace(string(text)))
-	}
 	if err := logstore.RestoreArchive(nil, dir, watchedReader{res.Body, silence}); err != nil {
 		return "", fmt.Errorf("%w; %s holds no backup, run the command again", err, dir)
 	}

@@ -4,12 +4,10 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"net/http"
 	"net/url"
-	"os"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -61,48 +59,19 @@ secret, from -secret or the environment variable POLYLOG_CLUSTER_SECRET.`,
 	}
 }
 
-// nodeClient asks a node.
-type nodeClient struct {
-	http           string
-	secret         string
-	user, password string
-	http1          http.Client
-}
-
-func (c *nodeClient) addTo(fs *flag.FlagSet) {
-	fs.StringVar(&c.http, "http", "127.0.0.1:15672", "ask the node whose http.listen is `ADDR`")
-	c.http1.Timeout = 10 * time.Second
-}
-
-func (c *nodeClient) ask(ctx context.Context, method, path string) ([]byte, error) {
-	req, err := http.NewRequestWithContext(ctx, method, "http://"+c.http+path, nil)
-	if err != nil {
-		return nil, err
+// askCluster is ask for the routes that only a node of a cluster has.
+func (c *nodeClient) askCluster(ctx context.Context, method, path string) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	body, err := c.ask(ctx, method, path)
+	if refused, ok := errors.AsType[*statusError](err); ok && refused.status == http.StatusNotFound {
+		return nil, fmt.Errorf("the node at %s is not one of a cluster (its cluster.listen is empty)", c.address)
 	}
-	if c.secret != "" {
-		req.Header.Set("Authorization", "Bearer "+c.secret)
-	} else if c.user != "" {
-		req.SetBasicAuth(c.user, c.password)
-	}
-	res, err := c.http1.Do(req)
-	if err != nil {
-		return nil, fmt.Errorf("asking the node at %s: %w; is it running, and is that its http.listen?", c.http, err)
-	}
-	defer res.Body.Close() //nolint:errcheck // it was read
-	body, err := io.ReadAll(io.LimitReader(res.Body, 16<<20))
-	switch {
-	case err != nil:
-		return nil, fmt.Errorf("asking the node at %s: %w", c.http, err)
-	case res.StatusCode == http.StatusNotFound && strings.HasPrefix(path, "/cluster"):
-		return nil, fmt.Errorf("the node at %s is not one of a cluster (its cluster.listen is empty)", c.http)
-	case res.StatusCode != http.StatusOK:
-		return nil, errors.New(strings.TrimSpace(string(body)))
-	}
-	return body, nil
+	return body, err
 }
 
 func (c *nodeClient) status(ctx context.Context) (st cluster.Status, err error) {
-	body, err := c.ask(ctx, http.MethodGet, "/cluster")
+	body, err := c.askCluster(ctx, http.MethodGet, "/cluster")
 	if err != nil {
 		return st, err
 	}
@@ -249,14 +218,14 @@ func runClusterRemove(ctx context.Context, env Env, args []string) int {
 	fs := env.Flags()
 	var c nodeClient
 	c.addTo(fs)
-	fs.StringVar(&c.secret, "secret", os.Getenv("POLYLOG_CLUSTER_SECRET"), "the cluster's `SECRET`")
+	c.addSecretTo(fs, "cluster.secret")
 	if code, ok := env.Parse(fs, args); !ok {
 		return code
 	}
 	if fs.NArg() != 1 {
 		return env.Misused("takes the node's NAME")
 	}
-	if _, err := c.ask(ctx, http.MethodDelete, "/cluster/"+url.PathEscape(fs.Arg(0))); err != nil {
+	if _, err := c.askCluster(ctx, http.MethodDelete, "/cluster/"+url.PathEscape(fs.Arg(0))); err != nil {
 		return env.Failed(err)
 	}
 	fmt.Fprintf(env.Stdout, "node %s is no member any more\n", fs.Arg(0)) //nolint:errcheck // nothing can be told then

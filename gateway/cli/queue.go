@@ -10,7 +10,6 @@ import (
 	"io"
 	"net/http"
 	"net/url"
-	"os"
 	"strings"
 	"time"
 
@@ -24,7 +23,8 @@ func queueCommand() Command {
 		Summary: "look at, redrive, replay and drop the messages of a queue",
 		Usage: `polylog queue COMMAND [flags] QUEUE
 
-Asks a running node by HTTP. It logs in as an AMQP client does, by default as guest.`,
+Asks a running node by HTTP. The node must have http.secret set. The commands take that secret from
+-secret or the environment variable POLYLOG_HTTP_SECRET.`,
 		Run: func(ctx context.Context, env Env, args []string) int {
 			return Dispatch(ctx, env, queueCommands(), args)
 		},
@@ -77,9 +77,7 @@ func (c queueCall) run(ctx context.Context, env Env, args []string) int {
 	fs, query := env.Flags(), url.Values{}
 	var node nodeClient
 	node.addTo(fs)
-	node.http1.Timeout = 0 // a redrive may take minutes, and the node bounds it
-	fs.StringVar(&node.user, "user", "guest", "log in with this `NAME`")
-	password := fs.String("password", "", "the user's `PASSWORD` (default $AMQP_PASSWORD, or guest)")
+	node.addSecretTo(fs, "http.secret")
 	asJSON := fs.Bool("json", false, "print JSON")
 	passOn(fs, query, "vhost", "the queue's `VHOST` (default /)")
 	for name, usage := range c.flags {
@@ -95,7 +93,6 @@ func (c queueCall) run(ctx context.Context, env Env, args []string) int {
 	for i, name := range names {
 		query.Set(name, fs.Arg(i))
 	}
-	node.password = cmp.Or(*password, os.Getenv("AMQP_PASSWORD"), "guest")
 	answer, err := node.ask(ctx, http.MethodPost, "/queue/"+c.name+"?"+query.Encode())
 	if err != nil {
 		return env.Failed(err)

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"os"
@@ -73,19 +72,11 @@ func readyAddress(given, file string) (string, error) {
 }
 
 func askReady(ctx context.Context, address string) error {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+"/readyz", nil)
-	if err != nil {
-		return err
-	}
 	direct := http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: readyTimeout} // It uses no proxy.
-	res, err := direct.Do(req)
-	if err != nil {
-		return err
+	node := nodeClient{address: address, client: direct}
+	_, err := node.ask(ctx, http.MethodGet, "/readyz")
+	if refused, ok := errors.AsType[*statusError](err); ok {
+		return fmt.Errorf("%s answers %d: %.300s", address, refused.status, refused.text)
 	}
-	defer res.Body.Close() //nolint:errcheck // it was only read
-	if res.StatusCode == http.StatusOK {
-		return nil
-	}
-	reason, _ := io.ReadAll(io.LimitReader(res.Body, 300)) // The status is enough if this fails.
-	return fmt.Errorf("%s answers %d: %s", address, res.StatusCode, reason)
+	return err
 }

@@ -36,7 +36,7 @@ func TestReadyAnswersWithOneLineAndItsStatus(t *testing.T) {
 		{"--http=" + ready, ExitOK, "ready"},
 		{configured(strings.TrimPrefix(ready, "127.0.0.1")), ExitOK, "ready"},
 		{"--http=" + starting, ExitFailed, "not ready: " + starting + " answers 503: no majority"},
-		{"--http=" + broken, ExitFailed, "not ready: Get"},
+		{"--http=" + broken, ExitFailed, "not ready: asking the node"},
 		{"--http=no-port", ExitFailed, "not ready: address no-port"},
 		{configured(""), ExitFailed, "not ready: http.listen is off"},
 	} {

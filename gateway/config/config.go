@@ -142,9 +142,9 @@ type WebSocket struct {
 
 // HTTP configures the administration listener.
 type HTTP struct {
-	Listen       string // empty: off
-	Pprof        bool
-	BackupSecret string // empty: no backups are given
+	Listen string // empty: off
+	Pprof  bool
+	Secret string // empty: backups and queue commands are refused
 }
 
 // Limits bound what clients together may take.

@@ -268,16 +268,16 @@ websocket:
   connections: 10000
 
 http:
-  # Where /metrics, /healthz and /readyz are served, to everybody who reaches this address. The calls of `polylog
-  # queue` go there too, and need a login.
+  # Where /metrics, /healthz and /readyz are served, to everybody who reaches this address.
   # Allowed: HOST:PORT, :PORT for all addresses, or "": off.
   listen: 127.0.0.1:15672
   # Whether profiles of the process are served too, under /debug/pprof/.
   # Allowed: true, false.
   pprof: false
-  # What 'polylog backup' must know to get a copy of the whole log from http.listen. Empty: no backups are given.
+  # What 'polylog backup' and 'polylog queue' must know. With it, a client of http.listen can read and remove
+  # every message. Empty: both are refused.
   # Allowed: any text.
-  backup_secret: ""
+  secret: ""
 
 limits:
   # How many connections of all protocols there may be. Further ones are closed at once.

@@ -176,11 +176,11 @@ func (c *Config) settings() []setting {
 			"How many WebSocket connections there may be. Further ones are closed at once."},
 
 		{"http.listen", address{&c.HTTP.Listen},
-			"Where /metrics, /healthz and /readyz are served, to everybody who reaches this address. The calls of `polylog queue` go there too, and need a login."},
+			"Where /metrics, /healthz and /readyz are served, to everybody who reaches this address."},
 		{"http.pprof", yes{&c.HTTP.Pprof},
 			"Whether profiles of the process are served too, under /debug/pprof/."},
-		{"http.backup_secret", secret{&c.HTTP.BackupSecret},
-			"What 'polylog backup' must know to get a copy of the whole log from http.listen. Empty: no backups are given."},
+		{"http.secret", secret{&c.HTTP.Secret},
+			"What 'polylog backup' and 'polylog queue' must know. With it, a client of http.listen can read and remove every message. Empty: both are refused."},
 
 		{"limits.connections", number{&c.Limits.Connections, 1, 1 << 20},
 			"How many connections of all protocols there may be. Further ones are closed at once."},

@@ -1,6 +1,6 @@
 // Package queueapi serves an operator's calls on the messages of a queue over HTTP: peek, redrive,
-// replay and drop (docs/queue-commands.md). A caller logs in as an AMQP client does, and reaches
-// the same queues.
+// replay and drop (docs/queue-commands.md). The gateway checks the secret before it passes a
+// request on.
 package queueapi
 
 import (
@@ -10,22 +10,12 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"net"
 	"net/http"
-	"net/netip"
 	"strings"
 
-	"github.com/polylog-broker/polylog/gateway/auth"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
-
-// Handler answers POST /queue/CALL.
-type Handler struct {
-	Queues *queue.View
-	Users  *auth.Users
-	Logf   func(format string, args ...any)
-}
 
 // action is a call whose parameters have been read. Its answer is sent as JSON.
 type action func(context.Context, *queue.Queue) (answer any, err error)
@@ -43,25 +33,18 @@ type refusal struct {
 	error
 }
 
-func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	answer, err := h.serve(r)
+// Serve answers POST /queue/CALL.
+func Serve(queues *queue.View, w http.ResponseWriter, r *http.Request) {
+	answer, err := perform(queues, r)
 	if err != nil {
-		status := statusOf(err)
-		if status == http.StatusUnauthorized {
-			w.Header().Set("WWW-Authenticate", `Basic realm="polylog"`)
-		}
-		http.Error(w, err.Error(), status)
+		http.Error(w, err.Error(), statusOf(err))
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")
 	json.NewEncoder(w).Encode(answer) //nolint:errcheck // the client is gone
 }
 
-func (h *Handler) serve(r *http.Request) (any, error) {
-	user, err := h.login(r)
-	if err != nil {
-		return nil, err
-	}
+func perform(queues *queue.View, r *http.Request) (any, error) {
 	call := strings.TrimPrefix(r.URL.Path, "/queue/")
 	if calls[call] == nil {
 		return nil, refusal{http.StatusNotFound, errors.New("the calls are peek, redrive, replay and drop")}
@@ -72,37 +55,11 @@ func (h *Handler) serve(r *http.Request) (any, error) {
 	if err := p.finish(); err != nil {
 		return nil, refusal{http.StatusBadRequest, err}
 	}
-	if err := h.Users.OpenVhost(user, vhost); err != nil {
-		return nil, refusal{http.StatusForbidden, err}
-	}
-	q, err := h.Queues.Find(vhost, name, "")
+	q, err := queues.Find(vhost, name, "")
 	if err != nil {
 		return nil, err
 	}
-	h.Logf("user '%s' at %s calls %s", user, r.RemoteAddr, r.URL.RequestURI())
 	return act(r.Context(), q)
-}
-
-func (h *Handler) login(r *http.Request) (user string, err error) {
-	// Browsers send Origin with every POST. Without this check, any web page that is opened on the
-	// broker's machine could log in as guest.
-	if r.Header.Get("Origin") != "" {
-		return "", refusal{http.StatusForbidden, errors.New("requests from web pages are refused")}
-	}
-	user, password, _ := r.BasicAuth()
-	if err := h.Users.Login(user, password, remoteOf(r)); err != nil {
-		return "", refusal{http.StatusUnauthorized, err}
-	}
-	return user, nil
-}
-
-// remoteOf returns the client's address. Behind a proxy it is unknown, and so is not the loopback.
-func remoteOf(r *http.Request) net.Addr {
-	address, err := netip.ParseAddrPort(r.RemoteAddr)
-	if err != nil || r.Header.Get("Forwarded") != "" || r.Header.Get("X-Forwarded-For") != "" {
-		return &net.TCPAddr{}
-	}
-	return net.TCPAddrFromAddrPort(address)
 }
 
 func statusOf(err error) int {
