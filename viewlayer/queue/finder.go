@@ -22,6 +22,9 @@ type finder struct {
 	memory *budget.Reservation
 }
 
+// foundMax bounds the messages that a finder keeps. A compressed batch can have millions.
+const foundMax = 1 << 16
+
 func (f *finder) size() int { return f.buf.Size() + f.scratch.Size() }
 
 // recycle returns a finder to the pool, unless it holds a large batch.
@@ -31,13 +34,13 @@ func (v *View) recycle(f *finder) {
 	}
 }
 
-// from returns some messages from an offset on, or none at the shard's readable end. They are valid
+// from returns up to most messages from an offset on, or none at the shard's readable end. They are valid
 // until the next call.
-func (f *finder) from(s *logstore.Store, sh logstore.Shard, offset int64) (items []item, err error) {
+func (f *finder) from(s *logstore.Store, sh logstore.Shard, offset int64, most int) (items []item, err error) {
 	read := func(r *budget.Reservation) (err error) {
 		r.Restart(0) // the batch replaces the one before
 		f.buf.Memory, f.scratch.Memory = r, r
-		items, err = f.read(s, sh, offset)
+		items, err = f.read(s, sh, offset, most)
 		f.buf.Memory, f.scratch.Memory = nil, nil // r goes back to a pool
 		return err
 	}
@@ -49,7 +52,7 @@ func (f *finder) from(s *logstore.Store, sh logstore.Shard, offset int64) (items
 	return items, err
 }
 
-func (f *finder) read(s *logstore.Store, sh logstore.Shard, offset int64) ([]item, error) {
+func (f *finder) read(s *logstore.Store, sh logstore.Shard, offset int64, most int) ([]item, error) {
 	clear(f.items)
 	for f.shard, f.items = sh, f.items[:0]; len(f.items) == 0; {
 		chunk, more, err := readFrom(s, sh, offset, 1, &f.buf)
@@ -58,7 +61,7 @@ func (f *finder) read(s *logstore.Store, sh logstore.Shard, offset int64) ([]ite
 		}
 		for _, b := range chunk.Batches { // at most one, so the scratch memory is not used twice
 			it := b.Iter(&f.scratch)
-			for it.Next() {
+			for len(f.items) < most && it.Next() {
 				if it.Offset() >= offset && !b.Control() {
 					f.items = append(f.items, item{rec: it.Record(), ts: it.Timestamp(), offset: it.Offset()})
 				}
@@ -81,7 +84,7 @@ func (f *finder) find(s *logstore.Store, sh logstore.Shard, offset int64) (*item
 	if kept && f.shard == sh {
 		return &f.items[i], nil
 	}
-	items, err := f.from(s, sh, offset)
+	items, err := f.from(s, sh, offset, foundMax)
 	if len(items) == 0 || items[0].offset != offset {
 		return nil, err
 	}
@@ -92,7 +95,7 @@ func (f *finder) find(s *logstore.Store, sh logstore.Shard, offset int64) (*item
 func (f *finder) between(s *logstore.Store, sh logstore.Shard, from, end int64) iter.Seq2[*item, error] {
 	return func(yield func(*item, error) bool) {
 		for next := from; next < end; {
-			items, err := f.from(s, sh, next)
+			items, err := f.from(s, sh, next, foundMax)
 			if err != nil {
 				yield(nil, err)
 			}

@@ -77,7 +77,7 @@ func (q *Queue) deadlineAt(part int, offset int64) (int64, error) {
 	}
 	f := q.v.finders.Get().(*finder)
 	defer q.v.recycle(f)
-	items, err := f.from(q.v.store, q.parts[part].shard, offset)
+	items, err := f.from(q.v.store, q.parts[part].shard, offset, 1)
 	if len(items) == 0 {
 		return never, err
 	}
