@@ -16,6 +16,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
+	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -87,11 +88,22 @@ type Check struct {
 	read     []byte // the value that IsDuplicate saw last
 	caughtUp bool
 	reused   map[topic.ID]*topic.Topic // queues with ids that are taken again
+	located  []topic.ID
 }
 
 // NewCheck returns a Check without ids.
 func NewCheck(s *logstore.Store, nowMillis int64) *Check {
 	return &Check{store: s, now: nowMillis, taken: map[string]bool{}, reused: map[topic.ID]*topic.Topic{}}
+}
+
+// Locate makes the next IsDuplicate of a key find a message that was not located yet. A caller that
+// may refuse messages needs it, because Finish corrects only the ids that are committed.
+func (c *Check) Locate(ctx context.Context, queue *topic.Topic, key string) error {
+	if raw, known := c.store.Get(key); !known || c.now < decode(raw).until || slices.Contains(c.located, queue.ID) {
+		return nil
+	}
+	c.located = append(c.located, queue.ID)
+	return locate(ctx, c.store, queue)
 }
 
 // IsDuplicate reports whether the id of a Key is taken.

@@ -32,6 +32,11 @@ func (l *limits) hasRoomForIDs(to []*topic.Topic) bool {
 // judge decides whether a queue stores a message. A duplicate takes no room, and a message without
 // room takes no id, so that its publisher can try again.
 func (l *limits) judge(ctx context.Context, c *candidate) (stored bool, err error) {
+	if c.key != "" && refuses(c.queue) {
+		if err := l.ids.Locate(ctx, c.queue, c.key); err != nil {
+			return false, err
+		}
+	}
 	if c.key != "" {
 		if c.duplicate, err = l.ids.IsDuplicate(ctx, c.key); err != nil || c.duplicate {
 			return false, err

@@ -6,13 +6,13 @@ import (
 	"slices"
 )
 
-// features are the arguments of a queue. A zero or negative value leaves its argument out.
+// features are the arguments of a queue. A time or a limit of 0 is none, except deliveryLimit.
 type features struct {
 	quorum, tail, singleActive  bool
 	deadLetters, atLeastOnce    bool
 	ttl, timeout, deliveryLimit int
 	maxLength, maxBytes         int
-	maxPriority                 int
+	maxPriority, dedupWindow    int
 	overflow, retry             string
 }
 
@@ -25,7 +25,7 @@ func randomFeatures(r *rand.Rand) features {
 		quorum: oneOf(r, false, true), tail: oneOf(r, false, false, true), singleActive: oneOf(r, false, true),
 		deadLetters: oneOf(r, false, true, true), atLeastOnce: oneOf(r, false, true),
 		ttl: oneOf(r, 0, 2000), timeout: oneOf(r, 0, 1500), deliveryLimit: oneOf(r, -1, 0, 2),
-		maxLength: oneOf(r, 0, 4, 12), maxBytes: oneOf(r, 0, 150), maxPriority: oneOf(r, 0, 2),
+		maxLength: oneOf(r, 0, 4, 12), maxBytes: oneOf(r, 0, 150), maxPriority: oneOf(r, 0, 2), dedupWindow: oneOf(r, 0, 600),
 		overflow: oneOf(r, "drop-head", "drop-head", "reject-publish", "reject-publish-dlx"),
 		retry:    oneOf(r, "disabled", "disabled", "all", "failed", "returned"),
 	}
@@ -49,6 +49,7 @@ func (f features) arguments() []any {
 	add(f.ttl > 0, "x-message-ttl", f.ttl)
 	add(f.maxLength > 0, "x-max-length", f.maxLength)
 	add(f.maxBytes > 0, "x-max-length-bytes", f.maxBytes)
+	add(f.dedupWindow > 0, "x-message-deduplication", true, "x-cache-ttl", f.dedupWindow)
 	return args
 }
 
@@ -66,7 +67,8 @@ const (
 )
 
 type featureMessage struct {
-	body             string
+	body, id         string
+	idUntil          int64 // the end of its deduplication window; 0 if it was never stored
 	stage            stage
 	priority         int
 	order            int64 // within its priority; 0 while its place at the tail is not known
@@ -108,13 +110,21 @@ func (m *featureModel) exceeds(xs []*featureMessage) bool {
 	return m.maxLength > 0 && len(xs) > m.maxLength || m.maxBytes > 0 && bytes > m.maxBytes
 }
 
-func (m *featureModel) hasRoom(xs ...*featureMessage) bool {
-	return m.overflow == "drop-head" || len(xs) == 0 || !m.exceeds(append(m.in(stageRequeued, stageFresh, stageParked), xs...))
+func (m *featureModel) isDuplicate(x *featureMessage) bool {
+	return m.dedupWindow > 0 && slices.ContainsFunc(m.messages, func(first *featureMessage) bool {
+		return first.id == x.id && (first.stage < stageParked || m.now < first.idUntil)
+	})
 }
 
 // publish reports whether the queue refuses a message.
 func (m *featureModel) publish(x *featureMessage) (refused bool) {
-	if refused = !m.hasRoom(x); refused {
+	if m.isDuplicate(x) {
+		return false
+	}
+	refused = m.overflow != "drop-head" && m.exceeds(append(m.in(stageRequeued, stageFresh, stageParked), x))
+	if !refused {
+		x.idUntil = m.now + int64(m.dedupWindow)
+	} else {
 		x.stage = stageGone
 		if m.overflow == "reject-publish-dlx" && m.hasTarget {
 			m.kill(x, "maxlen")

@@ -15,6 +15,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/logstore/vfs"
+	"github.com/polylog-broker/polylog/viewlayer/dedup"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -164,13 +165,14 @@ func (h *featureHistory) learnTail() {
 	})
 }
 
-// gather makes n messages with random sizes, priorities and expirations.
+// gather makes n messages with random ids, sizes, priorities and expirations.
 func (h *featureHistory) gather(n int) (g *exchange.Gathering, xs []*featureMessage) {
 	g = &exchange.Gathering{Gate: h.v}
 	for range n {
 		h.order++
 		x := &featureMessage{body: fmt.Sprint(h.order, strings.Repeat(".", h.r.IntN(30))), stage: stageFresh, order: h.order, deadline: never}
-		p := message.Properties{Flags: message.FlagPriority, Priority: oneOf[uint8](h.r, 0, 0, 1, 9)}
+		x.id = fmt.Sprint(h.r.IntN(40))
+		p := message.Properties{Flags: message.FlagPriority | message.FlagMessageID, MessageID: []byte(x.id), Priority: oneOf[uint8](h.r, 0, 0, 1, 9)}
 		if x.priority = int(p.Priority); !h.m.quorum {
 			x.priority = min(x.priority, h.m.maxPriority)
 		}
@@ -292,16 +294,14 @@ func (h *featureHistory) transact() {
 	g, published := h.gather(h.r.IntN(3))
 	h.t.Log("transaction up to", h.order)
 	err := h.holders[holder].Commit(h.t.Context(), leases[:acks], leases[acks:], g)
-	if !h.m.hasRoom(published...) {
+	if before := h.m.messages; slices.ContainsFunc(published, h.m.publish) {
+		h.m.messages = before
 		if !errors.As(err, new(*exchange.OverflowError)) {
 			h.t.Fatalf("a transaction without room: %v", err)
 		}
 		return
 	}
 	h.check(err)
-	for _, x := range published {
-		h.m.publish(x)
-	}
 	for i, x := range held {
 		if x.stage = stageGone; i >= acks {
 			h.m.kill(x, "rejected")
@@ -316,6 +316,10 @@ func (h *featureHistory) wait() {
 	_, err := h.v.Sweep(h.t.Context())
 	h.check(err)
 	h.retryAfter(h.retrier, 0)
+	if h.r.IntN(3) == 0 {
+		_, err = dedup.Sweep(h.t.Context(), h.topics, h.m.now)
+		h.check(err)
+	}
 }
 
 // upset purges the queue, declares its target or cuts the power.
