@@ -4,6 +4,7 @@ import (
 	"context"
 	"strconv"
 
+	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/polylog-broker/polylog/logstore"
@@ -12,6 +13,8 @@ import (
 const (
 	// metaCopies is the number of copies that the order was meant to have when it was founded.
 	metaCopies = "polylog-copies"
+	// replenishRounds is for how many rounds of trimming NATS may leave a copy of the order unplaced.
+	replenishRounds = 8
 	// overdraftStep is room for the send windows of a few nodes.
 	overdraftStep = 8 * windowBytes
 	// overdraftMax bounds how far the limit is raised beyond Options.StreamBytes.
@@ -37,6 +40,24 @@ func (n *Node) resize(info *jetstream.StreamInfo) bool {
 	}
 	n.o.Logf("the order now holds up to %d MiB, in %d copies", c.MaxBytes>>20, c.Replicas)
 	return true
+}
+
+// replenish has the meta group elect another leader if the order lacks a copy for which there is a
+// node. NATS places a missing copy only at the moment at which a server joins, and after such an
+// election. replenish takes and returns the number of rounds for which the copy has been lacking.
+func (n *Node) replenish(info *jetstream.StreamInfo, rounds int) int {
+	c := info.Cluster
+	if n.p.b.srv == nil || c == nil || 1+len(c.Replicas) >= min(info.Config.Replicas, len(n.Live())) {
+		return 0
+	}
+	if rounds < replenishRounds {
+		return rounds + 1
+	}
+	n.o.Logf("the order has %d of %d copies; NATS is asked to place the rest", 1+len(c.Replicas), info.Config.Replicas)
+	if err := n.p.callAsSystem(n.ctx, server.JSApiLeaderStepDown, struct{}{}); err != nil {
+		n.o.Logf("asking NATS to place a copy failed and is tried again: %v", err)
+	}
+	return 0
 }
 
 // limitFor returns the limit that the stream should have now. A full order gets an overdraft if only

@@ -36,6 +36,7 @@ func (n *Node) every(interval time.Duration, f func()) {
 func (n *Node) keepTrimmed() {
 	var synced uint64
 	raised := false // the order's limit is at least this node's setting
+	lacking := 0
 	n.every(trimEvery, func() {
 		if at, _ := n.store.Following(); at != synced && n.store.Sync(n.ctx) == nil {
 			synced = at
@@ -61,6 +62,7 @@ func (n *Node) keepTrimmed() {
 		raised = n.resize(info)
 		if leads && n.store.Available() == nil {
 			n.removeServers()
+			lacking = n.replenish(info, lacking)
 		}
 	})
 }

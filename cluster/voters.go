@@ -77,13 +77,17 @@ func (p *Peer) streamFollowers(ctx context.Context) ([]voterID, error) {
 
 // removeVoter takes a server out of the meta group, whose leader then takes it out of the stream.
 func (p *Peer) removeVoter(ctx context.Context, id voterID) error {
+	return p.callAsSystem(ctx, server.JSApiRemoveServer, server.JSApiMetaServerRemoveRequest{Peer: string(id)})
+}
+
+// callAsSystem makes a request that only the system account of the embedded server may make.
+func (p *Peer) callAsSystem(ctx context.Context, subject string, request any) error {
 	nc, err := nats.Connect("", nats.InProcessServer(p.b.srv), nats.UserInfo(systemUser, p.o.Secret))
 	if err != nil {
 		return err
 	}
 	defer nc.Close()
-	request := server.JSApiMetaServerRemoveRequest{Peer: string(id)}
-	return callJetStream(ctx, nc, server.JSApiRemoveServer, request, &server.ApiResponse{})
+	return callJetStream(ctx, nc, subject, request, &server.ApiResponse{})
 }
 
 // removeStreamFollower takes a server out of the stream only.
