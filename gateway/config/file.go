@@ -125,6 +125,14 @@ func (l *loader) setNode(s setting, n *yaml.Node, file, where string) {
 		return
 	}
 	switch list, isList := s.to.(words); {
+	case isEndpoints(s.to) && n.Kind == yaml.SequenceNode:
+		entries, err := names(n, file)
+		if err != nil {
+			err = errors.New("each entry must be one address")
+		} else {
+			err = s.to.parse(strings.Join(entries, ","))
+		}
+		l.took(s, err, "a list", where)
 	case isList && n.Kind == yaml.SequenceNode:
 		var err error
 		*list.to, err = names(n, file)

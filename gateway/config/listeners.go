@@ -58,6 +58,15 @@ func (v endpoints[V]) allowed() string {
 	return V{v.to}.allowed() + "; or NAME://HOST:PORT for each listener, separated by commas"
 }
 
+// isEndpoints reports whether a value is a list of addresses, which a file may give as a YAML list.
+func isEndpoints(v value) bool {
+	switch v.(type) {
+	case endpoints[address], endpoints[advertised]:
+		return true
+	}
+	return false
+}
+
 var listenerName = regexp.MustCompile(`^[a-z0-9_-]{0,64}$`)
 
 func (v endpoints[V]) check() error {

@@ -2,6 +2,8 @@ package config
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 )
@@ -28,12 +30,31 @@ func TestKafkaListenersAreReadOrRefused(t *testing.T) {
 		{":1", "in://there:2", "use the same names"},
 	} {
 		loaded, err := Load("", nil, []Override{{"kafka.listen", c.listen, "test"}, {"kafka.advertise", c.advertise, "test"}})
-		got := fmt.Sprint(err)
-		if err == nil {
-			got = fmt.Sprint(loaded.Kafka.Listeners())
-		}
-		if !strings.Contains(got, c.want) {
+		if got := listenersOrError(loaded, err); !strings.Contains(got, c.want) {
 			t.Errorf("%q advertised as %q: %s, want %s", c.listen, c.advertise, got, c.want)
 		}
 	}
+}
+
+func TestKafkaListenersMayBeAYAMLList(t *testing.T) {
+	t.Parallel()
+	for text, want := range map[string]string{
+		"listen:\n  - in://:1\n  - out://:2\n  advertise: ['out://there:3']": "[{in :1 } {out :2 there:3}]",
+		"listen: [{name: in, address: 0.0.0.0, port: 1}]":                    "each entry must be one address; allowed: HOST:PORT",
+	} {
+		file := filepath.Join(t.TempDir(), "polylog.yaml")
+		if err := os.WriteFile(file, []byte("kafka:\n  "+text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if got := listenersOrError(Load(file, nil, nil)); !strings.Contains(got, want) {
+			t.Errorf("%q: %s, want %s", text, got, want)
+		}
+	}
+}
+
+func listenersOrError(c *Config, err error) string {
+	if err != nil {
+		return err.Error()
+	}
+	return fmt.Sprint(c.Kafka.Listeners())
 }
