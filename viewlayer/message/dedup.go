@@ -9,7 +9,7 @@ func DedupID(headers []record.RecordHeader) []byte {
 	var own, messageID []byte
 	for _, h := range headers {
 		switch string(h.Key) {
-		case "x-death":
+		case HeaderDeath:
 			return nil
 		case "x-deduplication-header":
 			own = h.Value

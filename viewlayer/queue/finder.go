@@ -55,7 +55,7 @@ func (f *finder) from(s *logstore.Store, sh logstore.Shard, offset int64, most i
 func (f *finder) read(s *logstore.Store, sh logstore.Shard, offset int64, most int) ([]item, error) {
 	clear(f.items)
 	for f.shard, f.items = sh, f.items[:0]; len(f.items) == 0; {
-		chunk, more, err := readFrom(s, sh, offset, 1, &f.buf)
+		chunk, more, err := s.ReadFrom(sh, offset, 1, &f.buf)
 		if err != nil || !more {
 			return nil, err
 		}

@@ -241,7 +241,7 @@ type indexReader struct {
 // each calls f for the records at from <= offset < next.
 func (x *indexReader) each(from, next int64, f func(offset int64, value []byte) error) error {
 	for from < next {
-		chunk, more, err := readFrom(x.v.store, x.v.index, from, readBytes, &x.buf)
+		chunk, more, err := x.v.store.ReadFrom(x.v.index, from, readBytes, &x.buf)
 		if err != nil {
 			return fmt.Errorf("reading the index topic: %w", err)
 		}

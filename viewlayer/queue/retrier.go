@@ -121,7 +121,7 @@ func (v *View) readRetries(shard logstore.Shard, asOf int64) (h retryHead, err e
 	m := v.finders.Get().(*finder)
 	defer v.recycle(m)
 	m.items = m.items[:0] // they point into the buffer
-	chunk, more, err := readFrom(v.store, shard, 0, retryReadBytes, &m.buf)
+	chunk, more, err := v.store.ReadFrom(shard, 0, retryReadBytes, &m.buf)
 	if err != nil || !more {
 		return retryHead{nextDue: never}, err
 	}

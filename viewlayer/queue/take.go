@@ -221,7 +221,7 @@ func (q *Queue) fill(part, piece int) error {
 	t.part, t.ahead = part, t.space[:0]
 	for len(t.ahead) == 0 {
 		t.lastPiece = t.buf.Memory.Restart(piece)
-		chunk, more, err := readFrom(q.v.store, p.shard, p.from, t.lastPiece, &t.buf)
+		chunk, more, err := q.v.store.ReadFrom(p.shard, p.from, t.lastPiece, &t.buf)
 		if err != nil {
 			return fmt.Errorf("reading queue '%s': %w", q.t.Name, err)
 		}
@@ -259,26 +259,6 @@ func (q *Queue) fill(part, piece int) error {
 	}
 	t.space = t.ahead
 	return nil
-}
-
-// readFrom reads live records from offset from on; more is false if there are none. What lies before the shard's first offset is passed over, also when the first
-// moves on between looking and reading, as it does when another node settles.
-func readFrom(s *logstore.Store, sh logstore.Shard, from int64, bytes int, buf *logstore.Buffer) (chunk logstore.Chunk, more bool, err error) {
-	for {
-		first, next, err := s.Bounds(sh)
-		if err != nil {
-			return chunk, false, err
-		}
-		if from = max(from, first); from >= next {
-			return logstore.Chunk{Next: from}, false, nil
-		}
-		chunk, err = s.Read(sh, from, bytes, buf)
-		var moved *logstore.OffsetRangeError
-		if errors.As(err, &moved) {
-			continue
-		}
-		return chunk, true, err
-	}
 }
 
 // newItem reads a message's counters along: one that went to the tail brought them.

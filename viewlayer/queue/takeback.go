@@ -93,7 +93,7 @@ func (q *Queue) readBack(sh logstore.Shard, spans []span) (cut int64, err error)
 	for _, sp := range spans {
 		end = max(end, sp.end)
 	}
-	chunk, more, err := readFrom(q.v.store, sh, spans[0].first, b.buf.Memory.Restart(readBytes), &b.buf)
+	chunk, more, err := q.v.store.ReadFrom(sh, spans[0].first, b.buf.Memory.Restart(readBytes), &b.buf)
 	if err != nil {
 		return 0, fmt.Errorf("reading queue '%s': %w", q.t.Name, err)
 	}
