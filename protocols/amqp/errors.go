@@ -79,10 +79,8 @@ func explain(err error) *exception {
 		return &exception{code: wire.AccessRefused, text: text}
 	case is[*exchange.ReservedError](err), is[*exchange.InternalError](err):
 		return &exception{code: wire.AccessRefused, text: text}
-	case is[*exchange.InequivalentError](err), is[*exchange.ArgumentError](err), is[*exchange.InUseError](err):
+	case is[*exchange.InequivalentError](err), is[*exchange.ArgumentError](err), is[*exchange.InUseError](err), is[*exchange.TypeError](err):
 		return &exception{code: wire.PreconditionFailed, text: text}
-	case is[*exchange.TypeError](err):
-		return &exception{code: wire.CommandInvalid, text: text}
 	case is[*message.TooLargeError](err), is[*exchange.FullError](err), is[*exchange.OverflowError](err):
 		return &exception{code: wire.PreconditionFailed, text: text}
 	case is[*wire.SyntaxError](err), is[*message.PropertiesError](err), is[*message.TableError](err):

@@ -40,7 +40,7 @@ func TestEveryErrorOfTheViewsHasItsReplyCode(t *testing.T) {
 		"exchange.InequivalentError":  {&exchange.InequivalentError{}, wire.PreconditionFailed},
 		"exchange.ArgumentError":      {&exchange.ArgumentError{}, wire.PreconditionFailed},
 		"exchange.InUseError":         {&exchange.InUseError{}, wire.PreconditionFailed},
-		"exchange.TypeError":          {&exchange.TypeError{}, wire.CommandInvalid},
+		"exchange.TypeError":          {&exchange.TypeError{}, wire.PreconditionFailed},
 		"queue.LockedError":           {&queue.LockedError{}, wire.ResourceLocked},
 		"queue.InequivalentError":     {&queue.InequivalentError{}, wire.PreconditionFailed},
 		"queue.ArgumentError":         {&queue.ArgumentError{}, wire.PreconditionFailed},

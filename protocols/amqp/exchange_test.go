@@ -134,7 +134,7 @@ func TestExchangeMethodsAnswerAsRabbitMQ(t *testing.T) {
 		"other durability":           {406, func(a *app) error { return a.ExchangeDeclare("x", "direct", false, false, false, false, nil) }},
 		"other auto-delete":          {406, func(a *app) error { return a.ExchangeDeclare("x", "direct", true, true, false, false, nil) }},
 		"other internal":             {406, declare("inner", "fanout", nil)},
-		"unknown type":               {503, declare("y", "sideways", nil)},
+		"unknown type":               {406, declare("y", "sideways", nil)},
 		"alternate is no text":       {406, declare("y", "direct", client.Table{"alternate-exchange": 1})},
 		"unknown hash property":      {406, declare("y", "x-consistent-hash", client.Table{"hash-property": "colour"})},
 		"hash property and header":   {406, declare("y", "x-consistent-hash", client.Table{"hash-property": "timestamp", "hash-header": "h"})},
