@@ -100,6 +100,13 @@ func (q *Queue) tryGet(ctx context.Context, h *Holder, noAck bool, g *getter) (l
 
 // takeFor takes a message for a Get, if there is one. The taking lock is held.
 func (q *Queue) takeFor(ctx context.Context, h *Holder, noAck bool, g *getter) (int, error) {
+	// A consumer with credit has waited longer than the Get, even if its goroutine has not run yet.
+	if len(q.localConsumers()) > 0 {
+		if _, err := q.takeForConsumers(g.memory); err != nil {
+			return 0, err
+		}
+		q.nudge()
+	}
 	some, err := q.hasSome()
 	if err != nil || !some {
 		return 0, err

@@ -22,6 +22,18 @@ func (s *sink) receives(t *testing.T, bodies ...string) {
 	}
 }
 
+func TestGetDoesNotOvertakeAConsumerWithCredit(t *testing.T) {
+	t.Parallel()
+	s := newStand(t)
+	s.declare("q")
+	s.publish("q", "a", "b", "c")
+	_, consumer := s.subscribe(1)
+	consumer.receives(t, "a")
+	consumer.settled(1) // nothing wakes the dispatcher
+	s.expectAll("q", "c")
+	consumer.receives(t, "b")
+}
+
 func TestConsumerRegainsItsPriorityOverOtherNodesWithItsCredit(t *testing.T) {
 	t.Parallel()
 	c := newCrowd(t, "n1", "n2")
