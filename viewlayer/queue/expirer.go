@@ -16,6 +16,7 @@ const (
 	// share of a processor that the rounds take.
 	expiryPause         = 100 * time.Millisecond
 	expiryPausePerTopic = 200 * time.Microsecond
+	expiryPauseLeast    = 10 * time.Millisecond
 	// expiryWorkers is how many queues a round works on at once, so that they share disk syncs.
 	expiryWorkers = 16
 	// expiryRetry is how long a queue is left alone after a failure, so that it delays no other.
@@ -29,6 +30,7 @@ type Expirer struct {
 	v       *View
 	watches map[topic.ID]*watch // nil before the first round
 	round   uint64
+	pause   time.Duration // the shortest of the watches
 }
 
 // watch is what the Expirer remembers of a queue between two rounds.
@@ -37,6 +39,7 @@ type watch struct {
 	parts   []partWatch
 	round   uint64 // the last round that found the queue
 	retryAt int64  // Unix ms
+	pause   time.Duration
 
 	parks    bool  // the queue may have parked dead letters
 	resendAt int64 // Unix ms
@@ -72,13 +75,24 @@ func (e *Expirer) Round(ctx context.Context) (pause time.Duration, err error) {
 	if err != nil {
 		return 0, err
 	}
-	return expiryPause + time.Duration(len(topics))*expiryPausePerTopic, e.expireAll(ctx, e.findDue(topics))
+	due := e.findDue(topics)
+	return e.pause + time.Duration(len(topics))*expiryPausePerTopic, e.expireAll(ctx, due)
+}
+
+// expiryPause returns the pause between rounds that a queue needs. Applications use a TTL with a
+// dead-letter exchange as a timer, and a short timer must not take many times as long.
+func (r *rules) expiryPause() time.Duration {
+	if r.letters.exchange == nil || r.ttl == never {
+		return expiryPause
+	}
+	return min(max(millis(r.ttl)/10, expiryPauseLeast), expiryPause)
 }
 
 // findDue updates the watches and returns those with work to do. It reads from the disk only to
 // measure a queue whose bytes are limited.
 func (e *Expirer) findDue(topics []*topic.Topic) (due []*watch) {
 	e.round++
+	e.pause = expiryPause
 	now := e.v.now().UnixMilli()
 	for _, t := range topics {
 		if t.AckPolicy == topic.Retain {
@@ -89,15 +103,16 @@ func (e *Expirer) findDue(topics []*topic.Topic) (due []*watch) {
 		}
 		w := e.watches[t.ID]
 		if w == nil {
-			w = &watch{}
+			w = &watch{pause: expiryPause}
 			if r, err := rulesOf(t, e.v.requeue); err == nil { // every use of the queue reports the error
-				w.expires, w.parks = r.expires, r.letters.atLeastOnce
+				w.expires, w.parks, w.pause = r.expires, r.letters.atLeastOnce, r.expiryPause()
 			}
 			e.watches[t.ID] = w
 		}
 		for w.t = t; len(w.parts) < len(t.Shards); {
 			w.parts = append(w.parts, partWatch{newCursor(t.ID, len(w.parts)), outlook{noHeads, never}})
 		}
+		e.pause = min(e.pause, w.pause)
 		w.round, w.unused = e.round, w.expires > 0 && e.idleTime(w) >= w.expires
 		if now >= w.retryAt && (w.unused || e.isHeadDue(w, now) || e.isOverLimit(w) || e.isResendDue(w, now)) {
 			due = append(due, w)
