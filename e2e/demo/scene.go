@@ -173,6 +173,9 @@ func (s *scene) takeHalf(ctx context.Context, t *taking) error {
 		if err != nil {
 			return err
 		}
+		if n := t.sum().prefetched; n < consumers*prefetch && q.Messages > 0 {
+			return fmt.Errorf("they hold %d", n)
+		}
 		if sum := int64(q.Messages) + t.heldCount() + s.half(); sum != s.all() {
 			return fmt.Errorf("%d ready, %d held, %d settled make %d", q.Messages, t.heldCount(), s.half(), sum)
 		}

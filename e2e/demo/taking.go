@@ -27,7 +27,7 @@ type counts struct {
 	acked, byGet, twice int64
 	nacked, again       int64 // sent back; of them come again, marked redelivered
 	unmarked, stray     int64 // come again without the mark; marked without having been sent back
-	held                int64
+	held, prefetched    int64 // by all takers; by the consumers among them
 }
 
 func newTaking(all int64) *taking {
@@ -67,6 +67,9 @@ func (t *taking) judge(d *amqp.Delivery, byGet bool) verdict {
 	}
 	if t.acked >= t.want {
 		t.out[i] = true
+		if !byGet {
+			t.prefetched++
+		}
 		return hold
 	}
 	t.settled[i] = true
