@@ -15,6 +15,8 @@ func TestRetriesAndPrioritiesSurviveAKill(t *testing.T) {
 	t.Run("one node", func(t *testing.T) {
 		b := harness.Start(t, harness.Options{})
 		retryAcrossKill(t, b, func() *harness.Broker { must(t, b.Start()); return b })
+		must(t, b.Stop())
+		checkLog(t, b)
 	})
 	t.Run("three nodes", func(t *testing.T) {
 		c := harness.StartCluster(t, harness.ClusterOptions{})

@@ -137,6 +137,10 @@ func TestRollingUpgradeFromTheLastRelease(t *testing.T) {
 		u.restart(b, 1, current)
 		u.publish()
 	}
+	// The older program serves a quorum queue that a newer one has declared with priorities.
+	declare(t, openChannel(t, dialAMQP(t, n1)), "quorum", amqp.Table{"x-queue-type": "quorum"})
+	publishConfirmed(t, dialAMQP(t, n1), "quorum", "first")
+	expectConsumed(t, dialAMQP(t, n3), "quorum", []string{"first"})
 	u.replaceDisk(n3) // the older program reads a copy from a newer one
 	u.publish()
 	u.restart(n3, 1, current)

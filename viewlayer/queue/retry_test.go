@@ -195,20 +195,31 @@ func TestRetriersOnAllNodesRequeueNothingTwice(t *testing.T) {
 	}
 }
 
-// The test measures the heap, so it is not parallel and keeps its log on the disk.
+// The test measures the heap, so it is not parallel and keeps its log on the disk. It reopens the
+// log first, because the size of the write buffers depends on timing.
 func TestDelayedMessagesCostNoMemory(t *testing.T) {
 	n := 100_000
 	if seed.Soaking() {
 		n = 1_000_000
 	}
-	store, err := logstore.Open(logstore.Options{Dir: t.TempDir(), SegmentBytes: 4 << 20})
-	s := &stand{t: t, store: store}
-	s.check(err)
-	defer store.Close() //nolint:errcheck // the test is over
-	s.topics, s.v = s.open("n1")
+	s, dir := &stand{t: t}, t.TempDir()
+	open := func() {
+		var err error
+		s.store, err = logstore.Open(logstore.Options{Dir: dir, SegmentBytes: 4 << 20})
+		s.check(err)
+		s.topics, s.v = s.open("n1")
+	}
+	open()
+	defer func() { s.check(s.store.Close()) }()
 	r := s.declareRetrying("all")
 	heapAfter := func(messages int) int {
 		s.delayMany(messages)
+		if _, err := s.v.Sweep(t.Context()); s.v.Figures().Queues > 0 {
+			t.Errorf("the queue stays in memory: %v", err)
+		}
+		s.check(s.store.Close())
+		open()
+		r = s.v.NewRetrier()
 		s.retryAfter(r, 0)
 		var m runtime.MemStats
 		runtime.GC()
@@ -218,7 +229,7 @@ func TestDelayedMessagesCostNoMemory(t *testing.T) {
 	}
 	before := heapAfter(20_000)
 	grown := heapAfter(n) - before
-	if t.Logf("%d messages took %d bytes", n, grown); grown > 3<<19 {
+	if t.Logf("%d messages took %d bytes", n, grown); grown > 512<<10 {
 		t.Error("the heap grows with the delayed messages")
 	}
 	s.retryAfter(r, 1001)

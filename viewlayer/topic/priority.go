@@ -57,7 +57,7 @@ func (t *Topic) Grown() *Topic {
 	}
 	p := t.Priorities
 	now, err := p.catalog.current(t)
-	if err != nil || now.Priorities == nil { // the first release drops them when it alters a setting
+	if err != nil || now.Priorities == nil { // an older node drops them when it alters a setting
 		return p.latest.Load()
 	}
 	p.latest.Store(now)

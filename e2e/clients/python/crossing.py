@@ -277,4 +277,27 @@ def escaped():
         until("the topic to be gone", lambda: topic not in ADMIN.list_topics(timeout=30).topics)
 
 
+@check("an idempotent Kafka producer sets priorities with any codec, and a group reads them all")
+def priorities():
+    codecs = ["none", "gzip", "snappy", "lz4", "zstd"]
+    for arguments in ({"x-max-priority": 9}, {"x-queue-type": "quorum"}):
+        queue, errors = name("jobs"), []
+        with Channel() as ch:
+            ch.queue_declare(queue, durable=True, arguments=arguments)
+            for codec in codecs:
+                p = Producer({"bootstrap.servers": KAFKA, "enable.idempotence": True, "compression.type": codec, "batch.num.messages": 4})
+                for priority in range(10):
+                    p.produce(queue, codec * 100, headers={"x-priority": str(priority)}, on_delivery=lambda e, _: errors.append(e))
+                p.flush(30)
+            equal(errors, [None] * 50, "the delivery reports")
+            c = consumer()
+            c.subscribe([queue])
+            equal(len({m.partition() for m in take(c, 50)}), 10, "partitions with records")
+            c.close()
+            got = [ch.basic_get(queue, auto_ack=True) for _ in range(50)]
+            wanted = [(priority, codec * 100) for priority in range(9, -1, -1) for codec in codecs]
+            equal([(p.priority, body.decode()) for _, p, body in got], wanted, "the order")
+            ch.queue_delete(queue)
+
+
 run()

@@ -446,4 +446,24 @@ def stream():
         ch.queue_delete(queue)
 
 
+@check("a single active consumer gets the highest priority first, and its successor goes on in order")
+def single_active_consumer():
+    queue, first, second = name("queue"), [], []
+    with Channel() as ch:
+        ch.queue_declare(queue, durable=True, arguments={"x-max-priority": 5, "x-single-active-consumer": True})
+        ch.confirm_delivery()
+        for priority in (1, 9, None, 5):
+            ch.basic_publish("", queue, b"", pika.BasicProperties(priority=priority))
+        active = ch.connection.channel()
+        active.basic_qos(prefetch_count=1)
+        active.basic_consume(queue, lambda _c, _m, p, _b: first.append(p.priority))
+        ch.basic_consume(queue, lambda _c, _m, p, _b: second.append(p.priority), arguments={"x-priority": 1})
+        until("the first delivery", lambda: ch.connection.process_data_events(0.05) or first)
+        equal((first, ready(ch, queue)), ([9], 3), "deliveries and waiting messages")
+        active.basic_cancel(active.consumer_tags[0])
+        until("the other deliveries", lambda: ch.connection.process_data_events(0.05) or len(second) == 3)
+        equal(second, [5, 1, None], "the successor's deliveries")
+        ch.queue_delete(queue)
+
+
 run()
