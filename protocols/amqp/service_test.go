@@ -177,7 +177,8 @@ func getAndRequeue(t *testing.T, b *broker, how string) (client.Delivery, *broke
 	case "reject":
 		err = d.Reject(true)
 	case "recover":
-		err = p.Recover(true) //lint:ignore SA1019 the broker serves it
+		//lint:ignore SA1019 clients that are old may use it
+		err = p.Recover(true)
 	case "channel close":
 		err = p.Close()
 	case "channel error":

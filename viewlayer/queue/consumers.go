@@ -54,9 +54,8 @@ func latestValue(r registration) []byte {
 }
 
 // countConsumers returns how many consumers a queue has, on all nodes.
-func (v *View) countConsumers(id topic.ID) (n int64) {
-	v.store.Scan(ofTopic(consumerPrefix, id), func(string, []byte) bool { n++; return true })
-	return n
+func (v *View) countConsumers(id topic.ID) int64 {
+	return int64(v.store.Count(ofTopic(consumerPrefix, id)))
 }
 
 // noneCame is the condition that no consumer has come since it was called; ok is false if there never was one.

@@ -51,7 +51,9 @@ func TestRacingPublishersGiveEachPriorityOnePartition(t *testing.T) {
 	if s.check(err); s.store.Stats().Shards != 1 {
 		t.Error("shards other than the index are left")
 	}
-	s.v.eachKey(cursorPrefix, func(key string, _ []byte) { t.Errorf("cursor %q is left", key) })
+	if n := s.store.Count(cursorPrefix); n > 0 {
+		t.Errorf("%d cursors are left", n)
+	}
 }
 
 func TestStarvedPriorityExpiresWhileAHigherOneIsConsumed(t *testing.T) {

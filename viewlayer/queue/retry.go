@@ -98,10 +98,11 @@ func (s retryShard) queueID() topic.ID { return topic.ID([]byte(s.key[len(retryP
 
 // retryShards returns the retry shards whose keys have the prefix.
 func (v *View) retryShards(prefix string) (shards []retryShard) {
-	v.eachKey(prefix, func(key string, value []byte) {
+	v.store.Scan(prefix, func(key string, value []byte) bool {
 		if sh, err := logstore.ParseShardValue(value); err == nil { // only CreateShard puts such keys
 			shards = append(shards, retryShard{key, sh})
 		}
+		return true
 	})
 	return shards
 }

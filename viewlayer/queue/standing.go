@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
-	"strings"
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -72,17 +71,12 @@ func (v *View) setState(key string, to consumerState) error {
 	return nil
 }
 
-// eachKey calls f for the keys with a prefix. Unlike Scan it takes no snapshot, which would slow
-// down the writes that follow.
-func (v *View) eachKey(prefix string, f func(key string, value []byte)) {
-	for key, value, ok := v.store.Seek(prefix); ok && strings.HasPrefix(key, prefix); key, value, ok = v.store.Seek(key + "\x00") {
-		f(key, value)
-	}
-}
-
 // eachStanding calls f for the queue's consumers on all nodes.
 func (q *Queue) eachStanding(f func(standing)) {
-	q.v.eachKey(ofTopic(consumerPrefix, q.t.ID), func(key string, value []byte) { f(parseStanding(key, value)) })
+	q.v.store.Scan(ofTopic(consumerPrefix, q.t.ID), func(key string, value []byte) bool {
+		f(parseStanding(key, value))
+		return true
+	})
 }
 
 // ticketCounter reads the counter that rises with each new consumer and each activation. A queue
