@@ -165,6 +165,7 @@ func TestADeadLetterWithoutATargetIsDropped(t *testing.T) {
 		withTimedQueue(t, args, func(q timedQueue) {
 			q.put("m", "")
 			q.check(q.expectGet("m", 0).Reject(false))
+			//lint:ignore SA1019 clients that are old may use it
 			q.check(q.Recover(true))
 			q.expectCount(0)
 		})
