@@ -211,6 +211,7 @@ func (q *Queue) takeForConsumers(r *budget.Reservation) (int, error) {
 	}
 	q.turn++
 	if err := q.grantHighest(consumers); len(t.grants) == 0 {
+		q.turn-- // otherwise, consumers that share their credit could lose every turn
 		return 0, err
 	}
 	n, err := q.takeWithin(context.Background(), r)
