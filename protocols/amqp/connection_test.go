@@ -139,7 +139,7 @@ func TestHeartbeatsGoBothWaysAndSilenceEndsTheConnection(t *testing.T) {
 		if took := time.Since(began); took != 2*time.Second {
 			t.Errorf("dropped after %v", took)
 		}
-		if beats < 1 || b.server.Figures().HeartbeatsMissed != 1 {
+		if beats < 3 || b.server.Figures().HeartbeatsMissed != 1 {
 			t.Errorf("%d heartbeats came; figures %+v", beats, b.server.Figures())
 		}
 	})

@@ -7,14 +7,14 @@ import (
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 )
 
-// pulse is what a connection does now and then. It lets go of memory that is not used, notices that the client is gone while the reader does not read, and sends
-// heartbeats: whenever nothing was written for half of the interval, so that the client hears something in every interval (4.2.7).
+// pulse runs twice in each heartbeat interval. It frees unused memory, notices a lost client while
+// the reader is blocked, and sends a heartbeat (4.2.7). It sends one even after other traffic,
+// because some clients give up after a single interval of silence.
 type pulse struct {
 	c       *connection
 	every   time.Duration
 	mu      sync.Mutex
 	timer   *time.Timer
-	written int64 // by the writer when last looked at
 	stopped bool
 }
 
@@ -36,9 +36,7 @@ func (p *pulse) beat() {
 		p.c.cut() // the reader may be waiting for something else than the client
 		return
 	}
-	if w := p.c.out.Written(); w != p.written {
-		p.written = w
-	} else if p.c.out.Waiting() == 0 { // else the client takes nothing, and need not be told that there is more
+	if p.c.out.Waiting() == 0 { // else the client takes nothing, and need not be told that there is more
 		p.c.out.Write(wire.HeartbeatFrame)
 	}
 	p.c.publisher.rest()

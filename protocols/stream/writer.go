@@ -41,7 +41,6 @@ type Writer struct {
 	resting  bool      // a lazy writer has no goroutine now
 	closing  bool
 	err      error // why nothing is written any more
-	written  int64
 
 	account   *budget.Account // of the buffers and the inserts; nil: they are not counted
 	flyingCap int             // capacity of the buffer that is being written
@@ -196,13 +195,6 @@ func (w *Writer) Await() error {
 	return w.err
 }
 
-// Written returns how many bytes the connection has taken.
-func (w *Writer) Written() int64 {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.written
-}
-
 // Err returns why nothing is written any more, or nil.
 func (w *Writer) Err() error {
 	w.mu.Lock()
@@ -281,8 +273,6 @@ func (w *Writer) flush(b []byte) {
 		w.flying -= n
 		if err != nil {
 			w.err = err
-		} else {
-			w.written += int64(n)
 		}
 		if w.waiting() <= w.limit {
 			w.ceiling = 0
