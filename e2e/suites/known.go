@@ -27,7 +27,6 @@ var amqp091Known = map[string]string{
 	"TestConnectionRecoveryAutoDeleteTopologyForgotten":                noManagement,
 	"TestConnectionRecoveryAutoDeleteExchangeCascade":                  noManagement,
 	"TestConnectionRecoverySkipAndContinue":                            noManagement,
-	"TestConnectionRecoverySkipAndContinueNoInfiniteLoop":              noManagement,
 	"TestConnectionRecoveryConsumerNotForgottenAfterFailedResubscribe": noManagement,
 }
 
