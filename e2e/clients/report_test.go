@@ -59,6 +59,9 @@ func TestProgramsExist(t *testing.T) {
 	var sources string // a program names the files that it runs in turn, such as node/drain.js
 	for _, p := range append(programs[:len(programs):len(programs)], overRestart) {
 		file := p.argv[len(p.argv)-1]
+		if p.argv[0] == "go" { // it names a package
+			file += "/main.go"
+		}
 		named[file] = true
 		source, err := os.ReadFile(filepath.Join(root, file))
 		sources += string(source)
