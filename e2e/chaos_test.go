@@ -259,6 +259,14 @@ func (w *chaosWorld) checkClaims() {
 
 // drain takes and settles everything that is left in the queues.
 func (w *chaosWorld) drain() {
+	w.await("the claims of the closed consumers to come back", func() error { // a sweep may be needed
+		for _, c := range claims(w.t, w.c.Nodes[0]) {
+			if c.Kind == "claim" {
+				return fmt.Errorf("%+v is left", c)
+			}
+		}
+		return nil
+	})
 	deadline := time.Now().Add(2 * patience)
 	for i, queue := range chaosQueueNames {
 		b := w.c.Nodes[i%len(w.c.Nodes)]

@@ -2,10 +2,12 @@ package gateway
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"go.uber.org/zap"
 
+	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/dedup"
 )
 
@@ -35,6 +37,9 @@ func (g *Gateway) maintain(ctx context.Context) (failed <-chan error) {
 	}))
 	g.loop(ctx, "consumer timeouts", func(ctx context.Context) (time.Duration, error) {
 		next, err := g.views.queues.Sweep(ctx)
+		if errors.As(err, new(*logstore.UnavailableError)) {
+			err = nil // the cluster has logged it, and messages must not wait for sweepRetry
+		}
 		return min(next, sweepMax), err
 	})
 	g.loop(ctx, "delayed retries", g.ifLeading(g.views.queues.NewRetrier().Round))
