@@ -312,3 +312,17 @@ func TestAMinorityRefusesAndCatchesUp(t *testing.T) {
 func oneRecord(topic string, partition int32, value string) *kgo.Record {
 	return &kgo.Record{Topic: topic, Partition: partition, Value: []byte(value)}
 }
+
+func TestMinorityStopsWithoutWaitingForItsRequeues(t *testing.T) {
+	t.Parallel()
+	c := harness.StartCluster(t, harness.ClusterOptions{Args: []string{"--set", "shutdown.timeout=10m"}})
+	conn := dialAMQP(t, c.Nodes[0])
+	ch := openChannel(t, conn)
+	declare(t, ch, "q", nil)
+	publishConfirmed(t, conn, "q", "held")
+	get(t, ch, "q")
+	must(t, c.Nodes[1].Kill())
+	must(t, c.Nodes[2].Kill())
+	go ch.Close() // its requeue is proposed before the node has missed the others
+	must(t, c.Nodes[0].Stop())
+}

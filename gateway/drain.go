@@ -39,12 +39,13 @@ func (g *Gateway) drain(ctx context.Context, failed bool) error {
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, errors.New("the broker is stopping and shutdown.timeout is over"))
 	defer cancel()
+	go g.cancelWithoutMajority(ctx, cancel)
 	g.views.groups.Close() // members that wait for others would hold up the end
 	var wg sync.WaitGroup
 	for _, f := range g.fronts {
 		wg.Go(func() {
 			if err := f.Drain(ctx); err != nil {
-				g.log.Warn("connections were cut off", zap.String("protocol", f.protocol), zap.Duration("after", limit), zap.Error(err))
+				g.log.Warn("connections were cut off", zap.String("protocol", f.protocol), zap.Duration("after", g.now().Sub(began)), zap.Error(err))
 			}
 		})
 	}
@@ -52,6 +53,21 @@ func (g *Gateway) drain(ctx context.Context, failed bool) error {
 	err := g.Close()
 	g.log.Info("stopped", zap.Int64("connections", connections), zap.Duration("took", g.now().Sub(began)), zap.Error(err))
 	return err
+}
+
+// cancelWithoutMajority cuts a drain short when the cluster takes no writes. Connections would wait
+// for their requeues until shutdown.timeout, as on the last node of a cluster that is being stopped.
+func (g *Gateway) cancelWithoutMajority(ctx context.Context, cancel context.CancelFunc) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(drainAfterFailure):
+		}
+		if g.store.Available() != nil {
+			cancel()
+		}
+	}
 }
 
 // Close ends what New and Run began and closes the log. Clients are not told. It returns what the log says of its end.
