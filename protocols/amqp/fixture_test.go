@@ -198,6 +198,9 @@ func (b *broker) ready(name string, n int64) {
 // dial opens a connection with the Go client that RabbitMQ maintains.
 func (b *broker) dial() *client.Connection {
 	b.t.Helper()
+	if b.addr == "" { // the client would dial the default port
+		b.t.Fatal("this broker does not listen")
+	}
 	c, err := client.Dial("amqp://guest:guest@" + b.addr + "/")
 	if err != nil {
 		b.t.Fatal(err)
