@@ -7,7 +7,7 @@
 #   second    a node is lost, the cluster heals, and another is lost, in all pairs of ways
 #   kills     one broker that is killed at random moments, or has clients that misbehave; MQTT also on three
 #   mistakes  an operator's mistakes with three nodes, backups and recovery
-#   scale     100,000 idle MQTT clients and a million offline sessions; runs only when named
+#   scale     100,000 idle MQTT clients, a million offline sessions, 100,000 queues; runs only when named
 #   memory    the growth cases with limits.memory at 512 MiB
 #   nodes     all end-to-end tests, with brokers of three nodes
 #   random    the random tests of all packages, with ten times as many histories
@@ -20,7 +20,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 # End-to-end tests that have clusters of their own, or look at single processes.
-own_nodes='TestMistake|TestManual|SecondFailure|ThirdNode|FailoverTimes|Chaos|Histories|NodeEnds|Minority|EmptyNode|FirstOfThree|Rolling|Belong|Operator|Bench|HasNoRaces|Hostile|MQTTKeeps|MQTTScales'
+own_nodes='TestMistake|TestManual|SecondFailure|ThirdNode|FailoverTimes|Chaos|Histories|NodeEnds|Minority|EmptyNode|FirstOfThree|Rolling|Belong|Operator|Bench|HasNoRaces|Hostile|MQTTKeeps|ScalesTo'
 
 usage() { sed -n '2,/^set /s/^# \{0,1\}//p' "$0" >&2 && exit 2; }
 [[ ${1-} =~ ^([0-9]+)([smh])$ ]] || usage
@@ -43,10 +43,10 @@ part() {
 	second) go test -count=1 -timeout 60m -run SecondFailure ./e2e ;;
 	kills) go test -count=1 -timeout 30m -run 'Kill|Hostile' ./e2e ;;
 	mistakes) go test -count=1 -timeout 30m -run 'TestMistake|TestManual' ./e2e ;;
-	scale) go test -count=1 -timeout 60m -p 1 -run MQTTScales ./e2e ./protocols/mqtt ;;
+	scale) go test -count=1 -timeout 60m -p 1 -run ScalesTo ./e2e ./protocols/mqtt ;;
 	memory) go run ./e2e/growth -memory 512MiB ;;
 	nodes) E2E_NODES=3 go test -count=1 -timeout 30m -skip "$own_nodes" ./e2e ;;
-	random) CGO_ENABLED=1 go test -count=1 -timeout 60m -race -skip MQTTScales $(go list ./... | grep -v /e2e) ;;
+	random) CGO_ENABLED=1 go test -count=1 -timeout 60m -race -skip ScalesTo $(go list ./... | grep -v /e2e) ;;
 	fuzz) FUZZTIME=$((share / $(grep -rhE --include='*_test.go' '^func Fuzz' . | wc -l) + 1))s scripts/fuzz.sh ;;
 	upgrade) go test -count=1 -timeout 30m -run RollingUpgrade ./e2e ;;
 	peers) go test -count=1 -run Peers ./e2e/harness ;;
