@@ -3,10 +3,10 @@ package logstore
 import (
 	"cmp"
 	"context"
-	"errors"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
@@ -47,7 +47,7 @@ func (c *checkpoints) wake() {
 	}
 }
 
-// due reports whether enough was logged since the last checkpoint: so much that recovery stays short, and so that a large state is not written
+// checkpointDue reports whether enough was logged since the last checkpoint: so much that recovery stays short, and so that a large state is not written
 // over and over.
 func (s *Store) checkpointDue() bool {
 	c := &s.checkpoints
@@ -59,6 +59,7 @@ func (s *Store) checkpointDue() bool {
 // checkpointLoop takes checkpoints when they are due, or when cleaning waits for one.
 func (s *Store) checkpointLoop() {
 	defer s.tasks.Done()
+	outcomes := retryLog{s: s, task: "taking a checkpoint", meanwhile: "the log is kept until one succeeds"}
 	for {
 		select {
 		case <-s.stopTasks:
@@ -72,10 +73,15 @@ func (s *Store) checkpointLoop() {
 		if !waited && !s.checkpointDue() {
 			continue
 		}
-		if err := s.takeCheckpoint(); err != nil && s.Failure() == nil && !errors.Is(err, ErrClosed) {
-			s.opts.Logf("taking a checkpoint: %v; the log is kept until one succeeds", err)
-		}
+		err := s.takeCheckpoint()
+		outcomes.note(err)
 		s.cleaner.wake()
+		if err != nil { // The cleaner asks again at once, so a full disk would keep both busy.
+			select {
+			case <-s.stopTasks:
+			case <-time.After(cleanInterval):
+			}
+		}
 	}
 }
 

@@ -1,7 +1,6 @@
 package logstore
 
 import (
-	"errors"
 	"sync/atomic"
 	"time"
 
@@ -42,6 +41,7 @@ func (c *cleaner) run() {
 	defer c.s.tasks.Done()
 	tick := time.NewTicker(cleanInterval)
 	defer tick.Stop()
+	outcomes := retryLog{s: c.s, task: "cleaning", meanwhile: "it goes on with other segments"}
 	c.wake()
 	for {
 		kicked := false
@@ -63,11 +63,8 @@ func (c *cleaner) run() {
 		if !kicked && !c.hasWork() {
 			continue
 		}
-		err := c.round()
+		outcomes.note(c.round())
 		c.s.stats.cleaningRounds.Add(1)
-		if err != nil && c.s.Failure() == nil && !errors.Is(err, ErrClosed) {
-			c.s.opts.Logf("cleaning: %v; it goes on with other segments", err)
-		}
 	}
 }
 
