@@ -20,7 +20,8 @@ type Builder struct {
 
 // NewBuilder returns an empty Builder.
 func NewBuilder() *Builder {
-	b := &Builder{buf: make([]byte, HeaderSize, 4<<10)}
+	// The buffer starts small, because each queue in use has a Builder for its claims.
+	b := &Builder{buf: make([]byte, HeaderSize, 512)}
 	b.Reset()
 	return b
 }
