@@ -119,7 +119,10 @@ func (v *View) create(ctx context.Context, d Declaration) (*topic.Topic, error) 
 	switch {
 	case err == nil && d.Exclusive:
 		v.mu.Lock()
-		v.owned[d.Owner] = append(v.owned[d.Owner], t)
+		if v.owned[d.Owner] == nil {
+			v.owned[d.Owner] = map[topic.ID]*topic.Topic{}
+		}
+		v.owned[d.Owner][t.ID] = t
 		v.mu.Unlock()
 	case errors.As(err, &outcome) && d.Exclusive:
 		v.lookForOrphan(d)

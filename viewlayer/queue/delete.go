@@ -58,7 +58,7 @@ func (v *View) deleteTopic(ctx context.Context, t *topic.Topic, only ...logstore
 // the sweep deletes.
 func (v *View) OwnerGone(ctx context.Context, owner string) error {
 	v.mu.Lock()
-	ts := v.owned[owner]
+	ts := slices.Collect(maps.Values(v.owned[owner]))
 	delete(v.owned, owner)
 	v.mu.Unlock()
 	errs := v.deleteTopics(ctx, ts)
@@ -82,12 +82,9 @@ func (v *View) dismiss(t *topic.Topic) (q *Queue, records []logstore.Range) {
 	v.mu.Lock()
 	q = v.queues[t.ID]
 	delete(v.queues, t.ID)
-	if mine := v.owned[t.Owner]; t.Owner != "" && len(mine) > 0 {
-		if mine = slices.DeleteFunc(mine, func(o *topic.Topic) bool { return o.ID == t.ID }); len(mine) == 0 {
-			delete(v.owned, t.Owner)
-		} else {
-			v.owned[t.Owner] = mine
-		}
+	delete(v.owned[t.Owner], t.ID)
+	if len(v.owned[t.Owner]) == 0 {
+		delete(v.owned, t.Owner)
 	}
 	v.mu.Unlock()
 	if q == nil {

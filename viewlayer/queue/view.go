@@ -75,8 +75,8 @@ type View struct {
 	queues   map[topic.ID]*Queue
 	accounts map[topic.ID]*account
 	holders  map[*Holder]struct{}
-	stranded map[*Holder]Why           // closed, but what they held could not be given back yet
-	owned    map[string][]*topic.Topic // exclusive queues, by the connection that they go with
+	stranded map[*Holder]Why                      // closed, but what they held could not be given back yet
+	owned    map[string]map[topic.ID]*topic.Topic // exclusive queues, by the connection that they go with
 	chores   []func(context.Context) (done bool, err error)
 }
 
@@ -112,7 +112,7 @@ func Open(ctx context.Context, o Options) (*View, error) {
 	v := &View{
 		store: o.Store, topics: o.Topics, router: o.Router, node: o.Node, now: o.Now, after: o.After, spawn: o.Go, requeue: o.Requeue, logf: o.Logf,
 		queues: map[topic.ID]*Queue{}, holders: map[*Holder]struct{}{}, stranded: map[*Holder]Why{}, accounts: map[topic.ID]*account{},
-		owned: map[string][]*topic.Topic{}, epoch: o.Epoch, shared: o.Shared, grown: make(chan struct{}, 1),
+		owned: map[string]map[topic.ID]*topic.Topic{}, epoch: o.Epoch, shared: o.Shared, grown: make(chan struct{}, 1),
 	}
 	v.follower.v = v
 	v.finders.New = func() any { return new(finder) }
@@ -163,13 +163,12 @@ func (v *View) newEpoch(ctx context.Context) error {
 	key := epochPrefix + v.node
 	for {
 		raw, ok := v.store.Get(key)
-		was, last := logstore.KeyAbsent(key), uint64(0)
+		was, last := logstore.KeyUnchanged(key, raw), uint64(0)
 		if ok {
 			var err error
 			if last, err = parseNumber(raw); err != nil {
 				return fmt.Errorf("the epoch of node '%s': %w", v.node, err)
 			}
-			was = logstore.KeyIs(key, raw)
 		}
 		_, err := v.store.Commit(ctx, logstore.Txn{If: []logstore.Condition{was}, Do: []logstore.Op{logstore.Put(key, number(last+1))}})
 		if errors.Is(err, logstore.ErrConflict) {
