@@ -365,10 +365,8 @@ func (n *Node) takeLead(epoch uint64) {
 	if err != nil {
 		panic("the leader has no JSON form: " + err.Error())
 	}
-	is := logstore.KeyAbsent(leaderKey)
-	if raw, ok := n.store.Get(leaderKey); ok {
-		is = logstore.KeyIs(leaderKey, raw)
-	}
+	raw, _ := n.store.Get(leaderKey)
+	is := logstore.KeyUnchanged(leaderKey, raw)
 	ctx, cancel := context.WithTimeout(n.ctx, quietAfter)
 	defer cancel()
 	if _, err := n.store.Commit(ctx, logstore.Txn{If: []logstore.Condition{is}, Do: []logstore.Op{logstore.Put(leaderKey, v)}}); err == nil {
