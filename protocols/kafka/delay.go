@@ -33,6 +33,7 @@ func (c *call) appendSplit(ctx context.Context, one []produced) (seq uint64) {
 	if p.batch.Codec() == record.None {
 		size = p.batch.Len()
 	}
+	// withScratch could deadlock here, because measuring a limited queue takes scratch memory too.
 	taken, _ := s.decode.take(4*int64(size), nil) // the records, and their envelopes
 	defer s.decode.give(taken)
 	defer func() { p.split = nil }()
