@@ -28,6 +28,7 @@ func sessionOptions(c *config.Config) session.Options {
 	return session.Options{Node: c.Node, DeniedFilters: m.DeniedFilters, Limits: session.Limits{
 		InFlight: m.InFlight, Subscriptions: m.Subscriptions, QoS0Backlog: m.QoS0Backlog, Partitions: m.Partitions,
 		Sessions: m.Sessions, Retained: m.Retained,
+		Backlog: session.Backlog{Time: m.BacklogTime, Bytes: m.BacklogBytes, Records: m.BacklogRecords},
 	}}
 }
 

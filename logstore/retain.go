@@ -15,6 +15,23 @@ type Retention struct {
 // Retain trims the shard as the retention says, and returns its lowest live offset after that. It takes whole batches from the beginning only, and
 // sees what is readable. Errors are those of Read and Commit.
 func (s *Store) Retain(ctx context.Context, sh Shard, keep Retention) (first int64, err error) {
+	cut, err := s.FirstKept(ctx, sh, keep)
+	if err != nil {
+		return 0, err
+	}
+	if first, _, err = s.Bounds(sh); err != nil || cut <= first {
+		return first, err
+	}
+	if _, err := s.Commit(ctx, Txn{Do: []Op{TrimBefore(sh, cut)}, Wait: Relaxed}); err != nil {
+		return 0, err
+	}
+	first, _, err = s.Bounds(sh)
+	return first, err
+}
+
+// FirstKept returns the offset before which Retain would trim the shard. It reads indexes only.
+// Errors are those of Read.
+func (s *Store) FirstKept(ctx context.Context, sh Shard, keep Retention) (int64, error) {
 	first, next, err := s.Bounds(sh)
 	if err != nil {
 		return 0, err
@@ -46,13 +63,7 @@ func (s *Store) Retain(ctx context.Context, sh Shard, keep Retention) (first int
 			return 0, err
 		}
 	}
-	if cut > first {
-		if _, err := s.Commit(ctx, Txn{Do: []Op{TrimBefore(sh, cut)}, Wait: Relaxed}); err != nil {
-			return 0, err
-		}
-	}
-	first, _, err = s.Bounds(sh)
-	return first, err
+	return cut, nil
 }
 
 // LastPiece cuts the batches in the range into pieces of at most size bytes, from the front, and

@@ -127,6 +127,9 @@ type MQTT struct {
 	Retained         int
 	DeniedFilters    []string
 	QoS0Backlog      int
+	BacklogTime      time.Duration // 0: no limit
+	BacklogBytes     int64         // 0: no limit
+	BacklogRecords   int           // 0: no limit
 	KeepAliveMax     time.Duration // 0: no limit
 	SessionExpiryMax time.Duration // 0: no limit
 	ConnectTimeout   time.Duration

@@ -239,6 +239,18 @@ mqtt:
   # back.
   # Allowed: 1 to 1073741824.
   qos0_backlog: 100000
+  # How far back a slow or returning subscriber reads. It loses older messages of every QoS, which is counted and
+  # logged.
+  # Allowed: 1s to 36500d, or 0: as far as retention.
+  backlog_time: 0s
+  # How many stored bytes of a partition a subscriber may be behind. It loses the messages of every QoS that are
+  # further back.
+  # Allowed: 1MiB to 1024TiB, or 0: as far as retention.
+  backlog_bytes: 0
+  # How many records of a partition a subscriber may be behind, also those that its filters do not match. It
+  # loses the messages of every QoS that are further back. 0 means as far as retention.
+  # Allowed: 0 to 1073741824.
+  backlog_records: 0
   # The keep alive that a client of version 5 is told to use if it asks for a longer one or for none.
   # Allowed: 1s to 18h12m15s in steps of 1s, or 0: no limit.
   keep_alive_max: 0s

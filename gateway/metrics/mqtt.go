@@ -37,8 +37,10 @@ var mqttRows = []row{
 		func(f *mqtt.Figures) int64 { return f.Dropped }),
 	ofMQTT(Counter, "polylog_mqtt_expired_total", "Messages not sent because they had expired.",
 		func(f *mqtt.Figures) int64 { return f.Expired }),
-	ofMQTT(Counter, "polylog_mqtt_sessions_overtaken_total", "Times that records left the log before a session that was behind had looked at them.",
+	ofMQTT(Counter, "polylog_mqtt_sessions_overtaken_total", "Times that subscribers skipped records that had left the log or were beyond mqtt.backlog_*.",
 		func(f *mqtt.Figures) int64 { return f.Overtaken }),
+	ofMQTT(Counter, "polylog_mqtt_records_skipped_total", "Records that overtaken subscribers skipped, whether their filters matched them or not.",
+		func(f *mqtt.Figures) int64 { return f.Skipped }),
 	ofMQTT(Counter, "polylog_mqtt_records_read_total", "Records read from the log for subscribers.",
 		func(f *mqtt.Figures) int64 { return f.RecordsRead }),
 }

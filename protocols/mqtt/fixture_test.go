@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"net"
 	"sync"
 	"testing"
@@ -28,6 +29,9 @@ type broker struct {
 	sessions *session.View
 	server   *Server
 	stop     func()
+
+	mu     sync.Mutex
+	logged []string // by the session view
 }
 
 type setup struct {
@@ -88,7 +92,7 @@ func (b *broker) start() {
 	v, o := b.view, b.options
 	v.Router, err = exchange.Open(b.t.Context(), exchange.Options{Topics: b.topics, NewID: newID})
 	must(b.t, err)
-	v.Topics, v.NewID, v.Logf = b.topics, rand.Text, b.t.Logf
+	v.Topics, v.NewID, v.Logf = b.topics, rand.Text, b.logf
 	v.Now, v.After, v.Go = time.Now, time.After, func(f func()) { go f() }
 	o.Sessions, o.Auth, o.Version, o.Logf = session.Open(v), users{}, "test", b.t.Logf
 	server := New(o)
@@ -112,6 +116,13 @@ func (b *broker) start() {
 		_ = server.Drain(ctx)
 	})
 	b.t.Cleanup(b.stop)
+}
+
+func (b *broker) logf(format string, args ...any) {
+	b.t.Logf(format, args...)
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.logged = append(b.logged, fmt.Sprintf(format, args...))
 }
 
 // cutPower restarts the broker with only what it had synced.
@@ -139,12 +150,18 @@ func (b *broker) expectNoKeys() {
 	}
 }
 
-// trim removes all records of a topic, as retention would.
-func (b *broker) trim(name string) {
+// shard returns the first shard of a topic.
+func (b *broker) shard(name string) logstore.Shard {
 	t, err := b.topics.Find("/", name)
 	must(b.t, err)
-	_, end, _ := b.store.Bounds(t.Shards[0])
-	_, err = b.store.Commit(b.t.Context(), logstore.Txn{Do: []logstore.Op{logstore.TrimBefore(t.Shards[0], end)}})
+	return t.Shards[0]
+}
+
+// trim removes all records of a topic, as retention would.
+func (b *broker) trim(name string) {
+	sh := b.shard(name)
+	_, end, _ := b.store.Bounds(sh)
+	_, err := b.store.Commit(b.t.Context(), logstore.Txn{Do: []logstore.Op{logstore.TrimBefore(sh, end)}})
 	must(b.t, err)
 }
 

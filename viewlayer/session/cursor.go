@@ -107,8 +107,10 @@ func (s *Session) catchUp() (err error) {
 		stems = s.stemsIn(c.feed.topic)
 	}
 	var p *page
+	var allowed int64
 	s.unlocked(func() {
-		if stems != nil {
+		allowed, err = s.v.withinBacklog(c.feed.shard, from)
+		if from = allowed; err == nil && stems != nil {
 			from, err = c.feed.skip(stems, from, end)
 		}
 		if err == nil {
@@ -121,6 +123,7 @@ func (s *Session) catchUp() (err error) {
 	case err != nil:
 		return err
 	case s.isOpen(c):
+		s.lose(loss{c.feed.topic, allowed - c.next, beyondBacklog})
 		s.offerPage(c, p, from)
 		s.schedule(c)
 	}
@@ -128,9 +131,7 @@ func (s *Session) catchUp() (err error) {
 }
 
 func (s *Session) offerPage(c *cursor, p *page, from int64) {
-	if p.trimmed {
-		s.v.overtaken.Add(1)
-	}
+	s.lose(loss{c.feed.topic, p.removedSince(from), leftTheLog})
 	c.busy = false
 	now, entries := s.v.now(), p.since(from)
 	for i := range entries {

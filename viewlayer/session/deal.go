@@ -15,10 +15,11 @@ const dealMax = blockRecords
 // group's cursor and writes a claim for each message, on the condition that the cursor has not
 // moved. So the nodes of a cluster need no lock, and one member at a time holds a message.
 type deal struct {
-	g     *group
-	hands []*hand // of the members that still have room
-	dealt []*hand // of those that got something
-	txn   logstore.Txn
+	g      *group
+	hands  []*hand // of the members that still have room
+	dealt  []*hand // of those that got something
+	txn    logstore.Txn
+	losses []loss // reported by the node whose transaction succeeds
 }
 
 // hand is what one member gets in a deal.
@@ -41,13 +42,18 @@ func (g *group) deal() (more bool, err error) {
 	if err = d.takeReturned(); err == nil && len(d.txn.Do) == 0 && len(d.hands) > 0 {
 		err = d.takeNew()
 	}
+	g.live = err == nil && len(d.hands) > 0 && (g.live || len(d.txn.Do) == 0)
 	if err != nil || len(d.txn.Do) == 0 {
 		return false, err
 	}
 	for _, h := range d.dealt {
 		d.txn.If = append(d.txn.If, h.s.owned)
 	}
-	err = g.v.commit(d.txn)
+	if err = g.v.commit(d.txn); err == nil {
+		for _, l := range d.losses {
+			g.lose(l)
+		}
+	}
 	for _, h := range d.dealt {
 		if err == nil {
 			h.deliver()
@@ -97,6 +103,8 @@ func (d *deal) takeReturned() error {
 		if e != nil {
 			d.give(src, e)
 			bytes += len(e.Payload)
+		} else {
+			d.lose(loss{src.topic, 1, leftTheLog})
 		}
 	}
 	return nil
@@ -129,12 +137,12 @@ func (d *deal) takeNew() error {
 		g.lane = (g.lane + 1) % len(g.sources)
 		src := g.sources[g.lane]
 		from := cursors[src.shard]
-		p, err := g.v.pageAt(src, from)
+		next, err := d.takeFrom(src, from)
 		if err != nil {
 			return err
 		}
-		if p.next > from {
-			cursors.set(src.shard, d.givePage(src, p, from))
+		if next > from {
+			cursors.set(src.shard, next)
 			g.forgetDeleted(cursors)
 			d.txn.If = append(d.txn.If, logstore.KeyIs(key, raw))
 			d.txn.Do = append(d.txn.Do, logstore.Put(key, encode(&cursors)))
@@ -142,6 +150,30 @@ func (d *deal) takeNew() error {
 		}
 	}
 	return nil
+}
+
+// takeFrom deals out the first page from an offset on that is within the backlog limits, and
+// returns where it stopped.
+func (d *deal) takeFrom(src source, from int64) (next int64, err error) {
+	allowed := from
+	if !d.g.live {
+		if allowed, err = d.g.v.withinBacklog(src.shard, from); err != nil {
+			return 0, err
+		}
+	}
+	p, err := d.g.v.pageAt(src, allowed)
+	if err != nil {
+		return 0, err
+	}
+	d.lose(loss{src.topic, allowed - from, beyondBacklog})
+	d.lose(loss{src.topic, p.removedSince(allowed), leftTheLog})
+	return d.givePage(src, p, allowed), nil
+}
+
+func (d *deal) lose(l loss) {
+	if l.records > 0 {
+		d.losses = append(d.losses, l)
+	}
 }
 
 func (g *group) forgetDeleted(cursors positions) {

@@ -109,6 +109,9 @@ func (s *Session) sendQueued() (err error) {
 		}
 	})
 	if err == nil && !s.closed {
+		if e == nil && f.location != (location{}) {
+			s.lose(loss{f.name, 1, leftTheLog})
+		}
 		s.flights.queued.remove(0)
 		s.send(&f, e, s.v.now())
 	}

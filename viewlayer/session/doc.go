@@ -10,7 +10,8 @@
 // It promises:
 //
 //   - A persistent session gets each QoS 1 message at least once and each QoS 2 message exactly
-//     once, in the order of its topic, across crashes and on any node, until retention removes it.
+//     once, in the order of its topic, across crashes and on any node, unless it falls behind
+//     retention or Limits.Backlog. Such a loss is counted and logged.
 //   - One connection owns a session. Every write for the session has that as its condition.
 //   - A session's memory does not grow with its backlog, and an offline session is only keys.
 //

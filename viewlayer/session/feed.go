@@ -28,6 +28,7 @@ type feed struct {
 	begun, done atomic.Int64
 
 	trailed atomic.Bool // a session could not take the last page, so the next one is cached
+	losses  lossLog
 }
 
 // holdFeed returns the feed of a shard for one more cursor, or nil if the shard is gone.
@@ -95,6 +96,7 @@ func (f *feed) dispatch() (more bool, err error) {
 	if err != nil {
 		return false, err
 	}
+	f.lose(loss{f.topic, p.removedSince(from), leftTheLog})
 	f.begun.Store(p.next)
 	entries := p.since(from)
 	r.match(f.v, f.namespace, entries)

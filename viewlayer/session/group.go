@@ -15,6 +15,7 @@ import (
 type group struct {
 	v               *View
 	id              groupID
+	name            string // "$share/<share>/<pattern>"
 	namespace, home string
 	filter          trie[struct{}]
 	stop            context.CancelFunc
@@ -26,7 +27,9 @@ type group struct {
 	// These belong to the goroutine.
 	sources    []source
 	unwatch    []func()
-	turn, lane int // the member and the source that are next
+	turn, lane int  // the member and the source that are next
+	live       bool // the members have had room ever since the group was at the end of its sources
+	losses     lossLog
 }
 
 type member struct {
@@ -116,7 +119,10 @@ func (v *View) join(m member) {
 	g := v.groups[id]
 	if g == nil {
 		ctx, stop := context.WithCancel(v.ctx)
-		g = &group{v: v, id: id, namespace: namespace, home: m.sub.home, stop: stop, work: make(chan struct{}, 1)}
+		g = &group{
+			v: v, id: id, name: m.sub.Filter, namespace: namespace, home: m.sub.home,
+			stop: stop, work: make(chan struct{}, 1),
+		}
 		g.filter.node(m.sub.pattern).value = &struct{}{}
 		g.outdated.Store(true)
 		v.groups[id] = g

@@ -57,6 +57,14 @@ func (p *page) since(offset int64) []entry {
 	return p.entries[sort.Search(len(p.entries), func(i int) bool { return p.entries[i].offset >= offset }):]
 }
 
+// removedSince returns how many of the page's offsets, from the given one on, have left the log.
+func (p *page) removedSince(offset int64) int64 {
+	if !p.trimmed {
+		return 0
+	}
+	return p.next - offset
+}
+
 // decoder is the memory that reading a page takes.
 type decoder struct {
 	buffer    logstore.Buffer

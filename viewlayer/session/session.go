@@ -66,6 +66,7 @@ type Session struct {
 	settled       []string      // keys of claims that the next save removes
 	waiting       []*group      // groups that found no room here
 	final         []logstore.Op // record the disconnection
+	losses        lossLog
 
 	loaded, paused, pumping, failed, closed bool
 	changed                                 bool // the session is in View.unsaved

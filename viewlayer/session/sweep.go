@@ -24,6 +24,7 @@ func (v *View) maintain() {
 	for v.pause(maintainEvery) {
 		v.pages.age()
 		v.closeDeletedFeeds()
+		v.forgetDeletedHorizons()
 		if err := v.store.Available(); err != nil {
 			// A node without a majority gets no messages, so its clients should try another one.
 			for _, s := range v.sessions() {

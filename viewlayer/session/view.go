@@ -46,6 +46,7 @@ type Limits struct {
 	Partitions  int // of a topic that a publish creates; default 1
 	Sessions    int // of the cluster, from which no persistent one is added; default 2,000,000
 	Retained    int // retained messages of the cluster; default 1,000,000
+	Backlog     Backlog
 }
 
 // View is the MQTT sessions of one node. Its methods may be called from any goroutine.
@@ -73,10 +74,11 @@ type View struct {
 
 	pages        cache[*page]
 	summaries    cache[summary]
+	horizons     sync.Map // logstore.Shard to *horizon
 	retainedPass retainedPass
 	groupsSwept  atomic.Int64 // Unix ms
 
-	published, delivered, dropped, expired, overtaken, recordsRead, subscriptions atomic.Int64
+	published, delivered, dropped, expired, overtaken, skipped, recordsRead, subscriptions atomic.Int64
 }
 
 type sessionSet map[*Session]struct{}
@@ -161,7 +163,8 @@ type Figures struct {
 	Delivered     int64 // messages sent, repetitions included
 	Dropped       int64 // QoS 0 messages to slow clients, and messages over a client's packet size
 	Expired       int64 // messages not sent because their expiry interval had passed
-	Overtaken     int64 // times that records were removed before a session had looked at them
+	Overtaken     int64 // times that a reader skipped records, for retention or Limits.Backlog
+	Skipped       int64 // records that readers skipped, whether a filter matched them or not
 	RecordsRead   int64 // from the log, for subscribers
 }
 
@@ -174,6 +177,7 @@ func (v *View) Figures() Figures {
 		Sessions: int64(sessions), Retained: int64(retained),
 		Connected: int64(len(v.online)), Subscriptions: v.subscriptions.Load(),
 		Published: v.published.Load(), Delivered: v.delivered.Load(), Dropped: v.dropped.Load(),
-		Expired: v.expired.Load(), Overtaken: v.overtaken.Load(), RecordsRead: v.recordsRead.Load(),
+		Expired: v.expired.Load(), Overtaken: v.overtaken.Load(), Skipped: v.skipped.Load(),
+		RecordsRead: v.recordsRead.Load(),
 	}
 }

@@ -1,0 +1,127 @@
+package session
+
+import (
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore"
+)
+
+// Backlog bounds how far a session or a shared subscription may be behind in a shard. It counts all
+// records, whether a filter matches them or not. A field that is zero sets no limit.
+type Backlog struct {
+	Time    time.Duration
+	Bytes   int64
+	Records int
+}
+
+// horizon is the first offset of a shard within Backlog.Time and Backlog.Bytes. Finding it takes a
+// walk through the shard's index, so all readers share the result for a while.
+type horizon struct {
+	mu    sync.Mutex
+	first int64
+	until time.Time // when first must be measured again
+}
+
+const (
+	horizonLife = time.Second
+	horizonRest = 20 // a slow walk's result lasts this many times as long as the walk took
+)
+
+// withinBacklog returns the first offset, from the given one on, that the backlog limits allow.
+func (v *View) withinBacklog(sh logstore.Shard, from int64) (int64, error) {
+	limit := v.opts.Limits.Backlog
+	if limit == (Backlog{}) {
+		return from, nil
+	}
+	stored, end, err := v.store.Bounds(sh)
+	if err != nil || from >= end {
+		return from, err
+	}
+	var first int64
+	if limit.Records > 0 {
+		first = end - int64(limit.Records)
+	}
+	if limit.Time > 0 || limit.Bytes > 0 {
+		first, err = v.advanceHorizon(sh, first)
+	}
+	if err != nil || first <= stored {
+		return from, err // the reader reports what retention has removed
+	}
+	return max(from, first), nil
+}
+
+// advanceHorizon returns a shard's horizon, which it moves at least to an offset.
+func (v *View) advanceHorizon(sh logstore.Shard, least int64) (int64, error) {
+	found, _ := v.horizons.LoadOrStore(sh, new(horizon))
+	h, limit := found.(*horizon), v.opts.Limits.Backlog
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.first = max(h.first, least)
+	begun := v.opts.Now()
+	if begun.Before(h.until) {
+		return h.first, nil
+	}
+	keep := logstore.Retention{Below: h.first, MaxBytes: limit.Bytes}
+	if limit.Time > 0 {
+		keep.Before = begun.Add(-limit.Time).UnixMilli()
+	}
+	first, err := v.store.FirstKept(v.ctx, sh, keep)
+	if err == nil {
+		h.first, h.until = first, begun.Add(max(horizonLife, horizonRest*v.opts.Now().Sub(begun)))
+	}
+	return h.first, err
+}
+
+func (v *View) forgetDeletedHorizons() {
+	for sh := range v.horizons.Range {
+		if _, _, err := v.store.Bounds(sh.(logstore.Shard)); err != nil {
+			v.horizons.Delete(sh)
+		}
+	}
+}
+
+// The causes of a loss, as they are logged.
+const (
+	beyondBacklog = "they are beyond the limits mqtt.backlog_*"
+	leftTheLog    = "retention or an AMQP consumer has removed them"
+)
+
+// loss is a run of records that a reader has to skip.
+type loss struct {
+	topic   string
+	records int64
+	cause   string
+}
+
+// lossLog limits the lines about one reader, which loses records all the time if it stays too slow.
+type lossLog struct{ quietUntil int64 } // Unix ms
+
+const lossLogEvery = time.Minute
+
+// note counts a loss, unless it is empty, and logs it.
+func (log *lossLog) note(v *View, l loss, reader func() string) {
+	if l.records == 0 {
+		return
+	}
+	v.overtaken.Add(1)
+	v.skipped.Add(l.records)
+	if now := v.now(); now >= log.quietUntil {
+		log.quietUntil = now + lossLogEvery.Milliseconds()
+		v.opts.Logf("%s skipped %d records of topic '%s': %s", reader(), l.records, l.topic, l.cause)
+	}
+}
+
+// lose reports a loss of the session. The caller holds s.mu.
+func (s *Session) lose(l loss) {
+	s.losses.note(s.v, l, func() string { return fmt.Sprintf("client %.64q", s.id.client()) })
+}
+
+func (g *group) lose(l loss) {
+	g.losses.note(g.v, l, func() string { return fmt.Sprintf("subscription %.128q", g.name) })
+}
+
+func (f *feed) lose(l loss) {
+	f.losses.note(f.v, l, func() string { return "the connected subscribers" })
+}
