@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"bytes"
 	"errors"
 	"os"
 	"os/exec"
@@ -149,4 +150,25 @@ func TestMistakeOfGivingANodeOtherSettings(t *testing.T) {
 	if !strings.Contains(b.Log(), "1h on n4") {
 		t.Errorf("there is no warning:\n%s", b.Log())
 	}
+}
+
+// A repair drops a damaged message, which the other nodes still have.
+func TestMistakeOfRepairingAMembersLog(t *testing.T) {
+	c, load := busyCluster(t)
+	b, body := c.Nodes[2], "the disk damages this"
+	conn := dialAMQP(t, b)
+	declare(t, openChannel(t, conn), "kept", nil)
+	publishConfirmed(t, conn, "kept", body)
+	load.awaitMore(t, 50)
+	must(t, b.Stop())
+	segments, _ := filepath.Glob(filepath.Join(b.Dir, "*.seg"))
+	for _, name := range segments {
+		content, err := os.ReadFile(name)
+		must(t, err)
+		must(t, os.WriteFile(name, bytes.ReplaceAll(content, []byte(body), bytes.ToUpper([]byte(body))), 0o600))
+	}
+	newOperator(t, b).run(b, "polylog check -repair /var/lib/polylog")
+	wantWhole(t, c, load)
+	awaitStatus(t, b, "aside-log-")
+	wantKept(t, b, []string{body})
 }

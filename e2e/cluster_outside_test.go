@@ -1,0 +1,62 @@
+package e2e
+
+import (
+	"errors"
+	"os"
+	"testing"
+
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/polylog-broker/polylog/e2e/harness"
+)
+
+// startOutsideNATS starts a NATS server as docs/cluster.md asks for one, and returns its URL.
+func startOutsideNATS(t *testing.T) string {
+	s, err := server.NewServer(&server.Options{
+		Host: "127.0.0.1", Port: server.RANDOM_PORT, NoLog: true, NoSigs: true,
+		JetStream: true, StoreDir: t.TempDir(), SyncAlways: true, MaxPayload: 2 << 20,
+	})
+	must(t, err)
+	s.Start()
+	t.Cleanup(func() { s.Shutdown(); s.WaitForShutdown() })
+	if !s.ReadyForConnections(patience) {
+		t.Fatal("NATS did not start")
+	}
+	return s.ClientURL()
+}
+
+func TestManualRecoversOnAnOutsideNATS(t *testing.T) {
+	t.Parallel()
+	url := startOutsideNATS(t)
+	c := harness.StartCluster(t, harness.ClusterOptions{Idle: true, Env: []string{
+		"POLYLOG_CLUSTER_NATS=" + url, "POLYLOG_CLUSTER_NAME=shop", "POLYLOG_CLUSTER_REPLICAS=1", "POLYLOG_CLUSTER_STREAM_BYTES=256MiB",
+	}})
+	for _, b := range c.Nodes {
+		b.Single(true) // This drops the flags of the embedded server.
+	}
+	must(t, c.Start())
+	survivor := c.Nodes[1]
+	bodies := publishAndHold(t, c.Nodes[0])
+	must(t, c.AwaitEqual(patience))
+	for _, b := range c.Nodes {
+		if b != survivor {
+			must(t, errors.Join(b.Kill(), os.RemoveAll(b.Dir)))
+		}
+	}
+	must(t, survivor.Stop())
+
+	newOperator(t, c.Nodes...).run(survivor, "polylog cluster recover -apply /var/lib/polylog")
+	conn, err := nats.Connect(url)
+	must(t, err)
+	defer conn.Close()
+	js, err := jetstream.New(conn)
+	must(t, err)
+	must(t, js.DeleteStream(t.Context(), "POLYLOG_shop"))
+	must(t, survivor.Start())
+	must(t, c.Start())
+
+	wantKept(t, c.Nodes[2], bodies)
+	must(t, c.AwaitEqual(patience))
+}
