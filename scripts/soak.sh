@@ -4,6 +4,7 @@
 #
 # TIME is a whole number with s, m or h (90s, 30m, 8h). The parts share it; each runs at least once:
 #   chaos     three nodes that are killed, paused, cut off and deprived of their disks while clients work
+#   rolling   no client waits over half a second in a rolling restart; needs an idle machine
 #   second    a node is lost, the cluster heals, and another is lost, in all pairs of ways
 #   kills     one broker that is killed at random moments, or has clients that misbehave; MQTT also on three
 #   mistakes  an operator's mistakes with three nodes, backups and recovery
@@ -30,7 +31,7 @@ m) total=$((total * 60)) ;;
 h) total=$((total * 3600)) ;;
 esac
 shift
-parts='chaos second kills mistakes scale memory nodes random fuzz upgrade peers'
+parts='chaos rolling second kills mistakes scale memory nodes random fuzz upgrade peers'
 [ $# -gt 0 ] || set -- ${parts/ scale/}
 for name in "$@"; do
 	[[ $name =~ ^(${parts// /|})$ ]] || usage
@@ -39,7 +40,8 @@ share=$((total / $#))
 
 part() {
 	case $1 in
-	chaos) go test -count=1 -timeout 30m -run 'Chaos|HoldsUpNoClient|Histories' ./e2e ;;
+	chaos) go test -count=1 -timeout 30m -run 'Chaos|Histories' ./e2e ;;
+	rolling) go test -count=1 -run HoldsUpNoClient ./e2e ;;
 	second) go test -count=1 -timeout 60m -run SecondFailure ./e2e ;;
 	kills) go test -count=1 -timeout 30m -run 'Kill|Hostile' ./e2e ;;
 	mistakes) go test -count=1 -timeout 30m -run 'TestMistake|TestManual' ./e2e ;;
