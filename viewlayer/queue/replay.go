@@ -11,7 +11,7 @@ import (
 
 // Replay makes a settled message of a retained topic ready again, durably. The message keeps its
 // offset, so Kafka consumers do not see it twice. The error is an *ArgumentError if no settled
-// message is there.
+// message is there. A retained topic has no queue arguments, so no length limit or retry applies.
 func (q *Queue) Replay(ctx context.Context, at Position) error {
 	if q.rules.stream {
 		return &StreamError{q.t.Namespace, q.t.Name, "replay"}
@@ -27,7 +27,6 @@ func (q *Queue) Replay(ctx context.Context, at Position) error {
 	if err := q.checkReplay(ctx, at); err != nil {
 		return q.goneOr(err)
 	}
-	defer q.v.trimSoon(q.t)
 	txn := logstore.Txn{If: []logstore.Condition{logstore.Live(q.parts[at.Partition].shard, at.Offset)}}
 	return q.goneOr(q.commitReturning(ctx, txn, at.Partition, []span{{first: at.Offset, end: at.Offset + 1, acquired: 1}}))
 }
@@ -46,7 +45,7 @@ func (q *Queue) checkReplay(ctx context.Context, at Position) error {
 	// If all miss it, the message is delivered once more, which is what the caller asks for.
 	const looks = 3
 	for i := 0; i < looks && err == nil; i++ {
-		err = cmp.Or(q.v.awaitReadable(ctx), q.refuseClaimed(f, at), q.refuseDelayed(f, at))
+		err = cmp.Or(q.v.awaitReadable(ctx), q.refuseClaimed(f, at))
 	}
 	return err
 }
@@ -68,22 +67,6 @@ func (q *Queue) refuseClaimed(f *finder, at Position) error {
 		e, _, spans, err := parseEntry(it.rec.Value)
 		if err != nil || e.Partition == at.Partition && slices.ContainsFunc(spans, covers) {
 			return cmp.Or(err, q.refuseOffset(at, "is not acknowledged yet"))
-		}
-	}
-	return nil
-}
-
-// refuseDelayed returns an error if the message at the position waits for a retry.
-func (q *Queue) refuseDelayed(f *finder, at Position) error {
-	for _, s := range q.v.retryShards(ofTopic(retryPrefix, q.t.ID)) {
-		_, end, _ := q.v.store.Bounds(s.shard) // a shard that was dropped meanwhile is empty
-		for it, err := range f.between(q.v.store, s.shard, 0, end) {
-			if err != nil {
-				return err
-			}
-			if r, err := parseRetry(it.rec.Value); err != nil || at == (Position{r.part, r.offset}) {
-				return cmp.Or(err, q.refuseOffset(at, "waits for a retry"))
-			}
 		}
 	}
 	return nil
