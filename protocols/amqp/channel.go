@@ -1,6 +1,7 @@
 package amqp
 
 import (
+	"context"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -166,7 +167,9 @@ func (ch *channel) fail(e *exception) error {
 // drop takes a consumer away. The error is logged.
 func (ch *channel) drop(tag string, c *consumer) error {
 	ch.remove(tag)
-	return c.cancel((*queue.Consumer).Cancel)
+	return c.cancel(func(of *queue.Consumer, ctx context.Context) error {
+		return of.CancelAfter(ctx, ch.c.settler.flush)
+	})
 }
 
 // remove forgets a consumer.

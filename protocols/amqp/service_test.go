@@ -3,6 +3,7 @@ package amqp
 import (
 	"maps"
 	"net"
+	"strings"
 	"testing"
 	"time"
 
@@ -240,5 +241,24 @@ func TestRetriesEndAsDeadLettersThatKeepTheirPriority(t *testing.T) {
 				q.t.Fatalf("got %q with %v, want %v: %v", d.Body, d.Headers, want, err)
 			}
 		}
+	})
+}
+
+func TestMessagesRequeuedBeforeACancelReachTheSuccessorFirst(t *testing.T) {
+	t.Parallel()
+	onOneAndThree(t, func(t *testing.T, nodes []*broker) {
+		const held = 200
+		p := nodes[0].peer(t, singleActive)
+		first, second := p.subscribe(held, nil), nodes[1].peer(t, singleActive).subscribe(0, nil)
+		p.send(strings.Repeat("a ", held) + "b")
+		receives(t, first, strings.Repeat("a ", held))
+		p.check(p.Flow(false)) // or the first consumer would get its messages again
+		// Alternating methods take a transaction each, so the requeues are slower than the cancel.
+		for tag := uint64(1); tag < held; tag += 2 {
+			p.check(p.Nack(tag, false, true))
+			p.check(p.Reject(tag+1, true))
+		}
+		p.check(p.Cancel("c", false))
+		receives(t, second, strings.Repeat("a ", held)+"b")
 	})
 }

@@ -98,6 +98,19 @@ func (c *Consumer) holdsAny() bool {
 	return false
 }
 
+// CancelAfter is Cancel for a caller that has settlements under way, which flush waits for. A single
+// active consumer keeps its place meanwhile, so that its successor gets requeued messages first.
+func (c *Consumer) CancelAfter(ctx context.Context, flush func() error) error {
+	if !c.q.rules.singleActive {
+		return c.Cancel(ctx)
+	}
+	first, err := c.stop(ctx)
+	if first {
+		err = errors.Join(err, flush(), c.q.v.leave(ctx, c.reg))
+	}
+	return err
+}
+
 // CancelBeforeClose is Cancel for a consumer whose holder is about to be closed. A single active
 // consumer keeps its place until Holder.Close has requeued its messages, so that its successor gets
 // them in order.
