@@ -108,7 +108,7 @@ func (ch *channel) commitTx(tx *transaction) error {
 	if err != nil {
 		return err
 	}
-	err = ch.holder.Commit(c.waits, tx.leases(acknowledged), tx.leases(rejected), &r.messages)
+	err = ch.storeTx(tx, &r.messages)
 	if is[*logstore.LimitError](err) || is[*exchange.OverflowError](err) || errors.Is(err, logstore.ErrConflict) {
 		return raise(wire.PreconditionFailed, "the transaction was rolled back: %v", err)
 	}
@@ -125,6 +125,22 @@ func (ch *channel) commitTx(tx *transaction) error {
 	c.settler.add(ch, refused, tx.settled[refused])
 	err = c.settler.flush()
 	wake(ch.ledger.free(slices.Concat(tx.settled[acknowledged], tx.settled[rejected]), nil))
+	return err
+}
+
+// storeTx commits a routed transaction. A full disk blocks it, as it blocks any publisher.
+func (ch *channel) storeTx(tx *transaction, messages *exchange.Gathering) error {
+	c, acks, rejects := ch.c, tx.leases(acknowledged), tx.leases(rejected)
+	err := ch.holder.Commit(c.waits, acks, rejects, messages)
+	if !is[*logstore.DiskFullError](err) {
+		return err
+	}
+	c.s.o.Logf("connection %s: a transaction waits: %v", c.name, err)
+	c.block("low on disk")
+	defer c.unblock()
+	for is[*logstore.DiskFullError](err) && c.pause(retryEvery) {
+		err = ch.holder.Commit(c.waits, acks, rejects, messages)
+	}
 	return err
 }
 

@@ -20,14 +20,8 @@ type timedQueue struct {
 
 func withTimedQueue(t *testing.T, args client.Table, f func(timedQueue)) {
 	inBubble(t, func(t *testing.T, b *broker) {
-		q := timedQueue{t: t, b: b}
-		guest := &client.PlainAuth{Username: "guest", Password: "guest"}
-		conn, err := client.Open(b.connect().sock, client.Config{SASL: []client.Authentication{guest}, Vhost: "/"})
-		q.check(err)
-		defer conn.Close() //nolint:errcheck // the test is over
-		q.Channel, err = conn.Channel()
-		q.check(err)
-		_, err = q.QueueDeclare("q", true, false, false, false, args)
+		q := timedQueue{Channel: b.open(), t: t, b: b}
+		_, err := q.QueueDeclare("q", true, false, false, false, args)
 		q.check(err)
 		q.check(q.Confirm(false))
 		f(q)

@@ -198,10 +198,14 @@ func (b *broker) ready(name string, n int64) {
 // dial opens a connection with the Go client that RabbitMQ maintains.
 func (b *broker) dial() *client.Connection {
 	b.t.Helper()
-	if b.addr == "" { // the client would dial the default port
-		b.t.Fatal("this broker does not listen")
+	var c *client.Connection
+	var err error
+	if b.addr == "" { // the broker does not listen, and Dial would use the default port
+		guest := &client.PlainAuth{Username: "guest", Password: "guest"}
+		c, err = client.Open(b.connect().sock, client.Config{SASL: []client.Authentication{guest}, Vhost: "/"})
+	} else {
+		c, err = client.Dial("amqp://guest:guest@" + b.addr + "/")
 	}
-	c, err := client.Dial("amqp://guest:guest@" + b.addr + "/")
 	if err != nil {
 		b.t.Fatal(err)
 	}

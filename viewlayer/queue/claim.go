@@ -31,7 +31,11 @@ type held struct {
 	offset           int64
 	acquired, failed uint32 // when it was taken
 	done             bool
+	stalled          bool // its settlement waits for room on the disk, see stalled.go
 }
+
+// isOpen reports whether the holder has yet to say what becomes of the message.
+func (m held) isOpen() bool { return !m.done && !m.stalled }
 
 // Lease is one message that a holder has and has not settled. It is a small value; the zero Lease is none.
 type Lease struct {
@@ -59,6 +63,7 @@ type Holder struct {
 	mover   mover
 	deaths  deaths
 	retries retryWriter
+	stalls  stalls
 
 	mu      sync.Mutex // after acting
 	claims  map[*claim]struct{}
@@ -123,22 +128,29 @@ func touch(ls []Lease) []*claim {
 	return cs
 }
 
-// touchAll marks everything that the claims hold.
+// touchAll marks the open messages of the claims, and returns the claims that have some.
 func touchAll(cs []*claim) []*claim {
 	some := cs[:0]
 	for _, c := range cs {
-		if c.gone || c.left == 0 {
+		if c.gone || !c.hasOpen() {
 			continue
 		}
 		c.touched = c.touched[:0]
 		for i := range c.held {
-			if !c.held[i].done {
+			if c.held[i].isOpen() {
 				c.touched = append(c.touched, int32(i))
 			}
 		}
 		some = append(some, c)
 	}
 	return some
+}
+
+func (c *claim) hasOpen() bool { return slices.ContainsFunc(c.held, held.isOpen) }
+
+// stillTouched returns the claims that the current settlement has not finished.
+func stillTouched(cs []*claim) []*claim {
+	return slices.DeleteFunc(slices.Clone(cs), func(c *claim) bool { return len(c.touched) == 0 })
 }
 
 // order sorts the touched messages by offset and takes out what was named twice.

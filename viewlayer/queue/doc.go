@@ -26,7 +26,8 @@
 // A take removes the expired messages that it meets (ttl.go). The Expirer does so for queues that
 // nobody takes from (expirer.go, head.go), and deletes queues that are unused (unused.go).
 // Messages that leave unacknowledged become dead letters (deadletter.go). A length limit drops the
-// oldest messages (maxlength.go) or refuses new ones (admit.go).
+// oldest messages (maxlength.go) or refuses new ones (admit.go). On a full disk, dead letters wait
+// for room (stalled.go).
 //
 // The order of service is decided by message priorities (priority.go), consumer priorities
 // (rank.go), the single active consumer (active.go) and delayed retries (retry.go).

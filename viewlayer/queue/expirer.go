@@ -21,6 +21,8 @@ const (
 	expiryWorkers = 16
 	// expiryRetry is how long a queue is left alone after a failure, so that it delays no other.
 	expiryRetry = 30 * time.Second
+	// expiryRetryFull replaces expiryRetry if the disk had no room for dead letters.
+	expiryRetryFull = time.Second
 )
 
 // Expirer removes the expired messages that no take meets, and deletes the queues that have been
@@ -189,6 +191,10 @@ func (e *Expirer) expire(ctx context.Context, w *watch) (err error) {
 		err = e.expireMessages(ctx, w)
 	}
 	if err == nil || isDeleted(err) {
+		return nil
+	}
+	if isDiskFull(err) { // the store has logged it, and expiry in other queues makes room
+		w.retryAt = e.v.now().Add(expiryRetryFull).UnixMilli()
 		return nil
 	}
 	w.retryAt = e.v.now().Add(expiryRetry).UnixMilli()

@@ -74,16 +74,21 @@ func (h *Holder) requeueAll(ctx context.Context, why Why) error {
 // returnedSpansMax bounds the spans of one returned record: whoever takes some of them writes the rest anew.
 const returnedSpansMax = 128
 
+// isOverLimit reports whether so many failed deliveries exceed the delivery limit.
+func (r *rules) isOverLimit(failed uint32) bool { return r.limit >= 0 && int64(failed) > r.limit }
+
+func (q *Queue) requeuesAtTail() bool { return q.rules.placement == Tail && !q.retains() }
+
 // planRequeue plans how what is touched of a claim comes back. Offsets that leave the queue are added to deleted.
 func (h *Holder) planRequeue(ctx context.Context, end *claimEnd, why Why, deleted *[]logstore.Range) error {
 	c := end.c
-	tail := c.q.rules.placement == Tail && !c.q.retains()
+	tail := c.q.requeuesAtTail()
 	var back []span
 messages:
 	for k, i := range c.touched {
 		m := &c.held[i]
 		acquired, failed := why.counters(m.acquired, m.failed)
-		dies := c.q.rules.limit >= 0 && int64(failed) > c.q.rules.limit
+		dies := c.q.rules.isOverLimit(failed)
 		// Moved messages and dead letters take turns, because either kind may fill a transaction.
 		if moved := h.mover.moved.Bytes(); moved > moveBytes || dies && moved > 0 || !dies && tail && h.deaths.post != nil {
 			c.postpone(k)

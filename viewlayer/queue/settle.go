@@ -3,7 +3,6 @@ package queue
 import (
 	"context"
 	"errors"
-	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
 )
@@ -23,6 +22,7 @@ func (h *Holder) Settle(ctx context.Context, ls []Lease) error {
 }
 
 // Discard ends the leases of messages that their consumer rejected for good, and dead-letters them.
+// On a full disk it may leave that to the sweep, as Requeue may (stalled.go).
 func (h *Holder) Discard(ctx context.Context, ls []Lease) error {
 	if err := h.acting.take(ctx, h.v); err != nil {
 		return err
@@ -35,7 +35,8 @@ func (h *Holder) Discard(ctx context.Context, ls []Lease) error {
 type settlement struct {
 	requeue bool
 	discard bool
-	why     Why // of a requeue
+	why     Why  // of a requeue
+	resumed bool // it has stalled before, see stalled.go
 	// rejected are the leases that a client's transaction rejects. It acknowledges the others.
 	rejected map[Lease]bool
 }
@@ -68,7 +69,7 @@ func (h *Holder) endSome(ctx context.Context, claims []*claim, how *settlement) 
 		}
 		if err == nil {
 			e.done(&res)
-			claims = slices.DeleteFunc(slices.Clone(claims), func(c *claim) bool { return len(c.touched) == 0 })
+			claims = stillTouched(claims)
 			continue
 		}
 		var conflict *logstore.ConflictError
@@ -85,6 +86,8 @@ func (h *Holder) endSome(ctx context.Context, claims []*claim, how *settlement) 
 					c.q.stop()
 				}
 			}
+		case isDiskFull(err) && h.stall(claims, how):
+			claims = stillTouched(claims)
 		default:
 			return err
 		}

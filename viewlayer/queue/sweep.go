@@ -107,7 +107,7 @@ func (h *Holder) overdue(now int64) (late []*claim) {
 	}
 	defer h.acting.pass()
 	for _, c := range h.all() {
-		if t := c.timeout(); t > 0 && now-c.at >= t.Milliseconds() {
+		if t := c.timeout(); t > 0 && now-c.at >= t.Milliseconds() && c.hasOpen() {
 			late = append(late, c)
 		}
 	}
