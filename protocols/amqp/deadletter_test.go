@@ -2,6 +2,7 @@ package amqp
 
 import (
 	"errors"
+	"fmt"
 	"maps"
 	"reflect"
 	"slices"
@@ -213,4 +214,36 @@ func TestBadDeadLetterAndLengthArgumentsAreNamed(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestBCCKeysRouteDeadLettersAndAreNeverShown(t *testing.T) {
+	t.Parallel()
+	withTimedQueue(t, client.Table{"x-dead-letter-exchange": "amq.direct", "x-requeue": "tail"}, func(q timedQueue) {
+		q.declareWith("second", client.Table{"x-dead-letter-exchange": "amq.topic", "x-dead-letter-strategy": "at-least-once"})
+		q.declareWith("third", nil)
+		q.check(q.QueueBind("second", "secret", "amq.direct", false, nil))
+		q.check(q.Publish("", "q", false, false, client.Publishing{Expiration: "1000", Headers: client.Table{"BCC": []any{"", 7, "secret"}}}))
+		get := func(queue string) client.Delivery {
+			d, ok, err := q.Get(queue, false)
+			if q.check(err); !ok || d.RoutingKey != "q" || strings.Contains(fmt.Sprint(d.Headers), "secret") {
+				q.t.Fatalf("queue %s delivered %+v", queue, d)
+			}
+			return d
+		}
+		q.check(get("q").Reject(true))
+		time.Sleep(time.Second)
+		q.expectCount(0)
+		q.check(get("second").Reject(false)) // the letter is parked
+		q.check(q.QueueBind("third", "secret", "amq.topic", false, nil))
+		_, err := q.b.queues.NewExpirer().Round(q.t.Context())
+		q.check(err)
+		get("third")
+
+		third, err := q.b.topics.Find("/", "third")
+		q.check(err)
+		chunk, err := q.b.store.Read(third.Shards[0], 0, 1<<20, nil)
+		if q.check(err); strings.Contains(string(chunk.Batches[0].Bytes()), "secret") {
+			q.t.Error("the key is stored for a queue that makes no dead letters")
+		}
+	})
 }

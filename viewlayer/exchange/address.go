@@ -2,6 +2,7 @@ package exchange
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
@@ -21,6 +22,7 @@ type address struct {
 
 	shown   message.TableBuilder // the headers without BCC
 	encoded []byte               // the properties without BCC
+	blind   message.BlindKeys
 }
 
 // read takes the address from a message, and removes the message's BCC header.
@@ -65,9 +67,12 @@ func (a *address) addKeys(f message.Field) error {
 
 func (a *address) hideBCC(m *message.Published) (err error) {
 	a.shown.Reset()
+	a.blind = a.blind[:0]
 	for it := a.properties.Headers.Fields(); it.Next(); {
 		if f := it.Field(); string(f.Name) != headerBCC {
 			a.shown.Value(borrow(f.Name), f.Value)
+		} else {
+			a.blind = a.blind.Append(f.Value)
 		}
 	}
 	if a.properties.Headers, err = a.shown.Table(); err != nil {
@@ -76,4 +81,12 @@ func (a *address) hideBCC(m *message.Published) (err error) {
 	a.encoded, err = a.properties.AppendTo(a.encoded[:0])
 	m.WithBCC, m.Properties, m.Addressed = m.Properties, a.encoded, true
 	return err
+}
+
+// keepBCC has the BCC keys of a routed message stored if a dead letter may need them. Otherwise they
+// stay out of the log, where a Kafka consumer could find them.
+func (r *Router) keepBCC(to *Route) {
+	if to.Message.WithBCC != nil && r.gate != nil && slices.ContainsFunc(to.Queues, r.gate.ReusesKeys) {
+		to.Message.Blind = to.blind
+	}
 }

@@ -21,6 +21,8 @@ type Gate interface {
 	CheckIDs() *dedup.Check
 	// CountDuplicates counts the messages that a transaction has left out as duplicates.
 	CountDuplicates(n int)
+	// ReusesKeys reports whether a queue routes dead letters by the keys they were published with.
+	ReusesKeys(queue *topic.Topic) bool
 }
 
 // Admission decides on the messages of one transaction.

@@ -67,7 +67,7 @@ func (g *Gathering) Fits(to []*topic.Topic, m *message.Published) bool {
 func (g *Gathering) canShare() bool { return g.Log != nil && g.Log.CanShare() }
 
 func (g *Gathering) hasRoom(copies int, m *message.Published) bool {
-	return copies*(len(m.Body)+2*len(m.Properties)+framingMax) <= g.room()
+	return copies*(len(m.Body)+2*len(m.Properties)+len(m.Blind)+framingMax) <= g.room()
 }
 
 // room returns how many more bytes the gathering takes.
@@ -159,7 +159,7 @@ func (g *Gathering) shouldShare(m *message.Published) bool {
 	if !slices.Equal(g.run, g.to) {
 		g.run, g.runBytes = append(g.run[:0], g.to...), 0
 	}
-	if g.runBytes += len(m.Body) + len(m.Properties); g.runBytes < shareBytes {
+	if g.runBytes += len(m.Body) + len(m.Properties) + len(m.Blind); g.runBytes < shareBytes {
 		return false
 	}
 	g.runBytes = 0

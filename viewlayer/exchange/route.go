@@ -41,7 +41,9 @@ func (r *Router) Route(namespace string, m *message.Published, to *Route) error 
 		return err
 	}
 	if len(m.Exchange) == 0 {
-		return r.routeByName(namespace, to)
+		err := r.routeByName(namespace, to)
+		r.keepBCC(to)
+		return err
 	}
 	t := r.table.Load()
 	x := to.lookUp(t, namespace, m.Exchange)
@@ -75,6 +77,7 @@ func (r *Router) routeFrom(t *table, x *exchange, to *Route) error {
 			return err
 		}
 	}
+	r.keepBCC(to)
 	return nil
 }
 

@@ -31,6 +31,8 @@ type Published struct {
 	Addressed bool
 	// WithBCC holds the properties as they were published, if routing has removed a BCC header.
 	WithBCC []byte
+	// Blind is stored with the message. Routing sets it if a dead letter may need it.
+	Blind BlindKeys
 }
 
 // Delivered is a message as an AMQP client gets it. All of it is valid until the converter's next call, and no longer than the record.
@@ -39,6 +41,8 @@ type Delivered struct {
 	RoutingKey []byte
 	Properties []byte // flags and property list
 	Body       []byte // shares the record
+
+	blind BlindKeys // for the dead letter
 }
 
 // Origin says where a record lies and what its queue knows of it.
@@ -177,6 +181,10 @@ func (c *Converter) AppendAMQP(b *record.Builder, now int64, p *Published) error
 	} else {
 		c.appendProperties(props)
 	}
+	if len(p.Blind) > 0 {
+		first |= hasBlindKeys
+		c.meta = append(c.meta, p.Blind...)
+	}
 	c.meta[0] = first
 	c.headers[0] = record.RecordHeader{Key: reservedName, Value: c.meta}
 
@@ -272,6 +280,7 @@ func (c *Converter) convert(rec record.Record, ts int64, o *Origin, d *Delivered
 			return
 		}
 	}
+	d.blind = nil
 	c.abroad(rec, headers, ts, o, d)
 }
 

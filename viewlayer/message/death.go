@@ -29,7 +29,7 @@ type Death struct {
 	Reason     Reason
 	Time       int64 // Unix ms
 	Exchange   []byte
-	RoutingKey []byte // nil: the message keeps its routing key and its CC header
+	RoutingKey []byte // nil: the message keeps its routing key and those of CC and BCC
 }
 
 // deathHeaders name the headers that repeat one death as plain texts.
@@ -89,6 +89,9 @@ func (w *LetterWriter) writeHeaders(d *Death) {
 		default:
 			w.headers.Value(string(f.Name), f.Value)
 		}
+	}
+	if w.message.blind != nil && d.RoutingKey == nil {
+		w.message.blind.writeHeader(&w.headers) // routing removes it again
 	}
 	w.writeHistory(d)
 	if !diedBefore {

@@ -12,7 +12,7 @@ import (
 // ordinary header. Behind it follow the plain headers: first the entries of the message's headers table in their order, but for the one that is the
 // record's key, then the readable properties in the order of their flags. The reserved header holds what those do not say:
 //
-//	uint8    0001 0pkx: version 1; p: no properties, k: a routing key, x: an exchange
+//	uint8    0001 bpkx: version 1; b: BCC keys, p: no properties, k: a routing key, x: an exchange
 //	short    if x: the exchange, not empty (short: a uint8 length, and as many bytes)
 //	short    if k: the routing key; else it is the record's key (with x, null is the empty one) or the topic's name (without)
 //	         if not p:
@@ -29,6 +29,7 @@ import (
 //	timestamp      uint64
 //	user-id        short
 //	cluster-id     short
+//	shorts   if b: the BlindKeys, up to the end
 //
 // Integers are big-endian, uvarints as in Protocol Buffers. A record whose reserved header has another version, does not end where it should, or does not fit
 // the plain headers is a record that did not come from AMQP, and its reserved header is an ordinary one.
@@ -36,11 +37,12 @@ const ReservedHeader = "_amqp"
 
 const (
 	reservedVersion = 1 << 4
-	versionMask     = 0xf8 // the unused bit must be 0
+	versionMask     = 0xf0
 
 	hasExchange   = 1
 	hasRoutingKey = 2
 	noProperties  = 4
+	hasBlindKeys  = 8
 
 	hasDetails   = 0x80
 	exactName    = 1
@@ -212,6 +214,9 @@ func (c *Converter) home(rec record.Record, reserved []byte, plain record.Header
 		default:
 			c.out = appendShort(c.out, r.short())
 		}
+	}
+	if d.blind = nil; first&hasBlindKeys != 0 {
+		d.blind = r.blindKeys()
 	}
 	if r.bad || len(r.b) > 0 || entries > 0 {
 		return false

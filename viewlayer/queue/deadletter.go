@@ -8,6 +8,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // A message dies when it is rejected, expires, is pushed out by a length limit or exceeds the
@@ -32,6 +33,15 @@ func readLetterKey(a *arguments, name string, r *rules) {
 
 func readLetterStrategy(a *arguments, name string, r *rules) {
 	r.letters.atLeastOnce = a.word(name, "at-most-once", "at-least-once") == "at-least-once" && r.letters.exchange != nil
+}
+
+// ReusesKeys implements exchange.Gate.
+func (v *View) ReusesKeys(t *topic.Topic) bool {
+	if t.Arguments == nil {
+		return false
+	}
+	r, err := rulesOf(t, v.requeue)
+	return err == nil && r.letters.exchange != nil && r.letters.routingKey == nil
 }
 
 // deaths collects the messages that die in one transaction. The zero value is empty.
