@@ -8,7 +8,6 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/viewlayer/dedup"
 )
 
 const (
@@ -45,9 +44,7 @@ func (g *Gateway) maintain(ctx context.Context) (failed <-chan error) {
 	g.loop(ctx, "delayed retries", g.ifLeading(g.views.queues.NewRetrier().Round))
 	g.loop(ctx, "expiry", g.expiry())
 	g.loop(ctx, "releasing delayed messages", g.ifLeading(g.releaseDelayed))
-	g.loop(ctx, "forgetting deduplication ids", g.ifLeading(func(ctx context.Context) (time.Duration, error) {
-		return dedup.Sweep(ctx, g.views.topics, g.now().UnixMilli())
-	}))
+	g.loop(ctx, "forgetting deduplication ids", g.ifLeading(g.views.queues.NewIDSweeper().Round))
 	// Every node sweeps, because during an upgrade the leader may know nothing of bindings.
 	g.loop(ctx, "removing leftover bindings", func(ctx context.Context) (time.Duration, error) {
 		return bindingsStep, g.views.router.Sweep(ctx)

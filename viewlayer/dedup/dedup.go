@@ -10,6 +10,7 @@
 //	dedup/read/<shard>           the offset below which messages have been located
 //
 // Start with Check. locate.go finds the offsets of messages, and sweep.go forgets free ids.
+// evict.go bounds the number of ids.
 package dedup
 
 import (

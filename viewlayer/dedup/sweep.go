@@ -19,9 +19,14 @@ const (
 	forgottenAtOnce = 1024
 )
 
-// Sweep removes the keys of free ids and of deleted queues, and returns the pause before the next
-// sweep. It only frees memory: a Check does not depend on it.
-func Sweep(ctx context.Context, topics *topic.Catalog, nowMillis int64) (pause time.Duration, err error) {
+// Pause returns the pause before the next sweep.
+func Pause(s *logstore.Store) time.Duration {
+	return sweepPause + time.Duration(s.Count(idPrefix))*sweepPausePerID
+}
+
+// Sweep removes the keys of free ids and of deleted queues, and returns the queues that had ids.
+// It only frees memory: a Check does not depend on it.
+func Sweep(ctx context.Context, topics *topic.Catalog, nowMillis int64) (queues []*topic.Topic, err error) {
 	sw := sweep{store: topics.Store(), free: map[string][]byte{}}
 	var current topic.ID
 	var unreadable error
@@ -35,23 +40,24 @@ func Sweep(ctx context.Context, topics *topic.Catalog, nowMillis int64) (pause t
 				unreadable = nil
 			}
 			sw.err = cmp.Or(sw.err, unreadable)
+			if sw.queue != nil {
+				queues = append(queues, sw.queue)
+			}
 		}
 		if e := decode(raw); unreadable == nil && (sw.queue == nil || e.until <= nowMillis && !e.isQueued(sw.store)) {
 			sw.add(ctx, key, raw)
-		} else {
-			pause += sweepPausePerID
 		}
 		return ctx.Err() == nil
 	})
 	sw.forget(ctx)
 	sw.forgetDropped(ctx)
-	return sweepPause + pause, sw.err
+	return queues, sw.err
 }
 
 // sweep collects keys to remove. A queue that fails does not stop the others.
 type sweep struct {
 	store *logstore.Store
-	queue *topic.Topic // of the keys in free; nil if it was deleted
+	queue *topic.Topic // of the keys in free; nil if they go even while their messages wait
 	free  map[string][]byte
 	err   error // the first
 }

@@ -53,7 +53,7 @@ func parseRules(queue string, args message.Table, standard Placement) (rules, er
 	return r, a.err
 }
 
-// consistent refuses combinations that RabbitMQ refuses.
+// consistent refuses combinations that RabbitMQ refuses, and an invalid x-cache-size.
 func (d *Declaration) consistent() error {
 	a := arguments{queue: d.Name, table: d.Arguments}
 	if kind := a.word(argType, "classic", "quorum", typeStream); kind == "quorum" || kind == typeStream {
@@ -65,6 +65,9 @@ func (d *Declaration) consistent() error {
 		case d.AutoDelete:
 			a.refuse("auto_delete", "a "+kind+" queue is not deleted with its last consumer")
 		}
+	}
+	if deduplicates(d.Arguments) {
+		a.cacheSize()
 	}
 	return a.err
 }

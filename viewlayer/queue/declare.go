@@ -182,7 +182,7 @@ func firstDifference(has, wanted message.Table) (name, a, b string, differ bool)
 			n := string(it.Field().Name)
 			x, _ := has.Get(n)
 			y, _ := wanted.Get(n)
-			if _, meaningful := findArgument(n); (meaningful || n == argCacheTTL && deduplicates(has)) && !equivalent(n, x, y) {
+			if _, meaningful := findArgument(n); (meaningful || isCacheArgument(n) && deduplicates(has)) && !equivalent(n, x, y) {
 				return n, valueText(x), valueText(y), true
 			}
 		}

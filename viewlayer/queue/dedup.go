@@ -1,16 +1,21 @@
 package queue
 
 import (
+	"math"
+
 	"github.com/polylog-broker/polylog/viewlayer/dedup"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
 const (
 	argDedup = "x-message-deduplication"
-	// argCacheTTL has a meaning only beside argDedup: the first release stored it with any value.
-	argCacheTTL = "x-cache-ttl"
+	// These two have a meaning only beside argDedup: the first release stored them with any value.
+	argCacheTTL  = "x-cache-ttl"
+	argCacheSize = "x-cache-size"
 
 	defaultDedupWindow = 5 * 60 * 1000 // ms
+	// defaultCacheSize lasts for the default window at 3,300 messages a second.
+	defaultCacheSize = 1_000_000
 )
 
 func deduplicates(args message.Table) bool {
@@ -27,6 +32,17 @@ func readDedup(a *arguments, name string, r *rules) {
 	if ms, ok := a.number(argCacheTTL, 1, message.TTLMax); ok {
 		r.dedupWindow = ms
 	}
+}
+
+func isCacheArgument(name string) bool { return name == argCacheTTL || name == argCacheSize }
+
+// cacheSize returns how many ids the queue remembers. It is no part of the rules, so that a stored
+// queue with an invalid size still opens, with the default.
+func (a *arguments) cacheSize() int {
+	if n, ok := a.number(argCacheSize, 1, math.MaxInt32); ok {
+		return int(n)
+	}
+	return defaultCacheSize
 }
 
 // CheckIDs implements exchange.Gate.

@@ -1,0 +1,44 @@
+package dedup
+
+import (
+	"context"
+	"slices"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// Evict forgets the oldest ids of a queue that has more than size, although they are taken. It
+// returns how many ids were too many.
+func Evict(ctx context.Context, s *logstore.Store, queue *topic.Topic, size int) (excess int, err error) {
+	prefix := idPrefix + string(queue.ID[:])
+	if s.Count(prefix) <= size {
+		return 0, nil
+	}
+	var ends []int64 // of the windows; all windows of a queue are equally long
+	s.Scan(prefix, func(_ string, raw []byte) bool {
+		ends = append(ends, decode(raw).until)
+		return true
+	})
+	if excess = len(ends) - size; excess <= 0 {
+		return 0, nil
+	}
+	slices.Sort(ends)
+	last := ends[excess-1]
+	older, _ := slices.BinarySearch(ends, last)
+	ties := excess - older // how many of the ids from the last millisecond have to go
+
+	sw := sweep{store: s, free: map[string][]byte{}}
+	s.Scan(prefix, func(key string, raw []byte) bool {
+		switch until := decode(raw).until; {
+		case until < last:
+			sw.add(ctx, key, raw)
+		case until == last && ties > 0:
+			ties--
+			sw.add(ctx, key, raw)
+		}
+		return sw.err == nil
+	})
+	sw.forget(ctx)
+	return excess, sw.err
+}
