@@ -43,7 +43,8 @@ var importRules = []importRule{
 	{"viewlayer/dedup", []string{"viewlayer/message", "viewlayer/topic", "logstore"}},
 	{"viewlayer/exchange", []string{"viewlayer/dedup", "viewlayer/message", "viewlayer/topic", "logstore"}},
 	{"viewlayer/stream", []string{"viewlayer/message", "viewlayer/topic", "logstore"}},
-	{"viewlayer/queue", []string{"viewlayer/dedup", "viewlayer/stream", "viewlayer/message", "viewlayer/topic", "viewlayer/exchange", "logstore"}},
+	// The queue view needs package delay only for its model test.
+	{"viewlayer/queue", []string{"viewlayer/dedup", "viewlayer/delay", "viewlayer/stream", "viewlayer/message", "viewlayer/topic", "viewlayer/exchange", "logstore"}},
 	{"viewlayer/group", []string{"viewlayer/message", "viewlayer/topic", "viewlayer/exchange", "logstore"}},
 	{"viewlayer/session", []string{"viewlayer/message", "viewlayer/topic", "viewlayer/exchange", "logstore"}},
 	{"viewlayer/delay", []string{"viewlayer/message", "viewlayer/topic", "viewlayer/exchange", "logstore"}},

@@ -86,6 +86,7 @@ type featureModel struct {
 	now       int64
 	hasTarget bool
 	messages  []*featureMessage
+	scheduled []scheduledMessage // in the delayed exchange, soonest first
 }
 
 func (m *featureModel) in(stages ...stage) []*featureMessage {

@@ -15,7 +15,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/logstore/vfs"
-	"github.com/polylog-broker/polylog/viewlayer/dedup"
+	"github.com/polylog-broker/polylog/viewlayer/delay"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -31,7 +31,7 @@ func TestRandomFeaturesMatchTheModel(t *testing.T) {
 			t.Parallel()
 			seed.Tell(t, n)
 			h := newFeatureHistory(t, rand.New(rand.NewPCG(n, 0)))
-			for range 100 {
+			for range 120 {
 				h.step()
 			}
 		})
@@ -47,6 +47,7 @@ type featureHistory struct {
 	holders [2]*Holder
 	expirer *Expirer
 	retrier *Retrier
+	delays  *delay.Scheduler
 	order   int64
 
 	// The disk is copied when the view has read the clock this many more times.
@@ -76,6 +77,7 @@ func (h *featureHistory) start(disk *vfs.Mem) {
 	// Trims in the background would make the history depend on the scheduler.
 	h.v.accountOf(h.find("q").t).trimsDue.Add(1)
 	h.holders, h.expirer, h.retrier = [2]*Holder{h.holder("0"), h.holder("1")}, h.v.NewExpirer(), h.v.NewRetrier()
+	h.startDelays()
 }
 
 func (h *featureHistory) nowAndCopy() time.Time {
@@ -88,7 +90,8 @@ func (h *featureHistory) nowAndCopy() time.Time {
 func (h *featureHistory) step() {
 	before := h.m.places()
 	h.copyIn.Store(h.r.Int64N(60))
-	oneOf(h.r, h.publish, h.publish, h.publish, h.get, h.consume, h.consume, h.settle, h.settle, h.transact, h.wait, h.wait, h.upset)()
+	oneOf(h.r, h.publish, h.publish, h.publish, h.get, h.consume, h.consume, h.settle, h.settle, h.transact, h.wait, h.wait, h.upset,
+		h.publishDelayed, h.releaseDelayed)()
 	between := h.m.places()
 	h.check(commitDurable(h.store))
 	h.learnTail()
@@ -101,6 +104,9 @@ func (h *featureHistory) step() {
 	after := h.m.places()
 	h.expectPlaces(h.store, after)
 	h.expectWaiting(int64(len(h.m.ready())), int64(len(h.m.in(stageDelayed))))
+	if n := h.delays.Figures().Waiting; n != int64(len(h.m.scheduled)) {
+		h.t.Fatalf("the delayed exchange holds %d messages, want %d", n, len(h.m.scheduled))
+	}
 	for disk := range h.copies.Range {
 		store := h.openStore(disk.(*vfs.Mem).Crash(vfs.CrashPlan{Kind: vfs.DropUnsynced}))
 		h.expectPlaces(store, before, between, after)
@@ -165,23 +171,29 @@ func (h *featureHistory) learnTail() {
 	})
 }
 
-// gather makes n messages with random ids, sizes, priorities and expirations.
+// newMessage makes a message with a random id, size, priority and expiration.
+func (h *featureHistory) newMessage() (*featureMessage, message.Properties) {
+	h.order++
+	x := &featureMessage{body: fmt.Sprint(h.order, strings.Repeat(".", h.r.IntN(30))), stage: stageFresh, order: h.order, deadline: never}
+	x.id = fmt.Sprint(h.r.IntN(40))
+	p := message.Properties{Flags: message.FlagPriority | message.FlagMessageID, MessageID: []byte(x.id), Priority: oneOf[uint8](h.r, 0, 0, 1, 9)}
+	if x.priority = int(p.Priority); !h.m.quorum {
+		x.priority = min(x.priority, h.m.maxPriority)
+	}
+	if ms := 1 + h.r.Int64N(10_000); ms < 3000 {
+		p.Flags, p.Expiration, x.deadline = p.Flags|message.FlagExpiration, fmt.Append(nil, ms), h.m.now+ms
+	}
+	if h.m.ttl > 0 {
+		x.deadline = min(x.deadline, h.m.now+int64(h.m.ttl))
+	}
+	return x, p
+}
+
+// gather makes n messages for the queue.
 func (h *featureHistory) gather(n int) (g *exchange.Gathering, xs []*featureMessage) {
 	g = &exchange.Gathering{Gate: h.v}
 	for range n {
-		h.order++
-		x := &featureMessage{body: fmt.Sprint(h.order, strings.Repeat(".", h.r.IntN(30))), stage: stageFresh, order: h.order, deadline: never}
-		x.id = fmt.Sprint(h.r.IntN(40))
-		p := message.Properties{Flags: message.FlagPriority | message.FlagMessageID, MessageID: []byte(x.id), Priority: oneOf[uint8](h.r, 0, 0, 1, 9)}
-		if x.priority = int(p.Priority); !h.m.quorum {
-			x.priority = min(x.priority, h.m.maxPriority)
-		}
-		if ms := 1 + h.r.Int64N(10_000); ms < 3000 {
-			p.Flags, p.Expiration, x.deadline = p.Flags|message.FlagExpiration, fmt.Append(nil, ms), h.m.now+ms
-		}
-		if h.m.ttl > 0 {
-			x.deadline = min(x.deadline, h.m.now+int64(h.m.ttl))
-		}
+		x, p := h.newMessage()
 		properties, err := p.AppendTo(nil)
 		h.check(err)
 		h.check(g.Add([]*topic.Topic{h.find("q").t}, &message.Published{Properties: properties, Body: []byte(x.body)}, h.m.now))
@@ -317,20 +329,29 @@ func (h *featureHistory) wait() {
 	h.check(err)
 	h.retryAfter(h.retrier, 0)
 	if h.r.IntN(3) == 0 {
-		_, err = dedup.Sweep(h.t.Context(), h.topics, h.m.now)
+		_, err = h.v.NewIDSweeper().Round(h.t.Context())
 		h.check(err)
 	}
 }
 
-// upset purges the queue, declares its target or cuts the power.
+// upset purges the queue, closes a holder, declares the target or cuts the power.
 func (h *featureHistory) upset() {
-	what := oneOf(h.r, "purge", "target", "target", "crash", "crash")
+	what := oneOf(h.r, "purge", "close", "target", "target", "crash", "crash")
 	switch h.t.Log(what); what {
 	case "purge":
 		_, err := h.v.Purge(h.t.Context(), "/", "q", "")
 		h.check(err)
 		for _, x := range h.m.in(stageRequeued, stageFresh, stageDelayed, stageParked) {
 			x.stage = stageGone
+		}
+	case "close":
+		i, why := h.r.IntN(2), oneOf(h.r, ChannelClosed, ConnectionLost)
+		h.check(h.holders[i].Close(h.t.Context(), why))
+		h.holders[i] = h.holder(fmt.Sprint(i))
+		for _, x := range h.m.in(stageHeld) {
+			if x.holder == i {
+				h.m.requeue(x, why)
+			}
 		}
 	case "target":
 		h.declare("dead")
