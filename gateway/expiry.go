@@ -13,6 +13,10 @@ func (g *Gateway) expiry() func(context.Context) (time.Duration, error) {
 			expirer.Reset()
 			return idleLeader, nil
 		}
-		return expirer.Round(ctx)
+		pause, err := expirer.Round(ctx)
+		if err != nil {
+			return 0, err
+		}
+		return expirer.Rest(ctx, pause), nil
 	}
 }

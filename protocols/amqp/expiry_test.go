@@ -165,3 +165,19 @@ func TestExpirationIsChecked(t *testing.T) {
 		}
 	}
 }
+
+func TestANewQueueWithAShortTTLEndsThePauseOfExpiry(t *testing.T) {
+	t.Parallel()
+	for ttl, want := range map[int]int64{1: 10, 60_000: 100} {
+		withTimedQueue(t, nil, func(q timedQueue) {
+			expirer, began := q.b.queues.NewExpirer(), time.Now()
+			pause, err := expirer.Round(q.t.Context())
+			q.check(err)
+			q.declareWith("timer", lettersTo("q", client.Table{"x-message-ttl": ttl}))
+			time.Sleep(expirer.Rest(q.t.Context(), pause))
+			if took := time.Since(began); took.Milliseconds() != want {
+				q.t.Errorf("with a TTL of %d ms the pause took %v, want %d ms", ttl, took, want)
+			}
+		})
+	}
+}

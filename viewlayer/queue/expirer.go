@@ -81,6 +81,28 @@ func (e *Expirer) Round(ctx context.Context) (pause time.Duration, err error) {
 	return e.pause + time.Duration(len(topics))*expiryPausePerTopic, e.expireAll(ctx, due)
 }
 
+// Rest spends the part of a round's pause that a new queue with a short TTL may cut short, and
+// returns the remainder.
+func (e *Expirer) Rest(ctx context.Context, pause time.Duration) time.Duration {
+	optional := e.pause - expiryPauseLeast
+	select {
+	case <-ctx.Done():
+	case <-e.v.shortTTL:
+	case <-e.v.after(optional):
+	}
+	return pause - optional
+}
+
+// announceShortTTL ends the Expirer's Rest if the queue needs rounds more often than usual.
+func (q *Queue) announceShortTTL() {
+	if q.rules.expiryPause() < expiryPause {
+		select {
+		case q.v.shortTTL <- struct{}{}:
+		default:
+		}
+	}
+}
+
 // expiryPause returns the pause between rounds that a queue needs. Applications use a TTL with a
 // dead-letter exchange as a timer, and a short timer must not take many times as long.
 func (r *rules) expiryPause() time.Duration {

@@ -61,6 +61,8 @@ type View struct {
 	finders sync.Pool // of *finder
 	posts   sync.Pool // of *post
 
+	shortTTL chan struct{} // holds one token: a queue needs the Expirer soon
+
 	// What Follow has: how far it has read the index, and whether it takes this node's own records in.
 	followed  atomic.Int64
 	followers atomic.Int32 // calls of Follow: one, or none
@@ -114,7 +116,7 @@ func Open(ctx context.Context, o Options) (*View, error) {
 		queues: map[topic.ID]*Queue{}, holders: map[*Holder]struct{}{}, stranded: map[*Holder]Why{}, accounts: map[topic.ID]*account{},
 		owned: map[string]map[topic.ID]*topic.Topic{}, epoch: o.Epoch, shared: o.Shared, grown: make(chan struct{}, 1),
 	}
-	v.follower.v = v
+	v.follower.v, v.shortTTL = v, make(chan struct{}, 1)
 	v.finders.New = func() any { return new(finder) }
 	if v.logf == nil {
 		v.logf = func(string, ...any) {}
@@ -240,5 +242,6 @@ func (v *View) queue(t *topic.Topic) (*Queue, error) {
 		return nil, err
 	}
 	v.queues[t.ID] = q
+	q.announceShortTTL()
 	return q, nil
 }
