@@ -130,3 +130,28 @@ func TestAQueueWhoseExpiredHeadWaitsForDiskSpaceCanBePurged(t *testing.T) {
 		q.takeAll("q")
 	})
 }
+
+func TestOnlyTheDeadLettersOfALostConnectionWaitForDiskSpace(t *testing.T) {
+	t.Parallel()
+	withTimedQueue(t, lettersTo("dead", client.Table{"x-delivery-limit": 1}), func(q timedQueue) {
+		q.declareWith("dead", nil)
+		put(q.t, q.Channel, "q", wholeSegment, "small")
+		q.check(q.expectGet(wholeSegment, 1).Reject(true))
+		r := q.b.login()
+		r.channel(1)
+		for range 2 {
+			r.send(1, &wire.BasicGet{Queue: []byte("q")})
+			expect[wire.BasicGetOk](r, 1)
+			r.content(1)
+		}
+		free := q.b.fillDisk()
+		defer free()
+		q.check(r.sock.Close())
+		q.sweepAfter(time.Second)
+		q.takeAll("q", "small")
+		q.takeAll("dead")
+		free()
+		q.sweepAfter(2 * time.Second)
+		q.takeAll("dead", wholeSegment)
+	})
+}

@@ -139,7 +139,9 @@ func TestServerNamedQueueAndTheQueueDeclaredLast(t *testing.T) {
 	if n, err := ch.QueuePurge("", false); err != nil || n != 1 {
 		t.Errorf("purge: %d %v", n, err)
 	}
-	put(t, ch, q.Name, "c")
+	if err := errors.Join(ch.QueueBind("", "", "amq.direct", false, nil), ch.Publish("amq.direct", q.Name, false, false, client.Publishing{})); err != nil {
+		t.Fatal(err)
+	}
 	ds, err := ch.Consume("", "", true, false, false, false, nil)
 	if err != nil {
 		t.Fatal(err)

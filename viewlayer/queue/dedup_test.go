@@ -63,3 +63,17 @@ func TestTheCacheSizeIsCheckedOnlyWithDeduplication(t *testing.T) {
 		t.Errorf("another size: %v", err)
 	}
 }
+
+func TestARedriveIsNoDuplicate(t *testing.T) {
+	t.Parallel()
+	s := newStand(t)
+	s.declare("dead", argDedup, true)
+	s.declare("q", lettersTo("dead", argDedup, true)...)
+	s.publishIDs("q", "a")
+	for range 2 {
+		s.rejectAll("q")
+		s.expectRedriven("", never, Redriven{Moved: 1})
+	}
+	s.publishIDs("q", "a")
+	s.expectAll("q", "a")
+}
