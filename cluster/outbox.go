@@ -26,7 +26,7 @@ const (
 	smallWindow = 2
 	// outboxBytes bounds what waits to be sent in each lane; who proposes more waits.
 	outboxBytes = 32 << 20
-	// resendAfter is how long after the last sign of progress everything that was not seen is sent anew.
+	// resendAfter is how long after the last sign of progress chunks are sent again; see toResend.
 	resendAfter = time.Second
 	// resendPause is the least time between two such: one lost chunk is noticed at each that was on its way behind it.
 	resendPause = 100 * time.Millisecond
@@ -274,7 +274,7 @@ func (o *outbox) due(now time.Time) (bs [][]byte) {
 		after *= 2 // a disk that is slow does not get faster by more to write
 	}
 	if since := now.Sub(o.tried); len(o.inFlight) > 0 && (since >= after || o.again && since >= o.resendPause) {
-		for _, f := range o.inFlight {
+		for _, f := range o.toResend() {
 			bs = append(bs, f.bytes)
 		}
 		o.resent.Add(int64(len(bs)))
@@ -307,6 +307,17 @@ func (o *outbox) due(now time.Time) (bs [][]byte) {
 		o.room.Broadcast()
 	}
 	return bs
+}
+
+// toResend returns the chunks to send again. Silence may only mean that the order is slow, and a
+// whole window of repeats every few seconds would then leave no room for anything new. So only the
+// last chunk of a large window goes: if others were lost, it arrives early and resend is called.
+// A lost join cannot be found that way, because the chunks behind it count as expired.
+func (o *outbox) toResend() []flying {
+	if joining := o.inFlight[0].number == 1; o.again || joining || o.flightBytes <= chunkBytes {
+		return o.inFlight
+	}
+	return o.inFlight[len(o.inFlight)-1:]
 }
 
 // launch numbers the first chunk of a lane: it is in flight from here on.

@@ -1,0 +1,60 @@
+package cluster
+
+import (
+	"bytes"
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// carrySlowly sends a large proposal through an order that stores 1 MiB a second, after a stall.
+// The order loses what is sent during the stall, or else keeps it waiting. carrySlowly returns the
+// stored bytes as a multiple of the proposal's.
+func carrySlowly(t *testing.T, loses bool) float64 {
+	const size, stall = 16 << 20, 6 * time.Second
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+	defer cancel()
+	sent := make(chan []byte, 1<<16)
+	o := newOutbox("n1", 1, func(b []byte) error { sent <- b; return nil }, resendAfter, resendPause)
+	defer o.close()
+	o.begin(1, nil)
+	<-sent
+	o.seen(1, 1, time.Now())
+	must(t, o.propose(ctx, bytes.Repeat([]byte{1}, size)))
+	<-time.After(stall)
+	for loses && len(sent) > 0 {
+		<-sent
+	}
+	for stored, next := 0, uint64(2); ctx.Err() == nil; {
+		select {
+		case <-ctx.Done():
+		case b := <-sent:
+			<-time.After(time.Duration(len(b)) * time.Second >> 20)
+			stored += len(b)
+			c, err := parseChunk(b)
+			switch must(t, err); {
+			case c.number > next:
+				o.resend()
+			case c.number == next && c.kind == kindLast:
+				return float64(stored) / size
+			case c.number == next:
+				o.seen(1, next, time.Now())
+				next++
+			}
+		}
+	}
+	t.Fatal("the proposal did not get through")
+	return 0
+}
+
+func TestRepeatsDoNotSwampASlowOrder(t *testing.T) {
+	t.Parallel()
+	for _, loses := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			if stored := carrySlowly(t, loses); stored > 1.3 {
+				t.Errorf("the order stored %.1f times the proposal (chunks were lost: %v)", stored, loses)
+			}
+		})
+	}
+}
