@@ -421,3 +421,15 @@ func TestTwoCoordinatorsAtOnce(t *testing.T) {
 		t.Errorf("the hashes are %x and %x", ha, hb)
 	}
 }
+
+func TestAFailedTakeoverIsRetriedWithPauses(t *testing.T) {
+	t.Parallel()
+	wakes := 0
+	f := newOffice(t, newOrder(), false, func(o *Options) { o.Wake = func() { wakes++ } })
+	f.seat.hold()
+	f.c.Close() // From here on, catching up fails at once, as on a node that is stopping.
+	f.reassign(true)
+	if next := f.c.Tick(f.now()); wakes != 1 || !next.After(f.now()) {
+		t.Errorf("Wake was called %d times, and the next tick is in %v", wakes, next.Sub(f.now()))
+	}
+}

@@ -68,7 +68,9 @@ func (c *Coordinator) Reassigned() {
 			c.unlock(g)
 		}
 	}
-	c.takeOver()
+	if !c.takeOver() {
+		c.opts.Wake() // Tick tries again, with pauses
+	}
 }
 
 // loaded returns the groups that are in memory.
@@ -92,7 +94,6 @@ func (c *Coordinator) takeOver() bool {
 	}
 	if err := c.catchUp(); err != nil {
 		c.opts.Logf("groups are not taken over yet: %v", err)
-		c.opts.Wake()
 		return false
 	}
 	if err := c.readAll(); err != nil {
