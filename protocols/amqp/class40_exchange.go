@@ -6,7 +6,6 @@ import (
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
-	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 func (ch *channel) classExchange(id wire.MethodID, args []byte) error {
@@ -32,8 +31,6 @@ func (ch *channel) classExchange(id wire.MethodID, args []byte) error {
 	return ch.unknown(id)
 }
 
-func exchangeName(given []byte) string { return topic.WithoutLineBreaks(string(given)) }
-
 func (ch *channel) declareExchange(m *wire.ExchangeDeclare) error {
 	c := ch.c
 	args, _, err := message.ParseTable(m.Arguments)
@@ -44,7 +41,7 @@ func (ch *channel) declareExchange(m *wire.ExchangeDeclare) error {
 		return err
 	}
 	d := exchange.Declaration{
-		Namespace: c.vhost, Name: exchangeName(m.Exchange), Type: exchange.Type(m.Type),
+		Namespace: c.vhost, Name: string(m.Exchange), Type: exchange.Type(m.Type),
 		Durable: m.Durable, AutoDelete: m.AutoDelete, Internal: m.Internal, Arguments: args.Clone(),
 	}
 	return ch.perform(wire.ExchangeDeclareID, m.NoWait, func() (wire.Method, error) {
@@ -60,7 +57,7 @@ func (ch *channel) deleteExchange(m *wire.ExchangeDelete) error {
 	if err := c.publisher.awaitRouted(); err != nil {
 		return err
 	}
-	name := exchangeName(m.Exchange)
+	name := string(m.Exchange)
 	return ch.perform(wire.ExchangeDeleteID, m.NoWait, func() (wire.Method, error) {
 		return &wire.ExchangeDeleteOk{}, c.s.o.Router.Delete(c.waits, c.vhost, name, m.IfUnused)
 	})
@@ -76,7 +73,7 @@ type bindingChange struct {
 
 func (ch *channel) bindExchange(change bindingChange, m *wire.ExchangeBind) error {
 	b := exchange.Binding{
-		Source: exchangeName(m.Source), Destination: exchangeName(m.Destination), ToExchange: true, Key: string(m.RoutingKey),
+		Source: string(m.Source), Destination: string(m.Destination), ToExchange: true, Key: string(m.RoutingKey),
 	}
 	return ch.changeBinding(change, b, m.Arguments)
 }

@@ -52,7 +52,7 @@ func (ch *channel) classQueue(id wire.MethodID, args []byte) error {
 // bindQueue binds or unbinds a queue. If both name and key are empty, both stand for the queue that
 // was declared last (1.7.2.3).
 func (ch *channel) bindQueue(change bindingChange, name, source, key, arguments []byte) (err error) {
-	b := exchange.Binding{Source: exchangeName(source), Key: string(key)}
+	b := exchange.Binding{Source: string(source), Key: string(key)}
 	if b.Source == "" {
 		return &exchange.ReservedError{}
 	}
@@ -73,7 +73,7 @@ func (ch *channel) bindQueue(change bindingChange, name, source, key, arguments 
 // queueName returns the queue that a method is about: an empty name is the queue that was declared last on the channel (1.7.2.1).
 func (ch *channel) queueName(name []byte) (string, error) {
 	if len(name) > 0 {
-		return ch.c.s.o.Queues.NameFor(ch.c.vhost, string(name)), nil
+		return string(name), nil
 	}
 	if ch.lastQueue == "" {
 		return "", raise(wire.NotFound, "no previously declared queue")
@@ -101,8 +101,8 @@ func (ch *channel) declare(m *wire.QueueDeclare) error {
 		Namespace: c.vhost, Name: string(m.Queue), Passive: m.Passive, Durable: m.Durable,
 		Exclusive: m.Exclusive, AutoDelete: m.AutoDelete, Arguments: args.Clone(), Owner: c.owner,
 	}
-	if d.Name != "" || m.Passive {
-		if d.Name, err = ch.queueName(m.Queue); err != nil {
+	if d.Name == "" && m.Passive {
+		if d.Name, err = ch.queueName(nil); err != nil {
 			return err
 		}
 	}

@@ -1,8 +1,6 @@
 package exchange
 
 import (
-	"bytes"
-
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -87,9 +85,6 @@ func (r *Router) routeFrom(t *table, x *exchange, to *Route) error {
 func (r *Router) routeByName(namespace string, to *Route) error {
 	for _, key := range to.keys {
 		t, err := r.topics.FindBytes(namespace, key)
-		if err != nil && bytes.ContainsAny(key, "\r\n") { // the declaration has removed them
-			t, err = r.topics.Find(namespace, topic.WithoutLineBreaks(string(key)))
-		}
 		switch _, unknown := err.(*topic.UnknownError); {
 		case unknown:
 			to.Missed = true
