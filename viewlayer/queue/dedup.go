@@ -14,8 +14,6 @@ const (
 	argCacheSize = "x-cache-size"
 
 	defaultDedupWindow = 5 * 60 * 1000 // ms
-	// defaultCacheSize lasts for the default window at 3,300 messages a second.
-	defaultCacheSize = 1_000_000
 )
 
 func deduplicates(args message.Table) bool {
@@ -37,12 +35,12 @@ func readDedup(a *arguments, name string, r *rules) {
 func isCacheArgument(name string) bool { return name == argCacheTTL || name == argCacheSize }
 
 // cacheSize returns how many ids the queue remembers. It is no part of the rules, so that a stored
-// queue with an invalid size still opens, with the default.
+// queue with an invalid size still opens.
 func (a *arguments) cacheSize() int {
 	if n, ok := a.number(argCacheSize, 1, math.MaxInt32); ok {
 		return int(n)
 	}
-	return defaultCacheSize
+	return math.MaxInt // any default would let duplicates into a queue that is fast enough
 }
 
 // CheckIDs implements exchange.Gate.
