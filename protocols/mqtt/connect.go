@@ -2,6 +2,8 @@ package mqtt
 
 import (
 	"crypto/rand"
+	"net/url"
+	"strings"
 	"time"
 
 	"github.com/polylog-broker/polylog/protocols/mqtt/wire"
@@ -38,11 +40,27 @@ func (c *connection) connect() error {
 		return err
 	}
 	ack.SessionPresent = present
+	if wanted, _ := p.Properties.Int(wire.RequestResponseInformation); wanted == 1 {
+		c.addResponseInformation(&ack)
+	}
 	c.write(&ack)
 	c.session.Store(s)
 	c.decoder.MaxSize, c.due, c.heard = c.server.opts.Limits.PacketMax, time.Time{}, true
 	s.Resume()
 	return nil
+}
+
+// responseRoot is the first level of the suggested response topics, so all share one topic of the log.
+const responseRoot = "mqtt-responses/"
+
+// addResponseInformation suggests a topic for responses, if the client's packet size allows. The
+// topic depends only on the client identifier, so a stored subscription to it stays valid.
+func (c *connection) addResponseInformation(ack *wire.Connack) {
+	level, longer := strings.ReplaceAll(url.PathEscape(c.client), "+", "%2B"), *ack
+	longer.Properties = ack.Properties.AddString(wire.ResponseInformation, responseRoot+level)
+	if len(longer.Append(nil, wire.V5)) <= c.packetMax {
+		*ack = longer
+	}
 }
 
 // negotiate notes the client's limits, and returns the properties that tell it the server's.

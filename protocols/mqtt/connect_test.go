@@ -68,6 +68,29 @@ func TestClientIdentifiers(t *testing.T) {
 	})
 }
 
+func TestResponseInformationIsAUsableTopicAndComesOnRequest(t *testing.T) {
+	scene(t, func(t *testing.T, b *broker) {
+		asks := with(wire.RequestResponseInformation, 1)
+		told := func(c *client) string {
+			topic, _ := c.connack.Properties.Bytes(wire.ResponseInformation)
+			return string(topic)
+		}
+		for id, level := range map[string]string{
+			"pump-7": "pump-7", "a/+/# %\n": "a%2F%2B%2F%23%20%25%0A",
+			strings.Repeat("#", session.ClientIDMax): strings.Repeat("%23", session.ClientIDMax),
+		} {
+			c := b.connect(id, asks)
+			equal(t, "response information", told(c), "mqtt-responses/"+level)
+			c.subscribe(told(c)+"/#", 0).send(msg(told(c)+"/1=x", 0)).expect(told(c) + "/1=x")
+		}
+		one, two := b.connect("", asks), b.connect("", asks)
+		equal(t, "assigned identifiers differ", told(one) != told(two), true)
+		equal(t, "not requested", told(b.connect("a")), "")
+		equal(t, "declined", told(b.connect("b", with(wire.RequestResponseInformation, 0))), "")
+		equal(t, "without room", told(b.connect("c", asks, with(wire.MaximumPacketSize, 20))), "")
+	})
+}
+
 func TestSilenceEndsAConnection(t *testing.T) {
 	scene(t, func(t *testing.T, b *broker) {
 		mute := b.dial(net.IPv6loopback, wire.V5).send(raw("\x10\x20half"))

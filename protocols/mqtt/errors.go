@@ -21,6 +21,7 @@ var codes = map[error]wire.Code{
 	session.ErrClientID:       wire.ClientIdentifierNotValid,
 	session.ErrTopic:          wire.TopicNameInvalid,
 	session.ErrReserved:       wire.NotAuthorized,
+	session.ErrPayloadFormat:  wire.PayloadFormatInvalid,
 	session.ErrFilter:         wire.TopicFilterInvalid,
 	session.ErrSessions:       wire.QuotaExceeded,
 	session.ErrRetained:       wire.QuotaExceeded,

@@ -41,6 +41,19 @@ func TestRefusedPublishIsNotStored(t *testing.T) {
 	}, func(s *setup) { s.options.Limits.ReceiveMax = 1 })
 }
 
+func TestPayloadMustBeUTF8IfItIsMarkedSo(t *testing.T) {
+	scene(t, func(t *testing.T, b *broker) {
+		witness, c, text := b.connect("witness").subscribe("t", 0), b.connect("a"), none.AddInt(wire.PayloadFormat, 1)
+		c.send(retained(msg("t=\xff", 1, text...)), msg("t=\xed\xa0\x80", 2, text...)).expect("PUBACK #1 99", "PUBREC #1 99")
+		c.send(msg("t=\xff", 1), msg("t=ü\x00", 2, text...)).expect("PUBACK #1", "PUBREC #1")
+		c.send(msg("t=\xc3", 0, text...)).expect("DISCONNECT 99", closed)
+		b.knock("b", will("t", 0), func(p *wire.Connect) { p.Will.Payload, p.Will.Properties = []byte{0xff}, text }).
+			expect("CONNACK 99", closed)
+		witness.expect("t=\xff", "t=ü\x00")
+		equal(t, "retained", b.sessions.Figures().Retained, 0)
+	})
+}
+
 func TestFullDiskRefusesPublishesAndServesSubscribers(t *testing.T) {
 	scene(t, func(t *testing.T, b *broker) {
 		b.connect("reader", persistent).subscribe("t", 1).drop()

@@ -84,7 +84,7 @@ func (s *Session) willOp(will *message.MQTT) (logstore.Op, error) {
 	if will == nil {
 		return logstore.Remove(s.id.key(willPart)), nil
 	}
-	if err := checkTopic(will.Topic); err != nil {
+	if err := checkMessage(will); err != nil {
 		return logstore.Op{}, err
 	}
 	b, err := pack(new(message.Converter), will, 0)

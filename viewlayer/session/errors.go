@@ -23,6 +23,7 @@ var (
 	ErrReserved  = errors.New("clients cannot publish to $SYS or $share")
 	ErrFilter    = fmt.Errorf("a filter has 1 to %d bytes and at most %d levels; "+
 		"a wildcard is a whole level, and # the last one", NameMax, LevelsMax)
+	ErrPayloadFormat  = errors.New("the payload is marked as UTF-8, but is not")
 	ErrDenied         = errors.New("nobody may subscribe to this filter (mqtt.denied_filters)")
 	ErrSessions       = errors.New("the broker has too many sessions (mqtt.sessions_max)")
 	ErrRetained       = errors.New("the broker has too many retained messages (mqtt.retained_max)")

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"slices"
+	"unicode/utf8"
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/message"
@@ -15,7 +16,7 @@ type Incoming struct {
 	PacketID uint16
 	Release  bool // it is a PUBREL, and has no message
 	// Err is set by Publish if this packet alone was refused: ErrTopic, ErrReserved, ErrTooLarge,
-	// ErrQueueFull, ErrRetained, ErrReceiveMaximum or ErrUnknownID.
+	// ErrPayloadFormat, ErrQueueFull, ErrRetained, ErrReceiveMaximum or ErrUnknownID.
 	Err error
 
 	repeated bool // a QoS 2 message that is stored already
@@ -68,7 +69,7 @@ func (s *Session) screen(packets []Incoming) (ids packetIDs, changed bool) {
 			in.Message.Publisher = s.publisher
 		}
 		if !in.Release {
-			in.Err = checkTopic(in.Message.Topic)
+			in.Err = checkMessage(&in.Message)
 		}
 		switch at, known := slices.BinarySearch(ids, in.PacketID); {
 		case in.Release && known:
@@ -85,6 +86,14 @@ func (s *Session) screen(packets []Incoming) (ids packetIDs, changed bool) {
 		}
 	}
 	return ids, changed
+}
+
+// checkMessage reports whether clients may publish a message.
+func checkMessage(m *message.MQTT) error {
+	if m.UTF8 && !utf8.Valid(m.Payload) {
+		return ErrPayloadFormat
+	}
+	return checkTopic(m.Topic)
 }
 
 // checkTopic reports whether clients may publish to an MQTT topic.
