@@ -59,6 +59,7 @@ type Server struct {
 	opts    Options
 	roster  *stream.Roster[*connection]
 	started time.Time
+	loads   *loads
 	secret  string // makes the salts of SCRAM
 
 	refused, violations, silent, bytesRead, bytesWritten atomic.Int64
@@ -72,7 +73,10 @@ func New(o Options) *Server {
 	l := &o.Limits
 	l.PacketMax, l.ReceiveMax = cmp.Or(l.PacketMax, 16<<20), cmp.Or(l.ReceiveMax, 1024)
 	l.ConnectTimeout, l.WriteTimeout = cmp.Or(l.ConnectTimeout, 10*time.Second), cmp.Or(l.WriteTimeout, time.Minute)
-	return &Server{opts: o, roster: stream.NewRoster[*connection](), started: time.Now(), secret: rand.Text()}
+	return &Server{
+		opts: o, roster: stream.NewRoster[*connection](),
+		started: time.Now(), loads: newLoads(), secret: rand.Text(),
+	}
 }
 
 // Handle serves a connection until it ends, and closes it. A read deadline that passes must leave

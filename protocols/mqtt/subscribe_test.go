@@ -125,16 +125,32 @@ func TestPrivateQueuesAreNotRead(t *testing.T) {
 func TestSystemTopics(t *testing.T) {
 	scene(t, func(t *testing.T, b *broker) {
 		c := b.connect("a").subscribe("$SYS/broker/clients/+", 1)
-		c.expect("$SYS/broker/clients/connected=1 retain", "$SYS/broker/clients/total=1 retain")
+		c.expect("$SYS/broker/clients/connected=1 retain", "$SYS/broker/clients/disconnected=0 retain",
+			"$SYS/broker/clients/total=1 retain")
 		c.subscribe("$SYS/broker/messages/+", 0).
-			expect("$SYS/broker/messages/received=3 retain", "$SYS/broker/messages/sent=5 retain")
+			expect("$SYS/broker/messages/received=3 retain", "$SYS/broker/messages/sent=6 retain")
 		c.subscribe("$SYS/broker/retained messages/count", 0).take()
 		all := b.connect("b").subscribe("#", 0)
 		b.connect("offline", persistent).subscribe("t", 1).send(retained(msg("$x=1", 1))).drop()
 		time.Sleep(systemEvery)
 		b.server.PublishSystem()
-		equal(t, "connected, total, retained, received, sent", fmt.Sprint(c.drain()), "[2 3 1 9 14]")
+		equal(t, "connected, disconnected, total, retained, received, sent", fmt.Sprint(c.drain()), "[2 1 3 1 9 15]")
 		all.expect()
+	})
+}
+
+func TestLoadIsAMovingAveragePerMinute(t *testing.T) {
+	scene(t, func(t *testing.T, b *broker) {
+		b.server.PublishSystem()
+		for range time.Minute / systemEvery {
+			b.publish(series("t=%d", 0, 10)...)
+			time.Sleep(systemEvery)
+			b.server.PublishSystem()
+		}
+		// After one minute at 60 a minute, the average over n minutes is 60 * (1 - e^(-1/n)).
+		const load = "$SYS/broker/load/publish/received/"
+		b.connect("a").subscribe(load+"+", 0).
+			expect(load+"1min=37.93 retain", load+"5min=10.88 retain", load+"15min=3.87 retain")
 	})
 }
 

@@ -12,6 +12,7 @@ const systemEvery = 10 * time.Second
 
 // PublishSystem sends this node's $SYS topics to their subscribers, and returns when it is due again.
 func (s *Server) PublishSystem() (next time.Duration) {
+	s.loads.sample(s.counters(s.Figures()))
 	if s.opts.Sessions.HasSystemSubscribers() {
 		s.opts.Sessions.Announce(s.systemMessages())
 	}
@@ -28,15 +29,25 @@ func (s *Server) systemMessages() (messages []message.MQTT) {
 	add("version", "polylog version "+s.opts.Version)
 	add("uptime", fmt.Sprintf("%d seconds", time.Since(s.started)/time.Second))
 	add("clients/connected", f.Connected)
+	add("clients/disconnected", f.Offline)
 	add("clients/total", f.Sessions)
 	add("retained messages/count", f.Retained)
-	add("messages/received", s.packetsRead.Load())
-	add("messages/sent", s.answers.Load()+f.Delivered)
 	add("subscriptions/count", f.Subscriptions)
-	add("publish/messages/received", f.Published)
-	add("publish/messages/sent", f.Delivered)
-	add("publish/messages/dropped", f.Dropped)
-	add("bytes/received", f.BytesRead)
-	add("bytes/sent", f.BytesWritten)
+	for _, c := range s.counters(f) {
+		add(c.topic, c.value)
+		s.loads.report(c, add)
+	}
 	return messages
+}
+
+func (s *Server) counters(f Figures) []counter {
+	return []counter{
+		{"messages/received", "messages/received", s.packetsRead.Load()},
+		{"messages/sent", "messages/sent", s.answers.Load() + f.Delivered},
+		{"publish/messages/received", "publish/received", f.Published},
+		{"publish/messages/sent", "publish/sent", f.Delivered},
+		{"publish/messages/dropped", "publish/dropped", f.Dropped},
+		{"bytes/received", "bytes/received", f.BytesRead},
+		{"bytes/sent", "bytes/sent", f.BytesWritten},
+	}
 }

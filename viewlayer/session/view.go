@@ -156,6 +156,7 @@ func (v *View) sessions() []*Session {
 // Figures are what the view has now, and what it has done since it was opened.
 type Figures struct {
 	Sessions      int64 // of the whole cluster, also those that are offline
+	Offline       int64 // sessions of the whole cluster
 	Retained      int64 // messages of the whole cluster
 	Connected     int64 // sessions
 	Subscriptions int64 // of those sessions
@@ -170,11 +171,11 @@ type Figures struct {
 
 // Figures returns the view's figures.
 func (v *View) Figures() Figures {
-	sessions, retained := v.sessionCount(), v.retainedCount()
+	sessions, offline, retained := v.sessionCount(), v.store.Count(duePrefix), v.retainedCount()
 	v.mu.RLock()
 	defer v.mu.RUnlock()
 	return Figures{
-		Sessions: int64(sessions), Retained: int64(retained),
+		Sessions: int64(sessions), Offline: int64(offline), Retained: int64(retained),
 		Connected: int64(len(v.online)), Subscriptions: v.subscriptions.Load(),
 		Published: v.published.Load(), Delivered: v.delivered.Load(), Dropped: v.dropped.Load(),
 		Expired: v.expired.Load(), Overtaken: v.overtaken.Load(), Skipped: v.skipped.Load(),
