@@ -20,6 +20,17 @@ func TestEachGroupGetsEachMessageOnce(t *testing.T) {
 	})
 }
 
+func TestSharedAndPlainSubscriptionsOfOneClientEachGetAMessage(t *testing.T) {
+	scene(t, func(t *testing.T, b *broker) {
+		c := b.connect("a").subscribe("$share/g/t", 1).subscribe("t", 1)
+		b.publish(msg("t=x", 1))
+		c.expect("t=x q1 #1", "t=x q1 #2")
+		c.send(unsubscription("t")).expect("UNSUBACK 00")
+		b.publish(msg("t=y", 1))
+		c.expect("t=y q1 #3")
+	})
+}
+
 func TestUnacknowledgedQoS1GoesToAnotherMemberAndQoS2Stays(t *testing.T) {
 	scene(t, func(t *testing.T, b *broker) {
 		one := b.connect("a", persistent).subscribe("$share/g/t", 2)

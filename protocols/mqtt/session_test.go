@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/protocols/mqtt/wire"
+	"github.com/polylog-broker/polylog/viewlayer/session"
 )
 
 func TestSessionIsPresentUntilItExpiresOrIsDiscarded(t *testing.T) {
@@ -28,6 +29,19 @@ func TestSessionIsPresentUntilItExpiresOrIsDiscarded(t *testing.T) {
 		visit(true, lasting(0))
 		b.connect("a", persistent).send(&wire.Disconnect{Properties: none.AddInt(wire.SessionExpiry, 0)})
 		b.expectNoKeys()
+	})
+}
+
+func TestDisconnectChangesTheExpiryInterval(t *testing.T) {
+	scene(t, func(t *testing.T, b *broker) {
+		b.connect("longer", lasting(1)).send(&wire.Disconnect{Properties: none.AddInt(wire.SessionExpiry, 60)})
+		b.connect("shorter", lasting(session.Forever)).send(&wire.Disconnect{Properties: none.AddInt(wire.SessionExpiry, 1)})
+		b.connect("forever", lasting(session.Forever)).drop()
+		time.Sleep(30 * time.Second)
+		equal(t, "sessions that are never due", len(b.keys("d/\x7f\xff")), 1)
+		for id, want := range map[string]bool{"longer": true, "shorter": false, "forever": true} {
+			equal(t, id, b.connect(id, persistent).connack.SessionPresent, want)
+		}
 	})
 }
 
