@@ -23,7 +23,7 @@ func (c *connection) connect() error {
 	if c.decoder.Version = p.Version; err != nil {
 		return err
 	}
-	c.client = string(p.ClientID)
+	c.client, c.bridge = string(p.ClientID), p.Bridge
 	ack := wire.Connack{Properties: c.negotiate(&p)}
 	if err := c.login(&p, &ack); err != nil {
 		return err

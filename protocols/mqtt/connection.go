@@ -41,6 +41,7 @@ type connection struct {
 	expiry      uint32        // of the session, in seconds
 	packetMax   int           // that the client accepts
 	explainAcks bool          // the client wants reason strings in acknowledgements
+	bridge      bool          // the client is a broker of version 3, which lacks subscription options
 
 	challenge *challenge // a re-authentication that is under way
 	aliases   map[uint32][]byte

@@ -15,6 +15,9 @@ func (c *connection) subscribe(f wire.Frame) error {
 	id, _ := p.Properties.Int(wire.SubscriptionIdentifier)
 	wishes := make([]session.Subscription, len(p.Subscriptions))
 	for i, w := range p.Subscriptions {
+		if c.bridge {
+			w.NoLocal, w.RetainAsPublished = true, true // an echo would circle between the brokers
+		}
 		wishes[i] = session.Subscription{
 			Filter: string(w.Filter), ID: id, QoS: w.QoS, NoLocal: w.NoLocal,
 			RetainAsPublished: w.RetainAsPublished, RetainHandling: session.RetainHandling(w.RetainHandling),

@@ -101,10 +101,18 @@ func checkTopic(name []byte) error {
 	if len(name) > NameMax || !message.IsMQTTTopic(name) {
 		return ErrTopic
 	}
-	if name[0] == '$' {
+	if name[0] == '$' && !isBridgeState(name) {
 		if level, _, _ := bytes.Cut(name, []byte("/")); string(level) == "$SYS" || string(level) == "$share" {
 			return ErrReserved
 		}
 	}
 	return nil
+}
+
+// isBridgeState reports whether a topic is $SYS/broker/connection/<name>/state. A Mosquitto bridge
+// has its will there, and could not connect if the topic were refused.
+func isBridgeState(name []byte) bool {
+	rest, ok := bytes.CutPrefix(name, []byte("$SYS/broker/connection/"))
+	_, last, _ := bytes.Cut(rest, []byte("/"))
+	return ok && string(last) == "state"
 }

@@ -32,7 +32,7 @@ def properties(packet_type, **values):
 class Client:
     """A connected client whose calls wait for the broker's answer."""
 
-    def __init__(self, version=mqtt.MQTTv5, session=None, clean=False, will=None, transport="tcp", manual_ack=False, **limits):
+    def __init__(self, version=mqtt.MQTTv5, session=None, clean=False, will=None, transport="tcp", manual_ack=False, bridge=False, **limits):
         clean = clean or not session
         v5 = version == mqtt.MQTTv5
         self.answers, self.messages, self.ends = queue.Queue(), queue.Queue(), queue.Queue()
@@ -43,6 +43,8 @@ class Client:
         c.on_connect = c.on_subscribe = c.on_unsubscribe = lambda _, __, *answer: self.answers.put(answer)
         c.on_message = lambda _, __, message: self.messages.put(message)
         c.on_disconnect = lambda _, __, flags, code, props: self.ends.put(code)
+        if bridge:
+            c.enable_bridge_mode()
         if will:
             c.will_set(**will)
         options = {}
@@ -239,6 +241,15 @@ def _():
     equal({key: getattr(got, key, None) for key in sent}, sent, "the properties")
     equal(got.SubscriptionIdentifier, [268_435_455], "the subscription identifier")
     true(900 < got.MessageExpiryInterval <= 1000, f"the expiry is {got.MessageExpiryInterval}")
+
+
+@check("a bridge of version 3 gets retain flags, and not its own messages")
+def _():
+    topic = name("bridge")
+    edge = Client(mqtt.MQTTv311, bridge=True).subscribe(topic)
+    edge.publish(topic, b"own")
+    Client().publish(topic, b"other", retain=True)
+    true(edge.expect(b"other").retain, "the retain flag is lost")
 
 
 @check("a retained message expires")

@@ -107,7 +107,7 @@ func TestABadConnectIsAnsweredInAFormThatTheClientKnows(t *testing.T) {
 	for connect, want := range map[string]string{
 		"10 ('HTTP 04 02 0000 ')":    "",
 		"10 ('MQTT 04 03 0000 ')":    "",
-		"10 ('MQTT 84 02 0000 ')":    "20 (00 01)",
+		"10 ('MQTT 86 02 0000 ')":    "20 (00 01)",
 		"10 ('MQTT 05 03 0000 () ')": "20 (00 81 ())",
 	} {
 		p, err := decode(newClient, spell(connect))

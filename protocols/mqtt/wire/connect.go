@@ -13,9 +13,14 @@ const (
 	connectUserName   = 1 << 7
 )
 
+// levelBridge is a bit of the protocol level with which a broker says that it connects as a bridge.
+// No specification has it, but Mosquitto sets it by default in version 3.
+const levelBridge = 1 << 7
+
 // Connect is a CONNECT packet (3.1).
 type Connect struct {
 	Version     Version // set by Decode; Append uses its argument
+	Bridge      bool    // before version 5: the client is another broker
 	CleanStart  bool    // "clean session" before version 5
 	KeepAlive   uint16  // in seconds
 	Properties  Properties
@@ -48,13 +53,15 @@ func (v Version) protocolName() string {
 // the refusal, or zero if the peer does not speak MQTT.
 func (p *Connect) Decode(f Frame) error {
 	r := parser{Frame: f}
-	r.version = r.protocol()
+	var bridge bool
+	r.version, bridge = r.protocol()
 	if f.padded && r.version == V5 {
 		r.fail(MalformedPacket, paddedLength)
 	}
 	flags := r.connectFlags()
 	*p = Connect{
 		Version:     r.version,
+		Bridge:      bridge,
 		CleanStart:  flags&connectCleanStart != 0,
 		HasWill:     flags&connectWill != 0,
 		HasUserName: flags&connectUserName != 0,
@@ -77,17 +84,20 @@ func (p *Connect) Decode(f Frame) error {
 }
 
 // protocol reads the protocol's name and level, and returns the version in which to answer.
-func (r *parser) protocol() Version {
+func (r *parser) protocol() (_ Version, bridge bool) {
 	name, v := r.binary("protocol name"), Version(r.byte("protocol level"))
+	if bridge = v == V31|levelBridge || v == V311|levelBridge; bridge {
+		v &^= levelBridge
+	}
 	switch {
 	case r.err != nil, string(name) != V31.protocolName() && string(name) != V5.protocolName():
 		r.fail(UnsupportedProtocolVersion, "the protocol name is not MQTT")
-		return 0
+		return 0, false
 	case v < V31 || v > V5 || string(name) != v.protocolName():
 		r.fail(UnsupportedProtocolVersion, "%s level %d is not supported", string(name), byte(v))
-		return V311 // Clients that can fall back to another level look for this form of refusal.
+		return V311, false // Clients that can fall back to another level look for this form of refusal.
 	}
-	return v
+	return v, bridge
 }
 
 func (r *parser) connectFlags() byte {
@@ -122,7 +132,7 @@ func (p *Connect) Append(b []byte, v Version) []byte {
 		flagIf(p.HasWill, connectWill|p.Will.QoS<<3|flagIf(p.Will.Retain, connectWillRetain)) |
 		flagIf(p.HasUserName, connectUserName) | flagIf(p.HasPassword, connectPassword)
 	b, body := beginPacket(b, CONNECT)
-	b = append(appendField(b, v.protocolName()), byte(v), flags)
+	b = append(appendField(b, v.protocolName()), byte(v)|flagIf(p.Bridge && v != V5, levelBridge), flags)
 	b = p.Properties.append(appendUint16(b, p.KeepAlive), v)
 	b = appendField(b, p.ClientID)
 	if p.HasWill {
