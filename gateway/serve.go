@@ -9,6 +9,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/polylog-broker/polylog/cluster"
+	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
@@ -61,13 +62,20 @@ func serveWithPeer(ctx context.Context, o Options) (err error) {
 			return err
 		case vfs.IsNoSpace(err):
 			o.fault = &cluster.FaultError{Reason: err.Error()}
-		case o.peer.Fault() == nil && !errors.Is(err, cluster.ErrGone) && !errors.As(err, new(*cluster.BehindError)):
+		case o.peer.Fault() == nil && !isTemporary(err):
 			return startError(err)
 		}
 		if !pauseAfter(ctx, o.Log, err) {
 			return nil
 		}
 	}
+}
+
+// isTemporary reports whether a start failed because of the other nodes or the network, so that
+// another attempt can succeed.
+func isTemporary(err error) bool {
+	return errors.Is(err, cluster.ErrGone) || errors.As(err, new(*cluster.BehindError)) ||
+		errors.As(err, new(*logstore.UnavailableError))
 }
 
 // pauseAfter logs why a node starts again and waits a moment. It returns false if ctx ends.

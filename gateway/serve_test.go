@@ -1,0 +1,72 @@
+package gateway
+
+import (
+	"context"
+	"net"
+	"strings"
+	"sync"
+	"testing"
+
+	"go.uber.org/zap"
+	"go.uber.org/zap/zapcore"
+	"go.uber.org/zap/zaptest/observer"
+)
+
+func freeAddress(t *testing.T) string {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	return l.Addr().String()
+}
+
+// servedNode is a call of Serve, which must not end by itself.
+type servedNode struct {
+	t    *testing.T
+	logs *observer.ObservedLogs
+	stop func()
+}
+
+// serveNode starts a node. The node calls joined after it has joined and before it opens its views.
+func serveNode(t *testing.T, s settings, joined func()) *servedNode {
+	core, logs := observer.New(zap.InfoLevel)
+	o := Options{Config: configure(t, s), Log: zap.New(core, zap.Hooks(func(e zapcore.Entry) error {
+		if strings.HasPrefix(e.Message, "joined the cluster") {
+			joined()
+		}
+		return nil
+	}))}
+	ctx, cancel := context.WithCancel(t.Context())
+	var serving sync.WaitGroup
+	serving.Go(func() {
+		if err := Serve(ctx, o); ctx.Err() == nil {
+			t.Errorf("%s has ended: %v", s["node"], err)
+		}
+	})
+	n := &servedNode{t, logs, func() { cancel(); serving.Wait() }}
+	t.Cleanup(n.stop)
+	return n
+}
+
+func (n *servedNode) awaitLine(message string) {
+	n.t.Helper()
+	await(n.t, "the line "+message, func() bool { return n.t.Failed() || n.logs.FilterMessage(message).Len() > 0 })
+}
+
+func TestANodeThatLosesItsMajorityWhileItStartsBeginsAnew(t *testing.T) {
+	t.Parallel()
+	seeds := []string{freeAddress(t), freeAddress(t)}
+	node := func(name, address string) settings {
+		return settings{
+			"node": name, "data": t.TempDir(), "cluster.secret": "secret",
+			"cluster.listen": address, "cluster.seeds": strings.Join(seeds, ","),
+		}
+	}
+	first := node("n1", seeds[0])
+	n1 := serveNode(t, first, func() {})
+	n2 := serveNode(t, node("n2", seeds[1]), sync.OnceFunc(n1.stop))
+	n2.awaitLine("beginning anew")
+	serveNode(t, first, func() {})
+	n2.awaitLine("ready")
+}
