@@ -14,6 +14,8 @@ const (
 	// followAhead bounds the proposals, and followBytes their bytes, that were delivered and are not applied yet.
 	followAhead = 4096
 	followBytes = 32 << 20
+	// largeProposal is the size above which proposals take turns, and their buffers are not kept.
+	largeProposal = 1 << 20
 	// followRetry is how long to wait before following anew when the sequencer has failed.
 	followRetry = 100 * time.Millisecond
 )
@@ -27,6 +29,7 @@ type follower struct {
 	cancel context.CancelFunc
 	ctx    context.Context
 	done   chan struct{}
+	large  chan struct{} // holds a token while a large proposal is being sent
 
 	mu        sync.Mutex
 	room      sync.Cond // of ahead and bytes
@@ -43,7 +46,7 @@ func newFollower(s *Store, seq Sequencer) *follower {
 	rand.Read(w[:]) //nolint:errcheck // crypto/rand does not fail
 	f := &follower{
 		s: s, seq: seq, writer: binary.LittleEndian.Uint64(w[:]), done: make(chan struct{}),
-		waiting: map[uint64]*request{}, delivered: s.st.seq,
+		waiting: map[uint64]*request{}, delivered: s.st.seq, large: make(chan struct{}, 1),
 	}
 	f.room.L = &f.mu
 	f.ctx, f.cancel = context.WithCancel(context.Background())
@@ -111,13 +114,7 @@ func (f *follower) propose(ctx context.Context, r *request) (Result, error) {
 	id := ProposalID{f.writer, f.number}
 	f.waiting[id.Number] = r
 	f.mu.Unlock()
-	buf := proposalBuffers.Get().(*[]byte)
-	*buf = encodeProposal((*buf)[:0], id, &r.txn)
-	err := f.seq.Propose(ctx, *buf)
-	if cap(*buf) <= 1<<20 {
-		proposalBuffers.Put(buf)
-	}
-	if err != nil && f.forget(id.Number) {
+	if err := f.send(ctx, id, r); err != nil && f.forget(id.Number) {
 		return Result{}, err
 	}
 	select {
@@ -131,6 +128,26 @@ func (f *follower) propose(ctx context.Context, r *request) (Result, error) {
 	res, err := r.res, r.err
 	r.free()
 	return res, err
+}
+
+// send encodes a proposal and hands it to the sequencer. Large ones take turns, because each would
+// otherwise hold a copy of its messages while it waits for a busy sequencer.
+func (f *follower) send(ctx context.Context, id ProposalID, r *request) error {
+	if r.size > largeProposal {
+		select {
+		case f.large <- struct{}{}:
+			defer func() { <-f.large }()
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	buf := proposalBuffers.Get().(*[]byte)
+	*buf = encodeProposal((*buf)[:0], id, &r.txn)
+	err := f.seq.Propose(ctx, *buf)
+	if cap(*buf) <= largeProposal {
+		proposalBuffers.Put(buf)
+	}
+	return err
 }
 
 var proposalBuffers = sync.Pool{New: func() any { return new([]byte) }}
