@@ -98,7 +98,8 @@ func (s *spread) pass(in net.Conn) {
 
 // flow passes bytes on until their end, and then the end. What breaks one way breaks the other, as it does without anything in between.
 func flow(to, from net.Conn) {
-	if _, err := io.Copy(to, from); err != nil {
+	// The wrappers hide splice(2), whose pipes would take four more files for each connection.
+	if _, err := io.Copy(struct{ io.Writer }{to}, struct{ io.Reader }{from}); err != nil {
 		to.Close()   //nolint:errcheck // it is over
 		from.Close() //nolint:errcheck // it is over
 		return
