@@ -16,6 +16,9 @@ import (
 // memoryUnknown is the budget on a system that does not tell how much memory it has.
 const memoryUnknown = 1 << 30
 
+// replicationMemory is what NATS's caches and the chunks on their way take under full load.
+const replicationMemory = 256 << 20
+
 // openBudget makes the memory budget, and gives its limit to the garbage collector too.
 func (g *Gateway) openBudget() {
 	limit := g.plan.memory
@@ -25,8 +28,16 @@ func (g *Gateway) openBudget() {
 	if os.Getenv("GOMEMLIMIT") == "" {
 		debug.SetMemoryLimit(limit)
 	}
-	g.plan.store.Memory = budget.New(limit)
+	g.plan.store.Memory = budget.New(clientMemory(limit, g.opts.Config.Clustered()))
 	g.log.Info("memory is limited", zap.String("limit", config.FormatSize(limit)))
+}
+
+// clientMemory returns the part of the limit that is the clients' budget.
+func clientMemory(limit int64, clustered bool) int64 {
+	if clustered {
+		return max(limit-replicationMemory, limit/2)
+	}
+	return limit
 }
 
 // defaultMemory returns two thirds of the least memory that a source reports, in whole MiB. The

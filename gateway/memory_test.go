@@ -27,3 +27,12 @@ func TestDefaultMemoryFollowsMachineAndContainer(t *testing.T) {
 		}
 	}
 }
+
+func TestAClusterKeepsMemoryForReplication(t *testing.T) {
+	t.Parallel()
+	for limit, want := range map[int64]int64{128 << 20: 64 << 20, 512 << 20: 256 << 20, 4096 << 20: 3840 << 20} {
+		if alone, clustered := clientMemory(limit, false), clientMemory(limit, true); alone != limit || clustered != want {
+			t.Errorf("of %d bytes, clients get %d alone and %d in a cluster, want all and %d", limit, alone, clustered, want)
+		}
+	}
+}

@@ -319,7 +319,7 @@ group:
   # How long the first member of an empty consumer group waits for others before partitions are assigned.
   # Allowed: 0s to 1h.
   initial_delay: 3s
-  # How many consumer groups may have members at a time.
+  # How many consumer groups may have members at a time, on each node.
   # Allowed: 1 to 16777216.
   groups_max: 100000
   # How many members a consumer group may have.

@@ -205,7 +205,7 @@ func (c *Config) settings() []setting {
 		{"group.initial_delay", duration{to: &c.Group.InitialDelay, min: 0, max: time.Hour},
 			"How long the first member of an empty consumer group waits for others before partitions are assigned."},
 		{"group.groups_max", number{&c.Group.GroupsMax, 1, 1 << 24},
-			"How many consumer groups may have members at a time."},
+			"How many consumer groups may have members at a time, on each node."},
 		{"group.members_max", number{&c.Group.MembersMax, 1, 1 << 20},
 			"How many members a consumer group may have."},
 		{"group.metadata_max", size{to: &c.Group.MetadataMax, min: 1, max: 64 << 10},

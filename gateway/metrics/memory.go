@@ -3,7 +3,7 @@ package metrics
 import "github.com/polylog-broker/polylog/logstore/budget"
 
 var memoryRows = []row{
-	gauge("polylog_memory_limit_bytes", "The budget, limits.memory.",
+	gauge("polylog_memory_limit_bytes", "The budget of clients: limits.memory, less the share of replication in a cluster.",
 		func(s *Snapshot) int64 { return s.Memory.Limit }),
 	{
 		Description{"polylog_memory_used_bytes", "Memory held or reserved for clients. Back-pressure begins at three quarters of the limit.", Gauge, []string{"kind"}},
