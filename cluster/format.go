@@ -12,7 +12,7 @@ import (
 // older node, which drops unknown fields, would come to another state.
 const formatEntry = "log-format"
 
-// revisionEntry is the entry of Member.Serves in which a node announces its logstore.Revision.
+// revisionEntry is the entry of Member.Serves in which a node announces its revision.
 const revisionEntry = "revision"
 
 // sharingFormat is the log format that adds shared batches.
@@ -20,7 +20,10 @@ const sharingFormat = 2
 
 // withFormat returns the member with the announcement of this program's log format and revision.
 func (m Member) withFormat() Member {
-	serves := map[string]string{formatEntry: strconv.Itoa(logstore.ProposalVersion), revisionEntry: strconv.Itoa(logstore.Revision)}
+	serves := map[string]string{
+		formatEntry:   strconv.Itoa(logstore.ProposalVersion),
+		revisionEntry: strconv.Itoa(logstore.LatestRevision),
+	}
 	maps.Copy(serves, m.Serves)
 	m.Serves = serves
 	return m
@@ -46,10 +49,13 @@ func (m Member) format() int {
 
 func (m Member) readsShared() bool { return m.format() >= sharingFormat }
 
-// upgraded reports whether the member had at least this program's revision when it last joined.
-func (m Member) upgraded() bool {
+// revision returns the revision that the member had when it last joined; 0 if it announced none.
+func (m Member) revision() int {
 	v, err := strconv.Atoi(m.Serves[revisionEntry])
-	return err == nil && v >= logstore.Revision
+	if err != nil {
+		return 0
+	}
+	return v
 }
 
 // allAre reports whether every node is known to have an ability. Offline members count, because
@@ -68,13 +74,17 @@ var _ logstore.SharingSequencer = (*order)(nil)
 // CanShare implements logstore.SharingSequencer.
 func (r *order) CanShare() bool { return r.canShare.Load() }
 
-var _ logstore.UpgradingSequencer = (*order)(nil)
+var _ logstore.RevisionSequencer = (*order)(nil)
 
-// AllUpgraded implements logstore.UpgradingSequencer.
-func (r *order) AllUpgraded() bool { return r.allUpgraded.Load() }
+// LowestRevision implements logstore.RevisionSequencer.
+func (r *order) LowestRevision() int { return int(r.lowestRevision.Load()) }
 
-// noteFormats updates CanShare and AllUpgraded after the members have changed.
+// noteFormats updates CanShare and LowestRevision after the members have changed.
 func (r *order) noteFormats() {
 	r.canShare.Store(r.roster.allAre(Member.readsShared, len(r.o.Seeds)))
-	r.allUpgraded.Store(r.roster.allAre(Member.upgraded, len(r.o.Seeds)))
+	lowest := logstore.LatestRevision
+	for lowest > 0 && !r.roster.allAre(func(m Member) bool { return m.revision() >= lowest }, len(r.o.Seeds)) {
+		lowest--
+	}
+	r.lowestRevision.Store(int32(lowest))
 }

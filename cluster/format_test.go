@@ -97,11 +97,31 @@ func TestBatchesAreSharedOnlyWhenAllMembersReadThem(t *testing.T) {
 	})
 }
 
+func TestFeaturesWaitForTheRevisionThatAddedThem(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := &mixedCluster{t, &simStream{grown: make(chan struct{})}, map[string]*simNode{}}
+		c.start("n1", Member{}.withFormat())
+		c.start("n2", Member{}.withFormat())
+		for lowest, announced := range []string{"", "1", "2"} {
+			c.start("n3", Member{Serves: map[string]string{revisionEntry: announced}})
+			for revision := 1; revision <= logstore.LatestRevision; revision++ {
+				if got := c.nodes["n1"].store.AllHaveRevision(revision); got != (revision <= lowest) {
+					t.Errorf("with a member of revision %d, AllHaveRevision(%d) is %v", lowest, revision, got)
+				}
+			}
+		}
+		for _, n := range c.nodes {
+			n.stop()
+		}
+	})
+}
+
 // An older node must encode a member to the same bytes, so Member may get no new field.
 func TestAMemberHasOnlyFieldsThatOlderNodesKeep(t *testing.T) {
 	t.Parallel()
 	got, err := json.Marshal(Member{Name: "n", Serves: map[string]string{"amqp": "a:1"}}.withFormat())
-	want := `{"name":"n","epoch":0,"live":false,"id":0,"serves":{"amqp":"a:1","log-format":"2","revision":"1"}}`
+	want := `{"name":"n","epoch":0,"live":false,"id":0,"serves":{"amqp":"a:1","log-format":"2","revision":"2"}}`
 	if err != nil || string(got) != want {
 		t.Errorf("got %s (%v), want %s", got, err, want)
 	}

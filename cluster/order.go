@@ -23,8 +23,8 @@ type order struct {
 	unavailable atomic.Pointer[logstore.UnavailableError]
 	// canShare: all nodes read shared batches (format.go).
 	canShare atomic.Bool
-	// allUpgraded: all nodes have this program's revision (format.go).
-	allUpgraded atomic.Bool
+	// lowestRevision is the lowest revision among the nodes (format.go).
+	lowestRevision atomic.Int32
 
 	// Of the following goroutine.
 	roster *roster // as of next-1

@@ -1,22 +1,42 @@
 package logstore
 
-// Revision numbers what this program's views do with the keys and records of a log. It rises with
+// A revision numbers what a program's views do with the keys and records of a log. It rises with
 // each release that has features which an older node of the same cluster would get wrong.
-const Revision = 1
+const (
+	// Revision is the first revision, the one that AllUpgraded asks for.
+	Revision = 1
+	// LatestRevision is the revision of this program.
+	LatestRevision = 2
+)
 
 // UpgradingSequencer is a Sequencer whose followers may run older programs.
 type UpgradingSequencer interface {
 	Sequencer
-	// AllUpgraded reports whether every store that follows the order has at least this Revision.
+	// AllUpgraded reports whether every store that follows the order has at least Revision.
 	AllUpgraded() bool
 }
 
-// AllUpgraded reports whether every node that uses the log has at least this Revision. Until then
-// the views refuse the features that the revision adds.
-func (s *Store) AllUpgraded() bool {
+// RevisionSequencer is a Sequencer that knows the revisions of its followers.
+type RevisionSequencer interface {
+	Sequencer
+	// LowestRevision returns the lowest revision among the stores that follow the order.
+	LowestRevision() int
+}
+
+// AllUpgraded reports whether every node that uses the log has at least Revision.
+func (s *Store) AllUpgraded() bool { return s.AllHaveRevision(Revision) }
+
+// AllHaveRevision reports whether every node that uses the log has at least this revision. Until
+// then the views refuse the features that the revision adds. It takes no lock.
+func (s *Store) AllHaveRevision(revision int) bool {
 	if s.follower == nil {
 		return true
 	}
-	seq, mixes := s.follower.seq.(UpgradingSequencer)
-	return !mixes || seq.AllUpgraded()
+	switch seq := s.follower.seq.(type) {
+	case RevisionSequencer:
+		return seq.LowestRevision() >= revision
+	case UpgradingSequencer:
+		return seq.AllUpgraded()
+	}
+	return true
 }
