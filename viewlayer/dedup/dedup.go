@@ -20,6 +20,7 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -73,7 +74,7 @@ func (e entry) isQueued(s *logstore.Store) bool {
 	if e.shard == 0 {
 		return false
 	}
-	live, err := s.LiveBetween(e.shard, e.offset, e.offset+1)
+	live, err := partition.Count(s, e.shard, e.offset, e.offset+1)
 	return err == nil && live > 0
 }
 

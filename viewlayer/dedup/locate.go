@@ -7,6 +7,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -41,7 +42,7 @@ type locator struct {
 
 func (l *locator) run(ctx context.Context) error {
 	key := readPrefix + string(numbers(int64(l.shard)))
-	_, end, err := l.store.Bounds(l.shard)
+	end, err := partition.End(l.store, l.shard)
 	for err == nil || errors.Is(err, logstore.ErrConflict) {
 		raw, _ := l.store.Get(key)
 		var from, next int64
@@ -63,23 +64,19 @@ func (l *locator) run(ctx context.Context) error {
 
 // read adds the places of some messages to the transaction, and returns the offset after them.
 func (l *locator) read(from int64, memory *budget.Reservation) (next int64, err error) {
-	chunk, _, err := l.store.ReadFrom(l.shard, from, readBytes, &logstore.Buffer{Memory: memory})
-	scratch := record.Scratch{Memory: memory}
-	for _, b := range chunk.Batches {
-		it := b.Iter(&scratch)
-		for it.Next() {
+	r := partition.Reader{Memory: memory}
+	if _, err := r.Load(l.store, l.shard, from, readBytes); err != nil {
+		return from, err
+	}
+	for r.NextBatch(true) {
+		for r.Next() {
 			if len(l.txn.Do) == IDsMax {
-				return it.Offset(), nil
+				return r.Offset(), nil
 			}
-			if it.Offset() >= from {
-				l.note(it.Record(), it.Offset())
-			}
-		}
-		if it.Err() != nil {
-			return from, it.Err()
+			l.note(r.Record(), r.Offset())
 		}
 	}
-	return max(chunk.Next, from), err
+	return r.Resume(), r.Err()
 }
 
 func (l *locator) note(rec record.Record, offset int64) {

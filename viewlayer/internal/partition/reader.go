@@ -1,0 +1,155 @@
+// Package partition reads the messages of a topic's partition. It is the only way in which the
+// views read clients' records, so the rules for what a consumer may see stand here once: no control
+// batches, and no records before the offset that was asked for.
+package partition
+
+import (
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/budget"
+	"github.com/polylog-broker/polylog/logstore/record"
+)
+
+// End returns the offset after the last message that a Reader can return.
+func End(s *logstore.Store, sh logstore.Shard) (int64, error) {
+	_, end, err := s.Bounds(sh)
+	return end, err
+}
+
+// Count returns the number of messages at from <= offset < to, including those that are ordered but
+// not readable yet.
+func Count(s *logstore.Store, sh logstore.Shard, from, to int64) (int64, error) {
+	return s.LiveBetween(sh, from, to)
+}
+
+// Reader loads a piece of a partition and iterates over its messages. It reuses its memory, and
+// belongs to one goroutine. The zero value is ready.
+//
+//	more, err := r.Load(store, shard, from, bytes)
+//	for r.NextBatch(true) {
+//		for r.Next() {
+//			use(r.Offset(), r.Record())
+//		}
+//	}
+//	from, err = r.Resume(), r.Err()
+//
+// A record is valid until the next Load. A record of a compressed batch is valid only until the
+// next compressed batch begins, unless KeepBatches is set.
+type Reader struct {
+	// Memory, if set, must admit what is loaded and decompressed. The error is budget.ErrShort if not.
+	Memory *budget.Reservation
+	// KeepBatches gives each compressed batch of a piece memory of its own.
+	KeepBatches bool
+
+	buffer  logstore.Buffer
+	scratch []*record.Scratch
+	used    int            // how many of scratch hold a batch of this piece
+	pending []record.Batch // the batches that have not begun
+	records record.Iter
+	from    int64
+	end     int64 // of the piece
+}
+
+// Load reads about so many bytes from an offset on, and at least one batch. It skips offsets that
+// were trimmed. more is false at the end of the partition. Errors are those of logstore.Store.Read.
+func (r *Reader) Load(s *logstore.Store, sh logstore.Shard, from int64, bytes int) (more bool, err error) {
+	r.buffer.Memory = r.Memory
+	chunk, more, err := s.ReadFrom(sh, from, bytes, &r.buffer)
+	r.start(chunk, from)
+	return more, err
+}
+
+// LoadAt is Load for a caller that must learn of trimmed offsets. The error is a
+// *logstore.OffsetRangeError if from lies outside the partition's bounds.
+func (r *Reader) LoadAt(s *logstore.Store, sh logstore.Shard, from int64, bytes int) error {
+	r.buffer.Memory = r.Memory
+	chunk, err := s.Read(sh, from, bytes, &r.buffer)
+	r.start(chunk, from)
+	return err
+}
+
+func (r *Reader) start(chunk logstore.Chunk, from int64) {
+	r.buffer.Memory = nil // the reservation may go back to a pool
+	r.pending, r.records, r.used = chunk.Batches, record.Iter{}, 0
+	r.from, r.end = from, max(chunk.Next, from)
+}
+
+// NextBatch begins the next batch. It returns false at the end of the piece, after an error, and
+// before a compressed batch unless mayDecompress is set.
+func (r *Reader) NextBatch(mayDecompress bool) bool {
+	for len(r.pending) > 0 && r.pending[0].Control() {
+		r.pending = r.pending[1:]
+	}
+	if len(r.pending) == 0 || r.Err() != nil {
+		return false
+	}
+	switch b := r.pending[0]; {
+	case b.Codec() == record.None:
+		r.records = b.Iter(nil)
+	case mayDecompress:
+		r.decompress(b)
+	default:
+		return false
+	}
+	r.pending = r.pending[1:]
+	return true
+}
+
+func (r *Reader) decompress(b record.Batch) {
+	if r.used == len(r.scratch) {
+		r.scratch = append(r.scratch, new(record.Scratch))
+	}
+	s := r.scratch[r.used]
+	if r.KeepBatches {
+		r.used++
+	}
+	s.Memory = r.Memory
+	r.records = b.Iter(s)
+	s.Memory = nil
+}
+
+// Next moves to the next message of the current batch, and reports whether there is one.
+func (r *Reader) Next() bool {
+	for r.records.Next() {
+		if r.records.Offset() >= r.from {
+			return true
+		}
+	}
+	return false
+}
+
+// Record returns the current message.
+func (r *Reader) Record() record.Record { return r.records.Record() }
+
+// Offset returns the offset of the current message.
+func (r *Reader) Offset() int64 { return r.records.Offset() }
+
+// Timestamp returns the time of the current message in Unix milliseconds.
+func (r *Reader) Timestamp() int64 { return r.records.Timestamp() }
+
+// Err returns the error that has ended the iteration, if any.
+func (r *Reader) Err() error { return r.records.Err() }
+
+// Resume returns the offset from which to go on after the batches that have begun.
+func (r *Reader) Resume() int64 {
+	if len(r.pending) > 0 {
+		return max(r.pending[0].BaseOffset(), r.from)
+	}
+	return r.end
+}
+
+// Pending returns the stored bytes and the records of the batches that have not begun.
+func (r *Reader) Pending() (bytes, records int64) {
+	for _, b := range r.pending {
+		bytes, records = bytes+int64(b.Len()), records+int64(b.Count())
+	}
+	return bytes, records
+}
+
+// Size returns the bytes of memory that the reader holds.
+func (r *Reader) Size() int {
+	n := r.buffer.Size()
+	for _, s := range r.scratch {
+		n += s.Size()
+	}
+	return n
+}

@@ -1,0 +1,87 @@
+package partition
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/logstore/vfs"
+)
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// sample returns a shard of five batches with two records each: plain, control, compressed,
+// compressed, plain. A record's value is its offset.
+func sample(t *testing.T) (*logstore.Store, logstore.Shard) {
+	s, err := logstore.Open(logstore.Options{Dir: "log", FS: vfs.NewMem(), SegmentBytes: 1 << 20})
+	must(t, err)
+	t.Cleanup(func() { s.Close() })
+	res, err := s.Commit(t.Context(), logstore.Txn{Do: []logstore.Op{logstore.CreateShard("s")}})
+	must(t, err)
+	for i, codec := range []record.Codec{record.None, record.None, record.LZ4, record.LZ4, record.None} {
+		b := record.NewBuilder()
+		b.SetCodec(codec)
+		b.SetControl(i == 1)
+		b.Append(1, nil, fmt.Append(nil, 2*i), nil)
+		b.Append(1, nil, fmt.Append(nil, 2*i+1), nil)
+		batch, err := b.Build()
+		must(t, err)
+		_, err = s.Commit(t.Context(), logstore.Txn{Do: []logstore.Op{logstore.AppendBatch(res.Shard(0), batch)}})
+		must(t, err)
+	}
+	return s, res.Shard(0)
+}
+
+func TestReaderReturnsOnlyMessages(t *testing.T) {
+	s, sh := sample(t)
+	for _, c := range []struct {
+		from          int64
+		mayDecompress bool
+		want          []string
+		resume        int64
+	}{
+		{1, true, []string{"1", "4", "5", "6", "7", "8", "9"}, 10},
+		{0, false, []string{"0", "1"}, 4},
+		{5, false, nil, 5},
+		{10, true, nil, 10},
+	} {
+		r := Reader{KeepBatches: true}
+		more, err := r.Load(s, sh, c.from, 1<<20)
+		must(t, err)
+		var records []record.Record
+		for r.NextBatch(c.mayDecompress) {
+			for r.Next() {
+				records = append(records, r.Record())
+			}
+		}
+		must(t, r.Err())
+		var got []string
+		for _, rec := range records {
+			got = append(got, string(rec.Value))
+		}
+		if !slices.Equal(got, c.want) || r.Resume() != c.resume || more != (c.from < 10) {
+			t.Errorf("%+v: got %v, resume at %d, more %v", c, got, r.Resume(), more)
+		}
+	}
+}
+
+func TestOnlyLoadAtReportsTrimmedOffsets(t *testing.T) {
+	s, sh := sample(t)
+	_, err := s.Commit(t.Context(), logstore.Txn{Do: []logstore.Op{logstore.TrimBefore(sh, 8)}})
+	must(t, err)
+	var r Reader
+	if err := r.LoadAt(s, sh, 0, 1); !errors.As(err, new(*logstore.OffsetRangeError)) {
+		t.Errorf("LoadAt returned %v", err)
+	}
+	if _, err := r.Load(s, sh, 0, 1); err != nil || !r.NextBatch(true) || !r.Next() || r.Offset() != 8 {
+		t.Errorf("Load returned %v and offset %d, want offset 8", err, r.Offset())
+	}
+}
