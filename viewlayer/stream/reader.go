@@ -14,6 +14,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -46,10 +47,7 @@ type Reader struct {
 
 // readAhead is the memory of a reader.
 type readAhead struct {
-	buffer  logstore.Buffer
-	scratch record.Scratch
-	chunk   logstore.Chunk // without the batches that records has begun
-	records record.Iter
+	records partition.Reader
 	decoded []Message
 	ahead   []Message // the end of decoded that is not consumed
 }
@@ -98,7 +96,7 @@ func (r *Reader) Rest() {
 // Pause is called before the owner waits. The reader keeps its memory only if the budget has room.
 func (r *Reader) Pause() {
 	r.loading.Release()
-	if !r.kept.TrySet(r.buffer.Size() + r.scratch.Size()) {
+	if !r.kept.TrySet(r.records.Size()) {
 		r.dropAhead()
 	}
 }
@@ -117,14 +115,13 @@ func (r *Reader) decode() (n int, err error) {
 	it, from := &r.records, &r.offsets[r.part]
 	for size := 0; n < peekMax && size < readBytes; {
 		if !it.Next() {
-			if it.Err() != nil || !r.nextBatch() {
+			// Decompressing a batch could overwrite the records in r.decoded.
+			if !it.NextBatch(len(r.decoded) == 0) {
 				break
 			}
 			continue
 		}
-		if n++; it.Offset() < *from {
-			continue
-		}
+		n++
 		*from = it.Offset() + 1
 		if rec := it.Record(); r.filter.matches(rec) {
 			r.decoded = append(r.decoded, Message{rec, it.Timestamp(), it.Offset(), int32(r.part)})
@@ -135,32 +132,14 @@ func (r *Reader) decode() (n int, err error) {
 	return n, it.Err()
 }
 
-// nextBatch begins the chunk's next batch, unless decompressing it could overwrite r.decoded.
-func (r *Reader) nextBatch() bool {
-	if len(r.chunk.Batches) == 0 {
-		return false
-	}
-	b := r.chunk.Batches[0]
-	if b.Codec() != record.None && len(r.decoded) > 0 {
-		return false
-	}
-	if r.chunk.Batches = r.chunk.Batches[1:]; !b.Control() {
-		r.records = b.Iter(&r.scratch)
-	}
-	return true
-}
-
-// read replaces the finished chunk by one of the next partition that has records.
+// read replaces the finished piece by one of the next partition that has records.
 func (r *Reader) read() (atEnd bool, err error) {
-	r.offsets[r.part] = max(r.offsets[r.part], r.chunk.Next)
-	r.chunk = logstore.Chunk{}
-	r.buffer.Memory, r.scratch.Memory = r.loading, r.loading
+	r.offsets[r.part] = max(r.offsets[r.part], r.records.Resume())
+	r.records.Memory = r.loading
 	size := r.loading.Restart(readBytes)
 	for range r.shards {
 		r.part = (r.part + 1) % len(r.shards)
-		chunk, more, err := r.store.ReadFrom(r.shards[r.part], r.offsets[r.part], size, &r.buffer)
-		if err != nil || more {
-			r.chunk = chunk
+		if more, err := r.records.Load(r.store, r.shards[r.part], r.offsets[r.part], size); err != nil || more {
 			return false, err
 		}
 	}
