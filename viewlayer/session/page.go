@@ -9,6 +9,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
@@ -67,8 +68,7 @@ func (p *page) removedSince(offset int64) int64 {
 
 // decoder is the memory that reading a page takes.
 type decoder struct {
-	buffer    logstore.Buffer
-	scratch   record.Scratch
+	reader    partition.Reader
 	converter message.Converter
 }
 
@@ -78,7 +78,7 @@ var decoders = sync.Pool{New: func() any { return new(decoder) }}
 const decoderKept = 8 << 20
 
 func (d *decoder) giveBack() {
-	if d.buffer.Memory, d.scratch.Memory = nil, nil; d.buffer.Size()+d.scratch.Size() <= decoderKept {
+	if d.reader.Memory = nil; d.reader.Size() <= decoderKept {
 		decoders.Put(d)
 	}
 }
@@ -95,10 +95,10 @@ func (v *View) read(src source, from int64, p *page) error {
 func (v *View) readWithin(r *budget.Reservation, src source, from int64, p *page) error {
 	d := decoders.Get().(*decoder)
 	defer d.giveBack()
-	d.buffer.Memory, d.scratch.Memory = r, r
+	d.reader.Memory = r
 	clear(p.entries) // they may hold large payloads
 	p.from, p.entries, p.trimmed = from, p.entries[:0], false
-	chunk, err := v.store.Read(src.shard, from, r.Restart(pageBytes), &d.buffer)
+	err := d.reader.LoadAt(v.store, src.shard, from, r.Restart(pageBytes))
 	if outside, ok := errors.AsType[*logstore.OffsetRangeError](err); ok {
 		p.next, p.trimmed = max(from, outside.First), from < outside.First
 		return nil
@@ -106,51 +106,37 @@ func (v *View) readWithin(r *budget.Reservation, src source, from int64, p *page
 	if err != nil {
 		return err
 	}
-	p.next = min(chunk.Next, blockEnd(from))
-	p.reserve(chunk.Batches)
-	for _, b := range chunk.Batches {
-		if p.arena.Size() >= pageBytes || b.BaseOffset() >= p.next {
-			p.next = min(p.next, b.BaseOffset())
-			break
-		}
-		if err := d.decode(b, src.topic, p); err != nil {
-			return err
-		}
+	p.next = blockEnd(from)
+	p.reserve(d.reader.Pending())
+	for p.arena.Size() < pageBytes && d.reader.Resume() < p.next && d.reader.NextBatch(true) {
+		d.decode(src.topic, p)
 	}
+	if err := d.reader.Err(); err != nil {
+		return err
+	}
+	p.next = min(p.next, d.reader.Resume())
 	v.recordsRead.Add(int64(len(p.entries)))
 	return nil
 }
 
 func blockEnd(offset int64) int64 { return (offset/blockRecords + 1) * blockRecords }
 
-// reserve makes room for the page's share of the batches.
-func (p *page) reserve(batches []record.Batch) {
-	var bytes, records int64
-	for _, b := range batches {
-		bytes, records = bytes+int64(b.Len()), records+int64(b.Count())
-	}
+// reserve makes room for the page's share of the records that were loaded.
+func (p *page) reserve(bytes, records int64) {
 	share := min(records, p.next-p.from)
 	p.arena.Reset(int(min(bytes*share/max(records, 1), 2*pageBytes)))
 	p.entries = slices.Grow(p.entries, int(share))
 }
 
-// decode adds the records of a batch that belong to the page.
-func (d *decoder) decode(b record.Batch, topic string, p *page) error {
-	if b.Control() {
-		return nil
-	}
-	it := b.Iter(&d.scratch)
-	for it.Next() && it.Offset() < p.next {
-		if it.Offset() < p.from {
-			continue
-		}
+// decode adds the records of the current batch that belong to the page.
+func (d *decoder) decode(topic string, p *page) {
+	for r := &d.reader; r.Next() && r.Offset() < p.next; {
 		last := len(p.entries)
-		p.entries = append(p.entries, entry{offset: it.Offset(), time: it.Timestamp()})
-		if !d.converter.ToMQTT(it.Record(), topic, &p.arena, &p.entries[last].MQTT) {
+		p.entries = append(p.entries, entry{offset: r.Offset(), time: r.Timestamp()})
+		if !d.converter.ToMQTT(r.Record(), topic, &p.arena, &p.entries[last].MQTT) {
 			p.entries = p.entries[:last]
 		}
 	}
-	return it.Err()
 }
 
 // pageAt returns a page that covers an offset, unless the shard ends there. Sessions that are
@@ -202,7 +188,7 @@ func unpack(raw []byte) (*entry, error) {
 	}
 	d := decoders.Get().(*decoder)
 	defer decoders.Put(d)
-	it := b.Iter(&d.scratch)
+	it := b.Iter(nil) // pack does not compress
 	if !it.Next() {
 		return nil, errUnreadable
 	}
