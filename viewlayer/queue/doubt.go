@@ -89,7 +89,7 @@ func (v *View) readDoubt(id topic.ID, partition int) (int64, error) {
 }
 
 // passing adds to a transaction that moves the partition's cursor that nothing is in doubt any more, when that is so.
-func (p *partition) passing(ops []logstore.Op, q *Queue, part int, to int64) []logstore.Op {
+func (p *partitionState) passing(ops []logstore.Op, q *Queue, part int, to int64) []logstore.Op {
 	if p.doubt > 0 && p.cursor.at < p.doubt && to >= p.doubt {
 		return append(ops, logstore.Remove(doubtKey(q.t.ID, part)))
 	}

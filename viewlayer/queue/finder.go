@@ -8,16 +8,15 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/budget"
-	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 )
 
 // finder reads messages by their offsets. It keeps the batch that it read last, so that the
 // messages of one batch cost one read.
 type finder struct {
-	buf     logstore.Buffer
-	scratch record.Scratch
-	shard   logstore.Shard
-	items   []item
+	reader partition.Reader
+	shard  logstore.Shard
+	items  []item
 	// memory must admit the reads. If it is nil, each read waits for scratch memory.
 	memory *budget.Reservation
 }
@@ -25,7 +24,7 @@ type finder struct {
 // foundMax bounds the messages that a finder keeps. A compressed batch can have millions.
 const foundMax = 1 << 16
 
-func (f *finder) size() int { return f.buf.Size() + f.scratch.Size() }
+func (f *finder) size() int { return f.reader.Size() }
 
 // recycle returns a finder to the pool, unless it holds a large batch.
 func (v *View) recycle(f *finder) {
@@ -39,9 +38,9 @@ func (v *View) recycle(f *finder) {
 func (f *finder) from(s *logstore.Store, sh logstore.Shard, offset int64, most int) (items []item, err error) {
 	read := func(r *budget.Reservation) (err error) {
 		r.Restart(0) // the batch replaces the one before
-		f.buf.Memory, f.scratch.Memory = r, r
+		f.reader.Memory = r
 		items, err = f.read(s, sh, offset, most)
-		f.buf.Memory, f.scratch.Memory = nil, nil // r goes back to a pool
+		f.reader.Memory = nil // r goes back to a pool
 		return err
 	}
 	if f.memory != nil {
@@ -54,30 +53,25 @@ func (f *finder) from(s *logstore.Store, sh logstore.Shard, offset int64, most i
 
 func (f *finder) read(s *logstore.Store, sh logstore.Shard, offset int64, most int) ([]item, error) {
 	clear(f.items)
-	for f.shard, f.items = sh, f.items[:0]; len(f.items) == 0; {
-		chunk, more, err := s.ReadFrom(sh, offset, 1, &f.buf)
-		if err != nil || !more {
+	r := &f.reader
+	for f.shard, f.items = sh, f.items[:0]; len(f.items) == 0; offset = r.Resume() {
+		if more, err := r.Load(s, sh, offset, 1); err != nil || !more {
 			return nil, err
 		}
-		for _, b := range chunk.Batches { // at most one, so the scratch memory is not used twice
-			it := b.Iter(&f.scratch)
-			for len(f.items) < most && it.Next() {
-				if it.Offset() >= offset && !b.Control() {
-					f.items = append(f.items, item{rec: it.Record(), ts: it.Timestamp(), offset: it.Offset()})
-				}
-			}
-			if err := it.Err(); err != nil {
-				return nil, err
-			}
+		r.NextBatch(true) // at most one was loaded
+		for len(f.items) < most && r.Next() {
+			f.items = append(f.items, item{rec: r.Record(), ts: r.Timestamp(), offset: r.Offset()})
 		}
-		offset = chunk.Next
+		if err := r.Err(); err != nil {
+			return nil, err
+		}
 	}
 	return f.items, nil
 }
 
 // find returns the message at exactly this offset, or nil if it was deleted.
 func (f *finder) find(s *logstore.Store, sh logstore.Shard, offset int64) (*item, error) {
-	if live, err := s.LiveBetween(sh, offset, offset+1); err != nil || live == 0 {
+	if live, err := partition.Count(s, sh, offset, offset+1); err != nil || live == 0 {
 		return nil, err
 	}
 	i, kept := slices.BinarySearchFunc(f.items, offset, func(it item, o int64) int { return cmp.Compare(it.offset, o) })

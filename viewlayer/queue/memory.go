@@ -38,7 +38,7 @@ func (q *Queue) takeWithin(ctx context.Context, r *budget.Reservation) (int, err
 }
 
 func (t *taker) charge(r *budget.Reservation) {
-	t.buf.Memory, t.back.buf.Memory, t.back.scratch.Memory = r, r, r
+	t.reader.Memory, t.back.reader.Memory = r, r
 }
 
 // pieceFor returns how much to read for a take of so many messages. A queue begins with little, and
@@ -49,10 +49,7 @@ func (t *taker) pieceFor(want int) int {
 
 // size returns the memory of what was read.
 func (t *taker) size() int {
-	n := t.buf.Size() + t.back.buf.Size() + t.back.scratch.Size()
-	for _, s := range t.scratch {
-		n += s.Size()
-	}
+	n := t.reader.Size() + t.back.reader.Size()
 	return n + (cap(t.space)+cap(t.back.items))*int(unsafe.Sizeof(item{}))
 }
 

@@ -12,7 +12,7 @@ func scarceMemory() *budget.Budget { return budget.New(2 << 20) }
 func TestFinderKeepsNoReservation(t *testing.T) {
 	s := newStand(t)
 	var f finder
-	if _, err := f.from(s.v.store, s.v.index, 0, 1); err != nil || f.buf.Memory != nil || f.scratch.Memory != nil {
-		t.Errorf("error %v, reservations %p and %p", err, f.buf.Memory, f.scratch.Memory)
+	if _, err := f.from(s.v.store, s.v.index, 0, 1); err != nil || f.reader.Memory != nil {
+		t.Errorf("error %v, reservation %p", err, f.reader.Memory)
 	}
 }

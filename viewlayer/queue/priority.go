@@ -45,7 +45,7 @@ func (q *Queue) grow() error {
 		if err != nil {
 			return err
 		}
-		parts = append(parts, partition{shard: t.Shards[i], cursor: newCursor(t.ID, i), doubt: doubt, outlook: outlook{noHeads, never}})
+		parts = append(parts, partitionState{shard: t.Shards[i], cursor: newCursor(t.ID, i), doubt: doubt, outlook: outlook{noHeads, never}})
 	}
 	q.parts, q.byPriority = parts, highestFirst(t)
 	return nil

@@ -35,8 +35,8 @@ type Queue struct {
 
 	// taking is held by who takes messages on this node, so that takers of one node do not run into each other's conflicts. It guards parts and taker.
 	taking     turn
-	parts      []partition // grows with mu held too
-	byPriority []int       // the partitions, highest priority first; nil if they take turns
+	parts      []partitionState // grows with mu held too
+	byPriority []int            // the partitions, highest priority first; nil if they take turns
 	taker      taker
 	readAhead  *budget.Account // of taker; nil while that is small
 	turn       int             // the consumer, and the partition, to begin with
@@ -54,8 +54,8 @@ type Queue struct {
 	wake chan struct{} // holds one token: there may be something to do for the consumers
 }
 
-// partition is where the taking from one partition stands.
-type partition struct {
+// partitionState is where the taking from one partition stands.
+type partitionState struct {
 	shard  logstore.Shard
 	cursor cursor
 	read   bool // the cursor was read

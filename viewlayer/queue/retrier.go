@@ -121,12 +121,11 @@ func (v *View) readRetries(shard logstore.Shard, asOf int64) (h retryHead, err e
 	m := v.finders.Get().(*finder)
 	defer v.recycle(m)
 	m.items = m.items[:0] // they point into the buffer
-	chunk, more, err := v.store.ReadFrom(shard, 0, retryReadBytes, &m.buf)
-	if err != nil || !more {
+	it := &m.reader
+	if more, err := it.Load(v.store, shard, 0, retryReadBytes); err != nil || !more {
 		return retryHead{nextDue: never}, err
 	}
-	for _, b := range chunk.Batches {
-		it := b.Iter(&m.scratch)
+	for it.NextBatch(true) {
 		for it.Next() {
 			if len(h.retries) == 0 {
 				h.first = it.Offset()
@@ -141,11 +140,8 @@ func (v *View) readRetries(shard logstore.Shard, asOf int64) (h retryHead, err e
 			}
 			h.retries, h.end = append(h.retries, r), it.Offset()+1
 		}
-		if err := it.Err(); err != nil {
-			return h, err
-		}
 	}
-	return h, nil
+	return h, it.Err()
 }
 
 // removal returns the transaction that removes the records, unless somebody else has done so.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
@@ -44,16 +45,14 @@ type item struct {
 
 // taker is the memory of a queue's takers. Queue.taking guards it.
 type taker struct {
-	buf     logstore.Buffer
-	scratch []*record.Scratch // one for each compressed batch in ahead
-	ahead   []item            // read from partition part, behind its cursor; the end of space
-	space   []item
-	part    int
+	reader partition.Reader
+	ahead  []item // read from partition part, behind its cursor; the end of space
+	space  []item
+	part   int
 
 	back struct { // for what has come back, so that ahead stays
-		buf     logstore.Buffer
-		scratch record.Scratch
-		items   []item
+		reader partition.Reader
+		items  []item
 	}
 
 	deaths     deaths
@@ -219,42 +218,28 @@ func (q *Queue) fill(part, piece int) error {
 	}
 	clear(t.space) // the items may point into a large buffer that the next read drops
 	t.part, t.ahead = part, t.space[:0]
-	for len(t.ahead) == 0 {
-		t.lastPiece = t.buf.Memory.Restart(piece)
-		chunk, more, err := q.v.store.ReadFrom(p.shard, p.from, t.lastPiece, &t.buf)
+	r := &t.reader
+	for r.KeepBatches = true; len(t.ahead) == 0; {
+		t.lastPiece = r.Memory.Restart(piece)
+		more, err := r.Load(q.v.store, p.shard, p.from, t.lastPiece)
 		if err != nil {
 			return fmt.Errorf("reading queue '%s': %w", q.t.Name, err)
 		}
 		if !more {
 			break
 		}
-		compressed, size := 0, 0
-		for _, b := range chunk.Batches {
-			s := (*record.Scratch)(nil)
-			if b.Codec() != record.None {
-				if size > piece {
-					break // a small batch can hold much: read it with the next piece
-				}
-				if compressed == len(t.scratch) {
-					t.scratch = append(t.scratch, &record.Scratch{})
-				}
-				s = t.scratch[compressed]
-				s.Memory = t.buf.Memory
-				compressed++
-			}
-			it := b.Iter(s)
-			for it.Next() {
-				size += len(it.Record().Value)
-				if it.Offset() >= p.from && !b.Control() {
-					t.ahead = append(t.ahead, newItem(&it))
-				}
-			}
-			if err := it.Err(); err != nil {
-				return fmt.Errorf("reading queue '%s': %w", q.t.Name, err)
+		// A small compressed batch can hold much, so it may have to wait for the next piece.
+		for size := 0; r.NextBatch(size <= piece); {
+			for r.Next() {
+				t.ahead = append(t.ahead, newItem(r))
+				size += len(t.ahead[len(t.ahead)-1].rec.Value)
 			}
 		}
+		if err := r.Err(); err != nil {
+			return fmt.Errorf("reading queue '%s': %w", q.t.Name, err)
+		}
 		if len(t.ahead) == 0 {
-			p.from = chunk.Next
+			p.from = r.Resume()
 		}
 	}
 	t.space = t.ahead
@@ -262,7 +247,7 @@ func (q *Queue) fill(part, piece int) error {
 }
 
 // newItem reads a message's counters along: one that went to the tail brought them.
-func newItem(it *record.Iter) item {
+func newItem(it *partition.Reader) item {
 	i := item{rec: it.Record(), ts: it.Timestamp(), offset: it.Offset()}
 	if i.unmarked = message.IsUnmarked(&i.rec); !i.unmarked {
 		i.acquired, i.failed = movedCounters(i.rec, i.offset)

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/record"
 )
 
 // takeReturned takes from what has come back.
@@ -93,35 +92,31 @@ func (q *Queue) readBack(sh logstore.Shard, spans []span) (cut int64, err error)
 	for _, sp := range spans {
 		end = max(end, sp.end)
 	}
-	chunk, more, err := q.v.store.ReadFrom(sh, spans[0].first, b.buf.Memory.Restart(readBytes), &b.buf)
+	r := &b.reader
+	more, err := r.Load(q.v.store, sh, spans[0].first, r.Memory.Restart(readBytes))
 	if err != nil {
 		return 0, fmt.Errorf("reading queue '%s': %w", q.t.Name, err)
 	}
 	if !more {
 		return end, nil
 	}
-	cut = min(chunk.Next, end)
 	next := 0 // of spans, the one that may have the next offset
-	for i, batch := range chunk.Batches {
-		it := batch.Iter(&b.scratch)
-		for it.Next() {
-			o := it.Offset()
+	for r.Resume() < end && r.NextBatch(len(b.items) == 0) {
+		for r.Next() {
+			o := r.Offset()
 			for next < len(spans) && spans[next].end <= o {
 				next++
 			}
-			if next < len(spans) && spans[next].first <= o && !batch.Control() {
-				b.items = append(b.items, item{rec: it.Record(), ts: it.Timestamp(), offset: o})
+			if next < len(spans) && spans[next].first <= o {
+				b.items = append(b.items, item{rec: r.Record(), ts: r.Timestamp(), offset: o})
 				b.items[len(b.items)-1].countFrom(&spans[next])
 			}
 		}
-		if err := it.Err(); err != nil {
-			return 0, fmt.Errorf("reading queue '%s': %w", q.t.Name, err)
-		}
-		if batch.Codec() != record.None && i+1 < len(chunk.Batches) {
-			return min(batch.LastOffset()+1, end), nil // the scratch memory holds one batch
-		}
 	}
-	return cut, nil
+	if err := r.Err(); err != nil {
+		return 0, fmt.Errorf("reading queue '%s': %w", q.t.Name, err)
+	}
+	return min(r.Resume(), end), nil
 }
 
 // commitReturned puts a take of taker.back.items into the order: used are the records that they are of, up to offset cut. It returns what stays of the records.

@@ -96,7 +96,7 @@ func (q *Queue) sift(ctx context.Context, part int, items []item, d demand) (pre
 }
 
 // spares reports whether a message is still on its way to a waiting consumer.
-func (p *partition) spares(it *item, g grace, now int64) bool {
+func (p *partitionState) spares(it *item, g grace, now int64) bool {
 	if it.acquired > 0 || now-it.ts >= arrivalGrace {
 		return false
 	}
