@@ -7,7 +7,6 @@ import (
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
-	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // consume acts on basic.consume. no-local is taken and has no effect, as with RabbitMQ.
@@ -65,7 +64,7 @@ func (ch *channel) consume(m *wire.BasicConsume) error {
 
 func originOf(q *queue.Queue) message.Origin {
 	t := q.Topic()
-	return message.Origin{Topic: t.Name, Retained: t.AckPolicy == topic.Retain, Counted: q.Counted(), Partitioned: len(t.Shards) > 1}
+	return message.Origin{Topic: t.Name, Retained: !t.IsQueue(), Counted: q.Counted(), Partitioned: len(t.Shards) > 1}
 }
 
 // cancel acts on basic.cancel. What was delivered stays the channel's until it is settled; a tag that nobody has is no error.

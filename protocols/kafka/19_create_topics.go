@@ -91,7 +91,7 @@ func (c *call) createTopic(rt *kmsg.CreateTopicsRequestTopic, out *kmsg.CreateTo
 		out.TopicID = t.ID
 	}
 	out.NumPartitions, out.ReplicationFactor = int32(wish.partitions), int16(len(ids))
-	for _, cf := range c.server.topicConfigs(&topic.Topic{AckPolicy: topic.Retain, Config: wish.config}) {
+	for _, cf := range c.server.topicConfigs(topic.Spec{AckPolicy: topic.Retain, Config: wish.config}.Preview()) {
 		out.Configs = append(out.Configs, kmsg.CreateTopicsResponseTopicConfig{Name: cf.name, Value: &cf.value, Source: int8(cf.source())})
 	}
 }
@@ -107,6 +107,9 @@ func (s *Server) wish(rt *kmsg.CreateTopicsRequestTopic, ids []int32) (topicWish
 	}
 	var err error
 	if w.config, err = topic.ParseConfig(w.config); err != nil {
+		return w, err
+	}
+	if err := s.opts.Topics.CheckUpgraded(w.config); err != nil {
 		return w, err
 	}
 	if len(rt.ReplicaAssignment) > 0 {

@@ -39,9 +39,12 @@ func (c *call) deleteRecords() {
 
 // trim deletes a partition's records below offset and returns its new start, or -1 and an error.
 func (c *connection) trim(name string, p int32, offset int64) (start int64, err error) {
-	t, err := c.findRetaining(name)
+	t, err := c.findManaged(name)
 	if err != nil {
 		return -1, err
+	}
+	if t.IsQueue() {
+		return -1, &wishError{codePolicyViolation, "topic '" + name + "' is an AMQP queue; its messages stay until they are settled"}
 	}
 	sh, err := partition(t, p)
 	if err != nil {

@@ -50,12 +50,12 @@ func (c *connection) alter(rr *kmsg.IncrementalAlterConfigsRequestResource, vali
 	if err != nil {
 		return err
 	}
-	t, err := c.findRetaining(rr.ResourceName)
+	t, err := c.findManaged(rr.ResourceName)
 	if err != nil {
 		return err
 	}
 	if validateOnly {
-		_, err = t.Altered(changes)
+		_, err = c.server.opts.Topics.Validate(t, changes)
 		return err
 	}
 	return c.server.opts.Topics.Alter(c.ctx, t, changes)
@@ -81,17 +81,11 @@ func changesOf(configs []kmsg.IncrementalAlterConfigsRequestResourceConfig) (cha
 	return changes, nil
 }
 
-// findRetaining returns a topic whose retention Kafka clients may manage. A queue is refused,
-// because its messages must stay until they are acknowledged.
-func (c *connection) findRetaining(name string) (*topic.Topic, error) {
+// findManaged returns a topic that Kafka clients may change.
+func (c *connection) findManaged(name string) (*topic.Topic, error) {
 	t, err := c.find(name)
-	switch {
-	case err != nil:
-		return nil, err
-	case t.Internal:
+	if err == nil && t.Internal {
 		return nil, &readOnlyError{t.Name}
-	case t.AckPolicy != topic.Retain:
-		return nil, &wishError{codePolicyViolation, "topic '" + name + "' is an AMQP queue; its declaration and its consumers decide what it keeps"}
 	}
-	return t, nil
+	return t, err
 }

@@ -96,14 +96,15 @@ func TestDeleteRecordsMovesTheStart(t *testing.T) {
 	}
 }
 
-func TestQueuesAndInternalTopicsAreNotAlteredOrTrimmed(t *testing.T) {
+func TestQueuesAreNotTrimmedAndInternalTopicsNotChanged(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t, nil)
 	b.topic("queue", func(s *topic.Spec) { s.AckPolicy = topic.Delete })
 	b.topic("internal", func(s *topic.Spec) { s.Internal = true })
 	r := b.dial()
 	for name, want := range map[string]int16{"queue": codePolicyViolation, "internal": codeTopicAuthorizationFailed, "none": codeUnknownTopicOrPartition} {
-		if altered, trimmed := r.alter(alterRequest(name)), r.deleteRecords(name, 0, 0).ErrorCode; altered != want || trimmed != want {
+		altered, trimmed := r.alter(alterRequest(name)), r.deleteRecords(name, 0, 0).ErrorCode
+		if trimmed != want || name == "queue" && altered != 0 || name != "queue" && altered != want {
 			t.Errorf("%s: errors %d and %d, want %d", name, altered, trimmed, want)
 		}
 	}

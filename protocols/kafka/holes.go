@@ -29,7 +29,7 @@ func (s *Server) earliest(t *topic.Topic, partition int32, b bounds) (int64, err
 // earliest down while the client makes its next request.
 func (s *Server) skipAcknowledged(t *topic.Topic, b group.Bookmark) group.Bookmark {
 	sh, ok := t.Partition(b.Partition)
-	if !ok || t.AckPolicy != topic.Delete || b.Offset < 0 {
+	if !ok || !t.MayHaveHoles() || b.Offset < 0 {
 		return b
 	}
 	// NextLive fails only if the topic was deleted meanwhile.

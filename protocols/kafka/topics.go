@@ -79,7 +79,7 @@ type bounds struct {
 func (s *Server) bounds(t *topic.Topic, sh logstore.Shard) (bounds, error) {
 	first, next, err := s.opts.Store.Bounds(sh)
 	b := bounds{start: first, first: first, next: next}
-	if t.AckPolicy == topic.Delete || t.Compacts() {
+	if t.MayHaveHoles() || t.Compacts() {
 		b.start = 0
 	}
 	return b, err

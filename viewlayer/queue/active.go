@@ -27,7 +27,7 @@ func (q *Queue) line() (active, first standing) {
 
 // precedes orders consumers by arrival. As in RabbitMQ, only a quorum queue heeds their priorities.
 func (q *Queue) precedes(a, b standing) bool {
-	if q.rules.counted && a.priority != b.priority {
+	if q.rules().counted && a.priority != b.priority {
 		return a.priority > b.priority
 	}
 	return a.ticket < b.ticket
@@ -45,7 +45,7 @@ func (q *Queue) local(s standing) []*Consumer {
 // mayServe returns the consumers of this node that may get messages now. It activates or
 // deactivates a single active consumer if that is due. The taking lock is held.
 func (q *Queue) mayServe() ([]*Consumer, error) {
-	for q.rules.singleActive {
+	for q.rules().singleActive {
 		counter, err := q.ticketCounter() // before the consumers, so that it guards what they say
 		if err != nil {
 			return nil, err
@@ -101,7 +101,7 @@ func (c *Consumer) holdsAny() bool {
 // CancelAfter is Cancel for a caller that has settlements under way, which flush waits for. A single
 // active consumer keeps its place meanwhile, so that its successor gets requeued messages first.
 func (c *Consumer) CancelAfter(ctx context.Context, flush func() error) error {
-	if !c.q.rules.singleActive {
+	if !c.q.rules().singleActive {
 		return c.Cancel(ctx)
 	}
 	first, err := c.stop(ctx)
@@ -115,7 +115,7 @@ func (c *Consumer) CancelAfter(ctx context.Context, flush func() error) error {
 // consumer keeps its place until Holder.Close has requeued its messages, so that its successor gets
 // them in order.
 func (c *Consumer) CancelBeforeClose(ctx context.Context) error {
-	if !c.q.rules.singleActive {
+	if !c.q.rules().singleActive {
 		return c.Cancel(ctx)
 	}
 	first, err := c.stop(ctx)

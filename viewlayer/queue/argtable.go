@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // Names of arguments that are also used outside queueArguments.
@@ -20,9 +21,10 @@ const (
 type support uint8
 
 const (
-	allNodes      support = iota // the first release serves the argument
-	olderIgnore                  // hidden from the first release, which does no harm without it
-	upgradedNodes                // hidden likewise, and refused until all members are upgraded
+	allNodes       support = iota // the first release serves the argument
+	olderIgnore                   // hidden from the first release, which does no harm without it
+	upgradedNodes                 // hidden likewise, and refused until all members are upgraded
+	secondRevision                // hidden likewise, and refused until all members have revision 2
 )
 
 // queueArgument is an argument of queue.declare that has a meaning.
@@ -75,6 +77,9 @@ func findArgument(name string) (queueArgument, bool) {
 			return row, true
 		}
 	}
+	if _, ok := topic.SettingOfArgument(name); ok {
+		return queueArgument{name: name, support: secondRevision}, true // see settings.go
+	}
 	return queueArgument{}, false
 }
 
@@ -92,7 +97,8 @@ const needsUpgrade = "it is served once all members of the cluster have joined a
 // checkUpgraded refuses the arguments that an older member of the cluster would get wrong.
 func (v *View) checkUpgraded(d Declaration) error {
 	for it := d.Arguments.Fields(); it.Next(); {
-		if supportOf(it.Field()) == upgradedNodes && !v.store.AllUpgraded() {
+		s := supportOf(it.Field())
+		if s == upgradedNodes && !v.store.AllUpgraded() || s == secondRevision && !v.store.AllHaveRevision(2) {
 			return &ArgumentError{d.Name, string(it.Field().Name), needsUpgrade}
 		}
 	}

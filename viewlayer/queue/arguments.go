@@ -35,7 +35,9 @@ func rulesOf(t *topic.Topic, standard Placement) (rules, error) {
 	if err != nil {
 		return rules{}, err
 	}
-	return parseRules(t.Name, args, standard)
+	r, err := parseRules(t.Name, args, standard)
+	r.topic = t
+	return r, err
 }
 
 // parseRules checks the arguments of a declaration and says what they mean. Those that it does not know are allowed and mean nothing, as in RabbitMQ.

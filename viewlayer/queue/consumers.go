@@ -84,7 +84,7 @@ func (q *Queue) register(ctx context.Context, exclusive bool, priority int64) (r
 		}
 		if exclusive {
 			none, _ := v.noneCame(t.ID)
-			if q.rules.singleActive || v.countConsumers(t.ID) > 0 {
+			if q.rules().singleActive || v.countConsumers(t.ID) > 0 {
 				return r, &ExclusiveError{t.Namespace, t.Name}
 			}
 			txn.If, txn.Do = append(txn.If, none), append(txn.Do, logstore.Put(only, []byte(r.key)))

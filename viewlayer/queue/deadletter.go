@@ -71,10 +71,10 @@ func (d *deaths) add(ctx context.Context, q *Queue, part int, it *item, reason m
 		return errNoRoom
 	}
 	f := fateNoExchange
-	if q.rules.letters.exchange != nil {
+	if q.rules().letters.exchange != nil {
 		f, err = d.open(q.v).sendDead(ctx, q, part, it, reason)
 	}
-	if err == nil && q.rules.letters.atLeastOnce && f != fateSent && f != fateTooLarge {
+	if err == nil && q.rules().letters.atLeastOnce && f != fateSent && f != fateTooLarge {
 		f, err = d.post.park(q)
 	}
 	if err == nil {
@@ -87,7 +87,7 @@ func (d *deaths) add(ctx context.Context, q *Queue, part int, it *item, reason m
 // queue would grow without bound.
 func (d *deaths) addRefused(ctx context.Context, q *Queue, it *item) (err error) {
 	f := fateRefused
-	if q.rules.length.lettersRefused && q.rules.letters.exchange != nil {
+	if q.rules().length.lettersRefused && q.rules().letters.exchange != nil {
 		f, err = d.open(q.v).sendDead(ctx, q, 0, it, message.MaxLength)
 	}
 	if err == nil {
@@ -106,7 +106,7 @@ func (d *deaths) note(q *Queue, reason message.Reason, f fate) {
 // addHeld is add for a message of a claim. It reads the message only if a letter is due.
 func (d *deaths) addHeld(ctx context.Context, c *claim, offset int64, reason message.Reason) error {
 	q := c.q
-	if q.rules.letters.exchange == nil {
+	if q.rules().letters.exchange == nil {
 		return d.add(ctx, q, c.part, nil, reason)
 	}
 	it, err := d.open(q.v).finder.find(q.v.store, c.shard, offset)

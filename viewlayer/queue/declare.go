@@ -114,6 +114,9 @@ func (v *View) create(ctx context.Context, d Declaration) (*topic.Topic, error) 
 			return nil, err
 		}
 	}
+	if err := d.addSettings(&s); err != nil {
+		return nil, err
+	}
 	t, err := v.topics.Create(ctx, s)
 	var outcome *logstore.UnknownOutcomeError
 	switch {
@@ -159,29 +162,33 @@ func (d *Declaration) matches(t *topic.Topic) error {
 		return differs("durable", strconv.FormatBool(t.Durable), strconv.FormatBool(d.Durable))
 	case d.AutoDelete != t.AutoDelete:
 		return differs("auto_delete", strconv.FormatBool(t.AutoDelete), strconv.FormatBool(d.AutoDelete))
-	case t.AckPolicy == topic.Retain && t.Arguments == nil && declaresStream(d.Arguments):
+	case !t.IsQueue() && t.Arguments == nil && declaresStream(d.Arguments):
 		return d.matchesAsStream(t)
 	}
 	has, err := argumentsOf(t)
 	if err != nil {
 		return err
 	}
-	if name, a, b, differ := firstDifference(has, d.Arguments); differ {
+	if name, a, b, differ := firstDifference(has, d.Arguments, t); differ {
 		return differs(name, a, b)
 	}
 	return nil
 }
 
 // firstDifference names an argument that two declarations disagree about. Arguments that mean nothing do not count, as in RabbitMQ.
-func firstDifference(has, wanted message.Table) (name, a, b string, differ bool) {
+// Nor does an argument that asks for the value which the topic's setting has now.
+func firstDifference(has, wanted message.Table, t *topic.Topic) (name, a, b string, differ bool) {
 	if has.Equal(wanted) {
 		return "", "", "", false
 	}
-	for _, t := range []message.Table{wanted, has} {
-		for it := t.Fields(); it.Next(); {
+	for _, table := range []message.Table{wanted, has} {
+		for it := table.Fields(); it.Next(); {
 			n := string(it.Field().Name)
 			x, _ := has.Get(n)
 			y, _ := wanted.Get(n)
+			if agreesWithSetting(t, n, y) {
+				continue
+			}
 			if _, meaningful := findArgument(n); (meaningful || isCacheArgument(n) && deduplicates(has)) && !equivalent(n, x, y) {
 				return n, valueText(x), valueText(y), true
 			}

@@ -95,7 +95,7 @@ func (e *Expirer) Rest(ctx context.Context, pause time.Duration) time.Duration {
 
 // announceShortTTL ends the Expirer's Rest if the queue needs rounds more often than usual.
 func (q *Queue) announceShortTTL() {
-	if q.rules.expiryPause() < expiryPause {
+	if q.rules().expiryPause() < expiryPause {
 		select {
 		case q.v.shortTTL <- struct{}{}:
 		default:
@@ -119,7 +119,7 @@ func (e *Expirer) findDue(topics []*topic.Topic) (due []*watch) {
 	e.pause = expiryPause
 	now := e.v.now().UnixMilli()
 	for _, t := range topics {
-		if t.AckPolicy == topic.Retain {
+		if !t.IsQueue() {
 			continue // there is nothing to delete, and takes and counts skip what has expired
 		}
 		if t.Arguments == nil && e.isEmpty(t) {

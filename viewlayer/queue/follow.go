@@ -179,7 +179,7 @@ func (v *View) takeInRecord(offset int64, value []byte) error {
 	q, err := v.queueByID(id)
 	var unknown *topic.UnknownIDError
 	switch {
-	case errors.As(err, &unknown) || err == nil && e.Partition >= len(q.returned):
+	case errors.As(err, &unknown) || err == nil && !q.hasPartition(e.Partition):
 		return nil // the queue was deleted, and who did it forgets the record
 	case err != nil:
 		return err
@@ -215,7 +215,7 @@ const prunedAtOnce = 4096
 // prune forgets what has come back and was taken by other nodes, in some of a partition's records.
 func (q *Queue) prune(part int) {
 	q.mu.Lock()
-	recs := q.returned[part].some(prunedAtOnce)
+	recs := q.returnedTo(part).some(prunedAtOnce)
 	q.mu.Unlock()
 	gone := recs[:0]
 	for _, rec := range recs {

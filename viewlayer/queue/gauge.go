@@ -73,7 +73,7 @@ func (v *View) measure(a *account, p precision) (total length, err error) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	t := a.t.Grown()
+	t := v.latest(a.t)
 	for part, sh := range t.Shards {
 		c := newCursor(t.ID, part)
 		if err := c.read(v.store); err != nil {
@@ -182,7 +182,7 @@ func (m *measuring) addReturned(total *length, t *topic.Topic) error {
 	for part := 0; q != nil && part < len(t.Shards); part++ {
 		var records []*returnedRecord
 		q.mu.Lock()
-		if set := &q.returned[part]; m.precision == atMost && m.finder == nil {
+		if set := q.returnedTo(part); m.precision == atMost && m.finder == nil {
 			total.messages += set.size()
 		} else {
 			records = append(records, set.heap...)

@@ -35,7 +35,7 @@ func (g *getter) Deliver(ds []Delivery) int {
 // Get takes the first message that waits, for h, and passes it to f. It uses the cursor and the claims that consumers use. Without a message ok is false and f is not
 // called. left is how many messages wait after that.
 func (q *Queue) Get(ctx context.Context, h *Holder, noAck bool, f func(*Delivery)) (left int64, ok bool, err error) {
-	if q.rules.stream {
+	if q.rules().stream {
 		return 0, false, &StreamError{q.t.Namespace, q.t.Name, "basic.get"}
 	}
 	if err := q.noteUse(ctx); err != nil {

@@ -35,7 +35,7 @@ func (v *View) headsOf(q *Queue, part int, sh logstore.Shard, c cursor) (heads, 
 	if q != nil {
 		q.mu.Lock()
 		defer q.mu.Unlock()
-		if set := &q.returned[part]; !set.isEmpty() {
+		if set := q.returnedTo(part); !set.isEmpty() {
 			h.requeued = set.heap[0].spans[0].first
 		}
 	}
@@ -73,7 +73,7 @@ func (q *Queue) look(part int) error {
 // deadlineAt returns the deadline of the first message at or behind an offset.
 func (q *Queue) deadlineAt(part int, offset int64) (int64, error) {
 	if t := &q.taker; t.part == part && len(t.ahead) > 0 && t.ahead[0].offset == offset {
-		return q.rules.deadline(&t.ahead[0]), nil
+		return q.rules().deadline(&t.ahead[0]), nil
 	}
 	f := q.v.finders.Get().(*finder)
 	defer q.v.recycle(f)
@@ -81,7 +81,7 @@ func (q *Queue) deadlineAt(part int, offset int64) (int64, error) {
 	if len(items) == 0 {
 		return never, err
 	}
-	return q.rules.deadline(&items[0]), nil
+	return q.rules().deadline(&items[0]), nil
 }
 
 // expireHeads removes the messages at the heads of all partitions that have expired or exceed the

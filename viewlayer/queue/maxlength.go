@@ -54,7 +54,7 @@ func (v *View) overLimit(t *topic.Topic) (l length, err error) {
 // trim drops messages from the head until the queue is within its limit. It spares the messages that
 // are on their way to a waiting consumer. The taking lock is held.
 func (q *Queue) trim(ctx context.Context) error {
-	if l, err := q.v.overLimit(q.t); err != nil {
+	if l, err := q.v.overLimit(q.Topic()); err != nil {
 		return q.goneOr(err)
 	} else if l.messages == 0 {
 		return nil
@@ -63,7 +63,7 @@ func (q *Queue) trim(ctx context.Context) error {
 		return err
 	}
 	for _, part := range q.dropOrder() {
-		l, err := q.v.overLimit(q.t)
+		l, err := q.v.overLimit(q.Topic())
 		if err == nil && l.messages > 0 {
 			d := demand{asOf: q.v.now().UnixMilli()}
 			if _, d.trimBelow, err = q.v.store.Bounds(q.parts[part].shard); d.trimBelow > 0 {
@@ -83,7 +83,7 @@ func (q *Queue) weigh(d *demand, part int, fresh bool) (err error) {
 	if d.trimBelow == 0 {
 		return nil
 	}
-	if d.waiting, err = q.v.overLimit(q.t); err != nil {
+	if d.waiting, err = q.v.overLimit(q.Topic()); err != nil {
 		return q.goneOr(err)
 	}
 	q.mu.Lock()
@@ -103,7 +103,7 @@ func (q *Queue) dropOrder() []int {
 		return onlyPartition
 	}
 	order := slices.Clone(q.byPriority)
-	if q.rules.counted {
+	if q.rules().counted {
 		slices.Reverse(order)
 	}
 	return order

@@ -44,7 +44,7 @@ func (p *post) close() {
 func (p *post) sendDead(ctx context.Context, q *Queue, part int, it *item, reason message.Reason) (fate, error) {
 	death := message.Death{
 		Origin: message.Origin{Topic: q.t.Name, Partition: int32(part)}, Reason: reason, Time: p.now,
-		Exchange: q.rules.letters.exchange, RoutingKey: q.rules.letters.routingKey,
+		Exchange: q.rules().letters.exchange, RoutingKey: q.rules().letters.routingKey,
 	}
 	if p.writer.Write(it.rec, it.ts, &death, &p.letter) != nil {
 		return fateTooLarge, nil
@@ -69,7 +69,7 @@ func (p *post) send(ctx context.Context, from *Queue) (fate, error) {
 		return fateCycle, nil
 	}
 	open, err := p.withRoom(ctx, targets)
-	if err != nil || len(open) == 0 || len(open) < len(targets) && from.rules.letters.atLeastOnce {
+	if err != nil || len(open) == 0 || len(open) < len(targets) && from.rules().letters.atLeastOnce {
 		return fateTargetFull, err
 	}
 	return p.add(open, &p.route.Message, fateSent)

@@ -31,10 +31,11 @@ func (r *rules) prioritize(s *topic.Spec) {
 	}
 }
 
-// grow adds the partitions that the topic has and the Queue lacks. The taking lock is held.
+// grow brings the rules up to date, and adds the partitions that the topic has and the Queue lacks.
+// The taking lock is held.
 func (q *Queue) grow() error {
-	t := q.t.Grown()
-	if len(t.Shards) <= len(q.parts) {
+	t := q.latestRules().topic
+	if t == q.partsOf {
 		return nil
 	}
 	q.mu.Lock()
@@ -45,10 +46,18 @@ func (q *Queue) grow() error {
 		if err != nil {
 			return err
 		}
-		parts = append(parts, partitionState{shard: t.Shards[i], cursor: newCursor(t.ID, i), doubt: doubt, outlook: outlook{noHeads, never}})
+		parts = append(parts, partitionState{
+			shard: t.Shards[i], cursor: newCursor(t.ID, i), doubt: doubt, outlook: outlook{noHeads, never},
+			returned: q.returnedTo(i),
+		})
 	}
-	q.parts, q.byPriority = parts, highestFirst(t)
+	q.parts, q.partsOf, q.byPriority = parts, t, highestFirst(t)
 	return nil
+}
+
+// hasPartition reports whether the queue's topic has the partition.
+func (q *Queue) hasPartition(part int) bool {
+	return part >= 0 && part < len(q.latestRules().topic.Shards)
 }
 
 // highestFirst returns a topic's partitions by falling priority, or nil if they are all equal.
@@ -64,9 +73,6 @@ func highestFirst(t *topic.Topic) (parts []int) {
 	return parts
 }
 
-// topicChanged makes the queue's dispatcher look for new partitions.
-func (v *View) topicChanged(t *topic.Topic) { v.nudge(t.ID) }
-
 // nudge wakes the dispatcher of a queue, if the queue is in use on this node.
 func (v *View) nudge(id topic.ID) {
 	v.mu.Lock()
@@ -78,7 +84,7 @@ func (v *View) nudge(id topic.ID) {
 
 // watchGrowth has the partitions that are not yet in cancels wake the dispatcher.
 func (q *Queue) watchGrowth(cancels []func()) []func() {
-	if len(cancels) == q.t.PartitionsAtMost() {
+	if len(cancels) == len(q.Topic().Shards) {
 		return cancels
 	}
 	q.mu.Lock()
@@ -93,7 +99,7 @@ func (q *Queue) watchGrowth(cancels []func()) []func() {
 // takeByPriority takes from the highest priority that has messages. As in RabbitMQ, a requeued
 // message keeps its priority in a classic queue, and precedes all others in a quorum queue.
 func (q *Queue) takeByPriority(ctx context.Context, d demand) (int, error) {
-	if q.rules.counted {
+	if q.rules().counted {
 		for _, part := range q.byPriority {
 			if n, err := q.takeReturned(ctx, part, d); n > 0 || err != nil {
 				return n, err

@@ -13,7 +13,7 @@ func (v *View) Purge(ctx context.Context, namespace, name, owner string) (int64,
 	if err != nil {
 		return 0, err
 	}
-	if q.rules.stream {
+	if q.rules().stream {
 		return 0, &StreamError{namespace, name, "queue.purge"}
 	}
 	return q.purge(ctx)

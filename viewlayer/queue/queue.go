@@ -6,7 +6,6 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/budget"
@@ -26,8 +25,8 @@ const (
 // Queue is a topic in the eyes of those who take its messages away. It is made when it is used first; what is in it lies in the log.
 type Queue struct {
 	v        *View
-	t        *topic.Topic
-	rules    rules
+	t        *topic.Topic // as first seen: for its id and name; see Topic
+	current  atomic.Pointer[rules]
 	infix    []byte // of its index records
 	indexKey []byte
 
@@ -36,6 +35,7 @@ type Queue struct {
 	// taking is held by who takes messages on this node, so that takers of one node do not run into each other's conflicts. It guards parts and taker.
 	taking     turn
 	parts      []partitionState // grows with mu held too
+	partsOf    *topic.Topic     // the version that parts and byPriority follow
 	byPriority []int            // the partitions, highest priority first; nil if they take turns
 	taker      taker
 	readAhead  *budget.Account // of taker; nil while that is small
@@ -47,7 +47,7 @@ type Queue struct {
 	mu        sync.Mutex // after taking; held for a few instructions
 	consumers []*Consumer
 	streamers map[*streamer]bool
-	returned  []returnedSet // for each partition that the topic can have
+	returned  []*returnedSet // by partition; has at least as many as parts
 	gone      bool
 	running   bool // a goroutine serves the consumers
 
@@ -56,9 +56,10 @@ type Queue struct {
 
 // partitionState is where the taking from one partition stands.
 type partitionState struct {
-	shard  logstore.Shard
-	cursor cursor
-	read   bool // the cursor was read
+	shard    logstore.Shard
+	cursor   cursor
+	read     bool         // the cursor was read
+	returned *returnedSet // the partition's entry of Queue.returned
 	// from is where reading goes on: everything between the cursor and it is deleted.
 	from int64
 	// doubt is the offset below which a message may have been out before a crash though the log does not know; see doubt.go.
@@ -69,43 +70,25 @@ type partitionState struct {
 	outlook outlook
 }
 
-// rules are what a queue's declaration says of it.
-type rules struct {
-	placement   Placement
-	timeout     time.Duration // how long a message may be held; 0: for ever
-	limit       int64         // a message that failed more often dies; negative: never
-	counted     bool          // deliveries show the count of failures
-	ttl         int64         // ms that a message may wait, or never
-	expires     time.Duration // how long the queue may be unused; 0: for ever
-	dedupWindow int64         // ms for which an id is remembered; 0: no deduplication
-	stream      bool          // consumers take nothing away, see stream.go
-	letters     deadLettering
-	length      lengthLimit
-
-	priorityMax  uint8 // of a classic queue; 0: it has no priorities
-	singleActive bool  // one consumer at a time is served
-	retry        retryRules
-}
-
 func newQueue(v *View, t *topic.Topic) (*Queue, error) {
 	r, err := rulesOf(t, v.requeue)
 	if err != nil {
 		return nil, err
 	}
 	q := &Queue{
-		v: v, t: t, rules: r, infix: infix(t), indexKey: indexKey(t), returned: make([]returnedSet, t.PartitionsAtMost()),
-		taking: newTurn(), wake: make(chan struct{}, 1),
+		v: v, t: t, infix: infix(t), indexKey: indexKey(t), taking: newTurn(), wake: make(chan struct{}, 1),
 	}
+	q.current.Store(&r)
 	return q, q.grow()
 }
 
-// Topic returns the topic that the queue is a view of.
-func (q *Queue) Topic() *topic.Topic { return q.t }
+// Topic returns the topic that the queue is a view of, in the latest version that it knows.
+func (q *Queue) Topic() *topic.Topic { return q.rules().topic }
 
 // Counted tells whether deliveries shall show how often a message failed, as quorum queues do.
-func (q *Queue) Counted() bool { return q.rules.counted }
+func (q *Queue) Counted() bool { return q.rules().counted }
 
-func (q *Queue) retains() bool { return q.t.AckPolicy == topic.Retain }
+func (q *Queue) retains() bool { return q.rules().retains() }
 
 // nudge makes the dispatching goroutine look again.
 func (q *Queue) nudge() {
@@ -118,7 +101,7 @@ func (q *Queue) nudge() {
 // Ready returns how many messages wait: neither settled nor out. It first removes the expired
 // messages at the head of the queue.
 func (q *Queue) Ready() (int64, error) {
-	if q.rules.stream {
+	if q.rules().stream {
 		n, err := q.v.store.Live(q.t.Shards[0])
 		return n, q.goneOr(err)
 	}
@@ -132,10 +115,11 @@ func (q *Queue) Ready() (int64, error) {
 }
 
 func (q *Queue) ready() (n int64, err error) {
+	counts := q.counts()
 	for i := range q.parts {
 		p := &q.parts[i]
 		var live int64
-		if q.counts() {
+		if counts {
 			cursor := p.cursor // that of the partition goes with what was read behind it
 			if err = cursor.read(q.v.store); err == nil {
 				live, err = q.v.store.LiveBetween(p.shard, cursor.at, maxOffset)
@@ -149,18 +133,18 @@ func (q *Queue) ready() (n int64, err error) {
 		}
 		n += live
 	}
-	if !q.counts() {
+	if !counts {
 		n -= q.out.Load() + q.Delayed()
 	}
-	if q.t.Overflow == topic.DropHead { // the rest is about to be delivered or dropped
-		n = min(n, q.rules.length.most.messages)
+	if q.Topic().Overflow == topic.DropHead { // the rest is about to be delivered or dropped
+		n = min(n, q.rules().length.most.messages)
 	}
 	return max(n, 0), nil
 }
 
 // counts reports whether what waits is what lies behind the cursor and what has come back. Else it is what is there and not out, which is cheaper to know, when
 // all that is out is out on this node and nothing that was settled stays.
-func (q *Queue) counts() bool { return q.retains() || q.v.shared }
+func (q *Queue) counts() bool { return q.Topic().MayHoldSettled() || q.v.shared }
 
 // countedExactly bounds the returned records whose messages are looked for one by one.
 const countedExactly = 1000
@@ -169,7 +153,7 @@ const countedExactly = 1000
 // them a moment ago, or they had been settled when the claim came back.
 func (q *Queue) countReturned(part int) (n int64) {
 	q.mu.Lock()
-	set := &q.returned[part]
+	set := q.returned[part]
 	if n = set.size(); !q.v.shared || len(set.heap) == 0 || len(set.heap) > countedExactly {
 		q.mu.Unlock()
 		return n
@@ -235,9 +219,9 @@ func (q *Queue) lockCurrent() *Queue {
 
 // successor returns the Queue that is in the place of one that is retired.
 func (q *Queue) successor() *Queue {
-	now, err := q.v.queue(q.t)
+	now, err := q.v.queue(q.Topic())
 	if err != nil {
-		panic("a queue's declaration became wrong: " + err.Error()) // it was right before, and never changes
+		panic("a queue's declaration became wrong: " + err.Error()) // this version was read before
 	}
 	return now
 }

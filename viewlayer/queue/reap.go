@@ -289,7 +289,7 @@ func (r *reaping) record(offset int64, value []byte) error {
 	}
 	q, err := r.v.queueByID(id)
 	var unknown *topic.UnknownIDError
-	if errors.As(err, &unknown) || err == nil && e.Partition >= len(q.returned) {
+	if errors.As(err, &unknown) || err == nil && !q.hasPartition(e.Partition) {
 		if dead || !claimed {
 			r.gone = append(r.gone, one(offset)) // the queue was deleted
 		}
@@ -320,7 +320,7 @@ func (r *reaping) flush(ctx context.Context) error {
 		for i, c := range r.back {
 			txn.If = append(txn.If, logstore.Live(r.v.index, c.rec))
 			ranges = append(ranges, one(c.rec))
-			if c.q.rules.retry.delays(NodeLost) {
+			if c.q.rules().retry.delays(NodeLost) {
 				retries.addLive(c.q, c.part, c.spans)
 				continue
 			}

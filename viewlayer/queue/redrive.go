@@ -32,7 +32,7 @@ type redrive struct {
 // arrive after its start, so it ends even if they all die again. After an error, the counts are
 // those of the steps that are known to be done.
 func (q *Queue) Redrive(ctx context.Context, origin string, limit int64) (Redriven, error) {
-	if q.rules.stream {
+	if q.rules().stream {
 		return Redriven{}, &StreamError{q.t.Namespace, q.t.Name, "redrive"}
 	}
 	q, err := q.lockLatest(ctx)

@@ -13,7 +13,7 @@ import (
 // offset, so Kafka consumers do not see it twice. The error is an *ArgumentError if no settled
 // message is there. A retained topic has no queue arguments, so no length limit or retry applies.
 func (q *Queue) Replay(ctx context.Context, at Position) error {
-	if q.rules.stream {
+	if q.rules().stream {
 		return &StreamError{q.t.Namespace, q.t.Name, "replay"}
 	}
 	if !q.retains() {
@@ -38,7 +38,7 @@ func (q *Queue) checkReplay(ctx context.Context, at Position) error {
 	f := q.v.finders.Get().(*finder)
 	defer q.v.recycle(f)
 	it, err := f.find(q.v.store, q.parts[at.Partition].shard, at.Offset)
-	if it == nil || q.v.now().UnixMilli() >= q.rules.deadline(it) {
+	if it == nil || q.v.now().UnixMilli() >= q.rules().deadline(it) {
 		return cmp.Or(err, q.refuseOffset(at, "has expired"))
 	}
 	// A claim that is being narrowed cannot be read until it is durable, so one look may miss it.

@@ -77,7 +77,9 @@ const returnedSpansMax = 128
 // isOverLimit reports whether so many failed deliveries exceed the delivery limit.
 func (r *rules) isOverLimit(failed uint32) bool { return r.limit >= 0 && int64(failed) > r.limit }
 
-func (q *Queue) requeuesAtTail() bool { return q.rules.placement == Tail && !q.retains() }
+// requeuesAtTail is false for topics of Kafka and MQTT, whose order a queue must not change. A
+// message that moves leaves its old offset under every ack policy: readers find the copy.
+func (q *Queue) requeuesAtTail() bool { return q.rules().placement == Tail && q.Topic().IsQueue() }
 
 // planRequeue plans how what is touched of a claim comes back. Offsets that leave the queue are added to deleted.
 func (h *Holder) planRequeue(ctx context.Context, end *claimEnd, why Why, deleted *[]logstore.Range) error {
@@ -88,7 +90,7 @@ messages:
 	for k, i := range c.touched {
 		m := &c.held[i]
 		acquired, failed := why.counters(m.acquired, m.failed)
-		dies := c.q.rules.isOverLimit(failed)
+		dies := c.q.rules().isOverLimit(failed)
 		// Moved messages and dead letters take turns, because either kind may fill a transaction.
 		if moved := h.mover.moved.Bytes(); moved > moveBytes || dies && moved > 0 || !dies && tail && h.deaths.post != nil {
 			c.postpone(k)
@@ -103,8 +105,10 @@ messages:
 				return err
 			}
 			end.died++
-			*deleted = append(*deleted, one(m.offset))
-		case c.q.rules.retry.delays(why):
+			if !end.retains {
+				*deleted = append(*deleted, one(m.offset))
+			}
+		case c.q.rules().retry.delays(why):
 			h.retries.add(c.q, retry{c.part, m.offset, acquired, failed})
 		case tail:
 			if err := h.mover.move(c.shard, h.v.store, m.offset, acquired, failed); err != nil {

@@ -195,7 +195,7 @@ func (q *Queue) requeueDue(ctx context.Context, shard logstore.Shard, now int64)
 		q = q.comeBack(part, records)
 	}
 	q.nudge()
-	q.v.trimSoon(q.t)
+	q.v.trimSoon(q.Topic())
 	return head.nextDue, nil
 }
 
@@ -233,11 +233,14 @@ func (q *Queue) purgeRetries(ctx context.Context, shard logstore.Shard) (int64, 
 	}
 	txn := head.removal(shard)
 	for part, spans := range head.spans() {
+		if q.retains() {
+			break
+		}
 		ranges := make([]logstore.Range, len(spans))
 		for i, sp := range spans {
 			ranges[i] = logstore.Range{From: sp.first, To: sp.end}
 		}
-		messages, _ := q.t.Grown().Partition(int32(part)) // if the queue was deleted, the commit says so
+		messages, _ := q.latestRules().topic.Partition(int32(part)) // if the queue was deleted, the commit says so
 		txn.Do = append(txn.Do, logstore.Delete(messages, ranges...))
 	}
 	if _, err := q.v.commit(ctx, txn); err != nil {

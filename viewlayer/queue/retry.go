@@ -118,7 +118,7 @@ func (v *View) countDelayed(prefix string) (n int64) {
 
 // Delayed returns how many messages wait for a retry. They are neither ready nor unacknowledged.
 func (q *Queue) Delayed() int64 {
-	if !q.rules.retry.enabled() {
+	if !q.rules().retry.enabled() {
 		return 0
 	}
 	return q.v.countDelayed(ofTopic(retryPrefix, q.t.ID))
@@ -156,7 +156,7 @@ func (w *retryWriter) add(q *Queue, r retry) {
 	if w.batches == nil {
 		w.batches = map[retryTarget][]*record.Builder{}
 	}
-	to := retryTarget{q, q.rules.retry.delay(r.failed)}
+	to := retryTarget{q, q.rules().retry.delay(r.failed)}
 	bs := w.batches[to]
 	if len(bs) == 0 || bs[len(bs)-1].Len() == retriesAtOnce {
 		bs = append(bs, record.NewBuilder())
@@ -169,7 +169,7 @@ func (w *retryWriter) add(q *Queue, r retry) {
 
 // addLive adds the messages of a dead claim. Its spans may include messages that were settled.
 func (w *retryWriter) addLive(q *Queue, part int, spans []span) {
-	shard, _ := q.t.Grown().Partition(int32(part))
+	shard, _ := q.latestRules().topic.Partition(int32(part))
 	for _, sp := range spans {
 		for offset := sp.first; ; offset++ {
 			var err error // means that the queue was deleted

@@ -20,6 +20,14 @@ type returnedSet struct {
 	seen int                // place in the heap behind what some returned last
 }
 
+// returnedTo returns the requeued messages of a partition. Queue.mu is held.
+func (q *Queue) returnedTo(part int) *returnedSet {
+	for len(q.returned) <= part {
+		q.returned = append(q.returned, &returnedSet{})
+	}
+	return q.returned[part]
+}
+
 func (s *returnedSet) size() int64   { return s.n }
 func (s *returnedSet) isEmpty() bool { return len(s.heap) == 0 }
 

@@ -110,7 +110,8 @@ type ending struct {
 // claimEnd is what happens to one claim.
 type claimEnd struct {
 	c        *claim
-	narrowed int // place among the index records, -1: it is not narrowed
+	retains  bool // the settlement leaves records in the log
+	narrowed int  // place among the index records, -1: it is not narrowed
 	// What has come back, and where its records are.
 	returned []*returnedRecord
 	died     int64 // messages that were rejected, or are over the delivery limit
@@ -128,7 +129,7 @@ func (h *Holder) plan(ctx context.Context, claims []*claim, how *settlement) (*e
 	for _, c := range claims {
 		c.touched, c.later = append(c.touched, c.later...), nil
 		e.txn.If = append(e.txn.If, logstore.Live(h.v.index, c.rec))
-		end := claimEnd{c: c, narrowed: -1}
+		end := claimEnd{c: c, retains: c.q.retains(), narrowed: -1}
 		gone := c.q.isGone()
 		var deleted []logstore.Range // of the queue's shard
 		if !gone {                   // else nothing is left to settle but the claim itself
@@ -145,7 +146,7 @@ func (h *Holder) plan(ctx context.Context, claims []*claim, how *settlement) (*e
 		}
 		// What a queue that deletes has settled can be told from its offsets. Elsewhere the claim says what is still held.
 		stays := !gone && len(c.touched) < c.left
-		if stays && (how.requeue || c.q.retains()) {
+		if stays && (how.requeue || end.retains) {
 			end.narrowed = h.w.len()
 			h.w.claim(c.q, c.part, c.rest(nil), h, c.at)
 		}
@@ -183,7 +184,7 @@ func (h *Holder) planMessages(ctx context.Context, end *claimEnd, how *settlemen
 	if how.discard || len(how.rejected) > 0 {
 		err = h.planRejects(ctx, end, how)
 	}
-	if !end.c.q.retains() {
+	if !end.retains {
 		*deleted = end.c.ranges(nil)
 	}
 	return err
@@ -222,8 +223,8 @@ func (e *ending) done(res *logstore.Result) {
 		q.out.Add(-n)
 		if e.how.requeue {
 			q.nudge()
-			q.v.trimSoon(q.t)
-		} else if q.rules.singleActive {
+			q.v.trimSoon(q.Topic())
+		} else if q.rules().singleActive {
 			q.nudge() // the active consumer may yield now
 		}
 	}
@@ -241,7 +242,7 @@ func (q *Queue) comeBack(part int, rs []*returnedRecord) *Queue {
 		q.mu.Lock()
 		if !q.retired {
 			for _, r := range rs {
-				q.returned[part].add(r)
+				q.returnedTo(part).add(r)
 			}
 			q.mu.Unlock()
 			return q

@@ -35,10 +35,10 @@ func isDiskFull(err error) bool {
 // copies reports whether the settlement appends a copy of the message.
 func (how *settlement) copies(q *Queue, m *held) bool {
 	_, failed := how.why.counters(m.acquired, m.failed)
-	if how.discard || how.requeue && q.rules.isOverLimit(failed) {
-		return q.rules.letters.exchange != nil
+	if how.discard || how.requeue && q.rules().isOverLimit(failed) {
+		return q.rules().letters.exchange != nil
 	}
-	return how.requeue && q.requeuesAtTail() && !q.rules.retry.delays(how.why)
+	return how.requeue && q.requeuesAtTail() && !q.rules().retry.delays(how.why)
 }
 
 // stall takes the messages that need a copy out of the current settlement, and reports whether

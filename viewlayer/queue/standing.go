@@ -89,14 +89,14 @@ func (q *Queue) ticketCounter() (cursor, error) {
 
 // enrol adds the key of a new consumer to the transaction that registers it.
 func (q *Queue) enrol(txn *logstore.Txn, s standing) error {
-	if q.rules.singleActive || s.priority != 0 {
+	if q.rules().singleActive || s.priority != 0 {
 		counter, err := q.ticketCounter()
 		if err != nil {
 			return err
 		}
 		raise, raised := counter.move(counter.at + 1)
 		txn.Do = append(txn.Do, raise)
-		if q.rules.singleActive {
+		if q.rules().singleActive {
 			s.ticket, txn.If = uint64(raised.at), append(txn.If, counter.unchanged())
 		}
 	}

@@ -28,7 +28,7 @@ func (e *StreamError) Error() string {
 // consumer takes nothing away, and its deliveries have the zero Lease.
 func (q *Queue) Streams(consumerArguments message.Table) bool {
 	_, hasStart := consumerArguments.Get(argStreamOffset)
-	return q.rules.stream || hasStart && q.retains()
+	return q.rules().stream || hasStart && q.retains()
 }
 
 // consumeStream is Consume for a consumer of a stream.
@@ -46,7 +46,7 @@ func (q *Queue) consumeStream(ctx context.Context, s Subscription) (*Consumer, e
 	if err != nil {
 		return nil, err
 	}
-	reader, err := stream.Open(ctx, q.v.store, q.t, start, filter)
+	reader, err := stream.Open(ctx, q.v.store, q.Topic(), start, filter)
 	if err != nil {
 		return nil, errors.Join(q.goneOr(err), q.v.leave(ctx, reg))
 	}
@@ -58,7 +58,7 @@ func (q *Queue) consumeStream(ctx context.Context, s Subscription) (*Consumer, e
 func (q *Queue) parseStreamConsumer(args message.Table) (stream.Start, stream.Filter, error) {
 	a := arguments{queue: q.t.Name, table: args}
 	v, _ := args.Get(argStreamOffset)
-	start, err := stream.ParseStart(v, len(q.t.Shards), q.v.now().UnixMilli())
+	start, err := stream.ParseStart(v, len(q.Topic().Shards), q.v.now().UnixMilli())
 	if err != nil {
 		a.refuse(argStreamOffset, err.Error())
 	}

@@ -11,7 +11,8 @@ import (
 
 // takeReturned takes from what has come back.
 func (q *Queue) takeReturned(ctx context.Context, part int, d demand) (int, error) {
-	p, t, set := &q.parts[part], &q.taker, &q.returned[part]
+	p, t := &q.parts[part], &q.taker
+	set := p.returned
 	d.grace = graceNone
 	for reach := max(d.want, 1); ; {
 		if err := q.weigh(&d, part, false); err != nil {

@@ -17,7 +17,7 @@ type terms struct {
 
 // parseTerms checks the arguments of a subscription and says what they mean.
 func (q *Queue) parseTerms(args message.Table) (terms, error) {
-	a, t := arguments{queue: q.t.Name, table: args}, terms{timeout: q.rules.timeout}
+	a, t := arguments{queue: q.t.Name, table: args}, terms{timeout: q.rules().timeout}
 	t.priority, _ = a.number(argConsumerPriority, math.MinInt64, math.MaxInt64)
 	if t.priority != 0 && !q.v.store.AllUpgraded() {
 		a.refuse(argConsumerPriority, needsUpgrade)
@@ -36,5 +36,5 @@ func (c *claim) timeout() time.Duration {
 	if c.c != nil {
 		return c.c.timeout
 	}
-	return c.q.rules.timeout
+	return c.q.rules().timeout
 }

@@ -69,8 +69,8 @@ func (q *Queue) sift(ctx context.Context, part int, items []item, d demand) (pre
 	deaths.reset()
 	for i := range items {
 		it, reason := &items[i], message.MaxLength
-		it.dead = it.offset < d.trimBelow && d.waiting.exceeds(q.rules.length.most)
-		if deadline := q.rules.deadline(it); deadline != never {
+		it.dead = it.offset < d.trimBelow && d.waiting.exceeds(q.rules().length.most)
+		if deadline := q.rules().deadline(it); deadline != never {
 			if now == 0 {
 				now = q.v.now().UnixMilli()
 			}

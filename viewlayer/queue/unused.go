@@ -16,7 +16,7 @@ import (
 // noteUse records a declaration or a Get, if the queue has x-expires. It returns a *GoneError if
 // the queue's deletion came first.
 func (q *Queue) noteUse(ctx context.Context) error {
-	if q.rules.expires == 0 {
+	if q.rules().expires == 0 {
 		return nil
 	}
 	v := q.v

@@ -123,7 +123,7 @@ func Open(ctx context.Context, o Options) (*View, error) {
 	}
 	v.topics.Attach(v)
 	v.router.AttachGate(v)
-	v.topics.OnGrowth(v.topicChanged)
+	v.topics.OnChange(v.topicChanged)
 	index, err := v.indexTopic(ctx)
 	if err != nil {
 		return nil, err
@@ -235,6 +235,9 @@ func (v *View) queue(t *topic.Topic) (*Queue, error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if q := v.queues[t.ID]; q != nil {
+		if q.Topic() != t {
+			q.latestRules()
+		}
 		return q, nil
 	}
 	q, err := newQueue(v, t)

@@ -209,7 +209,7 @@ func rangesOf(offsets []int64) (ranges []logstore.Range) {
 // Drop removes one ready message durably, without reading it and without a dead letter. The error
 // is an *ArgumentError if no ready message is there.
 func (q *Queue) Drop(ctx context.Context, at Position) error {
-	if q.rules.stream {
+	if q.rules().stream {
 		return &StreamError{q.t.Namespace, q.t.Name, "drop"}
 	}
 	for {

@@ -54,7 +54,31 @@ func (t *Topic) Altered(changes []Change) (map[string]string, error) {
 			config[c.Name] = c.applyTo(list)
 		}
 	}
-	return ParseConfig(config)
+	config, err := ParseConfig(config)
+	if err == nil {
+		err = t.allows(config)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return config, nil
+}
+
+// allows returns a *ConfigError if the settings would break a promise of the topic's kind.
+func (t *Topic) allows(config map[string]string) error {
+	refuse := func(name, reason string) error { return &ConfigError{name, config[name], reason} }
+	policy, hasPolicy := config[ConfigAckPolicy]
+	switch {
+	case !t.IsQueue():
+		if t.Arguments != nil && hasPolicy && policy != Retain.String() {
+			return refuse(ConfigAckPolicy, "a stream always retains")
+		}
+	case strings.Contains(config[ConfigCleanupPolicy], "compact"):
+		return refuse(ConfigCleanupPolicy, "compaction would remove messages that the queue has not settled")
+	case t.LogAppendTime() && t.Arguments != nil && config[ConfigTimestampType] != t.Config[ConfigTimestampType]:
+		return refuse(ConfigTimestampType, "the queue's TTL and length limit count from a message's arrival")
+	}
+	return nil
 }
 
 // applyTo returns the list with the change's items appended or subtracted, each item once.
@@ -76,30 +100,82 @@ func (c Change) applyTo(list string) string {
 
 // Alter applies all the changes or none, durably. Concurrent changes to other settings are kept.
 // The error is a *ConfigError, an *UnknownError if the topic is gone, or the store's.
-func (c *Catalog) Alter(ctx context.Context, t *Topic, changes []Change) (err error) {
+func (c *Catalog) Alter(ctx context.Context, t *Topic, changes []Change) error {
 	for {
-		altered := *t
-		if altered.Config, err = t.Altered(changes); err != nil {
+		config, err := c.Validate(t, changes)
+		if err != nil {
 			return err
 		}
+		altered := *t
+		altered.configure(config)
+		altered.policyChanged = t.policyChanged || altered.AckPolicy != t.AckPolicy
 		put := logstore.Put(t.key, altered.encode(len(t.Shards)))
-		if _, err = c.store.Commit(ctx, logstore.Txn{If: []logstore.Condition{t.Unchanged()}, Do: []logstore.Op{put}}); err == nil {
+		_, err = c.store.Commit(ctx, logstore.Txn{If: []logstore.Condition{t.Unchanged()}, Do: []logstore.Op{put}, MakesRoom: true})
+		if err == nil {
+			c.changed(t)
 			return nil
 		}
 		if !errors.Is(err, logstore.ErrConflict) {
 			return fmt.Errorf("changing the settings of topic '%s': %w", t.Name, err)
 		}
-		if t, err = c.current(t); err != nil {
+		if t, err = c.Current(t); err != nil {
 			return err
 		}
 	}
 }
 
-// current returns the topic with its present settings, or an *UnknownError if it was deleted.
-func (c *Catalog) current(t *Topic) (*Topic, error) {
+// Validate returns the settings that Alter would store, or the *ConfigError that it would return.
+func (c *Catalog) Validate(t *Topic, changes []Change) (map[string]string, error) {
+	config, err := t.Altered(changes)
+	if err != nil {
+		return nil, err
+	}
+	for _, change := range changes {
+		switch {
+		case t.Internal:
+			return nil, &ConfigError{change.Name, change.Value, "the topic is the broker's own"}
+		case t.IsQueue() && !c.store.AllHaveRevision(2): // an older node applies no setting to a queue
+			return nil, &ConfigError{change.Name, change.Value, needsUpgrade}
+		}
+	}
+	return config, c.CheckUpgraded(config)
+}
+
+const needsUpgrade = "it can be set once all members of the cluster have joined and are upgraded"
+
+// CheckUpgraded returns a *ConfigError for a setting that an older member of the cluster ignores.
+func (c *Catalog) CheckUpgraded(config map[string]string) error {
+	for _, s := range ownSettings {
+		if value, set := config[s.Name]; set && !c.store.AllHaveRevision(2) {
+			return &ConfigError{s.Name, value, needsUpgrade}
+		}
+	}
+	return nil
+}
+
+// Current returns the present version of a topic, which is t itself if nothing has changed. The
+// error is an *UnknownError if the topic was deleted.
+func (c *Catalog) Current(t *Topic) (*Topic, error) {
+	if raw, ok := c.store.Get(t.key); ok && same(raw, t.raw) {
+		return t, nil
+	}
 	now, err := c.Find(t.Namespace, t.Name)
 	if err == nil && now.ID != t.ID {
 		return nil, &UnknownError{t.Namespace, t.Name}
 	}
 	return now, err
+}
+
+// OnChange has f called after this catalog has changed a topic: its settings, its partitions or its
+// kind. f gets the new version. OnChange is called before the catalog is used. FollowCreations also
+// reports the changes that other nodes make.
+func (c *Catalog) OnChange(f func(*Topic)) { c.watchers = append(c.watchers, f) }
+
+// changed tells the functions of OnChange that the topic may have changed.
+func (c *Catalog) changed(t *Topic) {
+	if now, err := c.Current(t); err == nil {
+		for _, f := range c.watchers {
+			f(now)
+		}
+	}
 }

@@ -40,8 +40,8 @@ type Catalog struct {
 	mu    sync.RWMutex
 	known map[place]*Topic // decoded topics; one is used only while the store has the very same value
 
-	views []Dependent
-	grown []func(*Topic)
+	views    []Dependent
+	watchers []func(*Topic)
 }
 
 // place is where a topic is.
@@ -233,6 +233,9 @@ func (c *Catalog) scan(prefix string) ([]*Topic, error) {
 // wish that no topic can fulfil, or the store's error.
 func (c *Catalog) Create(ctx context.Context, s Spec) (*Topic, error) {
 	if err := s.check(); err != nil {
+		return nil, err
+	}
+	if err := c.CheckUpgraded(s.Config); err != nil {
 		return nil, err
 	}
 	t := s.topic()

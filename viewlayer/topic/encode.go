@@ -27,18 +27,18 @@ const (
 //
 //	version  u8      1
 //	id       16
-//	flags    u8      bit 0 retain, 1 internal, 2 durable, 3 auto-delete, 4 hidden, 5 dedup, 6 and 7 overflow
+//	flags    u8      bit 0 no queue, 1 internal, 2 durable, 3 auto-delete, 4 hidden, 5 dedup, 6 and 7 overflow
 //	created  varint  Unix milliseconds
 //	shards   uvarint number of partitions
 //	owner, arguments: uvarint length, bytes
-//	config   uvarint number, then key and value of each, by key: uvarint length, bytes
+//	config   uvarint number, then key and value of each setting and mark, by key: uvarint length, bytes
 //	window   varint  of deduplication in milliseconds, only with bit 5
 //	priorities, if any: uvarint length, then a byte each: maximum, default, that of each partition
 func (t *Topic) encode(partitions int) []byte {
 	b := append([]byte{valueVersion}, t.ID[:]...)
 	flags := byte(t.Overflow) << overflowShift
 	for bit, on := range map[byte]bool{
-		flagRetain: t.AckPolicy == Retain, flagInternal: t.Internal, flagDurable: t.Durable, flagAutoDelete: t.AutoDelete, flagHidden: t.Hidden,
+		flagRetain: !t.IsQueue(), flagInternal: t.Internal, flagDurable: t.Durable, flagAutoDelete: t.AutoDelete, flagHidden: t.Hidden,
 		flagDedup: t.DedupWindow > 0,
 	} {
 		if on {
@@ -50,9 +50,11 @@ func (t *Topic) encode(partitions int) []byte {
 	b = binary.AppendUvarint(b, uint64(partitions))
 	b = appendText(b, t.Owner)
 	b = appendText(b, string(t.Arguments))
-	b = binary.AppendUvarint(b, uint64(len(t.Config)))
-	for _, k := range slices.Sorted(maps.Keys(t.Config)) {
-		b = appendText(appendText(b, k), t.Config[k])
+	config := t.marks()
+	maps.Copy(config, t.Config)
+	b = binary.AppendUvarint(b, uint64(len(config)))
+	for _, k := range slices.Sorted(maps.Keys(config)) {
+		b = appendText(appendText(b, k), config[k])
 	}
 	if t.DedupWindow > 0 {
 		b = binary.AppendVarint(b, t.DedupWindow)
@@ -88,16 +90,21 @@ func (t *Topic) decode(b []byte) (partitions int, err error) {
 	if a := r.text(); a != "" {
 		t.Arguments = []byte(a)
 	}
+	var config map[string]string
 	for range r.uvarint() {
 		k, v := r.text(), r.text()
 		if r.err != nil {
 			break
 		}
-		if t.Config == nil {
-			t.Config = map[string]string{}
+		if t.readMark(k, v) {
+			continue
 		}
-		t.Config[k] = v
+		if config == nil {
+			config = map[string]string{}
+		}
+		config[k] = v
 	}
+	t.configure(config)
 	if r.err == nil && (n < 1 || n > PartitionsMax) {
 		return 0, &PartitionsError{int(min(n, 1<<31))}
 	}

@@ -75,5 +75,5 @@ func (t *Topic) Delays() bool {
 	if enabled, set := t.Config[configDelay]; set {
 		return enabled == "true"
 	}
-	return t.AckPolicy == Delete
+	return t.IsQueue()
 }

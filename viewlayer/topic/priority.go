@@ -56,7 +56,7 @@ func (t *Topic) Grown() *Topic {
 		return t
 	}
 	p := t.Priorities
-	now, err := p.catalog.current(t)
+	now, err := p.catalog.Current(t)
 	if err != nil || now.Priorities == nil { // an older node drops them when it alters a setting
 		return p.latest.Load()
 	}
@@ -79,22 +79,19 @@ func (t *Topic) PriorityShard(priority int) logstore.Shard {
 	return now.Shards[now.Priorities.nearest(level)]
 }
 
-// OnGrowth has f called after this catalog has added a partition to a topic. It is called before
-// the catalog is used. FollowCreations also reports the partitions that other nodes add.
-func (c *Catalog) OnGrowth(f func(*Topic)) { c.grown = append(c.grown, f) }
+// OnGrowth is the earlier name of OnChange.
+func (c *Catalog) OnGrowth(f func(*Topic)) { c.OnChange(f) }
 
 // addPriority gives a priority a partition, unless it has one.
 func (c *Catalog) addPriority(t *Topic, level uint8) (err error) {
 	for c.store.AllUpgraded() {
-		if t, err = c.current(t); err != nil || t.Priorities == nil || slices.Contains(t.Priorities.Of, level) {
+		if t, err = c.Current(t); err != nil || t.Priorities == nil || slices.Contains(t.Priorities.Of, level) {
 			return err
 		}
 		if _, err = c.store.Commit(context.Background(), t.addition(level)); errors.Is(err, logstore.ErrConflict) {
 			continue
 		}
-		for _, f := range c.grown {
-			f(t)
-		}
+		c.changed(t)
 		return err
 	}
 	return nil

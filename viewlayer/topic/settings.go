@@ -2,11 +2,18 @@ package topic
 
 import (
 	"math"
+	"slices"
 	"strconv"
+	"strings"
 )
 
 // Names of the topic settings that have an effect.
 const (
+	ConfigAckPolicy     = "ack.policy"
+	ConfigRecordKey     = "record.key"
+	ConfigRouteExchange = "route.exchange"
+	ConfigRouteKey      = "route.key"
+
 	ConfigCleanupPolicy    = "cleanup.policy"
 	ConfigDeleteRetention  = "delete.retention.ms"
 	ConfigMaxCompactionLag = "max.compaction.lag.ms"
@@ -54,9 +61,48 @@ const (
 
 var unlimited = decimal(math.MaxInt64)
 
-// settings are the topic settings of Kafka 4 with its types and ranges, sorted by name. Topic.Settings
-// fills in the defaults that the broker's configuration gives.
-var settings = []Setting{
+// settings are all topic settings, sorted by name. Topic.Settings fills in the defaults that the
+// broker's configuration gives.
+var settings = slices.SortedFunc(slices.Values(slices.Concat(kafkaSettings, ownSettings)),
+	func(a, b Setting) int { return strings.Compare(a.Name, b.Name) })
+
+// ownSettings are settings that Kafka lacks. They are listed only where they are set, and need
+// revision 2 on all members of a cluster.
+var ownSettings = []Setting{
+	{
+		Name: ConfigAckPolicy, Values: oneOf("delete", "until-read", "retain"),
+		About: "Whether a record that a queue has settled is removed at once (delete), when all readers have passed it (until-read), or by retention (retain).",
+	},
+	{
+		Name: ConfigRecordKey, Values: recordKeys, Default: "routing-key",
+		About: "Which part of an AMQP message without the header x-record-key becomes the record's key.",
+	},
+	{
+		Name: ConfigRouteExchange, Values: exchangeNames,
+		About: "The exchange that also routes the records which Kafka producers write to the topic.",
+	},
+	{
+		Name: ConfigRouteKey, Values: routeKeys, Default: "key",
+		About: "The routing key for route.exchange: the record's key, one of its headers, or the topic's name.",
+	},
+}
+
+// argumentSettings maps arguments of queue.declare to the settings that they spell.
+var argumentSettings = map[string]string{
+	"x-ack-policy":      ConfigAckPolicy,
+	"x-retention-bytes": ConfigRetentionBytes,
+	"x-retention-ms":    ConfigRetentionMillis,
+	"x-record-key-from": ConfigRecordKey,
+}
+
+// SettingOfArgument returns the name of the setting that an argument of queue.declare sets.
+func SettingOfArgument(argument string) (name string, ok bool) {
+	name, ok = argumentSettings[argument]
+	return name, ok
+}
+
+// kafkaSettings are the topic settings of Kafka 4 with its types and ranges.
+var kafkaSettings = []Setting{
 	{ConfigCleanupPolicy, policies, "delete", "log.cleanup.policy", "Whether old records are removed (delete), the last of each key is kept (compact), or both."},
 	{"compression.gzip.level", gzipLevels, "-1", "compression.gzip.level", noCompression},
 	{"compression.lz4.level", between(Int, 1, 17), "9", "compression.lz4.level", noCompression},
@@ -97,7 +143,7 @@ var settings = []Setting{
 // Settings returns the topic's settings with their defaults, sorted by name. Config has the values
 // that the topic sets.
 func (t *Topic) Settings(d Defaults) []Setting {
-	if t.AckPolicy == Delete {
+	if t.IsQueue() && t.AckPolicy == Delete {
 		d.Retention, d.RetentionBytes = -1, -1
 	}
 	all := make([]Setting, 0, len(settings))
@@ -111,14 +157,26 @@ func (t *Topic) Settings(d Defaults) []Setting {
 			s.Default = decimal(max(d.RetentionBytes, -1))
 		case ConfigRetentionMillis:
 			s.Default = decimal(d.retentionMillis())
-		case configSmallSegments, configDelay:
-			if t.Config[s.Name] == "" {
-				continue
-			}
+		case ConfigAckPolicy:
+			s.Default = t.defaultPolicy().String()
+		}
+		if _, set := t.Config[s.Name]; !set && !t.listsUnset(s.Name) {
+			continue
 		}
 		all = append(all, s)
 	}
 	return all
+}
+
+// listsUnset reports whether a setting is listed although the topic does not set it.
+func (t *Topic) listsUnset(name string) bool {
+	switch name {
+	case configSmallSegments, configDelay:
+		return false
+	case ConfigAckPolicy:
+		return t.IsQueue()
+	}
+	return !slices.ContainsFunc(ownSettings, func(s Setting) bool { return s.Name == name })
 }
 
 func decimal(n int64) string { return strconv.FormatInt(n, 10) }

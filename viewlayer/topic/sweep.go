@@ -23,7 +23,7 @@ func (c *Catalog) SweepRetention(ctx context.Context, d Defaults) error {
 	}
 	var failed error
 	for _, t := range topics {
-		if t.AckPolicy != Retain || t.Internal {
+		if t.IsQueue() || t.Internal {
 			continue
 		}
 		for i, sh := range t.Shards {
@@ -80,7 +80,7 @@ type sweep struct {
 
 func (s *sweep) run(ctx context.Context) (err error) {
 	// The settings may have changed while other partitions were swept.
-	if s.topic, err = s.catalog.current(s.topic); err != nil {
+	if s.topic, err = s.catalog.Current(s.topic); err != nil {
 		return err
 	}
 	stored, _ := s.catalog.store.Get(progressKey(s.shard))

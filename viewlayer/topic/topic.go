@@ -29,23 +29,6 @@ const DefaultNamespace = "/"
 // PartitionsMax bounds the partitions of a topic. Each costs an operation of the transaction that makes the topic, and some 100 bytes of memory.
 const PartitionsMax = 10_000
 
-// AckPolicy says what becomes of a message that its queue's consumer has settled.
-type AckPolicy uint8
-
-const (
-	// Delete takes it out of the log, for everyone. Topics made by declaring a queue have this policy.
-	Delete AckPolicy = iota
-	// Retain takes it out of the queue's view only; retention removes data. Topics made by Kafka have this policy.
-	Retain
-)
-
-func (p AckPolicy) String() string {
-	if p == Retain {
-		return "retain"
-	}
-	return "delete"
-}
-
 // ID is a topic's identity, which no other topic has or had.
 type ID [16]byte
 
@@ -54,7 +37,7 @@ type Topic struct {
 	ID              ID
 	Namespace, Name string
 	Shards          []logstore.Shard // one for each partition
-	AckPolicy       AckPolicy
+	AckPolicy       AckPolicy        // the one in effect: the setting ack.policy, or the default
 	Overflow        Overflow
 	Internal        bool   // the broker's own: clients may read it, not write it
 	Durable         bool   // is there after a restart
@@ -66,6 +49,9 @@ type Topic struct {
 	Created         int64  // Unix milliseconds
 	Config          map[string]string
 	Priorities      *Priorities // nil unless the partitions stand for message priorities
+
+	overridden    AckPolicy // the default, while the setting ack.policy overrides it
+	policyChanged bool      // the topic has had another ack policy
 
 	key string // of the topic in the store
 	raw []byte // its value there
@@ -102,8 +88,8 @@ func (t *Topic) Exists() logstore.Condition {
 // Spec is what a topic shall be.
 type Spec struct {
 	Namespace, Name               string
-	Partitions                    int // 1 to PartitionsMax
-	AckPolicy                     AckPolicy
+	Partitions                    int       // 1 to PartitionsMax
+	AckPolicy                     AckPolicy // Delete makes a queue; ack.policy in Config overrides it
 	Overflow                      Overflow
 	DedupWindow                   int64
 	Durable, AutoDelete, Internal bool
@@ -114,9 +100,24 @@ type Spec struct {
 	Priorities                    *Priorities
 }
 
-func (s *Spec) topic() *Topic {
-	return &Topic{
-		Namespace: s.Namespace, Name: s.Name, AckPolicy: s.AckPolicy, Internal: s.Internal, Durable: s.Durable, AutoDelete: s.AutoDelete, Owner: s.Owner,
-		Hidden: s.Hidden, Overflow: s.Overflow, DedupWindow: s.DedupWindow, Arguments: slices.Clone(s.Arguments), Config: s.Config, Priorities: s.Priorities,
+// Set adds a setting to the spec. The error is a *ConfigError, and leaves the spec unchanged.
+func (s *Spec) Set(name, value string) error {
+	config, err := s.topic().Altered([]Change{{Set, name, value}})
+	if err == nil {
+		s.Config = config
 	}
+	return err
+}
+
+// Preview returns the topic that the spec describes, without an id or shards.
+func (s Spec) Preview() *Topic { return s.topic() }
+
+func (s *Spec) topic() *Topic {
+	t := &Topic{
+		Namespace: s.Namespace, Name: s.Name, AckPolicy: s.AckPolicy, Internal: s.Internal, Durable: s.Durable,
+		AutoDelete: s.AutoDelete, Owner: s.Owner, Hidden: s.Hidden, Overflow: s.Overflow, DedupWindow: s.DedupWindow,
+		Arguments: slices.Clone(s.Arguments), Priorities: s.Priorities,
+	}
+	t.configure(s.Config)
+	return t
 }

@@ -83,7 +83,13 @@ var (
 		v, ok := between(Int, -1, 9).parse(v)
 		return v, ok && v != "0"
 	}}
-	policies = listOf("delete, compact, or both with a comma", `((delete|compact)(,(delete|compact))*)?`)
+	policies   = listOf("delete, compact, or both with a comma", `((delete|compact)(,(delete|compact))*)?`)
+	recordKeys = matching("routing-key, message-id, correlation-id, header:NAME, json:PATH or none",
+		`routing-key|message-id|correlation-id|header:.+|json:[^.]+(\.[^.]+)*|none`)
+	routeKeys     = matching("key, header:NAME or topic", `key|header:.+|topic`)
+	exchangeNames = Values{String, "a name of 1 to 255 bytes", func(v string) (string, bool) {
+		return v, v != "" && len(v) <= math.MaxUint8
+	}}
 	replicas = listOf("* or a list of partition:broker", `\*|(\d+:\d+)?(,(\d+:\d+)?)*`)
 )
 
@@ -101,6 +107,12 @@ func oneOf(words ...string) Values {
 	return Values{String, "one of " + strings.Join(words, ", "), func(v string) (string, bool) {
 		return v, slices.Contains(words, v)
 	}}
+}
+
+// matching accepts the texts that match the pattern.
+func matching(allowed, pattern string) Values {
+	whole := regexp.MustCompile(`^(` + pattern + `)$`)
+	return Values{String, allowed, func(v string) (string, bool) { return v, whole.MatchString(v) }}
 }
 
 // listOf accepts the lists that match the pattern once the spaces around commas are removed.

@@ -1,0 +1,55 @@
+package queue
+
+import (
+	"errors"
+	"strconv"
+
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// Some arguments of a declaration are settings of the queue's topic under another name. They give
+// the settings their first values. The settings may change later; the declared arguments do not.
+
+// addSettings adds the settings that the declaration's arguments name to a new topic.
+func (d *Declaration) addSettings(s *topic.Spec) error {
+	for it := d.Arguments.Fields(); it.Next(); {
+		name, v := string(it.Field().Name), it.Field().Value
+		setting, ok := topic.SettingOfArgument(name)
+		if !ok || v.IsVoid() {
+			continue
+		}
+		value, ok := settingValue(v)
+		if !ok {
+			return &ArgumentError{d.Name, name, "it must be a text or a whole number, and is '" + valueText(v) + "'"}
+		}
+		var invalid *topic.ConfigError
+		if err := s.Set(setting, value); errors.As(err, &invalid) {
+			return &ArgumentError{d.Name, name, "'" + valueText(v) + "': " + invalid.Reason}
+		} else if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// settingValue returns an argument's value as the text that a setting has.
+func settingValue(v message.Value) (string, bool) {
+	if n, ok := v.Int(); ok {
+		return strconv.FormatInt(n, 10), true
+	}
+	text, ok := v.Text()
+	return string(text), ok
+}
+
+// agreesWithSetting reports whether an argument is a setting that has the wanted value already. An
+// application may therefore add the argument to its declaration after the setting was changed.
+func agreesWithSetting(t *topic.Topic, argument string, wanted message.Value) bool {
+	setting, isSetting := topic.SettingOfArgument(argument)
+	value, ok := settingValue(wanted)
+	has, set := t.Config[setting]
+	if setting == topic.ConfigAckPolicy {
+		has, set = t.AckPolicy.String(), true
+	}
+	return isSetting && ok && set && has == value
+}

@@ -1,0 +1,28 @@
+package topic
+
+// Marks are facts about a topic that only the broker sets. They are stored among the settings, under
+// names that no setting has, so that the format of a topic's value stays the same. They are written
+// only when all members of a cluster have revision 2.
+const (
+	markPolicyChanged = ".policy-changed"
+)
+
+// marks returns the topic's marks as they are stored.
+func (t *Topic) marks() map[string]string {
+	marks := map[string]string{}
+	if t.policyChanged {
+		marks[markPolicyChanged] = ""
+	}
+	return marks
+}
+
+// readMark notes a stored mark, and reports whether name is that of a mark.
+func (t *Topic) readMark(name, _ string) bool {
+	switch name {
+	case markPolicyChanged:
+		t.policyChanged = true
+	default:
+		return false
+	}
+	return true
+}
