@@ -18,7 +18,7 @@ func (s *Store) OffsetByTime(ctx context.Context, sh Shard, ts int64) (offset, t
 	for from := first; ; {
 		var b *located
 		err = s.walkShard(ctx, sh, from, func(l *located) bool {
-			if l.MaxTime >= ts {
+			if l.MaxTime >= ts || l.MaxTime < 0 { // a header without a time says nothing of the records
 				b = l
 				return false
 			}

@@ -13,8 +13,14 @@ func SetBase(raw []byte, base int64, leaderEpoch int32) {
 // SetLogAppendTime makes ts the time of all records of the batch at the start of raw, in place, and corrects the CRC. The records need
 // not be decompressed: readers take the time from the header. The caller has parsed raw and owns it.
 func SetLogAppendTime(raw []byte, ts int64) {
-	raw = raw[:lengthEnd+int(be32(raw, posLength))]
 	binary.BigEndian.PutUint16(raw[posAttributes:], be16(raw, posAttributes)|logAppendTimeBit)
+	SetMaxTimestamp(raw, ts)
+}
+
+// SetMaxTimestamp sets the largest timestamp in the header of the batch at the start of raw, in
+// place, and corrects the CRC. The caller has parsed raw and owns it.
+func SetMaxTimestamp(raw []byte, ts int64) {
+	raw = raw[:lengthEnd+int(be32(raw, posLength))]
 	binary.BigEndian.PutUint64(raw[posMaxTimestamp:], uint64(ts))
 	binary.BigEndian.PutUint32(raw[posCRC:], checksum(raw))
 }

@@ -1,11 +1,15 @@
 package record
 
+import "math"
+
 // Limits are what Validate holds a batch to.
 type Limits struct {
 	Decompressed int  // most bytes of the records once decompressed; 0 is DefaultDecompressedLimit
 	Dense        bool // every offset from the base to the last has a record, and there is at least one: what a producer must send
 	// Each, if set, is called for every record. Validate returns its first error unchanged.
 	Each func(offset, timestamp int64, r Record) error
+	// Newest, if set, receives the largest timestamp of the records, whatever the header claims.
+	Newest *int64
 }
 
 // Validate walks every record. A batch that passes iterates without error under the same limit. The CRC is Parse's business.
@@ -32,13 +36,18 @@ func (b Batch) Validate(l Limits) error {
 // walk reads the batch to its end. Ascending offsets within the range of a dense header leave no gap, so dense needs no more than that.
 func (b Batch) walk(s *Scratch, l Limits) error {
 	it := b.Iter(s)
+	newest := int64(math.MinInt64)
 	for it.Next() {
+		newest = max(newest, it.Timestamp())
 		if l.Each == nil {
 			continue
 		}
 		if err := l.Each(it.Offset(), it.Timestamp(), it.Record()); err != nil {
 			return err
 		}
+	}
+	if l.Newest != nil {
+		*l.Newest = newest
 	}
 	return it.Err()
 }

@@ -167,7 +167,7 @@ func (c *call) maxTime(sh logstore.Shard, b bounds) (offset, timestamp int64, fo
 		return 0, 0, false, err
 	}
 	if n := len(chunk.Batches); err == nil && n > 0 {
-		start = chunk.Batches[n-1].MaxTimestamp()
+		start = max(chunk.Batches[n-1].MaxTimestamp(), chunk.Batches[n-1].BaseTimestamp())
 	}
 	if ok, err := look(start); err != nil {
 		return 0, 0, false, err

@@ -66,6 +66,10 @@ func (s *Server) checkBatch(p *produced, raw []byte, version int16, now int64) e
 	if err := s.checkRecords(b, &rules); err != nil {
 		return err
 	}
+	if !t.LogAppendTime() && b.MaxTimestamp() != rules.newest {
+		// Searches by time and retention trust the header, which some producers leave at -1.
+		record.SetMaxTimestamp(raw, rules.newest)
+	}
 	if t.LogAppendTime() {
 		record.SetLogAppendTime(raw, now)
 		if b, _, err = record.ParseTrusted(raw); err != nil {
@@ -82,6 +86,7 @@ type recordRules struct {
 	earliest, latest int64 // timestamps
 	delays           bool  // the topic delays records that ask for it
 	delayed          bool  // set by check: a record has asked
+	newest           int64 // set by checkRecords: the largest timestamp
 
 	prioritized *topic.Topic   // the topic, if priorities decide the partitions
 	named       logstore.Shard // of the partition that the producer has named
@@ -118,7 +123,7 @@ const usualExpansion = 32
 
 // checkRecords walks the records. Memory that decompression takes comes out of the server's allowance, so that a crowd of small requests cannot each have the most.
 func (s *Server) checkRecords(b record.Batch, rules *recordRules) error {
-	limits := record.Limits{Dense: true}
+	limits := record.Limits{Dense: true, Newest: &rules.newest}
 	if *rules != noRules {
 		limits.Each = rules.check
 	}

@@ -417,3 +417,33 @@ func TestFetchMeetsDamage(t *testing.T) {
 		t.Errorf("behind it: error %d", p.ErrorCode)
 	}
 }
+
+// Whole batches seldom add up to a limit exactly. A fetch whose minimum is as large as its limits
+// would therefore wait every time, however large the backlog.
+func TestFetchOfABacklogDoesNotWaitForMinBytes(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t, nil)
+	tp := b.topic("example", func(s *topic.Spec) { s.Partitions = 2 })
+	r := b.dial()
+	batch := batchOf(t, nil, strings.Repeat("x", 1000))
+	size := int32(len(batch))
+	for _, partition := range []int32{0, 0, 0, 1} {
+		r.produce(tp, partition, batch)
+	}
+	for name, c := range map[string]struct{ partitionMax, max, want int32 }{
+		"the partition's limit":              {2*size + size/2, 1 << 20, 3},
+		"the answer's limit, inside a batch": {1 << 20, 3*size + size/2, 3},
+		"the answer's limit, met exactly":    {1 << 20, 3 * size, 3},
+	} {
+		req := fetchRequest(12, tp, 0)
+		req.MinBytes, req.MaxBytes, req.MaxWaitMillis = 1<<20, c.max, 1<<30
+		asked := &req.Topics[0]
+		asked.Partitions[0].PartitionMaxBytes = c.partitionMax
+		asked.Partitions = append(asked.Partitions, asked.Partitions[0])
+		asked.Partitions[1].Partition = 1
+		got := r.ask(req).(*kmsg.FetchResponse).Topics[0].Partitions
+		if n := int32(len(got[0].RecordBatches)+len(got[1].RecordBatches)) / size; n != c.want {
+			t.Errorf("%s: %d batches, want %d", name, n, c.want)
+		}
+	}
+}

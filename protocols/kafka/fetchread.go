@@ -135,7 +135,7 @@ type fetchReader struct {
 	bytes   int // that were read
 	failed  bool
 	refused bool        // the memory budget had no room for a partition
-	partial bool        // records may have been left out although the client would take them
+	partial bool        // a limit may have left records out, so waiting for more is of no use
 	ahead   bool        // an offset lies beyond the end that this node knows
 	current atomic.Bool // all is here that was there when the fetch came: what is beyond the end is out of range
 	memory  fetchMemory
@@ -214,7 +214,11 @@ func (r *fetchReader) target(t *fetchTarget, res *fetchResult) {
 			return
 		}
 		from := max(t.offset, b.first)
-		if t.offset == b.next || r.refused || r.left <= 0 && r.bytes > 0 {
+		if t.offset == b.next {
+			return
+		}
+		if r.refused || r.left <= 0 && r.bytes > 0 {
+			r.partial = true
 			return
 		}
 		if from >= b.next {
@@ -264,10 +268,12 @@ func (r *fetchReader) records(t *fetchTarget, from int64, res *fetchResult) erro
 	}
 	if size > most && r.bytes > 0 {
 		r.memory.reservation.Return(size)
+		r.partial = true
 		return nil // one batch, too large for what is left; it is the first of a later answer
 	}
 	res.records = r.memory.keep(chunk.Batches, size)
 	r.bytes += size
 	r.left -= size
+	r.partial = r.partial || chunk.Next < res.high
 	return nil
 }

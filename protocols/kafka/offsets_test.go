@@ -149,3 +149,42 @@ func TestListOffsetsV0(t *testing.T) {
 		}
 	}
 }
+
+// A search by time goes by the records, whatever largest timestamp the producer claimed.
+func TestListOffsetsWhenTheBatchHeaderIsWrong(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t, nil)
+	r := b.dial()
+	batches := func(claimed int64) (all [][]byte) {
+		for _, times := range [][]int64{{100, 200}, {300, 500, 400}, {450}} {
+			all = append(all, timed(t, times...))
+			record.SetMaxTimestamp(all[len(all)-1], claimed)
+		}
+		return all
+	}
+	for name, claimed := range map[string]int64{"unset": -1, "early": 1, "late": 9000} {
+		tp := b.topic(name, nil)
+		for _, raw := range batches(claimed) {
+			r.produce(tp, 0, raw)
+		}
+		if first, _, err := record.Parse(r.fetch(tp, 0).RecordBatches); err != nil || first.MaxTimestamp() != 200 {
+			t.Errorf("%s: the first batch is not served with its largest timestamp: %v", name, err)
+		}
+	}
+	stored := b.topic("stored", nil) // as earlier releases have stored such batches
+	for _, raw := range batches(-1) {
+		batch, _, _ := record.Parse(raw)
+		shard, _ := partition(stored, 0)
+		if _, err := b.opts.Store.Commit(t.Context(), logstore.Txn{Do: []logstore.Op{logstore.AppendBatch(shard, batch)}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, name := range []string{"unset", "early", "late", "stored"} {
+		for ts, want := range map[int64]int64{0: 0, 250: 2, 420: 3, 501: -1, timeMax: 3} {
+			p := r.ask(listRequest(7, name, ts)).(*kmsg.ListOffsetsResponse).Topics[0].Partitions[0]
+			if p.ErrorCode != codeNone || p.Offset != want {
+				t.Errorf("%s, time %d: offset %d, error %d; want %d", name, ts, p.Offset, p.ErrorCode, want)
+			}
+		}
+	}
+}
