@@ -116,6 +116,21 @@ func (env Env) Parse(fs *flag.FlagSet, args []string) (code int, ok bool) {
 	return env.Misused("%v", err), false
 }
 
+// parseMixed is Parse for commands whose flags may also follow their arguments, which it returns.
+// All that follows "--" is an argument.
+func (env Env) parseMixed(fs *flag.FlagSet, args []string) (arguments []string, code int, ok bool) {
+	for {
+		if code, ok := env.Parse(fs, args); !ok {
+			return nil, code, false
+		}
+		rest := fs.Args()
+		if parsed := len(args) - len(rest); len(rest) == 0 || parsed > 0 && args[parsed-1] == "--" {
+			return append(arguments, rest...), ExitOK, true
+		}
+		arguments, args = append(arguments, rest[0]), rest[1:]
+	}
+}
+
 // Misused says that the command was called in a way it does not understand, and returns the exit status for that.
 func (env Env) Misused(format string, args ...any) int {
 	fmt.Fprintf(env.Stderr, "%s: %s\nRun '%s -h' for its usage.\n", env.path, fmt.Sprintf(format, args...), env.path)

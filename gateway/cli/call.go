@@ -1,0 +1,146 @@
+package cli
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"flag"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"path"
+	"strings"
+)
+
+// needsSecret ends the usage of the commands that are made of nodeCalls.
+const needsSecret = `Asks a running node by HTTP. The node must have http.secret set. The commands take that secret from
+-secret or the environment variable POLYLOG_HTTP_SECRET.`
+
+// nodeCall is a command that passes its flags and arguments to an HTTP call, which checks them.
+type nodeCall struct {
+	route string // such as /queue/peek; its last part names the command
+	// arguments names the parameters that are given without a flag. The last one may be optional,
+	// as [KEY], or repeated, as [SETTING=VALUE]...
+	arguments      string
+	summary, about string
+	flags          map[string]string // their descriptions by name; one without a `VALUE` is a switch
+	// print writes an answer for people. Its error fails the command, with -json too.
+	print func(w io.Writer, answer []byte) error
+	// perform, if set, replaces the one request and print.
+	perform func(ctx context.Context, r *request) error
+}
+
+// request is a nodeCall whose command line has been read.
+type request struct {
+	Env
+	node   nodeClient
+	route  string
+	query  url.Values
+	asJSON bool
+}
+
+func (r *request) ask(ctx context.Context) ([]byte, error) {
+	return r.node.ask(ctx, http.MethodPost, r.route+"?"+r.query.Encode())
+}
+
+func (c nodeCall) command() Command {
+	line := strings.TrimSpace("polylog" + strings.ReplaceAll(c.route, "/", " ") + " [flags] " + c.arguments)
+	return Command{Name: path.Base(c.route), Summary: c.summary, Usage: line + "\n\n" + c.about, Run: c.run}
+}
+
+func (c nodeCall) run(ctx context.Context, env Env, args []string) int {
+	fs, r := env.Flags(), &request{Env: env, route: c.route, query: url.Values{}}
+	r.node.addTo(fs)
+	r.node.addSecretTo(fs, "http.secret")
+	fs.BoolVar(&r.asJSON, "json", false, "print JSON")
+	passOn(fs, r.query, "vhost", "the `VHOST` (default /)")
+	for name, usage := range c.flags {
+		passOn(fs, r.query, name, usage)
+	}
+	arguments, code, ok := env.parseMixed(fs, args)
+	if !ok {
+		return code
+	}
+	if !c.passArguments(r.query, arguments) {
+		return env.Misused("takes %s", cmp.Or(c.arguments, "no arguments"))
+	}
+	perform := c.perform
+	if perform == nil {
+		perform = c.askAndPrint
+	}
+	if err := perform(ctx, r); err != nil {
+		return env.Failed(err)
+	}
+	return ExitOK
+}
+
+// passArguments adds the arguments to the query, and reports whether their number is right.
+func (c nodeCall) passArguments(query url.Values, arguments []string) bool {
+	for _, word := range strings.Fields(c.arguments) {
+		name, _, _ := strings.Cut(strings.ToLower(strings.Trim(word, "[].")), "=")
+		n := min(len(arguments), 1)
+		if strings.HasSuffix(word, "...") {
+			n = len(arguments)
+		}
+		if n == 0 && word[0] != '[' {
+			return false
+		}
+		query[name], arguments = arguments[:n], arguments[n:]
+	}
+	return len(arguments) == 0
+}
+
+func (c nodeCall) askAndPrint(ctx context.Context, r *request) error {
+	answer, err := r.ask(ctx)
+	if err != nil {
+		return err
+	}
+	out := r.Stdout
+	if r.asJSON {
+		_, err = out.Write(answer)
+		out = io.Discard
+	}
+	return cmp.Or(err, c.print(out, answer))
+}
+
+// passOn adds a flag that sets the query's parameter of the same name. A flag whose usage says
+// "may be repeated" adds a value each time.
+func passOn(fs *flag.FlagSet, query url.Values, name, usage string) {
+	define, set := fs.Func, query.Set
+	if !strings.Contains(usage, "`") {
+		define = fs.BoolFunc
+	}
+	if strings.Contains(usage, "may be repeated") {
+		set = query.Add
+	}
+	define(name, usage, func(value string) error {
+		set(name, value)
+		return nil
+	})
+}
+
+func printLine(line string) func(io.Writer, []byte) error {
+	return func(w io.Writer, _ []byte) error {
+		_, err := fmt.Fprintln(w, line)
+		return err
+	}
+}
+
+// decoded turns a function that prints a value into one that prints an answer.
+func decoded[T any](print func(io.Writer, *T) error) func(io.Writer, []byte) error {
+	return func(w io.Writer, answer []byte) error {
+		var v T
+		if err := decode(answer, &v); err != nil {
+			return err
+		}
+		return print(w, &v)
+	}
+}
+
+func decode(answer []byte, v any) error {
+	decoder := json.NewDecoder(bytes.NewReader(answer))
+	decoder.UseNumber() // a float would round 64-bit headers
+	return decoder.Decode(v)
+}

@@ -1,0 +1,103 @@
+package httpcall
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strconv"
+
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// Parameters reads a request's query and keeps the first error. It ignores nothing, because a
+// redrive whose count got lost would move the whole queue.
+type Parameters struct {
+	unread url.Values
+	err    error
+}
+
+// ParametersOf returns the parameters of a request.
+func ParametersOf(r *http.Request) *Parameters {
+	values, err := url.ParseQuery(r.URL.RawQuery)
+	if r.ContentLength != 0 {
+		err = errors.New("parameters belong in the URL, and the body must be empty")
+	}
+	return &Parameters{values, err}
+}
+
+// Refuse notes why a parameter is wrong.
+func (p *Parameters) Refuse(name, why string) {
+	if p.err == nil {
+		p.err = fmt.Errorf("'%s' %s", name, why)
+	}
+}
+
+// Require refuses the request if it lacks the parameter. It is called before that is read.
+func (p *Parameters) Require(name string) {
+	if !p.unread.Has(name) {
+		p.Refuse(name, "is missing")
+	}
+}
+
+// Text returns "" for a parameter that is absent.
+func (p *Parameters) Text(name string) string {
+	values := p.List(name)
+	if len(values) == 0 {
+		return ""
+	}
+	if len(values) > 1 || values[0] == "" {
+		p.Refuse(name, "must have one value")
+	}
+	return values[0]
+}
+
+// Required is Text for a parameter that must be present.
+func (p *Parameters) Required(name string) string {
+	p.Require(name)
+	return p.Text(name)
+}
+
+// List returns all values of a parameter that may be repeated.
+func (p *Parameters) List(name string) []string {
+	values := p.unread[name]
+	p.unread.Del(name)
+	return values
+}
+
+// Number returns an integer within bounds, or absent if the parameter is.
+func (p *Parameters) Number(name string, least, most, absent int64) int64 {
+	text := p.Text(name)
+	if text == "" {
+		return absent
+	}
+	n, err := strconv.ParseInt(text, 10, 64)
+	if err != nil || n < least || n > most {
+		p.Refuse(name, fmt.Sprintf("must be an integer from %d to %d", least, most))
+	}
+	return n
+}
+
+// Switch reports whether a parameter is present and true.
+func (p *Parameters) Switch(name string) bool {
+	on, err := strconv.ParseBool(cmp.Or(p.Text(name), "false"))
+	if err != nil {
+		p.Refuse(name, "must be true or false")
+	}
+	return on
+}
+
+// Vhost returns the parameter vhost, or the default one.
+func (p *Parameters) Vhost() string { return cmp.Or(p.Text("vhost"), topic.DefaultNamespace) }
+
+// Finish returns an error for the first parameter that was wrong, or that nobody has read.
+func (p *Parameters) Finish() error {
+	for name := range p.unread {
+		p.Refuse(name, "is no parameter of this call")
+	}
+	if p.err != nil {
+		return refusal{http.StatusBadRequest, p.err}
+	}
+	return nil
+}
