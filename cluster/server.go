@@ -105,7 +105,6 @@ func serverOptions(o *Options, name string) (*server.Options, error) {
 		ServerName: name, Host: "127.0.0.1", Port: server.RANDOM_PORT, NoSigs: true,
 		ConnectErrorReports: routeReportEvery, ReconnectErrorReports: routeReportEvery,
 		Accounts: []*server.Account{system}, SystemAccount: "SYS",
-		Users:      []*server.User{{Username: clientUser, Password: o.Secret}, {Username: systemUser, Password: o.Secret, Account: system}},
 		MaxPayload: payloadMax, MaxPending: 256 << 20, MaxControlLine: 4 << 10, WriteDeadline: 10 * time.Second,
 		JetStreamMaxStore: storeMax, JetStreamMaxMemory: 256 << 20, SyncAlways: true, DisableJetStreamBanner: true,
 		Cluster: server.ClusterOpts{
@@ -113,10 +112,29 @@ func serverOptions(o *Options, name string) (*server.Options, error) {
 			PingInterval: 2 * time.Second, MaxPingsOut: 2, Compression: server.CompressionOpts{Mode: server.CompressionOff},
 		},
 	}
+	if err := closeClientPort(opts, o.Secret, system); err != nil {
+		return nil, err
+	}
 	for _, seed := range o.Seeds {
 		opts.Routes = append(opts.Routes, &url.URL{Scheme: "nats", Host: seed, User: url.UserPassword(clientUser, o.Secret)})
 	}
 	return opts, nil
+}
+
+// closeClientPort makes the server refuse every client but those of this process. The port itself
+// has to stay, because a server that does not listen for clients never connects to the others.
+func closeClientPort(opts *server.Options, secret string, system *server.Account) error {
+	// Without an authorization block, NATS adds a user for clients that do not log in. Only its
+	// configuration parser can set that block.
+	if err := opts.ProcessConfigString("authorization {}"); err != nil {
+		return fmt.Errorf("configuring the embedded NATS server: %w", err)
+	}
+	inProcess := map[string]struct{}{"IN_PROCESS": {}}
+	opts.Users = []*server.User{
+		{Username: clientUser, Password: secret, AllowedConnectionTypes: inProcess},
+		{Username: systemUser, Password: secret, AllowedConnectionTypes: inProcess, Account: system},
+	}
+	return nil
 }
 
 // serverName returns the name of the server whose disk this is. It is drawn with the disk's first use: a node that comes back with an empty disk must not vote as the one that
