@@ -1,18 +1,15 @@
-// Package exchange keeps exchanges and bindings, routes messages to queues, and turns routed
-// messages into operations of the log.
+// Package exchange keeps exchanges and bindings, and routes messages to queues.
 //
 // It promises:
 //
 //   - A message reaches a queue once, however many bindings, routing keys or cycles lead there.
-//   - A message for several queues is appended to all of them in one transaction, and each queue
-//     gets the messages of a Gathering in the order in which they were added.
 //   - Routing by bindings takes no lock and allocates nothing.
 //   - A change is durable and in effect on this node when its call returns. Other nodes learn of
 //     it before they store a message, if they commit under the condition of Route.Version.
 //   - A binding is removed with its source or destination, and never applies to a successor of
 //     the same name.
 //
-// It does not convert messages (package message) and does not know who consumes them.
+// It does not store messages (package publish) and does not know who consumes them.
 //
 // The keys it owns, with the namespace's length in one byte before the namespace:
 //
@@ -20,8 +17,7 @@
 //	r/b/<source id><destination id><digest>  a binding, see encode.go
 //	r/s/<exchange id>                        a random stamp, replaced by each new binding
 //	r/v                                      the version: a random stamp, replaced by each change
-//	delay/inbox                              the shard of new delayed messages, see delayed.go
 //
-// Start with route.go. declare.go, bind.go and cleanup.go change the keys, table.go mirrors them
-// in memory, and gathering.go makes transactions of messages.
+// Start with route.go. declare.go, bind.go and cleanup.go change the keys, and table.go mirrors
+// them in memory.
 package exchange

@@ -53,6 +53,12 @@ func Open(ctx context.Context, o Options) (*Router, error) {
 	return r, r.Sweep(ctx)
 }
 
+// AttachGate sets the gate that Gate returns. It is called before the router is used.
+func (r *Router) AttachGate(g Gate) { r.gate = g }
+
+// Gate returns the gate for the gatherings of publishers.
+func (r *Router) Gate() Gate { return r.gate }
+
 // CatchUp returns when Route sees every change that any node has answered before the call.
 func (r *Router) CatchUp(ctx context.Context) error {
 	defer r.Refresh()

@@ -6,9 +6,9 @@ import (
 	"sync"
 
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -20,19 +20,17 @@ type appender struct {
 	messages  int
 
 	converter message.Converter
-	home      *topic.Topic // of the message before
-	batches   map[logstore.Shard]*record.Builder
-	spare     []*record.Builder
+	home      *topic.Topic             // of the message before
 	retained  map[string]*message.MQTT // the last retained message of each topic
 	txn       logstore.Txn
 
 	republished message.Published
 	route       exchange.Route
-	copies      exchange.Gathering // for the queues bound to amq.topic, and the gated ones
+	records     publish.Gathering // the messages, and their copies for the queues bound to amq.topic
 }
 
 var appenders = sync.Pool{New: func() any {
-	return &appender{batches: map[logstore.Shard]*record.Builder{}, retained: map[string]*message.MQTT{}}
+	return &appender{retained: map[string]*message.MQTT{}}
 }}
 
 // append commits a transaction together with the new messages among the packets. The error is
@@ -53,9 +51,9 @@ func (v *View) append(namespace string, packets []Incoming, txn logstore.Txn) er
 			v.opts.Router.Refresh()
 			checkBindings = false
 		case is[*logstore.UnknownShardError](err): // a topic was deleted, and is created again
-		case is[*message.TooLargeError](err), is[*exchange.FullError](err), is[*logstore.LimitError](err):
+		case is[*message.TooLargeError](err), is[*publish.FullError](err), is[*logstore.LimitError](err):
 			return ErrTooLarge
-		case is[*exchange.OverflowError](err):
+		case is[*publish.OverflowError](err):
 			return ErrQueueFull
 		default:
 			return err
@@ -64,6 +62,7 @@ func (v *View) append(namespace string, packets []Incoming, txn logstore.Txn) er
 }
 
 func (a *appender) commit(packets []Incoming, checkBindings bool) error {
+	a.records.Log, a.records.Gate = a.v.store, a.v.opts.Router.Gate()
 	bound := a.v.opts.Router.HasTopicBindings(a.namespace, &a.route)
 	if checkBindings {
 		a.txn.If = append(a.txn.If, a.route.Version.Unchanged())
@@ -78,15 +77,14 @@ func (a *appender) commit(packets []Incoming, checkBindings bool) error {
 	if err := a.build(); err != nil {
 		return err
 	}
-	if len(a.txn.Do)+a.copies.Len() == 0 && a.txn.Wait == logstore.Relaxed {
+	if len(a.txn.Do)+a.records.Len() == 0 && a.txn.Wait == logstore.Relaxed {
 		return nil
 	}
-	a.copies.Gate = a.v.opts.Router.Gate()
-	if err := a.copies.AdmitAll(a.v.ctx); err != nil {
-		a.copies.EndAdmission(a.v.ctx, len(packets) == 1) // Publish tries several packets again in halves
+	if err := a.records.AdmitAll(a.v.ctx); err != nil {
+		a.records.EndAdmission(a.v.ctx, len(packets) == 1) // Publish tries several packets again in halves
 		return err
 	}
-	err := a.copies.Commit(a.v.ctx, a.v.store, a.txn)
+	err := a.records.Commit(a.v.ctx, a.v.store, a.txn)
 	if err == nil {
 		a.v.published.Add(int64(a.messages))
 	}
@@ -101,12 +99,7 @@ func (a *appender) add(m *message.MQTT, bound bool) (err error) {
 			return err
 		}
 	}
-	if sh := shardFor(a.home, m); !a.home.IsGated() {
-		err = a.converter.AppendMQTT(a.batch(sh), a.now, m)
-	} else {
-		err = a.copies.AddMQTT(a.home, sh, m, a.now)
-	}
-	if err != nil {
+	if err := a.records.AddMQTT(a.home, publish.ShardOfMQTT(a.home, m), m, a.now); err != nil {
 		return err
 	}
 	a.messages++
@@ -117,17 +110,6 @@ func (a *appender) add(m *message.MQTT, bound bool) (err error) {
 		return a.copyToQueues(m)
 	}
 	return nil
-}
-
-// shardFor chooses a message's partition.
-func shardFor(t *topic.Topic, m *message.MQTT) logstore.Shard {
-	switch {
-	case t.Priorities != nil:
-		return t.PriorityShard(m.Priority())
-	case len(t.Shards) > 1:
-		return t.Shards[topic.PartitionOf(m.Topic, len(t.Shards))]
-	}
-	return t.Shards[0]
 }
 
 // replyQueue returns the server-named queue that an MQTT topic names, or nil. An AMQP client gives
@@ -155,30 +137,10 @@ func (v *View) findOrCreate(namespace string, name []byte) (*topic.Topic, error)
 	return t, err
 }
 
-func (a *appender) batch(sh logstore.Shard) *record.Builder {
-	b := a.batches[sh]
-	if b == nil {
-		if len(a.batches) == len(a.spare) {
-			a.spare = append(a.spare, record.NewBuilder())
-		}
-		b = a.spare[len(a.batches)]
-		b.Reset()
-		a.batches[sh] = b
-	}
-	return b
-}
-
-// build adds the operations that store the batches and the retained messages.
+// build adds the operations that store the retained messages.
 func (a *appender) build() error {
 	if err := a.checkRetained(); err != nil {
 		return err
-	}
-	for sh, b := range a.batches {
-		batch, err := b.Build()
-		if err != nil {
-			return err
-		}
-		a.txn.Do = append(a.txn.Do, logstore.AppendBatch(sh, batch))
 	}
 	for name, m := range a.retained {
 		if err := a.retain(scoped(a.namespace, name), m); err != nil {
@@ -189,10 +151,9 @@ func (a *appender) build() error {
 }
 
 func (a *appender) reset() {
-	clear(a.batches)
 	clear(a.retained)
 	clear(a.txn.Do)
-	a.copies.Reset()
-	a.copies.Log, a.copies.Gate = nil, nil
+	a.records.Reset()
+	a.records.Log, a.records.Gate = nil, nil
 	a.v, a.home, a.messages, a.txn.If, a.txn.Do = nil, nil, 0, a.txn.If[:0], a.txn.Do[:0]
 }

@@ -21,8 +21,7 @@ func (a *appender) copyToQueues(m *message.MQTT) error {
 	if len(queues) == 0 {
 		return nil
 	}
-	a.copies.Log = a.v.store
-	return a.copies.Add(queues, &a.route.Message, a.now)
+	return a.records.Add(queues, &a.route.Message, a.now)
 }
 
 // bridgeFor returns the topic in which subscribers find an AMQP message to amq.topic, or nil

@@ -1,4 +1,4 @@
-package exchange
+package publish
 
 import (
 	"context"
@@ -8,7 +8,6 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/viewlayer/dedup"
-	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -34,12 +33,6 @@ type Admission interface {
 	// End is called when the transaction has been ordered, has failed or was given up.
 	End(ctx context.Context)
 }
-
-// AttachGate sets the gate that Gate returns. It is called before the router is used.
-func (r *Router) AttachGate(g Gate) { r.gate = g }
-
-// Gate returns the gate for the gatherings of publishers.
-func (r *Router) Gate() Gate { return r.gate }
 
 // OverflowError means that messages were refused because a queue is at its length limit.
 type OverflowError struct{ Namespace, Queue string }
@@ -81,7 +74,7 @@ func mayLeaveOut(t *topic.Topic) bool { return refuses(t) || t.DedupWindow > 0 }
 // limits is the part of a gathering that concerns queues with a length limit or deduplication.
 type limits struct {
 	queues     []*topic.Topic
-	known      set[topic.ID] // of queues
+	known      map[limitedQueue]bool
 	candidates []candidate
 	admission  Admission // nil outside an admission
 	refused    []int
@@ -105,17 +98,34 @@ type candidate struct {
 }
 
 func (l *limits) reset() {
-	l.known.reset()
+	clear(l.known)
 	l.keys = 0
 	l.queues, l.candidates, l.refused = l.queues[:0], l.candidates[:0], l.refused[:0]
+}
+
+// limitedQueue tells the versions of a queue apart as far as an admission treats them differently.
+type limitedQueue struct {
+	id       topic.ID
+	overflow topic.Overflow
+}
+
+// addQueue adds a queue to those that must admit the messages, if it has a length limit.
+func (l *limits) addQueue(t *topic.Topic) {
+	if n := len(l.queues); t.Overflow == topic.Unlimited || n > 0 && l.queues[n-1] == t {
+		return
+	}
+	if l.known == nil {
+		l.known = map[limitedQueue]bool{}
+	}
+	if q := (limitedQueue{t.ID, t.Overflow}); !l.known[q] {
+		l.known[q], l.queues = true, append(l.queues, t)
+	}
 }
 
 // noteLimited notes the message that was just added to a shard of a gated queue.
 func (g *Gathering) noteLimited(queue *topic.Topic, sh logstore.Shard, bytes int, id []byte) {
 	l := &g.limits
-	if queue.Overflow != topic.Unlimited && l.known.add(queue.ID) {
-		l.queues = append(l.queues, queue)
-	}
+	l.addQueue(queue)
 	key := ""
 	if queue.DedupWindow > 0 && len(id) > 0 {
 		key = dedup.Key(queue, id)
@@ -125,20 +135,6 @@ func (g *Gathering) noteLimited(queue *topic.Topic, sh logstore.Shard, bytes int
 		b := g.batches.newest[sh]
 		l.candidates = append(l.candidates, candidate{queue, sh, b, int64(b.records.Len() - 1), g.messages - 1, bytes, key, false})
 	}
-}
-
-// AddMQTT adds an MQTT message for a shard of a gated queue. The error is that of
-// message.Converter.AppendMQTT.
-func (g *Gathering) AddMQTT(queue *topic.Topic, sh logstore.Shard, m *message.MQTT, nowMillis int64) error {
-	b := g.batches.builder(sh)
-	before := b.Size()
-	if err := g.converter.AppendMQTT(b, nowMillis, m); err != nil {
-		return err
-	}
-	g.bytes += b.Size() - before
-	g.messages++
-	g.noteLimited(queue, sh, len(m.Payload), g.converter.DedupID())
-	return nil
 }
 
 // Limited returns the queues with a length limit that the gathering has messages for.

@@ -1,4 +1,4 @@
-package exchange
+package publish
 
 import (
 	"fmt"
@@ -21,9 +21,10 @@ type batches struct {
 
 // batch is a record batch for one shard, or shared by several.
 type batch struct {
-	shards  []logstore.Shard
-	records *record.Builder
-	refused []candidate // during an admission
+	shards   []logstore.Shard
+	records  *record.Builder
+	refused  []candidate // during an admission
+	required bool        // the transaction must fail if the shard was dropped
 }
 
 // batchesKept bounds the batches that an empty gathering keeps the memory of.
@@ -59,6 +60,7 @@ func (l *batches) begin(shards []logstore.Shard) *batch {
 	b := l.list[l.n]
 	b.shards = append(b.shards[:0], shards...)
 	b.records.Reset()
+	b.required = false
 	for _, sh := range shards {
 		l.newest[sh] = b
 	}
@@ -102,6 +104,17 @@ func (l *batches) appendOps(ops []logstore.Op) ([]logstore.Op, error) {
 		}
 	}
 	return ops, nil
+}
+
+// lacksRequired reports whether the shard of a required batch was dropped.
+func (l *batches) lacksRequired(s *logstore.Store) bool {
+	return slices.ContainsFunc(l.list[:l.n], func(b *batch) bool {
+		if !b.required || len(b.shards) == 0 {
+			return false
+		}
+		_, err := s.Live(b.shards[0])
+		return err != nil
+	})
 }
 
 // dropDeleted takes the shards that the store has no more out of all batches.

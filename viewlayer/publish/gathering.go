@@ -1,4 +1,4 @@
-package exchange
+package publish
 
 import (
 	"context"
@@ -88,7 +88,7 @@ func (g *Gathering) Add(to []*topic.Topic, m *message.Published, nowMillis int64
 		if isStandIn(t) {
 			return g.addDelayed(to, m, nowMillis)
 		}
-		sh, err := g.partition(t, m)
+		sh, err := g.shardOfAMQP(t, m)
 		if err != nil {
 			return err
 		}
@@ -178,24 +178,32 @@ func (g *Gathering) AddMoved(sh logstore.Shard, rec record.Record, ts int64, mov
 	return nil
 }
 
-// partition chooses a message's partition by its priority, if the topic has priorities. Otherwise a
-// message with a key goes where Kafka's own producers would send it, and the others take turns.
-func (g *Gathering) partition(t *topic.Topic, m *message.Published) (logstore.Shard, error) {
-	if t.Priorities != nil {
-		return t.PriorityShard(m.Priority()), nil
+// AddMQTT adds an MQTT message for the shard that ShardOfMQTT has chosen. If the topic is deleted
+// before the commit, Commit fails with a *logstore.UnknownShardError, so that the caller can create
+// the topic again. The error is that of message.Converter.AppendMQTT.
+func (g *Gathering) AddMQTT(queue *topic.Topic, sh logstore.Shard, m *message.MQTT, nowMillis int64) error {
+	b := g.batches.builder(sh)
+	before := b.Size()
+	if err := g.converter.AppendMQTT(b, nowMillis, m); err != nil {
+		return err
 	}
-	if len(t.Shards) == 1 {
-		return t.Shards[0], nil
+	g.batches.last.required = true
+	g.bytes += b.Size() - before
+	g.messages++
+	if queue.IsGated() {
+		g.noteLimited(queue, sh, len(m.Payload), g.converter.DedupID())
 	}
-	key, err := g.converter.Key(m)
-	if err != nil {
-		return 0, err
-	}
-	if key != nil {
-		return t.Shards[topic.PartitionOf(key, len(t.Shards))], nil
-	}
-	g.turn++
-	return t.Shards[g.turn%uint32(len(t.Shards))], nil
+	return nil
+}
+
+// AddRecord adds a record as it is, without deduplication. The gathering must have room for it.
+func (g *Gathering) AddRecord(t *topic.Topic, sh logstore.Shard, ts int64, key, value []byte, headers []record.RecordHeader) {
+	b := g.batches.builder(sh)
+	before := b.Size()
+	b.Append(ts, key, value, headers)
+	g.bytes += b.Size() - before
+	g.messages++
+	g.noteLimited(t, sh, len(value), nil)
 }
 
 // Len returns the number of messages.
@@ -249,7 +257,7 @@ func (g *Gathering) commit(ctx context.Context, s *logstore.Store, txn logstore.
 		}
 		txn.Do = g.ops
 		_, err = s.Commit(ctx, txn)
-		if _, unknown := errors.AsType[*logstore.UnknownShardError](err); !unknown || !g.DropDeleted(s) {
+		if _, unknown := errors.AsType[*logstore.UnknownShardError](err); !unknown || g.batches.lacksRequired(s) || !g.DropDeleted(s) {
 			return err
 		}
 	}

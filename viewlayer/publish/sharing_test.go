@@ -1,4 +1,4 @@
-package exchange
+package publish
 
 import (
 	"bytes"
@@ -102,7 +102,7 @@ func TestAMessageThatOutgrowsItsEstimateReachesNoQueue(t *testing.T) {
 
 func TestEachQueueGetsItsMessagesInOrderWhateverIsShared(t *testing.T) {
 	t.Parallel()
-	r, s := seed.Rand(t), newStand(t)
+	r, s := seed.Rand(t), newFixture(t)
 	store := s.topics.Store()
 	g := Gathering{Log: store}
 	for round := range 30 {

@@ -1,0 +1,114 @@
+package publish
+
+import (
+	"context"
+	"errors"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// A delayed message is stored in the inbox as an envelope, whose timestamp is the due time. Package
+// delay releases it. A route names the inbox by the stand-in of a delayed exchange: an internal
+// topic with the exchange's name.
+//
+// The envelope of an AMQP message is a record without headers. Its value is the body, and its key
+// holds four short strings (vhost, delayed exchange, the publisher's exchange, routing key)
+// followed by the properties. split.go has the envelope of a Kafka record.
+
+const inboxKey = "delay/inbox"
+
+// ErrNotUpgraded refuses a delayed message while an older node could lead the cluster, because that
+// node would not release it.
+var ErrNotUpgraded = errors.New("delayed messages are served once all members of the cluster have joined and are upgraded")
+
+// FindInbox returns the shard that takes new delayed messages, if it exists.
+func FindInbox(s *logstore.Store) (inbox logstore.Shard, exists bool) {
+	raw, exists := s.Get(inboxKey)
+	if !exists {
+		return 0, false
+	}
+	inbox, err := logstore.ParseShardValue(raw)
+	return inbox, err == nil
+}
+
+// CreateInbox returns the inbox, which it creates if needed. The error is ErrNotUpgraded or the
+// store's.
+func CreateInbox(ctx context.Context, s *logstore.Store) (logstore.Shard, error) {
+	if inbox, exists := FindInbox(s); exists {
+		return inbox, nil
+	}
+	if !s.AllUpgraded() {
+		return 0, ErrNotUpgraded
+	}
+	_, err := s.Commit(ctx, logstore.Txn{Do: []logstore.Op{logstore.CreateShard(inboxKey)}, Wait: logstore.Relaxed})
+	if inbox, exists := FindInbox(s); exists {
+		return inbox, nil
+	}
+	return 0, err
+}
+
+// isStandIn tells stand-ins from queues in a route, which has no other internal topics.
+func isStandIn(t *topic.Topic) bool { return t.Internal }
+
+// addDelayed is Add for a route with stand-ins.
+func (g *Gathering) addDelayed(to []*topic.Topic, m *message.Published, nowMillis int64) error {
+	raw := m.Properties
+	if m.WithBCC != nil {
+		raw = m.WithBCC
+	}
+	var properties message.Properties
+	if err := properties.Parse(raw); err != nil {
+		return err
+	}
+	var queues []*topic.Topic
+	for _, t := range to {
+		if !isStandIn(t) {
+			queues = append(queues, t)
+		}
+	}
+	reserved := (len(to) - len(queues)) * (len(m.Body) + len(raw) + framingMax)
+	if reserved > g.room() {
+		return &FullError{len(m.Body), len(to)}
+	}
+	g.bytes += reserved
+	err := g.Add(queues, m, nowMillis)
+	if g.bytes -= reserved; err != nil {
+		return err
+	}
+	for _, t := range to {
+		if isStandIn(t) {
+			key := appendShort(appendShort(g.envelope[:0], t.Namespace), t.Name)
+			g.envelope = append(appendShort(appendShort(key, m.Exchange), m.RoutingKey), raw...)
+			g.AddRecord(t, t.Shards[0], nowMillis+properties.Delay(), g.envelope, m.Body, nil)
+		}
+	}
+	return nil
+}
+
+func appendShort[T string | []byte](dst []byte, s T) []byte {
+	return append(append(dst, byte(len(s))), s...)
+}
+
+// Envelope is a delayed AMQP message and the exchange that holds it back.
+type Envelope struct {
+	Namespace, Exchange []byte
+	Message             message.Published
+}
+
+// OpenEnvelope decodes the envelope of an AMQP message. The result shares the record's memory.
+func OpenEnvelope(rec record.Record) (Envelope, error) {
+	var names [4][]byte
+	rest := rec.Key
+	for i := range names {
+		if len(rest) == 0 || len(rest) <= int(rest[0]) {
+			return Envelope{}, errors.New("the envelope of a delayed message is truncated")
+		}
+		end := 1 + int(rest[0])
+		names[i], rest = rest[1:end], rest[end:]
+	}
+	m := message.Published{Exchange: names[2], RoutingKey: names[3], Properties: rest, Body: rec.Value}
+	return Envelope{Namespace: names[0], Exchange: names[1], Message: m}, nil
+}

@@ -1,0 +1,53 @@
+package publish
+
+import (
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// In a topic with priorities, a message's priority chooses its partition. In other topics a Kafka
+// producer names the partition, and other messages go where Kafka's producers would send their key.
+
+// shardOfAMQP chooses the partition of an AMQP message. Messages without a key take turns.
+func (g *Gathering) shardOfAMQP(t *topic.Topic, m *message.Published) (logstore.Shard, error) {
+	if t.Priorities != nil {
+		return t.PriorityShard(m.Priority()), nil
+	}
+	if len(t.Shards) == 1 {
+		return t.Shards[0], nil
+	}
+	key, err := g.converter.Key(m)
+	if err != nil {
+		return 0, err
+	}
+	if key != nil {
+		return shardOfKey(t, key), nil
+	}
+	g.turn++
+	return t.Shards[g.turn%uint32(len(t.Shards))], nil
+}
+
+// ShardOfMQTT chooses the partition of an MQTT message.
+func ShardOfMQTT(t *topic.Topic, m *message.MQTT) logstore.Shard {
+	if t.Priorities != nil {
+		return t.PriorityShard(m.Priority())
+	}
+	return shardOfKey(t, m.Topic)
+}
+
+// ShardOfRecord chooses the partition of a record that a Kafka producer has sent to the named one.
+func ShardOfRecord(t *topic.Topic, named logstore.Shard, rec record.Record) logstore.Shard {
+	if t.Priorities != nil {
+		return t.PriorityShard(message.PriorityOf(rec))
+	}
+	return named
+}
+
+func shardOfKey(t *topic.Topic, key []byte) logstore.Shard {
+	if len(t.Shards) == 1 {
+		return t.Shards[0]
+	}
+	return t.Shards[topic.PartitionOf(key, len(t.Shards))]
+}

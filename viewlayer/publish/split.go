@@ -1,0 +1,84 @@
+package publish
+
+import (
+	"encoding/binary"
+	"errors"
+	"strconv"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// The envelope of a Kafka record is the record with one more header in front. That header has no
+// name, and its value is the topic's id and the partition as a big-endian uint32.
+const (
+	idLength     = len(topic.ID{})
+	targetLength = idLength + 4
+)
+
+// SplitMax bounds the decompressed bytes of a batch with delayed records. The envelopes of the
+// smallest records are less than three times as large, and so fit into one transaction.
+const SplitMax = 16 << 20
+
+// Split returns the operations that store a Kafka producer's valid batch: its records with a
+// message.HeaderDelay in the inbox, and the others in the named partition or that of their priority.
+// The error of a batch that is too large matches record.ErrTooLarge.
+func Split(b record.Batch, t *topic.Topic, partition int32, inbox logstore.Shard, nowMillis int64) ([]logstore.Op, error) {
+	prompt, delayed := map[logstore.Shard]*record.Builder{}, record.NewBuilder()
+	headers := []record.RecordHeader{{Key: []byte{}, Value: binary.BigEndian.AppendUint32(t.ID[:], uint32(partition))}}
+	var negated []byte
+	it := b.Iter(&record.Scratch{Limit: SplitMax})
+	for it.Next() {
+		rec := it.Record()
+		headers = rec.AppendHeaders(headers[:1])
+		ms := message.DelayOf(rec)
+		if ms == 0 || !t.Delays() {
+			sh := ShardOfRecord(t, t.Shards[partition], rec)
+			if prompt[sh] == nil {
+				prompt[sh] = record.NewBuilder()
+				prompt[sh].SetLogAppendTime(b.LogAppendTime())
+				if c := b.Codec(); c != record.Gzip && c != record.Snappy { // a Builder writes neither
+					prompt[sh].SetCodec(c)
+				}
+			}
+			prompt[sh].Append(it.Timestamp(), rec.Key, rec.Value, headers[1:])
+			continue
+		}
+		negated = strconv.AppendInt(negated[:0], -ms, 10)
+		for i := range headers {
+			if string(headers[i].Key) == message.HeaderDelay {
+				headers[i].Value = negated
+			}
+		}
+		delayed.Append(nowMillis+ms, rec.Key, rec.Value, headers)
+	}
+	if it.Err() != nil {
+		return nil, it.Err()
+	}
+	ops, err := appendBuilt(nil, inbox, delayed)
+	for sh, records := range prompt {
+		if err == nil {
+			ops, err = appendBuilt(ops, sh, records)
+		}
+	}
+	return ops, err
+}
+
+func appendBuilt(ops []logstore.Op, sh logstore.Shard, b *record.Builder) ([]logstore.Op, error) {
+	if b.Len() == 0 {
+		return ops, nil
+	}
+	batch, err := b.Build()
+	return append(ops, logstore.AppendBatch(sh, batch)), err
+}
+
+// ParseTarget returns the topic and partition that the first header of a Kafka record's envelope
+// names.
+func ParseTarget(h record.RecordHeader) (id topic.ID, partition int32, err error) {
+	if len(h.Value) != targetLength {
+		return id, 0, errors.New("its envelope names no partition")
+	}
+	return topic.ID(h.Value), int32(binary.BigEndian.Uint32(h.Value[idLength:])), nil
+}
