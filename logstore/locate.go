@@ -77,6 +77,7 @@ func (s *Store) locate(sh Shard, from int64, max int, strict bool, buf *Buffer) 
 		s.mu.RUnlock()
 		return step{}, &UnknownShardError{sh}
 	}
+	p = buf.view(p)
 	next := s.visibleNext(p)
 	first := min(p.first, next)
 	if strict && (from < first || from > next) {
@@ -100,14 +101,14 @@ func (s *Store) locate(sh Shard, from int64, max int, strict bool, buf *Buffer) 
 
 	st, err := s.fromSealed(sealed, sh, from, max, buf)
 	if err != nil {
-		return st, err
+		return st, s.cleanedOr(err, sh, from, buf)
 	}
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	if p = s.st.shards.get(sh); p == nil {
 		return step{}, &UnknownShardError{sh}
 	}
-	buf.keepLive(p)
+	buf.keepLive(buf.view(p))
 	return st, nil
 }
 

@@ -34,7 +34,8 @@ type Buffer struct {
 	scratch record.Scratch
 	hint    uint64 // id of the segment that the last step was in
 	ahead   readAhead
-	held    int // bytes that what Read returned last keeps from being freed
+	past    *shard // if set, the read goes by its deletions; see moment.go
+	held    int    // bytes that what Read returned last keeps from being freed
 }
 
 // Size returns how many bytes of memory the buffer and what Read last returned hold, spare room included.

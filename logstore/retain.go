@@ -10,6 +10,7 @@ type Retention struct {
 	Before   int64 // batches whose records are all older than this, in Unix milliseconds; 0: none for their age
 	Below    int64 // offsets below this one, whatever their timestamps; batches without a timestamp age only so
 	MaxBytes int64 // the oldest batches until at most this many bytes are left; 0: none for their size
+	End      int64 // batches from this offset on do not count towards MaxBytes; 0: all count
 }
 
 // Retain trims the shard as the retention says, and returns its lowest live offset after that. It takes whole batches from the beginning only, and
@@ -51,7 +52,13 @@ func (s *Store) FirstKept(ctx context.Context, sh Shard, keep Retention) (int64,
 	}
 	if keep.MaxBytes > 0 {
 		var total int64
-		err = s.walkShard(ctx, sh, cut, func(b *located) bool { total += int64(b.Size); return true })
+		err = s.walkShard(ctx, sh, cut, func(b *located) bool {
+			if keep.End > 0 && b.Base >= keep.End {
+				return false
+			}
+			total += int64(b.Size)
+			return true
+		})
 		if err == nil && total > keep.MaxBytes {
 			err = s.walkShard(ctx, sh, cut, func(b *located) bool {
 				cut = b.End()

@@ -1,17 +1,15 @@
 package queue
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
 )
 
 // Replay makes a settled message of a retained topic ready again, durably. The message keeps its
 // offset, so Kafka consumers do not see it twice. The error is an *ArgumentError if no settled
-// message is there. A retained topic has no queue arguments, so no length limit or retry applies.
+// message is there. A length limit does not refuse it.
 func (q *Queue) Replay(ctx context.Context, at Position) error {
 	if q.rules().stream {
 		return &StreamError{q.t.Namespace, q.t.Name, "replay"}
@@ -41,33 +39,9 @@ func (q *Queue) checkReplay(ctx context.Context, at Position) error {
 	if it == nil || q.v.now().UnixMilli() >= q.rules().deadline(it) {
 		return cmp.Or(err, q.refuseOffset(at, "has expired"))
 	}
-	// A claim that is being narrowed cannot be read until it is durable, so one look may miss it.
-	// If all miss it, the message is delivered once more, which is what the caller asks for.
-	const looks = 3
-	for i := 0; i < looks && err == nil; i++ {
-		err = cmp.Or(q.v.awaitReadable(ctx), q.refuseClaimed(f, at))
+	backlogs, err := q.v.unsettled(ctx, q.Topic())
+	if err == nil && backlogs[q.t.ID][at.Partition].covers(at.Offset) {
+		return q.refuseOffset(at, "is not acknowledged yet")
 	}
 	return err
-}
-
-// refuseClaimed returns an error if a record of the index topic covers the position.
-func (q *Queue) refuseClaimed(f *finder, at Position) error {
-	_, end, err := q.v.store.Bounds(q.v.index)
-	if err != nil {
-		return err
-	}
-	covers := func(sp span) bool { return sp.first <= at.Offset && at.Offset < sp.end }
-	for it, err := range f.between(q.v.store, q.v.index, 0, end) {
-		if err != nil {
-			return err
-		}
-		if !bytes.Contains(it.rec.Value, q.infix) {
-			continue
-		}
-		e, _, spans, err := parseEntry(it.rec.Value)
-		if err != nil || e.Partition == at.Partition && slices.ContainsFunc(spans, covers) {
-			return cmp.Or(err, q.refuseOffset(at, "is not acknowledged yet"))
-		}
-	}
-	return nil
 }

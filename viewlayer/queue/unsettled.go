@@ -1,0 +1,150 @@
+package queue
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// Where records outlive their messages, the log does not say directly what is settled. A message is
+// settled if it lies below the cursor and no claim, returned record or retry covers it. Messages
+// move between these all the time, so all of them are read as of one logstore.Moment.
+
+// partitionBacklog is what a queue had not settled in a partition at one point of the log.
+type partitionBacklog struct {
+	cursor int64
+	// below are the claimed, requeued and delayed offsets, in ascending order. They may include
+	// offsets whose records are deleted.
+	below []logstore.Range
+}
+
+// covers reports whether the message at an offset was unsettled, if it existed.
+func (b *partitionBacklog) covers(offset int64) bool {
+	i, _ := slices.BinarySearchFunc(b.below, offset, func(r logstore.Range, o int64) int { return cmp.Compare(r.To-1, o) })
+	return offset >= b.cursor || i < len(b.below) && b.below[i].From <= offset
+}
+
+// settled returns the ranges of settled offsets within a range.
+func (b *partitionBacklog) settled(within logstore.Range) (ranges []logstore.Range) {
+	from, end := within.From, min(within.To, b.cursor)
+	for _, r := range b.below {
+		if to := min(r.From, end); from < to {
+			ranges = append(ranges, logstore.Range{From: from, To: to})
+		}
+		from = max(from, r.To)
+	}
+	if from < end {
+		ranges = append(ranges, logstore.Range{From: from, To: end})
+	}
+	return ranges
+}
+
+// unsettled returns the backlog of each partition of the topics, on all nodes, as of one point of
+// the log during the call. It reads the live records of the index topic once.
+func (v *View) unsettled(ctx context.Context, topics ...*topic.Topic) (map[topic.ID][]partitionBacklog, error) {
+	for {
+		all, err := v.unsettledAt(ctx, v.store.Moment(), topics)
+		dropped, ok := errors.AsType[*logstore.UnknownShardError](err)
+		if errors.Is(err, logstore.ErrCleaned) || ok && dropped.Shard != v.index {
+			if err = ctx.Err(); err == nil {
+				continue
+			}
+		}
+		if err != nil {
+			return nil, fmt.Errorf("finding the unsettled messages: %w", err)
+		}
+		return all, nil
+	}
+}
+
+func (v *View) unsettledAt(ctx context.Context, m *logstore.Moment, topics []*topic.Topic) (map[topic.ID][]partitionBacklog, error) {
+	all := make(map[topic.ID][]partitionBacklog, len(topics))
+	for _, t := range topics {
+		parts := make([]partitionBacklog, len(t.Shards))
+		for i := range parts {
+			if raw, ok := m.Get(newCursor(t.ID, i).key); ok {
+				at, err := parseNumber(raw)
+				if err != nil {
+					return nil, err
+				}
+				parts[i].cursor = int64(at)
+			}
+		}
+		if err := addRetries(ctx, m, t.ID, parts); err != nil {
+			return nil, err
+		}
+		all[t.ID] = parts
+	}
+	err := m.Each(ctx, v.index, func(rec record.Record) error {
+		if id, ok := topicOfEntry(rec.Value); ok && all[id] == nil {
+			return nil // parsing is far dearer
+		}
+		e, id, spans, err := parseEntry(rec.Value)
+		if parts := all[id]; err == nil && e.Partition >= 0 && e.Partition < len(parts) {
+			for _, sp := range spans {
+				parts[e.Partition].below = append(parts[e.Partition].below, logstore.Range{From: sp.first, To: sp.end})
+			}
+		}
+		return err
+	})
+	for _, parts := range all {
+		for i := range parts {
+			parts[i].below = unite(parts[i].below)
+		}
+	}
+	return all, err
+}
+
+// addRetries adds the messages of a queue that wait for a delayed retry.
+func addRetries(ctx context.Context, m *logstore.Moment, id topic.ID, parts []partitionBacklog) (err error) {
+	m.Scan(ofTopic(retryPrefix, id), func(_ string, value []byte) bool {
+		var sh logstore.Shard
+		if sh, err = logstore.ParseShardValue(value); err != nil {
+			return false
+		}
+		err = m.Each(ctx, sh, func(rec record.Record) error {
+			r, err := parseRetry(rec.Value)
+			if err == nil && r.part < len(parts) {
+				parts[r.part].below = append(parts[r.part].below, one(r.offset))
+			}
+			return err
+		})
+		return err == nil
+	})
+	return err
+}
+
+// topicField precedes the topic's id in an index record. No name contains it: quotes are escaped.
+var topicField = []byte(`,"topic":"`)
+
+// topicOfEntry returns the topic of an index record without parsing the record.
+func topicOfEntry(value []byte) (id topic.ID, ok bool) {
+	_, rest, _ := bytes.Cut(value, topicField)
+	if len(rest) < 2*len(id) {
+		return id, false
+	}
+	_, err := hex.Decode(id[:], rest[:2*len(id)])
+	return id, err == nil
+}
+
+// unite sorts ranges and joins those that touch or overlap, in place.
+func unite(ranges []logstore.Range) []logstore.Range {
+	slices.SortFunc(ranges, func(a, b logstore.Range) int { return cmp.Compare(a.From, b.From) })
+	united := ranges[:0]
+	for _, r := range ranges {
+		if last := len(united) - 1; last >= 0 && r.From <= united[last].To {
+			united[last].To = max(united[last].To, r.To)
+		} else {
+			united = append(united, r)
+		}
+	}
+	return united
+}
