@@ -40,7 +40,7 @@ func (p *Peer) admit() (err error) {
 	}
 	to, err := setOrderAside(o.Dir)
 	if to != "" {
-		o.Logf("this node starts as a new voter; its outdated copy of the order is in %s and can be deleted", to)
+		o.log.Warnf("this node starts as a new voter; its outdated copy of the order is in %s and can be deleted", to)
 	}
 	return err
 }

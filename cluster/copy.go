@@ -129,7 +129,7 @@ func (n *Node) offer(c *copies, m *nats.Msg) {
 	}
 	s, err := n.store.Snapshot(n.ctx)
 	if err != nil {
-		n.o.Logf("a copy of the log for node '%s' could not be made: %v", m.Data, err)
+		n.o.log.Warnf("a copy of the log for node '%s' could not be made: %v", m.Data, err)
 		return
 	}
 	o := offer{Node: n.o.Node, ID: randomText(10), Identity: n.s.identity, Seq: s.Seq, Files: s.Files}

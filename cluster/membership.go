@@ -206,7 +206,7 @@ func (n *Node) follow() {
 			continue
 		}
 		if err := n.view.refresh(n.store); err != nil {
-			n.o.Logf("the members cannot be read: %v", err)
+			n.o.log.Errorf("the members cannot be read: %v", err)
 		}
 		n.nudge()
 	}
@@ -316,7 +316,7 @@ func (n *Node) judge(now time.Time) {
 	}
 	if (was == nil) != (why == nil) {
 		if why != nil {
-			n.o.Logf("writes are refused from here on: %v", why)
+			n.o.log.Errorf("writes are refused from here on: %v", why)
 		} else {
 			n.o.Logf("writes are taken again")
 		}
@@ -351,7 +351,7 @@ func (n *Node) lead(now time.Time) {
 		n.takeLead(own)
 	}
 	for _, m := range silent {
-		n.o.Logf("node '%s' was not heard for %v; it is declared gone", m.Name, n.o.GoneAfter)
+		n.o.log.Warnf("node '%s' was not heard for %v; it is declared gone", m.Name, n.o.GoneAfter)
 		n.order.out.control(kindGone, m.Name, m.Epoch) //nolint:errcheck // it is done again in the next round
 		n.view.mu.Lock()
 		n.view.lived[m.Name] = now // gives the entry time to come

@@ -33,6 +33,7 @@ var critical = regexp.MustCompile(`(?i)critical write error|will be disabled|dis
 // natsLog passes on the warnings and errors of the embedded server, except those of a normal start.
 type natsLog struct {
 	logf    func(format string, args ...any)
+	warnf   func(format string, args ...any)
 	errorf  func(format string, args ...any)
 	fail    func(reason string)    // is told of critical errors
 	awaited sync.Map               // the addresses that were logged as not listening yet
@@ -46,7 +47,7 @@ func (*natsLog) Tracef(string, ...any)  {}
 func (l *natsLog) Warnf(format string, args ...any) {
 	line := fmt.Sprintf(format, args...)
 	if !slices.ContainsFunc(routine, func(begin string) bool { return strings.HasPrefix(line, begin) }) {
-		l.logf("nats: %s", line)
+		l.warnf("nats: %s", line)
 	}
 }
 
@@ -58,7 +59,7 @@ func (l *natsLog) Errorf(format string, args ...any) {
 	}
 	addr, expected := firstRefusal(format, args)
 	if !expected {
-		l.logf("nats: "+format, args...)
+		l.warnf("nats: "+format, args...)
 	} else if _, told := l.awaited.LoadOrStore(addr, true); !told {
 		l.logf("waiting for the node at %s", addr)
 	}

@@ -15,6 +15,7 @@ func TestOnlyTheRoutineLinesOfNATSAreLeftOut(t *testing.T) {
 	t.Parallel()
 	var got []string
 	l := &natsLog{logf: func(format string, args ...any) { got = append(got, fmt.Sprintf(format, args...)) }}
+	l.warnf = l.logf
 	route := func(attempt int, err error) {
 		l.Errorf("Error trying to connect to route (attempt %v): %v", attempt,
 			&net.OpError{Op: "dial", Addr: &net.TCPAddr{Port: 7002}, Err: err})

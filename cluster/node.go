@@ -47,7 +47,7 @@ func (p *Peer) Open(ctx context.Context, so logstore.Options) (*Node, error) {
 			continue
 		}
 		if behind := (*BehindError)(nil); errors.As(err, &behind) && ctx.Err() == nil { // it was trimmed since its bounds were asked for, or is damaged
-			p.o.Logf("%v", err)
+			p.o.log.Warnf("%v", err)
 			p.lost(behind)
 			continue
 		}
@@ -192,7 +192,7 @@ func (n *Node) Join(ctx context.Context, m Member) (epoch uint64, err error) {
 		n.watch()
 		cancel(n.overErr) // a node that follows no more would wait for its join for ever
 	})
-	told := time.AfterFunc(tellEvery, func() { n.o.Logf("still joining: the cluster has no majority, or no leader yet") })
+	told := time.AfterFunc(tellEvery, func() { n.o.log.Warnf("still joining: the cluster has no majority, or no leader yet") })
 	defer told.Stop()
 	if epoch, err = n.order.join(ctx, w.epoch, description); err != nil {
 		return 0, fmt.Errorf("joining the cluster: %w", err)

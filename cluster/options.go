@@ -5,10 +5,13 @@ import (
 	"encoding/base32"
 	"encoding/binary"
 	"fmt"
+	"log/slog"
 	"regexp"
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"github.com/polylog-broker/polylog/logstore/logging"
 )
 
 // Options say how a node takes part in a cluster. The zero value of every field but Name, Node, Dir and Listen or External stands for its default.
@@ -29,9 +32,11 @@ type Options struct {
 	GoneAfter    time.Duration // after how much silence a node is declared gone; default 10 s
 	// Settings should be the same on all nodes. Nodes warn when they differ.
 	Settings map[string]string
-	// Logf is told what an operator may want to know. Default: nobody is.
-	Logf func(format string, args ...any)
-	// Errorf is told what an operator must attend to. Default: Logf.
+	// Logger receives the log lines. Without it Logf does, for all levels. Both may be nil.
+	Logger *slog.Logger
+	Logf   func(format string, args ...any)
+	log    logging.Printer // writes to Logger or Logf
+	// Errorf, if set, receives the errors instead.
 	Errorf func(format string, args ...any)
 
 	scoutLimit time.Duration // replaces the constant in tests
@@ -69,11 +74,10 @@ func (o Options) withDefaults() (Options, error) {
 	if o.GoneAfter == 0 {
 		o.GoneAfter = 10 * time.Second
 	}
-	if o.Logf == nil {
-		o.Logf = func(string, ...any) {}
-	}
+	o.log = logging.To(o.Logger, o.Logf)
+	o.Logf = o.log.Infof
 	if o.Errorf == nil {
-		o.Errorf = o.Logf
+		o.Errorf = o.log.Errorf
 	}
 	o.waiting = new(atomic.Value)
 	return o, nil

@@ -35,7 +35,7 @@ func (n *Node) resize(info *jetstream.StreamInfo) bool {
 	ctx, cancel := context.WithTimeout(n.ctx, apiSlow)
 	defer cancel()
 	if _, err := n.s.js.UpdateStream(ctx, c); err != nil {
-		n.o.Logf("giving the order %d MiB and %d copies failed and is tried again: %v", c.MaxBytes>>20, c.Replicas, err)
+		n.o.log.Warnf("giving the order %d MiB and %d copies failed and is tried again: %v", c.MaxBytes>>20, c.Replicas, err)
 		return false
 	}
 	n.o.Logf("the order now holds up to %d MiB, in %d copies", c.MaxBytes>>20, c.Replicas)
@@ -55,7 +55,7 @@ func (n *Node) replenish(info *jetstream.StreamInfo, rounds int) int {
 	}
 	n.o.Logf("the order has %d of %d copies; NATS is asked to place the rest", 1+len(c.Replicas), info.Config.Replicas)
 	if err := n.p.callAsSystem(n.ctx, server.JSApiLeaderStepDown, struct{}{}); err != nil {
-		n.o.Logf("asking NATS to place a copy failed and is tried again: %v", err)
+		n.o.log.Warnf("asking NATS to place a copy failed and is tried again: %v", err)
 	}
 	return 0
 }

@@ -43,7 +43,7 @@ func startBroker(o *Options) (_ *broker, err error) {
 	options := []nats.Option{
 		nats.Name("polylog " + o.Node), nats.MaxReconnects(-1), nats.ReconnectWait(200 * time.Millisecond), nats.RetryOnFailedConnect(true), nats.ReconnectBufSize(-1),
 		nats.PingInterval(5 * time.Second), nats.MaxPingsOutstanding(2),
-		nats.ErrorHandler(func(_ *nats.Conn, _ *nats.Subscription, err error) { o.Logf("nats: %v", err) }),
+		nats.ErrorHandler(func(_ *nats.Conn, _ *nats.Subscription, err error) { o.log.Warnf("nats: %v", err) }),
 	}
 	where := ""
 	if len(o.External) > 0 {
@@ -51,7 +51,7 @@ func startBroker(o *Options) (_ *broker, err error) {
 		for _, u := range o.External[1:] {
 			where += "," + u
 		}
-		options = append(options, nats.DisconnectErrHandler(func(_ *nats.Conn, err error) { o.Logf("the connection to %s is lost: %v", where, err) }))
+		options = append(options, nats.DisconnectErrHandler(func(_ *nats.Conn, err error) { o.log.Warnf("the connection to %s is lost: %v", where, err) }))
 	} else {
 		if err := b.startServer(o); err != nil {
 			return nil, err
@@ -79,7 +79,7 @@ func (b *broker) startServer(o *Options) (err error) {
 	if b.srv, err = server.NewServer(opts); err != nil {
 		return fmt.Errorf("the embedded NATS server: %w", err)
 	}
-	log := &natsLog{logf: o.Logf, errorf: o.Errorf, fail: b.fail}
+	log := &natsLog{logf: o.Logf, warnf: o.log.Warnf, errorf: o.Errorf, fail: b.fail}
 	b.srv.SetLoggerV2(log, false, false, false)
 	b.srv.Start()
 	if fatal := log.fatal.Load(); fatal != nil {

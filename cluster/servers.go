@@ -40,7 +40,7 @@ func (n *Node) removeServers() {
 		}
 		name := cmp.Or(voters[id], string(id))
 		if err := remove(n.ctx, id); err != nil {
-			n.o.Logf("removing the server '%s', which belongs to no member, failed and is tried again: %v", name, err)
+			n.o.log.Warnf("removing the server '%s', which belongs to no member, failed and is tried again: %v", name, err)
 			break
 		}
 		n.o.Logf("the server '%s' belongs to no member and has no vote any more", name)

@@ -133,7 +133,7 @@ func retry(ctx context.Context, o *Options, what string, try func(ctx context.Co
 			if unanswered(err) {
 				why = "no answer yet; a majority of the nodes must be running and elect a leader; if it is lost for good, " + recoverAdvice
 			}
-			o.Logf("still %s: %s", what, why)
+			o.log.Warnf("still %s: %s", what, why)
 			o.noteWait(what + ": " + why)
 		}
 		select {

@@ -23,7 +23,7 @@ func amqpOptions(c *config.Config) amqp.Options {
 func (g *Gateway) newAMQP() (*amqp.Server, error) {
 	o := g.plan.amqp
 	o.Store, o.Router, o.Queues, o.Auth = g.store, g.views.router, g.views.queues, g.newUsers()
-	o.Version, o.Now, o.Logf = g.opts.Version, g.now, printer(g.log, "amqp")
+	o.Version, o.Now, o.Logger = g.opts.Version, g.now, partLogger(g.log, "amqp")
 	if g.node != nil {
 		o.Epoch = g.node.Epoch()
 	}

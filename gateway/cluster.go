@@ -29,7 +29,7 @@ func startPeer(o Options) (*cluster.Peer, error) {
 	if err := os.MkdirAll(dir, 0o750); err != nil {
 		return nil, fmt.Errorf("making the data directory: %w", withDirectoryAdvice(dir, err))
 	}
-	p.cluster.Logf, p.cluster.Errorf = printer(o.Log, "cluster"), errorPrinter(o.Log, "cluster")
+	p.cluster.Logger = partLogger(o.Log, "cluster")
 	p.cluster.Settings = o.Config.Alike()
 	peer, err := cluster.Start(p.cluster)
 	if errors.Is(err, vfs.ErrLocked) {
@@ -69,7 +69,7 @@ func (g *Gateway) joinCluster(ctx context.Context) error {
 		return fmt.Errorf("finding the data directory: %w", err)
 	}
 	o := g.plan.store
-	o.Dir, o.FS, o.Logf = dir, g.opts.fs, printer(g.log, "log")
+	o.Dir, o.FS, o.Logger = dir, g.opts.fs, partLogger(g.log, "log")
 	began := g.now()
 	if g.node, err = g.opts.peer.Open(ctx, o); err != nil {
 		return g.openError(dir, err)

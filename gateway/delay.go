@@ -10,7 +10,7 @@ import (
 func (g *Gateway) openDelays() {
 	v := g.views
 	v.delays = delay.NewScheduler(delay.Options{
-		Topics: v.topics, Router: v.router, Now: g.now, After: time.After, Logf: printer(g.log, "delays"),
+		Topics: v.topics, Router: v.router, Now: g.now, After: time.After, Logger: partLogger(g.log, "delays"),
 	})
 }
 

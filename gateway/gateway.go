@@ -127,7 +127,7 @@ func (g *Gateway) serveHTTP() {
 		a := g.Addresses()
 		g.admin = admin.Start(g.httpLn, admin.Options{
 			About:   admin.About{Version: g.opts.Version, Node: g.opts.Config.Node, AMQP: a["amqp"], Kafka: a["kafka"], MQTT: a["mqtt"], WebSocket: a["websocket"]},
-			Metrics: g.metricsHandler(), Health: g.health, Ready: g.ready, Pprof: g.plan.http.pprof, Logf: printer(g.log, "http"), Cluster: g.clusterHandler(),
+			Metrics: g.metricsHandler(), Health: g.health, Ready: g.ready, Pprof: g.plan.http.pprof, Logger: partLogger(g.log, "http"), Cluster: g.clusterHandler(),
 			Backup: g.guarded(g.serveBackup), Queue: g.guarded(g.serveQueue),
 		})
 	}
@@ -166,7 +166,7 @@ func (g *Gateway) openStore(ctx context.Context) error {
 		return fmt.Errorf("finding the data directory: %w", err)
 	}
 	o := g.plan.store
-	o.Dir, o.FS, o.Logf = dir, g.opts.fs, printer(g.log, "log")
+	o.Dir, o.FS, o.Logger = dir, g.opts.fs, partLogger(g.log, "log")
 	began := g.now()
 	s, err := logstore.Open(o)
 	if err != nil {

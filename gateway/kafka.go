@@ -25,7 +25,7 @@ func (g *Gateway) newKafka() *kafka.Server {
 	o := g.plan.kafka
 	o.Store, o.Topics, o.Groups, o.Producers = g.store, g.views.topics, g.views.groups, g.views.producers
 	o.Gate = g.views.queues
-	o.ClusterID, o.Advertise, o.Now, o.Logf = g.views.cluster, g.advertiser(), g.now, printer(g.log, "kafka")
+	o.ClusterID, o.Advertise, o.Now, o.Logger = g.views.cluster, g.advertiser(), g.now, partLogger(g.log, "kafka")
 	if g.node != nil {
 		o.NodeID, o.Brokers = g.brokerID(), g.brokers
 		o.LeaderEpoch = func() int32 { return int32(g.node.Generation()) }

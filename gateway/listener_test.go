@@ -3,6 +3,7 @@ package gateway
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"sync"
@@ -186,7 +187,7 @@ func TestLinesOfOnePartAreBounded(t *testing.T) {
 	now := time.Unix(1000, 0)
 	p := &throttle{log: zap.New(core), now: func() time.Time { return now }}
 	for i := range 3 * linesMax {
-		p.print("client %d sent garbage", i)
+		p.print(fmt.Sprint("garbage from client ", i))
 	}
 	if n := logs.Len(); n != linesMax {
 		t.Errorf("in a second %d lines are printed, want %d", n, linesMax)

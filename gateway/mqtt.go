@@ -36,7 +36,7 @@ func sessionOptions(c *config.Config) session.Options {
 // cluster, and its AMQP clients publish to subscribers on other nodes.
 func (g *Gateway) openSessions() {
 	o := g.plan.sessions
-	o.Topics, o.Router, o.Logf = g.views.topics, g.views.router, printer(g.log, "sessions")
+	o.Topics, o.Router, o.Logger = g.views.topics, g.views.router, partLogger(g.log, "sessions")
 	o.NewID, o.Now, o.After, o.Go = randomText, g.now, time.After, func(f func()) { go f() }
 	if g.node != nil {
 		o.Epoch, o.Dead = g.node.Epoch(), g.node.Dead
@@ -48,7 +48,7 @@ func (g *Gateway) openSessions() {
 func (g *Gateway) newMQTT() *mqtt.Server {
 	o := g.plan.mqtt
 	o.Sessions, o.Auth = g.views.sessions, g.newUsers()
-	o.Version, o.Logf = g.opts.Version, printer(g.log, "mqtt")
+	o.Version, o.Logger = g.opts.Version, partLogger(g.log, "mqtt")
 	o.Near = g.nearIf(g.plan.guess.anonymous)
 	o.Memory = g.store.Memory()
 	return mqtt.New(o)

@@ -39,13 +39,13 @@ func (g *Gateway) openViews(ctx context.Context) (err error) {
 		return err
 	}
 	v.topics = topic.Open(topic.Options{Store: g.store, Now: g.now, NewID: randomID})
-	v.router, err = exchange.Open(ctx, exchange.Options{Topics: v.topics, NewID: randomID, Logf: printer(g.log, "exchanges")})
+	v.router, err = exchange.Open(ctx, exchange.Options{Topics: v.topics, NewID: randomID, Logger: partLogger(g.log, "exchanges")})
 	if err != nil {
 		return fmt.Errorf("exchanges: %w", err)
 	}
 	q := g.plan.queues
 	q.Router = v.router
-	q.Store, q.Topics, q.Now, q.After, q.Go, q.Logf = g.store, v.topics, g.now, time.After, func(f func()) { go f() }, printer(g.log, "queues")
+	q.Store, q.Topics, q.Now, q.After, q.Go, q.Logger = g.store, v.topics, g.now, time.After, func(f func()) { go f() }, partLogger(g.log, "queues")
 	if g.node != nil {
 		q.Epoch, q.Shared = g.node.Epoch(), true
 	}
@@ -53,7 +53,7 @@ func (g *Gateway) openViews(ctx context.Context) (err error) {
 		return fmt.Errorf("queues: %w", err)
 	}
 	o := g.plan.groups
-	o.Store, o.Now, o.NewID, o.After, o.Logf = g.store, g.now, randomText, time.After, printer(g.log, "groups")
+	o.Store, o.Now, o.NewID, o.After, o.Logger = g.store, g.now, randomText, time.After, partLogger(g.log, "groups")
 	o.TopicExists = func(id topic.ID) bool {
 		_, err := v.topics.FindID(id)
 		return !errors.As(err, new(*topic.UnknownIDError)) // of another error one learns nothing

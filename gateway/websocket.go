@@ -4,6 +4,7 @@ import (
 	"net"
 
 	"github.com/polylog-broker/polylog/gateway/websocket"
+	"github.com/polylog-broker/polylog/logstore/logging"
 )
 
 // overWebSocket hands a front-end the streams of WebSocket connections.
@@ -19,12 +20,12 @@ func (g *Gateway) newWebSocket() frontEnd {
 	if g.mqtt == nil {
 		g.mqtt = g.newMQTT()
 	}
-	logf := printer(g.log, "websocket")
+	log := logging.To(partLogger(g.log, "websocket"), nil)
 	return &overWebSocket{g.mqtt, websocket.Options{
 		Subprotocols: []string{"mqtt", "mqttv3.1"}, // Clients of MQTT 3.1 offer the second.
 		Origins:      g.plan.origins,
 		OriginRefused: func(origin string) {
-			logf("a page from %.200q may not connect; websocket.origins lists those that may", origin)
+			log.Warnf("a page from %.200q may not connect; websocket.origins lists those that may", origin)
 		},
 	}}
 }

@@ -182,7 +182,7 @@ func (s *Store) writeFile(path string, write func(f vfs.File) error) error {
 	}
 	if err != nil {
 		if rmErr := s.fs.Remove(path); rmErr != nil {
-			s.opts.Logf("removing the unfinished file %s: %v", path, rmErr)
+			s.opts.log.Warnf("removing the unfinished file %s: %v", path, rmErr)
 		}
 	}
 	return err

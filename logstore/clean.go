@@ -54,7 +54,7 @@ func (c *cleaner) run() {
 			c.s.pins.relieve()
 			c.s.spares.note(now)
 			if err := c.s.spares.trim(now); err != nil {
-				c.s.opts.Logf("removing a spare segment file: %v; the next start removes it", err)
+				c.s.opts.log.Warnf("removing a spare segment file: %v; the next start removes it", err)
 			}
 		}
 		if c.s.Failure() != nil {

@@ -66,7 +66,7 @@ func (f *follower) run() {
 		if f.ctx.Err() != nil || f.s.Failure() != nil {
 			return
 		}
-		f.s.opts.Logf("following the order after %d: %v; trying again", after, err)
+		f.s.opts.log.Warnf("following the order after %d: %v; trying again", after, err)
 		select {
 		case <-f.ctx.Done():
 		case <-time.After(followRetry):
@@ -188,7 +188,7 @@ func (f *follower) deliver(seq uint64, p []byte) error {
 	switch {
 	case errors.As(err, &limit) || errors.As(err, &invalid) || errors.Is(err, errBadProposal):
 		// Every node refuses it for the same reason.
-		f.s.opts.Logf("proposal %d has no effect: %v", seq, err)
+		f.s.opts.log.Warnf("proposal %d has no effect: %v", seq, err)
 		f.mu.Lock()
 		f.delivered = seq
 		f.mu.Unlock()

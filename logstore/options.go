@@ -4,9 +4,11 @@ import (
 	"crypto/rand"
 	"encoding/binary"
 	"fmt"
+	"log/slog"
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore/budget"
+	"github.com/polylog-broker/polylog/logstore/logging"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
@@ -64,8 +66,10 @@ type Options struct {
 	Sequencer Sequencer
 	// Memory is the budget that the users of the store share. Default: there is no limit.
 	Memory *budget.Budget
-	// Logf is told what an operator may want to know. Default: nobody is.
-	Logf func(format string, args ...any)
+	// Logger receives the log lines. Without it Logf does, for all levels. Both may be nil.
+	Logger *slog.Logger
+	Logf   func(format string, args ...any)
+	log    logging.Printer // writes to Logger or Logf
 
 	// salt draws the salt of a segment's entries. Nobody who sends messages can know it. Tests of the format set it.
 	salt func() uint32
@@ -130,8 +134,7 @@ func (o Options) withDefaults() (Options, error) {
 	if o.aheadBytes == 0 {
 		o.aheadBytes = aheadBytes
 	}
-	if o.Logf == nil {
-		o.Logf = func(string, ...any) {}
-	}
+	o.log = logging.To(o.Logger, o.Logf)
+	o.Logf = o.log.Infof
 	return o, nil
 }

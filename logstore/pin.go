@@ -73,7 +73,7 @@ func (p *pins) remove(h *pinned) {
 	h.lost = true
 	p.cache.drop(h.name)
 	if err := p.s.fs.Remove(filepath.Join(p.s.dir, h.name)); err != nil {
-		p.s.opts.Logf("removing %s, which a snapshot needed: %v; the next start removes it", h.name, err)
+		p.s.opts.log.Warnf("removing %s, which a snapshot needed: %v; the next start removes it", h.name, err)
 	}
 }
 

@@ -279,6 +279,6 @@ func parseStored(raw []byte, l *segment.Loc) (record.Batch, error) {
 func (s *Store) corruptRead(name string, pos int64, err error) error {
 	s.stats.corruptReads.Add(1)
 	c := &CorruptError{File: name, Pos: pos, What: err.Error()}
-	s.opts.Logf("%v", c)
+	s.opts.log.Errorf("%v", c)
 	return c
 }

@@ -147,7 +147,7 @@ func (r *recovery) loadCheckpoint(names []string) error {
 		st, size, err := openCheckpoint(r.fs, r.dir, id)
 		if errors.Is(err, errBadCheckpoint) {
 			r.BadCheckpoints = append(r.BadCheckpoints, fmt.Sprintf("%s: %v", name, err))
-			r.s.opts.Logf("%s: %v; going back to the one before", name, err)
+			r.s.opts.log.Warnf("%s: %v; going back to the one before", name, err)
 			continue
 		}
 		if err != nil {

@@ -57,7 +57,7 @@ func (r *recovery) skip(sc *segment.Scanner, g *foundSegment, c *collected, end 
 		d.To = int64(sc.Pos())
 	}
 	r.Damage = append(r.Damage, d)
-	r.s.opts.Logf("repair: dropping %v", d)
+	r.s.opts.log.Warnf("repair: dropping %v", d)
 	return found, nil
 }
 

@@ -41,7 +41,7 @@ func (s *Store) holdReserve() error {
 func (o *orderer) beginEmergency() {
 	o.emergency, o.retry = true, time.Time{}
 	if err := o.s.fs.Remove(filepath.Join(o.s.dir, reserveName)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		o.s.opts.Logf("giving up the reserve: %v", err)
+		o.s.opts.log.Warnf("giving up the reserve: %v", err)
 	}
 }
 

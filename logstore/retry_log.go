@@ -22,7 +22,7 @@ func (l *retryLog) note(err error) {
 		l.s.opts.Logf("%s works again", l.task)
 		return
 	}
-	l.s.opts.Logf("%s: %v; %s", l.task, err, l.meanwhile)
+	l.s.opts.log.Warnf("%s: %v; %s", l.task, err, l.meanwhile)
 }
 
 // rootCause returns the text of the innermost error. The outer ones name files, which differ from

@@ -58,7 +58,7 @@ func (o *orderer) nextSegment() (*openSegment, error) {
 // noRoom remembers that the disk is full.
 func (o *orderer) noRoom(err error) error {
 	if o.full == nil {
-		o.s.opts.Logf("the disk is full (%v): messages are refused until there is room", err)
+		o.s.opts.log.Errorf("the disk is full (%v): messages are refused until there is room", err)
 	}
 	o.full, o.retry = &DiskFullError{Dir: o.s.dir, Err: err}, time.Now().Add(fullRetry)
 	o.s.diskFull.Store(true)
@@ -203,7 +203,7 @@ func (s *Store) discard(seg *openSegment) {
 	s.files.drop(seg.name)
 	s.files.release(seg.file)
 	if err := s.fs.Remove(filepath.Join(s.dir, seg.name)); err != nil && s.failure.Load() == nil {
-		s.opts.Logf("removing the unused segment file %s: %v; the next start removes it", seg.name, err)
+		s.opts.log.Warnf("removing the unused segment file %s: %v; the next start removes it", seg.name, err)
 	}
 }
 
@@ -302,7 +302,7 @@ func (s *Store) whileFull(write func() error) error {
 	if !vfs.IsNoSpace(err) {
 		return err
 	}
-	s.opts.Logf("the disk is full (%v): what is on its way waits until there is room", err)
+	s.opts.log.Errorf("the disk is full (%v): what is on its way waits until there is room", err)
 	s.stuck.Store(&DiskFullError{Dir: s.dir, Err: err})
 	defer s.stuck.Store(nil)
 	for vfs.IsNoSpace(err) {

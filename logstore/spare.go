@@ -168,10 +168,10 @@ func (s *Store) reuse(name string) (f vfs.File, written int64) {
 		s.stats.reusedSegments.Add(1)
 		return f, old.size
 	}
-	s.opts.Logf("using %s again: %v; making a new file instead", old.name, err)
+	s.opts.log.Warnf("using %s again: %v; making a new file instead", old.name, err)
 	for _, left := range []string{old.name, name} {
 		if err := s.fs.Remove(filepath.Join(s.dir, left)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			s.opts.Logf("removing the spare segment file %s: %v; the next start removes it", left, err)
+			s.opts.log.Warnf("removing the spare segment file %s: %v; the next start removes it", left, err)
 		}
 	}
 	return nil, 0

@@ -176,7 +176,7 @@ func (s *Store) Failure() error {
 func (s *Store) fail(op string, err error) {
 	f := &FailedError{Op: op, Err: err}
 	if s.failure.CompareAndSwap(nil, f) {
-		s.opts.Logf("%v", f)
+		s.opts.log.Errorf("%v", f)
 		if s.follower != nil {
 			s.follower.cancel()
 		}

@@ -9,12 +9,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/http"
 	"net/http/pprof"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/polylog-broker/polylog/logstore/logging"
 )
 
 // Options are what a Server shows.
@@ -32,13 +35,14 @@ type Options struct {
 	Queue http.Handler
 	// Backup answers GET /backup, and sets its own deadlines; nil: nothing does.
 	Backup http.HandlerFunc
+	// Logger receives the log lines. Without it Logf does, for all levels. Both may be nil.
+	Logger *slog.Logger
 	Logf   func(format string, args ...any)
 }
 
 // Server answers HTTP requests on one listener.
 type Server struct {
 	http http.Server
-	logf func(format string, args ...any)
 	done chan struct{}
 }
 
@@ -110,12 +114,12 @@ func Start(ln net.Listener, o Options) *Server {
 		mux.Handle("GET /debug/pprof/symbol", bounded(profileTimeout, pprof.Symbol))
 		mux.Handle("GET /debug/pprof/trace", bounded(profileTimeout, pprof.Trace))
 	}
-	s := &Server{logf: o.Logf, done: make(chan struct{})}
+	s := &Server{done: make(chan struct{})}
 	s.http = http.Server{Handler: mux, ReadTimeout: readTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: headerBytes}
 	go func() {
 		defer close(s.done)
 		if err := s.http.Serve(&bounding{Listener: ln}); !errors.Is(err, http.ErrServerClosed) {
-			s.logf("HTTP is not served any more: %v", err)
+			logging.To(o.Logger, o.Logf).Errorf("HTTP is not served any more: %v", err)
 		}
 	}()
 	return s

@@ -190,7 +190,7 @@ func (ch *channel) release(why queue.Why) {
 	ch.takeTx()
 	ch.c.countReceived()
 	if err := ch.holder.Close(ch.c.waits, why); err != nil {
-		ch.c.s.o.Logf("connection %s: messages of channel %d go back later: %v", ch.c.name, ch.id, err)
+		ch.c.s.o.log.Warnf("connection %s: messages of channel %d go back later: %v", ch.c.name, ch.id, err)
 	}
 	ch.holder = nil
 }

@@ -135,7 +135,7 @@ func (ch *channel) storeTx(tx *transaction, messages *exchange.Gathering) error 
 	if !is[*logstore.DiskFullError](err) {
 		return err
 	}
-	c.s.o.Logf("connection %s: a transaction waits: %v", c.name, err)
+	c.s.o.log.Warnf("connection %s: a transaction waits: %v", c.name, err)
 	c.block("low on disk")
 	defer c.unblock()
 	for is[*logstore.DiskFullError](err) && c.pause(retryEvery) {

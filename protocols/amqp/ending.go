@@ -71,16 +71,16 @@ func (c *connection) takeDown(why queue.Why) {
 		c.giveUp()
 	}
 	if err := c.publisher.finish(); err != nil {
-		c.s.o.Logf("connection %s: messages published at the end, which were not confirmed, are lost: %v", c.name, err)
+		c.s.o.log.Warnf("connection %s: messages published at the end, which were not confirmed, are lost: %v", c.name, err)
 	}
 	if c.hasOwn {
 		if err := c.s.o.Queues.OwnerGone(c.waits, c.owner); err != nil {
-			c.s.o.Logf("connection %s: its exclusive queues could not be deleted: %v", c.name, err)
+			c.s.o.log.Warnf("connection %s: its exclusive queues could not be deleted: %v", c.name, err)
 		}
 	}
 	if unsynced && why == queue.ChannelClosed {
 		if err := c.makeDurable(); err != nil {
-			c.s.o.Logf("connection %s: acknowledgements at the end may be lost: %v", c.name, err)
+			c.s.o.log.Warnf("connection %s: acknowledgements at the end may be lost: %v", c.name, err)
 		}
 	}
 	c.s.counts.channels.Add(-int64(len(c.channels)))

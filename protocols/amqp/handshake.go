@@ -123,7 +123,7 @@ func (c *connection) login(start *wire.ConnectionStartOk) error {
 	if err := c.s.o.Auth.Login(user, password, c.sock.RemoteAddr()); err != nil {
 		c.s.counts.loginsRefused.Add(1)
 		if c.can.authFailure {
-			c.s.o.Logf("connection %s: login of user '%s' refused: %v", c.name, user, err)
+			c.s.o.log.Warnf("connection %s: login of user '%s' refused: %v", c.name, user, err)
 			return explainIf(raise(wire.AccessRefused, "Login was refused using authentication mechanism %s. The broker's log says why.", start.Mechanism),
 				wire.ConnectionStartOkID)
 		}

@@ -24,7 +24,7 @@ func (c *connection) openAccounts() {
 	c.publisher.storing = b.Account(budget.Incoming, nil)
 	c.publisher.keeping = b.Account(budget.Spare, nil)
 	c.out.Charge(b.Account(budget.Outgoing, func() {
-		c.s.o.Logf("connection %s: closed: %v", c.name, budget.ErrEvicted)
+		c.s.o.log.Warnf("connection %s: closed: %v", c.name, budget.ErrEvicted)
 		c.cut()
 	}))
 }

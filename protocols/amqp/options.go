@@ -2,10 +2,12 @@ package amqp
 
 import (
 	"fmt"
+	"log/slog"
 	"net"
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/logging"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
@@ -31,8 +33,10 @@ type Options struct {
 	Epoch   uint64           // of the node in its cluster: two starts of it have different ones
 	Version string           // likewise
 	Now     func() time.Time // default time.Now
-	// Logf is told what an operator may want to know. Default: nobody is.
-	Logf func(format string, args ...any)
+	// Logger receives the log lines. Without it Logf does, for all levels. Both may be nil.
+	Logger *slog.Logger
+	Logf   func(format string, args ...any)
+	log    logging.Printer // writes to Logger or Logf
 }
 
 // Limits bound what a connection may ask for. A zero field stands for its default.

@@ -199,7 +199,7 @@ func (p *publisher) run() {
 		if isOutOfTouch(err) && !p.c.isGone() {
 			// Who has confirms knows, and may try again here or elsewhere. To others nothing was promised.
 			if len(dues) == 0 {
-				p.c.s.o.Logf("connection %s: %d messages that were published without confirms may be lost: %v", p.c.name, g.count, err)
+				p.c.s.o.log.Warnf("connection %s: %d messages that were published without confirms may be lost: %v", p.c.name, g.count, err)
 			}
 			err = nil
 		}
@@ -252,7 +252,7 @@ func (p *publisher) commit(g *gathering, txn logstore.Txn) error {
 		}
 		if !blocked {
 			blocked = true
-			p.c.s.o.Logf("connection %s: publishing waits: %v", p.c.name, err)
+			p.c.s.o.log.Warnf("connection %s: publishing waits: %v", p.c.name, err)
 			p.c.block(reason)
 		}
 		if !p.c.pause(retryEvery) {

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/polylog-broker/polylog/logstore/logging"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 	"github.com/polylog-broker/polylog/protocols/stream"
 )
@@ -32,9 +33,8 @@ func New(o Options) (*Server, error) {
 	if o.Now == nil {
 		o.Now = time.Now
 	}
-	if o.Logf == nil {
-		o.Logf = func(string, ...any) {}
-	}
+	o.log = logging.To(o.Logger, o.Logf)
+	o.Logf = o.log.Infof
 	return &Server{o: o, limits: limits, roster: stream.NewRoster[*connection]()}, nil
 }
 

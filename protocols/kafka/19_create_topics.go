@@ -191,7 +191,7 @@ func (c *connection) create(ctx context.Context, w topicWish) (*topic.Topic, err
 // DEVIATES: Kafka refuses the name. Queues have such names side by side, so it is allowed here.
 func (c *connection) warnOfCollision(name string) {
 	if other, found := c.server.opts.Topics.FindColliding(c.namespace, name); found {
-		c.server.opts.Logf("kafka: the new topic '%s' and topic '%s' have the same name in metrics, where '.' and '_' are one", name, other)
+		c.server.opts.log.Warnf("kafka: the new topic '%s' and topic '%s' have the same name in metrics, where '.' and '_' are one", name, other)
 	}
 }
 

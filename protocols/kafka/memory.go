@@ -23,7 +23,7 @@ type accounts struct {
 func (c *connection) openAccounts() {
 	b := c.server.memory
 	evict := func() {
-		c.server.opts.Logf("kafka: closed the connection of %s: %v", c.remote, budget.ErrEvicted)
+		c.server.opts.log.Warnf("kafka: closed the connection of %s: %v", c.remote, budget.ErrEvicted)
 		c.fail(budget.ErrEvicted)
 	}
 	c.accounts = accounts{

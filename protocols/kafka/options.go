@@ -1,16 +1,18 @@
 package kafka
 
 import (
+	"log/slog"
 	"net"
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/logging"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Options are what a Server works with. All but Limits, Now, Logf and Partitions must be set.
+// Options are what a Server works with. All but Limits, Now, Logger, Logf and Partitions must be set.
 type Options struct {
 	Store  *logstore.Store
 	Topics *topic.Catalog
@@ -36,8 +38,11 @@ type Options struct {
 	Partitions int  // of a topic whose creator names no number; default 1
 
 	Limits Limits
-	Now    func() time.Time                 // default time.Now
-	Logf   func(format string, args ...any) // is told what an operator may want to know; default: nobody is
+	Now    func() time.Time // default time.Now
+	// Logger receives the log lines. Without it Logf does, for all levels. Both may be nil.
+	Logger *slog.Logger
+	Logf   func(format string, args ...any)
+	log    logging.Printer // writes to Logger or Logf
 }
 
 // Limits bound what one client can make the broker hold. Zero stands for the default.
@@ -80,7 +85,6 @@ func (o *Options) setDefaults() {
 	if o.Now == nil {
 		o.Now = time.Now
 	}
-	if o.Logf == nil {
-		o.Logf = func(string, ...any) {}
-	}
+	o.log = logging.To(o.Logger, o.Logf)
+	o.Logf = o.log.Infof
 }

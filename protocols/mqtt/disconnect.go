@@ -94,7 +94,11 @@ func (c *connection) tell(cause error, connected bool) {
 		c.server.violations.Add(1)
 	}
 	if code != wire.ServerShuttingDown && code != wire.UseAnotherServer {
-		c.server.opts.Logf("closing the connection of client %.64q from %v: %v", c.client, c.conn.RemoteAddr(), cause)
+		logf := c.server.opts.log.Infof
+		if code == wire.QuotaExceeded || code == wire.BadUserNameOrPassword {
+			logf = c.server.opts.log.Warnf
+		}
+		logf("closing the connection of client %.64q from %v: %v", c.client, c.conn.RemoteAddr(), cause)
 	}
 	switch {
 	case !connected:

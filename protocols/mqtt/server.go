@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"log/slog"
 	"net"
 	"sync/atomic"
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore/budget"
+	"github.com/polylog-broker/polylog/logstore/logging"
 	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/session"
 )
@@ -41,7 +43,10 @@ type Options struct {
 	Limits    Limits
 	Memory    *budget.Budget // nil: no limit
 	Version   string         // of the broker
-	Logf      func(format string, args ...any)
+	// Logger receives the log lines. Without it Logf does, for all levels. Both may be nil.
+	Logger *slog.Logger
+	Logf   func(format string, args ...any)
+	log    logging.Printer // writes to Logger or Logf
 }
 
 // Limits bound what a client may ask for. Zero stands for the default.
@@ -70,6 +75,8 @@ type Server struct {
 
 // New returns a server. Its owner calls PublishSystem regularly.
 func New(o Options) *Server {
+	o.log = logging.To(o.Logger, o.Logf)
+	o.Logf = o.log.Infof
 	l := &o.Limits
 	l.PacketMax, l.ReceiveMax = cmp.Or(l.PacketMax, 16<<20), cmp.Or(l.ReceiveMax, 1024)
 	l.ConnectTimeout, l.WriteTimeout = cmp.Or(l.ConnectTimeout, 10*time.Second), cmp.Or(l.WriteTimeout, time.Minute)

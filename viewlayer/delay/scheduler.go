@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/logging"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -17,6 +18,8 @@ type Options struct {
 	Router *exchange.Router
 	Now    func() time.Time
 	After  func(time.Duration) <-chan time.Time
+	// Logger receives the log lines. Without it Logf does, for all levels. Both may be nil.
+	Logger *logging.Logger
 	Logf   func(format string, args ...any)
 }
 

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/logging"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 )
@@ -216,7 +217,7 @@ func (st *step) openDue(ctx context.Context) (released int, err error) {
 		case isTooLarge(err) && st.records > 1:
 			return 0, err
 		case err != nil: // the message would fail again, and hold up all others
-			st.opts.Logf("a delayed message cannot be stored and is dropped: %v", err)
+			logging.To(st.opts.Logger, st.opts.Logf).Errorf("a delayed message cannot be stored and is dropped: %v", err)
 		case routed:
 			released++
 		}

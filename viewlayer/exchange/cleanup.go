@@ -151,6 +151,6 @@ func (r *Router) Deleting(*topic.Topic) []logstore.Op { return nil }
 // Deleted implements topic.Dependent: it removes the bindings to the queue.
 func (r *Router) Deleted(t *topic.Topic) {
 	if err := r.removeBindings(context.Background(), r.bindingsOf(idText(t.ID))); err != nil {
-		r.logf("the bindings of deleted queue '%s' in vhost '%s' are removed later: %v", t.Name, t.Namespace, err)
+		r.log.Warnf("the bindings of deleted queue '%s' in vhost '%s' are removed later: %v", t.Name, t.Namespace, err)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/logging"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -90,7 +91,7 @@ func TestUnreadableKeysAreReportedAndKept(t *testing.T) {
 	t.Parallel()
 	s := newStand(t, "q")
 	reports := 0
-	s.logf = func(string, ...any) { reports++ }
+	s.log = logging.To(nil, func(string, ...any) { reports++ })
 	s.declare("x", Fanout)
 	s.bind("x", "q", "")
 	s.bind("amq.direct", "q", "k")

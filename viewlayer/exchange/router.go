@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/logging"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -13,8 +14,9 @@ import (
 type Options struct {
 	Topics *topic.Catalog
 	NewID  func() topic.ID // a random one; two are never equal
-	// Logf is told what an operator may want to know. Default: nobody is.
-	Logf func(format string, args ...any)
+	// Logger receives the log lines. Without it Logf does, for all levels. Both may be nil.
+	Logger *logging.Logger
+	Logf   func(format string, args ...any)
 }
 
 // Router is the exchanges and bindings of all namespaces. Its methods may be called from any
@@ -23,7 +25,7 @@ type Router struct {
 	store  *logstore.Store
 	topics *topic.Catalog
 	newID  func() topic.ID
-	logf   func(format string, args ...any)
+	log    logging.Printer
 
 	subscribers Subscribers
 	gate        Gate
@@ -37,10 +39,7 @@ type Router struct {
 // Open loads the exchanges of a catalog's store. A node that is not in a cluster also deletes its
 // transient exchanges, and finishes the deletions that a crash interrupted.
 func Open(ctx context.Context, o Options) (*Router, error) {
-	r := &Router{store: o.Topics.Store(), topics: o.Topics, newID: o.NewID, logf: o.Logf, seed: o.NewID()}
-	if r.logf == nil {
-		r.logf = func(string, ...any) {}
-	}
+	r := &Router{store: o.Topics.Store(), topics: o.Topics, newID: o.NewID, log: logging.To(o.Logger, o.Logf), seed: o.NewID()}
 	r.topics.Attach(r)
 	r.mirror.restart(r.store)
 	r.Refresh()

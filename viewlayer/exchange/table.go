@@ -78,7 +78,7 @@ func (r *Router) inspect(f func(*mirror)) {
 		}
 		if err := m.apply(e, r.topics); err != nil {
 			m.incomplete = true
-			r.logf("routing ignores the key %q: %v", e.Key, err)
+			r.log.Warnf("routing ignores the key %q: %v", e.Key, err)
 		}
 	}
 	r.table.Store(new(m.next))

@@ -12,6 +12,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/logging"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -24,7 +25,10 @@ type Options struct {
 	NewID       func() string    // required: something that nobody can guess and that never repeats, for member ids
 	// Wake is called when Tick should be called earlier than it said, and must not block. Default: nobody is; Tick is then to be called every 100 ms or so.
 	Wake func()
-	Logf func(format string, args ...any) // is told what an operator may want to know; default: nobody is
+	// Logger receives the log lines. Without it Logf does, for all levels. Both may be nil.
+	Logger *logging.Logger
+	Logf   func(format string, args ...any)
+	log    logging.Printer // writes to Logger or Logf
 
 	// Mine tells whether this coordinator coordinates the group; where there are several, they share the groups (CoordinatorOf). When its answers change, Reassigned
 	// is called at once. Default: all groups are.
@@ -67,9 +71,8 @@ func (o *Options) setDefaults() {
 	if o.Wake == nil {
 		o.Wake = func() {}
 	}
-	if o.Logf == nil {
-		o.Logf = func(string, ...any) {}
-	}
+	o.log = logging.To(o.Logger, o.Logf)
+	o.Logf = o.log.Infof
 }
 
 // Coordinator keeps the groups. All methods may be called from any goroutine. Answers are functions that are called once, on whatever goroutine brings the
@@ -334,7 +337,7 @@ func (g *group) write(ops []logstore.Op) error {
 	case errors.As(err, new(*logstore.LimitError)):
 		return err // it is no use to try again
 	}
-	g.c.opts.Logf("group '%s' in '%s' could not be stored: %v", g.name.group, g.name.namespace, err)
+	g.c.opts.log.Warnf("group '%s' in '%s' could not be stored: %v", g.name.group, g.name.namespace, err)
 	return &UnavailableError{g.name.group, err}
 }
 

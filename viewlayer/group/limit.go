@@ -17,7 +17,7 @@ func (c *Coordinator) admitGroup(name string) error {
 	err := &TooManyGroupsError{name, c.opts.GroupsMax}
 	if now.Sub(c.refusalLogged) >= refusalsLoggedEvery {
 		c.refusalLogged = now
-		c.opts.Logf("%v", err)
+		c.opts.log.Warnf("%v", err)
 	}
 	return err
 }

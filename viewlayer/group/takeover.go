@@ -97,7 +97,7 @@ func (c *Coordinator) takeOver() bool {
 		return false
 	}
 	if err := c.readAll(); err != nil {
-		c.opts.Logf("taking over groups: %v", err) // the request that needs such a group says so too
+		c.opts.log.Warnf("taking over groups: %v", err) // the request that needs such a group says so too
 	}
 	c.taken = term
 	return true
@@ -146,7 +146,7 @@ func (c *Coordinator) readLost() {
 	for n := range lost {
 		if c.opts.Mine(n.namespace, n.group) {
 			if err := c.read(n); err != nil {
-				c.opts.Logf("%v", err)
+				c.opts.log.Warnf("%v", err)
 			}
 		}
 	}

@@ -105,7 +105,7 @@ func (q *Queue) countDeaths(reason message.Reason, f fate, n int64) {
 	total, due := v.accountOf(q.t).count(reason, f, n, v.now().UnixMilli())
 	// A queue without a dead-letter exchange is meant to drop, but a delivery limit may be a default.
 	if due && (f != fateNoExchange || reason == message.DeliveryLimit) {
-		v.logf("queue '%s' in vhost '%s': messages with reason '%s' are %s (%d so far)", q.t.Name, q.t.Namespace, reason, fateTexts[f], total)
+		v.log.Warnf("queue '%s' in vhost '%s': messages with reason '%s' are %s (%d so far)", q.t.Name, q.t.Namespace, reason, fateTexts[f], total)
 	}
 }
 

@@ -145,7 +145,7 @@ func (a *admission) Refuse(ctx context.Context, t *topic.Topic, rec record.Recor
 func (a *admission) storeRefused(ctx context.Context) {
 	if p := a.refused.post; p != nil && p.letters.Len() > 0 {
 		if err := p.letters.Commit(ctx, a.v.store, logstore.Txn{Wait: logstore.Relaxed}); err != nil {
-			a.v.logf("%d refused messages could not be dead-lettered: %v", p.letters.Len(), err)
+			a.v.log.Errorf("%d refused messages could not be dead-lettered: %v", p.letters.Len(), err)
 			a.refused.reset()
 		}
 	}

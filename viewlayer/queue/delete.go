@@ -119,7 +119,7 @@ func (v *View) forget(q *Queue, records []logstore.Range) {
 	if len(records) > 0 {
 		txn := logstore.Txn{Do: []logstore.Op{logstore.Delete(v.index, mergeRanges(records)...)}, Wait: logstore.Relaxed}
 		if _, err := v.store.Commit(ctx, txn); err != nil {
-			v.logf("deleting the index records of queue '%s': %v", q.t.Name, err)
+			v.log.Warnf("deleting the index records of queue '%s': %v", q.t.Name, err)
 		}
 	}
 	if q.out.Load() == 0 {
@@ -130,7 +130,7 @@ func (v *View) forget(q *Queue, records []logstore.Range) {
 	v.mu.Unlock()
 	for _, h := range holders {
 		if err := h.leave(ctx, q); err != nil {
-			v.logf("deleting the claims on queue '%s': %v", q.t.Name, err)
+			v.log.Warnf("deleting the claims on queue '%s': %v", q.t.Name, err)
 		}
 	}
 }

@@ -154,7 +154,7 @@ func (q *Queue) serve() {
 			return
 		default:
 			if !failing {
-				q.v.logf("queue '%s' in vhost '%s' cannot deliver, trying again: %v", q.t.Name, q.t.Namespace, err)
+				q.v.log.Warnf("queue '%s' in vhost '%s' cannot deliver, trying again: %v", q.t.Name, q.t.Namespace, err)
 			}
 			failing = true
 			<-q.v.after(fullRetry)

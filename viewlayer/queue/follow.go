@@ -35,7 +35,7 @@ func (v *View) Follow(ctx context.Context) error {
 		err := v.takeIn()
 		if err != nil {
 			if !failing {
-				v.logf("what has come back on other nodes cannot be read, trying again: %v", err)
+				v.log.Warnf("what has come back on other nodes cannot be read, trying again: %v", err)
 			}
 			again = v.after(followRetry)
 		}

@@ -111,7 +111,7 @@ func (q *Queue) removeExpired(ctx context.Context) error {
 // queue with a damaged record can still be counted, purged and deleted.
 func (q *Queue) expireBeforeCount(ctx context.Context) {
 	if err := q.expireHeads(ctx); err != nil && !isDeleted(err) {
-		q.v.logf("the count of queue '%s' in vhost '%s' may include expired messages: %v", q.t.Name, q.t.Namespace, err)
+		q.v.log.Warnf("the count of queue '%s' in vhost '%s' may include expired messages: %v", q.t.Name, q.t.Namespace, err)
 	}
 }
 

@@ -42,7 +42,7 @@ func (s *IDSweeper) evict(ctx context.Context, t *topic.Topic) error {
 	n, err := dedup.Evict(ctx, s.v.store, t, size)
 	if n > 0 && err == nil && !s.logged[t.ID] {
 		s.logged[t.ID] = true
-		s.v.logf("queue '%s' in vhost '%s' has forgotten %d ids early and may store their duplicates, because its %s is %d",
+		s.v.log.Warnf("queue '%s' in vhost '%s' has forgotten %d ids early and may store their duplicates, because its %s is %d",
 			t.Name, t.Namespace, n, argCacheSize, size)
 	}
 	return err

@@ -62,7 +62,7 @@ func (h *Holder) stall(claims []*claim, how *settlement) bool {
 		return false
 	}
 	if len(h.stalls.waiting) == 0 {
-		h.v.logf("dead letters or requeued messages of '%s' wait for room on the disk", h.name)
+		h.v.log.Warnf("dead letters or requeued messages of '%s' wait for room on the disk", h.name)
 		h.v.later(h.resume)
 	}
 	h.stalls.waiting = append(h.stalls.waiting, s)

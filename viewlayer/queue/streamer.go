@@ -78,7 +78,7 @@ func (st *streamer) serve() {
 		return
 	}
 	if !isDeleted(err) {
-		v.logf("a consumer of stream '%s' in vhost '%s' is cancelled: %v", t.Name, t.Namespace, err)
+		v.log.Warnf("a consumer of stream '%s' in vhost '%s' is cancelled: %v", t.Name, t.Namespace, err)
 	}
 	st.sink.Cancelled(err.Error())
 }

@@ -91,7 +91,7 @@ func (h *Holder) expire(ctx context.Context) error {
 	}
 	h.v.counts.timedOut.Add(n)
 	for _, c := range late {
-		h.v.logf("queue '%s' in vhost '%s': '%s' held messages longer than the consumer timeout of %v; they are available again",
+		h.v.log.Warnf("queue '%s' in vhost '%s': '%s' held messages longer than the consumer timeout of %v; they are available again",
 			c.q.t.Name, c.q.t.Namespace, h.name, c.timeout())
 		if h.expired != nil {
 			h.expired(c.q, c.c)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/logging"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -33,8 +34,9 @@ type Options struct {
 	Go func(func())
 	// Requeue is where messages go back to in queues that do not say: to their place (default) or to the tail.
 	Requeue Placement
-	// Logf is told what an operator may want to know. Default: nobody is.
-	Logf func(format string, args ...any)
+	// Logger receives the log lines. Without it Logf does, for all levels. Both may be nil.
+	Logger *logging.Logger
+	Logf   func(format string, args ...any)
 }
 
 // View is the queues of one node. Its methods may be called from any goroutine.
@@ -55,6 +57,7 @@ type View struct {
 	after   func(time.Duration) <-chan time.Time
 	spawn   func(func())
 	requeue Placement
+	log     logging.Printer
 	logf    func(format string, args ...any)
 
 	counts  counts
@@ -112,15 +115,14 @@ type Figures struct {
 // epochs of it held. Queues that were to go with a connection or with the process are deleted.
 func Open(ctx context.Context, o Options) (*View, error) {
 	v := &View{
-		store: o.Store, topics: o.Topics, router: o.Router, node: o.Node, now: o.Now, after: o.After, spawn: o.Go, requeue: o.Requeue, logf: o.Logf,
+		store: o.Store, topics: o.Topics, router: o.Router, node: o.Node, now: o.Now, after: o.After, spawn: o.Go, requeue: o.Requeue,
 		queues: map[topic.ID]*Queue{}, holders: map[*Holder]struct{}{}, stranded: map[*Holder]Why{}, accounts: map[topic.ID]*account{},
 		owned: map[string]map[topic.ID]*topic.Topic{}, epoch: o.Epoch, shared: o.Shared, grown: make(chan struct{}, 1),
 	}
 	v.follower.v, v.shortTTL = v, make(chan struct{}, 1)
 	v.finders.New = func() any { return new(finder) }
-	if v.logf == nil {
-		v.logf = func(string, ...any) {}
-	}
+	v.log = logging.To(o.Logger, o.Logf)
+	v.logf = v.log.Infof
 	v.topics.Attach(v)
 	v.router.AttachGate(v)
 	v.topics.OnChange(v.topicChanged)

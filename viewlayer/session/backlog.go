@@ -109,7 +109,7 @@ func (log *lossLog) note(v *View, l loss, reader func() string) {
 	v.skipped.Add(l.records)
 	if now := v.now(); now >= log.quietUntil {
 		log.quietUntil = now + lossLogEvery.Milliseconds()
-		v.opts.Logf("%s skipped %d records of topic '%s': %s", reader(), l.records, l.topic, l.cause)
+		v.opts.log.Warnf("%s skipped %d records of topic '%s': %s", reader(), l.records, l.topic, l.cause)
 	}
 }
 

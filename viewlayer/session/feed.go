@@ -69,7 +69,7 @@ func (f *feed) run(ctx context.Context) {
 		case is[*logstore.UnknownShardError](err):
 			return
 		case err != nil:
-			f.v.opts.Logf("reading topic '%s' for subscribers failed and is tried again: %v", f.topic, err)
+			f.v.opts.log.Warnf("reading topic '%s' for subscribers failed and is tried again: %v", f.topic, err)
 			f.v.pause(retryPause)
 		case !more:
 			select {

@@ -174,7 +174,7 @@ func (g *group) run(ctx context.Context) {
 		case is[*logstore.UnknownShardError](err):
 			g.outdated.Store(true)
 		case err != nil && ctx.Err() == nil:
-			g.v.opts.Logf("serving a shared subscription failed and is tried again: %v", err)
+			g.v.opts.log.Warnf("serving a shared subscription failed and is tried again: %v", err)
 			g.v.pause(retryPause)
 		case !more:
 			select {

@@ -176,12 +176,12 @@ func (v *View) commitWithWill(id sessionID, txn logstore.Txn) error {
 	}
 	err = v.append(id.namespace(), []Incoming{{Message: will.MQTT}}, txn)
 	if errors.Is(err, ErrRetained) {
-		v.opts.Logf("the will of client %q is not retained: %v", id.client(), err)
+		v.opts.log.Warnf("the will of client %q is not retained: %v", id.client(), err)
 		will.Retain = false
 		err = v.append(id.namespace(), []Incoming{{Message: will.MQTT}}, txn)
 	}
 	if errors.Is(err, ErrTooLarge) || errors.Is(err, ErrQueueFull) {
-		v.opts.Logf("the will of client %q is dropped: %v", id.client(), err)
+		v.opts.log.Warnf("the will of client %q is dropped: %v", id.client(), err)
 		return v.commit(txn)
 	}
 	return err

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/logging"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -33,7 +34,10 @@ type Options struct {
 	Now   func() time.Time
 	After func(time.Duration) <-chan time.Time
 	Go    func(func())
-	Logf  func(format string, args ...any)
+	// Logger receives the log lines. Without it Logf does, for all levels. Both may be nil.
+	Logger *logging.Logger
+	Logf   func(format string, args ...any)
+	log    logging.Printer // writes to Logger or Logf
 }
 
 // Limits bound what sessions may hold. Zero stands for the default.
@@ -88,6 +92,8 @@ type place struct{ namespace, home string }
 
 // Open starts the view. One node of a cluster must call Sweep regularly.
 func Open(o Options) *View {
+	o.log = logging.To(o.Logger, o.Logf)
+	o.Logf = o.log.Infof
 	l := &o.Limits
 	l.InFlight, l.Subscriptions = cmp.Or(l.InFlight, 256), cmp.Or(l.Subscriptions, 10_000)
 	l.QoS0Backlog, l.Partitions = cmp.Or(l.QoS0Backlog, 100_000), cmp.Or(l.Partitions, 1)
