@@ -10,8 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/viewlayer/group"
+	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -24,22 +24,13 @@ import (
 
 // produced is one partition of a produce request.
 type produced struct {
-	in    *kmsg.ProduceRequestTopic
-	out   *kmsg.ProduceResponseTopicPartition
-	topic *topic.Topic
-	shard logstore.Shard
-	batch record.Batch
+	publish.Produced
+	call *call
+	in   *kmsg.ProduceRequestTopic
+	out  *kmsg.ProduceResponseTopicPartition
 	// duplicate is set when the batch is in the log already.
 	duplicate *group.Duplicate
-	// isSplit says that records are delayed, or belong in other partitions by their priority. The
-	// operations in split then store the batch.
-	isSplit bool
-	delayed bool
-	split   []logstore.Op
 }
-
-// appendBytes bounds the batches of one transaction, so that a request does not become one giant of the order. A larger batch is alone in its transaction.
-const appendBytes = 8 << 20
 
 // produce appends the batches that can be appended and answers, when the client wants an answer, once they are durable.
 func (c *call) produce() {
@@ -155,19 +146,19 @@ func (c *call) checkProduce(req *kmsg.ProduceRequest, resp *kmsg.ProduceResponse
 			rp, po := &rt.Partitions[j], &out.Partitions[j]
 			po.Default()
 			po.Partition = rp.Partition
-			p := produced{in: rt, out: po, topic: t}
-			perr := err
+			parts = append(parts, produced{call: c, in: rt, out: po})
+			p, perr := &parts[len(parts)-1], err
+			p.Topic, p.Partition = t, rp.Partition
 			if perr == nil {
-				p.shard, perr = partition(t, rp.Partition)
+				p.Shard, perr = partition(t, rp.Partition)
 			}
 			if perr == nil {
-				perr = c.server.checkBatch(&p, rp.Records, c.version, now)
+				perr = c.server.checkBatch(p, rp.Records, c.version, now)
 			}
 			if perr != nil {
 				p.fail(perr)
-				continue
+				parts = parts[:len(parts)-1]
 			}
-			parts = append(parts, p)
 		}
 	}
 	return parts
@@ -188,121 +179,63 @@ func (c *call) findWritable(rt *kmsg.ProduceRequestTopic) (*topic.Topic, error) 
 	return t, err
 }
 
-// appendProduced gives the batches their places, in as few transactions as can be, and returns the number of the last one, or 0 if nothing was appended. What
-// fails gets its error.
+// newAppender returns what stores the producers' batches.
+func (s *Server) newAppender() *publish.Appender {
+	// withScratch could deadlock here, because measuring a limited queue takes scratch memory too.
+	reserve := func(bytes int64) func() {
+		taken, _ := s.decode.take(bytes, nil)
+		return func() { s.decode.give(taken) }
+	}
+	return &publish.Appender{Store: s.opts.Store, Gate: s.opts.Gate, Now: s.opts.Now, Reserve: reserve}
+}
+
+// appendProduced stores the batches and fills in their answers. It returns the number of the last
+// transaction, or 0 if nothing was appended.
 func (c *call) appendProduced(ctx context.Context, parts []produced) (seq uint64) {
-	sequenced := map[logstore.Shard]bool{}
-	for len(parts) > 0 {
-		if parts[0].isSplit {
-			seq, parts = max(seq, c.appendSplit(ctx, parts[:1])), parts[1:]
-			continue
+	batches := make([]*publish.Produced, len(parts))
+	for i := range parts {
+		if batches[i] = &parts[i].Produced; parts[i].Batch.ProducerID() >= 0 {
+			parts[i].Sequence = &parts[i]
 		}
-		n, size := 0, 0
-		clear(sequenced)
-		for n < len(parts) && !parts[n].isSplit && (n == 0 || size+parts[n].batch.Len() <= appendBytes && !parts[0].isLimited() && !parts[n].isLimited()) {
-			if parts[n].batch.ProducerID() >= 0 {
-				if sequenced[parts[n].shard] {
-					break // its sequence depends on the one before
-				}
-				sequenced[parts[n].shard] = true
-			}
-			size += parts[n].batch.Len()
-			n++
+	}
+	seq = c.server.appender.Append(ctx, batches)
+	for i := range parts {
+		if p := &parts[i]; p.Err != nil {
+			p.fail(p.Err)
+		} else if p.Stored {
+			c.placed(p, p.Base)
 		}
-		seq = max(seq, c.appendTogether(ctx, parts[:n]))
-		parts = parts[n:]
 	}
 	return seq
 }
 
-// appendTogether appends in one transaction. If it cannot have effect, for the sake of one of the partitions, they are tried one by one.
-func (c *call) appendTogether(ctx context.Context, parts []produced) (seq uint64) {
-	for {
-		txn := logstore.Txn{Do: make([]logstore.Op, 0, 2*len(parts)), Wait: logstore.Relaxed}
-		appends := 0
-		for i := range parts {
-			if c.addTo(ctx, &txn, &parts[i]) {
-				appends++
-			}
+// Begin implements publish.Sequence with the producer's state (KIP-98).
+func (p *produced) Begin(ctx context.Context, txn *logstore.Txn) (repeated bool, err error) {
+	c := p.call
+	d, err := c.judge(p)
+	if isGap(err) && c.server.isClustered() {
+		// Another node may have stored the batch before, and this node may not know it yet.
+		if err = c.server.catchUp(ctx); err == nil {
+			d, err = c.judge(p)
 		}
-		if appends == 0 {
-			return 0
-		}
-		res, err := c.commitAdmitted(ctx, txn, &parts[0])
-		switch {
-		case err == nil:
-			appends = 0
-			for i := range parts {
-				if parts[i].isOpen() {
-					c.placed(&parts[i], res.Base(appends))
-					appends++
-				}
-			}
-			return res.Seq
-		case isFinal(err) || len(parts) == 1 && !errors.Is(err, logstore.ErrConflict):
-			for i := range parts {
-				if parts[i].isOpen() {
-					parts[i].fail(err)
-				}
-			}
-			return 0
-		case len(parts) > 1:
-			for i := range parts {
-				if parts[i].isOpen() {
-					seq = max(seq, c.appendTogether(ctx, parts[i:i+1]))
-				}
-			}
-			return seq
-		}
-		// The producer's state has changed since it was looked at: look again.
 	}
-}
-
-// isOpen reports whether nothing has been decided about the partition yet.
-func (p *produced) isOpen() bool { return p.out.ErrorCode == codeNone && p.duplicate == nil }
-
-// addTo makes a batch part of the transaction; with a producer id that includes the producer's state (KIP-98). It reports false, and notes why, if the batch is not to
-// be appended.
-func (c *call) addTo(ctx context.Context, txn *logstore.Txn, p *produced) bool {
-	b := p.batch
-	if b.ProducerID() >= 0 {
-		d, err := c.judge(p)
-		if isGap(err) && c.server.isClustered() {
-			// What came before may have been stored by another node, and not be known here yet.
-			if e := c.server.catchUp(ctx); e != nil {
-				err = e
-			} else {
-				d, err = c.judge(p)
-			}
-		}
-		if err != nil {
-			p.fail(err)
-			return false
-		}
-		if d.Duplicate != nil {
-			p.duplicate = d.Duplicate
-			return false
-		}
-		txn.If = append(txn.If, d.Conditions...)
-		txn.Do = append(txn.Do, d.Ops...)
+	if err != nil {
+		return false, err
 	}
-	if p.isSplit {
-		txn.Do = append(txn.Do, p.split...)
-	} else {
-		txn.Do = append(txn.Do, logstore.AppendBatch(p.shard, b))
-	}
-	return true
+	p.duplicate = d.Duplicate
+	txn.If, txn.Do = append(txn.If, d.Conditions...), append(txn.Do, d.Ops...)
+	return d.Duplicate != nil, nil
 }
 
 // judge decides on a batch by what is known of its producer here.
 func (c *call) judge(p *produced) (d group.Decision, err error) {
-	b := p.batch
-	_, next, err := c.server.opts.Store.Bounds(p.shard)
+	b := p.Batch
+	_, next, err := c.server.opts.Store.Bounds(p.Shard)
 	if err != nil {
 		return d, err
 	}
 	d, err = c.server.opts.Producers.Begin(group.Batch{
-		Shard: p.shard, Next: next,
+		Shard: p.Shard, Next: next,
 		ProducerID: b.ProducerID(), Epoch: b.ProducerEpoch(), First: b.BaseSequence(), Count: b.LastOffsetDelta() + 1,
 	})
 	if want, due := c.conn.retries.before(p.in, p.out.Partition, b); due && d.Unknown {
@@ -317,22 +250,11 @@ func isGap(err error) bool {
 	return gap
 }
 
-// isFinal reports whether trying the rest of a failed transaction is of no use, or of harm.
-func isFinal(err error) bool {
-	_, failed := errors.AsType[*logstore.FailedError](err)
-	_, unknown := errors.AsType[*logstore.UnknownOutcomeError](err)
-	_, unavailable := errors.AsType[*logstore.UnavailableError](err)
-	return failed || unknown || unavailable || errors.Is(err, logstore.ErrClosed) || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded)
-}
-
 // placed fills in the answer for a batch that has its place.
 func (c *call) placed(p *produced, base int64) {
-	if p.isSplit {
-		base = unknownOffset
-	}
-	b := p.batch
+	b := p.Batch
 	if b.ProducerID() >= 0 {
-		c.server.opts.Producers.Appended(p.shard, b.ProducerID(), b.ProducerEpoch(), b.BaseSequence(), base)
+		c.server.opts.Producers.Appended(p.Shard, b.ProducerID(), b.ProducerEpoch(), b.BaseSequence(), base)
 	}
 	c.describe(p, base)
 	f := &c.server.figures
@@ -344,10 +266,10 @@ func (c *call) placed(p *produced, base int64) {
 // describe fills in where a batch is.
 func (c *call) describe(p *produced, base int64) {
 	p.out.BaseOffset = base
-	if p.batch.LogAppendTime() {
-		p.out.LogAppendTime = p.batch.MaxTimestamp()
+	if p.Batch.LogAppendTime() {
+		p.out.LogAppendTime = p.Batch.MaxTimestamp()
 	}
-	if b, err := c.server.bounds(p.topic, p.shard); err == nil {
+	if b, err := c.server.bounds(p.Topic, p.Shard); err == nil {
 		p.out.LogStartOffset = b.start
 	}
 }
@@ -365,7 +287,7 @@ func (c *call) locate(parts []produced) {
 			continue
 		}
 		c.describe(p, base)
-		if p.batch.LogAppendTime() {
+		if p.Batch.LogAppendTime() {
 			p.out.LogAppendTime = -1 // that of the original is not known
 		}
 	}

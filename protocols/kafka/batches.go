@@ -4,12 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 
-	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
-	"github.com/polylog-broker/polylog/viewlayer/message"
-	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // batchError says why the records of a partition are not appended.
@@ -29,9 +25,9 @@ const zstdSince = 7
 
 // checkBatch holds the records of a partition to what a producer may send: exactly one batch of format v2, whole, intact, no larger than the topic takes, a record at
 // every offset, and every record readable. Records are walked, and decompressed for that, since what is damaged here would be damage of the log later. The batch is
-// stamped with now if the topic has log append time, and becomes p.batch.
+// stamped with now if the topic has log append time, and becomes p.Batch.
 func (s *Server) checkBatch(p *produced, raw []byte, version int16, now int64) error {
-	t := p.topic
+	t := p.Topic
 	if len(raw) == 0 {
 		return batchErrorf(codeInvalidRecord, "there is no record batch")
 	}
@@ -59,16 +55,13 @@ func (s *Server) checkBatch(p *produced, raw []byte, version int16, now int64) e
 	case b.ProducerID() >= 0 && (b.BaseSequence() < 0 || b.ProducerEpoch() < 0):
 		return batchErrorf(codeInvalidRecord, "producer id %d with epoch %d and sequence %d", b.ProducerID(), b.ProducerEpoch(), b.BaseSequence())
 	}
-	rules := rulesOf(t, now)
-	if t.Priorities != nil {
-		rules.prioritized, rules.named = t, p.shard
-	}
-	if err := s.checkRecords(b, &rules); err != nil {
+	var newest int64
+	if err := s.checkRecords(b, record.Limits{Dense: true, Newest: &newest, Each: p.Checker(now)}); err != nil {
 		return err
 	}
-	if !t.LogAppendTime() && b.MaxTimestamp() != rules.newest {
+	if !t.LogAppendTime() && b.MaxTimestamp() != newest {
 		// Searches by time and retention trust the header, which some producers leave at -1.
-		record.SetMaxTimestamp(raw, rules.newest)
+		record.SetMaxTimestamp(raw, newest)
 	}
 	if t.LogAppendTime() {
 		record.SetLogAppendTime(raw, now)
@@ -76,45 +69,7 @@ func (s *Server) checkBatch(p *produced, raw []byte, version int16, now int64) e
 			return err
 		}
 	}
-	p.batch, p.delayed, p.isSplit = b, rules.delayed, rules.delayed || rules.misplaced
-	return nil
-}
-
-// recordRules are what a topic's settings demand of each record.
-type recordRules struct {
-	needsKey         bool
-	earliest, latest int64 // timestamps
-	delays           bool  // the topic delays records that ask for it
-	delayed          bool  // set by check: a record has asked
-	newest           int64 // set by checkRecords: the largest timestamp
-
-	prioritized *topic.Topic   // the topic, if priorities decide the partitions
-	named       logstore.Shard // of the partition that the producer has named
-	misplaced   bool           // set by check: a record belongs in another partition
-}
-
-// noRules are the rules of a topic that accepts every record.
-var noRules = recordRules{earliest: math.MinInt64, latest: math.MaxInt64}
-
-// noTimestamp is the timestamp of a record that has none.
-const noTimestamp = -1
-
-func rulesOf(t *topic.Topic, now int64) recordRules {
-	earliest, latest := t.Timestamps(now)
-	return recordRules{needsKey: t.Compacts(), earliest: earliest, latest: latest, delays: t.Delays()}
-}
-
-func (r *recordRules) check(index, timestamp int64, rec record.Record) error {
-	r.delayed = r.delayed || r.delays && message.DelayOf(rec) > 0
-	r.misplaced = r.misplaced || r.prioritized != nil && r.prioritized.PriorityShard(message.PriorityOf(rec)) != r.named
-	switch {
-	case r.needsKey && rec.Key == nil:
-		return batchErrorf(codeInvalidRecord, "record %d of the batch has no key, and the topic is compacted", index)
-	case timestamp > r.latest:
-		return batchErrorf(codeInvalidTimestamp, "record %d of the batch has timestamp %d; the latest allowed is %d (%s)", index, timestamp, r.latest, topic.ConfigTimestampAfter)
-	case timestamp < r.earliest && timestamp != noTimestamp:
-		return batchErrorf(codeInvalidTimestamp, "record %d of the batch has timestamp %d; the earliest allowed is %d (%s)", index, timestamp, r.earliest, topic.ConfigTimestampBefore)
-	}
+	p.Batch = b
 	return nil
 }
 
@@ -122,11 +77,7 @@ func (r *recordRules) check(index, timestamp int64, rec record.Record) error {
 const usualExpansion = 32
 
 // checkRecords walks the records. Memory that decompression takes comes out of the server's allowance, so that a crowd of small requests cannot each have the most.
-func (s *Server) checkRecords(b record.Batch, rules *recordRules) error {
-	limits := record.Limits{Dense: true, Newest: &rules.newest}
-	if *rules != noRules {
-		limits.Each = rules.check
-	}
+func (s *Server) checkRecords(b record.Batch, limits record.Limits) error {
 	if b.Codec() == record.None {
 		return b.Validate(limits)
 	}

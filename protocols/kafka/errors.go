@@ -11,6 +11,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -63,9 +64,12 @@ var errorCodes = []errorCode{
 	onType[*message.PropertiesError](codeInvalidRecord),
 	onType[*message.TableError](codeInvalidRecord),
 	onType[*exchange.UnknownError](codeUnknownTopicOrPartition),
-	onType[*exchange.FullError](codeMessageTooLarge),
 	onType[*exchange.InternalTopicError](codeTopicAuthorizationFailed),
-	onType[*exchange.OverflowError](codePolicyViolation),
+	onType[*publish.FullError](codeMessageTooLarge),
+	onType[*publish.OverflowError](codePolicyViolation),
+	onType[*publish.RecordError](codeInvalidRecord),
+	onType[*publish.TimestampError](codeInvalidTimestamp),
+	onValue("publish.ErrNotUpgraded", publish.ErrNotUpgraded, codeInvalidRecord),
 	onType[*queue.LockedError](codeTopicAuthorizationFailed),
 	onType[*queue.InequivalentError](codeInvalidRequest),
 	onType[*queue.ArgumentError](codeInvalidRequest),

@@ -19,7 +19,7 @@ func TestRepeatedBatchOfSeveralPrioritiesIsStoredOnce(t *testing.T) {
 		b.Append(1, nil, []byte("urgent"), []record.RecordHeader{{Key: []byte("x-priority"), Value: []byte("9")}})
 	}, "a", "b")
 	for range 2 {
-		if p := b.dial().produce(jobs, 1, raw); p.ErrorCode != codeNone || p.BaseOffset != unknownOffset {
+		if p := b.dial().produce(jobs, 1, raw); p.ErrorCode != codeNone || p.BaseOffset != -1 {
 			t.Fatalf("error %d, offset %d", p.ErrorCode, p.BaseOffset)
 		}
 	}

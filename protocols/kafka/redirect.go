@@ -49,7 +49,7 @@ func (c *connection) successors() *layout {
 func (l *layout) redirectProduce(parts []produced, resp *kmsg.ProduceResponse) {
 	for _, p := range parts {
 		p.fail(batchErrorf(codeNotLeaderOrFollower, "%v", errDrain))
-		p.out.CurrentLeader.LeaderID, p.out.CurrentLeader.LeaderEpoch = l.leader(p.topic.ID, p.out.Partition), l.epoch
+		p.out.CurrentLeader.LeaderID, p.out.CurrentLeader.LeaderEpoch = l.leader(p.Topic.ID, p.out.Partition), l.epoch
 	}
 	for _, b := range l.brokers {
 		resp.Brokers = append(resp.Brokers, kmsg.ProduceResponseBroker{NodeID: b.ID, Host: b.Host, Port: b.Port, Rack: textOrNull(b.Rack)})

@@ -8,6 +8,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/protocols/stream"
+	"github.com/polylog-broker/polylog/viewlayer/publish"
 )
 
 // Server serves Kafka connections that somebody else accepts.
@@ -16,6 +17,7 @@ type Server struct {
 	table     *apiTable
 	figures   figures
 	decode    *allowance
+	appender  *publish.Appender
 	memory    *budget.Budget
 	sessions  *fetchSessions
 	durable   durability
@@ -38,7 +40,7 @@ const mostSearching = 4
 // New returns a Server.
 func New(opts Options) *Server {
 	opts.setDefaults()
-	return &Server{
+	s := &Server{
 		opts:      opts,
 		table:     newAPITable(apis()),
 		decode:    newAllowance(int64(opts.Limits.DecodingBytes)),
@@ -52,6 +54,8 @@ func New(opts Options) *Server {
 		redirecting: make(chan struct{}),
 		redirected:  make(chan struct{}, 1),
 	}
+	s.appender = s.newAppender()
+	return s
 }
 
 // Handle serves one connection until it ends, and closes it.
