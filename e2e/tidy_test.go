@@ -53,6 +53,7 @@ var importRules = []importRule{
 	{"cluster", []string{"logstore"}},
 	{"logstore", []string{"logstore/budget", "logstore/segment", "logstore/record", "logstore/vfs", "logstore/seed"}},
 	{"logstore/logbench", []string{"logstore"}},
+	{"logstore/logtest", []string{"logstore"}},
 	{"logstore/segment", []string{"logstore/record", "logstore/vfs", "logstore/seed"}},
 	{"logstore/record", []string{"logstore/budget", "logstore/seed"}},
 	{"logstore/vfs", []string{"logstore/seed"}},
@@ -408,6 +409,55 @@ func checkTree(t *testing.T, check func(*source) []string) {
 	}
 }
 
+// logCalls say which files may make which calls on the log. Protocols write through package publish,
+// and views read clients' topics through package partition, so that each rule about messages stands
+// once. The files in except read shards that hold the broker's own records.
+var logCalls = []struct {
+	in     string
+	calls  []string
+	except []string
+	use    string
+}{
+	{"protocols", []string{"AppendBatch", "ShareBatch"}, nil, "viewlayer/publish"},
+	{"viewlayer", []string{"Read", "ReadFrom"}, []string{
+		"viewlayer/internal/partition",
+		"viewlayer/delay/step.go",     // envelopes
+		"viewlayer/queue/reap.go",     // the index topic
+		"viewlayer/group/producer.go", // the headers of batches, and no records
+	}, "viewlayer/internal/partition"},
+}
+
+// detours finds calls that bypass the one way into a topic, or the one way out.
+func detours(s *source) []string {
+	var found []string
+	for _, rule := range logCalls {
+		for _, f := range s.files {
+			if f.isTest || !below(f.name, rule.in) || belowAny(f.name, rule.except) {
+				continue
+			}
+			ast.Inspect(f.syntax, func(n ast.Node) bool {
+				if name := logCall(n); slices.Contains(rule.calls, name) {
+					found = append(found, fmt.Sprintf("%s calls %s; use %s", s.fset.Position(n.Pos()), name, rule.use))
+				}
+				return true
+			})
+		}
+	}
+	return found
+}
+
+// logCall returns the name of the function or method that a node calls, if the log may have it.
+func logCall(n ast.Node) string {
+	const readArguments = 4 // of Store.Read and Store.ReadFrom
+	if call, ok := n.(*ast.CallExpr); ok {
+		if f, ok := call.Fun.(*ast.SelectorExpr); ok && (!strings.HasPrefix(f.Sel.Name, "Read") || len(call.Args) == readArguments) {
+			return f.Sel.Name
+		}
+	}
+	return ""
+}
+
+func TestOneWayInAndOneWayOut(t *testing.T)      { checkTree(t, detours) }
 func TestImportsPointDown(t *testing.T)          { checkTree(t, importsAgainstTheOrder) }
 func TestStateMachineIsPure(t *testing.T)        { checkTree(t, impurities) }
 func TestEveryPackageSaysWhatFor(t *testing.T)   { checkTree(t, packagesWithoutComment) }

@@ -121,6 +121,16 @@ func TestChecksFindViolations(t *testing.T) {
 			"logstore/offsetset.go": "package logstore\n",
 		}, []string{"logstore/kv.go is named as pure and does not exist"}},
 
+		{"one way in and out", detours, map[string]string{
+			"viewlayer/publish/a.go":            "package publish\nvar op = logstore.AppendBatch(sh, b)\n",
+			"viewlayer/internal/partition/a.go": "package partition\nvar c, err = s.Read(sh, 0, 1, nil)\n",
+			"viewlayer/queue/a.go":              "package queue\nvar n, err = r.Read(p)\n",
+		}, nil},
+		{"other ways", detours, map[string]string{
+			"protocols/kafka/a.go": "package kafka\nvar op = logstore.AppendBatch(sh, b)\n",
+			"viewlayer/queue/a.go": "package queue\nvar c, more, err = s.ReadFrom(sh, 0, 1, nil)\n",
+		}, []string{"kafka/a.go:2:10 calls AppendBatch", "queue/a.go:2:20 calls ReadFrom"}},
+
 		{"packages with comments", packagesWithoutComment, map[string]string{
 			"main.go":      "// Polylog is a broker.\npackage main\n",
 			"a/doc.go":     "// Package a is for tests.\npackage a\n",
