@@ -11,15 +11,15 @@ import (
 	client "github.com/rabbitmq/amqp091-go"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/logtest"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
-	"github.com/polylog-broker/polylog/viewlayer/queue/sameorder"
 )
 
 // newCluster starts brokers that follow one order, each with a log of its own.
-func newCluster(t *testing.T, nodes int) (*sameorder.Order, []*broker) {
-	order := sameorder.New()
+func newCluster(t *testing.T, nodes int) (*logtest.Order, []*broker) {
+	order := logtest.New()
 	var bs []*broker
 	for i := range nodes {
 		b := startNode(t, logstore.Options{FS: vfs.NewMem(), Sequencer: order}, queue.Options{Node: fmt.Sprint("n", i+1), Epoch: uint64(i + 1), Shared: true})

@@ -10,16 +10,16 @@ import (
 	client "github.com/rabbitmq/amqp091-go"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/logtest"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
-	"github.com/polylog-broker/polylog/viewlayer/queue/sameorder"
 )
 
 // lagging is a node's access to the order with the longest possible delay: the node hears of other
 // nodes' transactions only when it proposes one itself.
 type lagging struct {
-	*sameorder.Order
+	*logtest.Order
 	heard    atomic.Uint64
 	proposed chan struct{}
 }

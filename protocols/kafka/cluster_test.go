@@ -1,7 +1,6 @@
 package kafka
 
 import (
-	"context"
 	"crypto/rand"
 	"encoding/binary"
 	"encoding/hex"
@@ -17,85 +16,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/logtest"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// oneOrder is an order outside the stores, that all of them follow.
-type oneOrder struct {
-	mu        sync.Mutex
-	proposals [][]byte
-	changed   chan struct{} // closed and replaced when something has changed
-}
-
-func (o *oneOrder) change(f func()) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	f()
-	close(o.changed)
-	o.changed = make(chan struct{})
-}
-
-// seat is a store's access to the order.
-type seat struct {
-	*oneOrder
-	held bool // nothing is delivered
-	down error
-}
-
 var errNoMajority = &logstore.UnavailableError{Err: errors.New("no majority")}
-
-// hold keeps the store from seeing more of the order, until it is let go.
-func (s *seat) hold()  { s.change(func() { s.held = true }) }
-func (s *seat) letGo() { s.change(func() { s.held = false }) }
-
-func (s *seat) cutOff(down error) { s.change(func() { s.down = down }) }
-
-func (s *seat) Attach(*logstore.Store) error { return nil }
-
-func (s *seat) Available() error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.down
-}
-
-func (s *seat) Propose(_ context.Context, p []byte) (err error) {
-	s.change(func() {
-		if err = s.down; err == nil {
-			s.proposals = append(s.proposals, slices.Clone(p))
-		}
-	})
-	return err
-}
-
-func (s *seat) Follow(ctx context.Context, after uint64, deliver func(uint64, []byte) error) error {
-	for i := int(after); ; {
-		s.mu.Lock()
-		list, changed := s.proposals, s.changed
-		if s.held || s.down != nil {
-			list = nil
-		}
-		s.mu.Unlock()
-		for ; i < len(list); i++ {
-			if err := deliver(uint64(i+1), slices.Clone(list[i])); err != nil {
-				return err
-			}
-		}
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-changed:
-		}
-	}
-}
-
-// proposed is how much the order has.
-func (s *seat) proposed() int {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return len(s.proposals)
-}
 
 // cluster is several brokers on stores that follow one order.
 type cluster struct {
@@ -112,16 +39,16 @@ type cluster struct {
 // node is a broker of a cluster. Its id is its place, from 0 on.
 type node struct {
 	*broker
-	seat  *seat
+	seat  *logtest.Order
 	store *logstore.Store
 	id    int32
 }
 
 func startCluster(t testing.TB, n int) *cluster {
 	c := &cluster{t: t}
-	order := &oneOrder{changed: make(chan struct{})}
+	order := logtest.New()
 	for i := range n {
-		nd := &node{seat: &seat{oneOrder: order}, id: int32(i)}
+		nd := &node{seat: order.Node(), id: int32(i)}
 		c.open(nd)
 		c.nodes = append(c.nodes, nd)
 	}
@@ -131,7 +58,7 @@ func startCluster(t testing.TB, n int) *cluster {
 	}
 	t.Cleanup(func() {
 		for _, nd := range c.nodes {
-			nd.seat.change(func() { nd.seat.held, nd.seat.down = false, nil })
+			nd.seat.Mend()
 		}
 		for _, nd := range c.alive() {
 			nd.stop()

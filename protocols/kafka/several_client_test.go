@@ -168,11 +168,11 @@ func TestGroupGoesOnWhileNodesComeAndGo(t *testing.T) {
 
 // lag does something while a node is behind, for a while.
 func lag(nd *node, r *rand.Rand, f func()) {
-	nd.seat.hold()
-	timer := time.AfterFunc(time.Duration(r.IntN(300))*time.Millisecond, nd.seat.letGo)
+	nd.seat.Hold()
+	timer := time.AfterFunc(time.Duration(r.IntN(300))*time.Millisecond, nd.seat.Release)
 	f()
 	timer.Stop()
-	nd.seat.letGo()
+	nd.seat.Release()
 }
 
 // A client produces to all leaders, and goes to another one when its leader is gone, though the leader epoch stays the same. An idempotent producer's records are

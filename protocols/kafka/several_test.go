@@ -178,7 +178,7 @@ func TestFetchAheadOfANodeWaits(t *testing.T) {
 	c := startCluster(t, 2)
 	tp := c.topic("log", 1)
 	ahead, behind := c.nodes[0], c.nodes[1]
-	behind.seat.hold()
+	behind.seat.Hold()
 	ahead.dial().mustProduce(tp, "a", "b")
 
 	if p := ahead.dial().fetch(tp, 2); p.ErrorCode != 0 || p.HighWatermark != 2 {
@@ -196,7 +196,7 @@ func TestFetchAheadOfANodeWaits(t *testing.T) {
 	req := fetchRequest(12, tp, 2)
 	req.MaxWaitMillis = 1 << 30
 	corr := r.send(req)
-	behind.seat.letGo()
+	behind.seat.Release()
 	ahead.dial().mustProduce(tp, "c")
 	p := r.receive(req, corr).(*kmsg.FetchResponse).Topics[0].Partitions[0]
 	if got := valuesOf(recordsOf(t, p.RecordBatches)); p.ErrorCode != 0 || fmt.Sprint(got) != "[c]" {
@@ -223,13 +223,13 @@ func TestEndsAreAsFarAsWhatWasAcknowledged(t *testing.T) {
 	rp := kmsg.NewOffsetForLeaderEpochRequestTopicPartition()
 	epoch.Topics = []kmsg.OffsetForLeaderEpochRequestTopic{{Topic: tp.Name, Partitions: []kmsg.OffsetForLeaderEpochRequestTopicPartition{rp}}}
 	for n := int64(1); n <= 3; n++ {
-		behind.seat.hold()
+		behind.seat.Hold()
 		c.nodes[0].dial().mustProduce(tp, "x")
 		a, b := behind.dial(), behind.dial()
-		was := behind.seat.proposed()
+		was := behind.seat.Len()
 		ca, cb := a.send(latest), b.send(epoch)
-		eventually(t, "both wait for what is not here yet", func() bool { return behind.seat.proposed() >= was+2 })
-		behind.seat.letGo()
+		eventually(t, "both wait for what is not here yet", func() bool { return behind.seat.Len() >= was+2 })
+		behind.seat.Release()
 		if p := a.receive(latest, ca).(*kmsg.ListOffsetsResponse).Topics[0].Partitions[0]; p.ErrorCode != 0 || p.Offset != n {
 			t.Errorf("the end is %d (error %d), want %d", p.Offset, p.ErrorCode, n)
 		}
@@ -245,11 +245,11 @@ func TestOffsetsAreWhatTheLastCoordinatorAcknowledged(t *testing.T) {
 	c := startCluster(t, 2)
 	tp := c.topic("log", 1)
 	was, next := c.coordinator("g")
-	next.seat.hold()
+	next.seat.Hold()
 	if got := commitAt5(was.dial(), tp, "g"); got != 0 {
 		t.Fatalf("commit: error %d", got)
 	}
-	n := next.seat.proposed()
+	n := next.seat.Len()
 	var losing sync.WaitGroup
 	losing.Go(func() { c.lose(was.id) }) // which waits for the next one to catch up
 	eventually(t, "the next one has the group", func() bool { return len(c.ids()) == 1 })
@@ -257,8 +257,8 @@ func TestOffsetsAreWhatTheLastCoordinatorAcknowledged(t *testing.T) {
 	fetch.Version, fetch.Groups = 8, []kmsg.OffsetFetchRequestGroup{{Group: "g"}}
 	r := next.dial()
 	corr := r.send(fetch)
-	eventually(t, "both catch up", func() bool { return next.seat.proposed() >= n+3 }) // and the last one did when it gave the group up
-	next.seat.letGo()
+	eventually(t, "both catch up", func() bool { return next.seat.Len() >= n+3 }) // and the last one did when it gave the group up
+	next.seat.Release()
 	g := r.receive(fetch, corr).(*kmsg.OffsetFetchResponse).Groups[0]
 	if g.ErrorCode != 0 || len(g.Topics) != 1 || g.Topics[0].Partitions[0].Offset != 5 {
 		t.Errorf("the next coordinator tells of %+v", g)
@@ -275,7 +275,7 @@ func TestIdempotentProducerChangesNodes(t *testing.T) {
 	a, b := c.nodes[0], c.nodes[1]
 	init := kmsg.NewPtrInitProducerIDRequest()
 	init.Version = 4
-	b.seat.hold() // so b does not even know that the id was given out
+	b.seat.Hold() // so b does not even know that the id was given out
 	id := a.dial().ask(init).(*kmsg.InitProducerIDResponse).ProducerID
 	ask := func(r *rawConn, seq int32, timeout int32, values ...string) (wait func() kmsg.ProduceResponseTopicPartition) {
 		req := produceRequest(9, tp, 0, -1, sequenced(t, id, 0, seq, values...))
@@ -294,23 +294,23 @@ func TestIdempotentProducerChangesNodes(t *testing.T) {
 	seq, offset := int32(0), int64(0)
 	for range 5 {
 		// Stored by a, which does not come to say so.
-		a.seat.hold()
-		b.seat.hold()
+		a.seat.Hold()
+		b.seat.Hold()
 		if p := ask(a.dial(), seq, 30, "x", "y")(); p.ErrorCode != codeRequestTimedOut {
 			t.Fatalf("without an outcome: %+v", p)
 		}
 		again := ask(b.dial(), seq, 60_000, "x", "y")
-		b.seat.letGo()
+		b.seat.Release()
 		expect("sent again to another node", again(), offset)
-		a.seat.letGo()
+		a.seat.Release()
 		expect("sent again to the first", ask(a.dial(), seq, 60_000, "x", "y")(), offset)
 		seq, offset = seq+2, offset+2
 
 		// Acknowledged by a; the next one goes to b, which has not seen that.
-		b.seat.hold()
+		b.seat.Hold()
 		expect("the next", ask(a.dial(), seq, 60_000, "z")(), offset)
 		next := ask(b.dial(), seq+1, 60_000, "w")
-		b.seat.letGo()
+		b.seat.Release()
 		expect("one that follows it, at the other node", next(), offset+1)
 		seq, offset = seq+2, offset+2
 	}
@@ -336,7 +336,7 @@ func TestWithoutAMajorityClientsAreToldToTryAgain(t *testing.T) {
 	if resp := m.sync()(); resp.ErrorCode != 0 {
 		t.Fatalf("sync: %+v", resp)
 	}
-	nd.seat.cutOff(errNoMajority)
+	nd.seat.Isolate(errNoMajority)
 	r := nd.dial()
 	for what, got := range askAllOfGroup(r, tp, "g") {
 		if got != codeCoordinatorNotAvailable {
@@ -375,7 +375,7 @@ func TestWithoutAMajorityClientsAreToldToTryAgain(t *testing.T) {
 	if p := r.fetch(tp, 0); p.ErrorCode != 0 {
 		t.Errorf("what is there can be read: error %d", p.ErrorCode)
 	}
-	nd.seat.cutOff(nil)
+	nd.seat.Mend()
 	if resp := m.heartbeat(); resp != 0 {
 		t.Errorf("the member's heartbeat when all is well again: error %d", resp)
 	}

@@ -3,104 +3,24 @@ package group
 import (
 	"context"
 	"errors"
-	"slices"
 	"strconv"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/logtest"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// oneOrder is an order outside the stores, that all of them follow.
-type oneOrder struct {
-	mu        sync.Mutex
-	proposals [][]byte
-	changed   chan struct{} // closed and replaced when something has changed
-}
-
-func newOrder() *oneOrder { return &oneOrder{changed: make(chan struct{})} }
-
-func (o *oneOrder) change(f func()) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	f()
-	close(o.changed)
-	o.changed = make(chan struct{})
-}
-
-// seat is a store's access to the order.
-type seat struct {
-	*oneOrder
-	held bool // nothing is delivered
-	down error
-	late bool     // what is proposed gets no place yet
-	kept [][]byte // what was proposed late
-}
-
-func (s *seat) hold()  { s.change(func() { s.held = true }) }
-func (s *seat) letGo() { s.change(func() { s.held = false }) }
-
 var errNoMajority = &logstore.UnavailableError{Err: errors.New("no majority")}
 
-func (s *seat) cutOff(down error) { s.change(func() { s.down = down }) }
-
-func (s *seat) delay() { s.change(func() { s.late = true }) }
-
-// arrive gives what was delayed its place, behind all that is there.
-func (s *seat) arrive() {
-	s.change(func() { s.proposals = append(s.proposals, s.kept...); s.kept = nil })
-}
-
-func (s *seat) Attach(*logstore.Store) error { return nil }
-
-func (s *seat) Available() error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.down
-}
-
-func (s *seat) Propose(_ context.Context, p []byte) (err error) {
-	s.change(func() {
-		switch err = s.down; {
-		case err != nil:
-		case s.late:
-			s.kept = append(s.kept, slices.Clone(p))
-			s.late = false
-		default:
-			s.proposals = append(s.proposals, slices.Clone(p))
-		}
-	})
-	return err
-}
-
-func (s *seat) Follow(ctx context.Context, after uint64, deliver func(uint64, []byte) error) error {
-	for i := int(after); ; {
-		s.mu.Lock()
-		list, changed := s.proposals, s.changed
-		if s.held || s.down != nil {
-			list = nil
-		}
-		s.mu.Unlock()
-		for ; i < len(list); i++ {
-			if err := deliver(uint64(i+1), slices.Clone(list[i])); err != nil {
-				return err
-			}
-		}
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-changed:
-		}
-	}
-}
+func newOrder() *logtest.Order { return logtest.New() }
 
 // office is a coordinator on a store of its own that follows the order.
 type office struct {
 	t     testing.TB
-	seat  *seat
+	seat  *logtest.Order
 	store *logstore.Store
 	c     *Coordinator
 	mine  atomic.Bool
@@ -110,8 +30,8 @@ type office struct {
 
 var offices atomic.Int64
 
-func newOffice(t testing.TB, o *oneOrder, mine bool, change func(*Options)) *office {
-	f := &office{t: t, seat: &seat{oneOrder: o}, after: make(chan (chan time.Time), 100)}
+func newOffice(t testing.TB, o *logtest.Order, mine bool, change func(*Options)) *office {
+	f := &office{t: t, seat: o.Node(), after: make(chan (chan time.Time), 100)}
 	f.mine.Store(mine)
 	f.clock.Store(time.Unix(1_000_000, 0).UnixNano())
 	var err error
@@ -136,7 +56,7 @@ func newOffice(t testing.TB, o *oneOrder, mine bool, change func(*Options)) *off
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		f.seat.change(func() { f.seat.held, f.seat.down = false, nil })
+		f.seat.Mend()
 		f.c.Close()
 		f.store.Close()
 	})

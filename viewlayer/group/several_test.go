@@ -49,7 +49,7 @@ func TestNextCoordinatorBeginsWhereTheLastOneEnded(t *testing.T) {
 	t.Parallel()
 	o := newOrder()
 	a, b := newOffice(t, o, true, nil), newOffice(t, o, false, nil)
-	b.seat.hold()
+	b.seat.Hold()
 	m := a.enter("g")
 	for i := range int64(5) {
 		if err := a.commit(t.Context(), "g", m, i); err != nil {
@@ -86,7 +86,7 @@ func TestNextCoordinatorBeginsWhereTheLastOneEnded(t *testing.T) {
 	for a.proposed() < n+3 && !t.Failed() { // all three wait for what is not here yet
 		time.Sleep(time.Millisecond)
 	}
-	b.seat.letGo()
+	b.seat.Release()
 	wg.Wait()
 	if err := b.commit(t.Context(), "g", m, 5); err != nil {
 		t.Errorf("the member's commit at the next coordinator: %v", err)
@@ -173,7 +173,7 @@ func TestLateCommitDoesNotMoveABookmarkBack(t *testing.T) {
 			}
 			lose := func(f *office, offset int64) {
 				t.Helper()
-				f.seat.delay()
+				f.seat.Delay()
 				ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 				defer cancel()
 				wantError[*UnavailableError](t, f.commit(ctx, "g", m, offset))
@@ -182,7 +182,7 @@ func TestLateCommitDoesNotMoveABookmarkBack(t *testing.T) {
 			if err := a.commit(t.Context(), "g", m, 9); err != nil {
 				t.Fatal(err)
 			}
-			a.seat.arrive()
+			a.seat.Arrive()
 			if at := a.bookmark("g"); at != 9 {
 				t.Errorf("the late commit moved the bookmark to %d", at)
 			}
@@ -192,7 +192,7 @@ func TestLateCommitDoesNotMoveABookmarkBack(t *testing.T) {
 			if err := b.commit(t.Context(), "g", m, 11); err != nil {
 				t.Fatal(err)
 			}
-			a.seat.arrive()
+			a.seat.Arrive()
 			if at := b.bookmark("g"); at != 11 {
 				t.Errorf("the late commit of the last coordinator moved the bookmark to %d", at)
 			}
@@ -208,7 +208,7 @@ func TestWaitingForAMajorityHoldsNobodyUp(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	a.seat.hold()
+	a.seat.Hold()
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		if err := a.sync("g", m); err != nil {
@@ -221,7 +221,7 @@ func TestWaitingForAMajorityHoldsNobodyUp(t *testing.T) {
 	beat := make(chan error)
 	wg.Go(func() { beat <- a.heartbeat("g", m) })
 	look := <-a.after // it waits for the group
-	a.seat.cutOff(errNoMajority)
+	a.seat.Isolate(errNoMajority)
 	look <- time.Time{}
 	wantError[*UnavailableError](t, <-beat)
 	wantError[*UnavailableError](t, a.heartbeat("g", m))
@@ -229,7 +229,7 @@ func TestWaitingForAMajorityHoldsNobodyUp(t *testing.T) {
 	_, err = a.join("other")
 	wantError[*UnavailableError](t, err)
 	a.pass(time.Hour)
-	a.seat.change(func() { a.seat.down, a.seat.held = nil, false })
+	a.seat.Mend()
 	wg.Wait()
 	a.c.Tick(a.now())
 	if err := a.heartbeat("g", m); err != nil {
@@ -241,9 +241,7 @@ func TestWaitingForAMajorityHoldsNobodyUp(t *testing.T) {
 
 // proposed is how many proposals the order has.
 func (f *office) proposed() int {
-	f.seat.mu.Lock()
-	defer f.seat.mu.Unlock()
-	return len(f.seat.proposals)
+	return f.seat.Len()
 }
 
 // Who waits for others to join, or for the assignment, is not left waiting while there is no majority, and neither is who waits when the coordinator is closed.
@@ -254,14 +252,14 @@ func TestOutageIsToldToThoseWhoWait(t *testing.T) {
 	joined := make(chan error, 1)
 	a.c.Join(&JoinRequest{Namespace: "/", Group: "g", ClientID: "c", Session: 10 * time.Second, Rebalance: time.Minute, ProtocolType: "consumer",
 		Protocols: []Protocol{{"range", nil}}}, func(_ JoinResult, err error) { joined <- err })
-	a.seat.cutOff(errNoMajority)
+	a.seat.Isolate(errNoMajority)
 	a.c.Tick(a.now())
 	wantError[*UnavailableError](t, <-joined)
-	a.seat.cutOff(nil)
+	a.seat.Mend()
 	a.c.Tick(a.now())
 	wantError[*RebalanceInProgressError](t, a.heartbeat("g", m))
 
-	a.seat.hold()
+	a.seat.Hold()
 	synced := make(chan error, 1)
 	go func() { synced <- a.commit(context.Background(), "new", nobody, 1) }()
 	for n := a.proposed(); a.proposed() == n; {
@@ -381,16 +379,16 @@ func TestTwoCoordinatorsAtOnce(t *testing.T) {
 		f.c.Describe("/", name(r))
 	})
 	each(func(r *rand.Rand, f *office) {
-		f.seat.hold()
+		f.seat.Hold()
 		time.Sleep(time.Duration(r.IntN(3000)) * time.Microsecond)
-		f.seat.letGo()
+		f.seat.Release()
 		if r.IntN(3) == 0 {
 			f.reassign(r.IntN(3) > 0)
 		}
 	})
 	wg.Wait()
 	for _, f := range both {
-		f.seat.letGo()
+		f.seat.Release()
 		if err := f.c.CatchUp(t.Context()); err != nil {
 			t.Error(err)
 		}
@@ -426,7 +424,7 @@ func TestAFailedTakeoverIsRetriedWithPauses(t *testing.T) {
 	t.Parallel()
 	wakes := 0
 	f := newOffice(t, newOrder(), false, func(o *Options) { o.Wake = func() { wakes++ } })
-	f.seat.hold()
+	f.seat.Hold()
 	f.c.Close() // From here on, catching up fails at once, as on a node that is stopping.
 	f.reassign(true)
 	if next := f.c.Tick(f.now()); wakes != 1 || !next.After(f.now()) {

@@ -9,15 +9,15 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/logtest"
 	"github.com/polylog-broker/polylog/logstore/vfs"
-	"github.com/polylog-broker/polylog/viewlayer/queue/sameorder"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // crowd is several nodes, each with its own store, that follow one order.
 type crowd struct {
 	t     *testing.T
-	order *sameorder.Order
+	order *logtest.Order
 	clock *atomic.Int64
 	ids   *atomic.Int64
 	epoch uint64
@@ -26,7 +26,7 @@ type crowd struct {
 }
 
 func newCrowd(t *testing.T, names ...string) *crowd {
-	c := &crowd{t: t, order: sameorder.New(), clock: &atomic.Int64{}, ids: &atomic.Int64{}, nodes: map[string]*stand{}, ends: map[string]func(){}}
+	c := &crowd{t: t, order: logtest.New(), clock: &atomic.Int64{}, ids: &atomic.Int64{}, nodes: map[string]*stand{}, ends: map[string]func(){}}
 	c.clock.Store(1_700_000_000_000)
 	for _, n := range names {
 		c.start(n)

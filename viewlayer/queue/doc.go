@@ -53,5 +53,5 @@
 //	retry/<topic id><delay>   the shard of the messages that wait so many ms for a retry
 //	topic __claims            the index topic
 //
-// Start with take.go (from the log to a consumer), then settle.go (how it ends) and requeue.go (how it comes back). Package sameorder is for tests.
+// Start with take.go (from the log to a consumer), then settle.go (how it ends) and requeue.go (how it comes back).
 package queue

@@ -1,0 +1,140 @@
+// Package logtest gives several stores of a test one replicated log in memory, as a cluster does.
+// A test can delay the log or cut it off, for all stores or for one.
+package logtest
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/polylog-broker/polylog/logstore"
+)
+
+// Order is a logstore.Sequencer: a list of proposals that the attached stores follow. Its methods
+// may be called from any goroutine.
+type Order struct {
+	// HasOlder makes the stores believe that a node with an older program follows the log.
+	HasOlder atomic.Bool
+
+	*log
+	stores []*logstore.Store
+	held   bool     // nothing is delivered
+	down   error    // why proposals are refused
+	late   bool     // the next proposal is put aside
+	aside  [][]byte // proposals that wait for Arrive
+}
+
+// log is what the orders of all nodes share. Its lock also guards their fields.
+type log struct {
+	mu        sync.Mutex
+	proposals [][]byte
+	changed   chan struct{} // closed and replaced when something changes
+}
+
+// New returns an empty order, which is available.
+func New() *Order { return &Order{log: &log{changed: make(chan struct{})}} }
+
+// Node returns another access to the same log. Hold, Cut and the like affect only the stores that
+// are attached to the Order on which they are called.
+func (o *Order) Node() *Order { return &Order{log: o.log} }
+
+var errCut = errors.New("the test says so")
+
+// Cut refuses new proposals, and ends the waits for transactions that are not patient.
+func (o *Order) Cut() {
+	var stores []*logstore.Store
+	o.change(func() { o.down, stores = &logstore.UnavailableError{Err: errCut}, o.stores })
+	for _, s := range stores {
+		s.Interrupt(errCut)
+	}
+}
+
+// Isolate refuses new proposals with an error and delivers nothing more. Unlike Cut it ends no wait.
+func (o *Order) Isolate(err error) { o.change(func() { o.down, o.held = err, true }) }
+
+// Hold delivers nothing more, but still takes proposals.
+func (o *Order) Hold() { o.change(func() { o.held = true }) }
+
+// Release ends a Hold and leaves a Cut in place: a node still applies what was ordered before it
+// lost its majority.
+func (o *Order) Release() { o.change(func() { o.held = false }) }
+
+// Mend ends Cut, Isolate and Hold.
+func (o *Order) Mend() { o.change(func() { o.down, o.held = nil, false }) }
+
+// Delay keeps the next proposal out of the log until Arrive.
+func (o *Order) Delay() { o.change(func() { o.late = true }) }
+
+// Arrive appends the delayed proposals to the log.
+func (o *Order) Arrive() {
+	o.change(func() { o.proposals, o.aside = append(o.proposals, o.aside...), nil })
+}
+
+func (l *log) change(f func()) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	f()
+	close(l.changed)
+	l.changed = make(chan struct{})
+}
+
+// Len returns how many proposals the log has.
+func (o *Order) Len() int {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return len(o.proposals)
+}
+
+// Attach implements logstore.Sequencer.
+func (o *Order) Attach(s *logstore.Store) error {
+	o.change(func() { o.stores = append(o.stores, s) })
+	return nil
+}
+
+// Available implements logstore.Sequencer.
+func (o *Order) Available() error {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.down
+}
+
+// Propose implements logstore.Sequencer.
+func (o *Order) Propose(_ context.Context, p []byte) (err error) {
+	o.change(func() {
+		switch err = o.down; {
+		case err != nil:
+		case o.late:
+			o.aside, o.late = append(o.aside, slices.Clone(p)), false
+		default:
+			o.proposals = append(o.proposals, slices.Clone(p))
+		}
+	})
+	return err
+}
+
+// Follow implements logstore.Sequencer.
+func (o *Order) Follow(ctx context.Context, after uint64, deliver func(uint64, []byte) error) error {
+	for i := int(after); ; {
+		o.mu.Lock()
+		list, changed := o.proposals, o.changed
+		if o.held {
+			list = nil
+		}
+		o.mu.Unlock()
+		for ; i < len(list); i++ {
+			if err := deliver(uint64(i+1), slices.Clone(list[i])); err != nil {
+				return err
+			}
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-changed:
+		}
+	}
+}
+
+// AllUpgraded implements logstore.UpgradingSequencer.
+func (o *Order) AllUpgraded() bool { return !o.HasOlder.Load() }
