@@ -9,6 +9,27 @@ import (
 	"github.com/polylog-broker/polylog/e2e/harness"
 )
 
+func TestMQTTRuleGathersDevicesInOneKafkaTopic(t *testing.T) {
+	t.Parallel()
+	b := harness.Start(t, harness.Options{Args: []string{"--set", `mqtt.rules=[{filter: "+/telemetry", topic: telemetry, key: 1}]`}})
+	createTopic(t, b, "telemetry", 3)
+	c := dialPaho(t, b, "pump7/#")
+	for _, device := range []string{"pump6", "pump7"} {
+		c.publish(&paho.Publish{Topic: device + "/telemetry", Payload: []byte("21.5"), QoS: 1})
+	}
+	c.expect("pump7/telemetry|21.5|1||||[]|false")
+	must(t, b.Settle())
+	topics := map[string]string{}
+	for _, r := range fetchAll(t, b, "telemetry") {
+		for _, h := range r.Headers {
+			if h.Key == "mqtt-topic" {
+				topics[string(r.Key)] = string(h.Value)
+			}
+		}
+	}
+	expectFields(t, "map[pump6:pump6/telemetry pump7:pump7/telemetry]", topics)
+}
+
 // This test follows "A Kafka topic for a filter" in docs/mqtt.md.
 func TestMQTTFilterGetsAKafkaTopicOfItsOwn(t *testing.T) {
 	t.Parallel()

@@ -35,7 +35,7 @@ var others = settings{
 	"mqtt.listen": ":10", "mqtt.anonymous": "all", "mqtt.connections": "40", "mqtt.partitions": "41", "mqtt.packet_max": "42KiB", "mqtt.receive_max": "43",
 	"mqtt.in_flight": "44", "mqtt.subscriptions_max": "45", "mqtt.qos0_backlog": "46", "mqtt.keep_alive_max": "47s", "mqtt.session_expiry_max": "48s",
 	"mqtt.connect_timeout": "49s", "mqtt.write_timeout": "50s", "mqtt.sessions_max": "61", "mqtt.retained_max": "62", "mqtt.denied_filters": "#",
-	"mqtt.backlog_time": "71s", "mqtt.backlog_bytes": "72MiB", "mqtt.backlog_records": "73",
+	"mqtt.backlog_time": "71s", "mqtt.backlog_bytes": "72MiB", "mqtt.backlog_records": "73", "mqtt.rules": "[{filter: a, topic: b}]",
 	"limits.memory": "152MiB", "limits.stall_timeout": "53s",
 	"websocket.listen": ":11", "websocket.origins": "*", "websocket.connections": "51",
 	"container.guess": "true", "vhosts": "[/, other]", "users": "[{name: other, password: x}]",

@@ -9,7 +9,7 @@ var alike = []string{
 	"retention.time", "retention.bytes", "retention.tombstones", "group.offsets_retention",
 	"kafka.auto_create_topics", "kafka.partitions", "kafka.producer_retention",
 	"mqtt.partitions", "mqtt.session_expiry_max", "queue.requeue", "vhosts",
-	"mqtt.backlog_time", "mqtt.backlog_bytes", "mqtt.backlog_records",
+	"mqtt.backlog_time", "mqtt.backlog_bytes", "mqtt.backlog_records", "mqtt.rules",
 }
 
 // Alike returns the settings that should be the same on all nodes of a cluster, by key.

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/session"
 )
 
 // Config is the configuration of one broker process. Default and Load make one; it is not changed after that. The meaning of each field, its range and its
@@ -126,6 +127,7 @@ type MQTT struct {
 	Sessions         int
 	Retained         int
 	DeniedFilters    []string
+	Rules            []session.Rule
 	QoS0Backlog      int
 	BacklogTime      time.Duration // 0: no limit
 	BacklogBytes     int64         // 0: no limit

@@ -256,6 +256,8 @@ func unlike(t *testing.T, s setting) string {
 		return "[/, other]"
 	case users:
 		return "[{name: other, password: secret}]"
+	case mqttRules:
+		return "[{filter: a/b, topic: c, key: 2}]"
 	}
 	t.Fatalf("%s has a value of an unknown kind, %T", s.key, s.to)
 	return ""
@@ -274,7 +276,9 @@ func TestEveryKeyCanBeSetEverywhereAndIsPrinted(t *testing.T) {
 		}
 		section, name, nested := strings.Cut(s.key, ".")
 		text := s.key + ": " + want + "\n"
-		if nested {
+		if _, structured := s.to.(nodeValue); nested && structured {
+			text = section + ": {" + name + ": " + want + "}\n"
+		} else if nested {
 			text = section + ": {" + name + ": '" + want + "'}\n"
 		}
 		for from, c := range map[string]*Config{

@@ -212,6 +212,9 @@ mqtt:
   # The number of partitions of a topic that an MQTT publish creates.
   # Allowed: 1 to 10000.
   partitions: 1
+  # Rules that store the publishes that match a filter in one topic, instead of the topic of their first level.
+  # The first match wins. key is the level that becomes the record's key, by default the whole MQTT topic.
+  rules: []
   # The largest packet that a client may send.
   # Allowed: 1KiB to 63MiB.
   packet_max: 16MiB

@@ -144,6 +144,8 @@ func (c *Config) settings() []setting {
 			"The limit of MQTT connections. Further ones are closed at once."},
 		{"mqtt.partitions", number{&c.MQTT.Partitions, 1, 10_000},
 			"The number of partitions of a topic that an MQTT publish creates."},
+		{"mqtt.rules", mqttRules{&c.MQTT.Rules},
+			"Rules that store the publishes that match a filter in one topic, instead of the topic of their first level. The first match wins. key is the level that becomes the record's key, by default the whole MQTT topic."},
 		{"mqtt.packet_max", size{to: &c.MQTT.PacketMax, min: 1 << 10, max: messageMax},
 			"The largest packet that a client may send."},
 		{"mqtt.receive_max", number{&c.MQTT.ReceiveMax, 1, math.MaxUint16},

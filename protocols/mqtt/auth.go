@@ -100,7 +100,7 @@ func (c *connection) sendChallenge(first wire.Properties) (*challenge, error) {
 // random password, so that the exchange does not tell which users exist.
 func (s *Server) credentials(hash scram.HashGeneratorFcn, name string, ch *challenge) (scram.StoredCredentials, error) {
 	var known bool
-	ch.account = parseAccount(name)
+	ch.account = s.parseAccount(name)
 	if ch.password, known = s.opts.Auth.Password(ch.account.user); !known {
 		ch.password = rand.Text()
 	}

@@ -59,6 +59,31 @@ func TestVhostsShareNothing(t *testing.T) {
 	})
 }
 
+func TestUserNameMayHaveColons(t *testing.T) {
+	scene(t, func(t *testing.T, b *broker) {
+		b.publish(retained(msg("t=default vhost", 0)))
+		b.connect("a", user("02:00:01", "secret")).subscribe("t", 0).expect("t=default vhost retain")
+		b.connect("b", user("/:02:00:01", "secret")).subscribe("t", 0).expect("t=default vhost retain")
+		b.connect("c", user("other:02:00:01", "secret")).subscribe("t", 0).expect()
+		b.knock("d", user("02:00:01", "guess")).expect("CONNACK 86", closed)
+	})
+}
+
+func TestAcknowledgementOfTheWrongKindEndsTheConnection(t *testing.T) {
+	scene(t, func(t *testing.T, b *broker) {
+		for qos, kinds := range map[byte][]wire.Type{1: {wire.PUBREC, wire.PUBCOMP}, 2: {wire.PUBACK, wire.PUBCOMP}} {
+			for _, kind := range kinds {
+				c := b.connect("a", persistent, clean).subscribe("t", qos)
+				b.publish(msg("t=x", 2))
+				c.take()
+				c.send(ack(kind, 1))
+				equal(t, "the answer", c.await().line, "DISCONNECT 82")
+				b.connect("a", persistent).expect(fmt.Sprintf("t=x q%d #1 dup", qos))
+			}
+		}
+	})
+}
+
 func TestClientIdentifiers(t *testing.T) {
 	scene(t, func(t *testing.T, b *broker) {
 		b.connect("", v311)
@@ -149,6 +174,8 @@ func TestViolationEndsOnlyItsConnection(t *testing.T) {
 			{"81", raw("\x82\x04\x00\x01\x00\x00")},
 			{"81", raw("\xa2\x04\x00\x01\x00\x00")},
 			{"81", raw("\xc0\x01\x00")},
+			{"81", subscription(0, "t", "")},
+			{"81", &wire.Unsubscribe{PacketID: 1, Filters: [][]byte{{}}}},
 			{"95", raw("\x30\xff\xff\xff\x7f")},
 			{"95", msg("t=x", 0, bytes.Repeat(none.AddUser(nil, nil), propertiesMax/4)...)},
 			{"94", alias("t=x", 0)},

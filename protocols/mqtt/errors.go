@@ -12,6 +12,7 @@ var (
 	errGone         = errors.New("the client has gone") // so it is told nothing
 	errShuttingDown = wire.Errorf(wire.ServerShuttingDown, "the broker is stopping")
 	errSilent       = wire.Errorf(wire.KeepAliveTimeout, "no packet came for one and a half times the keep alive")
+	errEmptyFilter  = wire.Errorf(wire.MalformedPacket, "a topic filter is empty")
 	errCredentials  = wire.Errorf(wire.BadUserNameOrPassword, "the user name or the password is wrong")
 )
 
@@ -30,6 +31,7 @@ var codes = map[error]wire.Code{
 	session.ErrTooLarge:       wire.QuotaExceeded,
 	session.ErrQueueFull:      wire.QuotaExceeded,
 	session.ErrUnknownID:      wire.PacketIdentifierNotFound,
+	session.ErrAckKind:        wire.ProtocolError,
 	session.ErrReceiveMaximum: wire.ReceiveMaximumExceeded,
 
 	// Version 3 has only this code, and Paho's interoperability suite expects it of version 5 too.

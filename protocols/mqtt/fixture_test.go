@@ -180,20 +180,22 @@ type addressed struct {
 
 func (a addressed) RemoteAddr() net.Addr { return &net.TCPAddr{IP: a.from} }
 
-// users admits "ann" with the password "secret" to the vhosts "/" and "other".
+// users admits "ann" and "02:00:01" with the password "secret" to the vhosts "/" and "other".
 type users struct{}
 
-func (users) Password(user string) (string, bool) { return "secret", user == "ann" }
+func isUser(name string) bool { return name == "ann" || name == "02:00:01" }
+
+func (users) Password(user string) (string, bool) { return "secret", isUser(user) }
 
 func (users) Login(user, password string, _ net.Addr) error {
-	if user != "ann" || password != "secret" {
+	if !isUser(user) || password != "secret" {
 		return errors.New("wrong")
 	}
 	return nil
 }
 
-func (users) OpenVhost(_, vhost string) error {
-	if vhost != "/" && vhost != "other" {
+func (users) OpenVhost(user, vhost string) error {
+	if !isUser(user) || vhost != "/" && vhost != "other" {
 		return errors.New("refused")
 	}
 	return nil

@@ -11,12 +11,26 @@ import (
 // account is who a client is. The user of an anonymous client is empty.
 type account struct{ vhost, user string }
 
-// parseAccount reads a user name, which may be "vhost:user" as in RabbitMQ.
-func parseAccount(name string) account {
-	if i := strings.LastIndexByte(name, ':'); i >= 0 {
-		return account{name[:i], name[i+1:]}
+// accountBytesMax is the length of the longest vhost and user name, with a colon between them.
+const accountBytesMax = 2*255 + 1
+
+// parseAccount reads a user name, which may be "vhost:user" as in RabbitMQ. Both parts may contain
+// colons, so it takes the first reading that names a user with access to the vhost: the last colon
+// separates, then an earlier one, then none.
+func (s *Server) parseAccount(name string) account {
+	whole, last := account{topic.DefaultNamespace, name}, strings.LastIndexByte(name, ':')
+	if last < 0 {
+		return whole
 	}
-	return account{topic.DefaultNamespace, name}
+	for i := last; i >= 0 && len(name) <= accountBytesMax; i = strings.LastIndexByte(name[:i], ':') {
+		if s.opts.Auth.OpenVhost(name[i+1:], name[:i]) == nil {
+			return account{name[:i], name[i+1:]}
+		}
+	}
+	if s.opts.Auth.OpenVhost(whole.user, whole.vhost) == nil {
+		return whole
+	}
+	return account{name[:last], name[last+1:]}
 }
 
 // login authenticates a new client, and sets its account.
@@ -27,7 +41,7 @@ func (c *connection) login(p *wire.Connect, ack *wire.Connack) error {
 		ack.Properties = append(ack.Properties, proof...)
 		return err
 	}
-	c.account = parseAccount(string(p.UserName))
+	c.account = c.server.parseAccount(string(p.UserName))
 	if len(p.UserName) > 0 || len(p.Password) > 0 {
 		return c.admit(c.account, string(p.Password))
 	}

@@ -19,7 +19,7 @@ import (
 type Authenticator interface {
 	// Login checks a user's password, and whether the user may come from this address.
 	Login(user, password string, remote net.Addr) error
-	// OpenVhost checks that a user who has logged in may use a vhost.
+	// OpenVhost checks that a user exists and may use a vhost.
 	OpenVhost(user, vhost string) error
 	// Password returns a user's password, for SCRAM. It reports false if only a hash is known.
 	Password(user string) (string, bool)

@@ -15,6 +15,9 @@ func (c *connection) subscribe(f wire.Frame) error {
 	id, _ := p.Properties.Int(wire.SubscriptionIdentifier)
 	wishes := make([]session.Subscription, len(p.Subscriptions))
 	for i, w := range p.Subscriptions {
+		if len(w.Filter) == 0 {
+			return errEmptyFilter
+		}
 		if c.bridge {
 			w.NoLocal, w.RetainAsPublished = true, true // an echo would circle between the brokers
 		}
@@ -63,7 +66,9 @@ func (c *connection) unsubscribe(f wire.Frame) error {
 	}
 	filters := make([]string, len(p.Filters))
 	for i, filter := range p.Filters {
-		filters[i] = string(filter)
+		if filters[i] = string(filter); len(filter) == 0 {
+			return errEmptyFilter
+		}
 	}
 	refusals, err := c.session.Load().Unsubscribe(filters)
 	if err != nil {

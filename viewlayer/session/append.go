@@ -20,6 +20,7 @@ type appender struct {
 	messages  int
 
 	converter message.Converter
+	placer    placer
 	home      *topic.Topic             // of the message before
 	retained  map[string]*message.MQTT // the last retained message of each topic
 	txn       logstore.Txn
@@ -61,7 +62,10 @@ func (v *View) append(namespace string, packets []Incoming, txn logstore.Txn) er
 	}
 }
 
-func (a *appender) commit(packets []Incoming, checkBindings bool) error {
+func (a *appender) commit(packets []Incoming, checkBindings bool) (err error) {
+	if a.placer.rules, err = a.v.rulesForPublish(); err != nil {
+		return err
+	}
 	a.records.Log, a.records.Gate = a.v.store, a.v.opts.Router.Gate()
 	bound := a.v.opts.Router.HasTopicBindings(a.namespace, &a.route)
 	if checkBindings {
@@ -84,7 +88,7 @@ func (a *appender) commit(packets []Incoming, checkBindings bool) error {
 		a.records.EndAdmission(a.v.ctx, len(packets) == 1) // Publish tries several packets again in halves
 		return err
 	}
-	err := a.records.Commit(a.v.ctx, a.v.store, a.txn)
+	err = a.records.Commit(a.v.ctx, a.v.store, a.txn)
 	if err == nil {
 		a.v.published.Add(int64(a.messages))
 	}
@@ -92,14 +96,15 @@ func (a *appender) commit(packets []Incoming, checkBindings bool) error {
 }
 
 func (a *appender) add(m *message.MQTT, bound bool) (err error) {
+	name, stored := a.placer.place(m)
 	if t := a.replyQueue(m.Topic); t != nil {
-		a.home = t
-	} else if name := message.HomeOf(m.Topic); a.home == nil || a.home.Name != string(name) {
+		a.home, stored = t, m
+	} else if a.home == nil || a.home.Name != string(name) {
 		if a.home, err = a.v.findOrCreate(a.namespace, name); err != nil {
 			return err
 		}
 	}
-	if err := a.records.AddMQTT(a.home, publish.ShardOfMQTT(a.home, m), m, a.now); err != nil {
+	if err := a.records.AddMQTT(a.home, publish.ShardOfMQTT(a.home, stored), stored, a.now); err != nil {
 		return err
 	}
 	a.messages++
@@ -134,6 +139,9 @@ func (v *View) findOrCreate(namespace string, name []byte) (*topic.Topic, error)
 	if exists, ok := errors.AsType[*topic.ExistsError](err); ok {
 		return exists.Topic, nil
 	}
+	if err == nil {
+		v.adviseRules(namespace)
+	}
 	return t, err
 }
 
@@ -154,6 +162,7 @@ func (a *appender) reset() {
 	clear(a.retained)
 	clear(a.txn.Do)
 	a.records.Reset()
+	a.placer.reset()
 	a.records.Log, a.records.Gate = nil, nil
 	a.v, a.home, a.messages, a.txn.If, a.txn.Do = nil, nil, 0, a.txn.If[:0], a.txn.Do[:0]
 }

@@ -18,6 +18,7 @@ type cursor struct {
 	topic   *topic.Topic
 	next    int64 // the first offset that was not offered; see position
 	resumed int64 // QoS 0 messages before this offset arrived while the client was offline
+	saved   int64 // the position in the last save of this connection
 	live    bool
 	busy    bool // the last page had a message for the session, so summaries would not help
 }
@@ -144,18 +145,20 @@ func (s *Session) offerPage(c *cursor, p *page, from int64) {
 
 // topicCreated lets the subscriptions that were waiting for a topic read it from its beginning.
 func (v *View) topicCreated(t *topic.Topic) {
+	v.noteAckPolicy(t)
 	v.eachReader(t.Namespace, t.Name, func(s *Session) {
 		if s.filtersFor(t) > 0 {
 			for _, sh := range t.Shards {
-				s.openCursor(t, sh, 0, 0)
+				s.openCursor(t, sh, s.startIn(t, sh), 0)
 			}
 			s.wake()
 		}
 	})
+	rs, err := v.rules()
 	v.mu.RLock()
 	defer v.mu.RUnlock()
 	for _, g := range v.groups {
-		if g.namespace == t.Namespace && reaches(g.home, t) {
+		if g.namespace == t.Namespace && (err != nil || reaches(g.home, t) || rs.names(t.Name)) {
 			g.outdated.Store(true)
 			g.wake()
 		}

@@ -136,7 +136,10 @@ func (d *deal) takeNew() error {
 	for range g.sources {
 		g.lane = (g.lane + 1) % len(g.sources)
 		src := g.sources[g.lane]
-		from := cursors[src.shard]
+		from, saved := cursors[src.shard]
+		if !saved {
+			from = g.starts[src.shard]
+		}
 		next, err := d.takeFrom(src, from)
 		if err != nil {
 			return err

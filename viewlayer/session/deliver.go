@@ -134,12 +134,17 @@ func (s *Session) Refused(packetID uint16) { s.land(packetID, 2, false) }
 // Completed handles a PUBCOMP.
 func (s *Session) Completed(packetID uint16) { s.land(packetID, 2, true) }
 
-// land takes s.mu and ends a flight, if it is in the given state.
+// land takes s.mu and ends a flight. If the flight is not in the given state, the connection ends
+// instead: the message would hold its place in the window for ever.
 func (s *Session) land(packetID uint16, qos uint8, released bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	sent := &s.flights.sent
-	if i := sent.index(packetID); i >= 0 && sent.all()[i].qos == qos && sent.all()[i].released == released {
+	switch i := sent.index(packetID); {
+	case i < 0:
+	case sent.all()[i].qos != qos || sent.all()[i].released != released:
+		s.sink.Disconnect(ErrAckKind)
+	default:
 		f := sent.remove(i)
 		s.settle(&f)
 		s.noteChange()
@@ -155,8 +160,10 @@ func (s *Session) Received(packetID uint16) error {
 	switch {
 	case i < 0 && s.flights.queued.index(packetID) >= 0:
 		// The message is about to be sent again, and the client will answer again.
-	case i < 0 || sent[i].qos != 2:
+	case i < 0:
 		return ErrUnknownID
+	case sent[i].qos != 2:
+		s.sink.Disconnect(ErrAckKind)
 	case sent[i].released:
 	case s.persistent:
 		sent[i].released, s.releases = true, append(s.releases, packetID)

@@ -1,7 +1,7 @@
 // Package session is MQTT's view of the log: sessions, subscriptions, retained messages and wills.
 //
-// A message is stored once, in the topic that its first level names. A session has no queue. It has
-// a cursor in each shard that its filters can match, and a window of messages in flight.
+// A message is stored once, in the topic that its first level or a rule names. A session has no
+// queue. It has a cursor in each shard that its filters can match, and a window of messages in flight.
 //
 //	                 behind: the session reads for itself     live: the feed reads for all
 //	shard "sensors"  3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 |
@@ -34,6 +34,7 @@
 //	m/g/<group>r<shard><offset>      a message that a member left unacknowledged
 //	m/r/<namespace><topic>           a retained message; empty if the message is large
 //	m/l/<namespace><topic>           the shard that holds a large retained message
+//	m/u                              the rules that choose topics of the log, of all namespaces
 //
 // While a session is offline, its header holds the keys f, p and i as far as they fit (fold.go).
 //

@@ -32,5 +32,6 @@ var (
 	ErrTooLarge       = errors.New("the message is too large to store for all queues that are bound to it")
 	ErrQueueFull      = errors.New("a queue for the message is at its length limit")
 	ErrUnknownID      = errors.New("no message with this packet identifier is in flight")
+	ErrAckKind        = errors.New("the acknowledgement does not fit the QoS or the state of its message")
 	ErrReceiveMaximum = errors.New("the client has more publishes in flight than the receive maximum")
 )

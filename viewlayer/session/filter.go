@@ -72,19 +72,27 @@ func reaches(home string, t *topic.Topic) bool {
 	return message.IsMQTTTopic(name) && string(message.HomeOf(name)) == t.Name
 }
 
-// reached returns the topics of the log that the filters with this home read.
-func (v *View) reached(namespace, home string) ([]*topic.Topic, error) {
-	if home == anyHome {
-		ts, err := v.topics.List(namespace)
-		return slices.DeleteFunc(ts, func(t *topic.Topic) bool { return !reaches(home, t) }), err
+func reachesAny(homes []string, t *topic.Topic) bool {
+	return slices.ContainsFunc(homes, func(home string) bool { return reaches(home, t) })
+}
+
+// reached returns the topics of the log that the filters with these homes read.
+func (v *View) reached(namespace string, homes []string) (ts []*topic.Topic, err error) {
+	switch {
+	case len(homes) == 0:
+		return nil, nil
+	case slices.Contains(homes, anyHome):
+		ts, err = v.topics.List(namespace)
+		return slices.DeleteFunc(ts, func(t *topic.Topic) bool { return !reachesAny(homes, t) }), err
+	case !slices.Contains(homes, message.BridgeTopic):
+		homes = append(slices.Clip(homes), message.BridgeTopic)
 	}
-	var ts []*topic.Topic
-	for _, name := range slices.Compact([]string{home, message.BridgeTopic}) {
+	for _, name := range homes {
 		switch t, err := v.topics.Find(namespace, name); {
 		case is[*topic.UnknownError](err):
 		case err != nil:
 			return nil, err
-		case reaches(home, t):
+		case reaches(name, t):
 			ts = append(ts, t)
 		}
 	}

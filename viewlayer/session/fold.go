@@ -58,3 +58,19 @@ func (v *View) parts(s *stored) (parts []string) {
 	}
 	return parts
 }
+
+// part returns the value of a session's key, folded or not, or nil.
+func (v *View) part(id sessionID, part string) []byte {
+	if raw, ok := v.store.Get(id.key(part)); ok {
+		return raw
+	}
+	if s, _ := v.stored(id); s != nil {
+		for _, k := range s.folded {
+			if k.part == part {
+				return []byte(k.value)
+			}
+		}
+	}
+	raw, _ := v.store.Get(id.key(part)) // a client may have connected meanwhile
+	return raw
+}

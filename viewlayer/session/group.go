@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // group is a shared subscription that has members connected to this node. Its goroutine deals out
@@ -17,6 +18,7 @@ type group struct {
 	id              groupID
 	name            string // "$share/<share>/<pattern>"
 	namespace, home string
+	pattern         string
 	filter          trie[struct{}]
 	stop            context.CancelFunc
 	work            chan struct{}
@@ -26,6 +28,7 @@ type group struct {
 
 	// These belong to the goroutine.
 	sources    []source
+	starts     positions // where the group begins in the sources that only rules add
 	unwatch    []func()
 	turn, lane int  // the member and the source that are next
 	live       bool // the members have had room ever since the group was at the end of its sources
@@ -49,7 +52,11 @@ func (s *Session) enrol(sub *subscription) error {
 			Do: append(s.putOps(sub), logstore.Put(id.key(""), []byte(v.opts.NewID()))),
 		}
 		if _, exists := v.store.Get(id.key(progressPart)); !exists {
-			topics, err := v.reached(s.id.namespace(), sub.home)
+			rs, err := v.rules()
+			if err != nil {
+				return err
+			}
+			topics, err := v.reached(s.id.namespace(), rs.homes(sub.filter))
 			if err != nil {
 				return err
 			}
@@ -120,7 +127,7 @@ func (v *View) join(m member) {
 	if g == nil {
 		ctx, stop := context.WithCancel(v.ctx)
 		g = &group{
-			v: v, id: id, name: m.sub.Filter, namespace: namespace, home: m.sub.home,
+			v: v, id: id, name: m.sub.Filter, namespace: namespace, home: m.sub.home, pattern: m.sub.pattern,
 			stop: stop, work: make(chan struct{}, 1),
 		}
 		g.filter.node(m.sub.pattern).value = &struct{}{}
@@ -188,7 +195,11 @@ func (g *group) run(ctx context.Context) {
 // findSources looks up the shards that the group reads, and asks to be told of their growth.
 func (g *group) findSources() error {
 	g.outdated.Store(false)
-	topics, err := g.v.reached(g.namespace, g.home)
+	var topics []*topic.Topic
+	rs, err := g.v.rules()
+	if err == nil {
+		topics, err = g.v.reached(g.namespace, rs.homes(filter{pattern: g.pattern}))
+	}
 	if err != nil {
 		g.outdated.Store(true)
 		return err
@@ -197,6 +208,9 @@ func (g *group) findSources() error {
 	for t, end := range g.v.ends(topics) {
 		g.sources = append(g.sources, source{end.shard, t.Name})
 		g.unwatch = append(g.unwatch, g.v.store.NotifyGrowth(end.shard, g.work))
+		if start := rs.starts[end.shard]; start > 0 && !reaches(g.home, t) {
+			g.starts.set(end.shard, start)
+		}
 	}
 	return nil
 }
@@ -205,5 +219,5 @@ func (g *group) dropSources() {
 	for _, cancel := range g.unwatch {
 		cancel()
 	}
-	g.sources, g.unwatch = nil, nil
+	g.sources, g.unwatch, g.starts = nil, nil, nil
 }

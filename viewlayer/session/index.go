@@ -2,9 +2,13 @@ package session
 
 // add enters a subscription into the indexes of the session and the view. The caller holds s.mu.
 func (s *Session) add(sub *subscription) {
-	v, at := s.v, place{s.id.namespace(), sub.home}
+	v, namespace := s.v, s.id.namespace()
 	s.subscriptions[sub.Filter] = sub
 	s.account(sub, +1)
+	if sub.share == "" {
+		sub.homes = s.rules.homes(sub.filter)
+		s.addHomes(sub.homes)
+	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if sub.share != "" {
@@ -12,24 +16,33 @@ func (s *Session) add(sub *subscription) {
 		return
 	}
 	s.filters.node(sub.pattern).value = sub
-	s.homes[sub.home]++
-	if v.readers[at] == nil {
-		v.readers[at] = sessionSet{}
+	if v.filters[namespace] == nil {
+		v.filters[namespace] = new(trie[sessionSet])
 	}
-	v.readers[at][s] = struct{}{}
-	if v.filters[at.namespace] == nil {
-		v.filters[at.namespace] = new(trie[sessionSet])
-	}
-	n := v.filters[at.namespace].node(sub.pattern)
+	n := v.filters[namespace].node(sub.pattern)
 	if n.value == nil {
 		n.value = &sessionSet{}
 	}
 	(*n.value)[s] = struct{}{}
 }
 
+// addHomes makes the session a reader of topics of the log, for one more subscription.
+func (s *Session) addHomes(homes []string) {
+	v := s.v
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	for _, home := range homes {
+		at := place{s.id.namespace(), home}
+		if s.homes[home]++; v.readers[at] == nil {
+			v.readers[at] = sessionSet{}
+		}
+		v.readers[at][s] = struct{}{}
+	}
+}
+
 // remove undoes add.
 func (s *Session) remove(sub *subscription) {
-	v, at := s.v, place{s.id.namespace(), sub.home}
+	v, namespace := s.v, s.id.namespace()
 	delete(s.subscriptions, sub.Filter)
 	s.account(sub, -1)
 	v.mu.Lock()
@@ -39,13 +52,17 @@ func (s *Session) remove(sub *subscription) {
 		return
 	}
 	s.filters.remove(sub.pattern)
-	if s.homes[sub.home]--; s.homes[sub.home] == 0 {
-		delete(s.homes, sub.home)
+	for _, home := range sub.homes {
+		if s.homes[home]--; s.homes[home] > 0 {
+			continue
+		}
+		at := place{namespace, home}
+		delete(s.homes, home)
 		if delete(v.readers[at], s); len(v.readers[at]) == 0 {
 			delete(v.readers, at)
 		}
 	}
-	filters := v.filters[at.namespace]
+	filters := v.filters[namespace]
 	subscribers := *filters.node(sub.pattern).value
 	if delete(subscribers, s); len(subscribers) == 0 {
 		filters.remove(sub.pattern)

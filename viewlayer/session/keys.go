@@ -17,6 +17,7 @@ const (
 	groupPrefix    = "m/g/"
 	retainedPrefix = "m/r/"
 	largePrefix    = "m/l/"
+	rulesKey       = "m/u"
 
 	willPart     = "w"
 	filterPart   = "f"

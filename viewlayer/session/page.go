@@ -116,7 +116,7 @@ func (v *View) readWithin(r *budget.Reservation, src source, from int64, p *page
 	}
 	p.next = min(p.next, d.reader.Resume())
 	v.recordsRead.Add(int64(len(p.entries)))
-	return nil
+	return v.restoreTopics(src.topic, p.entries)
 }
 
 func blockEnd(offset int64) int64 { return (offset/blockRecords + 1) * blockRecords }

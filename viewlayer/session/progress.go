@@ -2,6 +2,7 @@ package session
 
 import (
 	"errors"
+	"maps"
 	"slices"
 	"strings"
 
@@ -32,12 +33,13 @@ func (s *Session) snapshot() (ops []logstore.Op) {
 	for _, key := range s.settled {
 		ops = append(ops, logstore.Remove(key))
 	}
-	if !s.persistent || !s.loaded {
+	if !s.persistent && !s.reportsProgress || !s.loaded {
 		return ops
 	}
 	p := progress{serial: s.flights.serial, walks: s.walks}
 	for sh, c := range s.cursors {
-		p.cursors.set(sh, c.position())
+		c.saved = c.position()
+		p.cursors.set(sh, c.saved)
 	}
 	p.flights = slices.DeleteFunc(slices.Concat(s.flights.sent.all(), s.flights.queued.all()),
 		func(f flight) bool { return f.qos == 0 || f.claim != "" })
@@ -130,6 +132,9 @@ func (s *Session) saveChanges() {
 func (s *Session) load() (err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.rules, err = s.v.rules(); err != nil {
+		return err
+	}
 	var p progress
 	for part, raw := range s.v.under(s.id.key("")) {
 		switch filter, isFilter := strings.CutPrefix(part, filterPart); {
@@ -170,14 +175,13 @@ func (s *Session) loadSubscription(filter string, raw []byte) error {
 }
 
 func (s *Session) loadCursors(saved positions) error {
-	for home := range s.homes {
-		topics, err := s.v.reached(s.id.namespace(), home)
-		if err != nil {
-			return err
+	topics, err := s.v.reached(s.id.namespace(), slices.Collect(maps.Keys(s.homes)))
+	for t, end := range s.v.ends(topics) {
+		next, ok := saved[end.shard]
+		if !ok {
+			next = s.startIn(t, end.shard)
 		}
-		for t, end := range s.v.ends(topics) {
-			s.openCursor(t, end.shard, saved[end.shard], end.offset)
-		}
+		s.openCursor(t, end.shard, next, end.offset)
 	}
-	return nil
+	return err
 }

@@ -57,6 +57,7 @@ type Session struct {
 	filters       trie[subscription] // those that are not shared
 	unshared      int                // their number
 	homes         map[string]int     // how many of those have each home
+	rules         *ruleSet           // those from which homes follow
 	matched       []*subscription
 	cursors       map[logstore.Shard]*cursor
 	behind        []*cursor
@@ -69,6 +70,7 @@ type Session struct {
 	losses        lossLog
 
 	loaded, paused, pumping, failed, closed bool
+	reportsProgress                         bool // it saves its progress for LowestOffset, even if it is not persistent
 	changed                                 bool // the session is in View.unsaved
 }
 

@@ -38,7 +38,8 @@ type Outcome struct {
 type subscription struct {
 	Subscription
 	filter
-	home string
+	home  string
+	homes []string // home and the topics of rules; nil for a shared subscription
 	// since is where the subscription begins in the shards in which the session was behind.
 	since positions
 }
@@ -124,6 +125,9 @@ func (s *Session) subscribe(sub *subscription) (retained bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.paused = true
+	if err := s.applyRules(); err != nil {
+		return false, err
+	}
 	retained = sub.share == "" &&
 		(sub.RetainHandling == SendRetained || sub.RetainHandling == SendRetainedIfNew && old == nil)
 	if retained {
@@ -144,11 +148,12 @@ func (s *Session) subscribe(sub *subscription) (retained bool, err error) {
 // begin makes a subscription start at the present end of its shards. The feeds must match it
 // already, so that no record falls between the two. The caller holds s.mu.
 func (s *Session) begin(sub *subscription) error {
-	topics, err := s.v.reached(s.id.namespace(), sub.home)
+	topics, err := s.v.reached(s.id.namespace(), sub.homes)
 	for t, end := range s.v.ends(topics) {
 		start := end.offset
 		if s.filtersFor(t) > 1 {
-			start = 0 // if an older filter has no cursor here, topicCreated is still to come
+			// If an older filter has no cursor here, topicCreated is still to come.
+			start = s.startIn(t, end.shard)
 		}
 		s.openCursor(t, end.shard, start, 0)
 		if c := s.cursors[end.shard]; c != nil && c.position() < end.offset {

@@ -36,12 +36,14 @@ func (s summary) has(stem uint32) bool {
 // stemsIn returns the stems of the session's filters for a topic of the log, or nil if a filter
 // begins with a wildcard. The caller holds s.mu.
 func (s *Session) stemsIn(topic string) (stems []uint32) {
+	rs, err := s.v.rules() // s.rules may be older than the records
+	anyFilter := err != nil || topic == message.BridgeTopic || rs.names(topic)
 	for _, sub := range s.subscriptions {
 		switch {
 		case sub.share != "":
 		case sub.home == anyHome:
 			return nil
-		case sub.home == topic || topic == message.BridgeTopic:
+		case sub.home == topic || anyFilter:
 			all := appendStems(nil, []byte(sub.stem()))
 			stems = append(stems, all[len(all)-1])
 		}

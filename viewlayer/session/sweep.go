@@ -23,6 +23,7 @@ const (
 func (v *View) maintain() {
 	for v.pause(maintainEvery) {
 		v.pages.age()
+		_, _ = v.rules() // refreshes lastRules; readers report an error
 		v.closeDeletedFeeds()
 		v.forgetDeletedHorizons()
 		if err := v.store.Available(); err != nil {
@@ -32,6 +33,7 @@ func (v *View) maintain() {
 			}
 			continue
 		}
+		v.saveReadPositions()
 		v.mu.Lock()
 		unsaved, unclosed := slices.Collect(maps.Keys(v.unsaved)), v.unclosed
 		v.unsaved, v.unclosed = sessionSet{}, nil
@@ -49,13 +51,13 @@ func (v *View) inParallel(n int, do func(i int)) {
 }
 
 // Sweep takes the sessions of dead processes offline, publishes the wills that are due and deletes
-// expired sessions and retained messages. It returns when to call it again. Several nodes may sweep
-// at once.
+// expired sessions and retained messages. It also stores this node's rules. It returns when to
+// call it again. Several nodes may sweep at once.
 func (v *View) Sweep() (next time.Duration, err error) {
 	ids := append(v.orphans(), v.dueSessions()...)
 	errs := make([]error, len(ids))
 	v.inParallel(len(ids), func(i int) { errs[i] = v.sweepSession(ids[i]) })
-	errs = append(errs, v.sweepRetained())
+	errs = append(errs, v.storeRules(), v.sweepRetained())
 	if now := v.now(); now-v.groupsSwept.Load() >= sweepGroupsEvery.Milliseconds() {
 		v.groupsSwept.Store(now)
 		errs = append(errs, v.dropEmptyGroups())

@@ -23,6 +23,9 @@ type Options struct {
 	Limits Limits
 	// DeniedFilters are refused in new subscriptions, also shared ones. They are compared as text.
 	DeniedFilters []string
+	// Rules have passed Rule.Check, and the first one that matches a publish applies. In a cluster
+	// the rules of the node that calls Sweep hold for all nodes.
+	Rules []Rule
 
 	// Node and Epoch name this process in its cluster, and Dead tells whether another's epoch has
 	// ended. A node that is alone leaves Epoch and Dead zero.
@@ -76,6 +79,12 @@ type View struct {
 	unsaved  sessionSet // those with progress to save
 	unclosed []*Session // those whose disconnection the log could not take
 
+	untilRead map[place]struct{} // the topics with that ack policy
+
+	lastRules atomic.Pointer[ruleSet]
+	rulesWait atomic.Bool // the log has said that the rules wait for an upgrade
+	advice    topicAdvice
+
 	pages        cache[*page]
 	summaries    cache[summary]
 	horizons     sync.Map // logstore.Shard to *horizon
@@ -103,9 +112,15 @@ func Open(o Options) *View {
 		process: fmt.Sprintf("%s %d %s", o.NewID(), o.Epoch, o.Node),
 		online:  map[sessionID]*Session{}, filters: map[string]*trie[sessionSet]{},
 		readers: map[place]sessionSet{}, feeds: map[logstore.Shard]*feed{},
-		groups: map[groupID]*group{}, unsaved: sessionSet{},
+		groups: map[groupID]*group{}, unsaved: sessionSet{}, untilRead: map[place]struct{}{},
+		advice: topicAdvice{wait: map[string]int{}},
 	}
 	v.ctx, v.stop = context.WithCancel(context.Background())
+	v.lastRules.Store(new(ruleSet))
+	if !v.store.IsFollowing() {
+		_ = v.storeRules() // Sweep repeats it, and reports an error that lasts
+	}
+	v.spawn(v.followRules)
 	o.Router.AttachSubscribers(v.bridgeFor)
 	v.spawn(func() { _ = v.topics.FollowCreations(v.ctx, v.topicCreated) }) // it ends with the view
 	v.spawn(v.maintain)

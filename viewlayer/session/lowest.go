@@ -1,0 +1,180 @@
+package session
+
+import (
+	"iter"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// LowestOffset returns the lowest offset in a shard of a topic that a session or a shared
+// subscription still needs, and whether any subscribes to the topic. It covers offline sessions and
+// those of all nodes, because it reads what they have saved. If the topic's policy is until-read,
+// connected sessions save their position about once a second.
+//
+// The result is 0 where a position is not saved yet or cannot be read. The cost grows with the
+// number of subscriptions to the topic.
+func (v *View) LowestOffset(t *topic.Topic, sh logstore.Shard) (offset int64, subscribed bool) {
+	rs, err := v.rules()
+	if err != nil {
+		return 0, true
+	}
+	offset = math.MaxInt64
+	var lastGroup groupID
+	for id, f := range v.subscriptionsTo(t, rs) {
+		start := rs.starts[sh]
+		if subscribed = true; reaches(f.home(), t) {
+			start = 0
+		}
+		if f.share == "" {
+			offset = min(offset, v.lowestOfSession(id, sh, start))
+			continue
+		}
+		// A message moves from the group to a member and back, so the group is read twice.
+		g := f.group(t.Namespace)
+		if g != lastGroup {
+			lastGroup, offset = g, min(offset, v.lowestOfGroup(g, sh, start))
+		}
+		offset = min(offset, v.firstLocated(id.key(claimPart), sh), v.firstLocated(g.key(returnedPart), sh),
+			v.lowestOfSession(id, sh, math.MaxInt64))
+	}
+	if !subscribed {
+		return 0, false
+	}
+	return offset, true
+}
+
+// Subscribers returns how many sessions of the cluster, online or offline, read a topic.
+func (v *View) Subscribers(t *topic.Topic) int {
+	rs, err := v.rules()
+	if err != nil {
+		rs = new(ruleSet)
+	}
+	sessions := map[sessionID]struct{}{}
+	for id := range v.subscriptionsTo(t, rs) {
+		sessions[id] = struct{}{}
+	}
+	return len(sessions)
+}
+
+// subscriptionsTo yields the stored subscriptions that read a topic. The members of a shared
+// subscription follow each other.
+func (v *View) subscriptionsTo(t *topic.Topic, rs *ruleSet) iter.Seq2[sessionID, filter] {
+	return func(yield func(sessionID, filter) bool) {
+		for _, first := range filterStarts(t, rs) {
+			for rest := range v.under(filterPrefix + scoped(t.Namespace, first)) {
+				var f filter
+				f.pattern, rest, _ = strings.Cut(first+rest, "\x00")
+				f.share, rest, _ = strings.Cut(rest, "\x00")
+				if reachesAny(rs.homes(f), t) && !yield(sessionID(scoped(t.Namespace, rest)), f) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// filterStarts returns how the stored filters that can reach a topic begin.
+func filterStarts(t *topic.Topic, rs *ruleSet) []string {
+	if t.Name == message.BridgeTopic || t.Name == message.OtherTopic || rs.names(t.Name) {
+		return []string{""}
+	}
+	return []string{t.Name + "\x00", t.Name + "/", "+", "#"}
+}
+
+// lowestOfSession returns a session's saved cursor or its oldest message in flight. start stands
+// for a cursor that is not saved.
+func (v *View) lowestOfSession(id sessionID, sh logstore.Shard, start int64) int64 {
+	var p progress
+	if raw := v.part(id, progressPart); raw != nil && decode(raw, &p) != nil {
+		return 0
+	}
+	lowest, saved := p.cursors[sh]
+	if !saved {
+		lowest = start
+	}
+	for _, f := range p.flights {
+		if f.shard == sh && !f.released {
+			lowest = min(lowest, f.offset)
+		}
+	}
+	return lowest
+}
+
+func (v *View) lowestOfGroup(id groupID, sh logstore.Shard, start int64) int64 {
+	var cursors positions
+	if raw, _ := v.store.Get(id.key(progressPart)); decode(raw, &cursors) != nil {
+		return 0
+	}
+	lowest, saved := cursors[sh]
+	if !saved {
+		lowest = start
+	}
+	return min(lowest, v.firstLocated(id.key(returnedPart), sh))
+}
+
+// firstLocated returns the lowest offset of a shard among keys that continue with a location.
+func (v *View) firstLocated(prefix string, sh logstore.Shard) int64 {
+	for rest := range v.under(prefix + sortable(int64(sh))) {
+		return parseSortable(rest)
+	}
+	return math.MaxInt64
+}
+
+// idleSavesMax bounds the sessions that are saved each second only because their cursors have
+// moved. Without a bound, a fleet that shares a topic would be saved whole for each message.
+const idleSavesMax = 256
+
+// noteAckPolicy keeps the set of the topics whose records wait for their readers.
+func (v *View) noteAckPolicy(t *topic.Topic) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if at := (place{t.Namespace, t.Name}); t.AckPolicy == topic.UntilRead {
+		v.untilRead[at] = struct{}{}
+	} else {
+		delete(v.untilRead, at)
+	}
+}
+
+// saveReadPositions enters the sessions for the next save whose saved cursors hold back records of
+// a topic with the policy until-read.
+func (v *View) saveReadPositions() {
+	v.mu.RLock()
+	var places []place
+	for at := range v.untilRead {
+		places = append(places, at)
+	}
+	v.mu.RUnlock()
+	room := idleSavesMax
+	for _, at := range places {
+		t, err := v.topics.Find(at.namespace, at.home)
+		if err != nil {
+			v.forgetAckPolicy(at)
+			continue
+		}
+		v.eachReader(at.namespace, at.home, func(s *Session) {
+			if room > 0 && !s.changed && slices.ContainsFunc(t.Shards, s.holdsBack) {
+				s.reportsProgress, room = true, room-1
+				s.noteChange()
+			}
+		})
+	}
+}
+
+func (v *View) forgetAckPolicy(at place) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if _, err := v.topics.Find(at.namespace, at.home); is[*topic.UnknownError](err) {
+		delete(v.untilRead, at)
+	}
+}
+
+// holdsBack reports whether the session has read beyond its saved cursor. The caller holds s.mu.
+func (s *Session) holdsBack(sh logstore.Shard) bool {
+	c := s.cursors[sh]
+	return c != nil && c.position() > c.saved
+}
