@@ -116,7 +116,9 @@ func TestAnyNodeWithAMajorityAltersAndTrims(t *testing.T) {
 	c.nodes[0].dial().mustProduce(c.topic("t", 1), "a", "b")
 	r := c.nodes[1].dial()
 	for down, want := range map[error][2]int16{nil: {}, errNoMajority: {codeNotController, codeNotEnoughReplicas}} {
-		c.nodes[1].seat.Isolate(down)
+		if c.nodes[1].seat.Mend(); down != nil {
+			c.nodes[1].seat.Isolate(down)
+		}
 		if got := [2]int16{r.alter(alterRequest("t")), r.deleteRecords("t", 0, 2).ErrorCode}; got != want {
 			t.Errorf("with %v: errors %v, want %v", down, got, want)
 		}

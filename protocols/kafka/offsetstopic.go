@@ -39,7 +39,7 @@ func (s *Server) MirrorOffsets(ctx context.Context) (pause time.Duration, err er
 	if err != nil {
 		return 0, err
 	}
-	compared, err := s.opts.Groups.MirrorOffsets(ctx, t, s.encodeOffset)
+	compared, err := s.opts.Groups.MirrorOffsets(ctx, t, s.opts.Now(), s.encodeOffset)
 	return max(offsetsInterval, offsetsPauseFactor*compared), err
 }
 

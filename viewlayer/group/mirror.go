@@ -25,10 +25,11 @@ const (
 type OffsetEncoder func(group string, b Bookmark) (key, value []byte)
 
 // MirrorOffsets makes an internal topic a compacted copy of the committed offsets of its namespace,
-// and returns how long the comparison has taken. It keeps no state between calls, so another node
-// can take over at any time.
-func (c *Coordinator) MirrorOffsets(ctx context.Context, t *topic.Topic, encode OffsetEncoder) (compared time.Duration, err error) {
-	m := offsetsMirror{store: c.opts.Store, shard: t.Shards[0], now: c.opts.Now(), pending: map[string][]byte{}}
+// and returns how long the comparison has taken. New records get the time now. It keeps no state
+// between calls, so another node can take over at any time.
+func (c *Coordinator) MirrorOffsets(ctx context.Context, t *topic.Topic, now time.Time, encode OffsetEncoder) (compared time.Duration, err error) {
+	began := c.opts.Now()
+	m := offsetsMirror{store: c.opts.Store, shard: t.Shards[0], now: now, pending: map[string][]byte{}}
 	c.EachBookmark(t.Namespace, func(group string, b Bookmark) {
 		if key, value := encode(group, b); key != nil {
 			m.pending[string(key)] = value
@@ -37,7 +38,7 @@ func (c *Coordinator) MirrorOffsets(ctx context.Context, t *topic.Topic, encode 
 	if err := m.compare(); err != nil {
 		return 0, err
 	}
-	compared = c.opts.Now().Sub(m.now)
+	compared = c.opts.Now().Sub(began)
 	if err = m.write(ctx); errors.Is(err, logstore.ErrConflict) {
 		err = nil // another node wrote meanwhile; the next round compares again
 	}
