@@ -40,37 +40,35 @@ var kgoKnown = map[string]string{
 }
 
 const (
-	wantsDocker      = "it starts and stops brokers with docker compose"
-	wantsCluster     = "it wants several brokers"
-	noAdmin          = "this request is not served yet"
-	noKafkaTxn       = kgoWhyExcluded
-	noMorePartitions = "partitions cannot be added to a topic yet"
+	wantsDocker  = "it starts and stops brokers with docker compose"
+	wantsCluster = "it wants several brokers"
+	noAdmin      = "this request is not served yet"
+	noKafkaTxn   = kgoWhyExcluded
 )
 
 var saramaKnown = map[string]string{
-	"TestFuncAdminQuotas":                                 noAdmin + ": DescribeClientQuotas, AlterClientQuotas",
-	"TestFuncAdminDescribeLogDirs":                        noAdmin + ": DescribeLogDirs; and " + wantsCluster,
-	"TestFuncAdminElectLeadersV1":                         noAdmin + ": ElectLeaders",
-	"TestFuncAdminIncrementalAlterConfigs":                noAdmin + ": IncrementalAlterConfigs of a broker",
-	"TestFuncAdminAlterConfig":                            noAdmin + ": AlterConfigs",
-	"TestFuncAdminUpdateFeatures":                         noAdmin + ": UpdateFeatures",
-	"TestFuncDescribeProducers":                           noAdmin + ": DescribeProducers",
-	"TestFuncConsumerGroupRebalanceAfterAddingPartitions": noMorePartitions,
-	"TestFuncDescribeTransactions":                        noKafkaTxn,
-	"TestFuncListTransactions":                            noKafkaTxn,
-	"TestFuncTxnProduceNoBegin":                           noKafkaTxn,
-	"TestFuncTxnCommitNoMessages":                         noKafkaTxn,
-	"TestFuncTxnProduce":                                  noKafkaTxn,
-	"TestFuncTxnProduceWithBrokerFailure":                 noKafkaTxn + "; and " + wantsDocker,
-	"TestFuncTxnProduceEpochBump":                         noKafkaTxn,
-	"TestFuncInitProducerId3":                             noKafkaTxn,
-	"TestFuncTxnProduceAndCommitOffset":                   noKafkaTxn,
-	"TestFuncTxnProduceMultiTxn":                          noKafkaTxn,
-	"TestFuncTxnAbortedProduce":                           noKafkaTxn,
-	"TestFuncAdminListConsumerGroupOffsets":               wantsDocker,
-	"TestFuncIdempotentBufferedSequence":                  wantsDocker,
-	"TestFuncAdminAlterPartitionReassignments":            wantsCluster,
-	"TestConsumerFetchFollowerFailover":                   wantsCluster,
+	"TestFuncAdminQuotas":                      noAdmin + ": DescribeClientQuotas, AlterClientQuotas",
+	"TestFuncAdminDescribeLogDirs":             noAdmin + ": DescribeLogDirs; and " + wantsCluster,
+	"TestFuncAdminElectLeadersV1":              noAdmin + ": ElectLeaders",
+	"TestFuncAdminIncrementalAlterConfigs":     noAdmin + ": IncrementalAlterConfigs of a broker",
+	"TestFuncAdminAlterConfig":                 noAdmin + ": AlterConfigs",
+	"TestFuncAdminUpdateFeatures":              noAdmin + ": UpdateFeatures",
+	"TestFuncDescribeProducers":                noAdmin + ": DescribeProducers",
+	"TestFuncDescribeTransactions":             noKafkaTxn,
+	"TestFuncListTransactions":                 noKafkaTxn,
+	"TestFuncTxnProduceNoBegin":                noKafkaTxn,
+	"TestFuncTxnCommitNoMessages":              noKafkaTxn,
+	"TestFuncTxnProduce":                       noKafkaTxn,
+	"TestFuncTxnProduceWithBrokerFailure":      noKafkaTxn + "; and " + wantsDocker,
+	"TestFuncTxnProduceEpochBump":              noKafkaTxn,
+	"TestFuncInitProducerId3":                  noKafkaTxn,
+	"TestFuncTxnProduceAndCommitOffset":        noKafkaTxn,
+	"TestFuncTxnProduceMultiTxn":               noKafkaTxn,
+	"TestFuncTxnAbortedProduce":                noKafkaTxn,
+	"TestFuncAdminListConsumerGroupOffsets":    wantsDocker,
+	"TestFuncIdempotentBufferedSequence":       wantsDocker,
+	"TestFuncAdminAlterPartitionReassignments": wantsCluster,
+	"TestConsumerFetchFollowerFailover":        wantsCluster,
 }
 
 // saramaKnownOfPeer are those that a single Kafka fails.

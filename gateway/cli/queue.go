@@ -14,7 +14,7 @@ import (
 func queueCommand() Command {
 	return Command{
 		Name:    "queue",
-		Summary: "look at, redrive, replay and drop the messages of a queue",
+		Summary: "pause a queue; look at, redrive, replay and drop its messages",
 		Usage:   "polylog queue COMMAND [flags] QUEUE\n\n" + needsSecret,
 		Run: func(ctx context.Context, env Env, args []string) int {
 			return Dispatch(ctx, env, queueCommands(), args)
@@ -47,6 +47,15 @@ func queueCommands() []Command {
 			route: "/queue/drop", arguments: "QUEUE OFFSET", summary: "remove one ready message",
 			about: "Removes a ready message without a dead letter.", flags: partition, print: printLine("the message was dropped"),
 		}.command(),
+		nodeCall{
+			route: "/queue/pause", arguments: "QUEUE", summary: "stop delivering new messages", print: decoded(printPaused),
+			about: "Stops the delivery of new messages on all nodes, also across restarts. Consumers stay connected,\n" +
+				"and finish the messages that they hold or requeue. Publishing goes on.",
+		}.command(),
+		nodeCall{
+			route: "/queue/resume", arguments: "QUEUE", summary: "end a pause", print: decoded(printPaused),
+			about: "Lets a paused queue deliver again.",
+		}.command(),
 	}
 }
 
@@ -74,5 +83,17 @@ func printRedriven(w io.Writer, r *queue.Redriven) error {
 	if r.OriginFull+r.OriginGone > 0 {
 		return fmt.Errorf("%d stay because their queue is full, and %d because it is gone", r.OriginFull, r.OriginGone)
 	}
+	return err
+}
+
+func printPaused(w io.Writer, p *queueapi.Paused) error {
+	text := fmt.Sprintf("queue %q is not paused any more\n", p.Queue)
+	if p.Paused {
+		text = fmt.Sprintf("queue %q is paused\n", p.Queue)
+	}
+	if unsettled := p.Unsettled.String(); unsettled != "" {
+		text += "unsettled messages: " + unsettled + "\n"
+	}
+	_, err := io.WriteString(w, text)
 	return err
 }

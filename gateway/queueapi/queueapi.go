@@ -1,5 +1,5 @@
-// Package queueapi serves an operator's calls on the messages of a queue over HTTP: peek, redrive,
-// replay and drop (docs/queue-commands.md). The gateway checks the secret before it passes a
+// Package queueapi serves an operator's calls on a queue over HTTP: peek, redrive, replay, drop,
+// pause and resume (docs/queue-commands.md). The gateway checks the secret before it passes a
 // request on.
 package queueapi
 
@@ -24,6 +24,8 @@ var calls = map[string]func(*httpcall.Parameters) action{
 	"redrive": redrive,
 	"replay":  onOneMessage("replayed", (*queue.Queue).Replay),
 	"drop":    onOneMessage("dropped", (*queue.Queue).Drop),
+	"pause":   pause,
+	"resume":  resume,
 }
 
 // Serve answers POST /queue/CALL.
@@ -35,7 +37,7 @@ func Serve(queues *queue.View, w http.ResponseWriter, r *http.Request) {
 func perform(queues *queue.View, r *http.Request) (any, error) {
 	call := strings.TrimPrefix(r.URL.Path, "/queue/")
 	if calls[call] == nil {
-		return nil, httpcall.Refuse(http.StatusNotFound, "the calls are peek, redrive, replay and drop")
+		return nil, httpcall.Refuse(http.StatusNotFound, "the calls are peek, redrive, replay, drop, pause and resume")
 	}
 	p := httpcall.ParametersOf(r)
 	name, vhost, act := p.Required("queue"), p.Vhost(), calls[call](p)
@@ -55,7 +57,8 @@ func statusOf(err error) int {
 		return http.StatusNotFound
 	case errors.As(err, new(*queue.LockedError)), errors.As(err, new(*queue.InternalError)):
 		return http.StatusForbidden
-	case errors.As(err, new(*queue.ArgumentError)), errors.As(err, new(*queue.StreamError)):
+	case errors.As(err, new(*queue.ArgumentError)), errors.As(err, new(*queue.StreamError)),
+		errors.As(err, new(*queue.MoveError)):
 		return http.StatusConflict
 	}
 	return http.StatusServiceUnavailable

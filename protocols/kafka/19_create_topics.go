@@ -139,14 +139,22 @@ func assigned(rt *kmsg.CreateTopicsRequestTopic, ids []int32, w *topicWish) erro
 			return &wishError{codeInvalidReplicaAssignment, "partitions must be numbered from 0 on, each once"}
 		}
 		seen[a.Partition] = true
-		for i, id := range a.Replicas {
-			if !slices.Contains(ids, id) || slices.Contains(a.Replicas[:i], id) {
-				return &wishError{codeInvalidReplicaAssignment, fmt.Sprintf("partition %d is assigned to %v; the brokers are %v", a.Partition, a.Replicas, ids)}
-			}
+		if err := checkReplicas(a.Partition, a.Replicas, ids); err != nil {
+			return err
 		}
-		if len(a.Replicas) == 0 {
-			return &wishError{codeInvalidReplicaAssignment, fmt.Sprintf("partition %d is assigned to nobody; the brokers are %v", a.Partition, ids)}
+	}
+	return nil
+}
+
+// checkReplicas checks that a partition is assigned to existing brokers, to none of them twice.
+func checkReplicas(partition int32, replicas, brokers []int32) error {
+	for i, id := range replicas {
+		if !slices.Contains(brokers, id) || slices.Contains(replicas[:i], id) {
+			return &wishError{codeInvalidReplicaAssignment, fmt.Sprintf("partition %d is assigned to %v; the brokers are %v", partition, replicas, brokers)}
 		}
+	}
+	if len(replicas) == 0 {
+		return &wishError{codeInvalidReplicaAssignment, fmt.Sprintf("partition %d is assigned to nobody; the brokers are %v", partition, brokers)}
 	}
 	return nil
 }

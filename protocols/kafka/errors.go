@@ -57,6 +57,8 @@ var errorCodes = []errorCode{
 	onType[*topic.UnknownIDError](codeUnknownTopicID),
 	onType[*topic.ExistsError](codeTopicAlreadyExists),
 	onType[*topic.PartitionsError](codeInvalidPartitions),
+	onType[*topic.GrowthError](codeInvalidPartitions),
+	onType[*topic.FixedPartitionsError](codePolicyViolation),
 	onType[*topic.ConfigError](codeInvalidConfig),
 	onType[*topic.NameError](codeInvalidTopicException),
 
@@ -78,6 +80,7 @@ var errorCodes = []errorCode{
 	onType[*queue.NotEmptyError](codePolicyViolation),
 	onType[*queue.ExclusiveError](codeTopicAuthorizationFailed),
 	onType[*queue.GoneError](codeUnknownTopicOrPartition),
+	onType[*queue.MoveError](codePolicyViolation),
 	onType[*queue.StreamError](codeInvalidRequest),
 
 	onType[*group.InvalidGroupError](codeInvalidGroupID),

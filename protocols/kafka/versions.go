@@ -27,6 +27,7 @@ func apis() []api {
 		{22, 0, 5, (*call).initProducerID},
 		{23, 0, 4, (*call).offsetForLeaderEpoch},
 		{32, 0, 4, (*call).describeConfigs},
+		{37, 0, 3, (*call).createPartitions},
 		{44, 0, 1, (*call).incrementalAlterConfigs},
 	}, groupAPIs())
 }

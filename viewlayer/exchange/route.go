@@ -152,7 +152,7 @@ func (r *Router) match(t *table, x *exchange, root *node, to *Route) (matched bo
 // add sends the message on to a destination, and reports false if the destination is gone.
 func (to *Route) add(t *table, d *destination) bool {
 	if d.queue != nil {
-		to.addQueue(d.queue)
+		to.addQueue(d.queue.Latest())
 		return true
 	}
 	x := t.byID.get(d.id)

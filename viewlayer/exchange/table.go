@@ -36,7 +36,7 @@ type destination struct {
 	id, name   string
 	isExchange bool
 	// queue is nil for an exchange, and for a queue that was gone when its binding was loaded. The
-	// topic is looked up only once, because its shards never change.
+	// topic is looked up only once; Topic.Latest has its later settings and partitions.
 	queue *topic.Topic
 	// bindings holds the stored bindings by their keys. The mirror's lock guards it.
 	bindings map[string][]byte

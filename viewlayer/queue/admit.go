@@ -115,6 +115,9 @@ const creditMax = 1 << 16
 
 // credit returns how many messages this node's consumers would take now. The taking lock is held.
 func (q *Queue) credit() (sum int64) {
+	if q.pause().raw != nil {
+		return 0
+	}
 	consumers, _ := q.mayServe() // the dispatcher reports the error
 	for _, c := range consumers {
 		if n := c.sub.Sink.Reserve(creditMax); n > 0 {

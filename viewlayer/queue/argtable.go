@@ -77,8 +77,8 @@ func findArgument(name string) (queueArgument, bool) {
 			return row, true
 		}
 	}
-	if _, ok := topic.SettingOfArgument(name); ok {
-		return queueArgument{name: name, support: secondRevision}, true // see settings.go
+	if _, ok := topic.SettingOfArgument(name); ok || name == argPartitions {
+		return queueArgument{name: name, support: secondRevision}, true // see settings.go and partitions.go
 	}
 	return queueArgument{}, false
 }

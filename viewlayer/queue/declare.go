@@ -101,6 +101,9 @@ func (v *View) create(ctx context.Context, d Declaration) (*topic.Topic, error) 
 		s.Owner = d.Owner
 	}
 	r.prioritize(&s)
+	if err := d.partition(&s, &r); err != nil {
+		return nil, err
+	}
 	if s.Arguments, err = encodeArguments(d.Arguments); err != nil {
 		return nil, err
 	}
@@ -186,7 +189,7 @@ func firstDifference(has, wanted message.Table, t *topic.Topic) (name, a, b stri
 			n := string(it.Field().Name)
 			x, _ := has.Get(n)
 			y, _ := wanted.Get(n)
-			if agreesWithSetting(t, n, y) {
+			if agreesWithSetting(t.Unmoved(), n, y) || hasPartitions(t, n, y) {
 				continue
 			}
 			if _, meaningful := findArgument(n); (meaningful || isCacheArgument(n) && deduplicates(has)) && !equivalent(n, x, y) {

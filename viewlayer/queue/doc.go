@@ -33,7 +33,7 @@
 // (rank.go), the single active consumer (active.go) and delayed retries (retry.go).
 //
 // An operator can look at messages (peek.go), remove them (withdraw.go) and bring them back
-// (redrive.go, replay.go).
+// (redrive.go, replay.go), pause a queue (pause.go) and hand it to a Kafka group (move.go).
 //
 // It does not route (package exchange), knows no delivery tags (those are AMQP's), and reads no clock.
 //
@@ -51,6 +51,7 @@
 //	parked/<topic id>         the shard of dead letters that wait for a target (parked.go)
 //	ticket/<topic id>         a counter, once consumers have priorities or only one is active
 //	retry/<topic id><delay>   the shard of the messages that wait so many ms for a retry
+//	pause/<topic id>          why the queue hands out no new messages (pause.go); absent: it does
 //	topic __claims            the index topic
 //
 // Start with take.go (from the log to a consumer), then settle.go (how it ends) and requeue.go (how it comes back).

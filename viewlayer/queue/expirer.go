@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
@@ -122,6 +123,9 @@ func (e *Expirer) findDue(topics []*topic.Topic) (due []*watch) {
 		if !t.IsQueue() {
 			continue // there is nothing to delete, and takes and counts skip what has expired
 		}
+		if t.MovedTo != "" {
+			continue // neither its messages nor the queue itself expire
+		}
 		if t.Arguments == nil && e.isEmpty(t) {
 			continue // nothing can be due, and a watch would add a quarter to an idle queue's memory
 		}
@@ -146,10 +150,12 @@ func (e *Expirer) findDue(topics []*topic.Topic) (due []*watch) {
 	return due
 }
 
-// isEmpty reports whether a queue of one partition has no messages.
+// isEmpty reports whether a queue has no messages.
 func (e *Expirer) isEmpty(t *topic.Topic) bool {
-	live, _ := e.v.store.Live(t.Shards[0]) // a deleted queue has none
-	return live == 0
+	return !slices.ContainsFunc(t.Shards, func(sh logstore.Shard) bool {
+		live, _ := e.v.store.Live(sh) // a deleted queue has none
+		return live > 0
+	})
 }
 
 // idleTime returns for how long the rounds have found the queue unused.

@@ -36,6 +36,7 @@ type weights struct {
 	pieces []piece
 	sum    length
 	end    int64 // of the last piece
+	from   int64 // where the last measurement began
 }
 
 // piece is the messages from the previous piece up to an offset, as last read.
@@ -104,7 +105,10 @@ func (m *measuring) addShard(total *length, sh logstore.Shard, from int64) error
 		return err
 	}
 	w := m.weightsOf(sh)
-	from = max(from, first)
+	if from = max(from, first); from < w.from { // a move has set the cursor back
+		*w = weights{}
+	}
+	w.from = from
 	for len(w.pieces) > 0 && w.pieces[0].end <= from {
 		w.sum, w.pieces = w.sum.minus(w.pieces[0].length), w.pieces[1:]
 	}

@@ -117,5 +117,8 @@ func (q *Queue) takeFor(ctx context.Context, h *Holder, noAck bool, g *getter) (
 	t := &q.taker
 	t.grants = t.grants[:0]
 	t.grant(h, nil, g, noAck, 1)
+	if len(q.parts) > 1 {
+		q.turn++ // otherwise a busy partition would starve the others
+	}
 	return q.takeWithin(ctx, g.memory)
 }

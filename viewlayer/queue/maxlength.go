@@ -62,6 +62,9 @@ func (q *Queue) trim(ctx context.Context) error {
 	if err := q.removeExpired(ctx); err != nil { // no live message gives way to an expired one
 		return err
 	}
+	if q.byPriority == nil && len(q.parts) > 1 {
+		return q.goneOr(q.trimOldest(ctx))
+	}
 	for _, part := range q.dropOrder() {
 		l, err := q.v.overLimit(q.Topic())
 		if err == nil && l.messages > 0 {

@@ -40,6 +40,9 @@ func (q *Queue) grow() error {
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	for i := range q.parts { // a move may have set the cursors back
+		q.parts[i].read, q.parts[i].from = false, 0
+	}
 	parts := slices.Grow(q.parts, len(t.Shards)-len(q.parts))
 	for i := len(parts); i < len(t.Shards); i++ {
 		doubt, err := q.v.readDoubt(t.ID, i)

@@ -16,6 +16,9 @@ func (v *View) Purge(ctx context.Context, namespace, name, owner string) (int64,
 	if q.rules().stream {
 		return 0, &StreamError{namespace, name, "queue.purge"}
 	}
+	if _, err := q.refuseIfMoving(); err != nil {
+		return 0, err
+	}
 	return q.purge(ctx)
 }
 

@@ -29,6 +29,7 @@ type Queue struct {
 	current  atomic.Pointer[rules]
 	infix    []byte // of its index records
 	indexKey []byte
+	pauseKey string
 
 	out atomic.Int64 // messages claimed and not settled, on this node
 
@@ -68,6 +69,7 @@ type partitionState struct {
 	// changes with Queue.mu held.
 	waited  atomic.Int64
 	outlook outlook
+	head    arrival // see trimOldest
 }
 
 func newQueue(v *View, t *topic.Topic) (*Queue, error) {
@@ -78,6 +80,7 @@ func newQueue(v *View, t *topic.Topic) (*Queue, error) {
 	q := &Queue{
 		v: v, t: t, infix: infix(t), indexKey: indexKey(t), taking: newTurn(), wake: make(chan struct{}, 1),
 	}
+	q.pauseKey = ofTopic(pausePrefix, t.ID)
 	q.current.Store(&r)
 	return q, q.grow()
 }

@@ -61,6 +61,15 @@ func (v *View) topicChanged(t *topic.Topic) {
 	if q != nil {
 		q.latestRules()
 		q.nudge()
+		q.wakeStreamers()
+	}
+}
+
+func (q *Queue) wakeStreamers() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for st := range q.streamers {
+		st.wake()
 	}
 }
 

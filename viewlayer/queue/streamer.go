@@ -21,6 +21,7 @@ type streamer struct {
 	deliveries []Delivery
 
 	woken, grown chan struct{}
+	unwatch      []func()         // one for each partition that signals grown
 	rest         <-chan time.Time // nil while no memory is to be freed
 	active       bool             // the reader was used since rest was set
 
@@ -35,7 +36,7 @@ func newStreamer(q *Queue, sink Sink, reader *stream.Reader) *streamer {
 	return st
 }
 
-// wake says that the consumer's credit has grown, or that the topic was deleted.
+// wake says that the consumer's credit has grown, or that the topic was changed or deleted.
 func (st *streamer) wake() {
 	select {
 	case st.woken <- struct{}{}:
@@ -58,7 +59,7 @@ func (st *streamer) attach() (detach func()) {
 	if q.streamers == nil {
 		q.streamers = map[*streamer]bool{}
 	}
-	q.streamers[st] = true
+	q.streamers[st], st.q = true, q
 	return func() {
 		q.mu.Lock()
 		defer q.mu.Unlock()
@@ -69,9 +70,12 @@ func (st *streamer) attach() (detach func()) {
 func (st *streamer) serve() {
 	defer st.attach()()
 	v, t := st.q.v, st.q.t
-	for _, sh := range t.Shards {
-		defer v.store.NotifyGrowth(sh, st.grown)()
-	}
+	st.q.latestRules() // the topic may have changed before the streamer was listed
+	defer func() {
+		for _, cancel := range st.unwatch {
+			cancel()
+		}
+	}()
 	defer st.reader.Rest()
 	err := st.q.goneOr(st.run())
 	if st.ctx.Err() != nil || errors.Is(err, logstore.ErrClosed) {
@@ -85,6 +89,7 @@ func (st *streamer) serve() {
 
 func (st *streamer) run() error {
 	for st.ctx.Err() == nil {
+		st.watchPartitions()
 		messages, atEnd, err := st.reader.Peek(st.ctx)
 		if err == nil && (atEnd || len(messages) > 0 && !st.deliver(messages)) {
 			err = st.sleep(atEnd)
@@ -94,6 +99,15 @@ func (st *streamer) run() error {
 		}
 	}
 	return nil
+}
+
+// watchPartitions makes the streamer read all partitions that the topic has now.
+func (st *streamer) watchPartitions() {
+	t := st.q.Topic()
+	st.reader.Grow(t)
+	for i := len(st.unwatch); i < len(t.Shards); i++ {
+		st.unwatch = append(st.unwatch, st.q.v.store.NotifyGrowth(t.Shards[i], st.grown))
+	}
 }
 
 // deliver hands messages to the sink, and reports false if the sink has no credit.

@@ -109,8 +109,12 @@ func (q *Queue) load(part int) error {
 		return nil
 	}
 	p.read = false
+	before := p.cursor.at
 	if err := p.cursor.read(q.v.store); err != nil {
 		return err
+	}
+	if p.cursor.at < before { // only a move sets a cursor back
+		p.from, t.ahead = 0, t.ahead[:0]
 	}
 	p.read, p.from = true, max(p.from, p.cursor.at)
 	if t.part == part {
@@ -162,6 +166,10 @@ func (q *Queue) takeFresh(ctx context.Context, part int, d demand) (int, error) 
 		piece = trimReadBytes
 	}
 	for {
+		pause := q.pause()
+		if !pause.allows(d) {
+			return 0, nil
+		}
 		if err := q.load(part); err != nil {
 			return 0, err
 		}
@@ -179,7 +187,7 @@ func (q *Queue) takeFresh(ctx context.Context, part int, d demand) (int, error) 
 		move, moved := p.cursor.move(items[len(items)-1].offset + 1)
 		// The message's condition holds off a take from a queue that was deleted, cursor and all, since it was read.
 		txn := logstore.Txn{
-			If:   []logstore.Condition{p.cursor.unchanged(), logstore.Live(p.shard, items[0].offset)},
+			If:   []logstore.Condition{p.cursor.unchanged(), logstore.Live(p.shard, items[0].offset), pause.unchanged()},
 			Do:   p.passing([]logstore.Op{move}, q, part, moved.at),
 			Wait: logstore.Relaxed,
 		}

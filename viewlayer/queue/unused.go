@@ -20,10 +20,9 @@ func (q *Queue) noteUse(ctx context.Context) error {
 		return nil
 	}
 	v := q.v
-	unique := append(number(v.serial.Add(1)), origin{v.node, v.epoch}.value()...)
 	_, err := v.store.Commit(ctx, logstore.Txn{
 		If:   []logstore.Condition{q.t.Exists()},
-		Do:   []logstore.Op{logstore.Put(ofTopic(usePrefix, q.t.ID), unique)},
+		Do:   []logstore.Op{logstore.Put(ofTopic(usePrefix, q.t.ID), v.uniqueValue())},
 		Wait: logstore.Relaxed, MakesRoom: true, // a Get must work on a full disk
 	})
 	if errors.Is(err, logstore.ErrConflict) {

@@ -162,6 +162,11 @@ func (q *Queue) passOver(txn *logstore.Txn, part int, offsets []int64) (pieces [
 
 // commitReturning commits txn together with returned records for each list of spans.
 func (q *Queue) commitReturning(ctx context.Context, txn logstore.Txn, part int, lists ...[]span) error {
+	notMoving, err := q.refuseIfMoving()
+	if err != nil {
+		return err
+	}
+	txn.If = append(txn.If, notMoving)
 	var w entryWriter
 	var records []*returnedRecord
 	w.reset()

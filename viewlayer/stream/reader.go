@@ -65,6 +65,13 @@ func Open(ctx context.Context, s *logstore.Store, t *topic.Topic, start Start, f
 	return r, nil
 }
 
+// Grow adds the partitions that the topic has gained. The reader reads them from their beginning.
+func (r *Reader) Grow(t *topic.Topic) {
+	if added := len(t.Shards) - len(r.shards); added > 0 {
+		r.shards, r.offsets = t.Shards, append(r.offsets, make([]int64, added)...)
+	}
+}
+
 // Peek returns the next messages, which are valid until the next Peek, Pause or Rest. It does a
 // bounded amount of work, so it may return none before the reader is at the end of all partitions.
 // It waits for room in the memory budget. A deleted topic is a *logstore.UnknownShardError.

@@ -40,6 +40,9 @@ func (t *Topic) defaultPolicy() AckPolicy {
 	if _, set := t.Config[ConfigAckPolicy]; set {
 		return t.overridden
 	}
+	if t.MovedTo != "" {
+		return t.unmoved.policy
+	}
 	return t.AckPolicy
 }
 
@@ -52,6 +55,8 @@ func (t *Topic) MayHaveHoles() bool { return t.IsQueue() || t.AckPolicy != Retai
 
 // configure replaces the topic's settings, and the fields that follow from them.
 func (t *Topic) configure(config map[string]string) {
+	defer t.moveTo(t.MovedTo)
+	t.moveTo("")
 	t.AckPolicy, t.Config = t.defaultPolicy(), config
 	if p, ok := ParseAckPolicy(config[ConfigAckPolicy]); ok {
 		t.overridden, t.AckPolicy = t.AckPolicy, p

@@ -167,17 +167,10 @@ func (c *Catalog) load(key string, p place) (*Topic, error) {
 			t.Priorities.catalog = c
 			t.Priorities.latest.Store(t)
 		}
-		c.mu.Lock()
-		c.known[p] = t
-		c.mu.Unlock()
-		return t, nil
+		if c.remember(p, t) {
+			return t, nil
+		}
 	}
-}
-
-func (c *Catalog) forget(p place) {
-	c.mu.Lock()
-	delete(c.known, p)
-	c.mu.Unlock()
 }
 
 // FindID returns the topic with this identity, or an *UnknownIDError.

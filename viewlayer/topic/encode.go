@@ -36,7 +36,7 @@ const (
 //	priorities, if any: uvarint length, then a byte each: maximum, default, that of each partition
 func (t *Topic) encode(partitions int) []byte {
 	b := append([]byte{valueVersion}, t.ID[:]...)
-	flags := byte(t.Overflow) << overflowShift
+	flags := byte(t.Unmoved().Overflow) << overflowShift
 	for bit, on := range map[byte]bool{
 		flagRetain: !t.IsQueue(), flagInternal: t.Internal, flagDurable: t.Durable, flagAutoDelete: t.AutoDelete, flagHidden: t.Hidden,
 		flagDedup: t.DedupWindow > 0,

@@ -5,6 +5,7 @@ package topic
 // only when all members of a cluster have revision 2.
 const (
 	markPolicyChanged = ".policy-changed"
+	markMovedTo       = ".moved-to"
 )
 
 // marks returns the topic's marks as they are stored.
@@ -13,14 +14,19 @@ func (t *Topic) marks() map[string]string {
 	if t.policyChanged {
 		marks[markPolicyChanged] = ""
 	}
+	if t.MovedTo != "" {
+		marks[markMovedTo] = t.MovedTo
+	}
 	return marks
 }
 
 // readMark notes a stored mark, and reports whether name is that of a mark.
-func (t *Topic) readMark(name, _ string) bool {
+func (t *Topic) readMark(name, value string) bool {
 	switch name {
 	case markPolicyChanged:
 		t.policyChanged = true
+	case markMovedTo:
+		t.moveTo(value)
 	default:
 		return false
 	}

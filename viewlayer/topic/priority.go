@@ -41,7 +41,7 @@ func (p *Priorities) nearest(level uint8) (part int) {
 	return part
 }
 
-// PartitionsAtMost returns how many partitions the topic can ever have.
+// PartitionsAtMost returns how many partitions the topic can have without a call of Catalog.Grow.
 func (t *Topic) PartitionsAtMost() int {
 	if t.Priorities == nil {
 		return len(t.Shards)
@@ -52,6 +52,10 @@ func (t *Topic) PartitionsAtMost() int {
 // Grown returns the topic with the partitions that were added since it was looked up. For a deleted
 // topic it returns the last known version.
 func (t *Topic) Grown() *Topic {
+	if t.Priorities == nil && t.versions != nil {
+		_, _ = t.versions.catalog.Current(t.Latest()) // it updates the latest version
+		return t.Latest()
+	}
 	if len(t.Shards) == t.PartitionsAtMost() {
 		return t
 	}
@@ -87,6 +91,9 @@ func (c *Catalog) addPriority(t *Topic, level uint8) (err error) {
 	for c.store.AllUpgraded() {
 		if t, err = c.Current(t); err != nil || t.Priorities == nil || slices.Contains(t.Priorities.Of, level) {
 			return err
+		}
+		if t.MovedTo != "" && len(t.Priorities.Of) > 0 { // the group would have no offset there
+			return nil
 		}
 		if _, err = c.store.Commit(context.Background(), t.addition(level)); errors.Is(err, logstore.ErrConflict) {
 			continue

@@ -49,6 +49,12 @@ type Topic struct {
 	Created         int64  // Unix milliseconds
 	Config          map[string]string
 	Priorities      *Priorities // nil unless the partitions stand for message priorities
+	// MovedTo is the Kafka group that consumes the queue in place of its AMQP consumers, or "".
+	// While it is set, AckPolicy is Retain and Overflow is Unlimited.
+	MovedTo string
+
+	unmoved  unmoved
+	versions *versions // nil unless the catalog has read the topic
 
 	overridden    AckPolicy // the default, while the setting ack.policy overrides it
 	policyChanged bool      // the topic has had another ack policy

@@ -1,0 +1,86 @@
+package group
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// A queue that moves to a group, or back, changes its cursor and the group's offsets in one
+// transaction. The methods of this file supply the group's part of it. They go by the stored state,
+// so they work on every node, whichever coordinates the group.
+
+// membersNamed bounds the members that an error lists.
+const membersNamed = 5
+
+// Committed returns the group's committed offset in each partition of a topic, or -1 where it has
+// none. The conditions hold while all of them stay as they are.
+func (c *Coordinator) Committed(group string, t *topic.Topic) (offsets []int64, unchanged []logstore.Condition, err error) {
+	n := groupName{t.Namespace, group}
+	for i := range t.Shards {
+		b := Bookmark{TopicPartition: TopicPartition{t.ID, int32(i)}, Offset: -1}
+		key := n.bookmarkKey(b.TopicPartition)
+		raw, ok := c.opts.Store.Get(key)
+		if ok {
+			if b, err = decodeBookmark(key, b.TopicPartition, raw); err != nil {
+				return nil, nil, err
+			}
+		}
+		offsets, unchanged = append(offsets, max(b.Offset, -1)), append(unchanged, logstore.KeyUnchanged(key, raw))
+	}
+	return offsets, unchanged, nil
+}
+
+// Memberless returns the condition that a group still has no members. If it has some, the error is
+// a *NonEmptyGroupError and names them. A client that is joining counts from the moment at which it
+// is given partitions.
+func (c *Coordinator) Memberless(namespace, group string) (logstore.Condition, error) {
+	n := groupName{namespace, group}
+	if err := n.check(); err != nil {
+		return logstore.Condition{}, err
+	}
+	h, unchanged, err := c.storedHead(n)
+	if err != nil || h.members == 0 {
+		return unchanged, err
+	}
+	var names []string
+	for i := range min(h.members, membersNamed) {
+		raw, _ := c.opts.Store.Get(n.memberKey(i))
+		if m, err := decodeMember(n.memberKey(i), raw); err == nil { // the member may just have left
+			names = append(names, fmt.Sprintf("%.100q at %s", m.clientID, m.host))
+		}
+	}
+	if h.members > membersNamed {
+		names = append(names, fmt.Sprintf("and %d more", h.members-membersNamed))
+	}
+	return unchanged, fmt.Errorf("%w (%s)", &NonEmptyGroupError{group}, strings.Join(names, ", "))
+}
+
+// Committing returns a transaction that commits offsets for the partitions from first on, and
+// creates the group if necessary.
+func (c *Coordinator) Committing(group string, t *topic.Topic, first int, offsets []int64) (logstore.Txn, error) {
+	n, now := groupName{t.Namespace, group}, c.opts.Now().UnixMilli()
+	h, unchanged, err := c.storedHead(n)
+	txn := logstore.Txn{If: []logstore.Condition{unchanged}}
+	if h.members == 0 {
+		// The new head fences commits that are under way, and restarts the retention of the offsets.
+		h.writes, h.since, h.owner = h.writes+1, now, 0
+		txn.Do = append(txn.Do, logstore.Put(n.headKey(), h.encode()))
+	}
+	for i, offset := range offsets {
+		b := Bookmark{TopicPartition: TopicPartition{t.ID, int32(first + i)}, Offset: offset, LeaderEpoch: -1, Committed: now}
+		txn.Do = append(txn.Do, logstore.Put(n.bookmarkKey(b.TopicPartition), b.encode()))
+	}
+	return txn, err
+}
+
+// storedHead returns the zero head for a group that is not stored.
+func (c *Coordinator) storedHead(n groupName) (h head, unchanged logstore.Condition, err error) {
+	raw, ok := c.opts.Store.Get(n.headKey())
+	if ok {
+		h, err = decodeHead(n.headKey(), raw)
+	}
+	return h, logstore.KeyUnchanged(n.headKey(), raw), err
+}

@@ -1,0 +1,129 @@
+package queue
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/polylog-broker/polylog/logstore"
+)
+
+// Unsettled counts a queue's messages that were handed out and are not settled, on all nodes.
+type Unsettled struct {
+	Held     []Holding `json:"held,omitempty"` // the largest first
+	Requeued int64     `json:"requeued"`
+	Delayed  int64     `json:"delayed"` // wait for a retry
+}
+
+// Holding is the unacknowledged messages of one holder.
+type Holding struct {
+	Holder   string `json:"holder"`
+	Node     string `json:"node"`
+	Messages int64  `json:"messages"`
+}
+
+// Unsettled counts the queue's unsettled messages. Its cost follows the claims of all queues.
+func (q *Queue) Unsettled(ctx context.Context) (Unsettled, error) {
+	s, err := q.survey(ctx)
+	return s.Unsettled, err
+}
+
+// Unacknowledged returns how many messages the consumers hold.
+func (u Unsettled) Unacknowledged() (n int64) {
+	for _, h := range u.Held {
+		n += h.Messages
+	}
+	return n
+}
+
+// holdersNamed bounds the holders that a text lists.
+const holdersNamed = 5
+
+// String returns a line for people, or "" if everything is settled.
+func (u Unsettled) String() string {
+	var items []string
+	for i, h := range u.Held {
+		if i == holdersNamed {
+			items = append(items, fmt.Sprintf("more held by %d other channels", len(u.Held)-i))
+			break
+		}
+		items = append(items, fmt.Sprintf("%d held by %q on node %q", h.Messages, h.Holder, h.Node))
+	}
+	if u.Requeued > 0 {
+		items = append(items, fmt.Sprintf("%d requeued and waiting for a consumer", u.Requeued))
+	}
+	if u.Delayed > 0 {
+		items = append(items, fmt.Sprintf("%d waiting for a delayed retry", u.Delayed))
+	}
+	return strings.Join(items, ", ")
+}
+
+// survey is one look at a queue's index records and retries.
+type survey struct {
+	Unsettled
+	returned []surveyedRecord
+}
+
+// surveyedRecord is an index record of requeued messages.
+type surveyedRecord struct {
+	rec   int64
+	part  int
+	first int64 // the lowest offset of its messages
+	live  int64 // how many of them are in the log
+}
+
+// survey reads the queue's part of the index topic. Its cost follows the claims of all queues, not
+// the backlog. It misses a record that is replaced while it reads.
+func (q *Queue) survey(ctx context.Context) (s survey, err error) {
+	v, t := q.v, q.latestRules().topic
+	if err := v.awaitReadable(ctx); err != nil {
+		return s, err
+	}
+	from, next, err := v.store.Bounds(v.index)
+	if err != nil {
+		return s, err
+	}
+	held := map[Holding]int64{}
+	walk := indexReader{v: v}
+	err = walk.each(from, next, func(offset int64, value []byte) error {
+		if !bytes.Contains(value, q.infix) {
+			return nil
+		}
+		e, _, spans, err := parseEntry(value)
+		shard, known := t.Partition(int32(e.Partition))
+		if err != nil || !known || len(spans) == 0 { // a new partition fails the move's condition
+			return err
+		}
+		live, err := v.countLive(shard, spans)
+		if e.Kind != kindClaim {
+			s.Requeued += live
+			s.returned = append(s.returned, surveyedRecord{offset, e.Partition, spans[0].first, live})
+		} else if live > 0 {
+			held[Holding{Holder: e.Holder, Node: e.Node}] += live
+		}
+		return err
+	})
+	for h, n := range held {
+		s.Held = append(s.Held, Holding{h.Holder, h.Node, n})
+	}
+	slices.SortFunc(s.Held, func(a, b Holding) int {
+		return cmp.Or(cmp.Compare(b.Messages, a.Messages), cmp.Compare(a.Holder, b.Holder))
+	})
+	s.Delayed = q.Delayed()
+	return s, q.goneOr(err)
+}
+
+// countLive returns how many messages of the spans are not deleted.
+func (v *View) countLive(sh logstore.Shard, spans []span) (n int64, err error) {
+	for _, sp := range spans {
+		live, err := v.store.LiveBetween(sh, sp.first, sp.end)
+		if err != nil {
+			return 0, err
+		}
+		n += live
+	}
+	return n, nil
+}

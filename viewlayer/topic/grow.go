@@ -1,0 +1,99 @@
+package topic
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/polylog-broker/polylog/logstore"
+)
+
+// GrowthError means that a topic has as many partitions as were asked for, or more.
+type GrowthError struct {
+	Name        string
+	Has, Wanted int
+}
+
+func (e *GrowthError) Error() string {
+	if e.Has == e.Wanted {
+		return fmt.Sprintf("topic '%s' has %d partitions already", e.Name, e.Has)
+	}
+	return fmt.Sprintf("topic '%s' has %d partitions, and cannot have fewer (%d)", e.Name, e.Has, e.Wanted)
+}
+
+// FixedPartitionsError means that partitions cannot be added to this topic.
+type FixedPartitionsError struct{ Name, Reason string }
+
+func (e *FixedPartitionsError) Error() string {
+	return fmt.Sprintf("partitions cannot be added to '%s': %s", e.Name, e.Reason)
+}
+
+// grower is a Dependent that takes part in the transaction that adds partitions.
+type grower interface {
+	Growing(t *Topic, partitions int) (logstore.Txn, error)
+}
+
+// CheckGrowth returns the error that Grow would return, and changes nothing.
+func (c *Catalog) CheckGrowth(t *Topic, partitions int) error {
+	fixed := func(reason string) error { return &FixedPartitionsError{t.Name, reason} }
+	switch {
+	case partitions <= len(t.Shards):
+		return &GrowthError{t.Name, len(t.Shards), partitions}
+	case partitions > PartitionsMax:
+		return &PartitionsError{partitions}
+	case t.Internal:
+		return fixed("the topic is the broker's own")
+	case t.Priorities != nil:
+		return fixed("its partitions hold message priorities, as in every queue with x-max-priority " +
+			"and every quorum queue that was declared without x-partitions")
+	case !t.IsQueue() && t.Arguments != nil:
+		return fixed("a stream has one partition")
+	case t.MovedTo != "" && partitions > MovedPartitionsMax:
+		return fixed(fmt.Sprintf("a moved queue has at most %d", MovedPartitionsMax))
+	case !c.store.AllHaveRevision(2): // an older node would go on with the partitions that it knows
+		return fixed("that is possible once all members of the cluster have joined and are upgraded")
+	}
+	return nil
+}
+
+// Grow adds empty partitions until the topic has so many, durably. The error is a *GrowthError, a
+// *PartitionsError, a *FixedPartitionsError, an *UnknownError if the topic is gone, or the store's.
+func (c *Catalog) Grow(ctx context.Context, t *Topic, partitions int) error {
+	for {
+		txn, err := c.growth(t, partitions)
+		if err != nil {
+			return err
+		}
+		if _, err = c.store.Commit(ctx, txn); err == nil {
+			c.changed(t)
+			return nil
+		}
+		if !errors.Is(err, logstore.ErrConflict) {
+			return fmt.Errorf("adding partitions to topic '%s': %w", t.Name, err)
+		}
+		if t, err = c.Current(t); err != nil {
+			return err
+		}
+	}
+}
+
+func (c *Catalog) growth(t *Topic, partitions int) (txn logstore.Txn, err error) {
+	if err := c.CheckGrowth(t, partitions); err != nil {
+		return txn, err
+	}
+	txn.If = append(txn.If, t.Unchanged())
+	for i := len(t.Shards); i < partitions; i++ {
+		txn.Do = append(txn.Do, logstore.CreateShard(shardKey(t.ID, i)))
+	}
+	txn.Do = append(txn.Do, logstore.Put(t.key, t.encode(partitions)))
+	for _, view := range c.views {
+		if g, ok := view.(grower); ok {
+			part, err := g.Growing(t, partitions)
+			if err != nil {
+				return txn, err
+			}
+			txn.If, txn.Do = append(txn.If, part.If...), append(txn.Do, part.Do...)
+		}
+	}
+	return txn, nil
+}

@@ -1,0 +1,51 @@
+package topic
+
+import (
+	"context"
+
+	"github.com/polylog-broker/polylog/logstore"
+)
+
+// MovedPartitionsMax bounds the partitions of a queue that is moved to a group. Each is a condition
+// of the transaction that moves it.
+const MovedPartitionsMax = 2000
+
+// moveTo sets MovedTo, and the fields that follow from it. The empty name ends the move.
+func (t *Topic) moveTo(group string) {
+	if t.MovedTo != "" {
+		t.AckPolicy, t.Overflow = t.unmoved.policy, t.unmoved.overflow
+	}
+	if t.MovedTo = group; group != "" {
+		t.unmoved = unmoved{t.AckPolicy, t.Overflow}
+		t.AckPolicy, t.Overflow = Retain, Unlimited
+	}
+}
+
+// unmoved holds the fields of a moved queue that apply again when it moves back.
+type unmoved struct {
+	policy   AckPolicy
+	overflow Overflow
+}
+
+// Unmoved returns the topic as it is without a move to a group.
+func (t *Topic) Unmoved() *Topic {
+	if t.MovedTo == "" {
+		return t
+	}
+	back := *t
+	back.moveTo("")
+	return &back
+}
+
+// MarkMoved commits a transaction that also sets the topic's MovedTo to a group, or to "". The
+// error matches logstore.ErrConflict if the topic has changed or a condition does not hold.
+func (c *Catalog) MarkMoved(ctx context.Context, t *Topic, group string, with logstore.Txn) error {
+	marked := *t
+	marked.moveTo(group)
+	marked.policyChanged = t.policyChanged || marked.AckPolicy != t.AckPolicy
+	with.If = append(with.If, t.Unchanged())
+	with.Do = append(with.Do, logstore.Put(t.key, marked.encode(len(t.Shards))))
+	_, err := c.store.Commit(ctx, with)
+	c.changed(t)
+	return err
+}
