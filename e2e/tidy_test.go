@@ -45,8 +45,8 @@ var importRules = []importRule{
 	{"viewlayer/publish", []string{"viewlayer/dedup", "viewlayer/message", "viewlayer/topic", "logstore"}},
 	{"viewlayer/exchange", []string{"viewlayer/publish", "viewlayer/dedup", "viewlayer/message", "viewlayer/topic", "logstore"}},
 	{"viewlayer/stream", []string{"viewlayer/internal", "viewlayer/message", "viewlayer/topic", "logstore"}},
-	// The queue view needs package delay only for its model test.
-	{"viewlayer/queue", []string{"viewlayer/publish", "viewlayer/internal", "viewlayer/dedup", "viewlayer/delay", "viewlayer/stream", "viewlayer/message", "viewlayer/topic", "viewlayer/exchange", "logstore"}},
+	// The queue view needs packages delay and group only for its tests.
+	{"viewlayer/queue", []string{"viewlayer/publish", "viewlayer/internal", "viewlayer/dedup", "viewlayer/delay", "viewlayer/group", "viewlayer/stream", "viewlayer/message", "viewlayer/topic", "viewlayer/exchange", "logstore"}},
 	{"viewlayer/group", []string{"viewlayer/internal", "viewlayer/message", "viewlayer/topic", "viewlayer/exchange", "logstore"}},
 	{"viewlayer/session", []string{"viewlayer/publish", "viewlayer/internal", "viewlayer/message", "viewlayer/topic", "viewlayer/exchange", "logstore"}},
 	{"viewlayer/delay", []string{"viewlayer/publish", "viewlayer/message", "viewlayer/topic", "viewlayer/exchange", "logstore"}},

@@ -72,6 +72,7 @@ func (g *Gateway) openViews(ctx context.Context) (err error) {
 	if v.groups, err = group.Open(o); err != nil {
 		return fmt.Errorf("groups: %w", err)
 	}
+	v.queues.AttachGroups(v.groups)
 	p := g.plan.producers
 	p.Store, p.Now = g.store, g.now
 	if v.producers, err = group.NewProducers(p); err != nil {

@@ -41,6 +41,11 @@ const momentReadBytes = 256 << 10
 // The shard's batches must have a record at each offset. The error is ErrCleaned if a record is
 // gone from the disk by now; the caller then starts again with a new Moment.
 func (m *Moment) Each(ctx context.Context, sh Shard, f func(record.Record) error) error {
+	return m.EachAt(ctx, sh, func(_ int64, rec record.Record) error { return f(rec) })
+}
+
+// EachAt is Each for a caller that needs the offsets too.
+func (m *Moment) EachAt(ctx context.Context, sh Shard, f func(offset int64, rec record.Record) error) error {
 	then := m.st.shards.get(sh)
 	if then == nil {
 		return &UnknownShardError{sh}
@@ -61,7 +66,7 @@ func (m *Moment) Each(ctx context.Context, sh Shard, f func(record.Record) error
 			it := b.Iter(&m.scratch)
 			for err == nil && it.Next() && it.Offset() < then.next {
 				if it.Offset() >= from {
-					left, err = left-1, f(it.Record())
+					left, err = left-1, f(it.Offset(), it.Record())
 				}
 			}
 			if err = errors.Join(err, it.Err()); err != nil {

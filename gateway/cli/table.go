@@ -7,6 +7,7 @@ func commands() []Command {
 		readyCommand(),
 		configCommand(),
 		queueCommand(),
+		moveCommand(),
 		clusterCommand(),
 		checkCommand(),
 		backupCommand(),

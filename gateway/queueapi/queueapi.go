@@ -1,5 +1,5 @@
 // Package queueapi serves an operator's calls on a queue over HTTP: peek, redrive, replay, drop,
-// pause and resume (docs/queue-commands.md). The gateway checks the secret before it passes a
+// pause, resume and move (docs/queue-commands.md). The gateway checks the secret before it passes a
 // request on.
 package queueapi
 
@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
+	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -26,6 +27,7 @@ var calls = map[string]func(*httpcall.Parameters) action{
 	"drop":    onOneMessage("dropped", (*queue.Queue).Drop),
 	"pause":   pause,
 	"resume":  resume,
+	"move":    move,
 }
 
 // Serve answers POST /queue/CALL.
@@ -37,7 +39,7 @@ func Serve(queues *queue.View, w http.ResponseWriter, r *http.Request) {
 func perform(queues *queue.View, r *http.Request) (any, error) {
 	call := strings.TrimPrefix(r.URL.Path, "/queue/")
 	if calls[call] == nil {
-		return nil, httpcall.Refuse(http.StatusNotFound, "the calls are peek, redrive, replay, drop, pause and resume")
+		return nil, httpcall.Refuse(http.StatusNotFound, "the calls are peek, redrive, replay, drop, pause, resume and move")
 	}
 	p := httpcall.ParametersOf(r)
 	name, vhost, act := p.Required("queue"), p.Vhost(), calls[call](p)
@@ -58,8 +60,10 @@ func statusOf(err error) int {
 	case errors.As(err, new(*queue.LockedError)), errors.As(err, new(*queue.InternalError)):
 		return http.StatusForbidden
 	case errors.As(err, new(*queue.ArgumentError)), errors.As(err, new(*queue.StreamError)),
-		errors.As(err, new(*queue.MoveError)):
+		errors.As(err, new(*queue.MoveError)), errors.As(err, new(*group.NonEmptyGroupError)):
 		return http.StatusConflict
+	case errors.As(err, new(*group.InvalidGroupError)):
+		return http.StatusBadRequest
 	}
 	return http.StatusServiceUnavailable
 }

@@ -87,6 +87,9 @@ func (q *Queue) deadlineAt(part int, offset int64) (int64, error) {
 // expireHeads removes the messages at the heads of all partitions that have expired or exceed the
 // length limit, and updates the outlooks. The taking lock is held.
 func (q *Queue) expireHeads(ctx context.Context) error {
+	if t := q.Topic(); t.MovedTo != "" { // its heads move only with its group
+		return q.goneOr(q.v.followGroup(ctx, t))
+	}
 	if err := q.trim(ctx); err != nil {
 		return err
 	}

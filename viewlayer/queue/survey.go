@@ -4,11 +4,13 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/record"
 )
 
 // Unsettled counts a queue's messages that were handed out and are not settled, on all nodes.
@@ -75,26 +77,39 @@ type surveyedRecord struct {
 	live  int64 // how many of them are in the log
 }
 
-// survey reads the queue's part of the index topic. Its cost follows the claims of all queues, not
-// the backlog. It misses a record that is replaced while it reads.
-func (q *Queue) survey(ctx context.Context) (s survey, err error) {
-	v, t := q.v, q.latestRules().topic
-	if err := v.awaitReadable(ctx); err != nil {
-		return s, err
+// survey finds the queue's unsettled messages as of one point of the log. Its cost follows the
+// claims of all queues, not the backlog.
+func (q *Queue) survey(ctx context.Context) (survey, error) {
+	for {
+		s, err := q.surveyAt(ctx, q.v.store.Moment())
+		if !errors.Is(err, logstore.ErrCleaned) && !errors.As(err, new(*logstore.UnknownShardError)) || !q.v.exists(q.t) {
+			return s, q.goneOr(err)
+		}
+		if err := ctx.Err(); err != nil { // otherwise a record or an idle retry shard has just gone
+			return s, err
+		}
 	}
-	from, next, err := v.store.Bounds(v.index)
-	if err != nil {
-		return s, err
+}
+
+func (q *Queue) surveyAt(ctx context.Context, m *logstore.Moment) (s survey, err error) {
+	v, t := q.v, q.latestRules().topic
+	if s.Delayed = q.Delayed(); s.Delayed == 0 { // a retry may have ended since the moment
+		parts := make([]partitionBacklog, len(t.Shards))
+		if err := addRetries(ctx, m, t.ID, parts); err != nil {
+			return s, err
+		}
+		for _, p := range parts {
+			s.Delayed += int64(len(p.below))
+		}
 	}
 	held := map[Holding]int64{}
-	walk := indexReader{v: v}
-	err = walk.each(from, next, func(offset int64, value []byte) error {
-		if !bytes.Contains(value, q.infix) {
+	err = m.EachAt(ctx, v.index, func(offset int64, rec record.Record) error {
+		if !bytes.Contains(rec.Value, q.infix) {
 			return nil
 		}
-		e, _, spans, err := parseEntry(value)
+		e, _, spans, err := parseEntry(rec.Value)
 		shard, known := t.Partition(int32(e.Partition))
-		if err != nil || !known || len(spans) == 0 { // a new partition fails the move's condition
+		if err != nil || !known || len(spans) == 0 {
 			return err
 		}
 		live, err := v.countLive(shard, spans)
@@ -112,8 +127,7 @@ func (q *Queue) survey(ctx context.Context) (s survey, err error) {
 	slices.SortFunc(s.Held, func(a, b Holding) int {
 		return cmp.Or(cmp.Compare(b.Messages, a.Messages), cmp.Compare(a.Holder, b.Holder))
 	})
-	s.Delayed = q.Delayed()
-	return s, q.goneOr(err)
+	return s, err
 }
 
 // countLive returns how many messages of the spans are not deleted.

@@ -44,6 +44,7 @@ type View struct {
 	store   *logstore.Store
 	topics  *topic.Catalog
 	router  *exchange.Router
+	groups  Groups // nil: queues cannot be moved
 	node    string
 	epoch   uint64
 	counted bool // the epoch was given by the view itself

@@ -1,0 +1,63 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/polylog-broker/polylog/gateway/queueapi"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+func moveCommand() Command {
+	call := nodeCall{
+		route: "/queue/move", arguments: "QUEUE", print: decoded(printMoved),
+		flags: map[string]string{
+			"to-group":   "hand the queue from its AMQP consumers to this Kafka `GROUP`",
+			"from-group": "take the queue back from this `GROUP`",
+			"timeout":    "give up if the AMQP consumers have not finished after this `DURATION` (default 30s)",
+			"dry-run":    "say what would happen, and change nothing",
+		},
+	}
+	return Command{
+		Name: "move", Summary: "hand a queue from its AMQP consumers to a Kafka group, or back", Run: call.run,
+		Usage: `polylog move QUEUE -to-group GROUP | -from-group GROUP [flags]
+
+With -to-group the queue stops delivering new messages. Once its consumers have settled what they
+hold, the group's offsets are set to where they stopped. Start the group's members then.
+With -from-group the AMQP consumers continue at the group's committed offsets. Stop the members first.
+
+` + needsSecret,
+	}
+}
+
+func printMoved(w io.Writer, m *queueapi.Moved) error {
+	verb := "is"
+	switch {
+	case m.Already:
+		verb = "is already"
+	case m.DryRun:
+		verb = "would be"
+	}
+	var text strings.Builder
+	if m.ToGroup != "" {
+		fmt.Fprintf(&text, "queue %q %s moved to group %q\n", m.Queue, verb, m.ToGroup)
+	} else {
+		fmt.Fprintf(&text, "queue %q %s moved back from group %q\n", m.Queue, verb, m.FromGroup)
+	}
+	for i, p := range m.Partitions {
+		fmt.Fprintf(&text, "  partition %d: continues at offset %d, %d waiting", i, p.Offset, p.Waiting)
+		if p.Previous >= 0 && p.Previous != p.Offset {
+			fmt.Fprintf(&text, " (the group had committed %d)", p.Previous)
+		}
+		text.WriteByte('\n')
+	}
+	if unsettled := m.Unsettled.String(); unsettled != "" {
+		fmt.Fprintf(&text, "the move would wait for unsettled messages: %s\n", unsettled)
+	}
+	if m.FromGroup != "" && m.Policy == topic.UntilRead.String() {
+		text.WriteString("with ack.policy=until-read the log keeps messages for the group until it reads them or is deleted\n")
+	}
+	_, err := io.WriteString(w, text.String())
+	return err
+}

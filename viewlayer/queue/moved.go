@@ -1,0 +1,188 @@
+package queue
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// While a queue is moved, its cursors follow the group's committed offsets. Counts and retention
+// therefore take what the group has committed as settled, and the position outlives the group.
+
+// MoveFromGroup makes the queue's consumers continue at the offsets that the group has committed,
+// durably. It ignores Move.Timeout. Its errors are those of MoveToGroup.
+func (q *Queue) MoveFromGroup(ctx context.Context, m Move) (Moved, error) {
+	for {
+		if err := q.v.awaitLatest(ctx); err != nil {
+			return Moved{}, err
+		}
+		if done, err := q.tryReturn(ctx, m); !errors.Is(err, logstore.ErrConflict) {
+			return done, q.goneOr(err)
+		}
+	}
+}
+
+func (q *Queue) tryReturn(ctx context.Context, m Move) (Moved, error) {
+	p, t := q.pause(), q.latestRules().topic
+	switch {
+	case t.MovedTo == "" || q.v.groups == nil:
+		return Moved{}, q.refuseMove("is not moved to a group; its AMQP consumers have it")
+	case t.MovedTo != m.Group:
+		return Moved{}, q.refuseMove(fmt.Sprintf("is moved to group %.255q, not to %.255q", t.MovedTo, m.Group))
+	}
+	memberless, err := q.v.groups.Memberless(t.Namespace, m.Group)
+	if err != nil {
+		return Moved{}, err
+	}
+	done, follow, err := q.planReturn(t)
+	if err != nil || m.DryRun {
+		return done, err
+	}
+	txn := q.v.changePause(p, 0)
+	txn.If, txn.Do = append(append(txn.If, memberless), follow.If...), append(txn.Do, follow.Do...)
+	if err := q.v.topics.MarkMoved(ctx, t, "", txn); err != nil {
+		return Moved{}, err
+	}
+	q.v.logf("queue '%s' in vhost '%s' is moved back from group '%s'", t.Name, t.Namespace, m.Group)
+	return done, nil
+}
+
+// planReturn returns the transaction that sets a moved queue's cursors to the group's offsets.
+func (q *Queue) planReturn(t *topic.Topic) (Moved, logstore.Txn, error) {
+	committed, unchanged, err := q.v.groups.Committed(t.MovedTo, t)
+	if err != nil {
+		return Moved{}, logstore.Txn{}, err
+	}
+	offsets, txn, err := q.v.followOffsets(t, committed)
+	if err != nil {
+		return Moved{}, txn, err
+	}
+	txn.If = append(txn.If, unchanged...)
+	done, err := q.v.describeMove(t, offsets, committed)
+	return done, txn, err
+}
+
+// followOffsets returns the transaction that sets the cursors to a group's offsets, and where they
+// stand then. A cursor stays where the group has no offset, and never passes the partition's end.
+func (v *View) followOffsets(t *topic.Topic, committed []int64) (offsets []int64, txn logstore.Txn, err error) {
+	cursors, err := v.readCursors(t)
+	if err != nil {
+		return nil, txn, err
+	}
+	offsets = positions(cursors)
+	for i, sh := range t.Shards {
+		_, readable, err := v.store.Bounds(sh)
+		if err != nil {
+			return nil, txn, err
+		}
+		pending, err := v.store.LiveBetween(sh, readable, maxOffset) // the group may have read them elsewhere
+		if err != nil {
+			return nil, txn, err
+		}
+		txn.If = append(txn.If, cursors[i].unchanged())
+		if to := min(committed[i], readable+pending); to >= 0 && to != offsets[i] {
+			move, _ := cursors[i].move(to)
+			offsets[i], txn.Do = to, append(txn.Do, move)
+		}
+	}
+	return offsets, txn, nil
+}
+
+// followGroup brings the cursors of a moved queue up to date.
+func (v *View) followGroup(ctx context.Context, t *topic.Topic) error {
+	if t.MovedTo == "" || v.groups == nil {
+		return nil
+	}
+	committed, _, err := v.groups.Committed(t.MovedTo, t)
+	if err != nil {
+		return err
+	}
+	_, txn, err := v.followOffsets(t, committed)
+	if err != nil || len(txn.Do) == 0 {
+		return err
+	}
+	txn.If, txn.Wait, txn.MakesRoom = append(txn.If, t.Unchanged()), logstore.Relaxed, true
+	if _, err = v.store.Commit(ctx, txn); errors.Is(err, logstore.ErrConflict) {
+		return nil // another caller was quicker, or the queue has moved back
+	}
+	return err
+}
+
+// Growing gives the group of a moved queue the offset 0 in new partitions. Without an offset, a
+// member that starts at the latest one would skip the messages that arrive before it notices them.
+func (v *View) Growing(t *topic.Topic, partitions int) (logstore.Txn, error) {
+	if t.MovedTo == "" || v.groups == nil {
+		return logstore.Txn{}, nil
+	}
+	return v.groups.Committing(t.MovedTo, t, len(t.Shards), make([]int64, partitions-len(t.Shards)))
+}
+
+const (
+	keeperPause = time.Second
+	// moveAbandoned is how long the pause of a move may stay unchanged before the move counts as
+	// dead. A move that was only slow pauses the queue again.
+	moveAbandoned = 3 * moveRenewal
+)
+
+// MoveKeeper makes the cursors of moved queues follow their groups, and resumes the queues whose
+// move has died with its node. One node of a cluster runs it; two at once do no harm. A MoveKeeper
+// belongs to one goroutine.
+type MoveKeeper struct {
+	v    *View
+	seen map[string]sighting // by pause key
+}
+
+// sighting is the value of a move's pause, and when this node first saw it.
+type sighting struct {
+	raw   []byte
+	since time.Time
+}
+
+// NewMoveKeeper returns a MoveKeeper for all queues of the log.
+func (v *View) NewMoveKeeper() *MoveKeeper { return &MoveKeeper{v: v} }
+
+// Round looks at every paused queue, and returns the pause before the next round.
+func (k *MoveKeeper) Round(ctx context.Context) (_ time.Duration, err error) {
+	var pauses []pause
+	k.v.store.Scan(pausePrefix, func(key string, raw []byte) bool {
+		pauses = append(pauses, pause{key, raw})
+		return true
+	})
+	before := k.seen
+	k.seen = map[string]sighting{}
+	for _, p := range pauses {
+		if failed := k.tend(ctx, p, before[p.key]); !isOvertaken(failed) {
+			err = cmp.Or(err, failed)
+		}
+	}
+	return keeperPause, err
+}
+
+func (k *MoveKeeper) tend(ctx context.Context, p pause, last sighting) error {
+	v := k.v
+	t, err := v.topics.FindID(p.queueID())
+	if _, deleted := errors.AsType[*topic.UnknownIDError](err); deleted {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	if !p.has(pausedForMove) {
+		return v.followGroup(ctx, t)
+	}
+	if !bytes.Equal(last.raw, p.raw) {
+		last = sighting{p.raw, v.now()}
+	}
+	if k.seen[p.key] = last; v.now().Sub(last.since) < moveAbandoned {
+		return nil
+	}
+	if err = v.abandonMove(ctx, p); err == nil {
+		v.log.Warnf("the move of queue '%s' in vhost '%s' was interrupted; the queue stays with its AMQP consumers", t.Name, t.Namespace)
+	}
+	return err
+}
