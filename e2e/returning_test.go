@@ -54,7 +54,7 @@ func TestWhatComesBackIsWhatWasGivenBack(t *testing.T) {
 		"original": {"m 1", "m 3", "m 4", "m 7", "m 8", "m 9"},
 		"tail":     {"m 8", "m 9", "m 3", "m 7", "m 1", "m 4"},
 	} {
-		declare(t, ch, placement, amqp.Table{"x-requeue": placement})
+		declare(t, ch, placement, amqp.Table{"x-requeue": placement, "x-delivery-limit": 5}) // the limit shows the counter
 		publishConfirmed(t, conn, placement, numbered("m", 10)...)
 		var ds []amqp.Delivery
 		for range 8 {

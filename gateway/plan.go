@@ -115,7 +115,7 @@ func topicDefaults(c *config.Config) topic.Defaults {
 }
 
 func queueOptions(c *config.Config) queue.Options {
-	o := queue.Options{Node: c.Node, Requeue: queue.Original}
+	o := queue.Options{Node: c.Node, Requeue: queue.Original, AlwaysShowCounters: c.Queue.CounterHeaders == "always"}
 	if c.Queue.Requeue == "tail" {
 		o.Requeue = queue.Tail
 	}

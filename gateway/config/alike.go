@@ -5,6 +5,7 @@ import "slices"
 // alike are the keys that act on what the nodes of a cluster share, each with the value of
 // whichever node leads or is asked. Users are left out, because the values are published.
 var alike = []string{
+	"queue.counter_headers",
 	"cluster.replicas", "cluster.stream_bytes", "cluster.backlog_bytes", "cluster.gone_after",
 	"retention.time", "retention.bytes", "retention.tombstones", "group.offsets_retention",
 	"kafka.auto_create_topics", "kafka.partitions", "kafka.producer_retention",

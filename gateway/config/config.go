@@ -164,7 +164,8 @@ const MemoryMin = 64 << 20
 
 // Queue are the defaults of AMQP queues.
 type Queue struct {
-	Requeue string // original, tail
+	Requeue        string // original, tail
+	CounterHeaders string // auto, always
 }
 
 // Group are the bounds of Kafka consumer groups.
@@ -238,7 +239,7 @@ func Default() *Config {
 		WebSocket: WebSocket{Connections: 10_000},
 		HTTP:      HTTP{Listen: "127.0.0.1:15672"},
 		Limits:    Limits{Connections: 10_000, StallTimeout: 10 * time.Second},
-		Queue:     Queue{Requeue: "original"},
+		Queue:     Queue{Requeue: "original", CounterHeaders: "auto"},
 		Group: Group{
 			SessionTimeoutMin: 6 * time.Second, SessionTimeoutMax: 30 * time.Minute, InitialDelay: 3 * time.Second, GroupsMax: 100_000, MembersMax: 10_000, MetadataMax: 4 << 10,
 			Offsets: 7 * day,

@@ -311,6 +311,10 @@ queue:
   # messages (tail).
   # Allowed: original, tail.
   requeue: original
+  # Which queues add x-acquired-count to a requeued message: quorum queues and those with a delivery limit or
+  # delayed retries (auto), or all (always).
+  # Allowed: auto, always.
+  counter_headers: auto
 
 group:
   # The shortest session timeout that a member of a consumer group may ask for.

@@ -200,6 +200,8 @@ func (c *Config) settings() []setting {
 
 		{"queue.requeue", choice{&c.Queue.Requeue, []string{"original", "tail"}},
 			"Where a requeued message goes: before the messages that were never delivered (original), or behind all messages (tail)."},
+		{"queue.counter_headers", choice{&c.Queue.CounterHeaders, []string{"auto", "always"}},
+			"Which queues add x-acquired-count to a requeued message: quorum queues and those with a delivery limit or delayed retries (auto), or all (always)."},
 
 		{"group.session_timeout_min", duration{to: &c.Group.SessionTimeoutMin, min: 10 * time.Millisecond, max: day},
 			"The shortest session timeout that a member of a consumer group may ask for."},

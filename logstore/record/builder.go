@@ -12,6 +12,7 @@ import (
 type Builder struct {
 	buf        []byte // room for the header, then the records
 	h          Header // the count and the last offset delta, -1 before the first record, are of the records in buf
+	last       int    // where in buf the attributes of the record appended last are
 	codec      Codec
 	err        error
 	out        []byte // the batch, if it is compressed
@@ -114,6 +115,7 @@ func (b *Builder) AppendAt(offsetDelta int32, ts int64, key, value []byte, heade
 		return
 	}
 	buf := binary.AppendVarint(b.buf, int64(size))
+	b.last = len(buf)
 	buf = append(buf, 0)
 	buf = binary.AppendVarint(buf, delta)
 	buf = binary.AppendVarint(buf, int64(offsetDelta))
@@ -129,6 +131,13 @@ func (b *Builder) AppendAt(offsetDelta int32, ts int64, key, value []byte, heade
 	b.h.Count++
 	b.h.LastOffsetDelta = offsetDelta
 	b.h.MaxTimestamp = max(b.h.MaxTimestamp, ts)
+}
+
+// SetRecordAttributes sets the attributes of the record that the previous call has appended.
+func (b *Builder) SetRecordAttributes(attributes int8) {
+	if b.err == nil {
+		b.buf[b.last] = byte(attributes)
+	}
 }
 
 // bytesSize returns the size of a nullable length and its bytes.

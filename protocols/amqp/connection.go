@@ -204,7 +204,7 @@ func (c *connection) run() {
 		why = queue.ChannelClosed
 		c.publisher.flush() //nolint:errcheck // what fails is refused, or the end tells
 	case errors.As(err, &told):
-		why = queue.ChannelClosed
+		why = told.requeueReason()
 		c.sayGoodbye(told)
 	case c.out.Err() != nil: // closeSocket says it
 	case errors.Is(err, os.ErrDeadlineExceeded) && c.opened:

@@ -50,6 +50,15 @@ func (c *connection) sayGoodbye(e *exception) {
 	}
 }
 
+// requeueReason says why the messages of a connection come back that the exception ends. The
+// broker's own troubles do not count against a message's delivery limit.
+func (e *exception) requeueReason() queue.Why {
+	if e.code == wire.ConnectionForced || e.code == wire.InternalError {
+		return queue.BrokerClosed
+	}
+	return queue.ChannelClosed
+}
+
 // takeDown gives back all that the connection has. Nothing is delivered to it any more when it returns.
 func (c *connection) takeDown(why queue.Why) {
 	for _, ch := range c.channels {
@@ -78,7 +87,7 @@ func (c *connection) takeDown(why queue.Why) {
 			c.s.o.log.Warnf("connection %s: its exclusive queues could not be deleted: %v", c.name, err)
 		}
 	}
-	if unsynced && why == queue.ChannelClosed {
+	if unsynced && why != queue.ConnectionLost {
 		if err := c.makeDurable(); err != nil {
 			c.s.o.log.Warnf("connection %s: acknowledgements at the end may be lost: %v", c.name, err)
 		}

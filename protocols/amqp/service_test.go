@@ -138,16 +138,19 @@ func TestConsumerTimeoutComesFromTheConsumerThenTheQueueThenItsType(t *testing.T
 func TestCountersAfterEveryKindOfRequeue(t *testing.T) {
 	t.Parallel()
 	for how, fails := range map[string]bool{
-		"nack": false, "reject": true, "recover": false, "channel close": false, "channel error": false,
-		"connection close": false, "connection loss": true, "consumer timeout": false, "broker crash": false,
+		"nack": false, "reject": true, "recover": false, "channel close": true, "channel error": true,
+		"connection close": true, "connection loss": true, "consumer timeout": false, "broker crash": false,
 	} {
-		for _, kind := range []string{"classic", "quorum"} {
+		for kind, args := range map[string]client.Table{
+			"classic": {}, "limited": {"x-delivery-limit": 9}, "quorum": {"x-queue-type": "quorum"},
+		} {
 			t.Run(how+", "+kind, func(t *testing.T) {
-				b, args := newBroker(t), client.Table{"x-queue-type": kind, "x-consumer-timeout": 1}
+				b := newBroker(t)
+				args["x-consumer-timeout"] = 1
 				b.peer(t, args).send("a")
 				for round := range int64(3) {
 					var want client.Table
-					if round > 0 {
+					if round > 0 && kind != "classic" {
 						want = client.Table{"x-acquired-count": round}
 					}
 					if round > 0 && fails && kind == "quorum" {

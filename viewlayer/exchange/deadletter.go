@@ -15,7 +15,7 @@ func (r *Router) RouteDeadLetter(namespace string, m *message.Published, to *Rou
 	to.deadLetter = false
 	routed := len(to.Queues)
 	to.Queues = slices.DeleteFunc(to.Queues, func(t *topic.Topic) bool {
-		return !t.Internal && message.WouldCycle(to.properties.Headers, t.Name)
+		return !t.Internal && m.Chain.Includes(to.properties.Headers, t.Name)
 	})
 	return len(to.Queues) < routed, err
 }

@@ -88,6 +88,9 @@ func (r *Router) find(namespace, name string) (*exchange, error) {
 func isUnknown(err error) bool { return errors.As(err, new(*UnknownError)) }
 
 func (r *Router) create(ctx context.Context, d *Declaration) error {
+	if d.matching() == FederationUpstream && !r.store.AllHaveRevision(2) {
+		return &ArgumentError{"exchange type '" + string(FederationUpstream) + "'", "it is served once all members of the cluster are upgraded"}
+	}
 	if d.Type == Delayed {
 		if _, err := CreateDelayInbox(ctx, r.store); err != nil {
 			return err

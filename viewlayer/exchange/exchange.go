@@ -15,16 +15,17 @@ type Type string
 
 // The types, under the names that clients use.
 const (
-	Direct         Type = "direct"
-	Fanout         Type = "fanout"
-	Topic          Type = "topic"
-	Headers        Type = "headers"
-	ConsistentHash Type = "x-consistent-hash"
-	Random         Type = "x-random"
-	Delayed        Type = "x-delayed-message"
+	Direct             Type = "direct"
+	Fanout             Type = "fanout"
+	Topic              Type = "topic"
+	Headers            Type = "headers"
+	ConsistentHash     Type = "x-consistent-hash"
+	Random             Type = "x-random"
+	Delayed            Type = "x-delayed-message"
+	FederationUpstream Type = "x-federation-upstream"
 )
 
-var types = []Type{Direct, Fanout, Topic, Headers, ConsistentHash, Random, Delayed}
+var types = []Type{Direct, Fanout, Topic, Headers, ConsistentHash, Random, Delayed, FederationUpstream}
 
 const (
 	argAlternate    = "alternate-exchange"
@@ -60,6 +61,7 @@ type exchange struct {
 	alternate    []byte       // nil: none; empty: the default exchange
 	hashHeader   string
 	hashProperty string
+	link         *federationLink // nil unless it matches as FederationUpstream
 }
 
 // predeclared are the exchanges that every namespace has. Each is stored when it is first bound.
@@ -89,6 +91,9 @@ func newExchange(d Declaration) (*exchange, error) {
 		return nil, err
 	}
 	x := &exchange{Declaration: d, matches: d.matching(), alternate: textOf(d.Arguments, argAlternate)}
+	if x.matches == FederationUpstream {
+		x.link = parseFederationLink(d.Arguments)
+	}
 	if x.matches == ConsistentHash {
 		return x, x.parseHashArguments()
 	}

@@ -127,6 +127,10 @@ func (r *Router) match(t *table, x *exchange, root *node, to *Route) (matched bo
 		return to.add(t, pickByHash(root, to.buffer))
 	case Fanout:
 		to.found.add(root)
+	case FederationUpstream:
+		if x.link.forwards(to.properties.Headers) {
+			to.found.add(root)
+		}
 	case Headers:
 		matchHeaders(root, to.terms.of(to.properties.Headers), &to.found)
 	case Topic:

@@ -24,7 +24,7 @@ func (t Type) paths(b *Binding) ([]path, error) {
 	switch t {
 	case Direct:
 		return []path{{b.Key}}, nil
-	case Fanout, Random:
+	case Fanout, Random, FederationUpstream:
 		return []path{{}}, nil
 	case Topic:
 		return []path{topicPath(b.Key)}, nil

@@ -33,6 +33,8 @@ type Published struct {
 	WithBCC []byte
 	// Blind is stored with the message. Routing sets it if a dead letter may need it.
 	Blind BlindKeys
+	// Chain is 0 unless the message is a dead letter.
+	Chain Chain
 }
 
 // Delivered is a message as an AMQP client gets it. All of it is valid until the converter's next call, and no longer than the record.
@@ -192,7 +194,7 @@ func (c *Converter) AppendAMQP(b *record.Builder, now int64, p *Published) error
 	if value == nil {
 		value = noFields[:0] // an empty body is no tombstone
 	}
-	return appendRecord(b, now, key, value, c.headers)
+	return p.Chain.mark(b, appendRecord(b, now, key, value, c.headers))
 }
 
 var reservedName = []byte(ReservedHeader)

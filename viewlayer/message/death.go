@@ -73,6 +73,7 @@ func (w *LetterWriter) Write(rec record.Record, ts int64, d *Death, p *Published
 	props.Flags = props.Flags&^FlagExpiration | FlagHeaders
 	w.encoded, err = props.AppendTo(w.encoded[:0])
 	*p = Published{Exchange: d.Exchange, RoutingKey: d.RoutingKey, Properties: w.encoded, Body: w.message.Body, Addressed: true}
+	p.Chain = ChainOf(rec).after(d.Reason)
 	if d.RoutingKey == nil {
 		p.RoutingKey = w.message.RoutingKey
 	}
@@ -160,20 +161,6 @@ func (w *LetterWriter) writeEntry(d *Death) {
 	if w.properties.Has(FlagExpiration) {
 		b.Text("original-expiration", string(w.properties.Expiration))
 	}
-}
-
-// WouldCycle reports whether a dead letter with these headers has died in the queue since a
-// consumer last rejected it. Sent there again, it could circle for ever without any client.
-func WouldCycle(headers Table, queue string) bool {
-	for it := arrayOf(headers, HeaderDeath).Values(); it.Next(); {
-		switch entry, _ := it.Value().Table(); {
-		case hasText(entry, "reason", Rejected.String()):
-			return false
-		case hasText(entry, "queue", queue):
-			return true
-		}
-	}
-	return false
 }
 
 // arrayOf returns a field's array, or an empty one if the field is absent or has another type.

@@ -44,7 +44,7 @@ func (c *Converter) AppendMoved(b *record.Builder, rec record.Record, ts int64, 
 		}
 		c.headers = append(c.headers, it.Header())
 	}
-	return appendRecord(b, ts, rec.Key, rec.Value, c.headers)
+	return ChainOf(rec).mark(b, appendRecord(b, ts, rec.Key, rec.Value, c.headers))
 }
 
 // MovedOf returns the mark of a record that was moved. A client of Kafka can write one too: First at or above the record's own offset tells such a one, the

@@ -47,6 +47,8 @@ type account struct {
 	admitting turn
 	trimsDue  atomic.Int64 // calls of trimSoon that no finished trim has covered
 
+	endlessReported atomic.Bool // see reportEndless
+
 	mu      sync.Mutex
 	tallies []tally
 }

@@ -15,6 +15,9 @@ const (
 	argDeliveryLimit = "x-delivery-limit"
 	argMessageTTL    = "x-message-ttl"
 	argExpires       = "x-expires"
+	argVersion       = "x-queue-version"
+	argMode          = "x-queue-mode"
+	argMaxPriority   = "x-max-priority"
 )
 
 // support says how older nodes of a cluster cope with an argument.
@@ -43,8 +46,8 @@ var queueArguments = []queueArgument{
 	{argTimeout, allNodes, whole(0, timeoutMax, func(r *rules, ms int64) { r.timeout = millis(ms) })},
 	{argDeliveryLimit, allNodes, whole(-1, 1<<31-1, func(r *rules, n int64) { r.limit = n })},
 	// The mode and the version change nothing, because all messages are in the log.
-	{"x-queue-mode", allNodes, func(a *arguments, name string, _ *rules) { a.word(name, "default", "lazy") }},
-	{"x-queue-version", allNodes, func(a *arguments, name string, _ *rules) { a.number(name, 1, 2) }},
+	{argMode, allNodes, func(a *arguments, name string, _ *rules) { a.word(name, "default", "lazy") }},
+	{argVersion, allNodes, func(a *arguments, name string, _ *rules) { a.number(name, 1, 2) }},
 
 	{argMessageTTL, olderIgnore, whole(0, message.TTLMax, func(r *rules, ms int64) { r.ttl = ms })},
 	{argExpires, olderIgnore, whole(1, message.TTLMax, func(r *rules, ms int64) { r.expires = millis(ms) })},
@@ -57,7 +60,7 @@ var queueArguments = []queueArgument{
 	{argMaxBytes, upgradedNodes, whole(0, never, func(r *rules, n int64) { r.length.most.bytes = n })},
 	{"x-overflow", upgradedNodes, readOverflow},
 
-	{"x-max-priority", upgradedNodes, whole(0, 255, func(r *rules, n int64) { r.priorityMax = uint8(n) })},
+	{argMaxPriority, upgradedNodes, whole(0, 255, func(r *rules, n int64) { r.priorityMax = uint8(n) })},
 	{"x-single-active-consumer", upgradedNodes, func(a *arguments, name string, r *rules) { r.singleActive = a.flag(name) }},
 
 	{argRetryMin, upgradedNodes, readRetryMin},

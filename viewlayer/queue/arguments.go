@@ -17,6 +17,25 @@ func equivalent(name string, a, b message.Value) bool {
 	return a.Equal(b) || name == argType && isClassic(a) && isClassic(b)
 }
 
+// isCompared reports whether a second declaration must repeat an argument; has are the arguments of
+// the first. As in RabbitMQ, only those count that the queue's type knows, except x-consumer-timeout.
+func isCompared(name string, has message.Table) bool {
+	kind, _ := has.Get(argType)
+	_, isSetting := topic.SettingOfArgument(name)
+	switch {
+	case name == argType, name == argMaxBytes, isSetting:
+		return true
+	case name == argMaxAge, name == argSegmentBytes:
+		return isStreamType(kind)
+	case name == argTimeout, isStreamType(kind):
+		return false
+	case name == argMaxPriority, name == argMode, name == argVersion:
+		return isClassic(kind)
+	}
+	_, meaningful := findArgument(name)
+	return meaningful || isCacheArgument(name) && deduplicates(has)
+}
+
 func isClassic(queueType message.Value) bool {
 	text, _ := queueType.Text()
 	return queueType.IsZero() || queueType.IsVoid() || string(text) == "classic"

@@ -70,6 +70,9 @@ func (v *View) noneCame(id topic.ID) (c logstore.Condition, ok bool) {
 
 // register puts a new consumer of a queue into the log: an *ExclusiveError, a *GoneError, or the store's. If its outcome is unknown it is taken back later.
 func (q *Queue) register(ctx context.Context, exclusive bool, priority int64) (registration, error) {
+	if rules := q.rules(); rules.counted || rules.stream {
+		exclusive = false // RabbitMQ heeds the flag on classic queues only
+	}
 	v, t := q.v, q.t
 	r := registration{t: t, key: consumerKey(t.ID, v.epoch, v.serial.Add(1), v.node), exclusive: exclusive}
 	only := ofTopic(exclusivePrefix, t.ID)

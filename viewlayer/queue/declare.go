@@ -192,7 +192,7 @@ func firstDifference(has, wanted message.Table, t *topic.Topic) (name, a, b stri
 			if agreesWithSetting(t.Unmoved(), n, y) || hasPartitions(t, n, y) {
 				continue
 			}
-			if _, meaningful := findArgument(n); (meaningful || isCacheArgument(n) && deduplicates(has)) && !equivalent(n, x, y) {
+			if isCompared(n, has) && !equivalent(n, x, y) {
 				return n, valueText(x), valueText(y), true
 			}
 		}

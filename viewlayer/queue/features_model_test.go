@@ -148,7 +148,7 @@ func (m *featureModel) kill(x *featureMessage, reason string) {
 
 func (m *featureModel) requeue(x *featureMessage, why Why) {
 	kind := "returned"
-	if x.acquired++; why == Rejected || why == ConnectionLost {
+	if x.acquired++; why == Rejected || why == ChannelClosed || why == ConnectionLost {
 		kind, x.failed = "failed", x.failed+1
 	}
 	switch {

@@ -298,7 +298,7 @@ func TestCancelledConsumersDeliveriesStayValid(t *testing.T) {
 		t.Fatal("a message that a cancelled consumer holds was given away")
 	}
 	s.check(h.Close(ctx, ChannelClosed))
-	if g := s.get("q", h2); g.body != "b" || !g.redelivered || g.failed != 0 {
+	if g := s.get("q", h2); g.body != "b" || !g.redelivered || g.failed != 1 {
 		t.Fatalf("got %+v", g)
 	}
 }

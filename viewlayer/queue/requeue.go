@@ -18,18 +18,19 @@ const (
 	Nacked         Why = iota // its consumer gave it back
 	Rejected                  // its consumer rejected it, to be delivered again
 	Recovered                 // its consumer asked for all of its messages again
-	ChannelClosed             // in order
+	ChannelClosed             // its client closed the channel or connection, or caused an error
 	ConnectionLost            // the client crashed, or its connection broke
 	TimedOut                  // it was held longer than the queue's consumer timeout
 	NodeLost                  // the node that had delivered it, or an earlier process of it, is gone
 	Undelivered               // it never left the broker
+	BrokerClosed              // the broker ended the connection for a reason of its own, such as a shutdown
 )
 
 // counters returns a message's counters after it has come back: every return counts as acquired, and those that speak against the message count as failed.
 func (w Why) counters(acquired, failed uint32) (uint32, uint32) {
 	switch w {
 	case Undelivered:
-	case Rejected, ConnectionLost:
+	case Rejected, ChannelClosed, ConnectionLost:
 		return acquired + 1, failed + 1
 	default:
 		return acquired + 1, failed
@@ -95,6 +96,9 @@ messages:
 		if moved := h.mover.moved.Bytes(); moved > moveBytes || dies && moved > 0 || !dies && tail && h.deaths.post != nil {
 			c.postpone(k)
 			break
+		}
+		if acquired-failed == endlessRequeues {
+			c.q.reportEndless(c.part, m.offset)
 		}
 		switch {
 		case dies:

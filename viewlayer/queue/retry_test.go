@@ -65,8 +65,8 @@ func TestRetryTypeSelectsTheRequeuesThatAreDelayed(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []string{"disabled", "all", "failed", "returned"} {
 		for why, class := range map[Why]string{
-			Rejected: "failed", ConnectionLost: "failed", Undelivered: "",
-			Nacked: "returned", Recovered: "returned", ChannelClosed: "returned", TimedOut: "returned",
+			Rejected: "failed", ChannelClosed: "failed", ConnectionLost: "failed", Undelivered: "",
+			Nacked: "returned", Recovered: "returned", BrokerClosed: "returned", TimedOut: "returned",
 		} {
 			s := newStand(t)
 			s.declareRetrying(kind)

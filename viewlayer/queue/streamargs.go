@@ -46,7 +46,7 @@ func (d *Declaration) streamConfig() (map[string]string, error) {
 			continue
 		}
 		switch row.name {
-		case argType:
+		case argType, argTimeout: // a stream's consumers hold nothing that could time out
 		case argMaxAge:
 			ms, ok := stream.ParseAge(v)
 			if !ok || ms == 0 {

@@ -34,6 +34,8 @@ type Options struct {
 	Go func(func())
 	// Requeue is where messages go back to in queues that do not say: to their place (default) or to the tail.
 	Requeue Placement
+	// AlwaysShowCounters makes every queue show how often a message was requeued, see ShowsCounters.
+	AlwaysShowCounters bool
 	// Logger receives the log lines. Without it Logf does, for all levels. Both may be nil.
 	Logger *logging.Logger
 	Logf   func(format string, args ...any)
@@ -60,6 +62,8 @@ type View struct {
 	requeue Placement
 	log     logging.Printer
 	logf    func(format string, args ...any)
+
+	alwaysShowCounters bool
 
 	counts  counts
 	finders sync.Pool // of *finder
@@ -121,6 +125,7 @@ func Open(ctx context.Context, o Options) (*View, error) {
 		owned: map[string]map[topic.ID]*topic.Topic{}, epoch: o.Epoch, shared: o.Shared, grown: make(chan struct{}, 1),
 	}
 	v.follower.v, v.shortTTL = v, make(chan struct{}, 1)
+	v.alwaysShowCounters = o.AlwaysShowCounters
 	v.finders.New = func() any { return new(finder) }
 	v.log = logging.To(o.Logger, o.Logf)
 	v.logf = v.log.Infof

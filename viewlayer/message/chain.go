@@ -1,0 +1,52 @@
+package message
+
+import (
+	"math"
+
+	"github.com/polylog-broker/polylog/logstore/record"
+)
+
+// Chain counts the deaths of a message since a client last published or rejected it. So many entries
+// at the front of HeaderDeath can form a cycle. The count is stored in the record's attributes
+// rather than in a header, because clients copy headers when they publish a message again.
+type Chain int8
+
+// longChain stands for its own length and for all greater ones.
+const longChain Chain = math.MaxInt8
+
+// ChainOf returns the chain of a stored message.
+func ChainOf(rec record.Record) Chain { return Chain(max(rec.Attributes, 0)) }
+
+// after returns the chain after one more death.
+func (c Chain) after(reason Reason) Chain {
+	if reason == Rejected {
+		return 0
+	}
+	return min(c, longChain-1) + 1
+}
+
+// mark stores the chain in the record that was appended last, unless appending it has failed.
+func (c Chain) mark(b *record.Builder, failure error) error {
+	if c > 0 && failure == nil {
+		b.SetRecordAttributes(int8(c))
+	}
+	return failure
+}
+
+// Includes reports whether a dead letter with these headers has died in the queue during its chain.
+// Sent there again, it could circle for ever without any client.
+func (c Chain) Includes(headers Table, queue string) bool {
+	for n, it := 0, arrayOf(headers, HeaderDeath).Values(); (n < int(c) || c == longChain) && it.Next(); n++ {
+		switch entry, _ := it.Value().Table(); {
+		case hasText(entry, "reason", Rejected.String()):
+			return false
+		case hasText(entry, "queue", queue):
+			return true
+		}
+	}
+	return false
+}
+
+// WouldCycle reports whether a dead letter with these headers has died in the queue since a
+// consumer last rejected it. Unlike Chain.Includes, it also believes the entries that a client wrote.
+func WouldCycle(headers Table, queue string) bool { return longChain.Includes(headers, queue) }
