@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
@@ -47,11 +48,8 @@ func startBroker(o *Options) (_ *broker, err error) {
 	}
 	where := ""
 	if len(o.External) > 0 {
-		where = o.External[0]
-		for _, u := range o.External[1:] {
-			where += "," + u
-		}
-		options = append(options, nats.DisconnectErrHandler(func(_ *nats.Conn, err error) { o.log.Warnf("the connection to %s is lost: %v", where, err) }))
+		where = strings.Join(o.External, ",")
+		options = append(options, nats.DisconnectErrHandler(func(_ *nats.Conn, err error) { o.log.Warnf("the connection to NATS is lost: %v", err) }))
 	} else {
 		if err := b.startServer(o); err != nil {
 			return nil, err
@@ -60,6 +58,9 @@ func startBroker(o *Options) (_ *broker, err error) {
 	}
 	if b.nc, err = nats.Connect(where, options...); err != nil {
 		b.stop()
+		if errors.As(err, new(*url.Error)) {
+			err = errors.New("a URL of cluster.nats is malformed") // the error would show its password
+		}
 		return nil, fmt.Errorf("connecting to NATS: %w", err)
 	}
 	return b, nil

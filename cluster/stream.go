@@ -102,7 +102,7 @@ func (b *broker) checkPayload(context.Context) error {
 	}
 	if limit := b.nc.MaxPayload(); limit < payloadMax {
 		return &permanentError{fmt.Errorf("the NATS server at %s limits messages to %d bytes, and %d are needed: set max_payload: 2MB on all of its servers",
-			b.nc.ConnectedUrlRedacted(), limit, payloadMax)}
+			b.nc.ConnectedAddr(), limit, payloadMax)}
 	}
 	return nil
 }

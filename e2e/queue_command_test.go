@@ -44,7 +44,7 @@ func TestOperatorPeeksDropsAndRedrivesDeadLetters(t *testing.T) {
 		must(t, ch.Publish("amq.topic", "mail.send", false, false, amqp.Publishing{MessageId: body, Priority: uint8(i), Body: []byte(body)}))
 		must(t, get(t, ch, "jobs").Reject(false))
 	}
-	forged := amqp.Table{"x-death": []any{amqp.Table{"queue": "__claims"}}}
+	forged := amqp.Table{"x-death": []any{amqp.Table{"queue": "__claims"}}, "note": "\u009b2J\u202e"}
 	expectEmpty(t, ch, "jobs")
 	must(t, ch.Publish("", "dead/&", false, false, amqp.Publishing{Headers: forged}))
 	if n := ready(t, ch, "dead/&"); n != 4 {
@@ -52,6 +52,8 @@ func TestOperatorPeeksDropsAndRedrivesDeadLetters(t *testing.T) {
 	}
 	queueSays(t, b, "peek -count 2 -bytes 3 dead/&", 0, `"gr"`, `"/wA="`, `"reason":"rejected"`, `"priority":1`, "2 shown, more")
 	queueSays(t, b, "peek -json -offset 2 -count 1 dead/&", 0, `"offset":2`, `"body":"last"`)
+	queueSays(t, b, "peek -offset 3 dead/&", 0, `"\u009b2J\u202e"`)
+	queueSays(t, b, "peek -json -offset 3 dead/&", 0, `"\u009b2J\u202e"`)
 	queueSays(t, b, "drop dead/& 1", 0, "dropped")
 	queueSays(t, b, "drop dead/& 1", 1, "does not exist")
 	queueSays(t, b, "drop jobs 0", 1, "4 partitions")

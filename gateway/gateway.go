@@ -17,6 +17,7 @@ import (
 
 	"github.com/polylog-broker/polylog/cluster"
 	"github.com/polylog-broker/polylog/gateway/admin"
+	"github.com/polylog-broker/polylog/gateway/auth"
 	"github.com/polylog-broker/polylog/gateway/config"
 	"github.com/polylog-broker/polylog/gateway/container"
 	"github.com/polylog-broker/polylog/gateway/metrics"
@@ -51,6 +52,7 @@ type Gateway struct {
 	node      *cluster.Node // nil: this node is alone
 	views     *views
 	bridges   container.Bridges // nil: nothing is guessed about clients
+	users     *auth.Users
 	listeners []*listener
 	fronts    []front
 	amqp      *amqp.Server  // nil if it is off

@@ -47,9 +47,11 @@ func (g *Gateway) nearIf(allowed bool) func(net.Addr) bool {
 	return g.bridges.IsNear
 }
 
-// newUsers makes the users for a front-end.
+// newUsers returns the users. All front-ends share them, and with them the limit on hashes.
 func (g *Gateway) newUsers() *auth.Users {
-	users := auth.New(g.plan.users, g.plan.vhosts)
-	users.Near = g.nearIf(g.plan.guess.guest)
-	return users
+	if g.users == nil {
+		g.users = auth.New(g.plan.users, g.plan.vhosts)
+		g.users.Near = g.nearIf(g.plan.guess.guest)
+	}
+	return g.users
 }

@@ -6,19 +6,22 @@ import (
 	"os"
 
 	"go.uber.org/zap"
+	"go.uber.org/zap/buffer"
 	"go.uber.org/zap/zapcore"
 
 	"github.com/polylog-broker/polylog/gateway/config"
+	"github.com/polylog-broker/polylog/gateway/internal/printable"
 )
 
-// NewLogger makes the log of a process, which goes to w. A writer that fails is nobody's to hear of: the log is where one would say it.
+// NewLogger returns the log of a process, which is written to w. Errors of w are ignored.
 func NewLogger(c config.Log, w io.Writer) (*zap.Logger, error) {
 	level, err := zapcore.ParseLevel(c.Level)
 	if err != nil {
 		return nil, fmt.Errorf("log.level: %w", err)
 	}
 	var enc zapcore.Encoder
-	if c.Format == "console" || c.Format == "auto" && isTerminal(w) {
+	console := c.Format == "console" || c.Format == "auto" && isTerminal(w)
+	if console {
 		e := zap.NewDevelopmentEncoderConfig()
 		e.EncodeTime = zapcore.TimeEncoderOfLayout("2006-01-02 15:04:05.000")
 		e.EncodeLevel = zapcore.CapitalLevelEncoder
@@ -28,10 +31,36 @@ func NewLogger(c config.Log, w io.Writer) (*zap.Logger, error) {
 		e.TimeKey, e.EncodeTime = "time", zapcore.RFC3339NanoTimeEncoder
 		enc = zapcore.NewJSONEncoder(e)
 	}
-	return zap.New(zapcore.NewCore(enc, zapcore.Lock(zapcore.AddSync(w)), level)), nil
+	return zap.New(zapcore.NewCore(printableEncoder{enc, console}, zapcore.Lock(zapcore.AddSync(w)), level)), nil
 }
 
-// isTerminal reports whether somebody watches: then lines are for eyes, else for programs.
+// messageMax bounds the message of a line, which may hold names that a client chose.
+const messageMax = 2000
+
+// printableEncoder keeps what clients wrote from forging lines or controlling a terminal.
+type printableEncoder struct {
+	zapcore.Encoder
+	console bool // the message is written without quotes
+}
+
+func (e printableEncoder) Clone() zapcore.Encoder {
+	return printableEncoder{e.Encoder.Clone(), e.console}
+}
+
+func (e printableEncoder) EncodeEntry(entry zapcore.Entry, fields []zapcore.Field) (*buffer.Buffer, error) {
+	if entry.Message = printable.Shorten(entry.Message, messageMax); e.console {
+		entry.Message = printable.Line(entry.Message)
+	}
+	line, err := e.Encoder.EncodeEntry(entry, fields)
+	if err != nil {
+		return nil, err
+	}
+	text := printable.Lines(line.String()) // JSON escapes only the controls of ASCII
+	line.Reset()
+	line.AppendString(text)
+	return line, nil
+}
+
 func isTerminal(w io.Writer) bool {
 	f, is := w.(*os.File)
 	if !is {

@@ -1,6 +1,9 @@
 package gateway
 
-import "time"
+import (
+	"hash/maphash"
+	"time"
+)
 
 const (
 	// repeatsFree is how often a line is logged before it counts as a repeat. A state that changes
@@ -13,7 +16,10 @@ const (
 )
 
 // repeats folds the identical lines that a loop logs while it retries. The zero value is ready.
-type repeats struct{ lines map[string]repeat }
+type repeats struct{ lines map[uint64]repeat }
+
+// lineSeed is for the hashes that stand for lines, which may be long.
+var lineSeed = maphash.MakeSeed()
 
 type repeat struct {
 	seen, logged  time.Time
@@ -22,9 +28,10 @@ type repeat struct {
 
 // note reports whether a line is to be logged now, and how often it was left out since it last was.
 func (rs *repeats) note(line string, now time.Time) (folded int, due bool) {
-	r, known := rs.lines[line]
+	key := maphash.String(lineSeed, line)
+	r, known := rs.lines[key]
 	if rs.lines == nil || !known && len(rs.lines) == repeatsMax {
-		rs.lines = map[string]repeat{}
+		rs.lines = map[uint64]repeat{}
 	}
 	if now.Sub(r.seen) >= repeatEvery {
 		r.count = 0
@@ -36,6 +43,6 @@ func (rs *repeats) note(line string, now time.Time) (folded int, due bool) {
 	} else {
 		r.folded++
 	}
-	rs.lines[line] = r
+	rs.lines[key] = r
 	return folded, due
 }

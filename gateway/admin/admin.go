@@ -12,9 +12,6 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
-	"net/http/pprof"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore/logging"
@@ -55,41 +52,6 @@ const (
 	headerBytes    = 16 << 10
 )
 
-// ConnectionsMax is how many connections are served at a time. Further ones are closed at once.
-const ConnectionsMax = 64
-
-// bounding is a listener that closes what is too much.
-type bounding struct {
-	net.Listener
-	used atomic.Int64
-}
-
-func (b *bounding) Accept() (net.Conn, error) {
-	for {
-		conn, err := b.Listener.Accept()
-		if err != nil {
-			return nil, err
-		}
-		if b.used.Add(1) <= ConnectionsMax {
-			return &counted{Conn: conn, of: b}, nil
-		}
-		b.used.Add(-1)
-		conn.Close() //nolint:errcheck // it is gone either way
-	}
-}
-
-// counted is a connection that gives its place back.
-type counted struct {
-	net.Conn
-	of   *bounding
-	once sync.Once
-}
-
-func (c *counted) Close() error {
-	c.once.Do(func() { c.of.used.Add(-1) })
-	return c.Conn.Close()
-}
-
 // Start serves on the listener until Close.
 func Start(ln net.Listener, o Options) *Server {
 	mux := http.NewServeMux()
@@ -108,17 +70,20 @@ func Start(ln net.Listener, o Options) *Server {
 		mux.Handle("GET /backup", o.Backup)
 	}
 	if o.Pprof {
-		mux.Handle("GET /debug/pprof/", bounded(profileTimeout, pprof.Index))
-		mux.Handle("GET /debug/pprof/cmdline", bounded(profileTimeout, pprof.Cmdline))
-		mux.Handle("GET /debug/pprof/profile", bounded(profileTimeout, pprof.Profile))
-		mux.Handle("GET /debug/pprof/symbol", bounded(profileTimeout, pprof.Symbol))
-		mux.Handle("GET /debug/pprof/trace", bounded(profileTimeout, pprof.Trace))
+		handleProfiles(mux)
 	}
 	s := &Server{done: make(chan struct{})}
-	s.http = http.Server{Handler: mux, ReadTimeout: readTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: headerBytes}
+	conns := new(connections)
+	s.http = http.Server{
+		Handler: conns.serve(mux), ConnContext: conns.open, ConnState: conns.changed,
+		ReadTimeout: readTimeout, WriteTimeout: writeTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: headerBytes,
+	}
+	if o.Logger != nil {
+		s.http.ErrorLog = slog.NewLogLogger(o.Logger.Handler(), slog.LevelWarn)
+	}
 	go func() {
 		defer close(s.done)
-		if err := s.http.Serve(&bounding{Listener: ln}); !errors.Is(err, http.ErrServerClosed) {
+		if err := s.http.Serve(ln); !errors.Is(err, http.ErrServerClosed) {
 			logging.To(o.Logger, o.Logf).Errorf("HTTP is not served any more: %v", err)
 		}
 	}()

@@ -83,53 +83,51 @@ func TestProfilesAreServedWhenAsked(t *testing.T) {
 	}
 }
 
-func TestConnectionsAreBounded(t *testing.T) {
+func TestProbesAreAnsweredWhateverOtherClientsHold(t *testing.T) {
 	t.Parallel()
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
+	for name, sends := range map[string]string{
+		"silent": "", "slow to send": "GET /", "kept alive": "GET /missing HTTP/1.1\r\nHost: x\r\n\r\n",
+		"slow to serve": "GET /metrics HTTP/1.1\r\nHost: x\r\n\r\n",
+	} {
+		t.Run(name, func(t *testing.T) {
+			ln, err := net.Listen("tcp", "127.0.0.1:0")
+			if err != nil {
+				t.Fatal(err)
+			}
+			ok := func() error { return nil }
+			slow := func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }
+			defer Start(ln, Options{Metrics: http.HandlerFunc(slow), Health: ok, Ready: ok}).Close(t.Context())
+			const clients = 2 * ConnectionsMax
+			closed := make(chan error, clients)
+			for range clients {
+				conn, err := net.Dial("tcp", ln.Addr().String())
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer conn.Close()
+				conn.SetDeadline(time.Now().Add(time.Minute))
+				io.WriteString(conn, sends)
+				go func() {
+					_, err := io.Copy(io.Discard, conn)
+					closed <- err
+				}()
+			}
+			r, err := http.Get("http://" + ln.Addr().String() + "/healthz")
+			if err != nil || r.Body.Close() != nil || r.StatusCode != http.StatusOK {
+				t.Fatalf("the probe gets %v, %v", r, err)
+			}
+			for range clients - ConnectionsMax {
+				if errors.Is(<-closed, os.ErrDeadlineExceeded) {
+					t.Fatalf("more than %d connections stay open", ConnectionsMax)
+				}
+			}
+		})
 	}
-	ok := func() error { return nil }
-	s := Start(ln, Options{Metrics: http.NotFoundHandler(), Health: ok, Ready: ok, Logf: t.Logf})
-	defer s.Close(t.Context())
-	const ask = "GET /healthz HTTP/1.1\r\nHost: x\r\n\r\n"
-	answered := func(conn net.Conn) bool {
-		if err := conn.SetDeadline(time.Now().Add(time.Minute)); err != nil {
-			t.Fatal(err)
-		}
-		if _, err := io.WriteString(conn, ask); err != nil {
-			return false
-		}
-		n, err := conn.Read(make([]byte, 1000))
-		if errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Fatal("neither an answer nor an end")
-		}
-		return n > 0
-	}
-	conns := make([]net.Conn, ConnectionsMax+1)
-	for i := range conns {
-		if conns[i], err = net.Dial("tcp", ln.Addr().String()); err != nil {
-			t.Fatal(err)
-		}
-		defer conns[i].Close()
-		if got := answered(conns[i]); got != (i < ConnectionsMax) {
-			t.Fatalf("connection %d is answered: %t", i+1, got)
-		}
-	}
-	conns[0].Close()
-	deadline := time.Now().Add(time.Minute)
-	for {
-		conn, err := net.Dial("tcp", ln.Addr().String())
-		if err != nil {
-			t.Fatal(err)
-		}
-		done := answered(conn)
-		conn.Close()
-		if done {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatal("a place is free and nobody gets it")
-		}
+}
+
+func TestProfiledCommandLineHoldsNoSecret(t *testing.T) {
+	got := commandLine([]string{"polylog", "--set", "cluster.secret=hunter2", "-set=http.secret=hunter2", "--node", "n1"})
+	if want := "polylog\x00--set\x00cluster.secret=(not shown)\x00-set=(not shown)\x00--node\x00n1"; got != want {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }

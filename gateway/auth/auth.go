@@ -10,7 +10,6 @@ import (
 	"net"
 	"runtime"
 	"slices"
-	"sync/atomic"
 
 	"golang.org/x/crypto/bcrypt"
 
@@ -51,24 +50,24 @@ type Users struct {
 
 	key     [32]byte      // of digests, drawn at the start: they mean nothing outside this process
 	hashing chan struct{} // a place for each hash that may be computed at the same time
+	compare func(hash, password []byte) error
 }
 
 // user is one row of the configuration.
 type user struct {
 	config.User
-	digest [sha256.Size]byte // of the password, if the configuration has it
-	// proved is the digest of the password that was last found to have the hash. A hash takes some 50 ms of a processor, which a client that connects again and again, or a
-	// hundred that come back after a restart, need not spend each time.
-	proved atomic.Pointer[[sha256.Size]byte]
+	digest   digest // of the password, if the configuration has it
+	verdicts verdicts
+	turn     chan struct{} // one place: for the login of this user that may compute a hash
 }
 
 // New makes the users of a configuration.
 func New(list []config.User, vhosts []string) *Users {
 	us := &Users{byName: map[string]*user{}, vhosts: vhosts, hashing: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2))}
 	rand.Read(us.key[:]) //nolint:errcheck // crypto/rand does not fail
-	us.decoy = &user{}
+	us.decoy, us.compare = &user{turn: make(chan struct{}, 1)}, bcrypt.CompareHashAndPassword
 	for _, u := range list {
-		us.byName[u.Name] = &user{User: u, digest: us.digest(u.Password)}
+		us.byName[u.Name] = &user{User: u, digest: us.digest(u.Password), turn: make(chan struct{}, 1)}
 		if u.PasswordHash != "" && us.decoy.PasswordHash == "" {
 			us.decoy.PasswordHash = u.PasswordHash
 		}
@@ -80,7 +79,7 @@ func New(list []config.User, vhosts []string) *Users {
 }
 
 // digest makes passwords equally long, and comparable without telling how much of them is right.
-func (us *Users) digest(password string) (d [sha256.Size]byte) {
+func (us *Users) digest(password string) (d digest) {
 	m := hmac.New(sha256.New, us.key[:])
 	m.Write([]byte(password)) //nolint:errcheck // a hash takes all
 	m.Sum(d[:0])
@@ -89,11 +88,21 @@ func (us *Users) digest(password string) (d [sha256.Size]byte) {
 
 // Login checks a user's password and whether the user may come from the remote address. The error is ErrCredentials or a *LoopbackError.
 func (us *Users) Login(name, password string, remote net.Addr) error {
+	return us.LoginWhile(name, password, remote, func() bool { return true })
+}
+
+// LoginWhile is Login for a client that may disconnect. If the login had to wait for other hashes
+// and present returns false, it fails without computing one.
+func (us *Users) LoginWhile(name, password string, remote net.Addr, present func() bool) error {
 	u, known := us.byName[name]
 	if !known {
 		u = us.decoy
 	}
-	if right := us.proves(u, password); !right || !known {
+	if u.PasswordHash != "" {
+		if err := us.checkHash(u, name, password, present); err != nil {
+			return err
+		}
+	} else if d := us.digest(password); subtle.ConstantTimeCompare(d[:], u.digest[:]) != 1 || !known {
 		return ErrCredentials
 	}
 	if u.LoopbackOnly && !isLoopback(remote) && (us.Near == nil || !us.Near(remote)) {
@@ -109,24 +118,6 @@ func (us *Users) Password(name string) (string, bool) {
 		return u.Password, true
 	}
 	return "", false
-}
-
-// proves reports whether the password is the user's.
-func (us *Users) proves(u *user, password string) bool {
-	d := us.digest(password)
-	if u.PasswordHash == "" {
-		return subtle.ConstantTimeCompare(d[:], u.digest[:]) == 1
-	}
-	if p := u.proved.Load(); p != nil && subtle.ConstantTimeCompare(d[:], p[:]) == 1 && u != us.decoy {
-		return true
-	}
-	us.hashing <- struct{}{}
-	defer func() { <-us.hashing }()
-	if bcrypt.CompareHashAndPassword([]byte(u.PasswordHash), []byte(password)) != nil {
-		return false
-	}
-	u.proved.Store(&d)
-	return true
 }
 
 // isLoopback reports whether the address is on this machine. A socket of the file system is.

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/polylog-broker/polylog/gateway/internal/printable"
 	"github.com/polylog-broker/polylog/protocols/mqtt/wire"
 )
 
@@ -49,7 +50,7 @@ func (m *MQTT) Check() error {
 	for _, text := range nodesIn(m.URL) {
 		u, err := url.Parse(text)
 		if err != nil || u.Scheme != "mqtt" || u.Hostname() == "" || len(text) > wire.MaxFieldSize {
-			return fmt.Errorf("%q is not of the form mqtt://user:password@host:port", text)
+			return fmt.Errorf("%q is not of the form mqtt://user:password@host:port", printable.URL(text))
 		}
 		u.Host = net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "1883"))
 		m.nodes = append(m.nodes, u)

@@ -5,6 +5,8 @@ import (
 	"net"
 	"net/url"
 	"strings"
+
+	"github.com/polylog-broker/polylog/gateway/internal/printable"
 )
 
 // nodesIn returns the nodes of a broker out of a list with commas.
@@ -26,11 +28,8 @@ type amqpNode struct{ address, user, password, vhost string }
 // parseAMQPNode reads the URL of a node, with the defaults for what is missing.
 func parseAMQPNode(text string) (n amqpNode, err error) {
 	u, err := url.Parse(text)
-	if err != nil {
-		return n, err
-	}
-	if u.Scheme != "amqp" || u.Hostname() == "" {
-		return n, fmt.Errorf("%q is not of the form amqp://user:password@host:port/vhost", text)
+	if err != nil || u.Scheme != "amqp" || u.Hostname() == "" {
+		return n, fmt.Errorf("%q is not of the form amqp://user:password@host:port/vhost", printable.URL(text))
 	}
 	port := u.Port()
 	if port == "" {

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"io"
 	"strings"
+
+	"github.com/polylog-broker/polylog/gateway/internal/printable"
 )
 
 // Exit statuses of the polylog command.
@@ -39,6 +41,7 @@ type Env struct {
 // Run executes the command that args (without the program's name) ask for, and returns the exit status of the process.
 func Run(ctx context.Context, env Env, args []string) int {
 	env.path, env.usage = "polylog", ""
+	env.Stdout = printable.NewWriter(env.Stdout) // results hold names and messages from clients
 	if len(args) > 0 && (args[0] == "-version" || args[0] == "--version") {
 		args = append([]string{"version"}, args[1:]...)
 	}
@@ -133,13 +136,13 @@ func (env Env) parseMixed(fs *flag.FlagSet, args []string) (arguments []string, 
 
 // Misused says that the command was called in a way it does not understand, and returns the exit status for that.
 func (env Env) Misused(format string, args ...any) int {
-	fmt.Fprintf(env.Stderr, "%s: %s\nRun '%s -h' for its usage.\n", env.path, fmt.Sprintf(format, args...), env.path)
+	fmt.Fprintf(env.Stderr, "%s: %s\nRun '%s -h' for its usage.\n", env.path, printable.Lines(fmt.Sprintf(format, args...)), env.path)
 	return ExitUsage
 }
 
 // Failed says that the command could not do its work, and returns the exit status for that.
 func (env Env) Failed(err error) int {
-	fmt.Fprintf(env.Stderr, "%s: %v\n", env.path, err)
+	fmt.Fprintf(env.Stderr, "%s: %s\n", env.path, printable.Lines(fmt.Sprint(err)))
 	return ExitFailed
 }
 

@@ -17,8 +17,9 @@ func configCommand() Command {
 		Usage: `polylog config [flags]
 
 Prints the effective configuration as YAML: the defaults, over them the file, over it the environment variables POLYLOG_*, over them the
-flags. What is printed can be used as a configuration file. Passwords are printed as hashes, with which the same users log in; so this is
-also how one makes a hash.
+flags. What is printed can be used as a configuration file, once its secrets are filled in: they are printed as (not shown).
+Passwords of users are printed as hashes, so this is also how to make a hash. SCRAM logins do not work with a hash; a comment
+names the users that this concerns.
 
 With -example the defaults are printed, with what each key does and which values are allowed.
 

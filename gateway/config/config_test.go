@@ -247,7 +247,7 @@ func unlike(t *testing.T, s setting) string {
 		return "127.0.0.1:1"
 	case optional:
 		return "there:1"
-	case words:
+	case words, urls:
 		if s.key == "websocket.origins" {
 			return "*,https://a:1"
 		}
@@ -352,7 +352,7 @@ func TestPrintedConfigurationHidesPasswordsAndKeepsThem(t *testing.T) {
 		t.Errorf("with the printed hash the user cannot log in: %v", err)
 	}
 	var again bytes.Buffer
-	if err := back.Write(&again); err != nil || again.String() != b.String() {
+	if err := back.Write(&again); err != nil || !strings.HasSuffix(b.String(), "[app]\n"+again.String()) {
 		t.Errorf("read back and printed again it is another: %v\n%s", err, again.String())
 	}
 }

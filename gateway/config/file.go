@@ -124,7 +124,7 @@ func (l *loader) setNode(s setting, n *yaml.Node, file, where string) {
 		l.took(s, v.parseNode(n, file), "what is there", where)
 		return
 	}
-	switch list, isList := s.to.(words); {
+	switch list, isList := s.to.(interface{ list() *[]string }); {
 	case isEndpoints(s.to) && n.Kind == yaml.SequenceNode:
 		entries, err := names(n, file)
 		if err != nil {
@@ -135,7 +135,7 @@ func (l *loader) setNode(s setting, n *yaml.Node, file, where string) {
 		l.took(s, err, "a list", where)
 	case isList && n.Kind == yaml.SequenceNode:
 		var err error
-		*list.to, err = names(n, file)
+		*list.list(), err = names(n, file)
 		l.took(s, err, "a list", where)
 	case isNull(n):
 		l.took(s, errors.New("to take the default remove the line"), "without a value", where)

@@ -41,7 +41,7 @@ func (c *Config) settings() []setting {
 			"The name of the cluster. It must be the same on all nodes."},
 		{"cluster.secret", secret{&c.Cluster.Secret},
 			"The password with which nodes connect to each other. It is required, and must be the same on all nodes."},
-		{"cluster.nats", words{&c.Cluster.NATS, "URLs (nats://USER:PASSWORD@HOST:PORT), separated by commas"},
+		{"cluster.nats", urls{words{&c.Cluster.NATS, "URLs (nats://USER:PASSWORD@HOST:PORT), separated by commas"}},
 			"An external NATS cluster with JetStream that holds the replicated log, instead of the server embedded in each node. Its servers must run with sync_interval: always."},
 		{"cluster.replicas", number{&c.Cluster.Replicas, 1, 5},
 			"How many nodes hold a copy of the replicated log. An entry is confirmed once a majority of them has it on disk. The value is fixed when the cluster is created; with fewer nodes, each has a copy."},

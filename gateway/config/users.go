@@ -107,6 +107,8 @@ func (v users) parseNode(n *yaml.Node, file string) error {
 	return nil
 }
 
+var userKeys = []string{"name", "password", "password_hash", "vhosts", "loopback_only"}
+
 // parseUser reads one user. What is not given is as for a user of that name by default.
 func parseUser(n *yaml.Node, file string) (User, error) {
 	u := User{Vhosts: []string{AnyVhost}}
@@ -126,6 +128,9 @@ func parseUser(n *yaml.Node, file string) (User, error) {
 				return u, fmt.Errorf("vhosts: %w", err)
 			}
 			u.Vhosts = list
+		case isNull(v) && !slices.Contains(userKeys, k.Value): // the key may be a part of a password
+			return u, fmt.Errorf("%s: a key of a user has no value; a space must follow a colon, "+
+				"and a password with a comma needs quotes", at(file, k.Line))
 		case v.Kind != yaml.ScalarNode || isNull(v):
 			return u, fmt.Errorf("%s: %s needs one value", at(file, k.Line), k.Value)
 		default:
@@ -146,7 +151,7 @@ func parseUser(n *yaml.Node, file string) (User, error) {
 				return u, fmt.Errorf("%s: loopback_only is %q: %w", at(file, k.Line), word, err)
 			}
 		default:
-			near := spelling.Nearest(k.Value, []string{"name", "password", "password_hash", "vhosts", "loopback_only"})
+			near := spelling.Nearest(k.Value, userKeys)
 			if near == "" {
 				return u, fmt.Errorf("%s: unknown key %q of a user", at(file, k.Line), k.Value)
 			}

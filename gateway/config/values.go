@@ -1,6 +1,7 @@
 package config
 
 import (
+	"errors"
 	"fmt"
 	"net"
 	"slices"
@@ -10,6 +11,7 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
+	"github.com/polylog-broker/polylog/gateway/internal/printable"
 	"github.com/polylog-broker/polylog/logstore"
 )
 
@@ -255,12 +257,14 @@ func (v secret) text() string {
 func (v secret) allowed() string { return "any text" }
 func (v secret) check() error {
 	if *v.to == notShown {
-		return fmt.Errorf("what is printed in its place; write the secret itself")
+		return errPlaceholder
 	}
 	return nil
 }
 
-const notShown = "(not shown)"
+const notShown = printable.Hidden
+
+var errPlaceholder = errors.New("that is a placeholder; write the secret itself")
 
 // words is a comma-separated list. In the file it may also be a YAML list.
 type words struct {
@@ -277,6 +281,7 @@ func (v words) parse(s string) error {
 	}
 	return nil
 }
+func (v words) list() *[]string { return v.to }
 func (v words) text() string    { return strings.Join(*v.to, ",") }
 func (v words) allowed() string { return v.what }
 func (v words) check() error    { return nil }

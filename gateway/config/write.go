@@ -11,9 +11,11 @@ import (
 	"golang.org/x/crypto/bcrypt"
 )
 
-// Write prints the configuration as YAML that Load reads back. Passwords are printed as their hashes, with which the same users log in: what is printed may be shown.
+// Write prints the configuration as YAML that Load reads back. It prints no secret, and passwords
+// as their hashes. Comments at the top name the logins that would fail with the result.
 func (c *Config) Write(out io.Writer) error {
 	w := &writer{hidePasswords: true}
+	w.lostLogins(c)
 	w.config(c)
 	if w.err != nil {
 		return w.err
@@ -50,6 +52,22 @@ type writer struct {
 
 func (w *writer) line(indent int, format string, args ...any) {
 	fmt.Fprintf(&w.b, "%*s"+format+"\n", append([]any{indent, ""}, args...)...)
+}
+
+// lostLogins prints a comment for each kind of login that works with c and not with its printout.
+func (w *writer) lostLogins(c *Config) {
+	var hashed []string
+	for _, u := range c.Users {
+		if u.PasswordHash == "" {
+			hashed = append(hashed, u.Name)
+		}
+	}
+	if len(hashed) > 0 {
+		w.line(0, "# These users need their password instead of its hash to log in to MQTT with SCRAM: %s", flow(hashed))
+	}
+	if c.Container.Guess && c.sources["users"] == "" {
+		w.line(0, "# Remove users and mqtt.anonymous to admit guest and anonymous clients from the container's host.")
+	}
 }
 
 func (w *writer) config(c *Config) {

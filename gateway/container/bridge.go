@@ -11,6 +11,7 @@ import (
 	"net/netip"
 	"os"
 	"slices"
+	"strings"
 )
 
 // Origin says where a client runs.
@@ -20,12 +21,17 @@ type Origin int
 const (
 	Elsewhere Origin = iota // not known to be on this machine
 	Self                    // from an address of this container
-	Host                    // from the bridge's gateway, which relays published ports
+	Host                    // from the bridge's gateway or Docker Desktop's, which relay published ports
 	Neighbor                // in another container on the same bridge
 )
 
-// Bridges are the container's addresses on the engine's bridges. Nil stands for no guess.
+// Bridges are the container's addresses on the engine's bridges, and desktopHost if the engine is
+// Docker Desktop. Nil stands for no guess.
 type Bridges []netip.Prefix
+
+// desktopHost is where the host's clients come from under Docker Desktop. Under another engine it
+// may be the router of a LAN.
+var desktopHost = netip.MustParsePrefix("192.168.65.1/32")
 
 // link is a network interface other than the loopback.
 type link struct {
@@ -37,9 +43,11 @@ type link struct {
 
 // network is what a process can see of its surroundings.
 type network struct {
-	inPod   bool
-	links   []link
-	routers []netip.Addr // the next hops of all routes
+	inPod    bool
+	kernel   string // its release
+	resolver string // the content of resolv.conf
+	links    []link
+	routers  []netip.Addr // the next hops of all routes
 }
 
 // Discover returns the bridges of this process's container, or why it guesses nothing.
@@ -73,7 +81,17 @@ func (n network) bridges() (found Bridges, err error) {
 	if len(found) == 0 {
 		return nil, errors.New("no subnet is a default of Docker or Podman")
 	}
+	if n.inDockerDesktop() {
+		found = append(found, desktopHost)
+	}
 	return found, nil
+}
+
+// inDockerDesktop recognizes the virtual machine of Docker Desktop by its kernel, or on Windows,
+// where it has the kernel of WSL, by its name server.
+func (n network) inDockerDesktop() bool {
+	return strings.Contains(n.kernel, "linuxkit") ||
+		strings.Contains(n.kernel, "microsoft") && strings.Contains(n.resolver, "192.168.65.")
 }
 
 // pools are the ranges from which engines take subnets by default, with the subnets' prefix length.
@@ -117,6 +135,10 @@ func (b Bridges) Origin(remote net.Addr) Origin {
 	ip := tcp.AddrPort().Addr().Unmap()
 	for _, own := range b {
 		switch {
+		case own == desktopHost:
+			if own.Contains(ip) {
+				return Host
+			}
 		case ip == own.Addr() || ip.IsLoopback():
 			return Self
 		case ip == gateway(own):

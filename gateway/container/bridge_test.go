@@ -67,3 +67,25 @@ func TestClientsAreToldApartByTheirAddress(t *testing.T) {
 		}
 	}
 }
+
+func TestDockerDesktopsGatewayIsTheHostOnlyUnderDockerDesktop(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		kernel, resolver string
+		want             Origin
+	}{
+		{"6.10.14-linuxkit\n", "nameserver 127.0.0.11\n", Host},
+		{"5.15.167.4-microsoft-standard-WSL2\n", "nameserver 192.168.65.7\n", Host},
+		{"5.15.167.4-microsoft-standard-WSL2\n", "nameserver 10.255.255.254\n", Elsewhere},
+		{"6.8.0-generic\n", "nameserver 192.168.65.1\n", Elsewhere}, // the router of a LAN
+	} {
+		n := via("172.17.0.1", up("veth", "172.17.0.2/16"))
+		n.kernel, n.resolver = c.kernel, c.resolver
+		bridges, _ := n.bridges()
+		for ip, want := range map[string]Origin{"192.168.65.1": c.want, "192.168.65.2": Elsewhere, "172.17.0.1": Host} {
+			if got := bridges.Origin(&net.TCPAddr{IP: net.ParseIP(ip)}); got != want {
+				t.Errorf("on %q, %s has the origin %d, want %d", c.kernel, ip, got, want)
+			}
+		}
+	}
+}

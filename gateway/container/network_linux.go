@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"os"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -15,6 +16,9 @@ import (
 
 // readNetwork asks the kernel for interfaces and routes, which needs no capability.
 func readNetwork() (n network, err error) {
+	kernel, _ := os.ReadFile("/proc/sys/kernel/osrelease") // without them, Docker Desktop is not recognized
+	resolver, _ := os.ReadFile("/etc/resolv.conf")
+	n.kernel, n.resolver = string(kernel), string(resolver)
 	kinds := map[string]string{}
 	linkErr := dump(unix.RTM_GETLINK, unix.SizeofIfInfomsg, func(attributes []byte) {
 		name := unix.ByteSliceToString(attribute(attributes, unix.IFLA_IFNAME))

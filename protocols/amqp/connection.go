@@ -215,7 +215,7 @@ func (c *connection) run() {
 		c.s.o.Logf("connection %s: closed, it was not opened within %v", c.name, c.s.limits.HandshakeTimeout)
 	case errors.Is(err, errEvents): // the broker shuts down, and the client is not in yet
 	case errors.Is(err, errRefused):
-		c.s.o.Logf("connection %s: %v", c.name, err)
+		c.s.o.log.Warnf("connection %s: %v", c.name, err)
 	default:
 		c.s.o.Logf("connection %s: lost: %v", c.name, err)
 	}

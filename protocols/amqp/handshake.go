@@ -3,10 +3,12 @@ package amqp
 import (
 	"errors"
 	"fmt"
+	"os"
 	"runtime"
 	"time"
 
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
+	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
@@ -116,21 +118,31 @@ func (c *connection) login(start *wire.ConnectionStartOk) error {
 			c.name += fmt.Sprintf(" (%.*q)", nameShown, name)
 		}
 	}
-	user, password, err := credentials(string(start.Mechanism), start.Response)
+	mechanism := string(start.Mechanism) // isPresent may overwrite the frame
+	user, password, err := credentials(mechanism, start.Response)
 	if err != nil {
 		return explainIf(err, wire.ConnectionStartOkID)
 	}
-	if err := c.s.o.Auth.Login(user, password, c.sock.RemoteAddr()); err != nil {
+	if err := stream.Login(c.s.o.Auth, user, password, c.sock.RemoteAddr(), c.isPresent); err != nil {
 		c.s.counts.loginsRefused.Add(1)
 		if c.can.authFailure {
-			c.s.o.log.Warnf("connection %s: login of user '%s' refused: %v", c.name, user, err)
-			return explainIf(raise(wire.AccessRefused, "Login was refused using authentication mechanism %s. The broker's log says why.", start.Mechanism),
+			c.s.o.log.Warnf("connection %s: login of user '%.255s' refused: %v", c.name, user, err)
+			return explainIf(raise(wire.AccessRefused, "Login was refused using authentication mechanism %s. The broker's log says why.", mechanism),
 				wire.ConnectionStartOkID)
 		}
-		return fmt.Errorf("%w: login of user '%s': %v", errRefused, user, err)
+		return fmt.Errorf("%w: login of user '%.255s': %v", errRefused, user, err)
 	}
 	c.user = user
 	return nil
+}
+
+// isPresent reports whether the client is still connected after its login has waited. That wait
+// does not count for the handshake's timeout.
+func (c *connection) isPresent() bool {
+	c.sock.SetReadDeadline(time.Now().Add(stream.PresenceWait)) //nolint:errcheck // the read fails too
+	err := c.frames.Await()
+	c.sock.SetReadDeadline(time.Now().Add(c.s.limits.HandshakeTimeout)) //nolint:errcheck // the read fails too
+	return err == nil || errors.Is(err, os.ErrDeadlineExceeded)
 }
 
 // tune agrees on limits: the lower of what both sides offer, where 0 offers no limit (4.2.3, 4.9). The heartbeat is the client's choice, as with RabbitMQ.

@@ -173,6 +173,19 @@ func (c *connection) next() (wire.Frame, error) {
 	}
 }
 
+// isPresent reports whether the client is still connected after its login has waited, or has left
+// packets behind: it may publish and disconnect without waiting for CONNACK.
+func (c *connection) isPresent() bool {
+	if len(c.in.pending()) > 0 {
+		return true
+	}
+	c.conn.SetReadDeadline(time.Now().Add(stream.PresenceWait)) //nolint:errcheck // the read fails too
+	n, err := c.conn.Read(c.in.room(0))
+	c.in.add(n)
+	c.server.bytesRead.Add(int64(n))
+	return n > 0 || err == nil || errors.Is(err, os.ErrDeadlineExceeded)
+}
+
 // read reads once, towards a packet of this size.
 func (c *connection) read(size int) error {
 	if err := c.reserve(size); err != nil {

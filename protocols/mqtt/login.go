@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/polylog-broker/polylog/protocols/mqtt/wire"
+	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -60,7 +61,7 @@ func (c *connection) isLocal() bool {
 
 func (c *connection) admit(a account, password string) error {
 	users := c.server.opts.Auth
-	if err := users.Login(a.user, password, c.conn.RemoteAddr()); err != nil {
+	if err := stream.Login(users, a.user, password, c.conn.RemoteAddr(), c.isPresent); err != nil {
 		return wire.Errorf(wire.BadUserNameOrPassword, "%v", err)
 	}
 	if users.OpenVhost(a.user, a.vhost) != nil {

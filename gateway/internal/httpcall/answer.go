@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+
+	"github.com/polylog-broker/polylog/gateway/internal/printable"
 )
 
 // refusal is an error with its HTTP status.
@@ -23,13 +25,13 @@ func Refuse(status int, format string, args ...any) error {
 // Answer sends the result of a call. statusOf gives the status of errors not made by Refuse.
 func Answer(w http.ResponseWriter, answer any, err error, statusOf func(error) int) {
 	if refused, ok := errors.AsType[refusal](err); ok {
-		http.Error(w, err.Error(), refused.status)
+		http.Error(w, printable.Line(err.Error()), refused.status)
 		return
 	}
 	if err != nil {
-		http.Error(w, err.Error(), statusOf(err))
+		http.Error(w, printable.Line(err.Error()), statusOf(err))
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")
-	json.NewEncoder(w).Encode(answer) //nolint:errcheck // the client is gone
+	json.NewEncoder(printable.NewWriter(w)).Encode(answer) //nolint:errcheck // the client is gone
 }

@@ -113,6 +113,12 @@ func (r *Reader) SetMax(max int) {
 // Buffered returns how many bytes of what follows have arrived already.
 func (r *Reader) Buffered() int { return r.r.Buffered() }
 
+// Await waits until a byte of the next frame has arrived. Earlier frames become invalid.
+func (r *Reader) Await() error {
+	_, err := r.r.Peek(1)
+	return err
+}
+
 // Raw takes n bytes that are no frame: the protocol header.
 func (r *Reader) Raw(n int) ([]byte, error) { return r.r.Take(n) }
 

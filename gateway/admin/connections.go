@@ -1,0 +1,86 @@
+package admin
+
+import (
+	"context"
+	"net"
+	"net/http"
+	"slices"
+	"sync"
+)
+
+const (
+	// ConnectionsMax is how many connections may be open. A further one replaces the one that has
+	// been idle for longest.
+	ConnectionsMax = 64
+	// requestsMax is how many requests other than probes are served at a time. It leaves
+	// connections for the probes, whose failure would get a healthy broker restarted.
+	requestsMax = ConnectionsMax * 3 / 4
+)
+
+// connections bounds the open connections of a server.
+type connections struct {
+	mu      sync.Mutex
+	idle    []net.Conn // silent, sending a request, or kept alive; the longest idle first
+	serving int        // connections whose handler runs
+}
+
+type connKey struct{}
+
+// open is the server's ConnContext.
+func (cs *connections) open(ctx context.Context, conn net.Conn) context.Context {
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	if cs.idle = append(cs.idle, conn); len(cs.idle)+cs.serving > ConnectionsMax {
+		cs.idle[0].Close() //nolint:errcheck // it is gone either way
+		cs.idle = slices.Delete(cs.idle, 0, 1)
+	}
+	return context.WithValue(ctx, connKey{}, conn)
+}
+
+// changed is the server's ConnState.
+func (cs *connections) changed(conn net.Conn, state http.ConnState) {
+	if state == http.StateClosed {
+		cs.mu.Lock()
+		defer cs.mu.Unlock()
+		cs.takeIdle(conn)
+	}
+}
+
+// takeIdle removes a connection from the idle ones. It reports false if the connection was replaced.
+func (cs *connections) takeIdle(conn net.Conn) bool {
+	i := slices.Index(cs.idle, conn)
+	if i >= 0 {
+		cs.idle = slices.Delete(cs.idle, i, i+1)
+	}
+	return i >= 0
+}
+
+// serve keeps a connection from being replaced while its request is served.
+func (cs *connections) serve(next http.Handler) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		conn := r.Context().Value(connKey{}).(net.Conn)
+		if !cs.begin(conn, r.URL.Path == "/healthz" || r.URL.Path == "/readyz") {
+			http.Error(w, "too many requests are in progress; try again", http.StatusServiceUnavailable)
+			return
+		}
+		defer cs.end(conn)
+		next.ServeHTTP(w, r)
+	}
+}
+
+func (cs *connections) begin(conn net.Conn, isProbe bool) bool {
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	admitted := (isProbe || cs.serving < requestsMax) && cs.takeIdle(conn)
+	if admitted {
+		cs.serving++
+	}
+	return admitted
+}
+
+func (cs *connections) end(conn net.Conn) {
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	cs.serving--
+	cs.idle = append(cs.idle, conn)
+}

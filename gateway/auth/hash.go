@@ -1,0 +1,81 @@
+package auth
+
+import (
+	"crypto/sha256"
+	"crypto/subtle"
+	"errors"
+	"sync"
+)
+
+// errLeft means that the client disconnected while its login waited.
+var errLeft = errors.New("the client left before its password was checked")
+
+type digest = [sha256.Size]byte
+
+// wrongMax is how many wrong passwords are remembered for each user.
+const wrongMax = 16
+
+// verdicts remembers the results of hashes, each of which takes some 50 ms of a processor. Devices
+// that return together after a restart need only one, whether their password is right or outdated.
+type verdicts struct {
+	mu    sync.Mutex
+	right digest
+	wrong [wrongMax]digest
+	next  int // the oldest of wrong
+}
+
+func (v *verdicts) find(d digest) (right, found bool) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	right = subtle.ConstantTimeCompare(d[:], v.right[:]) == 1
+	found = right
+	for _, w := range v.wrong {
+		found = subtle.ConstantTimeCompare(d[:], w[:]) == 1 || found
+	}
+	return right, found
+}
+
+func (v *verdicts) add(d digest, right bool) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if right {
+		v.right = d
+	} else {
+		v.wrong[v.next], v.next = d, (v.next+1)%wrongMax
+	}
+}
+
+// checkHash compares a password with the user's hash. Only one login of each user waits for a
+// processor, so that the logins of one user cannot hold up those of another.
+func (us *Users) checkHash(u *user, name, password string, present func() bool) error {
+	d := us.digest(name + "\x00" + password) // the decoy stands for many names
+	right, found := u.verdicts.find(d)
+	if !found {
+		waited := acquire(u.turn)
+		defer func() { <-u.turn }()
+		if right, found = u.verdicts.find(d); !found {
+			waited = acquire(us.hashing) || waited
+			defer func() { <-us.hashing }()
+			if waited && !present() {
+				return errLeft
+			}
+			right = us.compare([]byte(u.PasswordHash), []byte(password)) == nil && u != us.decoy
+			u.verdicts.add(d, right)
+		}
+	}
+	if !right {
+		return ErrCredentials
+	}
+	return nil
+}
+
+// acquire takes a place of a semaphore, and reports whether it had to wait.
+func acquire(places chan<- struct{}) (waited bool) {
+	select {
+	case places <- struct{}{}:
+		return false
+	default:
+		places <- struct{}{}
+		return true
+	}
+}
