@@ -181,6 +181,7 @@ func (n *Node) Join(ctx context.Context, m Member) (epoch uint64, err error) {
 			return 0, err
 		}
 	}
+	n.awaitClock(ctx)
 	if err := n.listen(); err != nil {
 		return 0, err
 	}

@@ -26,6 +26,7 @@ type Peer struct {
 	replicaEnd uint64       // the last sequence that the embedded server had stored before its start
 	refounded  atomic.Value // the identity, a string, of an order that refoundIfDue has replaced
 	copies     copies
+	clock      *clock
 
 	mu      sync.Mutex
 	self    greeting
@@ -64,6 +65,9 @@ func Start(o Options) (*Peer, error) {
 		return nil, errors.Join(err, p.lock.Close())
 	}
 	if p.js, err = jetstream.New(p.b.nc); err != nil {
+		return nil, errors.Join(err, p.Close())
+	}
+	if err := p.startClock(); err != nil {
 		return nil, errors.Join(err, p.Close())
 	}
 	if err := p.answer("hello", func(m *nats.Msg) {

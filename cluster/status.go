@@ -23,10 +23,11 @@ type Status struct {
 // MemberStatus is a member and how it does.
 type MemberStatus struct {
 	Member
-	SilentMillis int64  `json:"silent_ms"`  // since it was last heard
-	Last         uint64 `json:"last"`       // the last entry of the order that has come to it
-	Lag          uint64 `json:"lag"`        // how many it is behind
-	LogFormat    int    `json:"log_format"` // the highest that it reads
+	SilentMillis int64  `json:"silent_ms"`       // since it was last heard
+	Last         uint64 `json:"last"`            // the last entry of the order that has come to it
+	Lag          uint64 `json:"lag"`             // how many it is behind
+	ClockMillis  int64  `json:"clock_offset_ms"` // how far its clock is ahead of the majority's
+	LogFormat    int    `json:"log_format"`      // the highest that it reads
 }
 
 // OrderStatus is the stream's.
@@ -77,7 +78,7 @@ func (n *Node) memberStatuses() (all []MemberStatus) {
 	}
 	for _, m := range n.view.members {
 		s := MemberStatus{Member: m.withoutFormat(), LogFormat: m.format(), SilentMillis: n.view.silence(m.Name, now).Milliseconds(), Last: n.view.beats[m.Name].Last}
-		s.Lag = last - s.Last
+		s.Lag, s.ClockMillis = last-s.Last, n.p.clock.offset(m.Name).Milliseconds()
 		all = append(all, s)
 	}
 	return all
@@ -85,17 +86,18 @@ func (n *Node) memberStatuses() (all []MemberStatus) {
 
 // Figures are what a node measures of its part.
 type Figures struct {
-	Live       int64 // members whose epoch goes on
-	Leads      bool
-	Available  bool
-	Last       uint64 // the last entry of the order that has come here
-	Behind     uint64 // how many entries of the order this node knows of and has not
-	Pending    int64  // proposals that have come and are not applied yet
-	Waiting    int64  // bytes of proposals of this node's that are not in the order yet
-	Need       uint64 // the first entry of the order that this node may ask for again
-	Resent     int64  // chunks sent more than once
-	OrderBytes int64  // size of the order, as the leader last saw it; 0 elsewhere
-	Refused    int64  // chunks that did not count: repeats, disorder, epochs that are over
+	Live        int64 // members whose epoch goes on
+	Leads       bool
+	Available   bool
+	Last        uint64        // the last entry of the order that has come here
+	Behind      uint64        // how many entries of the order this node knows of and has not
+	Pending     int64         // proposals that have come and are not applied yet
+	Waiting     int64         // bytes of proposals of this node's that are not in the order yet
+	Need        uint64        // the first entry of the order that this node may ask for again
+	Resent      int64         // chunks sent more than once
+	OrderBytes  int64         // size of the order, as the leader last saw it; 0 elsewhere
+	ClockOffset time.Duration // of this machine's clock from the majority's
+	Refused     int64         // chunks that did not count: repeats, disorder, epochs that are over
 }
 
 // Figures returns the node's figures.
@@ -106,6 +108,7 @@ func (n *Node) Figures() Figures {
 		Live: int64(len(n.Live())), Leads: n.Leads(), Available: n.store.Available() == nil, Last: r.last.Load(), Pending: int64(pending), Need: n.need(),
 		Resent: r.out.resent.Load(), Refused: r.refused.Load(), OrderBytes: n.orderBytes.Load(),
 	}
+	f.ClockOffset = n.p.clock.offset(n.o.Node)
 	if k := r.known.Load(); k > f.Last {
 		f.Behind = k - f.Last
 	}

@@ -51,6 +51,9 @@ func differingSettings(members []Member) (warnings []string) {
 // Warnings returns what the operator should put right although the node works.
 func (n *Node) Warnings() []string {
 	warnings := differingSettings(n.Members())
+	for _, node := range n.p.clock.wrong() {
+		warnings = append(warnings, n.p.clockWarning(node))
+	}
 	entries, _ := os.ReadDir(n.o.Dir) // the log reports a directory that cannot be read
 	for _, e := range entries {
 		if e.IsDir() && strings.HasPrefix(e.Name(), asideLog) {

@@ -86,6 +86,9 @@ func rollUnderLoad(t *testing.T) (longest time.Duration) {
 	epoch := leaderEpochAt(t, c.Nodes[0])
 	for _, b := range c.Nodes {
 		must(t, b.Restart())
+		if s, err := b.Status(); seed.Soaking() && (err != nil || s.Tolerates.Failures == 0) { // on a busy machine a copy may lag at any time
+			t.Errorf("%s is ready before the next node may stop: %v (%v)", b.Name, s.Tolerates.Reasons, err)
+		}
 		must(t, awaitSettled(c))
 		clients[0].awaitRounds(t, rollingPause)
 		before := epoch

@@ -90,6 +90,8 @@ func (g *Gateway) joinCluster(ctx context.Context) error {
 		m.Serves["cluster"] = c.Listen
 	}
 	_, err = g.node.Join(ctx, m)
+	g.now = g.node.Now
+	g.settling.Store(len(g.opts.Config.Cluster.NATS) == 0) // no node holds a copy of an external NATS
 	return err
 }
 

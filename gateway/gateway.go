@@ -64,6 +64,7 @@ type Gateway struct {
 	began     time.Time
 	opened    atomic.Bool // log and views are there
 	accepting atomic.Bool
+	settling  atomic.Bool // see settle
 	all       *room
 
 	loops     sync.WaitGroup // of maintain.go
@@ -214,6 +215,9 @@ func (g *Gateway) Run(ctx context.Context) error {
 	loops, stop := context.WithCancel(context.WithoutCancel(ctx))
 	g.stopLoops = stop
 	failed := g.maintain(loops)
+	if g.settling.Load() {
+		g.loops.Go(func() { g.settle(loops) })
+	}
 	for _, l := range g.listeners {
 		l.start()
 	}
@@ -264,7 +268,7 @@ func (g *Gateway) announce() error {
 			g.log.Warn("profiles are served to whoever reaches this address; each costs processor time", zap.String("address", a["http"]))
 		}
 	}
-	g.log.Info("ready", zap.Duration("took", g.now().Sub(g.began)))
+	g.log.Info("ready", zap.Duration("took", time.Since(g.began)))
 	if g.opts.AddressesFile == "" {
 		return nil
 	}
@@ -313,6 +317,9 @@ func (g *Gateway) ready() error {
 	}
 	if err := g.store.Available(); err != nil {
 		return err
+	}
+	if g.settling.Load() {
+		return errSettling
 	}
 	return nil
 }

@@ -8,6 +8,8 @@
 #   second    a node is lost, the cluster heals, and another is lost, in all pairs of ways
 #   kills     one broker that is killed at random moments, or has clients that misbehave; MQTT also on three
 #   mistakes  an operator's mistakes with three nodes, backups and recovery
+#   clock     three nodes of which one has a wrong clock
+#   leaks     everything is made and removed again and again, and the heaps of three nodes come back
 #   scale     100,000 idle MQTT clients, a million offline sessions, 100,000 queues; runs only when named
 #   memory    the growth cases with limits.memory at 512 MiB
 #   nodes     all end-to-end tests, with brokers of three nodes
@@ -21,7 +23,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 # End-to-end tests that have clusters of their own, or look at single processes.
-own_nodes='TestMistake|TestManual|SecondFailure|ThirdNode|FailoverTimes|Chaos|Histories|NodeEnds|Minority|EmptyNode|FirstOfThree|Rolling|Belong|Operator|Bench|HasNoRaces|Hostile|MQTTKeeps|ScalesTo'
+own_nodes='WrongClock|HeapComesBack|NoPortOf|TestMistake|TestManual|SecondFailure|ThirdNode|FailoverTimes|Chaos|Histories|NodeEnds|Minority|EmptyNode|FirstOfThree|Rolling|Belong|Operator|Bench|HasNoRaces|Hostile|MQTTKeeps|ScalesTo'
 
 usage() { sed -n '2,/^set /s/^# \{0,1\}//p' "$0" >&2 && exit 2; }
 [[ ${1-} =~ ^([0-9]+)([smh])$ ]] || usage
@@ -31,7 +33,7 @@ m) total=$((total * 60)) ;;
 h) total=$((total * 3600)) ;;
 esac
 shift
-parts='chaos rolling second kills mistakes scale memory nodes random fuzz upgrade peers'
+parts='chaos rolling second kills mistakes clock leaks scale memory nodes random fuzz upgrade peers'
 [ $# -gt 0 ] || set -- ${parts/ scale/}
 for name in "$@"; do
 	[[ $name =~ ^(${parts// /|})$ ]] || usage
@@ -45,6 +47,8 @@ part() {
 	second) go test -count=1 -timeout 60m -run SecondFailure ./e2e ;;
 	kills) go test -count=1 -timeout 30m -run 'Kill|Hostile' ./e2e ;;
 	mistakes) go test -count=1 -timeout 30m -run 'TestMistake|TestManual' ./e2e ;;
+	clock) go test -count=1 -run WrongClock ./e2e ;;
+	leaks) go test -count=1 -timeout 30m -run HeapComesBack ./e2e ;;
 	scale) go test -count=1 -timeout 60m -p 1 -run ScalesTo ./e2e ./protocols/mqtt ;;
 	memory) go run ./e2e/growth -memory 512MiB ;;
 	nodes) E2E_NODES=3 go test -count=1 -timeout 30m -skip "$own_nodes" ./e2e ;;

@@ -178,6 +178,14 @@ var rows = append([]row{
 	ofCluster(Gauge, "polylog_cluster_waiting_bytes", "Bytes that this node wants in the order and has not seen there yet.", func(f *cluster.Figures) int64 { return f.Waiting }),
 	ofCluster(Gauge, "polylog_cluster_needed_entry", "The first entry of the order that this node may ask for again. The order is trimmed before the lowest of all nodes.", func(f *cluster.Figures) int64 { return int64(f.Need) }),
 	ofCluster(Gauge, "polylog_cluster_order_bytes", "Size of the order on each node that has a copy, as the leader last saw it; 0 elsewhere.", func(f *cluster.Figures) int64 { return f.OrderBytes }),
+	{
+		Description{"polylog_cluster_clock_offset_seconds", "How far this machine's clock is ahead of the majority's. Beyond one second either way, the node uses the majority's time.", Gauge, nil},
+		func(s *Snapshot, out func(float64, ...string)) {
+			if s.Cluster != nil {
+				out(s.Cluster.ClockOffset.Seconds())
+			}
+		},
+	},
 	ofCluster(Counter, "polylog_cluster_resent_total", "Chunks of the order that this node sent more than once.", func(f *cluster.Figures) int64 { return f.Resent }),
 	ofCluster(Counter, "polylog_cluster_refused_total", "Chunks of the order that did not count: repeats, disorder, epochs that are over.", func(f *cluster.Figures) int64 { return f.Refused }),
 

@@ -1,0 +1,95 @@
+package e2e
+
+import (
+	"fmt"
+	"math"
+	"runtime"
+	"strings"
+	"testing"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/gateway/cli"
+	"github.com/polylog-broker/polylog/logstore/seed"
+)
+
+// One node after the other is restarted with a wrong clock, while messages with a TTL, ids and
+// delayed messages of half an hour are stored. In a soak every node gets its turn, and so leads.
+func TestWrongClockIsShownAndDecidesNothing(t *testing.T) {
+	t.Parallel()
+	if runtime.GOARCH != "amd64" {
+		t.Log("a wrong clock can be made on amd64 only")
+		return
+	}
+	c := harness.StartCluster(t, harness.ClusterOptions{})
+	must(t, awaitSettled(c))
+	const halfAnHour = 30 * 60 * 1000
+	ch := openChannel(t, dialAMQP(t, c.Nodes[0]))
+	declare(t, ch, "jobs", amqp.Table{"x-message-ttl": halfAnHour})
+	declare(t, ch, "payments", amqp.Table{"x-message-deduplication": true, "x-cache-ttl": halfAnHour})
+	declareDelayed(t, ch, "reminders")
+	sent := 0
+	sendThroughAll := func() {
+		for _, b := range c.Nodes {
+			ch := confirmer{openChannel(t, dialAMQP(t, b)), t}
+			must(t, ch.Confirm(false))
+			ch.sends("", "jobs", amqp.Publishing{Body: fmt.Append(nil, sent)}, true)
+			ch.sends("later", "reminders", amqp.Publishing{Headers: amqp.Table{"x-delay": halfAnHour}}, true)
+			_, err := ch.PublishWithDeferredConfirm("", "payments", false, false, amqp.Publishing{MessageId: "order-17"})
+			must(t, err)
+			sent++
+			ch.holds("payments", 1)
+		}
+		for _, b := range c.Nodes {
+			ch := confirmer{openChannel(t, dialAMQP(t, b)), t}
+			must(t, get(t, ch.Channel, "jobs").Nack(false, true))
+			ch.holds("jobs", sent)
+			ch.holds("reminders", 0)
+		}
+	}
+	sendThroughAll()
+	offsets, random := []time.Duration{time.Hour}, seed.Rand(t)
+	for seed.Soaking() && len(offsets) < 6 {
+		offsets = append(offsets, time.Duration(1+random.IntN(9000))*time.Hour*time.Duration(1-len(offsets)%2*2))
+	}
+	right, err := harness.Binary()
+	must(t, err)
+	for i, ahead := range offsets {
+		b := c.Nodes[i%len(c.Nodes)]
+		wrong, err := harness.BinaryWithClock(t.TempDir(), ahead)
+		must(t, err)
+		b.UseBinary(wrong)
+		must(t, b.Restart())
+		must(t, awaitSettled(c))
+		sendThroughAll()
+		await(t, "the wrong clock to show", func() error { return showsClock(t, c, b, ahead) })
+		if b.UseBinary(right); i < len(offsets)-1 {
+			must(t, b.Restart())
+		}
+	}
+	if seed.Soaking() { // it leads when both others have been restarted after it
+		for _, b := range c.Nodes[:2] {
+			must(t, b.Restart())
+			must(t, awaitSettled(c))
+			sendThroughAll()
+		}
+	}
+}
+
+func showsClock(t *testing.T, c *harness.Cluster, wrong *harness.Broker, ahead time.Duration) error {
+	warning := "the clock of node '" + wrong.Name + "' is"
+	for _, b := range c.Nodes {
+		var status strings.Builder
+		cli.Run(t.Context(), cli.Env{Stdout: &status, Stderr: &status}, []string{"cluster", "status", "-http", b.HTTP})
+		if !strings.Contains(status.String(), warning) || strings.Count(status.String(), "the clock of") != 1 {
+			return fmt.Errorf("the status of %s is\n%s", b.Name, &status)
+		}
+	}
+	offset, err := figureOf(wrong, "polylog_cluster_clock_offset_seconds")
+	if err != nil || math.Abs(offset-ahead.Seconds()) > 1 || !strings.Contains(wrong.Log(), warning) {
+		return fmt.Errorf("the metric is %v (%v), and the log must have %q", offset, err, warning)
+	}
+	return nil
+}
