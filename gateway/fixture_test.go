@@ -40,7 +40,7 @@ func wantFigures(t *testing.T, text string) {
 		if strings.HasPrefix(d.Name, "polylog_cluster_") {
 			continue // this node is alone; the end-to-end tests have others
 		}
-		if slices.Contains(d.Labels, "queue") {
+		if slices.Contains(d.Labels, "queue") || slices.Contains(d.Labels, "topic") {
 			continue // this node has no queues
 		}
 		if !strings.Contains(text, "# HELP "+d.Name+" ") || !strings.Contains(text, "# TYPE "+d.Name+" "+string(d.Kind)+"\n"+d.Name) {

@@ -34,7 +34,7 @@ func (g *Gateway) makeFronts() (err error) {
 func (g *Gateway) snapshot() *metrics.Snapshot {
 	s := &metrics.Snapshot{
 		Version: g.opts.Version, Ready: g.ready() == nil, Failed: g.store.Failure() != nil, Store: g.store.Stats(), Queues: g.views.queues.Figures(),
-		Deaths: g.views.queues.DeathCounts(),
+		Deaths: g.views.queues.DeathCounts(), Misses: g.views.topics.Misses(),
 		Groups: g.views.groups.Figures(), Memory: g.store.Memory().Figures(), Delays: g.views.delays.Figures(),
 	}
 	for _, l := range g.listeners {

@@ -31,9 +31,7 @@ func (g *Gateway) maintain(ctx context.Context) (failed <-chan error) {
 		}
 		return failureStep, nil
 	})
-	g.loop(ctx, "retention", g.ifLeading(func(ctx context.Context) (time.Duration, error) {
-		return g.plan.retention, g.views.topics.SweepRetention(ctx, g.plan.topics)
-	}))
+	g.maintainRetention(ctx)
 	g.loop(ctx, "consumer timeouts", func(ctx context.Context) (time.Duration, error) {
 		next, err := g.views.queues.Sweep(ctx)
 		if errors.As(err, new(*logstore.UnavailableError)) {

@@ -38,7 +38,7 @@ func (g *Gateway) openViews(ctx context.Context) (err error) {
 	if v.cluster, err = clusterID(ctx, g.store); err != nil {
 		return err
 	}
-	v.topics = topic.Open(topic.Options{Store: g.store, Now: g.now, NewID: randomID})
+	v.topics = topic.Open(topic.Options{Store: g.store, Now: g.now, NewID: randomID, Logger: partLogger(g.log, "topics")})
 	v.router, err = exchange.Open(ctx, exchange.Options{Topics: v.topics, NewID: randomID, Logger: partLogger(g.log, "exchanges")})
 	if err != nil {
 		return fmt.Errorf("exchanges: %w", err)
@@ -80,6 +80,7 @@ func (g *Gateway) openViews(ctx context.Context) (err error) {
 	}
 	g.openDelays()
 	g.openSessions()
+	v.attachReaders()
 	return nil
 }
 

@@ -166,6 +166,7 @@ const MemoryMin = 64 << 20
 type Queue struct {
 	Requeue        string // original, tail
 	CounterHeaders string // auto, always
+	AckPolicy      string // delete, until-read, retain
 }
 
 // Group are the bounds of Kafka consumer groups.
@@ -239,7 +240,7 @@ func Default() *Config {
 		WebSocket: WebSocket{Connections: 10_000},
 		HTTP:      HTTP{Listen: "127.0.0.1:15672"},
 		Limits:    Limits{Connections: 10_000, StallTimeout: 10 * time.Second},
-		Queue:     Queue{Requeue: "original", CounterHeaders: "auto"},
+		Queue:     Queue{Requeue: "original", CounterHeaders: "auto", AckPolicy: "delete"},
 		Group: Group{
 			SessionTimeoutMin: 6 * time.Second, SessionTimeoutMax: 30 * time.Minute, InitialDelay: 3 * time.Second, GroupsMax: 100_000, MembersMax: 10_000, MetadataMax: 4 << 10,
 			Offsets: 7 * day,

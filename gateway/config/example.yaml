@@ -307,6 +307,11 @@ limits:
   stall_timeout: 10s
 
 queue:
+  # The ack.policy of a new durable queue without x-ack-policy. An acknowledged message leaves the log at once
+  # (delete), when all Kafka groups and MQTT subscribers have read it (until-read), or when retention ends
+  # (retain).
+  # Allowed: delete, until-read, retain.
+  ack_policy: delete
   # Where a requeued message goes: before the messages that were never delivered (original), or behind all
   # messages (tail).
   # Allowed: original, tail.
@@ -340,8 +345,8 @@ group:
   offsets_retention: 7d
 
 retention:
-  # How long a topic keeps its records, unless it sets retention.ms. AMQP queues keep messages until they are
-  # acknowledged.
+  # How long a topic keeps its records, unless it sets retention.ms. In an AMQP queue it applies only to messages
+  # that are settled.
   # Allowed: 1s to 36500d, or 0: for ever.
   time: 7d
   # How many bytes a partition keeps, unless its topic sets retention.bytes.

@@ -198,6 +198,8 @@ func (c *Config) settings() []setting {
 		{"limits.stall_timeout", duration{to: &c.Limits.StallTimeout, min: 100 * time.Millisecond, max: day},
 			"While other clients wait for memory, a client that holds some is disconnected if it transfers less than 1 MiB in this time."},
 
+		{"queue.ack_policy", choice{&c.Queue.AckPolicy, []string{"delete", "until-read", "retain"}},
+			"The ack.policy of a new durable queue without x-ack-policy. An acknowledged message leaves the log at once (delete), when all Kafka groups and MQTT subscribers have read it (until-read), or when retention ends (retain)."},
 		{"queue.requeue", choice{&c.Queue.Requeue, []string{"original", "tail"}},
 			"Where a requeued message goes: before the messages that were never delivered (original), or behind all messages (tail)."},
 		{"queue.counter_headers", choice{&c.Queue.CounterHeaders, []string{"auto", "always"}},
@@ -219,7 +221,7 @@ func (c *Config) settings() []setting {
 			"How long the committed offsets of a consumer group without members are kept."},
 
 		{"retention.time", duration{to: &c.Retain.Time, min: time.Second, max: century, zero: "for ever"},
-			"How long a topic keeps its records, unless it sets retention.ms. AMQP queues keep messages until they are acknowledged."},
+			"How long a topic keeps its records, unless it sets retention.ms. In an AMQP queue it applies only to messages that are settled."},
 		{"retention.bytes", size{to: &c.Retain.Bytes, min: 1 << 10, max: 1 << 50, zero: "no limit"},
 			"How many bytes a partition keeps, unless its topic sets retention.bytes."},
 		{"retention.tombstones", duration{to: &c.Retain.Tombstones, min: 0, max: century},

@@ -10,6 +10,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/delay"
 	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // Kind says how a figure moves.
@@ -30,6 +31,7 @@ type Snapshot struct {
 	Memory    budget.Figures
 	Queues    queue.Figures
 	Deaths    []queue.DeathCount
+	Misses    []topic.MissCount
 	Groups    group.Figures
 	Delays    delay.Figures
 	AMQP      *amqp.Figures
@@ -199,6 +201,7 @@ var rows = append([]row{
 	counter("polylog_queue_discarded_total", "Messages rejected without going back to their queue.", func(s *Snapshot) int64 { return s.Queues.Discarded }),
 	counter("polylog_queue_over_limit_total", "Messages removed because they came back more often than their queue's delivery limit.", func(s *Snapshot) int64 { return s.Queues.OverLimit }),
 	counter("polylog_queue_expired_total", "Messages removed because their TTL had passed.", func(s *Snapshot) int64 { return s.Queues.Expired }),
+	ofMisses("polylog_topic_missed_messages_total", "Messages that a Kafka consumer or MQTT subscriber passed because a queue had removed them first."),
 	ofDeaths("polylog_queue_dead_lettered_total", "Messages that became dead letters, parked ones included.", func(c queue.DeathCount) int64 { return c.DeadLettered }),
 	ofDeaths("polylog_queue_dropped_total", "Messages that a queue removed or refused without a dead letter.", func(c queue.DeathCount) int64 { return c.Dropped }),
 	counter("polylog_queues_expired_total", "Queues deleted because they were unused for their x-expires.", func(s *Snapshot) int64 { return s.Queues.ExpiredQueues }),

@@ -236,6 +236,7 @@ func (f *fetch) answer() {
 		resp.Endpoints = l.endpoints()
 	}
 	f.reader.remember(f.targets, f.results)
+	f.reader.noteMisses(f.results)
 	c.server.figures.fetchedBytes.Add(int64(f.reader.bytes))
 	f.respond(resp)
 	c.conn.accounts.fetching.Release() // the connection counts the answer from here on

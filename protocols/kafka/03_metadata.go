@@ -148,5 +148,5 @@ func (c *call) autoCreate(name string) (*topic.Topic, error) {
 	if name == offsetsTopic {
 		return c.server.createOffsetsTopic(c.conn.ctx)
 	}
-	return c.conn.create(c.conn.ctx, topicWish{name: name, partitions: c.server.opts.Partitions})
+	return c.conn.create(c.conn.ctx, topicWish{name: name, partitions: c.server.opts.Partitions, implicit: topic.ImplicitKafka})
 }

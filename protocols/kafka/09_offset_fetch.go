@@ -42,6 +42,7 @@ func (c *call) offsetFetch() {
 		}
 		c.respond(resp)
 	}
+	c.clientID = c.conn.clientID
 	c.whenCaughtUp(func(err error) {
 		for i := range asked {
 			c.fetchOffsets(&asked[i], &resp.Groups[i], err)
@@ -146,7 +147,9 @@ func (c *call) theseOffsets(asked *kmsg.OffsetFetchRequestGroup) ([]kmsg.OffsetF
 				b.Partition = p
 			}
 			if found {
+				stored := b
 				b = c.server.skipAcknowledged(t, b)
+				c.noteSkip(asked.Group, t, stored, b)
 			}
 			out.Partitions[j] = fetchedOffset(b, found)
 			if err != nil && c.version >= 10 { // by name, a topic that is not there just has no offsets

@@ -22,6 +22,7 @@ type topicWish struct {
 	name       string // as Kafka knows it
 	partitions int
 	config     map[string]string
+	implicit   topic.Implicit
 }
 
 // wishError is a wish that this broker cannot fulfil.
@@ -164,6 +165,7 @@ func (c *connection) spec(w topicWish) (topic.Spec, error) {
 	name, err := topic.FromKafkaName(w.name)
 	return topic.Spec{
 		Namespace: c.namespace, Name: name, Partitions: w.partitions, AckPolicy: topic.Retain, Durable: true, Config: w.config,
+		Implicit: w.implicit,
 	}, err
 }
 

@@ -14,6 +14,8 @@ import (
 // It is answered exactly once, by respond, respondParts, respondNothing or hangUp, from any goroutine. req, with everything that it points to, is the handler's
 // until then; of a Produce request the records are not to be touched after the answer.
 type call struct {
+	clientID string // set by a handler that needs it on another goroutine
+
 	server  *Server
 	conn    *connection
 	api     *api

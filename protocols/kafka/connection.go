@@ -14,6 +14,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/protocols/kafka/wire"
 )
 
@@ -36,6 +37,7 @@ type connection struct {
 	// passed holds, by partition, the offset that was last answered with an empty batch. Only the
 	// running fetch uses it.
 	passed map[fetchKey]int64
+	missed watermarks[logstore.Shard]
 	// fetching and searching have room for one: the fetch, and the look for a time, that are worked on.
 	fetching, searching chan struct{}
 

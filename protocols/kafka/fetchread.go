@@ -21,9 +21,10 @@ type fetchResult struct {
 	start   int64            // log start, -1: not known
 	records [][]byte         // batches; they lie in the memory of fetchMemory
 	extent  *logstore.Extent // instead of records
-	passed  bool             // records has no record and says that offsets are past
-	ahead   bool             // the offset lies beyond the end that this node knows, which may not be the end
-	leader  *wire.Leader     // where the client is redirected to; nil: nowhere
+	miss    miss
+	passed  bool         // records has no record and says that offsets are past
+	ahead   bool         // the offset lies beyond the end that this node knows, which may not be the end
+	leader  *wire.Leader // where the client is redirected to; nil: nowhere
 }
 
 // streamed returns the bytes of the extent.
@@ -244,6 +245,7 @@ func (r *fetchReader) records(t *fetchTarget, from int64, res *fetchResult) erro
 	store := r.conn.server.opts.Store
 	most := max(min(int(t.maxBytes), r.left), 0)
 	if r.stream(from, most, res) {
+		r.findMiss(t, res.extent.Next, nil, res)
 		return nil
 	}
 	chunk, err := store.Read(res.shard, from, most, r.memory.buffer())
@@ -271,6 +273,7 @@ func (r *fetchReader) records(t *fetchTarget, from int64, res *fetchResult) erro
 		r.partial = true
 		return nil // one batch, too large for what is left; it is the first of a later answer
 	}
+	r.findMiss(t, chunk.Batches[len(chunk.Batches)-1].LastOffset()+1, chunk.Batches, res)
 	res.records = r.memory.keep(chunk.Batches, size)
 	r.bytes += size
 	r.left -= size

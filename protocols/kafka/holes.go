@@ -63,6 +63,7 @@ func (r *fetchReader) skipTail(t *fetchTarget, next int64, res *fetchResult) {
 	record.SetBase(empty.Bytes(), t.offset, leaderEpoch)
 	res.records = [][]byte{empty.Bytes()}
 	res.passed = true
+	r.findMiss(t, next, nil, res)
 	r.left -= empty.Len()
 	// kafkajs ignores the batch and asks for the same offset again. A repeated batch does not count
 	// towards the fetch's minimum size, so such a client waits instead of spinning.

@@ -21,6 +21,7 @@ type Server struct {
 	memory    *budget.Budget
 	sessions  *fetchSessions
 	durable   durability
+	skipped   watermarks[groupShard]
 	searching chan struct{} // holds who looks for a time
 
 	complained atomic.Int64 // when something was last complained of, Unix seconds

@@ -69,13 +69,26 @@ func decode(raw []byte) entry {
 
 func (e entry) encode() []byte { return numbers(e.until, int64(e.shard), e.offset) }
 
-// isQueued reports whether the message is located and still in its queue.
-func (e entry) isQueued(s *logstore.Store) bool {
+// Settled reports whether a queue has settled a message whose record is still in the log. A nil
+// Settled stands for queues that delete what they settle.
+type Settled func(ctx context.Context, queue topic.ID, sh logstore.Shard, offset int64) (bool, error)
+
+func queueOf(key string) (id topic.ID) {
+	copy(id[:], key[len(idPrefix):])
+	return id
+}
+
+// isQueued reports whether the message is located and still in its queue. It is true on an error.
+func (e entry) isQueued(ctx context.Context, s *logstore.Store, queue topic.ID, settled Settled) (bool, error) {
 	if e.shard == 0 {
-		return false
+		return false, nil
 	}
 	live, err := partition.Count(s, e.shard, e.offset, e.offset+1)
-	return err == nil && live > 0
+	if stored := err == nil && live > 0; !stored || settled == nil {
+		return stored, nil
+	}
+	gone, err := settled(ctx, queue, e.shard, e.offset)
+	return !gone || err != nil, err
 }
 
 // Check decides on the ids of one transaction. After a conflict the caller begins a new Check.
@@ -83,6 +96,8 @@ type Check struct {
 	// If and Do belong into the transaction that stores the messages.
 	If []logstore.Condition
 	Do []logstore.Op
+	// Settled may be set before the first use.
+	Settled Settled
 
 	store    *logstore.Store
 	now      int64 // Unix milliseconds
@@ -121,7 +136,7 @@ func (c *Check) IsDuplicate(ctx context.Context, key string) (bool, error) {
 			return false, err
 		}
 	}
-	return e.isQueued(c.store), nil
+	return e.isQueued(ctx, c.store, queueOf(key), c.Settled)
 }
 
 // Take takes the id that IsDuplicate has just found free.

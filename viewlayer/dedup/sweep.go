@@ -27,12 +27,16 @@ func Pause(s *logstore.Store) time.Duration {
 // Sweep removes the keys of free ids and of deleted queues, and returns the queues that had ids.
 // It only frees memory: a Check does not depend on it.
 func Sweep(ctx context.Context, topics *topic.Catalog, nowMillis int64) (queues []*topic.Topic, err error) {
+	return SweepSettled(ctx, topics, nowMillis, nil)
+}
+
+// SweepSettled is Sweep where queues may keep the records of settled messages.
+func SweepSettled(ctx context.Context, topics *topic.Catalog, nowMillis int64, settled Settled) (queues []*topic.Topic, err error) {
 	sw := sweep{store: topics.Store(), free: map[string][]byte{}}
 	var current topic.ID
 	var unreadable error
 	sw.store.Scan(idPrefix, func(key string, raw []byte) bool {
-		var id topic.ID
-		if copy(id[:], key[len(idPrefix):]); id != current {
+		if id := queueOf(key); id != current {
 			sw.forget(ctx)
 			current = id
 			sw.queue, unreadable = topics.FindID(id)
@@ -44,7 +48,12 @@ func Sweep(ctx context.Context, topics *topic.Catalog, nowMillis int64) (queues 
 				queues = append(queues, sw.queue)
 			}
 		}
-		if e := decode(raw); unreadable == nil && (sw.queue == nil || e.until <= nowMillis && !e.isQueued(sw.store)) {
+		taken := unreadable != nil || sw.queue != nil
+		if e := decode(raw); sw.queue != nil && e.until <= nowMillis {
+			taken, err = e.isQueued(ctx, sw.store, current, settled)
+			sw.err = cmp.Or(sw.err, err)
+		}
+		if !taken {
 			sw.add(ctx, key, raw)
 		}
 		return ctx.Err() == nil

@@ -72,7 +72,7 @@ func (v *View) accountOf(t *topic.Topic) *account {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	a := v.accounts[t.ID]
-	if a == nil {
+	if a == nil || t.Adopted && !a.t.Adopted {
 		r, _ := rulesOf(t, v.requeue) // every use of the queue reports the error
 		a = &account{t: t, limit: r.length, admitting: newTurn()}
 		v.accounts[t.ID] = a
@@ -104,7 +104,7 @@ func (v *View) pruneAccounts() {
 func (q *Queue) countDeaths(reason message.Reason, f fate, n int64) {
 	v := q.v
 	v.counts.died[reason].Add(n)
-	total, due := v.accountOf(q.t).count(reason, f, n, v.now().UnixMilli())
+	total, due := v.accountOf(q.Topic()).count(reason, f, n, v.now().UnixMilli())
 	// A queue without a dead-letter exchange is meant to drop, but a delivery limit may be a default.
 	if due && (f != fateNoExchange || reason == message.DeliveryLimit) {
 		v.log.Warnf("queue '%s' in vhost '%s': messages with reason '%s' are %s (%d so far)", q.t.Name, q.t.Namespace, reason, fateTexts[f], total)

@@ -15,7 +15,13 @@ import (
 
 // BenchmarkConsumeAndSettle takes and settles messages of 1 KiB that wait, with a prefetch of 200 and settlements of what has come meanwhile: what a message costs the
 // queue view. The log is on a real disk.
-func BenchmarkConsumeAndSettle(b *testing.B) {
+func BenchmarkConsumeAndSettle(b *testing.B) { consumeAndSettle(b) }
+
+func BenchmarkConsumeAndSettleUntilRead(b *testing.B) {
+	consumeAndSettle(b, "x-ack-policy", "until-read")
+}
+
+func consumeAndSettle(b *testing.B, args ...any) {
 	ctx := context.Background()
 	store, err := logstore.Open(logstore.Options{Dir: b.TempDir()})
 	if err != nil {
@@ -28,7 +34,7 @@ func BenchmarkConsumeAndSettle(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	if _, err := v.Declare(ctx, Declaration{Namespace: "/", Name: "q", Durable: true}); err != nil {
+	if _, err := v.Declare(ctx, Declaration{Namespace: "/", Name: "q", Durable: true, Arguments: table(args...)}); err != nil {
 		b.Fatal(err)
 	}
 	var g exchange.Gathering

@@ -28,7 +28,9 @@ func parseOrigin(raw []byte) (o origin, err error) {
 	return origin{string(raw[9:]), binary.BigEndian.Uint64(raw[1:])}, nil
 }
 
-func isBound(t *topic.Topic) bool { return !t.Durable || t.Owner != "" }
+// isBound is false for an adopted queue that is only not durable: its topic has confirmed records
+// of Kafka or MQTT, which a restart must not lose.
+func isBound(t *topic.Topic) bool { return !t.Durable && !t.Adopted || t.Owner != "" }
 
 // Creating implements topic.Dependent: a queue that goes with this node says so.
 func (v *View) Creating(t *topic.Topic) []logstore.Op {
@@ -51,6 +53,9 @@ func (v *View) Deleting(t *topic.Topic) []logstore.Op {
 	}
 	ops = append(ops, logstore.Remove(ofTopic(exclusivePrefix, t.ID)), logstore.Remove(ofTopic(latestPrefix, t.ID)))
 	ops = append(ops, logstore.Remove(ofTopic(ticketPrefix, t.ID)), logstore.Remove(ofTopic(pausePrefix, t.ID)))
+	if t.MayHaveHoles() && t.MayHoldSettled() {
+		ops = append(ops, logstore.Remove(ofTopic(replayPrefix, t.ID)))
+	}
 	if t.Arguments != nil {
 		ops = append(ops, logstore.Remove(ofTopic(usePrefix, t.ID)))
 		ops = append(ops, v.deletingParked(t)...)

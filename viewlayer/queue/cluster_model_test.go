@@ -27,7 +27,7 @@ func runClusterHistory(t *testing.T, r *rand.Rand, steps int) {
 	names := []string{"n1", "n2", "n3"}
 	ctx := context.Background()
 	c.nodes["n1"].declare("q", "x-queue-type", "quorum", "x-delivery-limit", 4)
-	m := &model{messages: map[int64]*modelMessage{}, limit: 4}
+	m := &model{messages: map[int64]*modelMessage{}, limit: 4, keeping: keeping{kept: map[int64]bool{}}}
 	type member struct {
 		s *stand
 		h *Holder
@@ -47,7 +47,9 @@ func runClusterHistory(t *testing.T, r *rand.Rand, steps int) {
 		i := r.IntN(len(holders))
 		by := holders[i]
 		what := ""
-		switch k := r.IntN(100); {
+		switch k := r.IntN(115); {
+		case k >= 100:
+			what = m.changeKeeping(by.s, r)
 		case k < 30:
 			what = "publish"
 			for range 1 + r.IntN(5) {
@@ -78,7 +80,7 @@ func runClusterHistory(t *testing.T, r *rand.Rand, steps int) {
 				what = fmt.Sprint("settle ", held)
 				by.s.check(by.h.Settle(ctx, ls))
 				for _, o := range held {
-					delete(m.messages, o)
+					m.settle(o)
 				}
 				break
 			}
@@ -104,7 +106,7 @@ func runClusterHistory(t *testing.T, r *rand.Rand, steps int) {
 				t.Fatalf("step %d, %s: purged %d, want %d", step, what, n, len(wait))
 			}
 			for _, o := range wait {
-				delete(m.messages, o)
+				m.settle(o)
 			}
 		case k < 97:
 			what = "sweep on " + by.s.v.node

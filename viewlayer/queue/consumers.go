@@ -73,7 +73,7 @@ func (q *Queue) register(ctx context.Context, exclusive bool, priority int64) (r
 	if rules := q.rules(); rules.counted || rules.stream {
 		exclusive = false // RabbitMQ heeds the flag on classic queues only
 	}
-	v, t := q.v, q.t
+	v, t := q.v, q.latestRules().topic
 	r := registration{t: t, key: consumerKey(t.ID, v.epoch, v.serial.Add(1), v.node), exclusive: exclusive}
 	only := ofTopic(exclusivePrefix, t.ID)
 	for {

@@ -19,6 +19,7 @@ const (
 	exclusivePrefix = "x/"
 	usePrefix       = "used/"
 	ticketPrefix    = "ticket/"
+	replayPrefix    = "replay/"
 	retryPrefix     = "retry/"
 )
 

@@ -28,9 +28,10 @@ type Status struct {
 	Ready, Consumers int64
 }
 
-// Declare makes a queue, or sees that it is there with the same properties. A queue is a topic of one partition and policy Delete; one that Kafka made is declared
-// as a durable queue without arguments. Errors: *topic.UnknownError (passive), *LockedError, *InequivalentError, *ArgumentError, *InternalError,
-// *topic.NameError (also for names that only the broker gives), or the store's.
+// Declare creates a queue, adopts an implicit topic as the queue, or checks that the queue exists
+// with the same properties. Another topic of Kafka or MQTT counts as a durable queue without
+// arguments. The error is a *topic.UnknownError (passive), *LockedError, *InequivalentError,
+// *ArgumentError, *InternalError, *topic.NameError (also for reserved names), or the store's.
 func (v *View) Declare(ctx context.Context, d Declaration) (Status, error) {
 	if v.shared { // the figures are of now, and so is what is not there
 		if err := v.comeUp(ctx); err != nil {
@@ -44,6 +45,11 @@ func (v *View) Declare(ctx context.Context, d Declaration) (Status, error) {
 			t, err = v.create(ctx, d)
 			var there *topic.ExistsError
 			if errors.As(err, &there) {
+				continue
+			}
+		}
+		if err == nil && t.Implicit != topic.Explicit && !d.Passive {
+			if t, err = v.adopt(ctx, t, d); errors.Is(err, logstore.ErrConflict) || errors.As(err, &unknown) {
 				continue
 			}
 		}
@@ -78,22 +84,33 @@ func (q *Queue) declared(ctx context.Context) (Status, error) {
 }
 
 func (v *View) create(ctx context.Context, d Declaration) (*topic.Topic, error) {
+	s, err := v.specOf(d)
+	if err != nil {
+		return nil, err
+	}
+	t, err := v.topics.Create(ctx, s)
+	v.noteOwner(d, t, err)
+	return t, err
+}
+
+// specOf checks a declaration, and returns the topic that it asks for.
+func (v *View) specOf(d Declaration) (s topic.Spec, err error) {
 	if !d.ServerNamed {
 		if err := topic.CheckAMQPName(d.Name); err != nil {
-			return nil, err
+			return s, err
 		}
 	}
 	r, err := parseRules(d.Name, d.Arguments, v.requeue)
 	if err != nil {
-		return nil, err
+		return s, err
 	}
 	if err := d.consistent(); err != nil {
-		return nil, err
+		return s, err
 	}
 	if err := v.checkUpgraded(d); err != nil {
-		return nil, err
+		return s, err
 	}
-	s := topic.Spec{
+	s = topic.Spec{
 		Namespace: d.Namespace, Name: d.Name, Partitions: 1, AckPolicy: topic.Delete, Durable: d.Durable, AutoDelete: d.AutoDelete,
 		Hidden: d.Exclusive || d.AutoDelete || d.ServerNamed, Overflow: r.length.overflow(), DedupWindow: r.dedupWindow,
 	}
@@ -102,10 +119,10 @@ func (v *View) create(ctx context.Context, d Declaration) (*topic.Topic, error) 
 	}
 	r.prioritize(&s)
 	if err := d.partition(&s, &r); err != nil {
-		return nil, err
+		return s, err
 	}
 	if s.Arguments, err = encodeArguments(d.Arguments); err != nil {
-		return nil, err
+		return s, err
 	}
 	// The TTL and the arrivalGrace count from a record's arrival, whatever time a Kafka producer sets.
 	if r.ttl != never || s.Overflow == topic.DropHead {
@@ -114,13 +131,18 @@ func (v *View) create(ctx context.Context, d Declaration) (*topic.Topic, error) 
 	if r.stream {
 		s.AckPolicy = topic.Retain
 		if s.Config, err = d.streamConfig(); err != nil {
-			return nil, err
+			return s, err
 		}
 	}
 	if err := d.addSettings(&s); err != nil {
-		return nil, err
+		return s, err
 	}
-	t, err := v.topics.Create(ctx, s)
+	err = v.addDefaultPolicy(d, &s)
+	return s, err
+}
+
+// noteOwner ties an exclusive queue to its connection, given the outcome of its creation.
+func (v *View) noteOwner(d Declaration, t *topic.Topic, err error) {
 	var outcome *logstore.UnknownOutcomeError
 	switch {
 	case err == nil && d.Exclusive:
@@ -133,7 +155,6 @@ func (v *View) create(ctx context.Context, d Declaration) (*topic.Topic, error) 
 	case errors.As(err, &outcome) && d.Exclusive:
 		v.lookForOrphan(d)
 	}
-	return t, err
 }
 
 // orphanSweeps is how many sweeps look for a queue that may have been made without anyone knowing: far longer than a transaction is on its way.

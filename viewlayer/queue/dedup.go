@@ -1,10 +1,15 @@
 package queue
 
 import (
+	"context"
+	"maps"
 	"math"
+	"slices"
 
+	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/dedup"
 	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 const (
@@ -44,7 +49,35 @@ func (a *arguments) cacheSize() int {
 }
 
 // CheckIDs implements exchange.Gate.
-func (v *View) CheckIDs() *dedup.Check { return dedup.NewCheck(v.store, v.now().UnixMilli()) }
+func (v *View) CheckIDs() *dedup.Check {
+	c := dedup.NewCheck(v.store, v.now().UnixMilli())
+	c.Settled = v.settledSoFar()
+	return c
+}
+
+// settledSoFar returns a function that finds out once for each queue what it has settled.
+func (v *View) settledSoFar() dedup.Settled {
+	var known map[topic.ID][]partitionBacklog
+	return func(ctx context.Context, id topic.ID, sh logstore.Shard, offset int64) (bool, error) {
+		t, err := v.topics.FindID(id)
+		if err != nil || !t.MayHoldSettled() {
+			return false, nil // the commit reports a deleted queue
+		}
+		part := slices.Index(t.Shards, sh)
+		if c := newCursor(id, part); part < 0 || c.read(v.store) == nil && offset >= c.at {
+			return false, nil
+		}
+		if part >= len(known[id]) {
+			backlogs, err := v.unsettled(ctx, t)
+			if err != nil {
+				return false, err
+			}
+			maps.Copy(backlogs, known)
+			known = backlogs
+		}
+		return part < len(known[id]) && !known[id][part].covers(offset), nil
+	}
+}
 
 // CountDuplicates implements exchange.Gate.
 func (v *View) CountDuplicates(n int) { v.counts.duplicates.Add(int64(n)) }

@@ -147,7 +147,7 @@ func (q *Queue) serve() {
 			failing = false
 		case errors.As(err, &gone):
 			q.stop()
-			q.v.Deleted(q.t) // whoever deleted it, here or elsewhere
+			q.v.Deleted(q.Topic()) // whoever deleted it, here or elsewhere
 			return
 		case errors.Is(err, logstore.ErrClosed):
 			q.stop()

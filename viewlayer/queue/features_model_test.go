@@ -13,6 +13,7 @@ type features struct {
 	ttl, timeout, deliveryLimit int
 	maxLength, maxBytes         int
 	maxPriority, dedupWindow    int
+	changesPolicy               bool
 	overflow, retry             string
 }
 
@@ -26,8 +27,9 @@ func randomFeatures(r *rand.Rand) features {
 		deadLetters: oneOf(r, false, true, true), atLeastOnce: oneOf(r, false, true),
 		ttl: oneOf(r, 0, 2000), timeout: oneOf(r, 0, 1500), deliveryLimit: oneOf(r, -1, 0, 2),
 		maxLength: oneOf(r, 0, 4, 12), maxBytes: oneOf(r, 0, 150), maxPriority: oneOf(r, 0, 2), dedupWindow: oneOf(r, 0, 600),
-		overflow: oneOf(r, "drop-head", "drop-head", "reject-publish", "reject-publish-dlx"),
-		retry:    oneOf(r, "disabled", "disabled", "all", "failed", "returned"),
+		changesPolicy: oneOf(r, false, true, true),
+		overflow:      oneOf(r, "drop-head", "drop-head", "reject-publish", "reject-publish-dlx"),
+		retry:         oneOf(r, "disabled", "disabled", "all", "failed", "returned"),
 	}
 }
 

@@ -91,7 +91,7 @@ func (h *featureHistory) step() {
 	before := h.m.places()
 	h.copyIn.Store(h.r.Int64N(60))
 	oneOf(h.r, h.publish, h.publish, h.publish, h.get, h.consume, h.consume, h.settle, h.settle, h.transact, h.wait, h.wait, h.upset,
-		h.publishDelayed, h.releaseDelayed)()
+		h.publishDelayed, h.releaseDelayed, h.changePolicy)()
 	between := h.m.places()
 	h.check(commitDurable(h.store))
 	h.learnTail()
@@ -115,7 +115,16 @@ func (h *featureHistory) step() {
 	}
 }
 
-// eachStored calls f for the messages of the queue, of its parked letters and of the target.
+// changePolicy changes the ack policy or sweeps. Neither may change anything that the model knows.
+func (h *featureHistory) changePolicy() {
+	if h.m.changesPolicy && h.r.IntN(3) > 0 {
+		h.set("q", topic.ConfigAckPolicy, oneOf(h.r, "delete", "until-read", "retain"))
+	} else {
+		h.sweepSettled(keepForEver)
+	}
+}
+
+// eachStored calls f for the unsettled messages of the queue, of its parked letters and of the target.
 func (h *featureHistory) eachStored(store *logstore.Store, f func(place string, it *item)) {
 	shards := map[string][]logstore.Shard{}
 	for _, name := range []string{"q", "dead"} {
@@ -126,12 +135,18 @@ func (h *featureHistory) eachStored(store *logstore.Store, f func(place string, 
 	if sh, ok := h.v.parkedShard(h.find("q").t); ok {
 		shards["parked"] = []logstore.Shard{sh}
 	}
+	queue, err := topic.Open(topic.Options{Store: store}).Find("/", "q")
+	h.check(err)
+	backlogs, err := (&View{store: store, index: h.v.index}).unsettled(h.t.Context(), queue)
+	h.check(err)
 	var reader finder
 	for place, some := range shards {
-		for _, sh := range some {
+		for part, sh := range some {
 			for it, err := range reader.between(store, sh, 0, maxOffset) {
 				h.check(err)
-				f(place, it)
+				if place != "q" || !queue.MayHoldSettled() || backlogs[queue.ID][part].covers(it.offset) {
+					f(place, it)
+				}
 			}
 		}
 	}

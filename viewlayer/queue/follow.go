@@ -239,7 +239,7 @@ func (v *View) deletedElsewhere(id topic.ID) {
 	if q == nil {
 		return
 	}
-	if q, records := v.dismiss(q.t); q != nil {
+	if q, records := v.dismiss(q.Topic()); q != nil {
 		v.spawn(func() { v.forget(q, records) }) // which may take long, and others wait to be told
 	}
 }

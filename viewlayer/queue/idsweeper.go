@@ -26,7 +26,7 @@ func (s *IDSweeper) Round(ctx context.Context) (time.Duration, error) {
 	if now.Sub(s.minute) >= time.Minute {
 		s.minute, s.logged = now, map[topic.ID]bool{}
 	}
-	queues, err := dedup.Sweep(ctx, s.v.topics, now.UnixMilli())
+	queues, err := dedup.SweepSettled(ctx, s.v.topics, now.UnixMilli(), s.v.settledSoFar())
 	for _, t := range queues {
 		err = cmp.Or(err, s.evict(ctx, t))
 	}

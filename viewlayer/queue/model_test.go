@@ -12,6 +12,7 @@ import (
 
 // model is what a queue should be: its messages by offset, nothing clever.
 type model struct {
+	keeping
 	next     int64
 	messages map[int64]*modelMessage
 	limit    int64
@@ -55,7 +56,7 @@ func (m *model) comeBack(o int64, why Why) {
 	x.acquired, x.failed = why.counters(x.acquired, x.failed)
 	x.holder = -1
 	if m.limit >= 0 && int64(x.failed) > m.limit && why != NodeLost {
-		delete(m.messages, o)
+		m.settle(o)
 	}
 }
 
@@ -76,7 +77,7 @@ const modelTimeout = 5000
 func runHistory(t *testing.T, r *rand.Rand, steps int) {
 	s := newStand(t)
 	s.declare("q", "x-queue-type", "quorum", "x-delivery-limit", 4, "x-consumer-timeout", modelTimeout)
-	m := &model{messages: map[int64]*modelMessage{}, limit: 4}
+	m := &model{messages: map[int64]*modelMessage{}, limit: 4, keeping: keeping{kept: map[int64]bool{}}}
 	ctx := context.Background()
 	holders := make([]*Holder, 4)
 	for i := range holders {
@@ -85,7 +86,9 @@ func runHistory(t *testing.T, r *rand.Rand, steps int) {
 	for step := range steps {
 		h := r.IntN(len(holders))
 		what := ""
-		switch k := r.IntN(100); {
+		switch k := r.IntN(115); {
+		case k >= 100:
+			what = m.changeKeeping(s, r)
 		case k < 30:
 			n := 1 + r.IntN(6)
 			what = fmt.Sprint("publish ", n)
@@ -134,7 +137,7 @@ func runHistory(t *testing.T, r *rand.Rand, steps int) {
 				what = fmt.Sprint("settle ", held)
 				s.check(holders[h].Settle(ctx, ls))
 				for _, o := range held {
-					delete(m.messages, o)
+					m.settle(o)
 				}
 				break
 			}
@@ -171,7 +174,7 @@ func runHistory(t *testing.T, r *rand.Rand, steps int) {
 				t.Fatalf("step %d: purged %d, %d waited", step, n, len(wait))
 			}
 			for _, o := range wait {
-				delete(m.messages, o)
+				m.settle(o)
 			}
 		case k < 98:
 			what = "restart"
@@ -214,11 +217,7 @@ func compareWithModel(t *testing.T, s *stand, m *model, when string) {
 		t.Fatalf("%s: %d messages are ready, want %d", when, n, want)
 	}
 	q := s.find("q")
-	live, err := s.store.Live(q.parts[0].shard)
-	s.check(err)
-	if live != int64(len(m.messages)) {
-		t.Fatalf("%s: %d records are live, want %d", when, live, len(m.messages))
-	}
+	m.compareRecords(t, s, when)
 	c := newCursor(q.t.ID, 0)
 	s.check(c.read(s.store))
 	covered := map[int64]string{}
@@ -226,6 +225,9 @@ func compareWithModel(t *testing.T, s *stand, m *model, when string) {
 		some := false
 		for _, r := range e.Ranges {
 			for o := r[0]; o < r[0]+r[1]; o++ {
+				if m.kept[o] {
+					t.Fatalf("%s: the settled offset %d is in %+v", when, o, e)
+				}
 				if m.messages[o] == nil {
 					continue // deleted: it does not count
 				}

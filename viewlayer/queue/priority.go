@@ -42,6 +42,7 @@ func (q *Queue) grow() error {
 	defer q.mu.Unlock()
 	for i := range q.parts { // a move may have set the cursors back
 		q.parts[i].read, q.parts[i].from = false, 0
+		q.parts[i].outlook = outlook{noHeads, never} // the TTL may have changed
 	}
 	parts := slices.Grow(q.parts, len(t.Shards)-len(q.parts))
 	for i := len(parts); i < len(t.Shards); i++ {

@@ -157,7 +157,7 @@ const countedExactly = 1000
 func (q *Queue) countReturned(part int) (n int64) {
 	q.mu.Lock()
 	set := q.returned[part]
-	if n = set.size(); !q.v.shared || len(set.heap) == 0 || len(set.heap) > countedExactly {
+	if n = set.size(); !q.v.shared && !q.Topic().MayHaveHoles() || len(set.heap) == 0 || len(set.heap) > countedExactly {
 		q.mu.Unlock()
 		return n
 	}

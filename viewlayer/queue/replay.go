@@ -26,6 +26,10 @@ func (q *Queue) Replay(ctx context.Context, at Position) error {
 		return q.goneOr(err)
 	}
 	txn := logstore.Txn{If: []logstore.Condition{logstore.Live(q.parts[at.Partition].shard, at.Offset)}}
+	if t := q.Topic(); t.MayHaveHoles() { // stop a SettledSweeper that has found the message settled
+		stamp := append(origin{q.v.node, q.v.epoch}.value(), number(q.v.serial.Add(1))...)
+		txn.If, txn.Do = append(txn.If, t.Exists()), append(txn.Do, logstore.Put(ofTopic(replayPrefix, t.ID), stamp))
+	}
 	return q.goneOr(q.commitReturning(ctx, txn, at.Partition, []span{{first: at.Offset, end: at.Offset + 1, acquired: 1}}))
 }
 

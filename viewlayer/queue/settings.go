@@ -11,6 +11,8 @@ import (
 // Some arguments of a declaration are settings of the queue's topic under another name. They give
 // the settings their first values. The settings may change later; the declared arguments do not.
 
+const argAckPolicy = "x-ack-policy"
+
 // addSettings adds the settings that the declaration's arguments name to a new topic.
 func (d *Declaration) addSettings(s *topic.Spec) error {
 	for it := d.Arguments.Fields(); it.Next(); {
@@ -52,4 +54,20 @@ func agreesWithSetting(t *topic.Topic, argument string, wanted message.Value) bo
 		has, set = t.AckPolicy.String(), true
 	}
 	return isSetting && ok && set && has == value
+}
+
+func (d *Declaration) namesAckPolicy() bool {
+	v, ok := d.Arguments.Get(argAckPolicy)
+	return ok && !v.IsVoid()
+}
+
+// addDefaultPolicy gives a durable queue the broker's ack policy, unless its declaration has one.
+func (v *View) addDefaultPolicy(d Declaration, s *topic.Spec) error {
+	if v.ackPolicy == topic.Delete || s.AckPolicy != topic.Delete || !d.Durable || d.Exclusive || d.namesAckPolicy() {
+		return nil
+	}
+	if !v.store.AllHaveRevision(2) {
+		return &ArgumentError{d.Name, argAckPolicy, "the broker's queue.ack_policy asks for it, and " + needsUpgrade}
+	}
+	return s.Set(topic.ConfigAckPolicy, v.ackPolicy.String())
 }

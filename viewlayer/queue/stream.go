@@ -8,6 +8,7 @@ import (
 
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/stream"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // Arguments of a stream's consumer.
@@ -28,7 +29,7 @@ func (e *StreamError) Error() string {
 // consumer takes nothing away, and its deliveries have the zero Lease.
 func (q *Queue) Streams(consumerArguments message.Table) bool {
 	_, hasStart := consumerArguments.Get(argStreamOffset)
-	return q.rules().stream || hasStart && q.retains()
+	return q.rules().stream || hasStart && q.Topic().AckPolicy == topic.Retain
 }
 
 // consumeStream is Consume for a consumer of a stream.

@@ -26,7 +26,7 @@ func (q *Queue) parseTerms(args message.Table) (terms, error) {
 		t.timeout = millis(ms)
 	}
 	if _, ok := args.Get(argStreamOffset); ok {
-		a.refuse(argStreamOffset, "the queue is no stream: it deletes acknowledged messages")
+		a.refuse(argStreamOffset, "the queue is no stream, and its ack.policy is not retain")
 	}
 	return t, a.err
 }

@@ -36,6 +36,8 @@ type Options struct {
 	Requeue Placement
 	// AlwaysShowCounters makes every queue show how often a message was requeued, see ShowsCounters.
 	AlwaysShowCounters bool
+	// AckPolicy is that of new durable queues whose declarations name none.
+	AckPolicy topic.AckPolicy
 	// Logger receives the log lines. Without it Logf does, for all levels. Both may be nil.
 	Logger *logging.Logger
 	Logf   func(format string, args ...any)
@@ -64,6 +66,8 @@ type View struct {
 	logf    func(format string, args ...any)
 
 	alwaysShowCounters bool
+	ackPolicy          topic.AckPolicy
+	readers            []Readers
 
 	counts  counts
 	finders sync.Pool // of *finder
@@ -129,6 +133,7 @@ func Open(ctx context.Context, o Options) (*View, error) {
 	v.finders.New = func() any { return new(finder) }
 	v.log = logging.To(o.Logger, o.Logf)
 	v.logf = v.log.Infof
+	v.ackPolicy = o.AckPolicy
 	v.topics.Attach(v)
 	v.router.AttachGate(v)
 	v.topics.OnChange(v.topicChanged)

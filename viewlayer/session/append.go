@@ -132,9 +132,13 @@ func (v *View) findOrCreate(namespace string, name []byte) (*topic.Topic, error)
 	if !is[*topic.UnknownError](err) {
 		return t, err
 	}
+	implicit := topic.ImplicitMQTT
+	if string(name) == message.BridgeTopic {
+		implicit = topic.Explicit
+	}
 	t, err = v.topics.Create(v.ctx, topic.Spec{
 		Namespace: namespace, Name: string(name), Partitions: v.opts.Limits.Partitions,
-		AckPolicy: topic.Retain, Durable: true,
+		AckPolicy: topic.Retain, Durable: true, Implicit: implicit,
 	})
 	if exists, ok := errors.AsType[*topic.ExistsError](err); ok {
 		return exists.Topic, nil

@@ -101,10 +101,11 @@ type lossLog struct{ quietUntil int64 } // Unix ms
 const lossLogEvery = time.Minute
 
 // note counts a loss, unless it is empty, and logs it.
-func (log *lossLog) note(v *View, l loss, reader func() string) {
+func (log *lossLog) note(v *View, namespace string, l loss, reader func() string) {
 	if l.records == 0 {
 		return
 	}
+	v.noteMiss(namespace, l, reader)
 	v.overtaken.Add(1)
 	v.skipped.Add(l.records)
 	if now := v.now(); now >= log.quietUntil {
@@ -115,13 +116,13 @@ func (log *lossLog) note(v *View, l loss, reader func() string) {
 
 // lose reports a loss of the session. The caller holds s.mu.
 func (s *Session) lose(l loss) {
-	s.losses.note(s.v, l, func() string { return fmt.Sprintf("client %.64q", s.id.client()) })
+	s.losses.note(s.v, s.id.namespace(), l, func() string { return fmt.Sprintf("client %.64q", s.id.client()) })
 }
 
 func (g *group) lose(l loss) {
-	g.losses.note(g.v, l, func() string { return fmt.Sprintf("subscription %.128q", g.name) })
+	g.losses.note(g.v, g.namespace, l, func() string { return fmt.Sprintf("subscription %.128q", g.name) })
 }
 
 func (f *feed) lose(l loss) {
-	f.losses.note(f.v, l, func() string { return "the connected subscribers" })
+	f.losses.note(f.v, f.namespace, l, func() string { return "the connected subscribers" })
 }

@@ -115,7 +115,7 @@ func (s *Session) catchUp() (err error) {
 			from, err = c.feed.skip(stems, from, end)
 		}
 		if err == nil {
-			p, err = s.v.pageAt(c.feed.source, from)
+			p, err = s.v.pageAt(c.feed.connectedSince(c.resumed), from)
 		}
 	})
 	switch {
@@ -126,6 +126,7 @@ func (s *Session) catchUp() (err error) {
 	case s.isOpen(c):
 		s.lose(loss{c.feed.topic, allowed - c.next, beyondBacklog})
 		s.offerPage(c, p, from)
+		s.loseHoles(c, p, from)
 		s.schedule(c)
 	}
 	return nil

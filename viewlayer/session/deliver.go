@@ -105,7 +105,7 @@ func (s *Session) sendQueued() (err error) {
 		if f.location == (location{}) {
 			e, err = s.v.retained(s.id.namespace(), f.name)
 		} else {
-			e, err = s.v.entryAt(source{f.shard, f.name}, f.offset)
+			e, err = s.v.entryAt(s.sourceOf(&f), f.offset)
 		}
 	})
 	if err == nil && !s.closed {

@@ -42,7 +42,7 @@ func (v *View) holdFeed(t *topic.Topic, sh logstore.Shard) *feed {
 			return nil
 		}
 		ctx, stop := context.WithCancel(v.ctx)
-		f = &feed{source: source{sh, t.Name}, v: v, namespace: t.Namespace, stop: stop}
+		f = &feed{source: source{shard: sh, topic: t.Name, of: t}, v: v, namespace: t.Namespace, stop: stop}
 		f.begun.Store(end)
 		f.done.Store(end)
 		v.feeds[sh] = f

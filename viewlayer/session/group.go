@@ -14,6 +14,7 @@ import (
 // group is a shared subscription that has members connected to this node. Its goroutine deals out
 // messages to them (deal.go). The group itself is keys, and lasts while any session subscribes.
 type group struct {
+	connected       positions // where each shard ended when this node began to serve the group
 	v               *View
 	id              groupID
 	name            string // "$share/<share>/<pattern>"
@@ -206,7 +207,7 @@ func (g *group) findSources() error {
 	}
 	g.dropSources()
 	for t, end := range g.v.ends(topics) {
-		g.sources = append(g.sources, source{end.shard, t.Name})
+		g.sources = append(g.sources, source{end.shard, t.Name, t, g.connectedAt(end)})
 		g.unwatch = append(g.unwatch, g.v.store.NotifyGrowth(end.shard, g.work))
 		if start := rs.starts[end.shard]; start > 0 && !reaches(g.home, t) {
 			g.starts.set(end.shard, start)

@@ -11,6 +11,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 const (
@@ -23,6 +24,8 @@ const (
 type source struct {
 	shard logstore.Shard
 	topic string
+	of    *topic.Topic // nil if the shard belongs to none
+	since int64        // the reader has been connected since this offset; see settled.go
 }
 
 // entry is a record as an MQTT message.
@@ -47,10 +50,12 @@ func (e *entry) lifeLeft(now int64) (seconds uint32, expired bool) {
 
 // page is the messages at the offsets from <= o < next of a shard. A cached page never changes.
 type page struct {
-	from, next int64
-	entries    []entry
-	arena      message.Arena
-	trimmed    bool // the offsets lie before the shard's first one
+	from, next  int64
+	entries     []entry
+	arena       message.Arena
+	trimmed     bool    // the offsets lie before the shard's first one
+	withDeleted bool    // deleted records were asked for too
+	foreign     []int64 // the offsets of records that are no MQTT messages
 }
 
 // since returns the entries from an offset on.
@@ -97,16 +102,16 @@ func (v *View) readWithin(r *budget.Reservation, src source, from int64, p *page
 	defer d.giveBack()
 	d.reader.Memory = r
 	clear(p.entries) // they may hold large payloads
-	p.from, p.entries, p.trimmed = from, p.entries[:0], false
-	err := d.reader.LoadAt(v.store, src.shard, from, r.Restart(pageBytes))
+	p.from, p.entries, p.foreign, p.trimmed = from, p.entries[:0], p.foreign[:0], false
+	err := d.load(v.store, src, p, r.Restart(pageBytes))
 	if outside, ok := errors.AsType[*logstore.OffsetRangeError](err); ok {
-		p.next, p.trimmed = max(from, outside.First), from < outside.First
+		p.next, p.trimmed = max(from, min(outside.First, src.pageEnd(from))), from < outside.First
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	p.next = blockEnd(from)
+	p.next = min(blockEnd(from), src.pageEnd(from))
 	p.reserve(d.reader.Pending())
 	for p.arena.Size() < pageBytes && d.reader.Resume() < p.next && d.reader.NextBatch(true) {
 		d.decode(src.topic, p)
@@ -134,7 +139,7 @@ func (d *decoder) decode(topic string, p *page) {
 		last := len(p.entries)
 		p.entries = append(p.entries, entry{offset: r.Offset(), time: r.Timestamp()})
 		if !d.converter.ToMQTT(r.Record(), topic, &p.arena, &p.entries[last].MQTT) {
-			p.entries = p.entries[:last]
+			p.entries, p.foreign = p.entries[:last], append(p.foreign, r.Offset())
 		}
 	}
 }
@@ -143,7 +148,7 @@ func (d *decoder) decode(topic string, p *page) {
 // behind at about the same place share it.
 func (v *View) pageAt(src source, offset int64) (*page, error) {
 	at := location{src.shard, offset}
-	covers := func(p *page) bool { return p.from <= offset && offset < p.next }
+	covers := func(p *page) bool { return p.from <= offset && offset < p.next && src.fits(p, offset) }
 	return v.pages.get(at, covers, func() (*page, int, error) {
 		p := new(page)
 		err := v.read(src, offset, p)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // topicHeader has the MQTT topic of a record that a rule has placed. It stands before the
@@ -111,7 +112,7 @@ func (v *View) adviseRules(namespace string) {
 	topics, _ := v.topics.List(namespace) // after an error the count is repeated later
 	implicit := 0
 	for _, t := range topics {
-		if !t.IsQueue() {
+		if t.Implicit == topic.ImplicitMQTT {
 			implicit++
 		}
 	}

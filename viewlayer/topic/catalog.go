@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/logging"
 )
 
 // Options are what a catalog needs of the world.
@@ -19,6 +20,8 @@ type Options struct {
 	Store *logstore.Store
 	Now   func() time.Time
 	NewID func() ID // a random one; two are never equal
+	// Logger receives the log lines. It may be nil.
+	Logger *logging.Logger
 }
 
 // Dependent is a view that keeps something for topics, which shall go with them.
@@ -36,6 +39,9 @@ type Catalog struct {
 	store *logstore.Store
 	now   func() time.Time
 	newID func() ID
+	log   logging.Printer
+
+	misses misses
 
 	mu    sync.RWMutex
 	known map[place]*Topic // decoded topics; one is used only while the store has the very same value
@@ -49,7 +55,10 @@ type place struct{ namespace, name string }
 
 // Open returns the catalog of a store's topics.
 func Open(o Options) *Catalog {
-	return &Catalog{store: o.Store, now: o.Now, newID: o.NewID, known: map[place]*Topic{}}
+	return &Catalog{
+		store: o.Store, now: o.Now, newID: o.NewID, log: logging.To(o.Logger, nil),
+		known: map[place]*Topic{}, misses: misses{tallies: map[missKey]*missTally{}},
+	}
 }
 
 // Store returns the log that the topics are in.
@@ -233,6 +242,9 @@ func (c *Catalog) Create(ctx context.Context, s Spec) (*Topic, error) {
 	}
 	t := s.topic()
 	t.ID, t.Created = c.newID(), c.now().UnixMilli()
+	if c.store.AllHaveRevision(2) {
+		t.Implicit = s.Implicit
+	}
 	key := namespaced(topicPrefix, s.Namespace, s.Name)
 	ops := make([]logstore.Op, 0, s.Partitions+3)
 	for i := range s.Partitions {

@@ -4,6 +4,8 @@ package topic
 // names that no setting has, so that the format of a topic's value stays the same. They are written
 // only when all members of a cluster have revision 2.
 const (
+	markAdopted       = ".adopted"
+	markImplicit      = ".implicit"
 	markPolicyChanged = ".policy-changed"
 	markMovedTo       = ".moved-to"
 )
@@ -11,6 +13,12 @@ const (
 // marks returns the topic's marks as they are stored.
 func (t *Topic) marks() map[string]string {
 	marks := map[string]string{}
+	if t.Adopted {
+		marks[markAdopted] = ""
+	}
+	if t.Implicit != Explicit {
+		marks[markImplicit] = t.Implicit.String()
+	}
 	if t.policyChanged {
 		marks[markPolicyChanged] = ""
 	}
@@ -23,6 +31,10 @@ func (t *Topic) marks() map[string]string {
 // readMark notes a stored mark, and reports whether name is that of a mark.
 func (t *Topic) readMark(name, value string) bool {
 	switch name {
+	case markAdopted:
+		t.Adopted = true
+	case markImplicit:
+		t.Implicit = parseImplicit(value)
 	case markPolicyChanged:
 		t.policyChanged = true
 	case markMovedTo:

@@ -1,6 +1,7 @@
 package topic
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"slices"
@@ -46,7 +47,12 @@ func (t *Topic) PartitionsAtMost() int {
 	if t.Priorities == nil {
 		return len(t.Shards)
 	}
-	return int(t.Priorities.Max) + 1
+	return t.Priorities.partitionsAtMost()
+}
+
+// partitionsAtMost is one for each priority. An adopted topic may have several for the default.
+func (p *Priorities) partitionsAtMost() int {
+	return int(p.Max) + max(bytes.Count(p.Of, []byte{p.Default}), 1)
 }
 
 // Grown returns the topic with the partitions that were added since it was looked up. For a deleted
@@ -132,7 +138,8 @@ func (r *valueReader) priorities(partitions uint64) *Priorities {
 		return nil
 	}
 	b := []byte(r.text())
-	if len(b) < 2 || uint64(max(len(b)-2, 1)) != partitions || partitions > uint64(b[0])+1 {
+	if len(b) < 2 || uint64(max(len(b)-2, 1)) != partitions ||
+		partitions > uint64((&Priorities{Max: b[0], Default: b[1], Of: b[2:]}).partitionsAtMost()) {
 		r.err = errors.New("the topic's priorities do not match its partitions")
 		return nil
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// SweepRetention applies retention and compaction to every topic of policy Retain. A partition
+// SweepRetention applies retention and compaction to every topic that is no queue. A partition
 // that fails does not stop the others; the first error is returned. Records are read only where a
 // compaction is due.
 func (c *Catalog) SweepRetention(ctx context.Context, d Defaults) error {
@@ -79,19 +79,16 @@ type sweep struct {
 }
 
 func (s *sweep) run(ctx context.Context) (err error) {
-	// The settings may have changed while other partitions were swept.
-	if s.topic, err = s.catalog.Current(s.topic); err != nil {
+	// The topic may have changed while other partitions were swept.
+	if s.topic, err = s.catalog.Current(s.topic); err != nil || s.topic.IsQueue() {
 		return err
 	}
-	stored, _ := s.catalog.store.Get(progressKey(s.shard))
-	s.progress = decodeProgress(stored)
-	if s.first, s.next, err = s.catalog.store.Bounds(s.shard); err != nil {
+	stored, err := s.load()
+	if err != nil {
 		return err
 	}
-	// A clock that has not been set yet must not date arrivals before the topic's creation.
-	s.now = max(s.catalog.now().UnixMilli(), s.topic.Created)
 	if s.first < s.next && s.topic.Deletes() {
-		if err := s.retain(ctx); err != nil {
+		if s.first, err = s.catalog.store.Retain(ctx, s.shard, s.limits()); err != nil {
 			return err
 		}
 	}
@@ -106,10 +103,43 @@ func (s *sweep) run(ctx context.Context) (err error) {
 	return cmp.Or(err, s.save(ctx, stored))
 }
 
-// retain trims the partition by age and by size. A batch's age counts from its timestamp or from
-// its arrival, whichever is earlier.
-func (s *sweep) retain(ctx context.Context) (err error) {
-	var keep logstore.Retention
+// load reads the partition's bounds and progress, and returns the progress as it is stored.
+func (s *sweep) load() (stored []byte, err error) {
+	stored, _ = s.catalog.store.Get(progressKey(s.shard))
+	s.progress = decodeProgress(stored)
+	s.first, s.next, err = s.catalog.store.Bounds(s.shard)
+	// A clock that has not been set yet must not date arrivals before the topic's creation.
+	s.now = max(s.catalog.now().UnixMilli(), s.topic.Created)
+	return stored, err
+}
+
+// FirstRetained returns the first offset that retention keeps in a partition of a queue, and removes
+// nothing. Only the records below end are subject to retention and count towards retention.bytes.
+// It notes arrivals as SweepRetention does, so it is called as regularly.
+func (c *Catalog) FirstRetained(ctx context.Context, t *Topic, partition int, end int64, d Defaults) (int64, error) {
+	s := sweep{catalog: c, topic: t, shard: t.Shards[partition], defaults: d}
+	stored, err := s.load()
+	if err != nil {
+		return 0, err
+	}
+	first := s.first
+	if s.first >= s.next || !t.Deletes() {
+		s.progress = progress{}
+	} else if keep := s.limits(); s.first < end {
+		keep.End = end
+		first, err = c.store.FirstKept(ctx, s.shard, keep)
+	}
+	if err == nil {
+		if err = s.save(ctx, stored); errors.As(err, new(*logstore.DiskFullError)) {
+			err = nil // the caller's deletions make room
+		}
+	}
+	return min(first, end), err
+}
+
+// limits notes the partition's arrivals, and returns its retention by age and by size. A batch's age
+// counts from its timestamp or from its arrival, whichever is earlier.
+func (s *sweep) limits() (keep logstore.Retention) {
 	if wait := s.topic.number(ConfigRetentionMillis, s.defaults.retentionMillis()); wait >= 0 {
 		s.retention.note(s.next, s.now, wait)
 		keep.Before, keep.Below = max(s.now-wait, 0), s.retention.due(s.now, wait)
@@ -117,8 +147,7 @@ func (s *sweep) retain(ctx context.Context) (err error) {
 	if n := s.topic.number(ConfigRetentionBytes, s.defaults.RetentionBytes); n >= 0 {
 		keep.MaxBytes = max(n, 1)
 	}
-	s.first, err = s.catalog.store.Retain(ctx, s.shard, keep)
-	return err
+	return keep
 }
 
 // compact compacts the closed segments that are past their lag, and removes expired tombstones.

@@ -51,7 +51,9 @@ type Topic struct {
 	Priorities      *Priorities // nil unless the partitions stand for message priorities
 	// MovedTo is the Kafka group that consumes the queue in place of its AMQP consumers, or "".
 	// While it is set, AckPolicy is Retain and Overflow is Unlimited.
-	MovedTo string
+	MovedTo  string
+	Implicit Implicit // who created the topic by using its name; Explicit again after an adoption
+	Adopted  bool     // the topic was implicit, and a declaration has made it what it is
 
 	unmoved  unmoved
 	versions *versions // nil unless the catalog has read the topic
@@ -104,6 +106,7 @@ type Spec struct {
 	Arguments                     []byte
 	Config                        map[string]string // see settings.go
 	Priorities                    *Priorities
+	Implicit                      Implicit // ignored until all members of a cluster have revision 2
 }
 
 // Set adds a setting to the spec. The error is a *ConfigError, and leaves the spec unchanged.

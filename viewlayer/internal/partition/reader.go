@@ -67,6 +67,15 @@ func (r *Reader) LoadAt(s *logstore.Store, sh logstore.Shard, from int64, bytes 
 	return err
 }
 
+// LoadWithDeleted is LoadAt for a reader that also wants the messages which were deleted a short
+// time ago. Errors are those of logstore.Store.ReadWithDeleted.
+func (r *Reader) LoadWithDeleted(s *logstore.Store, sh logstore.Shard, from int64, bytes int) error {
+	r.buffer.Memory = r.Memory
+	chunk, err := s.ReadWithDeleted(sh, from, bytes, &r.buffer)
+	r.start(chunk, from)
+	return err
+}
+
 func (r *Reader) start(chunk logstore.Chunk, from int64) {
 	r.buffer.Memory = nil // the reservation may go back to a pool
 	r.pending, r.records, r.used = chunk.Batches, record.Iter{}, 0

@@ -1,0 +1,104 @@
+package kafka
+
+import (
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/group"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// A consumer gets no error when it passes records that a queue has removed, so the broker counts
+// them. A consumer passes them in two places: in a fetch, and when it asks for its group's offset.
+
+// watermarks remember up to which offset the misses of a reader are counted, so that a repeated
+// request counts none again. The zero value is empty.
+type watermarks[K comparable] struct {
+	mu   sync.Mutex
+	ends map[K]int64
+}
+
+func (w *watermarks[K]) get(key K) int64 {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.ends[key]
+}
+
+// raise sets a watermark, unless it is higher already, and returns its earlier value.
+func (w *watermarks[K]) raise(key K, end int64) (before int64) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	before = w.ends[key]
+	if w.ends == nil || len(w.ends) >= mostPassed {
+		w.ends = map[K]int64{}
+	}
+	w.ends[key] = max(before, end)
+	return before
+}
+
+// miss is the removed records that the answer for one partition passes.
+type miss struct{ records, end int64 }
+
+// findMiss notes the removed records below end, given the batches of the answer. Without batches,
+// it asks the log.
+func (r *fetchReader) findMiss(t *fetchTarget, end int64, batches []record.Batch, res *fetchResult) {
+	if !res.topic.MayHaveHoles() || res.topic.Compacts() {
+		return
+	}
+	from := max(t.offset, r.conn.missed.get(res.shard))
+	res.miss = miss{max(end-from, 0), end}
+	if batches == nil {
+		live, _ := r.conn.server.opts.Store.LiveBetween(res.shard, from, end)
+		res.miss.records -= live
+	}
+	for _, b := range batches {
+		base, next := b.BaseOffset(), b.LastOffset()+1
+		switch {
+		case base >= from:
+			res.miss.records -= int64(b.Count())
+		case int64(b.Count()) == next-base:
+			res.miss.records -= max(next-from, 0)
+		default: // the holes may lie before from
+			live, _ := r.conn.server.opts.Store.LiveBetween(res.shard, from, next)
+			res.miss.records -= live
+		}
+	}
+}
+
+// noteMisses counts the misses of an answer that is sent.
+func (r *fetchReader) noteMisses(results []fetchResult) {
+	for i := range results {
+		if res := &results[i]; res.miss.records > 0 {
+			r.conn.missed.raise(res.shard, res.miss.end)
+			r.conn.server.opts.Topics.NoteMiss(res.topic, topic.MissKafka, res.miss.records, func() string {
+				return "the Kafka consumer at " + r.conn.host()
+			})
+		}
+	}
+}
+
+// groupShard is a partition as one group reads it.
+type groupShard struct {
+	group string
+	shard logstore.Shard
+}
+
+// noteSkip counts the removed records between a group's stored offset and the one that it is told.
+// A tool that watches a running group is left out: the members may have read those records.
+func (c *call) noteSkip(name string, t *topic.Topic, stored, told group.Bookmark) {
+	if told.Offset <= stored.Offset || t.Compacts() {
+		return
+	}
+	d, err := c.server.opts.Groups.Describe(c.conn.namespace, name)
+	isAsker := func(m group.Member) bool { return m.ClientID == c.clientID && m.Host == c.conn.host() }
+	if err != nil || len(d.Members) > 0 && !slices.ContainsFunc(d.Members, isAsker) {
+		return
+	}
+	from := max(stored.Offset, c.server.skipped.raise(groupShard{name, t.Shards[told.Partition]}, told.Offset))
+	c.server.opts.Topics.NoteMiss(t, topic.MissKafka, told.Offset-from, func() string {
+		return fmt.Sprintf("Kafka group %.128q", name)
+	})
+}

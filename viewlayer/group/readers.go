@@ -1,0 +1,85 @@
+package group
+
+import (
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// Readers calls need with the offset from which each group that reads one of the topics goes on in
+// each partition, whichever node coordinates the group. A group reads a topic if it has committed
+// an offset in any partition, or has a member that subscribes to it. Where such a group has
+// committed nothing, it needs the partition from its start. Readers implements queue.Readers.
+func (c *Coordinator) Readers(topics []*topic.Topic, need func(t *topic.Topic, partition int, offset int64)) error {
+	// Members are read first: a group that commits and leaves meanwhile is then seen at least once.
+	reading := c.subscribers(topics)
+	x := &c.committed
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if err := x.update(c.opts.Store); err != nil {
+		return err
+	}
+	for i, t := range topics {
+		groups := reading[i]
+		for part := range t.Shards {
+			for name := range x.offsets[TopicPartition{t.ID, int32(part)}] {
+				groups = groups.with(name)
+			}
+		}
+		for part := range t.Shards {
+			offsets := x.offsets[TopicPartition{t.ID, int32(part)}]
+			for name := range groups {
+				need(t, part, offsets[name])
+			}
+		}
+	}
+	return nil
+}
+
+// groupSet is a set of groups. The nil set is empty.
+type groupSet map[groupName]struct{}
+
+func (s groupSet) with(n groupName) groupSet {
+	if s == nil {
+		s = groupSet{}
+	}
+	s[n] = struct{}{}
+	return s
+}
+
+// subscribers returns for each topic the groups whose stored members subscribe to it. Members are
+// stored before they learn their assignment, so none that reads is left out.
+func (c *Coordinator) subscribers(topics []*topic.Topic) []groupSet {
+	type place struct{ namespace, name string }
+	index := make(map[place]int, len(topics))
+	for i, t := range topics {
+		index[place{t.Namespace, topic.KafkaName(t.Name)}] = i
+	}
+	groups := make([]groupSet, len(topics))
+	var last groupName
+	consumes := false
+	c.opts.Store.Scan(memberPrefix, func(key string, value []byte) bool {
+		n, _, err := parseName(memberPrefix, key)
+		if err == nil && n != last {
+			last, consumes = n, c.isConsumerGroup(n)
+		}
+		if err != nil || !consumes {
+			return true
+		}
+		m, err := decodeMember(key, value) // the group's own requests report an error
+		for i := 0; err == nil && i < len(m.protocols); i++ {
+			subscribedTopics(m.protocols[i].Metadata, func(name []byte) {
+				if at, ok := index[place{n.namespace, string(name)}]; ok {
+					groups[at] = groups[at].with(n)
+				}
+			})
+		}
+		return true
+	})
+	return groups
+}
+
+// isConsumerGroup reports whether the stored group shares out partitions of topics.
+func (c *Coordinator) isConsumerGroup(n groupName) bool {
+	raw, _ := c.opts.Store.Get(n.headKey())
+	h, err := decodeHead(n.headKey(), raw)
+	return err == nil && h.protocolType == consumerType
+}

@@ -1,0 +1,92 @@
+package queue
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// A Kafka consumer or a device may use a name before the application that owns it has declared its
+// queue. The declaration then adopts the implicit topic (docs/decisions/0045-implicit-topics.md).
+
+// adopt makes an implicit topic the declared queue. It returns the topic unchanged if adoption
+// would take records or readers away. The error matches logstore.ErrConflict if the topic has
+// changed meanwhile.
+func (v *View) adopt(ctx context.Context, t *topic.Topic, d Declaration) (*topic.Topic, error) {
+	if topic.CheckAMQPName(d.Name) != nil || t.Compacts() || declaresStream(d.Arguments) && len(t.Shards) > 1 {
+		return t, nil
+	}
+	s, err := v.specOf(d)
+	if err != nil {
+		return nil, err
+	}
+	read, err := v.hasReaders(t)
+	if err != nil {
+		return nil, err
+	}
+	if (d.Exclusive || d.AutoDelete) && (read || v.hasRecords(t)) {
+		return t, nil // the end of one connection would delete the topic
+	}
+	if policy, set := t.Config[topic.ConfigAckPolicy]; set && !d.namesAckPolicy() && s.AckPolicy == topic.Delete {
+		err = s.Set(topic.ConfigAckPolicy, policy)
+	} else if read && !d.namesAckPolicy() && s.Preview().AckPolicy == topic.Delete {
+		err = s.Set(topic.ConfigAckPolicy, topic.UntilRead.String())
+	} else if s.AckPolicy == topic.Retain && set { // a stream
+		err = s.Set(topic.ConfigAckPolicy, topic.Retain.String())
+	}
+	if err != nil {
+		return nil, err
+	}
+	adopted, err := v.topics.Adopt(ctx, t, s)
+	v.noteOwner(d, adopted, err)
+	if err == nil {
+		v.logf("queue '%s' in vhost '%s' has adopted the topic that %s created implicitly; its %s is %v",
+			t.Name, t.Namespace, t.Implicit, topic.ConfigAckPolicy, adopted.AckPolicy)
+	}
+	return adopted, err
+}
+
+func (v *View) hasRecords(t *topic.Topic) bool {
+	return slices.ContainsFunc(t.Shards, func(sh logstore.Shard) bool {
+		live, _ := v.store.Live(sh) // a deleted topic has none
+		return live > 0
+	})
+}
+
+// RemoveAbandoned deletes the topics that MQTT publishes created and that nobody uses any more:
+// retention has emptied them, and they have no consumer, binding or group. MQTT subscribers do not
+// count, because they do not notice when a topic goes and comes back.
+func (v *View) RemoveAbandoned(ctx context.Context, d topic.Defaults, groups Readers) error {
+	topics, err := v.topics.All()
+	if err != nil {
+		return err
+	}
+	topics = slices.DeleteFunc(topics, func(t *topic.Topic) bool {
+		_, abandoned := v.topics.IsAbandoned(t, d)
+		return !abandoned
+	})
+	if len(topics) == 0 {
+		return nil
+	}
+	read := map[topic.ID]bool{}
+	if err := groups(topics, func(t *topic.Topic, _ int, _ int64) { read[t.ID] = true }); err != nil {
+		return err
+	}
+	errs := make([]error, len(topics))
+	logstore.InParallel(v.spawn, deletedAtOnce, len(topics), func(i int) {
+		t := topics[i]
+		noConsumer, _ := v.noneCame(t.ID)
+		still, abandoned := v.topics.IsAbandoned(t, d)
+		if !abandoned || read[t.ID] || v.countConsumers(t.ID) > 0 || v.router.IsBound(t) {
+			return
+		}
+		if err := v.deleteTopic(ctx, t, append(still, noConsumer)...); !errors.Is(err, logstore.ErrConflict) {
+			errs[i] = err
+		}
+	})
+	return cmp.Or(errs...)
+}

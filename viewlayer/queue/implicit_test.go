@@ -1,0 +1,153 @@
+package queue
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/polylog-broker/polylog/viewlayer/exchange"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// createAs creates a topic as Kafka or MQTT does.
+func (s *stand) createAs(by topic.Implicit, name string, partitions int) *topic.Topic {
+	s.t.Helper()
+	t, err := s.topics.Create(s.t.Context(), topic.Spec{
+		Namespace: "/", Name: name, Partitions: partitions, AckPolicy: topic.Retain, Durable: true, Implicit: by,
+	})
+	s.check(err)
+	return t
+}
+
+func TestDeclarationAdoptsAnImplicitTopicWithAnyArguments(t *testing.T) {
+	t.Parallel()
+	s := newStand(t)
+	for i, args := range [][]any{
+		nil, {"x-queue-type", "quorum"}, {"x-max-priority", 1}, {"x-max-length", 5}, {"x-message-deduplication", true},
+		{"x-dead-letter-exchange", "dead", "x-dead-letter-strategy", "at-least-once"},
+	} {
+		for _, partitions := range []int{1, 3} {
+			name := fmt.Sprint("q", i, "-", partitions)
+			before := s.createAs(topic.ImplicitMQTT, name, partitions)
+			s.publish(name, "early")
+			s.ready(name) // the Queue is in use
+			s.declare(name, args...)
+			s.declare(name, args...)
+			s.publish(name, "late")
+			if now := s.find(name).Topic(); now.ID != before.ID || !now.IsQueue() || now.AckPolicy != topic.Delete {
+				t.Fatalf("%v made %+v", args, now)
+			}
+			s.clock.Add(time.Hour.Milliseconds())
+			s.check(s.topics.SweepRetention(t.Context(), topic.Defaults{Retention: time.Second}))
+			h := s.holder(name)
+			first, second := s.get(name, h), s.get(name, h)
+			s.check(h.Settle(t.Context(), []Lease{first.lease, second.lease}))
+			if partitions == 1 && first.body != "early" || s.stored(name) != 0 {
+				t.Errorf("%v: got %q and %q, and %d records are left", args, first.body, second.body, s.stored(name))
+			}
+			if err := s.tryDeclare(name, "x-expires", 1000); !errors.As(err, new(*InequivalentError)) {
+				t.Errorf("%v: a second, different declaration: %v", args, err)
+			}
+		}
+	}
+}
+
+func TestAdoptedQueueObeysItsArguments(t *testing.T) {
+	t.Parallel()
+	s := newStand(t)
+	s.createAs(topic.ImplicitKafka, "ttl", 1)
+	s.publish("ttl", "old")
+	s.ready("ttl")
+	s.declare("ttl", "x-message-ttl", 5000)
+	s.clock.Add(6000)
+	if n := s.ready("ttl"); n != 0 {
+		t.Errorf("%d messages outlive the TTL", n)
+	}
+	s.createAs(topic.ImplicitKafka, "ranked", 3)
+	s.publish("ranked", "low")
+	s.declare("ranked", "x-max-priority", 1)
+	s.check(s.publishWithPriority(s.find("ranked").Topic(), 1, "high"))
+	if g := s.get("ranked", s.holder("h")); g.body != "high" {
+		t.Errorf("%q came first", g.body)
+	}
+}
+
+func TestAdoptionKeepsReaders(t *testing.T) {
+	t.Parallel()
+	s := newStand(t)
+	s.readerAt(0)
+	for name, c := range map[string]struct {
+		args []any
+		want topic.AckPolicy
+	}{
+		"plain": {nil, topic.UntilRead}, "own": {[]any{"x-ack-policy", "delete"}, topic.Delete},
+		"stream": {[]any{"x-queue-type", "stream", "x-max-age", "1h"}, topic.Retain},
+	} {
+		s.createAs(topic.ImplicitKafka, name, 1)
+		s.declare(name, c.args...)
+		if now := s.find(name).Topic(); now.AckPolicy != c.want || !now.Adopted {
+			t.Errorf("%s: %+v", name, now)
+		}
+	}
+}
+
+func TestAdoptionEndangersNoRecords(t *testing.T) {
+	t.Parallel()
+	s := newStand(t)
+	s.createAs(topic.Explicit, "created", 1)
+	s.declare("created")
+	if err := s.tryDeclare("created", "x-queue-type", "quorum"); err == nil || s.find("created").Topic().IsQueue() {
+		t.Errorf("a topic that was created on purpose became a queue: %v", err)
+	}
+	s.createAs(topic.ImplicitKafka, "q", 1)
+	s.publish("q", "confirmed")
+	d := Declaration{Namespace: "/", Name: "q", AutoDelete: true}
+	if _, err := s.v.Declare(t.Context(), d); !errors.As(err, new(*InequivalentError)) {
+		t.Errorf("an auto-delete declaration of a topic with records: %v", err)
+	}
+	d.AutoDelete = false
+	_, err := s.v.Declare(t.Context(), d)
+	s.check(err)
+	s.topics, s.v = s.open("n1")
+	if n := s.ready("q"); n != 1 {
+		t.Errorf("after a restart the adopted queue has %d messages", n)
+	}
+	s.createAs(topic.ImplicitKafka, "empty", 1)
+	_, err = s.v.Declare(t.Context(), Declaration{Namespace: "/", Name: "empty", Exclusive: true, Owner: "c"})
+	s.check(err)
+	s.check(s.v.OwnerGone(t.Context(), "c"))
+	if _, err := s.topics.Find("/", "empty"); err == nil {
+		t.Error("an adopted exclusive queue outlives its connection")
+	}
+}
+
+func TestOnlyAbandonedTopicsOfMQTTAreRemoved(t *testing.T) {
+	t.Parallel()
+	s := newStand(t)
+	stay := []string{"recent", "consumed", "bound", "read", "configured", "declared"}
+	for _, name := range append(stay, "abandoned") {
+		s.createAs(topic.ImplicitMQTT, name, 2)
+		s.publish(name, "once")
+	}
+	s.createAs(topic.ImplicitKafka, "kafka", 1)
+	s.createAs(topic.Explicit, "created", 1)
+	s.consume("consumed", s.holder("h"), newSink(0), true)
+	s.check(s.v.router.Bind(t.Context(), exchange.Binding{Namespace: "/", Source: "amq.fanout", Destination: "bound"}))
+	s.set("configured", topic.ConfigMaxMessageBytes, "1000")
+	s.declare("declared")
+	d := topic.Defaults{Retention: time.Minute, RetentionBytes: -1}
+	s.clock.Add(2 * d.Retention.Milliseconds())
+	s.publish("recent", "again")
+	s.createAs(topic.ImplicitMQTT, "new", 1)
+	s.check(s.topics.SweepRetention(t.Context(), d))
+	s.check(s.v.RemoveAbandoned(t.Context(), d, func(topics []*topic.Topic, need func(*topic.Topic, int, int64)) error {
+		need(s.find("read").Topic(), 0, 0)
+		return nil
+	}))
+	for _, name := range append(stay, "kafka", "created", "new", "abandoned") {
+		if _, err := s.topics.Find("/", name); (err != nil) != (name == "abandoned") {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}

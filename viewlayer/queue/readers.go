@@ -1,0 +1,22 @@
+package queue
+
+import "github.com/polylog-broker/polylog/viewlayer/topic"
+
+// Readers reports who reads some topics without taking their messages: Kafka groups, or MQTT
+// sessions. For each partition that has readers it calls need, once or more, with an offset that a
+// reader has not passed. It sees the readers of all nodes.
+type Readers func(topics []*topic.Topic, need func(t *topic.Topic, partition int, offset int64)) error
+
+// AttachReaders makes the ack policy until-read wait for these readers. It is called before the
+// view is used.
+func (v *View) AttachReaders(r Readers) { v.readers = append(v.readers, r) }
+
+// hasReaders reports whether anybody reads the topic.
+func (v *View) hasReaders(t *topic.Topic) (found bool, err error) {
+	for _, readers := range v.readers {
+		if err := readers([]*topic.Topic{t}, func(*topic.Topic, int, int64) { found = true }); err != nil {
+			return false, err
+		}
+	}
+	return found, nil
+}

@@ -1,0 +1,219 @@
+package queue
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// Under the ack policies until-read and retain, a settlement deletes no record. The SettledSweeper
+// deletes the records later (docs/decisions/0044-settled-records-are-swept.md).
+
+const (
+	// The pause after a round grows with the number of topics and with the time that the round took.
+	settledPause         = 500 * time.Millisecond
+	settledPausePerTopic = 200 * time.Microsecond
+	settledPausePerWork  = 4
+	settledPauseMax      = time.Minute
+	// leftoverPause is the time between two searches for settled records in a topic whose policy is
+	// delete again, once a search has found none. Only a node that lagged can have added some.
+	leftoverPause = time.Minute
+	// rangesAtOnce keeps a deletion small enough to be accepted on a full disk.
+	rangesAtOnce = 1024
+)
+
+// SettledSweeper deletes the records of settled messages once their topic's ack policy or a queue's
+// retention lets them go. One node of a cluster runs it; two at once do no harm. A SettledSweeper
+// belongs to one goroutine.
+type SettledSweeper struct {
+	v             *View
+	defaults      topic.Defaults
+	retentionStep time.Duration
+	retentionDue  time.Time
+	quietUntil    map[*topic.Topic]time.Time // by version of the topic; see leftoverPause
+}
+
+// NewSettledSweeper returns a SettledSweeper that applies the retention of queues at an interval.
+func (v *View) NewSettledSweeper(d topic.Defaults, retentionInterval time.Duration) *SettledSweeper {
+	return &SettledSweeper{v: v, defaults: d, retentionStep: retentionInterval, quietUntil: map[*topic.Topic]time.Time{}}
+}
+
+// removal is what one round may delete from one topic.
+type removal struct {
+	t       *topic.Topic
+	cursors []int64
+	ends    []int64 // settled records below these offsets may go
+	// unchanged are the conditions of the deletions: the settings stand, and nothing was replayed.
+	unchanged []logstore.Condition
+	deleted   bool
+}
+
+// Round deletes what is due, and returns the pause before the next round.
+func (s *SettledSweeper) Round(ctx context.Context) (pause time.Duration, err error) {
+	begun := s.v.now()
+	topics, err := s.v.topics.All()
+	if err != nil {
+		return 0, err
+	}
+	withRetention := !begun.Before(s.retentionDue)
+	if withRetention {
+		s.retentionDue = begun.Add(s.retentionStep)
+	}
+	maps.DeleteFunc(s.quietUntil, func(_ *topic.Topic, until time.Time) bool { return !begun.Before(until) })
+	var removals []*removal
+	for _, t := range topics {
+		_, quiet := s.quietUntil[t]
+		if t.MayHoldSettled() && !quiet && (t.AckPolicy != topic.Retain || t.IsQueue() && withRetention) {
+			r, e := s.v.newRemoval(t)
+			if err = cmp.Or(err, e); e == nil {
+				removals = append(removals, r)
+			}
+		}
+	}
+	err = cmp.Or(s.sweep(ctx, removals, withRetention), err)
+	pause = settledPause + time.Duration(len(topics))*settledPausePerTopic + settledPausePerWork*max(s.v.now().Sub(begun), 0)
+	return min(pause, settledPauseMax), err
+}
+
+// newRemoval returns the removal that the topic's policy would allow if the topic had no readers.
+// The cursors are read before the readers, so a subscriber that comes later begins beyond them.
+func (v *View) newRemoval(t *topic.Topic) (*removal, error) {
+	key := ofTopic(replayPrefix, t.ID)
+	replays, _ := v.store.Get(key)
+	r := &removal{
+		t: t, cursors: make([]int64, len(t.Shards)), ends: make([]int64, len(t.Shards)),
+		unchanged: []logstore.Condition{t.Unchanged(), logstore.KeyUnchanged(key, replays)},
+	}
+	for part := range t.Shards {
+		c := newCursor(t.ID, part)
+		if err := c.read(v.store); err != nil {
+			return nil, err
+		}
+		r.cursors[part] = c.at
+	}
+	if t.AckPolicy != topic.Retain {
+		copy(r.ends, r.cursors)
+	}
+	return r, nil
+}
+
+// sweep works on all topics, and returns one of their errors.
+func (s *SettledSweeper) sweep(ctx context.Context, removals []*removal, withRetention bool) (failed error) {
+	if err := s.v.spareUnread(removals); err != nil {
+		return err
+	}
+	var due []*removal
+	var topics []*topic.Topic
+	for _, r := range removals {
+		if withRetention && r.t.IsQueue() && r.t.AckPolicy != topic.Delete {
+			failed = cmp.Or(failed, r.explain(s.applyRetention(ctx, r)))
+		}
+		if s.v.hasRecordsBelow(r.t, r.ends) {
+			due, topics = append(due, r), append(topics, r.t)
+		}
+	}
+	if len(due) == 0 {
+		return failed
+	}
+	backlogs, err := s.v.unsettled(ctx, topics...)
+	if err != nil {
+		return err
+	}
+	errs := make([]error, len(due))
+	logstore.InParallel(s.v.spawn, expiryWorkers, len(due), func(i int) {
+		errs[i] = s.v.deleteSettled(ctx, due[i], backlogs[due[i].t.ID])
+	})
+	for i, r := range due {
+		if r.t.AckPolicy == topic.Delete && !r.deleted && errs[i] == nil {
+			s.quietUntil[r.t] = s.v.now().Add(leftoverPause)
+		}
+		failed = cmp.Or(failed, r.explain(errs[i]))
+	}
+	return failed
+}
+
+// explain names the topic in an error. That the topic has changed or is gone is no error.
+func (r *removal) explain(err error) error {
+	if err == nil || isOvertaken(err) || errors.As(err, new(*topic.UnknownError)) {
+		return nil
+	}
+	return fmt.Errorf("queue '%s' in vhost '%s': %w", r.t.Name, r.t.Namespace, err)
+}
+
+// spareUnread lowers the ends of until-read topics to what their readers have passed.
+func (v *View) spareUnread(removals []*removal) error {
+	var topics []*topic.Topic
+	ends := map[topic.ID][]int64{}
+	for _, r := range removals {
+		if r.t.AckPolicy == topic.UntilRead && v.hasRecordsBelow(r.t, r.ends) {
+			topics, ends[r.t.ID] = append(topics, r.t), r.ends
+		} else if r.t.AckPolicy == topic.UntilRead {
+			clear(r.ends)
+		}
+	}
+	for i := 0; i < len(v.readers) && len(topics) > 0; i++ {
+		err := v.readers[i](topics, func(t *topic.Topic, part int, offset int64) {
+			ends[t.ID][part] = min(ends[t.ID][part], offset)
+		})
+		if err != nil {
+			return fmt.Errorf("finding the readers of until-read queues: %w", err)
+		}
+	}
+	return nil
+}
+
+// applyRetention raises the ends to where the queue's retention begins.
+func (s *SettledSweeper) applyRetention(ctx context.Context, r *removal) error {
+	for part, cursor := range r.cursors {
+		end, err := s.v.topics.FirstRetained(ctx, r.t, part, cursor, s.defaults)
+		if err != nil {
+			return err
+		}
+		r.ends[part] = max(r.ends[part], end)
+	}
+	return nil
+}
+
+// hasRecordsBelow reports whether a partition of the topic has a record below its end.
+func (v *View) hasRecordsBelow(t *topic.Topic, ends []int64) bool {
+	for part, sh := range t.Shards {
+		if first, next, err := v.store.Bounds(sh); err == nil && first < min(next, ends[part]) {
+			return true
+		}
+	}
+	return false
+}
+
+// deleteSettled deletes the settled records below the removal's ends.
+func (v *View) deleteSettled(ctx context.Context, r *removal, backlogs []partitionBacklog) error {
+	txn, size := logstore.Txn{If: r.unchanged, Wait: logstore.Relaxed}, 0
+	commit := func() (err error) {
+		if size > 0 {
+			_, err = v.store.Commit(ctx, txn)
+			txn.Do, size, r.deleted = nil, 0, true
+		}
+		return err
+	}
+	for part, sh := range r.t.Shards {
+		ranges := slices.DeleteFunc(backlogs[part].settled(logstore.Range{To: r.ends[part]}), func(g logstore.Range) bool {
+			live, _ := v.store.LiveBetween(sh, g.From, g.To) // a deleted queue has none
+			return live == 0
+		})
+		for some := range slices.Chunk(ranges, rangesAtOnce) {
+			txn.Do = append(txn.Do, logstore.Delete(sh, some...))
+			if size += len(some); size >= rangesAtOnce {
+				if err := commit(); err != nil {
+					return err
+				}
+			}
+		}
+	}
+	return commit()
+}

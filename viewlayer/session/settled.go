@@ -1,0 +1,96 @@
+package session
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// In a topic that is also a queue, a worker may delete a record before the subscribers have read
+// it. A subscriber that was connected when the record arrived gets it all the same: it reads the
+// deleted record, which stays on the disk until its segment is cleaned.
+
+// hasHoles reports whether settlements may have deleted records of the source.
+func (src source) hasHoles() bool {
+	if src.of == nil {
+		return false
+	}
+	t := src.of.Latest()
+	return t.MayHaveHoles() && !t.Compacts()
+}
+
+// withDeleted reports whether the reader wants the record at an offset even if it is deleted.
+func (src source) withDeleted(offset int64) bool { return offset >= src.since && src.hasHoles() }
+
+// pageEnd returns the offset at which a page that begins at from ends at the latest.
+func (src source) pageEnd(from int64) int64 {
+	if from < src.since && src.hasHoles() {
+		return src.since
+	}
+	return maxOffset
+}
+
+const maxOffset = 1<<63 - 1
+
+// connectedSince returns the source for a reader that has been connected since an offset.
+func (src source) connectedSince(offset int64) source {
+	src.since = offset
+	return src
+}
+
+// fits reports whether a page that covers an offset is one that the source's reader would read.
+func (src source) fits(p *page, offset int64) bool {
+	return p.withDeleted == src.withDeleted(offset) && p.next <= src.pageEnd(offset)
+}
+
+// load begins the reading of a page.
+func (d *decoder) load(store *logstore.Store, src source, p *page, bytes int) error {
+	if p.withDeleted = src.withDeleted(p.from); p.withDeleted {
+		if err := d.reader.LoadWithDeleted(store, src.shard, p.from, bytes); !errors.Is(err, logstore.ErrCleaned) {
+			return err
+		}
+	}
+	return d.reader.LoadAt(store, src.shard, p.from, bytes)
+}
+
+// holesBetween returns how many offsets of a page that is not trimmed have no record.
+func (p *page) holesBetween(from, end int64) int64 {
+	unread := func(offset int64) int {
+		i, _ := slices.BinarySearch(p.foreign, offset)
+		return len(p.since(offset)) + len(p.foreign) - i
+	}
+	return max(end-from-int64(unread(from)-unread(end)), 0)
+}
+
+// loseHoles reports the deleted records that a cursor has passed in a page of a queue.
+func (s *Session) loseHoles(c *cursor, p *page, from int64) {
+	if !p.trimmed && c.feed.hasHoles() {
+		s.lose(loss{c.feed.topic, p.holesBetween(from, c.next), leftTheLog})
+	}
+}
+
+// sourceOf returns the source of a message in flight.
+func (s *Session) sourceOf(f *flight) source {
+	t, _ := s.v.topics.Find(s.id.namespace(), f.name) // without the topic the read fails anyway
+	return source{shard: f.shard, topic: f.name, of: t}
+}
+
+// noteMiss counts a loss for the topic too, if a queue's settlements can have caused it.
+func (v *View) noteMiss(namespace string, l loss, reader func() string) {
+	if l.cause != leftTheLog {
+		return
+	}
+	if t, err := v.topics.Find(namespace, l.topic); err == nil && t.MayHaveHoles() {
+		v.topics.NoteMiss(t, topic.MissMQTT, l.records, func() string { return "MQTT: " + reader() })
+	}
+}
+
+// connectedAt returns where a shard ended when the group first looked at it on this node.
+func (g *group) connectedAt(end location) int64 {
+	if _, known := g.connected[end.shard]; !known {
+		g.connected.set(end.shard, end.offset)
+	}
+	return g.connected[end.shard]
+}

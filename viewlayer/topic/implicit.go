@@ -1,0 +1,94 @@
+package topic
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/polylog-broker/polylog/logstore"
+)
+
+// Implicit says which protocol created a topic only because a client used its name. Nobody has
+// chosen what such a topic is, so the first declaration of a queue may adopt it.
+type Implicit uint8
+
+const (
+	// Explicit is a topic that somebody created on purpose, or that an earlier release created.
+	Explicit Implicit = iota
+	// ImplicitKafka is a topic whose metadata a Kafka client asked for.
+	ImplicitKafka
+	// ImplicitMQTT is a topic to which an MQTT client published.
+	ImplicitMQTT
+)
+
+var implicitNames = []string{Explicit: "", ImplicitKafka: "kafka", ImplicitMQTT: "mqtt"}
+
+// String returns the protocol's name, or "" for Explicit.
+func (i Implicit) String() string {
+	if int(i) >= len(implicitNames) {
+		return ""
+	}
+	return implicitNames[i]
+}
+
+func parseImplicit(name string) Implicit { return Implicit(max(slices.Index(implicitNames, name), 0)) }
+
+// Adopt turns an implicit topic into what the spec describes, durably. The topic keeps its id, its
+// records, its partitions, and the settings that the spec lacks. The error matches
+// logstore.ErrConflict if the topic has changed since it was looked up.
+func (c *Catalog) Adopt(ctx context.Context, t *Topic, s Spec) (*Topic, error) {
+	config := map[string]string{}
+	maps.Copy(config, t.Config)
+	maps.Copy(config, s.Config)
+	s.Config = config
+	if s.Priorities != nil {
+		s.Priorities = s.Priorities.laidOver(len(t.Shards))
+		s.Partitions = len(s.Priorities.Of)
+	}
+	s.Partitions = max(s.Partitions, len(t.Shards))
+	if err := s.check(); err != nil {
+		return nil, err
+	}
+	adopted := s.topic()
+	adopted.ID, adopted.Created, adopted.Adopted = t.ID, t.Created, true
+	adopted.policyChanged = t.policyChanged || adopted.AckPolicy != t.AckPolicy
+	txn := logstore.Txn{If: []logstore.Condition{t.Unchanged()}}
+	for i := len(t.Shards); i < s.Partitions; i++ {
+		txn.Do = append(txn.Do, logstore.CreateShard(shardKey(t.ID, i)))
+	}
+	txn.Do = append(txn.Do, logstore.Put(t.key, adopted.encode(s.Partitions)))
+	for _, v := range c.views {
+		txn.Do = append(txn.Do, v.Creating(adopted)...)
+	}
+	if _, err := c.store.Commit(ctx, txn); err != nil {
+		return nil, fmt.Errorf("adopting topic '%s': %w", t.Name, err)
+	}
+	c.changed(t)
+	return c.Current(t)
+}
+
+// laidOver returns the priorities of a topic that has partitions already. Those partitions get the
+// default priority, and the other priorities follow.
+func (p *Priorities) laidOver(partitions int) *Priorities {
+	others := slices.DeleteFunc(slices.Clone(p.Of), func(level uint8) bool { return level == p.Default })
+	return &Priorities{Max: p.Max, Default: p.Default, Of: append(slices.Repeat([]uint8{p.Default}, partitions), others...)}
+}
+
+// IsAbandoned reports whether an MQTT publish created the topic longer ago than its retention,
+// and retention has left no record in it. A topic with settings of its own is never abandoned.
+// The conditions hold while the topic stays so.
+func (c *Catalog) IsAbandoned(t *Topic, d Defaults) (still []logstore.Condition, abandoned bool) {
+	if t.Implicit != ImplicitMQTT || len(t.Config) > 0 || t.policyChanged || d.Retention < 0 ||
+		c.now().UnixMilli()-t.Created < d.Retention.Milliseconds() || len(t.Shards) > logstore.MaxConditions/2 {
+		return nil, false
+	}
+	for _, sh := range t.Shards {
+		first, next, err := c.store.Bounds(sh)
+		if err != nil || first < next {
+			return nil, false
+		}
+		still = append(still, logstore.NextIs(sh, next))
+	}
+	return append(still, t.Unchanged()), true
+}

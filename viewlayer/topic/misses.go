@@ -1,0 +1,87 @@
+package topic
+
+import (
+	"sync"
+)
+
+// Protocols whose readers can miss records.
+const (
+	MissKafka = "kafka"
+	MissMQTT  = "mqtt"
+)
+
+// MissCount is how many offsets of a topic the readers of one protocol have passed on this node,
+// whose records were removed before the readers came.
+type MissCount struct {
+	Namespace, Topic, Protocol string
+	Records                    int64
+}
+
+// misses are the counts of the topics that have any.
+type misses struct {
+	mu      sync.Mutex
+	tallies map[missKey]*missTally
+}
+
+type missKey struct {
+	topic    ID
+	protocol string
+}
+
+type missTally struct {
+	MissCount
+	logged [len(ackPolicyNames)]bool
+}
+
+// NoteMiss counts records of a queue that were removed before a reader came to them. The first
+// miss of a protocol under each ack policy is logged, with the setting that prevents it.
+func (c *Catalog) NoteMiss(t *Topic, protocol string, records int64, reader func() string) {
+	if records <= 0 {
+		return
+	}
+	m, key := &c.misses, missKey{t.ID, protocol}
+	m.mu.Lock()
+	tally := m.tallies[key]
+	if tally == nil {
+		c.forgetMisses(2) // more than are added, so deleted topics cannot pile up
+		tally = &missTally{MissCount: MissCount{Namespace: t.Namespace, Topic: t.Name, Protocol: protocol}}
+		m.tallies[key] = tally
+	}
+	tally.Records += records
+	logged := tally.logged[t.AckPolicy]
+	tally.logged[t.AckPolicy] = true
+	m.mu.Unlock()
+	if logged {
+		return
+	}
+	cause := "ack.policy=delete removed them when they were acknowledged; ack.policy=until-read keeps them for readers"
+	if t.AckPolicy != Delete {
+		cause = "they were removed before it was a reader under ack.policy=" + t.AckPolicy.String() +
+			", or by retention.ms or retention.bytes"
+	}
+	c.log.Warnf("%s has missed %d messages of '%s' in vhost '%s': %s. Further misses are only counted",
+		reader(), records, t.Name, t.Namespace, cause)
+}
+
+// forgetMisses looks at so many counts, and drops those of deleted topics. misses.mu is held.
+func (c *Catalog) forgetMisses(most int) {
+	for key := range c.misses.tallies {
+		if most--; most < 0 {
+			return
+		}
+		if _, exists := c.store.Get(idPrefix + string(key.topic[:])); !exists {
+			delete(c.misses.tallies, key)
+		}
+	}
+}
+
+// Misses returns the counts of all existing topics in which readers have missed records.
+func (c *Catalog) Misses() (all []MissCount) {
+	c.misses.mu.Lock()
+	defer c.misses.mu.Unlock()
+	c.forgetMisses(len(c.misses.tallies))
+	for _, tally := range c.misses.tallies {
+		all = append(all, tally.MissCount)
+	}
+	return all
+}
