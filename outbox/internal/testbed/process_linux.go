@@ -1,0 +1,25 @@
+package testbed
+
+import (
+	"fmt"
+	"os"
+	"strconv"
+	"strings"
+	"syscall"
+)
+
+// ownGroup gives a command a process group, and has the kernel kill it when this process ends.
+func ownGroup() *syscall.SysProcAttr {
+	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
+}
+
+// children returns the ids of the children of a process.
+func children(pid int) (ids []int) {
+	list, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%d/children", pid, pid))
+	for field := range strings.FieldsSeq(string(list)) {
+		if id, err := strconv.Atoi(field); err == nil && id > 1 {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}

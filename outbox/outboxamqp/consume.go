@@ -1,0 +1,117 @@
+package outboxamqp
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/polylog-broker/polylog/outbox"
+	"github.com/polylog-broker/polylog/outbox/internal/pause"
+)
+
+// prefetch hides the round trip to the broker, and leaves messages for other consumers.
+const prefetch = 32
+
+// Consume handles the messages of a queue, one at a time, until ctx ends. For each message it
+// begins a transaction, calls handle unless the inbox knows the id, commits and acknowledges. The
+// handler may publish to an outbox in tx. Consume outlasts outages of the broker and the database,
+// and returns an error only for invalid arguments.
+//
+// The id is the header x-deduplication-header, or else the property message-id. A message without
+// an id is handled at least once, with a warning.
+//
+// If handle returns an error, the transaction is rolled back and the message is tried again, as
+// [outbox.Inbox.Handle] says. If that error wraps [outbox.ErrRefused], the message is rejected: the
+// broker dead-letters it, or drops it if the queue has no dead-letter exchange.
+//
+// For more throughput and no order, call Consume in several goroutines.
+func Consume[Tx any](ctx context.Context, inbox *outbox.Inbox[Tx], broker Broker, queue string,
+	handle func(ctx context.Context, tx Tx, d amqp.Delivery) error,
+) error {
+	if err := broker.check(); err != nil {
+		return err
+	}
+	if queue == "" || len(queue) > 255 {
+		return errors.New("outboxamqp: the name of a queue has 1 to 255 bytes")
+	}
+	var cleaner sync.WaitGroup
+	defer cleaner.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	cleaner.Go(func() { inbox.Clean(ctx) })
+
+	log := inbox.Logger().With("queue", queue)
+	warn := sync.OnceFunc(func() { log.Warn("outbox: messages without an id arrive, and may be handled twice") })
+	failures := 0
+	for turn := 0; ; turn++ {
+		err := consume(ctx, &broker, turn, queue, func(d amqp.Delivery) error {
+			failures = 0
+			id := idOf(&d)
+			if id == "" {
+				warn()
+			}
+			shown := d
+			shown.Acknowledger = nil // a handler's own acknowledgement would come before the commit
+			err := inbox.Handle(ctx, id, func(tx Tx) error { return handle(ctx, tx, shown) })
+			switch {
+			case err == nil:
+				return d.Ack(false)
+			case errors.Is(err, outbox.ErrRefused):
+				return d.Reject(false)
+			}
+			return err
+		})
+		if ctx.Err() != nil {
+			return nil
+		}
+		failures++
+		log.Warn("outbox: the consumer is interrupted and tries again", "error", err)
+		pause.AfterFailures(ctx, failures)
+	}
+}
+
+// consume passes the deliveries of one connection to each, until something fails.
+func consume(ctx context.Context, broker *Broker, turn int, queue string, each func(amqp.Delivery) error) error {
+	conn, err := broker.dial(ctx, turn)
+	if err != nil {
+		return err
+	}
+	defer conn.close()
+	defer context.AfterFunc(ctx, conn.close)()
+	ch, err := conn.Channel()
+	if err != nil {
+		return err
+	}
+	closes := ch.NotifyClose(make(chan *amqp.Error, 1))
+	if err := ch.Qos(prefetch, 0, false); err != nil {
+		return err
+	}
+	deliveries, err := ch.Consume(queue, "", false, false, false, false, nil)
+	if err != nil {
+		return err
+	}
+	for d := range deliveries {
+		if err := each(d); err != nil {
+			return err
+		}
+	}
+	if len(closes) > 0 {
+		return <-closes
+	}
+	return errors.New("the broker has cancelled the consumer")
+}
+
+// idOf returns the id by which Polylog's deduplication knows a message.
+func idOf(d *amqp.Delivery) string {
+	switch id := d.Headers["x-deduplication-header"].(type) {
+	case nil:
+		return d.MessageId
+	case []byte:
+		return string(id)
+	default:
+		return fmt.Sprint(id)
+	}
+}

@@ -1,0 +1,55 @@
+package outboxamqp
+
+import (
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/polylog-broker/polylog/outbox"
+)
+
+// publishing maps a message as Polylog maps a Kafka record, so that a consumer gets the same from
+// either sender.
+func publishing(m *outbox.Message) amqp.Publishing {
+	p := amqp.Publishing{MessageId: m.ID, DeliveryMode: amqp.Persistent, Body: m.Body}
+	if m.Key != "" || len(m.Headers) > 0 {
+		p.Headers = make(amqp.Table, len(m.Headers)+1)
+	}
+	if m.Key != "" {
+		p.Headers["x-record-key"] = m.Key
+	}
+	for name, value := range m.Headers {
+		if field := property(&p, name); field != nil && len(value) <= 255 {
+			*field = value
+		} else {
+			p.Headers[name] = value
+		}
+	}
+	return p
+}
+
+func property(p *amqp.Publishing, name string) *string {
+	switch name {
+	case "content-type":
+		return &p.ContentType
+	case "content-encoding":
+		return &p.ContentEncoding
+	case "correlation-id":
+		return &p.CorrelationId
+	case "reply-to":
+		return &p.ReplyTo
+	case "type":
+		return &p.Type
+	case "app-id":
+		return &p.AppId
+	}
+	return nil
+}
+
+// headerSize returns an upper bound on the size of a message's content header frame.
+func headerSize(m *outbox.Message) int {
+	const fixed, perField = 64, 6 // framing, flags and the key's field; lengths and a type
+	size := fixed + len(m.ID) + len(m.Key)
+	for name, value := range m.Headers {
+		size += perField + len(name) + len(value)
+	}
+	return size
+}
