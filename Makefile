@@ -61,6 +61,7 @@ lint: ## gofmt, go vet and staticcheck; build and vet for PLATFORMS (default: ma
 		export GOOS=$${platform%/*} GOARCH=$${platform#*/} CGO_ENABLED=0; \
 		go build $(BUILDFLAGS) -o /dev/null . && go vet -trimpath ./... || exit 1; \
 	done
+	scripts/outbox.sh lint $(PLATFORMS)
 
 bench: build ## measure the log on this machine: bin/polylog bench log ARGS
 	bin/polylog bench log $(ARGS)

@@ -31,6 +31,7 @@ type importRule struct {
 var importRules = []importRule{
 	{".", []string{"gateway/cli"}},
 	{"e2e", []string{"."}},
+	{"outbox", nil}, // a module of its own, which must not pull in the broker
 	{"gateway", []string{"protocols", "viewlayer", "cluster", "logstore"}},
 	{"protocols", []string{"viewlayer", "logstore"}},
 	{"protocols/stream", []string{"logstore/budget", "logstore/seed"}},
@@ -66,7 +67,7 @@ var outsideRules = []struct {
 	pkg string
 	in  []string
 }{
-	{"net/http", []string{"gateway", "e2e"}},
+	{"net/http", []string{"gateway", "e2e", "outbox"}},
 	{"github.com/nats-io", []string{"cluster", "e2e"}},
 }
 

@@ -251,8 +251,8 @@ func TestRelaysShareTheKeys(t *testing.T) {
 		f.relay(a, relayOptions{})
 		f.relay(b, relayOptions{})
 		f.await("both have slots, and all slots are taken", func() bool {
-			slots := f.strings("SELECT SUM(slots) FROM outbox_relays WHERE slots > 0 HAVING COUNT(*) = 2")
-			return slices.Equal(slots, []string{"4294967295"})
+			return len(f.strings("SELECT a.id FROM outbox_relays a, outbox_relays b "+
+				"WHERE a.slots > 0 AND b.slots > 0 AND a.slots + b.slots = 4294967295")) == 2
 		})
 		f.publish(slices.Repeat([]outbox.Message{{Topic: "t"}}, 300)...)
 		f.awaitSent(300)
