@@ -66,7 +66,7 @@ func TestLengthLimitsHoldForKafkaAndMQTT(t *testing.T) {
 		"x-max-length": 2, "x-overflow": "reject-publish-dlx", "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead",
 	})
 	must(t, ch.QueueBind("full", "bound", "amq.topic", false, nil))
-	kafka, mqtt := kafkaClient(t, b), dialPaho(t, b, "unused")
+	kafka, mqtt, subscriber := kafkaClient(t, b), dialPaho(t, b, "unused"), dialPaho(t, b, "bound")
 	for _, queue := range []string{"ring", "full"} {
 		produce(t, kafka, &kgo.Record{Topic: queue, Value: []byte("a")})
 		mqtt.publish(&paho.Publish{Topic: queue, QoS: 1, Payload: []byte("b")})
@@ -82,6 +82,7 @@ func TestLengthLimitsHoldForKafkaAndMQTT(t *testing.T) {
 			t.Errorf("publishing to %s: %+v, %v", topic, ack, err)
 		}
 	}
+	subscriber.expect("bound|e|1||||[]|false") // the full queue takes nothing from it
 	must(t, get(t, ch, "full").Ack(false))
 	produce(t, kafka, &kgo.Record{Topic: "full", Value: []byte("f")})
 	await(t, "the queues to settle", func() error {

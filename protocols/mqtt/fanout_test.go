@@ -59,7 +59,7 @@ func TestReturningDevicesDoNotEachReadTheBacklog(t *testing.T) {
 	scene(t, func(t *testing.T, b *broker) {
 		const devices, backlog = 10, 8 << 10
 		for i := range devices {
-			b.connect(fmt.Sprint(i), persistent).subscribe(fmt.Sprintf("cmd/%d/#", 500*i), 1).drop()
+			b.connect(fmt.Sprint(i), persistent).subscribe(fmt.Sprintf([]string{"cmd/%d/#", "+/%d/+"}[i%2], 500*i), 1).drop()
 		}
 		b.publish(series("cmd/%d/reboot=now", 1, backlog)...)
 		for i := range devices {

@@ -112,6 +112,10 @@ func (c *connection) appendAnswer(out []byte, in *session.Incoming) ([]byte, err
 	case in.Message.QoS == 2:
 		ack.Type = wire.PUBREC
 	}
+	if in.Missed && in.Message.QoS == 1 && c.decoder.Version == wire.V5 {
+		// The client may repeat the message for the queue. With QoS 2, subscribers would get it twice.
+		in.Err = session.ErrQueueFull
+	}
 	if in.Err != nil {
 		var text string
 		if ack.Code, text = explain(in.Err); c.explainAcks {

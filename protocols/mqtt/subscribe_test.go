@@ -162,3 +162,55 @@ func TestSubscriptionBeginsAfterPublishesThatAreNotSyncedYet(t *testing.T) {
 		c.expect("t/a=small retain", "t/b="+large[:20]+" retain", "t/c=new")
 	}, func(s *setup) { s.syncing = 100 * time.Millisecond })
 }
+
+func TestChangeOfSubscriptionsKeepsTheBacklog(t *testing.T) {
+	scene(t, func(t *testing.T, b *broker) {
+		for _, change := range [][]packet{
+			{subscription(0, "t/a")},
+			{subscription(1, "t/#"), unsubscription("t/a")},
+			{subscription(1, "+/a"), unsubscription("t/a"), subscription(1, "#"), unsubscription("+/a")},
+		} {
+			b.connect("a", persistent, clean).subscribe("t/a", 1).drop()
+			b.publish(series("t/a=%d", 1, 900)...)
+			b.publish(msg("t/b=before the wider filter", 1))
+			b.connect("a", persistent).send(change...).take()
+			b.cutPower()
+			expectSeries(t, b.connect("a", persistent).drain(), 900)
+		}
+	})
+}
+
+func TestManyChangesOfSubscriptionsKeepTheBacklog(t *testing.T) {
+	scene(t, func(t *testing.T, b *broker) {
+		var filters []string
+		for i := range 400 {
+			filters = append(filters, fmt.Sprint("t/", i))
+		}
+		c := b.connect("a", persistent, with(wire.ReceiveMaximum, 1)).send(subscription(1, filters...))
+		b.publish(series("t/%[1]d=%[1]d", 1, 400)...)
+		c.send(subscription(0, "t/+"), unsubscription(strings.Join(filters, " "))).take()
+		expectSeries(t, b.connect("a", persistent).drain(), 400)
+	})
+}
+
+func TestNewSubscriberNeverSeesARetainedValueGoBackwards(t *testing.T) {
+	scene(t, func(t *testing.T, b *broker) {
+		b.publish(retained(msg("t/a=on", 1)), retained(msg("t/valve=1", 1)))
+		c := b.connect("a", with(wire.ReceiveMaximum, 1)).subscribe("t/#", 1)
+		b.publish(retained(msg("t/valve=2", 1)), retained(msg("t/valve=3", 1)))
+		equal(t, "payloads", fmt.Sprint(c.drain()), "[on 2 3]")
+	})
+}
+
+func TestQoS0PassesAFullWindow(t *testing.T) {
+	scene(t, func(t *testing.T, b *broker) {
+		c := b.connect("a", with(wire.ReceiveMaximum, 1)).subscribe("t/jobs", 1).subscribe("t/reply", 0)
+		b.publish(msg("t/jobs=1", 1), msg("t/jobs=2", 1), msg("t/reply=early", 1))
+		c.expect("t/jobs=1 q1 #1", "t/reply=early")
+		c.subscribe("reply", 0)
+		b.publish(msg("reply=late", 0))
+		c.expect("reply=late")
+		c.send(ack(wire.PUBACK, 1))
+		equal(t, "the rest", fmt.Sprint(c.drain()), "[2]")
+	})
+}

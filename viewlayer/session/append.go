@@ -3,6 +3,7 @@ package session
 import (
 	"bytes"
 	"errors"
+	"slices"
 	"sync"
 
 	"github.com/polylog-broker/polylog/logstore"
@@ -24,6 +25,7 @@ type appender struct {
 	home      *topic.Topic             // of the message before
 	retained  map[string]*message.MQTT // the last retained message of each topic
 	txn       logstore.Txn
+	numbers   []int // of the new packets' own records in the gathering
 
 	republished message.Published
 	route       exchange.Route
@@ -35,7 +37,7 @@ var appenders = sync.Pool{New: func() any {
 }}
 
 // append commits a transaction together with the new messages among the packets. The error is
-// ErrTooLarge if they do not fit into it, ErrQueueFull if a queue has no room for them, and
+// ErrTooLarge if they do not fit into it, ErrQueueFull if the topic of one is a full queue, and
 // ErrRetained if too many of them are retained.
 func (v *View) append(namespace string, packets []Incoming, txn logstore.Txn) error {
 	a := appenders.Get().(*appender)
@@ -72,7 +74,8 @@ func (a *appender) commit(packets []Incoming, checkBindings bool) (err error) {
 		a.txn.If = append(a.txn.If, a.route.Version.Unchanged())
 	}
 	for i := range packets {
-		if packets[i].isNew() {
+		if packets[i].Missed = false; packets[i].isNew() {
+			a.numbers = append(a.numbers, a.records.Len())
 			if err := a.add(&packets[i].Message, bound); err != nil {
 				return err
 			}
@@ -84,7 +87,7 @@ func (a *appender) commit(packets []Incoming, checkBindings bool) (err error) {
 	if len(a.txn.Do)+a.records.Len() == 0 && a.txn.Wait == logstore.Relaxed {
 		return nil
 	}
-	if err := a.records.AdmitAll(a.v.ctx); err != nil {
+	if err := a.records.AdmitAll(a.v.ctx); err != nil && !a.onlyCopiesRefused(packets, err) {
 		a.records.EndAdmission(a.v.ctx, len(packets) == 1) // Publish tries several packets again in halves
 		return err
 	}
@@ -93,6 +96,29 @@ func (a *appender) commit(packets []Incoming, checkBindings bool) (err error) {
 		a.v.published.Add(int64(a.messages))
 	}
 	return err
+}
+
+// onlyCopiesRefused reports whether the error is about full queues that are bound to amq.topic, and
+// marks the packets that those miss. Subscribers and other queues still get the messages.
+func (a *appender) onlyCopiesRefused(packets []Incoming, err error) bool {
+	full, ok := errors.AsType[*publish.OverflowError](err)
+	isOwn := func(number int) bool { _, found := slices.BinarySearch(a.numbers, number); return found }
+	refused := a.records.Refused()
+	if !ok || slices.ContainsFunc(refused, isOwn) {
+		return false
+	}
+	next := 0
+	for i := range packets {
+		if packets[i].isNew() {
+			_, packets[i].Missed = slices.BinarySearch(refused, a.numbers[next]+1) // its copies follow it
+			next++
+		}
+	}
+	if quietUntil := a.v.fullQueueLog.Load(); a.now >= quietUntil &&
+		a.v.fullQueueLog.CompareAndSwap(quietUntil, a.now+lossLogEvery.Milliseconds()) {
+		a.v.opts.log.Warnf("a queue that is bound to amq.topic misses MQTT messages: %v", full)
+	}
+	return true
 }
 
 func (a *appender) add(m *message.MQTT, bound bool) (err error) {
@@ -167,6 +193,7 @@ func (a *appender) reset() {
 	clear(a.txn.Do)
 	a.records.Reset()
 	a.placer.reset()
+	a.numbers = a.numbers[:0]
 	a.records.Log, a.records.Gate = nil, nil
 	a.v, a.home, a.messages, a.txn.If, a.txn.Do = nil, nil, 0, a.txn.If[:0], a.txn.Do[:0]
 }

@@ -202,7 +202,7 @@ func (s *Session) Close(expiry uint32, will bool) {
 	s.closed, s.paused = true, true
 	s.mu.Unlock()
 	s.saving.Unlock()
-	s.forget(s.subscriptions)
+	s.forgetSubscriptions()
 	s.finish()
 	v.mu.Lock()
 	delete(v.online, s.id)

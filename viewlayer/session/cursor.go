@@ -21,6 +21,12 @@ type cursor struct {
 	saved   int64 // the position in the last save of this connection
 	live    bool
 	busy    bool // the last page had a message for the session, so summaries would not help
+
+	// These let QoS 0 messages overtake a full window (pass.go).
+	passed       int64 // those between next and this offset were sent
+	lastRetained int64 // no retained message that waits for the window lies beyond this offset
+	passing      bool  // the feed offers them
+	stalled      bool  // the cursor is in Session.stalled
 }
 
 // position returns the offset to resume from. The feed does not touch a live cursor for the
@@ -39,7 +45,7 @@ func (s *Session) openCursor(t *topic.Topic, sh logstore.Shard, next, resumed in
 		return
 	}
 	if f := s.v.holdFeed(t, sh); f != nil {
-		c := &cursor{feed: f, topic: t, next: next, resumed: resumed}
+		c := &cursor{feed: f, topic: t, next: next, resumed: resumed, passed: resumed, lastRetained: resumed - 1}
 		s.cursors[sh] = c
 		s.schedule(c)
 	}
@@ -50,6 +56,7 @@ func (s *Session) schedule(c *cursor) {
 	if c.live = c.next >= c.feed.begun.Load(); !c.live {
 		s.behind = append(s.behind, c)
 	}
+	s.schedulePassing(c)
 }
 
 func (s *Session) closeCursor(c *cursor) {
@@ -85,9 +92,13 @@ func (s *Session) offerLive(f *feed, entries []entry, indexes []int32, now int64
 	if c == nil || c.feed != f {
 		return
 	}
-	for i := 0; i < len(indexes) && c.live; i++ {
-		if e := &entries[indexes[i]]; e.offset >= c.next && !s.offer(c, e, now) {
+	for i := 0; i < len(indexes) && c.passing; i++ {
+		e := &entries[indexes[i]]
+		if c.live && e.offset >= c.next && !s.offer(c, e, now) {
 			s.schedule(c)
+		}
+		if !c.live && !s.pass(c, e, now) {
+			s.schedulePassing(c)
 		}
 	}
 	if !c.live && f.done.Load()-c.next < nearRecords || s.flights.queued.len() > 0 {
@@ -97,27 +108,12 @@ func (s *Session) offerLive(f *feed, entries []entry, indexes []int32, now int64
 }
 
 // catchUp offers one page to the cursor that has waited longest.
-func (s *Session) catchUp() (err error) {
+func (s *Session) catchUp() error {
 	c := s.behind[0]
 	if s.behind = s.behind[1:]; !s.isOpen(c) {
 		return nil
 	}
-	from, end := c.next, c.feed.begun.Load()
-	var stems []uint32
-	if !c.busy && blockEnd(from) <= end {
-		stems = s.stemsIn(c.feed.topic)
-	}
-	var p *page
-	var allowed int64
-	s.unlocked(func() {
-		allowed, err = s.v.withinBacklog(c.feed.shard, from)
-		if from = allowed; err == nil && stems != nil {
-			from, err = c.feed.skip(stems, from, end)
-		}
-		if err == nil {
-			p, err = s.v.pageAt(c.feed.connectedSince(c.resumed), from)
-		}
-	})
+	p, from, allowed, err := s.readAhead(c, c.next)
 	switch {
 	case is[*logstore.UnknownShardError](err):
 		s.closeCursor(c)
@@ -130,6 +126,26 @@ func (s *Session) catchUp() (err error) {
 		s.schedule(c)
 	}
 	return nil
+}
+
+// readAhead returns the next page from an offset on that may concern the session, and where to begin
+// in it. allowed is the first offset within the backlog limits. It releases s.mu meanwhile.
+func (s *Session) readAhead(c *cursor, offset int64) (p *page, from, allowed int64, err error) {
+	end := c.feed.begun.Load()
+	var needs []hashes
+	if !c.busy && blockEnd(offset) <= end {
+		needs = s.needsIn(c.feed.topic)
+	}
+	s.unlocked(func() {
+		allowed, err = s.v.withinBacklog(c.feed.shard, offset)
+		if from = allowed; err == nil && needs != nil {
+			from, err = c.feed.skip(needs, from, end)
+		}
+		if err == nil {
+			p, err = s.v.pageAt(c.feed.connectedSince(c.resumed), from)
+		}
+	})
+	return p, from, allowed, err
 }
 
 func (s *Session) offerPage(c *cursor, p *page, from int64) {

@@ -230,5 +230,8 @@ func (h *hand) deliver() {
 	for i := range h.flights {
 		s.launch(&h.flights[i], h.entries[i], now)
 	}
+	if s.subscriptions[h.sub.Filter] == nil { // the client has unsubscribed meanwhile
+		s.keepClaimed(h.sub.group(s.id.namespace()))
+	}
 	s.wake()
 }

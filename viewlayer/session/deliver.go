@@ -5,19 +5,20 @@ package session
 // s.mu, as for the other unexported methods in this file except land.
 func (s *Session) offer(c *cursor, e *entry, now int64) bool {
 	f := flight{location: location{c.feed.shard, e.offset}, name: c.feed.topic}
-	wanted := false
-	s.matched = s.filters.match(s.matched[:0], e.Topic)
-	for _, sub := range s.matched {
-		if e.offset >= sub.since[f.shard] && !s.isEcho(sub, e) && (sub.home != anyHome || !c.topic.Hidden) {
-			wanted, c.busy = true, true
-			sub.apply(e, &f)
-		}
+	wanted := s.wants(c, e, &f)
+	c.busy = c.busy || wanted
+	missed := !wanted || f.qos == 0 && e.offset < c.resumed
+	needed := s.isNeeded(c, e)
+	if missed && needed {
+		f.retain = true // it comes only in place of the message that a walk has left out
+		missed = !wanted && !s.applyMatched(e, &f)
 	}
 	switch {
-	case !wanted || f.qos == 0 && e.offset < c.resumed:
-	case f.qos == 0 && !c.live && c.feed.done.Load()-e.offset > int64(s.v.opts.Limits.QoS0Backlog):
+	case missed:
+	case wanted && f.qos == 0 && c.resumed <= e.offset && e.offset < c.passed: // it has overtaken
+	case f.qos == 0 && !needed && s.isTooOld(c, e):
 		s.v.dropped.Add(1)
-	case !s.takes(f.qos):
+	case s.paused || len(s.walks) > 0 || !s.fits(f.qos):
 		c.next = e.offset
 		return false
 	default:
@@ -27,16 +28,14 @@ func (s *Session) offer(c *cursor, e *entry, now int64) bool {
 	return true
 }
 
-func (s *Session) isEcho(sub *subscription, e *entry) bool {
-	return sub.NoLocal && e.Publisher == s.publisher
+// isTooOld reports whether an entry is so far back that it is dropped if it has QoS 0.
+func (s *Session) isTooOld(c *cursor, e *entry) bool {
+	return !c.live && c.feed.done.Load()-e.offset > int64(s.v.opts.Limits.QoS0Backlog)
 }
 
-// takes reports whether a cursor can deliver a message of this QoS now.
-func (s *Session) takes(qos uint8) bool {
-	switch {
-	case s.paused || len(s.walks) > 0:
-		return false
-	case qos == 0 && s.flights.queued.len() == 0:
+// fits reports whether the client has room for a message of this QoS.
+func (s *Session) fits(qos uint8) bool {
+	if qos == 0 && s.flights.queued.len() == 0 {
 		return s.sink.HasRoom()
 	}
 	return s.hasRoom()
@@ -101,18 +100,16 @@ func (s *Session) transmit(f *flight, e *entry, now int64) bool {
 func (s *Session) sendQueued() (err error) {
 	f := s.flights.queued.all()[0]
 	var e *entry
-	s.unlocked(func() {
-		if f.location == (location{}) {
-			e, err = s.v.retained(s.id.namespace(), f.name)
-		} else {
-			e, err = s.v.entryAt(s.sourceOf(&f), f.offset)
-		}
-	})
+	if f.location == (location{}) {
+		e, err = s.retainedAgain(&f)
+	} else {
+		s.unlocked(func() { e, err = s.v.entryAt(s.sourceOf(&f), f.offset) })
+	}
 	if err == nil && !s.closed {
 		if e == nil && f.location != (location{}) {
 			s.lose(loss{f.name, 1, leftTheLog})
 		}
-		s.flights.queued.remove(0)
+		f = s.flights.queued.remove(0) // keepClaimed may have changed it
 		s.send(&f, e, s.v.now())
 	}
 	return err

@@ -8,13 +8,15 @@ import (
 // The bytes are those in existing logs, and must stay readable.
 func TestStoredForms(t *testing.T) {
 	const headerBeforeFolding = "\x01\x01s\x01o\x02\x03\x01\x04\x05"
+	const progressBeforeFormers = "\x01\x01\x02\x03\x09\x01\x02\x01\x01t\x01\x07\x08\x02\x00\x01\x01\x01#\x01a"
 	for raw, value := range map[string]storable{
 		headerBeforeFolding + "\x01\x01p\x01v": &header{
 			stamp: "s", owner: "o", expiry: 2, willDelay: 3, hasWill: true, left: 4, due: 5, folded: []foldedKey{{"p", "v"}},
 		},
 		"\x01\x07\x02\x01\x00\x01\x03\x04": &subscription{Subscription: Subscription{ID: 7, QoS: 2, NoLocal: true}, since: positions{3: 4}},
 		"\x01\x02\x01\x80\x01":             &packetIDs{1, 128},
-		"\x01\x01\x02\x03\x09\x01\x02\x01\x01t\x01\x07\x08\x02\x00\x01\x01\x01#\x01a": &progress{
+		progressBeforeFormers + "\x01\x01f\x00\x01\x00\x00\x00\x01\x02\x05": &progress{
+			formers: []formerSubscription{{subscription{Subscription: Subscription{QoS: 1}, filter: filter{pattern: "f"}}, positions{2: 5}}},
 			cursors: positions{2: 3}, serial: 9, walks: []walk{{"#", "a"}},
 			flights: []flight{{location: location{2, 1}, name: "t", subscriptions: []uint32{7}, serial: 8, qos: 2, released: true}},
 		},
@@ -27,7 +29,7 @@ func TestStoredForms(t *testing.T) {
 			t.Errorf("%q is read as %+v, %v", raw, got, err)
 		}
 		for n := range len(raw) {
-			if err := decode([]byte(raw[:n]), got); (err == nil) != (raw[:n] == headerBeforeFolding) {
+			if err := decode([]byte(raw[:n]), got); (err == nil) != (raw[:n] == headerBeforeFolding || raw[:n] == progressBeforeFormers) {
 				t.Errorf("reading the first %d bytes of %q: %v", n, raw, err)
 			}
 		}

@@ -53,14 +53,6 @@ func (f filter) home() string {
 	return string(message.HomeOf([]byte(f.pattern)))
 }
 
-// stem returns the levels before the first wildcard.
-func (f filter) stem() string {
-	if i := strings.IndexAny(f.pattern, "+#"); i >= 0 {
-		return f.pattern[:max(i-1, 0)]
-	}
-	return f.pattern
-}
-
 // reaches reports whether the filters with this home read a topic of the log. All filters read
 // message.BridgeTopic.
 func reaches(home string, t *topic.Topic) bool {

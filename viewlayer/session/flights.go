@@ -13,6 +13,7 @@ type flight struct {
 	subscriptions []uint32 // their identifiers
 	claim         string   // the key of its claim, while it can go back to a shared subscription
 	serial        uint64   // counts the session's flights, and gives the packet identifier
+	stamp         uint32   // of a retained message; 0 if an earlier release saved the flight
 	qos           uint8
 	retain        bool
 	released      bool // PUBREC has come

@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // group is a shared subscription that has members connected to this node. Its goroutine deals out
@@ -196,24 +195,36 @@ func (g *group) run(ctx context.Context) {
 // findSources looks up the shards that the group reads, and asks to be told of their growth.
 func (g *group) findSources() error {
 	g.outdated.Store(false)
-	var topics []*topic.Topic
-	rs, err := g.v.rules()
-	if err == nil {
-		topics, err = g.v.reached(g.namespace, rs.homes(filter{pattern: g.pattern}))
-	}
+	sources, starts, err := g.v.sourcesOf(g.namespace, g.pattern)
 	if err != nil {
 		g.outdated.Store(true)
 		return err
 	}
 	g.dropSources()
-	for t, end := range g.v.ends(topics) {
-		g.sources = append(g.sources, source{end.shard, t.Name, t, g.connectedAt(end)})
-		g.unwatch = append(g.unwatch, g.v.store.NotifyGrowth(end.shard, g.work))
-		if start := rs.starts[end.shard]; start > 0 && !reaches(g.home, t) {
-			g.starts.set(end.shard, start)
-		}
+	g.sources, g.starts = sources, starts
+	for i, src := range sources {
+		end, _ := g.v.end(src.shard)
+		sources[i].since = g.connectedAt(location{src.shard, end})
+		g.unwatch = append(g.unwatch, g.v.store.NotifyGrowth(src.shard, g.work))
 	}
 	return nil
+}
+
+// sourcesOf returns the shards that a pattern reads, and where it begins in those that only rules add.
+func (v *View) sourcesOf(namespace, pattern string) (sources []source, starts positions, err error) {
+	rs, err := v.rules()
+	if err != nil {
+		return nil, nil, err
+	}
+	f := filter{pattern: pattern}
+	topics, err := v.reached(namespace, rs.homes(f))
+	for t, end := range v.ends(topics) {
+		sources = append(sources, source{shard: end.shard, topic: t.Name, of: t})
+		if start := rs.starts[end.shard]; start > 0 && !reaches(f.home(), t) {
+			starts.set(end.shard, start)
+		}
+	}
+	return sources, starts, err
 }
 
 func (g *group) dropSources() {

@@ -76,6 +76,9 @@ func (s *Session) account(sub *subscription, delta int) {
 	if sub.share == "" {
 		s.unshared += delta
 	}
+	if sub.share == "" && sub.QoS == 0 {
+		s.qos0Filters += delta
+	}
 	if sub.NoLocal {
 		s.noLocal += delta
 	}

@@ -16,6 +16,7 @@ type progress struct {
 	serial  uint64
 	flights []flight
 	walks   []walk
+	formers []formerSubscription
 }
 
 func (p *progress) fields(c *codec) {
@@ -26,6 +27,15 @@ func (p *progress) fields(c *codec) {
 		text(c, &w.filter)
 		text(c, &w.from)
 	})
+	if c.reading && len(c.b) == 0 {
+		return // an earlier release saved it
+	}
+	list(c, &p.formers, func(c *codec, f *formerSubscription) { f.fields(c) })
+	for i := range p.flights {
+		if f := &p.flights[i]; f.location == (location{}) {
+			number(c, &f.stamp)
+		}
+	}
 }
 
 // snapshot returns the operations that save the session's progress. The caller holds s.mu.
@@ -36,7 +46,8 @@ func (s *Session) snapshot() (ops []logstore.Op) {
 	if !s.persistent && !s.reportsProgress || !s.loaded {
 		return ops
 	}
-	p := progress{serial: s.flights.serial, walks: s.walks}
+	s.dropPassedFormers()
+	p := progress{serial: s.flights.serial, walks: s.walks, formers: s.formers}
 	for sh, c := range s.cursors {
 		c.saved = c.position()
 		p.cursors.set(sh, c.saved)
@@ -149,7 +160,7 @@ func (s *Session) load() (err error) {
 			return err
 		}
 	}
-	s.flights.serial, s.walks = p.serial, p.walks
+	s.flights.serial, s.walks, s.formers = p.serial, p.walks, p.formers
 	for _, f := range p.flights {
 		if f.dup = true; f.released {
 			s.flights.sent.push(&f)

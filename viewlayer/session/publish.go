@@ -18,6 +18,8 @@ type Incoming struct {
 	// Err is set by Publish if this packet alone was refused: ErrTopic, ErrReserved, ErrTooLarge,
 	// ErrPayloadFormat, ErrQueueFull, ErrRetained, ErrReceiveMaximum or ErrUnknownID.
 	Err error
+	// Missed is set by Publish if the message is stored, but a full queue refused its copy.
+	Missed bool
 
 	repeated bool // a QoS 2 message that is stored already
 }

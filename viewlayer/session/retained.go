@@ -1,9 +1,6 @@
 package session
 
 import (
-	"slices"
-	"strings"
-
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/viewlayer/message"
@@ -94,54 +91,4 @@ func (v *View) lastEntry(src source) (*entry, error) {
 		return v.entryAt(src, end-1)
 	}
 	return nil, nil
-}
-
-// walk is a new subscription's place among the retained topics. It advances as the client has
-// room, so any number of retained messages costs the session no memory.
-type walk struct{ filter, from string }
-
-// startWalk makes the retained messages of a filter due. The caller holds s.mu.
-func (s *Session) startWalk(filter string, again bool) {
-	if again {
-		s.walks = slices.DeleteFunc(s.walks, func(w walk) bool { return w.filter == filter })
-	}
-	s.walks = append(s.walks, walk{filter: filter})
-}
-
-// sendRetained is the pump's step that sends the next retained message.
-func (s *Session) sendRetained() (err error) {
-	w := s.walks[0]
-	var e *entry
-	s.unlocked(func() { e, err = s.v.nextRetained(s.id.namespace(), w) })
-	if err != nil || s.closed || len(s.walks) == 0 || s.walks[0] != w {
-		return err
-	}
-	sub := s.subscriptions[w.filter]
-	if e == nil || sub == nil {
-		s.walks = s.walks[1:]
-		s.noteChange()
-		return nil
-	}
-	f := flight{name: string(e.Topic), retain: true}
-	if s.walks[0].from = f.name + "\x00"; !s.isEcho(sub, e) {
-		sub.apply(e, &f)
-		s.launch(&f, e, s.v.now())
-	}
-	return nil
-}
-
-func (v *View) nextRetained(namespace string, w walk) (*entry, error) {
-	prefix := retainedPrefix + scoped(namespace, "")
-	for {
-		key, _, _ := v.store.Seek(prefix + w.from)
-		name, ok := strings.CutPrefix(key, prefix)
-		if !ok {
-			return nil, nil
-		}
-		if ok, w.from = seekMatch(w.filter, name); ok {
-			if e, err := v.retained(namespace, name); e != nil || err != nil {
-				return e, err
-			}
-		}
-	}
 }

@@ -56,15 +56,21 @@ type Session struct {
 	filterBytes   int
 	filters       trie[subscription] // those that are not shared
 	unshared      int                // their number
+	qos0Filters   int                // how many of those have QoS 0
 	homes         map[string]int     // how many of those have each home
 	rules         *ruleSet           // those from which homes follow
+	formers       []formerSubscription
+	changes       int // counts the changes of the subscriptions
 	matched       []*subscription
 	cursors       map[logstore.Shard]*cursor
 	behind        []*cursor
-	walks         []walk // retained messages to send, before anything from the cursors
+	stalled       []*cursor // those whose QoS 0 messages the pump lets overtake
+	walks         []walk    // retained messages to send, before anything from the cursors
+	walkWaits     bool      // the next retained message needs a place in the window
+	ahead         lookahead
 	flights       flights
 	releases      []uint16      // PUBRELs that wait for a save
-	settled       []string      // keys of claims that the next save removes
+	settled       []string      // keys that the next save removes: mostly claims
 	waiting       []*group      // groups that found no room here
 	final         []logstore.Op // record the disconnection
 	losses        lossLog
@@ -108,7 +114,9 @@ func (s *Session) pump() {
 		}
 		s.wakeGroups()
 	}
-	s.pumping = false
+	if s.pumping = false; len(s.walks)+len(s.behind)+s.flights.queued.len() == 0 {
+		s.ahead = lookahead{}
+	}
 }
 
 // settledMax bounds the claims that wait for the regular save.
@@ -123,7 +131,7 @@ func (s *Session) nextStep() func(*Session) error {
 		return nil
 	case len(queued) > 0 && !queued[0].unsaved && s.flights.sent.len() < s.window && s.sink.HasRoom():
 		return (*Session).sendQueued
-	case len(s.walks) > 0 && s.hasRoom():
+	case len(s.walks) > 0 && (s.hasRoom() || !s.walkWaits && s.sink.HasRoom()):
 		return (*Session).sendRetained
 	case len(s.releases) > 0 || len(queued) > 0 && queued[0].unsaved:
 		return (*Session).saveFlights
@@ -131,6 +139,8 @@ func (s *Session) nextStep() func(*Session) error {
 		return (*Session).saveSettled
 	case len(s.behind) > 0 && s.hasRoom():
 		return (*Session).catchUp
+	case len(s.stalled) > 0 && s.mayPass():
+		return (*Session).passPage
 	}
 	return nil
 }

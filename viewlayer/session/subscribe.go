@@ -133,7 +133,11 @@ func (s *Session) subscribe(sub *subscription) (retained bool, err error) {
 	if retained {
 		s.startWalk(sub.Filter, old != nil)
 	}
+	s.subscriptionsChanged()
 	if old != nil {
+		if old.share == "" && (old.QoS != sub.QoS || old.NoLocal != sub.NoLocal) {
+			s.retire(old, s.backlogEnds())
+		}
 		s.account(old, -1)
 		old.Subscription, sub.since = sub.Subscription, old.since
 		s.account(old, +1)
@@ -185,48 +189,4 @@ func (v *View) ends(topics []*topic.Topic) iter.Seq2[*topic.Topic, location] {
 			}
 		}
 	}
-}
-
-// Unsubscribe removes subscriptions, and returns nil, ErrFilter or ErrNoSubscription for each.
-// Messages in flight are completed. After an error the connection must end.
-func (s *Session) Unsubscribe(filters []string) ([]error, error) {
-	outcomes, removed := make([]error, len(filters)), map[string]*subscription{}
-	var ops []logstore.Op
-	for i, name := range filters {
-		if sub := s.subscriptions[name]; sub != nil && removed[name] == nil {
-			removed[name] = sub
-			ops = append(ops, logstore.Remove(s.id.key(filterPart+name)), logstore.Remove(s.id.filterKey(sub.filter)))
-		} else if _, outcomes[i] = parseFilter(name); outcomes[i] == nil {
-			outcomes[i] = ErrNoSubscription
-		}
-	}
-	// The keys go first: a stored subscription without its cursor would read from the beginning.
-	if err := s.commit(logstore.Txn{Do: ops, Wait: s.durability()}); err != nil {
-		return nil, err
-	}
-	s.forget(removed)
-	for _, sub := range removed {
-		if sub.share != "" {
-			if err := s.v.dropIfEmpty(sub.group(s.id.namespace())); err != nil {
-				return nil, err
-			}
-		}
-	}
-	return outcomes, nil
-}
-
-// forget removes subscriptions from memory, with the cursors and walks that only they needed.
-func (s *Session) forget(subs map[string]*subscription) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, sub := range subs {
-		s.remove(sub)
-	}
-	for _, c := range s.cursors {
-		if s.filtersFor(c.topic) == 0 {
-			s.closeCursor(c)
-		}
-	}
-	s.behind = slices.DeleteFunc(s.behind, func(c *cursor) bool { return !s.isOpen(c) })
-	s.walks = slices.DeleteFunc(s.walks, func(w walk) bool { return s.subscriptions[w.filter] == nil })
 }

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"bytes"
 	"slices"
 
 	"github.com/cespare/xxhash/v2"
@@ -8,59 +9,79 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
-// summary lists the stems of all MQTT topics in a full block, as sorted hashes: for "a/b/c" those
-// of "a", "a/b" and "a/b/c". A device that returns has usually missed little of a busy shard. With
-// summaries the first device reads the backlog, and the others read only the blocks that concern
-// them.
+// summary describes the MQTT topics of a full block by sorted hashes: for "a/b/c" those of the stems
+// "a", "a/b" and "a/b/c", and those of "b" as a second and "c" as a third level. A device that returns
+// has usually missed little of a busy shard. With summaries the first device reads the backlog, and
+// the others read only the blocks that may concern them.
 type summary []uint32
 
-// stemLevels bounds the levels of a stem, and so the size of a summary.
-const stemLevels = 8
+// hashes are those that a summary must have if a filter matches a topic of its block.
+type hashes []uint32
 
-// appendStems appends the hashes of a name's stems, the longest one last.
-func appendStems(hashes []uint32, name []byte) []uint32 {
-	for i, levels := 0, 0; i <= len(name) && levels < stemLevels; i++ {
-		if i == len(name) || name[i] == '/' {
-			hashes = append(hashes, uint32(xxhash.Sum64(name[:i])))
-			levels++
+// summaryLevels bounds the levels that are hashed, and so the size of a summary.
+const summaryLevels = 8
+
+func stemHash(stem []byte) uint32 { return uint32(xxhash.Sum64(stem)) }
+
+func levelHash(index int, level []byte) uint32 { return stemHash(level) + uint32(index) }
+
+// appendHashes appends the hashes of a topic, or those of a pattern that no wildcard affects.
+func appendHashes(all []uint32, name []byte) []uint32 {
+	index, end, wild := 0, -1, false
+	for level := range bytes.SplitSeq(name, []byte("/")) {
+		end += 1 + len(level)
+		switch {
+		case index == summaryLevels:
+			return all
+		case isWildcard(string(level)):
+			wild = true
+		case wild || index == 0:
+			all = append(all, levelHash(index, level))
+		default:
+			all = append(all, levelHash(index, level), stemHash(name[:end]))
+		}
+		index++
+	}
+	return all
+}
+
+func (s summary) hasAll(needed hashes) bool {
+	for _, h := range slices.Backward(needed) { // the last levels are the rarest
+		if _, found := slices.BinarySearch(s, h); !found {
+			return false
 		}
 	}
-	return hashes
+	return true
 }
 
-func (s summary) has(stem uint32) bool {
-	_, found := slices.BinarySearch(s, stem)
-	return found
-}
-
-// stemsIn returns the stems of the session's filters for a topic of the log, or nil if a filter
-// begins with a wildcard. The caller holds s.mu.
-func (s *Session) stemsIn(topic string) (stems []uint32) {
+// needsIn returns the hashes of each of the session's filters for a topic of the log, or nil if a
+// filter has only wildcards. The caller holds s.mu.
+func (s *Session) needsIn(topic string) (needs []hashes) {
 	rs, err := s.v.rules() // s.rules may be older than the records
 	anyFilter := err != nil || topic == message.BridgeTopic || rs.names(topic)
 	for _, sub := range s.subscriptions {
-		switch {
-		case sub.share != "":
-		case sub.home == anyHome:
-			return nil
-		case sub.home == topic || anyFilter:
-			all := appendStems(nil, []byte(sub.stem()))
-			stems = append(stems, all[len(all)-1])
+		if sub.share != "" || sub.home != topic && sub.home != anyHome && !anyFilter {
+			continue
 		}
+		needed := appendHashes(nil, []byte(sub.pattern))
+		if len(needed) == 0 {
+			return nil
+		}
+		needs = append(needs, needed)
 	}
-	return stems
+	return needs
 }
 
-// skip returns the first offset, from the given one on, of a block that may have one of the stems
+// skip returns the first offset, from the given one on, of a block that may match a filter
 // or is not full before end.
-func (f *feed) skip(stems []uint32, from, end int64) (int64, error) {
+func (f *feed) skip(needs []hashes, from, end int64) (int64, error) {
 	first, _, err := f.v.store.Bounds(f.shard)
 	if err != nil || from < first {
 		return from, err
 	}
 	for ; blockEnd(from) <= end; from = blockEnd(from) {
 		s, err := f.summaryAt(from)
-		if err != nil || slices.ContainsFunc(stems, s.has) {
+		if err != nil || slices.ContainsFunc(needs, s.hasAll) {
 			return from, err
 		}
 	}
@@ -77,7 +98,7 @@ func (f *feed) summaryAt(offset int64) (summary, error) {
 				return nil, 0, err
 			}
 			for i := range p.entries {
-				s = appendStems(s, p.entries[i].Topic)
+				s = appendHashes(s, p.entries[i].Topic)
 			}
 			from = p.next
 		}

@@ -90,6 +90,7 @@ type View struct {
 	horizons     sync.Map // logstore.Shard to *horizon
 	retainedPass retainedPass
 	groupsSwept  atomic.Int64 // Unix ms
+	fullQueueLog atomic.Int64 // Unix ms: until when the log says no more about full queues
 
 	published, delivered, dropped, expired, overtaken, skipped, recordsRead, subscriptions atomic.Int64
 }

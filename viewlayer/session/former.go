@@ -1,0 +1,143 @@
+package session
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/polylog-broker/polylog/logstore"
+)
+
+// formerSubscription is a subscription that was replaced or removed while the session was behind.
+// It still decides on the records from before that, as far as a present subscription matches their
+// topics. So a client that changes its subscriptions keeps its backlog.
+type formerSubscription struct {
+	subscription
+	until positions // where it ended, in the shards in which the session has not read so far yet
+}
+
+func (f *formerSubscription) fields(c *codec) {
+	text(c, &f.pattern)
+	f.subscription.fields(c)
+	f.until.fields(c)
+	if c.reading && f.pattern == "" {
+		c.bad = true
+	}
+}
+
+// Bounds on a session's former subscriptions, which are part of its progress.
+const (
+	formerMax      = 256
+	formerBytesMax = 64 << 10
+)
+
+// backlogEnds returns the ends of the shards in which the session has records to read. The caller
+// holds s.mu, as for all methods of Session in this file.
+func (s *Session) backlogEnds() (ends positions) {
+	for sh, c := range s.cursors {
+		if end, err := s.v.end(sh); err == nil && c.position() < end {
+			ends.set(sh, end)
+		}
+	}
+	return ends
+}
+
+// retire makes a subscription a former one, unless the session has no backlog.
+func (s *Session) retire(sub *subscription, until positions) {
+	if len(until) == 0 {
+		return
+	}
+	s.dropPassedFormers()
+	f := formerSubscription{subscription: *sub, until: maps.Clone(until)}
+	f.since, f.homes = nil, nil
+	bytes := len(f.pattern)
+	for sh := range until {
+		if since := max(sub.since[sh], s.replacedUntil(f.pattern, sh)); since > 0 {
+			f.since.set(sh, since)
+		}
+	}
+	for i := range s.formers {
+		bytes += len(s.formers[i].pattern)
+	}
+	if s.formers = append(s.formers, f); len(s.formers) > formerMax || bytes > formerBytesMax {
+		s.mergeFormers()
+	}
+}
+
+// replacedUntil returns the offset before which former subscriptions decide for a pattern.
+func (s *Session) replacedUntil(pattern string, sh logstore.Shard) (until int64) {
+	for i := range s.formers {
+		if f := &s.formers[i]; f.pattern == pattern {
+			until = max(until, f.until[sh])
+		}
+	}
+	return until
+}
+
+// anyPattern is the pattern of a former subscription that stands for many. It is no valid filter.
+const anyPattern = "##"
+
+// mergeFormers replaces the former subscriptions with one that matches everything. The client may
+// then get messages from before its present subscriptions, but it loses none.
+func (s *Session) mergeFormers() {
+	all := formerSubscription{subscription: subscription{filter: filter{pattern: anyPattern}}}
+	all.NoLocal = true
+	for i := range s.formers {
+		f := &s.formers[i]
+		all.QoS, all.NoLocal = max(all.QoS, f.QoS), all.NoLocal && f.NoLocal
+		for sh, until := range f.until {
+			all.until.set(sh, max(all.until[sh], until))
+		}
+	}
+	s.formers = []formerSubscription{all}
+}
+
+// dropPassedFormers forgets the former subscriptions whose records the session has read.
+func (s *Session) dropPassedFormers() {
+	s.formers = slices.DeleteFunc(s.formers, func(f formerSubscription) bool {
+		maps.DeleteFunc(f.until, func(sh logstore.Shard, until int64) bool {
+			c := s.cursors[sh]
+			return c == nil || c.position() >= until
+		})
+		return len(f.until) == 0
+	})
+}
+
+// isOverlapped reports whether a subscription of the session that is not shared matches any topic
+// of a pattern.
+func (s *Session) isOverlapped(pattern string) bool {
+	for _, sub := range s.subscriptions {
+		if sub.share == "" && overlaps(sub.pattern, pattern) {
+			return true
+		}
+	}
+	return false
+}
+
+// wants reports whether the session's subscriptions ask for an entry, and completes its flight.
+func (s *Session) wants(c *cursor, e *entry, f *flight) (wanted bool) {
+	sh, subscribed := c.feed.shard, false
+	s.matched = s.filters.match(s.matched[:0], e.Topic)
+	for _, sub := range s.matched {
+		if sub.home == anyHome && c.topic.Hidden {
+			continue
+		}
+		subscribed = true
+		if e.offset >= sub.since[sh] && !s.isEcho(sub, e) && e.offset >= s.replacedUntil(sub.pattern, sh) {
+			wanted = true
+			sub.apply(e, f)
+		}
+	}
+	for i := 0; i < len(s.formers) && subscribed; i++ {
+		former := &s.formers[i]
+		if former.since[sh] <= e.offset && e.offset < former.until[sh] && !s.isEcho(&former.subscription, e) &&
+			(former.pattern == anyPattern || matchesTopic(former.pattern, e.Topic)) {
+			wanted = true
+			former.apply(e, f)
+		}
+	}
+	return wanted
+}
+
+func (s *Session) isEcho(sub *subscription, e *entry) bool {
+	return sub.NoLocal && e.Publisher == s.publisher
+}

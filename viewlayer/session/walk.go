@@ -1,0 +1,238 @@
+package session
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+)
+
+// walk is a new subscription's place among the retained topics. It advances as the client has
+// room, so any number of retained messages costs the session no memory. Cursors deliver nothing
+// while there is a walk.
+type walk struct{ filter, from string }
+
+// startWalk makes the retained messages of a filter due. The caller holds s.mu, as for all methods
+// of Session in this file.
+func (s *Session) startWalk(filter string, again bool) {
+	if again {
+		s.walks = slices.DeleteFunc(s.walks, func(w walk) bool { return w.filter == filter })
+	}
+	s.walks = append(s.walks, walk{filter: filter})
+}
+
+// retainedBatch is how many retained messages one step reads at most.
+const retainedBatch = 64
+
+// sendRetained is the pump's step that sends the next retained messages.
+func (s *Session) sendRetained() (err error) {
+	w, changes, room := s.walks[0], s.changes, min(max(s.window-s.flights.len(), 1), retainedBatch)
+	var batch []*entry
+	if s.unlocked(func() { batch, err = s.v.nextRetained(s.id.namespace(), w, room) }); err == nil {
+		err = s.lookAhead(batch...)
+	}
+	if err != nil || s.closed || s.changes != changes {
+		return err
+	}
+	sub, now := s.subscriptions[w.filter], s.v.now()
+	if s.walkWaits = false; len(batch) == 0 || sub == nil {
+		s.walks = s.walks[1:]
+		s.noteChange()
+		return nil
+	}
+	for _, e := range batch {
+		f := flight{name: string(e.Topic), retain: true, stamp: e.stamp()}
+		sub.apply(e, &f)
+		switch {
+		case s.isEcho(sub, e) || s.leaveToCursor(e.Topic, false):
+		case !s.fits(f.qos):
+			s.walkWaits = s.sink.HasRoom()
+			return nil
+		default:
+			s.launch(&f, e, now)
+		}
+		s.walks[0].from = f.name + "\x00"
+	}
+	return nil
+}
+
+// nextRetained returns up to n retained messages of a walk, and none at its end.
+func (v *View) nextRetained(namespace string, w walk, n int) (batch []*entry, _ error) {
+	prefix := retainedPrefix + scoped(namespace, "")
+	for bytes := 0; len(batch) < n && bytes < pageBytes; {
+		key, _, _ := v.store.Seek(prefix + w.from)
+		name, ok := strings.CutPrefix(key, prefix)
+		if !ok {
+			break
+		}
+		if ok, w.from = seekMatch(w.filter, name); !ok {
+			continue
+		}
+		e, err := v.retained(namespace, name)
+		if err != nil {
+			return nil, err
+		}
+		if e != nil {
+			if string(e.Topic) != name { // a user property was taken for topicHeader
+				own := *e
+				e, own.Topic = &own, []byte(name)
+			}
+			batch, bytes = append(batch, e), bytes+len(e.Payload)
+		}
+	}
+	return batch, nil
+}
+
+// stamp tells a retained message from those that replace it. It is never 0.
+func (e *entry) stamp() uint32 { return uint32(xxhash.Sum64(e.Payload)+uint64(e.time)<<1) | 1 }
+
+// retainedAgain returns the retained message of a queued flight, or nil if it was replaced or
+// removed. The message that replaced it comes through a cursor, after those in between.
+func (s *Session) retainedAgain(f *flight) (e *entry, err error) {
+	s.unlocked(func() { e, err = s.v.retained(s.id.namespace(), f.name) })
+	if e == nil || f.stamp == 0 || f.stamp == e.stamp() {
+		return e, err
+	}
+	err = s.lookAhead(e)
+	s.leaveToCursor(e.Topic, true)
+	return nil, err
+}
+
+// lookahead knows the retained messages among the records that a session's cursors have yet to
+// read. A walk finds a topic's newest value. If it sent that while a cursor has the same value or
+// an older one to deliver, the client would see the topic go backwards.
+type lookahead struct {
+	scanned positions
+	latest  map[uint64]waitingValue // by the hash of the MQTT topic
+}
+
+// waitingValue is the last retained message of an MQTT topic that lies ahead of a cursor.
+type waitingValue struct {
+	location
+	due    bool // the cursor will deliver this message, or an earlier one that was retained
+	needed bool // no walk sends it, so the cursor must, even if it would drop or pass over it
+}
+
+// subscriptionsChanged makes the pump judge again what depends on the subscriptions.
+func (s *Session) subscriptionsChanged() {
+	s.changes++
+	s.walkWaits, s.ahead.scanned = false, nil
+	for key, value := range s.ahead.latest {
+		value.due = false
+		s.ahead.latest[key] = value
+	}
+	for _, c := range s.behind {
+		s.schedulePassing(c)
+	}
+}
+
+// leaveToCursor reports whether a cursor will deliver the newest retained message of an MQTT topic,
+// and makes sure of that if so. force leaves it to the cursor even if that would drop it.
+func (s *Session) leaveToCursor(name []byte, force bool) bool {
+	key := xxhash.Sum64(name)
+	value, found := s.ahead.latest[key]
+	if c := s.cursors[value.shard]; !found || !value.due && !force || c == nil || c.position() > value.offset {
+		return false
+	}
+	value.needed, value.due = true, true
+	s.ahead.latest[key] = value
+	return true
+}
+
+// isNeeded reports whether an entry stands in for a retained message that a walk has left out.
+func (s *Session) isNeeded(c *cursor, e *entry) bool {
+	if !e.Retain || len(s.ahead.latest) == 0 {
+		return false
+	}
+	value := s.ahead.latest[xxhash.Sum64(e.Topic)]
+	return value.needed && value.location == location{c.feed.shard, e.offset}
+}
+
+// applyMatched completes a flight with the subscriptions that wants has just matched, wherever they
+// begin. It reports whether there are any.
+func (s *Session) applyMatched(e *entry, f *flight) (wanted bool) {
+	for _, sub := range s.matched {
+		if !s.isEcho(sub, e) {
+			wanted = true
+			sub.apply(e, f)
+		}
+	}
+	return wanted
+}
+
+// lookAhead scans the shards that may hold the topics of retained messages, up to their ends.
+func (s *Session) lookAhead(retained ...*entry) error {
+	if err := s.applyRules(); err != nil {
+		return err
+	}
+	var homes []string
+	for _, e := range retained {
+		homes = append(homes, string(message.HomeOf(e.Topic)))
+		for _, r := range s.rules.known {
+			if matchesTopic(r.Filter, e.Topic) {
+				homes = append(homes, r.Topic)
+			}
+		}
+	}
+	slices.Sort(homes)
+	topics, err := s.v.reached(s.id.namespace(), slices.Compact(homes))
+	if err != nil {
+		return err
+	}
+	for t, end := range s.v.ends(topics) {
+		if t.Name == message.BridgeTopic && !slices.Contains(homes, t.Name) || s.filtersFor(t) == 0 {
+			continue
+		}
+		s.openCursor(t, end.shard, s.startIn(t, end.shard), 0) // topicCreated may be still to come
+		if err := s.scan(s.cursors[end.shard], end.offset); err != nil && !is[*logstore.UnknownShardError](err) {
+			return err
+		}
+	}
+	return nil
+}
+
+// scan notes the retained messages between a cursor and an offset.
+func (s *Session) scan(c *cursor, end int64) (err error) {
+	for s.isOpen(c) && s.v.ctx.Err() == nil {
+		from, changes := max(c.position(), s.ahead.scanned[c.feed.shard]), s.changes
+		if from >= end {
+			return nil
+		}
+		var p *page
+		if p, from, _, err = s.readAhead(c, from); err == nil && p.next <= from && from < end {
+			// Keys are visible before records, which this node must write to its disk first.
+			s.unlocked(func() { err = s.v.commit(logstore.Txn{Wait: logstore.Durable}) })
+		}
+		if err != nil {
+			return err
+		}
+		if s.changes == changes {
+			s.noteRetained(c, p.since(from))
+			s.ahead.scanned.set(c.feed.shard, max(from, p.next))
+		}
+	}
+	return nil
+}
+
+func (s *Session) noteRetained(c *cursor, entries []entry) {
+	for i := range entries {
+		e, f := &entries[i], flight{}
+		if !e.Retain {
+			continue
+		}
+		key, wanted := xxhash.Sum64(e.Topic), s.wants(c, e, &f)
+		value, known := s.ahead.latest[key]
+		if !wanted && !known {
+			continue
+		}
+		if s.ahead.latest == nil {
+			s.ahead.latest = map[uint64]waitingValue{}
+		}
+		value.location = location{c.feed.shard, e.offset}
+		value.due = value.due || wanted && (f.qos > 0 || e.offset >= max(c.resumed, c.passed))
+		s.ahead.latest[key] = value
+	}
+}
