@@ -72,7 +72,7 @@ func TestWhatAMQPPublishesComesOutByEachProtocol(t *testing.T) {
 			} else {
 				r.Headers = r.Headers[1:]
 			}
-			c.Kafka.Time = r.Timestamp.UnixMilli()
+			c.Kafka.Time, c.Kafka.Headers = r.Timestamp.UnixMilli(), slices.Concat(c.Kafka.Headers, c.Address)
 			// The client sends its map of headers in any order.
 			slices.SortStableFunc(r.Headers, func(a, b kgo.RecordHeader) int { return cmp.Compare(a.Key, b.Key) })
 			slices.SortStableFunc(c.Kafka.Headers, func(a, b mappingcases.Header) int { return cmp.Compare(a.Key, b.Key) })

@@ -98,7 +98,7 @@ func TestMQTTPublishReachesAllThreeProtocols(t *testing.T) {
 	must(t, b.Settle())
 
 	rs := fetchAll(t, b, "sensors")
-	expectFields(t, "1|sensors/1.2/temp|21|[{_mqtt \x1e\x0f\x90\x1c} {a 1} {CC x} {a 2} {content-type text/plain} {reply-to r/1} {correlation-id c}]",
+	expectFields(t, "1|sensors/1.2/temp|21|[{_mqtt Lg-QHA} {a 1} {CC x} {a 2} {content-type text/plain} {reply-to r/1} {correlation-id c}]",
 		len(rs), string(rs[0].Key), string(rs[0].Value), fmt.Sprintf("%s", rs[0].Headers))
 
 	for _, want := range [][2]string{

@@ -24,7 +24,7 @@ func kafkaOptions(c *config.Config) kafka.Options {
 func (g *Gateway) newKafka() *kafka.Server {
 	o := g.plan.kafka
 	o.Store, o.Topics, o.Groups, o.Producers = g.store, g.views.topics, g.views.groups, g.views.producers
-	o.Gate = g.views.queues
+	o.Gate, o.Router = g.views.queues, g.views.router
 	o.ClusterID, o.Advertise, o.Now, o.Logger = g.views.cluster, g.advertiser(), g.now, partLogger(g.log, "kafka")
 	if g.node != nil {
 		o.NodeID, o.Brokers = g.brokerID(), g.brokers

@@ -186,7 +186,7 @@ func (s *Server) newAppender() *publish.Appender {
 		taken, _ := s.decode.take(bytes, nil)
 		return func() { s.decode.give(taken) }
 	}
-	return &publish.Appender{Store: s.opts.Store, Gate: s.opts.Gate, Now: s.opts.Now, Reserve: reserve}
+	return &publish.Appender{Store: s.opts.Store, Gate: s.opts.Gate, Router: s.opts.Router, Now: s.opts.Now, Reserve: reserve}
 }
 
 // appendProduced stores the batches and fills in their answers. It returns the number of the last
@@ -202,6 +202,9 @@ func (c *call) appendProduced(ctx context.Context, parts []produced) (seq uint64
 	for i := range parts {
 		if p := &parts[i]; p.Err != nil {
 			p.fail(p.Err)
+			if errors.As(p.Err, new(*publish.RouteError)) { // many clients show only the error's code
+				c.server.complain("kafka: refused a batch: %v", p.Err)
+			}
 		} else if p.Stored {
 			c.placed(p, p.Base)
 		}

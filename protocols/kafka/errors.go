@@ -69,6 +69,7 @@ var errorCodes = []errorCode{
 	onType[*exchange.InternalTopicError](codeTopicAuthorizationFailed),
 	onType[*publish.FullError](codeMessageTooLarge),
 	onType[*publish.OverflowError](codePolicyViolation),
+	onType[*publish.RouteError](codePolicyViolation),
 	onType[*publish.RecordError](codeInvalidRecord),
 	onType[*publish.TimestampError](codeInvalidTimestamp),
 	onValue("publish.ErrNotUpgraded", publish.ErrNotUpgraded, codeInvalidRecord),

@@ -9,6 +9,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/logging"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/group"
+	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -21,7 +22,8 @@ type Options struct {
 
 	Groups    *group.Coordinator
 	Producers *group.Producers
-	Gate      exchange.Gate // applies the length limits of queues; nil if there are no queues
+	Gate      exchange.Gate  // applies the length limits of queues; nil if there are no queues
+	Router    publish.Router // serves the topic setting route.exchange; nil if there are no exchanges
 
 	ClusterID string // the same for the life of the data
 	NodeID    int32

@@ -11,6 +11,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/logging"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
+	"github.com/polylog-broker/polylog/viewlayer/publish"
 )
 
 // The bounds of a step keep its transaction as small as a publisher's.
@@ -227,7 +228,7 @@ func (st *step) openDue(ctx context.Context) (released int, err error) {
 
 // open gathers the message of an envelope, and reports whether it has a queue.
 func (st *step) open(envelope record.Record, now int64) (routed bool, err error) {
-	if envelope.HeaderCount() > 0 {
+	if publish.IsRecordEnvelope(envelope) {
 		return st.openProduced(envelope, now)
 	}
 	if err := st.opts.Router.RouteDue(envelope, &st.route); err != nil {

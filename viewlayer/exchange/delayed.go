@@ -76,9 +76,10 @@ func (r *Router) RouteDue(envelope record.Record, to *Route) error {
 	}
 	t := r.table.Load()
 	if x := to.lookUp(t, borrow(e.Namespace), e.Exchange); x != nil {
-		return r.routeFrom(t, x, to)
+		err = r.routeFrom(t, x, to)
 	}
-	return nil
+	to.Queues = without(to.Queues, e.Source)
+	return err
 }
 
 // negateDelay sets to.negated to the properties with a negative delay.

@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math/bits"
-	"unicode/utf8"
 
 	"github.com/polylog-broker/polylog/logstore/record"
 )
@@ -29,6 +28,10 @@ type Published struct {
 	Body       []byte
 	// Addressed says that the message goes to queues that its routing key does not name, so that the key must be kept. A CC or BCC header says so too.
 	Addressed bool
+	// Key replaces the routing key as the record's key if KeyChosen is set; nil is no key.
+	// HeaderRecordKey goes before both.
+	Key       []byte
+	KeyChosen bool
 	// WithBCC holds the properties as they were published, if routing has removed a BCC header.
 	WithBCC []byte
 	// Blind is stored with the message. Routing sets it if a dead letter may need it.
@@ -79,9 +82,13 @@ type Converter struct {
 	// headers than its consumer's frames can hold would come back for ever. Entries of the headers table that find no room are left out, and one of the name
 	// HeaderOmitted says how many. Below propertiesMin it counts as that.
 	PropertiesMax int
+	// TextHeaders writes version 2 of the broker's own headers, which is text, and the headers
+	// HeaderExchange and HeaderRoutingKey. Programs before revision 2 cannot read such records.
+	TextHeaders bool
 
 	properties Properties
 	meta       []byte                // the reserved header
+	encoded    []byte                // meta as text
 	text       []byte                // the plain forms of values and names; what lies in it stays where it is when it grows
 	headers    []record.RecordHeader // of the record that is made
 	keyEntry   int                   // which entry of the headers table is the record's key, -1 for none
@@ -96,6 +103,9 @@ type Converter struct {
 	streamed, partitioned bool   // the offset is added, and the partition
 	key                   []byte // the topic's name
 	foreign               foreign
+	decoded               []byte // the layout of the reserved header that is read
+	address               int    // how many of the record's last headers hold its exchange and routing key
+	omit                  omissions
 }
 
 const (
@@ -142,7 +152,11 @@ func (c *Converter) findKey(p *Published) (key []byte, addressed bool) {
 			}
 		}
 	}
-	if c.keyEntry < 0 && len(p.Exchange) > 0 && len(p.RoutingKey) > 0 {
+	switch {
+	case c.keyEntry >= 0:
+	case p.KeyChosen:
+		key = p.Key
+	case len(p.Exchange) > 0 && len(p.RoutingKey) > 0:
 		key = p.RoutingKey
 	}
 	return key, addressed
@@ -165,16 +179,12 @@ func (c *Converter) AppendAMQP(b *record.Builder, now int64, p *Published) error
 	c.text = c.text[:0]
 	key, addressed := c.findKey(p)
 
-	first := byte(reservedVersion)
+	first := c.addressFlags(p, key, addressed || p.Addressed)
 	c.meta = append(c.meta[:0], 0)
-	if len(p.Exchange) > 0 {
-		first |= hasExchange
+	if storesExchange(first) {
 		c.meta = appendShort(c.meta, p.Exchange)
 	}
-	// A default exchange's routing key is the topic's name, unless the message goes to other queues too; that of a named one is the key, unless that is another
-	// or is no text.
-	if len(p.Exchange) > 0 && (c.keyEntry >= 0 || !utf8.Valid(p.RoutingKey)) || len(p.Exchange) == 0 && (addressed || p.Addressed) {
-		first |= hasRoutingKey
+	if first&hasRoutingKey != 0 {
 		c.meta = appendShort(c.meta, p.RoutingKey)
 	}
 	c.headers = append(c.headers[:0], record.RecordHeader{})
@@ -187,8 +197,11 @@ func (c *Converter) AppendAMQP(b *record.Builder, now int64, p *Published) error
 		first |= hasBlindKeys
 		c.meta = append(c.meta, p.Blind...)
 	}
-	c.meta[0] = first
-	c.headers[0] = record.RecordHeader{Key: reservedName, Value: c.meta}
+	if first&plainAddress != 0 {
+		c.appendPlainAddress(p)
+	}
+	c.meta[0] = c.ownVersion()<<4 | first
+	c.headers[0] = record.RecordHeader{Key: reservedName, Value: c.ownValue()}
 
 	value := p.Body
 	if value == nil {

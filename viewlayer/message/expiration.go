@@ -21,6 +21,9 @@ func ParseExpiration(text []byte) (ms int64, ok bool) {
 	return ms, err == nil && ms >= 0 && ms <= TTLMax
 }
 
+// reservedSpace is room on the stack for the layout of a reserved header, even a dead letter's.
+const reservedSpace = 512
+
 // IsUnmarked reports whether a record is sure to have neither a MovedHeader nor an expiration. It
 // reads one header, and saves a queue the calls of MovedOf and ExpirationOf for most messages.
 func IsUnmarked(rec *record.Record) bool {
@@ -32,18 +35,29 @@ func IsUnmarked(rec *record.Record) bool {
 	if string(h.Key) != ReservedHeader {
 		return false
 	}
-	r := reader{b: h.Value}
-	return r.propertyFlags()&FlagExpiration == 0
+	first, at := ownByte(h.Value, 0), 1
+	if !isOwnText(h.Value) {
+		first &^= plainAddress // the bit is part of the version
+	}
+	if storesExchange(first) {
+		at += 1 + int(ownByte(h.Value, at))
+	}
+	if first&hasRoutingKey != 0 {
+		at += 1 + int(ownByte(h.Value, at))
+	}
+	return first&noProperties != 0 || uint16(ownByte(h.Value, at))<<8&FlagExpiration == 0
 }
 
 // ExpirationOf returns a stored message's own TTL in milliseconds: AMQP's expiration property,
 // MQTT's message expiry or HeaderTTL. ok is false if the record has no valid one.
 func ExpirationOf(rec record.Record) (ms int64, ok bool) {
-	r := reader{b: reservedOf(rec)}
-	if r.b == nil {
+	value := reservedOf(rec)
+	if value == nil {
 		return foreignExpiration(rec.Headers())
 	}
-	flags := r.propertyFlags()
+	var space [reservedSpace]byte
+	r, first := openReserved(value, space[:])
+	flags := r.propertyFlags(first)
 	if flags&FlagExpiration == 0 {
 		return 0, false
 	}
@@ -87,12 +101,11 @@ func reservedOf(rec record.Record) []byte {
 }
 
 // propertyFlags reads a reserved header as far as the flags of its property list, and returns them.
-func (r *reader) propertyFlags() uint16 {
-	first := r.uint8()
-	if first&(versionMask|noProperties) != reservedVersion {
+func (r *reader) propertyFlags(first byte) uint16 {
+	if first&noProperties != 0 {
 		return 0
 	}
-	if first&hasExchange != 0 {
+	if storesExchange(first) {
 		r.short()
 	}
 	if first&hasRoutingKey != 0 {

@@ -101,11 +101,14 @@ func (f *foreign) fieldName(name []byte) []byte {
 func (c *Converter) abroad(rec record.Record, it record.HeaderIter, ts int64, o *Origin, d *Delivered) {
 	d.Exchange, d.RoutingKey, d.Body = nil, c.topicKey(o), rec.Value
 	tombstone, timed := rec.Value == nil, ts != noTime
+	showKey := rec.Key != nil && !c.omit.key
 	deliveryMode := skipMQTTHeader(&it)
 	flags := FlagHeaders | c.foreign.gather(it, func(name []byte) bool {
 		switch string(name) {
 		case HeaderRecordKey:
-			return rec.Key != nil
+			return showKey
+		case "CC", "BCC":
+			return c.omit.routing
 		case HeaderStreamOffset:
 			return o.Retained
 		case HeaderPartition:
@@ -135,7 +138,7 @@ func (c *Converter) abroad(rec record.Record, it record.HeaderIter, ts int64, o 
 		case flags&flag == 0:
 		case flag == FlagHeaders:
 			c.openTable(o)
-			if rec.Key != nil {
+			if showKey {
 				mark := len(c.out)
 				c.out = appendForeignField(c.out, recordKeyName, rec.Key)
 				c.keepEntry(mark, recordKeyName)
@@ -143,7 +146,9 @@ func (c *Converter) abroad(rec record.Record, it record.HeaderIter, ts int64, o 
 			if o.Retained {
 				c.out = appendInt64(c.out, HeaderStreamOffset, o.Offset)
 			}
-			c.out = appendInt64(c.out, HeaderPartition, int64(o.Partition))
+			if !c.omit.routing {
+				c.out = appendInt64(c.out, HeaderPartition, int64(o.Partition))
+			}
 			if timed {
 				c.out = appendInt64(c.out, HeaderTimestampMs, ts)
 			}

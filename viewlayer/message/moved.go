@@ -10,13 +10,11 @@ import (
 // MovedHeader is the name of the header that marks a record which was appended to its shard again, at the tail, when it came back to its queue. It is the first
 // header of the record:
 //
-//	uint8    version, 1
+//	uint8    version, see ownheader.go
 //	uvarint  first offset: where the record was before it was ever moved
 //	uvarint  how often it was returned
 //	uvarint  how often its delivery failed
 const MovedHeader = "_moved"
-
-const movedVersion = 1
 
 var movedName = []byte(MovedHeader)
 
@@ -30,11 +28,11 @@ type Moved struct {
 // AppendMoved appends a record as it is, but for the mark m in place of an earlier one. The error is a *TooLargeError if the batch has no room; the batch is as
 // it was then.
 func (c *Converter) AppendMoved(b *record.Builder, rec record.Record, ts int64, m Moved) error {
-	c.meta = append(c.meta[:0], movedVersion)
+	c.meta = append(c.meta[:0], c.ownVersion())
 	c.meta = binary.AppendUvarint(c.meta, uint64(m.First))
 	c.meta = binary.AppendUvarint(c.meta, uint64(m.Acquired))
 	c.meta = binary.AppendUvarint(c.meta, uint64(m.Failed))
-	c.headers = append(c.headers[:0], record.RecordHeader{Key: movedName, Value: c.meta})
+	c.headers = append(c.headers[:0], record.RecordHeader{Key: movedName, Value: c.ownValue()})
 	it := rec.Headers()
 	for first := true; it.Next(); first = false {
 		if first {
@@ -61,8 +59,9 @@ func parseMoved(h record.RecordHeader) (m Moved, ok bool) {
 	if string(h.Key) != MovedHeader {
 		return Moved{}, false
 	}
-	r := reader{b: h.Value}
-	if r.uint8() != movedVersion {
+	var space [1 + 3*binary.MaxVarintLen64]byte
+	r, version := openOwn(h.Value, space[:])
+	if r.uint8() != version {
 		return Moved{}, false
 	}
 	first, acquired, failed := r.uvarint(), r.uvarint(), r.uvarint()

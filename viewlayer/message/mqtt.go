@@ -29,18 +29,16 @@ type MQTT struct {
 // MQTTHeader is the name of the header that makes a record an MQTT message. It comes first. The
 // user properties follow it, and then content-type, reply-to and correlation-id.
 //
-//	uint8    0001 urqq: version 1, UTF-8 payload, retain, QoS
+//	uint8    vvvv urqq: version (see ownheader.go), UTF-8 payload, retain, QoS
 //	uint8    000p ecrt: publisher, expiry, correlation data, response topic, content type
 //	uvarint  if e: the message expiry interval
 //	uvarint  if p: the publisher
 const MQTTHeader = "_mqtt"
 
 const (
-	mqttVersion     = 0x10
-	mqttVersionMask = 0xf0
-	mqttQoSMask     = 3
-	mqttRetain      = 4
-	mqttUTF8        = 8
+	mqttQoSMask = 3
+	mqttRetain  = 4
+	mqttUTF8    = 8
 
 	mqttNamedMask    = 7 // a bit for each of mqttNames
 	mqttHasExpiry    = 8
@@ -60,7 +58,7 @@ func (m *MQTT) named() [len(mqttNames)]*[]byte {
 // AppendMQTT appends a message that an MQTT client published to a batch; now is its arrival in
 // milliseconds. The error is a *TooLargeError, and the batch is unchanged then.
 func (c *Converter) AppendMQTT(b *record.Builder, now int64, m *MQTT) error {
-	c.meta = append(c.meta[:0], mqttVersion|m.QoS, 0)
+	c.meta = append(c.meta[:0], c.ownVersion()<<4|m.QoS, 0)
 	if m.Retain {
 		c.meta[0] |= mqttRetain
 	}
@@ -75,7 +73,7 @@ func (c *Converter) AppendMQTT(b *record.Builder, now int64, m *MQTT) error {
 		c.meta[1] |= mqttHasPublisher
 		c.meta = binary.AppendUvarint(c.meta, m.Publisher)
 	}
-	c.headers = append(c.headers[:0], record.RecordHeader{Key: mqttHeaderName, Value: c.meta})
+	c.headers = append(c.headers[:0], record.RecordHeader{Key: mqttHeaderName})
 	c.headers = append(c.headers, m.User...)
 	for i, value := range m.named() {
 		if *value != nil {
@@ -83,6 +81,7 @@ func (c *Converter) AppendMQTT(b *record.Builder, now int64, m *MQTT) error {
 			c.headers = append(c.headers, record.RecordHeader{Key: mqttNames[i], Value: *value})
 		}
 	}
+	c.headers[0].Value = c.ownValue()
 	value := m.Payload
 	if value == nil {
 		value = noFields[:0] // an empty payload is no tombstone
@@ -96,7 +95,8 @@ func (m *MQTT) parseHeader(h record.RecordHeader) (properties int, ok bool) {
 	if string(h.Key) != MQTTHeader {
 		return 0, false
 	}
-	r := reader{b: h.Value}
+	var space [2 + 2*binary.MaxVarintLen64]byte
+	r, version := openOwn(h.Value, space[:])
 	first, has := r.uint8(), r.uint8()
 	var expiry, publisher uint64
 	if has&mqttHasExpiry != 0 {
@@ -105,7 +105,7 @@ func (m *MQTT) parseHeader(h record.RecordHeader) (properties int, ok bool) {
 	if has&mqttHasPublisher != 0 {
 		publisher = r.uvarint()
 	}
-	if r.bad || len(r.b) > 0 || first&mqttVersionMask != mqttVersion || first&mqttQoSMask > 2 ||
+	if r.bad || len(r.b) > 0 || first>>4 != version || first&mqttQoSMask > 2 ||
 		expiry > math.MaxUint32 {
 		return 0, false
 	}

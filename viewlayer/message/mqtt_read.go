@@ -50,7 +50,7 @@ func (a *Arena) keep(b []byte) []byte {
 func (c *Converter) ToMQTT(rec record.Record, topic string, a *Arena, m *MQTT) bool {
 	*m = MQTT{QoS: 2} // the subscription decides the QoS of other protocols' messages
 	key, headers := rec.Key, rec.Headers()
-	userOnly, isText := 0, isMQTTText
+	userOnly, count, isText := 0, rec.HeaderCount(), isMQTTText
 	if rest := headers; rest.Next() {
 		first := rest.Header()
 		if properties, ok := m.parseHeader(first); ok {
@@ -58,7 +58,7 @@ func (c *Converter) ToMQTT(rec record.Record, topic string, a *Arena, m *MQTT) b
 		} else if _, moved := parseMoved(first); moved {
 			return false
 		} else if d, ok := c.asAMQP(rec, rest); ok {
-			headers = rest
+			headers, count = rest, count-1-c.address
 			m.readExpiry(rec)
 			if string(d.Exchange) == TopicExchange {
 				c.key = AppendSwapped(c.key[:0], d.RoutingKey)
@@ -76,14 +76,15 @@ func (c *Converter) ToMQTT(rec record.Record, topic string, a *Arena, m *MQTT) b
 		m.Topic = c.mqttTopic(topic, key)
 	}
 	m.Topic, m.Payload = a.keep(m.Topic), a.keep(rec.Value)
-	m.readHeaders(headers, userOnly, isText, a)
+	m.readHeaders(headers, count, userOnly, isText, a)
 	return true
 }
 
-// readHeaders makes properties of headers. The first userOnly of them can only be user properties.
-func (m *MQTT) readHeaders(headers record.HeaderIter, userOnly int, isText func([]byte) bool, a *Arena) {
+// readHeaders makes properties of at most count headers. The first userOnly of them can only be user
+// properties.
+func (m *MQTT) readHeaders(headers record.HeaderIter, count, userOnly int, isText func([]byte) bool, a *Arena) {
 	start := len(a.user)
-	for i := 0; headers.Next(); i++ {
+	for i := 0; i < count && headers.Next(); i++ {
 		h := headers.Header()
 		if property := m.propertyFor(h, isText); property != nil && i >= userOnly {
 			*property = a.keep(h.Value)

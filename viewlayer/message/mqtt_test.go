@@ -35,7 +35,7 @@ func TestMQTTTopicOfARecord(t *testing.T) {
 
 func TestRequeuedRecordIsNoNewMQTTMessage(t *testing.T) {
 	t.Parallel()
-	if _, ok := readAsMQTT(t, "t", nil, record.RecordHeader{Key: movedName, Value: []byte{movedVersion, 0, 1, 0}}); ok {
+	if _, ok := readAsMQTT(t, "t", nil, record.RecordHeader{Key: movedName, Value: []byte{1, 0, 1, 0}}); ok {
 		t.Error("subscribers get the record again")
 	}
 }

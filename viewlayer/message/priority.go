@@ -39,11 +39,13 @@ func (m *MQTT) Priority() int {
 // PriorityOf returns the priority of a stored message: its property if it came from AMQP, and
 // otherwise its HeaderPriority.
 func PriorityOf(rec record.Record) int {
-	r := reader{b: reservedOf(rec)}
-	if r.b == nil {
+	value := reservedOf(rec)
+	if value == nil {
 		return priorityAmong(rec.Headers())
 	}
-	flags := r.propertyFlags()
+	var space [reservedSpace]byte
+	r, first := openReserved(value, space[:])
+	flags := r.propertyFlags(first)
 	if flags&FlagPriority == 0 {
 		return NoPriority
 	}

@@ -3,18 +3,23 @@ package message
 import (
 	"encoding/binary"
 	"math/bits"
+	"slices"
 	"unicode/utf8"
 
 	"github.com/polylog-broker/polylog/logstore/record"
 )
 
-// ReservedHeader is the name of the header that makes a record an AMQP message. It is the first one, or the second behind MovedHeader; anywhere else it is an
-// ordinary header. Behind it follow the plain headers: first the entries of the message's headers table in their order, but for the one that is the
-// record's key, then the readable properties in the order of their flags. The reserved header holds what those do not say:
+// ReservedHeader is the name of the header that makes a record an AMQP message. It is the first
+// header, or the second after MovedHeader; anywhere else it is an ordinary one. The plain headers
+// follow it: the entries of the message's headers table in their order, except the one that is the
+// record's key, then the readable properties in the order of their flags, then the address (see
+// address.go). The reserved header holds the rest. See ownheader.go for its two versions.
 //
-//	uint8    0001 bpkx: version 1; b: BCC keys, p: no properties, k: a routing key, x: an exchange
-//	short    if x: the exchange, not empty (short: a uint8 length, and as many bytes)
-//	short    if k: the routing key; else it is the record's key (with x, null is the empty one) or the topic's name (without)
+//	uint8    0001 bpkx in version 1, 001a bpkx in version 2
+//	         a: plain address, b: BCC keys, p: no properties, k: a routing key, x: an exchange
+//	short    if x, unless a without k: the exchange, not empty (short: a uint8 length, and the bytes)
+//	short    if k: the routing key; without a and k it is the record's key (with x; null is the
+//	         empty one) or the topic's name (without x)
 //	         if not p:
 //	uint16   the flags of the property list
 //	         then, in the order of their flags, the properties that are there and not readable:
@@ -36,13 +41,11 @@ import (
 const ReservedHeader = "_amqp"
 
 const (
-	reservedVersion = 1 << 4
-	versionMask     = 0xf0
-
 	hasExchange   = 1
 	hasRoutingKey = 2
 	noProperties  = 4
 	hasBlindKeys  = 8
+	plainAddress  = 16
 
 	hasDetails   = 0x80
 	exactName    = 1
@@ -68,6 +71,9 @@ func (c *Converter) appendEntry(f Field, isKey bool) {
 	var exact bool
 	if !isKey {
 		text, exact = c.show(f.Value)
+		if c.TextHeaders && (firstDeath.has(name) || lastDeath.has(name)) && !utf8.Valid(text) {
+			text, exact = c.valid(text), false // the broker has added it, so it must be text
+		}
 		c.headers = append(c.headers, record.RecordHeader{Key: name, Value: text})
 	} else {
 		exact = c.keyExact
@@ -141,41 +147,39 @@ func (r *reader) uvarint() uint64 {
 	return n
 }
 
+// openReserved returns the flags in the first byte of a reserved header, and a reader of the rest.
+// The reader uses space if that is large enough, and is bad if the version is unknown.
+func openReserved(value, space []byte) (r reader, flags byte) {
+	r, version := openOwn(value, space)
+	known := byte(hasExchange | hasRoutingKey | noProperties | hasBlindKeys)
+	if version > 1 {
+		known |= plainAddress
+	}
+	first := r.uint8()
+	r.bad = r.bad || first&^known != version<<4
+	return r, first & known
+}
+
 // home makes d the AMQP message that the record is, and tells whether it is one. plain walks the headers behind the reserved one, of which there are count.
 // What it left in c.out if it is none means nothing.
 func (c *Converter) home(rec record.Record, reserved []byte, plain record.HeaderIter, count int, o *Origin, d *Delivered) bool {
 	if rec.Value == nil {
 		return false
 	}
-	r := reader{b: reserved}
-	first := r.uint8()
-	if first&versionMask != reservedVersion {
+	c.decoded = slices.Grow(c.decoded[:0], len(reserved))
+	r, first := openReserved(reserved, c.decoded)
+	if r.bad || !c.readAddress(&r, first, rec.Key, plain, count, o, d) {
 		return false
 	}
-	d.Exchange = nil
-	if first&hasExchange != 0 {
-		if d.Exchange = r.short(); len(d.Exchange) == 0 {
-			return false
-		}
-	}
-	switch {
-	case first&hasRoutingKey != 0:
-		d.RoutingKey = r.short()
-	case first&hasExchange != 0:
-		if d.RoutingKey = rec.Key; !utf8.Valid(rec.Key) {
-			return false // a Kafka client copied the headers to a record with a binary key
-		}
-	default:
-		d.RoutingKey = c.topicKey(o)
-	}
+	c.address = addressHeaders(first)
 	var flags uint16
 	if first&noProperties == 0 {
 		if b := r.take(2); b != nil {
 			flags = binary.BigEndian.Uint16(b)
 		}
 	}
-	entries := count - bits.OnesCount16(flags&readable)
-	if r.bad || entries < 0 || flags&flagContinued != 0 || len(d.RoutingKey) > shortStringMax {
+	entries := count - c.address - bits.OnesCount16(flags&readable)
+	if r.bad || entries < 0 || flags&flagContinued != 0 {
 		return false
 	}
 	properties := plain // behind the entries

@@ -45,25 +45,33 @@ func (e *OverflowError) Error() string {
 // *OverflowError. Without an error, the caller ends the admission.
 func AdmitBatch(ctx context.Context, gate Gate, queue *topic.Topic, b record.Batch) (Admission, error) {
 	a, err := gate.Admit(ctx, []*topic.Topic{queue})
-	if err != nil || !refuses(queue) {
+	if err != nil {
 		return a, err
+	}
+	if err := admitWhole(ctx, a, queue, b); err != nil {
+		a.End(ctx)
+		return nil, err
+	}
+	return a, nil
+}
+
+// admitWhole is AdmitBatch within an admission that is under way.
+func admitWhole(ctx context.Context, a Admission, queue *topic.Topic, b record.Batch) (err error) {
+	if !refuses(queue) {
+		return nil
 	}
 	var scratch record.Scratch
 	takes := true
 	for it := b.Iter(&scratch); takes && it.Next(); {
 		takes, err = a.Takes(ctx, queue, len(it.Record().Value))
 	}
-	if takes {
-		return a, nil
-	}
-	defer a.End(ctx)
-	if err != nil {
-		return nil, err
+	if takes || err != nil {
+		return err
 	}
 	for it := b.Iter(&scratch); it.Next(); {
 		a.Refuse(ctx, queue, it.Record(), it.Timestamp())
 	}
-	return nil, &OverflowError{queue.Namespace, queue.Name}
+	return &OverflowError{queue.Namespace, queue.Name}
 }
 
 func refuses(t *topic.Topic) bool { return t.Overflow == topic.RejectPublish }

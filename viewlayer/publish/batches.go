@@ -24,6 +24,7 @@ type batch struct {
 	shards   []logstore.Shard
 	records  *record.Builder
 	refused  []candidate // during an admission
+	closed   bool        // it takes no further message
 	required bool        // the transaction must fail if the shard was dropped
 }
 
@@ -33,11 +34,11 @@ const batchesKept = 64
 // open returns the batch that takes messages for exactly these shards, or nil. The shards differ
 // from each other.
 func (l *batches) open(shards []logstore.Shard) *batch {
-	if l.last != nil && slices.Equal(l.last.shards, shards) {
+	if l.last != nil && !l.last.closed && slices.Equal(l.last.shards, shards) {
 		return l.last
 	}
 	b := l.newest[shards[0]]
-	if b == nil || len(b.shards) != len(shards) {
+	if b == nil || b.closed || len(b.shards) != len(shards) {
 		return nil
 	}
 	for _, sh := range shards[1:] {
@@ -60,7 +61,7 @@ func (l *batches) begin(shards []logstore.Shard) *batch {
 	b := l.list[l.n]
 	b.shards = append(b.shards[:0], shards...)
 	b.records.Reset()
-	b.required = false
+	b.closed, b.required = false, false
 	for _, sh := range shards {
 		l.newest[sh] = b
 	}

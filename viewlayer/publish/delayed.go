@@ -14,11 +14,15 @@ import (
 // delay releases it. A route names the inbox by the stand-in of a delayed exchange: an internal
 // topic with the exchange's name.
 //
-// The envelope of an AMQP message is a record without headers. Its value is the body, and its key
-// holds four short strings (vhost, delayed exchange, the publisher's exchange, routing key)
-// followed by the properties. split.go has the envelope of a Kafka record.
+// In the envelope of an AMQP message the value is the body, and the key holds four short strings
+// (vhost, delayed exchange, the publisher's exchange, routing key) followed by the properties. It
+// has no headers, unless route.exchange has made the message of a Kafka record: the header "source"
+// then holds the id of the topic that has the record already. split.go has the envelope of a Kafka
+// record.
 
 const inboxKey = "delay/inbox"
+
+var sourceName = []byte("source")
 
 // ErrNotUpgraded refuses a delayed message while an older node could lead the cluster, because that
 // node would not release it.
@@ -82,7 +86,7 @@ func (g *Gathering) addDelayed(to []*topic.Topic, m *message.Published, nowMilli
 		if isStandIn(t) {
 			key := appendShort(appendShort(g.envelope[:0], t.Namespace), t.Name)
 			g.envelope = append(appendShort(appendShort(key, m.Exchange), m.RoutingKey), raw...)
-			g.AddRecord(t, t.Shards[0], nowMillis+properties.Delay(), g.envelope, m.Body, nil)
+			g.AddRecord(t, t.Shards[0], nowMillis+properties.Delay(), g.envelope, m.Body, g.source)
 		}
 	}
 	return nil
@@ -96,6 +100,7 @@ func appendShort[T string | []byte](dst []byte, s T) []byte {
 type Envelope struct {
 	Namespace, Exchange []byte
 	Message             message.Published
+	Source              topic.ID // of a topic that must not get the message; zero if there is none
 }
 
 // OpenEnvelope decodes the envelope of an AMQP message. The result shares the record's memory.
@@ -110,5 +115,15 @@ func OpenEnvelope(rec record.Record) (Envelope, error) {
 		names[i], rest = rest[1:end], rest[end:]
 	}
 	m := message.Published{Exchange: names[2], RoutingKey: names[3], Properties: rest, Body: rec.Value}
-	return Envelope{Namespace: names[0], Exchange: names[1], Message: m}, nil
+	e := Envelope{Namespace: names[0], Exchange: names[1], Message: m}
+	if it := rec.Headers(); it.Next() {
+		copy(e.Source[:], it.Header().Value)
+	}
+	return e, nil
+}
+
+// IsRecordEnvelope reports whether an envelope holds a Kafka record rather than an AMQP message.
+func IsRecordEnvelope(rec record.Record) bool {
+	it := rec.Headers()
+	return it.Next() && len(it.Header().Key) == 0
 }

@@ -1,12 +1,13 @@
 // Package publish turns the messages of all three protocols into appends to the log. It is the only
 // way into a client's topic, so each rule for new messages stands here once: the choice of the
-// partition, length limits, deduplication and delays.
+// key and the partition, length limits, deduplication and delays.
 //
 // It promises:
 //
 //   - A message for several topics is appended to all of them in one transaction.
 //   - Each partition gets the messages of a Gathering in the order in which they were added.
 //   - A Kafka producer's batch is stored without a copy, unless it must be split.
+//   - The messages that route.exchange makes of a batch are stored in the batch's transaction.
 //
 // It does not route (package exchange) or convert messages (package message). It owns one key:
 //

@@ -16,9 +16,11 @@ type fixture struct {
 	topics *topic.Catalog
 }
 
-func newFixture(t testing.TB) *fixture {
+func newFixture(t testing.TB) *fixture { return newFixtureOn(t, nil) }
+
+func newFixtureOn(t testing.TB, order logstore.Sequencer) *fixture {
 	f, ids := &fixture{t: t}, uint64(0)
-	store, err := logstore.Open(logstore.Options{Dir: "log", FS: vfs.NewMem(), SegmentBytes: 1 << 20})
+	store, err := logstore.Open(logstore.Options{Dir: "log", FS: vfs.NewMem(), SegmentBytes: 1 << 20, Sequencer: order})
 	f.must(err)
 	t.Cleanup(func() { f.must(store.Close()) })
 	f.topics = topic.Open(topic.Options{Store: store, Now: time.Now, NewID: func() (id topic.ID) {

@@ -17,7 +17,8 @@ import (
 // and belongs to one goroutine. The zero value is empty.
 type Gathering struct {
 	// Log is the store that will get the messages. If it is set and can share batches, a message
-	// for several queues may be stored once. Otherwise each queue gets a copy.
+	// for several queues may be stored once. Otherwise each queue gets a copy. The records get text
+	// headers if Log has the method AllHaveRevision, and all nodes can read them.
 	Log interface{ CanShare() bool }
 	// Gate, if set, applies length limits and deduplication when the messages are committed.
 	Gate Gate
@@ -32,7 +33,10 @@ type Gathering struct {
 	run       []logstore.Shard // of the last messages that were copied
 	runBytes  int              // of those messages
 	ops       []logstore.Op
-	envelope  []byte // the key of a delayed message
+	envelope  []byte                // the key of a delayed message
+	source    []record.RecordHeader // of an envelope: the topic whose records are being routed
+	keyed     keyed
+	result    logstore.Result // of the last commit
 }
 
 // FullError means that a transaction has no room for a message with all its queues.
@@ -59,7 +63,7 @@ const (
 func (g *Gathering) Fits(to []*topic.Topic, m *message.Published) bool {
 	copies := len(to)
 	if copies > 1 && g.canShare() {
-		copies = 1
+		copies = g.keyed.variants(to)
 	}
 	return g.hasRoom(copies, m) && g.batches.appends+len(to) <= shardsMax && g.limits.hasRoomForIDs(to)
 }
@@ -67,7 +71,20 @@ func (g *Gathering) Fits(to []*topic.Topic, m *message.Published) bool {
 func (g *Gathering) canShare() bool { return g.Log != nil && g.Log.CanShare() }
 
 func (g *Gathering) hasRoom(copies int, m *message.Published) bool {
-	return copies*(len(m.Body)+2*len(m.Properties)+len(m.Blind)+framingMax) <= g.room()
+	return copies*estimate(m) <= g.room()
+}
+
+// estimate returns a size that the record of a message exceeds only with unusual headers or keys.
+func estimate(m *message.Published) int {
+	return len(m.Body) + 2*len(m.Properties) + len(m.Blind) + framingMax
+}
+
+// chooseHeaders decides on the version of the broker's headers before the first message.
+func (g *Gathering) chooseHeaders() {
+	if g.messages == 0 {
+		log, ok := g.Log.(interface{ AllHaveRevision(int) bool })
+		g.converter.TextHeaders = ok && log.AllHaveRevision(2)
+	}
 }
 
 // room returns how many more bytes the gathering takes.
@@ -83,11 +100,38 @@ func (g *Gathering) Add(to []*topic.Topic, m *message.Published, nowMillis int64
 	if !g.Fits(to, m) {
 		return &FullError{len(m.Body), len(to)}
 	}
-	g.to = g.to[:0]
+	g.chooseHeaders()
+	isKeyed := false
 	for _, t := range to {
 		if isStandIn(t) {
 			return g.addDelayed(to, m, nowMillis)
 		}
+		isKeyed = isKeyed || t.KeySource() != ""
+	}
+	if isKeyed {
+		return g.addKeyed(to, m, nowMillis)
+	}
+	err := g.addSame(to, m, nowMillis)
+	if err == nil {
+		g.noteAdded(to, g.to, m)
+	}
+	return err
+}
+
+// noteAdded counts a message whose records were added to the shards of these topics.
+func (g *Gathering) noteAdded(to []*topic.Topic, shards []logstore.Shard, m *message.Published) {
+	g.messages++
+	for i, t := range to {
+		if t.IsGated() {
+			g.noteLimited(t, shards[i], len(m.Body), g.converter.DedupID())
+		}
+	}
+}
+
+// addSame adds the same record for all topics, and leaves their shards in g.to.
+func (g *Gathering) addSame(to []*topic.Topic, m *message.Published, nowMillis int64) error {
+	g.to = g.to[:0]
+	for _, t := range to {
 		sh, err := g.shardOfAMQP(t, m)
 		if err != nil {
 			return err
@@ -102,23 +146,18 @@ func (g *Gathering) Add(to []*topic.Topic, m *message.Published, nowMillis int64
 			first, copies = g.to, nil
 		}
 	case len(m.Body) >= shareBytes && g.canShare() || !g.hasRoom(len(g.to), m):
-		first, copies = g.to, nil
-		g.batches.begin(first) // see candidate
-	}
-	if err := g.addRecords(first, copies, m, nowMillis); err != nil {
+		b := g.batches.begin(g.to)
+		err := g.addRecords(g.to, nil, m, nowMillis)
+		b.closed = true // see candidate
 		return err
 	}
-	for i, t := range to {
-		if t.IsGated() {
-			g.noteLimited(t, g.to[i], len(m.Body), g.converter.DedupID())
-		}
-	}
-	return nil
+	return g.addRecords(first, copies, m, nowMillis)
 }
 
 // addRecords adds a message to one batch for the first shards, and a copy for each further shard.
 func (g *Gathering) addRecords(first, copies []logstore.Shard, m *message.Published, nowMillis int64) error {
 	b := g.batches.builder(first...)
+	g.keyed.remember(b)
 	mark, before := b.Mark(), b.Size()
 	if err := g.converter.AppendAMQP(b, nowMillis, m); err != nil {
 		b.Rewind(mark)
@@ -133,6 +172,7 @@ func (g *Gathering) addRecords(first, copies []logstore.Shard, m *message.Publis
 	g.bytes += size
 	for _, sh := range copies {
 		b = g.batches.builder(sh)
+		g.keyed.remember(b)
 		before = b.Size()
 		if err := g.converter.AppendAMQP(b, nowMillis, m); err != nil {
 			// The conversion depends on no topic, and there is room.
@@ -140,7 +180,6 @@ func (g *Gathering) addRecords(first, copies []logstore.Shard, m *message.Publis
 		}
 		g.bytes += b.Size() - before
 	}
-	g.messages++
 	return nil
 }
 
@@ -168,6 +207,7 @@ func (g *Gathering) shouldShare(m *message.Published) bool {
 
 // AddMoved adds a copy of a stored record, marked as moved, for the tail of a shard.
 func (g *Gathering) AddMoved(sh logstore.Shard, rec record.Record, ts int64, moved message.Moved) error {
+	g.chooseHeaders()
 	b := g.batches.builder(sh)
 	before := b.Size()
 	if err := g.converter.AppendMoved(b, rec, ts, moved); err != nil {
@@ -182,6 +222,7 @@ func (g *Gathering) AddMoved(sh logstore.Shard, rec record.Record, ts int64, mov
 // before the commit, Commit fails with a *logstore.UnknownShardError, so that the caller can create
 // the topic again. The error is that of message.Converter.AppendMQTT.
 func (g *Gathering) AddMQTT(queue *topic.Topic, sh logstore.Shard, m *message.MQTT, nowMillis int64) error {
+	g.chooseHeaders()
 	b := g.batches.builder(sh)
 	before := b.Size()
 	if err := g.converter.AppendMQTT(b, nowMillis, m); err != nil {
@@ -198,6 +239,7 @@ func (g *Gathering) AddMQTT(queue *topic.Topic, sh logstore.Shard, m *message.MQ
 
 // AddRecord adds a record as it is, without deduplication. The gathering must have room for it.
 func (g *Gathering) AddRecord(t *topic.Topic, sh logstore.Shard, ts int64, key, value []byte, headers []record.RecordHeader) {
+	g.chooseHeaders() // for the messages that follow
 	b := g.batches.builder(sh)
 	before := b.Size()
 	b.Append(ts, key, value, headers)
@@ -256,7 +298,7 @@ func (g *Gathering) commit(ctx context.Context, s *logstore.Store, txn logstore.
 			return err
 		}
 		txn.Do = g.ops
-		_, err = s.Commit(ctx, txn)
+		g.result, err = s.Commit(ctx, txn)
 		if _, unknown := errors.AsType[*logstore.UnknownShardError](err); !unknown || g.batches.lacksRequired(s) || !g.DropDeleted(s) {
 			return err
 		}

@@ -24,10 +24,11 @@ type Produced struct {
 	Repeated bool  // the batch was stored earlier
 	Err      error
 
-	rules     recordRules
-	delayed   bool          // a record has asked for a delay
-	misplaced bool          // a record belongs in another partition by its priority
-	parts     []logstore.Op // store the batch, if it is split
+	rules        recordRules
+	delayed      bool          // a record has asked for a delay
+	misplaced    bool          // a record belongs in another partition by its priority
+	parts        []logstore.Op // store the batch, if it is split
+	routedBefore bool          // an earlier attempt has routed the records
 }
 
 // UnknownOffset is the offset of a batch that was split, whose records have no consecutive offsets.
@@ -42,9 +43,10 @@ type Sequence interface {
 
 // Appender stores the batches of Kafka producers. Append may be called from any goroutine.
 type Appender struct {
-	Store *logstore.Store
-	Gate  Gate // nil if there are no queues
-	Now   func() time.Time
+	Store  *logstore.Store
+	Gate   Gate   // nil if there are no queues
+	Router Router // nil if there are no exchanges
+	Now    func() time.Time
 	// Reserve waits until so many bytes of memory may be used for copying records.
 	Reserve func(bytes int64) (release func())
 }
@@ -58,8 +60,8 @@ const appendBytes = 8 << 20
 func (a *Appender) Append(ctx context.Context, batches []*Produced) (seq uint64) {
 	for len(batches) > 0 {
 		n := together(batches)
-		if batches[0].isSplit() {
-			seq = max(seq, a.appendSplit(ctx, batches[:1]))
+		if batches[0].isCopied() {
+			seq = max(seq, a.appendCopied(ctx, batches[:1]))
 		} else {
 			seq = max(seq, a.appendTogether(ctx, batches[:n]))
 		}
@@ -70,8 +72,11 @@ func (a *Appender) Append(ctx context.Context, batches []*Produced) (seq uint64)
 
 func (p *Produced) isSplit() bool { return p.delayed || p.misplaced }
 
+// isCopied reports whether storing the batch takes copies of its records.
+func (p *Produced) isCopied() bool { return p.isSplit() || p.Topic.IsRouted() }
+
 // isAlone reports whether the batch needs a transaction of its own, so that it can be refused alone.
-func (p *Produced) isAlone() bool { return p.isSplit() || p.Topic.Overflow != topic.Unlimited }
+func (p *Produced) isAlone() bool { return p.isCopied() || p.Topic.Overflow != topic.Unlimited }
 
 // isOpen reports whether nothing has been decided about the batch yet.
 func (p *Produced) isOpen() bool { return p.Err == nil && !p.Repeated }
@@ -95,9 +100,12 @@ func together(batches []*Produced) int {
 	return len(batches)
 }
 
-// appendSplit stores one batch in parts. Its sequence stays with the named partition, so a repeated
-// batch is still recognized.
-func (a *Appender) appendSplit(ctx context.Context, one []*Produced) (seq uint64) {
+// routedOverhead is about how much larger than its record a routed message is.
+const routedOverhead = 128
+
+// appendCopied stores one batch that is split or routed. The sequence of a split batch stays with
+// the named partition, so a repeated batch is still recognized.
+func (a *Appender) appendCopied(ctx context.Context, one []*Produced) (seq uint64) {
 	p := one[0]
 	var inbox logstore.Shard
 	if p.delayed {
@@ -105,14 +113,19 @@ func (a *Appender) appendSplit(ctx context.Context, one []*Produced) (seq uint64
 			return 0
 		}
 	}
-	size := SplitMax
+	size := int64(SplitMax)
 	if p.Batch.Codec() == record.None {
-		size = p.Batch.Len()
+		size = int64(p.Batch.Len())
 	}
-	defer a.Reserve(4 * int64(size))() // the records, and their envelopes
-	defer func() { p.parts = nil }()
-	if p.parts, p.Err = Split(p.Batch, p.Topic, p.Partition, inbox, a.Now().UnixMilli()); p.Err != nil {
-		return 0
+	if size *= 4; p.Topic.IsRouted() { // the records, and their copies
+		size += min(routedOverhead*int64(p.Batch.Count()), GatheringMax)
+	}
+	defer a.Reserve(size)()
+	if p.isSplit() {
+		defer func() { p.parts = nil }()
+		if p.parts, p.Err = Split(p.Batch, p.Topic, p.Partition, inbox, a.Now().UnixMilli()); p.Err != nil {
+			return 0
+		}
 	}
 	return a.appendTogether(ctx, one)
 }
@@ -163,6 +176,9 @@ func (p *Produced) addTo(ctx context.Context, txn *logstore.Txn) bool {
 
 // commit commits the transaction that begins with a batch, if the batch's queue has room for it.
 func (a *Appender) commit(ctx context.Context, txn logstore.Txn, first *Produced) (logstore.Result, error) {
+	if first.Topic.IsRouted() {
+		return a.commitRouted(ctx, txn, first)
+	}
 	if a.Gate != nil && first.Topic.Overflow != topic.Unlimited {
 		admission, err := AdmitBatch(ctx, a.Gate, first.Topic, first.Batch)
 		if err != nil {

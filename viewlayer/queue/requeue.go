@@ -159,6 +159,7 @@ func (m *mover) move(sh logstore.Shard, s *logstore.Store, offset int64, acquire
 		moved.First = offset
 	}
 	moved.Acquired, moved.Failed = acquired, failed
+	m.moved.Log = s
 	return m.moved.AddMoved(sh, it.rec, it.ts, moved)
 }
 

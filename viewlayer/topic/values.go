@@ -84,7 +84,7 @@ var (
 		return v, ok && v != "0"
 	}}
 	policies   = listOf("delete, compact, or both with a comma", `((delete|compact)(,(delete|compact))*)?`)
-	recordKeys = matching("routing-key, message-id, correlation-id, header:NAME, json:PATH or none",
+	recordKeys = matching("routing-key, message-id, correlation-id, none, header:NAME or json:PATH (names with dots between)",
 		`routing-key|message-id|correlation-id|header:.+|json:[^.]+(\.[^.]+)*|none`)
 	routeKeys     = matching("key, header:NAME or topic", `key|header:.+|topic`)
 	exchangeNames = Values{String, "a name of 1 to 255 bytes", func(v string) (string, bool) {
@@ -109,10 +109,12 @@ func oneOf(words ...string) Values {
 	}}
 }
 
-// matching accepts the texts that match the pattern.
+// matching accepts the texts of at most 255 bytes that match the pattern.
 func matching(allowed, pattern string) Values {
 	whole := regexp.MustCompile(`^(` + pattern + `)$`)
-	return Values{String, allowed, func(v string) (string, bool) { return v, whole.MatchString(v) }}
+	return Values{String, allowed + ", in at most 255 bytes", func(v string) (string, bool) {
+		return v, len(v) <= math.MaxUint8 && whole.MatchString(v)
+	}}
 }
 
 // listOf accepts the lists that match the pattern once the spaces around commas are removed.

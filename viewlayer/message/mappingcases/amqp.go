@@ -206,6 +206,13 @@ func keys() []AMQPCase {
 	named := func(name string, c AMQPCase) AMQPCase { c.Name = name; return c }
 	via := func(exchange, key string, m AMQP) AMQP { m.Exchange, m.RoutingKey = exchange, key; return m }
 	raw := func(c AMQPCase) AMQPCase { c.OnlyRaw = true; return c }
+	addressed := func(c AMQPCase) AMQPCase {
+		if c.In.Exchange != "" {
+			c.Address = []Header{h("x-exchange", c.In.Exchange)}
+		}
+		c.Address = append(c.Address, h("x-routing-key", c.In.RoutingKey))
+		return c
+	}
 	plain := toQueue(message.Properties{})
 	return []AMQPCase{
 		named("routing key of a named exchange", keyed([]byte("eu.new"), via("orders-ex", "eu.new", plain))),
@@ -218,8 +225,8 @@ func keys() []AMQPCase {
 		named("record key of a table", keyed([]byte(`{"a":1}`), withHeaders(Field{"x-record-key", Fields{{"a", int32(1)}}}))),
 		named("record key void", keyed(nil, withHeaders(Field{"x-record-key", nil}), Header{"x-record-key", nil})),
 		named("record key twice", raw(keyed([]byte("1"), withHeaders(Field{"x-record-key", "1"}, Field{"x-record-key", "2"}), h("x-record-key", "2")))),
-		named("record key and routing key", keyed([]byte("k"), via("ex", "r", withHeaders(Field{"x-record-key", "k"})))),
-		named("record key and empty routing key", keyed([]byte("k"), via("ex", "", withHeaders(Field{"x-record-key", "k"})))),
-		named("copies to other queues", keyed(nil, via("", "elsewhere", withHeaders(Field{"CC", Array{"orders"}})), h("CC", `["orders"]`))),
+		named("record key and routing key", addressed(keyed([]byte("k"), via("ex", "r", withHeaders(Field{"x-record-key", "k"}))))),
+		named("record key and empty routing key", addressed(keyed([]byte("k"), via("ex", "", withHeaders(Field{"x-record-key", "k"}))))),
+		named("copies to other queues", addressed(keyed(nil, via("", "elsewhere", withHeaders(Field{"CC", Array{"orders"}})), h("CC", `["orders"]`)))),
 	}
 }

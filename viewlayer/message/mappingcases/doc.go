@@ -43,7 +43,8 @@ type AMQPCase struct {
 	Name    string
 	In      AMQP
 	Kafka   Record
-	OnlyRaw bool // no client library writes or reads all of it: types and bytes that only raw frames can carry
+	Address []Header // follow the headers of Kafka, from version 2 of the reserved header on
+	OnlyRaw bool     // no client library writes or reads all of it: types and bytes that only raw frames can carry
 }
 
 // KafkaCase is a record that a Kafka client produces. To Kafka it comes out as it went in.

@@ -1,0 +1,132 @@
+package exchange
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/publish"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// recordRouter routes the records that Kafka producers write to a topic with route.exchange.
+type recordRouter struct {
+	route     Route
+	converter message.Converter
+	scratch   record.Scratch
+
+	topic          *topic.Topic
+	exchange, name []byte // name is the topic's
+	keyFrom        string // route.key: "key", "topic" or "header"
+	header         string
+}
+
+var recordRouters = sync.Pool{New: func() any { return &recordRouter{scratch: record.Scratch{Limit: publish.SplitMax}} }}
+
+// recordRouterKept is the size of the largest batch whose memory goes back to the pool.
+const recordRouterKept = 2 << 20
+
+// RouteBatch implements publish.Router. The error is a *publish.RouteError, a *publish.RecordError,
+// that of publish.Gathering.Add or the store's, or it matches record.ErrTooLarge.
+func (r *Router) RouteBatch(ctx context.Context, p *publish.Produced, to *publish.Gathering, nowMillis int64) ([]logstore.Condition, error) {
+	rr := recordRouters.Get().(*recordRouter)
+	defer func() {
+		rr.route.Message, rr.route.keys = message.Published{}, nil // they point into the request
+		if max(rr.scratch.Size(), p.Batch.Len()) <= recordRouterKept {
+			recordRouters.Put(rr)
+		}
+	}()
+	rr.begin(p.Topic)
+	version, err := r.prepare(ctx, rr)
+	if err != nil {
+		return nil, err
+	}
+	it := p.Batch.Iter(&rr.scratch)
+	for it.Next() {
+		if err := rr.routeRecord(r, &it); err != nil {
+			return nil, err
+		}
+		if err := to.Add(rr.route.Queues, &rr.route.Message, nowMillis); err != nil {
+			return nil, err
+		}
+	}
+	if !r.store.IsFollowing() {
+		return nil, it.Err()
+	}
+	return []logstore.Condition{version.Unchanged()}, it.Err()
+}
+
+func (rr *recordRouter) begin(t *topic.Topic) {
+	rr.topic, rr.name = t, append(rr.name[:0], t.Name...)
+	rr.exchange = append(rr.exchange[:0], t.Config[topic.ConfigRouteExchange]...)
+	rr.keyFrom, rr.header, _ = strings.Cut(t.Config[topic.ConfigRouteKey], ":")
+}
+
+// prepare brings the routing table up to date, and returns its version. If the exchange is missing,
+// another node may just have declared it.
+func (r *Router) prepare(ctx context.Context, rr *recordRouter) (*Version, error) {
+	if r.IsOutdated(r.table.Load().version) {
+		r.Refresh()
+	}
+	if rr.route.lookUp(r.table.Load(), rr.topic.Namespace, rr.exchange) == nil {
+		if err := r.CatchUp(ctx); err != nil {
+			return nil, err
+		}
+	}
+	return r.table.Load().version, nil
+}
+
+// routeRecord fills rr.route for the iterator's record, without the topic that has the record itself.
+func (rr *recordRouter) routeRecord(r *Router, it *record.Iter) error {
+	rec := it.Record()
+	key, isRecordKey := rr.routingKey(rec)
+	if len(key) > nameMax {
+		reason := fmt.Sprintf("has a routing key of %d bytes; at most %d are allowed (%s)", len(key), nameMax, topic.ConfigRouteKey)
+		return &publish.RecordError{Index: it.Offset(), Reason: reason}
+	}
+	m := rr.converter.ToPublished(rec, it.Timestamp(), !isRecordKey)
+	m.Exchange, m.RoutingKey = rr.exchange, key
+	if err := r.Route(rr.topic.Namespace, &m, &rr.route); err != nil {
+		return rr.explain(err, it.Offset())
+	}
+	rr.route.Queues = without(rr.route.Queues, rr.topic.ID)
+	return nil
+}
+
+// routingKey returns the routing key that route.key chooses, and whether it is the record's key.
+func (rr *recordRouter) routingKey(rec record.Record) (key []byte, isRecordKey bool) {
+	switch rr.keyFrom {
+	case "topic":
+		return rr.name, false
+	case "header":
+		for it := rec.Headers(); it.Next(); {
+			if string(it.Header().Key) == rr.header {
+				key = it.Header().Value // the last one counts, as for Kafka's clients
+			}
+		}
+		return key, false
+	}
+	return rec.Key, true
+}
+
+// explain turns an error of Route into one for a producer.
+func (rr *recordRouter) explain(err error, index int64) error {
+	switch {
+	case errors.As(err, new(*UnknownError)), errors.As(err, new(*InternalError)), errors.As(err, new(*InternalTopicError)):
+		return &publish.RouteError{Topic: rr.topic.Name, Reason: err.Error()}
+	case errors.As(err, new(*ArgumentError)), errors.As(err, new(*message.PropertiesError)):
+		return &publish.RecordError{Index: index, Reason: "cannot be routed: " + err.Error()}
+	}
+	return err
+}
+
+// without removes a topic from a route's queues.
+func without(queues []*topic.Topic, id topic.ID) []*topic.Topic {
+	return slices.DeleteFunc(queues, func(t *topic.Topic) bool { return t.ID == id })
+}

@@ -1,0 +1,114 @@
+package message
+
+import (
+	"bytes"
+	"unicode/utf8"
+
+	"github.com/polylog-broker/polylog/logstore/record"
+)
+
+// The last headers of a record from AMQP whose routing key is neither its key nor its topic's name.
+// A message to the default exchange has no HeaderExchange.
+const (
+	HeaderExchange   = "x-exchange"
+	HeaderRoutingKey = "x-routing-key"
+)
+
+var exchangeName, routingKeyName = []byte(HeaderExchange), []byte(HeaderRoutingKey)
+
+// addressFlags decides how exchange and routing key are stored in a record with this key. addressed
+// says that the message may go to queues that its routing key does not name.
+func (c *Converter) addressFlags(p *Published, key []byte, addressed bool) (flags byte) {
+	implied := !addressed // by the topic's name
+	if len(p.Exchange) > 0 {
+		flags = hasExchange
+		implied = c.keyEntry < 0 && bytes.Equal(key, p.RoutingKey) && utf8.Valid(key)
+	}
+	switch {
+	case implied:
+		return flags
+	case !c.TextHeaders || key != nil && bytes.Equal(key, p.RoutingKey):
+		return flags | hasRoutingKey
+	case !utf8.Valid(p.Exchange) || !utf8.Valid(p.RoutingKey):
+		return flags | plainAddress | hasRoutingKey
+	}
+	return flags | plainAddress
+}
+
+// storesExchange reports whether a reserved header with these flags holds the exchange's name.
+func storesExchange(flags byte) bool {
+	return flags&hasExchange != 0 && flags&(plainAddress|hasRoutingKey) != plainAddress
+}
+
+// addressHeaders returns how many plain headers hold the address.
+func addressHeaders(flags byte) int {
+	if flags&plainAddress == 0 {
+		return 0
+	}
+	return 1 + int(flags&hasExchange)
+}
+
+func (c *Converter) appendPlainAddress(p *Published) {
+	if len(p.Exchange) > 0 {
+		c.headers = append(c.headers, record.RecordHeader{Key: exchangeName, Value: c.valid(p.Exchange)})
+	}
+	c.headers = append(c.headers, record.RecordHeader{Key: routingKeyName, Value: c.valid(p.RoutingKey)})
+}
+
+// valid returns a text with U+FFFD for each byte that is no UTF-8. It is never nil.
+func (c *Converter) valid(text []byte) []byte {
+	if len(text) == 0 {
+		return noFields[:0]
+	}
+	if utf8.Valid(text) {
+		return text
+	}
+	start := len(c.text)
+	c.text = appendValid(c.text, text)
+	return c.text[start:len(c.text):len(c.text)]
+}
+
+// readPlainAddress sets d's exchange and routing key from the last of count headers, and reports
+// whether those are the headers that the flags announce.
+func readPlainAddress(flags byte, it record.HeaderIter, count int, d *Delivered) bool {
+	for range count - addressHeaders(flags) {
+		it.Next()
+	}
+	next := func(name string) ([]byte, bool) {
+		it.Next()
+		h := it.Header()
+		return h.Value, string(h.Key) == name && h.Value != nil && utf8.Valid(h.Value)
+	}
+	ok := true
+	if flags&hasExchange != 0 {
+		d.Exchange, ok = next(HeaderExchange)
+	}
+	if ok {
+		d.RoutingKey, ok = next(HeaderRoutingKey)
+	}
+	return ok
+}
+
+// readAddress sets d's exchange and routing key, and reports whether the record has valid ones.
+// plain walks the count headers after the reserved one, which r reads.
+func (c *Converter) readAddress(r *reader, flags byte, key []byte, plain record.HeaderIter, count int, o *Origin, d *Delivered) bool {
+	d.Exchange = nil
+	if flags&plainAddress != 0 && !readPlainAddress(flags, plain, count, d) {
+		return false
+	}
+	if storesExchange(flags) {
+		d.Exchange = r.short()
+	}
+	switch {
+	case flags&hasRoutingKey != 0:
+		d.RoutingKey = r.short()
+	case flags&plainAddress != 0:
+	case flags&hasExchange != 0:
+		if d.RoutingKey = key; !utf8.Valid(key) {
+			return false // a Kafka client copied the headers to a record with a binary key
+		}
+	default:
+		d.RoutingKey = c.topicKey(o)
+	}
+	return (flags&hasExchange != 0) == (len(d.Exchange) > 0) && max(len(d.Exchange), len(d.RoutingKey)) <= shortStringMax
+}

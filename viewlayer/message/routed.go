@@ -1,0 +1,20 @@
+package message
+
+import "github.com/polylog-broker/polylog/logstore/record"
+
+// omissions are the headers that ToPublished leaves out of a record that did not come from AMQP.
+type omissions struct {
+	routing bool // HeaderPartition, and CC and BCC, which would be taken for routing keys
+	key     bool // HeaderRecordKey
+}
+
+// ToPublished returns the properties and body of the AMQP message that an exchange gets of a Kafka
+// record with the time ts. They are valid until the converter's next call, and no longer than the
+// record. Without withKey, the message does not name the record's key.
+func (c *Converter) ToPublished(rec record.Record, ts int64, withKey bool) Published {
+	var d Delivered
+	c.room, c.omit = 0, omissions{routing: true, key: !withKey}
+	c.convert(rec, ts, &Origin{}, &d)
+	c.omit = omissions{}
+	return Published{Properties: d.Properties, Body: d.Body}
+}

@@ -1,0 +1,99 @@
+package publish
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// Topics with different values of the setting record.key get different records of one message. So
+// the message is added once for each value, and taken out again if one of the records has no room.
+
+// keyed is the memory for adding a message to topics that set record.key.
+type keyed struct {
+	active  bool
+	sources []string
+	topics  []*topic.Topic   // sorted by their source
+	shards  []logstore.Shard // of those topics
+	key     []byte
+	undo    []builderMark
+}
+
+// builderMark is a batch as it was before the message.
+type builderMark struct {
+	builder *record.Builder
+	mark    record.Mark
+}
+
+// variants returns how many different records the topics get of one message.
+func (k *keyed) variants(to []*topic.Topic) int {
+	k.sources = k.sources[:0]
+	plain := 0
+	for _, t := range to {
+		if source := t.KeySource(); source == "" {
+			plain = 1
+		} else if !slices.Contains(k.sources, source) {
+			k.sources = append(k.sources, source)
+		}
+	}
+	return plain + len(k.sources)
+}
+
+// remember notes a batch that is about to get a record.
+func (k *keyed) remember(b *record.Builder) {
+	if k.active {
+		k.undo = append(k.undo, builderMark{b, b.Mark()})
+	}
+}
+
+// addKeyed is Add for topics of which some set record.key.
+func (g *Gathering) addKeyed(to []*topic.Topic, m *message.Published, nowMillis int64) (err error) {
+	k, before := &g.keyed, g.bytes
+	k.topics, k.shards = append(k.topics[:0], to...), k.shards[:0]
+	slices.SortStableFunc(k.topics, func(a, b *topic.Topic) int { return strings.Compare(a.KeySource(), b.KeySource()) })
+	k.active = true
+	for left, rest := k.variants(to)-1, k.topics; err == nil && len(rest) > 0; left-- {
+		n := 1
+		for n < len(rest) && rest[n].KeySource() == rest[0].KeySource() {
+			n++
+		}
+		reserved := left * estimate(m) // so that copies do not take the room of the other records
+		g.bytes += reserved
+		err = g.addVariant(rest[:n], *m, nowMillis)
+		g.bytes -= reserved
+		k.shards, rest = append(k.shards, g.to...), rest[n:]
+	}
+	if err == nil {
+		g.noteAdded(k.topics, k.shards, m)
+	} else {
+		for _, u := range slices.Backward(k.undo) {
+			u.builder.Rewind(u.mark)
+		}
+		g.bytes = before
+	}
+	clear(k.undo)
+	if k.active, k.undo = false, k.undo[:0]; cap(k.key) > framingMax {
+		k.key = nil
+	}
+	return err
+}
+
+// addVariant adds a message for topics that have the same source of keys.
+func (g *Gathering) addVariant(to []*topic.Topic, m message.Published, nowMillis int64) error {
+	if source := to[0].KeySource(); source != "" {
+		key, err := g.converter.KeyFrom(source, &m)
+		if err != nil {
+			return err
+		}
+		if len(key) > 0 { // it may lie in the converter's memory
+			g.keyed.key = append(g.keyed.key[:0], key...)
+			key = g.keyed.key
+		}
+		m.Key, m.KeyChosen = key, true
+	}
+	return g.addSame(to, &m, nowMillis)
+}

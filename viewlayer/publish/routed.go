@@ -1,0 +1,65 @@
+package publish
+
+import (
+	"context"
+	"fmt"
+	"sync"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/record"
+)
+
+// Router routes the records of topics that set route.exchange. Package exchange implements it.
+type Router interface {
+	// RouteBatch adds each record of a batch for the other topics that the exchange sends it to. In
+	// a cluster it returns the condition that the bindings are still the same.
+	RouteBatch(ctx context.Context, p *Produced, to *Gathering, nowMillis int64) ([]logstore.Condition, error)
+}
+
+// RouteError means that the exchange which a topic's route.exchange names cannot take its records.
+type RouteError struct{ Topic, Reason string }
+
+func (e *RouteError) Error() string {
+	return fmt.Sprintf("the route.exchange of topic '%s' cannot take the records: %s", e.Topic, e.Reason)
+}
+
+var routedGatherings = sync.Pool{New: func() any { return new(Gathering) }}
+
+// routedKept is the most memory that a pooled gathering has.
+const routedKept = 8 << 20
+
+// commitRouted commits the transaction that stores a batch, together with the messages that its
+// records become in other topics. Either all topics have room, or none gets anything.
+func (a *Appender) commitRouted(ctx context.Context, txn logstore.Txn, p *Produced) (logstore.Result, error) {
+	if a.Router == nil {
+		return logstore.Result{}, &RouteError{p.Topic.Name, "this broker serves no exchanges"}
+	}
+	g := routedGatherings.Get().(*Gathering)
+	defer func() {
+		g.Reset()
+		if g.Log, g.Gate, g.source = nil, nil, nil; g.Cap() <= routedKept {
+			routedGatherings.Put(g)
+		}
+	}()
+	g.Log, g.Gate, g.bytes = a.Store, a.Gate, p.Batch.Len()
+	g.source = []record.RecordHeader{{Key: sourceName, Value: p.Topic.ID[:]}}
+	unchanged, err := a.Router.RouteBatch(ctx, p, g, a.Now().UnixMilli())
+	if err != nil {
+		return logstore.Result{}, err
+	}
+	// After a conflict this node has applied all bindings that were confirmed before the request.
+	// The second attempt therefore needs no condition, and bindings that keep changing starve nobody.
+	if !p.routedBefore {
+		txn.If, p.routedBefore = append(txn.If, unchanged...), true
+	}
+	g.limits.addQueue(p.Topic) // one admission for all queues, which takes their locks in order
+	for err = errIDRace; IsIDRace(err); g.EndAdmission(ctx, true) {
+		if err = g.AdmitAll(ctx); err == nil && g.limits.admission != nil {
+			err = admitWhole(ctx, g.limits.admission, p.Topic, p.Batch)
+		}
+		if err == nil {
+			err = g.CommitIDs(ctx, txn, func(txn logstore.Txn) error { return g.commit(ctx, a.Store, txn) })
+		}
+	}
+	return g.result, err
+}
