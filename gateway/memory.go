@@ -58,6 +58,7 @@ func defaultMemory(sources ...memlimit.Provider) int64 {
 // maintainMemory starts the loop that evicts stalled clients and logs back-pressure.
 func (g *Gateway) maintainMemory(ctx context.Context) {
 	memory, step := g.plan.store.Memory, min(g.plan.stall/10, time.Second)
+	g.measureState(ctx)
 	var waits int64
 	var warned time.Time
 	g.loop(ctx, "watching memory", func(context.Context) (time.Duration, error) {

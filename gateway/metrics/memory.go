@@ -13,6 +13,12 @@ var memoryRows = []row{
 			}
 		},
 	},
+	gauge("polylog_memory_state_bytes", "Memory in use outside the budget: queues, subscriptions, connections and caches. It is measured at each garbage collection.",
+		func(s *Snapshot) int64 { return s.Memory.State }),
+	gauge("polylog_memory_state_limit_bytes", "The state at which new queues, topics, bindings, subscriptions and groups are refused.",
+		func(s *Snapshot) int64 { return s.Memory.StateLimit }),
+	counter("polylog_memory_state_refusals_total", "Requests that were refused because the state was at its limit.",
+		func(s *Snapshot) int64 { return s.Memory.StateRefusals }),
 	gauge("polylog_memory_waiting", "Requests and deliveries that wait for memory.",
 		func(s *Snapshot) int64 { return s.Memory.Waiting }),
 	counter("polylog_memory_waits_total", "Requests and deliveries that had to wait for memory.",

@@ -64,6 +64,7 @@ type Budget struct {
 	clock     time.Duration         // the sum of what Sweep was told
 	waits     int64
 	evictions int64
+	state     state
 }
 
 // waiter is an account that waits until it may hold so many bytes.
@@ -102,23 +103,20 @@ func (b *Budget) Window(k Kind, usual int) int {
 // hasRoom does not ask how much is wanted, so a large request is never passed over and a request
 // above the limit is served too. The caller holds b.mu, as for the other unexported methods.
 func (b *Budget) hasRoom(k Kind) bool {
-	total := int64(0)
-	for _, n := range b.used {
-		total += n
-	}
 	switch reserve := b.limit / 32; {
 	case b.used[k] < reserve:
 		return true
 	case k == ReadAhead && b.used[k] >= b.limit/4, k == Spare && b.used[k] >= b.limit/8:
 		return false
 	}
-	return total < b.limit/4*3
+	return b.total()+b.stateExcess() < b.limit/4*3
 }
 
 // record notes what an account holds now.
 func (b *Budget) record(a *Account, bytes int) {
 	b.used[a.kind] += int64(bytes - a.held)
 	a.held = bytes
+	b.state.peak[1] = max(b.state.peak[1], b.total())
 	switch {
 	case a.evict == nil:
 	case a.size() > 0:
@@ -177,6 +175,9 @@ type Figures struct {
 	Waiting   int64 // requests for memory, now
 	Waits     int64 // requests that had to wait, since the start
 	Evictions int64
+
+	State, StateLimit int64 // memory outside the accounts
+	StateRefusals     int64
 }
 
 // Figures returns the budget's figures.
@@ -184,6 +185,7 @@ func (b *Budget) Figures() Figures {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	f := Figures{Limit: b.limit, Used: b.used, Waits: b.waits, Evictions: b.evictions}
+	f.State, f.StateLimit, f.StateRefusals = b.state.size(), b.state.limit, b.state.refusals
 	for _, q := range b.queues {
 		f.Waiting += int64(len(q))
 	}

@@ -14,6 +14,9 @@ func (c *connection) openChannel(id uint16, args []byte) error {
 	if id > c.channelMax {
 		return raise(wire.ChannelError, "channel %d is over the agreed channel-max of %d", id, c.channelMax)
 	}
+	if err := c.admitChannel(); err != nil {
+		return raise(wire.ResourceError, "%v", err)
+	}
 	ch := newChannel(c, id)
 	c.channels[id] = ch
 	return ch.reply(&wire.ChannelOpenOk{})

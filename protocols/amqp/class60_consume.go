@@ -1,6 +1,7 @@
 package amqp
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/polylog-broker/polylog/logstore/budget"
@@ -27,7 +28,7 @@ func (ch *channel) consume(m *wire.BasicConsume) error {
 	if _, used := ch.consumers[tag]; used {
 		return raise(wire.NotAllowed, "attempt to reuse consumer tag '%s'", tag)
 	}
-	if err := c.settled(); err != nil {
+	if err := cmp.Or(c.settled(), ch.admitConsumer(len(m.Arguments))); err != nil {
 		return err
 	}
 	if name == replyToName {

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
@@ -80,6 +81,8 @@ func explain(err error) *exception {
 	case is[*exchange.ReservedError](err), is[*exchange.InternalError](err):
 		return &exception{code: wire.AccessRefused, text: text}
 	case is[*exchange.InequivalentError](err), is[*exchange.ArgumentError](err), is[*exchange.InUseError](err), is[*exchange.TypeError](err):
+		return &exception{code: wire.PreconditionFailed, text: text}
+	case errors.Is(err, budget.ErrFull): // as RabbitMQ answers at its limit of queues
 		return &exception{code: wire.PreconditionFailed, text: text}
 	case is[*message.TooLargeError](err), is[*exchange.FullError](err), is[*exchange.OverflowError](err):
 		return &exception{code: wire.PreconditionFailed, text: text}

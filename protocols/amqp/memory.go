@@ -153,3 +153,25 @@ func (p *publisher) recycle(g *gathering) *gathering {
 	}
 	return g
 }
+
+const (
+	// usualCount is how many channels a connection, and how many consumers a channel, may have
+	// although the broker's state is at its limit. So clients can still drain and delete queues.
+	usualCount = 4
+	// A channel and a consumer take about so much memory.
+	channelBytes, consumerBytes = 2 << 10, 1 << 10
+)
+
+func (c *connection) admitChannel() error {
+	if len(c.channels) < usualCount {
+		return nil
+	}
+	return c.s.o.Store.Memory().AdmitState(channelBytes)
+}
+
+func (ch *channel) admitConsumer(argumentBytes int) error {
+	if len(ch.consumers) < usualCount && argumentBytes < consumerBytes {
+		return nil
+	}
+	return ch.c.s.o.Store.Memory().AdmitState(consumerBytes + argumentBytes)
+}

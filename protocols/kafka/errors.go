@@ -7,6 +7,7 @@ import (
 	"reflect"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/group"
@@ -111,6 +112,7 @@ var errorCodes = []errorCode{
 	onType[*logstore.FailedError](codeKafkaStorageError),
 	onType[*logstore.CorruptError](codeKafkaStorageError),
 	onValue("logstore.ErrClosed", logstore.ErrClosed, codeNotLeaderOrFollower),
+	onValue("budget.ErrFull", budget.ErrFull, codePolicyViolation),
 	onValue("logstore.ErrReadOnly", logstore.ErrReadOnly, codePolicyViolation),
 
 	onValue("record.ErrTooLarge", record.ErrTooLarge, codeMessageTooLarge),

@@ -40,6 +40,8 @@ type fetchSession struct {
 	mu    sync.Mutex
 	epoch int32 // of the next request
 	parts map[fetchKey]*sessionPartition
+	// overlong counts the names that no topic can have, as so many more partitions as they take memory.
+	overlong int
 	// order is the order in which partitions are read. Those that gave records go to the end, so that none starves behind others that always have some.
 	order []*sessionPartition
 }
@@ -96,13 +98,13 @@ func (s *fetchSessions) create(targets []fetchTarget, results []fetchResult, byI
 	f.reorder()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.makeRoom(len(f.parts)) {
+	if !s.makeRoom(f.size()) {
 		return 0
 	}
 	for f.id == 0 || s.byID[f.id] != nil {
 		f.id = rand.Int32N(math.MaxInt32) // never 0, which is none
 	}
-	f.used, f.kept = s.now(), len(f.parts)
+	f.used, f.kept = s.now(), f.size()
 	s.byID[f.id] = f
 	f.place = s.byUse.PushBack(f)
 	s.parts += f.kept
@@ -192,8 +194,8 @@ func (s *fetchSessions) account(f *fetchSession) bool {
 	if s.byID[f.id] != f {
 		return true // it was dropped meanwhile, and ends with this fetch
 	}
-	s.parts += len(f.parts) - f.kept
-	f.kept = len(f.parts)
+	s.parts += f.size() - f.kept
+	f.kept = f.size()
 	if s.parts > s.room {
 		s.drop(f)
 		s.evicted++
@@ -209,9 +211,12 @@ func (f *fetchSession) add(t *fetchTarget) {
 		p = &sessionPartition{high: -1, start: -1}
 		f.parts[t.fetchKey] = p
 		f.order = append(f.order, p)
+		f.overlong += len(t.name) / 256
 	}
 	p.target = *t
 }
+
+func (f *fetchSession) size() int { return len(f.parts) + f.overlong }
 
 // forget takes away the partitions that the client does not want any more. The lock is held.
 func (f *fetchSession) forget(req *kmsg.FetchRequest) {

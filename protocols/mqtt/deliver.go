@@ -55,7 +55,7 @@ func (o *outgoing) abbreviate(p *wire.Publish) {
 	switch {
 	case alias != 0:
 		p.Topic = nil
-	case len(o.aliases) == o.aliasesMax:
+	case len(o.aliases) == o.aliasesMax || len(p.Topic) > usualTopicBytes:
 		return
 	default:
 		if o.aliases == nil {

@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/protocols/mqtt/wire"
 	"github.com/polylog-broker/polylog/viewlayer/session"
 )
@@ -24,6 +25,7 @@ var codes = map[error]wire.Code{
 	session.ErrReserved:       wire.NotAuthorized,
 	session.ErrPayloadFormat:  wire.PayloadFormatInvalid,
 	session.ErrFilter:         wire.TopicFilterInvalid,
+	budget.ErrFull:            wire.QuotaExceeded,
 	session.ErrSessions:       wire.QuotaExceeded,
 	session.ErrRetained:       wire.QuotaExceeded,
 	session.ErrSubscriptions:  wire.QuotaExceeded,

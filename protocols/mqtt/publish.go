@@ -12,8 +12,10 @@ import (
 )
 
 const (
-	aliasesMax = 64   // topic aliases in each direction
-	batchMax   = 1024 // packets in one transaction
+	aliasesMax = 64 // topic aliases in each direction
+	// usualTopicBytes is the longest topic whose alias is kept without asking the memory budget.
+	usualTopicBytes = 256
+	batchMax        = 1024 // packets in one transaction
 )
 
 // batch is the PUBLISH and PUBREL packets of one read. They point into the read buffer.
@@ -72,7 +74,16 @@ func (c *connection) resolveAlias(p *wire.Publish) error {
 		if c.aliases == nil {
 			c.aliases = map[uint32][]byte{}
 		}
-		c.aliases[alias] = bytes.Clone(p.Topic)
+		name := p.Topic
+		if len(name) > session.NameMax || !message.IsMQTTTopic(name) {
+			name = []byte("#") // it is refused in the same way, and takes no memory
+		}
+		if len(name) > max(usualTopicBytes, len(c.aliases[alias])) {
+			if err := c.server.opts.Memory.AdmitState(len(name)); err != nil {
+				return err
+			}
+		}
+		c.aliases[alias] = bytes.Clone(name)
 	}
 	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"strings"
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/message"
@@ -47,6 +48,9 @@ func (r *Router) Bind(ctx context.Context, b Binding) error {
 			return nil
 		}
 		raw, err := encodeBinding(source.matches, &b)
+		if err == nil { // each word of a pattern, and each argument, becomes a node of the routing table
+			err = r.store.Memory().AdmitState(entryBytes*(2+strings.Count(b.Key, ".")) + 4*len(raw))
+		}
 		if err != nil {
 			return err
 		}

@@ -98,6 +98,9 @@ func (r *Router) create(ctx context.Context, d *Declaration) error {
 	}
 	key := exchangeKey(d.Namespace, d.Name)
 	raw, err := encodeExchange(idText(r.newID()), d)
+	if err == nil && predeclared[d.Name] == nil {
+		err = r.store.Memory().AdmitState(2*entryBytes + 2*len(raw))
+	}
 	if err != nil {
 		return err
 	}

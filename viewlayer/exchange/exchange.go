@@ -38,6 +38,8 @@ const (
 	nameMax = 255
 	// argumentsMax bounds the arguments of an exchange or binding, which every node holds in memory.
 	argumentsMax = 64 << 10
+	// entryBytes is about the memory of a key in the store, or of a node in the routing table.
+	entryBytes = 256
 )
 
 // Declaration describes an exchange.

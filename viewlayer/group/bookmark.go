@@ -35,7 +35,7 @@ const commitTries = 10
 func (c *Coordinator) Commit(ctx context.Context, r *CommitRequest) (refused []error, err error) {
 	now := c.opts.Now()
 	var ops []logstore.Op
-	n := groupName{r.Namespace, r.Group}
+	n, added := groupName{r.Namespace, r.Group}, 0
 	for i := range r.Bookmarks {
 		b := r.Bookmarks[i]
 		if len(b.Metadata) > c.opts.MetadataMax {
@@ -49,7 +49,16 @@ func (c *Coordinator) Commit(ctx context.Context, r *CommitRequest) (refused []e
 		if r.Retention >= 0 {
 			b.Expires = now.Add(r.Retention).UnixMilli()
 		}
-		ops = append(ops, logstore.Put(n.bookmarkKey(b.TopicPartition), b.encode()))
+		key, value := n.bookmarkKey(b.TopicPartition), b.encode()
+		if _, exists := c.opts.Store.Get(key); !exists {
+			added += entryBytes + len(key) + len(value)
+		}
+		ops = append(ops, logstore.Put(key, value))
+	}
+	if added > 0 {
+		if err := c.opts.Store.Memory().AdmitState(added); err != nil {
+			return nil, err
+		}
 	}
 	if len(n.group) > NameMax { // the empty name is allowed here: clients that only keep bookmarks used it
 		return nil, n.check()

@@ -379,6 +379,11 @@ func (c *Coordinator) Join(r *JoinRequest, answer func(JoinResult, error)) {
 			c.unlock(g)
 		}
 	}
+	if err == nil {
+		if err = c.admitMember(g, r); err != nil {
+			c.unlock(g)
+		}
+	}
 	if err != nil {
 		answer(JoinResult{}, err)
 		return

@@ -21,3 +21,23 @@ func (c *Coordinator) admitGroup(name string) error {
 	}
 	return err
 }
+
+const (
+	// entryBytes is about the memory of a key or a member, beside its content.
+	entryBytes = 256
+	// usualMemberBytes is what a consumer says of itself if it reads some dozen topics.
+	usualMemberBytes = 4 << 10
+)
+
+// admitMember returns budget.ErrFull if there is no memory for a member. An ordinary member of a
+// group that exists is always admitted, so that a consumer can be restarted.
+func (c *Coordinator) admitMember(g *group, r *JoinRequest) error {
+	size := (&member{clientID: r.ClientID, instance: r.InstanceID, protocols: r.Protocols}).size()
+	if known := g.byID[r.MemberID]; known != nil {
+		size -= known.size()
+	}
+	if g.exists() && size <= usualMemberBytes {
+		return nil
+	}
+	return c.opts.Store.Memory().AdmitState(2 * (entryBytes + len(r.Group) + size)) // it is a key too
+}

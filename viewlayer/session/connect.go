@@ -88,6 +88,9 @@ func (s *Session) willOp(will *message.MQTT) (logstore.Op, error) {
 		return logstore.Op{}, err
 	}
 	b, err := pack(new(message.Converter), will, 0)
+	if err == nil && len(b.Bytes()) > usualWillBytes {
+		err = s.v.store.Memory().AdmitState(len(b.Bytes()))
+	}
 	return logstore.Put(s.id.key(willPart), b.Bytes()), err
 }
 

@@ -73,6 +73,7 @@ func (s *Session) remove(sub *subscription) {
 func (s *Session) account(sub *subscription, delta int) {
 	s.v.subscriptions.Add(int64(delta))
 	s.filterBytes += delta * (len(s.id) + len(sub.Filter))
+	s.indexBytes += delta * sub.memory(s.id)
 	if sub.share == "" {
 		s.unshared += delta
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/budget"
 )
 
 // A session goes offline in two transactions. The first (suspend) takes it from its owner, so that
@@ -175,12 +176,12 @@ func (v *View) commitWithWill(id sessionID, txn logstore.Txn) error {
 		return err
 	}
 	err = v.append(id.namespace(), []Incoming{{Message: will.MQTT}}, txn)
-	if errors.Is(err, ErrRetained) {
+	if errors.Is(err, ErrRetained) || will.Retain && errors.Is(err, budget.ErrFull) {
 		v.opts.log.Warnf("the will of client %q is not retained: %v", id.client(), err)
 		will.Retain = false
 		err = v.append(id.namespace(), []Incoming{{Message: will.MQTT}}, txn)
 	}
-	if errors.Is(err, ErrTooLarge) || errors.Is(err, ErrQueueFull) {
+	if errors.Is(err, ErrTooLarge) || errors.Is(err, ErrQueueFull) || errors.Is(err, budget.ErrFull) {
 		v.opts.log.Warnf("the will of client %q is dropped: %v", id.client(), err)
 		return v.commit(txn)
 	}

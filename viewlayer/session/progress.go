@@ -179,6 +179,9 @@ func (s *Session) loadSubscription(filter string, raw []byte) error {
 	if err == nil {
 		err = decode(raw, sub)
 	}
+	if err == nil && s.indexBytes > resumedBytes {
+		err = s.admitState(sub)
+	}
 	if err == nil {
 		s.add(sub)
 	}

@@ -7,6 +7,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
@@ -48,7 +49,8 @@ func (s *Session) Publish(packets []Incoming) error {
 		return nil
 	case errors.Is(err, logstore.ErrConflict):
 		return ErrTakenOver
-	case !errors.Is(err, ErrTooLarge) && !errors.Is(err, ErrQueueFull) && !errors.Is(err, ErrRetained):
+	case !errors.Is(err, ErrTooLarge) && !errors.Is(err, ErrQueueFull) && !errors.Is(err, ErrRetained) &&
+		!errors.Is(err, budget.ErrFull):
 		return err
 	case len(packets) == 1:
 		packets[0].Err = err

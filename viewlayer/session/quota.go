@@ -23,21 +23,50 @@ func (s *Session) checkSessions() error {
 	if s.persistent && !exists && s.v.sessionCount() >= s.v.opts.Limits.Sessions {
 		return ErrSessions
 	}
+	if s.persistent && !exists {
+		return s.v.store.Memory().AdmitState(2 * (keyBytes + len(s.id)))
+	}
 	return nil
 }
 
 // checkRetained returns ErrRetained if the transaction would add retained topics beyond the limit.
 func (a *appender) checkRetained() error {
-	added := 0
+	added, bytes := 0, 0
 	for name, m := range a.retained {
 		if _, exists := a.v.store.Get(retainedPrefix + scoped(a.namespace, name)); !exists && len(m.Payload) > 0 {
-			added++
+			added, bytes = added+1, bytes+keyBytes+len(name)+min(len(m.Payload), 4<<10)
 		}
 	}
 	if added > 0 && a.v.retainedCount()+added > a.v.opts.Limits.Retained {
 		return ErrRetained
 	}
+	if added > 0 {
+		return a.v.store.Memory().AdmitState(bytes)
+	}
 	return nil
+}
+
+// These estimates of memory are what is asked of budget.AdmitState.
+const (
+	keyBytes   = 256      // a key or a map entry, beside its content
+	levelBytes = 2 * 48   // a level of a filter, in the tries of the session and of the view
+	groupBytes = 16 << 10 // the goroutine of a shared subscription
+	// An ordinary client can connect although the state is at its limit. These bound its stored
+	// subscriptions and its will.
+	resumedBytes, usualWillBytes = 64 << 10, 4 << 10
+)
+
+// memory returns about how many bytes a subscription of a connected session takes.
+func (sub *subscription) memory(id sessionID) int {
+	bytes := 4*keyBytes + 3*(len(id)+len(sub.Filter)) + levelBytes*(1+strings.Count(sub.pattern, "/"))
+	if sub.share != "" {
+		bytes += groupBytes
+	}
+	return bytes
+}
+
+func (s *Session) admitState(sub *subscription) error {
+	return s.v.store.Memory().AdmitState(sub.memory(s.id))
 }
 
 const (

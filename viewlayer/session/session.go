@@ -54,6 +54,7 @@ type Session struct {
 	mu            sync.Mutex
 	subscriptions map[string]*subscription // by their filters as the client wrote them
 	filterBytes   int
+	indexBytes    int                // the memory of the subscriptions
 	filters       trie[subscription] // those that are not shared
 	unshared      int                // their number
 	qos0Filters   int                // how many of those have QoS 0

@@ -30,7 +30,7 @@ type Subscription struct {
 
 // Outcome is the answer to one Subscription.
 type Outcome struct {
-	Err      error // nil, ErrFilter, ErrDenied or ErrSubscriptions
+	Err      error // nil, ErrFilter, ErrDenied, ErrSubscriptions or budget.ErrFull
 	Retained bool  // the retained messages are due
 }
 
@@ -104,6 +104,9 @@ func (s *Session) admit(wish Subscription) (*subscription, error) {
 	sub, err := newSubscription(wish)
 	if err == nil && slices.Contains(s.v.opts.DeniedFilters, sub.pattern) {
 		return nil, ErrDenied
+	}
+	if err == nil && s.subscriptions[wish.Filter] == nil {
+		err = s.admitState(sub)
 	}
 	return sub, err
 }

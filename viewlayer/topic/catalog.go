@@ -231,6 +231,9 @@ func (c *Catalog) scan(prefix string) ([]*Topic, error) {
 	return ts, nil
 }
 
+// A topic and each of its partitions take about so much memory on a node.
+const topicBytes, partitionBytes = 1024, 512
+
 // Create makes a topic, durably. It returns an *ExistsError with the topic that has the name already, a *NameError, *PartitionsError or *ConfigError for a
 // wish that no topic can fulfil, or the store's error.
 func (c *Catalog) Create(ctx context.Context, s Spec) (*Topic, error) {
@@ -246,6 +249,11 @@ func (c *Catalog) Create(ctx context.Context, s Spec) (*Topic, error) {
 		t.Implicit = s.Implicit
 	}
 	key := namespaced(topicPrefix, s.Namespace, s.Name)
+	if _, exists := c.store.Get(key); !exists && !t.Internal {
+		if err := c.store.Memory().AdmitState(topicBytes + s.Partitions*partitionBytes + 2*len(t.encode(s.Partitions))); err != nil {
+			return nil, err
+		}
+	}
 	ops := make([]logstore.Op, 0, s.Partitions+3)
 	for i := range s.Partitions {
 		ops = append(ops, logstore.CreateShard(shardKey(t.ID, i)))

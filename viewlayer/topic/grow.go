@@ -81,6 +81,9 @@ func (c *Catalog) growth(t *Topic, partitions int) (txn logstore.Txn, err error)
 	if err := c.CheckGrowth(t, partitions); err != nil {
 		return txn, err
 	}
+	if err := c.store.Memory().AdmitState((partitions - len(t.Shards)) * partitionBytes); err != nil {
+		return txn, err
+	}
 	txn.If = append(txn.If, t.Unchanged())
 	for i := len(t.Shards); i < partitions; i++ {
 		txn.Do = append(txn.Do, logstore.CreateShard(shardKey(t.ID, i)))

@@ -1,0 +1,166 @@
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/eclipse/paho.golang/paho"
+	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/logstore/seed"
+)
+
+const (
+	leakRounds  = 400 // between two measurements
+	leakWorkers = 8
+	// leakObjectsMax is how many objects may stay on a node's heap for each round. One forgotten
+	// topic is six, and a round makes seven. Caches and pools vary by about half of this.
+	leakObjectsMax = 4
+)
+
+// Each round makes things on one node, uses them on the next and removes them on the third.
+func TestHeapComesBackAfterEverythingIsRemoved(t *testing.T) {
+	seed.Soak(t)
+	c := harness.StartCluster(t, harness.ClusterOptions{Args: []string{
+		"--set", "http.pprof=true", "--set", "group.initial_delay=0", "--set", "retention.interval=1s",
+	}})
+	must(t, awaitSettled(c))
+	run := func(first int) {
+		var workers sync.WaitGroup
+		for w := range leakWorkers {
+			workers.Go(func() {
+				for round := first + w; round < first+leakRounds; round += leakWorkers {
+					nodes := [3]*harness.Broker{c.Nodes[round%3], c.Nodes[(round+1)%3], c.Nodes[(round+2)%3]}
+					t.Run("round", func(t *testing.T) { // so that its clients end with it
+						comeAndGoAMQP(t, nodes, fmt.Sprint("a", round))
+						comeAndGoMQTT(t, nodes, fmt.Sprint("m", round))
+						comeAndGoKafka(t, nodes, fmt.Sprint("k", round))
+					})
+					if t.Failed() {
+						return
+					}
+				}
+			})
+		}
+		if workers.Wait(); t.Failed() {
+			t.FailNow()
+		}
+	}
+	run(0) // fills the pools and caches
+	before := leastHeaps(t, c, func([3]float64) bool { return false })
+	run(leakRounds)
+	hasComeBack := func(objects [3]float64) bool {
+		return max(objects[0]-before[0], objects[1]-before[1], objects[2]-before[2]) <= leakObjectsMax*leakRounds
+	}
+	after := leastHeaps(t, c, hasComeBack)
+	if t.Logf("objects on the heaps: %v, and after %d more rounds %v", before, leakRounds, after); !hasComeBack(after) {
+		t.Errorf("more than %d objects stay for each round", leakObjectsMax)
+	}
+}
+
+// leastHeaps returns the fewest objects that each node has on its heap, once that is enough or the
+// caches and sweeps have had their time.
+func leastHeaps(t *testing.T, c *harness.Cluster, enough func([3]float64) bool) (least [3]float64) {
+	for began, tick := time.Now(), time.Tick(2*time.Second); time.Since(began) < 90*time.Second; <-tick {
+		for i, b := range c.Nodes {
+			res, err := http.Get("http://" + b.HTTP + "/debug/pprof/heap?gc=1")
+			must(t, err)
+			_, err = io.Copy(io.Discard, res.Body)
+			must(t, err)
+			must(t, res.Body.Close())
+			objects, err := figureOf(b, "go_memstats_heap_objects")
+			if must(t, err); least[i] == 0 || objects < least[i] {
+				least[i] = objects
+			}
+		}
+		if enough(least) {
+			break
+		}
+	}
+	return least
+}
+
+func comeAndGoAMQP(t *testing.T, nodes [3]*harness.Broker, name string) {
+	maker, user, remover := openChannel(t, dialAMQP(t, nodes[0])), openChannel(t, dialAMQP(t, nodes[1])), openChannel(t, dialAMQP(t, nodes[2]))
+	dead, stream := name+".dead", name+".stream"
+	queues := map[string]amqp.Table{dead: {"x-max-priority": 2}, stream: {"x-queue-type": "stream"}, name: {
+		"x-dead-letter-exchange": "", "x-dead-letter-routing-key": dead, "x-max-length": 10, "x-message-ttl": 600_000,
+		"x-message-deduplication": true, "x-cache-ttl": 1000,
+	}}
+	must(t, maker.ExchangeDeclare(name, "x-delayed-message", true, false, false, false, amqp.Table{"x-delayed-type": "topic"}))
+	for q, arguments := range queues {
+		declare(t, maker, q, arguments)
+		must(t, maker.QueueBind(q, name+".#", name, false, nil))
+	}
+	replies, err := maker.QueueDeclare("", false, true, true, false, nil)
+	must(t, err)
+	must(t, user.Qos(1, 0, false))
+	for _, q := range []string{name, stream, dead} {
+		deliveries, err := user.Consume(q, "", false, false, false, false, nil)
+		must(t, err)
+		must(t, remover.Publish(name, name+".x", false, false, amqp.Publishing{MessageId: name, Priority: 1, Headers: amqp.Table{"x-delay": 1}}))
+		if d := next(t, deliveries); q == name {
+			must(t, d.Reject(false))
+		}
+	}
+	must(t, user.Publish("", replies.Name, false, false, amqp.Publishing{}))
+	must(t, remover.ExchangeDelete(name, false, false))
+	for q := range queues {
+		_, err := remover.QueueDelete(q, false, false, false)
+		must(t, err)
+	}
+}
+
+func comeAndGoMQTT(t *testing.T, nodes [3]*harness.Broker, name string) {
+	connect := func(b *harness.Broker, c *paho.Connect) *paho.Client {
+		conn, err := net.Dial("tcp", b.MQTT)
+		must(t, err)
+		t.Cleanup(func() { conn.Close() })
+		client := paho.NewClient(paho.ClientConfig{Conn: conn, PacketTimeout: patience})
+		_, err = client.Connect(t.Context(), c)
+		must(t, err)
+		return client
+	}
+	device := connect(nodes[0], &paho.Connect{
+		ClientID: name, Properties: &paho.ConnectProperties{SessionExpiryInterval: new(uint32(3600))},
+		WillMessage: &paho.WillMessage{Topic: name + "/will"},
+	})
+	_, err := device.Subscribe(t.Context(), &paho.Subscribe{Subscriptions: []paho.SubscribeOptions{
+		{Topic: name + "/+/state", QoS: 2}, {Topic: "$share/" + name + "/" + name + "/#", QoS: 1},
+	}})
+	must(t, err)
+	watcher := dialPaho(t, nodes[1], name+"/#")
+	for _, payload := range []string{"on", ""} {
+		watcher.publish(&paho.Publish{Topic: name + "/lamp/state", Payload: []byte(payload), QoS: 2, Retain: true})
+		arrival(t, watcher.messages)
+	}
+	must(t, connect(nodes[2], &paho.Connect{ClientID: name, CleanStart: true}).Disconnect(&paho.Disconnect{}))
+	arrival(t, watcher.messages) // the will
+	_, err = openChannel(t, dialAMQP(t, nodes[2])).QueueDelete(name, false, false, false)
+	must(t, err)
+}
+
+func comeAndGoKafka(t *testing.T, nodes [3]*harness.Broker, name string) {
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	createTopic(t, nodes[0], name, 2)
+	client := kafkaClient(t, nodes[1], kgo.ConsumerGroup(name), kgo.ConsumeTopics(name), kgo.FetchMaxWait(50*time.Millisecond))
+	produce(t, client, oneRecord(name, 0, "x"))
+	must(t, client.PollFetches(ctx).Err())
+	must(t, client.CommitUncommittedOffsets(ctx))
+	must(t, client.LeaveGroupContext(ctx))
+	admin := kadm.NewClient(kafkaClient(t, nodes[2]))
+	_, err := admin.DeleteGroup(ctx, name)
+	must(t, err)
+	_, err = admin.DeleteTopic(ctx, name)
+	must(t, err)
+}

@@ -1,0 +1,63 @@
+package gateway
+
+import (
+	"context"
+	"runtime"
+	"runtime/metrics"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/polylog-broker/polylog/gateway/config"
+)
+
+const (
+	measureEvery = 500 * time.Millisecond
+	// stateLeast is the least limit of the state. It includes the broker's own buffers and caches.
+	stateLeast = 256 << 20
+	// collectionRest is how many times as long as a forced garbage collection the pause after it is.
+	collectionRest = 20
+)
+
+// stateLimit returns how much of the process's memory may be in use outside the accounts of the
+// budget, which is the given part of limits.memory.
+func stateLimit(budget int64, clustered bool) int64 {
+	limit := max(budget/4*3, stateLeast)
+	if clustered {
+		limit += replicationMemory
+	}
+	return limit
+}
+
+// measureState starts the loop that tells the budget what each garbage collection has left.
+func (g *Gateway) measureState(ctx context.Context) {
+	memory := g.plan.store.Memory
+	limit := stateLimit(memory.Figures().Limit, g.node != nil)
+	samples := []metrics.Sample{
+		{Name: "/gc/cycles/total:gc-cycles"}, {Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/stacks:bytes"},
+	}
+	var cycles uint64
+	var refusals int64
+	var rested, logged time.Time
+	measure := func(context.Context) (time.Duration, error) {
+		f := memory.Figures()
+		// A broker that refuses allocates little, and would not notice for minutes that state is gone.
+		if began := time.Now(); f.State > limit/8*7 && began.After(rested) {
+			runtime.GC()
+			rested = time.Now().Add(collectionRest * time.Since(began))
+		}
+		var live int64
+		if metrics.Read(samples); samples[0].Value.Uint64() != cycles {
+			cycles, live = samples[0].Value.Uint64(), int64(samples[1].Value.Uint64()+samples[2].Value.Uint64())
+		}
+		memory.Measure(live, limit)
+		if f.StateRefusals > refusals && time.Since(logged) >= time.Minute {
+			g.log.Error("new queues, topics, bindings, subscriptions and groups were refused for lack of memory; see limits.memory",
+				zap.Int64("refused", f.StateRefusals-refusals), zap.String("state_max", config.FormatSize(limit)))
+			refusals, logged = f.StateRefusals, time.Now()
+		}
+		return measureEvery, nil
+	}
+	memory.Measure(0, limit) // before the first client
+	g.loop(ctx, "measuring memory", measure)
+}
