@@ -102,6 +102,9 @@ func (c *checker) run() error {
 	if err := c.checkCheckpoints(names); err != nil {
 		return err
 	}
+	for _, d := range c.lostEnds(names) {
+		c.report.problem(d.File, d.From, "%s", d.What)
+	}
 	for i, g := range c.found {
 		if err := c.checkSegment(i, g); err != nil {
 			return err
@@ -125,9 +128,9 @@ func (c *checker) run() error {
 func (c *checker) sortNames(names []string) {
 	for _, name := range names {
 		switch {
-		case isLogFile(name) || name == lockName || name == reserveName:
+		case isLogFile(name) || name == lockName || name == reserveName || isEndMark(name):
 		case name == restoringName:
-			c.report.problem(name, 0, "the directory was to be made a copy of another store, and that was not finished; restore it again")
+			c.report.problem(name, 0, "the directory holds an incomplete copy of another log; restore it again")
 		case strings.HasSuffix(name, tmpSuffix):
 			c.report.note("%s was being written when the process ended; the next start removes it", name)
 		case strings.HasSuffix(name, spareSuffix):

@@ -88,6 +88,9 @@ func (c *checker) checkBadHeader(i int, g *foundSegment) (unused bool, err error
 		c.unreadable(g.name, 0, err)
 		return true, nil
 	}
+	if unused && g.cutShort {
+		return true, nil // the report has that as a problem
+	}
 	if unused {
 		c.report.Unused++
 		c.report.note("%s was prepared, and nothing in it was ever confirmed; the next start removes it", g.name)
@@ -193,7 +196,7 @@ func (s *segmentScan) scan(end int64) error {
 }
 
 // errUnreadable stands for an error of the disk, which was reported.
-var errUnreadable = errors.New("the disk does not give it back")
+var errUnreadable = errors.New("the disk cannot read it")
 
 // noteGap remembers that entries are lost. Those that the state has already do not matter to the replay.
 func (s *segmentScan) noteGap() {
@@ -299,10 +302,10 @@ func (s *segmentScan) checkBatches(e *segment.Entry) {
 func (s *segmentScan) noteTail(bad error, end int64) {
 	r, pos := s.c.report, int64(s.sc.Pos())
 	switch {
-	case errors.Is(s.g.indexErr, segment.ErrBadIndex):
-		// That is told of the index.
+	case errors.Is(s.g.indexErr, segment.ErrBadIndex) || s.g.cutShort:
+		// The report has that as a problem.
 	case bad == nil || pos >= end:
-		r.note("%s is not sealed: the process that wrote it did not end in order; the next start seals it", s.g.name)
+		r.note("%s is not sealed: the process that wrote it did not shut down cleanly; the next start seals it", s.g.name)
 	default:
 		r.note("%s is not sealed, and what stands behind position %d was never confirmed (%v); the next start cuts it off and seals the file", s.g.name, pos, bad)
 	}

@@ -3,6 +3,8 @@ package logstore
 import (
 	"cmp"
 	"context"
+	"errors"
+	"io/fs"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -89,7 +91,11 @@ func (s *Store) checkpointLoop() {
 func (s *Store) Checkpoint() error { return s.takeCheckpoint() }
 
 // takeCheckpoint writes the state as it is now.
-func (s *Store) takeCheckpoint() error {
+func (s *Store) takeCheckpoint() error { return s.writeCheckpointNow(false) }
+
+// writeCheckpointNow is takeCheckpoint. With always it writes a file even if the kept ones have
+// this state.
+func (s *Store) writeCheckpointNow(always bool) error {
 	c := &s.checkpoints
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -97,17 +103,17 @@ func (s *Store) takeCheckpoint() error {
 	s.mu.Lock()
 	st := s.st.snapshot()
 	s.mu.Unlock()
-	_, err := s.keepCheckpoint(st, logged)
+	_, err := s.keepCheckpoint(st, logged, always)
 	return err
 }
 
 // keepCheckpoint writes the state, which was taken when logged bytes had been written, unless there are enough checkpoints of it. The log up to there is forced to the
 // disk first, so that a checkpoint is never ahead of the log. The lock of the checkpoints is held.
-func (s *Store) keepCheckpoint(st *state, logged int64) (id checkpointID, err error) {
+func (s *Store) keepCheckpoint(st *state, logged int64, always bool) (id checkpointID, err error) {
 	c := &s.checkpoints
 	id.seq = st.seq
 	if n := len(c.kept); n > 0 && c.kept[n-1].seq == st.seq {
-		if n >= keptCheckpoints && c.kept[0].seq == st.seq {
+		if n >= keptCheckpoints && c.kept[0].seq == st.seq && !always {
 			return c.kept[n-1], nil
 		}
 		id.copy = c.kept[n-1].copy + 1 // nothing was ordered since; the older one still is not needed any more when there is a second of these
@@ -189,5 +195,8 @@ func (s *Store) writeFile(path string, write func(f vfs.File) error) error {
 }
 
 func (s *Store) removeCheckpoint(id checkpointID) error {
-	return s.fs.Remove(filepath.Join(s.dir, checkpointName(id)))
+	if err := s.fs.Remove(filepath.Join(s.dir, checkpointName(id))); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
 }

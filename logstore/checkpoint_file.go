@@ -111,64 +111,82 @@ func (w *blockWriter) flush() {
 	}
 }
 
+func badCheckpoint(format string, args ...any) error {
+	return fmt.Errorf("%w: %s", errBadCheckpoint, fmt.Sprintf(format, args...))
+}
+
 // readCheckpoint reads a checkpoint file of size bytes and verifies all of it, the hash included.
 func readCheckpoint(r io.ReaderAt, size int64) (*state, error) {
-	bad := func(format string, args ...any) error {
-		return fmt.Errorf("%w: %s", errBadCheckpoint, fmt.Sprintf(format, args...))
-	}
-	h := make([]byte, checkpointHeaderSize)
-	if size < checkpointHeaderSize {
-		return nil, bad("%d bytes are less than a header", size)
-	}
-	if err := segment.ReadFull(r, h, 0); err != nil {
+	h, err := readCheckpointHeader(r, size)
+	if err != nil {
 		return nil, err
-	}
-	if string(h[:8]) != checkpointMagic {
-		return nil, bad("magic is %q", h[:8])
-	}
-	if got, want := segment.Checksum(h[:60]), binary.LittleEndian.Uint32(h[60:]); got != want {
-		return nil, bad("header CRC is %08x, stored %08x", got, want)
-	}
-	if v := binary.LittleEndian.Uint32(h[8:]); v != checkpointVersion {
-		return nil, fmt.Errorf("%w: checkpoint has version %d, this program knows %d; use a newer polylog", segment.ErrVersion, v, checkpointVersion)
 	}
 	u := func(i int) uint64 { return binary.LittleEndian.Uint64(h[i:]) }
 	st := newState()
 	st.seq, st.nextShard = u(16), Shard(u(24))
 	if st.nextShard == 0 || st.nextShard > maxShard+1 {
-		return nil, bad("the next shard is to be %d, allowed are 1 to %d", st.nextShard, int64(maxShard)+1)
+		return nil, badCheckpoint("the next shard's number is %d, allowed are 1 to %d", st.nextShard, int64(maxShard)+1)
 	}
+	if err := readCheckpointBlocks(r, size, st.readItems); err != nil {
+		return nil, err
+	}
+	if uint64(st.shards.n) != u(32) || uint64(st.kv.m.Len()) != u(40) {
+		return nil, badCheckpoint("%d shards and %d keys, the header says %d and %d", st.shards.n, st.kv.m.Len(), u(32), u(40))
+	}
+	if got := st.hash(); got != u(48) {
+		return nil, badCheckpoint("the state has hash %016x, the header says %016x", got, u(48))
+	}
+	return st, nil
+}
+
+// readCheckpointHeader returns the verified header.
+func readCheckpointHeader(r io.ReaderAt, size int64) ([]byte, error) {
+	h := make([]byte, checkpointHeaderSize)
+	if size < checkpointHeaderSize {
+		return nil, badCheckpoint("%d bytes are less than a header", size)
+	}
+	if err := segment.ReadFull(r, h, 0); err != nil {
+		return nil, err
+	}
+	if string(h[:8]) != checkpointMagic {
+		return nil, badCheckpoint("magic is %q", h[:8])
+	}
+	if got, want := segment.Checksum(h[:60]), binary.LittleEndian.Uint32(h[60:]); got != want {
+		return nil, badCheckpoint("header CRC is %08x, stored %08x", got, want)
+	}
+	if v := binary.LittleEndian.Uint32(h[8:]); v != checkpointVersion {
+		return nil, fmt.Errorf("%w: checkpoint has version %d, this program knows %d; use a newer polylog", segment.ErrVersion, v, checkpointVersion)
+	}
+	return h, nil
+}
+
+// readCheckpointBlocks verifies each block and gives its items to visit.
+func readCheckpointBlocks(r io.ReaderAt, size int64, visit func(items []byte) error) error {
 	for pos := int64(checkpointHeaderSize); pos < size; {
 		var bh [8]byte
 		if size-pos < 8 {
-			return nil, bad("%d bytes at position %d are less than a block's header", size-pos, pos)
+			return badCheckpoint("%d bytes at position %d are less than a block's header", size-pos, pos)
 		}
 		if err := segment.ReadFull(r, bh[:], pos); err != nil {
-			return nil, err
+			return err
 		}
 		n := int64(binary.LittleEndian.Uint32(bh[:]))
 		if n > maxCheckpointBlock || n > size-pos-8 {
-			return nil, bad("block at position %d claims %d bytes of %d", pos, n, size)
+			return badCheckpoint("block at position %d claims %d bytes of %d", pos, n, size)
 		}
 		items := make([]byte, n)
 		if err := segment.ReadFull(r, items, pos+8); err != nil {
-			return nil, err
+			return err
 		}
 		if got, want := segment.Checksum(items), binary.LittleEndian.Uint32(bh[4:]); got != want {
-			return nil, bad("block at position %d has CRC %08x, stored %08x", pos, got, want)
+			return badCheckpoint("block at position %d has CRC %08x, stored %08x", pos, got, want)
 		}
-		if err := st.readItems(items); err != nil {
-			return nil, bad("block at position %d: %v", pos, err)
+		if err := visit(items); err != nil {
+			return badCheckpoint("block at position %d: %v", pos, err)
 		}
 		pos += 8 + n
 	}
-	if uint64(st.shards.n) != u(32) || uint64(st.kv.m.Len()) != u(40) {
-		return nil, bad("%d shards and %d keys, the header says %d and %d", st.shards.n, st.kv.m.Len(), u(32), u(40))
-	}
-	if got := st.hash(); got != u(48) {
-		return nil, bad("the state has hash %016x, the header says %016x", got, u(48))
-	}
-	return st, nil
+	return nil
 }
 
 // readItems puts a block's items into the state.
@@ -185,7 +203,7 @@ func (st *state) readItems(items []byte) error {
 			switch {
 			case d.bad:
 			case id == 0 || id >= st.nextShard || st.shards.get(id) != nil:
-				return fmt.Errorf("shard %d is there twice, or was never given out", id)
+				return fmt.Errorf("shard %d appears twice, or was never created", id)
 			case sh.next < sh.first: // beyond the largest offset
 				return fmt.Errorf("shard %d has the bounds %d to %d", id, sh.first, sh.next)
 			default:

@@ -60,10 +60,13 @@ func (c *cleaner) run() {
 		if c.s.Failure() != nil {
 			return
 		}
+		c.healAll(time.Now())
 		if !kicked && !c.hasWork() {
 			continue
 		}
-		outcomes.note(c.round())
+		err := c.round()
+		c.s.noteDamage(err)
+		outcomes.note(err)
 		c.s.stats.cleaningRounds.Add(1)
 	}
 }
@@ -78,6 +81,7 @@ func (c *cleaner) hasWork() bool {
 // round keeps the books and cleans while there is something to clean.
 func (c *cleaner) round() error {
 	for {
+		c.healAll(time.Now()) // readers wait for that, and a round may take long
 		seq, err := c.account()
 		if err != nil {
 			return err
@@ -99,11 +103,13 @@ func (c *cleaner) round() error {
 			}
 		}
 		if len(rewrite) > 0 {
-			if err := c.rewrite(rewrite); vfs.IsNoSpace(err) {
+			if err := c.rewrite(rewrite, false); vfs.IsNoSpace(err) {
 				return err // when segments with nothing live are gone there may be room to copy the others
+			} else if c.s.noteDamage(err) != nil {
+				continue // choose leaves the file out until it is healed
 			} else if err != nil {
 				for _, g := range rewrite {
-					c.skip[g.name] = true // until the next start; the damage was reported
+					c.skip[g.name] = true // until the next start; the failure was reported
 				}
 				return err
 			}
@@ -123,7 +129,8 @@ func (c *cleaner) choose() (dead, rewrite []*sealedSegment) {
 	sealed := s.segs.sealed
 	free := s.checkpoints.oldest.Load()
 	s.mu.RUnlock()
-	limit := s.opts.SegmentBytes / 8 * 7
+	room, alarmed := s.copyRoom(), s.alarmed()
+	limit := min(s.opts.SegmentBytes/8*7, room)
 	var (
 		run         []*sealedSegment
 		runLive     int64
@@ -138,14 +145,14 @@ func (c *cleaner) choose() (dead, rewrite []*sealedSegment) {
 		run, runLive, runSize, runDeadMost = nil, 0, 0, false
 	}
 	for _, g := range sealed {
-		if !g.counted || g.live > 0 && c.skip[g.name] {
+		if !g.counted || g.live > 0 && (c.skip[g.name] || s.damaged.has(g.name)) {
 			end()
 			continue
 		}
 		live := g.liveBytes()
 		mostlyDead := g.live*2 <= g.offsets() && live*2 <= g.size && g.size-live > 4<<10
 		small := live < s.opts.SegmentBytes/4
-		if !mostlyDead && !small {
+		if g.live > 0 && (live > room || !mostlyDead && (!small || alarmed)) {
 			end()
 			continue
 		}
@@ -171,7 +178,8 @@ func (c *cleaner) choose() (dead, rewrite []*sealedSegment) {
 		runDeadMost = runDeadMost || mostlyDead
 	}
 	end()
-	if blocked > 4*s.stats.checkpointBytes.Load() && blocked > s.opts.SegmentBytes/2 || blocked > 0 && (s.idle() || s.diskFull.Load()) {
+	tight := s.diskFull.Load() || room < 2*s.opts.SegmentBytes || time.Now().Unix() < s.room.reclaimUntil.Load()
+	if blocked > 4*s.stats.checkpointBytes.Load() && blocked > s.opts.SegmentBytes/2 || blocked > 0 && (s.idle() || tight) {
 		c.waitsForCheckpoint.Store(true)
 		s.checkpoints.wake()
 	}

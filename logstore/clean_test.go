@@ -124,7 +124,9 @@ func TestSmallSegmentsAreMerged(t *testing.T) {
 	}
 	s := openMem(t, m, func(o *Options) { o.CleanRate = -1 })
 	defer mustClose(t, s)
-	await(t, func() bool { return s.Stats().Segments < 5 })
+	// An earlier life may have merged a segment that is not small any more. After it come too few
+	// small ones for a run, and the newest, which the older checkpoint still needs.
+	await(t, func() bool { return s.Stats().Segments <= 1+(smallRun-1)+1 })
 	if got := values(t, s, sh, 0, 1<<20); len(got) != 36 {
 		t.Errorf("%d records after merging, want 36", len(got))
 	}

@@ -1,16 +1,30 @@
-// Package logstore is the kernel: one segmented log with shards of record batches and an ordered key-value map, changed by atomic transactions in
-// one total order.
+// Package logstore is the storage engine: one segmented log that holds shards of record batches and
+// an ordered key-value map. Atomic transactions change both, in one total order.
 //
-// It promises:
-//   - A transaction is applied whole or not at all, at one point of the order, under conditions that are judged at that point.
-//   - What was answered under Durable survives a killed process, and with SyncAlways a power loss.
-//   - Records are readable once they are as durable as the sync policy says, in the order of their offsets, never after their deletion.
-//   - The same order of transactions leads to the same state (Hash), whether the store makes the order or follows one (Sequencer).
-//   - Damage on disk is reported with file and position, never passed over.
+// It guarantees:
+//   - A transaction is applied completely or not at all. Its conditions are checked at its position
+//     in the order.
+//   - A Durable commit survives a killed process, and with SyncAlways also a power loss.
+//   - Records are readable once they are as durable as the sync policy requires. They are read in
+//     the order of their offsets, and never after their deletion.
+//   - The same transactions in the same order lead to the same state (Hash), whether the store
+//     orders them itself or follows a replicated log (Sequencer).
+//   - Damage on disk is healed without loss, or reported with its file and position.
 //
-// It does not know what a topic, a queue or a consumer group is: those are shards and keys that the view layer names.
+// The package knows no topics, queues or consumer groups. The view layer builds them from shards
+// and keys.
 //
-// Where to begin: txn.go (what can be asked), apply.go and state.go (what it means, as a pure function), local.go and writer.go (how it becomes an order
-// on disk), locate.go and read.go (how it is read), recover.go (how it comes back), clean.go (how space comes back), snapshot.go and restore.go (how it
-// is copied). docs/log-format.md is the form on disk; segment/ and record/ read and write it, vfs/ is the disk.
+// Where to start:
+//
+//	txn.go                    the operations and conditions
+//	apply.go, state.go        their effect on the state, as a pure function
+//	local.go, writer.go       ordering and writing
+//	locate.go, read.go        reading
+//	recover.go                recovery at the start
+//	clean.go, room.go         reclaiming disk space, and the disk alarm
+//	scrub.go, heal.go         finding and healing damage
+//	snapshot.go, restore.go   copying a store
+//
+// docs/log-format.md describes the files. The packages segment and record encode them, and vfs is
+// the file system.
 package logstore

@@ -178,7 +178,7 @@ func decodeEntry(e *segment.Entry, ops []appliedOp) ([]appliedOp, error) {
 		return ops, fmt.Errorf("the metadata of entry %d ends inside an operation, or holds an impossible length", e.Seq)
 	}
 	if len(body) != 0 {
-		return ops, fmt.Errorf("entry %d has %d bytes behind its last batch", e.Seq, len(body))
+		return ops, fmt.Errorf("entry %d has %d trailing bytes after its last batch", e.Seq, len(body))
 	}
 	return ops, nil
 }

@@ -12,7 +12,7 @@ var ErrClosed = errors.New("the store is closed")
 var ErrReadOnly = errors.New("the store is open for reading only")
 
 // ErrConflict matches every *ConflictError.
-var ErrConflict = errors.New("a condition of the transaction does not hold")
+var ErrConflict = errors.New("a condition of the transaction is not met")
 
 // ConflictError means that a condition did not hold when the transaction's turn came. Nothing was changed.
 type ConflictError struct {
@@ -21,7 +21,7 @@ type ConflictError struct {
 }
 
 func (e *ConflictError) Error() string {
-	return "conflict: it does not hold that " + e.What + "; read the state anew and try again"
+	return "conflict: expected that " + e.What + "; read the state again and retry"
 }
 
 // Is makes errors.Is(err, ErrConflict) true.
@@ -60,27 +60,29 @@ type InvalidError struct{ What string }
 
 func (e *InvalidError) Error() string { return "invalid: " + e.What }
 
-// DiskFullError means that there is no room for the transaction. Nothing was changed; reads go on, deletions are taken as long as the reserve
-// lasts, and writes are taken again by themselves when there is room.
+// DiskFullError means that a disk is full, or that its alarm is set. Nothing was changed. Reads
+// continue, deletions are accepted while the reserve lasts, and other writes resume when there is
+// room.
 type DiskFullError struct {
 	Dir string
 	Err error
 }
 
 func (e *DiskFullError) Error() string {
-	return fmt.Sprintf("no room in %s (%v): free some, or delete messages; writing goes on by itself then", e.Dir, e.Err)
+	return fmt.Sprintf("no room in %s (%v): free disk space or consume messages; writes resume automatically", e.Dir, e.Err)
 }
 func (e *DiskFullError) Unwrap() error { return e.Err }
 
-// FailedError means that a write or sync of the log failed. What that group held is neither confirmed nor known to be lost, and a second try of a sync would
-// prove nothing, so the store takes no more writes until it is opened again.
+// FailedError means that a write or sync of the log failed. The transactions of that write may or
+// may not survive. A second sync would prove nothing, so the store refuses writes until it is
+// opened again.
 type FailedError struct {
 	Op  string
 	Err error
 }
 
 func (e *FailedError) Error() string {
-	return fmt.Sprintf("the log failed (%s: %v): no more writes are taken; check the disk, then start again", e.Op, e.Err)
+	return fmt.Sprintf("the log failed (%s: %v): it accepts no more writes; check the disk, then restart", e.Op, e.Err)
 }
 func (e *FailedError) Unwrap() error { return e.Err }
 
@@ -95,7 +97,8 @@ func (e *CorruptError) Error() string {
 	return fmt.Sprintf("corrupt data in %s at position %d: %s", e.File, e.Pos, e.What)
 }
 
-// UnknownOutcomeError means that the caller stopped waiting for a transaction that is on its way: it may or may not have effect.
+// UnknownOutcomeError means that the caller stopped waiting for a transaction that may still take
+// effect.
 type UnknownOutcomeError struct{ Err error }
 
 func (e *UnknownOutcomeError) Error() string {
@@ -103,8 +106,8 @@ func (e *UnknownOutcomeError) Error() string {
 }
 func (e *UnknownOutcomeError) Unwrap() error { return e.Err }
 
-// UnavailableError means that the order is made by several stores and this one is not in touch with a majority of them. Nothing was changed, and nothing will be; the same
-// transaction may be committed again later, or on another node.
+// UnavailableError means that this node cannot reach a majority of its cluster. The transaction
+// has no effect, and may be committed again later or on another node.
 type UnavailableError struct{ Err error }
 
 func (e *UnavailableError) Error() string {
@@ -112,26 +115,27 @@ func (e *UnavailableError) Error() string {
 }
 func (e *UnavailableError) Unwrap() error { return e.Err }
 
-// SnapshotLostError means that a file of a snapshot is gone: nothing in it is live any more, and the disk was nearly full. Nothing is wrong with the store.
+// SnapshotLostError means that the store removed a file that only a snapshot needed, because the
+// disk was nearly full. The store itself is sound.
 type SnapshotLostError struct{ File string }
 
 func (e *SnapshotLostError) Error() string {
-	return fmt.Sprintf("the disk was nearly full, and %s, of which only the snapshot had use, was removed; take another snapshot", e.File)
+	return fmt.Sprintf("the snapshot's file %s was removed because the disk was nearly full; take another snapshot", e.File)
 }
 
-// UnfinishedRestoreError means that the directory was to receive a copy of another store, or another one, and has not got all of it.
+// UnfinishedRestoreError means that the directory holds an incomplete copy of another store.
 type UnfinishedRestoreError struct{ Dir string }
 
 func (e *UnfinishedRestoreError) Error() string {
-	return fmt.Sprintf("%s was to be made a copy of another store, and is not whole; restore it again, or empty the directory", e.Dir)
+	return fmt.Sprintf("%s holds an incomplete copy of another log; restore it again, or empty the directory", e.Dir)
 }
 
 // HoldsLogError means that a directory which was to receive a copy of a store holds a log already.
 type HoldsLogError struct{ Dir string }
 
 func (e *HoldsLogError) Error() string {
-	return fmt.Sprintf("%s holds a log, which a restore would overwrite; use another directory, or give that log up first", e.Dir)
+	return fmt.Sprintf("%s holds a log, which a restore would overwrite; use another directory, or remove that log first", e.Dir)
 }
 
-// ErrWatchLagged means that a watcher did not keep up and lost events; scan anew and watch again.
+// ErrWatchLagged means that a watcher did not keep up and lost events; scan again and start a new watch.
 var ErrWatchLagged = errors.New("the watcher fell too far behind")

@@ -26,10 +26,10 @@ type Extent struct {
 
 // Locate returns at most limit bytes of the batches from an offset on, as far as they lie in one
 // file. It returns nil where the caller must use Store.Read instead: if the batches are few, small
-// or partly deleted, on any error, and once a read has found damage. Read reports damage before the
+// or partly deleted, on any error, and while the log has damage. Read reports damage before the
 // caller has promised the bytes to anybody.
 func (s *Store) Locate(sh Shard, from int64, limit int, buf *Buffer) *Extent {
-	if limit < extentMin || s.stats.corruptReads.Load() > 0 {
+	if limit < extentMin || s.damaged.count.Load() > 0 {
 		return nil
 	}
 	st, err := s.locate(sh, from, limit, true, buf)
@@ -63,6 +63,7 @@ func (e *Extent) Read(buf *Buffer) ([]record.Batch, error) {
 	buf.reset(e.Piece)
 	got := 0
 	if err := e.store.loadFrom(e.file, &e.step, e.items, buf, &got, extentPiece); err != nil {
+		e.store.noteDamage(err)
 		return nil, err
 	}
 	e.items = e.items[len(buf.batches):]

@@ -135,6 +135,10 @@ func makeGolden(t *testing.T) map[string][]byte {
 	}
 	delete(files, lockName)
 	delete(files, reserveName) // zeros
+	if mark, is := files["0000000000000003-65536.open.tmp"]; !is || len(mark) > 0 {
+		t.Fatal("the open segment has no empty end mark")
+	}
+	delete(files, "0000000000000003-65536.open.tmp")
 	b := files[unsealedName]
 	if len(b) != minSegmentBytes || len(bytes.TrimRight(b, "\x00")) > unsealedSize {
 		t.Fatalf("%s has %d bytes, %d before the zeros", unsealedName, len(b), len(bytes.TrimRight(b, "\x00")))

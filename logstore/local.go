@@ -86,6 +86,9 @@ func (o *orderer) run() {
 	o.g = <-o.s.spare
 	fresh, yields := false, 0 // requests came since the last yield; yields for this group
 	for {
+		if wanted := &o.s.room.sealWanted; wanted.Load() && wanted.Swap(false) {
+			o.endSegment()
+		}
 		if len(o.pending) == 0 {
 			clear(o.spare)
 			taken := o.s.intake.take(o.spare[:0])

@@ -164,7 +164,7 @@ func (s *Store) fromSealed(sealed []*sealedSegment, sh Shard, from int64, max in
 	g := sealed[i]
 	f, err := s.files.acquire(g.name)
 	if err != nil {
-		return step{}, err
+		return step{}, g.corrupt(err)
 	}
 	defer s.files.release(f)
 	if err := g.index.Seek(&buf.cursor, f, uint64(sh), from); err != nil {
@@ -210,7 +210,7 @@ func (g *sealedSegment) corrupt(err error) error {
 	if errors.Is(err, segment.ErrBadIndex) {
 		return &CorruptError{File: g.name, Pos: int64(g.index.DataEnd), What: err.Error()}
 	}
-	return fmt.Errorf("reading the index of %s: %w", g.name, err)
+	return unreadable(g.name, int64(g.index.DataEnd), fmt.Errorf("reading the index of %s: %w", g.name, err))
 }
 
 // findSealed returns the last segment whose first batch of the shard begins at or before offset, or -1. Segments hold a shard's batches in the order of their offsets,
@@ -272,7 +272,7 @@ func (s *Store) startsBy(g *sealedSegment, sh Shard, offset int64, buf *Buffer) 
 	}
 	f, err := s.files.acquire(g.name)
 	if err != nil {
-		return false, err
+		return false, g.corrupt(err)
 	}
 	defer s.files.release(f)
 	if err := g.index.Seek(&buf.cursor, f, uint64(sh), 0); err != nil {

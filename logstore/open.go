@@ -73,7 +73,7 @@ func (s *Store) start() error {
 		order.noRoom(err) //nolint:errcheck // it returns what it notes
 		order.beginEmergency()
 	case err != nil:
-		return fmt.Errorf("putting disk space aside in %s: %w", s.dir, err)
+		return fmt.Errorf("reserving disk space in %s: %w", s.dir, err)
 	}
 	w := &writer{s: s}
 	s.logTasks.Add(4)
@@ -88,6 +88,15 @@ func (s *Store) start() error {
 	}
 	s.tasks.Add(1)
 	go s.cleaner.run()
+	if s.opts.FreeMin > 0 {
+		s.measureRoom()
+		s.tasks.Add(1)
+		go s.watchRoom()
+	}
+	if s.opts.ScrubRate > 0 {
+		s.tasks.Add(1)
+		go s.scrubLoop()
+	}
 	if !s.opts.checkpointsByHand {
 		s.tasks.Add(1)
 		go s.checkpointLoop()

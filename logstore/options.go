@@ -59,6 +59,11 @@ type Options struct {
 	CheckpointBytes int64 // log bytes between checkpoints while the state is small; default 32 MiB
 	CleanRate       int64 // bytes a second that cleaning may copy; default 64 MiB; negative: no limit
 	OpenFiles       int   // sealed segment files held open; default 256
+	// FreeMin is how many bytes of the disk must stay free. Below it, transactions that add records
+	// fail with a *DiskFullError. Default: the log may fill the disk.
+	FreeMin int64
+	// ScrubRate is how many bytes a second are read in the background to find damage. Default: none.
+	ScrubRate int64
 
 	// Repair lets Open drop what is damaged, and say so in Store.Recovery, where it would refuse to start.
 	Repair bool
@@ -77,6 +82,8 @@ type Options struct {
 	checkpointsByHand bool
 	// spareMemory is how long the log is expected to grow again to the size that it had, and files are kept for that without being used. Default: a minute.
 	spareMemory time.Duration
+	// scrubPause replaces the constant in tests.
+	scrubPause time.Duration
 	// aheadBytes is the least size of a group that is written while the one before is still being forced to the disk. Default: 256 KiB.
 	aheadBytes int
 }

@@ -96,7 +96,7 @@ func decodeProposal(b []byte) (id ProposalID, t Txn, err error) {
 	switch version {
 	case plainProposal, ProposalVersion:
 	case 0: // no version, or no byte at all: no node will ever read it
-		return id, t, &InvalidError{"the proposal is empty, or none"}
+		return id, t, &InvalidError{"the proposal is empty or has no version"}
 	default:
 		return id, t, fmt.Errorf("proposal has version %d, this program knows %d; update this node", version, ProposalVersion)
 	}
@@ -135,7 +135,7 @@ func decodeProposal(b []byte) (id ProposalID, t Txn, err error) {
 				return id, t, fmt.Errorf("%w: batch for shard %d: %w", errBadProposal, o.shard, err)
 			}
 			if len(rest) != 0 {
-				return id, t, &InvalidError{fmt.Sprintf("%d bytes behind the batch for shard %d", len(rest), o.shard)}
+				return id, t, &InvalidError{fmt.Sprintf("%d trailing bytes after the batch for shard %d", len(rest), o.shard)}
 			}
 		case opShare:
 			last := len(t.Do) - 1
@@ -157,7 +157,7 @@ func decodeProposal(b []byte) (id ProposalID, t Txn, err error) {
 		t.Do = append(t.Do, o)
 	}
 	if d.bad || len(d.b) != 0 {
-		return id, t, &InvalidError{"the proposal is cut off, or has bytes behind its end"}
+		return id, t, &InvalidError{"the proposal is truncated, or has trailing bytes"}
 	}
 	return id, t, nil
 }

@@ -63,20 +63,20 @@ func TestBadProposalsAreToldApart(t *testing.T) {
 		b    []byte
 		want string
 	}{
-		"empty":                {nil, "invalid: the proposal is empty, or none"},
-		"zeros":                {make([]byte, 30), "invalid: the proposal is empty, or none"},
+		"empty":                {nil, "invalid: the proposal is empty or has no version"},
+		"zeros":                {make([]byte, 30), "invalid: the proposal is empty or has no version"},
 		"newer version":        {[]byte{7}, "proposal has version 7, this program knows 2; update this node"},
-		"header only":          {head, "invalid: the proposal is cut off, or has bytes behind its end"},
-		"bytes behind":         {append(long, 0), "invalid: the proposal is cut off, or has bytes behind its end"},
+		"header only":          {head, "invalid: the proposal is truncated, or has trailing bytes"},
+		"bytes behind":         {append(long, 0), "invalid: the proposal is truncated, or has trailing bytes"},
 		"too many conditions":  {binary.AppendUvarint(head, MaxConditions+1), "conditions of a transaction: 4097, allowed at most 4096"},
 		"too many operations":  {binary.AppendUvarint(append(head[:17:17], 0), 1<<63), "operations of a transaction: 2147483648, allowed at most 65536"},
-		"negative trim":        {binary.AppendUvarint(append(head[:17:17], 0, 1, byte(opTrimBefore), 1), 1<<63), "invalid: the proposal is cut off, or has bytes behind its end"},
+		"negative trim":        {binary.AppendUvarint(append(head[:17:17], 0, 1, byte(opTrimBefore), 1), 1<<63), "invalid: the proposal is truncated, or has trailing bytes"},
 		"damaged batch":        {flipped, "bad proposal: batch for shard 1: record: CRC mismatch"},
 		"sharing in version 1": {mislabelled, "invalid: a shared batch needs"},
 		"sharing comes first":  {append(head[:17:17], 0, 1, byte(opShare), 1), "invalid: a shared batch needs"},
 		"sharing after a drop": {append(head[:17:17], 0, 2, byte(opDropShard), 2, byte(opShare), 1), "invalid: a shared batch needs"},
-		"half a batch":         {good[:len(good)-1], "invalid: the proposal is cut off, or has bytes behind its end"},
-		"a range that is none": {append(head[:17:17], 0, 1, byte(opDelete), 1, 1, 2, 0), "invalid: the proposal is cut off, or has bytes behind its end"},
+		"half a batch":         {good[:len(good)-1], "invalid: the proposal is truncated, or has trailing bytes"},
+		"a range that is none": {append(head[:17:17], 0, 1, byte(opDelete), 1, 1, 2, 0), "invalid: the proposal is truncated, or has trailing bytes"},
 	} {
 		_, _, err := decodeProposal(c.b)
 		if err == nil || !strings.HasPrefix(err.Error(), c.want) {

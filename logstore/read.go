@@ -100,12 +100,21 @@ func (b *Buffer) take(n int) []byte {
 // Read returns live records of the shard from offset from on: whole batches until they have max bytes, but at least one if there is one. A batch that holds
 // deleted records is returned without them, under its own base offset. buf may be nil.
 //
-// The error is *UnknownShardError, *OffsetRangeError when from lies outside the shard's Bounds, or *CorruptError when the disk does
-// not give back what was written; what lies before the damage is read by a smaller max.
+// The error is *UnknownShardError, *OffsetRangeError when from lies outside the shard's Bounds, or
+// *CorruptError. A read that meets damage returns what lies before it. If nothing does, the read
+// waits some seconds for the store to heal the file, and fails only if the store cannot.
 func (s *Store) Read(sh Shard, from int64, max int, buf *Buffer) (Chunk, error) {
 	if buf == nil {
 		buf = &Buffer{}
 	}
+	c, err := s.read(sh, from, max, buf)
+	if err != nil && s.awaitHealing(err) {
+		return s.read(sh, from, max, buf)
+	}
+	return c, err
+}
+
+func (s *Store) read(sh Shard, from int64, max int, buf *Buffer) (Chunk, error) {
 	buf.reset(max)
 	c := Chunk{Next: from}
 	got, strict := 0, true
@@ -125,7 +134,12 @@ func (s *Store) Read(sh Shard, from int64, max int, buf *Buffer) (Chunk, error) 
 			}
 		}
 		if err != nil {
-			if got > 0 {
+			if n := len(buf.batches); n > loaded {
+				last := buf.batches[n-1]
+				c.Next = last.BaseOffset() + int64(last.LastOffsetDelta()) + 1
+			}
+			if len(buf.batches) > 0 {
+				s.noteDamage(err)
 				break // what was read is good; the next call meets the error
 			}
 			return Chunk{Next: c.Next}, err
@@ -163,7 +177,7 @@ func (s *Store) load(st *step, buf *Buffer, got *int, max int) error {
 	}
 	f, err := s.files.acquire(st.name)
 	if err != nil {
-		return err
+		return unreadable(st.name, 0, err)
 	}
 	defer s.files.release(f)
 	return s.loadFrom(f, st, buf.items, buf, got, max)
@@ -220,7 +234,7 @@ func (s *Store) loadRun(f *cachedFile, sealed bool, items []located, size int, b
 			err = io.ErrUnexpectedEOF
 			return s.corruptRead(name, int64(start), err)
 		}
-		return fmt.Errorf("reading %d bytes at %d of %s: %w", len(p), start, name, err)
+		return unreadable(name, int64(start), fmt.Errorf("reading %d bytes at %d of %s: %w", len(p), start, name, err))
 	}
 	if sealed {
 		buf.ahead.read(f, int64(start), int64(len(p)))
@@ -248,7 +262,7 @@ func (s *Store) loadRun(f *cachedFile, sealed bool, items []located, size int, b
 				return err
 			}
 			if err != nil {
-				return s.corruptRead(name, int64(it.Pos), err)
+				return undecodableError{s.corruptRead(name, int64(it.Pos), err)}
 			}
 			buf.held += b.Len()
 			if b.Count() == 0 {
@@ -278,7 +292,5 @@ func parseStored(raw []byte, l *segment.Loc) (record.Batch, error) {
 
 func (s *Store) corruptRead(name string, pos int64, err error) error {
 	s.stats.corruptReads.Add(1)
-	c := &CorruptError{File: name, Pos: pos, What: err.Error()}
-	s.opts.log.Errorf("%v", c)
-	return c
+	return &CorruptError{File: name, Pos: pos, What: err.Error()}
 }

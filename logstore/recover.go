@@ -56,6 +56,7 @@ type foundSegment struct {
 	size     int64
 	index    *segment.Sealed // nil: not sealed, or damaged
 	indexErr error           // why index is nil
+	cutShort bool            // the file is shorter than its end mark says
 }
 
 // entriesEnd is where the entries end, or as far as they may go in a file that is not sealed.
@@ -81,7 +82,7 @@ func (r *recovery) run() error {
 		return &UnfinishedRestoreError{r.dir}
 	}
 	for _, name := range names {
-		if strings.HasSuffix(name, tmpSuffix) || strings.HasSuffix(name, spareSuffix) {
+		if strings.HasSuffix(name, tmpSuffix) && !isEndMark(name) || strings.HasSuffix(name, spareSuffix) {
 			if err := r.remove(name); err != nil {
 				return err
 			}
@@ -91,6 +92,9 @@ func (r *recovery) run() error {
 		return err
 	}
 	if err := r.findSegments(names); err != nil {
+		return err
+	}
+	if err := r.judgeEnd(names); err != nil {
 		return err
 	}
 	for i, g := range r.found {
@@ -147,7 +151,7 @@ func (r *recovery) loadCheckpoint(names []string) error {
 		st, size, err := openCheckpoint(r.fs, r.dir, id)
 		if errors.Is(err, errBadCheckpoint) {
 			r.BadCheckpoints = append(r.BadCheckpoints, fmt.Sprintf("%s: %v", name, err))
-			r.s.opts.log.Warnf("%s: %v; going back to the one before", name, err)
+			r.s.opts.log.Warnf("%s: %v; using the previous checkpoint", name, err)
 			continue
 		}
 		if err != nil {
@@ -514,7 +518,7 @@ func (r *recovery) judge(i int, g *foundSegment, pos uint32, lastSeq uint64, bad
 		return damage("its index is damaged, so that its end is not known")
 	}
 	if g.header.Generation > 0 {
-		return damage("it was cleaned, and is damaged")
+		return damage("the file was written completely by cleaning")
 	}
 	if lastSeq < r.CheckpointSeq {
 		return damage("the checkpoint knows entries up to %d, and the last one here is %d", r.CheckpointSeq, lastSeq)
@@ -524,9 +528,9 @@ func (r *recovery) judge(i int, g *foundSegment, pos uint32, lastSeq uint64, bad
 		return nil, err
 	}
 	if proof != nil {
-		return damage("entry %d at position %d was written when that was on the disk already", proof.Seq, proof.Pos)
+		return damage("entry %d at position %d was written after this place was durable", proof.Seq, proof.Pos)
 	}
-	if bad != nil && !errors.Is(bad, io.EOF) {
+	if bad != nil && !errors.Is(bad, io.EOF) && !g.cutShort {
 		r.TornFile, r.TornAt = g.name, int64(pos)
 	}
 	return nil, nil

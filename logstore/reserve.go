@@ -41,7 +41,7 @@ func (s *Store) holdReserve() error {
 func (o *orderer) beginEmergency() {
 	o.emergency, o.retry = true, time.Time{}
 	if err := o.s.fs.Remove(filepath.Join(o.s.dir, reserveName)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		o.s.opts.log.Warnf("giving up the reserve: %v", err)
+		o.s.opts.log.Warnf("releasing the reserved disk space: %v", err)
 	}
 }
 
@@ -59,7 +59,7 @@ func (o *orderer) endEmergency() error {
 	case vfs.IsNoSpace(err):
 		return o.noRoom(err)
 	}
-	o.s.fail("putting disk space aside", err)
+	o.s.fail("reserving disk space", err)
 	return o.s.Failure()
 }
 

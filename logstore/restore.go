@@ -25,8 +25,7 @@ const (
 // Restoring makes an empty directory a copy of a store, from the files of one of its snapshots: Create each, write all bytes of each in any order, Finish.
 // Its methods may be called from several goroutines. It holds the directory's lock until Finish succeeds or Abort.
 //
-// What is damaged on the way is the transporter's to find, by a checksum over what it sends. Finish verifies checkpoint and headers, so that Open works; a damaged
-// message would be found when it is read, and by Check.
+// Finish verifies only the checkpoint and the headers, so that Open works. Verify reads every byte.
 type Restoring struct {
 	fs   vfs.FS
 	dir  string
@@ -109,7 +108,7 @@ func lockRestore(fsys vfs.FS, dir string) (*Restoring, error) {
 // begin marks the directory, and only when that is sure to last removes what is in it.
 func (r *Restoring) begin() error {
 	if err := r.mark(restoringName); err != nil {
-		return fmt.Errorf("marking %s as one to be restored: %w", r.dir, err)
+		return fmt.Errorf("marking %s for the restore: %w", r.dir, err)
 	}
 	if err := r.finishMoves(); err != nil {
 		return err
@@ -147,9 +146,9 @@ func (r *Restoring) Create(name string, size int64) (file int, err error) {
 	_, isCheckpoint := parseCheckpointName(name)
 	switch {
 	case !isLogFile(name):
-		return 0, &InvalidError{fmt.Sprintf("%q is not the name of a segment or checkpoint, which a snapshot consists of", name)}
+		return 0, &InvalidError{fmt.Sprintf("%q is not the name of a segment or a checkpoint", name)}
 	case size < 1 || size > maxRestoredFile || !isCheckpoint && size > maxRestoredSegment:
-		return 0, &InvalidError{fmt.Sprintf("%s is to have %d bytes; a segment has at most %d, a checkpoint %d", name, size, int64(maxRestoredSegment), int64(maxRestoredFile))}
+		return 0, &InvalidError{fmt.Sprintf("%s claims %d bytes; a segment has at most %d, a checkpoint %d", name, size, int64(maxRestoredSegment), int64(maxRestoredFile))}
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -231,7 +230,7 @@ func (r *Restoring) Finish() error {
 	if r.over {
 		return fs.ErrClosed
 	}
-	if err := r.verify(); err != nil {
+	if _, _, err := r.verify(); err != nil {
 		return fmt.Errorf("restoring %s: %w", r.dir, err)
 	}
 	err := r.fs.SyncDir(r.dir)
@@ -250,8 +249,9 @@ func (r *Restoring) Finish() error {
 	return r.lock.Close()
 }
 
-// verify sees that all was received, and that it is what Open begins with.
-func (r *Restoring) verify() error {
+// verify sees that all was received, and that Open can begin with it. It returns the checkpoint's
+// state and the segments.
+func (r *Restoring) verify() (st *state, found []*foundSegment, err error) {
 	var names []string
 	checkpoints := 0
 	for _, w := range r.files {
@@ -259,7 +259,7 @@ func (r *Restoring) verify() error {
 		whole := w.f == nil && w.isWhole()
 		w.mu.Unlock()
 		if !whole {
-			return &InvalidError{fmt.Sprintf("%s is not whole; write all of its %d bytes", w.name, w.size)}
+			return nil, nil, &InvalidError{fmt.Sprintf("%s is incomplete; write all of its %d bytes", w.name, w.size)}
 		}
 		names = append(names, w.name)
 		id, is := parseCheckpointName(w.name)
@@ -267,30 +267,30 @@ func (r *Restoring) verify() error {
 			continue
 		}
 		checkpoints++
-		if _, _, err := openCheckpoint(r.fs, r.dir, id); errors.Is(err, errBadCheckpoint) {
-			return &CorruptError{File: w.name, What: err.Error()}
+		if st, _, err = openCheckpoint(r.fs, r.dir, id); errors.Is(err, errBadCheckpoint) {
+			return nil, nil, &CorruptError{File: w.name, What: err.Error()}
 		} else if err != nil {
-			return err
+			return nil, nil, err
 		}
 	}
 	if checkpoints != 1 {
-		return &InvalidError{fmt.Sprintf("%d checkpoints; a snapshot has one", checkpoints)}
+		return nil, nil, &InvalidError{fmt.Sprintf("%d checkpoints; a snapshot has one", checkpoints)}
 	}
 	slices.Sort(names)
-	found, err := findSegments(r.fs, r.dir, names)
+	found, err = findSegments(r.fs, r.dir, names)
 	if err != nil {
-		return err
+		return nil, nil, err
 	}
 	for i, g := range found {
 		if g.headErr != nil {
-			return &CorruptError{File: g.name, What: g.headErr.Error()}
+			return nil, nil, &CorruptError{File: g.name, What: g.headErr.Error()}
 		}
 		// The last two may have been open.
 		if g.indexErr != nil && (g.header.Generation > 0 || i < len(found)-2) {
-			return &CorruptError{File: g.name, Pos: g.entriesEnd(), What: g.indexErr.Error()}
+			return nil, nil, &CorruptError{File: g.name, Pos: g.entriesEnd(), What: g.indexErr.Error()}
 		}
 	}
-	return nil
+	return st, found, nil
 }
 
 // Abort gives up what was received. The directory waits for another restore.

@@ -361,7 +361,7 @@ func TestARestoreTakesNothingButWholeSnapshots(t *testing.T) {
 	if _, err := r.WriteAt(f, k.files[0][:50], 0); err != nil {
 		t.Fatal(err)
 	}
-	if err := r.Finish(); !errors.As(err, &invalid) || !strings.Contains(err.Error(), "not whole") {
+	if err := r.Finish(); !errors.As(err, &invalid) || !strings.Contains(err.Error(), "incomplete") {
 		t.Errorf("a restore with half a checkpoint gave %v", err)
 	}
 	if _, err := Restore(disk, "d"); !errors.Is(err, vfs.ErrLocked) {

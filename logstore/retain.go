@@ -100,6 +100,9 @@ func (s *Store) walkShard(ctx context.Context, sh Shard, from int64, f func(b *l
 			return err
 		}
 		st, err := s.locateAgain(sh, from, math.MaxInt, false, &buf)
+		if err != nil && s.awaitHealing(err) {
+			st, err = s.locateAgain(sh, from, math.MaxInt, false, &buf)
+		}
 		if err != nil {
 			return err
 		}

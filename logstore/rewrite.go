@@ -17,7 +17,8 @@ const (
 )
 
 // rewrite copies the live batches of neighbouring segments into one file, which takes their place.
-func (c *cleaner) rewrite(old []*sealedSegment) error {
+// When it is healing, it takes damaged batches from another store and ignores Options.CleanRate.
+func (c *cleaner) rewrite(old []*sealedSegment, healing bool) error {
 	s := c.s
 	s.mu.Lock()
 	st := s.st.snapshot()
@@ -36,7 +37,7 @@ func (c *cleaner) rewrite(old []*sealedSegment) error {
 		}
 	}
 	name := segmentName(h.ID, h.Generation)
-	k := &keeper{c: c, seq: h.LastSeq, salt: h.Salt, start: time.Now()}
+	k := &keeper{c: c, seq: h.LastSeq, salt: h.Salt, start: time.Now(), healing: healing}
 	err := s.replaceFile(name, func(f vfs.File) error {
 		k.f, k.buf = f, h.AppendTo(nil)
 		for _, g := range old {
@@ -93,6 +94,7 @@ type keeper struct {
 	live    uint64 // offsets kept
 	start   time.Time
 	shares  bool // a batch was kept for several shards
+	healing bool
 	scratch record.Scratch
 }
 
@@ -103,11 +105,7 @@ func (k *keeper) copyLive(g *sealedSegment, st *state) error {
 		return err
 	}
 	k.live += live
-	f, err := k.c.s.files.acquire(g.name)
-	if err != nil {
-		return err
-	}
-	defer k.c.s.files.release(f)
+	f := cachedReader{k.c.s.files, g.name}
 	var buf []byte
 	for list := u.list; len(list) > 0; {
 		n, start, end := neighbours(list)
@@ -115,13 +113,21 @@ func (k *keeper) copyLive(g *sealedSegment, st *state) error {
 			buf = make([]byte, max(int(end-start), copyBytes))
 		}
 		p := buf[:end-start]
-		if err := segment.ReadFull(f, p, int64(start)); err != nil {
-			return fmt.Errorf("reading %s: %w", g.name, err)
+		readErr := segment.ReadFull(f, p, int64(start))
+		if readErr != nil && !k.healing {
+			return unreadable(g.name, int64(start), fmt.Errorf("reading %s: %w", g.name, readErr))
 		}
 		for uses := range byBatch(list[:n]) {
 			l := &uses[0].Loc
 			batch, err := parseStored(p[l.Pos-start:][:l.Size], l)
-			if err != nil {
+			if k.healing && (err != nil || readErr != nil) {
+				var kept bool
+				if batch, kept, err = k.soundBatch(g, uses); err != nil {
+					return err
+				} else if !kept {
+					continue
+				}
+			} else if err != nil {
 				return &CorruptError{File: g.name, Pos: int64(l.Pos), What: err.Error()}
 			}
 			// Taking few records out of a batch is not worth coding it anew.
@@ -219,7 +225,7 @@ func (k *keeper) write() error {
 	k.copied += int64(len(k.buf))
 	k.buf = k.buf[:0]
 	rate := k.c.s.opts.CleanRate
-	if rate < 0 {
+	if rate < 0 || k.healing {
 		return nil
 	}
 	due := time.Duration(float64(k.copied) / float64(rate) * float64(time.Second))

@@ -184,6 +184,8 @@ func (o *orderer) endSegment() {
 	if o.next != nil {
 		s.discard(o.next)
 	}
+	o.asked, o.next = false, nil
+	s.spares.nextUsed()
 	switch a := s.segs.active; {
 	case a == nil:
 		o.flush()
@@ -202,7 +204,11 @@ func (o *orderer) endSegment() {
 func (s *Store) discard(seg *openSegment) {
 	s.files.drop(seg.name)
 	s.files.release(seg.file)
-	if err := s.fs.Remove(filepath.Join(s.dir, seg.name)); err != nil && s.failure.Load() == nil {
+	err := s.unmark(seg.id, seg.id)
+	if err == nil {
+		err = s.fs.Remove(filepath.Join(s.dir, seg.name))
+	}
+	if err != nil && s.failure.Load() == nil {
 		s.opts.log.Warnf("removing the unused segment file %s: %v; the next start removes it", seg.name, err)
 	}
 }
@@ -229,8 +235,12 @@ func (s *Store) newSegment(id uint64) (*openSegment, error) {
 		if f, err = s.fs.Create(path); err != nil {
 			return nil, err
 		}
+		seg.capacity = s.segmentCapacity()
 		for err = f.Preallocate(seg.capacity); vfs.IsNoSpace(err) && seg.capacity > s.smallestSegment(); err = f.Preallocate(seg.capacity) {
 			seg.capacity /= 2
+		}
+		if err == nil {
+			err = f.Sync() // the end mark vouches for the size
 		}
 	}
 	if err == nil {
@@ -244,6 +254,7 @@ func (s *Store) newSegment(id uint64) (*openSegment, error) {
 		return nil, err
 	}
 	seg.file = s.files.adopt(name, f)
+	s.markEnd(seg)
 	return seg, nil
 }
 
@@ -280,6 +291,9 @@ func (s *Store) sealSegment(seg *openSegment) error {
 	if err == nil {
 		err = seg.file.Sync()
 	}
+	if err == nil {
+		err = s.unmark(0, seg.id-1)
+	}
 	if err != nil {
 		return err
 	}
@@ -302,7 +316,7 @@ func (s *Store) whileFull(write func() error) error {
 	if !vfs.IsNoSpace(err) {
 		return err
 	}
-	s.opts.log.Errorf("the disk is full (%v): what is on its way waits until there is room", err)
+	s.opts.log.Errorf("the disk is full (%v): pending writes wait until there is room", err)
 	s.stuck.Store(&DiskFullError{Dir: s.dir, Err: err})
 	defer s.stuck.Store(nil)
 	for vfs.IsNoSpace(err) {

@@ -57,7 +57,7 @@ func (s *Store) Snapshot(ctx context.Context) (*Snapshot, error) {
 	s.pins.mu.Unlock()
 
 	snap := &Snapshot{Seq: st.seq, s: s}
-	id, err := s.keepCheckpoint(st, logged) // and the entries are on the disk, so the files have them
+	id, err := s.keepCheckpoint(st, logged, false) // and the entries are on the disk, so the files have them
 	if err == nil {
 		err = ctx.Err()
 	}
@@ -120,6 +120,7 @@ func (n *Snapshot) read(file int, p []byte, off int64) error {
 	if err := segment.ReadFull(f, p, off); errors.Is(err, fs.ErrClosed) {
 		return ErrClosed
 	} else if err != nil {
+		n.s.noteDamage(unreadable(n.Files[file].Name, off, err))
 		return fmt.Errorf("reading %s for a snapshot: %w", n.Files[file].Name, err)
 	}
 	return nil

@@ -154,7 +154,7 @@ func (s *Store) isNearlyFull() bool {
 		return true
 	}
 	free, err := s.fs.Free(s.dir)
-	return err == nil && free < 2*s.opts.SegmentBytes
+	return err == nil && free < 2*s.opts.SegmentBytes+max(s.opts.FreeMin, 0)
 }
 
 // reuse returns a file under the segment's name that was made of a spare one, and how far it was written; nil: there is none to be had.
@@ -212,13 +212,16 @@ func (s *Store) renew(old spare, name string) (vfs.File, error) {
 func (s *Store) retire(gone []*sealedSegment) error {
 	var kept []spare
 	for _, g := range gone {
+		if err := s.unmark(g.header.ID, g.header.CoversTo); err != nil {
+			return err
+		}
 		if held, err := s.pins.retire(g); err != nil {
 			return err
 		} else if held {
 			continue
 		}
 		name := g.name
-		wanted := s.spares.wants(g.size, len(kept))
+		wanted := s.spares.wants(g.size, len(kept)) && !s.damaged.has(g.name) // its blocks may be bad
 		if wanted {
 			name = spareName(g.name)
 			if err := s.fs.Rename(filepath.Join(s.dir, g.name), filepath.Join(s.dir, name)); err != nil {

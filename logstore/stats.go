@@ -4,14 +4,14 @@ import "sync/atomic"
 
 // counters are the running totals that Stats reports.
 type counters struct {
-	entries, batches, logBytes           atomic.Int64
-	writes, syncs                        atomic.Int64
-	checkpoints, checkpointBytes         atomic.Int64
-	removedSegments, rewrittenSegments   atomic.Int64
-	reusedSegments                       atomic.Int64
-	copiedBytes, reclaimedBytes, rescans atomic.Int64
-	cleaningRounds                       atomic.Int64
-	corruptReads                         atomic.Int64
+	entries, batches, logBytes             atomic.Int64
+	writes, syncs                          atomic.Int64
+	checkpoints, checkpointBytes           atomic.Int64
+	removedSegments, rewrittenSegments     atomic.Int64
+	reusedSegments                         atomic.Int64
+	copiedBytes, reclaimedBytes, rescans   atomic.Int64
+	cleaningRounds                         atomic.Int64
+	corruptReads, healedFiles, scrubPasses atomic.Int64
 }
 
 func (c *counters) ordered(batches, size int) {
@@ -36,6 +36,7 @@ type Stats struct {
 
 	Segments     int    // files
 	SegmentBytes int64  // of disk
+	CopyBytes    int64  // of a Snapshot, about
 	LiveOffsets  uint64 // in sealed segments
 	LiveBytes    int64  // in sealed segments, estimated from the share of live offsets
 	Uncounted    int    // sealed segments whose live offsets are not counted yet
@@ -61,7 +62,12 @@ type Stats struct {
 	CleaningRounds    int64 // times that the cleaner looked for something to do
 	Rescans           int64 // times that live offsets were counted from scratch
 	CorruptReads      int64
-	DiskFull          bool // new messages are refused for want of room
+	DiskFull          bool // new messages are refused for want of room, on this disk or another node's
+	Room              Room
+
+	DamagedFiles int64 // with damage that is not healed yet
+	HealedFiles  int64
+	ScrubPasses  int64 // completed
 }
 
 // Stats returns the store's figures.
@@ -74,16 +80,19 @@ func (s *Store) Stats() Stats {
 		DurableSeq:      s.durableSeq.Load(),
 		RemovedSegments: c.removedSegments.Load(), ReusedSegments: c.reusedSegments.Load(), RewrittenSegments: c.rewrittenSegments.Load(),
 		CopiedBytes: c.copiedBytes.Load(), ReclaimedBytes: c.reclaimedBytes.Load(), Rescans: c.rescans.Load(), CleaningRounds: c.cleaningRounds.Load(),
-		CorruptReads: c.corruptReads.Load(), DiskFull: s.diskFull.Load() || s.stuck.Load() != nil,
+		CorruptReads: c.corruptReads.Load(), DiskFull: s.refusesMessages(), Room: s.Room(),
+		DamagedFiles: s.damaged.count.Load(), HealedFiles: c.healedFiles.Load(), ScrubPasses: c.scrubPasses.Load(),
 	}
 	st.SpareSegments, st.SpareBytes = s.spares.count()
 	st.HeldSegments, st.HeldBytes = s.pins.held()
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	st.Seq, st.Shards, st.Keys, st.KeyBytes = s.st.seq, s.st.shards.n, s.st.kv.m.Len(), s.st.kv.bytes
+	st.CopyBytes = st.CheckpointBytes
 	for _, g := range s.segs.sealed {
 		st.Segments++
 		st.SegmentBytes += g.size
+		st.CopyBytes += g.size
 		st.LiveOffsets += g.live
 		st.LiveBytes += g.liveBytes()
 		st.IndexBytes += g.index.IndexBytes()
@@ -95,6 +104,7 @@ func (s *Store) Stats() Stats {
 		if g != nil {
 			st.Segments++
 			st.SegmentBytes += g.capacity
+			st.CopyBytes += int64(g.pos)
 			st.IndexBytes += g.index.Bytes()
 		}
 	}

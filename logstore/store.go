@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/polylog-broker/polylog/logstore/segment"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
@@ -50,6 +51,9 @@ type Store struct {
 	cleaner     cleaner
 	spares      spares
 	pins        pins
+	marks       endMarks
+	damaged     damagedFiles
+	room        roomWatch
 	follower    *follower // nil: the order is made here
 	stats       counters
 
@@ -74,6 +78,10 @@ func (s *Store) Commit(ctx context.Context, t Txn) (Result, error) {
 	r := s.intake.request(t)
 	var err error
 	if r.size, err = r.txn.validate(); err != nil {
+		r.free()
+		return Result{}, err
+	}
+	if err := s.admit(ctx, r); err != nil {
 		r.free()
 		return Result{}, err
 	}
@@ -212,5 +220,5 @@ func (s *Store) finish() error {
 	if f := s.Failure(); f != nil {
 		return f // what is in memory is ahead of the disk, and must not be written down
 	}
-	return errors.Join(s.takeCheckpoint(), s.spares.close())
+	return errors.Join(s.takeCheckpoint(), s.spares.close(), s.unmark(0, segment.MaxID))
 }

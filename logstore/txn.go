@@ -43,6 +43,9 @@ type Txn struct {
 	// MakesRoom says that what the transaction adds is little and needed to delete more: on a full disk it is taken as a deletion is, from the reserve. It is
 	// heeded up to makesRoomMax bytes.
 	MakesRoom bool
+	// Moves says that the transaction deletes the records whose copies it adds. The disk alarm lets
+	// it pass for longer than a publish, because stored messages could otherwise never leave.
+	Moves bool
 	// Patient says that the committer must know the outcome. It matters where the order is made outside the store: Commit then waits through a loss of the majority (Store.Interrupt)
 	// for a transaction that is on its way, until it comes back or the store is closed. Others end with an *UnknownOutcomeError.
 	Patient bool
@@ -252,7 +255,7 @@ func (t *Txn) validate() (int, error) {
 		return 0, &LimitError{"bytes of the batches of a transaction", batches, MaxTxn}
 	}
 	if meta > segment.MaxMetadata {
-		return 0, &LimitError{"bytes of a transaction beside its batches", meta, segment.MaxMetadata}
+		return 0, &LimitError{"bytes of a transaction without its batches", meta, segment.MaxMetadata}
 	}
 	size := entryOverhead + meta + batches
 	if drops {

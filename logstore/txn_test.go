@@ -45,7 +45,7 @@ func TestImpossibleTransactionsAreRefusedWithValueAndLimit(t *testing.T) {
 		"negative range":             {Txn{Do: []Op{Delete(1, Range{-1, 4})}}, "invalid: operation 0 deletes the range -1 to 4; it must not be empty or negative"},
 		"negative trim":              {Txn{Do: []Op{TrimBefore(1, -1)}}, "invalid: operation 0 trims before offset -1; offsets are not negative"},
 		"too many bytes of batches":  {Txn{Do: []Op{AppendBatch(1, large), AppendBatch(2, large), AppendBatch(3, batchOf(1, "x"))}}, "bytes of the batches of a transaction: 67108933, allowed at most 67108864"},
-		"too many bytes beside them": {Txn{Do: many(17, Put("k", longValue[1:]))}, "bytes of a transaction beside its batches: 17826319, allowed at most 16777215"},
+		"too many bytes beside them": {Txn{Do: many(17, Put("k", longValue[1:]))}, "bytes of a transaction without its batches: 17826319, allowed at most 16777215"},
 		"dropped twice":              {Txn{Do: []Op{DropShard(7), Put("k", nil), DropShard(7)}}, "invalid: operations 0 and 2 both drop shard 7"},
 		"dropped and appended to":    {Txn{Do: []Op{AppendBatch(7, batchOf(1, "x")), DropShard(7)}}, "invalid: operation 0 uses shard 7, which operation 1 of the same transaction drops"},
 		"dropped and deleted from":   {Txn{Do: []Op{DropShard(7), Delete(7, Range{0, 1})}}, "invalid: operation 1 uses shard 7, which operation 0 of the same transaction drops"},

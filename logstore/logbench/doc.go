@@ -1,11 +1,12 @@
-// Package logbench measures the log against what the machine can do. It is what `polylog bench log` runs.
+// Package logbench compares the log's speed with what the machine can do. `polylog bench log` runs
+// it.
 //
-// Its results are ratios: each row compares two figures that were taken in the same run on the same disk, mostly the log and a bare program that does the
-// least a log must do (bare.go). Rates are measured in short rounds, the two sides in turn, and the medians are compared, since on most
-// machines a rate by itself says more about the hour than about the program.
+// Each result is the ratio of two measurements from the same run and the same disk. Most compare
+// the log with a minimal program that only writes and syncs (bare.go). The two sides take turns in
+// short rounds, and their medians are compared, because absolute rates vary with the machine's load.
 //
-// It promises: the log is measured through its public calls with its default options, and nothing is left behind in the directory it was given. It judges
-// nothing beyond comparing a ratio with its target.
+// The log is measured through its public API with its default options. The package leaves nothing
+// in the directory that it was given.
 //
-// Start with run.go, the list of measurements; each has a file of its own. docs/benchmarks.md says what the rows mean.
+// Start with run.go, which lists the measurements. docs/benchmarks.md explains the rows.
 package logbench

@@ -1,7 +1,9 @@
-// Package record is the codec of the record batch, format v2 (KIP-98): the only form in which messages are stored and served.
+// Package record encodes and decodes Kafka's record batch, format v2 (KIP-98). All messages are
+// stored and served in that format.
 //
-// A batch lies in memory as it lies on disk and on the wire. Batch is a view of those bytes; reading a field decodes it, nothing is
-// unpacked ahead. All header integers are big-endian, the varints of the records are zigzag (varint 32 bits, varlong 64 bits).
+// A batch has the same bytes in memory, on disk and on the wire. Batch is a view of those bytes,
+// and decodes a field when it is read. The integers of the header are big-endian. Those of the
+// records are zigzag varints of 32 bits (varint) or 64 bits (varlong).
 //
 //	 0  int64   base offset
 //	 8  int32   length of what follows
@@ -27,21 +29,22 @@
 //	varint   count of headers
 //	         per header: varint length of the key, the key; varint length of the value or -1 for null, the value
 //
-// The base offset and the leader epoch are outside the CRC, so a broker places a producer's batch without reading it (SetBase).
+// The CRC does not cover the base offset and the leader epoch, so the broker sets them without
+// reading a producer's records (SetBase).
 //
-// What the package promises:
+// The package guarantees:
 //
-//   - No input makes it panic or read outside the batch. A batch that Parse took has a coherent header and an intact CRC; one that
-//     Validate took also iterates without error, because the same code walks it.
-//   - What it allocates follows the bytes that are there and what they can expand to, not the lengths they claim, and no decompression
-//     goes past the limit in Scratch or Limits.
-//   - Iterating an uncompressed batch, parsing, and building into a warm Builder allocate nothing.
-//   - Filter keeps the bytes of the records it keeps, and their offsets, timestamps and producer sequence.
+//   - No input makes it panic or read outside the batch. A batch that Parse accepts has a
+//     consistent header and the right CRC. A batch that Validate accepts iterates without an error.
+//   - Allocations depend on the bytes that are present, not on the lengths that they claim.
+//     Decompression stops at the limit in Scratch or Limits.
+//   - Parsing, iterating an uncompressed batch, and building with a reused Builder do not allocate.
+//   - Filter preserves the bytes, offsets, timestamps and producer sequence of the records it keeps.
 //   - It starts no goroutine and reads no clock.
 //
-// What it does not do: it reads no older magic, writes no gzip or snappy, and does not judge what a record means. Keys of control
-// records, sequences and transaction rules are the caller's.
+// It does not read older formats or write gzip or snappy. The caller interprets control records,
+// sequences and transactions.
 //
-// Start with batch.go (the view), then iter.go (reading), builder.go (writing) and filter.go (cleaning). decompress.go,
-// with unlz4.go, unsnappy.go and unzstd.go, and compress.go hold the codecs.
+// Start with batch.go, then iter.go (reading), builder.go (writing) and filter.go (cleaning). The
+// codecs are in compress.go, decompress.go, unlz4.go, unsnappy.go and unzstd.go.
 package record

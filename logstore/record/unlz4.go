@@ -8,8 +8,8 @@ import (
 )
 
 var (
-	errLZ4Frame     = errors.New("not one whole frame")
-	errLZ4Dependent = errors.New("blocks that depend on each other, which Kafka's own reader does not take")
+	errLZ4Frame     = errors.New("not exactly one complete frame")
+	errLZ4Dependent = errors.New("dependent blocks, which Kafka does not accept either")
 )
 
 // The fixed part of a frame: magic, flags, block size; then the content's size if the flags say so, and a checksum of the header.

@@ -34,7 +34,7 @@ const (
 )
 
 var (
-	errBitmapShort = errors.New("it is cut off")
+	errBitmapShort = errors.New("it is truncated")
 	errBitmapOrder = errors.New("its values do not ascend")
 	errBitmapCount = errors.New("a count in it is wrong")
 )

@@ -1,15 +1,15 @@
-// Package segment is the on-disk form of the log: files of entries, each sealed with an index of the batches inside.
+// Package segment encodes and decodes the log's segment files.
 //
-// A segment file is a header, entries one after another, and, once the segment is sealed, an index behind them. While a
-// segment is open its index lives in memory (MemIndex) and the file is preallocated with zeros, so the end of the entries is the
-// first length of zero. The whole format, byte by byte, is docs/log-format.md.
+// A segment file has a header and a sequence of entries. Sealing adds an index of the batches in
+// those entries. Until then the index is in memory (MemIndex), and a header of zeros follows the
+// last entry. docs/log-format.md describes every byte.
 //
-// The package knows entries as a sequence number, a few bytes of metadata and the batches behind them. What the metadata means
-// (transactions, shards, keys) is logstore's business; here a shard is a number to sort by.
+// To this package an entry is a sequence number, opaque metadata and batches, and a shard is a
+// number to sort by. Package logstore interprets the metadata.
 //
-// It promises: a reader never takes a damaged entry or index block for a good one, and never allocates by a length that
-// the file does not have. It does not decide whether a bad entry is a torn tail or damage (Scanner says where the entries end and
-// what was found there; logstore/recover.go judges).
+// Readers never accept a damaged entry or index block, and never allocate more than the file's size
+// for a length that they have read. Scanner reports where the entries end and why. Package logstore
+// decides whether that is a torn write or damage (recover.go).
 //
 // Start with entry.go (framing), then memindex.go and sealed.go (the two forms of the index).
 package segment

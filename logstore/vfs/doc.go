@@ -1,24 +1,26 @@
-// Package vfs is the disk as the log sees it: an interface to files, the operating system behind it, and two stand-ins for tests.
+// Package vfs is the file system interface of the log, so that tests can simulate crashes and
+// faults. OS is the real file system, Mem is one in memory that can lose power, and Fault makes
+// chosen operations on either fail.
 //
-// The log does all its input and output through FS and File, so that the promises it makes about crashes can be tried: OS is the real thing,
-// Mem is a disk in memory that can lose its power, and Fault makes chosen operations on either fail.
+// All three have the same rules for durability:
 //
-// What is durable when is the contract that all three share:
-//
-//   - Bytes and size of a file are durable once Sync of any handle on it returned without an error.
-//   - A creation, rename or removal is durable once SyncDir of the directory returned. Syncing the file does not make its name durable.
+//   - A file's bytes and size are durable once Sync has succeeded on any of its handles.
+//   - A creation, rename or removal is durable once SyncDir has succeeded on the directory. Syncing
+//     a file does not make its name durable.
 //   - Directories are durable when MkdirAll returns.
-//   - What is not durable may survive a power loss or not, in any order, and a write may survive in part, cut between sectors of 512 bytes.
-//   - When only the process dies, all that it wrote is there afterwards, but is no more durable than before.
+//   - A power loss keeps any subset of the changes that are not durable. It may tear a write
+//     between sectors of 512 bytes.
+//   - If only the process dies, all its writes stay, but they are no more durable than before.
 //
-// Mem knows for each file what is durable and which changes are not, and a CrashPlan chooses among these. It is stricter than most
-// file systems: on ext4 a name is in fact durable with the first sync of its new file, and hardly any disk tears writes so readily. It does not
-// model a disk that lies about syncs, bytes that rot (Corrupt damages them by hand) or a sync that fails (that is for Fault).
+// Mem tracks the changes that are not durable, and a CrashPlan chooses which of them survive. Mem
+// is stricter than most file systems: ext4, for example, makes a new file's name durable with the
+// file's first sync. Mem does not simulate a disk that ignores syncs. Mem.Corrupt damages bytes,
+// and Fault makes a sync fail.
 //
-// The package promises no ordering between goroutines beyond that of their own synchronization, and there is no buffering
-// in it: what WriteAt took, ReadAt of every handle finds.
+// The package does not buffer: every handle reads what WriteAt has written. It does not order the
+// calls of different goroutines.
 //
-// Start with fs.go for the contract. os.go is the operating system. Mem is in mem.go (the tree), memfile.go (open files), memtree.go (names and what
-// is durable of them), image.go (sparse contents), space.go (a full disk), crash.go and outcome.go (power loss), and inspect.go (what tests
-// look at). Fault is in fault.go, its operations in op.go.
+// Start with fs.go, the interface. os.go implements OS, and fault.go and op.go implement Fault. Mem
+// is in mem.go and memtree.go (names), memfile.go and image.go (contents), space.go (a full disk),
+// crash.go and outcome.go (power loss), and inspect.go (helpers for tests).
 package vfs

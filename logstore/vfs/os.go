@@ -176,7 +176,7 @@ func (o osFile) Preallocate(size int64) error {
 	// The file may have been extended as far as the room went.
 	if after, sizeErr := o.Size(); sizeErr == nil && after > before {
 		if err := o.f.Truncate(before); err != nil {
-			return fmt.Errorf("take back a failed preallocation: %w", err)
+			return fmt.Errorf("undoing a failed preallocation: %w", err)
 		}
 	}
 	if IsNoSpace(err) {

@@ -1,0 +1,170 @@
+package logstore
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"sync/atomic"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore/vfs"
+)
+
+// The disk alarm refuses new messages while less than Options.FreeMin bytes are free. That margin
+// is for what makes room (acknowledgements, checkpoints, cleaning) and for others on the same disk.
+
+// roomInterval is how often the free space is measured.
+const roomInterval = 50 * time.Millisecond
+
+// Room is the state of a disk.
+type Room struct {
+	Free int64 `json:"free_bytes"`
+	// Min is Options.FreeMin plus the size of a checkpoint, or 0 if there is no disk alarm.
+	Min int64 `json:"free_min_bytes"`
+	// Alarm is set below Min, and cleared a little above it.
+	Alarm bool `json:"alarm"`
+}
+
+// Refusal returns the *DiskFullError for a transaction that adds records, or nil if the disk takes
+// them. A transaction that moves records may use a quarter of the margin. where names the disk.
+func (r Room) Refusal(where string, moves bool) error {
+	if !r.Alarm || moves && r.Free >= r.Min-r.Min/4 {
+		return nil
+	}
+	return &DiskFullError{Dir: where, Err: fmt.Errorf("%w: %d MiB are free, and %d MiB must stay free",
+		vfs.ErrNoSpace, r.Free>>20, r.Min>>20)}
+}
+
+// RoomSequencer is a Sequencer that knows the disks of all its followers. It decides in the place
+// of the store's own disk alarm.
+type RoomSequencer interface {
+	Sequencer
+	// Admit returns nil when a proposal that adds records may be sent. It may wait. moves is as in
+	// Room.Refusal. The errors are those of Propose, and *DiskFullError.
+	Admit(ctx context.Context, bytes int, moves bool) error
+	// DiskAlarm reports whether a follower's disk blocks publishers.
+	DiskAlarm() bool
+}
+
+// roomWatch holds the last measurement.
+type roomWatch struct {
+	last atomic.Pointer[Room] // nil without Options.FreeMin
+	// sealWanted asks the ordering goroutine to end the active segment.
+	sealWanted atomic.Bool
+	// reclaimUntil is the Unix time up to which the cleaner works as on a nearly full disk.
+	reclaimUntil atomic.Int64
+}
+
+// Room returns the state of the store's disk.
+func (s *Store) Room() Room {
+	if r := s.room.last.Load(); r != nil {
+		return *r
+	}
+	free, _ := s.fs.Free(s.dir) // 0 if it is not known
+	return Room{Free: free}
+}
+
+// alarmed reports whether the store's own disk alarm is set.
+func (s *Store) alarmed() bool {
+	r := s.room.last.Load()
+	return r != nil && r.Alarm
+}
+
+// refusesMessages reports whether any disk keeps new messages out.
+func (s *Store) refusesMessages() bool {
+	if seq, is := s.opts.Sequencer.(RoomSequencer); is && seq.DiskAlarm() {
+		return true
+	}
+	return s.alarmed() || s.diskFull.Load() || s.stuck.Load() != nil
+}
+
+// admit applies the disk alarm to a request. It comes before the request is ordered, because an
+// entry of a replicated log cannot be refused any more.
+func (s *Store) admit(ctx context.Context, r *request) error {
+	room := s.room.last.Load()
+	if room == nil || !room.Alarm && s.follower == nil || r.isFreeing() || r.txn.batches() == 0 {
+		return nil
+	}
+	moves := r.txn.Moves || r.txn.MakesRoom
+	if seq, is := s.opts.Sequencer.(RoomSequencer); is {
+		return seq.Admit(ctx, r.size, moves)
+	}
+	return room.Refusal(s.dir, moves)
+}
+
+func (s *Store) watchRoom() {
+	defer s.tasks.Done()
+	tick := time.NewTicker(roomInterval)
+	defer tick.Stop()
+	for {
+		select {
+		case <-s.stopTasks:
+			return
+		case <-tick.C:
+			s.measureRoom()
+		}
+	}
+}
+
+// measureRoom sets or clears the alarm. A disk that does not tell its free space never has one.
+func (s *Store) measureRoom() {
+	free, err := s.fs.Free(s.dir)
+	if err != nil {
+		return
+	}
+	was := s.alarmed()
+	r := Room{Free: free, Min: s.opts.FreeMin + s.stats.checkpointBytes.Load()}
+	r.Alarm = free < r.Min || was && free < r.Min+r.Min/16
+	s.room.last.Store(&r)
+	switch {
+	case r.Alarm && !was:
+		s.opts.log.Warnf("disk alarm: %d MiB are free in %s, and %d MiB must stay free; publishers are blocked",
+			r.Free>>20, s.dir, r.Min>>20)
+		// Sealing gives back the segment's unused space, and lets its dead records be cleaned.
+		s.sealActive()
+		s.cleaner.wake()
+	case was && !r.Alarm:
+		s.opts.Logf("the disk alarm is over: %d MiB are free in %s", r.Free>>20, s.dir)
+	}
+}
+
+// Reclaim has the space of deleted records given back during the next seconds, although the disk
+// is not short of room. That makes a Snapshot smaller.
+func (s *Store) Reclaim() {
+	s.room.reclaimUntil.Store(time.Now().Unix() + 10)
+	s.mu.RLock()
+	large := s.segs.active != nil && int64(s.segs.active.pos) > s.opts.SegmentBytes/16
+	s.mu.RUnlock()
+	if large {
+		s.sealActive()
+	}
+	s.cleaner.wake()
+}
+
+// sealActive has the active segment sealed soon.
+func (s *Store) sealActive() {
+	s.room.sealWanted.Store(true)
+	s.intake.wake()
+}
+
+// freeAbove returns by how many bytes the free space exceeds a margin. Without a disk alarm the
+// log may take the whole disk.
+func (s *Store) freeAbove(margin int64) int64 {
+	if s.opts.FreeMin <= 0 {
+		return math.MaxInt64
+	}
+	free, err := s.fs.Free(s.dir)
+	if err != nil {
+		return math.MaxInt64
+	}
+	return free - margin
+}
+
+// segmentCapacity returns the size of the next segment file. It reserves at most half of the room
+// above the margin, so that reserving alone does not set the alarm.
+func (s *Store) segmentCapacity() int64 {
+	return min(s.opts.SegmentBytes, max(s.freeAbove(s.opts.FreeMin)/2, s.smallestSegment()))
+}
+
+// copyRoom returns how many bytes a rewritten segment may have. It leaves half of the margin.
+func (s *Store) copyRoom() int64 { return s.freeAbove(s.opts.FreeMin / 2) }

@@ -1,0 +1,63 @@
+package logstore
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/polylog-broker/polylog/logstore/vfs"
+)
+
+func TestTheDiskAlarmKeepsItsMarginAndEndsWhenRecordsAreDeleted(t *testing.T) {
+	t.Parallel()
+	const disk, margin = 8 << 20, 2 << 20
+	m := vfs.NewMem()
+	m.SetCapacity(disk)
+	s := openMem(t, m, func(o *Options) { o.SegmentBytes, o.FreeMin = 8<<20, margin }) // a segment is as large as the disk
+	defer mustClose(t, s)
+	sh := newShard(t, s, "q")
+	publish := Txn{Do: []Op{AppendBatch(sh, batchOf(1, strings.Repeat("x", 20<<10)))}}
+	refused := func(txn Txn) bool {
+		_, err := s.Commit(context.Background(), txn)
+		if err != nil && !errors.As(err, new(*DiskFullError)) {
+			t.Fatal(err)
+		}
+		return err != nil
+	}
+	for range 3 {
+		await(t, func() bool { return !refused(publish) })
+		for !refused(publish) {
+			if disk-m.Used() < margin { // the next measurement may take a moment
+				await(t, func() bool { return s.Room().Alarm || disk-m.Used() >= margin })
+			}
+		}
+		if live, _ := s.Live(sh); live < 200 || disk-m.Used() < margin*3/4 {
+			t.Fatalf("the alarm came after %d records, with %d bytes free", live, disk-m.Used())
+		}
+		move := publish
+		move.Moves = true
+		if refused(move) {
+			t.Error("a move is refused")
+		}
+		_, next, _ := s.Bounds(sh)
+		mustCommit(t, s, TrimBefore(sh, next))
+		await(t, func() bool { return m.Used() < disk/4 && !s.Stats().DiskFull })
+	}
+}
+
+func TestAStartUnderTheDiskAlarmServesAllButPublishers(t *testing.T) {
+	t.Parallel()
+	m := vfs.NewMem()
+	m.SetCapacity(1 << 20)
+	s := openMem(t, m, func(o *Options) { o.FreeMin = 2 << 20 })
+	defer mustClose(t, s)
+	claim := Txn{Do: []Op{AppendBatch(newShard(t, s, "q"), batchOf(1, "x"))}}
+	if _, err := s.Commit(t.Context(), claim); !errors.As(err, new(*DiskFullError)) || !s.Stats().DiskFull {
+		t.Errorf("a publish gave %v", err)
+	}
+	claim.MakesRoom = true
+	if _, err := s.Commit(t.Context(), claim); err != nil {
+		t.Errorf("a claim gave %v", err)
+	}
+}
