@@ -12,6 +12,7 @@ import (
 type roll struct {
 	Voters  []voterID `json:"voters"`  // the meta group and the members' servers
 	Removed []string  `json:"removed"` // nodes that were members once
+	Log     *logSize  `json:"log,omitempty"`
 }
 
 // admit decides whether the embedded server may start in the data directory. It comes first,
@@ -107,6 +108,7 @@ func (n *Node) roll() *roll {
 	if err != nil {
 		return nil
 	}
+	r.Log = n.logSize(len(members))
 	for _, m := range members {
 		r.Voters = append(r.Voters, voterOf(m.Server))
 		r.Removed = slices.DeleteFunc(r.Removed, func(name string) bool { return name == m.Name })

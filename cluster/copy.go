@@ -1,15 +1,10 @@
 package cluster
 
 import (
-	"bytes"
-	"context"
 	"encoding/binary"
 	"encoding/json"
-	"errors"
-	"fmt"
 	"hash/crc32"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -76,6 +71,8 @@ type pieceRequest struct {
 	Off  int64  `json:"off"`
 	N    int    `json:"n"`
 	Done bool   `json:"done,omitempty"`
+	// Damaged comes with Done, and names a file in which the receiver has found damage.
+	Damaged string `json:"damaged,omitempty"`
 }
 
 // giveCopies makes this node answer others that need a copy. Only members do: what they have is in the order.
@@ -96,8 +93,10 @@ func (n *Node) giveCopies() (stop func(), err error) {
 		giving.Go(func() { n.offer(c, m) })
 	})
 	listen("piece."+n.o.Node, func(m *nats.Msg) {
-		giving.Go(func() { c.give(m) })
+		giving.Go(func() { c.give(m, n.store) })
 	})
+	listen("batch."+n.o.Node, n.giveBatch)
+	listen("room", n.hearRoomRequest)
 	return func() {
 		for _, s := range subs {
 			s.Unsubscribe() //nolint:errcheck // the connection may be gone
@@ -120,6 +119,10 @@ func (n *Node) offer(c *copies, m *nats.Msg) {
 			return
 		}
 	}
+	if n.store.Stats().DamagedFiles > 0 {
+		n.o.log.Warnf("node '%s' gets no copy of this node's log while that is damaged", m.Data)
+		return
+	}
 	c.expire(time.Now().Add(-copyIdle))
 	c.mu.Lock()
 	full := len(c.open) >= copiesMax
@@ -134,11 +137,7 @@ func (n *Node) offer(c *copies, m *nats.Msg) {
 	}
 	o := offer{Node: n.o.Node, ID: randomText(10), Identity: n.s.identity, Seq: s.Seq, Files: s.Files}
 	o.Refounded, _ = n.p.refounded.Load().(string)
-	o.Writers = map[string][]byte{}
-	n.store.Scan(writerPrefix, func(key string, v []byte) bool {
-		o.Writers[key] = bytes.Clone(v)
-		return true
-	})
+	o.Writers = n.writerKeys()
 	c.mu.Lock()
 	c.open[o.ID] = &givenCopy{s, time.Now()}
 	c.mu.Unlock()
@@ -159,7 +158,7 @@ func (c *copies) expire(before time.Time) {
 }
 
 // give answers with a piece: its checksum and its bytes.
-func (c *copies) give(m *nats.Msg) {
+func (c *copies) give(m *nats.Msg, store *logstore.Store) {
 	var r pieceRequest
 	if json.Unmarshal(m.Data, &r) != nil {
 		return
@@ -178,6 +177,7 @@ func (c *copies) give(m *nats.Msg) {
 		m.Respond(nil) //nolint:errcheck // who asked asks again
 		return
 	case r.Done:
+		store.Suspect(r.Damaged)
 		g.s.Close()    //nolint:errcheck // it only lets go
 		m.Respond(nil) //nolint:errcheck // it is done
 		return
@@ -193,188 +193,4 @@ func (c *copies) give(m *nats.Msg) {
 	}
 	binary.LittleEndian.PutUint32(b, crc32.Checksum(b[4:], crcTable))
 	m.Respond(b) //nolint:errcheck // who asked asks again
-}
-
-// heldCopy is a copy that another node keeps open for this one.
-type heldCopy struct {
-	p    *Peer
-	from string
-	id   string
-}
-
-// keep says that the copy is still needed.
-func (h *heldCopy) keep(ctx context.Context) error {
-	_, err := h.ask(ctx, pieceRequest{ID: h.id})
-	return err
-}
-
-func (h *heldCopy) close() {
-	ctx, cancel := context.WithTimeout(context.Background(), copyTry)
-	defer cancel()
-	h.ask(ctx, pieceRequest{ID: h.id, Done: true}) //nolint:errcheck // it is closed by itself too
-}
-
-var errCopyGone = errors.New("the other node does not have the copy open any more")
-
-func (h *heldCopy) ask(ctx context.Context, r pieceRequest) ([]byte, error) {
-	q, err := json.Marshal(r)
-	if err != nil {
-		return nil, err
-	}
-	ctx, cancel := context.WithTimeout(ctx, copyTry)
-	defer cancel()
-	m, err := h.p.b.nc.RequestWithContext(ctx, h.p.o.subject("piece."+h.from), q)
-	switch {
-	case err != nil:
-		return nil, err
-	case len(m.Data) == 0 && !r.Done:
-		return nil, errCopyGone
-	case r.Done:
-		return nil, nil
-	case len(m.Data) < 4:
-		return nil, errors.New("the other node cannot read its log")
-	}
-	if got, want := crc32.Checksum(m.Data[4:], crcTable), binary.LittleEndian.Uint32(m.Data); got != want {
-		return nil, fmt.Errorf("a piece came damaged: its CRC is %08x, sent was %08x", got, want)
-	}
-	return m.Data[4:], nil
-}
-
-// takeOffer makes the log in so.Dir a copy of the offered one. The caller tries again after an error,
-// so m and old are cleared when the old log is out of the way.
-func (n *Node) takeOffer(ctx context.Context, so logstore.Options, o offer, m *misfit, old *position) (err error) {
-	h := &heldCopy{n.p, o.Node, o.ID}
-	defer func() {
-		if err != nil {
-			h.close()
-		}
-	}()
-	refounded := o.Refounded == n.s.identity
-	if o.Identity != n.s.identity && !refounded {
-		return &permanentError{fmt.Errorf("node '%s' follows another order", o.Node)}
-	}
-	if m.keep || refounded || old.exceeds(o.Writers) {
-		if err := n.setLogAside(so); err != nil {
-			return &permanentError{err}
-		}
-	}
-	*m, *old = misfit{}, position{roster: newRoster()}
-	n.p.announceMisfit("")
-	if refounded {
-		n.p.refounded.Store(o.Refounded)
-		return &permanentError{errNewOrder}
-	}
-	if err := n.receive(ctx, h, o, so); err != nil {
-		return err
-	}
-	n.held = h
-	return nil
-}
-
-// askForCopy asks all members and takes the first offer.
-func (n *Node) askForCopy(ctx context.Context) (o offer, err error) {
-	ctx, cancel := context.WithTimeout(ctx, copyTry)
-	defer cancel()
-	m, err := n.p.b.nc.RequestWithContext(ctx, n.o.subject("copy"), []byte(n.o.Node))
-	if err != nil {
-		return o, fmt.Errorf("no member offers a copy of its log (%v): start the other nodes; if all of them say this, %s", err, recoverAdvice)
-	}
-	if err := json.Unmarshal(m.Data, &o); err != nil {
-		return o, fmt.Errorf("an offer of a copy: %w", err)
-	}
-	return o, nil
-}
-
-// piece is a part of a file.
-type piece struct {
-	file int
-	off  int64
-	n    int
-}
-
-// receive reads all files of a copy.
-func (n *Node) receive(ctx context.Context, h *heldCopy, o offer, so logstore.Options) error {
-	if err := logstore.Abandon(so.FS, so.Dir); err != nil {
-		return &permanentError{err}
-	}
-	r, err := logstore.Restore(so.FS, so.Dir)
-	if err != nil {
-		return &permanentError{err}
-	}
-	var total, got atomic.Int64
-	pieces := make(chan piece)
-	files := make([]int, len(o.Files))
-	for i, f := range o.Files {
-		total.Add(f.Size)
-		if files[i], err = r.Create(f.Name, f.Size); err != nil {
-			return &permanentError{errors.Join(err, r.Abort())}
-		}
-	}
-	ctx, fail := context.WithCancelCause(ctx)
-	defer fail(nil)
-	go func() {
-		defer close(pieces)
-		for i, f := range o.Files {
-			for off := int64(0); off < f.Size; off += copyPiece {
-				select {
-				case pieces <- piece{i, off, int(min(copyPiece, f.Size-off))}:
-				case <-ctx.Done():
-					return
-				}
-			}
-		}
-	}()
-	began := time.Now()
-	progress := time.NewTicker(tellEvery)
-	defer progress.Stop()
-	var wg sync.WaitGroup
-	for range copyAhead {
-		wg.Go(func() {
-			for p := range pieces {
-				b, err := h.fetch(ctx, p)
-				if err == nil {
-					_, err = r.WriteAt(files[p.file], b, p.off)
-				}
-				if err != nil {
-					fail(fmt.Errorf("%s at %d: %w", o.Files[p.file].Name, p.off, err))
-					return
-				}
-				got.Add(int64(len(b)))
-			}
-		})
-	}
-	all := make(chan struct{})
-	go func() { wg.Wait(); close(all) }()
-	for done := false; !done; {
-		select {
-		case <-progress.C:
-			n.o.Logf("copying the log of node '%s': %d of %d MiB (%d %%)", o.Node, got.Load()>>20, total.Load()>>20, got.Load()*100/max(total.Load(), 1))
-		case <-all:
-			done = true
-		}
-	}
-	if ctx.Err() != nil {
-		return errors.Join(context.Cause(ctx), r.Abort())
-	}
-	if err := r.Finish(); err != nil {
-		return errors.Join(err, r.Abort())
-	}
-	n.o.Logf("copied the log of node '%s': %d MiB in %v", o.Node, total.Load()>>20, time.Since(began).Round(time.Millisecond))
-	return nil
-}
-
-// fetch reads a piece, again and again if it has to.
-func (h *heldCopy) fetch(ctx context.Context, p piece) (b []byte, err error) {
-	for range copyTries {
-		if b, err = h.ask(ctx, pieceRequest{ID: h.id, File: p.file, Off: p.off, N: p.n}); err == nil && len(b) == p.n {
-			return b, nil
-		}
-		if errors.Is(err, errCopyGone) || ctx.Err() != nil {
-			break
-		}
-	}
-	if err == nil {
-		err = fmt.Errorf("%d bytes instead of %d", len(b), p.n)
-	}
-	return nil, err
 }

@@ -10,5 +10,6 @@
 // trimmed once every node has applied it. It knows nothing of topics and protocols.
 //
 // Start with roster.go (which chunks count), then outbox.go (how they get there), order.go (how they are followed), node.go (a node's life), membership.go (who is there, who leads,
-// trimming), copy.go. admit.go and prepare.go decide whether a directory may join; recover.go begins a new order.
+// trimming), copy.go and receive.go. admit.go and prepare.go decide whether a directory may join; recover.go begins a new order.
+// room.go and shrink.go deal with full disks, heal.go with damage.
 package cluster

@@ -7,6 +7,8 @@ import (
 	"os"
 	"path/filepath"
 	"time"
+
+	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
 // FaultError means that this node can no longer store the order, most often because its disk is
@@ -20,8 +22,8 @@ const (
 	faultEvery = time.Second
 	// logFullAfter is how long the log may wait for room before the node gives up its clients.
 	logFullAfter = 5 * time.Second
-	// probeBytes is the room that a server needs to start: a block each for the stream and its Raft log.
-	probeBytes = 16 << 20
+	// probeBytes is the room that a server needs to start and to order acknowledgements.
+	probeBytes = 4 << 20
 )
 
 // Fault returns the *FaultError that has ended this Peer, or nil.
@@ -60,14 +62,45 @@ func endingWith(ctx, other context.Context) (context.Context, context.CancelFunc
 	return ctx, func() { stop(); cancel(nil) }
 }
 
-// AwaitRoom returns when the data directory takes writes, or ctx ends.
-func (p *Peer) AwaitRoom(ctx context.Context) error {
+// probe returns why the disk has no room for the embedded server, or nil.
+func (p *Peer) probe() error {
 	name, filling := filepath.Join(OrderDir(p.o.Dir), "probe"), make([]byte, probeBytes)
 	rand.Read(filling) //nolint:errcheck // crypto/rand does not fail; zeros may take no room
-	for {
-		err := os.WriteFile(name, filling, 0o600)
-		os.Remove(name)                                   //nolint:errcheck // the next probe replaces it
-		if err == nil || errors.Is(err, os.ErrNotExist) { // a start makes the directory again
+	err := os.WriteFile(name, filling, 0o600)
+	os.Remove(name)                     //nolint:errcheck // the next probe replaces it
+	if errors.Is(err, os.ErrNotExist) { // a start makes the directory again
+		return nil
+	}
+	return err
+}
+
+// faultIfFull gives the Peer a fault in the place of a server if the disk is full. The caller then
+// waits for room, as after any fault.
+func (p *Peer) faultIfFull() bool {
+	if free, err := vfs.OS.Free(p.o.Dir); err != nil || free >= probeBytes || len(p.o.External) > 0 {
+		return false
+	}
+	p.b = &broker{}
+	p.b.life, p.b.end = context.WithCancelCause(context.Background())
+	p.b.fail("its disk is full")
+	return true
+}
+
+// AwaitRoom returns when the data directory takes writes, or ctx ends. It makes room where it can:
+// first from the reserve, and then by giving up the log (shrink.go).
+func (p *Peer) AwaitRoom(ctx context.Context) error {
+	if p.releaseReserve() && p.probe() == nil {
+		return nil
+	}
+	for asked := (time.Time{}); ; {
+		if time.Since(asked) >= shrinkEvery {
+			if err := p.giveUpLog(ctx); err != nil {
+				p.o.log.Warnf("this node cannot make room by itself: %v", err)
+			}
+			asked = time.Now()
+		}
+		err := p.probe()
+		if err == nil {
 			return nil
 		}
 		p.o.Errorf("this node waits until its disk takes writes again: %v", err)
@@ -79,20 +112,35 @@ func (p *Peer) AwaitRoom(ctx context.Context) error {
 	}
 }
 
-// watchDisk declares a fault when the log has applied nothing for want of room. A member in that
-// state would keep its messages, partitions and leadership without serving them.
+// watchDisk keeps the reserve, and closes the log after a fault of roomTimer.
 func (n *Node) watchDisk() {
+	n.holdReserve()
+	hasRoom := n.roomTimer()
+	n.every(faultEvery, func() {
+		if hasRoom() {
+			n.holdReserve()
+		} else {
+			n.abortLog()
+		}
+	})
+}
+
+// roomTimer returns a function to call regularly. It declares a fault, and returns false, when the
+// log has applied nothing for want of room. A member in that state would keep its messages,
+// partitions and leadership without serving them.
+func (n *Node) roomTimer() (hasRoom func() bool) {
 	var before uint64
 	since := time.Now()
-	n.every(faultEvery, func() {
+	return func() bool {
 		applied, _ := n.store.Following()
 		if applied != before || !n.store.WaitsForRoom() {
 			before, since = applied, time.Now()
 		} else if time.Since(since) >= logFullAfter {
 			n.p.b.fail("the disk of its log is full")
-			n.abortLog()
+			return false
 		}
-	})
+		return true
+	}
 }
 
 // abortLog closes the log under its users. Nothing else ends a commit that was ordered and now

@@ -32,6 +32,10 @@ type beat struct {
 	// Last is the last sequence of the stream that has come, Need the first one that this node may ask for again.
 	Last uint64 `json:"last"`
 	Need uint64 `json:"need"`
+
+	Disk    logstore.Room `json:"disk,omitzero"`
+	Damaged bool          `json:"damaged,omitempty"` // the node has failed to heal its log
+	forgoes bool          // see roomRequest
 }
 
 // clusterView is what this node knows of the others: the members as the order has them, and when each was last heard.
@@ -186,6 +190,9 @@ func (n *Node) startMembership(epoch uint64) error {
 		stopGiving()
 	})
 	n.tasks.Go(n.watchDisk)
+	n.tasks.Go(n.watchDamage)
+	n.updateAdmission()
+	n.tasks.Go(n.watchRoom)
 	return nil
 }
 
@@ -232,7 +239,8 @@ func (n *Node) hear(m *nats.Msg) {
 
 // say tells the others that this node lives.
 func (n *Node) say() {
-	b, err := json.Marshal(beat{Node: n.o.Node, Epoch: n.order.wanted(), Last: n.order.last.Load(), Need: n.need()})
+	b, err := json.Marshal(beat{Node: n.o.Node, Epoch: n.order.wanted(), Last: n.order.last.Load(), Need: n.need(),
+		Disk: n.store.Room(), Damaged: n.store.Damage() != nil})
 	if err != nil {
 		panic("a beat has no JSON form: " + err.Error())
 	}

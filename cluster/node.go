@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
 // Node is this process as a member of the cluster: its log follows the order, and its epoch goes on until it leaves or is declared gone.
@@ -28,6 +29,7 @@ type Node struct {
 
 	view       clusterView
 	orderBytes atomic.Int64 // as the leader last saw it
+	alarmMin   atomic.Int64 // Room.Min of the disk whose alarm blocks publishers; 0: none does
 	held       *heldCopy    // until this node has joined
 	deadVoters []voterID    // found by the last round of removeServers
 
@@ -72,7 +74,13 @@ func (p *Peer) open(ctx context.Context, so logstore.Options) (_ *Node, err erro
 	n := &Node{o: &p.o, p: p, events: make(chan event, 64), changed: make(chan struct{}, 1), over: make(chan struct{})}
 	n.ctx, n.stop = context.WithCancel(context.Background())
 	n.view.init(p.o.Node)
+	if so.FreeMin <= 0 { // a cluster always has a disk alarm
+		so.FreeMin = defaultFreeMin(p.o.Dir)
+	}
 	at, err := look(so)
+	if vfs.IsNoSpace(err) {
+		p.b.fail(err.Error())
+	}
 	if errors.As(err, new(*logstore.CorruptError)) && p.home.Identity != "" { // other nodes have this log too
 		at.identity, at.damage, err = p.home.Identity, err, nil
 	}
@@ -95,6 +103,7 @@ func (p *Peer) open(ctx context.Context, so logstore.Options) (_ *Node, err erro
 		return nil, err
 	}
 	n.order = newOrder(&p.o, p.b, n.s, n.events)
+	n.order.live = n.Live
 	so.Sequencer, so.Sync = n.order, logstore.SyncOS // what a crash takes is in the order
 	if n.store, err = logstore.Open(so); err != nil {
 		n.order.out.close()
@@ -122,7 +131,7 @@ func (n *Node) catchUp(ctx context.Context) error {
 		return err
 	}
 	began := n.order.applied(n.store)
-	kept := time.Now()
+	kept, hasRoom := time.Now(), n.roomTimer()
 	err = retry(ctx, n.o, "catching up", func(ctx context.Context) error {
 		select {
 		case e := <-n.events:
@@ -133,6 +142,9 @@ func (n *Node) catchUp(ctx context.Context) error {
 		}
 		if err := n.store.Failure(); err != nil {
 			return &permanentError{err}
+		}
+		if !hasRoom() {
+			return &permanentError{n.p.Fault()}
 		}
 		at := n.order.applied(n.store)
 		if at >= target {
@@ -238,7 +250,8 @@ func (n *Node) awaitEpoch(ctx context.Context, epoch uint64) error {
 // Peer.Open.
 func (n *Node) Over() <-chan struct{} { return n.over }
 
-// Err returns why Over is closed: ErrGone, a *BehindError, a *VersionError or a *FaultError.
+// Err returns why Over is closed: ErrGone, a *BehindError, a *VersionError, a *FaultError or
+// a *logstore.CorruptError.
 func (n *Node) Err() error { return n.overErr }
 
 // Changed has a value when the members, or who leads, may have changed since it was last read.

@@ -38,6 +38,9 @@ type order struct {
 	spans spans
 	known atomic.Uint64 // a sequence that is known to exist, from acknowledgements and other nodes
 
+	admission admission
+	live      func() []Member // the members that may send a batch
+
 	refused     atomic.Int64
 	incarnation uint64 // of this process: its chunks have it
 

@@ -229,6 +229,13 @@ func (o *outbox) stuckFor(now time.Time) time.Duration {
 	return now.Sub(o.progress)
 }
 
+// waitingBytes returns the size of the chunks that are not ordered yet.
+func (o *outbox) waitingBytes() int64 {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return int64(o.flightBytes + o.quick.bytes + o.bulk.bytes)
+}
+
 // end takes nothing any more, because of err.
 func (o *outbox) end(err error) {
 	o.mu.Lock()

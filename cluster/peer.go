@@ -27,11 +27,13 @@ type Peer struct {
 	refounded  atomic.Value // the identity, a string, of an order that refoundIfDue has replaced
 	copies     copies
 	clock      *clock
+	forgoes    bool // see roomRequest
 
-	mu      sync.Mutex
-	self    greeting
-	member  *Node // nil: this process is no member now
-	damaged bool  // this node's copy of the order, as the last Node that followed it has found
+	mu        sync.Mutex
+	self      greeting
+	member    *Node // nil: this process is no member now
+	damaged   bool  // this node's copy of the order, as the last Node that followed it has found
+	logDamage error // that the last Node has failed to heal
 }
 
 // greeting is what a process tells a starting node of itself.
@@ -48,6 +50,7 @@ type greeting struct {
 
 // Start starts the embedded server, or connects to the cluster that is operated elsewhere.
 // It fails if the data directory or a running node shows that this node must not join.
+// On a full disk it returns a Peer that has a Fault.
 func Start(o Options) (*Peer, error) {
 	o, err := o.withDefaults()
 	if err != nil {
@@ -58,8 +61,17 @@ func Start(o Options) (*Peer, error) {
 	if p.lock, err = lockDirectory(o.Dir); err != nil {
 		return nil, err
 	}
+	if p.home, err = readHome(o.Dir); err == nil {
+		err = p.home.check(&p.o)
+	}
+	if err == nil && p.faultIfFull() {
+		return p, nil
+	}
 	if err = p.admit(); err == nil {
 		p.b, err = startBroker(&p.o)
+		if err != nil && p.faultIfFull() {
+			return p, nil
+		}
 	}
 	if err != nil {
 		return nil, errors.Join(err, p.lock.Close())

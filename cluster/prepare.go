@@ -43,9 +43,11 @@ func (n *Node) prepare(ctx context.Context, so logstore.Options, at position) er
 	n.p.announceMisfit(m.kind)
 	defer n.p.announceMisfit("")
 	n.o.Logf("the log has to begin with a copy of another node's: %s", m.why)
+	var failed string // the node whose copy could not be used last
 	return retry(ctx, n.o, "copying the log of another node", func(ctx context.Context) error {
-		o, err := n.askForCopy(ctx)
+		o, err := n.askForCopy(ctx, failed)
 		if err == nil {
+			failed = o.Node
 			return n.takeOffer(ctx, so, o, m, &at)
 		}
 		if m.kind == outOfStep {
@@ -82,8 +84,8 @@ func (n *Node) compare(ctx context.Context, at *position) (*misfit, error) {
 		return nil, err
 	}
 	n.p.mu.Lock()
-	damaged := n.p.damaged
-	n.p.damaged = false
+	damaged, logDamage := n.p.damaged, n.p.logDamage
+	n.p.damaged, n.p.logDamage = false, nil
 	n.p.mu.Unlock()
 	first := info.State.FirstSeq
 	end, _ := n.s.split(at.last)
@@ -92,6 +94,8 @@ func (n *Node) compare(ctx context.Context, at *position) (*misfit, error) {
 		return &misfit{fmt.Sprintf("it is damaged (%v)", at.damage), true, unreadable}, nil
 	case at.detached != 0:
 		return &misfit{why: "it was served without the cluster's settings, or repaired, and has left the order", keep: true}, nil
+	case logDamage != nil:
+		return &misfit{why: fmt.Sprintf("it is damaged (%v)", logDamage)}, nil
 	case damaged:
 		return &misfit{why: "this node's copy of the order is damaged"}, nil
 	case at.unfinished:

@@ -26,7 +26,10 @@ const (
 
 // scout returns the greetings of the other running processes. It reaches them through a temporary
 // NATS server without JetStream, which has no vote and touches no file.
-func (p *Peer) scout() ([]greeting, error) {
+func (p *Peer) scout() ([]greeting, error) { return p.scoutWith(func(*nats.Conn) {}) }
+
+// scoutWith is scout, and calls tell before each round of greetings.
+func (p *Peer) scoutWith(tell func(*nats.Conn)) ([]greeting, error) {
 	running := countListening(p.o.Seeds)
 	if running == 0 {
 		return nil, nil
@@ -55,6 +58,7 @@ func (p *Peer) scout() ([]greeting, error) {
 	defer cancel()
 	others := map[string]greeting{}
 	for wait := scoutRound; len(others) < max(running, srv.NumRemotes()) && ctx.Err() == nil; wait += scoutRound {
+		tell(nc)
 		answers, err := sayHello(ctx, nc, &p.o, wait)
 		if err != nil {
 			return nil, err

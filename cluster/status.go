@@ -3,6 +3,8 @@ package cluster
 import (
 	"context"
 	"time"
+
+	"github.com/polylog-broker/polylog/logstore"
 )
 
 // Status is the cluster as one node sees it.
@@ -28,6 +30,8 @@ type MemberStatus struct {
 	Lag          uint64 `json:"lag"`             // how many it is behind
 	ClockMillis  int64  `json:"clock_offset_ms"` // how far its clock is ahead of the majority's
 	LogFormat    int    `json:"log_format"`      // the highest that it reads
+	// Disk is as of the member's last heartbeat. A member of an older release does not report it.
+	Disk logstore.Room `json:"disk,omitzero"`
 }
 
 // OrderStatus is the stream's.
@@ -79,6 +83,7 @@ func (n *Node) memberStatuses() (all []MemberStatus) {
 	for _, m := range n.view.members {
 		s := MemberStatus{Member: m.withoutFormat(), LogFormat: m.format(), SilentMillis: n.view.silence(m.Name, now).Milliseconds(), Last: n.view.beats[m.Name].Last}
 		s.Lag, s.ClockMillis = last-s.Last, n.p.clock.offset(m.Name).Milliseconds()
+		s.Disk = n.view.beats[m.Name].Disk
 		all = append(all, s)
 	}
 	return all
@@ -112,8 +117,6 @@ func (n *Node) Figures() Figures {
 	if k := r.known.Load(); k > f.Last {
 		f.Behind = k - f.Last
 	}
-	r.out.mu.Lock()
-	f.Waiting = int64(r.out.flightBytes + r.out.quick.bytes + r.out.bulk.bytes)
-	r.out.mu.Unlock()
+	f.Waiting = r.out.waitingBytes()
 	return f
 }

@@ -13,6 +13,8 @@ const (
 	trimEvery = 2 * time.Second
 	// trimMin is how many entries are worth a trim while the order has room.
 	trimMin = 64
+	// trimBytes is the size from which on the order is worth a trim of fewer entries.
+	trimBytes = 4 << 20
 	// stalledAfter is how long a node that is heard may apply nothing before it counts as away.
 	stalledAfter = 30 * time.Second
 )
@@ -75,13 +77,14 @@ func isNearlyFull(info *jetstream.StreamInfo, limit int64) bool {
 // trim removes the front of the order that no node needs any more. A member that is away keeps its
 // place until the order has outgrown the backlog, and then starts with a copy of another log.
 func (n *Node) trim(info *jetstream.StreamInfo) {
-	crowded := int64(info.State.Bytes) >= n.o.BacklogBytes || isNearlyFull(info, info.Config.MaxBytes)
+	size := int64(info.State.Bytes)
+	crowded := size >= n.o.BacklogBytes || isNearlyFull(info, info.Config.MaxBytes) || n.crowdsDisk(size)
 	copying := func(r *jetstream.PeerInfo) bool { return !r.Current && !r.Offline }
 	if c := info.Cluster; c != nil && !crowded && slices.ContainsFunc(c.Replicas, copying) {
 		return // a server copies the order from its front, and starts again when that is gone
 	}
 	first, floor := info.State.FirstSeq, n.firstNeeded(info.State.LastSeq, crowded)
-	if floor <= first || floor < first+trimMin && !crowded {
+	if floor <= first || floor < first+trimMin && size < trimBytes && !crowded {
 		return
 	}
 	ctx, cancel := context.WithTimeout(n.ctx, apiSlow)
@@ -104,7 +107,8 @@ func (n *Node) firstNeeded(last uint64, crowded bool) uint64 {
 		if m.Live { // a full order has no room for the entry that declares it gone
 			patience = max(patience, n.o.GoneAfter)
 		}
-		if crowded && (v.silence(m.Name, now) >= patience || v.lasting(v.advanced, m.Name, now) >= stalledAfter) {
+		away := v.silence(m.Name, now) >= patience || v.lasting(v.advanced, m.Name, now) >= stalledAfter
+		if crowded && away || v.beats[m.Name].forgoes {
 			continue
 		}
 		counted++

@@ -32,7 +32,8 @@ func TestHowFarTheOrderIsTrimmed(t *testing.T) {
 		name            string
 		replica         jetstream.PeerInfo
 		first, bytes    uint64
-		limit           int64
+		limit, alarmMin int64
+		forgoes         bool
 		silent, stalled []string
 		want            uint64
 	}{
@@ -46,15 +47,18 @@ func TestHowFarTheOrderIsTrimmed(t *testing.T) {
 		{name: "a member is silent beyond the backlog", bytes: backlog, silent: []string{"n3"}, want: 800},
 		{name: "the limit is below the backlog", bytes: 95, limit: 100, silent: []string{"n3"}, want: 800},
 		{name: "a member is heard and applies nothing", bytes: backlog, stalled: []string{"n3"}, want: 800},
+		{name: "a member is silent during a disk alarm", bytes: 95, alarmMin: 100, silent: []string{"n3"}, want: 800},
+		{name: "a member without room will take a copy", replica: current, silent: []string{"n3"}, forgoes: true, want: 800},
 		{name: "the majority is silent", bytes: backlog, silent: []string{"n2", "n3"}},
 	} {
 		s := &purgedStream{}
 		n := &Node{o: &Options{BacklogBytes: backlog, GoneAfter: time.Minute}, s: &stream{s: s}, ctx: t.Context()}
 		n.view.init("n1")
+		n.alarmMin.Store(c.alarmMin)
 		n.view.since = time.Now().Add(-time.Hour)
 		for name, need := range map[string]uint64{"n1": 900, "n2": 800, "n3": 100} {
 			n.view.members = append(n.view.members, Member{Name: name, Live: true})
-			n.view.beats[name], n.view.heard[name], n.view.advanced[name] = beat{Need: need}, time.Now(), time.Now()
+			n.view.beats[name], n.view.heard[name], n.view.advanced[name] = beat{Need: need, forgoes: c.forgoes && name == "n3"}, time.Now(), time.Now()
 		}
 		for _, name := range c.silent {
 			delete(n.view.heard, name)

@@ -50,7 +50,7 @@ func differingSettings(members []Member) (warnings []string) {
 
 // Warnings returns what the operator should put right although the node works.
 func (n *Node) Warnings() []string {
-	warnings := differingSettings(n.Members())
+	warnings := append(n.diskWarnings(), differingSettings(n.Members())...)
 	for _, node := range n.p.clock.wrong() {
 		warnings = append(warnings, n.p.clockWarning(node))
 	}

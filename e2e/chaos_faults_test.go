@@ -152,6 +152,14 @@ var faultKinds = map[string]faultKind{
 	"fill": {time.Second, 9 * time.Second, 3, false, true, func(w *chaosWorld, i int) (func() error, error) {
 		return w.c.Nodes[i].FillDisk()
 	}},
+	// A byte of the node's log flips while the node runs, or while it is down.
+	"flip": {100 * time.Millisecond, time.Second, 3, false, false, func(w *chaosWorld, i int) (func() error, error) {
+		return func() error { return nil }, flipAnywhere(w, w.c.Nodes[i])
+	}},
+	"rot": {500 * time.Millisecond, 3 * time.Second, 1, false, true, func(w *chaosWorld, i int) (func() error, error) {
+		b := w.c.Nodes[i]
+		return b.Begin, errors.Join(b.Kill(), flipAnywhere(w, b))
+	}},
 	// The node dies, and comes back with an empty disk.
 	"wipe": {500 * time.Millisecond, 7 * time.Second, 2, false, true, func(w *chaosWorld, i int) (func() error, error) {
 		b := w.c.Nodes[i]

@@ -53,7 +53,7 @@ func (w *chaosWorld) checkRunning() {
 	w.faulty.mu.Lock()
 	defer w.faulty.mu.Unlock()
 	for i, b := range w.c.Nodes {
-		if has := w.faulty.has[i]; has != "kill" && has != "stop" && has != "blackout" && b.Ended() {
+		if has := w.faulty.has[i]; has != "kill" && has != "stop" && has != "rot" && has != "blackout" && b.Ended() {
 			w.t.Errorf("%s has ended by itself", b.Name)
 		}
 	}

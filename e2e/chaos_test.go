@@ -71,6 +71,9 @@ type chaosWorld struct {
 	c      *harness.Cluster
 	ledger *chaosLedger
 	faulty faulty
+	// faulty.mu guards these while faults are played.
+	flips   *rand.Rand
+	flipped bool
 
 	// The clients, which end one kind after another.
 	take, feed, read       context.Context
@@ -108,6 +111,7 @@ func startChaos(t *testing.T, r *rand.Rand, diskBytes int64) *chaosWorld {
 		"--set", "cluster.gone_after=3s", "--set", "group.initial_delay=0s", "--set", "group.session_timeout_min=1s", "--set", "shutdown.timeout=2s",
 		// Small files, so that segments are sealed and cleaned and checkpoints written; and a short memory of the order, so that who was away needs a copy.
 		"--set", "storage.segment_bytes=4MiB", "--set", "storage.checkpoint_bytes=1MiB", "--set", "cluster.backlog_bytes=1MiB",
+		"--set", "storage.scrub_rate=256MiB",
 	}})
 	w.take, w.endTake = context.WithCancel(t.Context())
 	w.feed, w.endFeed = context.WithCancel(t.Context())
@@ -129,6 +133,7 @@ func startChaos(t *testing.T, r *rand.Rand, diskBytes int64) *chaosWorld {
 		w.feeders.Go(func() { w.producer(i, a) })
 		w.rest.Go(func() { w.member(b) })
 	}
+	w.flips = fork()
 	for _, b := range w.c.Nodes {
 		w.rest.Go(func() { w.reader(b) })
 		w.rest.Go(func() { w.watcher(b) })
@@ -148,6 +153,7 @@ func (w *chaosWorld) stop() {
 
 // conclude sees that all nodes serve, ends the clients, and compares what is there with what should be.
 func (w *chaosWorld) conclude() {
+	w.awaitScrubs()
 	began := time.Now()
 	if !w.heal() {
 		return

@@ -108,7 +108,7 @@ func New(ctx context.Context, o Options) (_ *Gateway, err error) {
 	}
 	g.forgetAddresses() // of a process before this one that could not
 	if err := g.openViews(ctx); err != nil {
-		return nil, fmt.Errorf("opening what is in the log: %w", err)
+		return nil, g.viewsError(ctx, err)
 	}
 	if o.peer == nil {
 		err = g.openSockets()
@@ -130,7 +130,7 @@ func (g *Gateway) serveHTTP() {
 		a := g.Addresses()
 		g.admin = admin.Start(g.httpLn, admin.Options{
 			About:   admin.About{Version: g.opts.Version, Node: g.opts.Config.Node, AMQP: a["amqp"], Kafka: a["kafka"], MQTT: a["mqtt"], WebSocket: a["websocket"]},
-			Metrics: g.metricsHandler(), Health: g.health, Ready: g.ready, Pprof: g.plan.http.pprof, Logger: partLogger(g.log, "http"), Cluster: g.clusterHandler(),
+			Metrics: g.metricsHandler(), Health: g.healthOrDamage, Ready: g.ready, Pprof: g.plan.http.pprof, Logger: partLogger(g.log, "http"), Cluster: g.clusterHandler(),
 			Backup: g.guarded(g.serveBackup), Queue: g.guarded(g.serveQueue),
 		})
 	}

@@ -64,6 +64,7 @@ func newPlan(c *config.Config) *plan {
 		store: logstore.Options{
 			Dir: c.Data, Sync: c.Sync.Policy, SyncInterval: c.Sync.Interval, SegmentBytes: c.Storage.SegmentBytes, CheckpointBytes: c.Storage.CheckpointBytes,
 			CleanRate: orElse(c.Storage.CleanRate, -1), OpenFiles: c.Storage.OpenFiles,
+			FreeMin: orElse(c.Storage.FreeMin, -1), ScrubRate: c.Storage.ScrubRate,
 		},
 		topics:    topicDefaults(c),
 		retention: c.Retain.Interval,

@@ -75,7 +75,7 @@ func serveWithPeer(ctx context.Context, o Options) (err error) {
 // another attempt can succeed.
 func isTemporary(err error) bool {
 	return errors.Is(err, cluster.ErrGone) || errors.As(err, new(*cluster.BehindError)) ||
-		errors.As(err, new(*logstore.UnavailableError))
+		errors.As(err, new(*logstore.UnavailableError)) || errors.As(err, new(*membershipError))
 }
 
 // pauseAfter logs why a node starts again and waits a moment. It returns false if ctx ends.

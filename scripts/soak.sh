@@ -6,6 +6,7 @@
 #   chaos     three nodes that are killed, paused, cut off and deprived of their disks while clients work
 #   rolling   no client waits over half a second in a rolling restart; needs an idle machine
 #   second    a node is lost, the cluster heals, and another is lost, in all pairs of ways
+#   disks     disks of equal size that fill and drain, nodes without room, bytes that flip on any node
 #   kills     one broker that is killed at random moments, or has clients that misbehave; MQTT also on three
 #   mistakes  an operator's mistakes with three nodes, backups and recovery
 #   clock     three nodes of which one has a wrong clock
@@ -23,7 +24,8 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 # End-to-end tests that have clusters of their own, or look at single processes.
-own_nodes='WrongClock|HeapComesBack|NoPortOf|TestMistake|TestManual|SecondFailure|ThirdNode|FailoverTimes|Chaos|Histories|NodeEnds|Minority|EmptyNode|FirstOfThree|Rolling|Belong|Operator|Bench|HasNoRaces|Hostile|MQTTKeeps|ScalesTo'
+disks='DisksOfEqualSize|FullestDisk|OnFullDisks|WithoutRoom|GivesUpItsLog|HealEachOther|LostASegment|FlippedBytes'
+own_nodes=$disks'|WrongClock|HeapComesBack|NoPortOf|TestMistake|TestManual|SecondFailure|ThirdNode|FailoverTimes|Chaos|Histories|NodeEnds|Minority|EmptyNode|FirstOfThree|Rolling|Belong|Operator|Bench|HasNoRaces|Hostile|MQTTKeeps|ScalesTo'
 
 usage() { sed -n '2,/^set /s/^# \{0,1\}//p' "$0" >&2 && exit 2; }
 [[ ${1-} =~ ^([0-9]+)([smh])$ ]] || usage
@@ -33,7 +35,7 @@ m) total=$((total * 60)) ;;
 h) total=$((total * 3600)) ;;
 esac
 shift
-parts='chaos rolling second kills mistakes clock leaks scale memory nodes random fuzz upgrade peers'
+parts='chaos disks rolling second kills mistakes clock leaks scale memory nodes random fuzz upgrade peers'
 [ $# -gt 0 ] || set -- ${parts/ scale/}
 for name in "$@"; do
 	[[ $name =~ ^(${parts// /|})$ ]] || usage
@@ -45,6 +47,7 @@ part() {
 	chaos) go test -count=1 -timeout 30m -run 'Chaos|Histories' ./e2e ;;
 	rolling) go test -count=1 -run HoldsUpNoClient ./e2e ;;
 	second) go test -count=1 -timeout 60m -run SecondFailure ./e2e ;;
+	disks) go test -count=1 -timeout 30m -run "$disks" ./e2e ;;
 	kills) go test -count=1 -timeout 30m -run 'Kill|Hostile' ./e2e ;;
 	mistakes) go test -count=1 -timeout 30m -run 'TestMistake|TestManual' ./e2e ;;
 	clock) go test -count=1 -run WrongClock ./e2e ;;

@@ -25,8 +25,8 @@ by file, and changes nothing. No process may have the log open.
 The exit status is 0 if the log is undamaged, also when a crash cut off its end, which was never confirmed then; 1 if it is damaged or could
 not be checked; 2 if the command was misused.
 
-With -repair a damaged log is made usable again: what is damaged is dropped, the rest stays, and what is lost is printed. Copy the
-directory first if there is room: what is dropped is gone.`,
+With -repair a damaged log is made usable again: what is damaged is dropped, the rest stays, and the queues and topics that
+lost messages are printed. Copy the directory first if there is room: what is dropped is gone.`,
 		Run: runCheck,
 	}
 }
@@ -63,6 +63,7 @@ type logCheck struct {
 	found  *logstore.Report
 	// Of a repair; nil if there was none.
 	repaired *logstore.Recovery
+	names    shardNames
 	after    *logstore.Report
 }
 
@@ -83,9 +84,9 @@ func (c *logCheck) run(ctx context.Context, repair bool) (err error) {
 		return fmt.Errorf("repairing: %w", err)
 	}
 	recovery := s.Recovery
-	c.repaired = &recovery
+	c.repaired, c.names = &recovery, nameShards(s)
 	_, err = cluster.Detach(context.WithoutCancel(ctx), s, c.dir) // the log lacks what other nodes have
-	err = errors.Join(err, c.print(func(w io.Writer) { writeRepair(w, &recovery) }))
+	err = errors.Join(err, c.print(func(w io.Writer) { writeRepair(w, &recovery, c.names) }))
 	if closeErr := s.Close(); closeErr != nil {
 		return errors.Join(err, fmt.Errorf("closing the log after the repair: %w", closeErr))
 	}
@@ -131,6 +132,7 @@ func (c *logCheck) writeJSON() error {
 		Shard logstore.Shard `json:"shard"`
 		From  int64          `json:"from"`
 		To    int64          `json:"to"`
+		Name  string         `json:"name,omitempty"`
 	}
 	out := struct {
 		Found          *logstore.Report `json:"found"`
@@ -147,7 +149,7 @@ func (c *logCheck) writeJSON() error {
 		out.Dropped = append(out.Dropped, dropped(d))
 	}
 	for _, l := range c.repaired.Lost {
-		out.Lost = append(out.Lost, lost{l.Shard, l.From, l.To})
+		out.Lost = append(out.Lost, lost{l.Shard, l.From, l.To, c.names[l.Shard]})
 	}
 	return e.Encode(out)
 }

@@ -116,7 +116,7 @@ func writeLargest(w io.Writer, shards []logstore.ShardReport) {
 }
 
 // writeRepair prints all that a repair did.
-func writeRepair(w io.Writer, r *logstore.Recovery) {
+func writeRepair(w io.Writer, r *logstore.Recovery, names shardNames) {
 	fmt.Fprint(w, "\nThe repair\n")
 	for _, b := range r.BadCheckpoints {
 		fmt.Fprintf(w, "  removed a checkpoint: %s\n", b)
@@ -137,7 +137,7 @@ func writeRepair(w io.Writer, r *logstore.Recovery) {
 	var lost int64
 	for _, l := range r.Lost {
 		lost += l.To - l.From
-		fmt.Fprintf(w, "  lost %v: %s\n", l, counted(l.To-l.From, "record"))
+		fmt.Fprintf(w, "  lost %s: %s\n", names.describe(l), counted(l.To-l.From, "record"))
 	}
 	fmt.Fprintf(w, "  lost %s in all\n", counted(lost, "live record"))
 }

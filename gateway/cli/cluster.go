@@ -121,6 +121,7 @@ func printStatus(out io.Writer, st *cluster.Status) error {
 	for _, w := range st.Warnings {
 		fmt.Fprintf(out, "WARNING: %s\n", w) //nolint:errcheck // likewise
 	}
+	printFullestDisk(out, st.Members)
 	o := &st.Order
 	if o.Error != "" {
 		fmt.Fprintf(out, "order: not known now (%s)\n\n", o.Error) //nolint:errcheck // likewise
@@ -151,6 +152,21 @@ func printStatus(out io.Writer, st *cluster.Status) error {
 		fmt.Fprintf(w, "%s\t%d\t%s\t%d\t%s\t%d\t%s\t%s\t%s\t%s\n", m.Name, m.ID, state, m.Epoch, heard, m.Lag, orDash(m.Serves["amqp"]), orDash(m.Serves["kafka"]), orDash(m.Serves["http"]), orDash(m.Version))
 	}
 	return w.Flush()
+}
+
+// printFullestDisk names the live node that is nearest to its disk alarm.
+func printFullestDisk(out io.Writer, members []cluster.MemberStatus) {
+	var fullest *cluster.MemberStatus
+	for i, m := range members {
+		if m.Live && m.Disk.Min > 0 && (fullest == nil || m.Disk.Free-m.Disk.Min < fullest.Disk.Free-fullest.Disk.Min) {
+			fullest = &members[i]
+		}
+	}
+	if fullest != nil {
+		//nolint:errcheck // the flush of printStatus tells
+		fmt.Fprintf(out, "fullest disk: %s, with %d MiB free; publishers are blocked below %d MiB\n",
+			fullest.Name, fullest.Disk.Free>>20, fullest.Disk.Min>>20)
+	}
 }
 
 func orDash(s string) string {

@@ -74,6 +74,8 @@ type Storage struct {
 	CheckpointBytes int64
 	CleanRate       int64 // bytes a second; 0: no limit
 	OpenFiles       int
+	FreeMin         int64 // 0: by the size of the disk in a cluster, and none for a single node
+	ScrubRate       int64 // bytes a second; 0: no scrub
 }
 
 // AMQP configures the AMQP front-end.
@@ -221,7 +223,7 @@ func Default() *Config {
 		Cluster: Cluster{Name: "polylog", Replicas: 3, StreamBytes: 8 << 30, BacklogBytes: 1 << 30, GoneAfter: 10 * time.Second},
 		Log:     Log{Level: "info", Format: "auto"},
 		Sync:    Sync{Policy: logstore.SyncAlways, Interval: 100 * time.Millisecond},
-		Storage: Storage{SegmentBytes: 128 << 20, CheckpointBytes: 32 << 20, CleanRate: 64 << 20, OpenFiles: 256},
+		Storage: Storage{SegmentBytes: 128 << 20, CheckpointBytes: 32 << 20, CleanRate: 64 << 20, OpenFiles: 256, ScrubRate: 2 << 20},
 		AMQP: AMQP{
 			Listen: ":5672", Connections: 10_000, FrameMax: 128 << 10, ChannelMax: 2047, Heartbeat: time.Minute, MessageMax: 16 << 20,
 			PublishBuffer: 4 << 20, DeliveryBuffer: 1 << 20, UnackedMax: 1 << 18, HandshakeTimeout: 10 * time.Second, WriteTimeout: time.Minute,

@@ -88,6 +88,12 @@ storage:
   # How many bytes a second the cleaner may copy to reclaim the space of deleted messages.
   # Allowed: 64KiB to 1TiB, or 0: no limit.
   clean_rate: 64MiB
+  # The disk alarm: publishers are blocked while less disk space is free, in a cluster on all nodes.
+  # Allowed: 1MiB to 4TiB, or 0: in a cluster a twentieth of the disk, from 32MiB to 256MiB; no alarm on a single node.
+  free_min: 0
+  # How many bytes a second are read in the background to find damage in the log.
+  # Allowed: 64KiB to 1TiB, or 0: no scrub.
+  scrub_rate: 2MiB
   # How many sealed segment files are kept open for reading.
   # Allowed: 16 to 1048576.
   open_files: 256

@@ -139,7 +139,7 @@ var rows = append([]row{
 		func(s *Snapshot, out func(float64, ...string)) { out(flag(s.Ready)) }},
 	{Description{"polylog_log_failed", "1 when the log takes no more writes because the disk failed; the process ends then.", Gauge, nil},
 		func(s *Snapshot, out func(float64, ...string)) { out(flag(s.Failed)) }},
-	{Description{"polylog_log_disk_full", "1 while new messages are refused for want of disk space.", Gauge, nil},
+	{Description{"polylog_log_disk_full", "1 while new messages are refused for want of disk space, on this node or another.", Gauge, nil},
 		func(s *Snapshot, out func(float64, ...string)) { out(flag(s.Store.DiskFull)) }},
 
 	perListener(Gauge, "polylog_connections", "Open connections.", func(l *Listener) int64 { return l.Open }),
@@ -170,6 +170,12 @@ var rows = append([]row{
 	counter("polylog_log_copied_bytes_total", "Bytes copied by cleaning.", func(s *Snapshot) int64 { return s.Store.CopiedBytes }),
 	counter("polylog_log_reclaimed_bytes_total", "Disk space brought back by cleaning.", func(s *Snapshot) int64 { return s.Store.ReclaimedBytes }),
 	counter("polylog_log_corrupt_reads_total", "Reads that found the disk not giving back what was written. Any is a reason to look at the disk.", func(s *Snapshot) int64 { return s.Store.CorruptReads }),
+	gauge("polylog_log_damaged_files", "Files of the log with damage that is not healed.", func(s *Snapshot) int64 { return s.Store.DamagedFiles }),
+	counter("polylog_log_healed_files_total", "Damaged files that were healed. Any is a reason to look at the disk.", func(s *Snapshot) int64 { return s.Store.HealedFiles }),
+	counter("polylog_log_scrubs_total", "Completed passes of the scrub over the whole log.", func(s *Snapshot) int64 { return s.Store.ScrubPasses }),
+	gauge("polylog_disk_free_bytes", "Free space on the disk of the data directory.", func(s *Snapshot) int64 { return s.Store.Room.Free }),
+	gauge("polylog_disk_free_min_bytes", "Free space below which the disk alarm is set; 0 if there is no alarm.", func(s *Snapshot) int64 { return s.Store.Room.Min }),
+	gauge("polylog_disk_alarm", "1 while this node's disk blocks publishers.", func(s *Snapshot) int64 { return one(s.Store.Room.Alarm) }),
 
 	ofCluster(Gauge, "polylog_cluster_live_nodes", "Nodes of the cluster whose epoch goes on.", func(f *cluster.Figures) int64 { return f.Live }),
 	ofCluster(Gauge, "polylog_cluster_leader", "1 on the node that does what one node does for all.", func(f *cluster.Figures) int64 { return one(f.Leads) }),

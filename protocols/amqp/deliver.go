@@ -116,6 +116,17 @@ func (ch *channel) convert(d *queue.Delivery, o message.Origin) {
 	}
 }
 
+// Failed closes the channel, because basic.cancel cannot carry a reason.
+func (c *consumer) Failed(err error) {
+	ch := c.ch
+	ch.c.post(func() error {
+		if ch.consumers[string(c.tag)] != c {
+			return nil
+		}
+		return ch.fail(&exception{code: wire.PreconditionFailed, text: "the broker's log is damaged: " + err.Error()})
+	})
+}
+
 // Cancelled tells the client that its queue was deleted, if it understands that.
 func (c *consumer) Cancelled(string) {
 	ch := c.ch

@@ -137,14 +137,14 @@ func (q *Queue) serve() {
 			cancel()
 		}
 	}()
-	failing := false
+	failures := 0
 	for {
 		n, err := withMemory(context.Background(), q.v, q.dispatch)
 		cancels = q.watchGrowth(cancels)
 		var gone *GoneError
 		switch {
 		case err == nil:
-			failing = false
+			failures = 0
 		case errors.As(err, &gone):
 			q.stop()
 			q.v.Deleted(q.Topic()) // whoever deleted it, here or elsewhere
@@ -153,12 +153,15 @@ func (q *Queue) serve() {
 			q.stop()
 			return
 		default:
-			if !failing {
+			if failures == 0 {
 				q.v.log.Warnf("queue '%s' in vhost '%s' cannot deliver, trying again: %v", q.t.Name, q.t.Namespace, err)
 			}
-			failing = true
+			q.reportDamage(err, failures)
+			failures++
 			<-q.v.after(fullRetry)
-			continue
+			if !isDamage(err) || q.hasConsumersHere() {
+				continue
+			}
 		}
 		if n > 0 {
 			continue

@@ -84,7 +84,11 @@ func (st *streamer) serve() {
 	if !isDeleted(err) {
 		v.log.Warnf("a consumer of stream '%s' in vhost '%s' is cancelled: %v", t.Name, t.Namespace, err)
 	}
-	st.sink.Cancelled(err.Error())
+	if sink, fails := st.sink.(FailingSink); fails && isDamage(err) {
+		sink.Failed(err)
+	} else {
+		st.sink.Cancelled(err.Error())
+	}
 }
 
 func (st *streamer) run() error {

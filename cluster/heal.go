@@ -1,0 +1,138 @@
+package cluster
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/polylog-broker/polylog/logstore"
+)
+
+// A log heals a damaged batch with another member's while the node serves. If that is not enough,
+// or the others are of an older release, the node replaces its whole log by a copy.
+
+const (
+	// fetchRounds is how often all members are asked for a batch, since they may be a little behind.
+	fetchRounds = 5
+	// replaceAfter is how long damage may last before the node takes a copy.
+	replaceAfter = 15 * time.Second
+)
+
+// batchRequest asks for a piece of the result of logstore.Store.StoredBatch.
+type batchRequest struct {
+	Identity string         `json:"identity"`
+	Shard    logstore.Shard `json:"shard"`
+	Base     int64          `json:"base"`
+	Since    uint64         `json:"since"`
+	Off      int            `json:"off"`
+}
+
+type batchPiece struct {
+	Seq  uint64 `json:"seq"`
+	Size int    `json:"size"` // of the whole batch
+	Data []byte `json:"data"`
+	Err  string `json:"error,omitempty"`
+}
+
+func (n *Node) giveBatch(m *nats.Msg) {
+	var r batchRequest
+	if json.Unmarshal(m.Data, &r) != nil || r.Identity != n.s.identity || r.Off < 0 {
+		reply(m, batchPiece{Err: "it follows another order"})
+		return
+	}
+	batch, seq, err := n.store.StoredBatch(r.Shard, r.Base, r.Since)
+	if err != nil {
+		reply(m, batchPiece{Err: err.Error()})
+		return
+	}
+	rest := batch[min(r.Off, len(batch)):]
+	reply(m, batchPiece{Seq: seq, Size: len(batch), Data: rest[:min(len(rest), copyPiece)]})
+}
+
+var _ logstore.HealingSequencer = (*order)(nil)
+
+// FetchBatch implements logstore.HealingSequencer. The log verifies the batch.
+func (r *order) FetchBatch(ctx context.Context, sh logstore.Shard, base int64, since uint64) ([]byte, uint64, error) {
+	request := batchRequest{Identity: r.s.identity, Shard: sh, Base: base, Since: since}
+	for round := 1; ; round++ {
+		var errs []error
+		for _, m := range r.live() {
+			if m.Name == r.o.Node {
+				continue
+			}
+			batch, seq, err := r.fetchFrom(ctx, m.Name, request)
+			if err == nil {
+				return batch, seq, nil
+			}
+			errs = append(errs, fmt.Errorf("node '%s': %w", m.Name, err))
+		}
+		if round == fetchRounds || ctx.Err() != nil {
+			return nil, 0, fmt.Errorf("%d other nodes are live %v", len(errs), errs)
+		}
+		time.Sleep(retryPause)
+	}
+}
+
+func (r *order) fetchFrom(ctx context.Context, node string, request batchRequest) (batch []byte, seq uint64, err error) {
+	for size := -1; len(batch) != size; {
+		request.Off = len(batch)
+		text, _ := json.Marshal(request) // it has a JSON form
+		try, cancel := context.WithTimeout(ctx, quietAfter)
+		m, err := r.b.nc.RequestWithContext(try, r.o.subject("batch."+node), text)
+		cancel()
+		var piece batchPiece
+		if err == nil {
+			err = json.Unmarshal(m.Data, &piece)
+		}
+		switch {
+		case err != nil:
+			return nil, 0, err
+		case piece.Err != "":
+			return nil, 0, errors.New(piece.Err)
+		case size >= 0 && piece.Size != size || len(piece.Data) == 0 && piece.Size != 0:
+			return nil, 0, errors.New("the batch was cleaned while it was sent")
+		}
+		batch, size, seq = append(batch, piece.Data...), piece.Size, piece.Seq
+	}
+	return batch, seq, nil
+}
+
+// damagedMembers returns the live members that have failed to heal their log, ordered by name.
+func (n *Node) damagedMembers() (names []string) {
+	n.view.mu.Lock()
+	defer n.view.mu.Unlock()
+	for _, m := range n.view.members {
+		if b := n.view.beats[m.Name]; m.Live && b.Epoch == m.Epoch && b.Damaged {
+			names = append(names, m.Name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// watchDamage ends this node's epoch if its log stays damaged and can be replaced. Nodes do that one
+// at a time, and only while the others are a majority that has a sound log.
+func (n *Node) watchDamage() {
+	since := time.Now()
+	n.every(faultEvery, func() {
+		damage := n.store.Damage()
+		if damage == nil {
+			since = time.Now()
+			return
+		}
+		damaged, live, members := n.damagedMembers(), len(n.Live()), len(n.Members())
+		if time.Since(since) < replaceAfter || n.store.Available() != nil || 2*(live-1) <= members ||
+			len(damaged) == 0 || damaged[0] != n.o.Node || len(damaged) == live {
+			return
+		}
+		n.p.mu.Lock()
+		n.p.logDamage = damage
+		n.p.mu.Unlock()
+		n.order.lose(fmt.Errorf("the node replaces its damaged log by a copy: %w", damage))
+	})
+}

@@ -1,0 +1,262 @@
+package cluster
+
+import (
+	"context"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore"
+)
+
+// This file is the receiving side of copy.go.
+
+// heldCopy is a copy that another node keeps open for this one.
+type heldCopy struct {
+	p       *Peer
+	from    string
+	id      string
+	damaged string // the file in which damage was found
+}
+
+// keep says that the copy is still needed.
+func (h *heldCopy) keep(ctx context.Context) error {
+	_, err := h.ask(ctx, pieceRequest{ID: h.id})
+	return err
+}
+
+func (h *heldCopy) close() {
+	ctx, cancel := context.WithTimeout(context.Background(), copyTry)
+	defer cancel()
+	h.ask(ctx, pieceRequest{ID: h.id, Done: true, Damaged: h.damaged}) //nolint:errcheck // it is closed by itself too
+}
+
+var errCopyGone = errors.New("the other node does not have the copy open any more")
+
+func (h *heldCopy) ask(ctx context.Context, r pieceRequest) ([]byte, error) {
+	q, err := json.Marshal(r)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, copyTry)
+	defer cancel()
+	m, err := h.p.b.nc.RequestWithContext(ctx, h.p.o.subject("piece."+h.from), q)
+	switch {
+	case err != nil:
+		return nil, err
+	case len(m.Data) == 0 && !r.Done:
+		return nil, errCopyGone
+	case r.Done:
+		return nil, nil
+	case len(m.Data) < 4:
+		return nil, errors.New("the other node cannot read its log")
+	}
+	if got, want := crc32.Checksum(m.Data[4:], crcTable), binary.LittleEndian.Uint32(m.Data); got != want {
+		return nil, fmt.Errorf("a piece came damaged: its CRC is %08x, sent was %08x", got, want)
+	}
+	return m.Data[4:], nil
+}
+
+// takeOffer makes the log in so.Dir a copy of the offered one. The caller tries again after an error,
+// so m and old are cleared when the old log is out of the way.
+func (n *Node) takeOffer(ctx context.Context, so logstore.Options, o offer, m *misfit, old *position) (err error) {
+	h := &heldCopy{p: n.p, from: o.Node, id: o.ID}
+	defer func() {
+		if err != nil {
+			h.close()
+		}
+	}()
+	refounded := o.Refounded == n.s.identity
+	if o.Identity != n.s.identity && !refounded {
+		return &permanentError{fmt.Errorf("node '%s' follows another order", o.Node)}
+	}
+	keep := m.keep || refounded || old.exceeds(o.Writers)
+	room := func() int64 {
+		beside, instead := roomForCopy(so)
+		if keep && m.kind != unreadable {
+			return beside
+		}
+		return instead
+	}
+	if size := o.size(); size > room() && !refounded {
+		h.close()
+		return errors.Join(errors.New("the copy did not fit"), n.awaitSmallerLog(ctx, size, room))
+	}
+	if beside, _ := roomForCopy(so); keep && !refounded && o.size() > beside {
+		n.o.Errorf("the damaged log is deleted, because the disk has no room for it beside a copy")
+	} else if keep {
+		if err := n.setLogAside(so); err != nil {
+			return &permanentError{err}
+		}
+	}
+	*m, *old = misfit{}, position{roster: newRoster()}
+	n.p.announceMisfit("")
+	if refounded {
+		n.p.refounded.Store(o.Refounded)
+		return &permanentError{errNewOrder}
+	}
+	if err := n.receive(ctx, h, o, so); err != nil {
+		return err
+	}
+	n.held = h
+	return nil
+}
+
+func (o *offer) size() (bytes int64) {
+	for _, f := range o.Files {
+		bytes += f.Size
+	}
+	return bytes
+}
+
+// askForCopy asks all members and takes the first offer. It takes that of the node to avoid only if
+// no other comes.
+func (n *Node) askForCopy(ctx context.Context, avoid string) (o offer, err error) {
+	ctx, cancel := context.WithTimeout(ctx, copyTry)
+	defer cancel()
+	nc := n.p.b.nc
+	answers, err := nc.SubscribeSync(nc.NewInbox())
+	if err != nil {
+		return o, err
+	}
+	defer answers.Unsubscribe() //nolint:errcheck // the connection may be gone
+	if err := nc.PublishRequest(n.o.subject("copy"), answers.Subject, []byte(n.o.Node)); err != nil {
+		return o, err
+	}
+	for o.Node == "" || o.Node == avoid {
+		m, err := answers.NextMsgWithContext(ctx)
+		if err != nil && o.Node != "" {
+			break
+		} else if err != nil {
+			return o, fmt.Errorf("no member offers a sound copy of its log (%v): start the other nodes; if all of them say this, %s", err, recoverAdvice)
+		}
+		if o.Node != "" {
+			(&heldCopy{p: n.p, from: o.Node, id: o.ID}).close()
+		}
+		if o = (offer{}); json.Unmarshal(m.Data, &o) != nil {
+			return o, errors.New("an offer of a copy cannot be read")
+		}
+	}
+	return o, nil
+}
+
+// piece is a part of a file.
+type piece struct {
+	file int
+	off  int64
+	n    int
+}
+
+// receive reads all files of a copy.
+func (n *Node) receive(ctx context.Context, h *heldCopy, o offer, so logstore.Options) error {
+	if err := logstore.Abandon(so.FS, so.Dir); err != nil {
+		return &permanentError{err}
+	}
+	r, err := logstore.Restore(so.FS, so.Dir)
+	if err != nil {
+		return &permanentError{err}
+	}
+	var total, got atomic.Int64
+	pieces := make(chan piece)
+	files := make([]int, len(o.Files))
+	for i, f := range o.Files {
+		total.Add(f.Size)
+		if files[i], err = r.Create(f.Name, f.Size); err != nil {
+			return &permanentError{errors.Join(err, r.Abort())}
+		}
+	}
+	ctx, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
+	go func() {
+		defer close(pieces)
+		for i, f := range o.Files {
+			for off := int64(0); off < f.Size; off += copyPiece {
+				select {
+				case pieces <- piece{i, off, int(min(copyPiece, f.Size-off))}:
+				case <-ctx.Done():
+					return
+				}
+			}
+		}
+	}()
+	began := time.Now()
+	progress := time.NewTicker(tellEvery)
+	defer progress.Stop()
+	var wg sync.WaitGroup
+	for range copyAhead {
+		wg.Go(func() {
+			for p := range pieces {
+				b, err := h.fetch(ctx, p)
+				if err == nil {
+					_, err = r.WriteAt(files[p.file], b, p.off)
+				}
+				if err != nil {
+					fail(fmt.Errorf("%s at %d: %w", o.Files[p.file].Name, p.off, err))
+					return
+				}
+				got.Add(int64(len(b)))
+			}
+		})
+	}
+	all := make(chan struct{})
+	go func() { wg.Wait(); close(all) }()
+	for done := false; !done; {
+		select {
+		case <-progress.C:
+			n.o.Logf("copying the log of node '%s': %d of %d MiB (%d %%)", o.Node, got.Load()>>20, total.Load()>>20, got.Load()*100/max(total.Load(), 1))
+		case <-all:
+			done = true
+		}
+	}
+	if ctx.Err() != nil {
+		return errors.Join(context.Cause(ctx), r.Abort())
+	}
+	if err := h.verify(ctx, r); err != nil {
+		n.o.Errorf("the copy from node '%s' is refused: %v", o.Node, err)
+		return errors.Join(err, r.Abort())
+	}
+	if err := r.Finish(); err != nil {
+		return errors.Join(err, r.Abort())
+	}
+	n.o.Logf("copied the log of node '%s': %d MiB in %v", o.Node, total.Load()>>20, time.Since(began).Round(time.Millisecond))
+	return nil
+}
+
+// verify reads the received files, and keeps the copy open meanwhile. The checksum of a piece only
+// shows that it arrived as it was read from the other node's disk.
+func (h *heldCopy) verify(ctx context.Context, r *logstore.Restoring) error {
+	done := make(chan error, 1)
+	go func() { done <- r.Verify(ctx) }()
+	for {
+		select {
+		case <-time.After(copyIdle / 4):
+			h.keep(ctx) //nolint:errcheck // if what is needed is trimmed, following says so
+		case err := <-done:
+			if damage, is := errors.AsType[*logstore.CorruptError](err); is {
+				h.damaged = damage.File
+			}
+			return err
+		}
+	}
+}
+
+// fetch reads a piece, again and again if it has to.
+func (h *heldCopy) fetch(ctx context.Context, p piece) (b []byte, err error) {
+	for range copyTries {
+		if b, err = h.ask(ctx, pieceRequest{ID: h.id, File: p.file, Off: p.off, N: p.n}); err == nil && len(b) == p.n {
+			return b, nil
+		}
+		if errors.Is(err, errCopyGone) || ctx.Err() != nil {
+			break
+		}
+	}
+	if err == nil {
+		err = fmt.Errorf("%d bytes instead of %d", len(b), p.n)
+	}
+	return nil, err
+}

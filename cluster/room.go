@@ -1,0 +1,182 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/vfs"
+)
+
+// Every node stores every message, so the fullest disk of the live members blocks the publishers
+// on all nodes. A node decides before it proposes, because nothing that is ordered can be refused.
+
+const (
+	// The default of logstore.Options.FreeMin is a twentieth of the disk, within these bounds.
+	freeMinLow  = 32 << 20
+	freeMinHigh = 256 << 20
+	// timesStored is how often a message is on a disk for a moment: in the Raft log, in the stream
+	// and in the node's log.
+	timesStored = 3
+	// admitPause is how often a proposal that waits for its allowance looks again.
+	admitPause = beatEvery / 10
+)
+
+// defaultFreeMin returns the margin that the order and the cleaner need on the disk of a directory.
+func defaultFreeMin(dir string) int64 {
+	size, err := vfs.DiskSize(dir)
+	if err != nil {
+		return freeMinLow
+	}
+	return min(max(size/20, freeMinLow), freeMinHigh, size/3)
+}
+
+// memberRoom is a member's disk.
+type memberRoom struct {
+	node string
+	logstore.Room
+}
+
+// usable returns the bytes that publishers may fill before the alarm has reached all nodes.
+func (r *memberRoom) usable() int64 { return r.Free - r.Min/2 }
+
+// admission is what a node needs to admit a proposal that adds records.
+type admission struct {
+	fullest atomic.Pointer[memberRoom] // nil: no disk has an alarm limit
+	// allowance is how many bytes this node may propose until the next heartbeat. It slows
+	// publishers down near the limit, so that they cannot fill a disk between two heartbeats.
+	allowance atomic.Int64
+}
+
+var _ logstore.RoomSequencer = (*order)(nil)
+
+// Admit implements logstore.RoomSequencer.
+func (r *order) Admit(ctx context.Context, bytes int, moves bool) error {
+	for size := int64(bytes); ; {
+		disk := r.admission.fullest.Load()
+		if disk == nil {
+			return nil
+		}
+		if err := cmp.Or(r.Available(), disk.refusal(size, moves)); err != nil {
+			return err
+		}
+		if r.admission.allowance.Add(-size)+size > 0 {
+			return nil
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(admitPause):
+		}
+	}
+}
+
+func (r *memberRoom) refusal(size int64, moves bool) error {
+	fits := timesStored*size <= r.Free-r.Min/4
+	if fits && !r.Alarm {
+		return nil
+	}
+	where := fmt.Sprintf("the data directory of node '%s'", r.node)
+	if err := r.Refusal(where, moves); err != nil || fits {
+		return err
+	}
+	return &logstore.DiskFullError{Dir: where, Err: fmt.Errorf("%w: %d MiB are free, and replicating %d MiB takes %d times as much",
+		vfs.ErrNoSpace, r.Free>>20, size>>20, timesStored)}
+}
+
+// DiskAlarm implements logstore.RoomSequencer.
+func (r *order) DiskAlarm() bool {
+	disk := r.admission.fullest.Load()
+	return disk != nil && disk.Alarm
+}
+
+// rooms returns the disks of the live members, the fullest first. Members of an older release do
+// not report theirs.
+func (n *Node) rooms() (rooms []memberRoom, live int) {
+	own := n.store.Room()
+	n.view.mu.Lock()
+	defer n.view.mu.Unlock()
+	for _, m := range n.view.members {
+		b := n.view.beats[m.Name]
+		switch {
+		case !m.Live:
+			continue
+		case m.Name == n.o.Node && own.Min > 0:
+			rooms = append(rooms, memberRoom{m.Name, own})
+		case b.Epoch == m.Epoch && b.Disk.Min > 0:
+			rooms = append(rooms, memberRoom{m.Name, b.Disk})
+		}
+		live++
+	}
+	slices.SortStableFunc(rooms, func(a, b memberRoom) int {
+		switch {
+		case a.Alarm == b.Alarm:
+			return cmp.Compare(a.usable(), b.usable())
+		case a.Alarm:
+			return -1
+		}
+		return 1
+	})
+	return rooms, live
+}
+
+// watchRoom keeps the admission up to date until the node is closed.
+func (n *Node) watchRoom() {
+	// Without a limit, a proposal that waits for its allowance gets the error of the closed outbox.
+	defer n.order.admission.fullest.Store(nil)
+	n.every(beatEvery, n.updateAdmission)
+}
+
+func (n *Node) updateAdmission() {
+	a := &n.order.admission
+	rooms, live := n.rooms()
+	if len(rooms) > 0 && rooms[0].Alarm {
+		n.alarmMin.Store(rooms[0].Min)
+	} else {
+		n.alarmMin.Store(0)
+	}
+	if len(rooms) == 0 {
+		a.fullest.Store(nil)
+		return
+	}
+	disk, was := &rooms[0], n.order.DiskAlarm()
+	// The report may be one heartbeat old, and the allowance lasts for another one.
+	a.allowance.Store(disk.usable()/int64(2*timesStored*live) - n.order.out.waitingBytes())
+	a.fullest.Store(disk)
+	switch {
+	case disk.Alarm && !was && disk.node != n.o.Node: // the log tells of its own disk
+		n.o.log.Warnf("%s", disk.alarmText())
+	case was && !disk.Alarm:
+		n.o.Logf("no node has a disk alarm any more; publishers go on")
+	}
+}
+
+func (r *memberRoom) alarmText() string {
+	return fmt.Sprintf("disk alarm on node '%s': %d MiB are free, and %d MiB must stay free; publishers are blocked "+
+		"on all nodes until messages are consumed or disk space is freed", r.node, r.Free>>20, r.Min>>20)
+}
+
+// diskWarnings tells of the members with a disk alarm or with damage.
+func (n *Node) diskWarnings() (warnings []string) {
+	rooms, _ := n.rooms()
+	for _, r := range rooms {
+		if r.Alarm {
+			warnings = append(warnings, r.alarmText())
+		}
+	}
+	for _, name := range n.damagedMembers() {
+		warnings = append(warnings, fmt.Sprintf("the log of node '%s' is damaged, and no other node has sent "+
+			"sound data yet; its log names the file", name))
+	}
+	return warnings
+}
+
+// crowdsDisk reports whether an order of this size takes room that blocked publishers wait for.
+func (n *Node) crowdsDisk(bytes int64) bool {
+	margin := n.alarmMin.Load()
+	return margin > 0 && bytes > margin/4
+}

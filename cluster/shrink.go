@@ -1,0 +1,206 @@
+package cluster
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/vfs"
+)
+
+// A node whose disk is full of its own log cannot apply the acknowledgements that would empty it,
+// because the messages before them do not fit. Once the log of the other members has shrunk enough,
+// the node gives up its own and copies theirs.
+
+// shrinkEvery is how often a node without room asks for the size of the others' log.
+const shrinkEvery = 3 * time.Second
+
+// roomRequest asks the members to reclaim the space of deleted messages, for a smaller copy.
+type roomRequest struct {
+	Node string `json:"node"`
+	// Forgoes says that the node will take a copy, so that the order need not be kept for it.
+	Forgoes bool `json:"forgoes,omitempty"`
+}
+
+func (r roomRequest) send(nc *nats.Conn, o *Options) {
+	text, _ := json.Marshal(r)          // it has a JSON form
+	nc.Publish(o.subject("room"), text) //nolint:errcheck // the node asks again
+}
+
+func (n *Node) hearRoomRequest(m *nats.Msg) {
+	var r roomRequest
+	if json.Unmarshal(m.Data, &r) != nil {
+		return
+	}
+	n.store.Reclaim()
+	if r.Forgoes {
+		n.view.mu.Lock()
+		defer n.view.mu.Unlock()
+		b := n.view.beats[r.Node]
+		b.forgoes = true // until its next heartbeat
+		n.view.beats[r.Node] = b
+	}
+}
+
+// logSize is what a member says of its log in a roll. An older release says nothing.
+type logSize struct {
+	Bytes   int64             `json:"bytes"`   // of a copy
+	Order   int64             `json:"order"`   // bytes of the order, if this member leads
+	Members int               `json:"members"` // of the cluster
+	Writers map[string][]byte `json:"writers"`
+}
+
+func (n *Node) logSize(members int) *logSize {
+	return &logSize{n.store.Stats().CopyBytes, n.orderBytes.Load(), members, n.writerKeys()}
+}
+
+// writerKeys returns the keys under writerPrefix with their values.
+func (n *Node) writerKeys() map[string][]byte {
+	keys := map[string][]byte{}
+	n.store.Scan(writerPrefix, func(key string, v []byte) bool {
+		keys[key] = bytes.Clone(v)
+		return true
+	})
+	return keys
+}
+
+// largestLog combines the answers of the members that follow an order and take writes. It returns
+// nil if none tells its size. majority reports whether they are a majority of the members.
+func largestLog(answers []greeting, identity string) (largest *logSize, majority bool) {
+	count := 0
+	for _, g := range answers {
+		if g.Roll == nil || g.Identity != identity {
+			continue
+		}
+		count++
+		if l := g.Roll.Log; l != nil && largest == nil {
+			largest = l
+		} else if l != nil {
+			largest.Bytes, largest.Order = max(largest.Bytes, l.Bytes), max(largest.Order, l.Order)
+		}
+	}
+	return largest, largest != nil && 2*count > largest.Members
+}
+
+// logBytes returns the size of the files of the log in a directory.
+func logBytes(fsys vfs.FS, dir string) (total int64) {
+	names, _ := fsys.List(dir) // what cannot be listed cannot be freed either
+	for _, name := range names {
+		if strings.HasSuffix(name, ".seg") || strings.HasSuffix(name, ".ckpt") {
+			info, _ := fsys.Stat(filepath.Join(dir, name))
+			total += info.Size
+		}
+	}
+	return total
+}
+
+// treeBytes returns the size of all files below a directory.
+func treeBytes(dir string) (total int64) {
+	filepath.WalkDir(dir, func(_ string, e fs.DirEntry, err error) error { //nolint:errcheck // it skips errors
+		if err == nil && !e.IsDir() {
+			if info, err := e.Info(); err == nil {
+				total += info.Size()
+			}
+		}
+		return nil
+	})
+	return total
+}
+
+// askOthers sends a roomRequest and returns the greetings, while the embedded server is down.
+func (p *Peer) askOthers(ctx context.Context, r roomRequest) ([]greeting, error) {
+	if len(p.o.External) > 0 {
+		r.send(p.b.nc, &p.o)
+		return sayHello(ctx, p.b.nc, &p.o, helloWait)
+	}
+	if p.b.srv != nil {
+		p.b.srv.WaitForShutdown() // the scout takes its port
+	}
+	return p.scoutWith(func(nc *nats.Conn) { r.send(nc, &p.o) })
+}
+
+// giveUpLog removes this node's log if the disk is short of room, a majority of the members has
+// all that the log has, and their log will fit. It does nothing otherwise.
+func (p *Peer) giveUpLog(ctx context.Context) error {
+	dir, margin := p.o.Dir, defaultFreeMin(p.o.Dir)
+	free, err := vfs.OS.Free(dir)
+	own, replica := logBytes(vfs.OS, dir), treeBytes(OrderDir(dir))
+	room := free + own + replica - margin
+	if err != nil || free >= margin || room <= 0 || p.home.Identity == "" {
+		return err
+	}
+	answers, err := p.askOthers(ctx, roomRequest{p.o.Node, p.forgoes})
+	theirs, majority := largestLog(answers, p.home.Identity)
+	if p.forgoes = majority && theirs.Bytes <= room; !p.forgoes || theirs.Bytes+theirs.Order > room {
+		return err
+	}
+	if own == 0 {
+		return p.giveUpReplica(replica, margin)
+	}
+	at, err := look(logstore.Options{Dir: dir})
+	if at.identity != p.home.Identity || at.roster == nil || at.detached != 0 || at.exceeds(theirs.Writers) {
+		return fmt.Errorf("its log cannot be replaced, because it may hold messages that the cluster lacks (%v)", err)
+	}
+	p.o.log.Warnf("this node gives up its log of %d MiB to make room, and will copy the %d MiB of the other nodes",
+		own>>20, theirs.Bytes>>20)
+	return logstore.Abandon(vfs.OS, dir)
+}
+
+// giveUpReplica removes the embedded server's files if they are what fills the disk. The node then
+// returns as a new voter, like one that has lost its disk.
+func (p *Peer) giveUpReplica(size, margin int64) error {
+	if size < margin {
+		return nil
+	}
+	p.o.log.Warnf("this node gives up its copy of the order (%d MiB) to make room", size>>20)
+	aside, err := setOrderAside(p.o.Dir)
+	if err != nil {
+		return err
+	}
+	return os.RemoveAll(aside)
+}
+
+// roomForCopy returns how large a copy may be beside the log in the directory, and in its place.
+func roomForCopy(so logstore.Options) (beside, instead int64) {
+	fsys := so.FS
+	if fsys == nil {
+		fsys = vfs.OS
+	}
+	free, err := fsys.Free(so.Dir)
+	if err != nil {
+		free = 1 << 60 // the copy itself will tell
+	}
+	beside = free - min(max(so.FreeMin, 0), defaultFreeMin(so.Dir))/2
+	return beside, beside + logBytes(fsys, so.Dir)
+}
+
+// awaitSmallerLog returns when a member's log may fit into the room, or a member does not tell.
+func (n *Node) awaitSmallerLog(ctx context.Context, size int64, room func() int64) error {
+	for {
+		why := fmt.Sprintf("the log of the other nodes has %d MiB, and this node has room for %d MiB; it joins "+
+			"when messages are consumed or disk space is freed", size>>20, max(room(), 0)>>20)
+		n.o.Errorf("%s", why)
+		n.o.noteWait(why)
+		roomRequest{n.o.Node, true}.send(n.p.b.nc, n.o)
+		select {
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-time.After(shrinkEvery):
+		}
+		answers, err := sayHello(ctx, n.p.b.nc, n.o, helloWait)
+		theirs, _ := largestLog(answers, n.s.identity)
+		if err != nil || theirs == nil || theirs.Bytes <= room() {
+			return err
+		}
+		size = theirs.Bytes
+	}
+}
