@@ -29,6 +29,8 @@ func TestEveryErrorOfTheViewsHasItsReplyCode(t *testing.T) {
 		"topic.UnknownIDError":        {&topic.UnknownIDError{}, wire.InternalError}, // AMQP names no topic by its id
 		"topic.ExistsError":           {&topic.ExistsError{Topic: &topic.Topic{}}, wire.InternalError},
 		"topic.PartitionsError":       {&topic.PartitionsError{}, wire.InternalError},
+		"topic.GrowthError":           {&topic.GrowthError{}, wire.InternalError}, // AMQP adds no partitions
+		"topic.FixedPartitionsError":  {&topic.FixedPartitionsError{}, wire.InternalError},
 		"topic.ConfigError":           {&topic.ConfigError{}, wire.PreconditionFailed},
 		"topic.NameError":             {&topic.NameError{Name: "amq.q"}, wire.AccessRefused},
 		"exchange.UnknownError":       {&exchange.UnknownError{}, wire.NotFound},
@@ -49,6 +51,7 @@ func TestEveryErrorOfTheViewsHasItsReplyCode(t *testing.T) {
 		"queue.NotEmptyError":         {&queue.NotEmptyError{}, wire.PreconditionFailed},
 		"queue.ExclusiveError":        {&queue.ExclusiveError{}, wire.AccessRefused},
 		"queue.GoneError":             {&queue.GoneError{}, wire.NotFound},
+		"queue.MoveError":             {&queue.MoveError{}, wire.PreconditionFailed},
 		"queue.StreamError":           {&queue.StreamError{}, wire.NotImplemented},
 		"message.PropertiesError":     {&message.PropertiesError{}, wire.SyntaxErrorCode},
 		"message.TableError":          {&message.TableError{}, wire.SyntaxErrorCode},
