@@ -1,36 +1,38 @@
-// Package group is the view that reads and takes nothing away: consumer groups, their bookmarks, and the memory of idempotent producers.
+// Package group keeps Kafka's consumer groups, their committed offsets, and the state of idempotent
+// producers. A committed offset is called a Bookmark in the code.
 //
-// A group is members that share out work among themselves, generation by generation, and bookmarks that say how far the group has read each partition. Moving a
-// bookmark deletes nothing; what is deleted or taken by somebody else moves no bookmark. Bookmarks belong to a topic's identity, not its name: a topic
-// that is deleted and made anew begins without any.
+// The members of a group share out partitions, one generation after another. A commit deletes no
+// record, and a deletion moves no committed offset. Offsets belong to a topic's ID, so a topic that
+// is deleted and created again has none.
 //
-// It promises:
-//   - At most one leader, and a generation that ascends; every answer that was asked for comes exactly once.
-//   - A generation that was told to a member after the disk had it is there after a crash, with its members and their work. Their sessions begin anew.
-//   - A coordinator that lost its place changes nothing: everything it writes of a group has the condition that the group's head is as it knows it.
-//   - A member's commit counts only while its generation is the group's. A bookmark never moves back behind a commit that was answered, by one that came before it, whichever node
-//     takes it and however late it gets its place.
-//   - A batch of an idempotent producer is stored once, whatever crashes when and however often it is sent, since its sequence is remembered in the transaction
-//     that appends it. A producer id is never given out twice.
-//   - Memory follows the groups that have members; a group that has only bookmarks is keys of the store. Sweeps go in bounded steps.
+// It guarantees:
 //
-// Several coordinators, each on a store that follows one order, share the groups; Options.Mine says which are whose, and Reassigned that this has changed.
-// takeover.go says what keeps them apart.
+//   - A group has at most one leader, and its generation only rises. Each request gets one answer.
+//   - A generation that was durable when its members learned of it survives a crash, with their
+//     assignments. Their session timeouts restart.
+//   - A deposed coordinator changes nothing: each write has the group's head as its condition.
+//   - A member's commit counts only in the member's generation. An earlier commit never overwrites
+//     one that was answered, whichever node takes it and however late it is ordered.
+//   - An idempotent producer's batch is stored once, because the transaction that appends the batch
+//     also stores its sequence number. No producer id is given out twice.
+//   - Only groups with members are kept in memory. Sweeps work in bounded steps.
 //
-// It does not know how requests look on the wire, reads no topics, and has no clock, randomness or goroutine of its own: Options bring the clock and the ids, and
-// somebody calls Tick and Sweep. What it stores it orders and does not wait for the disk (save for producer ids): who tells a client of it commits an
-// empty durable transaction first.
+// In a cluster each node coordinates some groups. Options.Mine says which, and Reassigned reports a
+// change (takeover.go).
 //
-// The keys that it owns; text is its length (uvarint) and its bytes, numbers are big-endian:
+// The package knows no wire format, and has no clock, randomness or goroutine: Options supply the
+// clock and the ids, and the caller runs Tick and Sweep. Except for producer ids, writes do not wait
+// for the disk. The caller commits an empty durable transaction before it answers a client.
 //
-//	key                                                            value                          invariant
-//	g/h/ namespace text, group text                                head (encode.go)               changes with everything that is stored of the group
-//	g/m/ namespace text, group text, number u32                    member (encode.go)             there are as many as the head says, numbered from 0
-//	g/b/ namespace text, group text, topic id 16, partition u32    bookmark (encode.go)           the group has a head
-//	p/ids                                                          producer ids (producer_id.go)  the next id never falls
-//	p/s/ shard u64, producer id u64                                producer (producer_state.go)   its last batch is the last of that producer in the shard
+// Its keys, in which a text has its length in front as a uvarint, and numbers are big-endian:
 //
-// Start with classic.go (the state machine: who is a member), rebalance.go and sync.go (how a generation comes about); then coordinator.go (the store) with turn.go
-// (locks) and timers.go; takeover.go and elect.go (several nodes); bookmark.go; listing.go; sweep.go. Producers are on their own: producer.go, producer_state.go,
-// producer_id.go.
+//	g/h/<namespace><group>                           the head; every write of the group changes it
+//	g/m/<namespace><group><u32>                      a member; the head counts them, from 0
+//	g/b/<namespace><group><topic id><partition u32>  a committed offset; the group has a head
+//	p/ids                                            the next producer id, which never falls
+//	p/s/<shard u64><producer id u64>                 the producer's last batches in the shard
+//
+// Start with classic.go (membership), rebalance.go and sync.go (a new generation), then
+// coordinator.go (storage), timers.go and bookmark.go. readers.go tells queues what groups have not
+// read. Producers are separate: producer.go, producer_state.go and producer_id.go.
 package group

@@ -179,7 +179,7 @@ func (r *valueReader) text() string {
 // end says what was wrong, also if something is left.
 func (r *valueReader) end() error {
 	if r.err == nil && len(r.b) > 0 {
-		r.fail("it goes on behind its end")
+		r.fail("it has extra bytes at its end")
 	}
 	return r.err
 }

@@ -19,7 +19,7 @@ func (e *InvalidGroupError) Error() string {
 type InvalidSessionTimeoutError struct{ Got, Min, Max time.Duration }
 
 func (e *InvalidSessionTimeoutError) Error() string {
-	return fmt.Sprintf("session timeout %v; it is %v to %v", e.Got, e.Min, e.Max)
+	return fmt.Sprintf("the session timeout is %v, and must be from %v to %v", e.Got, e.Min, e.Max)
 }
 
 // InconsistentProtocolError means that a member does not speak what the group has agreed on: its type, or a protocol that all members have.
@@ -34,9 +34,9 @@ type UnknownMemberError struct{ Group, MemberID, InstanceID string }
 
 func (e *UnknownMemberError) Error() string {
 	if e.InstanceID != "" {
-		return fmt.Sprintf("group '%s' has no member '%s' of instance '%s'; join anew", e.Group, e.MemberID, e.InstanceID)
+		return fmt.Sprintf("group '%s' has no member '%s' of instance '%s'; join again", e.Group, e.MemberID, e.InstanceID)
 	}
-	return fmt.Sprintf("group '%s' has no member '%s'; join anew", e.Group, e.MemberID)
+	return fmt.Sprintf("group '%s' has no member '%s'; join again", e.Group, e.MemberID)
 }
 
 // MemberIDRequiredError gives a new member the id that it joins with (KIP-394).
@@ -58,14 +58,14 @@ type IllegalGenerationError struct {
 }
 
 func (e *IllegalGenerationError) Error() string {
-	return fmt.Sprintf("generation %d of group '%s' is not the current one, %d; join anew", e.Got, e.Group, e.Want)
+	return fmt.Sprintf("generation %d of group '%s' is not the current one, %d; join again", e.Got, e.Group, e.Want)
 }
 
 // RebalanceInProgressError means that the members are about to join anew.
 type RebalanceInProgressError struct{ Group string }
 
 func (e *RebalanceInProgressError) Error() string {
-	return fmt.Sprintf("group '%s' rebalances; join anew", e.Group)
+	return fmt.Sprintf("group '%s' is rebalancing; join again", e.Group)
 }
 
 // FullGroupError means that the group has as many members as one may have.
@@ -75,7 +75,7 @@ type FullGroupError struct {
 }
 
 func (e *FullGroupError) Error() string {
-	return fmt.Sprintf("group '%s' has its %d members, more are not allowed", e.Group, e.Max)
+	return fmt.Sprintf("group '%s' has %d members, which is the limit group.members_max", e.Group, e.Max)
 }
 
 // TooManyGroupsError means that no further group may have members.
@@ -104,14 +104,14 @@ func (e *NotFoundError) Error() string { return fmt.Sprintf("there is no group '
 type SubscribedError struct{ Group, Topic string }
 
 func (e *SubscribedError) Error() string {
-	return fmt.Sprintf("group '%s' reads topic '%s'; its members must end or read something else first", e.Group, e.Topic)
+	return fmt.Sprintf("group '%s' subscribes to topic '%s'; stop its members or unsubscribe them first", e.Group, e.Topic)
 }
 
 // MetadataTooLargeError means that the text that goes with a bookmark is too long.
 type MetadataTooLargeError struct{ Got, Max int }
 
 func (e *MetadataTooLargeError) Error() string {
-	return fmt.Sprintf("a bookmark's metadata has %d bytes, at most %d are allowed", e.Got, e.Max)
+	return fmt.Sprintf("the metadata of a committed offset has %d bytes, at most %d are allowed", e.Got, e.Max)
 }
 
 // NotCoordinatorError means that this coordinator is not the group's (any more), or that another one changed the group. Nothing was changed by what was asked. The group
@@ -119,7 +119,7 @@ func (e *MetadataTooLargeError) Error() string {
 type NotCoordinatorError struct{ Group string }
 
 func (e *NotCoordinatorError) Error() string {
-	return fmt.Sprintf("another node coordinates group '%s', or did in between; ask for its coordinator again", e.Group)
+	return fmt.Sprintf("another node coordinates group '%s'; ask for its coordinator again", e.Group)
 }
 
 // UnavailableError means that the group's state could not be stored, as without a majority of the nodes, or that the coordinator is closing. The same may be asked
@@ -131,7 +131,7 @@ type UnavailableError struct {
 
 func (e *UnavailableError) Error() string {
 	if e.Err == nil {
-		return fmt.Sprintf("group '%s' is not coordinated here any more: the broker is going down", e.Group)
+		return fmt.Sprintf("group '%s' is no longer coordinated here: the broker is shutting down", e.Group)
 	}
 	return fmt.Sprintf("group '%s': its state could not be stored: %v", e.Group, e.Err)
 }
@@ -146,7 +146,7 @@ type OutOfOrderSequenceError struct {
 }
 
 func (e *OutOfOrderSequenceError) Error() string {
-	return fmt.Sprintf("producer %d, epoch %d: sequence %d, the next is %d; batches between them were not stored", e.ProducerID, e.Epoch, e.Got, e.Want)
+	return fmt.Sprintf("producer %d, epoch %d: the batch has sequence %d, but %d comes next", e.ProducerID, e.Epoch, e.Got, e.Want)
 }
 
 // InvalidEpochError means that a producer has been replaced by one with the same id and a higher epoch.
@@ -156,7 +156,7 @@ type InvalidEpochError struct {
 }
 
 func (e *InvalidEpochError) Error() string {
-	return fmt.Sprintf("producer %d has epoch %d, and a newer one has %d; this one must end", e.ProducerID, e.Got, e.Want)
+	return fmt.Sprintf("producer %d with epoch %d is fenced by a newer one with epoch %d", e.ProducerID, e.Got, e.Want)
 }
 
 // CorruptValueError means that a key of this view has a value that it did not write, or that a newer program did.

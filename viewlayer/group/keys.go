@@ -58,7 +58,7 @@ func parseName(prefix, key string) (n groupName, rest string, err error) {
 			}
 		}
 	}
-	return groupName{}, "", &CorruptValueError{key, "the key is not one of a group"}
+	return groupName{}, "", &CorruptValueError{key, "the key names no group"}
 }
 
 func (n groupName) headKey() string { return n.key(headPrefix) }

@@ -47,7 +47,7 @@ func decodeProducer(key string, v []byte) (producerState, error) {
 	s := producerState{epoch: int16(r.uvarint()), at: r.varint(), batches: make([]batchRange, 0, batchesKept+1)}
 	n := r.uvarint()
 	if n < 1 || n > batchesKept {
-		r.fail("it has none or too many batches")
+		r.fail("it has no batches, or too many")
 	}
 	for ; n > 0 && r.err == nil; n-- {
 		s.batches = append(s.batches, batchRange{int32(r.uvarint()), int32(r.uvarint()), int64(r.uvarint())})

@@ -10,7 +10,10 @@ import (
 // committed nothing, it needs the partition from its start. Readers implements queue.Readers.
 func (c *Coordinator) Readers(topics []*topic.Topic, need func(t *topic.Topic, partition int, offset int64)) error {
 	// Members are read first: a group that commits and leaves meanwhile is then seen at least once.
-	reading := c.subscribers(topics)
+	reading, err := c.subscribers(topics)
+	if err != nil {
+		return err
+	}
 	x := &c.committed
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -45,41 +48,63 @@ func (s groupSet) with(n groupName) groupSet {
 	return s
 }
 
-// subscribers returns for each topic the groups whose stored members subscribe to it. Members are
-// stored before they learn their assignment, so none that reads is left out.
-func (c *Coordinator) subscribers(topics []*topic.Topic) []groupSet {
+// subscribers returns for each topic the groups whose members subscribe to it. Members are stored
+// before they learn their assignment, so none that reads is left out. Members that are still
+// joining are known only to their group's coordinator.
+func (c *Coordinator) subscribers(topics []*topic.Topic) ([]groupSet, error) {
 	type place struct{ namespace, name string }
 	index := make(map[place]int, len(topics))
 	for i, t := range topics {
 		index[place{t.Namespace, topic.KafkaName(t.Name)}] = i
 	}
 	groups := make([]groupSet, len(topics))
-	var last groupName
-	consumes := false
-	c.opts.Store.Scan(memberPrefix, func(key string, value []byte) bool {
-		n, _, err := parseName(memberPrefix, key)
-		if err == nil && n != last {
-			last, consumes = n, c.isConsumerGroup(n)
-		}
-		if err != nil || !consumes {
-			return true
-		}
-		m, err := decodeMember(key, value) // the group's own requests report an error
-		for i := 0; err == nil && i < len(m.protocols); i++ {
-			subscribedTopics(m.protocols[i].Metadata, func(name []byte) {
+	add := func(n groupName, m *member) {
+		for _, p := range m.protocols {
+			subscribedTopics(p.Metadata, func(name []byte) {
 				if at, ok := index[place{n.namespace, string(name)}]; ok {
 					groups[at] = groups[at].with(n)
 				}
 			})
 		}
-		return true
-	})
-	return groups
+	}
+	err := c.eachJoining(add)
+	c.eachStoredConsumer(add)
+	return groups, err
 }
 
-// isConsumerGroup reports whether the stored group shares out partitions of topics.
-func (c *Coordinator) isConsumerGroup(n groupName) bool {
-	raw, _ := c.opts.Store.Get(n.headKey())
-	h, err := decodeHead(n.headKey(), raw)
-	return err == nil && h.protocolType == consumerType
+// eachJoining calls f for the members of this node's consumer groups that are rebalancing.
+func (c *Coordinator) eachJoining(f func(groupName, *member)) error {
+	for _, g := range c.loaded() {
+		if err := c.acquire(g); err != nil {
+			return err
+		}
+		if !g.gone && g.state != Stable && g.protocolType == consumerType {
+			for _, m := range g.members {
+				f(g.name, m)
+			}
+		}
+		g.turn.unlock()
+	}
+	return nil
+}
+
+// eachStoredConsumer calls f for the stored members of all consumer groups. It leaves out a value
+// that cannot be decoded; the group's own requests report that.
+func (c *Coordinator) eachStoredConsumer(f func(groupName, *member)) {
+	var last groupName
+	consumes := false
+	c.opts.Store.Scan(memberPrefix, func(key string, value []byte) bool {
+		n, _, err := parseName(memberPrefix, key)
+		if err == nil && n != last {
+			raw, _ := c.opts.Store.Get(n.headKey())
+			h, err := decodeHead(n.headKey(), raw)
+			last, consumes = n, err == nil && h.protocolType == consumerType
+		}
+		if err == nil && consumes {
+			if m, err := decodeMember(key, value); err == nil {
+				f(n, m)
+			}
+		}
+		return true
+	})
 }

@@ -23,7 +23,7 @@ func (o origin) value() []byte { return append(number(o.epoch), o.node...) }
 
 func parseOrigin(raw []byte) (o origin, err error) {
 	if len(raw) < 9 || raw[0] != numberVersion {
-		return o, fmt.Errorf("the value %x is no node's epoch of version %d", raw, numberVersion)
+		return o, fmt.Errorf("the value %x is not a node's epoch of version %d", raw, numberVersion)
 	}
 	return origin{string(raw[9:]), binary.BigEndian.Uint64(raw[1:])}, nil
 }

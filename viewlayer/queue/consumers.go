@@ -31,7 +31,7 @@ func consumerKey(id topic.ID, epoch, serial uint64, node string) string {
 func parseConsumerKey(key string) (id topic.ID, o origin, err error) {
 	const fixed = len(consumerPrefix) + len(id) + 16
 	if len(key) < fixed || key[:len(consumerPrefix)] != consumerPrefix {
-		return id, o, fmt.Errorf("the key %q is none of a consumer", key)
+		return id, o, fmt.Errorf("the key %q names no consumer", key)
 	}
 	copy(id[:], key[len(consumerPrefix):])
 	return id, origin{key[fixed:], binary.BigEndian.Uint64([]byte(key[fixed-16:]))}, nil

@@ -59,7 +59,7 @@ func number(n uint64) []byte {
 
 func parseNumber(raw []byte) (uint64, error) {
 	if len(raw) != 9 || raw[0] != numberVersion {
-		return 0, fmt.Errorf("the value %x is no number of version %d", raw, numberVersion)
+		return 0, fmt.Errorf("the value %x is not a number of version %d", raw, numberVersion)
 	}
 	return binary.BigEndian.Uint64(raw[1:]), nil
 }

@@ -27,7 +27,7 @@ func (v *View) Close(ctx context.Context) error {
 	}
 	txn := logstore.Txn{Do: []logstore.Op{logstore.Put(closedPrefix+v.node, number(v.epoch))}}
 	if _, err := v.store.Commit(ctx, txn); err != nil {
-		return fmt.Errorf("noting the end of node '%s': %w", v.node, err)
+		return fmt.Errorf("recording the clean shutdown of node '%s': %w", v.node, err)
 	}
 	return nil
 }
@@ -47,7 +47,7 @@ func (v *View) doubtWaiting(ctx context.Context) error {
 	var ops []logstore.Op
 	commit := func() error {
 		if _, err := v.store.Commit(ctx, logstore.Txn{Do: ops}); err != nil {
-			return fmt.Errorf("noting what is in doubt after a crash: %w", err)
+			return fmt.Errorf("marking messages as redelivered after a crash: %w", err)
 		}
 		ops = ops[:0]
 		return nil
@@ -83,7 +83,7 @@ func (v *View) readDoubt(id topic.ID, partition int) (int64, error) {
 	}
 	n, err := parseNumber(raw)
 	if err != nil {
-		return 0, fmt.Errorf("what is in doubt of a queue: %w", err)
+		return 0, fmt.Errorf("reading a queue's redelivery mark: %w", err)
 	}
 	return int64(n), nil
 }

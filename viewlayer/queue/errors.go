@@ -34,7 +34,7 @@ func (e *ArgumentError) Error() string {
 type InternalError struct{ Name string }
 
 func (e *InternalError) Error() string {
-	return fmt.Sprintf("'%s' is an internal topic of the broker: it can be read with Kafka, and not be consumed, changed or deleted", e.Name)
+	return fmt.Sprintf("'%s' is an internal topic of the broker: Kafka clients can read it, but nobody can consume, change or delete it", e.Name)
 }
 
 // InUseError means that a queue should be deleted if nobody consumes from it, and somebody does.

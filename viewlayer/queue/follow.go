@@ -36,7 +36,7 @@ func (v *View) Follow(ctx context.Context) error {
 		err := v.takeIn()
 		if err != nil {
 			if !failing {
-				v.log.Warnf("what has come back on other nodes cannot be read, trying again: %v", err)
+				v.log.Warnf("reading the messages that other nodes requeued failed and is tried again: %v", err)
 			}
 			again = v.after(followRetry)
 		}

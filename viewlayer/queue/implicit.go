@@ -31,23 +31,31 @@ func (v *View) adopt(ctx context.Context, t *topic.Topic, d Declaration) (*topic
 	if (d.Exclusive || d.AutoDelete) && (read || v.hasRecords(t)) {
 		return t, nil // the end of one connection would delete the topic
 	}
-	if policy, set := t.Config[topic.ConfigAckPolicy]; set && !d.namesAckPolicy() && s.AckPolicy == topic.Delete {
-		err = s.Set(topic.ConfigAckPolicy, policy)
-	} else if read && !d.namesAckPolicy() && s.Preview().AckPolicy == topic.Delete {
-		err = s.Set(topic.ConfigAckPolicy, topic.UntilRead.String())
-	} else if s.AckPolicy == topic.Retain && set { // a stream
-		err = s.Set(topic.ConfigAckPolicy, topic.Retain.String())
-	}
-	if err != nil {
-		return nil, err
+	if policy, ok := adoptedPolicy(t, &s, read); ok && !d.namesAckPolicy() {
+		if err := s.Set(topic.ConfigAckPolicy, policy.String()); err != nil {
+			return nil, err
+		}
 	}
 	adopted, err := v.topics.Adopt(ctx, t, s)
 	v.noteOwner(d, adopted, err)
 	if err == nil {
-		v.logf("queue '%s' in vhost '%s' has adopted the topic that %s created implicitly; its %s is %v",
+		v.logf("queue '%s' in vhost '%s' has adopted the topic that a client of %s created implicitly; its %s is %v",
 			t.Name, t.Namespace, t.Implicit, topic.ConfigAckPolicy, adopted.AckPolicy)
 	}
 	return adopted, err
+}
+
+// adoptedPolicy returns the ack policy that replaces the default one of an adopting declaration.
+func adoptedPolicy(t *topic.Topic, s *topic.Spec, hasReaders bool) (_ topic.AckPolicy, replaces bool) {
+	_, chosen := t.Config[topic.ConfigAckPolicy]
+	switch queue := s.Preview(); {
+	case !queue.IsQueue(): // a stream retains, whatever the topic's setting was
+		return topic.Retain, chosen
+	case chosen:
+		return t.AckPolicy, true
+	default:
+		return topic.UntilRead, hasReaders && queue.AckPolicy == topic.Delete
+	}
 }
 
 func (v *View) hasRecords(t *topic.Topic) bool {

@@ -57,12 +57,12 @@ func parseEntry(value []byte) (e entry, id topic.ID, spans []span, err error) {
 	}
 	raw, err := hex.DecodeString(e.Topic)
 	if err != nil || len(raw) != len(id) {
-		return e, id, nil, fmt.Errorf("index record: %q is no topic id", e.Topic)
+		return e, id, nil, fmt.Errorf("index record: %q is not a topic id", e.Topic)
 	}
 	copy(id[:], raw)
 	for _, r := range e.Ranges {
 		if len(r) != 2 && len(r) != 4 || r[0] < 0 || r[1] < 1 {
-			return e, id, nil, fmt.Errorf("index record: %v is no range", r)
+			return e, id, nil, fmt.Errorf("index record: %v is not a range", r)
 		}
 		s := span{first: r[0], end: r[0] + r[1]}
 		if len(r) == 4 {

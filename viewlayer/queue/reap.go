@@ -64,7 +64,7 @@ func (r *reaping) run(ctx context.Context) error {
 		}
 	}
 	if r.claims > 0 {
-		r.v.logf("%d messages of %d claims whose node or process is gone are available again", r.messages, r.claims)
+		r.v.logf("requeued %d messages of %d claims whose node or process is gone", r.messages, r.claims)
 	}
 	return full
 }
@@ -106,7 +106,7 @@ func (r *reaping) consumers(ctx context.Context) error {
 	}
 	for _, txn := range only {
 		if _, err := v.store.Commit(ctx, txn); err != nil && !errors.Is(err, logstore.ErrConflict) {
-			return fmt.Errorf("taking away consumers that are gone: %w", err)
+			return fmt.Errorf("removing the consumers of a dead node: %w", err)
 		}
 	}
 	return nil
@@ -344,7 +344,7 @@ func (r *reaping) flush(ctx context.Context) error {
 			continue
 		}
 		if err != nil {
-			return fmt.Errorf("bringing back what a dead process had out: %w", err)
+			return fmt.Errorf("requeuing the messages of a dead process: %w", err)
 		}
 		for i, rs := range back {
 			for _, rr := range rs {

@@ -81,7 +81,7 @@ func parseRetry(value []byte) (retry, error) {
 	for i, rest := 0, value; i < len(fields); i++ {
 		n, size := binary.Uvarint(rest)
 		if size <= 0 {
-			return retry{}, fmt.Errorf("the value %x is no delayed retry", value)
+			return retry{}, fmt.Errorf("the value %x is not a delayed retry", value)
 		}
 		fields[i], rest = n, rest[size:]
 	}

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -9,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/vfs"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -160,4 +163,73 @@ func TestBrokerDefaultAppliesToNewDurableQueues(t *testing.T) {
 			t.Errorf("%s has the policy %v, want %v", name, got, want)
 		}
 	}
+}
+
+func TestSettingsWaitForTheUpgrade(t *testing.T) {
+	t.Parallel()
+	c := newCrowd(t, "n1")
+	s := c.nodes["n1"]
+	c.order.HasOlder.Store(true)
+	s.declare("q")
+	for name, value := range map[string]string{topic.ConfigAckPolicy: "until-read", topic.ConfigRetentionMillis: "1"} {
+		err := s.topics.Alter(t.Context(), s.find("q").Topic(), []topic.Change{{Op: topic.Set, Name: name, Value: value}})
+		if !errors.As(err, new(*topic.ConfigError)) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+	if err := s.tryDeclare("new", "x-ack-policy", "retain"); !errors.As(err, new(*ArgumentError)) {
+		t.Errorf("a declaration: %v", err)
+	}
+	if created := s.createAs(topic.ImplicitKafka, "t", 1); created.Implicit != topic.Explicit {
+		t.Error("a topic has a mark that older nodes do not know")
+	}
+}
+
+func TestFullDiskIsFreedByLettingSettledRecordsGo(t *testing.T) {
+	t.Parallel()
+	const segment = 64 << 10
+	disk, s := vfs.NewMem(), &stand{t: t}
+	store, err := logstore.Open(logstore.Options{Dir: "log", FS: disk, SegmentBytes: segment, CheckpointBytes: segment})
+	s.check(err)
+	defer store.Close() //nolint:errcheck // the test is over
+	s.store = store
+	s.topics, s.v = s.open("n1")
+	s.readerAt(0)
+	s.declare("q", "x-ack-policy", "until-read")
+	disk.SetCapacity(16 * segment)
+	q, h := s.find("q"), s.holder("h")
+	publish := func() error { return s.publishWithPriority(q.Topic(), 0, strings.Repeat("x", 4000)) }
+	// On a full disk a step may be refused until a checkpoint has let a file go.
+	insist := func(what string, step func() error) {
+		until(t, what, func() bool {
+			err := step()
+			if err != nil && !isDiskFull(err) {
+				t.Fatalf("%s: %v", what, err)
+			}
+			return err == nil
+		})
+	}
+	n := 0
+	for ; publish() == nil; n++ {
+	}
+	for range n {
+		var l Lease
+		insist("a message is taken", func() (err error) {
+			_, _, err = q.Get(t.Context(), h, false, func(d *Delivery) { l = d.Lease })
+			return err
+		})
+		insist("it is settled", func() error { return h.Settle(t.Context(), []Lease{l}) })
+	}
+	if stored := s.stored("q"); stored != int64(n) {
+		t.Fatalf("%d of %d records are kept for the reader", stored, n)
+	}
+	insist("the policy changes", func() error {
+		return s.topics.Alter(t.Context(), q.Topic(), []topic.Change{{Op: topic.Reset, Name: topic.ConfigAckPolicy}})
+	})
+	insist("the records are swept", func() error {
+		_, err := s.v.NewSettledSweeper(topic.StandardDefaults, time.Second).Round(t.Context())
+		return err
+	})
+	s.expectOffsets("q")
+	insist("there is room again", publish)
 }

@@ -168,7 +168,7 @@ func (v *View) indexTopic(ctx context.Context) (*topic.Topic, error) {
 		return nil, fmt.Errorf("opening the index topic: %w", err)
 	}
 	if !t.Internal || len(t.Shards) != 1 {
-		return nil, fmt.Errorf("there is a topic '%s' that is not the index topic; it must be deleted first, with a version that can", IndexTopic)
+		return nil, fmt.Errorf("a client's topic has the reserved name '%s'; delete it with the release that created it", IndexTopic)
 	}
 	return t, nil
 }

@@ -190,7 +190,7 @@ func (c *Catalog) FindID(id ID) (*Topic, error) {
 	}
 	p, ok := splitKey(string(key))
 	if !ok {
-		return nil, fmt.Errorf("the topic with id %x is said to be under the key %q, which is none of a topic", id[:], key)
+		return nil, fmt.Errorf("the id %x points to the key %q, which names no topic", id[:], key)
 	}
 	t, err := c.Find(p.namespace, p.name)
 	var unknown *UnknownError

@@ -138,7 +138,7 @@ func FromKafkaName(kafka string) (name string, err error) {
 			return "", &NameError{kafka, fmt.Sprintf("ends within an escape; names that begin with %q are reserved for escaped ones", EscapePrefix)}
 		}
 		if _, err := hex.Decode(c[:], []byte(escaped[i+1:i+3])); err != nil {
-			return "", &NameError{kafka, fmt.Sprintf("has no hexadecimal digits behind the hyphen at byte %d; names that begin with %q are reserved for escaped ones",
+			return "", &NameError{kafka, fmt.Sprintf("has no hexadecimal digits after the hyphen at byte %d; names that begin with %q are reserved for escaped ones",
 				len(EscapePrefix)+i, EscapePrefix)}
 		}
 		b.WriteByte(c[0])

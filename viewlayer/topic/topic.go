@@ -1,20 +1,25 @@
-// Package topic says which topics there are. A topic has a name in a namespace, one or more partitions, each a shard of the log, an ack policy and a retention
-// policy. The same name is the same topic for every protocol.
+// Package topic is the catalog of topics. A topic has a name in a namespace, partitions, and
+// settings. Each partition is a shard of the log. The same name is the same topic in every protocol.
 //
-// It promises: a topic and its shards appear and disappear in one transaction; whoever looks a topic up sees every change that has its place in the order,
-// whichever node made it; a topic that was deleted and made anew has another identity (Topic.ID), so what was kept for the old one does not apply to the new.
+// It guarantees:
 //
-// It does not know what a queue or a consumer group is. Views that keep keys of their own for a topic say so (Catalog.Attach), and what they keep goes with it.
+//   - A topic and its shards are created, changed and deleted in one transaction.
+//   - A look-up sees every change that this node has applied, whichever node made the change.
+//   - A topic that is deleted and created again has a new ID, so no state of the old one applies.
 //
-// The keys it owns, with the namespace's length in one byte before the namespace:
+// The package knows nothing of cursors, claims or groups. A view that keeps keys for a topic
+// registers with Catalog.Attach, and its keys are then deleted with the topic.
 //
-//	t/<namespace><name>          the topic, see encode.go
-//	s/<id in hex>/<partition>    the number of a partition's shard, put by CreateShard
-//	i/<id>                       the key of the topic with this id
-//	k/<namespace><kafka name>    the name behind a Kafka name that is a digest, see name.go
-//	cleanup/<shard>              a partition's clocks for retention and compaction, see progress.go
+// Its keys, in which a namespace has its length in one byte before it:
 //
-// Start with catalog.go.
+//	t/<namespace><name>        the topic (encode.go, marks.go)
+//	s/<id in hex>/<partition>  the number of the partition's shard
+//	i/<id>                     the key of the topic with this id
+//	k/<namespace><kafka name>  the name for which a Kafka name is a digest (name.go)
+//	cleanup/<shard>            the partition's clocks for retention and compaction (progress.go)
+//
+// Start with catalog.go. settings.go and alter.go have the settings, ackpolicy.go and sweep.go
+// decide what a topic keeps, and implicit.go handles topics that nobody created on purpose.
 package topic
 
 import (
@@ -23,7 +28,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// DefaultNamespace is the one that clients are in who name none.
+// DefaultNamespace is the namespace of clients that name none.
 const DefaultNamespace = "/"
 
 // PartitionsMax bounds the partitions of a topic. Each costs an operation of the transaction that makes the topic, and some 100 bytes of memory.
