@@ -21,14 +21,17 @@ if [ ${#missing[@]} -gt 0 ]; then
 	apt_install "${missing[@]}"
 fi
 
-list=e2e/clients/python/requirements.txt into=bin/clients/python
-if changed $list $into; then
-	printf 'clients: installing the packages of %s into %s\n' $list $into
-	rm -rf $into
-	python3 -m venv $into
-	$into/bin/pip install --quiet --disable-pip-version-check --requirement $list
-	filled $list $into
-fi
+# install_python LIST FOLDER: makes FOLDER a virtual environment with the packages of LIST, unless that is done.
+install_python() {
+	changed "$1" "$2" || return 0
+	printf 'clients: installing the packages of %s into %s\n' "$1" "$2"
+	rm -rf "$2"
+	python3 -m venv "$2"
+	"$2/bin/pip" install --quiet --disable-pip-version-check --requirement "$1"
+	filled "$1" "$2"
+}
+install_python e2e/clients/python/requirements.txt bin/clients/python
+install_python e2e/clients/python/requirements-celery56.txt bin/clients/celery56
 
 list=e2e/clients/node/package-lock.json into=bin/clients/node
 if changed $list $into; then

@@ -90,6 +90,7 @@ var programs = []program{
 	{"kafkajs", needKafka, []string{node, "e2e/clients/node/kafkajs_client.js"}},
 	{"confluent-kafka", needKafka, []string{python, "e2e/clients/python/confluent_client.py"}},
 	{"celery", needAMQP, []string{python, "e2e/clients/python/celery_client.py"}},
+	{"celery 5.6, quorum queues", needAMQP, []string{"bin/clients/celery56/bin/python", "e2e/clients/python/celery_quorum_client.py"}},
 	{"spring-amqp", needAMQP, []string{bash, "e2e/clients/spring/run.sh", "e2e/clients/spring/SpringClient.java"}},
 	{"crossing: odd records", needAMQP | needKafka | needOneLog, []string{python, "e2e/clients/python/odd_records.py"}},
 	{"pika", needAMQP, []string{python, "e2e/clients/python/pika_client.py"}},
