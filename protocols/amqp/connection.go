@@ -240,7 +240,9 @@ func (c *connection) closeSocket(err error) {
 	if !is[*exception](err) && !errors.Is(err, errClosed) && !errors.Is(err, errRefused) {
 		return
 	}
-	if half, ok := c.sock.(interface{ CloseWrite() error }); ok && half.CloseWrite() == nil {
+	// After close-ok the client closes first, as with RabbitMQ. amqp091-go takes an earlier end of the
+	// stream for a failure, and its Close can then hang.
+	if half, ok := c.sock.(interface{ CloseWrite() error }); ok && (errors.Is(err, errClosed) || half.CloseWrite() == nil) {
 		c.linger()
 	}
 }

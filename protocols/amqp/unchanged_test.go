@@ -3,6 +3,7 @@ package amqp
 import (
 	"maps"
 	"testing"
+	"time"
 
 	client "github.com/rabbitmq/amqp091-go"
 
@@ -135,4 +136,15 @@ func TestAFederationLinkGetsWhatMayTravelOn(t *testing.T) {
 		send("other vhost", hop("old", "test"))
 		q.takeAll("q", "new", "one hop", "other vhost")
 	})
+}
+
+func TestTheClientClosesTheSocketFirstAfterCloseOk(t *testing.T) {
+	t.Parallel()
+	r := newBroker(t).login()
+	began := time.Now()
+	r.send(0, &wire.ConnectionClose{ReplyCode: 200})
+	expect[wire.ConnectionCloseOk](r, 0)
+	if r.ended(); time.Since(began) < lingerMax {
+		t.Error("the broker has ended the stream without waiting for the client")
+	}
 }
