@@ -57,7 +57,7 @@ func (s *Server) checkBatch(p *produced, raw []byte, version int16, now int64) e
 	}
 	var newest int64
 	if err := s.checkRecords(b, record.Limits{Dense: true, Newest: &newest, Each: p.Checker(now)}); err != nil {
-		return err
+		return s.listBadRecords(p, b, now, err)
 	}
 	if !t.LogAppendTime() && b.MaxTimestamp() != newest {
 		// Searches by time and retention trust the header, which some producers leave at -1.

@@ -23,6 +23,7 @@ type call struct {
 	req     kmsg.Request
 
 	correlation int32
+	badRecords  int                // that the answer to Produce names
 	nodes       *layout            // of the answer to Metadata
 	frame       *frame             // what req was decoded from; nil: nobody's to give back
 	held        int64              // bytes of the request
