@@ -21,12 +21,14 @@ type crowd struct {
 	clock *atomic.Int64
 	ids   *atomic.Int64
 	epoch uint64
+	after func(time.Duration) <-chan time.Time // of the nodes that start from now on
 	nodes map[string]*stand
 	ends  map[string]func() // of what runs beside a node
 }
 
 func newCrowd(t *testing.T, names ...string) *crowd {
 	c := &crowd{t: t, order: logtest.New(), clock: &atomic.Int64{}, ids: &atomic.Int64{}, nodes: map[string]*stand{}, ends: map[string]func(){}}
+	c.after = time.After
 	c.clock.Store(1_700_000_000_000)
 	for _, n := range names {
 		c.start(n)
@@ -49,7 +51,7 @@ func (c *crowd) start(name string) *stand {
 	s.topics = topic.Open(topic.Options{Store: store, Now: s.now, NewID: func() topic.ID { return topic.ID([]byte(fmt.Sprintf("%016d", c.ids.Add(1)))) }})
 	c.passed(s)
 	if s.v, err = Open(context.Background(), Options{
-		Store: store, Topics: s.topics, Router: routerOf(c.t, s.topics), Node: name, Epoch: epoch, Shared: true, Now: s.now, After: time.After, Go: func(f func()) { go f() }, Logf: c.t.Logf,
+		Store: store, Topics: s.topics, Router: routerOf(c.t, s.topics), Node: name, Epoch: epoch, Shared: true, Now: s.now, After: c.after, Go: func(f func()) { go f() }, Logf: c.t.Logf,
 	}); err != nil {
 		c.t.Fatal(err)
 	}

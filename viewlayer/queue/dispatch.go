@@ -173,7 +173,11 @@ func (q *Queue) serve() {
 			return
 		}
 		q.mu.Unlock()
-		<-q.wake
+		select {
+		case <-q.wake:
+		case <-q.rotation.patience:
+			q.rotation.overdue = true
+		}
 	}
 }
 
@@ -191,8 +195,12 @@ func (q *Queue) dispatch(r *budget.Reservation) (int, error) {
 	}
 	defer q.taking.pass()
 	n, err := q.takeForConsumers(r)
+	q.rotation.own = round{}
 	if n == 0 && err == nil && q.anyBlocked {
 		err = q.unblock()
+	}
+	if n == 0 && err == nil {
+		err = q.rejoin()
 	}
 	return n, err
 }
@@ -201,6 +209,7 @@ func (q *Queue) dispatch(r *budget.Reservation) (int, error) {
 func (q *Queue) takeForConsumers(r *budget.Reservation) (int, error) {
 	some, err := q.hasSome()
 	if err != nil || !some {
+		q.rotation.stopWaiting()
 		return 0, err
 	}
 	if err := q.trim(context.Background()); err != nil {
@@ -218,6 +227,9 @@ func (q *Queue) takeForConsumers(r *budget.Reservation) (int, error) {
 		return 0, err
 	}
 	n, err := q.takeWithin(context.Background(), r)
+	if n == 0 {
+		q.turn-- // another node was quicker, which costs no consumer its turn
+	}
 	for i := range t.grants {
 		g := &t.grants[i]
 		if n == 0 {

@@ -30,7 +30,8 @@
 // for room (stalled.go).
 //
 // The order of service is decided by message priorities (priority.go), consumer priorities
-// (rank.go), the single active consumer (active.go) and delayed retries (retry.go).
+// (rank.go), the turns of the nodes (rotation.go), the single active consumer (active.go) and
+// delayed retries (retry.go).
 //
 // An operator can look at messages (peek.go), remove them (withdraw.go) and bring them back
 // (redrive.go, replay.go), pause a queue (pause.go) and hand it to a Kafka group (move.go).
@@ -50,6 +51,7 @@
 //	used/<topic id>           of a queue with x-expires: changes with every declaration and Get
 //	parked/<topic id>         the shard of dead letters that wait for a target (parked.go)
 //	ticket/<topic id>         a counter, once consumers have priorities or only one is active
+//	rotation/<topic id>       the node that took last, while several have consumers (rotation.go)
 //	retry/<topic id><delay>   the shard of the messages that wait so many ms for a retry
 //	pause/<topic id>          why the queue hands out no new messages (pause.go); absent: it does
 //	topic __claims            the index topic

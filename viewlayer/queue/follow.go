@@ -26,6 +26,7 @@ func (v *View) Follow(ctx context.Context) error {
 	})
 	v.spawn(func() { _ = v.topics.FollowCreations(within, v.topicChanged) }) // it ends as the above does
 	v.spawn(func() { v.followConsumers(within) })
+	v.spawn(func() { v.followKeys(within, rotationPrefix, (*Queue).nudge) })
 	v.spawn(func() { v.followPauses(within) })
 	defer v.store.NotifyGrowth(v.index, v.grown)()
 	v.followers.Add(1)

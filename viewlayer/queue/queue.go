@@ -41,7 +41,8 @@ type Queue struct {
 	taker      taker
 	readAhead  *budget.Account // of taker; nil while that is small
 	turn       int             // the consumer, and the partition, to begin with
-	anyBlocked bool            // a consumer of this node may be marked as blocked
+	rotation   rotation
+	anyBlocked bool // a consumer of this node may be marked as blocked
 	// retired says that the view has forgotten this Queue, since nothing was going on in it; another one may be in its place. It changes with mu held too.
 	retired bool
 
@@ -82,6 +83,7 @@ func newQueue(v *View, t *topic.Topic) (*Queue, error) {
 	}
 	q.pauseKey = ofTopic(pausePrefix, t.ID)
 	q.current.Store(&r)
+	q.rotation.key = ofTopic(rotationPrefix, t.ID)
 	return q, q.grow()
 }
 

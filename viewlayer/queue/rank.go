@@ -59,8 +59,12 @@ func (q *Queue) grantHighest(consumers []*Consumer) error {
 			return nil
 		}
 		equals := consumers[:countAtLeast(consumers, priority)]
-		if q.grantInTurn(equals); len(t.grants) > 0 {
-			return nil
+		if may, err := q.beginTurn(priority); !may {
+			return err
+		}
+		q.grantInTurn(equals)
+		if err := q.limitToTurn(priority); err != nil || len(t.grants) > 0 {
+			return err
 		}
 		if priority > others.lowest {
 			if err := q.markBlocked(equals); err != nil {

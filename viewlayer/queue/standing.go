@@ -9,8 +9,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// standing is what all nodes know of a consumer. It is the value of the consumer's key, which only
-// the consumer's own node changes.
+// standing is what all nodes know of a consumer. It is the value of the consumer's key, which the
+// consumer's own node changes. Another node only marks it as blocked, see awaitTurn.
 type standing struct {
 	key      string
 	priority int64
@@ -58,7 +58,7 @@ func (s standing) change(to consumerState) logstore.Txn {
 	}
 }
 
-// setState tells all nodes the state of a consumer of this node, if the state is new.
+// setState tells all nodes the state of a consumer, if the state is new.
 func (v *View) setState(key string, to consumerState) error {
 	value, ok := v.store.Get(key)
 	s := parseStanding(key, value)
@@ -107,12 +107,26 @@ func (q *Queue) enrol(txn *logstore.Txn, s standing) error {
 // followConsumers wakes a queue's dispatcher when a consumer on any node leaves or changes its
 // state, until ctx ends or the store is closed.
 func (v *View) followConsumers(ctx context.Context) {
+	v.followKeys(ctx, consumerPrefix, func(q *Queue) {
+		q.rotation.stale.Store(true)
+		q.nudge()
+	})
+}
+
+// followKeys calls f with the queue of each key under a prefix, at first and when the key changes,
+// until ctx ends or the store is closed. Queues that are not in use on this node are left out.
+func (v *View) followKeys(ctx context.Context, prefix string, f func(*Queue)) {
 	for err := logstore.ErrWatchLagged; errors.Is(err, logstore.ErrWatchLagged); {
-		// A new watch first reports all consumers, which makes up for the changes that were missed.
-		w := v.store.Watch(consumerPrefix)
+		// A new watch first reports all keys, which makes up for the changes that were missed.
+		w := v.store.Watch(prefix)
 		var e logstore.Event
 		for e, err = w.Next(ctx); err == nil; e, err = w.Next(ctx) {
-			v.nudge(topic.ID([]byte(e.Key[len(consumerPrefix):])))
+			v.mu.Lock()
+			q := v.queues[topic.ID([]byte(e.Key[len(prefix):]))]
+			v.mu.Unlock()
+			if q != nil {
+				f(q)
+			}
 		}
 		w.Stop()
 	}

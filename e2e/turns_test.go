@@ -1,0 +1,45 @@
+package e2e
+
+import (
+	"fmt"
+	"sync/atomic"
+	"testing"
+
+	"github.com/polylog-broker/polylog/e2e/harness"
+)
+
+func TestWorkersOnThreeNodesShareABurst(t *testing.T) {
+	t.Parallel()
+	c := harness.StartCluster(t, harness.ClusterOptions{})
+	must(t, awaitSettled(c))
+	publisher, round := dialAMQP(t, c.Nodes[0]), 0
+	// A node that a busy machine stalls loses its turn, so an uneven burst is repeated.
+	await(t, "an even burst", func() error {
+		round++
+		name, got := fmt.Sprint("jobs", round), make([]atomic.Int32, len(c.Nodes))
+		for i, node := range c.Nodes {
+			ch := openChannel(t, dialAMQP(t, node))
+			declare(t, ch, name, nil)
+			must(t, ch.Qos(250, 0, false))
+			ds, err := ch.Consume(name, "", false, false, false, false, nil)
+			must(t, err)
+			go func() {
+				for range ds {
+					got[i].Add(1)
+				}
+			}()
+		}
+		publishConfirmed(t, publisher, name, numbered("job", 12)...)
+		var shares [3]int32
+		await(t, "all jobs", func() error {
+			if shares = [3]int32{got[0].Load(), got[1].Load(), got[2].Load()}; shares[0]+shares[1]+shares[2] < 12 {
+				return fmt.Errorf("the workers have %v", shares)
+			}
+			return nil
+		})
+		if shares != [3]int32{4, 4, 4} {
+			return fmt.Errorf("the workers have %v", shares)
+		}
+		return nil
+	})
+}

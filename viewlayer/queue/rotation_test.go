@@ -1,0 +1,194 @@
+package queue
+
+import (
+	"fmt"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/exchange"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// workers are consumers of queue "q" on three nodes. No turn is overdue unless a test says so.
+type workers struct {
+	*crowd
+	first     *stand
+	sinks     []*sink
+	consumers []*Consumer
+
+	mu     sync.Mutex
+	timers []chan time.Time
+}
+
+func newWorkers(t *testing.T, args ...any) *workers {
+	w := &workers{crowd: newCrowd(t)}
+	w.after = func(d time.Duration) <-chan time.Time {
+		if d != turnPatience {
+			return time.After(d)
+		}
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.timers = append(w.timers, make(chan time.Time))
+		return w.timers[len(w.timers)-1]
+	}
+	w.first = w.start("a")
+	w.first.declare("q", args...)
+	w.start("b")
+	w.start("c")
+	return w
+}
+
+func (w *workers) expireTimers() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, timer := range w.timers {
+		close(timer)
+	}
+	w.timers = nil
+}
+
+func (w *workers) add(prefetch int, nodes ...string) {
+	for _, name := range nodes {
+		s, to := w.nodes[name], newSink(prefetch)
+		w.sinks, w.consumers = append(w.sinks, to), append(w.consumers, s.consume("q", s.holder("h"), to, false))
+	}
+}
+
+// burst publishes n messages in one transaction.
+func (w *workers) burst(n int) {
+	var g exchange.Gathering
+	to := []*topic.Topic{w.first.find("q").Topic()}
+	for i := range n {
+		w.first.check(g.Add(to, &message.Published{RoutingKey: []byte("q"), Body: fmt.Append(nil, i)}, w.clock.Load()))
+	}
+	w.first.check(g.Commit(w.t.Context(), w.first.store, logstore.Txn{}))
+}
+
+// shares waits until the workers have n messages in all, and returns how many each has.
+func (w *workers) shares(n int, meanwhile ...func()) (each []int) {
+	w.t.Helper()
+	until(w.t, fmt.Sprint(n, " messages"), func() bool {
+		for _, f := range meanwhile {
+			f()
+		}
+		total := 0
+		each = each[:0]
+		for _, s := range w.sinks {
+			s.mu.Lock()
+			each, total = append(each, len(s.got)), total+len(s.got)
+			s.mu.Unlock()
+		}
+		return total == n
+	})
+	return each
+}
+
+func (w *workers) expectShares(n int, want ...int) {
+	w.t.Helper()
+	if got := w.shares(n); !slices.Equal(got, want) {
+		w.t.Fatalf("the workers have %v, want %v", got, want)
+	}
+}
+
+// awaitMembers waits until every node counts so many nodes in the rotation.
+func (w *workers) awaitMembers(n int) {
+	w.t.Helper()
+	for _, s := range w.nodes {
+		until(w.t, fmt.Sprint(n, " nodes in the rotation"), func() bool {
+			q, err := s.find("q").lock(w.t.Context())
+			s.check(err)
+			defer q.taking.pass()
+			return len(q.ring(0).members) == n
+		})
+	}
+}
+
+func TestWorkersOnDifferentNodesShareABurst(t *testing.T) {
+	t.Parallel()
+	for _, args := range [][]any{nil, {"x-queue-type", "quorum"}} {
+		w := newWorkers(t, args...)
+		w.add(250, "a", "b", "c")
+		w.burst(12)
+		w.expectShares(12, 4, 4, 4)
+		w.burst(301)
+		w.expectShares(313, 105, 104, 104)
+		w.burst(5) // in the middle of a round
+		w.expectShares(318, 106, 106, 106)
+	}
+}
+
+func TestEveryWorkerCountsWhicheverNodeItIsOn(t *testing.T) {
+	t.Parallel()
+	w := newWorkers(t)
+	w.add(0, "a", "a", "a", "b")
+	for i := range 8 {
+		w.burst(1)
+		w.shares(i + 1)
+	}
+	w.expectShares(8, 2, 2, 2, 2)
+	w.burst(40)
+	w.expectShares(48, 12, 12, 12, 12)
+}
+
+func TestANodeWithoutCreditIsPassedOverUntilItHasSome(t *testing.T) {
+	t.Parallel()
+	w := newWorkers(t)
+	w.add(1, "a")
+	w.add(100, "b", "c")
+	w.burst(21)
+	w.expectShares(21, 1, 10, 10)
+	w.awaitMembers(2)
+	w.sinks[0].settled(1)
+	w.consumers[0].Wake()
+	w.awaitMembers(3)
+	w.burst(3)
+	w.expectShares(24, 2, 11, 11)
+}
+
+func TestADeadNodeHoldsUpOneTurn(t *testing.T) {
+	t.Parallel()
+	w := newWorkers(t)
+	w.add(100, "a", "b", "c")
+	w.kill("b")
+	w.burst(3)
+	w.shares(3, w.expireTimers)
+	w.awaitMembers(2)
+	w.burst(30)
+	w.shares(33) // without another timer
+}
+
+func TestALargeBacklogWaitsForNoTurn(t *testing.T) {
+	t.Parallel()
+	w := newWorkers(t)
+	w.add(0, "a", "b")
+	w.kill("b")
+	w.burst(4 * takeMax)
+	w.expectShares(3*takeMax, 3*takeMax, 0)
+}
+
+func TestNodesTakeNoTurnsBesideAnOlderOne(t *testing.T) {
+	t.Parallel()
+	w := newWorkers(t)
+	w.order.HasOlder.Store(true)
+	w.add(100, "a", "b")
+	w.burst(6)
+	if w.shares(6); w.first.store.Count(rotationPrefix) > 0 {
+		t.Error("the rotation key was written")
+	}
+}
+
+func TestTheRotationKeyGoesWithItsQueue(t *testing.T) {
+	t.Parallel()
+	w := newWorkers(t)
+	w.add(100, "a", "b")
+	w.burst(2)
+	w.expectShares(2, 1, 1)
+	w.first.check(w.first.v.deleteTopic(t.Context(), w.first.find("q").Topic()))
+	if n := w.first.store.Count(rotationPrefix); n > 0 {
+		t.Errorf("%d keys are left", n)
+	}
+}
