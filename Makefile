@@ -50,12 +50,13 @@ ci: ## run .ci/run, all that must pass before a change is taken, on a fresh clon
 fuzz: ## run each fuzz target for FUZZTIME (default: 5s)
 	FUZZTIME=$(FUZZTIME) scripts/fuzz.sh
 
-lint: ## gofmt, go vet and staticcheck; build and vet for PLATFORMS (default: macOS, FreeBSD and Linux)
+lint: ## gofmt, go vet, staticcheck and apidiff; build and vet for PLATFORMS (default: macOS, FreeBSD and Linux)
 	@unformatted=$$(gofmt -l .); if [ -n "$$unformatted" ]; then printf 'not formatted, run gofmt -w on:\n%s\n' "$$unformatted"; exit 1; fi
 	go vet ./...
 	go vet -tags portable ./...
 	go tool staticcheck ./...
 	go tool staticcheck -tags portable ./...
+	scripts/apidiff.sh
 	@for platform in $(PLATFORMS); do \
 		echo "go build and go vet for $$platform"; \
 		export GOOS=$${platform%/*} GOARCH=$${platform#*/} CGO_ENABLED=0; \

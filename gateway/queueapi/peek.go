@@ -16,7 +16,7 @@ type Peeked struct {
 }
 
 // Message is a ready message as an AMQP consumer would get it.
-type Message = httpcall.Message
+type Message httpcall.Message
 
 func peek(p *httpcall.Parameters) action {
 	from, page := position(p), p.Page(10)
@@ -27,12 +27,12 @@ func peek(p *httpcall.Parameters) action {
 			if peeked.More = page.Full(); peeked.More {
 				return false
 			}
-			var m Message
+			var m httpcall.Message
 			m, undescribed = page.Describe(d.Record, d.Timestamp, message.Origin{
 				Topic: d.Queue.Topic().Name, Partition: d.Partition, Offset: d.Offset,
 				Counted: d.Queue.Counted(), Acquired: d.Acquired, Failed: d.Failed,
 			})
-			peeked.Messages = append(peeked.Messages, m)
+			peeked.Messages = append(peeked.Messages, Message(m))
 			return undescribed == nil
 		})
 		return peeked, cmp.Or(err, undescribed)
