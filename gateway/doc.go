@@ -16,7 +16,7 @@
 //
 // What a configuration decides is in one place, plan.go, so that a key cannot exist without reaching the code. Below the gateway nobody reads configuration.
 //
-// Packages: config (what may be set), auth (who may come in), admin (HTTP), queueapi (calls on
-// messages), metrics (figures), spelling (hints), cli (the command line), bench (load).
+// Packages: config (what may be set), auth (who may come in), admin (HTTP), queueapi and
+// internal/topicapi (an operator's calls), metrics, spelling (hints), cli (commands), bench (load).
 // The caller is cli/serve.go. Start with gateway.go.
 package gateway

@@ -131,7 +131,7 @@ func (g *Gateway) serveHTTP() {
 		g.admin = admin.Start(g.httpLn, admin.Options{
 			About:   admin.About{Version: g.opts.Version, Node: g.opts.Config.Node, AMQP: a["amqp"], Kafka: a["kafka"], MQTT: a["mqtt"], WebSocket: a["websocket"]},
 			Metrics: g.metricsHandler(), Health: g.healthOrDamage, Ready: g.ready, Pprof: g.plan.http.pprof, Logger: partLogger(g.log, "http"), Cluster: g.clusterHandler(),
-			Backup: g.guarded(g.serveBackup), Queue: g.guarded(g.serveQueue),
+			Backup: g.guarded(g.serveBackup), Queue: g.command(g.serveQueue), Topic: g.command(g.serveTopic),
 		})
 	}
 }

@@ -1,8 +1,8 @@
 // Package admin is the HTTP side of a broker: a first page, /metrics for Prometheus, /healthz and
 // /readyz for a supervisor, and optional profiles.
 //
-// The number of connections and the time of each are bounded. /backup, /queue/ and removing a node
-// from a cluster need a secret. The other routes are open, and show no messages.
+// The number of connections and the time of each are bounded. /backup, /queue/, /topic/, /group/
+// and removing a node from a cluster need a secret. The other routes are open, and show no messages.
 package admin
 
 import (
@@ -30,6 +30,8 @@ type Options struct {
 	Cluster http.Handler
 	// Queue answers POST below /queue/; nil: nothing does.
 	Queue http.Handler
+	// Topic answers POST below /topic/ and /group/; nil: nothing does.
+	Topic http.Handler
 	// Backup answers GET /backup, and sets its own deadlines; nil: nothing does.
 	Backup http.HandlerFunc
 	// Logger receives the log lines. Without it Logf does, for all levels. Both may be nil.
@@ -65,6 +67,10 @@ func Start(ln net.Listener, o Options) *Server {
 	}
 	if o.Queue != nil {
 		mux.Handle("POST /queue/", bounded(queueTimeout, o.Queue.ServeHTTP))
+	}
+	if o.Topic != nil {
+		mux.Handle("POST /topic/", bounded(writeTimeout, o.Topic.ServeHTTP))
+		mux.Handle("POST /group/", bounded(writeTimeout, o.Topic.ServeHTTP))
 	}
 	if o.Backup != nil {
 		mux.Handle("GET /backup", o.Backup)

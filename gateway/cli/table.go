@@ -6,6 +6,8 @@ func commands() []Command {
 		serveCommand(),
 		readyCommand(),
 		configCommand(),
+		topicCommand(),
+		groupCommand(),
 		queueCommand(),
 		moveCommand(),
 		clusterCommand(),

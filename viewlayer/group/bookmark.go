@@ -167,7 +167,11 @@ func (c *Coordinator) FetchAll(namespace, group string) (all []Bookmark, err err
 	if !c.opts.Mine(namespace, group) {
 		return nil, &NotCoordinatorError{group}
 	}
-	prefix := groupName{namespace, group}.key(bookmarkPrefix)
+	return c.storedBookmarks(groupName{namespace, group})
+}
+
+func (c *Coordinator) storedBookmarks(n groupName) (all []Bookmark, err error) {
+	prefix := n.key(bookmarkPrefix)
 	c.opts.Store.Scan(prefix, func(key string, v []byte) bool {
 		var b Bookmark
 		if b, err = decodeBookmarkAt(prefix, key, v); err == nil {

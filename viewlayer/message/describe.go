@@ -5,17 +5,13 @@ import "encoding/json"
 // Describe returns copies of the properties that are present, under their names in RabbitMQ's
 // management API, for encoding as JSON.
 func (p *Properties) Describe() map[string]any {
-	headers := map[string]json.RawMessage{}
-	for it := p.Headers.Fields(); it.Next(); {
-		headers[string(it.field.Name)] = appendJSON(nil, it.field.Value)
-	}
 	present := map[string]any{}
 	for i, property := range []struct { // in the order of the flags
 		name  string
 		value any
 	}{
 		{"content_type", string(p.ContentType)}, {"content_encoding", string(p.ContentEncoding)},
-		{"headers", headers}, {"delivery_mode", p.DeliveryMode}, {"priority", p.Priority},
+		{"headers", p.Headers.Describe()}, {"delivery_mode", p.DeliveryMode}, {"priority", p.Priority},
 		{"correlation_id", string(p.CorrelationID)}, {"reply_to", string(p.ReplyTo)},
 		{"expiration", string(p.Expiration)}, {"message_id", string(p.MessageID)},
 		{"timestamp", p.Timestamp}, {"type", string(p.Type)}, {"user_id", string(p.UserID)},
@@ -26,4 +22,13 @@ func (p *Properties) Describe() map[string]any {
 		}
 	}
 	return present
+}
+
+// Describe returns copies of the table's fields, for encoding as JSON.
+func (t Table) Describe() map[string]json.RawMessage {
+	fields := map[string]json.RawMessage{}
+	for it := t.Fields(); it.Next(); {
+		fields[string(it.field.Name)] = appendJSON(nil, it.field.Value)
+	}
+	return fields
 }

@@ -29,6 +29,15 @@ const (
 	atTime                 // value is in Unix milliseconds
 )
 
+// StartAt returns the start at one offset for each partition.
+func StartAt(offsets []int64) Start {
+	start := make(Start, len(offsets))
+	for i, offset := range offsets {
+		start[i] = position{atOffset, offset}
+	}
+	return start
+}
+
 // ParseStart interprets a consumer's x-stream-offset. No value means "next". A table gives
 // positions by partition number, and the other partitions begin at their first message.
 func ParseStart(v message.Value, partitions int, nowMillis int64) (Start, error) {

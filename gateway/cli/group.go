@@ -1,0 +1,83 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+
+	"github.com/polylog-broker/polylog/gateway/internal/topicapi"
+)
+
+func groupCommand() Command {
+	return Command{
+		Name:    "group",
+		Summary: "list and show Kafka's consumer groups, and reset their offsets",
+		Usage:   "polylog group COMMAND [flags] GROUP\n\n" + needsSecret,
+		Run: func(ctx context.Context, env Env, args []string) int {
+			return Dispatch(ctx, env, groupCommands(), args)
+		},
+	}
+}
+
+func groupCommands() []Command {
+	return []Command{
+		nodeCall{
+			route: "/group/list", summary: "list the groups with their lag", print: decoded(printGroups),
+			about: "Lists the groups of a vhost. The lag is the number of records that a group has not committed.",
+		}.command(),
+		nodeCall{
+			route: "/group/show", arguments: "GROUP", summary: "show a group's members and offsets", print: decoded(printGroup),
+			about: "Shows a group's members, and how far it has read each partition.",
+		}.command(),
+		nodeCall{
+			route: "/group/reset", arguments: "GROUP TOPIC", summary: "set a group's offsets in a topic", print: decoded(printReset),
+			about: "Sets the offsets of a group that has no members, and creates the group if necessary.\n" +
+				"An offset outside a partition becomes the partition's start or end.",
+			flags: map[string]string{
+				"to":        "the `PLACE`: earliest, latest, an offset, or a time such as 2026-01-31T08:00:00Z (required)",
+				"partition": "change only the partition of this `NUMBER`",
+				"dry-run":   "show the new offsets and change nothing",
+			},
+		}.command(),
+	}
+}
+
+func printGroups(w io.Writer, list *topicapi.Groups) error {
+	rows := [][]any{{"GROUP", "MEMBERS", "LAG"}}
+	for _, g := range list.Groups {
+		rows = append(rows, []any{word(g.Name), g.Members, g.Lag})
+	}
+	return printRows(w, rows)
+}
+
+func printGroup(w io.Writer, g *topicapi.Group) error {
+	rows := [][]any{{fmt.Sprintf("group %s: %s", word(g.Name), counted(len(g.Members), "member"))}}
+	for _, m := range g.Members {
+		rows = append(rows, []any{fmt.Sprintf("  %s at %s", word(m.ClientID), word(m.Host))})
+	}
+	rows = append(rows, []any{"TOPIC", "PARTITION", "COMMITTED", "END", "LAG"})
+	for _, t := range g.Topics {
+		for i, p := range t.Partitions {
+			rows = append(rows, []any{word(t.Topic), i, offsetText(p.Committed), p.End, p.Lag})
+		}
+	}
+	return printRows(w, rows)
+}
+
+func printReset(w io.Writer, r *topicapi.Reset) error {
+	rows := [][]any{{"PARTITION", "BEFORE", "AFTER", "LAG"}}
+	for i, p := range r.After.Partitions {
+		rows = append(rows, []any{i, offsetText(r.Before.Partitions[i].Committed), offsetText(p.Committed), p.Lag})
+	}
+	if r.DryRun {
+		rows = append(rows, []any{"this was a dry run: nothing has changed"})
+	}
+	return printRows(w, rows)
+}
+
+func offsetText(offset int64) string {
+	if offset < 0 {
+		return "-"
+	}
+	return fmt.Sprint(offset)
+}

@@ -1,0 +1,145 @@
+package cli
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/polylog-broker/polylog/gateway/internal/topicapi"
+)
+
+func topicCommand() Command {
+	return Command{
+		Name:    "topic",
+		Summary: "list, show, create, change, bind and follow topics and queues",
+		Usage:   "polylog topic COMMAND [flags] TOPIC\n\nA queue is a topic too. " + needsSecret,
+		Run: func(ctx context.Context, env Env, args []string) int {
+			return Dispatch(ctx, env, topicCommands(), args)
+		},
+	}
+}
+
+func topicCommands() []Command {
+	argument := map[string]string{"argument": "an argument of the binding, as `NAME=TEXT`; may be repeated"}
+	return []Command{
+		nodeCall{
+			route: "/topic/list", summary: "list the topics and queues", print: decoded(printTopics),
+			about: "Lists the topics and queues of a vhost, with the records that each has in the log.",
+		}.command(),
+		nodeCall{
+			route: "/topic/show", arguments: "TOPIC", summary: "show a topic as AMQP, Kafka and MQTT see it",
+			about: "Shows a topic's settings and bindings, its queue, the lag of each group, and its MQTT sessions.",
+			print: decoded(printShown),
+		}.command(),
+		nodeCall{
+			route: "/topic/create", arguments: "TOPIC [SETTING=VALUE]...", summary: "create a topic",
+			about: "Creates a topic as a Kafka client would. It retains its records unless ack.policy says otherwise.",
+			flags: map[string]string{"partitions": "the `NUMBER` of partitions (default 1)"}, print: printChanged("created"),
+		}.command(),
+		nodeCall{
+			route: "/topic/set", arguments: "TOPIC [SETTING=VALUE]...", summary: "change settings, or add partitions",
+			about: "Changes a topic or queue while its clients go on.", print: printChanged("changed"),
+			flags: map[string]string{
+				"partitions": "add partitions until there are `NUMBER`",
+				"reset":      "return a `SETTING` to its default; may be repeated",
+			},
+		}.command(),
+		nodeCall{
+			route: "/topic/bind", arguments: "TOPIC EXCHANGE [KEY]", summary: "bind a topic to an exchange",
+			about: "Has the exchange route the messages that match KEY to the topic.", flags: argument, print: printLine("bound"),
+		}.command(),
+		nodeCall{
+			route: "/topic/unbind", arguments: "TOPIC EXCHANGE [KEY]", summary: "remove a binding",
+			about: "Removes the binding with this key and these arguments.", flags: argument, print: printLine("unbound"),
+		}.command(),
+		nodeCall{
+			route: "/topic/delete", arguments: "TOPIC", summary: "delete a topic with its messages",
+			about: "Deletes a topic or queue with its messages, bindings and committed offsets.", print: decoded(printDeleted),
+		}.command(),
+		tailCall.command(),
+	}
+}
+
+func printTopics(w io.Writer, list *topicapi.Topics) error {
+	rows := [][]any{{"NAME", "KIND", "PARTITIONS", "ACK POLICY", "RECORDS"}}
+	for _, t := range list.Topics {
+		rows = append(rows, []any{word(t.Name), t.Kind, t.Partitions, t.AckPolicy, t.Records})
+	}
+	return printRows(w, rows)
+}
+
+// headline returns a topic in one line.
+func headline(t *topicapi.Topic) string {
+	items := []string{counted(t.Partitions, "partition"), "ack.policy=" + t.AckPolicy}
+	for _, name := range slices.Sorted(maps.Keys(t.Settings)) {
+		if name != "ack.policy" {
+			items = append(items, name+"="+word(t.Settings[name]))
+		}
+	}
+	return fmt.Sprintf("%s %s: %s", t.Kind, word(t.Name), strings.Join(items, ", "))
+}
+
+func printChanged(verb string) func(io.Writer, []byte) error {
+	return decoded(func(w io.Writer, t *topicapi.Topic) error {
+		_, err := fmt.Fprintln(w, verb, headline(t))
+		return err
+	})
+}
+
+func printDeleted(w io.Writer, t *topicapi.Topic) error {
+	_, err := fmt.Fprintf(w, "deleted %s %s with %s\n", t.Kind, word(t.Name), counted(t.Records, "record"))
+	return err
+}
+
+func printShown(w io.Writer, s *topicapi.Shown) error {
+	rows := [][]any{{headline(&s.Topic)}}
+	row := func(view, text string) { rows = append(rows, []any{"  " + view, text}) }
+	if arguments := tableText(s.Arguments); arguments != "" {
+		row("declared", arguments)
+	}
+	for _, b := range s.Bindings {
+		row("bound", strings.TrimSpace(fmt.Sprintf("to %s with key %q %s", word(b.Exchange), b.Key, tableText(b.Arguments))))
+	}
+	row("log", counted(s.Records, "record"))
+	if s.Queue != nil {
+		row("AMQP", queueText(s.Queue))
+	}
+	if s.KafkaName != s.Name {
+		row("Kafka", "named "+s.KafkaName)
+	}
+	for _, g := range s.Groups {
+		row("Kafka", fmt.Sprintf("group %s: lag %d, %s", word(g.Name), g.Lag, counted(g.Members, "member")))
+	}
+	if len(s.Groups) == 0 {
+		row("Kafka", "no groups")
+	}
+	row("MQTT", counted(s.Sessions, "session"))
+	return printRows(w, rows)
+}
+
+func queueText(q *topicapi.Queue) string {
+	text := fmt.Sprintf("%d ready, %d unacknowledged, %s", q.Ready, q.Unacknowledged, counted(q.Consumers, "consumer"))
+	if q.Delayed > 0 {
+		text += fmt.Sprintf(", %d waiting for a retry", q.Delayed)
+	}
+	switch {
+	case q.MovedTo != "":
+		text += "; moved to group " + word(q.MovedTo)
+	case q.Paused:
+		text += "; paused"
+	}
+	return text
+}
+
+// tableText returns a field table as JSON, or "" if it is empty.
+func tableText(table any) string {
+	text, err := json.Marshal(table)
+	if err != nil || string(text) == "{}" {
+		return ""
+	}
+	return string(text)
+}

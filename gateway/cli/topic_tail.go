@@ -1,0 +1,79 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/polylog-broker/polylog/gateway/internal/topicapi"
+)
+
+var tailCall = nodeCall{
+	route: "/topic/tail", arguments: "TOPIC", summary: "print messages as they come", perform: tail,
+	about: "Prints a line for each new message until Ctrl-C, and takes none. With -json a line is an object.\n" +
+		"It is no reader that until-read waits for: it says how many messages were removed before it came.",
+	flags: map[string]string{
+		"from":  "begin at this `PLACE`: earliest, latest, or an offset for each partition, as 5,0 (default latest)",
+		"count": "end after `N` messages",
+		"bytes": "show at most `N` bytes of a body or key (default 1024)",
+	},
+}
+
+// tailPage is how many messages one request asks for.
+const tailPage = 1000
+
+func tail(ctx context.Context, r *request) error {
+	left, err := strconv.ParseUint(cmp.Or(r.query.Get("count"), "9223372036854775807"), 10, 63)
+	if err != nil {
+		return errors.New("'count' must be a whole number")
+	}
+	for left > 0 {
+		r.query.Set("count", strconv.FormatUint(min(left, tailPage), 10))
+		answer, err := r.ask(ctx)
+		if ctx.Err() != nil {
+			return nil // Ctrl-C is the usual end
+		}
+		var page topicapi.Tailed
+		if err == nil {
+			err = decode(answer, &page)
+		}
+		if err != nil {
+			return err
+		}
+		if page.Removed > 0 {
+			fmt.Fprintf(r.Stderr, "%s left the log unseen\n", counted(page.Removed, "message"))
+		}
+		for i := range page.Messages {
+			if err := printTailed(r, &page.Messages[i]); err != nil {
+				return err
+			}
+		}
+		left -= min(left, uint64(len(page.Messages)))
+		r.query.Set("next", page.Next)
+	}
+	return nil
+}
+
+func printTailed(r *request, m *topicapi.Message) error {
+	if r.asJSON {
+		return json.NewEncoder(r.Stdout).Encode(m)
+	}
+	key := "no key"
+	if m.Key != nil {
+		key = "key " + encodedText(*m.Key, m.KeyEncoding)
+	}
+	_, err := fmt.Fprintf(r.Stdout, "%d:%d %s %s, %s: %s\n", m.Partition, m.Offset,
+		time.UnixMilli(m.Time).UTC().Format(time.RFC3339), key, counted(m.BodyBytes, "byte"), encodedText(m.Body, m.BodyEncoding))
+	return err
+}
+
+func encodedText(text, encoding string) string {
+	if encoding == "base64" {
+		return "base64:" + text
+	}
+	return strconv.Quote(text)
+}

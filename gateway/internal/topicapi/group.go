@@ -1,0 +1,234 @@
+package topicapi
+
+import (
+	"cmp"
+	"errors"
+	"math"
+	"net/http"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/group"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// Groups is the answer to list.
+type Groups struct {
+	Groups []GroupLag `json:"groups"`
+}
+
+// GroupLag is a group in a list.
+type GroupLag struct {
+	Name    string `json:"name"`
+	Members int    `json:"members"`
+	Lag     int64  `json:"lag"`
+}
+
+// Group is the answer to show.
+type Group struct {
+	Name    string     `json:"name"`
+	Members []Member   `json:"members"`
+	Topics  []Progress `json:"topics"`
+}
+
+// Member is a member of a group.
+type Member struct {
+	ClientID string `json:"client_id"`
+	Host     string `json:"host"`
+}
+
+// Progress says how far a group has read a topic.
+type Progress struct {
+	Topic      string     `json:"topic"`
+	Lag        int64      `json:"lag"`
+	Partitions []Position `json:"partitions"`
+}
+
+// Position says how far a group has read a partition.
+type Position struct {
+	Committed int64 `json:"committed"` // -1: nothing
+	End       int64 `json:"end"`
+	Lag       int64 `json:"lag"` // the records that are in the log from Committed on
+}
+
+// Reset is the answer to reset.
+type Reset struct {
+	Before Progress `json:"before"`
+	After  Progress `json:"after"`
+	DryRun bool     `json:"dry_run"`
+}
+
+// topicsOf returns the topics in which a group has committed or that its members subscribe to.
+func (c *call) topicsOf(g *group.Summary) (ids []topic.ID) {
+	for _, b := range g.Offsets {
+		ids = append(ids, b.Topic)
+	}
+	seen := map[string]bool{}
+	for _, m := range g.Members {
+		for _, name := range m.Topics {
+			if seen[name] {
+				continue
+			}
+			seen[name] = true
+			if t, err := c.Topics.FindKafka(c.vhost, name); err == nil {
+				ids = append(ids, t.ID)
+			}
+		}
+	}
+	slices.SortFunc(ids, func(a, b topic.ID) int { return slices.Compare(a[:], b[:]) })
+	return slices.Compact(ids)
+}
+
+// progress relies on the order of g.Offsets, so that a group with many topics is not scanned for each.
+func (c *call) progress(g *group.Summary, t *topic.Topic) Progress {
+	committed := slices.Repeat([]int64{-1}, len(t.Shards))
+	i, _ := slices.BinarySearchFunc(g.Offsets, t.ID, func(b group.Bookmark, id topic.ID) int {
+		return slices.Compare(b.Topic[:], id[:])
+	})
+	for ; i < len(g.Offsets) && g.Offsets[i].Topic == t.ID; i++ {
+		if _, ok := t.Partition(g.Offsets[i].Partition); ok {
+			committed[g.Offsets[i].Partition] = max(g.Offsets[i].Offset, -1)
+		}
+	}
+	return c.progressAt(t, committed)
+}
+
+// progressAt counts no lag in a topic that has just been deleted.
+func (c *call) progressAt(t *topic.Topic, committed []int64) Progress {
+	p := Progress{Topic: t.Name}
+	for i, sh := range t.Shards {
+		at := Position{Committed: committed[i]}
+		if _, end, err := c.store.Bounds(sh); err == nil {
+			at.End = end
+			at.Lag, _ = c.store.LiveBetween(sh, min(max(at.Committed, 0), end), end)
+		}
+		p.Lag += at.Lag
+		p.Partitions = append(p.Partitions, at)
+	}
+	return p
+}
+
+func (c *call) describeGroup(g *group.Summary) Group {
+	d := Group{Name: g.Name, Members: []Member{}, Topics: []Progress{}}
+	for _, m := range g.Members {
+		d.Members = append(d.Members, Member{m.ClientID, m.Host})
+	}
+	for _, id := range c.topicsOf(g) {
+		if t, err := c.Topics.FindID(id); err == nil { // offsets outlive their topic for a while
+			d.Topics = append(d.Topics, c.progress(g, t))
+		}
+	}
+	slices.SortFunc(d.Topics, func(a, b Progress) int { return cmp.Compare(a.Topic, b.Topic) })
+	return d
+}
+
+func (c *call) listGroups() (any, error) {
+	all, err := c.Groups.Summaries(c.vhost)
+	list := Groups{[]GroupLag{}}
+	for _, g := range all {
+		row := GroupLag{Name: g.Name, Members: len(g.Members)}
+		for _, p := range c.describeGroup(&g).Topics {
+			row.Lag += p.Lag
+		}
+		list.Groups = append(list.Groups, row)
+	}
+	return list, err
+}
+
+func showGroup(p *httpcall.Parameters) action {
+	name := p.Required("group")
+	return func(c *call) (any, error) {
+		g, err := c.Groups.Summary(c.vhost, name)
+		return c.describeGroup(&g), err
+	}
+}
+
+// target returns the offset in a partition that a reset asks for. It may lie outside the bounds.
+type target func(*call, logstore.Shard) (int64, error)
+
+func parseTarget(text string) (target, bool) {
+	offset, err := strconv.ParseInt(text, 10, 64)
+	switch {
+	case text == "earliest":
+		offset = 0
+	case text == "latest":
+		offset = math.MaxInt64
+	case err != nil:
+		at, err := time.Parse(time.RFC3339, text)
+		return func(c *call, sh logstore.Shard) (int64, error) {
+			offset, _, found, err := c.store.OffsetByTime(c.ctx, sh, at.UnixMilli())
+			if !found {
+				offset = math.MaxInt64
+			}
+			return offset, err
+		}, err == nil
+	}
+	return func(*call, logstore.Shard) (int64, error) { return offset, nil }, offset >= 0
+}
+
+// resetting is a call of reset.
+type resetting struct {
+	group     string
+	to        target
+	partition int // -1: all
+	dryRun    bool
+}
+
+func reset(p *httpcall.Parameters) topicAction {
+	r := resetting{group: p.Required("group"), partition: int(p.Number("partition", 0, math.MaxInt32, -1))}
+	r.dryRun = p.Switch("dry-run")
+	var ok bool
+	if r.to, ok = parseTarget(p.Required("to")); !ok {
+		p.Refuse("to", "must be earliest, latest, an offset, or a time such as 2026-01-31T08:00:00Z")
+	}
+	return func(c *call, t *topic.Topic) (any, error) {
+		if r.partition >= len(t.Shards) {
+			return nil, httpcall.Refuse(http.StatusBadRequest, "'%s' has the partitions 0 to %d", t.Name, len(t.Shards)-1)
+		}
+		for {
+			if done, err := r.attempt(c, t); !errors.Is(err, logstore.ErrConflict) {
+				return done, err
+			}
+		}
+	}
+}
+
+// attempt sets all offsets in one transaction, on condition that no member has joined.
+func (r *resetting) attempt(c *call, t *topic.Topic) (done Reset, err error) {
+	memberless, err := c.Groups.Memberless(c.vhost, r.group)
+	if err != nil {
+		return done, err
+	}
+	offsets, _, err := c.Groups.Committed(r.group, t)
+	if err != nil {
+		return done, err
+	}
+	done.Before, done.DryRun = c.progressAt(t, offsets), r.dryRun
+	from, to := 0, len(t.Shards)
+	if r.partition >= 0 {
+		from, to = r.partition, r.partition+1
+	}
+	for i := from; i < to; i++ {
+		wanted, err := r.to(c, t.Shards[i])
+		if err != nil {
+			return done, err
+		}
+		first, next, err := c.store.Bounds(t.Shards[i])
+		if err != nil {
+			return done, err
+		}
+		offsets[i] = min(max(wanted, first), next)
+	}
+	if done.After = c.progressAt(t, offsets); r.dryRun {
+		return done, nil
+	}
+	txn, err := c.Groups.Committing(r.group, t, from, offsets[from:to])
+	if err == nil {
+		txn.If = append(txn.If, memberless)
+		_, err = c.store.Commit(c.ctx, txn)
+	}
+	return done, err
+}

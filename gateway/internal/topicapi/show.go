@@ -1,0 +1,132 @@
+package topicapi
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// Topic is a topic in a list, and the answer to a change.
+type Topic struct {
+	Name       string            `json:"name"`
+	Kind       string            `json:"kind"`
+	Partitions int               `json:"partitions"`
+	AckPolicy  string            `json:"ack_policy"`
+	Records    int64             `json:"records"`  // in the log, settled or not
+	Settings   map[string]string `json:"settings"` // those that the topic sets
+}
+
+// Topics is the answer to list.
+type Topics struct {
+	Topics []Topic `json:"topics"`
+}
+
+// Shown is a topic as each protocol sees it.
+type Shown struct {
+	Topic
+	KafkaName string     `json:"kafka_name"`
+	Arguments any        `json:"arguments"` // of queue.declare
+	Bindings  []Binding  `json:"bindings"`
+	Queue     *Queue     `json:"queue"` // nil if AMQP consumers cannot be counted
+	Groups    []GroupLag `json:"groups"`
+	Sessions  int        `json:"sessions"` // of MQTT that subscribe
+}
+
+// Binding leads from an exchange to the topic.
+type Binding struct {
+	Exchange  string `json:"exchange"`
+	Key       string `json:"key"`
+	Arguments any    `json:"arguments"`
+}
+
+// Queue is a topic as AMQP consumers see it, on all nodes.
+type Queue struct {
+	Ready          int64  `json:"ready"`
+	Unacknowledged int64  `json:"unacknowledged"`
+	Delayed        int64  `json:"delayed"` // wait for a retry
+	Consumers      int64  `json:"consumers"`
+	Paused         bool   `json:"paused"`
+	MovedTo        string `json:"moved_to"` // the group that has taken the queue over, if any
+}
+
+func kindOf(t *topic.Topic) string {
+	switch {
+	case t.Internal:
+		return "internal topic"
+	case t.Owner != "":
+		return "exclusive queue"
+	case t.IsQueue():
+		return "queue"
+	case t.Arguments != nil:
+		return "stream"
+	}
+	return "topic"
+}
+
+// summarize counts no records in a topic that has just been deleted.
+func (c *call) summarize(t *topic.Topic) Topic {
+	s := Topic{t.Name, kindOf(t), len(t.Shards), t.AckPolicy.String(), 0, map[string]string{}}
+	maps.Copy(s.Settings, t.Config)
+	for _, sh := range t.Shards {
+		if n, err := c.store.Live(sh); err == nil {
+			s.Records += n
+		}
+	}
+	return s
+}
+
+func (c *call) listTopics() (any, error) {
+	all, err := c.Topics.List(c.vhost)
+	list := Topics{[]Topic{}}
+	for _, t := range all {
+		if !t.Hidden && !t.Internal {
+			list.Topics = append(list.Topics, c.summarize(t))
+		}
+	}
+	return list, err
+}
+
+func (c *call) showTopic(t *topic.Topic) (_ any, err error) {
+	s := Shown{Topic: c.summarize(t), KafkaName: topic.KafkaName(t.Name), Bindings: []Binding{}, Groups: []GroupLag{}}
+	var arguments message.Table
+	if t.Arguments != nil {
+		if arguments, _, err = message.ParseTable(t.Arguments); err != nil {
+			return nil, err
+		}
+	}
+	s.Arguments, s.Sessions = arguments.Describe(), c.Sessions.Subscribers(t)
+	for _, b := range c.Router.BindingsTo(t) {
+		s.Bindings = append(s.Bindings, Binding{b.Source, b.Key, b.Arguments.Describe()})
+	}
+	if !t.Internal {
+		if s.Queue, err = c.queueOf(t); err != nil {
+			return nil, err
+		}
+	}
+	groups, err := c.Groups.Summaries(c.vhost)
+	for _, g := range groups {
+		if slices.Contains(c.topicsOf(&g), t.ID) {
+			s.Groups = append(s.Groups, GroupLag{g.Name, len(g.Members), c.progress(&g, t).Lag})
+		}
+	}
+	return s, err
+}
+
+func (c *call) queueOf(t *topic.Topic) (*Queue, error) {
+	q, err := c.Queues.Find(t.Namespace, t.Name, t.Owner)
+	if err != nil {
+		return nil, err
+	}
+	unsettled, err := q.Unsettled(c.ctx)
+	if err != nil {
+		return nil, err
+	}
+	s := &Queue{
+		Unacknowledged: unsettled.Unacknowledged(), Delayed: unsettled.Delayed, Consumers: q.Consumers(),
+		Paused: c.Queues.IsPaused(t), MovedTo: t.MovedTo,
+	}
+	s.Ready, err = q.Ready()
+	return s, err
+}

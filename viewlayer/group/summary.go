@@ -1,0 +1,70 @@
+package group
+
+import (
+	"cmp"
+	"slices"
+)
+
+// Summary is the stored state of a group, which every node has, whichever coordinates the group.
+// During a rebalance its members are those of the last generation.
+type Summary struct {
+	Name    string
+	Members []MemberSummary
+	Offsets []Bookmark // by topic and partition
+}
+
+// MemberSummary is a member in a Summary.
+type MemberSummary struct {
+	ClientID, Host string
+	Topics         []string // the Kafka names of the topics that a consumer subscribes to
+}
+
+// Summaries returns all groups of a namespace, by name.
+func (c *Coordinator) Summaries(namespace string) (all []Summary, err error) {
+	c.opts.Store.Scan(headPrefix+keyText(namespace), func(key string, value []byte) bool {
+		var n groupName
+		var s Summary
+		if n, _, err = parseName(headPrefix, key); err == nil {
+			s, err = c.summarize(n, value)
+		}
+		all = append(all, s)
+		return err == nil
+	})
+	slices.SortFunc(all, func(a, b Summary) int { return cmp.Compare(a.Name, b.Name) })
+	return all, err
+}
+
+// Summary returns one group, or a *NotFoundError.
+func (c *Coordinator) Summary(namespace, group string) (Summary, error) {
+	n := groupName{namespace, group}
+	value, ok := c.opts.Store.Get(n.headKey())
+	if !ok {
+		return Summary{}, &NotFoundError{group}
+	}
+	return c.summarize(n, value)
+}
+
+func (c *Coordinator) summarize(n groupName, rawHead []byte) (s Summary, err error) {
+	h, err := decodeHead(n.headKey(), rawHead)
+	if err != nil {
+		return s, err
+	}
+	s.Name = n.group
+	for i := range h.members {
+		value, ok := c.opts.Store.Get(n.memberKey(i))
+		if !ok {
+			break // the member has left since the head was read
+		}
+		m, err := decodeMember(n.memberKey(i), value)
+		if err != nil {
+			return s, err
+		}
+		member := MemberSummary{ClientID: m.clientID, Host: m.host}
+		if h.protocolType == consumerType {
+			subscribedTopics(m.metadata(h.protocol), func(name []byte) { member.Topics = append(member.Topics, string(name)) })
+		}
+		s.Members = append(s.Members, member)
+	}
+	s.Offsets, err = c.storedBookmarks(n)
+	return s, err
+}
