@@ -73,6 +73,7 @@ demo: ## send messages between AMQP, Kafka and MQTT, and see that every number a
 conformance: ## install clients in other languages and run them against the broker
 	scripts/clients.sh
 	go run ./e2e/clients $(ARGS)
+	$(if $(ARGS),,go run ./e2e/manual)
 	$(if $(ARGS),,go test -count=1 ./e2e/groups -all-clients)
 
 peers: ## install RabbitMQ, Apache Kafka and Mosquitto and run the same clients against them

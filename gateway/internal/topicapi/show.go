@@ -61,6 +61,8 @@ func kindOf(t *topic.Topic) string {
 		return "queue"
 	case t.Arguments != nil:
 		return "stream"
+	case t.Implicit != topic.Explicit:
+		return "implicit topic"
 	}
 	return "topic"
 }
