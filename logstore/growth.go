@@ -28,6 +28,7 @@ func (s *Store) NotifyGrowth(sh Shard, ready chan<- struct{}) (cancel func()) {
 	g.shards[sh] = append(g.shards[sh], w)
 	g.waiting.Add(1)
 	g.mu.Unlock()
+	s.lazy.awaited(sh)
 	return func() { g.cancel(w) }
 }
 

@@ -29,6 +29,7 @@ type group struct {
 	waiters []*request // answered when the group is as durable as the sync policy says
 	grown   []Shard    // shards with new batches, with repetitions
 	sync    bool       // somebody waits for it to be on the disk
+	prompt  bool       // it has a transaction that is not Lazy
 	force   bool       // whatever the policy
 	last    bool       // of its segment: seal it
 }
@@ -313,8 +314,9 @@ func (o *orderer) enter(r *request) {
 	segment.FinishEntry(g.buf[start:], seg.salt, seq, unsynced, segment.KindTxn, meta)
 	seg.pos += uint32(len(g.buf) - start)
 	seg.lastSeq, g.lastSeq = seq, seq
-	if appends > 0 {
-		g.sync = true // nobody may read them before
+	if t.Wait != Lazy {
+		g.prompt = true
+		g.sync = g.sync || appends > 0 // nobody may read them before
 	}
 	r.res.take(&o.out)
 	s.stats.ordered(appends, len(g.buf)-start)

@@ -41,8 +41,10 @@ type step struct {
 }
 
 // visibleNext is the offset behind the shard's last batch that may be read. The store's lock is held.
-func (s *Store) visibleNext(p *shard) int64 {
-	vis := position(s.visible.Load())
+func (s *Store) visibleNext(p *shard) int64 { return s.nextBefore(p, s.readLimit(false)) }
+
+// nextBefore is the offset behind the shard's last batch before a position. The store's lock is held.
+func (s *Store) nextBefore(p *shard, vis position) int64 {
 	if m := s.segs.memory(p.local.prevSeg); m != nil && p.local.prevChain.First != 0 {
 		if i := hidden(m, p.local.prevChain, vis); i != 0 {
 			return m.index.Loc(i).Base
@@ -78,7 +80,7 @@ func (s *Store) locate(sh Shard, from int64, max int, strict bool, buf *Buffer) 
 		return step{}, &UnknownShardError{sh}
 	}
 	p = buf.view(p)
-	next := s.visibleNext(p)
+	next := s.nextBefore(p, s.readLimit(buf.Unsynced))
 	first := min(p.first, next)
 	if strict && (from < first || from > next) {
 		s.mu.RUnlock()

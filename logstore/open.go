@@ -21,6 +21,7 @@ func Open(opts Options) (*Store, error) {
 		opts: opts, fs: opts.FS, dir: opts.Dir,
 		files:  newFileCache(opts.FS, opts.Dir, opts.OpenFiles),
 		intake: newIntake(),
+		lazy:   lazyRecords{hurry: make(chan struct{}, 1)},
 		groups: make(chan *group), ahead: make(chan *group), spare: make(chan *group, keptGroups),
 		prepare: make(chan struct{}, 1), prepared: make(chan preparation, 1),
 		seal: make(chan *openSegment, 1), sealFree: make(chan struct{}, 1),

@@ -25,6 +25,8 @@ type Chunk struct {
 type Buffer struct {
 	// Memory, if set, must admit what Read loads. Read returns budget.ErrShort if it admits nothing.
 	Memory *budget.Reservation
+	// Unsynced lets Read return the records of Lazy transactions, which a power loss may take back.
+	Unsynced bool
 
 	bytes   []byte
 	batches []record.Batch

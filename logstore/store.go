@@ -26,6 +26,7 @@ type Store struct {
 
 	intake *intake
 	growth growth
+	lazy   lazyRecords
 
 	mu       sync.RWMutex
 	st       *state

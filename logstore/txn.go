@@ -32,6 +32,10 @@ const (
 	Durable Durability = iota
 	// Relaxed answers once the transaction has its place in the order. A crash may take it back, with everything after it.
 	Relaxed
+	// Lazy is Relaxed for a transaction that is not worth a sync of its own. Under SyncAlways it may
+	// stay off the disk for a second, unless a reader waits for its records (NotifyGrowth). Until then
+	// only a Buffer with Unsynced reads them.
+	Lazy
 )
 
 // Txn is applied whole or not at all, at one point of the order. All conditions are judged against the state before the

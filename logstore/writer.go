@@ -28,6 +28,7 @@ type writer struct {
 	lastSeq uint64       // in it
 	timer   *time.Timer
 	armed   bool  // the timer runs
+	lazily  bool  // and it runs for lazyDelay
 	logged  int64 // bytes since the checkpointer was last woken
 	answers chan []*request
 
@@ -60,9 +61,9 @@ func (w *writer) run() {
 	w.timer = time.NewTimer(time.Hour)
 	w.timer.Stop()
 	for {
-		groups, timer := w.s.groups, w.timer.C
+		groups, timer, hurry := w.s.groups, w.timer.C, w.s.lazy.hurry
 		if w.behind > 0 {
-			groups, timer = nil, nil
+			groups, timer, hurry = nil, nil, nil
 		}
 		select {
 		case g, ok := <-groups:
@@ -81,6 +82,10 @@ func (w *writer) run() {
 		case <-timer:
 			w.armed = false
 			w.sync()
+			w.s.publishSynced()
+		case <-hurry:
+			w.sync()
+			w.s.publishSynced()
 		}
 	}
 }
@@ -136,10 +141,12 @@ func (w *writer) finish(g *group) {
 		for _, r := range g.waiters {
 			r.err = f
 		}
+	} else {
+		s.publishUnsynced(g)
 	}
 	w.answer(g.waiters)
 	if s.failure.Load() == nil {
-		s.growth.tell(g.grown)
+		s.publishGrowth(g)
 	}
 	if g.last {
 		s.seal <- g.seg
@@ -179,9 +186,11 @@ func (w *writer) put(g *group) (mustSync bool) {
 	if g.force || g.sync && s.policy() == SyncAlways {
 		return true
 	}
-	if w.dirty && !w.armed && s.policy() != SyncOS {
+	if w.dirty && (!w.armed || w.lazily && g.prompt) && s.policy() != SyncOS {
 		delay := relaxedDelay
-		if s.policy() == SyncInterval {
+		if w.lazily = s.policy() == SyncAlways && !g.prompt; w.lazily {
+			delay = lazyDelay
+		} else if s.policy() == SyncInterval {
 			delay = s.opts.SyncInterval
 		}
 		w.timer.Reset(delay)

@@ -141,14 +141,16 @@ func (t *trial) poll(c *kgo.Client, records int) {
 }
 
 // mqtt returns a client, and the sizes of the payloads that it receives.
-func (t *trial) mqtt() (*paho.Client, <-chan int) {
+func (t *trial) mqtt() (*paho.Client, <-chan int) { return t.mqttAs(&paho.Connect{CleanStart: true}) }
+
+func (t *trial) mqttAs(connect *paho.Connect) (*paho.Client, <-chan int) {
 	sizes := make(chan int, 1)
 	c := paho.NewClient(paho.ClientConfig{Conn: packets.NewThreadSafeConn(t.dial(t.broker.MQTT)), PacketTimeout: trialTimeout})
 	c.AddOnPublishReceived(func(r paho.PublishReceived) (bool, error) {
 		sizes <- len(r.Packet.Payload)
 		return true, nil
 	})
-	_, err := c.Connect(t.ctx, &paho.Connect{CleanStart: true})
+	_, err := c.Connect(t.ctx, connect)
 	t.must(err)
 	return c, sizes
 }

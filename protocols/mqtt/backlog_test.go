@@ -104,9 +104,10 @@ func TestRecordThatIsRemovedBeforeTheFeedReadsItIsCounted(t *testing.T) {
 	scene(t, func(t *testing.T, b *broker) {
 		c := b.connect("a").subscribe("t", 0)
 		equal(t, "first", c.send(msg("t=first", 0)).await().line, "t=first")
-		c.send(msg("t=lost", 0)).expect() // it is not readable before the sync
+		c.send(msg("t=lost", 1)).expect() // it is not readable before the sync
 		_, err := b.store.Commit(t.Context(), logstore.Txn{Do: []logstore.Op{logstore.TrimBefore(b.shard("t"), 2)}})
 		must(t, err)
+		equal(t, "answer", c.await().line, "PUBACK #1")
 		equal(t, "next", c.send(msg("t=kept", 0)).await().line, "t=kept")
 		b.expectLoss(1, "the connected subscribers skipped 1 records")
 	}, func(s *setup) { s.syncing = 100 * time.Millisecond })

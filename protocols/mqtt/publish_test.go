@@ -158,3 +158,23 @@ func TestRetainedMessagesComeBeforeNewOnesAndOverAReconnect(t *testing.T) {
 		expectSeries(t, b.connect("a", persistent).drain(), 601)
 	})
 }
+
+func TestQoS0WaitsForNoSyncAndCausesOneASecond(t *testing.T) {
+	scene(t, func(t *testing.T, b *broker) {
+		own, member := b.connect("a").subscribe("t/#", 0), b.connect("b").subscribe("$share/g/t/#", 0)
+		b.publish(msg("t/start=x", 0))
+		time.Sleep(3 * time.Second)
+		own.take()
+		member.take()
+		before := b.store.Stats().Syncs
+		for range 100 {
+			b.connect("sensor").send(retained(msg("t/plug=on", 0))).drop()
+			own.expect("t/plug=on")
+			member.expect("t/plug=on")
+			time.Sleep(50 * time.Millisecond)
+		}
+		if syncs := b.store.Stats().Syncs - before; syncs > 5 {
+			t.Errorf("100 messages in 5 s have cost %d syncs", syncs)
+		}
+	})
+}

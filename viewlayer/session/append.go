@@ -19,6 +19,7 @@ type appender struct {
 	namespace string
 	now       int64
 	messages  int
+	forQueue  bool // the topic of a message is an AMQP queue
 
 	converter message.Converter
 	placer    placer
@@ -84,8 +85,11 @@ func (a *appender) commit(packets []Incoming, checkBindings bool) (err error) {
 	if err := a.build(); err != nil {
 		return err
 	}
-	if len(a.txn.Do)+a.records.Len() == 0 && a.txn.Wait == logstore.Relaxed {
+	if len(a.txn.Do)+a.records.Len() == 0 && a.txn.Wait != logstore.Durable {
 		return nil
+	}
+	if a.txn.Wait == logstore.Lazy && (a.forQueue || a.records.Len() > a.messages) {
+		a.txn.Wait = logstore.Relaxed // basic.get does not wait, and would find the queue empty
 	}
 	if err := a.records.AdmitAll(a.v.ctx); err != nil && !a.onlyCopiesRefused(packets, err) {
 		a.records.EndAdmission(a.v.ctx, len(packets) == 1) // Publish tries several packets again in halves
@@ -134,6 +138,7 @@ func (a *appender) add(m *message.MQTT, bound bool) (err error) {
 		return err
 	}
 	a.messages++
+	a.forQueue = a.forQueue || a.home.IsQueue()
 	if m.Retain {
 		a.retained[string(m.Topic)] = m
 	}
@@ -193,7 +198,7 @@ func (a *appender) reset() {
 	clear(a.txn.Do)
 	a.records.Reset()
 	a.placer.reset()
-	a.numbers = a.numbers[:0]
+	a.numbers, a.forQueue = a.numbers[:0], false
 	a.records.Log, a.records.Gate = nil, nil
 	a.v, a.home, a.messages, a.txn.If, a.txn.Do = nil, nil, 0, a.txn.If[:0], a.txn.Do[:0]
 }

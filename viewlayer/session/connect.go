@@ -201,6 +201,7 @@ func (s *Session) Close(expiry uint32, will bool) {
 	h.expiry, h.hasWill = expiry, h.hasWill && will
 	s.saving.Lock()
 	s.mu.Lock()
+	s.saveAll = true
 	s.final = append(v.suspendOps(s.id, h), s.snapshot()...)
 	s.closed, s.paused = true, true
 	s.mu.Unlock()
@@ -216,7 +217,11 @@ func (s *Session) Close(expiry uint32, will bool) {
 // finish writes the disconnection to the log.
 func (s *Session) finish() {
 	v := s.v
-	switch err := s.commit(logstore.Txn{Do: s.final, Wait: logstore.Relaxed}); {
+	txn := logstore.Txn{Do: s.final, Wait: logstore.Relaxed}
+	if !s.persistent && !s.header.hasWill {
+		txn.Wait = logstore.Lazy
+	}
+	switch err := s.commit(txn); {
 	case err == nil:
 		_ = v.advanceIfDue(s.id) // Sweep repeats it, and reports an error that lasts
 	case is[*logstore.LimitError](err) && len(s.final) > suspendOpCount:

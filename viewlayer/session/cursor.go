@@ -38,15 +38,22 @@ func (c *cursor) position() int64 {
 	return c.next
 }
 
-// openCursor gives the session a cursor in a shard, unless it has one. The caller holds s.mu, as
-// for all methods of Session in this file except offerLive.
+// openCursor gives the session a cursor in a shard, unless it has one. An implied cursor begins
+// where its feed is. The caller holds s.mu, as for all
+// methods of Session in this file except offerLive.
 func (s *Session) openCursor(t *topic.Topic, sh logstore.Shard, next, resumed int64) {
 	if s.closed || s.cursors[sh] != nil {
 		return
 	}
-	if f := s.v.holdFeed(t, sh); f != nil {
-		c := &cursor{feed: f, topic: t, next: next, resumed: resumed, passed: resumed, lastRetained: resumed - 1}
-		s.cursors[sh] = c
+	f := s.v.holdFeed(t, sh)
+	if f == nil {
+		return
+	}
+	c := &cursor{feed: f, topic: t, next: next, resumed: resumed, passed: resumed, lastRetained: resumed - 1}
+	if s.cursors[sh] = c; s.implies(f) {
+		c.next, c.live, c.passing = f.done.Load(), true, true
+		s.noteChange()
+	} else {
 		s.schedule(c)
 	}
 }
@@ -88,8 +95,8 @@ const nearRecords = 16 * blockRecords
 func (s *Session) offerLive(f *feed, entries []entry, indexes []int32, now int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	c := s.cursors[f.shard]
-	if c == nil || c.feed != f {
+	c := s.cursorIn(f)
+	if c == nil {
 		return
 	}
 	for i := 0; i < len(indexes) && c.passing; i++ {
@@ -163,35 +170,17 @@ func (s *Session) offerPage(c *cursor, p *page, from int64) {
 // topicCreated lets the subscriptions that were waiting for a topic read it from its beginning.
 func (v *View) topicCreated(t *topic.Topic) {
 	v.noteAckPolicy(t)
+	v.noteTopic(t)
 	v.eachReader(t.Namespace, t.Name, func(s *Session) {
-		if s.filtersFor(t) > 0 {
+		if s.filtersFor(t) > 0 && s.isNamed(t) {
 			for _, sh := range t.Shards {
 				s.openCursor(t, sh, s.startIn(t, sh), 0)
 			}
 			s.wake()
 		}
 	})
-	rs, err := v.rules()
-	v.mu.RLock()
-	defer v.mu.RUnlock()
-	for _, g := range v.groups {
-		if g.namespace == t.Namespace && (err != nil || reaches(g.home, t) || rs.names(t.Name)) {
-			g.outdated.Store(true)
-			g.wake()
-		}
-	}
-}
-
-// closeDeletedFeeds closes the cursors in topics that were deleted.
-func (v *View) closeDeletedFeeds() {
-	v.mu.RLock()
-	feeds := slices.Collect(maps.Values(v.feeds))
-	v.mu.RUnlock()
-	for _, f := range feeds {
-		if _, _, err := v.store.Bounds(f.shard); err != nil {
-			v.eachReader(f.namespace, f.topic, func(s *Session) { s.closeCursor(s.cursors[f.shard]) })
-		}
-	}
+	_, _ = v.rules() // eachGroup needs those that the topic's publisher knew; readers report an error
+	v.eachGroup(t.Namespace, t.Name, (*group).noteOutdated)
 }
 
 // eachReader calls f, with the session's lock held, for the sessions that may read a topic.

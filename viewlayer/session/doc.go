@@ -1,4 +1,4 @@
-// Package session is MQTT's view of the log: sessions, subscriptions, retained messages and wills.
+// Package session implements MQTT's sessions, subscriptions, retained messages and wills on the log.
 //
 // A message is stored once, in the topic that its first level or a rule names. A session has no
 // queue. It has a cursor in each shard that its filters can match, and a window of messages in flight.
@@ -7,23 +7,27 @@
 //	shard "sensors"  3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 |
 //	                     ^ cursor of A                        ^ feed, cursors of B, C, D
 //
-// It promises:
+// The package guarantees:
 //
 //   - A persistent session gets each QoS 1 message at least once and each QoS 2 message exactly
 //     once, in the order of its topic, across crashes and on any node, unless it falls behind
 //     retention or Limits.Backlog. Such a loss is counted and logged.
-//   - One connection owns a session. Every write for the session has that as its condition.
+//   - One connection owns a session. Each write for the session checks the owner.
+//   - A change of subscriptions loses no message that a subscription matched at every moment
+//     (former.go), and retained values never arrive out of order (walk.go).
+//   - The cost of a message does not grow with the number of topics (wildcard.go).
 //   - A session's memory does not grow with its backlog, and an offline session is only keys.
 //
-// It knows no packets, and gets its clock and goroutines from Options.
+// The package does not parse packets, and gets its clock and goroutines from Options.
 //
-// The keys it owns. A namespace has its length in front, <id> is <namespace><client id>, <group>
+// These are its keys. A namespace has its length in front, <id> is <namespace><client id>, <group>
 // is <namespace><filter>0<share name>0, and 0 is a zero byte, which no MQTT string contains:
 //
 //	m/s/<id>0                        the header: the owner, or when will and session are due
 //	m/s/<id>0w                       the will
 //	m/s/<id>0f<filter>               a subscription
 //	m/s/<id>0p                       the progress: cursors and messages in flight
+//	m/s/<id>0q<chunk>                the cursors, if they are many (chunks.go)
 //	m/s/<id>0i                       identifiers of QoS 2 publishes that are not released yet
 //	m/s/<id>0c<shard><offset><group> a claim on a message of a shared subscription
 //	m/o/<process>0<id>               the sessions by owner; a value asks the owner to let go
@@ -31,6 +35,8 @@
 //	m/f/<group><client id>           the subscriptions by filter; the share name may be empty
 //	m/g/<group>                      a shared subscription: a stamp that each new member replaces
 //	m/g/<group>p                     its cursors
+//	m/g/<group>q<chunk>              the same, if they are many
+//	m/g/<group>t                     the nodes whose members take turns (turns.go)
 //	m/g/<group>r<shard><offset>      a message that a member left unacknowledged
 //	m/r/<namespace><topic>           a retained message; empty if the message is large
 //	m/l/<namespace><topic>           the shard that holds a large retained message

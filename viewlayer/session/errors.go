@@ -17,14 +17,14 @@ const (
 
 // The refusals of this package. Other errors are the store's.
 var (
-	ErrTakenOver = errors.New("another connection has taken the session over")
-	ErrClientID  = fmt.Errorf("a client identifier has 1 to %d bytes", ClientIDMax)
-	ErrTopic     = fmt.Errorf("a topic has 1 to %d bytes, and no wildcard or control character", NameMax)
+	ErrTakenOver = errors.New("another connection has taken over the session")
+	ErrClientID  = fmt.Errorf("a client identifier must have 1 to %d bytes", ClientIDMax)
+	ErrTopic     = fmt.Errorf("a topic must have 1 to %d bytes, and no wildcard or control character", NameMax)
 	ErrReserved  = errors.New("clients cannot publish to $SYS or $share")
-	ErrFilter    = fmt.Errorf("a filter has 1 to %d bytes and at most %d levels; "+
-		"a wildcard is a whole level, and # the last one", NameMax, LevelsMax)
+	ErrFilter    = fmt.Errorf("a filter must have 1 to %d bytes and at most %d levels; "+
+		"a wildcard must be a whole level, and # must be the last level", NameMax, LevelsMax)
 	ErrPayloadFormat  = errors.New("the payload is marked as UTF-8, but is not")
-	ErrDenied         = errors.New("nobody may subscribe to this filter (mqtt.denied_filters)")
+	ErrDenied         = errors.New("subscriptions to this filter are denied (mqtt.denied_filters)")
 	ErrSessions       = errors.New("the broker has too many sessions (mqtt.sessions_max)")
 	ErrRetained       = errors.New("the broker has too many retained messages (mqtt.retained_max)")
 	ErrSubscriptions  = errors.New("the session has too many subscriptions")

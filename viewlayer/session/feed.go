@@ -1,93 +1,83 @@
 package session
 
 import (
-	"context"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/viewlayer/topic"
+	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
 // retryPause is the time between two attempts after an error of the store.
 const retryPause = time.Second
 
-// feed reads the new records of a shard once for all sessions of this node, on its own goroutine.
-// It never waits for a client.
+// feed reads the new records of a shard once for all sessions of this node. It runs on one worker at
+// a time (feeds.go), and never waits for a client.
 type feed struct {
 	source
 	v         *View
 	namespace string
-	cursors   int // View.mu guards it; the feed ends with its last cursor
-	stop      context.CancelFunc
+
+	// feeds.mu guards these.
+	holders int  // the feed ends with its last one
+	grown   bool // since the feed last began to run
 
 	// The feed has not matched any record from begun on, so a cursor that is there misses nothing
 	// by going live. It has offered every record before done to the live cursors.
 	begun, done atomic.Int64
 
-	trailed atomic.Bool // a session could not take the last page, so the next one is cached
-	losses  lossLog
+	forWildcards atomic.Bool // the feed is among its namespace's wildcardFeeds
+	trailed      atomic.Bool // a session could not take the last page, so the next one is cached
+	resting      atomic.Bool // a read has failed, and is tried again after retryPause
+	losses       lossLog
 }
 
-// holdFeed returns the feed of a shard for one more cursor, or nil if the shard is gone.
-func (v *View) holdFeed(t *topic.Topic, sh logstore.Shard) *feed {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	f := v.feeds[sh]
-	if f == nil {
-		_, end, err := v.store.Bounds(sh)
-		if err != nil {
-			return nil
-		}
-		ctx, stop := context.WithCancel(v.ctx)
-		f = &feed{source: source{shard: sh, topic: t.Name, of: t}, v: v, namespace: t.Namespace, stop: stop}
-		f.begun.Store(end)
-		f.done.Store(end)
-		v.feeds[sh] = f
-		v.spawn(func() { f.run(ctx) })
+// run offers one page, and reports whether there is more.
+func (f *feed) run() (more bool) {
+	v := f.v
+	v.eachGroup(f.namespace, f.topic, func(g *group) { g.noteGrowth(f) })
+	if f.resting.Load() {
+		return false
 	}
-	f.cursors++
-	return f
-}
-
-func (f *feed) release() {
-	f.v.mu.Lock()
-	defer f.v.mu.Unlock()
-	if f.cursors--; f.cursors == 0 {
-		delete(f.v.feeds, f.shard)
-		f.stop()
+	more, err := f.dispatch()
+	if err != nil && !is[*logstore.UnknownShardError](err) && v.ctx.Err() == nil {
+		v.opts.log.Warnf("reading topic '%s' for subscribers failed and is tried again: %v", f.topic, err)
+		f.resting.Store(true)
+		v.spawn(func() {
+			v.pause(retryPause)
+			f.resting.Store(false)
+			v.shardsGrew([]logstore.Shard{f.shard})
+		})
 	}
+	return more
 }
 
-func (f *feed) run(ctx context.Context) {
-	grown := make(chan struct{}, 1)
-	defer f.v.store.NotifyGrowth(f.shard, grown)()
-	for ctx.Err() == nil {
-		switch more, err := f.dispatch(); {
-		case is[*logstore.UnknownShardError](err):
-			return
-		case err != nil:
-			f.v.opts.log.Warnf("reading topic '%s' for subscribers failed and is tried again: %v", f.topic, err)
-			f.v.pause(retryPause)
-		case !more:
-			select {
-			case <-ctx.Done():
-			case <-grown:
-			}
-		}
+// skipUnread moves the feed to an offset if only groups hold it, which read for themselves.
+func (f *feed) skipUnread(end int64) bool {
+	v := f.v
+	v.mu.RLock()
+	defer v.mu.RUnlock()
+	if f.topic == message.BridgeTopic ||
+		len(v.readers[place{f.namespace, f.topic}])+len(v.readers[place{f.namespace, anyHome}]) > 0 {
+		return false
 	}
+	f.begun.Store(end)
+	f.done.Store(end)
+	return true
 }
 
-// dispatch offers the next page to the sessions that it concerns, and reports whether there was one.
+// dispatch offers the next page to the sessions that it concerns, and reports whether more follow.
 func (f *feed) dispatch() (more bool, err error) {
-	r := rounds.Get().(*round)
-	defer rounds.Put(r)
-	from, p := f.done.Load(), &r.page
-	if _, end, err := f.v.store.Bounds(f.shard); err != nil || end <= from {
+	from := f.done.Load()
+	end, err := f.v.store.UnsyncedEnd(f.shard)
+	if err != nil || end <= from || f.skipUnread(end) {
 		return false, err
 	}
+	r := rounds.Get().(*round)
+	defer rounds.Put(r)
+	p := &r.page
 	if f.trailed.Swap(false) {
 		p, err = f.v.pageAt(f.source, from)
 	} else {
@@ -106,7 +96,7 @@ func (f *feed) dispatch() (more bool, err error) {
 	}
 	clear(r.bySession)
 	f.done.Store(p.next)
-	return p.next > from, nil
+	return from < p.next && p.next < end, nil
 }
 
 // round is the memory of one dispatch. It is pooled, so a feed at rest holds none.

@@ -33,6 +33,7 @@ const (
 // backlogEnds returns the ends of the shards in which the session has records to read. The caller
 // holds s.mu, as for all methods of Session in this file.
 func (s *Session) backlogEnds() (ends positions) {
+	s.openActiveCursors()
 	for sh, c := range s.cursors {
 		if end, err := s.v.end(sh); err == nil && c.position() < end {
 			ends.set(sh, end)

@@ -6,33 +6,39 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// group is a shared subscription that has members connected to this node. Its goroutine deals out
-// messages to them (deal.go). The group itself is keys, and lasts while any session subscribes.
+// group is a shared subscription that has members connected to this node. Its goroutine assigns
+// messages to them (assign.go). The group itself is keys, and lasts while any session subscribes.
 type group struct {
-	connected       positions // where each shard ended when this node began to serve the group
-	v               *View
-	id              groupID
-	name            string // "$share/<share>/<pattern>"
-	namespace, home string
-	pattern         string
-	filter          trie[struct{}]
-	stop            context.CancelFunc
-	work            chan struct{}
-	outdated        atomic.Bool // the filter may reach other topics by now
+	v                        *View
+	id                       groupID
+	name                     string // "$share/<share>/<pattern>"
+	namespace, pattern, home string
+	stop                     context.CancelFunc
+	work                     chan struct{}
+	outdated                 atomic.Bool // the filter may reach other topics by now
+	grown                    shardQueue  // the shards that may have records beyond the group's cursors
+
+	// feeds are those that the group holds, unless it holds wildcards. The map never changes.
+	feeds atomic.Pointer[map[logstore.Shard]*feed]
 
 	members []member // View.mu guards it
 
 	// These belong to the goroutine.
-	sources    []source
-	starts     positions // where the group begins in the sources that only rules add
-	unwatch    []func()
-	turn, lane int  // the member and the source that are next
-	live       bool // the members have had room ever since the group was at the end of its sources
-	losses     lossLog
+	wildcards    *wildcardFeeds
+	starts       positions // where the group begins in the shards that only rules add
+	connected    positions // where the shards of queues ended when this node began to serve the group
+	stored       groupCursors
+	storedRaw    []byte
+	turn         int       // the member that is next
+	live         bool      // the members have had room ever since the group was at the end of its shards
+	waitedFor    turn      // the node to which this one leaves messages
+	waitingSince time.Time // since when that node has taken none
+	losses       lossLog
 }
 
 type member struct {
@@ -64,7 +70,7 @@ func (s *Session) enrol(sub *subscription) error {
 			for _, end := range v.ends(topics) {
 				start.set(end.shard, end.offset)
 			}
-			txn.Do = append(txn.Do, logstore.Put(id.key(progressPart), encode(&start)))
+			txn.Do = append(txn.Do, v.putCursors(id, start)...)
 		}
 		err := v.commit(txn)
 		if conflict, ok := errors.AsType[*logstore.ConflictError](err); !ok {
@@ -89,7 +95,7 @@ func (v *View) dropIfEmpty(id groupID) error {
 			return nil
 		}
 		for part := range v.under(id.key("")) {
-			if txn.Do = append(txn.Do, logstore.Remove(id.key(part))); len(txn.Do) == dealMax {
+			if txn.Do = append(txn.Do, logstore.Remove(id.key(part))); len(txn.Do) == assignMax {
 				break
 			}
 		}
@@ -99,7 +105,8 @@ func (v *View) dropIfEmpty(id groupID) error {
 	}
 }
 
-// dropEmptyGroups removes the groups that a crash left behind after their last member.
+// dropEmptyGroups removes the groups that a crash left behind after their last member, and the
+// cursors of deleted topics.
 func (v *View) dropEmptyGroups() error {
 	for from := groupPrefix; ; {
 		key, _, _ := v.store.Seek(from)
@@ -112,7 +119,7 @@ func (v *View) dropEmptyGroups() error {
 			end += strings.IndexByte(rest[end:], 0) + 1
 		}
 		id := groupID(rest[:end])
-		if err := v.dropIfEmpty(id); err != nil {
+		if err := errors.Join(v.dropIfEmpty(id), v.dropDeletedChunks(id)); err != nil {
 			return err
 		}
 		from = id.key(pastText)
@@ -130,9 +137,9 @@ func (v *View) join(m member) {
 			v: v, id: id, name: m.sub.Filter, namespace: namespace, home: m.sub.home, pattern: m.sub.pattern,
 			stop: stop, work: make(chan struct{}, 1),
 		}
-		g.filter.node(m.sub.pattern).value = &struct{}{}
 		g.outdated.Store(true)
-		v.groups[id] = g
+		at := place{namespace, g.home}
+		v.groups[id], v.groupsByHome[at] = g, append(v.groupsByHome[at], g)
 		v.spawn(func() { g.run(ctx) })
 	}
 	g.members = append(g.members, m)
@@ -143,7 +150,11 @@ func (v *View) leave(m member) {
 	g := v.groups[m.sub.group(m.s.id.namespace())]
 	m.s.waiting = slices.DeleteFunc(m.s.waiting, func(other *group) bool { return other == g })
 	if g.members = slices.DeleteFunc(g.members, func(other member) bool { return other == m }); len(g.members) == 0 {
-		delete(v.groups, g.id)
+		at := place{g.namespace, g.home}
+		v.groupsByHome[at] = slices.DeleteFunc(v.groupsByHome[at], func(other *group) bool { return other == g })
+		if delete(v.groups, g.id); len(v.groupsByHome[at]) == 0 {
+			delete(v.groupsByHome, at)
+		}
 		g.stop()
 	}
 }
@@ -175,8 +186,9 @@ func (s *Session) wakeGroups() {
 
 func (g *group) run(ctx context.Context) {
 	defer g.dropSources()
+	defer g.leaveTurns()
 	for ctx.Err() == nil {
-		switch more, err := g.deal(); {
+		switch more, deferred, err := g.assign(); {
 		case errors.Is(err, logstore.ErrConflict): // another node was faster, or a member has left
 		case is[*logstore.UnknownShardError](err):
 			g.outdated.Store(true)
@@ -184,52 +196,15 @@ func (g *group) run(ctx context.Context) {
 			g.v.opts.log.Warnf("serving a shared subscription failed and is tried again: %v", err)
 			g.v.pause(retryPause)
 		case !more:
+			var poll <-chan time.Time
+			if deferred {
+				poll = g.v.opts.After(turnPoll)
+			}
 			select {
 			case <-ctx.Done():
+			case <-poll:
 			case <-g.work:
 			}
 		}
 	}
-}
-
-// findSources looks up the shards that the group reads, and asks to be told of their growth.
-func (g *group) findSources() error {
-	g.outdated.Store(false)
-	sources, starts, err := g.v.sourcesOf(g.namespace, g.pattern)
-	if err != nil {
-		g.outdated.Store(true)
-		return err
-	}
-	g.dropSources()
-	g.sources, g.starts = sources, starts
-	for i, src := range sources {
-		end, _ := g.v.end(src.shard)
-		sources[i].since = g.connectedAt(location{src.shard, end})
-		g.unwatch = append(g.unwatch, g.v.store.NotifyGrowth(src.shard, g.work))
-	}
-	return nil
-}
-
-// sourcesOf returns the shards that a pattern reads, and where it begins in those that only rules add.
-func (v *View) sourcesOf(namespace, pattern string) (sources []source, starts positions, err error) {
-	rs, err := v.rules()
-	if err != nil {
-		return nil, nil, err
-	}
-	f := filter{pattern: pattern}
-	topics, err := v.reached(namespace, rs.homes(f))
-	for t, end := range v.ends(topics) {
-		sources = append(sources, source{shard: end.shard, topic: t.Name, of: t})
-		if start := rs.starts[end.shard]; start > 0 && !reaches(f.home(), t) {
-			starts.set(end.shard, start)
-		}
-	}
-	return sources, starts, err
-}
-
-func (g *group) dropSources() {
-	for _, cancel := range g.unwatch {
-		cancel()
-	}
-	g.sources, g.unwatch, g.starts = nil, nil, nil
 }

@@ -25,6 +25,8 @@ const (
 	incomingPart = "i"
 	claimPart    = "c"
 	returnedPart = "r"
+	chunkPart    = "q"
+	turnsPart    = "t"
 
 	// pastText sorts after every string of UTF-8.
 	pastText = "\xff"

@@ -93,8 +93,10 @@ func (v *View) lowestOfSession(id sessionID, sh logstore.Shard, start int64) int
 	if raw := v.part(id, progressPart); raw != nil && decode(raw, &p) != nil {
 		return 0
 	}
-	lowest, saved := p.cursors[sh]
-	if !saved {
+	lowest, saved, err := v.savedCursor(id.key(""), p.cursors, sh)
+	if err != nil {
+		return 0
+	} else if !saved {
 		lowest = start
 	}
 	for _, f := range p.flights {
@@ -110,8 +112,10 @@ func (v *View) lowestOfGroup(id groupID, sh logstore.Shard, start int64) int64 {
 	if raw, _ := v.store.Get(id.key(progressPart)); decode(raw, &cursors) != nil {
 		return 0
 	}
-	lowest, saved := cursors[sh]
-	if !saved {
+	lowest, saved, err := v.savedCursor(id.key(""), cursors, sh)
+	if err != nil {
+		return 0
+	} else if !saved {
 		lowest = start
 	}
 	return min(lowest, v.firstLocated(id.key(returnedPart), sh))
@@ -175,6 +179,10 @@ func (v *View) forgetAckPolicy(at place) {
 
 // holdsBack reports whether the session has read beyond its saved cursor. The caller holds s.mu.
 func (s *Session) holdsBack(sh logstore.Shard) bool {
-	c := s.cursors[sh]
+	f := s.v.feeds.find(sh)
+	if f == nil {
+		return false
+	}
+	c := s.cursorIn(f)
 	return c != nil && c.position() > c.saved
 }

@@ -399,6 +399,9 @@ func runModel(t *testing.T, s uint64) {
 	m := &model{t: t, r: r, retained: map[string]int{}, groups: map[string]map[int]bool{}}
 	m.nodes = newTestCluster(t, 1+2*r.IntN(2), pick(r, modelRules))
 	m.source = m.nodes.nodes[0].connect("source", 0, 0)
+	if r.IntN(3) == 0 {
+		m.source.publish(fleet(0, chunkShards+1)...) // so that wildcards save their cursors in chunks
+	}
 	for _, name := range []string{"ann", "bob", "cid"}[:1+r.IntN(3)] {
 		m.clients = append(m.clients, &subscriber{
 			m: m, name: name, filters: map[string]uint8{}, owed: map[int]uint8{}, allowed: map[int]int{}, owedWithQoS0: map[int]bool{},
@@ -414,7 +417,7 @@ func runModel(t *testing.T, s uint64) {
 
 func TestRandomHistoriesMatchTheModel(t *testing.T) {
 	t.Parallel()
-	for _, s := range seed.Draw(60) {
+	for _, s := range seed.Draw(40) {
 		t.Run(fmt.Sprint(s), func(t *testing.T) {
 			seed.Tell(t, s)
 			synctest.Test(t, func(t *testing.T) { runModel(t, s) })

@@ -126,6 +126,8 @@ func (v *View) advance(s *stored, discard bool) error {
 	txn := logstore.Txn{If: []logstore.Condition{s.unchanged()}, Do: ops, Wait: logstore.Relaxed}
 	if discard {
 		txn.Wait = logstore.Durable // the client is about to be told
+	} else if h.expiry == 0 && !willDue {
+		txn.Wait = logstore.Lazy // after a crash the session ends all the same
 	}
 	var err error
 	if willDue {

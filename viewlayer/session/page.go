@@ -101,7 +101,8 @@ func (v *View) readWithin(r *budget.Reservation, src source, from int64, p *page
 	d := decoders.Get().(*decoder)
 	defer d.giveBack()
 	d.reader.Memory = r
-	clear(p.entries) // they may hold large payloads
+	d.reader.ReadUnsynced() // QoS 0 waits for no sync
+	clear(p.entries)        // they may hold large payloads
 	p.from, p.entries, p.foreign, p.trimmed = from, p.entries[:0], p.foreign[:0], false
 	err := d.load(v.store, src, p, r.Restart(pageBytes))
 	if outside, ok := errors.AsType[*logstore.OffsetRangeError](err); ok {

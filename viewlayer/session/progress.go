@@ -2,7 +2,6 @@ package session
 
 import (
 	"errors"
-	"maps"
 	"slices"
 	"strings"
 
@@ -43,19 +42,18 @@ func (s *Session) snapshot() (ops []logstore.Op) {
 	for _, key := range s.settled {
 		ops = append(ops, logstore.Remove(key))
 	}
-	if !s.persistent && !s.reportsProgress || !s.loaded {
+	if !s.savesProgress() || !s.loaded {
 		return ops
 	}
 	s.dropPassedFormers()
 	p := progress{serial: s.flights.serial, walks: s.walks, formers: s.formers}
-	for sh, c := range s.cursors {
-		c.saved = c.position()
-		p.cursors.set(sh, c.saved)
-	}
+	ops = append(ops, s.saveCursors(&p)...)
 	p.flights = slices.DeleteFunc(slices.Concat(s.flights.sent.all(), s.flights.queued.all()),
 		func(f flight) bool { return f.qos == 0 || f.claim != "" })
 	return append(ops, logstore.Put(s.id.key(progressPart), encode(&p)))
 }
+
+func (s *Session) savesProgress() bool { return s.persistent || s.reportsProgress }
 
 // save writes the session's progress, together with other operations.
 func (s *Session) save(wait logstore.Durability, also ...logstore.Op) error {
@@ -93,7 +91,7 @@ func (s *Session) durability() logstore.Durability {
 	if s.persistent {
 		return logstore.Durable
 	}
-	return logstore.Relaxed
+	return logstore.Lazy
 }
 
 // saveFlights is the pump's step that lets waiting QoS 2 packets go out, all with one sync.
@@ -136,7 +134,11 @@ func (s *Session) saveChanges() {
 	s.mu.Unlock()
 	if err := s.save(logstore.Relaxed); err != nil {
 		s.sink.Disconnect(err)
+		return
 	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.closeImpliedCursors()
 }
 
 // load reads a stored session, which this connection owns by now.
@@ -147,12 +149,15 @@ func (s *Session) load() (err error) {
 		return err
 	}
 	var p progress
+	var chunked positions
 	for part, raw := range s.v.under(s.id.key("")) {
 		switch filter, isFilter := strings.CutPrefix(part, filterPart); {
 		case isFilter:
 			err = s.loadSubscription(filter, raw)
 		case part == progressPart:
 			err = decode(raw, &p)
+		case strings.HasPrefix(part, chunkPart):
+			err, s.hasChunks = decode(raw, &chunked), true
 		case part == incomingPart:
 			err = decode(raw, &s.incoming)
 		}
@@ -169,7 +174,12 @@ func (s *Session) load() (err error) {
 			s.flights.queued.push(&f)
 		}
 	}
-	err = s.loadCursors(p.cursors)
+	if s.hasChunks && len(p.cursors) == 0 {
+		p.cursors = chunked
+	}
+	if err = s.openNamedCursors(p.cursors, true); err == nil && s.homes[anyHome] > 0 {
+		err = s.resumeWildcards(p.cursors)
+	}
 	s.loaded = err == nil
 	return err
 }
@@ -184,18 +194,6 @@ func (s *Session) loadSubscription(filter string, raw []byte) error {
 	}
 	if err == nil {
 		s.add(sub)
-	}
-	return err
-}
-
-func (s *Session) loadCursors(saved positions) error {
-	topics, err := s.v.reached(s.id.namespace(), slices.Collect(maps.Keys(s.homes)))
-	for t, end := range s.v.ends(topics) {
-		next, ok := saved[end.shard]
-		if !ok {
-			next = s.startIn(t, end.shard)
-		}
-		s.openCursor(t, end.shard, next, end.offset)
 	}
 	return err
 }

@@ -34,7 +34,7 @@ func (in *Incoming) isNew() bool { return !in.Release && !in.repeated && in.Err 
 // repeats the message after any crash is therefore recognized.
 func (s *Session) Publish(packets []Incoming) error {
 	incoming, changed := s.screen(packets)
-	txn := logstore.Txn{If: []logstore.Condition{s.owned}, Wait: logstore.Relaxed}
+	txn := logstore.Txn{If: []logstore.Condition{s.owned}, Wait: logstore.Lazy}
 	if changed && s.persistent {
 		txn.Do, txn.Wait = []logstore.Op{logstore.Put(s.id.key(incomingPart), encode(new(incoming)))}, logstore.Durable
 	}

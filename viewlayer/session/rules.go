@@ -94,6 +94,11 @@ func (v *View) rules() (*ruleSet, error) {
 	if last := v.lastRules.Load(); !ok || bytes.Equal(raw, last.raw) {
 		return last, nil
 	}
+	v.readingRules.Lock() // so that older rules never replace newer ones
+	defer v.readingRules.Unlock()
+	if raw, _ = v.store.Get(rulesKey); bytes.Equal(raw, v.lastRules.Load().raw) {
+		return v.lastRules.Load(), nil
+	}
 	rs := &ruleSet{raw: raw}
 	if err := decode(raw, rs); err != nil {
 		return nil, fmt.Errorf("mqtt.rules: %w", err)
@@ -193,8 +198,7 @@ func (v *View) rulesChanged() {
 	v.mu.RLock()
 	defer v.mu.RUnlock()
 	for _, g := range v.groups {
-		g.outdated.Store(true)
-		g.wake()
+		g.noteOutdated()
 	}
 }
 

@@ -64,6 +64,9 @@ type Session struct {
 	changes       int // counts the changes of the subscriptions
 	matched       []*subscription
 	cursors       map[logstore.Shard]*cursor
+	wildcards     *wildcardFeeds // the feeds in which cursors are implied; nil without such a filter
+	saveAll       bool           // the next save includes the implied cursors
+	hasChunks     bool           // the log may have chunks of cursors
 	behind        []*cursor
 	stalled       []*cursor // those whose QoS 0 messages the pump lets overtake
 	walks         []walk    // retained messages to send, before anything from the cursors

@@ -86,11 +86,3 @@ func (v *View) noteMiss(namespace string, l loss, reader func() string) {
 		v.topics.NoteMiss(t, topic.MissMQTT, l.records, func() string { return "MQTT: " + reader() })
 	}
 }
-
-// connectedAt returns where a shard ended when the group first looked at it on this node.
-func (g *group) connectedAt(end location) int64 {
-	if _, known := g.connected[end.shard]; !known {
-		g.connected.set(end.shard, end.offset)
-	}
-	return g.connected[end.shard]
-}

@@ -125,9 +125,19 @@ func (s *Session) subscribe(sub *subscription) (retained bool, err error) {
 			return false, err
 		}
 	}
+	var wildcards *wildcardFeeds
+	if sub.share == "" && sub.home == anyHome && old == nil {
+		if wildcards, err = s.holdWildcards(); err != nil {
+			return false, err
+		}
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.paused = true
+	if s.paused = true; wildcards != nil {
+		if err := s.implyCursors(wildcards); err != nil {
+			return false, err
+		}
+	}
 	if err := s.applyRules(); err != nil {
 		return false, err
 	}
@@ -155,6 +165,10 @@ func (s *Session) subscribe(sub *subscription) (retained bool, err error) {
 // begin makes a subscription start at the present end of its shards. The feeds must match it
 // already, so that no record falls between the two. The caller holds s.mu.
 func (s *Session) begin(sub *subscription) error {
+	if sub.home == anyHome {
+		sub.since = s.backlogEnds()
+		return nil
+	}
 	topics, err := s.v.reached(s.id.namespace(), sub.homes)
 	for t, end := range s.v.ends(topics) {
 		start := end.offset
@@ -173,7 +187,7 @@ func (s *Session) begin(sub *subscription) error {
 // end returns the offset of a shard's next record. Unlike Bounds, it counts the records that are on
 // their way to the disk.
 func (v *View) end(sh logstore.Shard) (int64, error) {
-	_, readable, err := v.store.Bounds(sh)
+	readable, err := v.store.UnsyncedEnd(sh)
 	if err != nil {
 		return 0, err
 	}

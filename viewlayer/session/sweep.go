@@ -23,8 +23,8 @@ const (
 func (v *View) maintain() {
 	for v.pause(maintainEvery) {
 		v.pages.age()
-		_, _ = v.rules() // refreshes lastRules; readers report an error
 		v.closeDeletedFeeds()
+		v.dropUnusedFeeds()
 		v.forgetDeletedHorizons()
 		if err := v.store.Available(); err != nil {
 			// A node without a majority gets no messages, so its clients should try another one.

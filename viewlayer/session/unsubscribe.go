@@ -79,6 +79,7 @@ func (s *Session) forgetSubscriptions() {
 }
 
 func (s *Session) closeUnusedCursors() {
+	s.endImpliedCursors()
 	for _, c := range s.cursors {
 		if s.filtersFor(c.topic) == 0 {
 			s.closeCursor(c)

@@ -58,7 +58,7 @@ type Limits struct {
 
 // View is the MQTT sessions of one node. Its methods may be called from any goroutine.
 //
-// Locks are taken in this order: Session.saving, Session.mu, View.mu.
+// Locks are taken in this order: Session.saving, Session.mu, View.mu, feeds.mu.
 type View struct {
 	opts    Options
 	store   *logstore.Store
@@ -70,21 +70,24 @@ type View struct {
 	tasks    sync.WaitGroup
 	spawning sync.RWMutex // keeps tasks from starting after Close
 
-	mu       sync.RWMutex
-	online   map[sessionID]*Session
-	filters  map[string]*trie[sessionSet] // by namespace
-	readers  map[place]sessionSet         // the sessions with a filter that has this home
-	feeds    map[logstore.Shard]*feed
-	groups   map[groupID]*group
-	unsaved  sessionSet // those with progress to save
-	unclosed []*Session // those whose disconnection the log could not take
+	mu           sync.RWMutex
+	online       map[sessionID]*Session
+	filters      map[string]*trie[sessionSet] // by namespace
+	readers      map[place]sessionSet         // the sessions with a filter that has this home
+	groups       map[groupID]*group
+	groupsByHome map[place][]*group
+	unsaved      sessionSet // those with progress to save
+	unclosed     []*Session // those whose disconnection the log could not take
 
 	untilRead map[place]struct{} // the topics with that ack policy
 
-	lastRules atomic.Pointer[ruleSet]
-	rulesWait atomic.Bool // the log has said that the rules wait for an upgrade
-	advice    topicAdvice
+	readingRules sync.Mutex
+	lastRules    atomic.Pointer[ruleSet]
+	rulesWait    atomic.Bool // the log has said that the rules wait for an upgrade
+	advice       topicAdvice
 
+	feeds        feeds
+	stopFeeds    func()
 	pages        cache[*page]
 	summaries    cache[summary]
 	horizons     sync.Map // logstore.Shard to *horizon
@@ -112,11 +115,13 @@ func Open(o Options) *View {
 		opts: o, store: o.Topics.Store(), topics: o.Topics,
 		process: fmt.Sprintf("%s %d %s", o.NewID(), o.Epoch, o.Node),
 		online:  map[sessionID]*Session{}, filters: map[string]*trie[sessionSet]{},
-		readers: map[place]sessionSet{}, feeds: map[logstore.Shard]*feed{},
+		readers: map[place]sessionSet{}, groupsByHome: map[place][]*group{},
 		groups: map[groupID]*group{}, unsaved: sessionSet{}, untilRead: map[place]struct{}{},
 		advice: topicAdvice{wait: map[string]int{}},
 	}
 	v.ctx, v.stop = context.WithCancel(context.Background())
+	v.feeds.init()
+	v.stopFeeds = v.store.FollowGrowth(v.shardsGrew)
 	v.lastRules.Store(new(ruleSet))
 	if !v.store.IsFollowing() {
 		_ = v.storeRules() // Sweep repeats it, and reports an error that lasts
@@ -124,6 +129,10 @@ func Open(o Options) *View {
 	v.spawn(v.followRules)
 	o.Router.AttachSubscribers(v.bridgeFor)
 	v.spawn(func() { _ = v.topics.FollowCreations(v.ctx, v.topicCreated) }) // it ends with the view
+	v.spawn(func() {
+		deleted := func() { v.feeds.deletions.Store(true) }
+		_ = v.topics.FollowDeletions(v.ctx, func(topic.ID) { deleted() }, deleted) // it ends with the view
+	})
 	v.spawn(v.maintain)
 	if v.store.IsFollowing() {
 		v.spawn(v.followTakeovers)
@@ -136,6 +145,8 @@ func (v *View) Close() {
 	v.spawning.Lock()
 	v.stop()
 	v.spawning.Unlock()
+	v.stopFeeds()
+	v.feeds.close()
 	v.tasks.Wait()
 }
 

@@ -49,6 +49,9 @@ type Reader struct {
 	end     int64 // of the piece
 }
 
+// ReadUnsynced makes the reader return lazy records before they are on the disk; see logstore.Lazy.
+func (r *Reader) ReadUnsynced() { r.buffer.Unsynced = true }
+
 // Load reads about so many bytes from an offset on, and at least one batch. It skips offsets that
 // were trimmed. more is false at the end of the partition. Errors are those of logstore.Store.Read.
 func (r *Reader) Load(s *logstore.Store, sh logstore.Shard, from int64, bytes int) (more bool, err error) {

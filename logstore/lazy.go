@@ -1,0 +1,150 @@
+package logstore
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// lazyDelay is how long a Lazy transaction may stay off the disk under SyncAlways.
+const lazyDelay = time.Second
+
+// UnsyncedEnd returns the offset after the last record that a Buffer with Unsynced can read.
+func (s *Store) UnsyncedEnd(sh Shard) (int64, error) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	p := s.st.shards.get(sh)
+	if p == nil {
+		return 0, &UnknownShardError{sh}
+	}
+	return s.nextBefore(p, s.readLimit(true)), nil
+}
+
+// readLimit returns the position up to which batches may be read.
+func (s *Store) readLimit(unsynced bool) position {
+	if unsynced {
+		return position(max(s.visible.Load(), s.lazy.written.Load()))
+	}
+	return position(s.visible.Load())
+}
+
+// FollowGrowth calls f with the shards that have grown, as soon as a Buffer with Unsynced can read
+// their records and before a durable transaction is answered, until cancel is called. The log waits
+// for f, which must be quick, must not call the store, and must not keep the slice.
+func (s *Store) FollowGrowth(f func([]Shard)) (cancel func()) {
+	l := &s.lazy
+	l.changeFollowers(func(all map[*func([]Shard)]struct{}) { all[&f] = struct{}{} })
+	return func() { l.changeFollowers(func(all map[*func([]Shard)]struct{}) { delete(all, &f) }) }
+}
+
+// lazyRecords is the records of Lazy transactions that are written and not synced. Ordinary readers
+// do not see them, because a power loss could give their offsets to other records.
+type lazyRecords struct {
+	written atomic.Uint64 // the position up to which only such records are not synced
+	hurry   chan struct{} // asks the writer to sync now, because an ordinary reader waits
+
+	mu        sync.Mutex
+	shards    map[Shard]struct{} // those that have such records
+	end       position           // of the last such record
+	any       atomic.Bool        // shards is not empty
+	followers map[*func([]Shard)]struct{}
+}
+
+func (l *lazyRecords) changeFollowers(change func(map[*func([]Shard)]struct{})) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.followers == nil {
+		l.followers = map[*func([]Shard)]struct{}{}
+	}
+	change(l.followers)
+}
+
+// publishUnsynced lets readers of unsynced records see a group that needs no more syncs.
+func (s *Store) publishUnsynced(g *group) {
+	l := &s.lazy
+	if len(g.grown) == 0 {
+		return
+	}
+	l.written.Store(uint64(g.end()))
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for f := range l.followers {
+		(*f)(g.grown)
+	}
+}
+
+// publishGrowth tells ordinary readers of a group's records, or notes that they wait for a sync.
+func (s *Store) publishGrowth(g *group) {
+	l := &s.lazy
+	if len(g.grown) == 0 || g.end() <= s.readLimit(false) {
+		s.growth.tell(g.grown)
+		s.publishSynced()
+		return
+	}
+	l.mu.Lock()
+	if l.shards == nil {
+		l.shards = map[Shard]struct{}{}
+	}
+	for _, sh := range g.grown {
+		l.shards[sh] = struct{}{}
+	}
+	l.end = g.end()
+	l.any.Store(true)
+	l.mu.Unlock()
+	if s.growth.awaits(g.grown) {
+		l.syncSoon()
+	}
+}
+
+// publishSynced tells ordinary readers of the lazy records that a sync has made readable.
+func (s *Store) publishSynced() {
+	l := &s.lazy
+	if !l.any.Load() {
+		return
+	}
+	var shards []Shard
+	l.mu.Lock()
+	if l.end <= s.readLimit(false) {
+		for sh := range l.shards {
+			shards = append(shards, sh)
+		}
+		clear(l.shards)
+		l.any.Store(false)
+	}
+	l.mu.Unlock()
+	s.growth.tell(shards)
+}
+
+// awaited is called when an ordinary reader begins to wait for a shard.
+func (l *lazyRecords) awaited(sh Shard) {
+	if !l.any.Load() {
+		return
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if _, has := l.shards[sh]; has {
+		l.syncSoon()
+	}
+}
+
+func (l *lazyRecords) syncSoon() {
+	select {
+	case l.hurry <- struct{}{}:
+	default:
+	}
+}
+
+// awaits reports whether a reader waits for any of the shards.
+func (g *growth) awaits(shards []Shard) bool {
+	if g.waiting.Load() == 0 {
+		return false
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, sh := range shards {
+		if len(g.shards[sh]) > 0 {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,275 @@
+package session
+
+import (
+	"bytes"
+	"errors"
+	"maps"
+	"slices"
+
+	"github.com/polylog-broker/polylog/logstore"
+)
+
+// assignMax bounds the messages of an assignment. Each may add two conditions to its transaction.
+const assignMax = blockRecords
+
+// assignment gives messages of a shared subscription to its members in turn. One transaction moves
+// the group's cursor and writes a claim for each message, on the condition that the cursor has not
+// moved. So the nodes of a cluster need no lock, and one member at a time holds a message.
+type assignment struct {
+	g        *group
+	open     []*portion // of the members that still have room
+	filled   []*portion // of the members that get something
+	given    int
+	turns    *turns
+	deferred bool // messages wait for other nodes
+	txn      logstore.Txn
+	losses   []loss // reported by the node whose transaction succeeds
+}
+
+// portion is what one member gets in an assignment.
+type portion struct {
+	s       *Session
+	sub     subscription
+	room    int
+	flights []flight
+	entries []*entry
+}
+
+// assign makes one assignment. It reports whether there was anything to do, and whether it has left
+// messages to other nodes.
+func (g *group) assign() (more, deferred bool, err error) {
+	if g.outdated.Load() {
+		if err := g.findSources(); err != nil {
+			return false, false, err
+		}
+	}
+	if exists, err := g.readCursors(); !exists {
+		return false, false, err // the last member is leaving
+	}
+	if g.v.needsChunks(len(g.stored.cursors)) {
+		return true, false, g.v.commit(logstore.Txn{
+			If: []logstore.Condition{g.cursorsUnchanged()}, Do: g.v.putCursors(g.id, g.stored.cursors), Wait: logstore.Relaxed,
+		})
+	}
+	a := assignment{g: g, open: g.openPortions(), turns: g.readTurns(), txn: logstore.Txn{Wait: logstore.Lazy}}
+	if err = a.takeReturned(); err == nil && len(a.txn.Do) == 0 && len(a.open) > 0 {
+		err = a.takeNew()
+	}
+	g.live = err == nil && len(a.open) > 0 && (g.live || len(a.txn.Do) == 0 && !a.deferred)
+	if !a.deferred {
+		g.waitedFor = turn{}
+	}
+	if a.turns.update(&a.txn, a.given, len(a.open)); err != nil || len(a.txn.Do) == 0 {
+		return false, a.deferred, err
+	}
+	return true, false, a.commit()
+}
+
+func (a *assignment) commit() error {
+	g := a.g
+	a.txn.If = append(a.txn.If, g.cursorsUnchanged())
+	for _, p := range a.filled {
+		a.txn.If = append(a.txn.If, p.s.owned)
+	}
+	err := g.v.commit(a.txn)
+	if err == nil {
+		for _, l := range a.losses {
+			g.lose(l)
+		}
+	}
+	for _, p := range a.filled {
+		if err == nil {
+			p.deliver()
+		} else if !errors.Is(err, logstore.ErrConflict) {
+			p.s.sink.Disconnect(err) // this returns the claims, in case they were written
+		}
+	}
+	return err
+}
+
+// readCursors brings g.stored up to date, and reports whether the group exists.
+func (g *group) readCursors() (exists bool, err error) {
+	raw, ok := g.v.store.Get(g.id.key(progressPart))
+	if ok && !bytes.Equal(raw, g.storedRaw) {
+		g.stored, g.storedRaw = groupCursors{}, nil
+		if err := decode(raw, &g.stored); err != nil {
+			return false, err
+		}
+		g.storedRaw = raw
+	}
+	return ok, nil
+}
+
+func (g *group) cursorsUnchanged() logstore.Condition {
+	return logstore.KeyIs(g.id.key(progressPart), g.storedRaw)
+}
+
+// openPortions returns a portion for each member that has room. The others wake the group later.
+func (g *group) openPortions() (open []*portion) {
+	g.v.mu.RLock()
+	members := slices.Clone(g.members)
+	g.v.mu.RUnlock()
+	for _, m := range members {
+		s := m.s
+		s.mu.Lock()
+		if !s.paused && s.hasRoom() && len(s.settled) < assignMax {
+			open = append(open, &portion{s: s, sub: *m.sub, room: s.window - s.flights.len()})
+		} else if !slices.Contains(s.waiting, g) {
+			s.waiting = append(s.waiting, g)
+		}
+		s.mu.Unlock()
+	}
+	return open
+}
+
+// takeReturned assigns the messages that members left unacknowledged.
+func (a *assignment) takeReturned() error {
+	g, bytes := a.g, 0
+	for rest, value := range g.v.under(g.id.key(returnedPart)) {
+		if len(a.open) == 0 || len(a.txn.If) == assignMax || bytes >= pageBytes {
+			break
+		}
+		at, key := parseLocation(rest), g.id.key(returnedPart+rest)
+		src, err := g.sourceOf(at.shard)
+		if err != nil {
+			return err
+		}
+		e, err := g.v.entryAt(src, at.offset)
+		if err != nil {
+			return err
+		}
+		a.txn.If = append(a.txn.If, logstore.KeyIs(key, value))
+		a.txn.Do = append(a.txn.Do, logstore.Remove(key))
+		if e != nil {
+			a.give(src, e)
+			bytes += len(e.Payload)
+		} else {
+			a.lose(loss{src.topic, 1, leftTheLog})
+		}
+	}
+	return nil
+}
+
+// takeNew assigns a page of the next shard that has records beyond the group's cursor.
+func (a *assignment) takeNew() error {
+	g := a.g
+	for n := g.grown.len(); n > 0; n-- {
+		sh := g.grown.pop()
+		key, raw, cursors := g.id.key(progressPart), g.storedRaw, g.stored.cursors
+		if g.stored.inChunks {
+			key, cursors = g.id.key(chunkOf(sh).part()), nil
+			if raw, _ = g.v.store.Get(key); raw != nil && decode(raw, &cursors) != nil {
+				g.grown.push(sh)
+				return errUnreadable
+			}
+		}
+		from, saved := cursors[sh]
+		if !saved {
+			from = g.starts[sh]
+		}
+		if end, err := g.v.store.UnsyncedEnd(sh); err != nil || end <= from {
+			continue
+		}
+		g.grown.push(sh) // until a later assignment finds the cursor at the end
+		next, err := a.takeFrom(sh, from)
+		if err != nil {
+			return err
+		}
+		if next > from {
+			cursors = maps.Clone(cursors)
+			if cursors.set(sh, next); !saved {
+				maps.DeleteFunc(cursors, func(sh logstore.Shard, _ int64) bool { return g.v.isDeleted(sh) })
+			}
+			if g.stored.inChunks {
+				a.txn.If = append(a.txn.If, logstore.KeyUnchanged(key, raw))
+			}
+			a.txn.Do = append(a.txn.Do, logstore.Put(key, encode(&cursors)))
+			return nil
+		}
+	}
+	return nil
+}
+
+// takeFrom assigns the first page from an offset on that is within the backlog limits, and returns
+// where it stopped.
+func (a *assignment) takeFrom(sh logstore.Shard, from int64) (next int64, err error) {
+	src, err := a.g.sourceOf(sh)
+	allowed := from
+	if err == nil && !a.g.live {
+		allowed, err = a.g.v.withinBacklog(sh, from)
+	}
+	if err != nil {
+		return 0, err
+	}
+	p, err := a.g.v.pageAt(src, allowed)
+	if err != nil {
+		return 0, err
+	}
+	a.lose(loss{src.topic, allowed - from, beyondBacklog})
+	a.lose(loss{src.topic, p.removedSince(allowed), leftTheLog})
+	return a.givePage(src, p, allowed), nil
+}
+
+func (a *assignment) lose(l loss) {
+	if l.records > 0 {
+		a.losses = append(a.losses, l)
+	}
+}
+
+// givePage assigns the matching messages while a member has room and the node has its turn. It
+// returns where it stopped.
+func (a *assignment) givePage(src source, p *page, from int64) (next int64) {
+	var waiting []*entry
+	entries := p.since(from)
+	for i := range entries {
+		if matchesTopic(a.g.pattern, entries[i].Topic) {
+			waiting = append(waiting, &entries[i])
+		}
+	}
+	if len(waiting) == 0 {
+		return p.next
+	}
+	quota := a.turns.quota(len(waiting))
+	for i, e := range waiting {
+		if len(a.open) == 0 || i == quota {
+			a.deferred = a.deferred || i == quota
+			return e.offset
+		}
+		a.give(src, e)
+	}
+	return p.next
+}
+
+func (a *assignment) give(src source, e *entry) {
+	a.g.turn++
+	a.given++
+	i := a.g.turn % len(a.open)
+	p, f := a.open[i], flight{location: location{src.shard, e.offset}, name: src.topic}
+	if p.sub.apply(e, &f); f.qos > 0 {
+		f.claim = p.s.id.key(claimPart + f.location.text() + string(a.g.id))
+		a.txn.Do, a.txn.Wait = append(a.txn.Do, logstore.Put(f.claim, nil)), logstore.Relaxed
+	}
+	if len(p.flights) == 0 {
+		a.filled = append(a.filled, p)
+	}
+	if p.flights, p.entries = append(p.flights, f), append(p.entries, e); len(p.flights) == p.room {
+		a.open = slices.Delete(a.open, i, i+1)
+	}
+}
+
+// deliver sends a portion to its member. The claims of a member that has left go back by advance.
+func (p *portion) deliver() {
+	s, now := p.s, p.s.v.now()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.closed {
+		return
+	}
+	for i := range p.flights {
+		s.launch(&p.flights[i], p.entries[i], now)
+	}
+	if s.subscriptions[p.sub.Filter] == nil { // the client has unsubscribed meanwhile
+		s.keepClaimed(p.sub.group(s.id.namespace()))
+	}
+	s.wake()
+}

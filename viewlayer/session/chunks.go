@@ -1,0 +1,141 @@
+package session
+
+import (
+	"bytes"
+	"maps"
+	"slices"
+
+	"github.com/polylog-broker/polylog/logstore"
+)
+
+// A session or a group with very many cursors stores them in chunks, each a key for a range of shard
+// numbers. A message then rewrites one chunk, however many topics the filter reads.
+
+const (
+	chunkShards    = 64
+	chunksRevision = 2
+)
+
+// chunk is the number of a range of chunkShards shards.
+type chunk int64
+
+func chunkOf(sh logstore.Shard) chunk { return chunk(sh / chunkShards) }
+
+func (c chunk) part() string { return chunkPart + sortable(int64(c)) }
+
+// needsChunks reports whether so many cursors are stored in chunks.
+func (v *View) needsChunks(cursors int) bool {
+	return cursors > chunkShards && v.store.AllHaveRevision(chunksRevision)
+}
+
+func (p positions) chunks() map[chunk]positions {
+	chunks := map[chunk]positions{}
+	for sh, offset := range p {
+		c := chunks[chunkOf(sh)]
+		c.set(sh, offset)
+		chunks[chunkOf(sh)] = c
+	}
+	return chunks
+}
+
+// savedCursor returns a shard's cursor from the chunks under a prefix, or else from others.
+func (v *View) savedCursor(prefix string, others positions, sh logstore.Shard) (offset int64, saved bool, err error) {
+	if raw, ok := v.store.Get(prefix + chunkOf(sh).part()); ok {
+		others = nil
+		err = decode(raw, &others)
+	}
+	offset, saved = others[sh]
+	return offset, saved, err
+}
+
+// saveCursors puts the session's cursors into its progress, or returns the operations that save them
+// in chunks. The caller holds s.mu.
+func (s *Session) saveCursors(p *progress) (ops []logstore.Op) {
+	v, prefix := s.v, s.id.key("")
+	inChunks := s.wildcards != nil && v.needsChunks(v.feeds.countOf(s.wildcards))
+	whole := !inChunks || s.saveAll || !v.anyUnder(prefix+chunkPart)
+	var cursors positions
+	if s.wildcards != nil && whole {
+		for _, f := range v.feeds.feedsOf(s.wildcards) {
+			cursors.set(f.shard, f.done.Load())
+		}
+	}
+	for sh, c := range s.cursors {
+		c.saved = c.position()
+		cursors.set(sh, c.saved)
+	}
+	var chunks map[chunk]positions
+	if s.saveAll, s.hasChunks = false, s.hasChunks || inChunks; inChunks {
+		chunks = cursors.chunks()
+	} else {
+		p.cursors = cursors
+	}
+	if whole && s.hasChunks {
+		for rest := range v.under(prefix + chunkPart) {
+			if chunks[chunk(parseSortable(rest))] == nil {
+				ops = append(ops, logstore.Remove(prefix+chunkPart+rest))
+			}
+		}
+	}
+	for c, changed := range chunks {
+		old, _ := v.store.Get(prefix + c.part())
+		var all positions
+		if whole || decode(old, &all) != nil || all == nil {
+			all = changed
+		}
+		maps.Copy(all, changed)
+		if raw := encode(&all); !bytes.Equal(raw, old) {
+			ops = append(ops, logstore.Put(prefix+c.part(), raw))
+		}
+	}
+	return ops
+}
+
+// groupCursors is the value of a group's key progressPart.
+type groupCursors struct {
+	cursors  positions
+	inChunks bool
+}
+
+func (g *groupCursors) fields(c *codec) {
+	if g.cursors.fields(c); g.inChunks || c.reading && len(c.b) > 0 {
+		flag(c, &g.inChunks)
+	}
+}
+
+// putCursors returns the operations that store all cursors of a group.
+func (v *View) putCursors(id groupID, cursors positions) []logstore.Op {
+	if !v.needsChunks(len(cursors)) {
+		return []logstore.Op{logstore.Put(id.key(progressPart), encode(&groupCursors{cursors: cursors}))}
+	}
+	ops := []logstore.Op{logstore.Put(id.key(progressPart), encode(&groupCursors{inChunks: true}))}
+	for c, part := range cursors.chunks() {
+		ops = append(ops, logstore.Put(id.key(c.part()), encode(&part)))
+	}
+	return ops
+}
+
+func (v *View) isDeleted(sh logstore.Shard) bool {
+	_, _, err := v.store.Bounds(sh)
+	return err != nil
+}
+
+// dropDeletedChunks removes the chunks of a group whose shards are all deleted.
+func (v *View) dropDeletedChunks(id groupID) error {
+	txn := logstore.Txn{Wait: logstore.Relaxed}
+	for rest, raw := range v.under(id.key(chunkPart)) {
+		var cursors positions
+		exists := func(sh logstore.Shard) bool { return !v.isDeleted(sh) }
+		if decode(raw, &cursors) != nil || slices.ContainsFunc(slices.Collect(maps.Keys(cursors)), exists) {
+			continue
+		}
+		key := id.key(chunkPart + rest)
+		if txn.If, txn.Do = append(txn.If, logstore.KeyIs(key, raw)), append(txn.Do, logstore.Remove(key)); len(txn.Do) == assignMax {
+			break
+		}
+	}
+	if len(txn.Do) == 0 {
+		return nil
+	}
+	return unlessConflict(v.commit(txn))
+}

@@ -1,0 +1,142 @@
+package session
+
+import (
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore/logtest"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+)
+
+// fleet returns a message for each of some devices whose identifier is the first level.
+func fleet(from, to int) (messages []message.MQTT) {
+	for i := from; i < to; i++ {
+		messages = append(messages, reading(fmt.Sprintf("device%d/hello", i), 0, 0))
+	}
+	return messages
+}
+
+func reading(topic string, n int, qos uint8) message.MQTT {
+	return message.MQTT{Topic: []byte(topic), Payload: fmt.Append(nil, n), QoS: qos}
+}
+
+func (c *client) drain() (numbers []int) {
+	for all := c.take(); len(all) > 0; all = c.take() {
+		for _, d := range all {
+			numbers = append(numbers, d.n)
+			c.acknowledge(d)
+		}
+	}
+	return numbers
+}
+
+func expect(t *testing.T, what string, got any, want string) {
+	t.Helper()
+	if fmt.Sprint(got) != want {
+		t.Fatalf("%s: got %v, want %s", what, got, want)
+	}
+}
+
+func TestMessageCostsTheSameInALargerFleet(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		n := newTestCluster(t, 1, nil).nodes[0]
+		source := n.connect("source", 0, 0)
+		source.publish(fleet(0, 1000)...)
+		own, member := n.connect("own", Forever, 0), n.connect("member", Forever, 0)
+		own.subscribe(Subscription{Filter: "+/x", QoS: 1})
+		member.subscribe(Subscription{Filter: "$share/h/+/x", QoS: 1})
+		time.Sleep(2 * time.Second)
+		before := n.store.Stats().LogBytes
+		source.publish(reading("device7/x", 1, 1))
+		expect(t, "the messages", append(own.drain(), member.drain()...), "[1 1]")
+		time.Sleep(2 * time.Second)
+		if written := n.store.Stats().LogBytes - before; written > 2000 {
+			t.Errorf("one message has written %d bytes", written)
+		}
+		expect(t, "open cursors", len(own.s.cursors), "0")
+		if n.feeds.workers > feedWorkers {
+			t.Errorf("%d goroutines read", n.feeds.workers)
+		}
+
+		own.close()
+		member.close()
+		source.publish(reading("device999/x", 2, 1))
+		time.Sleep(2 * wildcardLinger)
+		expect(t, "feeds", len(n.feeds.byShard), "0")
+		source.publish(reading("new/x", 2, 1))
+		expect(t, "missed messages", append(n.connect("own", Forever, 0).drain(), n.connect("member", Forever, 0).drain()...), "[2 2 2 2]")
+	})
+}
+
+func TestCursorsThatAnOlderNodeCanReadAreSplitAfterTheUpgrade(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestCluster(t, 3, nil)
+		order, n := c.order.(*logtest.Order), c.nodes[0]
+		order.HasOlder.Store(true)
+		source := n.connect("source", 0, 0)
+		source.publish(fleet(0, 100)...)
+		filters := []string{"+/x", "$share/h/+/x"}
+		for _, filter := range filters {
+			subscriber := n.connect(filter, Forever, 0)
+			subscriber.subscribe(Subscription{Filter: filter, QoS: 1})
+			source.publish(reading("device1/x", 1, 1))
+			subscriber.drain()
+			subscriber.close()
+		}
+		chunks := func() (own, shared bool) {
+			return n.anyUnder(sessionID(scoped("/", filters[0])).key(chunkPart)),
+				n.anyUnder(filter{"h", "+/x"}.group("/").key(chunkPart))
+		}
+		expect(t, "chunks beside an older node", fmt.Sprint(chunks()), "false false")
+		order.HasOlder.Store(false)
+		for _, want := range []string{"[1 2] [2]", "[2] [2]"} {
+			source.publish(reading("device1/x", 2, 1))
+			own, member := c.nodes[1].connect(filters[0], Forever, 0), c.nodes[2].connect(filters[1], Forever, 0)
+			expect(t, "the messages", fmt.Sprint(own.drain(), member.drain()), want)
+			own.close()
+			member.close()
+		}
+		synctest.Wait()
+		expect(t, "chunks", fmt.Sprint(chunks()), "true true")
+	})
+}
+
+func TestMembersOnDifferentNodesTakeTurns(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestCluster(t, 3, nil)
+		var members []*client
+		for i, node := range []int{0, 1, 2, 2} {
+			members = append(members, c.nodes[node].connect(fmt.Sprint(i), 0, 250))
+			members[i].subscribe(Subscription{Filter: "$share/g/jobs", QoS: 1})
+		}
+		source := c.nodes[0].connect("source", 0, 0)
+		split := func(bursts, jobs int) (counts []int) {
+			time.Sleep(2 * time.Second)
+			for range bursts {
+				burst := make([]message.MQTT, jobs)
+				for i := range burst {
+					burst[i] = reading("jobs", i, 1)
+				}
+				source.publish(burst...)
+			}
+			time.Sleep(turnPatience / 2)
+			for _, m := range members {
+				counts = append(counts, len(m.drain()))
+			}
+			return counts
+		}
+		expect(t, "one burst", split(1, 12), "[3 3 3 3]")
+		expect(t, "single jobs", split(12, 1), "[3 3 3 3]")
+		members[0].close()
+		expect(t, "after one has left", split(1, 12), "[0 4 4 4]")
+		c.nodes[1].stop()
+		expect(t, "while a node is silent", split(1, 12), "[0 0 4 4]")
+		time.Sleep(turnPatience)
+		expect(t, "its jobs", len(members[2].drain())+len(members[3].drain()), "4")
+	})
+}
