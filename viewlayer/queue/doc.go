@@ -1,7 +1,8 @@
-// Package queue is the view that takes messages away: AMQP's queues, laid over topics of the log.
+// Package queue implements AMQP's queues on topics of the log.
 //
-// A queue has one cursor for each partition of its topic, a key in the log that all takers on all nodes share. Who takes messages puts the new cursor into the
-// order together with the one it read, and with a claim: a record of the index topic that says who holds which offsets.
+// A queue has one cursor for each partition of its topic. The cursor is a key that all nodes share.
+// A take moves it on the condition that it is unchanged, and in the same transaction appends a
+// claim: a record of the index topic that says who holds which offsets.
 //
 //	                  settled    held by A      held by B  returned       waiting
 //	topic "orders"    x x x x x  5 6 7 8        9 10 11    12             13 14 15 16 ...
@@ -10,18 +11,29 @@
 //	                  {"kind":"claim","queue":"orders","ranges":[[9,3]],"holder":"B",...}
 //	                  {"kind":"returned","queue":"orders","ranges":[[12,1,1,1]],...}
 //
-// A settled message is deleted from its topic, and the claim's record when all of its messages are settled; in a topic that retains, the claim is narrowed
-// instead. A message that comes back keeps its offset: a record "returned" takes the place of the claim's, and takers serve such offsets first, lowest
-// first. All of it are single transactions whose conditions are that the cursor is still the one that was read, or the claim still there.
+// Under the ack policy delete, a settlement deletes the message's record. Under until-read and
+// retain it narrows the claim, and a sweep deletes the record later (settled.go, unsettled.go). A
+// claim is deleted when all its messages are settled. A requeued message keeps its offset: a
+// "returned" record replaces its claim, and takes serve such offsets first, lowest first. Each of
+// these steps is one transaction, with the cursor or the claim as its condition.
 //
-// It promises: one claim at most covers an offset; every offset below the cursor is deleted, claimed, returned or delayed; nothing is claimed before a consumer with
-// credit for it is chosen; what a dead node or process held comes back (reap.go); memory follows what is out and what has come back, not what waits.
+// It guarantees:
 //
-// Several nodes may use one log, each with a View of its own. They need nothing of each other but the log: a cursor that somebody else moved is read anew, what
-// has come back on one node the others read in the index topic (follow.go), and who consumes from a queue stands under keys (consumers.go). A node in one of its
-// epochs is what claims, consumers, and the queues that are not to outlive it are bound to (bound.go); when the epoch has ended, any other node ends them too
-// (reap.go). What a node has not heard of yet costs it a conflict, never a message: all that it takes and returns is conditional. While there is no majority of
-// the nodes, calls end with the store's *logstore.UnavailableError, and what could not be given back or taken away the sweep does later (sweep.go).
+//   - At most one claim covers an offset.
+//   - Every offset below the cursor is settled, claimed, returned or delayed.
+//   - A message is claimed only for a consumer that has credit for it.
+//   - The messages of a dead node or process are requeued (reap.go).
+//   - Memory grows with unacknowledged and requeued messages, not with the backlog.
+//
+// Each node of a cluster has a View, and the views share only the log. A node reads the messages
+// that others have requeued from the index topic (follow.go), and their consumers from keys
+// (consumers.go). Claims, consumers and transient queues are bound to an epoch of a node (bound.go),
+// and any node removes them when that epoch has ended. A node that lags gets a conflict and loses no
+// message. Without a majority, calls return the store's *logstore.UnavailableError, and Sweep
+// repeats the requeues and removals that failed (sweep.go).
+//
+// A declaration creates a queue or adopts an implicit topic (declare.go, implicit.go). Its arguments
+// and the topic's settings are the queue's rules, which can change while it runs (rules.go).
 //
 // A take removes the expired messages that it meets (ttl.go). The Expirer does so for queues that
 // nobody takes from (expirer.go, head.go), and deletes queues that are unused (unused.go).
@@ -36,25 +48,27 @@
 // An operator can look at messages (peek.go), remove them (withdraw.go) and bring them back
 // (redrive.go, replay.go), pause a queue (pause.go) and hand it to a Kafka group (move.go).
 //
-// It does not route (package exchange), knows no delivery tags (those are AMQP's), and reads no clock.
+// The package does not route (see package exchange), knows no delivery tags, and gets its clock
+// from Options.
 //
-// The keys and shards it owns:
+// Its keys and shards:
 //
-//	q/<topic id><partition>   the cursor: the offset behind the last one taken; absent: 0
-//	e/<node>                  the node's epoch, unless its cluster counts them
-//	c/<node>                  the node's last epoch that ended in order, likewise
-//	d/<topic id><partition>   after a crash, the offset below which messages may have been out unknown to the log; absent: 0
-//	b/<topic id>              the node and epoch that a queue goes with; absent: it goes with none
-//	u/<topic id><epoch><serial><node>  a consumer; see standing.go
-//	n/<topic id>              1 for an auto-delete queue, else 0, and the name of the last key above that was put; absent: it never had a consumer
-//	x/<topic id>              the name of the key of its exclusive consumer; absent: it has none
-//	used/<topic id>           of a queue with x-expires: changes with every declaration and Get
-//	parked/<topic id>         the shard of dead letters that wait for a target (parked.go)
-//	ticket/<topic id>         a counter, once consumers have priorities or only one is active
-//	rotation/<topic id>       the node that took last, while several have consumers (rotation.go)
-//	retry/<topic id><delay>   the shard of the messages that wait so many ms for a retry
-//	pause/<topic id>          why the queue hands out no new messages (pause.go); absent: it does
-//	topic __claims            the index topic
+//	q/<topic id><partition>  the cursor: the offset after the last one taken; absent: 0
+//	e/<node>                 the node's epoch, unless its cluster counts epochs
+//	c/<node>                 the last such epoch that shut down cleanly
+//	d/<topic id><partition>  after a crash, the offset below which messages count as redelivered
+//	b/<topic id>             the node and epoch to which the queue is bound, if any
+//	u/<topic id><epoch><serial><node>  a consumer (standing.go)
+//	n/<topic id>             1 for an auto-delete queue, else 0, then the newest consumer's key
+//	x/<topic id>             the key of the queue's exclusive consumer, if any
+//	used/<topic id>          with x-expires: changes with every declaration and Get
+//	parked/<topic id>        the shard of dead letters that wait for a target (parked.go)
+//	ticket/<topic id>        a counter, once consumers have priorities or only one is active
+//	retry/<topic id><delay>  the shard of the messages that wait so many ms for a retry
+//	replay/<topic id>        changes with every replay, which stops a sweep that is under way
+//	pause/<topic id>         why the queue delivers no new messages (pause.go), if it is paused
+//	rotation/<topic id>      the node that took last, while several have consumers (rotation.go)
+//	topic __claims           the index topic
 //
-// Start with take.go (from the log to a consumer), then settle.go (how it ends) and requeue.go (how it comes back).
+// Start with take.go (delivery), then settle.go and requeue.go.
 package queue

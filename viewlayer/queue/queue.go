@@ -147,8 +147,9 @@ func (q *Queue) ready() (n int64, err error) {
 	return max(n, 0), nil
 }
 
-// counts reports whether what waits is what lies behind the cursor and what has come back. Else it is what is there and not out, which is cheaper to know, when
-// all that is out is out on this node and nothing that was settled stays.
+// counts reports whether ready messages must be counted from the cursor and the returned records.
+// Subtracting the unacknowledged messages from the live records is cheaper, but right only if this
+// node holds all claims and no settled record is left.
 func (q *Queue) counts() bool { return q.Topic().MayHoldSettled() || q.v.shared }
 
 // countedExactly bounds the returned records whose messages are looked for one by one.

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// Defaults are what holds for a topic of policy Retain that does not say otherwise. A topic of policy Delete has no retention: its messages are deleted by who
-// settles them.
+// Defaults apply to a topic that does not set these values itself. In a queue, retention applies
+// only to settled messages.
 type Defaults struct {
 	Retention       time.Duration // negative: for ever
 	RetentionBytes  int64         // of a partition; negative: no limit
