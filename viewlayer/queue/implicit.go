@@ -20,6 +20,9 @@ func (v *View) adopt(ctx context.Context, t *topic.Topic, d Declaration) (*topic
 	if topic.CheckAMQPName(d.Name) != nil || t.Compacts() || declaresStream(d.Arguments) && len(t.Shards) > 1 {
 		return t, nil
 	}
+	if t.MovedTo != "" {
+		return t, nil // the group has no offsets in partitions that the adoption would add
+	}
 	s, err := v.specOf(d)
 	if err != nil {
 		return nil, err

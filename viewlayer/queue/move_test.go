@@ -345,3 +345,42 @@ func TestAMoveAmongBusyWorkersCutsExactly(t *testing.T) {
 		a.moveBack()
 	}
 }
+
+func TestADeclarationLeavesAMovedImplicitTopicMoved(t *testing.T) {
+	t.Parallel()
+	s := withGroups(newStand(t))
+	_, err := s.topics.Create(t.Context(), topic.Spec{
+		Namespace: "/", Name: "q", Partitions: 1, AckPolicy: topic.Retain, Durable: true, Implicit: topic.ImplicitKafka,
+	})
+	s.check(err)
+	s.publish("q", "a")
+	s.moveAt(0)
+	s.declare("q")
+	s.moveBack()
+	s.expectDrained("q", "a")
+}
+
+func TestRetentionOfAMovedQueueFollowsTheGroup(t *testing.T) {
+	t.Parallel()
+	s := withGroups(newStand(t))
+	s.declare("q", "x-retention-ms", 1000)
+	s.publish("q", "0", "1", "2")
+	s.moveAt(0)
+	s.commitOffset(1)
+	sweeper := s.v.NewSettledSweeper(topic.StandardDefaults, time.Second)
+	expectStored := func(want int64) {
+		t.Helper()
+		s.clock.Add(time.Minute.Milliseconds())
+		_, followed := s.v.NewMoveKeeper().Round(t.Context())
+		_, swept := sweeper.Round(t.Context())
+		n, err := s.store.Live(s.find("q").Topic().Shards[0])
+		if err := errors.Join(followed, swept, err); err != nil || n != want {
+			t.Fatalf("the log has %d messages (%v), want %d", n, err, want)
+		}
+	}
+	expectStored(2)
+	s.commitOffset(2)
+	s.moveBack()
+	expectStored(1)
+	s.expectDrained("q", "2")
+}
