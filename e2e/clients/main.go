@@ -3,7 +3,7 @@
 // Each program is a folder's file beside this one (python/pika_client.py, node/kafkajs_client.js, tools/kcat.sh ...). It gets addresses in its environment
 // (AMQP_ADDRESS, KAFKA_ADDRESS, MQTT_ADDRESS, MQTT_WS_ADDRESS, NAME_PREFIX), checks what its client library can do, and prints one line per check, `ok NAME` or `FAIL NAME: why`. The programs know
 // nothing of Polylog: with -peers they run against RabbitMQ, Apache Kafka and Mosquitto, which is how one sees that a check asks for the right thing. Only those called
-// crossing, which use several protocols on one log, need a Polylog.
+// crossing and moving, which use several protocols on one log, need a Polylog.
 //
 // scripts/clients.sh installs what the programs need. This command starts the broker itself, unless addresses are given, and holds it to more: it must still run in the end,
 // stop in order, and leave a log in which `polylog check` finds nothing wrong.
@@ -11,6 +11,7 @@ package main
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"flag"
 	"fmt"
@@ -75,7 +76,8 @@ const (
 	needAMQP need = 1 << iota
 	needKafka
 	needMQTT
-	needOneLog // the addresses are views of one log
+	needOneLog   // the addresses are views of one log
+	needCommands // POLYLOG is the binary, and its commands reach the broker at HTTP_ADDRESS
 )
 
 const (
@@ -92,6 +94,8 @@ var programs = []program{
 	{"celery", needAMQP, []string{python, "e2e/clients/python/celery_client.py"}},
 	{"celery 5.6, quorum queues", needAMQP, []string{"bin/clients/celery56/bin/python", "e2e/clients/python/celery_quorum_client.py"}},
 	{"spring-amqp", needAMQP, []string{bash, "e2e/clients/spring/run.sh", "e2e/clients/spring/SpringClient.java"}},
+	{"moving: java", needCommands, []string{bash, "e2e/clients/spring/run.sh", "e2e/clients/spring/Moving.java"}},
+	{"moving: pika, confluent-kafka", needCommands, []string{python, "e2e/clients/python/moving.py"}},
 	{"crossing: odd records", needAMQP | needKafka | needOneLog, []string{python, "e2e/clients/python/odd_records.py"}},
 	{"pika", needAMQP, []string{python, "e2e/clients/python/pika_client.py"}},
 	{"kcat", needKafka, []string{bash, "e2e/clients/tools/kcat.sh"}},
@@ -151,6 +155,7 @@ type suite struct {
 	mqtt, websocket string
 	has             need
 	broker          *harness.Broker // if it was started here
+	commands        []string        // the environment for its commands
 }
 
 // start has the brokers run. The function it returns ends them, and reports how that went.
@@ -182,11 +187,17 @@ func (s *suite) start() (end func(), err error) {
 	if os.Getenv("E2E_NODES") != "" { // Several nodes cannot share the address.
 		args, s.websocket = nil, ""
 	}
-	b, err := harness.Launch(harness.Options{Args: args})
+	binary, err := harness.Binary()
 	if err != nil {
 		return nil, err
 	}
-	s.amqp, s.kafka, s.mqtt, s.has = b.AMQP, b.Kafka, b.MQTT, needAMQP|needKafka|needMQTT|needOneLog
+	secret := "POLYLOG_HTTP_SECRET=" + rand.Text()
+	b, err := harness.Launch(harness.Options{Args: args, Env: []string{secret}})
+	if err != nil {
+		return nil, err
+	}
+	s.commands = []string{secret, "POLYLOG=" + binary, "HTTP_ADDRESS=" + b.HTTP}
+	s.amqp, s.kafka, s.mqtt, s.has = b.AMQP, b.Kafka, b.MQTT, needAMQP|needKafka|needMQTT|needOneLog|needCommands
 	s.broker = b
 	return func() { s.endBroker(b) }, nil
 }
@@ -301,7 +312,7 @@ func (s *suite) runProgram(ctx context.Context, p program, env ...string) {
 	cmd.Env = append(os.Environ(), "AMQP_ADDRESS="+s.amqp, "KAFKA_ADDRESS="+s.kafka, "NAME_PREFIX="+s.prefix,
 		"MQTT_ADDRESS="+s.mqtt, "MQTT_WS_ADDRESS="+s.websocket,
 		"NODE_PATH="+filepath.Join(s.root, "bin/clients/node/node_modules"), "PYTHONDONTWRITEBYTECODE=1")
-	cmd.Env = append(cmd.Env, env...)
+	cmd.Env = slices.Concat(cmd.Env, s.commands, env)
 	// A group of its own, since programs have children that must go with it.
 	cmd.SysProcAttr = harness.OwnGroup()
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }

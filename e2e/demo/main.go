@@ -2,14 +2,16 @@
 //
 // It publishes messages with AMQP confirms, reads them with a Kafka consumer group, takes half of them with AMQP's Get and Consume at once, sends some back, and
 // looks at it from both sides: bounds, lag, who holds what. When the queue is empty, an MQTT device sends readings to both and gets a command from each.
+// Last, `polylog move` hands a queue under load to a Kafka group and back.
 // The demo starts a broker of its own on free ports with
 // a temporary data directory, unless the addresses of a running one are given. The exit status is 0 only if every number was right.
 //
-// The story is scene.go and mqtt.go; orders.go, taking.go, kafka.go and claims.go have what its actors do.
+// The story is scene.go, mqtt.go and move.go; orders.go, taking.go, kafka.go and claims.go have what its actors do.
 package main
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"flag"
 	"fmt"
@@ -48,6 +50,7 @@ func main() {
 // options are the command's flags.
 type options struct {
 	amqp, kafka, mqtt string
+	http, secret      string // only of a broker that the demo has started
 	messages          int
 }
 
@@ -79,11 +82,12 @@ func run(ctx context.Context, out io.Writer, o options) (ok bool, err error) {
 		err := newScene(say, o).play(ctx)
 		return say.end() && err == nil, err
 	}
-	b, err := harness.Launch(harness.Options{})
+	o.secret = rand.Text()
+	b, err := harness.Launch(harness.Options{Env: []string{"POLYLOG_HTTP_SECRET=" + o.secret, "POLYLOG_GROUP_INITIAL_DELAY=0s"}})
 	if err != nil {
 		return false, err
 	}
-	o.amqp, o.kafka, o.mqtt = b.AMQP, b.Kafka, b.MQTT
+	o.amqp, o.kafka, o.mqtt, o.http = b.AMQP, b.Kafka, b.MQTT, b.HTTP
 	say.headline("One broker, one log, three protocols")
 	say.fact("AMQP 0-9-1", o.amqp)
 	say.fact("Kafka", o.kafka)

@@ -56,6 +56,7 @@ func (s *scene) play(ctx context.Context) error {
 		func(ctx context.Context) error { return s.lookFromKafka(ctx, taken) },
 		func(ctx context.Context) error { return s.drain(ctx, taken) },
 		s.playDevice,
+		s.moveUnderLoad,
 	} {
 		if err := step(ctx); err != nil {
 			return err
@@ -141,7 +142,7 @@ func (s *scene) readWithGroup(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s.fact("time", fmt.Sprintf("%.2f s; a new group first waits a while for more members", time.Since(began).Seconds()))
+	s.fact("time", fmt.Sprintf("%.2f s, with the joining of the group", time.Since(began).Seconds()))
 	s.number("records read", int64(len(read)), s.all())
 	inPlace := int64(0)
 	for i, r := range read {

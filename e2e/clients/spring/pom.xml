@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- Spring AMQP with RabbitMQ's Java client. scripts/clients.sh fetches what is named here, and java runs the programs from their sources. -->
+<!-- Spring AMQP and Spring Kafka with their Java clients. scripts/clients.sh fetches what is named here, and java runs the programs from their sources. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>polylog</groupId>
@@ -10,6 +10,11 @@
     <dependency>
       <groupId>org.springframework.amqp</groupId>
       <artifactId>spring-rabbit</artifactId>
+      <version>4.1.1</version>
+    </dependency>
+    <dependency>
+      <groupId>org.springframework.kafka</groupId>
+      <artifactId>spring-kafka</artifactId>
       <version>4.1.1</version>
     </dependency>
   </dependencies>
