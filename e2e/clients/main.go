@@ -104,6 +104,7 @@ var programs = []program{
 	{"aio-pika", needAMQP, []string{python, "e2e/clients/python/aio_pika_client.py"}},
 	{"masstransit's topology", needAMQP, []string{python, "e2e/clients/python/masstransit_topology.py"}},
 	{"bunny", needAMQP, []string{"ruby", "e2e/clients/ruby/bunny_client.rb"}},
+	{"watermill", needAMQP, []string{"go", "run", "-C", "e2e/clients/watermill", "."}},
 	{"rabbitmq-client", needAMQP, []string{node, "e2e/clients/node/rabbitmq_client.js"}},
 	{"amqpstorm", needAMQP, []string{python, "e2e/clients/python/amqpstorm_client.py"}},
 	{"aioamqp", needAMQP, []string{python, "e2e/clients/python/aioamqp_client.py"}},
