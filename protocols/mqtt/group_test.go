@@ -3,6 +3,7 @@ package mqtt
 import (
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/polylog-broker/polylog/protocols/mqtt/wire"
 )
@@ -56,5 +57,22 @@ func TestGroupKeepsMessagesWhileAnySessionSubscribes(t *testing.T) {
 		b.publish(msg("t=unacknowledged", 1))
 		b.connect("a").drop()
 		b.expectNoKeys()
+	})
+}
+
+func TestChangeOfASharedSubscriptionKeepsItsBacklog(t *testing.T) {
+	scene(t, func(t *testing.T, b *broker) {
+		for _, wider := range []string{"$share/g/t/#", "t/#"} {
+			b.connect("a", persistent, clean).subscribe("$share/g/t/a", 1).drop()
+			b.publish(series("t/a=%d", 1, 900)...)
+			b.connect("a", persistent).send(subscription(1, wider), unsubscription("$share/g/t/a")).take()
+			b.cutPower()
+			c := b.connect("a", persistent)
+			expectSeries(t, c.drain(), 900)
+			b.publish(msg("t/a=0", 1))
+			expectSeries(t, c.drain(), 1) // only the wider subscription gets it
+			time.Sleep(2 * time.Second)
+			equal(t, "subscriptions", len(b.keys("f/")), 1)
+		}
 	})
 }

@@ -141,7 +141,7 @@ func (a *assignment) takeReturned() error {
 		a.txn.If = append(a.txn.If, logstore.KeyIs(key, value))
 		a.txn.Do = append(a.txn.Do, logstore.Remove(key))
 		if e != nil {
-			a.give(src, e)
+			a.give(a.next(func(*portion) bool { return true }), src, e)
 			bytes += len(e.Payload)
 		} else {
 			a.lose(loss{src.topic, 1, leftTheLog})
@@ -235,15 +235,28 @@ func (a *assignment) givePage(src source, p *page, from int64) (next int64) {
 			a.deferred = a.deferred || i == quota
 			return e.offset
 		}
-		a.give(src, e)
+		member := a.next(func(p *portion) bool { return p.takes(location{src.shard, e.offset}) })
+		if member < 0 {
+			return e.offset
+		}
+		a.give(member, src, e)
 	}
 	return p.next
 }
 
-func (a *assignment) give(src source, e *entry) {
-	a.g.turn++
+// next returns the index of the open portion whose turn it is, among those that take a message, or -1.
+func (a *assignment) next(takes func(*portion) bool) int {
+	for range a.open {
+		a.g.turn++
+		if i := a.g.turn % len(a.open); takes(a.open[i]) {
+			return i
+		}
+	}
+	return -1
+}
+
+func (a *assignment) give(i int, src source, e *entry) {
 	a.given++
-	i := a.g.turn % len(a.open)
 	p, f := a.open[i], flight{location: location{src.shard, e.offset}, name: src.topic}
 	if p.sub.apply(e, &f); f.qos > 0 {
 		f.claim = p.s.id.key(claimPart + f.location.text() + string(a.g.id))

@@ -199,6 +199,7 @@ func (s *Session) checkOwner() {
 func (s *Session) Close(expiry uint32, will bool) {
 	v, h := s.v, s.header
 	h.expiry, h.hasWill = expiry, h.hasWill && will
+	s.changing.Lock()
 	s.saving.Lock()
 	s.mu.Lock()
 	s.saveAll = true
@@ -207,6 +208,7 @@ func (s *Session) Close(expiry uint32, will bool) {
 	s.mu.Unlock()
 	s.saving.Unlock()
 	s.forgetSubscriptions()
+	s.changing.Unlock()
 	s.finish()
 	v.mu.Lock()
 	delete(v.online, s.id)

@@ -62,6 +62,7 @@ type subscriber struct {
 	seen         map[int]bool     // all arrivals
 	newest       map[stream]int   // the last message that arrived for the first time
 	begun        map[int]delivery // messages that were sent with QoS 1 and are not acknowledged
+	kept         map[int]delivery // messages of groups that the client has left for another subscription
 	saved        map[int]bool     // those of begun that the session has saved for sure
 	unacked      []delivery       // of this connection
 	held         map[uint16]bool  // identifiers of QoS 2 messages that are not released
@@ -130,6 +131,16 @@ func (c *subscriber) qosFor(topic string) (qos uint8, ok bool) {
 	return qos, ok
 }
 
+// isSubscribedTo reports whether any subscription of the client, shared or not, matches a topic.
+func (c *subscriber) isSubscribedTo(topic string) bool {
+	for name := range c.filters {
+		if pattern, _ := patternOf(name); matches(pattern, topic) {
+			return true
+		}
+	}
+	return false
+}
+
 func (c *subscriber) subscribe(name string) {
 	m, sub := c.m, Subscription{Filter: name, QoS: uint8(c.m.r.IntN(3))}
 	if group := slices.Index(modelGroups, name); group >= 0 {
@@ -152,7 +163,8 @@ func (c *subscriber) subscribe(name string) {
 func (c *subscriber) unsubscribe(name string) {
 	m := c.m
 	m.note("%s unsubscribes from %s", c.name, name)
-	if _, ok := c.filters[name]; ok {
+	_, member := c.filters[name]
+	if member {
 		c.save()
 	}
 	delete(c.filters, name)
@@ -163,6 +175,16 @@ func (c *subscriber) unsubscribe(name string) {
 	}
 	for _, topic := range modelTopics {
 		delete(c.states, wanted{name, topic})
+	}
+	for n := range m.groups[name] {
+		if d := (delivery{n: n, group: name}); member {
+			c.kept[d.key()] = d
+		}
+	}
+	for key, d := range c.kept {
+		if !c.isSubscribedTo(m.log[d.n].topic) {
+			delete(c.kept, key)
+		}
 	}
 	if !slices.ContainsFunc(m.clients, func(other *subscriber) bool { _, ok := other.filters[name]; return ok }) {
 		delete(m.groups, name)
@@ -207,6 +229,9 @@ func (c *subscriber) read() {
 		case d.qos == 2 && c.held[d.id]:
 		case d.group != "":
 			delete(c.m.groups[d.group], d.n)
+			for _, other := range c.m.clients {
+				delete(other.kept, d.key())
+			}
 		default:
 			c.check(d)
 		}
@@ -377,6 +402,9 @@ func (m *model) finish() {
 		}
 	}
 	for _, c := range m.clients {
+		if len(c.kept) > 0 {
+			m.fail("%s lacks the messages %v of the groups that it has left", c.name, c.kept)
+		}
 		if len(c.owed)+len(c.states)+len(c.begun)+len(c.held) > 0 {
 			m.fail("%s lacks the messages %v, the retained ones %v, the repetitions %v and the releases %v",
 				c.name, c.owed, c.states, c.begun, c.held)
@@ -406,7 +434,7 @@ func runModel(t *testing.T, s uint64) {
 		m.clients = append(m.clients, &subscriber{
 			m: m, name: name, filters: map[string]uint8{}, owed: map[int]uint8{}, allowed: map[int]int{}, owedWithQoS0: map[int]bool{},
 			states: map[wanted]int{}, got: map[int]int{}, once: map[int]int{}, seen: map[int]bool{},
-			newest: map[stream]int{}, begun: map[int]delivery{}, saved: map[int]bool{}, held: map[uint16]bool{},
+			newest: map[stream]int{}, begun: map[int]delivery{}, saved: map[int]bool{}, kept: map[int]delivery{}, held: map[uint16]bool{},
 		})
 	}
 	for range 20 + r.IntN(300) {

@@ -131,8 +131,13 @@ func (s *Session) saveChanges() {
 	s.changed = false
 	s.flights.sent.shrink()
 	s.flights.queued.shrink()
+	leaving := s.isLeaving && s.loaded
 	s.mu.Unlock()
-	if err := s.save(logstore.Relaxed); err != nil {
+	err := s.save(logstore.Relaxed)
+	if err == nil && leaving {
+		err = s.finishLeaving()
+	}
+	if err != nil {
 		s.sink.Disconnect(err)
 		return
 	}
@@ -193,7 +198,9 @@ func (s *Session) loadSubscription(filter string, raw []byte) error {
 		err = s.admitState(sub)
 	}
 	if err == nil {
-		s.add(sub)
+		if s.add(sub); sub.leaving != nil {
+			s.noteLeaving()
+		}
 	}
 	return err
 }

@@ -49,7 +49,8 @@ type Session struct {
 	incoming packetIDs // QoS 2 publishes that are stored and not released
 	noLocal  int       // subscriptions with that option
 
-	saving sync.Mutex // keeps saves in the order of their snapshots
+	changing sync.Mutex // is held to change the subscriptions, and is enough to read them
+	saving   sync.Mutex // keeps saves in the order of their snapshots
 
 	mu            sync.Mutex
 	subscriptions map[string]*subscription // by their filters as the client wrote them
@@ -80,6 +81,7 @@ type Session struct {
 	losses        lossLog
 
 	loaded, paused, pumping, failed, closed bool
+	isLeaving                               bool // a subscription may have its field leaving set
 	reportsProgress                         bool // it saves its progress for LowestOffset, even if it is not persistent
 	changed                                 bool // the session is in View.unsaved
 }

@@ -42,6 +42,8 @@ type subscription struct {
 	homes []string // home and the topics of rules; nil for a shared subscription
 	// since is where the subscription begins in the shards in which the session was behind.
 	since positions
+	// leaving is set in a shared subscription that the client has ended; see leave.go.
+	leaving positions
 }
 
 func newSubscription(wish Subscription) (*subscription, error) {
@@ -58,6 +60,9 @@ func (sub *subscription) fields(c *codec) {
 	flag(c, &sub.NoLocal)
 	flag(c, &sub.RetainAsPublished)
 	sub.since.fields(c)
+	if sub.share != "" && (sub.leaving != nil || c.reading && len(c.b) > 0) {
+		sub.leaving.fields(c)
+	}
 }
 
 // apply adds what the subscription asks for to the flight of a message. Overlapping subscriptions
@@ -77,6 +82,8 @@ func (s *Session) Subscribe(wishes []Subscription) ([]Outcome, error) {
 	if err := s.v.store.CatchUp(s.v.ctx); err != nil {
 		return nil, err
 	}
+	s.changing.Lock()
+	defer s.changing.Unlock()
 	outcomes, granted := make([]Outcome, len(wishes)), map[string]*subscription{}
 	for i, wish := range wishes {
 		sub, err := s.admit(wish)
@@ -95,7 +102,7 @@ func (s *Session) Subscribe(wishes []Subscription) ([]Outcome, error) {
 	return outcomes, s.save(s.durability(), ops...)
 }
 
-// admit checks a subscription. It needs no lock, as only its own goroutine changes subscriptions.
+// admit checks a subscription. The caller holds s.changing.
 func (s *Session) admit(wish Subscription) (*subscription, error) {
 	full := len(s.subscriptions) >= s.v.opts.Limits.Subscriptions || s.filterBytes >= filterBytesMax
 	if full && s.subscriptions[wish.Filter] == nil {
@@ -152,7 +159,7 @@ func (s *Session) subscribe(sub *subscription) (retained bool, err error) {
 			s.retire(old, s.backlogEnds())
 		}
 		s.account(old, -1)
-		old.Subscription, sub.since = sub.Subscription, old.since
+		old.Subscription, old.leaving, sub.since = sub.Subscription, nil, old.since
 		s.account(old, +1)
 		return retained, nil
 	}

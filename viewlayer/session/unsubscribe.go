@@ -2,43 +2,59 @@ package session
 
 import (
 	"slices"
+
+	"github.com/polylog-broker/polylog/logstore"
 )
 
 // Unsubscribe removes subscriptions, and returns nil, ErrFilter or ErrNoSubscription for each.
 // Messages in flight are completed. After an error the connection must end.
 func (s *Session) Unsubscribe(filters []string) ([]error, error) {
+	s.changing.Lock()
+	defer s.changing.Unlock()
 	outcomes, removed := make([]error, len(filters)), map[string]*subscription{}
 	for i, name := range filters {
-		if sub := s.subscriptions[name]; sub != nil && removed[name] == nil {
+		if sub := s.subscriptions[name]; sub != nil && sub.leaving == nil && removed[name] == nil {
 			removed[name] = sub
 		} else if _, outcomes[i] = parseFilter(name); outcomes[i] == nil {
 			outcomes[i] = ErrNoSubscription
 		}
 	}
-	if len(removed) == 0 {
-		return outcomes, nil
+	ops, err := s.beginLeaving(removed)
+	if err == nil {
+		err = s.removeSubscriptions(removed, ops)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return outcomes, nil
+}
+
+// removeSubscriptions removes subscriptions, together with other operations. The caller holds
+// s.changing.
+func (s *Session) removeSubscriptions(removed map[string]*subscription, also []logstore.Op) (err error) {
+	if len(removed)+len(also) == 0 {
+		return nil
 	}
 	var returned []flight
 	for _, sub := range removed {
-		var err error
 		if returned, err = s.appendReturned(returned, sub); err != nil {
-			return nil, err
+			return err
 		}
 	}
 	s.unsubscribe(removed, returned)
 	// One transaction removes the keys and saves the progress. Otherwise a crash could lose the
 	// messages in flight, or leave a subscription without its cursor.
-	if err := s.save(s.durability()); err != nil {
-		return nil, err
+	if err := s.save(s.durability(), also...); err != nil {
+		return err
 	}
 	for _, sub := range removed {
 		if sub.share != "" {
 			if err := s.v.dropIfEmpty(sub.group(s.id.namespace())); err != nil {
-				return nil, err
+				return err
 			}
 		}
 	}
-	return outcomes, nil
+	return nil
 }
 
 // unsubscribe changes the session in memory, and leaves the keys to the next save.

@@ -58,7 +58,7 @@ type Limits struct {
 
 // View is the MQTT sessions of one node. Its methods may be called from any goroutine.
 //
-// Locks are taken in this order: Session.saving, Session.mu, View.mu, feeds.mu.
+// Locks are taken in this order: Session.changing, Session.saving, Session.mu, View.mu, feeds.mu.
 type View struct {
 	opts    Options
 	store   *logstore.Store
