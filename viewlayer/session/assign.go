@@ -20,6 +20,7 @@ type assignment struct {
 	open     []*portion // of the members that still have room
 	filled   []*portion // of the members that get something
 	given    int
+	turn     int // the group's, which it becomes if the transaction succeeds
 	turns    *turns
 	deferred bool // messages wait for other nodes
 	txn      logstore.Txn
@@ -51,7 +52,8 @@ func (g *group) assign() (more, deferred bool, err error) {
 			If: []logstore.Condition{g.cursorsUnchanged()}, Do: g.v.putCursors(g.id, g.stored.cursors), Wait: logstore.Relaxed,
 		})
 	}
-	a := assignment{g: g, open: g.openPortions(), turns: g.readTurns(), txn: logstore.Txn{Wait: logstore.Lazy}}
+	a := assignment{g: g, open: g.openPortions(), turn: g.turn, turns: g.readTurns()}
+	a.txn.Wait = logstore.Lazy
 	if err = a.takeReturned(); err == nil && len(a.txn.Do) == 0 && len(a.open) > 0 {
 		err = a.takeNew()
 	}
@@ -73,6 +75,7 @@ func (a *assignment) commit() error {
 	}
 	err := g.v.commit(a.txn)
 	if err == nil {
+		g.turn = a.turn
 		for _, l := range a.losses {
 			g.lose(l)
 		}
@@ -247,8 +250,8 @@ func (a *assignment) givePage(src source, p *page, from int64) (next int64) {
 // next returns the index of the open portion whose turn it is, among those that take a message, or -1.
 func (a *assignment) next(takes func(*portion) bool) int {
 	for range a.open {
-		a.g.turn++
-		if i := a.g.turn % len(a.open); takes(a.open[i]) {
+		a.turn++
+		if i := a.turn % len(a.open); takes(a.open[i]) {
 			return i
 		}
 	}
