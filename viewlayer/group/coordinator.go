@@ -13,6 +13,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/logging"
+	"github.com/polylog-broker/polylog/viewlayer/internal/waitlock"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -110,7 +111,7 @@ type Coordinator struct {
 
 // group is a classic group with its lock and what is known of its stored state.
 type group struct {
-	turn turn // guards what follows, save for what says otherwise
+	turn waitlock.Lock // guards what follows, save for what says otherwise
 	name groupName
 	c    *Coordinator
 	classic
@@ -168,11 +169,11 @@ func (c *Coordinator) take(n groupName) (*group, error) {
 		if g == nil {
 			g = c.newGroup(n)
 			c.groups[n] = g
-			g.turn.lock() // nobody else has it yet
+			g.turn.Lock() // nobody else has it yet
 			c.mu.Unlock()
 			if err := g.load(c.opts.Now()); err != nil {
 				c.unload(g)
-				g.turn.unlock()
+				g.turn.Unlock()
 				return nil, err
 			}
 			return g, nil
@@ -183,7 +184,7 @@ func (c *Coordinator) take(n groupName) (*group, error) {
 		}
 		switch {
 		case g.gone:
-			g.turn.unlock()
+			g.turn.Unlock()
 		case g.sameHead():
 			return g, nil
 		default: // another coordinator had it in between; its word counts
@@ -194,7 +195,7 @@ func (c *Coordinator) take(n groupName) (*group, error) {
 }
 
 func (c *Coordinator) newGroup(n groupName) *group {
-	g := &group{name: n, c: c, headKey: n.headKey(), index: -1, turn: newTurn()}
+	g := &group{name: n, c: c, headKey: n.headKey(), index: -1, turn: waitlock.New()}
 	g.classic = *newClassic(n.group, surroundings{&c.rules, &c.counters, c.opts.NewID, g.save, c.opts.Logf})
 	return g
 }
@@ -219,8 +220,8 @@ func (c *Coordinator) release(g *group, reschedule bool) {
 	out := g.out
 	g.out = nil
 	gone := g.gone
-	g.turn.unlock()
-	if !gone && g.unwanted.Load() && g.turn.tryLock() { // it became so just now, and nobody else will see to it
+	g.turn.Unlock()
+	if !gone && g.unwanted.Load() && g.turn.TryLock() { // it became so just now, and nobody else will see to it
 		c.release(g, false)
 	}
 	for _, f := range out {
@@ -422,7 +423,7 @@ func (c *Coordinator) noticed(n groupName, memberID, instanceID string, generati
 	c.mu.Lock()
 	g := c.groups[n]
 	c.mu.Unlock()
-	if g == nil || !g.turn.tryLock() {
+	if g == nil || !g.turn.TryLock() {
 		return
 	}
 	defer c.unlockLater(g)
@@ -464,7 +465,7 @@ func (c *Coordinator) Close() {
 	c.committed.close()
 	c.cancel() // who waits for the outcome of a change waits no longer
 	for _, g := range c.loaded() {
-		g.turn.lock()
+		g.turn.Lock()
 		if !g.gone {
 			g.giveUp(&UnavailableError{g.name.group, nil})
 		}

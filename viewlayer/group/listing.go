@@ -42,7 +42,7 @@ func (c *Coordinator) List(namespace string) (all []Listing, err error) {
 		if !g.gone && g.exists() {
 			found[g.name.group] = Listing{g.name.group, g.state, g.protocolType}
 		}
-		g.turn.unlock()
+		g.turn.Unlock()
 	}
 	for _, l := range found {
 		all = append(all, l)

@@ -83,7 +83,7 @@ func (c *Coordinator) eachJoining(f func(groupName, *member)) error {
 				f(g.name, m)
 			}
 		}
-		g.turn.unlock()
+		g.turn.Unlock()
 	}
 	return nil
 }

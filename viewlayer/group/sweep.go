@@ -129,7 +129,7 @@ func (c *Coordinator) borrow(n groupName) (*group, error) {
 	}
 	g := c.newGroup(n)
 	g.detached = true
-	g.turn.lock()
+	g.turn.Lock()
 	return g, g.load(c.opts.Now())
 }
 

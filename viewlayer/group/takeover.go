@@ -64,7 +64,7 @@ func (c *Coordinator) Reassigned() {
 			continue
 		}
 		g.unwanted.Store(true)
-		if g.turn.tryLock() { // else who has it gives it up
+		if g.turn.TryLock() { // else who has it gives it up
 			c.unlock(g)
 		}
 	}
@@ -172,7 +172,7 @@ func (c *Coordinator) sitOut(now time.Time, cause error) (next time.Time) {
 	next = c.told
 	c.mu.Unlock()
 	for _, g := range c.loaded() {
-		if !g.turn.tryLock() {
+		if !g.turn.TryLock() {
 			continue
 		}
 		if !g.gone {

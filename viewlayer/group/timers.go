@@ -84,7 +84,7 @@ func (c *Coordinator) Tick(now time.Time) (next time.Time) {
 	}
 	c.mu.Unlock()
 	for _, g := range due {
-		if !g.turn.tryLock() {
+		if !g.turn.TryLock() {
 			c.postpone(g, now.Add(busyPause))
 			continue
 		}

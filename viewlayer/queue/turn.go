@@ -3,46 +3,34 @@ package queue
 import (
 	"context"
 	"time"
+
+	"github.com/polylog-broker/polylog/viewlayer/internal/waitlock"
 )
 
-// turn is a lock that is held while a transaction is on its way into the order. In a cluster that takes as long as the majority is out of reach, and nobody waits
-// for the lock meanwhile: take ends with the store's *logstore.UnavailableError.
-type turn chan struct{}
+// turn is a lock that is held during a commit. While a cluster has no majority nobody waits for it:
+// take returns the store's *logstore.UnavailableError.
+type turn struct{ lock waitlock.Lock }
 
-func newTurn() turn { return make(turn, 1) }
+func newTurn() turn { return turn{waitlock.New()} }
 
-// turnCheck is how often one who waits looks whether there is a majority.
+// turnCheck is how often a waiter checks that there is a majority.
 const turnCheck = 100 * time.Millisecond
 
 func (t turn) take(ctx context.Context, v *View) error {
 	if !v.shared {
-		t <- struct{}{}
+		t.lock.Lock()
 		return nil
 	}
 	for !t.try() {
-		if err := v.store.Available(); err != nil {
+		if err := v.store.Available(); err != nil || t.lock.LockUntil(ctx, v.after(turnCheck)) {
 			return err
 		}
-		select {
-		case t <- struct{}{}:
-			return nil
-		case <-v.after(turnCheck):
-		case <-ctx.Done():
-			return ctx.Err()
+		if err := ctx.Err(); err != nil {
+			return err
 		}
 	}
 	return nil
 }
 
-// try takes the lock if it is free.
-func (t turn) try() bool {
-	select {
-	case t <- struct{}{}:
-		return true
-	default:
-		return false
-	}
-}
-
-// pass lets the next one have it.
-func (t turn) pass() { <-t }
+func (t turn) try() bool { return t.lock.TryLock() }
+func (t turn) pass()     { t.lock.Unlock() }

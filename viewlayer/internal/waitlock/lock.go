@@ -1,0 +1,42 @@
+// Package waitlock has a lock for code that commits a transaction while it holds the lock. In a
+// cluster without a majority that commit can last indefinitely, so others must be able to give up.
+package waitlock
+
+import (
+	"context"
+	"time"
+)
+
+// Lock is a mutex whose waiters can give up. New returns one.
+type Lock chan struct{}
+
+// New returns a lock that is free.
+func New() Lock { return make(Lock, 1) }
+
+// Lock waits until the lock is free, and takes it.
+func (l Lock) Lock() { l <- struct{}{} }
+
+// Unlock frees the lock.
+func (l Lock) Unlock() { <-l }
+
+// TryLock takes the lock if it is free, and reports whether it was.
+func (l Lock) TryLock() bool {
+	select {
+	case l <- struct{}{}:
+		return true
+	default:
+		return false
+	}
+}
+
+// LockUntil waits for the lock until the timeout's channel delivers or ctx ends, and reports whether
+// it has taken the lock.
+func (l Lock) LockUntil(ctx context.Context, timeout <-chan time.Time) bool {
+	select {
+	case l <- struct{}{}:
+		return true
+	case <-timeout:
+	case <-ctx.Done():
+	}
+	return false
+}
