@@ -7,7 +7,7 @@
 //   - A message overtakes no earlier one that is due at the same time or sooner.
 //   - Waiting messages are only in the log. Memory grows with the buckets, about 1,000 at most.
 //
-// Publishers append envelopes to one shard, the inbox (exchange.Router.DelayInbox). An envelope is
+// Publishers append envelopes to one shard, the inbox (publish.FindInbox). An envelope is
 // a record whose timestamp is its due time. The Scheduler sorts envelopes into the buckets of a
 // hierarchical timing wheel, and each bucket is a shard.
 //

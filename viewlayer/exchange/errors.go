@@ -13,7 +13,7 @@ func (e *UnknownError) Error() string {
 type InternalTopicError struct{ Name string }
 
 func (e *InternalTopicError) Error() string {
-	return fmt.Sprintf("'%s' is an internal topic of the broker, to which nobody can publish", e.Name)
+	return fmt.Sprintf("'%s' is an internal topic of the broker, and clients cannot publish to it", e.Name)
 }
 
 // InternalError means that a client published to an exchange that was declared internal.

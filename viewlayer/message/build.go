@@ -159,7 +159,7 @@ func (b *TableBuilder) OpenArray(name string) { b.nest(name, TypeArray) }
 func (b *TableBuilder) nest(name string, letter FieldType) {
 	b.begin(name, letter)
 	if len(b.open) >= TableDepthMax {
-		b.fail("tables and arrays lie more than %d deep in each other", TableDepthMax)
+		b.fail("tables and arrays are nested more than %d deep", TableDepthMax)
 	}
 	b.open = append(b.open, nesting{len(b.buf), letter == TypeTable})
 	b.buf = append(b.buf, 0, 0, 0, 0)

@@ -73,7 +73,7 @@ type TooLargeError struct {
 }
 
 func (e *TooLargeError) Error() string {
-	return fmt.Sprintf("message: a record of %d bytes, at most %d are left in a batch of at most %d", e.Bytes, e.Max, record.MaxBatchSize)
+	return fmt.Sprintf("the message takes %d bytes, but its batch has room for only %d of its %d", e.Bytes, e.Max, record.MaxBatchSize)
 }
 
 // Converter turns messages into records and back. It holds the memory that this takes and belongs to one goroutine. The zero Converter is ready.
@@ -173,7 +173,7 @@ func (c *Converter) AppendAMQP(b *record.Builder, now int64, p *Published) error
 		return err
 	}
 	if len(p.Exchange) > shortStringMax || len(p.RoutingKey) > shortStringMax {
-		return &PropertiesError{At: -1, Reason: fmt.Sprintf("exchange and routing key have %d and %d bytes, at most %d are allowed",
+		return &PropertiesError{At: -1, Reason: fmt.Sprintf("exchange and routing key have %d and %d bytes; at most %d are allowed",
 			len(p.Exchange), len(p.RoutingKey), shortStringMax)}
 	}
 	c.text = c.text[:0]
@@ -215,9 +215,9 @@ var reservedName = []byte(ReservedHeader)
 // appendProperties writes the property list, which is not empty, into the reserved header and the plain ones.
 func (c *Converter) appendProperties(props *Properties) {
 	c.meta = binary.BigEndian.AppendUint16(c.meta, props.Flags)
-	for flag := FlagContentType; flag >= FlagClusterID; flag >>= 1 {
+	stored, plain := props.Flags&^readable, props.Flags&readable
+	for flag := nextFlag(stored, 0); flag != 0; flag = nextFlag(stored, flag) {
 		switch {
-		case props.Flags&flag == 0, flag&readable != 0:
 		case flag == FlagHeaders:
 			c.meta = binary.AppendUvarint(c.meta, uint64(props.Headers.Len()))
 			i := 0
@@ -234,13 +234,8 @@ func (c *Converter) appendProperties(props *Properties) {
 			c.meta = appendShort(c.meta, *props.shortString(flag))
 		}
 	}
-	if props.Flags&readable == 0 {
-		return
-	}
-	for flag := FlagContentType; flag >= FlagClusterID; flag >>= 1 {
-		if props.Flags&readable&flag != 0 {
-			c.headers = append(c.headers, record.RecordHeader{Key: propertyKeys[bits.LeadingZeros16(flag)], Value: *props.shortString(flag)})
-		}
+	for flag := nextFlag(plain, 0); flag != 0; flag = nextFlag(plain, flag) {
+		c.headers = append(c.headers, record.RecordHeader{Key: propertyKeys[bits.LeadingZeros16(flag)], Value: *props.shortString(flag)})
 	}
 }
 
@@ -264,7 +259,7 @@ func appendRecord(b *record.Builder, ts int64, key, value []byte, headers []reco
 // No record makes it fail. The error is a *PropertiesError for a topic's name that cannot be a routing key.
 func (c *Converter) ToAMQP(rec record.Record, ts int64, o Origin, d *Delivered) error {
 	if len(o.Topic) > shortStringMax {
-		return &PropertiesError{At: -1, Reason: fmt.Sprintf("the topic's name has %d bytes, a routing key has at most %d", len(o.Topic), shortStringMax)}
+		return &PropertiesError{At: -1, Reason: fmt.Sprintf("the topic's name has %d bytes, but a routing key has at most %d", len(o.Topic), shortStringMax)}
 	}
 	c.room = 0
 	if c.PropertiesMax > 0 {

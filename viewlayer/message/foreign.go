@@ -133,9 +133,8 @@ func (c *Converter) abroad(rec record.Record, it record.HeaderIter, ts int64, o 
 		flags |= FlagExpiration
 	}
 	c.out = binary.BigEndian.AppendUint16(c.out[:0], flags)
-	for flag := FlagContentType; flag >= FlagClusterID; flag >>= 1 {
+	for flag := nextFlag(flags, 0); flag != 0; flag = nextFlag(flags, flag) {
 		switch {
-		case flags&flag == 0:
 		case flag == FlagHeaders:
 			c.openTable(o)
 			if showKey {

@@ -1,6 +1,9 @@
 package message
 
-import "encoding/base64"
+import (
+	"encoding/base64"
+	"slices"
+)
 
 // The broker's own headers, ReservedHeader, MQTTHeader and MovedHeader, each have a binary layout
 // that begins with a version. Version 1 is stored as it is, and its first byte is a control
@@ -22,7 +25,9 @@ func (c *Converter) ownValue() []byte {
 	if !c.TextHeaders {
 		return c.meta
 	}
-	c.encoded = ownEncoding.AppendEncode(c.encoded[:0], c.meta)
+	size := (4*len(c.meta) + 2) / 3
+	c.encoded = slices.Grow(c.encoded[:0], size)[:size]
+	ownEncoding.Encode(c.encoded, c.meta)
 	return c.encoded
 }
 
@@ -50,16 +55,18 @@ func openOwn(value, space []byte) (r reader, version byte) {
 		return reader{b: value}, 1
 	}
 	layout, seen := space[:0], byte(0)
-	pending, bits := uint(0), uint(0)
-	for _, c := range value {
-		seen |= digits[c]
-		pending = pending<<6 | uint(digits[c])
-		if bits += 6; bits >= 8 {
-			bits -= 8
-			layout = append(layout, byte(pending>>(bits&7)))
+	for ; len(value) >= 4; value = value[4:] {
+		a, b, c, d := digits[value[0]], digits[value[1]], digits[value[2]], digits[value[3]]
+		layout, seen = append(layout, a<<2|b>>4, b<<4|c>>2, c<<6|d), seen|a|b|c|d
+	}
+	if len(value) >= 2 {
+		a, b := digits[value[0]], digits[value[1]]
+		if layout, seen = append(layout, a<<2|b>>4), seen|a|b; len(value) == 3 {
+			c := digits[value[2]]
+			layout, seen = append(layout, b<<4|c>>2), seen|c
 		}
 	}
-	return reader{b: layout, bad: seen == noDigit || bits == 6}, 2
+	return reader{b: layout, bad: seen == noDigit || len(value) == 1}, 2
 }
 
 // ownByte returns one byte of a header's layout without decoding the others, or 0 beyond its end.

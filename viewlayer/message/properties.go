@@ -112,10 +112,7 @@ func (p *Properties) Parse(b []byte) error {
 		return &PropertiesError{At: 0, Reason: fmt.Sprintf("the flags %#04x announce a second word of flags, class basic has only one", p.Flags)}
 	}
 	pos := 2
-	for flag := FlagContentType; flag >= FlagClusterID; flag >>= 1 {
-		if p.Flags&flag == 0 {
-			continue
-		}
+	for flag := nextFlag(p.Flags, 0); flag != 0; flag = nextFlag(p.Flags, flag) {
 		size := 1
 		switch flag {
 		case FlagHeaders:
@@ -149,7 +146,7 @@ func (p *Properties) Parse(b []byte) error {
 		pos += size
 	}
 	if pos != len(b) {
-		return &PropertiesError{At: pos, Reason: fmt.Sprintf("%d bytes behind the last property that the flags %#04x announce", len(b)-pos, p.Flags)}
+		return &PropertiesError{At: pos, Reason: fmt.Sprintf("%d bytes follow the last property that the flags %#04x announce", len(b)-pos, p.Flags)}
 	}
 	return nil
 }
@@ -161,10 +158,7 @@ func (p *Properties) AppendTo(dst []byte) ([]byte, error) {
 		return dst, &PropertiesError{At: -1, Reason: fmt.Sprintf("the flags %#04x announce a second word of flags, class basic has only one", p.Flags)}
 	}
 	out := binary.BigEndian.AppendUint16(dst, p.Flags)
-	for flag := FlagContentType; flag >= FlagClusterID; flag >>= 1 {
-		if p.Flags&flag == 0 {
-			continue
-		}
+	for flag := nextFlag(p.Flags, 0); flag != 0; flag = nextFlag(p.Flags, flag) {
 		switch flag {
 		case FlagHeaders:
 			out = p.Headers.AppendTo(out)
@@ -228,4 +222,11 @@ func readableProperty(header []byte) uint16 {
 		return FlagAppID
 	}
 	return 0
+}
+
+// nextFlag returns the first property among the flags that follows a given one, or 0 if there is
+// none. After 0 it returns the first of all.
+func nextFlag(flags, after uint16) uint16 {
+	rest := flags & (after - 1) &^ (FlagClusterID - 1)
+	return uint16(uint32(1) << bits.Len16(rest) >> 1)
 }

@@ -193,9 +193,8 @@ func (c *Converter) home(rec record.Record, reserved []byte, plain record.Header
 		out |= FlagHeaders
 	}
 	c.out = binary.BigEndian.AppendUint16(c.out[:0], out)
-	for flag := FlagContentType; flag >= FlagClusterID; flag >>= 1 {
+	for flag := nextFlag(out, 0); flag != 0; flag = nextFlag(out, flag) {
 		switch {
-		case out&flag == 0:
 		case flag&readable != 0:
 			properties.Next()
 			h := properties.Header()

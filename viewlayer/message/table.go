@@ -99,7 +99,7 @@ func ParseValue(b []byte) (v Value, rest []byte, err error) {
 // checkSized checks the table (named) or array whose length is at b[pos:] and returns the position behind it. depth is its own level.
 func checkSized(b []byte, pos int, named bool, depth int) (int, error) {
 	if depth > TableDepthMax {
-		return 0, &TableError{pos, fmt.Sprintf("tables and arrays lie more than %d deep in each other", TableDepthMax)}
+		return 0, &TableError{pos, fmt.Sprintf("tables and arrays are nested more than %d deep", TableDepthMax)}
 	}
 	if len(b)-pos < 4 {
 		return 0, &TableError{pos, fmt.Sprintf("%d bytes are left, a length needs 4", len(b)-pos)}
