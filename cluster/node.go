@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -182,6 +183,7 @@ func (n *Node) Store() *logstore.Store { return n.store }
 func (n *Node) Join(ctx context.Context, m Member) (epoch uint64, err error) {
 	m.Name, m.Server = n.o.Node, n.p.b.name
 	m = m.withFormat()
+	m.Serves[revisionEntry] = strconv.Itoa(n.store.Revision())
 	m.Serves[settingsEntry] = encodeSettings(n.o.Settings)
 	description, err := json.Marshal(m)
 	if err != nil {

@@ -167,3 +167,18 @@ func TestRollingUpgradeFromTheLastRelease(t *testing.T) {
 	expectConsumed(t, dialAMQP(t, n2), "a", u.sent)
 	load.check(t, n3)
 }
+
+func TestADowngradableBrokerWritesNothingNew(t *testing.T) {
+	t.Parallel()
+	b := harness.Start(t, harness.Options{Args: []string{"--set", "storage.downgradable=true"}})
+	conn := dialAMQP(t, b)
+	declare(t, openChannel(t, conn), "q", nil)
+	publishConfirmed(t, conn, "q", "m")
+	must(t, b.Settle())
+	if header := fetchAll(t, b, "q")[0].Headers[0]; header.Value[0]>>4 != 1 {
+		t.Errorf("the first header is %q, which is not of version 1", header)
+	}
+	if err := trySettings(t, b, "q", "record.key=none"); err == nil || !strings.Contains(err.Error(), "upgraded") {
+		t.Errorf("a new setting gets %v", err)
+	}
+}

@@ -64,7 +64,8 @@ func newPlan(c *config.Config) *plan {
 		store: logstore.Options{
 			Dir: c.Data, Sync: c.Sync.Policy, SyncInterval: c.Sync.Interval, SegmentBytes: c.Storage.SegmentBytes, CheckpointBytes: c.Storage.CheckpointBytes,
 			CleanRate: orElse(c.Storage.CleanRate, -1), OpenFiles: c.Storage.OpenFiles,
-			FreeMin: orElse(c.Storage.FreeMin, -1), ScrubRate: c.Storage.ScrubRate,
+			Downgradable: c.Storage.Downgradable,
+			FreeMin:      orElse(c.Storage.FreeMin, -1), ScrubRate: c.Storage.ScrubRate,
 		},
 		topics:    topicDefaults(c),
 		retention: c.Retain.Interval,

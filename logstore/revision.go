@@ -23,12 +23,23 @@ type RevisionSequencer interface {
 	LowestRevision() int
 }
 
+// Revision returns the revision that this store announces to a cluster and lets the views use.
+func (s *Store) Revision() int {
+	if s.opts.Downgradable {
+		return LatestRevision - 1
+	}
+	return LatestRevision
+}
+
 // AllUpgraded reports whether every node that uses the log has at least Revision.
 func (s *Store) AllUpgraded() bool { return s.AllHaveRevision(Revision) }
 
 // AllHaveRevision reports whether every node that uses the log has at least this revision. Until
 // then the views refuse the features that the revision adds. It takes no lock.
 func (s *Store) AllHaveRevision(revision int) bool {
+	if s.opts.Downgradable && revision > s.Revision() {
+		return false
+	}
 	if s.follower == nil {
 		return true
 	}

@@ -74,6 +74,7 @@ type Storage struct {
 	CheckpointBytes int64
 	CleanRate       int64 // bytes a second; 0: no limit
 	OpenFiles       int
+	Downgradable    bool
 	FreeMin         int64 // 0: by the size of the disk in a cluster, and none for a single node
 	ScrubRate       int64 // bytes a second; 0: no scrub
 }

@@ -97,6 +97,10 @@ storage:
   # How many sealed segment files are kept open for reading.
   # Allowed: 16 to 1048576.
   open_files: 256
+  # Whether to hold back text headers and the features that the previous release lacks, so that a node can go
+  # back to that release.
+  # Allowed: true, false.
+  downgradable: false
 
 amqp:
   # The address for AMQP 0-9-1 clients.
