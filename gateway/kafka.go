@@ -1,7 +1,10 @@
 package gateway
 
 import (
+	"context"
+	"errors"
 	"net"
+	"path/filepath"
 	"strconv"
 
 	"github.com/polylog-broker/polylog/gateway/config"
@@ -26,11 +29,29 @@ func (g *Gateway) newKafka() *kafka.Server {
 	o.Store, o.Topics, o.Groups, o.Producers = g.store, g.views.topics, g.views.groups, g.views.producers
 	o.Gate, o.Router = g.views.queues, g.views.router
 	o.ClusterID, o.Advertise, o.Now, o.Logger = g.views.cluster, g.advertiser(), g.now, partLogger(g.log, "kafka")
+	o.Dir, _ = filepath.Abs(g.opts.Config.Data) // it is only shown
 	if g.node != nil {
-		o.NodeID, o.Brokers = g.brokerID(), g.brokers
+		o.NodeID, o.Brokers, o.Quorum = g.brokerID(), g.brokers, g.kafkaQuorum
 		o.LeaderEpoch = func() int32 { return int32(g.node.Generation()) }
 	}
 	return kafka.New(o)
+}
+
+// kafkaQuorum returns the cluster's status as Kafka's tools show it.
+func (g *Gateway) kafkaQuorum(ctx context.Context) (kafka.Quorum, error) {
+	status, now := g.node.Status(ctx), g.now().UnixMilli()
+	if status.Unavailable != "" {
+		return kafka.Quorum{Leader: -1}, errors.New(status.Unavailable)
+	}
+	q := kafka.Quorum{Leader: -1}
+	for _, m := range status.Members {
+		if m.Name == status.Leader {
+			q.Leader = m.ID
+		}
+		q.End = max(q.End, int64(m.Last))
+		q.Voters = append(q.Voters, kafka.Voter{ID: m.ID, End: int64(m.Last), HeardAt: now - m.SilentMillis})
+	}
+	return q, nil
 }
 
 // split takes apart an address that was checked, or that a socket says of itself.

@@ -48,12 +48,9 @@ const (
 
 var saramaKnown = map[string]string{
 	"TestFuncAdminQuotas":                      noAdmin + ": DescribeClientQuotas, AlterClientQuotas",
-	"TestFuncAdminDescribeLogDirs":             noAdmin + ": DescribeLogDirs; and " + wantsCluster,
-	"TestFuncAdminElectLeadersV1":              noAdmin + ": ElectLeaders",
+	"TestFuncAdminDescribeLogDirs":             wantsCluster,
 	"TestFuncAdminIncrementalAlterConfigs":     noAdmin + ": IncrementalAlterConfigs of a broker",
-	"TestFuncAdminAlterConfig":                 noAdmin + ": AlterConfigs",
 	"TestFuncAdminUpdateFeatures":              noAdmin + ": UpdateFeatures",
-	"TestFuncDescribeProducers":                noAdmin + ": DescribeProducers",
 	"TestFuncDescribeTransactions":             noKafkaTxn,
 	"TestFuncListTransactions":                 noKafkaTxn,
 	"TestFuncTxnProduceNoBegin":                noKafkaTxn,

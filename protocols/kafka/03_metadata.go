@@ -70,15 +70,13 @@ func (c *call) metadata() {
 
 // listTopics adds all topics that are listed.
 func (c *call) listTopics(req *kmsg.MetadataRequest, resp *kmsg.MetadataResponse) error {
-	topics, err := c.server.opts.Topics.List(c.conn.namespace)
+	topics, err := c.conn.listed()
 	if err != nil {
 		return err
 	}
 	resp.Topics = make([]kmsg.MetadataResponseTopic, 0, len(topics))
 	for _, t := range topics {
-		if !t.Hidden {
-			resp.Topics = append(resp.Topics, c.describeTopic(req, topic.KafkaName(t.Name), t))
-		}
+		resp.Topics = append(resp.Topics, c.describeTopic(req, topic.KafkaName(t.Name), t))
 	}
 	return nil
 }

@@ -6,6 +6,12 @@ import (
 
 // ApiVersions (18): v0 to v4. v1 adds the throttle time, v3 is flexible and names the client's software (KIP-511), v4 lets features begin at version 0.
 
+// features are those of Kafka's that clients ask for (KIP-584). Each is supported at level 0 alone,
+// which means off.
+var features = []kmsg.ApiVersionsResponseSupportedFeature{
+	{Name: "group.version"}, {Name: "share.version"}, {Name: "streams.version"}, {Name: "transaction.version"},
+}
+
 // apiVersions answers with the table.
 func (c *call) apiVersions() {
 	req := c.req.(*kmsg.ApiVersionsRequest)
@@ -15,7 +21,10 @@ func (c *call) apiVersions() {
 		c.respond(resp)
 		return
 	}
-	resp.ApiKeys = c.server.table.versions()
+	resp.ApiKeys, resp.FinalizedFeaturesEpoch = c.server.table.versions(), 0
+	if c.version >= 4 { // older clients fail on level 0
+		resp.SupportedFeatures = features
+	}
 	c.respond(resp)
 }
 

@@ -16,33 +16,45 @@ import (
 func (c *call) incrementalAlterConfigs() {
 	req := c.req.(*kmsg.IncrementalAlterConfigsRequest)
 	resp := req.ResponseKind().(*kmsg.IncrementalAlterConfigsResponse)
+	c.conn.work.Go(func() {
+		resp.Resources = c.alterAll(req.Resources, alteration{validateOnly: req.ValidateOnly})
+		c.respond(resp)
+	})
+}
+
+// alteration says how the changes of a request are applied.
+type alteration struct {
+	validateOnly bool
+	replace      bool // settings that the request does not name are reset
+}
+
+// alterAll changes the settings of each resource, and returns one result for each distinct one.
+func (c *call) alterAll(resources []kmsg.IncrementalAlterConfigsRequestResource, how alteration) []kmsg.IncrementalAlterConfigsResponseResource {
 	count := map[resource]int{}
 	var asked []*kmsg.IncrementalAlterConfigsRequestResource
-	for i := range req.Resources {
-		rr := &req.Resources[i]
+	for i := range resources {
+		rr := &resources[i]
 		key := resource{rr.ResourceType, rr.ResourceName}
 		if count[key]++; count[key] == 1 {
 			asked = append(asked, rr)
 		}
 	}
-	resp.Resources = make([]kmsg.IncrementalAlterConfigsResponseResource, len(asked))
-	c.conn.work.Go(func() {
-		behind := c.server.catchUp(c.conn.ctx) // another node may just have created the topic
-		c.server.inParallel(len(asked), func(i int) {
-			rr, out, err := asked[i], &resp.Resources[i], behind
-			if count[resource{rr.ResourceType, rr.ResourceName}] > 1 {
-				err = &wishError{codeInvalidRequest, "the request has the resource more than once"}
-			} else if err == nil {
-				err = c.conn.alter(rr, req.ValidateOnly)
-			}
-			out.ResourceType, out.ResourceName = rr.ResourceType, rr.ResourceName
-			out.ErrorCode, out.ErrorMessage = adminCode(err), errorMessage(err)
-		})
-		c.respond(resp)
+	results := make([]kmsg.IncrementalAlterConfigsResponseResource, len(asked))
+	behind := c.server.catchUp(c.conn.ctx) // another node may just have created the topic
+	c.server.inParallel(len(asked), func(i int) {
+		rr, out, err := asked[i], &results[i], behind
+		if count[resource{rr.ResourceType, rr.ResourceName}] > 1 {
+			err = &wishError{codeInvalidRequest, "the request has the resource more than once"}
+		} else if err == nil {
+			err = c.conn.alter(rr, how)
+		}
+		out.ResourceType, out.ResourceName = rr.ResourceType, rr.ResourceName
+		out.ErrorCode, out.ErrorMessage = adminCode(err), errorMessage(err)
 	})
+	return results
 }
 
-func (c *connection) alter(rr *kmsg.IncrementalAlterConfigsRequestResource, validateOnly bool) error {
+func (c *connection) alter(rr *kmsg.IncrementalAlterConfigsRequestResource, how alteration) error {
 	if rr.ResourceType != resourceTopic {
 		return &wishError{codeInvalidRequest, "only the settings of topics can be changed while the broker runs"}
 	}
@@ -54,7 +66,10 @@ func (c *connection) alter(rr *kmsg.IncrementalAlterConfigsRequestResource, vali
 	if err != nil {
 		return err
 	}
-	if validateOnly {
+	if how.replace {
+		changes = t.Replacing(changes)
+	}
+	if how.validateOnly {
 		_, err = c.server.opts.Topics.Validate(t, changes)
 		return err
 	}

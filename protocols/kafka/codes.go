@@ -26,6 +26,7 @@ const (
 	codeRebalanceInProgress        int16 = 27
 	codeTopicAuthorizationFailed   int16 = 29
 	codeInvalidTimestamp           int16 = 32
+	codeIllegalSASLState           int16 = 34
 	codeUnsupportedVersion         int16 = 35
 	codeTopicAlreadyExists         int16 = 36
 	codeInvalidPartitions          int16 = 37
@@ -38,6 +39,7 @@ const (
 	codeOutOfOrderSequenceNumber   int16 = 45
 	codeInvalidProducerEpoch       int16 = 47
 	codeInvalidTxnState            int16 = 48
+	codeSecurityDisabled           int16 = 54
 	codeKafkaStorageError          int16 = 56
 	codeNonEmptyGroup              int16 = 68
 	codeGroupIDNotFound            int16 = 69
@@ -49,8 +51,11 @@ const (
 	codeMemberIDRequired           int16 = 79
 	codeGroupMaxSizeReached        int16 = 81
 	codeFencedInstanceID           int16 = 82
+	codeElectionNotNeeded          int16 = 84
 	codeGroupSubscribedToTopic     int16 = 86
 	codeInvalidRecord              int16 = 87
 	codeUnknownTopicID             int16 = 100
 	codeFetchSessionTopicIDError   int16 = 106
+	codeMismatchedEndpointType     int16 = 114
+	codeUnsupportedEndpointType    int16 = 115
 )

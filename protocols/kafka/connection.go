@@ -278,14 +278,13 @@ func (c *connection) handle(f *frame) error {
 	}
 	c.server.figures.requests.Add(1)
 	a := c.server.table.find(h.Key)
-	if a == nil {
-		return requestErrorf("key %d is no request that is served", h.Key)
+	if h.Key != int16(kmsg.ApiVersions) && (a == nil || !a.serves(h.Version)) {
+		if a, err = unservedAPI(h.Key, h.Version, len(f.bytes)); err != nil {
+			return err
+		}
 	}
 	cl := &call{server: c.server, conn: c, api: a, version: h.Version, correlation: h.Correlation}
-	if h.Version < a.minVersion || h.Version > a.maxVersion {
-		if a.key != int16(kmsg.ApiVersions) {
-			return requestErrorf("version %d of %s; served are %d to %d", h.Version, kmsg.NameForKey(h.Key), a.minVersion, a.maxVersion)
-		}
+	if !a.serves(h.Version) {
 		c.enqueue(cl, int64(len(f.bytes)))
 		f.giveBack()
 		cl.unsupportedVersion()

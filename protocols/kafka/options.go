@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"context"
 	"log/slog"
 	"net"
 	"time"
@@ -35,6 +36,10 @@ type Options struct {
 	// LeaderEpoch returns a number that grows whenever Brokers changes. Clients follow a redirect only
 	// to a leader with a later epoch than they know. Default: always 0.
 	LeaderEpoch func() int32
+	// Quorum returns the state of the cluster's replicated log. nil: there is only this node.
+	Quorum func(context.Context) (Quorum, error)
+	// Dir is the data directory, as DescribeLogDirs names it. It may be empty.
+	Dir string
 
 	AutoCreate bool // a topic that a client asks for and that does not exist is made, if the request allows it too
 	Partitions int  // of a topic whose creator names no number; default 1

@@ -3,6 +3,7 @@ package kafka
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -26,6 +27,12 @@ func (c *connection) findID(id [16]byte) (*topic.Topic, error) {
 		return nil, &topic.UnknownIDError{ID: id}
 	}
 	return c.visible(t, err)
+}
+
+// listed returns the topics that a client sees when it asks for all.
+func (c *connection) listed() ([]*topic.Topic, error) {
+	topics, err := c.server.opts.Topics.List(c.namespace)
+	return slices.DeleteFunc(topics, func(t *topic.Topic) bool { return t.Hidden }), err
 }
 
 func (c *connection) visible(t *topic.Topic, err error) (*topic.Topic, error) {

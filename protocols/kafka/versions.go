@@ -13,6 +13,8 @@ type api struct {
 	handler                     func(*call)
 }
 
+func (a *api) serves(version int16) bool { return a.minVersion <= version && version <= a.maxVersion }
+
 // apis is all that is served. The answer to ApiVersions is this table.
 func apis() []api {
 	return slices.Concat([]api{
@@ -27,8 +29,16 @@ func apis() []api {
 		{22, 0, 5, (*call).initProducerID},
 		{23, 0, 4, (*call).offsetForLeaderEpoch},
 		{32, 0, 4, (*call).describeConfigs},
+		{33, 0, 2, (*call).alterConfigs},
+		{35, 0, 5, (*call).describeLogDirs},
 		{37, 0, 3, (*call).createPartitions},
+		{43, 0, 2, (*call).electLeaders},
 		{44, 0, 1, (*call).incrementalAlterConfigs},
+		{46, 0, 0, (*call).listPartitionReassignments},
+		{55, 0, 2, (*call).describeQuorum},
+		{60, 0, 2, (*call).describeCluster},
+		{61, 0, 0, (*call).describeProducers},
+		{75, 0, 0, (*call).describeTopicPartitions},
 	}, groupAPIs())
 }
 

@@ -65,4 +65,29 @@ check_versions() {
 	grep -q 'JoinGroup(11): .* \[usable: ' versions
 }
 
+about check_cluster 'kafka-cluster, kafka-metadata-quorum and kafka-features describe the cluster'
+check_cluster() {
+	java_tool ClusterTool cluster-id "${at[@]}" >cluster
+	grep -q '^Cluster ID: .' cluster
+	java_tool MetadataQuorumCommand "${at[@]}" describe --status >status
+	grep -q '^LeaderId: *[0-9]' status
+	grep -q '^CurrentVoters: .*"id": [0-9]' status
+	java_tool FeatureCommand "${at[@]}" describe >features
+	grep -q 'transaction.version' features
+}
+
+about check_partitions 'kafka-log-dirs, kafka-transactions, kafka-leader-election and kafka-reassign-partitions look at a partition'
+check_partitions() {
+	topic=$(fresh topic)
+	seq 10 | java_tool ConsoleProducer "${at[@]}" --topic "$topic"
+	java_tool LogDirsCommand "${at[@]}" --describe --topic-list "$topic" >dirs
+	grep -q "\"partition\":\"$topic-0\",\"size\":[1-9]" dirs
+	java_tool TransactionsCommand "${at[@]}" describe-producers --topic "$topic" --partition 0 >producers
+	equal "$(awk 'NR == 2 { print $4 }' producers)" 9 'the last sequence'
+	java_tool LeaderElectionCommand "${at[@]}" --election-type preferred --topic "$topic" --partition 0 >elected
+	grep -q 'already elected' elected
+	java_tool reassign.ReassignPartitionsCommand "${at[@]}" --list >moving
+	grep -q 'No partition reassignments found' moving
+}
+
 run_checks "$@"

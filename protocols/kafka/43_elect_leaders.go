@@ -1,0 +1,32 @@
+package kafka
+
+import "github.com/twmb/franz-go/pkg/kmsg"
+
+// ElectLeaders (43): v0 to v2. v1 adds unclean elections (KIP-460), v2 is flexible.
+
+// electLeaders answers that no election is needed: the leader of a partition is always alive, and is
+// its first replica. A request for all partitions lists only those that needed one, as in Kafka.
+func (c *call) electLeaders() {
+	req := c.req.(*kmsg.ElectLeadersRequest)
+	resp := req.ResponseKind().(*kmsg.ElectLeadersResponse)
+	if req.ElectionType != 0 && req.ElectionType != 1 {
+		resp.ErrorCode = codeInvalidRequest
+		c.respond(resp)
+		return
+	}
+	for _, rt := range req.Topics {
+		out := kmsg.ElectLeadersResponseTopic{Topic: rt.Topic}
+		t, err := c.conn.find(rt.Topic)
+		for _, p := range rt.Partitions {
+			result := codeElectionNotNeeded
+			if err != nil {
+				result = code(err)
+			} else if _, ok := t.Partition(p); !ok {
+				result = codeUnknownTopicOrPartition
+			}
+			out.Partitions = append(out.Partitions, kmsg.ElectLeadersResponseTopicPartition{Partition: p, ErrorCode: result})
+		}
+		resp.Topics = append(resp.Topics, out)
+	}
+	c.respond(resp)
+}

@@ -1,0 +1,87 @@
+package kafka
+
+import (
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// DescribeTopicPartitions (75): v0 (KIP-966).
+
+// pagePartitionsMax bounds the partitions of one answer, like Kafka's max.request.partition.size.limit.
+const pagePartitionsMax = 2000
+
+// describeTopicPartitions answers with one page of the topics' partitions, ordered by name.
+func (c *call) describeTopicPartitions() {
+	req := c.req.(*kmsg.DescribeTopicPartitionsRequest)
+	resp := req.ResponseKind().(*kmsg.DescribeTopicPartitionsResponse)
+	names, err := c.namesToDescribe(req)
+	if err != nil {
+		c.hangUp(err)
+		return
+	}
+	var from kmsg.DescribeTopicPartitionsRequestCursor
+	if req.Cursor != nil {
+		from = *req.Cursor
+	}
+	start, found := slices.BinarySearch(names, from.Topic)
+	invalid := req.Cursor != nil && (from.Partition < 0 || !found && len(req.Topics) > 0)
+	if invalid {
+		start = 0
+	}
+	nodes, room := c.server.layout(c.conn.net), min(max(req.ResponsePartitionLimit, 1), pagePartitionsMax)
+	for _, name := range names[start:] {
+		if room == 0 {
+			resp.NextCursor = &kmsg.DescribeTopicPartitionsResponseNextCursor{Topic: name}
+			break
+		}
+		out := kmsg.NewDescribeTopicPartitionsResponseTopic()
+		t, err := c.conn.find(name)
+		if out.Topic, out.ErrorCode = &name, code(err); invalid {
+			out.ErrorCode = codeInvalidRequest
+		}
+		if out.ErrorCode != codeNone {
+			resp.Topics = append(resp.Topics, out)
+			continue
+		}
+		out.TopicID, out.IsInternal, out.AuthorizedOperations = t.ID, t.Internal, topicOperations
+		p := int32(0)
+		if name == from.Topic {
+			p = from.Partition
+		}
+		for ; int(p) < len(t.Shards) && room > 0; p, room = p+1, room-1 {
+			out.Partitions = append(out.Partitions, nodes.describePartition(t.ID, p))
+		}
+		if resp.Topics = append(resp.Topics, out); int(p) < len(t.Shards) {
+			resp.NextCursor = &kmsg.DescribeTopicPartitionsResponseNextCursor{Topic: name, Partition: p}
+			break
+		}
+	}
+	c.respond(resp)
+}
+
+// namesToDescribe returns the sorted names of the request's topics, or of all if it names none.
+func (c *call) namesToDescribe(req *kmsg.DescribeTopicPartitionsRequest) (names []string, err error) {
+	for _, rt := range req.Topics {
+		names = append(names, rt.Topic)
+	}
+	if names == nil {
+		var topics []*topic.Topic
+		topics, err = c.conn.listed()
+		for _, t := range topics {
+			names = append(names, topic.KafkaName(t.Name))
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names), err
+}
+
+func (l *layout) describePartition(id topic.ID, p int32) kmsg.DescribeTopicPartitionsResponseTopicPartition {
+	leader, none := l.leader(id, p), []int32{}
+	return kmsg.DescribeTopicPartitionsResponseTopicPartition{
+		Partition: p, LeaderID: leader, LeaderEpoch: l.epoch, Replicas: l.replicas[leader], ISR: l.replicas[leader],
+		EligibleLeaderReplicas: none, LastKnownELR: none, OfflineReplicas: none,
+	}
+}
