@@ -231,6 +231,24 @@ func TestAQueueTakesThePartOfABatchThatFits(t *testing.T) {
 	})
 }
 
+func TestAQueueMayBeDeletedAndDeclaredAgain(t *testing.T) {
+	onEachProtocol(t, protocols, func(f *fixture, l link) {
+		ch := f.channel(l)
+		q := f.queue(ch, nil)
+		f.relay(f.sender(l), relayOptions{MaxAttempts: 1 << 30, MaxBackoff: 50 * time.Millisecond})
+		f.publish(outbox.Message{ID: "first", Topic: q})
+		f.awaitSent(1)
+		_, err := ch.QueueDelete(q, false, false, false)
+		check(f, err)
+		f.publish(outbox.Message{ID: "second", Topic: q})
+		f.await("the message is refused", func() bool { return f.box.Counters().Refused > 0 })
+		_, err = ch.QueueDeclare(q, true, false, false, false, nil)
+		check(f, err)
+		f.awaitSent(2)
+		equal(f, slices.Compact(idsOf(f.drain(ch, q))), "second")
+	})
+}
+
 func TestUnroutableMessagesCanBeDropped(t *testing.T) {
 	onEachProtocol(t, protocols[:1], func(f *fixture, l link) {
 		s, err := outboxamqp.NewSender(outboxamqp.Broker{URLs: []string{l.URL}, Declare: func(ch *amqp.Channel) error {

@@ -75,7 +75,15 @@ func (r *role) serve(ctx context.Context) error {
 		return err
 	}
 	rollBack := errors.New("rolled back")
-	for ; ; time.Sleep(15 * time.Millisecond) {
+	for n := 0; ; n++ {
+		time.Sleep(15 * time.Millisecond)
+		// A broker's restart can take a minute, and must not leave more than the test can work off.
+		for n%20 == 19 {
+			if b, err := r.box.Backlog(ctx); err == nil && b.Waiting < 300 {
+				break
+			}
+			time.Sleep(200 * time.Millisecond)
+		}
 		m := outbox.Message{ID: outbox.NewID(), Topic: r.Orders, Key: fmt.Sprint(rand.IntN(customers))}
 		err := r.db.Transact(ctx, func(tx any) error {
 			if err := r.db.Exec(ctx, tx, "UPDATE customers SET orders = orders + 1 WHERE name = ?", m.Key); err != nil {

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -95,23 +94,42 @@ func (s *shop) start(name string) *testbed.Process {
 	return p
 }
 
-// rows returns a table's rows in the order of their insertion. It outlasts the connections that a
-// kill of the database has left in the pool.
-func (s *shop) rows(table string) (rows []string) {
+// query outlasts the connections that a kill of the database has left in the pool.
+func (s *shop) query(query string) (rows []string) {
 	s.await("the database answers", func() bool {
 		return nil == s.db.Transact(s.ctx, func(tx any) (err error) {
-			rows, err = s.db.Strings(s.ctx, tx, "SELECT what FROM "+table+" ORDER BY n")
+			rows, err = s.db.Strings(s.ctx, tx, query)
 			return err
 		})
 	})
 	return rows
 }
 
+// rows returns a table's rows in the order of their insertion.
+func (s *shop) rows(table string) []string {
+	return s.query("SELECT what FROM " + table + " ORDER BY n")
+}
+
+func (s *shop) count(from string) int {
+	n, err := strconv.Atoi(s.query("SELECT count(*) FROM " + from)[0])
+	check(s, err)
+	return n
+}
+
+// awaitLast waits until a table has n last orders. A backlog may take any time while it shrinks.
+func (s *shop) awaitLast(table string, n int) {
+	done := func() bool { return s.count(table+" WHERE what LIKE '%last%'") >= n }
+	for !done() {
+		before := s.count(table)
+		s.await("more orders are "+table, func() bool { return s.count(table) > before+100 || done() })
+	}
+}
+
 // killEach kills each process once, in a random order, each time while orders are being billed.
 func (s *shop) killEach() {
 	for _, i := range s.random.Perm(len(s.victims)) {
-		before := len(s.rows("billed"))
-		s.await("orders are billed", func() bool { return len(s.rows("billed")) > before+10 })
+		before := s.count("billed")
+		s.await("orders are billed", func() bool { return s.count("billed") > before+10 })
 		time.Sleep(time.Duration(s.random.IntN(200)) * time.Millisecond)
 		victim := s.victims[i]
 		if victim.Exited() {
@@ -181,13 +199,10 @@ func TestEachOrderIsBilledOnceAcrossKills(t *testing.T) {
 						})
 					})
 				}
-				s.await("the last receipts are filed", func() bool {
-					last := slices.DeleteFunc(s.rows("filed"), func(order string) bool { return !strings.HasSuffix(order, "last") })
-					return len(last) >= customers
-				})
+				s.awaitLast("filed", customers)
 				billed, filed := s.tally("billed"), s.tally("filed")
 				t.Logf("%d kills, %d orders, %d duplicates dropped by the inbox; bills %+v, receipts %+v", s.kills,
-					len(s.rows("booked")), strings.Count(s.consumer.Output(), duplicateLine), billed, filed)
+					s.count("booked"), strings.Count(s.consumer.Output(), duplicateLine), billed, filed)
 				equal(t, []tally{billed, filed}, tally{}, tally{})
 			})
 		}

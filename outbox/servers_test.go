@@ -6,7 +6,8 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
-	"slices"
+	"os"
+	"strconv"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -34,6 +35,9 @@ func init() {
 	databases = append(databases, postgres, pgx, mariaDB)
 	protocols = append(protocols, rabbitMQ)
 	killRounds = 3
+	if n, _ := strconv.Atoi(os.Getenv("OUTBOX_KILL_ROUNDS")); n > 0 {
+		killRounds = n
+	}
 }
 
 func startRabbitMQ() (*testbed.Broker, error) { return testbed.RabbitMQ("max_message_size = 1048576") }
@@ -77,6 +81,51 @@ func TestALateCommitIsNotPassedOverAndBlocksNothing(t *testing.T) {
 		f.await("the late rows are removed", func() bool { return f.box.Counters().Removed == 3 })
 		equal(f, s.ids(""), "early", "late", "late")
 	})
+}
+
+// The planner's statistics say that nearly all rows are sent, or that the table is empty.
+func TestSentRowsAreNotRead(t *testing.T) {
+	for _, analyze := range []string{"before", "after"} {
+		t.Run("analyzed "+analyze, func(t *testing.T) {
+			t.Parallel()
+			f := newFixture(t, pgx, pgx.create(t))
+			f.exec("ALTER TABLE outbox SET (autovacuum_enabled = false)")
+			f.exec("ANALYZE outbox")
+			const sent = 200_000
+			f.addSentRows(sent)
+			behind, _ := series("t", "k", 300)
+			f.publish(append([]outbox.Message{{Topic: "bad", Key: "k"}, {Topic: "t", Delay: time.Millisecond}}, behind...)...)
+			if analyze == "after" {
+				f.exec("ANALYZE outbox")
+			}
+			stop := f.relay(&scripted{answer: refusing("bad")},
+				relayOptions{BatchSize: 20, MaxAttempts: 20, MaxBackoff: time.Millisecond, CleanInterval: 50 * time.Millisecond})
+			f.await("all are sent", func() bool { return f.box.Counters().Sent == 301 })
+			equal(t, []int64{f.backlog().GivenUp}, 1)
+			stop()
+
+			// A backend reports what it has read at the latest when it ends.
+			const others = " FROM pg_stat_activity WHERE datname = current_database() AND pid <> pg_backend_pid()"
+			f = &fixture{TB: t, ctx: f.ctx, dsn: f.dsn}
+			db, closeDB, err := postgres.open(f.dsn)
+			check(t, err)
+			defer closeDB()
+			f.db = db
+			f.exec("SELECT pg_terminate_backend(pid, 60000)" + others)
+			read, err := strconv.Atoi(f.strings(`SELECT seq_tup_read + (SELECT sum(idx_tup_read) FROM pg_stat_user_indexes i
+				WHERE i.relid = t.relid) FROM pg_stat_user_tables t WHERE relname = 'outbox'`)[0])
+			check(t, err)
+			if t.Logf("%d rows and index entries were read", read); read < 301 || read >= sent {
+				t.Fail()
+			}
+		})
+	}
+}
+
+func (f *fixture) addSentRows(n int) {
+	f.exec(`INSERT INTO outbox (state, due_ms, created_ms, slot, body_size, message_id, exchange_name, topic,
+		message_key, headers, body) SELECT 4, ms, ms, n % 32, 100, n, '', 't', n % 10000, '', ?
+		FROM generate_series(1, CAST(? AS INTEGER)) n, CAST(extract(epoch FROM now()) * 1000 AS BIGINT) ms`, body, n)
 }
 
 // counting counts the calls that a listener makes to wake its relay.
@@ -156,12 +205,12 @@ func TestWithoutOutboxAndInboxKillsLoseAndRepeatOrders(t *testing.T) {
 				}
 				// Once a last message is billed, every order that is missing is lost.
 				s.service.Kill()
-				last := outbox.Message{Topic: s.role.Orders, Body: fmt.Append(nil, "last ", round)}
+				last := outbox.Message{Topic: s.role.Orders, Body: []byte("last")}
 				s.await("a last message is sent", func() bool { return sender.Send(s.ctx, []outbox.Message{last})[0] == nil })
-				s.await("it is billed", func() bool { return slices.Contains(s.rows("billed"), string(last.Body)) })
+				s.awaitLast("billed", 1)
 				s.exec("DELETE FROM billed WHERE what LIKE 'last%'")
 				if got := s.tally("billed"); got.lost > 0 && got.repeated > 0 {
-					t.Logf("%d kills, %d orders; bills %+v", s.kills, len(s.rows("booked")), got)
+					t.Logf("%d kills, %d orders; bills %+v", s.kills, s.count("booked"), got)
 					return
 				}
 				check(t, s.service.Start())

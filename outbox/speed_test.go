@@ -24,9 +24,7 @@ func BenchmarkPostgreSQL(b *testing.B) {
 		f := newFixture(b, pgx, pgx.create(b))
 		l := link{URL: broker.URL}
 		bench := speed{f, f.sender(l), f.queue(f.channel(l), nil)}
-		f.exec(`INSERT INTO outbox (state, due_ms, created_ms, slot, body_size, message_id, exchange_name, topic,
-			message_key, headers, body) SELECT 4, ms, ms, n % 32, 100, n, '', 't', n % 10000, '', ?
-			FROM generate_series(1, CAST(? AS INTEGER)) n, CAST(extract(epoch FROM now()) * 1000 AS BIGINT) ms`, body, sent)
+		f.addSentRows(sent)
 		f.exec("ANALYZE outbox")
 		f.exec("CHECKPOINT")
 		name := fmt.Sprint("sent=", sent, "/")

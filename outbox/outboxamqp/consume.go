@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
@@ -80,7 +81,8 @@ func consume(ctx context.Context, broker *Broker, turn int, queue string, each f
 		return err
 	}
 	defer conn.close()
-	defer context.AfterFunc(ctx, conn.close)()
+	// The delay lets the acknowledgement of a message that has just been committed go out.
+	defer context.AfterFunc(ctx, func() { time.AfterFunc(time.Second, conn.abort) })()
 	ch, err := conn.Channel()
 	if err != nil {
 		return err
@@ -93,15 +95,22 @@ func consume(ctx context.Context, broker *Broker, turn int, queue string, each f
 	if err != nil {
 		return err
 	}
-	for d := range deliveries {
-		if err := each(d); err != nil {
-			return err
+	for err == nil {
+		select {
+		case d, open := <-deliveries:
+			switch {
+			case open:
+				err = each(d)
+			case len(closes) > 0:
+				err = <-closes
+			default:
+				err = errors.New("the broker has cancelled the consumer")
+			}
+		case <-ctx.Done():
+			err = ctx.Err()
 		}
 	}
-	if len(closes) > 0 {
-		return <-closes
-	}
-	return errors.New("the broker has cancelled the consumer")
+	return err
 }
 
 // idOf returns the id by which Polylog's deduplication knows a message.

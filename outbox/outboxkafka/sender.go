@@ -133,10 +133,8 @@ func (s *Sender) produce(ctx context.Context, messages []outbox.Message) []error
 		return results
 	}
 	// The client never forgets the id of a topic, so it could not write to one that is made again.
-	for i, err := range results {
-		if errors.Is(err, kerr.UnknownTopicID) {
-			client.PurgeTopicsFromClient(messages[i].Topic)
-		}
+	if slices.ContainsFunc(results, func(err error) bool { return errors.Is(err, kerr.UnknownTopicID) }) {
+		s.disconnect()
 	}
 	return results
 }

@@ -118,9 +118,8 @@ func RabbitMQ(setting string) (*Broker, error) {
 		"RABBITMQ_NODENAME=outbox-" + ports[0] + "@localhost", "RABBITMQ_DIST_PORT=" + ports[2],
 		"RABBITMQ_MNESIA_BASE=" + at("data"), "RABBITMQ_LOG_BASE=" + at("log"), "RABBITMQ_CONF_ENV_FILE=" + at("env"),
 		"RABBITMQ_CONFIG_FILE=" + at("rabbitmq"), "RABBITMQ_ENABLED_PLUGINS_FILE=" + at("plugins"),
-		// With schedulers that spin, a start takes minutes on a busy machine.
-		"RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS=-kernel inet_dist_use_interface {127,0,0,1} " +
-			"+S 1 +sbwt none +sbwtdcpu none +sbwtdio none",
+		"RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS=-kernel inet_dist_use_interface {127,0,0,1}",
+		"RUNNING_UNDER_SYSTEMD=true", // the script then becomes the server, which so ends with the tests
 	}
 	p.Ready = func() error { return answers(address, amqpGreeting) }
 	return &Broker{Process: p, URL: "amqp://guest:guest@" + address + "/"}, p.launch()

@@ -8,9 +8,11 @@ import (
 	"syscall"
 )
 
-// ownGroup gives a command a process group, and has the kernel kill it when this process ends.
+// ownGroup gives a command a process group, and has the kernel kill it when this process ends. The
+// group is also a session, as for a daemon: Erlang yields the processor so often that RabbitMQ takes
+// minutes to start if it shares a session with busy processes.
 func ownGroup() *syscall.SysProcAttr {
-	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
+	return &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGKILL}
 }
 
 // children returns the ids of the children of a process.
