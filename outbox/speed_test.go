@@ -9,6 +9,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -60,20 +61,39 @@ func (s speed) awaitConfirms() {
 	}
 }
 
+// measure returns a function that reports the throughput since this call, and the processor time
+// that each message took in this process, in PostgreSQL and in Polylog.
+func (s speed) measure(b *testing.B) func() {
+	database, _ := sharedPostgres()
+	broker, _ := sharedPolylog()
+	spent := func() []time.Duration {
+		var own syscall.Rusage
+		check(b, syscall.Getrusage(syscall.RUSAGE_SELF, &own))
+		return []time.Duration{time.Duration(own.Utime.Nano() + own.Stime.Nano()), database.ProcessorTime(), broker.ProcessorTime()}
+	}
+	sent, before, began := s.box.Counters().Sent, spent(), time.Now()
+	return func() {
+		count := float64(s.box.Counters().Sent - sent)
+		report(b, count/time.Since(began).Seconds(), "msg/s")
+		for i, now := range spent() {
+			report(b, float64((now-before[i]).Microseconds())/count, []string{"µs-go", "µs-postgres", "µs-polylog"}[i])
+		}
+	}
+}
+
 // drain measures a relay that finds a backlog.
 func (s speed) drain(b *testing.B) {
-	const count = 50_000
-	s.publish(s.messages(count)...)
-	began := time.Now()
+	s.publish(s.messages(50_000)...)
+	defer s.measure(b)()
 	defer s.relay(s.sender, relayOptions{})()
 	s.awaitConfirms()
-	report(b, count/time.Since(began).Seconds(), "msg/s")
 }
 
 // flow measures from the first publish to the last confirm, while writers publish for 3 s.
 func (s speed) flow(b *testing.B, writers, perTransaction int) {
+	defer s.measure(b)()
 	defer s.relay(s.sender, relayOptions{})()
-	before, began := s.box.Counters().Published, time.Now()
+	began := time.Now()
 	var all sync.WaitGroup
 	for range writers {
 		all.Go(func() {
@@ -84,7 +104,6 @@ func (s speed) flow(b *testing.B, writers, perTransaction int) {
 	}
 	all.Wait()
 	s.awaitConfirms()
-	report(b, float64(s.box.Counters().Published-before)/time.Since(began).Seconds(), "msg/s")
 }
 
 // timed reports when the broker has confirmed.

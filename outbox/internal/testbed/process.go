@@ -112,6 +112,15 @@ func (p *Process) Kill() {
 	<-p.ended
 }
 
+// ProcessorTime returns how long the program and its children have run, on Linux.
+func (p *Process) ProcessorTime() time.Duration {
+	total := processorTime(p.cmd.Process.Pid)
+	for _, child := range children(p.cmd.Process.Pid) {
+		total += processorTime(child)
+	}
+	return total
+}
+
 // Close kills the program and removes its folder.
 func (p *Process) Close() {
 	p.Kill()

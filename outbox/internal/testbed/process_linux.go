@@ -1,11 +1,13 @@
 package testbed
 
 import (
+	"bytes"
 	"fmt"
 	"os"
 	"strconv"
 	"strings"
 	"syscall"
+	"time"
 )
 
 // ownGroup gives a command a process group, and has the kernel kill it when this process ends. The
@@ -24,4 +26,15 @@ func children(pid int) (ids []int) {
 		}
 	}
 	return ids
+}
+
+// processorTime returns the time that a process and its reaped children have run.
+func processorTime(pid int) (total time.Duration) {
+	stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+	fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
+	for i := 11; i < min(15, len(fields)); i++ { // utime, stime, cutime and cstime
+		ticks, _ := strconv.Atoi(fields[i])
+		total += time.Duration(ticks) * 10 * time.Millisecond
+	}
+	return total
 }
