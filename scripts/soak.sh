@@ -12,6 +12,7 @@
 #   clock     three nodes of which one has a wrong clock
 #   leaks     everything is made and removed again and again, and the heaps of three nodes come back
 #   moving    a shop changes protocols and back while nodes are killed, also during polylog move
+#   outbox    the module outbox under kills, with PostgreSQL, MariaDB and RabbitMQ, which it installs
 #   scale     100,000 idle MQTT clients, a million offline sessions, 100,000 queues; runs only when named
 #   memory    the growth cases with limits.memory at 512 MiB
 #   nodes     all end-to-end tests, with brokers of three nodes
@@ -36,7 +37,7 @@ m) total=$((total * 60)) ;;
 h) total=$((total * 3600)) ;;
 esac
 shift
-parts='chaos disks rolling second kills mistakes clock leaks moving scale memory nodes random fuzz upgrade peers'
+parts='chaos disks rolling second kills mistakes clock leaks moving outbox scale memory nodes random fuzz upgrade peers'
 [ $# -gt 0 ] || set -- ${parts/ scale/}
 for name in "$@"; do
 	[[ $name =~ ^(${parts// /|})$ ]] || usage
@@ -55,6 +56,7 @@ part() {
 	leaks) go test -count=1 -timeout 30m -run HeapComesBack ./e2e ;;
 	scale) go test -count=1 -timeout 60m -p 1 -run ScalesTo ./e2e ./protocols/mqtt ;;
 	moving) go test -count=1 -timeout 30m -run Killed ./e2e/shop ;;
+	outbox) scripts/outbox.sh soak ;;
 	memory) go run ./e2e/growth -memory 512MiB ;;
 	nodes) E2E_NODES=3 go test -count=1 -timeout 30m -skip "$own_nodes" ./e2e ;;
 	random) CGO_ENABLED=1 go test -count=1 -timeout 60m -race -skip ScalesTo $(go list ./... | grep -v /e2e) ;;
