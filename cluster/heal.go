@@ -102,6 +102,25 @@ func (r *order) fetchFrom(ctx context.Context, node string, request batchRequest
 	return batch, seq, nil
 }
 
+// errDamagedMeanwhile makes a start look at its log again.
+var errDamagedMeanwhile = errors.New("the log was damaged during the start")
+
+// afterFailedOpen returns errDamagedMeanwhile if the log was sound a moment ago and can be replaced.
+// Otherwise it returns err.
+func (n *Node) afterFailedOpen(so logstore.Options, err error) error {
+	if !errors.As(err, new(*logstore.CorruptError)) || n.held == nil && n.p.home.Identity == "" {
+		return err
+	}
+	n.o.Errorf("%v: %v", errDamagedMeanwhile, err)
+	if n.held != nil { // the log is only a copy
+		n.held.close()
+		if err := logstore.Abandon(so.FS, so.Dir); err != nil {
+			return err
+		}
+	}
+	return errDamagedMeanwhile
+}
+
 // damagedMembers returns the live members that have failed to heal their log, ordered by name.
 func (n *Node) damagedMembers() (names []string) {
 	n.view.mu.Lock()

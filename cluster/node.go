@@ -46,7 +46,7 @@ func (p *Peer) Open(ctx context.Context, so logstore.Options) (*Node, error) {
 	defer cancel()
 	for {
 		n, err := p.open(ctx, so)
-		if errors.Is(err, errNewOrder) {
+		if errors.Is(err, errNewOrder) || errors.Is(err, errDamagedMeanwhile) {
 			continue
 		}
 		if behind := (*BehindError)(nil); errors.As(err, &behind) && ctx.Err() == nil { // it was trimmed since its bounds were asked for, or is damaged
@@ -108,7 +108,7 @@ func (p *Peer) open(ctx context.Context, so logstore.Options) (_ *Node, err erro
 	so.Sequencer, so.Sync = n.order, logstore.SyncOS // what a crash takes is in the order
 	if n.store, err = logstore.Open(so); err != nil {
 		n.order.out.close()
-		return nil, err
+		return nil, n.afterFailedOpen(so, err)
 	}
 	n.tasks.Go(n.speak)
 	if err := n.catchUp(ctx); err != nil {

@@ -21,14 +21,14 @@ func (o *Options) reservePath() string { return filepath.Join(OrderDir(o.Dir), r
 // releaseReserve reports whether there was a reserve to release.
 func (p *Peer) releaseReserve() bool { return os.Remove(p.o.reservePath()) == nil }
 
-// holdReserve makes the reserve if it is missing and the disk stays clear of its alarm with it.
+// holdReserve makes the reserve if it is missing and the disk stays well clear of its alarm with it.
+// It releases the reserve if that alone blocks publishers, with no backlog for consumers to drain.
 func (n *Node) holdReserve() {
-	path := n.o.reservePath()
-	if _, err := os.Stat(path); len(n.o.External) > 0 || !errors.Is(err, fs.ErrNotExist) {
-		return
+	path, size, room := n.o.reservePath(), min(reserveMax, defaultFreeMin(n.o.Dir)/2), n.store.Room()
+	if room.Alarm && room.Free+size > room.Min+size/4 && n.store.Stats().CopyBytes < size {
+		n.p.releaseReserve()
 	}
-	size, room := min(reserveMax, defaultFreeMin(n.o.Dir)/2), n.store.Room()
-	if room.Free < room.Min+size+size/4 {
+	if _, err := os.Stat(path); len(n.o.External) > 0 || !errors.Is(err, fs.ErrNotExist) || room.Free < room.Min+size*3/2 {
 		return
 	}
 	f, err := vfs.OS.Create(path)

@@ -147,7 +147,8 @@ func (p *Peer) giveUpLog(ctx context.Context) error {
 		return p.giveUpReplica(replica, margin)
 	}
 	at, err := look(logstore.Options{Dir: dir})
-	if at.identity != p.home.Identity || at.roster == nil || at.detached != 0 || at.exceeds(theirs.Writers) {
+	covered := at.identity == p.home.Identity && at.roster != nil && at.detached == 0 && !at.exceeds(theirs.Writers)
+	if !covered && !at.unfinished {
 		return fmt.Errorf("its log cannot be replaced, because it may hold messages that the cluster lacks (%v)", err)
 	}
 	p.o.log.Warnf("this node gives up its log of %d MiB to make room, and will copy the %d MiB of the other nodes",

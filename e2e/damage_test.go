@@ -147,7 +147,7 @@ func TestAMemberThatHasLostASegmentTakesACopy(t *testing.T) {
 	expectConsumed(t, dialAMQP(t, b), "orders", orders)
 }
 
-// flipAnywhere flips a random byte in the segments and checkpoints of a node.
+// flipAnywhere flips a random byte in the segments, the checkpoints or the order of a node.
 func flipAnywhere(w *chaosWorld, b *harness.Broker) error {
 	w.faulty.mu.Lock()
 	r := rand.New(rand.NewPCG(w.flips.Uint64(), 0))
@@ -155,7 +155,8 @@ func flipAnywhere(w *chaosWorld, b *harness.Broker) error {
 	w.faulty.mu.Unlock()
 	segments, _ := filepath.Glob(filepath.Join(b.Dir, "*.seg"))
 	checkpoints, _ := filepath.Glob(filepath.Join(b.Dir, "*.ckpt"))
-	names := slices.Concat(segments, segments, checkpoints)
+	order, _ := filepath.Glob(filepath.Join(b.Dir, "order/jetstream/*/*/*/msgs/*.blk"))
+	names := slices.Concat(segments, segments, segments, checkpoints, order)
 	if len(names) == 0 {
 		return nil // the node is waiting for a copy
 	}

@@ -202,7 +202,7 @@ func TestTheFullestDiskBlocksAllPublishersOnAllNodes(t *testing.T) {
 		return producer.ProduceSync(ctx, &kgo.Record{Topic: "events", Value: []byte("x")}).FirstErr()
 	}
 	w.publish(first, 2)
-	free := occupy(t, full, int(diskMetric(full, "polylog_disk_free_bytes"))-16<<20)
+	free := occupy(t, full, int(diskMetric(full, "polylog_disk_free_bytes"))-12<<20)
 	awaitMetric(t, "polylog_log_disk_full", 1, w.Nodes...)
 	awaitMetric(t, "polylog_disk_alarm", 1, full)
 	awaitMetric(t, "polylog_disk_alarm", 0, first)
@@ -244,6 +244,34 @@ func TestAClusterThatStartsOnFullDisksServesConsumers(t *testing.T) {
 	w.drain(w.Nodes[1])
 }
 
+func TestASingleNodeThatStartsOnAFullDiskServesConsumers(t *testing.T) {
+	t.Parallel()
+	if err := harness.SmallDisks(); err != nil {
+		t.Logf("full disks are left out: %v", err)
+		return
+	}
+	c := harness.StartCluster(t, harness.ClusterOptions{Nodes: 2, Idle: true, DiskBytes: 16 << 20})
+	w, b := &diskBacklog{t: t, owed: map[string]bool{}}, c.Nodes[0]
+	b.Single(true)
+	must(t, os.Mkdir(b.Dir, 0o700)) // the broker would sync its parents, which are in /proc
+	must(t, b.Start())
+	declare(t, openChannel(t, dialAMQP(t, b)), "backlog", nil)
+	if !w.publish(b, 40) {
+		t.Fatal("the publisher is not blocked")
+	}
+	must(t, b.Kill())
+	occupy(t, b, 16<<20)
+	must(t, b.Start())
+	w.drain(b)
+	awaitPublisher := func() error {
+		if w.publish(b, 1) {
+			return errors.New("it is still blocked")
+		}
+		return nil
+	}
+	await(t, "a publisher to be served", awaitPublisher)
+}
+
 // The third node is away while the queue outgrows its disk.
 func TestANodeWithoutRoomReturnsWhenTheQueueIsDrained(t *testing.T) {
 	seed.Soak(t)
@@ -255,11 +283,11 @@ func TestANodeWithoutRoomReturnsWhenTheQueueIsDrained(t *testing.T) {
 	small := w.Nodes[2]
 	w.publish(w.Nodes[0], 8)
 	must(t, small.Stop())
-	occupy(t, small, backlogDisk/2)
+	occupy(t, small, backlogDisk*45/100)
 	w.fill(w.Nodes[:2]...)
-	for len(w.owed)*backlogBody < 36<<20 && !t.Failed() {
+	for len(w.owed)*backlogBody < 32<<20 {
 		awaitMetric(t, "polylog_log_disk_full", 0, w.Nodes[0])
-		w.publish(w.Nodes[0], 1)
+		w.publish(w.Nodes[0], 4)
 	}
 	must(t, small.Begin())
 	await(t, "the node to find that it has no room", func() error {
@@ -271,6 +299,7 @@ func TestANodeWithoutRoomReturnsWhenTheQueueIsDrained(t *testing.T) {
 	w.drain(w.Nodes[0])
 	must(t, awaitTolerance(1, w.Nodes...))
 	must(t, w.AwaitEqual(patience))
+	awaitMetric(t, "polylog_log_disk_full", 0, w.Nodes...)
 }
 
 // Without a margin worth the name, a node whose disk is smaller than the others' leaves. Its disk is

@@ -63,6 +63,8 @@ type orderer struct {
 	retry   time.Time    // when to ask again then
 	// emergency: the disk is full and the reserve in use; only what makes room is taken.
 	emergency bool
+	// retryReserve is when to try again to end the emergency.
+	retryReserve time.Time
 	// sharing: a transaction with a shared batch has come, so new segments get format version 2.
 	// Until then the log stays readable for a program that knows version 1 only.
 	sharing bool

@@ -21,7 +21,18 @@ func (s *Store) reserveBytes() int64 { return 3 * s.smallestSegment() }
 func (s *Store) smallestSegment() int64 { return max(minSegmentBytes, s.opts.SegmentBytes/128) }
 
 // holdReserve puts the space aside, unless it is already.
-func (s *Store) holdReserve() error {
+func (s *Store) holdReserve() error { return s.reserve(s.reserveBytes()) }
+
+// holdRest reserves what it can when a store closes on a full disk. Another program could otherwise
+// take the room that consumers need after the next start.
+func (s *Store) holdRest() {
+	size := s.reserveBytes()
+	for s.diskFull.Load() && size >= minSegmentBytes && vfs.IsNoSpace(s.reserve(size)) {
+		size -= size / 4
+	}
+}
+
+func (s *Store) reserve(bytes int64) error {
 	path := filepath.Join(s.dir, reserveName)
 	f, err := s.fs.OpenWrite(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -30,7 +41,7 @@ func (s *Store) holdReserve() error {
 	if err != nil {
 		return err
 	}
-	err = f.Preallocate(s.reserveBytes())
+	err = f.Preallocate(bytes)
 	if closeErr := f.Close(); err == nil {
 		err = closeErr
 	}
@@ -47,7 +58,7 @@ func (o *orderer) beginEmergency() {
 
 // endEmergency puts the reserve aside again if there is room for it, and else returns that the disk is full.
 func (o *orderer) endEmergency() error {
-	if time.Now().Before(o.retry) {
+	if time.Now().Before(o.retryReserve) {
 		return o.full
 	}
 	err := o.s.holdReserve()
@@ -57,7 +68,9 @@ func (o *orderer) endEmergency() error {
 		o.roomAgain()
 		return nil
 	case vfs.IsNoSpace(err):
-		return o.noRoom(err)
+		// A segment needs less room than the reserve, so deletions must not wait for this retry.
+		o.retryReserve = time.Now().Add(fullRetry)
+		return o.full
 	}
 	o.s.fail("reserving disk space", err)
 	return o.s.Failure()

@@ -1,6 +1,7 @@
 package logstore
 
 import (
+	"cmp"
 	"errors"
 	"io/fs"
 	"path/filepath"
@@ -95,10 +96,21 @@ func (o *orderer) rollFor(r *request) {
 		}
 	}
 	if why != stopNot {
-		o.refuse(r, err)
+		o.refuseUnwritten(r, err)
 	}
 	o.answerDone()
 	o.pending = o.pending[1:]
+}
+
+// refuseUnwritten refuses a request for which there is no segment. On a full disk a condition that
+// fails comes first, so that creating what exists already has its usual answer. Every start does that.
+func (o *orderer) refuseUnwritten(r *request, err error) {
+	o.s.mu.Lock()
+	defer o.s.mu.Unlock()
+	o.refuse(r, err)
+	if r.taken.Load() == requestTaken && vfs.IsNoSpace(err) {
+		r.err = cmp.Or(o.s.st.check(&r.txn), err)
+	}
 }
 
 func (o *orderer) orderLocked(r *request) stop {

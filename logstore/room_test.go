@@ -61,3 +61,22 @@ func TestAStartUnderTheDiskAlarmServesAllButPublishers(t *testing.T) {
 		t.Errorf("a claim gave %v", err)
 	}
 }
+
+// Another program takes all that is free while the store is closed.
+func TestAStartOnAFullDiskFindsWhatExistsAndTakesDeletions(t *testing.T) {
+	t.Parallel()
+	m := vfs.NewMem()
+	s := openMem(t, m)
+	sh := newShard(t, s, "q")
+	fill(t, s, sh, 10, 1)
+	for i := range int64(2) { // the first round uses the reserve
+		s.Close()
+		m.SetCapacity(m.Used())
+		s = openMem(t, m)
+		if _, err := s.Commit(t.Context(), Txn{Do: []Op{CreateShard("q")}}); !errors.Is(err, ErrConflict) {
+			t.Errorf("creating a shard that exists gave %v", err)
+		}
+		mustCommit(t, s, TrimBefore(sh, i+1))
+	}
+	s.Close()
+}

@@ -221,5 +221,6 @@ func (s *Store) finish() error {
 	if f := s.Failure(); f != nil {
 		return f // what is in memory is ahead of the disk, and must not be written down
 	}
+	defer s.holdRest()
 	return errors.Join(s.takeCheckpoint(), s.spares.close(), s.unmark(0, segment.MaxID))
 }
