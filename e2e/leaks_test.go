@@ -34,11 +34,11 @@ func TestHeapComesBackAfterEverythingIsRemoved(t *testing.T) {
 		"--set", "http.pprof=true", "--set", "group.initial_delay=0", "--set", "retention.interval=1s",
 	}})
 	must(t, awaitSettled(c))
-	run := func(first int) {
+	run := func(first, rounds int) {
 		var workers sync.WaitGroup
 		for w := range leakWorkers {
 			workers.Go(func() {
-				for round := first + w; round < first+leakRounds; round += leakWorkers {
+				for round := first + w; round < first+rounds; round += leakWorkers {
 					nodes := [3]*harness.Broker{c.Nodes[round%3], c.Nodes[(round+1)%3], c.Nodes[(round+2)%3]}
 					t.Run("round", func(t *testing.T) { // so that its clients end with it
 						comeAndGoAMQP(t, nodes, fmt.Sprint("a", round))
@@ -55,9 +55,9 @@ func TestHeapComesBackAfterEverythingIsRemoved(t *testing.T) {
 			t.FailNow()
 		}
 	}
-	run(0) // fills the pools and caches
+	run(0, leakRounds/4) // fills the pools and caches
 	before := leastHeaps(t, c, func([3]float64) bool { return false })
-	run(leakRounds)
+	run(leakRounds/4, leakRounds)
 	hasComeBack := func(objects [3]float64) bool {
 		return max(objects[0]-before[0], objects[1]-before[1], objects[2]-before[2]) <= leakObjectsMax*leakRounds
 	}
@@ -153,12 +153,13 @@ func comeAndGoKafka(t *testing.T, nodes [3]*harness.Broker, name string) {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	createTopic(t, nodes[0], name, 2)
-	client := kafkaClient(t, nodes[1], kgo.ConsumerGroup(name), kgo.ConsumeTopics(name), kgo.FetchMaxWait(50*time.Millisecond))
+	anyNode := kgo.Dialer(new(net.Dialer).DialContext) // a group is served by its coordinator only
+	client := kafkaClient(t, nodes[1], anyNode, kgo.ConsumerGroup(name), kgo.ConsumeTopics(name), kgo.FetchMaxWait(50*time.Millisecond))
 	produce(t, client, oneRecord(name, 0, "x"))
 	must(t, client.PollFetches(ctx).Err())
 	must(t, client.CommitUncommittedOffsets(ctx))
 	must(t, client.LeaveGroupContext(ctx))
-	admin := kadm.NewClient(kafkaClient(t, nodes[2]))
+	admin := kadm.NewClient(kafkaClient(t, nodes[2], anyNode))
 	_, err := admin.DeleteGroup(ctx, name)
 	must(t, err)
 	_, err = admin.DeleteTopic(ctx, name)

@@ -112,10 +112,10 @@ func (u *upgrade) expectRefusal(b *harness.Broker, says string) {
 	must(u.t, b.Start())
 }
 
-func TestRollingUpgradeFromTheLastRelease(t *testing.T) {
+func TestRollingUpgradeFromTheFirstRelease(t *testing.T) {
 	seed.Soak(t)
 	t.Parallel()
-	released, err := harness.BuildReleased(t.TempDir())
+	released, err := harness.BuildReleased(t.TempDir(), harness.FirstRelease)
 	must(t, err)
 	current, err := harness.Binary()
 	must(t, err)

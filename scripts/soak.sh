@@ -18,7 +18,7 @@
 #   nodes     all end-to-end tests, with brokers of three nodes
 #   random    the random tests of all packages, with ten times as many histories
 #   fuzz      each fuzz target
-#   upgrade   a rolling upgrade from the last release, which is built from the git history
+#   upgrade   a rolling upgrade from each release, which is built from the git history
 #   peers     starting and stopping the brokers to compare with, where they are installed
 #
 # A failure is printed with the command that repeats it. The run goes on, and ends with status 1.

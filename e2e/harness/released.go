@@ -8,33 +8,33 @@ import (
 	"slices"
 )
 
-// releasedCommit is the last release, from which an upgrade must work.
-const releasedCommit = "237a151"
+// The releases from which an upgrade must work.
+const FirstRelease, SecondRelease = "237a151", "689fee4"
 
-// BuildReleased builds the last release from the git history in an empty folder, and returns the
-// path of the binary.
-func BuildReleased(dir string) (string, error) {
+// BuildReleased builds a release from the git history in an empty folder, and returns the path of
+// the binary.
+func BuildReleased(dir, commit string) (string, error) {
 	root, err := Root()
 	if err != nil {
 		return "", err
 	}
 	archive, binary := filepath.Join(dir, "source.tar"), filepath.Join(dir, "polylog")
 	for _, args := range [][]string{
-		{"git", "-C", root, "archive", "-o", archive, releasedCommit},
+		{"git", "-C", root, "archive", "-o", archive, commit},
 		{"tar", "-xf", archive},
 		{"go", "build", "-trimpath", "-buildvcs=false", "-o", binary, "."},
 	} {
 		cmd := exec.Command(args[0], args[1:]...)
 		cmd.Dir, cmd.Env = dir, append(os.Environ(), "CGO_ENABLED=0")
 		if text, err := cmd.CombinedOutput(); err != nil {
-			return "", fmt.Errorf("building release %s: %q: %w\n%s", releasedCommit, args, err, text)
+			return "", fmt.Errorf("building release %s: %q: %w\n%s", commit, args, err, text)
 		}
 	}
 	return binary, nil
 }
 
 // UseBinary sets the program for the broker's next starts. It turns MQTT off unless the program is
-// the current one, because the last release refuses an address for it.
+// the current one, because the first release refuses an address for it.
 func (b *Broker) UseBinary(path string) {
 	mqtt := ""
 	if current, err := Binary(); err == nil && path == current {

@@ -233,7 +233,7 @@ func (c *connection) closeSocket(err error) {
 	if writeErr := c.out.Close(); writeErr != nil {
 		if errors.Is(writeErr, os.ErrDeadlineExceeded) {
 			c.s.counts.slowClients.Add(1)
-			c.s.o.Logf("connection %s: closed, the client took nothing for %v", c.name, c.s.limits.WriteTimeout)
+			c.s.o.log.Warnf("connection %s: closed, the client took nothing for %v", c.name, c.s.limits.WriteTimeout)
 		}
 		return
 	}

@@ -16,7 +16,11 @@ func (c *connection) sayGoodbye(e *exception) {
 	if e.code != wire.ConnectionForced {
 		c.s.counts.connectionErrors.Add(1)
 	}
-	c.s.o.Logf("connection %s: closing: %v", c.name, e)
+	logf := c.s.o.log.Infof
+	if e.code == wire.InternalError || e.code == wire.ResourceError {
+		logf = c.s.o.log.Errorf
+	}
+	logf("connection %s: closing: %v", c.name, e)
 	c.publisher.flush() //nolint:errcheck // it has told the publisher's channels
 	for _, ch := range c.channels {
 		ch.silence()

@@ -85,6 +85,6 @@ func (s *Server) Drain(ctx context.Context) error {
 func (s *Server) complain(format string, args ...any) {
 	now := s.opts.Now().Unix()
 	if last := s.complained.Load(); last != now && s.complained.CompareAndSwap(last, now) {
-		s.opts.Logf(format, args...)
+		s.opts.log.Warnf(format, args...)
 	}
 }

@@ -95,8 +95,11 @@ func (c *connection) tell(cause error, connected bool) {
 	}
 	if code != wire.ServerShuttingDown && code != wire.UseAnotherServer {
 		logf := c.server.opts.log.Infof
-		if code == wire.QuotaExceeded || code == wire.BadUserNameOrPassword {
+		switch code {
+		case wire.QuotaExceeded, wire.BadUserNameOrPassword:
 			logf = c.server.opts.log.Warnf
+		case wire.UnspecifiedError: // the client is told that the log says why
+			logf = c.server.opts.log.Errorf
 		}
 		logf("closing the connection of client %.64q from %v: %v", c.client, c.conn.RemoteAddr(), cause)
 	}

@@ -107,7 +107,11 @@ func (q *Queue) countDeaths(reason message.Reason, f fate, n int64) {
 	total, due := v.accountOf(q.Topic()).count(reason, f, n, v.now().UnixMilli())
 	// A queue without a dead-letter exchange is meant to drop, but a delivery limit may be a default.
 	if due && (f != fateNoExchange || reason == message.DeliveryLimit) {
-		v.log.Warnf("queue '%s' in vhost '%s': messages with reason '%s' are %s (%d so far)", q.t.Name, q.t.Namespace, reason, fateTexts[f], total)
+		logf := v.log.Warnf
+		if f == fateSent {
+			logf = v.log.Infof
+		}
+		logf("queue '%s' in vhost '%s': messages with reason '%s' are %s (%d so far)", q.t.Name, q.t.Namespace, reason, fateTexts[f], total)
 	}
 }
 
