@@ -72,12 +72,12 @@ func (g *greeting) objection(o *Options, h home) error {
 }
 
 func nameTaken(node string) error {
-	return fmt.Errorf("another process is the node '%s' already: give each node a name of its own (node)", node)
+	return fmt.Errorf("another process is the node '%s' already: give each node a unique name (--node)", node)
 }
 
 func otherOrder(o *Options, own, theirs string) error {
 	return fmt.Errorf("the log in %s follows another order (%s) than that of cluster '%s' (%s): it belongs "+
-		"to another cluster, or this one was founded anew; correct cluster.seeds and cluster.name, or give "+
+		"to another cluster, or this one was created again; correct cluster.seeds and cluster.name, or give "+
 		"the node an empty data directory", o.Dir, own, o.Name, theirs)
 }
 

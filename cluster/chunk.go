@@ -160,7 +160,7 @@ func appendAbout(b []byte, name string, epoch uint64) []byte {
 
 func parseAbout(body []byte) (name string, epoch uint64, err error) {
 	if len(body) < 9 {
-		return "", 0, fmt.Errorf("%w: %d bytes name nobody", errBadChunk, len(body))
+		return "", 0, fmt.Errorf("%w: %d bytes are too few for a node's name and epoch", errBadChunk, len(body))
 	}
 	return string(body[8:]), binary.LittleEndian.Uint64(body), nil
 }

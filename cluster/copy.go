@@ -141,7 +141,7 @@ func (n *Node) offer(c *copies, m *nats.Msg) {
 	c.mu.Lock()
 	c.open[o.ID] = &givenCopy{s, time.Now()}
 	c.mu.Unlock()
-	n.o.Logf("gives node '%s' a copy of the log: %d files", m.Data, len(s.Files))
+	n.o.Logf("sending node '%s' a copy of the log: %d files", m.Data, len(s.Files))
 	reply(m, o)
 }
 

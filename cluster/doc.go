@@ -1,15 +1,25 @@
-// Package cluster makes many nodes one: it is the order of entries (logstore.Sequencer) made by a replicated stream of NATS JetStream, with a server embedded in each node or operated
-// elsewhere; who is a member, who leads, and how a node's log begins with a copy of another's.
+// Package cluster replicates the log across nodes. It implements logstore.Sequencer with a stream of
+// NATS JetStream, whose servers are embedded in the nodes or operated elsewhere. That stream is the
+// replicated log, which the code calls the order. The package also keeps the membership, elects a
+// leader, compares clocks, and copies the log to nodes that join.
 //
-//	Commit -> outbox -> chunk -> stream (Raft, every replica syncs) -> each node: roster judges -> its log applies -> the committer's node answers
+//	Commit -> outbox -> chunk -> stream (Raft, every replica syncs) -> on each node:
+//	roster accepts the chunk -> the log applies it -> the proposing node answers
 //
-// It promises: what a node is told has its place in the order is on the disks of a majority; every node applies the same proposals in the same order, each once, whatever becomes of
-// single messages; nothing that a node wrote in an epoch that is over has effect; a gap or damage in the stream stops the node that sees it and is never passed over.
+// It guarantees:
 //
-// It does not trust the stream with more than the order of messages: repeats, disorder and damage are found by this package (roster.go, chunk.go). It keeps no data: the stream is
-// trimmed once every node has applied it. It knows nothing of topics and protocols.
+//   - A proposal that a node reports as committed is on the disks of a majority.
+//   - All nodes apply the same proposals in the same order, each once, even if messages of NATS are
+//     lost or repeated.
+//   - Nothing has effect that a node proposed in an epoch that has been fenced.
+//   - A gap or damage in the stream stops the node that sees it, and is never skipped.
 //
-// Start with roster.go (which chunks count), then outbox.go (how they get there), order.go (how they are followed), node.go (a node's life), membership.go (who is there, who leads,
-// trimming), copy.go and receive.go. admit.go and prepare.go decide whether a directory may join; recover.go begins a new order.
-// room.go and shrink.go deal with full disks, heal.go with damage.
+// The stream is trusted only for the order of its messages: roster.go and chunk.go detect duplicates,
+// reordering and damage. It is trimmed once every node has applied it. The package knows nothing of
+// topics and protocols.
+//
+// Start reading at roster.go (which chunks count), then outbox.go (sending), order.go (following),
+// node.go (a node's life) and membership.go (heartbeats and the leader). copy.go and receive.go copy
+// a log. admit.go and prepare.go decide whether a directory may join, and recover.go creates a new
+// order. room.go and shrink.go deal with full disks, heal.go with damage, and clock.go with time.
 package cluster

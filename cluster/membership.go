@@ -88,7 +88,7 @@ func (v *clusterView) refresh(s *logstore.Store) error {
 	var l leaderRef
 	if raw, ok := s.Get(leaderKey); ok {
 		if err := json.Unmarshal(raw, &l); err != nil {
-			return fmt.Errorf("who leads: %w", err)
+			return fmt.Errorf("decoding the leader's key: %w", err)
 		}
 	}
 	v.mu.Lock()
@@ -316,7 +316,7 @@ func (n *Node) judge(now time.Time) {
 	case len(n.o.External) == 0 && 2*near <= total:
 		why = &logstore.UnavailableError{Err: fmt.Errorf("%d of %d nodes are heard", near, total)}
 	case stuck > stuckAfter:
-		why = &logstore.UnavailableError{Err: fmt.Errorf("nothing has come into the order for %v", stuck.Round(time.Second))}
+		why = &logstore.UnavailableError{Err: fmt.Errorf("no write has been replicated for %v", stuck.Round(time.Second))}
 	}
 	was := n.order.unavailable.Swap(why)
 	if why != nil {
@@ -324,9 +324,9 @@ func (n *Node) judge(now time.Time) {
 	}
 	if (was == nil) != (why == nil) {
 		if why != nil {
-			n.o.log.Errorf("writes are refused from here on: %v", why)
+			n.o.log.Errorf("writes are refused: %v", why)
 		} else {
-			n.o.Logf("writes are taken again")
+			n.o.Logf("writes are accepted again")
 		}
 		n.nudge()
 	}

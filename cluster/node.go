@@ -70,7 +70,7 @@ func (p *Peer) lost(why error) {
 
 func (p *Peer) open(ctx context.Context, so logstore.Options) (_ *Node, err error) {
 	if so.Sync != logstore.SyncAlways {
-		return nil, fmt.Errorf("sync.policy is %s: in a cluster it can only be always. With anything else a power failure of all nodes would lose confirmed messages, and one of a minority could", so.Sync)
+		return nil, fmt.Errorf("sync.policy is %s: in a cluster it can only be always, because a power failure could otherwise lose confirmed messages", so.Sync)
 	}
 	n := &Node{o: &p.o, p: p, events: make(chan event, 64), changed: make(chan struct{}, 1), over: make(chan struct{})}
 	n.ctx, n.stop = context.WithCancel(context.Background())
@@ -224,7 +224,7 @@ func (n *Node) Join(ctx context.Context, m Member) (epoch uint64, err error) {
 	}
 	n.o.Logf("joined the cluster '%s' in epoch %d", n.o.Name, epoch)
 	if err := n.p.noteJoined(n); err != nil {
-		n.o.Errorf("recording whose data directory this is failed, and is tried at the next start: %v", err)
+		n.o.Errorf("recording the node's name in its data directory failed, and is tried at the next start: %v", err)
 	}
 	for _, w := range differingSettings(n.Members()) {
 		n.o.Errorf("%s", w)

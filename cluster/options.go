@@ -60,7 +60,7 @@ func (o Options) withDefaults() (Options, error) {
 		}
 	}
 	if (o.Listen == "") == (len(o.External) == 0) {
-		return o, fmt.Errorf("a node needs exactly one of an address for the embedded NATS server (cluster.listen) and the URLs of another (cluster.nats)")
+		return o, fmt.Errorf("a node needs either cluster.listen, for the embedded NATS server, or cluster.nats, for an external one")
 	}
 	if o.Replicas == 0 {
 		o.Replicas = 3

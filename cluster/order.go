@@ -68,10 +68,10 @@ type BehindError struct {
 
 func (e *BehindError) Error() string {
 	if e.Damaged {
-		return fmt.Sprintf("the order's entry %d is missing in the stream although it was not trimmed (the next one there is %d): this node's copy of the stream is damaged; the node starts anew from "+
+		return fmt.Sprintf("the order's entry %d is missing in the stream although it was not trimmed (the next one there is %d): this node's copy of the stream is damaged; the node restarts with a copy of "+
 			"another one's log", e.Need, e.First)
 	}
-	return fmt.Sprintf("the order's entry %d was trimmed (the first one there is %d): this node was away for too long; it starts anew from another one's log", e.Need, e.First)
+	return fmt.Sprintf("the order's entry %d was trimmed (the first one there is %d): this node was away for too long; it restarts with a copy of another node's log", e.Need, e.First)
 }
 
 func newOrder(o *Options, b *broker, s *stream, events chan<- event) *order {

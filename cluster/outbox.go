@@ -33,7 +33,7 @@ const (
 )
 
 // ErrGone is why nothing of this node's epoch counts any more.
-var ErrGone = errors.New("the other nodes have declared this one gone")
+var ErrGone = errors.New("the other nodes have declared this node gone")
 
 // flying is a chunk that was sent and not seen in the order yet.
 type flying struct {

@@ -195,13 +195,13 @@ func (p *Peer) decideFounder(all map[string][]greeting) (founding, error) {
 		case g.Identity != "":
 			return founding{}, orderLost(name)
 		case g.Last > 0 && base > 0:
-			return founding{}, &permanentError{fmt.Errorf("the nodes '%s' and '%s' both have data of their own, and a cluster can begin with that of one: move the data of the others away", founder, name)}
+			return founding{}, &permanentError{fmt.Errorf("the nodes '%s' and '%s' both have data of their own, and a new cluster can take the data of only one node: move the other data directories away", founder, name)}
 		case g.Last > 0:
 			founder, base = name, g.Last
 		}
 	}
 	if ready < want {
-		return founding{}, fmt.Errorf("%d of %d nodes are there: a new cluster begins when all that cluster.seeds names are", ready, want)
+		return founding{}, fmt.Errorf("%d of %d nodes are running: a new cluster needs all nodes of cluster.seeds", ready, want)
 	}
 	if founder == "" {
 		for name := range all {
@@ -238,7 +238,7 @@ func (p *Peer) findOrder(ctx context.Context, at *position) (s *stream, err erro
 			}
 		}
 		if !f.mine {
-			return errors.New("another node is about to found it")
+			return errors.New("another node is about to create it")
 		}
 		s, err = createStream(ctx, p.js, &p.o, f.base, at.origin(), f.copies)
 		if err == nil {

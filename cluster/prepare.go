@@ -42,7 +42,7 @@ func (n *Node) prepare(ctx context.Context, so logstore.Options, at position) er
 	}
 	n.p.announceMisfit(m.kind)
 	defer n.p.announceMisfit("")
-	n.o.Logf("the log has to begin with a copy of another node's: %s", m.why)
+	n.o.Logf("this node must copy another node's log: %s", m.why)
 	var failed string // the node whose copy could not be used last
 	return retry(ctx, n.o, "copying the log of another node", func(ctx context.Context) error {
 		o, err := n.askForCopy(ctx, failed)
@@ -71,7 +71,7 @@ func (n *Node) checkOrigin(at *position) error {
 	case at.identity != "" && at.identity != n.s.identity:
 		return otherOrder(n.o, at.identity, n.s.identity)
 	case at.identity == "" && at.last > 0 && at.origin() != n.s.origin:
-		return fmt.Errorf("the log in %s has data of its own, and the cluster '%s' began with others': "+
+		return fmt.Errorf("the log in %s has data of its own, and the cluster '%s' began with other data: "+
 			"move that data away, or give the node another directory", n.o.Dir, n.o.Name)
 	}
 	return nil

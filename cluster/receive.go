@@ -57,7 +57,7 @@ func (h *heldCopy) ask(ctx context.Context, r pieceRequest) ([]byte, error) {
 		return nil, errors.New("the other node cannot read its log")
 	}
 	if got, want := crc32.Checksum(m.Data[4:], crcTable), binary.LittleEndian.Uint32(m.Data); got != want {
-		return nil, fmt.Errorf("a piece came damaged: its CRC is %08x, sent was %08x", got, want)
+		return nil, fmt.Errorf("a piece of the copy arrived damaged: its CRC is %08x instead of %08x", got, want)
 	}
 	return m.Data[4:], nil
 }

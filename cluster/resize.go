@@ -35,7 +35,7 @@ func (n *Node) resize(info *jetstream.StreamInfo) bool {
 	ctx, cancel := context.WithTimeout(n.ctx, apiSlow)
 	defer cancel()
 	if _, err := n.s.js.UpdateStream(ctx, c); err != nil {
-		n.o.log.Warnf("giving the order %d MiB and %d copies failed and is tried again: %v", c.MaxBytes>>20, c.Replicas, err)
+		n.o.log.Warnf("resizing the order to %d MiB and %d copies failed and is tried again: %v", c.MaxBytes>>20, c.Replicas, err)
 		return false
 	}
 	n.o.Logf("the order now holds up to %d MiB, in %d copies", c.MaxBytes>>20, c.Replicas)

@@ -56,7 +56,7 @@ func (w *writer) encode() []byte {
 
 func parseWriter(b []byte) (w writer, err error) {
 	if len(b) != 34 {
-		return w, fmt.Errorf("the value %x is no writer's place", b)
+		return w, fmt.Errorf("the value %x is not a writer's epoch and chunk number", b)
 	}
 	if b[0] != writerVersion {
 		return w, &VersionError{"a writer's place", int(b[0]), writerVersion}

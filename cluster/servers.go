@@ -43,7 +43,7 @@ func (n *Node) removeServers() {
 			n.o.log.Warnf("removing the server '%s', which belongs to no member, failed and is tried again: %v", name, err)
 			break
 		}
-		n.o.Logf("the server '%s' belongs to no member and has no vote any more", name)
+		n.o.Logf("the server '%s' belongs to no member and was removed from the voters", name)
 	}
 	n.deadVoters = dead
 	n.forgetServers(dead)
@@ -97,7 +97,7 @@ func (n *Node) Remove(ctx context.Context, name string) error {
 	defer cancel()
 	return retry(ctx, n.o, "removing node '"+name+"'", func(context.Context) error {
 		if _, is := n.store.Get(memberPrefix + name); is {
-			return errors.New("it is a member still")
+			return errors.New("the node is still a member")
 		}
 		return nil
 	})

@@ -60,7 +60,7 @@ func readStream(s jetstream.Stream, js jetstream.JetStream) (*stream, error) {
 	c := s.CachedInfo().Config
 	format, err := strconv.Atoi(c.Metadata[metaFormat])
 	if err != nil {
-		return nil, fmt.Errorf("the stream %s is not one of this program's (%q is its %s); choose another cluster.name", c.Name, c.Metadata[metaFormat], metaFormat)
+		return nil, fmt.Errorf("the stream %s was not created by Polylog (%q is its %s); choose another cluster.name", c.Name, c.Metadata[metaFormat], metaFormat)
 	}
 	if format != streamFormat {
 		return nil, &VersionError{"the stream " + c.Name, format, streamFormat}

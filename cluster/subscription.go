@@ -34,7 +34,7 @@ const (
 )
 
 var (
-	errSilent  = errors.New("the stream has more than it delivers; it is read anew")
+	errSilent  = errors.New("the stream has stopped delivering although it has more entries; subscribing again")
 	errOwnCopy = errors.New("this node's own copy of the stream is up to date again")
 )
 

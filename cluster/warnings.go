@@ -42,7 +42,7 @@ func differingSettings(members []Member) (warnings []string) {
 		}
 		if len(values) > 1 {
 			warnings = append(warnings, fmt.Sprintf("%s differs (%s), so its effect depends on which node "+
-				"leads or is asked: set it alike on all nodes", key, strings.Join(values, "; ")))
+				"leads or is asked: set the same value on all nodes", key, strings.Join(values, "; ")))
 		}
 	}
 	return warnings

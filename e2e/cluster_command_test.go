@@ -69,11 +69,11 @@ func TestOperatorSeesAndChangesTheCluster(t *testing.T) {
 		return err
 	})
 	says(0, []string{"stopped"}, "status", "--http", first.HTTP)
-	says(0, []string{"n3 is no member any more"}, "remove", "--http", first.HTTP, last.Name)
+	says(0, []string{"n3 is no longer a member"}, "remove", "--http", first.HTTP, last.Name)
 	if out, _ := polylogCluster(t, "status", "--http", first.HTTP); strings.Contains(out, "n3 ") {
 		t.Errorf("n3 is still there:\n%s", out)
 	}
 	alone := harness.Start(t, harness.Options{Alone: true})
-	says(1, []string{"not one of a cluster"}, "status", "--http", alone.HTTP)
+	says(1, []string{"not in a cluster"}, "status", "--http", alone.HTTP)
 	says(1, []string{"is it running"}, "status", "--http", "127.0.0.1:1")
 }

@@ -33,7 +33,7 @@ func (g *Gateway) serveBackup(w http.ResponseWriter, r *http.Request) {
 	defer snapshot.Close() //nolint:errcheck // it only releases files
 	w.Header().Set("Content-Type", "application/x-tar")
 	if err := snapshot.WriteArchive(stallWriter{w}); err != nil {
-		g.log.Warn("a backup was broken off", zap.String("client", r.RemoteAddr), zap.Error(err))
+		g.log.Warn("a backup was aborted", zap.String("client", r.RemoteAddr), zap.Error(err))
 		panic(http.ErrAbortHandler) // the client must not see a regular end
 	}
 	g.log.Info("a backup was sent", zap.String("client", r.RemoteAddr), zap.Int("files", len(snapshot.Files)))

@@ -38,11 +38,11 @@ func startPeer(o Options) (*cluster.Peer, error) {
 	return peer, withDirectoryAdvice(dir, err)
 }
 
-// membershipError means that this node's part in the cluster is over, and that it can begin anew.
+// membershipError means that this node's membership has ended, and that it can begin anew.
 type membershipError struct{ err error }
 
 func (e *membershipError) Error() string {
-	return fmt.Sprintf("this node's part in the cluster is over: %v", e.err)
+	return fmt.Sprintf("this node's membership has ended: %v", e.err)
 }
 func (e *membershipError) Unwrap() error { return e.err }
 
@@ -194,7 +194,7 @@ func (g *Gateway) reapWhen(ctx context.Context, told <-chan struct{}) {
 			continue
 		}
 		if err := g.views.queues.Reap(ctx, g.node.Dead); err != nil && ctx.Err() == nil {
-			g.log.Warn("bringing back what nodes held that are gone failed and is tried again", zap.Error(err))
+			g.log.Warn("requeueing the messages of nodes that are gone failed and is tried again", zap.Error(err))
 		}
 	}
 }
@@ -232,7 +232,7 @@ func (g *Gateway) clusterHandler() http.Handler {
 			return
 		}
 		if !g.opened.Load() {
-			http.Error(w, "this node is starting and is no member yet\n"+g.opts.peer.Waiting(), http.StatusServiceUnavailable)
+			http.Error(w, "this node is starting and has not joined the cluster yet\n"+g.opts.peer.Waiting(), http.StatusServiceUnavailable)
 			return
 		}
 		mux.ServeHTTP(w, r)

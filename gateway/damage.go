@@ -27,7 +27,7 @@ func (g *Gateway) healthOrDamage() error {
 func (g *Gateway) viewsError(ctx context.Context, err error) error {
 	switch {
 	case !errors.As(err, new(*logstore.CorruptError)):
-		return fmt.Errorf("opening what is in the log: %w", err)
+		return fmt.Errorf("loading topics, queues and groups: %w", err)
 	case g.node == nil:
 		return g.openError(g.plan.store.Dir, err)
 	}

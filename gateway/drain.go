@@ -37,7 +37,7 @@ func (g *Gateway) drain(ctx context.Context, failed bool) error {
 	for _, l := range g.listeners {
 		connections += l.own.used.Load()
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, limit, errors.New("the broker is stopping and shutdown.timeout is over"))
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, errors.New("the broker is stopping and shutdown.timeout has passed"))
 	defer cancel()
 	go g.cancelWithoutMajority(ctx, cancel)
 	g.views.groups.Close() // members that wait for others would hold up the end
@@ -89,13 +89,13 @@ func (g *Gateway) Close() error {
 		l.stop()
 		if err := l.wait(ctx); err != nil {
 			orderly = false
-			g.log.Warn("some connections do not end; the log is closed under them", zap.Error(err))
+			g.log.Warn("some connections did not end; the log is closed anyway", zap.Error(err))
 		}
 	}
 	g.loops.Wait()
 	if v := g.views; v != nil && v.queues != nil && orderly && g.store.Failure() == nil && g.store.Available() == nil && !g.isOver() {
 		if err := v.queues.Close(ctx); err != nil {
-			g.log.Warn("what waits now will be delivered as if it might have been before", zap.Error(err))
+			g.log.Warn("after the next start, waiting messages will be marked as redelivered", zap.Error(err))
 		}
 	}
 	var err error
@@ -104,7 +104,7 @@ func (g *Gateway) Close() error {
 		if orderly {
 			stopping := g.opened.Load() && !g.isOver() // A node that begins anew keeps its server.
 			if err := g.node.Leave(ctx); err != nil {
-				g.log.Warn("the other nodes were not told of the end and will notice it by the silence", zap.Error(err))
+				g.log.Warn("the other nodes were not told of the shutdown, and will notice it after cluster.gone_after", zap.Error(err))
 			}
 			if stopping {
 				g.node.StepDown(ctx)
@@ -133,6 +133,6 @@ func (g *Gateway) forgetAddresses() {
 		return
 	}
 	if err := os.Remove(g.opts.AddressesFile); err != nil && !errors.Is(err, os.ErrNotExist) {
-		g.log.Warn("the file of addresses is left over", zap.Error(err))
+		g.log.Warn("the file of addresses could not be removed", zap.Error(err))
 	}
 }

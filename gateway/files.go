@@ -34,11 +34,11 @@ func connectionsWithin(want int64, files uint64, openFiles int, log *zap.Logger)
 		return want, nil
 	}
 	if files < needed+connectionsLeast {
-		return 0, fmt.Errorf("the process may open %d files (ulimit -n) and needs %d with storage.open_files of %d: raise the one or lower the other",
+		return 0, fmt.Errorf("the process may open %d files (ulimit -n) and needs %d with storage.open_files of %d: raise the limit or lower the setting",
 			files, needed+connectionsLeast, openFiles)
 	}
 	left := int64(files - needed)
-	log.Warn("the process may open too few files for limits.connections, so there may be fewer", zap.Uint64("files", files), zap.Uint64("needed", needed+uint64(want)),
+	log.Warn("the limit on open files is too low for limits.connections, so fewer connections are allowed", zap.Uint64("files", files), zap.Uint64("needed", needed+uint64(want)),
 		zap.Int64("connections_max", left))
 	return left, nil
 }

@@ -23,7 +23,7 @@ func TestClientsNeverTakeTheFilesThatTheLogNeeds(t *testing.T) {
 		{10_000, 10_000 + 256 + filesBeside - 1, 256, 9_999, ""},
 		{10_000, 1024, 256, 1024 - 256 - filesBeside, ""},
 		{10_000, 256 + filesBeside + connectionsLeast, 256, connectionsLeast, ""},
-		{10_000, 256 + filesBeside + connectionsLeast - 1, 256, 0, "with storage.open_files of 256: raise the one or lower the other"},
+		{10_000, 256 + filesBeside + connectionsLeast - 1, 256, 0, "with storage.open_files of 256: raise the limit or lower the setting"},
 		{5, 256 + filesBeside + 5, 256, 5, ""},
 	} {
 		core, logs := observer.New(zapcore.WarnLevel)

@@ -200,10 +200,10 @@ func (g *Gateway) logOpened(dir string, began time.Time) {
 		g.log.Warn("the end of the log was never confirmed and was cut off, as after a crash", zap.String("file", r.TornFile), zap.Int64("at", r.TornAt))
 	}
 	for _, bad := range r.BadCheckpoints {
-		g.log.Warn("a damaged checkpoint was passed over", zap.String("file", bad))
+		g.log.Warn("a damaged checkpoint was skipped", zap.String("file", bad))
 	}
 	for _, name := range r.RebuiltIndexes {
-		g.log.Warn("an index was made anew", zap.String("file", name))
+		g.log.Warn("an index was rebuilt", zap.String("file", name))
 	}
 	if o.Sync != logstore.SyncAlways {
 		g.log.Warn("confirmed messages may be lost when the power fails, as sync.policy says", zap.Stringer("sync", o.Sync))
@@ -238,12 +238,12 @@ func (g *Gateway) Run(ctx context.Context) error {
 	case <-over:
 		// Others already have what the clients of this node held: nothing that they are told from here on counts.
 		cause = &membershipError{g.node.Err()}
-		g.log.Error("dropping all connections and beginning anew", zap.Error(cause))
+		g.log.Error("dropping all connections and restarting", zap.Error(cause))
 		return errors.Join(cause, g.Close())
 	case <-ctx.Done():
 		g.log.Info("stopping", zap.NamedError("cause", context.Cause(ctx)))
 	case cause = <-failed:
-		cause = fmt.Errorf("the log takes no more writes: %w; what was confirmed is on the disk; start again when the disk is in order", cause)
+		cause = fmt.Errorf("the log takes no more writes: %w; confirmed messages are on the disk; start again when the disk works", cause)
 		g.log.Error("stopping", zap.Error(cause))
 	}
 	err := g.drain(context.WithoutCancel(ctx), cause != nil)
@@ -259,13 +259,13 @@ func (g *Gateway) announce() error {
 	for _, l := range g.listeners {
 		g.log.Info("listening", zap.String("protocol", l.name), zap.String("address", a[l.name]), zap.Int64("connections_max", l.own.max))
 		if l.plan.protocol == "kafka" && !onlyHere(l.ln.Addr()) {
-			g.log.Warn("Kafka clients do not log in in this version: whoever reaches this address may read and write everything in the vhost /", zap.String("address", a[l.name]))
+			g.log.Warn("Kafka clients do not log in in this version: anyone who reaches this address can read and write everything in the vhost /", zap.String("address", a[l.name]))
 		}
 	}
 	if g.httpLn != nil {
 		g.log.Info("listening", zap.String("protocol", "http"), zap.String("address", a["http"]), zap.Bool("pprof", g.plan.http.pprof))
 		if g.plan.http.pprof && !onlyHere(g.httpLn.Addr()) {
-			g.log.Warn("profiles are served to whoever reaches this address; each costs processor time", zap.String("address", a["http"]))
+			g.log.Warn("anyone who reaches this address can request profiles, which cost processor time", zap.String("address", a["http"]))
 		}
 	}
 	g.log.Info("ready", zap.Duration("took", time.Since(g.began)))

@@ -127,7 +127,7 @@ func (l *listener) refuse(conn net.Conn, key string, limit int64) {
 	conn.Close() //nolint:errcheck // it is gone either way
 	l.lastRefusal.since++
 	if now := l.now(); now.Sub(l.lastRefusal.told) >= tellAgain {
-		l.log.Warn("connections were refused: there are as many as may be", zap.String("limit", key), zap.Int64("max", limit),
+		l.log.Warn("connections were refused because their limit is reached", zap.String("limit", key), zap.Int64("max", limit),
 			zap.Int64("refused", l.lastRefusal.since), zap.Stringer("last_from", conn.RemoteAddr()))
 		l.lastRefusal = refusals{told: now}
 	}

@@ -55,7 +55,7 @@ func (g *Gateway) maintain(ctx context.Context) (failed <-chan error) {
 	}
 	if g.node != nil {
 		g.loops.Go(func() { g.mindMembers(ctx) })
-		g.loop(ctx, "following what other nodes do with queues", func(ctx context.Context) (time.Duration, error) {
+		g.loop(ctx, "following the queue changes of other nodes", func(ctx context.Context) (time.Duration, error) {
 			return 0, g.views.queues.Follow(ctx)
 		})
 	}

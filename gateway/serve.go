@@ -80,7 +80,7 @@ func isTemporary(err error) bool {
 
 // pauseAfter logs why a node starts again and waits a moment. It returns false if ctx ends.
 func pauseAfter(ctx context.Context, log *zap.Logger, why error) bool {
-	log.Error("beginning anew", zap.Error(why))
+	log.Error("restarting", zap.Error(why))
 	select {
 	case <-ctx.Done():
 		return false

@@ -66,7 +66,7 @@ func TestANodeThatLosesItsMajorityWhileItStartsBeginsAnew(t *testing.T) {
 	first := node("n1", seeds[0])
 	n1 := serveNode(t, first, func() {})
 	n2 := serveNode(t, node("n2", seeds[1]), sync.OnceFunc(n1.stop))
-	n2.awaitLine("beginning anew")
+	n2.awaitLine("restarting")
 	serveNode(t, first, func() {})
 	n2.awaitLine("ready")
 }

@@ -109,7 +109,7 @@ func clusterID(ctx context.Context, s *logstore.Store) (string, error) {
 			If: []logstore.Condition{logstore.KeyAbsent(clusterKey)}, Do: []logstore.Op{logstore.Put(clusterKey, []byte(randomText()))},
 		})
 		if err != nil && !errors.Is(err, logstore.ErrConflict) {
-			return "", fmt.Errorf("naming the data: %w", err)
+			return "", fmt.Errorf("creating the cluster id: %w", err)
 		}
 	}
 }

@@ -1,7 +1,8 @@
-// Package auth decides who may come in: which user with which password, from where, to which vhost.
+// Package auth checks a user's password, where the user connects from, and which vhosts it may open.
 //
-// It promises: comparing takes the same time whether the user exists or not and however much of the password is right; a refusal tells a client no more than
-// that, save that the user may come from this machine only, as RabbitMQ does; hashing of passwords cannot take all processors, however many clients try.
+// A check takes the same time whether or not the user exists, and however much of the password is
+// right. A refusal does not say which was wrong; as in RabbitMQ, it does say if a user may connect
+// only from this machine. Hashing takes at most half of the processors, however many clients try.
 //
-// It has no sockets and no clock. Its answers to front-ends are typed errors, of which each front-end makes codes of its protocol.
+// The package has no sockets and no clock. Each front-end maps its typed errors to protocol codes.
 package auth

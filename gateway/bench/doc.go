@@ -1,16 +1,18 @@
-// Package bench drives brokers that it reaches by address and says how fast they are: Polylog, or another one that speaks AMQP 0-9-1, Kafka or MQTT. It is
-// what `polylog bench amqp`, `kafka`, `mqtt` and `lag` run.
+// Package bench measures a broker through AMQP 0-9-1, Kafka or MQTT. It works with Polylog and with
+// other brokers, and implements `polylog bench amqp`, `kafka`, `mqtt` and `lag`.
 //
-// A load has producers and consumers, each with a connection of its own, and messages that carry who sent them, their number and the time. So one run says how many
-// messages went through in a second, how long they took to be confirmed and to be delivered, what processor time that cost the broker and the driver,
-// and that nothing is missing: each confirmed message must arrive, and what arrives twice is counted.
+// A load has producers and consumers, each with its own connection. Every message carries its
+// sender, its number and the time. A run reports the rate, the latencies of confirms and deliveries,
+// and the processor time of broker and driver. Every confirmed message must arrive, and duplicates
+// are counted.
 //
-// A broker may have several nodes: clients are then spread over them, messages cross from one to another, and the processor time is that of all. How long after one node's
-// acknowledgement another one has a record is measured by itself (lag.go).
+// If the broker has several nodes, the clients are spread over them (nodes.go) and their processor
+// times are added. lag.go measures how long after a confirm another node has the record.
 //
-// It promises: the broker is used through its protocol alone, as clients use it; queues and topics are made for the run and removed after it, where the protocol can;
-// the driver holds back as a careful client does (a bounded window of unconfirmed messages, a bounded prefetch). It judges nothing beyond comparing a ratio with a target.
+// The driver uses only the broker's protocol. It bounds unconfirmed messages and prefetch as a
+// careful client does, and removes its queues and topics after the run if the protocol can.
 //
-// Start with load.go (what can be asked for) and run.go (how a round goes); broker.go is what a protocol must bring along, amqp.go, kafka.go and mqtt.go bring it; nodes.go deals out clients to nodes. compare.go has two brokers take turns.
-// docs/benchmarks.md says how to read the results.
+// Start reading at load.go (the parameters) and run.go (one round). broker.go has the interface that
+// amqp.go, kafka.go and mqtt.go implement. compare.go alternates between two brokers.
+// docs/benchmarks.md explains the results.
 package bench

@@ -18,7 +18,7 @@ import (
 func clusterCommand() Command {
 	return Command{
 		Name:    "cluster",
-		Summary: "see and change which nodes are one broker",
+		Summary: "show and change the nodes of a cluster",
 		Usage: `polylog cluster COMMAND [flags]
 
 Asks a running node about its cluster, by HTTP. Only recover works on the directories of stopped nodes.`,
@@ -48,7 +48,7 @@ as long as -wait says.`,
 			Run: runClusterAdd,
 		},
 		{
-			Name: "remove", Summary: "make a node that was stopped, or is lost, no member any more",
+			Name: "remove", Summary: "remove a stopped or lost node from the cluster",
 			Usage: `polylog cluster remove [flags] NAME
 
 Removes a node for good: its vote does not count any more, and nothing is kept for it. It must be stopped first. It takes the cluster's
@@ -65,7 +65,7 @@ func (c *nodeClient) askCluster(ctx context.Context, method, path string) ([]byt
 	defer cancel()
 	body, err := c.ask(ctx, method, path)
 	if refused, ok := errors.AsType[*statusError](err); ok && refused.status == http.StatusNotFound {
-		return nil, fmt.Errorf("the node at %s is not one of a cluster (its cluster.listen is empty)", c.address)
+		return nil, fmt.Errorf("the node at %s is not in a cluster (its cluster.listen is empty)", c.address)
 	}
 	return body, err
 }
@@ -244,6 +244,6 @@ func runClusterRemove(ctx context.Context, env Env, args []string) int {
 	if _, err := c.askCluster(ctx, http.MethodDelete, "/cluster/"+url.PathEscape(fs.Arg(0))); err != nil {
 		return env.Failed(err)
 	}
-	fmt.Fprintf(env.Stdout, "node %s is no member any more\n", fs.Arg(0)) //nolint:errcheck // nothing can be told then
+	fmt.Fprintf(env.Stdout, "node %s is no longer a member\n", fs.Arg(0)) //nolint:errcheck // nothing can be told then
 	return ExitOK
 }

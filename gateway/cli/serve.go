@@ -26,10 +26,10 @@ metrics and health on port 15672 to this machine.
 amqp.listen, and so on; --set amqp.listen=... does too, and a flag of its own if there is one. Flags win over variables, variables over
 the file.
 
-SIGTERM and SIGINT end it in order: clients are told, what is under way is ended, the log is closed. Another one, half a second or more
+SIGTERM and SIGINT shut it down cleanly: it tells clients, finishes their requests and closes the log. Another signal, half a second or more
 later, ends it at once. Neither that nor a kill loses what was confirmed.
 
-The exit status is 0 after an orderly end, 1 if the broker could not start or its disk failed, 2 if the configuration is wrong.`,
+The exit status is 0 after a clean shutdown, 1 if the broker could not start or its disk failed, 2 if the configuration is wrong.`,
 		Run: runServe,
 	}
 }

@@ -423,6 +423,6 @@ func TestServeEndsWithItsContext(t *testing.T) {
 		t.Errorf("exit status %d, stdout %q, stderr %q", code, stdout, stderr)
 	}
 	if _, err := os.Stat(file); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("the file of addresses is left over: %v", err)
+		t.Errorf("the file of addresses could not be removed: %v", err)
 	}
 }

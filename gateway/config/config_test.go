@@ -115,7 +115,7 @@ func TestErrorsNameTheValueThePlaceAndTheRemedy(t *testing.T) {
 		{file: "vhosts: [a, b, a]\n", want: []string{`"a" is there twice`}},
 		{file: "users:\n- name: a\n", want: []string{`FILE:1: users is as it is: the user "a" must have one of password and password_hash`}},
 		{file: "users:\n- name: a\n  passwort: b\n", want: []string{`FILE:3: unknown key "passwort" of a user, did you mean "password"?`}},
-		{file: "users:\n- name: a\n  password_hash: b\n", want: []string{`password_hash of the user "a" is no bcrypt hash`}},
+		{file: "users:\n- name: a\n  password_hash: b\n", want: []string{`password_hash of the user "a" is not a bcrypt hash`}},
 		{file: "users: [{name: a, password: b, vhosts: [x]}]\n", want: []string{`FILE:1: the user "a" may open the vhost "x", which is not in vhosts (the default)`}},
 		{file: "users: [{name: a, password: b}, {name: a, password: c}]\n", want: []string{`"a" is there twice`}},
 		{env: []string{"POLYLOG_AMQP_LISEN=x"}, want: []string{"unknown environment variable POLYLOG_AMQP_LISEN, did you mean POLYLOG_AMQP_LISTEN?"}},

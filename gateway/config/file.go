@@ -29,7 +29,7 @@ func parseYAML(text []byte) (*yaml.Node, error) {
 			return nil, err
 		}
 		if first != nil {
-			return nil, &yaml.LoadError{Message: "a second document begins; there may be one", Mark: yaml.Mark{Line: doc.Line}}
+			return nil, &yaml.LoadError{Message: "a second document begins; only one is allowed", Mark: yaml.Mark{Line: doc.Line}}
 		}
 		n := &doc
 		for n.Kind == yaml.DocumentNode && len(n.Content) > 0 {

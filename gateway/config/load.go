@@ -184,10 +184,10 @@ func (l *loader) check() {
 func (l *loader) checkCluster() {
 	c := l.c
 	if c.sources["node"] == "" {
-		l.wrong("node is not set: in a cluster every node has a name of its own; name it (node, POLYLOG_NODE, --node)")
+		l.wrong("node is not set: every node of a cluster needs a unique name (node, POLYLOG_NODE, --node)")
 	}
 	if c.Cluster.Listen != "" && len(c.Cluster.NATS) > 0 {
-		l.wrong("cluster.listen (%s) and cluster.nats (%s) are both set: the order is carried by the servers in the nodes or by one that is operated elsewhere", c.Source("cluster.listen"), c.Source("cluster.nats"))
+		l.wrong("cluster.listen (%s) and cluster.nats (%s) are both set: choose the embedded NATS server or an external one", c.Source("cluster.listen"), c.Source("cluster.nats"))
 	}
 	for key, name := range map[string]string{"node": c.Node, "cluster.name": c.Cluster.Name} {
 		if strings.IndexFunc(name, func(r rune) bool {
@@ -203,7 +203,7 @@ func (l *loader) checkCluster() {
 		l.wrong("cluster.secret is not set: give all nodes the same (cluster.secret, POLYLOG_CLUSTER_SECRET)")
 	}
 	if len(c.Cluster.Seeds) < 2 {
-		l.wrong("cluster.seeds has less than two addresses: a cluster begins with at least two nodes, and takes writes without one of them only from three on; name the addresses of all nodes that the cluster begins with (cluster.seeds, POLYLOG_CLUSTER_SEEDS, --seeds)")
+		l.wrong("cluster.seeds has less than two addresses: a cluster needs two nodes, and three to survive the loss of one; list all initial nodes (cluster.seeds, POLYLOG_CLUSTER_SEEDS, --seeds)")
 	}
 	for _, s := range append([]string{c.Cluster.Advertise}, c.Cluster.Seeds...) {
 		if err := (advertised{&s}).check(); err != nil {

@@ -32,7 +32,7 @@ func ParseSize(text string) (int64, error) {
 		return 0, fmt.Errorf("a size is a whole number of B, KiB, MiB, GiB, TiB, kB, MB, GB or TB, like 16MiB")
 	}
 	if n > math.MaxInt64/unit {
-		return 0, fmt.Errorf("the size is over the largest there is, %s", FormatSize(math.MaxInt64))
+		return 0, fmt.Errorf("the size is over the maximum of %s", FormatSize(math.MaxInt64))
 	}
 	return n * unit, nil
 }

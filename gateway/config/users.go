@@ -81,7 +81,7 @@ func (v users) check() error {
 			return fmt.Errorf("the password of the user %q has %d bytes, at most %d are allowed", u.Name, len(u.Password), passwordMax)
 		case u.PasswordHash != "":
 			if _, err := bcrypt.Cost([]byte(u.PasswordHash)); err != nil {
-				return fmt.Errorf("password_hash of the user %q is no bcrypt hash like $2a$10$... (%w)", u.Name, err)
+				return fmt.Errorf("password_hash of the user %q is not a bcrypt hash like $2a$10$... (%w)", u.Name, err)
 			}
 		}
 		if err := checkNames(u.Vhosts); err != nil {
@@ -113,7 +113,7 @@ var userKeys = []string{"name", "password", "password_hash", "vhosts", "loopback
 func parseUser(n *yaml.Node, file string) (User, error) {
 	u := User{Vhosts: []string{AnyVhost}}
 	if n.Kind != yaml.MappingNode {
-		return u, fmt.Errorf("%s: a user has name, password and so on", at(file, n.Line))
+		return u, fmt.Errorf("%s: a user is a mapping with the keys name, password and so on", at(file, n.Line))
 	}
 	hasLoopback, seen := false, map[string]bool{}
 	for i := 0; i+1 < len(n.Content); i += 2 {

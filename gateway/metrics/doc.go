@@ -1,7 +1,7 @@
-// Package metrics gives the broker's figures to Prometheus.
+// Package metrics serves the broker's metrics to Prometheus.
 //
-// One table (table.go) names every figure once, with its unit and its meaning; what is served and what docs/metrics.md says are both made of it. The figures are
-// counted where they come about, below, as plain numbers; they are read when somebody asks. So counting costs nothing here, and nothing below knows of Prometheus.
+// The table in table.go describes each metric once, for /metrics and for docs/metrics.md. The other
+// packages count in plain numbers, which are read at each scrape, and do not import Prometheus.
 //
-// Names: polylog_<part>_<what>, with _total for what only grows (until the process ends), and units in full at the end: _bytes, _seconds.
+// A name is polylog_<part>_<what>. It ends in its unit (_bytes, _seconds), and a counter in _total.
 package metrics
