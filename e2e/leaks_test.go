@@ -4,8 +4,10 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"math"
 	"net"
 	"net/http"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -20,11 +22,13 @@ import (
 )
 
 const (
-	leakRounds  = 400 // between two measurements
+	leakRounds  = 200 // between two measurements
 	leakWorkers = 8
 	// leakObjectsMax is how many objects may stay on a node's heap for each round. One forgotten
-	// topic is six, and a round makes seven. Caches and pools vary by about half of this.
-	leakObjectsMax = 4
+	// topic is several, and a round makes six.
+	leakObjectsMax = 2
+	// profileRate is after how many allocated bytes, on average, the nodes sample an object.
+	profileRate = 256
 )
 
 // Each round makes things on one node, uses them on the next and removes them on the third.
@@ -32,7 +36,7 @@ func TestHeapComesBackAfterEverythingIsRemoved(t *testing.T) {
 	seed.Soak(t)
 	c := harness.StartCluster(t, harness.ClusterOptions{Args: []string{
 		"--set", "http.pprof=true", "--set", "group.initial_delay=0", "--set", "retention.interval=1s",
-	}})
+	}, Env: []string{fmt.Sprint("GODEBUG=memprofilerate=", profileRate)}})
 	must(t, awaitSettled(c))
 	run := func(first, rounds int) {
 		var workers sync.WaitGroup
@@ -70,15 +74,9 @@ func TestHeapComesBackAfterEverythingIsRemoved(t *testing.T) {
 // leastHeaps returns the fewest objects that each node has on its heap, once that is enough or the
 // caches and sweeps have had their time.
 func leastHeaps(t *testing.T, c *harness.Cluster, enough func([3]float64) bool) (least [3]float64) {
-	for began, tick := time.Now(), time.Tick(2*time.Second); time.Since(began) < 90*time.Second; <-tick {
+	for began, tick := time.Now(), time.Tick(10*time.Second); time.Since(began) < 80*time.Second; <-tick {
 		for i, b := range c.Nodes {
-			res, err := http.Get("http://" + b.HTTP + "/debug/pprof/heap?gc=1")
-			must(t, err)
-			_, err = io.Copy(io.Discard, res.Body)
-			must(t, err)
-			must(t, res.Body.Close())
-			objects, err := figureOf(b, "go_memstats_heap_objects")
-			if must(t, err); least[i] == 0 || objects < least[i] {
+			if objects := ownObjects(t, b); least[i] == 0 || objects < least[i] {
 				least[i] = objects
 			}
 		}
@@ -87,6 +85,28 @@ func leastHeaps(t *testing.T, c *harness.Cluster, enough func([3]float64) bool) 
 		}
 	}
 	return least
+}
+
+// ownObjects estimates from a heap profile how many live objects the broker has allocated. It leaves
+// out NATS, whose bounded caches of subjects take many minutes to fill, and the profiler.
+func ownObjects(t *testing.T, b *harness.Broker) (objects float64) {
+	res, err := http.Get("http://" + b.HTTP + "/debug/pprof/heap?gc=1&debug=1")
+	must(t, err)
+	defer res.Body.Close()
+	text, err := io.ReadAll(res.Body)
+	must(t, err)
+	_, samples, _ := strings.Cut(string(text), "\n")
+	for sample := range strings.SplitSeq(samples, "\n\n") {
+		var count, bytes float64
+		fmt.Sscanf(sample, "%f: %f", &count, &bytes)
+		if count > 0 && !strings.Contains(sample, "nats-io") && !strings.Contains(sample, "runtime/pprof") {
+			objects += count / (1 - math.Exp(-bytes/count/profileRate))
+		}
+	}
+	if objects == 0 {
+		t.Fatalf("the profile of %s has no samples: %.200s", b.Name, text)
+	}
+	return objects
 }
 
 func comeAndGoAMQP(t *testing.T, nodes [3]*harness.Broker, name string) {
