@@ -40,8 +40,8 @@ func (m *machines) expect(off time.Duration, wrong string) {
 		}
 	}
 	for i, c := range m.clocks {
-		if c != nil && (c.now().Sub(time.Now()) != off || fmt.Sprint(c.wrong()) != wrong) {
-			m.t.Errorf("node %d is off by %v and blames %v, want %v and %s", i, c.now().Sub(time.Now()), c.wrong(), off, wrong)
+		if c != nil && (time.Until(c.now()) != off || fmt.Sprint(c.wrong()) != wrong) {
+			m.t.Errorf("node %d is off by %v and blames %v, want %v and %s", i, time.Until(c.now()), c.wrong(), off, wrong)
 		}
 	}
 }

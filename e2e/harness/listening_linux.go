@@ -24,7 +24,9 @@ func (b *Broker) Listening() (addresses []string, err error) {
 	if err = errors.Join(err, filesErr); err != nil {
 		return nil, err
 	}
+	//lint:ignore SA1019 netlink, the replacement, sees only the caller's network namespace
 	sockets, err := proc.NetTCP()
+	//lint:ignore SA1019 as above
 	sockets6, _ := proc.NetTCP6() // a machine may have no IPv6
 	for _, s := range append(sockets, sockets6...) {
 		if s.St == listen && slices.Contains(own, fmt.Sprintf("socket:[%d]", s.Inode)) {
