@@ -3,11 +3,31 @@ package e2e
 import (
 	"testing"
 
+	amqp "github.com/rabbitmq/amqp091-go"
+
 	"github.com/polylog-broker/polylog/e2e/harness"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
-// Until the last node is upgraded, a node may also go back, or copy the log of either program.
+// crossNodes publishes through each node and gets the message from the next one. Its address and
+// priority survive only if the receiving node can read the header that the other has written.
+func (u *upgrade) crossNodes() {
+	u.t.Helper()
+	for i, from := range u.Nodes {
+		ch := openChannel(u.t, dialAMQP(u.t, from))
+		must(u.t, ch.Publish("amq.direct", "key", false, false, amqp.Publishing{Priority: 3, Body: []byte(from.Name)}))
+		to := openChannel(u.t, dialAMQP(u.t, u.Nodes[(i+1)%len(u.Nodes)]))
+		deliveries, err := to.Consume("crossing", "", false, false, false, false, nil)
+		must(u.t, err)
+		d := next(u.t, deliveries)
+		if string(d.Body) != from.Name || d.Exchange != "amq.direct" || d.RoutingKey != "key" || d.Priority != 3 {
+			u.t.Fatalf("a message of %s arrives as %+v", from.Name, d)
+		}
+		must(u.t, d.Ack(false))
+		must(u.t, to.Close())
+	}
+}
+
 func TestRollingUpgradeFromTheSecondRelease(t *testing.T) {
 	seed.Soak(t)
 	t.Parallel()
@@ -15,7 +35,9 @@ func TestRollingUpgradeFromTheSecondRelease(t *testing.T) {
 	must(t, err)
 	current, err := harness.Binary()
 	must(t, err)
-	c := harness.StartCluster(t, harness.ClusterOptions{Idle: true, Args: []string{"--set", "shutdown.timeout=2s"}})
+	c := harness.StartCluster(t, harness.ClusterOptions{
+		Idle: true, Args: []string{"--set", "shutdown.timeout=2s"}, Env: []string{httpSecretEnv},
+	})
 	u := &upgrade{Cluster: c, t: t, released: released, current: current}
 	n1, n2, n3 := c.Nodes[0], c.Nodes[1], c.Nodes[2]
 	for _, b := range c.Nodes {
@@ -23,23 +45,37 @@ func TestRollingUpgradeFromTheSecondRelease(t *testing.T) {
 	}
 	must(t, c.Start())
 	must(t, awaitSettled(c))
-	for _, q := range []string{"a", "b"} {
-		declare(t, openChannel(t, dialAMQP(t, n1)), q, nil)
+	ch := openChannel(t, dialAMQP(t, n1))
+	for _, q := range []string{"a", "b", "crossing"} {
+		declare(t, ch, q, nil)
 	}
+	must(t, ch.QueueBind("crossing", "key", "amq.direct", false, nil))
 	load := startLoad(t, c, "orders")
 	u.publish()
-	restart := func(b *harness.Broker, binary string) {
-		b.UseBinary(binary)
-		must(t, b.Restart())
+
+	for _, b := range []*harness.Broker{n1, n2} {
+		u.restart(b, 2, current)
 		u.publish()
+		u.crossNodes()
 	}
-	restart(n1, current)
+	changes := []string{"topic set a ack.policy=until-read", "topic set crossing -partitions 2", "move a -to-group readers"}
+	for _, line := range changes {
+		commandSays(t, n1, line, 1, "upgraded")
+	}
 	u.replaceDisk(n1)
-	restart(n1, released)
-	restart(n1, current)
-	restart(n2, current)
-	u.replaceDisk(n3)
-	restart(n3, current)
+	u.replaceDisk(n3) // the older program reads a copy from a newer one
+	u.restart(n2, 2, released)
+	u.publish()
+	u.crossNodes()
+
+	for _, b := range []*harness.Broker{n2, n3} {
+		u.restart(b, 2, current)
+	}
+	u.publish()
+	for _, line := range append(changes, "move a -from-group readers") {
+		commandSays(t, n1, line, 0)
+	}
+	u.crossNodes()
 	expectConsumed(t, dialAMQP(t, n2), "a", u.sent)
 	load.check(t, n3)
 }
