@@ -46,8 +46,7 @@ var importRules = []importRule{
 	{"viewlayer/publish", []string{"viewlayer/dedup", "viewlayer/message", "viewlayer/topic", "logstore"}},
 	{"viewlayer/exchange", []string{"viewlayer/publish", "viewlayer/dedup", "viewlayer/message", "viewlayer/topic", "logstore"}},
 	{"viewlayer/stream", []string{"viewlayer/internal", "viewlayer/message", "viewlayer/topic", "logstore"}},
-	// The queue view needs packages delay and group only for its tests.
-	{"viewlayer/queue", []string{"viewlayer/publish", "viewlayer/internal", "viewlayer/dedup", "viewlayer/delay", "viewlayer/group", "viewlayer/stream", "viewlayer/message", "viewlayer/topic", "viewlayer/exchange", "logstore"}},
+	{"viewlayer/queue", []string{"viewlayer/publish", "viewlayer/internal", "viewlayer/dedup", "viewlayer/stream", "viewlayer/message", "viewlayer/topic", "viewlayer/exchange", "logstore"}},
 	{"viewlayer/group", []string{"viewlayer/internal", "viewlayer/message", "viewlayer/topic", "viewlayer/exchange", "logstore"}},
 	{"viewlayer/session", []string{"viewlayer/publish", "viewlayer/internal", "viewlayer/message", "viewlayer/topic", "viewlayer/exchange", "logstore"}},
 	{"viewlayer/delay", []string{"viewlayer/publish", "viewlayer/message", "viewlayer/topic", "viewlayer/exchange", "logstore"}},
@@ -60,6 +59,11 @@ var importRules = []importRule{
 	{"logstore/vfs", []string{"logstore/seed"}},
 	{"logstore/budget", []string{"logstore/seed"}},
 	{"logstore/seed", nil},
+}
+
+// testImports are what the tests of a folder may import beyond its rule.
+var testImports = map[string][]string{
+	"viewlayer/queue": {"viewlayer/delay", "viewlayer/group"}, // for the model test and for moves
 }
 
 // outsideRules name packages of others that only some folders may import.
@@ -233,7 +237,7 @@ func importsAgainstTheOrder(s *source) []string {
 			to, _ := ruleFor(dir)
 			switch {
 			case to.from == rule.from: // the same room
-			case belowAny(dir, rule.to):
+			case belowAny(dir, rule.to), f.isTest && belowAny(dir, testImports[rule.from]):
 			default:
 				found = append(found, fmt.Sprintf("%s imports %s; packages in %s may import %v", f.name, p, rule.from, rule.to))
 			}
