@@ -173,11 +173,7 @@ func (q *Queue) serve() {
 			return
 		}
 		q.mu.Unlock()
-		select {
-		case <-q.wake:
-		case <-q.rotation.patience:
-			q.rotation.overdue = true
-		}
+		q.rotation.sleep(q.wake)
 	}
 }
 
@@ -195,7 +191,6 @@ func (q *Queue) dispatch(r *budget.Reservation) (int, error) {
 	}
 	defer q.taking.pass()
 	n, err := q.takeForConsumers(r)
-	q.rotation.own = round{}
 	if n == 0 && err == nil && q.anyBlocked {
 		err = q.unblock()
 	}
@@ -207,6 +202,7 @@ func (q *Queue) dispatch(r *budget.Reservation) (int, error) {
 
 // takeForConsumers runs one take for the consumers whose turn it is. The taking lock is held.
 func (q *Queue) takeForConsumers(r *budget.Reservation) (int, error) {
+	defer func() { q.rotation.own = round{} }() // or a Get that follows would count as the turn
 	some, err := q.hasSome()
 	if err != nil || !some {
 		q.rotation.stopWaiting()

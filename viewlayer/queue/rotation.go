@@ -22,8 +22,7 @@ const (
 	turnPatience = 500 * time.Millisecond
 )
 
-// rotation is a dispatcher's knowledge of the turns. Other goroutines use only stale, and own with
-// the taking lock.
+// rotation is a node's knowledge of the turns. The taking lock guards the fields that are not atomic.
 type rotation struct {
 	key    string
 	stale  atomic.Bool    // a consumer's key has changed since rings was read
@@ -32,9 +31,14 @@ type rotation struct {
 
 	own round // the turn that this node is taking; zero at other times
 
-	awaited  string           // names the turn of another node that messages wait for
-	patience <-chan time.Time // fires when that turn is overdue; nil while none is awaited
-	overdue  bool
+	awaited atomic.Pointer[awaitedTurn] // nil while no messages wait for another node
+}
+
+// awaitedTurn is the turn of another node that messages wait for.
+type awaitedTurn struct {
+	name     string
+	patience <-chan time.Time // only the dispatcher receives from it, and then sets overdue
+	overdue  atomic.Bool
 }
 
 // ring has the nodes with consumers of one priority.
@@ -170,10 +174,12 @@ func (q *Queue) beginTurn(priority int64) (may bool, err error) {
 // its turn is overdue. The node may be dead, or may have no memory to read messages with.
 func (q *Queue) awaitTurn(holder ringMember, turn string) error {
 	rot := &q.rotation
-	if rot.awaited != turn {
-		rot.awaited, rot.patience, rot.overdue = turn, q.v.after(turnPatience), false
+	awaited := rot.awaited.Load()
+	if awaited == nil || awaited.name != turn {
+		awaited = &awaitedTurn{name: turn, patience: q.v.after(turnPatience)}
+		rot.awaited.Store(awaited)
 	}
-	if !rot.overdue {
+	if !awaited.overdue.Load() {
 		return nil
 	}
 	rot.stopWaiting()
@@ -183,7 +189,21 @@ func (q *Queue) awaitTurn(holder ringMember, turn string) error {
 	return q.markMember(holder, consumerBlocked)
 }
 
-func (rot *rotation) stopWaiting() { rot.awaited, rot.patience, rot.overdue = "", nil, false }
+func (rot *rotation) stopWaiting() { rot.awaited.Store(nil) }
+
+// sleep returns when the dispatcher is woken, or when the awaited turn is overdue.
+func (rot *rotation) sleep(wake <-chan struct{}) {
+	awaited := rot.awaited.Load()
+	if awaited == nil {
+		<-wake
+		return
+	}
+	select {
+	case <-wake:
+	case <-awaited.patience:
+		awaited.overdue.Store(true)
+	}
+}
 
 func (q *Queue) markMember(m ringMember, to consumerState) error {
 	defer q.rotation.stale.Store(true)
