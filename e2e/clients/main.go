@@ -123,8 +123,9 @@ var programs = []program{
 // overRestart runs before the broker is restarted and after, with PHASE in its environment.
 var overRestart = program{"restart: pika, confluent-kafka", needAMQP | needKafka | needOneLog, []string{python, "e2e/clients/python/restart.py"}}
 
-// programLimit is how long a program may take. The longest needs a minute on two busy cores.
-const programLimit = 4 * time.Minute
+// programLimit is how long a program may take. The longest, which starts some 25 JVMs, needs five
+// minutes on two cores that are busy with other work.
+const programLimit = 10 * time.Minute
 
 // run runs the programs that the options name and reports whether all checks passed.
 func run(ctx context.Context, o options) (ok bool, err error) {

@@ -2,6 +2,7 @@ package session
 
 import (
 	"fmt"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -39,6 +40,13 @@ func expect(t *testing.T, what string, got any, want string) {
 	}
 }
 
+// counted reads a number under the lock that guards it.
+func counted(mu *sync.Mutex, count func() int) int {
+	mu.Lock()
+	defer mu.Unlock()
+	return count()
+}
+
 func TestMessageCostsTheSameInALargerFleet(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -56,16 +64,16 @@ func TestMessageCostsTheSameInALargerFleet(t *testing.T) {
 		if written := n.store.Stats().LogBytes - before; written > 2000 {
 			t.Errorf("one message has written %d bytes", written)
 		}
-		expect(t, "open cursors", len(own.s.cursors), "0")
-		if n.feeds.workers > feedWorkers {
-			t.Errorf("%d goroutines read", n.feeds.workers)
+		expect(t, "open cursors", counted(&own.s.mu, func() int { return len(own.s.cursors) }), "0")
+		if workers := counted(&n.feeds.mu, func() int { return n.feeds.workers }); workers > feedWorkers {
+			t.Errorf("%d goroutines read", workers)
 		}
 
 		own.close()
 		member.close()
 		source.publish(reading("device999/x", 2, 1))
 		time.Sleep(2 * wildcardLinger)
-		expect(t, "feeds", len(n.feeds.byShard), "0")
+		expect(t, "feeds", counted(&n.feeds.mu, func() int { return len(n.feeds.byShard) }), "0")
 		source.publish(reading("new/x", 2, 1))
 		expect(t, "missed messages", append(n.connect("own", Forever, 0).drain(), n.connect("member", Forever, 0).drain()...), "[2 2 2 2]")
 	})
