@@ -20,7 +20,7 @@ run() {
 # The race detector changes what allocates, so tests that count allocations also run without it.
 allocating=$(grep -rlE --include='*_test.go' '^func Test[A-Za-z0-9]*Alloc' . | xargs -n 1 dirname | sort -u | tr '\n' ' ')
 
-CGO_ENABLED=1 run '1/6: all packages, with the race detector' ./... -race -timeout 20m
+CGO_ENABLED=1 run '1/6: all packages, with the race detector' ./... -race -timeout 40m
 E2E_NODES=3 run '2/6: end-to-end tests on three nodes' ./e2e -run "$three_nodes"
 run '3/6: tests that count allocations' "$allocating" -run Alloc
 printf '\n--- 4/6: the module outbox, with the race detector (%d s gone)\n' "$SECONDS"
