@@ -59,10 +59,12 @@ func TestLoginsOfOneUserHoldUpNoOther(t *testing.T) {
 				})
 			}
 			synctest.Wait()
-			if err := us.Login("app", "a", here); err != nil || slices.Index(*hashed, "a") != 1 {
+			err := us.Login("app", "a", here)
+			devices.Wait() // they append to hashed
+			if err != nil || slices.Index(*hashed, "a") != 1 {
 				t.Errorf("the other user got hash number %d: %v", slices.Index(*hashed, "a"), err)
 			}
-			if devices.Wait(); !present && len(*hashed) != 2 {
+			if !present && len(*hashed) != 2 {
 				t.Errorf("%d hashes, although the clients had left", len(*hashed))
 			}
 		})
