@@ -174,7 +174,9 @@ func comeAndGoKafka(t *testing.T, nodes [3]*harness.Broker, name string) {
 	defer cancel()
 	createTopic(t, nodes[0], name, 2)
 	anyNode := kgo.Dialer(new(net.Dialer).DialContext) // a group is served by its coordinator only
-	client := kafkaClient(t, nodes[1], anyNode, kgo.ConsumerGroup(name), kgo.ConsumeTopics(name), kgo.FetchMaxWait(50*time.Millisecond))
+	// An idempotent producer would leave a key until the next sweep, which comes every ten minutes.
+	client := kafkaClient(t, nodes[1], anyNode, kgo.ConsumerGroup(name), kgo.ConsumeTopics(name),
+		kgo.FetchMaxWait(50*time.Millisecond), kgo.DisableIdempotentWrite())
 	produce(t, client, oneRecord(name, 0, "x"))
 	must(t, client.PollFetches(ctx).Err())
 	must(t, client.CommitUncommittedOffsets(ctx))
