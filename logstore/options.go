@@ -65,7 +65,7 @@ type Options struct {
 	// ScrubRate is how many bytes a second are read in the background to find damage. Default: none.
 	ScrubRate int64
 
-	// Downgradable makes the store count as one of the revision before LatestRevision, so that the
+	// Downgradable makes the store count as one of Revision, which the last release has, so that the
 	// views write nothing that the previous release would misread.
 	Downgradable bool
 	// Repair lets Open drop what is damaged, and say so in Store.Recovery, where it would refuse to start.

@@ -6,7 +6,7 @@ const (
 	// Revision is the first revision, the one that AllUpgraded asks for.
 	Revision = 1
 	// LatestRevision is the revision of this program.
-	LatestRevision = 2
+	LatestRevision = 3
 )
 
 // UpgradingSequencer is a Sequencer whose followers may run older programs.
@@ -26,7 +26,7 @@ type RevisionSequencer interface {
 // Revision returns the revision that this store announces to a cluster and lets the views use.
 func (s *Store) Revision() int {
 	if s.opts.Downgradable {
-		return LatestRevision - 1
+		return Revision
 	}
 	return LatestRevision
 }
