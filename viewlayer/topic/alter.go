@@ -146,7 +146,11 @@ const needsUpgrade = "it can be set once all members of the cluster have joined 
 // CheckUpgraded returns a *ConfigError for a setting that an older member of the cluster ignores.
 func (c *Catalog) CheckUpgraded(config map[string]string) error {
 	for _, s := range ownSettings {
-		if value, set := config[s.Name]; set && !c.store.AllHaveRevision(2) {
+		revision := 2
+		if s.Name == ConfigMQTT {
+			revision = mqttRevision
+		}
+		if value, set := config[s.Name]; set && !c.store.AllHaveRevision(revision) {
 			return &ConfigError{s.Name, value, needsUpgrade}
 		}
 	}

@@ -67,11 +67,15 @@ var settings = slices.SortedFunc(slices.Values(slices.Concat(kafkaSettings, ownS
 	func(a, b Setting) int { return strings.Compare(a.Name, b.Name) })
 
 // ownSettings are settings that Kafka lacks. They are listed only where they are set, and need
-// revision 2 on all members of a cluster.
+// revision 2 on all members of a cluster; mqtt.topic needs revision 3.
 var ownSettings = []Setting{
 	{
 		Name: ConfigAckPolicy, Values: oneOf("delete", "until-read", "retain"),
 		About: "Whether a record that a queue has settled is removed at once (delete), when all readers have passed it (until-read), or by retention (retain).",
+	},
+	{
+		Name: ConfigMQTT, Values: booleans,
+		About: "Whether MQTT clients need only their rights on amq.topic (true), or cannot use the topic (false).",
 	},
 	{
 		Name: ConfigRecordKey, Values: recordKeys, Default: "routing-key",

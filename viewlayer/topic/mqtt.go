@@ -1,0 +1,23 @@
+package topic
+
+import "github.com/polylog-broker/polylog/viewlayer/message"
+
+// ConfigMQTT names the setting that says which rights MQTT clients need for a topic.
+const ConfigMQTT = "mqtt.topic"
+
+// mqttRevision is the revision from which nodes know ConfigMQTT.
+const mqttRevision = 3
+
+// IsMQTT reports whether the rights on amq.topic are all that MQTT clients need for the topic.
+// Without the setting mqtt.topic, that holds for the topics that MQTT created. Those do not store
+// the setting, so they stay implicit and are removed once they are abandoned.
+func (t *Topic) IsMQTT() bool {
+	if value, set := t.Config[ConfigMQTT]; set {
+		return value == "true"
+	}
+	return t.Implicit == ImplicitMQTT || t.Name == message.OtherTopic || t.Name == message.BridgeTopic
+}
+
+// IsClosedToMQTT reports whether the topic has the setting mqtt.topic=false. MQTT clients then
+// neither publish to it nor read it, whatever their rights.
+func (t *Topic) IsClosedToMQTT() bool { return t.Config[ConfigMQTT] == "false" }
