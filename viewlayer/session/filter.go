@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/polylog-broker/polylog/viewlayer/internal/mqttfilter"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -20,14 +21,8 @@ func parseFilter(s string) (filter, error) {
 			return f, ErrFilter
 		}
 	}
-	if f.pattern == "" || len(s) > NameMax || strings.Count(f.pattern, "/") >= LevelsMax ||
-		strings.Contains(f.pattern, "#/") {
+	if len(s) > NameMax || strings.Count(f.pattern, "/") >= LevelsMax || !mqttfilter.IsValid(f.pattern) {
 		return f, ErrFilter
-	}
-	for level := range strings.SplitSeq(f.pattern, "/") {
-		if len(level) > 1 && strings.ContainsAny(level, "+#") {
-			return f, ErrFilter
-		}
 	}
 	return f, nil
 }
