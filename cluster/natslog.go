@@ -23,7 +23,8 @@ var routine = []string{
 	"Waiting for routing to be established",
 	"JetStream has not established contact with a meta leader",
 	"JetStream is still recovering meta layer",
-	"Metalayer blocking snapshot took 0.", // less than a second
+	"Metalayer blocking snapshot took 0.",                    // less than a second
+	"TLS certificate chain and hostname of solicited routes", // verifyNode checks the chain
 }
 
 // critical matches the errors after which JetStream, or one of its streams, stores nothing more.
@@ -56,6 +57,9 @@ func (l *natsLog) Errorf(format string, args ...any) {
 		l.errorf("nats: %s", line)
 		l.fail(line)
 		return
+	}
+	if strings.HasSuffix(fmt.Sprintf(format, args...), "TLS route handshake error: EOF") {
+		return // a starting node has looked whether this one listens
 	}
 	addr, expected := firstRefusal(format, args)
 	if !expected {

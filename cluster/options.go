@@ -20,11 +20,12 @@ type Options struct {
 	Node string // this node's own, likewise
 	Dir  string // the data directory: the log's, with what the embedded server keeps in the folder order
 
-	Listen    string   // HOST:PORT where the other nodes' servers connect to this one's
-	Advertise string   // what they are told instead of Listen; default: Listen
-	Seeds     []string // HOST:PORT of the nodes, this one may be among them
-	Secret    string   // that all nodes share
-	External  []string // URLs of a NATS cluster that is operated elsewhere, instead of the embedded one
+	Listen    string      // HOST:PORT where the other nodes' servers connect to this one's
+	Advertise string      // what they are told instead of Listen; default: Listen
+	Seeds     []string    // HOST:PORT of the nodes, this one may be among them
+	Secret    string      // that all nodes share
+	External  []string    // URLs of a NATS cluster that is operated elsewhere, instead of the embedded one
+	TLS       Credentials // nil: nothing is encrypted
 
 	Replicas     int           // copies of the order; default 3
 	StreamBytes  int64         // how large the order may grow; default 8 GiB

@@ -49,6 +49,7 @@ func startBroker(o *Options) (_ *broker, err error) {
 	where := ""
 	if len(o.External) > 0 {
 		where = strings.Join(o.External, ",")
+		options = append(options, o.TLS.secureExternal()...)
 		options = append(options, nats.DisconnectErrHandler(func(_ *nats.Conn, err error) { o.log.Warnf("the connection to NATS is lost: %v", err) }))
 	} else {
 		if err := b.startServer(o); err != nil {
@@ -113,6 +114,7 @@ func serverOptions(o *Options, name string) (*server.Options, error) {
 			PingInterval: 2 * time.Second, MaxPingsOut: 2, Compression: server.CompressionOpts{Mode: server.CompressionOff},
 		},
 	}
+	o.TLS.secureRoutes(&opts.Cluster)
 	if err := closeClientPort(opts, o.Secret, system); err != nil {
 		return nil, err
 	}

@@ -5,64 +5,89 @@ import (
 	"net"
 	"sync"
 
+	"go.uber.org/zap"
+
 	"github.com/polylog-broker/polylog/gateway/config"
 	"github.com/polylog-broker/polylog/gateway/container"
+	"github.com/polylog-broker/polylog/gateway/internal/certs"
 	"github.com/polylog-broker/polylog/protocols/kafka"
 )
 
 // kafkaEntry returns the key of a Kafka listener's address in cluster.Member.Serves.
-func kafkaEntry(name string) string {
-	if name == "" {
-		return "kafka"
+func (l listenerPlan) kafkaEntry() string {
+	if l.kafka.Name == "" {
+		return l.kind()
 	}
-	return "kafka/" + name
+	return l.kind() + "/" + l.kafka.Name
 }
 
-// planKafkaListeners plans a socket for each entry of kafka.listen.
+// planKafkaListeners plans a socket for each entry of kafka.listen and kafka.listen_tls.
 func planKafkaListeners(c *config.Config) (plans []listenerPlan) {
-	for i, l := range c.Kafka.Listeners() {
-		p := listenerPlan{protocol: "kafka", addr: l.Listen, source: c.Source("kafka.listen"), most: int64(c.Kafka.Connections), kafka: l}
-		if i > 0 {
-			p.label = kafkaEntry(l.Name)
+	add := func(key string, tls bool, listeners []config.KafkaListener) {
+		for i, l := range listeners {
+			p := listenerPlan{protocol: "kafka", addr: l.Listen, source: c.Source(key), most: int64(c.Kafka.Connections), kafka: l, tls: tls}
+			if i > 0 {
+				p.label = p.kafkaEntry()
+			}
+			plans = append(plans, p)
 		}
-		plans = append(plans, p)
 	}
+	add("kafka.listen", false, c.Kafka.Listeners())
+	add("kafka.listen_tls", true, c.Kafka.ListenersTLS())
 	return plans
 }
 
 // publishListeners adds the listeners' addresses to the description of this member. The first Kafka
-// listener is also the entry "kafka", for nodes that do not know its name.
+// listener is also the entry "kafka", even if it has TLS: that entry makes a member a broker.
 func (g *Gateway) publishListeners(serves map[string]string) {
 	for _, l := range g.listeners {
-		serves[l.name] = cmp.Or(l.plan.kafka.Advertise, g.published(l.ln.Addr()))
-		if name := l.plan.kafka.Name; name != "" {
-			serves[kafkaEntry(name)] = serves[l.name]
+		serves[l.name] = g.publishedFor(l)
+		if l.plan.protocol == "kafka" {
+			serves[l.plan.kafkaEntry()] = serves[l.name]
+			serves["kafka"] = cmp.Or(serves["kafka"], serves[l.name])
 		}
+	}
+}
+
+func (g *Gateway) publishedFor(l *listener) string {
+	return cmp.Or(l.plan.kafka.Advertise, g.published(l.ln.Addr()))
+}
+
+// checkAdvertisedHost warns if the clients of a TLS listener are sent to a host that the
+// certificate does not name. Their first connection succeeds, so the cause is hard to see there.
+func (g *Gateway) checkAdvertisedHost(l *listener) {
+	if l.plan.protocol != "kafka" || g.node == nil && l.plan.kafka.Advertise == "" {
+		return
+	}
+	host, _ := split(g.publishedFor(l))
+	if err := g.certs.clients.Source.Current().Certificate.Leaf.VerifyHostname(host); err != nil {
+		g.log.Warn("Kafka clients that verify host names will refuse the advertised address: change kafka.advertise_tls or tls.cert", zap.Error(err))
 	}
 }
 
 // kafkaListenerOf returns the listener that accepted a connection. A wrapper around the connection
 // could carry it, but would hide the socket's vectored writes.
-func (g *Gateway) kafkaListenerOf(conn net.Conn) (found config.KafkaListener) {
+func (g *Gateway) kafkaListenerOf(conn net.Conn) (found listenerPlan) {
 	local := conn.LocalAddr().(*net.TCPAddr)
 	for _, l := range g.listeners {
 		switch bound := l.ln.Addr().(*net.TCPAddr); {
 		case bound.Port != local.Port:
 		case bound.IP.Equal(local.IP):
-			return l.plan.kafka
+			return l.plan
 		case bound.IP.IsUnspecified():
-			found = l.plan.kafka
+			found = l.plan
 		}
 	}
 	return found
 }
 
 // brokers returns the nodes of a cluster at the addresses of the listener that the client came by.
-// A node without a listener of that name is given at its first one.
+// A node without a listener of that name is given at its first one, with TLS if the client has it.
 func (g *Gateway) brokers(conn net.Conn) (all []kafka.Broker) {
-	entry := kafkaEntry(g.kafkaListenerOf(conn).Name)
+	l := g.kafkaListenerOf(conn)
+	entry, kind := l.kafkaEntry(), l.kind()
 	for _, m := range g.kafkaMembers() {
-		host, port := split(cmp.Or(m.Serves[entry], m.Serves["kafka"]))
+		host, port := split(cmp.Or(m.Serves[entry], m.Serves[kind], m.Serves["kafka"]))
 		all = append(all, kafka.Broker{ID: m.ID, Host: host, Port: port})
 	}
 	return all
@@ -82,7 +107,12 @@ func (g *Gateway) advertiser() func(net.Conn) (host string, port int32) {
 		g.log.Warn("a Kafka client on another machine was told the container's address, which it may not reach: set kafka.advertise")
 	})
 	return func(conn net.Conn) (string, int32) {
-		configured, origin := g.kafkaListenerOf(conn).Advertise, g.bridges.Origin(conn.RemoteAddr())
+		configured, origin := g.kafkaListenerOf(conn).kafka.Advertise, g.bridges.Origin(conn.RemoteAddr())
+		if encrypted, is := conn.(*certs.Conn); is && configured == "" && encrypted.ServerName() != "" {
+			// The client has just verified the certificate for this name, and may not for an IP address.
+			_, port := split(conn.LocalAddr().String())
+			return encrypted.ServerName(), port
+		}
 		if configured == "" && g.bridges != nil && origin == container.Elsewhere {
 			warn()
 		}

@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/polylog-broker/polylog/gateway/container"
 )
@@ -45,14 +44,8 @@ func TestEachKafkaListenerHasItsOwnAddress(t *testing.T) {
 		if at[name] == "" {
 			t.Fatalf("%s is not among the addresses %v", name, at)
 		}
-		client, err := kgo.NewClient(kgo.SeedBrokers(at[name]))
-		if err != nil {
-			t.Fatal(err)
-		}
-		resp, err := kmsg.NewPtrMetadataRequest().RequestWith(t.Context(), client.SeedBrokers()[0])
-		client.Close()
-		if err != nil || fmt.Sprint(resp.Brokers[0].Host, ":", resp.Brokers[0].Port) != want {
-			t.Errorf("%s answers %+v (%v), want %s", name, resp, err, want)
+		if got := firstBroker(t, kgo.SeedBrokers(at[name])); got != want {
+			t.Errorf("%s answers %s, want %s", name, got, want)
 		}
 	}
 	if code, text := b.get("/metrics"); code != 200 {

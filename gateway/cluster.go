@@ -30,6 +30,7 @@ func startPeer(o Options) (*cluster.Peer, error) {
 		return nil, fmt.Errorf("making the data directory: %w", withDirectoryAdvice(dir, err))
 	}
 	p.cluster.Logger = partLogger(o.Log, "cluster")
+	p.cluster.TLS = o.certs.ofNode()
 	p.cluster.Settings = o.Config.Alike()
 	peer, err := cluster.Start(p.cluster)
 	if errors.Is(err, vfs.ErrLocked) {
@@ -81,8 +82,8 @@ func (g *Gateway) joinCluster(ctx context.Context) error {
 		m.ID = int32(g.opts.Config.Kafka.NodeID)
 	}
 	g.publishListeners(m.Serves)
-	if g.httpLn != nil {
-		m.Serves["http"] = g.published(g.httpLn.Addr())
+	for name, ln := range g.httpSockets() {
+		m.Serves[name] = g.published(ln.Addr())
 	}
 	if c := g.opts.Config.Cluster; c.Advertise != "" {
 		m.Serves["cluster"] = c.Advertise

@@ -118,12 +118,13 @@ func (g *Gateway) Close() error {
 			err = fmt.Errorf("closing the log: %w", err)
 		}
 	}
-	switch {
-	case g.admin != nil: // last, so that one can see the end
+	if g.admin != nil { // last, so that one can see the end
 		g.admin.Close(ctx)
-	case g.httpLn != nil:
-		g.httpLn.Close() //nolint:errcheck // nothing is lost
 	}
+	for _, ln := range g.httpSockets() {
+		ln.Close() //nolint:errcheck // nothing is lost
+	}
+	g.releaseCertificates()
 	return err
 }
 

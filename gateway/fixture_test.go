@@ -40,6 +40,9 @@ func wantFigures(t *testing.T, text string) {
 		if strings.HasPrefix(d.Name, "polylog_cluster_") {
 			continue // this node is alone; the end-to-end tests have others
 		}
+		if strings.HasPrefix(d.Name, "polylog_tls_") {
+			continue // tls_test.go has certificates
+		}
 		if slices.Contains(d.Labels, "queue") || slices.Contains(d.Labels, "topic") {
 			continue // this node has no queues
 		}

@@ -8,7 +8,9 @@ func (g *Gateway) makeFronts() (err error) {
 		f := front{protocol: l.name}
 		switch l.plan.protocol {
 		case "amqp":
-			g.amqp, err = g.newAMQP()
+			if g.amqp == nil {
+				g.amqp, err = g.newAMQP()
+			}
 			f.frontEnd = g.amqp
 		case "kafka":
 			if g.kafka == nil {
@@ -16,13 +18,19 @@ func (g *Gateway) makeFronts() (err error) {
 			}
 			f.frontEnd = g.kafka
 		case "mqtt":
-			g.mqtt = g.newMQTT()
+			if g.mqtt == nil {
+				g.mqtt = g.newMQTT()
+			}
 			f.frontEnd = g.mqtt
 		case "websocket":
 			f.frontEnd = g.newWebSocket()
 		}
 		if err != nil {
 			return err
+		}
+		if l.plan.tls {
+			l.handshake = g.handshaker(l)
+			g.checkAdvertisedHost(l)
 		}
 		l.serve = f.frontEnd
 		g.fronts = append(g.fronts, f)
@@ -36,6 +44,7 @@ func (g *Gateway) snapshot() *metrics.Snapshot {
 		Version: g.opts.Version, Ready: g.ready() == nil, Failed: g.store.Failure() != nil, Store: g.store.Stats(), Queues: g.views.queues.Figures(),
 		Deaths: g.views.queues.DeathCounts(), Misses: g.views.topics.Misses(),
 		Groups: g.views.groups.Figures(), Memory: g.store.Memory().Figures(), Delays: g.views.delays.Figures(),
+		TLS: g.tlsMetrics(),
 	}
 	for _, l := range g.listeners {
 		s.Listeners = append(s.Listeners, metrics.Listener{

@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -38,6 +39,7 @@ type Options struct {
 
 	fs    vfs.FS        // of the log; nil is the operating system's
 	peer  *cluster.Peer // nil: this node is alone
+	certs *certificates // nil: the Gateway opens its own
 	fault error         // why this node of a cluster starts again, if its disk is the reason
 }
 
@@ -59,6 +61,8 @@ type Gateway struct {
 	kafka     *kafka.Server // likewise
 	mqtt      *mqtt.Server  // nil if it is off
 	httpLn    net.Listener
+	httpsLn   net.Listener
+	certs     *certificates
 	admin     *admin.Server
 
 	began     time.Time
@@ -96,6 +100,9 @@ func New(ctx context.Context, o Options) (_ *Gateway, err error) {
 			err = errors.Join(err, g.Close())
 		}
 	}()
+	if err := g.useCertificates(); err != nil {
+		return nil, err
+	}
 	if o.peer == nil {
 		err = g.openStore(ctx)
 	} else if err = g.openSockets(); err == nil {
@@ -126,13 +133,16 @@ func New(ctx context.Context, o Options) (_ *Gateway, err error) {
 
 // serveHTTP starts to answer on the administration listener.
 func (g *Gateway) serveHTTP() {
-	if g.httpLn != nil {
+	if first := cmp.Or(g.httpLn, g.httpsLn); first != nil {
 		a := g.Addresses()
-		g.admin = admin.Start(g.httpLn, admin.Options{
-			About:   admin.About{Version: g.opts.Version, Node: g.opts.Config.Node, AMQP: a["amqp"], Kafka: a["kafka"], MQTT: a["mqtt"], WebSocket: a["websocket"]},
+		g.admin = admin.Start(first, admin.Options{
+			About:   admin.About{Version: g.opts.Version, Node: g.opts.Config.Node, AMQP: withTLS(a, "amqp"), Kafka: withTLS(a, "kafka"), MQTT: withTLS(a, "mqtt"), WebSocket: withTLS(a, "websocket")},
 			Metrics: g.metricsHandler(), Health: g.healthOrDamage, Ready: g.ready, Pprof: g.plan.http.pprof, Logger: partLogger(g.log, "http"), Cluster: g.clusterHandler(),
 			Backup: g.guarded(g.serveBackup), Queue: g.command(g.serveQueue), Topic: g.command(g.serveTopic),
 		})
+		if g.httpsLn != nil && g.httpLn != nil {
+			g.admin.Serve(g.httpsLn)
+		}
 	}
 }
 
@@ -262,10 +272,10 @@ func (g *Gateway) announce() error {
 			g.log.Warn("Kafka clients do not log in in this version: anyone who reaches this address can read and write everything in the vhost /", zap.String("address", a[l.name]))
 		}
 	}
-	if g.httpLn != nil {
-		g.log.Info("listening", zap.String("protocol", "http"), zap.String("address", a["http"]), zap.Bool("pprof", g.plan.http.pprof))
-		if g.plan.http.pprof && !onlyHere(g.httpLn.Addr()) {
-			g.log.Warn("anyone who reaches this address can request profiles, which cost processor time", zap.String("address", a["http"]))
+	for name, ln := range g.httpSockets() {
+		g.log.Info("listening", zap.String("protocol", name), zap.String("address", a[name]), zap.Bool("pprof", g.plan.http.pprof))
+		if g.plan.http.pprof && !onlyHere(ln.Addr()) {
+			g.log.Warn("anyone who reaches this address can request profiles, which cost processor time", zap.String("address", a[name]))
 		}
 	}
 	g.log.Info("ready", zap.Duration("took", time.Since(g.began)))
@@ -282,13 +292,14 @@ func onlyHere(a net.Addr) bool {
 }
 
 // Addresses returns where each protocol ("amqp", "kafka", "mqtt", "websocket", "http") is served: as it really is, also when port 0 was asked for.
+// The name of a TLS listener ends with "_tls".
 func (g *Gateway) Addresses() map[string]string {
 	a := map[string]string{}
 	for _, l := range g.listeners {
 		a[l.name] = l.ln.Addr().String()
 	}
-	if g.httpLn != nil {
-		a["http"] = g.httpLn.Addr().String()
+	for name, ln := range g.httpSockets() {
+		a[name] = ln.Addr().String()
 	}
 	return a
 }

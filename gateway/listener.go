@@ -1,11 +1,11 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -41,7 +41,7 @@ func (r *room) leave() { r.used.Add(-1) }
 // listener accepts the connections of one front-end. Its loop waits for nobody but the operating system: what takes a client's time happens on the client's own
 // goroutine.
 type listener struct {
-	name  string // the protocol, or kafka/NAME for a further Kafka listener
+	name  string // the plan's kind, followed by /NAME for a further Kafka listener
 	plan  listenerPlan
 	ln    net.Listener
 	serve frontEnd
@@ -49,6 +49,11 @@ type listener struct {
 	now   func() time.Time
 	own   room  // of this listener
 	all   *room // of the process
+
+	// These are set for a TLS listener.
+	handshake        func(net.Conn) net.Conn // nil as its result: the handshake failed
+	cancelHandshakes func()
+	handshakesFailed atomic.Int64
 
 	closed atomic.Bool
 	wg     sync.WaitGroup // the loop, and each connection
@@ -103,8 +108,7 @@ func (l *listener) run() {
 // admit serves the connection, or closes it if there is no room. It is the loop's.
 func (l *listener) admit(conn net.Conn) {
 	if !l.own.enter() {
-		protocol, _, _ := strings.Cut(l.name, "/")
-		l.refuse(conn, protocol+".connections", l.own.max)
+		l.refuse(conn, cmp.Or(l.plan.protocol, l.name)+".connections", l.own.max)
 		return
 	}
 	if !l.all.enter() {
@@ -116,6 +120,11 @@ func (l *listener) admit(conn net.Conn) {
 	l.wg.Go(func() {
 		defer l.own.leave()
 		defer l.all.leave()
+		if l.handshake != nil {
+			if conn = l.handshake(conn); conn == nil {
+				return
+			}
+		}
 		l.serve.Handle(conn)
 	})
 }
@@ -137,6 +146,9 @@ func (l *listener) refuse(conn net.Conn, key string, limit int64) {
 func (l *listener) stop() {
 	l.closed.Store(true)
 	l.ln.Close() //nolint:errcheck // nothing to be done, and nothing is lost
+	if l.cancelHandshakes != nil {
+		l.cancelHandshakes()
+	}
 }
 
 // wait returns when the loop and all connections have ended, or when ctx ends.

@@ -24,6 +24,8 @@ type plan struct {
 	queues    queue.Options
 	listeners []listenerPlan
 	http      httpPlan
+	https     httpPlan // its pprof is that of http
+	tls       tlsPlan
 	most      int64 // connections of all listeners
 	memory    int64 // 0: by the machine
 	stall     time.Duration
@@ -47,6 +49,15 @@ type listenerPlan struct {
 	most                   int64  // connections
 	label                  string // in logs and metrics, if the protocol has an earlier socket
 	kafka                  config.KafkaListener
+	tls                    bool
+}
+
+// kind is the protocol, with tlsSuffix for a TLS listener.
+func (l listenerPlan) kind() string {
+	if l.tls {
+		return l.protocol + tlsSuffix
+	}
+	return l.protocol
 }
 
 // isOptional reports whether the broker starts without this socket if it cannot be bound. Another
@@ -73,6 +84,8 @@ func newPlan(c *config.Config) *plan {
 		groups:    groupOptions(c),
 		producers: group.ProducerOptions{Expiry: c.Kafka.Producers, OffsetsKept: c.Kafka.Batches},
 		http:      httpPlan{c.HTTP.Listen, c.Source("http.listen"), c.HTTP.Pprof},
+		https:     httpPlan{addr: c.HTTP.ListenTLS, source: c.Source("http.listen_tls")},
+		tls:       tlsPlan{c.TLS, c.Cluster.TLS},
 		most:      int64(c.Limits.Connections),
 		memory:    c.Limits.Memory,
 		stall:     c.Limits.StallTimeout,
@@ -87,14 +100,17 @@ func newPlan(c *config.Config) *plan {
 		drain:     c.Shutdown.Timeout,
 		cluster:   clusterOptions(c),
 	}
-	one := func(protocol, addr string, most int) []listenerPlan { // An empty address opens no socket.
-		return []listenerPlan{{protocol: protocol, addr: addr, source: c.Source(protocol + ".listen"), most: int64(most)}}
+	both := func(protocol, addr, addrTLS string, most int) []listenerPlan { // An empty address opens no socket.
+		return []listenerPlan{
+			{protocol: protocol, addr: addr, source: c.Source(protocol + ".listen"), most: int64(most)},
+			{protocol: protocol, addr: addrTLS, source: c.Source(protocol + ".listen_tls"), most: int64(most), tls: true},
+		}
 	}
 	p.listeners = slices.Concat(
-		one("amqp", c.AMQP.Listen, c.AMQP.Connections),
+		both("amqp", c.AMQP.Listen, c.AMQP.ListenTLS, c.AMQP.Connections),
 		planKafkaListeners(c),
-		one("mqtt", c.MQTT.Listen, c.MQTT.Connections),
-		one("websocket", c.WebSocket.Listen, c.WebSocket.Connections),
+		both("mqtt", c.MQTT.Listen, c.MQTT.ListenTLS, c.MQTT.Connections),
+		both("websocket", c.WebSocket.Listen, c.WebSocket.ListenTLS, c.WebSocket.Connections),
 	)
 	return p
 }

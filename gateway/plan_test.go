@@ -40,13 +40,29 @@ var others = settings{
 	"mqtt.backlog_time": "71s", "mqtt.backlog_bytes": "72MiB", "mqtt.backlog_records": "73", "mqtt.rules": "[{filter: a, topic: b}]",
 	"limits.memory": "152MiB", "limits.stall_timeout": "53s",
 	"websocket.listen": ":11", "websocket.origins": "*", "websocket.connections": "51",
+	"amqp.listen_tls": ":12", "kafka.listen_tls": ":13", "mqtt.listen_tls": ":14", "websocket.listen_tls": ":15", "http.listen_tls": ":16",
+	"tls.cert": "a", "tls.key": "b", "tls.client_ca": "c", "tls.require_client_cert": "true", "tls.name_from": "uri", "tls.handshake_timeout": "74s",
+	"cluster.tls": "true", "cluster.tls_ca": "d", "cluster.tls_cert": "e", "cluster.tls_key": "f", "kafka.advertise_tls": "there:17",
 	"container.guess": "true", "vhosts": "[/, other]", "users": "[{name: other, password: x}]",
 }
 
 // A key that nobody hands on would be a promise that nothing keeps.
 func TestEveryKeyReachesTheCode(t *testing.T) {
 	t.Parallel()
-	usual := fmt.Sprintf("%+v", *newPlan(config.Default()))
+	planOf := func(overrides ...config.Override) string {
+		// These keys are needed by others.
+		var needed []config.Override
+		for _, key := range []string{"tls.cert", "tls.key", "tls.client_ca", "cluster.tls_ca", "cluster.tls_cert", "cluster.tls_key"} {
+			needed = append(needed, config.Override{Key: key, Value: "file", From: "test"})
+		}
+		needed = append(needed, config.Override{Key: "kafka.listen_tls", Value: ":9093", From: "test"})
+		c, err := config.Load("", nil, append(needed, overrides...))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return fmt.Sprintf("%+v", *newPlan(c))
+	}
+	usual := planOf()
 	for _, row := range config.Table() {
 		if elsewhere[row.Key] != "" {
 			continue
@@ -62,11 +78,7 @@ func TestEveryKeyReachesTheCode(t *testing.T) {
 				overrides = append(overrides, config.Override{Key: key, Value: v, From: "test"})
 			}
 		}
-		c, err := config.Load("", nil, overrides)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if fmt.Sprintf("%+v", *newPlan(c)) == usual {
+		if planOf(overrides...) == usual {
 			t.Errorf("%s is %s and nothing is different", row.Key, value)
 		}
 	}

@@ -26,6 +26,11 @@ func Serve(ctx context.Context, o Options) error {
 		}
 		return g.Run(ctx)
 	}
+	var err error
+	if o.certs, err = openCertificates(o.Config, o.Log); err != nil {
+		return startError(err)
+	}
+	defer o.certs.close()
 	for {
 		err := serveWithPeer(ctx, o)
 		fault, is := errors.AsType[*cluster.FaultError](err)

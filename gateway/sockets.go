@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"os"
 	"slices"
@@ -17,8 +18,9 @@ import (
 // binder opens listening sockets and collects the failures, so that one message names them all.
 type binder struct{ failures []string }
 
-// listen opens the socket of the key <name>.listen, whose flag is --<name>. source is where the
-// address was configured. It returns nil if the address is empty or cannot be bound.
+// listen opens the socket of the key <name>.listen, whose flag is --<name>, or of listen_tls if the
+// name ends with tlsSuffix. source is where the address was configured. It returns nil if the
+// address is empty or cannot be bound.
 func (b *binder) listen(name, addr, source string) net.Listener {
 	if addr == "" {
 		return nil
@@ -30,8 +32,12 @@ func (b *binder) listen(name, addr, source string) net.Listener {
 	if call, is := errors.AsType[*os.SyscallError](err); is {
 		err = call.Err // the wrappers only repeat the address
 	}
-	b.failures = append(b.failures,
-		fmt.Sprintf("%s.listen is %s (%s): %v, change it with --%s HOST:PORT", name, addr, source, err, name))
+	key, flag := name+".listen", "--"+name+" "
+	if protocol, isTLS := strings.CutSuffix(name, tlsSuffix); isTLS {
+		key = protocol + ".listen_tls"
+		flag = "--set " + key + "="
+	}
+	b.failures = append(b.failures, fmt.Sprintf("%s is %s (%s): %v, change it with %sHOST:PORT", key, addr, source, err, flag))
 	return nil
 }
 
@@ -48,9 +54,9 @@ type binders struct{ required, optional binder }
 
 func (b *binders) listen(p listenerPlan) net.Listener {
 	if p.isOptional() {
-		return b.optional.listen(p.protocol, p.addr, p.source)
+		return b.optional.listen(p.kind(), p.addr, p.source)
 	}
-	return b.required.listen(p.protocol, p.addr, p.source)
+	return b.required.listen(p.kind(), p.addr, p.source)
 }
 
 // err returns all failures if a required socket is among them. Otherwise it logs them.
@@ -69,12 +75,22 @@ func (g *Gateway) openSockets() error {
 	for _, p := range g.plan.listeners {
 		if ln := b.listen(p); ln != nil {
 			g.listeners = append(g.listeners, &listener{
-				name: cmp.Or(p.label, p.protocol), plan: p, ln: ln, log: g.log.Named(p.protocol), now: g.now, own: room{max: p.most}, all: g.all,
+				name: cmp.Or(p.label, p.kind()), plan: p, ln: ln, log: g.log.Named(p.protocol), now: g.now, own: room{max: p.most}, all: g.all,
 			})
 		}
 	}
 	g.httpLn = b.required.listen("http", g.plan.http.addr, g.plan.http.source)
+	if ln := b.required.listen("http"+tlsSuffix, g.plan.https.addr, g.plan.https.source); ln != nil {
+		g.httpsLn = httpsListener{ln, g.certs.http}
+	}
 	return b.err(g.log)
+}
+
+// httpSockets returns the open sockets of HTTP by their names.
+func (g *Gateway) httpSockets() map[string]net.Listener {
+	all := map[string]net.Listener{"http": g.httpLn, "http" + tlsSuffix: g.httpsLn}
+	maps.DeleteFunc(all, func(_ string, ln net.Listener) bool { return ln == nil })
+	return all
 }
 
 // refuseClients closes the clients' sockets until admitClients. A socket that listens and accepts
@@ -118,8 +134,9 @@ func checkClusterPort(c *config.Config, p *plan) error {
 		return nil
 	}
 	for _, l := range p.listeners {
-		try(l.protocol, l.addr, l.source)
+		try(l.kind(), l.addr, l.source)
 	}
 	try("http", p.http.addr, p.http.source)
+	try("http"+tlsSuffix, p.https.addr, p.https.source)
 	return b.err()
 }

@@ -3,6 +3,7 @@ package gateway
 import (
 	"net"
 
+	"github.com/polylog-broker/polylog/gateway/internal/certs"
 	"github.com/polylog-broker/polylog/gateway/websocket"
 	"github.com/polylog-broker/polylog/logstore/logging"
 )
@@ -13,7 +14,23 @@ type overWebSocket struct {
 	options websocket.Options
 }
 
-func (w *overWebSocket) Handle(conn net.Conn) { w.frontEnd.Handle(websocket.Server(conn, &w.options)) }
+func (w *overWebSocket) Handle(conn net.Conn) {
+	stream := websocket.Server(conn, &w.options)
+	if encrypted, is := conn.(*certs.Conn); is {
+		w.frontEnd.Handle(&secureWebSocket{stream, encrypted.CertificateName()})
+	} else {
+		w.frontEnd.Handle(stream)
+	}
+}
+
+// secureWebSocket is a WebSocket stream over TLS, with the methods of certs.Conn that logins use.
+type secureWebSocket struct {
+	*websocket.Conn
+	name string
+}
+
+func (s *secureWebSocket) CertificateName() string { return s.name }
+func (s *secureWebSocket) IsEncrypted() bool       { return true }
 
 // newWebSocket serves MQTT over WebSocket, with the server of the TCP listener if there is one.
 func (g *Gateway) newWebSocket() frontEnd {

@@ -20,6 +20,7 @@ const readyLimit = 60 * time.Second
 // Options say how a broker is started. The zero value is a broker that keeps its data in a folder that goes when it is closed.
 type Options struct {
 	Alone  bool     // one node, also where tests have several (spread.go)
+	TLS    bool     // every protocol is also served with TLS, and nodes use it among themselves (tls.go)
 	Binary string   // the polylog binary; "": the one that the function Binary builds
 	Dir    string   // data directory; "": a temporary one
 	Args   []string // further arguments of polylog serve
@@ -30,6 +31,8 @@ type Options struct {
 type Broker struct {
 	AMQP, Kafka, MQTT, HTTP string // addresses, host:port
 	Dir                     string // data directory
+
+	TLS *TLS // nil unless it was asked for
 
 	Name    string // in a cluster, the node's
 	Cluster string // in a cluster, where the other nodes reach it
@@ -77,6 +80,11 @@ func Launch(o Options) (*Broker, error) {
 		}
 	}
 	b.args = append([]string{binary, "serve", "--data", b.Dir, "--amqp", b.AMQP, "--kafka", b.Kafka, "--mqtt", b.MQTT, "--http", b.HTTP}, o.Args...)
+	if o.TLS {
+		if err := b.addTLS(filepath.Join(temp, "certs"), "127.0.0.1"); err != nil {
+			return nil, errors.Join(err, os.RemoveAll(temp))
+		}
+	}
 	if err := b.Start(); err != nil {
 		return nil, errors.Join(err, os.RemoveAll(temp))
 	}

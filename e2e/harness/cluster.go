@@ -22,6 +22,7 @@ type ClusterOptions struct {
 	Apart bool // each in a network namespace of its own, where that is possible
 	// DiskBytes gives each node a disk of this size that can be filled, where that is possible.
 	DiskBytes int64
+	TLS       bool     // as in Options
 	Idle      bool     // the nodes are not started
 	Args      []string // further arguments of polylog serve, for all
 	Env       []string // further environment, for all
@@ -131,6 +132,9 @@ func (c *Cluster) node(name string, p place, address string) (*Broker, error) {
 		binary, "serve", "--node", name, "--data", b.Dir, "--cluster", address, "--seeds", strings.Join(c.Seeds, ","),
 		"--amqp", b.AMQP, "--kafka", b.Kafka, "--mqtt", b.MQTT, "--http", b.HTTP,
 	}, c.options.Args...)
+	if c.options.TLS {
+		return b, b.addTLS(filepath.Join(c.temp, "certs"), p.client)
+	}
 	return b, nil
 }
 

@@ -28,7 +28,7 @@ func nodesWanted() (int, error) {
 
 // launchSpread starts a cluster that looks like one broker: the first node, which takes the others along, at addresses that spread connections over all.
 func launchSpread(o Options, nodes int) (*Broker, error) {
-	c, err := LaunchCluster(ClusterOptions{Nodes: nodes, Args: o.Args, Env: o.Env})
+	c, err := LaunchCluster(ClusterOptions{Nodes: nodes, TLS: o.TLS, Args: o.Args, Env: o.Env})
 	if err != nil {
 		return nil, err
 	}

@@ -12,6 +12,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"sync"
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore/logging"
@@ -39,10 +40,11 @@ type Options struct {
 	Logf   func(format string, args ...any)
 }
 
-// Server answers HTTP requests on one listener.
+// Server answers HTTP requests on its listeners.
 type Server struct {
-	http http.Server
-	done chan struct{}
+	http    http.Server
+	log     logging.Printer
+	serving sync.WaitGroup
 }
 
 const (
@@ -78,7 +80,7 @@ func Start(ln net.Listener, o Options) *Server {
 	if o.Pprof {
 		handleProfiles(mux)
 	}
-	s := &Server{done: make(chan struct{})}
+	s := &Server{log: logging.To(o.Logger, o.Logf)}
 	conns := new(connections)
 	s.http = http.Server{
 		Handler: conns.serve(mux), ConnContext: conns.open, ConnState: conns.changed,
@@ -87,13 +89,17 @@ func Start(ln net.Listener, o Options) *Server {
 	if o.Logger != nil {
 		s.http.ErrorLog = slog.NewLogLogger(o.Logger.Handler(), slog.LevelWarn)
 	}
-	go func() {
-		defer close(s.done)
-		if err := s.http.Serve(ln); !errors.Is(err, http.ErrServerClosed) {
-			logging.To(o.Logger, o.Logf).Errorf("HTTP is not served any more: %v", err)
-		}
-	}()
+	s.Serve(ln)
 	return s
+}
+
+// Serve serves on a further listener until Close.
+func (s *Server) Serve(ln net.Listener) {
+	s.serving.Go(func() {
+		if err := s.http.Serve(ln); !errors.Is(err, http.ErrServerClosed) {
+			s.log.Errorf("HTTP is not served any more: %v", err)
+		}
+	})
 }
 
 // bounded lets a request take that long, from here on.
@@ -126,5 +132,5 @@ func (s *Server) Close(ctx context.Context) {
 	if err := s.http.Shutdown(ctx); err != nil {
 		s.http.Close() //nolint:errcheck // connections are cut off, as it should be now
 	}
-	<-s.done
+	s.serving.Wait()
 }

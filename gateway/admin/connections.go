@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"crypto/tls"
 	"net"
 	"net/http"
 	"slices"
@@ -31,7 +32,11 @@ func (cs *connections) open(ctx context.Context, conn net.Conn) context.Context 
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 	if cs.idle = append(cs.idle, conn); len(cs.idle)+cs.serving > ConnectionsMax {
-		cs.idle[0].Close() //nolint:errcheck // it is gone either way
+		oldest := cs.idle[0]
+		if encrypted, is := oldest.(*tls.Conn); is {
+			oldest = encrypted.NetConn() // TLS would wait until its last alert is sent
+		}
+		oldest.Close() //nolint:errcheck // it is gone either way
 		cs.idle = slices.Delete(cs.idle, 0, 1)
 	}
 	return context.WithValue(ctx, connKey{}, conn)

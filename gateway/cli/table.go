@@ -6,6 +6,7 @@ func commands() []Command {
 		serveCommand(),
 		readyCommand(),
 		configCommand(),
+		certsCommand(),
 		topicCommand(),
 		groupCommand(),
 		queueCommand(),

@@ -24,6 +24,7 @@ type Config struct {
 	MQTT      MQTT
 	WebSocket WebSocket
 	HTTP      HTTP
+	TLS       TLS
 	Limits    Limits
 	Queue     Queue
 	Group     Group
@@ -51,6 +52,7 @@ type Cluster struct {
 	StreamBytes  int64
 	BacklogBytes int64
 	GoneAfter    time.Duration
+	TLS          ClusterTLS
 }
 
 // Clustered reports whether this node is one of several.
@@ -82,6 +84,7 @@ type Storage struct {
 // AMQP configures the AMQP front-end.
 type AMQP struct {
 	Listen           string // empty: off
+	ListenTLS        string // empty: off
 	Connections      int
 	FrameMax         int64
 	ChannelMax       int
@@ -97,29 +100,32 @@ type AMQP struct {
 
 // Kafka configures the Kafka front-end.
 type Kafka struct {
-	Listen      string // empty: off
-	Advertise   string // empty: the address that the client has connected to
-	NodeID      int
-	Connections int
-	AutoCreate  bool
-	Partitions  int
-	RequestMax  int64 // of a produce request
-	OtherMax    int64 // of any other request
-	ResponseMax int64
-	MessageMax  int64
-	InFlight    int
-	Memory      int64 // of a connection
-	Decoding    int64 // of all connections
-	Sessions    int
-	IdleTimeout time.Duration
-	StallTime   time.Duration
-	Producers   time.Duration // how long an idempotent producer is remembered
-	Batches     int           // of them in memory
+	Listen       string // empty: off
+	Advertise    string // empty: the address that the client has connected to
+	ListenTLS    string // empty: off
+	AdvertiseTLS string // empty: the name or address that the client has connected to
+	NodeID       int
+	Connections  int
+	AutoCreate   bool
+	Partitions   int
+	RequestMax   int64 // of a produce request
+	OtherMax     int64 // of any other request
+	ResponseMax  int64
+	MessageMax   int64
+	InFlight     int
+	Memory       int64 // of a connection
+	Decoding     int64 // of all connections
+	Sessions     int
+	IdleTimeout  time.Duration
+	StallTime    time.Duration
+	Producers    time.Duration // how long an idempotent producer is remembered
+	Batches      int           // of them in memory
 }
 
 // MQTT configures the MQTT front-end.
 type MQTT struct {
 	Listen           string // empty: off
+	ListenTLS        string // empty: off
 	Anonymous        string // none, local, all
 	Connections      int
 	Partitions       int
@@ -144,15 +150,17 @@ type MQTT struct {
 // WebSocket configures the listener for MQTT over WebSocket.
 type WebSocket struct {
 	Listen      string // empty: off
+	ListenTLS   string // empty: off
 	Origins     []string
 	Connections int
 }
 
 // HTTP configures the administration listener.
 type HTTP struct {
-	Listen string // empty: off
-	Pprof  bool
-	Secret string // empty: backups and queue commands are refused
+	Listen    string // empty: off
+	ListenTLS string // empty: off
+	Pprof     bool
+	Secret    string // empty: backups and queue commands are refused
 }
 
 // Limits bound what clients together may take.
@@ -242,6 +250,7 @@ func Default() *Config {
 		},
 		WebSocket: WebSocket{Connections: 10_000},
 		HTTP:      HTTP{Listen: "127.0.0.1:15672"},
+		TLS:       TLS{NameFrom: "common_name", HandshakeTimeout: 10 * time.Second},
 		Limits:    Limits{Connections: 10_000, StallTimeout: 10 * time.Second},
 		Queue:     Queue{Requeue: "original", CounterHeaders: "auto", AckPolicy: "delete"},
 		Group: Group{

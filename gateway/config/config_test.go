@@ -274,6 +274,13 @@ func TestEveryKeyCanBeSetEverywhereAndIsPrinted(t *testing.T) {
 		if s.key == "cluster.listen" || s.key == "cluster.nats" {
 			more = []Override{{"node", "n1", "--node"}, {"cluster.secret", "s", "--set"}, {"cluster.seeds", "a:1,b:1", "--set"}}
 		}
+		if strings.Contains(s.key, "tls") {
+			for _, file := range []string{"tls.cert", "tls.key", "tls.client_ca", "cluster.tls_ca", "cluster.tls_cert", "cluster.tls_key"} {
+				if file != s.key {
+					more = append(more, Override{file, "file", "--set"})
+				}
+			}
+		}
 		section, name, nested := strings.Cut(s.key, ".")
 		text := s.key + ": " + want + "\n"
 		if _, structured := s.to.(nodeValue); nested && structured {

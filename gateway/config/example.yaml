@@ -32,6 +32,20 @@ cluster:
   # The password with which nodes connect to each other. It is required, and must be the same on all nodes.
   # Allowed: any text.
   secret: ""
+  # Whether nodes use TLS among themselves, or to reach cluster.nats. Nodes that differ in it cannot connect to
+  # each other.
+  # Allowed: true, false.
+  tls: false
+  # The authorities that sign the nodes' certificates. Every server certificate from them counts as a node's,
+  # whatever its host name.
+  # Allowed: a PEM file, or "".
+  tls_ca: ""
+  # This node's certificate for cluster.tls, if it is not tls.cert.
+  # Allowed: a PEM file, or "".
+  tls_cert: ""
+  # The private key of cluster.tls_cert.
+  # Allowed: a PEM file, or "".
+  tls_key: ""
   # An external NATS cluster with JetStream that holds the replicated log, instead of the server embedded in each
   # node. Its servers must run with sync_interval: always.
   # Allowed: URLs (nats://USER:PASSWORD@HOST:PORT), separated by commas.
@@ -106,7 +120,10 @@ amqp:
   # The address for AMQP 0-9-1 clients.
   # Allowed: HOST:PORT, :PORT for all addresses, or "": off.
   listen: ":5672"
-  # The limit of AMQP connections. Further ones are closed at once.
+  # The address for AMQP 0-9-1 over TLS (amqps), like :5671.
+  # Allowed: HOST:PORT, :PORT for all addresses, or "": off.
+  listen_tls: ""
+  # The limit of connections for each AMQP listener. Further ones are closed at once.
   # Allowed: 1 to 1048576.
   connections: 10000
   # The largest frame size that is offered to clients.
@@ -152,6 +169,12 @@ kafka:
   # mapping. Each named listener has its own.
   # Allowed: HOST:PORT, or "": the address that the client has connected to; or NAME://HOST:PORT for each listener, separated by commas.
   advertise: ""
+  # The address for Kafka over TLS (SSL and SASL_SSL), like :9093.
+  # Allowed: HOST:PORT, :PORT for all addresses, or "": off; or NAME://HOST:PORT for each listener, separated by commas.
+  listen_tls: ""
+  # The address that is advertised to the clients of kafka.listen_tls. tls.cert must be valid for its host.
+  # Allowed: HOST:PORT, or "": the address that the client has connected to; or NAME://HOST:PORT for each listener, separated by commas.
+  advertise_tls: ""
   # The broker id in the Kafka protocol. In a cluster, an unused id is chosen instead if this key is unset or 0,
   # or if another node has the id.
   # Allowed: 0 to 2147483647.
@@ -212,11 +235,14 @@ mqtt:
   # without MQTT.
   # Allowed: HOST:PORT, :PORT for all addresses, or "": off.
   listen: 127.0.0.1:1883
+  # The address for MQTT over TLS (mqtts), like :8883.
+  # Allowed: HOST:PORT, :PORT for all addresses, or "": off.
+  listen_tls: ""
   # Which MQTT clients may connect without a user name; local means those on this machine. They may read and
   # write everything in the vhost /.
   # Allowed: none, local, all.
   anonymous: local
-  # The limit of MQTT connections. Further ones are closed at once.
+  # The limit of connections for each MQTT listener. Further ones are closed at once.
   # Allowed: 1 to 1048576.
   connections: 10000
   # The number of partitions of a topic that an MQTT publish creates.
@@ -283,11 +309,14 @@ websocket:
   # connections.
   # Allowed: HOST:PORT, :PORT for all addresses, or "": off.
   listen: ""
+  # The address for MQTT over WebSocket with TLS (wss), like :8084.
+  # Allowed: HOST:PORT, :PORT for all addresses, or "": off.
+  listen_tls: ""
   # The web pages that may connect, besides those from localhost. With *, any page that a user opens can reach
   # the broker through that user's browser.
   # Allowed: origins like https://app.example.com, separated by commas, or *.
   origins: ""
-  # The limit of WebSocket connections. Further ones are closed at once.
+  # The limit of connections for each WebSocket listener. Further ones are closed at once.
   # Allowed: 1 to 1048576.
   connections: 10000
 
@@ -295,6 +324,9 @@ http:
   # The address for /metrics, /healthz and /readyz, which need no login.
   # Allowed: HOST:PORT, :PORT for all addresses, or "": off.
   listen: 127.0.0.1:15672
+  # The address for HTTPS, like :15671. It serves the same routes as http.listen.
+  # Allowed: HOST:PORT, :PORT for all addresses, or "": off.
+  listen_tls: ""
   # Whether to serve profiles of the process under /debug/pprof/.
   # Allowed: true, false.
   pprof: false
@@ -302,6 +334,28 @@ http:
   # remove every message. If it is empty, both commands are refused.
   # Allowed: any text.
   secret: ""
+
+tls:
+  # The broker's certificate for every listen_tls, followed by its intermediate certificates. All files of TLS
+  # are read again when they change.
+  # Allowed: a PEM file, or "".
+  cert: ""
+  # The private key of tls.cert, without a password.
+  # Allowed: a PEM file, or "".
+  key: ""
+  # The authorities that sign client certificates. Without it, clients are not asked for one.
+  # Allowed: a PEM file, or "".
+  client_ca: ""
+  # Whether the handshake refuses a client without a certificate. HTTPS never asks for one.
+  # Allowed: true, false.
+  require_client_cert: false
+  # The part of a client certificate that is the user's name: its common name, its whole subject, or its first
+  # alternative name of that type.
+  # Allowed: common_name, subject, dns, email, uri.
+  name_from: common_name
+  # How long a client of AMQP, Kafka or MQTT may take for the TLS handshake.
+  # Allowed: 100ms to 10m.
+  handshake_timeout: 10s
 
 limits:
   # The limit of connections of all protocols together. Further ones are closed at once.

@@ -16,10 +16,15 @@ type KafkaListener struct {
 }
 
 // Listeners returns the listeners in the order of kafka.listen.
-func (k *Kafka) Listeners() (all []KafkaListener) {
-	for _, e := range splitEndpoints(k.Listen) {
+func (k *Kafka) Listeners() []KafkaListener { return pairEndpoints(k.Listen, k.Advertise) }
+
+// ListenersTLS returns the listeners in the order of kafka.listen_tls.
+func (k *Kafka) ListenersTLS() []KafkaListener { return pairEndpoints(k.ListenTLS, k.AdvertiseTLS) }
+
+func pairEndpoints(listen, advertise string) (all []KafkaListener) {
+	for _, e := range splitEndpoints(listen) {
 		l := KafkaListener{Name: e.name, Listen: e.address}
-		for _, a := range splitEndpoints(k.Advertise) {
+		for _, a := range splitEndpoints(advertise) {
 			if a.name == l.Name {
 				l.Advertise = a.address
 			}
@@ -79,8 +84,8 @@ func (v endpoints[V]) check() error {
 			return fmt.Errorf("%q is one of several and has no name", e.address)
 		case !listenerName.MatchString(e.name):
 			return fmt.Errorf("the name %q is not 1 to 64 letters, digits, - or _", e.name)
-		case e.name == "ssl" || e.name == "sasl_ssl" || e.name == "sasl_plaintext":
-			return fmt.Errorf("in Kafka the name %q turns on TLS or a login, and neither is served", e.name)
+		case e.name == "sasl_ssl" || e.name == "sasl_plaintext":
+			return fmt.Errorf("in Kafka the name %q demands a login, and here no name does; choose another", e.name)
 		case slices.ContainsFunc(all[:i], func(other endpoint) bool { return other.name == e.name }):
 			return fmt.Errorf("the name %q is there twice", e.name)
 		}
@@ -91,14 +96,23 @@ func (v endpoints[V]) check() error {
 	return nil
 }
 
-// checkListeners refuses an advertised address that belongs to no listener.
+// checkListeners refuses an advertised address that belongs to no listener, and a name that
+// promises TLS where there is none.
 func (l *loader) checkListeners() {
 	c := l.c
-	listeners := c.Kafka.Listeners()
-	for _, a := range splitEndpoints(c.Kafka.Advertise) {
-		if len(listeners) > 0 && !slices.ContainsFunc(listeners, func(k KafkaListener) bool { return k.Name == a.name }) {
-			l.wrong("%s: kafka.advertise has %s for a listener named %q, but kafka.listen is %q (%s): use the same names in both",
-				c.Source("kafka.advertise"), a.address, a.name, c.Kafka.Listen, c.Source("kafka.listen"))
+	l.checkAdvertised("kafka.listen", c.Kafka.Listen, "kafka.advertise", c.Kafka.Advertise)
+	l.checkAdvertised("kafka.listen_tls", c.Kafka.ListenTLS, "kafka.advertise_tls", c.Kafka.AdvertiseTLS)
+	if slices.ContainsFunc(c.Kafka.Listeners(), func(k KafkaListener) bool { return k.Name == "ssl" }) {
+		l.wrong("%s: kafka.listen has a listener named SSL, but does not encrypt: move it to kafka.listen_tls", c.Source("kafka.listen"))
+	}
+}
+
+func (l *loader) checkAdvertised(listenKey, listen, advertiseKey, advertise string) {
+	listeners := splitEndpoints(listen)
+	for _, a := range splitEndpoints(advertise) {
+		if len(listeners) > 0 && !slices.ContainsFunc(listeners, func(e endpoint) bool { return e.name == a.name }) {
+			l.wrong("%s: %s has %s for a listener named %q, but %s is %q (%s): use the same names in both",
+				l.c.Source(advertiseKey), advertiseKey, a.address, a.name, listenKey, listen, l.c.Source(listenKey))
 		}
 	}
 }

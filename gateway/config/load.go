@@ -171,11 +171,13 @@ func (l *loader) check() {
 	}
 	l.checkOrigins()
 	l.checkListeners()
+	l.checkTLS()
 	l.checkDeniedFilters()
-	if c.AMQP.Listen == "" && c.Kafka.Listen == "" && c.MQTT.Listen == "" && c.WebSocket.Listen == "" {
+	if c.AMQP.Listen+c.Kafka.Listen+c.MQTT.Listen+c.WebSocket.Listen == "" &&
+		c.AMQP.ListenTLS+c.Kafka.ListenTLS+c.MQTT.ListenTLS+c.WebSocket.ListenTLS == "" {
 		c.Warnings = append(c.Warnings, "amqp.listen, kafka.listen and mqtt.listen are empty: no client can connect")
 	}
-	if c.AMQP.Listen != "" && len(c.Users) == 0 {
+	if c.AMQP.Listen+c.AMQP.ListenTLS != "" && len(c.Users) == 0 {
 		c.Warnings = append(c.Warnings, "users is empty: nobody can log in with AMQP")
 	}
 }

@@ -1,6 +1,8 @@
 package metrics
 
 import (
+	"slices"
+
 	"github.com/polylog-broker/polylog/cluster"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/budget"
@@ -38,6 +40,7 @@ type Snapshot struct {
 	Kafka     *kafka.Figures
 	MQTT      *mqtt.Figures
 	Cluster   *cluster.Figures
+	TLS       TLS
 }
 
 // Listener is the figures of an open socket.
@@ -261,4 +264,4 @@ var rows = append([]row{
 	ofKafka(Counter, "polylog_kafka_fetches_waited_total", "Fetches that had to wait for records.", func(f *kafka.Figures) int64 { return f.FetchesWaited }),
 	ofKafka(Gauge, "polylog_kafka_fetch_sessions", "Fetch sessions held.", func(f *kafka.Figures) int64 { return f.FetchSessions }),
 	ofKafka(Counter, "polylog_kafka_fetch_sessions_evicted_total", "Fetch sessions that were evicted for others.", func(f *kafka.Figures) int64 { return f.FetchEvictions }),
-}, append(mqttRows, memoryRows...)...)
+}, slices.Concat(mqttRows, memoryRows, tlsRows)...)

@@ -1,0 +1,52 @@
+package config
+
+import "time"
+
+// TLS configures the listeners of the keys listen_tls.
+type TLS struct {
+	Cert, Key        string // files
+	ClientCA         string // a file; empty: clients are not asked for certificates
+	RequireClient    bool
+	NameFrom         string // common_name, subject, dns, email, uri
+	HandshakeTimeout time.Duration
+}
+
+// ClusterTLS configures TLS between nodes.
+type ClusterTLS struct {
+	Enabled   bool
+	CA        string // a file
+	Cert, Key string // files; empty: those of TLS
+}
+
+const pemFile = `a PEM file, or ""`
+
+// checkTLS refuses settings of TLS that lack one another. The gateway reads the files.
+func (l *loader) checkTLS() {
+	c := l.c
+	needs := func(key string, isSet bool, others ...string) {
+		for _, other := range others {
+			if s, _ := find(l.rows, other); isSet && s.to.text() == "" {
+				l.wrong("%s: %s needs %s; 'polylog certs DIR' makes certificates for a trial", c.Source(key), key, other)
+			}
+		}
+	}
+	listens := false
+	for _, protocol := range []string{"amqp", "kafka", "mqtt", "websocket", "http"} {
+		if s, _ := find(l.rows, protocol+".listen_tls"); s.to.text() != "" && !listens {
+			listens = true
+			needs(s.key, true, "tls.cert", "tls.key")
+		}
+	}
+	needs("tls.require_client_cert", c.TLS.RequireClient, "tls.client_ca")
+	nodes := c.Cluster.TLS
+	needs("cluster.tls_cert", nodes.Cert != "", "cluster.tls_key")
+	needs("cluster.tls_key", nodes.Key != "", "cluster.tls_cert")
+	needs("cluster.tls", nodes.Enabled, "cluster.tls_ca")
+	needs("cluster.tls", nodes.Enabled && nodes.Cert == "", "tls.cert", "tls.key")
+	if c.TLS.Cert != "" && !listens && !nodes.Enabled {
+		c.Warnings = append(c.Warnings, "tls.cert is set, but no listen_tls is: nothing is encrypted")
+	}
+	if (nodes.CA != "" || nodes.Cert != "") && !nodes.Enabled {
+		c.Warnings = append(c.Warnings, "cluster.tls is false, so cluster.tls_ca and cluster.tls_cert are ignored: nodes do not encrypt")
+	}
+}

@@ -1,0 +1,138 @@
+package certs
+
+import (
+	"bytes"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/polylog-broker/polylog/gateway/internal/textfile"
+)
+
+// fileMax is several times the size of a bundle of all public authorities.
+const fileMax = 2 << 20
+
+// File is a PEM file and the setting that names it.
+type File struct{ Setting, Path string }
+
+func (f File) read() ([]byte, error) {
+	if f.Path == "" {
+		return nil, nil
+	}
+	text, err := textfile.Read(f.Path, fileMax)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", f.Setting, err)
+	}
+	return text, nil
+}
+
+func (f File) errorf(format string, args ...any) error {
+	return fmt.Errorf("%s: %s "+format, append([]any{f.Setting, f.Path}, args...)...)
+}
+
+// blocks returns the PEM blocks whose type ends with kind. The decoder skips a damaged block, which
+// would silently drop a link of a chain, so the blocks are counted.
+func (f File) blocks(text []byte, kind string) (found []*pem.Block, err error) {
+	begun := bytes.Count(text, []byte("-----BEGIN "))
+	if begun == 0 {
+		return nil, f.errorf("is not in PEM format: no line begins with -----BEGIN; convert DER, PKCS #12 and Java key stores first")
+	}
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+		if begun--; strings.HasSuffix(block.Type, kind) {
+			found = append(found, block)
+		}
+	}
+	switch {
+	case begun > 0:
+		return nil, f.errorf("has a PEM block that is damaged or cut off")
+	case len(found) == 0:
+		return nil, f.errorf("holds no %s", strings.ToLower(kind))
+	}
+	return found, nil
+}
+
+func (f File) certificates(text []byte) ([]*x509.Certificate, error) {
+	blocks, err := f.blocks(text, "CERTIFICATE")
+	if err != nil {
+		return nil, err
+	}
+	all := make([]*x509.Certificate, len(blocks))
+	for i, b := range blocks {
+		if all[i], err = x509.ParseCertificate(b.Bytes); err != nil {
+			return nil, f.errorf("has a broken certificate (number %d): %w", i+1, err)
+		}
+	}
+	return all, nil
+}
+
+// checkDates fails if the certificate is not valid now.
+func (f File) checkDates(c *x509.Certificate, now time.Time) error {
+	switch {
+	case now.After(c.NotAfter):
+		return f.errorf("holds the certificate %q, which expired at %s", c.Subject, c.NotAfter.Format(time.RFC3339))
+	case now.Before(c.NotBefore):
+		return f.errorf("holds the certificate %q, which is not valid before %s; is the clock right?", c.Subject, c.NotBefore.Format(time.RFC3339))
+	}
+	return nil
+}
+
+// firstExpiry returns when the first of the certificates ends that have not ended yet, or zero.
+// Bundles keep expired certificates beside their successors.
+func firstExpiry(all []*x509.Certificate, now time.Time) (first time.Time) {
+	for _, c := range all {
+		if !now.After(c.NotAfter) && (first.IsZero() || c.NotAfter.Before(first)) {
+			first = c.NotAfter
+		}
+	}
+	return first
+}
+
+// parsePair returns a valid certificate with its chain and key, and when the chain ends.
+func parsePair(cert, key File, certText, keyText []byte, now time.Time) (*tls.Certificate, time.Time, error) {
+	chain, err := cert.certificates(certText)
+	if err != nil {
+		return nil, time.Time{}, err
+	}
+	keys, err := key.blocks(keyText, "PRIVATE KEY")
+	if err != nil {
+		return nil, time.Time{}, err
+	}
+	if keys[0].Type == "ENCRYPTED PRIVATE KEY" || keys[0].Headers["DEK-Info"] != "" {
+		return nil, time.Time{}, key.errorf("is protected by a password; store the key without one (openssl pkey)")
+	}
+	pair, err := tls.X509KeyPair(certText, keyText)
+	if err != nil {
+		return nil, time.Time{}, key.errorf("is not the key of %q, the first certificate in %s: %w", chain[0].Subject, cert.Path, err)
+	}
+	return &pair, firstExpiry(chain, now), cert.checkDates(chain[0], now)
+}
+
+// parseAuthorities returns a bundle's certificates, and when the first of them ends.
+func parseAuthorities(f File, text []byte, now time.Time) (*x509.CertPool, time.Time, error) {
+	all, err := f.certificates(text)
+	if err != nil {
+		return nil, time.Time{}, err
+	}
+	expiry := firstExpiry(all, now)
+	if expiry.IsZero() {
+		return nil, expiry, f.checkDates(all[0], now)
+	}
+	pool := x509.NewCertPool()
+	for _, c := range all {
+		pool.AddCert(c)
+	}
+	return pool, expiry, nil
+}
+
+// ReadAuthorities returns the certificates of a file, for a client that verifies a server.
+func ReadAuthorities(f File) (*x509.CertPool, error) {
+	text, err := f.read()
+	if err != nil {
+		return nil, err
+	}
+	pool, _, err := parseAuthorities(f, text, time.Now())
+	return pool, err
+}

@@ -1,0 +1,206 @@
+package gateway
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/polylog-broker/polylog/cluster"
+	"github.com/polylog-broker/polylog/gateway/config"
+	"github.com/polylog-broker/polylog/gateway/internal/certs"
+	"github.com/polylog-broker/polylog/gateway/metrics"
+)
+
+// tlsSuffix follows the protocol in the name of a TLS listener, and "listen" in its key.
+const tlsSuffix = "_tls"
+
+// reloadEvery is how often the files of certificates are compared with those in use.
+const reloadEvery = time.Second
+
+// tlsPlan is what the configuration says of TLS.
+type tlsPlan struct {
+	config.TLS
+	nodes config.ClusterTLS
+}
+
+func (p *tlsPlan) clientFiles() certs.Files {
+	return certs.Files{
+		Cert: certs.File{Setting: "tls.cert", Path: p.Cert}, Key: certs.File{Setting: "tls.key", Path: p.Key},
+		Authorities: certs.File{Setting: "tls.client_ca", Path: p.ClientCA},
+	}
+}
+
+func (p *tlsPlan) nodeFiles() certs.Files {
+	files := p.clientFiles()
+	files.Authorities = certs.File{Setting: "cluster.tls_ca", Path: p.nodes.CA}
+	if p.nodes.Cert != "" {
+		files.Cert = certs.File{Setting: "cluster.tls_cert", Path: p.nodes.Cert}
+		files.Key = certs.File{Setting: "cluster.tls_key", Path: p.nodes.Key}
+	}
+	return files
+}
+
+func (p *tlsPlan) clientAuth() tls.ClientAuthType {
+	switch {
+	case p.RequireClient:
+		return tls.RequireAndVerifyClientCert
+	case p.ClientCA != "":
+		return tls.VerifyClientCertIfGiven
+	}
+	return tls.NoClientCert
+}
+
+// certificates are a process's certificates. They outlive a Gateway, so that a node that rejoins
+// its cluster is not stopped by files that have become unusable meanwhile.
+type certificates struct {
+	clients, http *certs.Server // nil without a TLS listener
+	nodes         *certs.Source // nil without cluster.tls
+	sources       []*certs.Source
+	close         func() // stops following the files
+}
+
+// openCertificates reads the files that the configuration needs, and follows them until close.
+func openCertificates(c *config.Config, log *zap.Logger) (*certificates, error) {
+	p, cs := newPlan(c), &certificates{}
+	open := func(files certs.Files) (*certs.Source, error) {
+		s, err := certs.Open(files, partLogger(log, "tls"), time.Now())
+		cs.sources = append(cs.sources, s)
+		return s, err
+	}
+	if p.https.addr != "" || slices.ContainsFunc(p.listeners, func(l listenerPlan) bool { return l.tls && l.addr != "" }) {
+		s, err := open(p.tls.clientFiles())
+		if err != nil {
+			return nil, err
+		}
+		cs.clients = &certs.Server{Source: s, ClientAuth: p.tls.clientAuth(), NameFrom: p.tls.NameFrom, Timeout: p.tls.HandshakeTimeout}
+		cs.http = &certs.Server{Source: s}
+	}
+	if p.tls.nodes.Enabled && c.Clustered() {
+		var err error
+		if cs.nodes, err = open(p.tls.nodeFiles()); err != nil {
+			return nil, err
+		}
+		if c.Cluster.Listen != "" {
+			if err := cluster.CheckCertificate(cs.ofNode()()); err != nil {
+				return nil, fmt.Errorf("the other nodes would refuse %s, which must be a server certificate from cluster.tls_ca: %w", p.tls.nodeFiles().Cert.Path, err)
+			}
+		}
+	}
+	cs.follow()
+	return cs, nil
+}
+
+func (cs *certificates) follow() {
+	ctx, cancel := context.WithCancel(context.Background())
+	var wg sync.WaitGroup
+	cs.close = func() {
+		cancel()
+		wg.Wait()
+	}
+	for _, s := range cs.sources {
+		wg.Go(func() {
+			for {
+				select {
+				case <-ctx.Done():
+					return
+				case <-time.After(reloadEvery):
+					s.Refresh(time.Now())
+				}
+			}
+		})
+	}
+}
+
+// ofNode returns cluster.Options.TLS.
+func (cs *certificates) ofNode() cluster.Credentials {
+	if cs == nil || cs.nodes == nil {
+		return nil
+	}
+	return func() (*tls.Certificate, *x509.CertPool) {
+		set := cs.nodes.Current()
+		return set.Certificate, set.Authorities
+	}
+}
+
+// useCertificates takes the certificates of Serve, or else opens its own, which Close closes.
+func (g *Gateway) useCertificates() (err error) {
+	if g.certs = g.opts.certs; g.certs == nil {
+		g.certs, err = openCertificates(g.opts.Config, g.log)
+	}
+	return err
+}
+
+func (g *Gateway) releaseCertificates() {
+	if g.certs != nil && g.opts.certs == nil {
+		g.certs.close()
+	}
+}
+
+// handshaker returns the function that makes a listener's handshakes. It returns nil for a
+// connection that it has closed.
+func (g *Gateway) handshaker(l *listener) func(net.Conn) net.Conn {
+	log := partLogger(g.log, l.name)
+	ctx, cancel := context.WithCancel(context.Background())
+	l.cancelHandshakes = cancel
+	return func(raw net.Conn) net.Conn {
+		conn, err := g.certs.clients.Accept(ctx, raw)
+		if err == nil {
+			return conn
+		}
+		l.handshakesFailed.Add(1)
+		if errors.Is(err, certs.ErrLeft) {
+			log.Debug(err.Error(), "from", raw.RemoteAddr().String())
+		} else {
+			log.Warn("a TLS handshake failed: "+err.Error(), "from", raw.RemoteAddr().String())
+		}
+		return nil
+	}
+}
+
+// httpsListener leaves the handshake to the HTTP server, which makes it with its own deadline and
+// tells a client that sends plain HTTP what is wrong.
+type httpsListener struct {
+	net.Listener
+	server *certs.Server
+}
+
+func (l httpsListener) Accept() (net.Conn, error) {
+	raw, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	return tls.Server(raw, l.server.Config()), nil
+}
+
+func (g *Gateway) tlsMetrics() metrics.TLS {
+	m := metrics.TLS{ExpiryDays: map[string]float64{}, HandshakesFailed: map[string]int64{}}
+	for _, s := range g.certs.sources {
+		for setting, expiry := range s.Current().Expiries {
+			m.ExpiryDays[setting] = time.Until(expiry).Hours() / 24
+		}
+	}
+	for _, l := range g.listeners {
+		if l.plan.tls {
+			m.HandshakesFailed[l.name] = l.handshakesFailed.Load()
+		}
+	}
+	return m
+}
+
+// withTLS returns a protocol's plain and TLS addresses as one text.
+func withTLS(addresses map[string]string, protocol string) string {
+	secure := addresses[protocol+tlsSuffix]
+	if secure == "" {
+		return addresses[protocol]
+	}
+	return strings.TrimPrefix(addresses[protocol]+", "+secure+" (TLS)", ", ")
+}
