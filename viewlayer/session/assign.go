@@ -18,6 +18,7 @@ const assignMax = blockRecords
 type assignment struct {
 	g        *group
 	open     []*portion // of the members that still have room
+	full     []*portion // of the members that had room only for QoS 0 at the beginning
 	filled   []*portion // of the members that get something
 	given    int
 	turn     int // the group's, which it becomes if the transaction succeeds
@@ -52,9 +53,10 @@ func (g *group) assign() (more, deferred bool, err error) {
 			If: []logstore.Condition{g.cursorsUnchanged()}, Do: g.v.putCursors(g.id, g.stored.cursors), Wait: logstore.Relaxed,
 		})
 	}
-	a := assignment{g: g, open: g.openPortions(), turn: g.turn, turns: g.readTurns()}
-	a.txn.Wait = logstore.Lazy
-	if err = a.takeReturned(); err == nil && len(a.txn.Do) == 0 && len(a.open) > 0 {
+	a := assignment{g: g, turn: g.turn, turns: g.readTurns(), txn: logstore.Txn{Wait: logstore.Lazy}}
+	if a.open, a.full = g.portions(); a.mayPass() {
+		more, err = a.takePassing()
+	} else if err = a.takeReturned(); err == nil && len(a.txn.Do) == 0 && len(a.open) > 0 {
 		err = a.takeNew()
 	}
 	g.live = err == nil && len(a.open) > 0 && (g.live || len(a.txn.Do) == 0 && !a.deferred)
@@ -62,7 +64,7 @@ func (g *group) assign() (more, deferred bool, err error) {
 		g.waitedFor = turn{}
 	}
 	if a.turns.update(&a.txn, a.given, len(a.open)); err != nil || len(a.txn.Do) == 0 {
-		return false, a.deferred, err
+		return more, a.deferred, err
 	}
 	return true, false, a.commit()
 }
@@ -107,22 +109,28 @@ func (g *group) cursorsUnchanged() logstore.Condition {
 	return logstore.KeyIs(g.id.key(progressPart), g.storedRaw)
 }
 
-// openPortions returns a portion for each member that has room. The others wake the group later.
-func (g *group) openPortions() (open []*portion) {
-	g.v.mu.RLock()
-	members := slices.Clone(g.members)
-	g.v.mu.RUnlock()
-	for _, m := range members {
+// portions returns a portion for each member that has room, and for each that can take only QoS 0
+// messages. The members without room wake the group later.
+func (g *group) portions() (open, full []*portion) {
+	for _, m := range g.connectedMembers() {
 		s := m.s
 		s.mu.Lock()
-		if !s.paused && s.hasRoom() && len(s.settled) < assignMax {
+		switch passes := s.mayPass(); {
+		case !s.paused && s.hasRoom() && len(s.settled) < assignMax:
 			open = append(open, &portion{s: s, sub: *m.sub, room: s.window - s.flights.len()})
-		} else if !slices.Contains(s.waiting, g) {
-			s.waiting = append(s.waiting, g)
+		case passes && m.sub.QoS == 0:
+			open = append(open, &portion{s: s, sub: *m.sub, room: s.window})
+		default:
+			if passes {
+				full = append(full, &portion{s: s, sub: *m.sub})
+			}
+			if s.waitsToPass = s.waitsToPass || !passes; !slices.Contains(s.waiting, g) {
+				s.waiting = append(s.waiting, g)
+			}
 		}
 		s.mu.Unlock()
 	}
-	return open
+	return open, full
 }
 
 // takeReturned assigns the messages that members left unacknowledged.
@@ -144,7 +152,7 @@ func (a *assignment) takeReturned() error {
 		a.txn.If = append(a.txn.If, logstore.KeyIs(key, value))
 		a.txn.Do = append(a.txn.Do, logstore.Remove(key))
 		if e != nil {
-			a.give(a.next(func(*portion) bool { return true }), src, e)
+			a.give(a.next(a.open, func(*portion) bool { return true }), src, e)
 			bytes += len(e.Payload)
 		} else {
 			a.lose(loss{src.topic, 1, leftTheLog})
@@ -153,49 +161,76 @@ func (a *assignment) takeReturned() error {
 	return nil
 }
 
+// groupCursor is a group's cursor in a shard, with the key that stores it among others.
+type groupCursor struct {
+	offset int64
+	key    string
+	raw    []byte
+	all    positions // of the key
+}
+
+func (g *group) cursorIn(sh logstore.Shard) (groupCursor, error) {
+	c := groupCursor{key: g.id.key(progressPart), raw: g.storedRaw, all: g.stored.cursors}
+	if g.stored.inChunks {
+		c.key, c.all = g.id.key(chunkOf(sh).part()), nil
+		if c.raw, _ = g.v.store.Get(c.key); c.raw != nil && decode(c.raw, &c.all) != nil {
+			return c, errUnreadable
+		}
+	}
+	var saved bool
+	if c.offset, saved = c.all[sh]; !saved {
+		c.offset = g.starts[sh]
+	}
+	return c, nil
+}
+
 // takeNew assigns a page of the next shard that has records beyond the group's cursor.
 func (a *assignment) takeNew() error {
 	g := a.g
 	for n := g.grown.len(); n > 0; n-- {
 		sh := g.grown.pop()
-		key, raw, cursors := g.id.key(progressPart), g.storedRaw, g.stored.cursors
-		if g.stored.inChunks {
-			key, cursors = g.id.key(chunkOf(sh).part()), nil
-			if raw, _ = g.v.store.Get(key); raw != nil && decode(raw, &cursors) != nil {
-				g.grown.push(sh)
-				return errUnreadable
-			}
-		}
-		from, saved := cursors[sh]
-		if !saved {
-			from = g.starts[sh]
-		}
-		if end, err := g.v.store.UnsyncedEnd(sh); err != nil || end <= from {
+		at, err := g.cursorIn(sh)
+		if end, gone := g.v.store.UnsyncedEnd(sh); err == nil && (gone != nil || end <= at.offset) {
+			delete(g.searches, sh)
 			continue
 		}
 		g.grown.push(sh) // until a later assignment finds the cursor at the end
-		next, err := a.takeFrom(sh, from)
 		if err != nil {
 			return err
 		}
-		if next > from {
-			cursors = maps.Clone(cursors)
-			if cursors.set(sh, next); !saved {
-				maps.DeleteFunc(cursors, func(sh logstore.Shard, _ int64) bool { return g.v.isDeleted(sh) })
-			}
-			if g.stored.inChunks {
-				a.txn.If = append(a.txn.If, logstore.KeyUnchanged(key, raw))
-			}
-			a.txn.Do = append(a.txn.Do, logstore.Put(key, encode(&cursors)))
+		mark, err := g.readPassMark(sh)
+		if err != nil {
+			return err
+		}
+		next, err := a.takeFrom(sh, at.offset, &mark)
+		if err != nil {
+			return err
+		}
+		if next > at.offset {
+			a.moveCursor(sh, at, next)
+			mark.follow(&a.txn, next)
+			g.unsearched.push(sh) // a search may have stopped behind the messages that are assigned now
 			return nil
 		}
 	}
+	g.unsearched.clearWith(&g.grown)
 	return nil
+}
+
+func (a *assignment) moveCursor(sh logstore.Shard, at groupCursor, next int64) {
+	g, cursors := a.g, maps.Clone(at.all)
+	if cursors.set(sh, next); len(cursors) > len(at.all) {
+		maps.DeleteFunc(cursors, func(sh logstore.Shard, _ int64) bool { return g.v.isDeleted(sh) })
+	}
+	if g.stored.inChunks {
+		a.txn.If = append(a.txn.If, logstore.KeyUnchanged(at.key, at.raw))
+	}
+	a.txn.Do = append(a.txn.Do, logstore.Put(at.key, encode(&cursors)))
 }
 
 // takeFrom assigns the first page from an offset on that is within the backlog limits, and returns
 // where it stopped.
-func (a *assignment) takeFrom(sh logstore.Shard, from int64) (next int64, err error) {
+func (a *assignment) takeFrom(sh logstore.Shard, from int64, passed *passMark) (next int64, err error) {
 	src, err := a.g.sourceOf(sh)
 	allowed := from
 	if err == nil && !a.g.live {
@@ -210,7 +245,7 @@ func (a *assignment) takeFrom(sh logstore.Shard, from int64) (next int64, err er
 	}
 	a.lose(loss{src.topic, allowed - from, beyondBacklog})
 	a.lose(loss{src.topic, p.removedSince(allowed), leftTheLog})
-	return a.givePage(src, p, allowed), nil
+	return a.givePage(src, p, allowed, passed), nil
 }
 
 func (a *assignment) lose(l loss) {
@@ -221,11 +256,11 @@ func (a *assignment) lose(l loss) {
 
 // givePage assigns the matching messages while a member has room and the node has its turn. It
 // returns where it stopped.
-func (a *assignment) givePage(src source, p *page, from int64) (next int64) {
+func (a *assignment) givePage(src source, p *page, from int64, passed *passMark) (next int64) {
 	var waiting []*entry
 	entries := p.since(from)
 	for i := range entries {
-		if matchesTopic(a.g.pattern, entries[i].Topic) {
+		if matchesTopic(a.g.pattern, entries[i].Topic) && !passed.covers(&entries[i]) {
 			waiting = append(waiting, &entries[i])
 		}
 	}
@@ -238,7 +273,7 @@ func (a *assignment) givePage(src source, p *page, from int64) (next int64) {
 			a.deferred = a.deferred || i == quota
 			return e.offset
 		}
-		member := a.next(func(p *portion) bool { return p.takes(location{src.shard, e.offset}) })
+		member := a.next(a.open, func(p *portion) bool { return p.takes(location{src.shard, e.offset}) })
 		if member < 0 {
 			return e.offset
 		}
@@ -247,20 +282,28 @@ func (a *assignment) givePage(src source, p *page, from int64) (next int64) {
 	return p.next
 }
 
-// next returns the index of the open portion whose turn it is, among those that take a message, or -1.
-func (a *assignment) next(takes func(*portion) bool) int {
-	for range a.open {
+// next returns the index of the portion whose turn it is, among those that take a message, or -1.
+func (a *assignment) next(among []*portion, takes func(*portion) bool) int {
+	for range among {
 		a.turn++
-		if i := a.turn % len(a.open); takes(a.open[i]) {
+		if i := a.turn % len(among); takes(among[i]) {
 			return i
 		}
 	}
 	return -1
 }
 
+// give assigns a message to the open portion with this index.
 func (a *assignment) give(i int, src source, e *entry) {
+	p := a.open[i]
+	if a.add(p, src, e); len(p.flights) == p.room {
+		a.open = slices.Delete(a.open, i, i+1)
+	}
+}
+
+func (a *assignment) add(p *portion, src source, e *entry) {
 	a.given++
-	p, f := a.open[i], flight{location: location{src.shard, e.offset}, name: src.topic}
+	f := flight{location: location{src.shard, e.offset}, name: src.topic}
 	if p.sub.apply(e, &f); f.qos > 0 {
 		f.claim = p.s.id.key(claimPart + f.location.text() + string(a.g.id))
 		a.txn.Do, a.txn.Wait = append(a.txn.Do, logstore.Put(f.claim, nil)), logstore.Relaxed
@@ -268,9 +311,7 @@ func (a *assignment) give(i int, src source, e *entry) {
 	if len(p.flights) == 0 {
 		a.filled = append(a.filled, p)
 	}
-	if p.flights, p.entries = append(p.flights, f), append(p.entries, e); len(p.flights) == p.room {
-		a.open = slices.Delete(a.open, i, i+1)
-	}
+	p.flights, p.entries = append(p.flights, f), append(p.entries, e)
 }
 
 // deliver sends a portion to its member. The claims of a member that has left go back by advance.
@@ -282,7 +323,11 @@ func (p *portion) deliver() {
 		return
 	}
 	for i := range p.flights {
-		s.launch(&p.flights[i], p.entries[i], now)
+		if f, e := &p.flights[i], p.entries[i]; s.overtakes(f, e) {
+			s.send(f, e, now)
+		} else {
+			s.launch(f, e, now)
+		}
 	}
 	if s.subscriptions[p.sub.Filter] == nil { // the client has unsubscribed meanwhile
 		s.keepClaimed(p.sub.group(s.id.namespace()))

@@ -36,6 +36,7 @@
 //	m/g/<group>                      a shared subscription: a stamp that each new member replaces
 //	m/g/<group>p                     its cursors
 //	m/g/<group>q<chunk>              the same, if they are many
+//	m/g/<group>o<shard>              how far its QoS 0 messages have overtaken (grouppass.go)
 //	m/g/<group>t                     the nodes whose members take turns (turns.go)
 //	m/g/<group>r<shard><offset>      a message that a member left unacknowledged
 //	m/r/<namespace><topic>           a retained message; empty if the message is large

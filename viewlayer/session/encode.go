@@ -109,8 +109,10 @@ func (p *positions) set(sh logstore.Shard, offset int64) {
 
 func (p *positions) fields(c *codec) {
 	var ls []location
-	for _, sh := range slices.Sorted(maps.Keys(*p)) {
-		ls = append(ls, location{sh, (*p)[sh]})
+	if !c.reading { // a read adds to the positions, which may be very many
+		for _, sh := range slices.Sorted(maps.Keys(*p)) {
+			ls = append(ls, location{sh, (*p)[sh]})
+		}
 	}
 	list(c, &ls, func(c *codec, l *location) {
 		if l.fields(c); c.reading {

@@ -119,6 +119,7 @@ type client struct {
 	t      *testing.T
 	s      *Session
 	expiry uint32
+	ended  chan error // if set, a disconnection is expected and reported here
 
 	mu    sync.Mutex
 	inbox []delivery
@@ -148,7 +149,12 @@ func (c *client) Send(d Delivery) bool {
 func (c *client) Release(id uint16) { c.add(delivery{id: id, release: true}) }
 
 func (c *client) Disconnect(reason error) {
-	if c.s.v.ctx.Err() == nil {
+	if c.ended != nil {
+		select {
+		case c.ended <- reason:
+		default:
+		}
+	} else if c.s.v.ctx.Err() == nil {
 		c.t.Errorf("client %s is disconnected: %v", c.s.id.client(), reason)
 	}
 }

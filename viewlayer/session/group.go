@@ -22,6 +22,7 @@ type group struct {
 	work                     chan struct{}
 	outdated                 atomic.Bool // the filter may reach other topics by now
 	grown                    shardQueue  // the shards that may have records beyond the group's cursors
+	unsearched               shardQueue  // the shards that may have QoS 0 messages to overtake
 
 	// feeds are those that the group holds, unless it holds wildcards. The map never changes.
 	feeds atomic.Pointer[map[logstore.Shard]*feed]
@@ -38,6 +39,11 @@ type group struct {
 	live         bool      // the members have had room ever since the group was at the end of its shards
 	waitedFor    turn      // the node to which this one leaves messages
 	waitingSince time.Time // since when that node has taken none
+	searches     map[logstore.Shard]passSearch
+	stopped      shardQueue // the shards in which a search waits for the cursor
+	searching    bool       // the node searches even if other nodes have room
+	nextSearch   time.Time
+	damaged      int // how many assignments have failed on damage since the members were told
 	losses       lossLog
 }
 
@@ -119,7 +125,7 @@ func (v *View) dropEmptyGroups() error {
 			end += strings.IndexByte(rest[end:], 0) + 1
 		}
 		id := groupID(rest[:end])
-		if err := errors.Join(v.dropIfEmpty(id), v.dropDeletedChunks(id)); err != nil {
+		if err := errors.Join(v.dropIfEmpty(id), v.dropDeletedChunks(id), v.dropDeletedPassMarks(id)); err != nil {
 			return err
 		}
 		from = id.key(pastText)
@@ -135,7 +141,7 @@ func (v *View) join(m member) {
 		ctx, stop := context.WithCancel(v.ctx)
 		g = &group{
 			v: v, id: id, name: m.sub.Filter, namespace: namespace, home: m.sub.home, pattern: m.sub.pattern,
-			stop: stop, work: make(chan struct{}, 1),
+			stop: stop, work: make(chan struct{}, 1), searches: map[logstore.Shard]passSearch{},
 		}
 		g.outdated.Store(true)
 		at := place{namespace, g.home}
@@ -159,6 +165,12 @@ func (v *View) leave(m member) {
 	}
 }
 
+func (g *group) connectedMembers() []member {
+	g.v.mu.RLock()
+	defer g.v.mu.RUnlock()
+	return slices.Clone(g.members)
+}
+
 func (g *group) wake() {
 	select {
 	case g.work <- struct{}{}:
@@ -176,11 +188,11 @@ func (v *View) wakeGroup(id groupID) {
 
 // wakeGroups tells the groups that wait for room in this session. The caller holds s.mu.
 func (s *Session) wakeGroups() {
-	if len(s.waiting) > 0 && !s.paused && s.hasRoom() {
+	if len(s.waiting) > 0 && !s.paused && (s.hasRoom() || s.waitsToPass && s.mayPass()) {
 		for _, g := range s.waiting {
 			g.wake()
 		}
-		s.waiting = s.waiting[:0]
+		s.waiting, s.waitsToPass = s.waiting[:0], false
 	}
 }
 
@@ -192,12 +204,15 @@ func (g *group) run(ctx context.Context) {
 		case errors.Is(err, logstore.ErrConflict): // another node was faster, or a member has left
 		case is[*logstore.UnknownShardError](err):
 			g.outdated.Store(true)
+		case isDamage(err):
+			g.reportDamage(err) // the store has logged it
+			g.v.pause(retryPause)
 		case err != nil && ctx.Err() == nil:
 			g.v.opts.log.Warnf("serving a shared subscription failed and is tried again: %v", err)
 			g.v.pause(retryPause)
 		case !more:
 			var poll <-chan time.Time
-			if deferred {
+			if g.damaged = 0; deferred {
 				poll = g.v.opts.After(turnPoll)
 			}
 			select {

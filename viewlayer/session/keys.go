@@ -27,6 +27,7 @@ const (
 	returnedPart = "r"
 	chunkPart    = "q"
 	turnsPart    = "t"
+	passedPart   = "o"
 
 	// pastText sorts after every string of UTF-8.
 	pastText = "\xff"

@@ -40,6 +40,8 @@ type model struct {
 	log      []published
 	retained map[string]int          // the last retained message of each topic
 	groups   map[string]map[int]bool // the messages that each shared subscription still owes
+	created  map[string]int          // the first message of each group, which leaving members may keep
+	assigned map[int]bool            // the messages with QoS 0 that groups have sent, by delivery.key
 	epoch    int
 	history  []string
 }
@@ -75,6 +77,7 @@ type stream struct {
 	topic string
 	qos   int
 	epoch int
+	group string
 }
 
 const retainedStream = -1
@@ -114,7 +117,7 @@ func (m *model) publish() {
 		}
 	}
 	for name, owed := range m.groups {
-		if pattern, _ := patternOf(name); matches(pattern, p.topic) && p.qos > 0 {
+		if pattern, _ := patternOf(name); matches(pattern, p.topic) {
 			owed[n] = true
 		}
 	}
@@ -144,9 +147,12 @@ func (c *subscriber) isSubscribedTo(topic string) bool {
 func (c *subscriber) subscribe(name string) {
 	m, sub := c.m, Subscription{Filter: name, QoS: uint8(c.m.r.IntN(3))}
 	if group := slices.Index(modelGroups, name); group >= 0 {
-		sub.ID, sub.QoS = uint32(1+group), max(sub.QoS, 1)
+		sub.ID = uint32(1 + group)
 		if m.groups[name] == nil {
 			m.groups[name] = map[int]bool{}
+		}
+		if f, _ := parseFilter(name); !c.s.v.anyUnder(filterPrefix + string(f.group("/"))) {
+			m.created[name] = len(m.log)
 		}
 	}
 	m.note("%s subscribes to %s with QoS %d", c.name, name, sub.QoS)
@@ -209,6 +215,9 @@ func (c *subscriber) save() {
 
 // lost notes the end of the connection, with which QoS 0 messages may get lost.
 func (c *subscriber) lost() {
+	if c.online && c.hasQueued(func(f flight) bool { return f.qos == 0 }) {
+		c.m.forgiveGroups()
+	}
 	c.online, c.unacked = false, nil
 	clear(c.got)
 	for n, qos := range c.owed {
@@ -228,10 +237,7 @@ func (c *subscriber) read() {
 			delete(c.held, d.id)
 		case d.qos == 2 && c.held[d.id]:
 		case d.group != "":
-			delete(c.m.groups[d.group], d.n)
-			for _, other := range c.m.clients {
-				delete(other.kept, d.key())
-			}
+			c.checkShared(d)
 		default:
 			c.check(d)
 		}
@@ -274,7 +280,7 @@ func (c *subscriber) check(d delivery) {
 		return
 	}
 	c.seen[d.n] = true
-	for _, s := range []stream{{p.topic, int(d.qos), p.epoch}, {p.topic, retainedStream, p.epoch}} {
+	for _, s := range []stream{{p.topic, int(d.qos), p.epoch, ""}, {p.topic, retainedStream, p.epoch, ""}} {
 		if s.qos == retainedStream && !p.retain || s.qos != retainedStream && d.retain {
 			continue
 		}
@@ -344,14 +350,19 @@ func (m *model) read() {
 			c.expectNoWaitingQoS0()
 		}
 	}
+	m.expectNoWaitingSharedQoS0()
+}
+
+// isSendingOthers reports whether retained or queued messages may hold QoS 0 messages back.
+func (c *subscriber) isSendingOthers() bool {
+	c.s.mu.Lock()
+	defer c.s.mu.Unlock()
+	return len(c.s.walks) > 0 || c.s.flights.queued.len() > 0
 }
 
 // expectNoWaitingQoS0 checks that a full window holds no QoS 0 message back. Retained messages may.
 func (c *subscriber) expectNoWaitingQoS0() {
-	c.s.mu.Lock()
-	walking := len(c.s.walks) > 0 || c.s.flights.queued.len() > 0
-	c.s.mu.Unlock()
-	waiting := -1
+	waiting, walking := -1, c.isSendingOthers()
 	for n, qos := range c.owed {
 		if qos == 0 && c.m.log[n].retain || walking {
 			return
@@ -372,6 +383,7 @@ func (m *model) crash() {
 		}
 	}
 	m.note("all nodes crash, and start with the rules %v", rules)
+	time.Sleep(time.Millisecond) // a restart takes time
 	m.nodes.crash(rules)
 	for _, c := range m.clients {
 		c.lost()
@@ -424,7 +436,10 @@ func (m *model) finish() {
 
 func runModel(t *testing.T, s uint64) {
 	r := rand.New(rand.NewPCG(s, 0))
-	m := &model{t: t, r: r, retained: map[string]int{}, groups: map[string]map[int]bool{}}
+	m := &model{
+		t: t, r: r, retained: map[string]int{}, groups: map[string]map[int]bool{},
+		created: map[string]int{}, assigned: map[int]bool{},
+	}
 	m.nodes = newTestCluster(t, 1+2*r.IntN(2), pick(r, modelRules))
 	m.source = m.nodes.nodes[0].connect("source", 0, 0)
 	if r.IntN(3) == 0 {

@@ -14,10 +14,12 @@ import (
 // The caller holds s.mu for all methods in this file.
 
 // mayPass reports whether QoS 0 messages can overtake now.
-func (s *Session) mayPass() bool {
+func (s *Session) mayPass() bool { return len(s.walks) == 0 && s.mayOvertake() && s.sink.HasRoom() }
+
+// mayOvertake reports whether the window is full, and no QoS 0 message would be overtaken.
+func (s *Session) mayOvertake() bool {
 	isQoS0 := func(f flight) bool { return f.qos == 0 }
-	return s.flights.len() >= s.window && !s.paused && len(s.walks) == 0 && s.sink.HasRoom() &&
-		!slices.ContainsFunc(s.flights.queued.all(), isQoS0)
+	return s.flights.len() >= s.window && !s.paused && !slices.ContainsFunc(s.flights.queued.all(), isQoS0)
 }
 
 // pass sends an entry ahead of its cursor if the client gets it with QoS 0. If it must wait, pass
@@ -64,8 +66,8 @@ func (s *Session) passPage() error {
 	}
 	p, from, _, err := s.readAhead(c, max(c.next, c.passed))
 	if err != nil || !s.isOpen(c) {
-		if is[*logstore.UnknownShardError](err) {
-			return nil // catchUp closes the cursor
+		if is[*logstore.UnknownShardError](err) || isDamage(err) {
+			return nil // catchUp handles it when the cursor gets there
 		}
 		return err
 	}

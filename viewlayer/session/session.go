@@ -81,6 +81,7 @@ type Session struct {
 	losses        lossLog
 
 	loaded, paused, pumping, failed, closed bool
+	waitsToPass                             bool // a waiting group could not even send QoS 0
 	isLeaving                               bool // a subscription may have its field leaving set
 	reportsProgress                         bool // it saves its progress for LowestOffset, even if it is not persistent
 	changed                                 bool // the session is in View.unsaved
@@ -135,7 +136,7 @@ func (s *Session) nextStep() func(*Session) error {
 	switch {
 	case s.closed || s.failed || s.paused:
 		return nil
-	case len(queued) > 0 && !queued[0].unsaved && s.flights.sent.len() < s.window && s.sink.HasRoom():
+	case len(queued) > 0 && s.maySend(&queued[0]):
 		return (*Session).sendQueued
 	case len(s.walks) > 0 && (s.hasRoom() || !s.walkWaits && s.sink.HasRoom()):
 		return (*Session).sendRetained
@@ -149,6 +150,11 @@ func (s *Session) nextStep() func(*Session) error {
 		return (*Session).passPage
 	}
 	return nil
+}
+
+// maySend reports whether the first queued flight can be sent now.
+func (s *Session) maySend(f *flight) bool {
+	return !f.unsaved && (f.qos == 0 || s.flights.sent.len() < s.window) && s.sink.HasRoom()
 }
 
 func (s *Session) hasRoom() bool { return s.flights.len() < s.window && s.sink.HasRoom() }

@@ -36,6 +36,25 @@ func (q *shardQueue) pop() logstore.Shard {
 	return sh
 }
 
+func (q *shardQueue) has(sh logstore.Shard) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	_, queued := q.queued[sh]
+	return queued
+}
+
+// clearWith empties the queue if another one is empty.
+func (q *shardQueue) clearWith(other *shardQueue) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if other.len() == 0 {
+		for _, sh := range q.shards {
+			delete(q.queued, sh)
+		}
+		q.shards = q.shards[:0]
+	}
+}
+
 func (q *shardQueue) len() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -76,9 +95,15 @@ func (g *group) noteOutdated() {
 // noteGrowth tells a group that a feed's shard has new records.
 func (g *group) noteGrowth(f *feed) {
 	if g.home == anyHome && f.forWildcards.Load() || g.reads(f.shard) {
-		g.grown.push(f.shard)
+		g.visit(f.shard)
 		g.wake()
 	}
+}
+
+// visit makes the group look for new records in a shard.
+func (g *group) visit(sh logstore.Shard) {
+	g.grown.push(sh) // first, because unsearched is cleared when grown is empty
+	g.unsearched.push(sh)
 }
 
 func (g *group) reads(sh logstore.Shard) bool {
@@ -104,7 +129,7 @@ func (g *group) findSources() (err error) {
 		g.connected = positions{}
 	}
 	for _, f := range all {
-		g.grown.push(f.shard)
+		g.visit(f.shard)
 		if end, err := g.v.end(f.shard); err == nil && first && f.hasHoles() {
 			g.connected[f.shard] = end
 		}

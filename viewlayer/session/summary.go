@@ -81,7 +81,9 @@ func (f *feed) skip(needs []hashes, from, end int64) (int64, error) {
 	}
 	for ; blockEnd(from) <= end; from = blockEnd(from) {
 		s, err := f.summaryAt(from)
-		if err != nil || slices.ContainsFunc(needs, s.hasAll) {
+		if isDamage(err) {
+			return from, nil // the records before the damage can still be read
+		} else if err != nil || slices.ContainsFunc(needs, s.hasAll) {
 			return from, err
 		}
 	}

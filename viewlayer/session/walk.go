@@ -47,12 +47,13 @@ func (s *Session) sendRetained() (err error) {
 		f := flight{name: string(e.Topic), retain: true, stamp: e.stamp()}
 		sub.apply(e, &f)
 		switch {
-		case s.isEcho(sub, e) || s.leaveToCursor(e.Topic, false):
+		case s.isEcho(sub, e) || s.leaveToCursor(e, false):
 		case !s.fits(f.qos):
 			s.walkWaits = s.sink.HasRoom()
 			return nil
 		default:
 			s.launch(&f, e, now)
+			s.ahead.noteSent(e)
 		}
 		s.walks[0].from = f.name + "\x00"
 	}
@@ -97,7 +98,7 @@ func (s *Session) retainedAgain(f *flight) (e *entry, err error) {
 		return e, err
 	}
 	err = s.lookAhead(e)
-	s.leaveToCursor(e.Topic, true)
+	s.leaveToCursor(e, true)
 	return nil, err
 }
 
@@ -112,6 +113,7 @@ type lookahead struct {
 // waitingValue is the last retained message of an MQTT topic that lies ahead of a cursor.
 type waitingValue struct {
 	location
+	time   int64
 	due    bool // the cursor will deliver this message, or an earlier one that was retained
 	needed bool // no walk sends it, so the cursor must, even if it would drop or pass over it
 }
@@ -131,15 +133,28 @@ func (s *Session) subscriptionsChanged() {
 
 // leaveToCursor reports whether a cursor will deliver the newest retained message of an MQTT topic,
 // and makes sure of that if so. force leaves it to the cursor even if that would drop it.
-func (s *Session) leaveToCursor(name []byte, force bool) bool {
-	key := xxhash.Sum64(name)
+func (s *Session) leaveToCursor(retained *entry, force bool) bool {
+	key := xxhash.Sum64(retained.Topic)
 	value, found := s.ahead.latest[key]
+	if len(s.rules.known) > 0 && value.time < retained.time {
+		return false // the rules have changed, and the newest message lies in another shard
+	}
 	if c := s.cursors[value.shard]; !found || !value.due && !force || c == nil || c.position() > value.offset {
 		return false
 	}
 	value.needed, value.due = true, true
 	s.ahead.latest[key] = value
 	return true
+}
+
+// noteSent is called when a walk has sent a retained message. The cursor need not send it again
+// for an earlier walk.
+func (l *lookahead) noteSent(retained *entry) {
+	if key := xxhash.Sum64(retained.Topic); l.latest[key].needed {
+		value := l.latest[key]
+		value.needed = false
+		l.latest[key] = value
+	}
 }
 
 // isNeeded reports whether an entry stands in for a retained message that a walk has left out.
@@ -231,7 +246,9 @@ func (s *Session) noteRetained(c *cursor, entries []entry) {
 		if s.ahead.latest == nil {
 			s.ahead.latest = map[uint64]waitingValue{}
 		}
-		value.location = location{c.feed.shard, e.offset}
+		if !known || value.shard == c.feed.shard || value.time <= e.time { // rules may have changed the shard
+			value.location, value.time = location{c.feed.shard, e.offset}, e.time
+		}
 		value.due = value.due || wanted && (f.qos > 0 || e.offset >= max(c.resumed, c.passed))
 		s.ahead.latest[key] = value
 	}

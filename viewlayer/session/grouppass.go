@@ -1,0 +1,167 @@
+package session
+
+import "github.com/polylog-broker/polylog/logstore"
+
+// When the windows of all members are full, a group's cursor stops. As for a session (pass.go), the
+// QoS 0 messages behind it overtake. A key for the shard says up to which offset they are assigned,
+// so that no node assigns them again. It is removed when the cursor gets there.
+
+const passingRevision = 3
+
+// passMark is the key that says how far a group's QoS 0 messages have overtaken in a shard.
+type passMark struct {
+	key    string
+	raw    []byte // nil if none has overtaken
+	offset int64
+}
+
+func (m *passMark) fields(c *codec) { number(c, &m.offset) }
+
+func (g *group) readPassMark(sh logstore.Shard) (m passMark, err error) {
+	m.key = g.id.key(passedPart + sortable(int64(sh)))
+	if m.raw, _ = g.v.store.Get(m.key); m.raw != nil {
+		err = decode(m.raw, &m)
+	}
+	return m, err
+}
+
+// covers reports whether an entry beyond the group's cursor has overtaken.
+func (m *passMark) covers(e *entry) bool { return e.QoS == 0 && e.offset < m.offset }
+
+// follow adds to a transaction that moves the group's cursor to an offset.
+func (m *passMark) follow(txn *logstore.Txn, cursor int64) {
+	if txn.If = append(txn.If, logstore.KeyUnchanged(m.key, m.raw)); m.raw != nil && cursor >= m.offset {
+		txn.Do = append(txn.Do, logstore.Remove(m.key))
+	}
+}
+
+// passSearch is how far this node has searched a shard for QoS 0 messages. It is not stored, so a
+// backlog without any causes no write.
+type passSearch struct {
+	next        int64
+	retainedEnd int64 // no retained message that waits for a window lies at or beyond this offset
+}
+
+// mayPass reports whether the assignment lets QoS 0 messages overtake.
+func (a *assignment) mayPass() bool {
+	return len(a.open) == 0 && len(a.full) > 0 && a.g.v.store.AllHaveRevision(passingRevision)
+}
+
+// takePassing searches one page for QoS 0 messages, and assigns them to members with full windows.
+// It reports whether it has got further.
+//
+// A node leaves the messages to other nodes whose members have room. It still searches after each
+// turnPatience, because those may be stuck, or may have assigned the message at which a search stopped.
+func (a *assignment) takePassing() (more bool, err error) {
+	g, now := a.g, a.g.v.opts.Now()
+	if !g.searching && !now.Before(g.nextSearch) {
+		g.searching, g.nextSearch = true, now.Add(turnPatience)
+		for g.stopped.len() > 0 {
+			g.unsearched.push(g.stopped.pop())
+		}
+	}
+	if !g.searching && a.turns != nil && len(a.turns.others) > 0 {
+		return false, nil
+	}
+	for n := g.unsearched.len(); n > 0; n-- {
+		sh := g.unsearched.pop()
+		if !g.grown.has(sh) {
+			continue
+		}
+		more, err = a.passIn(sh)
+		switch {
+		case isDamage(err): // the members are told when the cursor gets there
+		case more || err != nil:
+			g.unsearched.push(sh)
+			return more, err
+		}
+	}
+	g.searching = false
+	return false, nil
+}
+
+func (a *assignment) passIn(sh logstore.Shard) (more bool, err error) {
+	g := a.g
+	at, err := g.cursorIn(sh)
+	if err != nil {
+		return false, err
+	}
+	search := g.searches[sh]
+	if end, err := g.v.store.UnsyncedEnd(sh); err != nil || end <= max(at.offset, search.next) {
+		return false, nil
+	}
+	first, err := g.v.withinBacklog(sh, at.offset)
+	if err != nil {
+		return false, err
+	}
+	mark, err := g.readPassMark(sh)
+	if err != nil {
+		return false, err
+	}
+	src, err := g.sourceOf(sh)
+	if err != nil {
+		return false, err
+	}
+	from := max(first, search.next)
+	p, err := g.v.pageAt(src, from)
+	if err != nil {
+		return false, err
+	}
+	search.next = p.next
+	for i, entries := 0, p.since(from); i < len(entries); i++ {
+		e := &entries[i]
+		if !matchesTopic(g.pattern, e.Topic) || mark.covers(e) {
+			continue
+		}
+		if e.QoS > 0 {
+			if e.Retain {
+				search.retainedEnd = e.offset + 1
+			}
+			continue
+		}
+		// A retained message overtakes no other, which may be an older value of its topic.
+		if e.Retain && search.retainedEnd > first || !a.givePassing(src, e) {
+			search.next = e.offset
+			g.stopped.push(sh)
+			break
+		}
+		mark.offset = e.offset + 1
+	}
+	if a.given == 0 {
+		g.searches[sh] = search
+		return search.next > from, nil
+	}
+	// The transaction may fail, so the next search begins at the same offset.
+	a.txn.If = append(a.txn.If, logstore.KeyUnchanged(at.key, at.raw), logstore.KeyUnchanged(mark.key, mark.raw))
+	a.txn.Do = append(a.txn.Do, logstore.Put(mark.key, encode(&mark)))
+	return true, nil
+}
+
+// givePassing gives a QoS 0 message to the next member with a full window, if any takes it.
+func (a *assignment) givePassing(src source, e *entry) bool {
+	i := a.next(a.full, func(p *portion) bool { return p.takes(location{src.shard, e.offset}) })
+	if i >= 0 {
+		a.add(a.full[i], src, e)
+	}
+	return i >= 0
+}
+
+// overtakes reports whether a group's message is sent before the flights that wait for the window.
+// The caller holds s.mu.
+func (s *Session) overtakes(f *flight, e *entry) bool {
+	return f.qos == 0 && !e.Retain && s.mayOvertake()
+}
+
+// dropDeletedPassMarks removes a group's keys for the shards that were deleted.
+func (v *View) dropDeletedPassMarks(id groupID) error {
+	txn := logstore.Txn{Wait: logstore.Relaxed}
+	for rest := range v.under(id.key(passedPart)) {
+		if v.isDeleted(logstore.Shard(parseSortable(rest))) && len(txn.Do) < assignMax {
+			txn.Do = append(txn.Do, logstore.Remove(id.key(passedPart+rest)))
+		}
+	}
+	if len(txn.Do) == 0 {
+		return nil
+	}
+	return v.commit(txn)
+}
