@@ -87,8 +87,14 @@ func (p *Peer) faultIfFull() bool {
 }
 
 // AwaitRoom returns when the data directory takes writes, or ctx ends. It makes room where it can:
-// first from the reserve, and then by giving up the log (shrink.go).
+// first from the reserve, and then by giving up the log (shrink.go). It fails if the embedded server
+// does not stop after a fault. The process must then exit.
 func (p *Peer) AwaitRoom(ctx context.Context) error {
+	if p.Fault() != nil {
+		if err := p.b.shutDown(); err != nil {
+			return err
+		}
+	}
 	if p.releaseReserve() && p.probe() == nil {
 		return nil
 	}

@@ -114,7 +114,9 @@ func reply(m *nats.Msg, v any) {
 
 // Close ends the connection and the embedded server, after the Node.
 func (p *Peer) Close() error {
-	p.b.stop()
+	if err := p.b.stop(); err != nil {
+		return err // the server may still write, so the directory stays locked
+	}
 	return p.lock.Close()
 }
 

@@ -35,6 +35,8 @@ type broker struct {
 
 	life context.Context // ends with stop, or with a *FaultError
 	end  context.CancelCauseFunc
+
+	shutdown serverShutdown
 }
 
 // startBroker starts the embedded server, or connects to the one outside.
@@ -58,7 +60,7 @@ func startBroker(o *Options) (_ *broker, err error) {
 		options = append(options, nats.InProcessServer(b.srv), nats.UserInfo(clientUser, o.Secret))
 	}
 	if b.nc, err = nats.Connect(where, options...); err != nil {
-		b.stop()
+		b.stop() //nolint:errcheck // the start has failed already
 		if errors.As(err, new(*url.Error)) {
 			err = errors.New("a URL of cluster.nats is malformed") // the error would show its password
 		}
@@ -188,14 +190,11 @@ func splitAddress(addr string) (host string, port int, err error) {
 	return host, port, err
 }
 
-// stop ends the connection and the server, in order.
-func (b *broker) stop() {
+// stop closes the connection and shuts the server down. It may return errServerHangs.
+func (b *broker) stop() error {
 	if b.nc != nil {
 		b.nc.Close()
 	}
 	b.end(nil)
-	if b.srv != nil {
-		b.srv.Shutdown()
-		b.srv.WaitForShutdown()
-	}
+	return b.shutDown()
 }

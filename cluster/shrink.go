@@ -122,8 +122,8 @@ func (p *Peer) askOthers(ctx context.Context, r roomRequest) ([]greeting, error)
 		r.send(p.b.nc, &p.o)
 		return sayHello(ctx, p.b.nc, &p.o, helloWait)
 	}
-	if p.b.srv != nil {
-		p.b.srv.WaitForShutdown() // the scout takes its port
+	if err := p.b.shutDown(); err != nil { // the scout takes the server's port
+		return nil, err
 	}
 	return p.scoutWith(func(nc *nats.Conn) { r.send(nc, &p.o) })
 }

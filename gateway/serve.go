@@ -50,7 +50,11 @@ func serveWithPeer(ctx context.Context, o Options) (err error) {
 	if o.peer, err = startPeer(o); err != nil {
 		return errors.Join(startError(err), o.fault) // after a fault, the disk may be full again
 	}
-	defer o.peer.Close() //nolint:errcheck // what it has is on the disk
+	defer func() {
+		if stuck := o.peer.Close(); stuck != nil { // no other peer can start in this process
+			err = stuck
+		}
+	}()
 	for {
 		awaitsRoom := o.peer.Fault() != nil
 		g, err := New(ctx, o)

@@ -1,0 +1,46 @@
+package cluster
+
+import (
+	"cmp"
+	"errors"
+	"sync"
+	"time"
+)
+
+// JetStream can deadlock when a write fails while it trims the stream. Its server then cannot be
+// shut down, keeps its vote and its connections, and stalls the other servers. Only the end of the
+// process frees them.
+
+// shutdownLimit is how long the embedded server may take to shut down.
+const shutdownLimit = 20 * time.Second
+
+var errServerHangs = errors.New("the embedded NATS server does not stop, so this process must be started again")
+
+// serverShutdown is the one attempt to shut a server down.
+type serverShutdown struct {
+	limit time.Duration // 0: shutdownLimit
+	once  sync.Once
+	err   error
+}
+
+// shutDown shuts the embedded server down, if there is one. It returns errServerHangs if that takes
+// too long.
+func (b *broker) shutDown() error {
+	if b.srv == nil {
+		return nil
+	}
+	b.shutdown.once.Do(func() {
+		done := make(chan struct{})
+		go func() {
+			b.srv.Shutdown()
+			b.srv.WaitForShutdown() // supervise may have begun the shutdown
+			close(done)
+		}()
+		select {
+		case <-done:
+		case <-time.After(cmp.Or(b.shutdown.limit, shutdownLimit)):
+			b.shutdown.err = errServerHangs
+		}
+	})
+	return b.shutdown.err
+}
