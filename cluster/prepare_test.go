@@ -61,10 +61,14 @@ func serveAlone(t *testing.T, dir string, use func(*logstore.Store)) {
 
 // tryJoin makes a directory a member of a cluster on an outside server, until stop or the test's end.
 func tryJoin(t *testing.T, url, name, dir string) (n *Node, stop func(), err error) {
+	return tryJoinWith(t, url, name, logstore.Options{Dir: dir})
+}
+
+func tryJoinWith(t *testing.T, url, name string, so logstore.Options) (n *Node, stop func(), err error) {
 	ctx := limited(t)
-	p, err := Start(Options{Name: "test", Node: name, Dir: dir, External: []string{url}, Replicas: 1, GoneAfter: time.Hour})
+	p, err := Start(Options{Name: "test", Node: name, Dir: so.Dir, External: []string{url}, Replicas: 1, GoneAfter: time.Hour})
 	must(t, err)
-	if n, err = p.Open(ctx, logstore.Options{Dir: dir}); err != nil {
+	if n, err = p.Open(ctx, so); err != nil {
 		return nil, nil, errors.Join(err, p.Close())
 	}
 	stop = sync.OnceFunc(func() { must(t, errors.Join(n.Close(), p.Close())) })
@@ -109,13 +113,9 @@ func TestALogThatWasServedAloneIsSetAside(t *testing.T) {
 	})
 }
 
-func TestADamagedLogOfAMemberIsSetAside(t *testing.T) {
-	t.Parallel()
-	url, dir := outsideServer(t), t.TempDir()
-	mustJoin(t, url, "n1", t.TempDir())
-	n, stop := mustJoin(t, url, "n2", dir)
-	put(t, n.store, "kept", nil)
-	stop()
+// damageSegments flips a bit in the header of each segment, so that the log does not open.
+func damageSegments(t *testing.T, dir string) {
+	t.Helper()
 	files, _ := filepath.Glob(filepath.Join(dir, "*.seg"))
 	for _, name := range files {
 		content, err := os.ReadFile(name)
@@ -123,7 +123,23 @@ func TestADamagedLogOfAMemberIsSetAside(t *testing.T) {
 		content[0] ^= 1
 		must(t, os.WriteFile(name, content, 0o600))
 	}
-	n, _ = mustJoin(t, url, "n2", dir)
+}
+
+// leftCluster returns the directory of the stopped member n2 of a cluster that has the key "kept".
+func leftCluster(t *testing.T) (url, dir string) {
+	url, dir = outsideServer(t), t.TempDir()
+	mustJoin(t, url, "n1", t.TempDir())
+	n, stop := mustJoin(t, url, "n2", dir)
+	put(t, n.store, "kept", make([]byte, 64<<10))
+	stop()
+	return url, dir
+}
+
+func TestADamagedLogOfAMemberIsSetAside(t *testing.T) {
+	t.Parallel()
+	url, dir := leftCluster(t)
+	damageSegments(t, dir)
+	n, _ := mustJoin(t, url, "n2", dir)
 	if onlyAside(t, n); !has(n.store, "kept") {
 		t.Error("the node does not have the cluster's state")
 	}

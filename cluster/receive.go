@@ -76,18 +76,19 @@ func (n *Node) takeOffer(ctx context.Context, so logstore.Options, o offer, m *m
 		return &permanentError{fmt.Errorf("node '%s' follows another order", o.Node)}
 	}
 	keep := m.keep || refounded || old.exceeds(o.Writers)
+	mayDelete := !keep || m.kind == unreadable && !refounded
 	room := func() int64 {
 		beside, instead := roomForCopy(so)
-		if keep && m.kind != unreadable {
-			return beside
+		if mayDelete {
+			return instead
 		}
-		return instead
+		return beside
 	}
 	if size := o.size(); size > room() && !refounded {
 		h.close()
 		return errors.Join(errors.New("the copy did not fit"), n.awaitSmallerLog(ctx, size, room))
 	}
-	if beside, _ := roomForCopy(so); keep && !refounded && o.size() > beside {
+	if beside, _ := roomForCopy(so); keep && mayDelete && o.size() > beside {
 		n.o.Errorf("the damaged log is deleted, because the disk has no room for it beside a copy")
 	} else if keep {
 		if err := n.setLogAside(so); err != nil {

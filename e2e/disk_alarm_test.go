@@ -325,3 +325,42 @@ func TestANodeThatLeftGivesUpItsLogAndReturns(t *testing.T) {
 	must(t, awaitTolerance(1, w.Nodes...))
 	must(t, w.AwaitEqual(patience))
 }
+
+// A file among JetStream's stands for an order that has outgrown the disk of a stopped node. The
+// node keeps its files while the others are no majority, and then returns as a new voter.
+func TestANodeThatLeftGivesUpItsReplicaAndReturns(t *testing.T) {
+	t.Parallel()
+	w := startBacklog(t, "--set", "storage.segment_bytes=1MiB")
+	if w == nil {
+		return
+	}
+	small, order := w.Nodes[2], filepath.Join(w.Nodes[2].Dir, "order")
+	server := func() string {
+		name, _ := os.ReadFile(filepath.Join(order, "name"))
+		return string(name)
+	}
+	before := server()
+	w.publish(w.Nodes[0], 1)
+	must(t, errors.Join(small.Stop(), w.Nodes[1].Stop(), os.Remove(filepath.Join(order, "reserve"))))
+	occupy(t, small, backlogDisk)
+	must(t, os.Rename(filepath.Join(filepath.Dir(small.Dir), "occupied"), filepath.Join(order, "jetstream", "occupied")))
+
+	must(t, small.Begin())
+	await(t, "the node to wait for room", func() error {
+		if !strings.Contains(small.Log(), "waits until its disk takes writes") {
+			return errors.New("it says nothing of that")
+		}
+		return nil
+	})
+	if strings.Contains(small.Log(), "gives up") || server() != before {
+		t.Fatal("the node has given up files that no majority has")
+	}
+
+	must(t, w.Start())
+	if !strings.Contains(small.Log(), "gives up its copy of the order") || server() == before {
+		t.Errorf("the node still has the replica of the server %s", before)
+	}
+	must(t, awaitTolerance(1, w.Nodes...))
+	w.drain(small)
+	must(t, w.AwaitEqual(patience))
+}
