@@ -144,6 +144,7 @@ func (c *trio) equal() {
 }
 
 func TestThreeNodesAreOne(t *testing.T) {
+	t.Parallel()
 	c := newTrio(t)
 	began := time.Now()
 	c.start()
@@ -193,6 +194,7 @@ func TestThreeNodesAreOne(t *testing.T) {
 }
 
 func TestANodeWithoutALogBeginsWithACopy(t *testing.T) {
+	t.Parallel()
 	c := newTrio(t)
 	ctx := context.Background()
 	c.start()
@@ -232,6 +234,7 @@ func TestANodeWithoutALogBeginsWithACopy(t *testing.T) {
 
 // TestADamagedCopyOfTheOrderIsNotPassedOver damages the copy of the stream that a node has to read from its beginning: it must come to the others' state all the same.
 func TestADamagedCopyOfTheOrderIsNotPassedOver(t *testing.T) {
+	t.Parallel()
 	c := newTrio(t)
 	ctx := context.Background()
 	c.start()

@@ -57,8 +57,9 @@ type outbox struct {
 	publish     func(b []byte) error
 	name        string
 	incarnation uint64
-	// The constants of these names, save in tests.
+	// These fields hold the constants of the same names, except in tests.
 	resendAfter, resendPause time.Duration
+	chunkMax                 int
 
 	mu          sync.Mutex
 	room        sync.Cond
@@ -80,7 +81,7 @@ type outbox struct {
 func newOutbox(name string, incarnation uint64, publish func([]byte) error, resendAfter, resendPause time.Duration) *outbox {
 	o := &outbox{
 		publish: publish, name: name, incarnation: incarnation, resendAfter: resendAfter, resendPause: resendPause, closed: errNotJoined,
-		kick: make(chan struct{}, 1), stop: make(chan struct{}), done: make(chan struct{}),
+		chunkMax: chunkMax, kick: make(chan struct{}, 1), stop: make(chan struct{}), done: make(chan struct{}),
 	}
 	o.room.L = &o.mu
 	go o.run()
@@ -134,7 +135,7 @@ func (o *outbox) propose(ctx context.Context, p []byte) error {
 	switch {
 	case o.closed != nil:
 		return o.closed
-	case len(p) > chunkMax:
+	case len(p) > o.chunkMax:
 		o.split(p)
 	default:
 		o.gather(l, p)
@@ -172,7 +173,7 @@ func (o *outbox) control(k kind, name string, epoch uint64) error {
 func (o *outbox) split(p []byte) {
 	version := logstore.VersionOf(p)
 	for len(p) > 0 {
-		n, k := min(len(p), chunkMax/2), kindPart
+		n, k := min(len(p), o.chunkMax/2), kindPart
 		if n == len(p) {
 			k = kindLast
 		}

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"encoding/json"
@@ -101,6 +102,8 @@ type simNode struct {
 	member Member // what the node joins as
 	seeds  []string
 
+	chunkMax int // 0: the constant
+
 	events chan event
 	isCut  atomic.Bool // now: nothing that it sends gets out
 }
@@ -118,6 +121,7 @@ func (n *simNode) start() {
 	n.events = make(chan event, 64)
 	r := &order{o: n.o, s: &stream{identity: "sim"}, events: n.events, incarnation: randomNumber(), joined: make(chan struct{})}
 	r.out = newOutbox(n.name, r.incarnation, n.publish, 5*time.Millisecond, time.Millisecond)
+	r.out.chunkMax = cmp.Or(n.chunkMax, chunkMax)
 	n.order = &simOrder{r, n.s}
 	var err error
 	n.store, err = logstore.Open(logstore.Options{
@@ -167,9 +171,14 @@ func TestEachCommitTakesEffectOnceOnEveryNode(t *testing.T) {
 func simulate(t *testing.T, s uint64) {
 	r := rand.New(rand.NewPCG(s, 4))
 	stream := &simStream{rand: rand.New(rand.NewPCG(s, 5)), grown: make(chan struct{}), bad: true}
+	// Copying chunks of the real size takes most of the time under the race detector.
+	limit := 2 * quickMax
+	if seed.Soaking() {
+		limit = chunkMax
+	}
 	nodes := make([]*simNode, 3)
 	for i := range nodes {
-		nodes[i] = &simNode{t: t, s: stream, name: fmt.Sprintf("n%d", i+1), disk: vfs.NewMem()}
+		nodes[i] = &simNode{t: t, s: stream, name: fmt.Sprintf("n%d", i+1), disk: vfs.NewMem(), chunkMax: limit}
 		nodes[i].start()
 	}
 	answered, unknown := map[string]bool{}, map[string]bool{}
@@ -185,7 +194,7 @@ func simulate(t *testing.T, s uint64) {
 						key := fmt.Sprintf("k/%s/%d/%d/%d", n.name, round, w, i)
 						big := make([]byte, 0)
 						if random.IntN(40) == 0 { // a proposal in pieces
-							big = binary.LittleEndian.AppendUint64(make([]byte, 1<<20-16), random.Uint64())
+							big = binary.LittleEndian.AppendUint64(make([]byte, limit-16), random.Uint64())
 						}
 						ops := []logstore.Op{logstore.Put(key, []byte("1"))}
 						if len(big) > 0 {
