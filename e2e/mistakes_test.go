@@ -89,7 +89,7 @@ func TestMistakeOfServingAllDirectoriesAlone(t *testing.T) {
 	for _, b := range c.Nodes {
 		must(t, b.Begin())
 	}
-	awaitStatus(t, c.Nodes[0], "no member offers a copy")
+	awaitStatus(t, c.Nodes[0], "no member offers a sound copy")
 	o := newOperator(t, c.Nodes...)
 	o.survivors = c.Nodes
 	o.follow("Recover from a lost majority")

@@ -6,7 +6,6 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
-	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
 // crossNodes publishes through each node and gets the message from the next one. Its address and
@@ -29,26 +28,10 @@ func (u *upgrade) crossNodes() {
 }
 
 func TestRollingUpgradeFromTheSecondRelease(t *testing.T) {
-	seed.Soak(t)
-	t.Parallel()
-	released, err := harness.BuildReleased(t.TempDir(), harness.SecondRelease)
-	must(t, err)
-	current, err := harness.Binary()
-	must(t, err)
-	c := harness.StartCluster(t, harness.ClusterOptions{
-		Idle: true, Args: []string{"--set", "shutdown.timeout=2s"}, Env: []string{httpSecretEnv},
-	})
-	u := &upgrade{Cluster: c, t: t, released: released, current: current}
+	u := startUpgrade(t, harness.SecondRelease, "a", "b", "crossing")
+	c, released, current := u.Cluster, u.released, u.current
 	n1, n2, n3 := c.Nodes[0], c.Nodes[1], c.Nodes[2]
-	for _, b := range c.Nodes {
-		b.UseBinary(released)
-	}
-	must(t, c.Start())
-	must(t, awaitSettled(c))
 	ch := openChannel(t, dialAMQP(t, n1))
-	for _, q := range []string{"a", "b", "crossing"} {
-		declare(t, ch, q, nil)
-	}
 	must(t, ch.QueueBind("crossing", "key", "amq.direct", false, nil))
 	load := startLoad(t, c, "orders")
 	u.publish()

@@ -15,10 +15,10 @@ import (
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
-// testdata/released is the data directory that the last release left after a clean shutdown. It had
+// testdata/released is the data directory that the first release left after a clean shutdown. It had
 // got the messages "old 0" to "old 4" for the queues q0 and q1, and for q0 the acknowledgement of
 // the first two. A Kafka client had produced "event 0" to "event 2" to the topic events.
-func TestADirectoryOfTheLastReleaseOpensAndGoesOn(t *testing.T) {
+func TestADirectoryOfTheFirstReleaseOpensAndGoesOn(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "data")
 	must(t, os.CopyFS(dir, os.DirFS("testdata/released")))
@@ -37,12 +37,37 @@ func TestADirectoryOfTheLastReleaseOpensAndGoesOn(t *testing.T) {
 	expectConsumed(t, dialAMQP(t, b), "q1", want)
 }
 
-// upgrade is a cluster whose nodes run the last release or the current program.
+// upgrade is a cluster whose nodes run a release or the current program.
 type upgrade struct {
 	*harness.Cluster
 	t                 *testing.T
 	released, current string
 	sent              []string // to the queues a and b
+}
+
+// startUpgrade begins a soak test with three nodes that run a release and have these queues.
+func startUpgrade(t *testing.T, release string, queues ...string) *upgrade {
+	seed.Soak(t)
+	t.Parallel()
+	released, err := harness.BuildReleased(t.TempDir(), release)
+	must(t, err)
+	current, err := harness.Binary()
+	must(t, err)
+	o := harness.ClusterOptions{Idle: true, Args: []string{"--set", "shutdown.timeout=2s"}}
+	if release != harness.FirstRelease { // the first release refuses this setting
+		o.Env = []string{httpSecretEnv}
+	}
+	c := harness.StartCluster(t, o)
+	for _, b := range c.Nodes {
+		b.UseBinary(released)
+	}
+	must(t, c.Start())
+	must(t, awaitSettled(c))
+	ch := openChannel(t, dialAMQP(t, c.Nodes[0]))
+	for _, q := range queues {
+		declare(t, ch, q, nil)
+	}
+	return &upgrade{Cluster: c, t: t, released: released, current: current}
 }
 
 // publish sends messages for two queues through each node, and reads all back from each.
@@ -96,13 +121,13 @@ func (u *upgrade) replaceDisk(b *harness.Broker) {
 	})
 }
 
-// expectRefusal starts a stopped node with the last release, which must end and say why. Then it
+// expectRefusal starts a stopped node with the release, which must end and say why. Then it
 // starts the node with the current program.
 func (u *upgrade) expectRefusal(b *harness.Broker, says string) {
 	u.t.Helper()
 	b.UseBinary(u.released)
 	must(u.t, b.Begin())
-	await(u.t, "the last release to give up", func() error {
+	await(u.t, "the release to give up", func() error {
 		if !b.Ended() || !strings.Contains(b.Log(), says) {
 			return fmt.Errorf("it has not ended with %q", says)
 		}
@@ -113,23 +138,9 @@ func (u *upgrade) expectRefusal(b *harness.Broker, says string) {
 }
 
 func TestRollingUpgradeFromTheFirstRelease(t *testing.T) {
-	seed.Soak(t)
-	t.Parallel()
-	released, err := harness.BuildReleased(t.TempDir(), harness.FirstRelease)
-	must(t, err)
-	current, err := harness.Binary()
-	must(t, err)
-	c := harness.StartCluster(t, harness.ClusterOptions{Idle: true, Args: []string{"--set", "shutdown.timeout=2s"}})
-	u := &upgrade{Cluster: c, t: t, released: released, current: current}
+	u := startUpgrade(t, harness.FirstRelease, "a", "b")
+	c, released, current := u.Cluster, u.released, u.current
 	n1, n2, n3 := c.Nodes[0], c.Nodes[1], c.Nodes[2]
-	for _, b := range c.Nodes {
-		b.UseBinary(released)
-	}
-	must(t, c.Start())
-	must(t, awaitSettled(c))
-	for _, q := range []string{"a", "b"} {
-		declare(t, openChannel(t, dialAMQP(t, n1)), q, nil)
-	}
 	load := startLoad(t, c, "orders")
 	u.publish()
 
@@ -157,7 +168,7 @@ func TestRollingUpgradeFromTheFirstRelease(t *testing.T) {
 	const refusal = "segment has version 2, this program knows 1; use a newer polylog"
 	must(t, n1.Stop())
 	if text, err := exec.Command(released, "check", n1.Dir).CombinedOutput(); err == nil || !strings.Contains(string(text), refusal) {
-		t.Errorf("check of the last release: %v\n%s", err, text)
+		t.Errorf("check of the first release: %v\n%s", err, text)
 	}
 	u.expectRefusal(n1, refusal)
 	u.publish()
