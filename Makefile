@@ -7,11 +7,18 @@ PARTS     ?=
 ARGS      ?=
 DOCKER    ?= docker
 ARCHES    ?= amd64 arm64
-PLATFORMS ?= darwin/arm64 darwin/amd64 freebsd/amd64 linux/amd64
+PLATFORMS ?= darwin/arm64 freebsd/amd64 linux/amd64
 
 # -trimpath and the absence of cgo make the binary the same wherever it is built, and let it run without any library.
+# All targets use both, so that each package is compiled once for all of them and for all clones.
+export GOFLAGS := $(filter-out -trimpath,$(shell go env GOFLAGS 2>/dev/null)) -trimpath
+export CGO_ENABLED := 0
+
 # The version is given here, so the go tool need not ask git for it (which fails in a checkout that another user owns).
-BUILDFLAGS := -trimpath -buildvcs=false -ldflags '-s -w -X main.version=$(VERSION)'
+BUILDFLAGS := -buildvcs=false -ldflags '-s -w -X main.version=$(VERSION)'
+
+# The packages whose files change with the tag portable. go vet sees those files with PLATFORMS.
+PORTABLE = $(sort $(dir $(shell find . -name '*_portable*.go' -not -path './outbox/*' -not -path './bin/*')))
 
 .PHONY: help build image run cluster test soak ci fuzz lint bench demo conformance peers clean
 .DEFAULT_GOAL := help
@@ -20,7 +27,7 @@ help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
 
 build: ## build the static binary bin/polylog
-	CGO_ENABLED=0 go build $(BUILDFLAGS) -o bin/polylog .
+	go build $(BUILDFLAGS) -o bin/polylog .
 	@scripts/image-root.sh
 
 image: ## build the images polylog:VERSION-ARCH for ARCHES (default: amd64 arm64); this machine's is also tagged polylog
@@ -28,7 +35,7 @@ image: ## build the images polylog:VERSION-ARCH for ARCHES (default: amd64 arm64
 	@for arch in $(ARCHES); do \
 		tags="-t polylog:$(VERSION)-$$arch"; \
 		if [ $$arch = "$$(go env GOHOSTARCH)" ]; then tags="$$tags -t polylog"; fi; \
-		CGO_ENABLED=0 GOOS=linux GOARCH=$$arch go build $(BUILDFLAGS) -o bin/image/polylog-$$arch . && \
+		GOOS=linux GOARCH=$$arch go build $(BUILDFLAGS) -o bin/image/polylog-$$arch . && \
 		$(DOCKER) build --platform linux/$$arch --build-arg BINARY=bin/image/polylog-$$arch --build-arg VERSION=$(VERSION) $$tags . || exit 1; \
 	done
 
@@ -53,15 +60,14 @@ fuzz: ## run each fuzz target for FUZZTIME (default: 5s)
 lint: ## gofmt, go vet, staticcheck and apidiff; build and vet for PLATFORMS (default: macOS, FreeBSD and Linux)
 	@unformatted=$$(gofmt -l .); if [ -n "$$unformatted" ]; then printf 'not formatted, run gofmt -w on:\n%s\n' "$$unformatted"; exit 1; fi
 	go vet ./...
-	go vet -tags portable ./...
 	go tool staticcheck ./...
-	go tool staticcheck -tags portable ./...
+	go tool staticcheck -tags portable $(PORTABLE)
 	scripts/apidiff.sh
 	go -C e2e/clients/watermill vet ./...
 	@for platform in $(PLATFORMS); do \
 		echo "go build and go vet for $$platform"; \
-		export GOOS=$${platform%/*} GOARCH=$${platform#*/} CGO_ENABLED=0; \
-		go build $(BUILDFLAGS) -o /dev/null . && go vet -trimpath ./... || exit 1; \
+		export GOOS=$${platform%/*} GOARCH=$${platform#*/}; \
+		go build $(BUILDFLAGS) -o /dev/null . && go vet ./... || exit 1; \
 	done
 	scripts/outbox.sh lint $(PLATFORMS)
 
@@ -75,13 +81,14 @@ conformance: ## install clients in other languages and run them against the brok
 	scripts/clients.sh
 	go run ./e2e/clients $(ARGS)
 	$(if $(ARGS),,go run ./e2e/manual)
-	$(if $(ARGS),,go test -count=1 ./e2e/groups -all-clients)
+	$(if $(ARGS),,go test -count=1 -vet=off ./e2e/groups -all-clients)
 
 peers: ## install RabbitMQ, Apache Kafka and Mosquitto and run the same clients against them
 	scripts/peers.sh
 	scripts/clients.sh
 	go run ./e2e/clients -peers $(ARGS)
 
-clean: ## remove what was built
+clean: ## remove what was built, and the clients that were downloaded
 	rm -rf bin
+	rm -rf "$${XDG_CACHE_HOME:-$$HOME/.cache}/polylog"
 	rm -f coverage.out *.test *.prof

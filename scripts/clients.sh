@@ -21,27 +21,20 @@ if [ ${#missing[@]} -gt 0 ]; then
 	apt_install "${missing[@]}"
 fi
 
-# install_python LIST FOLDER: makes FOLDER a virtual environment with the packages of LIST, unless that is done.
-install_python() {
-	changed "$1" "$2" || return 0
-	printf 'clients: installing the packages of %s into %s\n' "$1" "$2"
-	rm -rf "$2"
+# install_python LIST FOLDER: makes FOLDER a virtual environment with the packages of LIST.
+install_python() { install_list clients fill_with_python "$1" "$2"; }
+fill_with_python() {
 	python3 -m venv "$2"
 	"$2/bin/pip" install --quiet --disable-pip-version-check --requirement "$1"
-	filled "$1" "$2"
 }
 install_python e2e/clients/python/requirements.txt bin/clients/python
 install_python e2e/clients/python/requirements-celery56.txt bin/clients/celery56
 
-list=e2e/clients/node/package-lock.json into=bin/clients/node
-if changed $list $into; then
-	printf 'clients: installing the packages of %s into %s\n' $list $into
-	rm -rf $into
-	mkdir -p $into
-	cp e2e/clients/node/package.json $list $into
-	npm ci --prefix $into --silent --no-audit --no-fund
-	filled $list $into
-fi
+fill_with_node() {
+	cp "${1%/*}/package.json" "$1" "$2"
+	npm ci --prefix "$2" --silent --no-audit --no-fund
+}
+install_list clients fill_with_node e2e/clients/node/package-lock.json bin/clients/node
 
 install_jars clients e2e/clients/spring/pom.xml bin/clients/spring
 scripts/peers.sh kafka

@@ -35,20 +35,36 @@ apt_install() {
 changed() { ! cmp -s "$1" "$2/.filled-from"; }
 filled() { cp "$1" "$2/.filled-from"; }
 
-# install_jars WHO POM FOLDER: fills FOLDER with the jars that POM names, unless that is done. WHO begins the messages.
-install_jars() {
-	local who=$1 list=$2 into=$3 said
+# install_list WHO FILL LIST FOLDER: has FOLDER hold what LIST names, unless it does. `FILL LIST EMPTY-FOLDER` downloads
+# that. FOLDER becomes a link into the user's cache, so that a fresh clone downloads nothing again. WHO begins the messages.
+install_list() {
+	local who=$1 fill=$2 list=$3 into=$4 sum kept
 	changed "$list" "$into" || return 0
+	read -r sum _ < <(cksum <"$list")
+	kept=${XDG_CACHE_HOME:-$HOME/.cache}/polylog/${into##*/}-$sum
+	if changed "$list" "$kept"; then
+		printf '%s: installing what %s names into %s\n' "$who" "$list" "$kept"
+		rm -rf "$kept"
+		mkdir -p "$kept"
+		"$fill" "$list" "$kept"
+		filled "$list" "$kept"
+	fi
+	rm -rf "$into"
+	mkdir -p "${into%/*}"
+	ln -s "$kept" "$into"
+}
+
+# install_jars WHO POM FOLDER
+install_jars() { install_list "$1" fill_with_jars "$2" "$3"; }
+
+fill_with_jars() {
+	local said
 	if ! have_all mvn; then
-		printf '%s: installing maven\n' "$who"
+		echo 'installing maven'
 		apt_install maven
 	fi
-	printf '%s: installing what %s names into %s\n' "$who" "$list" "$into"
-	rm -rf "$into"
-	mkdir -p "$into"
-	said=$(mvn --quiet --batch-mode --file "$list" dependency:copy-dependencies -DoutputDirectory="$PWD/$into" -DincludeScope=runtime 2>&1) || {
-		printf '%s: Maven failed:\n%s\n' "$who" "$said" >&2
+	said=$(mvn --quiet --batch-mode --file "$1" dependency:copy-dependencies -DoutputDirectory="$2" -DincludeScope=runtime 2>&1) || {
+		printf 'Maven failed:\n%s\n' "$said" >&2
 		exit 1
 	}
-	filled "$list" "$into"
 }

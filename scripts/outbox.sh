@@ -37,7 +37,7 @@ command=${1-}
 shift || true
 case $command in
 lint)
-	[ -n "$sqlite" ] || export CGO_ENABLED=0 # the driver is then a stub, which is enough here
+	export CGO_ENABLED=0 # the SQLite driver is then a stub, which is enough here
 	go vet -tags "soak,$sqlite" ./...
 	"$(go -C .. tool -n staticcheck)" -tags "soak,$sqlite" ./...
 	for platform in "$@"; do

@@ -10,14 +10,15 @@ shift 2
 
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
-gotestsum=$(go -C "$(dirname "$0")/.." tool -n gotestsum)
+gotestsum=$(CGO_ENABLED=0 go -C "$(dirname "$0")/.." tool -n gotestsum)
 
 # The whole test runs again, because a subtest may fail only after the subtests before it.
 # -count=1 turns off Go's cache of results, which does not know the broker that a test builds.
+# -vet=off leaves go vet to make lint.
 "$gotestsum" --format pkgname --format-hide-empty-pkg --hide-summary skipped \
 	--rerun-fails=2 --rerun-fails-max-failures=10 --rerun-fails-run-root-test \
 	--rerun-fails-abort-on-data-race --rerun-fails-report "$scratch/names" \
-	--packages "$packages" -- -count=1 "$@" | tee "$scratch/printed"
+	--packages "$packages" -- -count=1 -vet=off "$@" | tee "$scratch/printed"
 
 if [ -s "$scratch/names" ]; then
 	cat "$scratch/names"

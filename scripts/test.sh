@@ -20,16 +20,31 @@ run() {
 # The race detector changes what allocates, so tests that count allocations also run without it.
 allocating=$(grep -rlE --include='*_test.go' '^func Test[A-Za-z0-9]*Alloc' . | xargs -n 1 dirname | sort -u | tr '\n' ' ')
 
-CGO_ENABLED=1 run '1/6: all packages, with the race detector' ./... -race -timeout 40m
-E2E_NODES=3 run '2/6: end-to-end tests on three nodes' ./e2e -run "$three_nodes"
-run '3/6: tests that count allocations' "$allocating" -run Alloc
-printf '\n--- 4/6: the module outbox, with the race detector (%d s gone)\n' "$SECONDS"
-scripts/outbox.sh test "$unsteady"
-# The tag is in GOFLAGS so that it also reaches the broker that end-to-end tests build.
-GOFLAGS="$(go env GOFLAGS) -tags=portable"
-export GOFLAGS
-run '5/6: the log and the gateway with the files for macOS and FreeBSD' './logstore/... ./gateway ./gateway/bench ./e2e/harness' -short
-run '6/6: end-to-end tests with those files' ./e2e -run 'ComesOutByEachProtocol|SurvivesKill|ProcessIsKilled'
+# Many tests wait for timers or for other processes, so more of them run at once than there are cores.
+cores=$(getconf _NPROCESSORS_ONLN)
+overlap=(-parallel $((2 * cores)))
+
+packages() {
+	CGO_ENABLED=1 run 'the packages of the broker, with the race detector' "$(go list ./... | grep -v /e2e | tr '\n' ' ')" \
+		-race -timeout 40m "${overlap[@]}"
+	run 'tests that count allocations' "$allocating" -run Alloc
+}
+
+# These tests run the broker as a process of its own, into which their race detector cannot see.
+end_to_end() {
+	run 'end-to-end tests' ./e2e/... -timeout 40m "${overlap[@]}"
+	E2E_NODES=3 run 'end-to-end tests on three nodes' ./e2e -run "$three_nodes" "${overlap[@]}"
+	printf '\n--- the module outbox, with the race detector (%d s gone)\n' "$SECONDS"
+	scripts/outbox.sh test "$unsteady"
+	# The tag is in GOFLAGS so that it also reaches the broker that end-to-end tests build.
+	GOFLAGS="$(go env GOFLAGS) -tags=portable"
+	export GOFLAGS
+	run 'the log and the gateway with the files for macOS and FreeBSD' './logstore/... ./gateway ./gateway/bench ./e2e/harness' -short
+	run 'end-to-end tests with those files' ./e2e -run 'ComesOutByEachProtocol|SurvivesKill|ProcessIsKilled'
+}
+
+. scripts/together.sh
+together packages end_to_end
 
 if [ -s "$unsteady" ]; then
 	printf '\nunsteady: these tests failed, and passed when they ran again alone\n'

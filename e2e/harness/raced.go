@@ -21,7 +21,7 @@ var RacedBinary = sync.OnceValues(func() (string, error) {
 	}
 	removeDead(dir)
 	out := filepath.Join(dir, builtPrefix+strconv.Itoa(os.Getpid()))
-	cmd := exec.Command("go", "build", "-buildvcs=false", "-race", "-o", out, ".")
+	cmd := exec.Command("go", "build", "-trimpath", "-buildvcs=false", "-race", "-o", out, ".")
 	cmd.Dir, cmd.Env = root, append(os.Environ(), "CGO_ENABLED=1")
 	if text, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("building polylog with the race detector in %s: %w\n%s", root, err, text)
