@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"crypto/tls"
 	"errors"
 	"os"
 	"testing"
@@ -13,9 +14,11 @@ import (
 )
 
 // startOutsideNATS starts a NATS server as docs/cluster.md asks for one, and returns its URL.
-func startOutsideNATS(t *testing.T) string {
+func startOutsideNATS(t *testing.T) string { return startOutsideNATSWith(t, nil) }
+
+func startOutsideNATSWith(t *testing.T, secure *tls.Config) string {
 	s, err := server.NewServer(&server.Options{
-		Host: "127.0.0.1", Port: server.RANDOM_PORT, NoLog: true, NoSigs: true,
+		Host: "127.0.0.1", Port: server.RANDOM_PORT, NoLog: true, NoSigs: true, TLSConfig: secure, TLSTimeout: patience.Seconds(),
 		JetStream: true, StoreDir: t.TempDir(), SyncAlways: true, MaxPayload: 2 << 20,
 	})
 	must(t, err)

@@ -3,6 +3,7 @@ package bench
 import (
 	"bytes"
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
@@ -15,12 +16,13 @@ import (
 
 // AMQP drives a broker through AMQP 0-9-1, with durable queues and publisher confirms.
 type AMQP struct {
-	URL       string // amqp://user:password@host:port/vhost; guest, guest, 5672 and / where they are missing. Several nodes: with commas between
-	Queue     string // the queues of the rounds begin with it
-	QueueType string // sent as x-queue-type if not empty
-	Transient bool   // messages are not persistent
-	Prefetch  int    // of each consumer; 0: as many as the broker likes to send
-	AutoAck   bool   // messages are taken as acknowledged when they are sent
+	URL       string         // amqp://user:password@host:port/vhost; guest, guest, 5672 and / where they are missing. Several nodes: with commas between
+	Trust     *x509.CertPool // the authorities for amqps://; nil: those of the system
+	Queue     string         // the queues of the rounds begin with it
+	QueueType string         // sent as x-queue-type if not empty
+	Transient bool           // messages are not persistent
+	Prefetch  int            // of each consumer; 0: as many as the broker likes to send
+	AutoAck   bool           // messages are taken as acknowledged when they are sent
 	// Multiple has consumers acknowledge so many messages with one frame, or what they have when nothing more has arrived. 1: each by itself.
 	Multiple int
 

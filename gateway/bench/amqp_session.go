@@ -73,8 +73,7 @@ func (s *session) Read(p []byte) (int, error) {
 
 // dial connects to a node, logs in and opens the channel.
 func (a *AMQP) dial(ctx context.Context, r *round, node int) (*session, error) {
-	d := net.Dialer{Timeout: r.load.Patience}
-	conn, err := d.DialContext(ctx, "tcp", a.nodes[node].address)
+	conn, err := r.dial(ctx, a.nodes[node].address, a.nodes[node].secure, a.Trust)
 	if err != nil {
 		return nil, err
 	}

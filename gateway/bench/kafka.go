@@ -2,6 +2,7 @@ package bench
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"math"
@@ -17,11 +18,12 @@ import (
 
 // Kafka drives a broker through the Kafka protocol.
 type Kafka struct {
-	Broker      string // host:port; several nodes: with commas between. Clients find the others by themselves
-	Topic       string // the topics of the rounds begin with it
-	Replicas    int    // copies of each partition; -1: as many as the broker makes by default
-	Acks        string // "all", "1" or "0"
-	Idempotent  bool   // needs acks=all
+	Broker      string         // host:port; several nodes: with commas between. Clients find the others by themselves
+	Trust       *x509.CertPool // the authorities for a Broker that begins with ssl://; nil: those of the system
+	Topic       string         // the topics of the rounds begin with it
+	Replicas    int            // copies of each partition; -1: as many as the broker makes by default
+	Acks        string         // "all", "1" or "0"
+	Idempotent  bool           // needs acks=all
 	Linger      time.Duration
 	BatchBytes  int
 	Compression string // "none", "gzip", "snappy", "lz4" or "zstd"
@@ -38,7 +40,7 @@ var Compressions = []string{"none", "gzip", "snappy", "lz4", "zstd"}
 func (k *Kafka) Name() string { return strings.Join(k.Addresses(), ", ") }
 
 // Addresses is part of Broker.
-func (k *Kafka) Addresses() []string { return nodesIn(k.Broker) }
+func (k *Kafka) Addresses() []string { return nodesIn(strings.ReplaceAll(k.Broker, kafkaTLS, "")) }
 
 // Check returns what is wrong with what was asked for.
 func (k *Kafka) Check() error {
@@ -73,7 +75,7 @@ func (k *Kafka) setup(ctx context.Context, r *round) error {
 		return err
 	}
 	var err error
-	if k.admin, err = kgo.NewClient(kgo.SeedBrokers(k.Addresses()...)); err != nil {
+	if k.admin, err = kgo.NewClient(k.connectOpts()...); err != nil {
 		return err
 	}
 	t := kmsg.NewCreateTopicsRequestTopic()
@@ -160,7 +162,7 @@ func (k *Kafka) newProducer(r *round, index int, more ...kgo.Opt) (*kafkaProduce
 	if err != nil {
 		return nil, err
 	}
-	cl, err := kgo.NewClient(append(append(opts, kgo.SeedBrokers(k.Addresses()...)), more...)...)
+	cl, err := kgo.NewClient(append(append(opts, k.connectOpts()...), more...)...)
 	if err != nil {
 		return nil, err
 	}
@@ -241,7 +243,7 @@ type kafkaConsumer struct {
 }
 
 func (k *Kafka) consumer(_ context.Context, r *round, index int) (client, error) {
-	opts := []kgo.Opt{kgo.SeedBrokers(k.Addresses()...)}
+	opts := k.connectOpts()
 	if k.Group != "" {
 		opts = append(opts, kgo.ConsumerGroup(k.Group), kgo.ConsumeTopics(k.topic(r)), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.AutoCommitInterval(time.Second))
 	} else {

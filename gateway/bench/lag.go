@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -44,6 +45,9 @@ type LagResult struct {
 func (l *Lag) Check() error {
 	if n := len(l.Kafka.Addresses()); n != 1 {
 		return fmt.Errorf("the node that acknowledges is one, not %d", n)
+	}
+	if strings.Contains(l.Kafka.Broker+strings.Join(l.Readers, ","), kafkaTLS) {
+		return fmt.Errorf("lag is not measured over TLS")
 	}
 	if len(l.Readers) == 0 {
 		return fmt.Errorf("without a node to read from there is nothing to measure")

@@ -3,6 +3,7 @@ package bench
 import (
 	"cmp"
 	"context"
+	"crypto/x509"
 	"fmt"
 	"net"
 	"net/url"
@@ -17,10 +18,11 @@ import (
 // MQTT drives a broker through MQTT with clean sessions. Each subscriber receives every message,
 // so the load must have Broadcast set. It runs one round at a time.
 type MQTT struct {
-	URL     string // mqtt://user:password@host:port, or several nodes with commas between
-	Topic   string // the first levels of all topics
-	Version string // 3.1, 3.1.1 or 5
-	QoS     int    // of publishers and subscribers
+	URL     string         // mqtt://user:password@host:port, or several nodes with commas between
+	Trust   *x509.CertPool // the authorities for mqtts://; nil: those of the system
+	Topic   string         // the first levels of all topics
+	Version string         // 3.1, 3.1.1 or 5
+	QoS     int            // of publishers and subscribers
 	// Backlog limits the messages of all publishers that are sent but not delivered. MQTT brokers
 	// drop messages for a subscriber that falls behind, instead of slowing the publishers down.
 	Backlog int
@@ -33,6 +35,8 @@ type MQTT struct {
 // deliveriesMax limits the backlog times the subscribers, so that a wide fan-out ends soon after
 // its publishers stop.
 const deliveriesMax = 50_000
+
+var mqttPorts = map[string]string{"mqtt": "1883", "mqtts": "8883"}
 
 var mqttVersions = map[string]wire.Version{"3.1": wire.V31, "3.1.1": wire.V311, "5": wire.V5}
 
@@ -49,10 +53,10 @@ func (m *MQTT) Check() error {
 	m.nodes = nil
 	for _, text := range nodesIn(m.URL) {
 		u, err := url.Parse(text)
-		if err != nil || u.Scheme != "mqtt" || u.Hostname() == "" || len(text) > wire.MaxFieldSize {
+		if err != nil || mqttPorts[u.Scheme] == "" || u.Hostname() == "" || len(text) > wire.MaxFieldSize {
 			return fmt.Errorf("%q is not of the form mqtt://user:password@host:port", printable.URL(text))
 		}
-		u.Host = net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "1883"))
+		u.Host = net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), mqttPorts[u.Scheme]))
 		m.nodes = append(m.nodes, u)
 	}
 	switch m.version = mqttVersions[m.Version]; {

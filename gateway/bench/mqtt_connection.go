@@ -29,8 +29,7 @@ type mqttConnection struct {
 
 // dial connects to a node. The name tells the clients of a round apart.
 func (m *MQTT) dial(ctx context.Context, r *round, node int, name string) (*mqttConnection, error) {
-	d := net.Dialer{Timeout: r.load.Patience}
-	conn, err := d.DialContext(ctx, "tcp", m.nodes[node].Host)
+	conn, err := r.dial(ctx, m.nodes[node].Host, m.nodes[node].Scheme == "mqtts", m.Trust)
 	if err != nil {
 		return nil, err
 	}

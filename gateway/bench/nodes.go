@@ -23,19 +23,24 @@ func producersNode(index, n int) int { return index % n }
 func consumersNode(index, n int) int { return (index + 1) % n }
 
 // amqpNode is where and how to log in.
-type amqpNode struct{ address, user, password, vhost string }
+type amqpNode struct {
+	address, user, password, vhost string
+	secure                         bool
+}
+
+var amqpPorts = map[string]string{"amqp": "5672", "amqps": "5671"}
 
 // parseAMQPNode reads the URL of a node, with the defaults for what is missing.
 func parseAMQPNode(text string) (n amqpNode, err error) {
 	u, err := url.Parse(text)
-	if err != nil || u.Scheme != "amqp" || u.Hostname() == "" {
+	if err != nil || amqpPorts[u.Scheme] == "" || u.Hostname() == "" {
 		return n, fmt.Errorf("%q is not of the form amqp://user:password@host:port/vhost", printable.URL(text))
 	}
 	port := u.Port()
 	if port == "" {
-		port = "5672"
+		port = amqpPorts[u.Scheme]
 	}
-	n = amqpNode{address: net.JoinHostPort(u.Hostname(), port), user: "guest", password: "guest", vhost: "/"}
+	n = amqpNode{address: net.JoinHostPort(u.Hostname(), port), user: "guest", password: "guest", vhost: "/", secure: u.Scheme == "amqps"}
 	if u.User != nil {
 		n.user = u.User.Username()
 		n.password, _ = u.User.Password()

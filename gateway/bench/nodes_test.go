@@ -13,9 +13,9 @@ func TestNodesOfAMQPAreReadWithTheirDefaults(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := []amqpNode{
-		{"one:5672", "guest", "guest", "/"},
-		{"two:5673", "me", "secret", "/app"},
-		{"[::1]:5672", "guest", "guest", "/"},
+		{"one:5672", "guest", "guest", "/", false},
+		{"two:5673", "me", "secret", "/app", false},
+		{"[::1]:5672", "guest", "guest", "/", false},
 	}
 	if !slices.Equal(a.nodes, want) {
 		t.Errorf("nodes %+v, want %+v", a.nodes, want)

@@ -56,6 +56,7 @@ func runBenchAMQP(ctx context.Context, env Env, args []string) int {
 	exchanges := fs.String("exchange", "", "publish through an exchange of this `TYPE`: fanout, topic or headers; with -against also a list")
 	bindings := fs.Int("bindings", 0, "give a topic or headers exchange `N` bindings (default 1000 and 100)")
 	features := fs.String("feature", "", "use this `FEATURE` of queues: limits, dead-letter or priority; with -against also a list")
+	trustFlag(fs, "amqps://", &a.Trust)
 	if code, ok := env.Parse(fs, args); !ok {
 		return code
 	}

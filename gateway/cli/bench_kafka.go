@@ -34,6 +34,7 @@ func runBenchKafka(ctx context.Context, env Env, args []string) int {
 	var k bench.Kafka
 	kafkaFlags(fs, &k)
 	fs.StringVar(&k.Group, "group", "", "consume as the group `NAME`, which commits; else partitions are dealt out to consumers")
+	trustFlag(fs, "ssl://", &k.Trust)
 	if code, ok := env.Parse(fs, args); !ok {
 		return code
 	}

@@ -32,6 +32,7 @@ func runBenchMQTT(ctx context.Context, env Env, args []string) int {
 	fs.StringVar(&m.Version, "version", "5", "speak this `VERSION` of MQTT: 3.1, 3.1.1 or 5")
 	fs.IntVar(&m.QoS, "qos", 1, "publish and subscribe with this `QOS`: 0, 1 or 2")
 	fs.IntVar(&m.Backlog, "backlog", 5000, "producers wait while `N` messages, or 50,000 copies, are undelivered")
+	trustFlag(fs, "mqtts://", &m.Trust)
 	if code, ok := env.Parse(fs, args); !ok {
 		return code
 	}

@@ -1,0 +1,26 @@
+package config
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestIncompleteSecuritySettingsAreRefused(t *testing.T) {
+	t.Parallel()
+	for set, want := range map[string]string{
+		"mqtt.listen_tls=:1 tls.cert=a":                   "mqtt.listen_tls needs tls.key",
+		"tls.require_client_cert=true":                    "needs tls.client_ca",
+		"cluster.tls=true tls.cert=a tls.key=b":           "needs cluster.tls_ca",
+		"cluster.tls_cert=a":                              "needs cluster.tls_key",
+		"kafka.listen_tls=a://:1 kafka.advertise_tls=h:1": "use the same names",
+	} {
+		var flags []Override
+		for pair := range strings.FieldsSeq(set) {
+			key, value, _ := strings.Cut(pair, "=")
+			flags = append(flags, Override{key, value, "--set"})
+		}
+		if _, err := Load("", nil, flags); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want %s", set, err, want)
+		}
+	}
+}
