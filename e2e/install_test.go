@@ -9,11 +9,13 @@ import (
 	"testing"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
 // TestGoInstallsFromAGitRepository follows operating.md: outside the source, the go command fetches
 // the module by its name from a git repository on this disk and builds a binary that knows its
-// version. The test then publishes to that binary with AMQP and reads with Kafka.
+// version. The test then publishes to that binary with AMQP and reads with Kafka. Each new version
+// is compiled in full, so outside a soak the go command only fetches the module and plans the build.
 func TestGoInstallsFromAGitRepository(t *testing.T) {
 	t.Parallel()
 	root, err := harness.Root()
@@ -34,14 +36,21 @@ func TestGoInstallsFromAGitRepository(t *testing.T) {
 
 	cache := execute(t, root, nil, "go", "env", "GOMODCACHE")
 	bin := filepath.Join(dir, "bin")
-	execute(t, t.TempDir(), []string{
+	env := []string{
 		"GOBIN=" + bin, "CGO_ENABLED=0",
 		"GOPRIVATE=" + harness.Module, "GONOPROXY=" + harness.Module,
 		"GIT_CONFIG_COUNT=1", "GIT_CONFIG_KEY_0=url.file://" + repository + ".insteadOf", "GIT_CONFIG_VALUE_0=https://" + harness.Module,
 		// The other modules come from the cache that this test was built from, where they were
 		// compared with go.sum. The test fills a cache of its own, which is removed with it.
 		"GOMODCACHE=" + filepath.Join(dir, "modules"), "GOFLAGS=-modcacherw -trimpath", "GOPROXY=file://" + filepath.ToSlash(cache) + "/cache/download", "GONOSUMDB=*",
-	}, "go", "install", harness.Module+"@main")
+	}
+	if !seed.Soaking() {
+		if plan := execute(t, dir, env, "go", "install", "-n", harness.Module+"@main"); !strings.Contains(plan, commit[:12]) {
+			t.Errorf("the go command does not plan to build commit %s", commit)
+		}
+		return
+	}
+	execute(t, dir, env, "go", "install", harness.Module+"@main")
 
 	binary := filepath.Join(bin, "polylog")
 	if version := execute(t, dir, nil, binary, "version"); !strings.Contains(version, commit[:12]) {

@@ -18,7 +18,7 @@
 #   nodes     all end-to-end tests, with brokers of three nodes
 #   random    the random tests of all packages, with ten times as many histories
 #   fuzz      each fuzz target
-#   upgrade   a rolling upgrade from each release, which is built from the git history
+#   upgrade   a rolling upgrade from each release, which is built from the git history; go install
 #   peers     starting and stopping the brokers to compare with, where they are installed
 #
 # A failure is printed with the command that repeats it. The run goes on, and ends with status 1.
@@ -61,7 +61,7 @@ part() {
 	nodes) E2E_NODES=3 go test -count=1 -timeout 30m -skip "$own_nodes" ./e2e ;;
 	random) CGO_ENABLED=1 go test -count=1 -timeout 60m -race -skip ScalesTo $(go list ./... | grep -v /e2e) ;;
 	fuzz) FUZZTIME=$((share / $(grep -rhE --include='*_test.go' '^func Fuzz' . | wc -l) + 1))s scripts/fuzz.sh ;;
-	upgrade) go test -count=1 -timeout 30m -run RollingUpgrade ./e2e ;;
+	upgrade) go test -count=1 -timeout 30m -run 'RollingUpgrade|GoInstalls' ./e2e ;;
 	peers) go test -count=1 -run Peers ./e2e/harness ;;
 	esac
 }
