@@ -41,13 +41,15 @@ var importRules = []importRule{
 	{"viewlayer", []string{"logstore"}},
 	{"viewlayer/internal", []string{"logstore"}},
 	{"viewlayer/message", []string{"logstore"}},
-	{"viewlayer/topic", []string{"viewlayer/message", "logstore"}},
+	{"viewlayer/topic", []string{"viewlayer/internal", "viewlayer/message", "logstore"}},
 	{"viewlayer/dedup", []string{"viewlayer/internal", "viewlayer/message", "viewlayer/topic", "logstore"}},
 	{"viewlayer/publish", []string{"viewlayer/dedup", "viewlayer/message", "viewlayer/topic", "logstore"}},
 	{"viewlayer/exchange", []string{"viewlayer/publish", "viewlayer/dedup", "viewlayer/message", "viewlayer/topic", "logstore"}},
 	{"viewlayer/stream", []string{"viewlayer/internal", "viewlayer/message", "viewlayer/topic", "logstore"}},
 	{"viewlayer/queue", []string{"viewlayer/publish", "viewlayer/internal", "viewlayer/dedup", "viewlayer/stream", "viewlayer/message", "viewlayer/topic", "viewlayer/exchange", "logstore"}},
-	{"viewlayer/group", []string{"viewlayer/internal", "viewlayer/message", "viewlayer/topic", "viewlayer/exchange", "logstore"}},
+	{"viewlayer/producer", []string{"viewlayer/internal", "logstore"}},
+	{"viewlayer/transaction", []string{"viewlayer/group", "viewlayer/producer", "viewlayer/publish", "viewlayer/internal", "viewlayer/topic", "logstore"}},
+	{"viewlayer/group", []string{"viewlayer/producer", "viewlayer/internal", "viewlayer/message", "viewlayer/topic", "viewlayer/exchange", "logstore"}},
 	{"viewlayer/session", []string{"viewlayer/publish", "viewlayer/internal", "viewlayer/message", "viewlayer/topic", "viewlayer/exchange", "logstore"}},
 	{"viewlayer/delay", []string{"viewlayer/publish", "viewlayer/message", "viewlayer/topic", "viewlayer/exchange", "logstore"}},
 	{"cluster", []string{"logstore"}},
@@ -426,9 +428,9 @@ var logCalls = []struct {
 	{"protocols", []string{"AppendBatch", "ShareBatch"}, nil, "viewlayer/publish"},
 	{"viewlayer", []string{"Read", "ReadFrom"}, []string{
 		"viewlayer/internal/partition",
-		"viewlayer/delay/step.go",     // envelopes
-		"viewlayer/queue/reap.go",     // the index topic
-		"viewlayer/group/producer.go", // the headers of batches, and no records
+		"viewlayer/delay/step.go",        // envelopes
+		"viewlayer/queue/reap.go",        // the index topic
+		"viewlayer/producer/producer.go", // the headers of batches, and no records
 	}, "viewlayer/internal/partition"},
 }
 

@@ -19,6 +19,8 @@ type Compaction struct {
 	TombstonesBefore int64
 	// MaxKeys bounds the keys remembered at a time, 40 bytes of memory or so each; more keys cost more passes over the shard. Default 1 million.
 	MaxKeys int
+	// Void, if set, reports the batches that are deleted whole and replace no older records.
+	Void func(record.Batch) bool
 }
 
 const (
@@ -36,7 +38,8 @@ func hashKey(key []byte) (h keyHash) {
 }
 
 // CompactKeys deletes every record whose key has a newer record below how.End, and returns how many
-// it deleted. Records without a key and control batches stay. Errors are those of Read and Commit.
+// it deleted. Records without a key and control batches stay, unless they are void. Errors are those
+// of Read and Commit.
 func (s *Store) CompactKeys(ctx context.Context, sh Shard, how Compaction) (deleted int64, err error) {
 	if how.MaxKeys <= 0 {
 		how.MaxKeys = 1 << 20
@@ -52,7 +55,10 @@ func (s *Store) CompactKeys(ctx context.Context, sh Shard, how Compaction) (dele
 	for from := max(first, how.From); ; {
 		clear(c.newest)
 		passEnd := end
-		err = c.each(ctx, from, end, func(it *record.Iter) bool {
+		err = c.each(ctx, from, end, func(it *record.Iter, void bool) bool {
+			if void {
+				return true
+			}
 			h := hashKey(it.Record().Key)
 			if _, has := c.newest[h]; !has && len(c.newest) >= how.MaxKeys {
 				passEnd = it.Offset()
@@ -82,8 +88,9 @@ type compactor struct {
 	buf     Buffer
 }
 
-// each calls f for the live records with a key between the offsets, until it returns false.
-func (c *compactor) each(ctx context.Context, from, end int64, f func(it *record.Iter) bool) error {
+// each calls f for the live records between the offsets that have a key or are void, until it
+// returns false.
+func (c *compactor) each(ctx context.Context, from, end int64, f func(it *record.Iter, void bool) bool) error {
 	for from < end {
 		if err := ctx.Err(); err != nil {
 			return err
@@ -98,15 +105,16 @@ func (c *compactor) each(ctx context.Context, from, end int64, f func(it *record
 			return err
 		}
 		for _, b := range chunk.Batches {
-			if b.Control() {
+			void := c.how.Void != nil && c.how.Void(b)
+			if b.Control() && !void {
 				continue
 			}
 			it := b.Iter(&c.buf.scratch)
 			for it.Next() {
-				if it.Offset() < from || it.Record().Key == nil {
+				if it.Offset() < from || it.Record().Key == nil && !void {
 					continue
 				}
-				if it.Offset() >= end || !f(&it) {
+				if it.Offset() >= end || !f(&it, void) {
 					return nil
 				}
 			}
@@ -129,10 +137,10 @@ func (c *compactor) deleteOlder(ctx context.Context, end int64) error {
 		return err
 	}
 	var failed error
-	err = c.each(ctx, first, end, func(it *record.Iter) bool {
+	err = c.each(ctx, first, end, func(it *record.Iter, void bool) bool {
 		rec := it.Record()
 		// Deletions ascend, so a tombstone never goes before the values that it deletes.
-		if it.Offset() < c.newest[hashKey(rec.Key)] || rec.Value == nil && it.Offset() < c.how.TombstonesBefore {
+		if void || it.Offset() < c.newest[hashKey(rec.Key)] || rec.Value == nil && it.Offset() < c.how.TombstonesBefore {
 			failed = c.delete(ctx, it.Offset())
 		}
 		return failed == nil

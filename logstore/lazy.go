@@ -66,10 +66,14 @@ func (s *Store) publishUnsynced(g *group) {
 		return
 	}
 	l.written.Store(uint64(g.end()))
+	l.tellFollowers(g.grown)
+}
+
+func (l *lazyRecords) tellFollowers(shards []Shard) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for f := range l.followers {
-		(*f)(g.grown)
+		(*f)(shards)
 	}
 }
 

@@ -296,6 +296,9 @@ func (o *orderer) enter(r *request) {
 	for i := range t.Do {
 		op := &t.Do[i]
 		if op.kind != opAppend {
+			if op.isTouch() {
+				g.grown = append(g.grown, op.shard)
+			}
 			continue
 		}
 		base := o.out.bases[appends]

@@ -27,6 +27,7 @@ type Store struct {
 	intake *intake
 	growth growth
 	lazy   lazyRecords
+	holds  holds
 
 	mu       sync.RWMutex
 	st       *state

@@ -14,6 +14,8 @@ fi
 # aliases are compared with their new package, and their new path alone is no change.
 moves=(
 	'./viewlayer/exchange ./viewlayer/publish Admission|FullError|Gate|Gathering|OverflowError'
+	'./viewlayer/group ./viewlayer/producer Batch|Decision|Duplicate|InvalidEpochError|OutOfOrderSequenceError|Producers'
+	'./viewlayer/group ./viewlayer/internal/stored CorruptValueError'
 	'./viewlayer/queue/sameorder ./logstore/logtest Order'
 )
 

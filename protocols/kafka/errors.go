@@ -71,6 +71,7 @@ var errorCodes = []errorCode{
 	onType[*publish.FullError](codeMessageTooLarge),
 	onType[*publish.OverflowError](codePolicyViolation),
 	onType[*publish.RouteError](codePolicyViolation),
+	onType[*publish.TransactionError](codePolicyViolation),
 	onType[*publish.RecordError](codeInvalidRecord),
 	onType[*publish.TimestampError](codeInvalidTimestamp),
 	onValue("publish.ErrNotUpgraded", publish.ErrNotUpgraded, codeInvalidRecord),

@@ -83,8 +83,7 @@ func (e entry) isQueued(ctx context.Context, s *logstore.Store, queue topic.ID, 
 	if e.shard == 0 {
 		return false, nil
 	}
-	live, err := partition.Count(s, e.shard, e.offset, e.offset+1)
-	if stored := err == nil && live > 0; !stored || settled == nil {
+	if stored, _ := partition.Has(s, e.shard, e.offset); !stored || settled == nil {
 		return stored, nil
 	}
 	gone, err := settled(ctx, queue, e.shard, e.offset)

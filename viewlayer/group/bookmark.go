@@ -3,6 +3,7 @@ package group
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
@@ -25,6 +26,7 @@ type CommitRequest struct {
 	Generation           int32
 	Retention            time.Duration // that the client asks for; negative: as the broker is configured
 	Bookmarks            []Bookmark
+	Transaction          Transaction // if set, the bookmarks move when it commits
 }
 
 // commitTries is how often a commit is tried whose group changes in between; each change is somebody else's progress.
@@ -35,6 +37,7 @@ const commitTries = 10
 func (c *Coordinator) Commit(ctx context.Context, r *CommitRequest) (refused []error, err error) {
 	now := c.opts.Now()
 	var ops []logstore.Op
+	var keys []string // of ops
 	n, added := groupName{r.Namespace, r.Group}, 0
 	for i := range r.Bookmarks {
 		b := r.Bookmarks[i]
@@ -53,7 +56,10 @@ func (c *Coordinator) Commit(ctx context.Context, r *CommitRequest) (refused []e
 		if _, exists := c.opts.Store.Get(key); !exists {
 			added += entryBytes + len(key) + len(value)
 		}
-		ops = append(ops, logstore.Put(key, value))
+		if r.Transaction != nil {
+			key = pendingKey(key, r.Transaction.ProducerID())
+		}
+		ops, keys = append(ops, logstore.Put(key, value)), append(keys, key)
 	}
 	if added > 0 {
 		if err := c.opts.Store.Memory().AdmitState(added); err != nil {
@@ -67,6 +73,9 @@ func (c *Coordinator) Commit(ctx context.Context, r *CommitRequest) (refused []e
 		if r.Generation >= 0 && !g.exists() {
 			return &IllegalGenerationError{n.group, r.Generation, g.generation}
 		}
+		if r.Transaction != nil {
+			return g.checkPending(r)
+		}
 		return g.checkCommit(now, r.MemberID, r.InstanceID, r.Generation)
 	}
 	if len(ops) == 0 {
@@ -75,25 +84,30 @@ func (c *Coordinator) Commit(ctx context.Context, r *CommitRequest) (refused []e
 	}
 	for len(ops) > 0 {
 		some := ops[:min(len(ops), opsPerTxn)]
-		if err := c.commit(ctx, n, check, some); err != nil {
+		if err := c.commit(ctx, n, check, some, r.Transaction, keys[:len(some)]); err != nil {
 			return nil, err
 		}
 		c.counters.bookmarksMoved.Add(int64(len(some)))
-		ops = ops[len(some):]
+		ops, keys = ops[len(some):], keys[len(some):]
 	}
 	return refused, nil
 }
 
 // commit orders changes of the group's bookmarks. The group is not locked meanwhile: its head as it was when the check passed is the condition, so a generation
 // that was stored in between makes the check happen again.
-func (c *Coordinator) commit(ctx context.Context, n groupName, check func(*group) error, ops []logstore.Op) error {
+func (c *Coordinator) commit(ctx context.Context, n groupName, check func(*group) error, ops []logstore.Op, within Transaction, keys []string) error {
 	for range commitTries {
 		cond, err := c.conditionFor(n, check)
 		if err != nil {
 			return err
 		}
-		_, err = c.opts.Store.Commit(ctx, logstore.Txn{If: []logstore.Condition{cond}, Do: ops, Wait: logstore.Relaxed})
-		if err == nil {
+		txn := logstore.Txn{If: []logstore.Condition{cond}, Do: slices.Clip(ops), Wait: logstore.Relaxed}
+		if within != nil {
+			if err := within.Join(&txn, keys); err != nil {
+				return err
+			}
+		}
+		if _, err = c.opts.Store.Commit(ctx, txn); err == nil {
 			return nil
 		}
 		if errors.As(err, new(*logstore.UnknownOutcomeError)) {
@@ -199,7 +213,7 @@ func (c *Coordinator) EachBookmark(namespace string, f func(group string, b Book
 func decodeBookmarkAt(prefix, key string, v []byte) (Bookmark, error) {
 	p, ok := parsePartition(key[len(prefix):])
 	if !ok {
-		return Bookmark{}, &CorruptValueError{key, "the key does not end with a topic and a partition"}
+		return Bookmark{}, &CorruptValueError{Key: key, What: "the key does not end with a topic and a partition"}
 	}
 	return decodeBookmark(key, p, v)
 }

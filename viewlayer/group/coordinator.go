@@ -278,7 +278,7 @@ func (g *group) load(now time.Time) error {
 		key := g.name.memberKey(i)
 		v, ok := g.c.opts.Store.Get(key)
 		if !ok {
-			return &CorruptValueError{key, "it is missing, though the group's head counts it"}
+			return &CorruptValueError{Key: key, What: "it is missing, though the group's head counts it"}
 		}
 		m, err := decodeMember(key, v)
 		if err != nil {
@@ -294,7 +294,7 @@ func (g *group) load(now time.Time) error {
 		}
 	}
 	if g.byID[h.leader] == nil {
-		return &CorruptValueError{key, "its leader is not one of its members"}
+		return &CorruptValueError{Key: key, What: "its leader is not one of its members"}
 	}
 	g.state, g.protocol, g.leader = Stable, h.protocol, h.leader
 	return nil

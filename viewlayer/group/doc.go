@@ -1,5 +1,5 @@
-// Package group keeps Kafka's consumer groups, their committed offsets, and the state of idempotent
-// producers. A committed offset is called a Bookmark in the code.
+// Package group keeps Kafka's consumer groups and their committed offsets. A committed offset is
+// called a Bookmark in the code.
 //
 // The members of a group share out partitions, one generation after another. A commit deletes no
 // record, and a deletion moves no committed offset. Offsets belong to a topic's ID, so a topic that
@@ -13,26 +13,23 @@
 //   - A deposed coordinator changes nothing: each write has the group's head as its condition.
 //   - A member's commit counts only in the member's generation. An earlier commit never overwrites
 //     one that was answered, whichever node takes it and however late it is ordered.
-//   - An idempotent producer's batch is stored once, because the transaction that appends the batch
-//     also stores its sequence number. No producer id is given out twice.
 //   - Only groups with members are kept in memory. Sweeps work in bounded steps.
 //
 // In a cluster each node coordinates some groups. Options.Mine says which, and Reassigned reports a
 // change (takeover.go).
 //
 // The package knows no wire format, and has no clock, randomness or goroutine: Options supply the
-// clock and the ids, and the caller runs Tick and Sweep. Except for producer ids, writes do not wait
-// for the disk. The caller commits an empty durable transaction before it answers a client.
+// clock and the ids, and the caller runs Tick and Sweep. Writes do not wait for the disk. The
+// caller commits an empty durable transaction before it answers a client.
 //
 // Its keys, in which a text has its length in front as a uvarint, and numbers are big-endian:
 //
 //	g/h/<namespace><group>                           the head; every write of the group changes it
 //	g/m/<namespace><group><u32>                      a member; the head counts them, from 0
 //	g/b/<namespace><group><topic id><partition u32>  a committed offset; the group has a head
-//	p/ids                                            the next producer id, which never falls
-//	p/s/<shard u64><producer id u64>                 the producer's last batches in the shard
+//	g/t/<the same><producer id u64>                  an offset that a transaction will commit
 //
 // Start with classic.go (membership), rebalance.go and sync.go (a new generation), then
 // coordinator.go (storage), timers.go and bookmark.go. readers.go tells queues what groups have not
-// read. Producers are separate: producer.go, producer_state.go and producer_id.go.
+// read. pending.go has the offsets of open transactions.
 package group

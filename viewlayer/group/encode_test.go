@@ -23,10 +23,6 @@ func TestValuesComeBack(t *testing.T) {
 	if got, err := decodeBookmark("", b.TopicPartition, b.encode()); err != nil || got != b {
 		t.Errorf("%+v %v", got, err)
 	}
-	s := producerState{epoch: 3, at: 4, batches: []batchRange{{0, 1<<31 - 1, 0}, {0, 5, 1 << 62}}}
-	if got, err := decodeProducer("", s.encode()); err != nil || !reflect.DeepEqual(got.batches, s.batches) || got.epoch != s.epoch || got.at != s.at {
-		t.Errorf("%+v %v", got, err)
-	}
 }
 
 // Bytes that nobody wrote are read without harm: either as something that can be written, or with an error that names the key.
@@ -34,8 +30,6 @@ func FuzzValues(f *testing.F) {
 	f.Add((&head{writes: 1, members: 2, protocolType: "consumer"}).encode())
 	f.Add((&member{id: "i", protocols: []Protocol{{"range", []byte{1}}}}).encode())
 	f.Add((&Bookmark{Offset: 5, Metadata: "m"}).encode())
-	f.Add((&producerState{batches: []batchRange{{1, 2, 3}}}).encode())
-	f.Add((&producerIDs{next: 5}).encode())
 	f.Add([]byte{valueVersion, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		check := func(err error, encode func() []byte, again func([]byte) error) {
@@ -54,11 +48,8 @@ func FuzzValues(f *testing.F) {
 		check(err, m.encode, func(b []byte) error { _, err := decodeMember("k", b); return err })
 		mark, err := decodeBookmark("k", TopicPartition{}, b)
 		check(err, mark.encode, func(b []byte) error { _, err := decodeBookmark("k", TopicPartition{}, b); return err })
-		s, err := decodeProducer("k", b)
-		check(err, s.encode, func(b []byte) error { _, err := decodeProducer("k", b); return err })
 		subscribedTopics(b, func([]byte) {})
 		parseName(headPrefix, headPrefix+string(b))
 		parsePartition(string(b))
-		parseProducer(producerPrefix + string(b))
 	})
 }

@@ -3,6 +3,8 @@ package group
 import (
 	"fmt"
 	"time"
+
+	"github.com/polylog-broker/polylog/viewlayer/internal/stored"
 )
 
 // InvalidGroupError means that a group cannot have this name.
@@ -138,30 +140,5 @@ func (e *UnavailableError) Error() string {
 
 func (e *UnavailableError) Unwrap() error { return e.Err }
 
-// OutOfOrderSequenceError means that a producer's batch does not follow the one before it: some are missing, or it is old and no duplicate of a recent one.
-type OutOfOrderSequenceError struct {
-	ProducerID int64
-	Epoch      int16
-	Got, Want  int32
-}
-
-func (e *OutOfOrderSequenceError) Error() string {
-	return fmt.Sprintf("producer %d, epoch %d: the batch has sequence %d, but %d comes next", e.ProducerID, e.Epoch, e.Got, e.Want)
-}
-
-// InvalidEpochError means that a producer has been replaced by one with the same id and a higher epoch.
-type InvalidEpochError struct {
-	ProducerID int64
-	Got, Want  int16
-}
-
-func (e *InvalidEpochError) Error() string {
-	return fmt.Sprintf("producer %d with epoch %d is fenced by a newer one with epoch %d", e.ProducerID, e.Got, e.Want)
-}
-
-// CorruptValueError means that a key of this view has a value that it did not write, or that a newer program did.
-type CorruptValueError struct{ Key, What string }
-
-func (e *CorruptValueError) Error() string {
-	return fmt.Sprintf("the value of key %q: %s", e.Key, e.What)
-}
+// CorruptValueError means that a key has a value that this program did not write.
+type CorruptValueError = stored.CorruptValueError

@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"strings"
 
-	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -16,8 +15,6 @@ const (
 	headPrefix     = "g/h/"
 	memberPrefix   = "g/m/"
 	bookmarkPrefix = "g/b/"
-	idsKey         = "p/ids"
-	producerPrefix = "p/s/"
 )
 
 // groupName is a group in its namespace.
@@ -58,7 +55,7 @@ func parseName(prefix, key string) (n groupName, rest string, err error) {
 			}
 		}
 	}
-	return groupName{}, "", &CorruptValueError{key, "the key names no group"}
+	return groupName{}, "", &CorruptValueError{Key: key, What: "the key names no group"}
 }
 
 func (n groupName) headKey() string { return n.key(headPrefix) }
@@ -87,20 +84,4 @@ func parsePartition(rest string) (p TopicPartition, ok bool) {
 type TopicPartition struct {
 	Topic     topic.ID
 	Partition int32
-}
-
-// producerKey is the key of what a shard remembers of a producer.
-func producerKey(sh logstore.Shard, id int64) string {
-	b := append(make([]byte, 0, len(producerPrefix)+16), producerPrefix...)
-	b = binary.BigEndian.AppendUint64(b, uint64(sh))
-	return string(binary.BigEndian.AppendUint64(b, uint64(id)))
-}
-
-// parseProducer reads a key that producerKey made.
-func parseProducer(key string) (sh logstore.Shard, id int64, ok bool) {
-	rest, ok := strings.CutPrefix(key, producerPrefix)
-	if !ok || len(rest) != 16 {
-		return 0, 0, false
-	}
-	return logstore.Shard(binary.BigEndian.Uint64([]byte(rest))), int64(binary.BigEndian.Uint64([]byte(rest[8:]))), true
 }

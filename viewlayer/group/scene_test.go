@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -436,4 +437,11 @@ func TestScenes(t *testing.T) {
 
 func at(lines []string, i int) string {
 	return strings.Join(lines[min(i, len(lines)):min(i+4, len(lines))], "\n")
+}
+
+func wantError[E error](t *testing.T, err error) {
+	t.Helper()
+	if _, ok := errors.AsType[E](err); !ok {
+		t.Fatalf("got %T (%v), want %T", err, err, *new(E))
+	}
 }

@@ -116,7 +116,7 @@ func (c *Coordinator) sweepGroup(n groupName) error {
 	if g.raw == nil || !g.idle() || g.detached && now.Sub(g.since) < SweepInterval { // members may be gathering at its coordinator
 		return nil
 	}
-	if err := g.fence(); err != nil || c.anyBookmark(n) {
+	if err := g.fence(); err != nil || c.anyPending(n) || c.anyBookmark(n) {
 		return err
 	}
 	return g.forget(nil)

@@ -60,7 +60,9 @@ const appendBytes = 8 << 20
 func (a *Appender) Append(ctx context.Context, batches []*Produced) (seq uint64) {
 	for len(batches) > 0 {
 		n := together(batches)
-		if batches[0].isCopied() {
+		if err := batches[0].checkTransactional(); err != nil { // such a batch is alone
+			batches[0].Err = err
+		} else if batches[0].isCopied() {
 			seq = max(seq, a.appendCopied(ctx, batches[:1]))
 		} else {
 			seq = max(seq, a.appendTogether(ctx, batches[:n]))
@@ -103,6 +105,14 @@ func together(batches []*Produced) int {
 // routedOverhead is about how much larger than its record a routed message is.
 const routedOverhead = 128
 
+// copyBytes returns the memory that a batch's records and their copies take.
+func copyBytes(b record.Batch) int64 {
+	if b.Codec() == record.None {
+		return 4 * int64(b.Len())
+	}
+	return 4 * SplitMax
+}
+
 // appendCopied stores one batch that is split or routed. The sequence of a split batch stays with
 // the named partition, so a repeated batch is still recognized.
 func (a *Appender) appendCopied(ctx context.Context, one []*Produced) (seq uint64) {
@@ -113,12 +123,9 @@ func (a *Appender) appendCopied(ctx context.Context, one []*Produced) (seq uint6
 			return 0
 		}
 	}
-	size := int64(SplitMax)
-	if p.Batch.Codec() == record.None {
-		size = int64(p.Batch.Len())
-	}
-	if size *= 4; p.Topic.IsRouted() { // the records, and their copies
-		size += min(routedOverhead*int64(p.Batch.Count()), GatheringMax)
+	size := copyBytes(p.Batch)
+	if p.Topic.IsRouted() {
+		size = RoutingBytes(p.Batch)
 	}
 	defer a.Reserve(size)()
 	if p.isSplit() {

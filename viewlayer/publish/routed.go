@@ -28,24 +28,40 @@ var routedGatherings = sync.Pool{New: func() any { return new(Gathering) }}
 // routedKept is the most memory that a pooled gathering has.
 const routedKept = 8 << 20
 
+func (a *Appender) takeGathering() *Gathering {
+	g := routedGatherings.Get().(*Gathering)
+	g.Log, g.Gate = a.Store, a.Gate
+	return g
+}
+
+func (g *Gathering) giveBack() {
+	g.Reset()
+	if g.Log, g.Gate, g.source = nil, nil, nil; g.Cap() <= routedKept {
+		routedGatherings.Put(g)
+	}
+}
+
+// route adds the messages that a batch's records become in other topics.
+func (a *Appender) route(ctx context.Context, p *Produced, g *Gathering) ([]logstore.Condition, error) {
+	if a.Router == nil {
+		return nil, &RouteError{p.Topic.Name, "this broker serves no exchanges"}
+	}
+	g.source = []record.RecordHeader{{Key: sourceName, Value: p.Topic.ID[:]}}
+	return a.Router.RouteBatch(ctx, p, g, a.Now().UnixMilli())
+}
+
 // commitRouted commits the transaction that stores a batch, together with the messages that its
 // records become in other topics. Either all topics have room, or none gets anything.
 func (a *Appender) commitRouted(ctx context.Context, txn logstore.Txn, p *Produced) (logstore.Result, error) {
-	if a.Router == nil {
-		return logstore.Result{}, &RouteError{p.Topic.Name, "this broker serves no exchanges"}
-	}
-	g := routedGatherings.Get().(*Gathering)
-	defer func() {
-		g.Reset()
-		if g.Log, g.Gate, g.source = nil, nil, nil; g.Cap() <= routedKept {
-			routedGatherings.Put(g)
-		}
-	}()
-	g.Log, g.Gate, g.bytes = a.Store, a.Gate, p.Batch.Len()
-	g.source = []record.RecordHeader{{Key: sourceName, Value: p.Topic.ID[:]}}
-	unchanged, err := a.Router.RouteBatch(ctx, p, g, a.Now().UnixMilli())
+	g := a.takeGathering()
+	defer g.giveBack()
+	g.bytes = p.Batch.Len()
+	unchanged, err := a.route(ctx, p, g)
 	if err != nil {
 		return logstore.Result{}, err
+	}
+	if p.Batch.Transactional() { // CommitRoutable stores the messages; this attempt only finds errors early
+		return a.Store.Commit(ctx, txn)
 	}
 	// After a conflict this node has applied all bindings that were confirmed before the request.
 	// The second attempt therefore needs no condition, and bindings that keep changing starve nobody.
@@ -53,13 +69,19 @@ func (a *Appender) commitRouted(ctx context.Context, txn logstore.Txn, p *Produc
 		txn.If, p.routedBefore = append(txn.If, unchanged...), true
 	}
 	g.limits.addQueue(p.Topic) // one admission for all queues, which takes their locks in order
+	err = a.commitGathered(ctx, txn, g, p)
+	return g.result, err
+}
+
+// commitGathered commits txn with all routed messages. own is the batch that txn stores, or nil.
+func (a *Appender) commitGathered(ctx context.Context, txn logstore.Txn, g *Gathering, own *Produced) (err error) {
 	for err = errIDRace; IsIDRace(err); g.EndAdmission(ctx, true) {
-		if err = g.AdmitAll(ctx); err == nil && g.limits.admission != nil {
-			err = admitWhole(ctx, g.limits.admission, p.Topic, p.Batch)
+		if err = g.AdmitAll(ctx); err == nil && own != nil && g.limits.admission != nil {
+			err = admitWhole(ctx, g.limits.admission, own.Topic, own.Batch)
 		}
 		if err == nil {
 			err = g.CommitIDs(ctx, txn, func(txn logstore.Txn) error { return g.commit(ctx, a.Store, txn) })
 		}
 	}
-	return g.result, err
+	return err
 }

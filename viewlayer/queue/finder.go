@@ -71,7 +71,7 @@ func (f *finder) read(s *logstore.Store, sh logstore.Shard, offset int64, most i
 
 // find returns the message at exactly this offset, or nil if it was deleted.
 func (f *finder) find(s *logstore.Store, sh logstore.Shard, offset int64) (*item, error) {
-	if live, err := partition.Count(s, sh, offset, offset+1); err != nil || live == 0 {
+	if has, err := partition.Has(s, sh, offset); !has {
 		return nil, err
 	}
 	i, kept := slices.BinarySearchFunc(f.items, offset, func(it item, o int64) int { return cmp.Compare(it.offset, o) })

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 )
 
 // As in RabbitMQ, messages expire at the head of their queue. A partition has two heads: its lowest
@@ -22,15 +23,19 @@ var noHeads = heads{noHead, noHead}
 // not in memory; such a queue has no requeued messages.
 func (v *View) headsOf(q *Queue, part int, sh logstore.Shard, c cursor) (heads, error) {
 	h := noHeads
-	first, next, err := v.store.Bounds(sh)
+	first, next, err := partition.Bounds(v.store, sh)
 	if err != nil || first >= next {
 		return h, err
 	}
 	if err := c.read(v.store); err != nil {
 		return h, err
 	}
-	if c.at < next {
-		h.fresh = max(first, c.at)
+	fresh, err := v.store.NextLive(sh, c.at) // an abort may have deleted records behind the cursor
+	if err != nil {
+		return h, err
+	}
+	if fresh < next {
+		h.fresh = fresh
 	}
 	if q != nil {
 		q.mu.Lock()
@@ -60,9 +65,12 @@ func (q *Queue) look(part int) error {
 		if offset == noHead {
 			continue
 		}
-		deadline, err := q.deadlineAt(part, offset)
+		deadline, found, err := q.deadlineAt(part, offset)
 		if err != nil {
 			return fmt.Errorf("reading queue '%s': %w", q.t.Name, err)
+		}
+		if !found && offset == h.fresh { // only markers follow, so the next message will move no head
+			o.heads.fresh = noHead
 		}
 		o.due = min(o.due, deadline)
 	}
@@ -71,17 +79,17 @@ func (q *Queue) look(part int) error {
 }
 
 // deadlineAt returns the deadline of the first message at or behind an offset.
-func (q *Queue) deadlineAt(part int, offset int64) (int64, error) {
+func (q *Queue) deadlineAt(part int, offset int64) (deadline int64, found bool, err error) {
 	if t := &q.taker; t.part == part && len(t.ahead) > 0 && t.ahead[0].offset == offset {
-		return q.rules().deadline(&t.ahead[0]), nil
+		return q.rules().deadline(&t.ahead[0]), true, nil
 	}
 	f := q.v.finders.Get().(*finder)
 	defer q.v.recycle(f)
 	items, err := f.from(q.v.store, q.parts[part].shard, offset, 1)
 	if len(items) == 0 {
-		return never, err
+		return never, false, err
 	}
-	return q.rules().deadline(&items[0]), nil
+	return q.rules().deadline(&items[0]), true, nil
 }
 
 // expireHeads removes the messages at the heads of all partitions that have expired or exceed the

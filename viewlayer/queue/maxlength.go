@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -69,7 +70,7 @@ func (q *Queue) trim(ctx context.Context) error {
 		l, err := q.v.overLimit(q.Topic())
 		if err == nil && l.messages > 0 {
 			d := demand{asOf: q.v.now().UnixMilli()}
-			if _, d.trimBelow, err = q.v.store.Bounds(q.parts[part].shard); d.trimBelow > 0 {
+			if d.trimBelow, err = partition.End(q.v.store, q.parts[part].shard); d.trimBelow > 0 {
 				err = q.takeDead(ctx, part, d)
 			}
 		}

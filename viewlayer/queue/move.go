@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -249,7 +250,7 @@ func (q *Queue) handoverOffsets(t *topic.Topic, cursors []cursor, s survey) ([]i
 	}
 	for i, sh := range t.Shards {
 		if requeued[i] > 0 {
-			if live, err := q.v.store.LiveBetween(sh, offsets[i], cursors[i].at); err != nil {
+			if live, err := partition.Count(q.v.store, sh, offsets[i], cursors[i].at); err != nil {
 				return nil, err
 			} else if live != requeued[i] {
 				return nil, errUnsettled
@@ -336,7 +337,7 @@ func (m *moving) report(t *topic.Topic, offsets []int64) (Moved, error) {
 func (v *View) describeMove(t *topic.Topic, offsets, previous []int64) (Moved, error) {
 	done := Moved{Policy: t.Unmoved().AckPolicy.String()}
 	for i, sh := range t.Shards {
-		waiting, err := v.store.LiveBetween(sh, offsets[i], maxOffset)
+		waiting, err := partition.Count(v.store, sh, offsets[i], maxOffset)
 		if err != nil {
 			return Moved{}, err
 		}

@@ -77,16 +77,12 @@ func (v *View) followOffsets(t *topic.Topic, committed []int64) (offsets []int64
 	}
 	offsets = positions(cursors)
 	for i, sh := range t.Shards {
-		_, readable, err := v.store.Bounds(sh)
-		if err != nil {
-			return nil, txn, err
-		}
-		pending, err := v.store.LiveBetween(sh, readable, maxOffset) // the group may have read them elsewhere
+		next, err := v.store.Next(sh) // the group may have read records elsewhere that are not readable here
 		if err != nil {
 			return nil, txn, err
 		}
 		txn.If = append(txn.If, cursors[i].unchanged())
-		if to := min(committed[i], readable+pending); to >= 0 && to != offsets[i] {
+		if to := min(committed[i], next); to >= 0 && to != offsets[i] {
 			move, _ := cursors[i].move(to)
 			offsets[i], txn.Do = to, append(txn.Do, move)
 		}

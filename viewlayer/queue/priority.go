@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -136,7 +137,7 @@ func (q *Queue) takePriority(ctx context.Context, part int, d demand) (int, erro
 // hasFresh reports whether a partition may have messages behind its cursor.
 func (q *Queue) hasFresh(part int) (bool, error) {
 	p := &q.parts[part]
-	first, next, err := q.v.store.Bounds(p.shard)
+	first, next, err := partition.Bounds(q.v.store, p.shard)
 	if err != nil {
 		return false, q.goneOr(err)
 	}

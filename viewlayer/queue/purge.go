@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 )
 
 // Purge deletes the messages that wait, and returns how many there were. Those that are out stay.
@@ -67,12 +68,12 @@ func (q *Queue) purgeFresh(ctx context.Context, part int) (int64, error) {
 	if err := q.load(part); err != nil {
 		return 0, err
 	}
-	_, next, err := s.Bounds(p.shard)
+	next, err := partition.End(s, p.shard)
 	if err != nil {
 		return 0, err
 	}
 	next = max(next, p.cursor.at)
-	n, err := s.LiveBetween(p.shard, p.cursor.at, next)
+	n, err := partition.Count(s, p.shard, p.cursor.at, next)
 	if err != nil {
 		return 0, err
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/budget"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -107,7 +108,7 @@ func (q *Queue) nudge() {
 // messages at the head of the queue.
 func (q *Queue) Ready() (int64, error) {
 	if q.rules().stream {
-		n, err := q.v.store.Live(q.t.Shards[0])
+		n, err := partition.Count(q.v.store, q.t.Shards[0], 0, maxOffset)
 		return n, q.goneOr(err)
 	}
 	q, err := q.lock(context.Background())
@@ -127,11 +128,11 @@ func (q *Queue) ready() (n int64, err error) {
 		if counts {
 			cursor := p.cursor // that of the partition goes with what was read behind it
 			if err = cursor.read(q.v.store); err == nil {
-				live, err = q.v.store.LiveBetween(p.shard, cursor.at, maxOffset)
+				live, err = partition.Count(q.v.store, p.shard, cursor.at, maxOffset)
 			}
 			live += q.countReturned(i)
 		} else {
-			live, err = q.v.store.Live(p.shard)
+			live, err = partition.Count(q.v.store, p.shard, 0, maxOffset)
 		}
 		if err != nil {
 			return 0, q.goneOr(err)

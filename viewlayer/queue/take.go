@@ -268,6 +268,8 @@ func newItem(it *partition.Reader) item {
 func (q *Queue) commitTake(ctx context.Context, txn logstore.Txn, part int, items []item, fresh bool) (base int64, err error) {
 	t, at := &q.taker, q.v.now().UnixMilli()
 	t.ranges = t.ranges[:0]
+	// A span may bridge deleted records. A marker inside it would count as a message.
+	fresh = fresh && !partition.HasMarkers(q.v.store, q.parts[part].shard)
 	for i := range t.grants {
 		g := &t.grants[i]
 		g.claim = nil

@@ -6,6 +6,7 @@ import (
 	"math"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
@@ -106,7 +107,7 @@ func (p *partitionState) spares(it *item, g grace, now int64) bool {
 // appendEnds appends the offset behind the last readable message of each partition.
 func (q *Queue) appendEnds(ends []int64) []int64 {
 	for i := range q.parts {
-		_, next, err := q.v.store.Bounds(q.parts[i].shard)
+		next, err := partition.End(q.v.store, q.parts[i].shard)
 		if err != nil {
 			next = 0 // the queue was deleted, which the next take reports
 		}

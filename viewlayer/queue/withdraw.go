@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 )
 
 // An operator can withdraw ready messages from anywhere in a queue. Deleting them is not enough,
@@ -248,7 +249,7 @@ func (q *Queue) readyAt(at Position) (*readySpan, error) {
 	if err := q.checkPartition(at.Partition); err != nil {
 		return nil, err
 	}
-	live, err := q.v.store.LiveBetween(q.parts[at.Partition].shard, at.Offset, min(at.Offset, maxOffset-1)+1)
+	live, err := partition.Count(q.v.store, q.parts[at.Partition].shard, at.Offset, min(at.Offset, maxOffset-1)+1)
 	if err != nil || live == 0 {
 		return nil, cmp.Or(err, q.refuseOffset(at, "does not exist"))
 	}

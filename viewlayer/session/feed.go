@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
@@ -71,7 +72,7 @@ func (f *feed) skipUnread(end int64) bool {
 // dispatch offers the next page to the sessions that it concerns, and reports whether more follow.
 func (f *feed) dispatch() (more bool, err error) {
 	from := f.done.Load()
-	end, err := f.v.store.UnsyncedEnd(f.shard)
+	end, err := partition.UnsyncedEnd(f.v.store, f.shard)
 	if err != nil || end <= from || f.skipUnread(end) {
 		return false, err
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -72,7 +73,7 @@ func (fs *feeds) find(sh logstore.Shard) *feed {
 
 // holdFeed returns the feed of a shard for one more reader, or nil if the shard is gone.
 func (v *View) holdFeed(t *topic.Topic, sh logstore.Shard) *feed {
-	end, err := v.store.UnsyncedEnd(sh)
+	end, err := partition.UnsyncedEnd(v.store, sh)
 	if err != nil {
 		return nil
 	}

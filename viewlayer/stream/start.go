@@ -9,6 +9,7 @@ import (
 	"strconv"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
@@ -103,7 +104,7 @@ func ParseAge(v message.Value) (ms int64, ok bool) {
 
 // resolve returns the position's offset, within the bounds of the partition.
 func (p position) resolve(ctx context.Context, s *logstore.Store, sh logstore.Shard) (int64, error) {
-	first, next, err := s.Bounds(sh)
+	first, next, err := partition.Bounds(s, sh)
 	switch {
 	case err != nil:
 		return 0, err
@@ -116,5 +117,5 @@ func (p position) resolve(ctx context.Context, s *logstore.Store, sh logstore.Sh
 	if !found {
 		return next, err
 	}
-	return offset, err
+	return min(offset, next), err
 }

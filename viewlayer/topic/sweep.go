@@ -11,6 +11,7 @@ import (
 	"strconv"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 )
 
 // SweepRetention applies retention and compaction to every topic that is no queue. A partition
@@ -88,7 +89,7 @@ func (s *sweep) run(ctx context.Context) (err error) {
 		return err
 	}
 	if s.first < s.next && s.topic.Deletes() {
-		if s.first, err = s.catalog.store.Retain(ctx, s.shard, s.limits()); err != nil {
+		if err := s.retain(ctx); err != nil {
 			return err
 		}
 	}
@@ -101,6 +102,19 @@ func (s *sweep) run(ctx context.Context) (err error) {
 		s.progress = progress{retention: s.retention} // compaction restarts if it is turned on again
 	}
 	return cmp.Or(err, s.save(ctx, stored))
+}
+
+// retain trims the partition as its retention says, but not into an open transaction.
+func (s *sweep) retain(ctx context.Context) error {
+	store := s.catalog.store
+	cut, err := store.FirstKept(ctx, s.shard, s.limits())
+	if err != nil {
+		return err
+	}
+	if cut = min(cut, partition.Held(store, s.shard)); cut > s.first {
+		s.first, err = store.Retain(ctx, s.shard, logstore.Retention{Below: cut})
+	}
+	return err
 }
 
 // load reads the partition's bounds and progress, and returns the progress as it is stored.
@@ -116,8 +130,8 @@ func (s *sweep) load() (stored []byte, err error) {
 // FirstRetained returns the first offset that retention keeps in a partition of a queue, and removes
 // nothing. Only the records below end are subject to retention and count towards retention.bytes.
 // It notes arrivals as SweepRetention does, so it is called as regularly.
-func (c *Catalog) FirstRetained(ctx context.Context, t *Topic, partition int, end int64, d Defaults) (int64, error) {
-	s := sweep{catalog: c, topic: t, shard: t.Shards[partition], defaults: d}
+func (c *Catalog) FirstRetained(ctx context.Context, t *Topic, part int, end int64, d Defaults) (int64, error) {
+	s := sweep{catalog: c, topic: t, shard: t.Shards[part], defaults: d}
 	stored, err := s.load()
 	if err != nil {
 		return 0, err
@@ -164,7 +178,7 @@ func (s *sweep) compact(ctx context.Context) error {
 	expired := max(s.tombstones.due(s.now, wait), s.purged)
 	if end > s.compacted || expired > s.purged {
 		how := logstore.Compaction{From: s.compacted, End: end, TombstonesBefore: expired}
-		if _, err := s.catalog.store.CompactKeys(ctx, s.shard, how); err != nil {
+		if err := partition.Compact(ctx, s.catalog.store, s.shard, how); err != nil {
 			return err
 		}
 		s.compacted, s.purged = end, expired
@@ -177,17 +191,18 @@ func (s *sweep) compact(ctx context.Context) error {
 // roll closes the active segment if it is old or full. The segment is a range of the partition's
 // offsets and no file of the log, so traffic on other topics does not close it.
 func (s *sweep) roll(ctx context.Context) error {
-	if s.active >= s.next {
+	stable := min(s.next, partition.Held(s.catalog.store, s.shard))
+	if s.active >= stable {
 		return nil
 	}
 	t := s.topic
 	age := min(t.number(ConfigSegmentMillis, defaultSegmentMillis), t.number(ConfigMaxCompactionLag, math.MaxInt64))
 	if s.activeSince != 0 && s.now-s.activeSince >= age {
-		s.active, s.activeSince = s.next, 0
+		s.active, s.activeSince = stable, 0
 		return nil
 	}
 	size := t.number(configSmallSegments, t.number(ConfigSegmentBytes, defaultSegmentBytes))
-	start, err := s.catalog.store.LastPiece(ctx, s.shard, logstore.Range{From: s.active, To: s.next}, size)
+	start, err := s.catalog.store.LastPiece(ctx, s.shard, logstore.Range{From: s.active, To: stable}, size)
 	if err == nil && (start > s.active || s.activeSince == 0) {
 		s.active, s.activeSince = start, s.now
 	}

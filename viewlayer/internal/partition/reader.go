@@ -1,6 +1,8 @@
 // Package partition reads the messages of a topic's partition. It is the only way in which the
-// views read clients' records, so the rules for what a consumer may see stand here once: no control
-// batches, and no records before the offset that was asked for.
+// views read clients' records, so the rules for what a consumer may see stand here once: no markers,
+// no records of open or aborted Kafka transactions, and none before the offset that was asked for.
+//
+// Start with reader.go. transactions.go has the keys that tell what is committed.
 package partition
 
 import (
@@ -8,18 +10,6 @@ import (
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/logstore/record"
 )
-
-// End returns the offset after the last message that a Reader can return.
-func End(s *logstore.Store, sh logstore.Shard) (int64, error) {
-	_, end, err := s.Bounds(sh)
-	return end, err
-}
-
-// Count returns the number of messages at from <= offset < to, including those that are ordered but
-// not readable yet.
-func Count(s *logstore.Store, sh logstore.Shard, from, to int64) (int64, error) {
-	return s.LiveBetween(sh, from, to)
-}
 
 // Reader loads a piece of a partition and iterates over its messages. It reuses its memory, and
 // belongs to one goroutine. The zero value is ready.
@@ -44,6 +34,7 @@ type Reader struct {
 	scratch []*record.Scratch
 	used    int            // how many of scratch hold a batch of this piece
 	pending []record.Batch // the batches that have not begun
+	hidden  []logstore.Range
 	records record.Iter
 	from    int64
 	end     int64 // of the piece
@@ -53,12 +44,13 @@ type Reader struct {
 func (r *Reader) ReadUnsynced() { r.buffer.Unsynced = true }
 
 // Load reads about so many bytes from an offset on, and at least one batch. It skips offsets that
-// were trimmed. more is false at the end of the partition. Errors are those of logstore.Store.Read.
+// were trimmed. more is false at the end of the partition, and at the batch of an open transaction.
+// Errors are those of logstore.Store.Read.
 func (r *Reader) Load(s *logstore.Store, sh logstore.Shard, from int64, bytes int) (more bool, err error) {
 	r.buffer.Memory = r.Memory
 	chunk, more, err := s.ReadFrom(sh, from, bytes, &r.buffer)
-	r.start(chunk, from)
-	return more, err
+	held := r.start(s, sh, chunk, from)
+	return more && (!held || r.end > from), err
 }
 
 // LoadAt is Load for a caller that must learn of trimmed offsets. The error is a
@@ -66,7 +58,7 @@ func (r *Reader) Load(s *logstore.Store, sh logstore.Shard, from int64, bytes in
 func (r *Reader) LoadAt(s *logstore.Store, sh logstore.Shard, from int64, bytes int) error {
 	r.buffer.Memory = r.Memory
 	chunk, err := s.Read(sh, from, bytes, &r.buffer)
-	r.start(chunk, from)
+	r.start(s, sh, chunk, from)
 	return err
 }
 
@@ -75,22 +67,36 @@ func (r *Reader) LoadAt(s *logstore.Store, sh logstore.Shard, from int64, bytes 
 func (r *Reader) LoadWithDeleted(s *logstore.Store, sh logstore.Shard, from int64, bytes int) error {
 	r.buffer.Memory = r.Memory
 	chunk, err := s.ReadWithDeleted(sh, from, bytes, &r.buffer)
-	r.start(chunk, from)
+	r.start(s, sh, chunk, from)
 	return err
 }
 
-func (r *Reader) start(chunk logstore.Chunk, from int64) {
+// start begins a piece, and reports whether an open transaction has cut it short. Only batches of
+// transactions cost a look at the keys.
+func (r *Reader) start(s *logstore.Store, sh logstore.Shard, chunk logstore.Chunk, from int64) (held bool) {
 	r.buffer.Memory = nil // the reservation may go back to a pool
-	r.pending, r.records, r.used = chunk.Batches, record.Iter{}, 0
-	r.from, r.end = from, max(chunk.Next, from)
+	r.pending, r.records, r.used = chunk.Batches[:0], record.Iter{}, 0
+	r.from, r.end, r.hidden = from, max(chunk.Next, from), r.hidden[:0]
+	for _, b := range chunk.Batches {
+		if b.Transactional() && !b.Control() && isOpen(s, sh, b) {
+			r.end = max(b.BaseOffset(), from)
+			return true
+		}
+		if _, aborted := AbortedSince(s, sh, b); aborted || b.Control() {
+			r.hidden = append(r.hidden, logstore.Range{From: b.BaseOffset(), To: b.LastOffset() + 1})
+		} else {
+			r.pending = append(r.pending, b)
+		}
+	}
+	return false
 }
+
+// Hidden returns the offsets of the piece's markers and aborted batches, in ascending order.
+func (r *Reader) Hidden() []logstore.Range { return r.hidden }
 
 // NextBatch begins the next batch. It returns false at the end of the piece, after an error, and
 // before a compressed batch unless mayDecompress is set.
 func (r *Reader) NextBatch(mayDecompress bool) bool {
-	for len(r.pending) > 0 && r.pending[0].Control() {
-		r.pending = r.pending[1:]
-	}
 	if len(r.pending) == 0 || r.Err() != nil {
 		return false
 	}

@@ -1,10 +1,11 @@
-package group
+package producer
 
 import (
 	"encoding/binary"
 	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/internal/stored"
 )
 
 // batchesKept is how many batches of a producer a shard remembers: clients have at most five on their way, and what they may send again is among them.
@@ -43,16 +44,16 @@ func (s *producerState) encode() []byte {
 }
 
 func decodeProducer(key string, v []byte) (producerState, error) {
-	r := newValueReader(key, v)
-	s := producerState{epoch: int16(r.uvarint()), at: r.varint(), batches: make([]batchRange, 0, batchesKept+1)}
-	n := r.uvarint()
+	r := stored.Read(key, v, valueVersion)
+	s := producerState{epoch: int16(r.Uvarint()), at: r.Varint(), batches: make([]batchRange, 0, batchesKept+1)}
+	n := r.Uvarint()
 	if n < 1 || n > batchesKept {
-		r.fail("it has no batches, or too many")
+		r.Fail("it has no batches, or too many")
 	}
-	for ; n > 0 && r.err == nil; n-- {
-		s.batches = append(s.batches, batchRange{int32(r.uvarint()), int32(r.uvarint()), int64(r.uvarint())})
+	for ; n > 0 && r.OK(); n-- {
+		s.batches = append(s.batches, batchRange{int32(r.Uvarint()), int32(r.Uvarint()), int64(r.Uvarint())})
 	}
-	return s, r.end()
+	return s, r.End()
 }
 
 // duplicate returns the batch that is the same as b, nil if none is.

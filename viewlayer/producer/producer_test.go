@@ -1,4 +1,4 @@
-package group
+package producer
 
 import (
 	"context"
@@ -41,7 +41,7 @@ func (s *shop) open() {
 	if s.store, err = logstore.Open(logstore.Options{Dir: "log", FS: s.fs, SegmentBytes: 1 << 20}); err != nil {
 		s.t.Fatal(err)
 	}
-	if s.p, err = NewProducers(ProducerOptions{Store: s.store, Now: func() time.Time { return s.now }}); err != nil {
+	if s.p, err = New(Options{Store: s.store, Now: func() time.Time { return s.now }}); err != nil {
 		s.t.Fatal(err)
 	}
 }
@@ -94,7 +94,7 @@ func (s *shop) produce(id int64, epoch int16, first, count int32, remember bool)
 
 func wantError[E error](t *testing.T, err error) {
 	t.Helper()
-	if _, ok := errors.AsType[E](err); !ok {
+	if !errors.As(err, new(E)) {
 		t.Fatalf("the error is %T %v", err, err)
 	}
 }
@@ -290,7 +290,7 @@ func TestIdleProducersAreForgotten(t *testing.T) {
 	}
 	sweep := func() {
 		t.Helper()
-		if next, err := s.p.Sweep(); err != nil || next != SweepInterval {
+		if next, err := s.p.Sweep(); err != nil || next != sweepInterval {
 			t.Fatalf("again in %v, %v", next, err)
 		}
 	}

@@ -1,4 +1,4 @@
-package group
+package producer
 
 import "github.com/polylog-broker/polylog/logstore"
 

@@ -1,4 +1,4 @@
-package group
+package producer
 
 import (
 	"context"
@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/internal/stored"
 )
 
 // idBlock is how many producer ids are reserved at a time: one wait for the disk serves so many producers, and a crash wastes at most so many of 2^63.
@@ -31,13 +32,13 @@ func (p *Producers) readIDs() (s producerIDs, raw []byte, err error) {
 	if !ok {
 		return s, nil, nil
 	}
-	r := newValueReader(idsKey, raw)
-	s.next = int64(r.uvarint())
-	for n := r.uvarint(); n > 0 && r.err == nil; n-- {
-		r.uvarint()
-		r.uvarint()
+	r := stored.Read(idsKey, raw, valueVersion)
+	s.next = int64(r.Uvarint())
+	for n := r.Uvarint(); n > 0 && r.OK(); n-- {
+		r.Uvarint()
+		r.Uvarint()
 	}
-	return s, raw, r.end()
+	return s, raw, r.End()
 }
 
 // NewID returns a producer id that was never returned before and never will be, whatever crashes. Now and then it waits for the disk.
@@ -82,8 +83,11 @@ func (p *Producers) writeIDs(ctx context.Context, ids *producerIDs, raw []byte) 
 	return true, nil
 }
 
-// producersPerSweep bounds the states that one step of a sweep looks at, and sweepTxn those that it removes in one transaction.
-const producersPerSweep = 64 << 10
+const (
+	producersPerSweep = 64 << 10 // states that one step of a sweep looks at
+	sweepTxn          = 512      // states that one transaction removes
+	sweepInterval     = 10 * time.Minute
+)
 
 // Sweep forgets producers that appended nothing to a shard for as long as Options say, and those of shards that are gone. It does one bounded step and says when
 // it wants to be called again. One goroutine calls it. If two nodes sweep, what is forgotten is forgotten once.
@@ -101,14 +105,14 @@ func (p *Producers) Sweep() (next time.Duration, err error) {
 	old := p.opts.Now().Add(-p.opts.Expiry).UnixMilli()
 	shard, gone, seen, more := logstore.Shard(0), false, 0, false
 	p.opts.Store.Scan(producerPrefix, func(key string, v []byte) bool {
-		if key <= p.sweeping.last {
+		if key <= p.swept {
 			return true
 		}
 		if more = seen == producersPerSweep; more {
 			return false
 		}
 		seen++
-		p.sweeping.last = key
+		p.swept = key
 		sh, _, ok := parseProducer(key)
 		s, e := decodeProducer(key, v)
 		if e != nil || !ok {
@@ -131,6 +135,6 @@ func (p *Producers) Sweep() (next time.Duration, err error) {
 	if more {
 		return time.Second, err
 	}
-	p.sweeping.last = ""
-	return SweepInterval, err
+	p.swept = ""
+	return sweepInterval, err
 }

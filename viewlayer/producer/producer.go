@@ -1,6 +1,7 @@
-package group
+package producer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math"
@@ -10,8 +11,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// ProducerOptions are what Producers work with.
-type ProducerOptions struct {
+// Options are what Producers work with.
+type Options struct {
 	Store *logstore.Store
 	Now   func() time.Time // required
 	// Expiry is how long a producer that appends nothing to a shard is remembered there; default 24 h, as Kafka's producer.id.expiration.ms.
@@ -25,7 +26,7 @@ type ProducerOptions struct {
 //
 // All methods may be called from any goroutine.
 type Producers struct {
-	opts ProducerOptions
+	opts Options
 
 	idMu    sync.Mutex // guards next and blocked; held while ids are reserved on the disk
 	next    int64      // the id to give out next
@@ -34,16 +35,15 @@ type Producers struct {
 	mu     sync.Mutex // guards recent
 	recent offsetCache
 
-	sweeping sweepPlace
+	swept string // the last key that Sweep has looked at
 }
 
-// NewProducers returns Producers that keep their state in the store.
-func NewProducers(opts ProducerOptions) (*Producers, error) {
+// New returns Producers that keep their state in the store.
+func New(opts Options) (*Producers, error) {
 	if opts.Store == nil || opts.Now == nil {
-		return nil, &logstore.InvalidError{What: "group.NewProducers: Store and Now must be set"}
+		return nil, &logstore.InvalidError{What: "producer.New: Store and Now must be set"}
 	}
-	orDefault(&opts.Expiry, 24*time.Hour)
-	orDefault(&opts.OffsetsKept, 16<<10)
+	opts.Expiry, opts.OffsetsKept = cmp.Or(opts.Expiry, 24*time.Hour), cmp.Or(opts.OffsetsKept, 16<<10)
 	p := &Producers{opts: opts, recent: newOffsetCache(opts.OffsetsKept)}
 	ids, _, err := p.readIDs()
 	if err != nil {

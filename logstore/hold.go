@@ -1,0 +1,83 @@
+package logstore
+
+import (
+	"slices"
+	"sync"
+	"sync/atomic"
+)
+
+// Hold says that a writer's records in a shard, from an offset on, are not to be read yet. The store
+// only keeps holds, in memory, and readers ask for them. A hold serves a writer whose keys release
+// records: the change of a key is visible before it is durable, and the hold covers that time.
+type Hold struct {
+	Shard  Shard
+	Writer int64
+	From   int64
+}
+
+type holds struct {
+	count   atomic.Int64 // without holds, a question costs one load
+	mu      sync.RWMutex
+	byShard map[Shard][]Hold // the slices are never changed in place
+}
+
+// Hold keeps the holds until release is called, which also wakes the readers of their shards.
+func (s *Store) Hold(all []Hold) (release func()) {
+	h := &s.holds
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.byShard == nil {
+		h.byShard = map[Shard][]Hold{}
+	}
+	shards := make([]Shard, len(all))
+	for i, one := range all {
+		shards[i], h.byShard[one.Shard] = one.Shard, append(slices.Clip(h.byShard[one.Shard]), one)
+	}
+	h.count.Add(int64(len(all)))
+	return func() {
+		h.remove(all)
+		s.lazy.tellFollowers(shards)
+		s.growth.tell(shards)
+	}
+}
+
+func (h *holds) remove(all []Hold) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, one := range all {
+		list := h.byShard[one.Shard]
+		i := slices.Index(list, one)
+		if h.byShard[one.Shard] = slices.Concat(list[:i], list[i+1:]); len(list) == 1 {
+			delete(h.byShard, one.Shard)
+		}
+	}
+	h.count.Add(-int64(len(all)))
+}
+
+// Holds returns the holds of a shard, which must not be changed.
+func (s *Store) Holds(sh Shard) []Hold {
+	h := &s.holds
+	if h.count.Load() == 0 {
+		return nil
+	}
+	h.mu.RLock()
+	defer h.mu.RUnlock()
+	return h.byShard[sh]
+}
+
+// Touch changes nothing, and wakes the readers of the shard on every node as an append would.
+func Touch(sh Shard) Op { return TrimBefore(sh, 0) }
+
+func (o *Op) isTouch() bool { return o.kind == opTrimBefore && o.offset == 0 }
+
+// Next returns the offset that the shard's next record will get. Unlike Bounds, it counts the
+// records that are not readable yet.
+func (s *Store) Next(sh Shard) (int64, error) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	p := s.st.shards.get(sh)
+	if p == nil {
+		return 0, &UnknownShardError{sh}
+	}
+	return p.next, nil
+}

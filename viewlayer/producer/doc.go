@@ -1,0 +1,15 @@
+// Package producer keeps the ids and sequence numbers of Kafka's idempotent producers.
+//
+// It guarantees:
+//
+//   - A batch is stored once, because the transaction of the log that appends the batch also stores
+//     its sequence number.
+//   - No producer id is given out twice.
+//
+// Its keys, in which numbers are big-endian:
+//
+//	p/ids                             the next producer id, which never falls
+//	p/s/<shard u64><producer id u64>  the producer's last batches in the shard
+//
+// Start with producer.go. Transactional producers are the subject of package transaction.
+package producer

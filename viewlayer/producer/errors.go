@@ -1,0 +1,24 @@
+package producer
+
+import "fmt"
+
+// OutOfOrderSequenceError means that a producer's batch does not follow the one before it: some are missing, or it is old and no duplicate of a recent one.
+type OutOfOrderSequenceError struct {
+	ProducerID int64
+	Epoch      int16
+	Got, Want  int32
+}
+
+func (e *OutOfOrderSequenceError) Error() string {
+	return fmt.Sprintf("producer %d, epoch %d: the batch has sequence %d, but %d comes next", e.ProducerID, e.Epoch, e.Got, e.Want)
+}
+
+// InvalidEpochError means that a producer has been replaced by one with the same id and a higher epoch.
+type InvalidEpochError struct {
+	ProducerID int64
+	Got, Want  int16
+}
+
+func (e *InvalidEpochError) Error() string {
+	return fmt.Sprintf("producer %d with epoch %d is fenced by a newer one with epoch %d", e.ProducerID, e.Got, e.Want)
+}

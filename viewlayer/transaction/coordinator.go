@@ -1,0 +1,93 @@
+package transaction
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/logging"
+	"github.com/polylog-broker/polylog/viewlayer/producer"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// Options are what a Coordinator works with. All but the durations and Logger must be set.
+type Options struct {
+	Store     *logstore.Store
+	Topics    *topic.Catalog
+	Producers *producer.Producers
+	Now       func() time.Time
+	NewID     func() string // returns a text that never repeats
+	Logger    *logging.Logger
+
+	TimeoutMax time.Duration // the longest timeout that a producer may ask for; default 15 min
+	IDExpiry   time.Duration // how long an unused transactional id is kept; default 7 days
+}
+
+// Coordinator serves the requests of transactional producers. All methods may be called from any
+// goroutine.
+type Coordinator struct {
+	opts   Options
+	store  *logstore.Store
+	log    logging.Printer
+	writes atomic.Uint64 // begins at a random number, so that no two writes of a cluster are alike
+
+	commits, aborts, timeouts atomic.Int64
+}
+
+// New returns a Coordinator.
+func New(opts Options) *Coordinator {
+	opts.TimeoutMax, opts.IDExpiry = cmp.Or(opts.TimeoutMax, 15*time.Minute), cmp.Or(opts.IDExpiry, 7*24*time.Hour)
+	c := &Coordinator{opts: opts, store: opts.Store, log: logging.To(opts.Logger, nil)}
+	c.writes.Store(xxhash.Sum64String(opts.NewID()))
+	return c
+}
+
+// revision is the first one in which every view leaves uncommitted records out.
+const revision = 3
+
+// IsServed reports whether transactions are accepted.
+func (c *Coordinator) IsServed() bool { return c.store.AllHaveRevision(revision) }
+
+// Session is a producer id in one epoch.
+type Session struct {
+	ProducerID int64
+	Epoch      int16
+}
+
+// NoSession is the session of a producer that has none yet.
+var NoSession = Session{-1, -1}
+
+// Producer is a transactional producer as its request names it.
+type Producer struct {
+	Namespace, ID string
+	Session
+}
+
+// errAgain asks retry for another attempt, after one that has made progress.
+var errAgain = errors.New("the next step is due")
+
+// retry repeats an attempt after conflicts. In a cluster it catches up before it believes a refusal.
+func (c *Coordinator) retry(ctx context.Context, attempt func() error) error {
+	for current := !c.store.IsFollowing(); ; {
+		switch err := attempt(); {
+		case errors.Is(err, logstore.ErrConflict) || errors.Is(err, errAgain):
+			if err := ctx.Err(); err != nil {
+				return err
+			}
+		case !current && dependsOnState(err):
+			if err := c.store.CatchUp(ctx); err != nil {
+				return err
+			}
+			current = true
+		default:
+			return err
+		}
+	}
+}
+
+func (c *Coordinator) now() int64 { return c.opts.Now().UnixMilli() }

@@ -1,0 +1,131 @@
+package transaction
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/publish"
+)
+
+// EndRequest asks to end a producer's transaction.
+type EndRequest struct {
+	Producer
+	Commit bool
+	// Bump moves the producer to a new epoch, so that no late write joins its next transaction
+	// (KIP-890).
+	Bump bool
+	// Appender routes the records of topics with route.exchange.
+	Appender *publish.Appender
+}
+
+// End commits or aborts a transaction durably, and returns the session for the next one. A request
+// that is repeated gets the same answer. If the records cannot be routed, the error is that of
+// package publish, and the transaction stays open.
+func (c *Coordinator) End(ctx context.Context, r EndRequest) (s Session, err error) {
+	wanted, again := aborted, false
+	if r.Commit {
+		wanted = committed
+	}
+	err = c.retry(ctx, func() error {
+		e, err := c.loadSettled(ctx, nameOf(r.Namespace, r.ID))
+		if err != nil {
+			return err
+		}
+		repeated, err := e.checkEnd(r, wanted)
+		if err != nil {
+			return err
+		}
+		next := e.state
+		if r.Bump {
+			next = e.bumped()
+		}
+		switch next.outcome = wanted; {
+		case repeated:
+			s = e.Session
+			_, err = c.store.Commit(ctx, logstore.Txn{If: e.unchanged()})
+		case !e.isOpen():
+			s, err = c.replace(ctx, e, next)
+		case r.Commit:
+			s, err = c.commit(ctx, e, next, r.Appender, again)
+			again = true
+		default:
+			err = c.decideAbort(ctx, e, next)
+		}
+		return err
+	})
+	return s, err
+}
+
+// checkEnd judges a request, and reports whether the transaction has ended that way already.
+func (e *entry) checkEnd(r EndRequest, wanted outcome) (repeated bool, err error) {
+	if r.Bump && e.raw != nil && r.Session == e.previous && !e.isOpen() {
+		switch {
+		case e.outcome == wanted || e.outcome == timedOut && !r.Commit:
+			return true, nil
+		case e.outcome == committed || e.outcome == aborted:
+			return false, fmt.Errorf("%w: it has ended the other way", ErrState)
+		}
+	}
+	switch err := e.check(r.Session); {
+	case err != nil || e.isOpen():
+		return false, err
+	case r.Bump && !r.Commit: // the client cannot know whether a failed write has opened one
+		return false, nil
+	case !r.Bump && e.outcome == wanted:
+		return true, nil
+	}
+	return false, fmt.Errorf("%w: none is open", ErrState)
+}
+
+// commit commits the open transaction in one transaction of the log.
+func (c *Coordinator) commit(ctx context.Context, e *entry, next state, a *publish.Appender, again bool) (Session, error) {
+	members, all, err := c.members(e.ProducerID, 2*membersMax)
+	if err == nil && !all {
+		err = ErrTooLarge
+	}
+	if err != nil {
+		return NoSession, err
+	}
+	end := c.newEnding(e, next, true)
+	end.routed.Again = again
+	if err := end.run(ctx, members, true, a); err != nil {
+		return NoSession, err
+	}
+	c.commits.Add(1)
+	return end.next.Session, nil
+}
+
+// decideAbort stops the open transaction from being written to or committed. It does not wait for
+// the producer to pause, as completing the abort would have to. Its error on success is errAgain.
+func (c *Coordinator) decideAbort(ctx context.Context, e *entry, next state) error {
+	next.aborting = true
+	txn := logstore.Txn{If: []logstore.Condition{e.sameState()}, Do: []logstore.Op{c.put(e, next)}, Wait: logstore.Relaxed}
+	if _, err := c.store.Commit(ctx, txn); err != nil {
+		return err
+	}
+	c.aborts.Add(1)
+	return errAgain
+}
+
+// abortedAtOnce keeps a step of an abort small enough for the reserve of a full disk.
+const abortedAtOnce = 128
+
+// loadSettled is load, after it has completed an abort that was decided.
+func (c *Coordinator) loadSettled(ctx context.Context, name string) (*entry, error) {
+	for {
+		e, err := c.load(name)
+		if err != nil || !e.aborting {
+			return e, err
+		}
+		members, all, err := c.members(e.ProducerID, abortedAtOnce)
+		if err != nil {
+			return nil, err
+		}
+		next := e.state
+		next.aborting = !all
+		if err := c.newEnding(e, next, false).run(ctx, members, all, nil); err != nil {
+			return nil, err
+		}
+	}
+}

@@ -1,0 +1,24 @@
+package transaction
+
+import (
+	"errors"
+	"fmt"
+)
+
+// These are the reasons for which a request is refused. Nothing was changed then.
+var (
+	ErrNotUpgraded = errors.New("transactions are served once all members of the cluster have joined and are upgraded")
+	ErrInvalidID   = fmt.Errorf("a transactional id has 1 to %d bytes", idMax)
+	ErrTimeout     = errors.New("the transaction timeout is out of range")
+	ErrUnknownID   = errors.New("the transactional id is unknown, has expired, or belongs to another producer id")
+	ErrFenced      = errors.New("the producer is fenced: a newer one has its transactional id, or its transaction timed out")
+	ErrState       = errors.New("the request does not fit the state of the transaction")
+	ErrEnding      = errors.New("the previous transaction is still being aborted")
+	ErrTooLarge    = fmt.Errorf("a transaction has at most %d partitions and offsets", membersMax)
+)
+
+// dependsOnState reports whether a node that knows later writes might decide otherwise.
+func dependsOnState(err error) bool {
+	return errors.Is(err, ErrUnknownID) || errors.Is(err, ErrFenced) || errors.Is(err, ErrState) ||
+		errors.Is(err, ErrEnding) || errors.Is(err, ErrTooLarge)
+}

@@ -1,0 +1,59 @@
+package transaction
+
+import (
+	"context"
+	"fmt"
+	"time"
+)
+
+// Init gives a transactional id to a producer, aborts the id's open transaction and fences every
+// earlier producer. A producer that names its session goes on only if no other has taken the id
+// (KIP-360). The result is durable.
+func (c *Coordinator) Init(ctx context.Context, p Producer, timeout time.Duration) (s Session, err error) {
+	switch {
+	case !c.IsServed():
+		return NoSession, ErrNotUpgraded
+	case p.ID == "" || len(p.ID) > idMax:
+		return NoSession, ErrInvalidID
+	case timeout <= 0 || timeout > c.opts.TimeoutMax:
+		return NoSession, fmt.Errorf("%w: %v, at most %v is allowed (kafka.transaction_timeout_max)", ErrTimeout, timeout, c.opts.TimeoutMax)
+	}
+	err = c.retry(ctx, func() error {
+		e, err := c.loadSettled(ctx, nameOf(p.Namespace, p.ID))
+		if err != nil {
+			return err
+		}
+		next, err := c.initState(ctx, e, p.Session)
+		if err != nil {
+			return err
+		}
+		if next.outcome, next.timeout = noOutcome, timeout.Milliseconds(); e.isOpen() {
+			return c.decideAbort(ctx, e, next)
+		}
+		s, err = c.replace(ctx, e, next)
+		return err
+	})
+	return s, err
+}
+
+// initState returns the state in which a producer that has a session, or none, goes on.
+func (c *Coordinator) initState(ctx context.Context, e *entry, had Session) (next state, err error) {
+	switch {
+	case e.raw == nil:
+		if err := c.store.Memory().AdmitState(keyBytes + len(e.name)); err != nil {
+			return next, err
+		}
+		next.previous = NoSession
+		next.ProducerID, err = c.opts.Producers.NewID(ctx)
+	case had == NoSession:
+		next = e.bumped()
+		next.previous = NoSession
+	case had == e.Session:
+		next = e.bumped()
+	case had == e.previous && !e.isOpen():
+		next = e.state
+	default:
+		err = ErrFenced
+	}
+	return next, err
+}

@@ -1,0 +1,65 @@
+package transaction
+
+import (
+	"encoding/binary"
+	"errors"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/internal/stored"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// The members of an open transaction are its partitions and its pending offsets.
+const (
+	partitionKind = 'p'
+	offsetKind    = 'o'
+
+	// membersMax lets the commit of a transaction stay within logstore.MaxOps.
+	membersMax = 10_000
+)
+
+func membersOf(producerID int64) string {
+	return string(binary.BigEndian.AppendUint64([]byte(memberPrefix), uint64(producerID)))
+}
+
+func partitionMember(sh logstore.Shard) string {
+	return string(binary.BigEndian.AppendUint64([]byte{partitionKind}, uint64(sh)))
+}
+
+type member struct {
+	key       string
+	offsetKey string // empty for a partition
+	shard     logstore.Shard
+	Partition // Topic is nil if the topic was deleted
+}
+
+// members returns up to most members of a producer's transaction, and whether those are all.
+func (c *Coordinator) members(producerID int64, most int) (members []member, all bool, err error) {
+	prefix := membersOf(producerID)
+	all = true
+	c.store.Scan(prefix, func(key string, value []byte) bool {
+		if all = len(members) < most; all {
+			var m member
+			m, err = c.decodeMember(key, key[len(prefix):], value)
+			members = append(members, m)
+		}
+		return all && err == nil
+	})
+	return members, all, err
+}
+
+func (c *Coordinator) decodeMember(key, suffix string, value []byte) (m member, err error) {
+	const idBytes = len(topic.ID{})
+	switch {
+	case len(suffix) > 1 && suffix[0] == offsetKind:
+		return member{key: key, offsetKey: suffix[1:]}, nil
+	case len(suffix) != len(partitionMember(0)) || len(value) != idBytes+4:
+		return m, &stored.CorruptValueError{Key: key, What: "it names neither a partition nor an offset"}
+	}
+	m = member{key: key, shard: logstore.Shard(binary.BigEndian.Uint64([]byte(suffix[1:])))}
+	m.Index = int32(binary.BigEndian.Uint32(value[idBytes:]))
+	if m.Topic, err = c.opts.Topics.FindID(topic.ID(value)); errors.As(err, new(*topic.UnknownIDError)) {
+		m.Topic, err = nil, nil
+	}
+	return m, err
+}

@@ -1,0 +1,111 @@
+package transaction
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
+)
+
+const (
+	timeoutStep = time.Second
+	expiryStep  = time.Minute
+	// abortedKept lets MQTT subscribers that lag tell aborted records from acknowledged ones.
+	abortedKept = time.Minute
+	// expiredAtOnce keeps a removal small enough for the reserve of a full disk.
+	expiredAtOnce = 256
+)
+
+// AbortOverdue aborts the transactions whose timeout has passed, completes interrupted aborts, and
+// returns the pause before the next round. One node of a cluster calls it; two do no harm.
+func (c *Coordinator) AbortOverdue(ctx context.Context) (pause time.Duration, failed error) {
+	if c.store.Available() != nil {
+		return timeoutStep, nil
+	}
+	c.store.Scan(writePrefix, func(key string, _ []byte) bool {
+		name := key[len(writePrefix):]
+		if err := c.retry(ctx, func() error { return c.abortIfOverdue(ctx, name) }); err != nil {
+			_, id := splitName(name)
+			failed = cmp.Or(failed, fmt.Errorf("transaction %.128q: %w", id, err))
+		}
+		return ctx.Err() == nil
+	})
+	return timeoutStep, failed
+}
+
+func (c *Coordinator) abortIfOverdue(ctx context.Context, name string) error {
+	e, err := c.loadSettled(ctx, name)
+	if err != nil || !e.isOpen() || c.now()-e.started < e.timeout {
+		return err
+	}
+	held := c.heldTopics(e)
+	next := e.bumped()
+	next.outcome = timedOut
+	if err = c.decideAbort(ctx, e, next); errors.Is(err, errAgain) {
+		namespace, id := splitName(name)
+		c.timeouts.Add(1)
+		c.log.Warnf("transaction %.128q in vhost '%s' is aborted after its timeout of %v; it held up the consumers of: %s",
+			id, namespace, time.Duration(e.timeout)*time.Millisecond, held)
+	}
+	return err
+}
+
+// heldTopics names some of the topics that a transaction has records in.
+func (c *Coordinator) heldTopics(e *entry) string {
+	const named = 10
+	members, _, _ := c.members(e.ProducerID, membersMax) // the abort reports the error
+	var names []string
+	for _, m := range members {
+		if _, open := partition.OpenSince(c.store, m.shard, e.ProducerID); open && m.Topic != nil {
+			names = append(names, fmt.Sprintf("%q", m.Topic.Name))
+		}
+	}
+	slices.Sort(names)
+	if names = slices.Compact(names); len(names) > named {
+		names = append(names[:named], "and more")
+	}
+	return cmp.Or(strings.Join(names, ", "), "no topic")
+}
+
+// Expire removes the transactional ids that were unused for Options.IDExpiry and the aborted ranges
+// whose records are gone. It returns the pause before the next round.
+func (c *Coordinator) Expire(ctx context.Context) (pause time.Duration, err error) {
+	if c.store.Available() != nil {
+		return expiryStep, nil
+	}
+	begun := c.opts.Now()
+	err = errors.Join(c.expireIDs(ctx), partition.ForgetDeleted(ctx, c.store, begun.Add(-abortedKept).UnixMilli()))
+	return max(expiryStep, 100*c.opts.Now().Sub(begun)), err
+}
+
+func (c *Coordinator) expireIDs(ctx context.Context) (err error) {
+	old, txn := c.now()-c.opts.IDExpiry.Milliseconds(), logstore.Txn{Wait: logstore.Relaxed}
+	flush := func() {
+		if len(txn.Do) > 0 && err == nil {
+			if _, err = c.store.Commit(ctx, txn); errors.Is(err, logstore.ErrConflict) {
+				err = nil // one is in use again; the next round finds the others
+			}
+		}
+		txn.If, txn.Do = nil, nil
+	}
+	c.store.Scan(statePrefix, func(key string, value []byte) bool {
+		if s, damaged := decodeState(key, value); damaged != nil || s.updated > old {
+			return true
+		}
+		if e, damaged := c.load(key[len(statePrefix):]); damaged == nil && !e.isOpen() && e.updated <= old {
+			txn.If, txn.Do = append(txn.If, e.unchanged()...), append(txn.Do, logstore.Remove(key))
+		}
+		if len(txn.Do) == expiredAtOnce {
+			flush()
+		}
+		return err == nil
+	})
+	flush()
+	return err
+}

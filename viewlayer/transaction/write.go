@@ -1,0 +1,147 @@
+package transaction
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+	"slices"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/group"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// Partition is a partition of a topic.
+type Partition struct {
+	Topic *topic.Topic
+	Index int32
+}
+
+func (p Partition) shard() logstore.Shard { return p.Topic.Shards[p.Index] }
+
+// Adding says how a partition or a group becomes part of a transaction.
+type Adding bool
+
+const (
+	// Announced means that the producer has called Add before it writes.
+	Announced Adding = false
+	// Implicit means that the first write is enough (KIP-890).
+	Implicit Adding = true
+)
+
+// write is one change of an open transaction.
+type write struct {
+	c   *Coordinator
+	e   *entry
+	txn logstore.Txn
+	new int // members
+}
+
+// addMember makes the key that follows the producer's prefix a member, unless it is one.
+func (w *write) addMember(suffix string, value []byte) {
+	key := membersOf(w.e.ProducerID) + suffix
+	if _, known := w.c.store.Get(key); !known {
+		w.txn.Do = append(w.txn.Do, logstore.Put(key, value))
+		w.new++
+	}
+}
+
+func (w *write) addPartition(p Partition) {
+	w.addMember(partitionMember(p.shard()), binary.BigEndian.AppendUint32(slices.Clone(p.Topic.ID[:]), uint32(p.Index)))
+}
+
+// join adds a change of the producer's transaction to txn, with the condition that the producer
+// is not fenced and its transaction has not ended meanwhile.
+func (c *Coordinator) join(ctx context.Context, txn *logstore.Txn, p Producer, change func(*write) error) error {
+	if !c.IsServed() {
+		return ErrNotUpgraded
+	}
+	return c.retry(ctx, func() error {
+		e, err := c.load(nameOf(p.Namespace, p.ID))
+		if err != nil {
+			return err
+		}
+		if err := e.check(p.Session); err != nil {
+			return err
+		}
+		if e.aborting {
+			return ErrEnding
+		}
+		w := write{c: c, e: e}
+		if err := change(&w); err != nil {
+			return err
+		}
+		if err := w.admit(); err != nil {
+			return err
+		}
+		txn.If = append(append(txn.If, e.sameState()), w.txn.If...)
+		txn.Do = append(append(txn.Do, c.noteWrite(e)), w.txn.Do...)
+		return nil
+	})
+}
+
+func (w *write) admit() error {
+	if w.new == 0 {
+		return nil
+	}
+	if w.e.isOpen() && w.c.store.Count(membersOf(w.e.ProducerID))+w.new > membersMax || w.new > membersMax {
+		return ErrTooLarge
+	}
+	return w.c.store.Memory().AdmitState(w.new * keyBytes)
+}
+
+// Add announces that the producer's transaction will write to the partitions, or commit offsets
+// if there are none. It opens the transaction if necessary, and does not wait for the disk.
+func (c *Coordinator) Add(ctx context.Context, p Producer, partitions []Partition) error {
+	return c.retry(ctx, func() error {
+		txn := logstore.Txn{Wait: logstore.Relaxed}
+		err := c.join(ctx, &txn, p, func(w *write) error {
+			for _, part := range partitions {
+				w.addPartition(part)
+			}
+			return nil
+		})
+		if err == nil {
+			_, err = c.store.Commit(ctx, txn)
+		}
+		return err
+	})
+}
+
+// Write completes the transaction of the log that appends a producer's batch to a partition. The
+// caller calls it again after a conflict.
+func (c *Coordinator) Write(ctx context.Context, txn *logstore.Txn, p Producer, to Partition, how Adding) error {
+	return c.join(ctx, txn, p, func(w *write) error {
+		if w.addPartition(to); w.new > 0 && how == Announced {
+			return fmt.Errorf("%w: partition %d of topic '%s' was not added to it", ErrState, to.Index, to.Topic.Name)
+		}
+		return partition.Open(c.store, &w.txn, to.shard(), p.ProducerID)
+	})
+}
+
+// Offsets returns the value of group.CommitRequest.Transaction for a producer.
+func (c *Coordinator) Offsets(ctx context.Context, p Producer, how Adding) group.Transaction {
+	return &offsets{ctx, c, p, how}
+}
+
+type offsets struct {
+	ctx context.Context
+	c   *Coordinator
+	p   Producer
+	how Adding
+}
+
+func (o *offsets) ProducerID() int64 { return o.p.ProducerID }
+
+func (o *offsets) Join(txn *logstore.Txn, keys []string) error {
+	return o.c.join(o.ctx, txn, o.p, func(w *write) error {
+		if !w.e.isOpen() && o.how == Announced {
+			return fmt.Errorf("%w: no offsets were added to it", ErrState)
+		}
+		for _, key := range keys {
+			w.addMember(string(offsetKind)+key, nil)
+		}
+		return nil
+	})
+}
