@@ -97,7 +97,7 @@ func (a *appender) commit(packets []Incoming, checkBindings bool) (err error) {
 	}
 	err = a.records.Commit(a.v.ctx, a.v.store, a.txn)
 	if err == nil {
-		a.v.published.Add(int64(a.messages))
+		a.v.notePublished(a.home, int64(a.messages))
 	}
 	return err
 }

@@ -28,14 +28,35 @@ func (v *View) needsChunks(cursors int) bool {
 	return cursors > chunkShards && v.store.AllHaveRevision(chunksRevision)
 }
 
-func (p positions) chunks() map[chunk]positions {
-	chunks := map[chunk]positions{}
-	for sh, offset := range p {
-		c := chunks[chunkOf(sh)]
-		c.set(sh, offset)
-		chunks[chunkOf(sh)] = c
+// chunkCursors is the positions of one chunk, and has their encoding. It needs no map, because a
+// whole save fills one for every chunk of a fleet.
+type chunkCursors struct {
+	first   logstore.Shard
+	has     [chunkShards]bool
+	offsets [chunkShards]int64
+}
+
+// fields only writes. Chunks are read as positions.
+func (p *chunkCursors) fields(c *codec) {
+	ls := make([]location, 0, chunkShards)
+	for i, has := range p.has {
+		if has {
+			ls = append(ls, location{p.first + logstore.Shard(i), p.offsets[i]})
+		}
 	}
-	return chunks
+	list(c, &ls, func(c *codec, l *location) { l.fields(c) })
+}
+
+// chunkSet is positions by their chunks.
+type chunkSet map[chunk]*chunkCursors
+
+func (cs chunkSet) set(sh logstore.Shard, offset int64) {
+	p := cs[chunkOf(sh)]
+	if p == nil {
+		p = &chunkCursors{first: sh - sh%chunkShards}
+		cs[chunkOf(sh)] = p
+	}
+	p.has[sh%chunkShards], p.offsets[sh%chunkShards] = true, offset
 }
 
 // savedCursor returns a shard's cursor from the chunks under a prefix, or else from others.
@@ -54,22 +75,20 @@ func (s *Session) saveCursors(p *progress) (ops []logstore.Op) {
 	v, prefix := s.v, s.id.key("")
 	inChunks := s.wildcards != nil && v.needsChunks(v.feeds.countOf(s.wildcards))
 	whole := !inChunks || s.saveAll || !v.anyUnder(prefix+chunkPart)
-	var cursors positions
+	chunks, set := chunkSet{}, p.cursors.set
+	if inChunks {
+		set = chunks.set
+	}
 	if s.wildcards != nil && whole {
 		for _, f := range v.feeds.feedsOf(s.wildcards) {
-			cursors.set(f.shard, f.done.Load())
+			set(f.shard, f.done.Load())
 		}
 	}
 	for sh, c := range s.cursors {
 		c.saved = c.position()
-		cursors.set(sh, c.saved)
+		set(sh, c.saved)
 	}
-	var chunks map[chunk]positions
-	if s.saveAll, s.hasChunks = false, s.hasChunks || inChunks; inChunks {
-		chunks = cursors.chunks()
-	} else {
-		p.cursors = cursors
-	}
+	s.saveAll, s.hasChunks = false, s.hasChunks || inChunks
 	if whole && s.hasChunks {
 		for rest := range v.under(prefix + chunkPart) {
 			if chunks[chunk(parseSortable(rest))] == nil {
@@ -79,12 +98,15 @@ func (s *Session) saveCursors(p *progress) (ops []logstore.Op) {
 	}
 	for c, changed := range chunks {
 		old, _ := v.store.Get(prefix + c.part())
-		var all positions
-		if whole || decode(old, &all) != nil || all == nil {
-			all = changed
+		var others positions
+		if !whole && decode(old, &others) == nil {
+			for sh, offset := range others {
+				if !changed.has[sh%chunkShards] {
+					chunks.set(sh, offset)
+				}
+			}
 		}
-		maps.Copy(all, changed)
-		if raw := encode(&all); !bytes.Equal(raw, old) {
+		if raw := encode(changed); !bytes.Equal(raw, old) {
 			ops = append(ops, logstore.Put(prefix+c.part(), raw))
 		}
 	}
@@ -109,8 +131,12 @@ func (v *View) putCursors(id groupID, cursors positions) []logstore.Op {
 		return []logstore.Op{logstore.Put(id.key(progressPart), encode(&groupCursors{cursors: cursors}))}
 	}
 	ops := []logstore.Op{logstore.Put(id.key(progressPart), encode(&groupCursors{inChunks: true}))}
-	for c, part := range cursors.chunks() {
-		ops = append(ops, logstore.Put(id.key(c.part()), encode(&part)))
+	chunks := chunkSet{}
+	for sh, offset := range cursors {
+		chunks.set(sh, offset)
+	}
+	for c, part := range chunks {
+		ops = append(ops, logstore.Put(id.key(c.part()), encode(part)))
 	}
 	return ops
 }

@@ -20,6 +20,8 @@ type cursor struct {
 	resumed int64 // QoS 0 messages before this offset arrived while the client was offline
 	saved   int64 // the position in the last save of this connection
 	live    bool
+	queued  bool // the cursor is in Session.behind
+	hurried bool // the cursor is in Session.hurried
 	busy    bool // the last page had a message for the session, so summaries would not help
 
 	// These let QoS 0 messages overtake a full window (pass.go).
@@ -60,8 +62,8 @@ func (s *Session) openCursor(t *topic.Topic, sh logstore.Shard, next, resumed in
 
 // schedule makes a cursor live if it has caught up, and else queues it for the pump.
 func (s *Session) schedule(c *cursor) {
-	if c.live = c.next >= c.feed.begun.Load(); !c.live {
-		s.behind = append(s.behind, c)
+	if c.live = c.next >= c.feed.begun.Load(); !c.live && !c.queued {
+		c.queued, s.behind = true, append(s.behind, c)
 	}
 	s.schedulePassing(c)
 }
@@ -108,16 +110,38 @@ func (s *Session) offerLive(f *feed, entries []entry, indexes []int32, now int64
 			s.schedulePassing(c)
 		}
 	}
+	s.hurry(c)
 	if !c.live && f.done.Load()-c.next < nearRecords || s.flights.queued.len() > 0 {
 		f.trailed.Store(true)
 	}
 	s.wake()
 }
 
-// catchUp offers one page to the cursor that has waited longest.
+// hurry gives a cursor with a new message precedence until it has caught up. The message would
+// otherwise wait until the session has read the shards of a whole fleet.
+func (s *Session) hurry(c *cursor) {
+	if !c.live && !c.hurried && len(s.behind) > 1 {
+		c.hurried, s.hurried = true, append(s.hurried, c)
+	}
+}
+
+// nextBehind returns the cursor that has waited longest, and at every second call a hurried one.
+// That stays in s.behind too.
+func (s *Session) nextBehind() (c *cursor) {
+	if s.hurrying = !s.hurrying && len(s.hurried) > 0; s.hurrying {
+		c, s.hurried = s.hurried[0], s.hurried[1:]
+		c.hurried = false
+		return c
+	}
+	c, s.behind = s.behind[0], s.behind[1:]
+	c.queued = false
+	return c
+}
+
+// catchUp offers one page to a cursor that is behind.
 func (s *Session) catchUp() error {
-	c := s.behind[0]
-	if s.behind = s.behind[1:]; !s.isOpen(c) {
+	c := s.nextBehind()
+	if !s.isOpen(c) || c.live {
 		return nil
 	}
 	p, from, allowed, err := s.readAhead(c, c.next)
@@ -130,7 +154,9 @@ func (s *Session) catchUp() error {
 		s.lose(loss{c.feed.topic, allowed - c.next, beyondBacklog})
 		s.offerPage(c, p, from)
 		s.loseHoles(c, p, from)
-		s.schedule(c)
+		if s.schedule(c); s.hurrying {
+			s.hurry(c)
+		}
 	}
 	return nil
 }
@@ -139,14 +165,14 @@ func (s *Session) catchUp() error {
 // in it. allowed is the first offset within the backlog limits. It releases s.mu meanwhile.
 func (s *Session) readAhead(c *cursor, offset int64) (p *page, from, allowed int64, err error) {
 	end := c.feed.begun.Load()
-	var needs []hashes
+	var patterns []string
 	if !c.busy && blockEnd(offset) <= end {
-		needs = s.needsIn(c.feed.topic)
+		patterns = s.patternsIn(c.feed.topic)
 	}
 	s.unlocked(func() {
 		allowed, err = s.v.withinBacklog(c.feed.shard, offset)
-		if from = allowed; err == nil && needs != nil {
-			from, err = c.feed.skip(needs, from, end)
+		if from = allowed; err == nil && patterns != nil {
+			from, err = c.feed.skip(patterns, from, end)
 		}
 		if err == nil {
 			p, err = s.v.pageAt(c.feed.connectedSince(c.resumed), from)

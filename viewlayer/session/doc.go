@@ -16,6 +16,7 @@
 //   - A change of subscriptions loses no message that a subscription matched at every moment
 //     (former.go), and retained values never arrive out of order (walk.go).
 //   - The cost of a message does not grow with the number of topics (wildcard.go).
+//     A returning session reads little of what others were sent (offlineindex.go, summary.go).
 //   - A session's memory does not grow with its backlog, and an offline session is only keys.
 //
 // The package does not parse packets, and gets its clock and goroutines from Options.

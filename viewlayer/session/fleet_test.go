@@ -2,12 +2,15 @@ package session
 
 import (
 	"fmt"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/logtest"
+	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
@@ -76,6 +79,71 @@ func TestMessageCostsTheSameInALargerFleet(t *testing.T) {
 		expect(t, "feeds", counted(&n.feeds.mu, func() int { return len(n.feeds.byShard) }), "0")
 		source.publish(reading("new/x", 2, 1))
 		expect(t, "missed messages", append(n.connect("own", Forever, 0).drain(), n.connect("member", Forever, 0).drain()...), "[2 2 2 2]")
+	})
+}
+
+func TestNewMessageDoesNotWaitForTheBacklogOfAFleet(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		n := newTestCluster(t, 1, nil).nodes[0]
+		source, own := n.connect("source", 0, 0), n.connect("own", Forever, 0)
+		own.subscribe(Subscription{Filter: "+/x", QoS: 1})
+		own.close()
+		const devices = 200
+		for i := range devices {
+			source.publish(reading(fmt.Sprintf("device%d/x", i), 0, 1))
+		}
+		own = n.connect("own", Forever, 1)
+		first := own.take()
+		last := counted(&own.s.mu, func() int { return int(own.s.behind[len(own.s.behind)-1].feed.shard) })
+		source.publish(reading(n.feeds.find(logstore.Shard(last)).topic+"/x", 1, 1))
+		synctest.Wait()
+		own.acknowledge(first[0])
+		if all := own.drain(); len(all) != devices || slices.Index(all, 1) > 10 {
+			t.Errorf("the new message is number %d of %d", slices.Index(all, 1), len(all))
+		}
+	})
+}
+
+func TestReturningSessionsReadOnlyWhereTheirFiltersMatch(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		r, n := seed.Rand(t), newTestCluster(t, 1, nil).nodes[0]
+		source := n.connect("source", 0, 0)
+		leave := func(i int) {
+			c := n.connect(fmt.Sprint(i), Forever, 0)
+			c.subscribe(Subscription{Filter: fmt.Sprint("site/+/cmd/", i), QoS: 1})
+			c.close()
+		}
+		// Session 0 is sent nothing, 1 a few commands, 2 more than the index has ranges, and 3 leaves late.
+		const rounds, lateRound = 2 * (indexRanges + 2), 20
+		owed := make([][]int, 4)
+		for i := range 3 {
+			leave(i)
+		}
+		for round := range rounds {
+			if round == lateRound {
+				leave(3)
+			}
+			burst := slices.Repeat([]message.MQTT{reading("site/7/temp", 0, 0)}, blockRecords+r.IntN(50))
+			for i, due := range []bool{false, round%12 == 0, round%2 == 0, round >= lateRound && round%5 == 0} {
+				if due {
+					burst = slices.Insert(burst, r.IntN(len(burst)), reading(fmt.Sprint("site/all/cmd/", i), round, 1))
+					owed[i] = append(owed[i], round)
+				}
+			}
+			source.publish(burst...)
+			time.Sleep(2 * indexPause)
+		}
+		for i, most := range []int64{1, 7, rounds, 10} {
+			before := n.Figures().RecordsRead
+			expect(t, "the commands", n.connect(fmt.Sprint(i), Forever, 0).drain(), fmt.Sprint(owed[i]))
+			if read := n.Figures().RecordsRead - before; read > (most+1)*blockRecords {
+				t.Errorf("session %d has read %d records", i, read)
+			}
+		}
+		time.Sleep(2 * maintainEvery)
+		expect(t, "filters in indexes when no session is offline", n.indexes.filterCount(), "0")
 	})
 }
 

@@ -69,6 +69,7 @@ type Session struct {
 	saveAll       bool           // the next save includes the implied cursors
 	hasChunks     bool           // the log may have chunks of cursors
 	behind        []*cursor
+	hurried       []*cursor // those that are behind and have a new message
 	stalled       []*cursor // those whose QoS 0 messages the pump lets overtake
 	walks         []walk    // retained messages to send, before anything from the cursors
 	walkWaits     bool      // the next retained message needs a place in the window
@@ -81,6 +82,7 @@ type Session struct {
 	losses        lossLog
 
 	loaded, paused, pumping, failed, closed bool
+	hurrying                                bool // the last page was for a hurried cursor
 	waitsToPass                             bool // a waiting group could not even send QoS 0
 	isLeaving                               bool // a subscription may have its field leaving set
 	reportsProgress                         bool // it saves its progress for LowestOffset, even if it is not persistent
@@ -123,6 +125,10 @@ func (s *Session) pump() {
 	}
 	if s.pumping = false; len(s.walks)+len(s.behind)+s.flights.queued.len() == 0 {
 		s.ahead = lookahead{}
+		for _, c := range s.hurried {
+			c.hurried = false
+		}
+		s.hurried = nil
 	}
 }
 

@@ -120,6 +120,10 @@ func (g *group) findSources() (err error) {
 	} else {
 		all, err = g.holdNamedFeeds()
 	}
+	var cursors positions
+	if err == nil {
+		cursors, err = g.v.groupPositions(g.id)
+	}
 	if err != nil {
 		g.outdated.Store(true)
 		return err
@@ -129,8 +133,11 @@ func (g *group) findSources() (err error) {
 		g.connected = positions{}
 	}
 	for _, f := range all {
-		g.visit(f.shard)
-		if end, err := g.v.end(f.shard); err == nil && first && f.hasHoles() {
+		end, err := g.v.end(f.shard)
+		if err == nil && end > cursors[f.shard] {
+			g.visit(f.shard)
+		}
+		if err == nil && first && f.hasHoles() {
 			g.connected[f.shard] = end
 		}
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
@@ -54,30 +55,33 @@ func (s summary) hasAll(needed hashes) bool {
 	return true
 }
 
-// needsIn returns the hashes of each of the session's filters for a topic of the log, or nil if a
-// filter has only wildcards. The caller holds s.mu.
-func (s *Session) needsIn(topic string) (needs []hashes) {
+// patternsIn returns the patterns of the session's filters that may match records of a topic of the
+// log. The caller holds s.mu.
+func (s *Session) patternsIn(topic string) (patterns []string) {
 	rs, err := s.v.rules() // s.rules may be older than the records
 	anyFilter := err != nil || topic == message.BridgeTopic || rs.names(topic)
 	for _, sub := range s.subscriptions {
-		if sub.share != "" || sub.home != topic && sub.home != anyHome && !anyFilter {
-			continue
+		if sub.share == "" && (sub.home == topic || sub.home == anyHome || anyFilter) {
+			patterns = append(patterns, sub.pattern)
 		}
-		needed := appendHashes(nil, []byte(sub.pattern))
-		if len(needed) == 0 {
-			return nil
-		}
-		needs = append(needs, needed)
 	}
-	return needs
+	return patterns
 }
 
-// skip returns the first offset, from the given one on, of a block that may match a filter
-// or is not full before end.
-func (f *feed) skip(needs []hashes, from, end int64) (int64, error) {
+// skip returns the first offset, from the given one on, at which a pattern may match, as far as the
+// index of offline sessions and the summaries of the full blocks before end tell.
+func (f *feed) skip(patterns []string, from, end int64) (int64, error) {
 	first, _, err := f.v.store.Bounds(f.shard)
 	if err != nil || from < first {
 		return from, err
+	}
+	next := f.v.indexes.nextMatches(f.shard, patterns, logstore.Range{From: from, To: end})
+	from, end = next.From, next.To
+	var needs []hashes
+	for _, pattern := range patterns {
+		if needs = append(needs, appendHashes(nil, []byte(pattern))); len(needs[len(needs)-1]) == 0 {
+			return from, nil // the pattern has only wildcards
+		}
 	}
 	for ; blockEnd(from) <= end; from = blockEnd(from) {
 		s, err := f.summaryAt(from)

@@ -26,6 +26,7 @@ func (v *View) maintain() {
 		v.closeDeletedFeeds()
 		v.dropUnusedFeeds()
 		v.forgetDeletedHorizons()
+		v.forgetUnusedIndexes()
 		if err := v.store.Available(); err != nil {
 			// A node without a majority gets no messages, so its clients should try another one.
 			for _, s := range v.sessions() {

@@ -90,6 +90,7 @@ type View struct {
 	stopFeeds    func()
 	pages        cache[*page]
 	summaries    cache[summary]
+	indexes      offlineIndexes
 	horizons     sync.Map // logstore.Shard to *horizon
 	retainedPass retainedPass
 	groupsSwept  atomic.Int64 // Unix ms
@@ -117,7 +118,8 @@ func Open(o Options) *View {
 		online:  map[sessionID]*Session{}, filters: map[string]*trie[sessionSet]{},
 		readers: map[place]sessionSet{}, groupsByHome: map[place][]*group{},
 		groups: map[groupID]*group{}, unsaved: sessionSet{}, untilRead: map[place]struct{}{},
-		advice: topicAdvice{wait: map[string]int{}},
+		advice:  topicAdvice{wait: map[string]int{}},
+		indexes: offlineIndexes{work: make(chan struct{}, 1), busy: map[*topic.Topic]struct{}{}},
 	}
 	v.ctx, v.stop = context.WithCancel(context.Background())
 	v.feeds.init()
@@ -134,6 +136,7 @@ func Open(o Options) *View {
 		_ = v.topics.FollowDeletions(v.ctx, func(topic.ID) { deleted() }, deleted) // it ends with the view
 	})
 	v.spawn(v.maintain)
+	v.spawn(v.indexBacklogs)
 	if v.store.IsFollowing() {
 		v.spawn(v.followTakeovers)
 	}
