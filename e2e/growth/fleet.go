@@ -54,8 +54,23 @@ func fleetSubscribe(t *trial) {
 	}
 }
 
+func fleetSession(t *trial) {
+	t.createFleet()
+	device, _ := t.mqtt()
+	t.subscribe(device, "+/first") // the node's first wildcard is not measured
+	t.begin()
+	for i := range 10 {
+		c, _ := t.session(i)
+		t.subscribe(c, fmt.Sprint("+/cmd/", i))
+		t.must(c.Disconnect(&paho.Disconnect{}))
+		_, sizes := t.session(i)
+		t.publishMQTT(device, fmt.Sprint(name(i), "/cmd/", i), 1)
+		receive(t, sizes)
+	}
+}
+
 func fleetReturn(t *trial) {
-	const sessions = 101
+	const sessions = 100
 	for i := range sessions {
 		c, _ := t.session(i)
 		t.subscribe(c, fmt.Sprint("site/+/cmd/", i))
@@ -65,11 +80,11 @@ func fleetReturn(t *trial) {
 	for i := range t.n {
 		t.publishMQTT(others, fmt.Sprintf("site/%d/temp", i%1000), 0)
 	}
+	t.publishMQTT(others, "site/last/temp", 1)
+	t.begin()
 	for i := range sessions {
 		_, sizes := t.session(i)
 		t.publishMQTT(others, fmt.Sprint("site/all/cmd/", i), 1)
-		if receive(t, sizes); i == 0 { // the first one has read the backlog for all
-			t.begin()
-		}
+		receive(t, sizes)
 	}
 }
