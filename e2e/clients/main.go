@@ -143,7 +143,10 @@ func run(ctx context.Context, o options) (ok bool, err error) {
 		s.restart(ctx)
 	}
 	end()
-	return s.report.close(), ctx.Err()
+	if s.broker != nil {
+		err = s.runLogins(ctx)
+	}
+	return s.report.close(), errors.Join(err, ctx.Err())
 }
 
 // suite is one run.
