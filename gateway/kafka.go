@@ -27,7 +27,7 @@ func kafkaOptions(c *config.Config) kafka.Options {
 func (g *Gateway) newKafka() *kafka.Server {
 	o := g.plan.kafka
 	o.Store, o.Topics, o.Groups, o.Producers = g.store, g.views.topics, g.views.groups, g.views.producers
-	o.Gate, o.Router = g.views.queues, g.views.router
+	o.Gate, o.Router, o.Transactions = g.views.queues, g.views.router, g.newTransactions()
 	o.ClusterID, o.Advertise, o.Now, o.Logger = g.views.cluster, g.advertiser(), g.now, partLogger(g.log, "kafka")
 	o.Dir, _ = filepath.Abs(g.opts.Config.Data) // it is only shown
 	if g.node != nil {

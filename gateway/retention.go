@@ -31,4 +31,5 @@ func (g *Gateway) maintainRetention(ctx context.Context) {
 		return g.plan.retention, errors.Join(err, v.queues.RemoveAbandoned(ctx, defaults, v.groups.Readers))
 	}))
 	g.loop(ctx, "removing settled records", g.ifLeading(v.queues.NewSettledSweeper(defaults, g.plan.retention).Round))
+	g.maintainTransactions(ctx)
 }

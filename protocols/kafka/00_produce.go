@@ -13,6 +13,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
+	"github.com/polylog-broker/polylog/viewlayer/transaction"
 )
 
 // Produce (0): v0 to v13.
@@ -128,8 +129,6 @@ func (c *call) checkProduce(req *kmsg.ProduceRequest, resp *kmsg.ProduceResponse
 	switch {
 	case c.version < 3:
 		refused = batchErrorf(codeUnsupportedVersion, "Produce v%d carries record formats before v2; v3 and later are taken", c.version)
-	case req.TransactionID != nil:
-		refused = batchErrorf(codeInvalidTxnState, "transactions are not served")
 	case req.Acks < -1 || req.Acks > 1:
 		refused = batchErrorf(codeInvalidRequiredAcks, "acks %d; -1, 0 and 1 exist", req.Acks)
 	}
@@ -202,7 +201,7 @@ func (c *call) appendProduced(ctx context.Context, parts []produced) (seq uint64
 	for i := range parts {
 		if p := &parts[i]; p.Err != nil {
 			p.fail(p.Err)
-			if errors.As(p.Err, new(*publish.RouteError)) { // many clients show only the error's code
+			if errors.As(p.Err, new(*publish.RouteError)) || errors.As(p.Err, new(*publish.TransactionError)) { // many clients show only the error's code
 				c.server.complain("kafka: refused a batch: %v", p.Err)
 			}
 		} else if p.Stored {
@@ -215,6 +214,10 @@ func (c *call) appendProduced(ctx context.Context, parts []produced) (seq uint64
 // Begin implements publish.Sequence with the producer's state (KIP-98).
 func (p *produced) Begin(ctx context.Context, txn *logstore.Txn) (repeated bool, err error) {
 	c := p.call
+	var write logstore.Txn
+	if err := p.joinTransaction(ctx, &write); err != nil {
+		return false, err
+	}
 	d, err := c.judge(p)
 	if isGap(err) && c.server.isClustered() {
 		// Another node may have stored the batch before, and this node may not know it yet.
@@ -225,9 +228,27 @@ func (p *produced) Begin(ctx context.Context, txn *logstore.Txn) (repeated bool,
 	if err != nil {
 		return false, err
 	}
-	p.duplicate = d.Duplicate
-	txn.If, txn.Do = append(txn.If, d.Conditions...), append(txn.Do, d.Ops...)
-	return d.Duplicate != nil, nil
+	if p.duplicate = d.Duplicate; p.duplicate != nil {
+		return true, nil
+	}
+	txn.If, txn.Do = append(append(txn.If, write.If...), d.Conditions...), append(append(txn.Do, write.Do...), d.Ops...)
+	return false, nil
+}
+
+func (p *produced) transactionalID() *string { return p.call.req.(*kmsg.ProduceRequest).TransactionID }
+
+// joinTransaction makes a transactional batch part of its producer's transaction.
+func (p *produced) joinTransaction(ctx context.Context, txn *logstore.Txn) error {
+	c, b := p.call, p.Batch
+	if !b.Transactional() {
+		return nil
+	}
+	from := c.producer(*p.transactionalID(), b.ProducerID(), b.ProducerEpoch())
+	err := c.server.opts.Transactions.Write(ctx, txn, from, transaction.Partition{Topic: p.Topic, Index: p.Partition}, c.adding(12))
+	if errors.Is(err, transaction.ErrEnding) { // a retry would put the batch into the next transaction
+		return batchErrorf(codeInvalidTxnState, "the transaction is aborted")
+	}
+	return err
 }
 
 // judge decides on a batch by what is known of its producer here.

@@ -37,7 +37,7 @@ func (c *call) fetch() {
 	req := c.req.(*kmsg.FetchRequest)
 	f := &fetch{
 		call: c, minBytes: int(req.MinBytes), maxBytes: min(int(req.MaxBytes), c.server.opts.Limits.ResponseBytes),
-		reader: fetchReader{conn: c.conn, version: c.version, noEmptyBatch: misreadsEmptyBatch(req)},
+		reader: fetchReader{conn: c.conn, version: c.version, noEmptyBatch: misreadsEmptyBatch(req), committed: req.IsolationLevel == readCommitted},
 	}
 	if code := f.begin(req); code != codeNone {
 		f.respond(&wire.FetchResponse{ErrorCode: code})
@@ -228,7 +228,7 @@ func (f *fetch) answer() {
 		last := &topics[len(topics)-1]
 		last.Partitions = append(last.Partitions, wire.FetchPartition{
 			Partition: t.partition, ErrorCode: r.code, HighWatermark: r.high, LogStart: r.start, Leader: r.leader,
-			Records: r.records, Streamed: r.streamed(),
+			Records: r.records, Streamed: r.streamed(), Unstable: r.unstable, Aborted: r.aborted,
 		})
 	}
 	resp.Topics = topics

@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/transaction"
 )
 
 // ListOffsets (2): v0 to v11.
@@ -117,10 +118,14 @@ func (c *call) fillOffset(name string, rp *kmsg.ListOffsetsRequestTopicPartition
 		out.ErrorCode = code(err)
 		return
 	}
-	found := true
+	found, end := true, b.next
+	committed := c.req.(*kmsg.ListOffsetsRequest).IsolationLevel == readCommitted
+	if committed {
+		end = transaction.Stable(c.server.opts.Store, sh, b.first, b.next)
+	}
 	switch rp.Timestamp {
 	case timeLatest:
-		out.Offset = b.next
+		out.Offset = end
 	case timeEarliest, timeEarliestLocal:
 		out.Offset, err = c.server.earliest(t, rp.Partition, b)
 	case timeLatestTiered, timeEarliestPending:
@@ -133,7 +138,7 @@ func (c *call) fillOffset(name string, rp *kmsg.ListOffsetsRequestTopicPartition
 	switch {
 	case err != nil:
 		out.Offset, out.Timestamp, out.ErrorCode = -1, -1, code(err)
-	case !found:
+	case !found || committed && out.Timestamp >= 0 && out.Offset >= end: // a record was found by time
 		out.Offset, out.Timestamp = -1, -1
 	default:
 		out.LeaderEpoch = leaderEpoch

@@ -12,7 +12,7 @@ import (
 // v2 takes null for all topics and has an error for the group, v5 has leader epochs (KIP-320), v6 is flexible, v7 can ask for stable offsets (KIP-447), v8 has
 // several groups (KIP-709), v9 members of the newer protocol (KIP-848), v10 topic ids instead of names (KIP-848). v0 kept offsets elsewhere.
 //
-// An offset is stable when no transaction is about to move it; there are none, so that all are.
+// An offset is stable when no open transaction may move it.
 
 // offsetFetch tells how far groups have read, once what it tells is durable.
 func (c *call) offsetFetch() {
@@ -75,6 +75,9 @@ func flattenOffsets(version int16, resp *kmsg.OffsetFetchResponse) {
 // fetchOffsets fills in the answer for a group; unsure is why it is not known whether what this node has is what there is.
 func (c *call) fetchOffsets(asked *kmsg.OffsetFetchRequestGroup, out *kmsg.OffsetFetchResponseGroup, unsure error) {
 	out.Group = asked.Group
+	if c.req.(*kmsg.OffsetFetchRequest).RequireStable {
+		defer c.refuseUnstable(out, c.server.opts.Groups.Pending(c.conn.namespace, asked.Group)) // which is read before the offsets
+	}
 	var err error
 	switch {
 	case unsure != nil:
@@ -87,6 +90,20 @@ func (c *call) fetchOffsets(asked *kmsg.OffsetFetchRequestGroup, out *kmsg.Offse
 	if err != nil {
 		out.ErrorCode = code(err)
 		out.Topics = refusedOffsets(c.version, asked)
+	}
+}
+
+// refuseUnstable makes the client ask again for the offsets that an open transaction may move.
+func (c *call) refuseUnstable(out *kmsg.OffsetFetchResponseGroup, pending map[group.TopicPartition]bool) {
+	for i := 0; len(pending) > 0 && i < len(out.Topics); i++ {
+		rt := &out.Topics[i]
+		t, err := c.namedTopic(rt.Topic, rt.TopicID, c.version >= 10)
+		for j := 0; err == nil && j < len(rt.Partitions); j++ {
+			if p := (group.TopicPartition{Topic: t.ID, Partition: rt.Partitions[j].Partition}); pending[p] {
+				rt.Partitions[j] = fetchedOffset(group.Bookmark{TopicPartition: p}, false)
+				rt.Partitions[j].ErrorCode = codeUnstableOffsetCommit
+			}
+		}
 	}
 }
 

@@ -16,7 +16,7 @@ const (
 	coordinatesTxn   = 1
 )
 
-// findCoordinator names the node that coordinates a group. There are no transactions, but who asks for the coordinator of one is told a node too. Share groups, and
+// findCoordinator names the node that coordinates a group or a transactional id. Share groups, and
 // types of key that do not exist, are answered INVALID_REQUEST. A node that is not in touch with a majority may not know who is alive, and says that it does not.
 func (c *call) findCoordinator() {
 	req := c.req.(*kmsg.FindCoordinatorRequest)

@@ -6,11 +6,13 @@ import (
 
 // ApiVersions (18): v0 to v4. v1 adds the throttle time, v3 is flexible and names the client's software (KIP-511), v4 lets features begin at version 0.
 
-// features are those of Kafka's that clients ask for (KIP-584). Each is supported at level 0 alone,
-// which means off.
+// features are those of Kafka's that clients ask for (KIP-584). Level 0 means off.
 var features = []kmsg.ApiVersionsResponseSupportedFeature{
-	{Name: "group.version"}, {Name: "share.version"}, {Name: "streams.version"}, {Name: "transaction.version"},
+	{Name: "group.version"}, {Name: "share.version"}, {Name: "streams.version"}, {Name: "transaction.version", MaxVersion: 2},
 }
+
+// withTransactions are the features that are on once transactions are served: KIP-890.
+var withTransactions = []kmsg.ApiVersionsResponseFinalizedFeature{{Name: "transaction.version", MinVersionLevel: 2, MaxVersionLevel: 2}}
 
 // apiVersions answers with the table.
 func (c *call) apiVersions() {
@@ -22,6 +24,9 @@ func (c *call) apiVersions() {
 		return
 	}
 	resp.ApiKeys, resp.FinalizedFeaturesEpoch = c.server.table.versions(), 0
+	if c.server.servesTransactions() {
+		resp.FinalizedFeatures, resp.FinalizedFeaturesEpoch = withTransactions, 1
+	}
 	if c.version >= 4 { // older clients fail on level 0
 		resp.SupportedFeatures = features
 	}

@@ -1,39 +1,57 @@
 package kafka
 
 import (
+	"context"
+	"time"
+
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/polylog-broker/polylog/viewlayer/transaction"
 )
 
 // InitProducerID (22): v0 to v5.
 //
-// v2 is flexible, v3 lets a transactional producer go on with its id (KIP-360), v4 fences it by PRODUCER_FENCED (KIP-588), v5 is for transactions v2 (KIP-890).
+// v2 is flexible, v3 lets a transactional producer go on with its id (KIP-360), v4 fences it by
+// PRODUCER_FENCED (KIP-588), v5 is for transactions v2 (KIP-890).
 
-// initProducerID gives out a producer id for idempotence: a new one each time, as Kafka does for a producer without a transactional id. Now and then that waits
-// for the disk.
-//
-// DEVIATES: there are no transactions; a transactional id is answered UNSUPPORTED_VERSION, which ends the producer at its start.
+// initProducerID answers with a producer id and an epoch, which may have to wait for the disk.
 func (c *call) initProducerID() {
 	req := c.req.(*kmsg.InitProducerIDRequest)
 	resp := req.ResponseKind().(*kmsg.InitProducerIDResponse)
-	resp.ProducerID, resp.ProducerEpoch = -1, -1
-	switch {
-	case req.TransactionalID != nil && *req.TransactionalID == "":
-		resp.ErrorCode = codeInvalidRequest
-	case req.TransactionalID != nil:
-		resp.ErrorCode = codeUnsupportedVersion
-	default:
-		c.conn.work.Go(func() {
-			id, err := c.server.opts.Producers.NewID(c.conn.ctx)
-			if err != nil {
-				if resp.ErrorCode = code(err); resp.ErrorCode == codeNotEnoughReplicas || resp.ErrorCode == codeRequestTimedOut {
-					resp.ErrorCode = codeCoordinatorLoadInProgress // the one that all clients just ask again after
-				}
-			} else {
-				resp.ProducerID, resp.ProducerEpoch = id, 0
-			}
-			c.respond(resp)
-		})
-		return
+	c.conn.work.Go(func() {
+		s, code := c.initSession(req)
+		if code != codeNone {
+			s = transaction.NoSession
+		}
+		resp.ProducerID, resp.ProducerEpoch, resp.ErrorCode = s.ProducerID, s.Epoch, code
+		c.respond(resp)
+	})
+}
+
+// initSession gives a producer without a transactional id a new producer id each time, as Kafka does.
+func (c *call) initSession(req *kmsg.InitProducerIDRequest) (s transaction.Session, errorCode int16) {
+	var err error
+	if req.TransactionalID == nil {
+		s.ProducerID, err = c.server.opts.Producers.NewID(c.conn.ctx)
+		if errorCode = code(err); errorCode == codeNotEnoughReplicas || errorCode == codeRequestTimedOut {
+			errorCode = codeCoordinatorLoadInProgress // all clients just ask again after this one
+		}
+		return s, errorCode
 	}
-	c.respond(resp)
+	p := c.producer(*req.TransactionalID, req.ProducerID, req.ProducerEpoch)
+	if c.version < 3 {
+		p.Session = transaction.NoSession
+	}
+	if p.ID == "" || (p.ProducerID == -1) != (p.Epoch == -1) {
+		return s, codeInvalidRequest
+	}
+	err = c.withCoordinator(func(_ context.Context, tc *transaction.Coordinator) (err error) {
+		// The abort of a large transaction has no deadline, because it would begin again each time.
+		s, err = tc.Init(c.conn.ctx, p, time.Duration(req.TransactionTimeoutMillis)*time.Millisecond)
+		return err
+	})
+	if errorCode = c.coordinatorCode(err, 4); errorCode == codeUnsupportedVersion || errorCode == codeInvalidTransactionTimeout {
+		c.server.complain("kafka: refused the transactional id %.128q: %v", p.ID, err) // the answer has no text
+	}
+	return s, errorCode
 }

@@ -1,6 +1,10 @@
 package kafka
 
-import "github.com/twmb/franz-go/pkg/kmsg"
+import (
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/polylog-broker/polylog/viewlayer/transaction"
+)
 
 // DescribeProducers (61): v0.
 
@@ -43,7 +47,7 @@ func (c *call) addProducers(out *kmsg.DescribeProducersResponseTopicPartition, n
 	for _, p := range producers {
 		out.ActiveProducers = append(out.ActiveProducers, kmsg.DescribeProducersResponseTopicPartitionActiveProducer{
 			ProducerID: p.ID, ProducerEpoch: int32(p.Epoch), LastSequence: p.LastSequence, LastTimestamp: p.LastAt,
-			CoordinatorEpoch: -1, CurrentTxnStartOffset: -1, // there are no transactions
+			CoordinatorEpoch: -1, CurrentTxnStartOffset: transaction.OpenSince(c.server.opts.Store, sh, p.ID),
 		})
 	}
 	return err

@@ -48,8 +48,8 @@ func (s *Server) checkBatch(p *produced, raw []byte, version int16, now int64) e
 		return batchErrorf(codeInvalidRecord, "base offset %d; a producer's batch begins at 0", b.BaseOffset())
 	case b.Control():
 		return batchErrorf(codeInvalidRecord, "control batches are the broker's")
-	case b.Transactional():
-		return batchErrorf(codeInvalidTxnState, "transactions are not served")
+	case b.Transactional() && (p.transactionalID() == nil || b.ProducerID() < 0 || s.opts.Transactions == nil):
+		return batchErrorf(codeInvalidTxnState, "a transactional batch needs a transactional id and its producer id")
 	case b.LogAppendTime():
 		return batchErrorf(codeInvalidTimestamp, "log append time is for the broker to set")
 	case b.ProducerID() >= 0 && (b.BaseSequence() < 0 || b.ProducerEpoch() < 0):

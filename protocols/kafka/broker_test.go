@@ -22,6 +22,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
+	"github.com/polylog-broker/polylog/viewlayer/transaction"
 )
 
 // patience is how long a test waits for what must happen. It is long enough for a busy machine.
@@ -102,6 +103,7 @@ func (b *broker) prepare(change func(*Options)) {
 		},
 		Logf: func(format string, args ...any) { t.Logf(format, args...) },
 	}
+	b.opts.Transactions = transaction.New(transaction.Options{Store: store, Topics: b.opts.Topics, Producers: producers, Now: time.Now, NewID: rand.Text})
 	if change != nil {
 		change(&b.opts)
 	}

@@ -39,7 +39,11 @@ const (
 	codeOutOfOrderSequenceNumber   int16 = 45
 	codeInvalidProducerEpoch       int16 = 47
 	codeInvalidTxnState            int16 = 48
+	codeInvalidProducerIDMapping   int16 = 49
+	codeInvalidTransactionTimeout  int16 = 50
+	codeConcurrentTransactions     int16 = 51
 	codeSecurityDisabled           int16 = 54
+	codeOperationNotAttempted      int16 = 55
 	codeKafkaStorageError          int16 = 56
 	codeNonEmptyGroup              int16 = 68
 	codeGroupIDNotFound            int16 = 69
@@ -54,8 +58,13 @@ const (
 	codeElectionNotNeeded          int16 = 84
 	codeGroupSubscribedToTopic     int16 = 86
 	codeInvalidRecord              int16 = 87
+	codeUnstableOffsetCommit       int16 = 88
+	codeProducerFenced             int16 = 90
 	codeUnknownTopicID             int16 = 100
+	codeTransactionalIDNotFound    int16 = 105
 	codeFetchSessionTopicIDError   int16 = 106
 	codeMismatchedEndpointType     int16 = 114
 	codeUnsupportedEndpointType    int16 = 115
+	codeTransactionAbortable       int16 = 120
+	codeInvalidRegularExpression   int16 = 128
 )

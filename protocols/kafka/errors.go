@@ -15,6 +15,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
+	"github.com/polylog-broker/polylog/viewlayer/transaction"
 )
 
 // requestError means that bytes are not a request that is served, and that its sender cannot be answered in a way it would understand.
@@ -105,6 +106,15 @@ var errorCodes = []errorCode{
 	onType[*group.OutOfOrderSequenceError](codeOutOfOrderSequenceNumber),
 	onType[*group.InvalidEpochError](codeInvalidProducerEpoch),
 	onType[*group.CorruptValueError](codeUnknownServerError),
+
+	onValue("transaction.ErrNotUpgraded", transaction.ErrNotUpgraded, codeUnsupportedVersion),
+	onValue("transaction.ErrInvalidID", transaction.ErrInvalidID, codeInvalidRequest),
+	onValue("transaction.ErrTimeout", transaction.ErrTimeout, codeInvalidTransactionTimeout),
+	onValue("transaction.ErrUnknownID", transaction.ErrUnknownID, codeInvalidProducerIDMapping),
+	onValue("transaction.ErrFenced", transaction.ErrFenced, codeInvalidProducerEpoch),
+	onValue("transaction.ErrState", transaction.ErrState, codeInvalidTxnState),
+	onValue("transaction.ErrEnding", transaction.ErrEnding, codeConcurrentTransactions),
+	onValue("transaction.ErrTooLarge", transaction.ErrTooLarge, codePolicyViolation),
 
 	onType[*logstore.UnknownShardError](codeUnknownTopicOrPartition),
 	onType[*logstore.OffsetRangeError](codeOffsetOutOfRange),

@@ -28,7 +28,7 @@ func TestEveryViewErrorHasACode(t *testing.T) {
 	}
 	ofUsedView := func(name string) bool {
 		pkg, _, _ := strings.Cut(name, ".")
-		return slices.Contains([]string{"topic", "queue", "group", "message", "publish"}, pkg)
+		return slices.Contains([]string{"topic", "queue", "group", "message", "publish", "producer", "transaction"}, pkg)
 	}
 	for _, e := range exported {
 		if ofUsedView(e) && !slices.Contains(rows, e) {

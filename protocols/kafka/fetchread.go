@@ -10,6 +10,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/protocols/kafka/wire"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
+	"github.com/polylog-broker/polylog/viewlayer/transaction"
 )
 
 // fetchResult is what was found for a fetchTarget.
@@ -25,6 +26,10 @@ type fetchResult struct {
 	passed  bool         // records has no record and says that offsets are past
 	ahead   bool         // the offset lies beyond the end that this node knows, which may not be the end
 	leader  *wire.Leader // where the client is redirected to; nil: nowhere
+
+	unstable int64 // how far the last stable offset lies below high
+	end      int64 // the offset at which this consumer's reading ends
+	aborted  []wire.Aborted
 }
 
 // streamed returns the bytes of the extent.
@@ -144,6 +149,7 @@ type fetchReader struct {
 	topic   *topic.Topic // of last
 	err     error        // of last
 
+	committed    bool    // the consumer wants only committed records
 	noEmptyBatch bool    // see misreadsEmptyBatch
 	successors   *layout // the brokers that clients are redirected to; nil: none
 }
@@ -204,10 +210,14 @@ func (r *fetchReader) target(t *fetchTarget, res *fetchResult) {
 			res.code = code(err)
 			return
 		}
-		res.high, res.start = b.next, b.start
+		stable := transaction.Stable(r.conn.server.opts.Store, res.shard, b.first, b.next)
+		res.high, res.start, res.unstable, res.end = b.next, b.start, b.next-stable, b.next
+		if r.committed {
+			res.end = stable
+		}
 		if t.offset > b.next && !current {
 			// Another node has given the client more than is here yet. Its offset is at most the end.
-			res.high, res.ahead = t.offset, true
+			res.high, res.unstable, res.ahead = t.offset, 0, true
 			return
 		}
 		if t.offset < b.start || t.offset > b.next {
@@ -215,15 +225,15 @@ func (r *fetchReader) target(t *fetchTarget, res *fetchResult) {
 			return
 		}
 		from := max(t.offset, b.first)
-		if t.offset == b.next {
+		if t.offset >= res.end {
 			return
 		}
 		if r.refused || r.left <= 0 && r.bytes > 0 {
 			r.partial = true
 			return
 		}
-		if from >= b.next {
-			r.skipTail(t, b.next, res)
+		if from >= res.end {
+			r.skipTail(t, res.end, res)
 			return
 		}
 		err = r.records(t, from, res)
@@ -256,6 +266,9 @@ func (r *fetchReader) records(t *fetchTarget, from int64, res *fetchResult) erro
 	if err != nil {
 		return err
 	}
+	if r.committed {
+		r.keepCommitted(&chunk, res)
+	}
 	if len(chunk.Batches) == 0 {
 		r.skipTail(t, chunk.Next, res)
 		return nil
@@ -270,13 +283,24 @@ func (r *fetchReader) records(t *fetchTarget, from int64, res *fetchResult) erro
 	}
 	if size > most && r.bytes > 0 {
 		r.memory.reservation.Return(size)
-		r.partial = true
+		r.partial, res.aborted = true, nil
 		return nil // one batch, too large for what is left; it is the first of a later answer
 	}
 	r.findMiss(t, chunk.Batches[len(chunk.Batches)-1].LastOffset()+1, chunk.Batches, res)
 	res.records = r.memory.keep(chunk.Batches, size)
 	r.bytes += size
 	r.left -= size
-	r.partial = r.partial || chunk.Next < res.high
+	r.partial = r.partial || chunk.Next < res.end
 	return nil
+}
+
+// keepCommitted cuts what was read at the last stable offset, and names its aborted transactions.
+func (r *fetchReader) keepCommitted(chunk *logstore.Chunk, res *fetchResult) {
+	var aborted []transaction.Aborted
+	chunk.Next = min(chunk.Next, res.end)
+	chunk.Batches, aborted = transaction.Committed(r.conn.server.opts.Store, res.topic, res.shard, chunk.Batches, res.end)
+	res.aborted = make([]wire.Aborted, len(aborted))
+	for i, a := range aborted {
+		res.aborted[i] = wire.Aborted(a)
+	}
 }

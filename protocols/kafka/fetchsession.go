@@ -50,8 +50,9 @@ type fetchSession struct {
 type sessionPartition struct {
 	target      fetchTarget
 	high, start int64 // -1: to be told anew
-	gave        bool  // records, with the last answer
-	gone        bool  // forgotten by the client
+	unstable    int64
+	gave        bool // records, with the last answer
+	gone        bool // forgotten by the client
 }
 
 // mostSessionPartitions bounds the partitions of all sessions together; each takes some 200 bytes.
@@ -258,8 +259,8 @@ func (f *fetchSession) tell(targets []fetchTarget, results []fetchResult) []bool
 // told notes what the client is told about the partition, and reports whether that is news to it.
 func (p *sessionPartition) told(r *fetchResult) (news bool) {
 	gave := len(r.records) > 0 || r.extent != nil
-	news = gave || r.code != codeNone || r.high != p.high || r.start != p.start
-	p.high, p.start, p.gave = r.high, r.start, gave
+	news = gave || r.code != codeNone || r.high != p.high || r.start != p.start || r.unstable != p.unstable
+	p.high, p.start, p.unstable, p.gave = r.high, r.start, r.unstable, gave
 	if r.code != codeNone {
 		p.high = -1 // that the error is over is news again
 	}

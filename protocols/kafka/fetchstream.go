@@ -1,6 +1,9 @@
 package kafka
 
-import "github.com/polylog-broker/polylog/logstore"
+import (
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/transaction"
+)
 
 // The bulk of a large fetch answer is not held in memory. It is located when the answer is made, and
 // read from the files piece by piece while the answer is written.
@@ -20,12 +23,15 @@ func (r *fetchReader) stream(from int64, most int, res *fetchResult) bool {
 	if r.version < zstdReadSince || r.bytes < streamAfter && most <= streamAbove {
 		return false
 	}
-	m := &r.memory
-	e := r.conn.server.opts.Store.Locate(res.shard, from, most, m.buffer())
+	m, store := &r.memory, r.conn.server.opts.Store
+	if r.committed && transaction.HasAborted(store, res.shard) {
+		return false // only the batches' headers tell which transactions to name
+	}
+	e := store.Locate(res.shard, from, most, m.buffer())
 	if e == nil {
 		return false
 	}
-	if m.reservation.Admit(e.Size()+max(e.Piece-m.piece, 0)) != nil {
+	if r.committed && e.Next > res.end || m.reservation.Admit(e.Size()+max(e.Piece-m.piece, 0)) != nil {
 		e.Close()
 		return false
 	}
@@ -33,7 +39,7 @@ func (r *fetchReader) stream(from int64, most int, res *fetchResult) bool {
 	res.extent = e
 	r.bytes += e.Bytes
 	r.left -= e.Bytes
-	r.partial = r.partial || e.Next < res.high
+	r.partial = r.partial || e.Next < res.end
 	return true
 }
 

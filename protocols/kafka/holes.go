@@ -52,7 +52,7 @@ func misreadsEmptyBatch(req *kmsg.FetchRequest) bool {
 func (r *fetchReader) skipTail(t *fetchTarget, next int64, res *fetchResult) {
 	if r.noEmptyBatch {
 		// kafka-go accepts an answer without records only if its offset is the high watermark.
-		res.high = t.offset
+		res.high, res.unstable = t.offset, 0
 		return
 	}
 	next = min(next, t.offset+math.MaxInt32)

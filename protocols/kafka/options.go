@@ -12,6 +12,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
+	"github.com/polylog-broker/polylog/viewlayer/transaction"
 )
 
 // Options are what a Server works with. All but Limits, Now, Logger, Logf and Partitions must be set.
@@ -25,6 +26,9 @@ type Options struct {
 	Producers *group.Producers
 	Gate      exchange.Gate  // applies the length limits of queues; nil if there are no queues
 	Router    publish.Router // serves the topic setting route.exchange; nil if there are no exchanges
+
+	// Transactions coordinates transactional producers. Without it they are refused.
+	Transactions *transaction.Coordinator
 
 	ClusterID string // the same for the life of the data
 	NodeID    int32

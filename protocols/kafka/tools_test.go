@@ -65,18 +65,14 @@ func TestAKnownRequestThatIsNotServedGetsAnErrorInItsFormat(t *testing.T) {
 			}
 		}
 	}
-	req := &kmsg.TxnOffsetCommitRequest{Version: 3, Topics: []kmsg.TxnOffsetCommitRequestTopic{
-		{Topic: "t", Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Partition: 7}}},
+	req := &kmsg.AlterPartitionAssignmentsRequest{Topics: []kmsg.AlterPartitionAssignmentsRequestTopic{
+		{Topic: "t", Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Partition: 7}}},
 	}}
-	if got := r.ask(req).(*kmsg.TxnOffsetCommitResponse).Topics[0]; got.Topic != "t" || got.Partitions[0].Partition != 7 || got.Partitions[0].ErrorCode != codeUnsupportedVersion {
+	if got := r.ask(req).(*kmsg.AlterPartitionAssignmentsResponse).Topics[0]; got.Topic != "t" || got.Partitions[0].Partition != 7 || got.Partitions[0].ErrorCode != codeUnsupportedVersion {
 		t.Errorf("%+v", got)
 	}
-	ids := &kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{"a"}}
-	if got := r.ask(ids).(*kmsg.DescribeTransactionsResponse).TransactionStates[0]; got.TransactionalID != "a" || got.State != "" {
-		t.Errorf("%+v", got)
-	}
-	ids.TransactionalIDs = make([]string, unservedBytesMax)
-	r.send(ids)
+	req.Topics = make([]kmsg.AlterPartitionAssignmentsRequestTopic, unservedBytesMax)
+	r.send(req)
 	r.expectClosed()
 }
 
@@ -218,7 +214,7 @@ func TestFeaturesSayWhatIsNotServed(t *testing.T) {
 	r := startBroker(t, nil).dial()
 	for version, want := range map[int16]int{3: 0, 4: len(features)} {
 		req := &kmsg.ApiVersionsRequest{Version: version, ClientSoftwareName: "test", ClientSoftwareVersion: "1"}
-		if resp := r.ask(req).(*kmsg.ApiVersionsResponse); len(resp.SupportedFeatures) != want || resp.FinalizedFeaturesEpoch != 0 {
+		if resp := r.ask(req).(*kmsg.ApiVersionsResponse); len(resp.SupportedFeatures) != want || len(resp.FinalizedFeatures) != 1 || resp.FinalizedFeatures[0].MaxVersionLevel != 2 {
 			t.Errorf("v%d: %+v, epoch %d", version, resp.SupportedFeatures, resp.FinalizedFeaturesEpoch)
 		}
 	}

@@ -75,7 +75,7 @@ func partition(t *topic.Topic, p int32) (logstore.Shard, error) {
 type bounds struct {
 	start int64 // log start: what lies below is out of range
 	first int64 // the lowest record; reading from start begins here
-	next  int64 // high watermark and last stable offset
+	next  int64 // high watermark
 }
 
 // bounds returns the offsets of a partition.

@@ -39,7 +39,7 @@ func apis() []api {
 		{60, 0, 2, (*call).describeCluster},
 		{61, 0, 0, (*call).describeProducers},
 		{75, 0, 0, (*call).describeTopicPartitions},
-	}, groupAPIs())
+	}, groupAPIs(), transactionAPIs())
 }
 
 // apiTable finds an api by its key.

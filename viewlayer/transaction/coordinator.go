@@ -35,8 +35,6 @@ type Coordinator struct {
 	store  *logstore.Store
 	log    logging.Printer
 	writes atomic.Uint64 // begins at a random number, so that no two writes of a cluster are alike
-
-	commits, aborts, timeouts atomic.Int64
 }
 
 // New returns a Coordinator.

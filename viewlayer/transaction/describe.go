@@ -64,14 +64,3 @@ func (c *Coordinator) Each(namespace string, f func(Status)) {
 		return true
 	})
 }
-
-// Figures are the metrics of transactions.
-type Figures struct {
-	Open                      int64 // in the whole cluster
-	Commits, Aborts, Timeouts int64 // on this node; Aborts include Timeouts
-}
-
-// Figures returns the current metrics.
-func (c *Coordinator) Figures() Figures {
-	return Figures{int64(c.store.Count(writePrefix)), c.commits.Load(), c.aborts.Load(), c.timeouts.Load()}
-}

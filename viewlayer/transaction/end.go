@@ -92,7 +92,6 @@ func (c *Coordinator) commit(ctx context.Context, e *entry, next state, a *publi
 	if err := end.run(ctx, members, true, a); err != nil {
 		return NoSession, err
 	}
-	c.commits.Add(1)
 	return end.next.Session, nil
 }
 
@@ -104,7 +103,6 @@ func (c *Coordinator) decideAbort(ctx context.Context, e *entry, next state) err
 	if _, err := c.store.Commit(ctx, txn); err != nil {
 		return err
 	}
-	c.aborts.Add(1)
 	return errAgain
 }
 

@@ -16,7 +16,7 @@ func (c *Coordinator) Init(ctx context.Context, p Producer, timeout time.Duratio
 	case p.ID == "" || len(p.ID) > idMax:
 		return NoSession, ErrInvalidID
 	case timeout <= 0 || timeout > c.opts.TimeoutMax:
-		return NoSession, fmt.Errorf("%w: %v, at most %v is allowed (kafka.transaction_timeout_max)", ErrTimeout, timeout, c.opts.TimeoutMax)
+		return NoSession, fmt.Errorf("%w: %v, at most %v is allowed", ErrTimeout, timeout, c.opts.TimeoutMax)
 	}
 	err = c.retry(ctx, func() error {
 		e, err := c.loadSettled(ctx, nameOf(p.Namespace, p.ID))

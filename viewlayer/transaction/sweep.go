@@ -49,7 +49,6 @@ func (c *Coordinator) abortIfOverdue(ctx context.Context, name string) error {
 	next.outcome = timedOut
 	if err = c.decideAbort(ctx, e, next); errors.Is(err, errAgain) {
 		namespace, id := splitName(name)
-		c.timeouts.Add(1)
 		c.log.Warnf("transaction %.128q in vhost '%s' is aborted after its timeout of %v; it held up the consumers of: %s",
 			id, namespace, time.Duration(e.timeout)*time.Millisecond, held)
 	}

@@ -9,12 +9,17 @@ import (
 type FetchPartition struct {
 	Partition     int32
 	ErrorCode     int16
-	HighWatermark int64 // also the last stable offset: there are no open transactions
+	HighWatermark int64
+	Unstable      int64 // how far the last stable offset lies below HighWatermark
 	LogStart      int64
-	Records       [][]byte // batches; they go into the answer as they lie
-	Streamed      int      // bytes of further batches, which the caller writes in the place of a nil part
-	Leader        *Leader  // nil: not named
+	Records       [][]byte  // batches; they go into the answer as they lie
+	Streamed      int       // bytes of further batches, which the caller writes in the place of a nil part
+	Leader        *Leader   // nil: not named
+	Aborted       []Aborted // nil is sent as null
 }
+
+// Aborted is an aborted transaction that has records in the answer.
+type Aborted struct{ ProducerID, FirstOffset int64 }
 
 // size returns how many bytes of records there are.
 func (p *FetchPartition) size() int {
@@ -46,7 +51,8 @@ type FetchResponse struct {
 //	size int32, correlation int32; v12: tags
 //	throttle int32; v7: error int16, session int32
 //	topics: name (v13: id 16)
-//	  partitions: index int32, error int16, high watermark int64, last stable int64; v5: log start int64; aborted transactions, null;
+//	  partitions: index int32, error int16, high watermark int64, last stable int64; v5: log start int64;
+//	              aborted transactions: producer id int64, first offset int64; v12: tags
 //	              v11: preferred replica int32; records; v12: tags
 //	  v12: tags
 //	v12: tags
@@ -100,14 +106,18 @@ func (p *FetchPartition) append(dst []byte, version int16) []byte {
 	dst = binary.BigEndian.AppendUint32(dst, uint32(p.Partition))
 	dst = binary.BigEndian.AppendUint16(dst, uint16(p.ErrorCode))
 	dst = binary.BigEndian.AppendUint64(dst, uint64(p.HighWatermark))
-	dst = binary.BigEndian.AppendUint64(dst, uint64(p.HighWatermark))
+	dst = binary.BigEndian.AppendUint64(dst, uint64(p.HighWatermark-p.Unstable))
 	if version >= 5 {
 		dst = binary.BigEndian.AppendUint64(dst, uint64(p.LogStart))
 	}
-	if version >= 12 {
-		dst = append(dst, 0) // no aborted transactions: null
-	} else {
-		dst = append(dst, 0xff, 0xff, 0xff, 0xff)
+	n := len(p.Aborted)
+	if p.Aborted == nil {
+		n = -1
+	}
+	dst = appendArrayLen(dst, n, version >= 12)
+	for _, a := range p.Aborted {
+		dst = binary.BigEndian.AppendUint64(dst, uint64(a.ProducerID))
+		dst = appendTags(binary.BigEndian.AppendUint64(dst, uint64(a.FirstOffset)), version >= 12)
 	}
 	if version >= 11 {
 		dst = append(dst, 0xff, 0xff, 0xff, 0xff) // no replica is preferred: -1

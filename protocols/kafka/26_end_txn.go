@@ -1,0 +1,43 @@
+package kafka
+
+import (
+	"context"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/polylog-broker/polylog/viewlayer/transaction"
+)
+
+// EndTxn (26): v0 to v5.
+//
+// v2 knows PRODUCER_FENCED, v3 is flexible, v4 knows TRANSACTION_ABORTABLE, and v5 gives the
+// producer a new epoch with each transaction (KIP-890).
+
+// endTxn commits or aborts, and answers once that is durable.
+func (c *call) endTxn() {
+	req := c.req.(*kmsg.EndTxnRequest)
+	resp := req.ResponseKind().(*kmsg.EndTxnResponse)
+	end := transaction.EndRequest{
+		Producer: c.producer(req.TransactionalID, req.ProducerID, req.ProducerEpoch),
+		Commit:   req.Commit, Bump: c.version >= 5, Appender: c.server.appender,
+	}
+	c.conn.work.Go(func() {
+		var s transaction.Session
+		err := c.withCoordinator(func(_ context.Context, tc *transaction.Coordinator) (err error) {
+			s, err = tc.End(c.conn.ctx, end) // without a deadline, as in initSession
+			return err
+		})
+		if err != nil {
+			s = transaction.NoSession
+		}
+		resp.ProducerID, resp.ProducerEpoch, resp.ErrorCode = s.ProducerID, s.Epoch, c.coordinatorCode(err, 2)
+		switch resp.ErrorCode {
+		case codePolicyViolation, codeMessageTooLarge, codeInvalidRecord: // the answer has no text
+			c.server.complain("kafka: transaction %.128q cannot commit: %v", end.ID, err)
+			if c.version >= 4 {
+				resp.ErrorCode = codeTransactionAbortable
+			}
+		}
+		c.respond(resp)
+	})
+}

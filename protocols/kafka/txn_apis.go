@@ -1,0 +1,62 @@
+package kafka
+
+import (
+	"context"
+	"errors"
+
+	"github.com/polylog-broker/polylog/viewlayer/transaction"
+)
+
+// transactionAPIs are the requests about transactions, besides InitProducerID.
+func transactionAPIs() []api {
+	return []api{
+		{24, 0, 3, (*call).addPartitionsToTxn},
+		{25, 0, 4, (*call).addOffsetsToTxn},
+		{26, 0, 5, (*call).endTxn},
+		{28, 0, 6, (*call).txnOffsetCommit},
+		{65, 0, 0, (*call).describeTransactions},
+		{66, 0, 2, (*call).listTransactions},
+	}
+}
+
+// readCommitted is the isolation level of a consumer that wants only committed records.
+const readCommitted = 1
+
+// servesTransactions reports whether producers may begin transactions.
+func (s *Server) servesTransactions() bool {
+	return s.opts.Transactions != nil && s.opts.Transactions.IsServed()
+}
+
+// withCoordinator calls f, unless this server has no coordinator.
+func (c *call) withCoordinator(f func(context.Context, *transaction.Coordinator) error) error {
+	if c.server.opts.Transactions == nil {
+		return &wishError{codeUnsupportedVersion, "this broker serves no transactions"}
+	}
+	ctx, cancel := c.commitContext()
+	defer cancel()
+	return f(ctx, c.server.opts.Transactions)
+}
+
+func (c *call) producer(id string, producerID int64, epoch int16) transaction.Producer {
+	return transaction.Producer{Namespace: c.conn.namespace, ID: id, Session: transaction.Session{ProducerID: producerID, Epoch: epoch}}
+}
+
+// adding returns how a request adds to a transaction, given the version that brought KIP-890.
+func (c *call) adding(implicitSince int16) transaction.Adding {
+	return transaction.Adding(c.version >= implicitSince)
+}
+
+// coordinatorCode is code for a request to the transaction coordinator. Clients end their producer
+// on any code that they do not expect there, so all passing failures get the one that they retry.
+// fencedSince is the request's first version that knows PRODUCER_FENCED (KIP-588).
+func (c *call) coordinatorCode(err error, fencedSince int16) int16 {
+	if errors.Is(err, transaction.ErrFenced) && c.version >= fencedSince {
+		return codeProducerFenced
+	}
+	switch code := code(err); code {
+	case codeNotEnoughReplicas, codeRequestTimedOut, codeNotLeaderOrFollower, codeKafkaStorageError:
+		return codeCoordinatorNotAvailable
+	default:
+		return code
+	}
+}
