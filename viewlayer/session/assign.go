@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 )
 
 // assignMax bounds the messages of an assignment. Each may add two conditions to its transaction.
@@ -190,7 +191,7 @@ func (a *assignment) takeNew() error {
 	for n := g.grown.len(); n > 0; n-- {
 		sh := g.grown.pop()
 		at, err := g.cursorIn(sh)
-		if end, gone := g.v.store.UnsyncedEnd(sh); err == nil && (gone != nil || end <= at.offset) {
+		if end, gone := partition.UnsyncedEnd(g.v.store, sh); err == nil && (gone != nil || end <= at.offset) {
 			delete(g.searches, sh)
 			continue
 		}

@@ -1,6 +1,9 @@
 package session
 
-import "github.com/polylog-broker/polylog/logstore"
+import (
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
+)
 
 // A read fails with damage only after the store has tried to heal it. A client that reaches such a
 // record is disconnected with that error, since it would otherwise wait without knowing why.
@@ -10,6 +13,32 @@ import "github.com/polylog-broker/polylog/logstore"
 const damageRetries = 5
 
 func isDamage(err error) bool { return is[*logstore.CorruptError](err) }
+
+// skipDamage moves a feed that cannot read its next page to the end of the shard, so that new
+// subscriptions work. The cursors that followed it stay behind. Each session then reads for itself,
+// and is disconnected when it reaches the damage.
+func (f *feed) skipDamage() error {
+	end, err := partition.UnsyncedEnd(f.v.store, f.shard)
+	if err != nil {
+		return err
+	}
+	f.begun.Store(end)
+	f.v.eachReader(f.namespace, f.topic, func(s *Session) {
+		c := s.cursorIn(f)
+		if c == nil || !c.passing {
+			return
+		}
+		if c.passing = false; c.live {
+			c.next = c.position()
+			s.schedule(c)
+		} else {
+			s.schedulePassing(c)
+		}
+		s.wake()
+	})
+	f.done.Store(end)
+	return nil
+}
 
 // reportDamage disconnects the members of a group whose next message cannot be read.
 func (g *group) reportDamage(err error) {

@@ -45,6 +45,37 @@ func (c *client) isToldOfDamage() bool {
 	}
 }
 
+func TestLiveSubscribersAreToldOfDamage(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		n := newTestCluster(t, 1, nil).nodes[0]
+		source := n.connect("source", 0, 0)
+		named, wild, other := n.fragile("named", "a/x", 0), n.fragile("wild", "+/x", 0), n.fragile("other", "b/x", 0)
+		slow := n.fragile("slow", "a/x", 1)
+		source.publish(reading("a/x", 1, 1))
+		source.publish(reading("a/x", 2, 1))
+		time.Sleep(2 * time.Second)
+
+		held, _ := n.topics.Find("/", "a")
+		f := n.feeds.find(held.Shards[0])
+		f.resting.Store(true) // so that the damage comes before the feed's read
+		source.publish(message.MQTT{Topic: []byte("a/x"), Payload: []byte(doomed), QoS: 1})
+		synctest.Wait()
+		n.damageDoomed()
+		f.resting.Store(false)
+		source.publish(reading("a/x", 3, 1), reading("b/x", 4, 1))
+		expect(t, "told", []bool{named.isToldOfDamage(), wild.isToldOfDamage(), other.isToldOfDamage(), slow.isToldOfDamage()},
+			"[true true false false]")
+		expect(t, "another topic", other.drain(), "[4]")
+		expect(t, "the messages before the damage", slow.drain(), "[1 2]")
+		expect(t, "told after those", slow.isToldOfDamage(), "true")
+
+		again := n.fragile("again", "+/x", 0)
+		source.publish(reading("a/x", 5, 1))
+		expect(t, "a new subscription", again.drain(), "[5]")
+	})
+}
+
 func TestMembersAreToldOfDamageOnceTheyHaveAcknowledged(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

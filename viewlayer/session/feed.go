@@ -43,6 +43,9 @@ func (f *feed) run() (more bool) {
 		return false
 	}
 	more, err := f.dispatch()
+	if isDamage(err) {
+		err = f.skipDamage() // the store has logged it
+	}
 	if err != nil && !is[*logstore.UnknownShardError](err) && v.ctx.Err() == nil {
 		v.opts.log.Warnf("reading topic '%s' for subscribers failed and is tried again: %v", f.topic, err)
 		f.resting.Store(true)

@@ -1,6 +1,9 @@
 package session
 
-import "github.com/polylog-broker/polylog/logstore"
+import (
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
+)
 
 // When the windows of all members are full, a group's cursor stops. As for a session (pass.go), the
 // QoS 0 messages behind it overtake. A key for the shard says up to which offset they are assigned,
@@ -87,7 +90,7 @@ func (a *assignment) passIn(sh logstore.Shard) (more bool, err error) {
 		return false, err
 	}
 	search := g.searches[sh]
-	if end, err := g.v.store.UnsyncedEnd(sh); err != nil || end <= max(at.offset, search.next) {
+	if end, err := partition.UnsyncedEnd(g.v.store, sh); err != nil || end <= max(at.offset, search.next) {
 		return false, nil
 	}
 	first, err := g.v.withinBacklog(sh, at.offset)
