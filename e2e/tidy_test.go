@@ -42,15 +42,16 @@ var importRules = []importRule{
 	{"viewlayer/internal", []string{"logstore"}},
 	{"viewlayer/message", []string{"logstore"}},
 	{"viewlayer/topic", []string{"viewlayer/internal", "viewlayer/message", "logstore"}},
+	{"viewlayer/access", []string{"viewlayer/message", "viewlayer/topic", "logstore"}},
 	{"viewlayer/dedup", []string{"viewlayer/internal", "viewlayer/message", "viewlayer/topic", "logstore"}},
 	{"viewlayer/publish", []string{"viewlayer/dedup", "viewlayer/message", "viewlayer/topic", "logstore"}},
-	{"viewlayer/exchange", []string{"viewlayer/publish", "viewlayer/dedup", "viewlayer/message", "viewlayer/topic", "logstore"}},
+	{"viewlayer/exchange", []string{"viewlayer/access", "viewlayer/publish", "viewlayer/dedup", "viewlayer/message", "viewlayer/topic", "logstore"}},
 	{"viewlayer/stream", []string{"viewlayer/internal", "viewlayer/message", "viewlayer/topic", "logstore"}},
-	{"viewlayer/queue", []string{"viewlayer/publish", "viewlayer/internal", "viewlayer/dedup", "viewlayer/stream", "viewlayer/message", "viewlayer/topic", "viewlayer/exchange", "logstore"}},
+	{"viewlayer/queue", []string{"viewlayer/access", "viewlayer/publish", "viewlayer/internal", "viewlayer/dedup", "viewlayer/stream", "viewlayer/message", "viewlayer/topic", "viewlayer/exchange", "logstore"}},
 	{"viewlayer/producer", []string{"viewlayer/internal", "logstore"}},
 	{"viewlayer/transaction", []string{"viewlayer/group", "viewlayer/producer", "viewlayer/publish", "viewlayer/internal", "viewlayer/topic", "logstore"}},
 	{"viewlayer/group", []string{"viewlayer/producer", "viewlayer/internal", "viewlayer/message", "viewlayer/topic", "viewlayer/exchange", "logstore"}},
-	{"viewlayer/session", []string{"viewlayer/publish", "viewlayer/internal", "viewlayer/message", "viewlayer/topic", "viewlayer/exchange", "logstore"}},
+	{"viewlayer/session", []string{"viewlayer/access", "viewlayer/publish", "viewlayer/internal", "viewlayer/message", "viewlayer/topic", "viewlayer/exchange", "logstore"}},
 	{"viewlayer/delay", []string{"viewlayer/publish", "viewlayer/message", "viewlayer/topic", "viewlayer/exchange", "logstore"}},
 	{"cluster", []string{"logstore"}},
 	{"logstore", []string{"logstore/budget", "logstore/segment", "logstore/record", "logstore/vfs", "logstore/seed"}},
@@ -66,7 +67,12 @@ var importRules = []importRule{
 // testImports are what the tests of a folder may import beyond its rule.
 var testImports = map[string][]string{
 	"viewlayer/queue": {"viewlayer/delay", "viewlayer/group"}, // for the model test and for moves
+	"protocols/amqp":  loginsForTests,
+	"protocols/kafka": loginsForTests,
+	"protocols/mqtt":  loginsForTests,
 }
+
+var loginsForTests = []string{"gateway/auth", "gateway/config"}
 
 // outsideRules name packages of others that only some folders may import.
 var outsideRules = []struct {

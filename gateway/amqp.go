@@ -22,7 +22,7 @@ func amqpOptions(c *config.Config) amqp.Options {
 // newAMQP makes the AMQP front-end.
 func (g *Gateway) newAMQP() (*amqp.Server, error) {
 	o := g.plan.amqp
-	o.Store, o.Router, o.Queues, o.Auth = g.store, g.views.router, g.views.queues, g.newUsers()
+	o.Store, o.Router, o.Queues, o.Logins = g.store, g.views.router, g.views.queues, g.views.logins
 	o.Version, o.Now, o.Logger = g.opts.Version, g.now, partLogger(g.log, "amqp")
 	if g.node != nil {
 		o.Epoch = g.node.Epoch()

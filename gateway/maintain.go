@@ -59,6 +59,7 @@ func (g *Gateway) maintain(ctx context.Context) (failed <-chan error) {
 			return 0, g.views.queues.Follow(ctx)
 		})
 	}
+	g.loops.Go(func() { g.views.logins.Table().Run(ctx) })
 	g.loops.Go(func() { g.tickGroups(ctx) })
 	g.maintainMQTT(ctx)
 	g.maintainMemory(ctx)

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/polylog-broker/polylog/gateway/auth"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/delay"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
@@ -19,6 +20,7 @@ import (
 
 // views are what the log's content means to clients.
 type views struct {
+	logins   *auth.Logins
 	topics   *topic.Catalog
 	queues   *queue.View
 	router   *exchange.Router
@@ -37,6 +39,9 @@ func (g *Gateway) openViews(ctx context.Context) (err error) {
 	g.views = v
 	if v.cluster, err = clusterID(ctx, g.store); err != nil {
 		return err
+	}
+	if v.logins, err = g.openLogins(); err != nil {
+		return fmt.Errorf("users: %w", err)
 	}
 	v.topics = topic.Open(topic.Options{Store: g.store, Now: g.now, NewID: randomID, Logger: partLogger(g.log, "topics")})
 	v.router, err = exchange.Open(ctx, exchange.Options{Topics: v.topics, NewID: randomID, Logger: partLogger(g.log, "exchanges")})

@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"crypto/subtle"
-	"errors"
 	"fmt"
 	"net"
 	"runtime"
@@ -14,10 +13,11 @@ import (
 	"golang.org/x/crypto/bcrypt"
 
 	"github.com/polylog-broker/polylog/gateway/config"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
 // ErrCredentials means that there is no such user, or that the password is another. It does not say which.
-var ErrCredentials = errors.New("the user name or the password is wrong")
+var ErrCredentials = access.ErrCredentials
 
 // LoopbackError means that the password is right and the user may log in from this machine only.
 type LoopbackError struct{ User string }
@@ -38,7 +38,7 @@ func (e *VhostRefusedError) Error() string {
 	return fmt.Sprintf("access to vhost '%s' refused for user '%s'", e.Vhost, e.User)
 }
 
-// Users are those who may log in. They do not change. Methods may be called from any goroutine.
+// Users are those of the settings file. They do not change. Methods may be called from any goroutine.
 type Users struct {
 	// Near reports whether an address other than the loopback counts as this machine. It may be nil,
 	// and is set before the first login.
@@ -94,21 +94,31 @@ func (us *Users) Login(name, password string, remote net.Addr) error {
 // LoginWhile is Login for a client that may disconnect. If the login had to wait for other hashes
 // and present returns false, it fails without computing one.
 func (us *Users) LoginWhile(name, password string, remote net.Addr, present func() bool) error {
+	if err := us.checkPassword(name, password, present); err != nil {
+		return err
+	}
+	if us.byName[name].LoopbackOnly && !us.isLocal(remote) {
+		return &LoopbackError{name}
+	}
+	return nil
+}
+
+func (us *Users) checkPassword(name, password string, present func() bool) error {
 	u, known := us.byName[name]
 	if !known {
 		u = us.decoy
 	}
 	if u.PasswordHash != "" {
-		if err := us.checkHash(u, name, password, present); err != nil {
-			return err
-		}
-	} else if d := us.digest(password); subtle.ConstantTimeCompare(d[:], u.digest[:]) != 1 || !known {
+		return us.checkHash(u, name, password, present)
+	}
+	if d := us.digest(password); subtle.ConstantTimeCompare(d[:], u.digest[:]) != 1 || !known {
 		return ErrCredentials
 	}
-	if u.LoopbackOnly && !isLoopback(remote) && (us.Near == nil || !us.Near(remote)) {
-		return &LoopbackError{name}
-	}
 	return nil
+}
+
+func (us *Users) isLocal(remote net.Addr) bool {
+	return isLoopback(remote) || us.Near != nil && us.Near(remote)
 }
 
 // Password returns a user's password, for a challenge that the client answers without sending it. It

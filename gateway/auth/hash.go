@@ -45,10 +45,15 @@ func (v *verdicts) add(d digest, right bool) {
 	}
 }
 
-// checkHash compares a password with the user's hash. Only one login of each user waits for a
-// processor, so that the logins of one user cannot hold up those of another.
+// checkHash compares a password with the hash of a user of the settings file.
 func (us *Users) checkHash(u *user, name, password string, present func() bool) error {
 	d := us.digest(name + "\x00" + password) // the decoy stands for many names
+	return us.checkSlowly(u, d, present, func() bool { return us.compare([]byte(u.PasswordHash), []byte(password)) == nil })
+}
+
+// checkSlowly calls matches, unless the verdict on this digest is remembered. Only one login of
+// each user waits for a processor, so that the logins of one user cannot hold up those of another.
+func (us *Users) checkSlowly(u *user, d digest, present, matches func() bool) error {
 	right, found := u.verdicts.find(d)
 	if !found {
 		waited := acquire(u.turn)
@@ -59,7 +64,7 @@ func (us *Users) checkHash(u *user, name, password string, present func() bool) 
 			if waited && !present() {
 				return errLeft
 			}
-			right = us.compare([]byte(u.PasswordHash), []byte(password)) == nil && u != us.decoy
+			right = matches() && u != us.decoy
 			u.verdicts.add(d, right)
 		}
 	}

@@ -216,7 +216,12 @@ type User struct {
 	PasswordHash string // bcrypt, in its usual text form
 	Vhosts       []string
 	LoopbackOnly bool
+	Tags         []string     // nil: none, or administrator for guest
+	Permissions  []Permission // beside all rights in Vhosts, which they replace in their vhost
 }
+
+// Permission holds a user's rights in a vhost, as three of RabbitMQ's expressions.
+type Permission struct{ Vhost, Configure, Write, Read string }
 
 // AnyVhost in User.Vhosts stands for all vhosts.
 const AnyVhost = "*"

@@ -67,7 +67,7 @@ type users struct{ to *[]User }
 func (v users) parse(string) error { panic("users are read from YAML") }
 func (v users) text() string       { return fmt.Sprintf("%d users", len(*v.to)) }
 func (v users) allowed() string {
-	return "a list of users with name, password or password_hash, vhosts, loopback_only"
+	return "a list of users with name, password or password_hash, vhosts, permissions, tags, loopback_only"
 }
 
 func (v users) check() error {
@@ -86,6 +86,12 @@ func (v users) check() error {
 		}
 		if err := checkNames(u.Vhosts); err != nil {
 			return fmt.Errorf("vhosts of the user %q: %w", u.Name, err)
+		}
+		if err := checkNames(u.Tags); err != nil {
+			return fmt.Errorf("tags of the user %q: %w", u.Name, err)
+		}
+		if err := checkPermissions(u.Permissions); err != nil {
+			return fmt.Errorf("permissions of the user %q: %w", u.Name, err)
 		}
 	}
 	return checkNames(list)
@@ -107,7 +113,7 @@ func (v users) parseNode(n *yaml.Node, file string) error {
 	return nil
 }
 
-var userKeys = []string{"name", "password", "password_hash", "vhosts", "loopback_only"}
+var userKeys = []string{"name", "password", "password_hash", "vhosts", "permissions", "tags", "loopback_only"}
 
 // parseUser reads one user. What is not given is as for a user of that name by default.
 func parseUser(n *yaml.Node, file string) (User, error) {
@@ -119,15 +125,16 @@ func parseUser(n *yaml.Node, file string) (User, error) {
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		k, v := n.Content[i], n.Content[i+1]
 		word := ""
+		var err error
 		switch {
 		case seen[k.Value]:
 			return u, fmt.Errorf("%s: %s is set a second time", at(file, k.Line), k.Value)
 		case k.Value == "vhosts":
-			list, err := names(v, file)
-			if err != nil {
-				return u, fmt.Errorf("vhosts: %w", err)
-			}
-			u.Vhosts = list
+			u.Vhosts, err = names(v, file)
+		case k.Value == "tags":
+			u.Tags, err = names(v, file)
+		case k.Value == "permissions":
+			u.Permissions, err = parsePermissions(v, file)
 		case isNull(v) && !slices.Contains(userKeys, k.Value): // the key may be a part of a password
 			return u, fmt.Errorf("%s: a key of a user has no value; a space must follow a colon, "+
 				"and a password with a comma needs quotes", at(file, k.Line))
@@ -136,9 +143,12 @@ func parseUser(n *yaml.Node, file string) (User, error) {
 		default:
 			word = v.Value
 		}
+		if err != nil {
+			return u, fmt.Errorf("%s: %w", k.Value, err)
+		}
 		seen[k.Value] = true
 		switch k.Value {
-		case "vhosts":
+		case "vhosts", "tags", "permissions":
 		case "name":
 			u.Name = word
 		case "password":
@@ -157,6 +167,9 @@ func parseUser(n *yaml.Node, file string) (User, error) {
 			}
 			return u, fmt.Errorf("%s: unknown key %q of a user, did you mean %q?", at(file, k.Line), k.Value, near)
 		}
+	}
+	if seen["permissions"] && !seen["vhosts"] {
+		u.Vhosts = []string{} // the default would give all rights wherever no permission is named
 	}
 	if !hasLoopback {
 		u.LoopbackOnly = u.Name == GuestUser
@@ -181,6 +194,10 @@ func (v users) write(w *writer, indent int) {
 			w.line(indent+2, "password: %s", scalar(u.Password))
 		}
 		w.line(indent+2, "vhosts: %s", flow(u.Vhosts))
+		writePermissions(w, indent+2, u.Permissions)
+		if u.Tags != nil {
+			w.line(indent+2, "tags: %s", flow(u.Tags))
+		}
 		w.line(indent+2, "loopback_only: %t", u.LoopbackOnly)
 	}
 }

@@ -21,8 +21,7 @@ func (c *connection) general(id wire.MethodID, args []byte) error {
 		if err := m.Decode(args); err != nil {
 			return err
 		}
-		// The new secret takes the place of the password: it must be one that would let the user in.
-		if err := c.s.o.Auth.Login(c.user, string(m.NewSecret), c.sock.RemoteAddr()); err != nil {
+		if err := c.renew(string(m.NewSecret)); err != nil {
 			c.s.counts.loginsRefused.Add(1)
 			return raise(wire.NotAllowed, "the new secret was refused: %v", err)
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
@@ -44,6 +45,9 @@ func (ch *channel) declareExchange(m *wire.ExchangeDeclare) error {
 		Namespace: c.vhost, Name: string(m.Exchange), Type: exchange.Type(m.Type),
 		Durable: m.Durable, AutoDelete: m.AutoDelete, Internal: m.Internal, Arguments: args.Clone(),
 	}
+	if err := c.s.o.Router.AllowDeclare(c.rights(), d, m.Passive); err != nil {
+		return err
+	}
 	return ch.perform(wire.ExchangeDeclareID, m.NoWait, func() (wire.Method, error) {
 		if m.Passive {
 			return &wire.ExchangeDeclareOk{}, c.s.o.Router.Check(c.waits, c.vhost, d.Name)
@@ -58,6 +62,9 @@ func (ch *channel) deleteExchange(m *wire.ExchangeDelete) error {
 		return err
 	}
 	name := string(m.Exchange)
+	if err := c.rights().Allow(access.Delete, access.Exchange(name)); err != nil {
+		return err
+	}
 	return ch.perform(wire.ExchangeDeleteID, m.NoWait, func() (wire.Method, error) {
 		return &wire.ExchangeDeleteOk{}, c.s.o.Router.Delete(c.waits, c.vhost, name, m.IfUnused)
 	})
@@ -86,6 +93,9 @@ func (ch *channel) changeBinding(change bindingChange, b exchange.Binding, argum
 		return err
 	}
 	b.Namespace, b.Arguments = ch.c.vhost, b.Arguments.Clone()
+	if err := ch.c.s.o.Router.AllowBinding(ch.c.waits, ch.c.rights(), b); err != nil {
+		return err
+	}
 	return ch.perform(change.id, change.noWait, func() (wire.Method, error) {
 		return change.reply, change.apply(ch.c.waits, b)
 	})

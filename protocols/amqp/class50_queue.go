@@ -1,10 +1,12 @@
 package amqp
 
 import (
+	"cmp"
 	"crypto/rand"
 	"encoding/base64"
 
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
@@ -109,7 +111,7 @@ func (ch *channel) declare(m *wire.QueueDeclare) error {
 	if d.Name == "" {
 		d.Name, d.ServerNamed = drawName("amq.gen-"), true
 	}
-	if err := c.settled(); err != nil {
+	if err := cmp.Or(c.settled(), c.s.o.Queues.AllowDeclare(c.rights(), &d)); err != nil {
 		return err
 	}
 	c.hasOwn = c.hasOwn || m.Exclusive && !m.Passive
@@ -130,7 +132,7 @@ func (ch *channel) purge(m *wire.QueuePurge) error {
 	if err != nil {
 		return err
 	}
-	if err := ch.c.settled(); err != nil {
+	if err := cmp.Or(ch.c.settled(), ch.c.s.o.Queues.Allow(ch.c.rights(), access.Take, name)); err != nil {
 		return err
 	}
 	return ch.perform(wire.QueuePurgeID, m.NoWait, func() (wire.Method, error) {
@@ -144,7 +146,7 @@ func (ch *channel) deleteQueue(m *wire.QueueDelete) error {
 	if err != nil {
 		return err
 	}
-	if err := ch.c.settled(); err != nil {
+	if err := cmp.Or(ch.c.settled(), ch.c.s.o.Queues.Allow(ch.c.rights(), access.Delete, name)); err != nil {
 		return err
 	}
 	return ch.perform(wire.QueueDeleteID, m.NoWait, func() (wire.Method, error) {

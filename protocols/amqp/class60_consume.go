@@ -6,6 +6,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
@@ -31,7 +32,8 @@ func (ch *channel) consume(m *wire.BasicConsume) error {
 	if err := cmp.Or(c.settled(), ch.admitConsumer(len(m.Arguments))); err != nil {
 		return err
 	}
-	if name == replyToName {
+	isReply := name == replyToName // its queue is the channel's own, and needs no right
+	if isReply {
 		if name, err = ch.declareReplyQueue(tag, m.NoAck); err != nil {
 			return err
 		}
@@ -39,9 +41,15 @@ func (ch *channel) consume(m *wire.BasicConsume) error {
 	}
 	q, err := c.s.o.Queues.Find(c.vhost, name, c.owner)
 	if err != nil {
+		return cmp.Or(c.s.o.Queues.Allow(c.rights(), access.Read, name), err)
+	}
+	to := &consumer{ch: ch, tag: []byte(tag), noAck: m.NoAck, origin: originOf(q), limit: ch.prefetch, source: q}
+	if !isReply {
+		to.needs = q.RightsToConsume(args)
+	}
+	if err := c.rights().Allow(to.needs, access.Topic(q.Topic())); err != nil {
 		return err
 	}
-	to := &consumer{ch: ch, tag: []byte(tag), noAck: m.NoAck, origin: originOf(q), limit: ch.prefetch}
 	if to.origin.Streamed = q.Streams(args); to.origin.Streamed && to.limit == 0 && !m.NoAck {
 		return raise(wire.PreconditionFailed, "consumer prefetch count is not set for stream queue '%s' in vhost '%s'", name, c.vhost)
 	}
@@ -105,6 +113,9 @@ func (ch *channel) get(m *wire.BasicGet) error {
 	}
 	q, err := c.s.o.Queues.Find(c.vhost, name, c.owner)
 	if err != nil {
+		return cmp.Or(c.s.o.Queues.Allow(c.rights(), access.Consume, name), err)
+	}
+	if err := c.rights().Allow(access.Consume, access.Topic(q.Topic())); err != nil {
 		return err
 	}
 	var g got

@@ -160,7 +160,7 @@ func (c *connection) routeTx(tx *transaction) (*routedTx, error) {
 			return nil, err
 		}
 	}
-	var to exchange.Route
+	to := exchange.Route{Publisher: c.rights()}
 	for m := range tx.published.all {
 		err := router.Route(c.vhost, &m.Published, &to)
 		switch {

@@ -15,6 +15,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 	"github.com/polylog-broker/polylog/protocols/stream"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
@@ -37,11 +38,17 @@ type connection struct {
 
 	frameMax   int // agreed on; a frame's bytes in whole
 	channelMax uint16
-	user       string
+	identity   access.Identity
 	vhost      string
 	can        capabilities
 	heartbeat  time.Duration // agreed on, 0: none
 	opened     bool
+
+	// principal is set once the vhost is open. Any goroutine may load it.
+	principal    atomic.Pointer[access.Principal]
+	stopWatching func()      // of the principal's rights; nil before the vhost is open
+	recheckDue   atomic.Bool // the reader has yet to look at a change of rights
+	cutDue       atomic.Bool // the principal has lost the vhost, and a timer will end the connection
 
 	channels map[uint16]*channel
 	last     *channel // that the last frame was for
@@ -194,6 +201,7 @@ func (c *connection) run() {
 	if err == nil {
 		c.setSilence(2 * c.heartbeat)
 		err = c.serve()
+		c.stopWatching()
 	} else {
 		c.s.counts.handshakesFailed.Add(1)
 	}
@@ -214,6 +222,7 @@ func (c *connection) run() {
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		c.s.o.Logf("connection %s: closed, it was not opened within %v", c.name, c.s.limits.HandshakeTimeout)
 	case errors.Is(err, errEvents): // the broker shuts down, and the client is not in yet
+	case errors.Is(err, errLogged):
 	case errors.Is(err, errRefused):
 		c.s.o.log.Warnf("connection %s: %v", c.name, err)
 	default:

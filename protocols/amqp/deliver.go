@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
@@ -18,6 +19,8 @@ type consumer struct {
 	noAck  bool
 	origin message.Origin                 // the part that is the same for all deliveries
 	queue  atomic.Pointer[queue.Consumer] // nil until Consume has returned
+	source *queue.Queue
+	needs  access.Right // on the source, for as long as it consumes
 
 	starved bool // it is in the connection's list, whose lock guards it
 
@@ -45,6 +48,9 @@ func (c *consumer) wake() {
 // Reserve sets aside credit for messages, as far as there is room for them in the writer.
 func (c *consumer) Reserve(n int) int {
 	ch := c.ch
+	if !c.isAllowed() { // the connection's reader may be too busy to cancel the consumer
+		return 0
+	}
 	room := ch.c.out.Room()
 	if room <= 0 {
 		ch.c.starve(c)

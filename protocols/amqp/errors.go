@@ -8,6 +8,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
@@ -78,7 +79,7 @@ func explain(err error) *exception {
 		return &exception{code: wire.PreconditionFailed, text: text}
 	case is[*topic.NameError](err), is[*queue.ExclusiveError](err), is[*queue.InternalError](err), is[*exchange.InternalTopicError](err):
 		return &exception{code: wire.AccessRefused, text: text}
-	case is[*exchange.ReservedError](err), is[*exchange.InternalError](err):
+	case is[*exchange.ReservedError](err), is[*exchange.InternalError](err), is[*access.RefusedError](err):
 		return &exception{code: wire.AccessRefused, text: text}
 	case is[*exchange.InequivalentError](err), is[*exchange.ArgumentError](err), is[*exchange.InUseError](err), is[*exchange.TypeError](err):
 		return &exception{code: wire.PreconditionFailed, text: text}

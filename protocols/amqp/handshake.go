@@ -25,7 +25,7 @@ func (c *connection) handshake() error {
 		return err
 	}
 	c.write(&wire.ConnectionStart{
-		VersionMinor: 9, ServerProperties: c.s.properties(), Mechanisms: []byte(mechanisms), Locales: []byte("en_US"),
+		VersionMinor: 9, ServerProperties: c.s.properties(), Mechanisms: []byte(c.mechanisms()), Locales: []byte("en_US"),
 	})
 	var start wire.ConnectionStartOk
 	if err := c.await(&start); err != nil {
@@ -42,7 +42,7 @@ func (c *connection) handshake() error {
 		return err
 	}
 	c.vhost = string(open.VirtualHost)
-	if err := c.s.o.Auth.OpenVhost(c.user, c.vhost); err != nil {
+	if err := c.enter(c.identity); err != nil {
 		c.s.counts.loginsRefused.Add(1)
 		return explainIf(raise(wire.NotAllowed, "%v", err), wire.ConnectionOpenID)
 	}
@@ -118,22 +118,7 @@ func (c *connection) login(start *wire.ConnectionStartOk) error {
 			c.name += fmt.Sprintf(" (%.*q)", nameShown, name)
 		}
 	}
-	mechanism := string(start.Mechanism) // isPresent may overwrite the frame
-	user, password, err := credentials(mechanism, start.Response)
-	if err != nil {
-		return explainIf(err, wire.ConnectionStartOkID)
-	}
-	if err := stream.Login(c.s.o.Auth, user, password, c.sock.RemoteAddr(), c.isPresent); err != nil {
-		c.s.counts.loginsRefused.Add(1)
-		if c.can.authFailure {
-			c.s.o.log.Warnf("connection %s: login of user '%.255s' refused: %v", c.name, user, err)
-			return explainIf(raise(wire.AccessRefused, "Login was refused using authentication mechanism %s. The broker's log says why.", mechanism),
-				wire.ConnectionStartOkID)
-		}
-		return fmt.Errorf("%w: login of user '%.255s': %v", errRefused, user, err)
-	}
-	c.user = user
-	return nil
+	return c.authenticate(string(start.Mechanism), start.Response)
 }
 
 // isPresent reports whether the client is still connected after its login has waited. That wait

@@ -9,6 +9,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/logging"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
@@ -26,6 +27,8 @@ type Options struct {
 	Store  *logstore.Store
 	Router *exchange.Router
 	Queues *queue.View
+	// Logins admits clients and gives them their rights. Without it Auth admits them, with all rights.
+	Logins access.Logins
 	Auth   Authenticator
 	Limits Limits
 

@@ -180,8 +180,8 @@ func (ch *channel) checkProperties(raw []byte) ([]byte, error) {
 	if err := p.Parse(raw); err != nil {
 		return nil, err
 	}
-	if p.Has(message.FlagUserID) && string(p.UserID) != c.user {
-		return nil, raise(wire.PreconditionFailed, "user_id property set to '%s' but authenticated user was '%s'", p.UserID, c.user)
+	if p.Has(message.FlagUserID) && !c.rights().MaySendAs(p.UserID) {
+		return nil, raise(wire.PreconditionFailed, "user_id property set to '%s' but authenticated user was '%s'", p.UserID, c.identity.Name)
 	}
 	if p.Has(message.FlagExpiration) {
 		if _, ok := message.ParseExpiration(p.Expiration); !ok {

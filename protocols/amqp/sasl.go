@@ -8,11 +8,19 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
-// mechanisms are what clients may log in with, separated by spaces (connection.start).
-const mechanisms = "PLAIN AMQPLAIN"
+// external is the mechanism by which a client logs in with its certificate.
+const external = "EXTERNAL"
 
-// credentials reads the response of a client to its mechanism.
-func credentials(mechanism string, response []byte) (user, password string, err error) {
+// mechanisms returns what the client may log in with, separated by spaces (connection.start).
+func (c *connection) mechanisms() string {
+	if c.certificateName() != "" {
+		return "PLAIN AMQPLAIN " + external
+	}
+	return "PLAIN AMQPLAIN"
+}
+
+// credentials reads the response of a client to a mechanism with a password.
+func (c *connection) credentials(mechanism string, response []byte) (user, password string, err error) {
 	switch mechanism {
 	case "PLAIN": // RFC 4616: authorization identity, NUL, user, NUL, password
 		parts := bytes.SplitN(response, []byte{0}, 3)
@@ -34,5 +42,5 @@ func credentials(mechanism string, response []byte) (user, password string, err 
 		}
 		return string(u), string(p), nil
 	}
-	return "", "", raise(wire.CommandInvalid, "unknown authentication mechanism '%s'; there are %s", mechanism, mechanisms)
+	return "", "", raise(wire.CommandInvalid, "unknown authentication mechanism '%s'; there are %s", mechanism, c.mechanisms())
 }

@@ -1,6 +1,7 @@
 package exchange
 
 import (
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -22,6 +23,8 @@ type Route struct {
 	Missed bool
 	// FromMQTT is set by the caller for a message that MQTT's subscribers have already.
 	FromMQTT bool
+	// Publisher is set by the caller to have its rights on the exchange and on all keys checked.
+	Publisher *access.Principal
 
 	address
 	reached   set[topic.ID]
@@ -35,10 +38,15 @@ type Route struct {
 
 // Route finds the queues of a message: by its routing key and those in its CC and BCC headers,
 // through bindings to queues and exchanges, and through alternate exchanges. Errors: *UnknownError,
-// *InternalError, *InternalTopicError, *ArgumentError, *message.PropertiesError.
+// *InternalError, *InternalTopicError, *ArgumentError, *message.PropertiesError, *access.RefusedError.
 func (r *Router) Route(namespace string, m *message.Published, to *Route) error {
 	if err := to.begin(m); err != nil {
 		return err
+	}
+	if to.Publisher != nil && !to.Publisher.IsUnrestricted() {
+		if err := r.allowPublish(namespace, to); err != nil {
+			return err
+		}
 	}
 	if len(m.Exchange) == 0 {
 		err := r.routeByName(namespace, to)

@@ -20,6 +20,8 @@ type Declaration struct {
 	ServerNamed     bool // the name was drawn by the broker, and may have its prefix
 	Arguments       message.Table
 	Owner           string // the connection; of an exclusive queue, its owner
+
+	closedToMQTT bool // see AllowDeclare
 }
 
 // Status is what a declaration is answered with.
@@ -136,6 +138,11 @@ func (v *View) specOf(d Declaration) (s topic.Spec, err error) {
 	}
 	if err := d.addSettings(&s); err != nil {
 		return s, err
+	}
+	if d.closedToMQTT {
+		if err := s.Set(topic.ConfigMQTT, "false"); err != nil {
+			return s, err
+		}
 	}
 	err = v.addDefaultPolicy(d, &s)
 	return s, err

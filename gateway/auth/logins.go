@@ -1,0 +1,214 @@
+package auth
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"errors"
+	"net"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/polylog-broker/polylog/viewlayer/access"
+)
+
+// Tokens verifies tokens.
+type Tokens interface {
+	// Verify returns the name in a token, without access.TokenPrefix, and what the token grants. Its
+	// error is logged, and must not quote the token.
+	Verify(token string) (name string, grants *access.Token, err error)
+}
+
+const (
+	// cachedUsersMax bounds the users of the log whose verdicts are remembered.
+	cachedUsersMax = 1 << 15
+	// verifiersLimit is how long a login waits until its verifiers are stored.
+	verifiersLimit = time.Second
+)
+
+var (
+	errNoTokens    = errors.New("tokens are not set up (see the setting oauth.issuer)")
+	errCertificate = errors.New("the name in the certificate is that of no user")
+)
+
+// Logins admits the users of the settings file and of the log. It implements access.Logins.
+type Logins struct {
+	// Tokens may be nil. It is set before the first login.
+	Tokens Tokens
+
+	file     *Users
+	table    *access.Table
+	deriving chan struct{} // has a place for the one login that may derive verifiers
+
+	mu      sync.Mutex
+	cached  map[string]*user // users of the log with a slow hash
+	derived map[derivation]access.Verifier
+}
+
+var _ access.Logins = (*Logins)(nil)
+
+// Table implements access.Logins.
+func (l *Logins) Table() *access.Table { return l.table }
+
+// Anonymous implements access.Logins.
+func (l *Logins) Anonymous(c access.Client) access.Identity {
+	return access.Identity{Name: access.AnonymousName, Anonymous: true, Host: hostOf(c)}
+}
+
+// hostOf returns the client's IP address, or "".
+func hostOf(c access.Client) string {
+	if a, isTCP := c.Remote.(*net.TCPAddr); isTCP {
+		return a.IP.String()
+	}
+	return ""
+}
+
+// Password implements access.Logins.
+func (l *Logins) Password(name, password string, c access.Client) (access.Identity, error) {
+	// A JSON Web Token has three parts, and the first is a JSON object in base64.
+	if l.Tokens != nil && strings.HasPrefix(password, "ey") && strings.Count(password, ".") == 2 {
+		id, err := l.token(password, c)
+		if err == nil || l.checkPassword(name, password, c) != nil {
+			return id, l.logged(name, c, err)
+		}
+	}
+	before, _ := l.table.User(name)
+	err := l.checkPassword(name, password, c)
+	if errors.Is(err, ErrCredentials) && l.table.CatchUp(context.Background()) {
+		if now, _ := l.table.User(name); fingerprint(now) != fingerprint(before) {
+			err = l.checkPassword(name, password, c)
+		}
+	}
+	if err != nil {
+		return access.Identity{}, l.logged(name, c, err)
+	}
+	return l.admit(name, c)
+}
+
+// fingerprint returns a text that changes with a user's password.
+func fingerprint(u access.User) string {
+	return u.Hash + string(u.Verifiers[access.SCRAMSHA256].StoredKey) + string(u.Verifiers[access.SCRAMSHA512].StoredKey)
+}
+
+func (l *Logins) checkPassword(name, password string, c access.Client) error {
+	present := c.Present
+	if present == nil {
+		present = func() bool { return true }
+	}
+	u, known := l.table.User(name)
+	d := l.file.digest(name)
+	decoy, inLog := l.table.Decoy(binary.BigEndian.Uint64(d[:]))
+	switch {
+	case known && u.Fixed:
+		return l.file.checkPassword(name, password, present)
+	case !known && !inLog:
+		// The name may be that of the built-in guest, whom the log has deleted.
+		return cmp.Or(l.file.checkPassword(name, password, present), ErrCredentials)
+	case !known:
+		u = decoy
+	}
+	s := secretOf(u)
+	switch {
+	case s.slow:
+		cache := l.file.decoy
+		if known {
+			cache = l.cacheOf(name)
+		}
+		// The fingerprint is part of the digest, so a new password drops the verdicts on the former one.
+		d = l.file.digest(name + "\x00" + cmp.Or(u.Hash, fingerprint(u)) + "\x00" + password)
+		if err := l.file.checkSlowly(cache, d, present, func() bool { return s.matches(password) }); err != nil {
+			return err
+		}
+	case !s.matches(password) || !known:
+		return ErrCredentials
+	}
+	if password == "" { // as in RabbitMQ, also if somebody imported the hash of an empty password
+		return ErrCredentials
+	}
+	l.addVerifiers(u, password)
+	return nil
+}
+
+func (l *Logins) cacheOf(name string) *user {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.cached[name] == nil {
+		if len(l.cached) >= cachedUsersMax {
+			clear(l.cached)
+		}
+		l.cached[strings.Clone(name)] = &user{turn: make(chan struct{}, 1)}
+	}
+	return l.cached[name]
+}
+
+// addVerifiers lets a user with an imported hash use SCRAM from now on. When many such users return
+// at once, most are passed over until their next login, so that none of them waits.
+func (l *Logins) addVerifiers(u access.User, password string) {
+	if !l.table.CanAddVerifiers(u) {
+		return
+	}
+	select {
+	case l.deriving <- struct{}{}:
+		defer func() { <-l.deriving }()
+	default:
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), verifiersLimit)
+	defer cancel()
+	_ = l.table.AddVerifiers(ctx, u, deriveVerifiers(password)) // the next login tries again
+}
+
+// Token implements access.Logins.
+func (l *Logins) Token(token string, c access.Client) (access.Identity, error) {
+	id, err := l.token(token, c)
+	return id, l.logged("a token", c, err)
+}
+
+func (l *Logins) token(token string, c access.Client) (access.Identity, error) {
+	if l.Tokens == nil {
+		return access.Identity{}, errNoTokens
+	}
+	name, grants, err := l.Tokens.Verify(token)
+	if err != nil {
+		return access.Identity{}, err
+	}
+	return access.Identity{Name: access.TokenPrefix + name, Host: hostOf(c), Token: grants}, nil
+}
+
+// Certificate implements access.Logins.
+func (l *Logins) Certificate(name string, c access.Client) (access.Identity, error) {
+	if _, known := l.findUser(name); !known {
+		return access.Identity{}, l.logged(name, c, errCertificate)
+	}
+	return l.admit(name, c)
+}
+
+// findUser looks for a user, also for one that another node has just created.
+func (l *Logins) findUser(name string) (access.User, bool) {
+	u, known := l.table.User(name)
+	if !known && l.table.CatchUp(context.Background()) {
+		return l.table.User(name)
+	}
+	return u, known
+}
+
+// admit returns the identity of a user who has proved it, if the user may come from that address.
+func (l *Logins) admit(name string, c access.Client) (access.Identity, error) {
+	id := access.Identity{Name: strings.Clone(name), Host: hostOf(c), LoopbackOnly: name == access.GuestName}
+	if u, _ := l.table.User(name); u.Fixed {
+		id.LoopbackOnly = l.file.byName[name].LoopbackOnly
+	}
+	if id.LoopbackOnly && !l.file.isLocal(c.Remote) {
+		return access.Identity{}, l.logged(name, c, &LoopbackError{name})
+	}
+	return id, nil
+}
+
+// logged writes a refusal to the log, and returns it.
+func (l *Logins) logged(name string, c access.Client, err error) error {
+	if err != nil && !errors.Is(err, errLeft) {
+		l.table.LogRefusedLogin(name, hostOf(c), err)
+	}
+	return err
+}

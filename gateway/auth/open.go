@@ -1,0 +1,76 @@
+package auth
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"net"
+	"reflect"
+	"time"
+
+	"github.com/polylog-broker/polylog/gateway/config"
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/logging"
+	"github.com/polylog-broker/polylog/viewlayer/access"
+)
+
+// Options are what Logins are made of.
+type Options struct {
+	Store  *logstore.Store
+	Config *config.Config
+	Near   func(remote net.Addr) bool // see Users.Near
+	Now    func() time.Time           // default time.Now
+	Logger *logging.Logger
+}
+
+// guestHash is that of the built-in guest. Its salt is fixed so that all nodes list the same user.
+var guestHash = rabbitHash(sha256.New, []byte("salt"), config.GuestUser)
+
+// Open reads the users of the settings and of the log. The caller runs Table().Run.
+func Open(o Options) (*Logins, error) {
+	c := o.Config
+	table := access.Options{Store: o.Store, File: settingsFile(c), Vhosts: c.Vhosts, Now: o.Now, AfterFunc: time.AfterFunc, Logger: o.Logger}
+	if table.Now == nil {
+		table.Now = time.Now
+	}
+	if c.Set()["users"] == "" && reflect.DeepEqual(c.Users, config.Default().Users) {
+		table.Guest = &access.User{Name: config.GuestUser, Tags: []string{access.TagAdministrator}, Hash: guestHash, Algorithm: RabbitSHA256}
+	} else {
+		for _, u := range c.Users {
+			table.Users = append(table.Users, access.User{Name: u.Name, Tags: tagsOf(u)})
+			table.Permissions = append(table.Permissions, permissionsOf(u)...)
+		}
+	}
+	l := &Logins{
+		file: New(c.Users, c.Vhosts), deriving: make(chan struct{}, 1),
+		cached: map[string]*user{}, derived: map[derivation]access.Verifier{},
+	}
+	l.file.Near = o.Near
+	var err error
+	if l.table, err = access.Open(table); err != nil {
+		return nil, err
+	}
+	return l, nil
+}
+
+// settingsFile returns where the users, or else the vhosts, are set.
+func settingsFile(c *config.Config) string {
+	return cmp.Or(c.Set()["users"], c.Set()["vhosts"])
+}
+
+func tagsOf(u config.User) []string {
+	if u.Tags == nil && u.Name == config.GuestUser {
+		return []string{access.TagAdministrator}
+	}
+	return u.Tags
+}
+
+// permissionsOf lists a user's permissions. A later one replaces an earlier one of the same vhost.
+func permissionsOf(u config.User) (list []access.Permission) {
+	for _, vhost := range u.Vhosts {
+		list = append(list, access.Permission{User: u.Name, Vhost: vhost, Configure: ".*", Write: ".*", Read: ".*"})
+	}
+	for _, p := range u.Permissions {
+		list = append(list, access.Permission{User: u.Name, Vhost: p.Vhost, Configure: p.Configure, Write: p.Write, Read: p.Read})
+	}
+	return list
+}

@@ -1,0 +1,99 @@
+package auth
+
+import (
+	"context"
+	"errors"
+
+	"github.com/xdg-go/scram"
+	"github.com/xdg-go/stringprep"
+
+	"github.com/polylog-broker/polylog/viewlayer/access"
+)
+
+// scramMessageMax bounds a client's message. One with the longest name has less than half of it.
+const scramMessageMax = 4096
+
+var errMechanism = errors.New("the SCRAM mechanism is unknown")
+
+// conversation is one SCRAM exchange.
+type conversation struct {
+	logins *Logins
+	client access.Client
+	server *scram.ServerConversation // nil for an unknown mechanism
+	user   string
+	real   bool // the verifier is the user's, and no decoy
+}
+
+// SCRAM implements access.Logins.
+func (l *Logins) SCRAM(m access.Mechanism, c access.Client, user func(sent string) string) access.Conversation {
+	conv := &conversation{logins: l, client: c}
+	if m.Hash() == nil {
+		return conv
+	}
+	server, _ := scram.HashGeneratorFcn(m.Hash()).NewServer(func(sent string) (scram.StoredCredentials, error) {
+		// A wrong verifier cannot be replaced in the middle of the exchange, so every name waits.
+		l.table.CatchUp(context.Background())
+		conv.user = user(sent)
+		var v access.Verifier
+		v, conv.real = l.verifier(derivation{conv.user, m, c.SASLprep})
+		return scram.StoredCredentials{
+			KeyFactors: scram.KeyFactors{Salt: string(v.Salt), Iters: v.Rounds}, StoredKey: v.StoredKey, ServerKey: v.ServerKey,
+		}, nil
+	})
+	conv.server = server.NewConversation()
+	return conv
+}
+
+// Step implements access.Conversation.
+func (c *conversation) Step(message []byte) ([]byte, *access.Identity, error) {
+	if c.server == nil {
+		return nil, nil, errMechanism
+	}
+	if len(message) > scramMessageMax {
+		return nil, nil, c.logins.logged(c.user, c.client, ErrCredentials)
+	}
+	answer, err := c.server.Step(string(message))
+	switch {
+	case err == nil && !c.server.Done():
+		return []byte(answer), nil, nil
+	case err != nil || !c.server.Valid() || !c.real:
+		return nil, nil, c.logins.logged(c.user, c.client, ErrCredentials)
+	}
+	id, err := c.logins.admit(c.user, c.client)
+	if err != nil {
+		return nil, nil, err
+	}
+	return []byte(answer), &id, nil
+}
+
+// derivation names a verifier that is derived from a clear password of the settings file.
+type derivation struct {
+	user      string
+	mechanism access.Mechanism
+	prepared  bool
+}
+
+// verifier returns a user's verifier. An unknown user, and one who has only a hash, gets a decoy
+// with a steady salt, so that the exchange does not tell which users exist.
+func (l *Logins) verifier(d derivation) (v access.Verifier, real bool) {
+	u, known := l.table.User(d.user)
+	if v, has := u.Verifiers[d.mechanism]; has {
+		return v, true
+	}
+	salt := l.file.digest(string(d.mechanism) + d.user)
+	password, inClear := l.file.Password(d.user)
+	if !known || !inClear || !u.Fixed && u.Hash != guestHash {
+		return access.NewVerifier(d.mechanism, salt[:], access.RoundsMin, randomBytes(len(salt))), false
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	v, has := l.derived[d]
+	if !has {
+		if prepared, err := stringprep.SASLprep.Prepare(password); d.prepared && err == nil {
+			password = prepared
+		}
+		v = deriveVerifier(d.mechanism, password, salt[:], access.RoundsMin)
+		l.derived[d] = v
+	}
+	return v, true
+}

@@ -1,0 +1,11 @@
+package gateway
+
+import "github.com/polylog-broker/polylog/gateway/auth"
+
+// openLogins reads the users and their rights. All front-ends share them, and with them the limit
+// on hashes.
+func (g *Gateway) openLogins() (*auth.Logins, error) {
+	return auth.Open(auth.Options{
+		Store: g.store, Config: g.opts.Config, Near: g.nearIf(g.plan.guess.guest), Now: g.now, Logger: partLogger(g.log, "access"),
+	})
+}

@@ -1,0 +1,89 @@
+package amqp
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/polylog-broker/polylog/protocols/amqp/wire"
+	"github.com/polylog-broker/polylog/protocols/stream"
+	"github.com/polylog-broker/polylog/viewlayer/access"
+)
+
+// errLogged means that a login was refused, and that the log has the reason already.
+var errLogged = fmt.Errorf("%w at its login", errRefused)
+
+var errOtherName = errors.New("it belongs to another user")
+
+// authenticate checks the client's response to a mechanism, and sets the connection's identity.
+func (c *connection) authenticate(mechanism string, response []byte) (err error) {
+	if name := c.certificateName(); mechanism == external && name != "" {
+		c.identity, err = c.s.o.Logins.Certificate(name, access.Client{Remote: c.sock.RemoteAddr()})
+	} else {
+		user, password, unreadable := c.credentials(mechanism, response)
+		if unreadable != nil {
+			return explainIf(unreadable, wire.ConnectionStartOkID)
+		}
+		c.identity, err = c.checkPassword(user, password, c.isPresent)
+	}
+	if err == nil {
+		return nil
+	}
+	if c.s.counts.loginsRefused.Add(1); !c.can.authFailure {
+		return errLogged
+	}
+	return explainIf(raise(wire.AccessRefused, "Login was refused using authentication mechanism %s. The broker's log says why.", mechanism),
+		wire.ConnectionStartOkID)
+}
+
+// certificateName returns the name with which the client may log in without a password, or "".
+func (c *connection) certificateName() string {
+	if c.s.o.Logins == nil {
+		return ""
+	}
+	return access.CertificateName(c.sock)
+}
+
+// checkPassword checks a password or a token, and logs a refusal.
+func (c *connection) checkPassword(user, password string, present func() bool) (access.Identity, error) {
+	if logins := c.s.o.Logins; logins != nil {
+		return logins.Password(user, password, access.Client{Remote: c.sock.RemoteAddr(), Present: present})
+	}
+	err := stream.Login(c.s.o.Auth, user, password, c.sock.RemoteAddr(), present)
+	if err != nil {
+		c.s.o.log.Warnf("connection %s: login of user '%.255s' refused: %v", c.name, user, err)
+	}
+	return access.Identity{Name: user}, err
+}
+
+// enter gives the connection the rights that an identity has in its vhost.
+func (c *connection) enter(id access.Identity) (err error) {
+	p := access.Unrestricted(id.Name, c.vhost)
+	if logins := c.s.o.Logins; logins != nil {
+		p, err = logins.Table().Enter(id, c.vhost, "")
+	} else {
+		err = c.s.o.Auth.OpenVhost(id.Name, c.vhost)
+	}
+	if err != nil {
+		return err
+	}
+	c.identity = id
+	c.adopt(p)
+	return nil
+}
+
+// renew replaces the connection's password or token (connection.update-secret). The rights of a new
+// token replace those of the former one.
+func (c *connection) renew(secret string) error {
+	id, err := c.checkPassword(c.identity.Name, secret, func() bool { return true })
+	switch {
+	case err != nil:
+		return access.ErrCredentials // the log has the cause, which may tell about the issuer
+	case id.Name != c.identity.Name:
+		return errOtherName
+	}
+	if err := c.enter(id); err != nil {
+		return err
+	}
+	c.rightsChanged()
+	return nil
+}

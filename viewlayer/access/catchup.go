@@ -1,0 +1,60 @@
+package access
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore"
+)
+
+const (
+	// catchUpStep is the least time between two round trips, so that a flood of wrong passwords puts
+	// no load on the replicated log.
+	catchUpStep = 20 * time.Millisecond
+	// catchUpLimit bounds the wait while the cluster has no majority.
+	catchUpLimit = time.Second
+)
+
+// catchUp lets the callers that wait at the same time share a round trip.
+type catchUp struct {
+	mu    sync.Mutex
+	next  chan struct{} // closed after the round trip that has not begun yet; nil if none is planned
+	began time.Time     // of the last round trip
+}
+
+// CatchUp waits until this node has the changes that other nodes confirmed before the call. A login
+// calls it before it refuses: a client may come here the moment after another node created its user.
+// On a single node it returns false at once.
+func (t *Table) CatchUp(ctx context.Context) (waited bool) {
+	if !t.opts.Store.IsFollowing() {
+		return false
+	}
+	c := &t.catchUp
+	c.mu.Lock()
+	if c.next == nil {
+		c.next = make(chan struct{})
+		t.opts.AfterFunc(min(catchUpStep, c.began.Add(catchUpStep).Sub(t.opts.Now())), t.roundTrip)
+	}
+	done := c.next
+	c.mu.Unlock()
+	select {
+	case <-done:
+	case <-ctx.Done():
+	}
+	return true
+}
+
+func (t *Table) roundTrip() {
+	c := &t.catchUp
+	c.mu.Lock()
+	done := c.next
+	c.next, c.began = nil, t.opts.Now()
+	c.mu.Unlock()
+	defer close(done)
+	ctx, cancel := context.WithTimeout(context.Background(), catchUpLimit)
+	defer cancel()
+	// Only a transaction with a condition goes through the replicated log. If it fails, the table
+	// answers with what it has.
+	_, _ = t.opts.Store.Commit(ctx, logstore.Txn{If: []logstore.Condition{logstore.KeyAbsent(prefix)}, Wait: logstore.Relaxed})
+}

@@ -1,0 +1,120 @@
+package access
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"unicode/utf8"
+
+	"github.com/polylog-broker/polylog/logstore"
+)
+
+// revision is the first whose nodes enforce the rows of the log.
+const revision = 3
+
+// edit collects one change of the table.
+type edit struct {
+	t      *Table
+	rows   *rows
+	values map[string][]byte // by key; nil removes the key
+	lines  []string          // for the log
+}
+
+// change commits what plan has collected, on the condition that the table has not changed since.
+// It calls plan again after a conflict. A plan that changes nothing writes nothing.
+func (t *Table) change(ctx context.Context, by string, plan func(*edit) error) error {
+	t.CatchUp(ctx) // a plan may refuse for a row that another node has just written
+	for {
+		e := &edit{t: t, values: map[string][]byte{}}
+		var version []byte
+		var err error
+		t.read(func(r *rows) { e.rows, version = r, r.version; err = plan(e) })
+		if err != nil || len(e.values) == 0 {
+			return err
+		}
+		if !t.opts.Store.AllHaveRevision(revision) {
+			return ErrNotUpgraded
+		}
+		if _, err = t.opts.Store.Commit(ctx, e.txn(version)); errors.Is(err, logstore.ErrConflict) {
+			continue
+		} else if err != nil {
+			return err
+		}
+		t.Refresh()
+		for _, line := range e.lines {
+			t.log.Infof("%s %s", quote(by), line)
+		}
+		return nil
+	}
+}
+
+func (e *edit) txn(version []byte) logstore.Txn {
+	count, _ := strconv.ParseUint(string(version), 10, 64)
+	txn := logstore.Txn{
+		If: []logstore.Condition{logstore.KeyUnchanged(versionKey, version)},
+		Do: []logstore.Op{logstore.Put(versionKey, strconv.AppendUint(nil, count+1, 10))},
+		// An operator must be able to take a right away from the client that fills the disk.
+		MakesRoom: true,
+	}
+	for _, key := range slices.Sorted(maps.Keys(e.values)) {
+		if value := e.values[key]; value != nil {
+			txn.Do = append(txn.Do, logstore.Put(key, value))
+		} else {
+			txn.Do = append(txn.Do, logstore.Remove(key))
+		}
+	}
+	return txn
+}
+
+func (e *edit) put(key string, row any) { e.values[key] = encode(row) }
+func (e *edit) remove(key string)       { e.values[key] = nil }
+
+// say adds a line to the log of the change, after the name of its author.
+func (e *edit) say(format string, args ...any) {
+	e.lines = append(e.lines, fmt.Sprintf(format, args...))
+}
+
+func encode(row any) []byte {
+	value, err := json.Marshal(row)
+	if err != nil {
+		panic(err) // rows consist of strings, numbers and bytes
+	}
+	return value
+}
+
+// checkName checks the name of a user, vhost or resource. JSON would change text that is not UTF-8.
+func checkName(what, name string) error {
+	switch {
+	case name == "" || len(name) > nameMax:
+		return invalid("the name of a %s has %d bytes, allowed are 1 to %d", what, len(name), nameMax)
+	case !utf8.ValidString(name):
+		return invalid("the name of the %s %s is not UTF-8", what, quote(name))
+	}
+	return nil
+}
+
+// checkHolder checks that the user and the vhost of a new grant exist. The principals of anonymous
+// clients and tokens need no user.
+func (e *edit) checkHolder(h holder) error {
+	if !e.t.hasVhost(e.rows, h.vhost) {
+		return &NotFoundError{"vhost", h.vhost}
+	}
+	if isReserved(h.principal) && h.principal != Everyone || e.t.user(e.rows, h.principal) != nil {
+		return nil
+	}
+	return &NotFoundError{"user", h.principal}
+}
+
+// removeGrants removes the grants of one holder, or only those that also accepts.
+func (e *edit) removeGrants(g *grants, also func(grant) bool) {
+	g.keys.Scan(func(key string) bool {
+		if also == nil || also(e.rows.byKey[key]) {
+			e.remove(key)
+		}
+		return true
+	})
+}

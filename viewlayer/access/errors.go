@@ -1,0 +1,74 @@
+package access
+
+import (
+	"errors"
+	"fmt"
+)
+
+var (
+	// ErrCredentials means that there is no such user, or that its proof is wrong. It does not say which.
+	ErrCredentials = errors.New("the user name or the password is wrong")
+	// ErrExpired means that the token with which a principal logged in has expired.
+	ErrExpired = errors.New("the token has expired")
+	// ErrNotUpgraded refuses a change that an older member of the cluster would not enforce.
+	ErrNotUpgraded = errors.New("users, vhosts and permissions can be changed once all members " +
+		"of the cluster are upgraded, and storage.downgradable is off")
+)
+
+// RefusedError means that a principal lacks a right. Its text is RabbitMQ's.
+type RefusedError struct {
+	User, Vhost string
+	Right       Right // the rights that are missing
+	Resource    Resource
+	Key         *string // the routing key or binding key, if a key rule refused
+}
+
+func (e *RefusedError) Error() string {
+	what := fmt.Sprintf("%s '%.255s'", e.Resource.kindName(), e.Resource.Name)
+	if e.Key != nil {
+		what = fmt.Sprintf("topic '%.255s' in %s", *e.Key, what)
+	}
+	return fmt.Sprintf("%s access to %s in vhost '%s' refused for user '%s'", e.permission(), what, e.Vhost, e.User)
+}
+
+// permission returns the part of a RabbitMQ permission that gives the right.
+func (e *RefusedError) permission() string {
+	switch {
+	case e.Right&(Create|Delete|Alter) != 0:
+		return "configure"
+	case e.Right&(Publish|Bind|Put) != 0:
+		return "write"
+	}
+	return "read"
+}
+
+// TagError means that a user lacks a tag.
+type TagError struct{ User, Tag string }
+
+func (e *TagError) Error() string { return fmt.Sprintf("user '%s' lacks the tag %s", e.User, e.Tag) }
+
+// VhostRefusedError means that no row lets the user into the vhost.
+type VhostRefusedError struct{ User, Vhost string }
+
+func (e *VhostRefusedError) Error() string {
+	return fmt.Sprintf("access to vhost '%.255s' refused for user '%s'", e.Vhost, e.User)
+}
+
+// NotFoundError means that a user, vhost or permission does not exist, or no longer does.
+type NotFoundError struct{ What, Name string }
+
+func (e *NotFoundError) Error() string { return fmt.Sprintf("%s %.255s not found", e.What, e.Name) }
+
+// FixedError refuses a change of a user or vhost of the settings file.
+type FixedError struct{ What, Name, File string }
+
+func (e *FixedError) Error() string {
+	return fmt.Sprintf("the %s %s is defined in %s, and can be changed only there", e.What, quote(e.Name), e.File)
+}
+
+// InvalidError refuses a row that breaks a rule or a limit.
+type InvalidError struct{ Reason string }
+
+func (e *InvalidError) Error() string { return e.Reason }
+
+func invalid(format string, args ...any) error { return &InvalidError{fmt.Sprintf(format, args...)} }

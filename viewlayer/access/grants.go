@@ -1,0 +1,232 @@
+package access
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// decisionsMax bounds the decisions that a principal remembers, of resources and of keys each.
+const decisionsMax = 1024
+
+// state is what the table gives a principal at one generation.
+type state struct {
+	generation uint64
+	ended      error // why the principal may no longer be in the vhost; nil while it may
+	tags       []string
+
+	permissions []*permissionRow
+	topics      map[string]*TopicPermission // the key rules, by exchange
+	scopes      scopes
+	hasACLs     bool
+	hasDenies   bool
+	allowsAll   bool // a permission gives everything, and no row denies anything
+	limitsKeys  bool // some key rule exists
+	limitsMQTT  bool // a key rule exists for MQTTExchange
+
+	mu        sync.Mutex
+	decisions map[Resource]decision
+	keys      map[keyQuestion]bool
+	matchers  map[keyQuestion]matcher // of the key rules, under a question without a key
+}
+
+// decision holds the rights on a resource that have been asked for so far, and which are given.
+type decision struct{ asked, given Right }
+
+type keyQuestion struct {
+	right         Right
+	exchange, key string
+}
+
+// resolve collects what the rows give to an identity in a vhost.
+func (t *Table) resolve(r *rows, id *Identity, vhost string) *state {
+	own, everyone := r.of(id.Name, vhost), r.of(Everyone, vhost)
+	s := &state{topics: own.topics, scopes: id.Token.scopesIn(vhost)}
+	if s.tags, s.ended = t.tags(r, id); s.ended != nil {
+		return s
+	}
+	permission := own.permission
+	switch {
+	case id.Anonymous && vhost == topic.DefaultNamespace && r.hasAnonymousDefault():
+		permission = allPermission
+	case !t.hasVhost(r, vhost):
+		s.ended = &NotFoundError{"vhost", vhost}
+		return s
+	case !id.Anonymous && id.Token == nil:
+		permission = t.permission(r, id.Name, vhost)
+	}
+	s.hasDenies = own.acls.denies+everyone.acls.denies > 0
+	if permission != nil {
+		s.permissions = append(s.permissions, permission)
+		s.allowsAll = permission.allowsAll() && !s.hasDenies
+	}
+	if len(s.scopes) > 0 {
+		s.permissions = append(s.permissions, s.scopes.permission())
+	}
+	s.hasACLs = len(own.acls.byPattern)+len(everyone.acls.byPattern) > 0
+	s.limitsKeys = len(s.topics) > 0 || slices.ContainsFunc(s.scopes, func(s Scope) bool { return !s.hasAllKeys() })
+	s.limitsMQTT = s.topics[MQTTExchange] != nil || s.scopes.limitKeys(MQTTExchange)
+	if len(s.permissions) == 0 && !own.acls.allowsAny(id.Host) && !everyone.acls.allowsAny(id.Host) {
+		s.ended = &VhostRefusedError{id.Name, vhost}
+	}
+	return s
+}
+
+// tags returns an identity's tags, or the reason why the identity no longer counts.
+func (t *Table) tags(r *rows, id *Identity) ([]string, error) {
+	isUser := !id.Anonymous && id.Token == nil
+	switch u := t.user(r, id.Name); {
+	case len(r.unreadable) > 0 && !(isUser && u != nil && u.Fixed):
+		return nil, errUnreadable
+	case id.Anonymous && r.hasAnonymousDefault():
+		return []string{TagMonitoring}, nil
+	case id.Anonymous:
+		return nil, nil
+	case id.Token != nil:
+		return id.Token.Tags, nil
+	case u == nil:
+		return nil, &NotFoundError{"user", id.Name}
+	default:
+		return u.Tags, nil
+	}
+}
+
+var errUnreadable = errors.New("the table of permissions has a row that this node cannot read")
+
+// hasAnonymousDefault reports whether anonymous clients still have all rights in the default vhost.
+// The first row that allows them something replaces those rights.
+func (r *rows) hasAnonymousDefault() bool {
+	for _, g := range r.held[AnonymousName] {
+		if g.permission != nil || len(g.acls.allowsByHost) > 0 {
+			return false
+		}
+	}
+	return true
+}
+
+func hasTag(tags []string, wanted string) bool {
+	return slices.ContainsFunc(tags, func(has string) bool { return includes(has, wanted) })
+}
+
+// missing returns those of the wanted rights that the principal lacks on a resource.
+func (p *Principal) missing(wanted Right, r Resource) Right {
+	s := p.current()
+	switch {
+	case s.ended != nil:
+		return wanted
+	case s.allowsAll && !r.internal && r.Kind != KindCluster && !(r.mqtt && s.limitsMQTT):
+		return 0
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	d := s.decisions[r]
+	if open := wanted &^ d.asked; open != 0 {
+		given, err := p.decide(s, open, r)
+		if err != nil { // a busy machine may have caused the timeout, so the answer is not kept
+			p.table.refusals.log(p.table, "an expression of %s took too long on %v, and refuses", quote(p.id.Name), r)
+			return open&^given | wanted&d.asked&^d.given
+		}
+		d = decision{d.asked | open, d.given | given&open}
+		r.Name = strings.Clone(r.Name) // callers may pass a name that lies in a buffer
+		s.decisions = remember(s.decisions, r, d, len(r.Name))
+	}
+	return wanted &^ d.given
+}
+
+// remember adds to a cache of decisions. A full cache starts again, and long names stay out.
+func remember[K comparable, V any](cache map[K]V, key K, value V, nameLength int) map[K]V {
+	if cache == nil || len(cache) >= decisionsMax {
+		cache = map[K]V{}
+	}
+	if nameLength <= nameMax {
+		cache[key] = value
+	}
+	return cache
+}
+
+// decide returns the rights on a resource. Only those that are wanted are sure to be among them.
+func (p *Principal) decide(s *state, wanted Right, r Resource) (given Right, err error) {
+	// A user who may read some MQTT keys only must not get them all by fetching their topic.
+	if !r.mqtt || !s.limitsMQTT {
+		for _, permission := range s.permissions {
+			rights, failure := permission.rights(wanted, r)
+			given, err = given|rights, errors.Join(err, failure)
+		}
+	}
+	acls := p.judgeACLs(s, r)
+	given |= acls.allowed
+	switch {
+	case r.Kind == KindCluster && hasTag(s.tags, TagAdministrator):
+		given |= Describe | Alter
+	case r.Kind == KindTopic && wanted&Create != 0: // as in Kafka, the cluster's Create covers all topics
+		cluster := p.judgeACLs(s, Cluster())
+		given |= cluster.allowed &^ cluster.denied & Create
+	}
+	if r.internal { // such a topic has the records of other vhosts
+		if given = given&^(Read|Take) | acls.byName&Read; hasTag(s.tags, TagMonitoring) {
+			given |= Read | Describe
+		}
+	}
+	return given &^ acls.denied, err
+}
+
+func (p *Principal) judgeACLs(s *state, r Resource) (v aclVerdict) {
+	if s.hasACLs {
+		t := p.table
+		t.mu.RLock()
+		defer t.mu.RUnlock()
+		t.rows.of(p.id.Name, p.vhost).acls.judge(&v, r, p.id.Host)
+		t.rows.of(Everyone, p.vhost).acls.judge(&v, r, p.id.Host)
+	}
+	return v
+}
+
+// mayUseKey applies the key rules.
+func (p *Principal) mayUseKey(q keyQuestion) bool {
+	s := p.current()
+	if s.ended != nil || !s.limitsKeys {
+		return s.ended == nil
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	allowed, known := s.keys[q]
+	if !known {
+		var err error
+		q.exchange, q.key = strings.Clone(q.exchange), strings.Clone(q.key)
+		if allowed, err = p.decideKey(s, q); err != nil {
+			return false
+		}
+		s.keys = remember(s.keys, q, allowed, len(q.key))
+	}
+	return allowed
+}
+
+func (p *Principal) decideKey(s *state, q keyQuestion) (bool, error) {
+	permission := "read"
+	if q.right == Publish {
+		permission = "write"
+	}
+	if s.scopes.limitKeys(q.exchange) && !s.scopes.allowKey(permission, q.exchange, q.key) {
+		return false, nil
+	}
+	rule := s.topics[q.exchange]
+	if rule == nil {
+		return true, nil
+	}
+	name := keyQuestion{right: q.right, exchange: q.exchange}
+	if s.matchers[name] == nil {
+		pattern := rule.Read
+		if q.right == Publish {
+			pattern = rule.Write
+		}
+		m, err := compile(substitute(pattern, strings.TrimPrefix(p.id.Name, TokenPrefix), p.vhost, p.clientID))
+		if err != nil {
+			m = matchNone // a client id made the expression too long
+		}
+		s.matchers = remember(s.matchers, name, m, 0)
+	}
+	return s.matchers[name](q.key)
+}

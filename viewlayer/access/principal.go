@@ -1,0 +1,225 @@
+package access
+
+import (
+	"context"
+	"strings"
+	"sync/atomic"
+)
+
+// Principal is an identity inside one vhost. It follows the changes of the table, and needs no
+// closing. Its methods may be called from any goroutine.
+type Principal struct {
+	table    *Table // nil for an unrestricted principal
+	id       Identity
+	vhost    string
+	clientID string
+	stripe   int
+	state    atomic.Pointer[state]
+}
+
+// Enter returns the principal of an identity in a vhost. The client id is MQTT's, and else empty.
+// The error is a *NotFoundError for the vhost or the user, a *VhostRefusedError, or ErrExpired. A
+// refusal is logged, and in a cluster waits for a round trip through the replicated log.
+func (t *Table) Enter(id Identity, vhost, clientID string) (*Principal, error) {
+	p := t.Principal(id, vhost, clientID)
+	err := p.Err()
+	if err != nil && t.CatchUp(context.Background()) {
+		t.Refresh()
+		err = p.Err()
+	}
+	if err != nil {
+		t.refusals.log(t, "%s is refused the vhost %s: %s", quote(id.Name), quote(vhost), quote(err.Error()))
+		return nil, err
+	}
+	return p, nil
+}
+
+// Principal is Enter without its check, wait and log line. If Err of the result is not nil, the
+// principal may do nothing.
+func (t *Table) Principal(id Identity, vhost, clientID string) *Principal {
+	t.Refresh()
+	return &Principal{table: t, id: id, vhost: vhost, clientID: clientID, stripe: stripeOf(id.Name)}
+}
+
+// MayEnter reports whether Enter would succeed with what this node knows now.
+func (t *Table) MayEnter(id Identity, vhost string) bool {
+	return t.Principal(id, vhost, "").Err() == nil
+}
+
+// Tags returns the tags of an identity. It has none if its user no longer exists.
+func (t *Table) Tags(id Identity) (tags []string) {
+	t.read(func(r *rows) { tags, _ = t.tags(r, &id) })
+	return tags
+}
+
+// HasTag reports whether an identity has the tag, or one that includes it.
+func (t *Table) HasTag(id Identity, tag string) bool { return hasTag(t.Tags(id), tag) }
+
+// AllowTag is HasTag with a *TagError and a line in the log.
+func (t *Table) AllowTag(id Identity, tag string) error {
+	if t.HasTag(id, tag) {
+		return nil
+	}
+	t.refusals.log(t, "%s is refused what needs the tag %s", quote(id.Name), tag)
+	return &TagError{id.Name, tag}
+}
+
+// SplitLogin reads a login name of the form "vhost:user" or "user". Both parts may contain colons, so
+// it takes the first reading whose user may enter the vhost: the last colon separates, then an
+// earlier one, then none. Without such a reading the last colon separates.
+func (t *Table) SplitLogin(login, defaultVhost, host string) (vhost, user string) {
+	last := strings.LastIndexByte(login, ':')
+	if last < 0 || len(login) > 2*nameMax+1 {
+		return defaultVhost, login
+	}
+	for i := last; i >= 0; i = strings.LastIndexByte(login[:i], ':') {
+		if t.MayEnter(Identity{Name: login[i+1:], Host: host}, login[:i]) {
+			return login[:i], login[i+1:]
+		}
+	}
+	if t.MayEnter(Identity{Name: login, Host: host}, defaultVhost) {
+		return defaultVhost, login
+	}
+	return login[:last], login[last+1:]
+}
+
+// unrestricted is the state of principals without a table.
+var unrestricted = &state{allowsAll: true, tags: []string{TagMonitoring}}
+
+// Unrestricted returns a principal with all rights in a vhost, and the tag monitoring. It serves the
+// broker's own work, and programs that embed a front-end without a table.
+func Unrestricted(name, vhost string) *Principal {
+	p := &Principal{id: Identity{Name: name}, vhost: vhost}
+	p.state.Store(unrestricted)
+	return p
+}
+
+// Name returns the name of the principal.
+func (p *Principal) Name() string { return p.id.Name }
+
+// Vhost returns the vhost that the principal has entered.
+func (p *Principal) Vhost() string { return p.vhost }
+
+// Identity returns the result of the principal's login.
+func (p *Principal) Identity() Identity { return p.id }
+
+// Generation returns a number that rises whenever the principal's rights may have changed. A caller
+// that keeps a decision reads the number first, and keeps the decision while it stays the same.
+func (p *Principal) Generation() uint64 {
+	if p.table == nil {
+		return 0
+	}
+	return p.table.shared.Load() + p.table.generations[p.stripe].Load()
+}
+
+// current returns the principal's state at the present generation.
+func (p *Principal) current() *state {
+	generation := p.Generation()
+	s := p.state.Load()
+	if s == nil || s.generation != generation {
+		p.table.mu.RLock()
+		s = p.table.resolve(p.table.rows, &p.id, p.vhost)
+		p.table.mu.RUnlock()
+		s.generation = generation
+		p.state.Store(s)
+	}
+	return s
+}
+
+// Err returns why the principal's connection must end, or nil. The errors are those of Enter.
+func (p *Principal) Err() error {
+	if token := p.id.Token; token != nil && !p.table.opts.Now().Before(token.Expires) {
+		return ErrExpired
+	}
+	return p.current().ended
+}
+
+// May reports whether the principal has all of the rights on a resource. It logs nothing, so it
+// suits lists that leave out what is refused. It does not look at the clock: Watch tells of expiry.
+func (p *Principal) May(rights Right, r Resource) bool {
+	return p.table == nil || p.missing(rights, r) == 0
+}
+
+// Allow is May with a *RefusedError and a line in the log.
+func (p *Principal) Allow(rights Right, r Resource) error {
+	if p.table == nil {
+		return nil
+	}
+	if missing := p.missing(rights, r); missing != 0 {
+		return p.refuse(missing, r)
+	}
+	return nil
+}
+
+func (p *Principal) refuse(missing Right, r Resource) error {
+	p.table.refusals.log(p.table, "%s is refused %v on %v in vhost %s", quote(p.id.Name), missing, r, quote(p.vhost))
+	r.Name = strings.Clone(r.Name)
+	return &RefusedError{User: p.id.Name, Vhost: p.vhost, Right: missing, Resource: r}
+}
+
+// Denies reports whether an ACL denies one of the rights, as opposed to no row allowing it.
+func (p *Principal) Denies(rights Right, r Resource) bool {
+	return p.judgeACLs(p.current(), r).denied&rights != 0
+}
+
+// MayUseKey reports whether the key rules of a topic exchange allow a key: a routing key for the
+// right Publish, a binding key for Read. The right on the exchange itself is a question of its own.
+func (p *Principal) MayUseKey(right Right, exchange, key string) bool {
+	return p.mayUseKey(keyQuestion{right, exchange, key})
+}
+
+// AllowKey is MayUseKey with a *RefusedError and a line in the log.
+func (p *Principal) AllowKey(right Right, exchange, key string) error {
+	if p.MayUseKey(right, exchange, key) {
+		return nil
+	}
+	r := Exchange(strings.Clone(exchange))
+	p.table.refusals.log(p.table, "%s is refused %v with the key %s on %v in vhost %s",
+		quote(p.id.Name), right, quote(key), r, quote(p.vhost))
+	return &RefusedError{User: p.id.Name, Vhost: p.vhost, Right: right, Resource: r, Key: new(strings.Clone(key))}
+}
+
+// IsUnrestricted reports whether the principal may use every topic, exchange and key of its vhost,
+// except internal topics. A hot path can then skip its checks.
+func (p *Principal) IsUnrestricted() bool {
+	s := p.current()
+	return s.ended == nil && s.allowsAll && !s.limitsKeys
+}
+
+// LimitsMQTT reports whether the principal has a key rule on MQTTExchange. A queue or topic that it
+// creates must be closed to MQTT.
+func (p *Principal) LimitsMQTT() bool { return p.current().limitsMQTT }
+
+// HasTag reports whether the principal has the tag, or one that includes it.
+func (p *Principal) HasTag(tag string) bool { return hasTag(p.current().tags, tag) }
+
+// AllowTag is HasTag with a *TagError and a line in the log.
+func (p *Principal) AllowTag(tag string) error {
+	switch {
+	case p.HasTag(tag):
+		return nil
+	case p.table == nil:
+		return &TagError{p.id.Name, tag}
+	}
+	return p.table.AllowTag(p.id, tag)
+}
+
+// MaySendAs reports whether a message of the principal may have this user-id. A token's name counts
+// without its prefix too, unless a local user has that name.
+func (p *Principal) MaySendAs(userID []byte) bool {
+	if string(userID) == p.id.Name || p.HasTag(TagImpersonator) {
+		return true
+	}
+	if p.id.Token == nil || TokenPrefix+string(userID) != p.id.Name {
+		return false
+	}
+	p.table.mu.RLock()
+	defer p.table.mu.RUnlock()
+	return p.table.user(p.table.rows, string(userID)) == nil
+}
+
+// MayEnter reports whether the principal's identity may enter another vhost. A reader of an internal
+// topic gets only the records of such vhosts.
+func (p *Principal) MayEnter(vhost string) bool {
+	return p.table == nil || p.table.MayEnter(p.id, vhost)
+}

@@ -1,0 +1,44 @@
+package access
+
+import "slices"
+
+// scopes are those of a token that hold in one vhost.
+type scopes []Scope
+
+func (t *Token) scopesIn(vhost string) (list scopes) {
+	if t == nil {
+		return nil
+	}
+	for _, s := range t.Scopes {
+		if matchWildcard(s.Vhost, vhost) {
+			list = append(list, s)
+		}
+	}
+	return list
+}
+
+// permission returns the scopes as one permission.
+func (list scopes) permission() *permissionRow {
+	matcher := func(permission string) matcher {
+		return func(name string) (bool, error) {
+			return slices.ContainsFunc(list, func(s Scope) bool {
+				return s.Permission == permission && matchWildcard(s.Name, name)
+			}), nil
+		}
+	}
+	return &permissionRow{configure: matcher("configure"), write: matcher("write"), read: matcher("read")}
+}
+
+func (s Scope) hasAllKeys() bool { return s.Key == "" || s.Key == "*" }
+
+// limitKeys reports whether a scope on the exchange names some keys only.
+func (list scopes) limitKeys(exchange string) bool {
+	return slices.ContainsFunc(list, func(s Scope) bool { return !s.hasAllKeys() && matchWildcard(s.Name, exchange) })
+}
+
+// allowKey reports whether a scope with this permission covers a key of the exchange.
+func (list scopes) allowKey(permission, exchange, key string) bool {
+	return slices.ContainsFunc(list, func(s Scope) bool {
+		return s.Permission == permission && matchWildcard(s.Name, exchange) && (s.hasAllKeys() || matchWildcard(s.Key, key))
+	})
+}

@@ -1,0 +1,162 @@
+package access
+
+import (
+	"context"
+	"errors"
+	"hash/fnv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/logging"
+)
+
+// Options are what a Table is made of.
+type Options struct {
+	Store *logstore.Store
+	// File names the settings file in errors. Vhosts, Users and Permissions are those of that file.
+	// A permission whose Vhost is Everyone holds in all vhosts.
+	File        string
+	Vhosts      []string
+	Users       []User
+	Permissions []Permission
+	// Guest, unless nil, is a user with all rights until the log replaces or deletes it.
+	Guest *User
+
+	Now       func() time.Time
+	AfterFunc func(time.Duration, func()) *time.Timer
+	Logger    *logging.Logger
+}
+
+// stripes is the number of generations. Principals share one by the hash of their name, so that a
+// change of one user's rows makes few others decide again.
+const stripes = 1024
+
+// Table is this node's copy of the users, vhosts and grants. Its methods may be called from any
+// goroutine.
+type Table struct {
+	opts     Options
+	log      logging.Printer
+	fixed    fixedRows
+	refusals refusalLog
+	catchUp  catchUp
+
+	refreshing sync.Mutex // is held while changes are read from watcher
+	watcher    *logstore.Watcher
+
+	mu   sync.RWMutex
+	rows *rows
+
+	shared      atomic.Uint64 // counts the changes that may concern every principal
+	generations [stripes]atomic.Uint64
+	watches     watches
+}
+
+// Open reads the table from the store. The error is an *InvalidError for a row of the options.
+func Open(o Options) (*Table, error) {
+	t := &Table{opts: o, log: logging.To(o.Logger, nil)}
+	if t.opts.File = "the broker's settings"; o.File != "" {
+		t.opts.File += " (" + o.File + ")"
+	}
+	if err := t.fixed.load(o); err != nil {
+		return nil, err
+	}
+	t.rows, t.watcher = newRows(), o.Store.Watch(prefix)
+	t.Refresh()
+	return t, nil
+}
+
+// Run keeps the table up to date with the changes of other nodes, until ctx ends or the store closes.
+func (t *Table) Run(ctx context.Context) {
+	for {
+		changes := t.opts.Store.Watch(prefix)
+		var err error
+		for err == nil {
+			t.Refresh()
+			_, err = changes.Next(ctx)
+		}
+		if changes.Stop(); !errors.Is(err, logstore.ErrWatchLagged) {
+			return
+		}
+	}
+}
+
+// Refresh reads every change that this node's store has applied, and tells the principals.
+func (t *Table) Refresh() {
+	t.refreshing.Lock()
+	changed := t.readChanges()
+	for stripe := range changed {
+		if stripe == allStripes {
+			t.shared.Add(1)
+		} else {
+			t.generations[stripe].Add(1)
+		}
+	}
+	t.refreshing.Unlock()
+	t.watches.tell(changed)
+}
+
+// allStripes stands for a change that may concern every principal.
+const allStripes = -1
+
+// readChanges applies the pending changes and returns the stripes that they concern. Readers see
+// a transaction whole: a user who lost a key rule and kept a permission would gain rights.
+func (t *Table) readChanges() map[int]bool {
+	var events []logstore.Event
+	restarted := false
+	for {
+		t.opts.Store.Get(versionKey) // waits until the watcher has all events of a transaction
+		before := len(events)
+		e, ok, err := t.watcher.Poll()
+		for ; ok; e, ok, err = t.watcher.Poll() {
+			events = append(events, e)
+		}
+		if errors.Is(err, logstore.ErrWatchLagged) {
+			t.watcher, events, restarted = t.opts.Store.Watch(prefix), nil, true
+		} else if len(events) == before {
+			break
+		}
+	}
+	if len(events) == 0 && !restarted {
+		return nil
+	}
+	changed := map[int]bool{}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if restarted {
+		t.rows, changed[allStripes] = newRows(), true
+	}
+	for _, e := range events {
+		principal, err := t.rows.apply(e)
+		if err != nil {
+			t.log.Errorf("only users of the settings file are admitted, because the key %q is unreadable: %v", e.Key, err)
+		}
+		if principal == Everyone {
+			changed[allStripes] = true
+		} else if principal != "" {
+			changed[stripeOf(principal)] = true
+		}
+	}
+	return changed
+}
+
+func stripeOf(principal string) int {
+	h := fnv.New32a()
+	h.Write([]byte(principal))
+	return int(h.Sum32() % stripes)
+}
+
+// read calls f with rows that include every change that this node's store has applied.
+func (t *Table) read(f func(*rows)) {
+	t.Refresh()
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	f(t.rows)
+}
+
+// IsUsed reports whether the log holds a user or a grant.
+func (t *Table) IsUsed() (used bool) {
+	t.read(func(r *rows) { used = r.users.Len() > 0 || len(r.byKey) > 0 })
+	return used
+}

@@ -1,0 +1,94 @@
+package access
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+)
+
+// TopicPermission is a key rule: it limits the routing keys with which a user may publish to a topic
+// exchange, and the keys with which it may bind. The expressions may contain {username}, {vhost}
+// and {client_id}. Without a key rule all keys are allowed.
+type TopicPermission struct {
+	User     string `json:"user"`
+	Vhost    string `json:"vhost"`
+	Exchange string `json:"exchange"`
+	Write    string `json:"write"`
+	Read     string `json:"read"`
+}
+
+// Check reports a name or an expression that is not allowed. The error is an *InvalidError.
+func (p TopicPermission) Check() error {
+	return cmp.Or(checkName("user", p.User), checkName("vhost", p.Vhost), checkName("exchange", p.Exchange),
+		CheckPattern(substitute(p.Write, "x", "x", "x")), CheckPattern(substitute(p.Read, "x", "x", "x")))
+}
+
+func (p *TopicPermission) holder() holder { return holder{p.User, p.Vhost} }
+func (p *TopicPermission) prepare() error { return p.Check() }
+func (p *TopicPermission) key() string {
+	return rowKey(topicPermissionPrefix, p.User, p.Vhost, p.Exchange)
+}
+
+// index replaces the map, because principals keep the former one.
+func (p *TopicPermission) index(g *grants, add bool) {
+	topics := map[string]*TopicPermission{}
+	maps.Copy(topics, g.topics)
+	if delete(topics, p.Exchange); add {
+		topics[p.Exchange] = p
+	}
+	g.topics = topics
+}
+
+func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }
+
+// TopicPermissions returns the key rules of a user in a vhost, ordered by user, vhost and exchange.
+// An empty name stands for all.
+func (t *Table) TopicPermissions(user, vhost string) (list []TopicPermission) {
+	t.read(func(r *rows) {
+		t.eachHolder(r, user, vhost, func(h holder) {
+			topics := r.of(h.principal, h.vhost).topics
+			for _, exchange := range sortedKeys(topics) {
+				list = append(list, *topics[exchange])
+			}
+		})
+	})
+	return list
+}
+
+// SetTopicPermission creates or replaces a key rule. A user of the settings file may have one too.
+func (t *Table) SetTopicPermission(ctx context.Context, by string, p TopicPermission) (created bool, err error) {
+	if err := p.Check(); err != nil {
+		return false, err
+	}
+	err = t.change(ctx, by, func(e *edit) error {
+		if err := e.checkHolder(p.holder()); err != nil {
+			return err
+		}
+		old := e.rows.of(p.User, p.Vhost).topics[p.Exchange]
+		if created = old == nil; created || *old != p {
+			e.put(p.key(), p)
+			e.say("set the topic permission of %s on exchange %s in vhost %s: write %q, read %q",
+				quote(p.User), quote(p.Exchange), quote(p.Vhost), p.Write, p.Read)
+		}
+		return nil
+	})
+	return created, err
+}
+
+// DeleteTopicPermissions deletes a user's key rule for an exchange, or for all if exchange is empty.
+func (t *Table) DeleteTopicPermissions(ctx context.Context, by, user, vhost, exchange string) error {
+	return t.change(ctx, by, func(e *edit) error {
+		topics := e.rows.of(user, vhost).topics
+		for _, name := range sortedKeys(topics) {
+			if exchange == "" || exchange == name {
+				e.remove(topics[name].key())
+				e.say("deleted the topic permission of %s on exchange %s in vhost %s", quote(user), quote(name), quote(vhost))
+			}
+		}
+		if len(e.values) == 0 {
+			return &NotFoundError{"topic permission of", user}
+		}
+		return nil
+	})
+}

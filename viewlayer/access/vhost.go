@@ -1,0 +1,149 @@
+package access
+
+import (
+	"bytes"
+	"context"
+	"maps"
+	"slices"
+)
+
+// descriptionMax bounds the bytes of a vhost's description.
+const descriptionMax = 4096
+
+// Vhost is a namespace of topics, exchanges, groups and sessions.
+type Vhost struct {
+	Name             string   `json:"-"`
+	Description      string   `json:"description,omitempty"`
+	Tags             []string `json:"tags,omitempty"`
+	DefaultQueueType string   `json:"default_queue_type,omitempty"`
+	// Deleting is set from DeleteVhost to ForgetVhost. Such a vhost counts as absent.
+	Deleting bool `json:"deleting,omitempty"`
+	// Fixed marks a vhost of the settings file.
+	Fixed bool `json:"-"`
+}
+
+// Check reports what would keep the vhost out of the table. The error is an *InvalidError.
+func (v *Vhost) Check() error {
+	switch {
+	case v.Name == Everyone:
+		return invalid("no vhost may be called %s, which stands for all of them", Everyone)
+	case len(v.Description) > descriptionMax:
+		return invalid("the description has %d bytes, at most %d are allowed", len(v.Description), descriptionMax)
+	case len(v.Tags) > tagsMax:
+		return invalid("the vhost has %d tags, at most %d are allowed", len(v.Tags), tagsMax)
+	}
+	for _, tag := range v.Tags {
+		if err := checkName("tag", tag); err != nil {
+			return err
+		}
+	}
+	return checkName("vhost", v.Name)
+}
+
+// vhost returns a vhost, unless it is absent or being deleted. One of the settings file may have
+// its description in the log.
+func (t *Table) vhost(r *rows, name string) (v Vhost, found bool) {
+	if row := r.vhosts[name]; row != nil && !row.Deleting {
+		v, found = *row, true
+	}
+	v.Name, v.Fixed = name, t.fixed.vhosts[name]
+	return v, found || v.Fixed
+}
+
+func (t *Table) hasVhost(r *rows, name string) bool {
+	_, found := t.vhost(r, name)
+	return found
+}
+
+func (t *Table) vhostNames(r *rows) []string {
+	names := slices.AppendSeq(slices.Collect(maps.Keys(r.vhosts)), maps.Keys(t.fixed.vhosts))
+	slices.Sort(names)
+	return slices.DeleteFunc(slices.Compact(names), func(name string) bool { return !t.hasVhost(r, name) })
+}
+
+// Vhost returns a vhost of the settings file or of the log.
+func (t *Table) Vhost(name string) (v Vhost, found bool) {
+	t.read(func(r *rows) { v, found = t.vhost(r, name) })
+	return v, found
+}
+
+// Vhosts returns all vhosts, by name.
+func (t *Table) Vhosts() (vhosts []Vhost) {
+	t.read(func(r *rows) {
+		for _, name := range t.vhostNames(r) {
+			v, _ := t.vhost(r, name)
+			vhosts = append(vhosts, v)
+		}
+	})
+	return vhosts
+}
+
+// SetVhost creates a vhost, or changes its description. If the author is a user of the log, it gets
+// all rights in a new vhost, as in RabbitMQ.
+func (t *Table) SetVhost(ctx context.Context, by string, v Vhost) (created bool, err error) {
+	if v.Deleting = false; v.Check() != nil {
+		return false, v.Check()
+	}
+	err = t.change(ctx, by, func(e *edit) error {
+		if row := e.rows.vhosts[v.Name]; row != nil && row.Deleting {
+			return invalid("the vhost %s is still being deleted", quote(v.Name))
+		}
+		old, found := t.vhost(e.rows, v.Name)
+		if created = !found; found && bytes.Equal(encode(old), encode(v)) {
+			return nil
+		}
+		if e.put(vhostPrefix+v.Name, v); found {
+			e.say("changed the vhost %s", quote(v.Name))
+			return nil
+		}
+		if author := t.user(e.rows, by); author != nil && author.raw != nil {
+			e.put(rowKey(permissionPrefix, by, v.Name), everything(by, v.Name))
+		}
+		e.say("created the vhost %s", quote(v.Name))
+		return nil
+	})
+	return created, err
+}
+
+// DeleteVhost closes a vhost and deletes its grants. The caller then removes what is inside, and
+// calls ForgetVhost. After a crash between the two, DeletingVhosts names the vhost.
+func (t *Table) DeleteVhost(ctx context.Context, by, name string) error {
+	return t.change(ctx, by, func(e *edit) error {
+		switch v, found := t.vhost(e.rows, name); {
+		case !found:
+			return &NotFoundError{"vhost", name}
+		case v.Fixed:
+			return &FixedError{"vhost", name, t.opts.File}
+		}
+		e.put(vhostPrefix+name, Vhost{Deleting: true})
+		for principal := range e.rows.held {
+			e.removeGrants(e.rows.of(principal, name), nil)
+		}
+		e.say("deleted the vhost %s", quote(name))
+		return nil
+	})
+}
+
+// DeletingVhosts returns the vhosts that were deleted and whose content may still exist. It leaves
+// out one that the settings file has brought back.
+func (t *Table) DeletingVhosts() (names []string) {
+	t.read(func(r *rows) {
+		for name, v := range r.vhosts {
+			if v.Deleting && !t.fixed.vhosts[name] {
+				names = append(names, name)
+			}
+		}
+	})
+	slices.Sort(names)
+	return names
+}
+
+// ForgetVhost frees the name of a deleted vhost whose content is gone.
+func (t *Table) ForgetVhost(ctx context.Context, name string) error {
+	return t.change(ctx, "", func(e *edit) error {
+		if v := e.rows.vhosts[name]; v != nil && v.Deleting {
+			e.remove(vhostPrefix + name)
+		}
+		return nil
+	})
+}

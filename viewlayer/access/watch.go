@@ -1,0 +1,87 @@
+package access
+
+import (
+	"sync"
+	"time"
+)
+
+// watches are the callbacks of the principals, by stripe.
+type watches struct {
+	mu       sync.Mutex
+	byStripe [stripes]map[*watch]struct{}
+}
+
+type watch struct {
+	changed func()
+	expiry  *time.Timer // nil without a token
+	stopped bool
+}
+
+// Watch calls changed whenever the principal's rights may have changed, and when its token expires.
+// The owner then ends the connection if Err is not nil, and else checks again what is under way.
+// A change before Watch returns may go untold, so the owner checks once after the call too.
+//
+// The callback runs on any goroutine that uses the table, perhaps shortly after stop. It must
+// not block, or take a lock that is held during calls of the table.
+func (p *Principal) Watch(changed func()) (stop func()) {
+	if p.table == nil {
+		return func() {}
+	}
+	all, w := &p.table.watches, &watch{changed: changed}
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	if all.byStripe[p.stripe] == nil {
+		all.byStripe[p.stripe] = map[*watch]struct{}{}
+	}
+	all.byStripe[p.stripe][w] = struct{}{}
+	if p.id.Token != nil {
+		p.awaitExpiry(w)
+	}
+	return func() {
+		all.mu.Lock()
+		defer all.mu.Unlock()
+		if w.stopped = true; w.expiry != nil {
+			w.expiry.Stop()
+		}
+		if delete(all.byStripe[p.stripe], w); len(all.byStripe[p.stripe]) == 0 {
+			all.byStripe[p.stripe] = nil // a map keeps the memory of its largest size
+		}
+	}
+}
+
+// awaitExpiry sets the timer of a token. It sets it again if the clock was put back meanwhile. The
+// caller holds the lock of the watches.
+func (p *Principal) awaitExpiry(w *watch) {
+	t, expires := p.table, p.id.Token.Expires
+	w.expiry = t.opts.AfterFunc(expires.Sub(t.opts.Now()), func() {
+		if !t.opts.Now().Before(expires) {
+			w.changed()
+			return
+		}
+		t.watches.mu.Lock()
+		defer t.watches.mu.Unlock()
+		if !w.stopped {
+			p.awaitExpiry(w)
+		}
+	})
+}
+
+// tell calls the callbacks of the stripes that have changed.
+func (all *watches) tell(changed map[int]bool) {
+	if len(changed) == 0 {
+		return
+	}
+	var told []*watch
+	all.mu.Lock()
+	for stripe, watches := range &all.byStripe {
+		if len(watches) > 0 && (changed[allStripes] || changed[stripe]) {
+			for w := range watches {
+				told = append(told, w)
+			}
+		}
+	}
+	all.mu.Unlock()
+	for _, w := range told {
+		w.changed()
+	}
+}

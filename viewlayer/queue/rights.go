@@ -1,0 +1,50 @@
+package queue
+
+import (
+	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// Allow checks a principal's rights on a queue of its vhost, whether or not the queue exists. The
+// error is an *access.RefusedError.
+func (v *View) Allow(p *access.Principal, rights access.Right, name string) error {
+	return p.Allow(rights, access.FindQueue(v.topics, p.Vhost(), name))
+}
+
+// RightsToConsume returns what a consumer with these arguments needs on the queue.
+func (q *Queue) RightsToConsume(consumerArguments message.Table) access.Right {
+	if q.Streams(consumerArguments) {
+		return access.Read
+	}
+	return access.Consume
+}
+
+// AllowDeclare checks that a principal may make a declaration. The error is an *access.RefusedError
+// or an *ArgumentError.
+//
+// If the principal may use only some of MQTT's keys, AllowDeclare closes the new queue to MQTT. The
+// queue would otherwise receive what every device publishes under its name.
+func (v *View) AllowDeclare(p *access.Principal, d *Declaration) error {
+	if p.IsUnrestricted() {
+		return nil
+	}
+	queue, needs := access.QueueNamed(d.Name), access.Create
+	if t, err := v.topics.Find(d.Namespace, d.Name); err == nil {
+		if queue = access.Topic(t); t.Implicit != topic.Explicit {
+			needs |= access.Alter // the declaration may adopt the topic
+		}
+	}
+	if d.Passive {
+		needs = access.Describe
+	}
+	if err := p.Allow(needs, queue); err != nil || d.Passive {
+		return err
+	}
+	d.closedToMQTT = p.LimitsMQTT()
+	r, err := parseRules(d.Name, d.Arguments, v.requeue)
+	if err != nil || r.letters.exchange == nil {
+		return err
+	}
+	return p.AllowForwarding(v.topics, queue, string(r.letters.exchange), r.letters.routingKey)
+}
