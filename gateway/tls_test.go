@@ -129,7 +129,7 @@ func TestEveryProtocolIsServedWithTLSAlone(t *testing.T) {
 		}
 	}
 	await(t, "both subscribers have the message", func() bool { return len(received) == 2 })
-	if !bytes.Equal(<-received, body) || !bytes.Equal(<-received, body) {
+	if first, second := <-received, <-received; !bytes.Equal(first, body) || !bytes.Equal(second, body) {
 		t.Error("the message has changed")
 	}
 	consumer, err := kgo.NewClient(kgo.SeedBrokers(at["kafka_tls"]), kgo.DialTLSConfig(i.trusting()), kgo.ConsumeTopics("secret"))
