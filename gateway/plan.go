@@ -26,6 +26,7 @@ type plan struct {
 	http      httpPlan
 	https     httpPlan // its pprof is that of http
 	tls       tlsPlan
+	oauth     config.OAuth
 	most      int64 // connections of all listeners
 	memory    int64 // 0: by the machine
 	stall     time.Duration
@@ -85,6 +86,7 @@ func newPlan(c *config.Config) *plan {
 		producers: group.ProducerOptions{Expiry: c.Kafka.Producers, OffsetsKept: c.Kafka.Batches},
 		http:      httpPlan{c.HTTP.Listen, c.Source("http.listen"), c.HTTP.Pprof},
 		https:     httpPlan{addr: c.HTTP.ListenTLS, source: c.Source("http.listen_tls")},
+		oauth:     c.OAuth,
 		tls:       tlsPlan{c.TLS, c.Cluster.TLS},
 		most:      int64(c.Limits.Connections),
 		memory:    c.Limits.Memory,

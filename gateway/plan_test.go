@@ -13,7 +13,8 @@ import (
 
 // elsewhere are the keys that do not act through the plan, with the test that shows that they act.
 var elsewhere = map[string]string{
-	"log.level": "TestLogIsWrittenAsConfigured", "log.format": "TestLogIsWrittenAsConfigured",
+	"oauth.keys": "TestTokenLogsInWithKeysFromAFile",
+	"log.level":  "TestLogIsWrittenAsConfigured", "log.format": "TestLogIsWrittenAsConfigured",
 	"http.secret": "TestManualRestoresASingleNode",
 }
 
@@ -42,6 +43,7 @@ var others = settings{
 	"websocket.listen": ":11", "websocket.origins": "*", "websocket.connections": "51",
 	"amqp.listen_tls": ":12", "kafka.listen_tls": ":13", "mqtt.listen_tls": ":14", "websocket.listen_tls": ":15", "http.listen_tls": ":16",
 	"tls.cert": "a", "tls.key": "b", "tls.client_ca": "c", "tls.require_client_cert": "true", "tls.name_from": "uri", "tls.handshake_timeout": "74s",
+	"oauth.issuer": "g", "oauth.audience": "h", "oauth.jwks_url": "https://i.invalid", "oauth.ca": "j", "oauth.name_claim": "k", "oauth.scope_claim": "l",
 	"cluster.tls": "true", "cluster.tls_ca": "d", "cluster.tls_cert": "e", "cluster.tls_key": "f", "kafka.advertise_tls": "there:17",
 	"container.guess": "true", "vhosts": "[/, other]", "users": "[{name: other, password: x}]",
 }
@@ -52,10 +54,11 @@ func TestEveryKeyReachesTheCode(t *testing.T) {
 	planOf := func(overrides ...config.Override) string {
 		// These keys are needed by others.
 		var needed []config.Override
-		for _, key := range []string{"tls.cert", "tls.key", "tls.client_ca", "cluster.tls_ca", "cluster.tls_cert", "cluster.tls_key"} {
+		for _, key := range []string{"tls.cert", "tls.key", "tls.client_ca", "cluster.tls_ca", "cluster.tls_cert", "cluster.tls_key", "oauth.issuer", "oauth.audience"} {
 			needed = append(needed, config.Override{Key: key, Value: "file", From: "test"})
 		}
 		needed = append(needed, config.Override{Key: "kafka.listen_tls", Value: ":9093", From: "test"})
+		needed = append(needed, config.Override{Key: "oauth.jwks_url", Value: "https://issuer.invalid", From: "test"})
 		c, err := config.Load("", nil, append(needed, overrides...))
 		if err != nil {
 			t.Fatal(err)

@@ -25,6 +25,7 @@ type Config struct {
 	WebSocket WebSocket
 	HTTP      HTTP
 	TLS       TLS
+	OAuth     OAuth
 	Limits    Limits
 	Queue     Queue
 	Group     Group
@@ -255,6 +256,7 @@ func Default() *Config {
 		},
 		WebSocket: WebSocket{Connections: 10_000},
 		HTTP:      HTTP{Listen: "127.0.0.1:15672"},
+		OAuth:     OAuth{NameClaim: "sub", ScopeClaim: "scope"},
 		TLS:       TLS{NameFrom: "common_name", HandshakeTimeout: 10 * time.Second},
 		Limits:    Limits{Connections: 10_000, StallTimeout: 10 * time.Second},
 		Queue:     Queue{Requeue: "original", CounterHeaders: "auto", AckPolicy: "delete"},

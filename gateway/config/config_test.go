@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -273,6 +274,13 @@ func TestEveryKeyCanBeSetEverywhereAndIsPrinted(t *testing.T) {
 		var more []Override // what the key makes necessary
 		if s.key == "cluster.listen" || s.key == "cluster.nats" {
 			more = []Override{{"node", "n1", "--node"}, {"cluster.secret", "s", "--set"}, {"cluster.seeds", "a:1,b:1", "--set"}}
+		}
+		if strings.HasPrefix(s.key, "oauth.") {
+			more = []Override{{"oauth.issuer", "a", "--set"}, {"oauth.audience", "b", "--set"}, {"oauth.keys", "c", "--set"}}
+			if s.key == "oauth.jwks_url" {
+				want, more = "https://issuer.invalid", more[:2]
+			}
+			more = slices.DeleteFunc(more, func(o Override) bool { return o.Key == s.key })
 		}
 		if strings.Contains(s.key, "tls") {
 			for _, file := range []string{"tls.cert", "tls.key", "tls.client_ca", "cluster.tls_ca", "cluster.tls_cert", "cluster.tls_key"} {

@@ -357,6 +357,29 @@ tls:
   # Allowed: 100ms to 10m.
   handshake_timeout: 10s
 
+oauth:
+  # The issuer (iss) whose tokens (JWT) are logins.
+  # Allowed: a text, or "": no token is accepted.
+  issuer: ""
+  # The audience (aud) that a token must name. With a dot, it also begins each scope.
+  # Allowed: a text.
+  audience: ""
+  # Where the issuer publishes its keys.
+  # Allowed: an https:// URL, or "".
+  jwks_url: ""
+  # The authorities that are trusted for oauth.jwks_url, instead of the system's.
+  # Allowed: a PEM file, or "".
+  ca: ""
+  # The issuer's public keys as a JSON Web Key Set or in PEM format, instead of oauth.jwks_url.
+  # Allowed: a file, or "".
+  keys: ""
+  # The claim that names the client.
+  # Allowed: the name of a claim.
+  name_claim: sub
+  # The claim that holds the scopes. Dots lead to a nested claim.
+  # Allowed: the name of a claim.
+  scope_claim: scope
+
 limits:
   # The limit of connections of all protocols together. Further ones are closed at once.
   # Allowed: 1 to 1048576.

@@ -172,6 +172,7 @@ func (l *loader) check() {
 	l.checkOrigins()
 	l.checkListeners()
 	l.checkTLS()
+	l.checkOAuth()
 	l.checkDeniedFilters()
 	if c.AMQP.Listen+c.Kafka.Listen+c.MQTT.Listen+c.WebSocket.Listen == "" &&
 		c.AMQP.ListenTLS+c.Kafka.ListenTLS+c.MQTT.ListenTLS+c.WebSocket.ListenTLS == "" {

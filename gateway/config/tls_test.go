@@ -9,6 +9,8 @@ func TestIncompleteSecuritySettingsAreRefused(t *testing.T) {
 	t.Parallel()
 	for set, want := range map[string]string{
 		"mqtt.listen_tls=:1 tls.cert=a":                   "mqtt.listen_tls needs tls.key",
+		"oauth.issuer=a oauth.keys=b":                     "tokens need",
+		"oauth.jwks_url=http://issuer.invalid":            "must be an https:// URL",
 		"tls.require_client_cert=true":                    "needs tls.client_ca",
 		"cluster.tls=true tls.cert=a tls.key=b":           "needs cluster.tls_ca",
 		"cluster.tls_cert=a":                              "needs cluster.tls_key",
