@@ -42,7 +42,7 @@ var importRules = []importRule{
 	{"viewlayer/internal", []string{"logstore"}},
 	{"viewlayer/message", []string{"logstore"}},
 	{"viewlayer/topic", []string{"viewlayer/internal", "viewlayer/message", "logstore"}},
-	{"viewlayer/access", []string{"viewlayer/message", "viewlayer/topic", "logstore"}},
+	{"viewlayer/access", []string{"viewlayer/internal", "viewlayer/message", "viewlayer/topic", "logstore"}},
 	{"viewlayer/dedup", []string{"viewlayer/internal", "viewlayer/message", "viewlayer/topic", "logstore"}},
 	{"viewlayer/publish", []string{"viewlayer/dedup", "viewlayer/message", "viewlayer/topic", "logstore"}},
 	{"viewlayer/exchange", []string{"viewlayer/access", "viewlayer/publish", "viewlayer/dedup", "viewlayer/message", "viewlayer/topic", "logstore"}},

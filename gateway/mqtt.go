@@ -37,6 +37,7 @@ func sessionOptions(c *config.Config) session.Options {
 func (g *Gateway) openSessions() {
 	o := g.plan.sessions
 	o.Topics, o.Router, o.Logger = g.views.topics, g.views.router, partLogger(g.log, "sessions")
+	o.Access = g.views.logins.Table()
 	o.NewID, o.Now, o.After, o.Go = randomText, g.now, time.After, func(f func()) { go f() }
 	if g.node != nil {
 		o.Epoch, o.Dead = g.node.Epoch(), g.node.Dead
@@ -47,7 +48,7 @@ func (g *Gateway) openSessions() {
 // newMQTT makes the MQTT front-end.
 func (g *Gateway) newMQTT() *mqtt.Server {
 	o := g.plan.mqtt
-	o.Sessions, o.Auth = g.views.sessions, g.newUsers()
+	o.Sessions, o.Logins = g.views.sessions, g.views.logins
 	o.Version, o.Logger = g.opts.Version, partLogger(g.log, "mqtt")
 	o.Near = g.nearIf(g.plan.guess.anonymous)
 	o.Memory = g.store.Memory()

@@ -25,7 +25,8 @@ func (c *connection) connect() error {
 	}
 	c.client, c.bridge = string(p.ClientID), p.Bridge
 	ack := wire.Connack{Properties: c.negotiate(&p)}
-	if err := c.login(&p, &ack); err != nil {
+	id, err := c.login(&p, &ack)
+	if err != nil {
 		return err
 	}
 	if c.client == "" && (p.Version == wire.V5 || p.Version == wire.V311 && p.CleanStart) {
@@ -35,7 +36,11 @@ func (c *connection) connect() error {
 	if len(ack.Append(nil, p.Version)) > c.packetMax {
 		return wire.Errorf(wire.PacketTooLarge, "the maximum packet size leaves no room for CONNACK")
 	}
-	s, present, err := c.server.opts.Sessions.Connect(c.request(&p))
+	r := c.request(&p)
+	if r.Principal, err = c.server.logins.enter(id, c.account.vhost, c.client); err != nil {
+		return err
+	}
+	s, present, err := c.server.opts.Sessions.Connect(r)
 	if err != nil {
 		return err
 	}

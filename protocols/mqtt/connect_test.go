@@ -208,7 +208,7 @@ func TestDrainTellsClientsAndSavesTheirProgress(t *testing.T) {
 
 func TestSCRAM(t *testing.T) {
 	scene(t, func(t *testing.T, b *broker) {
-		for method, hash := range methods {
+		for method, hash := range map[string]scram.HashGeneratorFcn{"SCRAM-SHA-256": scram.SHA256, "SCRAM-SHA-512": scram.SHA512} {
 			var talk *scram.ClientConversation
 			answer := func(to wire.Properties) wire.Properties {
 				data, _ := to.Bytes(wire.AuthenticationData)

@@ -93,7 +93,7 @@ func (c *connection) tell(cause error, connected bool) {
 	case code == wire.MalformedPacket || code == wire.ProtocolError:
 		c.server.violations.Add(1)
 	}
-	if code != wire.ServerShuttingDown && code != wire.UseAnotherServer {
+	if code != wire.ServerShuttingDown && code != wire.UseAnotherServer && !isLogged(cause) {
 		logf := c.server.opts.log.Infof
 		switch code {
 		case wire.QuotaExceeded, wire.BadUserNameOrPassword:

@@ -6,6 +6,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/protocols/mqtt/wire"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/session"
 )
 
@@ -17,12 +18,23 @@ var (
 	errCredentials  = wire.Errorf(wire.BadUserNameOrPassword, "the user name or the password is wrong")
 )
 
+// loggedError is a refusal that the table of permissions has logged, at its bounded rate.
+type loggedError struct{ error }
+
+func (e loggedError) Unwrap() error { return e.error }
+
+func isLogged(err error) bool {
+	return errors.As(err, new(loggedError)) || errors.As(err, new(*access.RefusedError))
+}
+
 // codes has the reason code for each refusal of package session.
 var codes = map[error]wire.Code{
 	session.ErrTakenOver:      wire.SessionTakenOver,
 	session.ErrClientID:       wire.ClientIdentifierNotValid,
 	session.ErrTopic:          wire.TopicNameInvalid,
 	session.ErrReserved:       wire.NotAuthorized,
+	session.ErrClosed:         wire.NotAuthorized,
+	access.ErrExpired:         wire.NotAuthorized,
 	session.ErrPayloadFormat:  wire.PayloadFormatInvalid,
 	session.ErrFilter:         wire.TopicFilterInvalid,
 	budget.ErrFull:            wire.QuotaExceeded,
@@ -52,6 +64,9 @@ func explain(err error) (wire.Code, string) {
 		}
 	}
 	switch {
+	case errors.As(err, new(*access.RefusedError)), errors.As(err, new(*access.VhostRefusedError)),
+		errors.As(err, new(*access.NotFoundError)):
+		return wire.NotAuthorized, err.Error()
 	case errors.As(err, new(*logstore.DiskFullError)):
 		return wire.QuotaExceeded, "the broker's disk is full"
 	case errors.As(err, new(*logstore.CorruptError)):

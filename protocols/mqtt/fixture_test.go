@@ -13,6 +13,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/vfs"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/queue/sameorder"
 	"github.com/polylog-broker/polylog/viewlayer/session"
@@ -28,6 +29,7 @@ type broker struct {
 	topics   *topic.Catalog
 	sessions *session.View
 	server   *Server
+	table    *access.Table // nil unless setup.rights is set
 	stop     func()
 
 	mu     sync.Mutex
@@ -36,6 +38,7 @@ type broker struct {
 
 type setup struct {
 	disk    *vfs.Mem
+	rights  bool          // clients have the rights of a table
 	syncing time.Duration // how long a sync takes
 	order   logstore.Sequencer
 	options Options
@@ -64,10 +67,13 @@ type cluster struct {
 	dead  sync.Map // by the nodes' names
 }
 
-func newCluster(t *testing.T) *cluster {
+func newCluster(t *testing.T, changes ...func(*setup)) *cluster {
 	c := &cluster{order: sameorder.New()}
 	for _, name := range []string{"n0", "n1", "n2"} {
 		c.nodes = append(c.nodes, newBroker(t, func(s *setup) {
+			for _, change := range changes {
+				change(s)
+			}
 			s.order, s.view.Node, s.view.Epoch = c.order, name, 1
 			s.view.Dead = func(node string, _ uint64) bool {
 				_, dead := c.dead.Load(node)
@@ -94,6 +100,10 @@ func (b *broker) start() {
 	must(b.t, err)
 	v.Topics, v.NewID, v.Logf = b.topics, rand.Text, b.logf
 	v.Now, v.After, v.Go = time.Now, time.After, func(f func()) { go f() }
+	if b.rights {
+		b.table = openTable(b.t, store)
+		v.Access, o.Logins = b.table, anyPassword{table: b.table}
+	}
 	o.Sessions, o.Auth, o.Version, o.Logf = session.Open(v), users{}, "test", b.t.Logf
 	server := New(o)
 	b.sessions, b.server = o.Sessions, server

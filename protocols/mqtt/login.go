@@ -1,55 +1,80 @@
 package mqtt
 
 import (
+	"crypto/rand"
 	"net"
 	"strings"
 
 	"github.com/polylog-broker/polylog/protocols/mqtt/wire"
-	"github.com/polylog-broker/polylog/protocols/stream"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// account is who a client is. The user of an anonymous client is empty.
+// account is the vhost and the user that a client names. The user of an anonymous client is empty.
 type account struct{ vhost, user string }
 
-// accountBytesMax is the length of the longest vhost and user name, with a colon between them.
-const accountBytesMax = 2*255 + 1
+// logins is Options.Logins, or else Options.Auth.
+type logins interface {
+	// split reads a user name, which may be "vhost:user" as in RabbitMQ.
+	split(name string, c access.Client) account
+	password(user, password string, c access.Client) (access.Identity, error)
+	certificate(name string, c access.Client) (access.Identity, error)
+	anonymous(c access.Client) access.Identity
+	scram(m access.Mechanism, c access.Client, user func(sent string) string) access.Conversation
+	// refusal turns the error of a login into what the client is told.
+	refusal(err error) error
+	enter(id access.Identity, vhost, clientID string) (*access.Principal, error)
+}
 
-// parseAccount reads a user name, which may be "vhost:user" as in RabbitMQ. Both parts may contain
-// colons, so it takes the first reading that names a user with access to the vhost: the last colon
-// separates, then an earlier one, then none.
-func (s *Server) parseAccount(name string) account {
-	whole, last := account{topic.DefaultNamespace, name}, strings.LastIndexByte(name, ':')
-	if last < 0 {
-		return whole
+func loginsOf(o Options) logins {
+	if o.Logins != nil {
+		return tableLogins{o.Logins}
 	}
-	for i := last; i >= 0 && len(name) <= accountBytesMax; i = strings.LastIndexByte(name[:i], ':') {
-		if s.opts.Auth.OpenVhost(name[i+1:], name[:i]) == nil {
-			return account{name[:i], name[i+1:]}
-		}
-	}
-	if s.opts.Auth.OpenVhost(whole.user, whole.vhost) == nil {
-		return whole
-	}
-	return account{name[:last], name[last+1:]}
+	return authenticatorLogins{o.Auth, rand.Text()}
 }
 
 // login authenticates a new client, and sets its account.
-func (c *connection) login(p *wire.Connect, ack *wire.Connack) error {
+func (c *connection) login(p *wire.Connect, ack *wire.Connack) (id access.Identity, err error) {
 	if method, found := p.Properties.Bytes(wire.AuthenticationMethod); found {
 		c.method = string(method)
-		proof, err := c.authenticate(p.Properties)
+		proved, proof, err := c.authenticate(p.Properties)
+		if err != nil {
+			return id, err
+		}
 		ack.Properties = append(ack.Properties, proof...)
-		return err
+		return *proved, nil
 	}
-	c.account = c.server.parseAccount(string(p.UserName))
-	if len(p.UserName) > 0 || len(p.Password) > 0 {
-		return c.admit(c.account, string(p.Password))
+	l, name, certified := c.server.logins, string(p.UserName), access.CertificateName(c.conn)
+	c.account = c.parseAccount(name)
+	switch admitted := c.server.opts.Anonymous; {
+	case certified != "" && len(p.Password) == 0:
+		// The certificate says who the client is. The user name can only choose the vhost.
+		if vhost, found := strings.CutSuffix(name, ":"+certified); found {
+			c.account.vhost = vhost
+		} else if name == certified {
+			c.account.vhost = topic.DefaultNamespace
+		}
+		id, err = l.certificate(certified, c.asClient())
+	case name != "" || len(p.Password) > 0:
+		id, err = l.password(c.account.user, string(p.Password), c.asClient())
+	case admitted == AnonymousAll || admitted == AnonymousLocal && c.isLocal():
+		return l.anonymous(c.asClient()), nil
+	default:
+		return id, wire.Errorf(wire.NotAuthorized, "a user name is needed (see the broker's key mqtt.anonymous)")
 	}
-	if a := c.server.opts.Anonymous; a == AnonymousAll || a == AnonymousLocal && c.isLocal() {
-		return nil
+	if err != nil {
+		return id, l.refusal(err)
 	}
-	return wire.Errorf(wire.NotAuthorized, "a user name is needed (see the broker's key mqtt.anonymous)")
+	c.account.user = id.Name
+	return id, nil
+}
+
+func (c *connection) parseAccount(name string) account {
+	return c.server.logins.split(name, c.asClient())
+}
+
+func (c *connection) asClient() access.Client {
+	return access.Client{Remote: c.conn.RemoteAddr(), Present: c.isPresent, SASLprep: true}
 }
 
 // isLocal reports whether the client runs on this machine.
@@ -59,13 +84,35 @@ func (c *connection) isLocal() bool {
 	return isTCP && (remote.IP.IsLoopback() || near != nil && near(remote))
 }
 
-func (c *connection) admit(a account, password string) error {
-	users := c.server.opts.Auth
-	if err := stream.Login(users, a.user, password, c.conn.RemoteAddr(), c.isPresent); err != nil {
-		return wire.Errorf(wire.BadUserNameOrPassword, "%v", err)
+// tableLogins admits clients whose rights are in the table of permissions.
+type tableLogins struct{ logins access.Logins }
+
+func (l tableLogins) split(name string, c access.Client) account {
+	vhost, user := l.logins.Table().SplitLogin(name, topic.DefaultNamespace, l.anonymous(c).Host)
+	return account{vhost, user}
+}
+
+func (l tableLogins) password(user, password string, c access.Client) (access.Identity, error) {
+	return l.logins.Password(user, password, c)
+}
+
+func (l tableLogins) certificate(name string, c access.Client) (access.Identity, error) {
+	return l.logins.Certificate(name, c)
+}
+
+func (l tableLogins) anonymous(c access.Client) access.Identity { return l.logins.Anonymous(c) }
+
+func (l tableLogins) scram(m access.Mechanism, c access.Client, user func(string) string) access.Conversation {
+	return l.logins.SCRAM(m, c, user)
+}
+
+// refusal tells the client nothing of the cause, which is in the log.
+func (tableLogins) refusal(error) error { return loggedError{errCredentials} }
+
+func (l tableLogins) enter(id access.Identity, vhost, clientID string) (*access.Principal, error) {
+	p, err := l.logins.Table().Enter(id, vhost, clientID)
+	if err != nil { // the same answer for a vhost that does not exist
+		return nil, loggedError{wire.Errorf(wire.NotAuthorized, "user %q has no access to vhost %.255q", id.Name, vhost)}
 	}
-	if users.OpenVhost(a.user, a.vhost) != nil {
-		return wire.Errorf(wire.NotAuthorized, "user %q has no access to vhost %.255q", a.user, a.vhost)
-	}
-	return nil
+	return p, nil
 }

@@ -3,7 +3,6 @@ package mqtt
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"log/slog"
 	"net"
 	"sync/atomic"
@@ -12,6 +11,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/logstore/logging"
 	"github.com/polylog-broker/polylog/protocols/stream"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/session"
 )
 
@@ -36,7 +36,10 @@ const (
 
 // Options are what a Server is made of.
 type Options struct {
-	Sessions  *session.View
+	Sessions *session.View
+	// Logins admits clients, and its table has their rights; Sessions must have that table too.
+	// Without Logins, Auth admits them, and they have all rights in their vhost.
+	Logins    access.Logins
 	Auth      Authenticator
 	Anonymous Anonymous
 	Near      func(net.Addr) bool // reports further addresses that count as this machine; may be nil
@@ -65,7 +68,7 @@ type Server struct {
 	roster  *stream.Roster[*connection]
 	started time.Time
 	loads   *loads
-	secret  string // makes the salts of SCRAM
+	logins  logins
 
 	refused, violations, silent, bytesRead, bytesWritten atomic.Int64
 
@@ -82,7 +85,7 @@ func New(o Options) *Server {
 	l.ConnectTimeout, l.WriteTimeout = cmp.Or(l.ConnectTimeout, 10*time.Second), cmp.Or(l.WriteTimeout, time.Minute)
 	return &Server{
 		opts: o, roster: stream.NewRoster[*connection](),
-		started: time.Now(), loads: newLoads(), secret: rand.Text(),
+		started: time.Now(), loads: newLoads(), logins: loginsOf(o),
 	}
 }
 

@@ -19,6 +19,7 @@
 //	access/p/<user><vhost>              Permission
 //	access/t/<user><vhost><exchange>    TopicPermission
 //	access/a/<SHA-256 of the row>       ACL
+//	access/m/<user><vhost>              the user's MQTTRules; those of Everyone are patterns
 //	access/guest                        present once the log has replaced the built-in guest
 //	access/version                      counts changes; each change has it as its condition
 //

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -27,6 +28,10 @@ type state struct {
 	limitsKeys  bool // some key rule exists
 	limitsMQTT  bool // a key rule exists for MQTTExchange
 
+	mqtt               *mqttLimits   // the rules of an ACL file
+	hasMQTTExpressions bool          // a topic permission or a scope limits the keys of MQTTExchange
+	mqttRights         atomic.Uint32 // the rights on MQTTExchange that are known to be given
+
 	mu        sync.Mutex
 	decisions map[Resource]decision
 	keys      map[keyQuestion]bool
@@ -42,7 +47,7 @@ type keyQuestion struct {
 }
 
 // resolve collects what the rows give to an identity in a vhost.
-func (t *Table) resolve(r *rows, id *Identity, vhost string) *state {
+func (t *Table) resolve(r *rows, id *Identity, vhost, clientID string) *state {
 	own, everyone := r.of(id.Name, vhost), r.of(Everyone, vhost)
 	s := &state{topics: own.topics, scopes: id.Token.scopesIn(vhost)}
 	if s.tags, s.ended = t.tags(r, id); s.ended != nil {
@@ -69,7 +74,12 @@ func (t *Table) resolve(r *rows, id *Identity, vhost string) *state {
 	s.hasACLs = len(own.acls.byPattern)+len(everyone.acls.byPattern) > 0
 	s.limitsKeys = len(s.topics) > 0 || slices.ContainsFunc(s.scopes, func(s Scope) bool { return !s.hasAllKeys() })
 	s.limitsMQTT = s.topics[MQTTExchange] != nil || s.scopes.limitKeys(MQTTExchange)
-	if len(s.permissions) == 0 && !own.acls.allowsAny(id.Host) && !everyone.acls.allowsAny(id.Host) {
+	s.hasMQTTExpressions = s.limitsMQTT
+	if s.mqtt = mqttLimitsOf(own.mqtt, everyone.mqtt, id, clientID, len(s.permissions) > 0); s.mqtt != nil {
+		s.limitsKeys, s.limitsMQTT = true, true
+	}
+	if len(s.permissions) == 0 && s.mqtt.rights(Exchange(MQTTExchange)) == 0 &&
+		!own.acls.allowsAny(id.Host) && !everyone.acls.allowsAny(id.Host) {
 		s.ended = &VhostRefusedError{id.Name, vhost}
 	}
 	return s
@@ -157,7 +167,7 @@ func (p *Principal) decide(s *state, wanted Right, r Resource) (given Right, err
 		}
 	}
 	acls := p.judgeACLs(s, r)
-	given |= acls.allowed
+	given |= acls.allowed | s.mqtt.rights(r)
 	switch {
 	case r.Kind == KindCluster && hasTag(s.tags, TagAdministrator):
 		given |= Describe | Alter

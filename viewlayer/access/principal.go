@@ -118,7 +118,7 @@ func (p *Principal) current() *state {
 	s := p.state.Load()
 	if s == nil || s.generation != generation {
 		p.table.mu.RLock()
-		s = p.table.resolve(p.table.rows, &p.id, p.vhost)
+		s = p.table.resolve(p.table.rows, &p.id, p.vhost, p.clientID)
 		p.table.mu.RUnlock()
 		s.generation = generation
 		p.state.Store(s)
@@ -165,7 +165,7 @@ func (p *Principal) Denies(rights Right, r Resource) bool {
 // MayUseKey reports whether the key rules of a topic exchange allow a key: a routing key for the
 // right Publish, a binding key for Read. The right on the exchange itself is a question of its own.
 func (p *Principal) MayUseKey(right Right, exchange, key string) bool {
-	return p.mayUseKey(keyQuestion{right, exchange, key})
+	return p.mayUseKey(keyQuestion{right, exchange, key}) && p.current().mqtt.allowsKey(right, exchange, key)
 }
 
 // AllowKey is MayUseKey with a *RefusedError and a line in the log.

@@ -16,6 +16,7 @@ const (
 	permissionPrefix      = prefix + "p/"
 	topicPermissionPrefix = prefix + "t/"
 	aclPrefix             = prefix + "a/"
+	mqttPrefix            = prefix + "m/"
 	guestKey              = prefix + "guest"
 	versionKey            = prefix + "version"
 
@@ -50,6 +51,7 @@ var grantKinds = map[string]func() grant{
 	permissionPrefix:      func() grant { return new(permissionRow) },
 	topicPermissionPrefix: func() grant { return new(TopicPermission) },
 	aclPrefix:             func() grant { return new(ACL) },
+	mqttPrefix:            func() grant { return new(mqttRow) },
 }
 
 // holder is a principal in a vhost.
@@ -168,6 +170,7 @@ type grants struct {
 	permission *permissionRow
 	topics     map[string]*TopicPermission // by exchange
 	acls       aclIndex
+	mqtt       *mqttRow
 }
 
 // noGrants stands for a holder without rows.

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
@@ -16,6 +17,7 @@ import (
 // appender turns published messages into one transaction. It is pooled, so an idle client has none.
 type appender struct {
 	v         *View
+	principal *access.Principal
 	namespace string
 	now       int64
 	messages  int
@@ -39,13 +41,14 @@ var appenders = sync.Pool{New: func() any {
 
 // append commits a transaction together with the new messages among the packets. The error is
 // ErrTooLarge if they do not fit into it, ErrQueueFull if the topic of one is a full queue, and
-// ErrRetained if too many of them are retained.
-func (v *View) append(namespace string, packets []Incoming, txn logstore.Txn) error {
+// ErrRetained if too many of them are retained. A refusal means that the principal may not use the
+// topic of one.
+func (v *View) append(p *access.Principal, namespace string, packets []Incoming, txn logstore.Txn) error {
 	a := appenders.Get().(*appender)
 	defer appenders.Put(a)
 	// In a cluster, another node may have confirmed a binding that this one does not know yet.
 	for checkBindings := v.store.IsFollowing(); ; {
-		a.v, a.namespace, a.now = v, namespace, v.now()
+		a.v, a.principal, a.namespace, a.now = v, p, namespace, v.now()
 		a.txn.If, a.txn.Do, a.txn.Wait = append(a.txn.If, txn.If...), append(a.txn.Do, txn.Do...), txn.Wait
 		err := a.commit(packets, checkBindings)
 		a.reset()
@@ -128,9 +131,13 @@ func (a *appender) onlyCopiesRefused(packets []Incoming, err error) bool {
 func (a *appender) add(m *message.MQTT, bound bool) (err error) {
 	name, stored := a.placer.place(m)
 	if t := a.replyQueue(m.Topic); t != nil {
+		// Only a client that was told the queue's name reaches it, so mqtt.topic does not close it.
+		if err := a.principal.AllowUseByMQTT(access.Put, t); err != nil {
+			return err
+		}
 		a.home, stored = t, m
 	} else if a.home == nil || a.home.Name != string(name) {
-		if a.home, err = a.v.findOrCreate(a.namespace, name); err != nil {
+		if a.home, err = a.findHome(name); err != nil {
 			return err
 		}
 	}
@@ -156,6 +163,20 @@ func (a *appender) replyQueue(name []byte) *topic.Topic {
 	}
 	t, _ := a.v.topics.FindBytes(a.namespace, name) // without the queue it is an ordinary MQTT topic
 	return t
+}
+
+// findHome finds or creates a topic of the log, if the principal may publish to it.
+func (a *appender) findHome(name []byte) (*topic.Topic, error) {
+	t, err := a.v.topics.FindBytes(a.namespace, name)
+	if is[*topic.UnknownError](err) {
+		if err = allowPut(a.principal, nil, name); err == nil {
+			t, err = a.v.findOrCreate(a.namespace, name) // somebody else may create it first
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	return t, allowPut(a.principal, t, name)
 }
 
 func (v *View) findOrCreate(namespace string, name []byte) (*topic.Topic, error) {
@@ -199,6 +220,6 @@ func (a *appender) reset() {
 	a.records.Reset()
 	a.placer.reset()
 	a.numbers, a.forQueue = a.numbers[:0], false
-	a.records.Log, a.records.Gate = nil, nil
+	a.records.Log, a.records.Gate, a.principal = nil, nil, nil
 	a.v, a.home, a.messages, a.txn.If, a.txn.Do = nil, nil, 0, a.txn.If[:0], a.txn.Do[:0]
 }

@@ -24,7 +24,9 @@ type assignment struct {
 	given    int
 	turn     int // the group's, which it becomes if the transaction succeeds
 	turns    *turns
-	deferred bool // messages wait for other nodes
+	deferred bool            // messages wait for other nodes
+	blocked  bool            // a message waits for a member that has the right to it
+	members  []*storedReader // all of the group; nil until isAwaited needs them
 	txn      logstore.Txn
 	losses   []loss // reported by the node whose transaction succeeds
 }
@@ -33,6 +35,7 @@ type assignment struct {
 type portion struct {
 	s       *Session
 	sub     subscription
+	reader  reader
 	room    int
 	flights []flight
 	entries []*entry
@@ -60,11 +63,11 @@ func (g *group) assign() (more, deferred bool, err error) {
 	} else if err = a.takeReturned(); err == nil && len(a.txn.Do) == 0 && len(a.open) > 0 {
 		err = a.takeNew()
 	}
-	g.live = err == nil && len(a.open) > 0 && (g.live || len(a.txn.Do) == 0 && !a.deferred)
+	g.live = err == nil && !a.blocked && len(a.open) > 0 && (g.live || len(a.txn.Do) == 0 && !a.deferred)
 	if !a.deferred {
 		g.waitedFor = turn{}
 	}
-	if a.turns.update(&a.txn, a.given, len(a.open)); err != nil || len(a.txn.Do) == 0 {
+	if a.turns.update(&a.txn, a.given, a.membersWithRoom()); err != nil || len(a.txn.Do) == 0 {
 		return more, a.deferred, err
 	}
 	return true, false, a.commit()
@@ -150,12 +153,19 @@ func (a *assignment) takeReturned() error {
 		if err != nil {
 			return err
 		}
+		member := -1
+		if e != nil {
+			member = a.next(a.open, func(p *portion) bool { return p.mayRead(src, e) })
+			if member < 0 && a.isAwaited(src, e) {
+				continue
+			}
+		}
 		a.txn.If = append(a.txn.If, logstore.KeyIs(key, value))
 		a.txn.Do = append(a.txn.Do, logstore.Remove(key))
-		if e != nil {
-			a.give(a.next(a.open, func(*portion) bool { return true }), src, e)
+		if member >= 0 {
+			a.give(member, src, e)
 			bytes += len(e.Payload)
-		} else {
+		} else if e == nil {
 			a.lose(loss{src.topic, 1, leftTheLog})
 		}
 	}
@@ -274,11 +284,12 @@ func (a *assignment) givePage(src source, p *page, from int64, passed *passMark)
 			a.deferred = a.deferred || i == quota
 			return e.offset
 		}
-		member := a.next(a.open, func(p *portion) bool { return p.takes(location{src.shard, e.offset}) })
-		if member < 0 {
+		member := a.next(a.open, func(p *portion) bool { return p.takes(src, e) })
+		if member >= 0 {
+			a.give(member, src, e)
+		} else if a.stopsAt(src, e) {
 			return e.offset
 		}
-		a.give(member, src, e)
 	}
 	return p.next
 }
@@ -304,7 +315,7 @@ func (a *assignment) give(i int, src source, e *entry) {
 
 func (a *assignment) add(p *portion, src source, e *entry) {
 	a.given++
-	f := flight{location: location{src.shard, e.offset}, name: src.topic}
+	f := flight{location: location{src.shard, e.offset}, name: src.topic, checked: true}
 	if p.sub.apply(e, &f); f.qos > 0 {
 		f.claim = p.s.id.key(claimPart + f.location.text() + string(a.g.id))
 		a.txn.Do, a.txn.Wait = append(a.txn.Do, logstore.Put(f.claim, nil)), logstore.Relaxed

@@ -10,6 +10,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
@@ -26,6 +27,7 @@ type Request struct {
 	// SendMax is the client's receive maximum, and ReceiveMax the one it was told. 0: no limit.
 	SendMax, ReceiveMax int
 	Sink                Sink
+	Principal           *access.Principal // nil: all rights
 }
 
 // Connect gives a connection its session, and reports whether the session was there before. It ends
@@ -45,12 +47,22 @@ func (v *View) Connect(r Request) (s *Session, present bool, err error) {
 	if err := s.checkSessions(); err != nil {
 		return nil, false, err
 	}
+	// The check comes before the old connection is ended. claim repeats it on what it replaces.
+	if old, err := v.stored(s.id); err == nil {
+		if _, err := s.allowTakeover(old); err != nil {
+			return nil, false, err
+		}
+	}
 	v.enter(s)
 	for err = logstore.ErrConflict; errors.Is(err, logstore.ErrConflict); {
 		present, err = s.claim(r.CleanStart, will)
 	}
 	if err == nil {
 		err = s.load()
+	}
+	if err == nil {
+		s.stopWatch = s.principal.Watch(s.rightsChanged)
+		err = s.applyRights()
 	}
 	if err != nil {
 		s.Close(r.Expiry, false) // the claim may have taken effect
@@ -75,6 +87,9 @@ func (v *View) newSession(r *Request) *Session {
 		subscriptions: map[string]*subscription{}, homes: map[string]int{},
 		cursors: map[logstore.Shard]*cursor{},
 	}
+	if s.principal = r.Principal; s.principal == nil {
+		s.principal = access.Unrestricted("", r.Namespace)
+	}
 	s.owned = logstore.KeyIs(s.id.key(""), encode(&s.header))
 	return s
 }
@@ -85,6 +100,9 @@ func (s *Session) willOp(will *message.MQTT) (logstore.Op, error) {
 		return logstore.Remove(s.id.key(willPart)), nil
 	}
 	if err := checkMessage(will); err != nil {
+		return logstore.Op{}, err
+	}
+	if err := s.allowWill(will); err != nil {
 		return logstore.Op{}, err
 	}
 	b, err := pack(new(message.Converter), will, 0)
@@ -115,6 +133,11 @@ func (v *View) enter(s *Session) {
 func (s *Session) claim(cleanStart bool, will logstore.Op) (present bool, err error) {
 	v := s.v
 	old, err := v.stored(s.id)
+	if err == nil {
+		var discard bool
+		discard, err = s.allowTakeover(old)
+		cleanStart = cleanStart || discard
+	}
 	switch {
 	case err != nil:
 		return false, err
@@ -136,6 +159,7 @@ func (s *Session) claim(cleanStart bool, will logstore.Op) (present bool, err er
 		txn.If[0], txn.Do = old.unchanged(), append(txn.Do, logstore.Remove(s.id.dueKey(old.due)))
 		txn.Do = append(txn.Do, old.unfold()...)
 	}
+	txn.Do = append(txn.Do, s.identityOp()) // after unfold, which restores the former identity
 	return old != nil, v.commit(txn)
 }
 
@@ -197,6 +221,9 @@ func (s *Session) checkOwner() {
 // Close ends the connection's hold on the session, which then lasts for expiry seconds. will says
 // whether the will is to be published. If the log cannot take this now, the view tries again.
 func (s *Session) Close(expiry uint32, will bool) {
+	if s.stopWatch != nil {
+		s.stopWatch()
+	}
 	v, h := s.v, s.header
 	h.expiry, h.hasWill = expiry, h.hasWill && will
 	s.changing.Lock()

@@ -76,6 +76,9 @@ func (s *Session) send(f *flight, e *entry, now int64) {
 }
 
 func (s *Session) transmit(f *flight, e *entry, now int64) bool {
+	if !f.checked && !s.mayTransmit(f, e) {
+		return false
+	}
 	left, expired := e.lifeLeft(now)
 	if expired && !f.dup {
 		s.v.expired.Add(1)

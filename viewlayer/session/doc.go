@@ -17,6 +17,7 @@
 //     (former.go), and retained values never arrive out of order (walk.go).
 //   - The cost of a message does not grow with the number of topics (wildcard.go).
 //     A returning session reads little of what others were sent (offlineindex.go, summary.go).
+//   - A client publishes and gets only what its principal may, on any node (rights.go).
 //   - A session's memory does not grow with its backlog, and an offline session is only keys.
 //
 // The package does not parse packets, and gets its clock and goroutines from Options.
@@ -26,6 +27,7 @@
 //
 //	m/s/<id>0                        the header: the owner, or when will and session are due
 //	m/s/<id>0w                       the will
+//	m/s/<id>0u                       the identity of the last connection (identity.go)
 //	m/s/<id>0f<filter>               a subscription
 //	m/s/<id>0p                       the progress: cursors and messages in flight
 //	m/s/<id>0q<chunk>                the cursors, if they are many (chunks.go)
@@ -44,7 +46,7 @@
 //	m/l/<namespace><topic>           the shard that holds a large retained message
 //	m/u                              the rules that choose topics of the log, of all namespaces
 //
-// While a session is offline, its header holds the keys f, p and i as far as they fit (fold.go).
+// While a session is offline, its header holds the keys f, p, i and u as far as they fit (fold.go).
 //
 // Start with publish.go (into the log), feed.go and deliver.go (out of it), then connect.go and
 // offline.go (the life of a session).

@@ -25,6 +25,7 @@ var (
 		"a wildcard must be a whole level, and # must be the last level", NameMax, LevelsMax)
 	ErrPayloadFormat  = errors.New("the payload is marked as UTF-8, but is not")
 	ErrDenied         = errors.New("subscriptions to this filter are denied (mqtt.denied_filters)")
+	ErrClosed         = errors.New("the topic of the log is closed to MQTT (mqtt.topic=false)")
 	ErrSessions       = errors.New("the broker has too many sessions (mqtt.sessions_max)")
 	ErrRetained       = errors.New("the broker has too many retained messages (mqtt.retained_max)")
 	ErrSubscriptions  = errors.New("the session has too many subscriptions")

@@ -18,6 +18,7 @@ type flight struct {
 	retain        bool
 	released      bool // PUBREC has come
 	dup           bool // an earlier connection may have sent it
+	checked       bool // the principal may read it; this is not stored
 	unsaved       bool // it must be on the disk before it is sent
 }
 

@@ -136,7 +136,8 @@ func (s *Session) wants(c *cursor, e *entry, f *flight) (wanted bool) {
 			former.apply(e, f)
 		}
 	}
-	return wanted
+	f.checked = wanted && s.mayRead(c.topic, e.Topic)
+	return f.checked
 }
 
 func (s *Session) isEcho(sub *subscription, e *entry) bool {

@@ -142,7 +142,7 @@ func (a *assignment) passIn(sh logstore.Shard) (more bool, err error) {
 
 // givePassing gives a QoS 0 message to the next member with a full window, if any takes it.
 func (a *assignment) givePassing(src source, e *entry) bool {
-	i := a.next(a.full, func(p *portion) bool { return p.takes(location{src.shard, e.offset}) })
+	i := a.next(a.full, func(p *portion) bool { return p.takes(src, e) })
 	if i >= 0 {
 		a.add(a.full[i], src, e)
 	}

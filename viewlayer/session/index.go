@@ -5,6 +5,7 @@ func (s *Session) add(sub *subscription) {
 	v, namespace := s.v, s.id.namespace()
 	s.subscriptions[sub.Filter] = sub
 	s.account(sub, +1)
+	s.noteRights(sub)
 	if sub.share == "" {
 		sub.homes = s.rules.homes(sub.filter)
 		s.addHomes(sub.homes)
@@ -81,6 +82,6 @@ func (s *Session) account(sub *subscription, delta int) {
 		s.qos0Filters += delta
 	}
 	if sub.NoLocal {
-		s.noLocal += delta
+		s.noLocal.Add(int32(delta))
 	}
 }

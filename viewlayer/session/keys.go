@@ -19,6 +19,7 @@ const (
 	largePrefix    = "m/l/"
 	rulesKey       = "m/u"
 
+	identityPart = "u"
 	willPart     = "w"
 	filterPart   = "f"
 	progressPart = "p"

@@ -116,6 +116,6 @@ func (s *Session) finishLeaving() error {
 }
 
 // takes reports whether a member gets a record that the group has not assigned before.
-func (p *portion) takes(at location) bool {
-	return p.sub.leaving == nil || at.offset < p.sub.leaving[at.shard]
+func (p *portion) takes(src source, e *entry) bool {
+	return (p.sub.leaving == nil || e.offset < p.sub.leaving[src.shard]) && p.mayRead(src, e)
 }

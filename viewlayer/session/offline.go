@@ -177,14 +177,17 @@ func (v *View) commitWithWill(id sessionID, txn logstore.Txn) error {
 	if err != nil {
 		return err
 	}
-	err = v.append(id.namespace(), []Incoming{{Message: will.MQTT}}, txn)
+	p := v.rightsOf(id)
+	if err = p.AllowMQTTPublish(will.Topic); err == nil {
+		err = v.append(p, id.namespace(), []Incoming{{Message: will.MQTT}}, txn)
+	}
 	if errors.Is(err, ErrRetained) || will.Retain && errors.Is(err, budget.ErrFull) {
 		v.opts.log.Warnf("the will of client %q is not retained: %v", id.client(), err)
 		will.Retain = false
-		err = v.append(id.namespace(), []Incoming{{Message: will.MQTT}}, txn)
+		err = v.append(p, id.namespace(), []Incoming{{Message: will.MQTT}}, txn)
 	}
-	if errors.Is(err, ErrTooLarge) || errors.Is(err, ErrQueueFull) || errors.Is(err, budget.ErrFull) {
-		v.opts.log.Warnf("the will of client %q is dropped: %v", id.client(), err)
+	if errors.Is(err, ErrTooLarge) || errors.Is(err, ErrQueueFull) || errors.Is(err, budget.ErrFull) || isRefusal(err) {
+		v.opts.log.Warnf("the will of client %q is dropped: %q", id.client(), err)
 		return v.commit(txn)
 	}
 	return err

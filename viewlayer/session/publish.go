@@ -17,7 +17,8 @@ type Incoming struct {
 	PacketID uint16
 	Release  bool // it is a PUBREL, and has no message
 	// Err is set by Publish if this packet alone was refused: ErrTopic, ErrReserved, ErrTooLarge,
-	// ErrPayloadFormat, ErrQueueFull, ErrRetained, ErrReceiveMaximum or ErrUnknownID.
+	// ErrPayloadFormat, ErrQueueFull, ErrRetained, ErrReceiveMaximum, ErrUnknownID, ErrClosed or an
+	// *access.RefusedError.
 	Err error
 	// Missed is set by Publish if the message is stored, but a full queue refused its copy.
 	Missed bool
@@ -43,14 +44,14 @@ func (s *Session) Publish(packets []Incoming) error {
 			txn.Wait = logstore.Durable
 		}
 	}
-	switch err := s.v.append(s.id.namespace(), packets, txn); {
+	switch err := s.v.append(s.principal, s.id.namespace(), packets, txn); {
 	case err == nil:
 		s.incoming = incoming
 		return nil
 	case errors.Is(err, logstore.ErrConflict):
 		return ErrTakenOver
 	case !errors.Is(err, ErrTooLarge) && !errors.Is(err, ErrQueueFull) && !errors.Is(err, ErrRetained) &&
-		!errors.Is(err, budget.ErrFull):
+		!errors.Is(err, budget.ErrFull) && !isRefusal(err):
 		return err
 	case len(packets) == 1:
 		packets[0].Err = err
@@ -66,14 +67,20 @@ func (s *Session) Publish(packets []Incoming) error {
 // after all of them.
 func (s *Session) screen(packets []Incoming) (ids packetIDs, changed bool) {
 	ids = slices.Clone(s.incoming)
+	var allowed []byte // the last MQTT topic that the principal was allowed
 	for i := range packets {
 		in := &packets[i]
 		in.Err, in.repeated = nil, false
-		if s.noLocal > 0 {
+		if s.noLocal.Load() > 0 {
 			in.Message.Publisher = s.publisher
 		}
 		if !in.Release {
 			in.Err = checkMessage(&in.Message)
+		}
+		if !in.Release && in.Err == nil && !bytes.Equal(in.Message.Topic, allowed) {
+			if in.Err = s.principal.AllowMQTTPublish(in.Message.Topic); in.Err == nil {
+				allowed = in.Message.Topic
+			}
 		}
 		switch at, known := slices.BinarySearch(ids, in.PacketID); {
 		case in.Release && known:

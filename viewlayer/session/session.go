@@ -2,8 +2,10 @@ package session
 
 import (
 	"sync"
+	"sync/atomic"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
@@ -38,6 +40,8 @@ type Session struct {
 	v          *View
 	id         sessionID
 	sink       Sink
+	principal  *access.Principal
+	stopWatch  func() // ends the watch of the principal; nil until Connect has succeeded
 	header     header
 	owned      logstore.Condition // that the stored header is still this connection's
 	persistent bool               // the session outlives the connection
@@ -46,14 +50,15 @@ type Session struct {
 	receiveMax int                // QoS 2 messages that may be in flight from the client
 	done       chan struct{}      // closed when the session has left View.online
 
-	incoming packetIDs // QoS 2 publishes that are stored and not released
-	noLocal  int       // subscriptions with that option
+	incoming packetIDs    // QoS 2 publishes that are stored and not released
+	noLocal  atomic.Int32 // subscriptions with that option
 
 	changing sync.Mutex // is held to change the subscriptions, and is enough to read them
 	saving   sync.Mutex // keeps saves in the order of their snapshots
 
 	mu            sync.Mutex
 	subscriptions map[string]*subscription // by their filters as the client wrote them
+	rights        readRights
 	filterBytes   int
 	indexBytes    int                // the memory of the subscriptions
 	filters       trie[subscription] // those that are not shared

@@ -30,7 +30,7 @@ type Subscription struct {
 
 // Outcome is the answer to one Subscription.
 type Outcome struct {
-	Err      error // nil, ErrFilter, ErrDenied, ErrSubscriptions or budget.ErrFull
+	Err      error // nil, ErrFilter, ErrDenied, ErrSubscriptions, budget.ErrFull or an *access.RefusedError
 	Retained bool  // the retained messages are due
 }
 
@@ -111,6 +111,9 @@ func (s *Session) admit(wish Subscription) (*subscription, error) {
 	sub, err := newSubscription(wish)
 	if err == nil && slices.Contains(s.v.opts.DeniedFilters, sub.pattern) {
 		return nil, ErrDenied
+	}
+	if err == nil {
+		err = s.allowSubscription(sub)
 	}
 	if err == nil && s.subscriptions[wish.Filter] == nil {
 		err = s.admitState(sub)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/logging"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -20,6 +21,8 @@ import (
 type Options struct {
 	Topics *topic.Catalog
 	Router *exchange.Router
+	// Access has the rights of stored sessions. A Request.Principal must then be of that table.
+	Access *access.Table
 	Limits Limits
 	// DeniedFilters are refused in new subscriptions, also shared ones. They are compared as text.
 	DeniedFilters []string
@@ -86,6 +89,8 @@ type View struct {
 	rulesWait    atomic.Bool // the log has said that the rules wait for an upgrade
 	advice       topicAdvice
 
+	rightsChanges rightsChanges
+
 	feeds        feeds
 	stopFeeds    func()
 	pages        cache[*page]
@@ -137,6 +142,8 @@ func Open(o Options) *View {
 	})
 	v.spawn(v.maintain)
 	v.spawn(v.indexBacklogs)
+	v.rightsChanges.work = make(chan struct{}, 1)
+	v.spawn(v.followRights)
 	if v.store.IsFollowing() {
 		v.spawn(v.followTakeovers)
 	}

@@ -46,8 +46,9 @@ func (s *Session) sendRetained() (err error) {
 	for _, e := range batch {
 		f := flight{name: string(e.Topic), retain: true, stamp: e.stamp()}
 		sub.apply(e, &f)
+		f.checked = s.mayRead(s.v.topicOf(s.id.namespace(), e.Topic), e.Topic)
 		switch {
-		case s.isEcho(sub, e) || s.leaveToCursor(e, false):
+		case !f.checked || s.isEcho(sub, e) || s.leaveToCursor(e, false):
 		case !s.fits(f.qos):
 			s.walkWaits = s.sink.HasRoom()
 			return nil

@@ -1,0 +1,68 @@
+package session
+
+import (
+	"encoding/json"
+	"fmt"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/access"
+)
+
+// A session stores the identity of its last connection. Any node can then tell whose session it is,
+// check its will, and find out what it may read as a member of a shared subscription.
+
+// identityRevision is the revision from which every node replaces the identity when a client connects.
+const identityRevision = 3
+
+// identityOp returns the operation that makes the session that of its principal.
+func (s *Session) identityOp() logstore.Op {
+	key := s.id.key(identityPart)
+	if s.v.opts.Access == nil || s.principal.Name() == "" || !s.v.store.AllHaveRevision(identityRevision) {
+		return logstore.Remove(key)
+	}
+	value, _ := json.Marshal(s.principal.Identity()) // it consists of strings and a token's expiry
+	return logstore.Put(key, value)
+}
+
+// principalOf returns the principal of a stored session, or nil if the session has no identity.
+func (v *View) principalOf(id sessionID) *access.Principal {
+	raw := v.part(id, identityPart)
+	if raw == nil || v.opts.Access == nil {
+		return nil
+	}
+	var identity access.Identity
+	if json.Unmarshal(raw, &identity) != nil {
+		identity = access.Identity{} // no user has an empty name, so it may do nothing
+	}
+	return v.opts.Access.Principal(identity, id.namespace(), id.client())
+}
+
+// rightsOf returns the principal whose rights a stored session has. A session without an identity
+// was accepted by a release that had no permissions.
+func (v *View) rightsOf(id sessionID) *access.Principal {
+	if p := v.principalOf(id); p != nil {
+		return p
+	}
+	return access.Unrestricted("", id.namespace())
+}
+
+// allowTakeover checks that the connection may resume or discard a stored session, which may be nil.
+// It reports whether the session must be discarded: that of a deleted user is nobody's to resume,
+// and must not block its client id for ever.
+func (s *Session) allowTakeover(old *stored) (discard bool, _ error) {
+	if old == nil || old.owner == "" && old.after(old.expiry) <= s.v.now() {
+		return false, nil
+	}
+	owner := s.v.principalOf(s.id)
+	if owner == nil || owner.Name() == s.principal.Name() {
+		return false, nil
+	}
+	// RabbitMQ keeps a session in a queue of this name, so permissions written for it apply.
+	queue := access.QueueNamed(fmt.Sprintf("mqtt-subscription-%sqos1", s.id.client()))
+	if id := owner.Identity(); !id.Anonymous && id.Token == nil && !s.principal.May(access.Delete, queue) {
+		if _, exists := s.v.opts.Access.User(id.Name); !exists {
+			return true, nil
+		}
+	}
+	return false, s.principal.Allow(access.Delete, queue)
+}

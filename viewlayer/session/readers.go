@@ -1,0 +1,83 @@
+package session
+
+import (
+	"slices"
+
+	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// The members of a shared subscription may have different rights. A message goes only to a member
+// that may read it, and waits for one that is full, offline or on another node. The group passes
+// over a message only if none of its members may read it.
+
+// reader checks a member's right to a group's messages, during one assignment.
+type reader struct {
+	principal *access.Principal
+	known     bool // the fields below are set
+	topic     *topic.Topic
+	some, all bool // the principal may read some of the group's messages in that topic, or all
+}
+
+func (r *reader) mayRead(pattern string, src source, e *entry) bool {
+	if !r.known || r.topic != src.of {
+		r.known, r.topic = true, src.of
+		r.some, r.all = r.principal.MayMQTTSubscribe(pattern)
+		r.some = r.some && (src.of == nil || mayReadTopic(r.principal, src.of.Latest()))
+	}
+	return r.some && (r.all || r.principal.MayMQTTRead(e.Topic))
+}
+
+// mayRead reports whether the portion's member may read a message of the group.
+func (p *portion) mayRead(src source, e *entry) bool {
+	p.reader.principal = p.s.principal
+	return p.reader.mayRead(p.sub.pattern, src, e)
+}
+
+// storedReader is a member as the log has it.
+type storedReader struct {
+	reader
+	id sessionID
+}
+
+// isAwaited reports whether any member of the group may read a message that no portion takes.
+func (a *assignment) isAwaited(src source, e *entry) bool {
+	g := a.g
+	if a.members == nil {
+		for client := range g.v.under(filterPrefix + string(g.id)) {
+			id := sessionID(scoped(g.namespace, client))
+			a.members = append(a.members, &storedReader{reader{principal: g.v.rightsOf(id)}, id})
+		}
+	}
+	awaited := false
+	for _, m := range a.members {
+		if !m.mayRead(g.pattern, src, e) {
+			continue
+		}
+		awaited = true
+		// A member of this node wakes the group when it has room. Another node tells nobody.
+		if s, _ := g.v.stored(m.id); s != nil && s.owner != "" && s.owner != g.v.process {
+			a.deferred = true
+			break
+		}
+	}
+	return awaited
+}
+
+// stopsAt reports whether the group's cursor must stay at a message that no open portion takes.
+func (a *assignment) stopsAt(src source, e *entry) bool {
+	if slices.ContainsFunc(a.open, func(p *portion) bool { return p.mayRead(src, e) }) {
+		return true // the member is leaving
+	}
+	awaited := a.isAwaited(src, e)
+	a.blocked = a.blocked || awaited
+	return awaited
+}
+
+// membersWithRoom returns how many members the other nodes should leave messages for.
+func (a *assignment) membersWithRoom() int {
+	if a.blocked {
+		return 0
+	}
+	return len(a.open)
+}

@@ -1,0 +1,204 @@
+package session
+
+import (
+	"sync"
+
+	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// A subscription is checked when it is made and when rights change. A message is checked when it is
+// assigned to a client, which sets flight.checked. Session.transmit checks any other flight.
+
+// readRights is what a session remembers of its principal's right to read. Session.mu guards it.
+type readRights struct {
+	generation uint64
+	partial    bool // a subscription matches MQTT topics that the principal may not read
+	revoked    bool // a subscription has lost its right, and is about to be removed
+	topic      *topic.Topic
+	readable   bool // the verdict on that topic of the log
+}
+
+// noteRights adds a subscription to the session's readRights. The caller holds s.mu.
+func (s *Session) noteRights(sub *subscription) {
+	may, all := s.principal.MayMQTTSubscribe(sub.pattern)
+	s.rights.partial, s.rights.revoked = s.rights.partial || !all, s.rights.revoked || !may
+}
+
+// mayRead reports whether the client may get a message that matches one of its subscriptions. The
+// topic of the log is nil if it was deleted. The caller holds s.mu.
+func (s *Session) mayRead(t *topic.Topic, name []byte) bool {
+	r := &s.rights
+	if generation := s.principal.Generation(); generation != r.generation {
+		*r = readRights{generation: generation}
+		for _, sub := range s.subscriptions {
+			s.noteRights(sub)
+		}
+	}
+	if t != nil {
+		if t = t.Latest(); t != r.topic {
+			r.topic, r.readable = t, mayReadTopic(s.principal, t)
+		}
+		if !r.readable {
+			return false
+		}
+	}
+	return (!r.partial || s.principal.MayMQTTRead(name)) && (!r.revoked || s.mayReadName(name))
+}
+
+func mayReadTopic(p *access.Principal, t *topic.Topic) bool {
+	return t == nil || !t.IsClosedToMQTT() && p.MayUseByMQTT(access.Read, t)
+}
+
+// mayReadName reports whether the principal may subscribe to an MQTT topic, or has a subscription
+// that gives it the topic. The caller holds s.mu.
+func (s *Session) mayReadName(name []byte) bool {
+	if may, _ := s.principal.MayMQTTSubscribe(string(name)); may {
+		return true
+	}
+	for _, sub := range s.subscriptions {
+		if matchesTopic(sub.pattern, name) {
+			if may, _ := s.principal.MayMQTTSubscribe(sub.pattern); may {
+				return s.principal.MayMQTTRead(name)
+			}
+		}
+	}
+	return false
+}
+
+// mayTransmit checks a flight that may have no subscription any more, such as one that another
+// user's connection left in the session. The caller holds s.mu.
+func (s *Session) mayTransmit(f *flight, e *entry) bool {
+	var t *topic.Topic
+	if f.location != (location{}) {
+		t, _ = s.v.topics.Find(s.id.namespace(), f.name)
+	} else if f.name != "" {
+		t = s.v.topicOf(s.id.namespace(), e.Topic)
+	}
+	return mayReadTopic(s.principal, t) && s.mayReadName(e.Topic)
+}
+
+// topicOf returns the topic of the log that stores the publishes to an MQTT topic, or nil.
+func (v *View) topicOf(namespace string, name []byte) *topic.Topic {
+	home, _ := (&placer{rules: v.lastRules.Load()}).place(&message.MQTT{Topic: name})
+	t, _ := v.topics.FindBytes(namespace, home)
+	return t
+}
+
+// allowSubscription checks a new subscription. It refuses one that names only topics of the log
+// which the principal may not read, so that the client learns why no message would come.
+func (s *Session) allowSubscription(sub *subscription) error {
+	if err := s.principal.AllowMQTTSubscribe(sub.pattern); err != nil || sub.home == anyHome {
+		return err
+	}
+	var forbidden *topic.Topic
+	for _, home := range s.v.lastRules.Load().homes(sub.filter) {
+		t, err := s.v.topics.Find(s.id.namespace(), home)
+		if err != nil || s.principal.MayUseByMQTT(access.Read, t) {
+			return nil
+		}
+		forbidden = t
+	}
+	return s.principal.AllowUseByMQTT(access.Read, forbidden)
+}
+
+// allowPut checks that a principal may publish to a topic of the log, which is nil if the publish
+// would create it.
+func allowPut(p *access.Principal, t *topic.Topic, name []byte) error {
+	switch {
+	case t == nil:
+		return p.AllowCreationByMQTT(string(name))
+	case t.IsClosedToMQTT():
+		return ErrClosed
+	}
+	return p.AllowUseByMQTT(access.Put, t)
+}
+
+// isRefusal reports whether an error means that a right is missing.
+func isRefusal(err error) bool { return err == ErrClosed || is[*access.RefusedError](err) }
+
+// allowWill checks a will as if it were published now.
+func (s *Session) allowWill(will *message.MQTT) error {
+	if err := s.principal.AllowMQTTPublish(will.Topic); err != nil {
+		return err
+	}
+	home, _ := (&placer{rules: s.v.lastRules.Load()}).place(will)
+	t, _ := s.v.topics.FindBytes(s.id.namespace(), home)
+	return allowPut(s.principal, t, home)
+}
+
+// rightsChanges are the sessions whose principals' rights may have changed.
+type rightsChanges struct {
+	mu       sync.Mutex
+	sessions sessionSet
+	work     chan struct{}
+}
+
+// rightsChanged is the callback of the principal's watch, and so takes no lock of the session.
+func (s *Session) rightsChanged() {
+	c := &s.v.rightsChanges
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.sessions == nil {
+		c.sessions = sessionSet{}
+	}
+	c.sessions[s] = struct{}{}
+	select {
+	case c.work <- struct{}{}:
+	default:
+	}
+}
+
+// followRights applies changes of rights to this node's sessions until the view is closed.
+func (v *View) followRights() {
+	for c := &v.rightsChanges; ; {
+		select {
+		case <-v.ctx.Done():
+			return
+		case <-c.work:
+		}
+		var sessions []*Session
+		c.mu.Lock()
+		for s := range c.sessions {
+			sessions = append(sessions, s)
+		}
+		c.sessions = nil
+		c.mu.Unlock()
+		v.inParallel(len(sessions), func(i int) {
+			if err := sessions[i].applyRights(); err != nil {
+				sessions[i].sink.Disconnect(err)
+			}
+		})
+	}
+}
+
+// applyRights removes the subscriptions that have lost their right. After an error, such as that of
+// a deleted user or an expired token, the connection must end.
+func (s *Session) applyRights() error {
+	if err := s.principal.Err(); err != nil {
+		return err
+	}
+	s.changing.Lock()
+	defer s.changing.Unlock()
+	var revoked map[string]*subscription
+	for name, sub := range s.subscriptions {
+		if may, _ := s.principal.MayMQTTSubscribe(sub.pattern); !may {
+			if revoked == nil {
+				revoked = map[string]*subscription{}
+			}
+			revoked[name] = sub
+		}
+	}
+	// The principal may have been deleted meanwhile. Its session then stays as it is.
+	if err := s.principal.Err(); err != nil || len(revoked) == 0 {
+		return err
+	}
+	err := s.removeSubscriptions(revoked, nil)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.rights.generation-- // mayRead looks at the remaining subscriptions again
+	s.v.opts.log.Warnf("client %q loses %d subscriptions, which user %q may no longer read",
+		s.id.client(), len(revoked), s.principal.Name())
+	return err
+}
