@@ -58,8 +58,11 @@ func TestNodesShareAGroup(t *testing.T) {
 		}
 		c.nodes[0].publish(series("t=%4d", 1, 1000)...)
 		var all []string
-		for _, m := range members {
-			all = append(all, m.drain()...)
+		for range 10 { // a node that has left its turn to another goes on only as time passes
+			for _, m := range members {
+				all = append(all, m.drain()...)
+			}
+			time.Sleep(time.Second)
 		}
 		slices.Sort(all)
 		expectSeries(t, all, 1000)
