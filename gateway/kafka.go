@@ -18,7 +18,7 @@ func kafkaOptions(c *config.Config) kafka.Options {
 		Limits: kafka.Limits{
 			RequestBytes: int(c.Kafka.RequestMax), SmallRequestBytes: int(c.Kafka.OtherMax), ResponseBytes: int(c.Kafka.ResponseMax), Inflight: c.Kafka.InFlight,
 			ConnectionBytes: int(c.Kafka.Memory), DecodingBytes: int(c.Kafka.Decoding), IdleTimeout: orElse(c.Kafka.IdleTimeout, never),
-			StallTimeout: c.Kafka.StallTime, FetchSessions: c.Kafka.Sessions,
+			StallTimeout: c.Kafka.StallTime, FetchSessions: c.Kafka.Sessions, LoginTimeout: c.Kafka.LoginTimeout,
 		},
 	}
 }
@@ -29,6 +29,8 @@ func (g *Gateway) newKafka() *kafka.Server {
 	o.Store, o.Topics, o.Groups, o.Producers = g.store, g.views.topics, g.views.groups, g.views.producers
 	o.Gate, o.Router, o.Transactions = g.views.queues, g.views.router, g.newTransactions()
 	o.ClusterID, o.Advertise, o.Now, o.Logger = g.views.cluster, g.advertiser(), g.now, partLogger(g.log, "kafka")
+	o.Logins, o.Anonymous = g.views.logins, g.admitsAnonymousKafka
+	o.Vhost = func(conn net.Conn) string { return g.plan.kafkaAuth.VhostOf(g.kafkaListenerOf(conn).kafka.Name) }
 	o.Dir, _ = filepath.Abs(g.opts.Config.Data) // it is only shown
 	if g.node != nil {
 		o.NodeID, o.Brokers, o.Quorum = g.brokerID(), g.brokers, g.kafkaQuorum

@@ -52,6 +52,7 @@ func (g *Gateway) maintain(ctx context.Context) (failed <-chan error) {
 	g.loop(ctx, "forgetting producers", g.ifLeading(func(context.Context) (time.Duration, error) { return g.views.producers.Sweep() }))
 	if g.kafka != nil {
 		g.loop(ctx, "copying committed offsets to __consumer_offsets", g.ifLeading(g.kafka.MirrorOffsets))
+		g.loop(ctx, "ending anonymous access to Kafka", g.closeKafkaWhenUsed())
 	}
 	if g.node != nil {
 		g.loops.Go(func() { g.mindMembers(ctx) })

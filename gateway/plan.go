@@ -34,6 +34,7 @@ type plan struct {
 	producers group.ProducerOptions
 	amqp      amqp.Options
 	kafka     kafka.Options
+	kafkaAuth config.Kafka // only Anonymous and Vhosts are set
 	mqtt      mqtt.Options
 	sessions  session.Options
 	origins   []string // of the web pages that may use WebSocket
@@ -93,6 +94,7 @@ func newPlan(c *config.Config) *plan {
 		stall:     c.Limits.StallTimeout,
 		amqp:      amqpOptions(c),
 		kafka:     kafkaOptions(c),
+		kafkaAuth: config.Kafka{Anonymous: c.Kafka.Anonymous, Vhosts: c.Kafka.Vhosts},
 		mqtt:      mqttOptions(c),
 		sessions:  sessionOptions(c),
 		origins:   c.WebSocket.Origins,

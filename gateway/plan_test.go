@@ -45,6 +45,7 @@ var others = settings{
 	"tls.cert": "a", "tls.key": "b", "tls.client_ca": "c", "tls.require_client_cert": "true", "tls.name_from": "uri", "tls.handshake_timeout": "74s",
 	"oauth.issuer": "g", "oauth.audience": "h", "oauth.jwks_url": "https://i.invalid", "oauth.ca": "j", "oauth.name_claim": "k", "oauth.scope_claim": "l",
 	"cluster.tls": "true", "cluster.tls_ca": "d", "cluster.tls_cert": "e", "cluster.tls_key": "f", "kafka.advertise_tls": "there:17",
+	"kafka.anonymous": "none", "kafka.vhosts": "other", "kafka.login_timeout": "75s",
 	"container.guess": "true", "vhosts": "[/, other]", "users": "[{name: other, password: x}]",
 }
 

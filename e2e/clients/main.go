@@ -89,6 +89,7 @@ const (
 // programs are in the order in which they are started: those that take longest first, so that all end together.
 var programs = []program{
 	{"kafka's tools", needKafka, []string{bash, "e2e/clients/java/kafka_tools.sh"}},
+	{"kafka's tools for security", needKafka | needCommands, []string{bash, "e2e/clients/java/kafka_security.sh"}},
 	{"kafkajs", needKafka, []string{node, "e2e/clients/node/kafkajs_client.js"}},
 	{"confluent-kafka", needKafka, []string{python, "e2e/clients/python/confluent_client.py"}},
 	{"celery", needAMQP, []string{python, "e2e/clients/python/celery_client.py"}},

@@ -22,6 +22,7 @@ type conversation struct {
 	server *scram.ServerConversation // nil for an unknown mechanism
 	user   string
 	real   bool // the verifier is the user's, and no decoy
+	first  transcript
 }
 
 // SCRAM implements access.Logins.
@@ -36,6 +37,7 @@ func (l *Logins) SCRAM(m access.Mechanism, c access.Client, user func(sent strin
 		conv.user = user(sent)
 		var v access.Verifier
 		v, conv.real = l.verifier(derivation{conv.user, m, c.SASLprep})
+		conv.first = transcript{mechanism: m, verifier: v}
 		return scram.StoredCredentials{
 			KeyFactors: scram.KeyFactors{Salt: string(v.Salt), Iters: v.Rounds}, StoredKey: v.StoredKey, ServerKey: v.ServerKey,
 		}, nil
@@ -53,10 +55,16 @@ func (c *conversation) Step(message []byte) ([]byte, *access.Identity, error) {
 		return nil, nil, c.logins.logged(c.user, c.client, ErrCredentials)
 	}
 	answer, err := c.server.Step(string(message))
+	valid := err == nil && c.server.Valid()
+	if err != nil {
+		answer, valid = c.first.finishRepeatedNonce(string(message))
+		c.first = transcript{} // there is one try
+	}
 	switch {
 	case err == nil && !c.server.Done():
+		c.first.clientFirst, c.first.serverFirst = string(message), answer
 		return []byte(answer), nil, nil
-	case err != nil || !c.server.Valid() || !c.real:
+	case !valid || !c.real:
 		return nil, nil, c.logins.logged(c.user, c.client, ErrCredentials)
 	}
 	id, err := c.logins.admit(c.user, c.client)

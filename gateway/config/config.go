@@ -101,10 +101,12 @@ type AMQP struct {
 
 // Kafka configures the Kafka front-end.
 type Kafka struct {
-	Listen       string // empty: off
-	Advertise    string // empty: the address that the client has connected to
-	ListenTLS    string // empty: off
-	AdvertiseTLS string // empty: the name or address that the client has connected to
+	Listen       string   // empty: off
+	Advertise    string   // empty: the address that the client has connected to
+	ListenTLS    string   // empty: off
+	AdvertiseTLS string   // empty: the name or address that the client has connected to
+	Anonymous    string   // auto, none, local, all
+	Vhosts       []string // VHOST, or NAME=VHOST for a listener
 	NodeID       int
 	Connections  int
 	AutoCreate   bool
@@ -119,6 +121,7 @@ type Kafka struct {
 	Sessions     int
 	IdleTimeout  time.Duration
 	StallTime    time.Duration
+	LoginTimeout time.Duration
 	Producers    time.Duration // how long an idempotent producer is remembered
 	Batches      int           // of them in memory
 }
@@ -245,9 +248,9 @@ func Default() *Config {
 			CloseTimeout: 5 * time.Second,
 		},
 		Kafka: Kafka{
-			Listen: "127.0.0.1:9092", NodeID: 1, Connections: 10_000, AutoCreate: true, Partitions: 1, RequestMax: 100 << 20, OtherMax: 4 << 20,
+			Listen: "127.0.0.1:9092", Anonymous: "auto", NodeID: 1, Connections: 10_000, AutoCreate: true, Partitions: 1, RequestMax: 100 << 20, OtherMax: 4 << 20,
 			ResponseMax: 55 << 20, MessageMax: 1<<20 + 12, InFlight: 1000, Memory: 128 << 20, Decoding: 1 << 30, Sessions: 1000, IdleTimeout: 10 * time.Minute,
-			StallTime: time.Minute, Producers: day, Batches: 16 << 10,
+			StallTime: time.Minute, LoginTimeout: 10 * time.Second, Producers: day, Batches: 16 << 10,
 		},
 		MQTT: MQTT{
 			Listen: "127.0.0.1:1883", Anonymous: "local", Connections: 10_000, Partitions: 1, PacketMax: 16 << 20, ReceiveMax: 1024,

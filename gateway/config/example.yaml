@@ -161,10 +161,16 @@ amqp:
   close_timeout: 5s
 
 kafka:
-  # The address for Kafka clients. They do not log in, so anyone who reaches this address can read and write
-  # everything in the vhost /. The default therefore admits only this machine.
+  # The address for Kafka clients, with or without SASL. The default admits only this machine.
   # Allowed: HOST:PORT, :PORT for all addresses, or "": off; or NAME://HOST:PORT for each listener, separated by commas.
   listen: 127.0.0.1:9092
+  # Which Kafka clients need no login; local means those on this machine. auto means all until the first user or
+  # grant is stored, and local from then on and with TLS.
+  # Allowed: auto, none, local, all.
+  anonymous: auto
+  # The vhost of Kafka clients whose login names none. Without an entry it is /.
+  # Allowed: VHOST, or NAME=VHOST for each listener, separated by commas.
+  vhosts: ""
   # The address that is advertised to Kafka clients. Set it when they reach the broker through a proxy or a port
   # mapping. Each named listener has its own.
   # Allowed: HOST:PORT, or "": the address that the client has connected to; or NAME://HOST:PORT for each listener, separated by commas.
@@ -218,6 +224,9 @@ kafka:
   # How long a connection may send no request before it is closed.
   # Allowed: 1s to 36500d, or 0: never.
   idle_timeout: 10m
+  # How long a Kafka client may take to log in with SASL.
+  # Allowed: 100ms to 24h.
+  login_timeout: 10s
   # How long a connection may stall in the middle of a request, or leave a response unread, before it is closed.
   # Allowed: 100ms to 24h.
   stall_timeout: 1m

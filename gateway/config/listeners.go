@@ -85,7 +85,7 @@ func (v endpoints[V]) check() error {
 		case !listenerName.MatchString(e.name):
 			return fmt.Errorf("the name %q is not 1 to 64 letters, digits, - or _", e.name)
 		case e.name == "sasl_ssl" || e.name == "sasl_plaintext":
-			return fmt.Errorf("in Kafka the name %q demands a login, and here no name does; choose another", e.name)
+			return fmt.Errorf("in Kafka the name %q demands a login, and here kafka.anonymous decides that; choose another", e.name)
 		case slices.ContainsFunc(all[:i], func(other endpoint) bool { return other.name == e.name }):
 			return fmt.Errorf("the name %q is there twice", e.name)
 		}
@@ -99,6 +99,7 @@ func (v endpoints[V]) check() error {
 // checkListeners refuses an advertised address that belongs to no listener, and a name that
 // promises TLS where there is none.
 func (l *loader) checkListeners() {
+	l.checkKafkaVhosts()
 	c := l.c
 	l.checkAdvertised("kafka.listen", c.Kafka.Listen, "kafka.advertise", c.Kafka.Advertise)
 	l.checkAdvertised("kafka.listen_tls", c.Kafka.ListenTLS, "kafka.advertise_tls", c.Kafka.AdvertiseTLS)

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -131,6 +132,8 @@ func (c *call) checkProduce(req *kmsg.ProduceRequest, resp *kmsg.ProduceResponse
 		refused = batchErrorf(codeUnsupportedVersion, "Produce v%d carries record formats before v2; v3 and later are taken", c.version)
 	case req.Acks < -1 || req.Acks > 1:
 		refused = batchErrorf(codeInvalidRequiredAcks, "acks %d; -1, 0 and 1 exist", req.Acks)
+	case req.TransactionID != nil:
+		refused = c.conn.allowTransaction(access.Put, *req.TransactionID)
 	}
 	for i := range req.Topics {
 		rt, out := &req.Topics[i], &resp.Topics[i]
@@ -168,9 +171,9 @@ func (c *call) findWritable(rt *kmsg.ProduceRequestTopic) (*topic.Topic, error) 
 	var t *topic.Topic
 	var err error
 	if c.version >= 13 {
-		t, err = c.conn.findID(rt.TopicID)
+		t, err = c.conn.findID(access.Put, rt.TopicID)
 	} else {
-		t, err = c.conn.find(rt.Topic)
+		t, err = c.conn.find(access.Put, rt.Topic)
 	}
 	if err == nil && t.Internal {
 		return nil, &readOnlyError{t.Name}

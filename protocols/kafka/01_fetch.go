@@ -114,14 +114,14 @@ func (f *fetch) begin(req *kmsg.FetchRequest) (code int16) {
 	switch req.SessionEpoch {
 	case 0, -1: // a full fetch: begins a session, or ends it; one that the client had before is over
 		if req.SessionID != 0 {
-			sessions.end(req.SessionID)
+			sessions.end(req.SessionID, f.call.conn.account)
 		}
 		f.targets, f.full = targets, req.SessionEpoch == 0
 		return codeNone
 	}
-	f.session, f.targets, code = sessions.use(req, targets)
+	f.session, f.targets, code = sessions.use(req, targets, f.call.conn.account)
 	if code == codeNone && len(f.targets) == 0 {
-		sessions.end(req.SessionID) // it has nothing left
+		sessions.end(req.SessionID, f.call.conn.account) // it has nothing left
 		f.session = nil
 	}
 	return code
@@ -166,6 +166,7 @@ func (f *fetch) wait() {
 		pause = min(max(2*pause, rereadPause), rereadPauseMost)
 		select {
 		case <-grown:
+		case <-c.conn.reviews.changed: // The next read checks the rights again.
 		case <-timer.C:
 			over = true
 		case <-c.server.draining:
@@ -214,7 +215,7 @@ func (f *fetch) answer() {
 		news = f.session.tell(f.targets, f.results)
 		resp.SessionID = f.session.id
 	case f.full:
-		resp.SessionID = c.server.sessions.create(f.targets, f.results, c.version >= 13, c.conn.ctx.Done())
+		resp.SessionID = c.server.sessions.create(f.targets, f.results, c.version >= 13, c.conn.account, c.conn.ctx.Done())
 	}
 	var topics []wire.FetchTopic
 	for i := range f.targets {

@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/transaction"
 )
 
@@ -101,7 +102,7 @@ func (c *call) fillOffsets(req *kmsg.ListOffsetsRequest, resp *kmsg.ListOffsetsR
 }
 
 func (c *call) fillOffset(name string, rp *kmsg.ListOffsetsRequestTopicPartition, out *kmsg.ListOffsetsResponseTopicPartition) {
-	t, err := c.conn.find(name)
+	t, err := c.conn.find(access.Describe, name)
 	var sh logstore.Shard
 	if err == nil {
 		sh, err = partition(t, rp.Partition)

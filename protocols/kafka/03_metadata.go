@@ -5,6 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -12,12 +13,6 @@ import (
 //
 // v1 has the controller and distinguishes all topics (null) from none (empty), which v0 cannot; v2 the cluster id, v4 whether topics may be made, v7 the leader
 // epoch, v8 the operations that are allowed (KIP-430), v9 is flexible, v10 has topic ids (KIP-516), v12 looks topics up by them, v13 has an error for all.
-
-// Operations that anybody may do, as bits numbered by their ACL codes (KIP-430).
-const (
-	topicOperations   = 1<<3 | 1<<4 | 1<<5 | 1<<6 | 1<<8 // read, write, create, delete, describe
-	clusterOperations = 1<<5 | 1<<8 | 1<<12              // create, describe, idempotent write
-)
 
 // metadata answers with the brokers and their topics. Topics that are missing are made when the request and the broker allow it, which waits for the disk, elsewhere.
 func (c *call) metadata() {
@@ -30,7 +25,7 @@ func (c *call) metadata() {
 	resp.ClusterID = &c.server.opts.ClusterID
 	resp.ControllerID = c.nodes.ids[0] // any node does what only a controller does in Kafka
 	if req.IncludeClusterAuthorizedOperations {
-		resp.AuthorizedOperations = clusterOperations
+		resp.AuthorizedOperations = c.conn.clusterOperations()
 	}
 	if req.Topics == nil || c.version == 0 && len(req.Topics) == 0 {
 		if err := c.listTopics(req, resp); err != nil {
@@ -86,9 +81,9 @@ func (c *call) addMetadata(req *kmsg.MetadataRequest, resp *kmsg.MetadataRespons
 	var t *topic.Topic
 	var err error
 	if byID {
-		t, err = c.conn.findID(id)
+		t, err = c.conn.findID(access.Describe, id)
 	} else {
-		t, err = c.conn.find(name)
+		t, err = c.conn.find(access.Describe, name)
 	}
 	if err != nil {
 		out := kmsg.NewMetadataResponseTopic()
@@ -111,7 +106,7 @@ func (c *call) describeTopic(req *kmsg.MetadataRequest, name string, t *topic.To
 	out := kmsg.NewMetadataResponseTopic()
 	out.Topic, out.TopicID, out.IsInternal = &name, t.ID, t.Internal
 	if req.IncludeTopicAuthorizedOperations {
-		out.AuthorizedOperations = topicOperations
+		out.AuthorizedOperations = c.conn.topicOperations(t)
 	}
 	out.Partitions = make([]kmsg.MetadataResponseTopicPartition, len(t.Shards))
 	for i := range out.Partitions {
@@ -130,7 +125,7 @@ func (c *call) createMissing(req *kmsg.MetadataRequest, resp *kmsg.MetadataRespo
 		out := &resp.Topics[missing[i]]
 		t, err := c.autoCreate(*out.Topic)
 		if exists, ok := errors.AsType[*topic.ExistsError](err); ok {
-			t, err = c.conn.visible(exists.Topic, nil)
+			t, err = c.conn.admit(access.Describe, exists.Topic)
 		}
 		if err != nil {
 			if out.ErrorCode = code(err); out.ErrorCode == codeNotEnoughReplicas {
@@ -144,7 +139,7 @@ func (c *call) createMissing(req *kmsg.MetadataRequest, resp *kmsg.MetadataRespo
 
 func (c *call) autoCreate(name string) (*topic.Topic, error) {
 	if name == offsetsTopic {
-		return c.server.createOffsetsTopic(c.conn.ctx)
+		return c.conn.createOffsetsTopic()
 	}
 	return c.conn.create(c.conn.ctx, topicWish{name: name, partitions: c.server.opts.Partitions, implicit: topic.ImplicitKafka})
 }

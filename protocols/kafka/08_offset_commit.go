@@ -6,6 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -30,7 +31,7 @@ func (c *call) offsetCommit() {
 	for i := range req.Topics {
 		in, to := &req.Topics[i], &resp.Topics[i]
 		to.Topic, to.TopicID = in.Topic, in.TopicID
-		t, err := c.namedTopic(in.Topic, in.TopicID, req.Version >= 10)
+		t, err := c.namedTopic(access.Read, in.Topic, in.TopicID, req.Version >= 10)
 		to.Partitions = make([]kmsg.OffsetCommitResponseTopicPartition, len(in.Partitions))
 		for j := range in.Partitions {
 			p, answer := &in.Partitions[j], &to.Partitions[j]
@@ -92,9 +93,9 @@ func (c *call) commitContext() (context.Context, context.CancelFunc) {
 const retentionMax = 100 * 365 * 24 * 3600 * 1000
 
 // namedTopic finds the topic that a request names, by its id or its name.
-func (c *call) namedTopic(name string, id topic.ID, byID bool) (*topic.Topic, error) {
+func (c *call) namedTopic(right access.Right, name string, id topic.ID, byID bool) (*topic.Topic, error) {
 	if byID {
-		return c.conn.findID(id)
+		return c.conn.findID(right, id)
 	}
-	return c.conn.find(name)
+	return c.conn.find(right, name)
 }

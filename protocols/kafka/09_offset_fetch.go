@@ -3,6 +3,7 @@ package kafka
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -78,8 +79,9 @@ func (c *call) fetchOffsets(asked *kmsg.OffsetFetchRequestGroup, out *kmsg.Offse
 	if c.req.(*kmsg.OffsetFetchRequest).RequireStable {
 		defer c.refuseUnstable(out, c.server.opts.Groups.Pending(c.conn.namespace, asked.Group)) // which is read before the offsets
 	}
-	var err error
+	err := c.conn.allowGroup(access.Describe, asked.Group)
 	switch {
+	case err != nil:
 	case unsure != nil:
 		err = &group.UnavailableError{Group: asked.Group, Err: unsure}
 	case asked.Topics == nil:
@@ -97,7 +99,7 @@ func (c *call) fetchOffsets(asked *kmsg.OffsetFetchRequestGroup, out *kmsg.Offse
 func (c *call) refuseUnstable(out *kmsg.OffsetFetchResponseGroup, pending map[group.TopicPartition]bool) {
 	for i := 0; len(pending) > 0 && i < len(out.Topics); i++ {
 		rt := &out.Topics[i]
-		t, err := c.namedTopic(rt.Topic, rt.TopicID, c.version >= 10)
+		t, err := c.namedTopic(access.Describe, rt.Topic, rt.TopicID, c.version >= 10)
 		for j := 0; err == nil && j < len(rt.Partitions); j++ {
 			if p := (group.TopicPartition{Topic: t.ID, Partition: rt.Partitions[j].Partition}); pending[p] {
 				rt.Partitions[j] = fetchedOffset(group.Bookmark{TopicPartition: p}, false)
@@ -122,7 +124,7 @@ func refusedOffsets(version int16, asked *kmsg.OffsetFetchRequestGroup) (topics 
 	return topics
 }
 
-// allOffsets are the bookmarks of the group in topics that are there.
+// allOffsets are the bookmarks of the group in the topics that the client sees.
 func (c *call) allOffsets(name string) ([]kmsg.OffsetFetchResponseGroupTopic, error) {
 	all, err := c.server.opts.Groups.FetchAll(c.conn.namespace, name)
 	if err != nil {
@@ -132,9 +134,9 @@ func (c *call) allOffsets(name string) ([]kmsg.OffsetFetchResponseGroupTopic, er
 	var current *topic.Topic
 	for _, b := range all {
 		if current == nil || current.ID != b.Topic {
-			if current, err = c.conn.findID(b.Topic); err != nil {
+			if current, err = c.server.opts.Topics.FindID(b.Topic); err != nil || !c.conn.sees(current) {
 				current = nil
-				continue // it is gone; the bookmark is forgotten at the next sweep
+				continue // the bookmark of a topic that is gone is forgotten at the next sweep
 			}
 			topics = append(topics, kmsg.OffsetFetchResponseGroupTopic{Topic: topic.KafkaName(current.Name), TopicID: current.ID})
 		}
@@ -150,7 +152,7 @@ func (c *call) theseOffsets(asked *kmsg.OffsetFetchRequestGroup) ([]kmsg.OffsetF
 	for i := range asked.Topics {
 		in, out := &asked.Topics[i], &topics[i]
 		out.Topic, out.TopicID = in.Topic, in.TopicID
-		t, err := c.namedTopic(in.Topic, in.TopicID, c.version >= 10)
+		t, err := c.namedTopic(access.Describe, in.Topic, in.TopicID, c.version >= 10)
 		out.Partitions = make([]kmsg.OffsetFetchResponseGroupTopicPartition, len(in.Partitions))
 		for j, p := range in.Partitions {
 			b := group.Bookmark{TopicPartition: group.TopicPartition{Partition: p}}
@@ -169,7 +171,7 @@ func (c *call) theseOffsets(asked *kmsg.OffsetFetchRequestGroup) ([]kmsg.OffsetF
 				c.noteSkip(asked.Group, t, stored, b)
 			}
 			out.Partitions[j] = fetchedOffset(b, found)
-			if err != nil && c.version >= 10 { // by name, a topic that is not there just has no offsets
+			if err != nil && (c.version >= 10 || isDenied(err)) { // by name, a topic that is not there just has no offsets
 				out.Partitions[j].ErrorCode = code(err)
 			}
 		}

@@ -4,6 +4,8 @@ import (
 	"strconv"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
 // FindCoordinator (10): v0 to v6.
@@ -44,6 +46,13 @@ func (c *call) coordinatorOf(nodes *layout, kind int8, key string) kmsg.FindCoor
 	}
 	if kind != coordinatesGroup && kind != coordinatesTxn {
 		return refuse(codeInvalidRequest, "no coordinator is there for keys of type "+strconv.Itoa(int(kind)))
+	}
+	allow := c.conn.allowGroup
+	if kind == coordinatesTxn {
+		allow = c.conn.allowTransaction
+	}
+	if err := allow(access.Describe, key); err != nil {
+		return refuse(code(err), *errorMessage(err))
 	}
 	if err := c.server.opts.Store.Available(); err != nil {
 		return refuse(codeCoordinatorNotAvailable, err.Error())

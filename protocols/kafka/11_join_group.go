@@ -26,6 +26,10 @@ func (c *call) joinGroup() {
 		join.Rebalance = max(time.Duration(req.RebalanceTimeoutMillis)*time.Millisecond, 0)
 	}
 	for _, p := range req.Protocols {
+		if err := c.conn.allowSubscription(req.ProtocolType, p.Metadata); err != nil {
+			c.joined(req, group.JoinResult{}, err)
+			return
+		}
 		join.Protocols = append(join.Protocols, group.Protocol{Name: p.Name, Metadata: append([]byte{}, p.Metadata...)}) // kept longer than the request
 	}
 	c.park()
@@ -38,10 +42,12 @@ func (c *call) joined(req *kmsg.JoinGroupRequest, res group.JoinResult, err erro
 		resp.ErrorCode, resp.Generation, resp.MemberID = code(err), -1, req.MemberID
 		if given, ok := errors.AsType[*group.MemberIDRequiredError](err); ok {
 			resp.MemberID = given.MemberID
+			c.conn.noteMember(req.Group, given.MemberID)
 		}
 		c.respond(resp)
 		return
 	}
+	c.conn.noteMember(req.Group, res.MemberID)
 	resp.Generation, resp.MemberID, resp.LeaderID, resp.SkipAssignment = res.Generation, res.MemberID, res.Leader, res.SkipAssignment
 	resp.ProtocolType, resp.Protocol = &res.ProtocolType, &res.Protocol
 	for _, m := range res.Members {

@@ -9,5 +9,8 @@ func (c *call) heartbeat() {
 	req := c.req.(*kmsg.HeartbeatRequest)
 	resp := req.ResponseKind().(*kmsg.HeartbeatResponse)
 	resp.ErrorCode = code(c.server.opts.Groups.Heartbeat(c.conn.namespace, req.Group, req.MemberID, text(req.InstanceID), req.Generation))
+	if resp.ErrorCode == codeNone {
+		c.conn.noteMember(req.Group, req.MemberID)
+	}
 	c.respond(resp)
 }

@@ -5,6 +5,8 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
 // ListGroups (16): v0 to v5. v3 is flexible, v4 has states and filters by them (KIP-518), v5 types (KIP-848).
@@ -12,14 +14,16 @@ import (
 // groupType is the type of all groups there are: those whose members assign the work among themselves.
 const groupType = "Classic"
 
-// listGroups lists the groups in the states and of the types that are asked for; no filter is all.
+// listGroups lists the groups that the client may describe, in the states and of the types that it
+// asks for. No filter means all.
 func (c *call) listGroups() {
 	req := c.req.(*kmsg.ListGroupsRequest)
 	resp := req.ResponseKind().(*kmsg.ListGroupsResponse)
 	all, err := c.server.opts.Groups.List(c.conn.namespace)
 	resp.ErrorCode = code(err)
 	for _, g := range all {
-		if asksFor(req.StatesFilter, g.State.String()) && asksFor(req.TypesFilter, groupType) {
+		asked := asksFor(req.StatesFilter, g.State.String()) && asksFor(req.TypesFilter, groupType)
+		if asked && c.conn.principal().May(access.Describe, access.Group(g.Group)) {
 			resp.Groups = append(resp.Groups, kmsg.ListGroupsResponseGroup{Group: g.Group, ProtocolType: g.ProtocolType, GroupState: g.State.String(), GroupType: groupType})
 		}
 	}

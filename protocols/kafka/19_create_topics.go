@@ -160,13 +160,17 @@ func checkReplicas(partition int32, replicas, brokers []int32) error {
 	return nil
 }
 
-// spec is the wish in the words of the catalog.
+// spec returns the wish in the words of the catalog, if the client may create such a topic.
 func (c *connection) spec(w topicWish) (topic.Spec, error) {
 	name, err := topic.FromKafkaName(w.name)
-	return topic.Spec{
+	spec := topic.Spec{
 		Namespace: c.namespace, Name: name, Partitions: w.partitions, AckPolicy: topic.Retain, Durable: true, Config: w.config,
 		Implicit: w.implicit,
-	}, err
+	}
+	if err == nil {
+		err = c.allowCreation(&spec)
+	}
+	return spec, err
 }
 
 // mayCreate returns the error that create would, as far as it can be told before.

@@ -5,6 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -73,12 +74,12 @@ func (c *call) toDelete(rt *kmsg.DeleteTopicsRequestTopic, n int) (t *topic.Topi
 	case rt.Topic != nil && rt.TopicID != [16]byte{}:
 		return nil, &wishError{codeInvalidRequest, "a topic is named by its name or its id, not by both"}
 	case rt.Topic != nil:
-		t, err = c.conn.find(*rt.Topic)
+		t, err = c.conn.find(access.Delete, *rt.Topic)
 		if _, illegal := errors.AsType[*topic.NameError](err); illegal {
 			err = &topic.UnknownError{Namespace: c.conn.namespace, Name: *rt.Topic}
 		}
 	default:
-		t, err = c.conn.findID(rt.TopicID)
+		t, err = c.conn.findID(access.Delete, rt.TopicID)
 	}
 	if err == nil && t.Internal {
 		return nil, &readOnlyError{t.Name}

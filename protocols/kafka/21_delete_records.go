@@ -4,6 +4,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
 // DeleteRecords (21): v0 to v2.
@@ -39,7 +40,7 @@ func (c *call) deleteRecords() {
 
 // trim deletes a partition's records below offset and returns its new start, or -1 and an error.
 func (c *connection) trim(name string, p int32, offset int64) (start int64, err error) {
-	t, err := c.findManaged(name)
+	t, err := c.findManaged(access.Delete, name)
 	if err != nil {
 		return -1, err
 	}

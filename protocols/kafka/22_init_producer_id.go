@@ -6,6 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/transaction"
 )
 
@@ -37,6 +38,9 @@ func (c *call) initSession(req *kmsg.InitProducerIDRequest) (s transaction.Sessi
 			errorCode = codeCoordinatorLoadInProgress // all clients just ask again after this one
 		}
 		return s, errorCode
+	}
+	if err := c.conn.allowTransaction(access.Put, *req.TransactionalID); err != nil {
+		return s, code(err)
 	}
 	p := c.producer(*req.TransactionalID, req.ProducerID, req.ProducerEpoch)
 	if c.version < 3 {

@@ -4,6 +4,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
 // OffsetForLeaderEpoch (23): v0 to v4.
@@ -43,7 +44,7 @@ func (c *call) fillEpochEnds(req *kmsg.OffsetForLeaderEpochRequest, resp *kmsg.O
 }
 
 func (c *call) fillEpochEnd(name string, rp *kmsg.OffsetForLeaderEpochRequestTopicPartition, out *kmsg.OffsetForLeaderEpochResponseTopicPartition) {
-	t, err := c.conn.find(name)
+	t, err := c.conn.find(access.Describe, name)
 	var sh logstore.Shard
 	if err == nil {
 		sh, err = partition(t, rp.Partition)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/transaction"
 )
@@ -28,7 +29,7 @@ func (c *call) txnOffsetCommit() {
 	for i, rt := range req.Topics {
 		out := make([]kmsg.TxnOffsetCommitResponseTopicPartition, len(rt.Partitions))
 		resp.Topics[i] = kmsg.TxnOffsetCommitResponseTopic{Topic: rt.Topic, TopicID: rt.TopicID, Partitions: out}
-		t, missing := c.namedTopic(rt.Topic, rt.TopicID, c.version >= 6)
+		t, missing := c.namedTopic(access.Read, rt.Topic, rt.TopicID, c.version >= 6)
 		for j, p := range rt.Partitions {
 			err := missing
 			if err == nil {

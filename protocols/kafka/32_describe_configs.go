@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -107,9 +108,14 @@ func (c *call) describeConfigs() {
 }
 
 func (c *call) configsOf(rr *kmsg.DescribeConfigsRequestResource) ([]config, error) {
+	if rr.ResourceType == resourceBroker {
+		if err := onCluster(access.Describe)(c); err != nil {
+			return nil, err
+		}
+	}
 	switch {
 	case rr.ResourceType == resourceTopic:
-		t, err := c.conn.find(rr.ResourceName)
+		t, err := c.conn.find(access.Describe, rr.ResourceName)
 		if err != nil {
 			return nil, err
 		}

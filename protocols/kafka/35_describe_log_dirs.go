@@ -3,6 +3,7 @@ package kafka
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -46,7 +47,7 @@ func (c *call) addSizes(dir *kmsg.DescribeLogDirsResponseDir, asked []kmsg.Descr
 	}
 	if asked != nil {
 		for _, rt := range asked {
-			if t, err := c.conn.find(rt.Topic); err == nil {
+			if t, err := c.conn.find(access.Describe, rt.Topic); err == nil {
 				add(t, rt.Partitions)
 			}
 		}

@@ -4,6 +4,8 @@ import (
 	"fmt"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
 // CreatePartitions (37): v0 to v3.
@@ -40,12 +42,9 @@ func (c *call) createPartitions() {
 }
 
 func (c *connection) grow(rt *kmsg.CreatePartitionsRequestTopic, brokers []int32, validateOnly bool) error {
-	t, err := c.find(rt.Topic)
+	t, err := c.findManaged(access.Alter, rt.Topic)
 	if err != nil {
 		return err
-	}
-	if t.Internal {
-		return &readOnlyError{t.Name}
 	}
 	topics, partitions := c.server.opts.Topics, int(rt.Count)
 	if err := topics.CheckGrowth(t, partitions); err != nil {

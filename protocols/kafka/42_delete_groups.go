@@ -1,6 +1,10 @@
 package kafka
 
-import "github.com/twmb/franz-go/pkg/kmsg"
+import (
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/polylog-broker/polylog/viewlayer/access"
+)
 
 // DeleteGroups (42): v0 to v3. v2 is flexible, v3 has messages to errors.
 
@@ -10,7 +14,10 @@ func (c *call) deleteGroups() {
 	resp := req.ResponseKind().(*kmsg.DeleteGroupsResponse)
 	resp.Groups = make([]kmsg.DeleteGroupsResponseGroup, len(req.Groups))
 	for i, name := range req.Groups {
-		err := c.server.opts.Groups.Delete(c.conn.namespace, name)
+		err := c.conn.allowGroup(access.Delete, name)
+		if err == nil {
+			err = c.server.opts.Groups.Delete(c.conn.namespace, name)
+		}
 		resp.Groups[i].Group, resp.Groups[i].ErrorCode, resp.Groups[i].ErrorMessage = name, code(err), errorMessage(err)
 	}
 	c.afterOrder(func(err error) {

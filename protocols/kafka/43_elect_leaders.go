@@ -1,6 +1,10 @@
 package kafka
 
-import "github.com/twmb/franz-go/pkg/kmsg"
+import (
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/polylog-broker/polylog/viewlayer/access"
+)
 
 // ElectLeaders (43): v0 to v2. v1 adds unclean elections (KIP-460), v2 is flexible.
 
@@ -16,7 +20,7 @@ func (c *call) electLeaders() {
 	}
 	for _, rt := range req.Topics {
 		out := kmsg.ElectLeadersResponseTopic{Topic: rt.Topic}
-		t, err := c.conn.find(rt.Topic)
+		t, err := c.conn.find(access.Describe, rt.Topic)
 		for _, p := range rt.Partitions {
 			result := codeElectionNotNeeded
 			if err != nil {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -62,12 +63,15 @@ func (c *connection) alter(rr *kmsg.IncrementalAlterConfigsRequestResource, how 
 	if err != nil {
 		return err
 	}
-	t, err := c.findManaged(rr.ResourceName)
+	t, err := c.findManaged(access.Alter, rr.ResourceName)
 	if err != nil {
 		return err
 	}
 	if how.replace {
 		changes = t.Replacing(changes)
+	}
+	if err := c.allowChanges(t, changes); err != nil {
+		return err
 	}
 	if how.validateOnly {
 		_, err = c.server.opts.Topics.Validate(t, changes)
@@ -97,8 +101,8 @@ func changesOf(configs []kmsg.IncrementalAlterConfigsRequestResourceConfig) (cha
 }
 
 // findManaged returns a topic that Kafka clients may change.
-func (c *connection) findManaged(name string) (*topic.Topic, error) {
-	t, err := c.find(name)
+func (c *connection) findManaged(right access.Right, name string) (*topic.Topic, error) {
+	t, err := c.find(right, name)
 	if err == nil && t.Internal {
 		return nil, &readOnlyError{t.Name}
 	}

@@ -3,6 +3,7 @@ package kafka
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -19,7 +20,7 @@ func (c *call) offsetDelete() {
 	for i := range req.Topics {
 		in, to := &req.Topics[i], &resp.Topics[i]
 		to.Topic = in.Topic
-		t, err := c.conn.find(in.Topic)
+		t, err := c.conn.find(access.Read, in.Topic)
 		to.Partitions = make([]kmsg.OffsetDeleteResponseTopicPartition, len(in.Partitions))
 		for j, p := range in.Partitions {
 			answer := &to.Partitions[j]

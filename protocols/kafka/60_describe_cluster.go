@@ -22,7 +22,7 @@ func (c *call) describeCluster() {
 		}
 		resp.ClusterID, resp.ControllerID = c.server.opts.ClusterID, brokers[0].ID
 		if req.IncludeClusterAuthorizedOperations {
-			resp.ClusterAuthorizedOperations = clusterOperations
+			resp.ClusterAuthorizedOperations = c.conn.clusterOperations()
 		}
 	case endpointControllers:
 		resp.ErrorCode, resp.ErrorMessage = codeMismatchedEndpointType, textOrNull("this is a broker; there are no separate controllers")

@@ -3,6 +3,7 @@ package kafka
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/transaction"
 )
 
@@ -35,7 +36,7 @@ func (c *call) describeProducers() {
 }
 
 func (c *call) addProducers(out *kmsg.DescribeProducersResponseTopicPartition, name string) error {
-	t, err := c.conn.find(name)
+	t, err := c.conn.find(access.Read, name)
 	if err != nil {
 		return err
 	}

@@ -1,11 +1,13 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 	"github.com/polylog-broker/polylog/viewlayer/transaction"
 )
@@ -23,7 +25,7 @@ func (c *call) describeTransactions() {
 				continue // a short request would have a long answer
 			}
 			seen[id] = true
-			out, err := kmsg.DescribeTransactionsResponseTransactionState{TransactionalID: id}, behind
+			out, err := kmsg.DescribeTransactionsResponseTransactionState{TransactionalID: id}, cmp.Or(c.conn.allowTransaction(access.Describe, id), behind)
 			if err == nil {
 				err = c.withCoordinator(func(_ context.Context, tc *transaction.Coordinator) error { return c.describeTransaction(tc, &out) })
 			}
@@ -45,7 +47,7 @@ func (c *call) describeTransaction(tc *transaction.Coordinator, out *kmsg.Descri
 	out.ProducerID, out.ProducerEpoch = s.ProducerID, s.Epoch
 	index := map[topic.ID]int{} // into out.Topics
 	for _, p := range s.Partitions {
-		if _, err := c.conn.findID(p.Topic.ID); err != nil {
+		if t, err := c.server.opts.Topics.FindID(p.Topic.ID); err != nil || !c.conn.sees(t) {
 			continue
 		}
 		i, listed := index[p.Topic.ID]

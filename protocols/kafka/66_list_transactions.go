@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/transaction"
 )
 
@@ -34,7 +35,8 @@ func (c *call) listTransactions() {
 			defer func() { <-c.server.searching; <-c.conn.searching }()
 			nodes := c.server.layout(c.conn.net)
 			tc.Each(c.conn.namespace, func(s transaction.Status) {
-				if nodes.coordinator(c.conn.namespace, s.ID).ID == c.server.opts.NodeID && isWanted(s) {
+				isMine := nodes.coordinator(c.conn.namespace, s.ID).ID == c.server.opts.NodeID
+				if isMine && isWanted(s) && c.conn.principal().May(access.Describe, access.TransactionalID(s.ID)) {
 					resp.TransactionStates = append(resp.TransactionStates, kmsg.ListTransactionsResponseTransactionState{
 						TransactionalID: s.ID, ProducerID: s.ProducerID, TransactionState: s.State,
 					})

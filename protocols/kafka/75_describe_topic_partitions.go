@@ -5,6 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -38,7 +39,7 @@ func (c *call) describeTopicPartitions() {
 			break
 		}
 		out := kmsg.NewDescribeTopicPartitionsResponseTopic()
-		t, err := c.conn.find(name)
+		t, err := c.conn.find(access.Describe, name)
 		if out.Topic, out.ErrorCode = &name, code(err); invalid {
 			out.ErrorCode = codeInvalidRequest
 		}
@@ -46,7 +47,7 @@ func (c *call) describeTopicPartitions() {
 			resp.Topics = append(resp.Topics, out)
 			continue
 		}
-		out.TopicID, out.IsInternal, out.AuthorizedOperations = t.ID, t.Internal, topicOperations
+		out.TopicID, out.IsInternal, out.AuthorizedOperations = t.ID, t.Internal, c.conn.topicOperations(t)
 		p := int32(0)
 		if name == from.Topic {
 			p = from.Partition

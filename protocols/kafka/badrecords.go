@@ -20,7 +20,7 @@ func (s *Server) listBadRecords(p *produced, b record.Batch, now int64, first er
 	if !isBadRecord(first) {
 		return first
 	}
-	check, worst := p.Checker(now), first
+	check, worst := p.checker(now), first
 	list := func(index, timestamp int64, rec record.Record) error {
 		err := check(index, timestamp, rec)
 		if !isBadRecord(err) || p.call.badRecords == badRecordsMax {

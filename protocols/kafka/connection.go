@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -24,8 +25,11 @@ type connection struct {
 	server *Server
 	net    net.Conn
 	remote string
-	// namespace is where the topics and groups of the client are.
+	// namespace is where the topics and groups of the client are. The login sets it and account.
 	namespace string
+	account   account
+	login     login
+	reviews   reviews
 	// clientID is that of the request being handled. It belongs to the reading goroutine: a handler that goes on elsewhere takes it along.
 	clientID string
 	retries  retries
@@ -57,10 +61,11 @@ type connection struct {
 func newConnection(s *Server, nc net.Conn) *connection {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	return &connection{
-		server: s, net: nc, remote: nc.RemoteAddr().String(), namespace: "/",
-		in:     bufio.NewReaderSize(nc, readBuffer),
-		probes: map[int16]kmsg.Request{},
-		ctx:    ctx, cancel: cancel,
+		server: s, net: nc, remote: nc.RemoteAddr().String(),
+		reviews: reviews{changed: make(chan struct{}, 1)},
+		in:      bufio.NewReaderSize(nc, readBuffer),
+		probes:  map[int16]kmsg.Request{},
+		ctx:     ctx, cancel: cancel,
 		fetching: make(chan struct{}, 1), searching: make(chan struct{}, 1), ready: make(chan struct{}, 1), room: make(chan struct{}, 1),
 	}
 }
@@ -80,12 +85,14 @@ func (c *connection) serve() {
 		defer close(written)
 		c.write()
 	}()
+	c.expectLogin()
 	err := c.read()
 	c.accounts.receiving.Set(0)
-	if errors.Is(err, errDrain) {
+	if errors.Is(err, errDrain) || c.login.failure != nil {
 		c.settle()
 	}
 	c.fail(err)
+	c.login.stopWatching()
 	<-written
 	c.net.Close()
 	c.work.Wait()
@@ -141,11 +148,7 @@ func (c *connection) read() error {
 		if err := c.awaitRoom(); err != nil {
 			return err
 		}
-		f, err := c.readFrame()
-		if err != nil {
-			return err
-		}
-		if err := c.handle(f); err != nil {
+		if err := c.readOne(); err != nil {
 			return err
 		}
 		c.accounts.receiving.Set(0)
@@ -153,6 +156,18 @@ func (c *connection) read() error {
 			return context.Cause(c.ctx)
 		}
 	}
+}
+
+// readOne reads and handles one request or bare SASL message.
+func (c *connection) readOne() error {
+	if c.login.bare {
+		return c.readBare()
+	}
+	f, err := c.readFrame()
+	if err == nil {
+		err = c.handle(f)
+	}
+	return cmp.Or(err, c.login.failure)
 }
 
 // awaitRoom waits while as much is in flight as may be.
@@ -221,9 +236,14 @@ func (c *connection) readFrame() (*frame, error) {
 	}
 	size := int(int32(binary.BigEndian.Uint32(head)))
 	key := int16(binary.BigEndian.Uint16(head[4:]))
+	if err := c.requireLogin(key); err != nil {
+		return nil, err
+	}
 	most := l.SmallRequestBytes
 	if key == int16(kmsg.Produce) {
 		most = l.RequestBytes
+	} else if isLoginRequest(key) {
+		most = min(most, loginBytesMax)
 	}
 	if size < wire.HeaderMin || size > most {
 		return nil, requestErrorf("a request with key %d of %d bytes; allowed are %d to %d", key, size, wire.HeaderMin, most)
@@ -303,7 +323,11 @@ func (c *connection) handle(f *frame) error {
 	}
 	cl.req, cl.frame = req, f
 	c.enqueue(cl, held)
-	a.handler(cl)
+	if err := a.needs(cl); err != nil {
+		cl.respondWith(refusal{code(err), *errorMessage(err)})
+	} else {
+		a.handler(cl)
+	}
 	return nil
 }
 

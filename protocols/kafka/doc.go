@@ -8,6 +8,7 @@
 //   - A client holds bounded memory (Limits), whatever it sends and however slowly it reads: a connection that has reached its bounds is not read from.
 //   - Where several nodes serve the same log, a client may ask any of them for any partition. What one of them has acknowledged or given out, no other calls unknown, out of order
 //     or out of range, however far it is behind.
+//   - No request is served before the login, or without its check (login.go, rights.go, review.go).
 //   - Bytes that are no request end their connection and harm no other.
 //
 // It does not: convert to the record formats before v2, keep transactions, or change what a batch contains (log append time excepted, which is in its header).

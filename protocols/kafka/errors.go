@@ -9,6 +9,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/message"
@@ -54,6 +55,12 @@ var errorCodes = []errorCode{
 	onType[*privateError](codeTopicAuthorizationFailed),
 	onType[*readOnlyError](codeTopicAuthorizationFailed),
 	onType[*partitionError](codeUnknownTopicOrPartition),
+
+	onType[*access.TagError](codeClusterAuthorizationFailed),
+	onType[*access.NotFoundError](codeResourceNotFound),
+	onType[*access.InvalidError](codeInvalidRequest),
+	onType[*access.FixedError](codePolicyViolation),
+	onValue("access.ErrNotUpgraded", access.ErrNotUpgraded, codePolicyViolation),
 
 	onType[*topic.UnknownError](codeUnknownTopicOrPartition),
 	onType[*topic.UnknownIDError](codeUnknownTopicID),
@@ -159,6 +166,9 @@ func code(err error) int16 {
 	}
 	if e, ok := errors.AsType[*wishError](err); ok {
 		return e.code
+	}
+	if e, ok := errors.AsType[*access.RefusedError](err); ok {
+		return deniedCode(e.Resource.Kind)
 	}
 	for i := range errorCodes {
 		if errorCodes[i].is(err) {

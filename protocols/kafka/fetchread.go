@@ -9,6 +9,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/protocols/kafka/wire"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 	"github.com/polylog-broker/polylog/viewlayer/transaction"
 )
@@ -178,9 +179,9 @@ func (r *fetchReader) find(t *fetchTarget) (*topic.Topic, error) {
 	}
 	r.last = t.fetchKey
 	if r.version >= 13 {
-		r.topic, r.err = r.conn.findID(t.id)
+		r.topic, r.err = r.conn.findID(access.Read, t.id)
 	} else {
-		r.topic, r.err = r.conn.find(t.name)
+		r.topic, r.err = r.conn.find(access.Read, t.name)
 	}
 	return r.topic, r.err
 }
@@ -252,16 +253,18 @@ func (r *fetchReader) target(t *fetchTarget, res *fetchResult) {
 
 // records reads batches of one partition, from an offset on that is not before its first.
 func (r *fetchReader) records(t *fetchTarget, from int64, res *fetchResult) error {
-	store := r.conn.server.opts.Store
+	read := r.conn.server.opts.Store.Read
 	most := max(min(int(t.maxBytes), r.left), 0)
-	if r.stream(from, most, res) {
+	if isClaims(res.topic) {
+		read = r.readClaims
+	} else if r.stream(from, most, res) {
 		r.findMiss(t, res.extent.Next, nil, res)
 		return nil
 	}
-	chunk, err := store.Read(res.shard, from, most, r.memory.buffer())
+	chunk, err := read(res.shard, from, most, r.memory.buffer())
 	if _, corrupt := errors.AsType[*logstore.CorruptError](err); corrupt {
 		// What lies before the damage can be had, batch by batch.
-		chunk, err = store.Read(res.shard, from, 0, r.memory.buffer())
+		chunk, err = read(res.shard, from, 0, r.memory.buffer())
 	}
 	if err != nil {
 		return err

@@ -31,7 +31,8 @@ type fetchKey struct {
 // Guarded by the mutex: all but what is set when it is made.
 type fetchSession struct {
 	id    int32
-	byID  bool // partitions are named by topic id
+	byID  bool    // partitions are named by topic id
+	user  account // only this user's connections can use or end the session
 	owner <-chan struct{}
 	place *list.Element // in fetchSessions.byUse; guarded by fetchSessions.mu
 	used  time.Time     // guarded by fetchSessions.mu
@@ -86,11 +87,11 @@ func (s *fetchSessions) counts() (now, evicted int64) {
 }
 
 // create makes a session of a full fetch's targets. It returns 0, which means no session, when there is no room.
-func (s *fetchSessions) create(targets []fetchTarget, results []fetchResult, byID bool, owner <-chan struct{}) int32 {
+func (s *fetchSessions) create(targets []fetchTarget, results []fetchResult, byID bool, user account, owner <-chan struct{}) int32 {
 	if len(targets) == 0 {
 		return 0
 	}
-	f := &fetchSession{byID: byID, owner: owner, epoch: 1, parts: make(map[fetchKey]*sessionPartition, len(targets))}
+	f := &fetchSession{byID: byID, user: user, owner: owner, epoch: 1, parts: make(map[fetchKey]*sessionPartition, len(targets))}
 	for i := range targets {
 		f.add(&targets[i])
 		p := f.parts[targets[i].fetchKey]
@@ -141,20 +142,20 @@ func (s *fetchSessions) drop(f *fetchSession) {
 	s.parts -= f.kept
 }
 
-// end removes the session with the id, if there is one.
-func (s *fetchSessions) end(id int32) {
+// end removes the session with the id, if the user has one.
+func (s *fetchSessions) end(id int32, user account) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if f := s.byID[id]; f != nil {
+	if f := s.byID[id]; f != nil && f.user == user {
 		s.drop(f)
 	}
 }
 
 // use returns the session of an incremental fetch with what the request changes of it, and the partitions that it now has; or an error code.
-func (s *fetchSessions) use(req *kmsg.FetchRequest, changed []fetchTarget) (*fetchSession, []fetchTarget, int16) {
+func (s *fetchSessions) use(req *kmsg.FetchRequest, changed []fetchTarget, user account) (*fetchSession, []fetchTarget, int16) {
 	s.mu.Lock()
 	f := s.byID[req.SessionID]
-	if f == nil {
+	if f == nil || f.user != user {
 		s.mu.Unlock()
 		return nil, nil, codeFetchSessionIDNotFound
 	}

@@ -11,7 +11,7 @@ func TestOverlongNamesUseUpTheRoomOfFetchSessions(t *testing.T) {
 	sessions.room = 100
 	for length, fits := range map[int]bool{249: true, 30_000: false} {
 		targets := []fetchTarget{{fetchKey: fetchKey{name: strings.Repeat("x", length)}}}
-		if id := sessions.create(targets, make([]fetchResult, 1), false, nil); (id != 0) != fits {
+		if id := sessions.create(targets, make([]fetchResult, 1), false, account{}, nil); (id != 0) != fits {
 			t.Errorf("a name of %d bytes gets the session %d", length, id)
 		}
 	}

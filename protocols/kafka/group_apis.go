@@ -3,23 +3,24 @@ package kafka
 import (
 	"net"
 
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/group"
 )
 
 // groupAPIs are the requests about groups and their bookmarks.
 func groupAPIs() []api {
 	return []api{
-		{8, 2, 10, (*call).offsetCommit},
-		{9, 1, 10, (*call).offsetFetch},
-		{10, 0, 6, (*call).findCoordinator},
-		{11, 0, 9, (*call).joinGroup},
-		{12, 0, 4, (*call).heartbeat},
-		{13, 0, 5, (*call).leaveGroup},
-		{14, 0, 5, (*call).syncGroup},
-		{15, 0, 6, (*call).describeGroups},
-		{16, 0, 5, (*call).listGroups},
-		{42, 0, 3, (*call).deleteGroups},
-		{47, 0, 0, (*call).offsetDelete},
+		{8, 2, 10, (*call).offsetCommit, onGroup(access.Read)},
+		{9, 1, 10, (*call).offsetFetch, perItem},
+		{10, 0, 6, (*call).findCoordinator, perItem},
+		{11, 0, 9, (*call).joinGroup, onGroup(access.Read)},
+		{12, 0, 4, (*call).heartbeat, onGroup(access.Read)},
+		{13, 0, 5, (*call).leaveGroup, onGroup(access.Read)},
+		{14, 0, 5, (*call).syncGroup, onGroup(access.Read)},
+		{15, 0, 6, (*call).describeGroups, perItem},
+		{16, 0, 5, (*call).listGroups, perItem},
+		{42, 0, 3, (*call).deleteGroups, perItem},
+		{47, 0, 0, (*call).offsetDelete, onGroup(access.Delete)},
 	}
 }
 

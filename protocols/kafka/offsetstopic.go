@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -22,25 +23,42 @@ const (
 	offsetsPauseFactor = 20          // the pause is at least this many times as long as a comparison
 )
 
-func (s *Server) createOffsetsTopic(ctx context.Context) (*topic.Topic, error) {
-	return s.opts.Topics.Create(ctx, topic.Spec{
-		Namespace: topic.DefaultNamespace, Name: offsetsTopic, Partitions: 1, AckPolicy: topic.Retain,
+// createOffsetsTopic creates the topic for the client's vhost, if the client may read it then.
+func (c *connection) createOffsetsTopic() (*topic.Topic, error) {
+	spec := topic.Spec{
+		Namespace: c.namespace, Name: offsetsTopic, Partitions: 1, AckPolicy: topic.Retain,
 		Durable: true, Internal: true, Config: map[string]string{topic.ConfigCleanupPolicy: "compact"},
-	})
+	}
+	if !c.principal().May(access.Read, access.Topic(spec.Preview())) {
+		return nil, &topic.UnknownError{Namespace: c.namespace, Name: offsetsTopic}
+	}
+	return c.server.opts.Topics.Create(c.ctx, spec)
 }
 
-// MirrorOffsets brings __consumer_offsets up to date, if that topic exists, and returns the pause
-// before the next call. It keeps no state between calls, so another node can take over at any time.
+// MirrorOffsets brings __consumer_offsets up to date in each vhost that has that topic, and returns
+// the pause before the next call. It keeps no state between calls, so another node can take over at
+// any time.
 func (s *Server) MirrorOffsets(ctx context.Context) (pause time.Duration, err error) {
-	t, err := s.opts.Topics.FindKafka(topic.DefaultNamespace, offsetsTopic)
+	vhosts := []access.Vhost{{Name: topic.DefaultNamespace}}
+	if s.opts.Logins != nil {
+		vhosts = s.opts.Logins.Table().Vhosts()
+	}
+	for _, v := range vhosts {
+		compared, failure := s.mirrorOffsetsOf(ctx, v.Name)
+		pause, err = pause+offsetsPauseFactor*compared, errors.Join(err, failure)
+	}
+	return max(offsetsInterval, pause), err
+}
+
+func (s *Server) mirrorOffsetsOf(ctx context.Context, vhost string) (compared time.Duration, err error) {
+	t, err := s.opts.Topics.FindKafka(vhost, offsetsTopic)
 	if _, unknown := errors.AsType[*topic.UnknownError](err); unknown || err == nil && !t.Internal {
-		return offsetsInterval, nil
+		return 0, nil
 	}
 	if err != nil {
 		return 0, err
 	}
-	compared, err := s.opts.Groups.MirrorOffsets(ctx, t, s.opts.Now(), s.encodeOffset)
-	return max(offsetsInterval, offsetsPauseFactor*compared), err
+	return s.opts.Groups.MirrorOffsets(ctx, t, s.opts.Now(), s.encodeOffset)
 }
 
 // encodeOffset encodes a committed offset as Kafka does. Key and value have version 1, which old

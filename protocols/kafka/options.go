@@ -8,6 +8,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/logging"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
@@ -15,7 +16,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/transaction"
 )
 
-// Options are what a Server works with. All but Limits, Now, Logger, Logf and Partitions must be set.
+// Options are what a Server works with. Fields without a default or a meaning for nil must be set.
 type Options struct {
 	Store  *logstore.Store
 	Topics *topic.Catalog
@@ -29,6 +30,15 @@ type Options struct {
 
 	// Transactions coordinates transactional producers. Without it they are refused.
 	Transactions *transaction.Coordinator
+
+	// Logins checks who a client is, and holds the rights. Without it there are no logins, and every
+	// client may do everything in its vhost.
+	Logins access.Logins
+	// Anonymous reports whether the client behind conn may do without a login. Default: none may,
+	// if Logins is set. When its answers change, call Server.ReviewAnonymous.
+	Anonymous func(conn net.Conn) bool
+	// Vhost returns the vhost of a client whose login names none. Default: "/".
+	Vhost func(conn net.Conn) string
 
 	ClusterID string // the same for the life of the data
 	NodeID    int32
@@ -66,6 +76,7 @@ type Limits struct {
 	DecodingBytes     int           // memory of all requests that are being decoded, at the worst that they can claim; default 1 GiB
 	IdleTimeout       time.Duration // without a request and with none in flight; default 10 min
 	StallTimeout      time.Duration // in the middle of a request, or with an answer that is not read; default 1 min
+	LoginTimeout      time.Duration // for a login or re-authentication with SASL; default 10 s
 	FetchSessions     int           // of all connections together; default 1000
 }
 
@@ -85,6 +96,7 @@ func (o *Options) setDefaults() {
 	orDefault(&l.DecodingBytes, 1<<30)
 	orDefault(&l.IdleTimeout, 10*time.Minute)
 	orDefault(&l.StallTimeout, time.Minute)
+	orDefault(&l.LoginTimeout, 10*time.Second)
 	orDefault(&l.FetchSessions, 1000)
 	orDefault(&o.Partitions, 1)
 	if o.Defaults == (topic.Defaults{}) {
@@ -92,6 +104,12 @@ func (o *Options) setDefaults() {
 	}
 	if o.LeaderEpoch == nil {
 		o.LeaderEpoch = func() int32 { return leaderEpoch }
+	}
+	if o.Anonymous == nil {
+		o.Anonymous = func(net.Conn) bool { return false }
+	}
+	if o.Vhost == nil {
+		o.Vhost = func(net.Conn) string { return topic.DefaultNamespace }
 	}
 	if o.Now == nil {
 		o.Now = time.Now

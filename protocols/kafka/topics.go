@@ -1,11 +1,13 @@
 package kafka
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -13,33 +15,52 @@ import (
 // have a later one (Options.LeaderEpoch).
 const leaderEpoch int32 = 0
 
-// find returns the topic that the client calls name: a *topic.UnknownError if there is none, a *topic.NameError if there can be none, a *privateError if it is
-// somebody else's.
-func (c *connection) find(name string) (*topic.Topic, error) {
+// find returns the topic that the client calls name, if the client has the right on it. The error is
+// an *access.RefusedError whether or not the topic exists. Otherwise it is a *topic.UnknownError if
+// there is no such topic, a *topic.NameError if there can be none, or a *privateError.
+func (c *connection) find(right access.Right, name string) (*topic.Topic, error) {
 	t, err := c.server.opts.Topics.FindKafka(c.namespace, name)
-	return c.visible(t, err)
+	if err == nil {
+		return c.admit(right, t)
+	}
+	if own, illegal := topic.FromKafkaName(name); illegal == nil {
+		name = own
+	}
+	return nil, cmp.Or(c.principal().Allow(right, access.TopicNamed(name)), err)
 }
 
-// findID is find by the topic's identity.
-func (c *connection) findID(id [16]byte) (*topic.Topic, error) {
+// findID is find by the topic's identity. As in Kafka, an unknown id is called so: nobody can guess one.
+func (c *connection) findID(right access.Right, id [16]byte) (*topic.Topic, error) {
 	t, err := c.server.opts.Topics.FindID(id)
-	if err == nil && t.Namespace != c.namespace {
+	switch {
+	case err != nil:
+		return nil, err
+	case t.Namespace != c.namespace:
 		return nil, &topic.UnknownIDError{ID: id}
 	}
-	return c.visible(t, err)
+	return c.admit(right, t)
+}
+
+// admit returns a topic of the client's vhost, if the client has the right on it.
+func (c *connection) admit(right access.Right, t *topic.Topic) (*topic.Topic, error) {
+	if err := c.principal().Allow(right, access.Topic(t)); err != nil {
+		return nil, err
+	}
+	if t.Owner != "" {
+		return nil, &privateError{t.Name}
+	}
+	return t, nil
+}
+
+// sees reports whether a topic may appear in a list. It logs no refusal.
+func (c *connection) sees(t *topic.Topic) bool {
+	return t.Namespace == c.namespace && t.Owner == "" && c.principal().May(access.Describe, access.Topic(t))
 }
 
 // listed returns the topics that a client sees when it asks for all.
 func (c *connection) listed() ([]*topic.Topic, error) {
 	topics, err := c.server.opts.Topics.List(c.namespace)
-	return slices.DeleteFunc(topics, func(t *topic.Topic) bool { return t.Hidden }), err
-}
-
-func (c *connection) visible(t *topic.Topic, err error) (*topic.Topic, error) {
-	if err == nil && t.Owner != "" {
-		return nil, &privateError{t.Name}
-	}
-	return t, err
+	return slices.DeleteFunc(topics, func(t *topic.Topic) bool { return t.Hidden || !c.sees(t) }), err
 }
 
 // privateError means that a topic is an exclusive queue, for nobody but the connection that declared it.
@@ -101,6 +122,9 @@ func errorMessage(err error) *string {
 	var unknown *topic.UnknownError
 	if errors.As(err, &unknown) {
 		s = "This broker has no such topic or partition."
+	}
+	if refused, ok := errors.AsType[*access.RefusedError](err); ok {
+		s = deniedMessage(refused)
 	}
 	return &s
 }

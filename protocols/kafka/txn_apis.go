@@ -10,12 +10,12 @@ import (
 // transactionAPIs are the requests about transactions, besides InitProducerID.
 func transactionAPIs() []api {
 	return []api{
-		{24, 0, 3, (*call).addPartitionsToTxn},
-		{25, 0, 4, (*call).addOffsetsToTxn},
-		{26, 0, 5, (*call).endTxn},
-		{28, 0, 6, (*call).txnOffsetCommit},
-		{65, 0, 0, (*call).describeTransactions},
-		{66, 0, 2, (*call).listTransactions},
+		{24, 0, 3, (*call).addPartitionsToTxn, onTransaction},
+		{25, 0, 4, (*call).addOffsetsToTxn, onTransactionAndGroup},
+		{26, 0, 5, (*call).endTxn, onTransaction},
+		{28, 0, 6, (*call).txnOffsetCommit, onTransactionAndGroup},
+		{65, 0, 0, (*call).describeTransactions, perItem},
+		{66, 0, 2, (*call).listTransactions, perItem},
 	}
 }
 

@@ -25,19 +25,18 @@ func unservedAPI(key, version int16, size int) (*api, error) {
 	case size > unservedBytesMax:
 		return nil, requestErrorf("%s v%d is not served, and %d bytes are too many to refuse item by item", kmsg.NameForKey(key), version, size)
 	}
-	return &api{key, version, version, (*call).refuse}, nil
+	return &api{key, version, version, (*call).refuse, anyLogin}, nil
 }
 
 // refuse answers a request that is not served.
 func (c *call) refuse() {
 	r := refusal{codeUnsupportedVersion, fmt.Sprintf("%s v%d is not served", kmsg.NameForKey(c.api.key), c.version)}
-	switch kmsg.Key(c.api.key) { // the answers of a Kafka without SASL and without an authorizer
-	case kmsg.SASLHandshake, kmsg.SASLAuthenticate:
-		r.code = codeIllegalSASLState
-	case kmsg.DescribeACLs, kmsg.CreateACLs, kmsg.DeleteACLs:
-		r.code = codeSecurityDisabled
-	}
 	c.server.complain("kafka: refused a request of %s (client id %q): %s", c.conn.remote, c.conn.clientID, r.message)
+	c.respondWith(r)
+}
+
+// respondWith refuses the request, and each of its items.
+func (c *call) respondWith(r refusal) {
 	resp := c.req.ResponseKind()
 	r.fill(reflect.ValueOf(resp).Elem(), reflect.ValueOf(c.req).Elem())
 	c.respond(resp)

@@ -4,6 +4,8 @@ import (
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
 // api is one request that is served, in all its versions from minVersion to maxVersion. The handler runs on the goroutine that reads the connection, request
@@ -11,6 +13,7 @@ import (
 type api struct {
 	key, minVersion, maxVersion int16
 	handler                     func(*call)
+	needs                       need
 }
 
 func (a *api) serves(version int16) bool { return a.minVersion <= version && version <= a.maxVersion }
@@ -18,27 +21,34 @@ func (a *api) serves(version int16) bool { return a.minVersion <= version && ver
 // apis is all that is served. The answer to ApiVersions is this table.
 func apis() []api {
 	return slices.Concat([]api{
-		{0, 0, 13, (*call).produce},
-		{1, 4, 18, (*call).fetch},
-		{2, 0, 11, (*call).listOffsets},
-		{3, 0, 13, (*call).metadata},
-		{18, 0, 4, (*call).apiVersions},
-		{19, 0, 7, (*call).createTopics},
-		{20, 0, 6, (*call).deleteTopics},
-		{21, 0, 2, (*call).deleteRecords},
-		{22, 0, 5, (*call).initProducerID},
-		{23, 0, 4, (*call).offsetForLeaderEpoch},
-		{32, 0, 4, (*call).describeConfigs},
-		{33, 0, 2, (*call).alterConfigs},
-		{35, 0, 5, (*call).describeLogDirs},
-		{37, 0, 3, (*call).createPartitions},
-		{43, 0, 2, (*call).electLeaders},
-		{44, 0, 1, (*call).incrementalAlterConfigs},
-		{46, 0, 0, (*call).listPartitionReassignments},
-		{55, 0, 2, (*call).describeQuorum},
-		{60, 0, 2, (*call).describeCluster},
-		{61, 0, 0, (*call).describeProducers},
-		{75, 0, 0, (*call).describeTopicPartitions},
+		{0, 0, 13, (*call).produce, perItem},
+		{1, 4, 18, (*call).fetch, perItem},
+		{2, 0, 11, (*call).listOffsets, perItem},
+		{3, 0, 13, (*call).metadata, perItem},
+		{17, 0, 1, (*call).saslHandshake, noLogin},
+		{18, 0, 4, (*call).apiVersions, noLogin},
+		{19, 0, 7, (*call).createTopics, perItem},
+		{20, 0, 6, (*call).deleteTopics, perItem},
+		{21, 0, 2, (*call).deleteRecords, perItem},
+		{22, 0, 5, (*call).initProducerID, perItem},
+		{23, 0, 4, (*call).offsetForLeaderEpoch, perItem},
+		{29, 0, 3, (*call).describeACLs, administrator},
+		{30, 0, 3, (*call).createACLs, administrator},
+		{31, 0, 3, (*call).deleteACLs, administrator},
+		{32, 0, 4, (*call).describeConfigs, perItem},
+		{33, 0, 2, (*call).alterConfigs, perItem},
+		{35, 0, 5, (*call).describeLogDirs, onCluster(access.Describe)},
+		{36, 0, 2, (*call).saslAuthenticate, noLogin},
+		{37, 0, 3, (*call).createPartitions, perItem},
+		{43, 0, 2, (*call).electLeaders, perItem},
+		{44, 0, 1, (*call).incrementalAlterConfigs, perItem},
+		{46, 0, 0, (*call).listPartitionReassignments, onCluster(access.Describe)},
+		{50, 0, 0, (*call).describeSCRAM, administrator},
+		{51, 0, 0, (*call).alterSCRAM, perItem},
+		{55, 0, 2, (*call).describeQuorum, onCluster(access.Describe)},
+		{60, 0, 2, (*call).describeCluster, anyLogin},
+		{61, 0, 0, (*call).describeProducers, perItem},
+		{75, 0, 0, (*call).describeTopicPartitions, perItem},
 	}, groupAPIs(), transactionAPIs())
 }
 

@@ -234,6 +234,10 @@ func FuzzToAMQP(f *testing.F) {
 			if err := p.Parse(d.Properties); err != nil {
 				t.Fatalf("properties %q: %v", d.Properties, err)
 			}
+			own := string(p.UserID)
+			if p.Has(message.FlagUserID) && (!message.Impersonates(rec, own+"x") || key != name && message.Impersonates(rec, own)) {
+				t.Fatalf("the user-id %q is misjudged", own)
+			}
 		}
 	})
 }

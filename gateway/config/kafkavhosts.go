@@ -1,0 +1,31 @@
+package config
+
+import (
+	"slices"
+	"strings"
+)
+
+// VhostOf returns the vhost that kafka.vhosts gives to the listener with this name, or "/".
+func (k *Kafka) VhostOf(listener string) string {
+	found := "/"
+	for _, entry := range k.Vhosts {
+		if name, vhost, named := strings.Cut(entry, "="); !named {
+			found = entry
+		} else if strings.EqualFold(name, listener) {
+			return vhost
+		}
+	}
+	return found
+}
+
+// checkKafkaVhosts refuses an entry that belongs to no listener.
+func (l *loader) checkKafkaVhosts() {
+	k := &l.c.Kafka
+	listeners := append(k.Listeners(), k.ListenersTLS()...)
+	for _, entry := range k.Vhosts {
+		name, vhost, named := strings.Cut(entry, "=")
+		if named && (vhost == "" || !slices.ContainsFunc(listeners, func(k KafkaListener) bool { return strings.EqualFold(k.Name, name) })) {
+			l.wrong("%s: kafka.vhosts has %q; write NAME=VHOST with a name from kafka.listen or kafka.listen_tls", l.c.Source("kafka.vhosts"), entry)
+		}
+	}
+}

@@ -1,0 +1,57 @@
+package gateway
+
+import (
+	"context"
+	"net"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/access"
+)
+
+// kafkaClosedKey exists once the log has held a user or a grant. It keeps the deletion of the last
+// one from opening Kafka to everybody again.
+const kafkaClosedKey = "kafka/needs-login"
+
+// kafkaClosedStep is how soon anonymous connections end after the first user or grant.
+const kafkaClosedStep = time.Second
+
+// isKafkaClosed reports whether kafka.anonymous=auto now means local.
+func (g *Gateway) isKafkaClosed() bool {
+	_, marked := g.store.Get(kafkaClosedKey)
+	return marked || g.views.logins.Table().IsUsed()
+}
+
+// isKafkaOpen reports whether clients from other machines need no login on a Kafka listener.
+func (g *Gateway) isKafkaOpen(encrypted bool) bool {
+	mode := g.plan.kafkaAuth.Anonymous
+	return mode == "all" || mode == "auto" && !encrypted && !g.isKafkaClosed()
+}
+
+// admitsAnonymousKafka reports whether the client behind conn may do without a login.
+func (g *Gateway) admitsAnonymousKafka(conn net.Conn) bool {
+	remote, isTCP := conn.RemoteAddr().(*net.TCPAddr)
+	near := g.nearIf(g.plan.guess.guest)
+	isLocal := isTCP && (remote.IP.IsLoopback() || near != nil && near(remote))
+	return g.plan.kafkaAuth.Anonymous != "none" && (isLocal || g.isKafkaOpen(access.IsEncrypted(conn)))
+}
+
+// closeKafkaWhenUsed returns the loop that carries out the end of kafka.anonymous=auto.
+func (g *Gateway) closeKafkaWhenUsed() func(context.Context) (time.Duration, error) {
+	told := false
+	return func(ctx context.Context) (time.Duration, error) {
+		if !g.isKafkaClosed() {
+			return kafkaClosedStep, nil
+		}
+		if !told && g.plan.kafkaAuth.Anonymous == "auto" {
+			g.log.Warn("Kafka clients on other machines must log in, because users or grants were stored; kafka.anonymous=all admits them without")
+			g.kafka.ReviewAnonymous()
+		}
+		told = true
+		if _, marked := g.store.Get(kafkaClosedKey); marked {
+			return never, nil
+		}
+		_, err := g.store.Commit(ctx, logstore.Txn{Do: []logstore.Op{logstore.Put(kafkaClosedKey, []byte{1})}, MakesRoom: true})
+		return kafkaClosedStep, err
+	}
+}

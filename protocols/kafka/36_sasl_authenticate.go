@@ -1,0 +1,23 @@
+package kafka
+
+import "github.com/twmb/franz-go/pkg/kmsg"
+
+// SaslAuthenticate (36): v0 to v2. v1 tells the session's lifetime (KIP-368), v2 is flexible.
+
+// saslAuthenticate answers one SASL message. A login with a token lasts until the token expires, and
+// any other as long as its connection.
+func (c *call) saslAuthenticate() {
+	req := c.req.(*kmsg.SASLAuthenticateRequest)
+	resp := req.ResponseKind().(*kmsg.SASLAuthenticateResponse)
+	l := &c.conn.login
+	if l.exchange == nil {
+		resp.ErrorCode, resp.ErrorMessage = codeIllegalSASLState, textOrNull("no SaslHandshake has begun a login")
+	} else if resp.SASLAuthBytes, l.failure = c.conn.step(req.SASLAuthBytes); l.failure != nil {
+		resp.ErrorCode, resp.ErrorMessage = codeSASLAuthenticationFailed, errorMessage(l.failure)
+	} else if l.exchange == nil {
+		if token := c.conn.principal().Identity().Token; token != nil {
+			resp.SessionLifetimeMillis = max(token.Expires.Sub(c.server.opts.Now()).Milliseconds(), 1) // 0 means no limit
+		}
+	}
+	c.respond(resp)
+}

@@ -1,0 +1,71 @@
+package kafka
+
+import (
+	"errors"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/polylog-broker/polylog/viewlayer/access"
+)
+
+// AlterUserScramCredentials (51): v0 (KIP-554).
+
+// credentialChange is what a request changes of one user. A nil verifier is a deletion.
+type credentialChange struct {
+	verifiers map[access.Mechanism]*access.Verifier
+	err       error
+}
+
+// alterSCRAM sets and deletes verifiers, for each user all or none. It creates a user that does not
+// exist, without rights. It makes its own check, because the answer names users, not the request's items.
+func (c *call) alterSCRAM() {
+	req := c.req.(*kmsg.AlterUserSCRAMCredentialsRequest)
+	resp := req.ResponseKind().(*kmsg.AlterUserSCRAMCredentialsResponse)
+	refused, changes := administrator(c), map[string]*credentialChange{}
+	note := func(user string, number int8, up *kmsg.AlterUserSCRAMCredentialsRequestUpsertion) {
+		if changes[user] == nil {
+			changes[user] = &credentialChange{err: refused}
+			resp.Results = append(resp.Results, kmsg.AlterUserSCRAMCredentialsResponseResult{User: user})
+		}
+		if change := changes[user]; change.err == nil {
+			change.err = change.add(scramMechanisms[number], up)
+		}
+	}
+	for _, d := range req.Deletions {
+		note(d.Name, d.Mechanism, nil)
+	}
+	for i, up := range req.Upsertions {
+		note(up.Name, up.Mechanism, &req.Upsertions[i])
+	}
+	c.conn.work.Go(func() {
+		for i := range resp.Results {
+			out := &resp.Results[i]
+			err := changes[out.User].err
+			if err == nil {
+				err = c.server.opts.Logins.Table().SetVerifiers(c.conn.ctx, c.conn.account.user, out.User, changes[out.User].verifiers)
+			}
+			if out.ErrorCode, out.ErrorMessage = adminCode(err), errorMessage(err); errors.As(err, new(*access.InvalidError)) {
+				out.ErrorCode = codeUnacceptableCredential
+			}
+		}
+		c.respond(resp)
+	})
+}
+
+// add notes an upsertion, or a deletion if up is nil.
+func (ch *credentialChange) add(m access.Mechanism, up *kmsg.AlterUserSCRAMCredentialsRequestUpsertion) error {
+	switch _, twice := ch.verifiers[m]; {
+	case m == "":
+		return &wishError{codeUnsupportedSASLMechanism, "the mechanism is neither SCRAM-SHA-256 nor SCRAM-SHA-512"}
+	case twice:
+		return &wishError{codeDuplicateResource, "the request changes a credential more than once"}
+	case up != nil && len(up.SaltedPassword) != m.Hash()().Size():
+		return &wishError{codeUnacceptableCredential, "the salted password does not have the length of the mechanism's hash"}
+	case ch.verifiers == nil:
+		ch.verifiers = map[access.Mechanism]*access.Verifier{}
+	}
+	if ch.verifiers[m] = nil; up != nil {
+		ch.verifiers[m] = new(access.NewVerifier(m, up.Salt, int(up.Iterations), up.SaltedPassword))
+	}
+	return nil
+}

@@ -1,0 +1,117 @@
+package kafka
+
+import (
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/group"
+)
+
+// Each request is checked when it arrives. This file ends what outlasts a request when its right is
+// taken away: the connection, a fetch that waits, and the membership in a group.
+
+// membershipsMax bounds the members that a connection remembers. Clients have one. A forgotten
+// member that loses its right stays in its group until its session times out.
+const membershipsMax = 64
+
+type membership struct{ group, memberID string }
+
+// reviews is what a connection needs to check its rights again.
+type reviews struct {
+	planned atomic.Bool
+	changed chan struct{} // room for one: wakes the fetch that waits
+
+	mu      sync.Mutex
+	members map[membership]struct{}
+}
+
+// ReviewAnonymous closes the connections of the clients without a login that Options.Anonymous no
+// longer admits.
+func (s *Server) ReviewAnonymous() {
+	s.roster.Each(func(c *connection) {
+		if p := c.principal(); p != nil && p.Identity().Anonymous {
+			c.reviewSoon()
+		}
+	})
+}
+
+// reviewSoon starts a review. It does not block, and may be called from any goroutine.
+func (c *connection) reviewSoon() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.over && !c.reviews.planned.Swap(true) {
+		c.work.Go(c.review)
+	}
+}
+
+func (c *connection) review() {
+	c.reviews.planned.Store(false)
+	p := c.principal()
+	err := p.Err()
+	if p.Identity().Anonymous && !c.server.opts.Anonymous(c.net) {
+		err = errNeedsLogin
+	}
+	if err != nil {
+		if !errors.Is(err, access.ErrExpired) { // idle clients renew their token by reconnecting
+			c.server.complain("kafka: closed the connection of %q at %s: %q", p.Name(), c.remote, err)
+		}
+		c.fail(err)
+	}
+	wake(c.reviews.changed)
+	c.reviews.mu.Lock()
+	members := slices.Collect(maps.Keys(c.reviews.members))
+	c.reviews.mu.Unlock()
+	for _, m := range members {
+		if errors.Is(err, errNeedsLogin) || !c.mayStay(m) {
+			// If this fails, the member's session times out, because its heartbeats are refused.
+			c.server.opts.Groups.Leave(c.namespace, m.group, []group.Leaver{{MemberID: m.memberID, Reason: "its right was taken away"}})
+		}
+	}
+}
+
+// mayStay reports whether a member still has the rights that it needed to join.
+func (c *connection) mayStay(m membership) bool {
+	if !c.principal().May(access.Read, access.Group(m.group)) {
+		return false
+	}
+	d, _ := c.server.opts.Groups.Describe(c.namespace, m.group)
+	i := slices.IndexFunc(d.Members, func(other group.Member) bool { return other.ID == m.memberID })
+	return i < 0 || c.allowSubscription(d.ProtocolType, d.Members[i].Metadata) == nil
+}
+
+// allowSubscription checks that the client may read the topics in a member's metadata. A member that
+// could not would hold their partitions, and keep a queue with until-read from removing anything.
+func (c *connection) allowSubscription(protocolType string, metadata []byte) (denied error) {
+	group.EachSubscribed(protocolType, metadata, func(name string) {
+		if denied == nil {
+			if _, err := c.find(access.Read, name); isDenied(err) {
+				denied = err
+			}
+		}
+	})
+	return denied
+}
+
+// noteMember remembers that a member speaks on this connection.
+func (c *connection) noteMember(groupName, memberID string) {
+	if c.server.opts.Logins == nil {
+		return
+	}
+	r, m := &c.reviews, membership{groupName, memberID}
+	r.mu.Lock()
+	_, known := r.members[m]
+	if !known {
+		if r.members == nil || len(r.members) >= membershipsMax {
+			r.members = map[membership]struct{}{}
+		}
+		r.members[m] = struct{}{}
+	}
+	r.mu.Unlock()
+	if !known {
+		c.reviewSoon() // a right may have gone while the member joined, or while it was not connected
+	}
+}

@@ -1,0 +1,199 @@
+package kafka
+
+import (
+	"errors"
+	"fmt"
+	"reflect"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/publish"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// need is the check that a request must pass before its handler runs. Its error refuses the whole
+// request, in the request's own format.
+type need func(*call) error
+
+// noLogin is for the requests by which a client logs in (see isLoginRequest).
+func noLogin(*call) error { return nil }
+
+// anyLogin is for requests that tell and change nothing inside a vhost.
+func anyLogin(*call) error { return nil }
+
+// perItem is for requests whose handler checks each topic, group, transactional id or user.
+func perItem(*call) error { return nil }
+
+// onGroup needs a right on the group that the request names in its field Group.
+func onGroup(right access.Right) need {
+	return func(c *call) error { return c.conn.allowGroup(right, c.field("Group")) }
+}
+
+// onTransaction needs the right to use the request's transactional id.
+func onTransaction(c *call) error {
+	return c.conn.allowTransaction(access.Put, c.field("TransactionalID"))
+}
+
+func onTransactionAndGroup(c *call) error {
+	if err := onTransaction(c); err != nil {
+		return err
+	}
+	return onGroup(access.Read)(c)
+}
+
+// onCluster needs a right on the broker as a whole.
+func onCluster(right access.Right) need {
+	return func(c *call) error { return c.conn.principal().Allow(right, access.Cluster()) }
+}
+
+// field returns a string field of the request.
+func (c *call) field(name string) string {
+	return reflect.ValueOf(c.req).Elem().FieldByName(name).String()
+}
+
+func (c *connection) allowGroup(right access.Right, name string) error {
+	return c.principal().Allow(right, access.Group(name))
+}
+
+func (c *connection) allowTransaction(right access.Right, id string) error {
+	return c.principal().Allow(right, access.TransactionalID(id))
+}
+
+// isDenied reports whether err says that the client lacks a right.
+func isDenied(err error) bool {
+	_, denied := errors.AsType[*access.RefusedError](err)
+	return denied
+}
+
+// deniedCode returns the code for a missing right on a kind of resource.
+func deniedCode(kind access.Kind) int16 {
+	switch kind {
+	case access.KindGroup:
+		return codeGroupAuthorizationFailed
+	case access.KindTransactionalID:
+		return codeTransactionalIDAuthorizationFailed
+	case access.KindCluster:
+		return codeClusterAuthorizationFailed
+	}
+	return codeTopicAuthorizationFailed
+}
+
+// deniedMessage words a refusal for Kafka clients. It leaves out the resource's name, and whether a
+// topic is a queue, because the client may not be allowed to know either.
+func deniedMessage(e *access.RefusedError) string {
+	return fmt.Sprintf("user '%s' lacks the right to %v on the %s", e.User, e.Right, e.Resource.Kind)
+}
+
+// allowCreation checks that the client may create a topic with these settings.
+func (c *connection) allowCreation(spec *topic.Spec) error {
+	p := c.principal()
+	if err := p.Allow(access.Create, access.TopicNamed(spec.Name)); err != nil {
+		return err
+	}
+	if p.LimitsMQTT() {
+		// Otherwise the user could collect the messages of devices whose keys it may not read.
+		if spec.Preview().IsMQTT() {
+			return errMQTTLimited
+		}
+		if err := spec.Set(topic.ConfigMQTT, "false"); err != nil {
+			return err
+		}
+	} else if _, set := spec.Config[topic.ConfigMQTT]; set {
+		if err := p.Allow(access.Alter, access.TopicNamed(spec.Name)); err != nil {
+			return err
+		}
+	}
+	return c.allowRouting(access.TopicNamed(spec.Name), spec.Config)
+}
+
+var errMQTTLimited = &wishError{codeTopicAuthorizationFailed,
+	"a user with a topic permission on " + access.MQTTExchange + " cannot open a topic to MQTT (" + topic.ConfigMQTT + ")"}
+
+// allowChanges checks the further rights that a change of a topic's settings needs.
+func (c *connection) allowChanges(t *topic.Topic, changes []topic.Change) error {
+	config, err := t.Altered(changes)
+	if err != nil {
+		return err
+	}
+	differs := func(name string) bool { return config[name] != t.Config[name] }
+	if differs(topic.ConfigMQTT) && c.principal().LimitsMQTT() {
+		return errMQTTLimited
+	}
+	if differs(topic.ConfigRouteExchange) || differs(topic.ConfigRouteKey) {
+		return c.allowRouting(access.Topic(t), config)
+	}
+	return nil
+}
+
+// allowRouting checks the setting route.exchange. The producers of the topic are not checked again.
+func (c *connection) allowRouting(source access.Resource, config map[string]string) error {
+	if exchange := config[topic.ConfigRouteExchange]; exchange != "" {
+		return c.principal().AllowForwarding(c.server.opts.Topics, source, exchange, nil)
+	}
+	return nil
+}
+
+// checker returns the check for each record of the batch, or nil if there is nothing to check.
+func (p *produced) checker(now int64) func(index, timestamp int64, rec record.Record) error {
+	rules, who := p.Checker(now), p.call.conn.principal()
+	if p.call.conn.isAnonymous() || who.HasTag(access.TagImpersonator) {
+		return rules
+	}
+	user := who.Name()
+	return func(index, timestamp int64, rec record.Record) error {
+		if rec.HeaderCount() > 0 && message.Impersonates(rec, user) {
+			reason := fmt.Sprintf("has another user's user-id in its header %s, which needs the tag %s", message.ReservedHeader, access.TagImpersonator)
+			return &publish.RecordError{Index: index, Reason: reason}
+		}
+		if rules == nil {
+			return nil
+		}
+		return rules(index, timestamp, rec)
+	}
+}
+
+// operationRights holds the right that each of Kafka's operations needs.
+var operationRights = map[kmsg.ACLOperation]access.Right{
+	kmsg.ACLOperationRead: access.Read, kmsg.ACLOperationWrite: access.Put, kmsg.ACLOperationCreate: access.Create,
+	kmsg.ACLOperationDelete: access.Delete, kmsg.ACLOperationAlter: access.Alter, kmsg.ACLOperationAlterConfigs: access.Alter,
+	kmsg.ACLOperationDescribe: access.Describe, kmsg.ACLOperationDescribeConfigs: access.Describe,
+}
+
+// operations returns what the client may do with a resource, as bits numbered by the operations'
+// codes (KIP-430). Only the rights in served count.
+func (c *connection) operations(r access.Resource, served access.Right) (bits int32) {
+	for op, right := range operationRights {
+		if right&served != 0 && c.principal().May(right, r) {
+			bits |= 1 << op
+		}
+	}
+	return bits
+}
+
+func (c *connection) topicOperations(t *topic.Topic) int32 {
+	if t.Internal {
+		return c.operations(access.Topic(t), access.Read|access.Describe)
+	}
+	return c.operations(access.Topic(t), ^access.Right(0))
+}
+
+func (c *connection) groupOperations(name string) int32 {
+	return c.operations(access.Group(name), access.Read|access.Delete|access.Describe) &^ (1 << kmsg.ACLOperationDescribeConfigs)
+}
+
+// clusterOperations includes Create for a client that may create any topic, and Alter for one that
+// may change ACLs. Tools show or hide their buttons by these two.
+func (c *connection) clusterOperations() int32 {
+	p := c.principal()
+	bits := 1<<kmsg.ACLOperationIdempotentWrite | c.operations(access.Cluster(), access.Create|access.Describe)
+	if p.IsUnrestricted() {
+		bits |= 1 << kmsg.ACLOperationCreate
+	}
+	if p.HasTag(access.TagAdministrator) {
+		bits |= 1 << kmsg.ACLOperationAlter
+	}
+	return bits
+}
