@@ -13,7 +13,7 @@ LABEL org.opencontainers.image.title="Polylog" \
 # This brings /data, which every user may write to. The default user is root, who owns older volumes.
 COPY bin/image/root/ /
 COPY ${BINARY} /polylog
-# 5672 AMQP, 9092 Kafka, 1883 MQTT, 15672 metrics and health, 7000 between the nodes of a cluster.
+# 5672 AMQP, 9092 Kafka, 1883 MQTT, 15672 management API, metrics and health, 7000 between the nodes of a cluster.
 EXPOSE 5672 9092 1883 15672 7000
 VOLUME /data
 ENV POLYLOG_DATA=/data POLYLOG_KAFKA_LISTEN=:9092 POLYLOG_MQTT_LISTEN=:1883 POLYLOG_HTTP_LISTEN=:15672 POLYLOG_CONTAINER_GUESS=true

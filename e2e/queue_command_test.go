@@ -115,9 +115,9 @@ func TestAKillDuringARedriveLosesAndDoublesNothing(t *testing.T) {
 	}
 }
 
-func TestQueueCallsAreOffWithoutASecret(t *testing.T) {
+func TestNoSecretOpensABrokerThatHasNone(t *testing.T) {
 	t.Parallel()
-	queueSays(t, harness.Start(t, harness.Options{}), "peek -secret= q", 1, "set http.secret")
+	queueSays(t, harness.Start(t, harness.Options{}), "peek q", 1, "set http.secret")
 }
 
 func TestQueueCallsRefuseStrangersAndBadInput(t *testing.T) {

@@ -21,6 +21,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/auth"
 	"github.com/polylog-broker/polylog/gateway/config"
 	"github.com/polylog-broker/polylog/gateway/container"
+	"github.com/polylog-broker/polylog/gateway/internal/management"
 	"github.com/polylog-broker/polylog/gateway/metrics"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/vfs"
@@ -64,6 +65,7 @@ type Gateway struct {
 	httpsLn   net.Listener
 	certs     *certificates
 	admin     *admin.Server
+	api       *management.API
 
 	began     time.Time
 	opened    atomic.Bool // log and views are there
@@ -138,7 +140,7 @@ func (g *Gateway) serveHTTP() {
 		g.admin = admin.Start(first, admin.Options{
 			About:   admin.About{Version: g.opts.Version, Node: g.opts.Config.Node, AMQP: withTLS(a, "amqp"), Kafka: withTLS(a, "kafka"), MQTT: withTLS(a, "mqtt"), WebSocket: withTLS(a, "websocket")},
 			Metrics: g.metricsHandler(), Health: g.healthOrDamage, Ready: g.ready, Pprof: g.plan.http.pprof, Logger: partLogger(g.log, "http"), Cluster: g.clusterHandler(),
-			Backup: g.guarded(g.serveBackup), Queue: g.command(g.serveQueue), Topic: g.command(g.serveTopic),
+			Backup: g.guarded(g.serveBackup), Queue: g.command(g.serveQueue), Topic: g.command(g.serveTopic), API: g.serveAPI,
 		})
 		if g.httpsLn != nil && g.httpLn != nil {
 			g.admin.Serve(g.httpsLn)
@@ -225,6 +227,7 @@ func (g *Gateway) Run(ctx context.Context) error {
 	loops, stop := context.WithCancel(context.WithoutCancel(ctx))
 	g.stopLoops = stop
 	failed := g.maintain(loops)
+	g.openManagement(loops)
 	if g.settling.Load() {
 		g.loops.Go(func() { g.settle(loops) })
 	}

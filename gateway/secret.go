@@ -17,7 +17,7 @@ func (g *Gateway) guarded(serve http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		switch secret := g.opts.Config.HTTP.Secret; {
 		case secret == "":
-			http.Error(w, "commands and backups are off: set http.secret and restart the broker", http.StatusForbidden)
+			http.Error(w, "backups are off: set http.secret and restart the broker", http.StatusForbidden)
 		case !hasSecret(r, secret):
 			http.Error(w, "the broker's http.secret is needed for this, as a bearer token", http.StatusUnauthorized)
 		case !g.opened.Load():

@@ -1,8 +1,9 @@
 // Package admin is the HTTP side of a broker: a first page, /metrics for Prometheus, /healthz and
 // /readyz for a supervisor, and optional profiles.
 //
-// The number of connections and the time of each are bounded. /backup, /queue/, /topic/, /group/
-// and removing a node from a cluster need a secret. The other routes are open, and show no messages.
+// The number of connections and the time of each are bounded. /api/ needs a login, and /queue/,
+// /topic/ and /group/ a login or a secret. /backup and removing a node from a cluster need a secret.
+// The other routes are open, and show no messages.
 package admin
 
 import (
@@ -12,6 +13,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"strings"
 	"sync"
 	"time"
 
@@ -33,6 +35,8 @@ type Options struct {
 	Queue http.Handler
 	// Topic answers POST below /topic/ and /group/; nil: nothing does.
 	Topic http.Handler
+	// API answers all requests below /api/; nil: nothing does.
+	API http.HandlerFunc
 	// Backup answers GET /backup, and sets its own deadlines; nil: nothing does.
 	Backup http.HandlerFunc
 	// Logger receives the log lines. Without it Logf does, for all levels. Both may be nil.
@@ -83,7 +87,7 @@ func Start(ln net.Listener, o Options) *Server {
 	s := &Server{log: logging.To(o.Logger, o.Logf)}
 	conns := new(connections)
 	s.http = http.Server{
-		Handler: conns.serve(mux), ConnContext: conns.open, ConnState: conns.changed,
+		Handler: conns.serve(withAPI(o.API, mux)), ConnContext: conns.open, ConnState: conns.changed,
 		ReadTimeout: readTimeout, WriteTimeout: writeTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: headerBytes,
 	}
 	if o.Logger != nil {
@@ -100,6 +104,17 @@ func (s *Server) Serve(ln net.Listener) {
 			s.log.Errorf("HTTP is not served any more: %v", err)
 		}
 	})
+}
+
+// withAPI serves /api/ before the mux, which would redirect the paths of names such as "..".
+func withAPI(api http.HandlerFunc, mux http.Handler) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		if api != nil && strings.HasPrefix(r.URL.Path, "/api/") {
+			bounded(writeTimeout, api)(w, r)
+		} else {
+			mux.ServeHTTP(w, r)
+		}
+	}
 }
 
 // bounded lets a request take that long, from here on.

@@ -25,7 +25,7 @@ th { padding-right: 2rem; text-align: left }
 </style>
 <h1>Polylog</h1>
 <p>A message broker that serves AMQP 0-9-1, Kafka and MQTT from one log.
-This port serves metrics and health checks. It has no management interface.</p>
+This port serves metrics, health checks and RabbitMQ's management API. It has no management pages.</p>
 <table>
 `
 

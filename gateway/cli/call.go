@@ -15,8 +15,8 @@ import (
 )
 
 // needsSecret ends the usage of the commands that are made of nodeCalls.
-const needsSecret = `Asks a running node by HTTP. The node must have http.secret set. The commands take that secret from
--secret or the environment variable POLYLOG_HTTP_SECRET.`
+const needsSecret = needsLogin + `
+In place of a login, the node's http.secret gives all rights: -secret, or $POLYLOG_HTTP_SECRET.`
 
 // nodeCall is a command that passes its flags and arguments to an HTTP call, which checks them.
 type nodeCall struct {
@@ -54,6 +54,7 @@ func (c nodeCall) run(ctx context.Context, env Env, args []string) int {
 	fs, r := env.Flags(), &request{Env: env, route: c.route, query: url.Values{}}
 	r.node.addTo(fs)
 	r.node.addSecretTo(fs, "http.secret")
+	r.node.login.addTo(fs)
 	fs.BoolVar(&r.asJSON, "json", false, "print JSON")
 	passOn(fs, r.query, "vhost", "the `VHOST` (default /)")
 	for name, usage := range c.flags {
@@ -65,6 +66,9 @@ func (c nodeCall) run(ctx context.Context, env Env, args []string) int {
 	}
 	if !c.passArguments(r.query, arguments) {
 		return env.Misused("takes %s", cmp.Or(c.arguments, "no arguments"))
+	}
+	if err := r.node.logIn(env); err != nil {
+		return env.Failed(err)
 	}
 	perform := c.perform
 	if perform == nil {

@@ -34,7 +34,7 @@ func TestRunAnswersOnTheRightStreamWithTheRightStatus(t *testing.T) {
 		{"serve --xylophone", ExitUsage, "", "not defined: -xylophone\n"},
 		{"check --log-level debug", ExitUsage, "", "not defined: -log-level\n"},
 		{"bench amqp -producer 2", ExitUsage, "", "did you mean --producers?\n"},
-		{"help", ExitOK, "  version  print the version of this binary\n", ""},
+		{"help", ExitOK, "  version     print the version of this binary\n", ""},
 		{"-h", ExitOK, "usage: polylog COMMAND [ARGUMENTS]\n", ""},
 		{"--help", ExitOK, "usage: polylog COMMAND [ARGUMENTS]\n", ""},
 		{"help version", ExitOK, "usage: polylog version\n", ""},

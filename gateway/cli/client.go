@@ -3,6 +3,10 @@ package cli
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"errors"
 	"flag"
 	"fmt"
 	"io"
@@ -11,17 +15,21 @@ import (
 	"strings"
 
 	"github.com/polylog-broker/polylog/gateway/config"
+	"github.com/polylog-broker/polylog/gateway/internal/textfile"
 )
 
 // nodeClient asks a running node by HTTP.
 type nodeClient struct {
-	address string
-	secret  string
-	client  http.Client
+	address   string
+	authority string // a file
+	secret    string // or a token
+	login     login
+	client    http.Client
 }
 
 func (c *nodeClient) addTo(fs *flag.FlagSet) {
-	fs.StringVar(&c.address, "http", "127.0.0.1:15672", "ask the node whose http.listen is `ADDR`")
+	fs.StringVar(&c.address, "http", "127.0.0.1:15672", "ask the node whose http.listen is `ADDR`, or https://ADDR for its http.listen_tls")
+	fs.StringVar(&c.authority, "ca", "", "trust the authority in this PEM `FILE` for https")
 }
 
 // addSecretTo adds the flag for the secret with this configuration key. The default comes from the
@@ -32,7 +40,7 @@ func (c *nodeClient) addSecretTo(fs *flag.FlagSet, key string) {
 	c.secret = os.Getenv(variable)
 }
 
-// statusError is an answer other than 200 OK.
+// statusError is an answer whose status tells of a failure.
 type statusError struct {
 	status int
 	text   string
@@ -40,37 +48,92 @@ type statusError struct {
 
 func (e *statusError) Error() string { return cmp.Or(e.text, http.StatusText(e.status)) }
 
-// open sends a request. Without an error the status is 200, and the caller closes the body.
-func (c *nodeClient) open(ctx context.Context, method, path string) (*http.Response, error) {
-	req, err := http.NewRequestWithContext(ctx, method, "http://"+c.address+path, nil)
-	if err != nil {
-		return nil, err
+// answerMax bounds the answers that are read whole.
+const answerMax = 256 << 20
+
+// newRequest returns a request with the client's secret or login.
+func (c *nodeClient) newRequest(ctx context.Context, method, path string, body io.Reader) (*http.Request, error) {
+	base := strings.TrimSuffix(c.address, "/")
+	if !strings.Contains(base, "://") {
+		base = "http://" + base
 	}
-	if c.secret != "" {
+	req, err := http.NewRequestWithContext(ctx, method, base+path, body)
+	switch {
+	case err != nil:
+	case c.login.user != "":
+		req.SetBasicAuth(c.login.user, c.login.password)
+	case c.secret != "":
 		req.Header.Set("Authorization", "Bearer "+c.secret)
+	}
+	return req, err
+}
+
+// do sends a request. Without an error the status tells of success, and the caller closes the body.
+func (c *nodeClient) do(req *http.Request) (*http.Response, error) {
+	if err := c.trust(); err != nil {
+		return nil, err
 	}
 	res, err := c.client.Do(req)
 	if err != nil {
-		return nil, fmt.Errorf("asking the node at %s: %w; is it running, and is that its http.listen?", c.address, err)
+		return nil, fmt.Errorf("asking the node at %s: %w; is it running, and is that its http.listen?", req.URL.Host, err)
 	}
-	if res.StatusCode == http.StatusOK {
+	if res.StatusCode/100 == 2 {
 		return res, nil
 	}
 	defer res.Body.Close()                                 //nolint:errcheck // it was only read
-	text, _ := io.ReadAll(io.LimitReader(res.Body, 1<<10)) // the status is enough if this fails
-	return nil, &statusError{res.StatusCode, strings.TrimSpace(string(text))}
+	text, _ := io.ReadAll(io.LimitReader(res.Body, 4<<10)) // the status is enough if this fails
+	var refusal struct{ Reason string }
+	if json.Unmarshal(text, &refusal) != nil {
+		refusal.Reason = strings.TrimSpace(string(text))
+	}
+	if res.StatusCode == http.StatusUnauthorized && c.login.isDefault {
+		refusal.Reason += "\nThe command logged in as guest. Name another user with -user."
+	}
+	return nil, &statusError{res.StatusCode, refusal.Reason}
+}
+
+// trust makes the client accept the authority of -ca, and no other.
+func (c *nodeClient) trust() error {
+	if c.authority == "" || c.client.Transport != nil {
+		return nil
+	}
+	if !strings.HasPrefix(c.address, "https://") {
+		return errors.New("-ca needs -http https://HOST:PORT")
+	}
+	text, err := textfile.Read(c.authority, 1<<20)
+	if err != nil {
+		return fmt.Errorf("-ca: %w", err)
+	}
+	pool := x509.NewCertPool()
+	if !pool.AppendCertsFromPEM(text) {
+		return fmt.Errorf("-ca: %s has no certificate in PEM", c.authority)
+	}
+	c.client.Transport = &http.Transport{TLSClientConfig: &tls.Config{RootCAs: pool}}
+	return nil
+}
+
+// open is do for a request without a body.
+func (c *nodeClient) open(ctx context.Context, method, path string) (*http.Response, error) {
+	req, err := c.newRequest(ctx, method, path, nil)
+	if err != nil {
+		return nil, err
+	}
+	return c.do(req)
 }
 
 // ask sends a request and returns the whole answer.
 func (c *nodeClient) ask(ctx context.Context, method, path string) ([]byte, error) {
-	res, err := c.open(ctx, method, path)
+	return readAnswer(c.open(ctx, method, path))
+}
+
+func readAnswer(res *http.Response, err error) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
 	defer res.Body.Close() //nolint:errcheck // it was only read
-	body, err := io.ReadAll(io.LimitReader(res.Body, 16<<20))
+	body, err := io.ReadAll(http.MaxBytesReader(nil, res.Body, answerMax))
 	if err != nil {
-		return nil, fmt.Errorf("asking the node at %s: %w", c.address, err)
+		return nil, fmt.Errorf("asking the node at %s: %w", res.Request.URL.Host, err)
 	}
 	return body, nil
 }

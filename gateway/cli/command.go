@@ -31,6 +31,7 @@ type Command struct {
 
 // Env is what a command has of the world besides its arguments.
 type Env struct {
+	Stdin          io.Reader // nil: that of the process
 	Stdout, Stderr io.Writer
 	Version        string // of this build; empty if the build was not told
 

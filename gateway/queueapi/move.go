@@ -9,6 +9,7 @@ import (
 
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
@@ -40,7 +41,10 @@ func move(p *httpcall.Parameters) action {
 	if answer.FromGroup != "" {
 		direction = (*queue.Queue).MoveFromGroup
 	}
-	return func(ctx context.Context, q *queue.Queue) (_ any, err error) {
+	return func(ctx context.Context, by permit, q *queue.Queue) (_ any, err error) {
+		if err := by.Allow(access.Read, access.Group(m.Group)); err != nil {
+			return nil, err
+		}
 		answer.Queue = q.Topic().Name
 		answer.Moved, err = direction(q, ctx, m)
 		if errors.As(err, new(*logstore.UnknownOutcomeError)) {

@@ -15,7 +15,7 @@ type Paused struct {
 }
 
 func pause(*httpcall.Parameters) action {
-	return func(ctx context.Context, q *queue.Queue) (any, error) {
+	return func(ctx context.Context, _ permit, q *queue.Queue) (any, error) {
 		if err := q.Pause(ctx); err != nil {
 			return nil, err
 		}
@@ -25,7 +25,7 @@ func pause(*httpcall.Parameters) action {
 }
 
 func resume(*httpcall.Parameters) action {
-	return func(ctx context.Context, q *queue.Queue) (any, error) {
+	return func(ctx context.Context, _ permit, q *queue.Queue) (any, error) {
 		return Paused{Queue: q.Topic().Name}, q.Resume(ctx)
 	}
 }

@@ -20,7 +20,7 @@ type Message httpcall.Message
 
 func peek(p *httpcall.Parameters) action {
 	from, page := position(p), p.Page(10)
-	return func(ctx context.Context, q *queue.Queue) (any, error) {
+	return func(ctx context.Context, _ permit, q *queue.Queue) (any, error) {
 		peeked := Peeked{Messages: []Message{}}
 		var undescribed error
 		err := q.Peek(ctx, from, func(d *queue.Delivery) (goOn bool) {

@@ -1,6 +1,6 @@
 // Package queueapi serves an operator's calls on a queue over HTTP: peek, redrive, replay, drop,
-// pause, resume and move (docs/queue-commands.md). The gateway checks the secret before it passes a
-// request on.
+// pause, resume and move (docs/queue-commands.md). The gateway checks the secret or the login before it
+// passes a request on.
 package queueapi
 
 import (
@@ -12,45 +12,67 @@ import (
 	"strings"
 
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // action is a call whose parameters have been read. Its answer is sent as JSON.
-type action func(context.Context, *queue.Queue) (answer any, err error)
+type action func(context.Context, permit, *queue.Queue) (answer any, err error)
 
-var calls = map[string]func(*httpcall.Parameters) action{
-	"peek":    peek,
-	"redrive": redrive,
-	"replay":  onOneMessage("replayed", (*queue.Queue).Replay),
-	"drop":    onOneMessage("dropped", (*queue.Queue).Drop),
-	"pause":   pause,
-	"resume":  resume,
-	"move":    move,
+// permit holds the caller's rights, for an action that reaches beyond its queue.
+type permit struct {
+	*access.Principal
+	queues *queue.View
 }
 
-// Serve answers POST /queue/CALL.
+var calls = map[string]struct {
+	read  func(*httpcall.Parameters) action
+	needs access.Right // on the queue
+}{
+	"peek":    {peek, access.Read},
+	"redrive": {redrive, access.Consume},
+	"replay":  {onOneMessage("replayed", (*queue.Queue).Replay), access.Take},
+	"drop":    {onOneMessage("dropped", (*queue.Queue).Drop), access.Take},
+	"pause":   {pause, access.Alter},
+	"resume":  {resume, access.Alter},
+	"move":    {move, access.Take | access.Alter},
+}
+
+// Serve answers POST /queue/CALL, and checks no rights.
 func Serve(queues *queue.View, w http.ResponseWriter, r *http.Request) {
-	answer, err := perform(queues, r)
+	ServeFor(httpcall.Caller{}, queues, w, r)
+}
+
+// ServeFor is Serve within the rights of a caller.
+func ServeFor(caller httpcall.Caller, queues *queue.View, w http.ResponseWriter, r *http.Request) {
+	answer, err := perform(caller, queues, r)
 	httpcall.Answer(w, answer, err, statusOf)
 }
 
-func perform(queues *queue.View, r *http.Request) (any, error) {
-	call := strings.TrimPrefix(r.URL.Path, "/queue/")
-	if calls[call] == nil {
+func perform(caller httpcall.Caller, queues *queue.View, r *http.Request) (any, error) {
+	call, known := calls[strings.TrimPrefix(r.URL.Path, "/queue/")]
+	if !known {
 		return nil, httpcall.Refuse(http.StatusNotFound, "the calls are peek, redrive, replay, drop, pause, resume and move")
 	}
 	p := httpcall.ParametersOf(r)
-	name, vhost, act := p.Required("queue"), p.Vhost(), calls[call](p)
+	name, vhost, act := p.Required("queue"), p.Vhost(), call.read(p)
 	if err := p.Finish(); err != nil {
+		return nil, err
+	}
+	principal, err := caller.Enter(vhost)
+	if err == nil {
+		err = queues.Allow(principal, call.needs, name)
+	}
+	if err != nil {
 		return nil, err
 	}
 	q, err := queues.Find(vhost, name, "")
 	if err != nil {
 		return nil, err
 	}
-	return act(r.Context(), q)
+	return act(r.Context(), permit{principal, queues}, q)
 }
 
 func statusOf(err error) int {
@@ -70,7 +92,10 @@ func statusOf(err error) int {
 
 func redrive(p *httpcall.Parameters) action {
 	origin, count := p.Text("origin"), p.Number("count", 1, math.MaxInt64, math.MaxInt64)
-	return func(ctx context.Context, q *queue.Queue) (any, error) {
+	return func(ctx context.Context, by permit, q *queue.Queue) (any, error) {
+		if err := by.allowRedrive(q, origin); err != nil {
+			return nil, err
+		}
 		done, err := q.Redrive(ctx, origin, count)
 		if err != nil && done.Moved > 0 {
 			err = fmt.Errorf("after %d messages were moved: %w", done.Moved, err)
@@ -79,11 +104,20 @@ func redrive(p *httpcall.Parameters) action {
 	}
 }
 
+// allowRedrive asks for put on the origin. Without one it asks for put on all queues, because any
+// publisher can write the header that names a letter's origin.
+func (by permit) allowRedrive(q *queue.Queue, origin string) error {
+	if origin != "" {
+		return by.queues.Allow(by.Principal, access.Put, origin)
+	}
+	return by.AllowForwarding(nil, access.Topic(q.Topic()), "", nil)
+}
+
 func onOneMessage(done string, do func(*queue.Queue, context.Context, queue.Position) error) func(*httpcall.Parameters) action {
 	return func(p *httpcall.Parameters) action {
 		p.Require("offset")
 		at := position(p)
-		return func(ctx context.Context, q *queue.Queue) (any, error) {
+		return func(ctx context.Context, _ permit, q *queue.Queue) (any, error) {
 			if n := len(q.Topic().Grown().Shards); at.Partition == queue.AllPartitions && n > 1 {
 				return nil, httpcall.Refuse(http.StatusBadRequest, "'partition' is missing: the queue has %d partitions", n)
 			}

@@ -35,6 +35,10 @@ type Status struct {
 // arguments. The error is a *topic.UnknownError (passive), *LockedError, *InequivalentError,
 // *ArgumentError, *InternalError, *topic.NameError (also for reserved names), or the store's.
 func (v *View) Declare(ctx context.Context, d Declaration) (Status, error) {
+	d, err := v.withDefaultType(d)
+	if err != nil {
+		return Status{}, err
+	}
 	if v.shared { // the figures are of now, and so is what is not there
 		if err := v.comeUp(ctx); err != nil {
 			return Status{}, err

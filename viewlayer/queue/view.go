@@ -68,6 +68,7 @@ type View struct {
 	alwaysShowCounters bool
 	ackPolicy          topic.AckPolicy
 	readers            []Readers
+	defaultType        func(namespace string) string
 
 	counts  counts
 	finders sync.Pool // of *finder

@@ -1,6 +1,7 @@
 package topicapi
 
 import (
+	"cmp"
 	"math"
 	"net/http"
 	"slices"
@@ -43,6 +44,9 @@ func create(p *httpcall.Parameters) action {
 			return nil, err
 		}
 		spec.Namespace = c.vhost
+		if err := c.by.AllowCreate(c.Topics, &spec); err != nil {
+			return nil, err
+		}
 		t, err := c.Topics.Create(c.ctx, spec)
 		if err != nil {
 			return nil, err
@@ -64,7 +68,7 @@ func set(p *httpcall.Parameters) topicAction {
 		p.Refuse("setting", "is missing, and so are 'reset' and 'partitions'")
 	}
 	return func(c *call, t *topic.Topic) (any, error) {
-		err := checkChangeable(t)
+		err := cmp.Or(checkChangeable(t), c.by.AllowChanges(c.Topics, t, changes))
 		// The present number is no error, so that a script can be run again.
 		grows := partitions != 0 && partitions != len(t.Shards)
 		if err == nil && grows {
@@ -117,6 +121,9 @@ func onBinding(p *httpcall.Parameters, do func(*call, *topic.Topic, exchange.Bin
 			return nil, err
 		}
 		b.Namespace, b.Destination = t.Namespace, t.Name
+		if err := c.Router.AllowBinding(c.ctx, c.by, b); err != nil {
+			return nil, err
+		}
 		return Binding{b.Source, b.Key, b.Arguments.Describe()}, do(c, t, b)
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -117,7 +118,8 @@ func (c *call) describeGroup(g *group.Summary) Group {
 		d.Members = append(d.Members, Member{m.ClientID, m.Host})
 	}
 	for _, id := range c.topicsOf(g) {
-		if t, err := c.Topics.FindID(id); err == nil { // offsets outlive their topic for a while
+		// Offsets outlive their topic for a while.
+		if t, err := c.Topics.FindID(id); err == nil && c.by.May(access.Describe, access.Topic(t)) {
 			d.Topics = append(d.Topics, c.progress(g, t))
 		}
 	}
@@ -125,8 +127,14 @@ func (c *call) describeGroup(g *group.Summary) Group {
 	return d
 }
 
-func (c *call) listGroups() (any, error) {
+// groups returns the groups that the caller may see.
+func (c *call) groups() ([]group.Summary, error) {
 	all, err := c.Groups.Summaries(c.vhost)
+	return slices.DeleteFunc(all, func(g group.Summary) bool { return !c.by.May(access.Describe, access.Group(g.Name)) }), err
+}
+
+func (c *call) listGroups() (any, error) {
+	all, err := c.groups()
 	list := Groups{[]GroupLag{}}
 	for _, g := range all {
 		row := GroupLag{Name: g.Name, Members: len(g.Members)}
@@ -141,6 +149,9 @@ func (c *call) listGroups() (any, error) {
 func showGroup(p *httpcall.Parameters) action {
 	name := p.Required("group")
 	return func(c *call) (any, error) {
+		if err := c.by.Allow(access.Describe, access.Group(name)); err != nil {
+			return nil, err
+		}
 		g, err := c.Groups.Summary(c.vhost, name)
 		return c.describeGroup(&g), err
 	}
@@ -185,6 +196,9 @@ func reset(p *httpcall.Parameters) topicAction {
 		p.Refuse("to", "must be earliest, latest, an offset, or a time such as 2026-01-31T08:00:00Z")
 	}
 	return func(c *call, t *topic.Topic) (any, error) {
+		if err := c.by.Allow(access.Read, access.Group(r.group)); err != nil {
+			return nil, err
+		}
 		if r.partition >= len(t.Shards) {
 			return nil, httpcall.Refuse(http.StatusBadRequest, "'%s' has the partitions 0 to %d", t.Name, len(t.Shards)-1)
 		}

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -83,7 +84,7 @@ func (c *call) listTopics() (any, error) {
 	all, err := c.Topics.List(c.vhost)
 	list := Topics{[]Topic{}}
 	for _, t := range all {
-		if !t.Hidden && !t.Internal {
+		if !t.Hidden && !t.Internal && c.by.May(access.Describe, access.Topic(t)) {
 			list.Topics = append(list.Topics, c.summarize(t))
 		}
 	}
@@ -100,14 +101,16 @@ func (c *call) showTopic(t *topic.Topic) (_ any, err error) {
 	}
 	s.Arguments, s.Sessions = arguments.Describe(), c.Sessions.Subscribers(t)
 	for _, b := range c.Router.BindingsTo(t) {
-		s.Bindings = append(s.Bindings, Binding{b.Source, b.Key, b.Arguments.Describe()})
+		if c.by.May(access.Describe, access.Exchange(b.Source)) {
+			s.Bindings = append(s.Bindings, Binding{b.Source, b.Key, b.Arguments.Describe()})
+		}
 	}
 	if !t.Internal {
 		if s.Queue, err = c.queueOf(t); err != nil {
 			return nil, err
 		}
 	}
-	groups, err := c.Groups.Summaries(c.vhost)
+	groups, err := c.groups()
 	for _, g := range groups {
 		if slices.Contains(c.topicsOf(&g), t.ID) {
 			s.Groups = append(s.Groups, GroupLag{g.Name, len(g.Members), c.progress(&g, t).Lag})

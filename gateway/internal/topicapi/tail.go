@@ -5,11 +5,13 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/stream"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -37,6 +39,9 @@ func tail(p *httpcall.Parameters) topicAction {
 	return func(c *call, t *topic.Topic) (any, error) {
 		if t.Owner != "" {
 			return nil, httpcall.Refuse(http.StatusForbidden, "'%s' is an exclusive queue", t.Name)
+		}
+		if t.Internal && slices.ContainsFunc(c.Table.Vhosts(), func(v access.Vhost) bool { return !c.by.MayEnter(v.Name) }) {
+			return nil, httpcall.Refuse(http.StatusForbidden, "'%s' has records of vhosts that the user may not enter", t.Name)
 		}
 		offsets, err := c.startOfTail(t, from)
 		if err != nil {

@@ -1,15 +1,15 @@
 // Package topicapi serves the HTTP calls of `polylog topic` and `polylog group` (docs/commands.md).
-// Any node answers them. The gateway checks the secret before it passes a request on.
+// Any node answers them. The gateway checks the secret or the login before it passes a request on.
 package topicapi
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"net/http"
-	"slices"
 
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
@@ -24,7 +24,7 @@ type Views struct {
 	Queues   *queue.View
 	Groups   *group.Coordinator
 	Sessions *session.View
-	Vhosts   []string
+	Table    *access.Table
 }
 
 // call is one request.
@@ -33,6 +33,7 @@ type call struct {
 	ctx   context.Context
 	store *logstore.Store
 	vhost string
+	by    *access.Principal
 }
 
 // action is a call whose parameters have been read. Its answer is sent as JSON.
@@ -43,24 +44,29 @@ type topicAction func(*call, *topic.Topic) (answer any, err error)
 
 var routes = map[string]func(*httpcall.Parameters) action{
 	"/topic/list":   func(*httpcall.Parameters) action { return (*call).listTopics },
-	"/topic/show":   onTopic(func(*httpcall.Parameters) topicAction { return (*call).showTopic }),
+	"/topic/show":   onTopic(access.Describe, func(*httpcall.Parameters) topicAction { return (*call).showTopic }),
 	"/topic/create": create,
-	"/topic/set":    onTopic(set),
-	"/topic/bind":   onTopic(bind),
-	"/topic/unbind": onTopic(unbind),
-	"/topic/delete": onTopic(func(*httpcall.Parameters) topicAction { return (*call).deleteTopic }),
-	"/topic/tail":   onTopic(tail),
+	"/topic/set":    onTopic(access.Alter, set),
+	"/topic/bind":   onTopic(access.Bind, bind),
+	"/topic/unbind": onTopic(access.Bind, unbind),
+	"/topic/delete": onTopic(access.Delete, func(*httpcall.Parameters) topicAction { return (*call).deleteTopic }),
+	"/topic/tail":   onTopic(access.Read, tail),
 	"/group/list":   func(*httpcall.Parameters) action { return (*call).listGroups },
 	"/group/show":   showGroup,
-	"/group/reset":  onTopic(reset),
+	"/group/reset":  onTopic(access.Read, reset),
 }
 
-func onTopic(read func(*httpcall.Parameters) topicAction) func(*httpcall.Parameters) action {
+// onTopic checks a right on the topic before it says whether the topic exists.
+func onTopic(needs access.Right, read func(*httpcall.Parameters) topicAction) func(*httpcall.Parameters) action {
 	return func(p *httpcall.Parameters) action {
 		name, act := p.Required("topic"), read(p)
 		return func(c *call) (any, error) {
 			t, err := c.Topics.Find(c.vhost, name)
-			if err != nil {
+			resource := access.TopicNamed(name)
+			if err == nil {
+				resource = access.Topic(t)
+			}
+			if err := cmp.Or(c.by.Allow(needs, resource), err); err != nil {
 				return nil, err
 			}
 			return act(c, t)
@@ -69,35 +75,36 @@ func onTopic(read func(*httpcall.Parameters) topicAction) func(*httpcall.Paramet
 }
 
 // Serve answers POST /topic/CALL and POST /group/CALL.
-func Serve(views Views, w http.ResponseWriter, r *http.Request) {
-	answer, err := perform(views, r)
+func Serve(caller httpcall.Caller, views Views, w http.ResponseWriter, r *http.Request) {
+	answer, err := perform(caller, views, r)
 	httpcall.Answer(w, answer, err, statusOf)
 }
 
-func perform(views Views, r *http.Request) (any, error) {
+func perform(caller httpcall.Caller, views Views, r *http.Request) (_ any, err error) {
 	read := routes[r.URL.Path]
 	if read == nil {
 		return nil, httpcall.Refuse(http.StatusNotFound, "there is no such call")
 	}
 	p := httpcall.ParametersOf(r)
-	c, act := &call{views, r.Context(), views.Topics.Store(), p.Vhost()}, read(p)
+	c, act := &call{Views: views, ctx: r.Context(), store: views.Topics.Store(), vhost: p.Vhost()}, read(p)
 	if err := p.Finish(); err != nil {
 		return nil, err
 	}
-	if !slices.Contains(views.Vhosts, c.vhost) {
-		return nil, httpcall.Refuse(http.StatusNotFound, "there is no vhost '%s'", c.vhost)
-	}
 	// A script may have made its last call through another node.
 	if err := c.store.CatchUp(c.ctx); err != nil {
+		return nil, err
+	}
+	if _, exists := c.Table.Vhost(c.vhost); !exists {
+		return nil, httpcall.Refuse(http.StatusNotFound, "there is no vhost '%s'", c.vhost)
+	}
+	if c.by, err = caller.Enter(c.vhost); err != nil {
 		return nil, err
 	}
 	return act(c)
 }
 
 func statusOf(err error) int {
-	as := func(targets ...any) bool {
-		return slices.ContainsFunc(targets, func(target any) bool { return errors.As(err, target) })
-	}
+	as := func(targets ...any) bool { return httpcall.IsAny(err, targets...) }
 	switch {
 	case as(new(*topic.UnknownError), new(*exchange.UnknownError), new(*group.NotFoundError),
 		new(*queue.GoneError), new(*logstore.UnknownShardError)):

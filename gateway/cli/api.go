@@ -1,0 +1,163 @@
+package cli
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"flag"
+	"io"
+	"net/http"
+	"net/url"
+	"strings"
+
+	"github.com/polylog-broker/polylog/gateway/internal/management"
+)
+
+// needsAdministrator ends the usage of the commands that are made of apiCalls.
+const needsAdministrator = needsLogin + "\nThe user needs the tag administrator."
+
+// apiCall is a command that uses the management API.
+type apiCall struct {
+	name           string // as typed after polylog, such as "user add"
+	arguments      string // their names; the last ones may be optional, as [USER]
+	summary, about string
+	// define adds the command's own flags, and returns what the command does.
+	define func(fs *flag.FlagSet) apiAction
+}
+
+type apiAction func(r *apiRequest) error
+
+// apiRequest is an apiCall whose command line has been read.
+type apiRequest struct {
+	Env
+	ctx       context.Context
+	node      nodeClient
+	arguments []string // one for each name; empty if it was left out
+	header    http.Header
+}
+
+func (c apiCall) command() Command {
+	line := strings.TrimSpace("polylog " + c.name + " [flags] " + c.arguments)
+	return Command{Name: c.name[strings.LastIndexByte(c.name, ' ')+1:], Summary: c.summary, Usage: line + "\n\n" + c.about, Run: c.run}
+}
+
+// apiGroup returns a command that has these calls as its commands.
+func apiGroup(name, summary string, calls func() []apiCall) Command {
+	return Command{
+		Name: name, Summary: summary, Usage: "polylog " + name + " COMMAND [flags] [ARGUMENTS]\n\n" + needsAdministrator,
+		Run: func(ctx context.Context, env Env, args []string) int {
+			var table []Command
+			for _, c := range calls() {
+				table = append(table, c.command())
+			}
+			return Dispatch(ctx, env, table, args)
+		},
+	}
+}
+
+func (c apiCall) run(ctx context.Context, env Env, args []string) int {
+	fs, r := env.Flags(), &apiRequest{Env: env, ctx: ctx, header: http.Header{}}
+	r.node.addTo(fs)
+	r.node.login.addTo(fs)
+	act := c.define(fs)
+	given, code, ok := env.parseMixed(fs, args)
+	if !ok {
+		return code
+	}
+	names := strings.Fields(c.arguments)
+	r.arguments = make([]string, len(names))
+	// The arguments are not quoted, because one too many may be a password.
+	if len(given) > len(names) || len(given) < len(names)-strings.Count(c.arguments, "[") {
+		return env.Misused("takes %s", cmp.Or(c.arguments, "no arguments"))
+	}
+	if copy(r.arguments, given); len(given) > 0 && given[0] == "" {
+		return env.Misused("%s is empty", strings.Trim(names[0], "[]"))
+	}
+	err := r.node.logIn(env)
+	if err == nil {
+		err = act(r)
+	}
+	if err != nil {
+		return env.Failed(err)
+	}
+	return ExitOK
+}
+
+// withoutFlags is the define of a command that has no flags of its own.
+func withoutFlags(act apiAction) func(*flag.FlagSet) apiAction {
+	return func(*flag.FlagSet) apiAction { return act }
+}
+
+// apiPath returns the path of the API that has these parts.
+func apiPath(parts ...string) string {
+	escaped := make([]string, len(parts))
+	for i, part := range parts {
+		escaped[i] = url.PathEscape(part)
+	}
+	return management.Prefix + strings.Join(escaped, "/")
+}
+
+// send sends a request and returns its answer. The body is nil, bytes, or a value for JSON.
+func (r *apiRequest) send(method, path string, body any) (answer []byte, err error) {
+	text, isText := body.([]byte)
+	if body != nil && !isText {
+		if text, err = json.Marshal(body); err != nil {
+			return nil, err
+		}
+	}
+	req, err := r.node.newRequest(r.ctx, method, path, bytes.NewReader(text))
+	if err != nil {
+		return nil, err
+	}
+	req.Header.Set("Content-Type", "application/json")
+	for name, values := range r.header {
+		req.Header[name] = values
+	}
+	return readAnswer(r.node.do(req))
+}
+
+// change sends a request, and prints a line if it succeeds.
+func (r *apiRequest) change(method, path string, body any, done string) error {
+	if _, err := r.send(method, path, body); err != nil {
+		return err
+	}
+	return printLine(done)(r.Stdout, nil)
+}
+
+// listing adds the flag -json, and returns an action that prints a list as a table or as JSON. The
+// JSON has only the fields of T.
+func listing[T any](fs *flag.FlagSet, path func(*apiRequest) string, heading []any, row func(T) []any) apiAction {
+	asJSON := fs.Bool("json", false, "print JSON")
+	return func(r *apiRequest) error {
+		answer, err := r.send(http.MethodGet, path(r), nil)
+		if err != nil {
+			return err
+		}
+		return decoded(func(w io.Writer, list *[]T) error {
+			if *asJSON {
+				return json.NewEncoder(w).Encode(list)
+			}
+			rows := [][]any{heading}
+			for _, entry := range *list {
+				rows = append(rows, row(entry))
+			}
+			return printRows(w, rows)
+		})(r.Stdout, answer)
+	}
+}
+
+// origin says where a user or vhost is defined.
+type origin struct {
+	InSettings bool `json:"in_settings"`
+}
+
+func (o origin) String() string {
+	if o.InSettings {
+		return "settings"
+	}
+	return "log"
+}
+
+// words returns a list as one cell of a table.
+func words(list []string) string { return word(cmp.Or(strings.Join(list, ","), "-")) }

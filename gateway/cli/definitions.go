@@ -1,0 +1,89 @@
+package cli
+
+import (
+	"bytes"
+	"encoding/json"
+	"flag"
+	"fmt"
+	"net/http"
+	"os"
+
+	"github.com/polylog-broker/polylog/gateway/internal/management"
+	"github.com/polylog-broker/polylog/gateway/internal/printable"
+)
+
+func importCommand() Command {
+	return apiCall{
+		name: "import", arguments: "FILE", summary: "load a definitions file of RabbitMQ", define: importDefinitions,
+		about: `Creates the vhosts, users, permissions, exchanges, queues and bindings of FILE, or with - of standard
+input. A wrong file changes nothing. Queues and exchanges that exist stay as they are, so it can be run
+again. Policies, limits, shovels and federation are NOT applied: a warning names each of them.
+
+` + needsAdministrator,
+	}.command()
+}
+
+func exportCommand() Command {
+	return apiCall{
+		name: "export", arguments: "[FILE]", summary: "write a definitions file that RabbitMQ can load too", define: exportDefinitions,
+		about: `Writes vhosts, users, permissions, exchanges, queues and bindings to FILE, or to standard output. The
+users come with the hashes of their passwords. Messages, topics that Kafka or MQTT made, Kafka's ACLs
+and the users of the settings are left out: 'polylog backup' copies the whole log.
+
+` + needsAdministrator,
+	}.command()
+}
+
+// definitionsPath adds the flag -vhost, and returns what gives the path of the definitions.
+func definitionsPath(fs *flag.FlagSet) func() string {
+	vhost := fs.String("vhost", "", "only the exchanges, queues and bindings of this `VHOST`")
+	return func() string { return apiPath("definitions", *vhost) }
+}
+
+func importDefinitions(fs *flag.FlagSet) apiAction {
+	path, dryRun := definitionsPath(fs), fs.Bool("dry-run", false, "check the file and show the warnings, and change nothing")
+	return func(r *apiRequest) error {
+		text, err := r.readText(r.arguments[0], management.DefinitionsMax)
+		if err != nil {
+			return err
+		}
+		answer, err := r.send(http.MethodPost, fmt.Sprintf("%s?dry_run=%t", path(), *dryRun), text)
+		var result struct{ Warnings []string }
+		if err == nil && len(answer) > 0 {
+			err = decode(answer, &result)
+		}
+		if err != nil {
+			return err
+		}
+		for _, w := range result.Warnings {
+			fmt.Fprintln(r.Stderr, "warning:", printable.Line(w))
+		}
+		done := "imported"
+		if *dryRun {
+			done = "nothing has changed; the file can be imported"
+		}
+		if n := len(result.Warnings); n > 0 {
+			done += ", with " + counted(n, "warning")
+		}
+		return printLine(done)(r.Stdout, nil)
+	}
+}
+
+func exportDefinitions(fs *flag.FlagSet) apiAction {
+	path := definitionsPath(fs)
+	return func(r *apiRequest) error {
+		answer, err := r.send(http.MethodGet, path(), nil)
+		var text bytes.Buffer
+		if err == nil {
+			err = json.Indent(&text, answer, "", "  ")
+		}
+		if err != nil {
+			return err
+		}
+		if file := r.arguments[0]; file != "" && file != "-" {
+			return os.WriteFile(file, text.Bytes(), 0o600)
+		}
+		_, err = text.WriteTo(r.Stdout)
+		return err
+	}
+}

@@ -1,0 +1,139 @@
+package cli
+
+import (
+	"cmp"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+
+	"golang.org/x/term"
+
+	"github.com/polylog-broker/polylog/gateway/config"
+	"github.com/polylog-broker/polylog/gateway/internal/textfile"
+)
+
+// The variables of a login. No flag takes a password, because other users can read a command line.
+const (
+	userEnv        = config.EnvPrefix + "CLIENT_USER"
+	passwordEnv    = config.EnvPrefix + "CLIENT_PASSWORD"
+	tokenEnv       = config.EnvPrefix + "CLIENT_TOKEN"
+	newPasswordEnv = config.EnvPrefix + "NEW_PASSWORD"
+)
+
+const needsLogin = `Asks a running node by HTTP, as the user of -user or $` + userEnv + `, or else as guest. The password
+comes from -password-file, $` + passwordEnv + ` or the terminal. $` + tokenEnv + ` holds a token.`
+
+// login is the user that a command asks as.
+type login struct {
+	user, password, file string
+	isDefault            bool // nobody has named a user
+}
+
+func (l *login) addTo(fs *flag.FlagSet) {
+	fs.StringVar(&l.user, "user", "", "log in as `USER` (default $"+userEnv+", or guest)")
+	fs.StringVar(&l.file, "password-file", "", "read that user's password from `FILE`, or with - from standard input")
+}
+
+// logIn chooses among a named user, a token, the secret and the default user, in this order.
+func (c *nodeClient) logIn(env Env) (err error) {
+	l := &c.login
+	if l.user = cmp.Or(l.user, os.Getenv(userEnv)); l.user == "" {
+		if c.secret = cmp.Or(os.Getenv(tokenEnv), c.secret); c.secret != "" && l.file == "" {
+			return nil
+		}
+		// Inside the image these variables name the broker's only user.
+		l.user = cmp.Or(os.Getenv(config.DefaultUserEnv), config.GuestUser)
+		if l.isDefault = l.user == config.GuestUser; l.file == "" {
+			l.password = cmp.Or(os.Getenv(passwordEnv), os.Getenv(config.DefaultPasswordEnv), config.GuestUser)
+			return nil
+		}
+	}
+	if strings.Contains(l.user, ":") {
+		return errors.New("a user whose name has a colon cannot log in by HTTP")
+	}
+	l.password, err = env.readPassword(l.file, passwordEnv, "password of "+word(l.user))
+	if errors.Is(err, errNoPassword) {
+		err = fmt.Errorf("the password of %s is needed: give -password-file, or set %s", word(l.user), passwordEnv)
+	}
+	return err
+}
+
+func (env Env) stdin() io.Reader {
+	if env.Stdin == nil {
+		return os.Stdin
+	}
+	return env.Stdin
+}
+
+// readText returns a file, or standard input for "-", as UTF-8.
+func (env Env) readText(file string, limit int) ([]byte, error) {
+	from := env.stdin()
+	if file != "-" {
+		f, err := os.Open(file)
+		if err != nil {
+			return nil, err
+		}
+		defer f.Close() //nolint:errcheck // it was only read
+		from = f
+	}
+	text, err := io.ReadAll(io.LimitReader(from, int64(limit)+1))
+	if err != nil {
+		return nil, err
+	}
+	if len(text) > limit {
+		err = fmt.Errorf("it has more than %s", config.FormatSize(int64(limit)))
+	} else if text, err = textfile.Decode(text); err == nil {
+		return text, nil
+	}
+	if file == "-" {
+		file = "standard input"
+	}
+	return nil, fmt.Errorf("%s: %w", file, err)
+}
+
+var errNoPassword = errors.New("no password was given")
+
+// readPassword takes a password from the file, else from the variable, else from the terminal.
+func (env Env) readPassword(file, variable, prompt string) (string, error) {
+	const fileMax = 64 << 10
+	if password := os.Getenv(variable); file == "" && password != "" {
+		return password, nil
+	}
+	var text []byte
+	var err error
+	if f, ok := env.stdin().(*os.File); ok && (file == "" || file == "-") && term.IsTerminal(int(f.Fd())) {
+		text, err = env.askTerminal(int(f.Fd()), prompt)
+	} else if file != "" {
+		text, err = env.readText(file, fileMax)
+	}
+	password := strings.TrimRight(string(text), "\r\n")
+	switch {
+	case err != nil:
+		return "", err
+	case password == "":
+		return "", errNoPassword
+	case strings.ContainsAny(password, "\r\n"):
+		return "", errors.New("a password is one line, and several were given")
+	}
+	return password, nil
+}
+
+// askTerminal reads a line without showing it. Ctrl-C arrives as a key, so the terminal is restored.
+func (env Env) askTerminal(fd int, prompt string) ([]byte, error) {
+	state, err := term.MakeRaw(fd)
+	if err != nil {
+		return nil, err
+	}
+	defer term.Restore(fd, state) //nolint:errcheck // nothing else could be done
+	line, err := term.NewTerminal(struct {
+		io.Reader
+		io.Writer
+	}{env.stdin(), env.Stderr}, "").ReadPassword(prompt + ": ")
+	if errors.Is(err, io.EOF) {
+		return nil, errors.New("no password was typed")
+	}
+	return []byte(line), err
+}

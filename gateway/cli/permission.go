@@ -1,0 +1,87 @@
+package cli
+
+import (
+	"flag"
+	"fmt"
+	"net/http"
+
+	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+func permissionCommand() Command {
+	return apiGroup("permission", "list, set and clear the permissions of users", permissionCalls)
+}
+
+func permissionCalls() []apiCall {
+	return []apiCall{
+		{
+			name: "permission list", arguments: "[USER]", summary: "list the permissions", about: "Lists the permissions of one user, or of all.",
+			define: func(fs *flag.FlagSet) apiAction {
+				return listing(fs, ofUser("permissions"), []any{"USER", "VHOST", "CONFIGURE", "WRITE", "READ"}, func(p access.Permission) []any {
+					return []any{word(p.User), word(p.Vhost), word(p.Configure), word(p.Write), word(p.Read)}
+				})
+			},
+		},
+		{
+			name: "permission set", arguments: "USER CONFIGURE WRITE READ", summary: "set a user's permission in a vhost",
+			about: "Sets three regular expressions over the names of queues, topics, exchanges and groups, as RabbitMQ\n" +
+				"has them. They are not anchored. '.*' matches all names, and '' none.",
+			define: changeGrant(http.MethodPut, "permissions", "set the permission", "configure", "write", "read"),
+		},
+		{
+			name: "permission clear", arguments: "USER", summary: "take a user's permission in a vhost away",
+			about:  "Takes the permission away, and closes the connections that relied on it.",
+			define: changeGrant(http.MethodDelete, "permissions", "cleared the permission"),
+		},
+		{
+			name: "permission list-topic", arguments: "[USER]", summary: "list the topic permissions",
+			about: "Lists the topic permissions of one user, or of all.",
+			define: func(fs *flag.FlagSet) apiAction {
+				return listing(fs, ofUser("topic-permissions"), []any{"USER", "VHOST", "EXCHANGE", "WRITE", "READ"}, func(p access.TopicPermission) []any {
+					return []any{word(p.User), word(p.Vhost), word(p.Exchange), word(p.Write), word(p.Read)}
+				})
+			},
+		},
+		{
+			name: "permission set-topic", arguments: "USER EXCHANGE WRITE READ", summary: "limit a user's keys on a topic exchange",
+			about: "Sets two regular expressions over the routing keys and binding keys of a topic exchange. They may\n" +
+				"contain {username}, {vhost} and {client_id}. Those of amq.topic also hold for MQTT.",
+			define: changeGrant(http.MethodPut, "topic-permissions", "set the topic permission", "exchange", "write", "read"),
+		},
+		{
+			name: "permission clear-topic", arguments: "USER [EXCHANGE]", summary: "allow a user all keys again",
+			about:  "Removes a user's topic permission for one exchange, or for all.",
+			define: changeGrant(http.MethodDelete, "topic-permissions", "cleared the topic permissions"),
+		},
+	}
+}
+
+// ofUser returns the path of a list, which is that of one user if the command names one.
+func ofUser(list string) func(*apiRequest) string {
+	return func(r *apiRequest) string {
+		if r.arguments[0] == "" {
+			return apiPath(list)
+		}
+		return apiPath("users", r.arguments[0], list)
+	}
+}
+
+// changeGrant returns a command whose first argument is a user. The other arguments are the values of
+// the body's fields. Without fields they are further parts of the path.
+func changeGrant(method, list, done string, fields ...string) func(*flag.FlagSet) apiAction {
+	return func(fs *flag.FlagSet) apiAction {
+		vhost := fs.String("vhost", topic.DefaultNamespace, "the `VHOST`")
+		return func(r *apiRequest) error {
+			path, body := []string{list, *vhost, r.arguments[0]}, map[string]string{}
+			for i, value := range r.arguments[1:] {
+				if fields != nil {
+					body[fields[i]] = value
+				} else {
+					path = append(path, value)
+				}
+			}
+			return r.change(method, apiPath(path...), body, fmt.Sprintf("%s of %s in vhost %s", done, word(r.arguments[0]), word(*vhost)))
+		}
+	}
+}

@@ -1,0 +1,101 @@
+package cli
+
+import (
+	"cmp"
+	"errors"
+	"flag"
+	"fmt"
+	"net/http"
+)
+
+func userCommand() Command {
+	return apiGroup("user", "list, add, change and delete users", userCalls)
+}
+
+const aboutNewPassword = "The new password comes from -new-password-file, $" + newPasswordEnv + " or standard input."
+
+func userCalls() []apiCall {
+	return []apiCall{
+		{name: "user list", summary: "list the users and their tags", about: "Lists the users of the settings and of the log.", define: listUsers},
+		{
+			name: "user add", arguments: "USER", summary: "add a user", define: addUser,
+			about: "Adds a user, who has no rights until 'polylog permission set' gives some.\n" + aboutNewPassword,
+		},
+		{
+			name: "user password", arguments: "USER", summary: "change a user's password", define: changePassword,
+			about: "Changes a user's password. Its connections stay open.\n" + aboutNewPassword,
+		},
+		{
+			name: "user tags", arguments: "USER TAGS", summary: "replace a user's tags",
+			about: "Replaces a user's tags by TAGS, with commas between them, or by none if TAGS is ''.\n" +
+				"These have a meaning: management, policymaker, monitoring, administrator, impersonator.",
+			define: withoutFlags(func(r *apiRequest) error {
+				name, tags := r.arguments[0], r.arguments[1]
+				return r.change(http.MethodPatch, apiPath("polylog", "users", name), map[string]string{"tags": tags}, "changed the tags of "+word(name))
+			}),
+		},
+		{
+			name: "user delete", arguments: "USER", summary: "delete a user",
+			about: "Deletes a user with its permissions, and closes its connections.",
+			define: withoutFlags(func(r *apiRequest) error {
+				return r.change(http.MethodDelete, apiPath("users", r.arguments[0]), nil, "deleted user "+word(r.arguments[0]))
+			}),
+		},
+	}
+}
+
+func listUsers(fs *flag.FlagSet) apiAction {
+	// The hash is left out, because a password can be guessed from it.
+	type user struct {
+		Name   string   `json:"name"`
+		Tags   []string `json:"tags"`
+		Origin origin   `json:"polylog"`
+	}
+	return listing(fs, func(*apiRequest) string { return apiPath("users") }, []any{"USER", "TAGS", "DEFINED IN"},
+		func(u user) []any { return []any{word(u.Name), words(u.Tags), u.Origin} })
+}
+
+// newPassword adds the flags for a new password, and returns what reads it.
+func newPassword(fs *flag.FlagSet) func(*apiRequest) (string, error) {
+	file := fs.String("new-password-file", "", "read the new password from `FILE`")
+	none := fs.Bool("no-password", false, "give the user no password, so that it needs a client certificate")
+	return func(r *apiRequest) (string, error) {
+		if *none {
+			return "", nil
+		}
+		prompt := "new password of " + word(r.arguments[0])
+		password, err := r.readPassword(*file, newPasswordEnv, prompt)
+		if errors.Is(err, errNoPassword) && *file == "" {
+			password, err = r.readPassword("-", newPasswordEnv, prompt)
+		}
+		if errors.Is(err, errNoPassword) {
+			err = fmt.Errorf("%s has no password; -no-password allows a user without one", cmp.Or(*file, "standard input"))
+		}
+		return password, err
+	}
+}
+
+func addUser(fs *flag.FlagSet) apiAction {
+	tags, read := fs.String("tags", "", "the user's `TAGS`, with commas between them"), newPassword(fs)
+	return func(r *apiRequest) error {
+		password, err := read(r)
+		if err != nil {
+			return err
+		}
+		r.header.Set("If-None-Match", "*")
+		name := r.arguments[0]
+		return r.change(http.MethodPut, apiPath("users", name), map[string]string{"password": password, "tags": *tags}, "added user "+word(name))
+	}
+}
+
+func changePassword(fs *flag.FlagSet) apiAction {
+	read := newPassword(fs)
+	return func(r *apiRequest) error {
+		password, err := read(r)
+		if err != nil {
+			return err
+		}
+		name := r.arguments[0]
+		return r.change(http.MethodPatch, apiPath("polylog", "users", name), map[string]string{"password": password}, "changed the password of "+word(name))
+	}
+}

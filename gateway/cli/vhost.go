@@ -1,0 +1,55 @@
+package cli
+
+import (
+	"flag"
+	"net/http"
+)
+
+func vhostCommand() Command {
+	return apiGroup("vhost", "list, add and delete vhosts", vhostCalls)
+}
+
+func vhostCalls() []apiCall {
+	return []apiCall{
+		{name: "vhost list", summary: "list the vhosts", about: "Lists the vhosts of the settings and of the log.", define: listVhosts},
+		{
+			name: "vhost add", arguments: "VHOST", summary: "add a vhost, or replace its description", define: addVhost,
+			about: "Adds a vhost, in which a caller who is a user of the log gets all rights.\nIf the vhost exists, its description, tags and default queue type are replaced.",
+		},
+		{
+			name: "vhost delete", arguments: "VHOST", summary: "delete a vhost with all that is in it",
+			about: "Closes a vhost's connections, and deletes its permissions, queues, topics, exchanges, groups,\n" +
+				"sessions and retained messages, without asking.",
+			define: withoutFlags(func(r *apiRequest) error {
+				return r.change(http.MethodDelete, apiPath("vhosts", r.arguments[0]), nil, "deleted vhost "+word(r.arguments[0]))
+			}),
+		},
+	}
+}
+
+func listVhosts(fs *flag.FlagSet) apiAction {
+	type vhost struct {
+		Name        string   `json:"name"`
+		Description string   `json:"description"`
+		Tags        []string `json:"tags"`
+		QueueType   string   `json:"default_queue_type"`
+		Messages    int64    `json:"messages"`
+		Origin      origin   `json:"polylog"`
+	}
+	return listing(fs, func(*apiRequest) string { return apiPath("vhosts") },
+		[]any{"VHOST", "MESSAGES", "QUEUE TYPE", "DEFINED IN", "TAGS", "DESCRIPTION"},
+		func(v vhost) []any {
+			return []any{word(v.Name), v.Messages, word(v.QueueType), v.Origin, words(v.Tags), words([]string{v.Description})}
+		})
+}
+
+func addVhost(fs *flag.FlagSet) apiAction {
+	body := map[string]*string{
+		"description":        fs.String("description", "", "a `TEXT` for people"),
+		"tags":               fs.String("tags", "", "the vhost's `TAGS`, with commas between them"),
+		"default_queue_type": fs.String("default-queue-type", "classic", "the `TYPE` of durable queues that name none: classic, quorum or stream"),
+	}
+	return func(r *apiRequest) error {
+		return r.change(http.MethodPut, apiPath("vhosts", r.arguments[0]), body, "the vhost "+word(r.arguments[0])+" is there")
+	}
+}

@@ -1,0 +1,80 @@
+package httpcall
+
+import (
+	"cmp"
+	"errors"
+	"net"
+	"net/http"
+	"net/netip"
+	"strings"
+
+	"github.com/polylog-broker/polylog/viewlayer/access"
+)
+
+// ErrNoLogin refuses a request that brings neither a password nor a token.
+var ErrNoLogin = Refuse(http.StatusUnauthorized, "a login is needed: a user's name and password, or a bearer token")
+
+// errLogin does not say whether the user exists, or may connect only from the broker's machine.
+var errLogin = Refuse(http.StatusUnauthorized, "the login was refused; the broker's log says why")
+
+// Caller is who has sent a request. The zero value stands for http.secret, and may do everything.
+type Caller struct {
+	Table    *access.Table
+	Identity access.Identity
+}
+
+// Login checks a request's password or token, and that its user has the tag management.
+//
+// A browser sends a remembered password whichever page asks for the request. Login therefore refuses
+// writes from another origin. It also refuses a loopback-only user under a public host name, because
+// a page can point its own name to this machine, and guest's password is known.
+func Login(logins access.Logins, r *http.Request) (c Caller, err error) {
+	if new(http.CrossOriginProtection).Check(r) != nil {
+		return c, Refuse(http.StatusForbidden, "a page of another origin may not change anything")
+	}
+	remote, _ := netip.ParseAddrPort(r.RemoteAddr) // the zero address is not the loopback
+	client := access.Client{Remote: net.TCPAddrFromAddrPort(remote), Present: func() bool { return r.Context().Err() == nil }}
+	scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
+	if name, password, ok := r.BasicAuth(); ok {
+		c.Identity, err = logins.Password(name, password, client)
+	} else if strings.EqualFold(scheme, "Bearer") {
+		c.Identity, err = logins.Token(token, client)
+	} else {
+		return c, ErrNoLogin
+	}
+	if err != nil {
+		return c, errLogin
+	}
+	if c.Table = logins.Table(); c.Identity.LoopbackOnly && !isLocalName(r.Host) {
+		c.Table.LogRefusedLogin(c.Identity.Name, c.Identity.Host, errors.New("a loopback-only user came under the host name "+r.Host))
+		return c, errLogin
+	}
+	return c, c.Table.AllowTag(c.Identity, access.TagManagement)
+}
+
+// isLocalName reports whether a Host header is an address, or a name that public DNS cannot have.
+func isLocalName(host string) bool {
+	if name, _, err := net.SplitHostPort(host); err == nil {
+		host = name
+	}
+	host = strings.ToLower(strings.Trim(host, "[]"))
+	_, err := netip.ParseAddr(host)
+	return err == nil || !strings.Contains(host, ".") || strings.HasSuffix(host, ".localhost") || strings.HasSuffix(host, ".internal")
+}
+
+// Name returns the caller's name, for the log.
+func (c Caller) Name() string { return cmp.Or(c.Identity.Name, "http.secret") }
+
+// Enter returns the caller's rights in a vhost.
+func (c Caller) Enter(vhost string) (*access.Principal, error) {
+	if c.Table == nil {
+		return access.Unrestricted(c.Name(), vhost), nil
+	}
+	return c.Table.Enter(c.Identity, vhost, "")
+}
+
+// IsRefused reports whether an error means that the caller lacks a right or a tag.
+func IsRefused(err error) bool {
+	return IsAny(err, new(*access.RefusedError), new(*access.TagError), new(*access.VhostRefusedError)) ||
+		errors.Is(err, access.ErrExpired)
+}

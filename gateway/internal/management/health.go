@@ -1,0 +1,96 @@
+package management
+
+import (
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/polylog-broker/polylog/logstore"
+)
+
+// verdict returns the answer of a health check, which has failed if there is a reason.
+func verdict(reason string, details object) (any, error) {
+	if details["status"] = "ok"; reason == "" {
+		return details, nil
+	}
+	details["status"], details["reason"] = "failed", reason
+	return reply{status: http.StatusServiceUnavailable, body: details}, nil
+}
+
+// checkWrites passes if the log takes a transaction. All vhosts share the log.
+func (c *call) checkWrites() (any, error) {
+	err := c.store.CatchUp(c.ctx)
+	if err == nil {
+		_, err = c.store.Commit(c.ctx, logstore.Txn{Wait: logstore.Durable})
+	}
+	if err != nil {
+		return verdict(err.Error(), object{})
+	}
+	return verdict("", object{})
+}
+
+func (c *call) checkAlarms() (any, error)      { return alarmsOf(c.ask(question{})...) }
+func (c *call) checkLocalAlarms() (any, error) { return alarmsOf(c.report(question{})) }
+
+func alarmsOf(reports ...report) (any, error) {
+	var alarms []object
+	for _, r := range reports {
+		if r.Node.Disk.Alarm {
+			alarms = append(alarms, object{"node": r.name, "resource": "disk"})
+		}
+		if r.Node.MemoryAlarm {
+			alarms = append(alarms, object{"node": r.name, "resource": "memory"})
+		}
+	}
+	if alarms != nil {
+		return verdict("There are alarms in effect", object{"alarms": alarms})
+	}
+	return verdict("", object{})
+}
+
+func (c *call) checkQuorum() (any, error) {
+	if c.Cluster.Critical == nil {
+		return verdict("", object{"reason": "single node cluster"})
+	}
+	return verdict(c.Cluster.Critical(c.ctx), object{})
+}
+
+const noListener = "No active listener"
+
+func (c *call) checkPort() (any, error) {
+	port, err := strconv.ParseUint(c.path["port"], 10, 16)
+	if err != nil {
+		return nil, badRequest("the port must be a number up to 65535")
+	}
+	var ports []int
+	for _, l := range c.Cluster.Self(false).Listeners {
+		ports = append(ports, l.Port)
+	}
+	if !slices.Contains(ports, int(port)) {
+		return verdict(noListener, object{"missing": port, "ports": ports})
+	}
+	return verdict("", object{"port": port})
+}
+
+// protocolAliases are the other names that RabbitMQ takes for a listener's protocol.
+var protocolAliases = map[string]string{
+	"amqp091": "amqp", "amqp0-9-1": "amqp", "amqps": "amqp/ssl", "mqtts": "mqtt/ssl", "web-mqtt": "http/web-mqtt",
+}
+
+// checkProtocol takes several protocols with commas between them.
+func (c *call) checkProtocol() (any, error) {
+	var served, missing []string
+	for _, l := range c.Cluster.Self(false).Listeners {
+		served = append(served, l.Protocol)
+	}
+	for name := range strings.SplitSeq(strings.ToLower(c.path["protocol"]), ",") {
+		if !slices.Contains(served, name) && !slices.Contains(served, protocolAliases[name]) {
+			missing = append(missing, name)
+		}
+	}
+	if missing != nil {
+		return verdict(noListener, object{"missing": missing, "protocols": served})
+	}
+	return verdict("", object{"protocols": served})
+}

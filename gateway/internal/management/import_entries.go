@@ -1,0 +1,187 @@
+package management
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/exchange"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+const argQueueType = "x-queue-type"
+
+// second drops the first result of a call.
+func second[T any](_ T, err error) error { return err }
+
+func (im *importing) readVhost(f *fields) (func() error, error) {
+	v, err := readVhost(f.required("name"), f)
+	im.vhosts[v.Name] = true
+	return func() error { return second(im.setVhost(v)) }, cmp.Or(err, v.Check())
+}
+
+func (im *importing) readUser(f *fields) (func() error, error) {
+	u, err := readUser(f.required("name"), f)
+	if limits := f.object("limits"); len(limits) > 0 {
+		im.warn("the limits of user %.255q (%.255s) were NOT applied: this release has no user limits", u.name, keysOf(limits))
+	}
+	if known, _ := im.table.User(u.name); known.Fixed {
+		im.warn("the user %.255q was NOT changed: it is defined in the broker's settings", u.name)
+		return nil, err
+	}
+	im.users[u.name] = true
+	return func() error { return second(im.setUser(u, false)) }, cmp.Or(err, (&access.User{Name: u.name, Tags: u.tags}).Check())
+}
+
+func (im *importing) readPermission(f *fields) (func() error, error) {
+	u := im.userOf(f)
+	p, err := readPermission(u.Name, im.vhostOf(f), f)
+	if err = cmp.Or(err, p.Check()); err == nil && u.Fixed {
+		if !slices.Contains(im.table.Permissions(p.User, p.Vhost), p) {
+			im.warn("the permission of %.255q in vhost %.255q was NOT applied: the user is defined in the broker's settings", p.User, p.Vhost)
+		}
+		return nil, nil
+	}
+	return func() error { return second(im.table.SetPermission(im.ctx, im.by(), p)) }, err
+}
+
+func (im *importing) readTopicPermission(f *fields) (func() error, error) {
+	p, err := readTopicPermission(im.userOf(f).Name, im.vhostOf(f), f)
+	return func() error { return second(im.table.SetTopicPermission(im.ctx, im.by(), p)) }, cmp.Or(err, p.Check())
+}
+
+func (im *importing) readPolicy(f *fields) (func() error, error) {
+	im.warn("the policy %.255q of vhost %.255q was NOT applied: this release has no policies, so what matches %.255q is without %.255s",
+		f.text("name"), im.vhostOf(f), f.text("pattern"), keysOf(f.object("definition")))
+	return nil, f.err
+}
+
+func (im *importing) readParameter(f *fields) (func() error, error) {
+	im.warn("the %.100s %.255q of vhost %.255q was NOT applied: this release has no operator policies, limits, shovels or federation",
+		f.text("component"), f.text("name"), im.vhostOf(f))
+	return nil, f.err
+}
+
+func (im *importing) readGlobalParameter(f *fields) (func() error, error) {
+	// RabbitMQ sets these by itself.
+	if name := f.text("name"); !slices.Contains([]string{"cluster_name", "cluster_tags", "internal_cluster_id", "imported_definition_hash"}, name) {
+		im.warn("the global parameter %.255q was NOT applied: this release has none", name)
+	}
+	return nil, f.err
+}
+
+func (im *importing) readExchange(f *fields) (func() error, error) {
+	d, err := readExchange(im.vhostOf(f), f.required("name"), f)
+	if err != nil || d.Name == "" || strings.HasPrefix(d.Name, reservedPrefix) {
+		return nil, err
+	}
+	if err := d.Check(); err != nil {
+		return nil, err
+	}
+	key := named{d.Namespace, d.Name}
+	if _, err := im.findExchangeIn(key); err == nil {
+		return nil, nil // it stays as it is
+	}
+	im.exchanges[key] = d
+	return func() error { return im.Router.Declare(im.ctx, d) }, nil
+}
+
+// findExchangeIn returns an exchange that exists, or that the file defines.
+func (im *importing) findExchangeIn(key named) (exchange.Declaration, error) {
+	if d, ok := im.exchanges[key]; ok {
+		return d, nil
+	}
+	return im.Router.Exchange(key.vhost, key.name)
+}
+
+// numericArguments are read as numbers also where a file has them as texts.
+var numericArguments = []string{
+	"x-message-ttl", "x-expires", "x-max-length", "x-max-length-bytes", "x-max-priority", "x-delivery-limit",
+	"x-consumer-timeout", "x-queue-version", "x-stream-max-segment-size-bytes", "x-delayed-retry-min", "x-delayed-retry-max",
+}
+
+// normalizeQueue brings an entry into the form that a declaration has.
+func normalizeQueue(f *fields) {
+	arguments := f.object("arguments")
+	if arguments == nil {
+		arguments = object{}
+	}
+	for _, name := range numericArguments {
+		text, _ := arguments[name].(string)
+		if n, err := strconv.ParseInt(text, 10, 64); err == nil {
+			arguments[name] = json.Number(strconv.FormatInt(n, 10))
+		}
+	}
+	// rabbitmqctl writes the type beside the arguments, in some releases as the name of a module.
+	kind := strings.TrimSuffix(strings.TrimPrefix(f.text("type"), "rabbit_"), "_queue")
+	if kind != "" && arguments[argQueueType] == nil {
+		arguments[argQueueType] = kind
+	}
+	f.values["arguments"] = arguments
+}
+
+func (im *importing) readQueue(f *fields) (func() error, error) {
+	normalizeQueue(f)
+	d, err := readQueue(im.vhostOf(f), f.required("name"), f)
+	if err != nil {
+		return nil, err
+	}
+	key := named{d.Namespace, d.Name}
+	isRepeated := im.queues[key]
+	// An MQTT session of RabbitMQ is a queue. Here nobody would ever read it.
+	if im.queues[key] = !strings.HasPrefix(d.Name, reservedPrefix) && !strings.HasPrefix(d.Name, "mqtt-subscription-"); !im.queues[key] {
+		im.warn("the queue %.255q of vhost %.255q was NOT created: it belongs to a connection or an MQTT session", d.Name, d.Namespace)
+		return nil, nil
+	}
+	if err := im.Queues.Check(d); err != nil {
+		return nil, err
+	}
+	if _, has := d.Arguments.Get("x-message-deduplication"); has {
+		im.warn("the queue %.255q of vhost %.255q also drops a duplicate within x-cache-ttl after the first message has left, unlike the plugin", d.Name, d.Namespace)
+	}
+	if t, err := im.Topics.Find(d.Namespace, d.Name); isRepeated || err == nil && t.Implicit == topic.Explicit {
+		return nil, nil // it stays as it is
+	}
+	return func() error {
+		// A client may have created a topic of this name that cannot become the queue.
+		if _, err := im.Queues.Declare(im.ctx, d); !errors.As(err, new(*queue.InequivalentError)) {
+			return err
+		}
+		return nil
+	}, nil
+}
+
+func (im *importing) readBinding(f *fields) (func() error, error) {
+	kind := f.required("destination_type")
+	if kind != "queue" && kind != "exchange" {
+		f.refuse("destination_type", "must be queue or exchange")
+	}
+	b := exchange.Binding{
+		Namespace: im.vhostOf(f), Source: f.required("source"), Destination: f.required("destination"),
+		ToExchange: kind == "exchange", Key: f.text("routing_key"), Arguments: f.table("arguments"),
+	}
+	destination := named{b.Namespace, b.Destination}
+	isCreated, inFile := im.queues[destination]
+	if f.err != nil || b.Source == "" || !b.ToExchange && inFile && !isCreated {
+		return nil, f.err
+	}
+	source, err := im.findExchangeIn(named{b.Namespace, b.Source})
+	if isGone(err) && strings.HasPrefix(b.Source, reservedPrefix) {
+		im.warn("the binding from %.255q to %.255q was NOT created: the broker has no such exchange", b.Source, b.Destination)
+		return nil, nil
+	}
+	if err == nil && b.ToExchange {
+		_, err = im.findExchangeIn(destination)
+	} else if err == nil && !inFile {
+		_, err = im.Queues.Find(b.Namespace, b.Destination, "")
+	}
+	if err == nil {
+		err = b.CheckFrom(source)
+	}
+	return func() error { return im.Router.Bind(im.ctx, b) }, err
+}

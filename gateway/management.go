@@ -1,0 +1,124 @@
+package gateway
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"os"
+	"runtime"
+	"runtime/debug"
+	"runtime/metrics"
+	"slices"
+	"strings"
+	"time"
+
+	"go.uber.org/zap"
+	"golang.org/x/sys/unix"
+
+	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
+	"github.com/polylog-broker/polylog/gateway/internal/management"
+)
+
+// openManagement makes the management API and starts its loops. A node without an HTTP listener needs
+// it too: it may lead the cluster, and other nodes ask for its figures.
+func (g *Gateway) openManagement(ctx context.Context) {
+	v := g.views
+	g.api = management.New(management.Options{
+		Logins: v.logins, Topics: v.topics, Router: v.router, Queues: v.queues, Groups: v.groups, Sessions: v.sessions,
+		Cluster: g.managedCluster(), Version: g.opts.Version, MessageMax: int(g.opts.Config.AMQP.MessageMax),
+		Now: time.Now, Logger: partLogger(g.log, "http"),
+	})
+	v.queues.AttachDefaultType(func(namespace string) string {
+		vhost, _ := v.logins.Table().Vhost(namespace)
+		return vhost.DefaultQueueType
+	})
+	g.loop(ctx, "finishing the deletion of vhosts", g.ifLeading(g.api.NewVhostSweeper()))
+	if g.node == nil {
+		return
+	}
+	stop, err := g.node.Answer(g.api.Answer)
+	if err != nil {
+		g.log.Warn("other nodes will show this node as not running", zap.Error(err))
+		return
+	}
+	context.AfterFunc(ctx, stop)
+}
+
+// serveAPI answers the requests below /api/.
+func (g *Gateway) serveAPI(w http.ResponseWriter, r *http.Request) {
+	if !g.opened.Load() {
+		management.WriteError(w, httpcall.Refuse(http.StatusServiceUnavailable, "the broker is starting"))
+		return
+	}
+	g.api.ServeHTTP(w, r)
+}
+
+func (g *Gateway) managedCluster() management.Cluster {
+	self := g.opts.Config.Node
+	c := management.Cluster{Name: self, Node: self, Self: g.describeSelf}
+	if g.node == nil {
+		return c
+	}
+	c.Name, c.Ask = g.opts.Config.Cluster.Name, g.node.Ask
+	c.Others = func() map[string]bool {
+		others := map[string]bool{}
+		for _, m := range g.node.Members() {
+			others[m.Name] = m.Live
+		}
+		delete(others, self)
+		return others
+	}
+	c.Critical = func(ctx context.Context) string {
+		if t := g.node.Status(ctx).Tolerates; t.Failures < 1 {
+			return "the cluster cannot do without a further node: " + strings.Join(t.Reasons, "; ")
+		}
+		return ""
+	}
+	return c
+}
+
+// listenerProtocols are RabbitMQ's names for the listeners whose names differ.
+var listenerProtocols = map[string]string{
+	"amqp_tls": "amqp/ssl", "mqtt_tls": "mqtt/ssl", "http_tls": "https", "websocket": "http/web-mqtt", "websocket_tls": "https/web-mqtt",
+}
+
+func (g *Gateway) describeSelf(withFiles bool) management.Node {
+	samples := []metrics.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}}
+	metrics.Read(samples)
+	memory := g.store.Memory().Figures()
+	n := management.Node{
+		UptimeMillis: time.Since(g.began).Milliseconds(), PID: os.Getpid(), Processors: runtime.GOMAXPROCS(0),
+		MemoryUsed: int64(samples[0].Value.Uint64() - samples[1].Value.Uint64()), MemoryMax: debug.SetMemoryLimit(-1), MemoryAlarm: memory.Waiting > 0,
+		Draining: !g.accepting.Load(), Disk: g.store.Room(),
+	}
+	for name, address := range g.Addresses() {
+		host, port := split(address)
+		n.Listeners = append(n.Listeners, management.Listener{Protocol: cmp.Or(listenerProtocols[name], name), Host: host, Port: int(port)})
+	}
+	slices.SortFunc(n.Listeners, func(a, b management.Listener) int { return cmp.Compare(a.Protocol, b.Protocol) })
+	for _, l := range g.listeners {
+		n.Connections += l.own.used.Load()
+	}
+	if g.amqp != nil {
+		f := g.amqp.Figures()
+		n.Channels, n.Messages = f.Channels, map[string]int64{
+			"publish": f.Published, "confirm": f.Confirmed, "deliver_get": f.Delivered + f.Got, "get_empty": f.GotNothing,
+			"ack": f.Acknowledged, "return_unroutable": f.Returned, "drop_unroutable": f.Unroutable - f.Returned,
+		}
+	}
+	var files unix.Rlimit
+	if withFiles && unix.Getrlimit(unix.RLIMIT_NOFILE, &files) == nil {
+		n.FilesUsed, n.FilesMax = countOpenFiles(), int64(files.Cur)
+	}
+	return n
+}
+
+// countOpenFiles returns 0 on a system that does not tell.
+func countOpenFiles() int64 {
+	for _, dir := range []string{"/proc/self/fd", "/dev/fd"} {
+		if entries, err := os.ReadDir(dir); err == nil {
+			return int64(len(entries))
+		}
+	}
+	return 0
+}

@@ -1,0 +1,29 @@
+package group
+
+import (
+	"context"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/internal/prefix"
+)
+
+// DeleteNamespace removes all groups of a namespace with their members and offsets, whichever node
+// coordinates them. Each step has the condition only. After an error it may be called again.
+func (c *Coordinator) DeleteNamespace(ctx context.Context, namespace string, only logstore.Condition) error {
+	// The heads are last, because a sweep finds a group's other keys by its head.
+	for _, kind := range []string{pendingPrefix, bookmarkPrefix, memberPrefix, headPrefix} {
+		if err := prefix.Remove(ctx, c.opts.Store, kind+keyText(namespace), only, nil); err != nil {
+			return err
+		}
+	}
+	for _, g := range c.loaded() {
+		if g.name.namespace != namespace || c.acquire(g) != nil {
+			continue
+		}
+		if !g.gone && !g.sameHead() {
+			g.giveUp(&NotCoordinatorError{g.name.group})
+		}
+		c.unlock(g)
+	}
+	return nil
+}

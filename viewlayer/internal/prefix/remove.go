@@ -1,0 +1,34 @@
+// Package prefix removes the keys that share a prefix, however many there are.
+package prefix
+
+import (
+	"context"
+
+	"github.com/polylog-broker/polylog/logstore"
+)
+
+// stepBytes keeps a transaction small enough to be accepted on a full disk.
+const stepBytes = 32 << 10
+
+// Remove removes the keys with a prefix, in steps that each have the condition only. It does not
+// wait for the disk. If also is set, it returns a further operation for the value of each key.
+func Remove(ctx context.Context, s *logstore.Store, prefix string, only logstore.Condition, also func(value []byte) []logstore.Op) error {
+	const opBytes = 64 // beside the key
+	for {
+		txn, bytes := logstore.Txn{If: []logstore.Condition{only}, Wait: logstore.Relaxed, MakesRoom: true}, 0
+		s.Scan(prefix, func(key string, value []byte) bool {
+			if txn.Do = append(txn.Do, logstore.Remove(key)); also != nil {
+				txn.If = append(txn.If, logstore.KeyIs(key, value))
+				txn.Do = append(txn.Do, also(value)...)
+			}
+			bytes += opBytes + len(key)
+			return bytes < stepBytes
+		})
+		if len(txn.Do) == 0 {
+			return nil
+		}
+		if _, err := s.Commit(ctx, txn); err != nil {
+			return err
+		}
+	}
+}

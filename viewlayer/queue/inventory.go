@@ -1,0 +1,94 @@
+package queue
+
+import (
+	"context"
+	"errors"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// Description is a topic as a queue, on all nodes.
+type Description struct {
+	Type          string // classic, quorum or stream; a topic that AMQP did not declare is a stream
+	Arguments     message.Table
+	DeliveryLimit int64 // negative: none
+	Ready         int64
+	Delayed       int64 // wait for a retry
+	Consumers     int64
+	Appended      int64 // the records that the topic has ever received
+}
+
+// ArgumentsOf returns the arguments that a queue was declared with.
+func ArgumentsOf(t *topic.Topic) (message.Table, error) { return argumentsOf(t) }
+
+// Describe returns the state of a queue, also of an exclusive one. It does not count as a use of
+// the queue. The error may be a *GoneError.
+func (v *View) Describe(t *topic.Topic) (d Description, err error) {
+	r, err := rulesOf(t, v.requeue)
+	if err != nil {
+		return d, err
+	}
+	d = Description{Type: "classic", DeliveryLimit: r.limit, Consumers: v.countConsumers(t.ID)}
+	if r.counted {
+		d.Type = "quorum"
+	} else if r.stream || !t.IsQueue() && t.Arguments == nil {
+		d.Type = typeStream
+	}
+	if d.Arguments, err = argumentsOf(t); err != nil {
+		return d, err
+	}
+	isEmpty := true
+	for _, sh := range t.Shards {
+		first, next, err := v.store.Bounds(sh)
+		if err != nil {
+			return d, &GoneError{t.Namespace, t.Name}
+		}
+		d.Appended, isEmpty = d.Appended+next, isEmpty && first == next
+	}
+	if isEmpty {
+		return d, nil // a list of many idle queues must not load each of them
+	}
+	q, err := v.queue(t)
+	if err != nil {
+		return d, err
+	}
+	d.Delayed = q.Delayed()
+	d.Ready, err = q.Ready()
+	return d, err
+}
+
+// Unacknowledged counts the messages that consumers hold, for all queues and on all nodes. It reads
+// the live records of the index topic once.
+func (v *View) Unacknowledged(ctx context.Context) (map[topic.ID]int64, error) {
+	for {
+		held := map[topic.ID]int64{}
+		err := v.store.Moment().Each(ctx, v.index, func(rec record.Record) error {
+			e, id, spans, err := parseEntry(rec.Value)
+			if err != nil || e.Kind != kindClaim {
+				return err
+			}
+			if t, err := v.topics.FindID(id); err == nil { // claims outlive their queue for a moment
+				if sh, known := t.Partition(int32(e.Partition)); known {
+					live, _ := v.countLive(sh, spans)
+					held[id] += live
+				}
+			}
+			return nil
+		})
+		if !errors.Is(err, logstore.ErrCleaned) || ctx.Err() != nil {
+			return held, err
+		}
+	}
+}
+
+// Check returns the error that Declare would return if the queue did not exist.
+func (v *View) Check(d Declaration) error {
+	s, err := v.specOf(d)
+	if err == nil {
+		_, err = topic.ParseConfig(s.Config)
+	}
+	return err
+}

@@ -1,0 +1,78 @@
+package session
+
+import (
+	"cmp"
+	"context"
+	"strings"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/internal/prefix"
+)
+
+// DeleteNamespace removes the sessions, shared subscriptions and retained messages of a namespace,
+// and publishes no will. Each step has the condition only. After an error it may be called again.
+func (v *View) DeleteNamespace(ctx context.Context, namespace string, only logstore.Condition) error {
+	scope := scoped(namespace, "")
+	for v.anyUnder(sessionPrefix + scope) {
+		ids := v.firstSessions(scope)
+		errs := make([]error, len(ids))
+		v.inParallel(len(ids), func(i int) { errs[i] = v.deleteSession(ctx, ids[i], only) })
+		if err := cmp.Or(errs...); err != nil {
+			return err
+		}
+	}
+	for _, kind := range []string{filterPrefix, groupPrefix, retainedPrefix} {
+		if err := prefix.Remove(ctx, v.store, kind+scope, only, nil); err != nil {
+			return err
+		}
+	}
+	return prefix.Remove(ctx, v.store, largePrefix+scope, only, func(value []byte) []logstore.Op {
+		if sh, err := logstore.ParseShardValue(value); err == nil {
+			return []logstore.Op{logstore.DropShard(sh)}
+		}
+		return nil
+	})
+}
+
+// firstSessions returns a bounded number of the sessions whose ids begin with scope.
+func (v *View) firstSessions(scope string) (ids []sessionID) {
+	for from := sessionPrefix + scope; len(ids) < sweepMax; {
+		key, _, _ := v.store.Seek(from)
+		rest, ok := strings.CutPrefix(key, sessionPrefix+scope)
+		if !ok {
+			break
+		}
+		client, _, _ := strings.Cut(rest, "\x00")
+		ids, from = append(ids, sessionID(scope+client)), sessionPrefix+scope+client+"\x01"
+	}
+	return ids
+}
+
+// deleteSession removes an offline session. It only takes a connected session from its owner.
+func (v *View) deleteSession(ctx context.Context, id sessionID, only logstore.Condition) error {
+	s, err := v.stored(id)
+	if err != nil {
+		return err
+	}
+	if s == nil {
+		return prefix.Remove(ctx, v.store, id.key(""), only, nil)
+	}
+	txn := logstore.Txn{If: []logstore.Condition{only, s.unchanged()}, Wait: logstore.Relaxed, MakesRoom: true}
+	if s.owner != "" {
+		s.hasWill = false
+		txn.Do = v.suspendOps(id, s.header)
+	} else {
+		txn.Do, _ = v.cleanupOps(s, true)
+		txn.Do = append(txn.Do, logstore.Remove(id.dueKey(s.due)))
+	}
+	if _, err := v.store.Commit(ctx, txn); err != nil {
+		return err
+	}
+	v.mu.RLock()
+	connected := v.online[id]
+	v.mu.RUnlock()
+	if connected != nil {
+		connected.checkOwner() // other nodes follow the owner keys
+	}
+	return nil
+}
