@@ -2,11 +2,15 @@ package kafka
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -39,6 +43,31 @@ func BenchmarkProduce(b *testing.B) {
 			}
 			<-done
 			b.ReportMetric(float64(b.N*records)/b.Elapsed().Seconds(), "records/s")
+		})
+	}
+}
+
+// BenchmarkChecks measures all that a produce of 100 records of 1 KiB is checked for, without a login
+// and for a user who has 10,000 ACLs.
+func BenchmarkChecks(b *testing.B) {
+	br := startBroker(b, withLogins)
+	tp, table := br.topic("bench", nil), br.opts.Logins.Table()
+	br.allow(access.KindTopic, "bench", access.OperationWrite)
+	acls := make([]access.ACL, 10_000)
+	for i := range acls {
+		acls[i] = access.ACL{Vhost: "/", Principal: "ann", Host: "*", Kind: access.KindTopic, Name: fmt.Sprint(i), Operation: access.OperationRead}
+	}
+	must(b, table.AddACLs(b.Context(), "test", acls))
+	req := produceRequest(9, tp, 0, -1, batchOf(b, nil, slices.Repeat([]string{strings.Repeat("x", 1024)}, 100)...))
+	for _, id := range []access.Identity{{Name: access.AnonymousName, Anonymous: true}, {Name: "ann"}} {
+		b.Run(id.Name, func(b *testing.B) {
+			c := &call{server: br.server, conn: &connection{server: br.server, namespace: "/"}, version: 9, req: req}
+			c.conn.login.principal.Store(table.Principal(id, "/", ""))
+			for b.Loop() {
+				if len(c.checkProduce(req, new(kmsg.ProduceResponse), 0)) != 1 {
+					b.Fatal("the batch is refused")
+				}
+			}
 		})
 	}
 }
