@@ -1,14 +1,14 @@
-// kafkajs over TLS, with and without a client certificate.
+// kafkajs over TLS, with passwords, a certificate and a token.
 'use strict'
 const { readFileSync } = require('node:fs')
 const { Kafka, logLevel } = require('kafkajs')
-const { KAFKA, check, equal, fresh, run } = require('./checks')
+const { KAFKA, check, equal, fails, fresh, run } = require('./checks')
 
-const { TLS_CA, TLS_CERT, TLS_KEY } = process.env
+const { TLS_CA, TLS_CERT, TLS_KEY, PASSWORD, TOKEN } = process.env
 process.env.KAFKAJS_NO_PARTITIONER_WARNING = '1'
 
-async function produce(identity) {
-  const kafka = new Kafka({ brokers: [KAFKA], ssl: { ca: readFileSync(TLS_CA), ...identity }, logLevel: logLevel.NOTHING })
+async function produce({ sasl, ...identity }) {
+  const kafka = new Kafka({ brokers: [KAFKA], ssl: { ca: readFileSync(TLS_CA), ...identity }, sasl, logLevel: logLevel.NOTHING })
   const producer = kafka.producer()
   try {
     await producer.connect()
@@ -19,7 +19,14 @@ async function produce(identity) {
   }
 }
 
-check('no certificate', () => produce({}))
+for (const mechanism of ['plain', 'scram-sha-256']) {
+  check(mechanism, () => produce({ sasl: { mechanism, username: 'alice', password: PASSWORD } }))
+}
 check('a certificate', () => produce({ cert: readFileSync(TLS_CERT), key: readFileSync(TLS_KEY) }))
+check('a token', () => produce({ sasl: { mechanism: 'oauthbearer', oauthBearerProvider: async () => ({ value: TOKEN }) } }))
+check('a wrong password is an authentication error', async () => {
+  const error = await fails(produce({ sasl: { mechanism: 'plain', username: 'alice', password: 'wrong' } }))
+  equal(error.name, 'KafkaJSSASLAuthenticationError', 'the error')
+})
 
 run()

@@ -1,4 +1,4 @@
-"""pika, confluent-kafka (librdkafka) and Paho over TLS, with passwords and client certificates."""
+"""pika, confluent-kafka (librdkafka) and Paho over TLS, with passwords, certificates and tokens."""
 
 import os
 import queue
@@ -10,7 +10,7 @@ import pika
 
 from checks import KAFKA, amqp_host_port, check, equal, name, raises, run, true, until
 
-CA, CERT, KEY, PASSWORD = (os.environ[v] for v in ("TLS_CA", "TLS_CERT", "TLS_KEY", "PASSWORD"))
+CA, CERT, KEY, PASSWORD, TOKEN = (os.environ[v] for v in ("TLS_CA", "TLS_CERT", "TLS_KEY", "PASSWORD", "TOKEN"))
 BODY = os.urandom(100_000)  # several TLS records
 
 
@@ -21,10 +21,11 @@ def context(with_certificate=False):
     return c
 
 
-def amqp_round_trip(credentials, with_certificate=False):
+def amqp_round_trip(credentials, with_certificate=False, then=lambda connection: None):
     host, port = amqp_host_port()
     options = pika.SSLOptions(context(with_certificate), host)
     with pika.BlockingConnection(pika.ConnectionParameters(host, port, credentials=credentials, ssl_options=options)) as c:
+        then(c)
         channel = c.channel()
         channel.confirm_delivery()
         q = channel.queue_declare(name("queue"), durable=True).method.queue
@@ -36,11 +37,21 @@ def amqp_round_trip(credentials, with_certificate=False):
 def _():
     amqp_round_trip(pika.PlainCredentials("alice", PASSWORD))
     raises(pika.exceptions.ProbableAuthenticationError, amqp_round_trip, pika.PlainCredentials("alice", "wrong"))
-    amqp_round_trip(pika.PlainCredentials("alice", PASSWORD), with_certificate=True)
+
+
+@check("pika: EXTERNAL with a certificate, and without one")
+def _():
+    amqp_round_trip(pika.credentials.ExternalCredentials(), with_certificate=True)
+    raises(pika.exceptions.AMQPConnectionError, amqp_round_trip, pika.credentials.ExternalCredentials())
+
+
+@check("pika: a token, renewed by update_secret")
+def _():
+    amqp_round_trip(pika.PlainCredentials("", TOKEN), then=lambda c: c.update_secret(TOKEN, "renewed"))
 
 
 def kafka_settings(login):
-    return {"bootstrap.servers": KAFKA, "security.protocol": "SSL", "ssl.ca.location": CA, "log_level": 0, **login}
+    return {"bootstrap.servers": KAFKA, "security.protocol": "SASL_SSL", "ssl.ca.location": CA, "log_level": 0, **login}
 
 
 def kafka_round_trip(login):
@@ -54,10 +65,30 @@ def kafka_round_trip(login):
     consumer.close()
 
 
-@check("librdkafka: with and without a certificate")
+def sasl(mechanism, password=PASSWORD):
+    return {"sasl.mechanism": mechanism, "sasl.username": "alice", "sasl.password": password}
+
+
+for what, login in {
+    "PLAIN": sasl("PLAIN"),
+    "SCRAM-SHA-512": sasl("SCRAM-SHA-512"),
+    "a certificate": {"security.protocol": "SSL", "ssl.certificate.location": CERT, "ssl.key.location": KEY},
+    "OAUTHBEARER with OIDC": {
+        "sasl.mechanism": "OAUTHBEARER",
+        "sasl.oauthbearer.method": "oidc",
+        "sasl.oauthbearer.client.id": "service",
+        "sasl.oauthbearer.client.secret": "any",
+        "sasl.oauthbearer.token.endpoint.url": os.environ["TOKEN_URL"],
+    },
+}.items():
+    check(f"librdkafka: {what}")(lambda login=login: kafka_round_trip(login))
+
+
+@check("librdkafka: a wrong password is an authentication error")
 def _():
-    kafka_round_trip({})
-    kafka_round_trip({"ssl.certificate.location": CERT, "ssl.key.location": KEY})
+    errors = []
+    producer = confluent_kafka.Producer(kafka_settings({**sasl("PLAIN", "wrong"), "error_cb": lambda e: errors.append(e.code())}))
+    until("the error", lambda: producer.poll(0.1) >= 0 and confluent_kafka.KafkaError._AUTHENTICATION in errors)
 
 
 def mqtt_round_trip(user=None, password=None, with_certificate=False, transport="tcp"):
@@ -82,16 +113,17 @@ def mqtt_round_trip(user=None, password=None, with_certificate=False, transport=
         client.loop_stop()
 
 
-@check("paho: a password, and no login")
+@check("paho: a password, a token, and no login")
 def _():
     equal(mqtt_round_trip("alice", PASSWORD), None, "the refusal of a password")
+    equal(mqtt_round_trip("any", TOKEN), None, "the refusal of a token")
     true(mqtt_round_trip() is not None, "a client without a login is admitted")
 
 
-@check("paho: a password and a certificate, also over WebSocket")
+@check("paho: a certificate, also over WebSocket")
 def _():
     for transport in ("tcp", "websockets"):
-        equal(mqtt_round_trip("alice", PASSWORD, with_certificate=True, transport=transport), None, f"the refusal over {transport}")
+        equal(mqtt_round_trip(with_certificate=True, transport=transport), None, f"the refusal over {transport}")
 
 
 run()

@@ -1,6 +1,7 @@
-// The Java clients of RabbitMQ and Kafka over TLS, with a password and a client certificate.
+// The Java clients of RabbitMQ and Kafka over TLS, with passwords, a certificate and tokens.
 
 import com.rabbitmq.client.ConnectionFactory;
+import com.rabbitmq.client.DefaultSaslConfig;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
@@ -48,15 +49,17 @@ public class Logins {
         return settings;
     }
 
+    /** Logs in with the password, or with the certificate if the password is null. */
     static String amqp(String password) throws Exception {
         var pem = new DefaultSslEngineFactory(); // The JDK itself reads no key in PEM format.
-        pem.configure(new ProducerConfig(tls(true)).values());
+        pem.configure(new ProducerConfig(tls(password == null)).values());
         var factory = new ConnectionFactory();
         factory.setUri("amqp://" + ENV.get("AMQP_ADDRESS"));
         factory.useSslProtocol(pem.sslContext());
         factory.enableHostnameVerification();
         factory.setUsername("alice");
-        factory.setPassword(password);
+        if (password == null) factory.setSaslConfig(DefaultSaslConfig.EXTERNAL);
+        else factory.setPassword(password);
         try (var connection = factory.newConnection(); var channel = connection.createChannel()) {
             String queue = channel.queueDeclare().getQueue();
             channel.confirmSelect();
@@ -76,9 +79,21 @@ public class Logins {
         }
     }
 
+    static Map<String, Object> sasl(String mechanism, String module) throws Exception {
+        var settings = tls(false);
+        settings.put("security.protocol", "SASL_SSL");
+        settings.put("sasl.mechanism", mechanism);
+        settings.put("sasl.jaas.config", "org.apache.kafka.common.security." + module + ";");
+        return settings;
+    }
+
     public static void main(String[] args) {
+        String user = " required username=\"alice\" password=\"" + ENV.get("PASSWORD") + "\"";
         check("amqp-client: a password", () -> amqp(ENV.get("PASSWORD")));
-        check("kafka-clients: no certificate", () -> kafka(tls(false)));
+        check("amqp-client: EXTERNAL", () -> amqp(null));
+        check("amqp-client: a token", () -> amqp(ENV.get("TOKEN")));
+        check("kafka-clients: PLAIN", () -> kafka(sasl("PLAIN", "plain.PlainLoginModule" + user)));
+        check("kafka-clients: SCRAM-SHA-256", () -> kafka(sasl("SCRAM-SHA-256", "scram.ScramLoginModule" + user)));
         check("kafka-clients: a certificate", () -> kafka(tls(true)));
         System.exit(failed ? 1 : 0);
     }

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Mosquitto's command line clients over TLS, with a password and a client certificate.
+# Mosquitto's command line clients over TLS, with a password, a certificate and a token.
 . "$(dirname "$0")/checks.sh"
 
 secure=(-h "${MQTT_ADDRESS%:*}" -p "${MQTT_ADDRESS##*:}" --cafile "$TLS_CA" -q 1)
@@ -17,7 +17,10 @@ password() {
 	if mosquitto_pub "${secure[@]}" -u alice -P wrong -t a -m b; then fail 'a wrong password is accepted'; fi
 }
 
-about certificate 'a password and a certificate'
-certificate() { round_trip -u alice -P "$PASSWORD" --cert "$TLS_CERT" --key "$TLS_KEY"; }
+about certificate 'a certificate'
+certificate() { round_trip --cert "$TLS_CERT" --key "$TLS_KEY"; }
+
+about token 'a token'
+token() { round_trip -u any -P "$TOKEN"; }
 
 run_checks "$@"

@@ -1,0 +1,168 @@
+package e2e
+
+import (
+	"context"
+	"crypto/tls"
+	"encoding/base64"
+	"errors"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/IBM/sarama"
+	paho "github.com/eclipse/paho.mqtt.golang"
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/polylog-broker/polylog/e2e/harness"
+)
+
+// guarded is a broker with TLS that admits the user alice and the tokens of an issuer.
+type guarded struct {
+	*harness.Broker
+	*harness.Issuer
+	t *testing.T
+}
+
+func startGuarded(t *testing.T) guarded {
+	issuer := harness.LaunchIssuer()
+	t.Cleanup(issuer.Close)
+	env := append(issuer.Env(), "POLYLOG_USERS=[{name: alice, password: x}]", "POLYLOG_KAFKA_ANONYMOUS=none", "POLYLOG_MQTT_ANONYMOUS=none")
+	return guarded{harness.Start(t, harness.Options{TLS: true, Env: env}), issuer, t}
+}
+
+// proof is a token, or else the user whose certificate is shown.
+type proof struct{ token, certificate string }
+
+func (p proof) Token() (*sarama.AccessToken, error) { return &sarama.AccessToken{Token: p.token}, nil }
+
+func (g guarded) tls(p proof) *tls.Config { return g.Broker.TLS.Config(g.t, p.certificate) }
+
+func (g guarded) amqp(p proof) (*amqp.Connection, error) {
+	var login amqp.Authentication = &amqp.PlainAuth{Password: p.token}
+	if p.token == "" {
+		login = &amqp.ExternalAuth{}
+	}
+	conn, err := amqp.DialConfig("amqps://"+g.Broker.TLS.AMQP, amqp.Config{TLSClientConfig: g.tls(p), SASL: []amqp.Authentication{login}})
+	if err == nil {
+		g.t.Cleanup(func() { conn.Close() })
+	}
+	return conn, err
+}
+
+func (g guarded) mqtt(url string, p proof) (paho.Client, error) {
+	o := paho.NewClientOptions().AddBroker(url).SetTLSConfig(g.tls(p)).SetAutoReconnect(false).SetProtocolVersion(4)
+	if p.token != "" {
+		o.SetUsername("any").SetPassword(p.token)
+	}
+	client := paho.NewClient(o)
+	g.t.Cleanup(func() { client.Disconnect(0) })
+	connected := client.Connect()
+	connected.Wait()
+	return client, connected.Error()
+}
+
+func (g guarded) produce(p proof, topic string) error {
+	c := sarama.NewConfig()
+	c.Net.TLS.Enable, c.Net.TLS.Config, c.Producer.Return.Successes = true, g.tls(p), true
+	c.Net.SASL.Enable, c.Net.SASL.Mechanism, c.Net.SASL.TokenProvider = p.token != "", sarama.SASLTypeOAuth, p
+	producer, err := sarama.NewSyncProducer([]string{g.Broker.TLS.Kafka}, c)
+	if err != nil {
+		return err
+	}
+	defer producer.Close()
+	_, _, err = producer.SendMessage(&sarama.ProducerMessage{Topic: topic, Value: sarama.StringEncoder("x")})
+	return err
+}
+
+func (g guarded) whoami(ctx context.Context, p proof) error {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+g.Broker.TLS.HTTP+"/api/whoami", nil)
+	must(g.t, err)
+	req.Header.Set("Authorization", "Bearer "+p.token)
+	res, err := (&http.Transport{TLSClientConfig: g.tls(p), DisableKeepAlives: true}).RoundTrip(req)
+	must(g.t, err)
+	if res.Body.Close(); res.StatusCode != http.StatusOK {
+		return errors.New(res.Status)
+	}
+	return nil
+}
+
+func TestAllProtocolsJudgeTokensAndCertificatesAlike(t *testing.T) {
+	t.Parallel()
+	g := startGuarded(t)
+	const scopes = harness.AllScopes + " polylog.tag:management"
+	good := g.Token("service", scopes, time.Hour)
+	unsigned := base64.RawURLEncoding.EncodeToString([]byte(`{"alg":"none"}`)) + "." + strings.Split(good, ".")[1] + "."
+	for _, c := range []struct {
+		what string
+		proof
+		admitted bool
+	}{
+		{"a token", proof{token: good}, true},
+		{"a user's certificate", proof{certificate: "alice"}, true},
+		{"alg none", proof{token: unsigned}, false},
+		{"another audience", proof{token: g.TokenFor("shop", "service", scopes, time.Hour)}, false},
+		{"an expired token", proof{token: g.Token("service", scopes, -time.Second)}, false},
+		{"a token that has a user's name and no scopes", proof{token: g.Token("alice", "", time.Hour)}, false},
+		{"the certificate of no user", proof{certificate: "bob"}, false},
+	} {
+		errs := map[string]error{"Kafka": g.produce(c.proof, "t")}
+		_, errs["AMQP"] = g.amqp(c.proof)
+		_, errs["MQTT"] = g.mqtt("tls://"+g.Broker.TLS.MQTT, c.proof)
+		_, errs["WebSocket"] = g.mqtt("wss://"+g.Broker.TLS.WebSocket, c.proof)
+		if c.token != "" {
+			errs["HTTP"] = g.whoami(t.Context(), c.proof)
+		}
+		for protocol, err := range errs {
+			if (err == nil) != c.admitted {
+				t.Errorf("%s with %s: %v", protocol, c.what, err)
+			}
+		}
+	}
+	if strings.Contains(g.Log(), strings.Split(good, ".")[1]) {
+		t.Error("the log shows a token")
+	}
+}
+
+func TestScopesLimitAToken(t *testing.T) {
+	t.Parallel()
+	g := startGuarded(t)
+	p := proof{token: g.Token("service", "polylog.configure:%2F/own-* polylog.write:%2F/own-*", time.Hour)}
+	conn, err := g.amqp(p)
+	must(t, err)
+	for name, allowed := range map[string]bool{"own-1": true, "other": false} {
+		_, byAMQP := openChannel(t, conn).QueueDeclare(name+".queue", true, false, false, false, nil)
+		if byKafka := g.produce(p, name); (byAMQP == nil) != allowed || (byKafka == nil) != allowed {
+			t.Errorf("%s: AMQP says %v, and Kafka %v", name, byAMQP, byKafka)
+		}
+	}
+}
+
+func TestExpiryClosesAConnectionUnlessItsTokenIsRenewed(t *testing.T) {
+	t.Parallel()
+	g := startGuarded(t)
+	var expiring, renewed *amqp.Connection
+	var device paho.Client
+	life := 2 * time.Second
+	await(t, "logins with a short token", func() error {
+		life += time.Second // A busy machine needs a longer one.
+		var errs [3]error
+		p := proof{token: g.Token("service", harness.AllScopes, life)}
+		expiring, errs[0] = g.amqp(p)
+		device, errs[1] = g.mqtt("tls://"+g.Broker.TLS.MQTT, p)
+		if renewed, errs[2] = g.amqp(p); errs[2] == nil {
+			errs[2] = renewed.UpdateSecret(g.Token("service", harness.AllScopes, time.Hour), "renewal")
+		}
+		return errors.Join(errs[:]...)
+	})
+	await(t, "the expiry", func() error {
+		if !expiring.IsClosed() || device.IsConnectionOpen() {
+			return errors.New("a connection is open")
+		}
+		return nil
+	})
+	declare(t, openChannel(t, renewed), "renewed", nil)
+	if renewed.UpdateSecret(g.Token("another", harness.AllScopes, time.Hour), "renewal") == nil {
+		t.Error("a renewal has changed the name")
+	}
+}
