@@ -17,6 +17,7 @@ const aboutNewPassword = "The new password comes from -new-password-file, $" + n
 func userCalls() []apiCall {
 	return []apiCall{
 		{name: "user list", summary: "list the users and their tags", about: "Lists the users of the settings and of the log.", define: listUsers},
+		passwordImport,
 		{
 			name: "user add", arguments: "USER", summary: "add a user", define: addUser,
 			about: "Adds a user, who has no rights until 'polylog permission set' gives some.\n" + aboutNewPassword,

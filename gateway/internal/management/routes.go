@@ -64,6 +64,10 @@ var routes = []route{
 	{method: put, path: "topic-permissions/{vhost}/{user}", tag: admin, serve: (*call).putTopicPermission, anyVhost: true},
 	{method: del, path: "topic-permissions/{vhost}/{user}", tag: admin, serve: (*call).deleteTopicPermissions},
 	{method: del, path: "topic-permissions/{vhost}/{user}/{exchange}", tag: admin, serve: (*call).deleteTopicPermissions},
+	{method: get, path: "polylog/mosquitto-acl/{vhost}", tag: admin, serve: (*call).getMQTTACL},
+	{method: put, path: "polylog/mosquitto-acl/{vhost}", tag: admin, serve: (*call).putMQTTACL, bodyMax: MosquittoFileMax, long: true},
+	{method: del, path: "polylog/mosquitto-acl/{vhost}", tag: admin, serve: (*call).deleteMQTTACL},
+	{method: post, path: "polylog/mosquitto-users", tag: admin, serve: (*call).importPasswords, bodyMax: MosquittoFileMax, long: true},
 
 	{method: get, path: "queues", tag: anyUser, serve: (*call).listQueues},
 	{method: get, path: "queues/{vhost}", tag: anyUser, serve: (*call).listQueues},

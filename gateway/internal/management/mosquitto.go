@@ -1,0 +1,70 @@
+package management
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/polylog-broker/polylog/gateway/internal/mosquitto"
+	"github.com/polylog-broker/polylog/viewlayer/access"
+)
+
+// MosquittoFileMax bounds the bytes of an ACL file or a password file.
+const MosquittoFileMax = 32 << 20
+
+func (c *call) getMQTTACL() (any, error) {
+	return object{"file": mosquitto.FormatACL(c.table.MQTTACL(c.vhost))}, nil
+}
+
+func (c *call) deleteMQTTACL() (any, error) {
+	return noContent, c.table.SetMQTTACL(c.ctx, c.by(), c.vhost, nil)
+}
+
+// putMQTTACL replaces a vhost's MQTT rules with those of the ACL file in the body.
+func (c *call) putMQTTACL() (any, error) {
+	file, err := c.read(c.request.Body)
+	if err != nil {
+		return nil, err
+	}
+	acl, warnings, err := mosquitto.ParseACL(file)
+	if err != nil {
+		return nil, badRequest("%v", err)
+	}
+	rules, unknown := 0, []string{}
+	for name, own := range acl {
+		rules += len(own)
+		if _, exists := c.table.User(name); !exists && (&access.User{Name: name}).Check() == nil {
+			unknown = append(unknown, name)
+		}
+	}
+	if len(unknown) > 0 {
+		warnings = append(warnings, fmt.Sprintf("%d users of the file do not exist yet, such as %q", len(unknown), slices.Min(unknown)))
+	}
+	return object{"imported": rules, "warnings": orEmpty(warnings)}, c.table.SetMQTTACL(c.ctx, c.by(), c.vhost, acl)
+}
+
+// importPasswords adds the users of the password file in the body. One that exists keeps its tags
+// and permissions.
+func (c *call) importPasswords() (any, error) {
+	file, err := c.read(c.request.Body)
+	if err != nil {
+		return nil, err
+	}
+	passwords, err := mosquitto.ParsePasswords(file)
+	if err != nil {
+		return nil, badRequest("%v", err)
+	}
+	var names, warnings []string
+	for _, name := range slices.Sorted(maps.Keys(passwords)) {
+		if u, _ := c.table.User(name); u.Fixed {
+			warnings = append(warnings, fmt.Sprintf("the user %q is left out, because the broker's settings define it", name))
+		} else {
+			names = append(names, name)
+		}
+	}
+	err = c.table.SetUsers(c.ctx, c.by(), names, func(u *access.User, _ bool) error {
+		passwords[u.Name].Set(u)
+		return nil
+	})
+	return object{"imported": len(names), "warnings": orEmpty(warnings)}, err
+}
