@@ -207,7 +207,7 @@ func (l *Logins) admit(name string, c access.Client) (access.Identity, error) {
 
 // logged writes a refusal to the log, and returns it.
 func (l *Logins) logged(name string, c access.Client, err error) error {
-	if err != nil && !errors.Is(err, errLeft) {
+	if err != nil {
 		l.table.LogRefusedLogin(name, hostOf(c), err)
 	}
 	return err
