@@ -18,7 +18,6 @@ import (
 
 	"github.com/polylog-broker/polylog/cluster"
 	"github.com/polylog-broker/polylog/gateway/admin"
-	"github.com/polylog-broker/polylog/gateway/auth"
 	"github.com/polylog-broker/polylog/gateway/config"
 	"github.com/polylog-broker/polylog/gateway/container"
 	"github.com/polylog-broker/polylog/gateway/internal/management"
@@ -55,7 +54,6 @@ type Gateway struct {
 	node      *cluster.Node // nil: this node is alone
 	views     *views
 	bridges   container.Bridges // nil: nothing is guessed about clients
-	users     *auth.Users
 	listeners []*listener
 	fronts    []front
 	amqp      *amqp.Server  // nil if it is off

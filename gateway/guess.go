@@ -5,7 +5,6 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/polylog-broker/polylog/gateway/auth"
 	"github.com/polylog-broker/polylog/gateway/config"
 	"github.com/polylog-broker/polylog/gateway/container"
 )
@@ -45,13 +44,4 @@ func (g *Gateway) nearIf(allowed bool) func(net.Addr) bool {
 		return nil
 	}
 	return g.bridges.IsNear
-}
-
-// newUsers returns the users. All front-ends share them, and with them the limit on hashes.
-func (g *Gateway) newUsers() *auth.Users {
-	if g.users == nil {
-		g.users = auth.New(g.plan.users, g.plan.vhosts)
-		g.users.Near = g.nearIf(g.plan.guess.guest)
-	}
-	return g.users
 }

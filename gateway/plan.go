@@ -39,8 +39,6 @@ type plan struct {
 	sessions  session.Options
 	origins   []string // of the web pages that may use WebSocket
 	guess     guessPlan
-	users     []config.User
-	vhosts    []string
 	drain     time.Duration
 	cluster   cluster.Options // of no meaning for a node that is alone
 }
@@ -99,8 +97,6 @@ func newPlan(c *config.Config) *plan {
 		sessions:  sessionOptions(c),
 		origins:   c.WebSocket.Origins,
 		guess:     planGuess(c),
-		users:     c.Users,
-		vhosts:    c.Vhosts,
 		drain:     c.Shutdown.Timeout,
 		cluster:   clusterOptions(c),
 	}
