@@ -4,8 +4,6 @@ import (
 	"context"
 	"sync"
 	"time"
-
-	"github.com/polylog-broker/polylog/logstore"
 )
 
 const (
@@ -54,7 +52,5 @@ func (t *Table) roundTrip() {
 	defer close(done)
 	ctx, cancel := context.WithTimeout(context.Background(), catchUpLimit)
 	defer cancel()
-	// Only a transaction with a condition goes through the replicated log. If it fails, the table
-	// answers with what it has.
-	_, _ = t.opts.Store.Commit(ctx, logstore.Txn{If: []logstore.Condition{logstore.KeyAbsent(prefix)}, Wait: logstore.Relaxed})
+	_ = t.opts.Store.CatchUp(ctx) // after a failure the table answers with what it has
 }
