@@ -5,7 +5,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 # These end-to-end tests run once more on three nodes: crossing, taking and giving back, stopping.
-three_nodes='DelayedExchangeRoutes|DeduplicationApplies|ReadAsAStream|ComesOutByEachProtocol|GetAndConsumeShareProgress|WhatComesBackIsWhatWasGivenBack|BookmarksDoNotDelete|StopTellsClients'
+three_nodes='DelayedExchangeRoutes|DeduplicationApplies|ReadAsAStream|ComesOutByEachProtocol|GetAndConsumeShareProgress|WhatComesBackIsWhatWasGivenBack|BookmarksDoNotDelete|StopTellsClients|WhatOneProtocolRefuses'
 
 unsteady=$(mktemp)
 trap 'rm -f "$unsteady"' EXIT

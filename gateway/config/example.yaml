@@ -247,8 +247,8 @@ mqtt:
   # The address for MQTT over TLS (mqtts), like :8883.
   # Allowed: HOST:PORT, :PORT for all addresses, or "": off.
   listen_tls: ""
-  # Which MQTT clients may connect without a user name; local means those on this machine. They may read and
-  # write everything in the vhost /.
+  # Which MQTT clients may connect without a user name; local means those on this machine. Without grants of
+  # their own they may do everything in the vhost /.
   # Allowed: none, local, all.
   anonymous: local
   # The limit of connections for each MQTT listener. Further ones are closed at once.
@@ -339,8 +339,8 @@ http:
   # Whether to serve profiles of the process under /debug/pprof/.
   # Allowed: true, false.
   pprof: false
-  # The secret that 'polylog backup' and 'polylog queue' need. With it, a client of http.listen can read and
-  # remove every message. If it is empty, both commands are refused.
+  # The secret that 'polylog backup' needs, and that 'polylog queue' takes in place of a login. With it, a client
+  # of http.listen can read and remove every message.
   # Allowed: any text.
   secret: ""
 
@@ -462,13 +462,14 @@ shutdown:
   # Allowed: 100ms to 1h.
   timeout: 30s
 
-# The vhosts that AMQP and MQTT clients may open. Kafka clients see only the vhost /.
+# The vhosts that always exist, beside those that are added to the running broker.
 vhosts:
   - /
 
-# The users that may log in with AMQP or MQTT. Each has a name; a password or a password_hash (bcrypt); vhosts,
-# those the user may open (default ["*"]: all); and loopback_only, whether the user may connect only from this
-# machine (the default for guest alone).
+# The users that always exist, beside those that are added to the running broker. Each has a name; a password
+# or a password_hash (bcrypt); vhosts, in which it has all rights (default ["*"]: all, unless it has
+# permissions); permissions, each with vhost, configure, write and read; tags; and loopback_only, whether it
+# may connect only from this machine (the default for guest alone).
 users:
   - name: guest
     password: guest

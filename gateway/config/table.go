@@ -167,7 +167,7 @@ func (c *Config) settings() []setting {
 		{"mqtt.listen_tls", address{&c.MQTT.ListenTLS},
 			"The address for MQTT over TLS (mqtts), like :8883."},
 		{"mqtt.anonymous", choice{&c.MQTT.Anonymous, []string{"none", "local", "all"}},
-			"Which MQTT clients may connect without a user name; local means those on this machine. They may read and write everything in the vhost /."},
+			"Which MQTT clients may connect without a user name; local means those on this machine. Without grants of their own they may do everything in the vhost /."},
 		{"mqtt.connections", number{&c.MQTT.Connections, 1, 1 << 20},
 			"The limit of connections for each MQTT listener. Further ones are closed at once."},
 		{"mqtt.partitions", number{&c.MQTT.Partitions, 1, 10_000},
@@ -221,7 +221,7 @@ func (c *Config) settings() []setting {
 		{"http.pprof", yes{&c.HTTP.Pprof},
 			"Whether to serve profiles of the process under /debug/pprof/."},
 		{"http.secret", secret{&c.HTTP.Secret},
-			"The secret that 'polylog backup' and 'polylog queue' need. With it, a client of http.listen can read and remove every message. If it is empty, both commands are refused."},
+			"The secret that 'polylog backup' needs, and that 'polylog queue' takes in place of a login. With it, a client of http.listen can read and remove every message."},
 
 		{"tls.cert", optional{&c.TLS.Cert, pemFile},
 			"The broker's certificate for every listen_tls, followed by its intermediate certificates. All files of TLS are read again when they change."},
@@ -293,9 +293,9 @@ func (c *Config) settings() []setting {
 			"How long a clean shutdown waits for clients before it disconnects them. Confirmed messages are safe either way."},
 
 		{"vhosts", vhosts{&c.Vhosts},
-			"The vhosts that AMQP and MQTT clients may open. Kafka clients see only the vhost /."},
+			"The vhosts that always exist, beside those that are added to the running broker."},
 		{"users", users{&c.Users},
-			"The users that may log in with AMQP or MQTT. Each has a name; a password or a password_hash (bcrypt); vhosts, those the user may open (default [\"*\"]: all); and loopback_only, whether the user may connect only from this machine (the default for guest alone)."},
+			"The users that always exist, beside those that are added to the running broker. Each has a name; a password or a password_hash (bcrypt); vhosts, in which it has all rights (default [\"*\"]: all, unless it has permissions); permissions, each with vhost, configure, write and read; tags; and loopback_only, whether it may connect only from this machine (the default for guest alone)."},
 	}
 }
 

@@ -11,7 +11,7 @@
 //   - No request is served before the login, or without its check (login.go, rights.go, review.go).
 //   - Bytes that are no request end their connection and harm no other.
 //
-// It does not: convert to the record formats before v2, keep transactions, or change what a batch contains (log append time excepted, which is in its header).
+// It does not: convert to the record formats before v2, or change what a batch contains (log append time excepted, which is in its header).
 //
 // Where to begin: server.go and connection.go (frames in, answers out, in order), call.go (one request), then one file for each request, named by its key.
 // fetchread.go and fetchsession.go are what a fetch reads and remembers; brokers.go (who leads and coordinates what) and catchup.go are about several nodes; errors.go is the one table from the views' errors to Kafka's codes. Package wire has the

@@ -1,0 +1,154 @@
+package e2e
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/eclipse/paho.golang/paho"
+	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sasl/plain"
+
+	"github.com/polylog-broker/polylog/e2e/harness"
+)
+
+// errNoRight stands for each protocol's own refusal.
+var errNoRight = errors.New("refused for lack of a right")
+
+// rightsClient acts on the queue "orders" as one user, whose password is "sesame".
+type rightsClient struct {
+	t    *testing.T
+	b    *harness.Broker
+	user string
+}
+
+func (c rightsClient) byAMQP(operation func(*amqp.Channel) error) error {
+	conn, err := amqp.Dial(fmt.Sprintf("amqp://%s:sesame@%s/", c.user, c.b.AMQP))
+	must(c.t, err)
+	defer conn.Close()
+	ch := openChannel(c.t, conn)
+	closed := ch.NotifyClose(make(chan *amqp.Error, 1))
+	if operation(ch) == nil && ch.Qos(0, 0, false) == nil {
+		return nil
+	}
+	if e := <-closed; e.Code != amqp.AccessRefused {
+		return e
+	}
+	return errNoRight
+}
+
+func (c rightsClient) byKafka(operation func(context.Context, *kgo.Client) error, opts ...kgo.Opt) error {
+	client, err := newKafkaClient(c.b, append(opts, kgo.SASL(plain.Auth{User: c.user, Pass: "sesame"}.AsMechanism()))...)
+	must(c.t, err)
+	defer client.Close()
+	ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
+	defer cancel()
+	if err = operation(ctx, client); errors.Is(err, kerr.TopicAuthorizationFailed) {
+		return errNoRight
+	}
+	return err
+}
+
+func (c rightsClient) byHTTP(path, body string) error {
+	res, err := http.Post(fmt.Sprintf("http://%s:sesame@%s/api/%s", c.user, c.b.HTTP, path), "application/json", strings.NewReader(body))
+	must(c.t, err)
+	defer res.Body.Close()
+	switch res.StatusCode {
+	case http.StatusOK:
+		return nil
+	case http.StatusUnauthorized:
+		return errNoRight
+	}
+	return errors.New(res.Status)
+}
+
+func (c rightsClient) publishByMQTT() error {
+	conn, err := net.Dial("tcp", c.b.MQTT)
+	must(c.t, err)
+	defer conn.Close()
+	client := paho.NewClient(paho.ClientConfig{Conn: conn, PacketTimeout: time.Minute})
+	_, err = client.Connect(c.t.Context(), &paho.Connect{
+		ClientID: c.user, CleanStart: true, Username: c.user, UsernameFlag: true, Password: []byte("sesame"), PasswordFlag: true,
+	})
+	must(c.t, err)
+	answer, err := client.Publish(c.t.Context(), &paho.Publish{Topic: "orders/new", QoS: 1})
+	if answer != nil && answer.ReasonCode == 0x87 {
+		return errNoRight
+	}
+	return err
+}
+
+func (c rightsClient) writes() map[string]error {
+	return map[string]error{
+		"AMQP": c.byAMQP(func(ch *amqp.Channel) error { return ch.Publish("", "orders", false, false, amqp.Publishing{}) }),
+		"Kafka": c.byKafka(func(ctx context.Context, client *kgo.Client) error {
+			return client.ProduceSync(ctx, &kgo.Record{Topic: "orders"}).FirstErr()
+		}),
+		"MQTT": c.publishByMQTT(),
+		"HTTP": c.byHTTP("exchanges/%2F/amq.default/publish", `{"routing_key":"orders","properties":{},"payload":"","payload_encoding":"string"}`),
+	}
+}
+
+func (c rightsClient) reads() map[string]error {
+	return map[string]error{
+		"AMQP": c.byAMQP(func(ch *amqp.Channel) error { _, _, err := ch.Get("orders", false); return err }),
+		"Kafka": c.byKafka(func(ctx context.Context, client *kgo.Client) error { return client.PollRecords(ctx, 1).Err() },
+			kgo.ConsumeTopics("orders")),
+		"HTTP": c.byHTTP("queues/%2F/orders/get", `{"count":1,"ackmode":"ack_requeue_true","encoding":"auto"}`),
+	}
+}
+
+func TestWhatOneProtocolRefusesAllRefuse(t *testing.T) {
+	t.Parallel()
+	b := harness.Start(t, harness.Options{})
+	conn := dialAMQP(t, b)
+	declare(t, openChannel(t, conn), "orders", nil)
+	publishConfirmed(t, conn, "orders", "first")
+	users := []struct {
+		name, permission string
+		denied           kadm.ACLOperation
+		writes, reads    bool
+	}{
+		{"stranger", "^x ^(x|amq.topic)$ ^x", 0, false, false},
+		{"writer", "^x ^amq ^x", 0, true, false},
+		{"reader", "^x ^(orders|amq.topic)$ ^orders$", 0, false, true},
+		{"muted", ".* .* .*", kadm.OpWrite, false, true},
+		{"blinded", ".* .* .*", kadm.OpRead, true, false},
+	}
+	admin := kadm.NewClient(kafkaClient(t, b, kgo.SASL(plain.Auth{User: "guest", Pass: "guest"}.AsMechanism())))
+	for _, u := range users {
+		loginSays(t, b, "user add "+u.name+" -tags management", 0)
+		loginSays(t, b, "permission set "+u.name+" "+u.permission, 0)
+		if u.denied != 0 {
+			created, err := admin.CreateACLs(t.Context(),
+				kadm.NewACLs().Deny("User:"+u.name).Topics("orders").Operations(u.denied).ResourcePatternType(kadm.ACLPatternLiteral))
+			must(t, err)
+			must(t, created[0].Err)
+		}
+	}
+	must(t, b.Restart()) // the table is then read from the disk
+
+	for _, u := range users {
+		c := rightsClient{t, b, u.name}
+		check := func(action string, allowed bool, results map[string]error) {
+			for protocol, err := range results {
+				if allowed && err != nil || !allowed && !errors.Is(err, errNoRight) {
+					t.Errorf("%s %s by %s: %v; allowed: %v", u.name, action, protocol, err, allowed)
+				}
+			}
+		}
+		check("writes", u.writes, c.writes())
+		check("reads", u.reads, c.reads())
+	}
+	if n := ready(t, openChannel(t, dialAMQP(t, b)), "orders"); n != 1+2*4 {
+		t.Errorf("the queue has %d messages, want the first and four of each writer", n)
+	}
+}
