@@ -269,8 +269,9 @@ func (g *Gateway) announce() error {
 	a := g.Addresses()
 	for _, l := range g.listeners {
 		g.log.Info("listening", zap.String("protocol", l.name), zap.String("address", a[l.name]), zap.Int64("connections_max", l.own.max))
-		if l.plan.protocol == "kafka" && !onlyHere(l.ln.Addr()) {
-			g.log.Warn("Kafka clients do not log in in this version: anyone who reaches this address can read and write everything in the vhost /", zap.String("address", a[l.name]))
+		if l.plan.protocol == "kafka" && !onlyHere(l.ln.Addr()) && g.isKafkaOpen(l.plan.tls) {
+			g.log.Warn("Kafka clients need no login (kafka.anonymous): by default, anyone who reaches this address can read and write everything in the vhost /",
+				zap.String("address", a[l.name]))
 		}
 	}
 	for name, ln := range g.httpSockets() {
