@@ -21,8 +21,9 @@ func ParseACL(file []byte) (acl access.MQTTACL, warnings []string, err error) {
 		principal := user
 		switch keyword = strings.ToLower(keyword); keyword {
 		case "user":
-			user = rest
-			acl[user] = acl[user]
+			if user = rest; acl[user] == nil {
+				acl[user] = nil // a user without lines is limited too
+			}
 			return checkUser(user)
 		case "pattern":
 			principal = access.Everyone
