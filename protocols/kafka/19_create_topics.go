@@ -168,7 +168,7 @@ func (c *connection) spec(w topicWish) (topic.Spec, error) {
 		Implicit: w.implicit,
 	}
 	if err == nil {
-		err = c.allowCreation(&spec)
+		err = c.principal().AllowCreate(c.server.opts.Topics, &spec)
 	}
 	return spec, err
 }

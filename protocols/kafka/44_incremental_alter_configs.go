@@ -70,7 +70,7 @@ func (c *connection) alter(rr *kmsg.IncrementalAlterConfigsRequestResource, how 
 	if how.replace {
 		changes = t.Replacing(changes)
 	}
-	if err := c.allowChanges(t, changes); err != nil {
+	if err := c.principal().AllowChanges(c.server.opts.Topics, t, changes); err != nil {
 		return err
 	}
 	if how.validateOnly {

@@ -87,55 +87,6 @@ func deniedMessage(e *access.RefusedError) string {
 	return fmt.Sprintf("user '%s' lacks the right to %v on the %s", e.User, e.Right, e.Resource.Kind)
 }
 
-// allowCreation checks that the client may create a topic with these settings.
-func (c *connection) allowCreation(spec *topic.Spec) error {
-	p := c.principal()
-	if err := p.Allow(access.Create, access.TopicNamed(spec.Name)); err != nil {
-		return err
-	}
-	if p.LimitsMQTT() {
-		// Otherwise the user could collect the messages of devices whose keys it may not read.
-		if spec.Preview().IsMQTT() {
-			return errMQTTLimited
-		}
-		if err := spec.Set(topic.ConfigMQTT, "false"); err != nil {
-			return err
-		}
-	} else if _, set := spec.Config[topic.ConfigMQTT]; set {
-		if err := p.Allow(access.Alter, access.TopicNamed(spec.Name)); err != nil {
-			return err
-		}
-	}
-	return c.allowRouting(access.TopicNamed(spec.Name), spec.Config)
-}
-
-var errMQTTLimited = &wishError{codeTopicAuthorizationFailed,
-	"a user with a topic permission on " + access.MQTTExchange + " cannot open a topic to MQTT (" + topic.ConfigMQTT + ")"}
-
-// allowChanges checks the further rights that a change of a topic's settings needs.
-func (c *connection) allowChanges(t *topic.Topic, changes []topic.Change) error {
-	config, err := t.Altered(changes)
-	if err != nil {
-		return err
-	}
-	differs := func(name string) bool { return config[name] != t.Config[name] }
-	if differs(topic.ConfigMQTT) && c.principal().LimitsMQTT() {
-		return errMQTTLimited
-	}
-	if differs(topic.ConfigRouteExchange) || differs(topic.ConfigRouteKey) {
-		return c.allowRouting(access.Topic(t), config)
-	}
-	return nil
-}
-
-// allowRouting checks the setting route.exchange. The producers of the topic are not checked again.
-func (c *connection) allowRouting(source access.Resource, config map[string]string) error {
-	if exchange := config[topic.ConfigRouteExchange]; exchange != "" {
-		return c.principal().AllowForwarding(c.server.opts.Topics, source, exchange, nil)
-	}
-	return nil
-}
-
 // checker returns the check for each record of the batch, or nil if there is nothing to check.
 func (p *produced) checker(now int64) func(index, timestamp int64, rec record.Record) error {
 	rules, who := p.Checker(now), p.call.conn.principal()

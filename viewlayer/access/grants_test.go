@@ -173,3 +173,20 @@ func BenchmarkDecision(b *testing.B) {
 		})
 	}
 }
+
+func TestAUserWithAKeyRuleCannotOpenATopicToMQTT(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	p := f.permit("device", ".*", ".*", ".*")
+	must(f.SetTopicPermission(t.Context(), "admin", TopicPermission{"device", "/", MQTTExchange, "^own", "^own"}))
+	spec := topic.Spec{Name: "others", AckPolicy: topic.Retain}
+	if f.ok(p.AllowCreate(nil, &spec)); !spec.Preview().IsClosedToMQTT() {
+		t.Error("its new topic is open")
+	}
+	if p.AllowChanges(nil, spec.Preview(), []topic.Change{{Op: topic.Reset, Name: topic.ConfigMQTT}}) == nil {
+		t.Error("it may reset the setting")
+	}
+	if f.ok(spec.Set(topic.ConfigMQTT, "true")); p.AllowCreate(nil, &spec) == nil {
+		t.Error("it may create an MQTT topic")
+	}
+}

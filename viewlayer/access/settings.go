@@ -2,36 +2,51 @@ package access
 
 import "github.com/polylog-broker/polylog/viewlayer/topic"
 
-// AllowCreate checks that a principal may create a topic with its settings. If the principal may use
-// only some of MQTT's keys, AllowCreate closes the topic to MQTT. The error is a *RefusedError, or a
-// *topic.ConfigError.
+// AllowCreate checks that a principal may create a topic with its settings. The error is a
+// *RefusedError, or a *topic.ConfigError.
+//
+// If the principal may use only some of MQTT's keys, AllowCreate closes the topic to MQTT. The topic
+// would otherwise collect the messages of devices whose keys the principal may not read.
 func (p *Principal) AllowCreate(topics *topic.Catalog, s *topic.Spec) error {
-	var changes []topic.Change
-	for name, value := range s.Config {
-		changes = append(changes, topic.Change{Op: topic.Set, Name: name, Value: value})
+	needs, r := Create, Topic(s.Preview())
+	if _, set := s.Config[topic.ConfigMQTT]; set {
+		needs |= Alter
 	}
-	t := s.Preview()
-	if err := p.Allow(Create, Topic(t)); err != nil {
+	if err := p.Allow(needs, r); err != nil {
 		return err
 	}
-	if err := p.AllowChanges(topics, t, changes); err != nil || !p.LimitsMQTT() {
-		return err
+	if p.LimitsMQTT() {
+		if r.mqtt {
+			return p.refuse(Alter, Exchange(MQTTExchange))
+		}
+		if err := s.Set(topic.ConfigMQTT, "false"); err != nil {
+			return err
+		}
 	}
-	return s.Set(topic.ConfigMQTT, "false")
+	return p.allowRouting(topics, r, s.Config)
 }
 
 // AllowChanges checks the settings that reach beyond a topic. The right Alter on the topic itself is
-// a question of its own.
+// a question of its own. The errors are those of AllowCreate.
 func (p *Principal) AllowChanges(topics *topic.Catalog, t *topic.Topic, changes []topic.Change) error {
-	for _, c := range changes {
-		switch {
-		case c.Name == topic.ConfigMQTT && p.LimitsMQTT():
-			return p.refuse(Alter, Exchange(MQTTExchange))
-		case c.Name == topic.ConfigRouteExchange && c.Op != topic.Reset:
-			if err := p.AllowForwarding(topics, Topic(t), c.Value, nil); err != nil {
-				return err
-			}
-		}
+	config, err := t.Altered(changes)
+	if err != nil {
+		return err
+	}
+	differs := func(name string) bool { return config[name] != t.Config[name] }
+	if differs(topic.ConfigMQTT) && p.LimitsMQTT() {
+		return p.refuse(Alter, Exchange(MQTTExchange))
+	}
+	if differs(topic.ConfigRouteExchange) || differs(topic.ConfigRouteKey) {
+		return p.allowRouting(topics, Topic(t), config)
+	}
+	return nil
+}
+
+// allowRouting checks the setting route.exchange. The producers of the topic are not checked again.
+func (p *Principal) allowRouting(topics *topic.Catalog, source Resource, config map[string]string) error {
+	if exchange := config[topic.ConfigRouteExchange]; exchange != "" {
+		return p.AllowForwarding(topics, source, exchange, nil)
 	}
 	return nil
 }
