@@ -16,6 +16,8 @@ var elsewhere = map[string]string{
 	"oauth.keys": "TestTokenLogsInWithKeysFromAFile",
 	"log.level":  "TestLogIsWrittenAsConfigured", "log.format": "TestLogIsWrittenAsConfigured",
 	"http.secret": "TestManualRestoresASingleNode",
+	"users":       "TestUsersOfTheFileHaveTagsAndPermissions",
+	"vhosts":      "TestKafkaClientsLogInAndGetWhatTheirACLsAllow",
 }
 
 // others are values that are not the defaults.
@@ -46,7 +48,7 @@ var others = settings{
 	"oauth.issuer": "g", "oauth.audience": "h", "oauth.jwks_url": "https://i.invalid", "oauth.ca": "j", "oauth.name_claim": "k", "oauth.scope_claim": "l",
 	"cluster.tls": "true", "cluster.tls_ca": "d", "cluster.tls_cert": "e", "cluster.tls_key": "f", "kafka.advertise_tls": "there:17",
 	"kafka.anonymous": "none", "kafka.vhosts": "other", "kafka.login_timeout": "75s",
-	"container.guess": "true", "vhosts": "[/, other]", "users": "[{name: other, password: x}]",
+	"container.guess": "true",
 }
 
 // A key that nobody hands on would be a promise that nothing keeps.
