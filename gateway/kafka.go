@@ -30,7 +30,7 @@ func (g *Gateway) newKafka() *kafka.Server {
 	o.Gate, o.Router, o.Transactions = g.views.queues, g.views.router, g.newTransactions()
 	o.ClusterID, o.Advertise, o.Now, o.Logger = g.views.cluster, g.advertiser(), g.now, partLogger(g.log, "kafka")
 	o.Logins, o.Anonymous = g.views.logins, g.admitsAnonymousKafka
-	o.Vhost = func(conn net.Conn) string { return g.plan.kafkaAuth.VhostOf(g.kafkaListenerOf(conn).kafka.Name) }
+	o.Vhost = func(conn net.Conn) string { return g.plan.kafkaAuth.vhosts.Of(g.kafkaListenerOf(conn).kafka.Name) }
 	o.Dir, _ = filepath.Abs(g.opts.Config.Data) // it is only shown
 	if g.node != nil {
 		o.NodeID, o.Brokers, o.Quorum = g.brokerID(), g.brokers, g.kafkaQuorum

@@ -5,9 +5,16 @@ import (
 	"net"
 	"time"
 
+	"github.com/polylog-broker/polylog/gateway/config"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
+
+// kafkaAuthPlan holds the settings kafka.anonymous and kafka.vhosts.
+type kafkaAuthPlan struct {
+	anonymous string
+	vhosts    config.KafkaVhosts
+}
 
 // kafkaClosedKey exists once the log has held a user or a grant. It keeps the deletion of the last
 // one from opening Kafka to everybody again.
@@ -24,7 +31,7 @@ func (g *Gateway) isKafkaClosed() bool {
 
 // isKafkaOpen reports whether clients from other machines need no login on a Kafka listener.
 func (g *Gateway) isKafkaOpen(encrypted bool) bool {
-	mode := g.plan.kafkaAuth.Anonymous
+	mode := g.plan.kafkaAuth.anonymous
 	return mode == "all" || mode == "auto" && !encrypted && !g.isKafkaClosed()
 }
 
@@ -33,7 +40,7 @@ func (g *Gateway) admitsAnonymousKafka(conn net.Conn) bool {
 	remote, isTCP := conn.RemoteAddr().(*net.TCPAddr)
 	near := g.nearIf(g.plan.guess.guest)
 	isLocal := isTCP && (remote.IP.IsLoopback() || near != nil && near(remote))
-	return g.plan.kafkaAuth.Anonymous != "none" && (isLocal || g.isKafkaOpen(access.IsEncrypted(conn)))
+	return g.plan.kafkaAuth.anonymous != "none" && (isLocal || g.isKafkaOpen(access.IsEncrypted(conn)))
 }
 
 // closeKafkaWhenUsed returns the loop that carries out the end of kafka.anonymous=auto.
@@ -43,7 +50,7 @@ func (g *Gateway) closeKafkaWhenUsed() func(context.Context) (time.Duration, err
 		if !g.isKafkaClosed() {
 			return kafkaClosedStep, nil
 		}
-		if !told && g.plan.kafkaAuth.Anonymous == "auto" {
+		if !told && g.plan.kafkaAuth.anonymous == "auto" {
 			g.log.Warn("Kafka clients on other machines must log in, because users or grants were stored; kafka.anonymous=all admits them without")
 			g.kafka.ReviewAnonymous()
 		}

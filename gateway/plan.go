@@ -34,7 +34,7 @@ type plan struct {
 	producers group.ProducerOptions
 	amqp      amqp.Options
 	kafka     kafka.Options
-	kafkaAuth config.Kafka // only Anonymous and Vhosts are set
+	kafkaAuth kafkaAuthPlan
 	mqtt      mqtt.Options
 	sessions  session.Options
 	origins   []string // of the web pages that may use WebSocket
@@ -92,7 +92,7 @@ func newPlan(c *config.Config) *plan {
 		stall:     c.Limits.StallTimeout,
 		amqp:      amqpOptions(c),
 		kafka:     kafkaOptions(c),
-		kafkaAuth: config.Kafka{Anonymous: c.Kafka.Anonymous, Vhosts: c.Kafka.Vhosts},
+		kafkaAuth: kafkaAuthPlan{c.Kafka.Anonymous, c.KafkaVhosts},
 		mqtt:      mqttOptions(c),
 		sessions:  sessionOptions(c),
 		origins:   c.WebSocket.Origins,

@@ -19,8 +19,6 @@ type Compaction struct {
 	TombstonesBefore int64
 	// MaxKeys bounds the keys remembered at a time, 40 bytes of memory or so each; more keys cost more passes over the shard. Default 1 million.
 	MaxKeys int
-	// Void, if set, reports the batches that are deleted whole and replace no older records.
-	Void func(record.Batch) bool
 }
 
 const (
@@ -38,9 +36,14 @@ func hashKey(key []byte) (h keyHash) {
 }
 
 // CompactKeys deletes every record whose key has a newer record below how.End, and returns how many
-// it deleted. Records without a key and control batches stay, unless they are void. Errors are those
-// of Read and Commit.
+// it deleted. Records without a key and control batches stay. Errors are those of Read and Commit.
 func (s *Store) CompactKeys(ctx context.Context, sh Shard, how Compaction) (deleted int64, err error) {
+	return s.CompactKeysWithout(ctx, sh, how, func(record.Batch) bool { return false })
+}
+
+// CompactKeysWithout is CompactKeys for a shard with void batches. Those are deleted whole, and
+// replace no older records.
+func (s *Store) CompactKeysWithout(ctx context.Context, sh Shard, how Compaction, isVoid func(record.Batch) bool) (deleted int64, err error) {
 	if how.MaxKeys <= 0 {
 		how.MaxKeys = 1 << 20
 	}
@@ -51,7 +54,7 @@ func (s *Store) CompactKeys(ctx context.Context, sh Shard, how Compaction) (dele
 	if how.End > 0 {
 		end = min(end, how.End)
 	}
-	c := &compactor{s: s, sh: sh, how: how, newest: make(map[keyHash]int64)}
+	c := &compactor{s: s, sh: sh, how: how, isVoid: isVoid, newest: make(map[keyHash]int64)}
 	for from := max(first, how.From); ; {
 		clear(c.newest)
 		passEnd := end
@@ -82,6 +85,7 @@ type compactor struct {
 	s       *Store
 	sh      Shard
 	how     Compaction
+	isVoid  func(record.Batch) bool
 	newest  map[keyHash]int64
 	deleted int64
 	ranges  []Range
@@ -105,7 +109,7 @@ func (c *compactor) each(ctx context.Context, from, end int64, f func(it *record
 			return err
 		}
 		for _, b := range chunk.Batches {
-			void := c.how.Void != nil && c.how.Void(b)
+			void := c.isVoid(b)
 			if b.Control() && !void {
 				continue
 			}

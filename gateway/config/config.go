@@ -34,6 +34,8 @@ type Config struct {
 
 	Vhosts []string
 	Users  []User
+	// KafkaVhosts is kafka.vhosts. It is no field of Kafka, because programs compare that type.
+	KafkaVhosts KafkaVhosts
 
 	// sources says where the value of a key came from, if not from the defaults.
 	sources map[string]string
@@ -101,12 +103,11 @@ type AMQP struct {
 
 // Kafka configures the Kafka front-end.
 type Kafka struct {
-	Listen       string   // empty: off
-	Advertise    string   // empty: the address that the client has connected to
-	ListenTLS    string   // empty: off
-	AdvertiseTLS string   // empty: the name or address that the client has connected to
-	Anonymous    string   // auto, none, local, all
-	Vhosts       []string // VHOST, or NAME=VHOST for a listener
+	Listen       string // empty: off
+	Advertise    string // empty: the address that the client has connected to
+	ListenTLS    string // empty: off
+	AdvertiseTLS string // empty: the name or address that the client has connected to
+	Anonymous    string // auto, none, local, all
 	NodeID       int
 	Connections  int
 	AutoCreate   bool

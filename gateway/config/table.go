@@ -119,7 +119,7 @@ func (c *Config) settings() []setting {
 			"The address for Kafka clients, with or without SASL. The default admits only this machine."},
 		{"kafka.anonymous", choice{&c.Kafka.Anonymous, []string{"auto", "none", "local", "all"}},
 			"Which Kafka clients need no login; local means those on this machine. auto means all until the first user or grant is stored, and local from then on and with TLS."},
-		{"kafka.vhosts", words{&c.Kafka.Vhosts, "VHOST, or NAME=VHOST for each listener, separated by commas"},
+		{"kafka.vhosts", words{(*[]string)(&c.KafkaVhosts), "VHOST, or NAME=VHOST for each listener, separated by commas"},
 			"The vhost of Kafka clients whose login names none. Without an entry it is /."},
 		{"kafka.advertise", endpoints[advertised]{&c.Kafka.Advertise},
 			"The address that is advertised to Kafka clients. Set it when they reach the broker through a proxy or a port mapping. Each named listener has its own."},
