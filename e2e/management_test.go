@@ -46,7 +46,7 @@ func TestOperatorManagesAVhostThroughAnyNode(t *testing.T) {
 	t.Parallel()
 	n := harness.StartCluster(t, harness.ClusterOptions{}).Nodes
 	loginSays(t, n[0], "vhost add shop -default-queue-type quorum", 0)
-	loginSays(t, n[1], "user add app -tags management", 0, "added user app")
+	loginSays(t, n[1], "user add app -tags management", 0, "added user app", "Kafka clients on other machines must log in")
 	loginSays(t, n[2], "user add app", 1, "exists")
 	loginSays(t, n[0], "permission set app ^app ^app|^amq.default$ ^app -vhost shop", 0)
 	loginSays(t, n[1], "user list", 0, "app management log")

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/config"
+	"github.com/polylog-broker/polylog/gateway/internal/management"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
@@ -51,7 +52,7 @@ func (g *Gateway) closeKafkaWhenUsed() func(context.Context) (time.Duration, err
 			return kafkaClosedStep, nil
 		}
 		if !told && g.plan.kafkaAuth.anonymous == "auto" {
-			g.log.Warn("Kafka clients on other machines must log in, because users or grants were stored; kafka.anonymous=all admits them without")
+			g.log.Warn(management.KafkaClosed)
 			g.kafka.ReviewAnonymous()
 		}
 		told = true

@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/json"
 	"flag"
+	"fmt"
 	"io"
 	"net/http"
 	"net/url"
@@ -114,7 +115,11 @@ func (r *apiRequest) send(method, path string, body any) (answer []byte, err err
 	for name, values := range r.header {
 		req.Header[name] = values
 	}
-	return readAnswer(r.node.do(req))
+	res, err := r.node.do(req)
+	if err == nil && res.Header.Get(management.WarningHeader) != "" {
+		fmt.Fprintf(r.Stderr, "warning: %q\n", res.Header.Get(management.WarningHeader))
+	}
+	return readAnswer(res, err)
 }
 
 // change sends a request, and prints a line if it succeeds.

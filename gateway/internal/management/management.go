@@ -30,6 +30,12 @@ import (
 // Prefix begins the paths of the API.
 const Prefix = "/api/"
 
+// WarningHeader is set in the answer to a call that has an effect beyond what it asked for.
+const WarningHeader = "Polylog-Warning"
+
+// KafkaClosed tells of the end of kafka.anonymous=auto.
+const KafkaClosed = "Kafka clients on other machines must log in, because users or grants were stored; kafka.anonymous=all admits them without"
+
 // longTimeout is how long a route may take whose work follows the size of a vhost or a file.
 const longTimeout = 15 * time.Minute
 
@@ -42,6 +48,8 @@ type Options struct {
 	Groups   *group.Coordinator
 	Sessions *session.View
 	Cluster  Cluster
+	// IsKafkaOpen reports whether Kafka clients on other machines need no login. It may be nil.
+	IsKafkaOpen func() bool
 
 	Version    string // of the broker
 	MessageMax int    // bounds the bytes of a published body
@@ -112,7 +120,11 @@ func (c *call) serve(w http.ResponseWriter) (err error) {
 			return err
 		}
 	}
+	wasOpen := rt.method != get && c.IsKafkaOpen != nil && c.IsKafkaOpen()
 	answer, err := rt.serve(c)
+	if wasOpen && !c.IsKafkaOpen() {
+		w.Header().Set(WarningHeader, KafkaClosed)
+	}
 	if err != nil {
 		return err
 	}
