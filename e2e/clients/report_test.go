@@ -57,7 +57,7 @@ func TestProgramsExist(t *testing.T) {
 	}
 	named := map[string]bool{}
 	var sources string // a program names the files that it runs in turn, such as node/drain.js
-	for _, p := range append(programs[:len(programs):len(programs)], overRestart) {
+	for _, p := range slices.Concat(programs, loginPrograms, []program{overRestart}) {
 		file := p.argv[len(p.argv)-1]
 		if p.argv[0] == "go" { // it names a package
 			file += "/main.go"
@@ -82,7 +82,8 @@ func TestProgramsExist(t *testing.T) {
 			t.Fatal(err)
 		}
 		program := slices.Contains([]string{".py", ".js", ".sh", ".rb", ".java"}, filepath.Ext(name))
-		helper := strings.Contains(sources, strings.TrimPrefix(name, "e2e/clients/"))
+		helper := strings.Contains(sources, strings.TrimPrefix(name, "e2e/clients/")) ||
+			strings.Contains(sources, "$here/"+filepath.Base(name))
 		if program && !helper && !strings.HasPrefix(filepath.Base(name), "checks.") && !named[filepath.ToSlash(name)] {
 			t.Errorf("%s is a program that nothing runs", name)
 		}
