@@ -30,20 +30,10 @@ var amqp091Known = map[string]string{
 	"TestConnectionRecoveryConsumerNotForgottenAfterFailedResubscribe": noManagement,
 }
 
-// kgoExcluded does not end without what it needs.
-var kgoExcluded = []string{"TestTxnEtl"}
-
-const kgoWhyExcluded = "Kafka transactions are not there yet"
-
-var kgoKnown = map[string]string{
-	"TestConsumeRegex": "it wants a topic __consumer_offsets, which is listed only after a client has named it",
-}
-
 const (
 	wantsDocker  = "it starts and stops brokers with docker compose"
 	wantsCluster = "it wants several brokers"
 	noAdmin      = "this request is not served yet"
-	noKafkaTxn   = kgoWhyExcluded
 )
 
 var saramaKnown = map[string]string{
@@ -51,17 +41,7 @@ var saramaKnown = map[string]string{
 	"TestFuncAdminDescribeLogDirs":             wantsCluster,
 	"TestFuncAdminIncrementalAlterConfigs":     noAdmin + ": IncrementalAlterConfigs of a broker",
 	"TestFuncAdminUpdateFeatures":              noAdmin + ": UpdateFeatures",
-	"TestFuncDescribeTransactions":             noKafkaTxn,
-	"TestFuncListTransactions":                 noKafkaTxn,
-	"TestFuncTxnProduceNoBegin":                noKafkaTxn,
-	"TestFuncTxnCommitNoMessages":              noKafkaTxn,
-	"TestFuncTxnProduce":                       noKafkaTxn,
-	"TestFuncTxnProduceWithBrokerFailure":      noKafkaTxn + "; and " + wantsDocker,
-	"TestFuncTxnProduceEpochBump":              noKafkaTxn,
-	"TestFuncInitProducerId3":                  noKafkaTxn,
-	"TestFuncTxnProduceAndCommitOffset":        noKafkaTxn,
-	"TestFuncTxnProduceMultiTxn":               noKafkaTxn,
-	"TestFuncTxnAbortedProduce":                noKafkaTxn,
+	"TestFuncTxnProduceWithBrokerFailure":      wantsDocker,
 	"TestFuncAdminListConsumerGroupOffsets":    wantsDocker,
 	"TestFuncIdempotentBufferedSequence":       wantsDocker,
 	"TestFuncAdminAlterPartitionReassignments": wantsCluster,

@@ -58,7 +58,6 @@ var suites = []suite{
 	{
 		name: "kgo", module: "github.com/twmb/franz-go", version: "v1.22.3", folder: "pkg/kgo", speaksKafka: true, limit: 9 * time.Minute,
 		serveArgs: []string{"--set", groupsAtOnce},
-		excluded:  kgoExcluded, whyExcluded: kgoWhyExcluded, known: kgoKnown,
 		prepare: func(_ context.Context, module, address string) (run string, env []string, end func() error, err error) {
 			// The default of 500,000 records is for a cluster on several machines.
 			return module, []string{"KGO_SEEDS=" + address, "KGO_TEST_RF=1", "KGO_TEST_RECORDS=20000", "KGO_LOG_LEVEL=none"}, nothing, nil
