@@ -12,13 +12,15 @@
 #   features              RabbitMQ: TTL and length limit, reject to a dead-letter exchange, five priorities
 #   kafka                 Kafka with its defaults
 #   kafka-synced          Kafka that syncs before it acknowledges
+#   amqp-tls, kafka-tls   RabbitMQ and Kafka, with TLS on both sides
 #   mqtt                  Mosquitto and mochi-mqtt: 1 to 1, 1,000 to 1 and 1 to 1,000; always three rounds
 # Three nodes of each, on this machine. The exit status is 1 if Polylog's rate is less than twice the other's somewhere:
 #   amqp-cluster          RabbitMQ with quorum queues
 #   kafka-cluster         Kafka with three copies, two of which are there before it acknowledges, with its defaults otherwise
 #   kafka-cluster-synced  the same, but each copy is on its disk then
-# Polylog alone, three nodes:
-#   lag                   how long after one node's acknowledgement the others have a record
+# Polylog alone:
+#   permissions           a user whose permission has expressions, among 10,000, beside guest
+#   lag                   how long after one of three nodes' acknowledgement the others have a record
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -27,10 +29,10 @@ only=" $* "
 only=${only##* -only }
 only=,${only%% *},
 needed=()
-case $only in *,amqp,* | *,exchanges,* | *,features,* | *,amqp-cluster,*) needed+=(rabbitmq) ;; esac
+case $only in *,amqp,* | *,amqp-* | *,exchanges,* | *,features,*) needed+=(rabbitmq) ;; esac
 case $only in *,kafka,* | *,kafka-*) needed+=(kafka) ;; esac
 case $only in *,mqtt,*) needed+=(mosquitto mochi) ;; esac
-if [ ${#needed[@]} -gt 0 ]; then scripts/peers.sh "${needed[@]}" >&2; elif [ "$only" != ,lag, ]; then scripts/peers.sh >&2; fi
+if [ ${#needed[@]} -gt 0 ]; then scripts/peers.sh "${needed[@]}" >&2; elif [[ $only != ,lag, && $only != ,permissions, ]]; then scripts/peers.sh >&2; fi
 make --no-print-directory build >&2
 
 # The data of all lies beside each other on the disk of this folder: a temporary folder might be in memory.

@@ -30,6 +30,8 @@ type Peer struct {
 	Version string // as it is installed
 	Dir     string // where its data lies
 
+	TLSAddress string // of a Kafka that was given a certificate
+
 	main  *process
 	aside []*process // what it needs beside it
 	temp  string

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -32,7 +33,7 @@ func KafkaClasspath() (string, error) {
 }
 
 // LaunchKafka starts an Apache Kafka of one node (KRaft, broker and controller in one) on a free port, and waits until it serves. config lines are added to its
-// server.properties.
+// server.properties. With lines that begin with "ssl." it also listens at TLSAddress.
 func LaunchKafka(config ...string) (*Peer, error) {
 	c, err := launchKafkas(1, "-Xmx1g", config)
 	if err != nil {
@@ -121,9 +122,16 @@ func (p *Peer) startKafka(java []string, classpath string, index int, voters, co
 	// A single node cannot hold the copies that the defaults ask for; in a cluster they are what is recommended: one may be missing.
 	copies := min(len(voters), 3)
 	inSync := max(copies-1, 1)
+	listeners := "PLAINTEXT://" + p.Address
+	if slices.ContainsFunc(config, func(line string) bool { return strings.HasPrefix(line, "ssl.") }) {
+		if p.TLSAddress, err = FreeAddress(); err != nil {
+			return err
+		}
+		listeners += ",SSL://" + p.TLSAddress
+	}
 	lines := []string{
 		"process.roles=broker,controller", fmt.Sprintf("node.id=%d", index+1), "controller.quorum.voters=" + strings.Join(quorum, ","),
-		"listeners=PLAINTEXT://" + p.Address + ",CONTROLLER://" + voters[index], "advertised.listeners=PLAINTEXT://" + p.Address,
+		"listeners=" + listeners + ",CONTROLLER://" + voters[index], "advertised.listeners=" + listeners,
 		"controller.listener.names=CONTROLLER", "log.dirs=" + p.Dir,
 		fmt.Sprintf("default.replication.factor=%d", copies), fmt.Sprintf("min.insync.replicas=%d", inSync),
 		// Groups form at once: tests wait for nothing.

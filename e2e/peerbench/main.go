@@ -21,29 +21,48 @@ import (
 
 // comparison is the broker to compare with, and what `polylog bench` is told about the two.
 type comparison struct {
-	name   string
-	part   string // of polylog bench: amqp, kafka, mqtt or lag
-	nodes  int    // of each of the two: with more than one they are clusters
-	theirs func() (*contestant, error)
-	loads  []string
+	name  string
+	part  string // of polylog bench: amqp, kafka, mqtt or lag
+	start starter
+	loads []string
+}
+
+// starter starts Polylog, with more flags for polylog serve, and the broker to compare it with,
+// which may be nil. After an error neither runs.
+type starter func(serve []string) (ours, theirs *contestant, err error)
+
+// beside starts so many nodes of Polylog, and a peer unless launch is nil.
+func beside(nodes int, launch func() (*contestant, error)) starter {
+	return func(serve []string) (ours, theirs *contestant, err error) {
+		if ours, err = polylog(nodes, serve); err != nil || launch == nil {
+			return ours, nil, err
+		}
+		if theirs, err = launch(); err != nil {
+			return nil, nil, errors.Join(err, ours.close())
+		}
+		return ours, theirs, nil
+	}
 }
 
 var comparisons = []comparison{
-	{"amqp", "amqp", 1, one(harness.LaunchRabbitMQ), []string{"-producers", "1,2,4", "-consumers", "1,2,4"}},
-	{"exchanges", "amqp", 1, one(harness.LaunchRabbitMQ), []string{"-exchange", "fanout,topic,headers", "-steady", "0", "-latency-target", "0"}},
-	{"features", "amqp", 1, one(harness.LaunchRabbitMQ), []string{"-feature", "limits,dead-letter,priority", "-steady", "0", "-latency-target", "0"}},
-	{"kafka", "kafka", 1, one(harness.LaunchKafka), kafkaLoads("3")},
-	{"kafka-synced", "kafka", 1, named("Kafka, synced", one(harness.LaunchKafka, synced)), kafkaLoads("3")},
+	{"amqp", "amqp", beside(1, one(harness.LaunchRabbitMQ)), []string{"-producers", "1,2,4", "-consumers", "1,2,4"}},
+	{"exchanges", "amqp", beside(1, one(harness.LaunchRabbitMQ)), []string{"-exchange", "fanout,topic,headers", "-steady", "0", "-latency-target", "0"}},
+	{"features", "amqp", beside(1, one(harness.LaunchRabbitMQ)), []string{"-feature", "limits,dead-letter,priority", "-steady", "0", "-latency-target", "0"}},
+	{"kafka", "kafka", beside(1, one(harness.LaunchKafka)), kafkaLoads("3")},
+	{"kafka-synced", "kafka", beside(1, named("Kafka, synced", one(harness.LaunchKafka, synced))), kafkaLoads("3")},
+	{"amqp-tls", "amqp", withTLS(rabbitMQWithTLS), []string{"-target", "10", "-steady", "0", "-latency-target", "0"}},
+	{"kafka-tls", "kafka", withTLS(kafkaWithTLS), kafkaLoads("3", "-steady", "0")},
+	{"permissions", "amqp", limitedAndGuest, []string{"-target", "0.97", "-steady", "0", "-latency-target", "0"}},
 	{name: "mqtt", part: "mqtt"}, // see mqtt.go
 	{
 		// As many queues as there are clients, on the nodes in turn: each queue of RabbitMQ has a leader of its own, so that all nodes have work.
-		"amqp-cluster", "amqp", 3, named("RabbitMQ, quorum queues", several(harness.LaunchRabbitMQCluster)),
+		"amqp-cluster", "amqp", beside(3, named("RabbitMQ, quorum queues", several(harness.LaunchRabbitMQCluster))),
 		slices.Concat([]string{"-producers", "1,2,4", "-consumers", "1,2,4", "-queues", "0", "-queue-type", "quorum"}, clusterTargets),
 	},
-	{"kafka-cluster", "kafka", 3, several(harness.LaunchKafkaCluster), kafkaClusterLoads},
-	{"kafka-cluster-synced", "kafka", 3, named("Kafka, synced", several(harness.LaunchKafkaCluster, synced)), kafkaClusterLoads},
+	{"kafka-cluster", "kafka", beside(3, several(harness.LaunchKafkaCluster)), kafkaClusterLoads},
+	{"kafka-cluster-synced", "kafka", beside(3, named("Kafka, synced", several(harness.LaunchKafkaCluster, synced))), kafkaClusterLoads},
 	// Ours alone: acknowledged by the one node, read at each.
-	{"lag", "lag", 3, nil, []string{"-producers", "2"}},
+	{"lag", "lag", beside(3, nil), []string{"-producers", "2"}},
 }
 
 // synced gives Kafka the promise that Polylog makes: nothing is acknowledged that is not on the disk.
@@ -66,6 +85,7 @@ type contestant struct {
 	amqp, kafka []string // addresses of the nodes; of a broker that is not ours, those of its protocol
 	mqtt        string   // the address of a single node
 	close       func() error
+	flags       []string // that polylog bench needs to reach it
 }
 
 func one(launch func(...string) (*harness.Peer, error), config ...string) func() (*contestant, error) {
@@ -74,7 +94,7 @@ func one(launch func(...string) (*harness.Peer, error), config ...string) func()
 		if err != nil {
 			return nil, err
 		}
-		return &contestant{p.Name, []string{p.Address}, []string{p.Address}, p.Address, p.Close}, nil
+		return &contestant{p.Name, []string{p.Address}, []string{p.Address}, p.Address, p.Close, nil}, nil
 	}
 }
 
@@ -84,7 +104,7 @@ func several(launch func(int, ...string) (*harness.PeerCluster, error), config .
 		if err != nil {
 			return nil, err
 		}
-		return &contestant{c.Name, c.Addresses(), c.Addresses(), "", c.Close}, nil
+		return &contestant{c.Name, c.Addresses(), c.Addresses(), "", c.Close, nil}, nil
 	}
 }
 
@@ -106,7 +126,7 @@ func polylog(nodes int, serve []string) (*contestant, error) {
 		if err != nil {
 			return nil, err
 		}
-		return &contestant{"Polylog", []string{b.AMQP}, []string{b.Kafka}, b.MQTT, b.Close}, nil
+		return &contestant{"Polylog", []string{b.AMQP}, []string{b.Kafka}, b.MQTT, b.Close, nil}, nil
 	}
 	c, err := harness.LaunchCluster(harness.ClusterOptions{Nodes: nodes, Args: serve})
 	if err != nil {
@@ -133,7 +153,10 @@ func (c comparison) between(ours, theirs *contestant) []string {
 func urls(addresses []string) string {
 	var all []string
 	for _, a := range addresses {
-		all = append(all, "amqp://"+a+"/")
+		if !strings.Contains(a, "://") {
+			a = "amqp://" + a + "/"
+		}
+		all = append(all, a)
 	}
 	return strings.Join(all, ",")
 }
@@ -197,21 +220,17 @@ func (c comparison) run(ctx context.Context, serve, more []string) (err error) {
 	if err != nil {
 		return err
 	}
-	ours, err := polylog(c.nodes, serve)
+	ours, theirs, err := c.start(serve)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, ours.close()) }()
-	var theirs *contestant
 	args := []string{"-markdown"}
-	if c.theirs != nil {
-		if theirs, err = c.theirs(); err != nil {
-			return err
-		}
+	if theirs != nil {
 		defer func() { err = errors.Join(err, theirs.close()) }()
 		args = []string{"-json", "-against-name", theirs.name}
 	}
-	args = slices.Concat([]string{"bench", c.part}, c.between(ours, theirs), args, c.loads, more)
+	args = slices.Concat([]string{"bench", c.part}, c.between(ours, theirs), ours.flags, args, c.loads, more)
 	fmt.Printf("    polylog %s\n\n", shown(args))
 	cmd := exec.CommandContext(ctx, binary, args...)
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr

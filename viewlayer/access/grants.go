@@ -1,6 +1,7 @@
 package access
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"strings"
@@ -32,14 +33,24 @@ type state struct {
 	hasMQTTExpressions bool          // a topic permission or a scope limits the keys of MQTTExchange
 	mqttRights         atomic.Uint32 // the rights on MQTTExchange that are known to be given
 
+	// lastWrite and lastOther are the latest decisions on Put or Publish, and on other rights. A
+	// client that stays with one queue or exchange is checked against them without the lock.
+	lastWrite, lastOther atomic.Pointer[decision]
+
 	mu        sync.Mutex
-	decisions map[Resource]decision
+	decisions map[Resource]*decision
 	keys      map[keyQuestion]bool
 	matchers  map[keyQuestion]matcher // of the key rules, under a question without a key
 }
 
-// decision holds the rights on a resource that have been asked for so far, and which are given.
-type decision struct{ asked, given Right }
+// decision holds the rights on a resource that have been asked for so far, and which are given. It
+// never changes.
+type decision struct {
+	on           Resource
+	asked, given Right
+}
+
+var undecided decision
 
 type keyQuestion struct {
 	right         Right
@@ -130,19 +141,27 @@ func (p *Principal) missing(wanted Right, r Resource) Right {
 	case s.allowsAll && !r.internal && r.Kind != KindCluster && !(r.mqtt && s.limitsMQTT):
 		return 0
 	}
+	last := &s.lastOther
+	if wanted&(Put|Publish) != 0 {
+		last = &s.lastWrite
+	}
+	if d := last.Load(); d != nil && wanted&^d.given == 0 && d.on == r {
+		return 0
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	d := s.decisions[r]
+	d := cmp.Or(s.decisions[r], &undecided)
 	if open := wanted &^ d.asked; open != 0 {
 		given, err := p.decide(s, open, r)
 		if err != nil { // a busy machine may have caused the timeout, so the answer is not kept
 			p.table.refusals.log(p.table, "an expression of %s took too long on %v, and refuses", quote(p.id.Name), r)
 			return open&^given | wanted&d.asked&^d.given
 		}
-		d = decision{d.asked | open, d.given | given&open}
 		r.Name = strings.Clone(r.Name) // callers may pass a name that lies in a buffer
+		d = &decision{r, d.asked | open, d.given | given&open}
 		s.decisions = remember(s.decisions, r, d, len(r.Name))
 	}
+	last.Store(d)
 	return wanted &^ d.given
 }
 

@@ -4,6 +4,7 @@ import (
 	"encoding/hex"
 	"regexp"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/dlclark/regexp2"
@@ -45,6 +46,19 @@ func compile(pattern string) (matcher, error) {
 	}
 	backtracking.MatchTimeout = matchTimeout
 	return backtracking.MatchString, nil
+}
+
+// compileOnUse checks an expression now, and keeps its compiled form only from its first use. Most
+// users of a large table are not connected, and the collector would scan their programs all the time.
+func compileOnUse(pattern string) (matcher, error) {
+	if m, err := compile(pattern); err != nil || pattern == "" || matchesAll(pattern) {
+		return m, err
+	}
+	compiled := sync.OnceValue(func() matcher {
+		m, _ := compile(pattern) // it has compiled before
+		return m
+	})
+	return func(name string) (bool, error) { return compiled()(name) }, nil
 }
 
 // CheckPattern checks an expression of a permission. The error is an *InvalidError.

@@ -35,9 +35,9 @@ func (p *permissionRow) holder() holder { return holder{p.User, p.Vhost} }
 
 func (p *permissionRow) prepare() error {
 	var configure, write, read error
-	p.configure, configure = compile(p.Configure)
-	p.write, write = compile(p.Write)
-	p.read, read = compile(p.Read)
+	p.configure, configure = compileOnUse(p.Configure)
+	p.write, write = compileOnUse(p.Write)
+	p.read, read = compileOnUse(p.Read)
 	return cmp.Or(checkName("user", p.User), checkName("vhost", p.Vhost), configure, write, read)
 }
 

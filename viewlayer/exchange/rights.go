@@ -4,29 +4,16 @@ import (
 	"context"
 
 	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// allowPublish checks the publisher's rights on a message's exchange, and on its routing key and
-// those of CC and BCC. As in RabbitMQ, the bindings behind the exchange are not checked.
-func (r *Router) allowPublish(namespace string, to *Route) error {
-	p, name := to.Publisher, borrow(to.Message.Exchange)
-	if name == "" {
-		for _, key := range to.keys {
-			queue := access.QueueNamed(borrow(key))
-			if t, err := r.topics.FindBytes(namespace, key); err == nil {
-				queue = access.Topic(t)
-			}
-			if err := p.Allow(access.Put, queue); err != nil {
-				return err
-			}
-		}
-		return nil
-	}
-	if err := p.Allow(access.Publish, access.Exchange(name)); err != nil {
+// allowPublish checks a publisher's rights on a message's exchange, which is nil if it does not
+// exist, and on its routing key and those of CC and BCC. As in RabbitMQ, the bindings behind the
+// exchange are not checked.
+func allowPublish(p *access.Principal, x *exchange, to *Route) error {
+	name := borrow(to.Message.Exchange)
+	if err := p.Allow(access.Publish, access.Exchange(name)); err != nil || x == nil || x.matches != Topic {
 		return err
-	}
-	if x := to.lookUp(r.table.Load(), namespace, to.Message.Exchange); x == nil || x.matches != Topic {
-		return nil
 	}
 	for _, key := range to.keys {
 		if err := p.AllowKey(access.Publish, name, borrow(key)); err != nil {
@@ -34,6 +21,15 @@ func (r *Router) allowPublish(namespace string, to *Route) error {
 		}
 	}
 	return nil
+}
+
+// allowPut checks a publisher's right on the queue that a routing key of the default exchange
+// names. The queue is nil if it does not exist.
+func allowPut(p *access.Principal, queue *topic.Topic, key []byte) error {
+	if queue == nil {
+		return p.Allow(access.Put, access.QueueNamed(borrow(key)))
+	}
+	return p.Allow(access.Put, access.Topic(queue))
 }
 
 // AllowDeclare checks that a principal may declare an exchange, or look for it if passive is set.

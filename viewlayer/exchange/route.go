@@ -43,18 +43,22 @@ func (r *Router) Route(namespace string, m *message.Published, to *Route) error 
 	if err := to.begin(m); err != nil {
 		return err
 	}
-	if to.Publisher != nil && !to.Publisher.IsUnrestricted() {
-		if err := r.allowPublish(namespace, to); err != nil {
-			return err
-		}
+	checked := to.Publisher
+	if checked != nil && checked.IsUnrestricted() {
+		checked = nil
 	}
 	if len(m.Exchange) == 0 {
-		err := r.routeByName(namespace, to)
+		err := r.routeByName(namespace, checked, to)
 		r.keepBCC(to)
 		return err
 	}
 	t := r.table.Load()
 	x := to.lookUp(t, namespace, m.Exchange)
+	if checked != nil {
+		if err := allowPublish(checked, x, to); err != nil {
+			return err
+		}
+	}
 	switch {
 	case x == nil:
 		return &UnknownError{namespace, string(m.Exchange)}
@@ -89,10 +93,16 @@ func (r *Router) routeFrom(t *table, x *exchange, to *Route) error {
 	return nil
 }
 
-// routeByName is the default exchange: each routing key names a queue.
-func (r *Router) routeByName(namespace string, to *Route) error {
+// routeByName is the default exchange: each routing key names a queue. Unless checked is nil, that
+// principal needs the right to put on each.
+func (r *Router) routeByName(namespace string, checked *access.Principal, to *Route) error {
 	for _, key := range to.keys {
 		t, err := r.topics.FindBytes(namespace, key)
+		if checked != nil {
+			if err := allowPut(checked, t, key); err != nil {
+				return err
+			}
+		}
 		switch _, unknown := err.(*topic.UnknownError); {
 		case unknown:
 			to.Missed = true
@@ -117,7 +127,7 @@ func (r *Router) routeThrough(t *table, x *exchange, to *Route) error {
 		return nil
 	}
 	if len(x.alternate) == 0 {
-		return r.routeByName(x.Namespace, to)
+		return r.routeByName(x.Namespace, nil, to)
 	}
 	if alternate := to.lookUp(t, x.Namespace, x.alternate); alternate != nil {
 		to.exchanges.add(alternate)
