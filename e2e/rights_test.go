@@ -152,3 +152,27 @@ func TestWhatOneProtocolRefusesAllRefuse(t *testing.T) {
 		t.Errorf("the queue has %d messages, want the first and four of each writer", n)
 	}
 }
+
+// An operator must be able to shut out the client that has filled the disks.
+func TestRightsChangeWhileTheDisksAreFull(t *testing.T) {
+	t.Parallel()
+	w := startBacklog(t)
+	if w == nil {
+		return
+	}
+	declare(t, openChannel(t, dialAMQP(t, w.Nodes[0])), "orders", nil)
+	for _, b := range w.Nodes {
+		occupy(t, b, backlogDisk*3/4)
+	}
+	awaitMetric(t, "polylog_log_disk_full", 1, w.Nodes...)
+
+	loginSays(t, w.Nodes[0], "user add app", 0)
+	loginSays(t, w.Nodes[1], "permission set app ^x ^x ^orders$", 0)
+	app := rightsClient{t, w.Nodes[2], "app"}
+	get := func(ch *amqp.Channel) error { _, _, err := ch.Get("orders", false); return err }
+	must(t, app.byAMQP(get))
+	loginSays(t, w.Nodes[2], "permission set app ^x ^x ^x", 0)
+	if err := app.byAMQP(get); !errors.Is(err, errNoRight) {
+		t.Errorf("a get after the right was taken away: %v", err)
+	}
+}

@@ -5,14 +5,21 @@ import (
 	"crypto/tls"
 	"encoding/base64"
 	"errors"
+	"fmt"
+	"net"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/IBM/sarama"
 	paho "github.com/eclipse/paho.mqtt.golang"
 	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/sasl/oauth"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
 )
@@ -165,4 +172,43 @@ func TestExpiryClosesAConnectionUnlessItsTokenIsRenewed(t *testing.T) {
 	if renewed.UpdateSecret(g.Token("another", harness.AllScopes, time.Hour), "renewal") == nil {
 		t.Error("a renewal has changed the name")
 	}
+}
+
+// franz-go logs in again on the same connection before the session's lifetime ends (KIP-368).
+func TestAKafkaClientRenewsItsTokenWithoutReconnecting(t *testing.T) {
+	t.Parallel()
+	g := startGuarded(t)
+	var dials, logins atomic.Int64
+	var expired atomic.Bool
+	client, err := newKafkaClient(g.Broker,
+		kgo.Dialer(func(ctx context.Context, network, address string) (net.Conn, error) {
+			dials.Add(1)
+			return new(net.Dialer).DialContext(ctx, network, address)
+		}),
+		kgo.SASL(oauth.Oauth(func(context.Context) (oauth.Auth, error) {
+			life := time.Duration(3+logins.Add(1)/4) * time.Second // a busy machine needs a longer one
+			if expired.Load() {
+				life = -time.Second
+			}
+			return oauth.Auth{Token: g.Token("service", harness.AllScopes, life)}, nil
+		})))
+	must(t, err)
+	defer client.Close()
+	ask := func() error {
+		_, err := client.SeedBrokers()[0].Request(t.Context(), kmsg.NewPtrMetadataRequest())
+		return err
+	}
+	await(t, "a second login on one connection", func() error {
+		if err := ask(); err != nil || logins.Load() > dials.Load() {
+			return err
+		}
+		return errors.New("each connection has logged in once")
+	})
+	expired.Store(true)
+	await(t, "the refusal of an expired token", func() error {
+		if err := ask(); !errors.Is(err, kerr.SaslAuthenticationFailed) {
+			return fmt.Errorf("the request's error is %v", err)
+		}
+		return nil
+	})
 }

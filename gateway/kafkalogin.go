@@ -8,6 +8,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/config"
 	"github.com/polylog-broker/polylog/gateway/internal/management"
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
@@ -38,9 +39,7 @@ func (g *Gateway) isKafkaOpen(encrypted bool) bool {
 
 // admitsAnonymousKafka reports whether the client behind conn may do without a login.
 func (g *Gateway) admitsAnonymousKafka(conn net.Conn) bool {
-	remote, isTCP := conn.RemoteAddr().(*net.TCPAddr)
-	near := g.nearIf(g.plan.guess.guest)
-	isLocal := isTCP && (remote.IP.IsLoopback() || near != nil && near(remote))
+	isLocal := stream.IsLocal(conn.RemoteAddr(), g.nearIf(g.plan.guess.guest))
 	return g.plan.kafkaAuth.anonymous != "none" && (isLocal || g.isKafkaOpen(access.IsEncrypted(conn)))
 }
 

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/crypto/bcrypt"
 
 	"github.com/polylog-broker/polylog/gateway/config"
+	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
@@ -97,7 +98,7 @@ func (us *Users) LoginWhile(name, password string, remote net.Addr, present func
 	if err := us.checkPassword(name, password, present); err != nil {
 		return err
 	}
-	if us.byName[name].LoopbackOnly && !us.isLocal(remote) {
+	if us.byName[name].LoopbackOnly && !stream.IsLocal(remote, us.Near) {
 		return &LoopbackError{name}
 	}
 	return nil
@@ -117,10 +118,6 @@ func (us *Users) checkPassword(name, password string, present func() bool) error
 	return nil
 }
 
-func (us *Users) isLocal(remote net.Addr) bool {
-	return isLoopback(remote) || us.Near != nil && us.Near(remote)
-}
-
 // Password returns a user's password, for a challenge that the client answers without sending it. It
 // reports false if there is no such user, or the configuration has only a hash.
 func (us *Users) Password(name string) (string, bool) {
@@ -128,17 +125,6 @@ func (us *Users) Password(name string) (string, bool) {
 		return u.Password, true
 	}
 	return "", false
-}
-
-// isLoopback reports whether the address is on this machine. A socket of the file system is.
-func isLoopback(a net.Addr) bool {
-	switch a := a.(type) {
-	case *net.TCPAddr:
-		return a.IP.IsLoopback()
-	case *net.UnixAddr:
-		return true
-	}
-	return false
 }
 
 // OpenVhost checks that the vhost exists and that the user, who has logged in, may open it. The error is a *VhostUnknownError or a *VhostRefusedError.

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
@@ -66,18 +67,19 @@ func hostOf(c access.Client) string {
 
 // Password implements access.Logins.
 func (l *Logins) Password(name, password string, c access.Client) (access.Identity, error) {
+	u, known := l.table.User(name)
 	// A JSON Web Token has three parts, and the first is a JSON object in base64.
 	if l.Tokens != nil && strings.HasPrefix(password, "ey") && strings.Count(password, ".") == 2 {
 		id, err := l.token(password, c)
-		if err == nil || l.checkPassword(name, password, c) != nil {
+		if err == nil || l.checkPassword(name, u, known, password, c) != nil {
 			return id, l.logged(name, c, err)
 		}
 	}
-	before, _ := l.table.User(name)
-	err := l.checkPassword(name, password, c)
+	err := l.checkPassword(name, u, known, password, c)
 	if errors.Is(err, ErrCredentials) && l.table.CatchUp(context.Background()) {
-		if now, _ := l.table.User(name); fingerprint(now) != fingerprint(before) {
-			err = l.checkPassword(name, password, c)
+		before := fingerprint(u)
+		if u, known = l.table.User(name); fingerprint(u) != before {
+			err = l.checkPassword(name, u, known, password, c)
 		}
 	}
 	if err != nil {
@@ -91,12 +93,13 @@ func fingerprint(u access.User) string {
 	return u.Hash + string(u.Verifiers[access.SCRAMSHA256].StoredKey) + string(u.Verifiers[access.SCRAMSHA512].StoredKey)
 }
 
-func (l *Logins) checkPassword(name, password string, c access.Client) error {
+// checkPassword checks the password of u, or of a decoy if no user of that name is known.
+func (l *Logins) checkPassword(name string, u access.User, known bool, password string, c access.Client) error {
 	present := c.Present
 	if present == nil {
 		present = func() bool { return true }
 	}
-	u, known := l.table.User(name)
+	// A known user's login picks a decoy too, so that it takes the same time.
 	d := l.file.digest(name)
 	decoy, inLog := l.table.Decoy(binary.BigEndian.Uint64(d[:]))
 	switch {
@@ -199,7 +202,7 @@ func (l *Logins) admit(name string, c access.Client) (access.Identity, error) {
 	if u, _ := l.table.User(name); u.Fixed {
 		id.LoopbackOnly = l.file.byName[name].LoopbackOnly
 	}
-	if id.LoopbackOnly && !l.file.isLocal(c.Remote) {
+	if id.LoopbackOnly && !stream.IsLocal(c.Remote, l.file.Near) {
 		return access.Identity{}, l.logged(name, c, &LoopbackError{name})
 	}
 	return id, nil

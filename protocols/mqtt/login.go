@@ -2,10 +2,10 @@ package mqtt
 
 import (
 	"crypto/rand"
-	"net"
 	"strings"
 
 	"github.com/polylog-broker/polylog/protocols/mqtt/wire"
+	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -57,7 +57,7 @@ func (c *connection) login(p *wire.Connect, ack *wire.Connack) (id access.Identi
 		id, err = l.certificate(certified, c.asClient())
 	case name != "" || len(p.Password) > 0:
 		id, err = l.password(c.account.user, string(p.Password), c.asClient())
-	case admitted == AnonymousAll || admitted == AnonymousLocal && c.isLocal():
+	case admitted == AnonymousAll || admitted == AnonymousLocal && stream.IsLocal(c.conn.RemoteAddr(), c.server.opts.Near):
 		return l.anonymous(c.asClient()), nil
 	default:
 		return id, wire.Errorf(wire.NotAuthorized, "a user name is needed (see the broker's key mqtt.anonymous)")
@@ -75,13 +75,6 @@ func (c *connection) parseAccount(name string) account {
 
 func (c *connection) asClient() access.Client {
 	return access.Client{Remote: c.conn.RemoteAddr(), Present: c.isPresent, SASLprep: true}
-}
-
-// isLocal reports whether the client runs on this machine.
-func (c *connection) isLocal() bool {
-	remote, isTCP := c.conn.RemoteAddr().(*net.TCPAddr)
-	near := c.server.opts.Near
-	return isTCP && (remote.IP.IsLoopback() || near != nil && near(remote))
 }
 
 // tableLogins admits clients whose rights are in the table of permissions.

@@ -27,14 +27,18 @@ type edit struct {
 // change commits what plan has collected, on the condition that the table has not changed since.
 // It calls plan again after a conflict. A plan that changes nothing writes nothing.
 func (t *Table) change(ctx context.Context, by string, plan func(*edit) error) error {
-	t.CatchUp(ctx) // a plan may refuse for a row that another node has just written
-	for {
+	for caughtUp := false; ; {
 		e := &edit{t: t, values: map[string][]byte{}}
 		var version []byte
 		var err error
 		t.read(func(r *rows) { e.rows, version = r, r.version; err = plan(e) })
 		if err != nil || len(e.values) == 0 {
-			return err
+			// No commit checks this outcome, and it may be due to a change that this node lacks.
+			if caughtUp || !t.CatchUp(ctx) {
+				return err
+			}
+			caughtUp = true
+			continue
 		}
 		if !t.opts.Store.AllHaveRevision(revision) {
 			return ErrNotUpgraded
@@ -109,10 +113,10 @@ func (e *edit) checkHolder(h holder) error {
 	return &NotFoundError{"user", h.principal}
 }
 
-// removeGrants removes the grants of one holder, or only those that also accepts.
-func (e *edit) removeGrants(g *grants, also func(grant) bool) {
+// removeGrants removes those grants of one holder that match accepts.
+func (e *edit) removeGrants(g *grants, match func(grant) bool) {
 	g.keys.Scan(func(key string) bool {
-		if also == nil || also(e.rows.byKey[key]) {
+		if match(e.rows.byKey[key]) {
 			e.remove(key)
 		}
 		return true

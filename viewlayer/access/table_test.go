@@ -2,6 +2,7 @@ package access
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -97,15 +98,40 @@ func TestGrantsGoWithTheirUserOrVhost(t *testing.T) {
 	}
 }
 
+func TestAVhostWithMoreGrantsThanOneTransactionHoldsIsDeleted(t *testing.T) {
+	f := newFixture(t)
+	must(f.SetVhost(t.Context(), "admin", Vhost{Name: "large"}))
+	acls := make([]ACL, removedAtOnce)
+	for round := range 2 {
+		for i := range acls {
+			acls[i] = ACL{Principal: "app", Vhost: "large", Host: Everyone, Kind: KindTopic, Name: fmt.Sprint(round, "-", i), Operation: OperationRead}
+		}
+		f.ok(f.AddACLs(t.Context(), "admin", acls))
+	}
+	f.ok(f.DeleteVhost(t.Context(), "admin", "large"))
+	if !f.IsUsed() {
+		t.Fatal("one transaction removed all grants")
+	}
+	if f.ok(f.ForgetVhost(t.Context(), "large")); f.IsUsed() || len(f.DeletingVhosts()) > 0 {
+		t.Errorf("grants or the vhost are left; being deleted: %q", f.DeletingVhosts())
+	}
+}
+
+// nodeAndLaggingNode makes a change on one node. The other gets it only after some time.
+func nodeAndLaggingNode(t *testing.T, change func(here *fixture)) (here, there *fixture) {
+	order := logtest.New()
+	lagging := order.Node()
+	here = openFixture(t, logstore.Options{FS: vfs.NewMem(), Sequencer: order})
+	there = openFixture(t, logstore.Options{FS: vfs.NewMem(), Sequencer: lagging})
+	lagging.Hold()
+	change(here)
+	time.AfterFunc(catchUpLimit/2, lagging.Release)
+	return here, there
+}
+
 func TestOtherNodesFollowAChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		order := logtest.New()
-		lagging := order.Node()
-		here := openFixture(t, logstore.Options{FS: vfs.NewMem(), Sequencer: order})
-		there := openFixture(t, logstore.Options{FS: vfs.NewMem(), Sequencer: lagging})
-		lagging.Hold()
-		here.permit("app", "", "", ".*")
-		time.AfterFunc(catchUpLimit/2, lagging.Release)
+		here, there := nodeAndLaggingNode(t, func(here *fixture) { here.permit("app", "", "", ".*") })
 		p := there.enter("app") // waits for the user, instead of refusing
 
 		var told atomic.Bool
@@ -116,6 +142,15 @@ func TestOtherNodesFollowAChange(t *testing.T) {
 			t.Errorf("told: %v, error: %v", told.Load(), p.Err())
 		}
 		there.has(p, QueueNamed("q"), 0)
+	})
+}
+
+func TestAChangeIsNotRefusedForARowThatTheNodeLacks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		here, there := nodeAndLaggingNode(t, func(here *fixture) { here.addUser("app") })
+		must(there.SetPermission(t.Context(), "admin", everything("app", "/")))
+		synctest.Wait()
+		here.has(here.enter("app"), QueueNamed("q"), allRights)
 	})
 }
 

@@ -5,6 +5,8 @@ import (
 	"context"
 	"maps"
 	"slices"
+
+	"github.com/polylog-broker/polylog/logstore"
 )
 
 // descriptionMax bounds the bytes of a vhost's description.
@@ -105,8 +107,9 @@ func (t *Table) SetVhost(ctx context.Context, by string, v Vhost) (created bool,
 	return created, err
 }
 
-// DeleteVhost closes a vhost and deletes its grants. The caller then removes what is inside, and
-// calls ForgetVhost. After a crash between the two, DeletingVhosts names the vhost.
+// DeleteVhost closes a vhost, so that its grants no longer count. The caller then removes what
+// is inside, and calls ForgetVhost. After a crash between the two,
+// DeletingVhosts names the vhost.
 func (t *Table) DeleteVhost(ctx context.Context, by, name string) error {
 	return t.change(ctx, by, func(e *edit) error {
 		switch v, found := t.vhost(e.rows, name); {
@@ -116,12 +119,30 @@ func (t *Table) DeleteVhost(ctx context.Context, by, name string) error {
 			return &FixedError{"vhost", name, t.opts.File}
 		}
 		e.put(vhostPrefix+name, Vhost{Deleting: true})
-		for principal := range e.rows.held {
-			e.removeGrants(e.rows.of(principal, name), nil)
-		}
+		e.removeGrantsIn(name)
 		e.say("deleted the vhost %s", quote(name))
 		return nil
 	})
+}
+
+// removedAtOnce bounds the grants that one transaction removes with their vhost.
+const removedAtOnce = logstore.MaxOps / 4
+
+// removeGrantsIn removes grants of a vhost, and reports whether it got to all of them.
+func (e *edit) removeGrantsIn(vhost string) (all bool) {
+	all = true
+	for principal := range e.rows.held {
+		e.rows.of(principal, vhost).keys.Scan(func(key string) bool {
+			if all = len(e.values) < removedAtOnce; all {
+				e.remove(key)
+			}
+			return all
+		})
+		if !all {
+			break
+		}
+	}
+	return all
 }
 
 // DeletingVhosts returns the vhosts that were deleted and whose content may still exist. It leaves
@@ -138,12 +159,17 @@ func (t *Table) DeletingVhosts() (names []string) {
 	return names
 }
 
-// ForgetVhost frees the name of a deleted vhost whose content is gone.
-func (t *Table) ForgetVhost(ctx context.Context, name string) error {
-	return t.change(ctx, "", func(e *edit) error {
-		if v := e.rows.vhosts[name]; v != nil && v.Deleting {
-			e.remove(vhostPrefix + name)
-		}
-		return nil
-	})
+// ForgetVhost removes the last grants of a deleted vhost whose content is gone, and frees its name.
+func (t *Table) ForgetVhost(ctx context.Context, name string) (err error) {
+	for more := true; more && err == nil; {
+		err = t.change(ctx, "", func(e *edit) error {
+			if v := e.rows.vhosts[name]; v == nil || !v.Deleting {
+				more = false
+			} else if more = !e.removeGrantsIn(name); !more {
+				e.remove(vhostPrefix + name)
+			}
+			return nil
+		})
+	}
+	return err
 }

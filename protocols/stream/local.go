@@ -1,0 +1,15 @@
+package stream
+
+import "net"
+
+// IsLocal reports whether a client's address is on this machine. The function near may be nil; it
+// names further addresses that count, such as that of a container's host.
+func IsLocal(remote net.Addr, near func(net.Addr) bool) bool {
+	switch a := remote.(type) {
+	case *net.TCPAddr:
+		return a.IP.IsLoopback() || near != nil && near(a)
+	case *net.UnixAddr:
+		return true
+	}
+	return false
+}
