@@ -24,6 +24,7 @@ func (g *Gateway) newAMQP() (*amqp.Server, error) {
 	o := g.plan.amqp
 	o.Store, o.Router, o.Queues, o.Logins = g.store, g.views.router, g.views.queues, g.views.logins
 	o.Version, o.Now, o.Logger = g.opts.Version, g.now, partLogger(g.log, "amqp")
+	o.Clients = &g.clients
 	if g.node != nil {
 		o.Epoch = g.node.Epoch()
 	}

@@ -27,6 +27,7 @@ import (
 	"github.com/polylog-broker/polylog/protocols/amqp"
 	"github.com/polylog-broker/polylog/protocols/kafka"
 	"github.com/polylog-broker/polylog/protocols/mqtt"
+	"github.com/polylog-broker/polylog/protocols/stream"
 )
 
 // Options are what a Gateway is made of.
@@ -56,9 +57,10 @@ type Gateway struct {
 	bridges   container.Bridges // nil: nothing is guessed about clients
 	listeners []*listener
 	fronts    []front
-	amqp      *amqp.Server  // nil if it is off
-	kafka     *kafka.Server // likewise
-	mqtt      *mqtt.Server  // nil if it is off
+	amqp      *amqp.Server    // nil if it is off
+	kafka     *kafka.Server   // likewise
+	mqtt      *mqtt.Server    // nil if it is off
+	clients   stream.Registry // of all front-ends
 	httpLn    net.Listener
 	httpsLn   net.Listener
 	certs     *certificates

@@ -56,7 +56,7 @@ func (g *Gateway) serveAPI(w http.ResponseWriter, r *http.Request) {
 
 func (g *Gateway) managedCluster() management.Cluster {
 	self := g.opts.Config.Node
-	c := management.Cluster{Name: self, Node: self, Self: g.describeSelf}
+	c := management.Cluster{Name: self, Node: self, Self: g.describeSelf, Clients: &g.clients}
 	if g.node == nil {
 		return c
 	}

@@ -48,7 +48,7 @@ func (g *Gateway) openSessions() {
 // newMQTT makes the MQTT front-end.
 func (g *Gateway) newMQTT() *mqtt.Server {
 	o := g.plan.mqtt
-	o.Sessions, o.Logins = g.views.sessions, g.views.logins
+	o.Sessions, o.Logins, o.Clients = g.views.sessions, g.views.logins, &g.clients
 	o.Version, o.Logger = g.opts.Version, partLogger(g.log, "mqtt")
 	o.Near = g.nearIf(g.plan.guess.anonymous)
 	o.Memory = g.store.Memory()

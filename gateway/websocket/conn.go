@@ -52,6 +52,9 @@ type Conn struct {
 // Server returns the stream that the client of conn sends and receives by WebSocket.
 func Server(conn net.Conn, o *Options) *Conn { return &Conn{Conn: conn, options: o} }
 
+// IsWebSocket reports true. A front-end shows it to operators.
+func (c *Conn) IsWebSocket() bool { return true }
+
 // Write sends p as a binary frame. After a timeout, the next Write continues that frame.
 func (c *Conn) Write(p []byte) (n int, err error) {
 	c.writeMu.Lock()

@@ -23,13 +23,16 @@ type channel struct {
 	tx      *transaction // nil until tx.select
 	outcome chan error   // of the method that runs in the background, nil: there is none
 
-	confirming bool   // confirm.select
-	sequence   uint64 // of the last message published since
-	lastQueue  string // declared last: what an empty name stands for
-	prefetch   int    // of consumers to come, 0: no limit
-	consumers  map[string]*consumer
-	replies    replyConsumer
-	unsynced   bool // it acknowledged something since its last durable reply
+	// Operators read confirming, transactional, prefetch and consumers, so these change through show.
+	transactional bool
+	confirming    bool          // confirm.select
+	sequence      uint64        // of the last message published since
+	answered      atomic.Uint64 // the last sequence number that was confirmed or refused
+	lastQueue     string        // declared last: what an empty name stands for
+	prefetch      int           // of consumers to come, 0: no limit
+	consumers     map[string]*consumer
+	replies       replyConsumer
+	unsynced      bool // it acknowledged something since its last durable reply
 
 	// out orders what is written for the channel: the order of delivery tags is that of their frames, and nothing follows a close.
 	out       sync.Mutex
@@ -175,7 +178,7 @@ func (ch *channel) drop(tag string, c *consumer) error {
 // remove forgets a consumer.
 func (ch *channel) remove(tag string) {
 	ch.ledger.dismiss(ch.consumers[tag])
-	delete(ch.consumers, tag)
+	ch.c.show(func() { delete(ch.consumers, tag) })
 	if tag == ch.replies.tag {
 		ch.replies = replyConsumer{}
 	}
@@ -197,7 +200,8 @@ func (ch *channel) release(why queue.Why) {
 
 // forget frees the channel's number.
 func (ch *channel) forget() {
-	delete(ch.c.channels, ch.id)
+	ch.c.show(func() { delete(ch.c.channels, ch.id) })
+	ch.c.s.o.Clients.CloseChannel(&ch.c.listed)
 	ch.c.last = nil
 	ch.c.s.counts.channels.Add(-1)
 }

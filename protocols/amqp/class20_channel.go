@@ -17,8 +17,11 @@ func (c *connection) openChannel(id uint16, args []byte) error {
 	if err := c.admitChannel(); err != nil {
 		return raise(wire.ResourceError, "%v", err)
 	}
+	if err := c.s.o.Clients.OpenChannel(&c.listed); err != nil {
+		return raise(wire.NotAllowed, "%v", err)
+	}
 	ch := newChannel(c, id)
-	c.channels[id] = ch
+	c.show(func() { c.channels[id] = ch })
 	return ch.reply(&wire.ChannelOpenOk{})
 }
 

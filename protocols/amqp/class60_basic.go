@@ -123,7 +123,7 @@ func (ch *channel) qos(m *wire.BasicQos) error {
 		ch.ledger.change(func() { ch.ledger.limit = int(m.PrefetchCount) })
 	} else { // for each consumer to come; as in RabbitMQ, the channel's limit ends
 		ch.ledger.change(func() { ch.ledger.limit = 0 })
-		ch.prefetch = int(m.PrefetchCount)
+		ch.c.show(func() { ch.prefetch = int(m.PrefetchCount) })
 	}
 	return ch.reply(&wire.BasicQosOk{})
 }

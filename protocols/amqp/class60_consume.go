@@ -60,7 +60,7 @@ func (ch *channel) consume(m *wire.BasicConsume) error {
 		return err
 	}
 	to.queue.Store(of)
-	ch.consumers[tag] = to
+	c.show(func() { ch.consumers[tag] = to })
 	c.s.counts.consumers.Add(1)
 	if m.NoWait {
 		err = nil

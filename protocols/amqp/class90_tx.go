@@ -57,6 +57,7 @@ func (ch *channel) selectTx() error {
 	}
 	if ch.tx == nil {
 		ch.tx = &transaction{}
+		ch.c.show(func() { ch.transactional = true })
 	}
 	return ch.reply(&wire.TxSelectOk{})
 }

@@ -50,9 +50,11 @@ type connection struct {
 	recheckDue   atomic.Bool // the reader has yet to look at a change of rights
 	cutDue       atomic.Bool // the principal has lost the vhost, and a timer will end the connection
 
-	channels map[uint16]*channel
-	last     *channel // that the last frame was for
-	hasOwn   bool     // it declared an exclusive queue
+	listed stream.Client // see listing.go
+
+	channels map[uint16]*channel // changes through show
+	last     *channel            // that the last frame was for
+	hasOwn   bool                // it declared an exclusive queue
 
 	publisher publisher
 	settler   settler
@@ -138,12 +140,13 @@ type socketReader connection
 // countedWrites is a socket whose written bytes are counted.
 type countedWrites struct {
 	net.Conn
-	bytes *atomic.Int64
+	ofAll, ofOne *atomic.Int64
 }
 
 func (w countedWrites) Write(p []byte) (int, error) {
 	n, err := w.Conn.Write(p)
-	w.bytes.Add(int64(n))
+	w.ofAll.Add(int64(n))
+	w.ofOne.Add(int64(n))
 	return n, err
 }
 
@@ -166,6 +169,7 @@ func (r *socketReader) Read(p []byte) (int, error) {
 	c.receiving.EndIO(n)
 	if n > 0 {
 		c.s.counts.bytesRead.Add(int64(n))
+		c.listed.BytesRead.Add(int64(n))
 		c.out.Alive(2 * c.heartbeat) // a client behind a slow handler sends, but does not read
 	}
 	if errors.Is(err, os.ErrDeadlineExceeded) {
@@ -195,12 +199,14 @@ var errClosed = errors.New("the connection was closed in order")
 func (c *connection) run() {
 	defer c.endWaits()
 	defer c.sock.Close()
-	c.out = stream.NewWriter(countedWrites{c.sock, &c.s.counts.bytesWritten}, c.s.limits.WriteBytes, c.s.limits.WriteTimeout, c.drained)
+	counted := countedWrites{c.sock, &c.s.counts.bytesWritten, &c.listed.BytesWritten}
+	c.out = stream.NewWriter(counted, c.s.limits.WriteBytes, c.s.limits.WriteTimeout, c.drained)
 	c.openAccounts()
 	err := c.handshake()
 	if err == nil {
 		c.setSilence(2 * c.heartbeat)
 		err = c.serve()
+		c.s.o.Clients.Remove(&c.listed)
 		c.stopWatching()
 	} else {
 		c.s.counts.handshakesFailed.Add(1)

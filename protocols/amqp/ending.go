@@ -97,7 +97,7 @@ func (c *connection) takeDown(why queue.Why) {
 		}
 	}
 	c.s.counts.channels.Add(-int64(len(c.channels)))
-	c.channels = nil
+	c.show(func() { c.channels = nil })
 }
 
 // cancelConsumers takes all consumers of some channels away, many at a time: each has to hear from the other nodes. Nothing is delivered any more to those that

@@ -46,6 +46,10 @@ func (c *connection) handshake() error {
 		c.s.counts.loginsRefused.Add(1)
 		return explainIf(raise(wire.NotAllowed, "%v", err), wire.ConnectionOpenID)
 	}
+	if err := c.register(); err != nil {
+		c.stopWatching()
+		return explainIf(raise(wire.NotAllowed, "%v", err), wire.ConnectionOpenID)
+	}
 	c.opened = true
 	c.write(&wire.ConnectionOpenOk{})
 	return nil
@@ -113,11 +117,14 @@ func (c *connection) login(start *wire.ConnectionStartOk) error {
 		}
 		c.can = capabilities{has("consumer_cancel_notify"), has("connection.blocked"), has("authentication_failure_close")}
 	}
+	about := stream.About{Properties: properties.Bytes()}
 	if v, ok := properties.Get("connection_name"); ok {
 		if name, ok := v.Text(); ok {
 			c.name += fmt.Sprintf(" (%.*q)", nameShown, name)
+			about.Name = string(name)
 		}
 	}
+	c.listed.SetAbout(about)
 	return c.authenticate(string(start.Mechanism), start.Response)
 }
 

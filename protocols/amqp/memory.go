@@ -126,6 +126,7 @@ func (c *connection) block(reason string) {
 	c.s.counts.publishersBlocked.Add(1)
 	c.blocked.mu.Lock()
 	defer c.blocked.mu.Unlock()
+	c.listed.Blocked.Store(true)
 	if c.blocked.reasons++; c.blocked.reasons == 1 && c.can.blocked {
 		c.write(&wire.ConnectionBlocked{Reason: []byte(reason)})
 	}
@@ -134,7 +135,8 @@ func (c *connection) block(reason string) {
 func (c *connection) unblock() {
 	c.blocked.mu.Lock()
 	defer c.blocked.mu.Unlock()
-	if c.blocked.reasons--; c.blocked.reasons == 0 && c.can.blocked {
+	c.blocked.reasons--
+	if c.listed.Blocked.Store(c.blocked.reasons > 0); c.blocked.reasons == 0 && c.can.blocked {
 		c.write(&wire.ConnectionUnblocked{})
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/logging"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
+	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
@@ -31,6 +32,8 @@ type Options struct {
 	Logins access.Logins
 	Auth   Authenticator
 	Limits Limits
+	// Clients shows the connections to operators, and may refuse one. It may be nil.
+	Clients *stream.Registry
 
 	Node    string           // names the broker in what clients are told, and this one among those of a cluster
 	Epoch   uint64           // of the node in its cluster: two starts of it have different ones

@@ -303,6 +303,7 @@ func (c *connection) isGone() bool {
 func (c *connection) confirm(dues []due, safe bool) {
 	for _, d := range dues {
 		n := int64(d.last - d.first + 1)
+		d.ch.answered.Store(d.last)
 		d.ch.out.Lock()
 		if !d.ch.silent {
 			b := c.out.Begin()

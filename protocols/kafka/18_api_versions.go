@@ -23,6 +23,7 @@ func (c *call) apiVersions() {
 		c.respond(resp)
 		return
 	}
+	c.conn.setSoftware(req.ClientSoftwareName, req.ClientSoftwareVersion)
 	resp.ApiKeys, resp.FinalizedFeaturesEpoch = c.server.table.versions(), 0
 	if c.server.servesTransactions() {
 		resp.FinalizedFeatures, resp.FinalizedFeaturesEpoch = withTransactions, 1

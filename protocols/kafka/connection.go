@@ -17,6 +17,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/protocols/kafka/wire"
+	"github.com/polylog-broker/polylog/protocols/stream"
 )
 
 // connection is one client. Its reading goroutine (serve) decodes requests and runs their handlers, its writing goroutine (write) sends the answers in the order
@@ -30,6 +31,7 @@ type connection struct {
 	account   account
 	login     login
 	reviews   reviews
+	shown     stream.Client // see listing.go
 	// clientID is that of the request being handled. It belongs to the reading goroutine: a handler that goes on elsewhere takes it along.
 	clientID string
 	retries  retries
@@ -87,6 +89,7 @@ func (c *connection) serve() {
 	}()
 	c.expectLogin()
 	err := c.read()
+	c.server.opts.Clients.Remove(&c.shown)
 	c.accounts.receiving.Set(0)
 	if errors.Is(err, errDrain) || c.login.failure != nil {
 		c.settle()
@@ -253,6 +256,7 @@ func (c *connection) readFrame() (*frame, error) {
 	switch {
 	case err == nil:
 		c.server.figures.bytesIn.Add(int64(size) + 4)
+		c.shown.BytesRead.Add(int64(size) + 4)
 		return f, nil
 	case c.isDraining():
 		return nil, errDrain
@@ -316,7 +320,7 @@ func (c *connection) handle(f *frame) error {
 	if err != nil {
 		return err
 	}
-	c.clientID = h.ClientID
+	c.setClientID(h.ClientID)
 	held, err := c.decode(req, body)
 	if err != nil {
 		return err

@@ -87,8 +87,7 @@ func (c *connection) requireLogin(key int16) error {
 	}
 	o, vhost := &c.server.opts, c.server.opts.Vhost(c.net)
 	if o.Logins == nil {
-		c.become(access.Unrestricted(access.AnonymousName, vhost))
-		return nil
+		return c.become(access.Unrestricted(access.AnonymousName, vhost))
 	}
 	id, err := o.Logins.Anonymous(c.client()), error(nil)
 	if name := access.CertificateName(c.net); name != "" {
@@ -119,14 +118,17 @@ func (c *connection) enter(id access.Identity, vhost string) error {
 		return errOtherUser
 	}
 	p, err := table.Enter(id, vhost, "")
-	if err == nil {
-		c.become(p)
+	if err != nil {
+		return err
 	}
-	return err
+	return c.become(p)
 }
 
-func (c *connection) become(p *access.Principal) {
+func (c *connection) become(p *access.Principal) error {
 	if c.principal() == nil {
+		if err := c.register(p); err != nil {
+			return err
+		}
 		c.namespace, c.account = p.Vhost(), account{p.Vhost(), p.Name()}
 	}
 	c.login.stopWatching()
@@ -135,6 +137,7 @@ func (c *connection) become(p *access.Principal) {
 		c.login.unwatch = p.Watch(c.reviewSoon)
 		c.reviewSoon() // a change may have come before Watch, and a new token may give less
 	}
+	return nil
 }
 
 // client describes the connection to Logins.

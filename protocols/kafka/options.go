@@ -8,6 +8,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/logging"
+	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/group"
@@ -34,6 +35,8 @@ type Options struct {
 	// Logins checks who a client is, and holds the rights. Without it there are no logins, and every
 	// client may do everything in its vhost.
 	Logins access.Logins
+	// Clients shows the connections to operators, and may refuse one. It may be nil.
+	Clients *stream.Registry
 	// Anonymous reports whether the client behind conn may do without a login. Default: none may,
 	// if Logins is set. When its answers change, call Server.ReviewAnonymous.
 	Anonymous func(conn net.Conn) bool

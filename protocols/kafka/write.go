@@ -217,6 +217,7 @@ func (w *answerWriter) flush() error {
 	_, err := w.parts.WriteTo(c.net)
 	c.accounts.answers.EndIO(w.size)
 	c.server.figures.bytesOut.Add(int64(w.size))
+	c.shown.BytesWritten.Add(int64(w.size))
 	clear(whole)
 	w.parts, w.small, w.open, w.size = whole[:0], w.small[:0], 0, 0
 	return err

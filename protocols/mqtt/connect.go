@@ -40,6 +40,9 @@ func (c *connection) connect() error {
 	if r.Principal, err = c.server.logins.enter(id, c.account.vhost, c.client); err != nil {
 		return err
 	}
+	if err := c.register(r.Principal); err != nil {
+		return err
+	}
 	s, present, err := c.server.opts.Sessions.Connect(r)
 	if err != nil {
 		return err

@@ -48,7 +48,8 @@ type connection struct {
 	batch     *batch // publishes that are not stored yet
 	noWill    bool
 
-	outgoing outgoing // belongs to the session
+	outgoing outgoing      // belongs to the session
+	listed   stream.Client // see listing.go
 
 	mu       sync.Mutex
 	reason   error         // why the server ends the connection
@@ -77,6 +78,7 @@ type output struct {
 func (o output) Write(p []byte) (int, error) {
 	n, err := o.Conn.Write(p)
 	o.c.server.bytesWritten.Add(int64(n))
+	o.c.listed.BytesWritten.Add(int64(n))
 	return n, err
 }
 
@@ -182,7 +184,7 @@ func (c *connection) isPresent() bool {
 	c.conn.SetReadDeadline(time.Now().Add(stream.PresenceWait)) //nolint:errcheck // the read fails too
 	n, err := c.conn.Read(c.in.room(0))
 	c.in.add(n)
-	c.server.bytesRead.Add(int64(n))
+	c.countRead(n)
 	return n > 0 || err == nil || errors.Is(err, os.ErrDeadlineExceeded)
 }
 
@@ -200,7 +202,7 @@ func (c *connection) read(size int) error {
 		return c.readFailed(err, ending)
 	}
 	c.in.add(n)
-	c.server.bytesRead.Add(int64(n))
+	c.countRead(n)
 	return nil
 }
 

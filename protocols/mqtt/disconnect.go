@@ -63,6 +63,7 @@ func (c *connection) cut() { c.conn.Close() } //nolint:errcheck // nothing is le
 
 // end closes the session, tells the client why, and closes the connection.
 func (c *connection) end(cause error) {
+	c.server.opts.Clients.Remove(&c.listed)
 	c.Disconnect(cause)
 	c.releaseInput()
 	c.cutoff.Stop() // the time that the log takes is not the client's

@@ -44,8 +44,9 @@ type Options struct {
 	Anonymous Anonymous
 	Near      func(net.Addr) bool // reports further addresses that count as this machine; may be nil
 	Limits    Limits
-	Memory    *budget.Budget // nil: no limit
-	Version   string         // of the broker
+	Memory    *budget.Budget   // nil: no limit
+	Clients   *stream.Registry // shows the connections to operators, and may refuse one; may be nil
+	Version   string           // of the broker
 	// Logger receives the log lines. Without it Logf does, for all levels. Both may be nil.
 	Logger *slog.Logger
 	Logf   func(format string, args ...any)

@@ -113,7 +113,11 @@ func beginJSON(w http.ResponseWriter, status int) *json.Encoder {
 func (c *call) send(w http.ResponseWriter, answer any) error {
 	switch a := answer.(type) {
 	case list:
+		return c.sendList(w, indexed{list: a})
+	case indexed:
 		return c.sendList(w, a)
+	case selection:
+		return c.sendSelection(w, a)
 	case object:
 		writeJSON(w, http.StatusOK, c.columns().of(a))
 	case reply:

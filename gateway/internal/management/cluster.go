@@ -4,16 +4,20 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"maps"
+	"slices"
 	"sync"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/protocols/stream"
 )
 
 // Cluster is this node and the way to the others. A node that is alone leaves the last three nil.
 type Cluster struct {
 	Name, Node string
 	// Self describes this node. Counting its open files takes time, and is done only on request.
-	Self func(withFiles bool) Node
+	Self    func(withFiles bool) Node
+	Clients *stream.Registry // of this node
 
 	// Others lists the other members, each with whether it is live.
 	Others func() map[string]bool
@@ -43,16 +47,24 @@ type Listener struct {
 	Port     int
 }
 
-// question is what one node asks of all.
+// question is what one node asks of all. Without one of the pointers, it asks for the Node.
 type question struct {
 	Files bool // count the open files
+
+	List   *listQuestion  `json:",omitempty"`
+	Close  *closeQuestion `json:",omitempty"`
+	Counts *account       `json:",omitempty"`
 }
 
 // report is a node's answer.
 type report struct {
 	name string
 	err  error // the node is not running, or is silent
-	Node Node
+	Node Node  `json:",omitzero"`
+
+	List   selection     `json:",omitzero"`
+	Closed int           `json:",omitzero"`
+	Counts stream.Counts `json:",omitzero"`
 }
 
 // Answer answers the question of another node.
@@ -61,41 +73,59 @@ func (a *API) Answer(text []byte) []byte {
 	if json.Unmarshal(text, &q) != nil {
 		return nil
 	}
-	text, _ = json.Marshal(a.report(q)) // a report has only texts and numbers
+	r := a.report(q)
+	r.List.encode()
+	text, _ = json.Marshal(r) // a report has only texts, numbers and valid JSON
 	return text
 }
 
 func (a *API) report(q question) report {
-	return report{name: a.Cluster.Node, Node: a.Cluster.Self(q.Files)}
+	r := report{name: a.Cluster.Node}
+	switch {
+	case q.List != nil:
+		r.List = a.answerList(q.List)
+	case q.Close != nil:
+		r.Closed = a.closeHere(q.Close)
+	case q.Counts != nil:
+		r.Counts = a.Cluster.Clients.Counts(q.Counts.User, q.Counts.Vhost)
+	default:
+		r.Node = a.Cluster.Self(q.Files)
+	}
+	return r
 }
 
 // ask returns a report for each member of the cluster. This node's is the first.
 func (c *call) ask(q question) []report {
-	all := []report{c.report(q)}
-	if c.Cluster.Others == nil {
+	others := c.askOthers(c.ctx, q)
+	return append([]report{c.report(q)}, others()...)
+}
+
+// askOthers sends a question to the other members. The result waits for their reports.
+func (a *API) askOthers(ctx context.Context, q question) (wait func() []report) {
+	var all []report
+	var asking sync.WaitGroup
+	if a.Cluster.Others != nil {
+		text, _ := json.Marshal(q) // a question has only texts, numbers and flags
+		isLive := a.Cluster.Others()
+		all = make([]report, len(isLive))
+		for i, name := range slices.Sorted(maps.Keys(isLive)) {
+			if all[i] = (report{name: name, err: errNotRunning}); isLive[name] {
+				asking.Go(func() { all[i].err = a.askNode(ctx, text, &all[i]) })
+			}
+		}
+	}
+	return func() []report {
+		asking.Wait()
 		return all
 	}
-	text, _ := json.Marshal(q) // a question has only texts and flags
-	others := c.Cluster.Others()
-	reports := make(chan report, len(others))
-	var asking sync.WaitGroup
-	for name, isLive := range others {
-		asking.Go(func() {
-			r := report{name: name, err: errNotRunning}
-			if isLive {
-				var answer []byte
-				if answer, r.err = c.Cluster.Ask(c.ctx, name, text); r.err == nil {
-					r.err = json.Unmarshal(answer, &r)
-				}
-			}
-			reports <- r
-		})
+}
+
+func (a *API) askNode(ctx context.Context, question []byte, into *report) error {
+	answer, err := a.Cluster.Ask(ctx, into.name, question)
+	if err != nil {
+		return err
 	}
-	asking.Wait()
-	for range others {
-		all = append(all, <-reports)
-	}
-	return all
+	return json.Unmarshal(answer, into)
 }
 
 var errNotRunning = errors.New("the node is not running")

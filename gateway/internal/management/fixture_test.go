@@ -13,6 +13,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/auth"
 	"github.com/polylog-broker/polylog/gateway/config"
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
@@ -40,7 +41,7 @@ func newFixture(t *testing.T) fixture {
 	check(err)
 	t.Cleanup(func() { check(store.Close()) })
 	o := Options{Now: time.Now, MessageMax: 1 << 20, Topics: topic.Open(topic.Options{Store: store, Now: time.Now, NewID: newID})}
-	o.Cluster = Cluster{Node: "n", Self: func(bool) Node { return Node{} }}
+	o.Cluster = Cluster{Node: "n", Self: func(bool) Node { return Node{} }, Clients: new(stream.Registry)}
 	o.Logins, err = auth.Open(auth.Options{Store: store, Config: config.Default()})
 	check(err)
 	o.Router, err = exchange.Open(t.Context(), exchange.Options{Topics: o.Topics, NewID: newID})

@@ -2,9 +2,11 @@ package management
 
 import (
 	"cmp"
+	"encoding/json"
 	"fmt"
 	"io"
 	"maps"
+	"math"
 	"net/http"
 	"regexp"
 	"slices"
@@ -39,31 +41,247 @@ func listOf[T any](values []T, describe func(T) object) (l list) {
 	return l
 }
 
-func (c *call) sendList(w http.ResponseWriter, l list) error {
-	total := len(l)
-	isPaged := c.query.Get("page") != ""
-	var err error
-	if isPaged {
-		if l, err = c.filtered(l); err != nil {
-			return err
-		}
+// indexed is a list that may be long, with shortcuts. Each may be nil.
+type indexed struct {
+	list
+	// quick has the fields that are cheaper to find than a whole description, for sorting. Such a
+	// function gets an index of the list.
+	quick map[string]func(int) any
+	// aliases are further fields of quick in which the parameter name is looked for.
+	aliases []string
+	// prepare is told which items are described next.
+	prepare func([]row)
+}
+
+// row is an item with the key that it is sorted by. Nodes exchange rows as JSON.
+type row struct {
+	Vhost, Name string
+	Number      float64         `json:",omitzero"`
+	Text        string          `json:",omitzero"`
+	JSON        json.RawMessage // the description, once it is encoded
+
+	index    int // in its list
+	describe func() (object, error)
+}
+
+// selection is the first rows of a list after filtering and sorting, up to the end of the page.
+type selection struct {
+	Rows            []row
+	Total, Filtered int
+	Refusal         string `json:",omitzero"` // why a node has sent no rows
+
+	columns columns
+}
+
+// paging is the parameters page and page_size. The page is 0 if the whole list is asked for.
+type paging struct{ page, size int }
+
+func (c *call) paging() (p paging, err error) {
+	if c.query.Get("page") == "" {
+		return p, nil
 	}
-	if err := c.sort(l); err != nil {
+	if p.page, err = strconv.Atoi(c.query.Get("page")); err != nil || p.page < 1 {
+		return p, badRequest("page must be a number from 1")
+	}
+	p.size, err = strconv.Atoi(cmp.Or(c.query.Get("page_size"), strconv.Itoa(pageSizeDefault)))
+	if err != nil || p.size < 1 || p.size > pageSizeMax {
+		return p, badRequest("page_size must be a number from 1 to %d", pageSizeMax)
+	}
+	return p, nil
+}
+
+// end returns how many rows are needed.
+func (p paging) end() int {
+	if p.page == 0 || p.page > math.MaxInt32/pageSizeMax {
+		return math.MaxInt32
+	}
+	return p.page * p.size
+}
+
+func (c *call) sendList(w http.ResponseWriter, l indexed) error {
+	s, err := c.selectRows(l)
+	if err != nil {
 		return err
 	}
-	if isPaged {
-		return c.sendPage(w, l, total)
+	if p, _ := c.paging(); l.prepare != nil { // selectRows has checked the parameters
+		l.prepare(s.page(p))
 	}
-	e, columns, separator := beginJSON(w, http.StatusOK), c.columns(), ""
+	return c.sendSelection(w, s)
+}
+
+// selectRows applies the parameters name, use_regex, sort, sort_reverse and page. It never sorts more
+// than twice the rows that are needed, so an early page of a long list takes one pass.
+func (c *call) selectRows(l indexed) (selection, error) {
+	s := selection{Total: len(l.list), columns: c.columns()}
+	p, err := c.paging()
+	if err != nil {
+		return s, err
+	}
+	matches, err := c.nameFilter(l, p)
+	if err != nil {
+		return s, err
+	}
+	key, order, end := c.sortKey(l), c.order(), p.end()
+	isCut := false
+	for i := range l.list {
+		if !matches(i) {
+			continue
+		}
+		s.Filtered++
+		r := l.row(i)
+		if err := key(&r); err != nil {
+			return s, err
+		}
+		if isCut && order(r, s.Rows[end-1]) > 0 {
+			continue
+		}
+		if s.Rows = append(s.Rows, r); len(s.Rows)/2 >= end {
+			slices.SortFunc(s.Rows, order)
+			s.Rows, isCut = s.Rows[:end], true
+		}
+	}
+	slices.SortFunc(s.Rows, order)
+	s.Rows = s.Rows[:min(end, len(s.Rows))]
+	return s, nil
+}
+
+func (l list) row(i int) row {
+	return row{Vhost: l[i].vhost, Name: l[i].name, index: i, describe: l[i].describe}
+}
+
+// nameFilter reads the parameters name and use_regex. Like RabbitMQ, it ignores letter case, and
+// filters only a list with pages.
+func (c *call) nameFilter(l indexed, p paging) (func(int) bool, error) {
+	pattern := c.query.Get("name")
+	if pattern == "" || p.page == 0 {
+		return func(int) bool { return true }, nil
+	}
+	lower := strings.ToLower(pattern)
+	matches := func(text string) bool { return strings.Contains(strings.ToLower(text), lower) }
+	if c.query.Get("use_regex") == "true" {
+		re, err := regexp.Compile("(?i)" + pattern)
+		if err != nil {
+			return nil, badRequest("the parameter name: %v", err)
+		}
+		matches = re.MatchString
+	}
+	return func(i int) bool {
+		return matches(l.list[i].name) || slices.ContainsFunc(l.aliases, func(field string) bool {
+			text, _ := l.quick[field](i).(string)
+			return matches(text)
+		})
+	}, nil
+}
+
+// sortKey returns the function that gives a row the value of the field that the parameter sort names.
+func (c *call) sortKey(l indexed) func(*row) error {
+	field := c.query.Get("sort")
+	switch quick := l.quick[field]; {
+	case field == "" || field == "vhost":
+		return func(*row) error { return nil }
+	case field == "name":
+		return func(r *row) error { r.Text = r.Name; return nil }
+	case quick != nil:
+		return func(r *row) error { r.setKey(quick(r.index)); return nil }
+	case l.prepare != nil:
+		all := make([]row, len(l.list))
+		for i := range all {
+			all[i] = l.row(i)
+		}
+		l.prepare(all)
+	}
+	path := strings.Split(field, ".")
+	return func(r *row) error {
+		o, err := r.describe()
+		if r.setKey(valueAt(o, path)); isGone(err) {
+			return nil
+		}
+		return err
+	}
+}
+
+func (r *row) setKey(value any) {
+	switch v := value.(type) {
+	case int:
+		r.Number = float64(v)
+	case int64:
+		r.Number = float64(v)
+	case float64:
+		r.Number = v
+	case string:
+		r.Text = v
+	case bool:
+		r.Text = fmt.Sprint(v)
+	}
+}
+
+// order compares rows by their keys, and then by vhost and name.
+func (c *call) order() func(a, b row) int {
+	sign := 1
+	if c.query.Get("sort_reverse") == "true" {
+		sign = -1
+	}
+	return func(a, b row) int {
+		d := cmp.Compare(a.Number, b.Number)
+		if d == 0 {
+			d = strings.Compare(a.Text, b.Text)
+		}
+		if d == 0 {
+			d = cmp.Or(strings.Compare(a.Vhost, b.Vhost), strings.Compare(a.Name, b.Name), a.index-b.index)
+		}
+		return sign * d
+	}
+}
+
+// page returns the rows that are sent.
+func (s selection) page(p paging) []row {
+	end := p.end()
+	if p.page == 0 {
+		return s.Rows
+	}
+	return s.Rows[min(end-p.size, len(s.Rows)):min(end, len(s.Rows))]
+}
+
+// value returns what is sent for a row.
+func (s selection) value(r row) (any, error) {
+	if r.JSON != nil {
+		return r.JSON, nil
+	}
+	o, err := r.describe()
+	return s.columns.of(o), err
+}
+
+// values describes rows, and leaves out those whose object has been deleted meanwhile.
+func (s selection) values(rows []row) ([]any, error) {
+	all := []any{}
+	for _, r := range rows {
+		if v, err := s.value(r); err == nil {
+			all = append(all, v)
+		} else if !isGone(err) {
+			return nil, err
+		}
+	}
+	return all, nil
+}
+
+func (c *call) sendSelection(w http.ResponseWriter, s selection) error {
+	p, err := c.paging()
+	if err != nil {
+		return err
+	}
+	if p.page > 0 {
+		return s.sendPage(w, p)
+	}
+	e, separator := beginJSON(w, http.StatusOK), ""
 	io.WriteString(w, "[") //nolint:errcheck // the encoder reports that the client is gone
-	for _, it := range l {
-		o, err := it.describe()
+	for _, r := range s.Rows {
+		v, err := s.value(r)
 		if isGone(err) {
 			continue
 		}
 		if err == nil {
 			io.WriteString(w, separator) //nolint:errcheck // as above
-			separator, err = ",", e.Encode(columns.of(o))
+			separator, err = ",", e.Encode(v)
 		}
 		if err != nil {
 			panic(http.ErrAbortHandler) // the client must not see a regular end
@@ -73,98 +291,19 @@ func (c *call) sendList(w http.ResponseWriter, l list) error {
 	return nil
 }
 
-// filtered applies the parameters name and use_regex. Like RabbitMQ, it ignores letter case.
-func (c *call) filtered(l list) (list, error) {
-	pattern := c.query.Get("name")
-	if pattern == "" {
-		return l, nil
-	}
-	if c.query.Get("use_regex") != "true" {
-		pattern = regexp.QuoteMeta(pattern)
-	}
-	re, err := regexp.Compile("(?i)" + pattern)
-	if err != nil {
-		return nil, badRequest("the parameter name: %v", err)
-	}
-	return slices.DeleteFunc(l, func(it item) bool { return !re.MatchString(it.name) }), nil
-}
-
-func (c *call) sendPage(w http.ResponseWriter, l list, total int) error {
-	page, err := strconv.Atoi(c.query.Get("page"))
-	if err != nil || page < 1 {
-		return badRequest("page must be a number from 1")
-	}
-	size, err := strconv.Atoi(cmp.Or(c.query.Get("page_size"), strconv.Itoa(pageSizeDefault)))
-	if err != nil || size < 1 || size > pageSizeMax {
-		return badRequest("page_size must be a number from 1 to %d", pageSizeMax)
-	}
-	pages := (len(l) + size - 1) / size
-	if page > max(pages, 1) {
+func (s selection) sendPage(w http.ResponseWriter, p paging) error {
+	pages := (s.Filtered + p.size - 1) / p.size
+	if p.page > max(pages, 1) {
 		return badRequest("page_out_of_range")
 	}
-	items, columns := []object{}, c.columns()
-	for _, it := range l[(page-1)*size : min(page*size, len(l))] {
-		if o, err := it.describe(); err == nil {
-			items = append(items, columns.of(o))
-		} else if !isGone(err) {
-			return err
-		}
+	items, err := s.values(s.page(p))
+	if err != nil {
+		return err
 	}
 	writeJSON(w, http.StatusOK, object{
-		"items": items, "page": page, "page_size": size, "page_count": pages,
-		"item_count": len(items), "filtered_count": len(l), "total_count": total,
+		"items": items, "page": p.page, "page_size": p.size, "page_count": pages,
+		"item_count": len(items), "filtered_count": s.Filtered, "total_count": s.Total,
 	})
-	return nil
-}
-
-// sort orders a list by the field that the parameter sort names, and then by vhost and name.
-func (c *call) sort(l list) error {
-	slices.SortStableFunc(l, func(a, b item) int {
-		return cmp.Or(cmp.Compare(a.vhost, b.vhost), cmp.Compare(a.name, b.name))
-	})
-	if field := c.query.Get("sort"); field != "" && field != "vhost" {
-		if err := sortBy(l, strings.Split(field, ".")); err != nil {
-			return err
-		}
-	}
-	if c.query.Get("sort_reverse") == "true" {
-		slices.Reverse(l)
-	}
-	return nil
-}
-
-func sortBy(l list, path []string) error {
-	type keyed struct {
-		item
-		number float64
-		text   string
-	}
-	all := make([]keyed, len(l))
-	for i, it := range l {
-		if all[i] = (keyed{item: it, text: it.name}); path[0] == "name" {
-			continue
-		}
-		o, err := it.describe()
-		if err != nil && !isGone(err) {
-			return err
-		}
-		switch v := valueAt(o, path).(type) {
-		case int:
-			all[i].number = float64(v)
-		case int64:
-			all[i].number = float64(v)
-		case float64:
-			all[i].number = v
-		case string, bool:
-			all[i].text = fmt.Sprint(v)
-		}
-	}
-	slices.SortStableFunc(all, func(a, b keyed) int {
-		return cmp.Or(cmp.Compare(a.number, b.number), cmp.Compare(a.text, b.text))
-	})
-	for i := range all {
-		l[i] = all[i].item
-	}
 	return nil
 }
 

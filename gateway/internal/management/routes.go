@@ -20,6 +20,7 @@ type route struct {
 	bodyMax  int64 // 0: the constant bodyMax
 	anyVhost bool  // the vhost need not exist
 	local    bool  // the route also answers while the cluster has no majority
+	own      bool  // the route changes only what is the caller's own, unless that is an administrator
 	long     bool  // the route may take longTimeout
 }
 
@@ -98,6 +99,19 @@ var routes = []route{
 	{method: get, path: toExchange + "/{key}", tag: anyUser, serve: (*call).getBinding},
 	{method: del, path: toExchange + "/{key}", tag: anyUser, needs: bindRights("destination"), serve: (*call).deleteBinding},
 
+	{method: get, path: "connections", tag: anyUser, serve: listOfNodes(connectionList), local: true},
+	{method: get, path: "vhosts/{vhost}/connections", tag: anyUser, serve: listOfNodes(connectionList)},
+	{method: get, path: "connections/username/{user}", tag: anyUser, serve: listOfNodes(connectionList), local: true},
+	{method: del, path: "connections/username/{user}", tag: anyUser, serve: (*call).closeConnectionsOfUser, local: true, own: true},
+	{method: get, path: "connections/{connection}", tag: anyUser, serve: (*call).getConnection, local: true},
+	{method: del, path: "connections/{connection}", tag: anyUser, serve: (*call).closeConnection, local: true, own: true},
+	{method: get, path: "connections/{connection}/channels", tag: anyUser, serve: (*call).listChannelsOfConnection, local: true},
+	{method: get, path: "channels", tag: anyUser, serve: listOfNodes(channelList), local: true},
+	{method: get, path: "vhosts/{vhost}/channels", tag: anyUser, serve: listOfNodes(channelList)},
+	{method: get, path: "channels/{channel}", tag: anyUser, serve: (*call).getChannel, local: true},
+	{method: get, path: "consumers", tag: anyUser, serve: listOfNodes(consumerList), local: true},
+	{method: get, path: "consumers/{vhost}", tag: anyUser, serve: listOfNodes(consumerList)},
+
 	{method: get, path: "definitions", tag: admin, serve: (*call).export, long: true},
 	{method: get, path: "definitions/{vhost}", tag: admin, serve: (*call).export, long: true},
 	{method: post, path: "definitions", tag: admin, serve: (*call).importDefinitions, bodyMax: DefinitionsMax, long: true},
@@ -154,5 +168,5 @@ func (rt *route) match(parts []string) (values map[string]string, ok bool) {
 // 404 to mean that only this one is absent.
 var unserved = []string{
 	"policies", "operator-policies", "parameters", "global-parameters", "vhost-limits", "user-limits",
-	"shovels", "federation-links", "connections", "channels", "consumers",
+	"shovels", "federation-links",
 }

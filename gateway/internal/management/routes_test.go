@@ -17,7 +17,7 @@ func TestEveryRouteNamesWhatItNeeds(t *testing.T) {
 			t.Errorf("%s %s needs no tag", rt.method, rt.path)
 		}
 		changes := slices.ContainsFunc(rt.needs, func(n need) bool { return n.right&^access.Describe != 0 })
-		if rt.method != http.MethodGet && rt.tag != admin && !changes {
+		if rt.method != http.MethodGet && rt.tag != admin && !changes && !rt.own {
 			t.Errorf("%s %s needs no right", rt.method, rt.path)
 		}
 		for _, n := range rt.needs {
@@ -46,7 +46,7 @@ func TestEveryRouteRefusesWhoLacksWhatItNeeds(t *testing.T) {
 			}
 		}
 		refused := []string{"", "nobody", "untagged"}
-		changes := rt.method != http.MethodGet
+		changes := rt.method != http.MethodGet && !rt.own // see TestUsersSeeAndCloseOnlyTheirOwnConnections
 		if rt.tag != anyUser || strings.Contains(rt.path, "{vhost}") {
 			refused = append(refused, "outsider")
 		}

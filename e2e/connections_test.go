@@ -1,0 +1,84 @@
+package e2e
+
+import (
+	"encoding/json"
+	"net"
+	"net/http"
+	"net/url"
+	"testing"
+
+	"github.com/eclipse/paho.golang/paho"
+	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/polylog-broker/polylog/e2e/harness"
+)
+
+// awaitAPI waits until the answer to a GET has the texts.
+func awaitAPI(t *testing.T, b *harness.Broker, path string, texts ...string) {
+	t.Helper()
+	await(t, path, func() error { return expectText(askAPI(t, b, path), texts...) })
+}
+
+// closeByAPI closes the first connection that matches a text.
+func closeByAPI(t *testing.T, b *harness.Broker, text string) (name string) {
+	t.Helper()
+	var page struct{ Items []struct{ Name string } }
+	must(t, json.Unmarshal([]byte(askAPI(t, b, "connections?page=1&name="+text)), &page))
+	if len(page.Items) == 0 {
+		t.Fatalf("no connection matches %q", text)
+	}
+	name = url.PathEscape(page.Items[0].Name)
+	req, err := http.NewRequest(http.MethodDelete, "http://guest:guest@"+b.HTTP+"/api/connections/"+name, nil)
+	must(t, err)
+	req.Header.Set("X-Reason", "moving house")
+	res, err := http.DefaultClient.Do(req)
+	must(t, err)
+	if res.Body.Close(); res.StatusCode != http.StatusNoContent {
+		t.Fatalf("closing %s: %s", name, res.Status)
+	}
+	return name
+}
+
+func TestAnyNodeListsAndClosesTheClientsOfAllProtocols(t *testing.T) {
+	t.Parallel()
+	n := harness.StartCluster(t, harness.ClusterOptions{}).Nodes
+	conn, err := amqp.DialConfig("amqp://guest:guest@"+n[0].AMQP, amqp.Config{Properties: amqp.Table{"connection_name": "billing"}})
+	must(t, err)
+	closed := conn.NotifyClose(make(chan *amqp.Error, 1))
+	ch := openChannel(t, conn)
+	declare(t, ch, "jobs", amqp.Table{"x-single-active-consumer": true})
+	publishConfirmed(t, dialAMQP(t, n[2]), "jobs", "a", "b", "c")
+	must(t, ch.Qos(2, 0, false))
+	for _, tag := range []string{"first", "second"} {
+		_, err = ch.Consume("jobs", tag, false, false, false, false, nil)
+		must(t, err)
+	}
+
+	socket, err := net.Dial("tcp", n[1].MQTT)
+	must(t, err)
+	defer socket.Close()
+	told := make(chan *paho.Disconnect, 1)
+	device := paho.NewClient(paho.ClientConfig{Conn: socket, PacketTimeout: patience, OnServerDisconnect: func(d *paho.Disconnect) { told <- d }})
+	_, err = device.Connect(t.Context(), &paho.Connect{ClientID: "sensor-7", CleanStart: true, KeepAlive: 600})
+	must(t, err)
+	produce(t, kafkaClient(t, n[1], kgo.ClientID("ledger")), &kgo.Record{Topic: "jobs"})
+
+	awaitAPI(t, n[2], "connections?page=1&name=billing", `"connection_name":"billing"`, `"node":"n1"`, `"channels":1`, `"user":"guest"`)
+	awaitAPI(t, n[2], "connections?page=1&name=sensor", `"protocol":"MQTT 5-0"`, `"client_id":"sensor-7"`, `"timeout":600`)
+	awaitAPI(t, n[0], "connections?page=1&name=ledger", `"protocol":"Kafka"`, `"product":"kgo"`, `"user":"anonymous"`)
+	awaitAPI(t, n[1], "channels?page=1&name=on+n1", `"consumer_count":2`, `"messages_unacknowledged":2`, `"prefetch_count":2`)
+	awaitAPI(t, n[1], "consumers?page=1&columns=consumer_tag,activity_status",
+		`{"activity_status":"single_active","consumer_tag":"first"},{"activity_status":"waiting","consumer_tag":"second"}`)
+
+	closeByAPI(t, n[2], "billing")
+	if e := arrival(t, closed); e == nil || e.Code != amqp.ConnectionForced || e.Reason != "CONNECTION_FORCED - moving house" {
+		t.Errorf("the AMQP client was told %v", e)
+	}
+	awaitAPI(t, n[1], "queues/%2F/jobs", `"messages_ready":4`, `"consumers":0`)
+	closeByAPI(t, n[2], "sensor")
+	if d := arrival(t, told); d.ReasonCode != 0x98 || d.Properties.ReasonString != "moving house" {
+		t.Errorf("the MQTT client was told %#x, %q", d.ReasonCode, d.Properties.ReasonString)
+	}
+	awaitAPI(t, n[0], "connections/"+closeByAPI(t, n[0], "ledger"), "Object Not Found")
+}

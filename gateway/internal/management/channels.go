@@ -1,0 +1,134 @@
+package management
+
+import (
+	"strconv"
+	"strings"
+
+	"github.com/polylog-broker/polylog/protocols/stream"
+	"github.com/polylog-broker/polylog/viewlayer/access"
+)
+
+// channel is an AMQP channel of this node.
+type channel struct {
+	stream.Channel
+	conn *connection
+	name string
+}
+
+func (a *API) selectChannels(f clientFilter) (found []channel) {
+	for _, conn := range a.selectClients(f) {
+		if conn.Channels == nil {
+			continue
+		}
+		for _, ch := range conn.Channels() {
+			if f.Channel == 0 || f.Channel == ch.Number {
+				found = append(found, channel{ch, &conn, conn.name + " (" + strconv.Itoa(ch.Number) + ")"})
+			}
+		}
+	}
+	return found
+}
+
+func (a *API) channelsHere(f clientFilter) indexed {
+	all := a.selectChannels(f)
+	l := make(list, len(all))
+	for i := range all {
+		l[i] = item{all[i].conn.Vhost, all[i].name, func() (object, error) { return all[i].describe(f.Channel != 0), nil }}
+	}
+	return indexed{list: l, aliases: []string{"user"}, quick: map[string]func(int) any{
+		"user":                    func(i int) any { return all[i].conn.User },
+		"consumer_count":          func(i int) any { return len(all[i].Consumers) },
+		"messages_unacknowledged": func(i int) any { return all[i].Unacknowledged },
+	}}
+}
+
+func (ch *channel) describe(withConsumers bool) object {
+	conn := ch.conn
+	o := object{
+		"name": ch.name, "number": ch.Number, "node": conn.node, "vhost": conn.Vhost, "user": conn.User, "state": "running",
+		"confirm": ch.Confirm, "transactional": ch.Transactional, "consumer_count": len(ch.Consumers),
+		"prefetch_count": ch.Prefetch, "global_prefetch_count": ch.GlobalPrefetch,
+		"messages_unacknowledged": ch.Unacknowledged, "messages_unconfirmed": ch.Unconfirmed,
+		"connection_details": conn.withPeer(object{"name": conn.name}),
+	}
+	if withConsumers {
+		consumers := []object{}
+		for i := range ch.Consumers {
+			consumers = append(consumers, ch.describeConsumer(&ch.Consumers[i]))
+		}
+		o["consumer_details"] = consumers
+	}
+	return o
+}
+
+func (c *call) listChannelsOfConnection() (any, error) {
+	if _, err := c.getConnection(); err != nil {
+		return nil, err
+	}
+	return listOfNodes(channelList)(c)
+}
+
+// getChannel reads a name of the form "CONNECTION (NUMBER)".
+func (c *call) getChannel() (any, error) {
+	name, isClosed := strings.CutSuffix(c.path["channel"], ")")
+	i := strings.LastIndex(name, " (")
+	if !isClosed || i <= 0 {
+		return nil, errNotFound
+	}
+	f := c.clientFilter(monitor)
+	f.Connection = name[:i]
+	if f.Channel, _ = strconv.Atoi(name[i+2:]); f.Channel <= 0 {
+		return nil, errNotFound
+	}
+	return c.gatherOne(channelList, f)
+}
+
+// consumersHere lists the consumers of every queue that the caller may see, whichever user has them.
+func (a *API) consumersHere(f clientFilter) indexed {
+	caller, principals := f.Caller, map[string]*access.Principal{}
+	maySee := func(vhost, queue string) bool {
+		if principals[vhost] == nil {
+			principals[vhost] = a.table.Principal(*caller, vhost, "")
+		}
+		p := principals[vhost]
+		return p.Err() == nil && p.May(access.Describe, access.FindQueue(a.Topics, vhost, queue))
+	}
+	f.Caller = nil
+	var l list
+	for _, ch := range a.selectChannels(f) {
+		for i := range ch.Consumers {
+			of, vhost := &ch.Consumers[i], ch.conn.Vhost
+			if (f.Queue == "" || f.Queue == of.Queue) && (caller == nil || maySee(vhost, of.Queue)) {
+				// A consumer has no name of its own. This one orders the list, and is searched.
+				l = append(l, item{vhost, of.Queue + " " + of.Tag + " " + ch.name, func() (object, error) { return ch.describeConsumer(of), nil }})
+			}
+		}
+	}
+	return indexed{list: l}
+}
+
+func (ch *channel) describeConsumer(of *stream.Consumer) object {
+	conn, status := ch.conn, "up"
+	if of.SingleActive {
+		status = "single_active"
+	} else if of.Waiting {
+		status = "waiting"
+	}
+	return object{
+		"consumer_tag": of.Tag, "queue": object{"name": of.Queue, "vhost": conn.Vhost}, "active": !of.Waiting, "activity_status": status,
+		"exclusive": of.Exclusive, "ack_required": !of.NoAck, "prefetch_count": of.Prefetch, "messages_unacknowledged": of.Unacknowledged,
+		"consumer_timeout": of.Timeout.Milliseconds(), "arguments": describeStoredTable(of.Arguments),
+		"channel_details": conn.withPeer(object{
+			"name": ch.name, "number": ch.Number, "connection_name": conn.name, "node": conn.node, "user": conn.User,
+		}),
+	}
+}
+
+// consumersOfQueue describes the consumers of the queue that the path names.
+func (c *call) consumersOfQueue() ([]any, error) {
+	s, err := c.gather(listQuestion{Kind: consumerList, Of: c.clientFilter(monitor)})
+	if err != nil {
+		return nil, err
+	}
+	return s.values(s.Rows)
+}

@@ -1,0 +1,79 @@
+package amqp
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/polylog-broker/polylog/protocols/amqp/wire"
+	"github.com/polylog-broker/polylog/protocols/stream"
+)
+
+// register shows an opened connection to operators. The error is a limit's refusal.
+func (c *connection) register() error {
+	l, about := &c.listed, c.listed.About()
+	about.Heartbeat, about.ChannelMax, about.FrameMax = c.heartbeat, int32(c.channelMax), int32(c.frameMax)
+	l.SetAbout(about)
+	l.Protocol, l.User, l.Vhost, l.Conn = "AMQP 0-9-1", c.identity.Name, c.vhost, c.sock
+	l.Close, l.Channels = c.closeForOperator, c.describeChannels
+	return c.s.o.Clients.Add(l)
+}
+
+func (c *connection) closeForOperator(reason string) {
+	c.post(func() error { return raise(wire.ConnectionForced, "%s", reason) })
+	// The reader may be waiting for room on the disk, or for a client that does not read.
+	time.AfterFunc(2*c.s.limits.CloseTimeout, func() {
+		if c.waits.Err() == nil {
+			c.cut()
+		}
+	})
+}
+
+// show makes a change that describeChannels may see. Only the reader changes these fields, so it
+// reads them without the lock.
+func (c *connection) show(change func()) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	change()
+}
+
+func (c *connection) describeChannels() []stream.Channel {
+	c.mu.Lock()
+	channels := slices.Collect(maps.Values(c.channels))
+	c.mu.Unlock()
+	all := make([]stream.Channel, len(channels))
+	for i, ch := range channels {
+		all[i] = ch.describe()
+	}
+	return all
+}
+
+// describe takes one lock at a time, so it has no part in their order.
+func (ch *channel) describe() stream.Channel {
+	c, l := ch.c, &ch.ledger
+	c.mu.Lock()
+	d := stream.Channel{Number: int(ch.id), Confirm: ch.confirming, Transactional: ch.transactional, Prefetch: ch.prefetch}
+	consumers := slices.Collect(maps.Values(ch.consumers))
+	c.mu.Unlock()
+
+	answered := ch.answered.Load() // before the sequence, which is never lower
+	c.publisher.mu.Lock()
+	d.Unconfirmed = int(ch.sequence - answered)
+	c.publisher.mu.Unlock()
+
+	for _, to := range consumers {
+		s := to.queue.Load().Describe()
+		d.Consumers = append(d.Consumers, stream.Consumer{
+			Tag: string(to.tag), Queue: to.origin.Topic, NoAck: to.noAck, Prefetch: to.limit, Exclusive: s.Exclusive,
+			SingleActive: s.SingleActive, Waiting: s.Waiting, Timeout: s.Timeout, Arguments: s.Arguments.Bytes(),
+		})
+	}
+
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	d.GlobalPrefetch, d.Unacknowledged = l.limit, l.live
+	for i, to := range consumers {
+		d.Consumers[i].Unacknowledged = to.used
+	}
+	return d
+}

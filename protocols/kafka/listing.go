@@ -1,0 +1,35 @@
+package kafka
+
+import (
+	"fmt"
+
+	"github.com/polylog-broker/polylog/viewlayer/access"
+)
+
+// register shows a client to operators at its first login. The error is a limit's refusal.
+func (c *connection) register(p *access.Principal) error {
+	l := &c.shown
+	l.Protocol, l.User, l.Vhost, l.Conn = "Kafka", p.Name(), p.Vhost(), c.net
+	l.Close = func(reason string) { c.fail(fmt.Errorf("closed by an operator: %q", reason)) }
+	err := c.server.opts.Clients.Add(l)
+	if err != nil {
+		c.server.complain("kafka: refused the connection of %s: %v", c.remote, err)
+	}
+	return err
+}
+
+// setClientID notes the client id of a request.
+func (c *connection) setClientID(id string) {
+	if id != c.clientID {
+		about := c.shown.About()
+		c.clientID, about.Name = id, id
+		c.shown.SetAbout(about)
+	}
+}
+
+// setSoftware notes what ApiVersions says of the client (KIP-511).
+func (c *connection) setSoftware(name, version string) {
+	about := c.shown.About()
+	about.Product, about.Version = name, version
+	c.shown.SetAbout(about)
+}

@@ -1,0 +1,91 @@
+package stream
+
+import (
+	"net"
+	"strings"
+	"sync/atomic"
+	"time"
+)
+
+// Client is a connection as an operator sees it. A front-end sets the plain fields before it adds
+// the client to a Registry, and does not change them afterwards.
+type Client struct {
+	Protocol    string // with its version, such as "AMQP 0-9-1" or "MQTT 5-0"
+	User, Vhost string
+	Conn        net.Conn // for its addresses
+	Since       int64    // Unix ms; the registry sets it
+
+	// Close ends the connection, and tells the client the reason if the protocol can. It does not
+	// block, and any goroutine may call it.
+	Close func(reason string)
+	// Channels describes the open channels. Any goroutine may call it. It is nil for a protocol
+	// without channels.
+	Channels func() []Channel
+
+	BytesRead, BytesWritten atomic.Int64
+	Blocked                 atomic.Bool // the broker has stopped its publishing
+
+	about    atomic.Pointer[About]
+	channels atomic.Int32 // changes with the registry's lock held
+	place    int          // in the registry, from 1; the registry's lock guards it
+}
+
+// About is what a client has said of itself, and what it has agreed on with the broker.
+type About struct {
+	Name             string // AMQP's connection_name, or the client id
+	Product, Version string // of Kafka's client software
+	Properties       []byte // AMQP's field table
+
+	Heartbeat            time.Duration // or MQTT's keep alive; 0: none
+	ChannelMax, FrameMax int32
+}
+
+const (
+	textKept       = 255
+	propertiesKept = 4 << 10
+)
+
+// SetAbout keeps a copy of a. It cuts long texts and drops large properties, so that a client cannot
+// make the broker hold much for as long as it is connected.
+func (c *Client) SetAbout(a About) {
+	for _, text := range []*string{&a.Name, &a.Product, &a.Version} {
+		if len(*text) > textKept {
+			*text = strings.Clone((*text)[:textKept])
+		}
+	}
+	if len(a.Properties) > propertiesKept {
+		a.Properties = nil
+	}
+	a.Properties = append([]byte(nil), a.Properties...)
+	c.about.Store(&a)
+}
+
+// About returns what SetAbout has kept.
+func (c *Client) About() About {
+	if a := c.about.Load(); a != nil {
+		return *a
+	}
+	return About{}
+}
+
+// ChannelCount returns the number of open channels.
+func (c *Client) ChannelCount() int { return int(c.channels.Load()) }
+
+// Channel describes an AMQP channel.
+type Channel struct {
+	Number                      int
+	Confirm, Transactional      bool
+	Prefetch, GlobalPrefetch    int
+	Unacknowledged, Unconfirmed int
+	Consumers                   []Consumer
+}
+
+// Consumer describes an AMQP consumer.
+type Consumer struct {
+	Tag, Queue               string
+	Exclusive, NoAck         bool
+	SingleActive, Waiting    bool // of a queue with a single active consumer: it is that one, or not
+	Prefetch, Unacknowledged int
+	Timeout                  time.Duration // 0: none
+	Arguments                []byte        // a field table
+}
