@@ -10,7 +10,7 @@ func TestFullStateLetsClientsDrainButNotPileUp(t *testing.T) {
 	t.Parallel()
 	b := newBroker(t)
 	declare(t, b.open(), "old")
-	b.store.Memory().Measure(testMemory, testMemory)
+	b.store.Memory().Measure(testMemory+16<<20, testMemory) // the buffers used so far are deducted
 
 	_, err := b.open().QueueDeclare("new", true, false, false, false, nil)
 	refusedWith(t, err, wire.PreconditionFailed)
