@@ -19,6 +19,8 @@ type Server struct {
 	counts counters
 	serial atomic.Uint64 // of connections, which makes their names unique
 	roster *stream.Roster[*connection]
+
+	gatherAcksFor time.Duration // 0 on a single node
 }
 
 // New returns a server. The error says which option cannot be used.
@@ -35,7 +37,11 @@ func New(o Options) (*Server, error) {
 	}
 	o.log = logging.To(o.Logger, o.Logf)
 	o.Logf = o.log.Infof
-	return &Server{o: o, limits: limits, roster: stream.NewRoster[*connection]()}, nil
+	s := &Server{o: o, limits: limits, roster: stream.NewRoster[*connection]()}
+	if o.Store.IsFollowing() {
+		s.gatherAcksFor = gatherAcksFor
+	}
+	return s, nil
 }
 
 // Handle serves one connection until it ends, and closes it.

@@ -21,19 +21,24 @@ const (
 
 // settler hands to the queues what clients acknowledged, rejected and gave back. What comes together while it is at work is one transaction for each channel and each run of the same
 // kind, in the order in which it came. The credit of an acknowledged message is free when the settler takes it up, so that
-// many acknowledgements make the queue look once.
+// many acknowledgements make the queue look once. A node of a cluster treats acknowledgements apart (gatheredacks.go).
 type settler struct {
 	c *connection
 
-	mu       sync.Mutex
-	work     sync.Cond // the goroutine waits here
-	idle     sync.Cond // the reader waits here
-	waiting  []batch   // in the order in which they came
-	pending  int       // messages of waiting and of what is at work
-	running  bool
-	stopping bool
-	err      error
-	done     chan struct{}
+	mu        sync.Mutex
+	work      sync.Cond // the goroutine waits here
+	idle      sync.Cond // the reader waits here
+	waiting   []batch   // in the order in which they came
+	gathered  gatheredAcks
+	pending   int // messages that wait, are gathered or are being committed
+	goingBack int // those of them that are requeued
+	flushing  int // calls of flush
+	running   bool
+	stopping  bool
+	err       error
+	done      chan struct{}
+
+	woken []*consumer // scratch of add
 }
 
 // batch is messages of one channel that end in the same way.
@@ -66,16 +71,38 @@ func (s *settler) init(c *connection) {
 	s.done = make(chan struct{})
 }
 
-// add takes entries of a channel's ledger, and copies them.
+// add takes entries of a channel's ledger, and copies them. Only the reader adds acknowledgements.
 func (s *settler) add(ch *channel, how settlement, es []entry) {
 	if len(es) == 0 {
 		return
 	}
 	s.mu.Lock()
-	defer s.mu.Unlock()
 	for s.err == nil && s.pending >= settlePendingMax {
 		s.idle.Wait()
 	}
+	s.pending += len(es)
+	if !s.running {
+		s.running = true
+		go s.run()
+	}
+	gathers := how == acknowledged && s.mayGather()
+	if gathers {
+		s.gather(ch, es)
+	} else {
+		s.enqueue(ch, how, es)
+	}
+	if !gathers || s.areAcksDue() {
+		s.work.Signal()
+	}
+	s.mu.Unlock()
+	if gathers {
+		s.woken = (&batch{ch: ch, entries: es}).free(s.woken)
+		clear(s.woken)
+	}
+}
+
+// enqueue adds entries to those that wait, and copies them. The lock is held.
+func (s *settler) enqueue(ch *channel, how settlement, es []entry) {
 	n := len(s.waiting)
 	if n == 0 || s.waiting[n-1].ch != ch || s.waiting[n-1].how != how {
 		var spare []entry // of an earlier batch in this place
@@ -86,12 +113,9 @@ func (s *settler) add(ch *channel, how settlement, es []entry) {
 		n++
 	}
 	s.waiting[n-1].entries = append(s.waiting[n-1].entries, es...)
-	s.pending += len(es)
-	if !s.running {
-		s.running = true
-		go s.run()
+	if how.goesBack() {
+		s.goingBack += len(es)
 	}
-	s.work.Signal()
 }
 
 // run is the goroutine.
@@ -104,6 +128,11 @@ func (s *settler) run() {
 	)
 	s.mu.Lock()
 	for {
+		if s.err == nil && s.areAcksDue() {
+			if s.settleGathered(); len(s.waiting) == 0 {
+				continue
+			}
+		}
 		if len(s.waiting) == 0 || s.err != nil {
 			if s.err != nil {
 				s.pending = 0
@@ -117,7 +146,7 @@ func (s *settler) run() {
 		}
 		taken, s.waiting = s.waiting, taken[:0]
 		s.mu.Unlock()
-		n := 0
+		n, back := 0, 0
 		var err error
 		for i := range taken {
 			b := &taken[i]
@@ -130,7 +159,7 @@ func (s *settler) run() {
 				err = s.settle(b, leases)
 			}
 			if b.how.goesBack() { // not before they are back, or what waits behind them would be delivered first
-				woken = b.free(woken)
+				woken, back = b.free(woken), back+len(b.entries)
 			}
 			clear(b.entries)
 			*b = batch{entries: b.entries[:0]}
@@ -141,7 +170,7 @@ func (s *settler) run() {
 		clear(woken)
 		clear(leases)
 		s.mu.Lock()
-		s.pending -= n
+		s.pending, s.goingBack = s.pending-n, s.goingBack-back
 		if err != nil && s.err == nil {
 			s.err = err
 		}
@@ -206,7 +235,10 @@ func (s *settler) settle(b *batch, leases []queue.Lease) error {
 func (s *settler) flush() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.flushing++
+	defer func() { s.flushing-- }()
 	for s.err == nil && s.pending > 0 {
+		s.work.Signal()
 		if err := s.c.s.o.Store.Available(); err != nil {
 			return err
 		}
