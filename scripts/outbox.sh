@@ -30,7 +30,7 @@ install() {
 	postgres
 	server /usr/sbin/mariadbd mariadb-server-core ''
 	server /usr/bin/mariadb mariadb-client-core ''
-	../scripts/peers.sh rabbitmq
+	../scripts/peers.sh rabbitmq-debian
 }
 
 command=${1-}

@@ -1,7 +1,9 @@
 #!/usr/bin/env bash
-# Installs the brokers that Polylog is compared with: RabbitMQ and Mosquitto from Debian's packages,
-# without starting their services, and Apache Kafka and mochi-mqtt under bin/peers. e2e/harness
+# Installs the brokers that Polylog is compared with: RabbitMQ 4, Apache Kafka and mochi-mqtt under
+# bin/peers, and Mosquitto from Debian's package, without starting its service. RabbitMQ 4 comes from
+# conda-forge; without micromamba, mamba or conda, Debian's RabbitMQ takes its place. e2e/harness
 # starts them. The arguments name some of rabbitmq, kafka, mosquitto and mochi; the default is all.
+# rabbitmq-debian names Debian's RabbitMQ.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . scripts/install.sh
@@ -18,6 +20,23 @@ debian_service() {
 # With a version, `go install` builds outside of our module and leaves go.mod alone.
 mochi() { GOBIN=$PWD/bin/peers/mochi go install github.com/mochi-mqtt/server/v2/cmd@v2.7.9; }
 
+# fill_with_conda LIST FOLDER: installs the packages of the list from conda-forge.
+fill_with_conda() {
+	rmdir "$2" # conda wants to create the folder
+	"$conda" create --quiet --yes --prefix "$2" --override-channels --channel conda-forge --file "$1" >/dev/null || exit 1
+}
+
+rabbitmq() {
+	local list=e2e/harness/rabbitmq-conda.txt conda
+	changed "$list" bin/peers/rabbitmq || return 0
+	if conda=$(command -v micromamba || command -v mamba || command -v conda) &&
+		(install_list peers fill_with_conda "$list" bin/peers/rabbitmq); then
+		return
+	fi
+	echo "peers: RabbitMQ 4 cannot be had from conda-forge; using Debian's RabbitMQ"
+	debian_service rabbitmq-server
+}
+
 kafka() {
 	if ! have_all java; then
 		echo 'peers: installing default-jre-headless'
@@ -29,9 +48,9 @@ kafka() {
 [ $# -gt 0 ] || set -- rabbitmq kafka mosquitto mochi
 for peer in "$@"; do
 	case $peer in
-	rabbitmq) debian_service rabbitmq-server ;;
+	rabbitmq-debian) debian_service rabbitmq-server ;;
 	mosquitto) debian_service mosquitto ;;
-	kafka | mochi) "$peer" ;;
+	rabbitmq | kafka | mochi) "$peer" ;;
 	*)
 		printf 'peers: unknown broker %q; rabbitmq, kafka, mosquitto and mochi are known\n' "$peer" >&2
 		exit 2

@@ -17,6 +17,35 @@ import (
 // rabbitScripts matches where distributions put RabbitMQ's own scripts. The ones in PATH change the user and the folder.
 const rabbitScripts = "/usr/lib/rabbitmq/lib/rabbitmq_server-*/sbin/rabbitmq-server"
 
+// rabbitConda is where scripts/peers.sh puts RabbitMQ 4 with its Erlang, from the project's root.
+const rabbitConda = "bin/peers/rabbitmq"
+
+// findRabbitMQ prefers RabbitMQ 4 to the distribution's. It fills in a hutch's script, version and
+// environment, and returns the port mapper of the same Erlang.
+func (h *hutch) findRabbitMQ() (epmd string, err error) {
+	root, err := Root()
+	if err != nil {
+		return "", err
+	}
+	prefix := filepath.Join(root, filepath.FromSlash(rabbitConda))
+	home, bin := filepath.Join(prefix, "lib", "rabbitmq"), filepath.Join(prefix, "bin")
+	if found, _ := filepath.Glob(filepath.Join(home, "plugins", "rabbit-[0-9]*")); len(found) > 0 {
+		h.script, h.version = filepath.Join(home, "sbin", "rabbitmq-server"), strings.TrimPrefix(filepath.Base(found[0]), "rabbit-")
+		h.env = []string{"PATH=" + bin + string(filepath.ListSeparator) + os.Getenv("PATH")}
+		return filepath.Join(bin, "epmd"), nil
+	}
+	found, _ := filepath.Glob(rabbitScripts) // the pattern is valid
+	if len(found) == 0 {
+		return "", &NotInstalledError{"RabbitMQ", prefix + " and " + rabbitScripts}
+	}
+	h.script = found[len(found)-1]
+	_, h.version, _ = strings.Cut(filepath.Base(filepath.Dir(filepath.Dir(h.script))), "-")
+	if epmd, err = exec.LookPath("epmd"); err != nil {
+		return "", &NotInstalledError{"RabbitMQ", "epmd"}
+	}
+	return epmd, nil
+}
+
 // LaunchRabbitMQ starts a RabbitMQ with default settings (guest/guest, vhost /) on a free port, and waits until it serves. It is a node of its own: no other
 // RabbitMQ on this machine is touched. config is added to its configuration file, in RabbitMQ's "new style"; a line that configures the management plugin turns it on.
 func LaunchRabbitMQ(config ...string) (*Peer, error) {
@@ -54,8 +83,7 @@ func LaunchRabbitMQCluster(nodes int, config ...string) (*PeerCluster, error) {
 		} else {
 			// One after the other: those that start at once may each begin a cluster. The first is there, so the others join it.
 			lines = append(slices.Clone(config), "cluster_formation.peer_discovery_backend = classic_config",
-				"cluster_formation.classic_config.nodes.1 = "+first.name, "cluster_formation.classic_config.nodes.2 = "+n.name,
-				"cluster_formation.randomized_startup_delay_range.min = 0", "cluster_formation.randomized_startup_delay_range.max = 0")
+				"cluster_formation.classic_config.nodes.1 = "+first.name, "cluster_formation.classic_config.nodes.2 = "+n.name)
 		}
 		if err := n.start(lines); err != nil {
 			return nil, errors.Join(err, c.Close())
@@ -76,15 +104,10 @@ type hutch struct {
 }
 
 func newHutch() (*hutch, error) {
-	found, err := filepath.Glob(rabbitScripts)
-	if err != nil || len(found) == 0 {
-		return nil, &NotInstalledError{"RabbitMQ", rabbitScripts}
-	}
-	h := &hutch{script: found[len(found)-1]}
-	_, h.version, _ = strings.Cut(filepath.Base(filepath.Dir(filepath.Dir(h.script))), "-")
-	epmd, err := exec.LookPath("epmd")
+	h := &hutch{}
+	epmd, err := h.findRabbitMQ()
 	if err != nil {
-		return nil, &NotInstalledError{"RabbitMQ", "epmd"}
+		return nil, err
 	}
 	port, err := FreePort()
 	if err != nil {
@@ -95,7 +118,7 @@ func newHutch() (*hutch, error) {
 	}
 	// Erlang's port mapper would be started as a daemon that stays. One of our own, as a child, is there before.
 	mapper := strconv.Itoa(port)
-	h.env = []string{"ERL_EPMD_PORT=" + mapper, "ERL_EPMD_ADDRESS=127.0.0.1", "HOME=" + h.temp}
+	h.env = append(h.env, "ERL_EPMD_PORT="+mapper, "ERL_EPMD_ADDRESS=127.0.0.1", "HOME="+h.temp)
 	h.mapper, err = startProcess("epmd", filepath.Join(h.temp, "epmd.log"), h.env, []string{epmd, "-port", mapper, "-address", "127.0.0.1"})
 	if err == nil {
 		err = h.mapper.awaitReady(peerReadyLimit, func() error { return dialable(net.JoinHostPort("127.0.0.1", mapper)) })
