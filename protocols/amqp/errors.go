@@ -75,7 +75,8 @@ func explain(err error) *exception {
 		return &exception{code: wire.NotImplemented, text: text}
 	case is[*queue.LockedError](err):
 		return &exception{code: wire.ResourceLocked, text: text}
-	case is[*queue.InequivalentError](err), is[*queue.ArgumentError](err), is[*queue.MoveError](err), is[*queue.InUseError](err), is[*queue.NotEmptyError](err), is[*topic.ConfigError](err):
+	case is[*queue.InequivalentError](err), is[*queue.ArgumentError](err), is[*queue.MoveError](err), is[*queue.InUseError](err), is[*queue.NotEmptyError](err), is[*topic.ConfigError](err),
+		is[*queue.LimitError](err):
 		return &exception{code: wire.PreconditionFailed, text: text}
 	case is[*topic.NameError](err), is[*queue.ExclusiveError](err), is[*queue.InternalError](err), is[*exchange.InternalTopicError](err):
 		return &exception{code: wire.AccessRefused, text: text}

@@ -75,10 +75,11 @@ func (r *Router) autoDelete(ctx context.Context, id string) error {
 	}
 	return untilNoConflict(func() error {
 		stamp, inUse := r.usage(x)
-		if stamp == nil || inUse {
+		now, err := r.find(x.Namespace, x.Name) // a policy may have changed its value
+		if stamp == nil || inUse || err != nil || now.id != id {
 			return nil
 		}
-		return r.delete(ctx, x, logstore.KeyUnchanged(stampPrefix+id, stamp))
+		return r.delete(ctx, now, logstore.KeyUnchanged(stampPrefix+id, stamp))
 	})
 }
 

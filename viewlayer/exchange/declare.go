@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/policy"
 )
 
 // Declare creates an exchange, or checks that it exists with the same properties. Errors:
@@ -97,7 +98,8 @@ func (r *Router) create(ctx context.Context, d *Declaration) error {
 		}
 	}
 	key := exchangeKey(d.Namespace, d.Name)
-	raw, err := encodeExchange(idText(r.newID()), d)
+	policies := r.policies.Of(d.Namespace)
+	raw, err := encodeExchange(idText(r.newID()), d, policies.Match(policy.Exchange, d.Name).Encode())
 	if err == nil && predeclared[d.Name] == nil {
 		err = r.store.Memory().AdmitState(2*entryBytes + 2*len(raw))
 	}
@@ -105,7 +107,7 @@ func (r *Router) create(ctx context.Context, d *Declaration) error {
 		return err
 	}
 	return r.commit(ctx, logstore.Txn{
-		If: []logstore.Condition{logstore.KeyAbsent(key)},
+		If: []logstore.Condition{logstore.KeyAbsent(key), policies.Unchanged()},
 		Do: []logstore.Op{logstore.Put(key, raw)},
 	})
 }

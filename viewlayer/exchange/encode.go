@@ -46,7 +46,7 @@ func bindingEnds(key string) (sourceID, destinationID string) {
 	return ids[:idLength], ids[idLength : 2*idLength]
 }
 
-func encodeExchange(id string, d *Declaration) ([]byte, error) {
+func encodeExchange(id string, d *Declaration, applied string) ([]byte, error) {
 	var f message.TableBuilder
 	f.Text("id", id)
 	f.Text("namespace", d.Namespace)
@@ -55,6 +55,9 @@ func encodeExchange(id string, d *Declaration) ([]byte, error) {
 	f.Bool("durable", d.Durable)
 	f.Bool("auto-delete", d.AutoDelete)
 	f.Bool("internal", d.Internal)
+	if applied != "" {
+		f.Text("policies", applied)
+	}
 	return encodeValue(&f, d.Arguments)
 }
 
@@ -74,6 +77,7 @@ func decodeExchange(raw []byte) (*exchange, error) {
 	if x.id, x.raw = string(textOf(f, "id")), raw; len(x.id) != idLength {
 		return nil, errors.New("the stored exchange has no id")
 	}
+	x.impose(string(textOf(f, "policies")))
 	return x, nil
 }
 

@@ -58,6 +58,8 @@ type exchange struct {
 	id  string // differs from that of every other exchange or topic; empty until it is stored
 	raw []byte // its value in the store
 
+	applied string // its policies, as package policy encodes them
+
 	matches      Type         // see Declaration.matching
 	standIn      *topic.Topic // of a delayed exchange in a table, see delayed.go
 	alternate    []byte       // nil: none; empty: the default exchange

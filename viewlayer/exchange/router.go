@@ -7,6 +7,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/logging"
+	"github.com/polylog-broker/polylog/viewlayer/policy"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -27,6 +28,7 @@ type Router struct {
 	newID  func() topic.ID
 	log    logging.Printer
 
+	policies    *policy.Table
 	subscribers Subscribers
 	gate        Gate
 
@@ -41,6 +43,8 @@ type Router struct {
 func Open(ctx context.Context, o Options) (*Router, error) {
 	r := &Router{store: o.Topics.Store(), topics: o.Topics, newID: o.NewID, log: logging.To(o.Logger, o.Logf), seed: o.NewID()}
 	r.topics.Attach(r)
+	r.policies = policy.Open(policy.Options{Store: r.store, NewID: o.NewID, Logger: o.Logger})
+	r.policies.Attach(r)
 	r.mirror.restart(r.store)
 	r.Refresh()
 	if r.store.IsFollowing() {

@@ -40,7 +40,7 @@ var fateTexts = [fates]string{
 // has a length limit, or in which messages have died, has one.
 type account struct {
 	t     *topic.Topic
-	limit lengthLimit
+	limit atomic.Pointer[versionedLimit] // see View.limitOf
 	gauge gauge
 	// admitting is held from measuring the queue until the admitted messages are ordered. It is
 	// taken before Queue.taking and Holder.acting.
@@ -72,12 +72,30 @@ func (v *View) accountOf(t *topic.Topic) *account {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	a := v.accounts[t.ID]
-	if a == nil || t.Adopted && !a.t.Adopted {
-		r, _ := rulesOf(t, v.requeue) // every use of the queue reports the error
-		a = &account{t: t, limit: r.length, admitting: newTurn()}
+	if a == nil {
+		a = &account{t: t, admitting: newTurn()}
 		v.accounts[t.ID] = a
 	}
 	return a
+}
+
+// versionedLimit is the length limit that one version of a topic has.
+type versionedLimit struct {
+	t    *topic.Topic
+	most length
+}
+
+// limitOf returns a queue's length limit in the latest version that this node has read.
+func (v *View) limitOf(a *account) *versionedLimit {
+	t, l := a.t.Latest(), a.limit.Load()
+	if l == nil || l.t != t {
+		l = &versionedLimit{t, noLimit}
+		if r, err := rulesOf(t, v.requeue); err == nil { // every use of the queue reports the error
+			l.most = r.length.most
+		}
+		a.limit.Store(l)
+	}
+	return l
 }
 
 // exists reports whether a topic has not been deleted.

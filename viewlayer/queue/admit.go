@@ -16,6 +16,7 @@ import (
 // room is how full a queue with the overflow reject-publish is, during one transaction.
 type room struct {
 	*account
+	most          length // the limit when the transaction began
 	stored, added length
 	credit        int64 // how many messages the queue's consumers on this node would take at once
 	surveyed      bool
@@ -23,15 +24,15 @@ type room struct {
 
 // roomIn measures a queue. A deleted queue is empty.
 func (v *View) roomIn(ctx context.Context, a *account, p precision) (r *room, err error) {
-	r = &room{account: a}
-	if a.limit.most.bytes != never {
+	r = &room{account: a, most: v.limitOf(a).most}
+	if r.most.bytes != never {
 		err = v.awaitReadable(ctx)
 	}
 	if err == nil {
-		r.stored, err = v.measure(a, p)
+		r.stored, err = v.measure(a, r.most, p)
 	}
 	if err != nil && !v.exists(a.t) {
-		return &room{account: a, surveyed: true}, nil
+		return &room{account: a, most: r.most, surveyed: true}, nil
 	}
 	return r, err
 }
@@ -43,7 +44,7 @@ func (r *room) fits(size int) bool {
 	if gone := min(r.credit, l.messages-1); gone > 0 {
 		l = l.minus(length{gone, (l.bytes - int64(size)) / (l.messages - 1) * gone})
 	}
-	return !l.exceeds(r.limit.most)
+	return !l.exceeds(r.most)
 }
 
 func (r *room) add(size int) { r.added = r.added.plus(length{1, int64(size)}) }
@@ -106,7 +107,7 @@ func (a *admission) survey(ctx context.Context, r *room) error {
 	defer q.taking.pass()
 	q.expireBeforeCount(ctx)
 	r.credit = q.credit()
-	r.stored, err = a.v.measure(r.account, exactly)
+	r.stored, err = a.v.measure(r.account, r.most, exactly)
 	return err
 }
 

@@ -48,14 +48,16 @@ const (
 	timeoutMax          = 1<<31 - 1 // ms, 24 days
 )
 
-// rulesOf reads what a topic's declaration says.
+// rulesOf reads what a topic's declaration and its policies say.
 func rulesOf(t *topic.Topic, standard Placement) (rules, error) {
 	args, err := argumentsOf(t)
 	if err != nil {
 		return rules{}, err
 	}
-	r, err := parseRules(t.Name, args, standard)
-	r.topic = t
+	r, err := parseImposed(t.Name, args, AppliedTo(t), standard)
+	if r.topic = t; t.Imposed() != nil {
+		r.earlierTTLs = parseTTLSteps(t.Imposed().TTLs)
+	}
 	return r, err
 }
 

@@ -57,7 +57,7 @@ func (v *View) Deleting(t *topic.Topic) []logstore.Op {
 	if t.MayHaveHoles() && t.MayHoldSettled() {
 		ops = append(ops, logstore.Remove(ofTopic(replayPrefix, t.ID)))
 	}
-	if t.Arguments != nil {
+	if hasRules(t) {
 		ops = append(ops, logstore.Remove(ofTopic(usePrefix, t.ID)))
 		ops = append(ops, v.deletingParked(t)...)
 	}

@@ -15,7 +15,7 @@ import (
 // delivery limit. The transaction that removes it also appends its dead letters, so after any crash
 // the message is in its queue or in the targets (docs/decisions/0033-dead-letters.md).
 
-// deadLettering is what a queue's declaration says about its dead letters.
+// deadLettering is what a queue's rules say about its dead letters.
 type deadLettering struct {
 	exchange    []byte // nil: messages that die are dropped
 	routingKey  []byte // nil: they keep their own
@@ -37,7 +37,7 @@ func readLetterStrategy(a *arguments, name string, r *rules) {
 
 // ReusesKeys implements exchange.Gate.
 func (v *View) ReusesKeys(t *topic.Topic) bool {
-	if t.Arguments == nil {
+	if !hasRules(t) {
 		return false
 	}
 	r, err := rulesOf(t, v.requeue)
@@ -66,15 +66,20 @@ type deathRun struct {
 var errNoRoom = errors.New("the transaction has no room for more dead letters")
 
 // add notes the death of a message that has been read, and writes its dead letter.
-func (d *deaths) add(ctx context.Context, q *Queue, part int, it *item, reason message.Reason) (err error) {
+func (d *deaths) add(ctx context.Context, q *Queue, part int, it *item, reason message.Reason) error {
+	return d.addBy(ctx, &q.rules().letters, q, part, it, reason)
+}
+
+// addBy is add under rules that the caller has loaded. The message may be nil if they name no exchange.
+func (d *deaths) addBy(ctx context.Context, letters *deadLettering, q *Queue, part int, it *item, reason message.Reason) (err error) {
 	if d.post != nil && !d.whole && d.post.letters.Bytes() > moveBytes {
 		return errNoRoom
 	}
 	f := fateNoExchange
-	if q.rules().letters.exchange != nil {
-		f, err = d.open(q.v).sendDead(ctx, q, part, it, reason)
+	if letters.exchange != nil {
+		f, err = d.open(q.v).sendDead(ctx, letters, q, part, it, reason)
 	}
-	if err == nil && q.rules().letters.atLeastOnce && f != fateSent && f != fateTooLarge {
+	if err == nil && letters.atLeastOnce && f != fateSent && f != fateTooLarge {
 		f, err = d.post.park(q)
 	}
 	if err == nil {
@@ -87,8 +92,8 @@ func (d *deaths) add(ctx context.Context, q *Queue, part int, it *item, reason m
 // queue would grow without bound.
 func (d *deaths) addRefused(ctx context.Context, q *Queue, it *item) (err error) {
 	f := fateRefused
-	if q.rules().length.lettersRefused && q.rules().letters.exchange != nil {
-		f, err = d.open(q.v).sendDead(ctx, q, 0, it, message.MaxLength)
+	if r := q.rules(); r.length.lettersRefused && r.letters.exchange != nil {
+		f, err = d.open(q.v).sendDead(ctx, &r.letters, q, 0, it, message.MaxLength)
 	}
 	if err == nil {
 		d.note(q, message.MaxLength, f)
@@ -105,9 +110,9 @@ func (d *deaths) note(q *Queue, reason message.Reason, f fate) {
 
 // addHeld is add for a message of a claim. It reads the message only if a letter is due.
 func (d *deaths) addHeld(ctx context.Context, c *claim, offset int64, reason message.Reason) error {
-	q := c.q
-	if q.rules().letters.exchange == nil {
-		return d.add(ctx, q, c.part, nil, reason)
+	q, letters := c.q, &c.q.rules().letters
+	if letters.exchange == nil {
+		return d.addBy(ctx, letters, q, c.part, nil, reason)
 	}
 	it, err := d.open(q.v).finder.find(q.v.store, c.shard, offset)
 	if err != nil && !isDeleted(q.goneOr(err)) {
@@ -116,7 +121,7 @@ func (d *deaths) addHeld(ctx context.Context, c *claim, offset int64, reason mes
 	if it == nil {
 		return nil // the message was deleted while it was out
 	}
-	return d.add(ctx, q, c.part, it, reason)
+	return d.addBy(ctx, letters, q, c.part, it, reason)
 }
 
 func (d *deaths) open(v *View) *post {

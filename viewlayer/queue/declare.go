@@ -33,7 +33,8 @@ type Status struct {
 // Declare creates a queue, adopts an implicit topic as the queue, or checks that the queue exists
 // with the same properties. Another topic of Kafka or MQTT counts as a durable queue without
 // arguments. The error is a *topic.UnknownError (passive), *LockedError, *InequivalentError,
-// *ArgumentError, *InternalError, *topic.NameError (also for reserved names), or the store's.
+// *ArgumentError, *LimitError, *InternalError, *topic.NameError (also for reserved names), or the
+// store's.
 func (v *View) Declare(ctx context.Context, d Declaration) (Status, error) {
 	d, err := v.withDefaultType(d)
 	if err != nil {
@@ -50,7 +51,7 @@ func (v *View) Declare(ctx context.Context, d Declaration) (Status, error) {
 		if errors.As(err, &unknown) && !d.Passive {
 			t, err = v.create(ctx, d)
 			var there *topic.ExistsError
-			if errors.As(err, &there) {
+			if errors.As(err, &there) || errors.Is(err, logstore.ErrConflict) {
 				continue
 			}
 		}
@@ -91,6 +92,9 @@ func (q *Queue) declared(ctx context.Context) (Status, error) {
 
 func (v *View) create(ctx context.Context, d Declaration) (*topic.Topic, error) {
 	s, err := v.specOf(d)
+	if err == nil {
+		err = v.govern(&s, d, false)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -130,9 +134,8 @@ func (v *View) specOf(d Declaration) (s topic.Spec, err error) {
 	if s.Arguments, err = encodeArguments(d.Arguments); err != nil {
 		return s, err
 	}
-	// The TTL and the arrivalGrace count from a record's arrival, whatever time a Kafka producer sets.
-	if r.ttl != never || s.Overflow == topic.DropHead {
-		s.Config = map[string]string{topic.ConfigTimestampType: "LogAppendTime"}
+	if r.countsFromArrival() {
+		s.Config = map[string]string{topic.ConfigTimestampType: logAppendTime}
 	}
 	if r.stream {
 		s.AckPolicy = topic.Retain
@@ -148,8 +151,7 @@ func (v *View) specOf(d Declaration) (s topic.Spec, err error) {
 			return s, err
 		}
 	}
-	err = v.addDefaultPolicy(d, &s)
-	return s, err
+	return s, nil
 }
 
 // noteOwner ties an exclusive queue to its connection, given the outcome of its creation.

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"slices"
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
@@ -126,14 +125,15 @@ func (e *Expirer) findDue(topics []*topic.Topic) (due []*watch) {
 		if t.MovedTo != "" {
 			continue // neither its messages nor the queue itself expire
 		}
-		if t.Arguments == nil && e.isEmpty(t) {
+		if !hasRules(t) && !e.v.hasRecords(t) {
 			continue // nothing can be due, and a watch would add a quarter to an idle queue's memory
 		}
 		w := e.watches[t.ID]
-		if w == nil {
+		if w == nil || w.t != t && !w.t.Imposed().Equal(t.Imposed()) {
 			w = &watch{pause: expiryPause}
+			_, w.parks = e.v.parkedShard(t)                    // it outlives the policy that asked for it
 			if r, err := rulesOf(t, e.v.requeue); err == nil { // every use of the queue reports the error
-				w.expires, w.parks, w.pause = r.expires, r.letters.atLeastOnce, r.expiryPause()
+				w.expires, w.pause = r.expires, r.expiryPause()
 			}
 			e.watches[t.ID] = w
 		}
@@ -148,14 +148,6 @@ func (e *Expirer) findDue(topics []*topic.Topic) (due []*watch) {
 	}
 	maps.DeleteFunc(e.watches, func(_ topic.ID, w *watch) bool { return w.round != e.round })
 	return due
-}
-
-// isEmpty reports whether a queue has no messages.
-func (e *Expirer) isEmpty(t *topic.Topic) bool {
-	return !slices.ContainsFunc(t.Shards, func(sh logstore.Shard) bool {
-		live, _ := e.v.store.Live(sh) // a deleted queue has none
-		return live > 0
-	})
 }
 
 // idleTime returns for how long the rounds have found the queue unused.

@@ -27,6 +27,7 @@ func (l length) exceeds(limit length) bool {
 // a change, so it is right whichever node or protocol has added or removed messages.
 type gauge struct {
 	mu       sync.Mutex
+	weighs   bool // the lengths below include bytes
 	shards   map[logstore.Shard]*weights
 	returned map[int64]length // by the offset of the index record
 }
@@ -66,14 +67,17 @@ type measuring struct {
 
 // measure returns the length of a queue. The bytes are 0 unless they are limited, and they leave out
 // the messages that are not readable yet.
-func (v *View) measure(a *account, p precision) (total length, err error) {
+func (v *View) measure(a *account, limit length, p precision) (total length, err error) {
 	m := measuring{gauge: &a.gauge, v: v, precision: p}
-	if a.limit.most.bytes != never {
+	if limit.bytes != never {
 		m.finder = v.finders.Get().(*finder)
 		defer v.recycle(m.finder)
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if weighs := m.finder != nil; weighs != m.weighs { // a policy has changed the limit
+		m.weighs, m.shards, m.returned = weighs, nil, nil
+	}
 	t := v.latest(a.t)
 	for part, sh := range t.Shards {
 		c := newCursor(t.ID, part)

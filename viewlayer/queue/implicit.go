@@ -24,6 +24,9 @@ func (v *View) adopt(ctx context.Context, t *topic.Topic, d Declaration) (*topic
 		return t, nil // the group has no offsets in partitions that the adoption would add
 	}
 	s, err := v.specOf(d)
+	if err == nil {
+		err = v.govern(&s, d, v.hasRecords(t))
+	}
 	if err != nil {
 		return nil, err
 	}

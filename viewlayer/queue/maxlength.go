@@ -13,7 +13,7 @@ import (
 // after a publish, a take without deliveries removes its oldest messages. The other two modes refuse
 // messages instead, see admit.go (docs/decisions/0034-length-limits.md).
 
-// lengthLimit is what a queue's declaration says about its length.
+// lengthLimit is what a queue's rules say about its length.
 type lengthLimit struct {
 	most           length
 	refuses        bool
@@ -44,8 +44,12 @@ func (v *View) overLimit(t *topic.Topic) (l length, err error) {
 		return length{}, nil
 	}
 	a := v.accountOf(t)
+	limit := v.limitOf(a)
+	if limit.t.Overflow != topic.DropHead { // a policy has just changed it
+		return length{}, nil
+	}
 	for _, p := range [...]precision{atMost, exactly} {
-		if l, err = v.measure(a, p); err != nil || !l.exceeds(a.limit.most) {
+		if l, err = v.measure(a, limit.most, p); err != nil || !l.exceeds(limit.most) {
 			return length{}, err
 		}
 	}

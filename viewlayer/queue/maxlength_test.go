@@ -16,7 +16,7 @@ import (
 
 // offer publishes messages in one transaction through the gate, and returns how many were refused.
 func (s *stand) offer(queue string, bodies ...string) int {
-	g, to := exchange.Gathering{Gate: s.v}, []*topic.Topic{s.find(queue).t}
+	g, to := exchange.Gathering{Gate: s.v}, []*topic.Topic{s.find(queue).Topic()}
 	for _, body := range bodies {
 		s.check(g.Add(to, &message.Published{Body: []byte(body)}, s.clock.Load()))
 	}
@@ -46,10 +46,10 @@ func TestTheGaugeIsExactOverManyPieces(t *testing.T) {
 			}
 		}
 		s.check(h.Requeue(t.Context(), back, Nacked))
-		if got, err := s.v.measure(a, atMost); err != nil || want.exceeds(got) {
+		if got, err := s.v.measure(a, s.v.limitOf(a).most, atMost); err != nil || want.exceeds(got) {
 			t.Fatalf("step %d: at most %v, but there are %v: %v", step, got, want, err)
 		}
-		if got, err := s.v.measure(a, exactly); err != nil || got != want {
+		if got, err := s.v.measure(a, s.v.limitOf(a).most, exactly); err != nil || got != want {
 			t.Fatalf("step %d: measured %v, want %v: %v", step, got, want, err)
 		}
 	}

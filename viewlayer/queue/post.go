@@ -41,10 +41,10 @@ func (p *post) close() {
 }
 
 // sendDead adds the dead letter of a message, and returns what becomes of the message.
-func (p *post) sendDead(ctx context.Context, q *Queue, part int, it *item, reason message.Reason) (fate, error) {
+func (p *post) sendDead(ctx context.Context, letters *deadLettering, q *Queue, part int, it *item, reason message.Reason) (fate, error) {
 	death := message.Death{
 		Origin: message.Origin{Topic: q.t.Name, Partition: int32(part)}, Reason: reason, Time: p.now,
-		Exchange: q.rules().letters.exchange, RoutingKey: q.rules().letters.routingKey,
+		Exchange: letters.exchange, RoutingKey: letters.routingKey,
 	}
 	if p.writer.Write(it.rec, it.ts, &death, &p.letter) != nil {
 		return fateTooLarge, nil

@@ -55,7 +55,8 @@ func (r *retryRules) delays(why Why) bool {
 
 // delay returns min(r.min * max(1, failed), r.max) without overflow.
 func (r *retryRules) delay(failed uint32) int64 {
-	if steps := int64(max(1, failed)); steps <= r.max/r.min {
+	// r.min is 0 if a policy has ended the delays since the caller decided on one.
+	if steps := int64(max(1, failed)); steps <= r.max/max(r.min, 1) {
 		return steps * r.min
 	}
 	return r.max
@@ -118,7 +119,7 @@ func (v *View) countDelayed(prefix string) (n int64) {
 
 // Delayed returns how many messages wait for a retry. They are neither ready nor unacknowledged.
 func (q *Queue) Delayed() int64 {
-	if !q.rules().retry.enabled() {
+	if r := q.rules(); !r.retry.enabled() && r.topic.Imposed() == nil { // a former policy may have delayed some
 		return 0
 	}
 	return q.v.countDelayed(ofTopic(retryPrefix, q.t.ID))

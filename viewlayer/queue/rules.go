@@ -6,8 +6,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// rules are what a queue's declaration and its topic's settings say. A rules value never changes:
-// a changed topic replaces it. An operation whose steps must agree loads the value once.
+// rules are what a queue's declaration, its policies and its topic's settings say. A rules value
+// never changes: a changed topic replaces it. An operation whose steps must agree loads it once.
 type rules struct {
 	topic *topic.Topic // the version that the rules were read from
 
@@ -16,6 +16,7 @@ type rules struct {
 	limit       int64         // a message that failed more often dies; negative: never
 	counted     bool          // deliveries show the count of failures
 	ttl         int64         // ms that a message may wait, or never
+	earlierTTLs ttlSteps      // of the messages that arrived before a policy changed the TTL
 	expires     time.Duration // how long the queue may be unused; 0: for ever
 	dedupWindow int64         // ms for which an id is remembered; 0: no deduplication
 	stream      bool          // consumers take nothing away, see stream.go

@@ -61,8 +61,12 @@ func (d *Declaration) namesAckPolicy() bool {
 	return ok && !v.IsVoid()
 }
 
-// addDefaultPolicy gives a durable queue the broker's ack policy, unless its declaration has one.
+// addDefaultPolicy gives a durable queue the broker's ack policy, unless its declaration or its
+// policy has one.
 func (v *View) addDefaultPolicy(d Declaration, s *topic.Spec) error {
+	if s.Imposed != nil && s.Imposed.Defaults[topic.ConfigAckPolicy] != "" {
+		return nil
+	}
 	if v.ackPolicy == topic.Delete || s.AckPolicy != topic.Delete || !d.Durable || d.Exclusive || d.namesAckPolicy() {
 		return nil
 	}

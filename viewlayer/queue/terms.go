@@ -12,12 +12,12 @@ const argConsumerPriority = "x-priority"
 // terms are what a consumer's arguments say.
 type terms struct {
 	priority int64
-	timeout  time.Duration // how long the consumer may hold a message; 0: for ever
+	timeout  time.Duration // how long the consumer may hold a message; 0: for ever; negative: as the queue says
 }
 
 // parseTerms checks the arguments of a subscription and says what they mean.
 func (q *Queue) parseTerms(args message.Table) (terms, error) {
-	a, t := arguments{queue: q.t.Name, table: args}, terms{timeout: q.rules().timeout}
+	a, t := arguments{queue: q.t.Name, table: args}, terms{timeout: -1}
 	t.priority, _ = a.number(argConsumerPriority, math.MinInt64, math.MaxInt64)
 	if t.priority != 0 && !q.v.store.AllUpgraded() {
 		a.refuse(argConsumerPriority, needsUpgrade)
@@ -33,7 +33,7 @@ func (q *Queue) parseTerms(args message.Table) (terms, error) {
 
 // timeout returns how long the claim may be held; 0: for ever.
 func (c *claim) timeout() time.Duration {
-	if c.c != nil {
+	if c.c != nil && c.c.timeout >= 0 {
 		return c.c.timeout
 	}
 	return c.q.rules().timeout

@@ -30,7 +30,7 @@ const (
 
 // deadline returns when a message expires, in Unix milliseconds. The lower TTL wins.
 func (r *rules) deadline(it *item) int64 {
-	ttl := r.ttl
+	ttl := r.earlierTTLs.at(it.ts, r.ttl)
 	if !it.unmarked {
 		if own, ok := message.ExpirationOf(it.rec); ok {
 			ttl = min(ttl, own)

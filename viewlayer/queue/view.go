@@ -137,6 +137,7 @@ func Open(ctx context.Context, o Options) (*View, error) {
 	v.ackPolicy = o.AckPolicy
 	v.topics.Attach(v)
 	v.router.AttachGate(v)
+	v.router.Policies().Attach(v)
 	v.topics.OnChange(v.topicChanged)
 	index, err := v.indexTopic(ctx)
 	if err != nil {

@@ -53,12 +53,15 @@ func (t *Topic) MayHoldSettled() bool { return t.AckPolicy != Delete || t.policy
 // MayHaveHoles reports whether settlements, and not only retention, may have removed records.
 func (t *Topic) MayHaveHoles() bool { return t.IsQueue() || t.AckPolicy != Retain || t.policyChanged }
 
-// configure replaces the topic's settings, and the fields that follow from them.
-func (t *Topic) configure(config map[string]string) {
+// configure replaces the topic's own settings, and the fields that follow from them.
+func (t *Topic) configure(own map[string]string) {
 	defer t.moveTo(t.MovedTo)
 	t.moveTo("")
-	t.AckPolicy, t.Config = t.defaultPolicy(), config
-	if p, ok := ParseAckPolicy(config[ConfigAckPolicy]); ok {
+	t.AckPolicy, t.Config = t.defaultPolicy(), t.imposed.over(own)
+	if t.imposed != nil {
+		t.own = own
+	}
+	if p, ok := ParseAckPolicy(t.Config[ConfigAckPolicy]); ok {
 		t.overridden, t.AckPolicy = t.AckPolicy, p
 	}
 }

@@ -31,12 +31,15 @@ type Change struct {
 	Name, Value string
 }
 
-// Altered returns the configuration that the topic would have after the changes, or a *ConfigError.
+// Altered returns the topic's own settings as they would be after the changes, or a *ConfigError.
 func (t *Topic) Altered(changes []Change) (map[string]string, error) {
 	config := map[string]string{}
-	maps.Copy(config, t.Config)
+	maps.Copy(config, t.OwnConfig())
 	for _, c := range changes {
 		s, err := findSetting(c.Name, c.Value)
+		if err == nil {
+			err = t.checkOverridden(c)
+		}
 		switch {
 		case err != nil:
 			return nil, err
@@ -75,7 +78,7 @@ func (t *Topic) allows(config map[string]string) error {
 		}
 	case strings.Contains(config[ConfigCleanupPolicy], "compact"):
 		return refuse(ConfigCleanupPolicy, "compaction would remove messages that the queue has not settled")
-	case t.LogAppendTime() && t.Arguments != nil && config[ConfigTimestampType] != t.Config[ConfigTimestampType]:
+	case t.OwnConfig()[ConfigTimestampType] == logAppendTime && t.Arguments != nil && config[ConfigTimestampType] != logAppendTime:
 		return refuse(ConfigTimestampType, "the queue's TTL and length limit count from a message's arrival")
 	}
 	return nil

@@ -265,9 +265,11 @@ func (c *Catalog) Create(ctx context.Context, s Spec) (*Topic, error) {
 	for _, v := range c.views {
 		ops = append(ops, v.Creating(t)...)
 	}
+	txn := logstore.Txn{If: append([]logstore.Condition{logstore.KeyAbsent(key)}, s.With.If...), Do: append(ops, s.With.Do...)}
 	for {
-		_, err := c.store.Commit(ctx, logstore.Txn{If: []logstore.Condition{logstore.KeyAbsent(key)}, Do: ops})
-		if err != nil && !errors.Is(err, logstore.ErrConflict) {
+		_, err := c.store.Commit(ctx, txn)
+		conflict, _ := errors.AsType[*logstore.ConflictError](err)
+		if err != nil && !errors.Is(err, logstore.ErrConflict) || conflict != nil && conflict.Condition > 0 {
 			return nil, fmt.Errorf("creating topic '%s': %w", s.Name, err)
 		}
 		found, findErr := c.Find(s.Namespace, s.Name)

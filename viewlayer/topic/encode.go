@@ -51,7 +51,7 @@ func (t *Topic) encode(partitions int) []byte {
 	b = appendText(b, t.Owner)
 	b = appendText(b, string(t.Arguments))
 	config := t.marks()
-	maps.Copy(config, t.Config)
+	maps.Copy(config, t.OwnConfig())
 	b = binary.AppendUvarint(b, uint64(len(config)))
 	for _, k := range slices.Sorted(maps.Keys(config)) {
 		b = appendText(appendText(b, k), config[k])

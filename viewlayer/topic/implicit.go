@@ -56,7 +56,7 @@ func (c *Catalog) Adopt(ctx context.Context, t *Topic, s Spec) (*Topic, error) {
 	adopted := s.topic()
 	adopted.ID, adopted.Created, adopted.Adopted = t.ID, t.Created, true
 	adopted.policyChanged = t.policyChanged || adopted.AckPolicy != t.AckPolicy
-	txn := logstore.Txn{If: []logstore.Condition{t.Unchanged()}}
+	txn := logstore.Txn{If: append([]logstore.Condition{t.Unchanged()}, s.With.If...), Do: slices.Clone(s.With.Do)}
 	for i := len(t.Shards); i < s.Partitions; i++ {
 		txn.Do = append(txn.Do, logstore.CreateShard(shardKey(t.ID, i)))
 	}

@@ -25,6 +25,7 @@ func (t *Topic) marks() map[string]string {
 	if t.MovedTo != "" {
 		marks[markMovedTo] = t.MovedTo
 	}
+	t.imposed.addMarks(marks)
 	return marks
 }
 
@@ -40,7 +41,7 @@ func (t *Topic) readMark(name, value string) bool {
 	case markMovedTo:
 		t.moveTo(value)
 	default:
-		return false
+		return t.readImposed(name, value)
 	}
 	return true
 }

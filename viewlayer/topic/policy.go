@@ -43,7 +43,9 @@ func (t *Topic) MaxMessageBytes(d Defaults) int64 {
 }
 
 // LogAppendTime tells whether a record's time is that of its arrival, whatever its producer says.
-func (t *Topic) LogAppendTime() bool { return t.Config[ConfigTimestampType] == "LogAppendTime" }
+func (t *Topic) LogAppendTime() bool { return t.Config[ConfigTimestampType] == logAppendTime }
+
+const logAppendTime = "LogAppendTime"
 
 // Timestamps returns the range of timestamps that a producer's records may have at the time now.
 // All three are Unix milliseconds.

@@ -7,7 +7,7 @@ import "slices"
 // ack.policy must not make a queue delete what it retains.
 func (t *Topic) Replacing(changes []Change) []Change {
 	for _, s := range kafkaSettings {
-		_, set := t.Config[s.Name]
+		_, set := t.OwnConfig()[s.Name]
 		if set && !slices.ContainsFunc(changes, func(c Change) bool { return c.Name == s.Name }) {
 			changes = append(changes, Change{Op: Reset, Name: s.Name})
 		}

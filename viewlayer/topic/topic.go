@@ -20,6 +20,7 @@
 //
 // Start with catalog.go. settings.go and alter.go have the settings, ackpolicy.go and sweep.go
 // decide what a topic keeps, and implicit.go handles topics that nobody created on purpose.
+// imposed.go holds what policies make of a queue.
 package topic
 
 import (
@@ -44,21 +45,24 @@ type Topic struct {
 	Shards          []logstore.Shard // one for each partition
 	AckPolicy       AckPolicy        // the one in effect: the setting ack.policy, or the default
 	Overflow        Overflow
-	Internal        bool   // the broker's own: clients may read it, not write it
-	Durable         bool   // is there after a restart
-	AutoDelete      bool   // goes with its last consumer
-	Hidden          bool   // not listed to protocols that did not make it
-	Owner           string // the connection that an exclusive queue belongs to; empty: it is not exclusive
-	DedupWindow     int64  // ms for which a message's id is remembered; 0: no deduplication
-	Arguments       []byte // of its declaration: an AMQP field table as on the wire, with its length; nil if there are none
-	Created         int64  // Unix milliseconds
-	Config          map[string]string
-	Priorities      *Priorities // nil unless the partitions stand for message priorities
+	Internal        bool              // the broker's own: clients may read it, not write it
+	Durable         bool              // is there after a restart
+	AutoDelete      bool              // goes with its last consumer
+	Hidden          bool              // not listed to protocols that did not make it
+	Owner           string            // the connection that an exclusive queue belongs to; empty: it is not exclusive
+	DedupWindow     int64             // ms for which a message's id is remembered; 0: no deduplication
+	Arguments       []byte            // of its declaration: an AMQP field table as on the wire, with its length; nil if there are none
+	Created         int64             // Unix milliseconds
+	Config          map[string]string // the settings in force, with those of policies
+	Priorities      *Priorities       // nil unless the partitions stand for message priorities
 	// MovedTo is the Kafka group that consumes the queue in place of its AMQP consumers, or "".
 	// While it is set, AckPolicy is Retain and Overflow is Unlimited.
 	MovedTo  string
 	Implicit Implicit // who created the topic by using its name; Explicit again after an adoption
 	Adopted  bool     // the topic was implicit, and a declaration has made it what it is
+
+	imposed *Imposed
+	own     map[string]string // see OwnConfig
 
 	unmoved  unmoved
 	versions *versions // nil unless the catalog has read the topic
@@ -112,6 +116,10 @@ type Spec struct {
 	Config                        map[string]string // see settings.go
 	Priorities                    *Priorities
 	Implicit                      Implicit // ignored until all members of a cluster have revision 2
+	Imposed                       *Imposed // by the policies that match the name
+	// With is committed together with the creation or adoption. If one of its conditions does not
+	// hold, the error matches logstore.ErrConflict.
+	With logstore.Txn
 }
 
 // Set adds a setting to the spec. The error is a *ConfigError, and leaves the spec unchanged.
@@ -130,7 +138,7 @@ func (s *Spec) topic() *Topic {
 	t := &Topic{
 		Namespace: s.Namespace, Name: s.Name, AckPolicy: s.AckPolicy, Internal: s.Internal, Durable: s.Durable,
 		AutoDelete: s.AutoDelete, Owner: s.Owner, Hidden: s.Hidden, Overflow: s.Overflow, DedupWindow: s.DedupWindow,
-		Arguments: slices.Clone(s.Arguments), Priorities: s.Priorities,
+		Arguments: slices.Clone(s.Arguments), Priorities: s.Priorities, imposed: s.Imposed,
 	}
 	t.configure(s.Config)
 	return t

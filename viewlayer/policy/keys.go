@@ -1,0 +1,120 @@
+package policy
+
+import (
+	"slices"
+	"strings"
+)
+
+// Kind is a set of the things that a policy can apply to.
+type Kind uint8
+
+// The kinds. A topic that Kafka or MQTT made has none.
+const (
+	Classic Kind = 1 << iota
+	Quorum
+	Stream
+	Exchange
+
+	queues = Classic | Quorum | Stream
+)
+
+// scopes are the values of a policy's apply-to.
+var scopes = map[string]Kind{
+	"all": queues | Exchange, "queues": queues, "exchanges": Exchange,
+	"classic_queues": Classic, "quorum_queues": Quorum, "streams": Stream,
+}
+
+// precedence says which value holds when a queue's argument and a policy both have a key.
+type precedence uint8
+
+const (
+	argumentWins   precedence = iota
+	policyWins                // for a classic queue the argument still wins
+	lowerWins                 // a negative number is no limit
+	lowerAboveZero            // 0 is no limit
+	unserved                  // the key is stored and has no effect
+)
+
+// key is a key of a policy's definition. Its argument has "x-" before its name.
+type key struct {
+	name       string
+	precedence precedence
+	lackedBy   Kind // queues of these kinds pass over a policy that has the key, as in RabbitMQ
+	operator   bool // an operator policy may have the key
+}
+
+// AlternateExchange is the only key that has an effect on exchanges.
+const AlternateExchange = "alternate-exchange"
+
+var keys = []key{
+	{AlternateExchange, argumentWins, 0, false},
+
+	{"message-ttl", lowerWins, Stream, true},
+	{"expires", lowerWins, Stream, true},
+	{"max-length", lowerWins, Stream, true},
+	{"max-length-bytes", lowerWins, 0, true},
+	{"overflow", policyWins, Stream, true},
+	{"delivery-limit", lowerWins, Classic | Stream, true},
+	{"consumer-timeout", lowerAboveZero, 0, false},
+	{"dead-letter-exchange", argumentWins, Stream, false},
+	{"dead-letter-routing-key", argumentWins, Stream, false},
+	{"dead-letter-strategy", argumentWins, Classic | Stream, false},
+	{"delayed-retry-type", argumentWins, Stream, false},
+	{"delayed-retry-min", argumentWins, Stream, false},
+	{"delayed-retry-max", argumentWins, Stream, false},
+	{"max-age", policyWins, Classic | Quorum, false},
+
+	// RabbitMQ does not have these.
+	{"ack-policy", argumentWins, Stream, false},
+	{"retention-ms", argumentWins, Stream, false},
+	{"retention-bytes", argumentWins, Stream, false},
+	{"partitions", argumentWins, Stream, false},
+	{"record-key-from", argumentWins, 0, false},
+
+	// Every node has every queue, and all messages are in the log.
+	{"ha-mode", unserved, Quorum | Stream, true},
+	{"ha-params", unserved, Quorum | Stream, true},
+	{"ha-sync-mode", unserved, Quorum | Stream, true},
+	{"ha-sync-batch-size", unserved, 0, false},
+	{"ha-promote-on-shutdown", unserved, Quorum | Stream, false},
+	{"ha-promote-on-failure", unserved, Quorum | Stream, false},
+	{"queue-master-locator", unserved, Quorum | Stream, true},
+	{"queue-leader-locator", unserved, 0, false},
+	{"initial-cluster-size", unserved, Classic | Quorum, false},
+	{"target-group-size", unserved, Classic | Stream, true},
+	{"queue-mode", unserved, Quorum | Stream, false},
+	{"queue-version", unserved, 0, true},
+	{"max-in-memory-length", unserved, Classic | Stream, true},
+	{"max-in-memory-bytes", unserved, Classic | Stream, true},
+	{"stream-max-segment-size-bytes", unserved, Classic | Quorum, false},
+	{"stream-filter-size-bytes", unserved, 0, false},
+
+	{"federation-upstream", unserved, 0, false},
+	{"federation-upstream-set", unserved, 0, false},
+	{"federation-upstream-pattern", unserved, 0, false},
+}
+
+func findKey(name string) (key, bool) {
+	i := slices.IndexFunc(keys, func(k key) bool { return k.name == name })
+	if i < 0 {
+		return key{}, false
+	}
+	return keys[i], true
+}
+
+// keyNames lists the keys that have an effect, for an error message.
+func keyNames(operator bool) string {
+	var names []string
+	for _, k := range keys {
+		if k.precedence != unserved && (k.operator || !operator) {
+			names = append(names, k.name)
+		}
+	}
+	return strings.Join(names, ", ")
+}
+
+// IsQueueKey reports whether a key of a definition has an effect on queues.
+func IsQueueKey(name string) bool {
+	k, known := findKey(name)
+	return known && k.precedence != unserved && name != AlternateExchange
+}

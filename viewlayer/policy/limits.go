@@ -1,0 +1,116 @@
+package policy
+
+import (
+	"context"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/polylog-broker/polylog/logstore"
+)
+
+// The names of limits. A vhost has the first two, and a user the last two.
+const (
+	MaxQueues      = "max-queues"
+	MaxConnections = "max-connections"
+	MaxChannels    = "max-channels"
+)
+
+// Holder is the vhost or the user that limits are set for.
+type Holder struct {
+	Name   string
+	IsUser bool
+}
+
+// Title is what the holder is called in messages.
+func (h Holder) Title() string {
+	if h.IsUser {
+		return "user"
+	}
+	return "vhost"
+}
+
+func (h Holder) prefix() string {
+	if h.IsUser {
+		return userPrefix + sized(h.Name)
+	}
+	return vhostKey(h.Name, "l")
+}
+
+// CheckLimit returns an *InvalidError unless the holder can have a limit of this name.
+func (h Holder) CheckLimit(name string) error {
+	names := []string{MaxConnections, MaxQueues}
+	if h.IsUser {
+		names[1] = MaxChannels
+	}
+	if !slices.Contains(names, name) {
+		return invalid("a %s has no limit %.100q; its limits are %s", h.Title(), name, strings.Join(names, " and "))
+	}
+	return checkName(h.Title(), h.Name)
+}
+
+// Limit returns one limit of a holder. As in RabbitMQ, a negative limit counts as none.
+func (t *Table) Limit(h Holder, name string) (most int64, isSet bool) {
+	raw, isSet := t.store.Get(h.prefix() + name)
+	if !isSet || len(h.Name) > nameMax {
+		return 0, false
+	}
+	most, err := strconv.ParseInt(string(raw), 10, 64)
+	return most, err == nil && most >= 0
+}
+
+// Limits returns the limits that are stored for a holder, by name.
+func (t *Table) Limits(h Holder) map[string]int64 {
+	limits := map[string]int64{}
+	for _, e := range t.scan(h.prefix(), "") {
+		if n, err := strconv.ParseInt(string(e.value), 10, 64); err == nil {
+			limits[e.id] = n
+		}
+	}
+	return limits
+}
+
+// SetLimit stores a limit, durably. What exceeds it already stays. The error is an *InvalidError,
+// ErrNotUpgraded or the store's.
+func (t *Table) SetLimit(ctx context.Context, h Holder, name string, most int64) error {
+	if err := h.CheckLimit(name); err != nil {
+		return err
+	}
+	return t.put(ctx, h.prefix()+name, strconv.AppendInt(nil, most, 10))
+}
+
+// ClearLimit removes a limit, durably. It is no error if the holder does not have it.
+func (t *Table) ClearLimit(ctx context.Context, h Holder, name string) error {
+	if err := h.CheckLimit(name); err != nil {
+		return err
+	}
+	return t.write(ctx, logstore.Remove(h.prefix()+name))
+}
+
+// ClearLimits removes all limits of a holder, durably.
+func (t *Table) ClearLimits(ctx context.Context, h Holder) error {
+	if ops := t.removals(h.prefix()); len(ops) > 0 {
+		return t.write(ctx, ops...)
+	}
+	return nil
+}
+
+func (t *Table) put(ctx context.Context, key string, value []byte) error {
+	if !t.store.AllHaveRevision(revision) {
+		return ErrNotUpgraded
+	}
+	return t.write(ctx, logstore.Put(key, value))
+}
+
+func (t *Table) write(ctx context.Context, ops ...logstore.Op) error {
+	_, err := t.store.Commit(ctx, logstore.Txn{Do: ops, MakesRoom: true})
+	return err
+}
+
+// NextQueue returns what the creation of a queue adds to its transaction in a vhost with the limit
+// MaxQueues. Of two creations that call it and then count the same queues, only one takes effect.
+func (t *Table) NextQueue(vhost string) (logstore.Condition, logstore.Op) {
+	key, stamp := vhostKey(vhost, "q"), t.newID()
+	last, _ := t.store.Get(key)
+	return logstore.KeyUnchanged(key, last), logstore.Put(key, stamp[:])
+}

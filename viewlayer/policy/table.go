@@ -1,0 +1,245 @@
+package policy
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/logging"
+	"github.com/polylog-broker/polylog/viewlayer/internal/waitlock"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+const (
+	vhostPrefix = "policy/"
+	duePrefix   = "policy-due/"
+	userPrefix  = "user-limit/"
+
+	generationID = "g"
+
+	// revision is the first whose nodes apply policies and limits.
+	revision = 3
+	// ChangedAtOnce is how many keys a transaction changes, so that a full disk still takes it.
+	ChangedAtOnce = 128
+)
+
+func sized(name string) string { return string([]byte{byte(len(name))}) + name }
+
+// cutSized takes a name that sized has written off the front of a text.
+func cutSized(text string) (name, rest string) {
+	end := min(1+int(text[0]), len(text))
+	return text[1:end], text[end:]
+}
+
+func vhostKey(vhost, id string) string { return vhostPrefix + sized(vhost) + id }
+
+// Target is a view whose queues or exchanges have policies.
+type Target interface {
+	// CheckPolicy returns an error for a value that the view could not apply.
+	CheckPolicy(definition message.Table) error
+	// ApplyPolicies stores the policies of all that the change concerns, under the condition
+	// Change.Unchanged. The error matches logstore.ErrConflict if that does not hold. It need not
+	// wait for the disk.
+	ApplyPolicies(ctx context.Context, c *Change) error
+}
+
+// Options are what a table needs of the world.
+type Options struct {
+	Store  *logstore.Store
+	NewID  func() topic.ID // a random one; two are never equal
+	Logger *logging.Logger // may be nil
+}
+
+// Table is the policies, limits and parameters of all vhosts. Its methods may be called from any
+// goroutine. It does not know which vhosts and users exist.
+type Table struct {
+	store   *logstore.Store
+	newID   func() topic.ID
+	log     logging.Printer
+	targets []Target
+	sets    sync.Map // of *Set, by vhost
+	// applying holds a waitlock.Lock for each vhost that a caller of this node applies a change to.
+	// Two callers would do the same work, and make each other's transactions fail.
+	applying sync.Map
+}
+
+// Open returns the table of a store. One node of a cluster must run a Finisher.
+func Open(o Options) *Table {
+	return &Table{store: o.Store, newID: o.NewID, log: logging.To(o.Logger, nil)}
+}
+
+// Attach has the policies applied to a view. It is called before the table is used.
+func (t *Table) Attach(target Target) { t.targets = append(t.targets, target) }
+
+// entry is a key without its prefix, and its value.
+type entry struct {
+	id    string
+	value []byte
+}
+
+// scan returns the keys that begin with prefix+more, without the prefix.
+func (t *Table) scan(prefix, more string) (all []entry) {
+	t.store.Scan(prefix+more, func(key string, value []byte) bool {
+		all = append(all, entry{key[len(prefix):], value})
+		return true
+	})
+	return all
+}
+
+// List returns the policies or the operator policies of a vhost, by name.
+func (t *Table) List(vhost string, operator bool) (all []Policy) {
+	for _, c := range t.Of(vhost).ranked {
+		if c.Operator == operator {
+			all = append(all, c.Policy)
+		}
+	}
+	slices.SortFunc(all, func(a, b Policy) int { return cmp.Compare(a.Name, b.Name) })
+	return all
+}
+
+// Check returns the *InvalidError that Put would return for a policy.
+func (t *Table) Check(p Policy) error {
+	if err := p.check(); err != nil {
+		return err
+	}
+	for _, target := range t.targets {
+		if err := target.CheckPolicy(p.Definition); err != nil {
+			return &InvalidError{err.Error()}
+		}
+	}
+	return nil
+}
+
+// Put stores a policy and applies it. The error is an *InvalidError, ErrNotUpgraded or the store's.
+func (t *Table) Put(ctx context.Context, p Policy) (created bool, err error) {
+	if created, err = t.Store(ctx, p); err != nil {
+		return false, err
+	}
+	return created, t.Apply(ctx, p.Vhost)
+}
+
+// Store is the first half of Put. A caller with many policies stores all and calls Apply once.
+func (t *Table) Store(ctx context.Context, p Policy) (created bool, err error) {
+	if err := t.Check(p); err != nil {
+		return false, err
+	}
+	if !t.store.AllHaveRevision(revision) {
+		return false, ErrNotUpgraded
+	}
+	key, value := vhostKey(p.Vhost, p.id()), p.encode()
+	old, exists := t.store.Get(key)
+	switch {
+	case bytes.Equal(old, value):
+		return false, nil
+	case !exists && t.store.Count(vhostKey(p.Vhost, p.id()[:1])) >= policiesMax:
+		return false, invalid("the vhost has %d policies of this kind, and no more are allowed", policiesMax)
+	}
+	if !exists { // a compiled pattern takes several times the memory of its text
+		if err := t.store.Memory().AdmitState(8 * len(value)); err != nil {
+			return false, err
+		}
+	}
+	return !exists, t.change(ctx, &p, logstore.Put(key, value))
+}
+
+// Delete deletes the policy of this vhost, kind and name, and takes its settings away. The error is
+// ErrNotFound or the store's.
+func (t *Table) Delete(ctx context.Context, p Policy) error {
+	key := vhostKey(p.Vhost, p.id())
+	if _, exists := t.store.Get(key); !exists {
+		return ErrNotFound
+	}
+	if err := t.change(ctx, &p, logstore.Remove(key)); err != nil {
+		return err
+	}
+	return t.Apply(ctx, p.Vhost)
+}
+
+// change commits the change of a policy, and marks it as due. The generation is the last operation,
+// so that a reader who sees it sees the rest.
+func (t *Table) change(ctx context.Context, p *Policy, op logstore.Op) error {
+	stamp := t.newID()
+	_, err := t.store.Commit(ctx, logstore.Txn{
+		Do: []logstore.Op{
+			op, logstore.Put(duePrefix+sized(p.Vhost)+p.id(), stamp[:]), logstore.Put(vhostKey(p.Vhost, generationID), stamp[:]),
+		},
+		Wait: logstore.Relaxed, MakesRoom: true, // a limit may be what makes room on a full disk
+	})
+	return err
+}
+
+// Apply gives the queues and exchanges of a vhost the policies that have been stored, durably.
+func (t *Table) Apply(ctx context.Context, vhost string) error {
+	for {
+		lock := waitlock.New()
+		lock.Lock()
+		held, busy := t.applying.LoadOrStore(vhost, lock)
+		if busy {
+			if !held.(waitlock.Lock).LockUntil(ctx, nil) {
+				return ctx.Err()
+			}
+			held.(waitlock.Lock).Unlock()
+			continue
+		}
+		err := t.applyDue(ctx, vhost)
+		t.applying.Delete(vhost)
+		lock.Unlock()
+		if err == nil {
+			_, err = t.store.Commit(ctx, logstore.Txn{Wait: logstore.Durable})
+			return err
+		}
+		if !errors.Is(err, logstore.ErrConflict) {
+			return fmt.Errorf("the policies of vhost %q are stored, and are applied later: %w", vhost, err)
+		}
+	}
+}
+
+// applyDue returns a conflict if the policies change meanwhile.
+func (t *Table) applyDue(ctx context.Context, vhost string) error {
+	c := &Change{Set: t.Of(vhost), due: map[string]bool{}}
+	var done []logstore.Op
+	for _, e := range t.scan(duePrefix+sized(vhost), "") {
+		c.due[e.id], done = true, append(done, logstore.Remove(duePrefix+sized(vhost)+e.id))
+	}
+	if len(done) == 0 {
+		return nil
+	}
+	c.changed = slices.DeleteFunc(slices.Clone(c.ranked), func(p *compiled) bool { return !c.due[p.id()] })
+	for _, target := range t.targets {
+		if err := target.ApplyPolicies(ctx, c); err != nil {
+			return err
+		}
+	}
+	return t.commitAll(ctx, done, c.Unchanged())
+}
+
+// commitAll commits operations in small transactions, without waiting for the disk.
+func (t *Table) commitAll(ctx context.Context, ops []logstore.Op, only ...logstore.Condition) error {
+	for some := range slices.Chunk(ops, ChangedAtOnce) {
+		if _, err := t.store.Commit(ctx, logstore.Txn{If: only, Do: some, Wait: logstore.Relaxed, MakesRoom: true}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// DeleteVhost removes the policies, limits and parameters of a vhost whose queues and exchanges are
+// gone. Each step has the condition only. After an error it may be called again.
+func (t *Table) DeleteVhost(ctx context.Context, vhost string, only logstore.Condition) error {
+	defer t.sets.Delete(vhost)
+	return t.commitAll(ctx, slices.Concat(t.removals(vhostKey(vhost, "")), t.removals(duePrefix+sized(vhost))), only)
+}
+
+// removals returns the operations that remove all keys with a prefix.
+func (t *Table) removals(prefix string) (ops []logstore.Op) {
+	for _, e := range t.scan("", prefix) {
+		ops = append(ops, logstore.Remove(e.id))
+	}
+	return ops
+}

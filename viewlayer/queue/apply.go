@@ -1,0 +1,138 @@
+package queue
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/budget"
+	"github.com/polylog-broker/polylog/viewlayer/policy"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// applyWorkers is how many transactions a change of policies has under way. In a cluster each waits
+// for a round trip, and more of them would take the processor from clients.
+const applyWorkers = 4
+
+// LimitError means that a vhost has as many queues as its limit max-queues allows.
+type LimitError struct {
+	Namespace, Name string
+	Limit           int64
+}
+
+func (e *LimitError) Error() string {
+	return fmt.Sprintf("cannot declare queue '%s': queue limit in vhost '%s' (%d) is reached", e.Name, e.Namespace, e.Limit)
+}
+
+// govern puts a new queue under the policies and the limit of its vhost. waiting says that its topic
+// has messages already. The spec gets conditions that hold until either has to be looked at again.
+func (v *View) govern(s *topic.Spec, d Declaration, waiting bool) error {
+	table := v.router.Policies()
+	if most, limited := table.Limit(policy.Holder{Name: d.Namespace}, policy.MaxQueues); limited {
+		alone, stamp := table.NextQueue(d.Namespace)
+		s.With.If, s.With.Do = append(s.With.If, alone), append(s.With.Do, stamp)
+		full, err := v.topics.HasDeclared(d.Namespace, most)
+		if err != nil {
+			return err
+		}
+		// Another client may have taken the last place with this very queue.
+		if t, err := v.topics.Find(d.Namespace, d.Name); full && (err != nil || !t.IsDeclared()) {
+			return &LimitError{d.Namespace, d.Name, most}
+		}
+	}
+	set := table.Of(d.Namespace)
+	s.With.If = append(s.With.If, set.Unchanged())
+	if a := set.Match(kindOf(d.Arguments), d.Name); a.Policy != "" || a.OperatorPolicy != "" {
+		declared, _ := parseRules(d.Name, d.Arguments, v.requeue) // specOf has checked them
+		im, err := v.impose(d.Name, d.Arguments, a, &declared, waiting)
+		if err != nil {
+			return err
+		}
+		s.Imposed, s.Overflow = im.imposed, im.rules.length.overflow()
+		if s.Priorities == nil {
+			s.Partitions = max(s.Partitions, im.partitions)
+		}
+	}
+	return v.addDefaultPolicy(d, s)
+}
+
+// ApplyPolicies implements policy.Target. A queue over its new limit is cut by its next use, or by
+// the Expirer.
+func (v *View) ApplyPolicies(ctx context.Context, c *policy.Change) error {
+	all, err := v.topics.List(c.Vhost())
+	if err != nil {
+		return err
+	}
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	batches := slices.Collect(slices.Chunk(all, policy.ChangedAtOnce))
+	logstore.InParallel(v.spawn, applyWorkers, len(batches), func(i int) {
+		if err := c.Retry(func() error { return cmp.Or(ctx.Err(), v.applyTo(ctx, c, batches[i])) }); err != nil {
+			stop(err)
+		}
+	})
+	return context.Cause(ctx)
+}
+
+// applyTo stores the policies of some topics in one transaction.
+func (v *View) applyTo(ctx context.Context, c *policy.Change, topics []*topic.Topic) error {
+	txn := logstore.Txn{If: []logstore.Condition{c.Unchanged()}, Wait: logstore.Relaxed, MakesRoom: true}
+	var changes []topic.Imposition
+	for _, t := range topics {
+		t, im, err := v.reimpose(ctx, c, t)
+		if err != nil {
+			return err
+		}
+		if im.imposed == nil {
+			continue
+		}
+		if _, has := v.parkedShard(t); im.rules.letters.atLeastOnce && !has {
+			txn.Do = append(txn.Do, logstore.CreateShard(ofTopic(parkedPrefix, t.ID)))
+		}
+		changes = append(changes, topic.Imposition{Topic: t, Imposed: im.imposed, Overflow: im.rules.length.overflow()})
+	}
+	if len(changes) == 0 {
+		return nil
+	}
+	return v.topics.Impose(ctx, changes, txn)
+}
+
+// reimpose returns the present version of a topic and what the change makes of it. The imposition is
+// zero if the topic keeps its policies. Partitions are added here, because a crash between the two
+// steps must find the queue with its former policies.
+func (v *View) reimpose(ctx context.Context, c *policy.Change, t *topic.Topic) (_ *topic.Topic, im imposition, err error) {
+	if t, err = v.topics.Current(t); isUnknown(err) || err == nil && !t.IsDeclared() {
+		return nil, im, nil
+	} else if err != nil {
+		return nil, im, err
+	}
+	args, err := argumentsOf(t)
+	kind, has := kindOf(args), AppliedTo(t)
+	if err != nil || !c.Concerns(kind, t.Name, has) {
+		return nil, im, nil // every use of the queue reports the error
+	}
+	a := c.Match(kind, t.Name)
+	before, err := rulesOf(t, v.requeue)
+	if err != nil || a.Encode() == has.Encode() {
+		return nil, im, nil
+	}
+	if im, err = v.impose(t.Name, args, a, &before, v.hasRecords(t)); err != nil {
+		return nil, im, fmt.Errorf("queue '%s': %w", t.Name, err)
+	}
+	if v.topics.CheckGrowth(t, im.partitions) != nil {
+		return t, im, nil
+	}
+	if err = v.topics.Grow(ctx, t, im.partitions); errors.Is(err, budget.ErrFull) {
+		v.log.Warnf("queue '%s' in vhost '%s' does not get the partitions of its policy: %v", t.Name, t.Namespace, err)
+		return t, im, nil
+	}
+	if err != nil && !isUnknown(err) && !errors.As(err, new(*topic.GrowthError)) {
+		return nil, im, err
+	}
+	return v.reimpose(ctx, c, t)
+}
+
+func isUnknown(err error) bool { return errors.As(err, new(*topic.UnknownError)) }
