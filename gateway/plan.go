@@ -145,5 +145,6 @@ func groupOptions(c *config.Config) group.Options {
 	return group.Options{
 		InitialDelay: orElse(c.Group.InitialDelay, -1), SessionMin: c.Group.SessionTimeoutMin, SessionMax: c.Group.SessionTimeoutMax, GroupsMax: c.Group.GroupsMax, MembersMax: c.Group.MembersMax,
 		MetadataMax: int(c.Group.MetadataMax), OffsetsRetention: orElse(c.Group.Offsets, -1),
+		HeartbeatInterval: c.Group.HeartbeatInterval, SessionTimeout: c.Group.SessionTimeout,
 	}
 }

@@ -90,6 +90,8 @@ const (
 var programs = []program{
 	{"kafka's tools", needKafka, []string{bash, "e2e/clients/java/kafka_tools.sh"}},
 	{"kafka's tools for security", needKafka | needCommands, []string{bash, "e2e/clients/java/kafka_security.sh"}},
+	{"groups: java", needKafka, []string{bash, "e2e/clients/java/kafka_groups.sh"}},
+	{"groups: confluent-kafka", needKafka, []string{python, "e2e/clients/python/confluent_groups.py"}},
 	{"kafkajs", needKafka, []string{node, "e2e/clients/node/kafkajs_client.js"}},
 	{"confluent-kafka", needKafka, []string{python, "e2e/clients/python/confluent_client.py"}},
 	{"celery", needAMQP, []string{python, "e2e/clients/python/celery_client.py"}},

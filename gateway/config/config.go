@@ -189,6 +189,8 @@ type Queue struct {
 type Group struct {
 	SessionTimeoutMin time.Duration
 	SessionTimeoutMax time.Duration
+	HeartbeatInterval time.Duration
+	SessionTimeout    time.Duration
 	InitialDelay      time.Duration
 	GroupsMax         int // that have members
 	MembersMax        int // of a group
@@ -266,7 +268,7 @@ func Default() *Config {
 		Queue:     Queue{Requeue: "original", CounterHeaders: "auto", AckPolicy: "delete"},
 		Group: Group{
 			SessionTimeoutMin: 6 * time.Second, SessionTimeoutMax: 30 * time.Minute, InitialDelay: 3 * time.Second, GroupsMax: 100_000, MembersMax: 10_000, MetadataMax: 4 << 10,
-			Offsets: 7 * day,
+			Offsets: 7 * day, HeartbeatInterval: time.Second, SessionTimeout: 45 * time.Second,
 		},
 		Retain:   Retain{Time: 7 * day, Tombstones: day, Interval: 5 * time.Minute},
 		Shutdown: Shutdown{Timeout: 30 * time.Second},

@@ -80,6 +80,9 @@ func (c *call) fetchOffsets(asked *kmsg.OffsetFetchRequestGroup, out *kmsg.Offse
 		defer c.refuseUnstable(out, c.server.opts.Groups.Pending(c.conn.namespace, asked.Group)) // which is read before the offsets
 	}
 	err := c.conn.allowGroup(access.Describe, asked.Group)
+	if err == nil && unsure == nil && c.version >= 9 && text(asked.MemberID) != "" && asked.MemberEpoch >= 0 {
+		err = c.server.opts.Groups.CheckMember(c.conn.namespace, asked.Group, *asked.MemberID, asked.MemberEpoch)
+	}
 	switch {
 	case err != nil:
 	case unsure != nil:

@@ -26,6 +26,7 @@ func (c *call) describeGroups() {
 		if err == nil {
 			d, err = c.server.opts.Groups.Describe(c.conn.namespace, name)
 		}
+		d = inClassicTerms(d)
 		if err == nil && d.State == group.Dead && req.Version >= 6 {
 			err = &group.NotFoundError{Group: name}
 		}
@@ -45,4 +46,18 @@ func (c *call) describeGroups() {
 		}
 	}
 	c.respond(resp)
+}
+
+// inClassicTerms lets older tools show a consumer group with the new protocol. They know neither
+// its two states of change nor share groups.
+//
+// DEVIATES: Kafka calls such a consumer group Dead.
+func inClassicTerms(d group.Description) group.Description {
+	switch {
+	case d.Type == group.Share:
+		return group.Description{State: group.Dead}
+	case d.State == group.Assigning || d.State == group.Reconciling:
+		d.State = group.CompletingRebalance
+	}
+	return d
 }

@@ -11,9 +11,6 @@ import (
 
 // ListGroups (16): v0 to v5. v3 is flexible, v4 has states and filters by them (KIP-518), v5 types (KIP-848).
 
-// groupType is the type of all groups there are: those whose members assign the work among themselves.
-const groupType = "Classic"
-
 // listGroups lists the groups that the client may describe, in the states and of the types that it
 // asks for. No filter means all.
 func (c *call) listGroups() {
@@ -22,9 +19,9 @@ func (c *call) listGroups() {
 	all, err := c.server.opts.Groups.List(c.conn.namespace)
 	resp.ErrorCode = code(err)
 	for _, g := range all {
-		asked := asksFor(req.StatesFilter, g.State.String()) && asksFor(req.TypesFilter, groupType)
+		asked := asksFor(req.StatesFilter, g.State.String()) && asksFor(req.TypesFilter, g.Type.String())
 		if asked && c.conn.principal().May(access.Describe, access.Group(g.Group)) {
-			resp.Groups = append(resp.Groups, kmsg.ListGroupsResponseGroup{Group: g.Group, ProtocolType: g.ProtocolType, GroupState: g.State.String(), GroupType: groupType})
+			resp.Groups = append(resp.Groups, kmsg.ListGroupsResponseGroup{Group: g.Group, ProtocolType: g.ProtocolType, GroupState: g.State.String(), GroupType: g.Type.String()})
 		}
 	}
 	c.respond(resp)

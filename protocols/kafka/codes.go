@@ -71,6 +71,10 @@ const (
 	codeUnknownTopicID                     int16 = 100
 	codeTransactionalIDNotFound            int16 = 105
 	codeFetchSessionTopicIDError           int16 = 106
+	codeFencedMemberEpoch                  int16 = 110
+	codeUnreleasedInstanceID               int16 = 111
+	codeUnsupportedAssignor                int16 = 112
+	codeStaleMemberEpoch                   int16 = 113
 	codeMismatchedEndpointType             int16 = 114
 	codeUnsupportedEndpointType            int16 = 115
 	codeTransactionAbortable               int16 = 120

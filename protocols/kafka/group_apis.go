@@ -21,6 +21,8 @@ func groupAPIs() []api {
 		{16, 0, 5, (*call).listGroups, perItem},
 		{42, 0, 3, (*call).deleteGroups, perItem},
 		{47, 0, 0, (*call).offsetDelete, onGroup(access.Delete)},
+		{68, 0, 1, (*call).consumerGroupHeartbeat, onGroup(access.Read)},
+		{69, 0, 1, (*call).consumerGroupDescribe, perItem},
 	}
 }
 

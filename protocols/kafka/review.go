@@ -88,12 +88,18 @@ func (c *connection) mayStay(m membership) bool {
 func (c *connection) allowSubscription(protocolType string, metadata []byte) (denied error) {
 	group.EachSubscribed(protocolType, metadata, func(name string) {
 		if denied == nil {
-			if _, err := c.find(access.Read, name); isDenied(err) {
-				denied = err
-			}
+			denied = c.allowReading(name)
 		}
 	})
 	return denied
+}
+
+// allowReading checks the right on a topic that need not exist.
+func (c *connection) allowReading(name string) error {
+	if _, err := c.find(access.Read, name); isDenied(err) {
+		return err
+	}
+	return nil
 }
 
 // noteMember remembers that a member speaks on this connection.

@@ -73,6 +73,9 @@ func (c *Coordinator) Commit(ctx context.Context, r *CommitRequest) (refused []e
 		if r.Generation >= 0 && !g.exists() {
 			return &IllegalGenerationError{n.group, r.Generation, g.generation}
 		}
+		if g.managed != nil {
+			return g.checkEpoch(r)
+		}
 		if r.Transaction != nil {
 			return g.checkPending(r)
 		}
@@ -119,6 +122,9 @@ func (c *Coordinator) commit(ctx context.Context, n groupName, check func(*group
 		if err := c.verify(n); err != nil {
 			return err
 		}
+	}
+	if h, _, _ := c.storedHead(n); h.kind != Classic { // its clients would not repeat the commit otherwise
+		return &UnavailableError{n.group, logstore.ErrConflict}
 	}
 	return &RebalanceInProgressError{n.group}
 }

@@ -15,10 +15,12 @@ const (
 	CompletingRebalance              // a generation has begun; waits for the leader to say who reads what
 	Stable                           // every member can have its assignment
 	Dead                             // does not exist
+	Assigning                        // a managed group's members have changed, and have no new targets yet
+	Reconciling                      // members of a managed group have not reached their targets
 )
 
 func (s State) String() string {
-	return [...]string{"Empty", "PreparingRebalance", "CompletingRebalance", "Stable", "Dead"}[s]
+	return [...]string{"Empty", "PreparingRebalance", "CompletingRebalance", "Stable", "Dead", "Assigning", "Reconciling"}[s]
 }
 
 // Protocol is a way of sharing out the work that a member can follow, and what it has to say to the leader about itself.
@@ -91,6 +93,8 @@ type member struct {
 	synced   bool      // has asked for its assignment in this generation
 	join     func(JoinResult, error)
 	sync     func(SyncResult, error)
+
+	*holding // nil in a classic group
 }
 
 // newMemberPatience is how long a new member's join may wait for the others. Clients give up after 5 minutes or so, without a word.
@@ -206,6 +210,16 @@ func (m *member) alive(now time.Time) { m.deadline = now.Add(m.session) }
 // expires says when the member is taken for dead; false: it waits for an answer and lives.
 func (m *member) expires() (time.Time, bool) {
 	return m.deadline, m.fresh || m.join == nil && m.sync == nil
+}
+
+// enlist adds a member to the list and its indexes.
+func (g *classic) enlist(m *member) {
+	g.members = append(g.members, m)
+	g.said += m.size()
+	g.byID[m.id] = m
+	if m.instance != "" {
+		g.byInstance[m.instance] = m
+	}
 }
 
 // remove takes the member out, without a rebalance.
@@ -350,6 +364,9 @@ func (g *classic) next() time.Time {
 	for _, m := range g.members {
 		if at, ok := m.expires(); ok {
 			sooner(at)
+		}
+		if m.holding != nil && !m.revokeBy.IsZero() {
+			sooner(m.revokeBy)
 		}
 	}
 	return next

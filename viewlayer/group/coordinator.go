@@ -20,6 +20,8 @@ import (
 // Options are what a Coordinator works with.
 type Options struct {
 	Store *logstore.Store
+	// Topics has the topics whose partitions managed groups assign. Default: a catalog of Store.
+	Topics *topic.Catalog
 	// TopicExists tells whether a topic is still there; the bookmarks of others are forgotten. Default: all are.
 	TopicExists func(topic.ID) bool
 	Now         func() time.Time // required
@@ -43,6 +45,10 @@ type Options struct {
 	MembersMax             int           // of a group; default 10,000
 	MetadataMax            int           // bytes of text that goes with a bookmark; default 4096
 	OffsetsRetention       time.Duration // how long the bookmarks of a group without members are kept; default 7 days, negative: for ever
+
+	// The coordinator sets these for the members of managed groups.
+	HeartbeatInterval time.Duration // default 1 s
+	SessionTimeout    time.Duration // default 45 s
 }
 
 func orDefault[T int | time.Duration](v *T, d T) {
@@ -59,6 +65,11 @@ func (o *Options) setDefaults() {
 	orDefault(&o.MembersMax, 10_000)
 	orDefault(&o.MetadataMax, 4096)
 	orDefault(&o.OffsetsRetention, 7*24*time.Hour)
+	orDefault(&o.HeartbeatInterval, time.Second)
+	orDefault(&o.SessionTimeout, 45*time.Second)
+	if o.Topics == nil {
+		o.Topics = topic.Open(topic.Options{Store: o.Store, Now: o.Now})
+	}
 	o.InitialDelay = max(o.InitialDelay, 0)
 	if o.TopicExists == nil {
 		o.TopicExists = func(topic.ID) bool { return true }
@@ -109,12 +120,14 @@ type Coordinator struct {
 	committed offsetIndex
 }
 
-// group is a classic group with its lock and what is known of its stored state.
+// group is a group with its lock and what is known of its stored state.
 type group struct {
 	turn waitlock.Lock // guards what follows, save for what says otherwise
 	name groupName
 	c    *Coordinator
 	classic
+	kind     Type
+	*managed // nil in a classic group
 
 	gone     bool        // not in Coordinator.groups any more: look it up again
 	unwanted atomic.Bool // to be given up by who has it; not guarded
@@ -247,6 +260,13 @@ func (c *Coordinator) unload(g *group) {
 // lose gives the group up: another coordinator has it, or had it and it is to be read anew.
 func (g *group) lose() error {
 	err := &NotCoordinatorError{g.name.group}
+	g.reload(err)
+	g.c.opts.Logf("group '%s' in '%s' was changed by another coordinator; its members are told to look for it", g.name.group, g.name.namespace)
+	return err
+}
+
+// reload gives the group up, and has the next Tick read it again.
+func (g *group) reload(err error) {
 	g.giveUp(err)
 	if !g.detached {
 		g.c.mu.Lock()
@@ -254,8 +274,6 @@ func (g *group) lose() error {
 		g.c.mu.Unlock()
 		g.c.opts.Wake()
 	}
-	g.c.opts.Logf("group '%s' in '%s' was changed by another coordinator; its members are told to look for it", g.name.group, g.name.namespace)
-	return err
 }
 
 // load makes the machine what the store knows of it.
@@ -271,9 +289,6 @@ func (g *group) load(now time.Time) error {
 	}
 	g.stored, g.raw = h, raw
 	g.generation, g.protocolType, g.since = h.generation, h.protocolType, time.UnixMilli(h.since)
-	if h.members == 0 {
-		return nil
-	}
 	for i := range h.members {
 		key := g.name.memberKey(i)
 		v, ok := g.c.opts.Store.Get(key)
@@ -284,19 +299,25 @@ func (g *group) load(now time.Time) error {
 		if err != nil {
 			return err
 		}
+		if (m.holding == nil) != (h.kind == Classic) {
+			return &CorruptValueError{Key: key, What: "it is a member of another type of group"}
+		}
 		m.synced = true
 		m.alive(now)
-		g.members = append(g.members, m)
-		g.said += m.size()
-		g.byID[m.id] = m
-		if m.instance != "" {
-			g.byInstance[m.instance] = m
+		if m.holding != nil {
+			if m.restored = true; len(m.revoking) > 0 {
+				m.revokeBy = now.Add(m.rebalance)
+			}
 		}
+		g.enlist(m)
+		g.state = Stable
 	}
-	if g.byID[h.leader] == nil {
+	g.protocol, g.leader = h.protocol, h.leader
+	if h.kind != Classic {
+		g.manage(h.kind)
+	} else if h.members > 0 && g.byID[h.leader] == nil {
 		return &CorruptValueError{Key: key, What: "its leader is not one of its members"}
 	}
-	g.state, g.protocol, g.leader = Stable, h.protocol, h.leader
 	return nil
 }
 
@@ -305,16 +326,22 @@ const opsPerTxn = 4096
 
 // save stores the group as it is now: a generation with its assignment, or that there are no members. It holds if nobody else changed the group.
 func (g *group) save() error {
-	h := head{writes: g.stored.writes + 1, generation: g.generation, members: len(g.members), protocolType: g.protocolType, protocol: g.protocol, leader: g.leader}
+	var ops []logstore.Op
+	for i, m := range g.members {
+		ops = append(ops, logstore.Put(g.name.memberKey(i), m.encode()))
+	}
+	return g.saveHead(ops)
+}
+
+// saveHead stores the head together with ops, and removes the keys of members that are gone.
+func (g *group) saveHead(ops []logstore.Op) error {
+	h := head{writes: g.stored.writes + 1, generation: g.generation, members: len(g.members), protocolType: g.protocolType, protocol: g.protocol, leader: g.leader, kind: g.kind}
 	if g.state == Empty {
 		h.since = g.since.UnixMilli()
 	}
 	h.owner = g.mark()
 	raw := h.encode()
-	ops := []logstore.Op{logstore.Put(g.headKey, raw)}
-	for i, m := range g.members {
-		ops = append(ops, logstore.Put(g.name.memberKey(i), m.encode()))
-	}
+	ops = append(ops, logstore.Put(g.headKey, raw))
 	for i := len(g.members); i < g.stored.members; i++ {
 		ops = append(ops, logstore.Remove(g.name.memberKey(i)))
 	}
@@ -381,7 +408,7 @@ func (c *Coordinator) Join(r *JoinRequest, answer func(JoinResult, error)) {
 		}
 	}
 	if err == nil {
-		if err = c.admitMember(g, r); err != nil {
+		if err = c.admitSize(g, r.size(), g.byID[r.MemberID]); err != nil {
 			c.unlock(g)
 		}
 	}
@@ -389,7 +416,15 @@ func (c *Coordinator) Join(r *JoinRequest, answer func(JoinResult, error)) {
 		answer(JoinResult{}, err)
 		return
 	}
-	g.joinGroup(c.opts.Now(), r, answer)
+	if g.kind == Consumer && g.idle() {
+		g.kind, g.managed = Classic, nil
+	}
+	if g.managed != nil {
+		res, err := g.joinMixed(c.opts.Now(), r)
+		g.later(func() { answer(res, err) })
+	} else {
+		g.joinGroup(c.opts.Now(), r, answer)
+	}
 	c.unlock(g)
 }
 
@@ -400,7 +435,12 @@ func (c *Coordinator) Sync(r *SyncRequest, answer func(SyncResult, error)) {
 		answer(SyncResult{}, err)
 		return
 	}
-	g.syncGroup(c.opts.Now(), r, answer)
+	if g.managed != nil {
+		res, err := g.syncMixed(c.opts.Now(), r)
+		g.later(func() { answer(res, err) })
+	} else {
+		g.syncGroup(c.opts.Now(), r, answer)
+	}
 	c.unlock(g)
 }
 
@@ -413,6 +453,10 @@ func (c *Coordinator) Heartbeat(namespace, group, memberID, instanceID string, g
 			c.noticed(n, memberID, instanceID, generation)
 		}
 		return err
+	}
+	if g.managed != nil {
+		defer c.unlock(g)
+		return g.heartbeatMixed(c.opts.Now(), memberID, instanceID, generation)
 	}
 	defer c.unlockLater(g)
 	return g.heartbeat(c.opts.Now(), memberID, instanceID, generation)
@@ -443,6 +487,12 @@ func (c *Coordinator) Leave(namespace, group string, who []Leaver) ([]error, err
 	}
 	defer c.unlock(g)
 	errs := make([]error, len(who))
+	if g.managed != nil {
+		for i, l := range who {
+			errs[i] = g.leaveManaged(c.opts.Now(), l)
+		}
+		return errs, g.flush()
+	}
 	for i, l := range who {
 		errs[i] = g.leave(c.opts.Now(), l.MemberID, l.InstanceID, l.Reason)
 	}

@@ -1,7 +1,8 @@
 // Package group keeps Kafka's consumer groups and their committed offsets. A committed offset is
 // called a Bookmark in the code.
 //
-// The members of a group share out partitions, one generation after another. A commit deletes no
+// The members of a classic group share out partitions, one generation after another. In a managed
+// group the coordinator assigns them, and each member has an epoch. A commit deletes no
 // record, and a deletion moves no committed offset. Offsets belong to a topic's ID, so a topic that
 // is deleted and created again has none.
 //
@@ -10,6 +11,8 @@
 //   - A group has at most one leader, and its generation only rises. Each request gets one answer.
 //   - A generation that was durable when its members learned of it survives a crash, with their
 //     assignments. Their session timeouts restart.
+//   - A partition of a managed consumer group has at most one owner. A change of one member writes
+//     the head and that member.
 //   - A deposed coordinator changes nothing: each write has the group's head as its condition.
 //   - A member's commit counts only in the member's generation. An earlier commit never overwrites
 //     one that was answered, whichever node takes it and however late it is ordered.
@@ -31,5 +34,6 @@
 //
 // Start with classic.go (membership), rebalance.go and sync.go (a new generation), then
 // coordinator.go (storage), timers.go and bookmark.go. readers.go tells queues what groups have not
-// read. pending.go has the offsets of open transactions.
+// read. pending.go has the offsets of open transactions. Managed groups begin in managed.go and
+// heartbeat.go; mixed.go lets a live group change its protocol.
 package group

@@ -7,22 +7,27 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/internal/stored"
 )
 
-// valueVersion is the first byte of every value of this view, save for heads, which have headVersion. A reader that does not know the version says so and does not guess.
+// The first byte of a value is its version. Only managed groups write the newest versions, so that
+// earlier releases can read classic groups.
 const (
 	valueVersion = 1
 	headVersion  = 2
+
+	managedMemberVersion = 2
+	managedHeadVersion   = 3
 )
 
 // head is what is stored of a group besides its members. It changes with every change of the group, so "the head is as I know it" is the condition under which
 // anything of the group is written.
 //
-//	version       u8       2; 1: without owner
+//	version       u8       3; 2: without type; 1: without owner too
 //	writes        uvarint  how often the head was written: two heads of a group are never equal
 //	generation    varint
 //	since         varint   Unix milliseconds: when the group became empty; 0 if it is not
 //	members       uvarint  number of member keys
 //	protocol type, protocol, leader: uvarint length, bytes
 //	owner         uvarint  the mark of the coordinator that wrote it
+//	type          uvarint  a Type
 type head struct {
 	writes                         uint64
 	generation                     int32
@@ -30,6 +35,7 @@ type head struct {
 	members                        int
 	protocolType, protocol, leader string
 	owner                          uint64
+	kind                           Type
 }
 
 func (h *head) encode() []byte {
@@ -40,22 +46,33 @@ func (h *head) encode() []byte {
 	for _, s := range []string{h.protocolType, h.protocol, h.leader} {
 		b = stored.AppendText(b, s)
 	}
-	return binary.AppendUvarint(b, h.owner)
+	if b = binary.AppendUvarint(b, h.owner); h.kind != Classic {
+		b[0] = managedHeadVersion
+		b = append(b, byte(h.kind))
+	}
+	return b
 }
 
 func decodeHead(key string, b []byte) (head, error) {
-	r := stored.Read(key, b, headVersion)
+	r := stored.Read(key, b, managedHeadVersion)
 	h := head{writes: r.Uvarint(), generation: int32(r.Varint()), since: r.Varint(), members: int(r.Uvarint())}
 	h.protocolType, h.protocol, h.leader = r.Text(), r.Text(), r.Text()
 	if r.Version >= 2 {
 		h.owner = r.Uvarint()
+	}
+	if r.Version >= managedHeadVersion {
+		if kind := r.Uvarint(); kind == uint64(Consumer) || kind == uint64(Share) {
+			h.kind = Type(kind)
+		} else {
+			r.Fail("the type of its group is unknown")
+		}
 	}
 	return h, r.End()
 }
 
 // encode gives the value of the member's key:
 //
-//	version     u8       1
+//	version     u8       1; 2: the member's holding follows
 //	id, instance, client id, host: uvarint length, bytes
 //	session     uvarint  milliseconds
 //	rebalance   uvarint  milliseconds
@@ -72,11 +89,15 @@ func (m *member) encode() []byte {
 	for _, p := range m.protocols {
 		b = stored.AppendText(stored.AppendText(b, p.Name), p.Metadata)
 	}
-	return stored.AppendText(b, m.assignment)
+	if b = stored.AppendText(b, m.assignment); m.holding != nil {
+		b[0] = managedMemberVersion
+		b = m.appendTo(b)
+	}
+	return b
 }
 
 func decodeMember(key string, b []byte) (*member, error) {
-	r := stored.Read(key, b, valueVersion)
+	r := stored.Read(key, b, managedMemberVersion)
 	m := &member{id: r.Text(), instance: r.Text(), clientID: r.Text(), host: r.Text()}
 	m.session = time.Duration(r.Uvarint()) * time.Millisecond
 	m.rebalance = time.Duration(r.Uvarint()) * time.Millisecond
@@ -84,6 +105,9 @@ func decodeMember(key string, b []byte) (*member, error) {
 		m.protocols = append(m.protocols, Protocol{r.Text(), []byte(r.Text())})
 	}
 	m.assignment = []byte(r.Text())
+	if r.Version == managedMemberVersion {
+		m.holding = readHolding(r)
+	}
 	return m, r.End()
 }
 

@@ -1,6 +1,7 @@
 package group
 
 import (
+	"errors"
 	"fmt"
 	"time"
 
@@ -142,3 +143,62 @@ func (e *UnavailableError) Unwrap() error { return e.Err }
 
 // CorruptValueError means that a key has a value that this program did not write.
 type CorruptValueError = stored.CorruptValueError
+
+// ErrNotUpgraded means that a node of the cluster could not read a managed group.
+var ErrNotUpgraded = errors.New("the new group protocols are served once all nodes of the cluster are upgraded")
+
+// HeartbeatError means that a heartbeat breaks the rules of the protocol.
+type HeartbeatError struct{ What string }
+
+func (e *HeartbeatError) Error() string { return "the heartbeat is invalid: " + e.What }
+
+// TypeError means that a request is for another type of group.
+type TypeError struct {
+	Group string
+	Type  Type
+}
+
+func (e *TypeError) Error() string {
+	return fmt.Sprintf("group '%s' has the type %v, which does not serve this request", e.Group, e.Type)
+}
+
+// FencedEpochError means that a member must give up its partitions and join again.
+type FencedEpochError struct {
+	Group     string
+	Got, Want int32
+}
+
+func (e *FencedEpochError) Error() string {
+	return fmt.Sprintf("the member of group '%s' has epoch %d, not %d; give up all partitions and join again", e.Group, e.Want, e.Got)
+}
+
+// StaleEpochError means that a member must repeat a request after its next heartbeat.
+type StaleEpochError struct {
+	Group     string
+	Got, Want int32
+}
+
+func (e *StaleEpochError) Error() string {
+	return fmt.Sprintf("the member of group '%s' has epoch %d, not %d; try again after a heartbeat", e.Group, e.Want, e.Got)
+}
+
+// UnreleasedInstanceError means that the previous process of a static member has not left.
+type UnreleasedInstanceError struct{ Group, InstanceID string }
+
+func (e *UnreleasedInstanceError) Error() string {
+	return fmt.Sprintf("another member of group '%s' has the instance id '%s', and has neither left nor timed out", e.Group, e.InstanceID)
+}
+
+// AssignorError means that a member asks for an assignor that does not exist.
+type AssignorError struct{ Name string }
+
+func (e *AssignorError) Error() string {
+	return fmt.Sprintf("there is no assignor %.100q; use %s or %s", e.Name, uniformAssignor, rangeAssignor)
+}
+
+// PatternError means that a member subscribes to something that is no regular expression of RE2.
+type PatternError struct{ Err error }
+
+func (e *PatternError) Error() string {
+	return fmt.Sprintf("the subscribed pattern is invalid: %.300v", e.Err)
+}

@@ -29,15 +29,14 @@ const (
 	usualMemberBytes = 4 << 10
 )
 
-// admitMember returns budget.ErrFull if there is no memory for a member. An ordinary member of a
+// admitSize returns budget.ErrFull if there is no memory for a member. An ordinary member of a
 // group that exists is always admitted, so that a consumer can be restarted.
-func (c *Coordinator) admitMember(g *group, r *JoinRequest) error {
-	size := (&member{clientID: r.ClientID, instance: r.InstanceID, protocols: r.Protocols}).size()
-	if known := g.byID[r.MemberID]; known != nil {
+func (c *Coordinator) admitSize(g *group, size int, known *member) error {
+	if known != nil {
 		size -= known.size()
 	}
 	if g.exists() && size <= usualMemberBytes {
 		return nil
 	}
-	return c.opts.Store.Memory().AdmitState(2 * (entryBytes + len(r.Group) + size)) // it is a key too
+	return c.opts.Store.Memory().AdmitState(2 * (entryBytes + len(g.name.group) + size)) // it is a key too
 }

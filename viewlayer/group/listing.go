@@ -12,6 +12,7 @@ type Listing struct {
 	Group        string
 	State        State
 	ProtocolType string
+	Type         Type
 }
 
 // List returns the groups of the namespace that are this coordinator's, by name.
@@ -26,7 +27,7 @@ func (c *Coordinator) List(namespace string) (all []Listing, err error) {
 			}
 			h, err = decodeHead(key, v)
 		}
-		found[n.group] = Listing{n.group, Empty, h.protocolType}
+		found[n.group] = Listing{n.group, Empty, h.protocolType, h.kind}
 		return err == nil
 	})
 	if err != nil {
@@ -40,7 +41,7 @@ func (c *Coordinator) List(namespace string) (all []Listing, err error) {
 			continue // what is stored of it must do
 		}
 		if !g.gone && g.exists() {
-			found[g.name.group] = Listing{g.name.group, g.state, g.protocolType}
+			found[g.name.group] = Listing{g.name.group, g.reportedState(), g.protocolType, g.kind}
 		}
 		g.turn.Unlock()
 	}
@@ -54,14 +55,23 @@ func (c *Coordinator) List(namespace string) (all []Listing, err error) {
 // Description is what can be told of a group.
 type Description struct {
 	State                  State
-	ProtocolType, Protocol string // Protocol: in Stable only
+	ProtocolType, Protocol string // Protocol: the assignor; of a classic group in Stable only
 	Members                []Member
+	Type                   Type
+	Epoch                  int32 // of a managed group
 }
 
-// Member is a member in a description. What it was given and said of itself is only there while the group is stable.
+// Member is a member in a description. What it was given and said of itself is only there while a classic group is stable.
 type Member struct {
 	ID, InstanceID, ClientID, Host string
-	Metadata, Assignment           []byte
+	Metadata, Assignment           []byte // as in a classic group, whatever the group's type
+
+	// Only the members of managed groups have these.
+	Classic          bool // the member uses the classic protocol
+	Epoch            int32
+	Rack, Pattern    string
+	Topics           []string         // subscribed by name
+	Assigned, Target []TopicPartition // sorted
 }
 
 // Describe tells of a group. One that does not exist is Dead.
@@ -73,6 +83,9 @@ func (c *Coordinator) Describe(namespace, group string) (Description, error) {
 	defer c.unlockLater(g)
 	if !g.exists() {
 		return Description{State: Dead}, nil
+	}
+	if g.managed != nil {
+		return g.describeManaged(), nil
 	}
 	d := Description{State: g.state, ProtocolType: g.protocolType}
 	stable := g.state == Stable
@@ -87,6 +100,23 @@ func (c *Coordinator) Describe(namespace, group string) (Description, error) {
 		d.Members = append(d.Members, t)
 	}
 	return d, nil
+}
+
+func (g *group) describeManaged() Description {
+	d := Description{State: g.reportedState(), ProtocolType: g.protocolType, Protocol: g.protocol, Type: g.kind, Epoch: g.generation}
+	for _, m := range g.members {
+		t := Member{
+			ID: m.id, InstanceID: m.instance, ClientID: m.clientID, Host: m.host,
+			Metadata: m.classicSubscription(), Assignment: g.classicAssignment(m),
+			Classic: m.speaksClassic(), Epoch: m.epoch, Rack: m.rack, Pattern: m.pattern, Topics: m.names,
+			Assigned: m.assigned.sorted(), Target: setOf(m.target).sorted(),
+		}
+		if m.away {
+			t.Epoch = StaticLeaveEpoch
+		}
+		d.Members = append(d.Members, t)
+	}
+	return d
 }
 
 // Delete removes a group without members, and its bookmarks, in bounded steps: if one fails the group is still there, with fewer bookmarks.

@@ -59,13 +59,11 @@ func (c *Coordinator) subscribers(topics []*topic.Topic) ([]groupSet, error) {
 	}
 	groups := make([]groupSet, len(topics))
 	add := func(n groupName, m *member) {
-		for _, p := range m.protocols {
-			subscribedTopics(p.Metadata, func(name []byte) {
-				if at, ok := index[place{n.namespace, string(name)}]; ok {
-					groups[at] = groups[at].with(n)
-				}
-			})
-		}
+		m.eachTopic(func(name string) {
+			if at, ok := index[place{n.namespace, name}]; ok {
+				groups[at] = groups[at].with(n)
+			}
+		})
 	}
 	err := c.eachJoining(add)
 	c.eachStoredConsumer(add)

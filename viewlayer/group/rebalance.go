@@ -1,6 +1,7 @@
 package group
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -56,7 +57,14 @@ const (
 
 // fits checks that what the member says of itself can be kept; known is the member as it is, or nil.
 func (g *classic) fits(r *JoinRequest, known *member) error {
-	size := (&member{clientID: r.ClientID, instance: r.InstanceID, protocols: r.Protocols}).size()
+	return g.fitsSize(r.size(), known)
+}
+
+func (r *JoinRequest) size() int {
+	return (&member{clientID: r.ClientID, instance: r.InstanceID, protocols: r.Protocols}).size()
+}
+
+func (g *classic) fitsSize(size int, known *member) error {
 	if size > sayMax {
 		return &logstore.LimitError{What: "bytes that a member of group '" + g.name + "' says of itself", Got: size, Max: sayMax}
 	}
@@ -74,6 +82,9 @@ func (m *member) size() int {
 	n := 2*len(m.clientID) + 2*len(m.instance) // the id begins with one of them
 	for _, p := range m.protocols {
 		n += len(p.Name) + len(p.Metadata)
+	}
+	if m.holding != nil {
+		n += len(m.id) + m.subscribed.size()
 	}
 	return n
 }
@@ -95,22 +106,22 @@ func (g *classic) agrees(r *JoinRequest) error {
 	return nil
 }
 
-// allHave reports whether every member can follow the protocol.
+// allHave reports whether every classic member can follow the protocol.
 func (g *classic) allHave(protocol string) bool {
 	for _, m := range g.members {
-		if !slices.ContainsFunc(m.protocols, func(p Protocol) bool { return p.Name == protocol }) {
+		if m.speaksClassic() && !slices.ContainsFunc(m.protocols, func(p Protocol) bool { return p.Name == protocol }) {
 			return false
 		}
 	}
 	return true
 }
 
+func (g *classic) newMemberID(r *JoinRequest) string {
+	return cmp.Or(r.InstanceID, r.ClientID) + "-" + g.newID()
+}
+
 func (g *classic) admitNew(now time.Time, r *JoinRequest, answer joinAnswer) error {
-	prefix := r.ClientID
-	if r.InstanceID != "" {
-		prefix = r.InstanceID
-	}
-	id := prefix + "-" + g.newID()
+	id := g.newMemberID(r)
 	switch old := g.byInstance[r.InstanceID]; {
 	case r.InstanceID != "" && old != nil:
 		g.replace(now, old, id, r, answer)
@@ -129,16 +140,11 @@ func (g *classic) add(now time.Time, id string, r *JoinRequest, answer joinAnswe
 		g.protocolType = r.ProtocolType
 	}
 	m := &member{id: id, instance: r.InstanceID, fresh: true, deadline: now.Add(newMemberPatience)}
-	g.members = append(g.members, m)
-	g.byID[id] = m
-	if m.instance != "" {
-		g.byInstance[m.instance] = m
-	}
+	g.enlist(m)
 	if g.leader == "" {
 		g.leader = id
 	}
 	g.grown = true
-	g.said += m.size()
 	g.update(m, r)
 	m.join = answer
 	g.rebalance(now, "member "+id+" joined"+because(r.Reason))

@@ -17,13 +17,27 @@ func (g *classic) subscription() func(topic string) bool {
 	}
 	reads := map[string]bool{}
 	for _, m := range g.members {
-		for _, p := range m.protocols {
-			if !subscribedTopics(p.Metadata, func(topic []byte) { reads[string(topic)] = true }) {
-				return nil
-			}
+		if !m.eachTopic(func(topic string) { reads[topic] = true }) {
+			return nil
 		}
 	}
 	return func(topic string) bool { return reads[topic] }
+}
+
+// eachTopic calls f with the Kafka name of each topic that a consumer subscribes to, perhaps more
+// than once. It returns false if the member's metadata is not a consumer's.
+func (m *member) eachTopic(f func(string)) bool {
+	if m.holding != nil {
+		for _, name := range m.all() {
+			f(name)
+		}
+		return true
+	}
+	understood := true
+	for _, p := range m.protocols {
+		understood = subscribedTopics(p.Metadata, func(name []byte) { f(string(name)) }) && understood
+	}
+	return understood
 }
 
 // subscribedTopics calls f for each topic in a member's metadata; false: it is not what consumers write.

@@ -9,6 +9,7 @@ import (
 // During a rebalance its members are those of the last generation.
 type Summary struct {
 	Name    string
+	Type    Type
 	Members []MemberSummary
 	Offsets []Bookmark // by topic and partition
 }
@@ -49,7 +50,7 @@ func (c *Coordinator) summarize(n groupName, rawHead []byte) (s Summary, err err
 	if err != nil {
 		return s, err
 	}
-	s.Name = n.group
+	s.Name, s.Type = n.group, h.kind
 	for i := range h.members {
 		value, ok := c.opts.Store.Get(n.memberKey(i))
 		if !ok {
@@ -60,7 +61,9 @@ func (c *Coordinator) summarize(n groupName, rawHead []byte) (s Summary, err err
 			return s, err
 		}
 		member := MemberSummary{ClientID: m.clientID, Host: m.host}
-		if h.protocolType == consumerType {
+		if m.holding != nil {
+			member.Topics = m.all()
+		} else if h.protocolType == consumerType {
 			subscribedTopics(m.metadata(h.protocol), func(name []byte) { member.Topics = append(member.Topics, string(name)) })
 		}
 		s.Members = append(s.Members, member)

@@ -219,6 +219,9 @@ func (g *classic) turnAway(now time.Time, err error) {
 func (g *classic) putOff(d time.Duration) {
 	for _, m := range g.members {
 		m.deadline = m.deadline.Add(d)
+		if m.holding != nil && !m.revokeBy.IsZero() {
+			m.revokeBy = m.revokeBy.Add(d)
+		}
 	}
 	for id, until := range g.pending {
 		g.pending[id] = until.Add(d)

@@ -94,6 +94,8 @@ func (c *Coordinator) Tick(now time.Time) (next time.Time) {
 			g.giveUp(&NotCoordinatorError{g.name.group})
 		case !g.sameHead():
 			g.lose()
+		case g.managed != nil:
+			g.expire(now)
 		default:
 			g.tick(now)
 		}

@@ -1,0 +1,167 @@
+import java.io.*;
+import java.time.Duration;
+import java.util.*;
+import java.util.concurrent.*;
+import org.apache.kafka.clients.admin.*;
+import org.apache.kafka.clients.consumer.*;
+import org.apache.kafka.clients.producer.*;
+import org.apache.kafka.common.*;
+import org.apache.kafka.common.serialization.*;
+import org.apache.kafka.common.utils.Exit;
+import org.apache.kafka.tools.consumer.group.*;
+
+/** Groups whose partitions the broker assigns, with Kafka's client and tools. It reports as python/checks.py does. */
+public class Groups {
+    static final Map<String, Object> BROKER = Map.of("bootstrap.servers", System.getenv("KAFKA_ADDRESS"));
+    static final Admin ADMIN = Admin.create(BROKER);
+    static final Duration POLL = Duration.ofMillis(50);
+    static final int PARTITIONS = 4;
+
+    interface Check {
+        /** The name is that of a new topic, and is free for a group. */
+        void run(String name) throws Exception;
+    }
+
+    public static void main(String[] wanted) throws Exception {
+        var checks = new LinkedHashMap<String, Check>();
+        checks.put("a live group moves to group.protocol=consumer and back, and reads each record once", Groups::migration);
+        checks.put("a static member with a pattern commits in a transaction; kafka-consumer-groups shows it", Groups::transaction);
+        var failed = new ArrayList<String>();
+        int number = 0;
+        for (var check : checks.entrySet()) {
+            if (wanted.length > 0 && Arrays.stream(wanted).noneMatch(check.getKey()::contains)) continue;
+            try {
+                var name = System.getenv("NAME_PREFIX") + "-groups-" + number++;
+                ADMIN.createTopics(List.of(new NewTopic(name, PARTITIONS, (short) 1))).all().get();
+                check.getValue().run(name);
+                System.out.println("ok " + check.getKey());
+            } catch (Exception | AssertionError e) {
+                failed.add(check.getKey());
+                System.out.println("FAIL " + check.getKey() + ": " + e.toString().replace('\n', ' '));
+            }
+        }
+        System.exit(failed.size());
+    }
+
+    /** A member on its own thread, because a classic rebalance needs all members to poll. */
+    static class Member extends Thread {
+        final KafkaConsumer<String, String> consumer;
+        final Collection<String> read;
+        volatile int partitions;
+        volatile boolean stopping;
+
+        Member(String name, String protocol, Collection<String> read) {
+            var settings = new HashMap<String, Object>(Map.of("group.protocol", protocol));
+            if (protocol.equals("classic")) settings.put("heartbeat.interval.ms", 200);
+            this.consumer = consumer(name, settings);
+            this.read = read;
+            consumer.subscribe(List.of(name));
+            start();
+        }
+
+        public void run() {
+            while (!stopping) {
+                consumer.poll(POLL).forEach(r -> read.add(r.value()));
+                partitions = consumer.assignment().size();
+            }
+            consumer.close();
+        }
+
+        void end() throws InterruptedException {
+            stopping = true;
+            join();
+        }
+    }
+
+    static void migration(String name) throws Exception {
+        var read = new ConcurrentLinkedQueue<String>();
+        var old = new Member(name, "classic", read);
+        work(name, GroupType.CLASSIC, read, old);
+        var modern = new Member(name, "consumer", read);
+        work(name, GroupType.CONSUMER, read, old, modern);
+        modern.end();
+        work(name, GroupType.CLASSIC, read, old);
+        old.end();
+        equal(read.size(), 3 * 40, "records read");
+    }
+
+    static void work(String name, GroupType type, Collection<String> read, Member... members) throws Exception {
+        until("a stable group of type " + type, () -> {
+            if (Arrays.stream(members).anyMatch(m -> m.partitions != PARTITIONS / members.length)) return false;
+            var group = ADMIN.describeConsumerGroups(List.of(name)).all().get().get(name);
+            return group.type() == type && group.groupState() == GroupState.STABLE;
+        });
+        int before = read.size();
+        produce(name, 40);
+        until("the records", () -> read.size() >= before + 40);
+    }
+
+    static void transaction(String name) throws Exception {
+        produce(name, 8);
+        try (var member = consumer(name, Map.of("group.protocol", "consumer", "group.instance.id", "first", "group.remote.assignor", "range", "enable.auto.commit", false));
+             var producer = producer(Map.of("transactional.id", name))) {
+            member.subscribe(new SubscriptionPattern(name + "|none"));
+            var offsets = new HashMap<TopicPartition, OffsetAndMetadata>();
+            until("the records", () -> {
+                offsets.putAll(member.poll(POLL).nextOffsets());
+                return offsets.values().stream().mapToLong(OffsetAndMetadata::offset).sum() == 8;
+            });
+            producer.initTransactions();
+            producer.beginTransaction();
+            producer.sendOffsetsToTransaction(offsets, member.groupMetadata());
+            producer.commitTransaction();
+            equal(member.committed(offsets.keySet()), offsets, "committed offsets");
+            var state = tool(ConsumerGroupCommand::main, "--describe", "--group", name, "--state");
+            if (!state.matches("(?s).*range +Stable +1.*")) throw new AssertionError(state);
+        }
+    }
+
+    /** Runs a tool in this JVM, and returns what it prints. */
+    static String tool(java.util.function.Consumer<String[]> main, String... arguments) {
+        var all = new ArrayList<>(List.of("--bootstrap-server", System.getenv("KAFKA_ADDRESS")));
+        all.addAll(List.of(arguments));
+        var out = System.out;
+        var printed = new ByteArrayOutputStream();
+        Exit.setExitProcedure((status, message) -> equal(status, 0, "the status after " + printed));
+        System.setOut(new PrintStream(printed));
+        try {
+            main.accept(all.toArray(String[]::new));
+        } finally {
+            System.setOut(out);
+        }
+        return printed.toString();
+    }
+
+    static Map<String, Object> with(Map<String, Object> settings, Map<String, Object> more) {
+        var all = new HashMap<>(BROKER);
+        all.putAll(settings);
+        all.putAll(more);
+        return all;
+    }
+
+    static KafkaConsumer<String, String> consumer(String group, Map<String, Object> settings) {
+        return new KafkaConsumer<>(with(settings, Map.of("group.id", group, "auto.offset.reset", "earliest")), new StringDeserializer(), new StringDeserializer());
+    }
+
+    static KafkaProducer<String, String> producer(Map<String, Object> settings) {
+        return new KafkaProducer<>(with(settings, Map.of()), new StringSerializer(), new StringSerializer());
+    }
+
+    static void produce(String topic, int count) {
+        try (var producer = producer(Map.of())) {
+            for (int i = 0; i < count; i++) producer.send(new ProducerRecord<>(topic, i % PARTITIONS, null, "job " + i));
+        }
+    }
+
+    static void equal(Object got, Object want, String what) {
+        if (!got.equals(want)) throw new AssertionError(what + ": " + got + ", want " + want);
+    }
+
+    static void until(String what, Callable<Boolean> done) throws Exception {
+        long end = System.nanoTime() + TimeUnit.MINUTES.toNanos(1);
+        while (!done.call()) {
+            if (System.nanoTime() > end) throw new AssertionError("waited a minute for " + what);
+            Thread.sleep(20);
+        }
+    }
+}

@@ -1,0 +1,69 @@
+"""Groups whose partitions the broker assigns (KIP-848), with librdkafka."""
+
+from confluent_kafka import Consumer, ConsumerGroupType, KafkaError, Producer
+from confluent_kafka.admin import AdminClient, NewTopic
+
+from checks import KAFKA, check, equal, name, run, until
+
+BROKER = {"bootstrap.servers": KAFKA, "log_level": 0}
+admin = AdminClient(BROKER)
+
+
+def filled(topic, partitions):
+    """Creates a topic with five records in each partition."""
+    admin.create_topics([NewTopic(topic, partitions, 1)])[topic].result(30)
+    producer = Producer(BROKER)
+    for i in range(5 * partitions):
+        producer.produce(topic, str(i), partition=i % partitions)
+    equal(producer.flush(30), 0, "messages unconfirmed")
+    return topic
+
+
+def member(group, subscription, **config):
+    c = Consumer({**BROKER, "group.id": group, "group.protocol": "consumer", "auto.offset.reset": "earliest", **config})
+    c.subscribe([subscription])
+    return c
+
+
+def poll(read, *members):
+    """Adds the members' records to read, and returns how many partitions each member has."""
+    for c in members:
+        read.extend(m for m in c.consume(100, 0.05) if not m.error())
+    return [len(c.assignment()) for c in members]
+
+
+@check("members share the partitions, hand them over, and read each record once")
+def _():
+    topic, group, read = filled(name("topic"), 4), name("group"), []
+    one = member(group, topic)
+    until("the records", lambda: poll(read, one) and len(read) >= 20)
+    two = member(group, topic)
+    until("two partitions each", lambda: poll(read, one, two) == [2, 2])
+    described = admin.describe_consumer_groups([group])[group].result(30)
+    equal((described.type, len(described.members)), (ConsumerGroupType.CONSUMER, 2), "type and members")
+    one.close()
+    until("all partitions", lambda: poll(read, two) == [4])
+    equal(sum(p.offset for p in two.committed(two.assignment(), 30)), 20, "committed")
+    equal(len(read), 20, "records read")
+    two.close()
+
+
+@check("a pattern finds a topic that is created later")
+def _():
+    prefix, read = name("topic"), []
+    c = member(name("group"), f"^{prefix}-.*")
+    filled(prefix + "-first", 1)
+    until("the first topic", lambda: poll(read, c) == [1])
+    filled(prefix + "-second", 2)
+    until("the records of both", lambda: poll(read, c) and len(read) == 15)
+    c.close()
+
+
+@check("an unknown assignor is an error")
+def _():
+    c = member(name("group"), filled(name("topic"), 1), **{"group.remote.assignor": "none"})
+    error = until("the error", lambda: [m.error() for m in c.consume(1, 0.1)])[0]
+    equal(error.code() in (KafkaError._FATAL, KafkaError.UNSUPPORTED_ASSIGNOR) and "assignor" in error.str(), True, str(error))
+
+
+run()

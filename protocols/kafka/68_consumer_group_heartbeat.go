@@ -1,0 +1,77 @@
+package kafka
+
+import (
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/group"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// ConsumerGroupHeartbeat (68): v0 and v1 (KIP-848). v1 has patterns, and members choose their ids.
+
+// consumerGroupHeartbeat lets a member join, stay or leave, and tells it its partitions.
+func (c *call) consumerGroupHeartbeat() {
+	req := c.req.(*kmsg.ConsumerGroupHeartbeatRequest)
+	if req.MemberID == "" && req.Version >= 1 {
+		c.respondWith(refusal{codeInvalidRequest, "the heartbeat has no member id"})
+		return
+	}
+	beat := &group.HeartbeatRequest{
+		Group: req.Group, Type: group.Consumer, MemberID: req.MemberID, InstanceID: text(req.InstanceID), Epoch: req.MemberEpoch,
+		Rebalance: time.Duration(req.RebalanceTimeoutMillis) * time.Millisecond,
+		Rack:      req.RackID, Assignor: req.ServerAssignor, Pattern: req.SubscribedTopicRegex, Topics: req.SubscribedTopicNames,
+		MayRead: func(t *topic.Topic) bool { return c.conn.principal().May(access.Read, access.Topic(t)) },
+	}
+	if req.Topics != nil {
+		beat.Owned = []group.TopicPartition{}
+	}
+	for _, t := range req.Topics {
+		for _, p := range t.Partitions {
+			beat.Owned = append(beat.Owned, group.TopicPartition{Topic: t.TopicID, Partition: p})
+		}
+	}
+	c.memberHeartbeat(beat, func(res group.HeartbeatResult) kmsg.Response {
+		resp := &kmsg.ConsumerGroupHeartbeatResponse{
+			MemberID: &res.MemberID, MemberEpoch: res.Epoch, HeartbeatIntervalMillis: int32(res.Interval.Milliseconds()),
+		}
+		if res.Assignment != nil {
+			resp.Assignment = &kmsg.ConsumerGroupHeartbeatResponseAssignment{}
+		}
+		for id, numbers := range group.ByTopic(res.Assignment) {
+			resp.Assignment.Topics = append(resp.Assignment.Topics, kmsg.ConsumerGroupHeartbeatResponseAssignmentTopic{TopicID: id, Partitions: numbers})
+		}
+		return resp
+	})
+}
+
+// memberHeartbeat passes the heartbeat of a managed group's member on. It tells a new epoch or
+// assignment only when that is durable.
+func (c *call) memberHeartbeat(beat *group.HeartbeatRequest, encode func(group.HeartbeatResult) kmsg.Response) {
+	beat.Namespace, beat.ClientID, beat.Host = c.conn.namespace, c.conn.clientID, c.conn.host()
+	var res group.HeartbeatResult
+	answer := func(err error) {
+		if err != nil {
+			c.respondWith(refusal{code(err), *errorMessage(err)})
+			return
+		}
+		c.respond(encode(res))
+	}
+	var err error
+	for i := 0; err == nil && beat.Epoch >= group.JoinEpoch && i < len(beat.Topics); i++ {
+		err = c.conn.allowReading(beat.Topics[i])
+	}
+	if err == nil {
+		res, err = c.server.opts.Groups.MemberHeartbeat(beat)
+	}
+	if err == nil && res.Epoch > 0 {
+		c.conn.noteMember(beat.Group, res.MemberID)
+	}
+	if err != nil || res.Assignment == nil {
+		answer(err)
+		return
+	}
+	c.afterOrder(answer)
+}

@@ -1,0 +1,320 @@
+package group
+
+import (
+	"time"
+
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// The epochs by which a member of a managed group joins and leaves.
+const (
+	JoinEpoch        = 0
+	LeaveEpoch       = -1
+	StaticLeaveEpoch = -2 // the member's instance will come back, and keeps its partitions
+)
+
+// managedRevision is the revision of the log from which all nodes can read managed groups.
+const managedRevision = 3
+
+// HeartbeatRequest is the one request of a member of a managed group. A nil field, and a negative
+// Rebalance, mean "as before".
+type HeartbeatRequest struct {
+	Namespace, Group     string
+	Type                 Type   // Consumer or Share
+	MemberID, InstanceID string // a joining member without an id is given one
+	ClientID, Host       string
+	Epoch                int32
+	Rebalance            time.Duration // the time that the member may take to give up partitions
+
+	Rack, Assignor, Pattern *string
+	Topics                  []string         // Kafka names
+	Owned                   []TopicPartition // the partitions that the member has now
+
+	// MayRead limits the topics that Pattern matches. Default: all.
+	MayRead func(*topic.Topic) bool
+}
+
+// HeartbeatResult tells a member what to read. If it has an assignment or a new epoch, the caller
+// waits for the disk before it answers.
+type HeartbeatResult struct {
+	MemberID   string
+	Epoch      int32
+	Interval   time.Duration    // until the next heartbeat
+	Assignment []TopicPartition // sorted; nil: as before
+}
+
+func (r *HeartbeatRequest) check() error {
+	joins := r.Epoch == JoinEpoch
+	switch {
+	case r.Type != Consumer && r.Type != Share:
+		return &HeartbeatError{"the type of its group must be Consumer or Share"}
+	case r.Epoch < StaticLeaveEpoch:
+		return &HeartbeatError{"its epoch is below -2"}
+	case r.Epoch == StaticLeaveEpoch && r.InstanceID == "":
+		return &HeartbeatError{"only a static member can leave with epoch -2"}
+	case !joins && r.MemberID == "":
+		return &HeartbeatError{"it has no member id"}
+	case joins && r.Type == Consumer && r.Rebalance < 0:
+		return &HeartbeatError{"a member that joins must name its rebalance timeout"}
+	case joins && len(r.Owned) > 0:
+		return &HeartbeatError{"a member that joins owns no partitions"}
+	case joins && r.Topics == nil && r.Pattern == nil:
+		return &HeartbeatError{"a member that joins must name topics or a pattern"}
+	case r.Assignor != nil && *r.Assignor != uniformAssignor && *r.Assignor != rangeAssignor:
+		return &AssignorError{*r.Assignor}
+	}
+	return nil
+}
+
+// ServesManaged reports whether groups of the types Consumer and Share are served. In a cluster
+// that needs all nodes to be upgraded.
+func (c *Coordinator) ServesManaged() bool { return c.opts.Store.AllHaveRevision(managedRevision) }
+
+// MemberHeartbeat lets a member of a managed group join, stay or leave.
+func (c *Coordinator) MemberHeartbeat(r *HeartbeatRequest) (HeartbeatResult, error) {
+	if err := r.check(); err != nil {
+		return HeartbeatResult{}, err
+	}
+	if r.Epoch == JoinEpoch && !c.ServesManaged() {
+		return HeartbeatResult{}, ErrNotUpgraded
+	}
+	g, err := c.lockNamed(groupName{r.Namespace, r.Group})
+	if err != nil {
+		return HeartbeatResult{}, err
+	}
+	writes := g.stored.writes
+	defer func() { c.release(g, g.stored.writes != writes) }()
+	now := c.opts.Now()
+	if r.Epoch == JoinEpoch {
+		return g.joinManaged(now, r)
+	}
+	m, err := g.check(r.MemberID, r.InstanceID)
+	switch {
+	case err != nil:
+		return HeartbeatResult{}, err
+	case g.kind != r.Type || m.speaksClassic():
+		return HeartbeatResult{}, &UnknownMemberError{r.Group, r.MemberID, r.InstanceID}
+	case r.Epoch == LeaveEpoch:
+		g.expel(now, m, "left")
+	case r.Epoch == StaticLeaveEpoch:
+		m.away = true
+		m.alive(now)
+		g.free(m)
+	default:
+		return g.stay(now, m, r)
+	}
+	return HeartbeatResult{MemberID: r.MemberID, Epoch: r.Epoch}, g.flush()
+}
+
+// joinManaged takes in a new member, a member that has lost its partitions, or the new process of
+// a static member. It changes nothing before all checks have passed.
+func (g *group) joinManaged(now time.Time, r *HeartbeatRequest) (HeartbeatResult, error) {
+	if g.exists() && (g.kind == Share) != (r.Type == Share) {
+		return HeartbeatResult{}, &TypeError{r.Group, g.kind}
+	}
+	id := r.MemberID
+	if id == "" {
+		id = g.newID()
+	}
+	m, err := g.predecessor(id, r.InstanceID)
+	if err != nil {
+		return HeartbeatResult{}, err
+	}
+	if m != nil && m.id != id && !m.speaksClassic() && !m.away {
+		return HeartbeatResult{}, &UnreleasedInstanceError{r.Group, r.InstanceID}
+	}
+	wish, matches, err := g.wish(now, &holding{}, r)
+	if err == nil {
+		err = g.admitManaged(m, (&member{id: id, instance: r.InstanceID, clientID: r.ClientID, holding: &holding{subscribed: wish}}).size())
+	}
+	if err == nil && g.managed == nil {
+		err = g.upgrade(now, r.Type)
+	}
+	if err != nil {
+		return HeartbeatResult{}, err
+	}
+	m = g.seat(id, r.InstanceID, r.ClientID, r.Host, nil)
+	return g.advance(now, m, r, wish, matches)
+}
+
+// predecessor returns the member whose place a joining client takes, or nil.
+func (g *group) predecessor(id, instance string) (*member, error) {
+	m := g.byID[id]
+	if m != nil && m.instance != instance {
+		return nil, &FencedInstanceError{g.name.group, instance}
+	}
+	if m == nil {
+		m = g.byInstance[instance]
+	}
+	return m, nil
+}
+
+// seat returns the member for a joining client, whom predecessor and admitManaged have accepted.
+func (g *group) seat(id, instance, clientID, host string, protocols []Protocol) *member {
+	m, _ := g.predecessor(id, instance)
+	if m == nil {
+		m = g.enter(id, instance)
+	}
+	g.said -= m.size()
+	delete(g.byID, m.id)
+	m.id, m.clientID, m.host, m.protocols = id, clientID, host, protocols
+	m.away, m.confirmed = false, false
+	g.byID[id] = m
+	g.said += m.size()
+	g.touch(m)
+	return m
+}
+
+// admitManaged checks the limits for a member of the given size. known is the member as it is now,
+// or nil.
+func (g *group) admitManaged(known *member, size int) error {
+	if known == nil && len(g.members) >= g.rules.membersMax {
+		return &FullGroupError{g.name.group, g.rules.membersMax}
+	}
+	if g.idle() {
+		if err := g.c.admitGroup(g.name.group); err != nil {
+			return err
+		}
+	}
+	if err := g.fitsSize(size, known); err != nil {
+		return err
+	}
+	return g.c.admitSize(g, size, known)
+}
+
+// stay handles the heartbeat of a member.
+func (g *group) stay(now time.Time, m *member, r *HeartbeatRequest) (HeartbeatResult, error) {
+	g.adopt(m, r.Epoch)
+	owned := setOf(r.Owned)
+	missedAnswer := r.Epoch == m.previous && owned.common(m.assigned)+owned.common(m.revoking) == len(owned)
+	if m.away || r.Epoch != m.epoch && !missedAnswer {
+		return HeartbeatResult{}, &FencedEpochError{r.Group, r.Epoch, m.epoch}
+	}
+	wish, matches, err := g.wish(now, m.holding, r)
+	if err == nil && !wish.equal(&m.subscribed) {
+		err = g.admitManaged(m, m.size()-m.subscribed.size()+wish.size())
+	}
+	if err != nil {
+		return HeartbeatResult{}, err
+	}
+	return g.advance(now, m, r, wish, matches)
+}
+
+// wish returns the subscription that results from a heartbeat, and the matches of its pattern.
+func (g *group) wish(now time.Time, h *holding, r *HeartbeatRequest) (s subscribed, p *pattern, err error) {
+	s = h.subscribed
+	for to, from := range map[*string]*string{&s.rack: r.Rack, &s.assignor: r.Assignor, &s.pattern: r.Pattern} {
+		if from != nil {
+			*to = *from
+		}
+	}
+	if r.Topics != nil {
+		s.names = sortedSet(r.Topics)
+	}
+	if s.pattern == "" {
+		s.matched = nil
+		return s, nil, nil
+	}
+	if p, err = g.match(now, s.pattern); err == nil && (s.pattern != h.pattern || !p.at.Equal(h.matchedAt)) {
+		s.matched = p.readable(r.MayRead)
+	}
+	return s, p, err
+}
+
+// advance applies an accepted heartbeat, and stores what it has changed.
+func (g *group) advance(now time.Time, m *member, r *HeartbeatRequest, wish subscribed, matches *pattern) (HeartbeatResult, error) {
+	if matches != nil {
+		g.patterns[wish.pattern], m.matchedAt = matches, matches.at
+	}
+	g.subscribe(m, wish)
+	if r.Rebalance >= 0 && r.Rebalance != m.rebalance {
+		m.rebalance = r.Rebalance
+		g.touch(m)
+	}
+	m.session, m.restored = g.c.opts.SessionTimeout, false
+	if r.Epoch != JoinEpoch {
+		m.previous = r.Epoch
+	}
+	m.alive(now)
+	owned := setOf(r.Owned)
+	if r.Epoch == JoinEpoch {
+		owned = partitions{}
+	}
+	if err := g.step(now, m, owned); err != nil {
+		return HeartbeatResult{}, err
+	}
+	res := HeartbeatResult{MemberID: m.id, Epoch: m.epoch, Interval: min(g.c.opts.HeartbeatInterval, m.session/3)}
+	if !m.settled && len(m.revoking) == 0 {
+		res.Interval /= 4 // the member waits for partitions that others are giving up
+	}
+	if owned != nil {
+		m.confirmed = owned.equal(m.assigned)
+	}
+	// Any answer may be lost, so the assignment is repeated until the member reports it. Members of
+	// share groups report nothing, but their assignment changes only with their epoch.
+	if r.Epoch != m.epoch || r.Topics != nil || r.Pattern != nil || g.kind == Consumer && !m.confirmed {
+		res.Assignment = m.assigned.sorted()
+	}
+	return res, nil
+}
+
+// step brings the targets up to date, takes a member towards its own, and stores the changes.
+func (g *group) step(now time.Time, m *member, owned partitions) error {
+	if err := g.retarget(now); err != nil {
+		return g.abandon(err)
+	}
+	g.reconcile(now, m, owned)
+	return g.flush()
+}
+
+// checkEpoch says whether a member of a managed group may commit offsets. An earlier epoch is
+// enough for partitions that the member has had since then (KIP-1251).
+func (g *group) checkEpoch(r *CommitRequest) error {
+	if g.kind == Share {
+		return &TypeError{r.Group, g.kind}
+	}
+	if r.Generation < 0 && (len(g.members) == 0 || r.Transaction != nil && r.MemberID == "" && r.InstanceID == "") {
+		return nil
+	}
+	m, err := g.check(r.MemberID, r.InstanceID)
+	if err != nil {
+		return err
+	}
+	g.adopt(m, r.Generation)
+	valid := !m.away && r.Generation <= m.epoch
+	for i := 0; valid && r.Generation < m.epoch && i < len(r.Bookmarks); i++ {
+		since, has := m.assigned[r.Bookmarks[i].TopicPartition]
+		if !has {
+			since, has = m.revoking[r.Bookmarks[i].TopicPartition]
+		}
+		valid = has && since <= r.Generation
+	}
+	switch {
+	case valid:
+		return nil
+	case m.speaksClassic() || r.Transaction != nil:
+		return &IllegalGenerationError{r.Group, r.Generation, m.epoch}
+	}
+	return &StaleEpochError{r.Group, r.Generation, m.epoch}
+}
+
+// CheckMember returns an error unless a client that fetches offsets as a member of a consumer group
+// is one, with this epoch. Other types of group accept any client.
+func (c *Coordinator) CheckMember(namespace, group, memberID string, epoch int32) error {
+	g, err := c.lock(groupName{namespace, group})
+	if err != nil {
+		return err
+	}
+	defer c.unlockLater(g)
+	if g.kind != Consumer {
+		return nil
+	}
+	m, err := g.check(memberID, "")
+	if err != nil {
+		return err
+	}
+	if g.adopt(m, epoch); epoch != m.epoch && epoch != m.previous {
+		return &StaleEpochError{group, epoch, m.epoch}
+	}
+	return nil
+}

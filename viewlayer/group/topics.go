@@ -1,0 +1,164 @@
+package group
+
+import (
+	"errors"
+	"maps"
+	"regexp"
+	"slices"
+	"time"
+
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+const (
+	patternMax = 32 << 10 // bytes
+
+	// A pattern is matched against all topics of the namespace. With very many topics that happens
+	// less often, so that it takes at most one part in matchingShare of the time.
+	matchingShare    = 200
+	matchingPauseMax = time.Minute
+)
+
+// subscribed is what a member of a managed group asks for.
+type subscribed struct {
+	rack, assignor, pattern string
+	names                   []string // Kafka names, sorted
+	matched                 []string // the topics that match pattern, and that the member may read
+}
+
+func (s *subscribed) equal(o *subscribed) bool {
+	return s.rack == o.rack && s.assignor == o.assignor && s.pattern == o.pattern &&
+		slices.Equal(s.names, o.names) && slices.Equal(s.matched, o.matched)
+}
+
+// all returns the names of all subscribed topics, sorted.
+func (s *subscribed) all() []string {
+	if len(s.matched) == 0 {
+		return s.names
+	}
+	return sortedSet(slices.Concat(s.names, s.matched))
+}
+
+func (s *subscribed) size() int {
+	n := len(s.rack) + len(s.pattern)
+	for _, name := range slices.Concat(s.names, s.matched) {
+		n += len(name) + 2
+	}
+	return n
+}
+
+func sortedSet(names []string) []string {
+	return slices.Compact(slices.Sorted(slices.Values(names)))
+}
+
+// pattern is a regular expression that members subscribe to, with the topics that it last matched.
+type pattern struct {
+	expression *regexp.Regexp
+	topics     []*topic.Topic
+	at, again  time.Time
+}
+
+// compilePattern returns an expression that matches whole names.
+func compilePattern(text string) (*regexp.Regexp, error) {
+	if len(text) > patternMax {
+		return nil, &PatternError{errors.New("it has more than 32 KiB")}
+	}
+	re, err := regexp.Compile(text) // alone too, or "a)(b" would pass
+	if err == nil {
+		re, err = regexp.Compile("^(?:" + text + ")$")
+	}
+	if err != nil {
+		return nil, &PatternError{err}
+	}
+	return re, nil
+}
+
+// match returns the topics that a pattern matches, as of a moment ago.
+func (g *group) match(now time.Time, text string) (*pattern, error) {
+	var p *pattern
+	if g.managed != nil {
+		p = g.patterns[text]
+	}
+	if p == nil {
+		re, err := compilePattern(text)
+		if err != nil {
+			return nil, err
+		}
+		p = &pattern{expression: re}
+	}
+	if now.Before(p.again) {
+		return p, nil
+	}
+	all, err := g.c.opts.Topics.List(g.name.namespace)
+	if err != nil {
+		return nil, &UnavailableError{g.name.group, err}
+	}
+	p.topics = slices.Clone(slices.DeleteFunc(all, func(t *topic.Topic) bool {
+		return t.Internal || t.Hidden || t.Owner != "" || !p.expression.MatchString(topic.KafkaName(t.Name))
+	}))
+	pause := min(matchingShare*g.c.opts.Now().Sub(now), matchingPauseMax)
+	p.at, p.again = now, now.Add(max(pause, g.c.opts.HeartbeatInterval))
+	return p, nil
+}
+
+// readable returns the names of the matched topics that a member may read.
+func (p *pattern) readable(may func(*topic.Topic) bool) (names []string) {
+	for _, t := range p.topics {
+		if may == nil || may(t) {
+			names = append(names, topic.KafkaName(t.Name))
+		}
+	}
+	return names
+}
+
+// subscribe replaces the member's subscription.
+func (g *group) subscribe(m *member, s subscribed) {
+	if !m.subscribed.equal(&s) {
+		g.said += s.size() - m.subscribed.size()
+		m.subscribed, g.stale = s, true
+		g.touch(m)
+	}
+}
+
+// resolve looks the subscribed topics up, and marks the targets as stale if a topic was created or
+// deleted, or has grown.
+func (g *group) resolve(now time.Time) error {
+	if g.stale {
+		g.topics = map[string]*topic.Topic{}
+		used := map[string]bool{}
+		for _, m := range g.members {
+			used[m.pattern] = true
+			for _, name := range m.all() {
+				g.topics[name] = nil
+			}
+		}
+		maps.DeleteFunc(g.patterns, func(text string, _ *pattern) bool { return !used[text] })
+	} else if now.Sub(g.resolved) < g.c.opts.HeartbeatInterval/2 {
+		return nil
+	}
+	for name, old := range g.topics {
+		t, err := g.findTopic(name)
+		if err != nil {
+			return err
+		}
+		if t != old && (t == nil || old == nil || t.ID != old.ID || len(t.Shards) != len(old.Shards)) {
+			g.topics[name], g.stale = t, true
+		}
+	}
+	g.resolved = now
+	return nil
+}
+
+// findTopic returns nil for a topic that does not exist, or that is an exclusive queue.
+func (g *group) findTopic(name string) (*topic.Topic, error) {
+	t, err := g.c.opts.Topics.FindKafka(g.name.namespace, name)
+	switch {
+	case errors.As(err, new(*topic.UnknownError)), errors.As(err, new(*topic.NameError)):
+		return nil, nil
+	case err != nil:
+		return nil, &UnavailableError{g.name.group, err}
+	case t.Owner != "":
+		return nil, nil
+	}
+	return t, nil
+}
