@@ -424,6 +424,13 @@ group:
   # The longest session timeout that a member of a consumer group may ask for.
   # Allowed: 10ms to 30d.
   session_timeout_max: 30m
+  # How often a member of a group with the new protocol (KIP-848) or of a share group sends a heartbeat.
+  # Allowed: 10ms to 1m.
+  heartbeat_interval: 1s
+  # How long a member of a group with the new protocol or of a share group may be silent. Members of classic
+  # groups choose their own timeout.
+  # Allowed: 1s to 24h.
+  session_timeout: 45s
   # How long the first member of an empty consumer group waits for others before partitions are assigned.
   # Allowed: 0s to 1h.
   initial_delay: 3s
