@@ -436,6 +436,7 @@ var logCalls = []struct {
 	{"viewlayer", []string{"Read", "ReadFrom"}, []string{
 		"viewlayer/internal/partition",
 		"viewlayer/delay/step.go",        // envelopes
+		"viewlayer/delay/waiting.go",     // envelopes
 		"viewlayer/queue/reap.go",        // the index topic
 		"viewlayer/producer/producer.go", // the headers of batches, and no records
 	}, "viewlayer/internal/partition"},

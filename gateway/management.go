@@ -26,6 +26,7 @@ func (g *Gateway) openManagement(ctx context.Context) {
 	g.api = management.New(management.Options{
 		Logins: v.logins, Topics: v.topics, Router: v.router, Queues: v.queues, Groups: v.groups, Sessions: v.sessions,
 		Cluster: g.managedCluster(), Version: g.opts.Version, MessageMax: int(g.opts.Config.AMQP.MessageMax),
+		Defaults:    topicDefaults(g.opts.Config),
 		IsKafkaOpen: func() bool { return g.kafka != nil && g.isKafkaOpen(false) },
 		Now:         time.Now, Logger: partLogger(g.log, "http"),
 	})

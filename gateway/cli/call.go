@@ -8,10 +8,13 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/url"
 	"path"
 	"strings"
+
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // needsSecret ends the usage of the commands that are made of nodeCalls.
@@ -20,7 +23,12 @@ In place of a login, the node's http.secret gives all rights: -secret, or $POLYL
 
 // nodeCall is a command that passes its flags and arguments to an HTTP call, which checks them.
 type nodeCall struct {
-	route string // such as /queue/peek; its last part names the command
+	route string // for http.secret, such as /queue/peek; its last part names the command
+	// api is the route for a login, as a method and a path below /api/polylog/. The path's wildcards
+	// name parameters.
+	api string
+	// list is the field that has the list in the answer of route. The answer of api is only the list.
+	list string
 	// arguments names the parameters that are given without a flag. The last one may be optional,
 	// as [KEY], or repeated, as [SETTING=VALUE]...
 	arguments      string
@@ -36,13 +44,44 @@ type nodeCall struct {
 type request struct {
 	Env
 	node   nodeClient
-	route  string
+	call   *nodeCall
 	query  url.Values
 	asJSON bool
 }
 
 func (r *request) ask(ctx context.Context) ([]byte, error) {
-	return r.node.ask(ctx, http.MethodPost, r.route+"?"+r.query.Encode())
+	if r.node.login.user == "" && !r.node.login.isToken {
+		return r.node.ask(ctx, http.MethodPost, r.call.route+"?"+r.query.Encode())
+	}
+	method, target, err := r.apiTarget()
+	if err != nil {
+		return nil, err
+	}
+	answer, err := r.node.ask(ctx, method, target)
+	if err != nil || r.call.list == "" {
+		return answer, err
+	}
+	answer, err = json.Marshal(map[string]json.RawMessage{r.call.list: answer})
+	return append(answer, '\n'), err
+}
+
+// apiTarget moves the parameters that the route's wildcards name from the query into the path.
+func (r *request) apiTarget() (method, target string, err error) {
+	method, pattern, _ := strings.Cut(r.call.api, " ")
+	pattern, fixed, _ := strings.Cut(pattern, "?")
+	query, _ := url.ParseQuery(fixed) // a constant
+	query.Set("vhost", topic.DefaultNamespace)
+	maps.Copy(query, r.query)
+	parts := strings.Split("polylog/"+pattern, "/")
+	for i, part := range parts {
+		if name := strings.Trim(part, "{}"); name != part {
+			if parts[i] = query.Get(name); parts[i] == "" {
+				return "", "", fmt.Errorf("'%s' is empty", name)
+			}
+			query.Del(name)
+		}
+	}
+	return method, apiPath(parts...) + "?" + query.Encode(), nil
 }
 
 func (c nodeCall) command() Command {
@@ -51,7 +90,7 @@ func (c nodeCall) command() Command {
 }
 
 func (c nodeCall) run(ctx context.Context, env Env, args []string) int {
-	fs, r := env.Flags(), &request{Env: env, route: c.route, query: url.Values{}}
+	fs, r := env.Flags(), &request{Env: env, call: &c, query: url.Values{}}
 	r.node.addTo(fs)
 	r.node.addSecretTo(fs, "http.secret")
 	r.node.login.addTo(fs)

@@ -2,16 +2,19 @@ package cli
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"io"
+	"net/http"
 
 	"github.com/polylog-broker/polylog/gateway/internal/topicapi"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 func groupCommand() Command {
 	return Command{
 		Name:    "group",
-		Summary: "list and show Kafka's consumer groups, and reset their offsets",
+		Summary: "list, show and delete Kafka's consumer groups, and reset their offsets",
 		Usage:   "polylog group COMMAND [flags] GROUP\n\n" + needsSecret,
 		Run: func(ctx context.Context, env Env, args []string) int {
 			return Dispatch(ctx, env, groupCommands(), args)
@@ -22,15 +25,18 @@ func groupCommand() Command {
 func groupCommands() []Command {
 	return []Command{
 		nodeCall{
-			route: "/group/list", summary: "list the groups with their lag", print: decoded(printGroups),
+			route: "/group/list", api: "GET groups/{vhost}?columns=name,members,lag", list: "groups",
+			summary: "list the groups with their lag", print: decoded(printGroups),
 			about: "Lists the groups of a vhost. The lag is the number of records that a group has not committed.",
 		}.command(),
 		nodeCall{
-			route: "/group/show", arguments: "GROUP", summary: "show a group's members and offsets", print: decoded(printGroup),
+			route: "/group/show", api: "GET groups/{vhost}/{group}",
+			arguments: "GROUP", summary: "show a group's members and offsets", print: decoded(printGroup),
 			about: "Shows a group's members, and how far it has read each partition.",
 		}.command(),
 		nodeCall{
-			route: "/group/reset", arguments: "GROUP TOPIC", summary: "set a group's offsets in a topic", print: decoded(printReset),
+			route: "/group/reset", api: "POST groups/{vhost}/{group}/reset/{topic}",
+			arguments: "GROUP TOPIC", summary: "set a group's offsets in a topic", print: decoded(printReset),
 			about: "Sets the offsets of a group that has no members, and creates the group if necessary.\n" +
 				"An offset outside a partition becomes the partition's start or end.",
 			flags: map[string]string{
@@ -39,6 +45,17 @@ func groupCommands() []Command {
 				"dry-run":   "show the new offsets and change nothing",
 			},
 		}.command(),
+		apiCall{
+			name: "group delete", arguments: "GROUP", summary: "delete a group with its offsets", define: deleteGroup,
+			about: "Deletes a group that has no members. It needs a login, and takes no http.secret.",
+		}.command(),
+	}
+}
+
+func deleteGroup(fs *flag.FlagSet) apiAction {
+	vhost := fs.String("vhost", topic.DefaultNamespace, "the `VHOST`")
+	return func(r *apiRequest) error {
+		return r.change(http.MethodDelete, apiPath("polylog", "groups", *vhost, r.arguments[0]), nil, "deleted group "+word(r.arguments[0]))
 	}
 }
 

@@ -30,6 +30,7 @@ comes from -password-file, $` + passwordEnv + ` or the terminal. $` + tokenEnv +
 type login struct {
 	user, password, file string
 	isDefault            bool // nobody has named a user
+	isToken              bool // nodeClient.secret is a token
 }
 
 func (l *login) addTo(fs *flag.FlagSet) {
@@ -41,6 +42,7 @@ func (l *login) addTo(fs *flag.FlagSet) {
 func (c *nodeClient) logIn(env Env) (err error) {
 	l := &c.login
 	if l.user = cmp.Or(l.user, os.Getenv(userEnv)); l.user == "" {
+		l.isToken = os.Getenv(tokenEnv) != ""
 		if c.secret = cmp.Or(os.Getenv(tokenEnv), c.secret); c.secret != "" && l.file == "" {
 			return nil
 		}

@@ -13,7 +13,8 @@ import (
 )
 
 var tailCall = nodeCall{
-	route: "/topic/tail", arguments: "TOPIC", summary: "print messages as they come", perform: tail,
+	route: "/topic/tail", api: "GET topics/{vhost}/{topic}/tail",
+	arguments: "TOPIC", summary: "print messages as they come", perform: tail,
 	about: "Prints a line for each new message until Ctrl-C, and takes none. With -json a line is an object.\n" +
 		"It is no reader that until-read waits for: it says how many messages were removed before it came.",
 	flags: map[string]string{

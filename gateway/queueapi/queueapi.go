@@ -6,7 +6,6 @@ package queueapi
 import (
 	"context"
 	"errors"
-	"fmt"
 	"math"
 	"net/http"
 	"strings"
@@ -38,6 +37,8 @@ var calls = map[string]struct {
 	"pause":   {pause, access.Alter},
 	"resume":  {resume, access.Alter},
 	"move":    {move, access.Take | access.Alter},
+
+	"drop-letters": {dropLetters, access.Consume},
 }
 
 // Serve answers POST /queue/CALL, and checks no rights.
@@ -47,16 +48,21 @@ func Serve(queues *queue.View, w http.ResponseWriter, r *http.Request) {
 
 // ServeFor is Serve within the rights of a caller.
 func ServeFor(caller httpcall.Caller, queues *queue.View, w http.ResponseWriter, r *http.Request) {
-	answer, err := perform(caller, queues, r)
+	answer, err := Perform(r.Context(), caller, queues, strings.TrimPrefix(r.URL.Path, "/queue/"), httpcall.ParametersOf(r))
 	httpcall.Answer(w, answer, err, statusOf)
 }
 
-func perform(caller httpcall.Caller, queues *queue.View, r *http.Request) (any, error) {
-	call, known := calls[strings.TrimPrefix(r.URL.Path, "/queue/")]
+// Perform makes the call of this name. Its error has been through httpcall.WithStatus.
+func Perform(ctx context.Context, caller httpcall.Caller, queues *queue.View, name string, p *httpcall.Parameters) (any, error) {
+	answer, err := perform(ctx, caller, queues, name, p)
+	return answer, httpcall.WithStatus(err, statusOf)
+}
+
+func perform(ctx context.Context, caller httpcall.Caller, queues *queue.View, callName string, p *httpcall.Parameters) (any, error) {
+	call, known := calls[callName]
 	if !known {
-		return nil, httpcall.Refuse(http.StatusNotFound, "the calls are peek, redrive, replay, drop, pause, resume and move")
+		return nil, httpcall.Refuse(http.StatusNotFound, "the calls are peek, redrive, replay, drop, drop-letters, pause, resume and move")
 	}
-	p := httpcall.ParametersOf(r)
 	name, vhost, act := p.Required("queue"), p.Vhost(), call.read(p)
 	if err := p.Finish(); err != nil {
 		return nil, err
@@ -72,7 +78,7 @@ func perform(caller httpcall.Caller, queues *queue.View, r *http.Request) (any, 
 	if err != nil {
 		return nil, err
 	}
-	return act(r.Context(), permit{principal, queues}, q)
+	return act(ctx, permit{principal, queues}, q)
 }
 
 func statusOf(err error) int {
@@ -90,41 +96,26 @@ func statusOf(err error) int {
 	return http.StatusServiceUnavailable
 }
 
-func redrive(p *httpcall.Parameters) action {
-	origin, count := p.Text("origin"), p.Number("count", 1, math.MaxInt64, math.MaxInt64)
-	return func(ctx context.Context, by permit, q *queue.Queue) (any, error) {
-		if err := by.allowRedrive(q, origin); err != nil {
-			return nil, err
-		}
-		done, err := q.Redrive(ctx, origin, count)
-		if err != nil && done.Moved > 0 {
-			err = fmt.Errorf("after %d messages were moved: %w", done.Moved, err)
-		}
-		return done, err
-	}
-}
-
-// allowRedrive asks for put on the origin. Without one it asks for put on all queues, because any
-// publisher can write the header that names a letter's origin.
-func (by permit) allowRedrive(q *queue.Queue, origin string) error {
-	if origin != "" {
-		return by.queues.Allow(by.Principal, access.Put, origin)
-	}
-	return by.AllowForwarding(nil, access.Topic(q.Topic()), "", nil)
-}
-
 func onOneMessage(done string, do func(*queue.Queue, context.Context, queue.Position) error) func(*httpcall.Parameters) action {
 	return func(p *httpcall.Parameters) action {
 		p.Require("offset")
 		at := position(p)
 		return func(ctx context.Context, _ permit, q *queue.Queue) (any, error) {
-			if n := len(q.Topic().Grown().Shards); at.Partition == queue.AllPartitions && n > 1 {
-				return nil, httpcall.Refuse(http.StatusBadRequest, "'partition' is missing: the queue has %d partitions", n)
+			if err := completePosition(q, &at); err != nil {
+				return nil, err
 			}
-			at.Partition = max(at.Partition, 0)
 			return map[string]int{done: 1}, do(q, ctx, at)
 		}
 	}
+}
+
+// completePosition fills in the partition of a queue that has only one.
+func completePosition(q *queue.Queue, at *queue.Position) error {
+	if n := len(q.Topic().Grown().Shards); at.Partition == queue.AllPartitions && n > 1 {
+		return httpcall.Refuse(http.StatusBadRequest, "'partition' is missing: the queue has %d partitions", n)
+	}
+	at.Partition = max(at.Partition, 0)
+	return nil
 }
 
 func position(p *httpcall.Parameters) queue.Position {

@@ -1,18 +1,12 @@
 package message
 
+import "math"
+
 // Revive returns the queue in which a dead letter died last, and the message as it goes back there:
 // with the exchange and routing key that it had in that queue, and with its history. ok is false
 // for a message without a usable HeaderDeath.
 func Revive(letter *Delivered) (queue string, p Published, ok bool) {
-	var props Properties
-	if props.Parse(letter.Properties) != nil {
-		return "", p, false
-	}
-	history := arrayOf(props.Headers, HeaderDeath).Values()
-	if !history.Next() {
-		return "", p, false
-	}
-	entry, _ := history.Value().Table()
+	entry := lastDeathEntry(letter)
 	died, _ := entry.Get("queue")
 	exchange, _ := entry.Get("exchange")
 	name, ok := died.Text()
@@ -22,4 +16,43 @@ func Revive(letter *Delivered) (queue string, p Published, ok bool) {
 		p.RoutingKey, _ = keys.Value().Text()
 	}
 	return string(name), p, ok && max(len(name), len(p.Exchange), len(p.RoutingKey)) <= shortStringMax
+}
+
+// DeathSummary is the first entry of a dead letter's history.
+type DeathSummary struct {
+	Queue  string `json:"queue"`
+	Reason string `json:"reason"`
+	Count  int64  `json:"count"`   // of deaths in that queue for that reason
+	Time   int64  `json:"time_ms"` // of the first of them, rounded down to seconds
+}
+
+// LastDeath returns where and why a message died last. ok is false if it is no dead letter. Any
+// publisher can write the history, so the texts are cut to the length of a name.
+func LastDeath(letter *Delivered) (d DeathSummary, ok bool) {
+	entry := lastDeathEntry(letter)
+	field := func(name string) Value { v, _ := entry.Get(name); return v }
+	queue, ok := field("queue").Text()
+	reason, _ := field("reason").Text()
+	seconds, _ := field("time").Timestamp()
+	count, _ := field("count").Int()
+	return DeathSummary{
+		Queue: string(queue[:min(len(queue), shortStringMax)]), Reason: string(reason[:min(len(reason), shortStringMax)]),
+		Count: count, Time: int64(min(seconds, math.MaxInt64/1000)) * 1000,
+	}, ok
+}
+
+// Matches reports whether the death has this queue and reason. An empty text stands for any.
+func (d DeathSummary) Matches(queue, reason string) bool {
+	return (queue == "" || queue == d.Queue) && (reason == "" || reason == d.Reason)
+}
+
+// lastDeathEntry returns an empty table for a message without a history.
+func lastDeathEntry(letter *Delivered) (entry Table) {
+	var props Properties
+	if props.Parse(letter.Properties) == nil {
+		if history := arrayOf(props.Headers, HeaderDeath).Values(); history.Next() {
+			entry, _ = history.Value().Table()
+		}
+	}
+	return entry
 }

@@ -13,18 +13,25 @@ import (
 type Redriven struct {
 	Moved       int64 `json:"moved"`
 	NoOrigin    int64 `json:"no_origin"`    // x-death names no other queue
-	OtherOrigin int64 `json:"other_origin"` // the caller has asked for another origin
+	OtherOrigin int64 `json:"other_origin"` // the caller has asked for another origin or reason
 	OriginGone  int64 `json:"origin_gone"`
 	OriginFull  int64 `json:"origin_full"`
 }
 
-// redrive is the progress of one call of Redrive.
+// Letters chooses among the ready dead letters of a queue.
+type Letters struct {
+	Origin, Reason string    // of the last death; empty: any
+	At             *Position // nil: anywhere
+	Limit          int64
+}
+
+// redrive is the progress of one call of RedriveLetters or DropLetters.
 type redrive struct {
 	Redriven
-	origin string
-	limit  int64
-	part   int
-	left   logstore.Range // the offsets of the partition that are still to be looked at
+	Letters
+	drops bool // the letters go nowhere
+	part  int
+	left  logstore.Range // the offsets of the partition that are still to be looked at
 }
 
 // Redrive moves up to limit ready dead letters to the tails of the queues in which they died last.
@@ -32,19 +39,42 @@ type redrive struct {
 // arrive after its start, so it ends even if they all die again. After an error, the counts are
 // those of the steps that are known to be done.
 func (q *Queue) Redrive(ctx context.Context, origin string, limit int64) (Redriven, error) {
+	return q.RedriveLetters(ctx, Letters{Origin: origin, Limit: limit})
+}
+
+// RedriveLetters is Redrive with a finer choice. The error is an *ArgumentError if no ready message
+// is at the chosen position.
+func (q *Queue) RedriveLetters(ctx context.Context, which Letters) (Redriven, error) {
+	return redrive{Letters: which}.run(ctx, q, "redrive")
+}
+
+// DropLetters removes the letters that RedriveLetters would look at, and returns their number.
+func (q *Queue) DropLetters(ctx context.Context, which Letters) (int64, error) {
+	done, err := redrive{Letters: which, drops: true}.run(ctx, q, "drop")
+	return done.Moved, err
+}
+
+func (r redrive) run(ctx context.Context, q *Queue, operation string) (Redriven, error) {
 	if q.rules().stream {
-		return Redriven{}, &StreamError{q.t.Namespace, q.t.Name, "redrive"}
+		return Redriven{}, &StreamError{q.t.Namespace, q.t.Name, operation}
 	}
 	q, err := q.lockLatest(ctx)
 	if err != nil {
 		return Redriven{}, err
 	}
 	parts, ends := q.serviceOrder(), q.appendEnds(nil)
-	q.taking.pass()
-	r := redrive{origin: origin, limit: limit}
+	if r.At != nil {
+		parts = []int{r.At.Partition}
+		_, err = q.mustBeReady(*r.At)
+	}
+	if q.taking.pass(); err != nil {
+		return Redriven{}, q.goneOr(err)
+	}
 	for _, part := range parts {
-		r.part, r.left = part, logstore.Range{To: ends[part]}
-		for r.left.From < r.left.To && r.Moved < limit {
+		if r.part, r.left = part, (logstore.Range{To: ends[part]}); r.At != nil {
+			r.left = one(r.At.Offset)
+		}
+		for r.left.From < r.left.To && r.Moved < r.Limit {
 			before := r
 			if err = r.step(ctx, q); errors.Is(err, logstore.ErrConflict) {
 				r, err = before, q.v.awaitLatest(ctx)
@@ -90,7 +120,7 @@ func (r *redrive) gather(ctx context.Context, q *Queue, p *post) (withdrawal, er
 	w := withdrawal{}
 	err := q.eachReady(r.part, r.left, func(it *item, of *returnedRecord) error {
 		r.left.From = it.offset
-		if r.Moved == r.limit || read.messages == takeMax || read.bytes > moveBytes || p.letters.Bytes() > moveBytes {
+		if r.Moved == r.Limit || read.messages == takeMax || read.bytes > moveBytes || p.letters.Bytes() > moveBytes {
 			return errNoRoom
 		}
 		read = read.plus(lengthOf(it))
@@ -115,12 +145,15 @@ func (r *redrive) gather(ctx context.Context, q *Queue, p *post) (withdrawal, er
 
 // sendBack adds a letter to the post if it can go back, and returns the counter of its outcome.
 func (r *redrive) sendBack(ctx context.Context, q *Queue, p *post, letter *message.Delivered) (*int64, error) {
+	death, isLetter := message.LastDeath(letter)
 	name, revived, ok := message.Revive(letter)
-	if !ok || name == q.t.Name {
+	switch {
+	case !isLetter, !r.drops && (!ok || name == q.t.Name):
 		return &r.NoOrigin, nil
-	}
-	if r.origin != "" && name != r.origin {
+	case !death.Matches(r.Origin, r.Reason):
 		return &r.OtherOrigin, nil
+	case r.drops:
+		return &r.Moved, nil
 	}
 	t, err := q.v.topics.Find(q.t.Namespace, name)
 	if _, unknown := errors.AsType[*topic.UnknownError](err); unknown || err == nil && t.Internal {

@@ -68,17 +68,8 @@ func (v *View) unsettled(ctx context.Context, topics ...*topic.Topic) (map[topic
 func (v *View) unsettledAt(ctx context.Context, m *logstore.Moment, topics []*topic.Topic) (map[topic.ID][]partitionBacklog, error) {
 	all := make(map[topic.ID][]partitionBacklog, len(topics))
 	for _, t := range topics {
-		parts := make([]partitionBacklog, len(t.Shards))
-		for i := range parts {
-			if raw, ok := m.Get(newCursor(t.ID, i).key); ok {
-				at, err := parseNumber(raw)
-				if err != nil {
-					return nil, err
-				}
-				parts[i].cursor = int64(at)
-			}
-		}
-		if err := addRetries(ctx, m, t.ID, parts); err != nil {
+		parts, err := cursorsAndRetries(ctx, m, t)
+		if err != nil {
 			return nil, err
 		}
 		all[t.ID] = parts
@@ -101,6 +92,21 @@ func (v *View) unsettledAt(ctx context.Context, m *logstore.Moment, topics []*to
 		}
 	}
 	return all, err
+}
+
+// cursorsAndRetries returns the backlog of each partition without the claimed and requeued messages.
+func cursorsAndRetries(ctx context.Context, m *logstore.Moment, t *topic.Topic) ([]partitionBacklog, error) {
+	parts := make([]partitionBacklog, len(t.Shards))
+	for i := range parts {
+		if raw, ok := m.Get(newCursor(t.ID, i).key); ok {
+			at, err := parseNumber(raw)
+			if err != nil {
+				return nil, err
+			}
+			parts[i].cursor = int64(at)
+		}
+	}
+	return parts, addRetries(ctx, m, t.ID, parts)
 }
 
 // addRetries adds the messages of a queue that wait for a delayed retry.

@@ -233,14 +233,20 @@ func (q *Queue) tryDrop(ctx context.Context, at Position) error {
 		return err
 	}
 	defer q.taking.pass()
-	ready, err := q.readyAt(at)
+	ready, err := q.mustBeReady(at)
 	if err != nil {
 		return err
 	}
-	if ready == nil {
-		return q.refuseOffset(at, "is not ready: it is unacknowledged, waits for a retry or is settled")
-	}
 	return q.withdraw(ctx, at.Partition, withdrawal{ready.of: {at.Offset}}, nil)
+}
+
+// mustBeReady is readyAt with an *ArgumentError for every message that is not ready.
+func (q *Queue) mustBeReady(at Position) (*readySpan, error) {
+	ready, err := q.readyAt(at)
+	if ready == nil && err == nil {
+		err = q.refuseOffset(at, "is not ready: it is unacknowledged, waits for a retry or is settled")
+	}
+	return ready, err
 }
 
 // readyAt returns the span of a ready message, nil for another stored message, and an

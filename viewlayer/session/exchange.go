@@ -27,14 +27,19 @@ func (a *appender) copyToQueues(m *message.MQTT) error {
 // bridgeFor returns the topic in which subscribers find an AMQP message to amq.topic, or nil
 // if no session, online or offline on any node, subscribes to it.
 func (v *View) bridgeFor(namespace string, routingKey []byte) (*topic.Topic, error) {
-	if !v.anyUnder(filterPrefix) {
-		return nil, nil
-	}
-	name := message.AppendSwapped(nil, routingKey)
-	if checkTopic(name) != nil || !v.isSubscribed(filterPrefix+scoped(namespace, ""), string(name), name[0] != '$') {
+	if !v.HasSubscribers(namespace, routingKey) {
 		return nil, nil
 	}
 	return v.findOrCreate(namespace, []byte(message.BridgeTopic))
+}
+
+// HasSubscribers reports whether any session subscribes to a routing key of amq.topic.
+func (v *View) HasSubscribers(namespace string, routingKey []byte) bool {
+	if !v.anyUnder(filterPrefix) {
+		return false
+	}
+	name := message.AppendSwapped(nil, routingKey)
+	return checkTopic(name) == nil && v.isSubscribed(filterPrefix+scoped(namespace, ""), string(name), name[0] != '$')
 }
 
 // isSubscribed walks the sorted keys of all filters like a trie. parent is the key up to the level

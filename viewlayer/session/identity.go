@@ -46,6 +46,12 @@ func (v *View) rightsOf(id sessionID) *access.Principal {
 	return access.Unrestricted("", id.namespace())
 }
 
+// resourceOf returns the queue in which RabbitMQ keeps a session, so that permissions written for
+// that queue apply.
+func resourceOf(client string) access.Resource {
+	return access.QueueNamed(fmt.Sprintf("mqtt-subscription-%sqos1", client))
+}
+
 // allowTakeover checks that the connection may resume or discard a stored session, which may be nil.
 // It reports whether the session must be discarded: that of a deleted user is nobody's to resume,
 // and must not block its client id for ever.
@@ -57,8 +63,7 @@ func (s *Session) allowTakeover(old *stored) (discard bool, _ error) {
 	if owner == nil || owner.Name() == s.principal.Name() {
 		return false, nil
 	}
-	// RabbitMQ keeps a session in a queue of this name, so permissions written for it apply.
-	queue := access.QueueNamed(fmt.Sprintf("mqtt-subscription-%sqos1", s.id.client()))
+	queue := resourceOf(s.id.client())
 	if id := owner.Identity(); !id.Anonymous && id.Token == nil && !s.principal.May(access.Delete, queue) {
 		if _, exists := s.v.opts.Access.User(id.Name); !exists {
 			return true, nil

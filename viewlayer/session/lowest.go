@@ -26,11 +26,8 @@ func (v *View) LowestOffset(t *topic.Topic, sh logstore.Shard) (offset int64, su
 	offset = math.MaxInt64
 	var lastGroup groupID
 	for id, f := range v.subscriptionsTo(t, rs) {
-		start := rs.starts[sh]
-		if subscribed = true; reaches(f.home(), t) {
-			start = 0
-		}
-		if f.share == "" {
+		start := rs.startOf(f, t, sh)
+		if subscribed = true; f.share == "" {
 			offset = min(offset, v.lowestOfSession(id, sh, start))
 			continue
 		}
@@ -46,6 +43,14 @@ func (v *View) LowestOffset(t *topic.Topic, sh logstore.Shard) (offset int64, su
 		return 0, false
 	}
 	return offset, true
+}
+
+// startOf returns where a subscription without a saved cursor begins in a shard of a topic.
+func (rs *ruleSet) startOf(f filter, t *topic.Topic, sh logstore.Shard) int64 {
+	if reaches(f.home(), t) {
+		return 0
+	}
+	return rs.starts[sh]
 }
 
 // Subscribers returns how many sessions of the cluster, online or offline, read a topic.

@@ -3,7 +3,6 @@ package session
 import (
 	"cmp"
 	"context"
-	"strings"
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/internal/prefix"
@@ -14,7 +13,7 @@ import (
 func (v *View) DeleteNamespace(ctx context.Context, namespace string, only logstore.Condition) error {
 	scope := scoped(namespace, "")
 	for v.anyUnder(sessionPrefix + scope) {
-		ids := v.firstSessions(scope)
+		ids := v.firstSessions(namespace)
 		errs := make([]error, len(ids))
 		v.inParallel(len(ids), func(i int) { errs[i] = v.deleteSession(ctx, ids[i], only) })
 		if err := cmp.Or(errs...); err != nil {
@@ -34,16 +33,12 @@ func (v *View) DeleteNamespace(ctx context.Context, namespace string, only logst
 	})
 }
 
-// firstSessions returns a bounded number of the sessions whose ids begin with scope.
-func (v *View) firstSessions(scope string) (ids []sessionID) {
-	for from := sessionPrefix + scope; len(ids) < sweepMax; {
-		key, _, _ := v.store.Seek(from)
-		rest, ok := strings.CutPrefix(key, sessionPrefix+scope)
-		if !ok {
+// firstSessions returns a bounded number of a namespace's sessions.
+func (v *View) firstSessions(namespace string) (ids []sessionID) {
+	for client := range v.Clients(namespace) {
+		if ids = append(ids, sessionID(scoped(namespace, client))); len(ids) == sweepMax {
 			break
 		}
-		client, _, _ := strings.Cut(rest, "\x00")
-		ids, from = append(ids, sessionID(scope+client)), sessionPrefix+scope+client+"\x01"
 	}
 	return ids
 }

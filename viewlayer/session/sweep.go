@@ -82,10 +82,15 @@ func (v *View) sweepSession(id sessionID) error {
 
 // isDead reports whether the process that a header names as its owner has ended.
 func (v *View) isDead(process string) bool {
+	node, epoch := parseProcess(process)
+	return process != v.process && (v.opts.Dead == nil || epoch == 0 || v.opts.Dead(node, epoch))
+}
+
+func parseProcess(process string) (node string, epoch uint64) {
 	_, rest, _ := strings.Cut(process, " ")
 	digits, node, _ := strings.Cut(rest, " ")
-	epoch, _ := strconv.ParseUint(digits, 10, 64)
-	return process != v.process && (v.opts.Dead == nil || epoch == 0 || v.opts.Dead(node, epoch))
+	epoch, _ = strconv.ParseUint(digits, 10, 64)
+	return node, epoch
 }
 
 // orphans returns sessions that dead processes own.

@@ -11,7 +11,6 @@ import (
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/logstore/seed"
-	"github.com/polylog-broker/polylog/logstore/vfs"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -56,9 +55,7 @@ func fill(t *testing.T, s *logstore.Store, r *rand.Rand, name string) (sh logsto
 func TestReaderReturnsEachLiveRecordOnceInOrder(t *testing.T) {
 	for _, limit := range []int64{256 << 10, 1 << 30} {
 		r, memory := seed.Rand(t), budget.New(limit)
-		s, err := logstore.Open(logstore.Options{Dir: "log", FS: vfs.NewMem(), SegmentBytes: 1 << 20, Memory: memory})
-		must(t, err)
-		defer s.Close()
+		s := openStore(t, memory)
 		top, want := &topic.Topic{Shards: make([]logstore.Shard, 3)}, make([][]int64, 3)
 		for i := range want {
 			top.Shards[i], want[i] = fill(t, s, r, fmt.Sprint(i))

@@ -1,5 +1,6 @@
-// Package httpcall holds what the operator's HTTP calls share. A call is a POST with its parameters
-// in the URL. Its answer is JSON, and its error is a line of text.
+// Package httpcall holds what the operator's HTTP calls share. A call has its parameters in the
+// URL, and its answer is JSON. It has a path below /api/polylog/ (package management), and some calls
+// also have one that takes http.secret, where an error is a line of text.
 package httpcall
 
 import (
@@ -35,18 +36,24 @@ func IsAny(err error, targets ...any) bool {
 	return slices.ContainsFunc(targets, func(target any) bool { return errors.As(err, target) })
 }
 
+// WithStatus gives an error the status that statusOf chooses, unless it has one. It leaves the
+// refusal of a right without a status, because the management API has another one for that.
+func WithStatus(err error, statusOf func(error) int) error {
+	switch _, has := Status(err); {
+	case err == nil || has || IsRefused(err):
+		return err
+	case IsAny(err, new(*access.NotFoundError)):
+		return refusal{http.StatusNotFound, err}
+	}
+	return refusal{statusOf(err), err}
+}
+
 // Answer sends the result of a call. statusOf gives the status of errors not made by Refuse.
 func Answer(w http.ResponseWriter, answer any, err error, statusOf func(error) int) {
 	if err != nil {
-		status, ok := Status(err)
-		switch {
-		case ok:
-		case IsRefused(err):
+		status, ok := Status(WithStatus(err, statusOf))
+		if !ok {
 			status = http.StatusForbidden
-		case IsAny(err, new(*access.NotFoundError)):
-			status = http.StatusNotFound
-		default:
-			status = statusOf(err)
 		}
 		http.Error(w, printable.Line(err.Error()), status)
 		return

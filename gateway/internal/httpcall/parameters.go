@@ -4,9 +4,12 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -25,6 +28,26 @@ func ParametersOf(r *http.Request) *Parameters {
 		err = errors.New("parameters belong in the URL, and the body must be empty")
 	}
 	return &Parameters{values, err}
+}
+
+// Add adds a parameter that the request's path has given.
+func (p *Parameters) Add(name, value string) {
+	if p.unread.Has(name) {
+		p.Refuse(name, "is given by the path")
+	}
+	p.unread.Set(name, value)
+}
+
+// Has reports whether a parameter is present. It is called before that is read.
+func (p *Parameters) Has(name string) bool { return p.unread.Has(name) }
+
+// Choice returns a parameter that must be one of some words, or "" if it is absent.
+func (p *Parameters) Choice(name string, words ...string) string {
+	word := p.Text(name)
+	if word != "" && !slices.Contains(words, word) {
+		p.Refuse(name, "must be one of "+strings.Join(words, ", "))
+	}
+	return word
 }
 
 // Refuse notes why a parameter is wrong.
@@ -51,6 +74,15 @@ func (p *Parameters) Text(name string) string {
 		p.Refuse(name, "must have one value")
 	}
 	return values[0]
+}
+
+// MaybeEmpty is Text for a parameter whose value may be empty.
+func (p *Parameters) MaybeEmpty(name string) string {
+	values := p.List(name)
+	if len(values) > 1 {
+		p.Refuse(name, "must have one value")
+	}
+	return cmp.Or(values...)
 }
 
 // Required is Text for a parameter that must be present.
@@ -93,7 +125,7 @@ func (p *Parameters) Vhost() string { return cmp.Or(p.Text("vhost"), topic.Defau
 
 // Finish returns an error for the first parameter that was wrong, or that nobody has read.
 func (p *Parameters) Finish() error {
-	for name := range p.unread {
+	for _, name := range slices.Sorted(maps.Keys(p.unread)) {
 		p.Refuse(name, "is no parameter of this call")
 	}
 	if p.err != nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
+	"github.com/polylog-broker/polylog/viewlayer/session"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -46,7 +47,7 @@ func badRequest(format string, args ...any) error {
 
 func isGone(err error) bool {
 	return errors.Is(err, errNotFound) ||
-		httpcall.IsAny(err, new(*topic.UnknownError), new(*queue.GoneError), new(*exchange.UnknownError))
+		httpcall.IsAny(err, new(*topic.UnknownError), new(*queue.GoneError), new(*exchange.UnknownError)) || errors.Is(err, session.ErrAbsent)
 }
 
 // statusOf maps the errors of the views. Any other error means that the node could not finish.
@@ -59,7 +60,7 @@ func statusOf(err error) int {
 		return http.StatusUnauthorized
 	case isGone(err), httpcall.IsAny(err, new(*access.NotFoundError)):
 		return http.StatusNotFound
-	case errors.Is(err, budget.ErrFull), httpcall.IsAny(err,
+	case errors.Is(err, budget.ErrFull), errors.Is(err, session.ErrFilter), httpcall.IsAny(err,
 		new(*access.InvalidError), new(*access.FixedError),
 		new(*topic.NameError), new(*topic.ConfigError), new(*topic.PartitionsError),
 		new(*queue.LockedError), new(*queue.InternalError), new(*queue.InequivalentError),
@@ -81,6 +82,7 @@ var errorNames = map[int]string{
 	http.StatusForbidden:             "forbidden",
 	http.StatusNotFound:              "Object Not Found",
 	http.StatusMethodNotAllowed:      "method_not_allowed",
+	http.StatusConflict:              "conflict",
 	http.StatusRequestEntityTooLarge: "payload_too_large",
 	http.StatusNotImplemented:        "not_implemented",
 	http.StatusServiceUnavailable:    "service_unavailable",

@@ -97,16 +97,19 @@ func (c *call) bindings() (all []exchange.Binding, err error) {
 			return nil, err
 		}
 		all = append(all, slices.DeleteFunc(some, func(b exchange.Binding) bool {
-			destination := access.Exchange(b.Destination)
-			if !b.ToExchange {
-				destination = access.FindQueue(c.Topics, b.Namespace, b.Destination)
-			}
 			return hasSource && b.Source != c.exchangeName("exchange") ||
-				hasDestination && (!b.ToExchange || b.Destination != c.exchangeName("destination")) ||
-				!p.May(access.Describe, access.Exchange(b.Source)) || !p.May(access.Describe, destination)
+				hasDestination && (!b.ToExchange || b.Destination != c.exchangeName("destination")) || !c.seesEnds(p, b)
 		})...)
 	}
 	return all, nil
+}
+
+func (c *call) seesEnds(p *access.Principal, b exchange.Binding) bool {
+	destination := access.Exchange(b.Destination)
+	if !b.ToExchange {
+		destination = access.FindQueue(c.Topics, b.Namespace, b.Destination)
+	}
+	return p.May(access.Describe, access.Exchange(b.Source)) && p.May(access.Describe, destination)
 }
 
 func (c *call) listBindings() (any, error) {

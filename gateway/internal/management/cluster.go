@@ -54,6 +54,8 @@ type question struct {
 	List   *listQuestion  `json:",omitempty"`
 	Close  *closeQuestion `json:",omitempty"`
 	Counts *account       `json:",omitempty"`
+
+	DeleteGroup *groupName `json:",omitempty"`
 }
 
 // report is a node's answer.
@@ -65,6 +67,8 @@ type report struct {
 	List   selection     `json:",omitzero"`
 	Closed int           `json:",omitzero"`
 	Counts stream.Counts `json:",omitzero"`
+
+	Deletion *outcome `json:",omitempty"` // nil unless the node coordinates the group
 }
 
 // Answer answers the question of another node.
@@ -84,6 +88,8 @@ func (a *API) report(q question) report {
 	switch {
 	case q.List != nil:
 		r.List = a.answerList(q.List)
+	case q.DeleteGroup != nil:
+		r.Deletion = a.deleteOwnGroup(q.DeleteGroup)
 	case q.Close != nil:
 		r.Closed = a.closeHere(q.Close)
 	case q.Counts != nil:

@@ -47,6 +47,7 @@ type Options struct {
 	Queues   *queue.View
 	Groups   *group.Coordinator
 	Sessions *session.View
+	Defaults topic.Defaults
 	Cluster  Cluster
 	// IsKafkaOpen reports whether Kafka clients on other machines need no login. It may be nil.
 	IsKafkaOpen func() bool
@@ -167,6 +168,9 @@ func (c *call) authorize(rt *route) (err error) {
 		return err
 	}
 	if _, exists := c.table.Vhost(c.vhost); !exists && !rt.anyVhost {
+		if strings.HasPrefix(rt.path, "polylog/") { // no tool expects RabbitMQ's words here
+			return httpcall.Refuse(http.StatusNotFound, "there is no vhost '%s'", c.vhost)
+		}
 		return errNotFound
 	}
 	if len(rt.needs) == 0 && c.seesAll() {
@@ -189,8 +193,15 @@ func (c *call) authorize(rt *route) (err error) {
 }
 
 func (c *call) allow(n need) error {
-	if n.on == "queue" {
-		return c.Queues.Allow(c.principal, n.right, c.path[n.on])
+	switch name := c.path[n.on]; n.on {
+	case "queue", "topic":
+		return c.Queues.Allow(c.principal, n.right, name)
+	case "group":
+		return c.principal.Allow(n.right, access.Group(name))
+	case "client":
+		return c.Sessions.AllowDelete(c.principal, name)
+	case "mqtt_topic":
+		return c.Sessions.AllowDeleteRetained(c.principal, name)
 	}
 	name := c.exchangeName(n.on)
 	if name == "" && n.right == access.Publish {

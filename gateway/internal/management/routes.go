@@ -2,6 +2,7 @@ package management
 
 import (
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/polylog-broker/polylog/viewlayer/access"
@@ -37,7 +38,9 @@ const (
 )
 
 // routes are tried in order.
-var routes = []route{
+var routes = slices.Concat(rabbitMQRoutes, ownRoutes)
+
+var rabbitMQRoutes = []route{
 	{method: get, path: "whoami", tag: anyUser, serve: (*call).whoami, local: true},
 	{method: get, path: "users", tag: admin, serve: (*call).listUsers},
 	{method: get, path: "users/without-permissions", tag: admin, serve: (*call).listUsersWithoutPermissions},

@@ -100,14 +100,7 @@ func (c *call) deleteTopic(t *topic.Topic) (any, error) {
 
 // onBinding reads the parameters that describe a binding to the topic.
 func onBinding(p *httpcall.Parameters, do func(*call, *topic.Topic, exchange.Binding) error) topicAction {
-	b := exchange.Binding{Source: p.Required("exchange")}
-	switch keys := p.List("key"); len(keys) { // a key may be empty
-	case 0:
-	case 1:
-		b.Key = keys[0]
-	default:
-		p.Refuse("key", "must have one value")
-	}
+	b := exchange.Binding{Source: p.Required("exchange"), Key: p.MaybeEmpty("key")}
 	var arguments message.TableBuilder
 	for _, a := range pairs(p, "argument") {
 		arguments.Text(a.name, a.value)

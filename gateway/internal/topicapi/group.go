@@ -4,10 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"math"
-	"net/http"
 	"slices"
-	"strconv"
-	"time"
 
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 	"github.com/polylog-broker/polylog/logstore"
@@ -33,6 +30,14 @@ type Group struct {
 	Name    string     `json:"name"`
 	Members []Member   `json:"members"`
 	Topics  []Progress `json:"topics"`
+}
+
+// Lag returns the group's lag in all topics.
+func (g Group) Lag() (lag int64) {
+	for _, p := range g.Topics {
+		lag += p.Lag
+	}
+	return lag
 }
 
 // Member is a member of a group.
@@ -137,13 +142,15 @@ func (c *call) listGroups() (any, error) {
 	all, err := c.groups()
 	list := Groups{[]GroupLag{}}
 	for _, g := range all {
-		row := GroupLag{Name: g.Name, Members: len(g.Members)}
-		for _, p := range c.describeGroup(&g).Topics {
-			row.Lag += p.Lag
-		}
-		list.Groups = append(list.Groups, row)
+		list.Groups = append(list.Groups, GroupLag{g.Name, len(g.Members), c.describeGroup(&g).Lag()})
 	}
 	return list, err
+}
+
+// groupsOf returns the groups that read a topic, and that the caller may see.
+func (c *call) groupsOf(t *topic.Topic) ([]group.Summary, error) {
+	all, err := c.groups()
+	return slices.DeleteFunc(all, func(g group.Summary) bool { return !slices.Contains(c.topicsOf(&g), t.ID) }), err
 }
 
 func showGroup(p *httpcall.Parameters) action {
@@ -155,29 +162,6 @@ func showGroup(p *httpcall.Parameters) action {
 		g, err := c.Groups.Summary(c.vhost, name)
 		return c.describeGroup(&g), err
 	}
-}
-
-// target returns the offset in a partition that a reset asks for. It may lie outside the bounds.
-type target func(*call, logstore.Shard) (int64, error)
-
-func parseTarget(text string) (target, bool) {
-	offset, err := strconv.ParseInt(text, 10, 64)
-	switch {
-	case text == "earliest":
-		offset = 0
-	case text == "latest":
-		offset = math.MaxInt64
-	case err != nil:
-		at, err := time.Parse(time.RFC3339, text)
-		return func(c *call, sh logstore.Shard) (int64, error) {
-			offset, _, found, err := c.store.OffsetByTime(c.ctx, sh, at.UnixMilli())
-			if !found {
-				offset = math.MaxInt64
-			}
-			return offset, err
-		}, err == nil
-	}
-	return func(*call, logstore.Shard) (int64, error) { return offset, nil }, offset >= 0
 }
 
 // resetting is a call of reset.
@@ -199,8 +183,8 @@ func reset(p *httpcall.Parameters) topicAction {
 		if err := c.by.Allow(access.Read, access.Group(r.group)); err != nil {
 			return nil, err
 		}
-		if r.partition >= len(t.Shards) {
-			return nil, httpcall.Refuse(http.StatusBadRequest, "'%s' has the partitions 0 to %d", t.Name, len(t.Shards)-1)
+		if err := checkPartition(t, r.partition); err != nil {
+			return nil, err
 		}
 		for {
 			if done, err := r.attempt(c, t); !errors.Is(err, logstore.ErrConflict) {

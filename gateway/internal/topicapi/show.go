@@ -3,6 +3,7 @@ package topicapi
 import (
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/message"
@@ -81,14 +82,20 @@ func (c *call) summarize(t *topic.Topic) Topic {
 }
 
 func (c *call) listTopics() (any, error) {
-	all, err := c.Topics.List(c.vhost)
+	all, err := c.topics(false)
 	list := Topics{[]Topic{}}
 	for _, t := range all {
-		if !t.Hidden && !t.Internal && c.by.May(access.Describe, access.Topic(t)) {
-			list.Topics = append(list.Topics, c.summarize(t))
-		}
+		list.Topics = append(list.Topics, c.summarize(t))
 	}
 	return list, err
+}
+
+// topics returns the topics that the caller may see, without the broker's own.
+func (c *call) topics(withHidden bool) ([]*topic.Topic, error) {
+	all, err := c.Topics.List(c.vhost)
+	return slices.DeleteFunc(all, func(t *topic.Topic) bool {
+		return t.Hidden && !withHidden || t.Internal || !c.by.May(access.Describe, access.Topic(t))
+	}), err
 }
 
 func (c *call) showTopic(t *topic.Topic) (_ any, err error) {
@@ -110,13 +117,33 @@ func (c *call) showTopic(t *topic.Topic) (_ any, err error) {
 			return nil, err
 		}
 	}
-	groups, err := c.groups()
+	groups, err := c.groupsOf(t)
 	for _, g := range groups {
-		if slices.Contains(c.topicsOf(&g), t.ID) {
-			s.Groups = append(s.Groups, GroupLag{g.Name, len(g.Members), c.progress(&g, t).Lag})
-		}
+		s.Groups = append(s.Groups, GroupLag{g.Name, len(g.Members), c.progress(&g, t).Lag})
 	}
 	return s, err
+}
+
+// Setting is one that the call set can change.
+type Setting struct {
+	Name      string `json:"name"`
+	Value     string `json:"value"`
+	Default   string `json:"default"`
+	IsSet     bool   `json:"is_set"`
+	HasEffect bool   `json:"has_effect"`
+	About     string `json:"about"`
+}
+
+func (c *call) showSettings(t *topic.Topic) (any, error) {
+	var all []Setting
+	for _, s := range t.Settings(c.Defaults) {
+		value, isSet := t.Config[s.Name]
+		if !isSet {
+			value = s.Default
+		}
+		all = append(all, Setting{s.Name, value, s.Default, isSet, !strings.HasPrefix(s.About, "No effect"), s.About})
+	}
+	return map[string][]Setting{"settings": all}, nil
 }
 
 func (c *call) queueOf(t *topic.Topic) (*Queue, error) {

@@ -5,14 +5,12 @@ import (
 	"context"
 	"errors"
 	"net/http"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
-	"github.com/polylog-broker/polylog/viewlayer/access"
-	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/stream"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -27,23 +25,10 @@ type Tailed struct {
 	Next     string    `json:"next"`    // the parameter next of the following call
 }
 
-// Message is a record as an AMQP consumer would get it, with its Kafka key.
-type Message struct {
-	httpcall.Message
-	Key         *string `json:"key"`
-	KeyEncoding string  `json:"key_encoding,omitempty"`
-}
-
 func tail(p *httpcall.Parameters) topicAction {
 	from, page := cmp.Or(p.Text("next"), p.Text("from")), p.Page(1000)
 	return func(c *call, t *topic.Topic) (any, error) {
-		if t.Owner != "" {
-			return nil, httpcall.Refuse(http.StatusForbidden, "'%s' is an exclusive queue", t.Name)
-		}
-		if t.Internal && slices.ContainsFunc(c.Table.Vhosts(), func(v access.Vhost) bool { return !c.by.MayEnter(v.Name) }) {
-			return nil, httpcall.Refuse(http.StatusForbidden, "'%s' has records of vhosts that the user may not enter", t.Name)
-		}
-		offsets, err := c.startOfTail(t, from)
+		offsets, err := c.parseOffsets(t.Shards, "from", from)
 		if err != nil {
 			return nil, err
 		}
@@ -51,20 +36,24 @@ func tail(p *httpcall.Parameters) topicAction {
 		if err := tl.read(c); err != nil {
 			return nil, err
 		}
-		texts := make([]string, len(offsets))
-		for i, offset := range offsets {
-			texts[i] = strconv.FormatInt(offset, 10)
-		}
-		tl.Next = strings.Join(texts, ",")
+		tl.Next = formatOffsets(offsets)
 		return tl.Tailed, nil
 	}
 }
 
-// startOfTail returns an offset for each partition. A partition that from does not name is new, and
-// is read whole.
-func (c *call) startOfTail(t *topic.Topic, from string) ([]int64, error) {
-	offsets, given := make([]int64, len(t.Shards)), strings.Split(from, ",")
-	for i, sh := range t.Shards {
+func formatOffsets(offsets []int64) string {
+	texts := make([]string, len(offsets))
+	for i, offset := range offsets {
+		texts[i] = strconv.FormatInt(offset, 10)
+	}
+	return strings.Join(texts, ",")
+}
+
+// parseOffsets returns an offset for each partition. A partition that the parameter does not name is
+// new, and gets its first offset.
+func (c *call) parseOffsets(shards []logstore.Shard, parameter, from string) ([]int64, error) {
+	offsets, given := make([]int64, len(shards)), strings.Split(from, ",")
+	for i, sh := range shards {
 		first, next, err := c.store.Bounds(sh)
 		switch {
 		case err != nil:
@@ -76,7 +65,7 @@ func (c *call) startOfTail(t *topic.Topic, from string) ([]int64, error) {
 		default:
 			if offsets[i], err = strconv.ParseInt(given[i], 10, 64); err != nil || offsets[i] < 0 {
 				return nil, httpcall.Refuse(http.StatusBadRequest,
-					"'from' must be earliest, latest, or an offset for each partition with commas between")
+					"'%s' must be earliest, latest, or an offset for each partition with commas between", parameter)
 			}
 			offsets[i] = min(offsets[i], next)
 		}
@@ -133,15 +122,9 @@ func (tl *tailing) add(messages []stream.Message) error {
 		if tl.page.Full() {
 			break
 		}
-		origin := message.Origin{Topic: tl.topic.Name, Partition: m.Partition, Offset: m.Offset}
-		described, err := tl.page.Describe(m.Record, m.Timestamp, origin)
+		shown, err := describeMessage(tl.page, tl.topic, &m)
 		if err != nil {
 			return err
-		}
-		shown := Message{Message: described}
-		if m.Record.Key != nil {
-			shown.Key = new("")
-			*shown.Key, shown.KeyEncoding = tl.page.Beginning(m.Record.Key)
 		}
 		tl.Messages = append(tl.Messages, shown)
 		tl.Removed += m.Offset - tl.offsets[m.Partition]

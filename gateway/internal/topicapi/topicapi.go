@@ -1,11 +1,15 @@
-// Package topicapi serves the HTTP calls of `polylog topic` and `polylog group` (docs/commands.md).
-// Any node answers them. The gateway checks the secret or the login before it passes a request on.
+// Package topicapi has the HTTP calls that show and change topics and groups, and look at messages
+// without taking them (docs/api.md). Any node answers them.
+//
+// Package management serves them below /api/polylog/. Serve answers those of `polylog topic` and
+// `polylog group` for http.secret too. Both check the secret or the login first.
 package topicapi
 
 import (
 	"cmp"
 	"context"
 	"net/http"
+	"slices"
 
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 	"github.com/polylog-broker/polylog/logstore"
@@ -25,6 +29,7 @@ type Views struct {
 	Groups   *group.Coordinator
 	Sessions *session.View
 	Table    *access.Table
+	Defaults topic.Defaults
 }
 
 // call is one request.
@@ -34,6 +39,8 @@ type call struct {
 	store *logstore.Store
 	vhost string
 	by    *access.Principal
+
+	seesAll bool // the caller may see the sessions of other users
 }
 
 // action is a call whose parameters have been read. Its answer is sent as JSON.
@@ -42,22 +49,66 @@ type action func(*call) (answer any, err error)
 // topicAction is an action on the topic that the parameter topic names.
 type topicAction func(*call, *topic.Topic) (answer any, err error)
 
-var routes = map[string]func(*httpcall.Parameters) action{
+// Call reads the parameters of a call, and returns what the call does.
+type Call func(*httpcall.Parameters) action
+
+// The calls on a topic, with the right that each needs on it.
+var (
+	ShowTopic    = onTopic(access.Describe, func(*httpcall.Parameters) topicAction { return (*call).showTopic })
+	ShowSettings = onTopic(access.Describe, func(*httpcall.Parameters) topicAction { return (*call).showSettings })
+	ShowOffsets  = onTopic(access.Describe, showOffsets)
+	SetTopic     = onTopic(access.Alter, set)
+	Bind         = onTopic(access.Bind, bind)
+	Unbind       = onTopic(access.Bind, unbind)
+	DeleteTopic  = onTopic(access.Delete, func(*httpcall.Parameters) topicAction { return (*call).deleteTopic })
+	Tail         = onMessages(tail)
+	Search       = onMessages(search)
+	ShowMessage  = onMessages(showMessage)
+	CountLetters = onMessages(countLetters)
+	ResetGroup   = onTopic(access.Read, reset)
+)
+
+// The calls that check their rights themselves.
+var (
+	CreateTopic Call = create
+	ShowGroup   Call = showGroup
+	FindLetters Call = findLetters
+	ListDelayed Call = listDelayed
+)
+
+// commands are the calls that also have a path for http.secret.
+var commands = map[string]Call{
 	"/topic/list":   func(*httpcall.Parameters) action { return (*call).listTopics },
-	"/topic/show":   onTopic(access.Describe, func(*httpcall.Parameters) topicAction { return (*call).showTopic }),
-	"/topic/create": create,
-	"/topic/set":    onTopic(access.Alter, set),
-	"/topic/bind":   onTopic(access.Bind, bind),
-	"/topic/unbind": onTopic(access.Bind, unbind),
-	"/topic/delete": onTopic(access.Delete, func(*httpcall.Parameters) topicAction { return (*call).deleteTopic }),
-	"/topic/tail":   onTopic(access.Read, tail),
+	"/topic/show":   ShowTopic,
+	"/topic/create": CreateTopic,
+	"/topic/set":    SetTopic,
+	"/topic/bind":   Bind,
+	"/topic/unbind": Unbind,
+	"/topic/delete": DeleteTopic,
+	"/topic/tail":   Tail,
 	"/group/list":   func(*httpcall.Parameters) action { return (*call).listGroups },
-	"/group/show":   showGroup,
-	"/group/reset":  onTopic(access.Read, reset),
+	"/group/show":   ShowGroup,
+	"/group/reset":  ResetGroup,
+}
+
+// onMessages is onTopic for a call that reads messages.
+func onMessages(read func(*httpcall.Parameters) topicAction) Call {
+	return onTopic(access.Read, func(p *httpcall.Parameters) topicAction {
+		act := read(p)
+		return func(c *call, t *topic.Topic) (any, error) {
+			if t.Owner != "" {
+				return nil, httpcall.Refuse(http.StatusForbidden, "'%s' is an exclusive queue", t.Name)
+			}
+			if t.Internal && slices.ContainsFunc(c.Table.Vhosts(), func(v access.Vhost) bool { return !c.by.MayEnter(v.Name) }) {
+				return nil, httpcall.Refuse(http.StatusForbidden, "'%s' has records of vhosts that the user may not enter", t.Name)
+			}
+			return act(c, t)
+		}
+	})
 }
 
 // onTopic checks a right on the topic before it says whether the topic exists.
-func onTopic(needs access.Right, read func(*httpcall.Parameters) topicAction) func(*httpcall.Parameters) action {
+func onTopic(needs access.Right, read func(*httpcall.Parameters) topicAction) Call {
 	return func(p *httpcall.Parameters) action {
 		name, act := p.Required("topic"), read(p)
 		return func(c *call) (any, error) {
@@ -76,31 +127,32 @@ func onTopic(needs access.Right, read func(*httpcall.Parameters) topicAction) fu
 
 // Serve answers POST /topic/CALL and POST /group/CALL.
 func Serve(caller httpcall.Caller, views Views, w http.ResponseWriter, r *http.Request) {
-	answer, err := perform(caller, views, r)
+	var answer any
+	// A script may have made its last call through another node.
+	err := views.Topics.Store().CatchUp(r.Context())
+	if commands[r.URL.Path] == nil {
+		err = httpcall.Refuse(http.StatusNotFound, "there is no such call")
+	}
+	if err == nil {
+		answer, err = Perform(r.Context(), caller, views, commands[r.URL.Path], httpcall.ParametersOf(r))
+	}
 	httpcall.Answer(w, answer, err, statusOf)
 }
 
-func perform(caller httpcall.Caller, views Views, r *http.Request) (_ any, err error) {
-	read := routes[r.URL.Path]
-	if read == nil {
-		return nil, httpcall.Refuse(http.StatusNotFound, "there is no such call")
-	}
-	p := httpcall.ParametersOf(r)
-	c, act := &call{Views: views, ctx: r.Context(), store: views.Topics.Store(), vhost: p.Vhost()}, read(p)
+// Perform makes a call. Its error has been through httpcall.WithStatus.
+func Perform(ctx context.Context, caller httpcall.Caller, views Views, read Call, p *httpcall.Parameters) (answer any, err error) {
+	c, act := &call{Views: views, ctx: ctx, store: views.Topics.Store(), vhost: p.Vhost()}, read(p)
 	if err := p.Finish(); err != nil {
-		return nil, err
-	}
-	// A script may have made its last call through another node.
-	if err := c.store.CatchUp(c.ctx); err != nil {
 		return nil, err
 	}
 	if _, exists := c.Table.Vhost(c.vhost); !exists {
 		return nil, httpcall.Refuse(http.StatusNotFound, "there is no vhost '%s'", c.vhost)
 	}
-	if c.by, err = caller.Enter(c.vhost); err != nil {
-		return nil, err
+	if c.by, err = caller.Enter(c.vhost); err == nil {
+		c.seesAll = caller.Table == nil || c.by.HasTag(access.TagMonitoring)
+		answer, err = act(c)
 	}
-	return act(c)
+	return answer, httpcall.WithStatus(err, statusOf)
 }
 
 func statusOf(err error) int {
@@ -117,6 +169,13 @@ func statusOf(err error) int {
 		return http.StatusConflict
 	}
 	return http.StatusServiceUnavailable
+}
+
+func checkPartition(t *topic.Topic, partition int) error {
+	if partition >= len(t.Shards) {
+		return httpcall.Refuse(http.StatusBadRequest, "'%s' has the partitions 0 to %d", t.Name, len(t.Shards)-1)
+	}
+	return nil
 }
 
 // checkChangeable refuses the topics that belong to the broker or to one connection.

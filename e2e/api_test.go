@@ -1,0 +1,324 @@
+package e2e
+
+import (
+	"net"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/eclipse/paho.golang/paho"
+	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/polylog-broker/polylog/e2e/harness"
+)
+
+// The steps share a cluster and run in order. Together they call every described operation.
+func TestOwnAPIAnswersAsDescribedOnAnyNode(t *testing.T) {
+	t.Parallel()
+	nodes := harness.StartCluster(t, harness.ClusterOptions{Env: []string{"POLYLOG_GROUP_INITIAL_DELAY=0s"}}).Nodes
+	a := newAPIClient(t, nodes)
+	for _, step := range []struct {
+		name string
+		run  func(*testing.T, apiClient, *harness.Broker)
+	}{
+		{"topics", apiChangesTopics}, {"search", apiSearches}, {"states", apiShowsStates}, {"groups", apiManagesGroups},
+		{"dead letters", apiMendsDeadLetters}, {"delays", apiListsDelayed}, {"routing", apiTriesRoutes},
+		{"MQTT", apiManagesMQTT}, {"rights", apiKeepsToRights}, {"commands", commandsUseTheAPI}, {"users", apiImportsUsers},
+	} {
+		if !t.Run(step.name, func(t *testing.T) { a := a; a.t = t; step.run(t, a, nodes[0]) }) {
+			return
+		}
+	}
+	a.expectAllCalled()
+}
+
+func apiChangesTopics(t *testing.T, a apiClient, b *harness.Broker) {
+	a.says(200, "GET openapi.json")
+	a.says(201, "PUT topics/%2F/a%2Fb?setting=retention.ms=60000", `"name":"a/b"`)
+	a.says(409, "PUT topics/%2F/a%2Fb", "exists already")
+	a.says(200, "PATCH topics/%2F/a%2Fb?partitions=2&reset=retention.ms&setting=retention.bytes=5000", `"partitions":2`)
+	a.says(200, "GET topics/%2F/a%2Fb/settings", `"name":"retention.bytes","value":"5000","default":"-1","is_set":true,"has_effect":true`)
+	a.says(200, "POST topics/%2F/a%2Fb/bindings?exchange=amq.direct&key=k")
+	a.says(200, "GET topics/%2F/a%2Fb", `"exchange":"amq.direct","key":"k"`)
+	a.says(200, "DELETE topics/%2F/a%2Fb/bindings?exchange=amq.direct&key=k")
+	a.says(400, "DELETE topics/%2F/a%2Fb?topic=other", "given by the path")
+	a.says(400, "DELETE topics/%2F/a%2Fb?dry-run=true", "no parameter")
+	a.says(404, "GET topics/absent/a%2Fb", "no vhost")
+
+	_, err := openChannel(t, dialAMQP(t, b)).QueueDeclare("mine", false, false, true, false, nil)
+	must(t, err)
+	a.says(200, "GET topics/%2F?page=1", `"total_count":1`)
+	a.says(200, "GET topics?hidden=true&page=1&page_size=1&sort=partitions", `"kind":"exclusive queue"`, `"page_count":2`)
+	for _, route := range []string{"messages", "messages/0/0", "tail", "ready", "dead-letters"} {
+		a.says(403, "GET topics/%2F/mine/"+route)
+	}
+	a.says(200, "DELETE topics/%2F/a%2Fb")
+}
+
+func apiSearches(t *testing.T, a apiClient, b *harness.Broker) {
+	const events = "GET topics/%2F/events/"
+	a.says(201, "PUT topics/%2F/events?partitions=2&setting=retention.ms=-1")
+	client := kafkaClient(t, b, kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	for i, body := range []string{"a", "b", "Ärger", "d", "e"} {
+		produce(t, client, &kgo.Record{
+			Topic: "events", Partition: int32(i % 2), Timestamp: time.UnixMilli(int64(1000 * (i + 1))), Key: []byte{"xyz"[i%3]},
+			Value: []byte(body), Headers: []kgo.RecordHeader{{Key: "trace", Value: []byte("id-" + body)}, {Key: "null"}},
+		})
+	}
+	for query, want := range map[string]string{
+		"count=2": "a,b,Ärger,d,e", "direction=backward&count=2": "e,d,Ärger,b,a",
+		"time=3000": "Ärger,d,e", "time=1970-01-01T00:00:03Z&direction=backward": "Ärger,b,a",
+		"partition=0&offset=1": "Ärger,e", "partition=0&offset=1&direction=backward&scan=1": "Ärger,a",
+		"key=x&scan=1": "a,d", "text=%C3%A4RG": "Ärger", "text=ID-D": "d", "state=settled": "", "offset=latest": "",
+	} {
+		if got := a.collect(events + "messages?" + query); got != want {
+			t.Errorf("%s finds %q, want %q", query, got, want)
+		}
+	}
+	a.says(200, events+"messages?text=none&scan=3", `"scanned":3,"remaining":2,"done":false,"next":"2,1"`)
+	for _, query := range []string{"state=lost", "offset=-1", "offset=1&time=1", "time=today", "next=a", "partition=2", "text=%FF", "scan=0"} {
+		a.says(400, events+"messages?"+query)
+	}
+	a.says(200, events+"messages/1/0", `"body":"b"`, `"key":"y"`, `{"key":"null","value":null}`, `"topic":"events/y"`, `{"name":"trace","value":"id-b"}`)
+	a.says(404, events+"messages/1/2")
+
+	produce(t, client, &kgo.Record{Topic: "events", Partition: 1, Value: []byte{0xff}})
+	a.says(200, events+"messages?next=3,2", `"body":"/w==","body_encoding":"base64"`, `"next":"3,3"`)
+	a.says(200, events+"tail?next=3,2", `"key":null`, `"next":"3,3"`)
+}
+
+func apiShowsStates(t *testing.T, a apiClient, b *harness.Broker) {
+	const orders = "topics/%2F/orders/"
+	conn := dialAMQP(t, b)
+	ch := openChannel(t, conn)
+	declare(t, ch, "orders", amqp.Table{
+		"x-queue-type": "quorum", "x-ack-policy": "retain", "x-delayed-retry-type": "failed", "x-delayed-retry-min": 3_600_000,
+	})
+	publishConfirmed(t, conn, "orders", "settled", "held", "delayed", "requeued", "new")
+	taken := []amqp.Delivery{get(t, ch, "orders"), get(t, ch, "orders"), get(t, ch, "orders"), get(t, ch, "orders")}
+	must(t, taken[0].Ack(false))
+	must(t, taken[2].Reject(true))
+	must(t, taken[3].Nack(false, true))
+	a.soonSays("GET "+orders+"offsets?buckets=2", `"end":5,"cursor":4,"settled":1,"held":1,"ready":2,"delayed":1`,
+		`{"from":0,"to":2,"settled":1,"held":1,"ready":0,"delayed":0}`, `"ranges":[{"partition":0,"from":1,"to":2}]`)
+	for state, want := range map[string]string{"settled": "settled", "held": "held", "delayed": "delayed", "ready": "new,requeued"} {
+		if got := a.collect("GET " + orders + "messages?direction=backward&scan=1&state=" + state); got != want {
+			t.Errorf("%s are %q, want %q", state, got, want)
+		}
+	}
+	a.says(200, "GET "+orders+"messages?state=delayed", `"due_ms":`, `"failures":1`, `"scanned":1,`)
+	a.says(200, "GET "+orders+"messages/0/1", `"state":"held","holder":"`)
+	a.says(200, "GET topics/%2F?page=1&name=orders", `"ready":2`, `"unacknowledged":1`, `"delayed":1`)
+
+	a.says(200, "POST "+orders+"pause", `"paused":true`)
+	a.says(200, "POST "+orders+"resume", `"paused":false`)
+	a.says(200, "POST "+orders+"move?to-group=billing&dry-run=true", `"dry_run":true`, `"delayed":1`)
+	a.says(409, "POST "+orders+"drop?offset=1", "not ready")
+	a.says(200, "POST "+orders+"drop?offset=3")
+	a.says(200, "POST "+orders+"replay?offset=0")
+	a.says(200, "GET "+orders+"ready?count=1", `"body":"settled"`, `"more":true`)
+}
+
+func apiManagesGroups(t *testing.T, a apiClient, b *harness.Broker) {
+	a.says(200, "POST groups/%2F/readers/reset/events?to=2&dry-run=true", `"dry_run":true`)
+	a.says(404, "GET groups/%2F/readers")
+	a.says(200, "POST groups/%2F/readers/reset/events?to=2")
+	a.says(200, "GET topics/%2F/events/offsets?partition=1", `{"name":"readers","members":0,"committed":2,"lag":1}`)
+	a.says(200, "GET topics?page=1&name=events", `"groups":1`, `"lag":2`)
+
+	member := kafkaClient(t, b, kgo.ConsumerGroup("readers"), kgo.ConsumeTopics("events"), kgo.ClientID("till"), kgo.DisableAutoCommit())
+	must(t, member.PollFetches(t.Context()).Err())
+	a.says(200, "GET groups/%2F/readers", `"client_id":"till"`)
+	a.says(200, "GET groups?page=1&sort=lag", `"members":1`, `"topics":["events"]`)
+	a.says(409, "DELETE groups/%2F/readers", "till")
+	member.Close()
+	a.soonSays("GET groups/%2F", `"members":0`)
+	// Only one of the nodes coordinates the group. The calls of a round are no multiple of the nodes.
+	for range len(a.nodes) + 1 {
+		a.says(200, "POST groups/%2F/readers/reset/events?to=0")
+		a.says(204, "DELETE groups/%2F/readers")
+		a.says(404, "DELETE groups/%2F/readers")
+		a.says(200, "GET groups/%2F?page=1", `"total_count":0`)
+	}
+}
+
+func apiMendsDeadLetters(t *testing.T, a apiClient, b *harness.Broker) {
+	const dead = "topics/%2F/dead/"
+	conn := dialAMQP(t, b)
+	ch := openChannel(t, conn)
+	declare(t, ch, "dead", nil)
+	publishConfirmed(t, conn, "dead", "no letter")
+	for i, queue := range []string{"jobs", "mail"} {
+		declare(t, ch, queue, amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead", "x-max-length": 2})
+		publishConfirmed(t, conn, queue, queue+" 1", queue+" 2", queue+" 3")
+		awaitAppended(t, b, "dead", int64(3*i+2))
+		must(t, get(t, ch, queue).Reject(false))
+		must(t, get(t, ch, queue).Reject(false))
+		awaitAppended(t, b, "dead", int64(3*i+4))
+	}
+	a.says(200, "GET dead-letters/%2F", `"queues":[{"name":"dead","ready":7}],"done":true`)
+	a.says(200, "GET dead-letters/%2F?scan=1", `"done":false,"next":"dead"`)
+	a.says(200, "GET dead-letters/%2F?next=dead", `"queues":[]`)
+	a.says(200, "GET "+dead+"dead-letters", `"queue":"jobs","reason":"rejected","messages":2,"deaths_max":1`, `"reason":"maxlen","messages":1`, `"others":1`)
+	a.says(200, "GET "+dead+"dead-letters?next=5&scan=1", `"queue":"mail","reason":"rejected","messages":1`, `"remaining":1`)
+	a.says(200, "GET "+dead+"messages?origin=mail&reason=maxlen", `"body":"mail 1"`, `"death":{"queue":"mail","reason":"maxlen","count":1`)
+
+	a.says(200, "POST "+dead+"redrive?offset=3", `"moved":1`)
+	a.says(409, "POST "+dead+"redrive?offset=3", "does not exist")
+	a.says(400, "POST "+dead+"redrive?partition=0", "'offset' is missing")
+	a.says(200, "POST "+dead+"redrive?reason=maxlen", `"moved":2,"no_origin":1,"other_origin":3`)
+	a.says(200, "DELETE "+dead+"dead-letters?origin=mail&count=1", `"dropped":1`)
+	expectFields(t, "no letter,jobs 2,mail 3|jobs 3,jobs 1", a.collect("GET "+dead+"messages?count=9"), a.collect("GET topics/%2F/jobs/messages?count=9"))
+	a.says(200, "DELETE "+dead+"dead-letters", `"dropped":2`)
+	a.says(200, "GET dead-letters/%2F", `"queues":[{"name":"jobs","ready":2},{"name":"mail","ready":1}]`)
+}
+
+func apiListsDelayed(t *testing.T, a apiClient, b *harness.Broker) {
+	conn := dialAMQP(t, b)
+	declareDelayed(t, openChannel(t, conn), "reminders")
+	for body, hours := range map[string]int{"third": 100, "first": 1, "fourth": 101} {
+		publishVia(t, conn, "later", "reminders", amqp.Table{"x-delay": hours * 3_600_000}, 1, []string{body})
+	}
+	produce(t, kafkaClient(t, b), &kgo.Record{Topic: "reminders", Value: []byte("second"), Headers: []kgo.RecordHeader{{Key: "x-delay", Value: []byte("7200000")}}})
+	await(t, "the scheduler to sort the messages", func() error {
+		return expectText(a.collect("GET delayed/%2F?count=3"), "first,second,third")
+	})
+	a.soonSays("GET delayed/%2F?count=1", `"held_by":"later","exchange":"later","routing_key":"reminders"`, `"more":true`)
+	a.soonSays("GET delayed/%2F", `"topic":"reminders"`, `"more":false`)
+	from := strconv.FormatInt(time.Now().Add(100*time.Hour+30*time.Minute).UnixMilli(), 10)
+	expectFields(t, "fourth", a.collect("GET delayed/%2F?from_ms="+from))
+}
+
+func apiTriesRoutes(t *testing.T, a apiClient, b *harness.Broker) {
+	ch := openChannel(t, dialAMQP(t, b))
+	must(t, ch.ExchangeDeclare("shop", "topic", true, false, false, false, amqp.Table{"alternate-exchange": "amq.fanout"}))
+	must(t, ch.QueueBind("jobs", "order.*", "shop", false, nil))
+	must(t, ch.QueueBind("jobs", "refund.*", "shop", false, nil))
+	must(t, ch.ExchangeBind("amq.match", "order.#", "shop", false, nil))
+	must(t, ch.QueueBind("mail", "", "amq.match", false, amqp.Table{"region": "eu"}))
+	must(t, ch.QueueBind("dead", "", "amq.fanout", false, nil))
+	const shop = "GET exchanges/%2F/shop/route?routing_key="
+	answer := a.says(200, shop+"order.new&headers="+url.QueryEscape(`{"region":"eu"}`),
+		`"queues":["jobs","mail"]`, `"exchanges":["shop","amq.match"]`, `"routing_key":"order.*"`, `"routing_key":"order.#"`, `"region":"eu"`)
+	if strings.Contains(answer, "refund") {
+		t.Errorf("a binding that does not match is shown: %s", answer)
+	}
+	a.says(200, shop+"order.new", `"queues":["jobs"]`)
+	a.says(200, shop, `"queues":["dead"]`, `"alternates":[{"destination":"amq.fanout","source":"shop"}]`)
+	a.says(200, "GET exchanges/%2F/amq.default/route?routing_key=mail", `"queues":["mail"]`)
+	a.says(200, "GET exchanges/%2F/later/route?headers="+url.QueryEscape(`{"x-delay":5}`), `"delayed_by":["later"]`)
+	a.says(400, shop+"a&headers=region", "JSON object")
+	a.says(404, "GET exchanges/%2F/absent/route")
+	if n := ready(t, ch, "jobs"); n != 2 {
+		t.Errorf("the trials have left %d messages", n)
+	}
+}
+
+// resumeSession connects a persistent session that has a will, and reports whether it was resumed.
+func resumeSession(t *testing.T, b *harness.Broker, id string) (c *paho.Client, resumed bool) {
+	conn, err := net.Dial("tcp", b.MQTT)
+	must(t, err)
+	t.Cleanup(func() { conn.Close() })
+	c = paho.NewClient(paho.ClientConfig{Conn: conn, PacketTimeout: time.Minute})
+	ack, err := c.Connect(t.Context(), &paho.Connect{
+		ClientID: id, Username: "guest", UsernameFlag: true, Password: []byte("guest"), PasswordFlag: true,
+		Properties:  &paho.ConnectProperties{SessionExpiryInterval: new(uint32(3600))},
+		WillMessage: &paho.WillMessage{Topic: "sensors/will", Payload: []byte("gone")},
+	})
+	must(t, err)
+	_, err = c.Subscribe(t.Context(), &paho.Subscribe{Subscriptions: []paho.SubscribeOptions{{Topic: "sensors/#", QoS: 1}}})
+	must(t, err)
+	return c, ack.SessionPresent
+}
+
+func apiManagesMQTT(t *testing.T, a apiClient, b *harness.Broker) {
+	away, _ := resumeSession(t, b, "away/1")
+	must(t, away.Disconnect(&paho.Disconnect{}))
+	a.soonSays("GET sessions/%2F/away%2F1", `"connected":false`, `"expires_ms":`, `"subscriptions":[{"filter":"sensors/#","qos":1}]`)
+	watcher := dialPaho(t, b, "sensors/will")
+	for _, name := range []string{"sensors/1/temp", "sensors/2/temp", "doors/1"} {
+		watcher.publish(&paho.Publish{
+			Topic: name, Payload: slices.Repeat([]byte("21 "), 2000), QoS: 1, Retain: true, Properties: &paho.PublishProperties{ContentType: "text/plain"},
+		})
+	}
+	a.says(200, "GET topics/%2F/sensors/offsets", `"sessions":[{"client_id":"away/1","share":"","connected":false,"offset":0,"lag":2}]`)
+	a.says(200, "GET exchanges/%2F/amq.topic/route?routing_key=sensors.3", `"mqtt_subscribers":true`)
+	a.says(200, "GET retained/%2F?page=1&filter=sensors/%2B/temp", `"total_count":2`, `"body_bytes":6000`, `"content_type":"text/plain"`)
+	a.says(400, "GET retained/%2F?filter=a%23")
+	a.says(204, "DELETE retained/%2F/sensors%2F2%2Ftemp")
+	a.says(404, "GET retained/%2F/sensors%2F2%2Ftemp")
+	a.says(404, "DELETE retained/%2F/sensors%2F2%2Ftemp")
+	a.says(200, "GET retained/%2F/doors%2F1", `"qos":1`)
+
+	for range a.nodes {
+		here, resumed := resumeSession(t, b, "here")
+		if resumed {
+			t.Fatal("a deleted session was resumed")
+		}
+		a.says(200, "GET sessions?page=1&name=here", `"connected":true`, `"has_will":true`, `"user":"guest"`)
+		a.says(204, "DELETE sessions/%2F/here")
+		arrival(t, here.Done())
+	}
+	watcher.publish(&paho.Publish{Topic: "sensors/will", Payload: []byte("no will before this")})
+	watcher.expect("sensors/will|no will before this|0||||[]|false")
+	a.says(404, "DELETE sessions/%2F/here")
+	a.says(404, "GET sessions/%2F/away%2F1%00f")
+}
+
+func apiKeepsToRights(t *testing.T, a apiClient, b *harness.Broker) {
+	loginSays(t, b, "user add app -tags management", 0)
+	loginSays(t, b, "permission set app ^mail$ ^mail$ ^mail$", 0)
+	loginSays(t, b, "user add watcher -tags monitoring", 0)
+	app, watcher := a.as("app"), a.as("watcher")
+	await(t, "all nodes to know the users", func() error {
+		return expectText(askAPI(t, a.nodes[1], "users")+askAPI(t, a.nodes[2], "users"), "watcher")
+	})
+	for _, route := range []string{"messages", "messages/0/2", "tail", "ready", "dead-letters"} {
+		app.says(401, "GET topics/%2F/jobs/"+route)
+		watcher.says(401, "GET topics/%2F/jobs/"+route)
+	}
+	for _, route := range []string{"delayed/%2F", "dead-letters/%2F", "retained/%2F", "retained/%2F/doors%2F1"} {
+		watcher.says(401, "GET "+route)
+	}
+	watcher.says(200, "GET topics/%2F/sensors/offsets", "away/1")
+	watcher.says(200, "GET sessions/%2F", "away/1")
+
+	app.says(200, "GET dead-letters/%2F", `"queues":[{"name":"mail","ready":1}]`)
+	app.says(200, "GET delayed/%2F", `"messages":[]`)
+	app.says(200, "GET retained/%2F?page=1", `"total_count":0`)
+	app.says(404, "GET retained/%2F/doors%2F1")
+	app.says(200, "GET sessions?page=1", `"total_count":0`)
+	app.says(404, "GET sessions/%2F/away%2F1")
+	app.says(401, "DELETE sessions/%2F/away%2F1")
+	app.says(200, "GET topics/%2F/sensors/offsets", `"sessions":[]`)
+	app.says(401, "POST topics/%2F/mail/redrive?offset=3")
+}
+
+// The node has no http.secret, so the commands log in as guest.
+func commandsUseTheAPI(t *testing.T, _ apiClient, b *harness.Broker) {
+	for _, c := range [][2]string{
+		{"topic create a/b retention.ms=1000 -partitions 2", "2 partitions"}, {"topic set a/b -reset retention.ms", "changed"},
+		{"topic bind a/b amq.direct", "bound"}, {"topic show a/b", `amq.direct with key ""`}, {"topic unbind a/b amq.direct", "unbound"},
+		{"topic list -json", `{"topics":[{"ack_policy":"retain","kind":"topic","name":"a/b",`}, {"topic delete a/b", "deleted"},
+		{"topic tail events -from earliest -count 1 -bytes 1", "key"},
+		{"group reset g events -to 1", "0 - 1 2"}, {"group list", "g 0 4"}, {"group show g", "events 1 1 3 2"}, {"group delete g", "deleted"},
+		{"queue peek jobs", "2 shown"}, {"queue drop-letters jobs -reason maxlen", "dropped 1 dead letter"},
+		{"queue redrive jobs -origin mail", "moved 0"}, {"queue drop dead 0", "dropped"}, {"queue replay orders 3", "ready again"},
+		{"queue pause jobs", "is paused"}, {"queue resume jobs", "not paused"}, {"move jobs -to-group g", "is moved"},
+	} {
+		loginSays(t, b, c[0], 0, c[1])
+	}
+	loginSays(t, b, "topic list -vhost absent", 1, "no vhost 'absent'")
+}
+
+func apiImportsUsers(_ *testing.T, a apiClient, _ *harness.Broker) {
+	a.with(`{"tags":["monitoring"]}`).says(204, "PATCH users/app")
+	a.with("device:$6$c2FsdA==$"+strings.Repeat("A", 86)+"==\n").says(200, "POST mosquitto-users", `"imported":1`)
+	a.with("user device\ntopic read a/#\n").says(200, "PUT mosquitto-acl/%2F", `"imported":1`)
+	a.says(200, "GET mosquitto-acl/%2F", "a/#")
+	a.says(204, "DELETE mosquitto-acl/%2F")
+}

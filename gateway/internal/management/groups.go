@@ -1,0 +1,79 @@
+package management
+
+import (
+	"errors"
+	"net/http"
+
+	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
+	"github.com/polylog-broker/polylog/gateway/internal/topicapi"
+	"github.com/polylog-broker/polylog/viewlayer/group"
+)
+
+func (c *call) listGroups() (any, error) {
+	var l list
+	for _, p := range c.visible() {
+		inventory := topicapi.NewInventory(c.ctx, c.views(), p)
+		all, err := inventory.Groups()
+		if err != nil {
+			return nil, err
+		}
+		for i := range all {
+			l = append(l, item{p.Vhost(), all[i].Name, func() (object, error) {
+				g, topics := inventory.DescribeGroup(&all[i]), []string{}
+				for _, progress := range g.Topics {
+					topics = append(topics, progress.Topic)
+				}
+				return object{"vhost": p.Vhost(), "name": g.Name, "members": len(g.Members), "lag": g.Lag(), "topics": topics}, nil
+			}})
+		}
+	}
+	return l, nil
+}
+
+// groupName names a group in a question to other nodes.
+type groupName struct{ Vhost, Name string }
+
+// outcome is how a call has ended on another node. Status is 0 for success.
+type outcome struct {
+	Status int
+	Reason string
+}
+
+// deleteGroup asks all nodes, because only the group's coordinator knows of clients that are joining.
+func (c *call) deleteGroup() (any, error) {
+	g := &groupName{c.vhost, c.path["group"]}
+	if _, err := c.Groups.Memberless(g.Vhost, g.Name); err != nil { // this error names the members
+		return nil, httpcall.WithStatus(err, statusOfGroup)
+	}
+	for _, r := range c.ask(question{DeleteGroup: g}) {
+		if o := r.Deletion; o != nil && o.Status != 0 {
+			return nil, httpcall.Refuse(o.Status, "%s", o.Reason)
+		} else if o != nil {
+			c.logChange("deleted the group", g.Name)
+			return noContent, nil
+		}
+	}
+	return nil, errors.New("the group's coordinator did not answer; the call can be repeated")
+}
+
+// deleteOwnGroup returns nil if another node coordinates the group.
+func (a *API) deleteOwnGroup(g *groupName) *outcome {
+	switch err := a.Groups.Delete(g.Vhost, g.Name); {
+	case err == nil:
+		return &outcome{}
+	case errors.As(err, new(*group.NotCoordinatorError)):
+		return nil
+	default:
+		return &outcome{statusOfGroup(err), err.Error()}
+	}
+}
+
+func statusOfGroup(err error) int {
+	switch {
+	case httpcall.IsAny(err, new(*group.NotFoundError), new(*group.InvalidGroupError)):
+		return http.StatusNotFound
+	case httpcall.IsAny(err, new(*group.NonEmptyGroupError)):
+		return http.StatusConflict
+	}
+	return http.StatusServiceUnavailable
+}

@@ -1,0 +1,1102 @@
+openapi: 3.0.3
+info:
+  title: Polylog
+  version: "1"
+  description: >-
+    What RabbitMQ's management API, which is served below /api/, has no words for. Any node answers
+    for the whole cluster. A user needs the tag management, and the same rights as by AMQP, Kafka or
+    MQTT. Times are Unix milliseconds. Except for lists, an unknown parameter is an error.
+servers: [{url: /api/polylog}]
+security: [{password: []}, {token: []}]
+
+paths:
+  /openapi.json:
+    get:
+      operationId: getOpenAPI
+      summary: This description
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {type: object, additionalProperties: true}}}}
+        default: {$ref: "#/components/responses/Error"}
+  /topics:
+    get:
+      operationId: listAllTopics
+      summary: List topics and queues
+      parameters:
+        - $ref: "#/components/parameters/hidden"
+        - $ref: "#/components/parameters/page"
+        - $ref: "#/components/parameters/page_size"
+        - $ref: "#/components/parameters/name"
+        - $ref: "#/components/parameters/use_regex"
+        - $ref: "#/components/parameters/sort"
+        - $ref: "#/components/parameters/sort_reverse"
+        - $ref: "#/components/parameters/columns"
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/TopicList"}}}}
+        default: {$ref: "#/components/responses/Error"}
+  /topics/{vhost}:
+    parameters:
+      - $ref: "#/components/parameters/vhostInPath"
+    get:
+      operationId: listTopics
+      summary: List the topics and queues of a vhost
+      parameters:
+        - $ref: "#/components/parameters/hidden"
+        - $ref: "#/components/parameters/page"
+        - $ref: "#/components/parameters/page_size"
+        - $ref: "#/components/parameters/name"
+        - $ref: "#/components/parameters/use_regex"
+        - $ref: "#/components/parameters/sort"
+        - $ref: "#/components/parameters/sort_reverse"
+        - $ref: "#/components/parameters/columns"
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/TopicList"}}}}
+        default: {$ref: "#/components/responses/Error"}
+  /topics/{vhost}/{topic}:
+    parameters:
+      - $ref: "#/components/parameters/vhostInPath"
+      - $ref: "#/components/parameters/topicInPath"
+    get:
+      operationId: getTopic
+      summary: Show a topic as each protocol sees it
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/ShownTopic"}}}}
+        default: {$ref: "#/components/responses/Error"}
+    put:
+      operationId: createTopic
+      summary: Create a topic
+      parameters:
+        - $ref: "#/components/parameters/partitions"
+        - $ref: "#/components/parameters/setting"
+      responses:
+        "201": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/Topic"}}}}
+        default: {$ref: "#/components/responses/Error"}
+    patch:
+      operationId: changeTopic
+      summary: "Change settings, or add partitions"
+      parameters:
+        - $ref: "#/components/parameters/partitions"
+        - $ref: "#/components/parameters/setting"
+        - {name: reset, in: query, schema: {type: array, items: {type: string}}, description: A setting that returns to its default.}
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/Topic"}}}}
+        default: {$ref: "#/components/responses/Error"}
+    delete:
+      operationId: deleteTopic
+      summary: Delete a topic with its messages
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/Topic"}}}}
+        default: {$ref: "#/components/responses/Error"}
+  /topics/{vhost}/{topic}/bindings:
+    parameters:
+      - $ref: "#/components/parameters/vhostInPath"
+      - $ref: "#/components/parameters/topicInPath"
+    post:
+      operationId: bindTopic
+      summary: Bind a topic to an exchange
+      parameters:
+        - {name: exchange, in: query, required: true, schema: {type: string}}
+        - {name: key, in: query, schema: {type: string}}
+        - {name: argument, in: query, schema: {type: array, items: {type: string}}, description: NAME=TEXT}
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/TopicBinding"}}}}
+        default: {$ref: "#/components/responses/Error"}
+    delete:
+      operationId: unbindTopic
+      summary: Remove a binding
+      parameters:
+        - {name: exchange, in: query, required: true, schema: {type: string}}
+        - {name: key, in: query, schema: {type: string}}
+        - {name: argument, in: query, schema: {type: array, items: {type: string}}, description: NAME=TEXT}
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/TopicBinding"}}}}
+        default: {$ref: "#/components/responses/Error"}
+  /topics/{vhost}/{topic}/settings:
+    parameters:
+      - $ref: "#/components/parameters/vhostInPath"
+      - $ref: "#/components/parameters/topicInPath"
+    get:
+      operationId: getTopicSettings
+      summary: List a topic's settings with their defaults
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/Settings"}}}}
+        default: {$ref: "#/components/responses/Error"}
+  /topics/{vhost}/{topic}/offsets:
+    parameters:
+      - $ref: "#/components/parameters/vhostInPath"
+      - $ref: "#/components/parameters/topicInPath"
+    get:
+      operationId: getOffsets
+      summary: "Show where the queue, the groups and the sessions stand"
+      parameters:
+        - {name: partition, in: query, schema: {type: integer, format: int64, minimum: 0, default: 0}, description: The first to show.}
+        - {name: count, in: query, schema: {type: integer, format: int64, minimum: 1, maximum: 256, default: 16}, description: Partitions to show.}
+        - {name: buckets, in: query, schema: {type: integer, format: int64, minimum: 0, maximum: 240, default: 60}, description: Equal parts of each partition.}
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/Offsets"}}}}
+        default: {$ref: "#/components/responses/Error"}
+  /topics/{vhost}/{topic}/messages:
+    parameters:
+      - $ref: "#/components/parameters/vhostInPath"
+      - $ref: "#/components/parameters/topicInPath"
+    get:
+      operationId: searchMessages
+      summary: Browse and search without taking a message
+      parameters:
+        - {name: direction, in: query, schema: {type: string, enum: [forward, backward]}}
+        - $ref: "#/components/parameters/partition"
+        - {name: offset, in: query, schema: {type: string}, description: "Where to begin: earliest, latest or an offset."}
+        - {name: time, in: query, schema: {type: string}, description: "Where to begin, in Unix ms or RFC 3339."}
+        - {name: key, in: query, schema: {type: string}, description: The record's whole key.}
+        - {name: text, in: query, schema: {type: string}, description: "In the body, the key or the value of a header, in any letter case."}
+        - {name: state, in: query, schema: {$ref: "#/components/schemas/State"}}
+        - $ref: "#/components/parameters/origin"
+        - $ref: "#/components/parameters/reason"
+        - $ref: "#/components/parameters/count"
+        - $ref: "#/components/parameters/bytes"
+        - $ref: "#/components/parameters/scan"
+        - $ref: "#/components/parameters/next"
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/Searched"}}}}
+        default: {$ref: "#/components/responses/Error"}
+  /topics/{vhost}/{topic}/messages/{partition}/{offset}:
+    parameters:
+      - $ref: "#/components/parameters/vhostInPath"
+      - $ref: "#/components/parameters/topicInPath"
+      - $ref: "#/components/parameters/partitionInPath"
+      - $ref: "#/components/parameters/offsetInPath"
+    get:
+      operationId: getMessage
+      summary: "Show one message as AMQP, Kafka and MQTT see it"
+      parameters:
+        - $ref: "#/components/parameters/bytes"
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/Viewed"}}}}
+        default: {$ref: "#/components/responses/Error"}
+  /topics/{vhost}/{topic}/tail:
+    parameters:
+      - $ref: "#/components/parameters/vhostInPath"
+      - $ref: "#/components/parameters/topicInPath"
+    get:
+      operationId: tailTopic
+      summary: Wait up to a second for new messages
+      parameters:
+        - {name: from, in: query, schema: {type: string}, description: "earliest, latest, or an offset for each partition with commas between."}
+        - $ref: "#/components/parameters/next"
+        - $ref: "#/components/parameters/count"
+        - $ref: "#/components/parameters/bytes"
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/Tailed"}}}}
+        default: {$ref: "#/components/responses/Error"}
+  /topics/{vhost}/{topic}/ready:
+    parameters:
+      - $ref: "#/components/parameters/vhostInPath"
+      - $ref: "#/components/parameters/topicInPath"
+    get:
+      operationId: peekQueue
+      summary: Show ready messages in the order of delivery
+      parameters:
+        - $ref: "#/components/parameters/partition"
+        - $ref: "#/components/parameters/offset"
+        - $ref: "#/components/parameters/count"
+        - $ref: "#/components/parameters/bytes"
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/Peeked"}}}}
+        default: {$ref: "#/components/responses/Error"}
+  /delayed/{vhost}:
+    parameters:
+      - $ref: "#/components/parameters/vhostInPath"
+    get:
+      operationId: listDelayed
+      summary: "List the messages that wait for their x-delay, the soonest first"
+      parameters:
+        - {name: from_ms, in: query, schema: {type: integer, format: int64, minimum: 0}, description: Only those that are due from then on.}
+        - $ref: "#/components/parameters/count"
+        - $ref: "#/components/parameters/bytes"
+        - $ref: "#/components/parameters/scan"
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/DelayedList"}}}}
+        default: {$ref: "#/components/responses/Error"}
+  /dead-letters/{vhost}:
+    parameters:
+      - $ref: "#/components/parameters/vhostInPath"
+    get:
+      operationId: findDeadLetters
+      summary: List the queues whose oldest or newest record is a dead letter
+      parameters:
+        - {name: scan, in: query, schema: {type: integer, format: int64, minimum: 1, maximum: 200000, default: 200000}, description: The most queues to go through.}
+        - $ref: "#/components/parameters/next"
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/LetterQueues"}}}}
+        default: {$ref: "#/components/responses/Error"}
+  /topics/{vhost}/{topic}/dead-letters:
+    parameters:
+      - $ref: "#/components/parameters/vhostInPath"
+      - $ref: "#/components/parameters/topicInPath"
+    get:
+      operationId: countDeadLetters
+      summary: Count the ready dead letters by origin and reason
+      parameters:
+        - $ref: "#/components/parameters/partition"
+        - $ref: "#/components/parameters/scan"
+        - $ref: "#/components/parameters/next"
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/CountedLetters"}}}}
+        default: {$ref: "#/components/responses/Error"}
+    delete:
+      operationId: dropDeadLetters
+      summary: Drop ready dead letters
+      parameters:
+        - $ref: "#/components/parameters/origin"
+        - $ref: "#/components/parameters/reason"
+        - {name: count, in: query, schema: {type: integer, format: int64, minimum: 1}, description: The most letters.}
+        - {name: offset, in: query, schema: {type: integer, format: int64, minimum: 0}, description: Only this letter.}
+        - $ref: "#/components/parameters/partition"
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/Dropped"}}}}
+        default: {$ref: "#/components/responses/Error"}
+  /topics/{vhost}/{topic}/redrive:
+    parameters:
+      - $ref: "#/components/parameters/vhostInPath"
+      - $ref: "#/components/parameters/topicInPath"
+    post:
+      operationId: redrive
+      summary: Move dead letters back to their queues
+      parameters:
+        - $ref: "#/components/parameters/origin"
+        - $ref: "#/components/parameters/reason"
+        - {name: count, in: query, schema: {type: integer, format: int64, minimum: 1}, description: The most letters.}
+        - {name: offset, in: query, schema: {type: integer, format: int64, minimum: 0}, description: Only this letter.}
+        - $ref: "#/components/parameters/partition"
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/Redriven"}}}}
+        default: {$ref: "#/components/responses/Error"}
+  /topics/{vhost}/{topic}/replay:
+    parameters:
+      - $ref: "#/components/parameters/vhostInPath"
+      - $ref: "#/components/parameters/topicInPath"
+    post:
+      operationId: replay
+      summary: Deliver a settled message once more
+      parameters:
+        - {name: offset, in: query, required: true, schema: {type: integer, format: int64, minimum: 0}}
+        - {name: partition, in: query, schema: {type: integer, format: int64, minimum: 0}, description: Needed if the queue has several.}
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/Replayed"}}}}
+        default: {$ref: "#/components/responses/Error"}
+  /topics/{vhost}/{topic}/drop:
+    parameters:
+      - $ref: "#/components/parameters/vhostInPath"
+      - $ref: "#/components/parameters/topicInPath"
+    post:
+      operationId: drop
+      summary: Remove one ready message
+      parameters:
+        - {name: offset, in: query, required: true, schema: {type: integer, format: int64, minimum: 0}}
+        - {name: partition, in: query, schema: {type: integer, format: int64, minimum: 0}, description: Needed if the queue has several.}
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/Dropped"}}}}
+        default: {$ref: "#/components/responses/Error"}
+  /topics/{vhost}/{topic}/pause:
+    parameters:
+      - $ref: "#/components/parameters/vhostInPath"
+      - $ref: "#/components/parameters/topicInPath"
+    post:
+      operationId: pause
+      summary: Stop delivering new messages
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/Paused"}}}}
+        default: {$ref: "#/components/responses/Error"}
+  /topics/{vhost}/{topic}/resume:
+    parameters:
+      - $ref: "#/components/parameters/vhostInPath"
+      - $ref: "#/components/parameters/topicInPath"
+    post:
+      operationId: resume
+      summary: End a pause
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/Paused"}}}}
+        default: {$ref: "#/components/responses/Error"}
+  /topics/{vhost}/{topic}/move:
+    parameters:
+      - $ref: "#/components/parameters/vhostInPath"
+      - $ref: "#/components/parameters/topicInPath"
+    post:
+      operationId: move
+      summary: "Hand a queue to a Kafka group, or take it back"
+      parameters:
+        - {name: to-group, in: query, schema: {type: string}}
+        - {name: from-group, in: query, schema: {type: string}}
+        - {name: timeout, in: query, schema: {type: string}, description: "How long consumers may take to finish, such as 30s."}
+        - $ref: "#/components/parameters/dry-run"
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/Moved"}}}}
+        default: {$ref: "#/components/responses/Error"}
+  /groups:
+    get:
+      operationId: listAllGroups
+      summary: List consumer groups with their lag
+      parameters:
+        - $ref: "#/components/parameters/page"
+        - $ref: "#/components/parameters/page_size"
+        - $ref: "#/components/parameters/name"
+        - $ref: "#/components/parameters/use_regex"
+        - $ref: "#/components/parameters/sort"
+        - $ref: "#/components/parameters/sort_reverse"
+        - $ref: "#/components/parameters/columns"
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/GroupList"}}}}
+        default: {$ref: "#/components/responses/Error"}
+  /groups/{vhost}:
+    parameters:
+      - $ref: "#/components/parameters/vhostInPath"
+    get:
+      operationId: listGroups
+      summary: List the groups of a vhost
+      parameters:
+        - $ref: "#/components/parameters/page"
+        - $ref: "#/components/parameters/page_size"
+        - $ref: "#/components/parameters/name"
+        - $ref: "#/components/parameters/use_regex"
+        - $ref: "#/components/parameters/sort"
+        - $ref: "#/components/parameters/sort_reverse"
+        - $ref: "#/components/parameters/columns"
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/GroupList"}}}}
+        default: {$ref: "#/components/responses/Error"}
+  /groups/{vhost}/{group}:
+    parameters:
+      - $ref: "#/components/parameters/vhostInPath"
+      - $ref: "#/components/parameters/groupInPath"
+    get:
+      operationId: getGroup
+      summary: Show a group's members and offsets
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/Group"}}}}
+        default: {$ref: "#/components/responses/Error"}
+    delete:
+      operationId: deleteGroup
+      summary: Delete a group that has no members
+      responses:
+        "204": {description: Done.}
+        default: {$ref: "#/components/responses/Error"}
+  /groups/{vhost}/{group}/reset/{topic}:
+    parameters:
+      - $ref: "#/components/parameters/vhostInPath"
+      - $ref: "#/components/parameters/groupInPath"
+      - $ref: "#/components/parameters/topicInPath"
+    post:
+      operationId: resetGroup
+      summary: Set the offsets of a group that has no members
+      parameters:
+        - {name: to, in: query, required: true, schema: {type: string}, description: "earliest, latest, an offset, or a time in RFC 3339."}
+        - $ref: "#/components/parameters/partition"
+        - $ref: "#/components/parameters/dry-run"
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/Reset"}}}}
+        default: {$ref: "#/components/responses/Error"}
+  /sessions:
+    get:
+      operationId: listAllSessions
+      summary: "List MQTT sessions: the user's own, or with the tag monitoring all"
+      parameters:
+        - $ref: "#/components/parameters/page"
+        - $ref: "#/components/parameters/page_size"
+        - $ref: "#/components/parameters/name"
+        - $ref: "#/components/parameters/use_regex"
+        - $ref: "#/components/parameters/sort"
+        - $ref: "#/components/parameters/sort_reverse"
+        - $ref: "#/components/parameters/columns"
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/SessionList"}}}}
+        default: {$ref: "#/components/responses/Error"}
+  /sessions/{vhost}:
+    parameters:
+      - $ref: "#/components/parameters/vhostInPath"
+    get:
+      operationId: listSessions
+      summary: List the MQTT sessions of a vhost
+      parameters:
+        - $ref: "#/components/parameters/page"
+        - $ref: "#/components/parameters/page_size"
+        - $ref: "#/components/parameters/name"
+        - $ref: "#/components/parameters/use_regex"
+        - $ref: "#/components/parameters/sort"
+        - $ref: "#/components/parameters/sort_reverse"
+        - $ref: "#/components/parameters/columns"
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/SessionList"}}}}
+        default: {$ref: "#/components/responses/Error"}
+  /sessions/{vhost}/{client}:
+    parameters:
+      - $ref: "#/components/parameters/vhostInPath"
+      - $ref: "#/components/parameters/clientInPath"
+    get:
+      operationId: getSession
+      summary: Show a session
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/Session"}}}}
+        default: {$ref: "#/components/responses/Error"}
+    delete:
+      operationId: deleteSession
+      summary: "Disconnect a client and delete its session, without a will"
+      responses:
+        "204": {description: Done.}
+        default: {$ref: "#/components/responses/Error"}
+  /retained/{vhost}:
+    parameters:
+      - $ref: "#/components/parameters/vhostInPath"
+    get:
+      operationId: listRetained
+      summary: "List retained messages, with 256 bytes of each"
+      parameters:
+        - {name: filter, in: query, schema: {type: string}, description: An MQTT filter.}
+        - $ref: "#/components/parameters/page"
+        - $ref: "#/components/parameters/page_size"
+        - $ref: "#/components/parameters/name"
+        - $ref: "#/components/parameters/use_regex"
+        - $ref: "#/components/parameters/sort"
+        - $ref: "#/components/parameters/sort_reverse"
+        - $ref: "#/components/parameters/columns"
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/RetainedList"}}}}
+        default: {$ref: "#/components/responses/Error"}
+  /retained/{vhost}/{mqtt_topic}:
+    parameters:
+      - $ref: "#/components/parameters/vhostInPath"
+      - $ref: "#/components/parameters/mqtt_topicInPath"
+    get:
+      operationId: getRetained
+      summary: "Show a retained message, up to 1 MiB"
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/Retained"}}}}
+        default: {$ref: "#/components/responses/Error"}
+    delete:
+      operationId: deleteRetained
+      summary: Delete a retained message
+      responses:
+        "204": {description: Done.}
+        default: {$ref: "#/components/responses/Error"}
+  /exchanges/{vhost}/{exchange}/route:
+    parameters:
+      - $ref: "#/components/parameters/vhostInPath"
+      - $ref: "#/components/parameters/exchangeInPath"
+    get:
+      operationId: tryRoute
+      summary: "Show where a message would go, without publishing it"
+      parameters:
+        - {name: routing_key, in: query, schema: {type: string}}
+        - {name: headers, in: query, schema: {type: string}, description: A JSON object.}
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/Route"}}}}
+        default: {$ref: "#/components/responses/Error"}
+  /users/{user}:
+    parameters:
+      - $ref: "#/components/parameters/userInPath"
+    patch:
+      operationId: changeUser
+      summary: Change a user's tags or password
+      requestBody: {content: {application/json: {schema: {$ref: "#/components/schemas/UserChange"}}}}
+      responses:
+        "204": {description: Done.}
+        default: {$ref: "#/components/responses/Error"}
+  /mosquitto-acl/{vhost}:
+    parameters:
+      - $ref: "#/components/parameters/vhostInPath"
+    get:
+      operationId: getMosquittoACL
+      summary: Show a vhost's MQTT rules as an ACL file
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/File"}}}}
+        default: {$ref: "#/components/responses/Error"}
+    put:
+      operationId: putMosquittoACL
+      summary: Replace a vhost's MQTT rules with an ACL file
+      requestBody: {content: {text/plain: {schema: {type: string}}}}
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/Imported"}}}}
+        default: {$ref: "#/components/responses/Error"}
+    delete:
+      operationId: deleteMosquittoACL
+      summary: Remove a vhost's MQTT rules
+      responses:
+        "204": {description: Done.}
+        default: {$ref: "#/components/responses/Error"}
+  /mosquitto-users:
+    post:
+      operationId: importMosquittoUsers
+      summary: Add the users of a password file
+      requestBody: {content: {text/plain: {schema: {type: string}}}}
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/Imported"}}}}
+        default: {$ref: "#/components/responses/Error"}
+
+components:
+  securitySchemes:
+    password: {type: http, scheme: basic}
+    token: {type: http, scheme: bearer, bearerFormat: JWT}
+
+  responses:
+    Error:
+      description: >-
+        400 for a wrong request, 401 for a missing login or right, 403 for an exclusive queue or an
+        internal topic, 404, 409 for what is not possible now, and 503 if the node could not finish.
+      content: {application/json: {schema: {$ref: "#/components/schemas/Error"}}}
+
+  parameters:
+    vhostInPath: {name: vhost, in: path, required: true, schema: {type: string}}
+    topicInPath: {name: topic, in: path, required: true, schema: {type: string}}
+    partitionInPath: {name: partition, in: path, required: true, schema: {type: integer, format: int64, minimum: 0}}
+    offsetInPath: {name: offset, in: path, required: true, schema: {type: integer, format: int64, minimum: 0}}
+    groupInPath: {name: group, in: path, required: true, schema: {type: string}}
+    clientInPath: {name: client, in: path, required: true, schema: {type: string}}
+    mqtt_topicInPath: {name: mqtt_topic, in: path, required: true, schema: {type: string}}
+    exchangeInPath: {name: exchange, in: path, required: true, schema: {type: string}, description: The default exchange is amq.default.}
+    userInPath: {name: user, in: path, required: true, schema: {type: string}}
+    page: {name: page, in: query, schema: {type: integer, format: int64, minimum: 1}, description: "Answers with one page, not with an array."}
+    page_size: {name: page_size, in: query, schema: {type: integer, format: int64, minimum: 1, maximum: 500, default: 100}}
+    name: {name: name, in: query, schema: {type: string}, description: "With page, only the names that contain this, in any letter case."}
+    use_regex: {name: use_regex, in: query, schema: {type: boolean}, description: Takes name as a regular expression.}
+    sort: {name: sort, in: query, schema: {type: string}, description: A field.}
+    sort_reverse: {name: sort_reverse, in: query, schema: {type: boolean}}
+    columns: {name: columns, in: query, schema: {type: string}, description: "Only these fields, with commas between."}
+    hidden: {name: hidden, in: query, schema: {type: boolean}, description: "Adds exclusive, auto-delete and server-named queues."}
+    partitions: {name: partitions, in: query, schema: {type: integer, format: int64, minimum: 1, maximum: 10000}}
+    setting: {name: setting, in: query, schema: {type: array, items: {type: string}}, description: NAME=VALUE}
+    partition: {name: partition, in: query, schema: {type: integer, format: int64, minimum: 0}}
+    offset: {name: offset, in: query, schema: {type: integer, format: int64, minimum: 0}}
+    count: {name: count, in: query, schema: {type: integer, format: int64, minimum: 1, maximum: 1000}, description: The most messages.}
+    bytes: {name: bytes, in: query, schema: {type: integer, format: int64, minimum: 0, maximum: 1048576}, description: The most bytes of each body.}
+    scan: {name: scan, in: query, schema: {type: integer, format: int64, minimum: 1, maximum: 200000, default: 200000}, description: The most records to go through.}
+    next: {name: next, in: query, schema: {type: string}, description: From the answer before.}
+    origin: {name: origin, in: query, schema: {type: string}, description: The queue in which a dead letter died last.}
+    reason: {name: reason, in: query, schema: {type: string}, description: "Why it died, such as rejected, expired, maxlen or delivery_limit."}
+    dry-run: {name: dry-run, in: query, schema: {type: boolean}, description: Changes nothing.}
+
+  schemas:
+    Encoding: {type: string, enum: [string, base64]}
+    State: {type: string, enum: [ready, held, delayed, settled]}
+    TopicList:
+      oneOf:
+        - {type: array, items: {$ref: "#/components/schemas/ListedTopic"}}
+        - allOf: [{$ref: "#/components/schemas/Page"}]
+          required: [items]
+          properties: {items: {type: array, items: {$ref: "#/components/schemas/ListedTopic"}}}
+    GroupList:
+      oneOf:
+        - {type: array, items: {$ref: "#/components/schemas/ListedGroup"}}
+        - allOf: [{$ref: "#/components/schemas/Page"}]
+          required: [items]
+          properties: {items: {type: array, items: {$ref: "#/components/schemas/ListedGroup"}}}
+    SessionList:
+      oneOf:
+        - {type: array, items: {$ref: "#/components/schemas/Session"}}
+        - allOf: [{$ref: "#/components/schemas/Page"}]
+          required: [items]
+          properties: {items: {type: array, items: {$ref: "#/components/schemas/Session"}}}
+    RetainedList:
+      oneOf:
+        - {type: array, items: {$ref: "#/components/schemas/Retained"}}
+        - allOf: [{$ref: "#/components/schemas/Page"}]
+          required: [items]
+          properties: {items: {type: array, items: {$ref: "#/components/schemas/Retained"}}}
+    Error:
+      type: object
+      required: [error, reason]
+      properties:
+        error: {type: string}
+        reason: {type: string}
+    Topic:
+      type: object
+      required: [name, kind, partitions, ack_policy, records, settings]
+      properties:
+        name: {type: string}
+        kind: {type: string, enum: [queue, exclusive queue, stream, topic, implicit topic, internal topic]}
+        partitions: {type: integer, format: int64}
+        ack_policy: {type: string, enum: [delete, until-read, retain]}
+        records: {type: integer, format: int64, description: "In the log, settled or not."}
+        settings: {type: object, additionalProperties: {type: string}, description: Those that the topic sets.}
+    Queue:
+      description: "A topic as AMQP consumers see it, on all nodes."
+      type: object
+      required: [ready, unacknowledged, delayed, consumers, paused, moved_to]
+      properties:
+        ready: {type: integer, format: int64}
+        unacknowledged: {type: integer, format: int64}
+        delayed: {type: integer, format: int64, description: Wait for a retry.}
+        consumers: {type: integer, format: int64}
+        paused: {type: boolean}
+        moved_to: {type: string, description: "The group that has taken the queue over, or empty."}
+    ListedTopic:
+      type: object
+      allOf: [{$ref: "#/components/schemas/Topic"}, {$ref: "#/components/schemas/Queue"}]
+      required: [vhost, groups, lag]
+      properties:
+        vhost: {type: string}
+        groups: {type: integer, format: int64}
+        lag: {type: integer, format: int64, description: Of the group that is furthest behind.}
+    ShownTopic:
+      type: object
+      allOf: [{$ref: "#/components/schemas/Topic"}]
+      required: [kafka_name, arguments, bindings, queue, groups, sessions]
+      properties:
+        kafka_name: {type: string}
+        arguments: {type: object, additionalProperties: true}
+        bindings: {type: array, items: {$ref: "#/components/schemas/TopicBinding"}}
+        queue: {allOf: [{$ref: "#/components/schemas/Queue"}], nullable: true}
+        groups: {type: array, items: {$ref: "#/components/schemas/GroupLag"}}
+        sessions: {type: integer, format: int64, description: MQTT sessions that subscribe.}
+    TopicBinding:
+      type: object
+      required: [exchange, key, arguments]
+      properties:
+        exchange: {type: string}
+        key: {type: string}
+        arguments: {type: object, additionalProperties: true}
+    Settings:
+      type: object
+      required: [settings]
+      properties:
+        settings: {type: array, items: {$ref: "#/components/schemas/Setting"}}
+    Setting:
+      type: object
+      required: [name, value, default, is_set, has_effect, about]
+      properties:
+        name: {type: string}
+        value: {type: string}
+        default: {type: string}
+        is_set: {type: boolean}
+        has_effect: {type: boolean}
+        about: {type: string}
+    Offsets:
+      type: object
+      required: [partition_count, partitions, holders]
+      properties:
+        partition_count: {type: integer, format: int64}
+        partitions: {type: array, items: {$ref: "#/components/schemas/Partition"}}
+        holders: {type: array, items: {$ref: "#/components/schemas/Holder"}, description: "The 100 largest, of all partitions."}
+    States:
+      description: Records by their state in the queue. Kafka's markers and aborted records count too.
+      type: object
+      required: [settled, held, ready, delayed]
+      properties:
+        settled: {type: integer, format: int64}
+        held: {type: integer, format: int64}
+        ready: {type: integer, format: int64}
+        delayed: {type: integer, format: int64}
+    Partition:
+      type: object
+      allOf: [{$ref: "#/components/schemas/States"}]
+      required: [partition, first, end, cursor, buckets, groups, sessions]
+      properties:
+        partition: {type: integer, format: int64}
+        first: {type: integer, format: int64}
+        end: {type: integer, format: int64}
+        cursor: {type: integer, format: int64, description: The offset after the last one that AMQP consumers were given.}
+        buckets: {type: array, items: {$ref: "#/components/schemas/Bucket"}}
+        groups: {type: array, items: {$ref: "#/components/schemas/GroupPlace"}}
+        sessions: {type: array, items: {$ref: "#/components/schemas/SessionPlace"}, description: "The 20 furthest behind among the first 1,000 subscriptions."}
+    Bucket:
+      type: object
+      allOf: [{$ref: "#/components/schemas/States"}]
+      required: [from, to]
+      properties:
+        from: {type: integer, format: int64}
+        to: {type: integer, format: int64}
+    GroupPlace:
+      type: object
+      allOf: [{$ref: "#/components/schemas/GroupLag"}]
+      required: [committed]
+      properties:
+        committed: {type: integer, format: int64, description: "-1 if there is none."}
+    SessionPlace:
+      description: Where a persistent session or a shared subscription stood when it was last saved.
+      type: object
+      required: [client_id, share, connected, offset, lag]
+      properties:
+        client_id: {type: string}
+        share: {type: string}
+        connected: {type: boolean}
+        offset: {type: integer, format: int64}
+        lag: {type: integer, format: int64, description: "Records, whether or not they match its filters."}
+    Holding:
+      type: object
+      required: [holder, node, messages]
+      properties:
+        holder: {type: string}
+        node: {type: string}
+        messages: {type: integer, format: int64}
+    Holder:
+      type: object
+      allOf: [{$ref: "#/components/schemas/Holding"}]
+      required: [since_ms, ranges]
+      properties:
+        since_ms: {type: integer, format: int64}
+        ranges: {type: array, items: {$ref: "#/components/schemas/HeldRange"}, description: The first 20.}
+    HeldRange:
+      type: object
+      required: [partition, from, to]
+      properties:
+        partition: {type: integer, format: int64}
+        from: {type: integer, format: int64}
+        to: {type: integer, format: int64}
+    Body:
+      type: object
+      required: [body, body_encoding, body_bytes]
+      properties:
+        body: {type: string, description: Its beginning.}
+        body_encoding: {$ref: "#/components/schemas/Encoding"}
+        body_bytes: {type: integer, format: int64, description: Of the whole body.}
+    Content:
+      description: A message as an AMQP consumer gets it.
+      type: object
+      allOf: [{$ref: "#/components/schemas/Body"}]
+      required: [exchange, routing_key, properties]
+      properties:
+        exchange: {type: string}
+        routing_key: {type: string}
+        properties: {type: object, additionalProperties: true}
+    Stored:
+      type: object
+      allOf: [{$ref: "#/components/schemas/Content"}]
+      required: [partition, offset, time_ms]
+      properties:
+        partition: {type: integer, format: int64}
+        offset: {type: integer, format: int64}
+        time_ms: {type: integer, format: int64}
+    Message:
+      type: object
+      allOf: [{$ref: "#/components/schemas/Stored"}]
+      required: [key]
+      properties:
+        key: {type: string, nullable: true, description: The record's key.}
+        key_encoding: {$ref: "#/components/schemas/Encoding"}
+    Found:
+      type: object
+      allOf: [{$ref: "#/components/schemas/Message"}]
+      required: [state]
+      properties:
+        state: {$ref: "#/components/schemas/State"}
+        holder: {type: string}
+        due_ms: {type: integer, format: int64, description: When a delayed message is retried.}
+        returns: {type: integer, format: int64}
+        failures: {type: integer, format: int64}
+        death: {$ref: "#/components/schemas/Death"}
+    Death:
+      description: Where and why a dead letter died last.
+      type: object
+      required: [queue, reason, count, time_ms]
+      properties:
+        queue: {type: string}
+        reason: {type: string}
+        count: {type: integer, format: int64, description: Deaths in that queue for that reason.}
+        time_ms: {type: integer, format: int64, description: Of the first of them.}
+    Viewed:
+      description: Body and key are the same in all protocols.
+      type: object
+      allOf: [{$ref: "#/components/schemas/Found"}]
+      required: [kafka, mqtt]
+      properties:
+        kafka: {$ref: "#/components/schemas/KafkaView"}
+        mqtt: {allOf: [{$ref: "#/components/schemas/MQTTView"}], nullable: true}
+    KafkaView:
+      type: object
+      required: [topic, partition, offset, timestamp_ms, headers, tombstone]
+      properties:
+        topic: {type: string}
+        partition: {type: integer, format: int64}
+        offset: {type: integer, format: int64}
+        timestamp_ms: {type: integer, format: int64}
+        headers: {type: array, items: {$ref: "#/components/schemas/KafkaHeader"}}
+        tombstone: {type: boolean}
+    KafkaHeader:
+      type: object
+      required: [key, value]
+      properties:
+        key: {type: string}
+        value: {type: string, nullable: true}
+        value_encoding: {$ref: "#/components/schemas/Encoding"}
+    MQTTProperties:
+      type: object
+      required: [qos, retain, user_properties]
+      properties:
+        qos: {type: integer, format: int64}
+        retain: {type: boolean}
+        user_properties: {type: array, items: {$ref: "#/components/schemas/UserProperty"}}
+        content_type: {type: string}
+        response_topic: {type: string}
+        correlation_data: {type: string}
+        correlation_data_encoding: {$ref: "#/components/schemas/Encoding"}
+        expiry_seconds: {type: integer, format: int64}
+    UserProperty:
+      type: object
+      required: [name, value]
+      properties:
+        name: {type: string}
+        value: {type: string}
+    MQTTView:
+      type: object
+      allOf: [{$ref: "#/components/schemas/MQTTProperties"}]
+      required: [topic]
+      properties:
+        topic: {type: string}
+    Continued:
+      type: object
+      required: [done, next]
+      properties:
+        done: {type: boolean}
+        next: {type: string, description: The parameter next of the following call.}
+    Scanned:
+      type: object
+      allOf: [{$ref: "#/components/schemas/Continued"}]
+      required: [scanned, remaining]
+      properties:
+        scanned: {type: integer, format: int64, description: Records that this call went through.}
+        remaining: {type: integer, format: int64, description: Records that further calls would go through.}
+    Searched:
+      type: object
+      allOf: [{$ref: "#/components/schemas/Scanned"}]
+      required: [messages]
+      properties:
+        messages: {type: array, items: {$ref: "#/components/schemas/Found"}}
+    Tailed:
+      type: object
+      required: [messages, removed, next]
+      properties:
+        messages: {type: array, items: {$ref: "#/components/schemas/Message"}}
+        removed: {type: integer, format: int64, description: Records that left the log unseen.}
+        next: {type: string}
+    Peeked:
+      type: object
+      required: [messages, more]
+      properties:
+        messages: {type: array, items: {$ref: "#/components/schemas/Stored"}}
+        more: {type: boolean}
+    DelayedList:
+      type: object
+      required: [messages, more]
+      properties:
+        messages: {type: array, items: {$ref: "#/components/schemas/Delayed"}}
+        more: {type: boolean}
+    Delayed:
+      type: object
+      allOf: [{$ref: "#/components/schemas/Content"}]
+      required: [due_ms]
+      properties:
+        due_ms: {type: integer, format: int64}
+        held_by: {type: string, description: The exchange of an AMQP message.}
+        topic: {type: string, description: Of a Kafka record.}
+    LetterQueues:
+      type: object
+      allOf: [{$ref: "#/components/schemas/Continued"}]
+      required: [queues]
+      properties:
+        queues: {type: array, items: {$ref: "#/components/schemas/LetterQueue"}}
+    LetterQueue:
+      type: object
+      required: [name, ready]
+      properties:
+        name: {type: string}
+        ready: {type: integer, format: int64, description: Dead letters or not.}
+    CountedLetters:
+      description: Only what this call went through.
+      type: object
+      allOf: [{$ref: "#/components/schemas/Scanned"}]
+      required: [origins, others]
+      properties:
+        origins: {type: array, items: {$ref: "#/components/schemas/Origin"}}
+        others: {type: integer, format: int64, description: Ready messages that are no dead letters.}
+    Origin:
+      type: object
+      required: [queue, reason, messages, deaths_max, first_ms, last_ms]
+      properties:
+        queue: {type: string}
+        reason: {type: string}
+        messages: {type: integer, format: int64}
+        deaths_max: {type: integer, format: int64}
+        first_ms: {type: integer, format: int64}
+        last_ms: {type: integer, format: int64}
+    Redriven:
+      type: object
+      required: [moved, no_origin, other_origin, origin_gone, origin_full]
+      properties:
+        moved: {type: integer, format: int64}
+        no_origin: {type: integer, format: int64}
+        other_origin: {type: integer, format: int64, description: Or another reason.}
+        origin_gone: {type: integer, format: int64}
+        origin_full: {type: integer, format: int64}
+    Dropped:
+      type: object
+      required: [dropped]
+      properties:
+        dropped: {type: integer, format: int64}
+    Replayed:
+      type: object
+      required: [replayed]
+      properties:
+        replayed: {type: integer, format: int64}
+    Unsettled:
+      type: object
+      required: [requeued, delayed]
+      properties:
+        held: {type: array, items: {$ref: "#/components/schemas/Holding"}}
+        requeued: {type: integer, format: int64}
+        delayed: {type: integer, format: int64}
+    Paused:
+      type: object
+      required: [queue, paused]
+      properties:
+        queue: {type: string}
+        paused: {type: boolean}
+        unsettled: {$ref: "#/components/schemas/Unsettled"}
+    Moved:
+      type: object
+      required: [queue, dry_run, already, partitions, unsettled, paused_ms, ack_policy]
+      properties:
+        queue: {type: string}
+        to_group: {type: string}
+        from_group: {type: string}
+        dry_run: {type: boolean}
+        already: {type: boolean}
+        partitions: {type: array, items: {$ref: "#/components/schemas/MovedPartition"}}
+        unsettled: {$ref: "#/components/schemas/Unsettled"}
+        paused_ms: {type: integer, format: int64}
+        ack_policy: {type: string}
+    MovedPartition:
+      type: object
+      required: [offset, previous, waiting]
+      properties:
+        offset: {type: integer, format: int64, description: Where the new side begins.}
+        previous: {type: integer, format: int64, description: "The group's offset before, or -1."}
+        waiting: {type: integer, format: int64}
+    GroupLag:
+      type: object
+      required: [name, members, lag]
+      properties:
+        name: {type: string}
+        members: {type: integer, format: int64}
+        lag: {type: integer, format: int64}
+    ListedGroup:
+      type: object
+      allOf: [{$ref: "#/components/schemas/GroupLag"}]
+      required: [vhost, topics]
+      properties:
+        vhost: {type: string}
+        topics: {type: array, items: {type: string}}
+    Group:
+      type: object
+      required: [name, members, topics]
+      properties:
+        name: {type: string}
+        members: {type: array, items: {$ref: "#/components/schemas/Member"}}
+        topics: {type: array, items: {$ref: "#/components/schemas/Progress"}}
+    Member:
+      type: object
+      required: [client_id, host]
+      properties:
+        client_id: {type: string}
+        host: {type: string}
+    Progress:
+      type: object
+      required: [topic, lag, partitions]
+      properties:
+        topic: {type: string}
+        lag: {type: integer, format: int64}
+        partitions: {type: array, items: {$ref: "#/components/schemas/Position"}}
+    Position:
+      type: object
+      required: [committed, end, lag]
+      properties:
+        committed: {type: integer, format: int64, description: "-1 if there is none."}
+        end: {type: integer, format: int64}
+        lag: {type: integer, format: int64, description: Records in the log from committed on.}
+    Reset:
+      type: object
+      required: [before, after, dry_run]
+      properties:
+        before: {$ref: "#/components/schemas/Progress"}
+        after: {$ref: "#/components/schemas/Progress"}
+        dry_run: {type: boolean}
+    Session:
+      type: object
+      required: [vhost, name, user, connected, node, persistent, expiry_seconds, has_will, subscription_count, subscriptions]
+      properties:
+        vhost: {type: string}
+        name: {type: string, description: The client id.}
+        user: {type: string}
+        connected: {type: boolean}
+        node: {type: string}
+        persistent: {type: boolean}
+        expiry_seconds: {type: integer, format: int64, description: "4294967295 is never."}
+        left_ms: {type: integer, format: int64}
+        expires_ms: {type: integer, format: int64}
+        has_will: {type: boolean}
+        subscription_count: {type: integer, format: int64}
+        subscriptions: {type: array, items: {$ref: "#/components/schemas/Subscription"}, description: The first 100.}
+    Subscription:
+      type: object
+      required: [filter, qos]
+      properties:
+        filter: {type: string}
+        qos: {type: integer, format: int64}
+    Retained:
+      type: object
+      allOf: [{$ref: "#/components/schemas/Body"}, {$ref: "#/components/schemas/MQTTProperties"}]
+      required: [vhost, name, time_ms]
+      properties:
+        vhost: {type: string}
+        name: {type: string, description: The MQTT topic.}
+        time_ms: {type: integer, format: int64}
+    Route:
+      type: object
+      required: [queues, exchanges, bindings, alternates, delayed_by, mqtt_subscribers]
+      properties:
+        queues: {type: array, items: {type: string}}
+        exchanges: {type: array, items: {type: string}, description: In the order in which the message reaches them.}
+        bindings: {type: array, items: {$ref: "#/components/schemas/Binding"}, description: Those that match.}
+        alternates: {type: array, items: {$ref: "#/components/schemas/Link"}}
+        delayed_by: {type: array, items: {type: string}}
+        mqtt_subscribers: {type: boolean}
+    Link:
+      type: object
+      required: [source, destination]
+      properties:
+        source: {type: string}
+        destination: {type: string}
+    Binding:
+      type: object
+      allOf: [{$ref: "#/components/schemas/Link"}]
+      required: [vhost, destination_type, routing_key, arguments, properties_key]
+      properties:
+        vhost: {type: string}
+        destination_type: {type: string, enum: [queue, exchange]}
+        routing_key: {type: string}
+        arguments: {type: object, additionalProperties: true}
+        properties_key: {type: string}
+    UserChange:
+      type: object
+      properties:
+        password: {type: string}
+        password_hash: {type: string}
+        hashing_algorithm: {type: string}
+        tags: {type: array, items: {type: string}}
+    File:
+      type: object
+      required: [file]
+      properties:
+        file: {type: string}
+    Imported:
+      type: object
+      required: [imported, warnings]
+      properties:
+        imported: {type: integer, format: int64}
+        warnings: {type: array, items: {type: string}}
+    Page:
+      type: object
+      required: [page, page_size, page_count, item_count, filtered_count, total_count]
+      properties:
+        page: {type: integer, format: int64}
+        page_size: {type: integer, format: int64}
+        page_count: {type: integer, format: int64}
+        item_count: {type: integer, format: int64}
+        filtered_count: {type: integer, format: int64}
+        total_count: {type: integer, format: int64}

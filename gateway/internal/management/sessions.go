@@ -1,0 +1,100 @@
+package management
+
+import (
+	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
+	"github.com/polylog-broker/polylog/viewlayer/access"
+)
+
+// listedBodyMax is how much of a retained message a list shows.
+const listedBodyMax = 256
+
+// listSessions shows a user without the tag monitoring only its own sessions, as with connections.
+func (c *call) listSessions() (any, error) {
+	var l list
+	seesAll := c.seesAll()
+	for _, p := range c.visible() {
+		vhost := p.Vhost()
+		for client := range c.Sessions.Clients(vhost) {
+			if seesAll || c.Sessions.UserOf(vhost, client) == c.by() {
+				l = append(l, item{vhost, client, func() (object, error) { return c.describeSession(vhost, client) }})
+			}
+		}
+	}
+	return l, nil
+}
+
+func (c *call) getSession() (any, error) {
+	if !c.seesAll() && c.Sessions.UserOf(c.vhost, c.path["client"]) != c.by() {
+		return nil, errNotFound
+	}
+	return c.describeSession(c.vhost, c.path["client"])
+}
+
+func (c *call) describeSession(vhost, client string) (object, error) {
+	d, err := c.Sessions.Describe(vhost, client)
+	subscriptions := []object{}
+	for _, s := range d.Subscriptions {
+		subscriptions = append(subscriptions, object{"filter": s.Filter, "qos": s.QoS})
+	}
+	o := object{
+		"vhost": vhost, "name": client, "user": c.Sessions.UserOf(vhost, client), "connected": d.Online, "node": d.Node,
+		"persistent": d.Expiry > 0, "expiry_seconds": int64(d.Expiry), "has_will": d.HasWill,
+		"subscription_count": d.SubscriptionCount, "subscriptions": subscriptions,
+	}
+	if d.Left != 0 {
+		o["left_ms"] = d.Left
+	}
+	if d.Expires != 0 {
+		o["expires_ms"] = d.Expires
+	}
+	return o, err
+}
+
+func (c *call) deleteSession() (any, error) {
+	err := c.Sessions.Delete(c.ctx, c.vhost, c.path["client"])
+	if err == nil {
+		c.logChange("deleted the MQTT session", c.path["client"])
+	}
+	return noContent, err
+}
+
+// listRetained goes by the caller's rights, whatever its tags, because it shows messages.
+func (c *call) listRetained() (any, error) {
+	p, err := c.caller.Enter(c.vhost)
+	if err != nil {
+		return nil, err
+	}
+	names, err := c.Sessions.RetainedTopics(p, c.query.Get("filter"))
+	l := make(list, len(names))
+	for i, name := range names {
+		l[i] = item{c.vhost, name, func() (object, error) { return c.describeRetained(p, name, listedBodyMax) }}
+	}
+	return l, err
+}
+
+func (c *call) getRetained() (any, error) {
+	p, err := c.caller.Enter(c.vhost)
+	if err != nil {
+		return nil, err
+	}
+	return c.describeRetained(p, c.path["mqtt_topic"], httpcall.ShownBytesMax)
+}
+
+func (c *call) describeRetained(p *access.Principal, name string, bodyMax int) (object, error) {
+	m, time, err := c.Sessions.Retained(p, name)
+	if err != nil {
+		return nil, err
+	}
+	o := httpcall.DescribeMQTT(m)
+	o["vhost"], o["name"], o["time_ms"], o["body_bytes"] = c.vhost, name, time, len(m.Payload)
+	o["body"], o["body_encoding"] = httpcall.Beginning(m.Payload, bodyMax)
+	return o, nil
+}
+
+func (c *call) deleteRetained() (any, error) {
+	err := c.Sessions.DeleteRetained(c.ctx, c.vhost, c.path["mqtt_topic"])
+	if err == nil {
+		c.logChange("deleted the retained message of", c.path["mqtt_topic"])
+	}
+	return noContent, err
+}

@@ -1,0 +1,71 @@
+package exchange
+
+import (
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// Explanation is the way that a message would take. MQTT's subscribers are not part of it.
+type Explanation struct {
+	Queues     []*topic.Topic
+	Exchanges  []string  // in the order in which the message reaches them
+	Bindings   []Binding // that match; for a random exchange, those of one draw
+	Alternates []Binding // from the exchanges without a match to their alternate exchanges
+	DelayedBy  []string  // the exchanges that would hold the message back
+}
+
+// Explain routes a message as Route does, and stores nothing. The errors are those of Route.
+func (r *Router) Explain(namespace string, m *message.Published) (e Explanation, err error) {
+	r.Refresh()
+	// Looking for MQTT's subscribers could create their topic.
+	to := &Route{FromMQTT: true}
+	if err := r.Route(namespace, m, to); err != nil {
+		return e, err
+	}
+	reached := map[string]bool{}
+	for _, t := range to.Queues {
+		if t.Internal {
+			e.DelayedBy = append(e.DelayedBy, t.Name)
+		} else {
+			e.Queues, reached[idText(t.ID)] = append(e.Queues, t), true
+		}
+	}
+	exchanges := to.exchanges.list
+	for _, x := range exchanges {
+		e.Exchanges, reached[x.id] = append(e.Exchanges, x.Name), true
+	}
+	for _, x := range exchanges {
+		if x.standIn != nil && to.properties.Delay() > 0 {
+			continue
+		}
+		matching := r.matchingBindings(x, to, reached)
+		if e.Bindings = append(e.Bindings, matching...); len(matching) == 0 && x.alternate != nil {
+			e.Alternates = append(e.Alternates, Binding{Namespace: namespace, Source: x.Name, Destination: string(x.alternate), ToExchange: true})
+		}
+	}
+	return e, nil
+}
+
+// matchingBindings tries each binding from an exchange to a reached destination by itself. The trie
+// of all bindings knows only their destinations.
+func (r *Router) matchingBindings(x *exchange, to *Route, reached map[string]bool) (matching []Binding) {
+	if x.id == "" {
+		return nil // a predeclared exchange that was never bound
+	}
+	anywhere := &destination{queue: &topic.Topic{}}
+	r.store.Scan(bindingPrefix+x.id, func(key string, raw []byte) bool {
+		if _, id := bindingEnds(key); !reached[id] {
+			return true
+		}
+		b, paths, err := loadBinding(raw)
+		var root *node
+		for _, p := range paths {
+			root = root.changed(p, anywhere, +1)
+		}
+		if err == nil && root != nil && r.match(r.table.Load(), x, root, to) {
+			matching = append(matching, b)
+		}
+		return true
+	})
+	return matching
+}

@@ -1,0 +1,147 @@
+package queue
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"iter"
+	"slices"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// State is what has become of a stored message in its queue.
+type State string
+
+// The states. A requeued message is ready.
+const (
+	StateReady   State = "ready"
+	StateHeld    State = "held"
+	StateDelayed State = "delayed" // waits for a retry
+	StateSettled State = "settled"
+)
+
+// Run is a range of offsets whose messages are in one state. Some of them may have left the log.
+type Run struct {
+	logstore.Range
+	State State
+	// Holder has held the messages since Since, in Unix ms.
+	Holder, Node string
+	Since        int64
+	// Acquired counts how often held or ready messages were requeued, and Failed how many of those
+	// times were failures.
+	Acquired, Failed uint32
+}
+
+// Layout is the state of each offset of a partition, on all nodes, at one point of the log.
+type Layout struct {
+	Cursor int64 // the offset after the last one that was handed out
+	runs   []Run // the unsettled offsets below the cursor, in ascending order
+}
+
+// Runs yields the runs that make up a range, in ascending order and cut to it.
+func (l *Layout) Runs(within logstore.Range) iter.Seq[Run] {
+	return func(yield func(Run) bool) {
+		// upTo yields the part of a run that lies between the run before and an end.
+		upTo := func(end int64, r Run) bool {
+			r.Range = logstore.Range{From: within.From, To: min(end, within.To)}
+			within.From = max(r.From, r.To)
+			return (r.From >= r.To || yield(r)) && within.From < within.To
+		}
+		first, _ := slices.BinarySearchFunc(l.runs, within.From, func(r Run, o int64) int { return cmp.Compare(r.To-1, o) })
+		for _, r := range l.runs[first:] {
+			if !upTo(r.From, Run{State: StateSettled}) || !upTo(r.To, r) {
+				return
+			}
+		}
+		if upTo(l.Cursor, Run{State: StateSettled}) {
+			upTo(within.To, Run{State: StateReady})
+		}
+	}
+}
+
+// At returns the run of one offset.
+func (l *Layout) At(offset int64) (at Run) {
+	for at = range l.Runs(one(offset)) {
+	}
+	return at
+}
+
+// Layouts returns the layout of each partition of a topic. Its cost follows the claims of all queues
+// and the topic's retries, not the backlog.
+func (v *View) Layouts(ctx context.Context, t *topic.Topic) ([]Layout, error) {
+	for {
+		all, err := v.layoutsAt(ctx, v.store.Moment(), t)
+		if !errors.Is(err, logstore.ErrCleaned) && !errors.As(err, new(*logstore.UnknownShardError)) {
+			return all, err
+		}
+		if err := ctx.Err(); err != nil { // otherwise a record or an idle retry shard has just gone
+			return nil, err
+		}
+	}
+}
+
+func (v *View) layoutsAt(ctx context.Context, m *logstore.Moment, t *topic.Topic) ([]Layout, error) {
+	parts, err := cursorsAndRetries(ctx, m, t)
+	if err != nil {
+		return nil, err
+	}
+	all := make([]Layout, len(parts))
+	for i, p := range parts {
+		all[i].Cursor = p.cursor
+		for _, r := range unite(p.below) {
+			all[i].runs = append(all[i].runs, Run{Range: r, State: StateDelayed})
+		}
+	}
+	err = m.Each(ctx, v.index, func(rec record.Record) error {
+		if id, ok := topicOfEntry(rec.Value); ok && id != t.ID {
+			return nil
+		}
+		e, id, spans, err := parseEntry(rec.Value)
+		if err != nil || id != t.ID || e.Partition < 0 || e.Partition >= len(all) {
+			return err
+		}
+		r := Run{State: StateReady}
+		if e.Kind == kindClaim {
+			r = Run{State: StateHeld, Holder: e.Holder, Node: e.Node, Since: e.Time}
+		}
+		for _, sp := range spans {
+			r.From, r.To, r.Acquired, r.Failed = sp.first, sp.end, sp.acquired, sp.failed
+			all[e.Partition].runs = append(all[e.Partition].runs, r)
+		}
+		return nil
+	})
+	for _, l := range all {
+		slices.SortFunc(l.runs, func(a, b Run) int { return cmp.Compare(a.From, b.From) })
+	}
+	return all, err
+}
+
+// Retry is a message that waits for a delayed retry.
+type Retry struct {
+	Position
+	Due              int64 // Unix ms
+	Acquired, Failed uint32
+}
+
+// EachRetry visits the messages of a topic that wait for a retry, until visit returns false.
+func (v *View) EachRetry(t *topic.Topic, visit func(Retry) bool) error {
+	f := v.finders.Get().(*finder)
+	defer v.recycle(f)
+	for _, s := range v.retryShards(ofTopic(retryPrefix, t.ID)) {
+		for it, err := range f.between(v.store, s.shard, 0, maxOffset) {
+			if errors.As(err, new(*logstore.UnknownShardError)) {
+				break // its last retry has just ended
+			} else if err != nil {
+				return err
+			}
+			r, err := parseRetry(it.rec.Value)
+			if err != nil || !visit(Retry{Position{r.part, r.offset}, it.ts, r.acquired, r.failed}) {
+				return err
+			}
+		}
+	}
+	return nil
+}
