@@ -4,8 +4,6 @@ import (
 	"io"
 	"slices"
 
-	"github.com/RoaringBitmap/roaring/v2/roaring64"
-
 	"github.com/polylog-broker/polylog/logstore/segment"
 )
 
@@ -173,7 +171,7 @@ func walkLive(files *fileCache, g *sealedSegment, st *state, f func(l segment.Lo
 	var (
 		sh      *shard
 		last    uint64
-		deleted roaring64.IntPeekable64
+		deleted *setIterator
 		runs    []Range
 	)
 	for {

@@ -7,8 +7,6 @@ import (
 	"io/fs"
 	"sort"
 
-	"github.com/RoaringBitmap/roaring/v2/roaring64"
-
 	"github.com/polylog-broker/polylog/logstore/segment"
 )
 
@@ -314,7 +312,7 @@ func (b *Buffer) keepLive(p *shard) {
 }
 
 // liveRuns appends the runs of offsets in from <= o < to that the iterator (nil: over nothing) does not hold, and counts them. Calls must ascend.
-func liveRuns(runs []Range, from, to int64, deleted roaring64.IntPeekable64) ([]Range, int64) {
+func liveRuns(runs []Range, from, to int64, deleted *setIterator) ([]Range, int64) {
 	n := int64(0)
 	for w := (liveWalk{from, to, deleted}); ; {
 		r := w.next()

@@ -127,20 +127,29 @@ func (s *offsetSet) remove(from, to int64) {
 	}
 }
 
-// liveWalk goes over the runs of offsets in at <= o < to that are not in a set. Its cost grows with the offsets that are. Walks of one iterator must
+// liveWalk goes over the runs of offsets in at <= o < to that are not in a set. Its cost grows with the offsets that are, up to longRun a run. Walks of one iterator must
 // ascend.
 type liveWalk struct {
 	at, to  int64
-	deleted roaring64.IntPeekable64 // nil: an empty set
+	deleted *setIterator // nil: an empty set
 }
 
 // iterator returns what a liveWalk needs.
-func (s *offsetSet) iterator() roaring64.IntPeekable64 {
+func (s *offsetSet) iterator() *setIterator {
 	if s == nil {
 		return nil
 	}
-	return s.bm.Iterator()
+	return &setIterator{s.bm.Iterator(), s}
 }
+
+// setIterator lets a liveWalk ask the set where a long run ends.
+type setIterator struct {
+	roaring64.IntPeekable64
+	set *offsetSet
+}
+
+// longRun is the length from which searching for the end of a run is cheaper than walking there.
+const longRun = 1 << 20
 
 // next returns the next run, or an empty one at the end.
 func (w *liveWalk) next() Range {
@@ -152,9 +161,12 @@ func (w *liveWalk) next() Range {
 	if w.at < w.to {
 		w.deleted.AdvanceIfNeeded(uint64(w.at))
 	}
-	for w.at < w.to && w.deleted.HasNext() && int64(w.deleted.PeekNext()) == w.at {
+	for start := w.at; w.at < w.to && w.deleted.HasNext() && int64(w.deleted.PeekNext()) == w.at; {
 		w.deleted.Next()
-		w.at++
+		if w.at++; w.at-start == longRun {
+			w.at = min(w.deleted.set.nextAbsent(w.at), w.to)
+			w.deleted.AdvanceIfNeeded(uint64(w.at))
+		}
 	}
 	r := Range{w.at, max(w.at, w.to)}
 	if w.deleted.HasNext() {
