@@ -45,11 +45,15 @@ func (p *progress) show(done, total int64) {
 		return
 	}
 	p.next = now.Add(p.step())
+	p.print(fmt.Sprintf("%s of %s (%d %%)", inBytes(done), inBytes(total), percent(done, total)))
+}
+
+func (p *progress) print(text string) {
 	begin, end := "", "\n"
 	if p.terminal {
 		begin, end = "\r\x1b[K", ""
 	}
-	fmt.Fprintf(p.w, "%s%s: %s of %s (%d %%)%s", begin, p.what, inBytes(done), inBytes(total), percent(done, total), end)
+	fmt.Fprintf(p.w, "%s%s: %s%s", begin, p.what, text, end)
 }
 
 // end takes the line away.

@@ -14,7 +14,7 @@ func commands() []Command {
 		userCommand(),
 		vhostCommand(),
 		permissionCommand(),
-		importCommand(),
+		importsCommand(),
 		exportCommand(),
 		clusterCommand(),
 		checkCommand(),

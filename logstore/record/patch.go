@@ -24,3 +24,14 @@ func SetMaxTimestamp(raw []byte, ts int64) {
 	binary.BigEndian.PutUint64(raw[posMaxTimestamp:], uint64(ts))
 	binary.BigEndian.PutUint32(raw[posCRC:], checksum(raw))
 }
+
+// Detach takes the batch at the start of raw from its producer and its transaction, lets it cover
+// the offsets up to last, and corrects the CRC. The caller has parsed raw and owns it, and knows
+// that last is not below the batch's last offset and less than 2^31 above its base.
+func Detach(raw []byte, last int64) {
+	h := decodeHeader(raw)
+	h.ProducerID, h.ProducerEpoch, h.BaseSequence = -1, -1, -1
+	h.Attributes &^= transactionalBit
+	h.LastOffsetDelta = int32(last - h.BaseOffset)
+	h.seal(raw[:h.Size])
+}

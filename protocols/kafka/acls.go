@@ -87,12 +87,21 @@ func hostName(host string) (name string, ok bool) {
 	return host, host == access.Everyone
 }
 
-// aclOf reads an ACL that is to be created. A deny that could never match is refused with the rest.
+// aclOf reads an ACL that is to be created.
 func (c *call) aclOf(in *kmsg.CreateACLsRequestCreation) (access.ACL, error) {
+	if c.version == 0 {
+		in.ResourcePatternType = kmsg.ACLResourcePatternTypeLiteral
+	}
+	return ParseACL(c.conn.namespace, in)
+}
+
+// ParseACL returns a Kafka ACL as a row of the access table. It also refuses a deny that could never
+// match.
+func ParseACL(vhost string, in *kmsg.CreateACLsRequestCreation) (access.ACL, error) {
 	principal, isUser := principalName(in.Principal)
 	host, isHost := hostName(in.Host)
 	a := access.ACL{
-		Vhost: c.conn.namespace, Principal: principal, Host: host, Kind: aclKinds[in.ResourceType], Name: in.ResourceName,
+		Vhost: vhost, Principal: principal, Host: host, Kind: aclKinds[in.ResourceType], Name: in.ResourceName,
 		Prefixed: in.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed, Operation: aclOperations[in.Operation],
 		Deny: in.PermissionType == kmsg.ACLPermissionTypeDeny,
 	}
@@ -106,7 +115,7 @@ func (c *call) aclOf(in *kmsg.CreateACLsRequestCreation) (access.ACL, error) {
 		wrong = fmt.Sprintf("there are no resources of type %v", in.ResourceType)
 	case a.Operation == "":
 		wrong = fmt.Sprintf("there is no operation %v", in.Operation)
-	case !a.Prefixed && c.version > 0 && in.ResourcePatternType != kmsg.ACLResourcePatternTypeLiteral:
+	case !a.Prefixed && in.ResourcePatternType != kmsg.ACLResourcePatternTypeLiteral:
 		wrong = "the pattern must be literal or prefixed"
 	case !a.Deny && in.PermissionType != kmsg.ACLPermissionTypeAllow:
 		wrong = "the permission must be allow or deny"

@@ -69,6 +69,7 @@ var errorCodes = []errorCode{
 	onType[*topic.GrowthError](codeInvalidPartitions),
 	onType[*topic.FixedPartitionsError](codePolicyViolation),
 	onType[*topic.ConfigError](codeInvalidConfig),
+	onType[*topic.ImportError](codePolicyViolation),
 	onType[*topic.NameError](codeInvalidTopicException),
 
 	onType[*message.TooLargeError](codeMessageTooLarge),

@@ -91,8 +91,8 @@ func (g *Gathering) chooseHeaders() {
 func (g *Gathering) room() int { return GatheringMax - g.bytes - g.batches.n*record.HeaderSize }
 
 // Add adds a message for the topics that it was routed to, each named once; the time is its
-// arrival. The error is a *FullError or that of message.Converter.AppendAMQP, and the message is
-// not added then.
+// arrival. The error is a *FullError, a *topic.ImportError or that of
+// message.Converter.AppendAMQP, and the message is not added then.
 func (g *Gathering) Add(to []*topic.Topic, m *message.Published, nowMillis int64) error {
 	if len(to) == 0 {
 		return nil
@@ -103,6 +103,9 @@ func (g *Gathering) Add(to []*topic.Topic, m *message.Published, nowMillis int64
 	g.chooseHeaders()
 	isKeyed := false
 	for _, t := range to {
+		if err := t.CheckWritable(); err != nil {
+			return err
+		}
 		if isStandIn(t) {
 			return g.addDelayed(to, m, nowMillis)
 		}
@@ -220,8 +223,11 @@ func (g *Gathering) AddMoved(sh logstore.Shard, rec record.Record, ts int64, mov
 
 // AddMQTT adds an MQTT message for the shard that ShardOfMQTT has chosen. If the topic is deleted
 // before the commit, Commit fails with a *logstore.UnknownShardError, so that the caller can create
-// the topic again. The error is that of message.Converter.AppendMQTT.
+// the topic again. The error is a *topic.ImportError or that of message.Converter.AppendMQTT.
 func (g *Gathering) AddMQTT(queue *topic.Topic, sh logstore.Shard, m *message.MQTT, nowMillis int64) error {
+	if err := queue.CheckWritable(); err != nil {
+		return err
+	}
 	g.chooseHeaders()
 	b := g.batches.builder(sh)
 	before := b.Size()

@@ -1,6 +1,7 @@
 package publish
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -60,7 +61,7 @@ const appendBytes = 8 << 20
 func (a *Appender) Append(ctx context.Context, batches []*Produced) (seq uint64) {
 	for len(batches) > 0 {
 		n := together(batches)
-		if err := batches[0].checkTransactional(); err != nil { // such a batch is alone
+		if err := cmp.Or(batches[0].Topic.CheckWritable(), batches[0].checkTransactional()); err != nil { // such a batch is alone
 			batches[0].Err = err
 		} else if batches[0].isCopied() {
 			seq = max(seq, a.appendCopied(ctx, batches[:1]))
@@ -78,7 +79,9 @@ func (p *Produced) isSplit() bool { return p.delayed || p.misplaced }
 func (p *Produced) isCopied() bool { return p.isSplit() || p.Topic.IsRouted() }
 
 // isAlone reports whether the batch needs a transaction of its own, so that it can be refused alone.
-func (p *Produced) isAlone() bool { return p.isCopied() || p.Topic.Overflow != topic.Unlimited }
+func (p *Produced) isAlone() bool {
+	return p.isCopied() || p.Topic.Overflow != topic.Unlimited || p.Topic.Importing
+}
 
 // isOpen reports whether nothing has been decided about the batch yet.
 func (p *Produced) isOpen() bool { return p.Err == nil && !p.Repeated }

@@ -88,7 +88,7 @@ func (p *post) withRoom(ctx context.Context, targets []*topic.Topic) (open []*to
 				return nil, err
 			}
 		}
-		if r := p.rooms[t.ID]; r == nil || r.fits(len(p.letter.Body)) {
+		if r := p.rooms[t.ID]; !t.Importing && (r == nil || r.fits(len(p.letter.Body))) {
 			open = append(open, t)
 		}
 	}

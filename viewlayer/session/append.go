@@ -60,7 +60,7 @@ func (v *View) append(p *access.Principal, namespace string, packets []Incoming,
 		case is[*logstore.UnknownShardError](err): // a topic was deleted, and is created again
 		case is[*message.TooLargeError](err), is[*publish.FullError](err), is[*logstore.LimitError](err):
 			return ErrTooLarge
-		case is[*publish.OverflowError](err):
+		case is[*publish.OverflowError](err), is[*topic.ImportError](err):
 			return ErrQueueFull
 		default:
 			return err

@@ -313,6 +313,7 @@ func (c *Catalog) Delete(ctx context.Context, t *Topic, only ...logstore.Conditi
 		if digest, ok := digestName(t.Name); ok {
 			ops = append(ops, logstore.Remove(namespaced(digestPrefix, t.Namespace, digest)))
 		}
+		ops = c.forgetImport(ops, t)
 		for _, v := range c.views {
 			ops = append(ops, v.Deleting(t)...)
 		}

@@ -8,6 +8,7 @@ const (
 	markImplicit      = ".implicit"
 	markPolicyChanged = ".policy-changed"
 	markMovedTo       = ".moved-to"
+	markImporting     = ".importing" // needs revision 3
 )
 
 // marks returns the topic's marks as they are stored.
@@ -26,6 +27,9 @@ func (t *Topic) marks() map[string]string {
 		marks[markMovedTo] = t.MovedTo
 	}
 	t.imposed.addMarks(marks)
+	if t.Importing {
+		marks[markImporting] = ""
+	}
 	return marks
 }
 
@@ -40,6 +44,8 @@ func (t *Topic) readMark(name, value string) bool {
 		t.policyChanged = true
 	case markMovedTo:
 		t.moveTo(value)
+	case markImporting:
+		t.Importing = true
 	default:
 		return t.readImposed(name, value)
 	}

@@ -17,6 +17,7 @@
 //	i/<id>                     the key of the topic with this id
 //	k/<namespace><kafka name>  the name for which a Kafka name is a digest (name.go)
 //	cleanup/<shard>            the partition's clocks for retention and compaction (progress.go)
+//	import/<id>[<partition>]   the source of an imported topic, and how far it is (importing.go)
 //
 // Start with catalog.go. settings.go and alter.go have the settings, ackpolicy.go and sweep.go
 // decide what a topic keeps, and implicit.go handles topics that nobody created on purpose.
@@ -60,6 +61,8 @@ type Topic struct {
 	MovedTo  string
 	Implicit Implicit // who created the topic by using its name; Explicit again after an adoption
 	Adopted  bool     // the topic was implicit, and a declaration has made it what it is
+	// Importing says that the topic takes only the records of an import (importing.go).
+	Importing bool
 
 	imposed *Imposed
 	own     map[string]string // see OwnConfig

@@ -1,0 +1,215 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"net/http"
+	"regexp"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/polylog-broker/polylog/gateway/internal/importapi"
+	"github.com/polylog-broker/polylog/gateway/internal/importer"
+	"github.com/polylog-broker/polylog/gateway/internal/printable"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// importCalls are the commands of polylog import. Any other word behind it names a definitions file.
+func importCalls() []apiCall {
+	return []apiCall{kafkaImport, importList, importEnd}
+}
+
+func importsCommand() Command {
+	file, calls := importCommand(), importCalls()
+	c := file
+	c.Summary = "move in from a running Kafka, RabbitMQ or Mosquitto, or load a definitions file"
+	c.Usage += "\n\nThese commands have flags of their own. Write a FILE with such a name as ./NAME.\n"
+	for _, call := range calls {
+		c.Usage += fmt.Sprintf("\n  %-32s %s", "polylog "+strings.TrimSpace(call.name+" "+call.arguments), call.summary)
+	}
+	c.Run = func(ctx context.Context, env Env, args []string) int {
+		for _, call := range calls {
+			if sub := call.command(); len(args) > 0 && args[0] == sub.Name {
+				return Dispatch(ctx, env, []Command{sub}, args)
+			}
+		}
+		return file.Run(ctx, env, args)
+	}
+	return c
+}
+
+var importList = apiCall{
+	name: "import list", summary: "list the topics and streams that are or were imported",
+	about: "Lists each imported topic or stream of a vhost with its source, and says whether it is finished.\n\n" + needsAdministrator,
+	define: func(fs *flag.FlagSet) apiAction {
+		vhost := fs.String("vhost", topic.DefaultNamespace, "the `VHOST`")
+		return listing(fs, func(*apiRequest) string { return apiPath("polylog", "imports", *vhost) },
+			[]any{"TOPIC", "RECORDS", "FINISHED", "SOURCE"},
+			func(s importapi.State) []any {
+				return []any{word(s.Name), thousands(s.Records), s.Finished, printable.Line(s.Source)}
+			})
+	},
+}
+
+var importEnd = apiCall{
+	name: "import end", arguments: "TOPIC", summary: "open a topic whose source is lost to all writers",
+	about: `Ends the import of a topic or stream without asking its source. The records that were not copied can
+never follow, because new ones take their offsets. While the source runs, use -finish instead.
+
+` + needsAdministrator,
+	define: func(fs *flag.FlagSet) apiAction {
+		vhost := fs.String("vhost", topic.DefaultNamespace, "the `VHOST`")
+		return func(r *apiRequest) error {
+			return r.change(http.MethodPost, apiPath("polylog", "imports", *vhost, "finish"),
+				importapi.Finish{Name: r.arguments[0]}, word(r.arguments[0])+" takes all writers")
+		}
+	},
+}
+
+// importFlags are the flags of an import from a running broker.
+type importFlags struct {
+	job    importer.Job
+	source sourceFlags
+}
+
+func (f *importFlags) addTo(fs *flag.FlagSet) {
+	fs.BoolVar(&f.job.DryRun, "dry-run", false, "list what would be done and what would differ, and change nothing")
+	fs.DurationVar(&f.job.Patience, "patience", 30*time.Second, "give up when a side has been away for this `TIME`")
+	f.source.addTo(fs)
+}
+
+// addFollowing adds the flags of a source that can be followed.
+func (f *importFlags) addFollowing(fs *flag.FlagSet, closed string) {
+	fs.BoolVar(&f.job.Follow, "follow", false, "go on until Ctrl-C, and wait for a side that is away")
+	fs.BoolVar(&f.job.Finish, "finish", false, "check that the source has nothing left, and open the "+closed+" to all writers")
+}
+
+// addPattern adds the flags -NAMES and -except-NAMES.
+func addPattern(fs *flag.FlagSet, names string, p *importer.Pattern) {
+	into := func(re **regexp.Regexp) func(string) error {
+		return func(text string) (err error) {
+			if _, err = regexp.Compile(text); err == nil {
+				*re, err = regexp.Compile("^(?s:" + text + ")$")
+			}
+			return err
+		}
+	}
+	fs.Func(names, "only the "+names+" whose whole name matches this `REGEXP`", into(&p.Only))
+	fs.Func("except-"+names, "not the "+names+" whose whole name matches this `REGEXP`", into(&p.Except))
+}
+
+// run runs an import with a progress line that counts in this unit, and prints its summary.
+func (f *importFlags) run(r *apiRequest, unit string, run func(context.Context) (importer.Summary, error)) error {
+	job := &f.job
+	if job.Follow && job.Finish {
+		return errors.New("-follow does not end by itself; stop it, and then use -finish")
+	}
+	if err := r.node.trust(); err != nil { // the first request would do it, and there are several at once
+		return err
+	}
+	out := &importOutput{progress: r.progress(unit), job: job}
+	r.Stderr = out.to(r.Stderr)
+	stdout := out.to(r.Stdout)
+	job.Say = func(line string) { fmt.Fprintln(stdout, printable.Line(line)) }
+	job.Warn = func(line string) { fmt.Fprintln(r.Stderr, "warning:", printable.Line(line)) }
+	job.Call = func(ctx context.Context, method, path string, body []byte) ([]byte, error) {
+		within := apiRequest{Env: r.Env, ctx: ctx, node: r.node}
+		answer, err := within.send(method, path, body)
+		if refused, ok := errors.AsType[*statusError](err); ok {
+			err = &importer.StatusError{Status: refused.status, Err: err}
+		}
+		return answer, err
+	}
+	stop := out.showProgress()
+	summary, err := run(r.ctx)
+	stop()
+	if err := printSummary(r.Stdout, summary); err != nil {
+		return err
+	}
+	switch interrupted := r.ctx.Err() != nil && errors.Is(err, context.Cause(r.ctx)) || errors.Is(err, context.Canceled); {
+	case interrupted && job.Follow:
+		return nil
+	case interrupted:
+		return errors.New("interrupted; the same command goes on")
+	case err == nil && job.DryRun:
+		job.Say("nothing has changed")
+	}
+	return err
+}
+
+func printSummary(w io.Writer, summary importer.Summary) error {
+	for _, row := range summary {
+		for i, cell := range row {
+			switch cell := cell.(type) {
+			case int64:
+				row[i] = thousands(cell)
+			case string:
+				row[i] = printable.Line(cell)
+			}
+		}
+	}
+	return printRows(w, summary)
+}
+
+// importOutput keeps the lines of several goroutines apart from each other and from the progress line.
+type importOutput struct {
+	mu       sync.Mutex
+	progress *progress
+	job      *importer.Job
+}
+
+type writerFunc func([]byte) (int, error)
+
+func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
+
+func (o *importOutput) to(w io.Writer) io.Writer {
+	return writerFunc(func(p []byte) (int, error) {
+		o.mu.Lock()
+		defer o.mu.Unlock()
+		o.progress.end()
+		return w.Write(p)
+	})
+}
+
+// showProgress shows the job's counts, rate and time left until stop is called.
+func (o *importOutput) showProgress() (stop func()) {
+	ticker, stopped := time.NewTicker(max(o.progress.step(), time.Second)), make(chan struct{})
+	var showing sync.WaitGroup
+	showing.Go(func() {
+		for before, then := int64(0), time.Now(); ; {
+			select {
+			case <-stopped:
+				return
+			case now := <-ticker.C:
+				done := o.job.Done.Load()
+				o.mu.Lock()
+				o.progress.print(progressLine(done, o.job.Total.Load(), float64(done-before)/now.Sub(then).Seconds()))
+				o.mu.Unlock()
+				before, then = done, now
+			}
+		}
+	})
+	return func() {
+		ticker.Stop()
+		close(stopped)
+		showing.Wait()
+		o.progress.end()
+	}
+}
+
+func progressLine(done, total int64, perSecond float64) string {
+	line := thousands(done)
+	if total > done {
+		line += fmt.Sprintf(" of %s (%d %%)", thousands(total), percent(done, total))
+	}
+	line += ", " + thousands(int64(perSecond)) + " a second"
+	if total > done && perSecond >= 1 {
+		const shownMax = 1000 * 3600 // seconds
+		line += fmt.Sprintf(", %v left", time.Duration(min(float64(total-done)/perSecond+1, shownMax))*time.Second)
+	}
+	return line
+}

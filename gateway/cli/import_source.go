@@ -1,0 +1,70 @@
+package cli
+
+import (
+	"crypto/tls"
+	"errors"
+	"flag"
+	"fmt"
+
+	"github.com/polylog-broker/polylog/gateway/config"
+	"github.com/polylog-broker/polylog/gateway/internal/certs"
+	"github.com/polylog-broker/polylog/gateway/internal/textfile"
+)
+
+const sourcePasswordEnv = config.EnvPrefix + "SOURCE_PASSWORD"
+
+// needsSource ends the usage of an import from a running broker.
+const needsSource = "The source's password comes from -source-password-file, $" + sourcePasswordEnv + " or the terminal.\n\n" +
+	needsAdministrator
+
+// sourceFlags say how to log in at the broker that is imported from.
+type sourceFlags struct {
+	user, passwordFile   string
+	authority, cert, key string // files
+}
+
+func (s *sourceFlags) addTo(fs *flag.FlagSet) {
+	fs.StringVar(&s.user, "source-user", "", "log in at the source as `USER`")
+	fs.StringVar(&s.passwordFile, "source-password-file", "", "read that user's password from `FILE`, or with - from standard input")
+	fs.StringVar(&s.authority, "source-ca", "", "trust the authorities in this PEM `FILE` for the source's TLS")
+	fs.StringVar(&s.cert, "source-cert", "", "show the source the client certificate in this PEM `FILE`")
+	fs.StringVar(&s.key, "source-key", "", "the PEM `FILE` with that certificate's key")
+}
+
+func (s *sourceFlags) password(env Env) (string, error) {
+	password, err := env.readPassword(s.passwordFile, sourcePasswordEnv, "password of "+word(s.user)+" at the source")
+	if errors.Is(err, errNoPassword) {
+		err = fmt.Errorf("the password of %s at the source is needed: give -source-password-file, or set %s", word(s.user), sourcePasswordEnv)
+	}
+	return password, err
+}
+
+// tls returns nil unless the source's address asks for TLS.
+func (s *sourceFlags) tls(secure bool, scheme string) (c *tls.Config, err error) {
+	if !secure {
+		if s.authority+s.cert+s.key != "" {
+			err = fmt.Errorf("-source-ca, -source-cert and -source-key need an address that begins with %s", scheme)
+		}
+		return nil, err
+	}
+	c = &tls.Config{}
+	if s.authority != "" {
+		if c.RootCAs, err = certs.ReadAuthorities(certs.File{Setting: "-source-ca", Path: s.authority}); err != nil {
+			return nil, err
+		}
+	}
+	if s.cert == "" && s.key == "" {
+		return c, nil
+	}
+	const pemMax = 1 << 20
+	cert, certErr := textfile.Read(s.cert, pemMax)
+	key, keyErr := textfile.Read(s.key, pemMax)
+	if err = errors.Join(certErr, keyErr); err == nil {
+		c.Certificates = make([]tls.Certificate, 1)
+		c.Certificates[0], err = tls.X509KeyPair(cert, key)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("-source-cert and -source-key: %w", err)
+	}
+	return c, nil
+}

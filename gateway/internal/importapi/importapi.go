@@ -1,0 +1,85 @@
+// Package importapi holds the bodies of the routes below /api/polylog/imports. Package management
+// serves the routes, and package importer calls them.
+package importapi
+
+import "github.com/polylog-broker/polylog/viewlayer/message"
+
+// BodyMax bounds a request. It has room for the largest batch, and for the largest message in base64.
+const BodyMax = 96 << 20
+
+// Topic asks for a topic to be imported. The answer is a State.
+type Topic struct {
+	Name       string            `json:"name"`
+	Source     string            `json:"source"` // tells the topic from all others of its name
+	Partitions int               `json:"partitions"`
+	Settings   map[string]string `json:"settings,omitempty"`
+}
+
+// State says how far a topic is imported.
+type State struct {
+	Name     string   `json:"name"`
+	Source   string   `json:"source"`
+	Ends     []int64  `json:"ends"`    // the next offset of each partition
+	Records  int64    `json:"records"` // that the topic has now
+	Finished bool     `json:"finished"`
+	Warnings []string `json:"warnings,omitempty"`
+}
+
+// Piece is a run of offsets in one partition. The body of the route records is one line with a JSON
+// list of pieces, and then the record batches of each.
+type Piece struct {
+	Topic     string `json:"topic"`
+	Partition int    `json:"partition"`
+	From      int64  `json:"from"`
+	To        int64  `json:"to"`
+	Bytes     int    `json:"bytes"`
+}
+
+// Offsets are what a group has committed in one topic.
+type Offsets struct {
+	Group   string   `json:"group"`
+	Topic   string   `json:"topic"`
+	Offsets []Offset `json:"offsets"`
+}
+
+// Offset is what a group has committed in one partition.
+type Offset struct {
+	Partition int32  `json:"partition"`
+	Offset    int64  `json:"offset"`
+	Metadata  string `json:"metadata,omitempty"`
+}
+
+// Refusals is the answer to a list of Offsets: the reason for each group that was passed over.
+type Refusals map[string]string
+
+// Finish asks to open a topic to all writers. If Ends is set, the topic must end there.
+type Finish struct {
+	Name string  `json:"name"`
+	Ends []int64 `json:"ends,omitempty"`
+}
+
+// Messages are for one queue or stream. The answer is a Stored.
+type Messages struct {
+	Queue string `json:"queue"`
+	// Token is 16 random bytes. A queue does not store the messages again if the request is repeated.
+	Token    []byte    `json:"token,omitempty"`
+	From     int64     `json:"from,omitempty"` // where a stream ends
+	Messages []Message `json:"messages"`
+}
+
+// Message is an AMQP message, with its properties as they are on the wire.
+type Message struct {
+	Exchange   []byte `json:"exchange,omitempty"`
+	RoutingKey []byte `json:"routing_key,omitempty"`
+	Properties []byte `json:"properties,omitempty"`
+	Body       []byte `json:"body,omitempty"`
+	Offset     int64  `json:"offset,omitempty"` // in a stream
+}
+
+// Stored says how many of the first messages are durable. A full queue takes fewer than all.
+type Stored struct {
+	Messages int `json:"messages"`
+}
+
+// Retained are MQTT's retained messages.
+type Retained []message.MQTT

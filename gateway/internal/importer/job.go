@@ -1,0 +1,208 @@
+// Package importer moves the contents of a running Kafka, RabbitMQ or Mosquitto into a Polylog node
+// (docs/from-kafka.md, from-rabbitmq.md, from-mosquitto.md). It is a client of both sides.
+//
+// It keeps no state of its own. The node knows how far each topic is, and RabbitMQ knows which
+// messages are not acknowledged, so the same command goes on after any crash.
+//
+// Start with job.go, then read the Run method of one source. The node's side is imports.go in package
+// management.
+package importer
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"regexp"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/polylog-broker/polylog/gateway/internal/importapi"
+)
+
+// Job is what the imports from all sources have in common.
+type Job struct {
+	// Call sends a request to the node's management API. A failure that the node has answered is a
+	// *StatusError.
+	Call func(ctx context.Context, method, path string, body []byte) (answer []byte, err error)
+	// Say tells of a step, and Warn of something that is different here or was left out. They are
+	// called from several goroutines.
+	Say, Warn func(line string)
+
+	DryRun bool // check and list, and change nothing
+	Follow bool // go on until the context ends
+	Finish bool // check that nothing is left, and open the topics to all writers
+	// Patience is how long a side may stay away before the job fails. With Follow there is no limit.
+	Patience time.Duration
+
+	// Done and Total count messages or offsets for a progress line. Total is 0 while it is not known.
+	Done, Total atomic.Int64
+
+	told sync.Map // the lines that warnOnce has passed on
+}
+
+// Summary is a table with counts from both sides. Its first row is the heading.
+type Summary [][]any
+
+// StatusError is an HTTP answer that tells of a failure.
+type StatusError struct {
+	Status int
+	Err    error
+}
+
+func (e *StatusError) Error() string { return e.Err.Error() }
+
+func hasStatus(err error, status int) bool {
+	e, ok := errors.AsType[*StatusError](err)
+	return ok && e.Status == status
+}
+
+// Pattern chooses names. A nil expression leaves the choice to the other one.
+type Pattern struct{ Only, Except *regexp.Regexp }
+
+func (p Pattern) matches(name string) bool {
+	return (p.Only == nil || p.Only.MatchString(name)) && (p.Except == nil || !p.Except.MatchString(name))
+}
+
+func (j *Job) sayf(format string, args ...any) { j.Say(fmt.Sprintf(format, args...)) }
+
+// warnOnce warns, unless it has given the same warning before.
+func (j *Job) warnOnce(format string, args ...any) {
+	line := fmt.Sprintf(format, args...)
+	if _, told := j.told.LoadOrStore(line, true); !told {
+		j.Warn(line)
+	}
+}
+
+func (j *Job) warnAll(warnings []string) {
+	for _, w := range warnings {
+		j.warnOnce("%s", w)
+	}
+}
+
+const (
+	// answerTimeout bounds the wait for a source's answer, and nodeTimeout that for the node's.
+	answerTimeout, nodeTimeout = 30 * time.Second, 2 * time.Minute
+	retryPause                 = 500 * time.Millisecond
+)
+
+func importsPath(vhost string) string { return "/api/polylog/imports/" + url.PathEscape(vhost) }
+
+// post calls a route of package importapi. The body is bytes or a value for JSON. The answer may be nil.
+func (j *Job) post(ctx context.Context, vhost, route string, body, answer any) (err error) {
+	text, isText := body.([]byte)
+	if !isText {
+		if text, err = json.Marshal(body); err != nil {
+			return err
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
+	defer cancel()
+	if text, err = j.Call(ctx, http.MethodPost, importsPath(vhost)+"/"+route, text); err != nil || answer == nil {
+		return err
+	}
+	return json.Unmarshal(text, answer)
+}
+
+// States returns the topics of a vhost that are or were imported.
+func (j *Job) States(ctx context.Context, vhost string) (states []importapi.State, err error) {
+	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
+	defer cancel()
+	text, err := j.Call(ctx, http.MethodGet, importsPath(vhost), nil)
+	if hasStatus(err, http.StatusNotFound) {
+		return nil, &StatusError{http.StatusNotFound, fmt.Errorf("the node of -http has no vhost %q, or is not a Polylog that can import", vhost)}
+	}
+	if err != nil {
+		return nil, err
+	}
+	return states, json.Unmarshal(text, &states)
+}
+
+// End opens a topic to all writers. If ends is not nil, the topic must end there.
+func (j *Job) End(ctx context.Context, vhost, name string, ends []int64) (state importapi.State, err error) {
+	err = j.post(ctx, vhost, "finish", importapi.Finish{Name: name, Ends: ends}, &state)
+	return state, err
+}
+
+// lasting is an error that another try would meet again.
+type lasting struct{ error }
+
+func lastingf(format string, args ...any) error { return lasting{fmt.Errorf(format, args...)} }
+
+func isLasting(err error) bool {
+	if e, ok := errors.AsType[*StatusError](err); ok {
+		return e.Status < http.StatusInternalServerError && e.Status != http.StatusPreconditionFailed
+	}
+	return errors.As(err, new(lasting))
+}
+
+// persist repeats a step until it succeeds, fails with a lasting error, or has failed without any
+// progress of the job for longer than the job's patience.
+func (j *Job) persist(ctx context.Context, step func() error) error {
+	var since, warned time.Time
+	for done := int64(-1); ; {
+		err := step()
+		if err == nil || ctx.Err() != nil || isLasting(err) {
+			return err
+		}
+		if now := j.Done.Load(); now != done {
+			done, since = now, time.Now()
+		}
+		if !j.Follow && time.Since(since) >= j.Patience {
+			return err
+		}
+		if time.Since(warned) > time.Minute && !hasStatus(err, http.StatusPreconditionFailed) {
+			warned = time.Now()
+			j.Warn("trying again: " + err.Error())
+		}
+		if err := pause(ctx, retryPause); err != nil {
+			return err
+		}
+	}
+}
+
+func pause(ctx context.Context, d time.Duration) error {
+	select {
+	case <-time.After(d):
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// withGrace returns a context that outlives ctx by some seconds, for what must still be done after
+// Ctrl-C.
+func withGrace(ctx context.Context) (context.Context, context.CancelFunc) {
+	longer, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	stop := context.AfterFunc(ctx, func() { time.AfterFunc(10*time.Second, cancel) })
+	return longer, func() {
+		stop()
+		cancel()
+	}
+}
+
+// each calls do for all values, for at most width at a time. The first error ends the other calls'
+// context, and is returned.
+func each[T any](ctx context.Context, width int, values []T, do func(context.Context, T) error) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	var wg sync.WaitGroup
+	var next atomic.Int64
+	for range min(width, len(values)) {
+		wg.Go(func() {
+			for i := next.Add(1) - 1; i < int64(len(values)) && ctx.Err() == nil; i = next.Add(1) - 1 {
+				if err := do(ctx, values[i]); err != nil {
+					cancel(err)
+				}
+			}
+		})
+	}
+	wg.Wait()
+	return context.Cause(ctx)
+}
+
+// calls is how many small requests the node gets at a time. They share its syncs.
+const calls = 8

@@ -1,0 +1,230 @@
+package importer
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sasl"
+)
+
+// Kafka copies topics, groups' offsets and ACLs. It only reads from the source, and joins no group.
+type Kafka struct {
+	*Job
+	Brokers        []string
+	TLS            *tls.Config    // may be nil
+	SASL           sasl.Mechanism // may be nil
+	Vhost          string
+	Topics, Groups Pattern
+	ACLs           bool
+
+	client *kgo.Client
+	admin  *kadm.Client
+	topics map[string]*kafkaTopic // by Kafka's name
+	groups map[string]*kafkaGroup
+}
+
+const (
+	// roundTime is how often Follow looks for new topics, partitions, settings and groups' offsets.
+	roundTime = 2 * time.Second
+	// quietTime is how long the source must get nothing before Finish believes that it is not written.
+	quietTime = time.Second
+)
+
+// Run imports. The summary may come with an error.
+func (k *Kafka) Run(ctx context.Context) (_ Summary, err error) {
+	if _, err := k.States(ctx, k.Vhost); err != nil {
+		return nil, err
+	}
+	if err := k.connect(ctx); err != nil {
+		return nil, err
+	}
+	defer k.client.Close()
+	// All topics are checked before the first is created, so that a conflict changes nothing.
+	if err := k.persist(ctx, func() error { return k.survey(ctx, true) }); err != nil {
+		return nil, err
+	}
+	if len(k.topics) == 0 && !k.Follow {
+		return nil, errors.New("the source has no topic that matches, and that its user may describe")
+	}
+	if k.ACLs {
+		if err := k.persist(ctx, func() error { return k.copyACLs(ctx) }); err != nil {
+			return nil, err
+		}
+	}
+	if k.DryRun {
+		return k.plan(ctx)
+	}
+	for again := true; again; again = k.Follow && err == nil {
+		err = k.persist(ctx, func() error { return k.round(ctx) })
+	}
+	if err == nil && k.Finish {
+		err = k.finish(ctx)
+	}
+	ctx, cancel := withGrace(ctx)
+	defer cancel()
+	return k.summarize(ctx), err
+}
+
+func (k *Kafka) connect(ctx context.Context) (err error) {
+	opts := []kgo.Opt{
+		kgo.SeedBrokers(k.Brokers...), kgo.ClientID("polylog-import"), kgo.MetadataMinAge(retryPause / 2),
+		kgo.RequestRetries(2), // persist tries again, and tells of it
+	}
+	if k.TLS != nil {
+		opts = append(opts, kgo.DialTLSConfig(k.TLS))
+	}
+	if k.SASL != nil {
+		opts = append(opts, kgo.SASL(k.SASL))
+	}
+	if k.client, err = kgo.NewClient(opts...); err != nil {
+		return err
+	}
+	k.admin, k.topics, k.groups = kadm.NewClient(k.client), map[string]*kafkaTopic{}, map[string]*kafkaGroup{}
+	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
+	defer cancel()
+	if err := k.client.Ping(ctx); err != nil {
+		k.client.Close()
+		return fmt.Errorf("connecting to Kafka at %s: %w; check the address, ssl:// and the -source flags", strings.Join(k.Brokers, ","), err)
+	}
+	return nil
+}
+
+// fromKafka says what the source has failed at, and whether trying again may help.
+func fromKafka(err error, format string, args ...any) error {
+	if err == nil {
+		return nil
+	}
+	err = fmt.Errorf("%s at the source: %w", fmt.Sprintf(format, args...), err)
+	if e, ok := errors.AsType[*kerr.Error](err); ok && !e.Retriable {
+		return lasting{err}
+	}
+	return err
+}
+
+// round copies what the source has now. With Follow it copies for a while instead.
+func (k *Kafka) round(ctx context.Context) error {
+	began := time.Now()
+	// The groups are read first, so that their offsets lie within the records that are copied.
+	if err := k.readGroups(ctx); err != nil {
+		return err
+	}
+	if err := k.survey(ctx, false); err != nil {
+		return err
+	}
+	var until time.Time
+	if k.Follow { // a large cluster is asked less often
+		until = time.Now().Add(max(roundTime, 5*time.Since(began)))
+	}
+	if err := k.copyRecords(ctx, until); err != nil {
+		return err
+	}
+	if err := k.writeGroups(ctx); err != nil {
+		return err
+	}
+	return pause(ctx, time.Until(until))
+}
+
+func (k *Kafka) sortedTopics() []*kafkaTopic {
+	return slices.SortedFunc(maps.Values(k.topics), func(a, b *kafkaTopic) int { return cmp.Compare(a.name, b.name) })
+}
+
+// finish opens the topics, if the source has nothing more for any of them.
+func (k *Kafka) finish(ctx context.Context) error {
+	if err := pause(ctx, quietTime); err != nil {
+		return err
+	}
+	if err := k.persist(ctx, func() error { return k.survey(ctx, false) }); err != nil {
+		return err
+	}
+	var open []*kafkaTopic
+	for _, t := range k.sortedTopics() {
+		if t.state.Finished {
+			continue
+		}
+		for _, p := range t.partitions {
+			switch {
+			case p.stable < p.end:
+				return fmt.Errorf("nothing was finished: %v has an open transaction at the source", p)
+			case p.next < p.end:
+				return fmt.Errorf("nothing was finished: %v is still written at the source; stop its producers", p)
+			}
+		}
+		open = append(open, t)
+	}
+	for _, name := range slices.Sorted(maps.Keys(k.groups)) {
+		if g := k.groups[name]; g.active && len(g.written) > 0 {
+			k.warnOnce("group %q still has members at the source, which get no further records there", name)
+		}
+	}
+	return each(ctx, calls, open, func(ctx context.Context, t *kafkaTopic) error {
+		return k.persist(ctx, func() error {
+			_, err := k.End(ctx, k.Vhost, t.wish.Name, t.state.Ends)
+			return err
+		})
+	})
+}
+
+// plan lists what an import would do.
+func (k *Kafka) plan(ctx context.Context) (Summary, error) {
+	if err := k.readGroups(ctx); err != nil {
+		return nil, err
+	}
+	for _, name := range slices.Sorted(maps.Keys(k.groups)) {
+		if offsets, _ := k.offsetsOf(name); len(offsets) > 0 {
+			k.sayf("would copy the offsets of group %q", name)
+		}
+	}
+	rows := Summary{{"TOPIC", "PARTITIONS", "OFFSETS TO COPY", "WOULD BE", "SETTINGS"}}
+	for _, t := range k.sortedTopics() {
+		var settings []string
+		for _, name := range slices.Sorted(maps.Keys(t.wish.Settings)) {
+			settings = append(settings, name+"="+t.wish.Settings[name])
+		}
+		action := "created"
+		if t.state.Finished {
+			action = "left alone"
+		} else if t.state.Source != "" {
+			action = "continued"
+		}
+		rows = append(rows, []any{t.name, len(t.partitions), t.behind(), action, strings.Join(settings, " ")})
+	}
+	return rows, nil
+}
+
+// summarize returns nil if the node cannot be asked. The ends are sums over the partitions.
+func (k *Kafka) summarize(ctx context.Context) Summary {
+	if k.readStates(ctx) != nil {
+		return nil
+	}
+	rows := Summary{{"TOPIC", "PARTITIONS", "END AT SOURCE", "END HERE", "COPIED NOW", "RECORDS HERE", "STATE"}}
+	for _, t := range k.sortedTopics() {
+		var there, here, copied int64
+		for _, p := range t.partitions {
+			there, here, copied = there+p.end, here+p.next, copied+p.copied
+		}
+		rows = append(rows, []any{t.name, len(t.partitions), there, here, copied, t.state.Records, stateName(t.state.Finished)})
+	}
+	groups := 0
+	for _, g := range k.groups {
+		groups += min(len(g.written), 1)
+	}
+	k.sayf("groups whose offsets were copied: %d", groups)
+	return rows
+}
+
+func stateName(finished bool) string {
+	if finished {
+		return "finished"
+	}
+	return "takes no other writers until -finish"
+}

@@ -1,0 +1,173 @@
+package importer
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/polylog-broker/polylog/gateway/internal/importapi"
+	"github.com/polylog-broker/polylog/protocols/kafka"
+	"github.com/polylog-broker/polylog/viewlayer/access"
+)
+
+// kafkaGroup is a consumer group of the source.
+type kafkaGroup struct {
+	active    bool // it has members there
+	committed kadm.OffsetResponses
+	written   map[string][]importapi.Offset // what the node has got, by topic
+	announced bool                          // the operator was told that the group may move
+}
+
+// groupsPerCall bounds the groups of one request to either side.
+const groupsPerCall = 200
+
+func (k *Kafka) readGroups(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, 4*answerTimeout)
+	defer cancel()
+	listed, err := k.admin.ListGroups(ctx)
+	if err != nil {
+		return fromKafka(err, "listing the groups")
+	}
+	maps.DeleteFunc(k.groups, func(name string, _ *kafkaGroup) bool { return listed[name].Group != name })
+	var names []string
+	for name, g := range listed {
+		switch {
+		case !k.Groups.matches(name):
+		case g.GroupType == "share":
+			k.warnOnce("the state of share group %q is not copied", name)
+		default:
+			if k.groups[name] == nil {
+				k.groups[name] = &kafkaGroup{written: map[string][]importapi.Offset{}}
+			}
+			k.groups[name].active, names = g.State != "Empty" && g.State != "", append(names, name)
+		}
+	}
+	for some := range slices.Chunk(names, groupsPerCall) {
+		fetched := k.admin.FetchManyOffsets(ctx, some...)
+		for _, name := range some {
+			f := fetched[name]
+			if f.Err != nil && f.Err != kerr.GroupIDNotFound {
+				return fromKafka(f.Err, "reading the offsets of group %q", name)
+			}
+			k.groups[name].committed = f.Fetched
+		}
+	}
+	return nil
+}
+
+// offsetsOf returns a group's offsets in the imported topics. An offset that lies beyond the copied
+// records is lowered to their end, and exact is false then.
+func (k *Kafka) offsetsOf(group string) (all []importapi.Offsets, exact bool) {
+	exact = true
+	for name, committed := range k.groups[group].committed {
+		t := k.topics[name]
+		if t == nil {
+			continue
+		}
+		in := importapi.Offsets{Group: group, Topic: t.wish.Name}
+		for _, p := range t.partitions[:min(len(t.partitions), len(t.state.Ends))] { // a finished topic grows no more
+			if o, found := committed[p.index]; found && o.Err == nil && o.At >= 0 {
+				in.Offsets = append(in.Offsets, importapi.Offset{Partition: p.index, Offset: min(o.At, p.next), Metadata: o.Metadata})
+				exact = exact && o.At <= p.next
+			}
+		}
+		if len(in.Offsets) > 0 {
+			all = append(all, in)
+		}
+	}
+	return all, exact
+}
+
+// writeGroups gives the node the offsets that have changed.
+func (k *Kafka) writeGroups(ctx context.Context) error {
+	for names := range slices.Chunk(slices.Sorted(maps.Keys(k.groups)), groupsPerCall) {
+		var changed []importapi.Offsets
+		mayMove := map[string]bool{}
+		for _, name := range names {
+			g := k.groups[name]
+			all, exact := k.offsetsOf(name)
+			mayMove[name] = exact && len(all) > 0 && !g.active
+			for _, in := range all {
+				if !slices.Equal(in.Offsets, g.written[in.Topic]) {
+					changed, g.announced = append(changed, in), false
+				}
+			}
+		}
+		var refusals importapi.Refusals
+		if len(changed) > 0 {
+			if err := k.post(ctx, k.Vhost, "offsets", changed, &refusals); err != nil {
+				return err
+			}
+		}
+		for _, in := range changed {
+			if reason := refusals[in.Group]; reason != "" {
+				mayMove[in.Group] = false
+				k.warnOnce("the offsets of group %q are not copied: %s", in.Group, reason)
+			} else {
+				k.groups[in.Group].written[in.Topic] = in.Offsets
+			}
+		}
+		for _, name := range names {
+			g := k.groups[name]
+			if k.Follow && mayMove[name] && !g.announced {
+				k.sayf("group %q has no members at the source, and its offsets are here", name)
+			}
+			g.announced = mayMove[name]
+		}
+	}
+	return nil
+}
+
+// copyACLs adds all ACLs of the source, whichever topics are imported.
+func (k *Kafka) copyACLs(ctx context.Context) error {
+	req := kmsg.NewPtrDescribeACLsRequest()
+	req.ResourceType, req.ResourcePatternType = kmsg.ACLResourceTypeAny, kmsg.ACLResourcePatternTypeAny
+	req.Operation, req.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
+	asking, cancel := context.WithTimeout(ctx, answerTimeout)
+	defer cancel()
+	res, err := req.RequestWith(asking, k.client)
+	if err == nil {
+		err = kerr.ErrorForCode(res.ErrorCode)
+	}
+	if err == kerr.SecurityDisabled {
+		return nil
+	}
+	if err != nil {
+		return fromKafka(err, "reading the ACLs (-acls=false leaves them out)")
+	}
+	var acls []access.ACL
+	for _, r := range res.Resources {
+		for _, in := range r.ACLs {
+			a, err := kafka.ParseACL(k.Vhost, &kmsg.CreateACLsRequestCreation{
+				ResourceType: r.ResourceType, ResourceName: r.ResourceName, ResourcePatternType: r.ResourcePatternType,
+				Principal: in.Principal, Host: in.Host, Operation: in.Operation, PermissionType: in.PermissionType,
+			})
+			switch {
+			case err == nil:
+				acls = append(acls, a)
+			case in.PermissionType == kmsg.ACLPermissionTypeDeny: // without it, the others would allow too much
+				return lastingf("an ACL that denies %q access to %q cannot be copied: %v; -acls=false leaves all out", in.Principal, r.ResourceName, err)
+			default:
+				k.warnOnce("an ACL of %q on %q is left out: %v", in.Principal, r.ResourceName, err)
+			}
+		}
+	}
+	if len(acls) == 0 {
+		return nil
+	}
+	var answer struct{ Warnings []string }
+	route, verb := "acls", "copied"
+	if k.DryRun {
+		route, verb = "acls?dry_run=true", "to copy"
+	}
+	if err := k.post(ctx, k.Vhost, route, acls, &answer); err != nil {
+		return err
+	}
+	k.warnAll(answer.Warnings)
+	k.sayf("ACLs %s: %d", verb, len(acls))
+	return nil
+}

@@ -1,0 +1,245 @@
+package importer
+
+import (
+	"cmp"
+	"context"
+	"encoding/base64"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/polylog-broker/polylog/gateway/internal/importapi"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// kafkaTopic is a topic of the source, and what the node has of it.
+type kafkaTopic struct {
+	name       string // Kafka's
+	id         [16]byte
+	partitions []*kafkaPartition
+	wish       importapi.Topic
+	granted    importapi.Topic // the last wish that the node has carried out
+	state      importapi.State
+}
+
+type kafkaPartition struct {
+	topic              *kafkaTopic
+	index, leader      int32
+	start, stable, end int64     // at the source
+	next               int64     // the node has the offsets below it, or they are on their way
+	copied             int64     // records, by this process
+	served             time.Time // when a fetch last brought something
+}
+
+func (p *kafkaPartition) String() string {
+	return fmt.Sprintf("partition %d of topic '%s'", p.index, p.topic.name)
+}
+
+// behind returns how many offsets are still to be copied.
+func (t *kafkaTopic) behind() (n int64) {
+	if t.state.Finished {
+		return 0
+	}
+	for _, p := range t.partitions {
+		n += max(p.stable-max(p.next, p.start), 0)
+	}
+	return n
+}
+
+func (t *kafkaTopic) setState(s importapi.State) {
+	t.state = s
+	for i, p := range t.partitions {
+		if p.next = 0; i < len(s.Ends) {
+			p.next = s.Ends[i]
+		}
+	}
+}
+
+// survey learns the source's topics and bounds, and where the node is. Unless onlyCheck is set, the
+// node creates or adjusts the topics.
+func (k *Kafka) survey(ctx context.Context, onlyCheck bool) error {
+	// The node is asked first, so that a second import cannot have brought it beyond the source's end.
+	if err := k.readStates(ctx); err != nil {
+		return err
+	}
+	if err := k.readSource(ctx); err != nil {
+		return err
+	}
+	err := each(ctx, calls, k.sortedTopics(), func(ctx context.Context, t *kafkaTopic) error {
+		if t.state.Source != "" && reflect.DeepEqual(t.wish, t.granted) {
+			return nil
+		}
+		var s importapi.State
+		if err := k.post(ctx, k.Vhost, fmt.Sprintf("topic?dry_run=%t", onlyCheck), t.wish, &s); err != nil {
+			return err
+		}
+		if t.setState(s); !onlyCheck {
+			t.granted = t.wish
+		}
+		k.warnAll(s.Warnings)
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	total := k.Done.Load()
+	for _, t := range k.sortedTopics() {
+		total += t.behind()
+		if err := k.compare(t); err != nil {
+			return err
+		}
+	}
+	k.Total.Store(total)
+	return nil
+}
+
+// compare tells of a source that does not continue what the node has.
+func (k *Kafka) compare(t *kafkaTopic) error {
+	for _, p := range t.partitions {
+		switch {
+		case t.state.Finished && p.end > p.next:
+			k.warnOnce("topic '%s' was written at the source after its import was finished; those records are NOT copied", t.name)
+		case t.state.Finished:
+		case p.end < p.next: // a second import may have been faster, so this may pass
+			return fmt.Errorf("%v ends at offset %d at the source, and at %d here: the source has lost records", p, p.end, p.next)
+		case p.next > 0 && p.start > p.next:
+			k.warnOnce("the source has removed the offsets %d to %d of %v before they were copied", p.next, p.start-1, p)
+		}
+	}
+	return nil
+}
+
+func (k *Kafka) readStates(ctx context.Context) error {
+	states, err := k.States(ctx, k.Vhost)
+	if err != nil {
+		return err
+	}
+	byName := map[string]importapi.State{}
+	for _, s := range states {
+		byName[s.Name] = s
+	}
+	for _, t := range k.topics {
+		t.setState(byName[t.wish.Name])
+	}
+	return nil
+}
+
+func (k *Kafka) readSource(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
+	defer cancel()
+	if err := k.readMetadata(ctx); err != nil || len(k.topics) == 0 {
+		return err
+	}
+	names := slices.Collect(maps.Keys(k.topics))
+	if err := k.readSettings(ctx, names); err != nil {
+		return err
+	}
+	for _, bound := range []struct {
+		list func(context.Context, ...string) (kadm.ListedOffsets, error)
+		set  func(*kafkaPartition, int64)
+	}{
+		{k.admin.ListStartOffsets, func(p *kafkaPartition, o int64) { p.start = o }},
+		{k.admin.ListEndOffsets, func(p *kafkaPartition, o int64) { p.end = o }},
+		// The stable offset is last, so that a lower one always means an open transaction.
+		{k.admin.ListCommittedOffsets, func(p *kafkaPartition, o int64) { p.stable, p.end = o, max(o, p.end) }},
+	} {
+		listed, err := bound.list(ctx, names...)
+		if err != nil {
+			return fromKafka(err, "listing offsets")
+		}
+		for _, t := range k.topics {
+			for _, p := range t.partitions {
+				o, found := listed.Lookup(t.name, p.index)
+				if !found {
+					o.Err = kerr.UnknownTopicOrPartition
+				}
+				if o.Err != nil {
+					return fromKafka(o.Err, "listing the offsets of %v", p)
+				}
+				bound.set(p, o.Offset)
+			}
+		}
+	}
+	return nil
+}
+
+func (k *Kafka) readMetadata(ctx context.Context) error {
+	res, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, k.client)
+	if err != nil {
+		return fromKafka(err, "listing the topics")
+	}
+	cluster, present := "", map[string]*kafkaTopic{}
+	if res.ClusterID != nil {
+		cluster = *res.ClusterID
+	}
+	for _, in := range res.Topics {
+		if in.Topic == nil || in.IsInternal || !k.Topics.matches(*in.Topic) {
+			continue
+		}
+		name, err := topic.FromKafkaName(*in.Topic)
+		if err != nil {
+			k.warnOnce("topic '%s' is left out: %v", *in.Topic, err)
+			continue
+		}
+		if err := kerr.ErrorForCode(in.ErrorCode); err != nil {
+			return fromKafka(err, "describing topic '%s'", *in.Topic)
+		}
+		t := cmp.Or(k.topics[*in.Topic], &kafkaTopic{name: *in.Topic})
+		t.id, present[t.name] = in.TopicID, t
+		// The ids are written as Kafka's tools print them.
+		source := fmt.Sprintf("Kafka cluster %s, topic id %s", cluster, base64.RawURLEncoding.EncodeToString(t.id[:]))
+		t.wish = importapi.Topic{Name: name, Source: source, Partitions: len(in.Partitions)}
+		for i := len(t.partitions); i < len(in.Partitions); i++ {
+			t.partitions = append(t.partitions, &kafkaPartition{topic: t, index: int32(i)})
+		}
+		for _, p := range in.Partitions {
+			if p.Partition >= 0 && int(p.Partition) < len(t.partitions) {
+				t.partitions[p.Partition].leader = p.Leader
+			}
+		}
+	}
+	for name := range k.topics {
+		if present[name] == nil {
+			k.warnOnce("topic '%s' is gone at the source; `polylog import end` opens what was copied of it", name)
+		}
+	}
+	k.topics = present
+	return nil
+}
+
+// A topic gets its own settings, and those of the source's brokers that decide what it keeps or takes.
+// Retention is copied even where it is Kafka's default, because the node's default may be shorter.
+var (
+	alwaysCopied = []string{topic.ConfigRetentionMillis, topic.ConfigRetentionBytes}
+	copiedIfSet  = []string{
+		topic.ConfigCleanupPolicy, topic.ConfigDeleteRetention, topic.ConfigMaxCompactionLag, topic.ConfigMinCompactionLag,
+		topic.ConfigMaxMessageBytes, topic.ConfigTimestampType, topic.ConfigTimestampAfter, topic.ConfigTimestampBefore,
+	}
+)
+
+func (k *Kafka) readSettings(ctx context.Context, names []string) error {
+	described, err := k.admin.DescribeTopicConfigs(ctx, names...)
+	if err != nil {
+		return fromKafka(err, "reading the topics' settings, which needs the right DescribeConfigs,")
+	}
+	for _, d := range described {
+		t := k.topics[d.Name]
+		if d.Err != nil || t == nil {
+			return fromKafka(cmp.Or[error](d.Err, kerr.UnknownTopicOrPartition), "reading the settings of topic '%s'", d.Name)
+		}
+		t.wish.Settings = map[string]string{}
+		for _, c := range d.Configs {
+			if c.Value != nil && (c.Source == kmsg.ConfigSourceDynamicTopicConfig || slices.Contains(alwaysCopied, c.Key) ||
+				c.Source != kmsg.ConfigSourceDefaultConfig && slices.Contains(copiedIfSet, c.Key)) {
+				t.wish.Settings[c.Key] = *c.Value
+			}
+		}
+	}
+	return nil
+}

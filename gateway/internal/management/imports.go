@@ -1,0 +1,206 @@
+package management
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+
+	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
+	"github.com/polylog-broker/polylog/gateway/internal/importapi"
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/publish"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// importRoutes serve `polylog import kafka`, `rabbitmq` and `mosquitto`. They are for administrators,
+// because an imported message may name any user as its sender. Each also checks the caller's rights
+// on what it changes.
+var importRoutes = []route{
+	{method: get, path: "polylog/imports/{vhost}", tag: admin, serve: (*call).listImports},
+	importRoute("topic", (*call).importTopic),
+	importRoute("records", (*call).importRecords),
+	importRoute("offsets", (*call).importOffsets),
+	importRoute("acls", (*call).importACLs),
+	importRoute("finish", (*call).finishImport),
+}
+
+func init() { routes = append(routes, importRoutes...) }
+
+// importRoute returns a route that answers when its changes are durable. 412 means that the caller
+// has not known the present state, and may ask for it and go on.
+func importRoute(name string, serve func(*call) (any, error)) route {
+	return route{
+		method: post, path: "polylog/imports/{vhost}/" + name, tag: admin, bodyMax: importapi.BodyMax, long: true,
+		serve: func(c *call) (answer any, err error) {
+			if c.principal, err = c.caller.Enter(c.vhost); err != nil {
+				return nil, err
+			}
+			if answer, err = serve(c); err == nil {
+				_, err = c.store.Commit(c.ctx, logstore.Txn{Wait: logstore.Durable})
+			}
+			switch {
+			case errors.Is(err, logstore.ErrConflict):
+				err = httpcall.Refuse(http.StatusPreconditionFailed, "%v", err)
+			case httpcall.IsAny(err, new(*topic.ImportError), new(*topic.FixedPartitionsError), new(*logstore.LimitError)):
+				err = badRequest("%v", err)
+			}
+			return answer, err
+		},
+	}
+}
+
+// decodeBody reads the request's JSON into a value of package importapi.
+func (c *call) decodeBody(into any) error {
+	text, err := c.read(c.request.Body)
+	if err == nil && json.Unmarshal(text, into) != nil {
+		return badRequest("the body is not the JSON that this route takes")
+	}
+	return err
+}
+
+// findImported returns a topic that the caller may write to.
+func (c *call) findImported(name string) (*topic.Topic, error) {
+	t, err := c.Topics.Find(c.vhost, name)
+	resource := access.TopicNamed(name)
+	if err == nil {
+		resource = access.Topic(t)
+	}
+	return t, cmp.Or(c.principal.Allow(access.Put, resource), err)
+}
+
+func (c *call) listImports() (any, error) {
+	topics, err := c.Topics.List(c.vhost)
+	states := []importapi.State{}
+	for _, t := range topics {
+		if c.Topics.ImportSource(t) != "" {
+			states = append(states, c.importState(t))
+		}
+	}
+	return states, err
+}
+
+func (c *call) importState(t *topic.Topic) importapi.State {
+	s := importapi.State{Name: t.Name, Source: c.Topics.ImportSource(t)}
+	s.Finished = s.Source != "" && !t.Importing
+	for i, sh := range t.Shards {
+		live, _ := c.store.Live(sh) // a deleted topic has none
+		s.Ends, s.Records = append(s.Ends, publish.ImportedEnd(c.store, t, i)), s.Records+live
+	}
+	return s
+}
+
+// importTopic creates a topic, or takes over an unused one, and closes it to other writers. It brings
+// the settings and partitions of a topic that is being imported up to date.
+func (c *call) importTopic() (any, error) {
+	var wish importapi.Topic
+	if err := c.decodeBody(&wish); err != nil {
+		return nil, err
+	}
+	if wish.Source == "" || len(wish.Source) > 1024 || wish.Partitions < 1 || wish.Partitions > topic.PartitionsMax {
+		return nil, badRequest("topic '%.255s' needs a source and 1 to %d partitions", wish.Name, topic.PartitionsMax)
+	}
+	spec := topic.Spec{Namespace: c.vhost, Name: wish.Name, Partitions: wish.Partitions, AckPolicy: topic.Retain, Durable: true}
+	var warnings []string
+	for _, name := range slices.Sorted(maps.Keys(wish.Settings)) {
+		if err := spec.Set(name, wish.Settings[name]); err != nil {
+			warnings = append(warnings, fmt.Sprintf("a setting of topic '%s' is left out: %v", wish.Name, err))
+		}
+	}
+	dryRun := c.query.Get("dry_run") == "true"
+	t, err := c.findImported(wish.Name)
+	if httpcall.IsAny(err, new(*topic.UnknownError)) {
+		err = cmp.Or(topic.CheckAMQPName(spec.Name), c.Topics.CanImport(spec.Name), c.principal.AllowCreate(c.Topics, &spec))
+		if err != nil || dryRun {
+			return importapi.State{Name: wish.Name, Ends: make([]int64, wish.Partitions), Warnings: warnings}, err
+		}
+		t, err = c.Topics.Create(c.ctx, spec)
+	}
+	if err == nil {
+		t, err = c.adjustImported(t, &spec, wish.Source, dryRun)
+	}
+	if err != nil {
+		return nil, err
+	}
+	state := c.importState(t)
+	state.Warnings = warnings
+	return state, nil
+}
+
+// adjustImported makes an existing topic what the spec says. It leaves a finished import alone.
+func (c *call) adjustImported(t *topic.Topic, spec *topic.Spec, source string, dryRun bool) (_ *topic.Topic, err error) {
+	if err := c.Topics.CheckImport(t, source); err != nil {
+		return nil, err
+	}
+	isNew := c.Topics.ImportSource(t) == ""
+	if !isNew && !t.Importing {
+		return t, nil
+	}
+	if len(t.Shards) > spec.Partitions { // keys would go to other partitions than before
+		return nil, badRequest("topic '%s' has %d partitions here, and %d at the source", t.Name, len(t.Shards), spec.Partitions)
+	}
+	var changes []topic.Change
+	for name, value := range spec.Config {
+		if t.Config[name] != value {
+			changes = append(changes, topic.Change{Op: topic.Set, Name: name, Value: value})
+		}
+	}
+	if err := cmp.Or(c.principal.Allow(access.Alter, access.Topic(t)), c.principal.AllowChanges(c.Topics, t, changes)); err != nil || dryRun {
+		return t, err
+	}
+	if err = c.Topics.BeginImport(c.ctx, t, source); err == nil && isNew {
+		c.logChange("began to import the topic", t.Name)
+	}
+	if err == nil && len(changes) > 0 {
+		err = c.Topics.Alter(c.ctx, t, changes)
+	}
+	if err == nil && len(t.Shards) < spec.Partitions {
+		err = c.Topics.Grow(c.ctx, t, spec.Partitions)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return c.Topics.Current(t)
+}
+
+// finishImport opens a topic to all writers.
+func (c *call) finishImport() (any, error) {
+	var wish importapi.Finish
+	if err := c.decodeBody(&wish); err != nil {
+		return nil, err
+	}
+	t, err := c.findImported(wish.Name)
+	if err == nil {
+		err = c.principal.Allow(access.Alter, access.Topic(t))
+	}
+	if err != nil {
+		return nil, err
+	}
+	state := c.importState(t)
+	switch {
+	case state.Source == "":
+		return nil, badRequest("topic '%s' is not being imported", t.Name)
+	case state.Finished:
+		return state, nil
+	case wish.Ends != nil && !slices.Equal(wish.Ends, state.Ends):
+		return nil, fmt.Errorf("%w: topic '%s' ends at other offsets", logstore.ErrConflict, t.Name)
+	}
+	for i, end := range state.Ends {
+		// Without Ends the operator gives the import up, and wants the topic as it is.
+		_, err := publish.OpenImport(c.ctx, c.store, t, i, end)
+		if err != nil && (wish.Ends != nil || !httpcall.IsAny(err, new(*topic.ImportError))) {
+			return nil, err
+		}
+	}
+	if err := c.Topics.EndImport(c.ctx, t); err != nil {
+		return nil, err
+	}
+	c.logChange("finished the import of the topic", t.Name)
+	state = c.importState(t)
+	state.Finished = true
+	return state, nil
+}

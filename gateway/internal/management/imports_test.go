@@ -1,0 +1,123 @@
+package management
+
+import (
+	"encoding/json"
+	"slices"
+	"testing"
+
+	"github.com/polylog-broker/polylog/gateway/internal/importapi"
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/record"
+)
+
+const imports = "POST polylog/imports/%2F/"
+
+// pieceOf returns a body for the route records, with a batch of a transaction for each list of offsets.
+func pieceOf(t *testing.T, from, to int64, batches ...[]int64) string {
+	var raw []byte
+	for _, offsets := range batches {
+		b := record.NewBuilder()
+		b.SetBaseOffset(offsets[0])
+		b.SetProducer(7, 0, 0)
+		b.SetTransactional(true)
+		for _, o := range offsets {
+			b.AppendAt(int32(o-offsets[0]), 1, nil, []byte("v"), nil)
+		}
+		var err error
+		if raw, err = b.AppendTo(raw); err != nil {
+			t.Fatal(err)
+		}
+	}
+	line, _ := json.Marshal([]importapi.Piece{{Topic: "t", From: from, To: to, Bytes: len(raw)}})
+	return string(line) + "\n" + string(raw)
+}
+
+func (f fixture) importedShard() logstore.Shard {
+	t, err := f.Topics.Find("/", "t")
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	return t.Shards[0]
+}
+
+func TestImportedRecordsKeepTheirOffsets(t *testing.T) {
+	t.Parallel()
+	const start, far = 5_000_000_000, 8_000_000_000
+	f := newFixture(t)
+	f.want(200, imports+"topic", `{"name":"t","source":"a","partitions":1,"settings":{"colour":"red"}}`, `"ends":[0]`, "colour")
+	first := pieceOf(t, 0, start+20, []int64{start, start + 1, start + 5}, []int64{start + 9})
+	f.want(204, imports+"records", first)
+	f.want(412, imports+"records", first, "imported up to offset 5000000020")
+	f.want(400, imports+"records", pieceOf(t, start+20, far, []int64{start + 19}), "overlaps")
+	f.want(400, imports+"records", pieceOf(t, start+20, 1<<40), "cannot skip")
+	f.want(400, imports+"records", first[:len(first)-1], "ends within")
+	f.want(204, imports+"records", pieceOf(t, start+20, far+1, []int64{far}))
+
+	var got []int64
+	for at := int64(start); at <= far; {
+		chunk, err := f.store.Read(f.importedShard(), at, 1<<20, nil)
+		if at = chunk.Next; err != nil {
+			t.Fatal(err)
+		}
+		for _, b := range chunk.Batches {
+			if b.Count() == 0 || b.Transactional() || b.ProducerID() != -1 {
+				t.Errorf("the batch at %d is empty or has kept its producer", b.BaseOffset())
+			}
+			for it := b.Iter(nil); it.Next(); {
+				got = append(got, it.Offset())
+			}
+		}
+	}
+	if want := []int64{start, start + 1, start + 5, start + 9, far}; !slices.Equal(got, want) {
+		t.Errorf("the records are at %v, want %v", got, want)
+	}
+	f.want(400, imports+"offsets", `[{"group":"g","topic":"t","offsets":[{"offset":8000000002}]}]`, "is not imported")
+	f.want(400, imports+"topic", `{"name":"t","source":"b","partitions":1}`, "another source")
+	f.want(412, imports+"finish", `{"name":"t","ends":[1]}`)
+	f.want(200, imports+"finish", `{"name":"t","ends":[8000000001]}`, `"records":5`, `"finished":true`)
+	f.want(400, imports+"records", pieceOf(t, far+1, far+2), "no partition 0 that is being imported")
+	f.want(204, "DELETE queues/%2F/t", ``)
+	if n := f.store.Count("import/"); n != 0 {
+		t.Errorf("%d keys of the import outlive their topic", n)
+	}
+}
+
+// The transactions are what a crash between an import's two steps leaves, and what a stranger writes.
+func TestImportRecoversHolesAndNoticesOtherWriters(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	f.want(200, imports+"topic", `{"name":"t","source":"a","partitions":1}`)
+	topic, _ := f.Topics.Find("/", "t")
+	commit := func(ops ...logstore.Op) {
+		if _, err := f.store.Commit(t.Context(), logstore.Txn{Do: ops}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	tenOffsets := logstore.AppendBatch(f.importedShard(), record.Empty(0, 9, -1, nil))
+	commit(tenOffsets, logstore.Put(topic.ImportKey(0), []byte{10, 0, 10}))
+	f.want(204, imports+"records", pieceOf(t, 10, 11, []int64{10}))
+	f.want(200, "GET polylog/imports/%2F", ``, `"ends":[11],"records":1`)
+	commit(tenOffsets)
+	f.want(400, imports+"records", pieceOf(t, 11, 12, []int64{11}), "another writer")
+	f.want(400, imports+"finish", `{"name":"t","ends":[11]}`, "another writer")
+	f.want(200, imports+"finish", `{"name":"t"}`, `"finished":true`)
+}
+
+func TestImportNeedsTheRightsOnWhatItChanges(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	f.want(201, "PUT vhosts/v", ``)
+	f.addUser("narrow", "administrator", "^mine$")
+	f.addUser("outside", "administrator", "-")
+	const in = "POST polylog/imports/v/"
+	f.want(200, in+"topic", `{"name":"t","source":"a","partitions":1}`)
+	f.as("narrow").want(200, in+"topic", `{"name":"mine","source":"a","partitions":1}`)
+	for _, user := range []string{"narrow", "outside"} {
+		for route, body := range map[string]string{
+			"topic": `{"name":"new","source":"a","partitions":1}`, "records": pieceOf(t, 0, 1), "finish": `{"name":"t"}`,
+			"offsets": `[{"group":"g","topic":"mine"}]`,
+		} {
+			f.as(user).want(401, in+route, body)
+		}
+	}
+}

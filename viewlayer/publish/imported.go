@@ -1,0 +1,211 @@
+package publish
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// The log gives out offsets densely, so an import covers each offset without a record by a batch, and
+// then deletes it. A transaction cannot delete what it appends, so those are two transactions. The
+// partition's import key holds the end, and between the two also the holes that are still to be deleted:
+//
+//	uvarint end, then for each hole: uvarint distance from the hole before, uvarint length
+//
+// The end in the key differs from the shard's if another writer has got in.
+
+const (
+	stepBatches = 8192 // with stepHoles, the size at which an import's transaction is committed
+	stepHoles   = 16384
+	fillerSpan  = 1 << 30 // offsets that one batch without records covers
+	// coveredGap is the widest gap that the batch before it covers. That saves a batch without
+	// records for each of a Kafka transaction's markers.
+	coveredGap = 1 << 16
+	// startMax bounds a gap at the beginning of a partition, which takes only batches. holeMax bounds a
+	// gap behind records, which also takes about a byte of memory for 1,000 offsets.
+	startMax, holeMax = 1 << 45, 1 << 34
+)
+
+// Import stores records in one partition at the offsets that they have. It belongs to one goroutine.
+// It does not wait for the disk.
+type Import struct {
+	store *logstore.Store
+	topic *topic.Topic
+	shard logstore.Shard
+	key   string
+	value []byte // of the key; nil if the key is absent
+
+	stored, end int64 // end includes ops
+	ops         []logstore.Op
+	holes       []logstore.Range
+}
+
+// ImportedEnd returns the offset up to which a partition is imported.
+func ImportedEnd(s *logstore.Store, t *topic.Topic, partition int) int64 {
+	value, _ := s.Get(t.ImportKey(partition))
+	end, _ := binary.Uvarint(value)
+	return int64(end)
+}
+
+// OpenImport continues the import of a partition at the offset from, and deletes the holes that a
+// crash has left. The error is a *topic.ImportError, the store's, or matches logstore.ErrConflict if
+// the partition ends elsewhere.
+func OpenImport(ctx context.Context, s *logstore.Store, t *topic.Topic, partition int, from int64) (*Import, error) {
+	if !t.Importing || partition < 0 || partition >= len(t.Shards) {
+		return nil, &topic.ImportError{Name: t.Name, Reason: fmt.Sprintf("has no partition %d that is being imported", partition)}
+	}
+	im := &Import{store: s, topic: t, shard: t.Shards[partition], key: t.ImportKey(partition)}
+	next, err := s.Next(im.shard) // before the key, which another import may move on meanwhile
+	im.value, _ = s.Get(im.key)
+	switch im.decode(); {
+	case err != nil:
+		return nil, err
+	case next > im.end:
+		return nil, im.refuse("has got records from another writer; delete it and import it again")
+	case from != im.end:
+		return nil, fmt.Errorf("%w: partition %d of '%s' is imported up to offset %d, not %d", logstore.ErrConflict, partition, t.Name, im.end, from)
+	}
+	return im, im.deleteHoles(ctx)
+}
+
+func (im *Import) refuse(format string, args ...any) error {
+	return &topic.ImportError{Name: im.topic.Name, Reason: fmt.Sprintf(format, args...)}
+}
+
+// Store stores batches that ascend and lie below the offset to, which becomes the partition's end.
+// It changes the batches' headers: they lose their producers, whose ids are another broker's.
+func (im *Import) Store(ctx context.Context, batches []record.Batch, to int64) error {
+	for i, b := range batches {
+		following := to
+		if i+1 < len(batches) {
+			following = batches[i+1].BaseOffset()
+		}
+		if b.Control() || b.BaseOffset() < im.end || b.LastOffset() >= following {
+			return im.refuse("cannot take the batch at offset %d, which is a marker or overlaps another", b.BaseOffset())
+		}
+		if err := im.skipTo(ctx, b.BaseOffset()); err != nil {
+			return err
+		}
+		if following-b.LastOffset() > coveredGap || following-b.BaseOffset() > fillerSpan {
+			following = b.LastOffset() + 1
+		}
+		if err := im.add(b, following); err != nil {
+			return err
+		}
+		if len(im.ops) >= stepBatches || len(im.holes) >= stepHoles {
+			if err := im.commit(ctx); err != nil {
+				return err
+			}
+		}
+	}
+	if err := im.skipTo(ctx, to); err != nil {
+		return err
+	}
+	return im.commit(ctx)
+}
+
+// add checks a batch's records, and lets the batch cover the offsets below end.
+func (im *Import) add(b record.Batch, end int64) error {
+	var newest int64
+	err := b.Validate(record.Limits{Newest: &newest, Each: func(offset, _ int64, _ record.Record) error {
+		im.holeTo(offset)
+		im.end++
+		return nil
+	}})
+	if err != nil {
+		return im.refuse("cannot take a batch: %v", err)
+	}
+	im.holeTo(end)
+	if b.Count() > 0 && newest != b.MaxTimestamp() { // searches by time and retention trust the header
+		record.SetMaxTimestamp(b.Bytes(), newest)
+	}
+	record.Detach(b.Bytes(), end-1)
+	im.ops = append(im.ops, logstore.AppendBatch(im.shard, b))
+	return nil
+}
+
+// holeTo notes that there is no record from the end up to an offset.
+func (im *Import) holeTo(offset int64) {
+	if n := len(im.holes); n > 0 && im.holes[n-1].To == im.end {
+		im.holes[n-1].To = offset
+	} else if offset > im.end {
+		im.holes = append(im.holes, logstore.Range{From: im.end, To: offset})
+	}
+	im.end = offset
+}
+
+// skipTo covers the offsets up to this one with batches that have no records.
+func (im *Import) skipTo(ctx context.Context, offset int64) error {
+	gap := offset - im.end
+	if gap > holeMax {
+		if err := im.commit(ctx); err != nil {
+			return err
+		}
+		if live, _ := im.store.Live(im.shard); live > 0 || gap > startMax { // a deleted topic fails later
+			return im.refuse("cannot skip %d offsets: the limit is %d, and %d in a partition without records", gap, holeMax, startMax)
+		}
+	}
+	for im.end < offset {
+		to := min(offset, im.end+fillerSpan)
+		im.ops = append(im.ops, logstore.AppendBatch(im.shard, record.Empty(im.end, to-1, -1, nil)))
+		im.holeTo(to)
+	}
+	return nil
+}
+
+func (im *Import) commit(ctx context.Context) error {
+	if len(im.ops) == 0 {
+		return nil
+	}
+	if err := im.note(ctx, logstore.Txn{Do: im.ops}, im.holes); err != nil {
+		return err
+	}
+	im.ops = nil
+	return im.deleteHoles(ctx)
+}
+
+func (im *Import) deleteHoles(ctx context.Context) error {
+	if len(im.holes) == 0 {
+		return nil
+	}
+	txn := logstore.Txn{MakesRoom: true}
+	for rest := im.holes; len(rest) > 0; {
+		n := min(len(rest), logstore.MaxRanges)
+		txn.Do, rest = append(txn.Do, logstore.Delete(im.shard, rest[:n]...)), rest[n:]
+	}
+	im.holes = nil
+	return im.note(ctx, txn, nil)
+}
+
+// note commits a transaction together with the key's new value.
+func (im *Import) note(ctx context.Context, txn logstore.Txn, holes []logstore.Range) error {
+	value, last := binary.AppendUvarint(nil, uint64(im.end)), int64(0)
+	for _, h := range holes {
+		value, last = binary.AppendUvarint(binary.AppendUvarint(value, uint64(h.From-last)), uint64(h.To-h.From)), h.To
+	}
+	txn.If = []logstore.Condition{im.topic.Unchanged(), logstore.NextIs(im.shard, im.stored), logstore.KeyUnchanged(im.key, im.value)}
+	txn.Do, txn.Wait = append(txn.Do, logstore.Put(im.key, value)), logstore.Relaxed
+	_, err := im.store.Commit(ctx, txn)
+	im.value, im.stored = value, im.end
+	return err
+}
+
+func (im *Import) decode() {
+	rest := im.value
+	number := func() int64 {
+		v, n := binary.Uvarint(rest)
+		rest = rest[min(max(n, 1), len(rest)):]
+		return int64(v)
+	}
+	im.end = number()
+	im.stored = im.end
+	for last := int64(0); len(rest) > 0; {
+		from := last + number()
+		last = from + number()
+		im.holes = append(im.holes, logstore.Range{From: from, To: last})
+	}
+}
