@@ -13,6 +13,7 @@
 #   kafka                 Kafka with its defaults
 #   kafka-synced          Kafka that syncs before it acknowledges
 #   amqp-tls, kafka-tls   RabbitMQ and Kafka, with TLS on both sides
+#   kafka-transactions    the same Kafka: transactions that read and write 1 and 100 records
 #   mqtt                  Mosquitto and mochi-mqtt: 1 to 1, 1,000 to 1 and 1 to 1,000; always three rounds
 # Three nodes of each, on this machine. The exit status is 1 if Polylog's rate is less than twice the other's somewhere:
 #   amqp-cluster          RabbitMQ with quorum queues

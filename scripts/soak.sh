@@ -13,13 +13,13 @@
 #   leaks     everything is made and removed again and again, and the heaps of three nodes come back
 #   moving    a shop changes protocols and back while nodes are killed, also during polylog move
 #   outbox    the module outbox under kills, with PostgreSQL, MariaDB and RabbitMQ, which it installs
-#   scale     100,000 idle MQTT clients, a million offline sessions, 100,000 queues; runs only when named
+#   scale     100,000 idle MQTT clients, a million offline sessions, 100,000 queues, a million aborted transactions; runs only when named
 #   memory    the growth cases with limits.memory at 512 MiB
 #   nodes     all end-to-end tests, with brokers of three nodes
 #   random    the random tests of all packages, with ten times as many histories
 #   fuzz      each fuzz target
 #   upgrade   a rolling upgrade from each release, which is built from the git history; go install
-#   peers     starting and stopping the brokers to compare with, where they are installed
+#   peers     starting and stopping the brokers to compare with, where they are installed; the transaction checker on Kafka, and without fencing
 #
 # A failure is printed with the command that repeats it. The run goes on, and ends with status 1.
 set -euo pipefail
@@ -27,7 +27,7 @@ cd "$(dirname "$0")/.."
 
 # End-to-end tests that have clusters of their own, or look at single processes.
 disks='DisksOfEqualSize|FullestDisk|OnFullDisks|OnAFullDisk|WithoutRoom|GivesUpIts|HealEachOther|LostASegment|FlippedBytes'
-own_nodes=$disks'|WrongClock|HeapComesBack|NoPortOf|TestMistake|TestManual|SecondFailure|ThirdNode|FailoverTimes|Chaos|Histories|NodeEnds|Minority|EmptyNode|FirstOfThree|Rolling|Belong|Operator|Bench|HasNoRaces|Hostile|MQTTKeeps|ScalesTo'
+own_nodes=$disks'|WrongClock|HeapComesBack|NoPortOf|TestMistake|TestManual|SecondFailure|ThirdNode|FailoverTimes|Chaos|Histories|NodeEnds|Minority|EmptyNode|FirstOfThree|Rolling|Belong|Operator|Bench|HasNoRaces|Hostile|MQTTKeeps|ScalesTo|TransactionChecker'
 
 usage() { sed -n '2,/^set /s/^# \{0,1\}//p' "$0" >&2 && exit 2; }
 [[ ${1-} =~ ^([0-9]+)([smh])$ ]] || usage
@@ -54,7 +54,7 @@ part() {
 	mistakes) go test -count=1 -timeout 30m -run 'TestMistake|TestManual' ./e2e ;;
 	clock) go test -count=1 -run WrongClock ./e2e ;;
 	leaks) go test -count=1 -timeout 30m -run HeapComesBack ./e2e ;;
-	scale) go test -count=1 -timeout 60m -p 1 -run ScalesTo ./e2e ./protocols/mqtt ;;
+	scale) go test -count=1 -timeout 60m -p 1 -run ScalesTo ./e2e ./protocols/mqtt ./viewlayer/transaction ;;
 	moving) go test -count=1 -timeout 30m -run Killed ./e2e/shop ;;
 	outbox) scripts/outbox.sh soak ;;
 	memory) go run ./e2e/growth -memory 512MiB ;;
@@ -62,7 +62,7 @@ part() {
 	random) CGO_ENABLED=1 go test -count=1 -timeout 60m -race -skip ScalesTo $(go list ./... | grep -v /e2e) ;;
 	fuzz) FUZZTIME=$((share / $(grep -rhE --include='*_test.go' '^func Fuzz' . | wc -l) + 1))s scripts/fuzz.sh ;;
 	upgrade) go test -count=1 -timeout 30m -run 'RollingUpgrade|GoInstalls' ./e2e ;;
-	peers) go test -count=1 -run Peers ./e2e/harness ;;
+	peers) go test -count=1 -p 1 -run 'Peers|TransactionChecker' ./e2e/harness ./e2e ;;
 	esac
 }
 

@@ -53,6 +53,7 @@ var comparisons = []comparison{
 	{"amqp-tls", "amqp", withTLS(rabbitMQWithTLS), []string{"-target", "10", "-steady", "0", "-latency-target", "0"}},
 	{"kafka-tls", "kafka", withTLS(kafkaWithTLS), kafkaLoads("3", "-steady", "0")},
 	{"permissions", "amqp", limitedAndGuest, []string{"-target", "0.97", "-steady", "0", "-latency-target", "0"}},
+	{name: "kafka-transactions", part: "transactions"}, // see transactions.go
 	{name: "mqtt", part: "mqtt"}, // see mqtt.go
 	{
 		// As many queues as there are clients, on the nodes in turn: each queue of RabbitMQ has a leader of its own, so that all nodes have work.
@@ -213,8 +214,11 @@ func names() string {
 
 // run starts both brokers, has `polylog bench` compare them, and ends them.
 func (c comparison) run(ctx context.Context, serve, more []string) (err error) {
-	if c.part == "mqtt" {
+	switch c.part {
+	case "mqtt":
 		return compareMQTT(ctx, serve, more)
+	case "transactions":
+		return compareTransactions(ctx, serve, more)
 	}
 	binary, err := harness.Binary()
 	if err != nil {

@@ -1,4 +1,5 @@
 // The command suites runs the test suites of public Go clients against a broker: those of github.com/rabbitmq/amqp091-go, of franz-go's kgo and of IBM/sarama.
+// It also runs Kafka Connect and MirrorMaker 2 (scenario.go).
 //
 // The suites come from the module cache and are run as they are published; nothing of them is kept here. Some ask for what Polylog does not do yet, or for a cluster:
 // known.go names each test that fails, with the reason. A test that fails and is not named, or is named and passes, makes the exit status 1, so that the
@@ -27,7 +28,7 @@ func main() {
 	verbose := flag.Bool("v", false, "print the output of tests that fail as known, too")
 	only := flag.String("run", "", "run only tests that match this `REGEXP`; lists of known failures are then not held to be complete")
 	flag.Usage = func() {
-		fmt.Fprintf(flag.CommandLine.Output(), "usage: suites [flags] [amqp091-go] [kgo] [sarama]\n")
+		fmt.Fprintf(flag.CommandLine.Output(), "usage: suites [flags] [amqp091-go] [kgo] [sarama] [connect] [mirrormaker]\n")
 		flag.PrintDefaults()
 	}
 	flag.Parse()
@@ -54,7 +55,7 @@ type runner struct {
 func (r *runner) runAll(ctx context.Context, names []string) error {
 	for _, n := range names {
 		if !slices.ContainsFunc(suites, func(s suite) bool { return s.name == n }) {
-			return fmt.Errorf("unknown suite %q; there are amqp091-go, kgo and sarama", n)
+			return fmt.Errorf("unknown suite %q; there are amqp091-go, kgo, sarama, connect and mirrormaker", n)
 		}
 	}
 	for _, s := range suites {
@@ -74,7 +75,7 @@ func (r *runner) runSuite(ctx context.Context, s suite) error {
 	if err != nil {
 		return err
 	}
-	fmt.Printf("\n%s %s against %s at %s\n", s.name, s.version, name, address)
+	fmt.Printf("\n%s against %s at %s\n", strings.TrimSpace(s.name+" "+s.version), name, address)
 	known, excluded := s.known, s.excluded
 	if r.peers {
 		known, excluded = s.knownOfPeer, nil

@@ -36,6 +36,9 @@ type suite struct {
 	// known are the tests that fail, with the reason; knownOfPeer those that fail against RabbitMQ or Kafka.
 	known, knownOfPeer map[string]string
 
+	// scenario is run instead of a module's tests, if it is set.
+	scenario scenario
+
 	// prepare gets the module's folder and the broker's address. It returns the folder to run the suite in and its environment; end undoes it.
 	prepare func(ctx context.Context, module, address string) (run string, env []string, end func() error, err error)
 }
@@ -70,6 +73,8 @@ var suites = []suite{
 		peerConfig: []string{"advertised.listeners=PLAINTEXT://" + saramaProxied, "auto.create.topics.enable=false"},
 		known:      saramaKnown, knownOfPeer: saramaKnownOfPeer, prepare: prepareSarama,
 	},
+	{name: "connect", speaksKafka: true, serveArgs: []string{"--set", groupsAtOnce}, scenario: connectScenario},
+	{name: "mirrormaker", speaksKafka: true, serveArgs: []string{"--set", groupsAtOnce}, scenario: mirrorScenario},
 }
 
 // moduleFolder returns where the module cache has the suite's module, after fetching it if need be.
@@ -89,6 +94,11 @@ func (s suite) moduleFolder(ctx context.Context) (string, error) {
 
 // run runs the suite.
 func (s suite) run(ctx context.Context, address, only string, excluded []string) (*result, error) {
+	if s.scenario != nil {
+		var played steps
+		err := s.scenario(ctx, address, &played)
+		return &played.result, err
+	}
 	module, err := s.moduleFolder(ctx)
 	if err != nil {
 		return nil, err

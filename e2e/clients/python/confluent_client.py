@@ -265,4 +265,55 @@ def groups():
     until("it to be gone", lambda: all(g.group_id != group for g in a.list_consumer_groups().result(30).valid))
 
 
+def transactional(txn_id, **config):
+    producer = Producer({**COMMON, "transactional.id": txn_id, **config})
+    producer.init_transactions(30)
+    return producer
+
+
+def begin(producer, t, value):
+    producer.begin_transaction()
+    producer.produce(t, value, partition=0)
+    equal(producer.flush(30), 0, "messages unconfirmed")
+
+
+def values(t, count, isolation="read_committed"):
+    c = consumer(**{"isolation.level": isolation})
+    c.assign([TopicPartition(t, 0, 0)])
+    got = [m.value() for m in read(c, count)]
+    c.close()
+    return got
+
+
+@check("transactions read, write and move the group's offset, all or nothing")
+def transactions():
+    source, sink = topic(), topic()
+    produce(source, [b"kept", b"aborted", b"kept too", b"aborted too"])
+    c, producer = consumer(), transactional(name("txn"))
+    c.subscribe([source])
+    for m in read(c, 4):
+        begin(producer, sink, m.value())
+        producer.send_offsets_to_transaction([TopicPartition(source, 0, m.offset() + 1)], c.consumer_group_metadata(), 30)
+        (producer.commit_transaction if m.value().startswith(b"kept") else producer.abort_transaction)(30)
+    equal(c.committed([TopicPartition(source, 0)], 30)[0].offset, 3, "the group's offset")
+    c.close()
+    equal(values(sink, 2), [b"kept", b"kept too"], "what was committed")
+    equal(values(sink, 4, "read_uncommitted"), [b"kept", b"aborted", b"kept too", b"aborted too"], "what was written")
+
+
+@check("a transaction ends with its timeout, or when another producer takes its id")
+def fenced_transactions():
+    t, txn_id = topic(), name("txn")
+    silent = transactional(name("txn"), **{"transaction.timeout.ms": 5000})
+    begin(silent, t, b"timed out")
+    first = transactional(txn_id)
+    begin(first, t, b"fenced")
+    second = transactional(txn_id)
+    begin(second, t, b"second")
+    second.commit_transaction(30)
+    equal(raises(KafkaException, first.commit_transaction, 30).args[0].code(), KafkaError._FENCED, "error of the first producer")
+    equal(values(t, 1), [b"second"], "what was committed")
+    raises(KafkaException, silent.commit_transaction, 30)
+
+
 run()

@@ -1,0 +1,53 @@
+package harness
+
+import (
+	"errors"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+)
+
+// LaunchKafkaProgram starts a main class of Apache Kafka's, such as a Connect worker, whose argument
+// is a file with the properties. It does not wait for the program to be ready.
+func LaunchKafkaProgram(class string, properties ...string) (*Peer, error) {
+	classpath, err := KafkaClasspath()
+	if err != nil {
+		return nil, err
+	}
+	java, err := exec.LookPath("java")
+	if err != nil {
+		return nil, &NotInstalledError{"Kafka", "java"}
+	}
+	temp, err := os.MkdirTemp("", "polylog-java-")
+	if err != nil {
+		return nil, err
+	}
+	p := &Peer{Name: class[strings.LastIndexByte(class, '.')+1:], temp: temp}
+	settings, logging := filepath.Join(temp, "program.properties"), filepath.Join(temp, "log4j2.properties")
+	err = errors.Join(
+		os.WriteFile(settings, []byte(strings.Join(properties, "\n")), 0o600), os.WriteFile(logging, []byte(kafkaLogging), 0o600),
+	)
+	if err == nil {
+		p.main, err = startProcess(p.Name, filepath.Join(temp, "out"), nil, []string{
+			java, "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xmx512m", "-Dlog4j2.configurationFile=" + logging, "-cp", classpath, class, settings,
+		})
+	}
+	if err != nil {
+		return nil, errors.Join(err, os.RemoveAll(temp))
+	}
+	return p, nil
+}
+
+// Crash kills a Kafka or one of its programs, and starts it again as before. It does not wait for
+// it to be ready.
+func (p *Peer) Crash() error {
+	if err := p.main.kill(); err != nil {
+		return err
+	}
+	again, err := startProcess(p.Name, p.main.log, nil, p.main.cmd.Args)
+	if err == nil {
+		p.main = again
+	}
+	return err
+}
