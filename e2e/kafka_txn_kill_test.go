@@ -256,9 +256,6 @@ func TestKafkaTransactionsAreWholeAcrossKillsOfThreeNodes(t *testing.T) {
 func TestTheTransactionCheckerPassesOnApacheKafka(t *testing.T) {
 	seed.Soak(t)
 	kafka, err := harness.LaunchKafka("transaction.state.log.num.partitions=2")
-	if errors.As(err, new(*harness.NotInstalledError)) {
-		t.Skip(err)
-	}
 	must(t, err)
 	t.Cleanup(func() { must(t, kafka.Close()) })
 	k := checkerOf(t, []*harness.Broker{{Kafka: kafka.Address}})

@@ -25,6 +25,7 @@ func (g *Gateway) newAMQP() (*amqp.Server, error) {
 	o.Store, o.Router, o.Queues, o.Logins = g.store, g.views.router, g.views.queues, g.views.logins
 	o.Version, o.Now, o.Logger = g.opts.Version, g.now, partLogger(g.log, "amqp")
 	o.Clients = &g.clients
+	o.Quotas = g.views.quotas
 	if g.node != nil {
 		o.Epoch = g.node.Epoch()
 	}

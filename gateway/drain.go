@@ -97,6 +97,9 @@ func (g *Gateway) Close() error {
 		if err := v.queues.Close(ctx); err != nil {
 			g.log.Warn("after the next start, waiting messages will be marked as redelivered", zap.Error(err))
 		}
+		if err := v.epochs.Close(ctx); err != nil {
+			g.log.Warn("the next start will begin a new leader epoch", zap.Error(err))
+		}
 	}
 	var err error
 	switch {

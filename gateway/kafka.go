@@ -27,14 +27,15 @@ func kafkaOptions(c *config.Config) kafka.Options {
 func (g *Gateway) newKafka() *kafka.Server {
 	o := g.plan.kafka
 	o.Store, o.Topics, o.Groups, o.Producers = g.store, g.views.topics, g.views.groups, g.views.producers
-	o.Gate, o.Router, o.Transactions = g.views.queues, g.views.router, g.newTransactions()
+	o.Gate, o.Router, o.Transactions = g.views.queues, g.views.router, g.views.transactions
+	o.Quotas, o.Epochs, o.CleanerBackoff = g.views.quotas, g.views.epochs, g.plan.retention
 	o.ClusterID, o.Advertise, o.Now, o.Logger = g.views.cluster, g.advertiser(), g.now, partLogger(g.log, "kafka")
 	o.Logins, o.Anonymous, o.Clients = g.views.logins, g.admitsAnonymousKafka, &g.clients
 	o.Vhost = func(conn net.Conn) string { return g.plan.kafkaAuth.vhosts.Of(g.kafkaListenerOf(conn).kafka.Name) }
 	o.Dir, _ = filepath.Abs(g.opts.Config.Data) // it is only shown
 	if g.node != nil {
 		o.NodeID, o.Brokers, o.Quorum = g.brokerID(), g.brokers, g.kafkaQuorum
-		o.LeaderEpoch = func() int32 { return int32(g.node.Generation()) }
+		o.LeaderEpoch = func() int32 { return g.views.epochs.Current() + int32(g.node.Generation()) }
 	}
 	return kafka.New(o)
 }

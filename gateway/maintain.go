@@ -8,6 +8,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/quota"
 )
 
 const (
@@ -55,6 +56,7 @@ func (g *Gateway) maintain(ctx context.Context) (failed <-chan error) {
 		g.loop(ctx, "ending anonymous access to Kafka", g.closeKafkaWhenUsed())
 	}
 	if g.node != nil {
+		g.loop(ctx, "following the quotas", func(context.Context) (time.Duration, error) { return quota.Step, g.views.quotas.Refresh() })
 		g.loops.Go(func() { g.mindMembers(ctx) })
 		g.loop(ctx, "following the queue changes of other nodes", func(ctx context.Context) (time.Duration, error) {
 			return 0, g.views.queues.Follow(ctx)

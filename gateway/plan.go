@@ -14,6 +14,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/session"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
+	"github.com/polylog-broker/polylog/viewlayer/transaction"
 )
 
 // plan is what a configuration decides, in the words of the code that does it. What only the running process knows (the open log, clocks, connections) is filled in later.
@@ -32,6 +33,7 @@ type plan struct {
 	stall     time.Duration
 	groups    group.Options
 	producers group.ProducerOptions
+	txns      transaction.Options
 	amqp      amqp.Options
 	kafka     kafka.Options
 	kafkaAuth kafkaAuthPlan
@@ -82,6 +84,7 @@ func newPlan(c *config.Config) *plan {
 		retention: c.Retain.Interval,
 		queues:    queueOptions(c),
 		groups:    groupOptions(c),
+		txns:      transaction.Options{TimeoutMax: c.Kafka.TransactionMax, IDExpiry: c.Kafka.TransactionalIDs},
 		producers: group.ProducerOptions{Expiry: c.Kafka.Producers, OffsetsKept: c.Kafka.Batches},
 		http:      httpPlan{c.HTTP.Listen, c.Source("http.listen"), c.HTTP.Pprof},
 		https:     httpPlan{addr: c.HTTP.ListenTLS, source: c.Source("http.listen_tls")},

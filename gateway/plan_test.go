@@ -29,8 +29,9 @@ var others = settings{
 	"kafka.listen": ":2", "kafka.advertise": "there:3", "kafka.node_id": "14", "kafka.connections": "15", "kafka.auto_create_topics": "false", "kafka.partitions": "16",
 	"kafka.request_max": "17MiB", "kafka.other_request_max": "18MiB", "kafka.response_max": "19MiB", "kafka.message_max": "20KiB", "kafka.in_flight": "21",
 	"kafka.connection_memory": "22MiB", "kafka.decoding_memory": "23MiB", "kafka.fetch_sessions": "24", "kafka.idle_timeout": "0s", "kafka.stall_timeout": "25s", "kafka.producer_retention": "2m",
-	"kafka.producer_batches": "35",
-	"http.listen":            ":4", "http.pprof": "true", "limits.connections": "26", "queue.requeue": "tail",
+	"kafka.producer_batches":        "35",
+	"kafka.transaction_timeout_max": "76s", "kafka.transactional_id_retention": "77m",
+	"http.listen": ":4", "http.pprof": "true", "limits.connections": "26", "queue.requeue": "tail",
 	"queue.counter_headers":     "always",
 	"queue.ack_policy":          "until-read",
 	"group.session_timeout_min": "27ms", "group.session_timeout_max": "28m", "group.initial_delay": "0s", "group.groups_max": "36", "group.members_max": "29", "group.metadata_max": "30B",
@@ -96,7 +97,7 @@ func TestEveryBoundOfTheCodeHasAKey(t *testing.T) {
 	t.Parallel()
 	p := newPlan(config.Default())
 	for name, options := range map[string]any{
-		"logstore": p.store, "topic": p.topics, "group": p.groups, "producers": p.producers, "kafka": p.kafka.Limits, "amqp": p.amqp.Limits, "cluster": p.cluster,
+		"logstore": p.store, "topic": p.topics, "group": p.groups, "producers": p.producers, "transactions": p.txns, "kafka": p.kafka.Limits, "amqp": p.amqp.Limits, "cluster": p.cluster,
 		"mqtt": p.mqtt.Limits, "sessions": p.sessions.Limits,
 	} {
 		v := reflect.ValueOf(options)

@@ -23,12 +23,20 @@ func (v *views) attachReaders() {
 	})
 }
 
+// retentionPause returns retention.interval, unless a Kafka client has changed it.
+func (g *Gateway) retentionPause() time.Duration {
+	if g.kafka != nil {
+		return g.kafka.CleanerBackoff()
+	}
+	return g.plan.retention
+}
+
 // maintainRetention starts the loops that remove old records, settled records and abandoned topics.
 func (g *Gateway) maintainRetention(ctx context.Context) {
 	v, defaults := g.views, g.plan.topics
 	g.loop(ctx, "retention", g.ifLeading(func(ctx context.Context) (time.Duration, error) {
 		err := v.topics.SweepRetention(ctx, defaults)
-		return g.plan.retention, errors.Join(err, v.queues.RemoveAbandoned(ctx, defaults, v.groups.Readers))
+		return g.retentionPause(), errors.Join(err, v.queues.RemoveAbandoned(ctx, defaults, v.groups.Readers))
 	}))
 	g.loop(ctx, "removing settled records", g.ifLeading(v.queues.NewSettledSweeper(defaults, g.plan.retention).Round))
 	g.maintainTransactions(ctx)

@@ -6,19 +6,18 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/transaction"
 )
 
-// newTransactions returns a coordinator of Kafka's transactions. All their state is in the log, so
-// each user may have its own.
-func (g *Gateway) newTransactions() *transaction.Coordinator {
-	return transaction.New(transaction.Options{
-		Store: g.store, Topics: g.views.topics, Producers: g.views.producers,
-		Now: g.now, NewID: randomText, Logger: partLogger(g.log, "transactions"),
-	})
+// openTransactions makes the coordinator of Kafka's transactions.
+func (g *Gateway) openTransactions() {
+	o := g.plan.txns
+	o.Store, o.Topics, o.Producers = g.store, g.views.topics, g.views.producers
+	o.Now, o.NewID, o.Logger = g.now, randomText, partLogger(g.log, "transactions")
+	g.views.transactions = transaction.New(o)
 }
 
 // maintainTransactions runs without a Kafka listener too, because an open transaction holds up the
 // consumers of every protocol.
 func (g *Gateway) maintainTransactions(ctx context.Context) {
-	c := g.newTransactions()
+	c := g.views.transactions
 	g.loop(ctx, "aborting overdue transactions", g.ifLeading(c.AbortOverdue))
 	g.loop(ctx, "forgetting transactions", g.ifLeading(c.Expire))
 }

@@ -11,11 +11,14 @@ import (
 	"github.com/polylog-broker/polylog/gateway/auth"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/delay"
+	"github.com/polylog-broker/polylog/viewlayer/epoch"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
+	"github.com/polylog-broker/polylog/viewlayer/quota"
 	"github.com/polylog-broker/polylog/viewlayer/session"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
+	"github.com/polylog-broker/polylog/viewlayer/transaction"
 )
 
 // views are what the log's content means to clients.
@@ -28,9 +31,12 @@ type views struct {
 	sessions *session.View
 	delays   *delay.Scheduler
 	// producers are those of Kafka that may send a batch twice.
-	producers *group.Producers
-	wake      chan struct{} // has a value when the groups' timers are due earlier than they said
-	cluster   string        // the name of the data, for as long as there is any
+	producers    *group.Producers
+	transactions *transaction.Coordinator
+	quotas       *quota.Table
+	epochs       *epoch.Epochs
+	wake         chan struct{} // has a value when the groups' timers are due earlier than they said
+	cluster      string        // the name of the data, for as long as there is any
 }
 
 // openViews opens the views. The views are pure: clock, randomness and goroutines are given to them here.
@@ -44,6 +50,12 @@ func (g *Gateway) openViews(ctx context.Context) (err error) {
 		return fmt.Errorf("users: %w", err)
 	}
 	v.topics = topic.Open(topic.Options{Store: g.store, Now: g.now, NewID: randomID, Logger: partLogger(g.log, "topics")})
+	if v.epochs, err = epoch.Open(ctx, g.store, v.topics, g.plan.store.Sync != logstore.SyncAlways); err != nil {
+		return fmt.Errorf("leader epochs: %w", err)
+	}
+	if v.quotas, err = quota.Open(quota.Options{Store: g.store, Now: g.now, AfterFunc: time.AfterFunc}); err != nil {
+		return fmt.Errorf("quotas: %w", err)
+	}
 	v.router, err = exchange.Open(ctx, exchange.Options{Topics: v.topics, NewID: randomID, Logger: partLogger(g.log, "exchanges")})
 	if err != nil {
 		return fmt.Errorf("exchanges: %w", err)
@@ -83,6 +95,7 @@ func (g *Gateway) openViews(ctx context.Context) (err error) {
 	if v.producers, err = group.NewProducers(p); err != nil {
 		return fmt.Errorf("producers: %w", err)
 	}
+	g.openTransactions()
 	g.openDelays()
 	g.openSessions()
 	v.attachReaders()

@@ -62,7 +62,7 @@ part() {
 	random) CGO_ENABLED=1 go test -count=1 -timeout 60m -race -skip ScalesTo $(go list ./... | grep -v /e2e) ;;
 	fuzz) FUZZTIME=$((share / $(grep -rhE --include='*_test.go' '^func Fuzz' . | wc -l) + 1))s scripts/fuzz.sh ;;
 	upgrade) go test -count=1 -timeout 30m -run 'RollingUpgrade|GoInstalls' ./e2e ;;
-	peers) go test -count=1 -p 1 -run 'Peers|TransactionChecker' ./e2e/harness ./e2e ;;
+	peers) scripts/peers.sh kafka && go test -count=1 -p 1 -run 'Peers|TransactionChecker' ./e2e/harness ./e2e ;;
 	esac
 }
 

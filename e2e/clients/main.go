@@ -92,6 +92,7 @@ var programs = []program{
 	{"kafka's tools for security", needKafka | needCommands, []string{bash, "e2e/clients/java/kafka_security.sh"}},
 	{"groups: java", needKafka, []string{bash, "e2e/clients/java/kafka_groups.sh"}},
 	{"groups: confluent-kafka", needKafka, []string{python, "e2e/clients/python/confluent_groups.py"}},
+	{"java: transactions, streams, admin scripts", needKafka, []string{bash, "e2e/clients/java/run.sh", "e2e/clients/java/Transactions.java"}},
 	{"kafkajs", needKafka, []string{node, "e2e/clients/node/kafkajs_client.js"}},
 	{"confluent-kafka", needKafka, []string{python, "e2e/clients/python/confluent_client.py"}},
 	{"celery", needAMQP, []string{python, "e2e/clients/python/celery_client.py"}},

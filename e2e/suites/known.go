@@ -33,14 +33,10 @@ var amqp091Known = map[string]string{
 const (
 	wantsDocker  = "it starts and stops brokers with docker compose"
 	wantsCluster = "it wants several brokers"
-	noAdmin      = "this request is not served yet"
 )
 
 var saramaKnown = map[string]string{
-	"TestFuncAdminQuotas":                      noAdmin + ": DescribeClientQuotas, AlterClientQuotas",
 	"TestFuncAdminDescribeLogDirs":             wantsCluster,
-	"TestFuncAdminIncrementalAlterConfigs":     noAdmin + ": IncrementalAlterConfigs of a broker",
-	"TestFuncAdminUpdateFeatures":              noAdmin + ": UpdateFeatures",
 	"TestFuncTxnProduceWithBrokerFailure":      wantsDocker,
 	"TestFuncAdminListConsumerGroupOffsets":    wantsDocker,
 	"TestFuncIdempotentBufferedSequence":       wantsDocker,

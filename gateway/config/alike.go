@@ -9,6 +9,7 @@ var alike = []string{
 	"cluster.replicas", "cluster.stream_bytes", "cluster.backlog_bytes", "cluster.gone_after",
 	"queue.ack_policy", "retention.time", "retention.bytes", "retention.tombstones", "group.offsets_retention",
 	"kafka.auto_create_topics", "kafka.partitions", "kafka.producer_retention",
+	"kafka.transaction_timeout_max", "kafka.transactional_id_retention",
 	"mqtt.partitions", "mqtt.session_expiry_max", "queue.requeue", "vhosts",
 	"mqtt.backlog_time", "mqtt.backlog_bytes", "mqtt.backlog_records", "mqtt.rules",
 }

@@ -125,6 +125,9 @@ type Kafka struct {
 	LoginTimeout time.Duration
 	Producers    time.Duration // how long an idempotent producer is remembered
 	Batches      int           // of them in memory
+
+	TransactionMax   time.Duration // the longest timeout of a transaction
+	TransactionalIDs time.Duration // how long an unused transactional id is remembered
 }
 
 // MQTT configures the MQTT front-end.
@@ -254,6 +257,7 @@ func Default() *Config {
 			Listen: "127.0.0.1:9092", Anonymous: "auto", NodeID: 1, Connections: 10_000, AutoCreate: true, Partitions: 1, RequestMax: 100 << 20, OtherMax: 4 << 20,
 			ResponseMax: 55 << 20, MessageMax: 1<<20 + 12, InFlight: 1000, Memory: 128 << 20, Decoding: 1 << 30, Sessions: 1000, IdleTimeout: 10 * time.Minute,
 			StallTime: time.Minute, LoginTimeout: 10 * time.Second, Producers: day, Batches: 16 << 10,
+			TransactionMax: 15 * time.Minute, TransactionalIDs: 7 * day,
 		},
 		MQTT: MQTT{
 			Listen: "127.0.0.1:1883", Anonymous: "local", Connections: 10_000, Partitions: 1, PacketMax: 16 << 20, ReceiveMax: 1024,

@@ -234,6 +234,13 @@ kafka:
   # after that time is stored twice.
   # Allowed: 1m to 36500d.
   producer_retention: 24h
+  # The longest transaction timeout that a producer may ask for. An open transaction holds up the consumers of
+  # its partitions for that long.
+  # Allowed: 1s to 24d.
+  transaction_timeout_max: 15m
+  # How long an unused transactional id is remembered. Its producer must initialize again after that time.
+  # Allowed: 1m to 36500d.
+  transactional_id_retention: 7d
   # How many recent batches of idempotent producers are cached, so that a duplicate is answered without reading
   # the log.
   # Allowed: 1 to 16777216.

@@ -159,6 +159,10 @@ func (c *Config) settings() []setting {
 			"How long a connection may stall in the middle of a request, or leave a response unread, before it is closed."},
 		{"kafka.producer_retention", duration{to: &c.Kafka.Producers, min: time.Minute, max: century},
 			"How long a partition remembers an idempotent producer that does not write to it. A batch that is sent again after that time is stored twice."},
+		{"kafka.transaction_timeout_max", duration{to: &c.Kafka.TransactionMax, min: time.Second, max: 24 * day},
+			"The longest transaction timeout that a producer may ask for. An open transaction holds up the consumers of its partitions for that long."},
+		{"kafka.transactional_id_retention", duration{to: &c.Kafka.TransactionalIDs, min: time.Minute, max: century},
+			"How long an unused transactional id is remembered. Its producer must initialize again after that time."},
 		{"kafka.producer_batches", number{&c.Kafka.Batches, 1, 1 << 24},
 			"How many recent batches of idempotent producers are cached, so that a duplicate is answered without reading the log."},
 

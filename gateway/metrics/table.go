@@ -13,6 +13,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
+	"github.com/polylog-broker/polylog/viewlayer/transaction"
 )
 
 // Kind says how a figure moves.
@@ -41,6 +42,9 @@ type Snapshot struct {
 	MQTT      *mqtt.Figures
 	Cluster   *cluster.Figures
 	TLS       TLS
+
+	Transactions transaction.Metrics
+	QuotaPauses  int64
 }
 
 // Listener is the figures of an open socket.
@@ -264,4 +268,11 @@ var rows = append([]row{
 	ofKafka(Counter, "polylog_kafka_fetches_waited_total", "Fetches that had to wait for records.", func(f *kafka.Figures) int64 { return f.FetchesWaited }),
 	ofKafka(Gauge, "polylog_kafka_fetch_sessions", "Fetch sessions held.", func(f *kafka.Figures) int64 { return f.FetchSessions }),
 	ofKafka(Counter, "polylog_kafka_fetch_sessions_evicted_total", "Fetch sessions that were evicted for others.", func(f *kafka.Figures) int64 { return f.FetchEvictions }),
+	counter("polylog_transactions_committed_total", "Transactions that were committed.", func(s *Snapshot) int64 { return s.Transactions.Committed }),
+	counter("polylog_transactions_aborted_total", "Transactions that their producer, or a new one with its id, has aborted.", func(s *Snapshot) int64 { return s.Transactions.Aborted }),
+	counter("polylog_transactions_timed_out_total", "Transactions that were aborted after their timeout.", func(s *Snapshot) int64 { return s.Transactions.TimedOut }),
+	gauge("polylog_transactions_open", "Open transactions of the whole cluster.", func(s *Snapshot) int64 { return s.Transactions.Open }),
+	gauge("polylog_transaction_oldest_seconds", "For how long the oldest open transaction has held up consumers.", func(s *Snapshot) int64 { return s.Transactions.OldestMillis / 1000 }),
+	gauge("polylog_transactional_ids", "Transactional ids that have not expired.", func(s *Snapshot) int64 { return s.Transactions.IDs }),
+	counter("polylog_quota_pauses_total", "Times that a connection of any protocol had to pause because of a quota.", func(s *Snapshot) int64 { return s.QuotaPauses }),
 }, slices.Concat(mqttRows, memoryRows, tlsRows)...)

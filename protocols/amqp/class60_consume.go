@@ -9,6 +9,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
+	"github.com/polylog-broker/polylog/viewlayer/quota"
 )
 
 // consume acts on basic.consume. no-local is taken and has no effect, as with RabbitMQ.
@@ -142,6 +143,7 @@ func (ch *channel) get(m *wire.BasicGet) error {
 		return ch.reply(&wire.BasicGetEmpty{})
 	}
 	c.s.counts.got.Add(1)
+	c.charge(quota.Fetch, len(g.content))
 	g.MessageCount = clamp(left)
 	if err := ch.syncAcks(); err != nil {
 		return err

@@ -19,6 +19,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
+	"github.com/polylog-broker/polylog/viewlayer/quota"
 )
 
 // connection is one client. Its reader, the goroutine of Handle, owns all fields but those that say otherwise.
@@ -51,6 +52,9 @@ type connection struct {
 	cutDue       atomic.Bool // the principal has lost the vhost, and a timer will end the connection
 
 	listed stream.Client // see listing.go
+
+	meter     *quota.Meter // set once the vhost is open; any goroutine may use it
+	overQuota []quota.Kind // that the reader has yet to pause for
 
 	channels map[uint16]*channel // changes through show
 	last     *channel            // that the last frame was for
@@ -289,6 +293,9 @@ func (c *connection) serve() error {
 			err = c.take(f)
 		} else if errors.Is(err, errEvents) {
 			err = c.runEvents()
+		}
+		if err == nil && len(c.overQuota) > 0 {
+			err = c.awaitQuota()
 		}
 		if err != nil {
 			var told *wire.FrameError

@@ -10,6 +10,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
+	"github.com/polylog-broker/polylog/viewlayer/quota"
 )
 
 // consumer is one consumer of a channel: the sink of its queue's messages. The queue's goroutine calls it.
@@ -51,6 +52,9 @@ func (c *consumer) Reserve(n int) int {
 	if !c.isAllowed() { // the connection's reader may be too busy to cancel the consumer
 		return 0
 	}
+	if c.isThrottled() {
+		return 0
+	}
 	room := ch.c.out.Room()
 	if room <= 0 {
 		ch.c.starve(c)
@@ -59,7 +63,7 @@ func (c *consumer) Reserve(n int) int {
 			return 0
 		}
 	}
-	return ch.ledger.reserve(c, min(n, 1+room/int(ch.size.Load())))
+	return ch.ledger.reserve(c, min(n, 1+ch.c.meter.Portion(quota.Fetch, room)/int(ch.size.Load())))
 }
 
 // cancel ends the consumer at its queue in the given way, and logs a failure.
@@ -96,6 +100,7 @@ func (c *consumer) Deliver(ds []queue.Delivery) int {
 	size := int64((len(b) - before) / len(ds))
 	ch.size.Store(max(sizeLeast, size, (3*ch.size.Load()+size)/4))
 	ch.c.out.End(b)
+	ch.c.meter.Charge(quota.Fetch, float64(len(b)-before))
 	ch.c.s.counts.delivered.Add(int64(len(ds)))
 	return len(ds)
 }

@@ -66,7 +66,9 @@ func (c *connection) enter(id access.Identity) (err error) {
 	if err != nil {
 		return err
 	}
-	c.identity = id
+	if c.identity = id; c.rights() == nil {
+		c.meter = c.s.o.Quotas.Meter(id.Name)
+	}
 	c.adopt(p)
 	return nil
 }

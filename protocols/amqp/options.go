@@ -13,6 +13,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
+	"github.com/polylog-broker/polylog/viewlayer/quota"
 )
 
 // Authenticator says who may come in. Its methods may be called from any goroutine.
@@ -32,6 +33,7 @@ type Options struct {
 	Logins access.Logins
 	Auth   Authenticator
 	Limits Limits
+	Quotas *quota.Table // nil: no client is throttled
 	// Clients shows the connections to operators, and may refuse one. It may be nil.
 	Clients *stream.Registry
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/quota"
 )
 
 // content is the message that is being received on a channel: method, header, then as much body as was announced.
@@ -142,6 +143,7 @@ func (ch *channel) contentBody(payload []byte) error {
 // published takes a message that is complete.
 func (ch *channel) published(properties, body []byte) error {
 	c, t := ch.c, &ch.content
+	c.charge(quota.Produce, len(t.names)+len(properties)+len(body))
 	properties, err := ch.checkProperties(properties)
 	if err != nil {
 		return err

@@ -13,6 +13,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
+	"github.com/polylog-broker/polylog/viewlayer/quota"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 	"github.com/polylog-broker/polylog/viewlayer/transaction"
 )
@@ -41,6 +42,7 @@ func (c *call) produce() {
 	acks := req.Acks
 	now := c.server.opts.Now()
 	c.conn.retries.expire(now)
+	c.meter.Charge(quota.Produce, float64(len(c.frame.bytes)))
 	parts := c.checkProduce(req, resp, now.UnixMilli())
 	if l := c.conn.successors(); l != nil && acks != 0 { // Without an answer, a refusal would be a loss.
 		l.redirectProduce(parts, resp)

@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/polylog-broker/polylog/protocols/kafka/wire"
+	"github.com/polylog-broker/polylog/viewlayer/quota"
 )
 
 // Fetch (1): v4 to v18.
@@ -39,6 +40,7 @@ func (c *call) fetch() {
 		call: c, minBytes: int(req.MinBytes), maxBytes: min(int(req.MaxBytes), c.server.opts.Limits.ResponseBytes),
 		reader: fetchReader{conn: c.conn, version: c.version, noEmptyBatch: misreadsEmptyBatch(req), committed: req.IsolationLevel == readCommitted},
 	}
+	f.maxBytes = c.meter.Portion(quota.Fetch, f.maxBytes)
 	if code := f.begin(req); code != codeNone {
 		f.respond(&wire.FetchResponse{ErrorCode: code})
 		return
@@ -239,6 +241,7 @@ func (f *fetch) answer() {
 	f.reader.remember(f.targets, f.results)
 	f.reader.noteMisses(f.results)
 	c.server.figures.fetchedBytes.Add(int64(f.reader.bytes))
+	c.meter.Charge(quota.Fetch, float64(f.reader.bytes))
 	f.respond(resp)
 	c.conn.accounts.fetching.Release() // the connection counts the answer from here on
 	<-c.conn.fetching
@@ -246,7 +249,7 @@ func (f *fetch) answer() {
 
 // respond encodes the answer around the records and sends it.
 func (f *fetch) respond(resp *wire.FetchResponse) {
-	resp.Correlation = f.call.correlation
+	resp.Correlation, resp.ThrottleMillis = f.call.correlation, f.call.throttleMillis()
 	head := answerBuffers.Get().(*[]byte)
 	var parts [][]byte
 	*head, parts = resp.Encode(f.call.version, (*head)[:0], nil)

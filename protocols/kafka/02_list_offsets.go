@@ -142,7 +142,7 @@ func (c *call) fillOffset(name string, rp *kmsg.ListOffsetsRequestTopicPartition
 	case !found || committed && out.Timestamp >= 0 && out.Offset >= end: // a record was found by time
 		out.Offset, out.Timestamp = -1, -1
 	default:
-		out.LeaderEpoch = leaderEpoch
+		out.LeaderEpoch = c.server.opts.Epochs.Of(sh).At(out.Offset)
 	}
 	if c.version == 0 && err == nil && rp.MaxNumOffsets > 0 {
 		out.OldStyleOffsets = []int64{out.Offset}

@@ -14,6 +14,14 @@ var features = []kmsg.ApiVersionsResponseSupportedFeature{
 // withTransactions are the features that are on once transactions are served: KIP-890.
 var withTransactions = []kmsg.ApiVersionsResponseFinalizedFeature{{Name: "transaction.version", MinVersionLevel: 2, MaxVersionLevel: 2}}
 
+// finalizedFeatures returns the features that are on.
+func (s *Server) finalizedFeatures() []kmsg.ApiVersionsResponseFinalizedFeature {
+	if s.servesTransactions() {
+		return withTransactions
+	}
+	return nil
+}
+
 // apiVersions answers with the table.
 func (c *call) apiVersions() {
 	req := c.req.(*kmsg.ApiVersionsRequest)
@@ -25,8 +33,8 @@ func (c *call) apiVersions() {
 	}
 	c.conn.setSoftware(req.ClientSoftwareName, req.ClientSoftwareVersion)
 	resp.ApiKeys, resp.FinalizedFeaturesEpoch = c.server.table.versions(), 0
-	if c.server.servesTransactions() {
-		resp.FinalizedFeatures, resp.FinalizedFeaturesEpoch = withTransactions, 1
+	if resp.FinalizedFeatures = c.server.finalizedFeatures(); resp.FinalizedFeatures != nil {
+		resp.FinalizedFeaturesEpoch = 1
 	}
 	if c.version >= 4 { // older clients fail on level 0
 		resp.SupportedFeatures = features

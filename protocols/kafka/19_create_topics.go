@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/quota"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -90,6 +91,7 @@ func (c *call) createTopic(rt *kmsg.CreateTopicsRequestTopic, out *kmsg.CreateTo
 	}
 	if t != nil {
 		out.TopicID = t.ID
+		c.meter.Charge(quota.Partitions, float64(wish.partitions))
 	}
 	out.NumPartitions, out.ReplicationFactor = int32(wish.partitions), int16(len(ids))
 	for _, cf := range c.server.topicConfigs(topic.Spec{AckPolicy: topic.Retain, Config: wish.config}.Preview()) {

@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/quota"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -60,6 +61,8 @@ func (c *call) deleteTopics() {
 			if err := c.server.opts.Topics.Delete(c.conn.ctx, topics[i]); err != nil {
 				out := &resp.Topics[i]
 				out.ErrorCode, out.ErrorMessage = adminCode(err), errorMessage(err)
+			} else {
+				c.meter.Charge(quota.Partitions, float64(len(topics[i].Shards)))
 			}
 		})
 		c.respond(resp)

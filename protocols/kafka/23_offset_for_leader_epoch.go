@@ -12,7 +12,7 @@ import (
 // v1 answers with the epoch, v2 has the epoch that the client knows (KIP-320), v3 the replica that asks, v4 is flexible. Consumers ask it after a change of leader, to
 // see whether records that they have read were taken back.
 
-// offsetForLeaderEpoch answers where an epoch ends. All records have the same epoch, which goes on.
+// offsetForLeaderEpoch answers where an epoch ends.
 func (c *call) offsetForLeaderEpoch() {
 	req := c.req.(*kmsg.OffsetForLeaderEpochRequest)
 	resp := req.ResponseKind().(*kmsg.OffsetForLeaderEpochResponse)
@@ -60,7 +60,8 @@ func (c *call) fillEpochEnd(name string, rp *kmsg.OffsetForLeaderEpochRequestTop
 	if out.ErrorCode = c.server.checkEpoch(rp.CurrentLeaderEpoch); out.ErrorCode != codeNone {
 		return
 	}
-	if rp.LeaderEpoch == leaderEpoch || rp.LeaderEpoch > leaderEpoch && c.server.isClustered() {
-		out.LeaderEpoch, out.EndOffset = leaderEpoch, b.next
+	epochs := c.server.opts.Epochs
+	if asked := rp.LeaderEpoch; asked >= 0 && (asked <= epochs.Current() || c.server.isClustered()) {
+		out.LeaderEpoch, out.EndOffset = min(asked, epochs.Current()), epochs.Of(sh).EndOf(asked, b.next)
 	}
 }

@@ -24,6 +24,7 @@ type config struct {
 	standard    string // the value of a topic that has none of its own
 	synonym     string // the broker setting that standard comes from; may be empty
 	about       string
+	dynamic     kmsg.ConfigSource // of a broker's setting that a client has changed
 }
 
 var configTypes = [...]kmsg.ConfigType{
@@ -51,7 +52,7 @@ func (s *Server) brokerConfigs(brokers int) []config {
 	number := func(name string, n int, about string) config {
 		return config{name: name, value: strconv.Itoa(n), kind: kmsg.ConfigTypeInt, about: about}
 	}
-	return []config{
+	all := []config{
 		{name: "auto.create.topics.enable", value: strconv.FormatBool(s.opts.AutoCreate), kind: kmsg.ConfigTypeBoolean, about: "Whether a topic is made when a client asks for one that does not exist."},
 		number("broker.id", int(s.opts.NodeID), "The broker's number."),
 		number("default.replication.factor", brokers, "Every broker has all of the one log."),
@@ -60,6 +61,10 @@ func (s *Server) brokerConfigs(brokers int) []config {
 		number("num.partitions", s.opts.Partitions, "How many partitions a topic gets that is made without saying how many."),
 		number("socket.request.max.bytes", l.RequestBytes, "The largest request."),
 	}
+	if s.opts.CleanerBackoff > 0 {
+		all = append(all, s.backoffConfig(s.brokerName()))
+	}
+	return all
 }
 
 // Where a value comes from.
@@ -120,18 +125,23 @@ func (c *call) configsOf(rr *kmsg.DescribeConfigsRequestResource) ([]config, err
 			return nil, err
 		}
 		return c.server.topicConfigs(t), nil
-	case rr.ResourceType == resourceBroker && rr.ResourceName == "": // what is set for all brokers at run time: nothing can be
+	case rr.ResourceType == resourceBroker && rr.ResourceName == "": // what clients have set for all brokers
+		if cf := c.server.backoffConfig(""); cf.dynamic != 0 {
+			return []config{cf}, nil
+		}
 		return nil, nil
-	case rr.ResourceType == resourceBroker && rr.ResourceName == strconv.Itoa(int(c.server.opts.NodeID)):
+	case rr.ResourceType == resourceBroker && rr.ResourceName == c.server.brokerName():
 		return c.server.brokerConfigs(len(c.server.brokers(c.conn.net))), nil
 	case rr.ResourceType == resourceBroker:
-		return nil, &wishError{codeInvalidRequest, fmt.Sprintf("this broker is %d, not %q; ask that one", c.server.opts.NodeID, rr.ResourceName)}
+		return nil, c.server.otherBroker(rr.ResourceName)
 	}
 	return nil, &wishError{codeInvalidRequest, fmt.Sprintf("resources of type %d have no configurations here; topics (2) and brokers (4) have", rr.ResourceType)}
 }
 
 func (cf *config) source() kmsg.ConfigSource {
 	switch {
+	case cf.dynamic != 0:
+		return cf.dynamic
 	case !cf.ofTopic:
 		return sourceBroker
 	case cf.set:
@@ -144,7 +154,7 @@ func (cf *config) source() kmsg.ConfigSource {
 // read-only, because MirrorMaker would leave them out of the topic's copy.
 func (cf *config) describe(req *kmsg.DescribeConfigsRequest) kmsg.DescribeConfigsResponseResourceConfig {
 	out := kmsg.NewDescribeConfigsResponseResourceConfig()
-	out.Name, out.Value, out.ReadOnly, out.ConfigType = cf.name, &cf.value, !cf.ofTopic, cf.kind
+	out.Name, out.Value, out.ReadOnly, out.ConfigType = cf.name, &cf.value, !cf.ofTopic && cf.name != backoffName, cf.kind
 	out.Source, out.IsDefault = cf.source(), cf.source() == sourceDefault
 	if req.IncludeSynonyms && cf.set {
 		out.ConfigSynonyms = append(out.ConfigSynonyms, kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{Name: cf.name, Value: &cf.value, Source: sourceTopic})

@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/quota"
 )
 
 // CreatePartitions (37): v0 to v3.
@@ -33,7 +34,7 @@ func (c *call) createPartitions() {
 			if count[rt.Topic] > 1 {
 				err = &wishError{codeInvalidRequest, "the request has the topic more than once"}
 			} else if err == nil {
-				err = c.conn.grow(rt, brokers, req.ValidateOnly)
+				err = c.grow(rt, brokers, req.ValidateOnly)
 			}
 			out.Topic, out.ErrorCode, out.ErrorMessage = rt.Topic, adminCode(err), errorMessage(err)
 		})
@@ -41,8 +42,8 @@ func (c *call) createPartitions() {
 	})
 }
 
-func (c *connection) grow(rt *kmsg.CreatePartitionsRequestTopic, brokers []int32, validateOnly bool) error {
-	t, err := c.findManaged(access.Alter, rt.Topic)
+func (c *call) grow(rt *kmsg.CreatePartitionsRequestTopic, brokers []int32, validateOnly bool) error {
+	t, err := c.conn.findManaged(access.Alter, rt.Topic)
 	if err != nil {
 		return err
 	}
@@ -50,7 +51,8 @@ func (c *connection) grow(rt *kmsg.CreatePartitionsRequestTopic, brokers []int32
 	if err := topics.CheckGrowth(t, partitions); err != nil {
 		return err
 	}
-	if added := partitions - len(t.Shards); rt.Assignment != nil && len(rt.Assignment) != added {
+	added := partitions - len(t.Shards)
+	if rt.Assignment != nil && len(rt.Assignment) != added {
 		return &wishError{codeInvalidReplicaAssignment, fmt.Sprintf("%d partitions are added, but %d are assigned", added, len(rt.Assignment))}
 	}
 	for i, a := range rt.Assignment {
@@ -61,5 +63,6 @@ func (c *connection) grow(rt *kmsg.CreatePartitionsRequestTopic, brokers []int32
 	if validateOnly {
 		return nil
 	}
-	return topics.Grow(c.ctx, t, partitions)
+	c.meter.Charge(quota.Partitions, float64(added))
+	return topics.Grow(c.conn.ctx, t, partitions)
 }

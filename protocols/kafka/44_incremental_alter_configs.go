@@ -47,7 +47,7 @@ func (c *call) alterAll(resources []kmsg.IncrementalAlterConfigsRequestResource,
 		if count[resource{rr.ResourceType, rr.ResourceName}] > 1 {
 			err = &wishError{codeInvalidRequest, "the request has the resource more than once"}
 		} else if err == nil {
-			err = c.conn.alter(rr, how)
+			err = c.alter(rr, how)
 		}
 		out.ResourceType, out.ResourceName = rr.ResourceType, rr.ResourceName
 		out.ErrorCode, out.ErrorMessage = adminCode(err), errorMessage(err)
@@ -55,15 +55,20 @@ func (c *call) alterAll(resources []kmsg.IncrementalAlterConfigsRequestResource,
 	return results
 }
 
-func (c *connection) alter(rr *kmsg.IncrementalAlterConfigsRequestResource, how alteration) error {
-	if rr.ResourceType != resourceTopic {
-		return &wishError{codeInvalidRequest, "only the settings of topics can be changed while the broker runs"}
-	}
-	changes, err := changesOf(rr.Configs)
-	if err != nil {
+func (c *call) alter(rr *kmsg.IncrementalAlterConfigsRequestResource, how alteration) error {
+	switch changes, err := changesOf(rr.Configs); {
+	case err != nil:
 		return err
+	case rr.ResourceType == resourceTopic:
+		return c.conn.alterTopic(rr.ResourceName, changes, how)
+	case rr.ResourceType == resourceBroker:
+		return c.alterBroker(rr.ResourceName, changes, how)
 	}
-	t, err := c.findManaged(access.Alter, rr.ResourceName)
+	return &wishError{codeInvalidRequest, fmt.Sprintf("resources of type %d have no settings that can be changed", rr.ResourceType)}
+}
+
+func (c *connection) alterTopic(name string, changes []topic.Change, how alteration) error {
+	t, err := c.findManaged(access.Alter, name)
 	if err != nil {
 		return err
 	}

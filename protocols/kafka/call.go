@@ -6,7 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/quota"
 )
 
 // call is one request on its way to an answer. Its place in the connection's queue is the place of its answer.
@@ -19,15 +19,16 @@ type call struct {
 	server  *Server
 	conn    *connection
 	api     *api
+	meter   *quota.Meter
 	version int16
 	req     kmsg.Request
 
 	correlation int32
-	badRecords  int                // that the answer to Produce names
-	nodes       *layout            // of the answer to Metadata
-	frame       *frame             // what req was decoded from; nil: nobody's to give back
-	held        int64              // bytes of the request
-	extents     []*logstore.Extent // of a fetch answer, one for each nil among parts
+	badRecords  int      // that the answer to Produce names
+	nodes       *layout  // of the answer to Metadata
+	frame       *frame   // what req was decoded from; nil: nobody's to give back
+	held        int64    // bytes of the request
+	extents     []extent // of a fetch answer, one for each nil among parts
 
 	// Guarded by conn.mu: the answer.
 	answered bool
@@ -58,6 +59,11 @@ func (c *call) begin(flexible bool) *[]byte {
 // respond answers. The version of resp is set to that of the request.
 func (c *call) respond(resp kmsg.Response) {
 	resp.SetVersion(c.version)
+	if millis := c.throttleMillis(); millis > 0 {
+		if r, can := resp.(kmsg.SetThrottleResponse); can {
+			r.SetThrottle(millis)
+		}
+	}
 	b := c.begin(resp.IsFlexible())
 	*b = resp.AppendTo(*b)
 	binary.BigEndian.PutUint32(*b, uint32(len(*b)-4))

@@ -68,6 +68,7 @@ const (
 	codeResourceNotFound                   int16 = 91
 	codeDuplicateResource                  int16 = 92
 	codeUnacceptableCredential             int16 = 93
+	codeInvalidUpdateVersion               int16 = 95
 	codeUnknownTopicID                     int16 = 100
 	codeTransactionalIDNotFound            int16 = 105
 	codeFetchSessionTopicIDError           int16 = 106

@@ -35,6 +35,7 @@ type connection struct {
 	// clientID is that of the request being handled. It belongs to the reading goroutine: a handler that goes on elsewhere takes it along.
 	clientID string
 	retries  retries
+	throttle throttle
 	accounts accounts
 
 	in       *bufio.Reader
@@ -239,7 +240,7 @@ func (c *connection) readFrame() (*frame, error) {
 	}
 	size := int(int32(binary.BigEndian.Uint32(head)))
 	key := int16(binary.BigEndian.Uint16(head[4:]))
-	if err := c.requireLogin(key); err != nil {
+	if err := cmp.Or(c.requireLogin(key), c.awaitQuota()); err != nil {
 		return nil, err
 	}
 	most := l.SmallRequestBytes
@@ -320,6 +321,7 @@ func (c *connection) handle(f *frame) error {
 	if err != nil {
 		return err
 	}
+	cl.meter = c.meterFor(h.ClientID)
 	c.setClientID(h.ClientID)
 	held, err := c.decode(req, body)
 	if err != nil {
@@ -330,7 +332,7 @@ func (c *connection) handle(f *frame) error {
 	if err := a.needs(cl); err != nil {
 		cl.respondWith(refusal{code(err), *errorMessage(err)})
 	} else {
-		a.handler(cl)
+		cl.run()
 	}
 	return nil
 }

@@ -49,7 +49,7 @@ type fetchMemory struct {
 	small   []byte             // records that were copied together; replaced when it is full
 	blocks  int                // bytes of small and of its predecessors
 
-	extents     []*logstore.Extent
+	extents     []extent
 	piece       int                 // bytes of the buffer that writing the extents takes
 	reservation *budget.Reservation // the connection's
 }
@@ -290,6 +290,7 @@ func (r *fetchReader) records(t *fetchTarget, from int64, res *fetchResult) erro
 		return nil // one batch, too large for what is left; it is the first of a later answer
 	}
 	r.findMiss(t, chunk.Batches[len(chunk.Batches)-1].LastOffset()+1, chunk.Batches, res)
+	r.conn.server.opts.Epochs.Of(res.shard).Stamp(chunk.Batches...)
 	res.records = r.memory.keep(chunk.Batches, size)
 	r.bytes += size
 	r.left -= size

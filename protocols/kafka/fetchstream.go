@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/epoch"
 	"github.com/polylog-broker/polylog/viewlayer/transaction"
 )
 
@@ -17,6 +18,12 @@ const (
 	// for older clients must be read before the answer begins.
 	zstdReadSince = 10
 )
+
+// extent is batches that are streamed, with what gives them their leader epochs.
+type extent struct {
+	*logstore.Extent
+	epochs epoch.History
+}
 
 // stream tries to answer a partition with an extent of at most so many bytes.
 func (r *fetchReader) stream(from int64, most int, res *fetchResult) bool {
@@ -35,7 +42,7 @@ func (r *fetchReader) stream(from int64, most int, res *fetchResult) bool {
 		e.Close()
 		return false
 	}
-	m.extents, m.piece = append(m.extents, e), max(m.piece, e.Piece)
+	m.extents, m.piece = append(m.extents, extent{e, r.conn.server.opts.Epochs.Of(res.shard)}), max(m.piece, e.Piece)
 	res.extent = e
 	r.bytes += e.Bytes
 	r.left -= e.Bytes
@@ -45,7 +52,7 @@ func (r *fetchReader) stream(from int64, most int, res *fetchResult) bool {
 
 // addExtent writes the batches of an extent. The answer's length is already promised, so a failed
 // read ends the connection.
-func (w *answerWriter) addExtent(e *logstore.Extent) error {
+func (w *answerWriter) addExtent(e extent) error {
 	buf := readBuffers.Get().(*logstore.Buffer)
 	defer giveBackBuffer(buf)
 	for {
@@ -56,6 +63,7 @@ func (w *answerWriter) addExtent(e *logstore.Extent) error {
 		if len(batches) == 0 {
 			return err
 		}
+		e.epochs.Stamp(batches...)
 		for _, b := range batches {
 			if err := w.add(b.Bytes()); err != nil {
 				return err

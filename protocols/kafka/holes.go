@@ -60,7 +60,7 @@ func (r *fetchReader) skipTail(t *fetchTarget, next int64, res *fetchResult) {
 		return
 	}
 	empty := record.Empty(t.offset, next-1, -1, nil)
-	record.SetBase(empty.Bytes(), t.offset, leaderEpoch)
+	record.SetBase(empty.Bytes(), t.offset, r.conn.server.opts.Epochs.Of(res.shard).At(next-1))
 	res.records = [][]byte{empty.Bytes()}
 	res.passed = true
 	r.findMiss(t, next, nil, res)

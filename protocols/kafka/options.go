@@ -10,9 +10,11 @@ import (
 	"github.com/polylog-broker/polylog/logstore/logging"
 	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/epoch"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
+	"github.com/polylog-broker/polylog/viewlayer/quota"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 	"github.com/polylog-broker/polylog/viewlayer/transaction"
 )
@@ -31,6 +33,13 @@ type Options struct {
 
 	// Transactions coordinates transactional producers. Without it they are refused.
 	Transactions *transaction.Coordinator
+	// Quotas throttles clients. Without it no quota can be set.
+	Quotas *quota.Table
+	// Epochs gives records their leader epochs. Without it all have epoch 0.
+	Epochs *epoch.Epochs
+	// CleanerBackoff is the pause between two rounds of retention and compaction. If it is set, clients
+	// can change it, and the owner asks Server.CleanerBackoff.
+	CleanerBackoff time.Duration
 
 	// Logins checks who a client is, and holds the rights. Without it there are no logins, and every
 	// client may do everything in its vhost.
@@ -51,7 +60,7 @@ type Options struct {
 	// must go by the same nodes (group.CoordinatorOf).
 	Brokers func(conn net.Conn) []Broker
 	// LeaderEpoch returns a number that grows whenever Brokers changes. Clients follow a redirect only
-	// to a leader with a later epoch than they know. Default: always 0.
+	// to a leader with a later epoch than they know. Default: the current one of Epochs.
 	LeaderEpoch func() int32
 	// Quorum returns the state of the cluster's replicated log. nil: there is only this node.
 	Quorum func(context.Context) (Quorum, error)
@@ -106,7 +115,7 @@ func (o *Options) setDefaults() {
 		o.Defaults = topic.StandardDefaults
 	}
 	if o.LeaderEpoch == nil {
-		o.LeaderEpoch = func() int32 { return leaderEpoch }
+		o.LeaderEpoch = o.Epochs.Current
 	}
 	if o.Anonymous == nil {
 		o.Anonymous = func(net.Conn) bool { return false }

@@ -219,3 +219,31 @@ func TestFeaturesSayWhatIsNotServed(t *testing.T) {
 		}
 	}
 }
+
+func TestTheWidestTopicIsDescribedWholeAndInPages(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t, nil)
+	b.topic("wide", func(s *topic.Spec) { s.Partitions = topic.PartitionsMax })
+	r, pages, paged := b.dial(), 0, 0
+	req := &kmsg.DescribeTopicPartitionsRequest{ResponsePartitionLimit: topic.PartitionsMax}
+	for ; pages == 0 || req.Cursor != nil; pages++ {
+		resp := r.ask(req).(*kmsg.DescribeTopicPartitionsResponse)
+		paged, req.Cursor = paged+len(resp.Topics[0].Partitions), (*kmsg.DescribeTopicPartitionsRequestCursor)(resp.NextCursor)
+	}
+	if whole := len(r.ask(metadataRequest(12, false, "wide")).(*kmsg.MetadataResponse).Topics[0].Partitions); whole != 10_000 || paged != whole || pages != 5 {
+		t.Errorf("Metadata has %d partitions, and %d pages have %d", whole, pages, paged)
+	}
+}
+
+func TestGroupsAreListedByStateAndType(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t, nil)
+	r := b.dial()
+	commitAt5(r, b.topic("t", nil), "idle")
+	for filter, want := range map[[2]string]int{{"Empty", "classic"}: 1, {"Stable", "classic"}: 0, {"Empty", "share"}: 0} {
+		req := &kmsg.ListGroupsRequest{Version: 5, StatesFilter: filter[:1], TypesFilter: filter[1:]}
+		if got := r.ask(req).(*kmsg.ListGroupsResponse).Groups; len(got) != want {
+			t.Errorf("%v: %+v", filter, got)
+		}
+	}
+}

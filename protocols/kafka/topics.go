@@ -11,10 +11,6 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// leaderEpoch is the epoch of all records and offsets. Only the current leader of a partition can
-// have a later one (Options.LeaderEpoch).
-const leaderEpoch int32 = 0
-
 // find returns the topic that the client calls name, if the client has the right on it. The error is
 // an *access.RefusedError whether or not the topic exists. Otherwise it is a *topic.UnknownError if
 // there is no such topic, a *topic.NameError if there can be none, or a *privateError.

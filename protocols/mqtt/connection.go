@@ -12,6 +12,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/protocols/mqtt/wire"
 	"github.com/polylog-broker/polylog/protocols/stream"
+	"github.com/polylog-broker/polylog/viewlayer/quota"
 	"github.com/polylog-broker/polylog/viewlayer/session"
 )
 
@@ -36,6 +37,7 @@ type connection struct {
 	session     atomic.Pointer[session.Session]
 	client      string
 	account     account
+	meter       *quota.Meter  // the session uses it too
 	method      string        // of enhanced authentication
 	patience    time.Duration // one and a half times the keep alive
 	expiry      uint32        // of the session, in seconds
@@ -126,7 +128,9 @@ func (c *connection) handleBuffered() (size int, err error) {
 		}
 		c.heard = true
 		c.server.packetsRead.Add(1)
-		err = c.handle(f)
+		if err = c.handle(f); err == nil && f.Type == wire.PUBLISH && c.meter.Charge(quota.Produce, float64(size)) {
+			err = c.awaitQuota()
+		}
 	}
 	if err == nil {
 		c.wake()

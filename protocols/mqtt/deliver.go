@@ -3,6 +3,7 @@ package mqtt
 import (
 	"github.com/polylog-broker/polylog/protocols/mqtt/wire"
 	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/quota"
 	"github.com/polylog-broker/polylog/viewlayer/session"
 )
 
@@ -19,7 +20,7 @@ type outgoing struct {
 }
 
 // HasRoom implements session.Sink.
-func (c *connection) HasRoom() bool { return c.out.Room() > 0 }
+func (c *connection) HasRoom() bool { return c.out.Room() > 0 && !c.isThrottled() }
 
 // Send implements session.Sink.
 func (c *connection) Send(d session.Delivery) bool {
@@ -35,6 +36,7 @@ func (c *connection) Send(d session.Delivery) bool {
 	if size > c.packetMax {
 		return false
 	}
+	c.meter.Charge(quota.Fetch, float64(size))
 	if o.aliasesMax > 0 && size+aliasBytes <= c.packetMax {
 		o.abbreviate(&p)
 	}

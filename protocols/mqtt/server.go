@@ -12,6 +12,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/logging"
 	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/quota"
 	"github.com/polylog-broker/polylog/viewlayer/session"
 )
 
@@ -45,6 +46,7 @@ type Options struct {
 	Near      func(net.Addr) bool // reports further addresses that count as this machine; may be nil
 	Limits    Limits
 	Memory    *budget.Budget   // nil: no limit
+	Quotas    *quota.Table     // nil: no client is throttled
 	Clients   *stream.Registry // shows the connections to operators, and may refuse one; may be nil
 	Version   string           // of the broker
 	// Logger receives the log lines. Without it Logf does, for all levels. Both may be nil.

@@ -77,6 +77,10 @@ func (p *Producers) writeIDs(ctx context.Context, ids *producerIDs, raw []byte) 
 	if errors.Is(err, logstore.ErrConflict) {
 		return false, nil
 	}
+	if err == nil && !p.opts.Store.IsFollowing() {
+		// Under every sync policy: the batches of two producers with one id would pass for duplicates.
+		err = p.opts.Store.Sync(ctx)
+	}
 	if err != nil {
 		return false, fmt.Errorf("reserve producer ids: %w", err)
 	}

@@ -22,6 +22,7 @@ type shop struct {
 	sh    logstore.Shard
 	p     *Producers
 	now   time.Time
+	sync  logstore.SyncPolicy // of the next start
 }
 
 func newShop(t testing.TB) *shop {
@@ -38,7 +39,7 @@ func newShop(t testing.TB) *shop {
 
 func (s *shop) open() {
 	var err error
-	if s.store, err = logstore.Open(logstore.Options{Dir: "log", FS: s.fs, SegmentBytes: 1 << 20}); err != nil {
+	if s.store, err = logstore.Open(logstore.Options{Dir: "log", FS: s.fs, Sync: s.sync, SegmentBytes: 1 << 20}); err != nil {
 		s.t.Fatal(err)
 	}
 	if s.p, err = New(Options{Store: s.store, Now: func() time.Time { return s.now }}); err != nil {
@@ -245,6 +246,7 @@ func TestProducerIDsNeverRepeat(t *testing.T) {
 			}
 		}
 		if r.IntN(2) == 0 {
+			s.sync = []logstore.SyncPolicy{logstore.SyncAlways, logstore.SyncOS}[r.IntN(2)]
 			s.crash()
 		}
 	}

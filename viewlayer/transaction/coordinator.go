@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -35,6 +36,9 @@ type Coordinator struct {
 	store  *logstore.Store
 	log    logging.Printer
 	writes atomic.Uint64 // begins at a random number, so that no two writes of a cluster are alike
+
+	ended    [timedOut + 1]atomic.Int64 // transactions, by outcome
+	reported sync.Map                   // the open transactions that the log has named, as openTransaction
 }
 
 // New returns a Coordinator.

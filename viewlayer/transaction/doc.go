@@ -11,8 +11,8 @@
 //   - A fenced producer writes nothing, because each write has the id's state as its condition.
 //   - No record is read before its commit is durable.
 //
-// A Coordinator keeps nothing in memory, so any node can serve any request. A node that lags gets a
-// conflict, and catches up before it refuses anything.
+// A Coordinator keeps all state in the log, so any node can serve any request. A node that lags gets
+// a conflict, and catches up before it refuses anything.
 //
 // Its keys, in which a name is the namespace with its length in front, and the transactional id:
 //

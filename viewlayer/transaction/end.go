@@ -1,6 +1,7 @@
 package transaction
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -92,6 +93,7 @@ func (c *Coordinator) commit(ctx context.Context, e *entry, next state, a *publi
 	if err := end.run(ctx, members, true, a); err != nil {
 		return NoSession, err
 	}
+	c.ended[committed].Add(1)
 	return end.next.Session, nil
 }
 
@@ -103,6 +105,7 @@ func (c *Coordinator) decideAbort(ctx context.Context, e *entry, next state) err
 	if _, err := c.store.Commit(ctx, txn); err != nil {
 		return err
 	}
+	c.ended[cmp.Or(next.outcome, aborted)].Add(1) // a new producer has no outcome yet
 	return errAgain
 }
 

@@ -11,11 +11,14 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 const (
 	timeoutStep = time.Second
 	expiryStep  = time.Minute
+	// reportAfter is how long a transaction holds up a queue before the log names it.
+	reportAfter = 10 * time.Second
 	// abortedKept lets MQTT subscribers that lag tell aborted records from acknowledged ones.
 	abortedKept = time.Minute
 	// expiredAtOnce keeps a removal small enough for the reserve of a full disk.
@@ -27,6 +30,11 @@ const (
 func (c *Coordinator) AbortOverdue(ctx context.Context) (pause time.Duration, failed error) {
 	if c.store.Available() != nil {
 		return timeoutStep, nil
+	}
+	for open := range c.reported.Range {
+		if e, err := c.load(open.(openTransaction).name); err != nil || open != (openTransaction{e.name, e.started}) {
+			c.reported.Delete(open)
+		}
 	}
 	c.store.Scan(writePrefix, func(key string, _ []byte) bool {
 		name := key[len(writePrefix):]
@@ -41,10 +49,14 @@ func (c *Coordinator) AbortOverdue(ctx context.Context) (pause time.Duration, fa
 
 func (c *Coordinator) abortIfOverdue(ctx context.Context, name string) error {
 	e, err := c.loadSettled(ctx, name)
-	if err != nil || !e.isOpen() || c.now()-e.started < e.timeout {
+	if err != nil || !e.isOpen() {
 		return err
 	}
-	held := c.heldTopics(e)
+	if age := c.now() - e.started; age < e.timeout {
+		c.reportHolder(e, time.Duration(age)*time.Millisecond)
+		return nil
+	}
+	held := cmp.Or(c.heldTopics(e, func(*topic.Topic) bool { return true }), "no topic")
 	next := e.bumped()
 	next.outcome = timedOut
 	if err = c.decideAbort(ctx, e, next); errors.Is(err, errAgain) {
@@ -55,13 +67,34 @@ func (c *Coordinator) abortIfOverdue(ctx context.Context, name string) error {
 	return err
 }
 
-// heldTopics names some of the topics that a transaction has records in.
-func (c *Coordinator) heldTopics(e *entry) string {
+// openTransaction tells the transactions of one id apart.
+type openTransaction struct {
+	name    string
+	started int64
+}
+
+// reportHolder logs once that a transaction holds up queues or streams. It leaves out Kafka topics,
+// where transactions of minutes are usual.
+func (c *Coordinator) reportHolder(e *entry, age time.Duration) {
+	open := openTransaction{e.name, e.started}
+	if _, done := c.reported.Load(open); done || age < reportAfter {
+		return
+	}
+	if held := c.heldTopics(e, func(t *topic.Topic) bool { return !keepsMarkers(t) }); held != "" {
+		c.reported.Store(open, nil)
+		namespace, id := splitName(e.name)
+		c.log.Warnf("transaction %.128q in vhost '%s' has been open for %v and is aborted after %v; it holds up the consumers of: %s",
+			id, namespace, age.Round(time.Second), time.Duration(e.timeout)*time.Millisecond, held)
+	}
+}
+
+// heldTopics names some of the wanted topics that a transaction has records in.
+func (c *Coordinator) heldTopics(e *entry, wanted func(*topic.Topic) bool) string {
 	const named = 10
 	members, _, _ := c.members(e.ProducerID, membersMax) // the abort reports the error
 	var names []string
 	for _, m := range members {
-		if _, open := partition.OpenSince(c.store, m.shard, e.ProducerID); open && m.Topic != nil {
+		if _, open := partition.OpenSince(c.store, m.shard, e.ProducerID); open && m.Topic != nil && wanted(m.Topic) {
 			names = append(names, fmt.Sprintf("%q", m.Topic.Name))
 		}
 	}
@@ -69,7 +102,7 @@ func (c *Coordinator) heldTopics(e *entry) string {
 	if names = slices.Compact(names); len(names) > named {
 		names = append(names[:named], "and more")
 	}
-	return cmp.Or(strings.Join(names, ", "), "no topic")
+	return strings.Join(names, ", ")
 }
 
 // Expire removes the transactional ids that were unused for Options.IDExpiry and the aborted ranges

@@ -9,8 +9,7 @@ check_security() {
 	user=$(fresh user) topic=$(fresh topic)
 	printf '%s\n' security.protocol=SASL_PLAINTEXT sasl.mechanism=PLAIN \
 		'sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required username="guest" password="guest";' >admin.properties
-	java -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -Xmx256m "-Dlog4j2.configurationFile=$here/log4j2.properties" \
-		-cp "$here/../../../bin/peers/kafka/*" "$here/Security.java" "$user" "$topic" >said
+	bash "$here/run.sh" "$here/Security.java" "$user" "$topic" >said
 	grep -q 'SCRAM-SHA-512=iterations=4096' said
 	equal "$(sed -n '/^the ACLs:/,$p' said | grep -o 'operation=[A-Z]*' | sort | tr '\n' ' ')" 'operation=CREATE operation=DESCRIBE operation=WRITE ' 'the list of ACLs'
 	grep -q "^stored at $topic-0@0" said

@@ -44,6 +44,8 @@ type FetchResponse struct {
 	SessionID   int32
 	Topics      []FetchTopic
 	Endpoints   []Endpoint // of the leaders that partitions name
+
+	ThrottleMillis int32
 }
 
 // Encode encodes a whole frame, size included, as parts of which those between the records lie in dst, which is appended to and returned.
@@ -65,7 +67,7 @@ func (r *FetchResponse) Encode(version int16, dst []byte, parts [][]byte) ([]byt
 	dst = append(dst, 0, 0, 0, 0)
 	dst = binary.BigEndian.AppendUint32(dst, uint32(r.Correlation))
 	dst = appendTags(dst, flexible)
-	dst = append(dst, 0, 0, 0, 0) // throttle time
+	dst = binary.BigEndian.AppendUint32(dst, uint32(r.ThrottleMillis))
 	if version >= 7 {
 		dst = binary.BigEndian.AppendUint16(dst, uint16(r.ErrorCode))
 		dst = binary.BigEndian.AppendUint32(dst, uint32(r.SessionID))

@@ -1,0 +1,78 @@
+package e2e
+
+import (
+	"bytes"
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/eclipse/paho.golang/paho"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/polylog-broker/polylog/e2e/harness"
+)
+
+// A quota that Kafka's admin client sets survives a kill, and slows down every protocol. The test
+// asserts only least times, which a busy machine cannot undercut.
+func TestQuotasHoldInEveryProtocol(t *testing.T) {
+	t.Parallel()
+	const count, size = 4, 2000
+	body := bytes.Repeat([]byte("x"), size)
+	for _, key := range []string{"producer_byte_rate", "consumer_byte_rate"} {
+		t.Run(key, func(t *testing.T) {
+			t.Parallel()
+			b := harness.Start(t, harness.Options{Alone: true})
+			// The last message waits for the three before it, of which two were saved up for.
+			const least = time.Second / 2
+			set, err := kadm.NewClient(kafkaClient(t, b)).AlterClientQuotas(t.Context(), []kadm.AlterClientQuotaEntry{{
+				Entity: kadm.ClientQuotaEntity{{Type: "user"}}, Ops: []kadm.AlterClientQuotaOp{{Key: key, Value: 2 * size}},
+			}})
+			must(t, err)
+			must(t, errors.Join(set[0].Err, b.Kill(), b.Start()))
+			conn := dialAMQP(t, b)
+			ch := openChannel(t, conn)
+			fill := func(queue string) {
+				declare(t, ch, queue, nil)
+				publishConfirmed(t, conn, queue, slices.Repeat([]string{string(body)}, count)...)
+			}
+			for name, pass := range map[string]func(){
+				"basic.get": func() {
+					fill("got")
+					for range count {
+						get(t, ch, "got")
+					}
+				},
+				"basic.consume": func() {
+					fill("consumed")
+					deliveries, err := ch.Consume("consumed", "", true, false, false, false, nil)
+					must(t, err)
+					for range count {
+						next(t, deliveries)
+					}
+				},
+				"MQTT": func() {
+					c := dialPaho(t, b, "readings")
+					for range count {
+						c.publish(&paho.Publish{Topic: "readings", QoS: 1, Payload: body})
+						arrival(t, c.messages)
+					}
+				},
+				"Kafka": func() {
+					createTopic(t, b, "events", 1)
+					c := kafkaClient(t, b, kgo.ConsumeTopics("events"), kgo.ProducerBatchCompression(kgo.NoCompression()))
+					for range count {
+						produce(t, c, &kgo.Record{Topic: "events", Value: body})
+						must(t, c.PollFetches(t.Context()).Err())
+					}
+				},
+			} {
+				began := time.Now()
+				if pass(); time.Since(began) < least {
+					t.Errorf("%s took only %v", name, time.Since(began))
+				}
+			}
+		})
+	}
+}

@@ -1,0 +1,84 @@
+package kafka
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/quota"
+)
+
+// AlterClientQuotas (49): v0 to v1 (KIP-546). v1 is flexible.
+
+// isOpenBroker reports whether the client is anonymous on a broker without stored users or grants.
+func (c *connection) isOpenBroker() bool {
+	logins := c.server.opts.Logins
+	return logins == nil || c.isAnonymous() && !logins.Table().IsUsed()
+}
+
+// operator is the need of requests that change the broker for all vhosts.
+func operator(c *call) error {
+	if c.conn.isOpenBroker() {
+		return nil
+	}
+	return c.conn.principal().AllowTag(access.TagAdministrator)
+}
+
+// alterClientQuotas sets and removes quotas, and answers once they are durable. It makes its own
+// check, because clients find their answers by the entity.
+func (c *call) alterClientQuotas() {
+	req := c.req.(*kmsg.AlterClientQuotasRequest)
+	resp := req.ResponseKind().(*kmsg.AlterClientQuotasResponse)
+	table, refused := c.server.opts.Quotas, operator(c)
+	if refused == nil && table == nil {
+		refused = &wishError{codeUnsupportedVersion, "this broker has no quotas"}
+	}
+	c.conn.work.Go(func() {
+		for _, entry := range req.Entries {
+			e, changes, err := quotaChanges(entry)
+			if err = cmp.Or(refused, err); err == nil && !req.ValidateOnly {
+				err = table.Alter(c.conn.ctx, e, changes)
+			}
+			out := kmsg.AlterClientQuotasResponseEntry{ErrorCode: adminCode(err), ErrorMessage: errorMessage(err)}
+			if errors.As(err, new(*quota.InvalidError)) {
+				out.ErrorCode = codeInvalidRequest
+			} else if errors.Is(err, quota.ErrNotUpgraded) {
+				out.ErrorCode = codePolicyViolation
+			}
+			for _, part := range entry.Entity {
+				out.Entity = append(out.Entity, kmsg.AlterClientQuotasResponseEntryEntity{Type: part.Type, Name: part.Name})
+			}
+			resp.Entries = append(resp.Entries, out)
+		}
+		if refused == nil {
+			_ = table.Refresh() // the table's owner refreshes regularly, and reports a failure
+		}
+		c.respond(resp)
+	})
+}
+
+func quotaChanges(entry kmsg.AlterClientQuotasRequestEntry) (e quota.Entity, changes []quota.Change, err error) {
+	names := namesOf(&e)
+	for _, part := range entry.Entity {
+		n := names[part.Type]
+		if n == nil || n.Match != quota.Absent {
+			what := fmt.Sprintf("an entity has a user, a client-id or one of each; %.100q is not allowed there", part.Type)
+			return e, nil, &wishError{codeInvalidRequest, what}
+		}
+		*n = quotaName(part.Name)
+	}
+	for _, op := range entry.Ops {
+		kind := slices.Index(quota.Names[:], op.Key)
+		if kind < 0 {
+			what := fmt.Sprintf("there is no quota %.100q; there are %s", op.Key, strings.Join(quota.Names[:], ", "))
+			return e, nil, &wishError{codeInvalidRequest, what}
+		}
+		changes = append(changes, quota.Change{Kind: quota.Kind(kind), Rate: op.Value, Remove: op.Remove})
+	}
+	return e, changes, quota.Check(e, changes)
+}

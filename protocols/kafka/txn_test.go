@@ -1,0 +1,54 @@
+package kafka
+
+import (
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/polylog-broker/polylog/logstore/record"
+)
+
+// Clients decide by these codes whether to retry, to abort or to give up.
+func TestMistakesInATransactionGetKafkasCodes(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t, nil)
+	tp, r := b.topic("t", nil), b.dial()
+	initialize := func(timeout int32) *kmsg.InitProducerIDResponse {
+		req := &kmsg.InitProducerIDRequest{Version: 4, TransactionalID: new("a"), TransactionTimeoutMillis: timeout, ProducerID: -1, ProducerEpoch: -1}
+		return r.ask(req).(*kmsg.InitProducerIDResponse)
+	}
+	p := initialize(60_000)
+	write := func(version int16) int16 {
+		req := produceRequest(version, tp, 0, -1, batchOf(t, func(b *record.Builder) {
+			b.SetProducer(p.ProducerID, p.ProducerEpoch, 0)
+			b.SetTransactional(true)
+		}, "x"))
+		req.TransactionID = new("a")
+		return r.ask(req).(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode
+	}
+	end := func(version int16, id string, commit bool) int16 {
+		req := &kmsg.EndTxnRequest{Version: version, TransactionalID: id, ProducerID: p.ProducerID, ProducerEpoch: p.ProducerEpoch, Commit: commit}
+		return r.ask(req).(*kmsg.EndTxnResponse).ErrorCode
+	}
+	for _, step := range []struct {
+		what      string
+		got, want int16
+	}{
+		{"a timeout of an hour", initialize(3_600_000).ErrorCode, codeInvalidTransactionTimeout},
+		{"a commit of nothing", end(3, "a", true), codeInvalidTxnState},
+		{"a partition that was not added", write(9), codeInvalidTxnState},
+		{"a partition that is added implicitly", write(12), codeNone},
+		{"an unknown id", end(3, "b", true), codeInvalidProducerIDMapping},
+		{"a commit", end(3, "a", true), codeNone},
+		{"the commit again", end(3, "a", true), codeNone},
+		{"an abort after it", end(3, "a", false), codeInvalidTxnState},
+		{"a new producer", initialize(60_000).ErrorCode, codeNone},
+		{"a write of the old one", write(12), codeInvalidProducerEpoch},
+		{"its commit", end(3, "a", true), codeProducerFenced},
+		{"its commit before KIP-588", end(1, "a", true), codeInvalidProducerEpoch},
+	} {
+		if step.got != step.want {
+			t.Errorf("%s: error %d, want %d", step.what, step.got, step.want)
+		}
+	}
+}

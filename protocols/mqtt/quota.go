@@ -1,0 +1,36 @@
+package mqtt
+
+import (
+	"time"
+
+	"github.com/polylog-broker/polylog/viewlayer/quota"
+)
+
+// MQTT has no throttle time. A client that publishes more than its user's quota is not read for a
+// while, and the session of one that gets more falls behind, as that of a slow client does.
+
+// awaitQuota stores and answers what was published, and waits while the client is over its quota.
+func (c *connection) awaitQuota() error {
+	if err := c.flush(); err != nil {
+		return err
+	}
+	c.wake()
+	ending := c.ending()
+	for pause := c.meter.Pause(quota.Produce); pause > 0; pause = c.meter.Pause(quota.Produce) {
+		select {
+		case <-time.After(min(pause, quota.Step)):
+		case <-ending:
+			return c.setReadDeadline() // returns the reason
+		}
+	}
+	return nil
+}
+
+// isThrottled reports whether deliveries must wait for the quota, and wakes the session afterwards.
+func (c *connection) isThrottled() bool {
+	pause := c.meter.Pause(quota.Fetch)
+	if pause > 0 {
+		c.meter.Remind(pause, c.wake)
+	}
+	return pause > 0
+}

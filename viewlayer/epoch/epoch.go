@@ -1,0 +1,145 @@
+// Package epoch keeps the leader epochs by which a Kafka client learns that records it has read were
+// lost (KIP-320).
+//
+// A single node that confirms before it syncs can lose the end of its log with the power, and then
+// gives those offsets to other records. So the start after every unclean stop of such a node begins
+// a new epoch, and notes where the previous one has ended in each partition. Batches are stored
+// without their epoch, and get it when they are fetched.
+//
+// Its keys:
+//
+//	epoch/current        the epoch of new records; absent while it is 0
+//	epoch/unsynced       present while a process runs that confirms before it syncs
+//	epoch/s/<shard u64>  the partition's History
+package epoch
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+	"slices"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/internal/stored"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+const (
+	currentKey    = "epoch/current"
+	unsyncedKey   = "epoch/unsynced"
+	historyPrefix = "epoch/s/"
+	valueVersion  = 1
+
+	// revision is the first one that reads these keys.
+	revision = 3
+	// keysAtOnce keeps a transaction small enough for the reserve of a full disk.
+	keysAtOnce = 256
+)
+
+// Epochs are the epochs of a log. They do not change while the process runs. A nil Epochs has only
+// epoch 0.
+type Epochs struct {
+	store   *logstore.Store
+	current int32
+	marked  bool // this process has put unsyncedKey
+}
+
+// Open must be called before anything is appended. The flag unsynced says that the store confirms
+// before it syncs. A cluster loses nothing that it has confirmed, so its nodes only read the epochs.
+func Open(ctx context.Context, store *logstore.Store, topics *topic.Catalog, unsynced bool) (*Epochs, error) {
+	e := &Epochs{store: store}
+	if value, found := store.Get(currentKey); found {
+		r := stored.Read(currentKey, value, valueVersion)
+		if e.current = int32(r.Uvarint()); r.End() != nil {
+			return nil, r.End()
+		}
+	}
+	_, crashed := store.Get(unsyncedKey)
+	if store.IsFollowing() || !store.AllHaveRevision(revision) || !crashed && !unsynced {
+		return e, nil
+	}
+	ops := []logstore.Op{logstore.Remove(unsyncedKey)}
+	if e.marked = unsynced; unsynced {
+		ops[0] = logstore.Put(unsyncedKey, nil)
+	}
+	if crashed {
+		if err := e.endCurrent(ctx, topics); err != nil {
+			return nil, fmt.Errorf("ending leader epoch %d: %w", e.current, err)
+		}
+		e.current++
+		ops = append(ops, logstore.Put(currentKey, binary.AppendUvarint([]byte{valueVersion}, uint64(e.current))))
+	}
+	if _, err := store.Commit(ctx, logstore.Txn{Do: ops}); err != nil {
+		return nil, fmt.Errorf("beginning leader epoch %d: %w", e.current, err)
+	}
+	return e, store.Sync(ctx) // no client may learn of an epoch that can be lost
+}
+
+// endCurrent notes the end of each partition, and forgets deleted partitions. The next start
+// repeats it after a crash.
+func (e *Epochs) endCurrent(ctx context.Context, topics *topic.Catalog) error {
+	var ops []logstore.Op
+	gone := map[string]bool{}
+	e.store.Scan(historyPrefix, func(key string, _ []byte) bool {
+		gone[key] = true
+		return true
+	})
+	all, err := topics.All()
+	if err != nil {
+		return err
+	}
+	for _, t := range all {
+		for _, sh := range t.Shards {
+			next, err := e.store.Next(sh)
+			if err != nil {
+				return err
+			}
+			delete(gone, historyKey(sh))
+			if h := e.Of(sh); next > h.begin() {
+				ops = append(ops, logstore.Put(historyKey(sh), h.endedAt(next).encode()))
+			}
+		}
+	}
+	for key := range gone {
+		ops = append(ops, logstore.Remove(key))
+	}
+	for some := range slices.Chunk(ops, keysAtOnce) {
+		if _, err := e.store.Commit(ctx, logstore.Txn{Do: some, Wait: logstore.Relaxed}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Close records a clean stop, after which the epoch goes on. Nothing may be confirmed after it. It
+// needs no sync: a log that has kept this entry has kept all before it.
+func (e *Epochs) Close(ctx context.Context) (err error) {
+	if e != nil && e.marked {
+		_, err = e.store.Commit(ctx, logstore.Txn{Do: []logstore.Op{logstore.Remove(unsyncedKey)}})
+	}
+	return err
+}
+
+// Current returns the epoch of new records.
+func (e *Epochs) Current() int32 {
+	if e == nil {
+		return 0
+	}
+	return e.current
+}
+
+func historyKey(sh logstore.Shard) string {
+	return string(binary.BigEndian.AppendUint64([]byte(historyPrefix), uint64(sh)))
+}
+
+// Of returns the history of a partition.
+func (e *Epochs) Of(sh logstore.Shard) History {
+	h := History{current: e.Current()}
+	if h.current > 0 {
+		key := historyKey(sh)
+		if value, found := e.store.Get(key); found {
+			h.ends = decodeEnds(key, value)
+		}
+	}
+	return h
+}

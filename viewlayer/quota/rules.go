@@ -1,0 +1,101 @@
+package quota
+
+import (
+	"maps"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/cespare/xxhash/v2"
+)
+
+// rules are the quotas between two changes, and how much of them is used.
+type rules struct {
+	rates     map[Entity]Rates
+	unlimited limits // shared by the meters that have no quota
+
+	mu      sync.Mutex
+	due     map[bucket]time.Duration // when all that was charged fits the rate
+	sweepAt int                      // the size of due at which idle buckets are removed
+}
+
+// bucket identifies the connections that share a quota.
+type bucket struct {
+	kind   Kind
+	entity [2]Match
+	user   string
+	client uint64 // a hash, because clients choose any number of long ids
+}
+
+// limits are the quotas of one meter.
+type limits struct {
+	rules   *rules
+	rates   Rates
+	buckets [kinds]bucket
+	until   [kinds]atomic.Int64 // when the meter's pause ends, by Table.now
+}
+
+func newRules(all []Quota) *rules {
+	if len(all) == 0 {
+		return nil
+	}
+	r := &rules{rates: make(map[Entity]Rates, len(all)), due: map[bucket]time.Duration{}}
+	r.unlimited.rules = r
+	for _, q := range all {
+		r.rates[q.Entity] = q.Rates
+	}
+	return r
+}
+
+// limitsOf finds the quota of each kind, in Kafka's order: the user decides before the client id,
+// and a name before the default.
+func (r *rules) limitsOf(user string, client *string) *limits {
+	l, clients := &limits{rules: r}, []Name{{}}
+	if client != nil {
+		clients = []Name{{Exact, *client}, {Match: Default}, {}}
+	}
+	for _, u := range [...]Name{{Exact, user}, {Match: Default}, {}} {
+		for _, c := range clients {
+			for kind, rate := range r.rates[Entity{u, c}] {
+				if rate == 0 || l.rates[kind] > 0 {
+					continue
+				}
+				b := bucket{kind: Kind(kind), entity: [2]Match{u.Match, c.Match}}
+				if u.Match != Absent {
+					b.user = user
+				}
+				if c.Match != Absent {
+					b.client = xxhash.Sum64String(*client)
+				}
+				l.rates[kind], l.buckets[kind] = rate, b
+			}
+		}
+	}
+	if l.rates == (Rates{}) {
+		return &r.unlimited
+	}
+	return l
+}
+
+const (
+	// burst is how much unused quota a bucket saves up.
+	burst = time.Second
+	// debtMax keeps the pause within Kafka's field for it, however low the rate is.
+	debtMax = 24 * time.Hour
+)
+
+// charge takes so many seconds of a bucket's rate, and returns when they have passed.
+func (r *rules) charge(b bucket, seconds float64, now time.Duration) time.Duration {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if len(r.due) >= r.sweepAt {
+		maps.DeleteFunc(r.due, func(_ bucket, due time.Duration) bool { return due <= now-burst })
+		r.sweepAt = 2*len(r.due) + 64
+	}
+	due, known := r.due[b]
+	if !known || due < now-burst {
+		due = now - burst
+	}
+	r.due[b] = min(due+time.Duration(min(seconds, debtMax.Seconds())*float64(time.Second)), now+debtMax)
+	return r.due[b]
+}

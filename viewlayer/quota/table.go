@@ -1,0 +1,152 @@
+package quota
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/binary"
+	"errors"
+	"math"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore"
+)
+
+// Options are what a Table works with. All must be set.
+type Options struct {
+	Store     *logstore.Store
+	Now       func() time.Time
+	AfterFunc func(time.Duration, func()) *time.Timer
+}
+
+// Table holds the quotas. All methods may be called from any goroutine.
+type Table struct {
+	opts   Options
+	opened time.Time
+	rules  atomic.Pointer[rules] // nil while there is no quota
+	pauses atomic.Int64
+
+	mu      sync.Mutex
+	version []byte // the value of versionKey that rules was read at
+}
+
+// Open returns the quotas that a store holds.
+func Open(opts Options) (*Table, error) {
+	t := &Table{opts: opts, opened: opts.Now()}
+	return t, t.Refresh()
+}
+
+// now returns the reading of a clock that is never put back.
+func (t *Table) now() time.Duration { return t.opts.Now().Sub(t.opened) }
+
+// Pauses returns how often a connection has had to pause.
+func (t *Table) Pauses() int64 { return t.pauses.Load() }
+
+// Refresh applies the changes that other nodes have made. A change ends all pauses.
+func (t *Table) Refresh() error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	version, _ := t.opts.Store.Get(versionKey)
+	if bytes.Equal(version, t.version) {
+		return nil
+	}
+	all, err := t.List()
+	if err == nil {
+		t.version = version
+		t.rules.Store(newRules(all))
+	}
+	return err
+}
+
+// List returns all quotas.
+func (t *Table) List() (all []Quota, err error) {
+	t.opts.Store.Scan(entityPrefix, func(key string, value []byte) bool {
+		var q Quota
+		q, err = decode(key, value)
+		all = append(all, q)
+		return err == nil
+	})
+	return all, err
+}
+
+// Change sets a rate, or removes it.
+type Change struct {
+	Kind   Kind
+	Rate   float64
+	Remove bool
+}
+
+// Check returns an *InvalidError if Alter would.
+func Check(e Entity, changes []Change) error {
+	var seen [kinds]bool
+	for _, c := range changes {
+		switch name := Names[c.Kind]; {
+		case seen[c.Kind]:
+			return invalidf("%s is changed more than once", name)
+		case c.Remove:
+		case !(c.Rate > 0 && c.Rate <= math.MaxInt64):
+			return invalidf("%s is %v; it must be above 0 and below 2^63", name, c.Rate)
+		case c.Kind <= Fetch && c.Rate != math.Trunc(c.Rate):
+			return invalidf("%s is %v; it must be a whole number", name, c.Rate)
+		}
+		seen[c.Kind] = true
+	}
+	return e.check()
+}
+
+const (
+	// revision is the first one in which nodes enforce quotas.
+	revision = 3
+	// entitiesMax bounds the work of a change, after which every node reads all quotas.
+	entitiesMax = 10_000
+)
+
+// ErrNotUpgraded refuses a change that some nodes would ignore.
+var ErrNotUpgraded = errors.New("quotas can be set once all members of the cluster have joined and are upgraded")
+
+// Alter changes the rates of an entity durably, all or none. Meters follow after Refresh.
+func (t *Table) Alter(ctx context.Context, e Entity, changes []Change) error {
+	if !t.opts.Store.AllHaveRevision(revision) {
+		return ErrNotUpgraded
+	}
+	if err := Check(e, changes); err != nil {
+		return err
+	}
+	for {
+		txn, err := t.alteration(e, changes)
+		if err == nil {
+			_, err = t.opts.Store.Commit(ctx, txn)
+		}
+		if !errors.Is(err, logstore.ErrConflict) || ctx.Err() != nil {
+			return err
+		}
+	}
+}
+
+func (t *Table) alteration(e Entity, changes []Change) (txn logstore.Txn, err error) {
+	store, key := t.opts.Store, e.key()
+	version, _ := store.Get(versionKey)
+	var q Quota
+	value, exists := store.Get(key)
+	if exists {
+		q, err = decode(key, value)
+	}
+	for _, c := range changes {
+		if q.Rates[c.Kind] = c.Rate; c.Remove {
+			q.Rates[c.Kind] = 0
+		}
+	}
+	op := logstore.Put(key, q.Rates.encode())
+	if q.Rates == (Rates{}) {
+		op = logstore.Remove(key)
+	} else if !exists && store.Count(entityPrefix) >= entitiesMax {
+		err = cmp.Or(err, invalidf("at most %d users and client ids have quotas; a default covers any number", entitiesMax))
+	}
+	count, _ := binary.Uvarint(version)
+	return logstore.Txn{
+		If: []logstore.Condition{logstore.KeyUnchanged(versionKey, version)},
+		Do: []logstore.Op{op, logstore.Put(versionKey, binary.AppendUvarint(nil, count+1))},
+	}, err
+}

@@ -1,0 +1,27 @@
+package transaction
+
+// Metrics describe the transactions. The counts of ended ones are this Coordinator's, and the
+// others are those of the whole cluster.
+type Metrics struct {
+	Committed    int64
+	Aborted      int64 // by their producer, or by a new producer with the same id
+	TimedOut     int64
+	IDs          int64 // transactional ids that have not expired
+	Open         int64
+	OldestMillis int64 // for how long the oldest open transaction has been open
+}
+
+// Metrics returns the current metrics.
+func (c *Coordinator) Metrics() Metrics {
+	m := Metrics{
+		Committed: c.ended[committed].Load(), Aborted: c.ended[aborted].Load(), TimedOut: c.ended[timedOut].Load(),
+		IDs: int64(c.store.Count(statePrefix)),
+	}
+	c.store.Scan(writePrefix, func(key string, _ []byte) bool {
+		if e, err := c.load(key[len(writePrefix):]); err == nil && e.isOpen() {
+			m.Open, m.OldestMillis = m.Open+1, max(m.OldestMillis, c.now()-e.started)
+		}
+		return true
+	})
+	return m
+}
