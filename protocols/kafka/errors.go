@@ -93,6 +93,8 @@ var errorCodes = []errorCode{
 	onType[*queue.ExclusiveError](codeTopicAuthorizationFailed),
 	onType[*queue.GoneError](codeUnknownTopicOrPartition),
 	onType[*queue.MoveError](codePolicyViolation),
+	onType[*queue.LimitError](codePolicyViolation),
+	onType[*queue.NotAcquiredError](codeInvalidRecordState),
 	onType[*queue.StreamError](codeInvalidRequest),
 
 	onType[*group.InvalidGroupError](codeInvalidGroupID),
@@ -109,6 +111,7 @@ var errorCodes = []errorCode{
 	onType[*group.NotFoundError](codeGroupIDNotFound),
 	onType[*group.SubscribedError](codeGroupSubscribedToTopic),
 	onType[*group.MetadataTooLargeError](codeOffsetMetadataTooLarge),
+	onType[*group.SettingError](codeInvalidConfig),
 	onType[*group.HeartbeatError](codeInvalidRequest),
 	onType[*group.TypeError](codeGroupIDNotFound),
 	onType[*group.FencedEpochError](codeFencedMemberEpoch),

@@ -61,3 +61,5 @@ func (c *connection) host() string {
 	}
 	return "/" + host
 }
+
+const codeInvalidRecordState int16 = 121

@@ -22,6 +22,8 @@ type Options struct {
 	Store *logstore.Store
 	// Topics has the topics whose partitions managed groups assign. Default: a catalog of Store.
 	Topics *topic.Catalog
+	// Shares keeps how far share groups have read. It may be nil if there are none.
+	Shares Shares
 	// TopicExists tells whether a topic is still there; the bookmarks of others are forgotten. Default: all are.
 	TopicExists func(topic.ID) bool
 	Now         func() time.Time // required
@@ -46,7 +48,7 @@ type Options struct {
 	MetadataMax            int           // bytes of text that goes with a bookmark; default 4096
 	OffsetsRetention       time.Duration // how long the bookmarks of a group without members are kept; default 7 days, negative: for ever
 
-	// The coordinator sets these for the members of managed groups.
+	// The coordinator sets these for the members of managed groups, unless a group's settings do.
 	HeartbeatInterval time.Duration // default 1 s
 	SessionTimeout    time.Duration // default 45 s
 }
@@ -94,6 +96,7 @@ func (o *Options) setDefaults() {
 type Coordinator struct {
 	opts     Options
 	rules    rules
+	settings map[string]settingRule
 	counters counters
 	ctx      context.Context // ends with the coordinator
 	cancel   context.CancelFunc
@@ -151,6 +154,7 @@ func Open(opts Options) (*Coordinator, error) {
 		initialDelay: opts.InitialDelay, sessionMin: opts.SessionMin, sessionMax: opts.SessionMax, membersMax: opts.MembersMax,
 	}}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
+	c.settings = c.settingRules()
 	c.drawOwner()
 	if err := c.readAll(); err != nil {
 		c.cancel()

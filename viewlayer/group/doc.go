@@ -31,9 +31,11 @@
 //	g/m/<namespace><group><u32>                      a member; the head counts them, from 0
 //	g/b/<namespace><group><topic id><partition u32>  a committed offset; the group has a head
 //	g/t/<the same><producer id u64>                  an offset that a transaction will commit
+//	g/s/<namespace><group>                           its settings, which outlive the group
 //
 // Start with classic.go (membership), rebalance.go and sync.go (a new generation), then
 // coordinator.go (storage), timers.go and bookmark.go. readers.go tells queues what groups have not
 // read. pending.go has the offsets of open transactions. Managed groups begin in managed.go and
-// heartbeat.go; mixed.go lets a live group change its protocol.
+// heartbeat.go; mixed.go lets a live group change its protocol. share.go has what concerns
+// only share groups, whose messages package queue hands out.
 package group

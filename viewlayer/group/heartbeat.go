@@ -231,7 +231,8 @@ func (g *group) advance(now time.Time, m *member, r *HeartbeatRequest, wish subs
 		m.rebalance = r.Rebalance
 		g.touch(m)
 	}
-	m.session, m.restored = g.c.opts.SessionTimeout, false
+	interval, session := g.timing()
+	m.session, m.restored = session, false
 	if r.Epoch != JoinEpoch {
 		m.previous = r.Epoch
 	}
@@ -243,7 +244,7 @@ func (g *group) advance(now time.Time, m *member, r *HeartbeatRequest, wish subs
 	if err := g.step(now, m, owned); err != nil {
 		return HeartbeatResult{}, err
 	}
-	res := HeartbeatResult{MemberID: m.id, Epoch: m.epoch, Interval: min(g.c.opts.HeartbeatInterval, m.session/3)}
+	res := HeartbeatResult{MemberID: m.id, Epoch: m.epoch, Interval: min(interval, session/3)}
 	if !m.settled && len(m.revoking) == 0 {
 		res.Interval /= 4 // the member waits for partitions that others are giving up
 	}

@@ -154,6 +154,9 @@ func (c *Coordinator) Delete(namespace, group string) error {
 	if err != nil {
 		return err
 	}
+	if g.kind == Share && c.opts.Shares != nil {
+		ops = append(ops, c.opts.Shares.RemovingShares(namespace, group)...)
+	}
 	return g.forget(ops)
 }
 

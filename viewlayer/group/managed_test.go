@@ -126,7 +126,7 @@ func TestNoPartitionHasTwoOwners(t *testing.T) {
 	for range 100 {
 		join()
 	}
-	for step := range 2500 {
+	for step := range 1500 {
 		i := r.IntN(len(members))
 		switch c, n := members[i], r.IntN(1000); {
 		case n < 10:

@@ -63,6 +63,9 @@ func (c *Coordinator) Memberless(namespace, group string) (logstore.Condition, e
 func (c *Coordinator) Committing(group string, t *topic.Topic, first int, offsets []int64) (logstore.Txn, error) {
 	n, now := groupName{t.Namespace, group}, c.opts.Now().UnixMilli()
 	h, unchanged, err := c.storedHead(n)
+	if h.kind == Share {
+		return logstore.Txn{}, &TypeError{group, Share}
+	}
 	txn := logstore.Txn{If: []logstore.Condition{unchanged}}
 	if h.members == 0 {
 		// The new head fences commits that are under way, and restarts the retention of the offsets.

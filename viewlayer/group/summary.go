@@ -11,7 +11,7 @@ type Summary struct {
 	Name    string
 	Type    Type
 	Members []MemberSummary
-	Offsets []Bookmark // by topic and partition
+	Offsets []Bookmark // by topic and partition; the start offsets of a share group
 }
 
 // MemberSummary is a member in a Summary.
@@ -67,6 +67,10 @@ func (c *Coordinator) summarize(n groupName, rawHead []byte) (s Summary, err err
 			subscribedTopics(m.metadata(h.protocol), func(name []byte) { member.Topics = append(member.Topics, string(name)) })
 		}
 		s.Members = append(s.Members, member)
+	}
+	if h.kind == Share {
+		s.Offsets, err = c.shareStarts(n)
+		return s, err
 	}
 	s.Offsets, err = c.storedBookmarks(n)
 	return s, err

@@ -113,6 +113,9 @@ func (c *Coordinator) sweepGroup(n groupName) error {
 		return err
 	}
 	defer c.unlock(g)
+	if g.kind == Share {
+		return nil // as in Kafka, its position is kept until it is deleted
+	}
 	if g.raw == nil || !g.idle() || g.detached && now.Sub(g.since) < SweepInterval { // members may be gathering at its coordinator
 		return nil
 	}

@@ -101,7 +101,7 @@ func (v *View) limitOf(a *account) *versionedLimit {
 // exists reports whether a topic has not been deleted.
 func (v *View) exists(t *topic.Topic) bool {
 	_, err := v.store.Live(t.Shards[0])
-	return err == nil
+	return err == nil && !v.isDeletedShare(t)
 }
 
 // pruneAccounts forgets deleted queues. The map's random order gives each account its turn.

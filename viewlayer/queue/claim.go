@@ -3,6 +3,7 @@ package queue
 import (
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/polylog-broker/polylog/logstore"
 )
@@ -57,6 +58,8 @@ type Holder struct {
 	suffix []byte // of its claims' records
 	// expired is told which queue's consumer timeout one of its messages outlived, after that message went back; nil: nobody is told.
 	expired func(q *Queue, c *Consumer)
+
+	share atomic.Pointer[ShareSession] // nil unless the holder is a member of a share group
 
 	acting  turn // one settlement at a time
 	w       entryWriter

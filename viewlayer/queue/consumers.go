@@ -78,7 +78,7 @@ func (q *Queue) register(ctx context.Context, exclusive bool, priority int64) (r
 	only := ofTopic(exclusivePrefix, t.ID)
 	for {
 		txn := logstore.Txn{
-			If:   []logstore.Condition{t.Exists(), logstore.KeyAbsent(only)},
+			If:   []logstore.Condition{stillThere(t), logstore.KeyAbsent(only)},
 			Do:   []logstore.Op{logstore.Put(ofTopic(latestPrefix, t.ID), latestValue(r))},
 			Wait: logstore.Relaxed, MakesRoom: true, // who would empty the queue can come though the disk is full
 		}

@@ -31,6 +31,8 @@ type Subscription struct {
 	NoAck, Exclusive bool
 	Arguments        message.Table
 	Sink             Sink
+
+	wants func(part int) bool // set for a member of a share group, which chooses partitions
 }
 
 // Consumer is one who gets a queue's messages as they come.
@@ -68,6 +70,9 @@ func (q *Queue) Consume(ctx context.Context, s Subscription) (*Consumer, error) 
 	terms, err := q.parseTerms(s.Arguments)
 	if err != nil {
 		return nil, err
+	}
+	if s.wants != nil {
+		terms.timeout = 0 // the locks of its session take the place of the timeout
 	}
 	reg, err := q.register(ctx, s.Exclusive, terms.priority)
 	if err != nil {
@@ -263,7 +268,7 @@ func (q *Queue) deal(items []item, n int) {
 	for k := 0; n > 0; {
 		before := k
 		for i := range gs {
-			for j := 0; j < stride && n > 0 && len(gs[i].items) < gs[i].n; j++ {
+			for j := 0; j < stride && n > 0 && !gs[i].skips && len(gs[i].items) < gs[i].n; j++ {
 				for items[k].dead {
 					k++
 				}

@@ -48,6 +48,9 @@
 // An operator can look at messages (peek.go), remove them (withdraw.go) and bring them back
 // (redrive.go, replay.go), pause a queue (pause.go) and hand it to a Kafka group (move.go).
 //
+// A Kafka share group takes from a queue of its own on the same topic (share.go). Its members are
+// holders and consumers like any other (sharesession.go, sharefetch.go).
+//
 // The package does not route (see package exchange), knows no delivery tags, and gets its clock
 // from Options.
 //
@@ -68,6 +71,8 @@
 //	replay/<topic id>        changes with every replay, which stops a sweep that is under way
 //	pause/<topic id>         why the queue delivers no new messages (pause.go), if it is paused
 //	rotation/<topic id>      the node that took last, while several have consumers (rotation.go)
+//	share/<topic id><group>  the id of a share, which stands for the topic's id in the keys above
+//	share-id/<share id>      that key, until a sweep has removed the share's other keys
 //	topic __claims           the index topic
 //
 // Start with take.go (delivery), then settle.go and requeue.go.

@@ -70,3 +70,13 @@ type GoneError struct{ Namespace, Name string }
 func (e *GoneError) Error() string {
 	return fmt.Sprintf("queue '%s' in vhost '%s' was deleted", e.Name, e.Namespace)
 }
+
+// NotAcquiredError means that a member of a share group acknowledges a message that it does not hold.
+type NotAcquiredError struct {
+	partition int32
+	offset    int64
+}
+
+func (e *NotAcquiredError) Error() string {
+	return fmt.Sprintf("the member does not hold offset %d of partition %d; it was acknowledged before, or its lock has ended", e.offset, e.partition)
+}

@@ -254,7 +254,7 @@ func (v *View) lookForDeleted() {
 	}
 	v.mu.Unlock()
 	for _, id := range ids {
-		_, err := v.topics.FindID(id)
+		_, err := v.findID(id)
 		var unknown *topic.UnknownIDError
 		if errors.As(err, &unknown) {
 			v.deletedElsewhere(id)

@@ -119,19 +119,27 @@ func (q *Queue) takeByPriority(ctx context.Context, d demand) (int, error) {
 	return 0, nil
 }
 
-// takePriority takes from one partition. It drops the messages that were read ahead in another
-// partition only if this one has messages of its own.
+// takePriority takes from one partition.
 func (q *Queue) takePriority(ctx context.Context, part int, d demand) (int, error) {
 	if n, err := q.takeReturned(ctx, part, d); n > 0 || err != nil {
 		return n, err
 	}
+	if some, err := q.turnTo(part); !some {
+		return 0, err
+	}
+	return q.takeFresh(ctx, part, d)
+}
+
+// turnTo reports whether a take from behind a partition's cursor is worth trying. It drops the
+// messages that were read ahead in another partition only if this one has messages of its own.
+func (q *Queue) turnTo(part int) (bool, error) {
 	if t := &q.taker; t.part != part {
 		if some, err := q.hasFresh(part); !some {
-			return 0, err
+			return false, err
 		}
 		t.ahead = t.ahead[:0]
 	}
-	return q.takeFresh(ctx, part, d)
+	return true, nil
 }
 
 // hasFresh reports whether a partition may have messages behind its cursor.

@@ -363,7 +363,7 @@ func (r *reaping) flush(ctx context.Context) error {
 }
 
 func (v *View) queueByID(id topic.ID) (*Queue, error) {
-	t, err := v.topics.FindID(id)
+	t, err := v.findID(id)
 	if err != nil {
 		return nil, err
 	}

@@ -91,7 +91,7 @@ messages:
 	for k, i := range c.touched {
 		m := &c.held[i]
 		acquired, failed := why.counters(m.acquired, m.failed)
-		dies := c.q.rules().isOverLimit(failed)
+		dies := c.q.rules().isOverLimit(failed) || h.isOverShareLimit(c.q, acquired)
 		// Moved messages and dead letters take turns, because either kind may fill a transaction.
 		if moved := h.mover.moved.Bytes(); moved > moveBytes || dies && moved > 0 || !dies && tail && h.deaths.post != nil {
 			c.postpone(k)

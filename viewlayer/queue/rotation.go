@@ -211,13 +211,13 @@ func (q *Queue) markMember(m ringMember, to consumerState) error {
 }
 
 // limitToTurn cuts the grants to what the turn allows, if this node has the turn. A node that has no
-// grant for lack of credit leaves the rotation.
+// grant for lack of credit, or only for consumers that choose partitions, leaves the rotation.
 func (q *Queue) limitToTurn(priority int64) error {
 	own, t := &q.rotation.own, &q.taker
 	if own.quota == 0 {
 		return nil
 	}
-	if len(t.grants) == 0 {
+	if !slices.ContainsFunc(t.grants, func(g grant) bool { return !g.c.isPartial() }) {
 		*own = round{}
 		return q.markMember(q.ring(priority).self, consumerBlocked)
 	}
@@ -272,7 +272,7 @@ func (q *Queue) rejoin() error {
 
 // hasCredit asks the sink, unless it had no credit and has not reported any since.
 func (c *Consumer) hasCredit() bool {
-	if c.spent.Swap(true) || c.sub.Sink.Reserve(1) == 0 {
+	if c.isPartial() || c.spent.Swap(true) || c.sub.Sink.Reserve(1) == 0 {
 		return false
 	}
 	c.spent.Store(false)

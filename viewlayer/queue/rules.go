@@ -39,7 +39,7 @@ func (q *Queue) rules() *rules { return q.current.Load() }
 func (q *Queue) latestRules() *rules {
 	for {
 		old := q.rules()
-		t, err := q.v.topics.Current(old.topic)
+		t, err := q.v.current(old.topic)
 		if err != nil || t == old.topic {
 			return old
 		}

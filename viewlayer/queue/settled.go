@@ -77,7 +77,7 @@ func (s *SettledSweeper) Round(ctx context.Context) (pause time.Duration, err er
 			}
 		}
 	}
-	err = cmp.Or(s.sweep(ctx, removals, withRetention), err)
+	err = cmp.Or(s.sweep(ctx, removals, withRetention), s.v.sweepShares(ctx), err)
 	pause = settledPause + time.Duration(len(topics))*settledPausePerTopic + settledPausePerWork*max(s.v.now().Sub(begun), 0)
 	return min(pause, settledPauseMax), err
 }

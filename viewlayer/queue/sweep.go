@@ -58,6 +58,11 @@ func (v *View) Sweep(ctx context.Context) (next time.Duration, err error) {
 		for _, h := range holders {
 			err = errors.Join(err, h.expire(ctx))
 		}
+		for _, q := range queues {
+			if v.isDeletedShare(q.t) {
+				v.Deleted(q.t)
+			}
+		}
 	}
 	for _, q := range queues {
 		for part := range q.Topic().Shards {
@@ -73,6 +78,9 @@ func (v *View) Sweep(ctx context.Context) (next time.Duration, err error) {
 
 // expire gives back what the holder has had for too long. A consumer that had it is cancelled first, or it might get it once more.
 func (h *Holder) expire(ctx context.Context) error {
+	if s := h.share.Load(); s != nil {
+		return s.expire(ctx)
+	}
 	late := h.overdue(h.v.now().UnixMilli())
 	if len(late) == 0 {
 		return nil

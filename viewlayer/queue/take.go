@@ -73,6 +73,7 @@ type grant struct {
 	c     *Consumer // nil for Get
 	sink  Sink
 	noAck bool
+	skips bool  // it does not want the partition that is being taken from
 	n     int   // for how many messages there is credit
 	items []int // which of the taken messages are for it
 	claim *claim
@@ -161,6 +162,14 @@ func (q *Queue) take(ctx context.Context) (int, error) {
 // takeFresh takes from behind the cursor.
 func (q *Queue) takeFresh(ctx context.Context, part int, d demand) (int, error) {
 	p, t := &q.parts[part], &q.taker
+	if !q.narrow(&d, part) {
+		return 0, nil
+	}
+	if len(t.ahead) > 0 {
+		if some, err := q.turnTo(part); !some {
+			return 0, err
+		}
+	}
 	piece := t.pieceFor(d.want)
 	if d.trimBelow > 0 {
 		piece = trimReadBytes
@@ -194,10 +203,16 @@ func (q *Queue) takeFresh(ctx context.Context, part int, d demand) (int, error) 
 		if p.cursor.raw == nil && !q.v.shared {
 			txn.Wait = logstore.Durable // see doubt.go
 		}
+		if isShare(q.t) {
+			txn.If = append(txn.If, stillThere(q.t))
+		}
 		t.w.reset()
 		_, err = q.commitTake(ctx, txn, part, items, true)
 		var conflict *logstore.ConflictError
 		if errors.As(err, &conflict) {
+			if q.v.isDeletedShare(q.t) {
+				return 0, &GoneError{q.t.Namespace, q.t.Name}
+			}
 			// Another node was quicker, or the messages were deleted by retention, and what was read with them may be too.
 			q.v.counts.conflicts.Add(1)
 			if p.read = false; conflict.Condition != 0 {

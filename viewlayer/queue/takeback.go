@@ -13,6 +13,9 @@ import (
 func (q *Queue) takeReturned(ctx context.Context, part int, d demand) (int, error) {
 	p, t := &q.parts[part], &q.taker
 	set := p.returned
+	if !q.narrow(&d, part) {
+		return 0, nil
+	}
 	d.grace = graceNone
 	for reach := max(d.want, 1); ; {
 		if err := q.weigh(&d, part, false); err != nil {

@@ -135,6 +135,7 @@ func Open(ctx context.Context, o Options) (*View, error) {
 	v.log = logging.To(o.Logger, o.Logf)
 	v.logf = v.log.Infof
 	v.ackPolicy = o.AckPolicy
+	v.AttachReaders(v.shareReaders)
 	v.topics.Attach(v)
 	v.router.AttachGate(v)
 	v.router.Policies().Attach(v)

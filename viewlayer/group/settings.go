@@ -1,0 +1,232 @@
+package group
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/internal/stored"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// A group's settings have Kafka's names. They can be set before the group exists, and outlive it.
+
+const settingsPrefix = "g/s/"
+
+const (
+	consumerHeartbeat = "consumer.heartbeat.interval.ms"
+	consumerSession   = "consumer.session.timeout.ms"
+	shareStart        = "share.auto.offset.reset"
+	shareLimit        = "share.delivery.count.limit"
+	shareHeartbeat    = "share.heartbeat.interval.ms"
+	shareIsolation    = "share.isolation.level"
+	shareLock         = "share.record.lock.duration.ms"
+	shareSession      = "share.session.timeout.ms"
+)
+
+// Setting is a setting of a group with its value.
+type Setting struct {
+	Name, Value, About string
+	IsNumber           bool
+	IsSet              bool // false: the value is the default
+}
+
+// settingRule says which values a setting takes.
+type settingRule struct {
+	standard string
+	about    string
+	min, max int64             // of a number
+	valid    func(string) bool // nil for a number
+}
+
+func (c *Coordinator) settingRules() map[string]settingRule {
+	ms := func(d time.Duration) string { return strconv.FormatInt(d.Milliseconds(), 10) }
+	heartbeat := settingRule{ms(c.opts.HeartbeatInterval), "How often a member sends a heartbeat.", 10, 60_000, nil}
+	session := settingRule{ms(c.opts.SessionTimeout), "How long a member may be silent.", c.opts.SessionMin.Milliseconds(), c.opts.SessionMax.Milliseconds(), nil}
+	return map[string]settingRule{
+		consumerHeartbeat: heartbeat, shareHeartbeat: heartbeat, consumerSession: session, shareSession: session,
+		shareLimit: {"5", "How often a record is delivered before it is given up.", 1, 1000, nil},
+		shareLock:  {"30000", "How long a member may hold a record without acknowledging or renewing it.", 1000, 3_600_000, nil},
+		shareStart: {standard: "latest", about: "Where the group begins to read a topic: latest, earliest, or by_duration: and an age such as PT1H.",
+			valid: func(v string) bool { _, ok := parseAge(v); return ok || v == "latest" || v == "earliest" }},
+		shareIsolation: {standard: "read_committed", about: "Only read_committed is served: records of open and aborted transactions are never delivered.",
+			valid: func(v string) bool { return v == "read_committed" }},
+	}
+}
+
+// SettingError means that a group has no such setting, or that the setting does not take the value.
+type SettingError struct{ Name, What string }
+
+func (e *SettingError) Error() string {
+	return fmt.Sprintf("the group's setting %.100q: %s", e.Name, e.What)
+}
+
+func (r *settingRule) check(name, value string) error {
+	if r.valid != nil {
+		if !r.valid(value) {
+			return &SettingError{name, fmt.Sprintf("%.100q is not valid. %s", value, r.about)}
+		}
+	} else if n, err := strconv.ParseInt(value, 10, 64); err != nil || n < r.min || n > r.max {
+		return &SettingError{name, fmt.Sprintf("%.100q is not a number from %d to %d", value, r.min, r.max)}
+	}
+	return nil
+}
+
+var agePattern = regexp.MustCompile(`(?i)^by_duration:P(?:(\d{1,5})D)?(?:T(?:(\d{1,5})H)?(?:(\d{1,7})M)?(?:(\d{1,9}(?:\.\d{1,9})?)S)?)?$`)
+
+// parseAge reads "by_duration:" and a duration of ISO 8601 in days, hours, minutes and seconds.
+func parseAge(value string) (age time.Duration, ok bool) {
+	const century = 100 * 365 * 24 * 3600
+	match, seconds := agePattern.FindStringSubmatch(value), 0.0
+	for i, unit := range []float64{24 * 3600, 3600, 60, 1} {
+		if match != nil && match[i+1] != "" {
+			n, _ := strconv.ParseFloat(match[i+1], 64)
+			seconds, ok = seconds+n*unit, true
+		}
+	}
+	return time.Duration(min(seconds, century) * float64(time.Second)), ok
+}
+
+// storedSettings returns the settings that a group has set. Their value is the version (1), and
+// then name and value of each as texts, up to an empty name.
+func (c *Coordinator) storedSettings(n groupName) (set map[string]string, unchanged logstore.Condition, err error) {
+	key := n.key(settingsPrefix)
+	raw, ok := c.opts.Store.Get(key)
+	if set = map[string]string{}; ok {
+		r := stored.Read(key, raw, valueVersion)
+		for name := r.Text(); name != ""; name = r.Text() {
+			set[name] = r.Text()
+		}
+		err = r.End()
+	}
+	return set, logstore.KeyUnchanged(key, raw), err
+}
+
+// Settings returns all settings of a group, by name.
+func (c *Coordinator) Settings(namespace, group string) (all []Setting, err error) {
+	set, _, err := c.storedSettings(groupName{namespace, group})
+	for _, name := range slices.Sorted(maps.Keys(c.settings)) {
+		rule := c.settings[name]
+		s := Setting{Name: name, About: rule.about, IsNumber: rule.valid == nil}
+		if s.Value, s.IsSet = set[name]; !s.IsSet {
+			s.Value = rule.standard
+		}
+		all = append(all, s)
+	}
+	return all, err
+}
+
+// CheckSettings returns the *SettingError that Alter would.
+func (c *Coordinator) CheckSettings(changes []topic.Change) error {
+	for _, change := range changes {
+		rule, known := c.settings[change.Name]
+		switch {
+		case !known:
+			return &SettingError{change.Name, "there is none of this name; there are " + strings.Join(slices.Sorted(maps.Keys(c.settings)), ", ")}
+		case change.Op == topic.Set:
+			if err := rule.check(change.Name, change.Value); err != nil {
+				return err
+			}
+		case change.Op != topic.Reset:
+			return &SettingError{change.Name, "it is no list"}
+		}
+	}
+	return nil
+}
+
+// Alter changes settings of a group, durably. With replace, all others are reset.
+func (c *Coordinator) Alter(ctx context.Context, namespace, group string, changes []topic.Change, replace bool) error {
+	n := groupName{namespace, group}
+	if !c.ServesManaged() {
+		return ErrNotUpgraded
+	}
+	return c.commitOnce(ctx, n, func() (logstore.Txn, error) {
+		set, unchanged, err := c.storedSettings(n)
+		if replace {
+			clear(set)
+		}
+		for _, change := range changes {
+			if set[change.Name] = change.Value; change.Op == topic.Reset {
+				delete(set, change.Name)
+			}
+		}
+		key, value := n.key(settingsPrefix), []byte{valueVersion}
+		for _, name := range slices.Sorted(maps.Keys(set)) {
+			value = stored.AppendText(stored.AppendText(value, name), set[name])
+		}
+		op := logstore.Remove(key)
+		if len(set) > 0 {
+			op, err = logstore.Put(key, stored.AppendText(value, "")), errors.Join(err, c.opts.Store.Memory().AdmitState(entryBytes+len(key)+len(value)))
+		}
+		return logstore.Txn{If: []logstore.Condition{unchanged}, Do: []logstore.Op{op}}, errors.Join(err, c.CheckSettings(changes))
+	})
+}
+
+// commitOnce commits the transaction that plan returns, and plans again after a conflict.
+func (c *Coordinator) commitOnce(ctx context.Context, n groupName, plan func() (logstore.Txn, error)) error {
+	if err := n.check(); err != nil {
+		return err
+	}
+	for {
+		txn, err := plan()
+		if err != nil {
+			return err
+		}
+		if _, err = c.opts.Store.Commit(ctx, txn); !errors.Is(err, logstore.ErrConflict) {
+			return err
+		}
+	}
+}
+
+// values returns a function that gives the value of a group's setting. Settings that cannot be
+// decoded have their defaults; Settings reports that.
+func (c *Coordinator) values(n groupName) func(name string) string {
+	set, _, err := c.storedSettings(n)
+	return func(name string) string {
+		if value, ok := set[name]; ok && err == nil {
+			return value
+		}
+		return c.settings[name].standard
+	}
+}
+
+func milliseconds(value string) time.Duration {
+	ms, _ := strconv.ParseInt(value, 10, 64) // Alter has checked it
+	return time.Duration(ms) * time.Millisecond
+}
+
+// timing returns the heartbeat interval and the session timeout of a managed group.
+func (g *group) timing() (interval, session time.Duration) {
+	value := g.c.values(g.name)
+	if g.kind == Share {
+		return milliseconds(value(shareHeartbeat)), milliseconds(value(shareSession))
+	}
+	return milliseconds(value(consumerHeartbeat)), milliseconds(value(consumerSession))
+}
+
+// ShareTerms are the settings by which a share group's records are handed out.
+type ShareTerms struct {
+	Lock          time.Duration
+	DeliveryLimit int
+	// The group begins to read a topic at its end, unless one of these is set.
+	Earliest bool
+	Since    time.Time
+}
+
+// ShareTerms returns a share group's terms, on any node.
+func (c *Coordinator) ShareTerms(namespace, group string) ShareTerms {
+	value := c.values(groupName{namespace, group})
+	t := ShareTerms{Lock: milliseconds(value(shareLock)), Earliest: value(shareStart) == "earliest"}
+	t.DeliveryLimit, _ = strconv.Atoi(value(shareLimit))
+	if age, ok := parseAge(value(shareStart)); ok {
+		t.Since = c.opts.Now().Add(-age)
+	}
+	return t
+}

@@ -1,0 +1,330 @@
+package queue
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/internal/prefix"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// A Kafka share group takes from a topic through a queue of its own, its "share". A share is a Queue
+// on a stand-in topic, which has the shards of the real one, another id and the ack policy retain.
+// So it has its own cursors, claims and consumers, and settles without deleting a record
+// (docs/decisions/0092-a-share-group-is-a-queue.md).
+//
+// A group that has the name of the queue it reads gets no share. It takes from that queue itself.
+//
+// Removing or replacing a share changes one key. The sweeps then remove what it has left.
+
+const (
+	sharePrefix   = "share/"
+	shareIDPrefix = "share-id/"
+	// shareBytes is about the memory of a share's keys, and of each of its cursors.
+	shareBytes = 256
+)
+
+// Competes reports whether a share group takes from the topic's own queue, as AMQP consumers do.
+func Competes(t *topic.Topic, group string) bool {
+	return t.IsQueue() && (group == t.Name || group == topic.KafkaName(t.Name))
+}
+
+func shareKey(id topic.ID, group string) string { return ofTopic(sharePrefix, id) + group }
+
+// parseShareKey returns the zero id for a key that shareKey did not make.
+func parseShareKey(key string) (id topic.ID, group string) {
+	rest := strings.TrimPrefix(key, sharePrefix)
+	if len(rest) < len(id) {
+		return id, ""
+	}
+	return topic.ID([]byte(rest[:len(id)])), rest[len(id):]
+}
+
+// A stand-in is the only internal topic that has an owner, which is the key of its share.
+func isShare(t *topic.Topic) bool { return t.Internal && t.Owner != "" }
+
+// shareAt returns the stand-in of the share with this key, or a *topic.UnknownIDError.
+func (v *View) shareAt(key string) (*topic.Topic, error) {
+	source, group := parseShareKey(key)
+	id, _ := v.store.Get(key)
+	if len(id) != len(source) {
+		return nil, &topic.UnknownIDError{ID: source}
+	}
+	t, err := v.topics.FindID(source)
+	if err != nil {
+		return nil, err
+	}
+	return &topic.Topic{
+		ID: topic.ID(id), Namespace: t.Namespace, Name: fmt.Sprintf("%s, share group %.200q", t.Name, group),
+		Shards: t.Shards, AckPolicy: topic.Retain, Durable: true, Internal: true, Owner: key,
+	}, nil
+}
+
+// findID is Catalog.FindID that also finds the stand-ins of shares.
+func (v *View) findID(id topic.ID) (*topic.Topic, error) {
+	key, ok := v.store.Get(ofTopic(shareIDPrefix, id))
+	if !ok {
+		return v.topics.FindID(id)
+	}
+	t, err := v.shareAt(string(key))
+	if err == nil && t.ID != id {
+		return nil, &topic.UnknownIDError{ID: id}
+	}
+	return t, err
+}
+
+// current is Catalog.Current that also knows the stand-ins of shares.
+func (v *View) current(t *topic.Topic) (*topic.Topic, error) {
+	if !isShare(t) {
+		return v.topics.Current(t)
+	}
+	source, _ := parseShareKey(t.Owner)
+	if real, err := v.topics.FindID(source); err != nil || len(real.Shards) == len(t.Shards) {
+		return t, err
+	}
+	return v.findID(t.ID)
+}
+
+// stillThere is the condition that a topic or a share has been neither deleted nor replaced.
+func stillThere(t *topic.Topic) logstore.Condition {
+	if isShare(t) {
+		return logstore.KeyIs(t.Owner, t.ID[:])
+	}
+	return t.Exists()
+}
+
+// isDeletedShare reports whether t is the stand-in of a share that is gone.
+func (v *View) isDeletedShare(t *topic.Topic) bool {
+	if !isShare(t) {
+		return false
+	}
+	_, err := v.findID(t.ID)
+	return errors.As(err, new(*topic.UnknownIDError))
+}
+
+// takenBy returns the topic whose queue a group takes from: t itself or a stand-in. The error is a
+// *topic.UnknownIDError if the group has not begun to read t.
+func (v *View) takenBy(t *topic.Topic, group string) (*topic.Topic, error) {
+	if Competes(t, group) {
+		return t, nil
+	}
+	return v.shareAt(shareKey(t.ID, group))
+}
+
+// beginShare returns the transaction that gives a group a new share of t, with these cursors.
+func (v *View) beginShare(t *topic.Topic, group string, starts []int64) (logstore.Txn, error) {
+	key := shareKey(t.ID, group)
+	old, _ := v.store.Get(key)
+	sum := sha256.Sum256(fmt.Appendf(v.uniqueValue(), "%s%d", key, v.now().UnixNano()))
+	id := topic.ID(sum[:len(t.ID)])
+	txn := logstore.Txn{
+		If: []logstore.Condition{logstore.KeyUnchanged(key, old), t.Exists()},
+		Do: []logstore.Op{logstore.Put(key, id[:]), logstore.Put(ofTopic(shareIDPrefix, id), []byte(key))},
+	}
+	for part, start := range starts {
+		txn.Do = append(txn.Do, logstore.Put(newCursor(id, part).key, number(uint64(start))))
+	}
+	return txn, v.store.Memory().AdmitState(shareBytes*(1+len(starts)) + 2*len(key))
+}
+
+// SharePosition says how far a share group is in a partition.
+type SharePosition struct {
+	Start int64 // all messages below it are settled
+	Lag   int64 // the messages that are not settled
+}
+
+// SharePositions returns a group's position in each partition of the topics that it has begun to
+// read, on all nodes.
+func (v *View) SharePositions(ctx context.Context, namespace, group string) (map[topic.ID][]SharePosition, error) {
+	var ids []topic.ID
+	var queues []*topic.Topic
+	for _, t := range v.sharedTopics(namespace, group) {
+		if from, err := v.takenBy(t, group); err == nil {
+			ids, queues = append(ids, t.ID), append(queues, from)
+		}
+	}
+	positions, err := v.positions(ctx, queues)
+	all := map[topic.ID][]SharePosition{}
+	for i := range positions {
+		all[ids[i]] = positions[i]
+	}
+	return all, err
+}
+
+// EachShareStart calls f with each start offset of SharePositions. It implements group.Shares.
+func (v *View) EachShareStart(ctx context.Context, namespace, group string, f func(id topic.ID, partition int, start int64)) error {
+	all, err := v.SharePositions(ctx, namespace, group)
+	for id, positions := range all {
+		for part, p := range positions {
+			f(id, part, p.Start)
+		}
+	}
+	return err
+}
+
+// sharedTopics returns the topics of which a group has a share, and the queue with its name.
+func (v *View) sharedTopics(namespace, group string) (topics []*topic.Topic) {
+	v.store.Scan(sharePrefix, func(key string, _ []byte) bool {
+		if id, name := parseShareKey(key); name == group {
+			if t, err := v.topics.FindID(id); err == nil && t.Namespace == namespace {
+				topics = append(topics, t)
+			}
+		}
+		return true
+	})
+	if t, err := v.topics.FindKafka(namespace, group); err == nil && Competes(t, group) {
+		topics = append(topics, t)
+	}
+	return topics
+}
+
+func (v *View) positions(ctx context.Context, queues []*topic.Topic) ([][]SharePosition, error) {
+	if len(queues) == 0 {
+		return nil, nil
+	}
+	backlogs, err := v.unsettled(ctx, queues...)
+	if err != nil {
+		return nil, err
+	}
+	all := make([][]SharePosition, len(queues))
+	for i, t := range queues {
+		for part, b := range backlogs[t.ID] {
+			all[i] = append(all[i], v.position(t.Shards[part], &b))
+		}
+	}
+	return all, nil
+}
+
+// position counts nothing in a partition that has just been deleted.
+func (v *View) position(sh logstore.Shard, b *partitionBacklog) SharePosition {
+	first, _, _ := v.store.Bounds(sh)
+	p := SharePosition{Start: max(b.cursor, first)}
+	p.Lag, _ = v.store.LiveBetween(sh, p.Start, maxOffset)
+	for _, r := range b.below {
+		if live, _ := v.store.LiveBetween(sh, r.From, r.To); live > 0 {
+			lowest, _ := v.store.NextLive(sh, r.From)
+			p.Start, p.Lag = min(p.Start, lowest), p.Lag+live
+		}
+	}
+	return p
+}
+
+// shareReaders implements Readers: a share needs the records that it has not settled.
+func (v *View) shareReaders(topics []*topic.Topic, need func(*topic.Topic, int, int64)) error {
+	var sources, shares []*topic.Topic
+	for _, t := range topics {
+		v.store.Scan(ofTopic(sharePrefix, t.ID), func(key string, _ []byte) bool {
+			_, group := parseShareKey(key)
+			if share, err := v.shareAt(key); err == nil && !Competes(t, group) {
+				sources, shares = append(sources, t), append(shares, share)
+			}
+			return true
+		})
+	}
+	positions, err := v.positions(context.Background(), shares)
+	for i, t := range sources[:len(positions)] {
+		for part, p := range positions[i][:len(t.Shards)] {
+			need(t, part, p.Start)
+		}
+	}
+	return err
+}
+
+// RestartingShare returns a transaction that makes a group read t again from the given offsets, by
+// partition. In the other partitions it goes on from its start offset, or from the end if it has
+// none. The group must have no members.
+func (v *View) RestartingShare(ctx context.Context, t *topic.Topic, group string, starts map[int]int64) (logstore.Txn, error) {
+	if err := canShare(t, group); err != nil {
+		return logstore.Txn{}, err
+	}
+	before, err := v.SharePositions(ctx, t.Namespace, group)
+	if err != nil {
+		return logstore.Txn{}, err
+	}
+	cursors := make([]int64, len(t.Shards))
+	for part, sh := range t.Shards {
+		_, end, err := v.store.Bounds(sh)
+		if err != nil {
+			return logstore.Txn{}, err
+		}
+		start, given := starts[part]
+		if !given {
+			if start = end; part < len(before[t.ID]) {
+				start = before[t.ID][part].Start
+			}
+		}
+		cursors[part] = min(max(start, 0), end)
+	}
+	return v.beginShare(t, group, cursors)
+}
+
+// RemovingShare returns the operation that makes a group forget its position in t.
+func (v *View) RemovingShare(t *topic.Topic, group string) (logstore.Op, error) {
+	return logstore.Remove(shareKey(t.ID, group)), canShare(t, group)
+}
+
+// RemovingShares returns the operations that make a group forget its position in all topics. It
+// implements group.Shares.
+func (v *View) RemovingShares(namespace, group string) (ops []logstore.Op) {
+	for _, t := range v.sharedTopics(namespace, group) {
+		ops = append(ops, logstore.Remove(shareKey(t.ID, group)))
+	}
+	return ops
+}
+
+// canShare returns an error unless a group can have a share of t.
+func canShare(t *topic.Topic, group string) error {
+	if Competes(t, group) {
+		return &MoveError{t.Namespace, t.Name, "shares its position with the share group of its name, which has none of its own; replay or purge the queue instead"}
+	}
+	return usable(t, "")
+}
+
+// sweepShares removes the keys of the shares that were removed or replaced, or whose topic is gone.
+func (v *View) sweepShares(ctx context.Context) (err error) {
+	v.store.Scan(shareIDPrefix, func(key string, value []byte) bool {
+		var id topic.ID
+		copy(id[:], key[len(shareIDPrefix):])
+		if _, e := v.findID(id); errors.As(e, new(*topic.UnknownIDError)) {
+			if e := v.removeShareKeys(ctx, id, string(value)); !errors.Is(e, logstore.ErrConflict) {
+				err = e
+			}
+		}
+		return err == nil
+	})
+	return err
+}
+
+func (v *View) removeShareKeys(ctx context.Context, id topic.ID, key string) error {
+	now, _ := v.store.Get(key)
+	unchanged := logstore.KeyUnchanged(key, now)
+	if slices.Equal(now, id[:]) { // the topic is gone; no take may write a cursor behind the sweep
+		_, err := v.store.Commit(ctx, logstore.Txn{If: []logstore.Condition{unchanged}, Do: []logstore.Op{logstore.Remove(key)}, MakesRoom: true})
+		if err != nil {
+			return err
+		}
+		unchanged = logstore.KeyAbsent(key)
+	}
+	for _, kind := range []string{cursorPrefix, doubtPrefix, consumerPrefix, latestPrefix, rotationPrefix, shareIDPrefix} {
+		if err := prefix.Remove(ctx, v.store, ofTopic(kind, id), unchanged, nil); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// allShares returns the stand-ins of all shares.
+func (v *View) allShares() (all []*topic.Topic) {
+	v.store.Scan(sharePrefix, func(key string, _ []byte) bool {
+		if t, err := v.shareAt(key); err == nil {
+			all = append(all, t)
+		}
+		return true
+	})
+	return all
+}

@@ -1,0 +1,285 @@
+package queue
+
+import (
+	"context"
+	"math"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// locksMax bounds the messages that a share session has acquired and not acknowledged.
+const locksMax = 20_000
+
+// ShareFetch says how much a session acquires, and on which terms.
+type ShareFetch struct {
+	Records, Bytes int           // at most; the first record may be larger
+	Wait           time.Duration // for the first record
+	Lock           time.Duration // after which a record comes back unless it is acknowledged
+	// DeliveryLimit is how often a share delivers a record. A queue has its own limit instead.
+	DeliveryLimit int
+}
+
+// Acquired are messages of one partition that a fetch has acquired.
+type Acquired struct {
+	Topic     topic.ID
+	Partition int32
+	Batches   []byte          // record batches with exactly these messages, at their offsets
+	Ranges    []AcquiredRange // ascending
+	Err       error           // the messages are locked, but could not be encoded
+}
+
+// AcquiredRange are consecutive offsets with the same delivery count, which is 1 at first.
+type AcquiredRange struct {
+	First, Last int64
+	Deliveries  int
+}
+
+// shareFetch is a fetch under way. Records and Bytes are its remaining credit. ShareSession.mu
+// guards it.
+type shareFetch struct {
+	ShareFetch
+	acquired []Acquired
+	served   map[sharePartition]bool // a second take could have lower offsets, which clients refuse
+	reserved int                     // credit that takes under way have
+	starved  []*shareSink            // that asked for credit while others had reserved it
+	ending   bool                    // no further take gets credit
+	over     bool                    // no further delivery is accepted
+	changed  chan struct{}           // holds one token
+}
+
+func (f *shareFetch) signal() {
+	select {
+	case f.changed <- struct{}{}:
+	default:
+	}
+}
+
+func (f *shareFetch) end() {
+	f.ending = true
+	f.signal()
+}
+
+// Fetch acquires messages. It returns when it has some, or after the wait, or when ctx ends.
+func (s *ShareSession) Fetch(ctx context.Context, terms ShareFetch) []Acquired {
+	f := &shareFetch{ShareFetch: terms, served: map[sharePartition]bool{}, changed: make(chan struct{}, 1)}
+	s.deliveryLimit.Store(int64(terms.DeliveryLimit))
+	s.mu.Lock()
+	if s.fetch != nil {
+		s.fetch.end()
+	}
+	s.fetch, f.Records, f.ending = f, min(f.Records, locksMax-s.locked), s.closed
+	s.mu.Unlock()
+	for _, c := range s.consumers() {
+		if c.spent.Store(false); !s.gather(ctx, c, f) {
+			c.Wake()
+		}
+	}
+	hasSome := func() bool { return len(f.acquired) > 0 || f.ending }
+	if !s.holds(hasSome) {
+		s.await(ctx, f, s.v.after(max(f.Wait, takePatience)), hasSome)
+	}
+	s.holds(func() bool { f.end(); return true })
+	s.await(ctx, f, nil, func() bool { return f.reserved == 0 || s.closed })
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if f.over = true; s.fetch == f {
+		s.fetch = nil
+	}
+	return f.acquired
+}
+
+// takePatience is the least time that a fetch leaves the dispatchers to notice its credit.
+const takePatience = 10 * time.Millisecond
+
+// gather takes in the dispatcher's place for as long as the fetch gains by it, which fills one
+// answer from many partitions. It reports whether the fetch has messages. In a cluster it leaves the
+// takes to the dispatcher, because they wait as long as there is no majority.
+func (s *ShareSession) gather(ctx context.Context, c *Consumer, f *shareFetch) bool {
+	had := 0
+	for gains := !s.v.shared; gains; {
+		_, err := withMemory(ctx, s.v, c.q.dispatch)
+		gains = s.holds(func() bool {
+			more := len(f.acquired) > had
+			had = len(f.acquired)
+			return more && err == nil && !f.ending && f.Records > 0
+		})
+	}
+	return had > 0
+}
+
+// holds evaluates a condition with the session locked.
+func (s *ShareSession) holds(condition func() bool) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return condition()
+}
+
+func (s *ShareSession) await(ctx context.Context, f *shareFetch, timeout <-chan time.Time, condition func() bool) {
+	for !s.holds(condition) {
+		select {
+		case <-f.changed:
+		case <-timeout:
+			return
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// shareSink is a session's consumer of one queue. ShareSession.mu guards its fields.
+type shareSink struct {
+	s        *ShareSession
+	consumer *Consumer
+	ShareTopic
+	cancelled atomic.Bool
+
+	fetch      *shareFetch // whose credit the current take has
+	recordSize int         // on average in the last delivery
+}
+
+// serves reports whether the sink still consumes from the queue through which its group reads t.
+func (k *shareSink) serves(t *topic.Topic) bool {
+	from := k.consumer.q.t
+	return !k.cancelled.Load() && isShare(from) != Competes(t, k.s.group) && !k.s.v.isDeletedShare(from)
+}
+
+func (k *shareSink) Cancelled(string) { k.cancelled.Store(true) }
+
+// wants reports whether the current take may give the sink messages of a partition.
+func (k *shareSink) wants(part int) bool {
+	k.s.mu.Lock()
+	defer k.s.mu.Unlock()
+	return k.Partitions[int32(part)] && !k.fetch.served[sharePartition{k.Topic.ID, int32(part)}]
+}
+
+func (k *shareSink) Reserve(n int) int {
+	k.s.mu.Lock()
+	defer k.s.mu.Unlock()
+	f := k.s.fetch
+	if f == nil || f.ending || k.Partitions == nil {
+		return 0
+	}
+	n = max(min(n, f.Records-f.reserved, f.Bytes/(k.recordSize+1)+1), 0)
+	if n == 0 && f.reserved > 0 {
+		f.starved = append(f.starved, k)
+	}
+	k.fetch, f.reserved = f, f.reserved+n
+	return n
+}
+
+func (k *shareSink) Release(n int) {
+	k.s.mu.Lock()
+	defer k.s.mu.Unlock()
+	k.release(n)
+}
+
+func (k *shareSink) release(n int) {
+	f := k.fetch
+	f.reserved -= n
+	for _, other := range f.starved {
+		other.consumer.Wake()
+	}
+	f.starved = nil
+	f.signal()
+}
+
+// Deliver locks as many messages as fit into the answer.
+func (k *shareSink) Deliver(ds []Delivery) int {
+	s := k.s
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	f, offered := k.fetch, len(ds)
+	defer k.release(offered)
+	if f.over || s.closed {
+		return 0
+	}
+	a := Acquired{Topic: k.Topic.ID, Partition: ds[0].Partition}
+	ds, a.Batches, a.Err = encodeBatches(ds, f.Bytes, k.Topic.LogAppendTime())
+	p, until := sharePartition{a.Topic, a.Partition}, s.v.now().Add(f.Lock).UnixMilli()
+	if s.locks[p] == nil {
+		s.locks[p] = map[int64]lock{}
+	}
+	locks := s.locks[p]
+	s.locked, s.earliest = s.locked-len(locks), min(s.earliest, until)
+	for i := range ds {
+		locks[ds[i].Offset] = lock{ds[i].Lease, until}
+		a.Ranges = appendAcquired(a.Ranges, &ds[i])
+	}
+	s.locked += len(locks)
+	f.acquired, f.served[p] = append(f.acquired, a), true
+	f.Records, f.Bytes, k.recordSize = f.Records-len(ds), f.Bytes-len(a.Batches), len(a.Batches)/len(ds)
+	// A further take from a queue with priorities would be of a lower one.
+	f.ending = f.ending || f.Bytes <= 0 || len(ds) < offered || k.Topic.Priorities != nil
+	return len(ds)
+}
+
+func appendAcquired(ranges []AcquiredRange, d *Delivery) []AcquiredRange {
+	deliveries := int(d.Acquired) + 1
+	if d.Redelivered {
+		deliveries = max(deliveries, 2) // a crash may have hidden the first
+	}
+	if last := len(ranges) - 1; last >= 0 && ranges[last].Last+1 == d.Offset && ranges[last].Deliveries == deliveries {
+		ranges[last].Last++
+		return ranges
+	}
+	return append(ranges, AcquiredRange{d.Offset, d.Offset, deliveries})
+}
+
+var builders = sync.Pool{New: func() any { return record.NewBuilder() }}
+
+// encodeBatches encodes messages until they have more than so many bytes, and returns which. With
+// appendTime each batch has one timestamp, because clients then give it to all its records.
+func encodeBatches(ds []Delivery, bytes int, appendTime bool) (encoded []Delivery, batches []byte, err error) {
+	b := builders.Get().(*record.Builder)
+	var headers []record.RecordHeader
+	n := 0
+	for n < len(ds) && (n == 0 || len(batches) < bytes) && err == nil {
+		first := &ds[n]
+		b.Reset()
+		b.SetBaseOffset(first.Offset)
+		b.SetLogAppendTime(appendTime)
+		for ; n < len(ds); n++ {
+			d := &ds[n]
+			if d != first && (len(batches)+b.Size() >= bytes || d.Offset-first.Offset > math.MaxInt32 || appendTime && d.Timestamp != first.Timestamp) {
+				break
+			}
+			headers = d.Record.AppendHeaders(headers[:0])
+			b.AppendAt(int32(d.Offset-first.Offset), d.Timestamp, d.Record.Key, d.Record.Value, headers)
+		}
+		batches, err = b.AppendTo(batches)
+	}
+	if b.Cap() <= 4*readBytes {
+		builders.Put(b)
+	}
+	return ds[:n], batches, err
+}
+
+// narrow limits a take from a partition to the grants that want its messages, and reports whether
+// the take goes on. Only share consumers choose partitions. The taking lock is held.
+func (q *Queue) narrow(d *demand, part int) bool {
+	if d.want == 0 {
+		return true
+	}
+	want := 0
+	for i := range q.taker.grants {
+		g := &q.taker.grants[i]
+		if g.skips = g.c != nil && g.c.sub.wants != nil && !g.c.sub.wants(part); !g.skips {
+			want += g.n
+		}
+	}
+	d.want = min(d.want, want)
+	return want > 0
+}
+
+// isPartial reports whether a consumer may leave out partitions. A node with only such consumers
+// takes no turns, because the other nodes would wait for messages that it does not take.
+func (c *Consumer) isPartial() bool { return c.sub.wants != nil && len(c.q.Topic().Shards) > 1 }
+
+// isOverShareLimit reports whether a message of a share was delivered as often as its group allows.
+func (h *Holder) isOverShareLimit(q *Queue, acquired uint32) bool {
+	return isShare(q.t) && int64(acquired) >= h.share.Load().deliveryLimit.Load()
+}

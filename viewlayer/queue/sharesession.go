@@ -1,0 +1,281 @@
+package queue
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// ShareSession is a member of a share group on this node. It is a holder, and a consumer of each
+// queue that it reads, with credit only during a fetch. Its methods may be called from any
+// goroutine.
+type ShareSession struct {
+	v             *View
+	h             *Holder
+	group         string
+	deliveryLimit atomic.Int64 // as of the last fetch
+
+	subscribing sync.Mutex // held while consumers come and go; before mu
+
+	mu       sync.Mutex
+	sinks    map[topic.ID]*shareSink // changes with subscribing held too
+	locks    map[sharePartition]map[int64]lock
+	locked   int   // in all of locks
+	earliest int64 // Unix ms; no lock ends before
+	fetch    *shareFetch
+	closed   bool
+}
+
+// sharePartition is a partition of a real topic.
+type sharePartition struct {
+	topic     topic.ID
+	partition int32
+}
+
+// lock is a message that a member has acquired, and when it comes back unless it is acknowledged.
+type lock struct {
+	Lease
+	until int64 // Unix ms
+}
+
+// OpenShareSession returns a session that reads nothing yet. The name stands in its claims.
+func (v *View) OpenShareSession(group, name string) *ShareSession {
+	s := &ShareSession{v: v, group: group, sinks: map[topic.ID]*shareSink{}, locks: map[sharePartition]map[int64]lock{}, earliest: never}
+	s.h = v.NewHolder(name, nil)
+	s.h.share.Store(s)
+	return s
+}
+
+// ShareTopic names the partitions of a topic that a session reads.
+type ShareTopic struct {
+	Topic      *topic.Topic
+	Partitions map[int32]bool // the session keeps the map
+}
+
+// ShareStart returns the offsets at which a group begins to read a topic, and the condition under
+// which it may.
+type ShareStart func(*topic.Topic) ([]int64, logstore.Condition, error)
+
+// Subscribe makes the session read exactly these partitions, and returns the errors of the topics
+// that it cannot read. It costs little if nothing has changed.
+func (s *ShareSession) Subscribe(ctx context.Context, topics map[topic.ID]ShareTopic, start ShareStart) (failed map[topic.ID]error) {
+	s.subscribing.Lock()
+	defer s.subscribing.Unlock()
+	for id, sink := range s.sinks {
+		if w, ok := topics[id]; !ok || !sink.serves(w.Topic) {
+			s.unsubscribe(ctx, id)
+		}
+	}
+	failed = map[topic.ID]error{}
+	for id, w := range topics {
+		if s.sinks[id] == nil {
+			if err := s.subscribe(ctx, w.Topic, start); err != nil {
+				failed[id] = err
+				continue
+			}
+		}
+		s.mu.Lock()
+		s.sinks[id].ShareTopic = w
+		s.mu.Unlock()
+	}
+	return failed
+}
+
+func (s *ShareSession) subscribe(ctx context.Context, t *topic.Topic, start ShareStart) error {
+	if s.closed {
+		return context.Canceled
+	}
+	q, err := s.queueOf(ctx, t, start)
+	if err != nil {
+		return err
+	}
+	if q.rules().singleActive {
+		return &MoveError{t.Namespace, t.Name, "has a single active consumer, which a member of a share group cannot be"}
+	}
+	sink := &shareSink{s: s}
+	sink.consumer, err = q.Consume(ctx, Subscription{Holder: s.h, Sink: sink, wants: sink.wants})
+	if err == nil {
+		s.mu.Lock()
+		s.sinks[t.ID] = sink
+		s.mu.Unlock()
+	}
+	return err
+}
+
+// queueOf returns the queue through which the group reads t, and begins its share if it has none.
+func (s *ShareSession) queueOf(ctx context.Context, t *topic.Topic, start ShareStart) (*Queue, error) {
+	if err := usable(t, ""); err != nil {
+		return nil, err
+	}
+	for {
+		from, err := s.v.takenBy(t, s.group)
+		if err == nil {
+			return s.v.queue(from)
+		}
+		if _, err := s.v.topics.FindID(t.ID); err != nil {
+			return nil, err
+		}
+		starts, allowed, err := start(t)
+		if err != nil {
+			return nil, err
+		}
+		txn, err := s.v.beginShare(t, s.group, starts)
+		if err == nil {
+			txn.If = append(txn.If, allowed, logstore.KeyAbsent(shareKey(t.ID, s.group)))
+			_, err = s.v.store.Commit(ctx, txn)
+		}
+		if err != nil && !errors.Is(err, logstore.ErrConflict) {
+			return nil, err
+		}
+	}
+}
+
+// unsubscribe cancels a consumer. The session keeps the messages that it has acquired.
+func (s *ShareSession) unsubscribe(ctx context.Context, id topic.ID) {
+	s.mu.Lock()
+	sink := s.sinks[id]
+	delete(s.sinks, id)
+	sink.Partitions = nil
+	s.mu.Unlock()
+	sink.consumer.Cancel(ctx) //nolint:errcheck // the sweep repeats what fails
+}
+
+// Close ends the session, and releases the messages that it has acquired.
+func (s *ShareSession) Close(ctx context.Context, why Why) error {
+	s.subscribing.Lock()
+	defer s.subscribing.Unlock()
+	s.mu.Lock()
+	s.closed = true
+	if s.fetch != nil {
+		s.fetch.end()
+	}
+	clear(s.locks)
+	s.mu.Unlock()
+	for id := range s.sinks {
+		s.unsubscribe(ctx, id)
+	}
+	return s.h.Close(ctx, why)
+}
+
+// Verdict is what a member says of a message that it has acquired.
+type Verdict uint8
+
+const (
+	Accept  Verdict = iota // settles it, as basic.ack does
+	Release                // requeues it, as basic.reject with requeue does
+	Reject                 // makes it a dead letter, as basic.reject without requeue does
+	Renew                  // restarts its lock
+	verdicts
+)
+
+// Acknowledgement has the verdicts on the offsets from First to Last: one for all, or one for each.
+type Acknowledgement struct {
+	First, Last int64
+	Verdicts    []Verdict
+}
+
+func (a *Acknowledgement) verdict(offset int64) Verdict {
+	return a.Verdicts[min(offset-a.First, int64(len(a.Verdicts)-1))]
+}
+
+// Acknowledge applies verdicts on the messages of one partition. The ranges must ascend. If the
+// session has not acquired one of the offsets, the error is a *NotAcquiredError and nothing changes.
+// Like Holder.Settle, it does not wait for the disk.
+func (s *ShareSession) Acknowledge(ctx context.Context, id topic.ID, partition int32, acks []Acknowledgement, lockTime time.Duration) error {
+	p := sharePartition{id, partition}
+	locks, err := s.unlock(p, acks, s.v.now().Add(lockTime).UnixMilli())
+	release := func(ctx context.Context, ls []Lease) error { return s.h.Requeue(ctx, ls, Rejected) }
+	for verdict, apply := range [...]func(context.Context, []Lease) error{Accept: s.h.Settle, Release: release, Reject: s.h.Discard} {
+		if leases := locks[verdict]; len(leases) > 0 {
+			if e := apply(ctx, leases); e != nil {
+				s.releaseLater(leases)
+				err = e
+			}
+		}
+	}
+	return err
+}
+
+// unlock renews locks, and removes those with another verdict. It returns their leases by verdict.
+func (s *ShareSession) unlock(p sharePartition, acks []Acknowledgement, renewed int64) (leases [verdicts][]Lease, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	locks := s.locks[p]
+	for _, a := range acks {
+		for offset := a.First; offset <= a.Last; offset++ {
+			if _, ok := locks[offset]; !ok {
+				return leases, &NotAcquiredError{partition: p.partition, offset: offset}
+			}
+		}
+	}
+	for _, a := range acks {
+		for offset := a.First; offset <= a.Last; offset++ {
+			if l, verdict := locks[offset], a.verdict(offset); verdict == Renew {
+				locks[offset], s.earliest = lock{l.Lease, renewed}, min(s.earliest, renewed)
+			} else {
+				leases[verdict] = append(leases[verdict], l.Lease)
+				delete(locks, offset)
+				s.locked--
+			}
+		}
+	}
+	return leases, nil
+}
+
+// releaseLater has the sweep requeue messages whose verdict could not be stored. The client is told
+// of the failure and does not repeat the verdict.
+func (s *ShareSession) releaseLater(leases []Lease) {
+	s.v.later(func(ctx context.Context) (bool, error) { return true, s.h.Requeue(ctx, leases, BrokerClosed) })
+}
+
+// expire requeues the messages whose lock has ended. That counts as a failed delivery.
+func (s *ShareSession) expire(ctx context.Context) error {
+	late := s.overdue(s.v.now().UnixMilli())
+	if len(late) == 0 {
+		return nil
+	}
+	s.v.counts.timedOut.Add(int64(len(late)))
+	err := s.h.Requeue(ctx, late, ConnectionLost)
+	if err != nil {
+		s.releaseLater(late)
+	}
+	return err
+}
+
+func (s *ShareSession) overdue(now int64) (late []Lease) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if now < s.earliest {
+		return nil
+	}
+	s.earliest = never
+	for p, locks := range s.locks {
+		for offset, l := range locks {
+			if l.until > now {
+				s.earliest = min(s.earliest, l.until)
+				continue
+			}
+			late = append(late, l.Lease)
+			delete(locks, offset)
+			s.locked--
+		}
+		if len(locks) == 0 {
+			delete(s.locks, p)
+		}
+	}
+	return late
+}
+
+func (s *ShareSession) consumers() (all []*Consumer) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, sink := range s.sinks {
+		all = append(all, sink.consumer)
+	}
+	return all
+}
