@@ -28,6 +28,7 @@ func TestOwnAPIAnswersAsDescribedOnAnyNode(t *testing.T) {
 		{"topics", apiChangesTopics}, {"search", apiSearches}, {"states", apiShowsStates}, {"groups", apiManagesGroups},
 		{"dead letters", apiMendsDeadLetters}, {"delays", apiListsDelayed}, {"routing", apiTriesRoutes},
 		{"MQTT", apiManagesMQTT}, {"rights", apiKeepsToRights}, {"commands", commandsUseTheAPI}, {"users", apiImportsUsers},
+		{"imports", apiImportsTopics},
 	} {
 		if !t.Run(step.name, func(t *testing.T) { a := a; a.t = t; step.run(t, a, nodes[0]) }) {
 			return

@@ -266,3 +266,16 @@ func TestImportFromKafkaKeepsEveryOffset(t *testing.T) {
 	must(t, b.Stop())
 	checkLog(t, b)
 }
+
+// apiImportsTopics is a step of TestOwnAPIAnswersAsDescribedOnAnyNode.
+func apiImportsTopics(_ *testing.T, a apiClient, _ *harness.Broker) {
+	const in = "POST imports/%2F/"
+	a.with(`{"name":"old","source":"s","partitions":1}`).says(200, in+"topic", `"finished":false`)
+	a.with(`[{"topic":"old","to":5000000000}]`).says(204, in+"records")
+	a.with(`{"queue":"old","from":5000000000,"messages":[{"body":"YQ==","offset":5000000002}]}`).says(200, in+"messages", `"messages":1`)
+	a.with(`[{"group":"g","topic":"old","offsets":[{"offset":5000000001}]}]`).says(200, in+"offsets")
+	a.says(200, "GET imports/%2F", `"ends":[5000000003],"records":1`)
+	a.with(`{"name":"old"}`).says(200, in+"finish", `"finished":true`)
+	a.with(`[]`).says(200, in+"acls")
+	a.with(`[{"Topic":"Iw==","Payload":"YQ=="}]`).says(200, in+"retained", "is left out")
+}

@@ -1,10 +1,14 @@
 package cli
 
 import (
+	"cmp"
 	"crypto/tls"
 	"errors"
 	"flag"
 	"fmt"
+	"net"
+	"net/url"
+	"strings"
 
 	"github.com/polylog-broker/polylog/gateway/config"
 	"github.com/polylog-broker/polylog/gateway/internal/certs"
@@ -67,4 +71,35 @@ func (s *sourceFlags) tls(secure bool, scheme string) (c *tls.Config, err error)
 		return nil, fmt.Errorf("-source-cert and -source-key: %w", err)
 	}
 	return c, nil
+}
+
+// parseSource reads a URL of a scheme, or of that scheme with an s. The scheme and the port may be left
+// out. The error does not quote the text, which may hold a password.
+func parseSource(text, scheme, port, securePort string) (*url.URL, error) {
+	if !strings.Contains(text, "://") {
+		text = scheme + "://" + text
+	}
+	u, err := url.Parse(text)
+	// An @ behind the host means that a password with / or # was not escaped.
+	if err != nil || u.Hostname() == "" || u.Scheme != scheme && u.Scheme != scheme+"s" || strings.Contains(u.Path+u.RawQuery+u.Fragment, "@") {
+		return nil, fmt.Errorf("the address must look like %s://HOST:%s or %[1]ss://HOST:%[3]s", scheme, port, securePort)
+	}
+	if u.Scheme != scheme {
+		port = securePort
+	}
+	u.Host, u.RawQuery, u.Fragment = net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), port)), "", ""
+	return u, nil
+}
+
+// login is parseSource for a URL that may name a user, who becomes s.user. It returns the URL without
+// the login, and the user's password.
+func (s *sourceFlags) login(env Env, text, scheme, port, securePort string) (u *url.URL, password string, err error) {
+	if u, err = parseSource(text, scheme, port, securePort); err != nil {
+		return nil, "", err
+	}
+	password, given := u.User.Password()
+	if s.user, u.User = cmp.Or(s.user, u.User.Username()), nil; s.user != "" && !given {
+		password, err = s.password(env)
+	}
+	return u, password, err
 }

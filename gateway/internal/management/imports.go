@@ -26,6 +26,8 @@ var importRoutes = []route{
 	importRoute("records", (*call).importRecords),
 	importRoute("offsets", (*call).importOffsets),
 	importRoute("acls", (*call).importACLs),
+	importRoute("messages", (*call).importMessages),
+	importRoute("retained", (*call).importRetained),
 	importRoute("finish", (*call).finishImport),
 }
 

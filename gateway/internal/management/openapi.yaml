@@ -530,6 +530,89 @@ paths:
         "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/Imported"}}}}
         default: {$ref: "#/components/responses/Error"}
 
+  # The bodies of these requests are the types of package importapi. 412 means that the state has changed.
+  /imports/{vhost}:
+    parameters:
+      - $ref: "#/components/parameters/vhostInPath"
+    get:
+      operationId: listImports
+      summary: List the topics that are or were imported
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/ImportState"}}}}}
+        default: {$ref: "#/components/responses/Error"}
+  /imports/{vhost}/topic:
+    parameters:
+      - $ref: "#/components/parameters/vhostInPath"
+    post:
+      operationId: importTopic
+      summary: "For polylog import: create or adjust a topic, and close it to other writers"
+      parameters: [{name: dry_run, in: query, schema: {type: boolean}}]
+      requestBody: {content: {application/json: {schema: {type: object, additionalProperties: true}}}}
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/ImportState"}}}}
+        default: {$ref: "#/components/responses/Error"}
+  /imports/{vhost}/records:
+    parameters:
+      - $ref: "#/components/parameters/vhostInPath"
+    post:
+      operationId: importRecords
+      summary: "For polylog import: store record batches at their offsets"
+      requestBody: {content: {application/octet-stream: {schema: {type: string, format: binary}}}}
+      responses:
+        "204": {description: Done.}
+        default: {$ref: "#/components/responses/Error"}
+  /imports/{vhost}/offsets:
+    parameters:
+      - $ref: "#/components/parameters/vhostInPath"
+    post:
+      operationId: importOffsets
+      summary: "For polylog import: raise groups' offsets, and say which groups were passed over"
+      requestBody: {content: {application/json: {schema: {type: array, items: {type: object, additionalProperties: true}}}}}
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {type: object, additionalProperties: {type: string}}}}}
+        default: {$ref: "#/components/responses/Error"}
+  /imports/{vhost}/acls:
+    parameters:
+      - $ref: "#/components/parameters/vhostInPath"
+    post:
+      operationId: importACLs
+      summary: "For polylog import: add Kafka's ACLs"
+      parameters: [{name: dry_run, in: query, schema: {type: boolean}}]
+      requestBody: {content: {application/json: {schema: {type: array, items: {type: object, additionalProperties: true}}}}}
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {type: object, properties: {warnings: {type: array, items: {type: string}}}}}}}
+        default: {$ref: "#/components/responses/Error"}
+  /imports/{vhost}/messages:
+    parameters:
+      - $ref: "#/components/parameters/vhostInPath"
+    post:
+      operationId: importMessages
+      summary: "For polylog import: store AMQP messages in a queue or stream"
+      requestBody: {content: {application/json: {schema: {type: object, additionalProperties: true}}}}
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {type: object, properties: {messages: {type: integer, format: int64}}}}}}
+        default: {$ref: "#/components/responses/Error"}
+  /imports/{vhost}/retained:
+    parameters:
+      - $ref: "#/components/parameters/vhostInPath"
+    post:
+      operationId: importRetained
+      summary: "For polylog import: set MQTT's retained messages"
+      requestBody: {content: {application/json: {schema: {type: array, items: {type: object, additionalProperties: true}}}}}
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {type: object, properties: {warnings: {type: array, items: {type: string}}}}}}}
+        default: {$ref: "#/components/responses/Error"}
+  /imports/{vhost}/finish:
+    parameters:
+      - $ref: "#/components/parameters/vhostInPath"
+    post:
+      operationId: finishImport
+      summary: "For polylog import: open a topic to all writers"
+      requestBody: {content: {application/json: {schema: {type: object, additionalProperties: true}}}}
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/ImportState"}}}}
+        default: {$ref: "#/components/responses/Error"}
+
 components:
   securitySchemes:
     password: {type: http, scheme: basic}
@@ -1084,6 +1167,16 @@ components:
       required: [file]
       properties:
         file: {type: string}
+    ImportState:
+      type: object
+      required: [name, source, ends, records, finished]
+      properties:
+        name: {type: string}
+        source: {type: string}
+        ends: {type: array, items: {type: integer, format: int64}, description: The next offset of each partition.}
+        records: {type: integer, format: int64}
+        finished: {type: boolean}
+        warnings: {type: array, items: {type: string}}
     Imported:
       type: object
       required: [imported, warnings]

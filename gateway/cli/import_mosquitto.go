@@ -1,0 +1,58 @@
+package cli
+
+import (
+	"errors"
+	"flag"
+
+	"github.com/polylog-broker/polylog/gateway/internal/importer"
+	"github.com/polylog-broker/polylog/gateway/internal/management"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+var mosquittoImport = apiCall{
+	name: "import mosquitto", arguments: "[URL]", summary: "copy a Mosquitto's retained messages, passwords and rules", define: importMosquitto,
+	about: `Copies the retained messages of the broker at URL, such as mqtt://USER@HOST:1883, and imports the files of
+-passwords and -acl. Each of the three may be left out. A retained message replaces the one that its topic
+has here, and the ACL file replaces the vhost's rules. The source is only read.
+
+` + needsSource,
+}
+
+func importMosquitto(fs *flag.FlagSet) apiAction {
+	f := new(importFlags)
+	m := &importer.Mosquitto{Job: &f.job}
+	f.addTo(fs)
+	fs.StringVar(&m.Vhost, "vhost", topic.DefaultNamespace, "import into this `VHOST`")
+	passwords, acl := fs.String("passwords", "", "Mosquitto's password `FILE`"), fs.String("acl", "", "Mosquitto's ACL `FILE`")
+	fs.Func("filter", "only the retained messages that match this MQTT `FILTER` (default #); may be repeated", func(filter string) error {
+		m.Filters = append(m.Filters, filter)
+		return nil
+	})
+	return func(r *apiRequest) (err error) {
+		if r.arguments[0]+*passwords+*acl == "" {
+			return errors.New("give a URL, -passwords or -acl")
+		}
+		for into, file := range map[*[]byte]string{&m.Passwords: *passwords, &m.ACL: *acl} {
+			if file != "" {
+				text, err := r.readText(file, management.MosquittoFileMax)
+				if *into = append([]byte{}, text...); err != nil {
+					return err
+				}
+			}
+		}
+		if m.Filters == nil {
+			m.Filters = []string{"#"}
+		}
+		if r.arguments[0] != "" {
+			at, password, err := f.source.login(r.Env, r.arguments[0], "mqtt", "1883", "8883")
+			if err != nil {
+				return err
+			}
+			m.Address, m.User, m.Password = at.Host, f.source.user, password
+			if m.TLS, err = f.source.tls(at.Scheme == "mqtts", "mqtts://"); err != nil {
+				return err
+			}
+		}
+		return f.run(r, "retained messages", m.Run)
+	}
+}

@@ -1,0 +1,136 @@
+package importer
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/tls"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"net/http"
+	"net/url"
+
+	"github.com/eclipse/paho.golang/packets"
+	"github.com/eclipse/paho.golang/paho"
+
+	"github.com/polylog-broker/polylog/gateway/internal/mosquitto"
+	"github.com/polylog-broker/polylog/viewlayer/access"
+)
+
+// Mosquitto imports a password file, an ACL file, and the retained messages of a running broker.
+type Mosquitto struct {
+	*Job
+	Vhost          string
+	Passwords, ACL []byte // the files; nil if there is none
+
+	Address        string      // HOST:PORT; empty if no messages are imported
+	TLS            *tls.Config // may be nil
+	User, Password string
+	Filters        []string
+}
+
+// Run imports. The summary may come with an error.
+func (m *Mosquitto) Run(ctx context.Context) (rows Summary, err error) {
+	// Both files are checked first, so that a wrong line changes nothing.
+	users, rules, err := m.checkFiles()
+	if err != nil {
+		return nil, err
+	}
+	if _, err := m.States(ctx, m.Vhost); err != nil {
+		return nil, err
+	}
+	rows = Summary{{"WHAT", "AT SOURCE", "IMPORTED"}}
+	// The files are last, because they can change the rights and the password of the importing user.
+	if m.Address != "" {
+		c := retainedCopy{Mosquitto: m}
+		if err := c.run(ctx); err != nil {
+			return nil, err
+		}
+		rows = append(rows, []any{"retained messages", c.read, m.Done.Load()})
+	}
+	for _, file := range []struct {
+		what, method, path string
+		text               []byte
+		entries            int
+	}{
+		{"rules", http.MethodPut, "mosquitto-acl/" + url.PathEscape(m.Vhost), m.ACL, rules},
+		{"users", http.MethodPost, "mosquitto-users", m.Passwords, users},
+	} {
+		if file.text == nil {
+			continue
+		}
+		imported, err := m.sendFile(ctx, file.method, file.path, file.text)
+		if err != nil {
+			return rows, err
+		}
+		rows = append(rows, []any{file.what, int64(file.entries), imported})
+	}
+	return rows, nil
+}
+
+func (m *Mosquitto) checkFiles() (users, rules int, err error) {
+	passwords, err := mosquitto.ParsePasswords(m.Passwords)
+	if m.Passwords != nil && err != nil {
+		return 0, 0, fmt.Errorf("the password file: %w", err)
+	}
+	var acl access.MQTTACL
+	if m.ACL != nil {
+		var warnings []string
+		if acl, warnings, err = mosquitto.ParseACL(m.ACL); err != nil {
+			return 0, 0, fmt.Errorf("the ACL file: %w", err)
+		}
+		m.warnAll(warnings)
+	} else if m.Passwords != nil {
+		m.warnOnce("the users get no rights without -acl; a file with the line `pattern readwrite #` allows everything")
+	}
+	for _, own := range acl {
+		rules += len(own)
+	}
+	return len(passwords), rules, nil
+}
+
+func (m *Mosquitto) sendFile(ctx context.Context, method, path string, file []byte) (imported int64, err error) {
+	if m.DryRun {
+		return 0, nil
+	}
+	text, err := m.Call(ctx, method, "/api/polylog/"+path, file)
+	if err != nil {
+		return 0, err
+	}
+	var answer struct {
+		Imported int64
+		Warnings []string
+	}
+	err = json.Unmarshal(text, &answer)
+	m.warnAll(answer.Warnings)
+	return answer.Imported, err
+}
+
+// connect starts a session that ends with its connection. A failure later on is passed to lost.
+func (m *Mosquitto) connect(ctx context.Context, received func(*paho.Publish), lost func(error)) (*paho.Client, error) {
+	conn, err := dial(ctx, m.Address, m.TLS)
+	if err != nil {
+		return nil, err
+	}
+	client := paho.NewClient(paho.ClientConfig{
+		Conn: packets.NewThreadSafeConn(conn), PacketTimeout: answerTimeout, OnClientError: lost,
+		OnServerDisconnect: func(d *paho.Disconnect) {
+			lost(fmt.Errorf("the source has disconnected with the code %#x", d.ReasonCode))
+		},
+		OnPublishReceived: []func(paho.PublishReceived) (bool, error){func(r paho.PublishReceived) (bool, error) {
+			received(r.Packet)
+			return true, nil
+		}},
+	})
+	// Mosquitto drops what exceeds the client's receive maximum by more than max_queued_messages.
+	ack, err := client.Connect(ctx, &paho.Connect{
+		ClientID: "polylog-" + rand.Text()[:12], CleanStart: true, KeepAlive: 300,
+		Properties: &paho.ConnectProperties{ReceiveMaximum: new(uint16(math.MaxUint16)), RequestProblemInfo: true},
+		Username:   m.User, UsernameFlag: m.User != "", Password: []byte(m.Password), PasswordFlag: m.User != "",
+	})
+	if err != nil && ack != nil {
+		err = errors.New((&packets.Connack{ReasonCode: ack.ReasonCode}).Reason())
+	}
+	return client, err
+}

@@ -1,0 +1,233 @@
+package importer
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+
+	"github.com/polylog-broker/polylog/gateway/internal/importapi"
+	"github.com/polylog-broker/polylog/protocols/amqp/wire"
+)
+
+// RabbitMQ copies definitions and streams, and moves the messages of queues.
+type RabbitMQ struct {
+	*Job
+	Management     *url.URL    // of the source's management API, without a login
+	TLS            *tls.Config // for Management; may be nil
+	AMQP           string      // HOST:PORT; if empty, the listener that the API names
+	AMQPTLS        *tls.Config // may be nil
+	User, Password string
+	Vhosts, Queues Pattern
+	Definitions    bool
+
+	source     overview
+	queues     []*rabbitQueue
+	batchBytes int
+}
+
+// rabbitQueue is a queue or stream of the source.
+type rabbitQueue struct {
+	vhost, name string
+	isStream    bool
+	before      int64 // ready messages at the source when the command began
+	left        int64 // ready messages at the source when it was last asked
+	moved       int64
+	redelivered int64 // of the moved ones
+	finished    bool  // the stream takes all writers
+	busy        bool  // the stream was still written when its copy ended
+}
+
+func (q *rabbitQueue) String() string { return fmt.Sprintf("'%s' in vhost '%s'", q.name, q.vhost) }
+
+const (
+	// followedMax bounds the queues of Follow, each of which has a connection to the source.
+	followedMax = 1000
+	// batchesBytes bounds the messages that all queues have on their way, unless one message is larger.
+	batchesBytes, batchMax = 32 << 20, 4 << 20
+)
+
+// Run imports. The summary may come with an error.
+func (r *RabbitMQ) Run(ctx context.Context) (Summary, error) {
+	if err := r.meet(ctx); err != nil {
+		return nil, err
+	}
+	file, err := r.readDefinitions(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if r.Follow && len(r.queues) > followedMax {
+		return nil, fmt.Errorf("one command follows at most %d queues, and %d match; divide them with -queues", followedMax, len(r.queues))
+	}
+	// The lengths are read first, so that a wrong AMQP address or a missing right changes nothing.
+	if err := r.readLengths(ctx); err != nil {
+		return nil, err
+	}
+	if err := r.writeDefinitions(ctx, file); err != nil {
+		return nil, err
+	}
+	if r.DryRun {
+		return r.plan(), nil
+	}
+	if err := r.prepare(ctx); err != nil {
+		return nil, err
+	}
+	width := calls
+	if r.Follow {
+		width = max(len(r.queues), 1)
+	}
+	r.batchBytes = min(batchesBytes/width, batchMax)
+	err = each(ctx, width, r.queues, r.transfer)
+	if err == nil && r.Finish {
+		err = r.finish(ctx)
+	}
+	ctx, cancel := withGrace(ctx)
+	defer cancel()
+	return r.summarize(ctx), err
+}
+
+func (r *RabbitMQ) transfer(ctx context.Context, q *rabbitQueue) error {
+	step := r.moveQueue
+	if q.isStream {
+		step = r.copyStream
+	} else if q.before == 0 && !r.Follow {
+		return nil
+	}
+	return r.persist(ctx, func() error {
+		if err := step(ctx, q); err != nil {
+			return fmt.Errorf("%v: %w", q, err)
+		}
+		return nil
+	})
+}
+
+// readLengths asks the queues themselves, because the management API's figures lag by seconds.
+func (r *RabbitMQ) readLengths(ctx context.Context) error {
+	for rest := r.queues; len(rest) > 0; {
+		n := slices.IndexFunc(rest, func(q *rabbitQueue) bool { return q.vhost != rest[0].vhost })
+		if n < 0 {
+			n = len(rest)
+		}
+		if err := r.readLengthsOfVhost(ctx, rest[:n]); err != nil {
+			return err
+		}
+		rest = rest[n:]
+	}
+	return nil
+}
+
+func (r *RabbitMQ) readLengthsOfVhost(ctx context.Context, queues []*rabbitQueue) error {
+	c, err := r.dial(ctx, queues[0].vhost)
+	if err != nil {
+		return fmt.Errorf("%w; -amqp names another address, and -vhosts leaves vhosts out", err)
+	}
+	defer c.drop()
+	if !r.source.isServer(c.server) {
+		return fmt.Errorf("%s is not the broker of %s; give its address with -amqp", r.AMQP, r.Management)
+	}
+	for _, q := range queues {
+		length, err := answerOf[*wire.QueueDeclareOk](c, onlyChannel, askLength(q.name))
+		if err = cmp.Or(err, ctx.Err()); err != nil {
+			return fmt.Errorf("%v: %w", q, err)
+		}
+		if q.left = int64(length.MessageCount); length.ConsumerCount > 0 && !q.isStream && q.moved == 0 {
+			r.warnOnce("%v has consumers at the source, which get some of its messages", q)
+		}
+	}
+	return c.close()
+}
+
+// prepare checks that the node takes each queue's messages before the first one leaves the source, and
+// closes the streams to other writers.
+func (r *RabbitMQ) prepare(ctx context.Context) error {
+	return each(ctx, calls, r.queues, func(ctx context.Context, q *rabbitQueue) (err error) {
+		q.before = q.left
+		if q.isStream {
+			_, err = r.openStream(ctx, q)
+		} else {
+			r.Total.Add(q.before)
+			err = r.post(ctx, q.vhost, "messages", importapi.Messages{Queue: q.name, Token: make([]byte, 16)}, nil)
+		}
+		if err != nil {
+			return fmt.Errorf("%v cannot be imported (-except-queues leaves it out): %w", q, err)
+		}
+		return nil
+	})
+}
+
+// finish opens the streams, if the source has nothing more for any queue or stream.
+func (r *RabbitMQ) finish(ctx context.Context) error {
+	if err := cmp.Or(pause(ctx, quietTime), r.readLengths(ctx)); err != nil {
+		return err
+	}
+	for _, q := range r.queues {
+		if q.busy || !q.isStream && q.left > 0 {
+			return fmt.Errorf("nothing was finished: %v still gets messages at the source; stop its publishers", q)
+		}
+	}
+	return each(ctx, calls, r.queues, func(ctx context.Context, q *rabbitQueue) error {
+		if !q.isStream {
+			return nil
+		}
+		return r.persist(ctx, func() error {
+			state, err := r.openStream(ctx, q)
+			if err == nil {
+				state, err = r.End(ctx, q.vhost, q.name, state.Ends)
+			}
+			q.finished = state.Finished
+			return err
+		})
+	})
+}
+
+func (r *RabbitMQ) plan() Summary {
+	rows := Summary{{"VHOST", "QUEUE", "MESSAGES", "WOULD BE"}}
+	for _, q := range r.queues {
+		action := "moved"
+		if q.isStream {
+			action = "copied with their offsets"
+		}
+		rows = append(rows, []any{q.vhost, q.name, q.left, action})
+	}
+	return rows
+}
+
+// summarize lists the streams, and the queues that have had messages. It shows "?" for what a side
+// cannot tell now.
+func (r *RabbitMQ) summarize(ctx context.Context) Summary {
+	r.queues = slices.DeleteFunc(r.queues, func(q *rabbitQueue) bool { return !q.isStream && q.before+q.moved+q.left == 0 })
+	counted := r.readLengths(ctx) == nil
+	rows := Summary{{"VHOST", "QUEUE", "AT SOURCE BEFORE", "AT SOURCE NOW", "TAKEN NOW", "PERHAPS TWICE", "HERE NOW", "STATE"}}
+	for _, q := range r.queues {
+		var left, here any = "?", "?"
+		if counted {
+			left = q.left
+		}
+		var queue struct{ Messages int64 }
+		if r.get(ctx, "/api/queues/"+url.PathEscape(q.vhost)+"/"+url.PathEscape(q.name), &queue) == nil {
+			here = queue.Messages
+		}
+		state := "queue"
+		if q.isStream {
+			state = "stream, " + stateName(q.finished)
+		}
+		rows = append(rows, []any{q.vhost, q.name, q.before, left, q.moved, q.redelivered, here, state})
+	}
+	return rows
+}
+
+// get asks the node.
+func (r *RabbitMQ) get(ctx context.Context, path string, answer any) error {
+	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
+	defer cancel()
+	text, err := r.Call(ctx, http.MethodGet, path, nil)
+	if err == nil && json.Unmarshal(text, answer) != nil {
+		err = errors.New("the answer at -http is not that of a Polylog")
+	}
+	return err
+}

@@ -1,0 +1,242 @@
+package importer
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/polylog-broker/polylog/viewlayer/message"
+)
+
+// overview is what a broker's management API says of it.
+type overview struct {
+	Product   string `json:"product_name"`
+	Cluster   string `json:"cluster_name"`
+	Node      string
+	Listeners []struct {
+		Node, Protocol string
+		Port           json.Number
+	}
+}
+
+const polylog = "Polylog"
+
+// isServer reports whether an AMQP server with these properties can be the broker of the overview. A
+// source in a container names its inner port, at which this machine may have Polylog itself.
+func (o *overview) isServer(properties message.Table) bool {
+	if _, isPolylog := properties.Get("polylog_version"); isPolylog || o.Product == polylog {
+		return isPolylog && o.Product == polylog
+	}
+	v, _ := properties.Get("cluster_name")
+	name, named := v.Text()
+	return !named || string(name) == o.Cluster
+}
+
+const (
+	definitionsMax     = 256 << 20 // as the source sends them; -vhosts may leave less
+	definitionsTimeout = 15 * time.Minute
+)
+
+// ask reads from the source's management API.
+func (r *RabbitMQ) ask(ctx context.Context, path string, answer any) error {
+	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
+	defer cancel()
+	at := r.Management.JoinPath("api", path).String()
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, at, nil)
+	if err != nil {
+		return err
+	}
+	req.SetBasicAuth(r.User, r.Password)
+	client := http.Client{
+		Transport:     &http.Transport{TLSClientConfig: r.TLS, DisableKeepAlives: true},
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }, // the password stays with this address
+	}
+	res, err := client.Do(req)
+	if err != nil {
+		return fmt.Errorf("%w; the URL is that of RabbitMQ's management API, such as http://HOST:15672", err)
+	}
+	defer res.Body.Close() //nolint:errcheck // it was only read
+	switch {
+	case res.StatusCode == http.StatusUnauthorized:
+		return fmt.Errorf("%s refuses the user %q: the password is wrong, or the user lacks the tag administrator", at, r.User)
+	case res.StatusCode != http.StatusOK:
+		return fmt.Errorf("%s answers %s; is that RabbitMQ's management API?", at, res.Status)
+	case json.NewDecoder(io.LimitReader(res.Body, definitionsMax)).Decode(answer) != nil:
+		return fmt.Errorf("the answer of %s is not RabbitMQ's, is cut off, or has more than %d MiB", at, definitionsMax>>20)
+	}
+	return nil
+}
+
+// meet checks that the two sides are what they should be, and finds the source's AMQP listener. Both
+// sides have the same default ports, so they are easily mixed up.
+func (r *RabbitMQ) meet(ctx context.Context) error {
+	var here overview
+	var nodesHere, nodesThere []struct {
+		Name string
+		PID  string `json:"os_pid"`
+	}
+	if err := r.get(ctx, "/api/overview", &here); err != nil {
+		return err
+	}
+	if here.Product != polylog {
+		return errors.New("the broker at -http is not a Polylog")
+	}
+	if err := r.ask(ctx, "overview", &r.source); err != nil {
+		return err
+	}
+	if r.source.Product == polylog {
+		if err := cmp.Or(r.get(ctx, "/api/nodes", &nodesHere), r.ask(ctx, "nodes", &nodesThere)); err != nil {
+			return err
+		}
+		if slices.Equal(nodesHere, nodesThere) {
+			return errors.New("the URL and -http name the same broker")
+		}
+	}
+	if r.AMQP != "" {
+		return nil
+	}
+	protocol := "amqp"
+	if r.AMQPTLS != nil {
+		protocol = "amqp/ssl"
+	}
+	for _, l := range r.source.Listeners {
+		if l.Protocol == protocol && l.Node == r.source.Node {
+			r.AMQP = net.JoinHostPort(r.Management.Hostname(), l.Port.String())
+			return nil
+		}
+	}
+	return fmt.Errorf("the source names no listener for %s; give its address with -amqp", protocol)
+}
+
+// definitions is a definitions file. Its entries stay as the source wrote them.
+type definitions map[string]json.RawMessage
+
+// entry holds the fields of the definitions' entries that the import looks at.
+type entry struct {
+	Name, Vhost, User string
+	AutoDelete        bool `json:"auto_delete"`
+	Arguments         json.RawMessage
+}
+
+// filter keeps the entries of a section that keep accepts. It leaves alone what is not a list.
+func (d definitions) filter(section string, keep func(entry) bool) {
+	var list []json.RawMessage
+	if json.Unmarshal(d[section], &list) != nil || len(list) == 0 {
+		return
+	}
+	d[section], _ = json.Marshal(slices.DeleteFunc(list, func(raw json.RawMessage) bool { // they are valid JSON
+		var e entry
+		return json.Unmarshal(raw, &e) == nil && !keep(e) // the node reports a malformed entry
+	}))
+}
+
+// readDefinitions returns the definitions of the chosen vhosts, and finds the chosen queues.
+func (r *RabbitMQ) readDefinitions(ctx context.Context) (file definitions, err error) {
+	if err := r.ask(ctx, "definitions", &file); err != nil {
+		return nil, err
+	}
+	for section := range file {
+		file.filter(section, func(e entry) bool {
+			if section == "vhosts" {
+				e.Vhost = e.Name
+			}
+			return e.Vhost == "" || r.Vhosts.matches(e.Vhost)
+		})
+	}
+	file.filter("queues", func(e entry) bool {
+		var arguments struct {
+			Type string `json:"x-queue-type"`
+		}
+		_ = json.Unmarshal(e.Arguments, &arguments) // RabbitMQ may write an empty table as []
+		switch q := (&rabbitQueue{vhost: e.Vhost, name: e.Name, isStream: arguments.Type == "stream"}); {
+		case !r.Queues.matches(e.Name), strings.HasPrefix(e.Name, "amq."), strings.HasPrefix(e.Name, "mqtt-subscription-"):
+		case e.AutoDelete:
+			r.warnOnce("the messages of %v stay at the source: a consumer that ends would delete this auto-delete queue", q)
+		default:
+			r.queues = append(r.queues, q)
+		}
+		return true
+	})
+	slices.SortFunc(r.queues, func(a, b *rabbitQueue) int { return cmp.Or(cmp.Compare(a.vhost, b.vhost), cmp.Compare(a.name, b.name)) })
+	if len(r.queues) == 0 && (r.Follow || r.Queues.Only != nil || r.Vhosts.Only != nil) {
+		return nil, errors.New("the source has no queue that matches")
+	}
+	return file, nil
+}
+
+func (r *RabbitMQ) writeDefinitions(ctx context.Context, file definitions) error {
+	if !r.Definitions {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, definitionsTimeout)
+	defer cancel()
+	var caller struct{ Name string }
+	if err := r.get(ctx, "/api/whoami", &caller); err != nil {
+		return err
+	}
+	// The source's user of the same name could lock the command out halfway.
+	for _, section := range []string{"users", "permissions", "topic_permissions"} {
+		file.filter(section, func(e entry) bool {
+			if cmp.Or(e.User, e.Name) != caller.Name {
+				return true
+			}
+			r.warnOnce("the user %q runs this import, and keeps the password and the permissions that it has here", caller.Name)
+			return false
+		})
+	}
+	body, err := json.Marshal(file)
+	if err != nil {
+		return err
+	}
+	if err := r.postDefinitions(ctx, body, true); err != nil || r.DryRun {
+		r.sayf("definitions to import: %s", file.counts())
+		return err
+	}
+	// The creator of a vhost gets all rights in it, which the messages need.
+	file.filter("vhosts", func(e entry) bool {
+		path := "/api/vhosts/" + url.PathEscape(e.Name)
+		if err == nil && hasStatus(r.get(ctx, path, new(struct{})), http.StatusNotFound) {
+			_, err = r.Call(ctx, http.MethodPut, path, nil)
+		}
+		return true
+	})
+	if err == nil {
+		err = r.postDefinitions(ctx, body, false)
+	}
+	if err == nil {
+		r.sayf("definitions imported: %s", file.counts())
+	}
+	return err
+}
+
+func (r *RabbitMQ) postDefinitions(ctx context.Context, body []byte, dryRun bool) error {
+	text, err := r.Call(ctx, http.MethodPost, fmt.Sprintf("/api/definitions?dry_run=%t", dryRun), body)
+	if err != nil {
+		return fmt.Errorf("importing the definitions: %w", err)
+	}
+	var answer struct{ Warnings []string }
+	if len(text) > 0 {
+		err = json.Unmarshal(text, &answer)
+	}
+	r.warnAll(answer.Warnings)
+	return err
+}
+
+func (d definitions) counts() string {
+	var counts []string
+	for _, section := range []string{"vhosts", "users", "policies", "exchanges", "queues", "bindings"} {
+		var list []json.RawMessage
+		_ = json.Unmarshal(d[section], &list) // an absent section has none
+		counts = append(counts, fmt.Sprintf("%s %d", section, len(list)))
+	}
+	return strings.Join(counts, ", ")
+}

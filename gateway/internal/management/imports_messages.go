@@ -1,0 +1,69 @@
+package management
+
+import (
+	"errors"
+
+	"github.com/polylog-broker/polylog/gateway/internal/importapi"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/publish"
+	"github.com/polylog-broker/polylog/viewlayer/session"
+)
+
+// importMessages appends AMQP messages to a queue, or stores them at their offsets in a stream that is
+// being imported. Without messages it only checks that the caller could.
+func (c *call) importMessages() (any, error) {
+	var in importapi.Messages
+	if err := c.decodeBody(&in); err != nil {
+		return nil, err
+	}
+	t, err := c.findImported(in.Queue)
+	if err == nil {
+		err = c.Topics.CanImport(t.Name)
+	}
+	if err != nil {
+		return nil, err
+	}
+	messages, offsets := make([]message.Published, len(in.Messages)), make([]int64, len(in.Messages))
+	for i, m := range in.Messages {
+		if len(m.Exchange) > 255 || len(m.RoutingKey) > 255 {
+			return nil, badRequest("an exchange and a routing key have at most 255 bytes")
+		}
+		if len(m.Body) > c.MessageMax {
+			return nil, badRequest("a message for '%s' has %d bytes, which is more than amqp.message_max", t.Name, len(m.Body))
+		}
+		// The routing key need not name this queue: the message may have come by a CC or BCC header.
+		messages[i] = message.Published{
+			Exchange: m.Exchange, RoutingKey: m.RoutingKey, Properties: m.Properties, Body: m.Body, Addressed: string(m.RoutingKey) != t.Name,
+		}
+		offsets[i] = m.Offset
+	}
+	stored, now := len(messages), c.Now().UnixMilli()
+	if in.Token == nil {
+		im, err := publish.OpenImport(c.ctx, c.store, t, 0, in.From)
+		if err == nil {
+			err = im.StoreAMQP(c.ctx, messages, offsets, now)
+		}
+		return importapi.Stored{Messages: stored}, err
+	}
+	if len(in.Token) != 16 || !t.IsQueue() || t.Internal || t.Owner != "" {
+		return nil, badRequest("'%s' is not a queue that all clients may use, or the token has not 16 bytes", t.Name)
+	}
+	stored, err = publish.ImportToQueue(c.ctx, c.store, c.Router.Gate(), t, [16]byte(in.Token), messages, now)
+	return importapi.Stored{Messages: stored}, err
+}
+
+func (c *call) importRetained() (any, error) {
+	var messages importapi.Retained
+	if err := c.decodeBody(&messages); err != nil {
+		return nil, err
+	}
+	skipped, err := c.Sessions.ImportRetained(c.principal, messages)
+	if errors.Is(err, session.ErrRetained) {
+		err = badRequest("%v", err)
+	}
+	warnings := []string{}
+	for _, why := range skipped {
+		warnings = append(warnings, why.Error())
+	}
+	return object{"warnings": warnings}, err
+}

@@ -1,0 +1,77 @@
+package publish
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// streamBatchBytes is the size at which a batch of imported stream messages is closed.
+const streamBatchBytes = 256 << 10
+
+// StoreAMQP is Store for the messages of a stream, each of which has its entry in offsets.
+func (im *Import) StoreAMQP(ctx context.Context, messages []message.Published, offsets []int64, nowMillis int64) error {
+	converter := message.Converter{TextHeaders: true} // every node that can import reads them
+	var batches []record.Batch
+	var end int64
+	for i := 0; i < len(messages); {
+		b := record.NewBuilder()
+		b.SetBaseOffset(offsets[i])
+		for end = offsets[i]; i < len(messages) && offsets[i] == end && b.Size() < streamBatchBytes; i, end = i+1, end+1 {
+			if err := converter.AppendAMQP(b, nowMillis, &messages[i]); err != nil {
+				return err
+			}
+		}
+		built, err := b.Build()
+		if err != nil {
+			return im.refuse("cannot take a message: %v", err)
+		}
+		batches = append(batches, built)
+	}
+	return im.Store(ctx, batches, end)
+}
+
+// ImportToQueue appends another broker's messages to one queue, whatever their exchange and routing
+// key, and returns how many of the first ones the queue and one transaction had room for. It
+// does not wait for the disk. A repeated call with the same token stores nothing and returns the same
+// number.
+//
+// The queue's import key holds the last call's token, and that number as a uvarint.
+func ImportToQueue(ctx context.Context, s *logstore.Store, gate Gate, queue *topic.Topic, token [16]byte, messages []message.Published, nowMillis int64) (int, error) {
+	key := queue.ImportKey(0)
+	last, _ := s.Get(key)
+	if rest, repeated := bytes.CutPrefix(last, token[:]); repeated {
+		n, _ := binary.Uvarint(rest)
+		return int(n), nil
+	}
+	g, to := Gathering{Log: s, Gate: gate}, []*topic.Topic{queue}
+	for n := len(messages); n > 0; n /= 2 {
+		g.Reset()
+		for i := 0; i < n; i++ {
+			if i > 0 && !g.Fits(to, &messages[i]) {
+				n = i
+			} else if err := g.Add(to, &messages[i], nowMillis); err != nil {
+				return 0, err
+			}
+		}
+		err := g.AdmitAll(ctx)
+		if err == nil {
+			err = g.Commit(ctx, s, logstore.Txn{
+				If:   []logstore.Condition{queue.Exists(), logstore.KeyUnchanged(key, last)},
+				Do:   []logstore.Op{logstore.Put(key, binary.AppendUvarint(token[:], uint64(n)))},
+				Wait: logstore.Relaxed,
+			})
+		}
+		g.EndAdmission(ctx, false) // the source keeps what has no room
+		if _, full := errors.AsType[*OverflowError](err); !full {
+			return n, err
+		}
+	}
+	return 0, nil
+}

@@ -1,0 +1,33 @@
+package session
+
+import (
+	"fmt"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+)
+
+// ImportRetained makes another broker's messages the retained ones of their topics, durably. It does
+// not publish them, so present subscribers and queues get nothing. It skips the messages that no client
+// could publish here. After an error, such as ErrRetained or an *access.RefusedError, none is stored.
+func (v *View) ImportRetained(p *access.Principal, messages []message.MQTT) (skipped []error, err error) {
+	a := &appender{v: v, namespace: p.Vhost(), now: v.now(), retained: map[string]*message.MQTT{}}
+	for i := range messages {
+		m := &messages[i]
+		if err := checkMessage(m); err != nil {
+			skipped = append(skipped, fmt.Errorf("the retained message of %.200q is left out: %w", m.Topic, err))
+			continue
+		}
+		if err := p.AllowMQTTPublish(m.Topic); err != nil {
+			return nil, err
+		}
+		m.Retain, m.Publisher, m.QoS = true, 0, min(m.QoS, 2)
+		a.retained[string(m.Topic)] = m
+	}
+	if err := a.build(); err != nil {
+		return nil, err
+	}
+	a.txn.Wait = logstore.Durable
+	return skipped, v.commit(a.txn)
+}
