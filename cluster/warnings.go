@@ -49,8 +49,11 @@ func differingSettings(members []Member) (warnings []string) {
 }
 
 // Warnings returns what the operator should put right although the node works.
-func (n *Node) Warnings() []string {
-	warnings := append(n.diskWarnings(), differingSettings(n.Members())...)
+func (n *Node) Warnings() []string { return append(n.diskWarnings(), n.SetupWarnings()...) }
+
+// SetupWarnings is Warnings without full disks and damage.
+func (n *Node) SetupWarnings() []string {
+	warnings := differingSettings(n.Members())
 	for _, node := range n.p.clock.wrong() {
 		warnings = append(warnings, n.p.clockWarning(node))
 	}

@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"encoding/json"
+	"errors"
 	"net"
 	"net/http"
 	"net/url"
@@ -81,4 +82,36 @@ func TestAnyNodeListsAndClosesTheClientsOfAllProtocols(t *testing.T) {
 		t.Errorf("the MQTT client was told %#x, %q", d.ReasonCode, d.Properties.ReasonString)
 	}
 	awaitAPI(t, n[0], "connections/"+closeByAPI(t, n[0], "ledger"), "Object Not Found")
+}
+
+func TestAnyNodeCountsTheTrafficOfAllAndTellsOfALostMajority(t *testing.T) {
+	t.Parallel()
+	n := harness.StartCluster(t, harness.ClusterOptions{}).Nodes
+	ch := openChannel(t, dialAMQP(t, n[0]))
+	declare(t, ch, "jobs", nil)
+	must(t, ch.QueueBind("jobs", "devices.*", "amq.topic", false, nil))
+	publishConfirmed(t, dialAMQP(t, n[1]), "jobs", "a", "b")
+	dialPaho(t, n[1], "none").publish(&paho.Publish{Topic: "devices/1", QoS: 1})
+	produce(t, kafkaClient(t, n[2]), &kgo.Record{Topic: "jobs"})
+	fetchAll(t, n[2], "jobs")
+	must(t, get(t, openChannel(t, dialAMQP(t, n[1])), "jobs").Ack(false))
+	deliveries, err := ch.Consume("jobs", "worker", false, false, false, false, nil)
+	must(t, err)
+	must(t, next(t, deliveries).Ack(false))
+
+	awaitAPI(t, n[2], "queues/%2F/jobs", `"publish":4,`, `"deliver":3,`, `"get":1,`, `"deliver_get":4,`, `"ack":2,`,
+		`"messages_unacknowledged":2,`, `"consumer_tag":"worker"`)
+	awaitAPI(t, n[2], "exchanges/%2F/amq.default", `"publish_in":2,`, `"publish_out":2,`)
+	awaitAPI(t, n[2], "exchanges?page=1&name=amq.topic", `"publish_in":1,`, `"publish_out":1,`)
+	awaitAPI(t, n[0], "overview?columns=polylog.protocols.amqp.out,polylog.protocols.kafka.in,polylog.protocols.mqtt.in,churn_rates.queue_declared",
+		`"amqp":{"out":4},"kafka":{"in":1},"mqtt":{"in":1}`, `"queue_declared":1`)
+	await(t, "a count of fetched records", func() error {
+		if text := askAPI(t, n[0], "queues/%2F/jobs?columns=message_stats.fetch"); expectText(text, `"fetch":0`) == nil {
+			return errors.New(text)
+		}
+		return nil
+	})
+
+	must(t, errors.Join(n[1].Kill(), n[2].Kill()))
+	awaitAPI(t, n[0], "overview", `"kind":"majority"`, "Node n2 is not running", `"failures":0`, `"queues":2`)
 }

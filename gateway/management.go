@@ -3,13 +3,13 @@ package gateway
 import (
 	"cmp"
 	"context"
+	"maps"
 	"net/http"
 	"os"
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
 	"slices"
-	"strings"
 	"time"
 
 	"go.uber.org/zap"
@@ -17,6 +17,7 @@ import (
 
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 	"github.com/polylog-broker/polylog/gateway/internal/management"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // openManagement makes the management API and starts its loops. A node without an HTTP listener needs
@@ -35,6 +36,8 @@ func (g *Gateway) openManagement(ctx context.Context) {
 		return vhost.DefaultQueueType
 	})
 	g.loop(ctx, "finishing the deletion of vhosts", g.ifLeading(g.api.NewVhostSweeper()))
+	g.loop(ctx, "sampling queues", g.api.SampleQueues)
+	g.loop(ctx, "sampling rates", g.api.SampleNode)
 	if g.node == nil {
 		return
 	}
@@ -57,7 +60,7 @@ func (g *Gateway) serveAPI(w http.ResponseWriter, r *http.Request) {
 
 func (g *Gateway) managedCluster() management.Cluster {
 	self := g.opts.Config.Node
-	c := management.Cluster{Name: self, Node: self, Self: g.describeSelf, Clients: &g.clients}
+	c := management.Cluster{Name: self, Node: self, Self: g.describeSelf, Clients: &g.clients, Problems: g.problems}
 	if g.node == nil {
 		return c
 	}
@@ -70,11 +73,8 @@ func (g *Gateway) managedCluster() management.Cluster {
 		delete(others, self)
 		return others
 	}
-	c.Critical = func(ctx context.Context) string {
-		if t := g.node.Status(ctx).Tolerates; t.Failures < 1 {
-			return "the cluster cannot do without a further node: " + strings.Join(t.Reasons, "; ")
-		}
-		return ""
+	c.Tolerates = func(ctx context.Context) management.Tolerance {
+		return management.Tolerance(g.node.Status(ctx).Tolerates)
 	}
 	return c
 }
@@ -91,28 +91,53 @@ func (g *Gateway) describeSelf(withFiles bool) management.Node {
 	n := management.Node{
 		UptimeMillis: time.Since(g.began).Milliseconds(), PID: os.Getpid(), Processors: runtime.GOMAXPROCS(0),
 		MemoryUsed: int64(samples[0].Value.Uint64() - samples[1].Value.Uint64()), MemoryMax: debug.SetMemoryLimit(-1), MemoryAlarm: memory.Waiting > 0,
-		Draining: !g.accepting.Load(), Disk: g.store.Room(),
+		Draining: !g.accepting.Load(), Disk: g.store.Room(), DiskUsed: g.store.Stats().SegmentBytes, Leads: g.leads(),
 	}
 	for name, address := range g.Addresses() {
 		host, port := split(address)
 		n.Listeners = append(n.Listeners, management.Listener{Protocol: cmp.Or(listenerProtocols[name], name), Host: host, Port: int(port)})
 	}
 	slices.SortFunc(n.Listeners, func(a, b management.Listener) int { return cmp.Compare(a.Protocol, b.Protocol) })
-	for _, l := range g.listeners {
-		n.Connections += l.own.used.Load()
-	}
-	if g.amqp != nil {
-		f := g.amqp.Figures()
-		n.Channels, n.Messages = f.Channels, map[string]int64{
-			"publish": f.Published, "confirm": f.Confirmed, "deliver_get": f.Delivered + f.Got, "get_empty": f.GotNothing,
-			"ack": f.Acknowledged, "return_unroutable": f.Returned, "drop_unroutable": f.Unroutable - f.Returned,
-		}
-	}
+	g.addCounters(&n)
 	var files unix.Rlimit
 	if withFiles && unix.Getrlimit(unix.RLIMIT_NOFILE, &files) == nil {
 		n.FilesUsed, n.FilesMax = countOpenFiles(), int64(files.Cur)
 	}
 	return n
+}
+
+// addCounters adds the counters of the overview to this node's description.
+func (g *Gateway) addCounters(n *management.Node) {
+	churn, topics := g.clients.Churn(), g.views.topics.Totals()
+	n.Connections, n.Counters = map[string]int64{}, map[string]int64{
+		"connection_created": churn.ConnectionsOpened, "connection_closed": churn.ConnectionsClosed,
+		"channel_created": churn.ChannelsOpened, "channel_closed": churn.ChannelsClosed,
+		"queue_declared": topics.Declared, "queue_created": topics.Created, "queue_deleted": topics.Deleted,
+		"deliver_get": topics.Out(),
+	}
+	for event, name := range management.EventNames {
+		n.Counters[name] = topics.Counts[event]
+	}
+	add := func(protocol string, connections, in, out, bytesIn, bytesOut int64) {
+		n.Connections[protocol], n.Counters[protocol+"_in"], n.Counters[protocol+"_out"] = connections, in, out
+		n.Counters[protocol+"_bytes_in"], n.Counters[protocol+"_bytes_out"] = bytesIn, bytesOut
+	}
+	if g.amqp != nil {
+		f := g.amqp.Figures()
+		add("amqp", f.Connections, f.Published, f.Delivered+f.Got, f.BytesRead, f.BytesWritten)
+		maps.Copy(n.Counters, map[string]int64{
+			"publish": f.Published, "confirm": f.Confirmed, "ack": f.Acknowledged, // only the front-end sees the acks of streams
+			"return_unroutable": f.Returned, "drop_unroutable": f.Unroutable - f.Returned,
+		})
+	}
+	if g.kafka != nil {
+		f := g.kafka.Figures()
+		add("kafka", f.Connections, f.ProducedRecords, topics.Counts[topic.Fetched], f.BytesIn, f.BytesOut)
+	}
+	if g.mqtt != nil {
+		f := g.mqtt.Figures()
+		add("mqtt", f.Connected, f.Published, f.Delivered, f.BytesRead, f.BytesWritten)
+	}
 }
 
 // countOpenFiles returns 0 on a system that does not tell.

@@ -18,10 +18,11 @@ type channel struct {
 	holder *queue.Holder
 	ledger ledger
 
-	closing bool // channel.close was sent: frames are dropped until it is answered
-	content content
-	tx      *transaction // nil until tx.select
-	outcome chan error   // of the method that runs in the background, nil: there is none
+	hasPublished bool
+	closing      bool // channel.close was sent: frames are dropped until it is answered
+	content      content
+	tx           *transaction // nil until tx.select
+	outcome      chan error   // of the method that runs in the background, nil: there is none
 
 	// Operators read confirming, transactional, prefetch and consumers, so these change through show.
 	transactional bool
@@ -189,6 +190,9 @@ func (ch *channel) remove(tag string) {
 func (ch *channel) release(why queue.Why) {
 	if ch.holder == nil {
 		return
+	}
+	if ch.hasPublished {
+		ch.c.s.inflow.publishers.Add(-1)
 	}
 	ch.takeTx()
 	ch.c.countReceived()

@@ -62,6 +62,7 @@ type connection struct {
 
 	publisher publisher
 	settler   settler
+	inflow    pendingInflow
 
 	route       exchange.Route // scratch of publish
 	rewritten   []byte         // scratch for properties with a direct reply-to
@@ -159,6 +160,7 @@ var errEvents = errors.New("there is something else to do")
 
 func (r *socketReader) Read(p []byte) (int, error) {
 	c := (*connection)(r)
+	c.flushInflow()
 	c.mu.Lock()
 	if len(c.events) > 0 {
 		c.mu.Unlock()
@@ -210,6 +212,7 @@ func (c *connection) run() {
 	if err == nil {
 		c.setSilence(2 * c.heartbeat)
 		err = c.serve()
+		c.flushInflow()
 		c.s.o.Clients.Remove(&c.listed)
 		c.stopWatching()
 	} else {

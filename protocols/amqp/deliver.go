@@ -11,6 +11,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/quota"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // consumer is one consumer of a channel: the sink of its queue's messages. The queue's goroutine calls it.
@@ -102,6 +103,11 @@ func (c *consumer) Deliver(ds []queue.Delivery) int {
 	ch.c.out.End(b)
 	ch.c.meter.Charge(quota.Fetch, float64(len(b)-before))
 	ch.c.s.counts.delivered.Add(int64(len(ds)))
+	if c.noAck {
+		c.source.CountDeliveries(topic.DeliveredNoAck, ds)
+	} else {
+		c.source.CountDeliveries(topic.Delivered, ds)
+	}
 	return len(ds)
 }
 

@@ -157,6 +157,7 @@ func (ch *channel) published(properties, body []byte) error {
 		return err
 	}
 	c.s.counts.published.Add(1)
+	ch.countPublished(&m, len(to.Queues))
 	switch {
 	case ch.tx != nil: // the route has only shown that the message is valid; the commit routes again
 		return ch.tx.publish(&m)

@@ -17,6 +17,7 @@ type Server struct {
 	o      Options
 	limits Limits
 	counts counters
+	inflow inflowCounters
 	serial atomic.Uint64 // of connections, which makes their names unique
 	roster *stream.Roster[*connection]
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/polylog-broker/polylog/protocols/kafka/wire"
 	"github.com/polylog-broker/polylog/viewlayer/quota"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // Fetch (1): v4 to v18.
@@ -225,6 +226,9 @@ func (f *fetch) answer() {
 			continue
 		}
 		t, r := &f.targets[i], &f.results[i]
+		if r.sent > 0 {
+			r.topic.Count(topic.Fetched, r.sent)
+		}
 		if n := len(topics); n == 0 || topics[n-1].Name != t.name || topics[n-1].ID != t.id {
 			topics = append(topics, wire.FetchTopic{Name: t.name, ID: t.id})
 		}

@@ -24,6 +24,7 @@ type fetchResult struct {
 	records [][]byte         // batches; they lie in the memory of fetchMemory
 	extent  *logstore.Extent // instead of records
 	miss    miss
+	sent    int          // offsets that the answer covers
 	passed  bool         // records has no record and says that offsets are past
 	ahead   bool         // the offset lies beyond the end that this node knows, which may not be the end
 	leader  *wire.Leader // where the client is redirected to; nil: nowhere
@@ -259,6 +260,7 @@ func (r *fetchReader) records(t *fetchTarget, from int64, res *fetchResult) erro
 		read = r.readClaims
 	} else if r.stream(from, most, res) {
 		r.findMiss(t, res.extent.Next, nil, res)
+		res.sent = int(res.extent.Next - from)
 		return nil
 	}
 	chunk, err := read(res.shard, from, most, r.memory.buffer())
@@ -289,9 +291,10 @@ func (r *fetchReader) records(t *fetchTarget, from int64, res *fetchResult) erro
 		r.partial, res.aborted = true, nil
 		return nil // one batch, too large for what is left; it is the first of a later answer
 	}
-	r.findMiss(t, chunk.Batches[len(chunk.Batches)-1].LastOffset()+1, chunk.Batches, res)
+	next := chunk.Batches[len(chunk.Batches)-1].LastOffset() + 1
+	r.findMiss(t, next, chunk.Batches, res)
 	r.conn.server.opts.Epochs.Of(res.shard).Stamp(chunk.Batches...)
-	res.records = r.memory.keep(chunk.Batches, size)
+	res.records, res.sent = r.memory.keep(chunk.Batches, size), int(next-from)
 	r.bytes += size
 	r.left -= size
 	r.partial = r.partial || chunk.Next < res.end

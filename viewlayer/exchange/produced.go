@@ -47,7 +47,7 @@ func (r *Router) RouteBatch(ctx context.Context, p *publish.Produced, to *publis
 	if err != nil {
 		return nil, err
 	}
-	it := p.Batch.Iter(&rr.scratch)
+	it, copies := p.Batch.Iter(&rr.scratch), 0
 	for it.Next() {
 		if err := rr.routeRecord(r, &it); err != nil {
 			return nil, err
@@ -55,7 +55,9 @@ func (r *Router) RouteBatch(ctx context.Context, p *publish.Produced, to *publis
 		if err := to.Add(rr.route.Queues, &rr.route.Message, nowMillis); err != nil {
 			return nil, err
 		}
+		copies += len(rr.route.Queues)
 	}
+	r.CountPublished(p.Topic.Namespace, rr.exchange, int(p.Batch.Count()), copies)
 	if !r.store.IsFollowing() {
 		return nil, it.Err()
 	}

@@ -34,6 +34,7 @@ type Router struct {
 
 	table  atomic.Pointer[table]
 	mirror mirror
+	counts counts
 	seed   topic.ID      // of the choices of x-random exchanges
 	draws  atomic.Uint64 // counts those choices
 }

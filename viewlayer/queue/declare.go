@@ -40,6 +40,9 @@ func (v *View) Declare(ctx context.Context, d Declaration) (Status, error) {
 	if err != nil {
 		return Status{}, err
 	}
+	if !d.Passive {
+		v.topics.CountDeclaration()
+	}
 	if v.shared { // the figures are of now, and so is what is not there
 		if err := v.comeUp(ctx); err != nil {
 			return Status{}, err

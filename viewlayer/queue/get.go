@@ -5,11 +5,13 @@ import (
 	"sync"
 
 	"github.com/polylog-broker/polylog/logstore/budget"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // getter is a Get in the eyes of a take.
 type getter struct {
 	f      func(*Delivery)
+	event  topic.Event // that a message is counted as
 	took   bool
 	memory *budget.Reservation
 
@@ -28,6 +30,7 @@ func (g *getter) Deliver(ds []Delivery) int {
 		return 0
 	}
 	g.f(&ds[0])
+	ds[0].Queue.CountDeliveries(g.event, ds[:1])
 	g.took = true
 	return 1
 }
@@ -41,7 +44,10 @@ func (q *Queue) Get(ctx context.Context, h *Holder, noAck bool, f func(*Delivery
 	if err := q.noteUse(ctx); err != nil {
 		return 0, false, err
 	}
-	g := &getter{f: f}
+	g := &getter{f: f, event: topic.Got}
+	if noAck {
+		g.event = topic.GotNoAck
+	}
 	if !q.v.shared || ctx.Done() == nil {
 		left, err = q.get(ctx, h, noAck, g)
 		return left, g.took, err
@@ -91,6 +97,9 @@ func (q *Queue) tryGet(ctx context.Context, h *Holder, noAck bool, g *getter) (l
 		if err = q.v.comeUp(ctx); err == nil {
 			n, err = q.takeFor(ctx, h, noAck, g)
 		}
+	}
+	if err == nil && n == 0 {
+		q.t.Count(topic.GotNothing, 1)
 	}
 	if err != nil || n == 0 {
 		return 0, err

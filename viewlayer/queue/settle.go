@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // settleMax bounds the claims of one transaction; each is a condition.
@@ -219,6 +220,7 @@ func (e *ending) done(res *logstore.Result) {
 			counts.returned.Add(n - end.died)
 		} else {
 			counts.settled.Add(n - end.died)
+			q.t.Count(topic.Acknowledged, int(n-end.died))
 		}
 		q.out.Add(-n)
 		if e.how.requeue {

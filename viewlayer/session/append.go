@@ -21,6 +21,7 @@ type appender struct {
 	namespace string
 	now       int64
 	messages  int
+	copies    int  // of them in the queues that are bound to amq.topic
 	forQueue  bool // the topic of a message is an AMQP queue
 
 	converter message.Converter
@@ -101,6 +102,9 @@ func (a *appender) commit(packets []Incoming, checkBindings bool) (err error) {
 	err = a.records.Commit(a.v.ctx, a.v.store, a.txn)
 	if err == nil {
 		a.v.notePublished(a.home, int64(a.messages))
+		if bound && a.messages > 0 {
+			a.v.opts.Router.CountPublished(a.namespace, []byte(access.MQTTExchange), a.messages, a.copies)
+		}
 	}
 	return err
 }
@@ -219,7 +223,7 @@ func (a *appender) reset() {
 	clear(a.txn.Do)
 	a.records.Reset()
 	a.placer.reset()
-	a.numbers, a.forQueue = a.numbers[:0], false
+	a.numbers, a.forQueue, a.copies = a.numbers[:0], false, 0
 	a.records.Log, a.records.Gate, a.principal = nil, nil, nil
 	a.v, a.home, a.messages, a.txn.If, a.txn.Do = nil, nil, 0, a.txn.If[:0], a.txn.Do[:0]
 }

@@ -21,6 +21,7 @@ func (a *appender) copyToQueues(m *message.MQTT) error {
 	if len(queues) == 0 {
 		return nil
 	}
+	a.copies += len(queues)
 	return a.records.Add(queues, &a.route.Message, a.now)
 }
 

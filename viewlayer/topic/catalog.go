@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
@@ -41,7 +42,9 @@ type Catalog struct {
 	newID func() ID
 	log   logging.Printer
 
-	misses misses
+	misses  misses
+	totals  totals
+	listing atomic.Pointer[[]listed]
 
 	mu    sync.RWMutex
 	known map[place]*Topic // decoded topics; one is used only while the store has the very same value
@@ -200,37 +203,6 @@ func (c *Catalog) FindID(id ID) (*Topic, error) {
 	return t, err
 }
 
-// List returns the topics of a namespace in the order of their names.
-func (c *Catalog) List(namespace string) ([]*Topic, error) {
-	return c.scan(namespaced(topicPrefix, namespace, ""))
-}
-
-// All returns the topics of all namespaces.
-func (c *Catalog) All() ([]*Topic, error) { return c.scan(topicPrefix) }
-
-func (c *Catalog) scan(prefix string) ([]*Topic, error) {
-	var places []place
-	c.store.Scan(prefix, func(key string, _ []byte) bool {
-		if p, ok := splitKey(key); ok {
-			places = append(places, p)
-		}
-		return true
-	})
-	ts := make([]*Topic, 0, len(places))
-	for _, p := range places {
-		t, err := c.Find(p.namespace, p.name)
-		var unknown *UnknownError
-		if errors.As(err, &unknown) {
-			continue // deleted since the scan
-		}
-		if err != nil {
-			return nil, err
-		}
-		ts = append(ts, t)
-	}
-	return ts, nil
-}
-
 // A topic and each of its partitions take about so much memory on a node.
 const topicBytes, partitionBytes = 1024, 512
 
@@ -282,6 +254,7 @@ func (c *Catalog) Create(ctx context.Context, s Spec) (*Topic, error) {
 		case err != nil:
 			return nil, &ExistsError{found}
 		}
+		c.totals.created.Add(1)
 		return found, nil
 	}
 }
@@ -335,6 +308,7 @@ func (c *Catalog) Delete(ctx context.Context, t *Topic, only ...logstore.Conditi
 			return fmt.Errorf("deleting topic '%s': %w", t.Name, err)
 		}
 		c.forget(place{t.Namespace, t.Name})
+		c.totals.deleted.Add(1)
 		for _, v := range c.views {
 			v.Deleted(t)
 		}

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -13,6 +15,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
@@ -159,6 +162,29 @@ func TestListIsByNameAndNamespace(t *testing.T) {
 		}
 	}
 }
+
+// A list takes unchanged topics from the last result of All.
+func TestListShowsEveryChangeSinceAll(t *testing.T) {
+	t.Parallel()
+	store, random := openStore(t), seed.Rand(t)
+	c, other := openCatalog(store, time.Now), openCatalog(store, time.Now)
+	for range 100 {
+		s := Spec{Namespace: []string{"/", "v"}[random.IntN(2)], Name: strconv.Itoa(random.IntN(6)), Partitions: 1}
+		if exists, ok := errors.AsType[*ExistsError](second(other.Create(t.Context(), s))); ok {
+			other.Delete(t.Context(), exists.Topic)
+		}
+		if random.IntN(4) == 0 {
+			c.All()
+		}
+		got, _ := c.List(s.Namespace)
+		want, _ := other.List(s.Namespace)
+		if !slices.EqualFunc(got, want, func(a, b *Topic) bool { return a.ID == b.ID }) {
+			t.Fatalf("after a change of %+v the list has %d topics, and differs from that of %d", s, len(got), len(want))
+		}
+	}
+}
+
+func second(_ *Topic, err error) error { return err }
 
 func TestWishesThatNoTopicFulfils(t *testing.T) {
 	t.Parallel()

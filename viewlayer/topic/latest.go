@@ -4,8 +4,9 @@ import "sync/atomic"
 
 // versions links all versions of one topic to the newest that the catalog has read.
 type versions struct {
-	catalog *Catalog
-	latest  atomic.Pointer[Topic]
+	catalog  *Catalog
+	latest   atomic.Pointer[Topic]
+	counters atomic.Pointer[counters] // see counts.go
 }
 
 // Latest returns the newest version of the topic that this node has read, at the cost of one atomic

@@ -115,7 +115,7 @@ func beginJSON(w http.ResponseWriter, status int) *json.Encoder {
 func (c *call) send(w http.ResponseWriter, answer any) error {
 	switch a := answer.(type) {
 	case list:
-		return c.sendList(w, indexed{list: a})
+		return c.sendList(w, a.indexed())
 	case indexed:
 		return c.sendList(w, a)
 	case selection:

@@ -31,15 +31,16 @@ func (a *API) selectChannels(f clientFilter) (found []channel) {
 
 func (a *API) channelsHere(f clientFilter) indexed {
 	all := a.selectChannels(f)
-	l := make(list, len(all))
-	for i := range all {
-		l[i] = item{all[i].conn.Vhost, all[i].name, func() (object, error) { return all[i].describe(f.Channel != 0), nil }}
+	l := indexed{
+		count: len(all), name: func(i int) (string, string) { return all[i].conn.Vhost, all[i].name },
+		describe: func(i int) (object, error) { return all[i].describe(f.Channel != 0), nil }, aliases: []string{"user"},
 	}
-	return indexed{list: l, aliases: []string{"user"}, quick: map[string]func(int) any{
+	l.quick = map[string]func(int) any{
 		"user":                    func(i int) any { return all[i].conn.User },
 		"consumer_count":          func(i int) any { return len(all[i].Consumers) },
 		"messages_unacknowledged": func(i int) any { return all[i].Unacknowledged },
-	}}
+	}
+	return l
 }
 
 func (ch *channel) describe(withConsumers bool) object {
@@ -104,7 +105,7 @@ func (a *API) consumersHere(f clientFilter) indexed {
 			}
 		}
 	}
-	return indexed{list: l}
+	return l.indexed()
 }
 
 func (ch *channel) describeConsumer(of *stream.Consumer) object {

@@ -6,7 +6,9 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
+	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/protocols/stream"
@@ -18,13 +20,15 @@ type Cluster struct {
 	// Self describes this node. Counting its open files takes time, and is done only on request.
 	Self    func(withFiles bool) Node
 	Clients *stream.Registry // of this node
+	// Problems returns what is wrong with this node. It may be nil.
+	Problems func() []Problem
 
 	// Others lists the other members, each with whether it is live.
 	Others func() map[string]bool
 	// Ask brings a question to API.Answer on another node.
 	Ask func(ctx context.Context, node string, question []byte) ([]byte, error)
-	// Critical returns why the cluster could not do without one more node, or "".
-	Critical func(context.Context) string
+	// Tolerates says how many more nodes may fail.
+	Tolerates func(context.Context) Tolerance
 }
 
 // Node is what a node says of itself. Nodes of different releases exchange it as JSON.
@@ -36,8 +40,10 @@ type Node struct {
 	MemoryAlarm, Draining bool
 	Disk                  logstore.Room
 	Listeners             []Listener
-	Connections, Channels int64
-	Messages              map[string]int64 // counters, under their names in message_stats
+	Leads                 bool
+	DiskUsed              int64            // by the log
+	Connections           map[string]int64 // for each protocol that is served
+	Counters              map[string]int64 // overview.go has their names
 }
 
 // Listener is a socket for clients.
@@ -49,11 +55,13 @@ type Listener struct {
 
 // question is what one node asks of all. Without one of the pointers, it asks for the Node.
 type question struct {
-	Files bool // count the open files
+	Files             bool // count the open files
+	Problems, History bool
 
-	List   *listQuestion  `json:",omitempty"`
-	Close  *closeQuestion `json:",omitempty"`
-	Counts *account       `json:",omitempty"`
+	List     *listQuestion     `json:",omitempty"`
+	Close    *closeQuestion    `json:",omitempty"`
+	Readings *readingsQuestion `json:",omitempty"`
+	Counts   *account          `json:",omitempty"`
 
 	DeleteGroup *groupName `json:",omitempty"`
 }
@@ -62,11 +70,17 @@ type question struct {
 type report struct {
 	name string
 	err  error // the node is not running, or is silent
-	Node Node  `json:",omitzero"`
 
-	List   selection     `json:",omitzero"`
-	Closed int           `json:",omitzero"`
-	Counts stream.Counts `json:",omitzero"`
+	Node     Node                 `json:",omitzero"`
+	Rates    map[string]float64   `json:",omitzero"` // of the Node's counters
+	Problems []Problem            `json:",omitzero"`
+	History  map[string][]float64 `json:",omitzero"`
+	until    time.Time            // of this node's History
+
+	List     selection       `json:",omitzero"`
+	Readings []placedReading `json:",omitzero"`
+	Closed   int             `json:",omitzero"`
+	Counts   stream.Counts   `json:",omitzero"`
 
 	Deletion *outcome `json:",omitempty"` // nil unless the node coordinates the group
 }
@@ -94,11 +108,28 @@ func (a *API) report(q question) report {
 		r.Closed = a.closeHere(q.Close)
 	case q.Counts != nil:
 		r.Counts = a.Cluster.Clients.Counts(q.Counts.User, q.Counts.Vhost)
+	case q.Readings != nil:
+		r.Readings = a.answerReadings(q.Readings)
 	default:
-		r.Node = a.Cluster.Self(q.Files)
+		a.describeSelf(q, &r)
 	}
 	return r
 }
+
+func (a *API) describeSelf(q question, r *report) {
+	r.Node, r.Rates = a.Cluster.Self(q.Files), map[string]float64{}
+	for name := range r.Node.Counters {
+		r.Rates[name] = entry(a.samples.node.rates(name), 0)
+	}
+	if q.Problems && a.Cluster.Problems != nil {
+		r.Problems = a.Cluster.Problems()
+	}
+	if q.History {
+		r.History, r.until = a.samples.copyHistory()
+	}
+}
+
+func compareNames(a, b report) int { return strings.Compare(a.name, b.name) }
 
 // ask returns a report for each member of the cluster. This node's is the first.
 func (c *call) ask(q question) []report {

@@ -64,11 +64,11 @@ func (a *API) selectClients(f clientFilter) (found []connection) {
 
 func (a *API) connectionsHere(f clientFilter) indexed {
 	all := a.selectClients(f)
-	l := make(list, len(all))
-	for i := range all {
-		l[i] = item{all[i].Vhost, all[i].name, all[i].describe}
+	l := indexed{
+		count: len(all), name: func(i int) (string, string) { return all[i].Vhost, all[i].name },
+		describe: func(i int) (object, error) { return all[i].describe(), nil }, aliases: []string{"user", "protocol", "user_provided_name"},
 	}
-	return indexed{list: l, aliases: []string{"user", "protocol", "user_provided_name"}, quick: map[string]func(int) any{
+	l.quick = map[string]func(int) any{
 		"user":               func(i int) any { return all[i].User },
 		"protocol":           func(i int) any { return all[i].Protocol },
 		"user_provided_name": func(i int) any { return all[i].About().Name },
@@ -78,7 +78,8 @@ func (a *API) connectionsHere(f clientFilter) indexed {
 		"channels":           func(i int) any { return all[i].ChannelCount() },
 		"recv_oct":           func(i int) any { return all[i].BytesRead.Load() },
 		"send_oct":           func(i int) any { return all[i].BytesWritten.Load() },
-	}}
+	}
+	return l
 }
 
 func (conn *connection) state() string {
@@ -88,7 +89,7 @@ func (conn *connection) state() string {
 	return "running"
 }
 
-func (conn *connection) describe() (object, error) {
+func (conn *connection) describe() object {
 	about := conn.About()
 	o := object{
 		"name": conn.name, "node": conn.node, "vhost": conn.Vhost, "user": conn.User, "protocol": conn.Protocol,
@@ -112,7 +113,7 @@ func (conn *connection) describe() (object, error) {
 	if o["client_properties"] = properties; conn.Channels == nil {
 		o["client_id"] = about.Name
 	}
-	return withAddress(conn.withPeer(o), "", conn.Conn.LocalAddr()), nil
+	return withAddress(conn.withPeer(o), "", conn.Conn.LocalAddr())
 }
 
 func (conn *connection) withPeer(o object) object {

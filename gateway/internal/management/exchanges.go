@@ -28,9 +28,18 @@ func (c *call) exchangesOf(vhosts ...*access.Principal) (all []exchange.Declarat
 func (c *call) listExchanges() (any, error) {
 	var l list
 	for _, d := range c.exchangesOf(c.visible()...) {
-		l = append(l, item{d.Namespace, d.Name, func() (object, error) { return describeExchange(d), nil }})
+		l = append(l, item{d.Namespace, d.Name, func() (object, error) { return c.describeLiveExchange(d), nil }})
 	}
-	return l, nil
+	all := l.indexed()
+	all.prepare = func(rows []row) { c.fetchReadings(true, rows) }
+	return all, nil
+}
+
+// describeLiveExchange adds what an export leaves out.
+func (c *call) describeLiveExchange(d exchange.Declaration) object {
+	o := describeExchange(d)
+	o["message_stats"] = c.exchangeStats(place{d.Namespace, d.Name})
+	return o
 }
 
 // findExchange returns the exchange that a wildcard of the path names.
@@ -44,7 +53,11 @@ func (c *call) findExchange(wildcard string) (exchange.Declaration, error) {
 
 func (c *call) getExchange() (any, error) {
 	d, err := c.findExchange("exchange")
-	return describeExchange(d), err
+	if err != nil {
+		return nil, err
+	}
+	c.fetchReadings(true, []row{{Vhost: d.Namespace, Name: d.Name}})
+	return c.describeLiveExchange(d), nil
 }
 
 func readExchange(vhost, name string, f *fields) (exchange.Declaration, error) {

@@ -24,12 +24,12 @@ import (
 // fixture is the API on a log of its own, and a user who calls it. Every password is "guest".
 type fixture struct {
 	*API
-	t         *testing.T
+	t         testing.TB
 	url, user string
 	change    func(*http.Request)
 }
 
-func newFixture(t *testing.T) fixture {
+func newFixture(t testing.TB) fixture {
 	check := func(err error) {
 		if t.Helper(); err != nil {
 			t.Fatal(err)

@@ -50,10 +50,13 @@ func alarmsOf(reports ...report) (any, error) {
 }
 
 func (c *call) checkQuorum() (any, error) {
-	if c.Cluster.Critical == nil {
+	if c.Cluster.Tolerates == nil {
 		return verdict("", object{"reason": "single node cluster"})
 	}
-	return verdict(c.Cluster.Critical(c.ctx), object{})
+	if t := c.Cluster.Tolerates(c.ctx); t.Failures < 1 {
+		return verdict("the cluster cannot do without a further node: "+strings.Join(t.Reasons, "; "), object{})
+	}
+	return verdict("", object{})
 }
 
 const noListener = "No active listener"

@@ -41,11 +41,13 @@ func listOf[T any](values []T, describe func(T) object) (l list) {
 	return l
 }
 
-// indexed is a list that may be long, with shortcuts. Each may be nil.
+// indexed is a list that may be too long for an item each. Its functions get an index of the list.
+// The shortcuts quick, aliases and prepare may be nil.
 type indexed struct {
-	list
-	// quick has the fields that are cheaper to find than a whole description, for sorting. Such a
-	// function gets an index of the list.
+	count    int
+	name     func(int) (vhost, name string)
+	describe func(int) (object, error)
+	// quick has the fields that are cheaper to find than a whole description, for sorting.
 	quick map[string]func(int) any
 	// aliases are further fields of quick in which the parameter name is looked for.
 	aliases []string
@@ -60,8 +62,7 @@ type row struct {
 	Text        string          `json:",omitzero"`
 	JSON        json.RawMessage // the description, once it is encoded
 
-	index    int // in its list
-	describe func() (object, error)
+	index int // in its list
 }
 
 // selection is the first rows of a list after filtering and sorting, up to the end of the page.
@@ -70,7 +71,8 @@ type selection struct {
 	Total, Filtered int
 	Refusal         string `json:",omitzero"` // why a node has sent no rows
 
-	columns columns
+	columns  columns
+	describe func(index int) (object, error)
 }
 
 // paging is the parameters page and page_size. The page is 0 if the whole list is asked for.
@@ -112,7 +114,7 @@ func (c *call) sendList(w http.ResponseWriter, l indexed) error {
 // selectRows applies the parameters name, use_regex, sort, sort_reverse and page. It never sorts more
 // than twice the rows that are needed, so an early page of a long list takes one pass.
 func (c *call) selectRows(l indexed) (selection, error) {
-	s := selection{Total: len(l.list), columns: c.columns()}
+	s := selection{Total: l.count, columns: c.columns(), describe: l.describe}
 	p, err := c.paging()
 	if err != nil {
 		return s, err
@@ -122,13 +124,14 @@ func (c *call) selectRows(l indexed) (selection, error) {
 		return s, err
 	}
 	key, order, end := c.sortKey(l), c.order(), p.end()
+	var r row // one for all, because key makes it escape
 	isCut := false
-	for i := range l.list {
+	for i := range l.count {
 		if !matches(i) {
 			continue
 		}
 		s.Filtered++
-		r := l.row(i)
+		r = l.row(i)
 		if err := key(&r); err != nil {
 			return s, err
 		}
@@ -145,8 +148,16 @@ func (c *call) selectRows(l indexed) (selection, error) {
 	return s, nil
 }
 
-func (l list) row(i int) row {
-	return row{Vhost: l[i].vhost, Name: l[i].name, index: i, describe: l[i].describe}
+func (l list) indexed() indexed {
+	return indexed{
+		count: len(l), name: func(i int) (string, string) { return l[i].vhost, l[i].name },
+		describe: func(i int) (object, error) { return l[i].describe() },
+	}
+}
+
+func (l *indexed) row(i int) row {
+	vhost, name := l.name(i)
+	return row{Vhost: vhost, Name: name, index: i}
 }
 
 // nameFilter reads the parameters name and use_regex. Like RabbitMQ, it ignores letter case, and
@@ -166,7 +177,8 @@ func (c *call) nameFilter(l indexed, p paging) (func(int) bool, error) {
 		matches = re.MatchString
 	}
 	return func(i int) bool {
-		return matches(l.list[i].name) || slices.ContainsFunc(l.aliases, func(field string) bool {
+		_, name := l.name(i)
+		return matches(name) || slices.ContainsFunc(l.aliases, func(field string) bool {
 			text, _ := l.quick[field](i).(string)
 			return matches(text)
 		})
@@ -184,7 +196,7 @@ func (c *call) sortKey(l indexed) func(*row) error {
 	case quick != nil:
 		return func(r *row) error { r.setKey(quick(r.index)); return nil }
 	case l.prepare != nil:
-		all := make([]row, len(l.list))
+		all := make([]row, l.count)
 		for i := range all {
 			all[i] = l.row(i)
 		}
@@ -192,7 +204,7 @@ func (c *call) sortKey(l indexed) func(*row) error {
 	}
 	path := strings.Split(field, ".")
 	return func(r *row) error {
-		o, err := r.describe()
+		o, err := l.describe(r.index)
 		if r.setKey(valueAt(o, path)); isGone(err) {
 			return nil
 		}
@@ -247,7 +259,7 @@ func (s selection) value(r row) (any, error) {
 	if r.JSON != nil {
 		return r.JSON, nil
 	}
-	o, err := r.describe()
+	o, err := s.describe(r.index)
 	return s.columns.of(o), err
 }
 

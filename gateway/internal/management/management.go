@@ -61,10 +61,10 @@ type Options struct {
 // API answers requests. Its methods may be called from any goroutine.
 type API struct {
 	Options
-	table *access.Table
-	store *logstore.Store
-	log   logging.Printer
-	rates rates
+	table   *access.Table
+	store   *logstore.Store
+	log     logging.Printer
+	samples samples
 }
 
 // New returns the API. One node of a cluster must run the rounds of NewVhostSweeper.
@@ -83,7 +83,8 @@ type call struct {
 	vhost   string // of the path; empty if it names none
 	// principal is the caller in that vhost. It is set if the route needs a right.
 	principal *access.Principal
-	held      map[topic.ID]int64 // the unacknowledged messages; nil until count needs them
+	census    *queue.Census       // nil until it is needed
+	elsewhere map[place][]reading // of the other nodes; see fetchReadings
 }
 
 func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {

@@ -1,62 +1,166 @@
 package management
 
 import (
-	"strconv"
+	"context"
+	"slices"
+	"time"
 
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 )
 
 // dialectVersion is the release of RabbitMQ whose API is served. Tools choose their calls by it.
 const dialectVersion = "4.2.0"
 
+// overviewWait bounds each wait for the cluster, because the overview must tell of a lost majority.
+const overviewWait = 2 * time.Second
+
+// These are the names in Node.Counters. A protocol P has P_in, P_out, P_bytes_in and P_bytes_out.
+var (
+	messageNames = []string{
+		"publish", "confirm", "return_unroutable", "drop_unroutable", "deliver_get", "deliver", "deliver_no_ack", "get", "get_no_ack",
+		"get_empty", "ack", "redeliver",
+	}
+	churnNames = []string{
+		"connection_created", "connection_closed", "channel_created", "channel_closed", "queue_declared", "queue_created", "queue_deleted",
+	}
+	protocols = []string{"amqp", "kafka", "mqtt"}
+)
+
 func (c *call) overview() (any, error) {
+	wait, cancel := context.WithTimeout(c.ctx, overviewWait)
+	defer cancel()
+	c.store.CatchUp(wait) //nolint:errcheck // the problems tell of it, and the figures are this node's last
 	vhosts := c.visible()
 	sum, err := c.sumQueues(vhosts...)
 	if err != nil {
 		return nil, err
 	}
-	totals := object{"queues": sum.queues, "consumers": sum.consumers, "exchanges": len(c.exchangesOf(vhosts...))}
 	var types []object
 	for _, name := range exchange.Types() {
 		types = append(types, object{"name": string(name), "enabled": true})
 	}
+	totals := object{"queues": sum.queues, "consumers": sum.consumers, "exchanges": c.countExchanges(vhosts)}
+	own := object{"backlog": sum.backlog, "problems": []Problem{}}
 	o := object{
 		"cluster_name": c.Cluster.Name, "node": c.Cluster.Node, "product_name": "Polylog", "product_version": c.Version,
 		"rabbitmq_version": dialectVersion, "management_version": dialectVersion, "erlang_version": "0", "erlang_full_version": "0",
-		"exchange_types": types, "object_totals": totals, "message_stats": object{},
-		"queue_totals": c.rates.add(object{}, "totals "+c.by(), c.Now(), sum.depths()),
+		"rates_mode": "basic", "statistics_db_event_queue": 0, "exchange_types": types, "object_totals": totals,
+		"message_stats": object{}, "queue_totals": sum.withDepths(object{}), "polylog": own,
 	}
-	if c.seesAll() {
-		c.addNodeTotals(o, totals)
+	if !c.seesAll() {
+		here, elsewhere := c.Cluster.Clients.Counts(c.by(), ""), c.CountOnOtherNodes(c.ctx, c.by(), "")
+		totals["connections"], totals["channels"] = here.UserConnections+elsewhere.UserConnections, here.UserChannels+elsewhere.UserChannels
+		return o, nil
+	}
+	reports := c.ask(question{Problems: true, History: c.query.Get("history") == "true"})
+	nodes := sumNodes(reports)
+	totals["connections"] = nodes.counts["connection_created"] - nodes.counts["connection_closed"]
+	totals["channels"] = nodes.counts["channel_created"] - nodes.counts["channel_closed"]
+	o["listeners"], o["message_stats"], o["churn_rates"] = nodes.listeners, nodes.describe("", messageNames...), nodes.describe("", churnNames...)
+	own["protocols"], own["nodes"] = nodes.describeProtocols(), nodes.summaries
+	var tolerance *Tolerance
+	if c.Cluster.Tolerates != nil {
+		wait, cancel := context.WithTimeout(c.ctx, overviewWait)
+		defer cancel()
+		tolerance = new(c.Cluster.Tolerates(wait))
+		own["tolerates"] = tolerance
+	}
+	if own["problems"] = problemsOf(reports, tolerance); reports[0].History != nil {
+		own["history"] = sumHistories(reports)
 	}
 	return o, nil
 }
 
-// addNodeTotals adds the figures of the running nodes to the overview.
-func (c *call) addNodeTotals(o, totals object) {
-	var connections, channels int64
-	listeners, stats := []object{}, object{}
-	counts, rates := map[string]int64{}, map[string]float64{}
-	for _, r := range c.ask(question{}) {
-		connections, channels = connections+r.Node.Connections, channels+r.Node.Channels
-		for _, l := range r.Node.Listeners {
-			listeners = append(listeners, object{"node": r.name, "protocol": l.Protocol, "ip_address": l.Host, "port": l.Port})
-		}
-		for name, n := range r.Node.Messages {
-			counts[name] += n
-		}
-		// Each process has its own samples, so a node that comes or goes makes no leap in a rate.
-		for name, rate := range c.rates.measure("node "+r.name+" "+strconv.Itoa(r.Node.PID), c.Now(), r.Node.Messages) {
-			rates[name] += max(rate, 0)
+func (c *call) countExchanges(vhosts []*access.Principal) (n int) {
+	for _, p := range vhosts {
+		if p.IsUnrestricted() {
+			n += c.Router.CountExchanges(p.Vhost())
+		} else {
+			n += len(c.exchangesOf(p))
 		}
 	}
-	for name, n := range counts {
-		stats[name] = n
+	return n
+}
+
+// nodeSums is the figures of all running nodes. Each node measures its own rates, so one that comes
+// or goes makes no leap in them.
+type nodeSums struct {
+	counts, connections  map[string]int64
+	rates                map[string]float64
+	listeners, summaries []object
+}
+
+func sumNodes(reports []report) nodeSums {
+	s := nodeSums{counts: map[string]int64{}, connections: map[string]int64{}, rates: map[string]float64{}, listeners: []object{}}
+	for _, r := range slices.SortedFunc(slices.Values(reports), compareNames) {
+		n := &r.Node
+		if r.err != nil {
+			s.summaries = append(s.summaries, object{"name": r.name, "running": false})
+			continue
+		}
+		s.summaries = append(s.summaries, object{
+			"name": r.name, "running": true, "leader": n.Leads, "mem_used": n.MemoryUsed, "mem_limit": n.MemoryMax,
+			"disk_used": n.DiskUsed, "disk_free": n.Disk.Free, "disk_free_limit": n.Disk.Min,
+		})
+		for _, l := range n.Listeners {
+			s.listeners = append(s.listeners, object{"node": r.name, "protocol": l.Protocol, "ip_address": l.Host, "port": l.Port})
+		}
+		for name, count := range n.Counters {
+			s.counts[name] += count
+			s.rates[name] += max(r.Rates[name], 0)
+		}
+		for protocol, count := range n.Connections {
+			s.connections[protocol] += count
+		}
 	}
-	for name, rate := range rates {
-		stats[name+"_details"] = object{"rate": rate}
+	return s
+}
+
+// describe returns the counters whose names follow a prefix, with their rates.
+func (s nodeSums) describe(prefix string, names ...string) object {
+	o := object{}
+	for _, name := range names {
+		withRate(o, name, s.counts[prefix+name], s.rates[prefix+name])
 	}
-	totals["connections"], totals["channels"], o["listeners"], o["message_stats"] = connections, channels, listeners, stats
+	return o
+}
+
+func (s nodeSums) describeProtocols() object {
+	all := object{}
+	for protocol, connections := range s.connections {
+		o := s.describe(protocol+"_", "in", "out", "bytes_in", "bytes_out")
+		o["connections"], all[protocol] = connections, o
+	}
+	return all
+}
+
+// sumHistories aligns the series of the nodes at their ends, so their clocks do not matter.
+func sumHistories(reports []report) object {
+	o := object{"step_ms": sampleStep.Milliseconds(), "until": reports[0].until.UnixMilli()}
+	sums := map[string][]float64{}
+	for i, r := range reports {
+		for name, series := range r.History {
+			if name == "backlog" && i > 0 {
+				continue // every node has that of the whole cluster
+			}
+			sum := sums[name]
+			if len(sum) < len(series) {
+				sum, series = series, sum
+			}
+			for j, v := range series {
+				sum[len(sum)-len(series)+j] += v
+			}
+			sums[name] = sum
+		}
+	}
+	for name, series := range sums {
+		for i := range series {
+			series[i] = roundRate(series[i])
+		}
+		o[name] = series
+	}
+	return o
 }
 
 func (c *call) clusterName() (any, error) { return object{"name": c.Cluster.Name}, nil }
@@ -71,31 +175,4 @@ func (c *call) featureFlags() (any, error) {
 	}, func(flag [2]string) object {
 		return object{"name": flag[0], "desc": flag[1], "doc_url": "", "state": "enabled", "stability": "required", "provided_by": "polylog"}
 	}), nil
-}
-
-func describeNode(r report) object {
-	n := r.Node
-	if r.err != nil {
-		return object{"name": r.name, "type": "disc", "running": false}
-	}
-	return object{
-		"name": r.name, "type": "disc", "running": true, "being_drained": n.Draining, "partitions": []string{},
-		"uptime": n.UptimeMillis, "os_pid": strconv.Itoa(n.PID), "processors": n.Processors,
-		"fd_used": n.FilesUsed, "fd_total": n.FilesMax, "mem_used": n.MemoryUsed, "mem_limit": n.MemoryMax, "mem_alarm": n.MemoryAlarm,
-		"disk_free": n.Disk.Free, "disk_free_limit": n.Disk.Min, "disk_free_alarm": n.Disk.Alarm,
-		"run_queue": 0, "proc_used": 0, "proc_total": 0, "enabled_plugins": []string{},
-	}
-}
-
-func (c *call) listNodes() (any, error) {
-	return listOf(c.ask(question{Files: true}), describeNode), nil
-}
-
-func (c *call) getNode() (any, error) {
-	for _, r := range c.ask(question{Files: true}) {
-		if r.name == c.path["node"] {
-			return describeNode(r), nil
-		}
-	}
-	return nil, errNotFound
 }

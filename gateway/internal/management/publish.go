@@ -99,6 +99,7 @@ func (c *call) publish() (any, error) {
 	if err := c.Router.Route(c.vhost, &m, &to); err != nil {
 		return nil, err
 	}
+	c.Router.CountPublished(c.vhost, m.Exchange, 1, len(to.Queues))
 	g := publish.Gathering{Log: c.store, Gate: c.Router.Gate()}
 	if err := g.Add(to.Queues, &to.Message, c.Now().UnixMilli()); err != nil {
 		return nil, err

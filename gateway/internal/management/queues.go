@@ -1,8 +1,8 @@
 package management
 
 import (
-	"encoding/hex"
 	"slices"
+	"time"
 
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
@@ -12,7 +12,8 @@ import (
 // queuesOf returns the topics of a vhost that a principal may see, without the broker's own.
 func (c *call) queuesOf(p *access.Principal) ([]*topic.Topic, error) {
 	all, err := c.Topics.List(p.Vhost())
-	return slices.DeleteFunc(all, func(t *topic.Topic) bool { return t.Internal || !p.May(access.Describe, access.Topic(t)) }), err
+	seesAll := p.IsUnrestricted()
+	return slices.DeleteFunc(all, func(t *topic.Topic) bool { return t.Internal || !seesAll && !p.May(access.Describe, access.Topic(t)) }), err
 }
 
 // findQueue returns the queue that the path names.
@@ -24,57 +25,25 @@ func (c *call) findQueue() (*topic.Topic, error) {
 	return t, err
 }
 
-// tally sums the figures of queues.
-type tally struct{ queues, consumers, ready, unacknowledged, delayed int64 }
-
-// depths counts the messages that wait for a retry among all messages, though they are neither
-// ready nor unacknowledged.
-func (t tally) depths() map[string]int64 {
-	return map[string]int64{
-		"messages": t.ready + t.unacknowledged + t.delayed, "messages_ready": t.ready, "messages_unacknowledged": t.unacknowledged,
-	}
-}
-
-// count adds a queue to a tally. The first call reads the claims of all queues.
-func (c *call) count(sum *tally, t *topic.Topic) (d queue.Description, err error) {
-	if c.held == nil {
-		if c.held, err = c.Queues.Unacknowledged(c.ctx); err != nil {
-			return d, err
-		}
-	}
-	if d, err = c.Queues.Describe(t); err == nil {
-		*sum = tally{sum.queues + 1, sum.consumers + d.Consumers, sum.ready + d.Ready, sum.unacknowledged + c.held[t.ID], sum.delayed + d.Delayed}
-	}
-	return d, err
-}
-
-func (c *call) sumQueues(vhosts ...*access.Principal) (sum tally, err error) {
-	for _, p := range vhosts {
-		all, err := c.queuesOf(p)
-		if err != nil {
-			return sum, err
-		}
-		for _, t := range all {
-			if _, err := c.count(&sum, t); err != nil && !isGone(err) {
-				return sum, err
-			}
-		}
-	}
-	return sum, nil
-}
+// idleFormat is RabbitMQ's.
+const idleFormat = "2006-01-02T15:04:05.000-07:00"
 
 func (c *call) describeQueue(t *topic.Topic) (object, error) {
-	var sum tally
-	d, err := c.count(&sum, t)
+	census, err := c.queueCensus()
 	if err != nil {
 		return nil, err
 	}
-	id, now := hex.EncodeToString(t.ID[:]), c.Now()
+	d, err := c.Queues.Describe(t)
+	if err != nil {
+		return nil, err
+	}
+	depth := census.Of(t)
+	r := c.queueReading(t, depth)
 	o := object{
 		"name": t.Name, "vhost": t.Namespace, "node": c.Cluster.Node, "type": d.Type, "state": "running",
 		"durable": t.Durable, "auto_delete": t.AutoDelete, "exclusive": t.Owner != "",
 		"arguments": describeTable(d.Arguments), "effective_policy_definition": object{}, "consumers": d.Consumers,
-		"message_stats": c.rates.add(object{}, "published "+id, now, map[string]int64{"publish": d.Appended}),
+		"message_stats": queueStats(r),
 		"polylog": object{
 			"partitions": len(t.Shards), "ack_policy": t.AckPolicy.String(), "paused": c.Queues.IsPaused(t), "messages_delayed": d.Delayed,
 		},
@@ -82,20 +51,42 @@ func (c *call) describeQueue(t *topic.Topic) (object, error) {
 	if d.DeliveryLimit >= 0 {
 		o["delivery_limit"] = d.DeliveryLimit
 	}
-	return c.rates.add(o, "queue "+id, now, sum.depths()), nil
+	used := time.UnixMilli(max(r.Changed, t.Created))
+	if c.Now().Sub(used) >= sampleStep && !slices.ContainsFunc(r.Rates, func(rate float64) bool { return rate != 0 }) {
+		o["idle_since"] = used.UTC().Format(idleFormat)
+	}
+	depth.Ready, depth.Delayed = d.Ready, d.Delayed // these are exact
+	return tallyOf(t, depth, r.Rates).withDepths(o), nil
+}
+
+func listOfTopics(all []*topic.Topic, describe func(*topic.Topic) (object, error)) indexed {
+	return indexed{
+		count: len(all), name: func(i int) (string, string) { return all[i].Namespace, all[i].Name },
+		describe: func(i int) (object, error) { return describe(all[i]) },
+	}
 }
 
 func (c *call) listQueues() (any, error) {
-	var l list
+	var all []*topic.Topic
 	for _, p := range c.visible() {
-		all, err := c.queuesOf(p)
+		some, err := c.queuesOf(p)
 		if err != nil {
 			return nil, err
 		}
-		l = slices.Grow(l, len(all))
-		for _, t := range all {
-			l = append(l, item{t.Namespace, t.Name, func() (object, error) { return c.describeQueue(t) }})
-		}
+		all = append(all, some...)
+	}
+	census, err := c.queueCensus()
+	if err != nil {
+		return nil, err
+	}
+	l := listOfTopics(all, c.describeQueue)
+	l.prepare = func(rows []row) { c.fetchReadings(false, rows) }
+	l.quick = map[string]func(int) any{
+		"messages":                           func(i int) any { return census.Of(all[i]).Messages() },
+		"messages_ready":                     func(i int) any { return census.Of(all[i]).Ready },
+		"messages_unacknowledged":            func(i int) any { return census.Of(all[i]).Unacknowledged },
+		"consumers":                          func(i int) any { return census.Of(all[i]).Consumers },
+		"message_stats.publish_details.rate": func(i int) any { return entry(c.samples.queues.rates(all[i].ID), figureAppended) },
 	}
 	return l, nil
 }
@@ -105,7 +96,15 @@ func (c *call) getQueue() (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return c.describeQueue(t)
+	c.fetchReadings(false, []row{{Vhost: t.Namespace, Name: t.Name}})
+	o, err := c.describeQueue(t)
+	if err != nil {
+		return nil, err
+	}
+	if o["consumer_details"] = []any{}; o["consumers"] != int64(0) {
+		o["consumer_details"], err = c.consumersOfQueue()
+	}
+	return o, err
 }
 
 func readQueue(vhost, name string, f *fields) (queue.Declaration, error) {

@@ -2,64 +2,126 @@ package management
 
 import (
 	"math"
+	"slices"
 	"sync"
 	"time"
 )
 
-const (
-	// rateInterval is the shortest time over which a rate is measured.
-	rateInterval = 5 * time.Second
-	// samplesAge is the time after which unused samples are forgotten.
-	samplesAge = 10 * time.Minute
-	samplesMax = 20_000
-)
-
-// rates measures how figures change between two requests for them. Nothing is sampled while nobody
-// asks, so the message path pays nothing.
-type rates struct {
-	mu           sync.Mutex
-	recent, past map[string]*sample // by subject; past is dropped when recent takes its place
-	turned       time.Time
+// reading is the figures of a queue, an exchange or a node, with how they change. Nodes exchange it
+// as JSON, and a node of another release may have more figures or fewer.
+type reading struct {
+	Values  []int64
+	Rates   []float64 `json:",omitzero"` // per second; nil if nothing has changed lately
+	Changed int64     `json:",omitzero"` // Unix ms of the last change that was seen
 }
 
-type sample struct {
-	at     time.Time
-	values map[string]int64
-	rates  map[string]float64
+func (r *reading) value(i int) int64 { return entry(r.Values, i) }
+
+func (r *reading) rate(i int) float64 { return entry(r.Rates, i) }
+
+func entry[T any](all []T, i int) (v T) {
+	if i < len(all) {
+		v = all[i]
+	}
+	return v
 }
 
-// add puts figures into an object, each X with X_details.rate once there is an earlier sample.
-func (r *rates) add(o object, subject string, now time.Time, figures map[string]int64) object {
-	for name, value := range figures {
-		o[name] = value
+// add adds the figures of another node, from an index on.
+func (r *reading) add(other reading, from int) {
+	rates := make([]float64, len(r.Values))
+	for i := range r.Values {
+		if rates[i] = r.rate(i); i >= from {
+			r.Values[i] += other.value(i)
+			rates[i] += other.rate(i)
+		}
 	}
-	for name, rate := range r.measure(subject, now, figures) {
-		o[name+"_details"] = object{"rate": rate}
-	}
+	r.Rates, r.Changed = rates, max(r.Changed, other.Changed)
+}
+
+// withRate puts a figure X into an object, with X_details.rate.
+func withRate(o object, name string, value int64, rate float64) object {
+	o[name], o[name+"_details"] = value, object{"rate": roundRate(rate)}
 	return o
 }
 
-func (r *rates) measure(subject string, now time.Time, figures map[string]int64) map[string]float64 {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if now.Sub(r.turned) > samplesAge || r.recent == nil {
-		r.recent, r.past, r.turned = map[string]*sample{}, r.recent, now
-	}
-	s := r.recent[subject]
-	if s == nil {
-		if s = r.past[subject]; s == nil {
-			s = &sample{at: now, values: figures}
+func roundRate(rate float64) float64 { return math.Round(10*rate) / 10 }
+
+// meter finds the rates of the same figures for many subjects. One goroutine samples, and any may read.
+type meter[K comparable] struct {
+	mu      sync.RWMutex
+	samples map[K]*sample // of the subjects that have a figure other than 0
+	at      time.Time     // of the last round
+	round   int
+}
+
+type sample struct {
+	reading
+	round int // the last that had the subject
+}
+
+// sampleAll runs a round, in which each passes all subjects to note. The result of note is the
+// subject's rates. The first round finds no rates, and a subject that comes later began at 0.
+func (m *meter[K]) sampleAll(now time.Time, each func(note func(K, []int64) []float64)) {
+	seconds, isFirst := now.Sub(m.at).Seconds(), m.at.IsZero()
+	m.at = now
+	m.round++
+	each(func(subject K, values []int64) []float64 {
+		s := m.samples[subject] // only this goroutine changes the map
+		if s == nil && !slices.ContainsFunc(values, func(v int64) bool { return v != 0 }) {
+			return nil
 		}
-		if len(r.recent) < samplesMax {
-			r.recent[subject] = s
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		if s == nil {
+			if s = (&sample{reading: reading{Values: make([]int64, len(values))}}); m.samples == nil {
+				m.samples = map[K]*sample{}
+			}
+			m.samples[subject] = s
+		}
+		if s.round, s.Rates = m.round, nil; slices.Equal(s.Values, values) {
+			return nil
+		}
+		if !isFirst && seconds > 0 {
+			s.Rates = make([]float64, len(values))
+			for i, v := range values {
+				s.Rates[i] = float64(v-s.Values[i]) / seconds
+			}
+		}
+		s.Changed = now.UnixMilli()
+		copy(s.Values, values)
+		return s.Rates
+	})
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for subject, s := range m.samples {
+		if s.round != m.round {
+			delete(m.samples, subject)
 		}
 	}
-	if elapsed := now.Sub(s.at); elapsed >= rateInterval {
-		rates := map[string]float64{}
-		for name, value := range figures {
-			rates[name] = math.Round(10*float64(value-s.values[name])/elapsed.Seconds()) / 10
-		}
-		*s = sample{now, figures, rates}
+}
+
+// rates returns the rates of the last round. The caller must not change them.
+func (m *meter[K]) rates(subject K) []float64 {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	if s := m.samples[subject]; s != nil {
+		return s.Rates
 	}
-	return s.rates
+	return nil
+}
+
+// read joins the present figures of a subject with the rates of the last round.
+func (m *meter[K]) read(subject K, values []int64, now time.Time) reading {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	var last reading
+	if s := m.samples[subject]; s != nil {
+		last = s.reading
+	}
+	for i, v := range values {
+		if v != last.value(i) {
+			last.Changed = now.UnixMilli()
+		}
+	}
+	return reading{values, last.Rates, last.Changed}
 }

@@ -120,11 +120,12 @@ var rabbitMQRoutes = []route{
 	{method: post, path: "definitions", tag: admin, serve: (*call).importDefinitions, bodyMax: DefinitionsMax, long: true},
 	{method: post, path: "definitions/{vhost}", tag: admin, serve: (*call).importDefinitions, bodyMax: DefinitionsMax, long: true},
 
-	{method: get, path: "overview", tag: anyUser, serve: (*call).overview},
+	{method: get, path: "overview", tag: anyUser, serve: (*call).overview, local: true},
 	{method: get, path: "cluster-name", tag: anyUser, serve: (*call).clusterName, local: true},
 	{method: get, path: "feature-flags", tag: anyUser, serve: (*call).featureFlags, local: true},
 	{method: get, path: "nodes", tag: monitor, serve: (*call).listNodes, local: true},
 	{method: get, path: "nodes/{node}", tag: monitor, serve: (*call).getNode, local: true},
+	{method: get, path: "nodes/{node}/memory", tag: monitor, serve: (*call).getNodeMemory, local: true},
 	{method: get, path: "aliveness-test/{vhost}", tag: anyUser, serve: (*call).checkWrites, local: true},
 	{method: get, path: "health/checks/alarms", tag: anyUser, serve: (*call).checkAlarms, local: true},
 	{method: get, path: "health/checks/local-alarms", tag: anyUser, serve: (*call).checkLocalAlarms, local: true},

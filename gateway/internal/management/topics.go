@@ -10,34 +10,41 @@ import (
 )
 
 func (c *call) listTopics() (any, error) {
-	var l list
+	var all []*topic.Topic
+	describers := map[string]func(*topic.Topic) (object, error){} // by vhost
 	for _, p := range c.visible() {
 		inventory := topicapi.NewInventory(c.ctx, c.views(), p)
-		all, err := inventory.Topics(c.query.Get("hidden") == "true")
+		some, err := inventory.Topics(c.query.Get("hidden") == "true")
 		if err != nil {
 			return nil, err
 		}
 		lags := sync.OnceValues(inventory.Lags)
-		for _, t := range all {
-			l = append(l, item{t.Namespace, t.Name, func() (object, error) {
-				byTopic, err := lags()
-				if err != nil {
-					return nil, err
-				}
-				return c.describeTopic(t, inventory.Summarize(t), byTopic[t.Name])
-			}})
+		all, describers[p.Vhost()] = append(all, some...), func(t *topic.Topic) (object, error) {
+			byTopic, err := lags()
+			if err != nil {
+				return nil, err
+			}
+			return c.describeTopic(t, inventory.Summarize(t), byTopic[t.Name])
 		}
 	}
-	return l, nil
+	census, err := c.queueCensus()
+	l := listOfTopics(all, func(t *topic.Topic) (object, error) { return describers[t.Namespace](t) })
+	l.quick = map[string]func(int) any{
+		"ready":          func(i int) any { return census.Of(all[i]).Ready },
+		"unacknowledged": func(i int) any { return census.Of(all[i]).Unacknowledged },
+		"delayed":        func(i int) any { return census.Of(all[i]).Delayed },
+		"consumers":      func(i int) any { return census.Of(all[i]).Consumers },
+	}
+	return l, err
 }
 
+// describeTopic needs the call's census.
 func (c *call) describeTopic(t *topic.Topic, s topicapi.Topic, lags []int64) (object, error) {
-	var sum tally
-	_, err := c.count(&sum, t)
+	d, err := c.Queues.Describe(t)
 	return object{
 		"vhost": t.Namespace, "name": s.Name, "kind": s.Kind, "partitions": s.Partitions, "ack_policy": s.AckPolicy,
 		"records": s.Records, "settings": s.Settings,
-		"ready": sum.ready, "unacknowledged": sum.unacknowledged, "delayed": sum.delayed, "consumers": sum.consumers,
+		"ready": d.Ready, "unacknowledged": c.census.Of(t).Unacknowledged, "delayed": d.Delayed, "consumers": d.Consumers,
 		"paused": c.Queues.IsPaused(t), "moved_to": t.MovedTo, "groups": len(lags), "lag": slices.Max(append(lags, 0)),
 	}, err
 }

@@ -24,7 +24,7 @@ func (c *call) describeVhost(p *access.Principal) (object, error) {
 	o := vhostDefinition(v)
 	o["tracing"], o["polylog"] = false, object{"in_settings": v.Fixed}
 	sum, err := c.sumQueues(p)
-	return c.rates.add(o, "vhost "+c.by()+"\x00"+v.Name, c.Now(), sum.depths()), err
+	return sum.withDepths(o), err
 }
 
 func (c *call) listVhosts() (any, error) {

@@ -1,0 +1,116 @@
+package management
+
+import (
+	"github.com/polylog-broker/polylog/viewlayer/queue"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// Each node counts the deliveries of queues and the publishes to exchanges for its own clients. The
+// asked node fetches the counts of the objects that it is about to describe (decision 83).
+
+// readingsQuestion asks a node for its readings of queues, or of exchanges.
+type readingsQuestion struct {
+	Exchanges bool
+	Places    []place // nil: all that the node has counted something for
+}
+
+// placedReading is an answer's reading of one object.
+type placedReading struct {
+	Place   place
+	Reading reading
+}
+
+// fetchReadings asks the other nodes for their readings of the rows, unless the call has them.
+func (c *call) fetchReadings(exchanges bool, rows []row) {
+	if c.Cluster.Others == nil || c.elsewhere != nil || len(rows) == 0 {
+		return
+	}
+	q := readingsQuestion{Exchanges: exchanges}
+	if len(rows) <= pageSizeMax {
+		for _, r := range rows {
+			q.Places = append(q.Places, place{r.Vhost, r.Name})
+		}
+	}
+	c.elsewhere = map[place][]reading{}
+	for _, r := range c.askOthers(c.ctx, question{Readings: &q})() {
+		for _, found := range r.Readings {
+			c.elsewhere[found.Place] = append(c.elsewhere[found.Place], found.Reading)
+		}
+	}
+}
+
+func (a *API) answerReadings(q *readingsQuestion) (all []placedReading) {
+	if q.Exchanges {
+		a.Router.Refresh() // the exchange may have been declared again on another node
+		places := q.Places
+		if places == nil {
+			for _, c := range a.exchangeCounts() {
+				places = append(places, place{c.Namespace, c.Name})
+			}
+		}
+		for _, p := range places {
+			all = append(all, placedReading{p, a.exchangeReading(p)})
+		}
+		return all
+	}
+	var topics []*topic.Topic
+	if q.Places == nil {
+		topics, _ = a.Topics.All() // the asking node has the same log, and reports its errors
+	}
+	for _, p := range q.Places {
+		if t, err := a.Topics.Find(p.Vhost, p.Name); err == nil {
+			topics = append(topics, t)
+		}
+	}
+	for _, t := range topics {
+		if t.Counts() != (topic.Counts{}) {
+			r := reading{Values: queueFigures(nil, t, queue.Depth{}), Rates: a.samples.queues.rates(t.ID)}
+			all = append(all, placedReading{place{t.Namespace, t.Name}, r})
+		}
+	}
+	return all
+}
+
+func (a *API) exchangeReading(p place) reading {
+	c := a.Router.CountOf(p.Vhost, p.Name)
+	return reading{Values: []int64{c.In, c.Out}, Rates: a.samples.exchanges.rates(p)}
+}
+
+// exchangeStats returns the message_stats of an exchange.
+func (c *call) exchangeStats(p place) object {
+	r := c.exchangeReading(p)
+	for _, other := range c.elsewhere[p] {
+		r.add(other, 0)
+	}
+	// A count falls when its exchange is deleted and declared again.
+	return withRate(withRate(object{}, "publish_in", r.value(0), max(r.rate(0), 0)), "publish_out", r.value(1), max(r.rate(1), 0))
+}
+
+// queueReading returns the figures of a queue on all nodes.
+func (c *call) queueReading(t *topic.Topic, d queue.Depth) reading {
+	r := c.samples.queues.read(t.ID, queueFigures(nil, t, d), c.Now())
+	for _, other := range c.elsewhere[place{t.Namespace, t.Name}] {
+		r.add(other, figureCounts)
+	}
+	return r
+}
+
+// EventNames are the names of the events in message_stats.
+var EventNames = [topic.Events]string{
+	topic.Delivered: "deliver", topic.DeliveredNoAck: "deliver_no_ack", topic.Got: "get", topic.GotNoAck: "get_no_ack",
+	topic.GotNothing: "get_empty", topic.Acknowledged: "ack", topic.Redelivered: "redeliver", topic.Fetched: "fetch",
+}
+
+// queueStats returns the message_stats of a queue.
+func queueStats(r reading) object {
+	o := withRate(object{}, "publish", r.value(figureAppended), r.rate(figureAppended))
+	var out int64
+	var outRate float64
+	for e, name := range EventNames {
+		i := figureCounts + e
+		if withRate(o, name, r.value(i), r.rate(i)); topic.Event(e) <= topic.GotNoAck {
+			out, outRate = out+r.value(i), outRate+r.rate(i)
+		}
+	}
+	return withRate(o, "deliver_get", out, outRate)
+}

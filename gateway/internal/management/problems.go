@@ -1,0 +1,50 @@
+package management
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+)
+
+// Problem is something that an operator should put right.
+type Problem struct {
+	Kind     string `json:"kind"`
+	Severity string `json:"severity"`
+	Node     string `json:"node,omitempty"` // empty if the problem is the cluster's
+	Problem  string `json:"problem"`
+	NextStep string `json:"next_step"`
+}
+
+// A problem is an error if clients or messages suffer from it now.
+const (
+	SeverityError   = "error"
+	SeverityWarning = "warning"
+)
+
+// Tolerance says how many more nodes may fail while writes go on.
+type Tolerance struct {
+	Failures int      `json:"failures"`
+	Reasons  []string `json:"reasons"`
+}
+
+// problemsOf returns the problems of all nodes, errors first. t is nil on a node that is alone.
+func problemsOf(reports []report, t *Tolerance) []Problem {
+	all := []Problem{}
+	for _, r := range reports {
+		all = append(all, r.Problems...)
+		if r.err != nil {
+			all = append(all, Problem{"node", SeverityError, r.name,
+				"Node " + r.name + " is not running, or this node cannot reach it.",
+				"Start it again, or check the network. If its machine is lost for good, run 'polylog cluster remove " + r.name + "' and add a new node."})
+		}
+	}
+	if t != nil && t.Failures < 1 && len(reports) > 1 {
+		all = append(all, Problem{"tolerance", SeverityWarning, "",
+			"The cluster cannot bear a further failure: " + strings.Join(t.Reasons, "; ") + ".",
+			"Stop no node now. Bring back the missing ones, or add nodes until there are three."})
+	}
+	slices.SortFunc(all, func(a, b Problem) int {
+		return cmp.Or(cmp.Compare(a.Severity, b.Severity), cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Node, b.Node), cmp.Compare(a.Problem, b.Problem))
+	})
+	return slices.Compact(all) // every node tells of what is the cluster's
+}

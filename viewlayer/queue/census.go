@@ -1,0 +1,93 @@
+package queue
+
+import (
+	"context"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// Census measures many queues quickly: it loads none, and reads none of their messages. So unlike
+// Describe it counts expired messages that are not removed yet, and the markers of transactions.
+// Consumers, and unacknowledged and delayed messages, are as of View.Census.
+type Census struct {
+	store                    *logstore.Store
+	held, delayed, consumers map[topic.ID]int64
+	returned                 map[topic.ID]int64 // of the queues that may hold settled records
+}
+
+// Depth is the state of a queue on all nodes.
+type Depth struct {
+	Ready, Unacknowledged int64
+	Delayed               int64 // wait for a retry
+	Consumers             int64
+	Appended              int64 // the records that the topic has ever received
+}
+
+// Messages returns the number of messages that are not settled.
+func (d Depth) Messages() int64 { return d.Ready + d.Unacknowledged + d.Delayed }
+
+// Census begins a census.
+func (v *View) Census(ctx context.Context) (c *Census, err error) {
+	c = &Census{
+		store: v.store, held: map[topic.ID]int64{}, delayed: map[topic.ID]int64{}, consumers: map[topic.ID]int64{},
+		returned: map[topic.ID]int64{},
+	}
+	v.mu.Lock()
+	for id, q := range v.queues {
+		if out := q.out.Load(); out > 0 {
+			c.held[id] = out
+		}
+		if q.Topic().MayHoldSettled() {
+			c.returned[id] = q.sumReturned()
+		}
+	}
+	v.mu.Unlock()
+	for _, s := range v.retryShards(retryPrefix) {
+		live, _ := v.store.Live(s.shard) // a shard that was dropped meanwhile has none
+		c.delayed[s.queueID()] += live
+	}
+	v.store.Scan(consumerPrefix, func(key string, _ []byte) bool {
+		if id, _, err := parseConsumerKey(key); err == nil {
+			c.consumers[id]++
+		}
+		return true
+	})
+	if v.shared { // only the index topic knows what the other nodes hold
+		c.held, err = v.Unacknowledged(ctx)
+	}
+	return c, err
+}
+
+func (q *Queue) sumReturned() (n int64) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for _, set := range q.returned {
+		n += set.size()
+	}
+	return n
+}
+
+// Of measures a queue. One that has been deleted has no messages.
+func (c *Census) Of(t *topic.Topic) Depth {
+	d := Depth{Unacknowledged: c.held[t.ID], Delayed: c.delayed[t.ID], Consumers: c.consumers[t.ID]}
+	for part, sh := range t.Shards {
+		first, next, _ := c.store.Bounds(sh)
+		if d.Appended += next; first == next {
+			continue
+		}
+		if t.MayHoldSettled() {
+			if at := newCursor(t.ID, part); at.read(c.store) == nil {
+				first = at.at
+			}
+		}
+		live, _ := c.store.LiveBetween(sh, first, maxOffset)
+		d.Ready += live
+	}
+	if t.MayHoldSettled() {
+		d.Ready += c.returned[t.ID]
+	} else {
+		d.Ready = max(d.Ready-d.Unacknowledged-d.Delayed, 0)
+	}
+	return d
+}

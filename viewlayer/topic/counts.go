@@ -1,0 +1,76 @@
+package topic
+
+import "sync/atomic"
+
+// Event is what a node counts for each topic. Nodes exchange counts in this order, so a new event
+// goes last.
+type Event uint8
+
+const (
+	Delivered      Event = iota // to a consumer that acknowledges
+	DeliveredNoAck              // to a consumer that does not
+	Got                         // by basic.get, to be acknowledged
+	GotNoAck
+	GotNothing // basic.get found the queue empty
+	Acknowledged
+	Redelivered // of the delivered and got ones
+	Fetched     // by a Kafka consumer
+	Events      // the number of events
+)
+
+// Counts has the number of messages for each event on this node.
+type Counts [Events]int64
+
+// Out returns the messages that consumers and basic.get have received.
+func (c Counts) Out() int64 { return c[Delivered] + c[DeliveredNoAck] + c[Got] + c[GotNoAck] }
+
+type counters [Events]atomic.Int64
+
+func (c *counters) load() (all Counts) {
+	for e := range c {
+		all[e] = c[e].Load()
+	}
+	return all
+}
+
+// Count counts n messages for the topic and for its catalog. It takes no lock.
+func (t *Topic) Count(e Event, n int) {
+	v := t.versions
+	if v == nil || n <= 0 {
+		return
+	}
+	if v.counters.Load() == nil { // an unused topic has none
+		v.counters.CompareAndSwap(nil, new(counters))
+	}
+	v.counters.Load()[e].Add(int64(n))
+	v.catalog.totals.events[e].Add(int64(n))
+}
+
+// Counts returns what Count has counted for all versions of the topic.
+func (t *Topic) Counts() Counts {
+	if t.versions != nil {
+		if c := t.versions.counters.Load(); c != nil {
+			return c.load()
+		}
+	}
+	return Counts{}
+}
+
+type totals struct {
+	events                     counters
+	declared, created, deleted atomic.Int64
+}
+
+// Totals is what this node has done to all topics, also to those that are gone.
+type Totals struct {
+	Counts
+	Declared, Created, Deleted int64
+}
+
+// CountDeclaration counts a declaration of a queue, whether or not it creates a topic.
+func (c *Catalog) CountDeclaration() { c.totals.declared.Add(1) }
+
+// Totals returns the counts since the catalog was opened.
+func (c *Catalog) Totals() Totals {
+	return Totals{c.totals.events.load(), c.totals.declared.Load(), c.totals.created.Load(), c.totals.deleted.Load()}
+}
