@@ -88,6 +88,7 @@ func TestASingleNodeTellsOfDamageAndTheRepairNamesTheQueue(t *testing.T) {
 	if status, text := answerOf(b, "/healthz"); status != http.StatusServiceUnavailable || !strings.Contains(text, "check -repair") {
 		t.Errorf("/healthz says %d %s", status, text)
 	}
+	awaitAPI(t, b, "overview", `"kind":"damage"`, "check -repair")
 	must(t, b.Ready())
 	if !regexp.MustCompile(`"level":"error".*log is damaged`).MatchString(b.Log()) {
 		t.Error("the damage is not logged as an error")

@@ -172,6 +172,7 @@ func TestDisksOfEqualSizeFillAndDrain(t *testing.T) {
 	for round := range rounds {
 		w.fill(w.Nodes...)
 		t.Logf("the publishers are blocked after %d MiB", len(w.owed)*backlogBody>>20)
+		awaitAPI(t, w.Nodes[0], "overview", `"kind":"disk"`)
 		w.drain(w.Nodes[round])
 		awaitMetric(t, "polylog_log_disk_full", 0, w.Nodes...)
 	}

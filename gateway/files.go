@@ -28,6 +28,20 @@ func (g *Gateway) connectionsMax() (int64, error) {
 	return connectionsWithin(want, uint64(may.Cur), g.plan.store.OpenFiles, g.log)
 }
 
+// httpConnections is how many connections HTTP may have where the limit on open files allows it.
+const httpConnections = 1024
+
+// httpConnectionsMax takes the files that clients leave over, and at least those of filesBeside.
+func (g *Gateway) httpConnectionsMax() int {
+	var may unix.Rlimit
+	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &may); err != nil {
+		return httpConnections
+	}
+	taken := uint64(g.plan.store.OpenFiles) + filesBeside + uint64(g.all.max)
+	left := uint64(may.Cur) - min(taken, uint64(may.Cur))
+	return admin.ConnectionsMax + int(min(left, httpConnections-admin.ConnectionsMax))
+}
+
 func connectionsWithin(want int64, files uint64, openFiles int, log *zap.Logger) (int64, error) {
 	needed := uint64(openFiles) + filesBeside
 	if files >= needed+uint64(want) {

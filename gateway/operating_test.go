@@ -11,7 +11,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/metrics"
 )
 
-var update = flag.Bool("update", false, "regenerate the tables of docs/configuration.md and docs/metrics.md")
+var update = flag.Bool("update", false, "regenerate the tables of docs/configuration.md, metrics.md and monitoring.md")
 
 // cell makes text fit for a cell of a table.
 func cell(text string) string { return strings.ReplaceAll(text, "|", `\|`) }
@@ -32,10 +32,10 @@ func keyTable() string {
 	return b.String()
 }
 
-func figureTable() string {
+func figureTable(table []metrics.Description) string {
 	var b strings.Builder
 	b.WriteString("| figure | kind | what it is |\n| --- | --- | --- |\n")
-	for _, d := range metrics.Table() {
+	for _, d := range table {
 		name := d.Name
 		if len(d.Labels) > 0 {
 			name += "{" + strings.Join(d.Labels, ",") + "}"
@@ -73,5 +73,6 @@ func checkTable(t *testing.T, page, table string) {
 func TestOperatingDocumentIsComplete(t *testing.T) {
 	t.Parallel()
 	checkTable(t, "../docs/configuration.md", keyTable())
-	checkTable(t, "../docs/metrics.md", figureTable())
+	checkTable(t, "../docs/metrics.md", figureTable(metrics.Table()))
+	checkTable(t, "../docs/monitoring.md", figureTable(metrics.ObjectTable()))
 }

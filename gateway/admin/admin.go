@@ -2,8 +2,8 @@
 // /readyz for a supervisor, and optional profiles.
 //
 // The number of connections and the time of each are bounded. /api/ needs a login, and /queue/,
-// /topic/ and /group/ a login or a secret. /backup and removing a node from a cluster need a secret.
-// The other routes are open, and show no messages.
+// /topic/, /group/ and /metrics/per-object a login or a secret. /backup and removing a node from a
+// cluster need a secret. The other routes are open, and show no messages.
 package admin
 
 import (
@@ -24,6 +24,10 @@ import (
 type Options struct {
 	About   About
 	Metrics http.Handler
+	// ObjectMetrics answers GET /metrics/per-object; nil: nothing does.
+	ObjectMetrics http.HandlerFunc
+	// Connections bounds the open connections; 0: ConnectionsMax.
+	Connections int
 	// Health returns why the process should be restarted, or nil.
 	Health func() error
 	// Ready returns why no clients should be sent here now, or nil.
@@ -67,6 +71,9 @@ func Start(ln net.Listener, o Options) *Server {
 	mux.Handle("GET /metrics", bounded(writeTimeout, o.Metrics.ServeHTTP))
 	mux.Handle("GET /healthz", bounded(writeTimeout, answer(o.Health)))
 	mux.Handle("GET /readyz", bounded(writeTimeout, answer(o.Ready)))
+	if o.ObjectMetrics != nil {
+		mux.Handle("GET /metrics/per-object", bounded(writeTimeout, o.ObjectMetrics))
+	}
 	if o.Cluster != nil {
 		mux.Handle("/cluster", bounded(writeTimeout, o.Cluster.ServeHTTP))
 		mux.Handle("/cluster/", bounded(writeTimeout, o.Cluster.ServeHTTP))
@@ -85,7 +92,7 @@ func Start(ln net.Listener, o Options) *Server {
 		handleProfiles(mux)
 	}
 	s := &Server{log: logging.To(o.Logger, o.Logf)}
-	conns := new(connections)
+	conns := newConnections(o.Connections)
 	s.http = http.Server{
 		Handler: conns.serve(withAPI(o.API, mux)), ConnContext: conns.open, ConnState: conns.changed,
 		ReadTimeout: readTimeout, WriteTimeout: writeTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: headerBytes,

@@ -7,22 +7,31 @@ import (
 	"net/http"
 	"slices"
 	"sync"
+	"time"
 )
 
 const (
-	// ConnectionsMax is how many connections may be open. A further one replaces the one that has
-	// been idle for longest.
+	// ConnectionsMax is how many connections may be open, unless Options.Connections is more. A further
+	// one replaces the one that has been idle for longest.
 	ConnectionsMax = 64
-	// requestsMax is how many requests other than probes are served at a time. It leaves
-	// connections for the probes, whose failure would get a healthy broker restarted.
-	requestsMax = ConnectionsMax * 3 / 4
+	// runningMax is how many requests other than probes are served at a time, which bounds their
+	// memory. A further one waits for at most turnWait.
+	runningMax = 48
+	turnWait   = readTimeout - time.Second // the request's deadline must not pass meanwhile
 )
 
 // connections bounds the open connections of a server.
 type connections struct {
+	most    int
+	running chan struct{} // has a token for each request that is served
+
 	mu      sync.Mutex
 	idle    []net.Conn // silent, sending a request, or kept alive; the longest idle first
-	serving int        // connections whose handler runs
+	serving int        // connections whose request is served, or waits for its turn
+}
+
+func newConnections(most int) *connections {
+	return &connections{most: max(most, ConnectionsMax), running: make(chan struct{}, runningMax)}
 }
 
 type connKey struct{}
@@ -31,7 +40,7 @@ type connKey struct{}
 func (cs *connections) open(ctx context.Context, conn net.Conn) context.Context {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
-	if cs.idle = append(cs.idle, conn); len(cs.idle)+cs.serving > ConnectionsMax {
+	if cs.idle = append(cs.idle, conn); len(cs.idle)+cs.serving > cs.most {
 		oldest := cs.idle[0]
 		if encrypted, is := oldest.(*tls.Conn); is {
 			oldest = encrypted.NetConn() // TLS would wait until its last alert is sent
@@ -64,19 +73,42 @@ func (cs *connections) takeIdle(conn net.Conn) bool {
 func (cs *connections) serve(next http.Handler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		conn := r.Context().Value(connKey{}).(net.Conn)
-		if !cs.begin(conn, r.URL.Path == "/healthz" || r.URL.Path == "/readyz") {
-			http.Error(w, "too many requests are in progress; try again", http.StatusServiceUnavailable)
+		isProbe := r.URL.Path == "/healthz" || r.URL.Path == "/readyz"
+		if !cs.begin(conn, isProbe) {
+			refuseAsBusy(w)
 			return
 		}
 		defer cs.end(conn)
-		next.ServeHTTP(w, r)
+		if isProbe {
+			next.ServeHTTP(w, r)
+		} else {
+			cs.serveInTurn(next, w, r)
+		}
 	}
 }
 
+func (cs *connections) serveInTurn(next http.Handler, w http.ResponseWriter, r *http.Request) {
+	select {
+	case cs.running <- struct{}{}:
+		defer func() { <-cs.running }()
+		next.ServeHTTP(w, r)
+	case <-time.After(turnWait):
+		refuseAsBusy(w)
+	case <-r.Context().Done():
+		refuseAsBusy(w)
+	}
+}
+
+func refuseAsBusy(w http.ResponseWriter) {
+	http.Error(w, "too many requests are in progress; try again", http.StatusServiceUnavailable)
+}
+
+// begin leaves a quarter of the connections for the probes, whose failure would get a healthy broker
+// restarted.
 func (cs *connections) begin(conn net.Conn, isProbe bool) bool {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
-	admitted := (isProbe || cs.serving < requestsMax) && cs.takeIdle(conn)
+	admitted := (isProbe || cs.serving < cs.most*3/4) && cs.takeIdle(conn)
 	if admitted {
 		cs.serving++
 	}

@@ -23,6 +23,12 @@ func (c *collector) Describe(out chan<- *prometheus.Desc) {
 func (c *collector) Collect(out chan<- prometheus.Metric) {
 	s := c.read()
 	for i, r := range rows {
+		if r.Kind == Histogram {
+			if count, sum, upTo := sizeBuckets(s); s.AMQP != nil {
+				out <- prometheus.MustNewConstHistogram(c.descs[i], count, sum, upTo, "amqp091")
+			}
+			continue
+		}
 		kind := prometheus.GaugeValue
 		if r.Kind == Counter {
 			kind = prometheus.CounterValue

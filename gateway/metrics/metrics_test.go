@@ -10,7 +10,7 @@ import (
 	"github.com/polylog-broker/polylog/protocols/kafka"
 )
 
-var wellNamed = regexp.MustCompile(`^polylog_[a-z]+(_[a-z]+)*$`)
+var wellNamed = regexp.MustCompile(`^(polylog|rabbitmq)_[a-z]+(_[a-z]+)*$`)
 
 func TestFiguresAreNamedByTheRules(t *testing.T) {
 	t.Parallel()

@@ -20,8 +20,9 @@ import (
 type Kind string
 
 const (
-	Counter Kind = "counter" // only grows, from 0 at the start of the process
-	Gauge   Kind = "gauge"   // is what it is now
+	Counter   Kind = "counter" // only grows, from 0 at the start of the process
+	Gauge     Kind = "gauge"   // is what it is now
+	Histogram Kind = "histogram"
 )
 
 // Snapshot is all figures at one time. Of a front-end that is off there are none.
@@ -45,6 +46,7 @@ type Snapshot struct {
 
 	Transactions transaction.Metrics
 	QuotaPauses  int64
+	Node         Node
 }
 
 // Listener is the figures of an open socket.
@@ -275,4 +277,4 @@ var rows = append([]row{
 	gauge("polylog_transaction_oldest_seconds", "For how long the oldest open transaction has held up consumers.", func(s *Snapshot) int64 { return s.Transactions.OldestMillis / 1000 }),
 	gauge("polylog_transactional_ids", "Transactional ids that have not expired.", func(s *Snapshot) int64 { return s.Transactions.IDs }),
 	counter("polylog_quota_pauses_total", "Times that a connection of any protocol had to pause because of a quota.", func(s *Snapshot) int64 { return s.QuotaPauses }),
-}, slices.Concat(mqttRows, memoryRows, tlsRows)...)
+}, slices.Concat(mqttRows, memoryRows, tlsRows, nodeRows)...)

@@ -56,6 +56,10 @@ func (t *Topic) Counts() Counts {
 	return Counts{}
 }
 
+// HasBacklog reports whether the topic's messages wait for AMQP consumers. Those of a stream or of
+// Kafka's topics are only retained.
+func (t *Topic) HasBacklog() bool { return t.IsQueue() && t.MovedTo == "" }
+
 type totals struct {
 	events                     counters
 	declared, created, deleted atomic.Int64

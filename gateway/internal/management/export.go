@@ -25,7 +25,7 @@ func (c *call) export() (any, error) {
 		}
 	}
 	o := object{
-		"rabbit_version": dialectVersion, "rabbitmq_version": dialectVersion, "product_name": "Polylog", "product_version": c.Version,
+		"rabbit_version": DialectVersion, "rabbitmq_version": DialectVersion, "product_name": "Polylog", "product_version": c.Version,
 	}
 	for name, entries := range sections {
 		for _, entry := range entries {

@@ -222,8 +222,11 @@ func (c *call) exchangeName(wildcard string) string {
 // by returns the caller's name, for the log.
 func (c *call) by() string { return c.caller.Identity.Name }
 
-// seesAll reports whether the caller may look at every vhost.
-func (c *call) seesAll() bool { return c.table.HasTag(c.caller.Identity, access.TagMonitoring) }
+// seesAll reports whether the caller may look at every vhost. A caller without a table is http.secret
+// or the broker itself.
+func (c *call) seesAll() bool {
+	return c.caller.Table == nil || c.table.HasTag(c.caller.Identity, access.TagMonitoring)
+}
 
 // visible returns what the caller may look at in each vhost that it may look at. If the path names a
 // vhost, it returns only that one.

@@ -9,8 +9,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 )
 
-// dialectVersion is the release of RabbitMQ whose API is served. Tools choose their calls by it.
-const dialectVersion = "4.2.0"
+// DialectVersion is the release of RabbitMQ whose API is served. Tools choose their calls by it.
+const DialectVersion = "4.2.0"
 
 // overviewWait bounds each wait for the cluster, because the overview must tell of a lost majority.
 const overviewWait = 2 * time.Second
@@ -44,7 +44,7 @@ func (c *call) overview() (any, error) {
 	own := object{"backlog": sum.backlog, "problems": []Problem{}}
 	o := object{
 		"cluster_name": c.Cluster.Name, "node": c.Cluster.Node, "product_name": "Polylog", "product_version": c.Version,
-		"rabbitmq_version": dialectVersion, "management_version": dialectVersion, "erlang_version": "0", "erlang_full_version": "0",
+		"rabbitmq_version": DialectVersion, "management_version": DialectVersion, "erlang_version": "0", "erlang_full_version": "0",
 		"rates_mode": "basic", "statistics_db_event_queue": 0, "exchange_types": types, "object_totals": totals,
 		"message_stats": object{}, "queue_totals": sum.withDepths(object{}), "polylog": own,
 	}

@@ -16,7 +16,7 @@ type tally struct {
 
 func tallyOf(t *topic.Topic, d queue.Depth, rates []float64) tally {
 	one := tally{queues: 1, consumers: d.Consumers, messages: d.Messages(), ready: d.Ready, unacknowledged: d.Unacknowledged}
-	if copy(one.rates[:], rates); t.IsQueue() && t.MovedTo == "" {
+	if copy(one.rates[:], rates); t.HasBacklog() {
 		one.backlog = one.messages
 	}
 	return one

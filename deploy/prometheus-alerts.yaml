@@ -1,0 +1,114 @@
+# Alerts for Prometheus. docs/monitoring.md says how to scrape the broker, and names the two jobs.
+groups:
+  - name: polylog-nodes
+    rules:
+      - alert: PolylogNodeDown
+        expr: up{job="polylog"} == 0 or polylog_ready == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} serves no clients."
+          description: If the process runs, /readyz says why. Otherwise start it again.
+      - alert: PolylogNoMajority
+        expr: polylog_cluster_available == 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} is not in touch with a majority, and takes no writes."
+          description: Start the stopped nodes or mend the network. 'polylog cluster status' names those that are missing.
+      - alert: PolylogClockIsWrong
+        expr: abs(polylog_cluster_clock_offset_seconds) > 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The clock of {{ $labels.instance }} is off by {{ $value | humanizeDuration }}."
+          description: Check the machine's time service.
+      - alert: PolylogDiskFull
+        expr: polylog_log_disk_full == 1 or polylog_disk_alarm == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "A full disk blocks the publishers of {{ $labels.instance }}."
+          description: Let consumers catch up, purge or delete what is not needed, lower retention, or enlarge the disk.
+      - alert: PolylogDiskFillsUp
+        expr: predict_linear(polylog_disk_free_bytes[1h], 6 * 3600) < polylog_disk_free_min_bytes
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "At this rate the disk of {{ $labels.instance }} is full within six hours."
+          description: Look for a queue that grows, or a topic that retains too much.
+      - alert: PolylogLogDamaged
+        expr: polylog_log_damaged_files > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The log of {{ $labels.instance }} is damaged."
+          description: Check the disk. A member of a cluster heals from the others; a single node needs 'polylog check -repair' or a backup.
+      - alert: PolylogDiskReturnsWrongData
+        expr: increase(polylog_log_healed_files_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has healed damaged files."
+          description: Check the disk, and replace it if this happens again.
+      - alert: PolylogClientsWaitForMemory
+        expr: polylog_memory_waiting > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Clients of {{ $labels.instance }} wait for memory."
+          description: Look for clients that do not read or that send very large messages, or raise limits.memory.
+      - alert: PolylogStateNearItsLimit
+        expr: polylog_memory_state_bytes > 0.875 * polylog_memory_state_limit_bytes
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} will soon refuse new queues, subscriptions and groups."
+          description: Delete unused queues, topics and sessions, or raise limits.memory.
+      - alert: PolylogConnectionsRefused
+        expr: increase(polylog_connections_refused_total[5m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} refuses {{ $labels.protocol }} connections, because their limit is reached."
+          description: Look for a client that leaks connections, or raise the limit that the broker's log names.
+      - alert: PolylogCertificateExpires
+        expr: polylog_tls_expiry_days < 14
+        labels: {severity: warning}
+        annotations:
+          summary: "A certificate in {{ $labels.setting }} of {{ $labels.instance }} has {{ $value | humanize }} days left."
+          description: Replace the file. The broker reads it again without a restart.
+
+  - name: polylog-messages
+    rules:
+      - alert: PolylogQueueWithoutConsumers
+        expr: polylog_queue_backlog_messages > 0 and rabbitmq_queue_consumers == 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} messages wait in {{ $labels.queue }} of vhost {{ $labels.vhost }}, which has no consumer."
+          description: Start its consumers. If it holds dead letters, look at them with 'polylog queue peek'.
+      - alert: PolylogQueueGrows
+        expr: polylog_queue_backlog_messages > 10000 and deriv(polylog_queue_backlog_messages[15m]) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.queue }} of vhost {{ $labels.vhost }} has {{ $value }} messages, and grows."
+          description: Its consumers are too few, too slow or stuck.
+      - alert: PolylogGroupFallsBehind
+        expr: polylog_group_lag_records > 10000 and deriv(polylog_group_lag_records[15m]) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The group {{ $labels.group }} is {{ $value }} records behind in {{ $labels.topic }}, and falls further behind."
+          description: Look at it with 'polylog group show'. It needs more members, or the topic more partitions.
+      - alert: PolylogMessagesUnroutable
+        expr: increase(rabbitmq_global_messages_unroutable_dropped_total[5m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} drops messages that no queue is bound for."
+          description: Look for an exchange whose publish_out is below its publish_in. Bind a queue, or give it an alternate exchange.
+      - alert: PolylogMessagesGivenUp
+        expr: increase(polylog_queue_over_limit_total[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Messages on {{ $labels.instance }} have failed more often than their delivery limit."
+          description: polylog_queue_dead_lettered_total and polylog_queue_dropped_total name the queues.

@@ -1,0 +1,47 @@
+package gateway
+
+import (
+	"context"
+	"net/http"
+
+	"github.com/polylog-broker/polylog/gateway/internal/management"
+	"github.com/polylog-broker/polylog/gateway/metrics"
+)
+
+// nodeMetrics reads the figures that the management API has too.
+func (g *Gateway) nodeMetrics() metrics.Node {
+	self := g.describeSelf(true)
+	n := metrics.Node{
+		Name: g.api.Cluster.Node, Cluster: g.api.Cluster.Name, DialectVersion: management.DialectVersion,
+		UptimeSeconds: self.UptimeMillis / 1000, MemoryUsed: self.MemoryUsed, MemoryMax: self.MemoryMax,
+		FilesUsed: self.FilesUsed, FilesMax: self.FilesMax,
+		Clients: g.clients.Churn(), Topics: g.views.topics.Totals(),
+	}
+	if g.amqp != nil {
+		n.Inflow = g.amqp.Inflow()
+	}
+	if self.Leads {
+		n.Depths = g.api.Depths(context.Background())
+	}
+	for _, p := range g.problems() {
+		if p.Severity == management.SeverityError {
+			n.Errors++
+		} else {
+			n.Warnings++
+		}
+	}
+	return n
+}
+
+// serveObjectMetrics needs a login or http.secret, because it shows names.
+func (g *Gateway) serveObjectMetrics(w http.ResponseWriter, r *http.Request) {
+	caller, err := g.callerOf(r)
+	switch {
+	case err != nil:
+		management.WriteError(w, err)
+	case !g.opened.Load():
+		http.Error(w, "starting", http.StatusServiceUnavailable)
+	default:
+		g.api.ServeObjects(caller, w, r)
+	}
+}

@@ -1,0 +1,85 @@
+package metrics
+
+import (
+	"os"
+	"regexp"
+	"slices"
+	"testing"
+
+	"go.yaml.in/yaml/v4"
+)
+
+var (
+	metricName = regexp.MustCompile(`\b(?:polylog|rabbitmq)_\w+`)
+	labelList  = regexp.MustCompile(`\b(?:by|without) \(([^)]*)\)|\{\{(\w+)\}\}|\$labels\.(\w+)`)
+	labelName  = regexp.MustCompile(`\w+`)
+)
+
+// checkNames fails unless the broker serves every metric in the texts of one query, and every label
+// in them belongs to one of these metrics.
+func checkNames(t *testing.T, texts ...string) {
+	t.Helper()
+	served, labels := slices.Concat(Table(), ObjectTable()), []string{"instance"}
+	for _, text := range texts {
+		for _, name := range metricName.FindAllString(text, -1) {
+			if !slices.ContainsFunc(served, func(d Description) bool { return d.Name == name }) {
+				t.Errorf("there is no metric %s: %s", name, text)
+			}
+			for _, d := range served {
+				if d.Name == name {
+					labels = append(labels, d.Labels...)
+				}
+			}
+		}
+		for _, found := range labelList.FindAllStringSubmatch(text, -1) {
+			for _, label := range labelName.FindAllString(found[1]+found[2]+found[3], -1) {
+				if !slices.Contains(labels, label) {
+					t.Errorf("no metric of %q has the label %s", texts[0], label)
+				}
+			}
+		}
+	}
+	if !metricName.MatchString(texts[0]) {
+		t.Errorf("%q asks for no metric of the broker", texts[0])
+	}
+}
+
+func TestBoardAndAlertsUseServedMetrics(t *testing.T) {
+	t.Parallel()
+	var files struct {
+		Panels []struct {
+			Targets []struct {
+				Expr   string
+				Legend string `yaml:"legendFormat"`
+			}
+		}
+		Groups []struct {
+			Rules []struct {
+				Expr        string
+				Annotations struct{ Summary, Description string }
+			}
+		}
+	}
+	for _, name := range []string{"grafana-dashboard.json", "prometheus-alerts.yaml"} {
+		text, err := os.ReadFile("../../deploy/" + name)
+		if err == nil {
+			err = yaml.Unmarshal(text, &files) // JSON is YAML
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	if len(files.Panels) == 0 || len(files.Groups) == 0 {
+		t.Fatalf("there are %d panels and %d groups of alerts", len(files.Panels), len(files.Groups))
+	}
+	for _, p := range files.Panels {
+		for _, target := range p.Targets {
+			checkNames(t, target.Expr, target.Legend)
+		}
+	}
+	for _, g := range files.Groups {
+		for _, r := range g.Rules {
+			checkNames(t, r.Expr, r.Annotations.Summary, r.Annotations.Description)
+		}
+	}
+}

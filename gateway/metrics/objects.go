@@ -1,0 +1,152 @@
+package metrics
+
+import (
+	"bufio"
+	"net/http"
+	"strconv"
+	"strings"
+
+	"github.com/polylog-broker/polylog/viewlayer/exchange"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// Objects is what /metrics/per-object shows. A node reports what it has counted itself. Only the
+// leader reports what the log says, so that a sum over the nodes is right.
+type Objects struct {
+	Node, Cluster string
+	Queues        []Queue
+	Exchanges     []exchange.Count
+	Groups        []Group
+}
+
+// Queue is a queue or topic.
+type Queue struct {
+	Topic *topic.Topic
+	Depth *queue.Depth // nil unless this node leads
+}
+
+// Group is a Kafka group.
+type Group struct {
+	Vhost, Name string
+	Members     int
+	Lag         map[string]int64 // by topic
+}
+
+// objectRow is a metric with a series for each object.
+type objectRow struct {
+	Description
+	read func(o *Objects, out func(v int64, labels ...string))
+}
+
+var queueLabels = []string{"vhost", "queue"}
+
+// perQueue has a series for each queue for which read reports true.
+func perQueue(kind Kind, name, help string, read func(Queue) (int64, bool)) objectRow {
+	return objectRow{Description{name, help, kind, queueLabels}, func(o *Objects, out func(int64, ...string)) {
+		for _, q := range o.Queues {
+			if v, ok := read(q); ok {
+				out(v, q.Topic.Namespace, q.Topic.Name)
+			}
+		}
+	}}
+}
+
+func perDepth(kind Kind, name, help string, read func(*queue.Depth) int64) objectRow {
+	return perQueue(kind, name, help, func(q Queue) (int64, bool) {
+		if q.Depth == nil {
+			return 0, false
+		}
+		return read(q.Depth), true
+	})
+}
+
+func perEvent(name, help string, e topic.Event) objectRow {
+	return perQueue(Counter, name, help, func(q Queue) (int64, bool) {
+		n := q.Topic.Counts()[e]
+		return n, n > 0
+	})
+}
+
+func perExchange(name, help string, read func(exchange.Count) int64) objectRow {
+	return objectRow{Description{name, help, Counter, []string{"vhost", "exchange"}}, func(o *Objects, out func(int64, ...string)) {
+		for _, c := range o.Exchanges {
+			out(read(c), c.Namespace, c.Name)
+		}
+	}}
+}
+
+var objectRows = []objectRow{
+	{identity, func(o *Objects, out func(int64, ...string)) { out(1, o.Node, o.Cluster, "per-object") }},
+	perDepth(Gauge, "rabbitmq_queue_messages", "Messages that are not settled.", func(d *queue.Depth) int64 { return d.Messages() }),
+	perDepth(Gauge, "rabbitmq_queue_messages_ready", "Ready messages.", func(d *queue.Depth) int64 { return d.Ready }),
+	perDepth(Gauge, "rabbitmq_queue_messages_unacked", "Unacknowledged messages.", func(d *queue.Depth) int64 { return d.Unacknowledged }),
+	perDepth(Gauge, "rabbitmq_queue_consumers", "Consumers.", func(d *queue.Depth) int64 { return d.Consumers }),
+	perDepth(Counter, "rabbitmq_queue_messages_published_total", "Records appended by all protocols, since the queue was created.",
+		func(d *queue.Depth) int64 { return d.Appended }),
+	perQueue(Gauge, "polylog_queue_backlog_messages", "As rabbitmq_queue_messages, but not for streams and Kafka's topics.", func(q Queue) (int64, bool) {
+		if q.Depth == nil || !q.Topic.HasBacklog() {
+			return 0, false
+		}
+		return q.Depth.Messages(), true
+	}),
+	perEvent("rabbitmq_queue_messages_delivered_ack_total", "Messages sent to consumers that acknowledge.", topic.Delivered),
+	perEvent("rabbitmq_queue_messages_delivered_total", "Messages sent to consumers that do not acknowledge.", topic.DeliveredNoAck),
+	perEvent("rabbitmq_queue_get_ack_total", "Messages got, to be acknowledged.", topic.Got),
+	perEvent("rabbitmq_queue_get_total", "Messages got without acknowledgement.", topic.GotNoAck),
+	perEvent("rabbitmq_queue_get_empty_total", "Gets that found the queue empty.", topic.GotNothing),
+	perEvent("rabbitmq_queue_messages_acked_total", "Messages acknowledged.", topic.Acknowledged),
+	perEvent("rabbitmq_queue_messages_redelivered_total", "Deliveries that were marked as redelivered.", topic.Redelivered),
+	perEvent("polylog_queue_fetched_records_total", "Records sent to Kafka consumers.", topic.Fetched),
+	perExchange("rabbitmq_exchange_messages_published_total", "Messages published.", func(c exchange.Count) int64 { return c.In }),
+	perExchange("polylog_exchange_routed_total", "Their copies in queues.", func(c exchange.Count) int64 { return c.Out }),
+	{
+		Description{"polylog_group_members", "Members of a Kafka group.", Gauge, []string{"vhost", "group"}},
+		func(o *Objects, out func(int64, ...string)) {
+			for _, g := range o.Groups {
+				out(int64(g.Members), g.Vhost, g.Name)
+			}
+		},
+	},
+	{
+		Description{"polylog_group_lag_records", "Records of a topic from the group's committed offsets on.", Gauge, []string{"vhost", "group", "topic"}},
+		func(o *Objects, out func(int64, ...string)) {
+			for _, g := range o.Groups {
+				for name, lag := range g.Lag {
+					out(lag, g.Vhost, g.Name, name)
+				}
+			}
+		},
+	},
+}
+
+// ObjectTable describes the metrics of /metrics/per-object.
+func ObjectTable() []Description {
+	ds := make([]Description, len(objectRows))
+	for i, r := range objectRows {
+		ds[i] = r.Description
+	}
+	return ds
+}
+
+var labelEscapes = strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`)
+
+// Write answers in Prometheus's text format. Its library would hold all series in memory first,
+// which is hundreds of megabytes for 100,000 queues.
+func (o *Objects) Write(w http.ResponseWriter) {
+	w.Header().Set("Content-Type", "text/plain; version=0.0.4; charset=utf-8")
+	w.Header().Set("X-Content-Type-Options", "nosniff")
+	b := bufio.NewWriterSize(w, 64<<10)
+	for _, r := range objectRows {
+		b.WriteString("# HELP " + r.Name + " " + r.Help + "\n# TYPE " + r.Name + " " + string(r.Kind) + "\n")
+		r.read(o, func(v int64, labels ...string) {
+			line, before := append(b.AvailableBuffer(), r.Name...), "{"
+			for i, value := range labels {
+				line = append(append(append(line, before...), r.Labels[i]...), `="`...)
+				line, before = append(line, labelEscapes.Replace(strings.ToValidUTF8(value, "\uFFFD"))...), `",`
+			}
+			b.Write(append(strconv.AppendInt(append(line, `"} `...), v, 10), '\n'))
+		})
+	}
+	b.Flush() //nolint:errcheck // the client is gone
+}

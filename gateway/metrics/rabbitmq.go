@@ -1,0 +1,151 @@
+package metrics
+
+import (
+	"github.com/polylog-broker/polylog/protocols/amqp"
+	"github.com/polylog-broker/polylog/protocols/stream"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// Node is what RabbitMQ's overview board shows of a node, beside the figures of the front-ends.
+type Node struct {
+	Name, Cluster         string
+	DialectVersion        string // the release of RabbitMQ whose management API is served
+	UptimeSeconds         int64
+	MemoryUsed, MemoryMax int64
+	FilesUsed, FilesMax   int64
+	Clients               stream.Churn
+	Topics                topic.Totals
+	Inflow                amqp.Inflow
+	Errors, Warnings      int64 // among the node's problems
+	// Depths is set on the leader only, because boards sum over the nodes.
+	Depths *Depths
+}
+
+// Depths are the sums of all queues and topics of the cluster.
+type Depths struct{ Queues, Ready, Unacknowledged, Backlog int64 }
+
+func ofDepths(name, help string, read func(*Depths) int64) row {
+	return row{Description{name, help + " Only the leader reports it.", Gauge, nil}, func(s *Snapshot, out func(float64, ...string)) {
+		if s.Node.Depths != nil {
+			out(float64(read(s.Node.Depths)))
+		}
+	}}
+}
+
+// byProtocol is a row with RabbitMQ's label protocol. others is nil for what only AMQP has.
+func byProtocol(kind Kind, name, help string, ofAMQP func(*Snapshot) int64, others func(*Snapshot, func(float64, ...string))) row {
+	return row{Description{"rabbitmq_global_" + name, help, kind, []string{"protocol"}}, func(s *Snapshot, out func(float64, ...string)) {
+		if s.AMQP != nil {
+			out(float64(ofAMQP(s)), "amqp091")
+		}
+		if others != nil {
+			others(s, out)
+		}
+	}}
+}
+
+func messages(name, help string, ofAMQP func(*Snapshot) int64, others func(*Snapshot, func(float64, ...string))) row {
+	return byProtocol(Counter, "messages_"+name+"_total", help, ofAMQP, others)
+}
+
+func event(e topic.Event) func(*Snapshot) int64 {
+	return func(s *Snapshot) int64 { return s.Node.Topics.Counts[e] }
+}
+
+func receivedByOthers(s *Snapshot, out func(float64, ...string)) {
+	if s.Kafka != nil {
+		out(float64(s.Kafka.ProducedRecords), "kafka")
+	}
+	if s.MQTT != nil {
+		out(float64(s.MQTT.Published), "mqtt")
+	}
+}
+
+func deliveredByOthers(s *Snapshot, out func(float64, ...string)) {
+	if s.Kafka != nil {
+		out(float64(s.Node.Topics.Counts[topic.Fetched]), "kafka")
+	}
+	if s.MQTT != nil {
+		out(float64(s.MQTT.Delivered), "mqtt")
+	}
+}
+
+var identity = Description{
+	"rabbitmq_identity_info", "Always 1; RabbitMQ's boards take the names of node and cluster from it.", Gauge,
+	[]string{"rabbitmq_node", "rabbitmq_cluster", "rabbitmq_endpoint"},
+}
+
+// sizeBuckets returns the histogram of the sizes of messages, which is the table's only one.
+func sizeBuckets(s *Snapshot) (count uint64, sum float64, upTo map[float64]uint64) {
+	upTo = map[float64]uint64{}
+	for _, b := range s.Node.Inflow.Sizes {
+		count += uint64(b.Messages)
+		upTo[float64(b.UpTo)] = count
+	}
+	return count, float64(s.Node.Inflow.BodyBytes), upTo
+}
+
+var nodeRows = []row{
+	{
+		Description{"polylog_problems", "Problems of this node; /api/overview has them in words.", Gauge, []string{"severity"}},
+		func(s *Snapshot, out func(float64, ...string)) {
+			out(float64(s.Node.Errors), "error")
+			out(float64(s.Node.Warnings), "warning")
+		},
+	},
+	ofDepths("polylog_backlog_messages", "Messages in queues that are not settled, without streams and Kafka's topics.",
+		func(d *Depths) int64 { return d.Backlog }),
+
+	{identity, func(s *Snapshot, out func(float64, ...string)) { out(1, s.Node.Name, s.Node.Cluster, "aggregated") }},
+	{
+		Description{"rabbitmq_build_info", "Always 1; the labels have the versions.", Gauge, []string{"rabbitmq_version", "erlang_version", "product_name", "product_version"}},
+		func(s *Snapshot, out func(float64, ...string)) {
+			out(1, s.Node.DialectVersion, "0", "Polylog", s.Version)
+		},
+	},
+	gauge("rabbitmq_erlang_uptime_seconds", "Time since the node started.", func(s *Snapshot) int64 { return s.Node.UptimeSeconds }),
+	gauge("rabbitmq_process_resident_memory_bytes", "Memory that the Go runtime holds.", func(s *Snapshot) int64 { return s.Node.MemoryUsed }),
+	gauge("rabbitmq_resident_memory_limit_bytes", "The memory limit of the Go runtime.", func(s *Snapshot) int64 { return s.Node.MemoryMax }),
+	gauge("rabbitmq_process_open_fds", "Open files and sockets.", func(s *Snapshot) int64 { return s.Node.FilesUsed }),
+	gauge("rabbitmq_process_max_fds", "The limit on open files.", func(s *Snapshot) int64 { return s.Node.FilesMax }),
+	gauge("rabbitmq_disk_space_available_bytes", "As polylog_disk_free_bytes.", func(s *Snapshot) int64 { return s.Store.Room.Free }),
+	gauge("rabbitmq_disk_space_available_limit_bytes", "As polylog_disk_free_min_bytes.", func(s *Snapshot) int64 { return s.Store.Room.Min }),
+	gauge("rabbitmq_alarms_free_disk_space_watermark", "As polylog_disk_alarm.", func(s *Snapshot) int64 { return one(s.Store.Room.Alarm) }),
+	gauge("rabbitmq_alarms_memory_used_watermark", "1 while requests or deliveries wait for memory.",
+		func(s *Snapshot) int64 { return one(s.Memory.Waiting > 0) }),
+
+	gauge("rabbitmq_connections", "Clients of all protocols that are logged in.",
+		func(s *Snapshot) int64 { return s.Node.Clients.ConnectionsOpened - s.Node.Clients.ConnectionsClosed }),
+	counter("rabbitmq_connections_opened_total", "Clients that have logged in.", func(s *Snapshot) int64 { return s.Node.Clients.ConnectionsOpened }),
+	counter("rabbitmq_connections_closed_total", "Clients that have left.", func(s *Snapshot) int64 { return s.Node.Clients.ConnectionsClosed }),
+	gauge("rabbitmq_channels", "Open channels.",
+		func(s *Snapshot) int64 { return s.Node.Clients.ChannelsOpened - s.Node.Clients.ChannelsClosed }),
+	counter("rabbitmq_channels_opened_total", "Channels opened.", func(s *Snapshot) int64 { return s.Node.Clients.ChannelsOpened }),
+	counter("rabbitmq_channels_closed_total", "Channels closed.", func(s *Snapshot) int64 { return s.Node.Clients.ChannelsClosed }),
+	gauge("rabbitmq_consumers", "As polylog_queue_consumers.", func(s *Snapshot) int64 { return s.Queues.Consumers }),
+
+	ofDepths("rabbitmq_queues", "Queues and topics.", func(d *Depths) int64 { return d.Queues }),
+	ofDepths("rabbitmq_queue_messages_ready", "Ready messages, with the records of streams and topics.", func(d *Depths) int64 { return d.Ready }),
+	ofDepths("rabbitmq_queue_messages_unacked", "Unacknowledged messages.", func(d *Depths) int64 { return d.Unacknowledged }),
+	counter("rabbitmq_queues_declared_total", "Declarations of queues that were not passive.", func(s *Snapshot) int64 { return s.Node.Topics.Declared }),
+	counter("rabbitmq_queues_created_total", "Queues and topics created.", func(s *Snapshot) int64 { return s.Node.Topics.Created }),
+	counter("rabbitmq_queues_deleted_total", "Queues and topics deleted.", func(s *Snapshot) int64 { return s.Node.Topics.Deleted }),
+
+	byProtocol(Gauge, "publishers", "Open channels that have published.", func(s *Snapshot) int64 { return s.Node.Inflow.Publishers }, nil),
+	byProtocol(Gauge, "consumers", "Consumers.", func(s *Snapshot) int64 { return s.AMQP.Consumers }, nil),
+	messages("received", "Messages taken from publishers of all protocols.", func(s *Snapshot) int64 { return s.AMQP.Published }, receivedByOthers),
+	messages("received_confirm", "Messages published on channels with confirms.", func(s *Snapshot) int64 { return s.Node.Inflow.WithConfirm }, nil),
+	messages("confirmed", "Messages confirmed or refused to publishers.", func(s *Snapshot) int64 { return s.AMQP.Confirmed + s.AMQP.Refused }, nil),
+	messages("routed", "Copies of published messages in queues.", func(s *Snapshot) int64 { return s.Node.Inflow.Routed }, nil),
+	messages("unroutable_dropped", "Unroutable messages that were dropped.", func(s *Snapshot) int64 { return s.AMQP.Unroutable - s.AMQP.Returned }, nil),
+	messages("unroutable_returned", "Unroutable messages that were returned.", func(s *Snapshot) int64 { return s.AMQP.Returned }, nil),
+	messages("delivered", "Messages sent to clients of all protocols.", func(s *Snapshot) int64 { return s.Node.Topics.Out() }, deliveredByOthers),
+	messages("delivered_consume_manual_ack", "Messages sent to consumers that acknowledge.", event(topic.Delivered), nil),
+	messages("delivered_consume_auto_ack", "Messages sent to consumers that do not, and to those of Kafka and MQTT.", event(topic.DeliveredNoAck), deliveredByOthers),
+	messages("delivered_get_manual_ack", "Messages got, to be acknowledged.", event(topic.Got), nil),
+	messages("delivered_get_auto_ack", "Messages got without acknowledgement.", event(topic.GotNoAck), nil),
+	messages("get_empty", "Gets that found their queue empty.", event(topic.GotNothing), nil),
+	messages("redelivered", "Deliveries that were marked as redelivered.", event(topic.Redelivered), nil),
+	messages("acknowledged", "Messages acknowledged by consumers.", func(s *Snapshot) int64 { return s.AMQP.Acknowledged }, nil),
+	{Description: Description{"rabbitmq_message_size_bytes", "Sizes of the bodies that were published by AMQP.", Histogram, []string{"protocol"}}},
+}

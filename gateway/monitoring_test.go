@@ -1,0 +1,54 @@
+package gateway
+
+import (
+	"io"
+	"net"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	paho "github.com/eclipse/paho.mqtt.golang"
+)
+
+func TestMonitoringTellsOfProblemsAndGuardsNames(t *testing.T) {
+	t.Parallel()
+	b := launch(t, Options{Config: configure(t, settings{"amqp.connections": "1", "amqp.handshake_timeout": "10m"})})
+	if code, text := b.get("/metrics/per-object"); code != http.StatusForbidden {
+		t.Errorf("a stranger gets %d: %s", code, text)
+	}
+	conn, err := net.Dial("tcp", b.Addresses()["amqp"])
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	await(t, "the full listener is a problem", func() bool {
+		_, text := b.get("/metrics")
+		return strings.Contains(text, `polylog_problems{severity="warning"} 1`)
+	})
+	if all := b.problems(); len(all) != 1 || !strings.Contains(all[0].NextStep, "raise amqp.connections") {
+		t.Errorf("the problems are %+v", all)
+	}
+}
+
+func TestOperatorSeesEncryptedClientsAndACertificateThatExpires(t *testing.T) {
+	t.Parallel()
+	i := newIssuer(t)
+	i.save("server")(i.IssueServer([]string{"127.0.0.1"}, time.Now().AddDate(0, 0, 3)))
+	b := launch(t, Options{Config: configure(t, i.settings(nil))})
+	c := paho.NewClient(paho.NewClientOptions().AddBroker("wss://" + b.Addresses()["websocket_tls"]).SetTLSConfig(i.trusting()))
+	awaitToken(t, c.Connect())
+	defer c.Disconnect(0)
+	for path, want := range map[string]string{
+		"connections?columns=protocol,ssl": `{"protocol":"Web MQTT 3-1-1","ssl":true}`, "overview": "A certificate in tls.cert expires in 3.0 days.",
+	} {
+		r, err := http.Get("http://guest:guest@" + b.Addresses()["http"] + "/api/" + path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer r.Body.Close()
+		if text, _ := io.ReadAll(r.Body); !strings.Contains(string(text), want) {
+			t.Errorf("%s has no %s: %s", path, want, text)
+		}
+	}
+}
