@@ -229,6 +229,9 @@ func (g *Gateway) Run(ctx context.Context) error {
 	g.stopLoops = stop
 	failed := g.maintain(loops)
 	g.openManagement(loops)
+	if err := g.loadDefinitions(ctx, loops); err != nil {
+		return errors.Join(err, g.Close())
+	}
 	if g.settling.Load() {
 		g.loops.Go(func() { g.settle(loops) })
 	}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 	"github.com/polylog-broker/polylog/gateway/internal/management"
+	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -38,6 +39,10 @@ func (g *Gateway) openManagement(ctx context.Context) {
 	g.loop(ctx, "finishing the deletion of vhosts", g.ifLeading(g.api.NewVhostSweeper()))
 	g.loop(ctx, "sampling queues", g.api.SampleQueues)
 	g.loop(ctx, "sampling rates", g.api.SampleNode)
+	g.loop(ctx, "finishing changes of policies", g.ifLeading(v.router.Policies().NewFinisher().Round))
+	g.clients.Admit = func(c *stream.Client, isChannel bool, here stream.Counts) error {
+		return g.api.Admit(ctx, c, isChannel, here)
+	}
 	if g.node == nil {
 		return
 	}

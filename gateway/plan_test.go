@@ -15,6 +15,7 @@ import (
 var elsewhere = map[string]string{
 	"oauth.keys": "TestTokenLogsInWithKeysFromAFile",
 	"log.level":  "TestLogIsWrittenAsConfigured", "log.format": "TestLogIsWrittenAsConfigured",
+	"definitions": "TestDefinitionsAreLoadedAtTheStart",
 	"http.secret": "TestManualRestoresASingleNode",
 	"users":       "TestUsersOfTheFileHaveTagsAndPermissions",
 	"vhosts":      "TestKafkaClientsLogInAndGetWhatTheirACLsAllow",

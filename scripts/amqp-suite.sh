@@ -18,7 +18,8 @@ stop_broker() {
 	while [ -e "/proc/$pid/exe" ]; do sleep 0.1; done
 }
 
-# The Java tests call rabbitmqctl to restart the broker and to cut their own connections.
+# The Java tests call rabbitmqctl to restart the broker, to cut their own connections, and to set
+# policies and tags.
 rabbitmqctl() {
 	: "${SUITE_RUN:?only the tests call this, inside their namespace}"
 	case $1 in
@@ -27,6 +28,9 @@ rabbitmqctl() {
 	list_connections) ss -Htn state established sport = :5672 | sed -E 's/.*:([0-9]+) *$/\1\t\1\t[]/' ;;
 	close_connection) ss -Kt state established sport = :5672 dport = ":$2" ;;
 	close_all_connections) ss -Kt state established sport = :5672 ;;
+	set_policy) "$POLYLOG" policy set "${@:2}" ;;
+	clear_policy) "$POLYLOG" policy clear "$2" ;;
+	set_user_tags) "$POLYLOG" user tags "$2" "$(IFS=, && echo "${*:3}")" ;;
 	*) echo "Polylog has nothing like rabbitmqctl $1" >&2 && exit 1 ;;
 	esac
 }

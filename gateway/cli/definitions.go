@@ -15,9 +15,10 @@ import (
 func importCommand() Command {
 	return apiCall{
 		name: "import", arguments: "FILE", summary: "load a definitions file of RabbitMQ", define: importDefinitions,
-		about: `Creates the vhosts, users, permissions, exchanges, queues and bindings of FILE, or with - of standard
-input. A wrong file changes nothing. Queues and exchanges that exist stay as they are, so it can be run
-again. Policies, limits, shovels and federation are NOT applied: a warning names each of them.
+		about: `Creates the vhosts, users, permissions, policies, limits, exchanges, queues and bindings of FILE, or
+with - of standard input. A wrong file changes nothing. Queues and exchanges that exist stay as they
+are, so it can be run again. A warning names each difference that an application would meet, such as a
+shovel or a federation link, which do NOT run here.
 
 ` + needsAdministrator,
 	}.command()
@@ -26,9 +27,9 @@ again. Policies, limits, shovels and federation are NOT applied: a warning names
 func exportCommand() Command {
 	return apiCall{
 		name: "export", arguments: "[FILE]", summary: "write a definitions file that RabbitMQ can load too", define: exportDefinitions,
-		about: `Writes vhosts, users, permissions, exchanges, queues and bindings to FILE, or to standard output. The
-users come with the hashes of their passwords. Messages, topics that Kafka or MQTT made, Kafka's ACLs
-and the users of the settings are left out: 'polylog backup' copies the whole log.
+		about: `Writes vhosts, users, permissions, policies, limits, parameters, exchanges, queues and bindings to FILE,
+or to standard output. The users come with the hashes of their passwords. Messages, topics that Kafka or
+MQTT made, Kafka's ACLs and the users of the settings are left out: 'polylog backup' copies the whole log.
 
 ` + needsAdministrator,
 	}.command()
@@ -36,7 +37,7 @@ and the users of the settings are left out: 'polylog backup' copies the whole lo
 
 // definitionsPath adds the flag -vhost, and returns what gives the path of the definitions.
 func definitionsPath(fs *flag.FlagSet) func() string {
-	vhost := fs.String("vhost", "", "only the exchanges, queues and bindings of this `VHOST`")
+	vhost := fs.String("vhost", "", "only the policies, limits, exchanges, queues and bindings of this `VHOST`")
 	return func() string { return apiPath("definitions", *vhost) }
 }
 

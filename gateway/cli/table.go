@@ -14,6 +14,8 @@ func commands() []Command {
 		userCommand(),
 		vhostCommand(),
 		permissionCommand(),
+		policyCommand(),
+		limitCommand(),
 		importsCommand(),
 		exportCommand(),
 		clusterCommand(),

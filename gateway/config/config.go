@@ -13,6 +13,8 @@ import (
 type Config struct {
 	Data string
 	Node string
+	// Definitions names a definitions file that each start imports.
+	Definitions string
 
 	Cluster   Cluster
 	Container Container

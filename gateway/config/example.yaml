@@ -14,6 +14,11 @@ data: data
 # Allowed: a name.
 node: polylog
 
+# A definitions file of RabbitMQ or of polylog export, which each start imports before it serves clients. A
+# wrong file stops the start.
+# Allowed: a file, or "".
+definitions: ""
+
 cluster:
   # The address on which this node listens for the other nodes. Without it, or cluster.nats, the node runs alone.
   # Allowed: HOST:PORT, :PORT for all addresses, or "": off.

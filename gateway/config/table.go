@@ -30,6 +30,8 @@ func (c *Config) settings() []setting {
 			"The directory of the log. It is created if it does not exist. Only one process may use it at a time."},
 		{"node", text{&c.Node, "a name"},
 			"The name of this node, shown in the index topic and to clients. In a cluster it is required, and must be unique."},
+		{"definitions", optional{&c.Definitions, `a file, or ""`},
+			"A definitions file of RabbitMQ or of polylog export, which each start imports before it serves clients. A wrong file stops the start."},
 
 		{"cluster.listen", address{&c.Cluster.Listen},
 			"The address on which this node listens for the other nodes. Without it, or cluster.nats, the node runs alone."},

@@ -96,7 +96,7 @@ func (t *Table) ClearLimits(ctx context.Context, h Holder) error {
 }
 
 func (t *Table) put(ctx context.Context, key string, value []byte) error {
-	if !t.store.AllHaveRevision(revision) {
+	if !t.store.AllHaveRevision(Revision) {
 		return ErrNotUpgraded
 	}
 	return t.write(ctx, logstore.Put(key, value))

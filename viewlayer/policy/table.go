@@ -23,8 +23,8 @@ const (
 
 	generationID = "g"
 
-	// revision is the first whose nodes apply policies and limits.
-	revision = 3
+	// Revision is the first whose nodes apply policies and limits.
+	Revision = 3
 	// ChangedAtOnce is how many keys a transaction changes, so that a full disk still takes it.
 	ChangedAtOnce = 128
 )
@@ -129,7 +129,7 @@ func (t *Table) Store(ctx context.Context, p Policy) (created bool, err error) {
 	if err := t.Check(p); err != nil {
 		return false, err
 	}
-	if !t.store.AllHaveRevision(revision) {
+	if !t.store.AllHaveRevision(Revision) {
 		return false, ErrNotUpgraded
 	}
 	key, value := vhostKey(p.Vhost, p.id()), p.encode()

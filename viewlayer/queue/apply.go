@@ -27,9 +27,13 @@ func (e *LimitError) Error() string {
 	return fmt.Sprintf("cannot declare queue '%s': queue limit in vhost '%s' (%d) is reached", e.Name, e.Namespace, e.Limit)
 }
 
-// govern puts a new queue under the policies and the limit of its vhost. waiting says that its topic
-// has messages already. The spec gets conditions that hold until either has to be looked at again.
+// govern adds to a new queue what depends on the cluster's state: its members' releases, and the
+// vhost's policies and limit. waiting says that the topic has messages already. The spec gets
+// conditions that fail if the policies or the number of queues change.
 func (v *View) govern(s *topic.Spec, d Declaration, waiting bool) error {
+	if err := v.checkUpgraded(d); err != nil {
+		return err
+	}
 	table := v.router.Policies()
 	if most, limited := table.Limit(policy.Holder{Name: d.Namespace}, policy.MaxQueues); limited {
 		alone, stamp := table.NextQueue(d.Namespace)
@@ -81,8 +85,9 @@ func (v *View) ApplyPolicies(ctx context.Context, c *policy.Change) error {
 func (v *View) applyTo(ctx context.Context, c *policy.Change, topics []*topic.Topic) error {
 	txn := logstore.Txn{If: []logstore.Condition{c.Unchanged()}, Wait: logstore.Relaxed, MakesRoom: true}
 	var changes []topic.Imposition
+	known := map[situation]imposition{}
 	for _, t := range topics {
-		t, im, err := v.reimpose(ctx, c, t)
+		t, im, err := v.reimpose(ctx, c, t, known)
 		if err != nil {
 			return err
 		}
@@ -100,10 +105,17 @@ func (v *View) applyTo(ctx context.Context, c *policy.Change, topics []*topic.To
 	return v.topics.Impose(ctx, changes, txn)
 }
 
+// situation is all that decides what a change makes of a queue. Most queues share theirs with many.
+type situation struct {
+	arguments, applied, ttls string
+	policy, operatorPolicy   string // that match now
+	waiting                  bool
+}
+
 // reimpose returns the present version of a topic and what the change makes of it. The imposition is
 // zero if the topic keeps its policies. Partitions are added here, because a crash between the two
 // steps must find the queue with its former policies.
-func (v *View) reimpose(ctx context.Context, c *policy.Change, t *topic.Topic) (_ *topic.Topic, im imposition, err error) {
+func (v *View) reimpose(ctx context.Context, c *policy.Change, t *topic.Topic, known map[situation]imposition) (_ *topic.Topic, im imposition, err error) {
 	if t, err = v.topics.Current(t); isUnknown(err) || err == nil && !t.IsDeclared() {
 		return nil, im, nil
 	} else if err != nil {
@@ -115,14 +127,20 @@ func (v *View) reimpose(ctx context.Context, c *policy.Change, t *topic.Topic) (
 		return nil, im, nil // every use of the queue reports the error
 	}
 	a := c.Match(kind, t.Name)
-	before, err := rulesOf(t, v.requeue)
-	if err != nil || a.Encode() == has.Encode() {
-		return nil, im, nil
+	s := situation{arguments: string(t.Arguments), policy: a.Policy, operatorPolicy: a.OperatorPolicy, waiting: v.hasRecords(t)}
+	if old := t.Imposed(); old != nil {
+		s.applied, s.ttls = old.Applied, old.TTLs
 	}
-	if im, err = v.impose(t.Name, args, a, &before, v.hasRecords(t)); err != nil {
-		return nil, im, fmt.Errorf("queue '%s': %w", t.Name, err)
+	im, isKnown := known[s]
+	if !isKnown {
+		if before, unreadable := rulesOf(t, v.requeue); unreadable == nil && a.Encode() != s.applied {
+			if im, err = v.impose(t.Name, args, a, &before, s.waiting); err != nil {
+				return nil, im, fmt.Errorf("queue '%s': %w", t.Name, err)
+			}
+		}
+		known[s] = im
 	}
-	if v.topics.CheckGrowth(t, im.partitions) != nil {
+	if im.partitions <= len(t.Shards) || v.topics.CheckGrowth(t, im.partitions) != nil {
 		return t, im, nil
 	}
 	if err = v.topics.Grow(ctx, t, im.partitions); errors.Is(err, budget.ErrFull) {
@@ -132,7 +150,7 @@ func (v *View) reimpose(ctx context.Context, c *policy.Change, t *topic.Topic) (
 	if err != nil && !isUnknown(err) && !errors.As(err, new(*topic.GrowthError)) {
 		return nil, im, err
 	}
-	return v.reimpose(ctx, c, t)
+	return v.reimpose(ctx, c, t, known)
 }
 
 func isUnknown(err error) bool { return errors.As(err, new(*topic.UnknownError)) }

@@ -120,9 +120,6 @@ func (v *View) specOf(d Declaration) (s topic.Spec, err error) {
 	if err := d.consistent(); err != nil {
 		return s, err
 	}
-	if err := v.checkUpgraded(d); err != nil {
-		return s, err
-	}
 	s = topic.Spec{
 		Namespace: d.Namespace, Name: d.Name, Partitions: 1, AckPolicy: topic.Delete, Durable: d.Durable, AutoDelete: d.AutoDelete,
 		Hidden: d.Exclusive || d.AutoDelete || d.ServerNamed, Overflow: r.length.overflow(), DedupWindow: r.dedupWindow,

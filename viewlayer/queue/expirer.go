@@ -186,6 +186,9 @@ func (e *Expirer) isHeadDue(w *watch, now int64) (due bool) {
 }
 
 func (e *Expirer) isOverLimit(w *watch) bool {
+	if w.t.Overflow != topic.DropHead || !e.v.hasRecords(w.t) {
+		return false // a policy may limit very many idle queues, which then need no account
+	}
 	l, err := e.v.overLimit(w.t)
 	return l.messages > 0 || err != nil
 }

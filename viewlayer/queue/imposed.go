@@ -96,16 +96,16 @@ func addArgument(b *message.TableBuilder, name string, v message.Value) {
 
 // parseImposed is parseRules for a queue with policies.
 func parseImposed(queue string, args message.Table, a policy.Applied, standard Placement) (rules, error) {
-	r, err := parseRules(queue, args, standard)
-	if err != nil || a.Policy == "" && a.OperatorPolicy == "" {
-		return r, err
+	if a.Policy == "" && a.OperatorPolicy == "" {
+		return parseRules(queue, args, standard)
 	}
-	if args, err = merged(args, a); err != nil {
-		return r, err
+	args, err := merged(args, a)
+	if err != nil {
+		return rules{}, err
 	}
 	// Both sides were checked. The only error left is a dead-letter routing key without an exchange,
 	// which a policy may have, and which has no effect then.
-	r, _ = parseRules(queue, args, standard)
+	r, _ := parseRules(queue, args, standard)
 	return r, nil
 }
 

@@ -84,7 +84,7 @@ func (v *View) Unacknowledged(ctx context.Context) (map[topic.ID]int64, error) {
 	}
 }
 
-// Check returns the error that Declare would return if the queue did not exist.
+// Check returns the error that Declare would return for the declaration itself, whatever the state.
 func (v *View) Check(d Declaration) error {
 	s, err := v.specOf(d)
 	if err == nil {

@@ -10,6 +10,10 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/vfs"
+	"github.com/polylog-broker/polylog/viewlayer/exchange"
+	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/policy"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -290,4 +294,28 @@ func TestRulesChangeWhileMessagesDie(t *testing.T) {
 	if s.ready("q") != 0 || counts.DeadLettered != s.ready("dead") || counts.DeadLettered+counts.Dropped != 200 {
 		t.Errorf("%+v, with %d dead letters and %d messages left", counts, s.ready("dead"), s.ready("q"))
 	}
+}
+
+func TestAPolicyMakesRoomOnAFullDisk(t *testing.T) {
+	t.Parallel()
+	const segment = 64 << 10
+	s, disk := newStand(t), vfs.NewMem()
+	store, err := logstore.Open(logstore.Options{Dir: "log", FS: disk, SegmentBytes: segment, CheckpointBytes: segment})
+	s.check(err)
+	defer store.Close() //nolint:errcheck // the test is over
+	s.store = store
+	s.topics, s.v = s.open("n1")
+	s.declare("q")
+	disk.SetCapacity(16 * segment)
+	var g exchange.Gathering
+	s.check(g.Add([]*topic.Topic{s.find("q").t}, &message.Published{Body: make([]byte, 4000)}, s.clock.Load()))
+	for err == nil {
+		err = g.Commit(t.Context(), store, logstore.Txn{})
+	}
+	if !isDiskFull(err) {
+		t.Fatal(err)
+	}
+	s.setPolicy("max-length", 1)
+	s.expireAfter(s.v.NewExpirer(), arrivalGrace)
+	s.expectStored("q", 1)
 }

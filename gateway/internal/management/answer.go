@@ -12,6 +12,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/policy"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/session"
@@ -25,6 +26,7 @@ type object = map[string]any
 type reply struct {
 	status   int
 	location string
+	warning  string // for WarningHeader
 	body     any
 }
 
@@ -58,10 +60,10 @@ func statusOf(err error) int {
 	switch {
 	case httpcall.IsRefused(err):
 		return http.StatusUnauthorized
-	case isGone(err), httpcall.IsAny(err, new(*access.NotFoundError)):
+	case isGone(err), errors.Is(err, policy.ErrNotFound), httpcall.IsAny(err, new(*access.NotFoundError)):
 		return http.StatusNotFound
 	case errors.Is(err, budget.ErrFull), errors.Is(err, session.ErrFilter), httpcall.IsAny(err,
-		new(*access.InvalidError), new(*access.FixedError),
+		new(*access.InvalidError), new(*access.FixedError), new(*policy.InvalidError), new(*queue.LimitError),
 		new(*topic.NameError), new(*topic.ConfigError), new(*topic.PartitionsError),
 		new(*queue.LockedError), new(*queue.InternalError), new(*queue.InequivalentError),
 		new(*queue.ArgumentError), new(*queue.InUseError), new(*queue.NotEmptyError),
@@ -84,7 +86,6 @@ var errorNames = map[int]string{
 	http.StatusMethodNotAllowed:      "method_not_allowed",
 	http.StatusConflict:              "conflict",
 	http.StatusRequestEntityTooLarge: "payload_too_large",
-	http.StatusNotImplemented:        "not_implemented",
 	http.StatusServiceUnavailable:    "service_unavailable",
 }
 
@@ -125,6 +126,9 @@ func (c *call) send(w http.ResponseWriter, answer any) error {
 	case reply:
 		if a.location != "" {
 			w.Header().Set("Location", a.location)
+		}
+		if a.warning != "" {
+			w.Header().Set(WarningHeader, a.warning)
 		}
 		if a.body != nil {
 			writeJSON(w, a.status, a.body)

@@ -15,7 +15,7 @@ const definitions = `{"rabbit_version": "3.8.9",
 "users": [{"name": "app", "password_hash": "` + guestHash + `", "hashing_algorithm": "rabbit_password_hashing_sha256", "tags": "management"}],
 "vhosts": [{"name": "v"}],
 "permissions": [{"user": "app", "vhost": "v", "configure": "", "write": ".*", "read": ".*"}],
-"policies": [{"vhost": "v", "name": "limit", "pattern": "^a", "definition": {"max-length": 10}}],
+"policies": [{"vhost": "v", "name": "limit", "pattern": "^g", "priority": "1", "definition": {"max-length": "10", "ha-mode": "all"}}],
 "queues": [{"name": "größe", "vhost": "v", "durable": true, "arguments": {"x-message-ttl": "60000"}}],
 "exchanges": [{"name": "x", "vhost": "v", "type": "topic", "durable": true, "arguments": []}],
 "bindings": [{"source": "x", "vhost": "v", "destination": "größe", "destination_type": "queue", "routing_key": "#"}]}`
@@ -26,6 +26,9 @@ func TestDefinitionsAreCheckedImportedAndExported(t *testing.T) {
 	_, before := f.store.Hash()
 	for _, wrong := range [][3]string{
 		{`"60000"`, `"soon"`, "queues[0]: invalid arg 'x-message-ttl'"},
+		{`"max-length"`, `"max-size"`, `policies[0]: the policy cannot have the key \"max-size\"`},
+		{`"10"`, `-1`, "policies[0]: 'max-length': it must be from 0"},
+		{`{"name": "v"}`, `{"name": "v", "limits": [{"max-queues": 0}]}`, "1 new queues would exceed the limit of 0"},
 		{`"source": "x"`, `"source": "y"`, "bindings[0]: no exchange 'y'"},
 		{`"write": ".*"`, `"write": "("`, "permissions[0]"},
 		{`größe`, "gr\xf6\xdfe", "line 6 is not in UTF-8"},
@@ -41,12 +44,14 @@ func TestDefinitionsAreCheckedImportedAndExported(t *testing.T) {
 		t.Fatal(err)
 	}
 	for range 2 {
-		f.want(200, "POST definitions", utf16, `the policy \"limit\" of vhost \"v\" was NOT applied`)
+		f.want(200, "POST definitions", utf16, `the policy \"limit\" of vhost \"v\" has keys without effect (ha-mode)`)
 	}
+	f.want(200, "GET queues/v/größe", ``, `"policy":"limit"`, `"effective_policy_definition":{"ha-mode":"all","max-length":10}`)
 	f.as("app").want(200, "POST exchanges/v/x/publish", `{"routing_key":"k","payload":"","payload_encoding":"string"}`, `"routed":true`)
 	exported := f.want(200, "GET definitions", ``, guestHash, `"x-message-ttl":60000`, `"destination":"größe"`)
 	other := newFixture(t)
-	other.want(204, "POST definitions", exported)
+	other.want(200, "POST definitions", exported)
+	other.want(200, "GET policies/v/limit", ``, `"priority":1`)
 	other.want(200, "GET bindings/v/e/x/q/größe", ``, `"routing_key":"#"`)
 }
 
@@ -104,7 +109,7 @@ func TestSweeperFinishesTheDeletionOfAVhost(t *testing.T) {
 	if len(connected) == 0 {
 		t.Error("the client was not disconnected")
 	}
-	for _, prefix := range []string{"m/s/", "m/d/", "m/o/", "m/r/", "m/l/", "g/h/", "g/b/", "r/e/", "r/b/", "t/\x01v", "access/v/"} {
+	for _, prefix := range []string{"m/s/", "m/d/", "m/o/", "m/r/", "m/l/", "g/h/", "g/b/", "r/e/", "r/b/", "t/\x01v", "access/v/", "policy"} {
 		if n := f.store.Count(prefix); n > 0 {
 			t.Errorf("%d keys are left under %q", n, prefix)
 		}

@@ -67,6 +67,9 @@ func (a *API) removeContents(ctx context.Context, name string, marked logstore.C
 	if err != nil {
 		return err
 	}
+	if err := a.policies().DeleteVhost(ctx, name, marked); err != nil {
+		return err
+	}
 	return a.Groups.DeleteNamespace(ctx, name, marked)
 }
 

@@ -37,7 +37,7 @@ func (c *call) listExchanges() (any, error) {
 
 // describeLiveExchange adds what an export leaves out.
 func (c *call) describeLiveExchange(d exchange.Declaration) object {
-	o := describeExchange(d)
+	o := addPolicies(describeExchange(d), c.Router.AppliedTo(d.Namespace, d.Name))
 	o["message_stats"] = c.exchangeStats(place{d.Namespace, d.Name})
 	return o
 }

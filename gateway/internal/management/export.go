@@ -13,19 +13,26 @@ import (
 // reservedPrefix begins the names that only a broker may give to queues and exchanges.
 const reservedPrefix = "amq."
 
-// export answers with the definitions of all vhosts, or with the topology of one.
+// productName tells the broker's own definitions files from RabbitMQ's.
+const productName = "Polylog"
+
+// export answers with the definitions of all vhosts, or with the topology and policies of one.
 func (c *call) export() (any, error) {
 	sections := map[string][]object{"parameters": {}, "policies": {}, "queues": {}, "exchanges": {}, "bindings": {}}
 	if c.vhost == "" {
 		c.exportAccess(sections)
 	}
 	for _, p := range c.visible() {
+		sections["parameters"] = append(sections["parameters"], c.parametersOf(p.Vhost())...)
+		for _, made := range c.policies().List(p.Vhost(), false) {
+			sections["policies"] = append(sections["policies"], describePolicy(made))
+		}
 		if err := c.exportTopology(p, sections); err != nil {
 			return nil, err
 		}
 	}
 	o := object{
-		"rabbit_version": DialectVersion, "rabbitmq_version": DialectVersion, "product_name": "Polylog", "product_version": c.Version,
+		"rabbit_version": DialectVersion, "rabbitmq_version": DialectVersion, "product_name": productName, "product_version": c.Version,
 	}
 	for name, entries := range sections {
 		for _, entry := range entries {
@@ -47,8 +54,11 @@ func (c *call) exportAccess(sections map[string][]object) {
 	exported := map[string]bool{}
 	for _, u := range c.table.Users() {
 		if exported[u.Name] = !u.Fixed; !u.Fixed {
-			sections["users"] = append(sections["users"], userDefinition(u))
+			sections["users"] = append(sections["users"], c.userDefinition(u))
 		}
+	}
+	for _, p := range c.policies().Parameters("") {
+		sections["global_parameters"] = append(sections["global_parameters"], describeGlobalParameter(p))
 	}
 	for _, v := range c.table.Vhosts() {
 		sections["vhosts"] = append(sections["vhosts"], vhostDefinition(v))
@@ -67,7 +77,7 @@ func (c *call) exportAccess(sections map[string][]object) {
 
 // isDeclared reports whether a topic is a queue or stream that an AMQP client could declare again.
 func isDeclared(t *topic.Topic) bool {
-	return t.Owner == "" && (t.IsQueue() || t.Arguments != nil) && !strings.HasPrefix(t.Name, reservedPrefix)
+	return t.Owner == "" && t.IsDeclared() && !strings.HasPrefix(t.Name, reservedPrefix)
 }
 
 func (c *call) exportTopology(p *access.Principal, sections map[string][]object) error {

@@ -1,16 +1,18 @@
 package management
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"mime"
 	"net/http"
 	"slices"
-	"strings"
 
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
+	"github.com/polylog-broker/polylog/viewlayer/policy"
 )
 
 const (
@@ -35,9 +37,18 @@ type importing struct {
 	omitted  int // warnings beyond warningsMax
 
 	// These hold what the file defines.
-	users, vhosts map[string]bool
-	exchanges     map[named]exchange.Declaration
-	queues        map[named]bool // false: it is passed over, and so are its bindings
+	users     map[string]bool
+	vhosts    map[string]access.Vhost
+	exchanges map[named]exchange.Declaration
+	queues    map[named]bool // false: it is passed over, and so are its bindings
+
+	// These are by vhost.
+	inFile               map[string][]policy.Policy
+	previews             map[string]*policy.Set
+	newQueues, queuesMax map[string]int64
+
+	hasDeliveryLimit bool // a policy or a quorum queue names one
+	defaultLimits    int  // the quorum queues for which nothing names one
 }
 
 // section is a list of a definitions file.
@@ -47,6 +58,8 @@ type section struct {
 	read     func(im *importing, f *fields) (apply func() error, err error)
 	inVhost  bool // the section is also read by the import into one vhost
 	parallel bool // its entries may be applied at the same time
+	// finish, if set, is called when the section's entries have been applied.
+	finish func(im *importing) error
 }
 
 // sections are read and applied in this order.
@@ -56,7 +69,7 @@ var sections = []section{
 	{name: "topic_permissions", read: (*importing).readTopicPermission}, // they only restrict, so they come first
 	{name: "permissions", read: (*importing).readPermission},
 	{name: "policies", read: (*importing).readPolicy, inVhost: true},
-	{name: "parameters", read: (*importing).readParameter, inVhost: true},
+	{name: "parameters", read: (*importing).readParameter, inVhost: true, finish: (*importing).applyPolicies},
 	{name: "global_parameters", read: (*importing).readGlobalParameter},
 	{name: "exchanges", read: (*importing).readExchange, inVhost: true, parallel: true},
 	{name: "queues", read: (*importing).readQueue, inVhost: true, parallel: true},
@@ -74,31 +87,62 @@ func (c *call) importDefinitions() (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	warnings, err := c.load(file, c.query.Get("dry_run") == "true")
+	if errors.Is(err, ErrUnfinished) { // whatever the cause, the file itself is not wrong
+		return nil, httpcall.Refuse(http.StatusServiceUnavailable, "%v", err)
+	}
+	if err != nil || warnings == nil {
+		return noContent, err
+	}
+	return object{"warnings": warnings}, nil
+}
+
+// ErrUnfinished means that a definitions file could not be applied to its end, through no fault of its own.
+var ErrUnfinished = errors.New("the import was not finished, and can be repeated")
+
+// Import imports a definitions file as the route does. The log names the author and has the warnings.
+func (a *API) Import(ctx context.Context, author string, text []byte) error {
+	file, err := parseFields(text)
+	if err != nil {
+		return err
+	}
+	if err := a.store.CatchUp(ctx); err != nil {
+		return fmt.Errorf("%w: %w", ErrUnfinished, err)
+	}
+	return second((&call{API: a, ctx: ctx, caller: httpcall.Caller{Identity: access.Identity{Name: author}}}).load(file, false))
+}
+
+// load checks a file and then applies it, unless it is a dry run.
+func (c *call) load(file *fields, dryRun bool) (warnings []string, err error) {
 	im := &importing{
-		call: c, users: map[string]bool{}, vhosts: map[string]bool{},
+		call: c, users: map[string]bool{}, vhosts: map[string]access.Vhost{},
 		exchanges: map[named]exchange.Declaration{}, queues: map[named]bool{},
+		inFile: map[string][]policy.Policy{}, previews: map[string]*policy.Set{},
+		newQueues: map[string]int64{}, queuesMax: map[string]int64{},
 	}
 	steps, err := im.check(file)
 	if err != nil {
 		return nil, err
 	}
-	if c.query.Get("dry_run") != "true" {
-		if err := applyAll(steps); err != nil {
-			return nil, httpcall.Refuse(http.StatusServiceUnavailable, "the import stopped halfway, and can be repeated: %v", err)
-		}
-		c.log.Infof("%q imported definitions, with %d warnings", c.by(), len(im.warnings)+im.omitted)
-	}
 	if im.omitted > 0 {
 		im.warnings = append(im.warnings, fmt.Sprintf("%d further warnings are left out", im.omitted))
 	}
-	if im.warnings == nil {
-		return noContent, nil
+	if dryRun {
+		return im.warnings, nil
 	}
+	// Without this check, the queues of a file could be created and its policies refused.
+	if !c.store.AllHaveRevision(policy.Revision) {
+		return nil, fmt.Errorf("%w: all members of the cluster must have joined and be upgraded", ErrUnfinished)
+	}
+	if err := im.applyAll(steps); err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrUnfinished, err)
+	}
+	c.log.Infof("%q imported definitions", c.by())
 	// Most of RabbitMQ's tools do not show the answer.
 	for _, w := range im.warnings {
 		c.log.Warnf("definitions: %s", w)
 	}
-	return object{"warnings": im.warnings}, nil
+	return im.warnings, nil
 }
 
 // definitionsFile returns the body, or the part named file of a form.
@@ -117,6 +161,9 @@ func (c *call) definitionsFile() (*fields, error) {
 			return parseFields(text)
 		}
 	}
+	if large, ok := errors.AsType[*http.MaxBytesError](err); ok {
+		return nil, tooLarge(large.Limit)
+	}
 	return nil, badRequest("the form has no part named file: %v", err)
 }
 
@@ -124,6 +171,14 @@ func (c *call) definitionsFile() (*fields, error) {
 func (im *importing) check(file *fields) (steps [][]step, err error) {
 	steps = make([][]step, len(sections))
 	found := false
+	if im.vhost != "" { // the export of one vhost has its limits beside its lists
+		apply, err := im.withLimits(limitsOfVhost(im.vhost), file, nil, nil)
+		if err != nil {
+			return nil, badRequest("limits: %v", err)
+		} else if apply != nil {
+			steps[0] = append(steps[0], step{"limits", apply})
+		}
+	}
 	for i, s := range sections {
 		entries, isList := file.values[s.name].([]any)
 		found = found || isList
@@ -131,7 +186,7 @@ func (im *importing) check(file *fields) (steps [][]step, err error) {
 		case !isList && file.has(s.name):
 			return nil, badRequest("%s: must be a list", s.name)
 		case !s.inVhost && im.vhost != "" && len(entries) > 0:
-			im.warn("%s were NOT applied: an import into one vhost takes only its topology", s.name)
+			im.warn("%s were NOT applied: an import into one vhost takes only its topology, policies and parameters", s.name)
 			continue
 		}
 		for j, entry := range entries {
@@ -157,10 +212,11 @@ func (im *importing) check(file *fields) (steps [][]step, err error) {
 			im.warn("the unknown key %.100q was ignored", key)
 		}
 	}
-	return steps, nil
+	im.warnOfDeliveryLimits(file)
+	return steps, im.checkQueueLimits()
 }
 
-func applyAll(steps [][]step) error {
+func (im *importing) applyAll(steps [][]step) error {
 	apply := func(s step) error { return at(s.place, s.apply()) }
 	for i, s := range sections {
 		width := 1
@@ -169,6 +225,11 @@ func applyAll(steps [][]step) error {
 		}
 		for some := range slices.Chunk(steps[i], width) {
 			if err := inParallel(some, apply); err != nil {
+				return err
+			}
+		}
+		if s.finish != nil {
+			if err := s.finish(im); err != nil {
 				return err
 			}
 		}
@@ -193,10 +254,18 @@ func (im *importing) vhostOf(f *fields) string {
 		f.refuse("vhost", "is missing; the definitions of one vhost are imported into a named vhost")
 	}
 	name := f.text("vhost")
-	if _, exists := im.table.Vhost(name); !exists && !im.vhosts[name] {
+	if _, exists := im.findVhost(name); !exists {
 		f.refuse("vhost", fmt.Sprintf("is %.255q, which neither exists nor is in the file", name))
 	}
 	return name
+}
+
+// findVhost returns a vhost as it will be after the import.
+func (im *importing) findVhost(name string) (v access.Vhost, exists bool) {
+	if v, inFile := im.vhosts[name]; inFile {
+		return v, true
+	}
+	return im.table.Vhost(name)
 }
 
 // userOf returns the user of a grant, who must exist or be in the file.
@@ -208,5 +277,3 @@ func (im *importing) userOf(f *fields) (u access.User) {
 	}
 	return u
 }
-
-func keysOf(o object) string { return strings.Join(slices.Sorted(maps.Keys(o)), ", ") }

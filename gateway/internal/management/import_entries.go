@@ -2,10 +2,8 @@ package management
 
 import (
 	"cmp"
-	"encoding/json"
 	"errors"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/polylog-broker/polylog/viewlayer/access"
@@ -14,28 +12,29 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-const argQueueType = "x-queue-type"
+const (
+	argQueueType     = "x-queue-type"
+	argDeduplication = "x-message-deduplication"
+)
 
 // second drops the first result of a call.
 func second[T any](_ T, err error) error { return err }
 
 func (im *importing) readVhost(f *fields) (func() error, error) {
 	v, err := readVhost(f.required("name"), f)
-	im.vhosts[v.Name] = true
-	return func() error { return second(im.setVhost(v)) }, cmp.Or(err, v.Check())
+	im.vhosts[v.Name] = v
+	return im.withLimits(limitsOfVhost(v.Name), f, func() error { return second(im.setVhost(v)) }, cmp.Or(err, v.Check()))
 }
 
 func (im *importing) readUser(f *fields) (func() error, error) {
 	u, err := readUser(f.required("name"), f)
-	if limits := f.object("limits"); len(limits) > 0 {
-		im.warn("the limits of user %.255q (%.255s) were NOT applied: this release has no user limits", u.name, keysOf(limits))
-	}
 	if known, _ := im.table.User(u.name); known.Fixed {
 		im.warn("the user %.255q was NOT changed: it is defined in the broker's settings", u.name)
-		return nil, err
+		return im.withLimits(limitsOfUser(u.name), f, nil, err)
 	}
 	im.users[u.name] = true
-	return func() error { return second(im.setUser(u, false)) }, cmp.Or(err, (&access.User{Name: u.name, Tags: u.tags}).Check())
+	err = cmp.Or(err, (&access.User{Name: u.name, Tags: u.tags}).Check())
+	return im.withLimits(limitsOfUser(u.name), f, func() error { return second(im.setUser(u, false)) }, err)
 }
 
 func (im *importing) readPermission(f *fields) (func() error, error) {
@@ -53,26 +52,6 @@ func (im *importing) readPermission(f *fields) (func() error, error) {
 func (im *importing) readTopicPermission(f *fields) (func() error, error) {
 	p, err := readTopicPermission(im.userOf(f).Name, im.vhostOf(f), f)
 	return func() error { return second(im.table.SetTopicPermission(im.ctx, im.by(), p)) }, cmp.Or(err, p.Check())
-}
-
-func (im *importing) readPolicy(f *fields) (func() error, error) {
-	im.warn("the policy %.255q of vhost %.255q was NOT applied: this release has no policies, so what matches %.255q is without %.255s",
-		f.text("name"), im.vhostOf(f), f.text("pattern"), keysOf(f.object("definition")))
-	return nil, f.err
-}
-
-func (im *importing) readParameter(f *fields) (func() error, error) {
-	im.warn("the %.100s %.255q of vhost %.255q was NOT applied: this release has no operator policies, limits, shovels or federation",
-		f.text("component"), f.text("name"), im.vhostOf(f))
-	return nil, f.err
-}
-
-func (im *importing) readGlobalParameter(f *fields) (func() error, error) {
-	// RabbitMQ sets these by itself.
-	if name := f.text("name"); !slices.Contains([]string{"cluster_name", "cluster_tags", "internal_cluster_id", "imported_definition_hash"}, name) {
-		im.warn("the global parameter %.255q was NOT applied: this release has none", name)
-	}
-	return nil, f.err
 }
 
 func (im *importing) readExchange(f *fields) (func() error, error) {
@@ -99,35 +78,38 @@ func (im *importing) findExchangeIn(key named) (exchange.Declaration, error) {
 	return im.Router.Exchange(key.vhost, key.name)
 }
 
-// numericArguments are read as numbers also where a file has them as texts.
-var numericArguments = []string{
-	"x-message-ttl", "x-expires", "x-max-length", "x-max-length-bytes", "x-max-priority", "x-delivery-limit",
-	"x-consumer-timeout", "x-queue-version", "x-stream-max-segment-size-bytes", "x-delayed-retry-min", "x-delayed-retry-max",
-}
-
-// normalizeQueue brings an entry into the form that a declaration has.
-func normalizeQueue(f *fields) {
+// normalizeQueue brings an entry into the form that a declaration has, and returns the queue's type.
+// The default type of its vhost is filled in here, so that the check sees the queue as it will be.
+func normalizeQueue(f *fields, defaultType string) (kind string) {
 	arguments := f.object("arguments")
 	if arguments == nil {
 		arguments = object{}
 	}
-	for _, name := range numericArguments {
-		text, _ := arguments[name].(string)
-		if n, err := strconv.ParseInt(text, 10, 64); err == nil {
-			arguments[name] = json.Number(strconv.FormatInt(n, 10))
+	readNumbers(arguments, "x-")
+	for _, name := range []string{"x-single-active-consumer", argDeduplication} {
+		if text := arguments[name]; text == "true" || text == "false" {
+			arguments[name] = text == "true"
 		}
 	}
 	// rabbitmqctl writes the type beside the arguments, in some releases as the name of a module.
-	kind := strings.TrimSuffix(strings.TrimPrefix(f.text("type"), "rabbit_"), "_queue")
-	if kind != "" && arguments[argQueueType] == nil {
-		arguments[argQueueType] = kind
+	kind = strings.TrimSuffix(strings.TrimPrefix(f.text("type"), "rabbit_"), "_queue")
+	if kind == "" && f.flag("durable", false) && !f.flag("auto_delete", false) {
+		kind = defaultType
+	}
+	if named := arguments[argQueueType]; named == nil || named == "undefined" { // RabbitMQ 3.13 may export the latter
+		if delete(arguments, argQueueType); kind != "" {
+			arguments[argQueueType] = kind
+		}
 	}
 	f.values["arguments"] = arguments
+	kind, _ = arguments[argQueueType].(string)
+	return kind
 }
 
 func (im *importing) readQueue(f *fields) (func() error, error) {
-	normalizeQueue(f)
-	d, err := readQueue(im.vhostOf(f), f.required("name"), f)
+	vhost, _ := im.findVhost(im.vhostOf(f))
+	kind := normalizeQueue(f, vhost.DefaultQueueType)
+	d, err := readQueue(vhost.Name, f.required("name"), f)
 	if err != nil {
 		return nil, err
 	}
@@ -141,11 +123,14 @@ func (im *importing) readQueue(f *fields) (func() error, error) {
 	if err := im.Queues.Check(d); err != nil {
 		return nil, err
 	}
-	if _, has := d.Arguments.Get("x-message-deduplication"); has {
+	if f.object("arguments")[argDeduplication] == true {
 		im.warn("the queue %.255q of vhost %.255q also drops a duplicate within x-cache-ttl after the first message has left, unlike the plugin", d.Name, d.Namespace)
 	}
 	if t, err := im.Topics.Find(d.Namespace, d.Name); isRepeated || err == nil && t.Implicit == topic.Explicit {
 		return nil, nil // it stays as it is
+	}
+	if im.newQueues[d.Namespace]++; kind == "quorum" {
+		im.noteQuorumQueue(d)
 	}
 	return func() error {
 		// A client may have created a topic of this name that cannot become the queue.

@@ -153,9 +153,6 @@ func (c *call) findRoute(w http.ResponseWriter) (*route, error) {
 			allowed = append(allowed, rt.method)
 		}
 	}
-	if slices.Contains(unserved, parts[0]) {
-		return nil, httpcall.Refuse(http.StatusNotImplemented, "%s are not served by this release of Polylog", parts[0])
-	}
 	if allowed == nil {
 		return nil, errNotFound
 	}

@@ -489,6 +489,16 @@ paths:
       responses:
         "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/Route"}}}}
         default: {$ref: "#/components/responses/Error"}
+  /settings/{vhost}/{queue}:
+    parameters:
+      - $ref: "#/components/parameters/vhostInPath"
+      - {name: queue, in: path, required: true, schema: {type: string}}
+    get:
+      operationId: getQueueSettings
+      summary: "List the settings in force on a queue, each with its origin"
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/QueueSetting"}}}}}
+        default: {$ref: "#/components/responses/Error"}
   /users/{user}:
     parameters:
       - $ref: "#/components/parameters/userInPath"
@@ -735,6 +745,19 @@ components:
         exchange: {type: string}
         key: {type: string}
         arguments: {type: object, additionalProperties: true}
+    QueueSetting:
+      allOf: [{$ref: "#/components/schemas/SettingValue"}]
+      required: [name]
+      properties:
+        name: {type: string, description: As the key of a policy.}
+        overrides: {type: array, items: {$ref: "#/components/schemas/SettingValue"}, description: The values that are not in force.}
+    SettingValue:
+      type: object
+      required: [value, origin]
+      properties:
+        value: {description: "A number, a text or a boolean."}
+        origin: {type: string, enum: [argument, policy, operator_policy, setting, default]}
+        policy: {type: string, description: The name of the policy or operator policy.}
     Settings:
       type: object
       required: [settings]

@@ -43,7 +43,7 @@ func (c *call) overview() (any, error) {
 	totals := object{"queues": sum.queues, "consumers": sum.consumers, "exchanges": c.countExchanges(vhosts)}
 	own := object{"backlog": sum.backlog, "problems": []Problem{}}
 	o := object{
-		"cluster_name": c.Cluster.Name, "node": c.Cluster.Node, "product_name": "Polylog", "product_version": c.Version,
+		"cluster_name": c.shownName(), "node": c.Cluster.Node, "product_name": productName, "product_version": c.Version,
 		"rabbitmq_version": DialectVersion, "management_version": DialectVersion, "erlang_version": "0", "erlang_full_version": "0",
 		"rates_mode": "basic", "statistics_db_event_queue": 0, "exchange_types": types, "object_totals": totals,
 		"message_stats": object{}, "queue_totals": sum.withDepths(object{}), "polylog": own,
@@ -163,7 +163,7 @@ func sumHistories(reports []report) object {
 	return o
 }
 
-func (c *call) clusterName() (any, error) { return object{"name": c.Cluster.Name}, nil }
+func (c *call) clusterName() (any, error) { return object{"name": c.shownName()}, nil }
 
 // featureFlags lists the flags of RabbitMQ whose features the broker has. None can be switched.
 func (c *call) featureFlags() (any, error) {

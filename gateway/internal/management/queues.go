@@ -42,12 +42,13 @@ func (c *call) describeQueue(t *topic.Topic) (object, error) {
 	o := object{
 		"name": t.Name, "vhost": t.Namespace, "node": c.Cluster.Node, "type": d.Type, "state": "running",
 		"durable": t.Durable, "auto_delete": t.AutoDelete, "exclusive": t.Owner != "",
-		"arguments": describeTable(d.Arguments), "effective_policy_definition": object{}, "consumers": d.Consumers,
+		"arguments": describeTable(d.Arguments), "consumers": d.Consumers,
 		"message_stats": queueStats(r),
 		"polylog": object{
 			"partitions": len(t.Shards), "ack_policy": t.AckPolicy.String(), "paused": c.Queues.IsPaused(t), "messages_delayed": d.Delayed,
 		},
 	}
+	addPolicies(o, queue.AppliedTo(t))
 	if d.DeliveryLimit >= 0 {
 		o["delivery_limit"] = d.DeliveryLimit
 	}

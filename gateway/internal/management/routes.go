@@ -38,7 +38,7 @@ const (
 )
 
 // routes are tried in order.
-var routes = slices.Concat(rabbitMQRoutes, ownRoutes)
+var routes = slices.Concat(rabbitMQRoutes, policyRoutes, ownRoutes)
 
 var rabbitMQRoutes = []route{
 	{method: get, path: "whoami", tag: anyUser, serve: (*call).whoami, local: true},
@@ -166,11 +166,4 @@ func (rt *route) match(parts []string) (values map[string]string, ok bool) {
 		}
 	}
 	return values, true
-}
-
-// unserved are RabbitMQ's resources that the broker does not have. They get 501, because a tool takes
-// 404 to mean that only this one is absent.
-var unserved = []string{
-	"policies", "operator-policies", "parameters", "global-parameters", "vhost-limits", "user-limits",
-	"shovels", "federation-links",
 }

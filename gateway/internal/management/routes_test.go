@@ -13,11 +13,11 @@ import (
 func TestEveryRouteNamesWhatItNeeds(t *testing.T) {
 	t.Parallel()
 	for _, rt := range routes {
-		if !slices.Contains([]string{anyUser, monitor, admin}, rt.tag) {
+		if !slices.Contains([]string{anyUser, policymaker, monitor, admin}, rt.tag) {
 			t.Errorf("%s %s needs no tag", rt.method, rt.path)
 		}
 		changes := slices.ContainsFunc(rt.needs, func(n need) bool { return n.right&^access.Describe != 0 })
-		if rt.method != http.MethodGet && rt.tag != admin && !changes && !rt.own {
+		if rt.method != http.MethodGet && rt.tag != admin && rt.tag != policymaker && !changes && !rt.own {
 			t.Errorf("%s %s needs no right", rt.method, rt.path)
 		}
 		for _, n := range rt.needs {
@@ -53,7 +53,7 @@ func TestEveryRouteRefusesWhoLacksWhatItNeeds(t *testing.T) {
 		if rt.tag != anyUser || changes {
 			refused = append(refused, "rightless")
 		}
-		if rt.tag == admin || changes {
+		if rt.tag == admin || rt.tag == policymaker || changes {
 			refused = append(refused, "watcher")
 		}
 		for _, user := range refused {
@@ -90,7 +90,6 @@ func TestUsersAndPermissions(t *testing.T) {
 	f.want(200, "GET users/app/topic-permissions", ``, `"write":"^a"`)
 	f.want(404, "GET permissions//app", ``)
 	f.want(405, "POST users/app", ``)
-	f.want(501, "PUT policies/v/p", `{}`)
 
 	app := f.as("app")
 	app.want(201, "PUT queues/v/app.q", `{}`)

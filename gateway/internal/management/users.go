@@ -21,20 +21,20 @@ func (c *call) whoami() (any, error) {
 	return object{"name": id.Name, "tags": orEmpty(c.table.Tags(id)), "is_internal_user": id.Token == nil}, nil
 }
 
-func userDefinition(u access.User) object {
+func (a *API) userDefinition(u access.User) object {
 	return object{
-		"name": u.Name, "tags": orEmpty(u.Tags), "limits": object{},
+		"name": u.Name, "tags": orEmpty(u.Tags), "limits": a.policies().Limits(limitsOfUser(u.Name)),
 		"password_hash": u.Hash, "hashing_algorithm": cmp.Or(u.Algorithm, auth.RabbitSHA256),
 	}
 }
 
-func describeUser(u access.User) object {
-	o := userDefinition(u)
+func (a *API) describeUser(u access.User) object {
+	o := a.userDefinition(u)
 	o["polylog"] = object{"in_settings": u.Fixed}
 	return o
 }
 
-func (c *call) listUsers() (any, error) { return listOf(c.table.Users(), describeUser), nil }
+func (c *call) listUsers() (any, error) { return listOf(c.table.Users(), c.describeUser), nil }
 
 func (c *call) listUsersWithoutPermissions() (any, error) {
 	permitted := map[string]bool{}
@@ -42,7 +42,7 @@ func (c *call) listUsersWithoutPermissions() (any, error) {
 		permitted[p.User] = true
 	}
 	users := slices.DeleteFunc(c.table.Users(), func(u access.User) bool { return permitted[u.Name] })
-	return listOf(users, describeUser), nil
+	return listOf(users, c.describeUser), nil
 }
 
 func (c *call) getUser() (any, error) {
@@ -50,7 +50,7 @@ func (c *call) getUser() (any, error) {
 	if !found {
 		return nil, errNotFound
 	}
-	return describeUser(u), nil
+	return c.describeUser(u), nil
 }
 
 // newUser is a user as a body describes it.
@@ -130,7 +130,7 @@ func (c *call) patchUser() (any, error) {
 }
 
 func (c *call) deleteUser() (any, error) {
-	return noContent, c.table.DeleteUser(c.ctx, c.by(), c.path["user"])
+	return noContent, c.removeUser(c.path["user"])
 }
 
 // deleteUsers passes over users that do not exist.
@@ -147,7 +147,7 @@ func (c *call) deleteUsers() (any, error) {
 		return nil, f.err
 	}
 	for _, name := range names {
-		if err := c.table.DeleteUser(c.ctx, c.by(), name); err != nil && !isNotInTable(err) {
+		if err := c.removeUser(name); err != nil && !isNotInTable(err) {
 			return nil, err
 		}
 	}

@@ -1,0 +1,135 @@
+package cli
+
+import (
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"net/http"
+	"strings"
+
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+func policyCommand() Command {
+	return apiGroup("policy", "list, set and clear policies, and show where a queue's settings come from", func() []apiCall {
+		return []apiCall{
+			{name: "policy list", summary: "list the policies", about: "Lists the policies, or the operator policies, of a vhost.", define: listPolicies},
+			{
+				name: "policy set", arguments: "NAME PATTERN DEFINITION", summary: "set a policy, and apply it to the queues and exchanges that match",
+				about: "PATTERN is a regular expression over names, and is not anchored. DEFINITION is a JSON object, or\n" +
+					"KEY=VALUE with commas between several: message-ttl=60000,dead-letter-exchange=dead. Of the policies\n" +
+					"that match, only the one with the highest priority applies. A lower max-length drops messages at once.",
+				define: setPolicy,
+			},
+			{name: "policy clear", arguments: "NAME", summary: "delete a policy", about: "Deletes a policy, and takes its settings away.", define: clearPolicy},
+			{
+				name: "policy explain", arguments: "QUEUE", summary: "show a queue's settings and where they come from",
+				about: "Lists the settings in force on a queue, each with its origin and the values that it overrides.", define: explainQueue,
+			},
+		}
+	})
+}
+
+func vhostFlag(fs *flag.FlagSet) *string {
+	return fs.String("vhost", topic.DefaultNamespace, "the `VHOST`")
+}
+
+// policyPath adds the flags that choose among policies, and returns what gives the path of one or all.
+func policyPath(fs *flag.FlagSet) func(name ...string) string {
+	vhost, operator := vhostFlag(fs), fs.Bool("operator", false, "an operator policy, which applies beside the policy and can only tighten limits")
+	return func(name ...string) string {
+		list := "policies"
+		if *operator {
+			list = "operator-policies"
+		}
+		return apiPath(append([]string{list, *vhost}, name...)...)
+	}
+}
+
+func listPolicies(fs *flag.FlagSet) apiAction {
+	type policy struct {
+		Vhost      string          `json:"vhost"`
+		Name       string          `json:"name"`
+		Pattern    string          `json:"pattern"`
+		ApplyTo    string          `json:"apply-to"`
+		Priority   int64           `json:"priority"`
+		Definition json.RawMessage `json:"definition"`
+	}
+	path := policyPath(fs)
+	return listing(fs, func(*apiRequest) string { return path() }, []any{"POLICY", "PATTERN", "APPLIES TO", "PRIORITY", "DEFINITION"},
+		func(p policy) []any {
+			return []any{word(p.Name), word(p.Pattern), word(p.ApplyTo), p.Priority, string(p.Definition)}
+		})
+}
+
+func setPolicy(fs *flag.FlagSet) apiAction {
+	path, priority := policyPath(fs), fs.Int64("priority", 0, "the policy's priority, a whole `NUMBER`")
+	applyTo := fs.String("apply-to", "all", "the `KIND`: all, queues, classic_queues, quorum_queues, streams or exchanges")
+	return func(r *apiRequest) error {
+		definition, err := parseDefinition(r.arguments[2])
+		if err != nil {
+			return err
+		}
+		body := map[string]any{"pattern": r.arguments[1], "apply-to": *applyTo, "priority": *priority, "definition": definition}
+		return r.change(http.MethodPut, path(r.arguments[0]), body, "set the policy "+word(r.arguments[0]))
+	}
+}
+
+// parseDefinition leaves the values of KEY=VALUE as texts, because the broker knows which are numbers.
+func parseDefinition(text string) (any, error) {
+	if strings.HasPrefix(strings.TrimSpace(text), "{") {
+		if !json.Valid([]byte(text)) {
+			return nil, errors.New("the definition is not valid JSON; the shell may have removed its quotes, and KEY=VALUE needs none")
+		}
+		return json.RawMessage(text), nil
+	}
+	definition := map[string]string{}
+	for pair := range strings.SplitSeq(text, ",") {
+		key, value, found := strings.Cut(pair, "=")
+		if !found {
+			return nil, fmt.Errorf("the definition must be a JSON object or KEY=VALUE, and has %q", pair)
+		}
+		definition[strings.TrimSpace(key)] = value
+	}
+	return definition, nil
+}
+
+func clearPolicy(fs *flag.FlagSet) apiAction {
+	path := policyPath(fs)
+	return func(r *apiRequest) error {
+		return r.change(http.MethodDelete, path(r.arguments[0]), nil, "cleared the policy "+word(r.arguments[0]))
+	}
+}
+
+// choice is a value of a queue's setting.
+type choice struct {
+	Value  json.RawMessage `json:"value"`
+	Origin string          `json:"origin"`
+	Policy string          `json:"policy,omitempty"`
+}
+
+func (c choice) from() string {
+	origin := strings.ReplaceAll(c.Origin, "_", " ")
+	if c.Policy != "" {
+		return origin + " " + word(c.Policy)
+	}
+	return origin
+}
+
+func explainQueue(fs *flag.FlagSet) apiAction {
+	type setting struct {
+		Name string `json:"name"`
+		choice
+		Overrides []choice `json:"overrides,omitempty"`
+	}
+	vhost := vhostFlag(fs)
+	return listing(fs, func(r *apiRequest) string { return apiPath("polylog", "settings", *vhost, r.arguments[0]) },
+		[]any{"SETTING", "VALUE", "FROM", "OVERRIDES"}, func(s setting) []any {
+			var overridden []string
+			for _, c := range s.Overrides {
+				overridden = append(overridden, fmt.Sprintf("%s (%s)", c.Value, c.from()))
+			}
+			return []any{word(s.Name), string(s.Value), s.from(), strings.Join(overridden, ", ")}
+		})
+}

@@ -1,0 +1,62 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/polylog-broker/polylog/gateway/internal/management"
+	"github.com/polylog-broker/polylog/gateway/internal/textfile"
+)
+
+const (
+	// definitionsAuthor is who the log says has made the changes of the setting definitions.
+	definitionsAuthor = "the setting definitions"
+	// definitionsRetry is the pause before a node of a cluster tries the import again.
+	definitionsRetry = time.Second
+)
+
+// loadDefinitions imports the file of the setting definitions, before clients are served. A node of a
+// cluster that cannot finish now goes on in the background: the import needs all members to have
+// joined and to be upgraded, and they may be waiting for this node to become ready.
+func (g *Gateway) loadDefinitions(ctx, loops context.Context) error {
+	file := g.opts.Config.Definitions
+	if file == "" {
+		return nil
+	}
+	text, err := textfile.Read(file, management.DefinitionsMax)
+	if err == nil {
+		err = g.api.Import(ctx, definitionsAuthor, text)
+	}
+	if g.node != nil && errors.Is(err, management.ErrUnfinished) {
+		g.log.Warn("the definitions are imported as soon as the cluster can take them", zap.String("file", file), zap.Error(err))
+		g.loops.Go(func() { g.retryDefinitions(loops, text) })
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("the definitions in %s: %w", file, err)
+	}
+	return nil
+}
+
+func (g *Gateway) retryDefinitions(ctx context.Context, text []byte) {
+	for pause := definitionsRetry; ; pause = min(pause+definitionsRetry, sweepMax) {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(pause):
+		}
+		switch err := g.api.Import(ctx, definitionsAuthor, text); {
+		case err == nil || ctx.Err() != nil:
+			return
+		case errors.Is(err, management.ErrUnfinished):
+			g.log.Warn("importing the definitions failed and is tried again", zap.Error(err))
+		default:
+			g.log.Error("the definitions were not imported", zap.Error(err))
+			return
+		}
+	}
+}
