@@ -71,6 +71,7 @@ func (g *Gateway) openViews(ctx context.Context) (err error) {
 	}
 	o := g.plan.groups
 	o.Store, o.Now, o.NewID, o.After, o.Logger = g.store, g.now, randomText, time.After, partLogger(g.log, "groups")
+	o.Topics, o.Shares = v.topics, v.queues
 	o.TopicExists = func(id topic.ID) bool {
 		_, err := v.topics.FindID(id)
 		return !errors.As(err, new(*topic.UnknownIDError)) // of another error one learns nothing

@@ -68,7 +68,11 @@ func printGroups(w io.Writer, list *topicapi.Groups) error {
 }
 
 func printGroup(w io.Writer, g *topicapi.Group) error {
-	rows := [][]any{{fmt.Sprintf("group %s: %s", word(g.Name), counted(len(g.Members), "member"))}}
+	kind := "group"
+	if g.Type == "share" {
+		kind = "share group"
+	}
+	rows := [][]any{{fmt.Sprintf("%s %s: %s", kind, word(g.Name), counted(len(g.Members), "member"))}}
 	for _, m := range g.Members {
 		rows = append(rows, []any{fmt.Sprintf("  %s at %s", word(m.ClientID), word(m.Host))})
 	}

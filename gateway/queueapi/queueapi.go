@@ -88,7 +88,8 @@ func statusOf(err error) int {
 	case errors.As(err, new(*queue.LockedError)), errors.As(err, new(*queue.InternalError)):
 		return http.StatusForbidden
 	case errors.As(err, new(*queue.ArgumentError)), errors.As(err, new(*queue.StreamError)),
-		errors.As(err, new(*queue.MoveError)), errors.As(err, new(*group.NonEmptyGroupError)):
+		errors.As(err, new(*queue.MoveError)), errors.As(err, new(*group.NonEmptyGroupError)),
+		errors.As(err, new(*group.TypeError)):
 		return http.StatusConflict
 	case errors.As(err, new(*group.InvalidGroupError)):
 		return http.StatusBadRequest

@@ -8,18 +8,19 @@ import (
 
 // features are those of Kafka's that clients ask for (KIP-584). Level 0 means off.
 var features = []kmsg.ApiVersionsResponseSupportedFeature{
-	{Name: "group.version"}, {Name: "share.version"}, {Name: "streams.version"}, {Name: "transaction.version", MaxVersion: 2},
+	{Name: "group.version", MaxVersion: 1}, {Name: "share.version", MaxVersion: 1}, {Name: "streams.version"}, {Name: "transaction.version", MaxVersion: 2},
 }
 
-// withTransactions are the features that are on once transactions are served: KIP-890.
-var withTransactions = []kmsg.ApiVersionsResponseFinalizedFeature{{Name: "transaction.version", MinVersionLevel: 2, MaxVersionLevel: 2}}
-
 // finalizedFeatures returns the features that are on.
-func (s *Server) finalizedFeatures() []kmsg.ApiVersionsResponseFinalizedFeature {
-	if s.servesTransactions() {
-		return withTransactions
+func (s *Server) finalizedFeatures() (on []kmsg.ApiVersionsResponseFinalizedFeature) {
+	managed := s.opts.Groups.ServesManaged()
+	served := map[string]bool{"group.version": managed, "share.version": managed && s.opts.Queues != nil, "transaction.version": s.servesTransactions()}
+	for _, f := range features {
+		if served[f.Name] {
+			on = append(on, kmsg.ApiVersionsResponseFinalizedFeature{Name: f.Name, MinVersionLevel: f.MaxVersion, MaxVersionLevel: f.MaxVersion})
+		}
 	}
-	return nil
+	return on
 }
 
 // apiVersions answers with the table.

@@ -20,6 +20,7 @@ type config struct {
 	name, value string
 	kind        kmsg.ConfigType
 	ofTopic     bool
+	ofGroup     bool
 	set         bool   // the topic has a value of its own
 	standard    string // the value of a topic that has none of its own
 	synonym     string // the broker setting that standard comes from; may be empty
@@ -72,12 +73,14 @@ const (
 	sourceTopic   = kmsg.ConfigSource(1) // set for the topic
 	sourceBroker  = kmsg.ConfigSource(4) // the broker's own
 	sourceDefault = kmsg.ConfigSource(5)
+	sourceGroup   = kmsg.ConfigSource(8)
 )
 
 // Kinds of resource that have configurations here.
 const (
 	resourceTopic  = kmsg.ConfigResourceType(2)
 	resourceBroker = kmsg.ConfigResourceType(4)
+	resourceGroup  = kmsg.ConfigResourceType(32)
 )
 
 // resource is what has configurations.
@@ -119,6 +122,8 @@ func (c *call) configsOf(rr *kmsg.DescribeConfigsRequestResource) ([]config, err
 		}
 	}
 	switch {
+	case rr.ResourceType == resourceGroup:
+		return c.groupConfigs(rr.ResourceName)
 	case rr.ResourceType == resourceTopic:
 		t, err := c.conn.find(access.Describe, rr.ResourceName)
 		if err != nil {
@@ -135,14 +140,16 @@ func (c *call) configsOf(rr *kmsg.DescribeConfigsRequestResource) ([]config, err
 	case rr.ResourceType == resourceBroker:
 		return nil, c.server.otherBroker(rr.ResourceName)
 	}
-	return nil, &wishError{codeInvalidRequest, fmt.Sprintf("resources of type %d have no configurations here; topics (2) and brokers (4) have", rr.ResourceType)}
+	return nil, &wishError{codeInvalidRequest, fmt.Sprintf("resources of type %d have no configurations here; topics (2), brokers (4) and groups (32) have", rr.ResourceType)}
 }
 
 func (cf *config) source() kmsg.ConfigSource {
 	switch {
 	case cf.dynamic != 0:
 		return cf.dynamic
-	case !cf.ofTopic:
+	case cf.ofGroup && cf.set:
+		return sourceGroup
+	case !cf.ofTopic && !cf.ofGroup:
 		return sourceBroker
 	case cf.set:
 		return sourceTopic
@@ -154,10 +161,10 @@ func (cf *config) source() kmsg.ConfigSource {
 // read-only, because MirrorMaker would leave them out of the topic's copy.
 func (cf *config) describe(req *kmsg.DescribeConfigsRequest) kmsg.DescribeConfigsResponseResourceConfig {
 	out := kmsg.NewDescribeConfigsResponseResourceConfig()
-	out.Name, out.Value, out.ReadOnly, out.ConfigType = cf.name, &cf.value, !cf.ofTopic && cf.name != backoffName, cf.kind
+	out.Name, out.Value, out.ReadOnly, out.ConfigType = cf.name, &cf.value, !cf.ofTopic && !cf.ofGroup && cf.name != backoffName, cf.kind
 	out.Source, out.IsDefault = cf.source(), cf.source() == sourceDefault
 	if req.IncludeSynonyms && cf.set {
-		out.ConfigSynonyms = append(out.ConfigSynonyms, kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{Name: cf.name, Value: &cf.value, Source: sourceTopic})
+		out.ConfigSynonyms = append(out.ConfigSynonyms, kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{Name: cf.name, Value: &cf.value, Source: cf.source()})
 	}
 	if req.IncludeSynonyms && cf.synonym != "" {
 		out.ConfigSynonyms = append(out.ConfigSynonyms, kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{Name: cf.synonym, Value: &cf.standard, Source: sourceDefault})

@@ -61,6 +61,8 @@ func (c *call) alter(rr *kmsg.IncrementalAlterConfigsRequestResource, how altera
 		return err
 	case rr.ResourceType == resourceTopic:
 		return c.conn.alterTopic(rr.ResourceName, changes, how)
+	case rr.ResourceType == resourceGroup:
+		return c.conn.alterGroup(rr.ResourceName, changes, how)
 	case rr.ResourceType == resourceBroker:
 		return c.alterBroker(rr.ResourceName, changes, how)
 	}

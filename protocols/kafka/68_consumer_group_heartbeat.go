@@ -54,7 +54,7 @@ func (c *call) memberHeartbeat(beat *group.HeartbeatRequest, encode func(group.H
 	var res group.HeartbeatResult
 	answer := func(err error) {
 		if err != nil {
-			c.respondWith(refusal{code(err), *errorMessage(err)})
+			c.refuseWith(err)
 			return
 		}
 		c.respond(encode(res))

@@ -79,5 +79,9 @@ const (
 	codeMismatchedEndpointType             int16 = 114
 	codeUnsupportedEndpointType            int16 = 115
 	codeTransactionAbortable               int16 = 120
+	codeInvalidRecordState                 int16 = 121
+	codeShareSessionNotFound               int16 = 122
+	codeInvalidShareSessionEpoch           int16 = 123
+	codeShareSessionLimitReached           int16 = 133
 	codeInvalidRegularExpression           int16 = 128
 )

@@ -23,6 +23,13 @@ func groupAPIs() []api {
 		{47, 0, 0, (*call).offsetDelete, onGroup(access.Delete)},
 		{68, 0, 1, (*call).consumerGroupHeartbeat, onGroup(access.Read)},
 		{69, 0, 1, (*call).consumerGroupDescribe, perItem},
+		{76, 1, 1, (*call).shareGroupHeartbeat, onShareGroup(access.Read)},
+		{77, 1, 1, (*call).shareGroupDescribe, perItem},
+		{78, 1, 2, (*call).shareFetch, onShareGroup(access.Read)},
+		{79, 1, 2, (*call).shareAcknowledge, onShareGroup(access.Read)},
+		{90, 0, 1, (*call).describeShareGroupOffsets, perItem},
+		{91, 0, 0, (*call).alterShareGroupOffsets, onShareGroup(access.Read)},
+		{92, 0, 0, (*call).deleteShareGroupOffsets, onShareGroup(access.Delete)},
 	}
 }
 
@@ -62,4 +69,5 @@ func (c *connection) host() string {
 	return "/" + host
 }
 
-const codeInvalidRecordState int16 = 121
+// refuseWith refuses the whole request.
+func (c *call) refuseWith(err error) { c.respondWith(refusal{code(err), *errorMessage(err)}) }

@@ -14,6 +14,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/quota"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 	"github.com/polylog-broker/polylog/viewlayer/transaction"
@@ -30,6 +31,9 @@ type Options struct {
 	Producers *group.Producers
 	Gate      exchange.Gate  // applies the length limits of queues; nil if there are no queues
 	Router    publish.Router // serves the topic setting route.exchange; nil if there are no exchanges
+
+	// Queues hands out the records of share groups. Without it they are refused.
+	Queues *queue.View
 
 	// Transactions coordinates transactional producers. Without it they are refused.
 	Transactions *transaction.Coordinator

@@ -20,6 +20,7 @@ type Server struct {
 	appender  *publish.Appender
 	memory    *budget.Budget
 	sessions  *fetchSessions
+	shares    shareSessions
 	durable   durability
 	skipped   watermarks[groupShard]
 	searching chan struct{} // holds who looks for a time

@@ -214,7 +214,7 @@ func TestFeaturesSayWhatIsNotServed(t *testing.T) {
 	r := startBroker(t, nil).dial()
 	for version, want := range map[int16]int{3: 0, 4: len(features)} {
 		req := &kmsg.ApiVersionsRequest{Version: version, ClientSoftwareName: "test", ClientSoftwareVersion: "1"}
-		if resp := r.ask(req).(*kmsg.ApiVersionsResponse); len(resp.SupportedFeatures) != want || len(resp.FinalizedFeatures) != 1 || resp.FinalizedFeatures[0].MaxVersionLevel != 2 {
+		if resp := r.ask(req).(*kmsg.ApiVersionsResponse); len(resp.SupportedFeatures) != want || len(resp.FinalizedFeatures) != 2 || resp.FinalizedFeatures[1].MaxVersionLevel != 2 {
 			t.Errorf("v%d: %+v, epoch %d", version, resp.SupportedFeatures, resp.FinalizedFeaturesEpoch)
 		}
 	}

@@ -285,8 +285,9 @@ func TestPatternsFollowTheTopicsAndHoldQueues(t *testing.T) {
 	c.beat()
 	topics := []*topic.Topic{s.createTopic("eu-orders", 1), s.createTopic("eu-secret", 1), s.createTopic("not-eu-orders", 1)}
 	s.pass(time.Second)
+	c.beat()
 	var read []string
-	err := s.c.Readers(topics[:len(c.beat().owns)+2], func(t *topic.Topic, _ int, _ int64) { read = append(read, t.Name) })
+	err := s.c.Readers(topics, func(t *topic.Topic, _ int, _ int64) { read = append(read, t.Name) })
 	if err != nil || !slices.Equal(read, []string{"eu-orders"}) || !c.owns.has(TopicPartition{Topic: topics[0].ID}) {
 		t.Errorf("the group reads %v and owns %v: %v", read, c.owns, err)
 	}

@@ -12,6 +12,8 @@ import (
 
 const (
 	patternMax = 32 << 10 // bytes
+	// offsetsTopic is the one internal topic that patterns match, because they do so in Kafka.
+	offsetsTopic = "__consumer_offsets"
 
 	// A pattern is matched against all topics of the namespace. With very many topics that happens
 	// less often, so that it takes at most one part in matchingShare of the time.
@@ -94,7 +96,7 @@ func (g *group) match(now time.Time, text string) (*pattern, error) {
 		return nil, &UnavailableError{g.name.group, err}
 	}
 	p.topics = slices.Clone(slices.DeleteFunc(all, func(t *topic.Topic) bool {
-		return t.Internal || t.Hidden || t.Owner != "" || !p.expression.MatchString(topic.KafkaName(t.Name))
+		return t.Internal && t.Name != offsetsTopic || t.Hidden || t.Owner != "" || !p.expression.MatchString(topic.KafkaName(t.Name))
 	}))
 	pause := min(matchingShare*g.c.opts.Now().Sub(now), matchingPauseMax)
 	p.at, p.again = now, now.Add(max(pause, g.c.opts.HeartbeatInterval))

@@ -6,6 +6,7 @@ import org.apache.kafka.clients.admin.*;
 import org.apache.kafka.clients.consumer.*;
 import org.apache.kafka.clients.producer.*;
 import org.apache.kafka.common.*;
+import org.apache.kafka.common.config.ConfigResource;
 import org.apache.kafka.common.serialization.*;
 import org.apache.kafka.common.utils.Exit;
 import org.apache.kafka.tools.consumer.group.*;
@@ -26,6 +27,7 @@ public class Groups {
         var checks = new LinkedHashMap<String, Check>();
         checks.put("a live group moves to group.protocol=consumer and back, and reads each record once", Groups::migration);
         checks.put("a static member with a pattern commits in a transaction; kafka-consumer-groups shows it", Groups::transaction);
+        checks.put("share consumers accept, release, reject and renew; kafka-share-groups shows and resets them", Groups::share);
         var failed = new ArrayList<String>();
         int number = 0;
         for (var check : checks.entrySet()) {
@@ -114,6 +116,50 @@ public class Groups {
             var state = tool(ConsumerGroupCommand::main, "--describe", "--group", name, "--state");
             if (!state.matches("(?s).*range +Stable +1.*")) throw new AssertionError(state);
         }
+    }
+
+    static void share(String name) throws Exception {
+        var earliest = new AlterConfigOp(new ConfigEntry("share.auto.offset.reset", "earliest"), AlterConfigOp.OpType.SET);
+        ADMIN.incrementalAlterConfigs(Map.of(new ConfigResource(ConfigResource.Type.GROUP, name), List.of(earliest))).all().get();
+        produce(name, 40);
+        var verdicts = Map.of("job 1", AcknowledgeType.RELEASE, "job 2", AcknowledgeType.REJECT, "job 3", AcknowledgeType.RENEW);
+        var counts = new HashMap<String, List<Integer>>();
+        try (var one = sharer(name, "explicit"); var two = sharer(name, "explicit")) {
+            until("the records", () -> {
+                for (var member : List.of(one, two)) {
+                    for (var r : member.poll(POLL)) {
+                        var seen = counts.computeIfAbsent(r.value(), v -> new ArrayList<>());
+                        seen.add((int) r.deliveryCount().get());
+                        member.acknowledge(r, seen.size() > 1 ? AcknowledgeType.ACCEPT : verdicts.getOrDefault(r.value(), AcknowledgeType.ACCEPT));
+                    }
+                    member.commitSync().values().forEach(error -> equal(error, Optional.empty(), "the error of a commit"));
+                }
+                return counts.values().stream().mapToInt(List::size).sum() >= 42;
+            });
+            equal(List.of(counts.size(), counts.get("job 1"), counts.get("job 2"), counts.get("job 3")), List.of(40, List.of(1, 2), List.of(1), List.of(1, 1)), "deliveries");
+            var members = tool(ShareGroupCommand::main, "--describe", "--group", name, "--members");
+            if (!members.contains(name + ":0,1,2,3")) throw new AssertionError(members);
+        }
+        var offsets = tool(ShareGroupCommand::main, "--describe", "--group", name);
+        equal(offsets.lines().filter(line -> line.matches(".* 10 +0 *")).count(), 4L, "partitions without lag in " + offsets);
+        tool(ShareGroupCommand::main, "--reset-offsets", "--to-earliest", "--group", name, "--topic", name, "--execute");
+        try (var again = sharer(name, "implicit")) {
+            var read = new HashSet<String>();
+            until("the records after the reset", () -> {
+                again.poll(POLL).forEach(r -> read.add(r.value()));
+                return read.size() == 40;
+            });
+        }
+        tool(ShareGroupCommand::main, "--delete-offsets", "--group", name, "--topic", name);
+        tool(ShareGroupCommand::main, "--delete", "--group", name);
+        equal(tool(ShareGroupCommand::main, "--list").contains(name), false, "the deleted group is listed");
+    }
+
+    static KafkaShareConsumer<String, String> sharer(String name, String mode) {
+        var settings = with(Map.of("group.id", name), Map.of("share.acknowledgement.mode", mode, "max.poll.records", 7));
+        var member = new KafkaShareConsumer<>(settings, new StringDeserializer(), new StringDeserializer());
+        member.subscribe(List.of(name));
+        return member;
     }
 
     /** Runs a tool in this JVM, and returns what it prints. */

@@ -23,7 +23,7 @@ func (c *call) listGroups() (any, error) {
 				for _, progress := range g.Topics {
 					topics = append(topics, progress.Topic)
 				}
-				return object{"vhost": p.Vhost(), "name": g.Name, "members": len(g.Members), "lag": g.Lag(), "topics": topics}, nil
+				return object{"vhost": p.Vhost(), "name": g.Name, "type": g.Type, "members": len(g.Members), "lag": g.Lag(), "topics": topics}, nil
 			}})
 		}
 	}

@@ -76,7 +76,7 @@ func (c *call) importOffsets() (any, error) {
 	refusals := importapi.Refusals{}
 	return refusals, inParallel(names, func(name string) error {
 		err := c.importGroup(name, byGroup[name])
-		if !httpcall.IsAny(err, new(*group.NonEmptyGroupError), new(*group.InvalidGroupError)) {
+		if !httpcall.IsAny(err, new(*group.NonEmptyGroupError), new(*group.InvalidGroupError), new(*group.TypeError)) {
 			return err
 		}
 		mu.Lock()

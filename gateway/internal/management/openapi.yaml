@@ -1086,12 +1086,14 @@ components:
       allOf: [{$ref: "#/components/schemas/GroupLag"}]
       required: [vhost, topics]
       properties:
+        type: {type: string, enum: [classic, consumer, share]}
         vhost: {type: string}
         topics: {type: array, items: {type: string}}
     Group:
       type: object
       required: [name, members, topics]
       properties:
+        type: {type: string, enum: [classic, consumer, share]}
         name: {type: string}
         members: {type: array, items: {$ref: "#/components/schemas/Member"}}
         topics: {type: array, items: {$ref: "#/components/schemas/Progress"}}

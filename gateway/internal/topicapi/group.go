@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math"
 	"slices"
+	"strings"
 
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 	"github.com/polylog-broker/polylog/logstore"
@@ -28,6 +29,7 @@ type GroupLag struct {
 // Group is the answer to show.
 type Group struct {
 	Name    string     `json:"name"`
+	Type    string     `json:"type"` // classic, consumer or share
 	Members []Member   `json:"members"`
 	Topics  []Progress `json:"topics"`
 }
@@ -118,7 +120,7 @@ func (c *call) progressAt(t *topic.Topic, committed []int64) Progress {
 }
 
 func (c *call) describeGroup(g *group.Summary) Group {
-	d := Group{Name: g.Name, Members: []Member{}, Topics: []Progress{}}
+	d := Group{Name: g.Name, Type: strings.ToLower(g.Type.String()), Members: []Member{}, Topics: []Progress{}}
 	for _, m := range g.Members {
 		d.Members = append(d.Members, Member{m.ClientID, m.Host})
 	}
@@ -204,6 +206,12 @@ func (r *resetting) attempt(c *call, t *topic.Topic) (done Reset, err error) {
 	if err != nil {
 		return done, err
 	}
+	g, _ := c.Groups.Summary(c.vhost, r.group) // a group that does not exist becomes a classic one
+	if g.Type == group.Share {
+		for i, p := range c.progress(&g, t).Partitions {
+			offsets[i] = p.Committed
+		}
+	}
 	done.Before, done.DryRun = c.progressAt(t, offsets), r.dryRun
 	from, to := 0, len(t.Shards)
 	if r.partition >= 0 {
@@ -223,10 +231,24 @@ func (r *resetting) attempt(c *call, t *topic.Topic) (done Reset, err error) {
 	if done.After = c.progressAt(t, offsets); r.dryRun {
 		return done, nil
 	}
+	if g.Type == group.Share {
+		return done, r.restartShare(c, t, from, offsets[from:to])
+	}
 	txn, err := c.Groups.Committing(r.group, t, from, offsets[from:to])
 	if err == nil {
 		txn.If = append(txn.If, memberless)
 		_, err = c.store.Commit(c.ctx, txn)
 	}
 	return done, err
+}
+
+// restartShare sets the start offsets of a share group in the partitions from first on.
+func (r *resetting) restartShare(c *call, t *topic.Topic, first int, offsets []int64) error {
+	starts := map[int]int64{}
+	for i, offset := range offsets {
+		starts[first+i] = offset
+	}
+	return c.Groups.ChangeShareGroup(c.ctx, c.vhost, r.group, func() (logstore.Txn, error) {
+		return c.Queues.RestartingShare(c.ctx, t, r.group, starts)
+	})
 }

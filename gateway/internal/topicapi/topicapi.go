@@ -165,7 +165,7 @@ func statusOf(err error) int {
 		new(*exchange.ArgumentError), new(*group.InvalidGroupError)):
 		return http.StatusBadRequest
 	case as(new(*topic.ExistsError), new(*topic.GrowthError), new(*topic.FixedPartitionsError),
-		new(*group.NonEmptyGroupError)):
+		new(*group.NonEmptyGroupError), new(*group.TypeError), new(*queue.MoveError)):
 		return http.StatusConflict
 	}
 	return http.StatusServiceUnavailable

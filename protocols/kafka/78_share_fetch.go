@@ -1,0 +1,283 @@
+package kafka
+
+import (
+	"cmp"
+	"context"
+	"math"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/budget"
+	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/group"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
+	"github.com/polylog-broker/polylog/viewlayer/quota"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// ShareFetch (78): v1 and v2 (KIP-932). v2 can renew locks (KIP-1222), and can ask for no more than
+// MaxRecords (KIP-1206), which every answer here keeps to.
+
+// shareResponseMax bounds the records of an answer while memory is not tight.
+const shareResponseMax = 8 << 20
+
+// shareFetch is a request on its way to an answer.
+type shareFetch struct {
+	*call
+	req     *kmsg.ShareFetchRequest
+	session *shareSession
+	terms   group.ShareTerms
+	parts   map[topic.ID]map[int32]bool // to fetch from
+	results map[fetchKey]*kmsg.ShareFetchResponseTopicPartition
+	acked   []fetchKey // whose acknowledgements are ordered, and wait for the disk
+}
+
+// shareFetch applies the acknowledgements that the request carries, and then acquires records.
+func (c *call) shareFetch() {
+	req := c.req.(*kmsg.ShareFetchRequest)
+	f := &shareFetch{call: c, req: req, results: map[fetchKey]*kmsg.ShareFetchResponseTopicPartition{}}
+	if err := f.begin(); err != nil {
+		c.refuseWith(err)
+		return
+	}
+	durable := make(chan error, 1)
+	if f.acknowledge(); len(f.acked) > 0 {
+		c.server.durable.awaitAll(func(err error) { durable <- err })
+	} else {
+		durable <- nil
+	}
+	if req.ShareSessionEpoch == closingEpoch {
+		c.conn.closeShareSession(f.session, queue.ChannelClosed)
+	}
+	select {
+	case c.conn.fetching <- struct{}{}:
+	case <-c.conn.ctx.Done():
+		c.respondNothing()
+		return
+	}
+	c.conn.work.Go(func() {
+		defer func() { <-c.conn.fetching }()
+		if req.ShareSessionEpoch != closingEpoch && !req.IsRenewAck {
+			f.acquire()
+		}
+		select {
+		case err := <-durable:
+			f.answer(err)
+		case <-c.conn.ctx.Done():
+			c.respondNothing()
+		}
+	})
+}
+
+// begin finds the session, and changes its partitions.
+func (f *shareFetch) begin() (err error) {
+	req, wanted := f.req, map[fetchKey]bool{}
+	for _, t := range req.Topics {
+		for _, p := range t.Partitions {
+			if req.ShareSessionEpoch == openingEpoch && len(p.AcknowledgementBatches) > 0 {
+				return &wishError{codeInvalidRequest, "the request that opens a share session cannot acknowledge"}
+			}
+			wanted[fetchKey{id: t.TopicID, partition: p.Partition}] = true
+		}
+	}
+	for _, t := range req.ForgottenTopicsData {
+		for _, p := range t.Partitions {
+			wanted[fetchKey{id: t.TopicID, partition: p}] = false
+		}
+	}
+	if f.session, err = f.shareSession(text(req.GroupID), text(req.MemberID), req.ShareSessionEpoch); err != nil {
+		return err
+	}
+	f.terms = f.server.opts.Groups.ShareTerms(f.conn.namespace, f.session.key.group)
+	if req.ShareSessionEpoch != closingEpoch {
+		f.parts, err = f.server.shares.change(f.session, wanted)
+	}
+	return err
+}
+
+// result returns the answer for a partition, and adds it if need be.
+func (f *shareFetch) result(id topic.ID, part int32) *kmsg.ShareFetchResponseTopicPartition {
+	key := fetchKey{id: id, partition: part}
+	if f.results[key] == nil {
+		f.results[key] = &kmsg.ShareFetchResponseTopicPartition{
+			Partition: part, Records: []byte{}, CurrentLeader: kmsg.ShareFetchResponseTopicPartitionCurrentLeader{LeaderID: -1, LeaderEpoch: -1},
+		}
+	}
+	return f.results[key]
+}
+
+func (f *shareFetch) fail(id topic.ID, part int32, err error) {
+	r := f.result(id, part)
+	r.ErrorCode, r.ErrorMessage = shareCode(err), errorMessage(err)
+}
+
+func (f *shareFetch) acknowledge() {
+	for _, t := range f.req.Topics {
+		for _, p := range t.Partitions {
+			r := f.result(t.TopicID, p.Partition)
+			if len(p.AcknowledgementBatches) == 0 {
+				continue
+			}
+			batches := make([]ackBatch, len(p.AcknowledgementBatches))
+			for i, b := range p.AcknowledgementBatches {
+				batches[i] = ackBatch(b)
+			}
+			err := f.call.acknowledge(f.session, t.TopicID, p.Partition, batches, f.req.IsRenewAck, f.terms.Lock)
+			if r.AcknowledgeErrorCode, r.AcknowledgeErrorMessage = shareCode(err), errorMessage(err); err == nil {
+				f.acked = append(f.acked, fetchKey{id: t.TopicID, partition: p.Partition})
+			}
+		}
+	}
+}
+
+// acquire takes records from the session's partitions. A change of the client's rights or a stop of
+// the broker ends its wait.
+func (f *shareFetch) acquire() {
+	if successors := f.conn.successors(); successors != nil {
+		f.redirect(successors)
+		return
+	}
+	topics, readable := f.subscribe()
+	if f.req.MaxRecords <= 0 || f.req.MaxBytes <= 0 {
+		return
+	}
+	terms := queue.ShareFetch{
+		Records: int(f.req.MaxRecords), Lock: f.terms.Lock, DeliveryLimit: f.terms.DeliveryLimit,
+		Bytes: min(int(f.req.MaxBytes), f.server.opts.Limits.ResponseBytes, f.server.memory.Window(budget.Outgoing, shareResponseMax)),
+	}
+	if terms.Bytes = f.meter.Portion(quota.Fetch, terms.Bytes); readable {
+		terms.Wait = time.Duration(f.req.MaxWaitMillis) * time.Millisecond
+	}
+	ctx, cancel := context.WithCancel(f.conn.ctx)
+	defer cancel()
+	go func() {
+		select {
+		case <-f.conn.reviews.changed:
+		case <-f.server.redirecting:
+		case <-f.server.draining:
+		case <-ctx.Done():
+		}
+		cancel()
+	}()
+	for _, a := range f.session.Fetch(ctx, terms) {
+		if a.Err != nil {
+			f.fail(a.Topic, a.Partition, a.Err)
+			continue
+		}
+		r := f.result(a.Topic, a.Partition)
+		r.Records, r.ErrorCode, r.ErrorMessage = a.Batches, codeNone, nil // the partition may be new
+		f.noteSent(topics[a.Topic].Topic.Latest(), &a)
+		for _, g := range a.Ranges {
+			r.AcquiredRecords = append(r.AcquiredRecords, kmsg.ShareFetchResponseTopicPartitionAcquiredRecord{
+				FirstOffset: g.First, LastOffset: g.Last, DeliveryCount: int16(min(g.Deliveries, math.MaxInt16)),
+			})
+		}
+	}
+}
+
+// noteSent gives acquired batches their leader epochs, and counts them as fetched.
+func (f *shareFetch) noteSent(t *topic.Topic, a *queue.Acquired) {
+	history := f.server.opts.Epochs.Of(t.Shards[a.Partition])
+	for b, rest, err := record.ParseTrusted(a.Batches); err == nil; b, rest, err = record.ParseTrusted(rest) {
+		history.Stamp(b)
+	}
+	for i := 0; i < len(a.Ranges) && !queue.Competes(t, f.session.key.group); i++ { // a queue counts its own
+		t.Count(topic.Fetched, int(a.Ranges[i].Last-a.Ranges[i].First+1))
+	}
+	f.meter.Charge(quota.Fetch, float64(len(a.Batches)))
+	f.server.figures.fetchedBytes.Add(int64(len(a.Batches)))
+}
+
+// subscribe has the session read the partitions that the client may read. It returns their topics,
+// and whether those are all. The other partitions get their errors.
+func (f *shareFetch) subscribe() (_ map[topic.ID]queue.ShareTopic, all bool) {
+	ctx, cancel := f.commitContext()
+	defer cancel()
+	topics, failed := map[topic.ID]queue.ShareTopic{}, map[topic.ID]error{}
+	if f.req.ShareSessionEpoch == openingEpoch {
+		f.server.catchUp(ctx) //nolint:errcheck // a node that lags misses the group or a topic, and says so
+	}
+	for id, parts := range f.parts {
+		t, err := f.conn.sharedTopic(f.session.key.group, id)
+		if err != nil {
+			failed[id] = err
+			continue
+		}
+		topics[id] = queue.ShareTopic{Topic: t, Partitions: parts}
+	}
+	refused := f.session.Subscribe(ctx, topics, func(t *topic.Topic) ([]int64, logstore.Condition, error) { return f.start(ctx, t) })
+	all = true
+	for id, parts := range f.parts {
+		for part := range parts {
+			err := cmp.Or(failed[id], refused[id])
+			if err == nil {
+				_, err = partition(topics[id].Topic, part)
+			}
+			if err != nil {
+				f.fail(id, part, err)
+				all = false
+			}
+		}
+	}
+	return topics, all
+}
+
+// start returns the offsets at which the group begins to read a topic. It implements queue.ShareStart.
+func (f *shareFetch) start(ctx context.Context, t *topic.Topic) (starts []int64, _ logstore.Condition, err error) {
+	groups, name := f.server.opts.Groups, f.session.key.group
+	if err := f.server.catchUp(ctx); err != nil {
+		return nil, logstore.Condition{}, err
+	}
+	exists, err := groups.IsShareGroup(f.conn.namespace, name)
+	terms := groups.ShareTerms(f.conn.namespace, name)
+	for i := 0; i < len(t.Shards) && err == nil; i++ {
+		var first, start int64
+		first, start, err = f.server.opts.Store.Bounds(t.Shards[i])
+		if terms.Earliest {
+			start = first
+		} else if err == nil && !terms.Since.IsZero() {
+			offset, _, found, e := f.server.opts.Store.OffsetByTime(ctx, t.Shards[i], terms.Since.UnixMilli())
+			if err = e; found {
+				start = offset
+			}
+		}
+		starts = append(starts, start)
+	}
+	return starts, exists, err
+}
+
+// redirect refuses all partitions, and names their next leaders.
+func (f *shareFetch) redirect(to *layout) {
+	f.nodes = to
+	for id, parts := range f.parts {
+		for part := range parts {
+			f.fail(id, part, &wishError{codeNotLeaderOrFollower, errDrain.Error()})
+			leader := &f.result(id, part).CurrentLeader
+			leader.LeaderID, leader.LeaderEpoch = to.leader(id, part), to.epoch
+		}
+	}
+}
+
+// answer responds. lost says why the acknowledgements are not known to be durable.
+func (f *shareFetch) answer(lost error) {
+	resp := f.req.ResponseKind().(*kmsg.ShareFetchResponse)
+	resp.AcquisitionLockTimeoutMillis = int32(f.terms.Lock.Milliseconds())
+	for _, key := range f.acked {
+		r := f.results[key]
+		r.AcknowledgeErrorCode, r.AcknowledgeErrorMessage = shareCode(lost), errorMessage(lost)
+	}
+	byTopic := map[topic.ID][]kmsg.ShareFetchResponseTopicPartition{}
+	for key, r := range f.results {
+		byTopic[key.id] = append(byTopic[key.id], *r)
+	}
+	for id, parts := range byTopic {
+		resp.Topics = append(resp.Topics, kmsg.ShareFetchResponseTopic{TopicID: id, Partitions: parts})
+	}
+	for i := 0; f.nodes != nil && i < len(f.nodes.brokers); i++ {
+		b := f.nodes.brokers[i]
+		resp.NodeEndpoints = append(resp.NodeEndpoints, kmsg.ShareFetchResponseNodeEndpoint{NodeID: b.ID, Host: b.Host, Port: b.Port, Rack: textOrNull(b.Rack)})
+	}
+	f.respond(resp)
+}

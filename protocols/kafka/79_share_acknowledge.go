@@ -1,0 +1,102 @@
+package kafka
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/polylog-broker/polylog/viewlayer/queue"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// ShareAcknowledge (79): v1 and v2 (KIP-932). v2 can renew a lock (KIP-1222).
+
+type ackBatch = kmsg.ShareAcknowledgeRequestTopicPartitionAcknowledgementBatch
+
+// verdicts are by Kafka's type of acknowledgement. Type 0 says that an offset has no record. Only
+// offsets with records are acquired here, so it rejects a record that the client could not read.
+var verdicts = [...]queue.Verdict{queue.Reject, queue.Accept, queue.Release, queue.Reject, queue.Renew}
+
+// shareAcknowledge settles, releases or renews records, and answers once that is durable.
+func (c *call) shareAcknowledge() {
+	req := c.req.(*kmsg.ShareAcknowledgeRequest)
+	resp := req.ResponseKind().(*kmsg.ShareAcknowledgeResponse)
+	if req.ShareSessionEpoch == openingEpoch {
+		c.respondWith(refusal{codeInvalidShareSessionEpoch, "only ShareFetch opens a share session"})
+		return
+	}
+	s, err := c.shareSession(text(req.GroupID), text(req.MemberID), req.ShareSessionEpoch)
+	if err != nil {
+		c.refuseWith(err)
+		return
+	}
+	lock := c.server.opts.Groups.ShareTerms(c.conn.namespace, s.key.group).Lock
+	resp.AcquisitionLockTimeoutMillis = int32(lock.Milliseconds())
+	var errs []error
+	for _, t := range req.Topics {
+		for _, p := range t.Partitions {
+			errs = append(errs, c.acknowledge(s, t.TopicID, p.Partition, p.AcknowledgementBatches, req.IsRenewAck, lock))
+		}
+	}
+	if req.ShareSessionEpoch == closingEpoch {
+		c.conn.closeShareSession(s, queue.ChannelClosed)
+	}
+	c.server.durable.awaitAll(func(lost error) {
+		for _, t := range req.Topics {
+			out := kmsg.ShareAcknowledgeResponseTopic{TopicID: t.TopicID}
+			for _, p := range t.Partitions {
+				err := cmp.Or(errs[0], lost)
+				out.Partitions = append(out.Partitions, kmsg.ShareAcknowledgeResponseTopicPartition{
+					Partition: p.Partition, ErrorCode: shareCode(err), ErrorMessage: errorMessage(err),
+					CurrentLeader: kmsg.ShareAcknowledgeResponseTopicPartitionCurrentLeader{LeaderID: -1, LeaderEpoch: -1},
+				})
+				errs = errs[1:]
+			}
+			resp.Topics = append(resp.Topics, out)
+		}
+		c.respond(resp)
+	})
+}
+
+// acknowledge applies the acknowledgements for one partition.
+func (c *call) acknowledge(s *shareSession, id topic.ID, part int32, batches []ackBatch, mayRenew bool, lock time.Duration) error {
+	t, err := c.conn.sharedTopic(s.key.group, id)
+	if err == nil {
+		_, err = partition(t, part)
+	}
+	if err != nil {
+		return err
+	}
+	acks := make([]queue.Acknowledgement, len(batches))
+	for i, b := range batches {
+		types := int64(len(b.AcknowledgeTypes))
+		if b.FirstOffset < 0 || b.LastOffset < b.FirstOffset || i > 0 && b.FirstOffset <= batches[i-1].LastOffset {
+			return &wishError{codeInvalidRequest, "the ranges of acknowledgements must ascend, and must not overlap"}
+		}
+		if types != 1 && types-1 != b.LastOffset-b.FirstOffset {
+			return &wishError{codeInvalidRequest, "a range of acknowledgements must have one type, or one for each offset"}
+		}
+		acks[i] = queue.Acknowledgement{First: b.FirstOffset, Last: b.LastOffset, Verdicts: make([]queue.Verdict, types)}
+		for j, kind := range b.AcknowledgeTypes {
+			if kind < 0 || int(kind) >= len(verdicts) || verdicts[kind] == queue.Renew && !mayRenew {
+				return &wishError{codeInvalidRequest, "the type of an acknowledgement must be 0 to 3, or 4 in a request that renews"}
+			}
+			acks[i].Verdicts[j] = verdicts[kind]
+		}
+	}
+	ctx, cancel := c.commitContext()
+	defer cancel()
+	return s.Acknowledge(ctx, id, part, acks, lock)
+}
+
+// shareCode is code for a partition of a share session. Clients end on a code that they do not expect
+// there, so the failures that pass get one that they retry.
+func shareCode(err error) int16 {
+	switch code := code(err); code {
+	case codeNotEnoughReplicas, codeRequestTimedOut, codeCoordinatorNotAvailable:
+		return codeNotLeaderOrFollower
+	default:
+		return code
+	}
+}

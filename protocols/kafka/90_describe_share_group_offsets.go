@@ -1,0 +1,82 @@
+package kafka
+
+import (
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// DescribeShareGroupOffsets (90): v0 and v1 (KIP-932). v1 tells the lag (KIP-1226).
+
+// describeShareGroupOffsets tells how far share groups have settled their partitions.
+func (c *call) describeShareGroupOffsets() {
+	req := c.req.(*kmsg.DescribeShareGroupOffsetsRequest)
+	resp := req.ResponseKind().(*kmsg.DescribeShareGroupOffsetsResponse)
+	c.conn.work.Go(func() {
+		seen := map[string]bool{}
+		for _, g := range req.Groups {
+			if seen[g.GroupID] {
+				continue // a short request would have a long answer
+			}
+			seen[g.GroupID] = true
+			out := kmsg.DescribeShareGroupOffsetsResponseGroup{GroupID: g.GroupID}
+			positions, err := c.sharePositions(g.GroupID)
+			if out.ErrorCode, out.ErrorMessage = c.coordinatorCode(err, 0), errorMessage(err); err == nil {
+				out.Topics = c.describePositions(g.Topics, positions)
+			}
+			resp.Groups = append(resp.Groups, out)
+		}
+		c.respond(resp)
+	})
+}
+
+// sharePositions returns none for a name that is no share group's.
+func (c *call) sharePositions(name string) (map[topic.ID][]queue.SharePosition, error) {
+	if err := c.conn.allowShareGroup(access.Describe, name); err != nil {
+		return nil, err
+	}
+	ctx, cancel := c.commitContext()
+	defer cancel()
+	if err := c.server.catchUp(ctx); err != nil {
+		return nil, err
+	}
+	if _, err := c.server.opts.Groups.IsShareGroup(c.conn.namespace, name); code(err) == codeGroupIDNotFound {
+		return nil, nil
+	}
+	return c.server.opts.Queues.SharePositions(ctx, c.conn.namespace, name)
+}
+
+// describePositions answers for the partitions that are asked for; nil asks for all.
+func (c *call) describePositions(asked []kmsg.DescribeShareGroupOffsetsRequestGroupTopic, positions map[topic.ID][]queue.SharePosition) (topics []kmsg.DescribeShareGroupOffsetsResponseGroupTopic) {
+	if asked == nil {
+		for id, parts := range positions {
+			if t, err := c.server.opts.Topics.FindID(id); err == nil && c.conn.sees(t) {
+				all := kmsg.DescribeShareGroupOffsetsRequestGroupTopic{Topic: topic.KafkaName(t.Name)}
+				for part := range parts {
+					all.Partitions = append(all.Partitions, int32(part))
+				}
+				asked = append(asked, all)
+			}
+		}
+	}
+	for _, in := range asked {
+		out := kmsg.DescribeShareGroupOffsetsResponseGroupTopic{Topic: in.Topic}
+		t, err := c.conn.find(access.Describe, in.Topic)
+		if err == nil {
+			out.TopicID = t.ID
+		}
+		for _, part := range in.Partitions {
+			p := kmsg.DescribeShareGroupOffsetsResponseGroupTopicPartition{Partition: part, StartOffset: -1, Lag: -1}
+			if known := positions[out.TopicID]; part >= 0 && int(part) < len(known) {
+				p.StartOffset, p.Lag = known[part].Start, known[part].Lag
+			} else if isDenied(err) { // a topic that does not exist just has no offsets
+				p.ErrorCode, p.ErrorMessage = code(err), errorMessage(err)
+			}
+			out.Partitions = append(out.Partitions, p)
+		}
+		topics = append(topics, out)
+	}
+	return topics
+}

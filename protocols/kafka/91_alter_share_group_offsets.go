@@ -1,0 +1,65 @@
+package kafka
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/access"
+)
+
+// AlterShareGroupOffsets (91): v0 (KIP-932).
+
+// alterShareGroupOffsets makes a share group without members read from other offsets.
+func (c *call) alterShareGroupOffsets() {
+	req := c.req.(*kmsg.AlterShareGroupOffsetsRequest)
+	resp := req.ResponseKind().(*kmsg.AlterShareGroupOffsetsResponse)
+	c.changeShareGroup(resp, func(ctx context.Context) error {
+		for _, in := range req.Topics {
+			out, starts := kmsg.AlterShareGroupOffsetsResponseTopic{Topic: in.Topic}, map[int]int64{}
+			t, refused := c.conn.find(access.Read, in.Topic)
+			errs := make([]error, len(in.Partitions))
+			for i := 0; refused == nil && i < len(errs); i++ {
+				if _, errs[i] = partition(t, in.Partitions[i].Partition); errs[i] == nil {
+					starts[int(in.Partitions[i].Partition)] = in.Partitions[i].StartOffset
+				}
+			}
+			if len(starts) > 0 {
+				out.TopicID = t.ID
+				err := c.server.opts.Groups.ChangeShareGroup(ctx, c.conn.namespace, req.GroupID, func() (txn logstore.Txn, _ error) {
+					txn, refused = c.server.opts.Queues.RestartingShare(ctx, t, req.GroupID, starts)
+					return txn, refused
+				})
+				if err != nil && refused == nil {
+					return err
+				}
+			}
+			for i, p := range in.Partitions {
+				err := cmp.Or(errs[i], refused)
+				out.Partitions = append(out.Partitions, kmsg.AlterShareGroupOffsetsResponseTopicPartition{Partition: p.Partition, ErrorCode: code(err), ErrorMessage: errorMessage(err)})
+			}
+			resp.Topics = append(resp.Topics, out)
+		}
+		return nil
+	})
+}
+
+// changeShareGroup runs change beside the connection, once this node has caught up. It responds with
+// resp, or refuses the whole request with change's error.
+func (c *call) changeShareGroup(resp kmsg.Response, change func(context.Context) error) {
+	c.conn.work.Go(func() {
+		ctx, cancel := c.commitContext()
+		defer cancel()
+		err := c.server.catchUp(ctx)
+		if err == nil {
+			err = change(ctx)
+		}
+		if err != nil {
+			c.respondWith(refusal{c.coordinatorCode(err, 0), *errorMessage(err)})
+			return
+		}
+		c.respond(resp)
+	})
+}

@@ -1,0 +1,34 @@
+package kafka
+
+import (
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// groupConfigs returns the settings of a group, which need not exist.
+func (c *call) groupConfigs(name string) (all []config, err error) {
+	if err := c.conn.allowGroup(access.Describe, name); err != nil {
+		return nil, err
+	}
+	settings, err := c.server.opts.Groups.Settings(c.conn.namespace, name)
+	for _, s := range settings {
+		cf := config{name: s.Name, value: s.Value, kind: kmsg.ConfigTypeString, ofGroup: true, set: s.IsSet, about: s.About}
+		if s.IsNumber {
+			cf.kind = kmsg.ConfigTypeInt
+		}
+		all = append(all, cf)
+	}
+	return all, err
+}
+
+func (c *connection) alterGroup(name string, changes []topic.Change, how alteration) error {
+	if err := c.allowGroup(access.Alter, name); err != nil {
+		return err
+	}
+	if how.validateOnly {
+		return c.server.opts.Groups.CheckSettings(changes)
+	}
+	return c.server.opts.Groups.Alter(c.ctx, c.namespace, name, changes, how.replace)
+}

@@ -1,0 +1,201 @@
+package kafka
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"sync"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// A share session holds what one member of a share group has acquired at this node (KIP-932). Its
+// requests are numbered, and may come by any connection of the same user. It ends with the
+// connection that opened it, and its records are then available to others at once.
+
+const (
+	openingEpoch = 0
+	closingEpoch = -1
+
+	shareSessionsMax = 64 // of a connection; clients have one
+	sharePartsMax    = 100_000
+	memberIDMax      = 256
+)
+
+// onShareGroup needs a right on the group that the request names in its field GroupID.
+func onShareGroup(right access.Right) need {
+	return func(c *call) error {
+		var name string
+		switch req := c.req.(type) {
+		case *kmsg.ShareFetchRequest:
+			name = text(req.GroupID)
+		case *kmsg.ShareAcknowledgeRequest:
+			name = text(req.GroupID)
+		default:
+			name = c.field("GroupID")
+		}
+		return c.conn.allowShareGroup(right, name)
+	}
+}
+
+// allowShareGroup is allowGroup, and also refuses if this broker has no queues to serve it with.
+func (c *connection) allowShareGroup(right access.Right, name string) error {
+	err := c.allowGroup(right, name)
+	if err == nil && c.server.opts.Queues == nil {
+		return &wishError{codeUnsupportedVersion, "this broker serves no share groups"}
+	}
+	return err
+}
+
+type shareKey struct {
+	account       account
+	group, member string
+}
+
+type shareSession struct {
+	*queue.ShareSession
+	key shareKey
+
+	// shareSessions.mu guards these.
+	conn   *connection
+	unbind context.CancelFunc // stops waiting for the end of conn
+	next   int32              // the epoch of the next request
+	// parts are the partitions that the session fetches. A change replaces the maps, so a fetch may
+	// keep them.
+	parts map[topic.ID]map[int32]bool
+}
+
+// shareSessions are the sessions of a server. The zero value has none.
+type shareSessions struct {
+	mu     sync.Mutex
+	byKey  map[shareKey]*shareSession
+	counts map[*connection]int
+}
+
+// shareSession returns the session of a request. One with closingEpoch is no longer found afterwards.
+func (c *call) shareSession(group, member string, epoch int32) (*shareSession, error) {
+	if group == "" || member == "" || len(member) > memberIDMax {
+		return nil, &wishError{codeInvalidRequest, fmt.Sprintf("the request must name a group, and a member id of at most %d bytes", memberIDMax)}
+	}
+	all, key := &c.server.shares, shareKey{c.conn.account, group, member}
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	s := all.byKey[key]
+	switch {
+	case epoch == openingEpoch:
+		return all.open(c.conn, key)
+	case s == nil:
+		return nil, &wishError{codeShareSessionNotFound, "the member has no share session at this broker"}
+	case epoch == closingEpoch:
+		all.forget(s)
+	case epoch != s.next:
+		return nil, &wishError{codeInvalidShareSessionEpoch, fmt.Sprintf("the share session expects epoch %d, not %d", s.next, epoch)}
+	default:
+		s.next = s.next%math.MaxInt32 + 1
+	}
+	return s, nil
+}
+
+// open begins a session. If the member has one, that begins again and keeps its records.
+func (all *shareSessions) open(c *connection, key shareKey) (*shareSession, error) {
+	s := all.byKey[key]
+	if all.counts[c] >= shareSessionsMax && (s == nil || s.conn != c) {
+		return nil, &wishError{codeShareSessionLimitReached, fmt.Sprintf("a connection may have %d share sessions", shareSessionsMax)}
+	}
+	if s != nil {
+		all.forget(s)
+	} else {
+		name := fmt.Sprintf("kafka %s, member %s of share group %.200s", c.remote, key.member, key.group)
+		s = &shareSession{ShareSession: c.server.opts.Queues.OpenShareSession(key.group, name), key: key}
+	}
+	if all.byKey == nil {
+		all.byKey, all.counts = map[shareKey]*shareSession{}, map[*connection]int{}
+	}
+	bound, unbind := context.WithCancel(c.ctx)
+	s.conn, s.unbind, s.next, s.parts = c, unbind, 1, nil
+	all.byKey[key] = s
+	all.counts[c]++
+	c.work.Go(func() {
+		if <-bound.Done(); c.ctx.Err() != nil && all.forgetIfBound(s, c) {
+			c.closeShareSession(s, queue.ConnectionLost)
+		}
+	})
+	return s, nil
+}
+
+func (all *shareSessions) forget(s *shareSession) {
+	delete(all.byKey, s.key)
+	if all.counts[s.conn]--; all.counts[s.conn] == 0 {
+		delete(all.counts, s.conn)
+	}
+	s.unbind()
+	s.conn = nil
+}
+
+func (all *shareSessions) forgetIfBound(s *shareSession, c *connection) bool {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	bound := s.conn == c
+	if bound {
+		all.forget(s)
+	}
+	return bound
+}
+
+// closeShareSession releases the records of a session that was forgotten.
+func (c *connection) closeShareSession(s *shareSession, why queue.Why) {
+	if c.isDraining() {
+		why = queue.BrokerClosed
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), commitPatience)
+	defer cancel()
+	s.Close(ctx, why) //nolint:errcheck // the sweep of the queues repeats what fails
+}
+
+// change adds partitions to a session and removes others, and returns those that it has then.
+func (all *shareSessions) change(s *shareSession, wanted map[fetchKey]bool) (map[topic.ID]map[int32]bool, error) {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	same := true
+	for key, in := range wanted {
+		same = same && s.parts[key.id][key.partition] == in
+	}
+	if same {
+		return s.parts, nil
+	}
+	for id, parts := range s.parts {
+		for part := range parts {
+			key := fetchKey{id: id, partition: part}
+			if _, named := wanted[key]; !named {
+				wanted[key] = true
+			}
+		}
+	}
+	if len(wanted) > sharePartsMax {
+		return nil, &wishError{codeInvalidRequest, fmt.Sprintf("a share session may have %d partitions", sharePartsMax)}
+	}
+	s.parts = map[topic.ID]map[int32]bool{}
+	for key, in := range wanted {
+		if in && s.parts[key.id] == nil {
+			s.parts[key.id] = map[int32]bool{}
+		}
+		if in {
+			s.parts[key.id][key.partition] = true
+		}
+	}
+	return s.parts, nil
+}
+
+// sharedTopic finds a topic that the client may read with a share group. The group with the name of
+// a queue removes its messages, and so needs the right that an AMQP consumer needs.
+func (c *connection) sharedTopic(group string, id topic.ID) (*topic.Topic, error) {
+	t, err := c.findID(access.Read, id)
+	if err == nil && queue.Competes(t, group) {
+		return c.admit(access.Consume, t)
+	}
+	return t, err
+}
