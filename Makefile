@@ -57,12 +57,13 @@ ci: ## run .ci/run, all that must pass before a change is taken, on a fresh clon
 fuzz: ## run each fuzz target for FUZZTIME (default: 5s)
 	FUZZTIME=$(FUZZTIME) scripts/fuzz.sh
 
-lint: ## gofmt, go vet, staticcheck and apidiff; build and vet for PLATFORMS (default: macOS, FreeBSD and Linux)
+lint: ## gofmt, go vet, staticcheck, apidiff, and tsc and Biome for the page; build and vet for PLATFORMS (default: macOS, FreeBSD and Linux)
 	@unformatted=$$(gofmt -l .); if [ -n "$$unformatted" ]; then printf 'not formatted, run gofmt -w on:\n%s\n' "$$unformatted"; exit 1; fi
 	go vet ./...
 	go tool staticcheck ./...
 	go tool staticcheck -tags portable $(PORTABLE)
 	scripts/apidiff.sh
+	scripts/page.sh
 	go -C e2e/clients/watermill vet ./...
 	@for platform in $(PLATFORMS); do \
 		echo "go build and go vet for $$platform"; \
@@ -77,10 +78,11 @@ bench: build ## measure the log on this machine: bin/polylog bench log ARGS
 demo: ## send messages between AMQP, Kafka and MQTT, and see that every number adds up
 	go run ./e2e/demo $(ARGS)
 
-conformance: ## install clients in other languages and run them against the broker
+conformance: ## install clients in other languages and a browser, and run them against the broker
 	scripts/clients.sh
 	go run ./e2e/clients $(ARGS)
 	$(if $(ARGS),,go run ./e2e/manual)
+	$(if $(ARGS),,scripts/page.sh browser && go run ./e2e/page)
 	$(if $(ARGS),,go test -count=1 -vet=off ./e2e/groups -all-clients)
 
 peers: ## install RabbitMQ, Apache Kafka and Mosquitto and run the same clients against them

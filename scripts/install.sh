@@ -1,4 +1,4 @@
-# Read by clients.sh and peers.sh (bash): installs Debian packages that are missing, and what a list names into a folder when the list has changed.
+# Read by clients.sh, page.sh and peers.sh (bash): installs Debian packages that are missing, and what a list names into a folder when the list has changed.
 
 # have_all COMMAND...: whether all are there.
 have_all() {
@@ -52,6 +52,14 @@ install_list() {
 	rm -rf "$into"
 	mkdir -p "${into%/*}"
 	ln -s "$kept" "$into"
+}
+
+# install_node WHO PACKAGE-LOCK FOLDER
+install_node() { install_list "$1" fill_with_node "$2" "$3"; }
+
+fill_with_node() {
+	cp "${1%/*}/package.json" "$1" "$2"
+	npm ci --prefix "$2" --include=dev --silent --no-audit --no-fund
 }
 
 # install_jars WHO POM FOLDER

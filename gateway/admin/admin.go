@@ -1,4 +1,4 @@
-// Package admin is the HTTP side of a broker: a first page, /metrics for Prometheus, /healthz and
+// Package admin is the HTTP side of a broker: the web page, /metrics for Prometheus, /healthz and
 // /readyz for a supervisor, and optional profiles.
 //
 // The number of connections and the time of each are bounded. /api/ needs a login, and /queue/,
@@ -17,6 +17,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/polylog-broker/polylog/gateway/internal/page"
 	"github.com/polylog-broker/polylog/logstore/logging"
 )
 
@@ -67,7 +68,7 @@ const (
 // Start serves on the listener until Close.
 func Start(ln net.Listener, o Options) *Server {
 	mux := http.NewServeMux()
-	mux.Handle("GET /{$}", bounded(writeTimeout, index(o)))
+	page.Handle(mux, bounded(writeTimeout, index(o)))
 	mux.Handle("GET /metrics", bounded(writeTimeout, o.Metrics.ServeHTTP))
 	mux.Handle("GET /healthz", bounded(writeTimeout, answer(o.Health)))
 	mux.Handle("GET /readyz", bounded(writeTimeout, answer(o.Ready)))

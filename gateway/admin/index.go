@@ -25,11 +25,11 @@ th { padding-right: 2rem; text-align: left }
 </style>
 <h1>Polylog</h1>
 <p>A message broker that serves AMQP 0-9-1, Kafka and MQTT from one log.
-This port serves metrics, health checks and RabbitMQ's management API. It has no management pages.</p>
+This port serves metrics, health checks and RabbitMQ's management API. A browser gets the web page here.</p>
 <table>
 `
 
-// index serves the first page. Visitors may expect RabbitMQ's management interface on this port.
+// index serves the first page to clients that are no browser.
 func index(o Options) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		var rows strings.Builder

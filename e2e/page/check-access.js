@@ -1,0 +1,55 @@
+const amqplib = require('amqplib')
+const { AMQP, equal, fails } = require('../clients/node/checks')
+const { amqp, api, fill } = require('./broker')
+const { scene } = require('./scene')
+
+const connect = async login => (await amqplib.connect(`amqp://${login}@${AMQP}/`)).close()
+
+scene('a user is created, gets and loses permissions, changes its password, and is deleted', async tab => {
+  await tab.go('users')
+  await tab.press('New user')
+  await tab.submit('Create', { Name: 'app', Password: 'first', Tags: 'management' })
+  await tab.press('Grant', tab.card('Permissions'))
+  await tab.submit('Grant', { Configure: '', Read: '^app' })
+  await tab.sees('/ nothing .* ^app', tab.card('Permissions'))
+  await connect('app:first')
+  await tab.press('Grant', tab.card('Topic permissions'))
+  await tab.submit('Grant', { Write: '^app\\.' })
+  await tab.sees('amq.topic ^app\\.', tab.card('Topic permissions'))
+
+  await tab.press('Change', tab.main.locator('.heading'))
+  await tab.submit('Save', { 'New password': 'second' })
+  await connect('app:second')
+  for (const title of ['Topic permissions', 'Permissions']) {
+    await tab.press('Revoke', tab.card(title))
+    await tab.submit('Revoke')
+  }
+  await tab.sees(/no permission in any vhost.*All routing keys are allowed/)
+  await fails(connect('app:second'))
+
+  await tab.go('users')
+  await tab.press('New user')
+  await fails(tab.submit('Create', { Name: 'app' }))
+  await tab.go('users', 'app')
+  await tab.sees('management')
+  await tab.press('Delete')
+  await tab.submit('Delete')
+  equal(await api('GET', ['users', 'app']), undefined, 'the user')
+})
+
+scene('a vhost is created, narrows the lists, and is deleted only by its name', async tab => {
+  await tab.go('vhosts')
+  await tab.press('New vhost')
+  await tab.submit('Create', { Name: 'team/a' })
+  await fill(await amqp('checks', 'team/a'), 'theirs', ['a', 'b'])
+  await tab.go('topics')
+  await tab.fill({ Vhost: { choose: 'team/a' } }, tab.main)
+  await tab.sees(/^theirs queue[^a-z]*$/, tab.main.locator('tbody'))
+
+  await tab.go('vhosts')
+  await tab.press('Delete', tab.row('team/a'))
+  await tab.sees('1 topic with 2 unsettled messages', tab.dialog)
+  await fails(tab.submit('Delete', { 'Type its name to confirm': 'team' }))
+  await tab.submit('Delete', { 'Type its name to confirm': 'team/a' })
+  equal(await api('GET', ['vhosts', 'team/a']), undefined, 'the vhost')
+})

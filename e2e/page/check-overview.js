@@ -1,0 +1,56 @@
+const { execFileSync } = require('node:child_process')
+const { check, equal } = require('../clients/node/checks')
+const { amqp, depth, fill, kafka, mqtt, stage } = require('./broker')
+const { Tab } = require('./browser')
+const { scene } = require('./scene')
+
+scene('the commands that an empty broker shows send a message with each protocol', async tab => {
+  await tab.sees('The broker is empty')
+  for (const commands of await tab.main.locator('.way pre').allInnerTexts()) execFileSync('sh', ['-ec', commands])
+  equal(await depth(await amqp(), 'hello'), 3, 'the number of messages')
+  await tab.go('topics', '/', 'hello', 'messages')
+  for (const protocol of ['AMQP', 'Kafka', 'MQTT']) await tab.sees(`from ${protocol}`)
+})
+
+scene('the overview plots the traffic of each protocol, and names the longest queue', async tab => {
+  const [channel, producer, device] = await Promise.all([amqp(), kafka('producer'), mqtt('busy')])
+  await fill(channel, 'busy', ['first'])
+  await tab.go('')
+  let sending = true
+  const traffic = (async () => {
+    while (sending) {
+      await fill(channel, 'busy', ['by AMQP'])
+      await producer.send({ topic: 'busy', messages: [{ value: 'by Kafka' }] })
+      await device.publishAsync('busy/x', 'by MQTT', { qos: 1 })
+      await new Promise(resolve => setTimeout(resolve, 250))
+    }
+  })()
+  try {
+    for (const protocol of ['AMQP', 'Kafka', 'MQTT']) await tab.seesSoon(/[1-9][\d.]*\/s in/, tab.card(protocol))
+    await tab.seesSoon('busy', tab.card('Longest queues'))
+  } finally {
+    sending = false
+    await traffic
+  }
+  await tab.sees(/[\d.]+ [KMG]iB used/, tab.card('Memory'))
+  await tab.sees('a single node', tab.card('Nodes'))
+})
+
+let cluster
+
+check('the overview says how many failures a cluster can bear', async () => {
+  cluster = await (await Tab.open(`http://${await stage('cluster/start')}/`)).logIn()
+  await cluster.seesSoon('bears 1 failure')
+})
+
+check('the overview tells of a node that a cluster has lost', async () => {
+  try {
+    await stage('cluster/stop-n3')
+    await cluster.seesSoon(/bears no failure.*n3 down/, cluster.card('Nodes'))
+    await cluster.seesSoon('n3', cluster.main.locator('.notice'))
+    equal(cluster.mishaps, [], 'what the browser reported')
+  } finally {
+    await cluster?.close()
+    await stage('cluster/close')
+  }
+})

@@ -1,0 +1,59 @@
+// The command page checks the web page in headless Chromium, against a real broker and real clients:
+// `make conformance` calls it. `scripts/clients.sh` and `scripts/page.sh browser` install what it needs.
+//
+//	go run ./e2e/page [WORD...]    the checks, or those whose names contain a word
+//	go run ./e2e/page -shots DIR   a picture of each view: empty and busy, wide and narrow, light and dark
+//	go run ./e2e/page -scale       how long each view takes with 100,000 queues and 10,000 connections
+//
+// The checks are JavaScript: start at checks.js. This program starts the brokers for them.
+package main
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+
+	"github.com/polylog-broker/polylog/e2e/harness"
+)
+
+func main() {
+	shots := flag.String("shots", "", "write pictures of the views into this folder")
+	scale := flag.Bool("scale", false, "measure the views of a large broker")
+	flag.Parse()
+	script, args := "checks.js", flag.Args()
+	if *shots != "" {
+		script, args = "shots.js", append([]string{*shots}, args...)
+	} else if *scale {
+		script = "scale.js"
+	}
+	if err := run(script, args); err != nil {
+		fmt.Println("FAIL  the web page:", err)
+		os.Exit(1)
+	}
+}
+
+func run(script string, args []string) (err error) {
+	root, err := harness.Root()
+	if err != nil {
+		return err
+	}
+	broker, err := harness.Launch(harness.Options{Alone: true, Args: []string{"--set", "group.initial_delay=0s"}})
+	if err != nil {
+		return err
+	}
+	s := &stage{broker: broker}
+	defer func() { err = errors.Join(err, s.close()) }()
+	server := httptest.NewServer(s.routes())
+	defer server.Close()
+
+	modules := func(folder string) string { return filepath.Join(root, "bin/clients", folder, "node_modules") }
+	node := exec.Command("node", append([]string{filepath.Join(root, "e2e/page", script)}, args...)...)
+	node.Stdout, node.Stderr = os.Stdout, os.Stderr
+	node.Env = append(os.Environ(), "NODE_PATH="+modules("node")+":"+modules("page"), "STAGE_URL="+server.URL,
+		"HTTP_ADDRESS="+broker.HTTP, "AMQP_ADDRESS="+broker.AMQP, "KAFKA_ADDRESS="+broker.Kafka, "MQTT_ADDRESS="+broker.MQTT)
+	return node.Run()
+}

@@ -1,0 +1,57 @@
+// Measures how long each view of a large broker takes to show, and what an open view costs the broker.
+// Arguments: the numbers of queues and of connections.
+const { amqp, api, fill, mqtt, numbered, stage } = require('./broker')
+const { Tab } = require('./browser')
+
+const [queues = 100_000, connections = 10_000] = process.argv.slice(2).map(Number)
+const watchedSeconds = 30
+
+/** Returns the share of a core, in percent, that the broker uses from now on. */
+async function load() {
+  const before = await stage('usage')
+  await new Promise(resolve => setTimeout(resolve, watchedSeconds * 1000))
+  return ((await stage('usage')).Processor - before.Processor) / 1e7 / watchedSeconds
+}
+
+async function main() {
+  await api('POST', ['definitions', '/'], { queues: numbered(queues, 'q').map(name => ({ name, durable: true })) })
+  await fill(await amqp(), 'q7', numbered(1000))
+  const devices = numbered(connections, 'device-')
+  while (devices.length > 0) await Promise.all(devices.splice(0, 100).map(id => mqtt(id, { keepalive: 0 })))
+
+  console.log(
+    `${queues} queues, ${connections} connections. Without a page the broker uses ${(await load()).toFixed(1)} % of a core.`,
+  )
+  const tab = await Tab.open()
+  const timed = async (what, step) => {
+    const began = Date.now()
+    await step()
+    console.log(`${String(Date.now() - began).padStart(6)} ms  ${what}`)
+  }
+  await timed('the login', () => tab.logIn())
+  for (const parts of [
+    [''],
+    ['topics'],
+    ['topics', { filter: 'q77' }],
+    ['topics', { sort: 'ready', reverse: true }],
+    ['topics', '/', 'q7'],
+    ['topics', '/', 'q7', 'messages'],
+    ['failed'],
+    ['failed', 'retrying'],
+    ['exchanges'],
+    ['exchanges', '/', 'amq.default'],
+    ['groups'],
+    ['clients'],
+    ['clients', { sort: 'recv_oct' }],
+    ['sessions'],
+    ['vhosts'],
+  ]) {
+    await timed(JSON.stringify(parts), () => tab.go(...parts))
+  }
+  for (const view of ['', 'topics', 'clients']) {
+    await tab.go(view)
+    console.log(`With #/${view} open it uses ${(await load()).toFixed(1)} %.`)
+  }
+}
+
+void main().then(() => process.exit())

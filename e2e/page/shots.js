@@ -1,0 +1,157 @@
+// Takes a picture of each view, first of an empty broker and then of a shop at work, and fails if a
+// view is wider than a phone. Arguments: the folder, and words of which a picture's name must have one.
+const { amqp, api, commit, fill, kafka, lasting, mqtt, take } = require('./broker')
+const { Tab } = require('./browser')
+
+const [folder, ...wanted] = process.argv.slice(2)
+const sizes = { wide: { width: 1280, height: 800 }, narrow: { width: 390, height: 780 } }
+const lists = [
+  'topics',
+  'failed',
+  'exchanges',
+  'groups',
+  'clients',
+  'sessions',
+  'retained',
+  'policies',
+  'users',
+  'vhosts',
+]
+const pause = ms => new Promise(resolve => setTimeout(resolve, ms))
+
+async function shoot({ page }, name) {
+  for (const [size, viewport] of Object.entries(sizes)) {
+    for (const colorScheme of ['light', 'dark']) {
+      const file = `${name}-${size}-${colorScheme}.png`
+      if (wanted.length > 0 && !wanted.some(word => file.includes(word))) continue
+      await page.setViewportSize(viewport)
+      await page.emulateMedia({ colorScheme })
+      await page.screenshot({ path: `${folder}/${file}`, fullPage: !/dialog|messages/.test(name) })
+      if (await page.evaluate(() => document.documentElement.scrollWidth > innerWidth)) {
+        console.log(`FAIL ${file} is wider than the window`)
+        process.exitCode = 1
+      }
+    }
+  }
+  await page.setViewportSize(sizes.wide)
+}
+
+async function tour(tab, prefix, views) {
+  for (const [name, ...parts] of [...lists.map(list => [list, list]), ...views, ['overview', '']]) {
+    await tab.go(...parts)
+    if (name === 'messages') await tab.sees('records read')
+    await shoot(tab, `${prefix}-${name}`)
+  }
+}
+
+const order = id =>
+  JSON.stringify({ id, customer: `c-${(id * 37) % 900}`, total: (id % 170) + 9.5, items: ['book', 'lamp'] })
+const orders = (from, n) => Array.from({ length: n }, (_, i) => order(from + i))
+
+/** Queues with a backlog, consumers, groups, a session, dead letters and a policy. */
+async function buildShop() {
+  const [channel, admin, display] = await Promise.all([
+    amqp('shop'),
+    kafka('admin', 'billing'),
+    mqtt('dashboard', lasting),
+  ])
+  const toDead = { 'x-dead-letter-exchange': '', 'x-dead-letter-routing-key': 'dead' }
+  const kept = { ...toDead, 'x-ack-policy': 'retain', 'x-delayed-retry-type': 'all', 'x-delayed-retry-min': 900_000 }
+  await fill(channel, 'dead', [])
+  await fill(channel, 'mail', orders(1, 31), { ...toDead, 'x-message-ttl': 1 })
+  await fill(channel, 'invoices', orders(1, 12))
+  await fill(channel, 'orders', orders(1, 700), kept)
+  await display.subscribeAsync('orders/#', { qos: 1 })
+  await display.endAsync()
+  await fill(channel, 'orders', orders(701, 1700), kept)
+  for (let i = 0; i < 1160; i++) {
+    const message = await take(channel, 'orders')
+    if (i % 200 === 7) channel.reject(message, false)
+    else if (i > 1000 && i % 6 === 0) channel.reject(message, true)
+    else channel.ack(message)
+  }
+  for (const name of ['packer-1', 'packer-2']) {
+    const worker = await amqp(name)
+    await worker.prefetch(70)
+    await worker.consume('orders', () => {}, { consumerTag: name })
+  }
+  await commit(admin, 'billing', 'orders', 1850)
+  await commit(admin, 'audit', 'orders', 2400)
+  await admin.createTopics({ topics: [{ topic: 'clicks', numPartitions: 3 }] })
+
+  await channel.assertExchange('unrouted', 'fanout')
+  await channel.assertExchange('shop', 'topic', { alternateExchange: 'unrouted' })
+  await channel.assertExchange('notify', 'headers')
+  await channel.bindExchange('notify', 'shop', 'order.*')
+  await channel.bindQueue('orders', 'shop', 'order.created')
+  await channel.bindQueue('invoices', 'shop', 'payment.#')
+  await channel.bindQueue('mail', 'notify', '', { channel: 'mail' })
+  await channel.bindQueue('dead', 'unrouted', '')
+  await api('PUT', ['policies', '/', 'bounded'], { pattern: '^orders', definition: { 'max-length': 100_000 } })
+  await api('PUT', ['users', 'shop'], { password: 'shop', tags: 'monitoring' })
+  await api('PUT', ['permissions', '/', 'shop'], { configure: '', write: '^shop$', read: '^(orders|mail)$' })
+  return { channel, admin }
+}
+
+/** Sends waves of messages with each protocol until the process ends. */
+async function keepBusy(channel) {
+  const [producer, sensor, reader] = await Promise.all([
+    kafka('producer', 'web'),
+    mqtt('sensor-7'),
+    kafka('consumer', 'analytics-1', { groupId: 'analytics' }),
+  ])
+  await fill(channel, 'jobs', [])
+  await channel.consume('jobs', message => channel.ack(message))
+  await sensor.subscribeAsync('plant/hall/#')
+  await reader.subscribe({ topic: 'clicks' })
+  await reader.run({ eachBatch: async () => {} })
+  for (let i = 0; ; i++) {
+    const wave = period => Math.round(25 + 18 * Math.sin(i / period))
+    await fill(channel, 'jobs', orders(i, wave(5)))
+    await producer.send({
+      topic: 'clicks',
+      messages: orders(i, 3 * wave(8)).map((value, n) => ({ key: `k${n}`, value })),
+    })
+    for (let n = 0; n < wave(3) / 3; n++)
+      sensor.publish(`plant/${n % 2 ? 'hall' : 'yard'}/t${n % 3}`, '{"celsius":21.5}', { retain: true })
+    await pause(1000)
+  }
+}
+
+async function main() {
+  const tab = await Tab.open(undefined, { viewport: sizes.wide })
+  await tab.page.getByLabel('User').waitFor()
+  await shoot(tab, 'login')
+  await tour(await tab.logIn(), 'empty', [])
+
+  const { channel, admin } = await buildShop()
+  void keepBusy(channel)
+  await pause(3000)
+  await commit(admin, 'warehouse', 'clicks', 10, 40, 0)
+  await tour(tab, 'busy', [
+    ['topic', 'topics', '/', 'orders'],
+    ['small-topic', 'topics', '/', 'invoices'],
+    ['partitions', 'topics', '/', 'clicks'],
+    ['messages', 'topics', '/', 'orders', 'messages', { from: 1165 }],
+    ['message', 'topics', '/', 'dead', 'messages', 0, 33],
+    ['letters', 'topics', '/', 'dead', 'failed'],
+    ['retries', 'topics', '/', 'orders', 'failed'],
+    ['exchange', 'exchanges', '/', 'shop', { try: 1, key: 'order.paid', headers: 'channel = mail' }],
+    ['group', 'groups', '/', 'analytics'],
+    ['user', 'users', 'shop'],
+    ['client', 'clients', (await api('GET', ['connections'])).find(c => c.user_provided_name === 'packer-1').name],
+  ])
+  await tab.go('topics', '/', 'orders')
+  for (const verb of ['Publish', 'Delete', 'Change']) {
+    await tab.press(verb)
+    await tab.dialog.waitFor()
+    await shoot(tab, `dialog-${verb.toLowerCase()}`)
+    await tab.page.keyboard.press('Escape')
+  }
+  await tab.page.context().setOffline(true)
+  await tab.seesSoon('out of reach', tab.page.locator('.away'))
+  await shoot(tab, 'away')
+  if (tab.mishaps.length > 0) throw new Error(tab.mishaps.join('\n'))
+}
+
+void main().then(() => process.exit())

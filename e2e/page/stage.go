@@ -1,0 +1,66 @@
+package main
+
+import (
+	"encoding/json"
+	"errors"
+	"io"
+	"net/http"
+	"net/http/httputil"
+	"net/url"
+	"sync"
+
+	"github.com/polylog-broker/polylog/e2e/harness"
+)
+
+// stage is a server on the loopback through which the checks stop and start brokers. For the browser
+// it is also another origin, and a proxy that adds a prefix.
+type stage struct {
+	mu      sync.Mutex
+	broker  *harness.Broker
+	cluster *harness.Cluster // nil until a check asks for one
+}
+
+func (s *stage) routes() http.Handler {
+	mux := http.NewServeMux()
+	for path, act := range map[string]func() (any, error){
+		"/stop":  func() (any, error) { return nil, s.broker.Stop() },
+		"/start": func() (any, error) { return nil, s.broker.Start() },
+		"/usage": func() (any, error) { return s.broker.Usage() },
+		"/cluster/start": func() (_ any, err error) {
+			if s.cluster, err = harness.LaunchCluster(harness.ClusterOptions{}); err != nil {
+				return nil, err
+			}
+			return s.cluster.Nodes[0].HTTP, nil
+		},
+		"/cluster/stop-n3": func() (any, error) { return nil, s.cluster.Nodes[2].Kill() },
+		"/cluster/close":   func() (any, error) { return nil, s.closeCluster() },
+	} {
+		mux.HandleFunc("POST "+path, func(w http.ResponseWriter, _ *http.Request) {
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			if answer, err := act(); err != nil {
+				http.Error(w, err.Error(), http.StatusInternalServerError)
+			} else {
+				json.NewEncoder(w).Encode(answer) //nolint:errcheck // the check fails without it
+			}
+		})
+	}
+	mux.HandleFunc("GET /elsewhere", func(w http.ResponseWriter, _ *http.Request) {
+		io.WriteString(w, "<!doctype html><title>Another origin</title>") //nolint:errcheck // as above
+	})
+	mux.Handle("/prefix/", http.StripPrefix("/prefix", httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: s.broker.HTTP})))
+	return mux
+}
+
+func (s *stage) closeCluster() (err error) {
+	if s.cluster != nil {
+		err, s.cluster = s.cluster.Close(), nil
+	}
+	return err
+}
+
+func (s *stage) close() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return errors.Join(s.closeCluster(), s.broker.Close())
+}

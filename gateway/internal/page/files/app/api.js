@@ -1,0 +1,135 @@
+// Calls the broker with the user's login. Paths are relative, so a proxy may add a prefix.
+
+import { queryText } from './address.js'
+
+/** How long a read may take before the broker counts as out of reach. */
+const readTimeout = 20_000
+
+/** The broker has answered with an error. */
+export class Refusal extends Error {
+  /**
+   * @param {number} status
+   * @param {string} reason
+   */
+  constructor(status, reason) {
+    super(reason)
+    this.status = status
+  }
+}
+
+/** The broker has not answered. */
+export class Unreachable extends Error {
+  message = 'The broker is out of reach.'
+}
+
+/**
+ * The header Authorization is kept in the tab's own storage: it outlasts a reload, and not the tab.
+ * Where the browser refuses storage, it lasts until the reload.
+ */
+export const login = {
+  header: withStorage(s => s.getItem('login')) ?? '',
+  /** @param {string} header empty to forget the login */
+  keep(header) {
+    this.header = header
+    withStorage(s => (header ? s.setItem('login', header) : s.removeItem('login')))
+  },
+}
+
+/**
+ * @template T
+ * @param {(storage: Storage) => T} use
+ */
+function withStorage(use) {
+  try {
+    return use(sessionStorage)
+  } catch {
+    return undefined
+  }
+}
+
+/**
+ * Builds a path below /api/ from a template, and escapes the names in it.
+ * @param {TemplateStringsArray} texts
+ * @param {...(string | number)} names
+ */
+export function path(texts, ...names) {
+  // A browser resolves these however they are escaped, and the call would reach another object.
+  if (names.some(name => name === '.' || name === '..'))
+    throw new Error('A browser cannot address the names “.” and “..”. Use the polylog command.')
+  return String.raw(texts, ...names.map(encodeURIComponent))
+}
+
+/**
+ * @param {string} url
+ * @param {RequestInit} request
+ */
+async function call(url, request) {
+  let response, text
+  try {
+    response = await fetch(url, { ...request, headers: { Authorization: login.header, ...request.headers } })
+    text = await response.text()
+  } catch {
+    throw new Unreachable()
+  }
+  if (response.status === 502 || response.status === 504) throw new Unreachable() // says a proxy
+  const isJSON = text !== '' && response.headers.get('Content-Type')?.startsWith('application/json')
+  const body = isJSON ? JSON.parse(text, keepLargeNumbers) : undefined
+  if (!response.ok) throw new Refusal(response.status, body?.reason ?? (text.trim() || response.statusText))
+  const warning = response.headers.get('Polylog-Warning')
+  if (warning) dispatchEvent(new CustomEvent('broker-warning', { detail: warning }))
+  return body
+}
+
+/**
+ * Keeps the digits of an integer that a double would round, such as an id in a header.
+ * @param {string} _name
+ * @param {unknown} value
+ * @param {{source?: string}} [context]
+ */
+function keepLargeNumbers(_name, value, context) {
+  const isRounded = Number.isInteger(value) && !Number.isSafeInteger(value)
+  return isRounded && context?.source ? context.source : value
+}
+
+/**
+ * @param {string} resource below /api/
+ * @param {Query} [query]
+ * @returns {Promise<any>} the caller names the shape, from shapes.d.ts
+ */
+export const get = (resource, query = {}) =>
+  call(`api/${resource}${queryText(query)}`, { signal: AbortSignal.timeout(readTimeout) })
+
+/**
+ * @param {'PUT' | 'POST' | 'PATCH' | 'DELETE'} method
+ * @param {string} resource below /api/
+ * @param {object} [body]
+ * @param {Record<string, string>} [headers]
+ */
+export const send = (method, resource, body, headers) =>
+  call(`api/${resource}`, { method, headers, body: body && JSON.stringify(body) })
+
+/**
+ * Makes a change below /api/polylog/, whose routes take their parameters in the URL.
+ * @param {Parameters<typeof send>[0]} method
+ * @param {string} resource
+ * @param {Query} [query]
+ */
+export const operate = (method, resource, query = {}) => send(method, resource + queryText(query))
+
+/**
+ * Returns undefined if the user lacks the right to a part of a view, so that the rest is shown.
+ * @template T
+ * @param {Promise<T>} answer
+ */
+export const ifAllowed = answer =>
+  answer.catch(error => {
+    if (error instanceof Refusal && (error.status === 401 || error.status === 403)) return undefined
+    throw error
+  })
+
+/** A form for a new object asks this first, because a PUT would replace the old. @param {string} resource */
+export const exists = resource =>
+  get(resource).then(
+    () => true,
+    error => (error instanceof Refusal && error.status === 404 ? false : Promise.reject(error)),
+  )

@@ -1,0 +1,88 @@
+// Writes numbers, sizes, times and users' text for people.
+
+/** Control characters, and the invisible ones that reorder or hide text. Emoji need U+200D. */
+const hidden = /(?!\u200d)[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu
+
+/**
+ * Replaces characters that cannot be seen with signs that can.
+ * @param {string} text
+ * @param {boolean} [keepLines] leave line feeds and tabs as they are
+ */
+export function visible(text, keepLines = false) {
+  return text.replace(hidden, c => {
+    if (keepLines && (c === '\n' || c === '\t')) return c
+    const code = (c.codePointAt(0) ?? 0).toString(16).toUpperCase()
+    return `‹${{ '\n': '\\n', '\r': '\\r', '\t': '\\t' }[c] ?? `U+${code.padStart(4, '0')}`}›`
+  })
+}
+
+const whole = new Intl.NumberFormat('en')
+const compact = new Intl.NumberFormat('en', { notation: 'compact', maximumFractionDigits: 1 })
+
+/** @param {number | undefined} n */
+export const number = n => (n === undefined ? '–' : whole.format(n))
+
+/** Returns a number in at most five characters. @param {number} n */
+export const short = n => compact.format(n)
+
+/** @param {number | undefined} n per second */
+export const rate = n => (n === undefined ? '–' : `${short(n)}/s`)
+
+/**
+ * Returns a number with its noun, such as "3 messages".
+ * @param {number} n
+ * @param {string} noun
+ */
+export const count = (n, noun) => `${number(n)} ${noun}${n === 1 ? '' : 's'}`
+
+/** @param {number} n */
+export function bytes(n) {
+  const power = Math.min(Math.floor(Math.log2(Math.max(n, 1)) / 10), 5)
+  const value = n / 1024 ** power
+  return `${value.toFixed(power > 0 && value < 10 ? 1 : 0)} ${['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB'][power]}`
+}
+
+/** @param {number} ms */
+export function duration(ms) {
+  const s = Math.round(ms / 1000)
+  if (s < 90) return `${s} s`
+  if (s < 90 * 60) return `${Math.round(s / 60)} min`
+  return s < 48 * 3600 ? `${Math.round(s / 3600)} h` : `${number(Math.round(s / 86400))} days`
+}
+
+/** Returns "3 min ago" or "in 3 min". @param {number} ms since 1970 */
+export function relative(ms) {
+  const age = Date.now() - ms
+  return age < -1000 ? `in ${duration(-age)}` : `${duration(Math.max(age, 0))} ago`
+}
+
+/**
+ * Returns the local date and time. A producer may have set a number that is no date.
+ * @param {number} ms since 1970
+ */
+export function moment(ms) {
+  const local = new Date(ms - new Date(ms).getTimezoneOffset() * 60_000)
+  return Number.isNaN(local.getTime()) ? String(ms) : local.toISOString().replace('T', ' ').slice(0, -5)
+}
+
+/**
+ * Turns a local date and time into RFC 3339. It returns any other text as it is, for the broker to refuse.
+ * @param {string} text
+ */
+export function parseMoment(text) {
+  const [date, time = '00:00'] = text.trim().split(/[ T]/)
+  return (/^\d{4}-\d\d-\d\d$/.test(date) && new Date(`${date}T${time}`).toJSON()) || text
+}
+
+/** Returns the local time of day. @param {number} ms since 1970 */
+export const clock = ms => moment(ms).slice(-8)
+
+/** Returns a value of a header or an argument. @param {unknown} value */
+export const plain = value => (typeof value === 'string' && value !== '' ? value : JSON.stringify(value))
+
+/**
+ * @template T
+ * @param {T[]} items
+ * @param {(item: T) => number} of
+ */
+export const sum = (items, of) => items.reduce((total, item) => total + of(item), 0)

@@ -1,0 +1,49 @@
+// Starts the page: the login, then the view of each address.
+//
+// app/ is the machinery, parts/ are the building blocks, and views/ has a file for each view. A view
+// is a function that loads its figures and returns a function that draws them (app/visit.js).
+
+import { here } from './app/address.js'
+import { Refusal } from './app/api.js'
+import { showFrame } from './app/frame.js'
+import { logIn } from './app/login.js'
+import { restoreTheme } from './app/theme.js'
+import { reload, Visit } from './app/visit.js'
+import { closeDialog } from './parts/dialog.js'
+import { toast } from './parts/toast.js'
+import { findView, sections } from './views/sections.js'
+
+restoreTheme()
+await logIn()
+const frame = showFrame(sections)
+
+/** @type {View} */
+const unknown = () => Promise.reject(new Refusal(404, 'no such view'))
+
+async function open() {
+  const { parts, query } = here()
+  const found = findView(parts)
+  const isOtherView = JSON.stringify(parts) !== JSON.stringify(Visit.current?.parts)
+  if (isOtherView || query.page !== Visit.current?.query.page) scrollTo(0, 0)
+  const visit = new Visit(found?.view ?? unknown, frame, { parts, query })
+  if (isOtherView) {
+    closeDialog()
+    frame.mark(found?.section)
+    frame.main.replaceChildren()
+    frame.main.focus({ preventScroll: true })
+  }
+  await visit.load()
+  document.title = `${frame.main.querySelector('h1')?.textContent ?? ''} · Polylog`
+}
+
+addEventListener('hashchange', open)
+addEventListener('broker-warning', event => toast(/** @type {CustomEvent} */ (event).detail, { lasting: true }))
+document.addEventListener('visibilitychange', () => document.hidden || reload())
+document.addEventListener('keydown', event => {
+  const isTyping = event.target instanceof Element && event.target.matches('input, textarea, select, dialog *')
+  const search = frame.main.querySelector('input[type=search]')
+  if (event.key !== '/' || isTyping || !(search instanceof HTMLElement)) return
+  event.preventDefault()
+  search.focus()
+})
+await open()

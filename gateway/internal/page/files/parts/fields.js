@@ -1,0 +1,129 @@
+// The fields of forms, each with its label.
+
+import { h } from '../app/dom.js'
+import { user } from '../app/user.js'
+
+/** @typedef {Attributes & {hint?: string}} Options */
+
+let hints = 0
+
+/** Returns what a form holds, and keeps the browser from sending it. @param {SubmitEvent} event */
+export function valuesOf(event) {
+  event.preventDefault()
+  return /** @type {Values} */ (Object.fromEntries(new FormData(/** @type {HTMLFormElement} */ (event.target))))
+}
+
+/**
+ * @param {string} label
+ * @param {HTMLElement} control
+ * @param {string} [hint]
+ */
+function labelled(label, control, hint) {
+  const id = hint && `hint-${++hints}`
+  if (id) control.setAttribute('aria-describedby', id)
+  return h('div.field', h('label', h('span', label), control), hint && h('small', { id }, hint))
+}
+
+/** Names and keys are not prose, so a phone must not correct them. */
+export const verbatim = { autocomplete: 'off', autocapitalize: 'off', spellcheck: 'false' }
+
+/**
+ * @param {string} label
+ * @param {string} name
+ * @param {Options} [options]
+ */
+export function input(label, name, { hint, ...attributes } = {}) {
+  return labelled(label, h('input', { name, ...verbatim, ...attributes }), hint)
+}
+
+/**
+ * @param {string} label
+ * @param {string} name
+ * @param {Options} [options]
+ */
+export function textarea(label, name, { hint, value, ...attributes } = {}) {
+  const text = document.createTextNode(String(value ?? '')) // as it is, with its line feeds
+  return labelled(label, h('textarea', { name, rows: 3, ...verbatim, ...attributes }, text), hint)
+}
+
+/**
+ * Returns a list to choose from, without a label.
+ * @param {(string | [value: string, text: string])[]} choices
+ * @param {Attributes} attributes
+ */
+export function choice(choices, attributes) {
+  const options = choices.map(c => (typeof c === 'string' ? [c, c] : c))
+  return h(
+    'select',
+    attributes,
+    options.map(([value, text]) => h('option', { value, selected: value === attributes.value }, text)),
+  )
+}
+
+/**
+ * @param {string} label
+ * @param {string} name
+ * @param {Parameters<typeof choice>[0]} choices
+ * @param {Options} [options]
+ */
+export function select(label, name, choices, { hint, ...attributes } = {}) {
+  return labelled(label, choice(choices, { name, ...attributes }), hint)
+}
+
+/**
+ * @param {string} label
+ * @param {string} name
+ * @param {boolean} [checked]
+ */
+export const checkbox = (label, name, checked = false) =>
+  h('label.check', h('input', { type: 'checkbox', name, checked }), label)
+
+/** Asks for the vhost if the user has a choice. @param {string} [value] */
+export function vhostField(value) {
+  if (user.vhosts.length > 1) return select('Vhost', 'vhost', user.vhosts, { value })
+  return h('input', { type: 'hidden', name: 'vhost', value: user.vhosts[0] ?? '/' })
+}
+
+/**
+ * Asks for arguments, headers or settings, which `parsePairs` reads.
+ * @param {string} label
+ * @param {string} name
+ * @param {string} example
+ * @param {Record<string, unknown>} [pairs]
+ */
+export function pairsField(label, name, example, pairs = {}) {
+  const write = (/** @type {unknown} */ v) =>
+    typeof v === 'string' && parseValue(v) === v && !/^\s|\s$|\n/.test(v) ? v : JSON.stringify(v)
+  const value = Object.entries(pairs).map(([key, v]) => `${key} = ${write(v)}`)
+  const hint = 'One name = value on each line. Put a number in quotes to make it a text.'
+  return textarea(label, name, { placeholder: example, hint, value: value.join('\n') })
+}
+
+/** @param {string} text lines of name = value */
+export function parsePairs(text) {
+  const lines = text.split(/\r?\n/).filter(line => line.trim() !== '')
+  return Object.fromEntries(
+    lines.map(line => {
+      const at = line.indexOf('=')
+      if (at < 0 || line.slice(0, at).trim() === '') throw new Error(`The line “${line}” is not name = value.`)
+      return [line.slice(0, at).trim(), parseValue(line.slice(at + 1).trim())]
+    }),
+  )
+}
+
+/** Returns a topic's settings as the API takes them, each as name=value. @param {string} text */
+export const parseSettings = text => Object.entries(parsePairs(text)).map(([name, value]) => `${name}=${value}`)
+
+/**
+ * Reads JSON. Anything else is a text, and so is an integer that a double would round.
+ * @param {string} text
+ * @returns {unknown}
+ */
+function parseValue(text) {
+  try {
+    const value = JSON.parse(text)
+    return typeof value === 'number' && Math.abs(value) > Number.MAX_SAFE_INTEGER ? text : value
+  } catch {
+    return text
+  }
+}

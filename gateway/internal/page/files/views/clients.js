@@ -1,0 +1,126 @@
+// The connections of all three protocols.
+
+import { address, go } from '../app/address.js'
+import { get, path, send } from '../app/api.js'
+import { h } from '../app/dom.js'
+import { bytes, moment, number } from '../app/format.js'
+import { badge, button, card, empty, facts, heading, tabs, when } from '../parts/blocks.js'
+import { ask } from '../parts/dialog.js'
+import { input } from '../parts/fields.js'
+import { list, loadPage, table } from '../parts/table.js'
+import { vhostColumn } from '../parts/vhost.js'
+
+/** @param {'clients' | 'sessions' | 'retained'} open */
+export const clientsHead = open => [
+  heading('Clients'),
+  tabs('Clients and what they leave', [
+    ['Connections', address(['clients']), open === 'clients'],
+    ['MQTT sessions', address(['sessions']), open === 'sessions'],
+    ['Retained messages', address(['retained']), open === 'retained'],
+  ]),
+]
+
+/** @param {Api.Connection} c */
+const nameOf = c => c.user_provided_name || c.name
+
+/** @param {Api.Connection} c */
+const badges = c => [
+  badge(c.protocol, /amqp|kafka|mqtt/.exec(c.protocol.toLowerCase())?.[0]),
+  c.ssl && badge('TLS'),
+  c.state !== 'running' && badge(c.state, 'warn'),
+]
+
+/** @type {View} */
+export async function connectionsView() {
+  /** @type {Api.Page<Api.Connection>} */
+  const page = await loadPage('connections')
+  return () => [
+    clientsHead('clients'),
+    list(page, {
+      ifEmpty: empty(
+        'Nobody is connected',
+        'AMQP, Kafka and MQTT clients appear here. Without the tag monitoring you see only your own.',
+      ),
+      columns: [
+        {
+          title: 'Client',
+          sort: 'user_provided_name',
+          cell: c => [
+            h('a.name', { href: address(['clients', c.name]) }, nameOf(c)),
+            h('small', `${c.peer_host}:${c.peer_port}`),
+          ],
+        },
+        { title: 'Protocol', sort: 'protocol', cell: badges },
+        { title: 'User', sort: 'user', look: 'wide', cell: c => c.user },
+        vhostColumn(),
+        { title: 'Connected', sort: 'connected_at', look: 'wide.muted.tight', cell: c => when(c.connected_at) },
+        { title: 'Received', sort: 'recv_oct', look: 'number.wide', cell: c => bytes(c.recv_oct) },
+        { title: 'Sent', sort: 'send_oct', look: 'number.wide', cell: c => bytes(c.send_oct) },
+        { title: 'Actions', look: 'buttons', cell: c => button('Close', () => close(c), 'quiet.danger') },
+      ],
+    }),
+  ]
+}
+
+/** @type {View} */
+export async function connectionView({ parts: [, name] }) {
+  /** @type {[Api.Connection, Api.Page<Api.Channel>]} */
+  const [c, channels] = await Promise.all([
+    get(path`connections/${name}`),
+    get(path`connections/${name}/channels`, { page: 1 }),
+  ])
+  const about = {
+    from: `${c.peer_host}:${c.peer_port}`,
+    user: c.user,
+    vhost: c.vhost,
+    node: c.node,
+    since: moment(c.connected_at),
+    received: bytes(c.recv_oct),
+    sent: bytes(c.send_oct),
+  }
+  return () => [
+    heading(nameOf(c), {
+      above: h('a', { href: address(['clients']) }, 'Clients'),
+      beside: badges(c),
+      actions: button('Close', () => close(c, () => go(address(['clients']))), 'danger'),
+    }),
+    h(
+      'div.columns',
+      card('Connection', facts(Object.entries(about))),
+      card('What the client says of itself', facts(Object.entries(c.client_properties))),
+    ),
+    channels.items.length > 0 &&
+      card(
+        'Channels',
+        table(channels.items, [
+          { title: 'Channel', cell: ch => [ch.number, ch.confirm && badge('confirms')] },
+          { title: 'Consumers', look: 'number', cell: ch => number(ch.consumer_count) },
+          { title: 'Prefetch', look: 'number.wide', cell: ch => ch.prefetch_count || 'any' },
+          { title: 'Held', look: 'number', cell: ch => number(ch.messages_unacknowledged) },
+          { title: 'Unconfirmed', look: 'number.wide', cell: ch => number(ch.messages_unconfirmed) },
+        ]),
+      ),
+  ]
+}
+
+/**
+ * @param {Api.Connection} c
+ * @param {() => void} [then]
+ */
+const close = (c, then) =>
+  ask({
+    title: `Close ${nameOf(c)}?`,
+    content: [
+      h('p', 'Messages that the client holds are delivered again. Most clients reconnect by themselves.'),
+      input('Reason', 'reason', { hint: 'The client is told, if its protocol has a way.' }),
+    ],
+    verb: 'Close the connection',
+    destroys: true,
+    async submit({ reason }) {
+      // A header takes bytes, each as one character.
+      const headers = reason ? { 'X-Reason': String.fromCharCode(...new TextEncoder().encode(reason)) } : undefined
+      await send('DELETE', path`connections/${c.name}`, undefined, headers)
+      then?.()
+      return 'The connection is closed.'
+    },
+  })

@@ -1,0 +1,103 @@
+// The dead letters of one queue, by origin and reason.
+
+import { address } from '../app/address.js'
+import { get, operate } from '../app/api.js'
+import { h } from '../app/dom.js'
+import { count, number } from '../app/format.js'
+import { badge, button, topicLink, when } from '../parts/blocks.js'
+import { ask } from '../parts/dialog.js'
+import { table } from '../parts/table.js'
+import { redriven } from './message-changes.js'
+import { topicPath } from './topic-head.js'
+
+/** @typedef {{vhost: string, name: string}} Queue */
+
+/**
+ * Counts the letters among a queue's oldest ready messages.
+ * @param {Queue} queue
+ * @param {number} scan how many records to read at most
+ * @returns {Promise<Api.DeadLetters>}
+ */
+export const loadOrigins = (queue, scan) => get(`${topicPath(queue)}/dead-letters`, { scan })
+
+/**
+ * @param {Queue} queue
+ * @param {Api.DeadLetters} letters
+ */
+export function originsTable(queue, { origins, done, scanned, remaining }) {
+  const messages = (/** @type {Api.DeathOrigin} */ o) =>
+    address(['topics', queue.vhost, queue.name, 'messages'], {
+      state: 'ready',
+      order: 'oldest',
+      origin: o.queue,
+      reason: o.reason,
+    })
+  return [
+    table(origins, [
+      { title: 'Died in', cell: o => [topicLink(queue.vhost, o.queue), badge(o.reason, 'warn')] },
+      {
+        title: 'Letters',
+        look: 'number',
+        cell: o => h('a.name', { href: messages(o) }, number(o.messages), !done && '+'),
+      },
+      { title: 'Most deaths', look: 'number.wide', cell: o => number(o.deaths_max) },
+      { title: 'First', look: 'wide.muted.tight', cell: o => when(o.first_ms) },
+      { title: 'Last', look: 'wide.muted.tight', cell: o => when(o.last_ms) },
+      {
+        title: 'Actions',
+        look: 'buttons',
+        cell: o => [
+          button('Redrive all', () => redriveAll(queue, o, done), 'quiet'),
+          button('Drop all', () => dropAll(queue, o, done), 'quiet.danger'),
+        ],
+      },
+    ]),
+    !done && h('footer', `Counted among the oldest ${number(scanned)} of ${count(scanned + remaining, 'record')}.`),
+  ]
+}
+
+/**
+ * @param {Queue} queue
+ * @param {Api.DeathOrigin} o
+ * @param {boolean} isAll whether the count covers the whole queue
+ */
+const redriveAll = (queue, o, isAll) =>
+  ask({
+    title: `Redrive to ${o.queue}?`,
+    content: h(
+      'p',
+      h('strong', isAll ? '' : 'At least ', count(o.messages, 'letter')),
+      ` (${o.reason}) will go from ${queue.name} back to ${o.queue}.`,
+    ),
+    verb: 'Redrive',
+    submit: async () =>
+      redriven(await operate('POST', `${topicPath(queue)}/redrive`, { origin: o.queue, reason: o.reason })),
+  })
+
+/**
+ * Drops no more letters than the question has named.
+ * @param {Queue} queue
+ * @param {Api.DeathOrigin} o
+ * @param {boolean} isAll
+ */
+const dropAll = (queue, o, isAll) =>
+  ask({
+    title: `Drop the letters from ${o.queue}?`,
+    content: h(
+      'p',
+      'This removes ',
+      h('strong', count(o.messages, 'letter')),
+      ` (${o.reason}) from ${queue.name}.`,
+      !isAll && ' Those that were not counted stay.',
+    ),
+    verb: 'Drop',
+    destroys: true,
+    async submit() {
+      const { dropped } = await operate('DELETE', `${topicPath(queue)}/dead-letters`, {
+        origin: o.queue,
+        reason: o.reason,
+        count: o.messages,
+      })
+      return `Dropped ${count(dropped, 'letter')}.`
+    },
+  })

@@ -1,0 +1,106 @@
+// Kafka's consumer groups.
+
+import { address, go } from '../app/address.js'
+import { get, operate, path } from '../app/api.js'
+import { h } from '../app/dom.js'
+import { count, number, sum } from '../app/format.js'
+import { button, card, empty, figures, groupLink, heading, none, topicLink, trail } from '../parts/blocks.js'
+import { ask } from '../parts/dialog.js'
+import { list, loadPage, table } from '../parts/table.js'
+import { inVhost, vhostChoice, vhostColumn } from '../parts/vhost.js'
+import { committed, resetGroup } from './group-reset.js'
+
+/** @type {View} */
+export async function groupsView() {
+  /** @type {Api.Page<Api.ListedGroup>} */
+  const page = await loadPage(inVhost('polylog/groups'))
+  return () => [
+    heading('Groups'),
+    list(page, {
+      tools: vhostChoice('one or all'),
+      ifEmpty: empty('No consumer groups', [
+        'A group appears when a Kafka consumer joins it, as with ',
+        h('code', 'kcat -G GROUP TOPIC'),
+        '.',
+      ]),
+      columns: [
+        { title: 'Name', sort: 'name', cell: g => groupLink(g.vhost, g.name) },
+        vhostColumn(),
+        {
+          title: 'Topics',
+          look: 'wide',
+          cell: g =>
+            h(
+              'span.chips',
+              g.topics.slice(0, 4).map(t => topicLink(g.vhost, t)),
+              g.topics.length > 4 && '…',
+            ),
+        },
+        { title: 'Members', sort: 'members', look: 'number', cell: g => number(g.members) },
+        { title: 'Lag', sort: 'lag', look: 'number', cell: g => number(g.lag) },
+      ],
+    }),
+  ]
+}
+
+/** @type {View} */
+export async function groupView({ parts: [, vhost, name] }) {
+  /** @type {Api.Group} */
+  const g = await get(path`polylog/groups/${vhost}/${name}`)
+  const progress = (/** @type {Api.Progress} */ t) =>
+    card(
+      t.topic,
+      table(t.partitions, [
+        { title: 'Partition', cell: (_, i) => i },
+        { title: 'Committed', look: 'number', cell: committed },
+        { title: 'End', look: 'number', cell: p => number(p.end) },
+        { title: 'Lag', look: 'number', cell: p => number(p.lag) },
+      ]),
+      [
+        h('a.button', { href: address(['topics', vhost, t.topic]) }, 'Open'),
+        button('Reset', () => resetGroup(vhost, name, t.topic)),
+      ],
+    )
+  const members = table(g.members, [
+    { title: 'Client', look: 'name', cell: m => m.client_id },
+    { title: 'Host', look: 'muted', cell: m => m.host },
+  ])
+  return () => [
+    heading(name, {
+      above: trail('Groups', 'groups', vhost),
+      actions: button('Delete', () => deleteGroup(vhost, g), 'danger'),
+    }),
+    figures(
+      ['Lag', number(sum(g.topics, t => t.lag))],
+      ['Members', number(g.members.length)],
+      ['Topics', number(g.topics.length)],
+    ),
+    h(
+      'div.columns',
+      h('div.stack', g.topics.map(progress)),
+      card('Members', g.members.length > 0 ? members : none('The group has no members, so it can be reset.')),
+    ),
+  ]
+}
+
+/**
+ * @param {string} vhost
+ * @param {Api.Group} g
+ */
+const deleteGroup = (vhost, g) =>
+  ask({
+    title: `Delete ${g.name}?`,
+    content: h(
+      'p',
+      'This deletes the group’s offsets in ',
+      h('strong', count(g.topics.length, 'topic')),
+      '. Queues stop keeping records for it.',
+    ),
+    verb: 'Delete',
+    destroys: true,
+    async submit() {
+      await operate('DELETE', path`polylog/groups/${vhost}/${g.name}`)
+      go(address(['groups']))
+      return `${g.name} is deleted.`
+    },
+  })

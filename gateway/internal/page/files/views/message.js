@@ -1,0 +1,104 @@
+// One message, as each of the three protocols delivers it.
+
+import { address, go } from '../app/address.js'
+import { get } from '../app/api.js'
+import { h } from '../app/dom.js'
+import { count, moment, relative } from '../app/format.js'
+import { button, card, facts, heading, none, topicLink, trail } from '../parts/blocks.js'
+import { bodyCard, readable } from '../parts/body.js'
+import { stateBadge } from '../parts/offsets.js'
+import { dropOne, redriveOne, replay } from './message-changes.js'
+import { canBeTaken, loadTopic, topicPath } from './topic-head.js'
+
+/** @type {View} */
+export async function messageView({ parts: [, vhost, name, , partition, offset] }) {
+  /** @type {[Api.Topic, Api.Message]} */
+  const [t, m] = await Promise.all([
+    loadTopic(vhost, name),
+    get(`${topicPath({ vhost, name })}/messages/${Number(partition)}/${Number(offset)}`),
+  ])
+  const messages = address(['topics', vhost, name, 'messages'])
+  const leave = () => go(messages)
+  const { headers = {}, ...properties } = m.properties
+  return () => [
+    heading(t.partitions > 1 ? `Partition ${m.partition}, offset ${m.offset}` : `Offset ${m.offset}`, {
+      above: [trail('Topics', 'topics', vhost), topicLink(vhost, name), h('a', { href: messages }, 'Messages')],
+      beside: stateBadge(m.state),
+      actions: canBeTaken(t) && [
+        m.state === 'ready' && button('Drop', () => dropOne(t, m, leave), 'danger'),
+        m.state === 'ready' && m.death && button('Redrive', () => redriveOne(t, m, leave), 'primary'),
+        m.state === 'settled' && button('Replay', () => replay(t, m), 'primary'),
+      ],
+    }),
+    h('p.muted', story(m)),
+    bodyCard(m),
+    h(
+      'div.columns.three',
+      asSeenBy(
+        'amqp',
+        'AMQP',
+        { exchange: m.exchange || '(default)', 'routing key': m.routing_key, ...properties },
+        Object.entries(headers),
+      ),
+      asSeenBy(
+        'kafka',
+        'Kafka',
+        {
+          topic: m.kafka.topic,
+          partition: m.kafka.partition,
+          offset: m.kafka.offset,
+          timestamp: m.kafka.timestamp_ms,
+          key: readable(m.key, m.key_encoding),
+          tombstone: m.kafka.tombstone || undefined,
+        },
+        m.kafka.headers.map(header => [header.key, readable(header.value, header.value_encoding)]),
+      ),
+      m.mqtt ? mqttCard(m.mqtt) : card('As MQTT sees it', none('MQTT cannot subscribe to this topic.')),
+    ),
+  ]
+}
+
+/** @param {Api.Message} m */
+const story = m =>
+  [
+    `Written at ${moment(m.time_ms)}.`,
+    m.holder && `Held by ${m.holder}.`,
+    m.failures && `Its delivery has failed ${count(m.failures, 'time')}.`,
+    m.due_ms && `The retry is due ${relative(m.due_ms)}.`,
+    m.death &&
+      `It died ${count(m.death.count, 'time')} in ${m.death.queue} (${m.death.reason}), ${relative(m.death.time_ms)}.`,
+  ]
+    .filter(Boolean)
+    .join(' ')
+
+/** @param {Api.MQTT} m */
+export const mqttCard = m =>
+  asSeenBy(
+    'mqtt',
+    'MQTT',
+    {
+      topic: m.topic,
+      QoS: m.qos,
+      retain: m.retain,
+      'content type': m.content_type,
+      'response topic': m.response_topic,
+      'correlation data': readable(m.correlation_data, m.correlation_data_encoding),
+      'expires in seconds': m.expiry_seconds,
+    },
+    m.user_properties.map(p => [p.name, p.value]),
+  )
+
+/**
+ * @param {string} tone
+ * @param {string} protocol
+ * @param {Record<string, unknown>} fields
+ * @param {[string, unknown][]} headers whose names may repeat
+ */
+function asSeenBy(tone, protocol, fields, headers) {
+  const element = card(`As ${protocol} sees it`, [
+    facts(Object.entries(fields)),
+    headers.length > 0 && [h('h3', tone === 'mqtt' ? 'User properties' : 'Headers'), facts(headers)],
+  ])
+  element.classList.add('toned', tone)
+  return element
+}

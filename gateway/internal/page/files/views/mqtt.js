@@ -1,0 +1,129 @@
+// MQTT's sessions and retained messages.
+
+import { address, go } from '../app/address.js'
+import { get, operate, path } from '../app/api.js'
+import { h } from '../app/dom.js'
+import { bytes, count, moment } from '../app/format.js'
+import { badge, button, empty, heading, trail, when } from '../parts/blocks.js'
+import { bodyCard, preview } from '../parts/body.js'
+import { ask } from '../parts/dialog.js'
+import { list, loadPage } from '../parts/table.js'
+import { chosenVhost, inVhost, vhostChoice, vhostColumn } from '../parts/vhost.js'
+import { clientsHead } from './clients.js'
+import { mqttCard } from './message.js'
+
+const filtersShown = 4
+
+/** @type {View} */
+export async function sessionsView() {
+  /** @type {Api.Page<Api.Session>} */
+  const page = await loadPage(inVhost('polylog/sessions'))
+  const filters = (/** @type {Api.Session} */ s) =>
+    h(
+      'span.chips',
+      s.subscriptions.slice(0, filtersShown).map(f => h('code', { title: `QoS ${f.qos}` }, f.filter)),
+      s.subscription_count > filtersShown && `and ${s.subscription_count - filtersShown} more`,
+    )
+  return () => [
+    clientsHead('sessions'),
+    list(page, {
+      tools: vhostChoice('one or all'),
+      ifEmpty: empty(
+        'No MQTT sessions',
+        'A session holds a client’s subscriptions, and its place in each topic while it is away.',
+      ),
+      columns: [
+        { title: 'Client id', sort: 'name', look: 'name', cell: s => s.name },
+        { title: 'State', sort: 'connected', cell: s => (s.connected ? badge('connected', 'good') : badge('away')) },
+        { title: 'User', sort: 'user', look: 'wide', cell: s => s.user },
+        vhostColumn(),
+        { title: 'Subscriptions', look: 'wide', cell: filters },
+        { title: 'Expires', look: 'wide.muted.tight', cell: s => when(s.expires_ms) },
+        { title: 'Actions', look: 'buttons', cell: s => button('Delete', () => deleteSession(s), 'quiet.danger') },
+      ],
+    }),
+  ]
+}
+
+/** @param {Api.Session} s */
+const deleteSession = s =>
+  ask({
+    title: `Delete the session of ${s.name}?`,
+    content: h(
+      'p',
+      'The client loses ',
+      h('strong', count(s.subscription_count, 'subscription')),
+      ' and all messages that wait for it.',
+      s.connected && ' It is disconnected, and its will is not published.',
+    ),
+    verb: 'Delete',
+    destroys: true,
+    async submit() {
+      await operate('DELETE', path`polylog/sessions/${s.vhost}/${s.name}`)
+      return 'The session is deleted.'
+    },
+  })
+
+/** @type {View} */
+export async function retainedView() {
+  /** @type {Api.Page<Api.Retained>} */
+  const page = await loadPage(path`polylog/retained/${chosenVhost()}`)
+  return () => [
+    clientsHead('retained'),
+    list(page, {
+      tools: vhostChoice('one'),
+      ifEmpty: empty('No retained messages', [
+        'An MQTT topic keeps its last message for new subscribers if it is published with retain, as by ',
+        h('code', 'mosquitto_pub -r'),
+        '.',
+      ]),
+      columns: [
+        {
+          title: 'Topic',
+          sort: 'name',
+          cell: m => h('a.name.key', { href: address(['retained', m.vhost, m.name]) }, m.name),
+        },
+        { title: 'Body', look: 'fill', cell: preview },
+        { title: 'Published', look: 'wide.muted.tight', cell: m => when(m.time_ms) },
+        { title: 'Actions', look: 'buttons', cell: m => button('Delete', () => deleteRetained(m), 'quiet.danger') },
+      ],
+    }),
+  ]
+}
+
+/** @type {View} */
+export async function retainedMessageView({ parts: [, vhost, name] }) {
+  /** @type {Api.Retained} */
+  const m = await get(path`polylog/retained/${vhost}/${name}`)
+  return () => [
+    heading(name, {
+      above: trail('Retained messages', 'retained', vhost),
+      actions: button('Delete', () => deleteRetained(m, () => go(address(['retained']))), 'danger'),
+    }),
+    h('p.muted', `Published at ${moment(m.time_ms)}.`),
+    bodyCard(m),
+    mqttCard(m),
+  ]
+}
+
+/**
+ * @param {Api.Retained} m
+ * @param {() => void} [then]
+ */
+const deleteRetained = (m, then) =>
+  ask({
+    title: `Delete the retained message of ${m.name}?`,
+    content: h(
+      'p',
+      'New subscribers will no longer get this ',
+      h('strong', `one message of ${bytes(m.body_bytes)}`),
+      '.',
+    ),
+    verb: 'Delete',
+    destroys: true,
+    async submit() {
+      await operate('DELETE', path`polylog/retained/${m.vhost}/${m.name}`)
+      then?.()
+      return 'The retained message is deleted.'
+    },
+  })

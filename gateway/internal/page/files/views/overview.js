@@ -1,0 +1,144 @@
+// The first view: what is wrong, how busy the broker is, and its nodes.
+
+import { address } from '../app/address.js'
+import { get } from '../app/api.js'
+import { h } from '../app/dom.js'
+import { bytes, count, number, rate, short } from '../app/format.js'
+import { badge, card, figures, heading, topicLink } from '../parts/blocks.js'
+import { icon } from '../parts/icons.js'
+import { plot } from '../parts/plot.js'
+import { table } from '../parts/table.js'
+import { firstMessage } from './first-message.js'
+
+/** Finding the longest queues costs a look at each, so a broker with more has only the link. */
+const rankedMax = 2000
+
+/** @type {View} */
+export async function overviewView() {
+  /** @type {Api.Overview} */
+  const o = await get('overview', { history: true })
+  const { queues = 0, connections, consumers } = o.object_totals
+  const { backlog, problems, protocols, nodes } = o.polylog
+  const longest = backlog && queues <= rankedMax ? await longestQueues() : []
+  const link = (/** @type {string} */ path, /** @type {number | undefined} */ n, /** @type {Query} */ query = {}) =>
+    h('a', { href: address([path], query) }, number(n))
+
+  return () => [
+    heading('Overview', {
+      above: `${o.cluster_name} · version ${o.product_version}`,
+      actions: nodes && problems.length === 0 && h('p.well', icon('check'), 'All is well'),
+    }),
+    h('div.problems', problems.map(problem)),
+    o.object_totals.queues === 0 && o.listeners && firstMessage(o.listeners),
+    figures(
+      ['Backlog', link('topics', backlog, { sort: 'ready', reverse: true }), 'messages in queues'],
+      ['Topics', link('topics', o.object_totals.queues), 'queues included'],
+      ['Consumers', number(consumers), 'of queues'],
+      connections !== undefined && ['Clients', link('clients', connections), 'connected'],
+    ),
+    protocols && plots(o.polylog),
+    h('div.columns', nodes && nodesCard(nodes, o.polylog.tolerates), longest.length > 0 && longestCard(longest)),
+    h(
+      'footer.muted',
+      'This port also serves ',
+      h('a', { href: 'metrics' }, '/metrics'),
+      ', ',
+      h('a', { href: 'healthz' }, '/healthz'),
+      ' and ',
+      h('a', { href: 'readyz' }, '/readyz'),
+      '.',
+    ),
+  ]
+}
+
+/** Returns none while the node cannot read the log, since the rest of the view then matters most. */
+async function longestQueues() {
+  /** @type {Api.Page<Api.Queue> | undefined} */
+  const page = await get('queues', { page: 1, page_size: 20, sort: 'messages', sort_reverse: true }).catch(
+    () => undefined,
+  )
+  return (page?.items ?? []).filter(q => q.type !== 'stream' && q.messages > 0).slice(0, 5)
+}
+
+/** @param {Api.Problem} p */
+const problem = p =>
+  h(
+    p.severity === 'error' ? 'div.notice.bad' : 'div.notice.warn',
+    icon('warning'),
+    h('div', h('strong', p.node && `${p.node}: `, p.problem), h('p', p.next_step)),
+  )
+
+/** @param {Api.Overview['polylog']} figures */
+function plots({ protocols = {}, history, backlog = 0, nodes = [] }) {
+  const time = history ?? { step_ms: 5000, until: Date.now() }
+  const total = (/** @type {'mem_used' | 'disk_used' | 'disk_free'} */ name) =>
+    nodes.reduce((n, node) => n + (node[name] ?? 0), 0)
+  const traffic = /** @type {const} */ ([
+    ['amqp', 'AMQP'],
+    ['kafka', 'Kafka'],
+    ['mqtt', 'MQTT'],
+  ]).map(([name, title]) => {
+    const p = protocols[name]
+    if (!p) return false
+    const series = [
+      { name: 'in', values: history?.[`${name}_in`], now: p.in_details.rate },
+      { name: 'out', values: history?.[`${name}_out`], now: p.out_details.rate },
+    ]
+    return plot({ title, tone: name, series, write: rate, time, note: count(p.connections, 'client') })
+  })
+  const used = (/** @type {'mem_used' | 'disk_used'} */ name) => ({
+    tone: 'settled',
+    series: [{ name: 'used', values: history?.[name], now: total(name) }],
+    write: bytes,
+    base: 2,
+    time,
+  })
+  return h(
+    'div.plots',
+    traffic,
+    plot({
+      title: 'Backlog',
+      tone: 'ready',
+      series: [{ name: 'messages', values: history?.backlog, now: backlog }],
+      write: short,
+      time,
+    }),
+    plot({ title: 'Memory', ...used('mem_used'), note: nodes.length > 1 && 'all nodes' }),
+    plot({ title: 'Disk', ...used('disk_used'), note: `${bytes(total('disk_free'))} free` }),
+  )
+}
+
+/**
+ * @param {Api.Node[]} nodes
+ * @param {Api.Overview['polylog']['tolerates']} tolerates
+ */
+function nodesCard(nodes, tolerates) {
+  const size = (/** @type {number | undefined} */ n) => (n === undefined ? '–' : bytes(n))
+  const bears = tolerates?.failures ?? 0
+  const verdict = !tolerates
+    ? badge('a single node')
+    : bears > 0
+      ? badge(`bears ${count(bears, 'failure')}`, 'good')
+      : badge('bears no failure', 'warn')
+  const rows = table(nodes, [
+    { title: 'Node', look: 'name', cell: n => n.name },
+    {
+      title: 'State',
+      cell: n => (n.running ? badge(n.leader && tolerates ? 'leader' : 'running', 'good') : badge('down', 'bad')),
+    },
+    { title: 'Memory', look: 'number', cell: n => size(n.mem_used) },
+    { title: 'Disk free', look: 'number', cell: n => size(n.disk_free) },
+  ])
+  return card('Nodes', [rows, tolerates && h('footer', tolerates.reasons.join('; '))], verdict)
+}
+
+/** @param {Api.Queue[]} queues */
+const longestCard = queues =>
+  card(
+    'Longest queues',
+    table(queues, [
+      { title: 'Queue', cell: q => topicLink(q.vhost, q.name) },
+      { title: 'Consumers', look: 'number', cell: q => number(q.consumers) },
+      { title: 'Messages', look: 'number', cell: q => number(q.messages) },
+    ]),
+  )

@@ -1,0 +1,76 @@
+// The navigation, and which view each address has.
+
+import { connectionsView, connectionView } from './clients.js'
+import { exchangeView } from './exchange.js'
+import { exchangesView } from './exchanges.js'
+import { deadLettersView, delayedView, retryingView } from './failed.js'
+import { groupsView, groupView } from './groups.js'
+import { messageView } from './message.js'
+import { messagesView } from './messages.js'
+import { retainedMessageView, retainedView, sessionsView } from './mqtt.js'
+import { overviewView } from './overview.js'
+import { policiesView } from './policies.js'
+import { topicView } from './topic.js'
+import { topicFailuresView } from './topic-failures.js'
+import { topicsView } from './topics.js'
+import { userView } from './user.js'
+import { usersView } from './users.js'
+import { vhostsView } from './vhosts.js'
+
+/** A `*` in an address stands for a name, which the view reads from its visit. @type {Section[]} */
+export const sections = [
+  { title: 'Overview', icon: 'pulse', views: { '': overviewView } },
+  {
+    title: 'Topics',
+    icon: 'log',
+    views: {
+      topics: topicsView,
+      'topics/*/*': topicView,
+      'topics/*/*/messages': messagesView,
+      'topics/*/*/messages/*/*': messageView,
+      'topics/*/*/failed': topicFailuresView,
+    },
+  },
+  {
+    title: 'Failed',
+    icon: 'warning',
+    views: { failed: deadLettersView, 'failed/retrying': retryingView, 'failed/delayed': delayedView },
+  },
+  { title: 'Exchanges', icon: 'fork', views: { exchanges: exchangesView, 'exchanges/*/*': exchangeView } },
+  { title: 'Groups', icon: 'bookmark', views: { groups: groupsView, 'groups/*/*': groupView } },
+  {
+    title: 'Clients',
+    icon: 'plug',
+    views: {
+      clients: connectionsView,
+      'clients/*': connectionView,
+      sessions: sessionsView,
+      retained: retainedView,
+      'retained/*/*': retainedMessageView,
+    },
+  },
+  {
+    title: 'Policies',
+    icon: 'sliders',
+    tag: 'policymaker',
+    views: { policies: policiesView, 'operator-policies': policiesView },
+  },
+  {
+    title: 'Access',
+    icon: 'person',
+    tag: 'administrator',
+    views: { users: usersView, 'users/*': userView, vhosts: vhostsView },
+  },
+]
+
+/** @param {string[]} parts of an address */
+export function findView(parts) {
+  for (const section of sections) {
+    for (const [pattern, view] of Object.entries(section.views)) {
+      const wanted = pattern.split('/')
+      const matches = wanted.length === parts.length && wanted.every((w, i) => (w === '*' ? parts[i] : w === parts[i]))
+      if (matches) return { section, view }
+    }
+  }
+  return undefined
+}

@@ -1,0 +1,123 @@
+// Pausing, purging, deleting a topic, and changing its settings. Each question has fresh figures.
+
+import { address, go } from '../app/address.js'
+import { get, operate, path, send } from '../app/api.js'
+import { h } from '../app/dom.js'
+import { count, sum } from '../app/format.js'
+import { perform } from '../parts/dialog.js'
+import { input, pairsField, parseSettings } from '../parts/fields.js'
+import { loadTopic, topicPath } from './topic-head.js'
+
+/**
+ * @param {Api.Topic} t
+ * @param {boolean} paused
+ */
+export const setPaused = (t, paused) =>
+  perform(async () => {
+    /** @type {{unsettled?: Api.Unsettled}} */
+    const { unsettled } = await operate('POST', `${topicPath(t)}/${paused ? 'pause' : 'resume'}`)
+    const held = sum(unsettled?.held ?? [], holder => holder.messages)
+    return paused ? `${t.name} is paused. Consumers still hold ${count(held, 'message')}.` : `${t.name} delivers again.`
+  })
+
+/** @param {Api.Topic} topic */
+export const purge = topic =>
+  perform(async () => {
+    const t = await loadTopic(topic.vhost, topic.name)
+    const ready = count(t.queue?.ready ?? 0, 'ready message')
+    return {
+      title: `Purge ${t.name}?`,
+      content: h(
+        'p',
+        'This removes ',
+        h('strong', ready),
+        ', and those that arrive until you confirm. Messages that consumers hold stay.',
+      ),
+      verb: 'Purge',
+      destroys: true,
+      async submit() {
+        await send('DELETE', path`queues/${t.vhost}/${t.name}/contents`)
+        return `${t.name} is purged.`
+      },
+    }
+  })
+
+/** @param {Api.Topic} topic */
+export const deleteTopic = topic =>
+  perform(async () => {
+    const t = await loadTopic(topic.vhost, topic.name)
+    const readers = `${count(t.queue?.consumers ?? 0, 'consumer')}, ${count(t.groups.length, 'group')} and ${count(t.sessions, 'MQTT session')}`
+    return {
+      title: `Delete ${t.name}?`,
+      content: h(
+        'p',
+        'This deletes ',
+        h('strong', count(t.records, 'record')),
+        ` for all protocols, and cannot be undone. It has ${readers}.`,
+      ),
+      verb: 'Delete',
+      destroys: true,
+      async submit() {
+        await operate('DELETE', topicPath(t))
+        go(address(['topics']))
+        return `${t.name} is deleted.`
+      },
+    }
+  })
+
+/** Kafka's largest number. */
+const unlimited = '9223372036854775807'
+
+/** A change of one of these may remove records at once. */
+const removing = /^(retention\.|cleanup\.policy|ack\.policy)/
+
+/** @param {Api.Topic} t */
+export const changeSettings = t =>
+  perform(async () => {
+    /** @type {{settings: Api.Setting[]}} */
+    const answer = await get(`${topicPath(t)}/settings`)
+    const settings = answer.settings.filter(s => s.has_effect || s.is_set)
+    const own = (/** @type {Api.Setting} */ s) => (s.is_set ? s.value : '')
+    return {
+      title: `Settings of ${t.name}`,
+      content: [
+        h('p.muted', 'An empty field has the default. A queue’s limits, TTL and dead letters are changed by a policy.'),
+        h(
+          'div.pairs',
+          input('partitions', 'partitions', { type: 'number', min: t.partitions, value: t.partitions, required: true }),
+          settings.map(s =>
+            input(s.name, s.name, {
+              value: own(s),
+              placeholder: s.default === unlimited ? 'no limit' : s.default,
+              title: s.about,
+            }),
+          ),
+        ),
+        pairsField('Further settings', 'further', 'record.key = message-id'),
+      ],
+      verb: 'Save',
+      async submit(values) {
+        const changes = settings.map(s => s.name).filter((name, i) => values[name] !== own(settings[i]))
+        const further = parseSettings(values.further)
+        const setting = [
+          ...changes.filter(name => values[name] !== '').map(name => `${name}=${values[name]}`),
+          ...further,
+        ]
+        const reset = changes.filter(name => values[name] === '')
+        const save = async () => {
+          await operate('PATCH', topicPath(t), { partitions: values.partitions, setting, reset })
+          return 'The settings are saved.'
+        }
+        const risky = [...changes, ...further].filter(name => removing.test(name))
+        const { records } = await loadTopic(t.vhost, t.name)
+        if (risky.length === 0 || records === 0) return save()
+        const content = h(
+          'p',
+          `With the new ${risky.join(' and ')}, the broker may remove any of the `,
+          h('strong', count(records, 'record')),
+          ' at once.',
+        )
+        return { title: `Change what ${t.name} keeps?`, content, verb: 'Save', destroys: true, submit: save }
+      },
+    }
+  })

@@ -1,0 +1,74 @@
+// The failed messages of one queue: its dead letters, and those that wait for a retry.
+
+import { get } from '../app/api.js'
+import { h } from '../app/dom.js'
+import { count, number } from '../app/format.js'
+import { badge, button, card, none, when } from '../parts/blocks.js'
+import { preview } from '../parts/body.js'
+import { table } from '../parts/table.js'
+import { loadOrigins, originsTable } from './dead-letters.js'
+import { dropOne, redriveOne } from './message-changes.js'
+import { offsetColumn } from './messages.js'
+import { loadTopic, topicHead, topicPath } from './topic-head.js'
+
+const shown = 20
+const countedMax = 100_000
+
+/** @type {View} */
+export async function topicFailuresView({ parts: [, vhost, name] }) {
+  const [t, letters] = await Promise.all([loadTopic(vhost, name), loadOrigins({ vhost, name }, countedMax)])
+  /** @returns {Promise<Api.Found[]>} */
+  const oldest = async (/** @type {Api.State} */ state) =>
+    (await get(`${topicPath(t)}/messages`, { state, count: shown, bytes: 160 })).messages
+  const waiting = t.queue?.delayed ?? 0
+  const [ready, retrying] = await Promise.all([
+    letters.origins.length > 0 ? oldest('ready') : [],
+    waiting > 0 ? oldest('delayed') : [],
+  ])
+  const dead = ready.filter(m => m.death)
+
+  return () => [
+    topicHead(t, 'failed'),
+    card(
+      'Dead letters',
+      letters.origins.length > 0
+        ? originsTable(t, letters)
+        : none('This queue holds none. Its own go to its dead-letter exchange, if it has one.'),
+    ),
+    dead.length > 0 &&
+      card(
+        'Oldest letters',
+        table(dead, [
+          offsetColumn(t),
+          {
+            title: 'Died in',
+            look: 'wide.tight',
+            cell: m => [h('span.key', m.death?.queue), badge(m.death?.reason ?? '', 'warn')],
+          },
+          { title: 'Deaths', look: 'number.wide', cell: m => number(m.death?.count) },
+          { title: 'When', look: 'wide.muted.tight', cell: m => when(m.death?.time_ms) },
+          { title: 'Body', look: 'fill', cell: preview },
+          {
+            title: 'Actions',
+            look: 'buttons',
+            cell: m => [
+              button('Redrive', () => redriveOne(t, m), 'quiet'),
+              button('Drop', () => dropOne(t, m), 'quiet.danger'),
+            ],
+          },
+        ]),
+      ),
+    card(
+      'Waiting for a retry',
+      waiting > 0
+        ? table(retrying, [
+            offsetColumn(t),
+            { title: 'Due', look: 'tight', cell: m => when(m.due_ms) },
+            { title: 'Failures', look: 'number', cell: m => number(m.failures ?? 0) },
+            { title: 'Body', look: 'fill', cell: preview },
+          ])
+        : none('No message waits for a retry.'),
+      waiting > retrying.length && h('span.muted', `${retrying.length} of ${count(waiting, 'message')}`),
+    ),
+  ]
+}

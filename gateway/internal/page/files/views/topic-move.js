@@ -1,0 +1,53 @@
+// Moves a queue to a Kafka group or back. The dry run is shown first.
+
+import { operate } from '../app/api.js'
+import { h } from '../app/dom.js'
+import { count, number, sum } from '../app/format.js'
+import { ask, perform } from '../parts/dialog.js'
+import { input } from '../parts/fields.js'
+import { table } from '../parts/table.js'
+import { topicPath } from './topic-head.js'
+
+/** @param {Api.Topic} t */
+export function move(t) {
+  const group = t.queue?.moved_to
+  if (group) return perform(() => dryRun(t, { 'from-group': group }, 'back to its AMQP consumers'))
+  return ask({
+    title: `Move ${t.name} to a Kafka group`,
+    content: [
+      h('p', 'The group goes on where the AMQP consumers stop. No message is lost or handled on both sides.'),
+      input('Group', 'group', { required: true, hint: 'It must have no members. Start them after the move.' }),
+    ],
+    verb: 'Dry run',
+    submit: values => dryRun(t, { 'to-group': values.group }, `to the group ${values.group}`),
+  })
+}
+
+/**
+ * @param {Api.Topic} t
+ * @param {Query} direction
+ * @param {string} whereTo
+ * @returns {Promise<import('../parts/dialog.js').Step>}
+ */
+async function dryRun(t, direction, whereTo) {
+  /** @type {Api.Moved} */
+  const { partitions, unsettled } = await operate('POST', `${topicPath(t)}/move`, { ...direction, 'dry-run': true })
+  const open = sum(unsettled.held ?? [], holder => holder.messages) + unsettled.requeued + unsettled.delayed
+  return {
+    title: `Move ${t.name} ${whereTo}?`,
+    content: [
+      h('p', 'Nothing has changed yet. The other side would begin here:'),
+      table(partitions, [
+        { title: 'Partition', cell: (_, i) => i },
+        { title: 'Offset', look: 'number', cell: p => number(p.offset) },
+        { title: 'Messages waiting', look: 'number', cell: p => number(p.waiting) },
+      ]),
+      open > 0 && h('p', `The move first waits up to 30 s for ${count(open, 'unsettled message')}.`),
+    ],
+    verb: 'Move',
+    async submit() {
+      await operate('POST', `${topicPath(t)}/move`, direction)
+      return `${t.name} has moved ${whereTo}.`
+    },
+  }
+}

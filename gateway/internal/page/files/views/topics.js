@@ -1,0 +1,90 @@
+// The list of queues and topics, and the forms for new ones.
+
+import { address, go, here } from '../app/address.js'
+import { operate, path, send } from '../app/api.js'
+import { number } from '../app/format.js'
+import { badge, button, empty, heading, topicLink } from '../parts/blocks.js'
+import { ask } from '../parts/dialog.js'
+import { input, pairsField, parsePairs, parseSettings, select, vhostField } from '../parts/fields.js'
+import { list, loadPage } from '../parts/table.js'
+import { inVhost, vhostChoice, vhostColumn } from '../parts/vhost.js'
+
+/** @type {View} */
+export async function topicsView() {
+  /** @type {Api.Page<Api.ListedTopic>} */
+  const page = await loadPage(inVhost('polylog/topics'), { hidden: true })
+  /** Leaves out the figures of a queue where no AMQP consumer takes anything. */
+  const ofQueue = (/** @type {Api.ListedTopic} */ t, /** @type {number} */ n) =>
+    number(t.kind.endsWith('queue') || t.consumers > 0 ? n : undefined)
+  return () => [
+    heading('Topics', {
+      actions: [button('New topic', () => newTopic('topic')), button('New queue', () => newTopic('queue'), 'primary')],
+    }),
+    list(page, {
+      tools: vhostChoice('one or all'),
+      ifEmpty: empty(
+        'No topics yet',
+        'An AMQP queue, a Kafka topic and the first level of an MQTT topic are all topics. Clients create them, or you do.',
+      ),
+      columns: [
+        { title: 'Name', sort: 'name', cell: t => [topicLink(t.vhost, t.name), stateBadges(t)] },
+        vhostColumn(),
+        { title: 'Kind', look: 'wide.muted', cell: t => t.kind },
+        { title: 'Ready', sort: 'ready', look: 'number', cell: t => ofQueue(t, t.ready) },
+        { title: 'Held', sort: 'unacknowledged', look: 'number.wide', cell: t => ofQueue(t, t.unacknowledged) },
+        { title: 'Consumers', sort: 'consumers', look: 'number.wide', cell: t => ofQueue(t, t.consumers) },
+        { title: 'Group lag', sort: 'lag', look: 'number', cell: t => number(t.groups > 0 ? t.lag : undefined) },
+        { title: 'Records', sort: 'records', look: 'number.wide', cell: t => number(t.records) },
+      ],
+    }),
+  ]
+}
+
+/** @param {{paused: boolean, moved_to: string} | null} queue */
+export const stateBadges = queue =>
+  queue?.moved_to ? badge(`moved to ${queue.moved_to}`, 'kafka') : queue?.paused && badge('paused', 'warn')
+
+const forms = {
+  queue: {
+    fields: () => [
+      select('Type', 'type', [['', 'the vhost’s default'], 'classic', 'quorum', 'stream']),
+      select('An acknowledged message', 'ack', [
+        ['', 'follows the broker’s setting'],
+        ['delete', 'is deleted'],
+        ['until-read', 'stays until groups and sessions have read it'],
+        ['retain', 'stays until retention removes it'],
+      ]),
+      pairsField('Arguments', 'pairs', 'x-message-ttl = 60000'),
+    ],
+    create: (/** @type {Values} */ v) => {
+      const chosen = { 'x-queue-type': v.type || undefined, 'x-ack-policy': v.ack || undefined }
+      return send('PUT', path`queues/${v.vhost}/${v.name}`, {
+        durable: true,
+        arguments: { ...chosen, ...parsePairs(v.pairs) },
+      })
+    },
+  },
+  topic: {
+    fields: () => [
+      input('Partitions', 'partitions', { type: 'number', min: 1, value: 1, required: true }),
+      pairsField('Settings', 'pairs', 'retention.ms = 86400000'),
+    ],
+    create: (/** @type {Values} */ v) => {
+      const setting = parseSettings(v.pairs)
+      return operate('PUT', path`polylog/topics/${v.vhost}/${v.name}`, { partitions: v.partitions, setting })
+    },
+  },
+}
+
+/** @param {keyof typeof forms} kind */
+export const newTopic = kind =>
+  ask({
+    title: `New ${kind}`,
+    content: [input('Name', 'name', { required: true }), vhostField(here().query.vhost), forms[kind].fields()],
+    verb: 'Create',
+    async submit(values) {
+      await forms[kind].create(values)
+      go(address(['topics', values.vhost, values.name]))
+      return `The ${kind} ${values.name} is ready.`
+    },
+  })

@@ -1,0 +1,71 @@
+// The list of users, and the form for a new one.
+
+import { address, go } from '../app/address.js'
+import { path, send } from '../app/api.js'
+import { h } from '../app/dom.js'
+import { badge, button, empty, heading, tabs } from '../parts/blocks.js'
+import { ask } from '../parts/dialog.js'
+import { input } from '../parts/fields.js'
+import { list, loadPage } from '../parts/table.js'
+
+/**
+ * @param {'users' | 'vhosts'} open
+ * @param {Child} actions
+ */
+export const accessHead = (open, actions) => [
+  heading('Access', { actions }),
+  tabs('Users and vhosts', [
+    ['Users', address(['users']), open === 'users'],
+    ['Vhosts', address(['vhosts']), open === 'vhosts'],
+  ]),
+]
+
+/** Marks a user or a vhost that only the settings file can change. @param {Api.Fixable} it */
+export const fixedBadge = it => it.polylog.in_settings && badge('from the settings')
+
+/** @param {string[]} [tags] */
+export const tagsField = (tags = []) =>
+  input('Tags', 'tags', {
+    value: tags.join(', '),
+    hint: 'management, policymaker, monitoring or administrator open this page. Applications need none.',
+  })
+
+/** @type {View} */
+export async function usersView() {
+  /** @type {Api.Page<Api.User>} */
+  const page = await loadPage('users', { columns: 'name,tags,polylog' })
+  return () => [
+    accessHead('users', button('New user', newUser, 'primary')),
+    list(page, {
+      ifEmpty: empty('No users', 'All clients log in with tokens.'),
+      columns: [
+        {
+          title: 'Name',
+          sort: 'name',
+          cell: u => [h('a.name', { href: address(['users', u.name]) }, u.name), fixedBadge(u)],
+        },
+        { title: 'Tags', cell: u => u.tags.map(tag => badge(tag, 'ready')) },
+      ],
+    }),
+  ]
+}
+
+const newUser = () =>
+  ask({
+    title: 'New user',
+    content: [
+      input('Name', 'name', { required: true }),
+      input('Password', 'password', {
+        type: 'password',
+        autocomplete: 'new-password',
+        hint: 'Leave it empty for a user with a certificate.',
+      }),
+      tagsField(),
+    ],
+    verb: 'Create',
+    async submit({ name, password, tags }) {
+      await send('PUT', path`users/${name}`, { password, tags }, { 'If-None-Match': '*' })
+      go(address(['users', name]))
+      return `${name} is created, and needs a permission.`
+    },
+  })

@@ -1,0 +1,87 @@
+// The list of vhosts.
+
+import { address } from '../app/address.js'
+import { exists, get, path, send } from '../app/api.js'
+import { h } from '../app/dom.js'
+import { count, number } from '../app/format.js'
+import { loadUser } from '../app/user.js'
+import { button, empty } from '../parts/blocks.js'
+import { ask, perform } from '../parts/dialog.js'
+import { input, select } from '../parts/fields.js'
+import { list, loadPage } from '../parts/table.js'
+import { accessHead, fixedBadge } from './users.js'
+
+/** @type {View} */
+export async function vhostsView() {
+  /** @type {Api.Page<Api.Vhost>} */
+  const page = await loadPage('vhosts')
+  return () => [
+    accessHead('vhosts', button('New vhost', newVhost, 'primary')),
+    list(page, {
+      ifEmpty: empty('No vhosts', 'A vhost is a namespace of topics, exchanges, groups and sessions.'),
+      columns: [
+        {
+          title: 'Name',
+          sort: 'name',
+          cell: v => [h('a.name', { href: address(['topics'], { vhost: v.name }) }, v.name), fixedBadge(v)],
+        },
+        { title: 'Description', look: 'wide.muted', cell: v => v.description },
+        { title: 'Default queue type', look: 'wide.muted', cell: v => v.default_queue_type },
+        { title: 'Messages', look: 'number', cell: v => number(v.messages) },
+        {
+          title: 'Actions',
+          look: 'buttons',
+          cell: v => !v.polylog.in_settings && button('Delete', () => deleteVhost(v.name), 'quiet.danger'),
+        },
+      ],
+    }),
+  ]
+}
+
+const newVhost = () =>
+  ask({
+    title: 'New vhost',
+    content: [
+      input('Name', 'name', { required: true }),
+      input('Description', 'description'),
+      select('Default queue type', 'default_queue_type', ['classic', 'quorum', 'stream']),
+    ],
+    verb: 'Create',
+    async submit({ name, ...vhost }) {
+      if (await exists(path`vhosts/${name}`)) throw new Error(`The vhost ${name} exists.`)
+      await send('PUT', path`vhosts/${name}`, vhost)
+      await loadUser()
+      return `The vhost ${name} is ready.`
+    },
+  })
+
+/** @param {string} name */
+const deleteVhost = name =>
+  perform(async () => {
+    /** @type {[Api.Vhost, Api.Page<unknown>]} */
+    const [vhost, topics] = await Promise.all([
+      get(path`vhosts/${name}`),
+      get(path`queues/${name}`, { page: 1, page_size: 1 }),
+    ])
+    const held = `${count(topics.total_count, 'topic')} with ${count(vhost.messages, 'unsettled message')}`
+    return {
+      title: `Delete the vhost ${name}?`,
+      content: [
+        h(
+          'p',
+          'This deletes ',
+          h('strong', held),
+          ', and all other records, exchanges, groups, sessions and permissions in it.',
+        ),
+        input('Type its name to confirm', 'name', { required: true }),
+      ],
+      verb: 'Delete',
+      destroys: true,
+      async submit(typed) {
+        if (typed.name !== name) throw new Error('That is not the vhost’s name.')
+        await send('DELETE', path`vhosts/${name}`)
+        await loadUser()
+        return `The vhost ${name} is deleted.`
+      },
+    }
+  })

@@ -1,0 +1,37 @@
+// The types that the page's own modules share. Those of the broker's answers are in shapes.d.ts.
+
+/** What an element may contain. False, null, undefined and the empty text stand for nothing. */
+type Child = Node | string | number | false | null | undefined | Child[]
+
+/** An element's attributes, and the handlers of its events. */
+type Attributes = { [name: string]: string | number | boolean | undefined | Handler }
+// biome-ignore lint/suspicious/noExplicitAny: each handler names the type of its own event
+type Handler = (event: any) => unknown
+
+/** The parameters of an address or a call. Those that are undefined or empty are left out. */
+type Query = Record<string, string | string[] | number | boolean | undefined>
+
+/** What the user has entered in a form. A box that is not checked is absent. */
+type Values = Record<string, string>
+
+type Draw = () => Child
+type View = (visit: import('./files/app/visit.js').Visit) => Promise<Draw>
+
+/** An entry of the navigation. */
+interface Section {
+  title: string
+  icon: import('./files/parts/icons.js').IconName
+  /** Only users with this tag are offered the section. */
+  tag?: 'administrator' | 'policymaker'
+  /** The views by their addresses. The navigation leads to the first. */
+  views: Record<string, View>
+}
+
+/** What stands around the views. */
+interface Frame {
+  main: HTMLElement
+  mark(open: Section | undefined): void
+  /** Shows why the broker has not answered, or that it has. */
+  report(error: Error | undefined): void
+  loggedOut(): void
+}

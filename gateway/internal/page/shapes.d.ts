@@ -1,0 +1,224 @@
+// The fields that the page reads of the broker's answers (docs/management.md). Times are Unix ms.
+
+declare namespace Api {
+  type Table = Record<string, unknown>
+  type Rate = { rate: number }
+  type Encoding = 'string' | 'base64'
+  type Named = { vhost: string; name: string }
+
+  interface Page<T> {
+    items: T[]
+    page: number
+    page_size: number
+    page_count: number
+    filtered_count: number
+    total_count: number
+  }
+
+  // The broker as a whole. Optional fields need the tag monitoring, or a majority of the nodes.
+
+  type Protocol = 'amqp' | 'kafka' | 'mqtt'
+  type Listener = { protocol: string; port: number }
+  type Problem = { severity: 'error' | 'warning'; node?: string; problem: string; next_step: string }
+  type Node = { name: string; running: boolean; leader?: boolean } & Partial<
+    Record<'mem_used' | 'disk_used' | 'disk_free', number>
+  >
+  type Series = `${Protocol}_${'in' | 'out'}` | 'backlog' | 'mem_used' | 'disk_used'
+
+  interface Overview {
+    cluster_name: string
+    product_version: string
+    object_totals: { queues?: number; consumers?: number; connections?: number }
+    listeners?: Listener[]
+    polylog: {
+      backlog?: number
+      problems: Problem[]
+      protocols?: Partial<Record<Protocol, { connections: number; in_details: Rate; out_details: Rate }>>
+      nodes?: Node[]
+      tolerates?: { failures: number; reasons: string[] }
+      history?: { step_ms: number; until: number } & Partial<Record<Series, number[]>>
+    }
+  }
+
+  // Topics and queues.
+
+  type State = 'ready' | 'held' | 'delayed' | 'settled'
+  type Counts = Record<State, number>
+  type Bucket = Counts & { from: number; to: number }
+  type Summary = Named & { kind: string; partitions: number; ack_policy: string; records: number }
+  type Depths = {
+    ready: number
+    unacknowledged: number
+    delayed: number
+    consumers: number
+    paused: boolean
+    moved_to: string
+  }
+  type ListedTopic = Summary & Depths & { groups: number; lag: number }
+  type GroupLag = { name: string; members: number; lag: number }
+  type Topic = Summary & { kafka_name: string; queue: Depths | null; groups: GroupLag[]; sessions: number }
+  type Offsets = { partition_count: number; partitions: Partition[]; holders: Holder[] }
+  type Holder = {
+    holder: string
+    messages: number
+    since_ms: number
+    ranges: { partition: number; from: number; to: number }[]
+  }
+  type Unsettled = { held?: { messages: number }[]; requeued: number; delayed: number }
+  type Moved = { partitions: { offset: number; waiting: number }[]; unsettled: Unsettled }
+  type Setting = { name: string; value: string; default: string; is_set: boolean; has_effect: boolean; about: string }
+  type Source = { value: unknown; origin: string; policy?: string }
+  type Origin = Source & { name: string; overrides?: Source[] }
+
+  interface Partition extends Counts {
+    partition: number
+    first: number
+    end: number
+    cursor: number
+    buckets: Bucket[]
+    groups: (GroupLag & { committed: number })[]
+    sessions: { client_id: string; share: string; offset: number; lag: number }[]
+  }
+
+  interface Queue extends Named {
+    type: string
+    messages: number
+    consumers: number
+    message_stats?: { publish_details?: Rate; deliver_get_details?: Rate }
+    consumer_details?: Consumer[]
+  }
+
+  // Messages.
+
+  type Body = { body: string; body_encoding: Encoding; body_bytes: number }
+  type Searched = { messages: Found[]; scanned: number; remaining: number; done: boolean; next: string }
+  type DeathOrigin = {
+    queue: string
+    reason: string
+    messages: number
+    deaths_max: number
+    first_ms: number
+    last_ms: number
+  }
+  type DeadLetters = { origins: DeathOrigin[]; scanned: number; remaining: number; done: boolean }
+  type Redriven = { moved: number; origin_gone: number; origin_full: number }
+  type Delayed = Body & { due_ms: number; held_by?: string; topic?: string; routing_key: string }
+  type Retained = Named & Body & MQTT & { time_ms: number }
+
+  interface Found extends Body {
+    partition: number
+    offset: number
+    time_ms: number
+    exchange: string
+    routing_key: string
+    properties: Table & { headers?: Table }
+    key: string | null
+    key_encoding: Encoding
+    state: State
+    holder?: string
+    due_ms?: number
+    failures?: number
+    death?: { queue: string; reason: string; count: number; time_ms: number }
+  }
+
+  interface Message extends Found {
+    kafka: {
+      topic: string
+      partition: number
+      offset: number
+      timestamp_ms: number
+      tombstone: boolean
+      headers: { key: string; value: string | null; value_encoding: Encoding }[]
+    }
+    mqtt: MQTT | null
+  }
+
+  interface MQTT {
+    topic: string
+    qos: number
+    retain: boolean
+    content_type?: string
+    response_topic?: string
+    correlation_data?: string
+    correlation_data_encoding?: Encoding
+    expiry_seconds?: number
+    user_properties: { name: string; value: string }[]
+  }
+
+  // Routing.
+
+  type Route = { queues: string[]; bindings: Binding[]; alternates: { source: string }[]; delayed_by: string[] }
+  type Policy = Named & { pattern: string; 'apply-to': string; priority: number; definition: Table }
+
+  interface Exchange extends Named {
+    type: string
+    internal: boolean
+    arguments: Table
+    policy?: string
+    effective_policy_definition?: Table
+    message_stats?: { publish_in_details?: Rate; publish_out_details?: Rate }
+  }
+
+  interface Binding {
+    vhost: string
+    source: string
+    destination: string
+    destination_type: 'queue' | 'exchange'
+    routing_key: string
+    properties_key: string
+    arguments: Table
+  }
+
+  // Clients.
+
+  type ListedGroup = Named & { members: number; lag: number; topics: string[] }
+  type Position = { committed: number; end: number; lag: number }
+  type Progress = { topic: string; lag: number; partitions: Position[] }
+  type Group = { name: string; members: { client_id: string; host: string }[]; topics: Progress[] }
+  type Consumer = {
+    consumer_tag: string
+    active: boolean
+    prefetch_count: number
+    channel_details: { connection_name: string; user: string }
+  }
+
+  interface Connection extends Named {
+    node: string
+    user: string
+    protocol: string
+    state: string
+    ssl: boolean
+    peer_host: string
+    peer_port: number
+    connected_at: number
+    recv_oct: number
+    send_oct: number
+    client_properties: Table
+    user_provided_name?: string
+  }
+
+  interface Channel {
+    number: number
+    confirm: boolean
+    consumer_count: number
+    prefetch_count: number
+    messages_unacknowledged: number
+    messages_unconfirmed: number
+  }
+
+  interface Session extends Named {
+    user: string
+    connected: boolean
+    expires_ms?: number
+    subscription_count: number
+    subscriptions: { filter: string; qos: number }[]
+  }
+
+  // Access.
+
+  type Fixable = { name: string; polylog: { in_settings: boolean } }
+  type User = Fixable & { tags: string[] }
+  type Vhost = Fixable & { description: string; default_queue_type: string; messages: number }
+  /** Has user and vhost, and either configure, write and read, or exchange, write and read. */
+  type Permission = Record<string, string>
+}
