@@ -8,11 +8,44 @@ import (
 	"time"
 
 	"github.com/eclipse/paho.golang/paho"
+	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
 )
+
+func setDefaultQuota(t *testing.T, b *harness.Broker, key string, rate float64) {
+	t.Helper()
+	set, err := kadm.NewClient(kafkaClient(t, b)).AlterClientQuotas(t.Context(), []kadm.AlterClientQuotaEntry{{
+		Entity: kadm.ClientQuotaEntity{{Type: "user"}}, Ops: []kadm.AlterClientQuotaOp{{Key: key, Value: rate}},
+	}})
+	must(t, err)
+	must(t, set[0].Err)
+}
+
+// With several nodes, each must follow the quota that was set at one.
+func TestPausedClientsDoNotHoldUpAStop(t *testing.T) {
+	t.Parallel()
+	b := harness.Start(t, harness.Options{})
+	createTopic(t, b, "events", 1)
+	setDefaultQuota(t, b, "producer_byte_rate", 1)
+	body := make([]byte, 1000)
+	for _, n := range b.All() {
+		ch := openChannel(t, dialAMQP(t, n))
+		await(t, "a pause", func() error {
+			must(t, ch.Publish("", "nowhere", false, false, amqp.Publishing{Body: body}))
+			pauses, err := figureOf(n, "polylog_quota_pauses_total")
+			if err == nil && pauses == 0 {
+				err = errors.New("there is none")
+			}
+			return err
+		})
+	}
+	dialPaho(t, b, "nothing").publish(&paho.Publish{Topic: "readings", QoS: 1, Payload: body})
+	produce(t, kafkaClient(t, b), &kgo.Record{Topic: "events", Value: body})
+	must(t, b.Stop())
+}
 
 // A quota that Kafka's admin client sets survives a kill, and slows down every protocol. The test
 // asserts only least times, which a busy machine cannot undercut.
@@ -26,11 +59,8 @@ func TestQuotasHoldInEveryProtocol(t *testing.T) {
 			b := harness.Start(t, harness.Options{Alone: true})
 			// The last message waits for the three before it, of which two were saved up for.
 			const least = time.Second / 2
-			set, err := kadm.NewClient(kafkaClient(t, b)).AlterClientQuotas(t.Context(), []kadm.AlterClientQuotaEntry{{
-				Entity: kadm.ClientQuotaEntity{{Type: "user"}}, Ops: []kadm.AlterClientQuotaOp{{Key: key, Value: 2 * size}},
-			}})
-			must(t, err)
-			must(t, errors.Join(set[0].Err, b.Kill(), b.Start()))
+			setDefaultQuota(t, b, key, 2*size)
+			must(t, errors.Join(b.Kill(), b.Start()))
 			conn := dialAMQP(t, b)
 			ch := openChannel(t, conn)
 			fill := func(queue string) {

@@ -12,6 +12,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
@@ -100,4 +102,43 @@ func TestAConsumerLearnsOfALostTail(t *testing.T) {
 	expect(newConsumer(), "a0 d1 e1 f1 g2 ")
 	loseThePower()
 	start("always", 2)
+}
+
+// The node must come up, because only its consumers can make room.
+func TestANewEpochBeginsOnAFullDisk(t *testing.T) {
+	t.Parallel()
+	const partitions = 600 // more than one transaction takes
+	disk := vfs.NewMem()
+	c := configure(t, settings{"data": "/data", "sync.policy": "interval", "storage.segment_bytes": "8MiB"})
+	b, spec := launch(t, Options{Config: c, fs: disk}), aTopic("orders")
+	spec.Partitions = partitions
+	orders, err := b.views.topics.Create(t.Context(), spec)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, sh := range orders.Shards {
+		appendRecord(t, b.store, sh, time.Now())
+	}
+	disk.SetCapacity(24 << 20)
+	builder := record.NewBuilder()
+	builder.Append(time.Now().UnixMilli(), nil, make([]byte, 32<<10), nil)
+	batch, err := builder.Build()
+	fill := func() (appended int) {
+		for ; err == nil; appended++ {
+			_, err = b.store.Commit(t.Context(), logstore.Txn{Do: []logstore.Op{logstore.AppendBatch(orders.Shards[0], batch)}})
+		}
+		if !errors.As(err, new(*logstore.DiskFullError)) {
+			t.Fatal(err)
+		}
+		err = nil
+		return appended - 1
+	}
+	fill()
+	disk = disk.Crash(vfs.CrashPlan{Kind: vfs.KeepAll})
+	_ = b.end() // its disk is gone
+	disk.SetCapacity(disk.Used())
+	b = launch(t, Options{Config: c, fs: disk})
+	if h, room := b.views.epochs.Of(orders.Shards[partitions-1]), fill(); h.At(0) != 0 || h.At(1) != 1 || room > 0 {
+		t.Errorf("the history is %+v, and there was room for %d records", h, room)
+	}
 }

@@ -2,7 +2,6 @@ package kafka
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -45,11 +44,6 @@ func (c *call) alterClientQuotas() {
 				err = table.Alter(c.conn.ctx, e, changes)
 			}
 			out := kmsg.AlterClientQuotasResponseEntry{ErrorCode: adminCode(err), ErrorMessage: errorMessage(err)}
-			if errors.As(err, new(*quota.InvalidError)) {
-				out.ErrorCode = codeInvalidRequest
-			} else if errors.Is(err, quota.ErrNotUpgraded) {
-				out.ErrorCode = codePolicyViolation
-			}
 			for _, part := range entry.Entity {
 				out.Entity = append(out.Entity, kmsg.AlterClientQuotasResponseEntryEntity{Type: part.Type, Name: part.Name})
 			}

@@ -15,6 +15,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
+	"github.com/polylog-broker/polylog/viewlayer/quota"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 	"github.com/polylog-broker/polylog/viewlayer/transaction"
 )
@@ -61,6 +62,9 @@ var errorCodes = []errorCode{
 	onType[*access.InvalidError](codeInvalidRequest),
 	onType[*access.FixedError](codePolicyViolation),
 	onValue("access.ErrNotUpgraded", access.ErrNotUpgraded, codePolicyViolation),
+
+	onType[*quota.InvalidError](codeInvalidRequest),
+	onValue("quota.ErrNotUpgraded", quota.ErrNotUpgraded, codePolicyViolation),
 
 	onType[*topic.UnknownError](codeUnknownTopicOrPartition),
 	onType[*topic.UnknownIDError](codeUnknownTopicID),
