@@ -19,7 +19,8 @@
 #   random    the random tests of all packages, with ten times as many histories
 #   fuzz      each fuzz target
 #   upgrade   a rolling upgrade from each release, which is built from the git history; go install
-#   peers     starting and stopping the brokers to compare with, where they are installed; the transaction checker on Kafka, and without fencing
+#   peers     starting and stopping the brokers to compare with, where they are installed; the transaction checker on Kafka, and without fencing;
+#             definitions that go from RabbitMQ to Polylog and back
 #
 # A failure is printed with the command that repeats it. The run goes on, and ends with status 1.
 set -euo pipefail
@@ -27,7 +28,7 @@ cd "$(dirname "$0")/.."
 
 # End-to-end tests that have clusters of their own, or look at single processes.
 disks='DisksOfEqualSize|FullestDisk|OnFullDisks|OnAFullDisk|WithoutRoom|GivesUpIts|HealEachOther|LostASegment|FlippedBytes'
-own_nodes=$disks'|WrongClock|HeapComesBack|NoPortOf|TestMistake|TestManual|SecondFailure|ThirdNode|FailoverTimes|Chaos|Histories|NodeEnds|Minority|EmptyNode|FirstOfThree|Rolling|Belong|Operator|Bench|HasNoRaces|Hostile|MQTTKeeps|ScalesTo|TransactionChecker'
+own_nodes=$disks'|WrongClock|HeapComesBack|NoPortOf|TestMistake|TestManual|SecondFailure|ThirdNode|FailoverTimes|Chaos|Histories|NodeEnds|Minority|EmptyNode|FirstOfThree|Rolling|Belong|Operator|Bench|HasNoRaces|Hostile|MQTTKeeps|ScalesTo|ComeFromRabbitMQ|TransactionChecker'
 
 usage() { sed -n '2,/^set /s/^# \{0,1\}//p' "$0" >&2 && exit 2; }
 [[ ${1-} =~ ^([0-9]+)([smh])$ ]] || usage
@@ -62,7 +63,7 @@ part() {
 	random) CGO_ENABLED=1 go test -count=1 -timeout 60m -race -skip ScalesTo $(go list ./... | grep -v /e2e) ;;
 	fuzz) FUZZTIME=$((share / $(grep -rhE --include='*_test.go' '^func Fuzz' . | wc -l) + 1))s scripts/fuzz.sh ;;
 	upgrade) go test -count=1 -timeout 30m -run 'RollingUpgrade|GoInstalls' ./e2e ;;
-	peers) scripts/peers.sh kafka && go test -count=1 -p 1 -run 'Peers|TransactionChecker' ./e2e/harness ./e2e ;;
+	peers) scripts/peers.sh kafka rabbitmq && go test -count=1 -p 1 -run 'Peers|ComeFromRabbitMQ|TransactionChecker' ./e2e/harness ./e2e ;;
 	esac
 }
 
