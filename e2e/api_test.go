@@ -131,7 +131,8 @@ func apiManagesGroups(t *testing.T, a apiClient, b *harness.Broker) {
 	a.says(200, "GET topics/%2F/events/offsets?partition=1", `{"name":"readers","members":0,"committed":2,"lag":1}`)
 	a.says(200, "GET topics?page=1&name=events", `"groups":1`, `"lag":2`)
 
-	member := kafkaClient(t, b, kgo.ConsumerGroup("readers"), kgo.ConsumeTopics("events"), kgo.ClientID("till"), kgo.DisableAutoCommit())
+	anyNode := kgo.Dialer(new(net.Dialer).DialContext) // b need not be the group's coordinator
+	member := kafkaClient(t, b, anyNode, kgo.ConsumerGroup("readers"), kgo.ConsumeTopics("events"), kgo.ClientID("till"), kgo.DisableAutoCommit())
 	must(t, member.PollFetches(t.Context()).Err())
 	a.says(200, "GET groups/%2F/readers", `"client_id":"till"`)
 	a.says(200, "GET groups?page=1&sort=lag", `"members":1`, `"topics":["events"]`)

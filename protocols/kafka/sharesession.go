@@ -76,7 +76,7 @@ type shareSessions struct {
 	counts map[*connection]int
 }
 
-// shareSession returns the session of a request. One with closingEpoch is no longer found afterwards.
+// shareSession returns the session of a request. After closingEpoch it is no longer found.
 func (c *call) shareSession(group, member string, epoch int32) (*shareSession, error) {
 	if group == "" || member == "" || len(member) > memberIDMax {
 		return nil, &wishError{codeInvalidRequest, fmt.Sprintf("the request must name a group, and a member id of at most %d bytes", memberIDMax)}
