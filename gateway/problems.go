@@ -54,6 +54,8 @@ func (g *Gateway) findLogProblems(l *problemList) {
 		l.add("disk", true, fmt.Sprintf("The disk is full (%s free), so publishers are blocked.", roughSize(room.Free)), makeRoom)
 	case room.Free < 2*room.Min:
 		l.add("disk", false, fmt.Sprintf("The disk has %s free. Publishers will be blocked below %s.", roughSize(room.Free), roughSize(room.Min)), makeRoom)
+	case room.Free > 0 && room.Free < stats.SegmentBytes/10: // a single node has no disk alarm by default
+		l.add("disk", false, fmt.Sprintf("The disk has only %s free. Publishers will be blocked when it is full.", roughSize(room.Free)), makeRoom)
 	}
 	if err := g.store.Failure(); err != nil {
 		l.add("log", true, fmt.Sprintf("The log takes no more writes: %v.", err), "Check the disk, and start the broker again.")
