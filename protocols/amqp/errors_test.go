@@ -31,6 +31,7 @@ func TestEveryErrorOfTheViewsHasItsReplyCode(t *testing.T) {
 		"topic.PartitionsError":       {&topic.PartitionsError{}, wire.InternalError},
 		"topic.GrowthError":           {&topic.GrowthError{}, wire.InternalError}, // AMQP adds no partitions
 		"topic.FixedPartitionsError":  {&topic.FixedPartitionsError{}, wire.InternalError},
+		"topic.ImportError":           {&topic.ImportError{}, wire.PreconditionFailed},
 		"topic.ConfigError":           {&topic.ConfigError{}, wire.PreconditionFailed},
 		"topic.NameError":             {&topic.NameError{Name: "amq.q"}, wire.AccessRefused},
 		"exchange.UnknownError":       {&exchange.UnknownError{}, wire.NotFound},
@@ -51,6 +52,8 @@ func TestEveryErrorOfTheViewsHasItsReplyCode(t *testing.T) {
 		"queue.NotEmptyError":         {&queue.NotEmptyError{}, wire.PreconditionFailed},
 		"queue.ExclusiveError":        {&queue.ExclusiveError{}, wire.AccessRefused},
 		"queue.GoneError":             {&queue.GoneError{}, wire.NotFound},
+		"queue.LimitError":            {&queue.LimitError{}, wire.PreconditionFailed},
+		"queue.NotAcquiredError":      {&queue.NotAcquiredError{}, wire.InternalError}, // only share groups get it
 		"queue.MoveError":             {&queue.MoveError{}, wire.PreconditionFailed},
 		"queue.StreamError":           {&queue.StreamError{}, wire.NotImplemented},
 		"message.PropertiesError":     {&message.PropertiesError{}, wire.SyntaxErrorCode},

@@ -183,8 +183,8 @@ func (f *shareFetch) noteSent(t *topic.Topic, a *queue.Acquired) {
 	for b, rest, err := record.ParseTrusted(a.Batches); err == nil; b, rest, err = record.ParseTrusted(rest) {
 		history.Stamp(b)
 	}
-	for i := 0; i < len(a.Ranges) && !queue.Competes(t, f.session.key.group); i++ { // a queue counts its own
-		t.Count(topic.Fetched, int(a.Ranges[i].Last-a.Ranges[i].First+1))
+	for _, r := range a.Ranges {
+		t.Count(topic.Fetched, int(r.Last-r.First+1))
 	}
 	f.meter.Charge(quota.Fetch, float64(len(a.Batches)))
 	f.server.figures.fetchedBytes.Add(int64(len(a.Batches)))
