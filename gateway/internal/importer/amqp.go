@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -39,14 +38,6 @@ type amqpConn struct {
 type amqpEvent struct {
 	method  wire.Method
 	content importapi.Message
-}
-
-func dial(ctx context.Context, address string, secure *tls.Config) (net.Conn, error) {
-	d := &net.Dialer{Timeout: answerTimeout}
-	if secure == nil {
-		return d.DialContext(ctx, "tcp", address)
-	}
-	return (&tls.Dialer{NetDialer: d, Config: secure}).DialContext(ctx, "tcp", address)
 }
 
 func (r *RabbitMQ) dial(ctx context.Context, vhost string) (*amqpConn, error) {

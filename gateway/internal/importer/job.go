@@ -10,9 +10,11 @@ package importer
 
 import (
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"net/url"
 	"regexp"
@@ -162,6 +164,15 @@ func (j *Job) persist(ctx context.Context, step func() error) error {
 			return err
 		}
 	}
+}
+
+// dial connects to a source, with TLS unless secure is nil.
+func dial(ctx context.Context, address string, secure *tls.Config) (net.Conn, error) {
+	d := &net.Dialer{Timeout: answerTimeout}
+	if secure == nil {
+		return d.DialContext(ctx, "tcp", address)
+	}
+	return (&tls.Dialer{NetDialer: d, Config: secure}).DialContext(ctx, "tcp", address)
 }
 
 func pause(ctx context.Context, d time.Duration) error {

@@ -10,6 +10,7 @@ import (
 	"math"
 	"net/http"
 	"net/url"
+	"time"
 
 	"github.com/eclipse/paho.golang/packets"
 	"github.com/eclipse/paho.golang/paho"
@@ -114,7 +115,8 @@ func (m *Mosquitto) connect(ctx context.Context, received func(*paho.Publish), l
 		return nil, err
 	}
 	client := paho.NewClient(paho.ClientConfig{
-		Conn: packets.NewThreadSafeConn(conn), PacketTimeout: answerTimeout, OnClientError: lost,
+		Conn: packets.NewThreadSafeConn(conn), OnClientError: lost,
+		PacketTimeout: 24 * time.Hour, // a SUBACK waits behind all retained messages, so the caller watches for silence
 		OnServerDisconnect: func(d *paho.Disconnect) {
 			lost(fmt.Errorf("the source has disconnected with the code %#x", d.ReasonCode))
 		},
@@ -123,6 +125,8 @@ func (m *Mosquitto) connect(ctx context.Context, received func(*paho.Publish), l
 			return true, nil
 		}},
 	})
+	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
+	defer cancel()
 	// Mosquitto drops what exceeds the client's receive maximum by more than max_queued_messages.
 	ack, err := client.Connect(ctx, &paho.Connect{
 		ClientID: "polylog-" + rand.Text()[:12], CleanStart: true, KeepAlive: 300,

@@ -19,6 +19,7 @@ const (
 	retainedPerCall, retainedBytes = 2000, 4 << 20
 	// retainedCount is where Mosquitto tells how many retained messages it has, those of $SYS included.
 	retainedCount = "$SYS/broker/retained messages/count"
+	liftLimit     = "set max_queued_messages 0 in mosquitto.conf, reload Mosquitto, and import again"
 )
 
 // retainedCopy is one pass over the source's retained messages.
@@ -60,15 +61,18 @@ func (c *retainedCopy) run(ctx context.Context) error {
 		}
 		close(subscribed)
 	}()
-	for pending, quiet := subscribed, (<-chan time.Time)(nil); ; {
+	for pending, wait := subscribed, answerTimeout; ; {
 		select {
 		case p := <-retained:
 			if err := c.add(ctx, p); err != nil {
 				return err
 			}
 		case <-pending:
-			pending = nil
-		case <-quiet:
+			pending, wait = nil, 2*quietTime
+		case <-time.After(wait):
+			if pending != nil { // a Mosquitto that drops packets drops its SUBACK too
+				return fmt.Errorf("%s has stopped after %d retained messages; %s", c.Address, c.read, liftLimit)
+			}
 			if err := c.flush(ctx); err != nil {
 				return err
 			}
@@ -76,9 +80,6 @@ func (c *retainedCopy) run(ctx context.Context) error {
 			return context.Cause(ctx)
 		case <-ctx.Done():
 			return context.Cause(ctx)
-		}
-		if pending == nil {
-			quiet = time.After(2 * quietTime)
 		}
 	}
 }
@@ -145,7 +146,7 @@ func (c *retainedCopy) flush(ctx context.Context) error {
 // compare warns if the source counts more retained messages than it has sent.
 func (c *retainedCopy) compare() {
 	if missing := c.total - c.system - c.read; missing > 0 && slices.Contains(c.Filters, "#") {
-		c.warnOnce("the source counts %d more retained messages than it has sent. They may have expired, begin with $, be closed to "+
-			"its user, or exceed max_queued_messages; 0 lifts that limit", missing)
+		c.warnOnce("the source counts %d more retained messages than it has sent. Unless they have expired, begin with $ "+
+			"or are closed to its user, %s", missing, liftLimit)
 	}
 }

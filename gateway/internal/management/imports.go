@@ -31,8 +31,6 @@ var importRoutes = []route{
 	importRoute("finish", (*call).finishImport),
 }
 
-func init() { routes = append(routes, importRoutes...) }
-
 // importRoute returns a route that answers when its changes are durable. 412 means that the caller
 // has not known the present state, and may ask for it and go on.
 func importRoute(name string, serve func(*call) (any, error)) route {

@@ -11,7 +11,7 @@ import (
 
 // ownRoutes serve what RabbitMQ has no words for (docs/api.md). openapi.yaml describes them. Most are
 // calls of the packages topicapi and queueapi, which check the rights again, and further ones.
-var ownRoutes = []route{
+var ownRoutes = append([]route{
 	{method: get, path: "polylog/openapi.json", tag: anyUser, serve: (*call).openAPI, local: true},
 
 	{method: get, path: "polylog/topics", tag: anyUser, serve: (*call).listTopics},
@@ -56,7 +56,7 @@ var ownRoutes = []route{
 	{method: del, path: onRetained, tag: anyUser, needs: []need{{access.Publish, "mqtt_topic"}}, serve: (*call).deleteRetained},
 
 	{method: get, path: "polylog/" + onExchange + "/route", tag: anyUser, needs: exchangeRight(access.Describe), serve: (*call).tryRoute},
-}
+}, importRoutes...)
 
 const (
 	onTopic    = "polylog/topics/{vhost}/{topic}"
