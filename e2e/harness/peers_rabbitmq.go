@@ -48,6 +48,7 @@ func (h *hutch) findRabbitMQ() (epmd string, err error) {
 
 // LaunchRabbitMQ starts a RabbitMQ with default settings (guest/guest, vhost /) on a free port, and waits until it serves. It is a node of its own: no other
 // RabbitMQ on this machine is touched. config is added to its configuration file, in RabbitMQ's "new style"; a line that configures the management plugin turns it on.
+// The line "# plugin NAME" turns on another.
 func LaunchRabbitMQ(config ...string) (*Peer, error) {
 	h, err := newHutch()
 	if err != nil {
@@ -170,11 +171,16 @@ const onLoopback = "-kernel inet_dist_use_interface {127,0,0,1}"
 func (n *rabbit) start(config []string) (err error) {
 	p := n.peer
 	conf := append([]string{"listeners.tcp.default = " + p.Address, "loopback_users.guest = true", "log.file.level = warning"}, config...)
-	plugins := "[].\n"
+	var plugins []string
 	if slices.ContainsFunc(config, func(line string) bool { return strings.HasPrefix(line, "management.") }) {
-		plugins = "[rabbitmq_management].\n"
+		plugins = append(plugins, "rabbitmq_management")
 	}
-	files := map[string]string{"rabbitmq.conf": strings.Join(conf, "\n") + "\n", "enabled_plugins": plugins, "env.conf": ""}
+	for _, line := range config {
+		if name, ok := strings.CutPrefix(line, "# plugin "); ok {
+			plugins = append(plugins, name)
+		}
+	}
+	files := map[string]string{"rabbitmq.conf": strings.Join(conf, "\n") + "\n", "enabled_plugins": "[" + strings.Join(plugins, ",") + "].\n", "env.conf": ""}
 	for name, text := range files {
 		if err := os.WriteFile(n.at(name), []byte(text), 0o600); err != nil {
 			return err
