@@ -7,6 +7,7 @@ PARTS     ?=
 ARGS      ?=
 DOCKER    ?= docker
 ARCHES    ?= amd64 arm64
+PACKAGES  ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
 PLATFORMS ?= darwin/arm64 freebsd/amd64 linux/amd64
 
 # -trimpath and the absence of cgo make the binary the same wherever it is built, and let it run without any library.
@@ -20,7 +21,7 @@ BUILDFLAGS := -buildvcs=false -ldflags '-s -w -X main.version=$(VERSION)'
 # The packages whose files change with the tag portable. go vet sees those files with PLATFORMS.
 PORTABLE = $(sort $(dir $(shell find . -name '*_portable*.go' -not -path './outbox/*' -not -path './bin/*')))
 
-.PHONY: help build image run cluster test soak ci fuzz lint bench demo conformance peers clean
+.PHONY: help build package image run cluster test soak ci fuzz lint bench demo conformance peers clean
 .DEFAULT_GOAL := help
 
 help: ## list the targets
@@ -29,6 +30,9 @@ help: ## list the targets
 build: ## build the static binary bin/polylog
 	go build $(BUILDFLAGS) -o bin/polylog .
 	@scripts/image-root.sh
+
+package: ## build .tar.gz and .deb files in bin/packages for PACKAGES (default: Linux and macOS, amd64 and arm64)
+	@scripts/package.sh bin/packages $(VERSION) $(PACKAGES)
 
 image: ## build the images polylog:VERSION-ARCH for ARCHES (default: amd64 arm64); this machine's is also tagged polylog
 	@scripts/image-root.sh

@@ -56,7 +56,11 @@ func TestGoInstallsFromAGitRepository(t *testing.T) {
 	if version := execute(t, dir, nil, binary, "version"); !strings.Contains(version, commit[:12]) {
 		t.Errorf("the version is %q, which does not name commit %s", version, commit)
 	}
-	b := harness.Start(t, harness.Options{Alone: true, Binary: binary, Dir: t.TempDir()})
+	wantOneLog(t, harness.Start(t, harness.Options{Alone: true, Binary: binary, Dir: t.TempDir()}))
+}
+
+// wantOneLog publishes with AMQP and reads with Kafka.
+func wantOneLog(t *testing.T, b *harness.Broker) {
 	conn := dialAMQP(t, b)
 	declare(t, openChannel(t, conn), "orders", nil)
 	publishConfirmed(t, conn, "orders", "hello")

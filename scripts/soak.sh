@@ -19,6 +19,8 @@
 #   random    the random tests of all packages, with ten times as many histories
 #   fuzz      each fuzz target
 #   upgrade   a rolling upgrade from each release, which is built from the git history; go install
+#   import    moving in from the real RabbitMQ, Kafka and Mosquitto, which it installs, under load and kills
+#   package   the .tar.gz and the .deb for this machine are built, unpacked and run; needs dpkg-deb
 #   peers     starting and stopping the brokers to compare with, where they are installed; the transaction checker on Kafka, and without fencing;
 #             definitions that go from RabbitMQ to Polylog and back
 #
@@ -28,7 +30,7 @@ cd "$(dirname "$0")/.."
 
 # End-to-end tests that have clusters of their own, or look at single processes.
 disks='DisksOfEqualSize|FullestDisk|OnFullDisks|OnAFullDisk|WithoutRoom|GivesUpIts|HealEachOther|LostASegment|FlippedBytes'
-own_nodes=$disks'|WrongClock|HeapComesBack|NoPortOf|TestMistake|TestManual|SecondFailure|ThirdNode|FailoverTimes|Chaos|Histories|NodeEnds|Minority|EmptyNode|FirstOfThree|Rolling|Belong|Operator|Bench|HasNoRaces|Hostile|MQTTKeeps|ScalesTo|ComeFromRabbitMQ|TransactionChecker'
+own_nodes=$disks'|WrongClock|HeapComesBack|NoPortOf|TestMistake|TestManual|SecondFailure|ThirdNode|FailoverTimes|Chaos|Histories|NodeEnds|Minority|EmptyNode|FirstOfThree|Rolling|Belong|Operator|Bench|HasNoRaces|Hostile|MQTTKeeps|MovesIn|ImportSpeed|PackagedBroker|ScalesTo|ComeFromRabbitMQ|TransactionChecker'
 
 usage() { sed -n '2,/^set /s/^# \{0,1\}//p' "$0" >&2 && exit 2; }
 [[ ${1-} =~ ^([0-9]+)([smh])$ ]] || usage
@@ -38,7 +40,7 @@ m) total=$((total * 60)) ;;
 h) total=$((total * 3600)) ;;
 esac
 shift
-parts='chaos disks rolling second kills mistakes clock leaks moving outbox scale memory nodes random fuzz upgrade peers'
+parts='chaos disks rolling second kills mistakes clock leaks moving outbox scale memory nodes random fuzz upgrade import package peers'
 [ $# -gt 0 ] || set -- ${parts/ scale/}
 for name in "$@"; do
 	[[ $name =~ ^(${parts// /|})$ ]] || usage
@@ -63,6 +65,8 @@ part() {
 	random) CGO_ENABLED=1 go test -count=1 -timeout 60m -race -skip ScalesTo $(go list ./... | grep -v /e2e) ;;
 	fuzz) FUZZTIME=$((share / $(grep -rhE --include='*_test.go' '^func Fuzz' . | wc -l) + 1))s scripts/fuzz.sh ;;
 	upgrade) go test -count=1 -timeout 30m -run 'RollingUpgrade|GoInstalls' ./e2e ;;
+	import) scripts/peers.sh rabbitmq kafka mosquitto && go test -count=1 -timeout 30m -run 'TestReal.*MovesIn' ./e2e ;;
+	package) go test -count=1 -timeout 30m -run PackagedBroker ./e2e ;;
 	peers) scripts/peers.sh kafka rabbitmq && go test -count=1 -p 1 -run 'Peers|ComeFromRabbitMQ|TransactionChecker' ./e2e/harness ./e2e ;;
 	esac
 }
@@ -83,7 +87,7 @@ for name in "$@"; do
 			cat "$printed"
 			printf '%s: FAILED after %d s\n' "$name" "$((SECONDS - began))"
 		fi
-		[[ $name != peers && $name != scale && $name != memory && $name != upgrade ]] && [ "$SECONDS" -lt "$until" ] || break # these have nothing random
+		[[ $name != peers && $name != package && $name != scale && $name != memory && $name != upgrade ]] && [ "$SECONDS" -lt "$until" ] || break # these have nothing random
 	done
 done
 printf '%d runs, %d failed\n' "$runs" "$failed"

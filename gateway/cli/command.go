@@ -37,6 +37,7 @@ type Env struct {
 
 	path  string // the words typed so far: "polylog check"
 	usage string // Usage of the command that runs
+	offer *offer // if set, it gets the commands and flags that a usage lists
 }
 
 // Run executes the command that args (without the program's name) ask for, and returns the exit status of the process.
@@ -78,6 +79,7 @@ func Dispatch(ctx context.Context, env Env, table []Command, args []string) int 
 
 // printTable writes the usage of a command that has commands of its own (polylog itself is one), and lists them.
 func (env Env) printTable(w io.Writer, table []Command) {
+	env.offer.addCommands(table...)
 	usage := strings.TrimSpace(env.usage)
 	if usage == "" {
 		usage = env.path + " COMMAND [ARGUMENTS]"
@@ -150,6 +152,7 @@ func (env Env) Failed(err error) int {
 // printUsage writes the usage of the running command and its flags.
 func (env Env) printUsage(w io.Writer, fs *flag.FlagSet) {
 	fmt.Fprintf(w, "usage: %s\n", strings.TrimSpace(env.usage))
+	env.offer.addFlags(fs)
 	hasFlags := false
 	fs.VisitAll(func(*flag.Flag) { hasFlags = true })
 	if hasFlags {

@@ -37,6 +37,9 @@ func importsCommand() Command {
 				return Dispatch(ctx, env, []Command{sub}, args)
 			}
 		}
+		for _, call := range calls {
+			env.offer.addCommands(call.command())
+		}
 		return file.Run(ctx, env, args)
 	}
 	return c

@@ -22,6 +22,7 @@ func commands() []Command {
 		checkCommand(),
 		backupCommand(),
 		benchCommand(),
+		completionCommand(),
 		versionCommand(),
 		helpCommand(),
 	}
