@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"time"
 
+	"go.uber.org/zap"
+
 	"github.com/polylog-broker/polylog/gateway/auth"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/delay"
@@ -50,7 +52,10 @@ func (g *Gateway) openViews(ctx context.Context) (err error) {
 		return fmt.Errorf("users: %w", err)
 	}
 	v.topics = topic.Open(topic.Options{Store: g.store, Now: g.now, NewID: randomID, Logger: partLogger(g.log, "topics")})
-	if v.epochs, err = epoch.Open(ctx, g.store, v.topics, g.plan.store.Sync != logstore.SyncAlways); err != nil {
+	v.epochs, err = epoch.Open(ctx, g.store, v.topics, g.plan.store.Sync != logstore.SyncAlways)
+	if errors.As(err, new(*logstore.DiskFullError)) { // only consumers can make room, so the node must start
+		g.log.Warn("Kafka consumers are not told if the last stop has lost records", zap.Error(err))
+	} else if err != nil {
 		return fmt.Errorf("leader epochs: %w", err)
 	}
 	if v.quotas, err = quota.Open(quota.Options{Store: g.store, Now: g.now, AfterFunc: time.AfterFunc}); err != nil {

@@ -46,6 +46,9 @@ type Epochs struct {
 
 // Open must be called before anything is appended. The flag unsynced says that the store confirms
 // before it syncs. A cluster loses nothing that it has confirmed, so its nodes only read the epochs.
+//
+// If the disk has no room to begin a new epoch, Open returns the old epochs together with the
+// error. They can be used, and the next start tries again.
 func Open(ctx context.Context, store *logstore.Store, topics *topic.Catalog, unsynced bool) (*Epochs, error) {
 	e := &Epochs{store: store}
 	if value, found := store.Get(currentKey); found {
@@ -59,19 +62,21 @@ func Open(ctx context.Context, store *logstore.Store, topics *topic.Catalog, uns
 		return e, nil
 	}
 	ops := []logstore.Op{logstore.Remove(unsyncedKey)}
-	if e.marked = unsynced; unsynced {
+	if unsynced {
 		ops[0] = logstore.Put(unsyncedKey, nil)
 	}
+	next := e.current
 	if crashed {
 		if err := e.endCurrent(ctx, topics); err != nil {
-			return nil, fmt.Errorf("ending leader epoch %d: %w", e.current, err)
+			return e, fmt.Errorf("ending leader epoch %d: %w", e.current, err)
 		}
-		e.current++
-		ops = append(ops, logstore.Put(currentKey, binary.AppendUvarint([]byte{valueVersion}, uint64(e.current))))
+		next++
+		ops = append(ops, logstore.Put(currentKey, binary.AppendUvarint([]byte{valueVersion}, uint64(next))))
 	}
 	if _, err := store.Commit(ctx, logstore.Txn{Do: ops}); err != nil {
-		return nil, fmt.Errorf("beginning leader epoch %d: %w", e.current, err)
+		return e, fmt.Errorf("beginning leader epoch %d: %w", next, err)
 	}
+	e.current, e.marked = next, unsynced
 	return e, store.Sync(ctx) // no client may learn of an epoch that can be lost
 }
 
