@@ -112,6 +112,7 @@ func apiShowsStates(t *testing.T, a apiClient, b *harness.Broker) {
 		}
 	}
 	a.says(200, "GET "+orders+"messages?state=delayed", `"due_ms":`, `"failures":1`, `"scanned":1,`)
+	a.says(200, "GET topics/%2F/orders", `"x-ack-policy":"retain"`, `"x-queue-type":"quorum"`)
 	a.says(200, "GET "+orders+"messages/0/1", `"state":"held","holder":"`)
 	a.says(200, "GET topics/%2F?page=1&name=orders", `"ready":2`, `"unacknowledged":1`, `"delayed":1`)
 
@@ -134,7 +135,7 @@ func apiManagesGroups(t *testing.T, a apiClient, b *harness.Broker) {
 	anyNode := kgo.Dialer(new(net.Dialer).DialContext) // b need not be the group's coordinator
 	member := kafkaClient(t, b, anyNode, kgo.ConsumerGroup("readers"), kgo.ConsumeTopics("events"), kgo.ClientID("till"), kgo.DisableAutoCommit())
 	must(t, member.PollFetches(t.Context()).Err())
-	a.says(200, "GET groups/%2F/readers", `"client_id":"till"`)
+	a.says(200, "GET groups/%2F/readers", `"client_id":"till"`, `"type":"classic"`)
 	a.says(200, "GET groups?page=1&sort=lag", `"members":1`, `"topics":["events"]`)
 	a.says(409, "DELETE groups/%2F/readers", "till")
 	member.Close()

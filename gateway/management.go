@@ -66,6 +66,7 @@ func (g *Gateway) serveAPI(w http.ResponseWriter, r *http.Request) {
 func (g *Gateway) managedCluster() management.Cluster {
 	self := g.opts.Config.Node
 	c := management.Cluster{Name: self, Node: self, Self: g.describeSelf, Clients: &g.clients, Problems: g.problems}
+	c.CertificateDays = func() map[string]float64 { return g.tlsMetrics().ExpiryDays }
 	if g.node == nil {
 		return c
 	}

@@ -22,6 +22,8 @@ type Cluster struct {
 	Clients *stream.Registry // of this node
 	// Problems returns what is wrong with this node. It may be nil.
 	Problems func() []Problem
+	// CertificateDays returns when this node's certificates expire, by the setting that names them.
+	CertificateDays func() map[string]float64
 
 	// Others lists the other members, each with whether it is live.
 	Others func() map[string]bool

@@ -59,6 +59,27 @@ func (c *call) checkQuorum() (any, error) {
 	return verdict("", object{})
 }
 
+var daysOfUnit = map[string]float64{"days": 1, "weeks": 7, "months": 30, "years": 365}
+
+// checkCertificates fails if a certificate of this node expires within a time.
+func (c *call) checkCertificates() (any, error) {
+	within, err := strconv.ParseUint(c.path["within"], 10, 31)
+	unit := daysOfUnit[c.path["unit"]]
+	if err != nil || unit == 0 {
+		return nil, badRequest("the time must be a whole number of days, weeks, months or years")
+	}
+	var expiring []string
+	for setting, days := range c.Cluster.CertificateDays() {
+		if days < float64(within)*unit {
+			expiring = append(expiring, setting)
+		}
+	}
+	if slices.Sort(expiring); expiring != nil {
+		return verdict("Certificates expiring in "+strings.Join(expiring, ", "), object{})
+	}
+	return verdict("", object{})
+}
+
 const noListener = "No active listener"
 
 func (c *call) checkPort() (any, error) {

@@ -164,15 +164,3 @@ func sumHistories(reports []report) object {
 }
 
 func (c *call) clusterName() (any, error) { return object{"name": c.shownName()}, nil }
-
-// featureFlags lists the flags of RabbitMQ whose features the broker has. None can be switched.
-func (c *call) featureFlags() (any, error) {
-	return listOf([][2]string{
-		{"implicit_default_bindings", "Every queue is bound to the default exchange"},
-		{"quorum_queue", "Queues of the type quorum"},
-		{"stream_queue", "Queues of the type stream"},
-		{"virtual_host_metadata", "Descriptions and tags of vhosts"},
-	}, func(flag [2]string) object {
-		return object{"name": flag[0], "desc": flag[1], "doc_url": "", "state": "enabled", "stability": "required", "provided_by": "polylog"}
-	}), nil
-}

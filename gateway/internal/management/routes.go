@@ -123,6 +123,9 @@ var rabbitMQRoutes = []route{
 	{method: get, path: "overview", tag: anyUser, serve: (*call).overview, local: true},
 	{method: get, path: "cluster-name", tag: anyUser, serve: (*call).clusterName, local: true},
 	{method: get, path: "feature-flags", tag: anyUser, serve: (*call).featureFlags, local: true},
+	{method: put, path: "feature-flags/{flag}/enable", tag: admin, serve: (*call).enableFeatureFlag, local: true},
+	{method: get, path: "deprecated-features", tag: anyUser, serve: (*call).deprecatedFeatures, local: true},
+	{method: get, path: "deprecated-features/used", tag: anyUser, serve: (*call).deprecatedFeatures, local: true},
 	{method: get, path: "nodes", tag: monitor, serve: (*call).listNodes, local: true},
 	{method: get, path: "nodes/{node}", tag: monitor, serve: (*call).getNode, local: true},
 	{method: get, path: "nodes/{node}/memory", tag: monitor, serve: (*call).getNodeMemory, local: true},
@@ -131,6 +134,7 @@ var rabbitMQRoutes = []route{
 	{method: get, path: "health/checks/local-alarms", tag: anyUser, serve: (*call).checkLocalAlarms, local: true},
 	{method: get, path: "health/checks/virtual-hosts", tag: anyUser, serve: (*call).checkWrites, local: true},
 	{method: get, path: "health/checks/node-is-quorum-critical", tag: anyUser, serve: (*call).checkQuorum, local: true},
+	{method: get, path: "health/checks/certificate-expiration/{within}/{unit}", tag: anyUser, serve: (*call).checkCertificates, local: true},
 	{method: get, path: "health/checks/port-listener/{port}", tag: anyUser, serve: (*call).checkPort, local: true},
 	{method: get, path: "health/checks/protocol-listener/{protocol}", tag: anyUser, serve: (*call).checkProtocol, local: true},
 }

@@ -23,8 +23,22 @@ func (c *call) describeVhost(p *access.Principal) (object, error) {
 	}
 	o := vhostDefinition(v)
 	o["tracing"], o["polylog"] = false, object{"in_settings": v.Fixed}
+	o["cluster_state"] = c.vhostStates()
 	sum, err := c.sumQueues(p)
 	return sum.withDepths(o), err
+}
+
+// vhostStates is the same for all vhosts, because each runs on every live node.
+func (c *call) vhostStates() object {
+	states := object{c.Cluster.Node: "running"}
+	if c.Cluster.Others != nil {
+		for name, isLive := range c.Cluster.Others() {
+			if states[name] = "nodedown"; isLive {
+				states[name] = "running"
+			}
+		}
+	}
+	return states
 }
 
 func (c *call) listVhosts() (any, error) {

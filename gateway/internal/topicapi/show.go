@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/polylog-broker/polylog/viewlayer/access"
-	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -98,13 +98,11 @@ func (c *call) topics(withHidden bool) ([]*topic.Topic, error) {
 	}), err
 }
 
-func (c *call) showTopic(t *topic.Topic) (_ any, err error) {
+func (c *call) showTopic(t *topic.Topic) (any, error) {
 	s := Shown{Topic: c.summarize(t), KafkaName: topic.KafkaName(t.Name), Bindings: []Binding{}, Groups: []GroupLag{}}
-	var arguments message.Table
-	if t.Arguments != nil {
-		if arguments, _, err = message.ParseTable(t.Arguments); err != nil {
-			return nil, err
-		}
+	arguments, err := queue.ArgumentsOf(t)
+	if err != nil {
+		return nil, err
 	}
 	s.Arguments, s.Sessions = arguments.Describe(), c.Sessions.Subscribers(t)
 	for _, b := range c.Router.BindingsTo(t) {
