@@ -36,5 +36,17 @@ fill_with_node() {
 }
 install_list clients fill_with_node e2e/clients/node/package-lock.json bin/clients/node
 
+# rabbitmqadmin 1 is one script of Debian's RabbitMQ. The package is only unpacked, which spares Erlang.
+if [ ! -e bin/clients/rabbitmqadmin/rabbitmqadmin ]; then
+	mkdir -p bin/clients/rabbitmqadmin
+	(
+		cd bin/clients/rabbitmqadmin
+		apt-get download -qq rabbitmq-server 2>/dev/null || { as_root apt-get update -q >/dev/null && apt-get download -qq rabbitmq-server; }
+		dpkg-deb --fsys-tarfile rabbitmq-server_*.deb | tar -xO --wildcards '*/priv/www/cli/rabbitmqadmin' >unpacked
+		rm rabbitmq-server_*.deb
+		mv unpacked rabbitmqadmin
+	)
+fi
+
 install_jars clients e2e/clients/spring/pom.xml bin/clients/spring
 scripts/peers.sh kafka

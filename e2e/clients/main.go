@@ -76,8 +76,9 @@ const (
 	needAMQP need = 1 << iota
 	needKafka
 	needMQTT
-	needOneLog   // the addresses are views of one log
-	needCommands // POLYLOG is the binary, and its commands reach the broker at HTTP_ADDRESS
+	needOneLog     // the addresses are views of one log
+	needCommands   // POLYLOG is the binary, and its commands reach the broker at HTTP_ADDRESS
+	needManagement // RabbitMQ's management API is at HTTP_ADDRESS
 )
 
 const (
@@ -107,6 +108,9 @@ var programs = []program{
 	{"amqplib", needAMQP, []string{node, "e2e/clients/node/amqplib_client.js"}},
 	{"aio-pika", needAMQP, []string{python, "e2e/clients/python/aio_pika_client.py"}},
 	{"masstransit's topology", needAMQP, []string{python, "e2e/clients/python/masstransit_topology.py"}},
+	{"management: rabbitmqadmin", needAMQP | needManagement, []string{bash, "e2e/clients/tools/rabbitmqadmin.sh"}},
+	{"management: flower", needAMQP | needManagement, []string{"bin/clients/celery56/bin/python", "e2e/clients/python/flower_client.py"}},
+	{"management: rascal", needAMQP | needManagement, []string{node, "e2e/clients/node/rascal_client.js"}},
 	{"bunny", needAMQP, []string{"ruby", "e2e/clients/ruby/bunny_client.rb"}},
 	{"watermill", needAMQP, []string{"go", "run", "-C", "e2e/clients/watermill", "."}},
 	{"rabbitmq-client", needAMQP, []string{node, "e2e/clients/node/rabbitmq_client.js"}},
@@ -206,13 +210,18 @@ func (s *suite) start() (end func(), err error) {
 		return nil, err
 	}
 	s.commands = []string{secret, "POLYLOG=" + binary, "HTTP_ADDRESS=" + b.HTTP}
-	s.amqp, s.kafka, s.mqtt, s.has = b.AMQP, b.Kafka, b.MQTT, needAMQP|needKafka|needMQTT|needOneLog|needCommands
+	s.amqp, s.kafka, s.mqtt, s.has = b.AMQP, b.Kafka, b.MQTT, needAMQP|needKafka|needMQTT|needOneLog|needCommands|needManagement
 	s.broker = b
 	return func() { s.endBroker(b) }, nil
 }
 
 // startPeers starts the other brokers, as far as the chosen programs need them.
 func (s *suite) startPeers() (end func(), err error) {
+	port, err := harness.FreePort()
+	if err != nil {
+		return nil, err
+	}
+	s.commands = []string{fmt.Sprint("HTTP_ADDRESS=127.0.0.1:", port)}
 	var started []*harness.Peer
 	end = func() {
 		for _, p := range started {
@@ -225,11 +234,11 @@ func (s *suite) startPeers() (end func(), err error) {
 		launch  func(...string) (*harness.Peer, error)
 		config  []string
 	}{
-		{needAMQP, &s.amqp, harness.LaunchRabbitMQ, nil},
+		{needAMQP | needManagement, &s.amqp, harness.LaunchRabbitMQ, []string{"management.tcp.ip = 127.0.0.1", fmt.Sprint("management.tcp.port = ", port)}},
 		{needKafka, &s.kafka, harness.LaunchKafka, nil},
 		{needMQTT, &s.mqtt, harness.LaunchMosquitto, []string{harness.MosquittoListener(s.websocket), "protocol websockets"}},
 	} {
-		uses := func(p program) bool { return p.needs == peer.serves && strings.Contains(p.name, s.options.only) }
+		uses := func(p program) bool { return p.needs&^peer.serves == 0 && strings.Contains(p.name, s.options.only) }
 		if !slices.ContainsFunc(programs, uses) {
 			continue
 		}
