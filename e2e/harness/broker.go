@@ -25,6 +25,9 @@ type Options struct {
 	Dir    string   // data directory; "": a temporary one
 	Args   []string // further arguments of polylog serve
 	Env    []string // further environment, NAME=value
+
+	// DefaultPorts serves AMQP and HTTP at RabbitMQ's ports. It is for one node in a network namespace.
+	DefaultPorts bool
 }
 
 // Broker is a polylog process with its addresses and its data. One goroutine at a time may start, stop, kill or restart it; the addresses never change.
@@ -78,6 +81,9 @@ func Launch(o Options) (*Broker, error) {
 		if *a, err = FreeAddress(); err != nil {
 			return nil, errors.Join(err, os.RemoveAll(temp))
 		}
+	}
+	if o.DefaultPorts {
+		b.AMQP, b.HTTP = "127.0.0.1:5672", "127.0.0.1:15672"
 	}
 	b.args = append([]string{binary, "serve", "--data", b.Dir, "--amqp", b.AMQP, "--kafka", b.Kafka, "--mqtt", b.MQTT, "--http", b.HTTP}, o.Args...)
 	if o.TLS {

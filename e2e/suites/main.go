@@ -1,4 +1,4 @@
-// The command suites runs the test suites of public Go clients against a broker: those of github.com/rabbitmq/amqp091-go, of franz-go's kgo and of IBM/sarama.
+// The command suites runs the test suites of public Go clients against a broker: those of github.com/rabbitmq/amqp091-go, of rabbit-hole, of franz-go's kgo and of IBM/sarama.
 // It also runs Kafka Connect and MirrorMaker 2 (scenario.go).
 //
 // The suites come from the module cache and are run as they are published; nothing of them is kept here. Some ask for what Polylog does not do yet, or for a cluster:
@@ -28,14 +28,18 @@ func main() {
 	verbose := flag.Bool("v", false, "print the output of tests that fail as known, too")
 	only := flag.String("run", "", "run only tests that match this `REGEXP`; lists of known failures are then not held to be complete")
 	flag.Usage = func() {
-		fmt.Fprintf(flag.CommandLine.Output(), "usage: suites [flags] [amqp091-go] [kgo] [sarama] [connect] [mirrormaker]\n")
+		fmt.Fprintf(flag.CommandLine.Output(), "usage: suites [flags] [amqp091-go] [rabbit-hole] [kgo] [sarama] [connect] [mirrormaker]\n")
 		flag.PrintDefaults()
 	}
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	r := &runner{peers: *peers, verbose: *verbose, only: *only}
 	err := r.runAll(ctx, flag.Args())
-	stop()
+	if stop(); err == nil && isInside() {
+		if err = r.reportToParent(); err == nil {
+			return
+		}
+	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "suites:", err)
 	}
@@ -55,14 +59,18 @@ type runner struct {
 func (r *runner) runAll(ctx context.Context, names []string) error {
 	for _, n := range names {
 		if !slices.ContainsFunc(suites, func(s suite) bool { return s.name == n }) {
-			return fmt.Errorf("unknown suite %q; there are amqp091-go, kgo, sarama, connect and mirrormaker", n)
+			return fmt.Errorf("unknown suite %q; there are amqp091-go, rabbit-hole, kgo, sarama, connect and mirrormaker", n)
 		}
 	}
 	for _, s := range suites {
 		if len(names) > 0 && !slices.Contains(names, s.name) {
 			continue
 		}
-		if err := r.runSuite(ctx, s); err != nil {
+		run := r.runSuite
+		if s.defaultPorts && !isInside() {
+			run = r.runInNamespace
+		}
+		if err := run(ctx, s); err != nil {
 			return fmt.Errorf("%s: %w", s.name, err)
 		}
 	}
@@ -138,7 +146,7 @@ func parentKnown(name string, known map[string]string) bool {
 // broker starts what the suite is run against.
 func (r *runner) broker(s suite) (address, name string, end func() error, err error) {
 	if !r.peers {
-		b, err := harness.Launch(harness.Options{Args: s.serveArgs})
+		b, err := harness.Launch(harness.Options{Args: s.serveArgs, DefaultPorts: s.defaultPorts, Alone: s.defaultPorts})
 		if err != nil {
 			return "", "", nil, err
 		}

@@ -23,6 +23,8 @@ type suite struct {
 	name, module, version string
 	folder                string   // of the package in the module
 	args                  []string // of go test
+	defaultPorts          bool     // it dials RabbitMQ's ports, and so runs in a network namespace
+	ginkgo                bool     // its tests are Ginkgo's specs
 	speaksKafka           bool
 	serveArgs             []string // of polylog serve
 	peerConfig            []string // lines of RabbitMQ's or Kafka's configuration
@@ -48,15 +50,22 @@ func nothing() error { return nil }
 // groupsAtOnce lets a consumer group begin with its first member, as the Kafka that the suites are compared with does: else each of many groups waits for 3 s.
 const groupsAtOnce = "group.initial_delay=0s"
 
+var rabbitDefaultPorts = []string{"listeners.tcp.1 = 127.0.0.1:5672", "management.tcp.ip = 127.0.0.1", "management.tcp.port = 15672"}
+
 var suites = []suite{
 	{
 		name: "amqp091-go", module: "github.com/rabbitmq/amqp091-go", version: "v1.16.0", folder: ".", args: []string{"-tags", "integration"}, limit: 8 * time.Minute,
-		// The suite's tests of reconnection close connections through the management API, at this port.
-		peerConfig: []string{"management.tcp.ip = 127.0.0.1", "management.tcp.port = 15672"},
-		excluded:   amqp091Excluded, whyExcluded: amqp091WhyExcluded, known: amqp091Known,
+		// The suite's tests of reconnection close connections through the management API.
+		defaultPorts: true, peerConfig: rabbitDefaultPorts,
+		excluded: amqp091Excluded, whyExcluded: amqp091WhyExcluded,
 		prepare: func(_ context.Context, module, address string) (run string, env []string, end func() error, err error) {
 			return module, []string{"AMQP_URL=amqp://guest:guest@" + address + "/"}, nothing, nil
 		},
+	},
+	{
+		name: "rabbit-hole", module: "github.com/michaelklishin/rabbit-hole/v3", version: "v3.5.0", folder: ".", limit: 9 * time.Minute,
+		defaultPorts: true, ginkgo: true, peerConfig: rabbitDefaultPorts,
+		known: rabbitHoleKnown, knownOfPeer: rabbitHoleKnownOfPeer, prepare: prepareRabbitHole,
 	},
 	{
 		name: "kgo", module: "github.com/twmb/franz-go", version: "v1.22.3", folder: "pkg/kgo", speaksKafka: true, limit: 9 * time.Minute,
@@ -111,10 +120,15 @@ func (s suite) run(ctx context.Context, address, only string, excluded []string)
 	if len(excluded) > 0 {
 		args = append(args, "-skip", "^("+strings.Join(excluded, "|")+")$")
 	}
-	if only != "" {
+	args = append(args, ".")
+	report := filepath.Join(os.TempDir(), fmt.Sprintf("polylog-specs-%d.json", os.Getpid()))
+	defer os.Remove(report) //nolint:errcheck // only Ginkgo writes it
+	if s.ginkgo {
+		args = append(args, "-ginkgo.seed=1", "-ginkgo.focus="+only, "-ginkgo.json-report="+report)
+	} else if only != "" {
 		args = append(args, "-run", only)
 	}
-	cmd := exec.CommandContext(ctx, "go", append(args, ".")...)
+	cmd := exec.CommandContext(ctx, "go", args...)
 	cmd.Dir = filepath.Join(module, filepath.FromSlash(s.folder))
 	cmd.Env = append(os.Environ(), env...)
 	cmd.SysProcAttr = harness.OwnGroup()
@@ -136,7 +150,9 @@ func (s suite) run(ctx context.Context, address, only string, excluded []string)
 	if err != nil && !errors.As(err, &exit) || readErr != nil || len(r.tests) == 0 {
 		return nil, errors.Join(err, readErr, end(), errors.New(aside.String()), errors.New(r.broken))
 	}
-	r.close()
+	if r.close(); s.ginkgo && r.broken == "" {
+		return r, errors.Join(r.readSpecs(report), end())
+	}
 	return r, end()
 }
 

@@ -1,0 +1,83 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/polylog-broker/polylog/e2e/harness"
+)
+
+// prepareRabbitHole sets the broker up as the suite's own script does with rabbitmqctl.
+func prepareRabbitHole(ctx context.Context, module, _ string) (run string, env []string, end func() error, err error) {
+	const all = `{"configure":".*","write":".*","read":".*"}`
+	for _, put := range [][2]string{
+		{"users/policymaker", `{"password":"policymaker","tags":"policymaker"}`}, {"permissions/%2F/policymaker", all},
+		{"vhosts/rabbit%2Fhole", `{}`}, {"permissions/rabbit%2Fhole/guest", all},
+		{"cluster-name", `{"name":"rabbitmq@localhost"}`},
+	} {
+		// RabbitMQ serves HTTP a moment after AMQP.
+		if err := harness.Await(time.Minute, "PUT "+put[0], func() error { return putByAPI(ctx, put[0], put[1]) }); err != nil {
+			return "", nil, nil, err
+		}
+	}
+	return module, nil, nothing, nil
+}
+
+func putByAPI(ctx context.Context, path, body string) error {
+	req, err := http.NewRequestWithContext(ctx, http.MethodPut, "http://guest:guest@127.0.0.1:15672/api/"+path, strings.NewReader(body))
+	if err != nil {
+		return err
+	}
+	req.Header.Set("Content-Type", "application/json")
+	res, err := http.DefaultClient.Do(req)
+	if err != nil {
+		return err
+	}
+	if res.StatusCode/100 != 2 {
+		err = fmt.Errorf("the broker answers %s", res.Status)
+	}
+	return errors.Join(err, res.Body.Close())
+}
+
+// readSpecs replaces the one Go test of a Ginkgo suite with the specs of its report.
+func (r *result) readSpecs(report string) error {
+	text, err := os.ReadFile(report)
+	if err != nil {
+		return err
+	}
+	var suites []struct {
+		SpecReports []struct {
+			ContainerHierarchyTexts           []string
+			LeafNodeType, LeafNodeText, State string
+			Failure                           struct {
+				Message, ForwardedPanic string
+				Location                struct{ LineNumber int }
+			}
+		}
+	}
+	if err := json.Unmarshal(text, &suites); err != nil || len(suites) != 1 {
+		return errors.Join(errors.New("the report has not one suite"), err)
+	}
+	r.tests = slices.DeleteFunc(r.tests, func(t *test) bool { return t.name == "TestRabbitHole" })
+	for _, spec := range suites[0].SpecReports {
+		state, ok := map[string]state{"passed": passed, "skipped": skipped, "pending": skipped}[spec.State]
+		if !ok {
+			state = failed
+		} else if spec.LeafNodeType != "It" {
+			continue // such as BeforeSuite
+		}
+		// The outermost container only names the library.
+		contexts := spec.ContainerHierarchyTexts[min(1, len(spec.ContainerHierarchyTexts)):]
+		t, f := &test{name: strings.Join(append(contexts, spec.LeafNodeText), ": "), state: state}, spec.Failure
+		t.lines = []string{fmt.Sprintf("line %d: %s", f.Location.LineNumber, strings.Join(strings.Fields(f.Message+" "+f.ForwardedPanic), " "))}
+		r.tests, r.byName[t.name] = append(r.tests, t), t
+	}
+	return nil
+}
