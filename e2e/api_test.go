@@ -113,6 +113,7 @@ func apiShowsStates(t *testing.T, a apiClient, b *harness.Broker) {
 	}
 	a.says(200, "GET "+orders+"messages?state=delayed", `"due_ms":`, `"failures":1`, `"scanned":1,`)
 	a.says(200, "GET topics/%2F/orders", `"x-ack-policy":"retain"`, `"x-queue-type":"quorum"`)
+	a.says(200, "GET settings/%2F/orders", `"origin":"argument"`)
 	a.says(200, "GET "+orders+"messages/0/1", `"state":"held","holder":"`)
 	a.says(200, "GET topics/%2F?page=1&name=orders", `"ready":2`, `"unacknowledged":1`, `"delayed":1`)
 
@@ -193,7 +194,7 @@ func apiListsDelayed(t *testing.T, a apiClient, b *harness.Broker) {
 	a.soonSays("GET delayed/%2F?count=1", `"held_by":"later","exchange":"later","routing_key":"reminders"`, `"more":true`)
 	a.soonSays("GET delayed/%2F", `"topic":"reminders"`, `"more":false`)
 	from := strconv.FormatInt(time.Now().Add(100*time.Hour+30*time.Minute).UnixMilli(), 10)
-	expectFields(t, "fourth", a.collect("GET delayed/%2F?from_ms="+from))
+	await(t, "only the last message", func() error { return expectText("["+a.collect("GET delayed/%2F?from_ms="+from)+"]", "[fourth]") })
 }
 
 func apiTriesRoutes(t *testing.T, a apiClient, b *harness.Broker) {
