@@ -1,10 +1,10 @@
 // Measures how long each view of a large broker takes to show, and what an open view costs the broker.
-// Arguments: the numbers of queues and of connections.
-const { amqp, api, fill, mqtt, numbered, stage } = require('./broker')
+// Arguments: the numbers of queues and of connections, and the seconds for which the cost is watched.
+const { amqp, fill, mqtt, numbered, stage } = require('./broker')
 const { Tab } = require('./browser')
 
 const [queues = 100_000, connections = 10_000] = process.argv.slice(2).map(Number)
-const watchedSeconds = 30
+const watchedSeconds = Number(process.argv[4] ?? 30)
 
 /** Returns the share of a core, in percent, that the broker uses from now on. */
 async function load() {
@@ -14,7 +14,14 @@ async function load() {
 }
 
 async function main() {
-  await api('POST', ['definitions', '/'], { queues: numbered(queues, 'q').map(name => ({ name, durable: true })) })
+  // Many clients declare at once, so that their queues share the syncs.
+  const names = numbered(queues, 'q')
+  const declare = async () => {
+    const channel = await amqp()
+    while (names.length > 0) await channel.assertQueue(names.pop(), { durable: true })
+  }
+  await Promise.all(Array.from({ length: 64 }, declare))
+  console.log('The queues are declared.')
   await fill(await amqp(), 'q7', numbered(1000))
   const devices = numbered(connections, 'device-')
   while (devices.length > 0) await Promise.all(devices.splice(0, 100).map(id => mqtt(id, { keepalive: 0 })))

@@ -174,7 +174,7 @@ declare namespace Api {
   type ListedGroup = Named & { members: number; lag: number; topics: string[] }
   type Position = { committed: number; end: number; lag: number }
   type Progress = { topic: string; lag: number; partitions: Position[] }
-  type Group = { name: string; members: { client_id: string; host: string }[]; topics: Progress[] }
+  type Group = { name: string; type: string; members: { client_id: string; host: string }[]; topics: Progress[] }
   type Consumer = {
     consumer_tag: string
     active: boolean

@@ -4,7 +4,7 @@ import { address, go } from '../app/address.js'
 import { get, operate, path } from '../app/api.js'
 import { h } from '../app/dom.js'
 import { count, number, sum } from '../app/format.js'
-import { button, card, empty, figures, groupLink, heading, none, topicLink, trail } from '../parts/blocks.js'
+import { badge, button, card, empty, figures, groupLink, heading, none, topicLink, trail } from '../parts/blocks.js'
 import { ask } from '../parts/dialog.js'
 import { list, loadPage, table } from '../parts/table.js'
 import { inVhost, vhostChoice, vhostColumn } from '../parts/vhost.js'
@@ -68,6 +68,7 @@ export async function groupView({ parts: [, vhost, name] }) {
   return () => [
     heading(name, {
       above: trail('Groups', 'groups', vhost),
+      beside: badge(`${g.type} group`, 'kafka'),
       actions: button('Delete', () => deleteGroup(vhost, g), 'danger'),
     }),
     figures(
