@@ -30,11 +30,7 @@ fill_with_python() {
 install_python e2e/clients/python/requirements.txt bin/clients/python
 install_python e2e/clients/python/requirements-celery56.txt bin/clients/celery56
 
-fill_with_node() {
-	cp "${1%/*}/package.json" "$1" "$2"
-	npm ci --prefix "$2" --silent --no-audit --no-fund
-}
-install_list clients fill_with_node e2e/clients/node/package-lock.json bin/clients/node
+install_node clients e2e/clients/node/package-lock.json bin/clients/node
 
 # rabbitmqadmin 1 is one script of Debian's RabbitMQ. The package is only unpacked, which spares Erlang.
 if [ ! -e bin/clients/rabbitmqadmin/rabbitmqadmin ]; then
