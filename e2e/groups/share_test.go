@@ -67,16 +67,21 @@ func (l *ledger) has(n int) error {
 	return nil
 }
 
+func dial(address string) (conn *amqp.Connection, channel *amqp.Channel, err error) {
+	if conn, err = amqp.Dial("amqp://guest:guest@" + address); err == nil {
+		if channel, err = conn.Channel(); err != nil {
+			conn.Close()
+		}
+	}
+	return conn, channel, err
+}
+
 func (l *ledger) workByAMQP(ctx context.Context, address string) error {
-	conn, err := amqp.Dial("amqp://guest:guest@" + address)
+	conn, channel, err := dial(address)
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
-	channel, err := conn.Channel()
-	if err != nil {
-		return err
-	}
 	err = channel.Qos(5, 0, false)
 	deliveries, refused := channel.ConsumeWithContext(ctx, queueName, "", false, false, false, false, nil)
 	if err = errors.Join(err, refused); err != nil {
@@ -124,15 +129,11 @@ func (l *ledger) workByKgo(ctx context.Context, seeds []string, group string) {
 
 // publishFrom declares the queue, and publishes n messages that are numbered from first on.
 func publishFrom(ctx context.Context, address string, first, n int) error {
-	conn, err := amqp.Dial("amqp://guest:guest@" + address)
+	conn, channel, err := dial(address)
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
-	channel, err := conn.Channel()
-	if err != nil {
-		return err
-	}
 	_, err = channel.QueueDeclare(queueName, true, false, false, false, amqp.Table{"x-partitions": 3, "x-ack-policy": "until-read"})
 	err = errors.Join(err, channel.Tx())
 	for i := first; i < first+n && err == nil; i++ {
@@ -141,15 +142,18 @@ func publishFrom(ctx context.Context, address string, first, n int) error {
 	return errors.Join(err, channel.TxCommit())
 }
 
-// configure shortens the locks, whose end brings back the records of a partition that has moved.
-func configure(t *testing.T, client *kgo.Client, group string) {
+type setting = kmsg.IncrementalAlterConfigsRequestResourceConfig
+
+// shortLocks soon bring back the records of a partition that has moved to another node.
+var shortLocks = []setting{
+	{Name: "share.record.lock.duration.ms", Value: new("2000")}, {Name: "share.delivery.count.limit", Value: new("1000")},
+}
+
+// configure has a share group begin at the earliest record, with further settings.
+func configure(t testing.TB, client *kgo.Client, group string, more ...setting) {
 	req := kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
 		ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: group,
-		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{
-			{Name: "share.record.lock.duration.ms", Value: new("2000")},
-			{Name: "share.delivery.count.limit", Value: new("1000")},
-			{Name: "share.auto.offset.reset", Value: new("earliest")},
-		},
+		Configs: append([]setting{{Name: "share.auto.offset.reset", Value: new("earliest")}}, more...),
 	}}}
 	must(t, harness.Await(patience, "the settings", func() error {
 		resp, err := req.RequestWith(t.Context(), client)
@@ -189,8 +193,8 @@ func compete(t *testing.T, nodes ...*harness.Broker) {
 	defer workers.Wait()
 	defer stop()
 	must(t, publishFrom(ctx, nodes[0].AMQP, 0, 0))
-	configure(t, admin, queueName)
-	configure(t, admin, "audit")
+	configure(t, admin, queueName, shortLocks...)
+	configure(t, admin, "audit", shortLocks...)
 	shared, audit := newLedger(t), newLedger(t)
 	workers.Go(func() { audit.workByKgo(ctx, seeds, "audit") })
 	for i := range 10 {
