@@ -35,7 +35,7 @@ func TestAMQPScalesToManyQueues(t *testing.T) {
 	must(t, err)
 	defer peer.Close()
 	peerRate := useQueuesOnce(t, peer.Address, queues/20)
-	t.Logf("%.1f times the rate of RabbitMQ; see docs/benchmarks.md for the target", rate/peerRate)
+	t.Logf("%.1f times the rate of RabbitMQ", rate/peerRate)
 }
 
 // liveHeap returns the bytes of the broker's heap after a garbage collection.
