@@ -157,9 +157,10 @@ func (l *Logins) addVerifiers(u access.User, password string) {
 	default:
 		return
 	}
+	verifiers := deriveVerifiers(password) // on a busy machine this alone may outlast the limit
 	ctx, cancel := context.WithTimeout(context.Background(), verifiersLimit)
 	defer cancel()
-	_ = l.table.AddVerifiers(ctx, u, deriveVerifiers(password)) // the next login tries again
+	_ = l.table.AddVerifiers(ctx, u, verifiers) // the next login tries again
 }
 
 // Token implements access.Logins.
