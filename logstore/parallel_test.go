@@ -2,6 +2,7 @@ package logstore
 
 import (
 	"errors"
+	"slices"
 	"testing"
 
 	"github.com/polylog-broker/polylog/logstore/vfs"
@@ -39,5 +40,18 @@ func TestParallelUpdatesOfAnUnchangedKeyLoseNothing(t *testing.T) {
 	w.Stop()
 	if _, _, err := w.Poll(); !errors.Is(err, ErrClosed) {
 		t.Errorf("after Stop: %v", err)
+	}
+}
+
+func TestTryInParallelMakesAllCallsAndReturnsTheFirstError(t *testing.T) {
+	t.Parallel()
+	results := []error{nil, ErrConflict, nil, ErrClosed, nil}
+	called := make([]bool, len(results))
+	err := TryInParallel(nil, 2, len(results), func(i int) error {
+		called[i] = true
+		return results[i]
+	})
+	if !errors.Is(err, ErrConflict) || slices.Contains(called, false) {
+		t.Errorf("the error is %v after the calls %v", err, called)
 	}
 }

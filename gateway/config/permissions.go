@@ -42,7 +42,7 @@ func checkPermissions(list []Permission) error {
 	for _, p := range list {
 		vhosts = append(vhosts, p.Vhost)
 		for _, pattern := range []string{p.Configure, p.Write, p.Read} {
-			if err := access.CheckPattern(pattern); err != nil {
+			if _, err := access.CompilePattern(pattern); err != nil {
 				return err
 			}
 		}

@@ -67,12 +67,11 @@ func (s *settler) settleGathered() {
 	g.timer.Stop()
 	s.gathered = gatheredAcks{}
 	s.mu.Unlock()
-	errs := make([]error, len(g.batches))
-	logstore.InParallel(func(f func()) { go f() }, channelsAtOnce, len(g.batches), func(i int) {
-		errs[i] = s.settle(&g.batches[i], appendLeases(nil, g.batches[i].entries))
+	err := logstore.TryInParallel(nil, channelsAtOnce, len(g.batches), func(i int) error {
+		return s.settle(&g.batches[i], appendLeases(nil, g.batches[i].entries))
 	})
 	s.mu.Lock()
 	s.pending -= g.messages
-	s.err = cmp.Or(s.err, cmp.Or(errs...))
+	s.err = cmp.Or(s.err, err)
 	s.idle.Broadcast()
 }

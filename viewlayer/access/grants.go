@@ -251,7 +251,7 @@ func (p *Principal) decideKey(s *state, q keyQuestion) (bool, error) {
 		if q.right == Publish {
 			pattern = rule.Write
 		}
-		m, err := compile(substitute(pattern, strings.TrimPrefix(p.id.Name, TokenPrefix), p.vhost, p.clientID))
+		m, err := CompilePattern(substitute(pattern, strings.TrimPrefix(p.id.Name, TokenPrefix), p.vhost, p.clientID))
 		if err != nil {
 			m = matchNone // a client id made the expression too long
 		}

@@ -26,8 +26,10 @@ func matchNone(string) (bool, error) { return false, nil }
 // matchesAll reports whether an expression is one of the usual spellings of "everything".
 func matchesAll(pattern string) bool { return pattern == ".*" || pattern == "^.*" }
 
-// compile reads an unanchored expression. As in RabbitMQ, an empty one matches nothing.
-func compile(pattern string) (matcher, error) {
+// CompilePattern reads an unanchored expression as a permission has it. As in RabbitMQ, an empty one
+// matches nothing. The function that it returns fails for a name on which the expression backtracks
+// too long. The error is an *InvalidError.
+func CompilePattern(pattern string) (matches func(name string) (bool, error), err error) {
 	switch {
 	case pattern == "":
 		return matchNone, nil
@@ -51,20 +53,14 @@ func compile(pattern string) (matcher, error) {
 // compileOnUse checks an expression now, and keeps its compiled form only from its first use. Most
 // users of a large table are not connected, and the collector would scan their programs all the time.
 func compileOnUse(pattern string) (matcher, error) {
-	if m, err := compile(pattern); err != nil || pattern == "" || matchesAll(pattern) {
+	if m, err := CompilePattern(pattern); err != nil || pattern == "" || matchesAll(pattern) {
 		return m, err
 	}
 	compiled := sync.OnceValue(func() matcher {
-		m, _ := compile(pattern) // it has compiled before
+		m, _ := CompilePattern(pattern) // it has compiled before
 		return m
 	})
 	return func(name string) (bool, error) { return compiled()(name) }, nil
-}
-
-// CheckPattern checks an expression of a permission. The error is an *InvalidError.
-func CheckPattern(pattern string) error {
-	_, err := compile(pattern)
-	return err
 }
 
 // substitute fills in the variables of a topic permission. A value never acts as an expression.

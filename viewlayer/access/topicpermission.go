@@ -20,8 +20,9 @@ type TopicPermission struct {
 
 // Check reports a name or an expression that is not allowed. The error is an *InvalidError.
 func (p TopicPermission) Check() error {
-	return cmp.Or(checkName("user", p.User), checkName("vhost", p.Vhost), checkName("exchange", p.Exchange),
-		CheckPattern(substitute(p.Write, "x", "x", "x")), CheckPattern(substitute(p.Read, "x", "x", "x")))
+	_, write := CompilePattern(substitute(p.Write, "x", "x", "x"))
+	_, read := CompilePattern(substitute(p.Read, "x", "x", "x"))
+	return cmp.Or(checkName("user", p.User), checkName("vhost", p.Vhost), checkName("exchange", p.Exchange), write, read)
 }
 
 func (p *TopicPermission) holder() holder { return holder{p.User, p.Vhost} }

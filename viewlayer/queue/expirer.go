@@ -1,7 +1,6 @@
 package queue
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -199,9 +198,7 @@ func (e *Expirer) isResendDue(w *watch, now int64) bool {
 
 // expireAll works on the queues that are due, and returns one of their errors.
 func (e *Expirer) expireAll(ctx context.Context, due []*watch) error {
-	errs := make([]error, len(due))
-	logstore.InParallel(e.v.spawn, expiryWorkers, len(due), func(i int) { errs[i] = e.expire(ctx, due[i]) })
-	return cmp.Or(errs...)
+	return logstore.TryInParallel(e.v.spawn, expiryWorkers, len(due), func(i int) error { return e.expire(ctx, due[i]) })
 }
 
 func (e *Expirer) expire(ctx context.Context, w *watch) (err error) {

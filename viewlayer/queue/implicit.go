@@ -1,7 +1,6 @@
 package queue
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -90,17 +89,16 @@ func (v *View) RemoveAbandoned(ctx context.Context, d topic.Defaults, groups Rea
 	if err := groups(topics, func(t *topic.Topic, _ int, _ int64) { read[t.ID] = true }); err != nil {
 		return err
 	}
-	errs := make([]error, len(topics))
-	logstore.InParallel(v.spawn, deletedAtOnce, len(topics), func(i int) {
+	return logstore.TryInParallel(v.spawn, deletedAtOnce, len(topics), func(i int) error {
 		t := topics[i]
 		noConsumer, _ := v.noneCame(t.ID)
 		still, abandoned := v.topics.IsAbandoned(t, d)
 		if !abandoned || read[t.ID] || v.countConsumers(t.ID) > 0 || v.router.IsBound(t) {
-			return
+			return nil
 		}
 		if err := v.deleteTopic(ctx, t, append(still, noConsumer)...); !errors.Is(err, logstore.ErrConflict) {
-			errs[i] = err
+			return err
 		}
+		return nil
 	})
-	return cmp.Or(errs...)
 }

@@ -50,12 +50,11 @@ func (v *View) NewRetrier() *Retrier { return &Retrier{v: v, watches: map[retryS
 func (r *Retrier) Round(ctx context.Context) (pause time.Duration, err error) {
 	now := r.v.now().UnixMilli()
 	due := r.findDue(now)
-	errs := make([]error, len(due))
-	logstore.InParallel(r.v.spawn, expiryWorkers, len(due), func(i int) { errs[i] = r.tend(ctx, due[i], now) })
+	err = logstore.TryInParallel(r.v.spawn, expiryWorkers, len(due), func(i int) error { return r.tend(ctx, due[i], now) })
 	if !slices.ContainsFunc(due, func(w *retryWatch) bool { return w.due <= now }) {
 		pause = retryPause
 	}
-	return pause + time.Duration(len(r.watches))*retryPausePerShard, cmp.Or(errs...)
+	return pause + time.Duration(len(r.watches))*retryPausePerShard, err
 }
 
 // findDue updates the watches and returns those with work to do. It reads nothing from the disk.

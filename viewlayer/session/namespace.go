@@ -1,7 +1,6 @@
 package session
 
 import (
-	"cmp"
 	"context"
 
 	"github.com/polylog-broker/polylog/logstore"
@@ -14,9 +13,7 @@ func (v *View) DeleteNamespace(ctx context.Context, namespace string, only logst
 	scope := scoped(namespace, "")
 	for v.anyUnder(sessionPrefix + scope) {
 		ids := v.firstSessions(namespace)
-		errs := make([]error, len(ids))
-		v.inParallel(len(ids), func(i int) { errs[i] = v.deleteSession(ctx, ids[i], only) })
-		if err := cmp.Or(errs...); err != nil {
+		if err := v.tryInParallel(len(ids), func(i int) error { return v.deleteSession(ctx, ids[i], only) }); err != nil {
 			return err
 		}
 	}

@@ -1,7 +1,6 @@
 package session
 
 import (
-	"cmp"
 	"strings"
 	"sync"
 	"time"
@@ -88,9 +87,10 @@ func (v *View) sweepRetained() error {
 		return nil
 	}
 	names := v.nextToSweep()
-	errs := make([]error, len(names))
-	v.inParallel(len(names), func(i int) { _, errs[i] = v.retained(unscoped(names[i])) })
-	return cmp.Or(errs...)
+	return v.tryInParallel(len(names), func(i int) error {
+		_, err := v.retained(unscoped(names[i]))
+		return err
+	})
 }
 
 func (v *View) nextToSweep() (names []string) {

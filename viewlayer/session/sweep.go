@@ -51,22 +51,25 @@ func (v *View) inParallel(n int, do func(i int)) {
 	logstore.InParallel(v.opts.Go, workersMax, n, do)
 }
 
+func (v *View) tryInParallel(n int, do func(i int) error) error {
+	return logstore.TryInParallel(v.opts.Go, workersMax, n, do)
+}
+
 // Sweep takes the sessions of dead processes offline, publishes the wills that are due and deletes
 // expired sessions and retained messages. It also stores this node's rules. It returns when to
 // call it again. Several nodes may sweep at once.
 func (v *View) Sweep() (next time.Duration, err error) {
 	ids := append(v.orphans(), v.dueSessions()...)
-	errs := make([]error, len(ids))
-	v.inParallel(len(ids), func(i int) { errs[i] = v.sweepSession(ids[i]) })
-	errs = append(errs, v.storeRules(), v.sweepRetained())
+	err = v.tryInParallel(len(ids), func(i int) error { return v.sweepSession(ids[i]) })
+	err = cmp.Or(err, v.storeRules(), v.sweepRetained())
 	if now := v.now(); now-v.groupsSwept.Load() >= sweepGroupsEvery.Milliseconds() {
 		v.groupsSwept.Store(now)
-		errs = append(errs, v.dropEmptyGroups())
+		err = cmp.Or(err, v.dropEmptyGroups())
 	}
 	if len(ids) >= sweepMax {
-		return 0, cmp.Or(errs...)
+		return 0, err
 	}
-	return sweepEvery, cmp.Or(errs...)
+	return sweepEvery, err
 }
 
 func (v *View) sweepSession(id sessionID) error {

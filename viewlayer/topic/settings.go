@@ -47,16 +47,16 @@ type Setting struct {
 	Default string
 	Synonym string // Kafka's name of the broker setting that gives the default; may be empty
 	About   string
+	Ignored bool // the setting is validated, stored and shown, but has no effect
 }
 
 // Why a setting has no effect.
 const (
-	noEffect      = "No effect: "
-	noCompression = noEffect + "batches are stored as their producer compressed them."
-	noFiles       = noEffect + "all topics share the files of one log."
-	noFlush       = noEffect + "the broker's sync.policy holds for all topics."
-	noReplicas    = noEffect + "every node has every topic, and a write needs a majority of the nodes."
-	noTiers       = noEffect + "there is no tiered storage."
+	noCompression = "batches are stored as their producer compressed them."
+	noFiles       = "all topics share the files of one log."
+	noFlush       = "the broker's sync.policy holds for all topics."
+	noReplicas    = "every node has every topic, and a write needs a majority of the nodes."
+	noTiers       = "there is no tiered storage."
 )
 
 var unlimited = decimal(math.MaxInt64)
@@ -105,43 +105,53 @@ func SettingOfArgument(argument string) (name string, ok bool) {
 	return name, ok
 }
 
+func effective(name string, values Values, standard, synonym, about string) Setting {
+	return Setting{Name: name, Values: values, Default: standard, Synonym: synonym, About: about}
+}
+
+func ignored(name string, values Values, standard, synonym, why string) Setting {
+	s := effective(name, values, standard, synonym, "No effect: "+why)
+	s.Ignored = true
+	return s
+}
+
 // kafkaSettings are the topic settings of Kafka 4 with its types and ranges.
 var kafkaSettings = []Setting{
-	{ConfigCleanupPolicy, policies, "delete", "log.cleanup.policy", "Whether old records are removed (delete), the last of each key is kept (compact), or both."},
-	{"compression.gzip.level", gzipLevels, "-1", "compression.gzip.level", noCompression},
-	{"compression.lz4.level", between(Int, 1, 17), "9", "compression.lz4.level", noCompression},
-	{"compression.type", oneOf("producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"), "producer", "compression.type", noCompression},
-	{"compression.zstd.level", between(Int, -131072, 22), "3", "compression.zstd.level", noCompression},
-	{configDelay, booleans, "", "", "Whether the header x-delay delays a producer's record. By default it does on queues only."},
-	{ConfigDeleteRetention, longFrom(0), "", "log.cleaner.delete.retention.ms", "How long a tombstone stays after its first compaction."},
-	{"file.delete.delay.ms", longFrom(0), "60000", "log.segment.delete.delay.ms", noFiles},
-	{"flush.messages", longFrom(1), unlimited, "log.flush.interval.messages", noFlush},
-	{"flush.ms", longFrom(0), unlimited, "log.flush.interval.ms", noFlush},
-	{"follower.replication.throttled.replicas", replicas, "", "", noReplicas},
-	{"index.interval.bytes", intFrom(0), "4096", "log.index.interval.bytes", noFiles},
-	{configSmallSegments, intFrom(math.MinInt32), "", "", "Replaces segment.bytes, and has no minimum."},
-	{"leader.replication.throttled.replicas", replicas, "", "", noReplicas},
-	{"local.retention.bytes", longFrom(-2), "-2", "log.local.retention.bytes", noTiers},
-	{"local.retention.ms", longFrom(-2), "-2", "log.local.retention.ms", noTiers},
-	{ConfigMaxCompactionLag, longFrom(1), unlimited, "log.cleaner.max.compaction.lag.ms", "Replaces segment.ms if it is shorter."},
-	{ConfigMaxMessageBytes, intFrom(0), "", "message.max.bytes", "The largest batch that a producer may append. No batch can exceed 64 MiB."},
-	{ConfigTimestampAfter, longFrom(0), unlimited, "log.message.timestamp.after.max.ms", "How far a producer's timestamp may lie ahead of the broker's clock."},
-	{ConfigTimestampBefore, longFrom(0), unlimited, "log.message.timestamp.before.max.ms", "How far a producer's timestamp may lie behind the broker's clock."},
-	{ConfigTimestampType, oneOf("CreateTime", "LogAppendTime"), "CreateTime", "log.message.timestamp.type", "Whether a record has its producer's time (CreateTime) or that of its arrival (LogAppendTime)."},
-	{"min.cleanable.dirty.ratio", ratios, "0.5", "log.cleaner.min.cleanable.ratio", noEffect + "every closed segment is compacted."},
-	{ConfigMinCompactionLag, longFrom(0), "0", "log.cleaner.min.compaction.lag.ms", "How long after its arrival a record is safe from compaction."},
-	{"min.insync.replicas", intFrom(1), "1", "min.insync.replicas", noReplicas},
-	{"preallocate", booleans, "false", "log.preallocate", noFiles},
-	{"remote.log.copy.disable", booleans, "false", "", noTiers},
-	{"remote.log.delete.on.disable", booleans, "false", "", noTiers},
-	{configRemoteStorage, booleans, "false", "", noTiers},
-	{ConfigRetentionBytes, longFrom(math.MinInt64), "", "log.retention.bytes", "How many bytes of a partition are kept; -1: all."},
-	{ConfigRetentionMillis, longFrom(-1), "", "log.retention.ms", "How long records are kept; -1: for ever, or until a queue's consumer acknowledges them."},
-	{ConfigSegmentBytes, intFrom(1 << 20), decimal(defaultSegmentBytes), "log.segment.bytes", "The size at which a partition's active segment is closed for compaction."},
-	{"segment.index.bytes", intFrom(4), "10485760", "log.index.size.max.bytes", noFiles},
-	{"segment.jitter.ms", longFrom(0), "0", "log.roll.jitter.ms", noFiles},
-	{ConfigSegmentMillis, longFrom(1), decimal(defaultSegmentMillis), "log.roll.ms", "The age at which a partition's active segment is closed for compaction."},
-	{"unclean.leader.election.enable", booleans, "false", "unclean.leader.election.enable", noReplicas},
+	effective(ConfigCleanupPolicy, policies, "delete", "log.cleanup.policy", "Whether old records are removed (delete), the last of each key is kept (compact), or both."),
+	ignored("compression.gzip.level", gzipLevels, "-1", "compression.gzip.level", noCompression),
+	ignored("compression.lz4.level", between(Int, 1, 17), "9", "compression.lz4.level", noCompression),
+	ignored("compression.type", oneOf("producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"), "producer", "compression.type", noCompression),
+	ignored("compression.zstd.level", between(Int, -131072, 22), "3", "compression.zstd.level", noCompression),
+	effective(configDelay, booleans, "", "", "Whether the header x-delay delays a producer's record. By default it does on queues only."),
+	effective(ConfigDeleteRetention, longFrom(0), "", "log.cleaner.delete.retention.ms", "How long a tombstone stays after its first compaction."),
+	ignored("file.delete.delay.ms", longFrom(0), "60000", "log.segment.delete.delay.ms", noFiles),
+	ignored("flush.messages", longFrom(1), unlimited, "log.flush.interval.messages", noFlush),
+	ignored("flush.ms", longFrom(0), unlimited, "log.flush.interval.ms", noFlush),
+	ignored("follower.replication.throttled.replicas", replicas, "", "", noReplicas),
+	ignored("index.interval.bytes", intFrom(0), "4096", "log.index.interval.bytes", noFiles),
+	effective(configSmallSegments, intFrom(math.MinInt32), "", "", "Replaces segment.bytes, and has no minimum."),
+	ignored("leader.replication.throttled.replicas", replicas, "", "", noReplicas),
+	ignored("local.retention.bytes", longFrom(-2), "-2", "log.local.retention.bytes", noTiers),
+	ignored("local.retention.ms", longFrom(-2), "-2", "log.local.retention.ms", noTiers),
+	effective(ConfigMaxCompactionLag, longFrom(1), unlimited, "log.cleaner.max.compaction.lag.ms", "Replaces segment.ms if it is shorter."),
+	effective(ConfigMaxMessageBytes, intFrom(0), "", "message.max.bytes", "The largest batch that a producer may append. No batch can exceed 64 MiB."),
+	effective(ConfigTimestampAfter, longFrom(0), unlimited, "log.message.timestamp.after.max.ms", "How far a producer's timestamp may lie ahead of the broker's clock."),
+	effective(ConfigTimestampBefore, longFrom(0), unlimited, "log.message.timestamp.before.max.ms", "How far a producer's timestamp may lie behind the broker's clock."),
+	effective(ConfigTimestampType, oneOf("CreateTime", "LogAppendTime"), "CreateTime", "log.message.timestamp.type", "Whether a record has its producer's time (CreateTime) or that of its arrival (LogAppendTime)."),
+	ignored("min.cleanable.dirty.ratio", ratios, "0.5", "log.cleaner.min.cleanable.ratio", "every closed segment is compacted."),
+	effective(ConfigMinCompactionLag, longFrom(0), "0", "log.cleaner.min.compaction.lag.ms", "How long after its arrival a record is safe from compaction."),
+	ignored("min.insync.replicas", intFrom(1), "1", "min.insync.replicas", noReplicas),
+	ignored("preallocate", booleans, "false", "log.preallocate", noFiles),
+	ignored("remote.log.copy.disable", booleans, "false", "", noTiers),
+	ignored("remote.log.delete.on.disable", booleans, "false", "", noTiers),
+	ignored(configRemoteStorage, booleans, "false", "", noTiers),
+	effective(ConfigRetentionBytes, longFrom(math.MinInt64), "", "log.retention.bytes", "How many bytes of a partition are kept; -1: all."),
+	effective(ConfigRetentionMillis, longFrom(-1), "", "log.retention.ms", "How long records are kept; -1: for ever, or until a queue's consumer acknowledges them."),
+	effective(ConfigSegmentBytes, intFrom(1<<20), decimal(defaultSegmentBytes), "log.segment.bytes", "The size at which a partition's active segment is closed for compaction."),
+	ignored("segment.index.bytes", intFrom(4), "10485760", "log.index.size.max.bytes", noFiles),
+	ignored("segment.jitter.ms", longFrom(0), "0", "log.roll.jitter.ms", noFiles),
+	effective(ConfigSegmentMillis, longFrom(1), decimal(defaultSegmentMillis), "log.roll.ms", "The age at which a partition's active segment is closed for compaction."),
+	ignored("unclean.leader.election.enable", booleans, "false", "unclean.leader.election.enable", noReplicas),
 }
 
 // Settings returns the topic's settings with their defaults, sorted by name. Config has the values

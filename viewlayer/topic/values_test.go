@@ -62,7 +62,7 @@ func TestDocumentSaysWhichSettingsHaveNoEffect(t *testing.T) {
 	with, without, _ := strings.Cut(string(text), "## Settings without effect")
 	for _, s := range settings {
 		part := with
-		if strings.HasPrefix(s.About, noEffect) {
+		if s.Ignored {
 			part = without
 		}
 		if !strings.Contains(part, "`"+s.Name+"`") {

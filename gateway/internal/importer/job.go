@@ -23,6 +23,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
+	"github.com/polylog-broker/polylog/logstore"
 )
 
 // Job is what the imports from all sources have in common.
@@ -200,18 +201,14 @@ func withGrace(ctx context.Context) (context.Context, context.CancelFunc) {
 func each[T any](ctx context.Context, width int, values []T, do func(context.Context, T) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	var wg sync.WaitGroup
-	var next atomic.Int64
-	for range min(width, len(values)) {
-		wg.Go(func() {
-			for i := next.Add(1) - 1; i < int64(len(values)) && ctx.Err() == nil; i = next.Add(1) - 1 {
-				if err := do(ctx, values[i]); err != nil {
-					cancel(err)
-				}
-			}
-		})
-	}
-	wg.Wait()
+	logstore.InParallel(nil, width, len(values), func(i int) {
+		if ctx.Err() != nil {
+			return
+		}
+		if err := do(ctx, values[i]); err != nil {
+			cancel(err)
+		}
+	})
 	return context.Cause(ctx)
 }
 

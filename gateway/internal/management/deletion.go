@@ -25,9 +25,7 @@ const (
 
 // inParallel calls do for each value, and returns the first error.
 func inParallel[T any](values []T, do func(T) error) error {
-	errs := make([]error, len(values))
-	logstore.InParallel(func(f func()) { go f() }, workers, len(values), func(i int) { errs[i] = do(values[i]) })
-	return cmp.Or(errs...)
+	return logstore.TryInParallel(nil, workers, len(values), func(i int) error { return do(values[i]) })
 }
 
 // emptyVhost removes the contents of a vhost that is marked as deleted. Otherwise it does nothing.

@@ -3,7 +3,6 @@ package topicapi
 import (
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
@@ -139,7 +138,7 @@ func (c *call) showSettings(t *topic.Topic) (any, error) {
 		if !isSet {
 			value = s.Default
 		}
-		all = append(all, Setting{s.Name, value, s.Default, isSet, !strings.HasPrefix(s.About, "No effect"), s.About})
+		all = append(all, Setting{s.Name, value, s.Default, isSet, !s.Ignored, s.About})
 	}
 	return map[string][]Setting{"settings": all}, nil
 }
