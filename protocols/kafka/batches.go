@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/publish"
 )
 
 // batchError says why the records of a partition are not appended.
@@ -73,22 +74,9 @@ func (s *Server) checkBatch(p *produced, raw []byte, version int16, now int64) e
 	return nil
 }
 
-// usualExpansion is what compressed records are first allowed to expand to, as a multiple. What needs more is decompressed anew with the full limit.
-const usualExpansion = 32
-
-// checkRecords walks the records. Memory that decompression takes comes out of the server's allowance, so that a crowd of small requests cannot each have the most.
+// checkRecords walks the records. The memory for decompression comes out of the server's allowance.
 func (s *Server) checkRecords(b record.Batch, limits record.Limits) error {
-	if b.Codec() == record.None {
-		return b.Validate(limits)
-	}
-	limit := min(usualExpansion*b.Len()+64<<10, record.DefaultDecompressedLimit)
-	for {
-		limits.Decompressed = limit
-		// A buffer that grows is in memory beside its predecessor of half the size.
-		err := s.withScratch(context.Background(), limit+limit/2, func() error { return b.Validate(limits) })
-		if !errors.Is(err, record.ErrTooLarge) || limit == record.DefaultDecompressedLimit {
-			return err
-		}
-		limit = record.DefaultDecompressedLimit
-	}
+	return publish.Validate(b, limits, func(bytes int, work func() error) error {
+		return s.withScratch(context.Background(), bytes, work)
+	})
 }

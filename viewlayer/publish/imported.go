@@ -1,11 +1,13 @@
 package publish
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"fmt"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -93,7 +95,7 @@ func (im *Import) Store(ctx context.Context, batches []record.Batch, to int64) e
 		if following-b.LastOffset() > coveredGap || following-b.BaseOffset() > fillerSpan {
 			following = b.LastOffset() + 1
 		}
-		if err := im.add(b, following); err != nil {
+		if err := im.add(ctx, b, following); err != nil {
 			return err
 		}
 		if len(im.ops) >= stepBatches || len(im.holes) >= stepHoles {
@@ -109,15 +111,23 @@ func (im *Import) Store(ctx context.Context, batches []record.Batch, to int64) e
 }
 
 // add checks a batch's records, and lets the batch cover the offsets below end.
-func (im *Import) add(b record.Batch, end int64) error {
+func (im *Import) add(ctx context.Context, b record.Batch, end int64) error {
 	var newest int64
-	err := b.Validate(record.Limits{Newest: &newest, Each: func(offset, _ int64, _ record.Record) error {
+	limits := record.Limits{Newest: &newest, Each: func(offset, _ int64, _ record.Record) error {
 		im.holeTo(offset)
 		im.end++
 		return nil
-	}})
+	}}
+	err := Validate(b, limits, func(bytes int, work func() error) error {
+		return im.store.Memory().Run(ctx, budget.Scratch, 1, func(memory *budget.Reservation) error {
+			if err := memory.Admit(bytes); err != nil {
+				return err
+			}
+			return work()
+		})
+	})
 	if err != nil {
-		return im.refuse("cannot take a batch: %v", err)
+		return cmp.Or(ctx.Err(), im.refuse("cannot take a batch: %v", err))
 	}
 	im.holeTo(end)
 	if b.Count() > 0 && newest != b.MaxTimestamp() { // searches by time and retention trust the header

@@ -26,14 +26,18 @@ func tooLarge(limit int64) error {
 
 // read returns all of a request's body, or of a part of it.
 func (c *call) read(r io.Reader) ([]byte, error) {
-	text, err := io.ReadAll(r)
+	var all bytes.Buffer
+	if c.held != nil && r == c.request.Body { // the budget has granted its length
+		all.Grow(int(max(c.request.ContentLength, 0)) + bytes.MinRead)
+	}
+	_, err := all.ReadFrom(r)
 	if large, ok := errors.AsType[*http.MaxBytesError](err); ok {
 		return nil, tooLarge(large.Limit)
 	}
 	if err != nil {
 		return nil, badRequest("reading the body: %v", err)
 	}
-	return text, nil
+	return all.Bytes(), c.holdDecoded(all.Bytes())
 }
 
 // body returns the request's JSON object, whatever its content type. An empty body has no fields.

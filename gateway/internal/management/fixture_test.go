@@ -13,6 +13,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/auth"
 	"github.com/polylog-broker/polylog/gateway/config"
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/group"
@@ -37,7 +38,7 @@ func newFixture(t testing.TB) fixture {
 	}
 	newID := func() topic.ID { return topic.ID([]byte(rand.Text())) }
 	spawn := func(f func()) { go f() }
-	store, err := logstore.Open(logstore.Options{Dir: t.TempDir(), SegmentBytes: 1 << 20})
+	store, err := logstore.Open(logstore.Options{Dir: t.TempDir(), SegmentBytes: 1 << 20, Memory: budget.New(64 << 20)})
 	check(err)
 	t.Cleanup(func() { check(store.Close()) })
 	o := Options{Now: time.Now, MessageMax: 1 << 20, Topics: topic.Open(topic.Options{Store: store, Now: time.Now, NewID: newID})}

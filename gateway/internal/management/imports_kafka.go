@@ -24,6 +24,9 @@ func (c *call) importRecords() (any, error) {
 		return nil, badRequest("reading the body: %v", err)
 	}
 	line, body, _ := bytes.Cut(body, []byte("\n"))
+	if err := c.holdDecoded(line); err != nil {
+		return nil, err
+	}
 	var pieces []importapi.Piece
 	if json.Unmarshal(line, &pieces) != nil {
 		return nil, badRequest("the body needs a Content-Length, and a JSON list of pieces as its first line")

@@ -1,12 +1,19 @@
 package management
 
 import (
+	"encoding/base64"
 	"encoding/json"
+	"fmt"
+	"net"
 	"slices"
+	"strings"
+	"sync"
 	"testing"
+	"time"
 
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/logstore/record"
 )
 
@@ -120,4 +127,52 @@ func TestImportNeedsTheRightsOnWhatItChanges(t *testing.T) {
 			f.as(user).want(401, in+route, body)
 		}
 	}
+}
+
+func TestImportsWaitForMemoryAndAreEvictedWhenTheyStall(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	memory := f.store.Memory()
+	until := func(what string, holds func(budget.Figures) bool) {
+		for late := time.Now().Add(time.Minute); !holds(memory.Figures()); time.Sleep(time.Millisecond) {
+			if time.Now().After(late) {
+				t.Fatalf("no %s: %+v", what, memory.Figures())
+			}
+		}
+	}
+	f.want(200, imports+"topic", `{"name":"t","source":"a","partitions":1}`)
+	stalled, err := net.Dial("tcp", strings.TrimPrefix(f.url, "http://"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer stalled.Close()
+	fmt.Fprintf(stalled, "POST /api/polylog/imports/%%2F/records HTTP/1.1\r\nHost: h\r\nAuthorization: Basic %s\r\nContent-Length: %d\r\n\r\n[",
+		base64.StdEncoding.EncodeToString([]byte("guest:guest")), 20<<20)
+	until("reservation", func(m budget.Figures) bool { return m.Used[budget.Incoming] == 60<<20 })
+
+	var waiting sync.WaitGroup
+	defer waiting.Wait()
+	waiting.Go(func() { f.want(200, imports+"offsets", "["+strings.Repeat(" ", 2*budget.Small)+"]") })
+	until("wait", func(m budget.Figures) bool { return m.Waiting == 1 })
+	until("eviction", func(m budget.Figures) bool {
+		memory.Sweep(time.Second, time.Second)
+		return m.Evictions > 0
+	})
+	waiting.Wait()
+	until("release", func(m budget.Figures) bool { return m.Used[budget.Incoming] == 0 })
+
+	// A small request can decompress to much.
+	b := record.NewBuilder()
+	b.SetCodec(record.Zstd)
+	b.Append(1, nil, make([]byte, 1<<20), nil)
+	raw, _ := b.AppendTo(nil)
+	other := memory.Account(budget.Scratch, nil)
+	other.Set(64 << 20)
+	waiting.Go(func() {
+		f.want(204, imports+"records", fmt.Sprintf(`[{"topic":"t","to":1,"bytes":%d}]`+"\n%s", len(raw), raw))
+	})
+	until("wait for decompression", func(m budget.Figures) bool { return m.Waiting == 1 })
+	other.Set(0)
+	waiting.Wait()
+	f.want(200, "GET polylog/imports/%2F", ``, `"ends":[1],"records":1`)
 }

@@ -83,6 +83,7 @@ type call struct {
 	vhost   string // of the path; empty if it names none
 	// principal is the caller in that vhost. It is set if the route needs a right.
 	principal *access.Principal
+	held      *heldBody           // nil unless the body counts in the memory budget
 	census    *queue.Census       // nil until it is needed
 	elsewhere map[place][]reading // of the other nodes; see fetchReadings
 }
@@ -119,6 +120,13 @@ func (c *call) serve(w http.ResponseWriter) (err error) {
 	if rt.long {
 		until, control := time.Now().Add(longTimeout), http.NewResponseController(w)
 		if err := cmp.Or(control.SetReadDeadline(until), control.SetWriteDeadline(until)); err != nil {
+			return err
+		}
+	}
+	if rt.tag == admin && limit > bodyMax {
+		release, err := c.holdBody(w, limit)
+		defer release()
+		if err != nil {
 			return err
 		}
 	}
