@@ -282,3 +282,38 @@ func TestAMillionWaitingMessagesCostNoMemory(t *testing.T) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 }
+
+func TestMessagesWaitInOrderForTheEndOfAnImport(t *testing.T) {
+	s, r := newStand(t), seed.Rand(t)
+	importing := func(name string) *topic.Topic {
+		spec := topic.Spec{Namespace: "/", Name: name, Partitions: 1, AckPolicy: topic.Retain, Durable: true}
+		created, err := s.opts.Topics.Create(t.Context(), spec)
+		s.must(err)
+		s.must(s.opts.Router.Bind(t.Context(), exchange.Binding{Namespace: "/", Source: "later", Destination: name}))
+		s.must(s.opts.Topics.BeginImport(t.Context(), created, "a"))
+		created, err = s.opts.Topics.Current(created)
+		s.must(err)
+		return created
+	}
+	finished, deleted := importing("finished"), importing("deleted")
+	const n = 100
+	s.publish(n, func() int64 { return 1 + r.Int64N(3000) })
+	for range 5 {
+		s.releaseAfter(1000)
+	}
+	listed := 0
+	s.must(EachWaiting(s.opts.Topics, 0, func(*Waiting) bool { listed++; return true }))
+	closed, _ := s.store.Next(finished.Shards[0])
+	open, _ := s.store.Next(s.queue.Shards[0])
+	if f := s.Figures(); closed != 0 || open != n || f.Waiting != 2*n || listed != 2*n || f.Dropped != 0 {
+		t.Fatalf("the closed topic has %d messages and the queue %d; %d are listed; %+v", closed, open, listed, f)
+	}
+	s.must(s.opts.Topics.EndImport(t.Context(), finished))
+	s.must(s.opts.Topics.Delete(t.Context(), deleted))
+	s.race(7)
+	s.releaseAfter(tickMillis)
+	s.queue = finished
+	if s.check(); s.store.Count(heldPrefix) != 0 {
+		t.Error("a shard of held records is left")
+	}
+}

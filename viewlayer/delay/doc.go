@@ -4,7 +4,8 @@
 //
 //   - No message is released before its due time, by the clock of the node that releases it.
 //   - A message is released once, across crashes and with several schedulers at work.
-//   - A message overtakes no earlier one that is due at the same time or sooner.
+//   - A message overtakes no earlier one that is due at the same time or sooner, unless an import
+//     has held that one.
 //   - Waiting messages are only in the log. Memory grows with the buckets, about 1,000 at most.
 //
 // Publishers append envelopes to one shard, the inbox (publish.FindInbox). An envelope is
@@ -15,7 +16,8 @@
 //
 //	delay/bucket/<first tick>  the bucket's shard
 //	delay/clock                the tick of the last step, and the count of steps
+//	delay/held/<topic id>      the shard of the records that wait for the end of an import
 //
-// Start with scheduler.go. step.go is one transaction, wheel.go the arithmetic of buckets, and
-// produced.go the envelopes of Kafka's records.
+// Start with scheduler.go. step.go is one transaction, wheel.go the arithmetic of buckets, produced.go
+// the envelopes of Kafka's records, and held.go the wait for an import.
 package delay

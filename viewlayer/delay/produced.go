@@ -17,8 +17,8 @@ func Split(b record.Batch, t *topic.Topic, partition int32, inbox logstore.Shard
 	return publish.Split(b, t, partition, inbox, nowMillis)
 }
 
-// openProduced gathers the Kafka record of an envelope, and reports whether its topic still exists.
-func (st *step) openProduced(envelope record.Record, now int64) (exists bool, err error) {
+// openProduced gathers the Kafka record of an envelope, and reports whether a topic gets it now.
+func (st *step) openProduced(envelope record.Record, now int64) (released bool, err error) {
 	st.headers = envelope.AppendHeaders(st.headers[:0])
 	id, partition, err := publish.ParseTarget(st.headers[0])
 	if err != nil {
@@ -30,6 +30,11 @@ func (st *step) openProduced(envelope record.Record, now int64) (exists bool, er
 	}
 	if err != nil {
 		return false, err
+	}
+	if t.Importing {
+		st.held++
+		st.movedTo(heldKey(id)).Append(now, envelope.Key, envelope.Value, st.headers)
+		return false, nil
 	}
 	sh, exists := t.Partition(partition)
 	if exists {

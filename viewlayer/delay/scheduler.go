@@ -36,7 +36,8 @@ type Scheduler struct {
 func NewScheduler(o Options) *Scheduler { return &Scheduler{opts: o, store: o.Topics.Store()} }
 
 const (
-	// awaitMax bounds a wait, so that a change of the clock or of the leader is noticed.
+	// awaitMax bounds a wait, so that a change of the clock or of the leader is noticed, and the end
+	// of an import.
 	awaitMax = time.Second
 	// awaitInbox is the wait while there is no inbox whose growth could end the wait.
 	awaitInbox = 100 * time.Millisecond
@@ -122,6 +123,9 @@ func (s *Scheduler) Figures() Figures {
 	}
 	for b, err := nextBucket(s.store, 0); err == nil && b.start != never; b, err = nextBucket(s.store, b.start+1) {
 		count(b.shard)
+	}
+	for _, sh := range heldShards(s.store) {
+		count(sh)
 	}
 	return f
 }

@@ -21,8 +21,8 @@ const (
 	readBytes   = 512 << 10
 )
 
-// step is one transaction. It takes envelopes from the buckets that have started and then from the
-// inbox, and either releases each or moves it to a later bucket.
+// step is one transaction. It takes the envelopes that an import has held, those of the buckets that
+// have started, and then those of the inbox. It releases each, or moves it to the shard where it waits.
 type step struct {
 	*Scheduler
 	clock clock
@@ -33,17 +33,18 @@ type step struct {
 	behind                bool // another step should follow at once
 
 	due      *record.Builder
-	moved    map[tick]*record.Builder // by the start of their bucket
+	moved    map[string]*record.Builder // by the key of their next shard
+	held     int                        // due envelopes that have to wait for an import
 	messages exchange.Gathering
 	route    exchange.Route
 	headers  []record.RecordHeader
 }
 
 func newStep(s *Scheduler, limit int) *step {
-	st := &step{Scheduler: s, limit: limit, due: record.NewBuilder(), moved: map[tick]*record.Builder{}}
+	st := &step{Scheduler: s, limit: limit, due: record.NewBuilder(), moved: map[string]*record.Builder{}}
 	c, unchanged := readClock(s.store)
 	st.clock, st.txn.If = c, []logstore.Condition{unchanged}
-	st.messages.Log, st.messages.Gate = s.store, s.opts.Router.Gate()
+	st.messages.Log, st.messages.Gate, st.messages.Holds = s.store, s.opts.Router.Gate(), true
 	return st
 }
 
@@ -57,11 +58,11 @@ func (st *step) run(ctx context.Context, inbox logstore.Shard) error {
 	if err := st.takeAll(inbox); err != nil || len(st.txn.Do) == 0 {
 		return err
 	}
-	if err := st.appendMoved(ctx); err != nil {
-		return err
-	}
 	released, err := st.openDue(ctx)
 	if err != nil {
+		return err
+	}
+	if err := st.appendMoved(ctx); err != nil {
 		return err
 	}
 	st.txn.Do = append(st.txn.Do, clock{st.clock.tick, st.clock.steps + 1}.put())
@@ -70,7 +71,7 @@ func (st *step) run(ctx context.Context, inbox logstore.Shard) error {
 		return err
 	}
 	st.released.Add(int64(released))
-	st.dropped.Add(int64(st.due.Len() - released))
+	st.dropped.Add(int64(st.due.Len() - released - st.held))
 	return nil
 }
 
@@ -83,8 +84,11 @@ func (st *step) takeAll(inbox logstore.Shard) error {
 	if b.start > st.clock.tick || now < st.clock.tick {
 		st.clock.tick = now
 	}
+	if err == nil {
+		err = st.takeHeld()
+	}
 	for ; err == nil && !st.full && b.start <= st.clock.tick; b, err = nextBucket(st.store, b.start+1) {
-		if err := st.takeBucket(b); err != nil {
+		if err := st.takeShard(bucketKey(b.start), b.shard); err != nil {
 			return err
 		}
 	}
@@ -99,15 +103,16 @@ func (st *step) takeAll(inbox logstore.Shard) error {
 	return err
 }
 
-func (st *step) takeBucket(b bucket) error {
-	taken, err := st.take(b.shard)
+// takeShard takes the envelopes of the shard that a key names, and removes both if none is left.
+func (st *step) takeShard(key string, sh logstore.Shard) error {
+	taken, err := st.take(sh)
 	if st.full {
-		st.txn.Do = append(st.txn.Do, logstore.TrimBefore(b.shard, taken.To))
+		st.txn.Do = append(st.txn.Do, logstore.TrimBefore(sh, taken.To))
 		return err
 	}
 	// Another scheduler may have appended envelopes that are not readable yet.
-	st.txn.If = append(st.txn.If, logstore.NextIs(b.shard, taken.To))
-	st.txn.Do = append(st.txn.Do, logstore.DropShard(b.shard), logstore.Remove(bucketKey(b.start)))
+	st.txn.If = append(st.txn.If, logstore.NextIs(sh, taken.To))
+	st.txn.Do = append(st.txn.Do, logstore.DropShard(sh), logstore.Remove(key))
 	return err
 }
 
@@ -154,24 +159,30 @@ func (st *step) add(envelope record.Record, dueMillis int64) bool {
 	st.records, st.bytes = st.records+1, st.bytes+size
 	to := st.due
 	if due := dueTick(dueMillis); due > st.clock.tick {
-		start := bucketFor(due, st.clock.tick)
-		if to = st.moved[start]; to == nil {
-			to = record.NewBuilder()
-			st.moved[start] = to
-		}
+		to = st.movedTo(bucketKey(bucketFor(due, st.clock.tick)))
 	}
 	to.Append(dueMillis, envelope.Key, envelope.Value, st.headers)
 	return true
 }
 
-// appendMoved adds the appends of the envelopes that are not due. It first creates their missing
-// buckets, because a transaction cannot append to a shard that it creates.
+// movedTo returns the batch of envelopes for the shard that a key names.
+func (st *step) movedTo(key string) *record.Builder {
+	b := st.moved[key]
+	if b == nil {
+		b = record.NewBuilder()
+		st.moved[key] = b
+	}
+	return b
+}
+
+// appendMoved adds the appends of the envelopes that go on waiting. It first creates their missing
+// shards, because a transaction cannot append to a shard that it creates.
 func (st *step) appendMoved(ctx context.Context) error {
-	starts := slices.Sorted(maps.Keys(st.moved))
+	keys := slices.Sorted(maps.Keys(st.moved))
 	create := logstore.Txn{If: st.txn.If, Wait: logstore.Relaxed}
-	for _, start := range starts {
-		if _, exists := st.store.Get(bucketKey(start)); !exists {
-			create.Do = append(create.Do, logstore.CreateShard(bucketKey(start)))
+	for _, key := range keys {
+		if _, exists := st.store.Get(key); !exists {
+			create.Do = append(create.Do, logstore.CreateShard(key))
 		}
 	}
 	if len(create.Do) > 0 {
@@ -179,13 +190,13 @@ func (st *step) appendMoved(ctx context.Context) error {
 			return err
 		}
 	}
-	for _, start := range starts {
-		raw, _ := st.store.Get(bucketKey(start))
+	for _, key := range keys {
+		raw, _ := st.store.Get(key)
 		shard, err := logstore.ParseShardValue(raw)
 		if err != nil {
 			return err
 		}
-		batch, err := st.moved[start].Build()
+		batch, err := st.moved[key].Build()
 		if err != nil {
 			return err
 		}

@@ -54,6 +54,11 @@ func EachWaiting(topics *topic.Catalog, fromMillis int64, visit func(*Waiting) b
 	}
 	l := lister{topics: topics, visit: visit}
 	err := l.visitShard(inbox, 0)
+	for _, sh := range heldShards(s) {
+		if err == nil {
+			err = l.visitShard(sh, 0)
+		}
+	}
 	var b, next bucket
 	if err == nil {
 		next, err = nextBucket(s, 0)

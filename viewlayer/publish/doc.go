@@ -11,7 +11,7 @@
 //
 // It does not route (package exchange) or convert messages (package message). It owns one key:
 //
-//	delay/inbox   the shard of new delayed messages, see delayed.go
+//	delay/inbox   the shard of new delayed messages, see delayed.go and held.go
 //
 // Start with gathering.go for AMQP and MQTT, and with produce.go for Kafka.
 package publish

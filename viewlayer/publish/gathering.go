@@ -22,6 +22,9 @@ type Gathering struct {
 	Log interface{ CanShare() bool }
 	// Gate, if set, applies length limits and deduplication when the messages are committed.
 	Gate Gate
+	// Holds lets a message for a topic that is being imported wait for the end of the import, in place
+	// of a *topic.ImportError (held.go). Log must be a *logstore.Store.
+	Holds bool
 
 	converter message.Converter
 	batches   batches
@@ -103,8 +106,8 @@ func (g *Gathering) Add(to []*topic.Topic, m *message.Published, nowMillis int64
 	g.chooseHeaders()
 	isKeyed := false
 	for _, t := range to {
-		if err := t.CheckWritable(); err != nil {
-			return err
+		if t.Importing {
+			return g.addHeld(to, m, nowMillis)
 		}
 		if isStandIn(t) {
 			return g.addDelayed(to, m, nowMillis)
@@ -225,8 +228,9 @@ func (g *Gathering) AddMoved(sh logstore.Shard, rec record.Record, ts int64, mov
 // before the commit, Commit fails with a *logstore.UnknownShardError, so that the caller can create
 // the topic again. The error is a *topic.ImportError or that of message.Converter.AppendMQTT.
 func (g *Gathering) AddMQTT(queue *topic.Topic, sh logstore.Shard, m *message.MQTT, nowMillis int64) error {
-	if err := queue.CheckWritable(); err != nil {
-		return err
+	if queue.Importing {
+		convert := func(alone *Gathering, t *topic.Topic) error { return alone.AddMQTT(t, sh, m, nowMillis) }
+		return g.hold([]*topic.Topic{queue}, nowMillis, convert, nil)
 	}
 	g.chooseHeaders()
 	b := g.batches.builder(sh)

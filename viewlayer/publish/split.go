@@ -27,7 +27,7 @@ const SplitMax = 16 << 20
 // The error of a batch that is too large matches record.ErrTooLarge.
 func Split(b record.Batch, t *topic.Topic, partition int32, inbox logstore.Shard, nowMillis int64) ([]logstore.Op, error) {
 	prompt, delayed := map[logstore.Shard]*record.Builder{}, record.NewBuilder()
-	headers := []record.RecordHeader{{Key: []byte{}, Value: binary.BigEndian.AppendUint32(t.ID[:], uint32(partition))}}
+	headers := []record.RecordHeader{targetHeader(t, partition)}
 	var negated []byte
 	it := b.Iter(&record.Scratch{Limit: SplitMax})
 	for it.Next() {
@@ -72,6 +72,10 @@ func appendBuilt(ops []logstore.Op, sh logstore.Shard, b *record.Builder) ([]log
 	}
 	batch, err := b.Build()
 	return append(ops, logstore.AppendBatch(sh, batch)), err
+}
+
+func targetHeader(t *topic.Topic, partition int32) record.RecordHeader {
+	return record.RecordHeader{Key: []byte{}, Value: binary.BigEndian.AppendUint32(t.ID[:], uint32(partition))}
 }
 
 // ParseTarget returns the topic and partition that the first header of a Kafka record's envelope

@@ -26,7 +26,7 @@ type post struct {
 func (v *View) openPost() *post {
 	p, _ := v.posts.Get().(*post)
 	if p == nil {
-		p = &post{v: v, letters: exchange.Gathering{Log: v.store}, rooms: map[topic.ID]*room{}}
+		p = &post{v: v, letters: exchange.Gathering{Log: v.store, Holds: true}, rooms: map[topic.ID]*room{}}
 	}
 	p.now, p.caughtUp = v.now().UnixMilli(), !v.shared
 	return p
@@ -88,7 +88,7 @@ func (p *post) withRoom(ctx context.Context, targets []*topic.Topic) (open []*to
 				return nil, err
 			}
 		}
-		if r := p.rooms[t.ID]; !t.Importing && (r == nil || r.fits(len(p.letter.Body))) {
+		if r := p.rooms[t.ID]; r == nil || r.fits(len(p.letter.Body)) {
 			open = append(open, t)
 		}
 	}

@@ -166,7 +166,7 @@ func (r *redrive) sendBack(ctx context.Context, q *Queue, p *post, letter *messa
 	if err != nil {
 		return nil, err
 	}
-	if room := p.rooms[t.ID]; room != nil && !room.fits(len(revived.Body)) {
+	if room := p.rooms[t.ID]; t.Importing || room != nil && !room.fits(len(revived.Body)) {
 		return &r.OriginFull, nil
 	}
 	if f, err := p.add([]*topic.Topic{t}, &revived, fateSent); err != nil || f != fateSent {

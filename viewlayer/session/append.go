@@ -47,6 +47,7 @@ var appenders = sync.Pool{New: func() any {
 func (v *View) append(p *access.Principal, namespace string, packets []Incoming, txn logstore.Txn) error {
 	a := appenders.Get().(*appender)
 	defer appenders.Put(a)
+	a.records.Holds = len(packets) == 1 && packets[0].isWill
 	// In a cluster, another node may have confirmed a binding that this one does not know yet.
 	for checkBindings := v.store.IsFollowing(); ; {
 		a.v, a.principal, a.namespace, a.now = v, p, namespace, v.now()

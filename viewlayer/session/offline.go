@@ -179,12 +179,12 @@ func (v *View) commitWithWill(id sessionID, txn logstore.Txn) error {
 	}
 	p := v.rightsOf(id)
 	if err = p.AllowMQTTPublish(will.Topic); err == nil {
-		err = v.append(p, id.namespace(), []Incoming{{Message: will.MQTT}}, txn)
+		err = v.append(p, id.namespace(), []Incoming{{Message: will.MQTT, isWill: true}}, txn)
 	}
 	if errors.Is(err, ErrRetained) || will.Retain && errors.Is(err, budget.ErrFull) {
 		v.opts.log.Warnf("the will of client %q is not retained: %v", id.client(), err)
 		will.Retain = false
-		err = v.append(p, id.namespace(), []Incoming{{Message: will.MQTT}}, txn)
+		err = v.append(p, id.namespace(), []Incoming{{Message: will.MQTT, isWill: true}}, txn)
 	}
 	if errors.Is(err, ErrTooLarge) || errors.Is(err, ErrQueueFull) || errors.Is(err, budget.ErrFull) || isRefusal(err) {
 		v.opts.log.Warnf("the will of client %q is dropped: %q", id.client(), err)

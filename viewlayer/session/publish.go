@@ -24,6 +24,7 @@ type Incoming struct {
 	Missed bool
 
 	repeated bool // a QoS 2 message that is stored already
+	isWill   bool // no client is left that could be refused
 }
 
 func (in *Incoming) isNew() bool { return !in.Release && !in.repeated && in.Err == nil }

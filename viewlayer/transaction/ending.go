@@ -93,7 +93,7 @@ func (n *ending) add(ctx context.Context, m member) (err error) {
 	if w.To, err = n.store.Next(m.shard); err != nil || m.Topic == nil {
 		return nil // the topic was deleted
 	}
-	if keepsMarkers(m.Topic) {
+	if keepsMarkers(m.Topic) && !m.Topic.Importing { // a marker would take the offset of an imported record
 		n.txn.Do = partition.AppendMarker(n.store, n.txn.Do, m.shard, n.marker)
 	} else {
 		n.txn.Do = append(n.txn.Do, logstore.Touch(m.shard))

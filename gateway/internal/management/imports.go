@@ -152,7 +152,7 @@ func (c *call) adjustImported(t *topic.Topic, spec *topic.Spec, source string, d
 	if err := cmp.Or(c.principal.Allow(access.Alter, access.Topic(t)), c.principal.AllowChanges(c.Topics, t, changes)); err != nil || dryRun {
 		return t, err
 	}
-	if err = c.Topics.BeginImport(c.ctx, t, source); err == nil && isNew {
+	if err = publish.BeginImport(c.ctx, c.Topics, t, source); err == nil && isNew {
 		c.logChange("began to import the topic", t.Name)
 	}
 	if err == nil && len(changes) > 0 {

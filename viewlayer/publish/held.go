@@ -1,0 +1,98 @@
+package publish
+
+import (
+	"context"
+	"slices"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// A topic that is being imported refuses publishers. A dead letter, a will or a delayed message has no
+// publisher left to refuse. Its finished record goes into the inbox of delayed messages instead, in
+// the envelope of a Kafka record, and package delay holds it until the import ends.
+
+// BeginImport is topic.Catalog.BeginImport, and also creates the inbox.
+func BeginImport(ctx context.Context, topics *topic.Catalog, t *topic.Topic, source string) error {
+	if _, err := CreateInbox(ctx, topics.Store()); err != nil {
+		return err
+	}
+	return topics.BeginImport(ctx, t, source)
+}
+
+// heldRecord is the content of an envelope. The first header names its topic and partition.
+type heldRecord struct {
+	key, value []byte
+	headers    []record.RecordHeader
+}
+
+// addHeld is Add for topics of which some are being imported.
+func (g *Gathering) addHeld(to []*topic.Topic, m *message.Published, nowMillis int64) error {
+	var open, closed []*topic.Topic
+	for _, t := range to {
+		if t.Importing {
+			closed = append(closed, t)
+		} else {
+			open = append(open, t)
+		}
+	}
+	return g.hold(closed, nowMillis,
+		func(alone *Gathering, t *topic.Topic) error { return alone.Add([]*topic.Topic{t}, m, nowMillis) },
+		func() error { return g.Add(open, m, nowMillis) })
+}
+
+// hold adds an envelope for each closed topic, with the record that convert adds to an empty gathering.
+// It adds none if addOthers fails, which may be nil.
+func (g *Gathering) hold(closed []*topic.Topic, nowMillis int64, convert func(*Gathering, *topic.Topic) error, addOthers func() error) error {
+	var inbox logstore.Shard
+	store, canHold := g.Log.(*logstore.Store)
+	if canHold = canHold && g.Holds; canHold {
+		inbox, canHold = FindInbox(store)
+	}
+	if !canHold {
+		return closed[0].CheckWritable()
+	}
+	var records []heldRecord
+	reserved := 0
+	for _, t := range closed {
+		r, size, err := g.convertHeld(t, convert)
+		if err != nil {
+			return err
+		}
+		if records, reserved = append(records, r), reserved+size; reserved > g.room() {
+			return &FullError{len(r.value), len(closed)}
+		}
+	}
+	if addOthers != nil {
+		g.bytes += reserved
+		err := addOthers()
+		if g.bytes -= reserved; err != nil {
+			return err
+		}
+	}
+	for _, r := range records {
+		g.AddRecord(&topic.Topic{}, inbox, nowMillis, r.key, r.value, r.headers)
+	}
+	return nil
+}
+
+// convertHeld returns the record that a topic would get if it were open, and a bound of its size.
+func (g *Gathering) convertHeld(t *topic.Topic, convert func(*Gathering, *topic.Topic) error) (heldRecord, int, error) {
+	open, alone := *t, Gathering{Log: g.Log, turn: g.turn}
+	open.Importing = false
+	if err := convert(&alone, &open); err != nil {
+		return heldRecord{}, 0, err
+	}
+	g.turn = alone.turn
+	only := alone.batches.list[0]
+	built, err := only.records.Build()
+	if err != nil {
+		return heldRecord{}, 0, err
+	}
+	it := built.Iter(nil)
+	it.Next()
+	rec, target := it.Record(), targetHeader(t, int32(slices.Index(t.Shards, only.shards[0])))
+	return heldRecord{rec.Key, rec.Value, rec.AppendHeaders([]record.RecordHeader{target})}, built.Len() + 2*targetLength, it.Err()
+}
