@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -32,14 +33,60 @@ func callAPI(t *testing.T, address, request, body string) string {
 	return string(text)
 }
 
+// importQueues declares queue-0 and so on.
+func importQueues(t *testing.T, b *harness.Broker, n int) {
+	entries := make([]string, n)
+	for i := range entries {
+		entries[i] = fmt.Sprintf(`{"name":"queue-%d","durable":true}`, i)
+	}
+	callAPI(t, b.HTTP, "POST definitions/%2F", `{"queues":[`+strings.Join(entries, ",")+`]}`)
+}
+
+// The leader dies while it rewrites the queues, so neither the call nor the leader can finish.
+func TestNextLeaderFinishesAPolicy(t *testing.T) {
+	seed.Soak(t)
+	const queues = 30_000
+	nodes := harness.StartCluster(t, harness.ClusterOptions{}).Nodes
+	importQueues(t, nodes[0], queues)
+	status, err := nodes[0].Status()
+	must(t, err)
+	i := slices.IndexFunc(nodes, func(b *harness.Broker) bool { return b.Name == status.Leader })
+	leader, survivors := nodes[i], slices.Concat(nodes[:i], nodes[i+1:])
+	governed := func(b *harness.Broker) int {
+		return strings.Count(askAPI(t, b, "queues?columns=policy"), `"policy":"all"`)
+	}
+
+	put, err := http.NewRequestWithContext(t.Context(), http.MethodPut, "http://guest:guest@"+leader.HTTP+"/api/policies/%2F/all",
+		strings.NewReader(`{"pattern":"^queue-","definition":{"max-length":1}}`))
+	must(t, err)
+	answered := make(chan bool, 1)
+	go func() {
+		res, err := http.DefaultClient.Do(put)
+		answered <- err == nil && res.Body.Close() == nil
+	}()
+	awaitAPI(t, survivors[0], "queues/%2F/queue-0", `"policy":"all"`)
+	must(t, leader.Kill())
+	if <-answered {
+		t.Skip("the policy was applied before the kill")
+	}
+	t.Logf("after the kill %d of %d queues have the policy", governed(survivors[0]), queues)
+
+	for _, b := range survivors {
+		must(t, harness.Await(2*time.Minute, "the policy on all queues", func() error {
+			return expectText(fmt.Sprint(governed(b), " queues"), fmt.Sprint(queues, " queues"))
+		}))
+	}
+	conn := dialAMQP(t, survivors[1])
+	publishConfirmed(t, conn, "queue-9999", "dropped", "kept") // the last in the order of names
+	if d := get(t, openChannel(t, conn), "queue-9999"); string(d.Body) != "kept" {
+		t.Errorf("the queue begins with %q", d.Body)
+	}
+}
+
 // The queue that carries the traffic matches the policy too.
 func TestPolicyScalesToManyQueues(t *testing.T) {
 	seed.Soak(t)
 	const queues, target = 100_000, 10 * time.Second
-	entries := make([]string, queues)
-	for i := range entries {
-		entries[i] = fmt.Sprintf(`{"name":"queue-%d","durable":true}`, i)
-	}
 	for name, start := range map[string]func(*testing.T) *harness.Broker{
 		"alone":   func(t *testing.T) *harness.Broker { return harness.Start(t, harness.Options{Alone: true}) },
 		"cluster": func(t *testing.T) *harness.Broker { return harness.StartCluster(t, harness.ClusterOptions{}).Nodes[0] },
@@ -53,7 +100,7 @@ func TestPolicyScalesToManyQueues(t *testing.T) {
 				t.Logf("%s: %v; meanwhile %.0f confirms a second, of which the slowest took %v", what, took, float64(confirms)/took.Seconds(), longest)
 				return took
 			}
-			measure("import", func() { callAPI(t, b.HTTP, "POST definitions/%2F", `{"queues":[`+strings.Join(entries, ",")+`]}`) })
+			measure("import", func() { importQueues(t, b, queues) })
 			measure("rest", func() { time.Sleep(3 * time.Second) })
 			for _, change := range [][3]string{
 				{"new policy", "PUT", `{"pattern":"^queue-","definition":{"message-ttl":600000,"max-length":1000000,"dead-letter-exchange":"dead"}}`},

@@ -265,6 +265,9 @@ func TestFailedLogEndsTheBroker(t *testing.T) {
 	if err := b.health(); err == nil {
 		t.Error("it says that it is healthy")
 	}
+	if p := b.problem("log"); p.Severity != "error" || !strings.Contains(p.Problem, "the disk is gone") {
+		t.Errorf("the overview has the problem %+v", p)
+	}
 	if n := b.logs.FilterLevelExact(zapcore.ErrorLevel).Len(); n == 0 {
 		t.Error("no line of the log says that something went wrong")
 	}
@@ -377,6 +380,9 @@ func TestKafkaInTheOpenIsWarnedOf(t *testing.T) {
 	closed := launch(t, Options{Config: configure(t, nil)})
 	if closed.logs.FilterMessageSnippet("Kafka clients need no login").Len() != 0 {
 		t.Error("it is warned of on the loopback address")
+	}
+	if open, local := b.problem("kafka-open"), closed.problem("kafka-open"); open.Severity != "warning" || local.Kind != "" {
+		t.Errorf("the overview has the problem %+v, and on the loopback address %+v", open, local)
 	}
 }
 

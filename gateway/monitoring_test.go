@@ -4,12 +4,37 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
 
 	paho "github.com/eclipse/paho.mqtt.golang"
+
+	"github.com/polylog-broker/polylog/gateway/internal/management"
 )
+
+// problem returns the broker's first problem of a kind, or the zero value.
+func (b *broker) problem(kind string) management.Problem {
+	for _, p := range b.problems() {
+		if p.Kind == kind {
+			return p
+		}
+	}
+	return management.Problem{}
+}
+
+func TestStateNearItsLimitIsAProblem(t *testing.T) {
+	t.Parallel()
+	b := launch(t, Options{Config: configure(t, nil)})
+	const limit = 1 << 30
+	for live, severity := range map[int64]string{limit / 2: "", limit / 16 * 15: "warning", 2 * limit: "error"} {
+		await(t, "the problem's severity is "+strconv.Quote(severity), func() bool {
+			b.store.Memory().Measure(live, limit) // the broker's own measurement may replace this one
+			return b.problem("memory").Severity == severity
+		})
+	}
+}
 
 func TestMonitoringTellsOfProblemsAndGuardsNames(t *testing.T) {
 	t.Parallel()

@@ -1,5 +1,5 @@
 const { equal, until } = require('../clients/node/checks')
-const { amqp, depth, fill, numbered, take } = require('./broker')
+const { amqp, api, depth, fill, numbered, take } = require('./broker')
 const { scene } = require('./scene')
 
 scene('dead letters are shown by origin and reason, and redriven or dropped, one or all', async tab => {
@@ -30,6 +30,24 @@ scene('dead letters are shown by origin and reason, and redriven or dropped, one
   await tab.submit('Redrive')
   equal([await depth(channel, 'morgue'), await depth(channel, 'picky')], [0, 2], 'the depths')
   await tab.sees('This queue holds none')
+})
+
+scene('the search for dead letters goes on beyond the first thousand queues when the user asks', async tab => {
+  const names = numbered(1000, 'a')
+  await api('PUT', ['vhosts', 'crowd'])
+  await api('POST', ['definitions', 'crowd'], { queues: names.map(name => ({ name, durable: true })) })
+  const channel = await amqp('checks', 'crowd')
+  for (const name of names) channel.sendToQueue(name, Buffer.from('alive'))
+  await fill(channel, 'morgue', [])
+  await fill(channel, 'picky', ['no'], { 'x-dead-letter-exchange': '', 'x-dead-letter-routing-key': 'morgue' })
+  channel.reject(await take(channel, 'picky'), false)
+  await until('the letter', async () => (await depth(channel, 'morgue')) === 1)
+
+  await tab.go('failed', { vhost: 'crowd' })
+  await tab.sees(/up to a\d+/)
+  await tab.press('Search the others')
+  await tab.sees(/picky ?rejected 1/, tab.card('morgue'))
+  await api('DELETE', ['vhosts', 'crowd'])
 })
 
 scene('retrying and delayed messages are shown with their due time', async tab => {

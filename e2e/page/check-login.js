@@ -23,6 +23,18 @@ check('a login opens the address that was asked for, behind a proxy too, and end
   await tab.close()
 })
 
+check('a token logs in, with the rights of its scopes', async () => {
+  const channel = await amqp()
+  for (const queue of ['robot-arm', 'no-robot']) await fill(channel, queue, ['lift'])
+  const tab = await (await Tab.open()).logIn('', await stage('token'))
+  await tab.sees('robot', tab.page.locator('.who'))
+  await tab.go('topics', '/', 'robot-arm', 'messages')
+  await tab.sees('lift')
+  await tab.go('topics', '/', 'no-robot', 'messages')
+  await tab.sees(/refused|lack the right/)
+  await tab.close()
+})
+
 check('an open view refreshes by itself, keeps what is typed, and ends with its user', async () => {
   await api('PUT', ['users', 'jürgen'], { password: 'pässwörd', tags: 'monitoring' })
   const tab = await Tab.open()

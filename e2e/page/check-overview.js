@@ -1,5 +1,6 @@
+const { match } = require('node:assert/strict')
 const { execFileSync } = require('node:child_process')
-const { check, equal } = require('../clients/node/checks')
+const { check, equal, fails } = require('../clients/node/checks')
 const { amqp, depth, fill, kafka, mqtt, stage } = require('./broker')
 const { Tab } = require('./browser')
 const { scene } = require('./scene')
@@ -34,6 +35,24 @@ scene('the overview plots the traffic of each protocol, and names the longest qu
   }
   await tab.sees(/[\d.]+ [KMG]iB used/, tab.card('Memory'))
   await tab.sees('a single node', tab.card('Nodes'))
+})
+
+scene('a full disk is named with the next step, refuses a message, and lets a queue be purged', async tab => {
+  await fill(await amqp(), 'ballast', ['a', 'b'])
+  await stage('disk/fill')
+  try {
+    await tab.go('')
+    await tab.seesSoon(/The disk is full .* purge or delete/, tab.main.locator('.notice'))
+    await tab.go('topics', '/', 'ballast')
+    await tab.press('Publish')
+    match((await fails(tab.submit('Publish'))).message, /disk/)
+    await tab.press('Cancel', tab.dialog)
+    await tab.press('Purge')
+    await tab.submit('Purge')
+    equal(await depth(await amqp(), 'ballast'), 0, 'the depth')
+  } finally {
+    await stage('disk/free')
+  }
 })
 
 let cluster

@@ -41,11 +41,13 @@ func run(script string, args []string) (err error) {
 	if err != nil {
 		return err
 	}
-	broker, err := harness.Launch(harness.Options{Alone: true, Args: []string{"--set", "group.initial_delay=0s"}})
+	issuer := harness.LaunchIssuer()
+	defer issuer.Close()
+	broker, err := harness.Launch(harness.Options{Alone: true, Env: issuer.Env(), Args: []string{"--set", "group.initial_delay=0s"}})
 	if err != nil {
 		return err
 	}
-	s := &stage{broker: broker}
+	s := &stage{broker: broker, issuer: issuer}
 	defer func() { err = errors.Join(err, s.close()) }()
 	server := httptest.NewServer(s.routes())
 	defer server.Close()

@@ -14,11 +14,16 @@ async function load() {
 }
 
 async function main() {
-  // Many clients declare at once, so that their queues share the syncs.
+  // Many clients declare at once, so that their queues share the syncs. Each tenth queue gets a message.
   const names = numbered(queues, 'q')
   const declare = async () => {
     const channel = await amqp()
-    while (names.length > 0) await channel.assertQueue(names.pop(), { durable: true })
+    while (names.length > 0) {
+      const name = names.pop()
+      await channel.assertQueue(name, { durable: true })
+      if (name.endsWith('0')) channel.sendToQueue(name, Buffer.from('waiting'))
+    }
+    await channel.waitForConfirms()
   }
   await Promise.all(Array.from({ length: 64 }, declare))
   console.log('The queues are declared.')

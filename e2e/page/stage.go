@@ -8,6 +8,9 @@ import (
 	"net/http/httputil"
 	"net/url"
 	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
 )
@@ -17,6 +20,8 @@ import (
 type stage struct {
 	mu      sync.Mutex
 	broker  *harness.Broker
+	issuer  *harness.Issuer
+	worker  *kgo.Client      // a member of a share group, which kafkajs cannot be; may be nil
 	cluster *harness.Cluster // nil until a check asks for one
 }
 
@@ -26,6 +31,13 @@ func (s *stage) routes() http.Handler {
 		"/stop":  func() (any, error) { return nil, s.broker.Stop() },
 		"/start": func() (any, error) { return nil, s.broker.Start() },
 		"/usage": func() (any, error) { return s.broker.Usage() },
+		"/token": func() (any, error) {
+			return s.issuer.Token("robot", "polylog.tag:management polylog.read:*/robot-*", time.Hour), nil
+		},
+		"/disk/fill":   func() (any, error) { return nil, s.restartWithFreeMin("4096GiB") },
+		"/disk/free":   func() (any, error) { return nil, s.restartWithFreeMin("0") },
+		"/share/join":  func() (any, error) { return nil, s.joinShareGroup() },
+		"/share/leave": func() (any, error) { s.leaveShareGroup(); return nil, nil },
 		"/cluster/start": func() (_ any, err error) {
 			if s.cluster, err = harness.LaunchCluster(harness.ClusterOptions{}); err != nil {
 				return nil, err
@@ -52,6 +64,25 @@ func (s *stage) routes() http.Handler {
 	return mux
 }
 
+// restartWithFreeMin can raise the disk alarm without the right to mount a small disk.
+func (s *stage) restartWithFreeMin(size string) error {
+	s.broker.Setenv("POLYLOG_STORAGE_FREE_MIN", size)
+	return s.broker.Restart()
+}
+
+// joinShareGroup lets a member of the share group "sharers" read the topic "shared".
+func (s *stage) joinShareGroup() (err error) {
+	s.worker, err = kgo.NewClient(kgo.SeedBrokers(s.broker.Kafka), kgo.ClientID("sharer"), kgo.ShareGroup("sharers"), kgo.ConsumeTopics("shared"))
+	return err
+}
+
+func (s *stage) leaveShareGroup() {
+	if s.worker != nil {
+		s.worker.Close()
+		s.worker = nil
+	}
+}
+
 func (s *stage) closeCluster() (err error) {
 	if s.cluster != nil {
 		err, s.cluster = s.cluster.Close(), nil
@@ -62,5 +93,6 @@ func (s *stage) closeCluster() (err error) {
 func (s *stage) close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.leaveShareGroup()
 	return errors.Join(s.closeCluster(), s.broker.Close())
 }

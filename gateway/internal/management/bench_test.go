@@ -42,6 +42,8 @@ func BenchmarkPageOf100000Queues(b *testing.B) {
 	benchmarkGets(b, f, map[string]string{
 		"name": "queues?page=1&sort=name", "last": "queues?page=1000&sort=name", "depth": "queues?page=1&sort=messages&sort_reverse=true",
 		"search": "queues?page=1&name=777", "overview": "overview",
+		"topics": "polylog/topics?page=1", "letters": "polylog/dead-letters/%2F?scan=1000",
+		"bindings": "exchanges/%2F/amq.default/bindings/source?page=1",
 	})
 }
 

@@ -74,8 +74,11 @@ func (c *call) candidates(p *access.Principal) ([]exchange.Binding, error) {
 	if source := c.exchangeName("exchange"); source != "" {
 		return c.Router.BindingsFrom(c.vhost, source), nil
 	}
+	if _, named := c.path["destination"]; named { // the default exchange has no binding to an exchange
+		return c.Router.Bindings(p.Vhost()), nil
+	}
 	queues, err := c.queuesOf(p)
-	var all []exchange.Binding
+	all := make([]exchange.Binding, 0, len(queues))
 	for _, t := range queues {
 		all = append(all, defaultBinding(t))
 	}
@@ -91,14 +94,16 @@ func (c *call) bindings() (all []exchange.Binding, err error) {
 			return nil, err
 		}
 	}
+	source, destination := c.exchangeName("exchange"), c.exchangeName("destination")
 	for _, p := range c.visible() {
 		some, err := c.candidates(p)
 		if err != nil {
 			return nil, err
 		}
+		seesAll := p.IsUnrestricted()
 		all = append(all, slices.DeleteFunc(some, func(b exchange.Binding) bool {
-			return hasSource && b.Source != c.exchangeName("exchange") ||
-				hasDestination && (!b.ToExchange || b.Destination != c.exchangeName("destination")) || !c.seesEnds(p, b)
+			return hasSource && b.Source != source || hasDestination && (!b.ToExchange || b.Destination != destination) ||
+				!seesAll && !c.seesEnds(p, b)
 		})...)
 	}
 	return all, nil
@@ -114,11 +119,10 @@ func (c *call) seesEnds(p *access.Principal, b exchange.Binding) bool {
 
 func (c *call) listBindings() (any, error) {
 	all, err := c.bindings()
-	var l list
-	for _, b := range all {
-		l = append(l, item{b.Namespace, b.Source, func() (object, error) { return describeBinding(b), nil }})
-	}
-	return l, err
+	return indexed{
+		count: len(all), name: func(i int) (string, string) { return all[i].Namespace, all[i].Source },
+		describe: func(i int) (object, error) { return describeBinding(all[i]), nil },
+	}, err
 }
 
 func (c *call) findBinding() (b exchange.Binding, err error) {

@@ -223,7 +223,7 @@ paths:
       operationId: findDeadLetters
       summary: List the queues whose oldest or newest record is a dead letter
       parameters:
-        - {name: scan, in: query, schema: {type: integer, format: int64, minimum: 1, maximum: 200000, default: 200000}, description: The most queues to go through.}
+        - {name: scan, in: query, schema: {type: integer, format: int64, minimum: 1, maximum: 200000, default: 200000}, description: The most queues with records to go through.}
         - $ref: "#/components/parameters/next"
       responses:
         "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/LetterQueues"}}}}

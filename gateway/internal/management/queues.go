@@ -1,9 +1,11 @@
 package management
 
 import (
+	"errors"
 	"slices"
 	"time"
 
+	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -37,13 +39,18 @@ func (c *call) describeQueue(t *topic.Topic) (object, error) {
 	if err != nil {
 		return nil, err
 	}
+	size, err := c.storedBytes(t)
+	if err != nil {
+		return nil, err
+	}
 	depth := census.Of(t)
 	r := c.queueReading(t, depth)
 	o := object{
 		"name": t.Name, "vhost": t.Namespace, "node": c.Cluster.Node, "type": d.Type, "state": "running",
 		"durable": t.Durable, "auto_delete": t.AutoDelete, "exclusive": t.Owner != "",
 		"arguments": describeTable(d.Arguments), "consumers": d.Consumers,
-		"message_stats": queueStats(r),
+		"message_stats": queueStats(r), "message_bytes": size,
+		"memory": 0, // that of the queue's Erlang process
 		"polylog": object{
 			"partitions": len(t.Shards), "ack_policy": t.AckPolicy.String(), "paused": c.Queues.IsPaused(t), "messages_delayed": d.Delayed,
 		},
@@ -58,6 +65,21 @@ func (c *call) describeQueue(t *topic.Topic) (object, error) {
 	}
 	depth.Ready, depth.Delayed = d.Ready, d.Delayed // these are exact
 	return tallyOf(t, depth, r.Rates).withDepths(o), nil
+}
+
+// storedBytes returns what a topic's records take in the log. The sum of their bodies, which
+// RabbitMQ gives, could only be found by reading them all.
+func (c *call) storedBytes(t *topic.Topic) (sum int64, err error) {
+	for _, sh := range t.Shards {
+		size, err := c.Topics.Store().Size(c.ctx, sh)
+		if errors.As(err, new(*logstore.UnknownShardError)) {
+			return 0, &queue.GoneError{Namespace: t.Namespace, Name: t.Name}
+		} else if err != nil {
+			return 0, err
+		}
+		sum += size
+	}
+	return sum, nil
 }
 
 func listOfTopics(all []*topic.Topic, describe func(*topic.Topic) (object, error)) indexed {

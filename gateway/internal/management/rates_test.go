@@ -1,8 +1,10 @@
 package management
 
 import (
+	"encoding/json"
 	"fmt"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -28,6 +30,32 @@ func (f fixture) publishTo(exchange, key string, n int) {
 	for range n {
 		f.want(200, "POST exchanges/%2F/"+exchange+"/publish", `{"routing_key":"`+key+`","payload":"","payload_encoding":"string"}`)
 	}
+}
+
+func TestMessageBytesFollowTheBacklog(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	f.want(201, "PUT queues/%2F/q", ``)
+	const body, overheadMax = 10_000, 200
+	check := func(messages int) {
+		t.Helper()
+		var q struct {
+			Bytes int `json:"message_bytes"`
+		}
+		err := json.Unmarshal([]byte(f.want(200, "GET queues/%2F/q", ``, `"message_bytes":`)), &q)
+		if err != nil || q.Bytes < messages*body || q.Bytes > messages*(body+overheadMax) {
+			t.Errorf("%d messages have %d bytes (%v)", messages, q.Bytes, err)
+		}
+	}
+	check(0)
+	for range 3 {
+		f.want(200, "POST exchanges/%2F/amq.default/publish", `{"routing_key":"q","payload":"`+strings.Repeat("x", body)+`","payload_encoding":"string"}`)
+	}
+	check(3)
+	f.want(200, "POST queues/%2F/q/get", `{"count":1,"ackmode":"ack_requeue_false","encoding":"auto"}`)
+	check(2)
+	f.want(204, "DELETE queues/%2F/q/contents", ``)
+	check(0)
 }
 
 func TestQueuesAndExchangesHaveCountsAndRates(t *testing.T) {

@@ -127,9 +127,16 @@ export const ifAllowed = answer =>
     throw error
   })
 
+/**
+ * Returns undefined if the object does not exist.
+ * @template T
+ * @param {Promise<T>} answer
+ */
+export const ifFound = answer =>
+  answer.catch(error => {
+    if (error instanceof Refusal && error.status === 404) return undefined
+    throw error
+  })
+
 /** A form for a new object asks this first, because a PUT would replace the old. @param {string} resource */
-export const exists = resource =>
-  get(resource).then(
-    () => true,
-    error => (error instanceof Refusal && error.status === 404 ? false : Promise.reject(error)),
-  )
+export const exists = async resource => (await ifFound(get(resource))) !== undefined

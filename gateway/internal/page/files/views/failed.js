@@ -1,7 +1,7 @@
 // The failed and the postponed messages of a whole vhost.
 
 import { address, here } from '../app/address.js'
-import { get, ifAllowed, path } from '../app/api.js'
+import { get, ifAllowed, ifFound, path } from '../app/api.js'
 import { h } from '../app/dom.js'
 import { count, number } from '../app/format.js'
 import { card, empty, exchangeLink, heading, tabs, topicLink, when } from '../parts/blocks.js'
@@ -9,6 +9,7 @@ import { preview } from '../parts/body.js'
 import { table } from '../parts/table.js'
 import { chosenVhost, vhostChoice } from '../parts/vhost.js'
 import { loadOrigins, originsTable } from './dead-letters.js'
+import { LetterSearch } from './letter-search.js'
 
 /** The letters are counted in this many queues, among this many records of each. */
 const counted = { queues: 8, records: 10_000 }
@@ -29,21 +30,18 @@ function head(open) {
 /** @type {View} */
 export async function deadLettersView(visit) {
   const vhost = chosenVhost()
-  /** @type {{name: string, ready: number}[]} */
-  const queues = []
-  for (let answer = { queues, done: false, next: '' }; !answer.done && !visit.ended; ) {
-    answer = await get(path`polylog/dead-letters/${vhost}`, { next: answer.next })
-    queues.push(...answer.queues)
-  }
-  queues.sort((a, b) => b.ready - a.ready)
+  const search = visit.state(() => new LetterSearch(visit, vhost))
+  const queues = await search.load()
   const letters = await Promise.all(
-    queues.slice(0, counted.queues).map(q => ifAllowed(loadOrigins({ vhost, name: q.name }, counted.records))),
+    queues.slice(0, counted.queues).map(q => ifAllowed(ifFound(loadOrigins({ vhost, name: q.name }, counted.records)))),
   )
   const further = queues.filter((_, i) => !letters[i])
   const failures = (/** @type {string} */ name) => address(['topics', vhost, name, 'failed'])
   return () => [
     head(),
+    search.notice(),
     queues.length === 0 &&
+      search.done &&
       h(
         'div.card',
         empty(

@@ -1,0 +1,30 @@
+const { amqp, fill, numbered, stage } = require('./broker')
+const { scene } = require('./scene')
+
+scene('a share group is shown with its member and its place, and can be reset and deleted', async tab => {
+  await fill(await amqp(), 'shared', numbered(5))
+  await stage('share/join')
+  await tab.go('groups', { filter: 'sharers' })
+  await tab.seesSoon(/sharers .*shared 1 0/)
+  await tab.press('sharers')
+  await tab.sees('share group')
+  await tab.sees('sharer', tab.card('Members'))
+  await tab.seesSoon('0 5 5 0', tab.card('shared')) // a new share group begins at the end
+
+  await stage('share/leave')
+  await tab.seesSoon('no members', tab.card('Members'))
+  await tab.press('Reset')
+  await tab.press('Dry run', tab.dialog)
+  await tab.sees('read 5 records again', tab.dialog)
+  await tab.submit('Reset')
+  await tab.go('topics', '/', 'shared')
+  await tab.sees('sharers 0 5', tab.card('Kafka groups'))
+  await tab.sees('sharers', tab.card('Offsets'))
+
+  await tab.press('sharers', tab.card('Kafka groups'))
+  await tab.sees('share group')
+  await tab.press('Delete')
+  await tab.submit('Delete')
+  await tab.go('groups', { filter: 'sharers' })
+  await tab.sees('Nothing matches')
+})
