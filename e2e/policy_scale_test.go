@@ -67,7 +67,7 @@ func TestNextLeaderFinishesAPolicy(t *testing.T) {
 	awaitAPI(t, survivors[0], "queues/%2F/queue-0", `"policy":"all"`)
 	must(t, leader.Kill())
 	if <-answered {
-		t.Skip("the policy was applied before the kill")
+		t.Fatal("the policy was applied before the kill, so the test needs more queues")
 	}
 	t.Logf("after the kill %d of %d queues have the policy", governed(survivors[0]), queues)
 

@@ -1,6 +1,6 @@
 // Measures how long each view of a large broker takes to show, and what an open view costs the broker.
 // Arguments: the numbers of queues and of connections, and the seconds for which the cost is watched.
-const { amqp, fill, mqtt, numbered, stage } = require('./broker')
+const { amqp, api, fill, mqtt, numbered, stage } = require('./broker')
 const { Tab } = require('./browser')
 
 const [queues = 100_000, connections = 10_000] = process.argv.slice(2).map(Number)
@@ -14,20 +14,12 @@ async function load() {
 }
 
 async function main() {
-  // Many clients declare at once, so that their queues share the syncs. Each tenth queue gets a message.
   const names = numbered(queues, 'q')
-  const declare = async () => {
-    const channel = await amqp()
-    while (names.length > 0) {
-      const name = names.pop()
-      await channel.assertQueue(name, { durable: true })
-      if (name.endsWith('0')) channel.sendToQueue(name, Buffer.from('waiting'))
-    }
-    await channel.waitForConfirms()
-  }
-  await Promise.all(Array.from({ length: 64 }, declare))
-  console.log('The queues are declared.')
-  await fill(await amqp(), 'q7', numbered(1000))
+  await api('POST', ['definitions', '/'], { queues: names.map(name => ({ name, durable: true })) })
+  const channel = await amqp()
+  for (let i = 0; i < queues; i += 10) channel.sendToQueue(names[i], Buffer.from('waiting'))
+  await fill(channel, 'q7', numbered(1000))
+  console.log('The queues are declared, and each tenth has a message.')
   const devices = numbered(connections, 'device-')
   while (devices.length > 0) await Promise.all(devices.splice(0, 100).map(id => mqtt(id, { keepalive: 0 })))
 
