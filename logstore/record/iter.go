@@ -13,6 +13,22 @@ type Record struct {
 	headerCount int
 }
 
+// CopyLen returns how many bytes CopyTo appends.
+func (r Record) CopyLen() int { return len(r.Key) + len(r.Value) + len(r.headers) }
+
+// CopyTo appends the record's bytes to dst. It returns a record that points to them, and dst.
+func (r Record) CopyTo(dst []byte) (Record, []byte) {
+	for _, field := range []*[]byte{&r.Key, &r.Value, &r.headers} {
+		if len(*field) > 0 {
+			dst = append(dst, *field...)
+			*field = dst[len(dst)-len(*field) : len(dst) : len(dst)]
+		} else if *field != nil { // an empty field differs from a null one
+			*field = []byte{}
+		}
+	}
+	return r, dst
+}
+
 // HeaderCount returns the number of headers.
 func (r Record) HeaderCount() int { return r.headerCount }
 

@@ -55,7 +55,7 @@ func (ch *channel) consume(m *wire.BasicConsume) error {
 		return raise(wire.PreconditionFailed, "consumer prefetch count is not set for stream queue '%s' in vhost '%s'", name, c.vhost)
 	}
 	of, err := q.Consume(c.waits, queue.Subscription{
-		Holder: ch.holder, NoAck: m.NoAck, Exclusive: m.Exclusive, Arguments: args.Clone(), Sink: to,
+		Holder: ch.holder, NoAck: m.NoAck, Exclusive: m.Exclusive, Arguments: args.Clone(), Sink: to, Preclaim: true,
 	})
 	if err != nil {
 		return err

@@ -89,7 +89,7 @@ func (q *Queue) declared(ctx context.Context) (Status, error) {
 	if err := q.noteUse(ctx); err != nil {
 		return Status{}, err
 	}
-	ready, err := q.Ready()
+	ready, err := q.undelivered()
 	return Status{Name: q.t.Name, Ready: ready, Consumers: q.Consumers()}, err
 }
 

@@ -31,7 +31,7 @@ func (v *View) Delete(ctx context.Context, namespace, name, owner string, ifUnus
 				return 0, &InUseError{namespace, name}
 			}
 		}
-		ready, err := q.Ready()
+		ready, err := q.undelivered()
 		if err != nil {
 			return 0, err
 		}

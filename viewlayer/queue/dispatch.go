@@ -31,6 +31,9 @@ type Subscription struct {
 	NoAck, Exclusive bool
 	Arguments        message.Table
 	Sink             Sink
+	// Preclaim lets a node of a cluster claim messages before the sink has credit for them, while the
+	// consumer is fast. The sink's methods are then called by a second goroutine too, one at a time.
+	Preclaim bool
 
 	wants func(part int) bool // set for a member of a share group, which chooses partitions
 }
@@ -47,6 +50,8 @@ type Consumer struct {
 	// leaving says that it was cancelled. Queue.mu guards it.
 	leaving  bool
 	streamer *streamer // nil unless it reads the queue as a stream
+	// preclaimer is nil if messages are claimed for the sink's credit only.
+	preclaimer *preclaimer
 }
 
 // Queue returns the consumer's queue.
@@ -54,12 +59,24 @@ func (c *Consumer) Queue() *Queue { return c.q }
 
 // Wake tells that the consumer's credit or room has grown.
 func (c *Consumer) Wake() {
-	c.spent.Store(false)
 	if c.streamer != nil {
 		c.streamer.wake()
-	} else {
-		c.q.nudge()
+	} else if !c.preclaimer.nudge() {
+		c.wakeDispatcher()
 	}
+}
+
+func (c *Consumer) wakeDispatcher() {
+	c.spent.Store(false)
+	c.q.nudge()
+}
+
+// sink returns the sink that takes deliver to.
+func (c *Consumer) sink() Sink {
+	if c.preclaimer != nil {
+		return c.preclaimer
+	}
+	return c.sub.Sink
 }
 
 // Consume adds a consumer, to which messages may be delivered before it returns. It returns an *ExclusiveError, *ArgumentError, *StreamError or *GoneError, or the store's error.
@@ -79,6 +96,9 @@ func (q *Queue) Consume(ctx context.Context, s Subscription) (*Consumer, error) 
 		return nil, err
 	}
 	c := &Consumer{sub: s, reg: reg, terms: terms}
+	if s.Preclaim && q.v.shared && !s.NoAck {
+		c.preclaimer = newPreclaimer(c, q.v)
+	}
 	q = q.lockCurrent()
 	if q.gone {
 		q.mu.Unlock()
@@ -123,12 +143,22 @@ func (c *Consumer) stop(ctx context.Context) (first bool, err error) {
 		q.consumers = without(q.consumers, i)
 	}
 	q.mu.Unlock()
-	err = q.taking.take(ctx, q.v)
-	if err == nil {
-		q.taking.pass()
+	if err = c.awaitTake(ctx); err != nil && c.preclaimer != nil {
+		q.v.later(func(ctx context.Context) (bool, error) { return true, c.awaitTake(ctx) })
 	}
 	q.nudge()
 	return first, err
+}
+
+// awaitTake waits for a take that is under way, and requeues what was preclaimed for the consumer.
+func (c *Consumer) awaitTake(ctx context.Context) error {
+	c.preclaimer.revoke()
+	if err := c.q.taking.take(ctx, c.q.v); err != nil {
+		return err
+	}
+	defer c.q.taking.pass()
+	c.preclaimer.revoke()
+	return c.preclaimer.requeueRevoked(ctx)
 }
 
 // fullRetry is how long consumers wait when a claim cannot be written: the disk is full, or no majority of the cluster is in reach.
@@ -169,6 +199,9 @@ func (q *Queue) serve() {
 			}
 		}
 		if n > 0 {
+			if q.gathers {
+				<-q.v.after(gatherClaimsFor)
+			}
 			continue
 		}
 		q.mu.Lock()
@@ -195,7 +228,11 @@ func (q *Queue) dispatch(r *budget.Reservation) (int, error) {
 		return 0, err
 	}
 	defer q.taking.pass()
+	if err := q.requeueRevoked(context.Background()); err != nil {
+		return 0, err
+	}
 	n, err := q.takeForConsumers(r)
+	q.gathers = q.hasPreclaimedAll()
 	if n == 0 && err == nil && q.anyBlocked {
 		err = q.unblock()
 	}
@@ -217,7 +254,7 @@ func (q *Queue) takeForConsumers(r *budget.Reservation) (int, error) {
 		return 0, err
 	}
 	t := &q.taker
-	t.grants = t.grants[:0]
+	t.grants, t.preclaimed = t.grants[:0], false
 	consumers, err := q.mayServe()
 	if len(consumers) == 0 {
 		return 0, err

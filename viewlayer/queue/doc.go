@@ -21,7 +21,8 @@
 //
 //   - At most one claim covers an offset.
 //   - Every offset below the cursor is settled, claimed, returned or delayed.
-//   - A message is claimed only for a consumer that has credit for it.
+//   - A message is claimed only for a consumer that has credit for it, or in a cluster for a fast
+//     one that is about to have it (preclaim.go).
 //   - The messages of a dead node or process are requeued (reap.go).
 //   - Memory grows with unacknowledged and requeued messages, not with the backlog.
 //

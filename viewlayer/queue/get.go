@@ -79,7 +79,7 @@ func (q *Queue) get(ctx context.Context, h *Holder, noAck bool, g *getter) (left
 }
 
 func (q *Queue) tryGet(ctx context.Context, h *Holder, noAck bool, g *getter) (left int64, err error) {
-	if q, err = q.lock(ctx); err != nil {
+	if q, err = q.lockWaiting(ctx); err != nil {
 		return 0, err
 	}
 	defer q.taking.pass()

@@ -47,6 +47,11 @@ func (t *taker) pieceFor(want int) int {
 	return min(max(max(want, 1)*guessedBytes, 2*t.lastPiece), readBytes)
 }
 
+// pieceForTrip is pieceFor in a cluster, where a piece grows until it holds a whole take.
+func (t *taker) pieceForTrip(want int) int {
+	return max(t.pieceFor(want), min(want*guessedBytes/2, 2*t.lastPiece, preclaimBytes))
+}
+
 // size returns the memory of what was read.
 func (t *taker) size() int {
 	n := t.reader.Size() + t.back.reader.Size()

@@ -24,7 +24,7 @@ func (v *View) Purge(ctx context.Context, namespace, name, owner string) (int64,
 }
 
 func (q *Queue) purge(ctx context.Context) (int64, error) {
-	q, err := q.lock(ctx)
+	q, err := q.lockWaiting(ctx)
 	if err != nil {
 		return 0, err
 	}

@@ -34,6 +34,9 @@ type Queue struct {
 
 	out atomic.Int64 // messages claimed and not settled, on this node
 
+	anyHalted atomic.Bool // a consumer may have revoked messages, see preclaim.go
+	gathers   bool        // the dispatcher waits before its next take; no other goroutine uses it
+
 	// taking is held by who takes messages on this node, so that takers of one node do not run into each other's conflicts. It guards parts and taker.
 	taking     turn
 	parts      []partitionState // grows with mu held too

@@ -85,15 +85,28 @@ const fewConsumers = 16
 
 // grantInTurn grants the next take to all the consumers that have credit.
 func (q *Queue) grantInTurn(consumers []*Consumer) {
+	room := -1 // until a consumer wants to preclaim
+	preclaimRoom := func() int {
+		if room < 0 {
+			room = q.preclaimRoom()
+		}
+		return room
+	}
 	for i := range consumers {
 		c := consumers[(q.turn+i)%len(consumers)]
 		if len(consumers) > fewConsumers && c.spent.Load() {
 			continue
 		}
 		c.spent.Store(true) // before the sink is asked, so that no Wake is lost
-		if n := c.sub.Sink.Reserve(takeMax); n > 0 {
+		var n int
+		if c.preclaimer != nil {
+			n = c.preclaimer.reserve(takeMax, preclaimRoom)
+		} else {
+			n = c.sub.Sink.Reserve(takeMax)
+		}
+		if n > 0 {
 			c.spent.Store(false)
-			q.taker.grant(c.sub.Holder, c, c.sub.Sink, c.sub.NoAck, n)
+			q.taker.grant(c.sub.Holder, c, c.sink(), c.sub.NoAck, n)
 		}
 	}
 }

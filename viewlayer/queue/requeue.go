@@ -42,6 +42,14 @@ func (w Why) counters(acquired, failed uint32) (uint32, uint32) {
 // has failed more often than its queue's delivery limit dies. Whatever brings a message back, it comes back by this function, or for the claims of earlier
 // processes by its like in reap.go. Leases that are settled already, or were taken away, have no effect and are no error.
 func (h *Holder) Requeue(ctx context.Context, ls []Lease, why Why) error {
+	err := h.requeue(ctx, ls, why)
+	for _, l := range ls {
+		l.c.preclaimer().revoke() // or preclaimed messages would overtake the requeued ones
+	}
+	return err
+}
+
+func (h *Holder) requeue(ctx context.Context, ls []Lease, why Why) error {
 	if err := h.acting.take(ctx, h.v); err != nil {
 		return err
 	}
@@ -65,6 +73,9 @@ func (h *Holder) Close(ctx context.Context, why Why) error {
 }
 
 func (h *Holder) requeueAll(ctx context.Context, why Why) error {
+	if err := h.requeuePreclaimed(ctx); err != nil {
+		return err
+	}
 	if err := h.acting.take(ctx, h.v); err != nil {
 		return err
 	}

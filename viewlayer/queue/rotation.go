@@ -45,6 +45,7 @@ type awaitedTurn struct {
 type ring struct {
 	members   []ringMember // those in the rotation, ordered by name
 	consumers int64        // of the members
+	all       int64        // consumers, those of the other nodes too
 	self      ringMember   // this node, in the rotation or not
 }
 
@@ -119,6 +120,7 @@ func (q *Queue) readRing(priority int64) (r ring) {
 				nodes[o] = &ringMember{name: string(o.value()), first: s}
 			}
 			nodes[o].consumers++
+			r.all++
 		}
 	})
 	for o, m := range nodes {
@@ -272,10 +274,10 @@ func (q *Queue) rejoin() error {
 
 // hasCredit asks the sink, unless it had no credit and has not reported any since.
 func (c *Consumer) hasCredit() bool {
-	if c.isPartial() || c.spent.Swap(true) || c.sub.Sink.Reserve(1) == 0 {
+	if c.isPartial() || c.spent.Swap(true) || c.sink().Reserve(1) == 0 {
 		return false
 	}
 	c.spent.Store(false)
-	c.sub.Sink.Release(1)
+	c.sink().Release(1)
 	return true
 }

@@ -25,9 +25,14 @@ type workers struct {
 }
 
 func newWorkers(t *testing.T, args ...any) *workers {
+	return newWorkersWithTimers(t, turnPatience, args...)
+}
+
+// newWorkersWithTimers leaves the timers of one duration to expireTimers.
+func newWorkersWithTimers(t *testing.T, manual time.Duration, args ...any) *workers {
 	w := &workers{crowd: newCrowd(t)}
 	w.after = func(d time.Duration) <-chan time.Time {
-		if d != turnPatience {
+		if d != manual {
 			return time.After(d)
 		}
 		w.mu.Lock()

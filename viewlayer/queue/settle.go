@@ -221,6 +221,9 @@ func (e *ending) done(res *logstore.Result) {
 		} else {
 			counts.settled.Add(n - end.died)
 			q.t.Count(topic.Acknowledged, int(n-end.died))
+			if p := c.preclaimer(); p != nil {
+				p.pace.acked.Add(n)
+			}
 		}
 		q.out.Add(-n)
 		if e.how.requeue {

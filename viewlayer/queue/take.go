@@ -62,6 +62,7 @@ type taker struct {
 	ranges     []logstore.Range
 	deliveries []Delivery
 	ends       []int64 // of the partitions, when the current dispatch began
+	preclaimed bool    // the current take has gone beyond a consumer's credit
 
 	lastPiece int // bytes that fill asked for last
 	idle      int // sweeps since the last take
@@ -128,11 +129,11 @@ func (q *Queue) load(part int) error {
 
 // take gives messages to those who have q.taker.grants, and reports how many. It does not return an error and messages. The taking lock is held.
 func (q *Queue) take(ctx context.Context) (int, error) {
-	want := 0
-	for i := range q.taker.grants {
-		want += q.taker.grants[i].n
+	want, most := 0, takeMax
+	for _, g := range q.taker.grants {
+		want, most = want+g.n, max(most, g.n) // only a grant that preclaims is larger
 	}
-	d := demand{want: min(want, takeMax)}
+	d := demand{want: min(want, most)}
 	if q.taker.grants[0].c != nil { // consumers wait for messages, a Get does not
 		d.grace = graceLocal
 	}
@@ -171,6 +172,10 @@ func (q *Queue) takeFresh(ctx context.Context, part int, d demand) (int, error) 
 		}
 	}
 	piece := t.pieceFor(d.want)
+	if q.v.shared { // a round trip costs more than a large read, or a second one
+		piece = t.pieceForTrip(d.want)
+		q.dropShortReadAhead(part, d.want)
+	}
 	if d.trimBelow > 0 {
 		piece = trimReadBytes
 	}
@@ -230,6 +235,16 @@ func (q *Queue) takeFresh(ctx context.Context, part int, d demand) (int, error) 
 			return n, nil
 		}
 		piece = min(2*piece, expiredReadBytes)
+	}
+}
+
+// dropShortReadAhead drops what was read ahead if that is a small part of what a take could have.
+func (q *Queue) dropShortReadAhead(part, want int) {
+	t := &q.taker
+	if n := len(t.ahead); n > 0 && n < want/2 && n < len(t.space)/2 {
+		if end, err := partition.End(q.v.store, q.parts[part].shard); err == nil && end-t.ahead[n-1].offset > int64(n) {
+			t.ahead = t.ahead[:0]
+		}
 	}
 }
 

@@ -41,7 +41,7 @@ func (q *Queue) lockLatest(ctx context.Context) (*Queue, error) {
 	if err := q.v.awaitLatest(ctx); err != nil {
 		return nil, err
 	}
-	return q.lock(ctx)
+	return q.lockWaiting(ctx)
 }
 
 // readySpans returns the ready spans of a partition within a range, in order. The taking lock is

@@ -1,0 +1,331 @@
+package queue
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+	"unsafe"
+
+	"github.com/polylog-broker/polylog/logstore/budget"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+)
+
+// In a cluster a claim costs a round trip, during which a fast consumer would be idle. So a take
+// also claims messages beyond such a consumer's credit. These preclaimed messages wait in memory
+// and are delivered as credit comes. If they wait too long, they go back to the queue unchanged
+// (docs/decisions/0104-fast-consumers-claim-ahead.md). preclaimlimit.go says how many there are.
+
+// preclaimFor is the longest time between the claim of a message and its delivery.
+const preclaimFor = 250 * time.Millisecond
+
+// preclaimer stands between the takes and a consumer's sink. A nil preclaimer holds nothing.
+type preclaimer struct {
+	Sink
+	c *Consumer
+
+	feeding atomic.Bool   // the goroutine feed runs; it changes with mu held
+	wake    chan struct{} // holds one token: feed may have something to do
+
+	mu      sync.Mutex // after Queue.taking; held during calls of the sink
+	takes   []*preclaimed
+	count   int // of the messages in takes
+	bytes   int // of their records
+	memory  *budget.Account
+	revoked []Lease // messages that will not be delivered, and have to go back
+	// halted says that nothing is preclaimed or delivered until requeueRevoked has run, because a
+	// later message would overtake the revoked ones.
+	halted bool
+	// credit and extra are the parts of the current grant that the sink has, and has not, reserved.
+	credit, extra int
+	refused       bool // a take got no extra because enough messages were waiting
+	pace          pace
+}
+
+// preclaimed is the waiting messages of one take.
+type preclaimed struct {
+	deliveries []Delivery
+	bytes      int
+	until      time.Time
+	// overdue ends the wait too, since the clock may be set back. The clock ends it for a process
+	// that was suspended, and whose claims other nodes have requeued meanwhile.
+	overdue <-chan time.Time
+}
+
+func newPreclaimer(c *Consumer, v *View) *preclaimer {
+	return &preclaimer{Sink: c.sub.Sink, c: c, wake: make(chan struct{}, 1), memory: v.store.Memory().Account(budget.ReadAhead, nil)}
+}
+
+// Reserve reserves credit of the sink, unless earlier messages wait for that.
+func (p *preclaimer) Reserve(n int) int { return p.reserve(n, func() int { return 0 }) }
+
+// reserve is Reserve, and adds as many messages as may be preclaimed, up to what room returns.
+func (p *preclaimer) reserve(n int, room func() int) int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.credit, p.extra = 0, 0; p.halted {
+		return 0
+	}
+	if p.count == 0 {
+		p.credit = p.Sink.Reserve(n)
+	}
+	p.pace.asked = p.c.q.v.now()
+	if extra := p.shortfall(p.pace.asked); extra > 0 {
+		p.extra = min(extra, room())
+	}
+	p.refused = p.refused || p.count > 0 && p.extra == 0
+	return p.credit + p.extra
+}
+
+// Release gives back a part of the grant, the sink's credit last.
+func (p *preclaimer) Release(n int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	extra := min(n, p.extra)
+	if p.extra, n = p.extra-extra, n-extra; n > 0 {
+		p.credit -= n
+		p.Sink.Release(n)
+	}
+}
+
+// Deliver passes on the messages that the sink has credit for, and keeps the others.
+func (p *preclaimer) Deliver(ds []Delivery) int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	q, n := p.c.q, min(len(ds), p.credit)
+	p.credit, p.extra = p.credit-n, p.extra-(len(ds)-n)
+	beyond := n < len(ds)
+	q.taker.preclaimed = q.taker.preclaimed || beyond
+	if beyond && p.count == 0 && !p.halted {
+		n += p.Sink.Reserve(len(ds) - n) // credit has come during the round trip
+	}
+	now := q.v.now()
+	until := q.preclaimUntil(ds, now)
+	p.pace.noteTake(now, ds)
+	if until.Sub(now) < preclaimFor {
+		p.pace.distrust() // the consumer of another node might get the next such message in time
+	}
+	if n > 0 {
+		if took := p.Sink.Deliver(ds[:n]); took < n {
+			return took
+		}
+		p.pace.noteDelivered(now, n)
+	}
+	if n < len(ds) {
+		p.keep(ds[n:], until)
+	}
+	return len(ds)
+}
+
+// preclaimUntil returns how long the messages may wait: no message may outlive its TTL.
+func (q *Queue) preclaimUntil(ds []Delivery, now time.Time) time.Time {
+	r, first := q.rules(), int64(never)
+	for i := range ds {
+		d := &ds[i]
+		first = min(first, r.deadline(&item{rec: d.Record, ts: d.Timestamp, unmarked: message.IsUnmarked(&d.Record)}))
+	}
+	return now.Add(millis(min(max(first-now.UnixMilli(), 0), preclaimFor.Milliseconds())))
+}
+
+// keep copies messages and has them fed to the sink. The lock is held.
+func (p *preclaimer) keep(ds []Delivery, until time.Time) {
+	v, size := p.c.q.v, 0
+	for i := range ds {
+		size += ds[i].Record.CopyLen()
+	}
+	t := &preclaimed{deliveries: slices.Clone(ds), bytes: size + len(ds)*int(unsafe.Sizeof(Delivery{})), until: until}
+	p.takes, p.count, p.bytes = append(p.takes, t), p.count+len(ds), p.bytes+t.bytes
+	if p.halted || !p.memory.TrySet(p.bytes) {
+		p.halt()
+		return
+	}
+	space := make([]byte, 0, size)
+	for i := range t.deliveries {
+		t.deliveries[i].Record, space = ds[i].Record.CopyTo(space)
+	}
+	t.overdue = v.after(preclaimFor)
+	if !p.feeding.Swap(true) {
+		v.spawn(p.feed)
+	}
+	p.nudge()
+}
+
+// nudge wakes the goroutine that feeds the sink, and reports whether there is one.
+func (p *preclaimer) nudge() bool {
+	if p == nil || !p.feeding.Load() {
+		return false
+	}
+	select {
+	case p.wake <- struct{}{}:
+	default:
+	}
+	return true
+}
+
+// feed delivers the waiting messages as the sink gets credit, until none is left. The dispatcher
+// cannot do that, because it waits for the next claim meanwhile.
+func (p *preclaimer) feed() {
+	var overdue *preclaimed
+	for {
+		first := p.deliverWaiting(overdue)
+		if first == nil {
+			p.c.wakeDispatcher()
+			return
+		}
+		select {
+		case <-p.wake:
+		case <-first.overdue:
+			overdue = first
+		}
+	}
+}
+
+// deliverWaiting delivers what the sink has credit for, and returns the first take that is left.
+func (p *preclaimer) deliverWaiting(overdue *preclaimed) *preclaimed {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	q := p.c.q
+	now := q.v.now()
+	for len(p.takes) > 0 {
+		t := p.takes[0]
+		if t == overdue || !now.Before(t.until) || q.isGone() {
+			p.halt()
+			break
+		}
+		n := p.Sink.Reserve(len(t.deliveries))
+		if n == 0 {
+			if p.refused && p.shortfall(now) > 0 {
+				p.refused = false
+				p.c.wakeDispatcher()
+			}
+			return t
+		}
+		took := p.Sink.Deliver(t.deliveries[:n])
+		p.pace.noteDelivered(now, took)
+		if t.deliveries, p.count = t.deliveries[took:], p.count-took; took < n {
+			p.halt()
+		} else if len(t.deliveries) == 0 {
+			p.takes, p.bytes = slices.Delete(p.takes, 0, 1), p.bytes-t.bytes
+			p.memory.Set(p.bytes)
+		}
+	}
+	p.feeding.Store(false)
+	return nil
+}
+
+// halt revokes the waiting messages, and asks the dispatcher to requeue them. The lock is held.
+func (p *preclaimer) halt() {
+	for _, t := range p.takes {
+		for i := range t.deliveries {
+			p.revoked = append(p.revoked, t.deliveries[i].Lease)
+		}
+	}
+	p.takes, p.count, p.bytes, p.halted = nil, 0, 0, true
+	p.memory.Set(0)
+	p.pace.distrust()
+	p.nudge()
+	p.c.q.anyHalted.Store(true)
+	p.c.q.nudge()
+}
+
+// revoke ends the delivery of the messages that wait, and of those that a take is preclaiming.
+func (p *preclaimer) revoke() {
+	if p == nil {
+		return
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.count > 0 || p.extra > 0 {
+		p.halt()
+	}
+}
+
+// requeueRevoked gives the revoked messages back to the queue, with their counters unchanged.
+// The taking lock is held, unless the holder is closed.
+func (p *preclaimer) requeueRevoked(ctx context.Context) error {
+	if p == nil {
+		return nil
+	}
+	p.mu.Lock()
+	leases, halted := p.revoked, p.halted
+	p.mu.Unlock()
+	if !halted {
+		return nil
+	}
+	if err := p.c.sub.Holder.requeue(ctx, leases, Undelivered); err != nil {
+		return err
+	}
+	p.mu.Lock()
+	p.revoked, p.halted = nil, false
+	p.mu.Unlock()
+	p.c.wakeDispatcher()
+	return nil
+}
+
+// requeueRevoked requeues the revoked messages of all consumers. The taking lock is held.
+func (q *Queue) requeueRevoked(ctx context.Context) error {
+	if !q.anyHalted.Swap(false) {
+		return nil
+	}
+	for _, c := range q.localConsumers() {
+		if err := c.preclaimer.requeueRevoked(ctx); err != nil {
+			q.anyHalted.Store(true)
+			return err
+		}
+	}
+	return nil
+}
+
+// lockWaiting is lock for an operation on the waiting messages. It first requeues those that this
+// node has preclaimed.
+func (q *Queue) lockWaiting(ctx context.Context) (*Queue, error) {
+	q, err := q.lock(ctx)
+	if err != nil || !q.v.shared {
+		return q, err
+	}
+	for _, c := range q.localConsumers() {
+		c.preclaimer.revoke()
+	}
+	if err := q.requeueRevoked(ctx); err != nil {
+		q.taking.pass()
+		return nil, err
+	}
+	return q, nil
+}
+
+// undelivered is Ready, and also counts the messages that this node has preclaimed.
+func (q *Queue) undelivered() (int64, error) {
+	n, err := q.Ready()
+	for _, c := range q.localConsumers() {
+		if p := c.preclaimer; p != nil {
+			p.mu.Lock()
+			n += int64(p.count + len(p.revoked))
+			p.mu.Unlock()
+		}
+	}
+	return n, err
+}
+
+// requeuePreclaimed requeues what was preclaimed for the consumers of a holder that is closed.
+func (h *Holder) requeuePreclaimed(ctx context.Context) error {
+	h.mu.Lock()
+	claims := slices.Collect(maps.Keys(h.claims))
+	h.mu.Unlock()
+	for _, c := range claims {
+		c.preclaimer().revoke()
+		if err := c.preclaimer().requeueRevoked(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// preclaimer returns that of the consumer that the claim was made for, or nil.
+func (c *claim) preclaimer() *preclaimer {
+	if c == nil || c.c == nil {
+		return nil
+	}
+	return c.c.preclaimer
+}
