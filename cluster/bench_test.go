@@ -17,7 +17,7 @@ func BenchmarkCommit(b *testing.B) {
 	for _, bench := range []struct{ size, writers, nodes int }{{1 << 10, 1, 1}, {1 << 10, 64, 1}, {1 << 10, 64, 3}, {64 << 10, 16, 1}, {64 << 10, 16, 3}, {512 << 10, 8, 3}} {
 		b.Run(fmt.Sprintf("bytes=%d/writers=%d/nodes=%d", bench.size, bench.writers, bench.nodes), func(b *testing.B) {
 			c := newTrio(b)
-			c.start()
+			c.startWithBodies()
 			payload := make([]byte, bench.size)
 			rand.Read(payload) //nolint:errcheck // crypto/rand does not fail
 			build := record.NewBuilder()

@@ -38,7 +38,10 @@ const (
 	kindGone        // a writer's epoch is over, its sender says
 	kindLeave       // the writer's own epoch is over
 	kindForget      // a writer that has left is no member any more
+	kindNamed       // it stands for a chunk that travels beside the stream (body.go)
 )
+
+func (k kind) carriesProposals() bool { return k >= kindData && k <= kindLast }
 
 func (k kind) String() string {
 	switch k {
@@ -65,6 +68,7 @@ type chunk struct {
 	epoch, number uint64
 	incarnation   uint64
 	body          []byte
+	named         bodyID // if it came as a name; kind and body are then those of what it stands for
 }
 
 // proposalsMax bounds the proposals of a chunk: their numbers in the order are that of the chunk and their place in it (see numbering.go).
@@ -112,28 +116,42 @@ func (e *VersionError) Error() string {
 
 // parseChunk reads a chunk: a *VersionError, or errBadChunk.
 func parseChunk(b []byte) (c chunk, err error) {
-	if len(b) < chunkHeader {
-		return c, fmt.Errorf("%w: %d bytes are less than its header", errBadChunk, len(b))
-	}
-	if got, want := chunkSum(b), binary.LittleEndian.Uint32(b[4:]); got != want {
-		return c, fmt.Errorf("%w: its CRC is %08x, stored %08x", errBadChunk, got, want)
+	if err := checkChunk(b); err != nil {
+		return c, err
 	}
 	if b[0] < 1 || b[0] > chunkVersion {
 		return c, &VersionError{"a chunk of the order", int(b[0]), chunkVersion}
 	}
-	n := int(binary.LittleEndian.Uint16(b[2:]))
-	if len(b) < chunkHeader+n {
-		return c, fmt.Errorf("%w: a name of %d bytes in %d", errBadChunk, n, len(b)-chunkHeader)
+	switch c = splitChunk(b); {
+	case c.kind < kindData || c.kind > kindNamed:
+		err = &VersionError{"a kind of chunk", int(c.kind), int(kindNamed)}
+	case c.kind == kindNamed:
+		err = c.parseName()
 	}
-	c = chunk{
-		kind: kind(b[1]), writer: string(b[chunkHeader : chunkHeader+n]), epoch: binary.LittleEndian.Uint64(b[8:]), number: binary.LittleEndian.Uint64(b[16:]),
-		incarnation: binary.LittleEndian.Uint64(b[24:]),
-		body:        b[chunkHeader+n:],
+	return c, err
+}
+
+// checkChunk verifies the checksum, and that the header is whole.
+func checkChunk(b []byte) error {
+	if len(b) < chunkHeader {
+		return fmt.Errorf("%w: %d bytes are less than its header", errBadChunk, len(b))
 	}
-	if c.kind < kindData || c.kind > kindForget {
-		return c, &VersionError{"a kind of chunk", int(c.kind), int(kindForget)}
+	if got, want := chunkSum(b), binary.LittleEndian.Uint32(b[4:]); got != want {
+		return fmt.Errorf("%w: its CRC is %08x, stored %08x", errBadChunk, got, want)
 	}
-	return c, nil
+	if n := int(binary.LittleEndian.Uint16(b[2:])); len(b) < chunkHeader+n {
+		return fmt.Errorf("%w: a name of %d bytes in %d", errBadChunk, n, len(b)-chunkHeader)
+	}
+	return nil
+}
+
+// splitChunk reads the header of a chunk that checkChunk accepts.
+func splitChunk(b []byte) chunk {
+	u, end := binary.LittleEndian, chunkHeader+int(binary.LittleEndian.Uint16(b[2:]))
+	return chunk{
+		kind: kind(b[1]), writer: string(b[chunkHeader:end]), body: b[end:],
+		epoch: u.Uint64(b[8:]), number: u.Uint64(b[16:]), incarnation: u.Uint64(b[24:]),
+	}
 }
 
 // proposals calls f for each proposal of a data chunk, until it fails.

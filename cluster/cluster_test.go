@@ -9,6 +9,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"syscall"
 	"testing"
@@ -19,9 +20,10 @@ import (
 
 // trio is three nodes in this process, on loopback.
 type trio struct {
-	t     testing.TB
-	seeds []string
-	nodes []*member
+	t      testing.TB
+	seeds  []string
+	nodes  []*member
+	bodies bool
 }
 
 type member struct {
@@ -76,7 +78,8 @@ func newTrio(t testing.TB) *trio {
 func (m *member) options() Options {
 	return Options{
 		Name: "test", Node: m.name, Dir: m.dir, Listen: m.t.seeds[m.i], Seeds: m.t.seeds, Secret: "secret", scoutLimit: m.scoutLimit, GoneAfter: 3 * time.Second,
-		Logf: func(f string, a ...any) { m.t.t.Logf(m.name+": "+f, a...) },
+		Bodies: m.t.bodies,
+		Logf:   func(f string, a ...any) { m.t.t.Logf(m.name+": "+f, a...) },
 	}
 }
 
@@ -119,6 +122,20 @@ func (c *trio) start() {
 	wg.Wait()
 	if c.t.Failed() {
 		c.t.FailNow()
+	}
+}
+
+// startWithBodies starts nodes that send bodies, and waits until they do.
+func (c *trio) startWithBodies() {
+	c.bodies = true
+	c.start()
+	for _, m := range c.nodes {
+		c.await(m.name+" sends bodies", func() bool {
+			out := m.n.order.out
+			out.mu.Lock()
+			defer out.mu.Unlock()
+			return out.bodies.copies != nil
+		})
 	}
 }
 
@@ -191,6 +208,33 @@ func TestThreeNodesAreOne(t *testing.T) {
 			t.Errorf("%s: status is %+v", m.name, st)
 		}
 	}
+}
+
+func TestANodeThatWasAwayFetchesBodiesAndAllRoomComesBack(t *testing.T) {
+	t.Parallel()
+	c := newTrio(t)
+	c.startWithBodies()
+	writer, away := c.nodes[0].n, c.nodes[2]
+	writeBytes(t, writer, 2*chunkMax)
+	c.equal()
+	away.stop()
+	c.await("a body is kept by two nodes", func() bool { // a busy machine may be too slow for one
+		before := writer.Figures()
+		writeBytes(t, writer, 2*smallBytes)
+		after := writer.Figures()
+		return after.BodiesSent-after.BodiesInlined > before.BodiesSent-before.BodiesInlined
+	})
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	must(t, away.start(ctx))
+	c.equal()
+	if f := away.n.Figures(); f.BodiesFetched == 0 || f.BodiesDamaged > 0 {
+		t.Errorf("the node has caught up without fetching: %+v", f)
+	}
+	c.await("all bodies are freed", func() bool {
+		writer.store.Commit(ctx, logstore.Txn{Do: []logstore.Op{logstore.Put("later", nil)}}) //nolint:errcheck // it is repeated
+		return !slices.ContainsFunc(c.nodes, func(m *member) bool { return m.n.bodyBytes() > 0 })
+	})
 }
 
 func TestANodeWithoutALogBeginsWithACopy(t *testing.T) {

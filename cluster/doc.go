@@ -6,6 +6,8 @@
 //	Commit -> outbox -> chunk -> stream (Raft, every replica syncs) -> on each node:
 //	roster accepts the chunk -> the log applies it -> the proposing node answers
 //
+// Large chunks ("bodies") go to the nodes directly, and only their names go through the stream.
+//
 // It guarantees:
 //
 //   - A proposal that a node reports as committed is on the disks of a majority.
@@ -22,4 +24,5 @@
 // node.go (a node's life) and membership.go (heartbeats and the leader). copy.go and receive.go copy
 // a log. admit.go and prepare.go decide whether a directory may join, and recover.go creates a new
 // order. room.go and shrink.go deal with full disks, heal.go with damage, and clock.go with time.
+// body.go has the formats of bodies; ship.go sends them, and bodies.go and bodystore.go keep them.
 package cluster

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -209,7 +210,7 @@ func (n *Node) follow() {
 			w.Stop()
 			w = n.store.Watch("cluster/")
 		}
-		if len(e.Key) > len(writerPrefix) && e.Key[:len(writerPrefix)] == writerPrefix {
+		if strings.HasPrefix(e.Key, writerPrefix) || strings.HasPrefix(e.Key, namedPrefix) {
 			continue
 		}
 		if err := n.view.refresh(n.store); err != nil {

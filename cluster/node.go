@@ -22,6 +22,8 @@ type Node struct {
 	s     *stream
 	order *order
 	store *logstore.Store
+	// bodies is nil with an external NATS.
+	bodies *bodyLink
 
 	events  chan event
 	changed chan struct{} // has a value when the members may have changed
@@ -100,17 +102,32 @@ func (p *Peer) open(ctx context.Context, so logstore.Options) (_ *Node, err erro
 	if n.s, err = p.findOrder(ctx, &at); err != nil {
 		return nil, err
 	}
-	if err := n.prepare(ctx, so, at); err != nil {
+	if err := n.checkOrigin(&at); err != nil {
+		return nil, err
+	}
+	if err = n.openBodies(so.FreeMin); err == nil {
+		err = n.prepare(ctx, so, at)
+	}
+	if err != nil {
+		n.closeBodies()
 		return nil, err
 	}
 	n.order = newOrder(&p.o, p.b, n.s, n.events)
 	n.order.live = n.Live
+	if n.bodies != nil {
+		n.bodies.attach(n.order)
+	}
 	so.Sequencer, so.Sync = n.order, logstore.SyncOS // what a crash takes is in the order
 	if n.store, err = logstore.Open(so); err != nil {
 		n.order.out.close()
+		n.closeBodies()
 		return nil, n.afterFailedOpen(so, err)
 	}
 	n.tasks.Go(n.speak)
+	if n.bodies != nil {
+		n.tasks.Go(n.watchBodies)
+		n.tasks.Go(func() { n.bodies.sendAll(n.ctx) })
+	}
 	if err := n.catchUp(ctx); err != nil {
 		return nil, errors.Join(err, n.Close())
 	}
@@ -288,6 +305,7 @@ func (n *Node) Close() error {
 	abort.Stop()
 	err := n.store.Close()
 	n.order.out.close()
+	n.closeBodies()
 	return err
 }
 
@@ -315,12 +333,7 @@ func (n *Node) watch() {
 	}
 }
 
-func (n *Node) nudge() {
-	select {
-	case n.changed <- struct{}{}:
-	default:
-	}
-}
+func (n *Node) nudge() { wake(n.changed) }
 
 // Dead reports whether an epoch of a node is over. What is in the log of an epoch that was begun is judged rightly, however the members change meanwhile.
 func (n *Node) Dead(node string, epoch uint64) bool {

@@ -31,6 +31,9 @@ type Options struct {
 	StreamBytes  int64         // how large the order may grow; default 8 GiB
 	BacklogBytes int64         // how much of it is kept for nodes that are away; default an eighth of StreamBytes
 	GoneAfter    time.Duration // after how much silence a node is declared gone; default 10 s
+	// Bodies makes the node send large chunks beside the order, once all members read them. Every node
+	// with an embedded server keeps and reads the bodies of others, whatever this says.
+	Bodies bool
 	// Settings should be the same on all nodes. Nodes warn when they differ.
 	Settings map[string]string
 	// Logger receives the log lines. Without it Logf does, for all levels. Both may be nil.

@@ -18,6 +18,8 @@ type order struct {
 	s      *stream
 	out    *outbox
 	events chan<- event
+	// content returns what a name stands for. It is nil where there are no bodies.
+	content func(ctx context.Context, sequence uint64, c *chunk) ([]byte, error)
 
 	// unavailable says why proposals are refused now; nil: they are not. The membership's clock sets it.
 	unavailable atomic.Pointer[logstore.UnavailableError]
@@ -113,7 +115,7 @@ func (r *order) Follow(ctx context.Context, after uint64, deliver func(uint64, [
 		case sequence > r.from:
 			return r.gap(ctx, r.from, sequence)
 		}
-		err := r.message(sequence, data, deliver)
+		err := r.message(ctx, sequence, data, deliver)
 		if err == nil {
 			r.from++
 		}
@@ -158,7 +160,7 @@ func (r *order) gap(ctx context.Context, need, got uint64) error {
 }
 
 // message takes in one message of the stream.
-func (r *order) message(sequence uint64, data []byte, deliver func(uint64, []byte) error) error {
+func (r *order) message(ctx context.Context, sequence uint64, data []byte, deliver func(uint64, []byte) error) error {
 	c, err := parseChunk(data)
 	if err != nil {
 		if errors.Is(err, errBadChunk) {
@@ -167,10 +169,9 @@ func (r *order) message(sequence uint64, data []byte, deliver func(uint64, []byt
 		return fmt.Errorf("entry %d of the order: %w", sequence, err)
 	}
 	if sequence < r.next {
-		r.roster.recollect(&c, sequence)
-		return nil
+		return r.recollect(ctx, sequence, &c)
 	}
-	if err := r.chunk(sequence, &c, deliver); err != nil {
+	if err := r.chunk(ctx, sequence, &c, deliver); err != nil {
 		return err
 	}
 	r.next, r.done = sequence+1, -1
@@ -179,8 +180,32 @@ func (r *order) message(sequence uint64, data []byte, deliver func(uint64, []byt
 	return nil
 }
 
+// resolve gives a name its content. Only a chunk that counts is resolved: a name that comes twice
+// would wait for a body that has been freed.
+func (r *order) resolve(ctx context.Context, sequence uint64, c *chunk) (err error) {
+	if !c.lacksBody() {
+		return nil
+	}
+	if r.content == nil {
+		return &missingBodyError{c.named, c.writer, sequence}
+	}
+	c.body, err = r.content(ctx, sequence, c)
+	return err
+}
+
+// recollect takes in a chunk that the log has counted already.
+func (r *order) recollect(ctx context.Context, sequence uint64, c *chunk) error {
+	if c.kind == kindPart && r.roster.recollects(c, sequence) {
+		if err := r.resolve(ctx, sequence, c); err != nil {
+			return err
+		}
+	}
+	r.roster.recollect(c, sequence)
+	return nil
+}
+
 // chunk judges a chunk and hands what counts to the log.
-func (r *order) chunk(sequence uint64, c *chunk, deliver func(uint64, []byte) error) error {
+func (r *order) chunk(ctx context.Context, sequence uint64, c *chunk, deliver func(uint64, []byte) error) error {
 	mine := c.writer == r.o.Node && c.incarnation == r.incarnation
 	// What the chunk changes of the roster comes first, save that a proposal in pieces comes before it is said that there are none any more.
 	own := 0
@@ -188,6 +213,11 @@ func (r *order) chunk(sequence uint64, c *chunk, deliver func(uint64, []byte) er
 		own = 1
 	}
 	if r.done >= own { // the log has it, so it was accepted
+		if c.kind != kindLast {
+			if err := r.resolve(ctx, sequence, c); err != nil {
+				return err
+			}
+		}
 		r.roster.recollect(c, sequence)
 	} else {
 		if v := r.roster.judge(c); v != accepted {
@@ -202,6 +232,9 @@ func (r *order) chunk(sequence uint64, c *chunk, deliver func(uint64, []byte) er
 				r.askAgain(c.epoch)
 			}
 			return nil
+		}
+		if err := r.resolve(ctx, sequence, c); err != nil {
+			return err
 		}
 		ops, whole, err := r.roster.take(c, sequence)
 		if err != nil {

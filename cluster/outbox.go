@@ -39,6 +39,7 @@ var ErrGone = errors.New("the other nodes have declared this node gone")
 type flying struct {
 	number uint64
 	bytes  []byte
+	named  int // the size of the body that it names; 0: it is no name
 }
 
 // lane is chunks that wait to be sent, the last of them perhaps still being filled.
@@ -65,6 +66,7 @@ type outbox struct {
 	room        sync.Cond
 	epoch       uint64
 	quick, bulk lane
+	bodies      shipping
 	inFlight    []flying // ascending numbers
 	flightBytes int
 	next        uint64
@@ -96,6 +98,7 @@ func (o *outbox) begin(epoch uint64, description []byte) {
 	defer o.mu.Unlock()
 	o.epoch, o.closed, o.next = epoch, nil, 1
 	o.quick, o.bulk, o.inFlight, o.flightBytes = lane{}, lane{}, nil, 0
+	o.bodies.shipments, o.bodies.bytes = nil, 0
 	o.quick.add(append(o.beginChunk(kindJoin, len(description)), description...))
 	o.wake()
 }
@@ -109,6 +112,17 @@ func (l *lane) add(b []byte) {
 	l.count = 0
 	l.chunks = append(l.chunks, b)
 	l.bytes += len(b)
+}
+
+// take removes the first chunk.
+func (l *lane) take() []byte {
+	b := l.chunks[0]
+	l.chunks[0] = nil
+	l.bytes -= len(b)
+	if l.chunks = l.chunks[1:]; len(l.chunks) == 0 {
+		l.count = 0
+	}
+	return b
 }
 
 // isFull reports whether a proposal of this size must wait for room.
@@ -184,9 +198,12 @@ func (o *outbox) split(p []byte) {
 	}
 }
 
-func (o *outbox) wake() {
+func (o *outbox) wake() { wake(o.kick) }
+
+// wake puts a value into a channel with room for one, unless it has one.
+func wake(c chan<- struct{}) {
 	select {
-	case o.kick <- struct{}{}:
+	case c <- struct{}{}:
 	default:
 	}
 }
@@ -201,6 +218,7 @@ func (o *outbox) seen(epoch, number uint64, now time.Time) {
 	n := 0
 	for n < len(o.inFlight) && o.inFlight[n].number <= number {
 		o.flightBytes -= len(o.inFlight[n].bytes)
+		o.bodies.bytes -= o.inFlight[n].named
 		o.inFlight[n] = flying{}
 		n++
 	}
@@ -234,7 +252,7 @@ func (o *outbox) stuckFor(now time.Time) time.Duration {
 func (o *outbox) waitingBytes() int64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return int64(o.flightBytes + o.quick.bytes + o.bulk.bytes)
+	return int64(o.flightBytes + o.bodies.bytes + o.quick.bytes + o.bulk.bytes)
 }
 
 // end takes nothing any more, because of err.
@@ -290,7 +308,7 @@ func (o *outbox) due(now time.Time) (bs [][]byte) {
 	}
 	small := 0
 	for _, f := range o.inFlight {
-		if len(f.bytes) < smallBytes {
+		if len(f.bytes) < smallBytes && f.named == 0 {
 			small++
 		}
 	}
@@ -304,13 +322,18 @@ func (o *outbox) due(now time.Time) (bs [][]byte) {
 			if size < smallBytes {
 				small++
 			}
-			bs = append(bs, o.launch(l, now))
+			bs = append(bs, o.launch(l.take(), 0, now))
 		}
 	}
 	send(&o.quick, func(int) bool { return len(o.inFlight) < windowChunks && o.flightBytes < 2*windowBytes })
+	bs = o.launchNames(bs, now)
 	send(&o.bulk, func(size int) bool {
+		if len(o.bodies.shipments) > 0 || o.shipsNext(now) { // the pieces of a proposal keep their order
+			return false
+		}
 		return len(o.inFlight) == 0 || len(o.inFlight) < windowChunks && o.flightBytes+size <= windowBytes
 	})
+	o.ship(now)
 	if len(bs) > 0 {
 		o.room.Broadcast()
 	}
@@ -328,19 +351,13 @@ func (o *outbox) toResend() []flying {
 	return o.inFlight[len(o.inFlight)-1:]
 }
 
-// launch numbers the first chunk of a lane: it is in flight from here on.
-func (o *outbox) launch(l *lane, now time.Time) []byte {
-	b := l.chunks[0]
-	l.chunks[0] = nil
-	l.bytes -= len(b)
-	if l.chunks = l.chunks[1:]; len(l.chunks) == 0 {
-		l.count = 0
-	}
+// launch numbers a chunk: it is in flight from here on. named is as in flying.
+func (o *outbox) launch(b []byte, named int, now time.Time) []byte {
 	finishChunk(b, o.next)
 	if len(o.inFlight) == 0 {
 		o.progress, o.tried = now, now
 	}
-	o.inFlight = append(o.inFlight, flying{o.next, b})
+	o.inFlight = append(o.inFlight, flying{o.next, b, named})
 	o.flightBytes += len(b)
 	o.next++
 	return b

@@ -27,9 +27,6 @@ const (
 // prepare makes the log in the directory one that can follow the stream. A log that cannot stays
 // untouched until another node has offered its own.
 func (n *Node) prepare(ctx context.Context, so logstore.Options, at position) error {
-	if err := n.checkOrigin(&at); err != nil {
-		return err
-	}
 	var m *misfit
 	err := retry(ctx, n.o, "comparing the log with the order", func(ctx context.Context) (err error) {
 		if err = n.checkReplica(ctx); err == nil {

@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
 // Survivor is the data directory of a stopped node, or a backup, with which a new order can begin.
@@ -25,10 +26,13 @@ type Survivor struct {
 	Beyond   uint64 // entries of the order that the log has not applied yet
 	Stranded uint64 // entries of the order behind a gap, which cannot be applied
 	Detached bool   // the log was changed outside the order
+	// LacksBody says that the entries behind Position wait for a body, which another node may have.
+	LacksBody bool
 
 	lock    io.Closer
 	at      position
 	replica *replica // nil: nothing can be taken in
+	bodies  *bodyStore
 }
 
 // Examine locks a directory and finds out how far it has come. It leaves the content as it is.
@@ -66,7 +70,17 @@ func (s *Survivor) examine() error {
 		return nil
 	}
 	end, _ := s.replica.split(cmp.Or(s.at.detached, s.at.last))
-	reached, highest, err := s.readOn(func(uint64, []byte) error { return nil })
+	s.bodies, err = openBodyStore(bodyStoreOptions{fs: vfs.OS, dir: bodiesDir(s.Dir), identity: s.Order, warnf: func(string, ...any) {}})
+	if err != nil {
+		return err
+	}
+	trial := s.newOrder() // only a roster can tell which bodies are needed
+	defer trial.out.close()
+	trial.roster = s.at.roster.clone()
+	trial.begin(s.at.last)
+	reached, highest, err := s.readOn(func(sequence uint64, message []byte) error {
+		return trial.message(context.Background(), sequence, message, func(uint64, []byte) error { return nil })
+	})
 	if s.Detached || reached < end {
 		s.replica, reached = nil, end
 	}
@@ -89,14 +103,24 @@ func (s *Survivor) readOn(visit visitor) (reached, highest uint64, err error) {
 		if err != nil || sequence != reached+1 || sequence == end && !s.at.endsWith(&c) {
 			return err
 		}
+		err = visit(sequence, message)
+		if s.LacksBody = errors.As(err, new(*missingBodyError)); s.LacksBody {
+			return nil // it is a gap like any other
+		}
 		reached++
-		return visit(sequence, message)
+		return err
 	})
 	return reached, highest, err
 }
 
 // Close releases the directory.
-func (s *Survivor) Close() error { return s.lock.Close() }
+func (s *Survivor) Close() error {
+	if s.bodies != nil {
+		s.bodies.close()
+		s.bodies = nil
+	}
+	return s.lock.Close()
+}
 
 // Furthest returns the survivor that has most of the order. Among equals it prefers a log that was
 // not changed outside the order.
@@ -122,7 +146,7 @@ func (s *Survivor) Recover(ctx context.Context) (aside string, err error) {
 			return "", fmt.Errorf("applying the rest of the order: %w", err)
 		}
 	}
-	if aside, err = setOrderAside(s.Dir); err != nil {
+	if aside, err = setOrderAside(s.Dir, bodiesFolder); err != nil {
 		return "", err
 	}
 	if err := (home{Replaces: s.Order}).write(s.Dir); err != nil {

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/vfs"
@@ -16,15 +17,26 @@ import (
 func TestRecoveryTakesInWhatOnlyTheOrderHas(t *testing.T) {
 	t.Parallel()
 	c := newTrio(t)
-	c.start()
+	c.startWithBodies()
 	m := c.nodes[0]
 	var early bytes.Buffer
 	snapshot, err := m.n.store.Snapshot(t.Context())
 	must(t, err)
-	defer snapshot.Close() //nolint:errcheck // it only releases files
+	m.p.copies.mu.Lock()
+	m.p.copies.open["keeps the order from being trimmed"] = &givenCopy{snapshot, time.Now().Add(time.Hour)}
+	m.p.copies.mu.Unlock()
 	must(t, snapshot.WriteArchive(&early))
 	large := bytes.Repeat([]byte("compressed, and sent in pieces "), 20_000)
-	put(t, m.n.store, "large", large)
+	c.await("a body is kept", func() bool {
+		before := m.n.Figures()
+		put(t, m.n.store, "large", large)
+		after := m.n.Figures()
+		return after.BodiesSent-after.BodiesInlined > before.BodiesSent-before.BodiesInlined
+	})
+	m.n.order.out.mu.Lock()
+	m.n.order.out.bodies.paused = time.Now().Add(time.Hour)
+	m.n.order.out.mu.Unlock()
+	put(t, m.n.store, "in the stream", large)
 	put(t, m.n.store, "small", nil)
 	if _, err := Examine(m.dir); !errors.Is(err, vfs.ErrLocked) {
 		t.Errorf("examining a running node: %v", err)
@@ -33,10 +45,10 @@ func TestRecoveryTakesInWhatOnlyTheOrderHas(t *testing.T) {
 
 	// survivor has the early log, and the blocks that match a pattern. They are copied while the
 	// server runs, because it empties its Raft log when it stops.
-	survivor := func(blocks string) *Survivor {
+	survivor := func(blocks, bodies string) *Survivor {
 		dir := t.TempDir()
 		must(t, logstore.RestoreArchive(nil, dir, bytes.NewReader(early.Bytes())))
-		for _, pattern := range []string{homeFile, "jetstream/*/streams/*/meta.inf", "jetstream/" + blocks + "/msgs/*.blk"} {
+		for _, pattern := range []string{homeFile, "jetstream/*/streams/*/meta.inf", "jetstream/" + blocks + "/msgs/*.blk", bodies} {
 			copyMatching(t, OrderDir(m.dir), OrderDir(dir), pattern)
 		}
 		s, err := Examine(dir)
@@ -44,11 +56,15 @@ func TestRecoveryTakesInWhatOnlyTheOrderHas(t *testing.T) {
 		t.Cleanup(func() { s.Close() })
 		return s
 	}
-	bare := survivor("none")
+	bare := survivor("none", "none")
+	c.await("a missing body stops a survivor", func() bool {
+		s := survivor("*/streams/*", "none")
+		return s.LacksBody && s.Position < end>>placeBits && s.Position+s.Stranded >= end>>placeBits
+	})
 	for _, blocks := range []string{"SYS/_js_/S-*", "*/streams/*"} {
 		var s *Survivor
 		c.await("the order is in "+blocks, func() bool {
-			s = survivor(blocks)
+			s = survivor(blocks, bodiesFolder+"/*")
 			return s.Position >= end>>placeBits
 		})
 		if best, err := Furthest([]*Survivor{bare, s}); best != s || s.Node != "n1" || s.Beyond < 2 || s.Stranded != 0 {

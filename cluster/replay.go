@@ -23,17 +23,28 @@ func (r *replay) Attach(s *logstore.Store) error        { return r.order.Attach(
 func (r *replay) Follow(ctx context.Context, after uint64, deliver func(uint64, []byte) error) error {
 	r.order.begin(after)
 	_, _, err := r.from.readOn(func(sequence uint64, message []byte) error {
-		return r.order.message(sequence, message, deliver)
+		return r.order.message(ctx, sequence, message, deliver)
 	})
 	r.done <- err
 	<-ctx.Done()
 	return err
 }
 
+// newOrder returns an order that judges the directory's entries, and has only its bodies.
+func (s *Survivor) newOrder() *order {
+	r := newOrder(&Options{}, nil, &stream{numbering: s.replica.numbering, identity: s.Order}, nil)
+	r.content = func(_ context.Context, sequence uint64, c *chunk) ([]byte, error) {
+		if b, ok, _ := s.bodies.get(c.named); ok { // a damaged body is a missing one
+			return b.content, nil
+		}
+		return nil, &missingBodyError{c.named, c.writer, sequence}
+	}
+	return r
+}
+
 // takeIn applies what the directory's copy of the order has beyond the log.
 func (s *Survivor) takeIn(ctx context.Context) error {
-	old := &stream{numbering: s.replica.numbering, identity: s.Order}
-	r := &replay{order: newOrder(&Options{}, nil, old, nil), from: s, done: make(chan error, 1)}
+	r := &replay{order: s.newOrder(), from: s, done: make(chan error, 1)}
 	defer r.order.out.close()
 	store, err := logstore.Open(logstore.Options{Dir: s.Dir, Sequencer: r})
 	if err != nil {

@@ -62,7 +62,7 @@ func (n *Node) checkReplica(ctx context.Context) error {
 			return err
 		}
 		forked, err := n.forked(ctx, sequence, info.State.LastSeq, func(c *chunk) bool {
-			return c.incarnation == own.incarnation && c.number == own.number && bytes.Equal(c.body, own.body)
+			return c.incarnation == own.incarnation && c.number == own.number && c.named == own.named && bytes.Equal(c.body, own.body)
 		})
 		if err != nil {
 			return err
@@ -142,7 +142,12 @@ func (n *Node) refoundIfDue(ctx context.Context, so logstore.Options, at *positi
 // log has.
 func (n *Node) dropOrder(ctx context.Context) error {
 	if r := findReplica(n.o.Dir, n.s.identity); r != nil {
-		if err := r.copyTo(filepath.Join(n.o.Dir, asideName(asideOrder))); err != nil {
+		folder := filepath.Join(n.o.Dir, asideName(asideOrder))
+		err := r.copyTo(folder)
+		if err == nil && n.bodyBytes() > 0 {
+			err = os.CopyFS(filepath.Join(folder, bodiesFolder), os.DirFS(bodiesDir(n.o.Dir)))
+		}
+		if err != nil {
 			return fmt.Errorf("keeping a copy of the old order: %w", err)
 		}
 	}

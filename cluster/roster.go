@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"strings"
 
 	"github.com/polylog-broker/polylog/logstore"
@@ -13,6 +14,7 @@ import (
 const (
 	memberPrefix = "cluster/n/"     // + name: Member as JSON
 	writerPrefix = "cluster/w/"     // + name: how far the writer has come (writer.encode)
+	namedPrefix  = "cluster/b/"     // + name: the id of the writer's latest named body (body.go)
 	leaderKey    = "cluster/leader" // name and epoch of who leads (membership.go)
 	identityKey  = "cluster/id"     // the stream that the log follows
 	serverPrefix = "cluster/x/"     // + name of an embedded server that is gone for good and is to be removed from the NATS cluster (servers.go)
@@ -162,6 +164,9 @@ func (r *roster) take(c *chunk, sequence uint64) (ops []logstore.Op, whole []byt
 		return ops, nil, err
 	}
 	w.number = c.number
+	if c.isNamed() {
+		ops = append(ops, c.noteNamed())
+	}
 	switch c.kind {
 	case kindPart:
 		if w.parts == 0 {
@@ -285,18 +290,35 @@ func (r *roster) firstPart() (first uint64) {
 	return first
 }
 
-// recollect takes in a chunk that the log has counted already, when the stream is read again from the first piece on of what is not whole. Repeats and disorder are passed over as they
+// recollects reports whether a chunk that the log has counted already belongs to what its writer has
+// sent since the first piece of an incomplete proposal. Repeats and disorder are passed over as they
 // were the first time.
-func (r *roster) recollect(c *chunk, sequence uint64) {
+func (r *roster) recollects(c *chunk, sequence uint64) bool {
 	w := r.writers[c.writer]
 	if w == nil || w.parts == 0 || sequence < w.parts || c.epoch != w.epoch || c.incarnation != w.incarnation {
-		return
+		return false
 	}
-	if sequence > w.parts && c.number != r.recollected[c.writer]+1 {
+	return sequence == w.parts || c.number == r.recollected[c.writer]+1
+}
+
+// recollect takes in a chunk that the log has counted already, when the stream is read again from the
+// first piece of an incomplete proposal.
+func (r *roster) recollect(c *chunk, sequence uint64) {
+	if !r.recollects(c, sequence) {
 		return
 	}
 	r.recollected[c.writer] = c.number
 	if c.kind == kindPart {
 		r.pieces[c.writer] = append(r.pieces[c.writer], c.body...)
 	}
+}
+
+// clone returns a copy of a roster that holds no pieces.
+func (r *roster) clone() *roster {
+	c := newRoster()
+	maps.Copy(c.members, r.members)
+	for name, w := range r.writers {
+		c.writers[name] = new(*w)
+	}
+	return c
 }

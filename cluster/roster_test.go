@@ -163,7 +163,7 @@ func TestUnknownVersionsAreRefused(t *testing.T) {
 	if _, err := parseChunk(b); !errors.As(err, &v) || v.Got != chunkVersion+1 {
 		t.Errorf("a chunk of version %d: %v", chunkVersion+1, err)
 	}
-	b = beginChunk(nil, kindForget+1, "n", 1, 2)
+	b = beginChunk(nil, kindNamed+1, "n", 1, 2)
 	finishChunk(b, 1)
 	if _, err := parseChunk(b); !errors.As(err, &v) {
 		t.Errorf("an unknown kind of chunk: %v", err)

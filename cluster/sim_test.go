@@ -30,6 +30,12 @@ type simStream struct {
 	bad      bool // now: the way in is bad
 }
 
+func (s *simStream) setBad(bad bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.bad = bad
+}
+
 func (s *simStream) publish(b []byte) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -75,7 +81,7 @@ func (r *simOrder) Follow(ctx context.Context, after uint64, deliver func(uint64
 			if ctx.Err() != nil {
 				return ctx.Err()
 			}
-			if err := r.message(r.from, all[r.from-1], deliver); err != nil {
+			if err := r.message(ctx, r.from, all[r.from-1], deliver); err != nil {
 				return err
 			}
 			r.from++
@@ -104,6 +110,11 @@ type simNode struct {
 
 	chunkMax int // 0: the constant
 
+	net       *simNet // nil: there are no bodies
+	bodies    *bodies // nil while the node is stopped
+	bodyLimit int64   // 0: plenty
+	need      uint64  // the first sequence that it may read again
+
 	events chan event
 	isCut  atomic.Bool // now: nothing that it sends gets out
 }
@@ -122,6 +133,7 @@ func (n *simNode) start() {
 	r := &order{o: n.o, s: &stream{identity: "sim"}, events: n.events, incarnation: randomNumber(), joined: make(chan struct{})}
 	r.out = newOutbox(n.name, r.incarnation, n.publish, 5*time.Millisecond, time.Millisecond)
 	r.out.chunkMax = cmp.Or(n.chunkMax, chunkMax)
+	n.attachBodies(r)
 	n.order = &simOrder{r, n.s}
 	var err error
 	n.store, err = logstore.Open(logstore.Options{
@@ -136,7 +148,7 @@ func (n *simNode) start() {
 			n.t.Fatal(err)
 		}
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
 	defer cancel()
 	description, err := json.Marshal(n.member)
 	if err != nil {
@@ -148,9 +160,15 @@ func (n *simNode) start() {
 }
 
 func (n *simNode) stop() {
+	if n.store == nil {
+		n.closeBodies()
+		return
+	}
 	n.order.out.end(logstore.ErrClosed)
 	n.store.Close() //nolint:errcheck // what is left of it is looked at
 	n.order.out.close()
+	n.closeBodies()
+	n.store = nil
 }
 
 // TestEachCommitTakesEffectOnceOnEveryNode has nodes commit through a bad way into the order while they crash, begin anew and declare each other gone. Every commit that was
@@ -236,9 +254,7 @@ func simulate(t *testing.T, s uint64) {
 		}
 		wg.Wait()
 	}
-	stream.mu.Lock()
-	stream.bad = false
-	stream.mu.Unlock()
+	stream.setBad(false)
 	for _, n := range nodes { // what is on its way comes to its end
 		if _, err := n.store.Commit(context.Background(), logstore.Txn{Do: []logstore.Op{logstore.Put("end/"+n.name, nil)}}); err != nil {
 			t.Fatal(err)

@@ -10,7 +10,7 @@ func TestPiecesAreKeptUntilTheLogIsDurableBehindThem(t *testing.T) {
 	for i, k := range []kind{kindJoin, kindPart, kindPart, kindLast} {
 		message := append(beginChunk(nil, k, "n1", 1, 1), "{}"...)
 		finishChunk(message, uint64(i+1))
-		must(t, r.message(uint64(i+1), message, func(uint64, []byte) error { return nil }))
+		must(t, r.message(t.Context(), uint64(i+1), message, func(uint64, []byte) error { return nil }))
 	}
 	for _, c := range []struct{ sequence, place, want uint64 }{{1, 0, 1}, {3, 0, 2}, {4, 0, 2}, {4, 1, 4}} {
 		if got := r.neededFrom(r.s.number(c.sequence, int(c.place))); got != c.want {

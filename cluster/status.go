@@ -44,7 +44,9 @@ type OrderStatus struct {
 	Leader string `json:"leader,omitempty"` // the server that has the say
 	// Behind are servers whose copy is not up to date.
 	Behind []string `json:"behind,omitempty"`
-	Error  string   `json:"error,omitempty"` // why the rest is not known
+	// BodyBytes is the size of the bodies that this node keeps beside the stream.
+	BodyBytes int64  `json:"body_bytes"`
+	Error     string `json:"error,omitempty"` // why the rest is not known
 }
 
 // Status asks the stream and returns what this node knows.
@@ -67,6 +69,7 @@ func (n *Node) Status(ctx context.Context) Status {
 			}
 		}
 	}
+	st.Order.BodyBytes = n.bodyBytes()
 	st.Members, st.Warnings = n.memberStatuses(), n.Warnings()
 	st.Tolerates = toleranceOf(&st, info, n.p.b.voters(), n.p.b.srv != nil)
 	return st
@@ -103,6 +106,12 @@ type Figures struct {
 	OrderBytes  int64         // size of the order, as the leader last saw it; 0 elsewhere
 	ClockOffset time.Duration // of this machine's clock from the majority's
 	Refused     int64         // chunks that did not count: repeats, disorder, epochs that are over
+
+	BodyBytes     int64 // kept on this node
+	BodiesSent    int64
+	BodiesInlined int64 // sent, and then put into the stream for want of a majority
+	BodiesFetched int64
+	BodiesDamaged int64
 }
 
 // Figures returns the node's figures.
@@ -118,5 +127,9 @@ func (n *Node) Figures() Figures {
 		f.Behind = k - f.Last
 	}
 	f.Waiting = r.out.waitingBytes()
+	f.BodiesSent, f.BodiesInlined = r.out.bodyCounts()
+	if b := n.bodies; b != nil {
+		f.BodyBytes, f.BodiesFetched, f.BodiesDamaged = b.store.size(), b.fetched.Load(), b.damaged.Load()
+	}
 	return f
 }

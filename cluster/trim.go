@@ -56,7 +56,7 @@ func (n *Node) keepTrimmed() {
 			return
 		}
 		if leads {
-			n.orderBytes.Store(int64(info.State.Bytes))
+			n.orderBytes.Store(int64(info.State.Bytes) + n.bodyBytes())
 		}
 		if trims {
 			n.trim(info)
@@ -77,14 +77,15 @@ func isNearlyFull(info *jetstream.StreamInfo, limit int64) bool {
 // trim removes the front of the order that no node needs any more. A member that is away keeps its
 // place until the order has outgrown the backlog, and then starts with a copy of another log.
 func (n *Node) trim(info *jetstream.StreamInfo) {
-	size := int64(info.State.Bytes)
+	bodies := n.bodyBytes()
+	size := int64(info.State.Bytes) + bodies
 	crowded := size >= n.o.BacklogBytes || isNearlyFull(info, info.Config.MaxBytes) || n.crowdsDisk(size)
 	copying := func(r *jetstream.PeerInfo) bool { return !r.Current && !r.Offline }
 	if c := info.Cluster; c != nil && !crowded && slices.ContainsFunc(c.Replicas, copying) {
 		return // a server copies the order from its front, and starts again when that is gone
 	}
 	first, floor := info.State.FirstSeq, n.firstNeeded(info.State.LastSeq, crowded)
-	if floor <= first || floor < first+trimMin && size < trimBytes && !crowded {
+	if floor <= first || floor < first+trimMin && size < trimBytes && bodies == 0 && !crowded {
 		return
 	}
 	ctx, cancel := context.WithTimeout(n.ctx, apiSlow)

@@ -33,6 +33,7 @@ func TestHowFarTheOrderIsTrimmed(t *testing.T) {
 		replica         jetstream.PeerInfo
 		first, bytes    uint64
 		limit, alarmMin int64
+		bodies          int64
 		forgoes         bool
 		silent, stalled []string
 		want            uint64
@@ -45,6 +46,8 @@ func TestHowFarTheOrderIsTrimmed(t *testing.T) {
 		{name: "few entries fill the order", first: 90, bytes: 95, limit: 100, want: 100},
 		{name: "a member is silent", replica: current, silent: []string{"n3"}, want: 100},
 		{name: "a member is silent beyond the backlog", bytes: backlog, silent: []string{"n3"}, want: 800},
+		{name: "a member is silent and bodies exceed the backlog", bodies: backlog, silent: []string{"n3"}, want: 800},
+		{name: "few entries name bodies", replica: current, first: 90, bodies: 1, want: 100},
 		{name: "the limit is below the backlog", bytes: 95, limit: 100, silent: []string{"n3"}, want: 800},
 		{name: "a member is heard and applies nothing", bytes: backlog, stalled: []string{"n3"}, want: 800},
 		{name: "a member is silent during a disk alarm", bytes: 95, alarmMin: 100, silent: []string{"n3"}, want: 800},
@@ -53,6 +56,7 @@ func TestHowFarTheOrderIsTrimmed(t *testing.T) {
 	} {
 		s := &purgedStream{}
 		n := &Node{o: &Options{BacklogBytes: backlog, GoneAfter: time.Minute}, s: &stream{s: s}, ctx: t.Context()}
+		n.bodies = &bodyLink{bodies: &bodies{store: &bodyStore{bytes: c.bodies}}}
 		n.view.init("n1")
 		n.alarmMin.Store(c.alarmMin)
 		n.view.since = time.Now().Add(-time.Hour)

@@ -70,7 +70,7 @@ func (w *chaosWorld) publisher(queue string, r *rand.Rand) {
 				serial++
 				w.ledger.publishing(id, v.node)
 				d, err := ch.PublishWithDeferredConfirm("", queue, false, false, amqp.Publishing{
-					DeliveryMode: amqp.Persistent, Body: []byte(id + "." + strings.Repeat("x", r.IntN(1000))),
+					DeliveryMode: amqp.Persistent, Body: []byte(id + "." + strings.Repeat("x", chaosSize(r))),
 				})
 				if err != nil {
 					return
@@ -91,6 +91,14 @@ func (w *chaosWorld) publisher(queue string, r *rand.Rand) {
 			w.pause(v.ctx, time.Duration(r.IntN(40))*time.Millisecond)
 		}
 	})
+}
+
+// chaosSize draws the size of a message. Some are large enough to travel beside the order.
+func chaosSize(r *rand.Rand) int {
+	if r.IntN(30) == 0 {
+		return 32<<10 + r.IntN(64<<10)
+	}
+	return r.IntN(1000)
 }
 
 // holding is what a consumer has of a channel.

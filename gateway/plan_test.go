@@ -39,7 +39,7 @@ var others = settings{
 	"group.heartbeat_interval": "41ms", "group.session_timeout": "42s",
 	"group.offsets_retention": "0s", "retention.time": "0s", "retention.bytes": "31KiB", "retention.tombstones": "32s", "retention.interval": "33s", "shutdown.timeout": "34s",
 	"cluster.listen": "127.0.0.1:5", "cluster.advertise": "there:6", "cluster.seeds": "there:7,there:8", "cluster.name": "other", "cluster.secret": "other", "cluster.nats": "nats://there:9",
-	"cluster.replicas": "5", "cluster.stream_bytes": "65MiB", "cluster.backlog_bytes": "2MiB", "cluster.gone_after": "35s",
+	"cluster.replicas": "5", "cluster.stream_bytes": "65MiB", "cluster.backlog_bytes": "2MiB", "cluster.gone_after": "35s", "cluster.bodies": "false",
 	"mqtt.listen": ":10", "mqtt.anonymous": "all", "mqtt.connections": "40", "mqtt.partitions": "41", "mqtt.packet_max": "42KiB", "mqtt.receive_max": "43",
 	"mqtt.in_flight": "44", "mqtt.subscriptions_max": "45", "mqtt.qos0_backlog": "46", "mqtt.keep_alive_max": "47s", "mqtt.session_expiry_max": "48s",
 	"mqtt.connect_timeout": "49s", "mqtt.write_timeout": "50s", "mqtt.sessions_max": "61", "mqtt.retained_max": "62", "mqtt.denied_filters": "#",

@@ -127,6 +127,9 @@ func printStatus(out io.Writer, st *cluster.Status) error {
 		fmt.Fprintf(out, "order: not known now (%s)\n\n", o.Error) //nolint:errcheck // likewise
 	} else {
 		fmt.Fprintf(out, "order: entries %d to %d, %.1f MiB, %d copies, first copy on %s\n", o.First, o.Last, float64(o.Bytes)/(1<<20), o.Copies, o.Leader) //nolint:errcheck // likewise
+		if o.BodyBytes > 0 {
+			fmt.Fprintf(out, "bodies beside it on this node: %.1f MiB\n", float64(o.BodyBytes)/(1<<20))
+		}
 		if len(o.Behind) > 0 {
 			fmt.Fprintf(out, "copies that are behind: %s\n", strings.Join(o.Behind, ", ")) //nolint:errcheck // likewise
 		}

@@ -110,6 +110,10 @@ func printMissing(w io.Writer, all []*cluster.Survivor, best *cluster.Survivor) 
 		if end := s.Position + s.Stranded; end > best.Position {
 			fmt.Fprintf(w, "The order had reached position %d, but %s cannot apply its last entries.\n", end, s.Dir)
 		}
+		if s.LacksBody && s.Position+s.Stranded > best.Position {
+			fmt.Fprintf(w, "%s lacks a large batch that another node may have: copy the files in order/bodies of the "+
+				"other nodes into its own, and run this command again.\n", s.Dir)
+		}
 		if s.Detached {
 			fmt.Fprintf(w, "%s was served alone or repaired; no other directory has those changes.\n", s.Dir)
 		}

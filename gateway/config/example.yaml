@@ -67,6 +67,10 @@ cluster:
   # log when it returns.
   # Allowed: 1MiB to 4TiB.
   backlog_bytes: 1GiB
+  # Whether this node sends large batches to the other nodes directly, so that only their names pass through the
+  # replicated log. It has no effect with cluster.nats, or while a member runs an earlier release.
+  # Allowed: true, false.
+  bodies: true
   # How long a node may be silent before it is declared gone. Its unacknowledged messages are then requeued, and
   # its exclusive and auto-delete queues are deleted.
   # Allowed: 1s to 1h.

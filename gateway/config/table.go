@@ -59,6 +59,8 @@ func (c *Config) settings() []setting {
 			"The size limit of the replicated log on each node's disk. Entries are trimmed once all nodes have applied them; at the limit, writes wait. The largest value that any node was started with applies."},
 		{"cluster.backlog_bytes", size{to: &c.Cluster.BacklogBytes, min: 1 << 20, max: 1 << 42},
 			"How much of the replicated log is kept for an offline node. A node that has missed more copies another node's log when it returns."},
+		{"cluster.bodies", yes{&c.Cluster.Bodies},
+			"Whether this node sends large batches to the other nodes directly, so that only their names pass through the replicated log. It has no effect with cluster.nats, or while a member runs an earlier release."},
 		{"cluster.gone_after", duration{to: &c.Cluster.GoneAfter, min: time.Second, max: time.Hour},
 			"How long a node may be silent before it is declared gone. Its unacknowledged messages are then requeued, and its exclusive and auto-delete queues are deleted."},
 

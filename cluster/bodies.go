@@ -1,0 +1,246 @@
+package cluster
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore"
+)
+
+// Nodes exchange these messages about bodies (body.go). None is a request, and any may be lost.
+const (
+	subjectBody = "body" // a body, from its writer to all
+	// + writer: the body's id, then the name of the server that has synced it
+	subjectKept = "kept."
+	// + node, or alone for all nodes: the body's id, u64 sequence of its name, then the asking node
+	subjectFetch   = "fetch"
+	subjectFetched = "fetched." // + asking node: the body
+	// + asking node: the body's id, from a node that lacks it and has applied its name
+	subjectPassed = "passed."
+)
+
+const (
+	// lateBy is how long after its name a body may still be on its way.
+	lateBy = 100 * time.Millisecond
+	// askAfter is how long an answer may take before all nodes are asked.
+	askAfter = 500 * time.Millisecond
+	// missingAfter is how long a body may be missing before the node takes a copy of a log or logs an
+	// error. It is also how long a writer that did not answer is not asked alone.
+	missingAfter = 10 * time.Second
+)
+
+// bodies keeps the bodies that come to this node, finds those that names ask for, and serves others.
+type bodies struct {
+	o       *Options
+	server  string
+	store   *bodyStore
+	publish func(subject string, data []byte)
+	// order is nil while the log is closed. The node then serves bodies and keeps no new ones.
+	order atomic.Pointer[order]
+
+	mu     sync.Mutex
+	wanted *wantedBody
+
+	// These fields belong to the goroutine that follows the order.
+	behind bool                 // the last body had to be fetched, so the next one will not come by itself
+	silent map[string]time.Time // when a writer last failed to answer
+
+	fetched, damaged atomic.Int64
+}
+
+func newBodies(o *Options, server string, store *bodyStore, publish func(string, []byte)) *bodies {
+	return &bodies{o: o, server: server, store: store, publish: publish, silent: map[string]time.Time{}}
+}
+
+// wantedBody is the body for which following waits.
+type wantedBody struct {
+	id      bodyID
+	arrived chan arrival
+	passed  atomic.Bool // another node has applied the name, and lacks the body
+}
+
+type arrival struct {
+	body
+	fetched bool
+}
+
+// handlers returns the functions that take this node's messages, by subject.
+func (b *bodies) handlers() map[string]func(data []byte) {
+	node := b.o.Node
+	return map[string]func([]byte){
+		subjectBody:               func(data []byte) { b.receive(data, false) },
+		subjectFetched + node:     func(data []byte) { b.receive(data, true) },
+		subjectKept + node:        b.hearKept,
+		subjectFetch:              b.hearFetch,
+		subjectFetch + "." + node: b.hearFetch,
+		subjectPassed + node:      b.hearPassed,
+	}
+}
+
+// attach lets an order read bodies, and send them to the other nodes with a function that does not
+// block. It is called before the order is used.
+func (b *bodies) attach(r *order, send func(body []byte)) {
+	r.content = b.content
+	r.out.mu.Lock()
+	defer r.out.mu.Unlock()
+	r.out.bodies.send = func(body body) {
+		id := body.id
+		b.store.keep(body, func() { r.out.kept(id, b.server, time.Now()) })
+		send(body.bytes)
+	}
+	b.order.Store(r)
+}
+
+func (b *bodies) receive(data []byte, fetched bool) {
+	if b.order.Load() == nil {
+		return
+	}
+	body, err := parseBody(data)
+	if err != nil {
+		b.noteDamage(fmt.Errorf("a body from another node: %w", err))
+		return
+	}
+	var synced func()
+	if !fetched {
+		writer, id := body.writer, body.id
+		synced = func() { b.publish(subjectKept+writer, append(id.append(nil), b.server...)) }
+	}
+	b.store.keep(body, synced)
+	if w := b.waitingFor(body.id); w != nil { // it does not depend on room in the store
+		select {
+		case w.arrived <- arrival{body, fetched}:
+		default:
+		}
+	}
+}
+
+func (b *bodies) hearKept(data []byte) {
+	if id, server, ok := cutBodyID(data); ok {
+		if r := b.order.Load(); r != nil {
+			r.out.kept(id, string(server), time.Now())
+		}
+	}
+}
+
+func (b *bodies) hearFetch(data []byte) {
+	id, rest, ok := cutBodyID(data)
+	if !ok || len(rest) < 8 || CheckName(string(rest[8:])) != nil {
+		return
+	}
+	sequence, node := binary.LittleEndian.Uint64(rest), string(rest[8:])
+	if body, ok := b.get(id); ok {
+		b.publish(subjectFetched+node, body.bytes)
+	} else if r := b.order.Load(); r != nil && r.last.Load() >= sequence {
+		b.publish(subjectPassed+node, id.append(nil))
+	}
+}
+
+func (b *bodies) hearPassed(data []byte) {
+	id, _, _ := cutBodyID(data)
+	if w := b.waitingFor(id); w != nil {
+		w.passed.Store(true)
+	}
+}
+
+func (b *bodies) get(id bodyID) (body, bool) {
+	body, ok, err := b.store.get(id)
+	if err != nil {
+		b.noteDamage(err)
+	}
+	return body, ok
+}
+
+func (b *bodies) noteDamage(err error) {
+	b.damaged.Add(1)
+	b.o.log.Warnf("%v; it is fetched if it is needed", err)
+}
+
+func (b *bodies) waitingFor(id bodyID) *wantedBody {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.wanted == nil || b.wanted.id != id {
+		return nil
+	}
+	return b.wanted
+}
+
+func (b *bodies) want(w *wantedBody) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.wanted = w
+}
+
+// content returns what a name at a sequence stands for. It waits until a node has sent the body, or
+// until only a copy of another node's log can help. It never skips a body.
+func (b *bodies) content(ctx context.Context, sequence uint64, c *chunk) ([]byte, error) {
+	w := &wantedBody{id: c.named, arrived: make(chan arrival, 1)}
+	b.want(w)
+	defer b.want(nil)
+	if body, ok := b.get(w.id); ok {
+		b.behind = false
+		return body.content, nil
+	}
+	wait := lateBy
+	if b.behind {
+		wait = 0
+	}
+	request := append(binary.LittleEndian.AppendUint64(w.id.append(nil), sequence), b.o.Node...)
+	for try, since := 0, time.Now(); ; try, wait = try+1, askAfter {
+		select {
+		case a := <-w.arrived:
+			if b.behind = a.fetched; a.fetched {
+				b.fetched.Add(1)
+			}
+			return a.content, nil
+		case <-ctx.Done():
+			return nil, context.Cause(ctx)
+		case <-time.After(wait):
+		}
+		if time.Since(since) >= missingAfter {
+			err := &missingBodyError{w.id, c.writer, sequence}
+			if w.passed.Load() {
+				return nil, fmt.Errorf("%w, and another node has applied it: %w", err, &BehindError{Need: sequence, First: sequence, Damaged: true})
+			}
+			b.o.log.Errorf("%v: nothing behind it is applied until a node that has it runs; if none is left, %s", err, recoverAdvice)
+			since = time.Now()
+		}
+		b.publish(b.whomToAsk(c.writer, try), request)
+	}
+}
+
+// whomToAsk returns the subject for a fetch. The writer is asked first, because every node that is
+// asked sends the body.
+func (b *bodies) whomToAsk(writer string, try int) string {
+	if try > 0 {
+		b.silent[writer] = time.Now()
+	}
+	if writer == b.o.Node || time.Since(b.silent[writer]) < missingAfter {
+		return subjectFetch
+	}
+	return subjectFetch + "." + writer
+}
+
+// missingBodyError means that a body is not to be had.
+type missingBodyError struct {
+	id       bodyID
+	writer   string
+	sequence uint64
+}
+
+func (e *missingBodyError) Error() string {
+	return fmt.Sprintf("entry %d of the order names the body %v of node '%s', which no node has sent", e.sequence, e.id, e.writer)
+}
+
+// reclaim frees the bodies that no node can ask for. first is the stream's first sequence.
+func (b *bodies) reclaim(s *logstore.Store, n numbering, first uint64) {
+	b.store.decide(func(body *body) bool { return isDecided(s, body) }, func() uint64 {
+		applied, _ := s.Following()
+		sequence, _ := n.split(applied)
+		return sequence
+	})
+	b.store.free(first, time.Now())
+}

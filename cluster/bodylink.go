@@ -1,0 +1,147 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/polylog-broker/polylog/logstore/vfs"
+)
+
+// reclaimEvery is how often a node frees bodies and decides whether it sends them.
+const reclaimEvery = time.Second
+
+// bodyLink connects a node's bodies to the other nodes. It has a connection of its own, because a
+// server closes one that lags, and that must never be the one that follows the order.
+type bodyLink struct {
+	*bodies
+	nc       *nats.Conn
+	outgoing chan []byte
+}
+
+func bodiesDir(dir string) string { return filepath.Join(OrderDir(dir), bodiesFolder) }
+
+// openBodies begins to serve this node's bodies. Others may need them before its log is open, in
+// order to become the members from which it copies a log. With an external NATS there are no bodies,
+// since the order could outlive them.
+func (n *Node) openBodies(freeMin int64) (err error) {
+	if n.p.b.srv == nil {
+		return nil
+	}
+	store, err := openBodyStore(bodyStoreOptions{
+		fs: vfs.OS, dir: bodiesDir(n.o.Dir), identity: n.s.identity, limit: n.o.StreamBytes, freeMin: freeMin,
+		fileBytes: bodyFileBytes, warnf: n.o.log.Warnf,
+	})
+	if err != nil {
+		return err
+	}
+	l := &bodyLink{outgoing: make(chan []byte, windowChunks)}
+	l.bodies = newBodies(n.o, n.p.b.name, store, l.publish)
+	l.nc, err = nats.Connect("", nats.InProcessServer(n.p.b.srv), nats.UserInfo(clientUser, n.o.Secret),
+		nats.Name("polylog bodies "+n.o.Node), nats.NoEcho(), nats.MaxReconnects(-1), nats.ReconnectWait(retryPause),
+		nats.ReconnectBufSize(-1), nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {})) // losses are fetched
+	if err != nil {
+		store.close()
+		return fmt.Errorf("connecting for bodies: %w", err)
+	}
+	n.bodies = l
+	for subject, handle := range l.handlers() {
+		s, err := l.nc.Subscribe(n.o.subject(subject), func(m *nats.Msg) { handle(m.Data) })
+		if err != nil {
+			return fmt.Errorf("listening for bodies: %w", err)
+		}
+		if err := s.SetPendingLimits(-1, bodyQueueBytes); err != nil {
+			return errors.Join(err, s.Unsubscribe())
+		}
+	}
+	return nil
+}
+
+func (l *bodyLink) publish(subject string, data []byte) {
+	l.nc.Publish(l.o.subject(subject), data) //nolint:errcheck // any of these messages may be lost
+}
+
+// attach lets an order send and read bodies.
+func (l *bodyLink) attach(r *order) {
+	l.bodies.attach(r, func(body []byte) {
+		select {
+		case l.outgoing <- body:
+		default: // the outbox gives up on it
+		}
+	})
+}
+
+// sendAll publishes this node's bodies until ctx ends. The outbox cannot, because small chunks
+// would wait for it.
+func (l *bodyLink) sendAll(ctx context.Context) {
+	for {
+		select {
+		case body := <-l.outgoing:
+			l.publish(subjectBody, body)
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+func (n *Node) closeBodies() {
+	if l := n.bodies; l != nil {
+		l.nc.Close()
+		l.store.close()
+	}
+}
+
+// bodyBytes returns the size of the bodies on this node.
+func (n *Node) bodyBytes() int64 {
+	if n.bodies == nil {
+		return 0
+	}
+	return n.bodies.store.size()
+}
+
+// watchBodies frees bodies, and tells the outbox whether to send them and who must keep them.
+func (n *Node) watchBodies() {
+	n.every(reclaimEvery, func() {
+		sends := n.sendsBodies()
+		if !sends {
+			n.order.out.setCopies(nil)
+		}
+		var first uint64
+		if sends || n.bodyBytes() > 0 {
+			if info, err := n.s.info(n.ctx); err == nil {
+				first = info.State.FirstSeq
+				if sends {
+					n.order.out.setCopies(copiesOf(info))
+				}
+			}
+		}
+		n.bodies.reclaim(n.store, n.s.numbering, first)
+	})
+}
+
+// sendsBodies reports whether all members read names, and have room for bodies as far as is known.
+func (n *Node) sendsBodies() bool {
+	const margin = 4 * bodyFileBytes
+	disk := n.order.admission.fullest.Load()
+	return n.o.Bodies && n.order.LowestRevision() >= bodiesRevision &&
+		(disk == nil || disk.Free > disk.Min+margin) && n.bodyBytes() < n.o.StreamBytes-n.o.StreamBytes/8
+}
+
+// copiesOf returns the servers that vote on the stream, offline ones too, or nil if it has no leader.
+// Every majority that can go on with the order shares a server with any majority of these.
+func copiesOf(info *jetstream.StreamInfo) []string {
+	c := info.Cluster
+	if c == nil || c.Leader == "" {
+		return nil
+	}
+	servers := []string{c.Leader}
+	for _, r := range c.Replicas {
+		servers = append(servers, r.Name)
+	}
+	return servers
+}

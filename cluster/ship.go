@@ -1,0 +1,113 @@
+package cluster
+
+import (
+	"slices"
+	"time"
+)
+
+// This file has the outbox's part of bodies (body.go). A large chunk of the bulk lane is sent as a
+// body. Its name is launched once a majority of the order's copies has synced it, in the lane's order.
+
+const (
+	// keepWait is how long a body waits for a majority without any progress. Its content then goes
+	// through the stream after all, so bodies are never needed for the cluster to take writes.
+	keepWait = time.Second
+	// inlineFor is how long no further bodies are sent after that.
+	inlineFor = 5 * time.Second
+	// bodyWindowBytes bounds the bodies whose names are not in the order yet.
+	bodyWindowBytes = 8 << 20
+)
+
+// shipping is the outbox's state of bodies. The outbox's lock guards it.
+type shipping struct {
+	send      func(body) // does not block
+	copies    []string   // the servers that hold the order; nil: no bodies are sent
+	shipments []*shipment
+	number    uint64    // of the last body
+	bytes     int       // of shipments, and of the bodies whose names are in flight
+	progress  time.Time // when a body last reached its majority
+	paused    time.Time // until when no bodies are sent
+
+	sent, inlined int64
+}
+
+// shipment is a body that was sent and not named yet.
+type shipment struct {
+	body
+	sent    time.Time
+	awaited []string // servers that have not synced it
+	needed  int      // how many of them must
+}
+
+// setCopies says which servers hold the order. With nil, large chunks go through the stream.
+func (o *outbox) setCopies(servers []string) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.bodies.copies = servers
+}
+
+// kept notes that a server has synced a body.
+func (o *outbox) kept(id bodyID, server string, now time.Time) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, s := range o.bodies.shipments {
+		if i := slices.Index(s.awaited, server); s.id == id && i >= 0 {
+			s.awaited = slices.Delete(s.awaited, i, i+1)
+			if s.needed--; s.needed == 0 {
+				o.bodies.progress = now
+				o.wake()
+			}
+		}
+	}
+}
+
+// shipsNext reports whether the first chunk of the bulk lane is to be sent as a body. A small one is,
+// if it is complete and would otherwise have to wait for the bodies before it.
+func (o *outbox) shipsNext(now time.Time) bool {
+	b, l := &o.bodies, &o.bulk
+	if len(l.chunks) == 0 || b.copies == nil || now.Before(b.paused) {
+		return false
+	}
+	complete := len(l.chunks) > 1 || l.count == 0
+	return len(l.chunks[0]) >= smallBytes || complete && len(b.shipments) > 0
+}
+
+// ship sends bodies for as long as the window has room.
+func (o *outbox) ship(now time.Time) {
+	b := &o.bodies
+	for o.shipsNext(now) && len(o.inFlight)+len(b.shipments) < windowChunks && b.bytes+len(o.bulk.chunks[0]) <= bodyWindowBytes {
+		b.number++
+		s := &shipment{body: finishBody(o.bulk.take(), b.number), sent: now, awaited: slices.Clone(b.copies), needed: len(b.copies)/2 + 1}
+		b.shipments, b.bytes = append(b.shipments, s), b.bytes+len(s.bytes)
+		b.sent++
+		b.send(s.body)
+		o.room.Broadcast()
+	}
+}
+
+// launchNames appends to bs the names that are due.
+func (o *outbox) launchNames(bs [][]byte, now time.Time) [][]byte {
+	b := &o.bodies
+	for len(b.shipments) > 0 {
+		s := b.shipments[0]
+		name := s.name()
+		if s.needed > 0 {
+			if now.Sub(s.sent) < keepWait || now.Sub(b.progress) < keepWait {
+				break
+			}
+			name = append(name, s.content...)
+			b.paused = now.Add(inlineFor)
+			b.inlined++
+		}
+		b.shipments = slices.Delete(b.shipments, 0, 1)
+		bs = append(bs, o.launch(name, len(s.bytes), now))
+	}
+	return bs
+}
+
+// bodyCounts returns how many bodies were sent, and how many of them went through the stream after all.
+func (o *outbox) bodyCounts() (sent, inlined int64) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.bodies.sent, o.bodies.inlined
+}

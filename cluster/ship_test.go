@@ -1,0 +1,117 @@
+package cluster
+
+import (
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/polylog-broker/polylog/logstore"
+)
+
+// withShipping runs a test on an outbox whose order has the copies a, b and c. launched returns the
+// chunks that went to the stream since its last call.
+func withShipping(t *testing.T, test func(t *testing.T, o *outbox, sent *[]bodyID, launched func() []chunk)) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var sent []bodyID
+		published := make(chan []byte, 100)
+		o := newOutbox("n1", 1, func(b []byte) error { published <- b; return nil }, time.Hour, resendPause)
+		defer o.close()
+		launched := func() (all []chunk) {
+			for synctest.Wait(); len(published) > 0; {
+				c, err := parseChunk(<-published)
+				must(t, err)
+				all = append(all, c)
+			}
+			return all
+		}
+		synctest.Wait()
+		o.bodies.send = func(b body) { sent = append(sent, b.id) }
+		o.setCopies([]string{"a", "b", "c"})
+		o.begin(1, nil)
+		launched()
+		o.seen(1, 1, time.Now())
+		test(t, o, &sent, launched)
+	})
+}
+
+func TestANameWaitsForAMajorityOfTheOrdersCopies(t *testing.T) {
+	withShipping(t, func(t *testing.T, o *outbox, sent *[]bodyID, launched func() []chunk) {
+		must(t, o.propose(t.Context(), make([]byte, smallBytes)))
+		launched()
+		id := (*sent)[0]
+		for _, server := range []string{"a", "a", "without a copy"} {
+			o.kept(id, server, time.Now())
+		}
+		o.kept(bodyID{id.incarnation + 1, id.number, id.sum}, "b", time.Now())
+		o.kept(bodyID{id.incarnation, id.number, id.sum + 1}, "b", time.Now())
+		must(t, o.propose(t.Context(), make([]byte, 10)))
+		if got := launched(); len(got) != 1 || got[0].isNamed() {
+			t.Fatalf("%d chunks are launched, where only the small one may be", len(got))
+		}
+		o.kept(id, "c", time.Now())
+		if got := launched(); len(got) != 1 || got[0].named != id || !got[0].lacksBody() {
+			t.Fatalf("the name is not launched: %+v", got)
+		}
+	})
+}
+
+func TestNamesKeepTheOrderOfTheirBodies(t *testing.T) {
+	withShipping(t, func(t *testing.T, o *outbox, sent *[]bodyID, launched func() []chunk) {
+		must(t, o.propose(t.Context(), make([]byte, chunkMax+1))) // its third piece has one byte
+		launched()
+		o.setCopies(nil)
+		must(t, o.propose(t.Context(), make([]byte, smallBytes)))
+		for _, id := range slices.Backward(*sent) {
+			if got := launched(); len(got) > 0 {
+				t.Fatalf("chunk %d has overtaken a body", got[0].number)
+			}
+			o.kept(id, "a", time.Now())
+			o.kept(id, "b", time.Now())
+		}
+		got := launched()
+		for i, want := range []kind{kindPart, kindPart, kindLast, kindData} {
+			if len(got) != 4 || got[i].kind != want || got[i].named.number != uint64(i+1)%4 {
+				t.Fatalf("chunk %d of %d is wrong", i, len(got))
+			}
+		}
+	})
+}
+
+func TestOfflineCopiesCountInTheMajority(t *testing.T) {
+	info := &jetstream.StreamInfo{Cluster: &jetstream.ClusterInfo{Replicas: []*jetstream.PeerInfo{{Name: "b", Offline: true}, {Name: "c"}}}}
+	if got := copiesOf(info); got != nil {
+		t.Errorf("without a leader the copies are %v", got)
+	}
+	info.Cluster.Leader = "a"
+	if got := copiesOf(info); !slices.Equal(got, []string{"a", "b", "c"}) {
+		t.Errorf("the copies are %v", got)
+	}
+}
+
+func TestWhenANodeSendsBodies(t *testing.T) {
+	for _, c := range []struct {
+		name       string
+		off        bool
+		revision   int32
+		free, kept int64
+		want       bool
+	}{
+		{name: "all is well", revision: bodiesRevision, free: 1 << 30, want: true},
+		{name: "the setting is off", off: true, revision: bodiesRevision, free: 1 << 30},
+		{name: "a member is older", revision: bodiesRevision - 1, free: 1 << 30},
+		{name: "a disk is near its alarm", revision: bodiesRevision, free: 101 << 20},
+		{name: "the store is nearly full", revision: bodiesRevision, free: 1 << 30, kept: 999},
+	} {
+		n := &Node{o: &Options{Bodies: !c.off, StreamBytes: 1000}, order: &order{}}
+		n.bodies = &bodyLink{bodies: &bodies{store: &bodyStore{bytes: c.kept}}}
+		n.order.lowestRevision.Store(c.revision)
+		n.order.admission.fullest.Store(&memberRoom{Room: logstore.Room{Free: c.free, Min: 100 << 20}})
+		if n.sendsBodies() != c.want {
+			t.Errorf("%s: want %v", c.name, c.want)
+		}
+	}
+}
