@@ -140,8 +140,10 @@ func (f *importFlags) run(r *apiRequest, unit string, run func(context.Context) 
 		return errors.New("interrupted; the same command goes on")
 	case err == nil && job.DryRun:
 		job.Say("nothing has changed")
+	case err != nil: // a line break in a name of the source's must not begin a line
+		return errors.New(printable.Line(err.Error()))
 	}
-	return err
+	return nil
 }
 
 func printSummary(w io.Writer, summary importer.Summary) error {

@@ -28,7 +28,6 @@ const (
 // amqpConn is a connection to the source with one channel. It belongs to one goroutine.
 type amqpConn struct {
 	conn   net.Conn
-	server message.Table // its properties
 	events chan amqpEvent
 	closed chan struct{}
 	err    error // why events was closed
@@ -46,7 +45,7 @@ func (r *RabbitMQ) dial(ctx context.Context, vhost string) (*amqpConn, error) {
 		c := &amqpConn{conn: conn, events: make(chan amqpEvent), closed: make(chan struct{})}
 		go c.read()
 		defer context.AfterFunc(ctx, func() { conn.Close() })()
-		if err = c.open(r.User, r.Password, vhost); err == nil {
+		if err = c.open(r, vhost); err == nil {
 			return c, nil
 		}
 		c.drop()
@@ -54,7 +53,7 @@ func (r *RabbitMQ) dial(ctx context.Context, vhost string) (*amqpConn, error) {
 	return nil, fmt.Errorf("connecting to vhost %q at %s: %w", vhost, r.AMQP, err)
 }
 
-func (c *amqpConn) open(user, password, vhost string) error {
+func (c *amqpConn) open(r *RabbitMQ, vhost string) error {
 	var b message.TableBuilder
 	b.Text("connection_name", "polylog import")
 	b.OpenTable("capabilities")
@@ -69,9 +68,12 @@ func (c *amqpConn) open(user, password, vhost string) error {
 	if err != nil {
 		return err
 	}
-	c.server, _, _ = message.ParseTable(start.ServerProperties) // an unreadable one is empty
+	// Another broker must not get the password. Polylog itself may have taken the port of a stopped source.
+	if server, _, _ := message.ParseTable(start.ServerProperties); !r.source.isServer(server) { // an unreadable table is empty
+		return fmt.Errorf("that is not the broker of %s", r.Management)
+	}
 	tune, err := answerOf[*wire.ConnectionTune](c, 0, &wire.ConnectionStartOk{
-		ClientProperties: properties.Bytes(), Mechanism: []byte("PLAIN"), Response: []byte("\x00" + user + "\x00" + password), Locale: []byte("en_US"),
+		ClientProperties: properties.Bytes(), Mechanism: []byte("PLAIN"), Response: []byte("\x00" + r.User + "\x00" + r.Password), Locale: []byte("en_US"),
 	})
 	if err != nil {
 		return err

@@ -155,7 +155,7 @@ func (j *Job) persist(ctx context.Context, step func() error) error {
 			done, since = now, time.Now()
 		}
 		if !j.Follow && time.Since(since) >= j.Patience {
-			return err
+			return fmt.Errorf("%w; gave up after %v (-patience), and the same command goes on", err, j.Patience)
 		}
 		if time.Since(warned) > time.Minute && !hasStatus(err, http.StatusPreconditionFailed) {
 			warned = time.Now()

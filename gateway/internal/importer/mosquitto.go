@@ -109,7 +109,12 @@ func (m *Mosquitto) sendFile(ctx context.Context, method, path string, file []by
 }
 
 // connect starts a session that ends with its connection. A failure later on is passed to lost.
-func (m *Mosquitto) connect(ctx context.Context, received func(*paho.Publish), lost func(error)) (*paho.Client, error) {
+func (m *Mosquitto) connect(ctx context.Context, received func(*paho.Publish), lost func(error)) (_ *paho.Client, err error) {
+	defer func() {
+		if err != nil {
+			err = fmt.Errorf("connecting to %s by MQTT 5: %w", m.Address, err)
+		}
+	}()
 	conn, err := dial(ctx, m.Address, m.TLS)
 	if err != nil {
 		return nil, err
@@ -137,4 +142,8 @@ func (m *Mosquitto) connect(ctx context.Context, received func(*paho.Publish), l
 		err = errors.New((&packets.Connack{ReasonCode: ack.ReasonCode}).Reason())
 	}
 	return client, err
+}
+
+func disconnect(client *paho.Client) {
+	client.Disconnect(&paho.Disconnect{}) //nolint:errcheck // the session ends in any case
 }

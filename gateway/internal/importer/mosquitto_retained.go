@@ -1,10 +1,9 @@
 package importer
 
 import (
+	"cmp"
 	"context"
 	"fmt"
-	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -15,32 +14,30 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
-const (
-	retainedPerCall, retainedBytes = 2000, 4 << 20
-	// retainedCount is where Mosquitto tells how many retained messages it has, those of $SYS included.
-	retainedCount = "$SYS/broker/retained messages/count"
-	liftLimit     = "set max_queued_messages 0 in mosquitto.conf, reload Mosquitto, and import again"
-)
+const retainedPerCall, retainedBytes = 2000, 4 << 20
 
 // retainedCopy is one pass over the source's retained messages.
 type retainedCopy struct {
 	*Mosquitto
-	read          int64 // messages outside $SYS
-	system, total int64 // messages in $SYS, and the source's own count of all
+	read int64
 
 	batch importapi.Retained
 	bytes int
 }
 
-// run subscribes, and ends when the source has sent no retained message for a while. MQTT does not say
-// which is the last.
 func (c *retainedCopy) run(ctx context.Context) error {
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
+	lost := func(err error) { fail(c.failedReading(err)) }
+	counts, err := c.followCounts(ctx, lost)
+	if err != nil {
+		return err
+	}
+	defer disconnect(counts.client)
 	retained := make(chan *paho.Publish)
-	lost := func(err error) { fail(fmt.Errorf("reading from %s: %w", c.Address, err)) }
 	client, err := c.connect(ctx, func(p *paho.Publish) {
-		if p.Retain { // messages that are published meanwhile come without the flag
+		// Messages that are published meanwhile come without the flag.
+		if p.Retain && !strings.HasPrefix(p.Topic, "$SYS/") {
 			select {
 			case retained <- p:
 			case <-ctx.Done():
@@ -48,63 +45,76 @@ func (c *retainedCopy) run(ctx context.Context) error {
 		}
 	}, lost)
 	if err != nil {
-		return fmt.Errorf("connecting to %s by MQTT 5: %w", c.Address, err)
+		return err
 	}
 	defer func() {
 		fail(nil)
-		client.Disconnect(&paho.Disconnect{}) //nolint:errcheck // the session ends in any case
+		disconnect(client)
 	}()
-	subscribed := make(chan struct{})
-	go func() {
-		if err := c.subscribe(ctx, client); err != nil {
-			lost(err)
-		}
-		close(subscribed)
-	}()
-	for pending, wait := subscribed, answerTimeout; ; {
+	// MQTT does not say which retained message is the last. A pause may also be the network's, so the
+	// copy ends only when the source has answered a request, and has sent nothing else around it.
+	for request, before := c.subscribe, int64(-1); err == nil && c.read > before; request = askAnything {
+		before = c.read
+		answered := make(chan error, 1)
+		go func() { answered <- request(ctx, client) }()
+		err = c.receive(ctx, retained, answered)
+	}
+	if err == nil {
+		err = c.flush(ctx)
+	}
+	if err == nil {
+		err = c.checkComplete(ctx, counts, c.read)
+	}
+	return cmp.Or(context.Cause(ctx), err)
+}
+
+func (c *retainedCopy) failedReading(err error) error {
+	return fmt.Errorf("reading from %s: %w; the same command starts again", c.Address, err)
+}
+
+// receive adds messages until a request is answered, and the source has been quiet for a while.
+func (c *retainedCopy) receive(ctx context.Context, retained <-chan *paho.Publish, answered <-chan error) error {
+	for wait := answerTimeout; ; {
 		select {
 		case p := <-retained:
 			if err := c.add(ctx, p); err != nil {
 				return err
 			}
-		case <-pending:
-			pending, wait = nil, 2*quietTime
+		case err := <-answered:
+			if err != nil {
+				return c.failedReading(err)
+			}
+			wait = quietTime
 		case <-time.After(wait):
-			if pending != nil { // a Mosquitto that drops packets drops its SUBACK too
-				return fmt.Errorf("%s has stopped after %d retained messages; %s", c.Address, c.read, liftLimit)
+			if wait == answerTimeout { // a Mosquitto that drops packets drops its answers too
+				return fmt.Errorf("the import is incomplete: %s has stopped after %d retained messages; %s", c.Address, c.read, liftLimit)
 			}
-			if err := c.flush(ctx); err != nil {
-				return err
-			}
-			c.compare()
-			return context.Cause(ctx)
+			return nil
 		case <-ctx.Done():
-			return context.Cause(ctx)
+			return ctx.Err()
 		}
 	}
 }
 
-// subscribe asks for QoS 2, so that each message keeps its own. The answer to the last subscription
-// comes behind the messages that the source could send at once.
+// subscribe asks for QoS 2, so that each message keeps its own.
 func (c *retainedCopy) subscribe(ctx context.Context, client *paho.Client) error {
 	for _, filter := range c.Filters {
 		if _, err := client.Subscribe(ctx, &paho.Subscribe{Subscriptions: []paho.SubscribeOptions{{Topic: filter, QoS: 2}}}); err != nil {
 			return fmt.Errorf("subscribing to %q: %w", filter, err)
 		}
 	}
-	if ack, err := client.Subscribe(ctx, &paho.Subscribe{Subscriptions: []paho.SubscribeOptions{{Topic: "$SYS/#"}}}); ack == nil {
-		return err // a refusal only means that the counts cannot be compared
+	return askAnything(ctx, client) // its answer comes behind the messages that the source sends at once
+}
+
+// askAnything makes a round trip that changes nothing.
+func askAnything(ctx context.Context, client *paho.Client) error {
+	if ack, err := client.Unsubscribe(ctx, &paho.Unsubscribe{Topics: []string{"polylog/no subscription"}}); ack == nil {
+		return err
 	}
 	return nil
 }
 
 func (c *retainedCopy) add(ctx context.Context, p *paho.Publish) error {
-	if strings.HasPrefix(p.Topic, "$SYS/") {
-		if c.system++; p.Topic == retainedCount {
-			c.total, _ = strconv.ParseInt(string(p.Payload), 10, 64) // without it there is no comparison
-		}
-		return nil
-	}
 	c.read++
 	m := message.MQTT{Topic: []byte(p.Topic), Payload: p.Payload, QoS: p.QoS}
 	if with := p.Properties; with != nil {
@@ -122,7 +132,7 @@ func (c *retainedCopy) add(ctx context.Context, p *paho.Publish) error {
 			m.User, c.bytes = append(m.User, record.RecordHeader{Key: []byte(u.Key), Value: []byte(u.Value)}), c.bytes+len(u.Key)+len(u.Value)
 		}
 	}
-	c.batch, c.bytes = append(c.batch, m), c.bytes+len(m.Topic)+len(m.Payload)+len(m.CorrelationData)
+	c.batch, c.bytes = append(c.batch, m), c.bytes+len(m.Topic)+len(m.Payload)+len(m.CorrelationData)+len(m.ContentType)+len(m.ResponseTopic)
 	if len(c.batch) < retainedPerCall && c.bytes < retainedBytes {
 		return nil
 	}
@@ -141,12 +151,4 @@ func (c *retainedCopy) flush(ctx context.Context) error {
 	c.warnAll(answer.Warnings)
 	c.Done.Add(int64(len(batch) - len(answer.Warnings)))
 	return nil
-}
-
-// compare warns if the source counts more retained messages than it has sent.
-func (c *retainedCopy) compare() {
-	if missing := c.total - c.system - c.read; missing > 0 && slices.Contains(c.Filters, "#") {
-		c.warnOnce("the source counts %d more retained messages than it has sent. Unless they have expired, begin with $ "+
-			"or are closed to its user, %s", missing, liftLimit)
-	}
 }

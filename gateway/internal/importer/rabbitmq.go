@@ -127,9 +127,6 @@ func (r *RabbitMQ) readLengthsOfVhost(ctx context.Context, queues []*rabbitQueue
 		return fmt.Errorf("%w; -amqp names another address, and -vhosts leaves vhosts out", err)
 	}
 	defer c.drop()
-	if !r.source.isServer(c.server) {
-		return fmt.Errorf("%s is not the broker of %s; give its address with -amqp", r.AMQP, r.Management)
-	}
 	for _, q := range queues {
 		length, err := answerOf[*wire.QueueDeclareOk](c, onlyChannel, askLength(q.name))
 		if err = cmp.Or(err, ctx.Err()); err != nil {

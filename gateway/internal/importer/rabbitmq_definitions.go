@@ -46,8 +46,18 @@ const (
 	definitionsTimeout = 15 * time.Minute
 )
 
-// ask reads from the source's management API.
+// ask reads from the source's management API, which answers 500 for a while after its start.
 func (r *RabbitMQ) ask(ctx context.Context, path string, answer any) error {
+	return r.persist(ctx, func() error {
+		err := r.askOnce(ctx, path, answer)
+		if err != nil && !errors.As(err, new(*StatusError)) {
+			return lasting{err}
+		}
+		return err
+	})
+}
+
+func (r *RabbitMQ) askOnce(ctx context.Context, path string, answer any) error {
 	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
 	defer cancel()
 	at := r.Management.JoinPath("api", path).String()
@@ -68,6 +78,8 @@ func (r *RabbitMQ) ask(ctx context.Context, path string, answer any) error {
 	switch {
 	case res.StatusCode == http.StatusUnauthorized:
 		return fmt.Errorf("%s refuses the user %q: the password is wrong, or the user lacks the tag administrator", at, r.User)
+	case res.StatusCode >= http.StatusInternalServerError:
+		return &StatusError{res.StatusCode, fmt.Errorf("%s answers %s", at, res.Status)}
 	case res.StatusCode != http.StatusOK:
 		return fmt.Errorf("%s answers %s; is that RabbitMQ's management API?", at, res.Status)
 	case json.NewDecoder(io.LimitReader(res.Body, definitionsMax)).Decode(answer) != nil:

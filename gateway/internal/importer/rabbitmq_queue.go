@@ -51,7 +51,8 @@ func (r *RabbitMQ) moveQueue(ctx context.Context, q *rabbitQueue) error {
 		} else if time.Since(served) > r.Patience {
 			r.warnOnce("%v: %v", q, errWithheld)
 		}
-		if !stopping && (ctx.Err() != nil || !r.Follow && (isEmpty || q.moved >= q.before)) {
+		// Repeats after a lost connection must not count, or the last messages would stay behind.
+		if !stopping && (ctx.Err() != nil || !r.Follow && (isEmpty || q.moved-q.redelivered >= q.before)) {
 			stopping = true
 			if err := c.send(onlyChannel, &wire.BasicCancel{ConsumerTag: []byte(consumerTag)}); err != nil {
 				return err

@@ -96,6 +96,8 @@ func doubtOf(keyword string, r access.MQTTRule) string {
 		return "the rule has no effect; a shared subscription needs the right to read its topics"
 	case strings.ContainsAny(r.Filter[:1], `"'`):
 		return "the quotes are part of the topic"
+	case strings.ContainsRune(r.Filter, '\u00a0'):
+		return "the topic has a no-break space, which is not the same as a space"
 	}
 	return ""
 }
