@@ -7,7 +7,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -19,7 +18,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
-// These tests follow the three guides with the real brokers, which scripts/peers.sh installs.
+// These tests import from the real brokers, which scripts/peers.sh installs, under load and kills.
 
 func startPeer(t *testing.T, launch func(...string) (*harness.Peer, error), config ...string) *harness.Peer {
 	seed.Soak(t)
@@ -158,15 +157,16 @@ func TestRealKafkaMovesIn(t *testing.T) {
 	t.Logf("%d records under load, %d left of the compacted topic", written, left)
 }
 
-func startRabbitMQ(t *testing.T, config ...string) rabbitSide {
+func startRabbitMQ(t *testing.T, config ...string) (rabbitSide, *harness.Peer) {
 	api, err := harness.FreePort()
 	must(t, err)
 	peer := startPeer(t, harness.LaunchRabbitMQ, append(config, "management.tcp.ip = 127.0.0.1", fmt.Sprint("management.tcp.port = ", api))...)
-	return rabbitSide{t, peer.Address, fmt.Sprint("127.0.0.1:", api)}
+	return rabbitSide{t, peer.Address, fmt.Sprint("127.0.0.1:", api)}, peer
 }
 
 func TestRealRabbitMQMovesIn(t *testing.T) {
-	there, b := startRabbitMQ(t), harness.Start(t, harness.Options{})
+	there, _ := startRabbitMQ(t)
+	b := harness.Start(t, harness.Options{})
 	importFromRabbitMQ(t, there, b)
 
 	const perRound, kills = 200, 3
@@ -177,21 +177,11 @@ func TestRealRabbitMQMovesIn(t *testing.T) {
 	last := startImport(t, b, line+" -finish")
 	last.ends(t, 0)
 
-	ch = rabbitSide{t, b.AMQP, b.HTTP}.channel()
-	waiting, due := ready(t, ch, "jobs"), 0
-	deliveries, err := ch.Consume("jobs", "", true, false, false, false, nil)
-	must(t, err)
-	for range waiting {
-		if n, _ := strconv.Atoi(string(next(t, deliveries).Body)); n > due {
-			t.Fatalf("message %d came before message %d", n, due)
-		} else if n == due {
-			due++
-		}
+	repeats := wantAllInOrder(t, b, written)
+	if repeats > kills*2000 {
+		t.Errorf("%d messages have come twice", repeats)
 	}
-	if due != written || waiting-written > kills*2000 {
-		t.Errorf("%d of %d messages have come, and %d repeats", due, written, waiting-due)
-	}
-	t.Logf("%d messages under load, %d repeats after %d kills of each side\n%s", written, waiting-written, kills, &last.out)
+	t.Logf("%d messages under load, %d repeats after %d kills of each side\n%s", written, repeats, kills, &last.out)
 }
 
 func TestRealMosquittoMovesIn(t *testing.T) {

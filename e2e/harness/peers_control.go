@@ -1,0 +1,40 @@
+package harness
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// Kill ends the peer as a crash does. Its data stays.
+func (p *Peer) Kill() error { return p.main.kill() }
+
+// Begin starts a peer that has ended, as it was started before. It does not wait for it to be ready.
+func (p *Peer) Begin() error {
+	again, err := startProcess(p.Name, p.main.log, p.main.cmd.Env, p.main.cmd.Args)
+	if err == nil {
+		p.main = again
+	}
+	return err
+}
+
+// Restart lets the peer shut down cleanly, and starts it again. It waits until its port is open.
+func (p *Peer) Restart() error {
+	if err := errors.Join(p.main.stop(), p.Begin()); err != nil {
+		return err
+	}
+	return p.main.awaitReady(peerReadyLimit, func() error { return dialable(p.Address) })
+}
+
+// Environ returns the environment in which a shell finds a RabbitMQ's own tools, and they find the node.
+func (p *Peer) Environ() []string {
+	path := os.Getenv("PATH")
+	for _, v := range p.main.cmd.Env { // the last one counts
+		if later, ok := strings.CutPrefix(v, "PATH="); ok {
+			path = later
+		}
+	}
+	return append(slices.Clone(p.main.cmd.Env), "PATH="+filepath.Dir(p.main.cmd.Path)+string(filepath.ListSeparator)+path)
+}

@@ -1,0 +1,207 @@
+package e2e
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/eclipse/paho.golang/paho"
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/polylog-broker/polylog/e2e/harness"
+)
+
+// These tests give the indented lines of the three guides to a shell, with the real brokers as sources.
+// They replace only addresses, paths and logins.
+
+type guide struct {
+	t      *testing.T
+	b      *harness.Broker
+	blocks [][]string // that are still to come
+	env    []string
+	dir    string
+}
+
+var indentedBlock = regexp.MustCompile(`(?m)^\n( {4,}\S.*\n)+`)
+
+func openGuide(t *testing.T, b *harness.Broker, name string, replacements ...string) *guide {
+	page, err := os.ReadFile("../docs/" + name)
+	must(t, err)
+	g, here := &guide{t: t, b: b, env: os.Environ(), dir: t.TempDir()}, strings.NewReplacer(replacements...)
+	for _, block := range indentedBlock.FindAllString(string(page), -1) {
+		g.blocks = append(g.blocks, regexp.MustCompile(`\n +`).Split(here.Replace(strings.TrimSpace(block)), -1))
+	}
+	t.Cleanup(func() {
+		if len(g.blocks) > 0 && !t.Failed() {
+			t.Errorf("the test has not followed these lines of %s: %q", name, g.blocks)
+		}
+	})
+	return g
+}
+
+// block returns the lines of the next block.
+func (g *guide) block() (lines []string) {
+	lines, g.blocks = g.blocks[0], g.blocks[1:]
+	return lines
+}
+
+// start starts the next line. The result's cancel is Ctrl-C.
+func (g *guide) start() *importRun {
+	line := g.blocks[0][0]
+	if g.blocks[0] = g.blocks[0][1:]; len(g.blocks[0]) == 0 {
+		g.block()
+	}
+	g.t.Log("$", line)
+	if rest, ours := strings.CutPrefix(line, "polylog "); ours {
+		binary, err := harness.Binary()
+		must(g.t, err)
+		line = fmt.Sprintf("'%s' %s -http %s", binary, rest, g.b.HTTP)
+	}
+	cmd := exec.CommandContext(g.t.Context(), "sh", "-c", "exec "+line)
+	r := &importRun{line: line, status: make(chan int, 1), cancel: func() { must(g.t, cmd.Process.Signal(os.Interrupt)) }}
+	cmd.Stdout, cmd.Stderr, cmd.Dir = r, r, g.dir
+	cmd.Env = append(slices.Clone(g.env), "POLYLOG_SOURCE_PASSWORD="+sourcePassword)
+	must(g.t, cmd.Start())
+	go func() {
+		cmd.Wait() //nolint:errcheck // the status tells
+		r.status <- cmd.ProcessState.ExitCode()
+	}()
+	return r
+}
+
+func (g *guide) run(words ...string) {
+	g.t.Helper()
+	g.start().ends(g.t, 0, words...)
+}
+
+func TestRealKafkaMovesInAndBackByTheGuide(t *testing.T) {
+	peer, b := startPeer(t, harness.LaunchKafka), harness.Start(t, harness.Options{Env: []string{"POLYLOG_GROUP_INITIAL_DELAY=0s"}})
+	classpath, err := harness.KafkaClasspath()
+	must(t, err)
+	g := openGuide(t, b, "from-kafka.md", "old-1:9092", peer.Address, "old-2:9092", peer.Address, "polylog:9092", b.Kafka,
+		"kafka-consumer-groups.sh", "java -cp '"+classpath+"' org.apache.kafka.tools.consumer.group.ConsumerGroupCommand")
+	there, here, seen := newKafkaSide(t, peer.Address), newKafkaSide(t, b.Kafka), map[[2]int64]int{}
+	there.create("orders", 1)
+	produce(t, there.client(), importedRecords("orders", 0, 1000)...)
+	there.readAsGroup("billing", "orders", 700, seen)
+
+	g.run("orders 1 1,000 created")
+	follower, mayMove := g.start(), g.block()
+	produce(t, there.client(), importedRecords("orders", 0, 500)...)
+	await(t, "the group's offsets", func() error { return follower.says(mayMove...) })
+	here.readAsGroup("billing", "orders", 500, seen)
+	follower.cancel()
+	follower.ends(t, 0)
+	g.run("orders 1 1,500 1,500", "finished")
+
+	g.run("orders 0 1200 1500")
+	g.run("billing orders 0 1200")
+	if there.readAsGroup("billing", "orders", 300, seen); len(seen) != 1500 {
+		t.Errorf("the group has read %d of 1500 records, and others twice", len(seen))
+	}
+	produce(t, here.client(), importedRecords("orders", 0, 10)...)
+	startMirrorMaker(t, "polylog", g.block()...)
+	must(t, harness.Await(4*patience, "the mirrored topic", func() error {
+		ends, err := there.ListEndOffsets(t.Context())
+		if end, _ := ends.Lookup("polylog.orders", 0); end.Offset < 1510 {
+			return errors.Join(err, fmt.Errorf("it ends at %d", end.Offset))
+		}
+		return nil
+	}))
+	if !slices.Equal(there.read("polylog.orders", 1510), here.read("orders", 1510)) {
+		t.Error("other records have come back")
+	}
+}
+
+func TestRealRabbitMQMovesInAndBackByTheGuide(t *testing.T) {
+	there, peer := startRabbitMQ(t)
+	b := harness.Start(t, harness.Options{})
+	here, ch := rabbitSide{t, b.AMQP, b.HTTP}, there.furnish(map[string]amqp.Table{"jobs": nil})
+	g := openGuide(t, b, "from-rabbitmq.md", "admin@old:15672", "mover@"+there.http,
+		"user:password@polylog:5672", "mover:"+sourcePassword+"@"+b.AMQP, "%2F", "shop")
+	g.env = peer.Environ()
+	must(t, publishNumbered(ch, "jobs", 0, 100))
+
+	g.run("shop jobs 100 moved")
+	follower := g.start()
+	await(t, "the definitions", func() error { return follower.says("definitions imported") })
+	must(t, publishNumbered(ch, "jobs", 100, 200))
+	here.wantNumbered("jobs", 0, 200, nil)
+	follower.cancel()
+	follower.ends(t, 0)
+	must(t, publishNumbered(ch, "jobs", 200, 210))
+	g.run("shop jobs 10 0 10 0 10")
+	must(t, publishNumbered(here.channel(), "jobs", 210, 220))
+	declare(t, here.channel(), "newer", nil)
+
+	g.run()
+	g.run()
+	await(t, "the queue that is newer than the move", func() error {
+		_, err := there.channel().QueueDeclarePassive("newer", true, false, false, false, nil)
+		return err
+	})
+	g.run()
+	g.start().awaitSuccess(t)
+	deliveries, err := ch.Consume("jobs", "", true, false, false, false, nil)
+	must(t, err)
+	for i := 200; i < 220; i++ {
+		if d := next(t, deliveries); string(d.Body) != fmt.Sprint(i) || d.Headers["n"] != int32(i) || d.RoutingKey != "jobs" {
+			t.Fatalf("message %d has come back as %+v", i, d)
+		}
+	}
+	// The shovel is among the definitions now, with a password in its address.
+	importSays(t, b, "rabbitmq http://mover:"+sourcePassword+"@"+there.http+" -dry-run", 0, `the shovel "back"`)
+}
+
+// awaitSuccess is ends for a command of another's, which may show a password.
+func (r *importRun) awaitSuccess(t *testing.T) {
+	if status := <-r.status; status != 0 {
+		t.Fatalf("%s ends with %d:\n%s", r.line, status, &r.out)
+	}
+}
+
+func addToMosquitto(t *testing.T, peer *harness.Peer, lines ...string) {
+	name := filepath.Join(peer.Dir, "mosquitto.conf")
+	text, err := os.ReadFile(name)
+	must(t, errors.Join(err, os.WriteFile(name, append(text, strings.Join(lines, "\n")+"\n"...), 0o600)))
+}
+
+func TestRealMosquittoMovesInAndBackByTheGuide(t *testing.T) {
+	peer, b, etc := startPeer(t, harness.LaunchMosquitto), harness.Start(t, harness.Options{}), t.TempDir()
+	g := openGuide(t, b, "from-mosquitto.md", "old:1883", peer.Address, "polylog:1883", b.MQTT, "/etc/mosquitto", etc,
+		"/var/lib/mosquitto", etc, "username admin", "username guest", "password secret", "password guest")
+	acl := filepath.Join(etc, "acl")
+	must(t, errors.Join(os.WriteFile(filepath.Join(etc, "passwd"), []byte(mosquittoPasswords), 0o600),
+		os.WriteFile(acl, []byte("topic readwrite #\npattern readwrite dev/%u/#\n"), 0o600)))
+	there := dialPaho(t, &harness.Broker{MQTT: peer.Address}, "nothing")
+	for i := range 30_000 {
+		there.publish(&paho.Publish{Topic: fmt.Sprint("fleet/", i%100, "/", i), Payload: make([]byte, 2000), QoS: byte(i % 2), Retain: true})
+	}
+	g.start().ends(t, 1, "the import is incomplete", "max_queued_messages 0")
+
+	addToMosquitto(t, peer, g.block()...)
+	must(t, syscall.Kill(peer.Pid(), syscall.SIGHUP))
+	await(t, "Mosquitto's database", func() error {
+		_, err := os.Stat(filepath.Join(etc, "mosquitto.db"))
+		return errors.Join(err, syscall.Kill(peer.Pid(), syscall.SIGUSR1))
+	})
+	must(t, peer.Restart())
+	g.run("retained messages 30,000 30,000 rules 2 2 users 2 2")
+
+	dialPaho(t, b, "nothing").publish(&paho.Publish{Topic: "dev/pump/rpm", Payload: []byte("900"), QoS: 1, Retain: true})
+	g.run()
+	addToMosquitto(t, peer, append([]string{"acl_file " + acl}, g.block()...)...)
+	must(t, peer.Restart())
+	await(t, "the bridged message", func() error {
+		run := startImport(t, b, "mosquitto "+peer.Address+" -dry-run -filter dev/pump/rpm")
+		<-run.status
+		return run.says("retained messages 1 0")
+	})
+}
