@@ -131,38 +131,22 @@ func TestConfirmsWithoutAMajorityAreNegative(t *testing.T) {
 	if err := ch.Confirm(false); err != nil {
 		t.Fatal(err)
 	}
-	publish := func(body string) *client.DeferredConfirmation {
-		t.Helper()
-		c, err := ch.PublishWithDeferredConfirm("", "q", false, false, client.Publishing{Body: []byte(body)})
-		if err != nil {
-			t.Fatal(err)
-		}
-		return c
-	}
-	answer := func(c *client.DeferredConfirmation, want bool) {
-		t.Helper()
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
-		defer cancel()
-		if got, err := c.WaitContext(ctx); err != nil || got != want {
-			t.Fatalf("confirmed %v, %v; want %v", got, err, want)
-		}
-	}
-	answer(publish("before"), true)
+	expectConfirm(t, publishDeferred(t, ch, "before"), true)
 	order.Cut()
-	answer(publish("during"), false)
-	answer(publish("still"), false)
+	expectConfirm(t, publishDeferred(t, ch, "during"), false)
+	expectConfirm(t, publishDeferred(t, ch, "still"), false)
 	order.Mend()
-	answer(publish("after"), true)
+	expectConfirm(t, publishDeferred(t, ch, "after"), true)
 	nodes[0].ready("q", 2)
 	// One that is on its way has an outcome that nobody knows.
 	n := order.Len()
 	order.Hold()
-	c := publish("underway")
+	c := publishDeferred(t, ch, "underway")
 	until(t, "it is on its way", func() bool { return order.Len() > n })
 	order.Cut()
-	answer(c, false)
+	expectConfirm(t, c, false)
 	order.Mend()
-	answer(publish("last"), true)
+	expectConfirm(t, publishDeferred(t, ch, "last"), true)
 	nodes[0].ready("q", 4)
 }
 

@@ -31,6 +31,8 @@ type publisher struct {
 	stuck    error // why what is being committed waits for a majority of the cluster
 	err      error
 	done     chan struct{}
+	refill   refill
+	hurried  int // goroutines in awaitIdle
 
 	storing    *budget.Account // of the messages in both gatherings
 	keeping    *budget.Account // of their buffers
@@ -105,7 +107,7 @@ func (p *publisher) add(m *publication, to *exchange.Route) error {
 		p.filling = p.newGathering(1)
 	}
 	for p.err == nil && p.filling.isFull(to, p.storing.Window(p.c.s.limits.PublishBytes)) {
-		p.idle.Wait()
+		p.awaitIdle()
 	}
 	if p.err != nil {
 		return p.err
@@ -144,6 +146,7 @@ func (p *publisher) add(m *publication, to *exchange.Route) error {
 		}
 		p.work.Signal()
 	}
+	p.noteAdded()
 	return nil
 }
 
@@ -193,7 +196,14 @@ func (p *publisher) run() {
 		if len(dues) > 0 {
 			wait = logstore.Durable
 		}
+		began := time.Now()
 		err := p.store(g, wait)
+		refills, unconfirmed := err == nil && len(dues) > 0 && p.c.s.refillPatience != nil, g.count
+		if refills { // before the client can answer the confirms
+			p.mu.Lock()
+			refills, unconfirmed = p.committing < refillBytes, unconfirmed+p.filling.count
+			p.mu.Unlock()
+		}
 		p.c.s.counts.unroutable.Add(g.unroutable)
 		p.c.confirm(g.overflow.split(dues), err == nil)
 		if isOutOfTouch(err) && !p.c.isGone() {
@@ -212,6 +222,9 @@ func (p *publisher) run() {
 		}
 		if err != nil {
 			p.err = err
+		}
+		if refills {
+			p.awaitWindow(unconfirmed, p.c.s.refillPatience(time.Since(began)))
 		}
 	}
 	p.mu.Unlock()
@@ -329,7 +342,7 @@ func (p *publisher) flush() error {
 			defer p.mu.Unlock()
 			return p.stuck
 		}
-		p.idle.Wait()
+		p.awaitIdle()
 	}
 	err, relaxed := p.err, p.relaxed
 	p.relaxed = false

@@ -22,6 +22,8 @@ type Server struct {
 	roster *stream.Roster[*connection]
 
 	gatherAcksFor time.Duration // 0 on a single node
+	// refillPatience says how long a publisher waits after a commit that took so long; nil: never.
+	refillPatience func(commit time.Duration) time.Duration
 }
 
 // New returns a server. The error says which option cannot be used.
@@ -40,7 +42,7 @@ func New(o Options) (*Server, error) {
 	o.Logf = o.log.Infof
 	s := &Server{o: o, limits: limits, roster: stream.NewRoster[*connection]()}
 	if o.Store.IsFollowing() {
-		s.gatherAcksFor = gatherAcksFor
+		s.gatherAcksFor, s.refillPatience = gatherAcksFor, refillPatience
 	}
 	return s, nil
 }

@@ -1,0 +1,95 @@
+package amqp
+
+import "time"
+
+// A publisher that limits its unconfirmed messages sends more as soon as it gets confirms. If the
+// next commit began at once, it would miss those messages. The publisher's window would stay split
+// over two commits, and each message would wait for both. So a node of a cluster waits until the
+// window is full again (docs/decisions/0105-commits-wait-for-the-window.md).
+
+const (
+	// refillMax bounds the wait.
+	refillMax = 5 * time.Millisecond
+	// refillBytes is the memory of a gathering with about 256 KiB of messages. A larger commit costs
+	// more for its bytes than for its round trip.
+	refillBytes = 1 << 20
+	// missesMax bounds the back-off: a publisher that does not wait for confirms pays one wait in 128.
+	missesMax = 8
+)
+
+// refillPatience gives the client half as long as a commit took. A whole commit would gain nothing.
+func refillPatience(commit time.Duration) time.Duration { return min(commit/2, refillMax) }
+
+// refill is what a connection has learned of its client's window. The publisher's lock guards it.
+type refill struct {
+	awaited     int // messages that end the current wait; 0: there is none
+	unconfirmed int // messages, when the last commit ended
+	misses      int // waits that held messages back in vain, less those that succeeded
+	skips       int // commits until the next wait
+}
+
+// window notes how many messages are unconfirmed at the end of a commit. It returns how many the
+// next commit should wait for, or 0.
+func (l *refill) window(unconfirmed int) int {
+	most := max(unconfirmed, l.unconfirmed) // a client may wait for all confirms before it goes on
+	l.unconfirmed = unconfirmed
+	if l.skips > 0 {
+		l.skips--
+		return 0
+	}
+	return most
+}
+
+// learn notes whether the window was filled in time.
+func (l *refill) learn(filled bool) {
+	if filled {
+		l.misses = max(l.misses-1, 0)
+		return
+	}
+	l.misses = min(l.misses+1, missesMax)
+	l.skips = 1<<(l.misses-1) - 1
+}
+
+// awaitWindow waits for the messages that the client sends in answer to confirms. The lock is held,
+// and is released meanwhile.
+func (p *publisher) awaitWindow(unconfirmed int, patience time.Duration) {
+	l := &p.refill
+	window := l.window(unconfirmed)
+	if window <= max(p.filling.count, 1) || p.hurried > 0 || p.stopping || p.filling.held() >= refillBytes {
+		return
+	}
+	late := false
+	timer := time.AfterFunc(patience, func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		late = true
+		p.work.Signal()
+	})
+	defer timer.Stop()
+	for l.awaited = window; l.awaited > 0 && !late && !p.stopping; {
+		p.work.Wait()
+	}
+	l.awaited = 0
+	if p.filling.count > 0 {
+		l.learn(!late)
+	}
+}
+
+// noteAdded ends the wait if the window is full. The lock is held.
+func (p *publisher) noteAdded() {
+	if a := p.refill.awaited; a > 0 && (p.filling.count >= a || p.filling.held() >= refillBytes) {
+		p.refill.awaited = 0
+		p.work.Signal()
+	}
+}
+
+// awaitIdle waits for the goroutine, which then waits for no more messages. The lock is held.
+func (p *publisher) awaitIdle() {
+	p.hurried++
+	if p.refill.awaited > 0 {
+		p.refill.awaited = 0
+		p.work.Signal()
+	}
+	p.idle.Wait()
+	p.hurried--
+}
