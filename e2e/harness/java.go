@@ -3,7 +3,6 @@ package harness
 import (
 	"errors"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 )
@@ -11,13 +10,9 @@ import (
 // LaunchKafkaProgram starts a main class of Apache Kafka's, such as a Connect worker, whose argument
 // is a file with the properties. It does not wait for the program to be ready.
 func LaunchKafkaProgram(class string, properties ...string) (*Peer, error) {
-	classpath, err := KafkaClasspath()
+	java, classpath, err := findKafka()
 	if err != nil {
 		return nil, err
-	}
-	java, err := exec.LookPath("java")
-	if err != nil {
-		return nil, &NotInstalledError{"Kafka", "java"}
 	}
 	temp, err := os.MkdirTemp("", "polylog-java-")
 	if err != nil {

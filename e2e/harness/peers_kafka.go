@@ -32,6 +32,17 @@ func KafkaClasspath() (string, error) {
 	return filepath.Join(dir, "*"), nil
 }
 
+// findKafka returns the program and the class path that run Kafka's classes.
+func findKafka() (java, classpath string, err error) {
+	if classpath, err = KafkaClasspath(); err != nil {
+		return "", "", err
+	}
+	if java, err = exec.LookPath("java"); err != nil {
+		return "", "", &NotInstalledError{"Kafka", "java"}
+	}
+	return java, classpath, nil
+}
+
 // LaunchKafka starts an Apache Kafka of one node (KRaft, broker and controller in one) on a free port, and waits until it serves. config lines are added to its
 // server.properties. With lines that begin with "ssl." it also listens at TLSAddress.
 func LaunchKafka(config ...string) (*Peer, error) {
@@ -51,13 +62,9 @@ func LaunchKafkaCluster(nodes int, config ...string) (*PeerCluster, error) {
 }
 
 func launchKafkas(nodes int, heap string, config []string) (*PeerCluster, error) {
-	classpath, err := KafkaClasspath()
+	java, classpath, err := findKafka()
 	if err != nil {
 		return nil, err
-	}
-	java, err := exec.LookPath("java")
-	if err != nil {
-		return nil, &NotInstalledError{"Kafka", "java"}
 	}
 	temp, err := os.MkdirTemp("", "polylog-kafka-")
 	if err != nil {
