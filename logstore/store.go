@@ -171,6 +171,13 @@ func (s *Store) Hash() (seq, hash uint64) {
 	return st.seq, st.hash()
 }
 
+// LastSeq returns the number of the last transaction that this store has applied.
+func (s *Store) LastSeq() uint64 {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.st.seq
+}
+
 // DurableSeq returns the number of the last transaction that is known to be on the disk, with all before it.
 func (s *Store) DurableSeq() uint64 { return s.durableSeq.Load() }
 

@@ -19,7 +19,7 @@ type durability struct {
 
 // waiter is a request that waits.
 type waiter struct {
-	seq    uint64 // of the transaction that it waits for; 0: all that had been ordered
+	seq    uint64 // of the transaction that it waits for
 	round  uint64 // when it came; what an empty transaction of a later round covers includes what it waits for
 	answer func(error)
 }
@@ -43,8 +43,9 @@ func (d *durability) await(seq uint64, answer func(error)) {
 	}
 }
 
-// awaitAll is await for everything that is ordered by now, whoever ordered it.
-func (d *durability) awaitAll(answer func(error)) { d.await(0, answer) }
+// awaitAll is await for everything that is ordered by now, whoever ordered it. The number lets the
+// group that is being gathered answer it; a later round would take one more sync.
+func (d *durability) awaitAll(answer func(error)) { d.await(d.store.LastSeq(), answer) }
 
 func (d *durability) run() {
 	var ready []waiter

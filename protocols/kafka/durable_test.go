@@ -3,6 +3,8 @@ package kafka
 import (
 	"sync"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
@@ -57,6 +59,51 @@ func TestAnswersWaitForTheDisk(t *testing.T) {
 		d.mu.Lock()
 		defer d.mu.Unlock()
 		return d.waiting == 0 && len(d.pending) == 0
+	})
+}
+
+// slowDisk takes a second for each sync of a file that it creates.
+type slowDisk struct{ vfs.FS }
+
+type slowFile struct{ vfs.File }
+
+func (d slowDisk) Create(name string) (vfs.File, error) {
+	f, err := d.FS.Create(name)
+	return slowFile{f}, err
+}
+
+func (f slowFile) Sync() error {
+	time.Sleep(time.Second)
+	return f.File.Sync()
+}
+
+// Requests that come during a sync are all answered by the next one, however many there are.
+func TestNoAnswerWaitsForAThirdSync(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		store, err := logstore.Open(logstore.Options{Dir: "log", FS: slowDisk{vfs.NewMem()}})
+		must(t, err)
+		defer store.Close()
+		write := func(wait logstore.Durability) {
+			_, err := store.Commit(t.Context(), logstore.Txn{Do: []logstore.Op{logstore.Put("key", []byte("value"))}, Wait: wait})
+			must(t, err)
+		}
+		write(logstore.Durable) // the first segment is ready
+		d := &durability{store: store}
+		var answers sync.WaitGroup
+		for range 50 {
+			write(logstore.Relaxed)
+			asked := time.Now()
+			answers.Add(1)
+			d.awaitAll(func(err error) {
+				if waited := time.Since(asked); err != nil || waited > 2*time.Second {
+					t.Errorf("an answer took %v: %v", waited, err)
+				}
+				answers.Done()
+			})
+			time.Sleep(130 * time.Millisecond)
+		}
+		answers.Wait()
 	})
 }
 
