@@ -1,6 +1,8 @@
 package kafka
 
 import (
+	"slices"
+
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/polylog-broker/polylog/viewlayer/access"
@@ -30,6 +32,7 @@ func (c *call) offsetFetch() {
 		}
 		asked = []kmsg.OffsetFetchRequestGroup{g}
 	}
+	asked = withoutRepeatedOffsets(asked)
 	resp.Groups = make([]kmsg.OffsetFetchResponseGroup, len(asked))
 	answer := func(err error) {
 		if err != nil {
@@ -53,6 +56,21 @@ func (c *call) offsetFetch() {
 			return
 		}
 		c.server.durable.awaitAll(answer)
+	})
+}
+
+// withoutRepeatedOffsets removes the repeated questions for a partition, or for all of a group.
+func withoutRepeatedOffsets(asked []kmsg.OffsetFetchRequestGroup) []kmsg.OffsetFetchRequestGroup {
+	whole, parts := named[string]{}, map[string]named[fetchKey]{}
+	return slices.DeleteFunc(asked, func(g kmsg.OffsetFetchRequestGroup) bool {
+		if parts[g.Group] == nil {
+			parts[g.Group] = named[fetchKey]{}
+		}
+		for i := range g.Topics {
+			t := &g.Topics[i]
+			t.Partitions = slices.DeleteFunc(t.Partitions, func(p int32) bool { return parts[g.Group].repeats(fetchKey{t.Topic, t.TopicID, p}) })
+		}
+		return g.Topics == nil && whole.repeats(g.Group)
 	})
 }
 

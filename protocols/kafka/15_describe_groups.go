@@ -17,6 +17,7 @@ const notAsked = -1 << 31
 func (c *call) describeGroups() {
 	req := c.req.(*kmsg.DescribeGroupsRequest)
 	resp := req.ResponseKind().(*kmsg.DescribeGroupsResponse)
+	req.Groups = distinct(req.Groups)
 	resp.Groups = make([]kmsg.DescribeGroupsResponseGroup, len(req.Groups))
 	for i, name := range req.Groups {
 		out := &resp.Groups[i]

@@ -15,7 +15,7 @@ import (
 func (c *call) consumerGroupDescribe() {
 	req := c.req.(*kmsg.ConsumerGroupDescribeRequest)
 	resp := req.ResponseKind().(*kmsg.ConsumerGroupDescribeResponse)
-	for _, name := range req.Groups {
+	for _, name := range distinct(req.Groups) {
 		d, err := c.describeManaged(name, group.Consumer)
 		out := kmsg.ConsumerGroupDescribeResponseGroup{
 			ErrorCode: code(err), ErrorMessage: errorMessage(err), Group: name, State: d.State.String(),

@@ -12,7 +12,7 @@ import (
 func (c *call) shareGroupDescribe() {
 	req := c.req.(*kmsg.ShareGroupDescribeRequest)
 	resp := req.ResponseKind().(*kmsg.ShareGroupDescribeResponse)
-	for _, name := range req.GroupIDs {
+	for _, name := range distinct(req.GroupIDs) {
 		d, err := c.describeManaged(name, group.Share)
 		out := kmsg.NewShareGroupDescribeResponseGroup()
 		out.ErrorCode, out.ErrorMessage, out.GroupID, out.GroupState = code(err), errorMessage(err), name, d.State.String()

@@ -26,12 +26,13 @@ const shareResponseMax = 8 << 20
 // shareFetch is a request on its way to an answer.
 type shareFetch struct {
 	*call
-	req     *kmsg.ShareFetchRequest
-	session *shareSession
-	terms   group.ShareTerms
-	parts   map[topic.ID]map[int32]bool // to fetch from
-	results map[fetchKey]*kmsg.ShareFetchResponseTopicPartition
-	acked   []fetchKey // whose acknowledgements are ordered, and wait for the disk
+	req      *kmsg.ShareFetchRequest
+	session  *shareSession
+	terms    group.ShareTerms
+	parts    map[topic.ID]map[int32]bool // to fetch from
+	results  map[fetchKey]*kmsg.ShareFetchResponseTopicPartition
+	acquired []queue.Acquired
+	acked    []*kmsg.ShareFetchResponseTopicPartition // whose acknowledgements are ordered, and wait for the disk
 }
 
 // shareFetch applies the acknowledgements that the request carries, and then acquires records.
@@ -82,6 +83,9 @@ func (f *shareFetch) begin() (err error) {
 			wanted[fetchKey{id: t.TopicID, partition: p.Partition}] = true
 		}
 	}
+	if len(wanted) > sharePartsMax {
+		return errManyShareParts
+	}
 	for _, t := range req.ForgottenTopicsData {
 		for _, p := range t.Partitions {
 			wanted[fetchKey{id: t.TopicID, partition: p}] = false
@@ -92,7 +96,7 @@ func (f *shareFetch) begin() (err error) {
 	}
 	f.terms = f.server.opts.Groups.ShareTerms(f.conn.namespace, f.session.key.group)
 	if req.ShareSessionEpoch != closingEpoch {
-		f.parts, err = f.server.shares.change(f.session, wanted)
+		f.parts, err = f.server.shares.change(f.session, wanted, f.server.memory)
 	}
 	return err
 }
@@ -114,22 +118,31 @@ func (f *shareFetch) fail(id topic.ID, part int32, err error) {
 }
 
 func (f *shareFetch) acknowledge() {
+	var parts []queue.PartitionAcknowledgements
 	for _, t := range f.req.Topics {
 		for _, p := range t.Partitions {
-			r := f.result(t.TopicID, p.Partition)
-			if len(p.AcknowledgementBatches) == 0 {
+			if f.result(t.TopicID, p.Partition); len(p.AcknowledgementBatches) == 0 {
 				continue
 			}
 			batches := make([]ackBatch, len(p.AcknowledgementBatches))
 			for i, b := range p.AcknowledgementBatches {
 				batches[i] = ackBatch(b)
 			}
-			err := f.call.acknowledge(f.session, t.TopicID, p.Partition, batches, f.req.IsRenewAck, f.terms.Lock)
-			if r.AcknowledgeErrorCode, r.AcknowledgeErrorMessage = shareCode(err), errorMessage(err); err == nil {
-				f.acked = append(f.acked, fetchKey{id: t.TopicID, partition: p.Partition})
-			}
+			parts = append(parts, acknowledgements(t.TopicID, p.Partition, batches, f.req.IsRenewAck))
 		}
 	}
+	f.call.acknowledge(f.session, parts, f.terms.Lock)
+	for _, p := range parts {
+		if p.Err == nil {
+			f.acked = append(f.acked, f.result(p.Topic, p.Partition))
+		} else {
+			failAcknowledgement(f.result(p.Topic, p.Partition), p.Err)
+		}
+	}
+}
+
+func failAcknowledgement(r *kmsg.ShareFetchResponseTopicPartition, err error) {
+	r.AcknowledgeErrorCode, r.AcknowledgeErrorMessage = shareCode(err), errorMessage(err)
 }
 
 // acquire takes records from the session's partitions. A change of the client's rights or a stop of
@@ -139,7 +152,7 @@ func (f *shareFetch) acquire() {
 		f.redirect(successors)
 		return
 	}
-	topics, readable := f.subscribe()
+	readable := f.subscribe()
 	if f.req.MaxRecords <= 0 || f.req.MaxBytes <= 0 {
 		return
 	}
@@ -161,14 +174,15 @@ func (f *shareFetch) acquire() {
 		}
 		cancel()
 	}()
-	for _, a := range f.session.Fetch(ctx, terms) {
+	f.acquired = f.session.Fetch(ctx, terms)
+	for _, a := range f.acquired {
 		if a.Err != nil {
-			f.fail(a.Topic, a.Partition, a.Err)
+			f.fail(a.Topic.ID, a.Partition, a.Err)
 			continue
 		}
-		r := f.result(a.Topic, a.Partition)
+		r := f.result(a.Topic.ID, a.Partition)
 		r.Records, r.ErrorCode, r.ErrorMessage = a.Batches, codeNone, nil // the partition may be new
-		f.noteSent(topics[a.Topic].Topic.Latest(), &a)
+		f.noteSent(&a)
 		for _, g := range a.Ranges {
 			r.AcquiredRecords = append(r.AcquiredRecords, kmsg.ShareFetchResponseTopicPartitionAcquiredRecord{
 				FirstOffset: g.First, LastOffset: g.Last, DeliveryCount: int16(min(g.Deliveries, math.MaxInt16)),
@@ -178,7 +192,8 @@ func (f *shareFetch) acquire() {
 }
 
 // noteSent gives acquired batches their leader epochs, and counts them as fetched.
-func (f *shareFetch) noteSent(t *topic.Topic, a *queue.Acquired) {
+func (f *shareFetch) noteSent(a *queue.Acquired) {
+	t := a.Topic.Latest()
 	history := f.server.opts.Epochs.Of(t.Shards[a.Partition])
 	for b, rest, err := record.ParseTrusted(a.Batches); err == nil; b, rest, err = record.ParseTrusted(rest) {
 		history.Stamp(b)
@@ -190,9 +205,9 @@ func (f *shareFetch) noteSent(t *topic.Topic, a *queue.Acquired) {
 	f.server.figures.fetchedBytes.Add(int64(len(a.Batches)))
 }
 
-// subscribe has the session read the partitions that the client may read. It returns their topics,
-// and whether those are all. The other partitions get their errors.
-func (f *shareFetch) subscribe() (_ map[topic.ID]queue.ShareTopic, all bool) {
+// subscribe has the session read the partitions that the client may read. It reports whether
+// those are all. The other partitions get their errors.
+func (f *shareFetch) subscribe() (all bool) {
 	ctx, cancel := f.commitContext()
 	defer cancel()
 	topics, failed := map[topic.ID]queue.ShareTopic{}, map[topic.ID]error{}
@@ -221,7 +236,7 @@ func (f *shareFetch) subscribe() (_ map[topic.ID]queue.ShareTopic, all bool) {
 			}
 		}
 	}
-	return topics, all
+	return all
 }
 
 // start returns the offsets at which the group begins to read a topic. It implements queue.ShareStart.
@@ -264,9 +279,8 @@ func (f *shareFetch) redirect(to *layout) {
 func (f *shareFetch) answer(lost error) {
 	resp := f.req.ResponseKind().(*kmsg.ShareFetchResponse)
 	resp.AcquisitionLockTimeoutMillis = int32(f.terms.Lock.Milliseconds())
-	for _, key := range f.acked {
-		r := f.results[key]
-		r.AcknowledgeErrorCode, r.AcknowledgeErrorMessage = shareCode(lost), errorMessage(lost)
+	for i := 0; lost != nil && i < len(f.acked); i++ {
+		failAcknowledgement(f.acked[i], lost)
 	}
 	byTopic := map[topic.ID][]kmsg.ShareFetchResponseTopicPartition{}
 	for key, r := range f.results {
@@ -280,4 +294,7 @@ func (f *shareFetch) answer(lost error) {
 		resp.NodeEndpoints = append(resp.NodeEndpoints, kmsg.ShareFetchResponseNodeEndpoint{NodeID: b.ID, Host: b.Host, Port: b.Port, Rack: textOrNull(b.Rack)})
 	}
 	f.respond(resp)
+	for i := range f.acquired {
+		f.acquired[i].Free()
+	}
 }

@@ -26,6 +26,15 @@ func (c *call) shareAcknowledge() {
 		c.respondWith(refusal{codeInvalidShareSessionEpoch, "only ShareFetch opens a share session"})
 		return
 	}
+	var parts []queue.PartitionAcknowledgements
+	for _, t := range req.Topics {
+		for _, p := range t.Partitions {
+			if parts = append(parts, acknowledgements(t.TopicID, p.Partition, p.AcknowledgementBatches, req.IsRenewAck)); len(parts) > sharePartsMax {
+				c.refuseWith(errManyShareParts)
+				return
+			}
+		}
+	}
 	s, err := c.shareSession(text(req.GroupID), text(req.MemberID), req.ShareSessionEpoch)
 	if err != nil {
 		c.refuseWith(err)
@@ -33,12 +42,7 @@ func (c *call) shareAcknowledge() {
 	}
 	lock := c.server.opts.Groups.ShareTerms(c.conn.namespace, s.key.group).Lock
 	resp.AcquisitionLockTimeoutMillis = int32(lock.Milliseconds())
-	var errs []error
-	for _, t := range req.Topics {
-		for _, p := range t.Partitions {
-			errs = append(errs, c.acknowledge(s, t.TopicID, p.Partition, p.AcknowledgementBatches, req.IsRenewAck, lock))
-		}
-	}
+	c.acknowledge(s, parts, lock)
 	if req.ShareSessionEpoch == closingEpoch {
 		c.conn.closeShareSession(s, queue.ChannelClosed)
 	}
@@ -46,12 +50,12 @@ func (c *call) shareAcknowledge() {
 		for _, t := range req.Topics {
 			out := kmsg.ShareAcknowledgeResponseTopic{TopicID: t.TopicID}
 			for _, p := range t.Partitions {
-				err := cmp.Or(errs[0], lost)
+				err := cmp.Or(parts[0].Err, lost)
 				out.Partitions = append(out.Partitions, kmsg.ShareAcknowledgeResponseTopicPartition{
 					Partition: p.Partition, ErrorCode: shareCode(err), ErrorMessage: errorMessage(err),
 					CurrentLeader: kmsg.ShareAcknowledgeResponseTopicPartitionCurrentLeader{LeaderID: -1, LeaderEpoch: -1},
 				})
-				errs = errs[1:]
+				parts = parts[1:]
 			}
 			resp.Topics = append(resp.Topics, out)
 		}
@@ -59,35 +63,50 @@ func (c *call) shareAcknowledge() {
 	})
 }
 
-// acknowledge applies the acknowledgements for one partition.
-func (c *call) acknowledge(s *shareSession, id topic.ID, part int32, batches []ackBatch, mayRenew bool, lock time.Duration) error {
-	t, err := c.conn.sharedTopic(s.key.group, id)
-	if err == nil {
-		_, err = partition(t, part)
+// acknowledge applies the acknowledgements for the partitions that the client may read.
+func (c *call) acknowledge(s *shareSession, parts []queue.PartitionAcknowledgements, lock time.Duration) {
+	seen := named[fetchKey]{}
+	for i := range parts {
+		p := &parts[i]
+		t, err := c.conn.sharedTopic(s.key.group, p.Topic)
+		if err == nil {
+			_, err = partition(t, p.Partition)
+		}
+		if err == nil && seen.repeats(fetchKey{id: p.Topic, partition: p.Partition}) {
+			err = &wishError{codeInvalidRequest, "a request can acknowledge in a partition only once"}
+		}
+		p.Err = cmp.Or(err, p.Err)
 	}
-	if err != nil {
-		return err
-	}
+	ctx, cancel := c.commitContext()
+	defer cancel()
+	s.Acknowledge(ctx, parts, lock)
+}
+
+// acknowledgements reads the acknowledgements for one partition. Invalid ones become its error.
+func acknowledgements(id topic.ID, part int32, batches []ackBatch, mayRenew bool) queue.PartitionAcknowledgements {
+	ranges, err := acknowledgedRanges(batches, mayRenew)
+	return queue.PartitionAcknowledgements{Topic: id, Partition: part, Ranges: ranges, Err: err}
+}
+
+func acknowledgedRanges(batches []ackBatch, mayRenew bool) ([]queue.Acknowledgement, error) {
 	acks := make([]queue.Acknowledgement, len(batches))
 	for i, b := range batches {
 		types := int64(len(b.AcknowledgeTypes))
 		if b.FirstOffset < 0 || b.LastOffset < b.FirstOffset || i > 0 && b.FirstOffset <= batches[i-1].LastOffset {
-			return &wishError{codeInvalidRequest, "the ranges of acknowledgements must ascend, and must not overlap"}
+			return nil, &wishError{codeInvalidRequest, "the ranges of acknowledgements must ascend, and must not overlap"}
 		}
 		if types != 1 && types-1 != b.LastOffset-b.FirstOffset {
-			return &wishError{codeInvalidRequest, "a range of acknowledgements must have one type, or one for each offset"}
+			return nil, &wishError{codeInvalidRequest, "a range of acknowledgements must have one type, or one for each offset"}
 		}
 		acks[i] = queue.Acknowledgement{First: b.FirstOffset, Last: b.LastOffset, Verdicts: make([]queue.Verdict, types)}
 		for j, kind := range b.AcknowledgeTypes {
 			if kind < 0 || int(kind) >= len(verdicts) || verdicts[kind] == queue.Renew && !mayRenew {
-				return &wishError{codeInvalidRequest, "the type of an acknowledgement must be 0 to 3, or 4 in a request that renews"}
+				return nil, &wishError{codeInvalidRequest, "the type of an acknowledgement must be 0 to 3, or 4 in a request that renews"}
 			}
 			acks[i].Verdicts[j] = verdicts[kind]
 		}
 	}
-	ctx, cancel := c.commitContext()
-	defer cancel()
-	return s.Acknowledge(ctx, id, part, acks, lock)
+	return acks, nil
 }
 
 // shareCode is code for a partition of a share session. Clients end on a code that they do not expect

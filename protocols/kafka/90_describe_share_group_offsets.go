@@ -1,6 +1,9 @@
 package kafka
 
 import (
+	"cmp"
+	"context"
+
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/polylog-broker/polylog/viewlayer/access"
@@ -15,14 +18,15 @@ func (c *call) describeShareGroupOffsets() {
 	req := c.req.(*kmsg.DescribeShareGroupOffsetsRequest)
 	resp := req.ResponseKind().(*kmsg.DescribeShareGroupOffsetsResponse)
 	c.conn.work.Go(func() {
-		seen := map[string]bool{}
+		ctx, cancel := c.commitContext()
+		defer cancel()
+		behind, seen := c.server.catchUp(ctx), named[string]{}
 		for _, g := range req.Groups {
-			if seen[g.GroupID] {
-				continue // a short request would have a long answer
+			if seen.repeats(g.GroupID) {
+				continue
 			}
-			seen[g.GroupID] = true
 			out := kmsg.DescribeShareGroupOffsetsResponseGroup{GroupID: g.GroupID}
-			positions, err := c.sharePositions(g.GroupID)
+			positions, err := c.sharePositions(ctx, g.GroupID, behind)
 			if out.ErrorCode, out.ErrorMessage = c.coordinatorCode(err, 0), errorMessage(err); err == nil {
 				out.Topics = c.describePositions(g.Topics, positions)
 			}
@@ -32,14 +36,10 @@ func (c *call) describeShareGroupOffsets() {
 	})
 }
 
-// sharePositions returns none for a name that is no share group's.
-func (c *call) sharePositions(name string) (map[topic.ID][]queue.SharePosition, error) {
-	if err := c.conn.allowShareGroup(access.Describe, name); err != nil {
-		return nil, err
-	}
-	ctx, cancel := c.commitContext()
-	defer cancel()
-	if err := c.server.catchUp(ctx); err != nil {
+// sharePositions returns none for a name that is no share group's. behind says why this node could
+// not catch up with the others.
+func (c *call) sharePositions(ctx context.Context, name string, behind error) (map[topic.ID][]queue.SharePosition, error) {
+	if err := cmp.Or(c.conn.allowShareGroup(access.Describe, name), behind); err != nil {
 		return nil, err
 	}
 	if _, err := c.server.opts.Groups.IsShareGroup(c.conn.namespace, name); code(err) == codeGroupIDNotFound {

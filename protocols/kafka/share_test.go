@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -102,15 +103,20 @@ func (s *sharer) gets(records int32, want string) {
 	}
 }
 
+func (s *sharer) acknowledge(renews bool, parts ...kmsg.ShareAcknowledgeRequestTopicPartition) []kmsg.ShareAcknowledgeResponseTopicPartition {
+	s.epoch++
+	return s.ask(&kmsg.ShareAcknowledgeRequest{
+		Version: 2, GroupID: &s.group, MemberID: &s.id, ShareSessionEpoch: s.epoch - 1, IsRenewAck: renews,
+		Topics: []kmsg.ShareAcknowledgeRequestTopic{{TopicID: s.topic.ID, Partitions: parts}},
+	}).(*kmsg.ShareAcknowledgeResponse).Topics[0].Partitions
+}
+
 func (s *sharer) acks(want int16, first, last int64, types ...int8) {
 	s.t.Helper()
 	batches := []ackBatch{{FirstOffset: first, LastOffset: last, AcknowledgeTypes: types}}
-	resp := s.ask(&kmsg.ShareAcknowledgeRequest{
-		Version: 2, GroupID: &s.group, MemberID: &s.id, ShareSessionEpoch: s.epoch, IsRenewAck: types[0] == renew,
-		Topics: []kmsg.ShareAcknowledgeRequestTopic{{TopicID: s.topic.ID, Partitions: []kmsg.ShareAcknowledgeRequestTopicPartition{{Partition: s.partition, AcknowledgementBatches: batches}}}},
-	}).(*kmsg.ShareAcknowledgeResponse)
-	if s.epoch++; resp.Topics[0].Partitions[0].ErrorCode != want {
-		s.t.Fatalf("acknowledging %d to %d: %+v, want error %d", first, last, resp.Topics[0].Partitions[0], want)
+	got := s.acknowledge(types[0] == renew, kmsg.ShareAcknowledgeRequestTopicPartition{Partition: s.partition, AcknowledgementBatches: batches})[0]
+	if got.ErrorCode != want {
+		s.t.Fatalf("acknowledging %d to %d: %+v, want error %d", first, last, got, want)
 	}
 }
 
@@ -218,6 +224,103 @@ func TestShareSessions(t *testing.T) {
 		first.gets(1, "error 69")
 		if code := r.beat(joining("g", "jobs")).ErrorCode; code != codeGroupIDNotFound || commitAt5(r, tp, "g") != codeGroupIDNotFound {
 			t.Errorf("a consumer joins a share group with error %d", code)
+		}
+	})
+}
+
+// A session's requests may come by several connections, so a fetch that waits can get records of a
+// topic that it has not named.
+func TestAWaitingShareFetchGetsATopicThatWasAddedMeanwhile(t *testing.T) {
+	withShares(t, nil, func(t *testing.T, b *broker) {
+		jobs, added := b.topic("jobs", nil), b.topic("added", nil)
+		first := b.dial().sharer("g", jobs)
+		waiting := first.request(9)
+		waiting.MaxWaitMillis = 60_000
+		correlation := first.send(waiting)
+		synctest.Wait()
+		second := *first
+		second.rawConn, second.topic = b.dial(), added
+		second.gets(0, "")
+		second.mustProduce(added, "a")
+		resp := first.receive(waiting, correlation).(*kmsg.ShareFetchResponse)
+		resp.Topics = slices.DeleteFunc(resp.Topics, func(t kmsg.ShareFetchResponseTopic) bool { return t.TopicID != added.ID })
+		if got := first.told(resp); got != "a1" {
+			t.Errorf("got %q", got)
+		}
+	})
+}
+
+func TestShareSessionsAreBounded(t *testing.T) {
+	withShares(t, nil, func(t *testing.T, b *broker) {
+		tp := b.topic("jobs", nil)
+		s := b.dial().sharer("g", tp)
+		withPartitions := func(n int) string {
+			req := s.request(9)
+			for part := 1; part < n; part++ {
+				req.Topics[0].Partitions = append(req.Topics[0].Partitions, kmsg.ShareFetchRequestTopicPartition{Partition: int32(part)})
+			}
+			return s.told(s.ask(req))
+		}
+		s.gets(9, "")
+		b.opts.Store.Memory().Measure(1<<20, 1<<20) // the state is at its limit
+		if few, many := withPartitions(sharePartsFree), withPartitions(sharePartsFree+1); few != "error 3" || many != "error 133" {
+			t.Errorf("without memory a few partitions get %q, and many %q", few, many)
+		}
+		s.epoch = closingEpoch
+		if got := withPartitions(sharePartsMax + 1); got != "error 42" {
+			t.Errorf("too many partitions get %q", got)
+		}
+		for s.epoch = openingEpoch; len(s.id) < len(rand.Text())+shareSessionsMax; s.epoch = openingEpoch {
+			s.gets(0, "")
+			s.id += "x"
+		}
+		s.gets(0, "error 133")
+		s.conn.Close()
+		synctest.Wait()
+		if sessions, consumers := len(b.server.shares.byKey), b.opts.Store.Count("u/"); sessions+consumers > 0 {
+			t.Errorf("%d sessions and %d consumers outlive their connection", sessions, consumers)
+		}
+	})
+}
+
+func TestEachPartitionIsAcknowledgedByItself(t *testing.T) {
+	withShares(t, nil, func(t *testing.T, b *broker) {
+		tp, r := b.topic("jobs", func(s *topic.Spec) { s.Partitions = 2 }), b.dial()
+		s := b.dial().sharer("g", tp)
+		s.gets(9, "")
+		r.mustProduce(tp, "a", "b", "c")
+		s.gets(9, "a1 b1 c1")
+		s.acks(codeNone, 1, 1, release)
+		s.acks(codeInvalidRecordState, 0, 2, accept)
+		s.gets(9, "b2")
+		all := []ackBatch{{LastOffset: 2, AcknowledgeTypes: []int8{accept, accept, release}}}
+		parts := []kmsg.ShareAcknowledgeRequestTopicPartition{
+			{Partition: 1, AcknowledgementBatches: all}, {AcknowledgementBatches: all}, {AcknowledgementBatches: all}, {Partition: 2},
+		}
+		var codes []int16
+		for _, p := range s.acknowledge(false, parts...) {
+			codes = append(codes, p.ErrorCode)
+		}
+		if !slices.Equal(codes, []int16{codeInvalidRecordState, codeNone, codeInvalidRequest, codeUnknownTopicOrPartition}) {
+			t.Errorf("the errors are %v", codes)
+		}
+		s.gets(9, "c2")
+	})
+}
+
+func TestAGroupThatIsNamedTwiceIsAnsweredOnce(t *testing.T) {
+	withShares(t, nil, func(t *testing.T, b *broker) {
+		r, twice := b.dial(), []string{"g", "g"}
+		some := []kmsg.OffsetFetchRequestGroupTopic{{Topic: "jobs", Partitions: []int32{0, 0}}}
+		offsets := r.ask(&kmsg.OffsetFetchRequest{Version: 8, Groups: []kmsg.OffsetFetchRequestGroup{{Group: "h", Topics: some}, {Group: "g"}, {Group: "g"}}}).(*kmsg.OffsetFetchResponse)
+		answers := []int{
+			len(r.ask(&kmsg.DescribeGroupsRequest{Groups: twice}).(*kmsg.DescribeGroupsResponse).Groups),
+			len(r.ask(&kmsg.ConsumerGroupDescribeRequest{Groups: twice}).(*kmsg.ConsumerGroupDescribeResponse).Groups),
+			len(r.ask(&kmsg.ShareGroupDescribeRequest{Version: 1, GroupIDs: twice}).(*kmsg.ShareGroupDescribeResponse).Groups),
+			len(offsets.Groups[0].Topics[0].Partitions), len(offsets.Groups[1:]),
+		}
+		if !slices.Equal(answers, []int{1, 1, 1, 1, 1}) {
+			t.Errorf("the numbers of answers are %v", answers)
 		}
 	})
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -23,8 +24,12 @@ const (
 
 	shareSessionsMax = 64 // of a connection; clients have one
 	sharePartsMax    = 100_000
+	sharePartsFree   = 32  // a session gets so many when memory is full too, so that workers can go on
+	sharePartBytes   = 256 // about the memory of a session's partition
 	memberIDMax      = 256
 )
+
+var errManyShareParts = &wishError{codeInvalidRequest, fmt.Sprintf("a share session may have %d partitions", sharePartsMax)}
 
 // onShareGroup needs a right on the group that the request names in its field GroupID.
 func onShareGroup(right access.Right) need {
@@ -157,17 +162,23 @@ func (c *connection) closeShareSession(s *shareSession, why queue.Why) {
 }
 
 // change adds partitions to a session and removes others, and returns those that it has then.
-func (all *shareSessions) change(s *shareSession, wanted map[fetchKey]bool) (map[topic.ID]map[int32]bool, error) {
+func (all *shareSessions) change(s *shareSession, wanted map[fetchKey]bool, memory *budget.Budget) (map[topic.ID]map[int32]bool, error) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	same := true
+	added, removed := 0, 0
 	for key, in := range wanted {
-		same = same && s.parts[key.id][key.partition] == in
+		if had := s.parts[key.id][key.partition]; in && !had {
+			added++
+		} else if had && !in {
+			removed++
+		}
 	}
-	if same {
+	if added+removed == 0 {
 		return s.parts, nil
 	}
+	size := added - removed
 	for id, parts := range s.parts {
+		size += len(parts)
 		for part := range parts {
 			key := fetchKey{id: id, partition: part}
 			if _, named := wanted[key]; !named {
@@ -175,8 +186,14 @@ func (all *shareSessions) change(s *shareSession, wanted map[fetchKey]bool) (map
 			}
 		}
 	}
-	if len(wanted) > sharePartsMax {
-		return nil, &wishError{codeInvalidRequest, fmt.Sprintf("a share session may have %d partitions", sharePartsMax)}
+	if size > sharePartsMax {
+		return nil, errManyShareParts
+	}
+	// The partitions need not exist, so nothing else bounds the memory of many sessions.
+	if added > removed && size > sharePartsFree {
+		if err := memory.AdmitState(sharePartBytes * (added - removed)); err != nil {
+			return nil, &wishError{codeShareSessionLimitReached, err.Error()}
+		}
 	}
 	s.parts = map[topic.ID]map[int32]bool{}
 	for key, in := range wanted {

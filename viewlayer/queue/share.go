@@ -103,7 +103,11 @@ func (v *View) isDeletedShare(t *topic.Topic) bool {
 	if !isShare(t) {
 		return false
 	}
-	_, err := v.findID(t.ID)
+	if id, _ := v.store.Get(t.Owner); !slices.Equal(id, t.ID[:]) {
+		return true
+	}
+	source, _ := parseShareKey(t.Owner)
+	_, err := v.topics.FindID(source)
 	return errors.As(err, new(*topic.UnknownIDError))
 }
 

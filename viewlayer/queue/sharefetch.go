@@ -25,11 +25,21 @@ type ShareFetch struct {
 
 // Acquired are messages of one partition that a fetch has acquired.
 type Acquired struct {
-	Topic     topic.ID
+	Topic     *topic.Topic
 	Partition int32
 	Batches   []byte          // record batches with exactly these messages, at their offsets
 	Ranges    []AcquiredRange // ascending
 	Err       error           // the messages are locked, but could not be encoded
+
+	encoder *batchEncoder // has the memory of Batches
+}
+
+// Free lets another fetch use the memory of Batches. A caller need not call it.
+func (a *Acquired) Free() {
+	if e := a.encoder; e != nil && e.builder.Cap()+cap(e.batches) <= 4*readBytes {
+		batchEncoders.Put(e)
+	}
+	a.Batches, a.encoder = nil, nil
 }
 
 // AcquiredRange are consecutive offsets with the same delivery count, which is 1 at first.
@@ -197,19 +207,14 @@ func (k *shareSink) Deliver(ds []Delivery) int {
 	if f.over || s.closed {
 		return 0
 	}
-	a := Acquired{Topic: k.Topic.ID, Partition: ds[0].Partition}
-	ds, a.Batches, a.Err = encodeBatches(ds, f.Bytes, k.Topic.LogAppendTime())
-	p, until := sharePartition{a.Topic, a.Partition}, s.v.now().Add(f.Lock).UnixMilli()
-	if s.locks[p] == nil {
-		s.locks[p] = map[int64]lock{}
-	}
-	locks := s.locks[p]
-	s.locked, s.earliest = s.locked-len(locks), min(s.earliest, until)
+	a := Acquired{Topic: k.Topic, Partition: ds[0].Partition, encoder: batchEncoders.Get().(*batchEncoder)}
+	ds, a.Batches, a.Err = a.encoder.encode(ds, f.Bytes, k.Topic.LogAppendTime())
+	p, until := sharePartition{k.Topic.ID, a.Partition}, s.v.now().Add(f.Lock).UnixMilli()
+	s.setLocks(p, s.locks[p].with(ds, until))
+	s.earliest = min(s.earliest, until)
 	for i := range ds {
-		locks[ds[i].Offset] = lock{ds[i].Lease, until}
 		a.Ranges = appendAcquired(a.Ranges, &ds[i])
 	}
-	s.locked += len(locks)
 	f.acquired, f.served[p] = append(f.acquired, a), true
 	f.Records, f.Bytes, k.recordSize = f.Records-len(ds), f.Bytes-len(a.Batches), len(a.Batches)/len(ds)
 	// A further take from a queue with priorities would be of a lower one.
@@ -229,12 +234,18 @@ func appendAcquired(ranges []AcquiredRange, d *Delivery) []AcquiredRange {
 	return append(ranges, AcquiredRange{d.Offset, d.Offset, deliveries})
 }
 
-var builders = sync.Pool{New: func() any { return record.NewBuilder() }}
+// batchEncoder turns deliveries into record batches.
+type batchEncoder struct {
+	builder *record.Builder
+	batches []byte
+}
 
-// encodeBatches encodes messages until they have more than so many bytes, and returns which. With
+var batchEncoders = sync.Pool{New: func() any { return &batchEncoder{builder: record.NewBuilder()} }}
+
+// encode encodes messages until they have more than so many bytes, and returns which. With
 // appendTime each batch has one timestamp, because clients then give it to all its records.
-func encodeBatches(ds []Delivery, bytes int, appendTime bool) (encoded []Delivery, batches []byte, err error) {
-	b := builders.Get().(*record.Builder)
+func (e *batchEncoder) encode(ds []Delivery, bytes int, appendTime bool) (encoded []Delivery, batches []byte, err error) {
+	b, batches := e.builder, e.batches[:0]
 	var headers []record.RecordHeader
 	n := 0
 	for n < len(ds) && (n == 0 || len(batches) < bytes) && err == nil {
@@ -252,9 +263,7 @@ func encodeBatches(ds []Delivery, bytes int, appendTime bool) (encoded []Deliver
 		}
 		batches, err = b.AppendTo(batches)
 	}
-	if b.Cap() <= 4*readBytes {
-		builders.Put(b)
-	}
+	e.batches = batches
 	return ds[:n], batches, err
 }
 

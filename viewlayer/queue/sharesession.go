@@ -3,6 +3,7 @@ package queue
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -24,7 +25,7 @@ type ShareSession struct {
 
 	mu       sync.Mutex
 	sinks    map[topic.ID]*shareSink // changes with subscribing held too
-	locks    map[sharePartition]map[int64]lock
+	locks    map[sharePartition]locks
 	locked   int   // in all of locks
 	earliest int64 // Unix ms; no lock ends before
 	fetch    *shareFetch
@@ -37,15 +38,9 @@ type sharePartition struct {
 	partition int32
 }
 
-// lock is a message that a member has acquired, and when it comes back unless it is acknowledged.
-type lock struct {
-	Lease
-	until int64 // Unix ms
-}
-
 // OpenShareSession returns a session that reads nothing yet. The name stands in its claims.
 func (v *View) OpenShareSession(group, name string) *ShareSession {
-	s := &ShareSession{v: v, group: group, sinks: map[topic.ID]*shareSink{}, locks: map[sharePartition]map[int64]lock{}, earliest: never}
+	s := &ShareSession{v: v, group: group, sinks: map[topic.ID]*shareSink{}, locks: map[sharePartition]locks{}, earliest: never}
 	s.h = v.NewHolder(name, nil)
 	s.h.share.Store(s)
 	return s
@@ -183,48 +178,78 @@ func (a *Acknowledgement) verdict(offset int64) Verdict {
 	return a.Verdicts[min(offset-a.First, int64(len(a.Verdicts)-1))]
 }
 
-// Acknowledge applies verdicts on the messages of one partition. The ranges must ascend. If the
-// session has not acquired one of the offsets, the error is a *NotAcquiredError and nothing changes.
-// Like Holder.Settle, it does not wait for the disk.
-func (s *ShareSession) Acknowledge(ctx context.Context, id topic.ID, partition int32, acks []Acknowledgement, lockTime time.Duration) error {
-	p := sharePartition{id, partition}
-	locks, err := s.unlock(p, acks, s.v.now().Add(lockTime).UnixMilli())
-	release := func(ctx context.Context, ls []Lease) error { return s.h.Requeue(ctx, ls, Rejected) }
-	for verdict, apply := range [...]func(context.Context, []Lease) error{Accept: s.h.Settle, Release: release, Reject: s.h.Discard} {
-		if leases := locks[verdict]; len(leases) > 0 {
-			if e := apply(ctx, leases); e != nil {
-				s.releaseLater(leases)
-				err = e
-			}
-		}
-	}
-	return err
+// PartitionAcknowledgements are the verdicts on messages of one partition. The ranges must ascend.
+type PartitionAcknowledgements struct {
+	Topic     topic.ID
+	Partition int32
+	Ranges    []Acknowledgement
+	// Err is a *NotAcquiredError if the session has not acquired one of the offsets; nothing changes
+	// in the partition then. Acknowledge skips a partition that already has an error.
+	Err error
+
+	has [verdicts]bool
 }
 
-// unlock renews locks, and removes those with another verdict. It returns their leases by verdict.
-func (s *ShareSession) unlock(p sharePartition, acks []Acknowledgement, renewed int64) (leases [verdicts][]Lease, err error) {
+// Acknowledge applies verdicts, with one transaction for each kind, and sets the partitions' errors.
+// Like Holder.Settle, it does not wait for the disk.
+func (s *ShareSession) Acknowledge(ctx context.Context, parts []PartitionAcknowledgements, lockTime time.Duration) {
+	var leases [verdicts][]Lease
+	renewed := s.v.now().Add(lockTime).UnixMilli()
+	for i := range parts {
+		if p := &parts[i]; p.Err == nil {
+			p.Err = s.unlock(p, renewed, &leases)
+		}
+	}
+	release := func(ctx context.Context, ls []Lease) error { return s.h.Requeue(ctx, ls, Rejected) }
+	for verdict, apply := range [...]func(context.Context, []Lease) error{Accept: s.h.Settle, Release: release, Reject: s.h.Discard} {
+		if len(leases[verdict]) == 0 {
+			continue
+		}
+		if err := apply(ctx, leases[verdict]); err != nil {
+			s.releaseLater(leases[verdict])
+			for i := range parts {
+				if parts[i].has[verdict] {
+					parts[i].Err = err
+				}
+			}
+		}
+	}
+}
+
+// unlock renews locks, and removes those with another verdict. It adds their leases to leases.
+func (s *ShareSession) unlock(p *PartitionAcknowledgements, renewed int64, leases *[verdicts][]Lease) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	locks := s.locks[p]
-	for _, a := range acks {
-		for offset := a.First; offset <= a.Last; offset++ {
-			if _, ok := locks[offset]; !ok {
-				return leases, &NotAcquiredError{partition: p.partition, offset: offset}
-			}
+	key := sharePartition{p.Topic, p.Partition}
+	all := s.locks[key]
+	for _, a := range p.Ranges {
+		if n := int64(len(all.between(a.First, a.Last))); n <= a.Last-a.First {
+			return &NotAcquiredError{partition: p.Partition, offset: a.First + n}
 		}
 	}
-	for _, a := range acks {
-		for offset := a.First; offset <= a.Last; offset++ {
-			if l, verdict := locks[offset], a.verdict(offset); verdict == Renew {
-				locks[offset], s.earliest = lock{l.Lease, renewed}, min(s.earliest, renewed)
+	for _, a := range p.Ranges {
+		some := all.between(a.First, a.Last)
+		leases[a.Verdicts[0]] = slices.Grow(leases[a.Verdicts[0]], len(some))
+		for i := range some {
+			if l, verdict := &some[i], a.verdict(some[i].offset); verdict == Renew {
+				l.until, s.earliest = renewed, min(s.earliest, renewed)
 			} else {
-				leases[verdict] = append(leases[verdict], l.Lease)
-				delete(locks, offset)
-				s.locked--
+				leases[verdict], p.has[verdict], l.Lease = append(leases[verdict], l.Lease), true, Lease{}
 			}
 		}
 	}
-	return leases, nil
+	s.setLocks(key, slices.DeleteFunc(all, func(l lock) bool { return l.Lease == Lease{} }))
+	return nil
+}
+
+// setLocks replaces the locks in a partition. The caller holds mu.
+func (s *ShareSession) setLocks(p sharePartition, ls locks) {
+	s.locked += len(ls) - len(s.locks[p])
+	if len(ls) == 0 {
+		delete(s.locks, p)
+	} else {
+		s.locks[p] = ls
+	}
 }
 
 // releaseLater has the sweep requeue messages whose verdict could not be stored. The client is told
@@ -254,19 +279,15 @@ func (s *ShareSession) overdue(now int64) (late []Lease) {
 		return nil
 	}
 	s.earliest = never
-	for p, locks := range s.locks {
-		for offset, l := range locks {
+	for p, ls := range s.locks {
+		s.setLocks(p, slices.DeleteFunc(ls, func(l lock) bool {
 			if l.until > now {
 				s.earliest = min(s.earliest, l.until)
-				continue
+				return false
 			}
 			late = append(late, l.Lease)
-			delete(locks, offset)
-			s.locked--
-		}
-		if len(locks) == 0 {
-			delete(s.locks, p)
-		}
+			return true
+		}))
 	}
 	return late
 }

@@ -196,8 +196,7 @@ func (c *Catalog) FindID(id ID) (*Topic, error) {
 		return nil, fmt.Errorf("the id %x points to the key %q, which names no topic", id[:], key)
 	}
 	t, err := c.Find(p.namespace, p.name)
-	var unknown *UnknownError
-	if errors.As(err, &unknown) || err == nil && t.ID != id {
+	if _, unknown := errors.AsType[*UnknownError](err); unknown || err == nil && t.ID != id {
 		return nil, &UnknownIDError{id}
 	}
 	return t, err
