@@ -37,11 +37,12 @@ type layout struct {
 	brokers  []Broker
 	ids      []int32           // ascending
 	replicas map[int32][]int32 // all ids, the key first
+	topics   *topic.Catalog
 }
 
 func (s *Server) layout(conn net.Conn) *layout {
 	// The epoch is read first. A client that got an old leader with a new epoch would ignore a redirect.
-	l := &layout{epoch: s.opts.LeaderEpoch(), brokers: s.brokers(conn), replicas: map[int32][]int32{}}
+	l := &layout{epoch: s.opts.LeaderEpoch(), brokers: s.brokers(conn), replicas: map[int32][]int32{}, topics: s.opts.Topics}
 	for _, b := range l.brokers {
 		l.ids = append(l.ids, b.ID)
 	}
@@ -52,7 +53,15 @@ func (s *Server) layout(conn net.Conn) *layout {
 }
 
 // leader returns who leads a partition. Every node gives every client the same answer, as long as they know of the same live nodes, and leadership is spread evenly.
+//
+// The partitions of a queue with priorities have one leader. A share consumer asks each leader for
+// its own partitions, and would otherwise get low priorities while higher ones wait.
 func (l *layout) leader(t topic.ID, partition int32) int32 {
+	if partition > 0 && len(l.ids) > 1 {
+		if found, err := l.topics.FindID(t); err == nil && found.Priorities != nil {
+			partition = 0
+		}
+	}
 	var key [len(t) + 4]byte
 	copy(key[:], t[:])
 	binary.BigEndian.PutUint32(key[len(t):], uint32(partition))
