@@ -1,6 +1,8 @@
 package kafka
 
 import (
+	"slices"
+
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
@@ -23,6 +25,19 @@ func (s *Server) finalizedFeatures() (on []kmsg.ApiVersionsResponseFinalizedFeat
 	return on
 }
 
+// offeredVersions leaves out the new group protocol while a cluster has older members. A client that
+// finds it at one node uses it with its coordinator, which may be an older node, instead of falling
+// back to the classic protocol.
+func (s *Server) offeredVersions() []kmsg.ApiVersionsResponseApiKey {
+	all := s.table.versions()
+	if !s.isClustered() || s.opts.Groups.ServesManaged() {
+		return all
+	}
+	return slices.DeleteFunc(all, func(k kmsg.ApiVersionsResponseApiKey) bool {
+		return k.ApiKey == int16(kmsg.ConsumerGroupHeartbeat)
+	})
+}
+
 // apiVersions answers with the table.
 func (c *call) apiVersions() {
 	req := c.req.(*kmsg.ApiVersionsRequest)
@@ -33,7 +48,7 @@ func (c *call) apiVersions() {
 		return
 	}
 	c.conn.setSoftware(req.ClientSoftwareName, req.ClientSoftwareVersion)
-	resp.ApiKeys, resp.FinalizedFeaturesEpoch = c.server.table.versions(), 0
+	resp.ApiKeys, resp.FinalizedFeaturesEpoch = c.server.offeredVersions(), 0
 	if resp.FinalizedFeatures = c.server.finalizedFeatures(); resp.FinalizedFeatures != nil {
 		resp.FinalizedFeaturesEpoch = 1
 	}
@@ -47,7 +62,7 @@ func (c *call) apiVersions() {
 func (c *call) unsupportedVersion() {
 	resp := kmsg.NewPtrApiVersionsResponse()
 	resp.ErrorCode = codeUnsupportedVersion
-	resp.ApiKeys = c.server.table.versions()
+	resp.ApiKeys = c.server.offeredVersions()
 	c.version = 0
 	c.respond(resp)
 }
