@@ -245,32 +245,43 @@ func TestAClusterThatStartsOnFullDisksServesConsumers(t *testing.T) {
 	w.drain(w.Nodes[1])
 }
 
-func TestASingleNodeThatStartsOnAFullDiskServesConsumers(t *testing.T) {
-	t.Parallel()
+// startSingleBacklog fills a queue on a single node, and starts the node again on a disk that has no
+// byte left. It returns nil where this user may not make disks.
+func startSingleBacklog(t *testing.T, arguments amqp.Table) *diskBacklog {
 	if err := harness.SmallDisks(); err != nil {
 		t.Logf("full disks are left out: %v", err)
-		return
+		return nil
 	}
 	c := harness.StartCluster(t, harness.ClusterOptions{Nodes: 2, Idle: true, DiskBytes: 16 << 20})
-	w, b := &diskBacklog{t: t, owed: map[string]bool{}}, c.Nodes[0]
+	w, b := &diskBacklog{Cluster: c, t: t, owed: map[string]bool{}}, c.Nodes[0]
 	b.Single(true)
 	must(t, os.Mkdir(b.Dir, 0o700)) // the broker would sync its parents, which are in /proc
 	must(t, b.Start())
-	declare(t, openChannel(t, dialAMQP(t, b)), "backlog", nil)
+	declare(t, openChannel(t, dialAMQP(t, b)), "backlog", arguments)
 	if !w.publish(b, 40) {
 		t.Fatal("the publisher is not blocked")
 	}
 	must(t, b.Kill())
 	occupy(t, b, 16<<20)
 	must(t, b.Start())
-	w.drain(b)
-	awaitPublisher := func() error {
+	return w
+}
+
+func (w *diskBacklog) awaitPublisher(b *harness.Broker) {
+	await(w.t, "a publisher to be served", func() error {
 		if w.publish(b, 1) {
 			return errors.New("it is still blocked")
 		}
 		return nil
+	})
+}
+
+func TestASingleNodeThatStartsOnAFullDiskServesConsumers(t *testing.T) {
+	t.Parallel()
+	if w := startSingleBacklog(t, nil); w != nil {
+		w.drain(w.Nodes[0])
+		w.awaitPublisher(w.Nodes[0])
 	}
-	await(t, "a publisher to be served", awaitPublisher)
 }
 
 // The third node is away while the queue outgrows its disk.

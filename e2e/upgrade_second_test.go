@@ -45,6 +45,7 @@ func TestRollingUpgradeFromTheSecondRelease(t *testing.T) {
 	for _, line := range changes {
 		commandSays(t, n1, line, 1, "upgraded")
 	}
+	expectNoNewGroups(t, n1, "b")
 	u.replaceDisk(n1)
 	u.replaceDisk(n3) // the older program reads a copy from a newer one
 	u.restart(n2, 2, released)
@@ -59,6 +60,8 @@ func TestRollingUpgradeFromTheSecondRelease(t *testing.T) {
 		commandSays(t, n1, line, 0)
 	}
 	u.crossNodes()
+	readAsConsumerGroup(t, n2, "b", len(u.sent))
+	readAsShareGroup(t, n3, "b", "audit", len(u.sent))
 	expectConsumed(t, dialAMQP(t, n2), "a", u.sent)
 	load.check(t, n3)
 }

@@ -123,6 +123,7 @@ var programs = []program{
 	{"crossing: mqtt, amqp-tools, kcat", needAMQP | needKafka | needMQTT | needOneLog, []string{bash, "e2e/clients/tools/crossing_mqtt.sh"}},
 	{"amqp-tools", needAMQP, []string{bash, "e2e/clients/tools/amqp_tools.sh"}},
 	{"crossing: pika, confluent-kafka", needAMQP | needKafka | needOneLog, []string{python, "e2e/clients/python/crossing.py"}},
+	{"crossing: one queue for pika and share consumers", needAMQP | needKafka | needOneLog, []string{python, "e2e/clients/python/one_queue.py"}},
 	{"crossing: faststream", needAMQP | needKafka | needMQTT | needOneLog, []string{python, "e2e/clients/python/faststream_client.py"}},
 	{"crossing: amqplib, kafkajs", needAMQP | needKafka | needOneLog, []string{node, "e2e/clients/node/crossing.js"}},
 	{"crossing: amqp-tools, kcat", needAMQP | needKafka | needOneLog, []string{bash, "e2e/clients/tools/crossing.sh"}},

@@ -83,7 +83,8 @@ func TestProgramsExist(t *testing.T) {
 		}
 		program := slices.Contains([]string{".py", ".js", ".sh", ".rb", ".java"}, filepath.Ext(name))
 		helper := strings.Contains(sources, strings.TrimPrefix(name, "e2e/clients/")) ||
-			strings.Contains(sources, "$here/"+filepath.Base(name))
+			strings.Contains(sources, "$here/"+filepath.Base(name)) ||
+			strings.Contains(sources, "from "+strings.TrimSuffix(filepath.Base(name), ".py")+" import")
 		if program && !helper && !strings.HasPrefix(filepath.Base(name), "checks.") && !named[filepath.ToSlash(name)] {
 			t.Errorf("%s is a program that nothing runs", name)
 		}

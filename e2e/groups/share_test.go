@@ -164,15 +164,15 @@ func configure(t testing.TB, client *kgo.Client, group string, more ...setting) 
 	}))
 }
 
-// hasSettled returns an error unless the group has begun to read, and has no lag.
-func hasSettled(ctx context.Context, client *kgo.Client, group string) error {
+// lagsAtMost returns an error unless the group has begun to read, and no partition lags more.
+func lagsAtMost(ctx context.Context, client *kgo.Client, group string, lag int64) error {
 	req := kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: group}}}
 	resp, err := req.RequestWith(ctx, client)
 	if err != nil || len(resp.Groups[0].Topics) == 0 {
 		return fmt.Errorf("group %s has no offsets: %+v, %v", group, resp, err)
 	}
 	for _, p := range resp.Groups[0].Topics[0].Partitions {
-		if p.Lag != 0 {
+		if p.Lag < 0 || p.Lag > lag {
 			return fmt.Errorf("group %s lags: %+v", group, p)
 		}
 	}
@@ -208,7 +208,7 @@ func compete(t *testing.T, nodes ...*harness.Broker) {
 	settled := func(n int) {
 		t.Helper()
 		must(t, harness.Await(patience, "all is settled", func() error {
-			return errors.Join(shared.has(n), audit.has(n), hasSettled(ctx, admin, queueName), hasSettled(ctx, admin, "audit"))
+			return errors.Join(shared.has(n), audit.has(n), lagsAtMost(ctx, admin, queueName, 0), lagsAtMost(ctx, admin, "audit", 0))
 		}))
 	}
 	settled(0)

@@ -8,3 +8,6 @@ type Usage struct {
 	Resident  int64 // bytes of memory, now
 	Peak      int64 // the most that were resident; only Linux tells, elsewhere it equals Resident
 }
+
+// Usage returns the usage of the running broker.
+func (b *Broker) Usage() (Usage, error) { return UsageOf(b.Pid()) }

@@ -9,9 +9,9 @@ import (
 	"github.com/prometheus/procfs"
 )
 
-// Usage reads the usage of the running broker from /proc.
-func (b *Broker) Usage() (Usage, error) {
-	p, err := procfs.NewProc(b.Pid())
+// UsageOf reads the usage of a process from /proc.
+func UsageOf(pid int) (Usage, error) {
+	p, err := procfs.NewProc(pid)
 	if err != nil {
 		return Usage{}, err
 	}

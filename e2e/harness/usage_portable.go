@@ -10,9 +10,9 @@ import (
 	"time"
 )
 
-// Usage asks ps for the usage of the running broker.
-func (b *Broker) Usage() (Usage, error) {
-	text, err := exec.Command("ps", "-o", "rss=", "-o", "time=", "-p", strconv.Itoa(b.Pid())).Output()
+// UsageOf asks ps for the usage of a process.
+func UsageOf(pid int) (Usage, error) {
+	text, err := exec.Command("ps", "-o", "rss=", "-o", "time=", "-p", strconv.Itoa(pid)).Output()
 	if err != nil {
 		return Usage{}, fmt.Errorf("running ps: %w", err)
 	}

@@ -69,8 +69,8 @@ func printGroups(w io.Writer, list *topicapi.Groups) error {
 
 func printGroup(w io.Writer, g *topicapi.Group) error {
 	kind := "group"
-	if g.Type == "share" {
-		kind = "share group"
+	if g.Type == "share" || g.Type == "consumer" {
+		kind = g.Type + " group"
 	}
 	rows := [][]any{{fmt.Sprintf("%s %s: %s", kind, word(g.Name), counted(len(g.Members), "member"))}}
 	for _, m := range g.Members {

@@ -138,7 +138,7 @@ public class Groups {
             });
             equal(List.of(counts.size(), counts.get("job 1"), counts.get("job 2"), counts.get("job 3")), List.of(40, List.of(1, 2), List.of(1), List.of(1, 1)), "deliveries");
             var members = tool(ShareGroupCommand::main, "--describe", "--group", name, "--members");
-            if (!members.contains(name + ":0,1,2,3")) throw new AssertionError(members);
+            equal(members.lines().filter(line -> line.matches(".* " + name + ":[0-3,]+ *")).count(), 2L, "members with partitions in " + members);
         }
         var offsets = tool(ShareGroupCommand::main, "--describe", "--group", name);
         equal(offsets.lines().filter(line -> line.matches(".* 10 +0 *")).count(), 4L, "partitions without lag in " + offsets);

@@ -1,11 +1,11 @@
-"""Groups whose partitions the broker assigns (KIP-848), with librdkafka."""
+"""Groups whose partitions the broker assigns (KIP-848) and share groups (KIP-932), with librdkafka."""
 
-from confluent_kafka import Consumer, ConsumerGroupType, KafkaError, Producer
+from confluent_kafka import AcknowledgeType, Consumer, ConsumerGroupType, KafkaError, Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 
-from checks import KAFKA, check, equal, name, run, until
+from checks import check, equal, name, run, until
+from share_consumers import BROKER, share_consumers
 
-BROKER = {"bootstrap.servers": KAFKA, "log_level": 0}
 admin = AdminClient(BROKER)
 
 
@@ -64,6 +64,46 @@ def _():
     c = member(name("group"), filled(name("topic"), 1), **{"group.remote.assignor": "none"})
     error = until("the error", lambda: [m.error() for m in c.consume(1, 0.1)])[0]
     equal(error.code() in (KafkaError._FATAL, KafkaError.UNSUPPORTED_ASSIGNOR) and "assignor" in error.str(), True, str(error))
+
+
+@check("share consumers accept, release and reject, and the delivery limit ends the releases")
+def _():
+    members = share_consumers(filled(name("topic"), 4), name("group"), 2, {"share.delivery.count.limit": "3"})
+    verdicts, counts = {1: AcknowledgeType.RELEASE, 2: AcknowledgeType.REJECT}, {}
+
+    def work():
+        for c in members:
+            for m in c.poll(0.05):
+                equal(m.error(), None, "the error of a record")
+                counts.setdefault(int(m.value()), []).append(m.delivery_count())
+                c.acknowledge(m, verdicts.get(int(m.value()), AcknowledgeType.ACCEPT))
+            equal([e for e in c.commit_sync(30.0).values() if e], [], "the errors of a commit")
+        return sum(map(len, counts.values()))
+
+    until("the records", lambda: work() >= 22)
+    for _ in range(10):
+        work()
+    equal(counts, {i: [1, 2, 3] if i == 1 else [1] for i in range(20)}, "the deliveries")
+    for c in members:
+        c.close()
+
+
+@check("a share consumer that closes hands its records to another")
+def _():
+    first, second = share_consumers(filled(name("topic"), 1), name("group"), 2)
+    held = {m.value() for m in until("the records", lambda: list(first.poll(0.1)))}
+    first.close()
+    again = set()
+
+    def work():
+        for m in second.poll(0.1):
+            second.acknowledge(m)
+            if m.delivery_count() == 2:
+                again.add(m.value())
+        return held <= again
+
+    until("the records of the closed member", work)
+    second.close()
 
 
 run()
