@@ -3,6 +3,7 @@ package e2e
 import (
 	"bytes"
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"os"
@@ -272,7 +273,8 @@ func apiImportsTopics(_ *testing.T, a apiClient, _ *harness.Broker) {
 	const in = "POST imports/%2F/"
 	a.with(`{"name":"old","source":"s","partitions":1}`).says(200, in+"topic", `"finished":false`)
 	a.with(`[{"topic":"old","to":5000000000}]`).says(204, in+"records")
-	a.with(`{"queue":"old","from":5000000000,"messages":[{"body":"YQ==","offset":5000000002}]}`).says(200, in+"messages", `"messages":1`)
+	atOffset := string(binary.AppendUvarint(nil, 5_000_000_002))
+	a.with(`{"queue":"old","from":5000000000}`+"\n"+atOffset+"\x00\x00\x02\x00\x00\x01a").says(200, in+"messages", `"messages":1`)
 	a.with(`[{"group":"g","topic":"old","offsets":[{"offset":5000000001}]}]`).says(200, in+"offsets")
 	a.says(200, "GET imports/%2F", `"ends":[5000000003],"records":1`)
 	a.with(`{"name":"old"}`).says(200, in+"finish", `"finished":true`)

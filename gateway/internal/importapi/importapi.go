@@ -4,7 +4,7 @@ package importapi
 
 import "github.com/polylog-broker/polylog/viewlayer/message"
 
-// BodyMax bounds a request. It has room for the largest batch, and for the largest message in base64.
+// BodyMax bounds a request. It has room for the largest batch, also in base64.
 const BodyMax = 96 << 20
 
 // Topic asks for a topic to be imported. The answer is a State.
@@ -56,24 +56,6 @@ type Refusals map[string]string
 type Finish struct {
 	Name string  `json:"name"`
 	Ends []int64 `json:"ends,omitempty"`
-}
-
-// Messages are for one queue or stream. The answer is a Stored.
-type Messages struct {
-	Queue string `json:"queue"`
-	// Token is 16 random bytes. A queue does not store the messages again if the request is repeated.
-	Token    []byte    `json:"token,omitempty"`
-	From     int64     `json:"from,omitempty"` // where a stream ends
-	Messages []Message `json:"messages"`
-}
-
-// Message is an AMQP message, with its properties as they are on the wire.
-type Message struct {
-	Exchange   []byte `json:"exchange,omitempty"`
-	RoutingKey []byte `json:"routing_key,omitempty"`
-	Properties []byte `json:"properties,omitempty"`
-	Body       []byte `json:"body,omitempty"`
-	Offset     int64  `json:"offset,omitempty"` // in a stream
 }
 
 // Stored says how many of the first messages are durable. A full queue takes fewer than all.

@@ -148,7 +148,7 @@ func (r *RabbitMQ) prepare(ctx context.Context) error {
 			_, err = r.openStream(ctx, q)
 		} else {
 			r.Total.Add(q.before)
-			err = r.post(ctx, q.vhost, "messages", importapi.Messages{Queue: q.name, Token: make([]byte, 16)}, nil)
+			err = r.post(ctx, q.vhost, "messages", importapi.Messages{Queue: q.name, Token: make([]byte, 16)}.Encode(), nil)
 		}
 		if err != nil {
 			return fmt.Errorf("%v cannot be imported (-except-queues leaves it out): %w", q, err)

@@ -71,9 +71,10 @@ func (r *RabbitMQ) storeAndAcknowledge(ctx context.Context, c *amqpConn, q *rabb
 	for done := 0; done < len(d.messages); {
 		request := importapi.Messages{Queue: q.name, Token: make([]byte, 16), Messages: d.messages[done:]}
 		rand.Read(request.Token)
+		body := request.Encode()
 		var stored importapi.Stored
 		err := r.persist(ctx, func() error {
-			err := r.post(ctx, q.vhost, "messages", request, &stored)
+			err := r.post(ctx, q.vhost, "messages", body, &stored)
 			if err == nil && (stored.Messages <= 0 || stored.Messages > len(request.Messages)) {
 				err = fmt.Errorf("%v: %w", q, errFull)
 			}

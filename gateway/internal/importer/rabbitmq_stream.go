@@ -141,7 +141,7 @@ func (r *RabbitMQ) storeStreamed(ctx context.Context, c *amqpConn, q *rabbitQueu
 	if first := d.messages[0].Offset; first < next {
 		return 0, lastingf("the source continues at offset %d, and the stream here at %d: they are not the same stream", first, next)
 	}
-	if err := r.post(ctx, q.vhost, "messages", importapi.Messages{Queue: q.name, From: next, Messages: d.messages}, nil); err != nil {
+	if err := r.post(ctx, q.vhost, "messages", importapi.Messages{Queue: q.name, From: next, Messages: d.messages}.Encode(), nil); err != nil {
 		return 0, err
 	}
 	n := len(d.messages)

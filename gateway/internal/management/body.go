@@ -24,8 +24,17 @@ func tooLarge(limit int64) error {
 	return httpcall.Refuse(http.StatusRequestEntityTooLarge, "the body has more than %d MiB", limit>>20)
 }
 
-// read returns all of a request's body, or of a part of it.
+// read is readAll for a text that will be decoded.
 func (c *call) read(r io.Reader) ([]byte, error) {
+	text, err := c.readAll(r)
+	if err != nil {
+		return nil, err
+	}
+	return text, c.holdDecoded(text)
+}
+
+// readAll returns all of a request's body, or of a part of it.
+func (c *call) readAll(r io.Reader) ([]byte, error) {
 	var all bytes.Buffer
 	if c.held != nil && r == c.request.Body { // the budget has granted its length
 		all.Grow(int(max(c.request.ContentLength, 0)) + bytes.MinRead)
@@ -37,7 +46,7 @@ func (c *call) read(r io.Reader) ([]byte, error) {
 	if err != nil {
 		return nil, badRequest("reading the body: %v", err)
 	}
-	return all.Bytes(), c.holdDecoded(all.Bytes())
+	return all.Bytes(), nil
 }
 
 // body returns the request's JSON object, whatever its content type. An empty body has no fields.

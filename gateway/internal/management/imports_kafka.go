@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"sync"
 
@@ -19,9 +18,9 @@ import (
 
 // importRecords stores record batches at their offsets. Each piece succeeds or fails by itself.
 func (c *call) importRecords() (any, error) {
-	body := make([]byte, max(c.request.ContentLength, 0))
-	if _, err := io.ReadFull(c.request.Body, body); err != nil {
-		return nil, badRequest("reading the body: %v", err)
+	body, err := c.readAll(c.request.Body)
+	if err != nil {
+		return nil, err
 	}
 	line, body, _ := bytes.Cut(body, []byte("\n"))
 	if err := c.holdDecoded(line); err != nil {
@@ -29,7 +28,7 @@ func (c *call) importRecords() (any, error) {
 	}
 	var pieces []importapi.Piece
 	if json.Unmarshal(line, &pieces) != nil {
-		return nil, badRequest("the body needs a Content-Length, and a JSON list of pieces as its first line")
+		return nil, badRequest("the body needs a JSON list of pieces as its first line")
 	}
 	var steps []func() error
 	for _, p := range pieces {

@@ -12,8 +12,15 @@ import (
 // importMessages appends AMQP messages to a queue, or stores them at their offsets in a stream that is
 // being imported. Without messages it only checks that the caller could.
 func (c *call) importMessages() (any, error) {
-	var in importapi.Messages
-	if err := c.decodeBody(&in); err != nil {
+	body, err := c.readAll(c.request.Body)
+	if err != nil {
+		return nil, err
+	}
+	in, err := importapi.DecodeMessages(body)
+	if err != nil {
+		return nil, badRequest("%v", err)
+	}
+	if err := c.holdMore(objectBytes * len(in.Messages)); err != nil {
 		return nil, err
 	}
 	t, err := c.findImported(in.Queue)

@@ -598,7 +598,7 @@ paths:
     post:
       operationId: importMessages
       summary: "For polylog import: store AMQP messages in a queue or stream"
-      requestBody: {content: {application/json: {schema: {type: object, additionalProperties: true}}}}
+      requestBody: {content: {application/octet-stream: {schema: {type: string, format: binary}}}}
       responses:
         "200": {description: Done., content: {application/json: {schema: {type: object, properties: {messages: {type: integer, format: int64}}}}}}
         default: {$ref: "#/components/responses/Error"}
