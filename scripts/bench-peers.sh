@@ -10,6 +10,7 @@
 #   amqp                  RabbitMQ
 #   exchanges             RabbitMQ: fanout to 10 queues, topic with 1,000 bindings, headers with 100
 #   features              RabbitMQ: TTL and length limit, reject to a dead-letter exchange, five priorities
+#   perftest              RabbitMQ, with its own PerfTest as the driver of both
 #   kafka                 Kafka with its defaults
 #   kafka-synced          Kafka that syncs before it acknowledges
 #   amqp-tls, kafka-tls   RabbitMQ and Kafka, with TLS on both sides
@@ -32,6 +33,7 @@ only=,${only%% *},
 needed=()
 case $only in *,amqp,* | *,amqp-* | *,exchanges,* | *,features,*) needed+=(rabbitmq) ;; esac
 case $only in *,kafka,* | *,kafka-*) needed+=(kafka) ;; esac
+case $only in *,perftest,*) needed+=(rabbitmq perftest) ;; esac
 case $only in *,mqtt,*) needed+=(mosquitto mochi) ;; esac
 if [ ${#needed[@]} -gt 0 ]; then scripts/peers.sh "${needed[@]}" >&2; elif [[ $only != ,lag, && $only != ,permissions, ]]; then scripts/peers.sh >&2; fi
 make --no-print-directory build >&2

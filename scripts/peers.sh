@@ -2,8 +2,8 @@
 # Installs the brokers that Polylog is compared with: RabbitMQ 4, Apache Kafka and mochi-mqtt under
 # bin/peers, and Mosquitto from Debian's package, without starting its service. RabbitMQ 4 comes from
 # conda-forge; without micromamba, mamba or conda, Debian's RabbitMQ takes its place. e2e/harness
-# starts them. The arguments name some of rabbitmq, kafka, mosquitto and mochi; the default is all.
-# rabbitmq-debian names Debian's RabbitMQ.
+# starts them. The arguments name some of rabbitmq, kafka, mosquitto, mochi and perftest, which is
+# RabbitMQ's load driver; the default is all. rabbitmq-debian names Debian's RabbitMQ.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . scripts/install.sh
@@ -37,22 +37,26 @@ rabbitmq() {
 	debian_service rabbitmq-server
 }
 
-kafka() {
+# java_program POM FOLDER
+java_program() {
 	if ! have_all java; then
 		echo 'peers: installing default-jre-headless'
 		apt_install default-jre-headless
 	fi
-	install_jars peers e2e/clients/java/pom.xml bin/peers/kafka
+	install_jars peers "$@"
 }
 
-[ $# -gt 0 ] || set -- rabbitmq kafka mosquitto mochi
+kafka() { java_program e2e/clients/java/pom.xml bin/peers/kafka; }
+perftest() { java_program e2e/peerbench/perftest/pom.xml bin/peers/perftest; }
+
+[ $# -gt 0 ] || set -- rabbitmq kafka mosquitto mochi perftest
 for peer in "$@"; do
 	case $peer in
 	rabbitmq-debian) debian_service rabbitmq-server ;;
 	mosquitto) debian_service mosquitto ;;
-	rabbitmq | kafka | mochi) "$peer" ;;
+	rabbitmq | kafka | mochi | perftest) "$peer" ;;
 	*)
-		printf 'peers: unknown broker %q; rabbitmq, kafka, mosquitto and mochi are known\n' "$peer" >&2
+		printf 'peers: unknown broker %q; rabbitmq, kafka, mosquitto, mochi and perftest are known\n' "$peer" >&2
 		exit 2
 		;;
 	esac

@@ -54,7 +54,8 @@ var comparisons = []comparison{
 	{"kafka-tls", "kafka", withTLS(kafkaWithTLS), kafkaLoads("3", "-steady", "0")},
 	{"permissions", "amqp", limitedAndGuest, []string{"-target", "0.97", "-steady", "0", "-latency-target", "0"}},
 	{name: "kafka-transactions", part: "transactions"}, // see transactions.go
-	{name: "mqtt", part: "mqtt"}, // see mqtt.go
+	{name: "perftest", part: "perftest"}, // see perftest.go
+	{name: "mqtt", part: "mqtt"},         // see mqtt.go
 	{
 		// As many queues as there are clients, on the nodes in turn: each queue of RabbitMQ has a leader of its own, so that all nodes have work.
 		"amqp-cluster", "amqp", beside(3, named("RabbitMQ, quorum queues", several(harness.LaunchRabbitMQCluster))),
@@ -217,6 +218,8 @@ func (c comparison) run(ctx context.Context, serve, more []string) (err error) {
 	switch c.part {
 	case "mqtt":
 		return compareMQTT(ctx, serve, more)
+	case "perftest":
+		return comparePerfTest(ctx, serve, more)
 	case "transactions":
 		return compareTransactions(ctx, serve, more)
 	}
