@@ -105,7 +105,7 @@ func (p *preclaimer) Deliver(ds []Delivery) int {
 	until := q.preclaimUntil(ds, now)
 	p.pace.noteTake(now, ds)
 	if until.Sub(now) < preclaimFor {
-		p.pace.distrust() // the consumer of another node might get the next such message in time
+		p.pace.distrust() // the next such message might expire here while another consumer is idle
 	}
 	if n > 0 {
 		if took := p.Sink.Deliver(ds[:n]); took < n {

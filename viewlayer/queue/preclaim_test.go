@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -297,5 +298,30 @@ func TestFastWorkersOnAllNodesGetEachMessageOnce(t *testing.T) {
 	}
 	if slices.Sort(offsets); len(slices.Compact(offsets)) != backlog {
 		t.Error("a message was delivered twice")
+	}
+}
+
+// A read ends after about 85 of these messages, and leaves a rest of about 20 after a take of 64.
+func TestTheRestOfAReadCostsNoRoundTripOfItsOwn(t *testing.T) {
+	t.Parallel()
+	const credit = 64
+	fill := func(partitions int) (*stand, *Holder) {
+		s := newCrowd(t, "a").nodes["a"]
+		s.declare("q", "x-partitions", partitions)
+		s.publish("q", slices.Repeat([]string{strings.Repeat("x", 3000)}, 5*credit*partitions)...)
+		return s, s.holder("h")
+	}
+	s, h := fill(1)
+	for i := range 4 {
+		if n := len(s.takeSome("q", h, credit)); n != credit {
+			t.Errorf("take %d has %d messages", i, n)
+		}
+	}
+	s, h = fill(2)
+	s.takeSome("q", h, credit)
+	s.find("q").turn++
+	s.takeSome("q", h, credit)
+	if part := s.takeSome("q", h, credit)[0].lease.c.part; part != 1 {
+		t.Error("the second partition does not get its turn")
 	}
 }

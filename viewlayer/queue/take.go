@@ -239,8 +239,12 @@ func (q *Queue) takeFresh(ctx context.Context, part int, d demand) (int, error) 
 }
 
 // dropShortReadAhead drops what was read ahead if that is a small part of what a take could have.
+// Partitions that take turns keep it, because a turn ends only when it is used up.
 func (q *Queue) dropShortReadAhead(part, want int) {
 	t := &q.taker
+	if len(q.parts) > 1 && q.byPriority == nil {
+		return
+	}
 	if n := len(t.ahead); n > 0 && n < want/2 && n < len(t.space)/2 {
 		if end, err := partition.End(q.v.store, q.parts[part].shard); err == nil && end-t.ahead[n-1].offset > int64(n) {
 			t.ahead = t.ahead[:0]
