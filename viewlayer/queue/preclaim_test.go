@@ -28,10 +28,10 @@ const backlog = 400
 func newWorker(t *testing.T, args ...any) *worker {
 	ws := newWorkersWithTimers(t, preclaimFor, args...)
 	ws.burst(backlog)
-	return ws.addWorker("b")
+	return addWorker(ws, "b")
 }
 
-func (ws *workers) addWorker(node string) *worker {
+func addWorker(ws *workers, node string) *worker {
 	w := &worker{workers: ws, node: ws.nodes[node], to: newSink(1)}
 	ws.passed(w.node)
 	w.h = w.node.holder("h")
@@ -255,7 +255,7 @@ func TestPreclaimsKeepTheOrder(t *testing.T) {
 		case 2:
 			w.node.check(w.c.Cancel(t.Context()))
 			w.ack()
-			w = w.addWorker("b")
+			w = addWorker(w.workers, "b")
 			offset, acquired = offset+1, 0
 			continue
 		}
@@ -281,7 +281,7 @@ func TestARequeuedMessageComesBeforePreclaimedOnes(t *testing.T) {
 func TestFastWorkersOnAllNodesGetEachMessageOnce(t *testing.T) {
 	t.Parallel()
 	ws := newWorkersWithTimers(t, preclaimFor)
-	all := []*worker{ws.addWorker("a"), ws.addWorker("b"), ws.addWorker("c"), ws.addWorker("c")}
+	all := []*worker{addWorker(ws, "a"), addWorker(ws, "b"), addWorker(ws, "c"), addWorker(ws, "c")}
 	ws.burst(backlog)
 	var offsets []int64
 	for random := seed.Rand(t); len(offsets) < backlog; time.Sleep(50 * time.Microsecond) {
