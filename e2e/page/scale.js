@@ -20,12 +20,11 @@ async function main() {
   for (let i = 0; i < queues; i += 10) channel.sendToQueue(names[i], Buffer.from('waiting'))
   await fill(channel, 'q7', numbered(1000))
   console.log('The queues are declared, and each tenth has a message.')
-  const devices = numbered(connections, 'device-')
+  // With the channel's connection these reach the broker's default limit.
+  const devices = numbered(connections - 1, 'device-')
   while (devices.length > 0) await Promise.all(devices.splice(0, 100).map(id => mqtt(id, { keepalive: 0 })))
 
-  console.log(
-    `${queues} queues, ${connections} connections. Without a page the broker uses ${(await load()).toFixed(1)} % of a core.`,
-  )
+  console.log(`${queues} queues, ${connections} connections.`)
   const tab = await Tab.open()
   const timed = async (what, step) => {
     const began = Date.now()
@@ -38,6 +37,8 @@ async function main() {
     ['topics'],
     ['topics', { filter: 'q77' }],
     ['topics', { sort: 'ready', reverse: true }],
+    ['topics', { sort: 'lag', reverse: true }],
+    ['topics', { sort: 'records', reverse: true }],
     ['topics', '/', 'q7'],
     ['topics', '/', 'q7', 'messages'],
     ['failed'],
@@ -48,14 +49,18 @@ async function main() {
     ['clients'],
     ['clients', { sort: 'recv_oct' }],
     ['sessions'],
+    ['sessions', { sort: 'connected' }],
     ['vhosts'],
   ]) {
     await timed(JSON.stringify(parts), () => tab.go(...parts))
   }
   for (const view of ['', 'topics', 'clients']) {
     await tab.go(view)
-    console.log(`With #/${view} open it uses ${(await load()).toFixed(1)} %.`)
+    console.log(`With #/${view} open the broker uses ${(await load()).toFixed(1)} % of a core.`)
   }
+  // This comes last, because the work that the setup has left would make the page look cheaper.
+  await tab.close()
+  console.log(`Without a page it uses ${(await load()).toFixed(1)} %.`)
 }
 
 void main().then(() => process.exit())

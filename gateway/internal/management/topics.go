@@ -11,31 +11,43 @@ import (
 
 func (c *call) listTopics() (any, error) {
 	var all []*topic.Topic
-	describers := map[string]func(*topic.Topic) (object, error){} // by vhost
+	inventories := map[string]topicapi.Inventory{} // by vhost, as is lags
+	lags := map[string]func() (map[string][]int64, error){}
 	for _, p := range c.visible() {
 		inventory := topicapi.NewInventory(c.ctx, c.views(), p)
 		some, err := inventory.Topics(c.query.Get("hidden") == "true")
 		if err != nil {
 			return nil, err
 		}
-		lags := sync.OnceValues(inventory.Lags)
-		all, describers[p.Vhost()] = append(all, some...), func(t *topic.Topic) (object, error) {
-			byTopic, err := lags()
-			if err != nil {
-				return nil, err
-			}
-			return c.describeTopic(t, inventory.Summarize(t), byTopic[t.Name])
-		}
+		all, inventories[p.Vhost()], lags[p.Vhost()] = append(all, some...), inventory, sync.OnceValues(inventory.Lags)
 	}
 	census, err := c.queueCensus()
-	l := listOfTopics(all, func(t *topic.Topic) (object, error) { return describers[t.Namespace](t) })
+	l := listOfTopics(all, func(t *topic.Topic) (object, error) {
+		byTopic, err := lags[t.Namespace]()
+		if err != nil {
+			return nil, err
+		}
+		return c.describeTopic(t, inventories[t.Namespace].Summarize(t), byTopic[t.Name])
+	})
 	l.quick = map[string]func(int) any{
 		"ready":          func(i int) any { return census.Of(all[i]).Ready },
 		"unacknowledged": func(i int) any { return census.Of(all[i]).Unacknowledged },
 		"delayed":        func(i int) any { return census.Of(all[i]).Delayed },
 		"consumers":      func(i int) any { return census.Of(all[i]).Consumers },
+		"records":        func(i int) any { return inventories[all[i].Namespace].Records(all[i]) },
+		"lag": func(i int) any {
+			byTopic, _ := lags[all[i].Namespace]() // the descriptions report the error
+			return largest(byTopic[all[i].Name])
+		},
 	}
 	return l, err
+}
+
+func largest(lags []int64) int64 {
+	if len(lags) == 0 {
+		return 0
+	}
+	return slices.Max(lags)
 }
 
 // describeTopic needs the call's census.
@@ -45,7 +57,7 @@ func (c *call) describeTopic(t *topic.Topic, s topicapi.Topic, lags []int64) (ob
 		"vhost": t.Namespace, "name": s.Name, "kind": s.Kind, "partitions": s.Partitions, "ack_policy": s.AckPolicy,
 		"records": s.Records, "settings": s.Settings,
 		"ready": d.Ready, "unacknowledged": c.census.Of(t).Unacknowledged, "delayed": d.Delayed, "consumers": d.Consumers,
-		"paused": c.Queues.IsPaused(t), "moved_to": t.MovedTo, "groups": len(lags), "lag": slices.Max(append(lags, 0)),
+		"paused": c.Queues.IsPaused(t), "moved_to": t.MovedTo, "groups": len(lags), "lag": largest(lags),
 	}, err
 }
 

@@ -22,6 +22,9 @@ func (i Inventory) Topics(withHidden bool) ([]*topic.Topic, error) { return i.c.
 // Summarize returns a topic as the call list shows it.
 func (i Inventory) Summarize(t *topic.Topic) Topic { return i.c.summarize(t) }
 
+// Records returns the field Records of Summarize, at less cost.
+func (i Inventory) Records(t *topic.Topic) int64 { return i.c.records(t) }
+
 // Groups returns the groups.
 func (i Inventory) Groups() ([]group.Summary, error) { return i.c.groups() }
 

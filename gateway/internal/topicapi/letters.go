@@ -93,7 +93,7 @@ func findLetters(p *httpcall.Parameters) action {
 		slices.SortFunc(all, func(a, b *topic.Topic) int { return cmp.Compare(a.Name, b.Name) })
 		answer := LetterQueues{Queues: []LetterQueue{}, Done: true}
 		for i, t := range all {
-			if t.Name <= after || c.isEmpty(t) || !c.by.May(access.Read, access.Topic(t)) {
+			if t.Name <= after || c.records(t) == 0 || !c.by.May(access.Read, access.Topic(t)) {
 				continue
 			}
 			ready, bytes, err := c.readyIfLetters(t)
@@ -110,14 +110,6 @@ func findLetters(p *httpcall.Parameters) action {
 		}
 		return answer, nil
 	}
-}
-
-// isEmpty reports whether a topic has no record, which is much cheaper than a search in it.
-func (c *call) isEmpty(t *topic.Topic) bool {
-	return !slices.ContainsFunc(t.Shards, func(sh logstore.Shard) bool {
-		live, _ := c.store.Live(sh) // a shard that was dropped meanwhile has none
-		return live > 0
-	})
 }
 
 // readyIfLetters counts the ready messages of a queue whose oldest or newest record is a dead letter.

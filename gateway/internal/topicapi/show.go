@@ -70,14 +70,19 @@ func kindOf(t *topic.Topic) string {
 
 // summarize counts no records in a topic that has just been deleted.
 func (c *call) summarize(t *topic.Topic) Topic {
-	s := Topic{t.Name, kindOf(t), len(t.Shards), t.AckPolicy.String(), 0, map[string]string{}}
+	s := Topic{t.Name, kindOf(t), len(t.Shards), t.AckPolicy.String(), c.records(t), map[string]string{}}
 	maps.Copy(s.Settings, t.Config)
+	return s
+}
+
+// records counts the records of a topic. One that has just been deleted has none.
+func (c *call) records(t *topic.Topic) (sum int64) {
 	for _, sh := range t.Shards {
 		if n, err := c.store.Live(sh); err == nil {
-			s.Records += n
+			sum += n
 		}
 	}
-	return s
+	return sum
 }
 
 func (c *call) listTopics() (any, error) {

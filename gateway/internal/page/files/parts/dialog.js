@@ -37,8 +37,9 @@ export function ask(step) {
       toast(outcome)
       Visit.current?.afterChange()
     } catch (error) {
-      if (dialog.open) problem.replaceChildren(h('span', reasonOf(error)))
-      else toast(reasonOf(error), { lasting: true })
+      if (!dialog.open) return toast(reasonOf(error), { lasting: true })
+      problem.replaceChildren(h('span', reasonOf(error)))
+      problem.scrollIntoView({ block: 'nearest' })
     } finally {
       dialog.ariaBusy = null
     }

@@ -93,7 +93,7 @@ export async function connectionView({ parts: [, name] }) {
       card(
         'Channels',
         table(channels.items, [
-          { title: 'Channel', cell: ch => [ch.number, ch.confirm && badge('confirms')] },
+          { title: 'Channel', cell: ch => [h('span', ch.number), ch.confirm && badge('confirms')] },
           { title: 'Consumers', look: 'number', cell: ch => number(ch.consumer_count) },
           { title: 'Prefetch', look: 'number.wide', cell: ch => ch.prefetch_count || 'any' },
           { title: 'Held', look: 'number', cell: ch => number(ch.messages_unacknowledged) },

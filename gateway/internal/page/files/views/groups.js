@@ -61,9 +61,10 @@ export async function groupView({ parts: [, vhost, name] }) {
         button('Reset', () => resetGroup(vhost, name, t.topic)),
       ],
     )
+  // Kafka writes a member's address with a slash before it.
   const members = table(g.members, [
     { title: 'Client', look: 'name', cell: m => m.client_id },
-    { title: 'Host', look: 'muted', cell: m => m.host },
+    { title: 'Host', look: 'muted', cell: m => m.host.replace(/^\//, '') },
   ])
   return () => [
     heading(name, {

@@ -33,7 +33,7 @@ export async function topicFailuresView({ parts: [, vhost, name] }) {
       'Dead letters',
       letters.origins.length > 0
         ? originsTable(t, letters)
-        : none('This queue holds none. Its own go to its dead-letter exchange, if it has one.'),
+        : none('This queue holds none. Messages that die in it go to its dead-letter exchange, if it has one.'),
     ),
     dead.length > 0 &&
       card(

@@ -59,7 +59,7 @@ export async function userView({ parts: [, name] }) {
       card(
         kind.title,
         granted[i].length > 0 ? permissionsTable(kind, granted[i], mayChange) : none(kind.ifNone),
-        mayChange && button('Grant', () => grant(kind, name)),
+        mayChange && button('Grant', () => grant(kind, name, granted[i])),
       ),
     ),
   ]
@@ -81,7 +81,7 @@ const permissionsTable = (kind, permissions, mayChange) =>
       title: 'Actions',
       look: 'buttons',
       cell: p => [
-        button('Change', () => grant(kind, p.user, p), 'quiet'),
+        button('Change', () => grant(kind, p.user, permissions, p), 'quiet'),
         button('Revoke', () => revoke(kind, p), 'quiet.danger'),
       ],
     },
@@ -90,9 +90,10 @@ const permissionsTable = (kind, permissions, mayChange) =>
 /**
  * @param {Kind} kind
  * @param {string} name
- * @param {Api.Permission} [old]
+ * @param {Api.Permission[]} granted
+ * @param {Api.Permission} [old] the one of them that is changed
  */
-const grant = (kind, name, old) =>
+const grant = (kind, name, granted, old) =>
   ask({
     title: `${capital(kind.noun)} of ${name}${old ? ` in ${old.vhost}` : ''}`,
     content: [
@@ -108,6 +109,9 @@ const grant = (kind, name, old) =>
     ],
     verb: 'Grant',
     async submit({ vhost = old?.vhost ?? '', ...rights }) {
+      // The form proposes all rights, which must not replace narrower ones unnoticed.
+      if (!old && granted.some(p => p.vhost === vhost && p.exchange === rights.exchange))
+        throw new Error(`${name} has this ${kind.noun} already. Change that one.`)
       await send('PUT', path`${kind.resource}/${vhost}/${name}`, rights)
       return `The ${kind.noun} is granted.`
     },
