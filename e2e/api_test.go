@@ -133,7 +133,7 @@ func apiManagesGroups(t *testing.T, a apiClient, b *harness.Broker) {
 	a.says(200, "GET topics/%2F/events/offsets?partition=1", `{"name":"readers","members":0,"committed":2,"lag":1}`)
 	a.says(200, "GET topics?page=1&name=events", `"groups":1`, `"lag":2`)
 	a.says(200, "GET topics?page=1&page_size=1&sort=lag&sort_reverse=true", `"name":"events"`)
-	a.says(200, "GET topics?page=1&page_size=1&sort=records", `"records":0`)
+	a.says(200, "GET topics?page=1&page_size=1&sort=records", `"name":"orders"`)
 
 	anyNode := kgo.Dialer(new(net.Dialer).DialContext) // b need not be the group's coordinator
 	member := kafkaClient(t, b, anyNode, kgo.ConsumerGroup("readers"), kgo.ConsumeTopics("events"), kgo.ClientID("till"), kgo.DisableAutoCommit())
