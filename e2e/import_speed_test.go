@@ -85,7 +85,7 @@ func wantFaster(t *testing.T, ours float64, tool string, n int64, count func() i
 }
 
 func TestImportSpeedBesideMirrorMaker(t *testing.T) {
-	peer, b, n := startPeer(t, harness.LaunchKafka), harness.Start(t, harness.Options{Alone: true}), speedCount(500_000)
+	peer, b, n := startPeer(t, harness.LaunchKafka), harness.Start(t, harness.Options{Alone: true}), speedCount(1_000_000)
 	there, here := newKafkaSide(t, peer.Address), newKafkaSide(t, b.Kafka)
 	there.create("load", 4)
 	writer := there.client(kgo.ProducerBatchCompression(kgo.NoCompression()))
