@@ -84,7 +84,7 @@ func (b *bodies) handlers() map[string]func(data []byte) {
 // attach lets an order read bodies, and send them to the other nodes with a function that does not
 // block. It is called before the order is used.
 func (b *bodies) attach(r *order, send func(body []byte)) {
-	r.content = b.content
+	r.findBody = b.find
 	r.out.mu.Lock()
 	defer r.out.mu.Unlock()
 	r.out.bodies.send = func(body body) {
@@ -154,6 +154,12 @@ func (b *bodies) get(id bodyID) (body, bool) {
 	return body, ok
 }
 
+// getWritten is get after the body's write, so that the log can point to it if it was staged.
+func (b *bodies) getWritten(ctx context.Context, id bodyID) (body, bool) {
+	b.store.awaitWrite(ctx, id)
+	return b.get(id)
+}
+
 func (b *bodies) noteDamage(err error) {
 	b.damaged.Add(1)
 	b.o.log.Warnf("%v; it is fetched if it is needed", err)
@@ -174,15 +180,15 @@ func (b *bodies) want(w *wantedBody) {
 	b.wanted = w
 }
 
-// content returns what a name at a sequence stands for. It waits until a node has sent the body, or
+// find returns the body that a name at a sequence stands for. It waits until a node has sent it, or
 // until only a copy of another node's log can help. It never skips a body.
-func (b *bodies) content(ctx context.Context, sequence uint64, c *chunk) ([]byte, error) {
+func (b *bodies) find(ctx context.Context, sequence uint64, c *chunk) (body, error) {
 	w := &wantedBody{id: c.named, arrived: make(chan arrival, 1)}
 	b.want(w)
 	defer b.want(nil)
-	if body, ok := b.get(w.id); ok {
+	if body, ok := b.getWritten(ctx, w.id); ok {
 		b.behind = false
-		return body.content, nil
+		return body, nil
 	}
 	wait := lateBy
 	if b.behind {
@@ -194,16 +200,18 @@ func (b *bodies) content(ctx context.Context, sequence uint64, c *chunk) ([]byte
 		case a := <-w.arrived:
 			if b.behind = a.fetched; a.fetched {
 				b.fetched.Add(1)
+			} else if body, ok := b.getWritten(ctx, w.id); ok {
+				return body, nil
 			}
-			return a.content, nil
+			return a.body, nil
 		case <-ctx.Done():
-			return nil, context.Cause(ctx)
+			return body{}, context.Cause(ctx)
 		case <-time.After(wait):
 		}
 		if time.Since(since) >= missingAfter {
 			err := &missingBodyError{w.id, c.writer, sequence}
 			if w.passed.Load() {
-				return nil, fmt.Errorf("%w, and another node has applied it: %w", err, &BehindError{Need: sequence, First: sequence, Damaged: true})
+				return body{}, fmt.Errorf("%w, and another node has applied it: %w", err, &BehindError{Need: sequence, First: sequence, Damaged: true})
 			}
 			b.o.log.Errorf("%v: nothing behind it is applied until a node that has it runs; if none is left, %s", err, recoverAdvice)
 			since = time.Now()

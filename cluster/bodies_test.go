@@ -7,12 +7,14 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
@@ -29,6 +31,9 @@ type simTrio struct {
 	confirmed map[string]bool
 	serial    int
 }
+
+// simShard is the shard to which a simTrio writes.
+const simShard = 1
 
 // withSimTrio runs a test on three nodes. prepare may change a node before its first start.
 func withSimTrio(t *testing.T, s uint64, prepare func(*simNode), test func(c *simTrio)) {
@@ -47,6 +52,8 @@ func withSimTrio(t *testing.T, s uint64, prepare func(*simNode), test func(c *si
 			c.nodes = append(c.nodes, n)
 		}
 		defer c.stop()
+		_, err := c.nodes[0].store.Commit(t.Context(), logstore.Txn{Do: []logstore.Op{logstore.CreateShard("records")}})
+		must(t, err)
 		test(c)
 	})
 }
@@ -57,7 +64,7 @@ func (c *simTrio) stop() {
 	}
 }
 
-// write commits a value that is large enough for this many bodies, under a key of its own.
+// write commits a record that is large enough for this many bodies, under a key of its own.
 func (c *simTrio) write(s *logstore.Store, bodies int) error {
 	c.mu.Lock()
 	c.serial++
@@ -70,7 +77,11 @@ func (c *simTrio) write(s *logstore.Store, bodies int) error {
 	value := bytes.Repeat([]byte(key), size/len(key)+1)
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	_, err := s.Commit(ctx, logstore.Txn{Do: []logstore.Op{logstore.Put(key, nil), logstore.Put("value", value)}})
+	build := record.NewBuilder()
+	build.Append(1, nil, value, nil)
+	batch, err := build.Build()
+	must(c.t, err)
+	_, err = s.Commit(ctx, logstore.Txn{Do: []logstore.Op{logstore.Put(key, nil), logstore.AppendBatch(simShard, batch)}})
 	if err == nil {
 		c.mu.Lock()
 		c.confirmed[key] = true
@@ -120,6 +131,11 @@ func (c *simTrio) conclude() {
 		c.await(n.name+" has caught up", func() bool { return n.order.applied(n.store) == c.length() })
 		_, h := n.store.Hash()
 		hashes[h] = true
+		for at, end, _ := n.store.Bounds(simShard); at < end; { // reading verifies each batch
+			read, err := n.store.Read(simShard, at, 1<<20, nil)
+			must(c.t, err)
+			at = read.Next
+		}
 		for key := range c.confirmed {
 			if !has(n.store, key) {
 				c.t.Errorf("%s lacks %s, which was confirmed", n.name, key)
@@ -140,16 +156,25 @@ func (c *simTrio) expectNoBodies() {
 		c.trim()
 	}
 	for _, n := range c.nodes {
-		if files, _ := n.disk.List(bodiesFolder); len(files) > 0 || n.bodies.store.size() > 0 {
+		if files := n.bodyFiles(""); len(files) > 0 || n.bodies.store.size() > 0 {
 			c.t.Errorf("%s still has %d bytes of bodies in %d files", n.name, n.bodies.store.size(), len(files))
 		}
 	}
 }
 
+func (n *simNode) bodyFiles(suffix string) (paths []string) {
+	names, _ := n.disk.List(bodiesFolder)
+	for _, name := range names {
+		if strings.HasSuffix(name, suffix) {
+			paths = append(paths, filepath.Join(bodiesFolder, name))
+		}
+	}
+	return paths
+}
+
 func (n *simNode) loseBodies() {
-	files, _ := n.disk.List(bodiesFolder)
-	for _, name := range files {
-		must(n.t, n.disk.Remove(filepath.Join(bodiesFolder, name)))
+	for _, path := range n.bodyFiles("") {
+		must(n.t, n.disk.Remove(path))
 	}
 }
 
@@ -203,6 +228,52 @@ func failPower(c *simTrio, r *rand.Rand) {
 	c.conclude()
 	c.t.Logf("%d commits were confirmed", len(c.confirmed))
 	c.expectNoBodies()
+}
+
+func TestABodyIsWrittenOnceOnEachNode(t *testing.T) {
+	withSimTrio(t, 1, func(n *simNode) { n.segmentBytes = 4 << 20 }, func(c *simTrio) {
+		const count = 50
+		for i := range count {
+			must(c.t, c.write(c.nodes[i%3].store, 1))
+		}
+		c.conclude()
+		for _, n := range c.nodes {
+			written := n.store.Stats().LogBytes
+			for _, name := range n.bodyFiles(bodySuffix) {
+				info, _ := n.disk.Stat(name)
+				written += info.Size
+			}
+			if ratio := float64(written) / (count * smallBytes); ratio > 1.25 {
+				c.t.Errorf("%s has written %.2f bytes for one", n.name, ratio)
+			}
+		}
+	})
+}
+
+// A node that replaces its log by a copy may be all that is left of a body's majority.
+func TestStagedBodiesOutliveTheLog(t *testing.T) {
+	withSimTrio(t, 1, nil, func(c *simTrio) {
+		writer, holder, away := c.nodes[0], c.nodes[1], c.nodes[2]
+		away.stop()
+		for range 5 {
+			must(c.t, c.write(writer.store, 1))
+		}
+		writer.stop()
+		writer.loseBodies()
+		writer.start()
+		holder.stop()
+		if len(holder.bodyFiles(linkSuffix)) == 0 {
+			c.t.Fatal("nothing was staged")
+		}
+		names, _ := holder.disk.List("log")
+		for _, name := range names {
+			must(c.t, holder.disk.Remove(filepath.Join("log", name)))
+		}
+		holder.openBodies()
+		away.start()
+		holder.start()
+		c.conclude()
+	})
 }
 
 func TestANodeThatGetsNoBodiesFetchesThem(t *testing.T) {
@@ -287,13 +358,17 @@ func TestBodiesThatAreNeverNamedAreFreed(t *testing.T) {
 func TestADamagedBodyIsFetchedAndCounted(t *testing.T) {
 	withSimTrio(t, 1, nil, func(c *simTrio) {
 		writer, ill, done := c.nodes[0], c.nodes[2], make(chan error)
+		must(c.t, c.write(writer.store, 1)) // so that the next one is staged
 		writer.isCut.Store(true)
 		go func() { done <- c.write(writer.store, 1) }()
 		time.Sleep(10 * time.Millisecond)
-		ill.bodies.store.writing.Lock()
-		_, err := ill.bodies.store.files[0].WriteAt([]byte("damage"), 1000)
-		ill.bodies.store.writing.Unlock()
-		must(c.t, err)
+		ill.bodies.store.mu.Lock()
+		for _, e := range ill.bodies.store.bodies {
+			_, err := e.file.WriteAt([]byte("damage"), e.at+1000)
+			must(c.t, err)
+			ill.bodies.store.uncache(e)
+		}
+		ill.bodies.store.mu.Unlock()
 		writer.isCut.Store(false)
 		must(c.t, <-done)
 		c.conclude()
@@ -368,7 +443,7 @@ func TestAMissingBodyIsNeverSkipped(t *testing.T) {
 		late.bodies.order.Store(late.order.order)
 		name, err := parseChunk(c.stream.messages[before])
 		must(c.t, err)
-		_, err = late.bodies.content(c.t.Context(), before+1, &name)
+		_, err = late.bodies.find(c.t.Context(), before+1, &name)
 		if behind, is := errors.AsType[*BehindError](err); !is || !behind.Damaged {
 			c.t.Errorf("the node does not ask for a copy: %v", err)
 		}

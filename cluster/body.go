@@ -54,9 +54,10 @@ type body struct {
 	id      bodyID
 	writer  string
 	epoch   uint64
-	kind    kind   // without the mark
-	bytes   []byte // as it is sent and stored
-	content []byte // the part of bytes behind the header
+	kind    kind           // without the mark
+	bytes   []byte         // as it is sent and stored
+	content []byte         // the part of bytes behind the header
+	staged  logstore.Place // of content, if that lies in a segment of the open log
 }
 
 // finishBody turns an unfinished chunk of a writer into a body, in place.

@@ -2,11 +2,12 @@ package cluster
 
 import (
 	"encoding/binary"
-	"errors"
 	"hash/crc32"
-	"io"
+	"strings"
+	"sync/atomic"
 	"time"
 
+	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
@@ -15,14 +16,16 @@ import (
 //
 //	u32 length of the body
 //	u32 seal: CRC-32C of the order's identity, the length and the body's checksum
-//	    the body, then zeros
+//	    the body
 //
+// The records in a linked segment of the log are the same, with the log's entries between them.
 // Files are written again from their beginning, and a scan then meets the remains of older records.
 // The seal keeps it from taking a client's bytes in those, or a body of another order, for a record.
 const (
-	recordAlign  = 4 << 10
+	recordAlign  = logstore.StageAlign
 	recordHeader = 8
 	bodySuffix   = ".body"
+	linkSuffix   = ".link"
 )
 
 // bodyFile is an open file of bodies.
@@ -32,24 +35,34 @@ type bodyFile struct {
 	end   int64     // where the next record goes
 	live  int       // bodies in it that are not freed
 	freed time.Time // when it became a spare
+	// segment is the id of the open log's segment that the file is a link to, or 0.
+	segment uint64
+	failed  atomic.Bool // a write or sync has failed, so it takes no more
 }
+
+// isLink reports whether the file is or was a segment of the log, and must never be written.
+func (f *bodyFile) isLink() bool { return strings.HasSuffix(f.path, linkSuffix) }
 
 func recordSize(bodyBytes int) int {
 	return (recordHeader + bodyBytes + recordAlign - 1) &^ (recordAlign - 1)
 }
 
-// sealOf returns the seal for a record, of which it reads the first 16 bytes.
-func sealOf(identity string, record []byte) uint32 {
-	sum := crc32.Update(crc32.Checksum([]byte(identity), crcTable), crcTable, record[:4])
-	return crc32.Update(sum, crcTable, record[recordHeader+4:recordHeader+8])
+// sealOf returns the seal of a record with this length, whose body begins with these bytes.
+func sealOf(identity string, length uint32, body []byte) uint32 {
+	sealed := append(binary.LittleEndian.AppendUint32([]byte(identity), length), body[4:8]...)
+	return crc32.Checksum(sealed, crcTable)
 }
 
+// recordHead returns what precedes a body in its record.
+func recordHead(identity string, body []byte) []byte {
+	length := uint32(len(body))
+	return binary.LittleEndian.AppendUint32(binary.LittleEndian.AppendUint32(nil, length), sealOf(identity, length, body))
+}
+
+// appendRecord appends a record, and zeros up to the place of the next one.
 func appendRecord(b []byte, identity string, body []byte) []byte {
-	at := len(b)
-	b = binary.LittleEndian.AppendUint64(b, uint64(len(body)))
-	b = append(b, body...)
-	binary.LittleEndian.PutUint32(b[at+4:], sealOf(identity, b[at:]))
-	return append(b, make([]byte, at+recordSize(len(body))-len(b))...)
+	b = append(append(b, recordHead(identity, body)...), body...)
+	return append(b, make([]byte, recordSize(len(body))-recordHeader-len(body))...)
 }
 
 // scan calls found for each sound record, with the body's place. It passes over everything else.
@@ -58,29 +71,28 @@ func (f *bodyFile) scan(identity string, found func(b body, at int64)) error {
 	if err != nil {
 		return err
 	}
-	content := make([]byte, size)
-	if _, err := f.ReadAt(content, 0); err != nil && !errors.Is(err, io.EOF) {
-		return err
-	}
-	for at := 0; at+recordHeader+chunkHeader <= len(content); {
-		record, step := content[at:], recordAlign
-		length := int64(binary.LittleEndian.Uint32(record))
-		if length <= int64(len(record)-recordHeader) && binary.LittleEndian.Uint32(record[4:]) == sealOf(identity, record) {
-			if b, err := parseBody(record[recordHeader : recordHeader+length]); err == nil {
-				found(b, int64(at+recordHeader))
-				step = recordSize(len(b.bytes))
+	head := make([]byte, recordHeader+8)
+	for at := int64(0); at+recordHeader+chunkHeader <= size; {
+		if n, err := f.ReadAt(head, at); n < len(head) {
+			return err
+		}
+		length, seal, step := binary.LittleEndian.Uint32(head), binary.LittleEndian.Uint32(head[4:]), recordAlign
+		if length >= chunkHeader && length <= payloadMax && seal == sealOf(identity, length, head[recordHeader:]) {
+			if b, err := f.read(at+recordHeader, int(length)); err == nil {
+				found(b, at+recordHeader)
+				step = recordSize(int(length))
 			}
 		}
-		at += step
+		at += int64(step)
 	}
 	return nil
 }
 
 // read returns the body at a place.
 func (f *bodyFile) read(at int64, length int) (body, error) {
-	b := make([]byte, length)
-	if n, err := f.ReadAt(b, at); n < length {
+	raw := make([]byte, length)
+	if n, err := f.ReadAt(raw, at); n < length {
 		return body{}, err
 	}
-	return parseBody(b)
+	return parseBody(raw)
 }

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -8,8 +9,10 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
@@ -20,8 +23,10 @@ const (
 	bodyFileBytes = 16 << 20
 	// bodyQueueBytes bounds the bodies that wait for the disk. Further ones are not kept here.
 	bodyQueueBytes = 32 << 20
-	// bodyBatchBytes bounds one write, unless a single body is larger.
-	bodyBatchBytes = 4 << 20
+	// bodyCacheBytes bounds the written bodies that stay in memory until their names come.
+	bodyCacheBytes = 4 * bodyWindowBytes
+	// bodyQueueLength bounds the bodies that wait for their write, and those that wait for a sync.
+	bodyQueueLength = 1024
 	// spareFor is how long an unused file stays. Writing it again is cheaper than growing a new one.
 	spareFor = 10 * time.Second
 )
@@ -37,8 +42,7 @@ type bodyStoreOptions struct {
 	warnf     func(format string, args ...any)
 }
 
-// bodyStore keeps bodies on the disk until the order is trimmed past their names. One goroutine
-// writes and syncs all that has gathered.
+// bodyStore keeps bodies on the disk until the order is trimmed past their names.
 type bodyStore struct {
 	bodyStoreOptions
 
@@ -48,24 +52,28 @@ type bodyStore struct {
 	active  *bodyFile   // the one of files that is being written, or nil
 	spares  []*bodyFile // the most recently freed last
 	buffer  []byte
-	failing bool // the last write failed, and that was logged
+	failing atomic.Bool // the last write or sync failed, and that was logged
 
 	mu     sync.Mutex
+	log    stager // nil: nothing is staged
 	bodies map[bodyID]*storedBody
-	queue  []*storedBody
 	queued int   // bytes in queue
+	cached int   // bytes of written bodies that are in memory too
 	bytes  int64 // of all bodies
 
-	kick, stop, done chan struct{}
+	queue, unsynced chan *storedBody
+	stop, done      chan struct{}
 }
 
-// storedBody is a body in the store. It has its bytes in memory until it has a file.
+// storedBody is a body in the store. It has its bytes in memory at least until it has a file.
 type storedBody struct {
 	body
-	length int
-	file   *bodyFile
-	at     int64
-	synced func() // may be nil
+	length  int
+	file    *bodyFile
+	at      int64
+	written chan struct{} // closed when it has a file, or gets none
+	synced  func()        // may be nil
+	durable bool
 	// decidedAt is a sequence of the stream after which the body's name cannot come; 0: it still can.
 	decidedAt uint64
 }
@@ -74,9 +82,11 @@ type storedBody struct {
 func openBodyStore(o bodyStoreOptions) (*bodyStore, error) {
 	s := &bodyStore{
 		bodyStoreOptions: o, bodies: map[bodyID]*storedBody{},
-		kick: make(chan struct{}, 1), stop: make(chan struct{}), done: make(chan struct{}),
+		queue: make(chan *storedBody, bodyQueueLength), unsynced: make(chan *storedBody, bodyQueueLength),
+		stop: make(chan struct{}), done: make(chan struct{}),
 	}
-	go s.run()
+	go s.writeAll()
+	go s.syncAll()
 	if err := s.load(); err != nil {
 		s.close()
 		return nil, fmt.Errorf("reading the bodies in %s: %w", o.dir, err)
@@ -93,17 +103,19 @@ func (s *bodyStore) load() error {
 		return err
 	}
 	for _, name := range names {
-		if !strings.HasSuffix(name, bodySuffix) {
+		f := &bodyFile{path: filepath.Join(s.dir, name)}
+		if !strings.HasSuffix(name, bodySuffix) && !f.isLink() {
 			continue
 		}
-		f := &bodyFile{path: filepath.Join(s.dir, name)}
 		if f.File, err = s.fs.OpenWrite(f.path); err != nil {
 			return err
 		}
 		s.files = append(s.files, f)
 		err := f.scan(s.identity, func(b body, at int64) {
 			if s.bodies[b.id] == nil {
-				s.add(b).place(f, at)
+				e := s.add(b)
+				s.place(e, f, at)
+				e.durable = true // or never reported as kept
 			}
 		})
 		if err != nil { // other nodes have these bodies too
@@ -120,13 +132,32 @@ func (s *bodyStore) add(b body) *storedBody {
 	return e
 }
 
-func (e *storedBody) place(f *bodyFile, at int64) {
-	e.file, e.at, e.bytes, e.content = f, at, nil, nil
+// place notes where a body was written.
+func (s *bodyStore) place(e *storedBody, f *bodyFile, at int64) {
+	e.file, e.at = f, at
+	if f.segment != 0 {
+		e.staged = logstore.Place{Segment: f.segment, Pos: uint32(at) + uint32(e.length-len(e.content))}
+	}
 	f.live++
+	if s.cached += e.length; s.cached > bodyCacheBytes || e.synced == nil {
+		s.uncache(e)
+	}
+}
+
+// uncache lets go of the memory of a body that was written.
+func (s *bodyStore) uncache(e *storedBody) {
+	if e.file != nil && e.bytes != nil {
+		s.cached -= e.length
+		e.bytes, e.content = nil, nil
+	}
 }
 
 func (s *bodyStore) remove(e *storedBody) {
+	if s.bodies[e.id] != e {
+		return
+	}
 	delete(s.bodies, e.id)
+	s.uncache(e)
 	s.bytes -= int64(e.length)
 	if e.file != nil {
 		e.file.live--
@@ -134,21 +165,36 @@ func (s *bodyStore) remove(e *storedBody) {
 }
 
 // keep stores a body and calls synced, if that is not nil, once it is durable. It does neither if the
-// store has the body already, has no room, or fails to write.
+// store has the body already, has no room, or fails to write. A body without synced is one that is
+// applied from memory, so it is not staged.
 func (s *bodyStore) keep(b body, synced func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	size := len(b.bytes)
-	if s.bodies[b.id] != nil || s.queued+size > bodyQueueBytes || s.bytes+int64(size) > s.limit {
+	if s.bodies[b.id] != nil || s.queued+size > bodyQueueBytes || len(s.queue) == cap(s.queue) || s.bytes+int64(size) > s.limit {
 		return
 	}
 	e := s.add(b)
-	e.synced = synced
-	s.queue, s.queued = append(s.queue, e), s.queued+size
-	wake(s.kick)
+	e.synced, e.written = synced, make(chan struct{})
+	s.queued += size
+	s.queue <- e
 }
 
-// get returns a body, durable or not. It forgets a damaged one, and returns an error for it.
+// awaitWrite returns when a body does not wait for its write any more, or ctx ends.
+func (s *bodyStore) awaitWrite(ctx context.Context, id bodyID) {
+	s.mu.Lock()
+	e := s.bodies[id]
+	s.mu.Unlock()
+	if e != nil && e.written != nil {
+		select {
+		case <-e.written:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// get returns a body, durable or not, and takes it out of the cache. It forgets a damaged one, and
+// returns an error for it.
 func (s *bodyStore) get(id bodyID) (b body, ok bool, err error) {
 	s.mu.Lock()
 	e := s.bodies[id]
@@ -157,11 +203,13 @@ func (s *bodyStore) get(id bodyID) (b body, ok bool, err error) {
 		return b, false, nil
 	}
 	b, f, at := e.body, e.file, e.at
+	s.uncache(e)
 	s.mu.Unlock()
-	if f == nil {
+	if b.bytes != nil {
 		return b, true, nil
 	}
 	if b, err = f.read(at, e.length); err == nil && b.id == id {
+		b.staged = e.staged
 		return b, true, nil
 	}
 	s.mu.Lock()
@@ -183,107 +231,6 @@ func (s *bodyStore) size() int64 {
 	return s.bytes
 }
 
-func (s *bodyStore) run() {
-	defer close(s.done)
-	for {
-		select {
-		case <-s.stop:
-			return
-		case <-s.kick:
-			s.flush()
-		}
-	}
-}
-
-// flush writes the front of the queue.
-func (s *bodyStore) flush() {
-	s.mu.Lock()
-	n, size := 0, 0
-	for n < len(s.queue) && (n == 0 || size+s.queue[n].length <= bodyBatchBytes) {
-		size += s.queue[n].length
-		n++
-	}
-	batch := slices.Clone(s.queue[:n])
-	if s.queue = slices.Delete(s.queue, 0, n); len(s.queue) > 0 {
-		wake(s.kick)
-	}
-	s.mu.Unlock()
-	if n == 0 {
-		return
-	}
-	s.writing.Lock()
-	at, err := s.write(batch)
-	s.mu.Lock()
-	s.queued -= size
-	for _, e := range batch {
-		if err != nil {
-			s.remove(e)
-			continue
-		}
-		e.place(s.active, at+recordHeader)
-		at += int64(recordSize(e.length))
-	}
-	s.mu.Unlock()
-	s.writing.Unlock()
-	for _, e := range batch {
-		if err == nil && e.synced != nil {
-			e.synced()
-		}
-	}
-}
-
-// write appends bodies to the active file, syncs it, and returns where they begin.
-func (s *bodyStore) write(batch []*storedBody) (at int64, err error) {
-	defer func() {
-		if err != nil {
-			s.active = nil // after a failed sync a second one proves nothing
-			if !s.failing {
-				s.warnf("this node keeps no bodies for now, and fetches what it needs: %v", err)
-			}
-		}
-		s.failing = err != nil
-	}()
-	if s.active == nil || s.active.end >= s.fileBytes {
-		if s.active, err = s.nextFile(); err != nil {
-			return 0, err
-		}
-		s.files = append(s.files, s.active)
-	}
-	s.buffer = s.buffer[:0]
-	for _, e := range batch {
-		s.buffer = appendRecord(s.buffer, s.identity, e.bytes)
-	}
-	f := s.active
-	if _, err := f.WriteAt(s.buffer, f.end); err != nil {
-		return 0, err
-	}
-	at, f.end = f.end, f.end+int64(len(s.buffer))
-	return at, f.Sync()
-}
-
-// nextFile returns a spare file or a new one.
-func (s *bodyStore) nextFile() (f *bodyFile, err error) {
-	if n := len(s.spares); n > 0 {
-		f, s.spares = s.spares[n-1], s.spares[:n-1]
-		f.end = 0
-		return f, nil
-	}
-	if err := s.fs.MkdirAll(s.dir); err != nil {
-		return nil, err
-	}
-	if s.isShortOfRoom() {
-		return nil, vfs.ErrNoSpace
-	}
-	f = &bodyFile{path: filepath.Join(s.dir, randomText(10)+bodySuffix)}
-	if f.File, err = s.fs.Create(f.path); err != nil {
-		return nil, err
-	}
-	if err := s.fs.SyncDir(s.dir); err != nil {
-		return nil, errors.Join(err, s.discard(f))
-	}
-	return f, nil
-}
-
 func (s *bodyStore) isShortOfRoom() bool {
 	free, err := s.fs.Free(s.dir)
 	return err == nil && free < s.freeMin+s.fileBytes
@@ -297,7 +244,7 @@ func (s *bodyStore) decide(isDecided func(*body) bool, reached func() uint64) {
 	s.mu.Lock()
 	var open []*storedBody
 	for _, e := range s.bodies {
-		if e.decidedAt == 0 && e.file != nil {
+		if e.decidedAt == 0 && e.durable {
 			open = append(open, e)
 		}
 	}
@@ -308,12 +255,14 @@ func (s *bodyStore) decide(isDecided func(*body) bool, reached func() uint64) {
 	defer s.mu.Unlock()
 	for _, e := range open {
 		e.decidedAt = sequence
+		s.uncache(e)
 	}
 }
 
 // free removes the bodies that were decided before first, the stream's first sequence. No node can
 // read their names any more.
 func (s *bodyStore) free(first uint64, now time.Time) {
+	var unused []*bodyFile
 	s.writing.Lock()
 	s.mu.Lock()
 	for _, e := range s.bodies {
@@ -328,7 +277,11 @@ func (s *bodyStore) free(first uint64, now time.Time) {
 		if f == s.active {
 			s.active = nil
 		}
-		f.freed, s.spares = now, append(s.spares, f)
+		if f.isLink() || f.failed.Load() {
+			unused = append(unused, f)
+		} else {
+			f.freed, s.spares = now, append(s.spares, f)
+		}
 		return true
 	})
 	s.mu.Unlock()
@@ -336,7 +289,7 @@ func (s *bodyStore) free(first uint64, now time.Time) {
 	for short := len(s.spares) > 0 && s.isShortOfRoom(); n < len(s.spares) && (short || now.Sub(s.spares[n].freed) >= spareFor); {
 		n++
 	}
-	unused := slices.Clone(s.spares[:n])
+	unused = append(unused, s.spares[:n]...)
 	s.spares = slices.Delete(s.spares, 0, n)
 	s.writing.Unlock()
 	for _, f := range unused {

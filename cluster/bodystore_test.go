@@ -114,7 +114,7 @@ func TestNoFlippedBitOfABodyIsReturned(t *testing.T) {
 			if _, ok, err := running.get(ill.id); bit >= 8*recordHeader && (ok || err == nil) {
 				t.Fatalf("bit %d: a running store returns the body, or no error", bit)
 			}
-			if started := testBodyStore(t, disk, "order"); !holds(started, sound) || len(started.bodies) > 1 && bit/8 > 3 {
+			if started := testBodyStore(t, disk, "order"); !holds(started, sound) || len(started.bodies) > 1 {
 				t.Fatalf("bit %d: a start finds %d bodies", bit, len(started.bodies))
 			}
 		}

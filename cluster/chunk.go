@@ -68,7 +68,8 @@ type chunk struct {
 	epoch, number uint64
 	incarnation   uint64
 	body          []byte
-	named         bodyID // if it came as a name; kind and body are then those of what it stands for
+	named         bodyID         // if it came as a name; kind and body are then those of what it stands for
+	staged        logstore.Place // of body, if the log has it staged
 }
 
 // proposalsMax bounds the proposals of a chunk: their numbers in the order are that of the chunk and their place in it (see numbering.go).
@@ -154,8 +155,8 @@ func splitChunk(b []byte) chunk {
 	}
 }
 
-// proposals calls f for each proposal of a data chunk, until it fails.
-func (c *chunk) proposals(f func(place int, proposal []byte) error) error {
+// proposals calls f for each proposal of a data chunk, with its position in the body, until f fails.
+func (c *chunk) proposals(f func(place, at int, proposal []byte) error) error {
 	b := c.body
 	for place := 1; len(b) > 0; place++ {
 		n, k := binary.Uvarint(b)
@@ -163,7 +164,7 @@ func (c *chunk) proposals(f func(place int, proposal []byte) error) error {
 			return fmt.Errorf("%w: proposal %d is cut off, or one too many", errBadChunk, place)
 		}
 		end := k + int(n)
-		if err := f(place, b[k:end:end]); err != nil {
+		if err := f(place, len(c.body)-len(b)+k, b[k:end:end]); err != nil {
 			return err
 		}
 		b = b[end:]

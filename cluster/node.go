@@ -131,6 +131,9 @@ func (p *Peer) open(ctx context.Context, so logstore.Options) (_ *Node, err erro
 	if err := n.catchUp(ctx); err != nil {
 		return nil, errors.Join(err, n.Close())
 	}
+	if n.bodies != nil { // what was staged while catching up would be applied segments later
+		n.bodies.store.stageIn(n.store)
+	}
 	return n, nil
 }
 

@@ -18,8 +18,8 @@ type order struct {
 	s      *stream
 	out    *outbox
 	events chan<- event
-	// content returns what a name stands for. It is nil where there are no bodies.
-	content func(ctx context.Context, sequence uint64, c *chunk) ([]byte, error)
+	// findBody returns what a name stands for. It is nil where there are no bodies.
+	findBody func(ctx context.Context, sequence uint64, c *chunk) (body, error)
 
 	// unavailable says why proposals are refused now; nil: they are not. The membership's clock sets it.
 	unavailable atomic.Pointer[logstore.UnavailableError]
@@ -34,6 +34,7 @@ type order struct {
 	done   int     // the last place of the chunk next that the log has already; -1: it has nothing of it
 	from   uint64  // pieces of proposals are read again from here up to next
 	avoid  avoidance
+	staged logstore.Place // of the proposal that is being delivered
 
 	last  atomic.Uint64 // the last sequence that was delivered here
 	floor atomic.Uint64 // everything from here on is needed for what is not whole yet; 0: nothing
@@ -104,6 +105,11 @@ func (r *order) Attach(s *logstore.Store) (err error) {
 	r.roster, err = loadRoster(s)
 	return err
 }
+
+var _ logstore.StagingSequencer = (*order)(nil)
+
+// Staged implements logstore.StagingSequencer.
+func (r *order) Staged() logstore.Place { return r.staged }
 
 // Follow implements logstore.Sequencer.
 func (r *order) Follow(ctx context.Context, after uint64, deliver func(uint64, []byte) error) error {
@@ -182,14 +188,15 @@ func (r *order) message(ctx context.Context, sequence uint64, data []byte, deliv
 
 // resolve gives a name its content. Only a chunk that counts is resolved: a name that comes twice
 // would wait for a body that has been freed.
-func (r *order) resolve(ctx context.Context, sequence uint64, c *chunk) (err error) {
+func (r *order) resolve(ctx context.Context, sequence uint64, c *chunk) error {
 	if !c.lacksBody() {
 		return nil
 	}
-	if r.content == nil {
+	if r.findBody == nil {
 		return &missingBodyError{c.named, c.writer, sequence}
 	}
-	c.body, err = r.content(ctx, sequence, c)
+	b, err := r.findBody(ctx, sequence, c)
+	c.body, c.staged = b.content, b.staged
 	return err
 }
 
@@ -255,12 +262,14 @@ func (r *order) chunk(ctx context.Context, sequence uint64, c *chunk, deliver fu
 		}
 	}
 	if c.kind == kindData {
-		err := c.proposals(func(place int, p []byte) error {
+		err := c.proposals(func(place, at int, p []byte) error {
 			if place <= r.done {
 				return nil
 			}
+			r.staged = logstore.Place{Segment: c.staged.Segment, Pos: c.staged.Pos + uint32(at)}
 			return deliver(r.s.number(sequence, place), p)
 		})
+		r.staged = logstore.Place{}
 		if err != nil {
 			return err
 		}

@@ -33,11 +33,11 @@ func (r *replay) Follow(ctx context.Context, after uint64, deliver func(uint64, 
 // newOrder returns an order that judges the directory's entries, and has only its bodies.
 func (s *Survivor) newOrder() *order {
 	r := newOrder(&Options{}, nil, &stream{numbering: s.replica.numbering, identity: s.Order}, nil)
-	r.content = func(_ context.Context, sequence uint64, c *chunk) ([]byte, error) {
+	r.findBody = func(_ context.Context, sequence uint64, c *chunk) (body, error) {
 		if b, ok, _ := s.bodies.get(c.named); ok { // a damaged body is a missing one
-			return b.content, nil
+			return b, nil
 		}
-		return nil, &missingBodyError{c.named, c.writer, sequence}
+		return body{}, &missingBodyError{c.named, c.writer, sequence}
 	}
 	return r
 }

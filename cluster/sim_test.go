@@ -108,7 +108,8 @@ type simNode struct {
 	member Member // what the node joins as
 	seeds  []string
 
-	chunkMax int // 0: the constant
+	chunkMax     int   // 0: the constant
+	segmentBytes int64 // 0: little
 
 	net       *simNet // nil: there are no bodies
 	bodies    *bodies // nil while the node is stopped
@@ -137,10 +138,13 @@ func (n *simNode) start() {
 	n.order = &simOrder{r, n.s}
 	var err error
 	n.store, err = logstore.Open(logstore.Options{
-		Dir: "log", FS: n.disk, Sync: logstore.SyncOS, Sequencer: n.order, SegmentBytes: 256 << 10, CheckpointBytes: 32 << 10, CleanRate: -1,
+		Dir: "log", FS: n.disk, Sync: logstore.SyncOS, Sequencer: n.order, SegmentBytes: cmp.Or(n.segmentBytes, 256<<10), CheckpointBytes: 32 << 10, CleanRate: -1,
 	})
 	if err != nil {
 		n.t.Fatalf("opening the log of %s: %v", n.name, err)
+	}
+	if n.bodies != nil {
+		n.bodies.store.stageIn(n.store)
 	}
 	var w writer
 	if raw, ok := n.store.Get(writerPrefix + n.name); ok {

@@ -66,9 +66,10 @@ type measurement struct {
 const useBytes = 16
 
 // needsMeasuring reports whether rewriting a segment with shared batches may have become worth it:
-// half of its offsets are deleted, and a quarter of those that the last measurement saw.
+// half of its offsets are deleted, and a quarter of those that the last measurement saw. A segment with
+// staged bytes needs no deletion for that, because most of them may be unused.
 func (g *sealedSegment) needsMeasuring() bool {
-	return g.header.Shares && g.live > 0 && g.live*2 <= g.offsets() &&
+	return g.header.Shares && g.live > 0 && (g.live*2 <= g.offsets() || g.header.Staged) &&
 		(g.measured.live == 0 || g.live*4 <= g.measured.live*3)
 }
 

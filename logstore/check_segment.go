@@ -239,6 +239,10 @@ func (s *segmentScan) entries() (bad error, err error) {
 		if c.ops, err = decodeEntry(&e, c.ops[:0]); err == nil {
 			err = s.checkOrder(&e)
 		}
+		if errors.As(err, new(stagedReadError)) {
+			s.unreadable(err)
+			return errUnreadable, nil
+		}
 		if err != nil {
 			s.sc.Rewind(pos)
 			return err, nil
@@ -271,6 +275,12 @@ func (s *segmentScan) checkOrder(e *segment.Entry) error {
 // checkBatches walks the records of an entry's batches.
 func (s *segmentScan) checkBatches(e *segment.Entry) {
 	r := s.c.report
+	if e.Kind == segment.KindStaged {
+		if !s.g.header.Staged && s.g.headErr == nil {
+			r.problem(s.g.name, int64(e.Pos), "bytes are staged in a file of format version %d", s.g.header.Version())
+		}
+		return
+	}
 	r.Entries++
 	for i := range s.c.ops {
 		o := &s.c.ops[i]

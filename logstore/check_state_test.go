@@ -319,7 +319,7 @@ func TestCheckLeavesANewerFormatAlone(t *testing.T) {
 		disk := simpleLog(t, 3, true)
 		name := withSuffix(t, disk, suffix)[0]
 		b := files(t, disk)[name]
-		b[8] = segment.Version + 1 // the version, in both
+		b[8] = segment.LatestVersion + 1 // the version, in both
 		binary.LittleEndian.PutUint32(b[60:], segment.Checksum(b[:60]))
 		if err := disk.Put(filepath.Join("d", name), b); err != nil {
 			t.Fatal(err)

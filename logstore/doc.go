@@ -19,6 +19,7 @@
 //	txn.go                    the operations and conditions
 //	apply.go, state.go        their effect on the state, as a pure function
 //	local.go, writer.go       ordering and writing
+//	follow.go, stage.go       following a replicated log
 //	locate.go, read.go        reading
 //	recover.go                recovery at the start
 //	clean.go, room.go         reclaiming disk space, and the disk alarm

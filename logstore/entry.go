@@ -22,6 +22,7 @@ import (
 //	  create shard number, length and bytes of the key
 //	  drop shard   shard
 //	  share        shard, base offset; the batch is that of the operation before
+//	  point        as append, then the position in the file of the batch, which was staged
 const (
 	entryOverhead = segment.EntryHeaderSize
 	opOverhead    = 1 + 10 + 10 + 5 + 4 // the most that the fixed fields of an operation take
@@ -35,10 +36,15 @@ func encodeMeta(dst []byte, t *Txn, out *outcome) []byte {
 		dst = append(dst, byte(o.kind))
 		switch o.kind {
 		case opAppend:
+			at := len(dst) - 1
 			if t.sharesAt(i) {
-				dst = encodeShared(dst[:len(dst)-1], o.shard, out.bases[appends])
+				dst = encodeShared(dst[:at], o.shard, out.bases[appends])
 			} else {
-				dst = encodeAppended(dst[:len(dst)-1], o.shard, out.bases[appends], o.batch.Len(), o.batch.CRC())
+				dst = encodeAppended(dst[:at], o.shard, out.bases[appends], o.batch.Len(), o.batch.CRC())
+			}
+			if t.pointsAt(i) {
+				dst[at] = byte(opPoint)
+				dst = binary.AppendUvarint(dst, uint64(t.stagedPos(i)))
 			}
 			appends++
 		case opDelete:
@@ -105,15 +111,22 @@ func appendRanges(dst []byte, ranges []Range) []byte {
 // appliedOp is an operation read back from the log, with what apply had decided.
 type appliedOp struct {
 	Op
-	base int64  // append
-	pos  uint32 // append: of the batch in the file
+	base   int64  // append
+	pos    uint32 // append: of the batch in the file
+	staged bool   // append: the batch lies before the entry
 }
 
 // decodeEntry reads a transaction back from the log. The operations point into the entry. Batches are checked against their CRCs, and
 // base offset and length against what the metadata says.
 func decodeEntry(e *segment.Entry, ops []appliedOp) ([]appliedOp, error) {
+	if e.Kind == segment.KindStaged {
+		if len(e.Meta) > 0 {
+			return ops, fmt.Errorf("the staged bytes after entry %d have metadata", e.Seq)
+		}
+		return ops, nil
+	}
 	d := decoder{b: e.Meta}
-	body, pos := e.Body, e.BodyPos()
+	body, pos, stagedBytes := e.Body, e.BodyPos(), 0
 	for n := 0; len(d.b) > 0 && !d.bad; n++ {
 		o := appliedOp{Op: Op{kind: opKind(d.byte())}}
 		if n == MaxOps {
@@ -123,6 +136,11 @@ func decodeEntry(e *segment.Entry, ops []appliedOp) ([]appliedOp, error) {
 			return ops, fmt.Errorf("entry %d keeps batches and has an operation of kind %d", e.Seq, o.kind)
 		}
 		switch o.kind {
+		case opPoint:
+			if err := o.readStaged(&d, e, MaxTxn-stagedBytes); err != nil {
+				return ops, err
+			}
+			stagedBytes += o.batch.Len()
 		case opAppend:
 			o.shard = d.shard()
 			o.base = d.offset()
@@ -181,6 +199,34 @@ func decodeEntry(e *segment.Entry, ops []appliedOp) ([]appliedOp, error) {
 		return ops, fmt.Errorf("entry %d has %d trailing bytes after its last batch", e.Seq, len(body))
 	}
 	return ops, nil
+}
+
+// stagedReadError is the disk's error for a staged batch. It does not make the entry a bad one.
+type stagedReadError struct{ error }
+
+func (e stagedReadError) Unwrap() error { return e.error }
+
+// readStaged decodes a point, and reads and verifies its batch, which may have up to limit bytes.
+func (o *appliedOp) readStaged(d *decoder, e *segment.Entry, limit int) error {
+	o.kind, o.staged, o.shard, o.base = opAppend, true, d.shard(), d.offset()
+	size, crc, pos := d.uvarint(), d.uint32(), d.uvarint()
+	if d.bad || e.File == nil || size > uint64(limit) || pos < segment.HeaderSize || pos > uint64(e.Pos) || pos+size > uint64(e.Pos) {
+		return fmt.Errorf("entry %d points to a batch that does not lie before it", e.Seq)
+	}
+	raw := make([]byte, size)
+	if err := segment.ReadFull(e.File, raw, int64(pos)); err != nil {
+		return stagedReadError{err}
+	}
+	b, rest, err := record.Parse(raw)
+	if err == nil && (len(rest) != 0 || b.CRC() != crc || b.LeaderEpoch() != sharedEpoch || o.base >= math.MaxInt64-int64(b.LastOffsetDelta())) {
+		err = fmt.Errorf("it is not the batch of %d bytes with CRC %08x that the entry names", size, crc)
+	}
+	if err != nil {
+		return fmt.Errorf("batch at offset %d of shard %d, staged at position %d: %w", o.base, o.shard, pos, err)
+	}
+	record.SetBase(raw, o.base, sharedEpoch)
+	o.batch, o.pos = b, uint32(pos)
+	return nil
 }
 
 // decoder reads the primitive fields of metadata, proposals and checkpoints. After the first bad field everything is zero and bad is set.

@@ -25,6 +25,7 @@ const (
 type follower struct {
 	s      *Store
 	seq    Sequencer
+	stager StagingSequencer // seq, if it is one
 	writer uint64
 	cancel context.CancelFunc
 	ctx    context.Context
@@ -48,6 +49,7 @@ func newFollower(s *Store, seq Sequencer) *follower {
 		s: s, seq: seq, writer: binary.LittleEndian.Uint64(w[:]), done: make(chan struct{}),
 		waiting: map[uint64]*request{}, delivered: s.st.seq, large: make(chan struct{}, 1),
 	}
+	f.stager, _ = seq.(StagingSequencer)
 	f.room.L = &f.mu
 	f.ctx, f.cancel = context.WithCancel(context.Background())
 	return f
@@ -141,6 +143,7 @@ func (f *follower) send(ctx context.Context, id ProposalID, r *request) error {
 			return ctx.Err()
 		}
 	}
+	r.txn.mayStage = f.stager != nil
 	buf := proposalBuffers.Get().(*[]byte)
 	*buf = encodeProposal((*buf)[:0], id, &r.txn)
 	err := f.seq.Propose(ctx, *buf)
@@ -178,7 +181,11 @@ func (f *follower) deliver(seq uint64, p []byte) error {
 	if seq <= f.delivered {
 		return fmt.Errorf("the order delivered %d after %d", seq, f.delivered)
 	}
-	id, t, err := decodeProposal(p)
+	var at Place
+	if f.stager != nil {
+		at = f.stager.Staged()
+	}
+	id, t, err := decodeStaged(p, at)
 	var limit *LimitError
 	var invalid *InvalidError
 	var size int

@@ -25,15 +25,18 @@ type sparseOrder struct {
 	proposals [][]byte
 	forgotten uint64        // the last number that is not there any more
 	grown     chan struct{} // closed and replaced when the list grows
+	stager    *testStager   // nil: nothing is staged
 }
 
 func newSparseOrder(r *rand.Rand) *sparseOrder {
 	return &sparseOrder{r: r, last: r.Uint64N(1 << 50), grown: make(chan struct{})}
 }
 
-func (o *sparseOrder) CanShare() bool      { return true }
-func (o *sparseOrder) Attach(*Store) error { return nil }
-func (o *sparseOrder) Available() error    { return nil }
+func (o *sparseOrder) CanShare() bool   { return true }
+func (o *sparseOrder) Available() error { return nil }
+
+func (o *sparseOrder) Attach(s *Store) error { return o.stager.attach(s) }
+func (o *sparseOrder) Staged() Place         { return o.stager.current() }
 
 func (o *sparseOrder) Propose(_ context.Context, p []byte) error {
 	o.mu.Lock()
@@ -62,6 +65,7 @@ func (o *sparseOrder) Follow(ctx context.Context, after uint64, deliver func(uin
 		}
 		for ; i < len(numbers); i++ {
 			if numbers[i] > after {
+				o.stager.before(proposals[i])
 				if err := deliver(numbers[i], proposals[i]); err != nil {
 					return err
 				}
@@ -90,7 +94,7 @@ func (o *sparseOrder) len() int {
 
 // TestAFollowerHasWhatItSaysItHas runs a store that leaves the time of writing to the system, with crashes at random operations of the disk in the middle of rolling,
 // checkpoints and cleaning. After each it has all transactions up to the number that DurableSeq had said, takes no torn tail for damage, and comes to the state
-// of the order again.
+// of the order again. Half of the histories stage their proposals.
 func TestAFollowerHasWhatItSaysItHas(t *testing.T) {
 	t.Parallel()
 	n := 16
@@ -103,6 +107,9 @@ func TestAFollowerHasWhatItSaysItHas(t *testing.T) {
 			seed.Tell(t, of)
 			r := rand.New(rand.NewPCG(of, 13))
 			order := newSparseOrder(r)
+			if of%2 == 0 {
+				order.stager = &testStager{}
+			}
 			m := newModel()
 			gen := &txns{r: r, builder: record.NewBuilder(), big: true}
 			disk := vfs.NewMem()

@@ -60,7 +60,7 @@ type readerLoc struct {
 // tellSegment reads a segment file.
 func tellSegment(b []byte) (lines []string) {
 	version := le.Uint32(b[8:])
-	insist(string(b[:8]) == "PLOGSEG1" && (version == 1 || version == 2) && crc(b[:60]) == le.Uint32(b[60:]), "header %x", b[:64])
+	insist(string(b[:8]) == "PLOGSEG1" && version >= 1 && version <= 3 && crc(b[:60]) == le.Uint32(b[60:]), "header %x", b[:64])
 	lines = append(lines, fmt.Sprintf("segment %d generation %d covers to %d, after entry %d, up to entry %d, %d live",
 		le.Uint64(b[16:]), le.Uint32(b[12:]), le.Uint64(b[24:]), le.Uint64(b[32:]), le.Uint64(b[40:]), le.Uint64(b[48:])))
 
@@ -79,7 +79,8 @@ func tellSegment(b []byte) (lines []string) {
 			break
 		}
 		words, size := tellEntry(b, pos, le.Uint32(b[56:]), &locs)
-		insist(version == 2 || !strings.Contains(words, "; share with "), "sharing in version 1, at %d", pos)
+		insist(version >= 2 || !strings.Contains(words, "; share with "), "sharing in version 1, at %d", pos)
+		insist(version == 3 || b[pos+23] != 3, "staged bytes in version %d, at %d", version, pos)
 		lines = append(lines, words)
 		pos += size
 	}
@@ -98,25 +99,36 @@ func tellEntry(b []byte, pos int, salt uint32, locs *[]readerLoc) (string, int) 
 	size, metaLen := int(le.Uint32(h[4:])), int(le.Uint32(h[20:])&0xffffff)
 	e := b[pos : pos+size]
 	insist(salt^crc(e[4:24+metaLen]) == le.Uint32(h), "entry at %d", pos)
+	if h[23] == 3 {
+		insist(metaLen == 0, "staged bytes with metadata at %d", pos)
+		return fmt.Sprintf("after entry %d, bytes %d to %d are staged", le.Uint64(h[8:]), pos+24, pos+size), size
+	}
 	meta, batches := fields{e[24 : 24+metaLen]}, fields{e[24+metaLen:]}
 	var did []string
 	for len(meta.b) > 0 {
-		did = append(did, tellOp(&meta, &batches, func() int { return pos + size - len(batches.b) }, locs))
+		did = append(did, tellOp(b[:pos], &meta, &batches, func() int { return pos + size - len(batches.b) }, locs))
 	}
 	insist(len(batches.b) == 0, "%d bytes behind the batches of the entry at %d", len(batches.b), pos)
 	kind := map[byte]string{1: "does", 2: "keeps"}[h[23]]
 	return fmt.Sprintf("entry %d (unsynced %d) %s %s", le.Uint64(h[8:]), le.Uint32(h[16:]), kind, strings.Join(did, "; ")), size
 }
 
-func tellOp(meta, batches *fields, at func() int, locs *[]readerLoc) string {
+// tellOp reads an operation. before is the file up to its entry.
+func tellOp(before []byte, meta, batches *fields, at func() int, locs *[]readerLoc) string {
 	switch kind := meta.u8(); kind {
-	case 1:
+	case 1, 9:
 		shard, base, size, sum := meta.uvarint(), meta.uvarint(), meta.uvarint(), meta.u32()
-		pos := at()
-		batch := batches.take(int(size))
+		pos, epoch, verb := at(), uint32(0), "append"
+		var batch []byte
+		if kind == 1 {
+			batch = batches.take(int(size))
+		} else {
+			pos, epoch = int(meta.uvarint()), 1
+			batch, verb = slices.Clone((&fields{before[pos:]}).take(int(size))), fmt.Sprint("from position ", pos, " append")
+			binary.BigEndian.PutUint64(batch, base)
+		}
 		words, span, newest := tellBatch(batch, int64(base), sum)
 		*locs = append(*locs, readerLoc{shard, uint64(pos), size, uint64(span), int64(base), newest})
-		epoch := uint32(0)
 		for len(meta.b) > 0 && meta.b[0] == 8 {
 			meta.u8()
 			l := readerLoc{meta.uvarint(), uint64(pos), size, uint64(span), int64(meta.uvarint()), newest}
@@ -124,7 +136,7 @@ func tellOp(meta, batches *fields, at func() int, locs *[]readerLoc) string {
 			words += fmt.Sprintf("; share with %d from %d", l.shard, l.base)
 		}
 		insist(binary.BigEndian.Uint32(batch[12:]) == epoch, "leader epoch of the batch at %d", pos)
-		return fmt.Sprintf("append to %d %s", shard, words)
+		return fmt.Sprintf("%s to %d %s", verb, shard, words)
 	case 2:
 		words := fmt.Sprintf("delete from %d", meta.uvarint())
 		last := int64(0)

@@ -26,6 +26,7 @@ type twinOrder struct {
 	proposals [2]chan []byte
 	stores    [2]atomic.Pointer[Store]
 	turn      chan struct{}
+	stagers   [2]*testStager
 }
 
 func (o twin) Propose(_ context.Context, p []byte) error {
@@ -44,6 +45,7 @@ func (o twin) Follow(ctx context.Context, after uint64, deliver func(uint64, []b
 			return ctx.Err()
 		case p := <-o.proposals[o.index]:
 			after++
+			o.stagers[o.index].before(p)
 			if err := deliver(after, p); err != nil {
 				return err
 			}
@@ -51,7 +53,8 @@ func (o twin) Follow(ctx context.Context, after uint64, deliver func(uint64, []b
 	}
 }
 
-func (o twin) Attach(s *Store) error { o.stores[o.index].Store(s); return nil }
+func (o twin) Attach(s *Store) error { o.stores[o.index].Store(s); return o.stagers[o.index].attach(s) }
+func (o twin) Staged() Place         { return o.stagers[o.index].current() }
 func (o twin) Available() error      { return nil }
 func (o twin) CanShare() bool        { return true }
 
@@ -68,7 +71,11 @@ type twins struct {
 }
 
 func newTwins(t *testing.T, change ...func(*Options)) *twins {
-	w, order := &twins{t: t}, &twinOrder{turn: make(chan struct{}, 1)}
+	return newStagingTwins(t, [2]*testStager{}, change...)
+}
+
+func newStagingTwins(t *testing.T, stagers [2]*testStager, change ...func(*Options)) *twins {
+	w, order := &twins{t: t}, &twinOrder{turn: make(chan struct{}, 1), stagers: stagers}
 	order.proposals = [2]chan []byte{make(chan []byte, 4096), make(chan []byte, 4096)}
 	for i := range w.stores {
 		w.disks[i] = vfs.NewMem()

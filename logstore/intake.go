@@ -15,8 +15,9 @@ type request struct {
 	seq uint64
 	// forward is the committer of a transaction that came back from an outside order; nil: it is another node's.
 	forward   *request
-	delivered func() // tells the follower that there is room for one more; nil: the request is from this store
-	forceSync bool   // answer when everything before is on the disk
+	delivered func()   // tells the follower that there is room for one more; nil: the request is from this store
+	forceSync bool     // answer when everything before is on the disk
+	staging   *staging // not nil: the request is a call of Stage
 
 	res    Result
 	err    error
@@ -34,7 +35,7 @@ const (
 func (in *intake) request(t Txn) *request {
 	r := in.pool.Get().(*request)
 	r.txn, r.size, r.seq = t, 0, 0
-	r.forward, r.delivered, r.forceSync = nil, nil, false
+	r.forward, r.delivered, r.forceSync, r.staging = nil, nil, false, nil
 	r.res, r.err = Result{}, nil
 	r.taken.Store(requestWaiting)
 	return r
@@ -42,7 +43,7 @@ func (in *intake) request(t Txn) *request {
 
 // free gives an answered request back. A request whose committer left early is never given back.
 func (r *request) free() {
-	r.txn, r.forward, r.delivered = Txn{}, nil, nil
+	r.txn, r.forward, r.delivered, r.staging = Txn{}, nil, nil, nil
 	r.pool.Put(r)
 }
 

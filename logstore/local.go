@@ -68,6 +68,8 @@ type orderer struct {
 	// sharing: a transaction with a shared batch has come, so new segments get format version 2.
 	// Until then the log stays readable for a program that knows version 1 only.
 	sharing bool
+	// staging says that Stage was called, so that new segments get format version 3.
+	staging bool
 }
 
 // fullRetry is how often a full disk is asked for room.
@@ -186,6 +188,9 @@ func (o *orderer) orderOne(r *request, squeeze bool) stop {
 		o.refuse(r, f)
 		return stopNot
 	}
+	if r.staging != nil {
+		return o.stage(r)
+	}
 	if len(r.txn.Do) > 0 {
 		if full := s.stuck.Load(); full != nil && r.delivered == nil {
 			o.refuse(r, full)
@@ -252,14 +257,18 @@ func (o *orderer) fits(r *request, squeeze bool) stop {
 			return stopRoll // the header is written, with version 1
 		}
 	}
+	if o.staging && !seg.staged && seg.firstSeq != 0 && o.full == nil {
+		return stopRoll // the header is written, with an earlier version
+	}
+	size := r.size - r.txn.pointTo(seg)
 	room := seg.room(r.txn.batches())
 	if !squeeze {
 		room -= seg.capacity / 32
 	}
-	if room < int64(r.size) {
+	if room < int64(size) {
 		return stopRoll
 	}
-	if len(o.g.buf) > 0 && len(o.g.buf)+r.size > groupBytes {
+	if len(o.g.buf) > 0 && len(o.g.buf)+size > groupBytes {
 		return stopFlush
 	}
 	return stopNot
@@ -281,7 +290,7 @@ func (o *orderer) enter(r *request) {
 	if len(g.buf) == 0 {
 		g.seg, g.pos = seg, seg.pos
 		if seg.firstSeq == 0 {
-			g.pos, seg.shares = 0, o.sharing
+			g.pos, seg.shares, seg.staged = 0, o.sharing || o.staging, o.staging
 			g.buf = seg.header().AppendTo(g.buf)
 		}
 	}
@@ -292,7 +301,7 @@ func (o *orderer) enter(r *request) {
 	g.buf = append(g.buf, make([]byte, segment.EntryHeaderSize)...)
 	g.buf = encodeMeta(g.buf, t, &o.out)
 	meta := len(g.buf) - start - segment.EntryHeaderSize
-	appends, body := 0, 0
+	appends, pos := 0, uint32(0)
 	for i := range t.Do {
 		op := &t.Do[i]
 		if op.kind != opAppend {
@@ -303,13 +312,15 @@ func (o *orderer) enter(r *request) {
 		}
 		base := o.out.bases[appends]
 		appends++
-		if !t.sharesAt(i) {
-			body = len(g.buf)
+		if t.pointsAt(i) {
+			pos = t.stagedPos(i)
+		} else if !t.sharesAt(i) {
+			pos = seg.pos + uint32(len(g.buf)-start)
 			g.buf = appendStored(g.buf, op.batch, base, t.sharesAt(i+1))
 		}
 		tail := &s.st.shards.own(op.shard).local
 		tail.advance(uint32(seg.id))
-		seg.index.Append(&tail.chain, locOf(op.shard, base, op.batch, seg.pos+uint32(body-start)))
+		seg.index.AppendEnding(&tail.chain, locOf(op.shard, base, op.batch, pos), seg.pos+uint32(len(g.buf)-start))
 		g.grown = append(g.grown, op.shard)
 	}
 	unsynced := segment.Unsynced(seq, s.durableSeq.Load())
@@ -325,6 +336,11 @@ func (o *orderer) enter(r *request) {
 	}
 	r.res.take(&o.out)
 	s.stats.ordered(appends, len(g.buf)-start)
+	o.prepareNext(seg)
+}
+
+// prepareNext has the next segment file prepared when the active segment is nearly full.
+func (o *orderer) prepareNext(seg *openSegment) {
 	if !o.asked && o.next == nil && int64(seg.pos) > seg.capacity/16*14 {
 		o.ask()
 	}

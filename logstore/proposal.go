@@ -69,7 +69,11 @@ func encodeProposal(dst []byte, id ProposalID, t *Txn) []byte {
 		case opAppend:
 			dst = binary.AppendUvarint(dst, uint64(o.shard))
 			dst = binary.AppendUvarint(dst, uint64(o.batch.Len()))
-			dst = append(dst, o.batch.Bytes()...)
+			if t.mayStage {
+				dst = appendStored(dst, o.batch, 0, true)
+			} else {
+				dst = append(dst, o.batch.Bytes()...)
+			}
 		case opDelete:
 			dst = binary.AppendUvarint(dst, uint64(o.shard))
 			dst = appendRanges(dst, o.ranges)
@@ -89,9 +93,11 @@ func encodeProposal(dst []byte, id ProposalID, t *Txn) []byte {
 	return dst
 }
 
-// decodeProposal reads a proposal. The transaction points into b.
-func decodeProposal(b []byte) (id ProposalID, t Txn, err error) {
+// decodeStaged reads a proposal. The transaction points into b.
+// at is where the proposal is staged, if it is.
+func decodeStaged(b []byte, at Place) (id ProposalID, t Txn, err error) {
 	d := decoder{b: b}
+	t.staged = at.Segment
 	version := d.byte()
 	switch version {
 	case plainProposal, ProposalVersion:
@@ -129,6 +135,9 @@ func decodeProposal(b []byte) (id ProposalID, t Txn, err error) {
 			p := d.bytes(record.MaxBatchSize)
 			if d.bad {
 				break
+			}
+			if t.staged != 0 {
+				o.offset = int64(at.Pos) + int64(len(b)-len(d.b)-len(p))
 			}
 			var rest []byte
 			if o.batch, rest, err = record.Parse(p); err != nil {

@@ -106,3 +106,5 @@ func TestEmptyProposalHasNoEffectAnywhere(t *testing.T) {
 		t.Errorf("the key is %q", v)
 	}
 }
+
+func decodeProposal(b []byte) (ProposalID, Txn, error) { return decodeStaged(b, Place{}) }

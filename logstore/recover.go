@@ -438,6 +438,7 @@ type collected struct {
 	good              []Range // positions of the good entries, when some of it was dropped
 	runFrom           uint32
 	shares            bool // an entry has a shared batch
+	staged            bool // an entry has staged bytes, or points to them
 }
 
 // scanRun reads entries until the end (nil) or the first bad one.
@@ -460,7 +461,9 @@ func (r *recovery) scanRun(sc *segment.Scanner, g *foundSegment, c *collected) (
 		case err != nil:
 			return nil, fmt.Errorf("reading %s: %w", g.name, err)
 		}
-		if r.ops, err = decodeEntry(&e, r.ops[:0]); err != nil {
+		if r.ops, err = decodeEntry(&e, r.ops[:0]); errors.As(err, new(stagedReadError)) {
+			return nil, fmt.Errorf("reading %s: %w", g.name, err)
+		} else if err != nil {
 			sc.Rewind(pos)
 			return err, nil
 		}
@@ -481,6 +484,7 @@ func (r *recovery) scanRun(sc *segment.Scanner, g *foundSegment, c *collected) (
 		}
 		c.locs = appendLocs(c.locs, r.ops)
 		c.shares = c.shares || slices.ContainsFunc(r.ops, func(o appliedOp) bool { return o.shared })
+		c.staged = c.staged || e.Kind == segment.KindStaged || slices.ContainsFunc(r.ops, func(o appliedOp) bool { return o.staged })
 	}
 }
 

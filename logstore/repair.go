@@ -106,7 +106,7 @@ func (r *recovery) rewriteGood(g *foundSegment, f io.ReaderAt, c *collected) err
 		name := segmentName(h.ID, h.Generation)
 		taken = slices.ContainsFunc(r.found, func(o *foundSegment) bool { return o.name == name })
 	}
-	h.Shares = c.shares // the old header may be the damage
+	h.Shares, h.Staged = c.shares || c.staged, c.staged // the old header may be the damage
 	h.LastSeq = max(h.LastSeq, c.lastSeq)
 	name := segmentName(h.ID, h.Generation)
 	var size int64
@@ -115,6 +115,13 @@ func (r *recovery) rewriteGood(g *foundSegment, f io.ReaderAt, c *collected) err
 		pos := int64(segment.HeaderSize)
 		for i := range c.good {
 			from, to := c.good[i].From, c.good[i].To
+			if from == to {
+				continue
+			}
+			dropped := Range{pos, from}
+			if c.staged { // entries point to positions, perhaps within what is dropped, so nothing may move
+				from = pos
+			}
 			for at := from; at < to; {
 				p := make([]byte, min(to-at, 1<<20))
 				if err := segment.ReadFull(f, p, at); err != nil {
@@ -124,6 +131,11 @@ func (r *recovery) rewriteGood(g *foundSegment, f io.ReaderAt, c *collected) err
 					return err
 				}
 				at += int64(len(p))
+			}
+			if c.staged {
+				if err := coverAsStaged(w, dropped, h); err != nil {
+					return err
+				}
 			}
 			moveLocs(c.locs, c.good[i], pos-from)
 			pos += to - from
@@ -148,6 +160,24 @@ func (r *recovery) rewriteGood(g *foundSegment, f io.ReaderAt, c *collected) err
 		return err
 	}
 	r.keep(&foundSegment{name: name, header: h, size: size, index: index})
+	return nil
+}
+
+// coverAsStaged makes a piece of a file into staged bytes, which mean nothing. The piece is empty, or
+// held at least one entry.
+func coverAsStaged(w vfs.File, piece Range, h segment.Header) error {
+	for at := piece.From; at < piece.To; {
+		size := piece.To - at
+		if size > segment.MaxEntry {
+			size = segment.MaxEntry - segment.EntryHeaderSize // so that the rest has room for a header
+		}
+		entry := make([]byte, size)
+		segment.FinishEntry(entry, h.Salt, h.LastSeq, segment.UnsyncedUnknown, segment.KindStaged, 0)
+		if _, err := w.WriteAt(entry[:segment.EntryHeaderSize], at); err != nil {
+			return err
+		}
+		at += size
+	}
 	return nil
 }
 

@@ -55,6 +55,10 @@ type Txn struct {
 	Patient bool
 
 	copies bool // ShareBatch stores a copy, as AppendBatch does; set by Commit
+	// mayStage is set for a proposal that may be staged. Its batches are then marked for Txn.pointsAt.
+	mayStage bool
+	staged   uint64 // the segment in which the transaction's proposal is staged, or 0
+	points   bool   // see pointTo
 }
 
 // makesRoomMax is how large an entry may be that adds something and claims to make room, a sixteenth of the smallest segment that stores of the standard size have.
@@ -142,6 +146,8 @@ const (
 	opDropShard
 	// opShare exists in entries and proposals only. In memory it is an opAppend with Op.shared.
 	opShare
+	// opPoint exists in entries only. In memory it is an opAppend for which Txn.pointsAt holds.
+	opPoint
 )
 
 // Op is one change. Make one with AppendBatch, ShareBatch, Delete, TrimBefore, Put, Remove, CreateShard or DropShard.
@@ -149,7 +155,7 @@ type Op struct {
 	kind   opKind
 	shared bool // made by ShareBatch; Txn.sharesAt says whether it does share
 	shard  Shard
-	offset int64
+	offset int64 // of an append in a staged proposal: the position of its batch in the segment
 	key    string
 	value  []byte
 	batch  record.Batch

@@ -49,6 +49,9 @@ func verifyEntries(r io.ReaderAt, name string, end int64, visit func([]appliedOp
 		if err == nil {
 			ops, err = decodeEntry(&e, ops[:0])
 		}
+		if errors.As(err, new(stagedReadError)) {
+			return unreadable(name, pos, err)
+		}
 		if err != nil {
 			return &CorruptError{File: name, Pos: pos, What: err.Error()}
 		}

@@ -261,7 +261,7 @@ func (g *group) withZeros() []byte {
 	switch {
 	case end <= seg.initialised:
 		upTo = (end + segment.EntryHeaderSize + diskPage - 1) &^ (diskPage - 1)
-	case n <= smallGroup:
+	case n <= smallGroup && !seg.staged: // each sync of staged bytes would write the zeros too
 		upTo = end + zeroStride
 	}
 	upTo = max(end, min(upTo, seg.capacity))

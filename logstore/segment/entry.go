@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"io"
 	"math"
 )
 
@@ -36,6 +37,9 @@ const (
 	KindTxn Kind = 1
 	// KindKept is a batch that cleaning copied from an older file. It holds bytes only and is never replayed.
 	KindKept Kind = 2
+	// KindStaged holds bytes without metadata or checksum. Later transactions of the same file may point
+	// to batches in them. It is never replayed.
+	KindStaged Kind = 3
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -51,6 +55,8 @@ type Entry struct {
 	Pos      uint32 // of the header in the file
 	Meta     []byte
 	Body     []byte // the batches
+	// File reads the file in which a Scanner has found the entry.
+	File io.ReaderAt
 }
 
 // UnsyncedUnknown stands in Entry.Unsynced for this distance and all larger ones.
@@ -145,7 +151,7 @@ func ParseEntry(b []byte, salt uint32) (Entry, error) {
 		return Entry{}, fmt.Errorf("%w: CRC is %08x, stored %08x", ErrBadEntry, got, want)
 	}
 	kind := Kind(b[23])
-	if kind != KindTxn && kind != KindKept {
+	if kind < KindTxn || kind > KindStaged {
 		return Entry{}, fmt.Errorf("%w: kind %d is unknown to this version", ErrBadEntry, kind)
 	}
 	return Entry{

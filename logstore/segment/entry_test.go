@@ -110,7 +110,7 @@ func TestBadEntriesAreToldApart(t *testing.T) {
 		{"one over the limit", change(func(b []byte) { binary.LittleEndian.PutUint32(b[4:], MaxEntry+1) }), ErrBadEntry, "to 83886103"},
 		{"the limit", change(func(b []byte) { binary.LittleEndian.PutUint32(b[4:], MaxEntry) }), ErrBadEntry, "claims 83886103 bytes, 32 are there"},
 		{"kind 0", change(func(b []byte) { b[23] = 0 }), ErrBadEntry, "kind 0 is unknown to this version"},
-		{"kind 3", change(func(b []byte) { b[23] = 3 }), ErrBadEntry, "kind 3 is unknown to this version"},
+		{"kind 4", change(func(b []byte) { b[23] = 4 }), ErrBadEntry, "kind 4 is unknown to this version"},
 	} {
 		_, err := ParseEntry(c.b, 0)
 		if !errors.Is(err, c.want) || !strings.Contains(err.Error(), c.says) {

@@ -9,7 +9,7 @@ import (
 // HeaderSize is the number of bytes before the first entry of a segment file.
 //
 //	 0  [8]  "PLOGSEG1"
-//	 8  u32  format version, 1 or 2
+//	 8  u32  format version, 1 to 3
 //	12  u32  generation: 0 as first written, one more each time cleaning rewrote it
 //	16  u64  segment id
 //	24  u64  covers to: the last segment id whose live batches this file holds (its own id unless cleaning merged several)
@@ -20,8 +20,12 @@ import (
 //	60  u32  CRC-32C of bytes 0 .. 60
 const HeaderSize = 64
 
-// Version is the highest format version that this code reads. An unknown one is refused.
-const Version = 2
+const (
+	// Version is the format version that adds shared batches.
+	Version = 2
+	// LatestVersion adds staged bytes. It is the highest that this code reads; a higher one is refused.
+	LatestVersion = 3
+)
 
 var headerMagic = [8]byte{'P', 'L', 'O', 'G', 'S', 'E', 'G', '1'}
 
@@ -39,12 +43,17 @@ type Header struct {
 	Salt       uint32
 	// Shares says that the file may hold batches that several shards share.
 	Shares bool
+	// Staged says that the file may hold entries of KindStaged. It implies Shares.
+	Staged bool
 }
 
 // Version returns the format version of the file: the lowest that can express its entries.
 func (h Header) Version() int {
-	if h.Shares {
-		return 2
+	switch {
+	case h.Staged:
+		return LatestVersion
+	case h.Shares:
+		return Version
 	}
 	return 1
 }
@@ -83,8 +92,8 @@ func ParseHeader(b []byte) (Header, error) {
 		return Header{}, fmt.Errorf("%w: CRC is %08x, stored %08x", ErrBadHeader, got, want)
 	}
 	v := binary.LittleEndian.Uint32(b[8:])
-	if v < 1 || v > Version {
-		return Header{}, fmt.Errorf("%w: segment has version %d, this program knows %d; use a newer polylog", ErrVersion, v, Version)
+	if v < 1 || v > LatestVersion {
+		return Header{}, fmt.Errorf("%w: segment has version %d, this program knows %d; use a newer polylog", ErrVersion, v, LatestVersion)
 	}
 	h := Header{
 		Generation: binary.LittleEndian.Uint32(b[12:]),
@@ -94,7 +103,8 @@ func ParseHeader(b []byte) (Header, error) {
 		LastSeq:    binary.LittleEndian.Uint64(b[40:]),
 		Live:       binary.LittleEndian.Uint64(b[48:]),
 		Salt:       binary.LittleEndian.Uint32(b[56:]),
-		Shares:     v >= 2,
+		Shares:     v >= Version,
+		Staged:     v >= LatestVersion,
 	}
 	if h.ID == 0 || h.CoversTo < h.ID || h.CoversTo > MaxID {
 		return Header{}, fmt.Errorf("%w: segment %d covers to %d (allowed: 1 to %d, ascending)", ErrBadHeader, h.ID, h.CoversTo, uint32(MaxID))

@@ -20,9 +20,10 @@ type node struct {
 	Loc
 	prev, next, jump uint32 // node number + 1; 0 is none
 	depth            uint32
+	end              uint32 // the batch may be read once the file is written up to here
 }
 
-const nodeChunk = 1 << 9 // 28 KiB
+const nodeChunk = 1 << 9 // 32 KiB
 
 // MemIndex is the index of the open segment: for each shard a chain of its batches in the order of their offsets. The heads of the
 // chains (Chain) are kept by the caller, beside what else it knows of a shard, which saves a second look-up per append.
@@ -42,7 +43,11 @@ func (x *MemIndex) Len() int { return int(x.n) }
 func (x *MemIndex) at(i uint32) *node { i--; return &x.chunks[i/nodeChunk][i%nodeChunk] }
 
 // Append adds the location of a shard's newest batch to its chain.
-func (x *MemIndex) Append(c *Chain, l Loc) {
+func (x *MemIndex) Append(c *Chain, l Loc) { x.AppendEnding(c, l, l.Pos+l.Size) }
+
+// AppendEnding is Append for a batch that FirstEndingAfter takes to end at another position. A staged
+// batch needs that, because it lies before its entry and perhaps before batches with lower offsets.
+func (x *MemIndex) AppendEnding(c *Chain, l Loc, end uint32) {
 	if int(x.n)%nodeChunk == 0 {
 		if int(x.n)/nodeChunk == len(x.chunks) {
 			x.chunks = append(x.chunks, make([]node, nodeChunk))
@@ -51,7 +56,7 @@ func (x *MemIndex) Append(c *Chain, l Loc) {
 	x.n++
 	id := x.n
 	nd := x.at(id)
-	*nd = node{Loc: l, prev: c.Last}
+	*nd = node{Loc: l, prev: c.Last, end: end}
 	if c.Last == 0 {
 		c.First = id
 	} else {
@@ -76,7 +81,7 @@ func (x *MemIndex) Find(c Chain, offset int64) uint32 {
 
 // FirstEndingAfter returns the number of the first batch of the chain whose bytes end behind file position pos, or 0.
 func (x *MemIndex) FirstEndingAfter(c Chain, pos uint32) uint32 {
-	return x.search(c, func(n *node) bool { return n.Pos+n.Size > pos })
+	return x.search(c, func(n *node) bool { return n.end > pos })
 }
 
 // search returns the first node of the chain for which ok holds; ok must be monotonic along the chain (false, then true).
@@ -114,4 +119,4 @@ func (x *MemIndex) All(f func(l *Loc)) {
 }
 
 // Bytes is the memory that the index takes.
-func (x *MemIndex) Bytes() uint64 { return uint64(len(x.chunks)) * nodeChunk * 56 }
+func (x *MemIndex) Bytes() uint64 { return uint64(len(x.chunks)) * nodeChunk * 64 }

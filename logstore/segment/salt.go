@@ -61,7 +61,7 @@ func (s *Scanner) onlyEntry(accept func(*Entry) bool) (salt uint32, found bool, 
 	if err != nil {
 		return 0, false, nil
 	}
-	e.Pos = first
+	e.Pos, e.File = first, s.r
 	return salt, accept(&e), nil
 }
 

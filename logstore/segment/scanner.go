@@ -58,7 +58,7 @@ func (s *Scanner) Next() (Entry, error) {
 	if err != nil {
 		return Entry{}, err
 	}
-	e.Pos = s.pos
+	e.Pos, e.File = s.pos, s.r
 	s.pos += uint32(e.Size())
 	return e, nil
 }
@@ -120,7 +120,7 @@ func (s *Scanner) Resync(after uint64, accept func(*Entry) bool) (bool, error) {
 			return false, err
 		}
 		if e, err := ParseEntry(b, s.salt); err == nil {
-			e.Pos = s.pos
+			e.Pos, e.File = s.pos, s.r
 			if accept(&e) {
 				return true, nil
 			}
@@ -138,7 +138,7 @@ const maxLead = 1 << 56
 // one over 8 MiB.
 func isNoise(b []byte, after uint64) bool {
 	seq, kind := binary.LittleEndian.Uint64(b[8:]), Kind(b[23])
-	return kind != KindKept && (kind != KindTxn || seq <= after) || seq > after && seq-after >= maxLead
+	return kind != KindKept && kind != KindStaged && (kind != KindTxn || seq <= after) || seq > after && seq-after >= maxLead
 }
 
 // leadingZeros returns how many bytes at the start of b are zero.

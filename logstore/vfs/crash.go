@@ -51,7 +51,7 @@ func (m *Mem) Crash(plan CrashPlan) *Mem {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.crashed = true
-	o := outcome{dirs: map[*inode]map[string]*inode{}, files: map[*inode]*image{}}
+	o := outcome{dirs: map[*inode]map[string]*inode{}, files: map[*inode]*image{}, made: map[*inode]*inode{}}
 	switch plan.Kind {
 	case DropUnsynced:
 	case KeepAll:
@@ -118,7 +118,7 @@ func (m *Mem) copy() *Mem {
 		if c, ok := copies[n]; ok {
 			return c
 		}
-		c := &inode{gone: n.gone}
+		c := &inode{gone: n.gone, otherNames: n.otherNames}
 		copies[n] = c
 		if !n.isDir() {
 			c.current, c.durable, c.changes = n.current.clone(), n.durable.clone(), slices.Clone(n.changes)

@@ -13,7 +13,7 @@ import (
 // Mem is a file system in memory that knows what would be left of it if power failed now: files that were synced, under names whose
 // directory was synced. What is not certain to be left it keeps as a list of changes in the order of their issue, for Crash to choose from. These
 // lists grow until the file or directory is synced. Directories from MkdirAll are durable at once. Paths start at the root, with a
-// slash or without; there are no links and no permissions.
+// slash or without; there are no symbolic links and no permissions.
 type Mem struct {
 	// mu is held for writing by who changes the tree or must see all of it stand still, for reading by all others, who also
 	// lock the inode of the file they touch. So operations on different files run side by side.
@@ -83,8 +83,12 @@ func (m *Mem) Remove(name string) error {
 	return nil
 }
 
-// unname gives the space of a file without a name back.
+// unname counts one name less, and gives the space of a file without a name back.
 func (m *Mem) unname(node *inode) {
+	if node.otherNames > 0 {
+		node.otherNames--
+		return
+	}
 	node.gone = true
 	if !node.isDir() {
 		m.space.give(node.current.allocated())

@@ -25,6 +25,8 @@ type inode struct {
 
 	locked bool // guarded by Mem.mu
 	gone   bool // has no name any more, so takes no space; guarded by Mem.mu
+	// otherNames counts the names of a file beyond its first. Mem.mu guards it.
+	otherNames int
 }
 
 func newFile() *inode {

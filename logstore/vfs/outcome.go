@@ -9,6 +9,7 @@ import (
 type outcome struct {
 	dirs  map[*inode]map[string]*inode
 	files map[*inode]*image
+	made  map[*inode]*inode // the files that inode has returned, for their further names
 }
 
 func (o *outcome) dir(n *inode) map[string]*inode {
@@ -32,9 +33,14 @@ func (o *outcome) file(n *inode) *image {
 // inode returns what became of n, and counts the space it takes.
 func (o *outcome) inode(n *inode, s *space) *inode {
 	if !n.isDir() {
+		if c := o.made[n]; c != nil {
+			c.otherNames++
+			return c
+		}
 		im := o.file(n)
 		s.used += im.allocated()
-		return &inode{current: im, durable: im.clone()}
+		o.made[n] = &inode{current: im, durable: im.clone()}
+		return o.made[n]
 	}
 	d := newDir()
 	for name, e := range o.dir(n) {

@@ -1,0 +1,197 @@
+package cluster
+
+import (
+	"errors"
+	"path/filepath"
+	"slices"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/vfs"
+)
+
+// This file has the two goroutines of a bodyStore: one writes bodies, the other syncs them.
+//
+// A body is staged in the node's log if it can be, because applying it then writes only metadata.
+// The store holds that segment by a hard link, so the body outlives cleaning, and even the log.
+// Other bodies go to files of the store's own.
+
+// stager is the part of logstore.Store that takes bodies.
+type stager interface {
+	Stage(pieces ...[]byte) (logstore.Place, error)
+	LinkSegment(segment uint64, name string) error
+}
+
+// stageIn has further bodies staged in a log.
+func (s *bodyStore) stageIn(log stager) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.log = log
+}
+
+func (s *bodyStore) writeAll() {
+	defer close(s.unsynced)
+	for {
+		select {
+		case <-s.stop:
+			return
+		case e := <-s.queue:
+			s.write(e)
+		}
+	}
+}
+
+// write puts a body into a file, or forgets it.
+func (s *bodyStore) write(e *storedBody) {
+	s.mu.Lock()
+	log := s.log
+	s.mu.Unlock()
+	var at logstore.Place
+	// The pieces of a large proposal are joined in memory, so no entry could point to them.
+	if log != nil && e.synced != nil && e.kind == kindData {
+		at, _ = log.Stage(recordHead(s.identity, e.bytes), e.bytes) // without a place it goes to a file
+	}
+	s.writing.Lock()
+	f, pos, err := s.fileFor(e, log, at)
+	s.mu.Lock()
+	s.queued -= e.length
+	if err != nil {
+		s.remove(e)
+	} else {
+		s.place(e, f, pos+recordHeader)
+	}
+	s.mu.Unlock()
+	s.writing.Unlock()
+	close(e.written)
+	if s.noteOutcome(err); err == nil {
+		s.unsynced <- e
+	}
+}
+
+// fileFor returns the file and position of a body's record. It writes the record unless that is staged.
+func (s *bodyStore) fileFor(e *storedBody, log stager, staged logstore.Place) (f *bodyFile, pos int64, err error) {
+	if staged.Segment != 0 {
+		if f, err = s.linkTo(log, staged.Segment); err == nil {
+			return f, int64(staged.Pos), nil
+		}
+		s.warnf("large batches are written twice from now on, because the log's files cannot be linked: %v", err)
+		s.stageIn(nil)
+	}
+	if s.active == nil || s.active.end >= s.fileBytes || s.active.failed.Load() {
+		if s.active, err = s.nextFile(); err != nil {
+			return nil, 0, err
+		}
+		s.files = append(s.files, s.active)
+	}
+	f, pos = s.active, s.active.end
+	s.buffer = appendRecord(s.buffer[:0], s.identity, e.bytes)
+	if _, err := f.WriteAt(s.buffer, pos); err != nil {
+		f.failed.Store(true)
+		return nil, 0, err
+	}
+	f.end += int64(len(s.buffer))
+	return f, pos, nil
+}
+
+// linkTo returns the store's link to a segment of the log, and makes it if need be.
+func (s *bodyStore) linkTo(log stager, segment uint64) (*bodyFile, error) {
+	if i := slices.IndexFunc(s.files, func(f *bodyFile) bool { return f.segment == segment }); i >= 0 {
+		return s.files[i], nil
+	}
+	f := &bodyFile{path: filepath.Join(s.dir, randomText(10)+linkSuffix), segment: segment}
+	err := s.fs.MkdirAll(s.dir)
+	if err == nil {
+		err = log.LinkSegment(segment, f.path)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if f.File, err = s.fs.OpenWrite(f.path); err != nil { // it is only synced and read
+		return nil, errors.Join(err, s.fs.Remove(f.path))
+	}
+	if err := s.fs.SyncDir(s.dir); err != nil {
+		return nil, errors.Join(err, s.discard(f))
+	}
+	s.files = append(s.files, f)
+	return f, nil
+}
+
+// nextFile returns a spare file or a new one.
+func (s *bodyStore) nextFile() (f *bodyFile, err error) {
+	if n := len(s.spares); n > 0 {
+		f, s.spares = s.spares[n-1], s.spares[:n-1]
+		f.end = 0
+		return f, nil
+	}
+	if err := s.fs.MkdirAll(s.dir); err != nil {
+		return nil, err
+	}
+	if s.isShortOfRoom() {
+		return nil, vfs.ErrNoSpace
+	}
+	f = &bodyFile{path: filepath.Join(s.dir, randomText(10)+bodySuffix)}
+	if f.File, err = s.fs.Create(f.path); err != nil {
+		return nil, err
+	}
+	if err := s.fs.SyncDir(s.dir); err != nil {
+		return nil, errors.Join(err, s.discard(f))
+	}
+	return f, nil
+}
+
+// syncAll syncs all that was written meanwhile, each file once, and reports those bodies as kept.
+func (s *bodyStore) syncAll() {
+	defer close(s.done)
+	for e := range s.unsynced {
+		batch := []*storedBody{e}
+		for len(s.unsynced) > 0 {
+			batch = append(batch, <-s.unsynced)
+		}
+		outcomes := map[*bodyFile]error{}
+		for _, e := range batch {
+			err, tried := outcomes[e.file]
+			if !tried {
+				err = e.file.sync()
+				outcomes[e.file] = err
+			}
+			s.settle(e, err)
+		}
+	}
+}
+
+// errFailedBefore is why a file is not synced again: a second try proves nothing.
+var errFailedBefore = errors.New("an earlier write to the file has failed")
+
+func (f *bodyFile) sync() error {
+	if f.failed.Load() {
+		return errFailedBefore
+	}
+	err := f.Sync()
+	if err != nil {
+		f.failed.Store(true)
+	}
+	return err
+}
+
+// settle reports a body as kept, or forgets it after a failed sync.
+func (s *bodyStore) settle(e *storedBody, err error) {
+	s.mu.Lock()
+	kept := err == nil && s.bodies[e.id] == e // a read may have found it damaged meanwhile
+	e.durable = kept
+	if err != nil {
+		s.remove(e)
+		if e.file.isLink() {
+			s.log = nil // what the log wrote before may be lost too
+		}
+	}
+	s.mu.Unlock()
+	if s.noteOutcome(err); kept && e.synced != nil {
+		e.synced()
+	}
+}
+
+// noteOutcome logs the first of a series of errors.
+func (s *bodyStore) noteOutcome(err error) {
+	if was := s.failing.Swap(err != nil); err != nil && !was {
+		s.warnf("this node keeps no bodies for now, and fetches what it needs: %v", err)
+	}
+}

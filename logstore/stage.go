@@ -1,0 +1,146 @@
+package logstore
+
+import (
+	"context"
+	"errors"
+	"path/filepath"
+
+	"github.com/polylog-broker/polylog/logstore/segment"
+	"github.com/polylog-broker/polylog/logstore/vfs"
+)
+
+// A Sequencer may have to store a proposal before the proposal has its place in the order. It can
+// stage the bytes in the active segment. If the proposal is delivered while that segment is still
+// active, its entry points to the batches in those bytes, and they are not written a second time.
+
+// StageAlign divides the position of all staged bytes, so that their owner can find them in a file.
+const StageAlign = 4 << 10
+
+// Place is a position in a segment file of one open Store. The zero value is no place.
+type Place struct {
+	Segment uint64
+	Pos     uint32
+}
+
+// StagingSequencer is a Sequencer that may deliver proposals from staged bytes.
+type StagingSequencer interface {
+	Sequencer
+	// Staged returns where the first byte of the proposal lies that is being delivered, if it was
+	// staged. The store calls it inside deliver.
+	Staged() Place
+}
+
+// ErrNotStaged means that the active segment cannot take the bytes. A later one may.
+var ErrNotStaged = errors.New("the active segment takes no staged bytes")
+
+// Stage writes the pieces, one after another, into the active segment, and returns where they begin.
+// They mean nothing to the log, and are neither synced nor verified. The caller syncs and reads them
+// through LinkSegment. After the first call, new segments have format version 3.
+func (s *Store) Stage(pieces ...[]byte) (Place, error) {
+	if _, links := s.fs.(vfs.Linker); !links || s.follower == nil || s.opts.Downgradable {
+		return Place{}, ErrNotStaged
+	}
+	st := &staging{pieces: pieces}
+	r := s.intake.request(Txn{})
+	r.staging = st
+	if err := s.intake.put(r); err != nil {
+		r.free()
+		return Place{}, err
+	}
+	if _, err := r.await(context.Background(), nil); err != nil {
+		return Place{}, err
+	}
+	return st.at, nil
+}
+
+// LinkSegment gives the file of a segment with staged bytes a second name, on the same file system.
+// The bytes stay there for as long as that name exists, whatever becomes of the log.
+func (s *Store) LinkSegment(segment uint64, name string) error {
+	fsys, links := s.fs.(vfs.Linker)
+	if !links {
+		return errors.ErrUnsupported
+	}
+	return fsys.Link(filepath.Join(s.dir, segmentName(segment, 0)), name)
+}
+
+// hasOtherName reports whether a file of the log may be in use under another name.
+func (s *Store) hasOtherName(name string) bool {
+	fsys, links := s.fs.(vfs.Linker)
+	if !links {
+		return false
+	}
+	n, err := fsys.Links(filepath.Join(s.dir, name))
+	return n > 1 || err != nil && !errors.Is(err, errors.ErrUnsupported)
+}
+
+// staging is a call of Stage.
+type staging struct {
+	pieces [][]byte
+	at     Place
+}
+
+// stage puts an entry with staged bytes into the group, or refuses the request. It never begins a
+// segment: the transactions for the bytes staged so far would then have to copy them.
+func (o *orderer) stage(r *request) stop {
+	s, g, seg := o.s, o.g, o.s.segs.active
+	o.staging = true
+	size := segment.EntryHeaderSize + StageAlign
+	for _, p := range r.staging.pieces {
+		size += len(p)
+	}
+	if seg == nil || seg.firstSeq == 0 || !seg.staged || o.emergency || s.stuck.Load() != nil {
+		o.refuse(r, ErrNotStaged)
+		return stopNot
+	}
+	// The transactions need room too. After one refusal, a smaller request would come too late for it.
+	if seg.stagingOver = seg.stagingOver || seg.room(0)-seg.capacity/32-seg.capacity/64 < int64(size); seg.stagingOver {
+		o.refuse(r, ErrNotStaged)
+		return stopNot
+	}
+	if len(g.buf) > 0 && len(g.buf)+size > groupBytes {
+		return stopFlush
+	}
+	r.taken.Store(requestTaken)
+	if len(g.buf) == 0 {
+		g.seg, g.pos = seg, seg.pos
+	}
+	start, at := len(g.buf), (seg.pos+segment.EntryHeaderSize+StageAlign-1)&^(StageAlign-1)
+	g.buf = append(g.buf, zeros[:at-seg.pos]...)
+	for _, p := range r.staging.pieces {
+		g.buf = append(g.buf, p...)
+	}
+	segment.FinishEntry(g.buf[start:], seg.salt, seg.lastSeq, segment.UnsyncedUnknown, segment.KindStaged, 0)
+	r.staging.at = Place{seg.id, at}
+	seg.pos += uint32(len(g.buf) - start)
+	g.lastSeq, g.waiters = seg.lastSeq, append(g.waiters, r)
+	s.stats.logBytes.Add(int64(len(g.buf) - start))
+	o.prepareNext(seg)
+	return stopNot
+}
+
+// pointTo makes the transaction's appends point to their staged batches if those lie in the segment,
+// and copy them otherwise. It returns the bytes that are not written again.
+func (t *Txn) pointTo(seg *openSegment) (saved int) {
+	if t.points = t.staged == seg.id; !t.points {
+		return 0
+	}
+	for i := range t.Do {
+		if t.pointsAt(i) {
+			saved += t.Do[i].batch.Len() - pointerBytes
+		}
+	}
+	return saved
+}
+
+// pointerBytes is the most that the position of a staged batch takes in the metadata.
+const pointerBytes = 5
+
+// pointsAt reports whether operation i appends a staged batch. The batch cannot be given its base
+// offset in the file, so its proposer must have marked it as shared, which tells readers to set that.
+func (t *Txn) pointsAt(i int) bool {
+	o := &t.Do[i]
+	return t.points && o.kind == opAppend && !t.sharesAt(i) && o.batch.LeaderEpoch() == sharedEpoch
+}
+
+// stagedPos returns the position of the batch that operation i points to.
+func (t *Txn) stagedPos(i int) uint32 { return uint32(t.Do[i].offset) }
