@@ -66,7 +66,7 @@ func (a *Appender) Append(ctx context.Context, batches []*Produced) (seq uint64)
 		} else if batches[0].isCopied() {
 			seq = max(seq, a.appendCopied(ctx, batches[:1]))
 		} else {
-			seq = max(seq, a.appendTogether(ctx, batches[:n]))
+			seq = max(seq, a.appendInPortions(ctx, batches[:n]))
 		}
 		batches = batches[n:]
 	}
