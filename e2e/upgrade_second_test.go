@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"errors"
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -27,12 +28,21 @@ func (u *upgrade) crossNodes() {
 	}
 }
 
+// sendsBodies produces large batches to n1, and reports whether any travelled beside the order.
+func (u *upgrade) sendsBodies() bool {
+	u.t.Helper()
+	produceLarge(u.t, uncompressedClient(u.t, u.Nodes[0]), "large", 3, 0)
+	must(u.t, u.AwaitEqual(patience))
+	return bodiesSent(u.Cluster) > 0
+}
+
 func TestRollingUpgradeFromTheSecondRelease(t *testing.T) {
 	u := startUpgrade(t, harness.SecondRelease, "a", "b", "crossing")
 	c, released, current := u.Cluster, u.released, u.current
 	n1, n2, n3 := c.Nodes[0], c.Nodes[1], c.Nodes[2]
 	ch := openChannel(t, dialAMQP(t, n1))
 	must(t, ch.QueueBind("crossing", "key", "amq.direct", false, nil))
+	createTopic(t, n1, "large", 3)
 	load := startLoad(t, c, "orders")
 	u.publish()
 
@@ -40,6 +50,9 @@ func TestRollingUpgradeFromTheSecondRelease(t *testing.T) {
 		u.restart(b, 2, current)
 		u.publish()
 		u.crossNodes()
+		if u.sendsBodies() {
+			t.Fatal("a node sends bodies although another one cannot read them")
+		}
 	}
 	changes := []string{"topic set a ack.policy=until-read", "topic set crossing -partitions 2", "move a -to-group readers"}
 	for _, line := range changes {
@@ -63,5 +76,13 @@ func TestRollingUpgradeFromTheSecondRelease(t *testing.T) {
 	readAsConsumerGroup(t, n2, "b", len(u.sent))
 	readAsShareGroup(t, n3, "b", "audit", len(u.sent))
 	expectConsumed(t, dialAMQP(t, n2), "a", u.sent)
+	await(t, "bodies to be sent", func() error {
+		if !u.sendsBodies() {
+			return errors.New("all chunks go through the stream")
+		}
+		return nil
+	})
+	u.replaceDisk(n1)
+	must(t, awaitSettled(c))
 	load.check(t, n3)
 }

@@ -158,6 +158,24 @@ func TestHandlesFollowTheFileNotTheName(t *testing.T) {
 	})
 }
 
+func TestAFileWithTwoNamesOutlivesOne(t *testing.T) {
+	everyFS(t, func(t *testing.T, fsys FS, dir string) {
+		a, b, linker := filepath.Join(dir, "a"), filepath.Join(dir, "b"), fsys.(Linker)
+		f := create(t, fsys, a)
+		must(t, linker.Link(a, b))
+		if err := linker.Link(a, b); !errors.Is(err, fs.ErrExist) {
+			t.Errorf("a second Link = %v, want fs.ErrExist", err)
+		}
+		before, _ := linker.Links(b)
+		write(t, f, 0, []byte("kept"))
+		must(t, fsys.Remove(a))
+		after, _ := linker.Links(b)
+		if info, err := fsys.Stat(b); err != nil || info.Size != 4 || before != 2 || after != 1 {
+			t.Errorf("Stat = %+v, %v; it had %d names and has %d", info, err, before, after)
+		}
+	})
+}
+
 func TestRenameReplaces(t *testing.T) {
 	everyFS(t, func(t *testing.T, fsys FS, dir string) {
 		a, b := filepath.Join(dir, "a"), filepath.Join(dir, "sub", "b")
