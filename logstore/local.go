@@ -70,6 +70,9 @@ type orderer struct {
 	sharing bool
 	// staging says that Stage was called, so that new segments get format version 3.
 	staging bool
+	// skipped says that a transaction of an outside order was not written, because the store closes.
+	// No later one may be written: the next start follows on from the last entry.
+	skipped bool
 }
 
 // fullRetry is how often a full disk is asked for room.
@@ -186,6 +189,10 @@ func (o *orderer) orderOne(r *request, squeeze bool) stop {
 	s := o.s
 	if f := s.failure.Load(); f != nil {
 		o.refuse(r, f)
+		return stopNot
+	}
+	if o.skipped && r.delivered != nil {
+		o.refuse(r, &UnknownOutcomeError{ErrClosed})
 		return stopNot
 	}
 	if r.staging != nil {

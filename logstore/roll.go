@@ -92,7 +92,7 @@ func (o *orderer) rollFor(r *request) {
 		case <-time.After(fullRetry):
 			return
 		case <-o.s.closing:
-			err = ErrClosed
+			err, o.skipped = &UnknownOutcomeError{ErrClosed}, true
 		}
 	}
 	if why != stopNot {
