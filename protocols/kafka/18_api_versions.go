@@ -58,11 +58,15 @@ func (c *call) apiVersions() {
 	c.respond(resp)
 }
 
-// unsupportedVersion answers a version that is not served: in the format of v0, which every client can read, with the versions that are (KIP-511).
+// unsupportedVersion answers a version that is not served in the format of v0, which every client
+// can read. It lists only ApiVersions, so that the client asks again (KIP-511): v0 has no features,
+// and a client that settled for it would also never name its software.
 func (c *call) unsupportedVersion() {
 	resp := kmsg.NewPtrApiVersionsResponse()
 	resp.ErrorCode = codeUnsupportedVersion
-	resp.ApiKeys = c.server.offeredVersions()
+	resp.ApiKeys = slices.DeleteFunc(c.server.table.versions(), func(k kmsg.ApiVersionsResponseApiKey) bool {
+		return k.ApiKey != int16(kmsg.ApiVersions)
+	})
 	c.version = 0
 	c.respond(resp)
 }

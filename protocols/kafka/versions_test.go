@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"reflect"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -110,7 +111,7 @@ func checkExample(t *testing.T, resp kmsg.Response, v int16) {
 	}
 }
 
-// A client that begins with a version of the future is answered in v0, with the versions that it may use (KIP-511).
+// A client that begins with a newer version is told in v0 with which version to ask again (KIP-511).
 func TestUnknownApiVersionsVersionIsAnsweredInV0(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t, nil)
@@ -122,7 +123,8 @@ func TestUnknownApiVersionsVersionIsAnsweredInV0(t *testing.T) {
 	r.sendBytes(frame)
 	v0 := kmsg.NewPtrApiVersionsRequest()
 	resp := r.receive(v0, 5).(*kmsg.ApiVersionsResponse)
-	if resp.ErrorCode != codeUnsupportedVersion || len(resp.ApiKeys) < 8 {
+	only := []kmsg.ApiVersionsResponseApiKey{{ApiKey: 18, MaxVersion: 4}}
+	if resp.ErrorCode != codeUnsupportedVersion || !reflect.DeepEqual(resp.ApiKeys, only) {
 		t.Errorf("%+v", resp)
 	}
 	if again := r.ask(v0).(*kmsg.ApiVersionsResponse); again.ErrorCode != 0 {
