@@ -65,11 +65,14 @@ type measurement struct {
 // useBytes is roughly what a shard's use of a batch takes in the metadata and in the index.
 const useBytes = 16
 
-// needsMeasuring reports whether rewriting a segment with shared batches may have become worth it:
-// half of its offsets are deleted, and a quarter of those that the last measurement saw. A segment with
-// staged bytes needs no deletion for that, because most of them may be unused.
+// mayBeHalfDead reports whether a rewrite could free half of the segment. One with staged bytes needs
+// no deletion for that, because most of them may be unused.
+func (g *sealedSegment) mayBeHalfDead() bool { return g.live*2 <= g.offsets() || g.header.Staged }
+
+// needsMeasuring reports whether rewriting a segment with shared batches may have become worth it. After
+// a measurement, a quarter of the offsets that it saw must be deleted before the next.
 func (g *sealedSegment) needsMeasuring() bool {
-	return g.header.Shares && g.live > 0 && (g.live*2 <= g.offsets() || g.header.Staged) &&
+	return g.header.Shares && g.live > 0 && g.mayBeHalfDead() &&
 		(g.measured.live == 0 || g.live*4 <= g.measured.live*3)
 }
 

@@ -239,7 +239,7 @@ func (s *segmentScan) entries() (bad error, err error) {
 		if c.ops, err = decodeEntry(&e, c.ops[:0]); err == nil {
 			err = s.checkOrder(&e)
 		}
-		if errors.As(err, new(stagedReadError)) {
+		if isStagedReadError(err) {
 			s.unreadable(err)
 			return errUnreadable, nil
 		}

@@ -150,7 +150,7 @@ func (c *cleaner) choose() (dead, rewrite []*sealedSegment) {
 			continue
 		}
 		live := g.liveBytes()
-		mostlyDead := (g.live*2 <= g.offsets() || g.header.Staged) && live*2 <= g.size && g.size-live > 4<<10
+		mostlyDead := g.mayBeHalfDead() && live*2 <= g.size && g.size-live > 4<<10
 		small := live < s.opts.SegmentBytes/4
 		if g.live > 0 && (live > room || !mostlyDead && (!small || alarmed)) {
 			end()

@@ -2,6 +2,7 @@ package logstore
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"math"
 
@@ -36,15 +37,13 @@ func encodeMeta(dst []byte, t *Txn, out *outcome) []byte {
 		dst = append(dst, byte(o.kind))
 		switch o.kind {
 		case opAppend:
-			at := len(dst) - 1
-			if t.sharesAt(i) {
-				dst = encodeShared(dst[:at], o.shard, out.bases[appends])
-			} else {
-				dst = encodeAppended(dst[:at], o.shard, out.bases[appends], o.batch.Len(), o.batch.CRC())
-			}
-			if t.pointsAt(i) {
-				dst[at] = byte(opPoint)
-				dst = binary.AppendUvarint(dst, uint64(t.stagedPos(i)))
+			switch base := out.bases[appends]; {
+			case t.sharesAt(i):
+				dst = encodeShared(dst[:len(dst)-1], o.shard, base)
+			case t.pointsAt(i):
+				dst = encodePoint(dst[:len(dst)-1], o.shard, base, o.batch, t.stagedPos(i))
+			default:
+				dst = encodeAppended(dst[:len(dst)-1], o.shard, base, o.batch.Len(), o.batch.CRC())
 			}
 			appends++
 		case opDelete:
@@ -72,7 +71,16 @@ func encodeMeta(dst []byte, t *Txn, out *outcome) []byte {
 
 // encodeAppended appends an append with its outcome: all that the metadata says of a batch.
 func encodeAppended(dst []byte, sh Shard, base int64, size int, crc uint32) []byte {
-	dst = append(dst, byte(opAppend))
+	return encodeBatchFields(append(dst, byte(opAppend)), sh, base, size, crc)
+}
+
+// encodePoint appends an append whose batch was staged at pos in the file.
+func encodePoint(dst []byte, sh Shard, base int64, b record.Batch, pos uint32) []byte {
+	dst = encodeBatchFields(append(dst, byte(opPoint)), sh, base, b.Len(), b.CRC())
+	return binary.AppendUvarint(dst, uint64(pos))
+}
+
+func encodeBatchFields(dst []byte, sh Shard, base int64, size int, crc uint32) []byte {
 	dst = binary.AppendUvarint(dst, uint64(sh))
 	dst = binary.AppendUvarint(dst, uint64(base))
 	dst = binary.AppendUvarint(dst, uint64(size))
@@ -111,9 +119,8 @@ func appendRanges(dst []byte, ranges []Range) []byte {
 // appliedOp is an operation read back from the log, with what apply had decided.
 type appliedOp struct {
 	Op
-	base   int64  // append
-	pos    uint32 // append: of the batch in the file
-	staged bool   // append: the batch lies before the entry
+	base int64  // append
+	pos  uint32 // append: of the batch in the file
 }
 
 // decodeEntry reads a transaction back from the log. The operations point into the entry. Batches are checked against their CRCs, and
@@ -206,9 +213,14 @@ type stagedReadError struct{ error }
 
 func (e stagedReadError) Unwrap() error { return e.error }
 
+func isStagedReadError(err error) bool {
+	_, is := errors.AsType[stagedReadError](err)
+	return is
+}
+
 // readStaged decodes a point, and reads and verifies its batch, which may have up to limit bytes.
 func (o *appliedOp) readStaged(d *decoder, e *segment.Entry, limit int) error {
-	o.kind, o.staged, o.shard, o.base = opAppend, true, d.shard(), d.offset()
+	o.kind, o.shard, o.base = opAppend, d.shard(), d.offset()
 	size, crc, pos := d.uvarint(), d.uint32(), d.uvarint()
 	if d.bad || e.File == nil || size > uint64(limit) || pos < segment.HeaderSize || pos > uint64(e.Pos) || pos+size > uint64(e.Pos) {
 		return fmt.Errorf("entry %d points to a batch that does not lie before it", e.Seq)

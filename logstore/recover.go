@@ -461,7 +461,7 @@ func (r *recovery) scanRun(sc *segment.Scanner, g *foundSegment, c *collected) (
 		case err != nil:
 			return nil, fmt.Errorf("reading %s: %w", g.name, err)
 		}
-		if r.ops, err = decodeEntry(&e, r.ops[:0]); errors.As(err, new(stagedReadError)) {
+		if r.ops, err = decodeEntry(&e, r.ops[:0]); isStagedReadError(err) {
 			return nil, fmt.Errorf("reading %s: %w", g.name, err)
 		} else if err != nil {
 			sc.Rewind(pos)
@@ -483,8 +483,12 @@ func (r *recovery) scanRun(sc *segment.Scanner, g *foundSegment, c *collected) (
 			c.lastSeq = max(c.lastSeq, e.Seq)
 		}
 		c.locs = appendLocs(c.locs, r.ops)
-		c.shares = c.shares || slices.ContainsFunc(r.ops, func(o appliedOp) bool { return o.shared })
-		c.staged = c.staged || e.Kind == segment.KindStaged || slices.ContainsFunc(r.ops, func(o appliedOp) bool { return o.staged })
+		c.staged = c.staged || e.Kind == segment.KindStaged
+		for i := range r.ops {
+			o := &r.ops[i]
+			c.shares = c.shares || o.shared
+			c.staged = c.staged || o.kind == opAppend && o.pos < e.Pos
+		}
 	}
 }
 

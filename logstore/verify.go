@@ -49,7 +49,7 @@ func verifyEntries(r io.ReaderAt, name string, end int64, visit func([]appliedOp
 		if err == nil {
 			ops, err = decodeEntry(&e, ops[:0])
 		}
-		if errors.As(err, new(stagedReadError)) {
+		if isStagedReadError(err) {
 			return unreadable(name, pos, err)
 		}
 		if err != nil {
