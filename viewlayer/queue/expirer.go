@@ -95,10 +95,7 @@ func (e *Expirer) Rest(ctx context.Context, pause time.Duration) time.Duration {
 // announceShortTTL ends the Expirer's Rest if the queue needs rounds more often than usual.
 func (q *Queue) announceShortTTL() {
 	if q.rules().expiryPause() < expiryPause {
-		select {
-		case q.v.shortTTL <- struct{}{}:
-		default:
-		}
+		notify(q.v.shortTTL)
 	}
 }
 

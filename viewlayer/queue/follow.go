@@ -69,10 +69,7 @@ func (v *View) propose(ctx context.Context, txn logstore.Txn) (logstore.Result, 
 	res, err := v.store.Commit(ctx, txn)
 	var unknown *logstore.UnknownOutcomeError
 	if errors.As(err, &unknown) && v.unsure.CompareAndSwap(sure, unsureSince) {
-		select {
-		case v.grown <- struct{}{}:
-		default:
-		}
+		notify(v.grown)
 	}
 	return res, err
 }

@@ -157,10 +157,7 @@ func (p *preclaimer) nudge() bool {
 	if p == nil || !p.feeding.Load() {
 		return false
 	}
-	select {
-	case p.wake <- struct{}{}:
-	default:
-	}
+	notify(p.wake)
 	return true
 }
 

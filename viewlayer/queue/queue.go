@@ -100,9 +100,12 @@ func (q *Queue) Counted() bool { return q.rules().counted }
 func (q *Queue) retains() bool { return q.rules().retains() }
 
 // nudge makes the dispatching goroutine look again.
-func (q *Queue) nudge() {
+func (q *Queue) nudge() { notify(q.wake) }
+
+// notify sends a signal on a buffered channel, unless one is pending already.
+func notify(c chan<- struct{}) {
 	select {
-	case q.wake <- struct{}{}:
+	case c <- struct{}{}:
 	default:
 	}
 }

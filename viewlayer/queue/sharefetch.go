@@ -62,10 +62,7 @@ type shareFetch struct {
 }
 
 func (f *shareFetch) signal() {
-	select {
-	case f.changed <- struct{}{}:
-	default:
-	}
+	notify(f.changed)
 }
 
 func (f *shareFetch) end() {

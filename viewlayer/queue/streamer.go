@@ -38,10 +38,7 @@ func newStreamer(q *Queue, sink Sink, reader *stream.Reader) *streamer {
 
 // wake says that the consumer's credit has grown, or that the topic was changed or deleted.
 func (st *streamer) wake() {
-	select {
-	case st.woken <- struct{}{}:
-	default:
-	}
+	notify(st.woken)
 }
 
 // stop ends the deliveries, and reports whether this was the first call.
