@@ -1,17 +1,21 @@
 package e2e
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/eclipse/paho.golang/paho"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
@@ -182,6 +186,71 @@ func TestRealRabbitMQMovesIn(t *testing.T) {
 		t.Errorf("%d messages have come twice", repeats)
 	}
 	t.Logf("%d messages under load, %d repeats after %d kills of each side\n%s", written, repeats, kills, &last.out)
+}
+
+func TestRealMosquittoMovesInUnderKills(t *testing.T) {
+	peer, b := startPeer(t, harness.LaunchMosquitto, "max_queued_messages 0"), harness.Start(t, harness.Options{})
+	binary, err := harness.Binary()
+	must(t, err)
+	const before, perRound = 40_000, 20
+	there := dialPaho(t, &harness.Broker{MQTT: peer.Address}, "nothing")
+	payload := func(i int) []byte { return fmt.Appendf(nil, "%02000d", i) }
+	write := func(from, to int) (err error) {
+		for i := from; i < to && err == nil; i++ {
+			_, err = there.Publish(context.Background(), &paho.Publish{Topic: fmt.Sprint("fleet/", i), Payload: payload(i), QoS: 1, Retain: true})
+		}
+		return err
+	}
+	must(t, write(0, before))
+	stop := keepWriting(t, func(round int) error { return write(before+round*perRound, before+(round+1)*perRound) })
+	imported := func() int {
+		var page struct {
+			Total int `json:"total_count"`
+		}
+		must(t, json.Unmarshal([]byte(askAPI(t, b, "polylog/retained/%2F?page=1&page_size=1")), &page))
+		return page.Total
+	}
+	// awaitMore lets the next kill fall into the copy.
+	awaitMore := func() {
+		was := imported()
+		await(t, "further retained messages", func() error {
+			if imported() <= was {
+				return fmt.Errorf("there are still %d", was)
+			}
+			return nil
+		})
+	}
+	line := "mosquitto " + peer.Address + " -passwords " + fileWith(t, mosquittoPasswords)
+	cmd := exec.CommandContext(t.Context(), binary, strings.Fields("import "+line+" -http "+b.HTTP)...)
+	must(t, cmd.Start())
+	awaitMore()
+	must(t, errors.Join(b.Kill(), b.Start()))
+	awaitMore()
+	must(t, cmd.Process.Kill())
+	cmd.Wait() //nolint:errcheck // it was killed
+	partial := imported()
+	if partial >= before {
+		t.Fatal("the copy was complete before the kills")
+	}
+	importSays(t, b, line, 0, "users 2 2") // the source is still written
+	written := before + stop()*perRound
+	importSays(t, b, line, 0, "users 2 2")
+	must(t, errors.Join(b.Kill(), b.Start()))
+
+	here, seen := dialPaho(t, b, "nothing"), map[string]bool{}
+	go here.Subscribe(t.Context(), &paho.Subscribe{Subscriptions: []paho.SubscribeOptions{{Topic: "fleet/#", QoS: 2}}}) //nolint:errcheck // the messages tell
+	for range written {
+		m := arrival(t, here.messages)
+		i, err := strconv.Atoi(strings.TrimPrefix(m.Topic, "fleet/"))
+		if err != nil || seen[m.Topic] || m.QoS != 1 || !m.Retain || !bytes.Equal(m.Payload, payload(i)) {
+			t.Fatalf("%s has come twice or changed", m.Topic)
+		}
+		seen[m.Topic] = true
+	}
+	if n := imported(); n != written {
+		t.Errorf("there are %d retained messages, and %d at the source", n, written)
+	}
+	t.Logf("%d retained messages, of which %d were here after the kills", written, partial)
 }
 
 func TestRealMosquittoMovesIn(t *testing.T) {

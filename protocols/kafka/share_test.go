@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/group"
@@ -40,7 +41,7 @@ func withShares(t *testing.T, change func(*Options), f func(*testing.T, *broker)
 }
 
 // Kafka's types of acknowledgement.
-const accept, release, reject, renew = 1, 2, 3, 4
+const gap, accept, release, reject, renew = 0, 1, 2, 3, 4
 
 // sharer is a member of a share group that reads one partition.
 type sharer struct {
@@ -187,6 +188,62 @@ func TestShareGroupAcknowledgements(t *testing.T) {
 		other.gets(9, "a1 b1 c1 d1 e1")
 		if n := b.live(tp); n != 6 {
 			t.Errorf("the topic has %d records", n)
+		}
+	})
+}
+
+// Deleted records, aborted ones and the markers of transactions are gaps, which no member acquires.
+func TestAShareGroupPassesOverGaps(t *testing.T) {
+	withShares(t, nil, func(t *testing.T, b *broker) {
+		tp, r := b.topic("jobs", nil), b.dial()
+		transact := func(id, value string) (end func(commit bool)) {
+			begin := &kmsg.InitProducerIDRequest{Version: 4, TransactionalID: &id, TransactionTimeoutMillis: 60_000, ProducerID: -1, ProducerEpoch: -1}
+			p := r.ask(begin).(*kmsg.InitProducerIDResponse)
+			write := produceRequest(12, tp, 0, -1, batchOf(t, func(b *record.Builder) {
+				b.SetProducer(p.ProducerID, p.ProducerEpoch, 0)
+				b.SetTransactional(true)
+			}, value))
+			write.TransactionID = &id
+			r.ask(write)
+			return func(commit bool) {
+				r.ask(&kmsg.EndTxnRequest{Version: 3, TransactionalID: id, ProducerID: p.ProducerID, ProducerEpoch: p.ProducerEpoch, Commit: commit})
+			}
+		}
+		s := b.dial().sharer("g", tp)
+		s.gets(9, "")
+		r.mustProduce(tp, "a", "deleted", "b")
+		b.remove(tp, logstore.Range{From: 1, To: 2})
+		transact("one", "aborted")(false)
+		r.mustProduce(tp, "c")
+		end := transact("two", "d")
+		s.gets(9, "a1 b1 c1")
+		s.acks(codeInvalidRecordState, 1, 1, accept)
+		s.acks(codeNone, 0, 0, gap) // a client says so of a record that it did not find in the answer
+		s.acks(codeNone, 2, 2, release)
+		s.acks(codeNone, 5, 5, accept)
+		s.gets(9, "b2")
+		end(true)
+		s.gets(9, "d1")
+		s.acks(codeNone, 2, 2, accept)
+		s.acks(codeNone, 6, 6, accept)
+		b.sweep(time.Minute)
+		s.gets(9, "")
+		described := r.ask(&kmsg.DescribeShareGroupOffsetsRequest{Version: 1, Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: "g"}}})
+		if p := described.(*kmsg.DescribeShareGroupOffsetsResponse).Groups[0].Topics[0].Partitions[0]; p.StartOffset != 8 || p.Lag != 0 {
+			t.Errorf("the group has not passed the last marker: %+v", p)
+		}
+	})
+}
+
+func TestAShareGroupBeginsWhereItsSettingSays(t *testing.T) {
+	withShares(t, nil, func(t *testing.T, b *broker) {
+		tp, r := b.topic("jobs", func(s *topic.Spec) { s.Config = map[string]string{"message.timestamp.type": "LogAppendTime"} }), b.dial()
+		r.mustProduce(tp, "old")
+		time.Sleep(5 * time.Minute)
+		r.mustProduce(tp, "new")
+		for reset, want := range map[string]string{"latest": "", "earliest": "old1 new1", "by_duration:PT1M": "new1"} {
+			r.setGroup(reset, "share.auto.offset.reset", reset)
+			b.dial().sharer(reset, tp).gets(9, want)
 		}
 	})
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/internal/prefix"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -139,7 +140,7 @@ func (v *View) beginShare(t *topic.Topic, group string, starts []int64) (logstor
 // SharePosition says how far a share group is in a partition.
 type SharePosition struct {
 	Start int64 // all messages below it are settled
-	Lag   int64 // the messages that are not settled
+	Lag   int64 // the messages that are not settled, and the markers and aborted records among them
 }
 
 // SharePositions returns a group's position in each partition of the topics that it has begun to
@@ -207,7 +208,9 @@ func (v *View) positions(ctx context.Context, queues []*topic.Topic) ([][]ShareP
 // position counts nothing in a partition that has just been deleted.
 func (v *View) position(sh logstore.Shard, b *partitionBacklog) SharePosition {
 	first, _, _ := v.store.Bounds(sh)
-	p := SharePosition{Start: max(b.cursor, first)}
+	// No take moves the cursor past a marker that no message follows, and the lag must still reach 0.
+	start, _ := partition.SkipHidden(v.store, sh, max(b.cursor, first)) // an error leaves it lower
+	p := SharePosition{Start: start}
 	p.Lag, _ = v.store.LiveBetween(sh, p.Start, maxOffset)
 	for _, r := range b.below {
 		if live, _ := v.store.LiveBetween(sh, r.From, r.To); live > 0 {

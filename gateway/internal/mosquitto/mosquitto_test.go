@@ -19,6 +19,19 @@ func TestACLFileIsReadAsEditorsSaveIt(t *testing.T) {
 	}
 }
 
+func TestARuleThatHardlyMeansWhatItSaysGetsAWarning(t *testing.T) {
+	t.Parallel()
+	for line, want := range map[string]string{
+		"topic dev/%u": "begins with pattern", "topic read": "name of a topic", "topic read $share/g/a": "no effect",
+		`topic read "a"`: "quotes", "topic read a\u00a0b": "no-break space",
+	} {
+		_, warnings, err := ParseACL([]byte("topic a\n" + line))
+		if err != nil || len(warnings) != 1 || !strings.HasPrefix(warnings[0], "line 2") || !strings.Contains(warnings[0], want) {
+			t.Errorf("%q: got %q and %v, want %q", line, warnings, err, want)
+		}
+	}
+}
+
 func TestWrongLineIsNamedAndNoSecretIsQuoted(t *testing.T) {
 	t.Parallel()
 	hash := "$7$101$c2FsdA==$" + strings.Repeat("A", 86) + "=="

@@ -81,3 +81,23 @@ func countByReading(r *Reader, s *logstore.Store, sh logstore.Shard, from, to in
 	}
 	return max(n, 0), err
 }
+
+// SkipHidden returns the offset behind the markers and aborted records that begin at from. It reads
+// at most countedBytes, and nothing of a partition without markers.
+func SkipHidden(s *logstore.Store, sh logstore.Shard, from int64) (int64, error) {
+	if !HasMarkers(s, sh) {
+		return from, nil
+	}
+	const piece = 16 << 10 // one marker is the usual case
+	err := s.Memory().Run(context.Background(), budget.Scratch, 1, func(memory *budget.Reservation) error {
+		r := Reader{Memory: memory}
+		for read := 0; read < countedBytes && len(r.pending) == 0; read += piece {
+			if more, err := r.Load(s, sh, from, memory.Restart(piece)); err != nil || !more {
+				return err
+			}
+			from = r.Resume()
+		}
+		return nil
+	})
+	return from, err
+}
