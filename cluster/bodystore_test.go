@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
@@ -59,6 +60,31 @@ func TestABodyIsDurableWhenItIsReportedAsKept(t *testing.T) {
 				t.Errorf("the body is lost (after a kill: %v)", killed)
 			}
 		})
+	}
+}
+
+// fileStager stages one body in a file that is as durable as a new segment: by its name alone.
+type fileStager struct{ disk *vfs.Mem }
+
+func (f fileStager) Stage(pieces ...[]byte) (logstore.Place, error) {
+	file, err := f.disk.Create("segment")
+	if err == nil {
+		_, err = file.WriteAt(bytes.Join(pieces, nil), recordAlign)
+	}
+	return logstore.Place{Segment: 1, Pos: recordAlign}, errors.Join(err, f.disk.SyncDir("."))
+}
+
+func (f fileStager) LinkSegment(_ uint64, name string) error { return f.disk.Link("segment", name) }
+
+func TestAStagedBodyIsDurableWhenItIsReportedAsKept(t *testing.T) {
+	t.Parallel()
+	disk, b := vfs.NewMem(), testBody(1, 1, []byte("content"))
+	s := testBodyStore(t, disk, "order")
+	s.stageIn(fileStager{disk})
+	after := make(chan *vfs.Mem)
+	s.keep(b, func() { after <- disk.Crash(vfs.CrashPlan{Kind: vfs.DropUnsynced}) })
+	if s = testBodyStore(t, <-after, "order"); !holds(s, b) || !s.files[0].isLink() {
+		t.Error("the body is lost, or was not staged")
 	}
 }
 
