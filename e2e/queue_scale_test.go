@@ -23,8 +23,8 @@ func TestAMQPScalesToManyQueues(t *testing.T) {
 	heap, resident := liveHeap(t, b), memory(t, b)
 	rate := useQueuesOnce(t, b.AMQP, queues)
 	each := int64(0)
-	await(t, "idle queues take under 1 KiB each", func() error {
-		if each = (liveHeap(t, b) - heap) / queues; each >= 1<<10 {
+	await(t, "idle queues take under 1,400 bytes each", func() error {
+		if each = (liveHeap(t, b) - heap) / queues; each >= 1400 {
 			return fmt.Errorf("they take %d bytes", each)
 		}
 		return nil

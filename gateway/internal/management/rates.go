@@ -1,8 +1,9 @@
 package management
 
 import (
+	"encoding/binary"
+	"maps"
 	"math"
-	"slices"
 	"sync"
 	"time"
 )
@@ -49,14 +50,49 @@ func roundRate(rate float64) float64 { return math.Round(10*rate) / 10 }
 // meter finds the rates of the same figures for many subjects. One goroutine samples, and any may read.
 type meter[K comparable] struct {
 	mu      sync.RWMutex
-	samples map[K]*sample // of the subjects that have a figure other than 0
-	at      time.Time     // of the last round
+	samples map[K]sample // of the subjects that have a figure other than 0
+	at      time.Time    // of the last round
 	round   int
 }
 
+// sample is a subject's last reading. It is packed, because every queue that was ever used has one.
 type sample struct {
-	reading
-	round int // the last that had the subject
+	values  string     // see pack
+	changes *[]float64 // per second; nil if nothing has changed lately
+	changed int64      // Unix ms
+	round   int        // the last that had the subject
+}
+
+// pack appends figures as varints, without the zeros at their end.
+func pack(b []byte, values []int64) []byte {
+	for len(values) > 0 && values[len(values)-1] == 0 {
+		values = values[:len(values)-1]
+	}
+	for _, v := range values {
+		b = binary.AppendVarint(b, v)
+	}
+	return b
+}
+
+func (s sample) has(values []int64) bool {
+	return string(pack(make([]byte, 0, 128), values)) == s.values
+}
+
+func (s sample) rates() []float64 {
+	if s.changes == nil {
+		return nil
+	}
+	return *s.changes
+}
+
+// ratesTo returns how fast the sample's figures have changed into values.
+func (s sample) ratesTo(values []int64, seconds float64) *[]float64 {
+	rates, packed := make([]float64, len(values)), []byte(s.values)
+	for i, v := range values {
+		before, n := binary.Varint(packed) // 0 at the end
+		rates[i], packed = float64(v-before)/seconds, packed[n:]
+	}
+	return &rates
 }
 
 // sampleAll runs a round, in which each passes all subjects to note. The result of note is the
@@ -66,62 +102,44 @@ func (m *meter[K]) sampleAll(now time.Time, each func(note func(K, []int64) []fl
 	m.at = now
 	m.round++
 	each(func(subject K, values []int64) []float64 {
-		s := m.samples[subject] // only this goroutine changes the map
-		if s == nil && !slices.ContainsFunc(values, func(v int64) bool { return v != 0 }) {
+		s, known := m.samples[subject] // only this goroutine changes the map
+		same := s.has(values)
+		if same && !known {
 			return nil
+		}
+		if s.round, s.changes = m.round, nil; !same {
+			if !isFirst && seconds > 0 {
+				s.changes = s.ratesTo(values, seconds)
+			}
+			s.values, s.changed = string(pack(make([]byte, 0, 128), values)), now.UnixMilli()
 		}
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		if s == nil {
-			if s = (&sample{reading: reading{Values: make([]int64, len(values))}}); m.samples == nil {
-				m.samples = map[K]*sample{}
-			}
-			m.samples[subject] = s
+		if m.samples == nil {
+			m.samples = map[K]sample{}
 		}
-		if s.round, s.Rates = m.round, nil; slices.Equal(s.Values, values) {
-			return nil
-		}
-		if !isFirst && seconds > 0 {
-			s.Rates = make([]float64, len(values))
-			for i, v := range values {
-				s.Rates[i] = float64(v-s.Values[i]) / seconds
-			}
-		}
-		s.Changed = now.UnixMilli()
-		copy(s.Values, values)
-		return s.Rates
+		m.samples[subject] = s
+		return s.rates()
 	})
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for subject, s := range m.samples {
-		if s.round != m.round {
-			delete(m.samples, subject)
-		}
-	}
+	maps.DeleteFunc(m.samples, func(_ K, s sample) bool { return s.round != m.round })
+}
+
+func (m *meter[K]) last(subject K) sample {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	return m.samples[subject]
 }
 
 // rates returns the rates of the last round. The caller must not change them.
-func (m *meter[K]) rates(subject K) []float64 {
-	m.mu.RLock()
-	defer m.mu.RUnlock()
-	if s := m.samples[subject]; s != nil {
-		return s.Rates
-	}
-	return nil
-}
+func (m *meter[K]) rates(subject K) []float64 { return m.last(subject).rates() }
 
 // read joins the present figures of a subject with the rates of the last round.
 func (m *meter[K]) read(subject K, values []int64, now time.Time) reading {
-	m.mu.RLock()
-	defer m.mu.RUnlock()
-	var last reading
-	if s := m.samples[subject]; s != nil {
-		last = s.reading
+	s := m.last(subject)
+	if !s.has(values) {
+		s.changed = now.UnixMilli()
 	}
-	for i, v := range values {
-		if v != last.value(i) {
-			last.Changed = now.UnixMilli()
-		}
-	}
-	return reading{values, last.Rates, last.Changed}
+	return reading{values, s.rates(), s.changed}
 }
