@@ -108,6 +108,19 @@ func (m *member) stop() {
 	}
 }
 
+// put writes a key. It tries again like a client, because a node refuses writes when the disk that
+// all three share has stalled.
+func (m *member) put(key string, value []byte) {
+	m.t.t.Helper()
+	m.t.await(m.name+" takes a write", func() bool {
+		_, err := m.n.store.Commit(m.t.t.Context(), logstore.Txn{Do: []logstore.Op{logstore.Put(key, value)}})
+		if _, refused := errors.AsType[*logstore.UnavailableError](err); err != nil && !refused {
+			m.t.t.Fatal(err)
+		}
+		return err == nil
+	})
+}
+
 func (c *trio) start() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -242,28 +255,22 @@ func TestANodeWithoutALogBeginsWithACopy(t *testing.T) {
 	c := newTrio(t)
 	ctx := context.Background()
 	c.start()
-	for i := range 2000 {
-		if _, err := c.nodes[i%2].n.store.Commit(ctx, logstore.Txn{Do: []logstore.Op{logstore.Put(fmt.Sprint("k", i%100), make([]byte, 500))}, Wait: logstore.Relaxed}); err != nil {
-			t.Fatal(err)
-		}
+	for i := range 200 {
+		c.nodes[i%2].put(fmt.Sprint("k", i%100), make([]byte, 5000))
 	}
 	away := c.nodes[2]
 	away.stop()
 	if err := os.RemoveAll(away.dir); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := c.nodes[0].n.store.Commit(ctx, logstore.Txn{Do: []logstore.Op{logstore.Put("while away", nil)}}); err != nil {
-		t.Fatal(err)
-	}
+	c.nodes[0].put("while away", nil)
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	if err := away.start(ctx); err != nil {
 		t.Fatal(err)
 	}
 	c.equal()
-	if _, err := away.n.store.Commit(ctx, logstore.Txn{Do: []logstore.Op{logstore.Put("back", nil)}}); err != nil {
-		t.Fatal(err)
-	}
+	away.put("back", nil)
 	c.equal()
 	c.await("the lost disk's server is removed", func() bool {
 		n := 0
@@ -285,9 +292,7 @@ func TestADamagedCopyOfTheOrderIsNotPassedOver(t *testing.T) {
 	random := make([]byte, 64<<10) // what compresses is healed by the server from what it has compressed
 	for i := range 100 {
 		rand.Read(random) //nolint:errcheck // crypto/rand does not fail
-		if _, err := c.nodes[i%3].n.store.Commit(ctx, logstore.Txn{Do: []logstore.Op{logstore.Put(fmt.Sprint("k", i), random)}}); err != nil {
-			t.Fatal(err)
-		}
+		c.nodes[i%3].put(fmt.Sprint("k", i), random)
 	}
 	c.equal()
 	ill := c.nodes[2]
