@@ -135,6 +135,28 @@ func FuzzDecodeEntry(f *testing.F) {
 	})
 }
 
+// A point is taken only if it names a batch that was staged before its entry.
+func FuzzDecodePoint(f *testing.F) {
+	b := batchOf(3, "staged")
+	raw := slices.Clone(b.Bytes())
+	record.SetBase(raw, 0, sharedEpoch)
+	file := slices.Concat(make([]byte, StageAlign), raw, raw)
+	entryPos := uint32(StageAlign + len(raw))
+	f.Add(encodeShared(encodePoint(nil, 1, 5, b, StageAlign), 2, 0))
+	f.Add(encodePoint(nil, 1, 5, b, entryPos))
+	f.Fuzz(func(t *testing.T, meta []byte) {
+		ops, err := decodeEntry(&segment.Entry{Seq: 5, Kind: segment.KindTxn, Pos: entryPos, Meta: meta, File: bytes.NewReader(file)}, nil)
+		if isStagedReadError(err) {
+			t.Fatalf("it has read beyond the file: %v", err)
+		}
+		for _, o := range ops {
+			if err == nil && o.kind == opAppend && (o.pos != StageAlign || o.batch.CRC() != b.CRC() || o.base < 0) {
+				t.Fatalf("taken: %+v", o)
+			}
+		}
+	})
+}
+
 // checkDecodedEntry decodes an entry from any bytes: it is refused, or everything in it is possible and is encoded again as it was.
 func checkDecodedEntry(t *testing.T, e *segment.Entry) {
 	ops, err := decodeEntry(e, nil)

@@ -53,6 +53,7 @@ func FuzzParseHeader(f *testing.F) {
 func FuzzParseEntry(f *testing.F) {
 	f.Add(entry(1, 0, KindTxn, []byte("meta"), []byte("body")))
 	f.Add(entry(1<<60, 1<<31, KindKept, nil, nil))
+	f.Add(entry(4, UnsyncedUnknown, KindStaged, nil, []byte("staged")))
 	f.Add(entry(5, 0, 9, []byte("of a newer kind"), nil))
 	f.Add(make([]byte, 100))
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -68,7 +69,7 @@ func FuzzParseEntry(f *testing.F) {
 				}
 				continue
 			}
-			if e.Size() > len(b) || e.Size() > MaxEntry || e.Kind != KindTxn && e.Kind != KindKept {
+			if e.Size() > len(b) || e.Size() > MaxEntry || e.Kind != KindTxn && e.Kind != KindKept && e.Kind != KindStaged {
 				t.Fatalf("an entry of kind %d and %d bytes in %d", e.Kind, e.Size(), len(b))
 			}
 			if again := entry(e.Seq, e.Unsynced, e.Kind, e.Meta, e.Body); !bytes.Equal(again, b[:e.Size()]) {
