@@ -13,6 +13,8 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
 )
@@ -54,16 +56,29 @@ func TestEveryMessageIsSettledOnceByManyTakers(t *testing.T) {
 	conn := dialAMQP(t, b)
 	declare(t, openChannel(t, conn), "orders", nil)
 	// Who reads the index topic all the while sees the claims; those whose messages were settled before it came are gone, which is as well.
-	index := kafkaClient(t, b, kgo.ConsumeTopics(claimsTopic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
+	node := b.All()[len(b.All())-1] // b spreads its connections over nodes, which lag behind each other
+	index := kafkaClient(t, node, kgo.ConsumeTopics(claimsTopic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 	claimed := map[int64]int64{} // offset of a message, of its claim
 	reading, stop := context.WithCancel(t.Context())
+	// In a cluster a Get takes back what was claimed ahead, and it is claimed again. The earlier record
+	// must be gone by then.
+	versions := kversion.Stable()
+	versions.SetMaxKeyVersion(kmsg.Fetch.Int16(), fetchByName)
+	checker, gone := kafkaClient(t, node, kgo.MaxVersions(versions)), map[int64]bool{}
+	isReplaced := func(claim int64) bool {
+		if _, known := gone[claim]; !known && len(b.All()) > 1 {
+			live, _ := fetchOn(t.Context(), checker, claimsTopic, map[int32]int64{0: claim}) // it fails if the record is trimmed
+			gone[claim] = len(live) == 0 || live[0].Offset != claim
+		}
+		return gone[claim]
+	}
 	var watch sync.WaitGroup
 	watch.Go(func() {
 		for reading.Err() == nil {
 			index.PollFetches(reading).EachRecord(func(r *kgo.Record) {
 				c := parseClaim(t, r.Value)
 				for _, o := range c.offsets() {
-					if other, twice := claimed[o]; twice && other != r.Offset {
+					if other, twice := claimed[o]; twice && other != r.Offset && !isReplaced(other) {
 						t.Errorf("offset %d is in the claims at %d and %d", o, other, r.Offset)
 					}
 					claimed[o] = r.Offset
