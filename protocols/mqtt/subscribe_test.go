@@ -202,6 +202,18 @@ func TestNewSubscriberNeverSeesARetainedValueGoBackwards(t *testing.T) {
 	})
 }
 
+// While the client is unsubscribed, the overtaking passes the newest value without sending it.
+func TestARenewedSubscriptionEndsWithTheNewestRetainedValue(t *testing.T) {
+	scene(t, func(t *testing.T, b *broker) {
+		c := b.connect("a", with(wire.ReceiveMaximum, 1)).subscribe("+/jobs", 1).subscribe("t/+", 1)
+		b.publish(msg("t/jobs=1", 1), msg("t/jobs=2", 1), retained(msg("t/valve=old", 1)), retained(msg("t/valve=new", 0)))
+		c.expect("t/jobs=1 q1 #1")
+		c.send(unsubscription("t/+")).take()
+		c.subscribe("t/+", 1).send(ack(wire.PUBACK, 1))
+		equal(t, "payloads", fmt.Sprint(c.drain()), "[2 old new]")
+	})
+}
+
 func TestQoS0PassesAFullWindow(t *testing.T) {
 	scene(t, func(t *testing.T, b *broker) {
 		c := b.connect("a", with(wire.ReceiveMaximum, 1)).subscribe("t/jobs", 1).subscribe("t/reply", 0)

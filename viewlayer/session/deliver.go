@@ -7,7 +7,8 @@ func (s *Session) offer(c *cursor, e *entry, now int64) bool {
 	f := flight{location: location{c.feed.shard, e.offset}, name: c.feed.topic}
 	wanted := s.wants(c, e, &f)
 	c.busy = c.busy || wanted
-	missed := !wanted || f.qos == 0 && e.offset < c.resumed
+	// A QoS 0 message below c.passed has overtaken, and is then not needed, or was not wanted then.
+	missed := !wanted || f.qos == 0 && e.offset < max(c.resumed, c.passed)
 	needed := s.isNeeded(c, e)
 	if missed && needed {
 		f.retain = true // it comes only in place of the message that a walk has left out
@@ -15,13 +16,15 @@ func (s *Session) offer(c *cursor, e *entry, now int64) bool {
 	}
 	switch {
 	case missed:
-	case wanted && f.qos == 0 && c.resumed <= e.offset && e.offset < c.passed: // it has overtaken
 	case f.qos == 0 && !needed && s.isTooOld(c, e):
 		s.v.dropped.Add(1)
 	case s.paused || len(s.walks) > 0 || !s.fits(f.qos):
 		c.next = e.offset
 		return false
 	default:
+		if needed {
+			s.ahead.noteSent(e)
+		}
 		s.launch(&f, e, now)
 	}
 	c.next = e.offset + 1

@@ -460,7 +460,9 @@ func runModel(t *testing.T, s uint64) {
 
 func TestRandomHistoriesMatchTheModel(t *testing.T) {
 	t.Parallel()
-	for _, s := range seed.Draw(40) {
+	// In these histories a retained message overtakes while a walk has left its topic to a cursor.
+	overtaking := []uint64{6772898101225667853, 7166076745619382140, 9515954270145739501}
+	for _, s := range append(seed.Draw(40), overtaking...) {
 		t.Run(fmt.Sprint(s), func(t *testing.T) {
 			seed.Tell(t, s)
 			synctest.Test(t, func(t *testing.T) { runModel(t, s) })

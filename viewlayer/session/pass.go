@@ -43,6 +43,7 @@ func (s *Session) pass(c *cursor, e *entry, now int64) bool {
 	case s.isTooOld(c, e):
 		s.v.dropped.Add(1)
 	default:
+		s.noteOvertaking(c, e)
 		s.send(&f, e, now)
 	}
 	c.passed = e.offset + 1

@@ -148,13 +148,24 @@ func (s *Session) leaveToCursor(retained *entry, force bool) bool {
 	return true
 }
 
-// noteSent is called when a walk has sent a retained message. The cursor need not send it again
-// for an earlier walk.
+// noteSent is called when a topic's newest retained message was sent. The cursor need not send it, or
+// a later one, for an earlier walk.
 func (l *lookahead) noteSent(retained *entry) {
 	if key := xxhash.Sum64(retained.Topic); l.latest[key].needed {
 		value := l.latest[key]
 		value.needed = false
 		l.latest[key] = value
+	}
+}
+
+// noteOvertaking is called when an entry is sent ahead of its cursor. If it is a retained message,
+// the cursor must send neither it nor an older value of its topic for a walk.
+func (s *Session) noteOvertaking(c *cursor, e *entry) {
+	if !e.Retain || len(s.ahead.latest) == 0 {
+		return
+	}
+	if value := s.ahead.latest[xxhash.Sum64(e.Topic)]; value.shard == c.feed.shard && value.offset <= e.offset {
+		s.ahead.noteSent(e)
 	}
 }
 
