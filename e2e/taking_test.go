@@ -196,7 +196,13 @@ func TestGetAndConsumeShareProgress(t *testing.T) {
 	expect(d, 3)
 	expect(get(t, gets, "orders"), 4)
 	must(t, first.Nack(false, true)) // the lowest that waits now
-	ready(t, gets, "orders")         // its place in the order is before the acknowledgement of the other connection
+	// In a cluster the consumer's node learns of the requeue a moment later, and until then takes a newer message.
+	await(t, "the requeued message at the consumer's node", func() error {
+		if n := ready(t, consumes, "orders"); n != 2 {
+			return fmt.Errorf("%d are ready", n)
+		}
+		return nil
+	})
 	must(t, d.Ack(false))
 	d = next(t, ds)
 	expect(d, 0)
