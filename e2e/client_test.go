@@ -212,9 +212,7 @@ const fetchByName = 12
 func fetchAll(t testing.TB, b *harness.Broker, topic string) []*kgo.Record {
 	t.Helper()
 	at, end := bounds(t, b, topic)
-	versions := kversion.Stable()
-	versions.SetMaxKeyVersion(kmsg.Fetch.Int16(), fetchByName)
-	c := kafkaClient(t, b, kgo.MaxVersions(versions))
+	c := fetchClient(t, b)
 	defer c.Close()
 	var rs []*kgo.Record
 	for {
@@ -228,6 +226,14 @@ func fetchAll(t testing.TB, b *harness.Broker, topic string) []*kgo.Record {
 			return err
 		})
 	}
+}
+
+// fetchClient makes a client for fetchOn, which names topics instead of giving their ids.
+func fetchClient(t testing.TB, b *harness.Broker) *kgo.Client {
+	t.Helper()
+	versions := kversion.Stable()
+	versions.SetMaxKeyVersion(kmsg.Fetch.Int16(), fetchByName)
+	return kafkaClient(t, b, kgo.MaxVersions(versions))
 }
 
 // fetchOn fetches once from the offset that at has for each partition, and moves the offsets on

@@ -33,20 +33,28 @@ func startPeer(t *testing.T, launch func(...string) (*harness.Peer, error), conf
 	return p
 }
 
-// followWithKills runs an import with -follow as a process, and kills it and the broker in turn.
-func followWithKills(t *testing.T, b *harness.Broker, line string, kills int) {
+// spawnImport runs an import as a process, and returns the function that kills it.
+func spawnImport(t *testing.T, b *harness.Broker, line string) (kill func()) {
 	binary, err := harness.Binary()
 	must(t, err)
+	cmd := exec.CommandContext(t.Context(), binary, strings.Fields("import "+line+" -http "+b.HTTP)...)
+	must(t, cmd.Start())
+	return func() {
+		must(t, cmd.Process.Kill())
+		cmd.Wait() //nolint:errcheck // it was killed, or has met the broker's absence at its start
+	}
+}
+
+// followWithKills runs an import with -follow as a process, and kills it and the broker in turn.
+func followWithKills(t *testing.T, b *harness.Broker, line string, kills int) {
 	random := seed.Rand(t)
 	aWhile := func() { time.Sleep(time.Duration(500+random.IntN(1500)) * time.Millisecond) }
 	for range kills {
-		cmd := exec.CommandContext(t.Context(), binary, strings.Fields("import "+line+" -follow -http "+b.HTTP)...)
-		must(t, cmd.Start())
+		kill := spawnImport(t, b, line+" -follow")
 		aWhile()
 		must(t, errors.Join(b.Kill(), b.Start()))
 		aWhile()
-		must(t, cmd.Process.Kill())
-		cmd.Wait() //nolint:errcheck // it was killed, or has met the broker's absence at its start
+		kill()
 	}
 }
 
@@ -190,8 +198,6 @@ func TestRealRabbitMQMovesIn(t *testing.T) {
 
 func TestRealMosquittoMovesInUnderKills(t *testing.T) {
 	peer, b := startPeer(t, harness.LaunchMosquitto, "max_queued_messages 0"), harness.Start(t, harness.Options{})
-	binary, err := harness.Binary()
-	must(t, err)
 	const before, perRound = 40_000, 20
 	there := dialPaho(t, &harness.Broker{MQTT: peer.Address}, "nothing")
 	payload := func(i int) []byte { return fmt.Appendf(nil, "%02000d", i) }
@@ -221,13 +227,11 @@ func TestRealMosquittoMovesInUnderKills(t *testing.T) {
 		})
 	}
 	line := "mosquitto " + peer.Address + " -passwords " + fileWith(t, mosquittoPasswords)
-	cmd := exec.CommandContext(t.Context(), binary, strings.Fields("import "+line+" -http "+b.HTTP)...)
-	must(t, cmd.Start())
+	kill := spawnImport(t, b, line)
 	awaitMore()
 	must(t, errors.Join(b.Kill(), b.Start()))
 	awaitMore()
-	must(t, cmd.Process.Kill())
-	cmd.Wait() //nolint:errcheck // it was killed
+	kill()
 	partial := imported()
 	if partial >= before {
 		t.Fatal("the copy was complete before the kills")

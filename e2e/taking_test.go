@@ -13,8 +13,6 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
-	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
 )
@@ -62,9 +60,7 @@ func TestEveryMessageIsSettledOnceByManyTakers(t *testing.T) {
 	reading, stop := context.WithCancel(t.Context())
 	// In a cluster a Get takes back what was claimed ahead, and it is claimed again. The earlier record
 	// must be gone by then.
-	versions := kversion.Stable()
-	versions.SetMaxKeyVersion(kmsg.Fetch.Int16(), fetchByName)
-	checker, gone := kafkaClient(t, node, kgo.MaxVersions(versions)), map[int64]bool{}
+	checker, gone := fetchClient(t, node), map[int64]bool{}
 	isReplaced := func(claim int64) bool {
 		if _, known := gone[claim]; !known && len(b.All()) > 1 {
 			live, _ := fetchOn(t.Context(), checker, claimsTopic, map[int32]int64{0: claim}) // it fails if the record is trimmed
