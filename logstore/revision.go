@@ -6,7 +6,7 @@ const (
 	// Revision is the first revision, the one that AllUpgraded asks for.
 	Revision = 1
 	// LatestRevision is the revision of this program.
-	LatestRevision = 3
+	LatestRevision = 4
 )
 
 // UpgradingSequencer is a Sequencer whose followers may run older programs.
