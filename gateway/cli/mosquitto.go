@@ -15,7 +15,8 @@ import (
 var passwordImport = apiCall{
 	name: "user import", arguments: "FILE", summary: "add the users of a password file of Mosquitto",
 	about: "Adds the users of FILE, or with - of standard input, with their hashes. A user who exists gets the\n" +
-		"file's password. A wrong file changes nothing. 'polylog permission import' gives the users their rights.",
+		"file's password, unless it has tags. A wrong file changes nothing.\n" +
+		"'polylog permission import' gives the users their rights.",
 	define: withoutFlags(func(r *apiRequest) error {
 		return r.importFile(http.MethodPost, apiPath("polylog", "mosquitto-users"), "user")
 	}),

@@ -41,8 +41,13 @@ func (m *Mosquitto) Run(ctx context.Context) (rows Summary, err error) {
 	if _, err := m.States(ctx, m.Vhost); err != nil {
 		return nil, err
 	}
+	if m.DryRun && m.Passwords != nil {
+		if err := m.warnOfClashes(ctx); err != nil {
+			return nil, err
+		}
+	}
 	rows = Summary{{"WHAT", "AT SOURCE", "IMPORTED"}}
-	// The files are last, because they can change the rights and the password of the importing user.
+	// The files are last, because they can change the rights of the importing user.
 	if m.Address != "" {
 		c := retainedCopy{Mosquitto: m}
 		if err := c.run(ctx); err != nil {
@@ -89,6 +94,40 @@ func (m *Mosquitto) checkFiles() (users, rules int, err error) {
 		rules += len(own)
 	}
 	return len(passwords), rules, nil
+}
+
+// warnOfClashes gives a dry run the warnings of the import. It does not ask the import's route for
+// a dry run, because an older broker would ignore that and store the users.
+func (m *Mosquitto) warnOfClashes(ctx context.Context) error {
+	passwords, err := mosquitto.ParsePasswords(m.Passwords)
+	if err != nil {
+		return err
+	}
+	text, err := m.Call(ctx, http.MethodGet, "/api/users", nil)
+	if err != nil {
+		return err
+	}
+	var users []struct {
+		Name      string
+		Tags      []string
+		Hash      string `json:"password_hash"`
+		Algorithm string `json:"hashing_algorithm"`
+		Polylog   struct {
+			InSettings bool `json:"in_settings"`
+		}
+	}
+	if err := json.Unmarshal(text, &users); err != nil {
+		return err
+	}
+	for _, u := range users {
+		if password, inFile := passwords[u.Name]; inFile {
+			known := access.User{Name: u.Name, Tags: u.Tags, Hash: u.Hash, Algorithm: u.Algorithm, Fixed: u.Polylog.InSettings}
+			if _, warning := mosquitto.Clash(known, password); warning != "" {
+				m.warnAll([]string{warning})
+			}
+		}
+	}
+	return nil
 }
 
 func (m *Mosquitto) sendFile(ctx context.Context, method, path string, file []byte) (imported int64, err error) {

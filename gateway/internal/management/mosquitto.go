@@ -43,8 +43,8 @@ func (c *call) putMQTTACL() (any, error) {
 	return object{"imported": rules, "warnings": orEmpty(warnings)}, c.table.SetMQTTACL(c.ctx, c.by(), c.vhost, acl)
 }
 
-// importPasswords adds the users of the password file in the body. One that exists keeps its tags
-// and permissions.
+// importPasswords adds the users of the password file in the body. mosquitto.Clash decides on a
+// name that is taken.
 func (c *call) importPasswords() (any, error) {
 	file, err := c.read(c.request.Body)
 	if err != nil {
@@ -54,17 +54,23 @@ func (c *call) importPasswords() (any, error) {
 	if err != nil {
 		return nil, badRequest("%v", err)
 	}
-	var names, warnings []string
-	for _, name := range slices.Sorted(maps.Keys(passwords)) {
-		if u, _ := c.table.User(name); u.Fixed {
-			warnings = append(warnings, fmt.Sprintf("the user %q is left out, because the broker's settings define it", name))
-		} else {
-			names = append(names, name)
+	names := slices.Sorted(maps.Keys(passwords))
+	clashes, leftOut := map[string]string{}, map[string]bool{}
+	err = c.table.SetUsers(c.ctx, c.by(), names, func(u *access.User, exists bool) error {
+		delete(clashes, u.Name) // the change is planned again after a conflict
+		delete(leftOut, u.Name)
+		if exists {
+			isLeftOut, warning := mosquitto.Clash(*u, passwords[u.Name])
+			if warning != "" {
+				clashes[u.Name] = warning
+			}
+			if isLeftOut {
+				leftOut[u.Name] = true
+				return nil
+			}
 		}
-	}
-	err = c.table.SetUsers(c.ctx, c.by(), names, func(u *access.User, _ bool) error {
 		passwords[u.Name].Set(u)
 		return nil
 	})
-	return object{"imported": len(names), "warnings": orEmpty(warnings)}, err
+	return object{"imported": len(names) - len(leftOut), "warnings": orEmpty(slices.Sorted(maps.Values(clashes)))}, err
 }
