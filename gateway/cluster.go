@@ -16,6 +16,7 @@ import (
 
 	"github.com/polylog-broker/polylog/cluster"
 	"github.com/polylog-broker/polylog/gateway/config"
+	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
@@ -221,6 +222,10 @@ func (g *Gateway) clusterHandler() http.Handler {
 	mux.HandleFunc("DELETE /cluster/{node}", func(w http.ResponseWriter, r *http.Request) {
 		if !hasSecret(r, g.opts.Config.Cluster.Secret) {
 			http.Error(w, "the cluster's secret (cluster.secret) is needed for this, as a bearer token", http.StatusUnauthorized)
+			return
+		}
+		if httpcall.DryRunOf(r).IsAsked() {
+			http.Error(w, httpcall.ErrNoDryRun.Error(), http.StatusBadRequest)
 			return
 		}
 		if err := g.node.Remove(r.Context(), r.PathValue("node")); err != nil {

@@ -24,6 +24,11 @@ type Parameters struct {
 // ParametersOf returns the parameters of a request.
 func ParametersOf(r *http.Request) *Parameters {
 	values, err := url.ParseQuery(r.URL.RawQuery)
+	if d := DryRunOf(r); d.IsAsked() { // a call that has no dry run leaves the parameter unread
+		maps.DeleteFunc(values, func(name string, _ []string) bool { return NamesDryRun(name) })
+		values.Set("dry-run", "true")
+		err = cmp.Or(err, d.Check(true))
+	}
 	if r.ContentLength != 0 {
 		err = errors.New("parameters belong in the URL, and the body must be empty")
 	}

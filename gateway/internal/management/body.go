@@ -50,12 +50,18 @@ func (c *call) readAll(r io.Reader) ([]byte, error) {
 }
 
 // body returns the request's JSON object, whatever its content type. An empty body has no fields.
-func (c *call) body() (*fields, error) {
-	text, err := c.read(c.request.Body)
+func (c *call) body() (*fields, error) { return c.readFields(c.request.Body) }
+
+func (c *call) readFields(r io.Reader) (*fields, error) {
+	text, err := c.read(r)
 	if err != nil || len(text) == 0 {
 		return &fields{}, err
 	}
-	return parseFields(text)
+	f, err := parseFields(text)
+	if err != nil {
+		return nil, err
+	}
+	return f, c.noteDryRunField(f.values)
 }
 
 func parseFields(text []byte) (*fields, error) {

@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"mime"
+	"mime/multipart"
 	"net/http"
 	"slices"
 
@@ -87,7 +89,7 @@ func (c *call) importDefinitions() (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	warnings, err := c.load(file, c.query.Get("dry_run") == "true")
+	warnings, err := c.load(file, c.dryRun.IsAsked())
 	if errors.Is(err, ErrUnfinished) { // whatever the cause, the file itself is not wrong
 		return nil, httpcall.Refuse(http.StatusServiceUnavailable, "%v", err)
 	}
@@ -151,20 +153,31 @@ func (c *call) definitionsFile() (*fields, error) {
 		return c.body()
 	}
 	form, err := c.request.MultipartReader()
-	for err == nil {
-		part, failure := form.NextPart()
-		if err = failure; err == nil && part.FormName() == "file" {
-			text, err := c.read(part)
-			if err != nil {
-				return nil, err
-			}
-			return parseFields(text)
+	var file *fields
+	for err == nil { // a dry run may be asked for behind the file
+		var part *multipart.Part
+		if part, err = form.NextPart(); err != nil {
+			break
+		}
+		if part.FormName() == "file" && file == nil {
+			file, err = c.readFields(part)
+		} else {
+			err = c.noteDryRunPart(part)
+		}
+		if err != nil {
+			return nil, err
 		}
 	}
 	if large, ok := errors.AsType[*http.MaxBytesError](err); ok {
 		return nil, tooLarge(large.Limit)
 	}
-	return nil, badRequest("the form has no part named file: %v", err)
+	if file == nil {
+		return nil, badRequest("the form has no part named file: %v", err)
+	}
+	if !errors.Is(err, io.EOF) {
+		return nil, badRequest("reading the form: %v", err)
+	}
+	return file, nil
 }
 
 // check reads the whole file, and returns the steps of each section.

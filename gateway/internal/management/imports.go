@@ -22,10 +22,10 @@ import (
 // on what it changes.
 var importRoutes = []route{
 	{method: get, path: "polylog/imports/{vhost}", tag: admin, serve: (*call).listImports},
-	importRoute("topic", (*call).importTopic),
+	withDryRun(importRoute("topic", (*call).importTopic)),
 	importRoute("records", (*call).importRecords),
 	importRoute("offsets", (*call).importOffsets),
-	importRoute("acls", (*call).importACLs),
+	withDryRun(importRoute("acls", (*call).importACLs)),
 	importRoute("messages", (*call).importMessages),
 	importRoute("retained", (*call).importRetained),
 	importRoute("finish", (*call).finishImport),
@@ -40,7 +40,7 @@ func importRoute(name string, serve func(*call) (any, error)) route {
 			if c.principal, err = c.caller.Enter(c.vhost); err != nil {
 				return nil, err
 			}
-			if answer, err = serve(c); err == nil {
+			if answer, err = serve(c); err == nil && !c.dryRun.IsAsked() {
 				_, err = c.store.Commit(c.ctx, logstore.Txn{Wait: logstore.Durable})
 			}
 			switch {
@@ -57,10 +57,13 @@ func importRoute(name string, serve func(*call) (any, error)) route {
 // decodeBody reads the request's JSON into a value of package importapi.
 func (c *call) decodeBody(into any) error {
 	text, err := c.read(c.request.Body)
-	if err == nil && json.Unmarshal(text, into) != nil {
+	if err != nil {
+		return err
+	}
+	if json.Unmarshal(text, into) != nil {
 		return badRequest("the body is not the JSON that this route takes")
 	}
-	return err
+	return c.noteDryRunJSON(text)
 }
 
 // findImported returns a topic that the caller may write to.
@@ -111,7 +114,7 @@ func (c *call) importTopic() (any, error) {
 			warnings = append(warnings, fmt.Sprintf("a setting of topic '%s' is left out: %v", wish.Name, err))
 		}
 	}
-	dryRun := c.query.Get("dry_run") == "true"
+	dryRun := c.dryRun.IsAsked()
 	t, err := c.findImported(wish.Name)
 	if httpcall.IsAny(err, new(*topic.UnknownError)) {
 		err = cmp.Or(topic.CheckAMQPName(spec.Name), c.Topics.CanImport(spec.Name), c.principal.AllowCreate(c.Topics, &spec))

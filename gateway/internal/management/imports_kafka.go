@@ -139,7 +139,7 @@ func (c *call) importACLs() (any, error) {
 	for _, name := range slices.Compact(unknown) {
 		warnings = append(warnings, fmt.Sprintf("%q has ACLs and is no user here; Kafka does not give out passwords, so add it with `polylog user add`", name))
 	}
-	if c.query.Get("dry_run") == "true" {
+	if c.dryRun.IsAsked() {
 		acls = nil
 	}
 	// The denies come first, so that an import which stops halfway allows nothing too much.

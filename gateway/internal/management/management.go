@@ -78,6 +78,8 @@ type call struct {
 	ctx     context.Context
 	request *http.Request
 	query   url.Values
+	route   *route
+	dryRun  httpcall.DryRun
 	path    map[string]string // the values of the route's wildcards
 	caller  httpcall.Caller
 	vhost   string // of the path; empty if it names none
@@ -110,6 +112,10 @@ func (c *call) serve(w http.ResponseWriter) (err error) {
 		}
 	}
 	if err := c.authorize(rt); err != nil {
+		return err
+	}
+	c.route = rt
+	if err := c.readDryRun(); err != nil {
 		return err
 	}
 	limit := cmp.Or(rt.bodyMax, bodyMax)

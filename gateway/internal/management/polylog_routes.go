@@ -39,13 +39,13 @@ var ownRoutes = append([]route{
 	{method: post, path: onTopic + "/drop", tag: anyUser, needs: topicRight(access.Take), serve: callingQueue("drop")},
 	{method: post, path: onTopic + "/pause", tag: anyUser, needs: topicRight(access.Alter), serve: callingQueue("pause")},
 	{method: post, path: onTopic + "/resume", tag: anyUser, needs: topicRight(access.Alter), serve: callingQueue("resume")},
-	{method: post, path: onTopic + "/move", tag: anyUser, needs: topicRight(access.Take | access.Alter), serve: callingQueue("move"), long: true},
+	{method: post, path: onTopic + "/move", tag: anyUser, needs: topicRight(access.Take | access.Alter), serve: callingQueue("move"), long: true, dryRun: true},
 
 	{method: get, path: "polylog/groups", tag: anyUser, serve: (*call).listGroups},
 	{method: get, path: "polylog/groups/{vhost}", tag: anyUser, serve: (*call).listGroups},
 	{method: get, path: onGroup, tag: anyUser, needs: []need{{access.Describe, "group"}}, serve: describing(topicapi.ShowGroup)},
 	{method: del, path: onGroup, tag: anyUser, needs: []need{{access.Delete, "group"}}, serve: (*call).deleteGroup},
-	{method: post, path: onGroup + "/reset/{topic}", tag: anyUser, needs: []need{{access.Read, "group"}, {access.Read, "topic"}}, serve: calling(topicapi.ResetGroup)},
+	{method: post, path: onGroup + "/reset/{topic}", tag: anyUser, needs: []need{{access.Read, "group"}, {access.Read, "topic"}}, serve: calling(topicapi.ResetGroup), dryRun: true},
 
 	{method: get, path: "polylog/sessions", tag: anyUser, serve: (*call).listSessions},
 	{method: get, path: "polylog/sessions/{vhost}", tag: anyUser, serve: (*call).listSessions},

@@ -22,6 +22,7 @@ type route struct {
 	anyVhost bool  // the vhost need not exist
 	local    bool  // the route also answers while the cluster has no majority
 	own      bool  // the route changes only what is the caller's own, unless that is an administrator
+	dryRun   bool  // the route honours call.dryRun; other routes that write refuse a dry run
 	long     bool  // the route may take longTimeout
 }
 
@@ -117,8 +118,8 @@ var rabbitMQRoutes = []route{
 
 	{method: get, path: "definitions", tag: admin, serve: (*call).export, long: true},
 	{method: get, path: "definitions/{vhost}", tag: admin, serve: (*call).export, long: true},
-	{method: post, path: "definitions", tag: admin, serve: (*call).importDefinitions, bodyMax: DefinitionsMax, long: true},
-	{method: post, path: "definitions/{vhost}", tag: admin, serve: (*call).importDefinitions, bodyMax: DefinitionsMax, long: true},
+	{method: post, path: "definitions", tag: admin, serve: (*call).importDefinitions, bodyMax: DefinitionsMax, long: true, dryRun: true},
+	{method: post, path: "definitions/{vhost}", tag: admin, serve: (*call).importDefinitions, bodyMax: DefinitionsMax, long: true, dryRun: true},
 
 	{method: get, path: "overview", tag: anyUser, serve: (*call).overview, local: true},
 	{method: get, path: "cluster-name", tag: anyUser, serve: (*call).clusterName, local: true},

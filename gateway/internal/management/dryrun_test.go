@@ -1,0 +1,68 @@
+package management
+
+import (
+	"net/http"
+	"strings"
+	"testing"
+)
+
+// examplePath fills in the route's wildcards: v for the vhost, and x for the others.
+func (rt *route) examplePath() string {
+	parts := strings.Split(strings.Replace(rt.path, "{vhost}", "v", 1), "/")
+	for i, part := range parts {
+		if part[0] == '{' {
+			parts[i] = "x"
+		}
+	}
+	return strings.Join(parts, "/")
+}
+
+func TestDryRunIsHonouredInEverySpelling(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	const file = `{"vhosts":[{"name":"new"}]}`
+	for _, query := range []string{
+		"dry_run=true", "dry-run=true", "dryRun=True", "DRYRUN=1", "dry_run", "dry_run=", "dry%2Drun=yes", "dry_run[]=on",
+		"a=%zz&dry_run=true", "a=b;dry_run=true", "a=b?dry_run=true",
+	} {
+		f.want(204, "POST definitions?"+query, file)
+	}
+	for _, query := range []string{"dry_run=All", "dry_run=%zz", "dry_run=false&dry-run=true"} {
+		f.want(400, "POST definitions?"+query, file, "either true or false")
+	}
+	f.want(204, "POST definitions", `{"dry_run":true,`+file[1:])
+	other := f
+	other.change = func(r *http.Request) { r.Header.Set("X-Dry-Run", "true") }
+	other.want(204, "POST definitions", file)
+	other.change = func(r *http.Request) { r.Header.Set("Content-Type", "multipart/form-data; boundary=b") }
+	const part = "--b\r\nContent-Disposition: form-data; name="
+	other.want(204, "POST definitions", part+"file\r\n\r\n"+file+"\r\n"+part+"dry-run\r\n\r\ntrue\r\n--b--\r\n")
+	f.want(404, "GET vhosts/new", ``)
+
+	f.want(200, "POST polylog/imports/%2F/topic?dry-run=1", `{"name":"t","source":"s","partitions":1}`)
+	f.want(200, "POST polylog/imports/%2F/topic", `{"name":"t","source":"s","partitions":1,"dry_run":true}`)
+	f.want(404, "GET queues/%2F/t", ``)
+
+	f.want(201, "PUT queues/%2F/q", `{"durable":true}`)
+	f.want(200, "POST polylog/groups/%2F/g/reset/q?to=earliest&dry_run", ``, `"dry_run":true`)
+	f.want(404, "GET polylog/groups/%2F/g", ``)
+
+	f.want(204, "POST definitions?dry-run=false&unknown=1", file)
+	f.want(200, "GET vhosts/new?dry_run=true", ``)
+}
+
+func TestRouteWithoutADryRunRefusesIt(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	f.want(201, "PUT vhosts/v", ``)
+	f.addUser("x", "administrator", ".*")
+	for _, rt := range routes {
+		if rt.method != get && !rt.dryRun {
+			f.as("x").want(400, rt.method+" "+rt.examplePath()+"?dry-run=true", ``, "has no dry run")
+		}
+	}
+	f.want(400, "PUT vhosts/w", `{"dry_run":true}`, "has no dry run")
+	f.want(400, "DELETE vhosts/v", `{"dryRun":"true"}`, "has no dry run")
+	f.want(400, "DELETE vhosts/v", `dry_run=true`, "has no dry run")
+	f.want(204, "DELETE vhosts/v?dry_run=false", ``)
+}
