@@ -182,6 +182,26 @@ func TestKeyRulesAndDeniesCoverCCAndBCC(t *testing.T) {
 	b.ready("q", 0)
 }
 
+func TestKeyRulesHoldOnAnExchangeThatWasNeverBound(t *testing.T) {
+	t.Parallel()
+	b := newGuardedBroker(t)
+	b.permit("app", ".*", ".*", ".*")
+	for _, exchange := range []string{"amq.topic", "amq.rabbitmq.trace", "amq.direct"} {
+		rule := access.TopicPermission{User: "app", Vhost: "/", Exchange: exchange, Write: "^own", Read: "^own"}
+		b.succeed(b.table.SetTopicPermission(t.Context(), "test", rule))
+	}
+	c := b.dialAs("app")
+	binding := func(exchange, key string) func(*client.Channel) error {
+		return func(ch *client.Channel) error { return ch.QueueBind("q", key, exchange, false, nil) }
+	}
+	refusedWith(t, b.try(c, publishing("amq.topic", "locks.door", nil)), wire.AccessRefused)
+	refusedWith(t, b.try(c, binding("amq.topic", "#")), wire.AccessRefused)
+	refusedWith(t, b.try(c, binding("amq.rabbitmq.trace", "#")), wire.AccessRefused)
+	b.succeed(nil, b.try(c, publishing("amq.topic", "own.door", nil)))
+	b.succeed(nil, b.try(c, binding("amq.topic", "own.#")))
+	b.succeed(nil, b.try(c, publishing("amq.direct", "locks.door", nil))) // it is no topic exchange
+}
+
 func TestOnlyAnImpersonatorSendsAsAnother(t *testing.T) {
 	t.Parallel()
 	b := newGuardedBroker(t)

@@ -70,12 +70,18 @@ type exchange struct {
 
 // predeclared are the exchanges that every namespace has. Each is stored when it is first bound.
 var predeclared = map[string]*exchange{
-	"amq.direct":         {Declaration: Declaration{Type: Direct, Durable: true}},
-	"amq.fanout":         {Declaration: Declaration{Type: Fanout, Durable: true}},
-	"amq.topic":          {Declaration: Declaration{Type: Topic, Durable: true}},
-	"amq.headers":        {Declaration: Declaration{Type: Headers, Durable: true}},
-	"amq.match":          {Declaration: Declaration{Type: Headers, Durable: true}},
-	"amq.rabbitmq.trace": {Declaration: Declaration{Type: Topic, Durable: true, Internal: true}},
+	"amq.direct":         predeclare(Declaration{Type: Direct}),
+	"amq.fanout":         predeclare(Declaration{Type: Fanout}),
+	"amq.topic":          predeclare(Declaration{Type: Topic}),
+	"amq.headers":        predeclare(Declaration{Type: Headers}),
+	"amq.match":          predeclare(Declaration{Type: Headers}),
+	"amq.rabbitmq.trace": predeclare(Declaration{Type: Topic, Internal: true}),
+}
+
+// predeclare returns an exchange as it will be once it is stored. Key rules go by its field matches.
+func predeclare(d Declaration) *exchange {
+	d.Durable = true
+	return &exchange{Declaration: d, matches: d.matching()}
 }
 
 // newExchange checks a declaration and interprets its arguments.
