@@ -40,7 +40,8 @@ type group struct {
 	waitedFor    turn      // the node to which this one leaves messages
 	waitingSince time.Time // since when that node has taken none
 	searches     map[logstore.Shard]passSearch
-	stopped      shardQueue // the shards in which a search waits for the cursor
+	stopped      shardQueue // the shards in which a search waits for the cursor, or for other takers
+	takers       []*Session // the members with full windows for which the last search ran
 	searching    bool       // the node searches even if other nodes have room
 	nextSearch   time.Time
 	damaged      int // how many assignments have failed on damage since the members were told

@@ -1,6 +1,8 @@
 package session
 
 import (
+	"slices"
+
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 )
@@ -59,10 +61,9 @@ func (a *assignment) takePassing() (more bool, err error) {
 	g, now := a.g, a.g.v.opts.Now()
 	if !g.searching && !now.Before(g.nextSearch) {
 		g.searching, g.nextSearch = true, now.Add(turnPatience)
-		for g.stopped.len() > 0 {
-			g.unsearched.push(g.stopped.pop())
-		}
+		g.resumeSearches()
 	}
+	a.noteTakers()
 	if !g.searching && a.turns != nil && len(a.turns.others) > 0 {
 		return false, nil
 	}
@@ -81,6 +82,26 @@ func (a *assignment) takePassing() (more bool, err error) {
 	}
 	g.searching = false
 	return false, nil
+}
+
+// noteTakers resumes the stopped searches when other members than before can take QoS 0 messages,
+// because a search stops at a message that no member takes.
+func (a *assignment) noteTakers() {
+	g := a.g
+	if slices.EqualFunc(a.full, g.takers, func(p *portion, s *Session) bool { return p.s == s }) {
+		return
+	}
+	g.takers = make([]*Session, len(a.full))
+	for i, p := range a.full {
+		g.takers[i] = p.s
+	}
+	g.resumeSearches()
+}
+
+func (g *group) resumeSearches() {
+	for g.stopped.len() > 0 {
+		g.unsearched.push(g.stopped.pop())
+	}
 }
 
 func (a *assignment) passIn(sh logstore.Shard) (more bool, err error) {

@@ -462,7 +462,9 @@ func TestRandomHistoriesMatchTheModel(t *testing.T) {
 	t.Parallel()
 	// In these histories a retained message overtakes while a walk has left its topic to a cursor.
 	overtaking := []uint64{6772898101225667853, 7166076745619382140, 9515954270145739501}
-	for _, s := range append(seed.Draw(40), overtaking...) {
+	// In this history a search stops at a message that only a member who is busy just then takes.
+	stopping := []uint64{15831445998603985749}
+	for _, s := range slices.Concat(seed.Draw(40), overtaking, stopping) {
 		t.Run(fmt.Sprint(s), func(t *testing.T) {
 			seed.Tell(t, s)
 			synctest.Test(t, func(t *testing.T) { runModel(t, s) })
