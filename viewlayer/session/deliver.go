@@ -1,5 +1,7 @@
 package session
 
+import "slices"
+
 // offer delivers an entry if the session's subscriptions ask for it, and moves the cursor past it.
 // If the client has no room, it leaves the cursor at the entry and reports false. The caller holds
 // s.mu, as for the other unexported methods in this file except land.
@@ -154,8 +156,8 @@ func (s *Session) land(packetID uint16, qos uint8, released bool) {
 	}
 }
 
-// Received handles a PUBREC. A persistent session sends the PUBREL once the log knows that the
-// message must not be sent again. The error is ErrUnknownID.
+// Received answers a PUBREC, also a repeated one. A persistent session sends the PUBREL once the
+// log knows that the message must not be sent again. The error is ErrUnknownID.
 func (s *Session) Received(packetID uint16) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -167,8 +169,11 @@ func (s *Session) Received(packetID uint16) error {
 		return ErrUnknownID
 	case sent[i].qos != 2:
 		s.sink.Disconnect(ErrAckKind)
-	case sent[i].released:
-	case s.persistent:
+	case sent[i].released && !slices.Contains(s.releases, packetID):
+		s.sink.Release(packetID) // the client repeats its PUBREC, and the log knows already
+	case sent[i].released && len(s.releases) >= 2*s.window:
+		// The PUBREL that waits for the save answers a flood of PUBRECs.
+	case s.persistent || sent[i].released:
 		sent[i].released, s.releases = true, append(s.releases, packetID)
 	default:
 		sent[i].released = true
