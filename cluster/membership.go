@@ -52,6 +52,8 @@ type clusterView struct {
 	lived    map[string]time.Time // it as a member, or as one that is about to be
 	advanced map[string]time.Time // when it last had applied more, or all that this node had
 	since    time.Time            // silence counts from here on
+
+	lastBeats map[leaderRef]time.Time // when the last beat of a node's recent epochs arrived
 }
 
 // leaderRef is who leads, as the order has it.
@@ -62,7 +64,7 @@ type leaderRef struct {
 
 func (v *clusterView) init(self string) {
 	v.self, v.beats, v.heard, v.lived, v.since = self, map[string]beat{}, map[string]time.Time{}, map[string]time.Time{}, time.Now()
-	v.advanced = map[string]time.Time{}
+	v.advanced, v.lastBeats = map[string]time.Time{}, map[leaderRef]time.Time{}
 }
 
 // begin sets this node's epoch, or 0. It is called when the node has begun to listen to the others,
@@ -140,6 +142,14 @@ func (n *Node) Live() []Member {
 
 // Epoch returns the epoch of this node.
 func (n *Node) Epoch() uint64 { return n.view.epoch() }
+
+// LastHeard returns when the last beat of a node's epoch arrived, or the zero time if this process
+// has heard none.
+func (n *Node) LastHeard(node string, epoch uint64) time.Time {
+	n.view.mu.Lock()
+	defer n.view.mu.Unlock()
+	return n.view.lastBeats[leaderRef{node, epoch}]
+}
 
 // Leads reports whether this node has the duties that one node has for all. Another one may already have them, so what is done because of it has conditions.
 func (n *Node) Leads() bool {
@@ -233,6 +243,8 @@ func (n *Node) hear(m *nats.Msg) {
 	n.view.heard[b.Node] = time.Now()
 	if b.Epoch != 0 {
 		n.view.lived[b.Node] = time.Now()
+		n.view.lastBeats[leaderRef{b.Node, b.Epoch}] = time.Now()
+		delete(n.view.lastBeats, leaderRef{b.Node, b.Epoch - 2})
 	}
 	n.view.mu.Unlock()
 	n.order.know(b.Last)

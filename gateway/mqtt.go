@@ -40,9 +40,23 @@ func (g *Gateway) openSessions() {
 	o.Access = g.views.logins.Table()
 	o.NewID, o.Now, o.After, o.Go = randomText, g.now, time.After, func(f func()) { go f() }
 	if g.node != nil {
-		o.Epoch, o.Dead = g.node.Epoch(), g.node.Dead
+		o.Epoch, o.Dead, o.LastHeard = g.node.Epoch(), g.node.Dead, g.node.LastHeard
 	}
 	g.views.sessions = session.Open(o)
+}
+
+// leftWillsMax bounds the time by which the wills of the process before delay the start.
+const leftWillsMax = 10 * time.Second
+
+// publishLeftWills publishes the wills that the process before this one has left, so that they come
+// before anything that a returning client publishes. In a cluster the leader publishes them.
+func (g *Gateway) publishLeftWills(ctx context.Context) {
+	for end := g.now().Add(leftWillsMax); g.node == nil && ctx.Err() == nil && g.now().Before(end); {
+		// The regular sweep goes on after an error, and reports one that lasts.
+		if next, err := g.views.sessions.Sweep(); err != nil || next > 0 {
+			return
+		}
+	}
 }
 
 // newMQTT makes the MQTT front-end.

@@ -105,6 +105,7 @@ func (g *Gateway) openViews(ctx context.Context) (err error) {
 	g.openDelays()
 	g.openSessions()
 	v.attachReaders()
+	g.publishLeftWills(ctx)
 	return nil
 }
 

@@ -209,6 +209,8 @@ func TestLostRightsEndWhatReliedOnThemOnAnyNode(t *testing.T) {
 		witness.expect()
 		time.Sleep(3 * time.Second)
 		token.expect("DISCONNECT 87", closed)
+		witness.expect() // an expired token publishes no will
+		b.connect("fresh", user("t", "token"), will("t/will", 0)).drop()
 		witness.expect("t/will=gone")
 	})
 }

@@ -20,6 +20,7 @@ type appender struct {
 	principal *access.Principal
 	namespace string
 	now       int64
+	writer    int64 // marks the retained messages that clients publish (will.go); else 0
 	messages  int
 	copies    int  // of them in the queues that are bound to amq.topic
 	forQueue  bool // the topic of a message is an AMQP queue
@@ -47,7 +48,11 @@ var appenders = sync.Pool{New: func() any {
 func (v *View) append(p *access.Principal, namespace string, packets []Incoming, txn logstore.Txn) error {
 	a := appenders.Get().(*appender)
 	defer appenders.Put(a)
-	a.records.Holds = len(packets) == 1 && packets[0].isWill
+	isWill := len(packets) > 0 && packets[0].isWill
+	a.records.Holds, a.writer = isWill, v.writer
+	if isWill {
+		a.writer = 0
+	}
 	// In a cluster, another node may have confirmed a binding that this one does not know yet.
 	for checkBindings := v.store.IsFollowing(); ; {
 		a.v, a.principal, a.namespace, a.now = v, p, namespace, v.now()
@@ -97,7 +102,8 @@ func (a *appender) commit(packets []Incoming, checkBindings bool) (err error) {
 		a.txn.Wait = logstore.Relaxed // basic.get does not wait, and would find the queue empty
 	}
 	if err := a.records.AdmitAll(a.v.ctx); err != nil && !a.onlyCopiesRefused(packets, err) {
-		a.records.EndAdmission(a.v.ctx, len(packets) == 1) // Publish tries several packets again in halves
+		// Publish tries several packets again in halves.
+		a.records.EndAdmission(a.v.ctx, len(packets) == 1 || packets[0].isWill)
 		return err
 	}
 	err = a.records.Commit(a.v.ctx, a.v.store, a.txn)

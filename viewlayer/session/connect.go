@@ -79,7 +79,7 @@ func (v *View) newSession(r *Request) *Session {
 			stamp: v.opts.NewID(), owner: v.process, expiry: r.Expiry,
 			hasWill: r.Will != nil, willDelay: r.WillDelay,
 		},
-		persistent: r.Expiry > 0, publisher: xxhash.Sum64String(r.ClientID) | 1,
+		persistent: r.Expiry > 0, publisher: publisherOf(r.ClientID),
 		window:     min(cmp.Or(r.SendMax, math.MaxUint16), v.opts.Limits.InFlight),
 		receiveMax: cmp.Or(r.ReceiveMax, math.MaxUint16),
 		done:       make(chan struct{}), paused: true,
@@ -94,6 +94,9 @@ func (v *View) newSession(r *Request) *Session {
 	return s
 }
 
+// publisherOf returns the mark of a client's own messages.
+func publisherOf(client string) uint64 { return xxhash.Sum64String(client) | 1 }
+
 // willOp returns the operation that replaces the will of the connection before.
 func (s *Session) willOp(will *message.MQTT) (logstore.Op, error) {
 	if will == nil {
@@ -105,7 +108,7 @@ func (s *Session) willOp(will *message.MQTT) (logstore.Op, error) {
 	if err := s.allowWill(will); err != nil {
 		return logstore.Op{}, err
 	}
-	b, err := pack(new(message.Converter), will, 0)
+	b, err := pack(new(message.Converter), will, 0, 0)
 	if err == nil && len(b.Bytes()) > usualWillBytes {
 		err = s.v.store.Memory().AdmitState(len(b.Bytes()))
 	}

@@ -66,6 +66,7 @@ func (s *Session) schedule(c *cursor) {
 		c.queued, s.behind = true, append(s.behind, c)
 	}
 	s.schedulePassing(c)
+	s.v.untilRead.mark(c.topic.ID)
 }
 
 func (s *Session) closeCursor(c *cursor) {
@@ -195,7 +196,7 @@ func (s *Session) offerPage(c *cursor, p *page, from int64) {
 
 // topicCreated lets the subscriptions that were waiting for a topic read it from its beginning.
 func (v *View) topicCreated(t *topic.Topic) {
-	v.noteAckPolicy(t)
+	v.untilRead.note(t)
 	v.noteTopic(t)
 	v.eachReader(t.Namespace, t.Name, func(s *Session) {
 		if s.filtersFor(t) > 0 && s.isNamed(t) {

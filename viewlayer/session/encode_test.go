@@ -8,10 +8,12 @@ import (
 // The bytes are those in existing logs, and must stay readable.
 func TestStoredForms(t *testing.T) {
 	const headerBeforeFolding = "\x01\x01s\x01o\x02\x03\x01\x04\x05"
+	const headerWithoutEnding = headerBeforeFolding + "\x01\x01p\x01v"
 	const progressBeforeFormers = "\x01\x01\x02\x03\x09\x01\x02\x01\x01t\x01\x07\x08\x02\x00\x01\x01\x01#\x01a"
 	for raw, value := range map[string]storable{
-		headerBeforeFolding + "\x01\x01p\x01v": &header{
+		headerWithoutEnding + "\x06\x07": &header{
 			stamp: "s", owner: "o", expiry: 2, willDelay: 3, hasWill: true, left: 4, due: 5, folded: []foldedKey{{"p", "v"}},
+			lost: ending{6, 7},
 		},
 		"\x01\x07\x02\x01\x00\x01\x03\x04": &subscription{Subscription: Subscription{ID: 7, QoS: 2, NoLocal: true}, since: positions{3: 4}},
 		"\x01\x02\x01\x80\x01":             &packetIDs{1, 128},
@@ -29,9 +31,14 @@ func TestStoredForms(t *testing.T) {
 			t.Errorf("%q is read as %+v, %v", raw, got, err)
 		}
 		for n := range len(raw) {
-			if err := decode([]byte(raw[:n]), got); (err == nil) != (raw[:n] == headerBeforeFolding || raw[:n] == progressBeforeFormers) {
+			isOlder := raw[:n] == headerBeforeFolding || raw[:n] == headerWithoutEnding || raw[:n] == progressBeforeFormers
+			if err := decode([]byte(raw[:n]), got); (err == nil) != isOlder {
 				t.Errorf("reading the first %d bytes of %q: %v", n, raw, err)
 			}
 		}
+	}
+	var h header
+	if err := decode([]byte(headerWithoutEnding), &h); err != nil || string(encode(&h)) != headerWithoutEnding {
+		t.Errorf("a header without an ending is read as %+v, %v", h, err)
 	}
 }

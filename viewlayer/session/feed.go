@@ -46,6 +46,7 @@ func (f *feed) run() (more bool) {
 	if isDamage(err) {
 		err = f.skipDamage() // the store has logged it
 	}
+	v.untilRead.mark(f.of.ID)
 	if err != nil && !is[*logstore.UnknownShardError](err) && v.ctx.Err() == nil {
 		v.opts.log.Warnf("reading topic '%s' for subscribers failed and is tried again: %v", f.topic, err)
 		f.resting.Store(true)

@@ -3,7 +3,6 @@ package session
 import (
 	"iter"
 	"math"
-	"slices"
 	"strings"
 
 	"github.com/polylog-broker/polylog/logstore"
@@ -132,62 +131,4 @@ func (v *View) firstLocated(prefix string, sh logstore.Shard) int64 {
 		return parseSortable(rest)
 	}
 	return math.MaxInt64
-}
-
-// idleSavesMax bounds the sessions that are saved each second only because their cursors have
-// moved. Without a bound, a fleet that shares a topic would be saved whole for each message.
-const idleSavesMax = 256
-
-// noteAckPolicy keeps the set of the topics whose records wait for their readers.
-func (v *View) noteAckPolicy(t *topic.Topic) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	if at := (place{t.Namespace, t.Name}); t.AckPolicy == topic.UntilRead {
-		v.untilRead[at] = struct{}{}
-	} else {
-		delete(v.untilRead, at)
-	}
-}
-
-// saveReadPositions enters the sessions for the next save whose saved cursors hold back records of
-// a topic with the policy until-read.
-func (v *View) saveReadPositions() {
-	v.mu.RLock()
-	var places []place
-	for at := range v.untilRead {
-		places = append(places, at)
-	}
-	v.mu.RUnlock()
-	room := idleSavesMax
-	for _, at := range places {
-		t, err := v.topics.Find(at.namespace, at.home)
-		if err != nil {
-			v.forgetAckPolicy(at)
-			continue
-		}
-		v.eachReader(at.namespace, at.home, func(s *Session) {
-			if room > 0 && !s.changed && slices.ContainsFunc(t.Shards, s.holdsBack) {
-				s.reportsProgress, room = true, room-1
-				s.noteChange()
-			}
-		})
-	}
-}
-
-func (v *View) forgetAckPolicy(at place) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	if _, err := v.topics.Find(at.namespace, at.home); is[*topic.UnknownError](err) {
-		delete(v.untilRead, at)
-	}
-}
-
-// holdsBack reports whether the session has read beyond its saved cursor. The caller holds s.mu.
-func (s *Session) holdsBack(sh logstore.Shard) bool {
-	f := s.v.feeds.find(sh)
-	if f == nil {
-		return false
-	}
-	c := s.cursorIn(f)
-	return c != nil && c.position() > c.saved
 }

@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/budget"
 )
 
 // A session goes offline in two transactions. The first (suspend) takes it from its owner, so that
@@ -26,6 +25,7 @@ type header struct {
 	hasWill           bool
 	left, due         int64 // Unix ms: when the client left, and when advance has work
 	folded            []foldedKey
+	lost              ending // of a connection with a will whose process has died; else zero
 }
 
 func (h *header) fields(c *codec) {
@@ -38,6 +38,9 @@ func (h *header) fields(c *codec) {
 	number(c, &h.due)
 	if !c.reading || len(c.b) > 0 { // older headers end here
 		list(c, &h.folded, func(c *codec, k *foldedKey) { k.fields(c) })
+	}
+	if !c.reading && h.lost != (ending{}) || c.reading && len(c.b) > 0 {
+		h.lost.fields(c)
 	}
 }
 
@@ -83,8 +86,12 @@ func (v *View) suspendOps(id sessionID, h header) []logstore.Op {
 
 // suspend records the loss of a connection on behalf of its owner.
 func (v *View) suspend(s *stored) error {
+	h := s.header
+	if h.hasWill && v.isDead(h.owner) {
+		h.lost = v.endingOf(h.owner)
+	}
 	return v.commit(logstore.Txn{
-		If: []logstore.Condition{s.unchanged()}, Do: v.suspendOps(s.id, s.header), Wait: logstore.Relaxed,
+		If: []logstore.Condition{s.unchanged()}, Do: v.suspendOps(s.id, h), Wait: logstore.Relaxed,
 	})
 }
 
@@ -131,7 +138,7 @@ func (v *View) advance(s *stored, discard bool) error {
 	}
 	var err error
 	if willDue {
-		err = v.commitWithWill(s.id, txn)
+		err = v.commitWithWill(s, txn)
 	} else {
 		err = v.commit(txn)
 	}
@@ -166,29 +173,4 @@ func (v *View) cleanupOps(s *stored, end bool) (ops []logstore.Op, groups map[gr
 		}
 	}
 	return ops, groups
-}
-
-func (v *View) commitWithWill(id sessionID, txn logstore.Txn) error {
-	raw, ok := v.store.Get(id.key(willPart))
-	if !ok {
-		return v.commit(txn) // a conflict: the header has changed too
-	}
-	will, err := unpack(raw)
-	if err != nil {
-		return err
-	}
-	p := v.rightsOf(id)
-	if err = p.AllowMQTTPublish(will.Topic); err == nil {
-		err = v.append(p, id.namespace(), []Incoming{{Message: will.MQTT, isWill: true}}, txn)
-	}
-	if errors.Is(err, ErrRetained) || will.Retain && errors.Is(err, budget.ErrFull) {
-		v.opts.log.Warnf("the will of client %q is not retained: %v", id.client(), err)
-		will.Retain = false
-		err = v.append(p, id.namespace(), []Incoming{{Message: will.MQTT, isWill: true}}, txn)
-	}
-	if errors.Is(err, ErrTooLarge) || errors.Is(err, ErrQueueFull) || errors.Is(err, budget.ErrFull) || isRefusal(err) {
-		v.opts.log.Warnf("the will of client %q is dropped: %q", id.client(), err)
-		return v.commit(txn)
-	}
-	return err
 }

@@ -179,8 +179,12 @@ func (v *View) entryAt(src source, offset int64) (*entry, error) {
 }
 
 // pack encodes a message as a batch of one record: the stored form of wills and retained messages.
-func pack(c *message.Converter, m *message.MQTT, now int64) (record.Batch, error) {
+// A writer other than 0 becomes the batch's producer id.
+func pack(c *message.Converter, m *message.MQTT, now, writer int64) (record.Batch, error) {
 	b := record.NewBuilder()
+	if writer != 0 {
+		b.SetProducer(writer, -1, -1)
+	}
 	if err := c.AppendMQTT(b, now, m); err != nil {
 		return record.Batch{}, err
 	}

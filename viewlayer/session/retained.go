@@ -14,7 +14,7 @@ const inlineMax = 4 << 10
 func (a *appender) retain(name string, m *message.MQTT) error {
 	op := logstore.Remove(retainedPrefix + name)
 	if len(m.Payload) > 0 {
-		b, err := pack(&a.converter, m, a.now)
+		b, err := pack(&a.converter, m, a.now, a.writer)
 		if err != nil {
 			return err
 		}
@@ -82,6 +82,25 @@ func (v *View) retained(namespace, mqttTopic string) (e *entry, err error) {
 	}
 	_ = v.commit(txn) // if it fails, the next subscriber tries again
 	return nil, nil
+}
+
+// retainedWriter returns the process through which a client has published a retained message, given
+// with the value of its key. The result is not positive for a will, an imported message, and one
+// that an earlier release stored.
+func (v *View) retainedWriter(name string, raw []byte) int64 {
+	if len(raw) > 0 {
+		b, _, err := record.ParseTrusted(raw)
+		if err != nil {
+			return 0
+		}
+		return b.ProducerID()
+	}
+	if sh, ok := v.largeShard(name); ok {
+		if chunk, _, err := v.store.ReadFrom(sh, 0, 1, &logstore.Buffer{Unsynced: true}); err == nil && len(chunk.Batches) > 0 {
+			return chunk.Batches[0].ProducerID()
+		}
+	}
+	return 0
 }
 
 // lastEntry returns nil if the message is replaced or removed meanwhile. A subscriber then gets the

@@ -35,6 +35,8 @@ type Options struct {
 	Node  string
 	Epoch uint64
 	Dead  func(node string, epoch uint64) bool
+	// LastHeard returns when this process last heard from an epoch, or the zero time. It may be nil.
+	LastHeard func(node string, epoch uint64) time.Time
 
 	NewID func() string // random text without spaces; two are never equal
 	Now   func() time.Time
@@ -67,6 +69,8 @@ type View struct {
 	store   *logstore.Store
 	topics  *topic.Catalog
 	process string // "<random> <epoch> <node>": the owner in the headers of this node's sessions
+	writer  int64  // writerOf(process)
+	opened  time.Time
 
 	ctx      context.Context // ends with Close
 	stop     context.CancelFunc
@@ -82,7 +86,7 @@ type View struct {
 	unsaved      sessionSet // those with progress to save
 	unclosed     []*Session // those whose disconnection the log could not take
 
-	untilRead map[place]struct{} // the topics with that ack policy
+	untilRead untilReadTopics
 
 	readingRules sync.Mutex
 	lastRules    atomic.Pointer[ruleSet]
@@ -122,10 +126,12 @@ func Open(o Options) *View {
 		process: fmt.Sprintf("%s %d %s", o.NewID(), o.Epoch, o.Node),
 		online:  map[sessionID]*Session{}, filters: map[string]*trie[sessionSet]{},
 		readers: map[place]sessionSet{}, groupsByHome: map[place][]*group{},
-		groups: map[groupID]*group{}, unsaved: sessionSet{}, untilRead: map[place]struct{}{},
+		groups: map[groupID]*group{}, unsaved: sessionSet{},
 		advice:  topicAdvice{wait: map[string]int{}},
 		indexes: offlineIndexes{work: make(chan struct{}, 1), busy: map[*topic.Topic]struct{}{}},
 	}
+	v.writer, v.opened = writerOf(v.process), o.Now()
+	v.untilRead.init()
 	v.ctx, v.stop = context.WithCancel(context.Background())
 	v.feeds.init()
 	v.stopFeeds = v.store.FollowGrowth(v.shardsGrew)
@@ -137,8 +143,15 @@ func Open(o Options) *View {
 	o.Router.AttachSubscribers(v.bridgeFor)
 	v.spawn(func() { _ = v.topics.FollowCreations(v.ctx, v.topicCreated) }) // it ends with the view
 	v.spawn(func() {
-		deleted := func() { v.feeds.deletions.Store(true) }
-		_ = v.topics.FollowDeletions(v.ctx, func(topic.ID) { deleted() }, deleted) // it ends with the view
+		deleted := func(id topic.ID) {
+			v.feeds.deletions.Store(true)
+			v.untilRead.forget(id)
+		}
+		missed := func() {
+			v.feeds.deletions.Store(true)
+			v.untilRead.markAll() // saveReadPositions forgets those that are gone
+		}
+		_ = v.topics.FollowDeletions(v.ctx, deleted, missed) // it ends with the view
 	})
 	v.spawn(v.maintain)
 	v.spawn(v.indexBacklogs)

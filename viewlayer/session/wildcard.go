@@ -33,6 +33,7 @@ func (s *Session) implyCursors(w *wildcardFeeds) error {
 	}
 	err := s.openNamedCursors(nil, false) // topicCreated may be still to come
 	s.wildcards = w
+	s.v.untilRead.markAll()
 	return err
 }
 
@@ -67,6 +68,7 @@ func (s *Session) resumeWildcards(saved positions) error {
 		}
 	}
 	s.wildcards = w
+	s.v.untilRead.markAll()
 	return nil
 }
 

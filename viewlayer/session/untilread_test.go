@@ -1,0 +1,43 @@
+package session
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+func TestUntilReadTopicsAreLookedAtOnlyAfterAChange(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		n := newTestCluster(t, 1, nil).nodes[0]
+		kept, err := n.topics.Create(t.Context(), topic.Spec{
+			Namespace: "/", Name: "t", Partitions: 1, Config: map[string]string{topic.ConfigAckPolicy: "until-read"},
+		})
+		must(t, err)
+		expectRestAt := func(want int64) {
+			t.Helper()
+			time.Sleep(3500 * time.Millisecond)
+			if offset, _ := n.LowestOffset(kept, kept.Shards[0]); offset != want {
+				t.Errorf("the sessions hold the topic at %d, want %d", offset, want)
+			}
+			if marked := n.untilRead.takeMarked(); len(marked) > 0 {
+				t.Errorf("%d idle topics are still looked at", len(marked))
+			}
+		}
+		source := n.connect("source", 0, 0)
+		source.publish(message.MQTT{Topic: []byte("t/a"), QoS: 1})
+		expectRestAt(0)
+		for i, filter := range []string{"t/other", "+/other"} {
+			c := n.connect("reader", 0, 0)
+			c.subscribe(Subscription{Filter: filter, QoS: 1})
+			expectRestAt(int64(i + 1))
+			source.publish(message.MQTT{Topic: []byte("t/a"), QoS: 1})
+			expectRestAt(int64(i + 2))
+			c.close()
+		}
+		source.close()
+	})
+}
