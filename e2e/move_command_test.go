@@ -88,6 +88,8 @@ func TestMoveRefusesBadInput(t *testing.T) {
 	ch := openChannel(t, conn)
 	declare(t, ch, "q", nil)
 	declare(t, ch, "ranked", amqp.Table{"x-max-priority": 2})
+	must(t, ch.Publish("", "ranked", false, false, amqp.Publishing{Priority: 2}))
+	publishConfirmed(t, conn, "ranked", "ordinary")
 	declare(t, ch, "log", amqp.Table{"x-queue-type": "stream"})
 	for line, words := range map[string]string{
 		"absent -to-group g":                       "'absent'",

@@ -242,14 +242,24 @@ func (p *produced) Begin(ctx context.Context, txn *logstore.Txn) (repeated bool,
 
 func (p *produced) transactionalID() *string { return p.call.req.(*kmsg.ProduceRequest).TransactionID }
 
-// joinTransaction makes a transactional batch part of its producer's transaction.
+// joinTransaction fills an empty txn with what makes a transactional batch part of its producer's
+// transaction.
 func (p *produced) joinTransaction(ctx context.Context, txn *logstore.Txn) error {
 	c, b := p.call, p.Batch
 	if !b.Transactional() {
 		return nil
 	}
 	from := c.producer(*p.transactionalID(), b.ProducerID(), b.ProducerEpoch())
-	err := c.server.opts.Transactions.Write(ctx, txn, from, transaction.Partition{Topic: p.Topic, Index: p.Partition}, c.adding(12))
+	transactions := c.server.opts.Transactions
+	err := transactions.Write(ctx, txn, from, transaction.Partition{Topic: p.Topic, Index: p.Partition}, c.adding(12))
+	if t, partitions := p.Relocated(); err == nil && len(partitions) > 0 {
+		// The producer cannot announce these partitions. The conditions for the named one still keep
+		// a late batch out, but its readers need not wait for records that lie elsewhere.
+		txn.Do = nil
+		for i := 0; err == nil && i < len(partitions); i++ {
+			err = transactions.Write(ctx, txn, from, transaction.Partition{Topic: t, Index: partitions[i]}, transaction.Implicit)
+		}
+	}
 	if errors.Is(err, transaction.ErrEnding) { // a retry would put the batch into the next transaction
 		return batchErrorf(codeInvalidTxnState, "the transaction is aborted")
 	}

@@ -26,10 +26,11 @@ type Produced struct {
 	Err      error
 
 	rules        recordRules
-	delayed      bool          // a record has asked for a delay
-	misplaced    bool          // a record belongs in another partition by its priority
-	parts        []logstore.Op // store the batch, if it is split
-	routedBefore bool          // an earlier attempt has routed the records
+	delayed      bool             // a record has asked for a delay
+	misplaced    bool             // a record belongs in another partition by its priority
+	parts        []logstore.Op    // store the batch, if it is split
+	shards       []logstore.Shard // of the topic, to which parts append
+	routedBefore bool             // an earlier attempt has routed the records
 }
 
 // UnknownOffset is the offset of a batch that was split, whose records have no consecutive offsets.
@@ -133,7 +134,7 @@ func (a *Appender) appendCopied(ctx context.Context, one []*Produced) (seq uint6
 	defer a.Reserve(size)()
 	if p.isSplit() {
 		defer func() { p.parts = nil }()
-		if p.parts, p.Err = Split(p.Batch, p.Topic, p.Partition, inbox, a.Now().UnixMilli()); p.Err != nil {
+		if p.parts, p.shards, p.Err = split(p.Batch, p.Topic, p.Partition, inbox, a.Now().UnixMilli()); p.Err != nil {
 			return 0
 		}
 	}

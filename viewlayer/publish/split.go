@@ -3,6 +3,8 @@ package publish
 import (
 	"encoding/binary"
 	"errors"
+	"maps"
+	"slices"
 	"strconv"
 
 	"github.com/polylog-broker/polylog/logstore"
@@ -26,6 +28,12 @@ const SplitMax = 16 << 20
 // message.HeaderDelay in the inbox, and the others in the named partition or that of their priority.
 // The error of a batch that is too large matches record.ErrTooLarge.
 func Split(b record.Batch, t *topic.Topic, partition int32, inbox logstore.Shard, nowMillis int64) ([]logstore.Op, error) {
+	ops, _, err := split(b, t, partition, inbox, nowMillis)
+	return ops, err
+}
+
+// split is Split, and also returns the topic's shards that get records.
+func split(b record.Batch, t *topic.Topic, partition int32, inbox logstore.Shard, nowMillis int64) ([]logstore.Op, []logstore.Shard, error) {
 	prompt, delayed := map[logstore.Shard]*record.Builder{}, record.NewBuilder()
 	headers := []record.RecordHeader{targetHeader(t, partition)}
 	var negated []byte
@@ -37,11 +45,7 @@ func Split(b record.Batch, t *topic.Topic, partition int32, inbox logstore.Shard
 		if ms == 0 || !t.Delays() {
 			sh := ShardOfRecord(t, t.Shards[partition], rec)
 			if prompt[sh] == nil {
-				prompt[sh] = record.NewBuilder()
-				prompt[sh].SetLogAppendTime(b.LogAppendTime())
-				if c := b.Codec(); c != record.Gzip && c != record.Snappy { // a Builder writes neither
-					prompt[sh].SetCodec(c)
-				}
+				prompt[sh] = newPart(b)
 			}
 			prompt[sh].Append(it.Timestamp(), rec.Key, rec.Value, headers[1:])
 			continue
@@ -55,7 +59,7 @@ func Split(b record.Batch, t *topic.Topic, partition int32, inbox logstore.Shard
 		delayed.Append(nowMillis+ms, rec.Key, rec.Value, headers)
 	}
 	if it.Err() != nil {
-		return nil, it.Err()
+		return nil, nil, it.Err()
 	}
 	ops, err := appendBuilt(nil, inbox, delayed)
 	for sh, records := range prompt {
@@ -63,7 +67,22 @@ func Split(b record.Batch, t *topic.Topic, partition int32, inbox logstore.Shard
 			ops, err = appendBuilt(ops, sh, records)
 		}
 	}
-	return ops, err
+	return ops, slices.Collect(maps.Keys(prompt)), err
+}
+
+// newPart returns a builder for some of a batch's records. The part of a transactional batch is
+// committed or aborted with it. It has no sequence, because sequences count in the named partition.
+func newPart(b record.Batch) *record.Builder {
+	part := record.NewBuilder()
+	part.SetLogAppendTime(b.LogAppendTime())
+	if c := b.Codec(); c != record.Gzip && c != record.Snappy { // a Builder writes neither
+		part.SetCodec(c)
+	}
+	if b.Transactional() {
+		part.SetTransactional(true)
+		part.SetProducer(b.ProducerID(), b.ProducerEpoch(), -1)
+	}
+	return part
 }
 
 func appendBuilt(ops []logstore.Op, sh logstore.Shard, b *record.Builder) ([]logstore.Op, error) {

@@ -3,6 +3,7 @@ package publish
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
@@ -23,12 +24,26 @@ func (p *Produced) checkTransactional() error {
 		return nil
 	case p.delayed:
 		return &TransactionError{p.Topic.Name, "a record asks for a delay"}
-	case p.misplaced:
-		return &TransactionError{p.Topic.Name, "a record's priority belongs to another partition"}
 	case p.Topic.Overflow != topic.Unlimited:
 		return &TransactionError{p.Topic.Name, "its queue has a length limit"}
 	}
 	return nil
+}
+
+// Relocated returns the topic, and the partitions of it that the records go to, if their priorities
+// put some of them outside the named partition. Otherwise it returns no partitions. A Sequence
+// calls it to make those partitions part of the producer's transaction.
+func (p *Produced) Relocated() (t *topic.Topic, partitions []int32) {
+	if !p.misplaced {
+		return p.Topic, nil
+	}
+	t = p.Topic.Grown()
+	for part, sh := range t.Shards {
+		if slices.Contains(p.shards, sh) {
+			partitions = append(partitions, int32(part))
+		}
+	}
+	return t, partitions
 }
 
 // RoutingBytes returns about how much memory routing a batch takes.

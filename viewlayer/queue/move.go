@@ -148,6 +148,11 @@ func (m *moving) attempt(ctx context.Context) (Moved, error) {
 	if err := q.checkMovable(t); err != nil {
 		return Moved{}, err
 	}
+	if m.began.IsZero() { // the pause itself lets messages gather
+		if err := q.checkOnePriority(t); err != nil {
+			return Moved{}, err
+		}
+	}
 	memberless, err := q.v.groups.Memberless(t.Namespace, m.Group)
 	if err != nil {
 		return Moved{}, err
@@ -178,10 +183,30 @@ func (q *Queue) checkMovable(t *topic.Topic) error {
 		return q.movedError()
 	case t.AutoDelete:
 		return q.refuseMove("cannot be moved, because it is deleted with its last AMQP consumer")
-	case t.Priorities != nil && len(t.Shards) > 1:
-		return q.refuseMove("cannot be moved, because it has message priorities, which a group would ignore")
 	case len(t.Shards) > topic.MovedPartitionsMax:
 		return q.refuseMove(fmt.Sprintf("cannot be moved, because it has more than %d partitions", topic.MovedPartitionsMax))
+	}
+	return nil
+}
+
+// checkOnePriority refuses a backlog whose order a group would change.
+func (q *Queue) checkOnePriority(t *topic.Topic) error {
+	if t.Priorities == nil || len(t.Shards) == 1 {
+		return nil
+	}
+	waiting := map[uint8]bool{}
+	for part, sh := range t.Shards {
+		h, err := q.v.headsOf(q, part, sh, newCursor(t.ID, part))
+		if err != nil {
+			return err
+		}
+		if h != noHeads {
+			waiting[t.Priorities.Of[part]] = true
+		}
+	}
+	if len(waiting) > 1 {
+		return q.refuseMove("cannot be moved while messages of several priorities wait, because a group would " +
+			"ignore their order; let its consumers work them off")
 	}
 	return nil
 }

@@ -260,7 +260,6 @@ func TestAnInterruptedMoveDoesNotLeaveTheQueuePaused(t *testing.T) {
 func TestWhatCannotBeMoved(t *testing.T) {
 	t.Parallel()
 	for words, d := range map[string]Declaration{
-		"priorities":        {Arguments: table("x-max-priority", 2)},
 		"last AMQP":         {AutoDelete: true},
 		"than 2000 partiti": {Arguments: table(argPartitions, topic.MovedPartitionsMax+1)},
 	} {
@@ -383,4 +382,23 @@ func TestRetentionOfAMovedQueueFollowsTheGroup(t *testing.T) {
 	s.moveBack()
 	expectStored(1)
 	s.expectDrained("q", "2")
+}
+
+func TestOnlyABacklogOfSeveralPrioritiesKeepsAQueueFromMoving(t *testing.T) {
+	t.Parallel()
+	for _, args := range [][]any{{"x-max-priority", 2}, {argType, "quorum"}} {
+		s := withGroups(newStand(t))
+		s.declare("q", args...)
+		for priority := range 2 {
+			s.check(s.publishWithPriority(s.find("q").Topic(), priority, "m"))
+		}
+		_, err := s.tryMove(time.Minute)
+		s.expectRefusal(err, "several priorities")
+		s.settleNext("q")
+		done, err := s.tryMove(time.Minute)
+		s.check(err)
+		if p := done.Partitions; p[0].Waiting != 1 || p[1].Waiting != 0 || p[1].Offset != 1 {
+			t.Errorf("%v: the group begins at %+v", args, p)
+		}
+	}
 }

@@ -110,15 +110,6 @@ func (v *View) followGroup(ctx context.Context, t *topic.Topic) error {
 	return err
 }
 
-// Growing gives the group of a moved queue the offset 0 in new partitions. Without an offset, a
-// member that starts at the latest one would skip the messages that arrive before it notices them.
-func (v *View) Growing(t *topic.Topic, partitions int) (logstore.Txn, error) {
-	if t.MovedTo == "" || v.groups == nil {
-		return logstore.Txn{}, nil
-	}
-	return v.groups.Committing(t.MovedTo, t, len(t.Shards), make([]int64, partitions-len(t.Shards)))
-}
-
 const (
 	keeperPause = time.Second
 	// moveAbandoned is how long the pause of a move may stay unchanged before the move counts as

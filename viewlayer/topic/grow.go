@@ -85,18 +85,27 @@ func (c *Catalog) growth(t *Topic, partitions int) (txn logstore.Txn, err error)
 		return txn, err
 	}
 	txn.If = append(txn.If, t.Unchanged())
+	err = c.addPartitions(&txn, t, partitions)
+	txn.Do = append(txn.Do, logstore.Put(t.key, t.encode(partitions)))
+	return txn, err
+}
+
+// addPartitions adds to txn the shards that a topic lacks, and what the views keep for them.
+func (c *Catalog) addPartitions(txn *logstore.Txn, t *Topic, partitions int) error {
+	if partitions <= len(t.Shards) {
+		return nil
+	}
 	for i := len(t.Shards); i < partitions; i++ {
 		txn.Do = append(txn.Do, logstore.CreateShard(shardKey(t.ID, i)))
 	}
-	txn.Do = append(txn.Do, logstore.Put(t.key, t.encode(partitions)))
 	for _, view := range c.views {
 		if g, ok := view.(grower); ok {
 			part, err := g.Growing(t, partitions)
 			if err != nil {
-				return txn, err
+				return err
 			}
 			txn.If, txn.Do = append(txn.If, part.If...), append(txn.Do, part.Do...)
 		}
 	}
-	return txn, nil
+	return nil
 }

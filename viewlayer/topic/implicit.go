@@ -57,8 +57,10 @@ func (c *Catalog) Adopt(ctx context.Context, t *Topic, s Spec) (*Topic, error) {
 	adopted.ID, adopted.Created, adopted.Adopted = t.ID, t.Created, true
 	adopted.policyChanged = t.policyChanged || adopted.AckPolicy != t.AckPolicy
 	txn := logstore.Txn{If: append([]logstore.Condition{t.Unchanged()}, s.With.If...), Do: slices.Clone(s.With.Do)}
-	for i := len(t.Shards); i < s.Partitions; i++ {
-		txn.Do = append(txn.Do, logstore.CreateShard(shardKey(t.ID, i)))
+	growing := *adopted
+	growing.Shards = t.Shards
+	if err := c.addPartitions(&txn, &growing, s.Partitions); err != nil {
+		return nil, err
 	}
 	txn.Do = append(txn.Do, logstore.Put(t.key, adopted.encode(s.Partitions)))
 	for _, v := range c.views {

@@ -98,10 +98,14 @@ func (c *Catalog) addPriority(t *Topic, level uint8) (err error) {
 		if t, err = c.Current(t); err != nil || t.Priorities == nil || slices.Contains(t.Priorities.Of, level) {
 			return err
 		}
-		if t.MovedTo != "" && len(t.Priorities.Of) > 0 { // the group would have no offset there
+		if t.MovedTo != "" && len(t.Priorities.Of) > 0 { // its group ignores priorities
 			return nil
 		}
-		if _, err = c.store.Commit(context.Background(), t.addition(level)); errors.Is(err, logstore.ErrConflict) {
+		txn, err := c.addition(t, level)
+		if err != nil {
+			return err
+		}
+		if _, err = c.store.Commit(context.Background(), txn); errors.Is(err, logstore.ErrConflict) {
 			continue
 		}
 		c.changed(t)
@@ -112,16 +116,14 @@ func (c *Catalog) addPriority(t *Topic, level uint8) (err error) {
 
 // addition returns the transaction that gives a priority the next partition. It need not be
 // durable, because the messages follow it in the log.
-func (t *Topic) addition(level uint8) logstore.Txn {
+func (c *Catalog) addition(t *Topic, level uint8) (logstore.Txn, error) {
 	p, grown := t.Priorities, *t
 	grown.Priorities = &Priorities{Max: p.Max, Default: p.Default, Of: append(slices.Clip(p.Of), level)}
 	txn := logstore.Txn{If: []logstore.Condition{t.Unchanged()}, Wait: logstore.Relaxed, MakesRoom: true}
-	part := len(p.Of)
-	if part > 0 {
-		txn.Do = append(txn.Do, logstore.CreateShard(shardKey(t.ID, part)))
-	}
-	txn.Do = append(txn.Do, logstore.Put(t.key, grown.encode(part+1)))
-	return txn
+	partitions := len(p.Of) + 1
+	err := c.addPartitions(&txn, t, partitions)
+	txn.Do = append(txn.Do, logstore.Put(t.key, grown.encode(partitions)))
+	return txn, err
 }
 
 // appendTo appends the end of a topic's value, which the first release does not read.

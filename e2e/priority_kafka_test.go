@@ -1,0 +1,93 @@
+package e2e
+
+import (
+	"fmt"
+	"testing"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kversion"
+
+	"github.com/polylog-broker/polylog/e2e/harness"
+)
+
+func TestTransactionsFollowPrioritiesToOtherPartitions(t *testing.T) {
+	t.Parallel()
+	b := harness.Start(t, harness.Options{})
+	ch := openChannel(t, dialAMQP(t, b))
+	for name, versions := range map[string]*kversion.Versions{"new": kversion.Stable(), "older": kversion.V3_0_0()} {
+		declare(t, ch, name, amqp.Table{"x-queue-type": "quorum"})
+		publishUrgent := func(body string) {
+			must(t, ch.Publish("", name, false, false, amqp.Publishing{Priority: 9, Body: []byte(body)}))
+			ready(t, ch, name)
+			must(t, b.Settle())
+		}
+		expect := func(bodies ...string) {
+			t.Helper()
+			for _, want := range bodies {
+				d := get(t, ch, name)
+				expectFields(t, want, string(d.Body))
+				must(t, d.Ack(false))
+			}
+			expectEmpty(t, ch, name)
+		}
+		publishUrgent("first")
+		expect("first")
+		// Partition 0 now holds priority 9, and the producer names it for records of every priority.
+		c := kafkaClient(t, b, kgo.TransactionalID(name), kgo.MaxVersions(versions))
+		transact(t, c, "aborted", name)
+		publishUrgent("not held up")
+		expect("not held up")
+		must(t, c.EndTransaction(t.Context(), kgo.TryAbort))
+		expect()
+		transact(t, c, "ordinary", name)
+		prioritized := func(p string) *kgo.Record {
+			return &kgo.Record{Topic: name, Value: []byte(p), Headers: []kgo.RecordHeader{{Key: "x-priority", Value: []byte(p)}}}
+		}
+		produce(t, c, prioritized("1"), prioritized("9"), prioritized("20"))
+		expect()
+		must(t, c.EndTransaction(t.Context(), kgo.TryCommit))
+		must(t, b.Settle())
+		if read := fetchAll(t, b, name); len(read) != 4 {
+			t.Errorf("%s: Kafka reads %d records", name, len(read))
+		}
+		expect("20", "9", "ordinary", "1")
+	}
+}
+
+func TestGroupsBeginAtTheStartOfAQueuesNewPartition(t *testing.T) {
+	t.Parallel()
+	b := harness.Start(t, harness.Options{Args: []string{"--set", "group.initial_delay=0s"}})
+	conn := dialAMQP(t, b)
+	ch, admin := openChannel(t, conn), kadm.NewClient(kafkaClient(t, b))
+	declare(t, ch, "quorum", amqp.Table{"x-queue-type": "quorum"})
+	publishConfirmed(t, conn, "quorum", "ordinary")
+	declare(t, ch, "grown", nil)
+	createTopic(t, b, "plain", 1)
+	produce(t, kafkaClient(t, b, kgo.AllowAutoTopicCreation()), &kgo.Record{Topic: "adopted"})
+	topics := []string{"quorum", "grown", "adopted", "plain"}
+	var offsets kadm.Offsets
+	for _, name := range topics {
+		offsets.AddOffset(name, 0, 0, -1)
+	}
+	must(t, admin.CommitAllOffsets(t.Context(), "stopped", offsets))
+	member := kafkaClient(t, b, kgo.ConsumerGroup("running"), kgo.ConsumeTopics(topics...), kgo.DisableAutoCommit())
+	must(t, member.PollFetches(t.Context()).Err())
+	must(t, b.Settle())
+
+	must(t, ch.Publish("", "quorum", false, false, amqp.Publishing{Priority: 9}))
+	declare(t, ch, "adopted", amqp.Table{"x-max-priority": 1})
+	ready(t, ch, "quorum")
+	grown, err := admin.UpdatePartitions(t.Context(), 2, "grown", "plain")
+	must(t, err)
+	must(t, grown.Error())
+	for _, group := range []string{"stopped", "running"} {
+		committed, err := admin.FetchOffsets(t.Context(), group)
+		must(t, err)
+		for _, name := range topics {
+			o, has := committed.Lookup(name, 1)
+			expectFields(t, fmt.Sprint(group, "|", name, "|", name != "plain", "|0"), group, name, has, o.At)
+		}
+	}
+}

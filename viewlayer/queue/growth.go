@@ -1,0 +1,26 @@
+package queue
+
+import (
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// extender is the part of *group.Coordinator that gives a topic's groups offsets in new partitions.
+type extender interface {
+	Extending(t *topic.Topic, partitions int) (logstore.Txn, error)
+}
+
+// Growing gives the groups that read a queue or an until-read topic the offset 0 in new partitions.
+// Without an offset, a member that starts at the latest one would skip the messages that arrive
+// before it notices the partitions. Other topics grow as they do in Kafka.
+func (v *View) Growing(t *topic.Topic, partitions int) (txn logstore.Txn, err error) {
+	if groups, ok := v.groups.(extender); ok && (t.IsQueue() || t.Unmoved().AckPolicy == topic.UntilRead) {
+		txn, err = groups.Extending(t, partitions)
+	}
+	if err != nil || t.MovedTo == "" || v.groups == nil {
+		return txn, err
+	}
+	moved, err := v.groups.Committing(t.MovedTo, t, len(t.Shards), make([]int64, partitions-len(t.Shards)))
+	txn.If, txn.Do = append(txn.If, moved.If...), append(txn.Do, moved.Do...)
+	return txn, err
+}
