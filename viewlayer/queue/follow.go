@@ -28,6 +28,7 @@ func (v *View) Follow(ctx context.Context) error {
 	v.spawn(func() { v.followConsumers(within) })
 	v.spawn(func() { v.followKeys(within, rotationPrefix, (*Queue).nudge) })
 	v.spawn(func() { v.followPauses(within) })
+	v.spawn(func() { v.followRecalls(within) })
 	defer v.store.NotifyGrowth(v.index, v.grown)()
 	v.followers.Add(1)
 	defer v.followers.Add(-1)

@@ -36,6 +36,7 @@ type pace struct {
 	size     int           // of a message of the last take
 	acked    atomic.Int64  // messages, since the consumer was last slow
 	trusted  bool
+	rest     time.Time // nothing is preclaimed before this time; see recall.go
 }
 
 func (p *pace) at(now time.Time) float64 {
@@ -65,7 +66,7 @@ func (p *pace) distrust() {
 // shortfall returns how many messages to preclaim now: none until half of the waiting ones are
 // delivered, so that claims are few. The lock is held.
 func (p *preclaimer) shortfall(now time.Time) int {
-	if !p.pace.trusted {
+	if !p.pace.trusted || now.Before(p.pace.rest) {
 		return 0
 	}
 	target := min(int(p.pace.at(now)), preclaimMax, preclaimBytes/max(p.pace.size, 1))

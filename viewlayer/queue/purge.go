@@ -24,6 +24,9 @@ func (v *View) Purge(ctx context.Context, namespace, name, owner string) (int64,
 }
 
 func (q *Queue) purge(ctx context.Context) (int64, error) {
+	if err := q.recall(ctx); err != nil {
+		return 0, err
+	}
 	q, err := q.lockWaiting(ctx)
 	if err != nil {
 		return 0, err

@@ -1,0 +1,133 @@
+package queue
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// Only the node that has preclaimed messages knows which of its claims are undelivered. So another
+// node recalls them: it writes the key recall/<topic id><node>, and that node requeues its
+// preclaimed messages and removes the key (docs/decisions/0118-a-purge-recalls-claims.md).
+
+const (
+	recallPrefix = "recall/"
+	// recallWait bounds the wait for a node that has died or hangs.
+	recallWait = 2 * time.Second
+	// recallRest is how long a recalled consumer preclaims nothing, so that the caller finds the
+	// messages although it has waited for a slower node.
+	recallRest = 2 * recallWait
+)
+
+// recall has the other nodes requeue the messages that they have preclaimed, and returns when this
+// node knows those messages. The taking lock is not held.
+func (q *Queue) recall(ctx context.Context) error {
+	v := q.v
+	if !v.shared || !v.store.AllHaveRevision(4) { // an older node would not answer
+		return nil
+	}
+	if err := v.comeUp(ctx); err != nil {
+		return err
+	}
+	keys := q.recallKeys()
+	if len(keys) == 0 {
+		return nil
+	}
+	ask, withdraw := logstore.Txn{Wait: logstore.Relaxed, MakesRoom: true}, logstore.Txn{}
+	for _, key := range keys {
+		ask.Do = append(ask.Do, logstore.Put(key, v.uniqueValue()))
+		withdraw.Do = append(withdraw.Do, logstore.Remove(key))
+	}
+	if _, err := v.store.Commit(ctx, ask); err != nil {
+		return err
+	}
+	if !v.awaitAnswers(ctx, keys) {
+		if _, err := v.store.Commit(ctx, withdraw); err != nil {
+			return err
+		}
+	}
+	return v.awaitLatest(ctx)
+}
+
+// recallKeys returns a key for each other node on which the queue has consumers.
+func (q *Queue) recallKeys() []string {
+	keys := map[string]bool{}
+	q.eachStanding(func(s standing) {
+		if _, o, err := parseConsumerKey(s.key); err == nil && o.node != q.v.node {
+			keys[ofTopic(recallPrefix, q.t.ID)+o.node] = true
+		}
+	})
+	return slices.Collect(maps.Keys(keys))
+}
+
+// awaitAnswers reports whether all the keys were removed in time.
+func (v *View) awaitAnswers(ctx context.Context, keys []string) bool {
+	isOpen := func(key string) bool {
+		_, there := v.store.Get(key)
+		return there
+	}
+	timeout := v.after(recallWait)
+	for wait := movePollLeast; slices.ContainsFunc(keys, isOpen); wait = min(2*wait, movePollMost) {
+		select {
+		case <-v.after(wait):
+		case <-timeout:
+			return false
+		case <-ctx.Done():
+			return false
+		}
+	}
+	return true
+}
+
+// followRecalls answers the recalls for this node, until ctx ends or the store is closed.
+func (v *View) followRecalls(ctx context.Context) {
+	const nodeAt = len(recallPrefix) + len(topic.ID{})
+	for err := logstore.ErrWatchLagged; errors.Is(err, logstore.ErrWatchLagged); {
+		w := v.store.Watch(recallPrefix) // it first reports the keys that exist
+		for {
+			var e logstore.Event
+			if e, err = w.Next(ctx); err != nil {
+				break
+			}
+			if !e.Removed && len(e.Key) > nodeAt && e.Key[nodeAt:] == v.node {
+				v.spawn(func() { _ = v.answerRecall(ctx, e) }) // after an error, the caller's wait runs out
+			}
+		}
+		w.Stop()
+	}
+}
+
+func (v *View) answerRecall(ctx context.Context, e logstore.Event) error {
+	v.mu.Lock()
+	q := v.queues[topic.ID([]byte(e.Key[len(recallPrefix):]))]
+	v.mu.Unlock()
+	if q != nil {
+		for _, c := range q.localConsumers() {
+			c.preclaimer.restUntil(v.now().Add(recallRest))
+		}
+		q, err := q.lockWaiting(ctx)
+		if err != nil {
+			return err
+		}
+		q.taking.pass()
+	}
+	_, err := v.store.Commit(ctx, logstore.Txn{
+		If: []logstore.Condition{logstore.KeyIs(e.Key, e.Value)}, Do: []logstore.Op{logstore.Remove(e.Key)}, Wait: logstore.Relaxed,
+	})
+	return err
+}
+
+// restUntil stops new preclaims for a while.
+func (p *preclaimer) restUntil(t time.Time) {
+	if p == nil {
+		return
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.pace.rest = t
+}
