@@ -59,14 +59,14 @@ func (m Member) revision() int {
 }
 
 // allAre reports whether every node is known to have an ability. Offline members count, because
-// they will follow the order or copy a log. So do seeds that have not joined yet.
-func (r *roster) allAre(able func(Member) bool, seeds int) bool {
+// they will follow the order or copy a log. So do founders that have not joined yet.
+func (r *roster) allAre(able func(Member) bool, founders int) bool {
 	for _, m := range r.members {
 		if !able(m) {
 			return false
 		}
 	}
-	return len(r.writers) >= max(seeds, 1) // writers include the nodes that were removed
+	return len(r.writers) >= max(founders, 1) // writers include the nodes that were removed
 }
 
 var _ logstore.SharingSequencer = (*order)(nil)
@@ -79,11 +79,21 @@ var _ logstore.RevisionSequencer = (*order)(nil)
 // LowestRevision implements logstore.RevisionSequencer.
 func (r *order) LowestRevision() int { return int(r.lowestRevision.Load()) }
 
+// founders returns how many nodes must have joined before the members speak for the cluster. Only a
+// cluster that begins empty waits, for the nodes that hold its order: it has served nothing yet. The
+// stream gains copies only for nodes that have joined, so a further seed takes no feature away.
+func (r *order) founders() int {
+	if r.s.base > 0 {
+		return 0
+	}
+	return min(len(r.o.Seeds), r.s.replicas)
+}
+
 // noteFormats updates CanShare and LowestRevision after the members have changed.
 func (r *order) noteFormats() {
-	r.canShare.Store(r.roster.allAre(Member.readsShared, len(r.o.Seeds)))
+	r.canShare.Store(r.roster.allAre(Member.readsShared, r.founders()))
 	lowest := logstore.LatestRevision
-	for lowest > 0 && !r.roster.allAre(func(m Member) bool { return m.revision() >= lowest }, len(r.o.Seeds)) {
+	for lowest > 0 && !r.roster.allAre(func(m Member) bool { return m.revision() >= lowest }, r.founders()) {
 		lowest--
 	}
 	r.lowestRevision.Store(int32(lowest))

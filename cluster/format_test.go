@@ -117,6 +117,29 @@ func TestFeaturesWaitForTheRevisionThatAddedThem(t *testing.T) {
 	})
 }
 
+func TestAnAwaitedSeedTakesNoFeatureAway(t *testing.T) {
+	t.Parallel()
+	for what, c := range map[string]struct {
+		base           uint64
+		joined, seeds  int
+		wantedRevision int
+	}{
+		"a new cluster awaits a founder": {0, 2, 3, 0},
+		"a fourth node is prepared":      {0, 3, 4, logstore.LatestRevision},
+		"a single node grows to three":   {baseFor(1), 1, 3, logstore.LatestRevision},
+	} {
+		r := &order{o: &Options{Seeds: make([]string, c.seeds)}, roster: newRoster()}
+		r.s = &stream{numbering: numbering{c.base}, replicas: 3}
+		for _, name := range []string{"n1", "n2", "n3"}[:c.joined] {
+			r.roster.members[name], r.roster.writers[name] = Member{}.withFormat(), &writer{}
+		}
+		r.noteFormats()
+		if got := r.LowestRevision(); got != c.wantedRevision || r.CanShare() != (got > 0) {
+			t.Errorf("%s: revision %d, want %d; sharing is %v", what, got, c.wantedRevision, r.CanShare())
+		}
+	}
+}
+
 // An older node must encode a member to the same bytes, so Member may get no new field.
 func TestAMemberHasOnlyFieldsThatOlderNodesKeep(t *testing.T) {
 	t.Parallel()
