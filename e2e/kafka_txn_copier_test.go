@@ -20,7 +20,7 @@ const txnCopy = "copy"
 // offset. It aborts some, and is replaced at random and after any error, as a process that dies.
 func startCopier(t *testing.T, b *harness.Broker, rng *rand.Rand) (stop func()) {
 	ctx, cancel := context.WithCancel(t.Context())
-	opts := append(kafkaClient(t, b).Opts(), kgo.TransactionalID("copier"), kgo.ConsumerGroup("copiers"), kgo.InstanceID("copier"),
+	opts := append(kafkaClient(t, b, anyNode).Opts(), kgo.TransactionalID("copier"), kgo.ConsumerGroup("copiers"), kgo.InstanceID("copier"),
 		kgo.ConsumeTopics(txnTopics[0]), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.ProducerLinger(0),
 		kgo.FetchMaxWait(50*time.Millisecond), kgo.WithContext(ctx))
 	var copying sync.WaitGroup

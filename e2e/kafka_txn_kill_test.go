@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -24,6 +25,9 @@ import (
 // txnTopics get two records of each transaction. The first is a Kafka topic, the second a queue.
 var txnTopics = []string{"log", "jobs"}
 
+// anyNode lets a client of one node reach the others, among which is its coordinator.
+var anyNode = kgo.Dialer((&net.Dialer{Timeout: patience}).DialContext)
+
 // txnWorker runs transactions under one transactional id, and remembers how they have ended.
 type txnWorker struct {
 	*txnChecker
@@ -38,7 +42,7 @@ type txnWorker struct {
 
 // replace makes a new producer take the id.
 func (w *txnWorker) replace(ctx context.Context) (err error) {
-	if w.client, err = newKafkaClient(w.b, kgo.TransactionalID(w.id), kgo.ProducerLinger(0)); err == nil {
+	if w.client, err = newKafkaClient(w.b, anyNode, kgo.TransactionalID(w.id), kgo.ProducerLinger(0)); err == nil {
 		_, _, err = w.client.ProducerID(ctx)
 	}
 	return err

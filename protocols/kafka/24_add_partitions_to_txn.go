@@ -58,5 +58,6 @@ func (c *call) addToTransaction(p transaction.Producer, partitions []transaction
 		answer(c.coordinatorCode(err, fencedSince))
 		return
 	}
+	c.server.txnConnections.note(p.Session, c.conn)
 	c.afterOrder(func(err error) { answer(code(err)) })
 }

@@ -22,6 +22,10 @@ func (c *call) endTxn() {
 		Commit:   req.Commit, Bump: c.version >= 5, Appender: c.server.appender,
 	}
 	c.conn.work.Go(func() {
+		if !end.Bump && c.server.txnConnections.hasLeft(end.Session, c.conn) {
+			c.hangUp(errLateEnd)
+			return
+		}
 		var s transaction.Session
 		err := c.withCoordinator(func(_ context.Context, tc *transaction.Coordinator) (err error) {
 			s, err = tc.End(c.conn.ctx, end) // without a deadline, as in initSession
@@ -29,6 +33,8 @@ func (c *call) endTxn() {
 		})
 		if err != nil {
 			s = transaction.NoSession
+		} else if !end.Bump {
+			c.server.txnConnections.note(end.Session, c.conn)
 		}
 		resp.ProducerID, resp.ProducerEpoch, resp.ErrorCode = s.ProducerID, s.Epoch, c.coordinatorCode(err, 2)
 		switch resp.ErrorCode {

@@ -26,6 +26,7 @@ type connection struct {
 	server *Server
 	net    net.Conn
 	remote string
+	serial int64 // is higher for a connection that the server has accepted later
 	// namespace is where the topics and groups of the client are. The login sets it and account.
 	namespace string
 	account   account

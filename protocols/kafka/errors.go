@@ -131,6 +131,7 @@ var errorCodes = []errorCode{
 	onType[*group.CorruptValueError](codeUnknownServerError),
 
 	onValue("transaction.ErrNotUpgraded", transaction.ErrNotUpgraded, codeUnsupportedVersion),
+	onValue("transaction.ErrNotCoordinator", transaction.ErrNotCoordinator, codeNotCoordinator),
 	onValue("transaction.ErrInvalidID", transaction.ErrInvalidID, codeInvalidRequest),
 	onValue("transaction.ErrTimeout", transaction.ErrTimeout, codeInvalidTransactionTimeout),
 	onValue("transaction.ErrUnknownID", transaction.ErrUnknownID, codeInvalidProducerIDMapping),

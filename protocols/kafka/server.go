@@ -25,6 +25,8 @@ type Server struct {
 	skipped   watermarks[groupShard]
 	searching chan struct{} // holds who looks for a time
 
+	txnConnections txnConnections
+
 	complained atomic.Int64 // when something was last complained of, Unix seconds
 
 	redirecting chan struct{} // closed when Redirect begins
@@ -70,7 +72,7 @@ func (s *Server) Handle(nc net.Conn) {
 	defer s.roster.Leave(c)
 	s.figures.connections.Add(1)
 	defer s.figures.connections.Add(-1)
-	s.figures.connectionsTotal.Add(1)
+	c.serial = s.figures.connectionsTotal.Add(1)
 	c.openAccounts()
 	c.serve()
 }

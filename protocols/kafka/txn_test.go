@@ -52,3 +52,29 @@ func TestMistakesInATransactionGetKafkasCodes(t *testing.T) {
 		}
 	}
 }
+
+func TestALateEndOnAnOldConnectionSparesTheNextTransaction(t *testing.T) {
+	t.Parallel()
+	for _, commit := range []bool{true, false} {
+		b := startBroker(t, nil)
+		old := b.dial()
+		p := old.ask(&kmsg.InitProducerIDRequest{
+			Version: 4, TransactionalID: new("a"), TransactionTimeoutMillis: 60_000, ProducerID: -1, ProducerEpoch: -1,
+		}).(*kmsg.InitProducerIDResponse)
+		begin := func(r *rawConn) int16 {
+			req := &kmsg.AddOffsetsToTxnRequest{TransactionalID: "a", ProducerID: p.ProducerID, Group: "g"}
+			return r.ask(req).(*kmsg.AddOffsetsToTxnResponse).ErrorCode
+		}
+		end := func(commit bool) kmsg.Request {
+			return &kmsg.EndTxnRequest{Version: 3, TransactionalID: "a", ProducerID: p.ProducerID, Commit: commit}
+		}
+		newer := b.dial()
+		codes := [4]int16{begin(old), newer.ask(end(commit)).(*kmsg.EndTxnResponse).ErrorCode, begin(newer)}
+		old.send(end(commit))
+		old.expectClosed()
+		codes[3] = newer.ask(end(!commit)).(*kmsg.EndTxnResponse).ErrorCode
+		if codes != [4]int16{} {
+			t.Errorf("with a late commit=%v, the requests around it get the errors %v", commit, codes)
+		}
+	}
+}

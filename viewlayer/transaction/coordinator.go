@@ -16,7 +16,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Options are what a Coordinator works with. All but the durations and Logger must be set.
+// Options are what a Coordinator works with. All but the durations, Mine and Logger must be set.
 type Options struct {
 	Store     *logstore.Store
 	Topics    *topic.Catalog
@@ -24,6 +24,8 @@ type Options struct {
 	Now       func() time.Time
 	NewID     func() string // returns a text that never repeats
 	Logger    *logging.Logger
+	// Mine reports whether clients are sent to this node for a transactional id. nil: for every id.
+	Mine func(namespace, id string) bool
 
 	TimeoutMax time.Duration // the longest timeout that a producer may ask for; default 15 min
 	IDExpiry   time.Duration // how long an unused transactional id is kept; default 7 days
@@ -68,6 +70,17 @@ var NoSession = Session{-1, -1}
 type Producer struct {
 	Namespace, ID string
 	Session
+}
+
+// checkMine refuses a request at a node that is not its coordinator. The producer has moved on from
+// such a node, and without KIP-890 nothing in a late request tells it from one of the next
+// transaction. Each attempt checks after it has read the state, because a node that lags learns of
+// the new coordinator and of the next transaction together.
+func (c *Coordinator) checkMine(p Producer) error {
+	if c.opts.Mine != nil && !c.opts.Mine(p.Namespace, p.ID) {
+		return ErrNotCoordinator
+	}
+	return nil
 }
 
 // errAgain asks retry for another attempt, after one that has made progress.

@@ -11,8 +11,9 @@
 //   - A fenced producer writes nothing, because each write has the id's state as its condition.
 //   - No record is read before its commit is durable.
 //
-// A Coordinator keeps all state in the log, so any node can serve any request. A node that lags gets
-// a conflict, and catches up before it refuses anything.
+// A Coordinator keeps all state in the log, so any node can take over at once. A node that lags gets
+// a conflict, and catches up before it refuses anything. Init, Add and End are served only by the
+// node that Options.Mine names.
 //
 // Its keys, in which a name is the namespace with its length in front, and the transactional id:
 //

@@ -33,6 +33,9 @@ func (c *Coordinator) End(ctx context.Context, r EndRequest) (s Session, err err
 		if err != nil {
 			return err
 		}
+		if err := c.checkMine(r.Producer); err != nil {
+			return err
+		}
 		repeated, err := e.checkEnd(r, wanted)
 		if err != nil {
 			return err

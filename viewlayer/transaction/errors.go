@@ -15,6 +15,8 @@ var (
 	ErrState       = errors.New("the request does not fit the state of the transaction")
 	ErrEnding      = errors.New("the previous transaction is still being aborted")
 	ErrTooLarge    = fmt.Errorf("a transaction has at most %d partitions and offsets", membersMax)
+
+	ErrNotCoordinator = errors.New("another node coordinates the transactional id")
 )
 
 // dependsOnState reports whether a node that knows later writes might decide otherwise.

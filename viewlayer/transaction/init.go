@@ -23,6 +23,9 @@ func (c *Coordinator) Init(ctx context.Context, p Producer, timeout time.Duratio
 		if err != nil {
 			return err
 		}
+		if err := c.checkMine(p); err != nil {
+			return err
+		}
 		next, err := c.initState(ctx, e, p.Session)
 		if err != nil {
 			return err

@@ -102,9 +102,13 @@ func (c *Coordinator) Add(ctx context.Context, p Producer, partitions []Partitio
 			}
 			return nil
 		})
-		if err == nil {
-			_, err = c.store.Commit(ctx, txn)
+		if err := c.checkMine(p); err != nil {
+			return err
 		}
+		if err != nil {
+			return err
+		}
+		_, err = c.store.Commit(ctx, txn)
 		return err
 	})
 }
