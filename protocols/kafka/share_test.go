@@ -182,7 +182,8 @@ func TestShareGroupAcknowledgements(t *testing.T) {
 		one.acks(codeNone, 4, 4, renew)
 		b.sweep(20 * time.Second)
 		two.acks(codeInvalidRecordState, 5, 5, accept)
-		two.gets(9, "b3 e2")
+		two.gets(9, "b3") // a last delivery comes alone
+		two.gets(9, "e2")
 		two.leave()
 		one.gets(9, "e3") // b has reached the limit, and d is renewed
 		other.gets(9, "a1 b1 c1 d1 e1")

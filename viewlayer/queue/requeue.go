@@ -102,7 +102,7 @@ messages:
 	for k, i := range c.touched {
 		m := &c.held[i]
 		acquired, failed := why.counters(m.acquired, m.failed)
-		dies := c.q.rules().isOverLimit(failed) || h.isOverShareLimit(c.q, acquired)
+		dies := c.q.rules().isOverLimit(failed) || why != Undelivered && h.isOverShareLimit(c.q, acquired)
 		// Moved messages and dead letters take turns, because either kind may fill a transaction.
 		if moved := h.mover.moved.Bytes(); moved > moveBytes || dies && moved > 0 || !dies && tail && h.deaths.post != nil {
 			c.postpone(k)

@@ -53,6 +53,8 @@ type AcquiredRange struct {
 type shareFetch struct {
 	ShareFetch
 	acquired []Acquired
+	count    int                     // of the records in acquired
+	most     int                     // records that the answer may have, given their delivery counts
 	served   map[sharePartition]bool // a second take could have lower offsets, which clients refuse
 	reserved int                     // credit that takes under way have
 	starved  []*shareSink            // that asked for credit while others had reserved it
@@ -72,7 +74,7 @@ func (f *shareFetch) end() {
 
 // Fetch acquires messages. It returns when it has some, or after the wait, or when ctx ends.
 func (s *ShareSession) Fetch(ctx context.Context, terms ShareFetch) []Acquired {
-	f := &shareFetch{ShareFetch: terms, served: map[sharePartition]bool{}, changed: make(chan struct{}, 1)}
+	f := &shareFetch{ShareFetch: terms, most: math.MaxInt, served: map[sharePartition]bool{}, changed: make(chan struct{}, 1)}
 	s.deliveryLimit.Store(int64(terms.DeliveryLimit))
 	s.mu.Lock()
 	if s.fetch != nil {
@@ -146,6 +148,7 @@ type shareSink struct {
 
 	fetch      *shareFetch // whose credit the current take has
 	recordSize int         // on average in the last delivery
+	single     bool        // the last message had to come alone, so the next is likely to
 }
 
 // serves reports whether the sink still consumes from the queue through which its group reads t.
@@ -170,7 +173,10 @@ func (k *shareSink) Reserve(n int) int {
 	if f == nil || f.ending || k.Partitions == nil {
 		return 0
 	}
-	n = max(min(n, f.Records-f.reserved, f.Bytes/(k.recordSize+1)+1), 0)
+	if k.single {
+		n = 1
+	}
+	n = max(min(n, f.Records-f.reserved, max(f.Bytes/(k.recordSize+1), 1)), 0)
 	if n == 0 && f.reserved > 0 {
 		f.starved = append(f.starved, k)
 	}
@@ -205,7 +211,15 @@ func (k *shareSink) Deliver(ds []Delivery) int {
 		return 0
 	}
 	a := Acquired{Topic: k.Topic, Partition: ds[0].Partition, encoder: batchEncoders.Get().(*batchEncoder)}
-	ds, a.Batches, a.Err = a.encoder.encode(ds, f.Bytes, k.Topic.LogAppendTime())
+	k.single = f.answerMax(&ds[0], offered) == 1
+	ds, most := f.admit(ds)
+	ds, a.Batches, a.Err = a.encoder.encode(ds, f.Bytes, f.count == 0, k.Topic.LogAppendTime())
+	if len(ds) == 0 {
+		a.Free()
+		f.end()
+		return 0
+	}
+	f.count, f.most = f.count+len(ds), most
 	p, until := sharePartition{k.Topic.ID, a.Partition}, s.v.now().Add(f.Lock).UnixMilli()
 	s.setLocks(p, s.locks[p].with(ds, until))
 	s.earliest = min(s.earliest, until)
@@ -215,7 +229,7 @@ func (k *shareSink) Deliver(ds []Delivery) int {
 	f.acquired, f.served[p] = append(f.acquired, a), true
 	f.Records, f.Bytes, k.recordSize = f.Records-len(ds), f.Bytes-len(a.Batches), len(a.Batches)/len(ds)
 	// A further take from a queue with priorities would be of a lower one.
-	f.ending = f.ending || f.Bytes <= 0 || len(ds) < offered || k.Topic.Priorities != nil
+	f.ending = f.ending || f.Bytes <= 0 || f.count >= f.most || len(ds) < offered || k.Topic.Priorities != nil
 	return len(ds)
 }
 
@@ -239,26 +253,33 @@ type batchEncoder struct {
 
 var batchEncoders = sync.Pool{New: func() any { return &batchEncoder{builder: record.NewBuilder()} }}
 
-// encode encodes messages until they have more than so many bytes, and returns which. With
-// appendTime each batch has one timestamp, because clients then give it to all its records.
-func (e *batchEncoder) encode(ds []Delivery, bytes int, appendTime bool) (encoded []Delivery, batches []byte, err error) {
+// encode encodes as many messages as fit into so many bytes, and returns which. With atLeastOne the
+// first may be larger. With appendTime each batch has one timestamp, because clients then give it
+// to all its records.
+func (e *batchEncoder) encode(ds []Delivery, bytes int, atLeastOne, appendTime bool) (encoded []Delivery, batches []byte, err error) {
 	b, batches := e.builder, e.batches[:0]
 	var headers []record.RecordHeader
 	n := 0
-	for n < len(ds) && (n == 0 || len(batches) < bytes) && err == nil {
-		first := &ds[n]
+	for full := false; n < len(ds) && !full && err == nil; {
+		begin, first := n, &ds[n]
 		b.Reset()
 		b.SetBaseOffset(first.Offset)
 		b.SetLogAppendTime(appendTime)
 		for ; n < len(ds); n++ {
-			d := &ds[n]
-			if d != first && (len(batches)+b.Size() >= bytes || d.Offset-first.Offset > math.MaxInt32 || appendTime && d.Timestamp != first.Timestamp) {
+			d, before := &ds[n], b.Mark()
+			if d.Offset-first.Offset > math.MaxInt32 || appendTime && d.Timestamp != first.Timestamp {
 				break
 			}
 			headers = d.Record.AppendHeaders(headers[:0])
 			b.AppendAt(int32(d.Offset-first.Offset), d.Timestamp, d.Record.Key, d.Record.Value, headers)
+			if full = len(batches)+b.Size() > bytes && (n > 0 || !atLeastOne); full {
+				b.Rewind(before)
+				break
+			}
 		}
-		batches, err = b.AppendTo(batches)
+		if n > begin {
+			batches, err = b.AppendTo(batches)
+		}
 	}
 	e.batches = batches
 	return ds[:n], batches, err
@@ -284,8 +305,3 @@ func (q *Queue) narrow(d *demand, part int) bool {
 // isPartial reports whether a consumer may leave out partitions. A node with only such consumers
 // takes no turns, because the other nodes would wait for messages that it does not take.
 func (c *Consumer) isPartial() bool { return c.sub.wants != nil && len(c.q.Topic().Shards) > 1 }
-
-// isOverShareLimit reports whether a message of a share was delivered as often as its group allows.
-func (h *Holder) isOverShareLimit(q *Queue, acquired uint32) bool {
-	return isShare(q.t) && int64(acquired) >= h.share.Load().deliveryLimit.Load()
-}
