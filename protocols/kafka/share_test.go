@@ -320,7 +320,7 @@ func TestShareSessionsAreBounded(t *testing.T) {
 			return s.told(s.ask(req))
 		}
 		s.gets(9, "")
-		b.opts.Store.Memory().Measure(1<<20, 1<<20) // the state is at its limit
+		b.opts.Store.Memory().Measure(0, 1) // the state has no room, whatever the buffers have used
 		if few, many := withPartitions(sharePartsFree), withPartitions(sharePartsFree+1); few != "error 3" || many != "error 133" {
 			t.Errorf("without memory a few partitions get %q, and many %q", few, many)
 		}
