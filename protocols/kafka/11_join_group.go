@@ -26,10 +26,14 @@ func (c *call) joinGroup() {
 		join.Rebalance = max(time.Duration(req.RebalanceTimeoutMillis)*time.Millisecond, 0)
 	}
 	for _, p := range req.Protocols {
-		if err := c.conn.allowSubscription(req.ProtocolType, p.Metadata); err != nil {
+		var names []string
+		group.EachSubscribed(req.ProtocolType, p.Metadata, func(name string) { names = append(names, name) })
+		unreadable, err := c.conn.allowSubscription(names)
+		if err != nil {
 			c.joined(req, group.JoinResult{}, err)
 			return
 		}
+		join.Unreadable = append(join.Unreadable, unreadable...)
 		join.Protocols = append(join.Protocols, group.Protocol{Name: p.Name, Metadata: append([]byte{}, p.Metadata...)}) // kept longer than the request
 	}
 	c.park()

@@ -19,11 +19,13 @@ func (c *call) consumerGroupHeartbeat() {
 		c.respondWith(refusal{codeInvalidRequest, "the heartbeat has no member id"})
 		return
 	}
+	who := c.conn.principal()
 	beat := &group.HeartbeatRequest{
 		Group: req.Group, Type: group.Consumer, MemberID: req.MemberID, InstanceID: text(req.InstanceID), Epoch: req.MemberEpoch,
 		Rebalance: time.Duration(req.RebalanceTimeoutMillis) * time.Millisecond,
 		Rack:      req.RackID, Assignor: req.ServerAssignor, Pattern: req.SubscribedTopicRegex, Topics: req.SubscribedTopicNames,
-		MayRead: func(t *topic.Topic) bool { return c.conn.principal().May(access.Read, access.Topic(t)) },
+		MayRead: func(t *topic.Topic) bool { return who.May(access.Read, access.Topic(t)) },
+		Rights:  rightsVersion{who, who.Generation()},
 	}
 	if req.Topics != nil {
 		beat.Owned = []group.TopicPartition{}
@@ -47,6 +49,12 @@ func (c *call) consumerGroupHeartbeat() {
 	})
 }
 
+// rightsVersion changes whenever the rights of a connection may have.
+type rightsVersion struct {
+	who        *access.Principal
+	generation uint64
+}
+
 // memberHeartbeat passes the heartbeat of a managed group's member on. It tells a new epoch or
 // assignment only when that is durable.
 func (c *call) memberHeartbeat(beat *group.HeartbeatRequest, encode func(group.HeartbeatResult) kmsg.Response) {
@@ -60,8 +68,13 @@ func (c *call) memberHeartbeat(beat *group.HeartbeatRequest, encode func(group.H
 		c.respond(encode(res))
 	}
 	var err error
-	for i := 0; err == nil && beat.Epoch >= group.JoinEpoch && i < len(beat.Topics); i++ {
-		err = c.conn.allowReading(beat.Topics[i])
+	if beat.Epoch >= group.JoinEpoch {
+		beat.Unreadable, err = c.conn.allowSubscription(beat.Topics)
+	}
+	for i := 0; err == nil && i < len(beat.Unreadable); i++ {
+		if _, hidden := c.conn.find(access.Describe, beat.Unreadable[i]); isDenied(hidden) {
+			err = hidden // an assignment would tell the topic's id and partitions
+		}
 	}
 	if err == nil {
 		res, err = c.server.opts.Groups.MemberHeartbeat(beat)

@@ -131,7 +131,7 @@ func (f *shareFetch) acknowledge() {
 			parts = append(parts, acknowledgements(t.TopicID, p.Partition, batches, f.req.IsRenewAck))
 		}
 	}
-	f.call.acknowledge(f.session, parts, f.terms.Lock)
+	f.call.acknowledge(f.session, parts, f.terms)
 	for _, p := range parts {
 		if p.Err == nil {
 			f.acked = append(f.acked, f.result(p.Topic, p.Partition))
@@ -246,19 +246,8 @@ func (f *shareFetch) start(ctx context.Context, t *topic.Topic) (starts []int64,
 		return nil, logstore.Condition{}, err
 	}
 	exists, err := groups.IsShareGroup(f.conn.namespace, name)
-	terms := groups.ShareTerms(f.conn.namespace, name)
-	for i := 0; i < len(t.Shards) && err == nil; i++ {
-		var first, start int64
-		first, start, err = f.server.opts.Store.Bounds(t.Shards[i])
-		if terms.Earliest {
-			start = first
-		} else if err == nil && !terms.Since.IsZero() {
-			offset, _, found, e := f.server.opts.Store.OffsetByTime(ctx, t.Shards[i], terms.Since.UnixMilli())
-			if err = e; found {
-				start = offset
-			}
-		}
-		starts = append(starts, start)
+	if err == nil {
+		starts, err = groups.ShareBeginning(ctx, name, t)
 	}
 	return starts, exists, err
 }

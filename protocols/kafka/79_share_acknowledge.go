@@ -2,10 +2,11 @@ package kafka
 
 import (
 	"cmp"
-	"time"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -40,9 +41,9 @@ func (c *call) shareAcknowledge() {
 		c.refuseWith(err)
 		return
 	}
-	lock := c.server.opts.Groups.ShareTerms(c.conn.namespace, s.key.group).Lock
-	resp.AcquisitionLockTimeoutMillis = int32(lock.Milliseconds())
-	c.acknowledge(s, parts, lock)
+	terms := c.server.opts.Groups.ShareTerms(c.conn.namespace, s.key.group)
+	resp.AcquisitionLockTimeoutMillis = int32(terms.Lock.Milliseconds())
+	c.acknowledge(s, parts, terms)
 	if req.ShareSessionEpoch == closingEpoch {
 		c.conn.closeShareSession(s, queue.ChannelClosed)
 	}
@@ -64,7 +65,7 @@ func (c *call) shareAcknowledge() {
 }
 
 // acknowledge applies the acknowledgements for the partitions that the client may read.
-func (c *call) acknowledge(s *shareSession, parts []queue.PartitionAcknowledgements, lock time.Duration) {
+func (c *call) acknowledge(s *shareSession, parts []queue.PartitionAcknowledgements, terms group.ShareTerms) {
 	seen := named[fetchKey]{}
 	for i := range parts {
 		p := &parts[i]
@@ -75,12 +76,17 @@ func (c *call) acknowledge(s *shareSession, parts []queue.PartitionAcknowledgeme
 		if err == nil && seen.repeats(fetchKey{id: p.Topic, partition: p.Partition}) {
 			err = &wishError{codeInvalidRequest, "a request can acknowledge in a partition only once"}
 		}
+		if err == nil && terms.NoRenewal && slices.ContainsFunc(p.Ranges, renews) {
+			err = &wishError{codeInvalidRecordState, "the group's share.renew.acknowledge.enable is false"}
+		}
 		p.Err = cmp.Or(err, p.Err)
 	}
 	ctx, cancel := c.commitContext()
 	defer cancel()
-	s.Acknowledge(ctx, parts, lock)
+	s.Acknowledge(ctx, parts, terms.Lock)
 }
+
+func renews(a queue.Acknowledgement) bool { return slices.Contains(a.Verdicts, queue.Renew) }
 
 // acknowledgements reads the acknowledgements for one partition. Invalid ones become its error.
 func acknowledgements(id topic.ID, part int32, batches []ackBatch, mayRenew bool) queue.PartitionAcknowledgements {

@@ -3,11 +3,13 @@ package kafka
 import (
 	"cmp"
 	"context"
+	"errors"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // AlterShareGroupOffsets (91): v0 (KIP-932).
@@ -28,13 +30,11 @@ func (c *call) alterShareGroupOffsets() {
 			}
 			if len(starts) > 0 {
 				out.TopicID = t.ID
-				err := c.server.opts.Groups.ChangeShareGroup(ctx, c.conn.namespace, req.GroupID, func() (txn logstore.Txn, _ error) {
-					txn, refused = c.server.opts.Queues.RestartingShare(ctx, t, req.GroupID, starts)
-					return txn, refused
-				})
-				if err != nil && refused == nil {
+				err := c.server.opts.Queues.ResetShare(ctx, c.server.opts.Groups, t, req.GroupID, starts)
+				if err != nil && !concernsTopic(err) {
 					return err
 				}
+				refused = err
 			}
 			for i, p := range in.Partitions {
 				err := cmp.Or(errs[i], refused)
@@ -44,6 +44,12 @@ func (c *call) alterShareGroupOffsets() {
 		}
 		return nil
 	})
+}
+
+// concernsTopic reports whether a reset has failed for a reason that spares the group's other topics.
+func concernsTopic(err error) bool {
+	return errors.As(err, new(*queue.MoveError)) || errors.As(err, new(*queue.InternalError)) ||
+		errors.As(err, new(*queue.LockedError)) || errors.As(err, new(*topic.UnknownIDError))
 }
 
 // changeShareGroup runs change beside the connection, once this node has caught up. It responds with

@@ -17,6 +17,8 @@ func (c *call) groupConfigs(name string) (all []config, err error) {
 		cf := config{name: s.Name, value: s.Value, kind: kmsg.ConfigTypeString, ofGroup: true, set: s.IsSet, about: s.About}
 		if s.IsNumber {
 			cf.kind = kmsg.ConfigTypeInt
+		} else if s.IsBoolean {
+			cf.kind = kmsg.ConfigTypeBoolean
 		}
 		all = append(all, cf)
 	}

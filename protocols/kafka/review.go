@@ -78,20 +78,24 @@ func (c *connection) mayStay(m membership) bool {
 	if !c.principal().May(access.Read, access.Group(m.group)) {
 		return false
 	}
-	d, _ := c.server.opts.Groups.Describe(c.namespace, m.group)
-	i := slices.IndexFunc(d.Members, func(other group.Member) bool { return other.ID == m.memberID })
-	return i < 0 || c.allowSubscription(d.ProtocolType, d.Members[i].Metadata) == nil
+	return !slices.ContainsFunc(c.server.opts.Groups.ReadBy(c.namespace, m.group, m.memberID), func(name string) bool {
+		return c.allowReading(name) != nil
+	})
 }
 
-// allowSubscription checks that the client may read the topics in a member's metadata. A member that
-// could not would hold their partitions, and keep a queue with until-read from removing anything.
-func (c *connection) allowSubscription(protocolType string, metadata []byte) (denied error) {
-	group.EachSubscribed(protocolType, metadata, func(name string) {
-		if denied == nil {
-			denied = c.allowReading(name)
+// allowSubscription returns those of a member's topics that the client may not read. They stop only
+// themselves, because a client may have found them by a pattern. A member that could read nothing
+// is refused.
+func (c *connection) allowSubscription(names []string) (unreadable []string, denied error) {
+	for _, name := range names {
+		if err := c.allowReading(name); err != nil {
+			unreadable, denied = append(unreadable, name), err
 		}
-	})
-	return denied
+	}
+	if len(unreadable) < len(names) && c.server.opts.Groups.AdmitsUnreadable() {
+		return unreadable, nil
+	}
+	return nil, denied
 }
 
 // allowReading checks the right on a topic that need not exist.

@@ -100,3 +100,18 @@ func TestAShareFetchKeepsToItsBytes(t *testing.T) {
 		}
 	})
 }
+
+func TestAGroupCanForbidRenewals(t *testing.T) {
+	withShares(t, nil, func(t *testing.T, b *broker) {
+		tp, r := b.topic("jobs", nil), b.dial()
+		if code := r.setGroup("g", "share.renew.acknowledge.enable", "false"); code != codeNone {
+			t.Fatalf("error %d", code)
+		}
+		s := b.dial().sharer("g", tp)
+		s.gets(9, "")
+		r.mustProduce(tp, "a")
+		s.gets(9, "a1")
+		s.acks(codeInvalidRecordState, 0, 0, renew)
+		s.acks(codeNone, 0, 0, accept)
+	})
+}

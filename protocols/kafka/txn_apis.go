@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/transaction"
 )
 
@@ -13,6 +14,7 @@ func transactionAPIs() []api {
 		{24, 0, 3, (*call).addPartitionsToTxn, onTransaction},
 		{25, 0, 4, (*call).addOffsetsToTxn, onTransactionAndGroup},
 		{26, 0, 5, (*call).endTxn, onTransaction},
+		{27, 1, 2, (*call).writeTxnMarkers, onCluster(access.Alter)},
 		{28, 0, 6, (*call).txnOffsetCommit, onTransactionAndGroup},
 		{65, 0, 0, (*call).describeTransactions, perItem},
 		{66, 0, 2, (*call).listTransactions, perItem},

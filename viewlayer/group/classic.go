@@ -42,6 +42,9 @@ type JoinRequest struct {
 	RequireID        bool       // the client knows KIP-394: a new member is given an id first and joins with it
 	KnowsSkip        bool       // the client knows KIP-814: a static leader that comes back can be told to leave the assignment as it is
 	Reason           string     // for the log
+	// Unreadable are the Kafka names of the subscribed topics that the member may not read. Queues do
+	// not keep messages for it there. The list must be empty unless AdmitsUnreadable.
+	Unreadable []string
 }
 
 // JoinResult is the membership that was asked for.
@@ -87,6 +90,7 @@ type member struct {
 	session, rebalance           time.Duration
 	protocols                    []Protocol
 	assignment                   []byte
+	unreadable                   []string // sorted; see JoinRequest
 
 	deadline time.Time // when it is taken for dead, unless an answer to it is outstanding
 	fresh    bool      // has not been in any generation yet: it is patient for newMemberPatience and no longer

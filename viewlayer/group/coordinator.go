@@ -121,6 +121,7 @@ type Coordinator struct {
 
 	sweeping  sweepPlace
 	committed offsetIndex
+	journal   *topic.Journal // for patterns
 }
 
 // group is a group with its lock and what is known of its stored state.
@@ -153,6 +154,7 @@ func Open(opts Options) (*Coordinator, error) {
 	c := &Coordinator{opts: opts, groups: map[groupName]*group{}, lost: map[groupName]struct{}{}, rules: rules{
 		initialDelay: opts.InitialDelay, sessionMin: opts.SessionMin, sessionMax: opts.SessionMax, membersMax: opts.MembersMax,
 	}}
+	c.journal = opts.Topics.NewJournal()
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.settings = c.settingRules()
 	c.drawOwner()
@@ -517,6 +519,7 @@ func (c *Coordinator) Close() {
 	c.closed = true
 	c.mu.Unlock()
 	c.committed.close()
+	c.journal.Close()
 	c.cancel() // who waits for the outcome of a change waits no longer
 	for _, g := range c.loaded() {
 		g.turn.Lock()

@@ -15,6 +15,9 @@ const (
 
 	managedMemberVersion = 2
 	managedHeadVersion   = 3
+
+	// Only a member with unreadable topics is written in this version.
+	unreadableMemberVersion = 3
 )
 
 // head is what is stored of a group besides its members. It changes with every change of the group, so "the head is as I know it" is the condition under which
@@ -72,12 +75,14 @@ func decodeHead(key string, b []byte) (head, error) {
 
 // encode gives the value of the member's key:
 //
-//	version     u8       1; 2: the member's holding follows
+//	version     u8       1; 2: the member's holding follows; 3: the last two lines follow
 //	id, instance, client id, host: uvarint length, bytes
 //	session     uvarint  milliseconds
 //	rebalance   uvarint  milliseconds
 //	protocols   uvarint  number, then name and metadata of each: uvarint length, bytes
 //	assignment  uvarint  length, bytes
+//	unreadable  uvarint  number, then the name of each topic: uvarint length, bytes
+//	managed     uvarint  1 if the holding follows, else 0
 func (m *member) encode() []byte {
 	b := []byte{valueVersion}
 	for _, s := range []string{m.id, m.instance, m.clientID, m.host} {
@@ -89,15 +94,26 @@ func (m *member) encode() []byte {
 	for _, p := range m.protocols {
 		b = stored.AppendText(stored.AppendText(b, p.Name), p.Metadata)
 	}
-	if b = stored.AppendText(b, m.assignment); m.holding != nil {
-		b[0] = managedMemberVersion
+	b = stored.AppendText(b, m.assignment)
+	if len(m.unreadable) > 0 {
+		b[0] = unreadableMemberVersion
+		b = binary.AppendUvarint(b, uint64(len(m.unreadable)))
+		for _, name := range m.unreadable {
+			b = stored.AppendText(b, name)
+		}
+		if b = append(b, 0); m.holding != nil {
+			b[len(b)-1] = 1
+		}
+	}
+	if m.holding != nil {
+		b[0] = max(b[0], managedMemberVersion)
 		b = m.appendTo(b)
 	}
 	return b
 }
 
 func decodeMember(key string, b []byte) (*member, error) {
-	r := stored.Read(key, b, managedMemberVersion)
+	r := stored.Read(key, b, unreadableMemberVersion)
 	m := &member{id: r.Text(), instance: r.Text(), clientID: r.Text(), host: r.Text()}
 	m.session = time.Duration(r.Uvarint()) * time.Millisecond
 	m.rebalance = time.Duration(r.Uvarint()) * time.Millisecond
@@ -105,7 +121,14 @@ func decodeMember(key string, b []byte) (*member, error) {
 		m.protocols = append(m.protocols, Protocol{r.Text(), []byte(r.Text())})
 	}
 	m.assignment = []byte(r.Text())
-	if r.Version == managedMemberVersion {
+	isManaged := r.Version == managedMemberVersion
+	if r.Version == unreadableMemberVersion {
+		for n := r.Uvarint(); n > 0 && r.OK(); n-- {
+			m.unreadable = append(m.unreadable, r.Text())
+		}
+		isManaged = r.Uvarint() == 1
+	}
+	if isManaged {
 		m.holding = readHolding(r)
 	}
 	return m, r.End()

@@ -1,6 +1,7 @@
 package group
 
 import (
+	"slices"
 	"time"
 
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -30,8 +31,15 @@ type HeartbeatRequest struct {
 	Topics                  []string         // Kafka names
 	Owned                   []TopicPartition // the partitions that the member has now
 
-	// MayRead limits the topics that Pattern matches. Default: all.
+	// Unreadable are those of Topics that the member may not read, as in a JoinRequest.
+	Unreadable []string
+
+	// MayRead limits the topics that Pattern matches. Default: all. The group keeps the function
+	// until the member's next heartbeat.
 	MayRead func(*topic.Topic) bool
+	// Rights is a comparable value that changes whenever MayRead may answer differently. Without it
+	// each heartbeat asks MayRead again.
+	Rights any
 }
 
 // HeartbeatResult tells a member what to read. If it has an assignment or a new epoch, the caller
@@ -215,7 +223,7 @@ func (g *group) wish(now time.Time, h *holding, r *HeartbeatRequest) (s subscrib
 		s.matched = nil
 		return s, nil, nil
 	}
-	if p, err = g.match(now, s.pattern); err == nil && (s.pattern != h.pattern || !p.at.Equal(h.matchedAt)) {
+	if p, err = g.match(now, s.pattern); err == nil && (r.Rights == nil || h.filter != filter{p, p.version, r.Rights}) {
 		s.matched = p.readable(r.MayRead)
 	}
 	return s, p, err
@@ -223,8 +231,14 @@ func (g *group) wish(now time.Time, h *holding, r *HeartbeatRequest) (s subscrib
 
 // advance applies an accepted heartbeat, and stores what it has changed.
 func (g *group) advance(now time.Time, m *member, r *HeartbeatRequest, wish subscribed, matches *pattern) (HeartbeatResult, error) {
+	m.filter, m.mayRead = filter{}, nil
 	if matches != nil {
-		g.patterns[wish.pattern], m.matchedAt = matches, matches.at
+		g.patterns[wish.pattern] = matches
+		m.filter, m.mayRead = filter{matches, matches.version, r.Rights}, r.MayRead
+	}
+	if unreadable := sortedSet(r.Unreadable); r.Topics != nil && !slices.Equal(unreadable, m.unreadable) {
+		m.unreadable = unreadable
+		g.touch(m)
 	}
 	g.subscribe(m, wish)
 	if r.Rebalance >= 0 && r.Rebalance != m.rebalance {

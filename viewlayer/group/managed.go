@@ -38,9 +38,10 @@ type managed struct {
 	resolved time.Time                  // when topics was compared with the catalog
 	patterns map[string]*pattern
 
-	stale   bool                 // the targets must be computed again
-	changed bool                 // the next targets get a new epoch even if they are the same
-	unsaved map[*member]struct{} // the members that the next flush writes
+	assignAfter time.Time            // the targets are not computed again before
+	stale       bool                 // the targets must be computed again
+	changed     bool                 // the next targets get a new epoch even if they are the same
+	unsaved     map[*member]struct{} // the members that the next flush writes
 }
 
 // holding is the state of a member of a managed group.
@@ -55,11 +56,12 @@ type holding struct {
 	// The following fields are not stored.
 	slot      int // the member's index in the group's list, and in its key
 	target    []TopicPartition
-	settled   bool      // assigned equals target
-	confirmed bool      // the member has reported that it owns exactly assigned
-	restored  bool      // the member was read from the store, and has sent no heartbeat since
-	revokeBy  time.Time // the member is removed if it has not given up its partitions by then
-	matchedAt time.Time // the age of the pattern's matches that matched was taken from
+	settled   bool                    // assigned equals target
+	confirmed bool                    // the member has reported that it owns exactly assigned
+	restored  bool                    // the member was read from the store, and has sent no heartbeat since
+	revokeBy  time.Time               // the member is removed if it has not given up its partitions by then
+	filter    filter                  // of matched
+	mayRead   func(*topic.Topic) bool // as of the last heartbeat
 }
 
 // partitions is a set of partitions, each with the epoch in which the member got it.
@@ -164,7 +166,7 @@ func (g *group) expel(now time.Time, m *member, why string) {
 	g.said -= m.size()
 	g.stale, g.changed = true, true
 	if len(g.members) == 0 {
-		g.state, g.since = Empty, now
+		g.state, g.since, g.assignAfter = Empty, now, time.Time{}
 		g.nextEpoch()
 	}
 }
@@ -187,9 +189,18 @@ func (g *group) nextEpoch() {
 
 // retarget computes the members' targets again if members, subscriptions or topics have changed.
 func (g *group) retarget(now time.Time) error {
+	if now.Before(g.assignAfter) {
+		return nil
+	}
 	if err := g.resolve(now); err != nil || !g.stale {
 		return err
 	}
+	if g.rematch(now) {
+		if err := g.resolve(now); err != nil {
+			return err
+		}
+	}
+	g.assignAfter = now.Add(g.assignmentInterval())
 	g.protocol = g.chooseAssignor()
 	targets := assignors[g.protocol](g.subscribers())
 	for i, m := range g.members {

@@ -59,7 +59,7 @@ func (c *Coordinator) subscribers(topics []*topic.Topic) ([]groupSet, error) {
 	}
 	groups := make([]groupSet, len(topics))
 	add := func(n groupName, m *member) {
-		m.eachTopic(func(name string) {
+		m.eachReadable(func(name string) {
 			if at, ok := index[place{n.namespace, name}]; ok {
 				groups[at] = groups[at].with(n)
 			}

@@ -154,7 +154,7 @@ func (g *classic) update(m *member, r *JoinRequest) {
 	g.said -= m.size()
 	m.clientID, m.host = r.ClientID, r.Host
 	m.session, m.rebalance = r.Session, r.Rebalance
-	m.protocols = r.Protocols
+	m.protocols, m.unreadable = r.Protocols, sortedSet(r.Unreadable)
 	g.said += m.size()
 }
 
@@ -165,7 +165,7 @@ func (m *member) says(ps []Protocol) bool {
 
 // rejoin lets a member that is in the group join again: in a rebalance, or because it has something new to say, or because it missed the answer.
 func (g *classic) rejoin(now time.Time, m *member, r *JoinRequest, answer joinAnswer) {
-	same := m.says(r.Protocols)
+	same := m.says(r.Protocols) && slices.Equal(m.unreadable, sortedSet(r.Unreadable))
 	if g.state == CompletingRebalance && same || g.state == Stable && same && m.id != g.leader {
 		m.alive(now)
 		res := g.resultFor(m)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"regexp"
 	"slices"
 	"strconv"
@@ -21,21 +22,30 @@ import (
 const settingsPrefix = "g/s/"
 
 const (
-	consumerHeartbeat = "consumer.heartbeat.interval.ms"
-	consumerSession   = "consumer.session.timeout.ms"
-	shareStart        = "share.auto.offset.reset"
-	shareLimit        = "share.delivery.count.limit"
-	shareHeartbeat    = "share.heartbeat.interval.ms"
-	shareIsolation    = "share.isolation.level"
-	shareLock         = "share.record.lock.duration.ms"
-	shareSession      = "share.session.timeout.ms"
+	consumerAssignment = "consumer.assignment.interval.ms"
+	consumerHeartbeat  = "consumer.heartbeat.interval.ms"
+	consumerSession    = "consumer.session.timeout.ms"
+	shareAssignment    = "share.assignment.interval.ms"
+	shareStart         = "share.auto.offset.reset"
+	shareLimit         = "share.delivery.count.limit"
+	shareHeartbeat     = "share.heartbeat.interval.ms"
+	shareIsolation     = "share.isolation.level"
+	shareLocksMax      = "share.partition.max.record.locks"
+	shareLock          = "share.record.lock.duration.ms"
+	shareRenewal       = "share.renew.acknowledge.enable"
+	shareSession       = "share.session.timeout.ms"
 )
+
+// laterSettings can be set once all nodes have laterSettingsRevision. Others would ignore them.
+var laterSettings = []string{consumerAssignment, shareAssignment, shareLocksMax, shareRenewal}
+
+const laterSettingsRevision = 4
 
 // Setting is a setting of a group with its value.
 type Setting struct {
-	Name, Value, About string
-	IsNumber           bool
-	IsSet              bool // false: the value is the default
+	Name, Value, About  string
+	IsNumber, IsBoolean bool
+	IsSet               bool // false: the value is the default
 }
 
 // settingRule says which values a setting takes.
@@ -50,7 +60,12 @@ func (c *Coordinator) settingRules() map[string]settingRule {
 	ms := func(d time.Duration) string { return strconv.FormatInt(d.Milliseconds(), 10) }
 	heartbeat := settingRule{ms(c.opts.HeartbeatInterval), "How often a member sends a heartbeat.", 10, 60_000, nil}
 	session := settingRule{ms(c.opts.SessionTimeout), "How long a member may be silent.", c.opts.SessionMin.Milliseconds(), c.opts.SessionMax.Milliseconds(), nil}
+	assignment := settingRule{"0", "The least time between two assignments. Changes that come meanwhile share one.", 0, 15_000, nil}
 	return map[string]settingRule{
+		consumerAssignment: assignment, shareAssignment: assignment,
+		shareLocksMax: {strconv.Itoa(math.MaxInt32), "How many records of a partition the members may hold together.", 100, math.MaxInt32, nil},
+		shareRenewal: {standard: "true", about: "Whether members may renew their locks: true or false.",
+			valid: func(v string) bool { return strings.EqualFold(v, "true") || strings.EqualFold(v, "false") }},
 		consumerHeartbeat: heartbeat, shareHeartbeat: heartbeat, consumerSession: session, shareSession: session,
 		shareLimit: {"5", "How often a record is delivered before it is given up.", 1, 1000, nil},
 		shareLock:  {"30000", "How long a member may hold a record without acknowledging or renewing it.", 1000, 3_600_000, nil},
@@ -114,13 +129,24 @@ func (c *Coordinator) Settings(namespace, group string) (all []Setting, err erro
 	set, _, err := c.storedSettings(groupName{namespace, group})
 	for _, name := range slices.Sorted(maps.Keys(c.settings)) {
 		rule := c.settings[name]
-		s := Setting{Name: name, About: rule.about, IsNumber: rule.valid == nil}
+		s := Setting{Name: name, About: rule.about, IsNumber: rule.valid == nil, IsBoolean: name == shareRenewal}
 		if s.Value, s.IsSet = set[name]; !s.IsSet {
 			s.Value = rule.standard
 		}
 		all = append(all, s)
 	}
 	return all, err
+}
+
+// WithSettings returns the names of a namespace's groups that have set a setting.
+func (c *Coordinator) WithSettings(namespace string) (groups []string, err error) {
+	c.opts.Store.Scan(settingsPrefix+keyText(namespace), func(key string, _ []byte) bool {
+		var n groupName
+		n, _, err = parseName(settingsPrefix, key)
+		groups = append(groups, n.group)
+		return err == nil
+	})
+	return groups, err
 }
 
 // CheckSettings returns the *SettingError that Alter would.
@@ -130,6 +156,8 @@ func (c *Coordinator) CheckSettings(changes []topic.Change) error {
 		switch {
 		case !known:
 			return &SettingError{change.Name, "there is none of this name; there are " + strings.Join(slices.Sorted(maps.Keys(c.settings)), ", ")}
+		case change.Op == topic.Set && slices.Contains(laterSettings, change.Name) && !c.opts.Store.AllHaveRevision(laterSettingsRevision):
+			return &SettingError{change.Name, "it can be set once all nodes of the cluster are upgraded"}
 		case change.Op == topic.Set:
 			if err := rule.check(change.Name, change.Value); err != nil {
 				return err
@@ -211,10 +239,20 @@ func (g *group) timing() (interval, session time.Duration) {
 	return milliseconds(value(consumerHeartbeat)), milliseconds(value(consumerSession))
 }
 
+// assignmentInterval returns the least time between two computations of a managed group's targets.
+func (g *group) assignmentInterval() time.Duration {
+	if g.kind == Share {
+		return milliseconds(g.c.values(g.name)(shareAssignment))
+	}
+	return milliseconds(g.c.values(g.name)(consumerAssignment))
+}
+
 // ShareTerms are the settings by which a share group's records are handed out.
 type ShareTerms struct {
 	Lock          time.Duration
 	DeliveryLimit int
+	LocksMax      int // of all members in one partition
+	NoRenewal     bool
 	// The group begins to read a topic at its end, unless one of these is set.
 	Earliest bool
 	Since    time.Time
@@ -225,6 +263,8 @@ func (c *Coordinator) ShareTerms(namespace, group string) ShareTerms {
 	value := c.values(groupName{namespace, group})
 	t := ShareTerms{Lock: milliseconds(value(shareLock)), Earliest: value(shareStart) == "earliest"}
 	t.DeliveryLimit, _ = strconv.Atoi(value(shareLimit))
+	t.LocksMax, _ = strconv.Atoi(value(shareLocksMax))
+	t.NoRenewal = strings.EqualFold(value(shareRenewal), "false")
 	if age, ok := parseAge(value(shareStart)); ok {
 		t.Since = c.opts.Now().Add(-age)
 	}

@@ -2,6 +2,7 @@ package group
 
 import (
 	"context"
+	"maps"
 	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
@@ -15,6 +16,11 @@ type Shares interface {
 	EachShareStart(ctx context.Context, namespace, group string, f func(id topic.ID, partition int, start int64)) error
 	// RemovingShares returns the operations that make the group forget all of that.
 	RemovingShares(namespace, group string) []logstore.Op
+}
+
+// manyShares is a Shares that answers for many groups at about the cost of one.
+type manyShares interface {
+	EachShareStartIn(ctx context.Context, namespace string, groups []string, f func(group string, id topic.ID, partition int, start int64)) error
 }
 
 // The methods below go by the stored state, so they work on every node.
@@ -31,6 +37,30 @@ func (c *Coordinator) IsShareGroup(namespace, group string) (logstore.Condition,
 		err = &TypeError{group, h.kind}
 	}
 	return unchanged, err
+}
+
+// ShareBeginning returns the offsets at which a share group's settings make it begin to read t.
+func (c *Coordinator) ShareBeginning(ctx context.Context, group string, t *topic.Topic) ([]int64, error) {
+	terms, starts := c.ShareTerms(t.Namespace, group), make([]int64, len(t.Shards))
+	for i, sh := range t.Shards {
+		first, end, err := c.opts.Store.Bounds(sh)
+		if err != nil {
+			return nil, err
+		}
+		starts[i] = end
+		if terms.Earliest {
+			starts[i] = first
+		} else if !terms.Since.IsZero() {
+			offset, _, found, err := c.opts.Store.OffsetByTime(ctx, sh, terms.Since.UnixMilli())
+			if err != nil {
+				return nil, err
+			}
+			if found {
+				starts[i] = offset
+			}
+		}
+	}
+	return starts, nil
 }
 
 // ChangeShareGroup commits a transaction if a share group has no members, and creates the group if
@@ -58,12 +88,30 @@ func (c *Coordinator) ChangeShareGroup(ctx context.Context, namespace, group str
 	})
 }
 
-func (c *Coordinator) shareStarts(n groupName) (all []Bookmark, err error) {
-	if c.opts.Shares != nil {
-		err = c.opts.Shares.EachShareStart(c.ctx, n.namespace, n.group, func(id topic.ID, partition int, start int64) {
-			all = append(all, Bookmark{TopicPartition: TopicPartition{id, int32(partition)}, Offset: start, LeaderEpoch: -1})
-		})
+// addShareStarts gives the summaries of share groups their offsets.
+func (c *Coordinator) addShareStarts(namespace string, all []Summary) (err error) {
+	byName := map[string]*Summary{}
+	for i := range all {
+		if all[i].Type == Share {
+			byName[all[i].Name] = &all[i]
+		}
 	}
-	slices.SortFunc(all, func(a, b Bookmark) int { return comparePartitions(a.TopicPartition, b.TopicPartition) })
-	return all, err
+	if len(byName) == 0 || c.opts.Shares == nil {
+		return nil
+	}
+	add := func(group string, id topic.ID, partition int, start int64) {
+		s := byName[group]
+		s.Offsets = append(s.Offsets, Bookmark{TopicPartition: TopicPartition{id, int32(partition)}, Offset: start, LeaderEpoch: -1})
+	}
+	many, atOnce := c.opts.Shares.(manyShares)
+	if atOnce {
+		err = many.EachShareStartIn(c.ctx, namespace, slices.Collect(maps.Keys(byName)), add)
+	}
+	for name, s := range byName {
+		if !atOnce && err == nil {
+			err = c.opts.Shares.EachShareStart(c.ctx, namespace, name, func(id topic.ID, partition int, start int64) { add(name, id, partition, start) })
+		}
+		slices.SortFunc(s.Offsets, func(a, b Bookmark) int { return comparePartitions(a.TopicPartition, b.TopicPartition) })
+	}
+	return err
 }

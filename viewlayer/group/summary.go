@@ -32,6 +32,9 @@ func (c *Coordinator) Summaries(namespace string) (all []Summary, err error) {
 		return err == nil
 	})
 	slices.SortFunc(all, func(a, b Summary) int { return cmp.Compare(a.Name, b.Name) })
+	if err == nil {
+		err = c.addShareStarts(namespace, all)
+	}
 	return all, err
 }
 
@@ -42,9 +45,15 @@ func (c *Coordinator) Summary(namespace, group string) (Summary, error) {
 	if !ok {
 		return Summary{}, &NotFoundError{group}
 	}
-	return c.summarize(n, value)
+	s, err := c.summarize(n, value)
+	one := []Summary{s}
+	if err == nil {
+		err = c.addShareStarts(namespace, one)
+	}
+	return one[0], err
 }
 
+// summarize leaves out the offsets of a share group.
 func (c *Coordinator) summarize(n groupName, rawHead []byte) (s Summary, err error) {
 	h, err := decodeHead(n.headKey(), rawHead)
 	if err != nil {
@@ -68,10 +77,8 @@ func (c *Coordinator) summarize(n groupName, rawHead []byte) (s Summary, err err
 		}
 		s.Members = append(s.Members, member)
 	}
-	if h.kind == Share {
-		s.Offsets, err = c.shareStarts(n)
-		return s, err
+	if h.kind != Share {
+		s.Offsets, err = c.storedBookmarks(n)
 	}
-	s.Offsets, err = c.storedBookmarks(n)
 	return s, err
 }

@@ -10,16 +10,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-const (
-	patternMax = 32 << 10 // bytes
-	// offsetsTopic is the one internal topic that patterns match, because they do so in Kafka.
-	offsetsTopic = "__consumer_offsets"
-
-	// A pattern is matched against all topics of the namespace. With very many topics that happens
-	// less often, so that it takes at most one part in matchingShare of the time.
-	matchingShare    = 200
-	matchingPauseMax = time.Minute
-)
+const patternMax = 32 << 10 // bytes
 
 // subscribed is what a member of a managed group asks for.
 type subscribed struct {
@@ -56,8 +47,10 @@ func sortedSet(names []string) []string {
 // pattern is a regular expression that members subscribe to, with the topics that it last matched.
 type pattern struct {
 	expression *regexp.Regexp
-	topics     []*topic.Topic
-	at, again  time.Time
+	topics     []*topic.Topic // by name
+	version    uint64         // changes with topics
+	position   uint64         // in the journal, up to which topics is current
+	again      time.Time      // not all topics are matched again before
 }
 
 // compilePattern returns an expression that matches whole names.
@@ -73,44 +66,6 @@ func compilePattern(text string) (*regexp.Regexp, error) {
 		return nil, &PatternError{err}
 	}
 	return re, nil
-}
-
-// match returns the topics that a pattern matches, as of a moment ago.
-func (g *group) match(now time.Time, text string) (*pattern, error) {
-	var p *pattern
-	if g.managed != nil {
-		p = g.patterns[text]
-	}
-	if p == nil {
-		re, err := compilePattern(text)
-		if err != nil {
-			return nil, err
-		}
-		p = &pattern{expression: re}
-	}
-	if now.Before(p.again) {
-		return p, nil
-	}
-	all, err := g.c.opts.Topics.List(g.name.namespace)
-	if err != nil {
-		return nil, &UnavailableError{g.name.group, err}
-	}
-	p.topics = slices.Clone(slices.DeleteFunc(all, func(t *topic.Topic) bool {
-		return t.Internal && t.Name != offsetsTopic || t.Hidden || t.Owner != "" || !p.expression.MatchString(topic.KafkaName(t.Name))
-	}))
-	pause := min(matchingShare*g.c.opts.Now().Sub(now), matchingPauseMax)
-	p.at, p.again = now, now.Add(max(pause, g.c.opts.HeartbeatInterval))
-	return p, nil
-}
-
-// readable returns the names of the matched topics that a member may read.
-func (p *pattern) readable(may func(*topic.Topic) bool) (names []string) {
-	for _, t := range p.topics {
-		if may == nil || may(t) {
-			names = append(names, topic.KafkaName(t.Name))
-		}
-	}
-	return names
 }
 
 // subscribe replaces the member's subscription.

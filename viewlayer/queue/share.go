@@ -32,7 +32,11 @@ const (
 
 // Competes reports whether a share group takes from the topic's own queue, as AMQP consumers do.
 func Competes(t *topic.Topic, group string) bool {
-	return t.IsQueue() && (group == t.Name || group == topic.KafkaName(t.Name))
+	return t.IsQueue() && hasNameOf(t, group)
+}
+
+func hasNameOf(t *topic.Topic, group string) bool {
+	return group == t.Name || group == topic.KafkaName(t.Name)
 }
 
 func shareKey(id topic.ID, group string) string { return ofTopic(sharePrefix, id) + group }
@@ -60,10 +64,14 @@ func (v *View) shareAt(key string) (*topic.Topic, error) {
 	if err != nil {
 		return nil, err
 	}
+	return standIn(topic.ID(id), t, group), nil
+}
+
+func standIn(id topic.ID, t *topic.Topic, group string) *topic.Topic {
 	return &topic.Topic{
-		ID: topic.ID(id), Namespace: t.Namespace, Name: fmt.Sprintf("%s, share group %.200q", t.Name, group),
-		Shards: t.Shards, AckPolicy: topic.Retain, Durable: true, Internal: true, Owner: key,
-	}, nil
+		ID: id, Namespace: t.Namespace, Name: fmt.Sprintf("%s, share group %.200q", t.Name, group),
+		Shards: t.Shards, AckPolicy: topic.Retain, Durable: true, Internal: true, Owner: shareKey(t.ID, group),
+	}
 }
 
 // findID is Catalog.FindID that also finds the stand-ins of shares.
@@ -123,6 +131,13 @@ func (v *View) takenBy(t *topic.Topic, group string) (*topic.Topic, error) {
 
 // beginShare returns the transaction that gives a group a new share of t, with these cursors.
 func (v *View) beginShare(t *topic.Topic, group string, starts []int64) (logstore.Txn, error) {
+	_, txn, err := v.newShare(t, group, starts, starts)
+	return txn, err
+}
+
+// newShare is beginShare for a share that may have begun before its cursors. began is nil if that
+// is not known.
+func (v *View) newShare(t *topic.Topic, group string, starts, began []int64) (*topic.Topic, logstore.Txn, error) {
 	key := shareKey(t.ID, group)
 	old, _ := v.store.Get(key)
 	sum := sha256.Sum256(fmt.Appendf(v.uniqueValue(), "%s%d", key, v.now().UnixNano()))
@@ -134,7 +149,8 @@ func (v *View) beginShare(t *topic.Topic, group string, starts []int64) (logstor
 	for part, start := range starts {
 		txn.Do = append(txn.Do, logstore.Put(newCursor(id, part).key, number(uint64(start))))
 	}
-	return txn, v.store.Memory().AdmitState(shareBytes*(1+len(starts)) + 2*len(key))
+	v.noteBeginning(&txn, t, group, id, began)
+	return standIn(id, t, group), txn, v.store.Memory().AdmitState(shareBytes*(1+len(starts)) + 2*len(key))
 }
 
 // SharePosition says how far a share group is in a partition.
@@ -148,7 +164,7 @@ type SharePosition struct {
 func (v *View) SharePositions(ctx context.Context, namespace, group string) (map[topic.ID][]SharePosition, error) {
 	var ids []topic.ID
 	var queues []*topic.Topic
-	for _, t := range v.sharedTopics(namespace, group) {
+	for _, t := range v.sharedTopics(namespace, group)[group] {
 		if from, err := v.takenBy(t, group); err == nil {
 			ids, queues = append(ids, t.ID), append(queues, from)
 		}
@@ -172,20 +188,48 @@ func (v *View) EachShareStart(ctx context.Context, namespace, group string, f fu
 	return err
 }
 
-// sharedTopics returns the topics of which a group has a share, and the queue with its name.
-func (v *View) sharedTopics(namespace, group string) (topics []*topic.Topic) {
+// EachShareStartIn is EachShareStart for many groups of a namespace. It scans the shares and reads
+// the index topic only once.
+func (v *View) EachShareStartIn(ctx context.Context, namespace string, groups []string, f func(group string, id topic.ID, partition int, start int64)) error {
+	var readers []string
+	var ids []topic.ID
+	var queues []*topic.Topic
+	for group, topics := range v.sharedTopics(namespace, groups...) {
+		for _, t := range topics {
+			if from, err := v.takenBy(t, group); err == nil {
+				readers, ids, queues = append(readers, group), append(ids, t.ID), append(queues, from)
+			}
+		}
+	}
+	positions, err := v.positions(ctx, queues)
+	for i := range positions {
+		for part, p := range positions[i] {
+			f(readers[i], ids[i], part, p.Start)
+		}
+	}
+	return err
+}
+
+// sharedTopics returns for each group the topics of which it has a share, and the queue with its name.
+func (v *View) sharedTopics(namespace string, groups ...string) map[string][]*topic.Topic {
+	all := make(map[string][]*topic.Topic, len(groups))
+	for _, group := range groups {
+		all[group] = nil
+		if t, err := v.topics.FindKafka(namespace, group); err == nil && Competes(t, group) {
+			all[group] = []*topic.Topic{t}
+		}
+	}
 	v.store.Scan(sharePrefix, func(key string, _ []byte) bool {
-		if id, name := parseShareKey(key); name == group {
-			if t, err := v.topics.FindID(id); err == nil && t.Namespace == namespace {
-				topics = append(topics, t)
+		id, group := parseShareKey(key)
+		if topics, wanted := all[group]; wanted {
+			t, err := v.topics.FindID(id)
+			if err == nil && t.Namespace == namespace && (len(topics) == 0 || topics[0].ID != id) {
+				all[group] = append(topics, t)
 			}
 		}
 		return true
 	})
-	if t, err := v.topics.FindKafka(namespace, group); err == nil && Competes(t, group) {
-		topics = append(topics, t)
-	}
-	return topics
+	return all
 }
 
 func (v *View) positions(ctx context.Context, queues []*topic.Topic) ([][]SharePosition, error) {
@@ -244,7 +288,7 @@ func (v *View) shareReaders(topics []*topic.Topic, need func(*topic.Topic, int, 
 
 // RestartingShare returns a transaction that makes a group read t again from the given offsets, by
 // partition. In the other partitions it goes on from its start offset, or from the end if it has
-// none. The group must have no members.
+// none. The group must have no members. ResetShare does the same and keeps more.
 func (v *View) RestartingShare(ctx context.Context, t *topic.Topic, group string, starts map[int]int64) (logstore.Txn, error) {
 	if err := canShare(t, group); err != nil {
 		return logstore.Txn{}, err
@@ -278,7 +322,7 @@ func (v *View) RemovingShare(t *topic.Topic, group string) (logstore.Op, error) 
 // RemovingShares returns the operations that make a group forget its position in all topics. It
 // implements group.Shares.
 func (v *View) RemovingShares(namespace, group string) (ops []logstore.Op) {
-	for _, t := range v.sharedTopics(namespace, group) {
+	for _, t := range v.sharedTopics(namespace, group)[group] {
 		ops = append(ops, logstore.Remove(shareKey(t.ID, group)))
 	}
 	return ops
@@ -317,7 +361,7 @@ func (v *View) removeShareKeys(ctx context.Context, id topic.ID, key string) err
 		}
 		unchanged = logstore.KeyAbsent(key)
 	}
-	for _, kind := range []string{cursorPrefix, doubtPrefix, consumerPrefix, latestPrefix, rotationPrefix, shareIDPrefix} {
+	for _, kind := range []string{cursorPrefix, doubtPrefix, consumerPrefix, latestPrefix, rotationPrefix, shareBeganPrefix, shareIDPrefix} {
 		if err := prefix.Remove(ctx, v.store, ofTopic(kind, id), unchanged, nil); err != nil {
 			return err
 		}

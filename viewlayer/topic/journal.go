@@ -1,6 +1,7 @@
 package topic
 
 import (
+	"errors"
 	"slices"
 	"sync"
 
@@ -48,14 +49,15 @@ func (j *Journal) Since(position uint64, namespace string) (names []string, next
 
 // update reads the changes that the store has made since the last call.
 func (j *Journal) update() error {
-	if j.watcher == nil {
-		j.watcher = j.store.Watch(topicPrefix)
-		j.first, j.recent = j.first+uint64(len(j.recent))+1, nil // beyond every earlier position
-	}
 	for {
+		if j.watcher == nil {
+			j.watcher = j.store.Watch(topicPrefix)
+			j.first, j.recent = j.first+uint64(len(j.recent))+1, nil // beyond every earlier position
+		}
 		e, ok, err := j.watcher.Poll()
-		if err != nil {
+		if errors.Is(err, logstore.ErrWatchLagged) {
 			j.watcher = nil
+			continue
 		}
 		if !ok {
 			return err

@@ -248,7 +248,5 @@ func (r *resetting) restartShare(c *call, t *topic.Topic, first int, offsets []i
 	for i, offset := range offsets {
 		starts[first+i] = offset
 	}
-	return c.Groups.ChangeShareGroup(c.ctx, c.vhost, r.group, func() (logstore.Txn, error) {
-		return c.Queues.RestartingShare(c.ctx, t, r.group, starts)
-	})
+	return c.Queues.ResetShare(c.ctx, c.Groups, t, r.group, starts)
 }

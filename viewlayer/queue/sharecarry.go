@@ -1,0 +1,221 @@
+package queue
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// A share's progress passes to another queue on the same shards when a reset replaces the share, or
+// when its topic is adopted as the queue that the group then takes from. The new queue gets the
+// cursors, and a returned record for what is unsettled. A message that the share settles after its
+// progress was read is delivered again; none is lost.
+
+// progress is how far a share is in a partition.
+type progress struct {
+	cursor int64
+	open   []span // the unsettled messages below the cursor, ascending, as they would come back
+}
+
+// progressOf returns a share's progress in each partition, as of one point of the log.
+func (v *View) progressOf(ctx context.Context, share *topic.Topic) ([]progress, error) {
+	for {
+		parts, err := v.progressAt(ctx, v.store.Moment(), share)
+		if !errors.Is(err, logstore.ErrCleaned) || ctx.Err() != nil {
+			return parts, err
+		}
+	}
+}
+
+func (v *View) progressAt(ctx context.Context, m *logstore.Moment, share *topic.Topic) ([]progress, error) {
+	backlogs, err := cursorsAndRetries(ctx, m, share) // a share has no retries
+	if err != nil {
+		return nil, err
+	}
+	parts := make([]progress, len(backlogs))
+	err = m.Each(ctx, v.index, func(rec record.Record) error {
+		if id, _ := topicOfEntry(rec.Value); id != share.ID {
+			return nil
+		}
+		e, _, spans, err := parseEntry(rec.Value)
+		for i := 0; e.Kind == kindClaim && i < len(spans); i++ {
+			spans[i].acquired, spans[i].failed = BrokerClosed.counters(spans[i].acquired, spans[i].failed)
+		}
+		if err == nil && e.Partition >= 0 && e.Partition < len(parts) {
+			parts[e.Partition].open = append(parts[e.Partition].open, spans...)
+		}
+		return err
+	})
+	for i := range parts {
+		parts[i].cursor = backlogs[i].cursor
+		slices.SortFunc(parts[i].open, func(a, b span) int { return cmp.Compare(a.first, b.first) })
+	}
+	return parts, err
+}
+
+// carry gives a queue the unsettled messages of a share. The zero value has none.
+type carry struct {
+	to   *topic.Topic
+	from int64 // the index topic has the returned records at this offset or later
+}
+
+// plan adds the returned records to the transaction that replaces the share.
+func (c *carry) plan(v *View, to *topic.Topic, parts []progress, txn *logstore.Txn) (err error) {
+	writer := &Queue{v: v, infix: infix(to), indexKey: indexKey(to)}
+	var w entryWriter
+	w.reset()
+	for part, p := range parts {
+		w.returnedRecords(writer, part, p.open, v.now().UnixMilli())
+	}
+	if *c = (carry{}); w.len() == 0 {
+		return nil
+	}
+	op, err := w.op(v.index)
+	if err != nil {
+		return err
+	}
+	txn.Do, c.to = append(txn.Do, op), to
+	_, c.from, err = v.store.Bounds(v.index)
+	return err
+}
+
+// commit calls f, which commits the planned transaction, and has this node serve the returned
+// records. The other nodes read them from the index topic.
+func (c *carry) commit(ctx context.Context, v *View, f func(context.Context) error) error {
+	if !v.shared {
+		ctx = context.WithoutCancel(ctx) // nothing would find the records of an unknown outcome
+	}
+	err := f(ctx)
+	if c.to == nil {
+		return err
+	}
+	if errors.As(err, new(*logstore.UnknownOutcomeError)) && v.unsure.CompareAndSwap(sure, unsureSince) {
+		notify(v.grown)
+	}
+	if c.takeIn(v) != nil {
+		v.later(func(context.Context) (bool, error) { return true, c.takeIn(v) })
+	}
+	return err
+}
+
+func (c *carry) takeIn(v *View) error {
+	_, next, err := v.store.Bounds(v.index)
+	if err != nil {
+		return err
+	}
+	index := indexReader{v: v}
+	return index.each(c.from, next, func(offset int64, value []byte) error {
+		if id, _ := topicOfEntry(value); id != c.to.ID || !bytes.HasPrefix(value, returnedMark) {
+			return nil
+		}
+		return v.takeInRecord(offset, value)
+	})
+}
+
+// A share may have begun behind records that it never delivered. The queue that adopts its topic
+// owes those, so a share that may become that queue remembers where it began.
+const (
+	shareBeganPrefix   = "share-began/"
+	shareBeganRevision = 4
+	numberBytes        = 9
+)
+
+// noteBeginning adds to a new share's transaction where the share begins, if that may matter.
+func (v *View) noteBeginning(txn *logstore.Txn, t *topic.Topic, group string, share topic.ID, offsets []int64) {
+	if offsets == nil || t.Implicit == topic.Explicit || !hasNameOf(t, group) || !v.store.AllHaveRevision(shareBeganRevision) {
+		return
+	}
+	var value []byte
+	for _, offset := range offsets {
+		value = append(value, number(uint64(offset))...)
+	}
+	txn.Do = append(txn.Do, logstore.Put(ofTopic(shareBeganPrefix, share), value))
+}
+
+// beginningOf returns where a share began in each partition, or nil if that is not known.
+func (v *View) beginningOf(share *topic.Topic) ([]int64, error) {
+	raw, ok := v.store.Get(ofTopic(shareBeganPrefix, share.ID))
+	if !ok {
+		return nil, nil
+	}
+	offsets := make([]int64, len(share.Shards)) // later partitions are read from their start
+	for part := range min(len(offsets), len(raw)/numberBytes) {
+		n, err := parseNumber(raw[part*numberBytes:][:numberBytes])
+		if err != nil {
+			return nil, fmt.Errorf("the beginning of '%s': %w", share.Name, err)
+		}
+		offsets[part] = int64(n)
+	}
+	return offsets, nil
+}
+
+// adoptWithShare is Catalog.Adopt. If a share group is going to take from the adopted queue, the
+// messages that the group has settled stay settled.
+func (v *View) adoptWithShare(ctx context.Context, t *topic.Topic, s topic.Spec) (adopted *topic.Topic, err error) {
+	var c carry
+	txn := logstore.Txn{If: s.With.If, Do: s.With.Do}
+	for _, group := range []string{topic.KafkaName(t.Name), t.Name} {
+		if share, err := v.shareAt(shareKey(t.ID, group)); err == nil && s.Preview().IsQueue() {
+			if err := v.planAdoption(ctx, t, share, &c, &txn); err != nil {
+				return nil, err
+			}
+			break
+		}
+	}
+	s.With.If, s.With.Do = txn.If, txn.Do
+	err = c.commit(ctx, v, func(ctx context.Context) error {
+		adopted, err = v.topics.Adopt(ctx, t, s)
+		return err
+	})
+	return adopted, err
+}
+
+// planAdoption moves the cursors of t to those of the share. Below its own cursors the queue keeps
+// what AMQP consumers have made of the messages.
+func (v *View) planAdoption(ctx context.Context, t, share *topic.Topic, c *carry, txn *logstore.Txn) error {
+	began, err := v.beginningOf(share)
+	if began == nil {
+		return err // the share may have skipped any record, so the queue delivers all
+	}
+	parts, err := v.progressOf(ctx, share)
+	if err != nil {
+		return err
+	}
+	cursors, err := v.readCursors(t)
+	if err != nil {
+		return err
+	}
+	parts = parts[:len(cursors)]
+	for part, own := range cursors {
+		first, _, err := v.store.Bounds(t.Shards[part])
+		if err != nil {
+			return err
+		}
+		p := &parts[part]
+		if p.owe(max(own.at, first), began[part]); p.cursor > max(own.at, first) {
+			move, _ := own.move(p.cursor)
+			txn.If, txn.Do = append(txn.If, own.unchanged()), append(txn.Do, move)
+		}
+	}
+	txn.If, txn.Do = append(txn.If, stillThere(share)), append(txn.Do, logstore.Remove(share.Owner))
+	return c.plan(v, t, parts, txn)
+}
+
+// owe makes the messages below began unsettled, and leaves out those below from. The cursor goes
+// back over messages that were never delivered, which may belong to an open transaction.
+func (p *progress) owe(from, began int64) {
+	if began > 0 {
+		p.open = slices.Insert(p.open, 0, span{end: began})
+	}
+	p.open = spansFrom(p.open, from)
+	for n := len(p.open); n > 0 && p.open[n-1].end == p.cursor && p.open[n-1].acquired == 0; n-- {
+		p.cursor, p.open = p.open[n-1].first, p.open[:n-1]
+	}
+}

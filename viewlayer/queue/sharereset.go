@@ -1,0 +1,84 @@
+package queue
+
+import (
+	"context"
+	"errors"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// ShareGroups is what a reset needs of the share groups. *group.Coordinator implements it.
+type ShareGroups interface {
+	// ShareBeginning returns the offsets at which a group's settings make it begin to read t.
+	ShareBeginning(ctx context.Context, group string, t *topic.Topic) ([]int64, error)
+	// ChangeShareGroup commits a transaction if the group has no members.
+	ChangeShareGroup(ctx context.Context, namespace, group string, change func() (logstore.Txn, error)) error
+}
+
+// ResetShare makes a group without members read t again from the given offsets, by partition,
+// durably. The other partitions keep their state. If the group has not read t yet, they begin where
+// its settings say.
+func (v *View) ResetShare(ctx context.Context, groups ShareGroups, t *topic.Topic, group string, starts map[int]int64) error {
+	if err := canShare(t, group); err != nil {
+		return err
+	}
+	var c carry
+	return c.commit(ctx, v, func(ctx context.Context) error {
+		return groups.ChangeShareGroup(ctx, t.Namespace, group, func() (logstore.Txn, error) {
+			return v.planReset(ctx, groups, t, group, starts, &c)
+		})
+	})
+}
+
+func (v *View) planReset(ctx context.Context, groups ShareGroups, t *topic.Topic, group string, starts map[int]int64, c *carry) (txn logstore.Txn, err error) {
+	if t, err = v.topics.FindID(t.ID); err != nil {
+		return txn, err
+	}
+	key := shareKey(t.ID, group)
+	old, _ := v.store.Get(key)
+	parts, began, err := v.progressBeforeReset(ctx, groups, t, group)
+	if err != nil {
+		return txn, err
+	}
+	cursors := make([]int64, len(t.Shards))
+	for part, sh := range t.Shards {
+		if start, given := starts[part]; given {
+			_, end, err := v.store.Bounds(sh)
+			if err != nil {
+				return txn, err
+			}
+			parts[part] = progress{cursor: min(max(start, 0), end)}
+		}
+		if cursors[part] = parts[part].cursor; began != nil {
+			began[part] = min(began[part], cursors[part])
+		}
+	}
+	share, txn, err := v.newShare(t, group, cursors, began)
+	if err != nil {
+		return txn, err
+	}
+	txn.If = append(txn.If, logstore.KeyUnchanged(key, old), t.Unchanged())
+	txn.MakesRoom = true // the returned records replace those of the old share
+	err = c.plan(v, share, parts[:len(cursors)], &txn)
+	return txn, err
+}
+
+// progressBeforeReset returns a group's progress in t, and the result of beginningOf.
+func (v *View) progressBeforeReset(ctx context.Context, groups ShareGroups, t *topic.Topic, group string) (parts []progress, began []int64, err error) {
+	share, err := v.shareAt(shareKey(t.ID, group))
+	if errors.As(err, new(*topic.UnknownIDError)) {
+		began, err = groups.ShareBeginning(ctx, group, t)
+		for _, offset := range began {
+			parts = append(parts, progress{cursor: offset})
+		}
+		return parts, began, err
+	}
+	if err == nil {
+		began, err = v.beginningOf(share)
+	}
+	if err == nil {
+		parts, err = v.progressOf(ctx, share)
+	}
+	return parts, began, err
+}
