@@ -62,7 +62,9 @@ const (
 	profileTimeout = 15 * time.Minute // a profile takes as long as the client wants; this is the most it may want
 	queueTimeout   = 15 * time.Minute // a redrive may move millions of messages
 	idleTimeout    = time.Minute
-	headerBytes    = 16 << 10
+	// headerBytes has room for a token of 64 KiB, also as a password in base64.
+	headerBytes = 96 << 10
+	urlBytes    = 20 << 10
 )
 
 // Start serves on the listener until Close.
@@ -117,7 +119,9 @@ func (s *Server) Serve(ln net.Listener) {
 // withAPI serves /api/ before the mux, which would redirect the paths of names such as "..".
 func withAPI(api http.HandlerFunc, mux http.Handler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		if api != nil && strings.HasPrefix(r.URL.Path, "/api/") {
+		if len(r.RequestURI) > urlBytes {
+			http.Error(w, "the URL is too long", http.StatusRequestHeaderFieldsTooLarge)
+		} else if api != nil && strings.HasPrefix(r.URL.Path, "/api/") {
 			bounded(writeTimeout, api)(w, r)
 		} else {
 			mux.ServeHTTP(w, r)

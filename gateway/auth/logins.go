@@ -1,8 +1,10 @@
 package auth
 
 import (
+	"bytes"
 	"cmp"
 	"context"
+	"encoding/base64"
 	"encoding/binary"
 	"errors"
 	"net"
@@ -10,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/polylog-broker/polylog/gateway/internal/certs"
 	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
@@ -68,8 +71,7 @@ func hostOf(c access.Client) string {
 // Password implements access.Logins.
 func (l *Logins) Password(name, password string, c access.Client) (access.Identity, error) {
 	u, known := l.table.User(name)
-	// A JSON Web Token has three parts, and the first is a JSON object in base64.
-	if l.Tokens != nil && strings.HasPrefix(password, "ey") && strings.Count(password, ".") == 2 {
+	if l.Tokens != nil && looksLikeToken(password) {
 		id, err := l.token(password, c)
 		if err == nil || l.checkPassword(name, u, known, password, c) != nil {
 			return id, l.logged(name, c, err)
@@ -86,6 +88,17 @@ func (l *Logins) Password(name, password string, c access.Client) (access.Identi
 		return access.Identity{}, l.logged(name, c, err)
 	}
 	return l.admit(name, c)
+}
+
+// looksLikeToken reports whether a password has the form of a JSON Web Token: three parts, of which
+// the first is a JSON object in base64. White space may stand before and within the object.
+func looksLikeToken(password string) bool {
+	if strings.Count(password, ".") != 2 {
+		return false
+	}
+	encoded, _, _ := strings.Cut(password, ".")
+	header, _ := base64.RawURLEncoding.DecodeString(encoded) // the part before an error is enough
+	return bytes.HasPrefix(bytes.TrimSpace(header), []byte("{"))
 }
 
 // fingerprint returns a text that changes with a user's password.
@@ -182,10 +195,12 @@ func (l *Logins) token(token string, c access.Client) (access.Identity, error) {
 
 // Certificate implements access.Logins.
 func (l *Logins) Certificate(name string, c access.Client) (access.Identity, error) {
-	if _, known := l.findUser(name); !known {
-		return access.Identity{}, l.logged(name, c, errCertificate)
+	for _, spelled := range certs.Spellings(name) {
+		if _, known := l.findUser(spelled); known {
+			return l.admit(spelled, c)
+		}
 	}
-	return l.admit(name, c)
+	return access.Identity{}, l.logged(name, c, errCertificate)
 }
 
 // findUser looks for a user, also for one that another node has just created.

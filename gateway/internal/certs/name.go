@@ -4,6 +4,9 @@ import (
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/asn1"
+	"regexp"
+	"slices"
+	"strings"
 )
 
 // nameOf returns the part of a certificate that a value of tls.name_from selects. Of several
@@ -31,5 +34,57 @@ func subjectOf(c *x509.Certificate) string {
 	if _, err := asn1.Unmarshal(c.RawSubject, &names); err != nil {
 		return ""
 	}
-	return names.String()
+	var written []string
+	for _, set := range slices.Backward(names) {
+		var attributes []string
+		for _, a := range set {
+			attributes = append(attributes, writeAttribute(a))
+		}
+		written = append(written, strings.Join(attributes, "+"))
+	}
+	return strings.Join(written, ",")
+}
+
+// keywords names the attributes that package pkix writes as a number with a hexadecimal value.
+var keywords = map[string]asn1.ObjectIdentifier{
+	"DC":           {0, 9, 2342, 19200300, 100, 1, 25},
+	"UID":          {0, 9, 2342, 19200300, 100, 1, 1},
+	"emailAddress": {1, 2, 840, 113549, 1, 9, 1},
+}
+
+func writeAttribute(a pkix.AttributeTypeAndValue) string {
+	_, isText := a.Value.(string)
+	for keyword, id := range keywords {
+		if isText && a.Type.Equal(id) {
+			a.Type = asn1.ObjectIdentifier{2, 5, 4, 3} // package pkix escapes the value of a common name
+			return keyword + strings.TrimPrefix(pkix.RDNSequence{{a}}.String(), "CN")
+		}
+	}
+	return pkix.RDNSequence{{a}}.String()
+}
+
+var (
+	attribute = regexp.MustCompile(`(?s)(?:\\.|[^\\,+])+`)
+	escaped   = regexp.MustCompile(`(?s)\\(.)`)
+)
+
+// Spellings returns the names that the user of a certificate may have, the given one first. A subject
+// may also have EMAILADDRESS, as in RabbitMQ, or numbers for keywords, as earlier releases wrote it.
+func Spellings(name string) []string {
+	capitals := attribute.ReplaceAllStringFunc(name, func(a string) string {
+		if value, found := strings.CutPrefix(a, "emailAddress="); found {
+			return "EMAILADDRESS=" + value
+		}
+		return a
+	})
+	numbers := attribute.ReplaceAllStringFunc(name, func(a string) string {
+		if keyword, value, found := strings.Cut(a, "="); found && keywords[keyword] != nil {
+			return pkix.RDNSequence{{{Type: keywords[keyword], Value: escaped.ReplaceAllString(value, "$1")}}}.String()
+		}
+		return a
+	})
+	if capitals == name {
+		return slices.Compact([]string{name, numbers})
+	}
+	return []string{name, capitals, numbers}
 }

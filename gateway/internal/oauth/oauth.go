@@ -6,6 +6,8 @@
 package oauth
 
 import (
+	"bytes"
+	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -24,6 +26,8 @@ import (
 const (
 	tokenMax = 64 << 10
 	nameMax  = 255 - len(access.TokenPrefix)
+	// headerValuesMax bounds what a token's header becomes. It is decoded before the signature is checked.
+	headerValuesMax = 256
 	// clockSkew is how far the issuer's clock may be ahead. Expiry has no such allowance.
 	clockSkew = time.Minute
 	// lifeMax keeps the expiry within the range of timers and of JSON.
@@ -56,6 +60,9 @@ func (v *Verifier) Verify(token string) (name string, grants *access.Token, err 
 	if len(token) > tokenMax {
 		return "", nil, fmt.Errorf("the token has more than %d bytes", tokenMax)
 	}
+	if countHeaderValues(token) > headerValuesMax {
+		return "", nil, fmt.Errorf("the token's header has more than %d values", headerValuesMax)
+	}
 	signed, err := jose.ParseSignedCompact(token, algorithms)
 	if wrong, is := errors.AsType[*jose.ErrUnexpectedSignatureAlgorithm](err); is {
 		return "", nil, fmt.Errorf("the token's algorithm is %.20q; only RS, PS, ES and EdDSA signatures are accepted", wrong.Got)
@@ -67,6 +74,13 @@ func (v *Verifier) Verify(token string) (name string, grants *access.Token, err 
 		return "", nil, err
 	}
 	return v.readClaims(payload)
+}
+
+// countHeaderValues returns an upper bound of the JSON values in a token's header.
+func countHeaderValues(token string) int {
+	encoded, _, _ := strings.Cut(token, ".")
+	header, _ := base64.RawURLEncoding.DecodeString(encoded) // the parser refuses what is no base64
+	return bytes.Count(header, []byte("{")) + bytes.Count(header, []byte("[")) + bytes.Count(header, []byte(","))
 }
 
 func (v *Verifier) readClaims(payload []byte) (string, *access.Token, error) {
