@@ -41,10 +41,8 @@ func checkPermissions(list []Permission) error {
 	var vhosts []string
 	for _, p := range list {
 		vhosts = append(vhosts, p.Vhost)
-		for _, pattern := range []string{p.Configure, p.Write, p.Read} {
-			if _, err := access.CompilePattern(pattern); err != nil {
-				return err
-			}
+		if err := access.CheckPatterns(p.Configure, p.Write, p.Read); err != nil {
+			return err
 		}
 	}
 	return checkNames(vhosts)

@@ -63,7 +63,7 @@ func (c *call) transactionFilter(req *kmsg.ListTransactionsRequest, resp *kmsg.L
 		return nil, &wishError{codeInvalidRegularExpression, "the pattern is too long"}
 	} else if p != "" {
 		var err error
-		if pattern, err = regexp.Compile("^(?:" + p + ")$"); err != nil {
+		if pattern, err = access.CompileFilter("^(?:" + p + ")$"); err != nil {
 			return nil, &wishError{codeInvalidRegularExpression, err.Error()}
 		}
 	}

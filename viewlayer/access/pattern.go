@@ -5,16 +5,16 @@ import (
 	"regexp"
 	"strings"
 	"sync"
-	"time"
 
-	"github.com/dlclark/regexp2"
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/internal/expression"
 )
 
 const (
 	// patternMax bounds the bytes of an expression.
 	patternMax = 8192
-	// matchTimeout bounds a match that backtracks. A match that takes longer refuses.
-	matchTimeout = 50 * time.Millisecond
+	// syntaxRevision is the first whose nodes read all of the syntax that package expression serves.
+	syntaxRevision = 4
 )
 
 // matcher reports whether a name belongs to a set. An error means that it could not tell.
@@ -28,7 +28,8 @@ func matchesAll(pattern string) bool { return pattern == ".*" || pattern == "^.*
 
 // CompilePattern reads an unanchored expression as a permission has it. As in RabbitMQ, an empty one
 // matches nothing. The function that it returns fails for a name on which the expression backtracks
-// too long. The error is an *InvalidError.
+// too long. It takes all that any release has stored, so a new expression needs CheckPatterns too.
+// The error is an *InvalidError.
 func CompilePattern(pattern string) (matches func(name string) (bool, error), err error) {
 	switch {
 	case pattern == "":
@@ -36,19 +37,50 @@ func CompilePattern(pattern string) (matches func(name string) (bool, error), er
 	case matchesAll(pattern):
 		return matchAll, nil
 	case len(pattern) > patternMax:
-		return nil, invalid("an expression has %d bytes, at most %d are allowed", len(pattern), patternMax)
+		return nil, CheckPatterns(pattern)
 	}
-	if linear, err := regexp.Compile(pattern); err == nil {
-		return func(name string) (bool, error) { return linear.MatchString(name), nil }, nil
-	}
-	// RabbitMQ's expressions may look ahead or refer back, which needs a backtracking matcher.
-	backtracking, err := regexp2.Compile(pattern, regexp2.RE2)
-	if err != nil {
-		return nil, invalid("%s is no regular expression: %s", quote(pattern), quote(err.Error()))
-	}
-	backtracking.MatchTimeout = matchTimeout
-	return backtracking.MatchString, nil
+	matches, err = expression.Stored(pattern)
+	return matches, invalidPattern(pattern, err)
 }
+
+// CheckPatterns refuses new expressions that would not match what they match in RabbitMQ, or whose
+// compiled form is too large. The error is an *InvalidError.
+func CheckPatterns(patterns ...string) error {
+	for _, pattern := range patterns {
+		if len(pattern) > patternMax {
+			return invalid("an expression has %d bytes, at most %d are allowed", len(pattern), patternMax)
+		}
+		if _, _, err := expression.PCRE(pattern); err != nil {
+			return invalidPattern(pattern, err)
+		}
+	}
+	return nil
+}
+
+func invalidPattern(pattern string, err error) error {
+	if err == nil {
+		return nil
+	}
+	return invalid("%s is no regular expression that can be served: %s", quote(pattern), quote(err.Error()))
+}
+
+// CheckPatternsAreRead refuses an expression that an older member of the cluster would misread.
+// The error is an *InvalidError.
+func CheckPatternsAreRead(store *logstore.Store, patterns ...string) error {
+	if store.AllHaveRevision(syntaxRevision) {
+		return nil
+	}
+	for _, pattern := range patterns {
+		if _, isRewritten, _ := expression.PCRE(pattern); isRewritten {
+			return invalid("the syntax of %s can be used once all members of the cluster are upgraded, "+
+				"and storage.downgradable is off", quote(pattern))
+		}
+	}
+	return nil
+}
+
+// CompileFilter is regexp.Compile for an expression of a client. It bounds the compiled size.
+func CompileFilter(text string) (*regexp.Regexp, error) { return expression.Linear(text) }
 
 // compileOnUse checks an expression now, and keeps its compiled form only from its first use. Most
 // users of a large table are not connected, and the collector would scan their programs all the time.

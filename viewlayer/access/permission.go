@@ -20,7 +20,9 @@ type Permission struct {
 func everything(user, vhost string) Permission { return Permission{user, vhost, ".*", ".*", ".*"} }
 
 // Check reports a name or an expression that is not allowed. The error is an *InvalidError.
-func (p Permission) Check() error { return (&permissionRow{Permission: p}).prepare() }
+func (p Permission) Check() error {
+	return cmp.Or(checkName("user", p.User), checkName("vhost", p.Vhost), CheckPatterns(p.Configure, p.Write, p.Read))
+}
 
 // permissionRow is a compiled Permission. A token's scopes become one too.
 type permissionRow struct {
@@ -135,6 +137,9 @@ func (t *Table) eachHolder(r *rows, user, vhost string, f func(holder)) {
 // SetPermission creates or replaces a user's permission in a vhost.
 func (t *Table) SetPermission(ctx context.Context, by string, p Permission) (created bool, err error) {
 	if err := p.Check(); err != nil {
+		return false, err
+	}
+	if err := CheckPatternsAreRead(t.opts.Store, p.Configure, p.Write, p.Read); err != nil {
 		return false, err
 	}
 	err = t.change(ctx, by, func(e *edit) (err error) {

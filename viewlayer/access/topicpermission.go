@@ -20,13 +20,22 @@ type TopicPermission struct {
 
 // Check reports a name or an expression that is not allowed. The error is an *InvalidError.
 func (p TopicPermission) Check() error {
-	_, write := CompilePattern(substitute(p.Write, "x", "x", "x"))
-	_, read := CompilePattern(substitute(p.Read, "x", "x", "x"))
+	if err := CheckPatterns(example(p.Write), example(p.Read)); err != nil {
+		return err
+	}
+	return p.prepare()
+}
+
+// example fills in the variables of an expression, so that it can be checked.
+func example(pattern string) string { return substitute(pattern, "x", "x", "x") }
+
+func (p *TopicPermission) prepare() error {
+	_, write := CompilePattern(example(p.Write))
+	_, read := CompilePattern(example(p.Read))
 	return cmp.Or(checkName("user", p.User), checkName("vhost", p.Vhost), checkName("exchange", p.Exchange), write, read)
 }
 
 func (p *TopicPermission) holder() holder { return holder{p.User, p.Vhost} }
-func (p *TopicPermission) prepare() error { return p.Check() }
 func (p *TopicPermission) key() string {
 	return rowKey(topicPermissionPrefix, p.User, p.Vhost, p.Exchange)
 }
@@ -60,6 +69,9 @@ func (t *Table) TopicPermissions(user, vhost string) (list []TopicPermission) {
 // SetTopicPermission creates or replaces a key rule. A user of the settings file may have one too.
 func (t *Table) SetTopicPermission(ctx context.Context, by string, p TopicPermission) (created bool, err error) {
 	if err := p.Check(); err != nil {
+		return false, err
+	}
+	if err := CheckPatternsAreRead(t.opts.Store, example(p.Write), example(p.Read)); err != nil {
 		return false, err
 	}
 	err = t.change(ctx, by, func(e *edit) error {

@@ -91,7 +91,7 @@ func (p *Policy) check() error {
 			return invalid("the key %q has no value", f.Name)
 		}
 	}
-	if _, err := compile(*p); err != nil {
+	if err := access.CheckPatterns(p.Pattern); err != nil {
 		return invalid("'pattern': %v", err)
 	}
 	return nil

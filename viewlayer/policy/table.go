@@ -11,6 +11,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/logging"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/internal/waitlock"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -140,7 +141,11 @@ func (t *Table) Store(ctx context.Context, p Policy) (created bool, err error) {
 	case !exists && t.store.Count(vhostKey(p.Vhost, p.id()[:1])) >= policiesMax:
 		return false, invalid("the vhost has %d policies of this kind, and no more are allowed", policiesMax)
 	}
-	if !exists { // a compiled pattern takes several times the memory of its text
+	if err := access.CheckPatternsAreRead(t.store, p.Pattern); err != nil {
+		return false, invalid("'pattern': %v", err)
+	}
+	// A compiled pattern takes several times the memory of its text, also where it replaces another.
+	if !exists || !bytes.Contains(old, []byte(p.Pattern)) {
 		if err := t.store.Memory().AdmitState(8 * len(value)); err != nil {
 			return false, err
 		}

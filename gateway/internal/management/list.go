@@ -8,10 +8,11 @@ import (
 	"maps"
 	"math"
 	"net/http"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
 const (
@@ -170,7 +171,7 @@ func (c *call) nameFilter(l indexed, p paging) (func(int) bool, error) {
 	lower := strings.ToLower(pattern)
 	matches := func(text string) bool { return strings.Contains(strings.ToLower(text), lower) }
 	if c.query.Get("use_regex") == "true" {
-		re, err := regexp.Compile("(?i)" + pattern)
+		re, err := access.CompileFilter("(?i)" + pattern)
 		if err != nil {
 			return nil, badRequest("the parameter name: %v", err)
 		}

@@ -1,0 +1,84 @@
+// Package expression compiles the regular expressions that clients give, and bounds what they become.
+//
+// linear.go serves the syntax of RE2, which matches in linear time. pcre.go serves RabbitMQ's
+// expressions, which may need a backtracking matcher, and translate.go rewrites their syntax for it.
+package expression
+
+import (
+	"errors"
+	"regexp"
+	"regexp/syntax"
+	"strings"
+)
+
+const (
+	textMax = 32 << 10 // bytes
+
+	// An expression compiles to two instructions a byte at most, unless it has counted repetitions.
+	// Those may add repeatedMax instructions, of about 100 bytes each while a name is matched.
+	repeatedMax = 4096
+	// unicodeClassesMax bounds classes such as \pL, each of which the parser expands to some 5 KiB.
+	unicodeClassesMax = 64
+	// onePassMax bounds the copies of character ranges that package regexp makes for its fastest
+	// matcher, which gives each instruction its own.
+	onePassMax = 8 << 10
+)
+
+// ErrTooLarge refuses an expression whose compiled form would take too much memory.
+var ErrTooLarge = errors.New("the expression is too large once it is compiled; use + or * in place of large counts")
+
+// Linear compiles an unanchored expression in the syntax of RE2.
+func Linear(text string) (*regexp.Regexp, error) {
+	if len(text) > textMax || hasManyClasses(text) {
+		return nil, ErrTooLarge
+	}
+	tree, err := syntax.Parse(text, syntax.Perl)
+	if wrong, is := errors.AsType[*syntax.Error](err); is && wrong.Code == syntax.ErrLarge {
+		return nil, ErrTooLarge
+	} else if err != nil {
+		return nil, err
+	}
+	instructions, runes := measure(tree)
+	if instructions > 2*len(text)+repeatedMax {
+		return nil, ErrTooLarge
+	}
+	if instructions*runes > onePassMax {
+		text = "()" + text // the one-pass matcher serves only a program that begins with an anchor
+	}
+	return regexp.Compile(text)
+}
+
+// Whole is Linear for an expression that must match the whole of a name.
+func Whole(text string) (*regexp.Regexp, error) {
+	if _, err := Linear(text); err != nil { // alone too, or "a)(b" would pass
+		return nil, err
+	}
+	return Linear("^(?:" + text + ")$")
+}
+
+func hasManyClasses(text string) bool {
+	return strings.Count(text, `\p`)+strings.Count(text, `\P`) > unicodeClassesMax
+}
+
+// measure returns about how many instructions an expression compiles to, and how many runes its
+// characters and classes have. The parser has bounded both, so they cannot overflow.
+func measure(re *syntax.Regexp) (instructions, runes int) {
+	runes = len(re.Rune)
+	for _, sub := range re.Sub {
+		i, r := measure(sub)
+		instructions, runes = instructions+i, runes+r
+	}
+	switch re.Op {
+	case syntax.OpLiteral:
+		return len(re.Rune), runes
+	case syntax.OpConcat:
+		return instructions, runes
+	case syntax.OpAlternate:
+		return instructions + len(re.Sub) - 1, runes
+	case syntax.OpCapture:
+		return instructions + 2, runes
+	case syntax.OpRepeat:
+		return max(re.Min, re.Max, 1)*instructions + max(re.Max-re.Min, 1), runes
+	}
+	return instructions + 1, runes
+}
