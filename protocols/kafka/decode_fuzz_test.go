@@ -47,7 +47,7 @@ func FuzzDecode(f *testing.F) {
 		if a == nil || version < a.minVersion || version > a.maxVersion {
 			return
 		}
-		c := &connection{server: server, ctx: context.Background(), probes: map[int16]kmsg.Request{}}
+		c := &connection{server: server, ctx: context.Background()}
 		req := kmsg.RequestForKey(key)
 		req.SetVersion(version)
 		held, err := c.decode(req, body)

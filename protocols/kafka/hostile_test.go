@@ -27,11 +27,6 @@ func TestBytesThatAreNoRequestEndTheirConnection(t *testing.T) {
 	b.topic("example", nil)
 	f := kmsg.NewRequestFormatter(kmsg.FormatterClientID("test"))
 	valid := func(key, version int16) []byte { return f.AppendRequest(nil, exampleRequest(b, key, version), 1) }
-	longer := func(frame []byte) []byte {
-		frame = append(frame, 0, 1, 0, 0)
-		binary.BigEndian.PutUint32(frame, uint32(len(frame)-4))
-		return frame
-	}
 	shorter := func(frame []byte) []byte {
 		frame = frame[:len(frame)-1]
 		binary.BigEndian.PutUint32(frame, uint32(len(frame)-4))
@@ -53,11 +48,6 @@ func TestBytesThatAreNoRequestEndTheirConnection(t *testing.T) {
 		"client id longer than the frame": sized(10, append(header, 0x7f, 0xff)...),
 		"no body":                         sized(10, append(header, 0xff, 0xff)...),
 		"2^31-1 topics":                   sized(14, append(header, 0xff, 0xff, 0x7f, 0xff, 0xff, 0xff)...),
-		"trailing bytes, metadata v1":     longer(valid(3, 1)),
-		"trailing bytes, metadata v12":    longer(valid(3, 12)),
-		"trailing bytes, fetch v12":       longer(valid(1, 12)),
-		"trailing bytes, produce v9":      longer(valid(0, 9)),
-		"trailing bytes, api versions v0": longer(valid(18, 0)),
 		"truncated, metadata v1":          shorter(valid(3, 1)),
 		"truncated, fetch v4":             shorter(valid(1, 4)),
 		"truncated, produce v3":           shorter(valid(0, 3)),
@@ -76,6 +66,22 @@ func TestBytesThatAreNoRequestEndTheirConnection(t *testing.T) {
 		t.Error("another connection suffers")
 	}
 	eventually(t, "each is counted", func() bool { return b.server.Figures().RequestErrors == int64(len(cases)) })
+}
+
+// librdkafka ends AlterUserScramCredentials (51) with a spare byte, which Kafka ignores.
+func TestBytesBehindARequestAreIgnored(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t, nil)
+	b.topic("example", nil)
+	f, r := kmsg.NewRequestFormatter(kmsg.FormatterClientID("test")), b.dial()
+	for _, api := range [][2]int16{{3, 1}, {3, 12}, {1, 12}, {0, 9}, {18, 0}, {51, 0}} {
+		req := exampleRequest(b, api[0], api[1])
+		frame := append(f.AppendRequest(nil, req, 1), 0, 1, 0, 0)
+		binary.BigEndian.PutUint32(frame, uint32(len(frame)-4))
+		if r.sendBytes(frame); r.receive(req, 1).Key() != api[0] {
+			t.Errorf("request %d has another answer", api[0])
+		}
+	}
 }
 
 // What librdkafka sends to ask for all topics, with four bytes for the null where one belongs, is answered.

@@ -10,7 +10,7 @@ var errParts = errorf("a produce request for more than %d topics and partitions"
 const producePartBytes = 80
 
 // CheckProduce walks the body of a produce request of version 0 to 13, of which it needs only the lengths, and returns how much memory its arrays will take. A body that
-// claims more than it has, or goes on behind the request, is an *Error.
+// claims more than it has is an *Error. Bytes behind the request are ignored.
 func CheckProduce(body []byte, version int16) (arrayBytes int64, err error) {
 	flexible := version >= 9
 	r := Reader{b: body}
@@ -44,9 +44,6 @@ func CheckProduce(body []byte, version int16) (arrayBytes int64, err error) {
 	}
 	if flexible {
 		r.SkipTags()
-	}
-	if r.err == nil && len(r.b) > 0 {
-		r.fail("%d bytes behind the end of a produce request", len(r.b))
 	}
 	return parts * producePartBytes, r.err
 }
