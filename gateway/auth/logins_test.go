@@ -115,6 +115,38 @@ func TestAFormerPasswordStopsWorking(t *testing.T) {
 	}
 }
 
+func TestEachMechanismIsSetAndDeletedByItself(t *testing.T) {
+	t.Parallel()
+	const sha256, sha512 = access.SCRAMSHA256, access.SCRAMSHA512
+	l := openLogins(t, "")
+	change := func(m access.Mechanism, password string) {
+		var v *access.Verifier
+		if password != "" {
+			v = new(deriveVerifier(m, password, []byte("salt"), access.RoundsMin))
+			v.Derived = false
+		}
+		if err := l.table.SetVerifiers(t.Context(), "admin", "app", map[access.Mechanism]*access.Verifier{m: v}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	password, _ := NewPassword("first")
+	if _, err := l.table.SetUser(t.Context(), "admin", "app", func(u *access.User, _ bool) error { password.Set(u); return nil }); err != nil {
+		t.Fatal(err)
+	}
+	change(sha256, "")
+	if !admits(l, "app", "first") || !admitsBySCRAM(l, sha512, "app", "first") || admitsBySCRAM(l, sha256, "app", "first") {
+		t.Error("a deletion has not taken exactly its mechanism")
+	}
+	if change(sha512, ""); admits(l, "app", "first") {
+		t.Error("the password has outlived the last credential")
+	}
+	change(sha512, "one")
+	change(sha256, "two")
+	if !admitsBySCRAM(l, sha512, "app", "one") || !admitsBySCRAM(l, sha256, "app", "two") || !admits(l, "app", "one") || !admits(l, "app", "two") {
+		t.Error("one mechanism's password has replaced that of the other")
+	}
+}
+
 func TestGuestIsLocalAndCanBeDeleted(t *testing.T) {
 	t.Parallel()
 	l := openLogins(t, "")

@@ -90,19 +90,17 @@ type secret struct {
 	slow    bool // a check is worth a place in the queue for processors, and a cached verdict
 }
 
-// secretOf returns the check for a user of the log: its hash, else a verifier.
+// secretOf returns the check for a user of the log: its hash, else any of its verifiers.
 func secretOf(u access.User) secret {
 	if s, err := readHash(u.Hash, u.Algorithm); err == nil {
 		return s
 	}
-	for _, m := range access.Mechanisms {
-		if v, has := u.Verifiers[m]; has {
-			return secret{slow: true, matches: func(password string) bool {
-				return equal(deriveVerifier(m, password, v.Salt, v.Rounds).StoredKey, v.StoredKey)
-			}}
+	return secret{slow: len(u.Verifiers) > 0, matches: func(password string) (matches bool) {
+		for m, v := range u.Verifiers { // each mechanism may have a password of its own
+			matches = m.Hash() != nil && equal(deriveVerifier(m, password, v.Salt, v.Rounds).StoredKey, v.StoredKey) || matches
 		}
-	}
-	return secret{matches: func(string) bool { return false }}
+		return matches
+	}}
 }
 
 // readHash parses a hash. Its errors do not quote the hash, which may be a password by mistake.

@@ -200,27 +200,37 @@ func (t *Table) DeleteUser(ctx context.Context, by, name string) error {
 }
 
 // SetVerifiers replaces a user's verifiers of some mechanisms, and creates the user if need be. A nil
-// verifier deletes one; the error is a *NotFoundError if there is none. The hash and the verifiers
-// that were derived from it go too, because they stand for the former password.
+// verifier deletes one; the error is a *NotFoundError if there is none.
+//
+// A new verifier also replaces the hash and the verifiers that were derived from it, because they stand
+// for the former password. A deletion leaves them, except that the hash goes with the last verifier:
+// the next login would derive the verifiers again.
 func (t *Table) SetVerifiers(ctx context.Context, by, name string, verifiers map[Mechanism]*Verifier) error {
 	_, err := t.SetUser(ctx, by, name, func(u *User, _ bool) error {
 		if u.Fixed {
 			return &FixedError{"user", name, t.opts.File}
 		}
+		isNewPassword := false
+		for m, v := range verifiers {
+			if _, had := u.Verifiers[m]; v == nil && !had {
+				return &NotFoundError{string(m) + " credential of the user", name}
+			}
+			isNewPassword = isNewPassword || v != nil
+		}
 		kept := map[Mechanism]Verifier{}
 		for m, v := range u.Verifiers {
-			if _, named := verifiers[m]; !named && !v.Derived {
+			if _, named := verifiers[m]; !named && !(v.Derived && isNewPassword) {
 				kept[m] = v
 			}
 		}
 		for m, v := range verifiers {
-			if _, had := u.Verifiers[m]; v == nil && !had {
-				return &NotFoundError{string(m) + " credential of the user", name}
-			} else if v != nil {
+			if v != nil {
 				kept[m] = *v
 			}
 		}
-		u.Hash, u.Algorithm, u.Verifiers = "", "", kept
+		if u.Verifiers = kept; isNewPassword || len(kept) == 0 {
+			u.Hash, u.Algorithm = "", ""
+		}
 		return nil
 	})
 	return err
