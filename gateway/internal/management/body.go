@@ -36,7 +36,7 @@ func (c *call) read(r io.Reader) ([]byte, error) {
 // readAll returns all of a request's body, or of a part of it.
 func (c *call) readAll(r io.Reader) ([]byte, error) {
 	var all bytes.Buffer
-	if c.held != nil && r == c.request.Body { // the budget has granted its length
+	if c.held != nil && c.held.isReserved && r == c.request.Body { // the budget has granted its length
 		all.Grow(int(max(c.request.ContentLength, 0)) + bytes.MinRead)
 	}
 	_, err := all.ReadFrom(r)
@@ -53,8 +53,15 @@ func (c *call) readAll(r io.Reader) ([]byte, error) {
 func (c *call) body() (*fields, error) { return c.readFields(c.request.Body) }
 
 func (c *call) readFields(r io.Reader) (*fields, error) {
-	text, err := c.read(r)
-	if err != nil || len(text) == 0 {
+	text, err := c.readAll(r)
+	if err != nil {
+		return nil, err
+	}
+	return c.decodeFields(text)
+}
+
+func (c *call) decodeFields(text []byte) (*fields, error) {
+	if err := c.holdDecoded(text); err != nil || len(text) == 0 {
 		return &fields{}, err
 	}
 	f, err := parseFields(text)

@@ -65,11 +65,12 @@ type API struct {
 	store   *logstore.Store
 	log     logging.Printer
 	samples samples
+	bulky   chan struct{} // has a place for the one request that may decode more than decodedMax
 }
 
 // New returns the API. One node of a cluster must run the rounds of NewVhostSweeper.
 func New(o Options) *API {
-	return &API{Options: o, table: o.Logins.Table(), store: o.Topics.Store(), log: logging.To(o.Logger, nil)}
+	return &API{Options: o, table: o.Logins.Table(), store: o.Topics.Store(), log: logging.To(o.Logger, nil), bulky: make(chan struct{}, 1)}
 }
 
 // call is one request.
@@ -85,7 +86,7 @@ type call struct {
 	vhost   string // of the path; empty if it names none
 	// principal is the caller in that vhost. It is set if the route needs a right.
 	principal *access.Principal
-	held      *heldBody           // nil unless the body counts in the memory budget
+	held      *heldBody           // nil unless the request has a body
 	census    *queue.Census       // nil until it is needed
 	elsewhere map[place][]reading // of the other nodes; see fetchReadings
 }
@@ -129,7 +130,7 @@ func (c *call) serve(w http.ResponseWriter) (err error) {
 			return err
 		}
 	}
-	if rt.tag == admin && limit > bodyMax {
+	if c.request.ContentLength != 0 {
 		release, err := c.holdBody(w, limit)
 		defer release()
 		if err != nil {

@@ -1,16 +1,34 @@
 package management
 
 import (
+	"bytes"
 	"fmt"
 	"maps"
 	"slices"
 
 	"github.com/polylog-broker/polylog/gateway/internal/mosquitto"
+	"github.com/polylog-broker/polylog/gateway/internal/textfile"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
 // MosquittoFileMax bounds the bytes of an ACL file or a password file.
 const MosquittoFileMax = 32 << 20
+
+// These are about the memory that a line of an ACL file and of a password file becomes.
+const ruleBytes, userBytes = 256, 768
+
+// readLines returns the body, once the budget has room for what its lines become.
+func (c *call) readLines(lineBytes int) ([]byte, error) {
+	file, err := c.readAll(c.request.Body)
+	if err != nil {
+		return nil, err
+	}
+	if file, err = textfile.Decode(file); err != nil {
+		return nil, badRequest("%v", err)
+	}
+	lines := bytes.Count(file, []byte("\n")) + bytes.Count(file, []byte("\r")) - bytes.Count(file, []byte("\r\n"))
+	return file, c.holdMore(lineBytes * lines)
+}
 
 func (c *call) getMQTTACL() (any, error) {
 	return object{"file": mosquitto.FormatACL(c.table.MQTTACL(c.vhost))}, nil
@@ -22,7 +40,7 @@ func (c *call) deleteMQTTACL() (any, error) {
 
 // putMQTTACL replaces a vhost's MQTT rules with those of the ACL file in the body.
 func (c *call) putMQTTACL() (any, error) {
-	file, err := c.read(c.request.Body)
+	file, err := c.readLines(ruleBytes)
 	if err != nil {
 		return nil, err
 	}
@@ -46,7 +64,7 @@ func (c *call) putMQTTACL() (any, error) {
 // importPasswords adds the users of the password file in the body. mosquitto.Clash decides on a
 // name that is taken.
 func (c *call) importPasswords() (any, error) {
-	file, err := c.read(c.request.Body)
+	file, err := c.readLines(userBytes)
 	if err != nil {
 		return nil, err
 	}

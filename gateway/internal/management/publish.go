@@ -2,9 +2,11 @@ package management
 
 import (
 	"encoding/base64"
+	"encoding/json"
 	"math"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
@@ -84,9 +86,31 @@ func (c *call) readMessage(f *fields) (m message.Published, err error) {
 	return m, err
 }
 
+// allowRoutingKey checks the right on the queue that a message for the default exchange names, before
+// the rest of the body is decoded. The route has checked the right on any other exchange.
+func (c *call) allowRoutingKey(text []byte) error {
+	if c.exchangeName("exchange") != "" || c.principal.IsUnrestricted() {
+		return nil
+	}
+	var only struct {
+		Key string `json:"routing_key"`
+	}
+	if json.Unmarshal(text, &only) != nil {
+		return nil // decoding says what is wrong, and routing checks the right again
+	}
+	return c.principal.Allow(access.Put, access.FindQueue(c.Topics, c.vhost, only.Key))
+}
+
 // publish answers when the message is durable.
 func (c *call) publish() (any, error) {
-	f, err := c.body()
+	text, err := c.readAll(c.request.Body)
+	if err != nil {
+		return nil, err
+	}
+	if err := c.allowRoutingKey(text); err != nil {
+		return nil, err
+	}
+	f, err := c.decodeFields(text)
 	if err != nil {
 		return nil, err
 	}

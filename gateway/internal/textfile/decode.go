@@ -21,6 +21,8 @@ func Decode(raw []byte) ([]byte, error) {
 		unmarked = unicode.UTF16(unicode.LittleEndian, unicode.IgnoreBOM).NewDecoder()
 	case len(raw) > 1 && raw[0] == 0 && raw[1] != 0:
 		unmarked = unicode.UTF16(unicode.BigEndian, unicode.IgnoreBOM).NewDecoder()
+	case utf8.Valid(raw): // the usual case needs no copy
+		return bytes.TrimPrefix(raw, []byte("\ufeff")), nil
 	}
 	text, _, err := transform.Bytes(unicode.BOMOverride(unmarked), raw)
 	number := 0

@@ -1,0 +1,59 @@
+package management
+
+import (
+	"fmt"
+	"runtime"
+	"strings"
+	"testing"
+)
+
+// The test is not parallel, because it reads the heap of the process.
+func TestDecodedSizeIsNotBelowTheTruth(t *testing.T) {
+	var fields strings.Builder
+	for i := range 30_000 {
+		fmt.Fprintf(&fields, `"%x":0,`, i)
+	}
+	list := func(element string) string { return `{"a":[` + strings.Repeat(element+",", 20_000) + `0]}` }
+	for _, text := range []string{
+		list(`{"":0}`), list(`{}`), list(`[[]]`), list(`0`), list(`{"\"":{"":{"":[]}}}`), "{" + fields.String() + `"":0}`,
+		list(`{"name":"q","vhost":"/","durable":true,"auto_delete":false,"arguments":{}}`),
+	} {
+		var before, after runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&before)
+		f, err := parseFields([]byte(text))
+		runtime.GC()
+		runtime.ReadMemStats(&after)
+		runtime.KeepAlive(f)
+		if took, estimate := int(after.HeapAlloc)-int(before.HeapAlloc), len(text)+decodedSize([]byte(text)); err != nil || took > estimate {
+			t.Errorf("%.30s takes %d bytes, and the estimate is %d (error %v)", text, took, estimate, err)
+		}
+	}
+}
+
+func TestBodyIsRefusedForWhatItWouldBecome(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	f.want(201, "PUT vhosts/v", ``)
+	f.addUser("rightless", "management", "")
+	many := strings.Repeat(`{"":0},`, 100_000) + "0"
+	body := `{"routing_key":"q","payload":"","payload_encoding":"string","a":[` + many + `]}`
+	f.as("rightless").want(401, "POST exchanges/v/amq.default/publish", body)
+	f.want(413, "POST exchanges/v/amq.default/publish", body, "would take")
+	f.want(413, "PUT queues/v/q", body, "would take")
+	f.want(413, "POST polylog/imports/v/retained", "["+many+"]", "would take")
+	f.want(413, "PUT polylog/mosquitto-acl/v", strings.Repeat("topic a\r", 200_000), "would take")
+	// The same characters within a text are no parts.
+	f.want(200, "POST exchanges/v/amq.default/publish", fmt.Sprintf(`{"routing_key":"q","payload":%q,"payload_encoding":"string"}`, many))
+}
+
+func TestExpressionIsRefusedForWhatItWouldBecome(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	large := strings.Repeat("a{1000}", 400)
+	f.want(400, "GET queues?page=1&use_regex=true&name="+large, ``, "too large")
+	f.want(400, "PUT policies/%2F/p", `{"pattern":"`+large+`","definition":{"max-length":1}}`, "too large")
+	f.want(400, "PUT permissions/%2F/guest", `{"configure":"`+large+`","write":"","read":""}`, "too large")
+	f.want(400, "PUT topic-permissions/%2F/guest", `{"exchange":"amq.topic","write":"","read":"`+large+`"}`, "too large")
+	f.want(400, "POST definitions", `{"permissions":[{"user":"guest","vhost":"/","configure":"","write":"`+large+`","read":""}]}`, "too large")
+}
