@@ -17,6 +17,7 @@ type item struct {
 	headers  string // as stored; send decodes them
 	holds    bool   // the row is one of the rows of a held key
 	toHold   bool   // the row is ready but its key is held, so it is not sent
+	toGiveUp bool   // an operator wants the row given up, so it is not sent
 
 	answered bool  // the broker has confirmed or refused the message
 	refusal  error // why the broker refused
@@ -111,7 +112,7 @@ func (r *relay[Tx]) retries(ctx context.Context, tx Tx) ([]*item, error) {
 	}
 	more := r.opts.BatchSize/len(batch) - 1
 	for _, first := range batch {
-		if more == 0 || first.attempts > 0 || !first.holds {
+		if more == 0 || first.attempts > 0 || !first.holds || first.toGiveUp {
 			continue
 		}
 		rest, err := r.items(ctx, tx, "NULL", r.heldRows(), first.Key, first.Key, more)
@@ -137,12 +138,13 @@ func (r *relay[Tx]) items(ctx context.Context, tx Tx, toHold, clauses string, ar
 		it := new(item)
 		var heldKey sql.NullString
 		var hold sql.NullInt64
-		err := row.Scan(&it.seq, &it.attempts, &it.size, &it.ID, &it.Exchange, &it.Topic, &it.Key, &it.headers,
+		var due int64
+		err := row.Scan(&it.seq, &due, &it.attempts, &it.size, &it.ID, &it.Exchange, &it.Topic, &it.Key, &it.headers,
 			&it.Body, &heldKey, &hold)
-		it.holds, it.toHold = heldKey.Valid, hold.Valid
+		it.holds, it.toHold, it.toGiveUp = heldKey.Valid, hold.Valid, due < 0
 		items = append(items, it)
 		return err
-	}, "SELECT seq, attempts, body_size, message_id, exchange_name, topic, message_key, headers, "+
+	}, "SELECT seq, due_ms, attempts, body_size, message_id, exchange_name, topic, message_key, headers, "+
 		"CASE WHEN body_size <= "+strconv.Itoa(inlineBody)+" THEN body END, held_key, "+toHold+clauses, args...)
 	return items, err
 }

@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
+	"database/sql"
 	"errors"
 	"fmt"
 	"log/slog"
+	"runtime/debug"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -129,7 +131,8 @@ func (in *Inbox[Tx]) count(ran bool) {
 
 // Handle is the step of a consumer between a delivery and its acknowledgement. It begins a
 // transaction, runs work unless the id is recorded, and commits. After a failure it logs the error,
-// pauses for up to 2 s and starts over, so later messages wait and keep their order.
+// pauses for up to 2 s and starts over, so later messages wait and keep their order. A panic of
+// work is such a failure.
 //
 // Handle returns nil when the delivery may be acknowledged. It returns an error only if ctx has
 // ended, or if work has returned an error that wraps [ErrRefused]; that work is rolled back.
@@ -144,7 +147,7 @@ func (in *Inbox[Tx]) Handle(ctx context.Context, id string, work func(Tx) error)
 					return err
 				}
 			}
-			return work(tx)
+			return recovered(func() error { return work(tx) })
 		})
 		switch {
 		case err == nil:
@@ -157,6 +160,38 @@ func (in *Inbox[Tx]) Handle(ctx context.Context, id string, work func(Tx) error)
 		case ctx.Err() == nil:
 			in.failures.Add(1)
 			in.log.Warn("outbox: handling a message failed and is tried again", "id", id, "error", err)
+			pause.AfterFailures(ctx, failures)
+		}
+	}
+	return ctx.Err()
+}
+
+// recovered calls a function of the service, and returns its panic as an error with the stack.
+func recovered(call func() error) (err error) {
+	defer func() {
+		if value := recover(); value != nil {
+			err = fmt.Errorf("panic: %v\n%s", value, debug.Stack())
+		}
+	}()
+	return call()
+}
+
+// AwaitDatabase returns once the database could record an id, or with an error when ctx ends. It
+// logs and counts each failure. A consumer calls it before it takes messages, because a broker may
+// count each delivery towards a limit.
+func (in *Inbox[Tx]) AwaitDatabase(ctx context.Context) error {
+	for failures := 1; ctx.Err() == nil; failures++ {
+		tx, err := in.db.driver.Begin(ctx, sql.LevelDefault)
+		if err == nil {
+			_, err = in.record(ctx, tx, NewID())
+			_ = in.db.driver.Rollback(ctx, tx) // a failed rollback ends the transaction too
+		}
+		if err == nil {
+			return nil
+		}
+		if ctx.Err() == nil {
+			in.failures.Add(1)
+			in.log.Warn("outbox: the consumer waits for the database", "error", err)
 			pause.AfterFailures(ctx, failures)
 		}
 	}

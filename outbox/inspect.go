@@ -19,7 +19,7 @@ const (
 	Failing State = "failing"  // the message was refused, or is next in a key that recovers
 	Held    State = "held"     // the message waits behind a failing message of its key
 	Sent    State = "sent"     // the broker has confirmed the message
-	GivenUp State = "given_up" // the message was refused too often
+	GivenUp State = "given_up" // the message was refused too often, or an operator gave it up
 )
 
 // states is indexed by the values of the column state.
@@ -36,7 +36,7 @@ type Entry struct {
 	Created   time.Time
 
 	// Due is when a delayed or failing message is sent next, or when the message was sent or given
-	// up. It is zero in the other states.
+	// up. It is zero in the other states, and for a failing message that waits to be given up.
 	Due time.Time
 }
 
@@ -82,7 +82,7 @@ func (o *Outbox[Tx]) entries(ctx context.Context, tx Tx, clauses string, args ..
 			return err
 		}
 		e.State, e.LastError, e.Created = states[state], lastError.String, time.UnixMilli(created)
-		if due != 0 {
+		if due > 0 {
 			e.Due = time.UnixMilli(due)
 		}
 		e.Body, e.BodySize = storedBody(e.Body, e.BodySize), max(e.BodySize, 0)
@@ -105,6 +105,9 @@ type Backlog struct {
 	// OldestWaiting is the time since the first waiting message was published, or 0.
 	OldestWaiting time.Duration `json:"oldest_waiting_ns"`
 
+	// Overdue is how long the delayed or failing message that is due first has been due, or 0.
+	Overdue time.Duration `json:"overdue_ns"`
+
 	// Relays is the number of relays with a lease. A relay that cannot reach the broker has none.
 	Relays int64 `json:"relays"`
 }
@@ -117,24 +120,58 @@ func (o *Outbox[Tx]) Backlog(ctx context.Context) (Backlog, error) {
 	for _, state := range []string{stateReady, stateDelayed, stateRetrying, stateHeld, stateGivenUp} {
 		query += "(SELECT count(*)" + from + state + "), "
 	}
+	for _, state := range []string{stateDelayed, stateRetrying} {
+		query += "COALESCE(" + now + " - (SELECT due_ms" + from + state + " AND due_ms > 0 ORDER BY due_ms, seq LIMIT 1), 0), "
+	}
 	query += "COALESCE(" + now + " - (SELECT created_ms" + from + stateReady + " ORDER BY due_ms, seq LIMIT 1), 0), " +
 		"(SELECT count(*) FROM " + o.table + "_relays WHERE id <> '' AND expires_ms >= " + now + ")"
 	var b Backlog
-	var oldest int64
+	var delayed, failing, oldest int64
 	err := o.db.own(ctx, func(tx Tx) error {
 		return o.db.query(ctx, tx, func(row Row) error {
-			return row.Scan(&b.Waiting, &b.Delayed, &b.Failing, &b.Held, &b.GivenUp, &oldest, &b.Relays)
+			return row.Scan(&b.Waiting, &b.Delayed, &b.Failing, &b.Held, &b.GivenUp, &delayed, &failing, &oldest, &b.Relays)
 		}, query)
 	})
 	if err != nil {
 		return Backlog{}, fmt.Errorf("outbox: counting messages: %w", err)
 	}
 	b.OldestWaiting = time.Duration(max(oldest, 0)) * time.Millisecond
+	b.Overdue = time.Duration(max(delayed, failing, 0)) * time.Millisecond
 	return b, nil
 }
 
-// ErrNotFound is the error of [Outbox.SendAgain] for a row that is gone or in another state.
+// ErrNotFound is the error of [Outbox.SendAgain] and [Outbox.GiveUp] for a row that is gone or in
+// another state.
 var ErrNotFound = errors.New("outbox: no failing, given-up or sent message has this number")
+
+// GiveUp has a failing message given up without further attempts, so that its key goes on. A relay
+// does that in its next round, and calls OnGiveUp. An attempt that is in flight may still succeed.
+// If OnGiveUp fails, the message stays failing.
+func (o *Outbox[Tx]) GiveUp(ctx context.Context, seq int64) error {
+	err := o.db.own(ctx, func(tx Tx) error {
+		n, err := o.update(ctx, tx, []int64{seq}, "due_ms = "+dueToGiveUp, "state = "+stateRetrying)
+		if err != nil || n > 0 {
+			return err
+		}
+		// MySQL does not count a row that had the value already.
+		found, err := column[int64](ctx, o.db, tx, "SELECT seq FROM "+o.table+" WHERE seq = ? AND "+
+			unindexed("state = "+stateRetrying), seq)
+		if err == nil && len(found) == 0 {
+			return errNotFailing{}
+		}
+		return err
+	})
+	if err != nil && !errors.Is(err, ErrNotFound) {
+		return fmt.Errorf("outbox: giving up: %w", err)
+	}
+	o.db.Wake()
+	return err
+}
+
+type errNotFailing struct{}
+
+func (errNotFailing) Error() string { return "outbox: no failing message has this number" }
+func (errNotFailing) Unwrap() error { return ErrNotFound }
 
 const startOver = "state = " + stateReady + ", due_ms = 0, attempts = 0"
 

@@ -27,6 +27,7 @@ type relay[Tx any] struct {
 
 	slots    atomic.Int64 // the set of leased slots; the cleaner reads it too
 	nextBeat time.Time    // when the lease is renewed and the slots are shared out again
+	nextFree time.Time    // when freeKeys runs again
 }
 
 // Relay sends the outbox's messages until ctx ends, and removes old rows. It outlasts outages of
@@ -111,6 +112,12 @@ func (r *relay[Tx]) round(ctx context.Context) (time.Duration, error) {
 	}
 	if r.slots.Load() == 0 {
 		return r.opts.PollInterval, nil
+	}
+	if !time.Now().Before(r.nextFree) {
+		r.nextFree = time.Now().Add(r.opts.CleanInterval)
+		if err := r.freeKeys(reading); err != nil {
+			return 0, err
+		}
 	}
 	batch, next, err := r.fetch(reading)
 	if err != nil || len(batch) == 0 {

@@ -26,7 +26,7 @@ type RelayOptions[Tx any] struct {
 	MinBackoff, MaxBackoff time.Duration
 
 	// OnGiveUp runs inside the transaction that gives a message up, and may publish in it. If it
-	// returns an error, the message is not given up: after a backoff it gets another attempt, and
+	// fails or panics, the message is not given up: after a backoff it gets another attempt, and
 	// OnGiveUp another call. The relay waits for OnGiveUp, which must return within a minute.
 	OnGiveUp func(ctx context.Context, tx Tx, entry Entry) error
 
@@ -35,6 +35,7 @@ type RelayOptions[Tx any] struct {
 	KeepSent, KeepGivenUp time.Duration
 
 	// Older rows are removed every CleanInterval (1 min), CleanBatch (1,000) in each transaction.
+	// A key whose failing row was deleted by hand goes on within the same interval.
 	CleanInterval time.Duration
 	CleanBatch    int
 

@@ -20,6 +20,10 @@ const (
 	stateGivenUp  = "5" // due_ms is when the row was given up
 )
 
+// dueToGiveUp is the due_ms of a retrying row that an operator wants given up. The relay that has
+// the row's slot does that, since only that relay may pass the key on.
+const dueToGiveUp = "-1"
+
 // Schema returns the statements that create the outbox's two tables, for a migration tool.
 func (o *Outbox[Tx]) Schema() []string {
 	columns := `CREATE TABLE IF NOT EXISTS {table} (

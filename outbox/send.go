@@ -36,7 +36,7 @@ func (r *relay[Tx]) send(ctx context.Context, batch []*item) error {
 	depth := map[string]int{}
 	for _, it := range batch {
 		switch {
-		case it.toHold:
+		case it.toHold, it.toGiveUp:
 		case it.attempts > 0:
 			retried = append(retried, it)
 		default:

@@ -1,6 +1,7 @@
 package outbox
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,18 +9,24 @@ import (
 	"strings"
 )
 
+var errOperator = errors.New("an operator has asked for it")
+
 // settle records the broker's answers to a batch, and gives up the messages that have had their
 // last attempt. Rows without an answer stay as they are.
 func (r *relay[Tx]) settle(ctx context.Context, batch []*item) error {
 	var sent, toHold []int64
-	var refused []*item
+	var refused, toGiveUp []*item
 	passOn := map[string]bool{} // held keys whose retrying row was sent, with no new one refused
 	for _, it := range batch {
 		switch {
 		case it.toHold:
 			toHold = append(toHold, it.seq)
+		case it.toGiveUp:
+			toGiveUp = append(toGiveUp, it)
 		case it.refusal != nil:
-			refused = append(refused, it)
+			if refused = append(refused, it); it.attempts >= r.opts.MaxAttempts {
+				toGiveUp = append(toGiveUp, it)
+			}
 			delete(passOn, it.Key)
 		case it.answered:
 			sent = append(sent, it.seq)
@@ -28,7 +35,7 @@ func (r *relay[Tx]) settle(ctx context.Context, batch []*item) error {
 			}
 		}
 	}
-	if len(sent)+len(toHold)+len(refused) == 0 {
+	if len(sent)+len(toHold)+len(refused)+len(toGiveUp) == 0 {
 		return nil
 	}
 	now := r.db.dialect.now()
@@ -41,7 +48,8 @@ func (r *relay[Tx]) settle(ctx context.Context, batch []*item) error {
 			return err
 		}
 		for _, it := range refused {
-			_, err := r.db.exec(ctx, tx, "UPDATE "+r.table+" SET state = "+stateRetrying+", due_ms = "+now+" + ?, "+
+			_, err := r.db.exec(ctx, tx, "UPDATE "+r.table+" SET state = "+stateRetrying+", "+
+				"due_ms = CASE WHEN due_ms = "+dueToGiveUp+" THEN due_ms ELSE "+now+" + ? END, "+
 				"held_key = NULLIF(message_key, ''), attempts = ?, last_error = ? WHERE seq = ?",
 				millis(r.opts.backoff(it.attempts)), it.attempts, storable(it.refusal), it.seq)
 			if err != nil {
@@ -62,14 +70,17 @@ func (r *relay[Tx]) settle(ctx context.Context, batch []*item) error {
 		r.log.Warn("outbox: the broker refused messages", "count", len(refused),
 			"first", refused[0].ID, "attempts", refused[0].attempts, "error", refused[0].refusal)
 	}
-	for _, it := range refused {
-		if it.attempts < r.opts.MaxAttempts {
-			continue
-		}
-		if err := r.giveUp(ctx, it); errors.Is(err, errLeaseLost) {
-			return err
-		} else if err != nil {
+	for _, it := range toGiveUp {
+		err := r.giveUp(ctx, it)
+		if err != nil && !errors.Is(err, errLeaseLost) {
 			r.log.Error("outbox: giving up failed, the message gets another attempt", "id", it.ID, "error", err)
+			err = r.fenced(ctx, func(tx Tx) error {
+				_, err := r.update(ctx, tx, []int64{it.seq}, "due_ms = "+now, "due_ms = "+dueToGiveUp)
+				return err
+			})
+		}
+		if err != nil {
+			return err
 		}
 	}
 	return nil
@@ -86,6 +97,42 @@ func (r *relay[Tx]) passOn(ctx context.Context, tx Tx, key string) error {
 	return err
 }
 
+// freeKeys passes on the held keys that have no retrying row, because an operator has deleted it.
+// Its cost grows with the held rows.
+func (r *relay[Tx]) freeKeys(ctx context.Context) error {
+	var keys []string
+	err := r.db.own(ctx, func(tx Tx) (err error) {
+		keys, err = column[string](ctx, r.db, tx, "SELECT held_key FROM "+r.table+r.db.dialect.index(r.table+"_held")+
+			" WHERE held_key IS NOT NULL AND "+r.db.dialect.slotIn()+" GROUP BY held_key HAVING "+
+			"MAX(CASE WHEN state = "+stateRetrying+" THEN 1 ELSE 0 END) = 0", r.slots.Load())
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("looking for keys that are held in vain: %w", err)
+	}
+	for some := range slices.Chunk(keys, 100) {
+		err := r.fenced(ctx, func(tx Tx) error {
+			for _, key := range some {
+				// A row that an operator has put into another state by hand must not hold the key.
+				_, err := r.db.exec(ctx, tx, "UPDATE "+r.table+r.db.dialect.index(r.table+"_held")+
+					" SET held_key = NULL WHERE held_key = ? AND "+unindexed("state <> "+stateHeld), key)
+				if err != nil {
+					return err
+				}
+				if err := r.passOn(ctx, tx, key); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+		if err != nil {
+			return fmt.Errorf("freeing keys: %w", err)
+		}
+		r.log.Warn("outbox: keys go on, because their failing rows are gone", "count", len(some), "first", some[0])
+	}
+	return nil
+}
+
 // giveUp gives a message up and runs the callback, in one transaction.
 func (r *relay[Tx]) giveUp(ctx context.Context, it *item) error {
 	err := r.fenced(ctx, func(tx Tx) error {
@@ -100,18 +147,19 @@ func (r *relay[Tx]) giveUp(ctx context.Context, it *item) error {
 		if err != nil || len(entries) == 0 {
 			return err
 		}
-		entries[0].Body = it.Body
+		entries[0].Body = storedBody(it.Body, it.size)
 		// The callback's own queries are planned as everywhere else in the service.
 		if r.db.dialect == PostgreSQL {
 			if _, err := r.db.exec(ctx, tx, postgresDefaults); err != nil {
 				return err
 			}
 		}
-		return r.opts.OnGiveUp(ctx, tx, entries[0])
+		return recovered(func() error { return r.opts.OnGiveUp(ctx, tx, entries[0]) })
 	})
 	if err == nil {
 		r.givenUp.Add(1)
-		r.log.Error("outbox: a message was given up", "id", it.ID, "attempts", it.attempts, "error", it.refusal)
+		r.log.Error("outbox: a message was given up", "id", it.ID, "attempts", it.attempts,
+			"error", cmp.Or(it.refusal, errOperator))
 	}
 	return err
 }

@@ -23,6 +23,10 @@ type Broker struct {
 
 	// Declare, if set, runs on each new connection, to declare exchanges, queues and bindings.
 	Declare func(*amqp.Channel) error
+
+	// Prefetch is the number of messages that Consume holds at a time, by default 32. A crash counts
+	// as a failed delivery for each of them. A Sender ignores it.
+	Prefetch uint16
 }
 
 func (b *Broker) check() error {

@@ -1,6 +1,7 @@
 package outboxamqp
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,18 +14,26 @@ import (
 	"github.com/polylog-broker/polylog/outbox/internal/pause"
 )
 
-// prefetch hides the round trip to the broker, and leaves messages for other consumers.
-const prefetch = 32
+const (
+	// defaultPrefetch hides the round trip to the broker, and leaves messages for other consumers.
+	defaultPrefetch = 32
+	consumerTag     = "outbox"
+	// stopTimeout is how long a consumer that stops waits for the broker.
+	stopTimeout = 10 * time.Second
+)
 
 // Consume handles the messages of a queue, one at a time, until ctx ends. For each message it
 // begins a transaction, calls handle unless the inbox knows the id, commits and acknowledges. The
 // handler may publish to an outbox in tx. Consume outlasts outages of the broker and the database,
 // and returns an error only for invalid arguments.
 //
-// The id is the header x-deduplication-header, or else the property message-id. A message without
-// an id is handled at least once, with a warning.
+// Consume starts to take messages only when the database answers. When ctx ends, it returns the
+// messages that it has not handled with basic.nack. So restarts do not use up a delivery limit.
 //
-// If handle returns an error, the transaction is rolled back and the message is tried again, as
+// The id is the header x-deduplication-header, or the property message-id if that header is absent
+// or empty. A message without an id is handled at least once, with a warning.
+//
+// If handle fails or panics, the transaction is rolled back and the message is tried again, as
 // [outbox.Inbox.Handle] says. If that error wraps [outbox.ErrRefused], the message is rejected: the
 // broker dead-letters it, or drops it if the queue has no dead-letter exchange.
 //
@@ -47,7 +56,7 @@ func Consume[Tx any](ctx context.Context, inbox *outbox.Inbox[Tx], broker Broker
 	log := inbox.Logger().With("queue", queue)
 	warn := sync.OnceFunc(func() { log.Warn("outbox: messages without an id arrive, and may be handled twice") })
 	failures := 0
-	for turn := 0; ; turn++ {
+	for turn := 0; inbox.AwaitDatabase(ctx) == nil; turn++ {
 		err := consume(ctx, &broker, turn, queue, func(d amqp.Delivery) error {
 			failures = 0
 			id := idOf(&d)
@@ -72,6 +81,7 @@ func Consume[Tx any](ctx context.Context, inbox *outbox.Inbox[Tx], broker Broker
 		log.Warn("outbox: the consumer is interrupted and tries again", "error", err)
 		pause.AfterFailures(ctx, failures)
 	}
+	return nil
 }
 
 // consume passes the deliveries of one connection to each, until something fails.
@@ -81,26 +91,32 @@ func consume(ctx context.Context, broker *Broker, turn int, queue string, each f
 		return err
 	}
 	defer conn.close()
-	// The delay lets the acknowledgement of a message that has just been committed go out.
-	defer context.AfterFunc(ctx, func() { time.AfterFunc(time.Second, conn.abort) })()
+	// The delay lets a consumer that has just started return its messages.
+	started := context.AfterFunc(ctx, func() { time.AfterFunc(stopTimeout, conn.abort) })
+	defer started()
 	ch, err := conn.Channel()
 	if err != nil {
 		return err
 	}
 	closes := ch.NotifyClose(make(chan *amqp.Error, 1))
-	if err := ch.Qos(prefetch, 0, false); err != nil {
+	if err := ch.Qos(int(cmp.Or(broker.Prefetch, defaultPrefetch)), 0, false); err != nil {
 		return err
 	}
-	deliveries, err := ch.Consume(queue, "", false, false, false, false, nil)
+	deliveries, err := ch.Consume(queue, consumerTag, false, false, false, false, nil)
 	if err != nil {
 		return err
 	}
+	started() // a slow handler must still be able to acknowledge
+	var unsettled uint64
+	defer func() { giveBack(conn, ch, deliveries, unsettled) }()
 	for err == nil {
 		select {
 		case d, open := <-deliveries:
 			switch {
 			case open:
-				err = each(d)
+				if err = each(d); err != nil {
+					unsettled = d.DeliveryTag
+				}
 			case len(closes) > 0:
 				err = <-closes
 			default:
@@ -113,14 +129,31 @@ func consume(ctx context.Context, broker *Broker, turn int, queue string, each f
 	return err
 }
 
+// giveBack cancels the consumer and requeues its messages, which a plain close would count as failed
+// deliveries. The tag last is that of a message that was taken from deliveries and not settled, or 0.
+// After an error the broker requeues the messages by itself.
+func giveBack(conn *connection, ch *amqp.Channel, deliveries <-chan amqp.Delivery, last uint64) {
+	defer time.AfterFunc(stopTimeout, conn.abort).Stop()
+	if ch.Cancel(consumerTag, false) != nil {
+		return
+	}
+	for d := range deliveries {
+		last = d.DeliveryTag
+	}
+	if last == 0 || ch.Nack(last, true, true) == nil {
+		ch.Close() // the answer shows that the broker has taken all settlements
+	}
+}
+
 // idOf returns the id by which Polylog's deduplication knows a message.
 func idOf(d *amqp.Delivery) string {
-	switch id := d.Headers["x-deduplication-header"].(type) {
+	var id string
+	switch header := d.Headers["x-deduplication-header"].(type) {
 	case nil:
-		return d.MessageId
 	case []byte:
-		return string(id)
+		id = string(header)
 	default:
-		return fmt.Sprint(id)
+		id = fmt.Sprint(header)
 	}
+	return cmp.Or(id, d.MessageId)
 }

@@ -1,5 +1,5 @@
 // Package outboxhttp shows what waits in an outbox, what fails and what was given up, and lets an
-// operator send messages again.
+// operator send messages again or give them up.
 package outboxhttp
 
 import (
@@ -29,6 +29,11 @@ type Outbox interface {
 	SendGivenUpAgain(ctx context.Context) (int64, error)
 }
 
+// giver is the further method of an [outbox.Outbox] that the handler uses if its Outbox has it.
+type giver interface {
+	GiveUp(ctx context.Context, seq int64) error
+}
+
 // Handler returns a handler that works under any path. It shows the beginnings of message bodies
 // and checks no login, so the caller must put it behind one. It refuses writes that a browser
 // makes for another origin.
@@ -36,6 +41,7 @@ type Outbox interface {
 //	GET  ?state=failing&limit=100   the page; with &format=json the same as JSON
 //	POST again=17                   sends the message with this number again
 //	POST again=given_up             sends all given-up messages again
+//	POST give_up=17                 gives the failing message with this number up
 //
 // A POST redirects to the page, or with ?format=json answers {"count": N}.
 func Handler(box Outbox) http.Handler {
@@ -49,7 +55,7 @@ func Handler(box Outbox) http.Handler {
 		case http.MethodGet, http.MethodHead:
 			show(box, w, r)
 		case http.MethodPost:
-			sendAgain(box, w, r)
+			change(box, w, r)
 		default:
 			h.Set("Allow", "GET, HEAD, POST")
 			http.Error(w, "only GET and POST are served", http.StatusMethodNotAllowed)
@@ -64,6 +70,7 @@ type view struct {
 	State    outbox.State    `json:"state"`
 	Messages []message       `json:"messages"`
 	Limit    int             `json:"-"`
+	GivesUp  bool            `json:"-"`
 }
 
 type message struct {
@@ -86,6 +93,7 @@ var states = []outbox.State{outbox.Waiting, outbox.Delayed, outbox.Failing, outb
 func show(box Outbox, w http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
 	v := view{State: outbox.State(query.Get("state")), Counters: box.Counters(), Messages: []message{}}
+	_, v.GivesUp = box.(giver)
 	var err error
 	if v.Limit, err = strconv.Atoi(cmp.Or(query.Get("limit"), "100")); err != nil || v.Limit < 0 || v.Limit > 1000 {
 		http.Error(w, "limit is a number from 0 to 1000", http.StatusBadRequest)
@@ -129,18 +137,27 @@ func mostUrgent(b outbox.Backlog) outbox.State {
 	switch {
 	case b.Failing > 0:
 		return outbox.Failing
+	case b.Held > 0:
+		return outbox.Held
 	case b.GivenUp > 0:
 		return outbox.GivenUp
 	}
 	return outbox.Waiting
 }
 
-func sendAgain(box Outbox, w http.ResponseWriter, r *http.Request) {
+func change(box Outbox, w http.ResponseWriter, r *http.Request) {
 	r.Body = http.MaxBytesReader(w, r.Body, 1024)
 	which := r.PostFormValue("again")
 	count := int64(1)
 	seq, err := strconv.ParseInt(which, 10, 64)
+	giving, givesUp := box.(giver)
 	switch {
+	case givesUp && r.PostForm.Has("give_up"):
+		if seq, err = strconv.ParseInt(r.PostForm.Get("give_up"), 10, 64); err != nil {
+			http.Error(w, "the form field give_up is a message's number", http.StatusBadRequest)
+			return
+		}
+		err = giving.GiveUp(r.Context(), seq)
 	case which == string(outbox.GivenUp):
 		count, err = box.SendGivenUpAgain(r.Context())
 	case err != nil:
