@@ -41,10 +41,15 @@ func (r *importRun) Write(p []byte) (int, error) {
 }
 
 func startImport(t *testing.T, b *harness.Broker, line string) *importRun {
+	return startCommand(t, b, "import "+line)
+}
+
+// startCommand runs a command that logs in as guest.
+func startCommand(t *testing.T, b *harness.Broker, line string) *importRun {
 	ctx, cancel := context.WithCancel(t.Context())
 	r := &importRun{line: line, cancel: cancel, status: make(chan int, 1)}
 	go func() {
-		r.status <- cli.Run(ctx, cli.Env{Stdout: r, Stderr: r}, strings.Fields("import "+line+" -http "+b.HTTP))
+		r.status <- cli.Run(ctx, cli.Env{Stdout: r, Stderr: r}, strings.Fields(line+" -http "+b.HTTP))
 	}()
 	return r
 }
@@ -55,7 +60,7 @@ func (r *importRun) says(words ...string) error {
 	defer r.mu.Unlock()
 	flat := strings.Join(strings.Fields(r.out.String()), " ")
 	if slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(flat, w) }) || strings.Contains(flat, sourcePassword) {
-		return fmt.Errorf("polylog import %s should say %q and no password:\n%s", r.line, words, &r.out)
+		return fmt.Errorf("polylog %s should say %q and no password:\n%s", r.line, words, &r.out)
 	}
 	return nil
 }
@@ -63,7 +68,7 @@ func (r *importRun) says(words ...string) error {
 func (r *importRun) ends(t *testing.T, want int, words ...string) {
 	t.Helper()
 	if status := <-r.status; status != want {
-		t.Fatalf("polylog import %s ends with %d, not %d:\n%s", r.line, status, want, &r.out)
+		t.Fatalf("polylog %s ends with %d, not %d:\n%s", r.line, status, want, &r.out)
 	}
 	must(t, r.says(words...))
 }
@@ -209,7 +214,7 @@ func TestImportFromKafkaKeepsEveryOffset(t *testing.T) {
 	importSays(t, b, login+fileWith(t, "wrong"), 1, "connecting to Kafka")
 	importSays(t, b, "kafka mover:"+sourcePassword+"@"+fake.ListenAddrs()[0], 1, "BROKERS is")
 	line := login + fileWith(t, sourcePassword+"\r\n")
-	importSays(t, b, line, 1, "'taken' exists here, and has had other records")
+	importSays(t, b, line+" -dry-run", 1, "left: topic 'taken'", "exists here, and has had other records", "would leave 1 object")
 	importSays(t, b, line+" -topics order", 1, "no topic that matches")
 	line += " -except-topics taken"
 	importSays(t, b, line+" -dry-run", 0, "orders 3 60 created", "retention.ms=-1", `group "billing"`, "ACLs to copy: 1", "nothing has changed")

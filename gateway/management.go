@@ -66,6 +66,7 @@ func (g *Gateway) serveAPI(w http.ResponseWriter, r *http.Request) {
 func (g *Gateway) managedCluster() management.Cluster {
 	self := g.opts.Config.Node
 	c := management.Cluster{Name: self, Node: self, Self: g.describeSelf, Clients: &g.clients, Problems: g.problems}
+	c.Ready, c.IsFull = g.ready, g.isFull
 	c.CertificateDays = func() map[string]float64 { return g.tlsMetrics().ExpiryDays }
 	if g.node == nil {
 		return c
@@ -83,6 +84,16 @@ func (g *Gateway) managedCluster() management.Cluster {
 		return management.Tolerance(g.node.Status(ctx).Tolerates)
 	}
 	return c
+}
+
+// isFull reports whether the node, or one of its AMQP listeners, has no room for a connection.
+func (g *Gateway) isFull() bool {
+	for _, l := range g.listeners {
+		if l.plan.protocol == "amqp" && l.own.used.Load() >= l.own.max {
+			return true
+		}
+	}
+	return g.all.used.Load() >= g.all.max
 }
 
 // listenerProtocols are RabbitMQ's names for the listeners whose names differ.

@@ -3,11 +3,14 @@ package cli
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"flag"
 	"fmt"
 	"net/http"
 	"os"
+	"strings"
 
+	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 	"github.com/polylog-broker/polylog/gateway/internal/management"
 	"github.com/polylog-broker/polylog/gateway/internal/printable"
 )
@@ -18,7 +21,8 @@ func importCommand() Command {
 		about: `Creates the vhosts, users, permissions, policies, limits, exchanges, queues and bindings of FILE, or
 with - of standard input. A wrong file changes nothing. Queues and exchanges that exist stay as they
 are, so it can be run again. A warning names each difference that an application would meet, such as a
-shovel or a federation link, which do NOT run here.
+shovel or a federation link, which do NOT run here. An exchange of a type that is not served is left
+out with its bindings, and the status is then 1.
 
 ` + needsAdministrator,
 	}.command()
@@ -26,10 +30,12 @@ shovel or a federation link, which do NOT run here.
 
 func exportCommand() Command {
 	return apiCall{
-		name: "export", arguments: "[FILE]", summary: "write a definitions file that RabbitMQ can load too", define: exportDefinitions,
+		name: "export", arguments: "[FILE]", summary: "write a definitions file, also for RabbitMQ", define: exportDefinitions,
 		about: `Writes vhosts, users, permissions, policies, limits, parameters, exchanges, queues and bindings to FILE,
 or to standard output. The users come with the hashes of their passwords. Messages, topics that Kafka or
 MQTT made, Kafka's ACLs and the users of the settings are left out: 'polylog backup' copies the whole log.
+
+With -rabbitmq the file has only what RabbitMQ 4.2 takes, and a warning names all that is left out for that.
 
 ` + needsAdministrator,
 	}.command()
@@ -48,8 +54,8 @@ func importDefinitions(fs *flag.FlagSet) apiAction {
 		if err != nil {
 			return err
 		}
-		answer, err := r.send(http.MethodPost, fmt.Sprintf("%s?dry_run=%t", path(), *dryRun), text)
-		var result struct{ Warnings []string }
+		answer, err := r.send(http.MethodPost, fmt.Sprintf("%s?leave=unserved&dry_run=%t", path(), *dryRun), text)
+		var result importapi.Loaded
 		if err == nil && len(answer) > 0 {
 			err = decode(answer, &result)
 		}
@@ -58,6 +64,13 @@ func importDefinitions(fs *flag.FlagSet) apiAction {
 		}
 		for _, w := range result.Warnings {
 			fmt.Fprintln(r.Stderr, "warning:", printable.Line(w))
+		}
+		var left []string
+		for _, l := range result.Left {
+			left = append(left, l.Object+": "+l.Reason)
+		}
+		if err := listLeft(r.Stderr, left, *dryRun); err != nil {
+			return err
 		}
 		done := "imported"
 		if *dryRun {
@@ -72,8 +85,18 @@ func importDefinitions(fs *flag.FlagSet) apiAction {
 
 func exportDefinitions(fs *flag.FlagSet) apiAction {
 	path := definitionsPath(fs)
+	rabbitMQ := fs.Bool("rabbitmq", false, "leave out what RabbitMQ 4.2 would refuse")
+	plugins := fs.String("plugins", "", "with -rabbitmq: keep what these `PLUGINS` serve, with commas between them")
 	return func(r *apiRequest) error {
+		if *plugins != "" && !*rabbitMQ {
+			return errors.New("-plugins needs -rabbitmq")
+		}
 		answer, err := r.send(http.MethodGet, path(), nil)
+		if err == nil && *rabbitMQ {
+			answer, err = forRabbitMQ(answer, strings.Split(*plugins, ","), func(line string) {
+				fmt.Fprintln(r.Stderr, "warning:", printable.Line(line))
+			})
+		}
 		var text bytes.Buffer
 		if err == nil {
 			err = json.Indent(&text, answer, "", "  ")

@@ -133,9 +133,9 @@ func (f *importFlags) run(r *apiRequest, unit string, run func(context.Context) 
 	if err := printSummary(r.Stdout, summary); err != nil {
 		return err
 	}
+	incomplete := listLeft(r.Stderr, job.Left(), job.DryRun)
 	switch interrupted := r.ctx.Err() != nil && errors.Is(err, context.Cause(r.ctx)) || errors.Is(err, context.Canceled); {
 	case interrupted && job.Follow:
-		return nil
 	case interrupted:
 		return errors.New("interrupted; the same command goes on")
 	case err == nil && job.DryRun:
@@ -143,7 +143,21 @@ func (f *importFlags) run(r *apiRequest, unit string, run func(context.Context) 
 	case err != nil: // a line break in a name of the source's must not begin a line
 		return errors.New(printable.Line(err.Error()))
 	}
-	return nil
+	return incomplete
+}
+
+// listLeft prints what an import has left, and returns an error if there is any.
+func listLeft(w io.Writer, lines []string, dryRun bool) error {
+	for _, line := range lines {
+		fmt.Fprintln(w, "left:", printable.Line(line))
+	}
+	switch {
+	case len(lines) == 0:
+		return nil
+	case dryRun:
+		return fmt.Errorf("the import would leave %s", counted(len(lines), "object"))
+	}
+	return fmt.Errorf("the import has left %s; remove the causes and run it again", counted(len(lines), "object"))
 }
 
 func printSummary(w io.Writer, summary importer.Summary) error {

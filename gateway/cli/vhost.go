@@ -24,7 +24,22 @@ func vhostCalls() []apiCall {
 				return r.change(http.MethodDelete, apiPath("vhosts", r.arguments[0]), nil, "deleted vhost "+word(r.arguments[0]))
 			}),
 		},
+		{
+			name: "vhost protect", arguments: "VHOST", summary: "protect a vhost from deletion",
+			about:  "Makes the deletion of a vhost fail. Its queues and topics can still be deleted.",
+			define: changeProtection(http.MethodPost, " is protected from deletion"),
+		},
+		{
+			name: "vhost unprotect", arguments: "VHOST", summary: "let a vhost be deleted again",
+			about: "Ends a vhost's protection from deletion.", define: changeProtection(http.MethodDelete, " can be deleted"),
+		},
 	}
+}
+
+func changeProtection(method, result string) func(*flag.FlagSet) apiAction {
+	return withoutFlags(func(r *apiRequest) error {
+		return r.change(method, apiPath("vhosts", r.arguments[0], "deletion", "protection"), nil, "the vhost "+word(r.arguments[0])+result)
+	})
 }
 
 func listVhosts(fs *flag.FlagSet) apiAction {

@@ -210,6 +210,9 @@ func (p *Principal) judgeACLs(s *state, r Resource) (v aclVerdict) {
 		t.rows.of(p.id.Name, p.vhost).acls.judge(&v, r, p.id.Host)
 		t.rows.of(Everyone, p.vhost).acls.judge(&v, r, p.id.Host)
 	}
+	if p.exempt {
+		v.denied = 0
+	}
 	return v
 }
 

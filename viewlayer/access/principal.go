@@ -14,6 +14,7 @@ type Principal struct {
 	vhost    string
 	clientID string
 	stripe   int
+	exempt   bool // ACLs that deny do not apply
 	state    atomic.Pointer[state]
 }
 
@@ -39,6 +40,15 @@ func (t *Table) Enter(id Identity, vhost, clientID string) (*Principal, error) {
 func (t *Table) Principal(id Identity, vhost, clientID string) *Principal {
 	t.Refresh()
 	return &Principal{table: t, id: id, vhost: vhost, clientID: clientID, stripe: stripeOf(id.Name)}
+}
+
+// DespiteDenies returns the principal with only its permissions and the ACLs that allow, if it may
+// delete ACLs and so could have the same rights anyway. Otherwise it returns the principal as it is.
+func (p *Principal) DespiteDenies() *Principal {
+	if p.table == nil || !p.May(Alter, Cluster()) {
+		return p
+	}
+	return &Principal{table: p.table, id: p.id, vhost: p.vhost, clientID: p.clientID, stripe: p.stripe, exempt: true}
 }
 
 // MayEnter reports whether Enter would succeed with what this node knows now.

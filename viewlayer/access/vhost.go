@@ -3,6 +3,8 @@ package access
 import (
 	"bytes"
 	"context"
+	"errors"
+	"fmt"
 	"maps"
 	"slices"
 
@@ -18,6 +20,8 @@ type Vhost struct {
 	Description      string   `json:"description,omitempty"`
 	Tags             []string `json:"tags,omitempty"`
 	DefaultQueueType string   `json:"default_queue_type,omitempty"`
+	// Protected makes DeleteVhost fail.
+	Protected bool `json:"protected,omitempty"`
 	// Deleting is set from DeleteVhost to ForgetVhost. Such a vhost counts as absent.
 	Deleting bool `json:"deleting,omitempty"`
 	// Fixed marks a vhost of the settings file.
@@ -94,6 +98,9 @@ func (t *Table) SetVhost(ctx context.Context, by string, v Vhost) (created bool,
 		if created = !found; found && bytes.Equal(encode(old), encode(v)) {
 			return nil
 		}
+		if v.Protected && !old.Protected && !t.CanProtect() {
+			return errCannotProtect
+		}
 		if e.put(vhostPrefix+v.Name, v); found {
 			e.say("changed the vhost %s", quote(v.Name))
 			return nil
@@ -107,6 +114,33 @@ func (t *Table) SetVhost(ctx context.Context, by string, v Vhost) (created bool,
 	return created, err
 }
 
+// ErrProtected refuses to delete a protected vhost.
+var ErrProtected = errors.New("protected from deletion")
+
+var errCannotProtect = invalid("a vhost can be protected once all members of the cluster have joined and are upgraded")
+
+// CanProtect reports whether every member of the cluster would refuse to delete a protected vhost.
+func (t *Table) CanProtect() bool { return t.opts.Store.AllHaveRevision(4) }
+
+// ProtectVhost protects a vhost from deletion, or ends its protection.
+func (t *Table) ProtectVhost(ctx context.Context, by, name string, protected bool) error {
+	return t.change(ctx, by, func(e *edit) error {
+		v, found := t.vhost(e.rows, name)
+		switch {
+		case !found:
+			return &NotFoundError{"vhost", name}
+		case v.Protected == protected:
+			return nil
+		case protected && !t.CanProtect():
+			return errCannotProtect
+		}
+		v.Protected = protected
+		e.put(vhostPrefix+name, v)
+		e.say("set the protection of the vhost %s from deletion to %t", quote(name), protected)
+		return nil
+	})
+}
+
 // DeleteVhost closes a vhost, so that its grants no longer count. The caller then removes what
 // is inside, and calls ForgetVhost. After a crash between the two,
 // DeletingVhosts names the vhost.
@@ -117,6 +151,8 @@ func (t *Table) DeleteVhost(ctx context.Context, by, name string) error {
 			return &NotFoundError{"vhost", name}
 		case v.Fixed:
 			return &FixedError{"vhost", name, t.opts.File}
+		case v.Protected:
+			return fmt.Errorf("the vhost %s is %w", quote(name), ErrProtected)
 		}
 		e.put(vhostPrefix+name, Vhost{Deleting: true})
 		e.removeGrantsIn(name)

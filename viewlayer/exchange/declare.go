@@ -89,8 +89,8 @@ func (r *Router) find(namespace, name string) (*exchange, error) {
 func isUnknown(err error) bool { return errors.As(err, new(*UnknownError)) }
 
 func (r *Router) create(ctx context.Context, d *Declaration) error {
-	if d.matching() == FederationUpstream && !r.store.AllHaveRevision(2) {
-		return &ArgumentError{"exchange type '" + string(FederationUpstream) + "'", "it is served once all members of the cluster are upgraded"}
+	if t := d.namedType(); t == FederationUpstream && !r.store.AllHaveRevision(2) || t == LocalRandom && !r.store.AllHaveRevision(4) {
+		return &ArgumentError{"exchange type '" + string(t) + "'", "it is served once all members of the cluster are upgraded"}
 	}
 	if d.Type == Delayed {
 		if _, err := CreateDelayInbox(ctx, r.store); err != nil {

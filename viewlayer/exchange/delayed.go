@@ -20,6 +20,14 @@ const argDelayedType = "x-delayed-type"
 
 // matching returns the type by which the exchange chooses among its bindings.
 func (d *Declaration) matching() Type {
+	if t := d.namedType(); t != LocalRandom {
+		return t
+	}
+	return Random
+}
+
+// namedType returns the type that the declaration names for matching.
+func (d *Declaration) namedType() Type {
 	if d.Type == Delayed {
 		return Type(textOf(d.Arguments, argDelayedType))
 	}

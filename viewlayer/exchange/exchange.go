@@ -21,11 +21,12 @@ const (
 	Headers            Type = "headers"
 	ConsistentHash     Type = "x-consistent-hash"
 	Random             Type = "x-random"
+	LocalRandom        Type = "x-local-random" // routes as Random, because every node has every queue
 	Delayed            Type = "x-delayed-message"
 	FederationUpstream Type = "x-federation-upstream"
 )
 
-var types = []Type{Direct, Fanout, Topic, Headers, ConsistentHash, Random, Delayed, FederationUpstream}
+var types = []Type{Direct, Fanout, Topic, Headers, ConsistentHash, Random, LocalRandom, Delayed, FederationUpstream}
 
 const (
 	argAlternate    = "alternate-exchange"

@@ -1,6 +1,7 @@
 package topic
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -139,6 +140,8 @@ func (c *Catalog) Validate(t *Topic, changes []Change) (map[string]string, error
 			return nil, &ConfigError{change.Name, change.Value, "the topic is the broker's own"}
 		case t.IsQueue() && !c.store.AllHaveRevision(2): // an older node applies no setting to a queue
 			return nil, &ConfigError{change.Name, change.Value, needsUpgrade}
+		case t.Importing && change.Name == ConfigAckPolicy && cmp.Or(config[ConfigAckPolicy], Retain.String()) != Retain.String():
+			return nil, &ConfigError{change.Name, change.Value, "the topic is being imported, and keeps its records until that is finished"}
 		}
 	}
 	return config, c.CheckUpgraded(config)

@@ -2,7 +2,11 @@
 // serves the routes, and package importer calls them.
 package importapi
 
-import "github.com/polylog-broker/polylog/viewlayer/message"
+import (
+	"fmt"
+
+	"github.com/polylog-broker/polylog/viewlayer/message"
+)
 
 // BodyMax bounds a request. It has room for the largest batch, also in base64.
 const BodyMax = 96 << 20
@@ -52,6 +56,12 @@ type Offset struct {
 // Refusals is the answer to a list of Offsets: the reason for each group that was passed over.
 type Refusals map[string]string
 
+// These refusals are what a group meets that has moved already.
+const (
+	HasMembers = "it has members here"
+	IsFurther  = "it is further here than at the source, and was NOT set back; if it should be, use `polylog group reset`"
+)
+
 // Finish asks to open a topic to all writers. If Ends is set, the topic must end there.
 type Finish struct {
 	Name string  `json:"name"`
@@ -61,6 +71,25 @@ type Finish struct {
 // Stored says how many of the first messages are durable. A full queue takes fewer than all.
 type Stored struct {
 	Messages int `json:"messages"`
+	// Expires is for how many milliseconds the queue may now be unused, or 0 for ever.
+	Expires int64 `json:"expires_ms,omitempty"`
+}
+
+// Loaded is the answer to a definitions file.
+type Loaded struct {
+	Warnings []string `json:"warnings,omitempty"`
+	Left     []Left   `json:"left,omitempty"`
+}
+
+// Left is an entry of a definitions file that was passed over.
+type Left struct {
+	Object string `json:"object"`
+	Reason string `json:"reason"`
+}
+
+// Object returns the name by which both sides list a queue or exchange that was left.
+func Object(kind, name, vhost string) string {
+	return fmt.Sprintf("%s '%.255s' in vhost '%.255s'", kind, name, vhost)
 }
 
 // Retained are MQTT's retained messages.

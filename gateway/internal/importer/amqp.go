@@ -37,6 +37,7 @@ type amqpConn struct {
 type amqpEvent struct {
 	method  wire.Method
 	content importapi.Message
+	size    uint64 // of the body; the content has none if it is over record.MaxBatchSize
 }
 
 func (r *RabbitMQ) dial(ctx context.Context, vhost string) (*amqpConn, error) {
@@ -145,6 +146,18 @@ func (c *amqpConn) close() error {
 	return err
 }
 
+// giveBack requeues the consumer's messages and ends the connection. A connection that just breaks
+// would count as a failed delivery for each message, and might lose the last acknowledgements.
+func (c *amqpConn) giveBack() error {
+	if _, err := answerOf[*wire.BasicCancelOk](c, onlyChannel, &wire.BasicCancel{ConsumerTag: []byte(consumerTag)}); err != nil {
+		return err
+	}
+	if err := c.send(onlyChannel, &wire.BasicNack{Multiple: true, Requeue: true}); err != nil {
+		return err
+	}
+	return c.close()
+}
+
 // drop frees the connection. It is called once, also after close.
 func (c *amqpConn) drop() {
 	close(c.closed)
@@ -197,11 +210,11 @@ func readEvent(frames *wire.Reader) (e amqpEvent, err error) {
 	case *wire.ConnectionClose:
 		err = closedBy(m.ReplyCode, m.ReplyText)
 	case *wire.ChannelClose:
-		err = closedBy(m.ReplyCode, m.ReplyText)
+		err = local{closedBy(m.ReplyCode, m.ReplyText)}
 	case *wire.BasicCancel:
-		err = errors.New("the source has cancelled the consumer")
+		err = local{errors.New("the source has cancelled the consumer")}
 	case *wire.BasicDeliver:
-		e.content, err = readContent(frames)
+		e.content, e.size, err = readContent(frames)
 		e.content.Exchange, e.content.RoutingKey = m.Exchange, m.RoutingKey
 	}
 	return e, err
@@ -216,24 +229,27 @@ func closedBy(code uint16, text []byte) error {
 	return err
 }
 
-func readContent(frames *wire.Reader) (m importapi.Message, err error) {
+func readContent(frames *wire.Reader) (m importapi.Message, size uint64, err error) {
 	payload, err := nextFrame(frames, wire.FrameHeader)
 	if err != nil {
-		return m, err
+		return m, 0, err
 	}
 	h, err := wire.ParseHeader(payload)
 	if err != nil {
-		return m, err
+		return m, 0, err
 	}
-	if h.BodySize > record.MaxBatchSize {
-		return m, lastingf("a message has %d bytes, and the log takes at most %d", h.BodySize, record.MaxBatchSize)
+	m.Properties = bytes.Clone(h.Properties)
+	fits := h.BodySize <= record.MaxBatchSize
+	if fits {
+		m.Body = make([]byte, 0, h.BodySize)
 	}
-	m.Properties, m.Body = bytes.Clone(h.Properties), make([]byte, 0, h.BodySize)
-	for uint64(len(m.Body)) < h.BodySize && err == nil {
+	for size < h.BodySize && err == nil {
 		payload, err = nextFrame(frames, wire.FrameBody)
-		m.Body = append(m.Body, payload...)
+		if size += uint64(len(payload)); fits {
+			m.Body = append(m.Body, payload...)
+		}
 	}
-	return m, err
+	return m, size, err
 }
 
 // deliveries is a run of messages, and what else the source has said meanwhile.
@@ -242,7 +258,16 @@ type deliveries struct {
 	tags        []uint64
 	redelivered []bool
 	length      *wire.QueueDeclareOk
-	cancelled   bool // the source has confirmed basic.cancel
+	cancelled   bool  // the source has confirmed basic.cancel
+	tooLarge    error // the last message has no body, because the log could not take it
+}
+
+// storable returns the messages before one that is too large.
+func (d *deliveries) storable() []importapi.Message {
+	if d.tooLarge != nil {
+		return d.messages[:len(d.messages)-1]
+	}
+	return d.messages
 }
 
 const (
@@ -271,6 +296,10 @@ func (c *amqpConn) gather(maxBytes int) (d deliveries, err error) {
 				}
 				d.messages, d.tags, d.redelivered = append(d.messages, e.content), append(d.tags, m.DeliveryTag), append(d.redelivered, m.Redelivered)
 				maxBytes -= len(e.content.Body) + len(e.content.Properties)
+				if e.size > record.MaxBatchSize {
+					d.tooLarge = lastingf("a message has %d bytes, and the log takes at most %d", e.size, record.MaxBatchSize)
+					return d, nil
+				}
 			case *wire.QueueDeclareOk:
 				d.length = m
 			case *wire.BasicCancelOk:

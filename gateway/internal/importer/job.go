@@ -45,6 +45,9 @@ type Job struct {
 	Done, Total atomic.Int64
 
 	told sync.Map // the lines that warnOnce has passed on
+
+	leftMu sync.Mutex
+	left   map[string]error // the objects that stay at the source, with the reasons
 }
 
 // Summary is a table with counts from both sides. Its first row is the heading.
@@ -133,17 +136,19 @@ func (j *Job) End(ctx context.Context, vhost, name string, ends []int64) (state 
 // lasting is an error that another try would meet again.
 type lasting struct{ error }
 
+func (e lasting) Unwrap() error { return e.error }
+
 func lastingf(format string, args ...any) error { return lasting{fmt.Errorf(format, args...)} }
 
 func isLasting(err error) bool {
-	if e, ok := errors.AsType[*StatusError](err); ok {
-		return e.Status < http.StatusInternalServerError && e.Status != http.StatusPreconditionFailed
-	}
-	return errors.As(err, new(lasting))
+	e, isAnswer := errors.AsType[*StatusError](err)
+	return errors.As(err, new(lasting)) ||
+		isAnswer && e.Status < http.StatusInternalServerError && e.Status != http.StatusPreconditionFailed
 }
 
 // persist repeats a step until it succeeds, fails with a lasting error, or has failed without any
-// progress of the job for longer than the job's patience.
+// progress of the job for longer than the job's patience. The last error is then an away, unless it
+// is local.
 func (j *Job) persist(ctx context.Context, step func() error) error {
 	var since, warned time.Time
 	for done := int64(-1); ; {
@@ -155,7 +160,11 @@ func (j *Job) persist(ctx context.Context, step func() error) error {
 			done, since = now, time.Now()
 		}
 		if !j.Follow && time.Since(since) >= j.Patience {
-			return fmt.Errorf("%w; gave up after %v (-patience), and the same command goes on", err, j.Patience)
+			err = fmt.Errorf("%w; gave up after %v (-patience), and the same command goes on", err, j.Patience)
+			if errors.As(err, new(local)) {
+				return err
+			}
+			return away{err}
 		}
 		if time.Since(warned) > time.Minute && !hasStatus(err, http.StatusPreconditionFailed) {
 			warned = time.Now()

@@ -49,11 +49,11 @@ func (k *Kafka) Run(ctx context.Context) (_ Summary, err error) {
 		return nil, err
 	}
 	defer k.client.Close()
-	// All topics are checked before the first is created, so that a conflict changes nothing.
-	if err := k.persist(ctx, func() error { return k.survey(ctx, true) }); err != nil {
+	// All topics are checked before the first is created, so that a dry run finds each conflict.
+	if err := k.withOthers(ctx, func() error { return k.survey(ctx, true) }); err != nil {
 		return nil, err
 	}
-	if len(k.topics) == 0 && !k.Follow {
+	if len(k.topics) == 0 && !k.Follow && len(k.Left()) == 0 {
 		return nil, errors.New("the source has no topic that matches, and that its user may describe")
 	}
 	if k.ACLs {
@@ -65,7 +65,7 @@ func (k *Kafka) Run(ctx context.Context) (_ Summary, err error) {
 		return k.plan(ctx)
 	}
 	for again := true; again; again = k.Follow && err == nil {
-		err = k.persist(ctx, func() error { return k.round(ctx) })
+		err = k.withOthers(ctx, func() error { return k.round(ctx) })
 	}
 	if err == nil && k.Finish {
 		err = k.finish(ctx)
@@ -111,6 +111,45 @@ func fromKafka(err error, format string, args ...any) error {
 	return err
 }
 
+func topicObject(name string) string { return fmt.Sprintf("topic '%s'", name) }
+func groupObject(name string) string { return fmt.Sprintf("group %q", name) }
+
+// topicError is the failure of one topic in a step that serves all topics.
+type topicError struct {
+	topic string
+	error
+}
+
+func (e topicError) Unwrap() error { return e.error }
+
+func ofTopic(name string, err error) error { return topicError{name, local{err}} }
+
+// withOthers is persist for a step that serves all topics. It leaves a topic that makes the step
+// fail for good, and repeats the step with the others.
+func (k *Kafka) withOthers(ctx context.Context, step func() error) error {
+	for hasWaited := false; ; {
+		err := k.persist(ctx, func() error {
+			err := step()
+			if hasWaited && errors.As(err, new(topicError)) { // many topics can share one cause
+				return lasting{err}
+			}
+			return err
+		})
+		e, isOfTopic := errors.AsType[topicError](err)
+		if !isOfTopic || ctx.Err() != nil || k.isLeft(topicObject(e.topic)) {
+			return err
+		}
+		hasWaited = hasWaited || !isLasting(err)
+		k.leave(topicObject(e.topic), err)
+		k.dropLeft()
+	}
+}
+
+// dropLeft takes the topics that are left out of the further steps.
+func (k *Kafka) dropLeft() {
+	maps.DeleteFunc(k.topics, func(name string, _ *kafkaTopic) bool { return k.isLeft(topicObject(name)) })
+}
+
 // round copies what the source has now. With Follow it copies for a while instead.
 func (k *Kafka) round(ctx context.Context) error {
 	began := time.Now()
@@ -143,7 +182,7 @@ func (k *Kafka) finish(ctx context.Context) error {
 	if err := pause(ctx, quietTime); err != nil {
 		return err
 	}
-	if err := k.persist(ctx, func() error { return k.survey(ctx, false) }); err != nil {
+	if err := k.withOthers(ctx, func() error { return k.survey(ctx, false) }); err != nil {
 		return err
 	}
 	var open []*kafkaTopic
@@ -167,10 +206,10 @@ func (k *Kafka) finish(ctx context.Context) error {
 		}
 	}
 	return each(ctx, calls, open, func(ctx context.Context, t *kafkaTopic) error {
-		return k.persist(ctx, func() error {
+		return k.orLeave(ctx, topicObject(t.name), k.persist(ctx, func() error {
 			_, err := k.End(ctx, k.Vhost, t.wish.Name, t.state.Ends)
 			return err
-		})
+		}))
 	})
 }
 

@@ -2,6 +2,8 @@ package importer
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"maps"
 	"slices"
 
@@ -20,6 +22,7 @@ type kafkaGroup struct {
 	committed kadm.OffsetResponses
 	written   map[string][]importapi.Offset // what the node has got, by topic
 	announced bool                          // the operator was told that the group may move
+	refusal   string                        // the reason of which the operator was warned, while it lasts
 }
 
 // groupsPerCall bounds the groups of one request to either side.
@@ -32,11 +35,13 @@ func (k *Kafka) readGroups(ctx context.Context) error {
 	if err != nil {
 		return fromKafka(err, "listing the groups")
 	}
-	maps.DeleteFunc(k.groups, func(name string, _ *kafkaGroup) bool { return listed[name].Group != name })
+	maps.DeleteFunc(k.groups, func(name string, _ *kafkaGroup) bool {
+		return listed[name].Group != name || k.isLeft(groupObject(name))
+	})
 	var names []string
 	for name, g := range listed {
 		switch {
-		case !k.Groups.matches(name):
+		case !k.Groups.matches(name), k.isLeft(groupObject(name)):
 		case g.GroupType == "share":
 			k.warnOnce("the state of share group %q is not copied", name)
 		default:
@@ -50,22 +55,31 @@ func (k *Kafka) readGroups(ctx context.Context) error {
 		fetched := k.admin.FetchManyOffsets(ctx, some...)
 		for _, name := range some {
 			f := fetched[name]
-			if f.Err != nil && f.Err != kerr.GroupIDNotFound {
-				return fromKafka(f.Err, "reading the offsets of group %q", name)
-			}
 			k.groups[name].committed = f.Fetched
+			if f.Err == nil || f.Err == kerr.GroupIDNotFound {
+				continue
+			}
+			if err := k.orLeave(ctx, groupObject(name), fromKafka(f.Err, "reading the offsets of group %q", name)); err != nil {
+				return err
+			}
+			delete(k.groups, name)
 		}
 	}
 	return nil
 }
 
 // offsetsOf returns a group's offsets in the imported topics. An offset that lies beyond the copied
-// records is lowered to their end, and exact is false then.
+// records is lowered to their end, and exact is false then, as it is if one of the group's topics
+// is left at the source.
 func (k *Kafka) offsetsOf(group string) (all []importapi.Offsets, exact bool) {
 	exact = true
 	for name, committed := range k.groups[group].committed {
 		t := k.topics[name]
 		if t == nil {
+			if k.isLeft(topicObject(name)) {
+				exact = false
+				k.warnOnce("group %q also reads topic '%s', which is left at the source", group, name)
+			}
 			continue
 		}
 		in := importapi.Offsets{Group: group, Topic: t.wish.Name}
@@ -73,6 +87,9 @@ func (k *Kafka) offsetsOf(group string) (all []importapi.Offsets, exact bool) {
 			if o, found := committed[p.index]; found && o.Err == nil && o.At >= 0 {
 				in.Offsets = append(in.Offsets, importapi.Offset{Partition: p.index, Offset: min(o.At, p.next), Metadata: o.Metadata})
 				exact = exact && o.At <= p.next
+				if o.At > p.end {
+					k.warnOnce("group %q has offset %d in %v, which is beyond its end at the source; here it gets the end", group, o.At, p)
+				}
 			}
 		}
 		if len(in.Offsets) > 0 {
@@ -104,11 +121,18 @@ func (k *Kafka) writeGroups(ctx context.Context) error {
 			}
 		}
 		for _, in := range changed {
-			if reason := refusals[in.Group]; reason != "" {
-				mayMove[in.Group] = false
-				k.warnOnce("the offsets of group %q are not copied: %s", in.Group, reason)
-			} else {
-				k.groups[in.Group].written[in.Topic] = in.Offsets
+			reason, g := refusals[in.Group], k.groups[in.Group]
+			if reason == "" {
+				g.written[in.Topic] = in.Offsets
+				continue
+			}
+			mayMove[in.Group] = false
+			delete(g.written, in.Topic)
+			if reason != importapi.HasMembers && reason != importapi.IsFurther {
+				k.leave(groupObject(in.Group), errors.New(reason))
+			} else if g.refusal != reason {
+				g.refusal = reason
+				k.Warn(fmt.Sprintf("the offsets of group %q are not copied: %s", in.Group, reason))
 			}
 		}
 		for _, name := range names {
@@ -116,7 +140,9 @@ func (k *Kafka) writeGroups(ctx context.Context) error {
 			if k.Follow && mayMove[name] && !g.announced {
 				k.sayf("group %q has no members at the source, and its offsets are here", name)
 			}
-			g.announced = mayMove[name]
+			if g.announced = mayMove[name]; refusals[name] == "" {
+				g.refusal = ""
+			}
 		}
 	}
 	return nil
@@ -149,6 +175,10 @@ func (k *Kafka) copyACLs(ctx context.Context) error {
 			switch {
 			case err == nil:
 				acls = append(acls, a)
+				if a.Deny && a.Principal == access.Everyone {
+					k.warnOnce("an ACL denies everybody %v on %v %q, and here administrators too; if it only froze the source, delete it on both sides",
+						in.Operation, r.ResourceType, r.ResourceName)
+				}
 			case in.PermissionType == kmsg.ACLPermissionTypeDeny: // without it, the others would allow too much
 				return lastingf("an ACL that denies %q access to %q cannot be copied: %v; -acls=false leaves all out", in.Principal, r.ResourceName, err)
 			default:

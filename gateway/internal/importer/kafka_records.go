@@ -62,7 +62,7 @@ func (k *Kafka) copyFromLeader(ctx context.Context, led []*kafkaPartition, maxBy
 		if len(s.pieces) > 0 {
 			moved = time.Now()
 		} else if until.IsZero() && time.Since(moved) > answerTimeout {
-			return fmt.Errorf("the source sends nothing of %v from offset %d on", led[0], led[0].next)
+			return ofTopic(led[0].topic.name, fmt.Errorf("the source sends nothing of %v from offset %d on", led[0], led[0].next))
 		}
 		go func() { stored <- k.store(ctx, s) }()
 	}
@@ -71,7 +71,8 @@ func (k *Kafka) copyFromLeader(ctx context.Context, led []*kafkaPartition, maxBy
 // shipment is what one fetch has brought.
 type shipment struct {
 	pieces  []importapi.Piece
-	batches [][]byte
+	topics  []string   // Kafka's names, for each piece
+	batches [][][]byte // for each piece
 	offsets int64
 	records map[*kafkaPartition]int64
 }
@@ -80,9 +81,9 @@ func (k *Kafka) store(ctx context.Context, s *shipment) error {
 	if len(s.pieces) == 0 {
 		return nil
 	}
-	line, err := json.Marshal(s.pieces)
-	if err == nil {
-		err = k.post(ctx, k.Vhost, "records", slices.Concat(append([][]byte{line, []byte("\n")}, s.batches...)...), nil)
+	err := k.postPieces(ctx, s.pieces, s.batches)
+	if isLasting(err) {
+		return k.findRefused(ctx, s, err)
 	}
 	if err != nil {
 		return err
@@ -92,6 +93,27 @@ func (k *Kafka) store(ctx context.Context, s *shipment) error {
 		p.copied += n
 	}
 	return nil
+}
+
+func (k *Kafka) postPieces(ctx context.Context, pieces []importapi.Piece, batches [][][]byte) error {
+	line, err := json.Marshal(pieces)
+	if err != nil {
+		return err
+	}
+	parts := append([][]byte{line, []byte("\n")}, slices.Concat(batches...)...)
+	return k.post(ctx, k.Vhost, "records", slices.Concat(parts...), nil)
+}
+
+// findRefused sends the pieces of a refused shipment one by one, and returns the error of the topic
+// that the node refuses. A piece that the node has stored already gets 412.
+func (k *Kafka) findRefused(ctx context.Context, s *shipment, refusal error) error {
+	for i, name := range s.topics {
+		err := k.postPieces(ctx, s.pieces[i:i+1], s.batches[i:i+1])
+		if isLasting(err) {
+			return ofTopic(name, err)
+		}
+	}
+	return errors.New(refusal.Error()) // no piece is refused by itself, so the next round may pass
 }
 
 func (k *Kafka) fetch(ctx context.Context, led []*kafkaPartition, maxBytes int32) (*shipment, error) {
@@ -134,7 +156,7 @@ func (k *Kafka) fetch(ctx context.Context, led []*kafkaPartition, maxBytes int32
 		for i := range t.Partitions {
 			if p := asked[place{t.Topic, t.TopicID, t.Partitions[i].Partition}]; p != nil {
 				if err := s.take(p, &t.Partitions[i]); err != nil {
-					return nil, err
+					return nil, ofTopic(p.topic.name, err)
 				}
 			}
 		}
@@ -168,10 +190,12 @@ func (s *shipment) take(p *kafkaPartition, in *kmsg.FetchResponseTopicPartition)
 
 func (s *shipment) add(p *kafkaPartition, batches []record.Batch, next int64) {
 	piece := importapi.Piece{Topic: p.topic.wish.Name, Partition: int(p.index), From: p.next, To: next}
+	var raw [][]byte
 	for _, b := range batches {
-		s.batches, piece.Bytes = append(s.batches, b.Bytes()), piece.Bytes+b.Len()
+		raw, piece.Bytes = append(raw, b.Bytes()), piece.Bytes+b.Len()
 		s.records[p] += int64(b.Count())
 	}
+	s.topics, s.batches = append(s.topics, p.topic.name), append(s.batches, raw)
 	s.pieces, s.offsets = append(s.pieces, piece), s.offsets+next-p.from()
 	p.next, p.end, p.served = next, max(p.end, next), time.Now()
 }

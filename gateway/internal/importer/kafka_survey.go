@@ -77,7 +77,7 @@ func (k *Kafka) survey(ctx context.Context, onlyCheck bool) error {
 		}
 		var s importapi.State
 		if err := k.post(ctx, k.Vhost, fmt.Sprintf("topic?dry_run=%t", onlyCheck), t.wish, &s); err != nil {
-			return err
+			return k.orLeave(ctx, topicObject(t.name), err)
 		}
 		if t.setState(s); !onlyCheck {
 			t.granted = t.wish
@@ -88,11 +88,12 @@ func (k *Kafka) survey(ctx context.Context, onlyCheck bool) error {
 	if err != nil {
 		return err
 	}
+	k.dropLeft()
 	total := k.Done.Load()
 	for _, t := range k.sortedTopics() {
 		total += t.behind()
 		if err := k.compare(t); err != nil {
-			return err
+			return ofTopic(t.name, err)
 		}
 	}
 	k.Total.Store(total)
@@ -136,10 +137,10 @@ func (k *Kafka) readSource(ctx context.Context) error {
 	if err := k.readMetadata(ctx); err != nil || len(k.topics) == 0 {
 		return err
 	}
-	names := slices.Collect(maps.Keys(k.topics))
-	if err := k.readSettings(ctx, names); err != nil {
+	if err := k.readSettings(ctx); err != nil || len(k.topics) == 0 {
 		return err
 	}
+	names := slices.Collect(maps.Keys(k.topics))
 	for _, bound := range []struct {
 		list func(context.Context, ...string) (kadm.ListedOffsets, error)
 		set  func(*kafkaPartition, int64)
@@ -160,7 +161,7 @@ func (k *Kafka) readSource(ctx context.Context) error {
 					o.Err = kerr.UnknownTopicOrPartition
 				}
 				if o.Err != nil {
-					return fromKafka(o.Err, "listing the offsets of %v", p)
+					return ofTopic(t.name, fromKafka(o.Err, "listing the offsets of %v", p))
 				}
 				bound.set(p, o.Offset)
 			}
@@ -179,16 +180,16 @@ func (k *Kafka) readMetadata(ctx context.Context) error {
 		cluster = *res.ClusterID
 	}
 	for _, in := range res.Topics {
-		if in.Topic == nil || in.IsInternal || !k.Topics.matches(*in.Topic) {
+		if in.Topic == nil || in.IsInternal || !k.Topics.matches(*in.Topic) || k.isLeft(topicObject(*in.Topic)) {
 			continue
 		}
 		name, err := topic.FromKafkaName(*in.Topic)
 		if err != nil {
-			k.warnOnce("topic '%s' is left out: %v", *in.Topic, err)
+			k.leave(topicObject(*in.Topic), err)
 			continue
 		}
 		if err := kerr.ErrorForCode(in.ErrorCode); err != nil {
-			return fromKafka(err, "describing topic '%s'", *in.Topic)
+			return ofTopic(*in.Topic, fromKafka(err, "describing topic '%s'", *in.Topic))
 		}
 		t := cmp.Or(k.topics[*in.Topic], &kafkaTopic{name: *in.Topic})
 		t.id, present[t.name] = in.TopicID, t
@@ -223,21 +224,33 @@ var (
 	}
 )
 
-func (k *Kafka) readSettings(ctx context.Context, names []string) error {
-	described, err := k.admin.DescribeTopicConfigs(ctx, names...)
-	if err != nil {
-		return fromKafka(err, "reading the topics' settings, which needs the right DescribeConfigs,")
+// readSettings sends a plain request, because package kadm fails whole over one forbidden topic.
+func (k *Kafka) readSettings(ctx context.Context) error {
+	req := kmsg.NewPtrDescribeConfigsRequest()
+	for name := range k.topics {
+		req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: name})
 	}
-	for _, d := range described {
-		t := k.topics[d.Name]
-		if d.Err != nil || t == nil {
-			return fromKafka(cmp.Or[error](d.Err, kerr.UnknownTopicOrPartition), "reading the settings of topic '%s'", d.Name)
+	res, err := req.RequestWith(ctx, k.client)
+	if err != nil {
+		return fromKafka(err, "reading the topics' settings")
+	}
+	defer k.dropLeft()
+	for _, d := range res.Resources {
+		t := k.topics[d.ResourceName]
+		if t == nil {
+			continue
+		}
+		err := fromKafka(kerr.ErrorForCode(d.ErrorCode), "reading the settings of topic '%s', which needs the right DescribeConfigs,", t.name)
+		if isLasting(err) {
+			k.leave(topicObject(t.name), err)
+		} else if err != nil {
+			return ofTopic(t.name, err)
 		}
 		t.wish.Settings = map[string]string{}
 		for _, c := range d.Configs {
-			if c.Value != nil && (c.Source == kmsg.ConfigSourceDynamicTopicConfig || slices.Contains(alwaysCopied, c.Key) ||
-				c.Source != kmsg.ConfigSourceDefaultConfig && slices.Contains(copiedIfSet, c.Key)) {
-				t.wish.Settings[c.Key] = *c.Value
+			if c.Value != nil && (c.Source == kmsg.ConfigSourceDynamicTopicConfig || slices.Contains(alwaysCopied, c.Name) ||
+				c.Source != kmsg.ConfigSourceDefaultConfig && slices.Contains(copiedIfSet, c.Name)) {
+				t.wish.Settings[c.Name] = *c.Value
 			}
 		}
 	}

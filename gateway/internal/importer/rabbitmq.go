@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"time"
 
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
@@ -38,12 +39,26 @@ type rabbitQueue struct {
 	before      int64 // ready messages at the source when the command began
 	left        int64 // ready messages at the source when it was last asked
 	moved       int64
-	redelivered int64 // of the moved ones
-	finished    bool  // the stream takes all writers
-	busy        bool  // the stream was still written when its copy ended
+	redelivered int64  // of the moved ones
+	finished    bool   // the stream takes all writers
+	busy        bool   // the stream was still written when its copy ended
+	consumers   uint32 // at the source when it was last asked
+	wasHeld     bool   // other clients held messages when the command began
 }
 
 func (q *rabbitQueue) String() string { return fmt.Sprintf("'%s' in vhost '%s'", q.name, q.vhost) }
+
+func (q *rabbitQueue) object() string { return importapi.Object("queue", q.name, q.vhost) }
+
+// path returns the queue's path in a management API.
+func (q *rabbitQueue) path() string {
+	return "/api/queues/" + url.PathEscape(q.vhost) + "/" + url.PathEscape(q.name)
+}
+
+// open returns the queues that are not left at the source.
+func (r *RabbitMQ) open() []*rabbitQueue {
+	return slices.DeleteFunc(slices.Clone(r.queues), func(q *rabbitQueue) bool { return r.isLeft(q.object()) })
+}
 
 const (
 	// followedMax bounds the queues of Follow, each of which has a connection to the source.
@@ -64,25 +79,30 @@ func (r *RabbitMQ) Run(ctx context.Context) (Summary, error) {
 	if r.Follow && len(r.queues) > followedMax {
 		return nil, fmt.Errorf("one command follows at most %d queues, and %d match; divide them with -queues", followedMax, len(r.queues))
 	}
-	// The lengths are read first, so that a wrong AMQP address or a missing right changes nothing.
-	if err := r.readLengths(ctx); err != nil {
+	// The lengths are read first, so that a wrong AMQP address or a closed vhost changes nothing.
+	if err := r.readLengths(ctx, r.queues, r.leaveQueue); err != nil {
 		return nil, err
 	}
 	if err := r.writeDefinitions(ctx, file); err != nil {
 		return nil, err
 	}
+	keeping, stopKeeping := context.WithCancel(context.WithoutCancel(ctx))
+	k := &keeper{ctx: keeping, slots: make(chan struct{}, calls)}
+	defer k.running.Wait()
+	defer stopKeeping()
+	if err := r.prepare(ctx, k); err != nil {
+		return nil, err
+	}
+	r.foresee(ctx)
 	if r.DryRun {
 		return r.plan(), nil
-	}
-	if err := r.prepare(ctx); err != nil {
-		return nil, err
 	}
 	width := calls
 	if r.Follow {
 		width = max(len(r.queues), 1)
 	}
 	r.batchBytes = min(batchesBytes/width, batchMax)
-	err = each(ctx, width, r.queues, r.transfer)
+	err = each(ctx, width, r.open(), r.transfer)
 	if err == nil && r.Finish {
 		err = r.finish(ctx)
 	}
@@ -98,22 +118,27 @@ func (r *RabbitMQ) transfer(ctx context.Context, q *rabbitQueue) error {
 	} else if q.before == 0 && !r.Follow {
 		return nil
 	}
-	return r.persist(ctx, func() error {
-		if err := step(ctx, q); err != nil {
-			return fmt.Errorf("%v: %w", q, err)
+	return r.orLeave(ctx, q.object(), r.persist(ctx, func() error {
+		err := step(ctx, q)
+		if err != nil && (!isLasting(err) || errors.As(err, new(away))) { // the list of what is left has the name
+			err = fmt.Errorf("%v: %w", q, err)
 		}
-		return nil
-	})
+		return err
+	}))
 }
 
-// readLengths asks the queues themselves, because the management API's figures lag by seconds.
-func (r *RabbitMQ) readLengths(ctx context.Context) error {
-	for rest := r.queues; len(rest) > 0; {
+func (r *RabbitMQ) leaveQueue(q *rabbitQueue, why error) { r.leave(q.object(), why) }
+
+// readLengths asks the queues themselves, because the management API's figures lag by seconds. It
+// calls refused for each queue that the source does not tell of.
+func (r *RabbitMQ) readLengths(ctx context.Context, queues []*rabbitQueue, refused func(*rabbitQueue, error)) error {
+	for rest := queues; len(rest) > 0; {
 		n := slices.IndexFunc(rest, func(q *rabbitQueue) bool { return q.vhost != rest[0].vhost })
 		if n < 0 {
 			n = len(rest)
 		}
-		if err := r.readLengthsOfVhost(ctx, rest[:n]); err != nil {
+		n, err := r.readLengthsOfVhost(ctx, rest[:n], refused)
+		if err != nil {
 			return err
 		}
 		rest = rest[n:]
@@ -121,64 +146,82 @@ func (r *RabbitMQ) readLengths(ctx context.Context) error {
 	return nil
 }
 
-func (r *RabbitMQ) readLengthsOfVhost(ctx context.Context, queues []*rabbitQueue) error {
+// readLengthsOfVhost returns how many queues it has asked. A refusal closes its channel.
+func (r *RabbitMQ) readLengthsOfVhost(ctx context.Context, queues []*rabbitQueue, refused func(*rabbitQueue, error)) (int, error) {
 	c, err := r.dial(ctx, queues[0].vhost)
 	if err != nil {
-		return fmt.Errorf("%w; -amqp names another address, and -vhosts leaves vhosts out", err)
+		return 0, fmt.Errorf("%w; -amqp names another address, and -vhosts leaves vhosts out", err)
 	}
 	defer c.drop()
-	for _, q := range queues {
+	for i, q := range queues {
 		length, err := answerOf[*wire.QueueDeclareOk](c, onlyChannel, askLength(q.name))
-		if err = cmp.Or(err, ctx.Err()); err != nil {
-			return fmt.Errorf("%v: %w", q, err)
+		if errors.As(err, new(local)) {
+			refused(q, err)
+			return i + 1, nil
 		}
+		if err = cmp.Or(err, ctx.Err()); err != nil {
+			return 0, fmt.Errorf("%v: %w", q, err)
+		}
+		q.consumers = length.ConsumerCount
 		if q.left = int64(length.MessageCount); length.ConsumerCount > 0 && !q.isStream && q.moved == 0 {
 			r.warnOnce("%v has consumers at the source, which get some of its messages", q)
 		}
 	}
-	return c.close()
+	return len(queues), c.close()
 }
 
 // prepare checks that the node takes each queue's messages before the first one leaves the source, and
 // closes the streams to other writers.
-func (r *RabbitMQ) prepare(ctx context.Context) error {
+func (r *RabbitMQ) prepare(ctx context.Context, k *keeper) error {
 	return each(ctx, calls, r.queues, func(ctx context.Context, q *rabbitQueue) (err error) {
 		q.before = q.left
-		if q.isStream {
+		switch {
+		case r.isLeft(q.object()):
+		case q.isStream:
 			_, err = r.openStream(ctx, q)
-		} else {
-			r.Total.Add(q.before)
-			err = r.post(ctx, q.vhost, "messages", importapi.Messages{Queue: q.name, Token: make([]byte, 16)}.Encode(), nil)
+		default:
+			var answer importapi.Stored
+			if answer, err = r.checkQueue(ctx, q); err == nil {
+				r.Total.Add(q.before)
+			}
+			if answer.Expires > 0 {
+				k.keep(r, q, time.Duration(answer.Expires)*time.Millisecond)
+			}
 		}
-		if err != nil {
-			return fmt.Errorf("%v cannot be imported (-except-queues leaves it out): %w", q, err)
+		if r.DryRun && r.Definitions && hasStatus(err, http.StatusNotFound) {
+			return nil // the definitions would declare the queue
 		}
-		return nil
+		return r.orLeave(ctx, q.object(), err)
 	})
 }
 
-// finish opens the streams, if the source has nothing more for any queue or stream.
+// finish opens the streams, if the source has nothing more for any queue or stream that is not
+// left there.
 func (r *RabbitMQ) finish(ctx context.Context) error {
-	if err := cmp.Or(pause(ctx, quietTime), r.readLengths(ctx)); err != nil {
+	if err := pause(ctx, quietTime); err != nil {
 		return err
 	}
-	for _, q := range r.queues {
+	if err := r.readLengths(ctx, r.open(), r.leaveQueue); err != nil {
+		return err
+	}
+	r.warnOfUnacknowledged(ctx)
+	for _, q := range r.open() {
 		if q.busy || !q.isStream && q.left > 0 {
 			return fmt.Errorf("nothing was finished: %v still gets messages at the source; stop its publishers", q)
 		}
 	}
-	return each(ctx, calls, r.queues, func(ctx context.Context, q *rabbitQueue) error {
+	return each(ctx, calls, r.open(), func(ctx context.Context, q *rabbitQueue) error {
 		if !q.isStream {
 			return nil
 		}
-		return r.persist(ctx, func() error {
+		return r.orLeave(ctx, q.object(), r.persist(ctx, func() error {
 			state, err := r.openStream(ctx, q)
 			if err == nil {
 				state, err = r.End(ctx, q.vhost, q.name, state.Ends)
 			}
 			q.finished = state.Finished
 			return err
-		})
+		}))
 	})
 }
 
@@ -186,7 +229,9 @@ func (r *RabbitMQ) plan() Summary {
 	rows := Summary{{"VHOST", "QUEUE", "MESSAGES", "WOULD BE"}}
 	for _, q := range r.queues {
 		action := "moved"
-		if q.isStream {
+		if r.isLeft(q.object()) {
+			action = leftState
+		} else if q.isStream {
 			action = "copied with their offsets"
 		}
 		rows = append(rows, []any{q.vhost, q.name, q.left, action})
@@ -198,19 +243,22 @@ func (r *RabbitMQ) plan() Summary {
 // cannot tell now.
 func (r *RabbitMQ) summarize(ctx context.Context) Summary {
 	r.queues = slices.DeleteFunc(r.queues, func(q *rabbitQueue) bool { return !q.isStream && q.before+q.moved+q.left == 0 })
-	counted := r.readLengths(ctx) == nil
+	refused := map[*rabbitQueue]bool{}
+	counted := r.readLengths(ctx, r.queues, func(q *rabbitQueue, _ error) { refused[q] = true }) == nil
 	rows := Summary{{"VHOST", "QUEUE", "AT SOURCE BEFORE", "AT SOURCE NOW", "TAKEN NOW", "PERHAPS TWICE", "HERE NOW", "STATE"}}
 	for _, q := range r.queues {
 		var left, here any = "?", "?"
-		if counted {
+		if counted && !refused[q] {
 			left = q.left
 		}
 		var queue struct{ Messages int64 }
-		if r.get(ctx, "/api/queues/"+url.PathEscape(q.vhost)+"/"+url.PathEscape(q.name), &queue) == nil {
+		if r.get(ctx, q.path(), &queue) == nil {
 			here = queue.Messages
 		}
 		state := "queue"
-		if q.isStream {
+		if r.isLeft(q.object()) {
+			state = leftState
+		} else if q.isStream {
 			state = "stream, " + stateName(q.finished)
 		}
 		rows = append(rows, []any{q.vhost, q.name, q.before, left, q.moved, q.redelivered, here, state})

@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
@@ -231,15 +232,18 @@ func (r *RabbitMQ) writeDefinitions(ctx context.Context, file definitions) error
 }
 
 func (r *RabbitMQ) postDefinitions(ctx context.Context, body []byte, dryRun bool) error {
-	text, err := r.Call(ctx, http.MethodPost, fmt.Sprintf("/api/definitions?dry_run=%t", dryRun), body)
+	text, err := r.Call(ctx, http.MethodPost, fmt.Sprintf("/api/definitions?leave=any&dry_run=%t", dryRun), body)
 	if err != nil {
 		return fmt.Errorf("importing the definitions: %w", err)
 	}
-	var answer struct{ Warnings []string }
+	var answer importapi.Loaded
 	if len(text) > 0 {
 		err = json.Unmarshal(text, &answer)
 	}
 	r.warnAll(answer.Warnings)
+	for _, left := range answer.Left {
+		r.leave(left.Object, errors.New(left.Reason))
+	}
 	return err
 }
 

@@ -38,6 +38,9 @@ func (r *RabbitMQ) moveQueue(ctx context.Context, q *rabbitQueue) error {
 			return err // what was gathered cannot be acknowledged, so the source delivers it again
 		}
 		if err := r.storeAndAcknowledge(storing, c, q, &d); err != nil {
+			if isLasting(err) {
+				_ = c.giveBack() // a source that does not answer requeues the messages by itself
+			}
 			return err
 		}
 		if d.cancelled {
@@ -68,15 +71,15 @@ var (
 
 // storeAndAcknowledge holds on to the messages while the node is away or the queue is full.
 func (r *RabbitMQ) storeAndAcknowledge(ctx context.Context, c *amqpConn, q *rabbitQueue, d *deliveries) error {
-	for done := 0; done < len(d.messages); {
-		request := importapi.Messages{Queue: q.name, Token: make([]byte, 16), Messages: d.messages[done:]}
+	for done := 0; done < len(d.storable()); {
+		request := importapi.Messages{Queue: q.name, Token: make([]byte, 16), Messages: d.storable()[done:]}
 		rand.Read(request.Token)
 		body := request.Encode()
 		var stored importapi.Stored
 		err := r.persist(ctx, func() error {
 			err := r.post(ctx, q.vhost, "messages", body, &stored)
 			if err == nil && (stored.Messages <= 0 || stored.Messages > len(request.Messages)) {
-				err = fmt.Errorf("%v: %w", q, errFull)
+				err = local{fmt.Errorf("%v: %w", q, errFull)}
 			}
 			return err
 		})
@@ -94,5 +97,5 @@ func (r *RabbitMQ) storeAndAcknowledge(ctx context.Context, c *amqpConn, q *rabb
 			return err
 		}
 	}
-	return nil
+	return d.tooLarge
 }

@@ -3,7 +3,6 @@ package importer
 import (
 	"context"
 	"fmt"
-	"net/url"
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
@@ -16,11 +15,11 @@ const streamOffset = "x-stream-offset"
 // openStream closes a stream of the node to other writers, and returns how far it is.
 func (r *RabbitMQ) openStream(ctx context.Context, q *rabbitQueue) (state importapi.State, err error) {
 	// Without this check the node would create a topic that lacks the stream's arguments.
-	if err := r.get(ctx, "/api/queues/"+url.PathEscape(q.vhost)+"/"+url.PathEscape(q.name), new(struct{})); err != nil {
+	if err := r.get(ctx, q.path(), new(struct{})); err != nil {
 		return state, err
 	}
 	wish := importapi.Topic{Name: q.name, Source: "RabbitMQ cluster " + r.source.Cluster, Partitions: 1}
-	err = r.post(ctx, q.vhost, "topic", wish, &state)
+	err = r.post(ctx, q.vhost, fmt.Sprintf("topic?dry_run=%t", r.DryRun), wish, &state)
 	q.finished = state.Finished
 	return state, err
 }
@@ -133,6 +132,9 @@ func (r *RabbitMQ) copyStream(ctx context.Context, q *rabbitQueue) error {
 
 // storeStreamed returns the stream's new end.
 func (r *RabbitMQ) storeStreamed(ctx context.Context, c *amqpConn, q *rabbitQueue, next int64, d *deliveries) (int64, error) {
+	if d.messages = d.storable(); len(d.messages) == 0 {
+		return 0, d.tooLarge
+	}
 	for i := range d.messages {
 		if err := takeOffset(&d.messages[i]); err != nil {
 			return 0, err
@@ -147,6 +149,9 @@ func (r *RabbitMQ) storeStreamed(ctx context.Context, c *amqpConn, q *rabbitQueu
 	n := len(d.messages)
 	q.moved += int64(n)
 	r.Done.Add(int64(n))
+	if d.tooLarge != nil {
+		return 0, d.tooLarge
+	}
 	// In a stream an acknowledgement removes nothing, and only gives credit.
 	return d.messages[n-1].Offset + 1, c.send(onlyChannel, &wire.BasicAck{DeliveryTag: d.tags[n-1], Multiple: true})
 }

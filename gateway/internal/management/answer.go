@@ -85,6 +85,7 @@ var errorNames = map[int]string{
 	http.StatusNotFound:              "Object Not Found",
 	http.StatusMethodNotAllowed:      "method_not_allowed",
 	http.StatusConflict:              "conflict",
+	http.StatusPreconditionFailed:    "precondition_failed",
 	http.StatusRequestEntityTooLarge: "payload_too_large",
 	http.StatusServiceUnavailable:    "service_unavailable",
 }

@@ -22,6 +22,10 @@ type Cluster struct {
 	Clients *stream.Registry // of this node
 	// Problems returns what is wrong with this node. It may be nil.
 	Problems func() []Problem
+	// Ready returns why this node should get no clients, or nil. It may be nil.
+	Ready func() error
+	// IsFull reports whether this node refuses AMQP connections for their number. It may be nil.
+	IsFull func() bool
 	// CertificateDays returns when this node's certificates expire, by the setting that names them.
 	CertificateDays func() map[string]float64
 

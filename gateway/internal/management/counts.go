@@ -12,6 +12,7 @@ import (
 type readingsQuestion struct {
 	Exchanges bool
 	Places    []place // nil: all that the node has counted something for
+	Vhosts    bool    // in place of queues: the sums of each vhost's queues
 }
 
 // placedReading is an answer's reading of one object.
@@ -31,6 +32,10 @@ func (c *call) fetchReadings(exchanges bool, rows []row) {
 			q.Places = append(q.Places, place{r.Vhost, r.Name})
 		}
 	}
+	c.askForReadings(q)
+}
+
+func (c *call) askForReadings(q readingsQuestion) {
 	c.elsewhere = map[place][]reading{}
 	for _, r := range c.askOthers(c.ctx, question{Readings: &q})() {
 		for _, found := range r.Readings {
@@ -40,6 +45,14 @@ func (c *call) fetchReadings(exchanges bool, rows []row) {
 }
 
 func (a *API) answerReadings(q *readingsQuestion) (all []placedReading) {
+	if q.Vhosts {
+		if sampled := a.samples.totals.Load(); sampled != nil {
+			for vhost, r := range sampled.figures {
+				all = append(all, placedReading{place{Vhost: vhost}, *r})
+			}
+		}
+		return all
+	}
 	if q.Exchanges {
 		a.Router.Refresh() // the exchange may have been declared again on another node
 		places := q.Places
@@ -93,6 +106,22 @@ func (c *call) queueReading(t *topic.Topic, d queue.Depth) reading {
 		r.add(other, figureCounts)
 	}
 	return r
+}
+
+// vhostReading returns the sums of a vhost's queues on all nodes, as of each node's last sample.
+func (c *call) vhostReading(vhost string) reading {
+	if c.Cluster.Others != nil && c.elsewhere == nil {
+		// A node of an earlier release does not know Vhosts, and has nothing for no places.
+		c.askForReadings(readingsQuestion{Vhosts: true, Places: []place{}})
+	}
+	r := noFigures()
+	if sampled := c.samples.totals.Load(); sampled != nil && sampled.figures[vhost] != nil {
+		r.add(*sampled.figures[vhost], 0)
+	}
+	for _, other := range c.elsewhere[place{Vhost: vhost}] {
+		r.add(other, figureCounts)
+	}
+	return *r
 }
 
 // EventNames are the names of the events in message_stats.

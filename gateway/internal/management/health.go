@@ -1,6 +1,7 @@
 package management
 
 import (
+	"cmp"
 	"net/http"
 	"slices"
 	"strconv"
@@ -28,6 +29,31 @@ func (c *call) checkWrites() (any, error) {
 		return verdict(err.Error(), object{})
 	}
 	return verdict("", object{})
+}
+
+// checkReady passes if /readyz does.
+func (c *call) checkReady() (any, error) { return verdict(c.whyNotReady(), object{}) }
+
+func (c *call) checkConnectionLimit() (any, error) { return verdict(c.whyFull(), object{}) }
+
+func (c *call) checkServing() (any, error) {
+	return verdict(cmp.Or(c.whyNotReady(), c.whyFull()), object{})
+}
+
+func (c *call) whyNotReady() string {
+	if c.Cluster.Ready != nil {
+		if err := c.Cluster.Ready(); err != nil {
+			return err.Error()
+		}
+	}
+	return ""
+}
+
+func (c *call) whyFull() string {
+	if c.Cluster.IsFull != nil && c.Cluster.IsFull() {
+		return "the node refuses further connections, because it is at its limit"
+	}
+	return ""
 }
 
 func (c *call) checkAlarms() (any, error)      { return alarmsOf(c.ask(question{})...) }

@@ -12,6 +12,7 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
+	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/policy"
@@ -37,6 +38,10 @@ type importing struct {
 	*call
 	warnings []string
 	omitted  int // warnings beyond warningsMax
+
+	leaves        func(error) bool // nil: an entry that cannot be taken fails the file
+	left          []importapi.Left
+	leftExchanges map[named]bool
 
 	// These hold what the file defines.
 	users     map[string]bool
@@ -89,14 +94,18 @@ func (c *call) importDefinitions() (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	warnings, err := c.load(file, c.dryRun.IsAsked())
+	leaves, known := leavers[c.query.Get("leave")]
+	if !known {
+		return nil, badRequest("leave must be unserved or any")
+	}
+	loaded, err := c.load(file, c.dryRun.IsAsked(), leaves)
 	if errors.Is(err, ErrUnfinished) { // whatever the cause, the file itself is not wrong
 		return nil, httpcall.Refuse(http.StatusServiceUnavailable, "%v", err)
 	}
-	if err != nil || warnings == nil {
+	if err != nil || loaded.Warnings == nil && loaded.Left == nil {
 		return noContent, err
 	}
-	return object{"warnings": warnings}, nil
+	return loaded, nil
 }
 
 // ErrUnfinished means that a definitions file could not be applied to its end, through no fault of its own.
@@ -111,12 +120,14 @@ func (a *API) Import(ctx context.Context, author string, text []byte) error {
 	if err := a.store.CatchUp(ctx); err != nil {
 		return fmt.Errorf("%w: %w", ErrUnfinished, err)
 	}
-	return second((&call{API: a, ctx: ctx, caller: httpcall.Caller{Identity: access.Identity{Name: author}}}).load(file, false))
+	return second((&call{API: a, ctx: ctx, caller: httpcall.Caller{Identity: access.Identity{Name: author}}}).load(file, false, nil))
 }
 
-// load checks a file and then applies it, unless it is a dry run.
-func (c *call) load(file *fields, dryRun bool) (warnings []string, err error) {
+// load checks a file and then applies it, unless it is a dry run. It passes over the entries of the
+// topology whose errors leaves accepts; leaves may be nil.
+func (c *call) load(file *fields, dryRun bool, leaves func(error) bool) (none importapi.Loaded, err error) {
 	im := &importing{
+		leaves: leaves, leftExchanges: map[named]bool{},
 		call: c, users: map[string]bool{}, vhosts: map[string]access.Vhost{},
 		exchanges: map[named]exchange.Declaration{}, queues: map[named]bool{},
 		inFile: map[string][]policy.Policy{}, previews: map[string]*policy.Set{},
@@ -124,27 +135,31 @@ func (c *call) load(file *fields, dryRun bool) (warnings []string, err error) {
 	}
 	steps, err := im.check(file)
 	if err != nil {
-		return nil, err
+		return none, err
 	}
 	if im.omitted > 0 {
 		im.warnings = append(im.warnings, fmt.Sprintf("%d further warnings are left out", im.omitted))
 	}
+	loaded := importapi.Loaded{Warnings: im.warnings, Left: im.left}
 	if dryRun {
-		return im.warnings, nil
+		return loaded, nil
 	}
 	// Without this check, the queues of a file could be created and its policies refused.
 	if !c.store.AllHaveRevision(policy.Revision) {
-		return nil, fmt.Errorf("%w: all members of the cluster must have joined and be upgraded", ErrUnfinished)
+		return none, fmt.Errorf("%w: all members of the cluster must have joined and be upgraded", ErrUnfinished)
 	}
 	if err := im.applyAll(steps); err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrUnfinished, err)
+		return none, fmt.Errorf("%w: %w", ErrUnfinished, err)
 	}
 	c.log.Infof("%q imported definitions", c.by())
 	// Most of RabbitMQ's tools do not show the answer.
 	for _, w := range im.warnings {
 		c.log.Warnf("definitions: %s", w)
 	}
-	return im.warnings, nil
+	for _, left := range im.left {
+		c.log.Warnf("definitions: %q was left out: %q", left.Object, left.Reason)
+	}
+	return loaded, nil
 }
 
 // definitionsFile returns the body, or the part named file of a form.
@@ -209,6 +224,9 @@ func (im *importing) check(file *fields) (steps [][]step, err error) {
 				return nil, badRequest("%s: must be an object", place)
 			}
 			apply, err := s.read(im, &fields{values: values})
+			if err != nil && im.leave(s.name, &fields{values: values}, err) {
+				continue
+			}
 			if err != nil {
 				return nil, badRequest("%s: %v", place, err)
 			}

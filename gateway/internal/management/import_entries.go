@@ -21,7 +21,11 @@ const (
 func second[T any](_ T, err error) error { return err }
 
 func (im *importing) readVhost(f *fields) (func() error, error) {
-	v, err := readVhost(f.required("name"), f)
+	v, err := im.call.readVhost(f.required("name"), f)
+	if old, _ := im.table.Vhost(v.Name); v.Protected && !old.Protected && !im.table.CanProtect() {
+		v.Protected = false
+		im.warn("the vhost %.255q is NOT protected from deletion: all members of the cluster must be upgraded first", v.Name)
+	}
 	im.vhosts[v.Name] = v
 	return im.withLimits(limitsOfVhost(v.Name), f, func() error { return second(im.setVhost(v)) }, cmp.Or(err, v.Check()))
 }
@@ -154,6 +158,9 @@ func (im *importing) readBinding(f *fields) (func() error, error) {
 	isCreated, inFile := im.queues[destination]
 	if f.err != nil || b.Source == "" || !b.ToExchange && inFile && !isCreated {
 		return nil, f.err
+	}
+	if im.leftExchanges[named{b.Namespace, b.Source}] || b.ToExchange && im.leftExchanges[destination] {
+		return nil, nil
 	}
 	source, err := im.findExchangeIn(named{b.Namespace, b.Source})
 	if isGone(err) && strings.HasPrefix(b.Source, reservedPrefix) {

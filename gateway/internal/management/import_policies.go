@@ -20,7 +20,10 @@ func (im *importing) readPolicyOf(k policyKind, vhost, name string, f *fields) (
 	if err == nil {
 		err = im.policies().Check(p)
 	}
-	if warning := unservedKeys(p); err == nil && warning != "" {
+	if err != nil {
+		return nil, err
+	}
+	if warning := unservedKeys(p); warning != "" {
 		im.warn("%s", warning)
 	}
 	if limit, has := p.Definition.Get("delivery-limit"); has {
@@ -28,7 +31,7 @@ func (im *importing) readPolicyOf(k policyKind, vhost, name string, f *fields) (
 		im.hasDeliveryLimit = im.hasDeliveryLimit || n >= 0
 	}
 	im.inFile[vhost] = append(im.inFile[vhost], p)
-	return func() error { return second(im.policies().Store(im.ctx, p)) }, err
+	return func() error { return second(im.policies().Store(im.ctx, p)) }, nil
 }
 
 func (im *importing) applyPolicies() error {

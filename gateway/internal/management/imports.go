@@ -22,13 +22,13 @@ import (
 // on what it changes.
 var importRoutes = []route{
 	{method: get, path: "polylog/imports/{vhost}", tag: admin, serve: (*call).listImports},
-	withDryRun(importRoute("topic", (*call).importTopic)),
-	importRoute("records", (*call).importRecords),
-	importRoute("offsets", (*call).importOffsets),
+	withDryRun(importRoute("topic", despiteDenies((*call).importTopic))),
+	importRoute("records", despiteDenies((*call).importRecords)),
+	importRoute("offsets", despiteDenies((*call).importOffsets)),
 	withDryRun(importRoute("acls", (*call).importACLs)),
-	importRoute("messages", (*call).importMessages),
+	withDryRun(importRoute("messages", (*call).importMessages)),
 	importRoute("retained", (*call).importRetained),
-	importRoute("finish", (*call).finishImport),
+	importRoute("finish", despiteDenies((*call).finishImport)),
 }
 
 // importRoute returns a route that answers when its changes are durable. 412 means that the caller
@@ -51,6 +51,15 @@ func importRoute(name string, serve func(*call) (any, error)) route {
 			}
 			return answer, err
 		},
+	}
+}
+
+// despiteDenies serves a step of an import from Kafka. That import copies ACLs from which Kafka had
+// exempted its super users, and they must not stop it halfway.
+func despiteDenies(serve func(*call) (any, error)) func(*call) (any, error) {
+	return func(c *call) (any, error) {
+		c.principal = c.principal.DespiteDenies()
+		return serve(c)
 	}
 }
 
@@ -110,7 +119,9 @@ func (c *call) importTopic() (any, error) {
 	spec := topic.Spec{Namespace: c.vhost, Name: wish.Name, Partitions: wish.Partitions, AckPolicy: topic.Retain, Durable: true}
 	var warnings []string
 	for _, name := range slices.Sorted(maps.Keys(wish.Settings)) {
-		if err := spec.Set(name, wish.Settings[name]); err != nil {
+		if value := wish.Settings[name]; name == topic.ConfigAckPolicy && value != topic.Retain.String() {
+			warnings = append(warnings, fmt.Sprintf("a setting of topic '%s' is left out: set %s when the import is finished", wish.Name, name))
+		} else if err := spec.Set(name, value); err != nil {
 			warnings = append(warnings, fmt.Sprintf("a setting of topic '%s' is left out: %v", wish.Name, err))
 		}
 	}

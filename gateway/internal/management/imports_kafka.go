@@ -78,19 +78,22 @@ func (c *call) importOffsets() (any, error) {
 	refusals := importapi.Refusals{}
 	return refusals, inParallel(names, func(name string) error {
 		err := c.importGroup(name, byGroup[name])
-		if !httpcall.IsAny(err, new(*group.NonEmptyGroupError), new(*group.InvalidGroupError), new(*group.TypeError)) {
+		if !errors.Is(err, errFurther) && !httpcall.IsAny(err, new(*group.NonEmptyGroupError), new(*group.InvalidGroupError), new(*group.TypeError)) {
 			return err
 		}
 		mu.Lock()
 		defer mu.Unlock()
 		if refusals[name] = err.Error(); errors.As(err, new(*group.NonEmptyGroupError)) {
-			refusals[name] = "it has members here"
+			refusals[name] = importapi.HasMembers
 		}
 		return nil
 	})
 }
 
-func (c *call) importGroup(name string, topics []importapi.Offsets) error {
+var errFurther = errors.New(importapi.IsFurther)
+
+// importGroup returns errFurther if it has stored all offsets except those that would be lowered.
+func (c *call) importGroup(name string, topics []importapi.Offsets) (further error) {
 	if err := c.principal.Allow(access.Read, access.Group(name)); err != nil {
 		return err
 	}
@@ -110,8 +113,15 @@ func (c *call) importGroup(name string, topics []importapi.Offsets) error {
 		if err := c.Groups.Import(c.ctx, name, t, bookmarks); err != nil {
 			return err
 		}
+		committed, _, err := c.Groups.Committed(name, t)
+		if err != nil {
+			return err
+		}
+		if slices.ContainsFunc(bookmarks, func(b group.Bookmark) bool { return committed[b.Partition] > b.Offset }) {
+			further = errFurther
+		}
 	}
-	return nil
+	return further
 }
 
 // aclsPerChange keeps a change of the access table within one transaction.

@@ -7,10 +7,12 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/session"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // importMessages appends AMQP messages to a queue, or stores them at their offsets in a stream that is
-// being imported. Without messages it only checks that the caller could.
+// being imported. Without messages it only checks that the caller could. Each call counts as a
+// use of the queue.
 func (c *call) importMessages() (any, error) {
 	body, err := c.readAll(c.request.Body)
 	if err != nil {
@@ -35,8 +37,12 @@ func (c *call) importMessages() (any, error) {
 		if len(m.Exchange) > 255 || len(m.RoutingKey) > 255 {
 			return nil, badRequest("an exchange and a routing key have at most 255 bytes")
 		}
+		if len(m.Body) > c.MessageMax && i > 0 && in.Token != nil { // a queue takes the messages before it
+			messages = messages[:i]
+			break
+		}
 		if len(m.Body) > c.MessageMax {
-			return nil, badRequest("a message for '%s' has %d bytes, which is more than amqp.message_max", t.Name, len(m.Body))
+			return nil, badRequest("a message for '%s' has %d bytes, which is more than amqp.message_max (%d)", t.Name, len(m.Body), c.MessageMax)
 		}
 		// The routing key need not name this queue: the message may have come by a CC or BCC header.
 		messages[i] = message.Published{
@@ -45,6 +51,10 @@ func (c *call) importMessages() (any, error) {
 		offsets[i] = m.Offset
 	}
 	stored, now := len(messages), c.Now().UnixMilli()
+	dryRun := c.dryRun.IsAsked()
+	if dryRun && len(messages) > 0 {
+		return nil, badRequest("a dry run takes no messages")
+	}
 	if in.Token == nil {
 		im, err := publish.OpenImport(c.ctx, c.store, t, 0, in.From)
 		if err == nil {
@@ -52,11 +62,19 @@ func (c *call) importMessages() (any, error) {
 		}
 		return importapi.Stored{Messages: stored}, err
 	}
-	if len(in.Token) != 16 || !t.IsQueue() || t.Internal || t.Owner != "" {
+	isAdoptable := dryRun && t.Implicit != topic.Explicit // the queue's declaration is still to come
+	if len(in.Token) != 16 || !t.IsQueue() && !isAdoptable || t.Internal || t.Owner != "" {
 		return nil, badRequest("'%s' is not a queue that all clients may use, or the token has not 16 bytes", t.Name)
 	}
+	if dryRun {
+		return importapi.Stored{}, nil
+	}
+	expires, err := c.Queues.NoteImport(c.ctx, t)
+	if err != nil {
+		return nil, err
+	}
 	stored, err = publish.ImportToQueue(c.ctx, c.store, c.Router.Gate(), t, [16]byte(in.Token), messages, now)
-	return importapi.Stored{Messages: stored}, err
+	return importapi.Stored{Messages: stored, Expires: expires.Milliseconds()}, err
 }
 
 func (c *call) importRetained() (any, error) {

@@ -54,11 +54,17 @@ type samples struct {
 type sampledTotals struct {
 	all     tally
 	byVhost map[string]*tally
+	figures map[string]*reading // the sums of the queues' figures on this node, by vhost
 }
 
 func queueFigures(dst []int64, t *topic.Topic, d queue.Depth) []int64 {
 	counts := t.Counts()
 	return append(append(dst, d.Appended, d.Messages(), d.Ready, d.Unacknowledged), counts[:]...)
+}
+
+func noFigures() *reading {
+	const n = figureCounts + topic.Events
+	return &reading{Values: make([]int64, n), Rates: make([]float64, n)}
 }
 
 // SampleQueues samples all queues and exchanges, and returns when it is due again. One goroutine calls it.
@@ -78,7 +84,7 @@ func (a *API) SampleQueues(ctx context.Context) (time.Duration, error) {
 		s.totals.Store(nil) // a request then counts by itself, and reports the error
 		return sampleStep, nil
 	}
-	totals := &sampledTotals{byVhost: map[string]*tally{}}
+	totals := &sampledTotals{byVhost: map[string]*tally{}, figures: map[string]*reading{}}
 	s.queues.sampleAll(began, func(note func(topic.ID, []int64) []float64) {
 		var figures []int64
 		for _, t := range all {
@@ -88,10 +94,16 @@ func (a *API) SampleQueues(ctx context.Context) (time.Duration, error) {
 			d, sum := census.Of(t), totals.byVhost[t.Namespace]
 			if sum == nil {
 				sum = new(tally)
-				totals.byVhost[t.Namespace] = sum
+				totals.byVhost[t.Namespace], totals.figures[t.Namespace] = sum, noFigures()
 			}
 			figures = queueFigures(figures[:0], t, d)
-			sum.add(tallyOf(t, d, note(t.ID, figures)))
+			rates := note(t.ID, figures)
+			sum.add(tallyOf(t, d, rates))
+			ofVhost := totals.figures[t.Namespace]
+			for i, value := range figures {
+				ofVhost.Values[i] += value
+				ofVhost.Rates[i] += entry(rates, i)
+			}
 		}
 	})
 	for _, sum := range totals.byVhost {

@@ -2,13 +2,21 @@ package management
 
 import (
 	"cmp"
+	"errors"
+	"net/http"
 
+	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
+
+const protectedField = "protected_from_deletion"
 
 func vhostDefinition(v access.Vhost) object {
 	metadata := object{
 		"description": v.Description, "tags": orEmpty(v.Tags), "default_queue_type": cmp.Or(v.DefaultQueueType, "classic"),
+	}
+	if v.Protected {
+		metadata[protectedField] = true
 	}
 	return object{
 		"name": v.Name, "metadata": metadata,
@@ -23,6 +31,10 @@ func (c *call) describeVhost(p *access.Principal) (object, error) {
 	}
 	o := vhostDefinition(v)
 	o["tracing"], o["polylog"] = false, object{"in_settings": v.Fixed}
+	o[protectedField] = v.Protected
+	if p.IsUnrestricted() { // the sums cover all queues
+		o["message_stats"] = queueStats(c.vhostReading(v.Name))
+	}
 	o["cluster_state"] = c.vhostStates()
 	sum, err := c.sumQueues(p)
 	return sum.withDepths(o), err
@@ -56,8 +68,9 @@ func (c *call) getVhost() (any, error) {
 	return nil, errNotFound
 }
 
-// readVhost takes each field from the object itself, or else from its metadata.
-func readVhost(name string, f *fields) (access.Vhost, error) {
+// readVhost takes each field from the object itself, or else from its metadata. A vhost stays
+// protected unless the object says otherwise.
+func (c *call) readVhost(name string, f *fields) (access.Vhost, error) {
 	metadata := &fields{values: f.object("metadata")}
 	of := func(field string) *fields {
 		if f.has(field) {
@@ -66,6 +79,8 @@ func readVhost(name string, f *fields) (access.Vhost, error) {
 		return metadata
 	}
 	v := access.Vhost{Name: name, Description: of("description").text("description"), Tags: of("tags").words("tags")}
+	old, _ := c.table.Vhost(name)
+	v.Protected = of(protectedField).flag(protectedField, old.Protected)
 	switch kind := of("default_queue_type").text("default_queue_type"); kind {
 	case "", "undefined", "classic": // RabbitMQ 3.13 exports "undefined"
 	case "quorum", "stream":
@@ -84,7 +99,7 @@ func (c *call) putVhost() (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	v, err := readVhost(c.vhost, f)
+	v, err := c.readVhost(c.vhost, f)
 	if err != nil {
 		return nil, err
 	}
@@ -100,8 +115,17 @@ func (c *call) setVhost(v access.Vhost) (created bool, err error) {
 	return c.table.SetVhost(c.ctx, c.by(), v)
 }
 
+// protectVhost returns the route that protects a vhost from deletion, or ends the protection.
+func protectVhost(protected bool) func(*call) (any, error) {
+	return func(c *call) (any, error) { return noContent, c.table.ProtectVhost(c.ctx, c.by(), c.vhost, protected) }
+}
+
 func (c *call) deleteVhost() (any, error) {
-	if err := c.table.DeleteVhost(c.ctx, c.by(), c.vhost); err != nil {
+	err := c.table.DeleteVhost(c.ctx, c.by(), c.vhost)
+	if errors.Is(err, access.ErrProtected) {
+		return nil, httpcall.Refuse(http.StatusPreconditionFailed, "%v; `polylog vhost unprotect` ends that", err)
+	}
+	if err != nil {
 		return nil, err
 	}
 	return noContent, c.emptyVhost(c.ctx, c.vhost)

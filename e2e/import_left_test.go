@@ -1,0 +1,149 @@
+package e2e
+
+import (
+	"errors"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sasl/scram"
+
+	"github.com/polylog-broker/polylog/e2e/harness"
+)
+
+func TestImportFromRabbitMQLeavesOddQueuesAndMovesTheOthers(t *testing.T) {
+	t.Parallel()
+	source := harness.Start(t, harness.Options{Alone: true})
+	b := harness.Start(t, harness.Options{Args: []string{"--set", "amqp.message_max=64KiB"}})
+	there, here := rabbitSide{t, source.AMQP, source.HTTP}, rabbitSide{t, b.AMQP, b.HTTP}
+	ch := there.furnish(map[string]amqp.Table{
+		"jobs": nil, "held": nil, "large": {"x-queue-type": "quorum", "x-delivery-limit": int32(0)},
+		"full": {"x-max-length": int32(3), "x-overflow": "reject-publish"},
+	})
+	must(t, publishNumbered(ch, "full", 0, 2))
+	line := "rabbitmq http://mover:" + sourcePassword + "@" + there.http
+	importSays(t, b, line, 0)
+	must(t, errors.Join(publishNumbered(ch, "full", 2, 5), publishNumbered(ch, "held", 0, 1), publishNumbered(ch, "large", 0, 2)))
+	must(t, ch.Publish("", "large", false, false, amqp.Publishing{Body: make([]byte, 100<<10)}))
+	must(t, errors.Join(publishNumbered(ch, "large", 2, 4), publishNumbered(ch, "jobs", 0, 10)))
+	if _, got, err := there.channel().Get("held", false); !got {
+		t.Fatal("no message to hold:", err)
+	}
+
+	importSays(t, b, line+" -dry-run", 0, "'full' in vhost 'shop' has 3 messages at the source and 2 here, and a length limit of 3")
+	importSays(t, b, line+" -finish -patience 1s", 1, "has left 2 objects", "shop jobs 10 0 10 0 10 queue",
+		"left: queue 'large' in vhost 'shop'", "amqp.message_max", "left: queue 'full' in vhost 'shop'", "length limit here",
+		"'held' in vhost 'shop' has 1 unacknowledged messages at the source")
+	here.wantNumbered("jobs", 0, 10, nil)
+	here.wantNumbered("large", 0, 2, nil)
+	here.wantNumbered("full", 0, 3, nil)
+	there.wantNumbered("full", 3, 5, nil)
+	if n := ready(t, ch, "large"); n != 3 { // a failed delivery would have dropped them
+		t.Errorf("the source has %d messages left, want 3", n)
+	}
+}
+
+func TestAQueueDoesNotExpireWhileItIsImported(t *testing.T) {
+	t.Parallel()
+	source, b := harness.Start(t, harness.Options{Alone: true}), harness.Start(t, harness.Options{Env: []string{httpSecretEnv}})
+	there, here := rabbitSide{t, source.AMQP, source.HTTP}, rabbitSide{t, b.AMQP, b.HTTP}
+	must(t, publishNumbered(there.furnish(map[string]amqp.Table{"session": nil}), "session", 0, 5))
+	here.furnish(map[string]amqp.Table{"session": {"x-expires": int32(12_000)}})
+	follower := startImport(t, b, "rabbitmq http://mover:"+sourcePassword+"@"+there.http+" -follow")
+	commandSoonSays(t, b, "topic show session -vhost shop", "5 ready")
+	declare(t, here.channel(), "unused", amqp.Table{"x-expires": int32(13_000)})
+	await(t, "the expiry of a queue that was used later", func() error { return checkCommand(t, b, "topic show unused -vhost shop", 1) })
+	here.wantNumbered("session", 0, 5, nil)
+	follower.cancel()
+	follower.ends(t, 0)
+}
+
+func TestImportFromKafkaLeavesOddTopicsAndTellsOfOddGroups(t *testing.T) {
+	t.Parallel()
+	fake, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.EnableSASL(), kfake.EnableACLs(), kfake.Superuser("SCRAM-SHA-512", "mover", sourcePassword))
+	must(t, err)
+	t.Cleanup(fake.Close)
+	b := harness.Start(t, harness.Options{Env: []string{httpSecretEnv}})
+	there := newKafkaSide(t, fake.ListenAddrs()[0], kgo.SASL(scram.Auth{User: "mover", Pass: sourcePassword}.AsSha512Mechanism()))
+	here := newKafkaSide(t, b.Kafka, kgo.SASL(scram.Auth{User: "guest", Pass: "guest"}.AsSha512Mechanism()))
+	for _, name := range []string{"amq.events", "frozen", "orders"} {
+		there.create(name, 1)
+		produce(t, there.client(), importedRecords(name, 0, 100)...)
+	}
+	_, err = there.CreateACLs(t.Context(), kadm.NewACLs().Deny("User:*").Topics("frozen").ResourcePatternType(kadm.ACLPatternLiteral).Operations(kadm.OpWrite))
+	must(t, err)
+	there.commit("billing", "orders", 80)
+	there.commit("ahead", "orders", 500)
+	there.commit("both", "orders", 1)
+	there.commit("both", "amq.events", 1)
+
+	line := "kafka " + fake.ListenAddrs()[0] + " -source-user mover -source-password-file " + fileWith(t, sourcePassword)
+	importSays(t, b, line+" -dry-run", 1, "left: topic 'amq.events'", "would leave 1 object", `denies everybody WRITE on TOPIC "frozen"`)
+	follower := startImport(t, b, line+" -follow")
+	await(t, "the follower", func() error {
+		return follower.says(`group "billing" has no members at the source`, `group "both" also reads topic 'amq.events'`,
+			`group "ahead" has offset 500 in partition 0 of topic 'orders', which is beyond its end`)
+	})
+	commandSays(t, b, "topic set orders ack.policy=delete", 1, "is being imported")
+	there.commit("billing", "orders", 10)
+	await(t, "the follower", func() error { return follower.says(`group "billing" are not copied: it is further here`) })
+	follower.cancel()
+	follower.ends(t, 1, "left: topic 'amq.events'")
+	if n := strings.Count(follower.out.String(), "its offsets are here"); n != 1 {
+		t.Errorf("%d groups were announced:\n%s", n, &follower.out)
+	}
+	here.wantCommitted("billing", "orders", 80)
+
+	importSays(t, b, line+" -finish", 1, "frozen 1 100 100 0 100 finished", "orders 1 100 100 0 100 finished", "has left 1 object")
+	there.wantSame(here, "frozen", 100)
+	if here.client().ProduceSync(t.Context(), importedRecords("frozen", 0, 1)...).FirstErr() == nil {
+		t.Error("the ACL does not hold for clients")
+	}
+}
+
+func TestDefinitionsLeaveOutWhatTheOtherSideDoesNotServe(t *testing.T) {
+	t.Parallel()
+	b := harness.Start(t, harness.Options{})
+	says := func(line string, want int, words ...string) {
+		t.Helper()
+		startCommand(t, b, line).ends(t, want, words...)
+	}
+	file := fileWith(t, `{"vhosts": [{"name": "v", "metadata": {"protected_from_deletion": true}}],
+"policies": [{"vhost": "v", "name": "own", "pattern": "^x", "apply-to": "queues", "definition": {"ack-policy": "retain"}},
+	{"vhost": "v", "name": "mixed", "pattern": "^y", "apply-to": "queues", "definition": {"ha-mode": "all", "max-length": 9007199254740993}}],
+"queues": [{"vhost": "v", "name": "jobs", "durable": true, "arguments": {"x-delivery-limit": 3}}],
+"exchanges": [{"vhost": "v", "name": "odd", "type": "x-recent-history", "durable": true},
+	{"vhost": "v", "name": "rpc", "type": "x-local-random", "durable": true}, {"vhost": "v", "name": "dice", "type": "x-random", "durable": true}],
+"bindings": [{"vhost": "v", "source": "odd", "destination": "jobs", "destination_type": "queue"},
+	{"vhost": "v", "source": "dice", "destination": "jobs", "destination_type": "queue"},
+	{"vhost": "v", "source": "rpc", "destination": "jobs", "destination_type": "queue"}]}`)
+	importSays(t, b, file+" -dry-run", 1, "left: exchange 'odd' in vhost 'v'", "would leave 1 object")
+	importSays(t, b, file, 1, "left: exchange 'odd' in vhost 'v'", "x-recent-history")
+
+	exported := func(flags string, warnings, has, lacks []string) {
+		t.Helper()
+		name := fileWith(t, "")
+		says("export "+name+flags, 0, warnings...)
+		text, err := os.ReadFile(name)
+		must(t, err)
+		for _, word := range slices.Concat(has, lacks) {
+			if strings.Contains(string(text), word) != slices.Contains(has, word) {
+				t.Errorf("export%s is wrong about %s:\n%s", flags, word, text)
+			}
+		}
+	}
+	exported("", nil, []string{`"protected_from_deletion": true`, "ha-mode", `"source": "dice"`}, []string{`"odd"`})
+	exported(" -rabbitmq", []string{`policy "own"`, `ha-mode of policy "mixed"`, `x-delivery-limit of queue "jobs"`, "-plugins rabbitmq_random_exchange"},
+		[]string{`"source": "rpc"`, "9007199254740993", `"jobs"`}, []string{`"own"`, "ha-mode", "x-delivery-limit", "dice"})
+	exported(" -rabbitmq -plugins rabbitmq_random_exchange", nil, []string{`"source": "dice"`}, nil)
+
+	says("vhost add v -description changed", 0)
+	says("vhost delete v", 1, "protected from deletion")
+	says("vhost unprotect v", 0)
+	says("vhost delete v", 0)
+}

@@ -1,0 +1,154 @@
+package cli
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+)
+
+// RabbitMQ stops an import at the first entry that it refuses. These tables say what 4.2 takes.
+var (
+	// argumentTypes names the queue types that take an argument. No type refuses the other arguments.
+	argumentTypes = map[string]string{
+		"x-expires": "classic quorum", "x-message-ttl": "classic quorum", "x-max-length": "classic quorum",
+		"x-overflow": "classic quorum", "x-single-active-consumer": "classic quorum",
+		"x-dead-letter-exchange": "classic quorum", "x-dead-letter-routing-key": "classic quorum",
+		"x-max-priority": "classic", "x-queue-mode": "classic", "x-queue-version": "classic", "x-queue-master-locator": "classic",
+		"x-dead-letter-strategy": "quorum", "x-delivery-limit": "quorum", "x-quorum-initial-group-size": "quorum",
+		"x-max-in-memory-length": "quorum", "x-max-in-memory-bytes": "quorum",
+		"x-max-age": "stream", "x-stream-max-segment-size-bytes": "stream", "x-stream-filter-size-bytes": "stream",
+		"x-initial-cluster-size": "stream",
+	}
+	operatorPolicyKeys = strings.Fields(`expires message-ttl max-length max-length-bytes max-in-memory-length max-in-memory-bytes
+		delivery-limit queue-version overflow queue-master-locator target-group-size`)
+	policyKeys = append(strings.Fields(`alternate-exchange consumer-timeout dead-letter-exchange dead-letter-routing-key
+		dead-letter-strategy queue-mode max-age stream-max-segment-size-bytes stream-filter-size-bytes queue-leader-locator
+		initial-cluster-size`), operatorPolicyKeys...)
+	// pluginOf is by exchange type, component or policy key.
+	pluginOf = map[string]string{
+		"x-consistent-hash": "rabbitmq_consistent_hash_exchange", "x-random": "rabbitmq_random_exchange",
+		"x-delayed-message": "rabbitmq_delayed_message_exchange", "shovel": "rabbitmq_shovel",
+		"x-federation-upstream": "rabbitmq_federation", "federation-upstream": "rabbitmq_federation",
+		"federation-upstream-set": "rabbitmq_federation", "federation-upstream-pattern": "rabbitmq_federation",
+	}
+)
+
+// definition is an entry of a definitions file, or a table in one.
+type definition map[string]any
+
+func (d definition) text(field string) string {
+	text, _ := d[field].(string)
+	return text
+}
+
+func (d definition) table(field string) definition {
+	table, _ := d[field].(map[string]any)
+	return table
+}
+
+func (d definition) named(kind string) string {
+	if d["vhost"] == nil {
+		return fmt.Sprintf("%s %q", kind, d.text("name"))
+	}
+	return fmt.Sprintf("%s %q in vhost %q", kind, d.text("name"), d.text("vhost"))
+}
+
+// trimming takes out of a definitions file what RabbitMQ would refuse.
+type trimming struct {
+	file    definition
+	plugins []string
+	warn    func(string)
+}
+
+// forRabbitMQ returns a file that RabbitMQ with these plugins takes, and warns of all that it lacks.
+func forRabbitMQ(text []byte, plugins []string, warn func(string)) ([]byte, error) {
+	t := &trimming{plugins: plugins, warn: warn}
+	decoder := json.NewDecoder(bytes.NewReader(text))
+	decoder.UseNumber()
+	if err := decoder.Decode(&t.file); err != nil {
+		return nil, err
+	}
+	t.trimTopology()
+	t.filter("policies", func(p definition) bool { return t.trimPolicy(p.named("policy"), p, policyKeys) })
+	t.filter("parameters", t.trimParameter)
+	text, err := json.Marshal(t.file)
+	return append(text, '\n'), err
+}
+
+// filter keeps the entries of a section that keep accepts.
+func (t *trimming) filter(section string, keep func(definition) bool) {
+	if entries, isList := t.file[section].([]any); isList {
+		t.file[section] = slices.DeleteFunc(entries, func(entry any) bool {
+			d, _ := entry.(map[string]any)
+			return !keep(d)
+		})
+	}
+}
+
+// leave warns, and returns false for filter.
+func (t *trimming) leave(what, why string) bool {
+	t.warn(what + " is left out: " + why)
+	return false
+}
+
+// hasPlugin reports whether a feature needs no plugin or has it. Otherwise it leaves what uses it.
+func (t *trimming) hasPlugin(what, feature string) bool {
+	plugin := pluginOf[feature]
+	return plugin == "" || slices.Contains(t.plugins, plugin) || t.leave(what, "-plugins "+plugin+" keeps it")
+}
+
+func (t *trimming) trimTopology() {
+	t.filter("queues", func(q definition) bool {
+		arguments := q.table("arguments")
+		kind := arguments.text("x-queue-type")
+		for _, name := range slices.Sorted(maps.Keys(arguments)) {
+			if types, known := argumentTypes[name]; known && !strings.Contains(types, kind) {
+				delete(arguments, name)
+				t.leave(name+" of "+q.named("queue"), "RabbitMQ refuses it for the type "+kind)
+			}
+		}
+		return true
+	})
+	left := map[[2]string]bool{}
+	t.filter("exchanges", func(x definition) bool {
+		what := x.named("exchange") + ", with its bindings,"
+		served := t.hasPlugin(what, x.text("type")) &&
+			(x.text("type") != "x-delayed-message" || t.hasPlugin(what, x.table("arguments").text("x-delayed-type")))
+		left[[2]string{x.text("vhost"), x.text("name")}] = !served
+		return served
+	})
+	t.filter("bindings", func(b definition) bool {
+		isLeft := func(field string) bool { return left[[2]string{b.text("vhost"), b.text(field)}] }
+		return !isLeft("source") && (b.text("destination_type") != "exchange" || !isLeft("destination"))
+	})
+}
+
+// trimPolicy reports whether a key remains.
+func (t *trimming) trimPolicy(what string, policy definition, known []string) bool {
+	keys := policy.table("definition")
+	for _, key := range slices.Sorted(maps.Keys(keys)) {
+		if pluginOf[key] == "" && !slices.Contains(known, key) {
+			t.leave(key+" of "+what, "RabbitMQ does not have it")
+			delete(keys, key)
+		} else if !t.hasPlugin(key+" of "+what, key) {
+			delete(keys, key)
+		}
+	}
+	return len(keys) > 0 || t.leave(what, "none of its keys remains")
+}
+
+func (t *trimming) trimParameter(p definition) bool {
+	switch component := p.text("component"); {
+	case component == "operator_policy":
+		return t.trimPolicy(p.named("operator policy"), p.table("value"), operatorPolicyKeys)
+	case component == "vhost-limits":
+		return true
+	case pluginOf[component] == "":
+		return slices.Contains(t.plugins, component) || t.leave(p.named(component), "it needs a plugin; -plugins "+component+" keeps it")
+	default:
+		return t.hasPlugin(p.named(component), component)
+	}
+}

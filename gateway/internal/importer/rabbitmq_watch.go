@@ -1,0 +1,123 @@
+package importer
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/polylog-broker/polylog/gateway/internal/importapi"
+)
+
+// queueFacts is what the source's management API tells of a queue. Its counts lag by seconds.
+type queueFacts struct {
+	Name, Vhost    string
+	Unacknowledged int64           `json:"messages_unacknowledged"`
+	Arguments      json.RawMessage // RabbitMQ may write an empty table as []
+	Policy         json.RawMessage `json:"effective_policy_definition"`
+}
+
+// readFacts asks about all queues. It only warns of a failure, because no message depends on it.
+func (r *RabbitMQ) readFacts(ctx context.Context) map[[2]string]queueFacts {
+	var all []queueFacts
+	if err := r.ask(ctx, "queues", &all); err != nil {
+		r.warnOnce("the limits and the unacknowledged messages of the source's queues are not known: %v", err)
+	}
+	byName := map[[2]string]queueFacts{}
+	for _, f := range all {
+		byName[[2]string{f.Vhost, f.Name}] = f
+	}
+	return byName
+}
+
+// values returns the values that a queue's argument and its policies have for a key.
+func (f queueFacts) values(key string) (argument, policy any) {
+	var arguments, policies map[string]any
+	_ = json.Unmarshal(f.Arguments, &arguments) // an empty table stays nil
+	_ = json.Unmarshal(f.Policy, &policies)
+	return arguments["x-"+key], policies[key]
+}
+
+// limit returns the lower of the numbers that a queue's argument and its policies have for a key.
+func (f queueFacts) limit(key string) (n int64, has bool) {
+	argument, policy := f.values(key)
+	for _, v := range []any{argument, policy} {
+		if number, is := v.(float64); is && (!has || int64(number) < n) {
+			n, has = int64(number), true
+		}
+	}
+	return n, has
+}
+
+// foresee warns of the queues that will not keep, or not take, all their messages here.
+func (r *RabbitMQ) foresee(ctx context.Context) {
+	facts := r.readFacts(ctx)
+	for _, q := range r.open() {
+		if q.isStream {
+			continue
+		}
+		f := facts[[2]string{q.vhost, q.name}]
+		q.wasHeld = f.Unacknowledged > 0
+		if ms, has := f.limit("expires"); has && (q.left > 0 || r.Follow) {
+			r.warnOnce("%v expires here with its messages if it has no consumer %v after this command has ended", q, time.Duration(ms)*time.Millisecond)
+		}
+		most, has := f.limit("max-length")
+		if !has || q.left == 0 {
+			continue
+		}
+		var here struct {
+			Ready int64 `json:"messages_ready"`
+		}
+		_ = r.get(ctx, q.path(), &here) // a queue that is not declared yet has no messages
+		if q.left+here.Ready > most {
+			r.warnOnce("%v has %d messages at the source and %d here, and a length limit of %d: it refuses or drops the others unless its consumers run here",
+				q, q.left, here.Ready, most)
+		}
+	}
+}
+
+// warnOfUnacknowledged names the queues of which other clients hold messages at the source.
+func (r *RabbitMQ) warnOfUnacknowledged(ctx context.Context) {
+	facts := r.readFacts(ctx)
+	for _, q := range r.open() {
+		// A count that lags may still include the messages that this command has moved.
+		n := facts[[2]string{q.vhost, q.name}].Unacknowledged
+		if n > 0 && !q.isStream && (q.moved == 0 || q.wasHeld || q.consumers > 0) {
+			r.warnOnce("%v has %d unacknowledged messages at the source, which are NOT moved; stop its consumers there, and run this command again", q, n)
+		}
+	}
+}
+
+// checkQueue asks whether the node takes a queue's messages. That counts as a use of the queue,
+// unless it is a dry run.
+func (r *RabbitMQ) checkQueue(ctx context.Context, q *rabbitQueue) (answer importapi.Stored, err error) {
+	route := "messages"
+	if r.DryRun {
+		route += "?dry_run=true"
+	}
+	err = r.post(ctx, q.vhost, route, importapi.Messages{Queue: q.name, Token: make([]byte, 16)}.Encode(), &answer)
+	return answer, err
+}
+
+// keeper keeps the node's queues with x-expires in use while their consumers are stopped. If the
+// command dies, they expire as usual.
+type keeper struct {
+	ctx     context.Context
+	running sync.WaitGroup
+	slots   chan struct{} // bounds the requests
+}
+
+func (k *keeper) keep(r *RabbitMQ, q *rabbitQueue, expires time.Duration) {
+	k.running.Go(func() {
+		for pause(k.ctx, min(max(expires/4, 20*time.Millisecond), time.Minute)) == nil {
+			k.slots <- struct{}{}
+			_, err := r.checkQueue(k.ctx, q)
+			<-k.slots
+			if hasStatus(err, http.StatusNotFound) { // the transfer tells of other failures
+				r.leave(q.object(), err)
+				return
+			}
+		}
+	})
+}

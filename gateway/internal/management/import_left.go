@@ -1,0 +1,49 @@
+package management
+
+import (
+	"fmt"
+
+	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
+	"github.com/polylog-broker/polylog/gateway/internal/importapi"
+	"github.com/polylog-broker/polylog/viewlayer/exchange"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// leavers are the values of the parameter leave. Each says for which errors an entry is passed over.
+// A file that a person wrote may be wrong, and then changes nothing. One that a running broker has
+// just given out is not wrong, so any error means that this broker differs.
+var leavers = map[string]func(error) bool{
+	"": nil,
+	"unserved": func(err error) bool {
+		return httpcall.IsAny(err, new(*exchange.TypeError), new(*topic.NameError), new(*queue.InternalError))
+	},
+	"any": func(error) bool { return true },
+}
+
+// leave passes over an entry that cannot be taken, and reports whether it did. It leaves no user,
+// vhost or permission, because the others could then allow too much.
+func (im *importing) leave(section string, f *fields, why error) bool {
+	if im.leaves == nil || !im.leaves(why) {
+		return false
+	}
+	key, left := named{im.vhostOf(f), f.text("name")}, importapi.Left{Reason: why.Error()}
+	switch section {
+	case "exchanges":
+		im.leftExchanges[key] = true
+		left.Object = importapi.Object("exchange", key.name, key.vhost)
+		left.Reason += "; its bindings are left too"
+	case "queues":
+		im.queues[key] = false
+		left.Object = importapi.Object("queue", key.name, key.vhost)
+	case "policies":
+		left.Object = importapi.Object("policy", key.name, key.vhost)
+	case "bindings":
+		kind := fmt.Sprintf("binding with the key '%.255s' from '%.255s' to", f.text("routing_key"), f.text("source"))
+		left.Object = importapi.Object(kind, f.text("destination"), key.vhost)
+	default:
+		return false
+	}
+	im.left = append(im.left, left)
+	return true
+}
