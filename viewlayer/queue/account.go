@@ -106,6 +106,7 @@ func (v *View) exists(t *topic.Topic) bool {
 
 // pruneAccounts forgets deleted queues. The map's random order gives each account its turn.
 func (v *View) pruneAccounts() {
+	v.counter.Prune(v.store)
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	kept := 0

@@ -4,14 +4,16 @@ import (
 	"context"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Census measures many queues quickly: it loads none, and reads none of their messages. So unlike
-// Describe it counts expired messages that are not removed yet, and the markers of transactions.
+// Census measures many queues quickly: it loads none of them. So unlike Describe it counts expired
+// messages that are not removed yet, and in a topic that is no queue the markers of transactions.
 // Consumers, and unacknowledged and delayed messages, are as of View.Census.
 type Census struct {
 	store                    *logstore.Store
+	counter                  *partition.Counter
 	held, delayed, consumers map[topic.ID]int64
 	returned                 map[topic.ID]int64 // of the queues that may hold settled records
 }
@@ -31,7 +33,7 @@ func (d Depth) Messages() int64 { return d.Ready + d.Unacknowledged + d.Delayed 
 func (v *View) Census(ctx context.Context) (c *Census, err error) {
 	c = &Census{
 		store: v.store, held: map[topic.ID]int64{}, delayed: map[topic.ID]int64{}, consumers: map[topic.ID]int64{},
-		returned: map[topic.ID]int64{},
+		returned: map[topic.ID]int64{}, counter: &v.counter,
 	}
 	v.mu.Lock()
 	for id, q := range v.queues {
@@ -82,6 +84,11 @@ func (c *Census) Of(t *topic.Topic) Depth {
 			}
 		}
 		live, _ := c.store.LiveBetween(sh, first, maxOffset)
+		if t.IsQueue() && t.MayHoldSettled() { // an adopted queue may have markers
+			if n, err := c.counter.Between(c.store, sh, first, maxOffset, partition.Near); err == nil {
+				live = n
+			}
+		}
 		d.Ready += live
 	}
 	if t.MayHoldSettled() {

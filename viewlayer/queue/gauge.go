@@ -4,6 +4,7 @@ import (
 	"sync"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -53,7 +54,7 @@ var pieceMax = length{128, 256 << 10}
 type precision bool
 
 const (
-	atMost  precision = false // the result may include messages that have left the queue
+	atMost  precision = false // the result may include markers, and messages that have left
 	exactly precision = true
 )
 
@@ -84,13 +85,17 @@ func (v *View) measure(a *account, limit length, p precision) (total length, err
 		if err := c.read(v.store); err != nil {
 			return total, err
 		}
-		if err := m.addShard(&total, sh, c.at); err != nil {
+		end := int64(maxOffset)
+		if t.Overflow == topic.DropHead && p == exactly { // no message gives way to one that may be aborted
+			end = partition.Held(v.store, sh)
+		}
+		if err := m.addShard(&total, sh, c.at, end); err != nil {
 			return total, err
 		}
 	}
 	// Parked letters hold publishers back, as in RabbitMQ. They must not push other messages out.
 	if sh, ok := v.parkedShard(t); ok && t.Overflow == topic.RejectPublish {
-		if err := m.addShard(&total, sh, 0); err != nil {
+		if err := m.addShard(&total, sh, 0, maxOffset); err != nil {
 			return total, err
 		}
 	}
@@ -98,9 +103,17 @@ func (v *View) measure(a *account, limit length, p precision) (total length, err
 	return total, err
 }
 
-// addShard adds the messages from an offset on.
-func (m *measuring) addShard(total *length, sh logstore.Shard, from int64) error {
-	n, err := m.v.store.LiveBetween(sh, from, maxOffset)
+// count returns the number of messages at from <= offset < to, where from is a cursor.
+func (m *measuring) count(sh logstore.Shard, from, to int64) (int64, error) {
+	if m.precision == atMost {
+		return m.v.store.LiveBetween(sh, from, to)
+	}
+	return m.v.counter.Between(m.v.store, sh, from, to, partition.Whole)
+}
+
+// addShard adds the messages at from <= offset < to.
+func (m *measuring) addShard(total *length, sh logstore.Shard, from, to int64) error {
+	n, err := m.count(sh, from, to)
 	if total.messages += n; err != nil || m.finder == nil {
 		return err
 	}
@@ -151,11 +164,12 @@ func (w *weights) add(it *item) {
 
 // reweigh reads the pieces again that have lost messages. Usually that is the first one.
 func (m *measuring) reweigh(w *weights, sh logstore.Shard, from int64) error {
-	all, err := m.v.store.LiveBetween(sh, from, w.end)
+	all, err := m.count(sh, from, w.end)
+	marked := partition.HasMarkers(m.v.store, sh) // then an equal number of records proves nothing
 	for i := 0; err == nil && i < len(w.pieces) && w.sum.messages > all; i++ {
 		p := &w.pieces[i]
 		var now length
-		if now.messages, err = m.v.store.LiveBetween(sh, from, p.end); err == nil && now.messages != p.messages {
+		if now.messages, err = m.v.store.LiveBetween(sh, from, p.end); err == nil && (marked || now.messages != p.messages) {
 			if now, err = m.between(sh, from, p.end); err == nil {
 				w.sum, p.length = w.sum.minus(p.length).plus(now), now
 			}

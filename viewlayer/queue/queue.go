@@ -114,7 +114,7 @@ func notify(c chan<- struct{}) {
 // messages at the head of the queue.
 func (q *Queue) Ready() (int64, error) {
 	if q.rules().stream {
-		n, err := partition.Count(q.v.store, q.t.Shards[0], 0, maxOffset)
+		n, err := q.v.counter.Count(q.v.store, q.t.Shards[0], 0, partition.Near)
 		return n, q.goneOr(err)
 	}
 	q, err := q.lock(context.Background())
@@ -134,11 +134,11 @@ func (q *Queue) ready() (n int64, err error) {
 		if counts {
 			cursor := p.cursor // that of the partition goes with what was read behind it
 			if err = cursor.read(q.v.store); err == nil {
-				live, err = partition.Count(q.v.store, p.shard, cursor.at, maxOffset)
+				live, err = q.v.counter.Count(q.v.store, p.shard, cursor.at, partition.Near)
 			}
 			live += q.countReturned(i)
 		} else {
-			live, err = partition.Count(q.v.store, p.shard, 0, maxOffset)
+			live, err = q.v.counter.Count(q.v.store, p.shard, 0, partition.Near)
 		}
 		if err != nil {
 			return 0, q.goneOr(err)

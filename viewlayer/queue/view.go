@@ -13,6 +13,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/logging"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -71,8 +72,11 @@ type View struct {
 	defaultType        func(namespace string) string
 
 	counts  counts
-	finders sync.Pool // of *finder
-	posts   sync.Pool // of *post
+	counter partition.Counter // of the messages behind the cursors
+	finders sync.Pool         // of *finder
+	posts   sync.Pool         // of *post
+
+	lingering sync.Map // the last consumers of auto-delete queues that wait for other users
 
 	shortTTL chan struct{} // holds one token: a queue needs the Expirer soon
 
