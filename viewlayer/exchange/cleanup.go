@@ -83,9 +83,14 @@ func (r *Router) autoDelete(ctx context.Context, id string) error {
 	})
 }
 
+// deleteTransient deletes the exchanges that are not durable, unless a topic needs them.
 func (r *Router) deleteTransient(ctx context.Context) error {
+	needed, err := r.neededAfterRestart()
+	if err != nil {
+		return err
+	}
 	for _, x := range r.table.Load().byID.all {
-		if x.Durable {
+		if x.Durable || needed[x.id] {
 			continue
 		}
 		// A conflict means that the exchange was auto-deleted with an earlier one.

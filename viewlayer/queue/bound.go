@@ -28,9 +28,7 @@ func parseOrigin(raw []byte) (o origin, err error) {
 	return origin{string(raw[9:]), binary.BigEndian.Uint64(raw[1:])}, nil
 }
 
-// isBound is false for an adopted queue that is only not durable: its topic has confirmed records
-// of Kafka or MQTT, which a restart must not lose.
-func isBound(t *topic.Topic) bool { return !t.Durable && !t.Adopted || t.Owner != "" }
+func isBound(t *topic.Topic) bool { return !t.OutlivesRestart() }
 
 // Creating implements topic.Dependent: a queue that goes with this node says so.
 func (v *View) Creating(t *topic.Topic) []logstore.Op {
@@ -61,7 +59,7 @@ func (v *View) Deleting(t *topic.Topic) []logstore.Op {
 		ops = append(ops, logstore.Remove(ofTopic(usePrefix, t.ID)))
 		ops = append(ops, v.deletingParked(t)...)
 	}
-	if isBound(t) {
+	if !t.Durable || t.Owner != "" { // a queue that was moved may still have the key
 		ops = append(ops, logstore.Remove(ofTopic(boundPrefix, t.ID)))
 	}
 	n := 0

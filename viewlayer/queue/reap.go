@@ -133,9 +133,9 @@ func (r *reaping) bound(ctx context.Context) error {
 	var ts []*topic.Topic
 	for _, id := range ids {
 		t, err := v.topics.FindID(id)
-		if err == nil {
+		if err == nil && isBound(t) { // a move has left the key in place
 			ts = append(ts, t)
-		} else if !errors.As(err, new(*topic.UnknownIDError)) {
+		} else if err != nil && !errors.As(err, new(*topic.UnknownIDError)) {
 			return err
 		}
 	}

@@ -60,7 +60,9 @@ type Topic struct {
 	// While it is set, AckPolicy is Retain and Overflow is Unlimited.
 	MovedTo  string
 	Implicit Implicit // who created the topic by using its name; Explicit again after an adoption
-	Adopted  bool     // the topic was implicit, and a declaration has made it what it is
+	// Adopted says that the topic was implicit, and a declaration has made it what it is. A queue that
+	// is not durable also gets the mark when it is moved, so that it outlives a restart.
+	Adopted bool
 	// Importing says that the topic takes only the records of an import (importing.go).
 	Importing bool
 
