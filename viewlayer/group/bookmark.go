@@ -254,11 +254,13 @@ func (c *Coordinator) RemoveBookmarks(namespace, group string, what []Removal) (
 	}
 	var ops []logstore.Op
 	for i, r := range what {
-		if reads(r.TopicName) {
+		if moved := c.movedQueue(n, r.Topic); moved != nil || reads(r.TopicName) {
 			if refused == nil {
 				refused = make([]error, len(what))
 			}
-			refused[i] = &SubscribedError{n.group, r.TopicName}
+			if refused[i] = (&SubscribedError{n.group, r.TopicName}); moved != nil {
+				refused[i] = &movedError{n.group, moved.Name, refused[i]}
+			}
 			continue
 		}
 		ops = append(ops, logstore.Remove(n.bookmarkKey(r.TopicPartition)))

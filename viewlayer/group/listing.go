@@ -143,6 +143,9 @@ func (c *Coordinator) Delete(namespace, group string) error {
 	if c.anyPending(n) { // the transaction's commit would leave offsets without a group
 		return &NonEmptyGroupError{group}
 	}
+	if err := c.refuseIfMovedTo(n); err != nil {
+		return err
+	}
 	var ops []logstore.Op
 	c.opts.Store.Scan(n.key(bookmarkPrefix), func(key string, _ []byte) bool {
 		if ops = append(ops, logstore.Remove(key)); len(ops) == opsPerTxn {

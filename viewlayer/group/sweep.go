@@ -92,7 +92,7 @@ func (c *Coordinator) sweepGroup(n groupName) error {
 		if b.Topic != topicID {
 			topicID, exists = b.Topic, c.opts.TopicExists(b.Topic)
 		}
-		if !due(&b) && exists {
+		if exists && (!due(&b) || c.movedQueue(n, b.Topic) != nil) {
 			left = true
 			return true
 		}

@@ -71,6 +71,7 @@ const (
 	FromOperatorPolicy Origin = "operator_policy"
 	FromSetting        Origin = "setting" // the topic's setting was changed after the declaration
 	FromDefault        Origin = "default"
+	FromMove           Origin = "move" // the queue is moved to a Kafka group
 )
 
 // Choice is a value that a setting is offered.

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -142,15 +143,47 @@ func (v *View) leave(ctx context.Context, r registration) error {
 	return err
 }
 
-// deleteUnused deletes a queue that had consumers and has none any more.
+// deleteUnused deletes an auto-delete queue that had consumers and has none any more. If it has other
+// users, the sweep deletes it after them.
 func (v *View) deleteUnused(ctx context.Context, t *topic.Topic) error {
 	for {
-		none, had := v.noneCame(t.ID)
-		if !had || v.countConsumers(t.ID) > 0 {
-			return nil
+		last := v.lastUseOf(t.ID).consumer
+		done, err := v.deleteAfter(ctx, t, last)
+		if !done && err == nil {
+			v.deleteLater(t, last)
 		}
-		if err := v.deleteTopic(ctx, t, none); !errors.Is(err, logstore.ErrConflict) {
+		if !errors.Is(err, logstore.ErrConflict) {
 			return err
 		}
 	}
+}
+
+// deleteLater has the sweep repeat deleteAfter, unless it does so already.
+func (v *View) deleteLater(t *topic.Topic, last []byte) {
+	if _, known := v.lingering.LoadOrStore(string(last), nil); known {
+		return
+	}
+	v.later(func(ctx context.Context) (bool, error) {
+		done, err := v.deleteAfter(ctx, t, last)
+		if errors.Is(err, logstore.ErrConflict) {
+			return false, nil
+		}
+		if done && err == nil {
+			v.lingering.Delete(string(last))
+		}
+		return done, err
+	})
+}
+
+// deleteAfter deletes an auto-delete queue whose latest consumer was last, and reports false while
+// it has to wait for users that are no consumers. A newer consumer takes the duty over.
+func (v *View) deleteAfter(ctx context.Context, t *topic.Topic, last []byte) (done bool, err error) {
+	u, err := v.usersOf(t)
+	switch {
+	case last == nil || u.consumers > 0 || !bytes.Equal(last, v.lastUseOf(t.ID).consumer):
+		return true, nil
+	case err != nil || u.some():
+		return false, err
+	}
+	return true, v.deleteTopic(ctx, t, u.noneCame...)
 }

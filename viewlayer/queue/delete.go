@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 
@@ -11,37 +12,63 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Delete deletes a queue and returns how many messages waited in it; a queue that is not there is no error. It returns an *InUseError or *NotEmptyError if it should be
-// deleted only when unused or empty, and is not; *LockedError, *InternalError or the store's error.
+// Delete deletes a queue and returns how many messages waited in it; a queue that is not there is no
+// error. The error matches *InUseError or *NotEmptyError if the queue should be deleted only when
+// unused or empty, and is not. Others are a *LockedError, an *InternalError or the store's.
 func (v *View) Delete(ctx context.Context, namespace, name, owner string, ifUnused, ifEmpty bool) (int64, error) {
-	q, err := v.Find(namespace, name, owner)
-	var unknown *topic.UnknownError
-	if errors.As(err, &unknown) {
-		return 0, nil
-	}
-	if err != nil {
-		return 0, err
-	}
 	for {
-		var only []logstore.Condition
-		if ifUnused {
-			none, _ := v.noneCame(q.t.ID)
-			only = append(only, none)
-			if q.Consumers() > 0 {
-				return 0, &InUseError{namespace, name}
+		if ifUnused || ifEmpty { // what other nodes have confirmed counts
+			if err := v.awaitLatest(ctx); err != nil {
+				return 0, err
 			}
 		}
-		ready, err := q.undelivered()
+		q, err := v.Find(namespace, name, owner)
+		if isUnknown(err) {
+			return 0, nil
+		}
 		if err != nil {
 			return 0, err
 		}
-		if ifEmpty && ready+q.Delayed() > 0 {
-			return 0, &NotEmptyError{namespace, name}
-		}
-		if err := v.deleteTopic(ctx, q.t, only...); !errors.Is(err, logstore.ErrConflict) {
+		if ready, err := q.delete(ctx, ifUnused, ifEmpty); !errors.Is(err, logstore.ErrConflict) {
 			return ready, err
 		}
 	}
+}
+
+// delete returns a conflict if a user or a message has come since it looked.
+func (q *Queue) delete(ctx context.Context, ifUnused, ifEmpty bool) (ready int64, err error) {
+	var only []logstore.Condition
+	if ifUnused {
+		u, err := q.v.usersOf(q.Topic())
+		if err != nil {
+			return 0, err
+		}
+		if u.some() {
+			return 0, because(&InUseError{q.t.Namespace, q.t.Name}, u.others())
+		}
+		only = u.noneCame
+	}
+	if ifEmpty {
+		o, err := q.owed()
+		if err != nil {
+			return 0, err
+		}
+		if o.some() {
+			return 0, because(&NotEmptyError{q.t.Namespace, q.t.Name}, o.others())
+		}
+		only = append(only, o.noneCame...)
+	} else if ready, err = q.undelivered(); err != nil {
+		return 0, err
+	}
+	return ready, q.v.deleteTopic(ctx, q.t, only...)
+}
+
+// because adds a reason to an error, if there is one.
+func because(err error, reason string) error {
+	if reason == "" {
+		return err
+	}
+	return fmt.Errorf("%w: %s", err, reason)
 }
 
 // deleteTopic deletes a queue's topic, unless that has happened already. It returns an error that matches logstore.ErrConflict if a condition does not hold.

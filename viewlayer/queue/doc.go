@@ -42,6 +42,8 @@
 // oldest messages (maxlength.go) or refuses new ones (admit.go). On a full disk, dead letters wait
 // for room (stalled.go).
 //
+// Deletions ask who uses a queue (users.go) and what it still owes (owed.go).
+//
 // The order of service is decided by message priorities (priority.go), consumer priorities
 // (rank.go), the turns of the nodes (rotation.go), the single active consumer (active.go) and
 // delayed retries (retry.go).

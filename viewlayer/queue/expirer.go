@@ -49,6 +49,7 @@ type watch struct {
 	use       lastUse
 	idleSince time.Time // zero while the queue has consumers
 	unused    bool      // the queue has been idle for expires
+	wasRead   bool      // the last look for readers has found some
 }
 
 // partWatch is what the Expirer remembers of a partition.
@@ -149,7 +150,7 @@ func (e *Expirer) findDue(topics []*topic.Topic) (due []*watch) {
 // idleTime returns for how long the rounds have found the queue unused.
 func (e *Expirer) idleTime(w *watch) time.Duration {
 	use := e.v.lastUseOf(w.t.ID) // before the count, so that a consumer that comes later changes it
-	if e.v.countConsumers(w.t.ID) > 0 {
+	if e.v.takersOf(w.t).some() {
 		w.idleSince = time.Time{}
 		return 0
 	}
@@ -203,7 +204,7 @@ func (e *Expirer) expire(ctx context.Context, w *watch) (err error) {
 	case ctx.Err() != nil:
 		return ctx.Err()
 	case w.unused:
-		err = e.v.deleteExpired(ctx, w.t, w.use)
+		err = e.expireUnused(ctx, w)
 	default:
 		err = e.expireMessages(ctx, w)
 	}

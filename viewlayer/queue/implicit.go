@@ -91,12 +91,12 @@ func (v *View) RemoveAbandoned(ctx context.Context, d topic.Defaults, groups Rea
 	}
 	return logstore.TryInParallel(v.spawn, deletedAtOnce, len(topics), func(i int) error {
 		t := topics[i]
-		noConsumer, _ := v.noneCame(t.ID)
+		u := v.takersOf(t)
 		still, abandoned := v.topics.IsAbandoned(t, d)
-		if !abandoned || read[t.ID] || v.countConsumers(t.ID) > 0 || v.router.IsBound(t) {
+		if !abandoned || read[t.ID] || u.some() || v.router.IsBound(t) {
 			return nil
 		}
-		if err := v.deleteTopic(ctx, t, append(still, noConsumer)...); !errors.Is(err, logstore.ErrConflict) {
+		if err := v.deleteTopic(ctx, t, append(still, u.noneCame...)...); !errors.Is(err, logstore.ErrConflict) {
 			return err
 		}
 		return nil

@@ -43,6 +43,8 @@ type Moved struct {
 	Unsettled  Unsettled        `json:"unsettled"`  // of a dry run: what the move would wait for
 	Paused     int64            `json:"paused_ms"`  // how long the move held deliveries up
 	Policy     string           `json:"ack_policy"` // the queue's, which applies while it is not moved
+	// Warnings say which messages a move back costs, and what else a dry run has found to wait for.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // MovedPartition says where the new side begins in one partition.
@@ -96,7 +98,7 @@ func (m *moving) run(ctx context.Context) (Moved, error) {
 	timeout := v.after(m.Timeout)
 	for wait := movePollLeast; ; wait = min(2*wait, movePollMost) {
 		done, err := m.attempt(ctx)
-		if !errors.Is(err, errUnsettled) && !errors.Is(err, logstore.ErrConflict) {
+		if !errors.Is(err, errUnsettled) && !errors.Is(err, errPending) && !errors.Is(err, logstore.ErrConflict) {
 			return done, err
 		}
 		select {
@@ -104,6 +106,9 @@ func (m *moving) run(ctx context.Context) (Moved, error) {
 		case <-ctx.Done():
 			return Moved{}, ctx.Err()
 		case <-timeout:
+			if errors.Is(err, errPending) {
+				return Moved{}, m.q.pendingTimeoutError(m.Move)
+			}
 			return Moved{}, m.timeoutError()
 		}
 	}
@@ -157,8 +162,16 @@ func (m *moving) attempt(ctx context.Context) (Moved, error) {
 	if err != nil {
 		return Moved{}, err
 	}
+	pending := q.v.hasPending(m.Group, t)
 	if m.DryRun {
-		return m.predict(ctx, t)
+		done, err := m.predict(ctx, t)
+		if pending {
+			done.Warnings = append(done.Warnings, pendingWarning())
+		}
+		return done, err
+	}
+	if pending {
+		return Moved{}, errPending
 	}
 	p, err := m.keepPaused(ctx)
 	if err != nil {

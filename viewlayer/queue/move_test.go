@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -214,7 +215,15 @@ func TestThePositionOutlivesTheGroup(t *testing.T) {
 	s.expectOffsets(0, 0)
 	s.commitOffset(1)
 	_, err := s.v.NewMoveKeeper().Round(t.Context())
-	s.check(errors.Join(err, s.groups.Delete("/", "g")))
+	s.check(err)
+	var deletion logstore.Txn // as a node of an earlier release makes it; this one refuses
+	s.store.Scan("g/", func(key string, _ []byte) bool {
+		deletion.Do = append(deletion.Do, logstore.Remove(key))
+		return true
+	})
+	_, err = s.store.Commit(t.Context(), deletion)
+	s.check(err)
+	s.expectOffsets(-1, -1)
 	s.moveBack()
 	s.expectDrained("q", "1")
 }

@@ -16,14 +16,27 @@ import (
 // therefore take what the group has committed as settled, and the position outlives the group.
 
 // MoveFromGroup makes the queue's consumers continue at the offsets that the group has committed,
-// durably. It ignores Move.Timeout. Its errors are those of MoveToGroup.
+// durably. It waits up to Move.Timeout for offsets in open transactions. Its errors are those of
+// MoveToGroup.
 func (q *Queue) MoveFromGroup(ctx context.Context, m Move) (Moved, error) {
+	timeout := q.v.after(m.Timeout)
 	for {
 		if err := q.v.awaitLatest(ctx); err != nil {
 			return Moved{}, err
 		}
-		if done, err := q.tryReturn(ctx, m); !errors.Is(err, logstore.ErrConflict) {
+		done, err := q.tryReturn(ctx, m)
+		if errors.Is(err, logstore.ErrConflict) {
+			continue
+		}
+		if !errors.Is(err, errPending) {
 			return done, q.goneOr(err)
+		}
+		select {
+		case <-q.v.after(movePollMost):
+		case <-ctx.Done():
+			return Moved{}, ctx.Err()
+		case <-timeout:
+			return Moved{}, q.pendingTimeoutError(m)
 		}
 	}
 }
@@ -40,9 +53,19 @@ func (q *Queue) tryReturn(ctx context.Context, m Move) (Moved, error) {
 	if err != nil {
 		return Moved{}, err
 	}
+	pending := q.v.hasPending(m.Group, t)
+	if pending && !m.DryRun {
+		return Moved{}, errPending
+	}
 	done, follow, err := q.planReturn(t)
-	if err != nil || m.DryRun {
-		return done, err
+	if err != nil {
+		return Moved{}, err
+	}
+	if done.Warnings = q.stakesOfReturn(t, done.Partitions); pending {
+		done.Warnings = append(done.Warnings, pendingWarning())
+	}
+	if m.DryRun {
+		return done, nil
 	}
 	txn := q.v.changePause(p, 0)
 	txn.If, txn.Do = append(append(txn.If, memberless), follow.If...), append(txn.Do, follow.Do...)

@@ -55,6 +55,9 @@ func (v *View) Settings(t *topic.Topic) (all []Setting, err error) {
 			ranked[key] = []policy.Choice{{Value: valueOf(value), Origin: policy.FromDefault}}
 		}
 	}
+	if t.MovedTo != "" {
+		addMove(ranked, t)
+	}
 	for key, choices := range ranked {
 		if len(choices) > 0 {
 			all = append(all, Setting{key, choices})
@@ -90,6 +93,20 @@ func addTopicSettings(ranked map[string][]policy.Choice, t *topic.Topic, implied
 	}
 }
 
+// addMove puts what holds for a moved queue before the values that rest until it moves back.
+func addMove(ranked map[string][]policy.Choice, t *topic.Topic) {
+	override := func(key string, value message.Value) {
+		ranked[key] = slices.Insert(ranked[key], 0, policy.Choice{Value: value, Origin: policy.FromMove})
+	}
+	override("moved-to", textValue(t.MovedTo))
+	override("ack-policy", textValue(t.AckPolicy.String()))
+	for _, key := range []string{"message-ttl", "expires", "max-length", "max-length-bytes"} {
+		if len(ranked[key]) > 0 {
+			override(key, textValue("none"))
+		}
+	}
+}
+
 func first(ranked []policy.Choice) message.Value {
 	if len(ranked) == 0 {
 		return message.Value{}
@@ -114,12 +131,22 @@ func defaultsOf(r *rules) map[string]string {
 
 // valueOf returns a setting's text as a number if it is one.
 func valueOf(text string) message.Value {
-	var b message.TableBuilder
-	if n, err := strconv.ParseInt(text, 10, 64); err == nil {
-		b.Int64("", n)
-	} else {
-		b.Text("", text)
+	n, err := strconv.ParseInt(text, 10, 64)
+	if err != nil {
+		return textValue(text)
 	}
+	var b message.TableBuilder
+	b.Int64("", n)
+	return onlyValue(&b)
+}
+
+func textValue(text string) message.Value {
+	var b message.TableBuilder
+	b.Text("", text)
+	return onlyValue(&b)
+}
+
+func onlyValue(b *message.TableBuilder) message.Value {
 	t, _ := b.Table() // one short name and a plain value cannot fail
 	v, _ := t.Get("")
 	return v

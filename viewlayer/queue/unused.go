@@ -44,9 +44,24 @@ func (u lastUse) equal(o lastUse) bool {
 	return bytes.Equal(u.consumer, o.consumer) && bytes.Equal(u.other, o.other)
 }
 
-// deleteExpired deletes a queue, unless it was used after u or is deleted already.
+// expireUnused deletes a queue that has been idle for its x-expires, unless it has readers. Those
+// change no key and are dear to find, so they are looked for once a period. The queue goes when two
+// looks in a row have found none.
+func (e *Expirer) expireUnused(ctx context.Context, w *watch) error {
+	u, err := e.v.usersOf(w.t)
+	if err != nil {
+		return err
+	}
+	if read := u.others() != ""; read || w.wasRead { // a new consumer breaks the deletion's conditions
+		w.wasRead, w.idleSince = read, e.v.now()
+		return nil
+	}
+	return e.v.deleteExpired(ctx, w.t, w.use)
+}
+
+// deleteExpired deletes a queue, unless it was used after u, has changed or is deleted already.
 func (v *View) deleteExpired(ctx context.Context, t *topic.Topic, u lastUse) error {
-	err := v.topics.Delete(ctx, t,
+	err := v.topics.Delete(ctx, t, t.Unchanged(),
 		logstore.KeyUnchanged(ofTopic(latestPrefix, t.ID), u.consumer),
 		logstore.KeyUnchanged(ofTopic(usePrefix, t.ID), u.other))
 	if err == nil {

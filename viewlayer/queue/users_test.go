@@ -1,0 +1,191 @@
+package queue
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/group"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+func (s *stand) hasQueue(name string) bool {
+	_, err := s.topics.Find("/", name)
+	return err == nil
+}
+
+// otherUsers begin to use the queue "q" without being its consumers, and return what ends that.
+var otherUsers = map[string]func(s *stand) (leave func()){
+	"Kafka groups or MQTT sessions": func(s *stand) func() {
+		reading := true
+		s.v.AttachReaders(func(topics []*topic.Topic, need func(*topic.Topic, int, int64)) error {
+			if reading {
+				need(topics[0], 0, 0)
+			}
+			return nil
+		})
+		s.check(s.topics.Alter(s.t.Context(), s.find("q").Topic(), []topic.Change{{Name: topic.ConfigAckPolicy, Value: "until-read"}}))
+		return func() { reading = false }
+	},
+	"share group": func(s *stand) func() {
+		t := s.find("q").Topic()
+		txn, err := s.v.beginShare(t, "audit", []int64{0})
+		s.check(err)
+		_, err = s.store.Commit(s.t.Context(), txn)
+		s.check(err)
+		share, err := s.v.takenBy(t, "audit")
+		s.check(err)
+		q, err := s.v.queue(share)
+		s.check(err)
+		member, err := q.register(s.t.Context(), false, 0)
+		s.check(err)
+		return func() { s.check(s.v.unregister(s.t.Context(), member)) }
+	},
+}
+
+func TestEveryUserKeepsAQueueFromBeingDeletedAsUnused(t *testing.T) {
+	t.Parallel()
+	for name, use := range otherUsers {
+		s := newStand(t)
+		s.declare("q", argExpires, 1000)
+		leave, e := use(s), s.v.NewExpirer()
+		pass := func(rounds int) {
+			for range rounds {
+				s.clock.Add(1000)
+				_, err := e.Round(t.Context())
+				s.check(err)
+			}
+		}
+		pass(4)
+		if _, err := s.v.Delete(t.Context(), "/", "q", "", true, false); !is[*InUseError](err) || !strings.Contains(err.Error(), name) {
+			t.Fatalf("%s: delete if unused: %v", name, err)
+		}
+		leave()
+		if pass(1); !s.hasQueue("q") {
+			t.Errorf("%s: the queue has expired as soon as its user left", name)
+		}
+		if pass(1); s.hasQueue("q") {
+			t.Errorf("%s: the queue does not expire", name)
+		}
+
+		s = newStand(t)
+		_, err := s.v.Declare(t.Context(), Declaration{Namespace: "/", Name: "q", AutoDelete: true})
+		s.check(err)
+		leave = use(s)
+		consumer, err := s.find("q").register(t.Context(), false, 0)
+		s.check(errors.Join(err, s.v.unregister(t.Context(), consumer)))
+		for _, want := range []bool{true, false} {
+			if _, err := s.v.Sweep(t.Context()); err != nil || s.hasQueue("q") != want {
+				t.Fatalf("%s: the auto-delete queue exists: %v (%v)", name, !want, err)
+			}
+			leave()
+		}
+	}
+}
+
+func TestTheOffsetsOfAMovedQueueNeitherExpireNorGo(t *testing.T) {
+	t.Parallel()
+	s := withGroups(newStand(t))
+	s.declare("q")
+	s.moveAt(0)
+	expire := func() {
+		s.clock.Add((30 * 24 * time.Hour).Milliseconds())
+		_, err := s.groups.Sweep()
+		s.check(err)
+	}
+	expire()
+	refused, err := s.groups.RemoveBookmarks("/", "g", []group.Removal{{TopicPartition: group.TopicPartition{Topic: s.find("q").Topic().ID}}})
+	if err != nil || len(refused) != 1 || !is[*group.SubscribedError](refused[0]) {
+		t.Errorf("deleting the offset: %v, %v", refused, err)
+	}
+	if err := s.groups.Delete("/", "g"); !is[*group.NonEmptyGroupError](err) || !strings.Contains(err.Error(), "queue 'q' is moved") {
+		t.Errorf("deleting the group: %v", err)
+	}
+	s.expectOffsets(0)
+	s.moveBack()
+	expire()
+	s.expectOffsets(-1)
+}
+
+func TestAQueueThatWasMovedOutlivesARestart(t *testing.T) {
+	t.Parallel()
+	s := withGroups(newStand(t))
+	_, err := s.v.Declare(t.Context(), Declaration{Namespace: "/", Name: "q"})
+	s.check(err)
+	s.moveAt(0)
+	s.publish("q", "a")
+	s.moveBack()
+	s.topics, s.v = s.open("n1")
+	s.expectDrained("q", "a")
+	_, err = s.v.Delete(t.Context(), "/", "q", "", false, false)
+	if n := s.store.Count(boundPrefix); err != nil || n > 0 {
+		t.Errorf("%d keys are left (%v)", n, err)
+	}
+}
+
+// publishMarked appends a marker behind each message, as a topic has them that a queue has adopted.
+func (s *stand) publishMarked(queue string, bodies ...string) {
+	for _, body := range bodies {
+		s.publish(queue, body)
+		b := record.NewBuilder()
+		b.SetControl(true)
+		b.Append(s.clock.Load(), nil, nil, nil)
+		marker, err := b.Build()
+		s.check(err)
+		_, err = s.store.Commit(s.t.Context(), logstore.Txn{Do: partition.AppendMarker(s.store, nil, s.find(queue).Topic().Shards[0], marker)})
+		s.check(err)
+	}
+}
+
+func TestLengthLimitsCountNoMarkers(t *testing.T) {
+	t.Parallel()
+	for _, limit := range []string{"x-max-length", "x-max-length-bytes"} {
+		s := newStand(t)
+		s.declare("q", limit, 3, "x-ack-policy", "retain")
+		s.publishMarked("q", "a", "b", "c", "d")
+		if n := s.ready("q"); n != 3 {
+			t.Errorf("%s: %d are ready", limit, n)
+		}
+		s.settleNext("q")
+		s.publishMarked("q", "e")
+		s.expectDrained("q", "c", "d", "e")
+	}
+}
+
+func TestNoMessageGivesWayToAnOpenTransaction(t *testing.T) {
+	t.Parallel()
+	s := newStand(t)
+	s.declare("q", "x-max-length", 2)
+	s.publish("q", "a", "b")
+	var txn logstore.Txn
+	s.check(partition.Open(s.store, &txn, s.find("q").Topic().Shards[0], 1))
+	_, err := s.store.Commit(t.Context(), txn)
+	s.check(err)
+	s.publish("q", "x", "y")
+	if n := s.ready("q"); n != 2 || s.get("q", s.holder("h")).body != "a" {
+		t.Errorf("%d are ready, or the oldest message is gone", n)
+	}
+}
+
+func TestAMoveBackSaysWhatTheQueuesRulesWillTake(t *testing.T) {
+	t.Parallel()
+	for words, args := range map[string][]any{
+		"max-length-bytes of 2 wait, so after the move back the oldest messages are dropped": {"x-max-length-bytes", 2},
+		"past their TTL, so after the move back they become dead letters":                    {argMessageTTL, 1000, "x-dead-letter-exchange", ""},
+		"": {"x-max-length", 1, "x-overflow", "reject-publish", argMessageTTL, 1001},
+	} {
+		s := withGroups(newStand(t))
+		s.declare("q", args...)
+		s.moveAt(0)
+		s.publish("q", "a", "b", "c")
+		s.clock.Add(1000)
+		done, err := s.find("q").MoveFromGroup(t.Context(), Move{Group: "g", DryRun: true})
+		if said := strings.Join(done.Warnings, "; "); err != nil || !strings.Contains(said, words) || words == "" && said != "" {
+			t.Errorf("%v: the dry run says %q, %v", args, said, err)
+		}
+	}
+}
