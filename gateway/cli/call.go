@@ -14,6 +14,7 @@ import (
 	"path"
 	"strings"
 
+	"github.com/polylog-broker/polylog/gateway/internal/printable"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -140,12 +141,23 @@ func (c nodeCall) askAndPrint(ctx context.Context, r *request) error {
 	if err != nil {
 		return err
 	}
+	defer printWarnings(r.Stderr, answer)
 	out := r.Stdout
 	if r.asJSON {
 		_, err = out.Write(answer)
 		out = io.Discard
 	}
 	return cmp.Or(err, c.print(out, answer))
+}
+
+// printWarnings prints the warnings of an answer, if it is an object that has some.
+func printWarnings(w io.Writer, answer []byte) {
+	var a struct{ Warnings []string }
+	if json.Unmarshal(answer, &a) == nil {
+		for _, line := range a.Warnings {
+			fmt.Fprintln(w, "warning:", printable.Line(line))
+		}
+	}
 }
 
 // passOn adds a flag that sets the query's parameter of the same name. A flag whose usage says

@@ -708,6 +708,7 @@ components:
         ack_policy: {type: string, enum: [delete, until-read, retain]}
         records: {type: integer, format: int64, description: "In the log, settled or not."}
         settings: {type: object, additionalProperties: {type: string}, description: Those that the topic sets.}
+        warnings: {type: array, items: {type: string}, description: Not in lists.}
     Queue:
       description: "A topic as AMQP consumers see it, on all nodes."
       type: object
@@ -742,6 +743,7 @@ components:
       type: object
       required: [exchange, key, arguments]
       properties:
+        warnings: {type: array, items: {type: string}, description: Only when it is made.}
         exchange: {type: string}
         key: {type: string}
         arguments: {type: object, additionalProperties: true}
@@ -756,7 +758,7 @@ components:
       required: [value, origin]
       properties:
         value: {description: "A number, a text or a boolean."}
-        origin: {type: string, enum: [argument, policy, operator_policy, setting, default]}
+        origin: {type: string, enum: [argument, policy, operator_policy, setting, default, move]}
         policy: {type: string, description: The name of the policy or operator policy.}
     Settings:
       type: object
@@ -1066,6 +1068,7 @@ components:
         partitions: {type: array, items: {$ref: "#/components/schemas/MovedPartition"}}
         unsettled: {$ref: "#/components/schemas/Unsettled"}
         paused_ms: {type: integer, format: int64}
+        warnings: {type: array, items: {type: string}, description: What the move waits for or costs.}
         ack_policy: {type: string}
     MovedPartition:
       type: object

@@ -130,13 +130,17 @@ func (k policyKind) set(c *call, f *fields) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	keeping, err := c.keepingQueues()
+	if err != nil {
+		return nil, err
+	}
 	created, err := c.policies().Put(c.ctx, p)
 	if err != nil {
 		return nil, err
 	}
 	c.logChange("set the "+p.Title(), p.Name)
 	answer := stored(created)
-	if answer.warning = unservedKeys(p); answer.warning != "" {
+	if answer.warning = joinWarnings(append(c.endedKeeping(keeping), unservedKeys(p))); answer.warning != "" {
 		c.log.Warnf("%s", answer.warning)
 	}
 	return answer, nil

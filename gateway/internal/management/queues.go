@@ -53,6 +53,7 @@ func (c *call) describeQueue(t *topic.Topic) (object, error) {
 		"memory": 0, // that of the queue's Erlang process
 		"polylog": object{
 			"partitions": len(t.Shards), "ack_policy": t.AckPolicy.String(), "paused": c.Queues.IsPaused(t), "messages_delayed": d.Delayed,
+			"moved_to": t.MovedTo,
 		},
 	}
 	addPolicies(o, queue.AppliedTo(t))

@@ -65,7 +65,7 @@ declare namespace Api {
     ranges: { partition: number; from: number; to: number }[]
   }
   type Unsettled = { held?: { messages: number }[]; requeued: number; delayed: number }
-  type Moved = { partitions: { offset: number; waiting: number }[]; unsettled: Unsettled }
+  type Moved = { partitions: { offset: number; waiting: number }[]; unsettled: Unsettled; warnings?: string[] }
   type LetterQueues = { queues: { name: string; ready: number }[]; done: boolean; next: string }
   type Setting = { name: string; value: string; default: string; is_set: boolean; has_effect: boolean; about: string }
   type Source = { value: unknown; origin: string; policy?: string }

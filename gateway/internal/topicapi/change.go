@@ -51,7 +51,7 @@ func create(p *httpcall.Parameters) action {
 		if err != nil {
 			return nil, err
 		}
-		return c.summarize(t), nil
+		return c.summarizeWarning(t), nil
 	}
 }
 
@@ -86,7 +86,7 @@ func set(p *httpcall.Parameters) topicAction {
 		if err != nil {
 			return nil, err
 		}
-		return c.summarize(t), nil
+		return c.summarizeWarning(t), nil
 	}
 }
 
@@ -99,7 +99,7 @@ func (c *call) deleteTopic(t *topic.Topic) (any, error) {
 }
 
 // onBinding reads the parameters that describe a binding to the topic.
-func onBinding(p *httpcall.Parameters, do func(*call, *topic.Topic, exchange.Binding) error) topicAction {
+func onBinding(p *httpcall.Parameters, do func(*call, *topic.Topic, exchange.Binding) (warnings []string, err error)) topicAction {
 	b := exchange.Binding{Source: p.Required("exchange"), Key: p.MaybeEmpty("key")}
 	var arguments message.TableBuilder
 	for _, a := range pairs(p, "argument") {
@@ -117,21 +117,25 @@ func onBinding(p *httpcall.Parameters, do func(*call, *topic.Topic, exchange.Bin
 		if err := c.Router.AllowBinding(c.ctx, c.by, b); err != nil {
 			return nil, err
 		}
-		return Binding{b.Source, b.Key, b.Arguments.Describe()}, do(c, t, b)
+		warnings, err := do(c, t, b)
+		return Binding{b.Source, b.Key, b.Arguments.Describe(), warnings}, err
 	}
 }
 
 func bind(p *httpcall.Parameters) topicAction {
-	return onBinding(p, func(c *call, _ *topic.Topic, b exchange.Binding) error { return c.Router.Bind(c.ctx, b) })
+	return onBinding(p, func(c *call, t *topic.Topic, b exchange.Binding) ([]string, error) {
+		err := c.Router.Bind(c.ctx, b)
+		return c.bindingWarnings(t, b.Source), err
+	})
 }
 
 // unbind refuses a binding that does not exist. AMQP accepts that, but here it is a typing error.
 func unbind(p *httpcall.Parameters) topicAction {
-	return onBinding(p, func(c *call, t *topic.Topic, b exchange.Binding) error {
+	return onBinding(p, func(c *call, t *topic.Topic, b exchange.Binding) ([]string, error) {
 		if !slices.ContainsFunc(c.Router.BindingsTo(t), b.Equals) {
-			return httpcall.Refuse(http.StatusNotFound,
+			return nil, httpcall.Refuse(http.StatusNotFound,
 				"'%s' has no binding from exchange '%s' with key '%s' and these arguments", t.Name, b.Source, b.Key)
 		}
-		return c.Router.Unbind(c.ctx, b)
+		return nil, c.Router.Unbind(c.ctx, b)
 	})
 }

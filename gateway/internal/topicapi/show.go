@@ -17,6 +17,7 @@ type Topic struct {
 	AckPolicy  string            `json:"ack_policy"`
 	Records    int64             `json:"records"`  // in the log, settled or not
 	Settings   map[string]string `json:"settings"` // those that the topic sets
+	Warnings   []string          `json:"warnings,omitempty"`
 }
 
 // Topics is the answer to list.
@@ -37,9 +38,10 @@ type Shown struct {
 
 // Binding leads from an exchange to the topic.
 type Binding struct {
-	Exchange  string `json:"exchange"`
-	Key       string `json:"key"`
-	Arguments any    `json:"arguments"`
+	Exchange  string   `json:"exchange"`
+	Key       string   `json:"key"`
+	Arguments any      `json:"arguments"`
+	Warnings  []string `json:"warnings,omitempty"`
 }
 
 // Queue is a topic as AMQP consumers see it, on all nodes.
@@ -70,7 +72,7 @@ func kindOf(t *topic.Topic) string {
 
 // summarize counts no records in a topic that has just been deleted.
 func (c *call) summarize(t *topic.Topic) Topic {
-	s := Topic{t.Name, kindOf(t), len(t.Shards), t.AckPolicy.String(), c.records(t), map[string]string{}}
+	s := Topic{t.Name, kindOf(t), len(t.Shards), t.AckPolicy.String(), c.records(t), map[string]string{}, nil}
 	maps.Copy(s.Settings, t.Config)
 	return s
 }
@@ -103,7 +105,7 @@ func (c *call) topics(withHidden bool) ([]*topic.Topic, error) {
 }
 
 func (c *call) showTopic(t *topic.Topic) (any, error) {
-	s := Shown{Topic: c.summarize(t), KafkaName: topic.KafkaName(t.Name), Bindings: []Binding{}, Groups: []GroupLag{}}
+	s := Shown{Topic: c.summarizeWarning(t), KafkaName: topic.KafkaName(t.Name), Bindings: []Binding{}, Groups: []GroupLag{}}
 	arguments, err := queue.ArgumentsOf(t)
 	if err != nil {
 		return nil, err
@@ -111,7 +113,7 @@ func (c *call) showTopic(t *topic.Topic) (any, error) {
 	s.Arguments, s.Sessions = arguments.Describe(), c.Sessions.Subscribers(t)
 	for _, b := range c.Router.BindingsTo(t) {
 		if c.by.May(access.Describe, access.Exchange(b.Source)) {
-			s.Bindings = append(s.Bindings, Binding{b.Source, b.Key, b.Arguments.Describe()})
+			s.Bindings = append(s.Bindings, Binding{b.Source, b.Key, b.Arguments.Describe(), nil})
 		}
 	}
 	if !t.Internal {

@@ -31,7 +31,8 @@ export function move(t) {
  */
 async function dryRun(t, direction, whereTo) {
   /** @type {Api.Moved} */
-  const { partitions, unsettled } = await operate('POST', `${topicPath(t)}/move`, { ...direction, 'dry-run': true })
+  const plan = await operate('POST', `${topicPath(t)}/move`, { ...direction, 'dry-run': true })
+  const { partitions, unsettled, warnings = [] } = plan
   const open = sum(unsettled.held ?? [], holder => holder.messages) + unsettled.requeued + unsettled.delayed
   return {
     title: `Move ${t.name} ${whereTo}?`,
@@ -43,6 +44,7 @@ async function dryRun(t, direction, whereTo) {
         { title: 'Messages waiting', look: 'number', cell: p => number(p.waiting) },
       ]),
       open > 0 && h('p', `The move first waits up to 30 s for ${count(open, 'unsettled message')}.`),
+      ...warnings.map(warning => h('p', h('strong', 'Warning: '), `${warning}.`)),
     ],
     verb: 'Move',
     async submit() {

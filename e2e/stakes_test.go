@@ -1,0 +1,68 @@
+package e2e
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/polylog-broker/polylog/e2e/harness"
+)
+
+func TestCommandsSayWhatIsAtStake(t *testing.T) {
+	t.Parallel()
+	b := harness.Start(t, harness.Options{Alone: true, Env: []string{httpSecretEnv}})
+	conn := dialAMQP(t, b)
+	ch := openChannel(t, conn)
+	warnsOfNothing := func(line string) {
+		t.Helper()
+		if out, status := runAtNode(t.Context(), b, line); status != 0 || strings.Contains(out, "warning") {
+			t.Errorf("polylog %s ends with %d:\n%s", line, status, out)
+		}
+	}
+
+	declare(t, ch, "orders", amqp.Table{"x-max-length": 2})
+	warnsOfNothing("move orders -to-group billing")
+	loginSays(t, b, "policy explain orders", 0, `ack-policy "retain" move "delete" (default)`, `max-length "none" move 2 (argument)`, `moved-to "billing"`)
+	must(t, expectText(askAPI(t, b, "queues/%2F/orders"), `"moved_to":"billing"`, `"ack_policy":"retain"`))
+	publishConfirmed(t, conn, "orders", "a", "b")
+	warnsOfNothing("move orders -from-group billing -dry-run")
+	publishConfirmed(t, conn, "orders", "c")
+	newAPIClient(t, b.All()).says(200, "POST topics/%2F/orders/move?from-group=billing&dry-run=true", "the oldest 1 of its 3 messages")
+	commandSays(t, b, "move orders -from-group billing", 0, "warning: the queue's max-length is 2", "the oldest 1 of its 3 messages are dropped")
+
+	loginSays(t, b, "policy set keep ^orders$ ack-policy=until-read", 0)
+	loginSays(t, b, "policy set limit ^ord max-length=9 -priority 1", 0, "warning", "ack-policy=until-read of the policy", "keep", "for 1 of its queues")
+
+	commandSays(t, b, "topic create events route.exchange=shop", 0, `warning: there is no exchange "shop"`)
+	commandSays(t, b, "topic show events", 0, `warning: there is no exchange "shop"`)
+	must(t, ch.ExchangeDeclare("shop", "topic", false, false, false, false, nil))
+	warnsOfNothing("topic set events route.key=topic")
+	warnsOfNothing("topic bind events shop #")
+	declare(t, ch, "mails", nil)
+	commandSays(t, b, "topic bind mails shop #", 0, "a restart removes this binding")
+}
+
+// Only AMQP applications bind again after a restart, so a topic keeps the exchanges that lead to it.
+func TestBoundTopicKeepsItsTransientExchanges(t *testing.T) {
+	t.Parallel()
+	b := harness.Start(t, harness.Options{Alone: true, Env: []string{httpSecretEnv}})
+	ch := openChannel(t, dialAMQP(t, b))
+	for _, name := range []string{"outer", "inner", "unneeded"} {
+		must(t, ch.ExchangeDeclare(name, "fanout", false, false, false, false, nil))
+	}
+	must(t, ch.ExchangeBind("inner", "", "outer", false, nil))
+	must(t, ch.ExchangeBind("outer", "", "inner", false, nil))
+	declare(t, ch, "mails", nil)
+	must(t, ch.QueueBind("mails", "", "unneeded", false, nil))
+	commandSays(t, b, "topic create events", 0)
+	commandSays(t, b, "topic bind events inner", 0)
+	for i := 1; i <= 2; i++ {
+		must(t, b.Restart())
+		publishVia(t, dialAMQP(t, b), "outer", "", nil, 1, []string{"event"})
+		commandSays(t, b, "topic show events", 0, fmt.Sprint("log ", i, " record"))
+	}
+	err := openChannel(t, dialAMQP(t, b)).ExchangeDeclarePassive("unneeded", "fanout", false, false, false, false, nil)
+	expectRefusal(t, err, amqp.NotFound, "unneeded")
+}
