@@ -1,0 +1,177 @@
+package e2e
+
+import (
+	"context"
+	"errors"
+	"strings"
+
+	"github.com/eclipse/paho.golang/paho"
+	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kversion"
+)
+
+// featureStates are the rows of featureTable. Each makes a queue that has got a, b and c.
+var featureStates = map[string]func(*meeting){
+	"plain":       func(m *meeting) { m.make(true, false, nil).sendAll("abc") },
+	"transient":   func(m *meeting) { m.make(false, false, nil).sendAll("abc") },
+	"auto-delete": func(m *meeting) { m.make(true, true, nil).sendAll("abc") },
+	"moved":       (*meeting).makeMoved,
+	"adopted": func(m *meeting) { // by a declaration that is not durable
+		m.send = m.producerTo(m.queue, kgo.AllowAutoTopicCreation())
+		m.sendAll("abc")
+		m.make(false, false, nil)
+	},
+	"exclusive": func(m *meeting) {
+		m.declare = func(ch *amqp.Channel) (amqp.Queue, error) {
+			return ch.QueueDeclare(m.queue, false, false, true, false, nil)
+		}
+		_, err := m.declare(m.channel())
+		must(m.t, err)
+		m.sendAll("abc")
+	},
+	"priorities": func(m *meeting) {
+		m.make(true, false, amqp.Table{"x-max-priority": 2}).sendRanked(map[string]uint8{"a": 2, "b": 1})
+	},
+	"grown": func(m *meeting) { // a quorum queue that has got a second priority
+		m.make(true, false, amqp.Table{"x-queue-type": "quorum"}).sendRanked(map[string]uint8{"a": 9})
+	},
+	"shared": func(m *meeting) { // a member of a share group reads along
+		m.make(true, false, nil)
+		member := kafkaClient(m.t, m.b, kgo.ShareGroup("beside-"+m.queue), kgo.ConsumeTopics(m.queue))
+		commandSoonSays(m.t, m.b, m.expand("group show beside-Q"), m.expand("Q 0 0 0 0"))
+		m.sendAll("abc")
+		ctx, cancel := context.WithTimeout(m.t.Context(), patience)
+		defer cancel()
+		must(m.t, member.PollRecords(ctx, 1).Err())
+	},
+	"until-read": func(m *meeting) { // with a group that has read nothing
+		m.make(true, false, amqp.Table{"x-ack-policy": "until-read"}).sendAll("abc")
+		m.mustRun("group reset Q Q -to earliest")
+	},
+	"paused": func(m *meeting) {
+		m.make(true, false, nil).sendAll("abc")
+		m.mustRun("queue pause Q")
+		m.end = func() { m.run("queue resume Q") } // it is refused if a move has ended the pause
+	},
+	"open-record": func(m *meeting) { // b is in a transaction that commits in the end
+		m.make(true, false, nil).sendAll("a")
+		c := kafkaClient(m.t, m.b, kgo.TransactionalID(m.queue))
+		transact(m.t, c, "b", m.queue)
+		m.sendAll("c")
+		m.end = func() { must(m.t, c.EndTransaction(m.t.Context(), kgo.TryCommit)) }
+	},
+	"open-offset": func(m *meeting) { // the group has handled a in a transaction that commits in the end
+		m.makeMoved()
+		m.end = m.commitInTransaction(1)
+	},
+	"markers": func(m *meeting) { // the queue adopts a topic with committed and aborted transactions
+		c := kafkaClient(m.t, m.b, kgo.TransactionalID(m.queue), kgo.AllowAutoTopicCreation())
+		for _, body := range []string{"a", "b", "aborted", "c"} {
+			transact(m.t, c, body, m.queue)
+			must(m.t, c.EndTransaction(m.t.Context(), body != "aborted"))
+		}
+		m.make(true, false, nil)
+	},
+	"retrying": func(m *meeting) { // a comes back long after the test
+		m.make(true, false, amqp.Table{"x-delayed-retry-type": "all", "x-delayed-retry-min": 3_600_000}).sendAll("abc")
+		must(m.t, get(m.t, m.channel(), m.queue).Reject(true))
+		commandSoonSays(m.t, m.b, "topic show "+m.queue, "1 waiting for a retry")
+	},
+	"routed": func(m *meeting) { // by the route.exchange of another topic
+		m.make(true, false, nil).bindToTransient()
+		routedTopic(m.t, m.b, "to-"+m.queue, m.queue)
+		m.send = m.producerTo("to-" + m.queue)
+		m.sendAll("abc")
+	},
+	"mqtt-level": func(m *meeting) { // the queue has the name of the first level, and is bound to amq.topic
+		m.make(true, false, nil)
+		must(m.t, m.channel().QueueBind(m.queue, m.queue+".#", "amq.topic", false, nil))
+		must(m.t, m.b.Settle())
+		m.send = func(body string) {
+			dialPaho(m.t, m.b, "other").publish(&paho.Publish{Topic: m.queue + "/x", QoS: 1, Payload: []byte(body)})
+		}
+		m.sendAll("abc")
+	},
+}
+
+func (m *meeting) make(durable, autoDelete bool, args amqp.Table) *meeting {
+	m.declare = func(ch *amqp.Channel) (amqp.Queue, error) {
+		return ch.QueueDeclare(m.queue, durable, autoDelete, false, false, args)
+	}
+	_, err := m.declare(m.channel())
+	must(m.t, errors.Join(err, m.b.Settle()))
+	return m
+}
+
+func (m *meeting) sendAll(bodies string) {
+	for body := range strings.SplitSeq(bodies, "") {
+		m.send(body)
+	}
+	must(m.t, m.b.Settle())
+}
+
+// sendRanked sends a, b and c with priorities. Those that the map lacks have 0, as d has.
+func (m *meeting) sendRanked(priorities map[string]uint8) {
+	m.send = func(body string) {
+		ch := m.channel()
+		must(m.t, ch.Tx())
+		must(m.t, ch.Publish("", m.queue, false, false, amqp.Publishing{DeliveryMode: amqp.Persistent, Priority: priorities[body], Body: []byte(body)}))
+		must(m.t, ch.TxCommit())
+	}
+	m.sendAll("abc")
+}
+
+// makeMoved moves a queue whose application has left everything transient, as some libraries do by
+// default. After a restart nobody declares or binds anything again.
+func (m *meeting) makeMoved() {
+	m.make(false, false, nil).bindToTransient()
+	m.send = func(body string) { publishVia(m.t, m.conn, m.queue, "", nil, 1, []string{body}) }
+	m.sendAll("abc")
+	m.mustRun("move Q -to-group Q")
+}
+
+func (m *meeting) bindToTransient() {
+	ch := m.channel()
+	must(m.t, ch.ExchangeDeclare(m.queue, "fanout", false, false, false, false, nil))
+	must(m.t, ch.QueueBind(m.queue, "", m.queue, false, nil))
+	must(m.t, m.b.Settle())
+}
+
+func (m *meeting) producerTo(topic string, opts ...kgo.Opt) func(string) {
+	c := kafkaClient(m.t, m.b, opts...)
+	return func(body string) { produce(m.t, c, &kgo.Record{Topic: topic, Value: []byte(body)}) }
+}
+
+// commitInTransaction commits the group's offset in a transaction, and returns what commits that.
+func (m *meeting) commitInTransaction(offset int64) (commit func()) {
+	ctx := m.t.Context()
+	c := kafkaClient(m.t, m.b, kgo.MaxVersions(kversion.V3_0_0()))
+	start := kmsg.NewPtrInitProducerIDRequest()
+	start.TransactionalID, start.TransactionTimeoutMillis = &m.queue, 600_000
+	p, err := start.RequestWith(ctx, c)
+	must(m.t, err)
+	added, err := (&kmsg.AddOffsetsToTxnRequest{
+		TransactionalID: m.queue, ProducerID: p.ProducerID, ProducerEpoch: p.ProducerEpoch, Group: m.queue,
+	}).RequestWith(ctx, c)
+	must(m.t, err)
+	sent, err := (&kmsg.TxnOffsetCommitRequest{
+		TransactionalID: m.queue, ProducerID: p.ProducerID, ProducerEpoch: p.ProducerEpoch, Group: m.queue, Generation: -1,
+		Topics: []kmsg.TxnOffsetCommitRequestTopic{{
+			Topic: m.queue, Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: offset, LeaderEpoch: -1}},
+		}},
+	}).RequestWith(ctx, c)
+	must(m.t, err)
+	for _, code := range []int16{p.ErrorCode, added.ErrorCode, sent.Topics[0].Partitions[0].ErrorCode} {
+		must(m.t, kerr.ErrorForCode(code))
+	}
+	return func() {
+		ended, err := (&kmsg.EndTxnRequest{
+			TransactionalID: m.queue, ProducerID: p.ProducerID, ProducerEpoch: p.ProducerEpoch, Commit: true,
+		}).RequestWith(ctx, c)
+		must(m.t, err)
+		must(m.t, kerr.ErrorForCode(ended.ErrorCode))
+	}
+}
