@@ -3,6 +3,7 @@ package session
 import (
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
@@ -95,12 +96,16 @@ func (v *View) retainedWriter(name string, raw []byte) int64 {
 		}
 		return b.ProducerID()
 	}
-	if sh, ok := v.largeShard(name); ok {
-		if chunk, _, err := v.store.ReadFrom(sh, 0, 1, &logstore.Buffer{Unsynced: true}); err == nil && len(chunk.Batches) > 0 {
-			return chunk.Batches[0].ProducerID()
-		}
+	sh, ok := v.largeShard(name)
+	if !ok {
+		return 0
 	}
-	return 0
+	var r partition.Reader
+	r.ReadUnsynced()
+	if _, err := r.Load(v.store, sh, 0, 1); err != nil {
+		return 0
+	}
+	return r.NextProducerID()
 }
 
 // lastEntry returns nil if the message is replaced or removed meanwhile. A subscriber then gets the
