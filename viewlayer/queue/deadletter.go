@@ -77,7 +77,7 @@ func (d *deaths) addBy(ctx context.Context, letters *deadLettering, q *Queue, pa
 	}
 	f := fateNoExchange
 	if letters.exchange != nil {
-		f, err = d.open(q.v).sendDead(ctx, letters, q, part, it, reason)
+		f, err = d.open(q.v).sendDead(ctx, letters, q, part, it, reason, letters.atLeastOnce)
 	}
 	if err == nil && letters.atLeastOnce && f != fateSent && f != fateTooLarge {
 		f, err = d.post.park(q)
@@ -93,7 +93,7 @@ func (d *deaths) addBy(ctx context.Context, letters *deadLettering, q *Queue, pa
 func (d *deaths) addRefused(ctx context.Context, q *Queue, it *item) (err error) {
 	f := fateRefused
 	if r := q.rules(); r.length.lettersRefused && r.letters.exchange != nil {
-		f, err = d.open(q.v).sendDead(ctx, &r.letters, q, 0, it, message.MaxLength)
+		f, err = d.open(q.v).sendDead(ctx, &r.letters, q, 0, it, message.MaxLength, false)
 	}
 	if err == nil {
 		d.note(q, message.MaxLength, f)
@@ -153,6 +153,9 @@ func (d *deaths) committed() {
 		run.q.countDeaths(run.reason, run.fate, run.n)
 	}
 	if p := d.post; p != nil {
+		for _, run := range p.refusals.deaths {
+			run.q.countDeaths(run.reason, run.fate, run.n)
+		}
 		p.v.trimSoon(p.letters.Limited()...)
 	}
 	d.reset()

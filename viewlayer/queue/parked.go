@@ -128,7 +128,7 @@ func (p *post) resend(ctx context.Context, q *Queue, sh logstore.Shard, from, en
 		}
 		p.letter = message.Published{Exchange: m.Exchange, RoutingKey: m.RoutingKey, Properties: m.Properties, Body: m.Body, Addressed: true}
 		p.letter.Chain = message.ChainOf(it.rec)
-		switch f, err := p.send(ctx, q); {
+		switch f, err := p.send(ctx, q, q.rules().letters.atLeastOnce); {
 		case errors.Is(err, errNoRoom):
 			return sent, it.offset, nil
 		case err != nil:

@@ -21,6 +21,7 @@ type post struct {
 	route    exchange.Route
 	letters  exchange.Gathering
 	rooms    map[topic.ID]*room // of the targets that refuse messages when they are full
+	refusals refusals
 }
 
 func (v *View) openPost() *post {
@@ -35,31 +36,49 @@ func (v *View) openPost() *post {
 func (p *post) close() {
 	p.letters.Reset()
 	clear(p.rooms)
+	p.refusals = refusals{}
 	if p.finder.memory = nil; p.finder.size()+p.letters.Cap() <= 2*copyKept {
 		p.v.posts.Put(p)
 	}
 }
 
-// sendDead adds the dead letter of a message, and returns what becomes of the message.
-func (p *post) sendDead(ctx context.Context, letters *deadLettering, q *Queue, part int, it *item, reason message.Reason) (fate, error) {
+// sendDead adds the dead letter of a message, and returns what becomes of the message. parks is as
+// for send.
+func (p *post) sendDead(ctx context.Context, letters *deadLettering, q *Queue, part int, it *item, reason message.Reason, parks bool) (fate, error) {
+	if !p.write(letters, q, part, it, reason) {
+		return fateTooLarge, nil
+	}
+	return p.send(ctx, q, parks)
+}
+
+// write makes p.letter, and reports whether its headers are small enough.
+func (p *post) write(letters *deadLettering, q *Queue, part int, it *item, reason message.Reason) bool {
 	death := message.Death{
 		Origin: message.Origin{Topic: q.t.Name, Partition: int32(part)}, Reason: reason, Time: p.now,
 		Exchange: letters.exchange, RoutingKey: letters.routingKey,
 	}
-	if p.writer.Write(it.rec, it.ts, &death, &p.letter) != nil {
-		return fateTooLarge, nil
-	}
-	return p.send(ctx, q)
+	return p.writer.Write(it.rec, it.ts, &death, &p.letter) == nil
 }
 
-// send routes p.letter and adds it for its targets.
-func (p *post) send(ctx context.Context, from *Queue) (fate, error) {
+// send routes p.letter and adds it for its targets. parks says that the caller keeps the letter
+// until all targets take it, so that it is added for all or for none.
+func (p *post) send(ctx context.Context, from *Queue, parks bool) (fate, error) {
 	if !p.caughtUp { // another node may have just answered that a binding or a queue exists
 		if err := p.v.router.CatchUp(ctx); err != nil {
 			return 0, err
 		}
 		p.caughtUp = true
 	}
+	p.refusals.begin(p.letters.Len())
+	f, err := p.deliver(ctx, from, parks)
+	if err != nil {
+		p.refusals.undo()
+	}
+	return f, err
+}
+
+// deliver is send for the first letter of a message, and for those that full targets make of it.
+func (p *post) deliver(ctx context.Context, from *Queue, parks bool) (f fate, err error) {
 	cyclic, err := p.v.router.RouteDeadLetter(from.t.Namespace, &p.letter, &p.route)
 	targets := slices.DeleteFunc(p.route.Queues, p.isDeleted)
 	switch {
@@ -68,31 +87,43 @@ func (p *post) send(ctx context.Context, from *Queue) (fate, error) {
 	case len(targets) == 0:
 		return fateCycle, nil
 	}
-	open, err := p.withRoom(ctx, targets)
-	if err != nil || len(open) == 0 || len(open) < len(targets) && from.rules().letters.atLeastOnce {
+	open, full, err := p.withRoom(ctx, targets)
+	if err != nil || len(full) > 0 && parks {
 		return fateTargetFull, err
 	}
-	return p.add(open, &p.route.Message, fateSent)
+	f = fateTargetFull
+	if len(open) > 0 {
+		if f, err = p.add(open, &p.route.Message, fateSent); f != fateSent || err != nil {
+			return f, err
+		}
+	}
+	passed, err := p.passOn(ctx, full)
+	if passed {
+		f = fateSent
+	}
+	return f, err
 }
 
 // isDeleted reports whether a target is gone. Its bindings outlive it for a moment.
 func (p *post) isDeleted(t *topic.Topic) bool { return !t.Internal && !p.v.exists(t) }
 
-// withRoom returns the targets that take p.letter, in the memory of targets. It takes none of their
-// locks, because queues may dead-letter to each other.
-func (p *post) withRoom(ctx context.Context, targets []*topic.Topic) (open []*topic.Topic, err error) {
+// withRoom returns the targets that take p.letter, in the memory of targets, and the others. It takes
+// none of their locks, because queues may dead-letter to each other.
+func (p *post) withRoom(ctx context.Context, targets []*topic.Topic) (open, full []*topic.Topic, err error) {
 	open = targets[:0]
 	for _, t := range targets {
 		if t.Overflow == topic.RejectPublish && p.rooms[t.ID] == nil {
 			if p.rooms[t.ID], err = p.v.roomIn(ctx, p.v.accountOf(t), exactly); err != nil {
-				return nil, err
+				return nil, nil, err
 			}
 		}
 		if r := p.rooms[t.ID]; r == nil || r.fits(len(p.letter.Body)) {
 			open = append(open, t)
+		} else {
+			full = append(full, t)
 		}
 	}
-	return open, nil
+	return open, full, nil
 }
 
 // add adds a letter, and returns the given fate if the letter fits.

@@ -1,0 +1,92 @@
+package queue
+
+import (
+	"context"
+	"errors"
+
+	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// A full queue with the overflow reject-publish-dlx passes a dead letter on to its own dead-letter
+// exchange, as it does with a message that a client publishes. That happens in the transaction in
+// which the message has first died.
+
+// refusals is what a post knows about the letters that full queues have passed on.
+type refusals struct {
+	deaths []deathRun // to be counted when the transaction has succeeded
+
+	// These concern the message that is being sent.
+	lettersBefore, deathsBefore int
+	// passers pass the message on only once, because full queues that lead to each other would
+	// otherwise do so on every path.
+	passers map[topic.ID]bool
+}
+
+func (r *refusals) begin(letters int) {
+	r.lettersBefore, r.deathsBefore = letters, len(r.deaths)
+	clear(r.passers)
+}
+
+// undo forgets the deaths of a message that was not sent after all.
+func (r *refusals) undo() { r.deaths = r.deaths[:r.deathsBefore] }
+
+// passOn adds the dead letters that full targets make of the letter in p.route, and reports whether
+// any target makes one. What becomes of such a letter is counted for that target.
+func (p *post) passOn(ctx context.Context, full []*topic.Topic) (passed bool, err error) {
+	r, refused := &p.refusals, (*item)(nil)
+	for _, t := range full {
+		q, err := p.v.queue(t)
+		if err != nil {
+			return false, err
+		}
+		rules := q.rules()
+		if !rules.length.lettersRefused || rules.letters.exchange == nil || r.passers[t.ID] {
+			continue
+		}
+		if refused == nil {
+			if refused = asItem(&p.route.Message, p.now); refused == nil {
+				return false, nil
+			}
+		}
+		if r.passers == nil {
+			r.passers = map[topic.ID]bool{}
+		}
+		r.passers[t.ID], passed = true, true
+		f := fateTooLarge
+		if p.write(&rules.letters, q, 0, refused, message.MaxLength) {
+			f, err = p.deliver(ctx, q, false)
+		}
+		// The message cannot wait for the next transaction once this one has a letter of it.
+		if errors.Is(err, errNoRoom) && p.letters.Len() > r.lettersBefore {
+			f, err = fateTooLarge, nil
+		}
+		if err != nil {
+			return false, err
+		}
+		r.deaths = append(r.deaths, deathRun{q, message.MaxLength, f, 1})
+	}
+	return passed, nil
+}
+
+// asItem returns a letter as its target would have stored it, or nil if none could. The item shares
+// only the body with the letter.
+func asItem(letter *message.Published, now int64) *item {
+	head, b := *letter, record.NewBuilder()
+	head.Body = nil
+	if new(message.Converter).AppendAMQP(b, now, &head) != nil {
+		return nil
+	}
+	batch, err := b.Build()
+	if err != nil {
+		return nil
+	}
+	it := batch.Iter(nil)
+	it.Next()
+	stored := &item{rec: it.Record(), ts: now}
+	if len(letter.Body) > 0 {
+		stored.rec.Value = letter.Body
+	}
+	return stored
+}
