@@ -98,11 +98,11 @@ func TestMQTTPublishReachesAllThreeProtocols(t *testing.T) {
 	must(t, b.Settle())
 
 	rs := fetchAll(t, b, "sensors")
-	expectFields(t, "1|sensors/1.2/temp|21|[{_mqtt Lg-QHA} {a 1} {CC x} {a 2} {content-type text/plain} {reply-to r/1} {correlation-id c}]",
+	expectFields(t, "1|sensors/1.2/temp|21|[{_mqtt Li-QHA} {a 1} {CC x} {a 2} {content-type text/plain} {reply-to r/1} {correlation-id c}]",
 		len(rs), string(rs[0].Key), string(rs[0].Value), fmt.Sprintf("%s", rs[0].Headers))
 
 	for _, want := range [][2]string{
-		{"sensors", "|sensors|21|2|text/plain|r/1|c||map[CC:x a:[1 2] x-partition:0 x-record-key:sensors/1.2/temp]"},
+		{"sensors", "amq.topic|sensors.1/2.temp|21|2|text/plain|r/1|c||map[CC:x a:[1 2] x-partition:0 x-record-key:sensors/1.2/temp]"},
 		{"bound", "amq.topic|sensors.1/2.temp|21|2|text/plain|r/1|c|3600000|map[a:2]"},
 		{"bound", "|bound||1|||||map[x-partition:0 x-record-key:bound]"},
 	} {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"unicode/utf8"
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
@@ -25,6 +26,7 @@ type recordRouter struct {
 	exchange, name []byte // name is the topic's
 	keyFrom        string // route.key: "key", "topic" or "header"
 	header         string
+	text           []byte // the routing key that consumers get of a binary one
 }
 
 var recordRouters = sync.Pool{New: func() any { return &recordRouter{scratch: record.Scratch{Limit: publish.SplitMax}} }}
@@ -92,10 +94,15 @@ func (rr *recordRouter) routeRecord(r *Router, it *record.Iter) error {
 		reason := fmt.Sprintf("has a routing key of %d bytes; at most %d are allowed (%s)", len(key), nameMax, topic.ConfigRouteKey)
 		return &publish.RecordError{Index: it.Offset(), Reason: reason}
 	}
-	m := rr.converter.ToPublished(rec, it.Timestamp(), !isRecordKey)
+	isText := utf8.Valid(key)
+	m := rr.converter.ToPublished(rec, it.Timestamp(), !isRecordKey || !isText)
 	m.Exchange, m.RoutingKey = rr.exchange, key
 	if err := r.Route(rr.topic.Namespace, &m, &rr.route); err != nil {
 		return rr.explain(err, it.Offset())
+	}
+	if !isText { // the bytes have chosen the queues, so that a hash exchange tells all keys apart
+		rr.text = message.AppendRoutingKey(rr.text[:0], key)
+		rr.route.Message.RoutingKey = rr.text
 	}
 	rr.route.Queues = without(rr.route.Queues, rr.topic.ID)
 	return nil

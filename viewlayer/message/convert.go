@@ -85,6 +85,9 @@ type Converter struct {
 	// TextHeaders writes version 2 of the broker's own headers, which is text, and the headers
 	// HeaderExchange and HeaderRoutingKey. Programs before revision 2 cannot read such records.
 	TextHeaders bool
+	// CloudEvents adds the attributes of a CloudEvent from AMQP under Kafka's names. Programs before
+	// revision 4 cannot read such records.
+	CloudEvents bool
 
 	properties Properties
 	meta       []byte                // the reserved header
@@ -93,6 +96,7 @@ type Converter struct {
 	headers    []record.RecordHeader // of the record that is made
 	keyEntry   int                   // which entry of the headers table is the record's key, -1 for none
 	keyExact   bool                  // the key says all of that entry
+	event      event
 
 	out                   []byte // the property list that is made
 	table                 int    // where the headers table begins in it
@@ -135,9 +139,9 @@ func (c *Converter) Key(p *Published) ([]byte, error) {
 	return key, nil
 }
 
-// findKey returns the record's key, and sets keyEntry and keyExact. addressed says that the headers name further queues.
+// findKey returns the record's key, and sets keyEntry, keyExact and event. addressed says that the headers name further queues.
 func (c *Converter) findKey(p *Published) (key []byte, addressed bool) {
-	c.keyEntry = -1
+	c.keyEntry, c.event = -1, event{}
 	if c.properties.Has(FlagHeaders) {
 		i := 0
 		for it := c.properties.Headers.Fields(); it.Next(); i++ {
@@ -149,6 +153,8 @@ func (c *Converter) findKey(p *Published) (key []byte, addressed bool) {
 				}
 			case "CC", "BCC":
 				addressed = true
+			default:
+				c.event.note(it.field.Name)
 			}
 		}
 	}

@@ -78,6 +78,24 @@ func (f *foreign) property(flag uint16) []byte {
 	return nil
 }
 
+// lastValue returns the value of the last header with the name of h.
+func (f *foreign) lastValue(h *foreignHeader) []byte {
+	for h.next != 0 {
+		h = &f.headers[h.next]
+	}
+	return h.value
+}
+
+// isTraceContext reports whether tracing libraries read a header. Two of them in one producer each
+// add it. A consumer's library fails on an array, and in Kafka takes the last value.
+func isTraceContext(name []byte) bool {
+	switch string(name) {
+	case "traceparent", "tracestate", "baggage", "b3", "uber-trace-id":
+		return true
+	}
+	return false
+}
+
 // fieldName returns a header's name as every AMQP client can decode it: UTF-8, and cut between two
 // characters if it is too long for a field.
 func (f *foreign) fieldName(name []byte) []byte {
@@ -102,7 +120,7 @@ func (c *Converter) abroad(rec record.Record, it record.HeaderIter, ts int64, o 
 	d.Exchange, d.RoutingKey, d.Body = nil, c.topicKey(o), rec.Value
 	tombstone, timed := rec.Value == nil, ts != noTime
 	showKey := rec.Key != nil && !c.omit.key
-	deliveryMode := skipMQTTHeader(&it)
+	deliveryMode := c.readMQTTHeader(&it, rec.Key, d)
 	flags := FlagHeaders | c.foreign.gather(it, func(name []byte) bool {
 		switch string(name) {
 		case HeaderRecordKey:
@@ -155,6 +173,7 @@ func (c *Converter) abroad(rec record.Record, it record.HeaderIter, ts int64, o 
 				c.out = append(appendShort(c.out, tombstoneName), byte(TypeBool), 1)
 			}
 			c.foreignEntries()
+			c.appendEventAttributes()
 			c.closeTable(o)
 		case flag == FlagDeliveryMode:
 			c.out = append(c.out, deliveryMode)
@@ -184,8 +203,8 @@ func (c *Converter) foreignEntries() {
 			continue
 		}
 		mark := len(c.out)
-		if h.next == 0 {
-			c.out = appendForeignField(c.out, h.name, h.value)
+		if h.next == 0 || isTraceContext(h.name) {
+			c.out = appendForeignField(c.out, h.name, c.foreign.lastValue(h))
 		} else {
 			c.out = append(appendShort(c.out, h.name), byte(TypeArray), 0, 0, 0, 0)
 			start := len(c.out)

@@ -24,13 +24,25 @@ type MQTT struct {
 	QoS       uint8
 	Retain    bool
 	UTF8      bool // the payload format indicator
+	// Routed says that TopicExchange routes the message to the topic of the log that stores it.
+	Routed Routed
 }
+
+// Routed tells where the record of an MQTT message has the topic from which AMQP consumers get
+// their routing key. With the zero value they get the queue's name.
+type Routed uint8
+
+// The places of the MQTT topic in a record.
+const (
+	RoutedByKey Routed = 1 + iota
+	RoutedByFirstProperty
+)
 
 // MQTTHeader is the name of the header that makes a record an MQTT message. It comes first. The
 // user properties follow it, and then content-type, reply-to and correlation-id.
 //
 //	uint8    vvvv urqq: version (see ownheader.go), UTF-8 payload, retain, QoS
-//	uint8    000p ecrt: publisher, expiry, correlation data, response topic, content type
+//	uint8    0bbp ecrt: Routed, publisher, expiry, correlation data, response topic, content type
 //	uvarint  if e: the message expiry interval
 //	uvarint  if p: the publisher
 const MQTTHeader = "_mqtt"
@@ -43,6 +55,7 @@ const (
 	mqttNamedMask    = 7 // a bit for each of mqttNames
 	mqttHasExpiry    = 8
 	mqttHasPublisher = 16
+	mqttRoutedShift  = 5 // releases that do not know these two bits ignore them
 )
 
 var (
@@ -58,7 +71,7 @@ func (m *MQTT) named() [len(mqttNames)]*[]byte {
 // AppendMQTT appends a message that an MQTT client published to a batch; now is its arrival in
 // milliseconds. The error is a *TooLargeError, and the batch is unchanged then.
 func (c *Converter) AppendMQTT(b *record.Builder, now int64, m *MQTT) error {
-	c.meta = append(c.meta[:0], c.ownVersion()<<4|m.QoS, 0)
+	c.meta = append(c.meta[:0], c.ownVersion()<<4|m.QoS, byte(m.Routed)<<mqttRoutedShift)
 	if m.Retain {
 		c.meta[0] |= mqttRetain
 	}
@@ -111,23 +124,38 @@ func (m *MQTT) parseHeader(h record.RecordHeader) (properties int, ok bool) {
 	}
 	m.QoS, m.Retain, m.UTF8 = first&mqttQoSMask, first&mqttRetain != 0, first&mqttUTF8 != 0
 	m.Expires, m.Expiry, m.Publisher = has&mqttHasExpiry != 0, uint32(expiry), publisher
+	m.Routed = Routed(has >> mqttRoutedShift)
 	return bits.OnesCount8(has & mqttNamedMask), true
 }
 
 // deliveryMode is transient (1) for QoS 0 and persistent (2) for QoS 1 and 2.
 func (m *MQTT) deliveryMode() uint8 { return min(m.QoS+1, 2) }
 
-// skipMQTTHeader moves the iterator past MQTTHeader and returns the message's delivery mode. It
-// returns 0 if the next header is another one.
-func skipMQTTHeader(it *record.HeaderIter) (deliveryMode uint8) {
+// readMQTTHeader moves the iterator past MQTTHeader and returns the message's delivery mode. It
+// gives d the address of a message that TopicExchange has routed. It returns 0 if the next header is
+// another one.
+func (c *Converter) readMQTTHeader(it *record.HeaderIter, key []byte, d *Delivered) (deliveryMode uint8) {
 	var m MQTT
-	if next := *it; next.Next() {
-		if _, ok := m.parseHeader(next.Header()); ok {
-			*it = next
-			return m.deliveryMode()
-		}
+	next := *it
+	if !next.Next() {
+		return 0
 	}
-	return 0
+	if _, ok := m.parseHeader(next.Header()); !ok {
+		return 0
+	}
+	*it = next
+	var topic []byte
+	if m.Routed == RoutedByKey {
+		topic = key
+	} else if m.Routed == RoutedByFirstProperty && next.Next() {
+		topic = next.Header().Value
+	}
+	// A Kafka client may have copied the header to a record with any key.
+	if len(topic) > 0 && len(topic) <= shortStringMax && utf8.Valid(topic) {
+		c.key = AppendSwapped(c.key[:0], topic)
+		d.Exchange, d.RoutingKey = topicExchangeName, c.key
+	}
+	return m.deliveryMode()
 }
 
 var topicExchangeName = []byte(TopicExchange)

@@ -25,7 +25,8 @@ import (
 //	         then, in the order of their flags, the properties that are there and not readable:
 //	headers        uvarint count of entries, then for each
 //	               uint8  the type letter, plus 0x80 if a byte of details follows
-//	               uint8  details: 1 exact name, 2 exact value, 4 the record's key is the plain value of this entry, whose name is x-record-key
+//	               uint8  details: 1 exact name, 2 exact value, 4 the record's key is the plain value of this entry, whose name is x-record-key,
+//	                      8 a second plain header follows the entry's own (see cloudevents.go)
 //	               short  with 1: the name, which the plain header has with U+FFFD for what is no UTF-8
 //	               bytes  with 2: the value as on the wire behind its letter, tables and arrays without their length (bytes: a uvarint length, the bytes)
 //	delivery-mode  uint8
@@ -51,7 +52,8 @@ const (
 	exactName    = 1
 	exactValue   = 2
 	isRecordKey  = 4
-	knownDetails = exactName | exactValue | isRecordKey
+	hasCopy      = 8
+	knownDetails = exactName | exactValue | isRecordKey | hasCopy
 )
 
 // appendEntry writes an entry of the headers table: its plain header, unless it is the record's key, and what the reserved header says of it.
@@ -75,6 +77,9 @@ func (c *Converter) appendEntry(f Field, isKey bool) {
 			text, exact = c.valid(text), false // the broker has added it, so it must be text
 		}
 		c.headers = append(c.headers, record.RecordHeader{Key: name, Value: text})
+		if c.appendKafkaAttribute(name, text) {
+			details |= hasCopy
+		}
 	} else {
 		exact = c.keyExact
 	}
@@ -253,6 +258,12 @@ func (c *Converter) homeEntries(r *reader, key []byte, plain *record.HeaderIter,
 			if !utf8.Valid(name) {
 				return false // appendEntry writes no such name
 			}
+		}
+		if details&hasCopy != 0 {
+			if count == 0 || !plain.Next() || !isKafkaAttribute(plain.Header(), name, text) {
+				return false
+			}
+			count--
 		}
 		if details&exactName != 0 {
 			name = r.short()

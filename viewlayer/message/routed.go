@@ -1,6 +1,10 @@
 package message
 
-import "github.com/polylog-broker/polylog/logstore/record"
+import (
+	"unicode/utf8"
+
+	"github.com/polylog-broker/polylog/logstore/record"
+)
 
 // omissions are the headers that ToPublished leaves out of a record that did not come from AMQP.
 type omissions struct {
@@ -17,4 +21,17 @@ func (c *Converter) ToPublished(rec record.Record, ts int64, withKey bool) Publi
 	c.convert(rec, ts, &Origin{}, &d)
 	c.omit = omissions{}
 	return Published{Properties: d.Properties, Body: d.Body}
+}
+
+// AppendRoutingKey appends a key as a routing key that every AMQP client can decode: with U+FFFD
+// for each byte that is no UTF-8, and cut between two characters where that makes it too long.
+func AppendRoutingKey(dst, key []byte) []byte {
+	end := len(dst) + shortStringMax
+	if dst = appendValid(dst, key); len(dst) <= end {
+		return dst
+	}
+	for !utf8.RuneStart(dst[end]) {
+		end--
+	}
+	return dst[:end]
 }

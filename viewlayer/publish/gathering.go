@@ -82,11 +82,15 @@ func estimate(m *message.Published) int {
 	return len(m.Body) + 2*len(m.Properties) + len(m.Blind) + framingMax
 }
 
+// cloudEventsRevision is the revision from which every node reads what Converter.CloudEvents adds.
+const cloudEventsRevision = 4
+
 // chooseHeaders decides on the version of the broker's headers before the first message.
 func (g *Gathering) chooseHeaders() {
 	if g.messages == 0 {
 		log, ok := g.Log.(interface{ AllHaveRevision(int) bool })
 		g.converter.TextHeaders = ok && log.AllHaveRevision(2)
+		g.converter.CloudEvents = ok && log.AllHaveRevision(cloudEventsRevision)
 	}
 }
 

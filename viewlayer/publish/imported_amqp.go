@@ -18,6 +18,7 @@ const streamBatchBytes = 256 << 10
 // StoreAMQP is Store for the messages of a stream, each of which has its entry in offsets.
 func (im *Import) StoreAMQP(ctx context.Context, messages []message.Published, offsets []int64, nowMillis int64) error {
 	converter := message.Converter{TextHeaders: true} // every node that can import reads them
+	converter.CloudEvents = im.store.AllHaveRevision(cloudEventsRevision)
 	var batches []record.Batch
 	var end int64
 	for i := 0; i < len(messages); {

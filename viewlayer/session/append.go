@@ -33,6 +33,7 @@ type appender struct {
 	numbers   []int // of the new packets' own records in the gathering
 
 	republished message.Published
+	routed      message.MQTT // the stored form of a message whose own topic is bound to amq.topic
 	route       exchange.Route
 	records     publish.Gathering // the messages, and their copies for the queues bound to amq.topic
 }
@@ -152,6 +153,12 @@ func (a *appender) add(m *message.MQTT, bound bool) (err error) {
 			return err
 		}
 	}
+	var others []*topic.Topic
+	if bound {
+		if others, stored, err = a.routeToQueues(m, stored); err != nil {
+			return err
+		}
+	}
 	if err := a.records.AddMQTT(a.home, publish.ShardOfMQTT(a.home, stored), stored, a.now); err != nil {
 		return err
 	}
@@ -160,10 +167,8 @@ func (a *appender) add(m *message.MQTT, bound bool) (err error) {
 	if m.Retain {
 		a.retained[string(m.Topic)] = m
 	}
-	if bound {
-		return a.copyToQueues(m)
-	}
-	return nil
+	a.copies += len(others)
+	return a.records.Add(others, &a.route.Message, a.now)
 }
 
 // replyQueue returns the server-named queue that an MQTT topic names, or nil. An AMQP client gives
@@ -230,6 +235,7 @@ func (a *appender) reset() {
 	clear(a.txn.Do)
 	a.records.Reset()
 	a.placer.reset()
+	a.routed = message.MQTT{}
 	a.numbers, a.forQueue, a.copies = a.numbers[:0], false, 0
 	a.records.Log, a.records.Gate, a.principal = nil, nil, nil
 	a.v, a.home, a.messages, a.txn.If, a.txn.Do = nil, nil, 0, a.txn.If[:0], a.txn.Do[:0]

@@ -8,21 +8,27 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// copyToQueues adds an MQTT message for the queues that amq.topic routes it to.
-func (a *appender) copyToQueues(m *message.MQTT) error {
+// routeToQueues returns the queues that get a copy of an MQTT message through amq.topic, which is
+// then in a.route. The message's own topic gets no copy. If that topic is bound too, the stored form
+// is marked instead, so that its consumers get the same exchange and routing key.
+func (a *appender) routeToQueues(m, stored *message.MQTT) (others []*topic.Topic, _ *message.MQTT, _ error) {
 	if !a.converter.Republish(m, &a.republished) {
-		return nil
+		return nil, stored, nil
 	}
 	a.route.FromMQTT = true
 	if err := a.v.opts.Router.Route(a.namespace, &a.republished, &a.route); err != nil {
-		return err
+		return nil, nil, err
 	}
-	queues := slices.DeleteFunc(a.route.Queues, func(t *topic.Topic) bool { return t.ID == a.home.ID })
-	if len(queues) == 0 {
-		return nil
+	others = slices.DeleteFunc(a.route.Queues, func(t *topic.Topic) bool { return t.ID == a.home.ID })
+	if len(others) == len(a.route.Queues) {
+		return others, stored, nil
 	}
-	a.copies += len(queues)
-	return a.records.Add(queues, &a.route.Message, a.now)
+	a.routed = *stored
+	a.routed.Routed = message.RoutedByKey
+	if stored != m {
+		a.routed.Routed = message.RoutedByFirstProperty // the placer has put topicHeader there
+	}
+	return others, &a.routed, nil
 }
 
 // bridgeFor returns the topic in which subscribers find an AMQP message to amq.topic, or nil

@@ -99,7 +99,7 @@ func (tl *tailing) read(c *call) error {
 		if err != nil && !errors.Is(err, context.DeadlineExceeded) {
 			return err
 		}
-		if err := tl.add(messages); err != nil {
+		if err := tl.add(c, messages); err != nil {
 			return err
 		}
 		if r.Advance(len(messages)); !atEnd {
@@ -117,7 +117,7 @@ func (tl *tailing) read(c *call) error {
 	return nil
 }
 
-func (tl *tailing) add(messages []stream.Message) error {
+func (tl *tailing) add(c *call, messages []stream.Message) error {
 	for _, m := range messages {
 		if tl.page.Full() {
 			break
@@ -126,8 +126,15 @@ func (tl *tailing) add(messages []stream.Message) error {
 		if err != nil {
 			return err
 		}
+		// The offsets that the reader has passed and that are still in the log were no messages: they
+		// hold the markers and aborted records of transactions.
+		from := tl.offsets[m.Partition]
+		hidden, err := c.store.LiveBetween(tl.topic.Shards[m.Partition], from, m.Offset)
+		if err != nil {
+			return err
+		}
 		tl.Messages = append(tl.Messages, shown)
-		tl.Removed += m.Offset - tl.offsets[m.Partition]
+		tl.Removed += m.Offset - from - hidden
 		tl.offsets[m.Partition] = m.Offset + 1
 	}
 	return nil
