@@ -41,7 +41,6 @@ type connection struct {
 
 	in       *bufio.Reader
 	deadline time.Time // of reading, as it was last set
-	probes   map[int16]kmsg.Request
 	// passed holds, by partition, the offset that was last answered with an empty batch. Only the
 	// running fetch uses it.
 	passed map[fetchKey]int64
@@ -68,7 +67,6 @@ func newConnection(s *Server, nc net.Conn) *connection {
 		server: s, net: nc, remote: nc.RemoteAddr().String(),
 		reviews: reviews{changed: make(chan struct{}, 1)},
 		in:      bufio.NewReaderSize(nc, readBuffer),
-		probes:  map[int16]kmsg.Request{},
 		ctx:     ctx, cancel: cancel,
 		fetching: make(chan struct{}, 1), searching: make(chan struct{}, 1), ready: make(chan struct{}, 1), room: make(chan struct{}, 1),
 	}

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -294,9 +295,11 @@ func TestPatternsFollowTheTopicsAndHoldQueues(t *testing.T) {
 	_, err = s.c.Memberless("/", scenesGroup)
 	wantError[*NonEmptyGroupError](t, err)
 	wantError[*NonEmptyGroupError](t, s.c.Delete("/", scenesGroup))
-	c.Pattern = new("a)(b")
-	_, err = c.send()
-	wantError[*PatternError](t, err)
+	for _, wrong := range []string{"a)(b", strings.Repeat("(?:abcdefghij){1000}", 150)} {
+		c.Pattern = &wrong
+		_, err = c.send()
+		wantError[*PatternError](t, err)
+	}
 	c.leave(LeaveEpoch)
 	if summary, err := s.c.Summary("/", scenesGroup); err != nil || summary.Type != Consumer || s.c.Delete("/", scenesGroup) != nil {
 		t.Errorf("the empty group: %+v, %v", summary, err)

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/polylog-broker/polylog/viewlayer/internal/expression"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -58,10 +59,7 @@ func compilePattern(text string) (*regexp.Regexp, error) {
 	if len(text) > patternMax {
 		return nil, &PatternError{errors.New("it has more than 32 KiB")}
 	}
-	re, err := regexp.Compile(text) // alone too, or "a)(b" would pass
-	if err == nil {
-		re, err = regexp.Compile("^(?:" + text + ")$")
-	}
+	re, err := expression.Whole(text)
 	if err != nil {
 		return nil, &PatternError{err}
 	}

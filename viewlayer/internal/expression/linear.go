@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	textMax = 32 << 10 // bytes
+	textMax = 33 << 10 // bytes; the longest that a caller allows, and its anchors
 
 	// An expression compiles to two instructions a byte at most, unless it has counted repetitions.
 	// Those may add repeatedMax instructions, of about 100 bytes each while a name is matched.
