@@ -32,8 +32,9 @@ func exportCommand() Command {
 	return apiCall{
 		name: "export", arguments: "[FILE]", summary: "write a definitions file, also for RabbitMQ", define: exportDefinitions,
 		about: `Writes vhosts, users, permissions, policies, limits, parameters, exchanges, queues and bindings to FILE,
-or to standard output. The users come with the hashes of their passwords. Messages, topics that Kafka or
-MQTT made, Kafka's ACLs and the users of the settings are left out: 'polylog backup' copies the whole log.
+or to standard output. The users come with the hashes of their passwords, their SCRAM credentials, their ACLs
+and their MQTT rules. Messages, topics that Kafka or MQTT made, and the users of the settings are left out:
+'polylog backup' copies the whole log.
 
 With -rabbitmq the file has only what RabbitMQ 4.2 takes, and a warning names all that is left out for that.
 
@@ -92,10 +93,18 @@ func exportDefinitions(fs *flag.FlagSet) apiAction {
 			return errors.New("-plugins needs -rabbitmq")
 		}
 		answer, err := r.send(http.MethodGet, path(), nil)
+		warn := func(line string) { fmt.Fprintln(r.Stderr, "warning:", printable.Line(line)) }
+		var file struct {
+			LeftOut []struct{ What string } `json:"polylog_left_out"`
+		}
+		if err == nil {
+			err = decode(answer, &file)
+		}
+		for _, left := range file.LeftOut {
+			warn("the export leaves out " + left.What)
+		}
 		if err == nil && *rabbitMQ {
-			answer, err = forRabbitMQ(answer, strings.Split(*plugins, ","), func(line string) {
-				fmt.Fprintln(r.Stderr, "warning:", printable.Line(line))
-			})
+			answer, err = forRabbitMQ(answer, strings.Split(*plugins, ","), warn)
 		}
 		var text bytes.Buffer
 		if err == nil {

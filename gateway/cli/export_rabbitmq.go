@@ -71,6 +71,13 @@ func forRabbitMQ(text []byte, plugins []string, warn func(string)) ([]byte, erro
 	if err := decoder.Decode(&t.file); err != nil {
 		return nil, err
 	}
+	delete(t.file, "polylog_left_out") // the command has warned of those
+	for _, section := range slices.Sorted(maps.Keys(t.file)) {
+		if strings.HasPrefix(section, "polylog_") {
+			delete(t.file, section)
+			t.leave("the list "+section, "RabbitMQ has no such credentials or rights")
+		}
+	}
 	t.trimTopology()
 	t.filter("policies", func(p definition) bool { return t.trimPolicy(p.named("policy"), p, policyKeys) })
 	t.filter("parameters", t.trimParameter)

@@ -21,6 +21,7 @@ func (c *call) export() (any, error) {
 	sections := map[string][]object{"parameters": {}, "policies": {}, "queues": {}, "exchanges": {}, "bindings": {}}
 	if c.vhost == "" {
 		c.exportAccess(sections)
+		c.exportOwnSections(sections)
 	}
 	for _, p := range c.visible() {
 		sections["parameters"] = append(sections["parameters"], c.parametersOf(p.Vhost())...)
@@ -45,8 +46,8 @@ func (c *call) export() (any, error) {
 	return o, nil
 }
 
-// exportAccess leaves out the users of the settings, whose passwords the table does not have, and the
-// grants of principals that are no users.
+// exportAccess fills RabbitMQ's lists. It leaves out the users of the settings, whose passwords the
+// table does not have, and the grants of principals that are no users, which RabbitMQ would refuse.
 func (c *call) exportAccess(sections map[string][]object) {
 	for _, name := range []string{"users", "vhosts", "permissions", "topic_permissions", "global_parameters"} {
 		sections[name] = []object{}

@@ -73,7 +73,12 @@ type section struct {
 var sections = []section{
 	{name: "vhosts", read: (*importing).readVhost},
 	{name: "users", read: (*importing).readUser},
-	{name: "topic_permissions", read: (*importing).readTopicPermission}, // they only restrict, so they come first
+	{name: scramSection, read: (*importing).readSCRAM},
+	{name: "topic_permissions", read: (*importing).readTopicPermission}, // lists that restrict come before those that allow
+	{name: topicPermissionsSection, read: (*importing).readOwnTopicPermission},
+	{name: mqttSection, read: (*importing).readMQTTRules},
+	{name: aclSection, read: (*importing).readACLs},
+	{name: permissionsSection, read: (*importing).readPermission},
 	{name: "permissions", read: (*importing).readPermission},
 	{name: "policies", read: (*importing).readPolicy, inVhost: true},
 	{name: "parameters", read: (*importing).readParameter, inVhost: true, finish: (*importing).applyPolicies},
@@ -86,7 +91,7 @@ var sections = []section{
 // preamble are the keys with which RabbitMQ describes a file, or the vhost that it came from.
 var preamble = []string{
 	"rabbit_version", "rabbitmq_version", "product_name", "product_version", "rabbitmq_definition_format",
-	"original_cluster_name", "original_vhost_name", "explanation", "description", "metadata", "limits",
+	"original_cluster_name", "original_vhost_name", "explanation", "description", "metadata", "limits", leftOutSection,
 }
 
 func (c *call) importDefinitions() (any, error) {
@@ -299,11 +304,12 @@ func (im *importing) findVhost(name string) (v access.Vhost, exists bool) {
 	return im.table.Vhost(name)
 }
 
-// userOf returns the user of a grant, who must exist or be in the file.
+// userOf returns the user of a grant, who must exist or be in the file. Anonymous clients and tokens
+// need no user.
 func (im *importing) userOf(f *fields) (u access.User) {
 	name := f.required("user")
 	u, exists := im.table.User(name)
-	if u.Name = name; !exists && !im.users[name] {
+	if u.Name = name; !exists && !im.users[name] && !isNoUser(name) {
 		f.refuse("user", fmt.Sprintf("is %.255q, who neither exists nor is in the file", name))
 	}
 	return u

@@ -37,6 +37,7 @@ func (im *importing) readUser(f *fields) (func() error, error) {
 		return im.withLimits(limitsOfUser(u.name), f, nil, err)
 	}
 	im.users[u.name] = true
+	u.keepsSCRAM = f.text("password") == "" && f.text("password_hash") == ""
 	err = cmp.Or(err, (&access.User{Name: u.name, Tags: u.tags}).Check())
 	return im.withLimits(limitsOfUser(u.name), f, func() error { return second(im.setUser(u, false)) }, err)
 }

@@ -58,6 +58,9 @@ type newUser struct {
 	name     string
 	tags     []string
 	password auth.Password
+	// keepsSCRAM is set for a user of a definitions file who has no hash. RabbitMQ's list of users has
+	// no other way to show one whose password Kafka has set.
+	keepsSCRAM bool
 }
 
 func readUser(name string, f *fields) (u newUser, err error) {
@@ -83,7 +86,9 @@ func (c *call) setUser(given newUser, mustBeNew bool) (created bool, err error) 
 			return badRequest("the user %q exists", given.name)
 		}
 		u.Tags = given.tags
-		given.password.Set(u)
+		if !given.keepsSCRAM || u.Hash != "" {
+			given.password.Set(u)
+		}
 		return nil
 	})
 }
