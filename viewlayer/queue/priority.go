@@ -149,9 +149,11 @@ func (q *Queue) hasFresh(part int) (bool, error) {
 	if err != nil {
 		return false, q.goneOr(err)
 	}
-	if max(first, p.from) >= next {
+	if first >= next {
 		return false, nil
 	}
+	// The cursor is read even at the end of the partition. A move to a group and back may have set it
+	// back, and leaves the topic as it was, so grow notices nothing if it has missed the time between.
 	err = q.load(part)
 	return err == nil && p.from < next, err
 }
