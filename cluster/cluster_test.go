@@ -24,6 +24,7 @@ type trio struct {
 	seeds  []string
 	nodes  []*member
 	bodies bool
+	stalls *stallWatch // nil until the first put
 }
 
 type member struct {
@@ -106,19 +107,6 @@ func (m *member) stop() {
 		m.p.Close()
 		m.p = nil
 	}
-}
-
-// put writes a key. It tries again like a client, because a node refuses writes when the disk that
-// all three share has stalled.
-func (m *member) put(key string, value []byte) {
-	m.t.t.Helper()
-	m.t.await(m.name+" takes a write", func() bool {
-		_, err := m.n.store.Commit(m.t.t.Context(), logstore.Txn{Do: []logstore.Op{logstore.Put(key, value)}})
-		if _, refused := errors.AsType[*logstore.UnavailableError](err); err != nil && !refused {
-			m.t.t.Fatal(err)
-		}
-		return err == nil
-	})
 }
 
 func (c *trio) start() {
@@ -255,8 +243,8 @@ func TestANodeWithoutALogBeginsWithACopy(t *testing.T) {
 	c := newTrio(t)
 	ctx := context.Background()
 	c.start()
-	for i := range 200 {
-		c.nodes[i%2].put(fmt.Sprint("k", i%100), make([]byte, 5000))
+	for i := range 2000 {
+		c.nodes[i%2].put(fmt.Sprint("k", i%100), make([]byte, 500))
 	}
 	away := c.nodes[2]
 	away.stop()

@@ -63,8 +63,16 @@ func TestEveryMessageIsSettledOnceByManyTakers(t *testing.T) {
 	checker, gone := fetchClient(t, node), map[int64]bool{}
 	isReplaced := func(claim int64) bool {
 		if _, known := gone[claim]; !known && len(b.All()) > 1 {
-			live, _ := fetchOn(t.Context(), checker, claimsTopic, map[int32]int64{0: claim}) // it fails if the record is trimmed
-			gone[claim] = len(live) == 0 || live[0].Offset != claim
+			// The later claim lies behind this one, so a fetch that works always gets past it.
+			var live []*kgo.Record
+			err := harness.Await(patience, "a fetch of the earlier claim", func() (err error) {
+				live, err = fetchOn(t.Context(), checker, claimsTopic, map[int32]int64{0: claim})
+				return err
+			})
+			if err != nil {
+				t.Error(err)
+			}
+			gone[claim] = err == nil && (len(live) == 0 || live[0].Offset != claim)
 		}
 		return gone[claim]
 	}

@@ -282,6 +282,13 @@ func (h *featureHistory) consume() {
 		h.check(consumers[i].Cancel(h.t.Context()))
 		h.expectDelivered(sinks[i].take(), want[i])
 	}
+	// The dispatcher may trim once more after the last cancel, which must not meet the next step.
+	q := consumers[0].q
+	until(h.t, "the dispatcher to end", func() bool {
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		return !q.running
+	})
 }
 
 // someHeld chooses among the messages of a holder.

@@ -3,6 +3,7 @@ package queue
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -108,6 +109,20 @@ func (w *workers) isOut(node string) (out bool) {
 	return out
 }
 
+// awaitWaiting waits until the nodes have started their timers for the turn that is due.
+func (w *workers) awaitWaiting(nodes ...string) {
+	w.t.Helper()
+	for _, name := range nodes {
+		s := w.nodes[name]
+		until(w.t, name+" to wait for the turn", func() bool {
+			rot := &s.find("q").rotation
+			last, _ := s.store.Get(rot.key)
+			awaited := rot.awaited.Load()
+			return len(last) > 0 && awaited != nil && strings.HasPrefix(awaited.name, string(last))
+		})
+	}
+}
+
 // awaitMembers waits until every node counts so many nodes in the rotation.
 func (w *workers) awaitMembers(n int) {
 	w.t.Helper()
@@ -168,16 +183,17 @@ func TestADeadNodeHoldsUpOneTurn(t *testing.T) {
 	w := newWorkers(t)
 	w.add(100, "a", "b", "c")
 	w.kill("b")
-	// A timer may pass over a live node instead, which then takes all, so one burst may not be enough.
-	sent := 0
-	for !w.isOut("b") {
-		w.burst(3)
-		sent += 3
-		w.shares(sent, w.expireTimers)
+	w.burst(3)
+	w.expectShares(1, 1, 0, 0)
+	w.awaitWaiting("a", "c")
+	w.expireTimers() // the only time that a turn is overdue
+	w.expectShares(3, 2, 0, 1)
+	if !w.isOut("b") || w.isOut("a") || w.isOut("c") {
+		t.Fatalf("out of the rotation: a %v, b %v, c %v; want only b", w.isOut("a"), w.isOut("b"), w.isOut("c"))
 	}
 	w.awaitMembers(2)
 	w.burst(30)
-	w.shares(sent + 30) // without another timer
+	w.expectShares(33, 17, 0, 16)
 }
 
 func TestALargeBacklogWaitsForNoTurn(t *testing.T) {
