@@ -51,9 +51,10 @@ type listener struct {
 	all   *room // of the process
 
 	// These are set for a TLS listener.
-	handshake        func(net.Conn) net.Conn // nil as its result: the handshake failed
-	cancelHandshakes func()
+	handshake        func(context.Context, net.Conn) net.Conn // nil as its result: the handshake failed
 	handshakesFailed atomic.Int64
+
+	cancelHandshakes func() // of TLS and of the PROXY protocol; start sets it
 
 	closed atomic.Bool
 	wg     sync.WaitGroup // the loop, and each connection
@@ -77,11 +78,13 @@ const (
 
 // start accepts until stop.
 func (l *listener) start() {
+	ctx, cancel := context.WithCancel(context.Background())
+	l.cancelHandshakes = cancel
 	l.wg.Add(1)
-	go l.run()
+	go l.run(ctx)
 }
 
-func (l *listener) run() {
+func (l *listener) run(ctx context.Context) {
 	defer l.wg.Done()
 	pause := acceptMin
 	for {
@@ -101,12 +104,12 @@ func (l *listener) run() {
 			continue
 		}
 		pause = acceptMin
-		l.admit(conn)
+		l.admit(ctx, conn)
 	}
 }
 
 // admit serves the connection, or closes it if there is no room. It is the loop's.
-func (l *listener) admit(conn net.Conn) {
+func (l *listener) admit(ctx context.Context, conn net.Conn) {
 	if !l.own.enter() {
 		l.refuse(conn, cmp.Or(l.plan.protocol, l.name)+".connections", l.own.max)
 		return
@@ -120,8 +123,11 @@ func (l *listener) admit(conn net.Conn) {
 	l.wg.Go(func() {
 		defer l.own.leave()
 		defer l.all.leave()
+		if !awaitProxyHeader(ctx, conn) {
+			return
+		}
 		if l.handshake != nil {
-			if conn = l.handshake(conn); conn == nil {
+			if conn = l.handshake(ctx, conn); conn == nil {
 				return
 			}
 		}
@@ -137,7 +143,7 @@ func (l *listener) refuse(conn net.Conn, key string, limit int64) {
 	l.lastRefusal.since++
 	if now := l.now(); now.Sub(l.lastRefusal.told) >= tellAgain {
 		l.log.Warn("connections were refused because their limit is reached", zap.String("limit", key), zap.Int64("max", limit),
-			zap.Int64("refused", l.lastRefusal.since), zap.Stringer("last_from", conn.RemoteAddr()))
+			zap.Int64("refused", l.lastRefusal.since), zap.Stringer("last_from", peerOf(conn)))
 		l.lastRefusal = refusals{told: now}
 	}
 }

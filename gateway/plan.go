@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"net/netip"
 	"slices"
 	"time"
 
@@ -27,6 +28,7 @@ type plan struct {
 	http      httpPlan
 	https     httpPlan // its pprof is that of http
 	tls       tlsPlan
+	proxies   []netip.Prefix
 	oauth     config.OAuth
 	most      int64 // connections of all listeners
 	memory    int64 // 0: by the machine
@@ -89,6 +91,7 @@ func newPlan(c *config.Config) *plan {
 		http:      httpPlan{c.HTTP.Listen, c.Source("http.listen"), c.HTTP.Pprof},
 		https:     httpPlan{addr: c.HTTP.ListenTLS, source: c.Source("http.listen_tls")},
 		oauth:     c.OAuth,
+		proxies:   c.Proxy.Networks(),
 		tls:       tlsPlan{c.TLS, c.Cluster.TLS},
 		most:      int64(c.Limits.Connections),
 		memory:    c.Limits.Memory,

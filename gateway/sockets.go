@@ -73,15 +73,15 @@ func (b *binders) err(log *zap.Logger) error {
 func (g *Gateway) openSockets() error {
 	var b binders
 	for _, p := range g.plan.listeners {
-		if ln := b.listen(p); ln != nil {
+		if ln := g.behindProxies(b.listen(p)); ln != nil {
 			g.listeners = append(g.listeners, &listener{
 				name: cmp.Or(p.label, p.kind()), plan: p, ln: ln, log: g.log.Named(p.protocol), now: g.now, own: room{max: p.most}, all: g.all,
 			})
 		}
 	}
-	g.httpLn = b.required.listen("http", g.plan.http.addr, g.plan.http.source)
+	g.httpLn = g.behindProxies(b.required.listen("http", g.plan.http.addr, g.plan.http.source))
 	if ln := b.required.listen("http"+tlsSuffix, g.plan.https.addr, g.plan.https.source); ln != nil {
-		g.httpsLn = httpsListener{ln, g.certs.http}
+		g.httpsLn = httpsListener{g.behindProxies(ln), g.certs.http}
 	}
 	return b.err(g.log)
 }
@@ -109,7 +109,7 @@ func (g *Gateway) admitClients() error {
 	var b binders
 	g.listeners = slices.DeleteFunc(g.listeners, func(l *listener) bool {
 		if l.plan.hasFixedPort() {
-			l.ln = b.listen(l.plan)
+			l.ln = g.behindProxies(b.listen(l.plan))
 		}
 		return l.ln == nil
 	})

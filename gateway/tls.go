@@ -147,11 +147,9 @@ func (g *Gateway) releaseCertificates() {
 
 // handshaker returns the function that makes a listener's handshakes. It returns nil for a
 // connection that it has closed.
-func (g *Gateway) handshaker(l *listener) func(net.Conn) net.Conn {
+func (g *Gateway) handshaker(l *listener) func(context.Context, net.Conn) net.Conn {
 	log := partLogger(g.log, l.name)
-	ctx, cancel := context.WithCancel(context.Background())
-	l.cancelHandshakes = cancel
-	return func(raw net.Conn) net.Conn {
+	return func(ctx context.Context, raw net.Conn) net.Conn {
 		conn, err := g.certs.clients.Accept(ctx, raw)
 		if err == nil {
 			return conn

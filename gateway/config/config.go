@@ -27,6 +27,7 @@ type Config struct {
 	WebSocket WebSocket
 	HTTP      HTTP
 	TLS       TLS
+	Proxy     Proxy
 	OAuth     OAuth
 	Limits    Limits
 	Queue     Queue

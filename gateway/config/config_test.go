@@ -252,6 +252,9 @@ func unlike(t *testing.T, s setting) string {
 		if s.key == "websocket.origins" {
 			return "*,https://a:1"
 		}
+		if s.key == "proxy.from" {
+			return "10.0.0.1,10.1.0.0/16"
+		}
 		return "a:1,b:2"
 	case vhosts:
 		return "[/, other]"

@@ -382,6 +382,12 @@ tls:
   # Allowed: 100ms to 10m.
   handshake_timeout: 10s
 
+proxy:
+  # The proxies that speak the PROXY protocol. On every listener for clients, each connection from these
+  # addresses must begin with its header.
+  # Allowed: IP addresses and networks like 10.0.0.0/24, separated by commas.
+  from: ""
+
 oauth:
   # The issuer (iss) whose tokens (JWT) are logins.
   # Allowed: a text, or "": no token is accepted.

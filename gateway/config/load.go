@@ -171,6 +171,7 @@ func (l *loader) check() {
 		l.checkCluster()
 	}
 	l.checkOrigins()
+	l.checkProxies()
 	l.checkListeners()
 	l.checkTLS()
 	l.checkOAuth()

@@ -244,6 +244,9 @@ func (c *Config) settings() []setting {
 		{"tls.handshake_timeout", duration{to: &c.TLS.HandshakeTimeout, min: 100 * time.Millisecond, max: 10 * time.Minute},
 			"How long a client of AMQP, Kafka or MQTT may take for the TLS handshake."},
 
+		{"proxy.from", words{&c.Proxy.From, "IP addresses and networks like 10.0.0.0/24, separated by commas"},
+			"The proxies that speak the PROXY protocol. On every listener for clients, each connection from these addresses must begin with its header."},
+
 		{"oauth.issuer", optional{&c.OAuth.Issuer, `a text, or "": no token is accepted`},
 			"The issuer (iss) whose tokens (JWT) are logins."},
 		{"oauth.audience", optional{&c.OAuth.Audience, "a text"},

@@ -1,0 +1,111 @@
+// Package proxied learns a client's address from the header of the PROXY protocol, which a load
+// balancer sends before the client's first byte. Start reading at Listener.
+package proxied
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/netip"
+	"os"
+	"slices"
+	"sync"
+	"time"
+)
+
+// headerTimeout is how long a proxy may take to send its header.
+const headerTimeout = 10 * time.Second
+
+// Listener requires a header on each connection from a proxy. Other connections pass unchanged, so
+// nobody else can name an address.
+type Listener struct {
+	net.Listener
+	Proxies []netip.Prefix
+	// Refused is told why a connection of a proxy is closed.
+	Refused func(proxy net.Addr, err error)
+}
+
+// Accept does not wait for the header: a connection from a proxy is a *Conn, which reads it later.
+func (l *Listener) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	tcp, isTCP := conn.(*net.TCPConn)
+	if !isTCP {
+		return conn, err
+	}
+	peer, _ := tcp.RemoteAddr().(*net.TCPAddr)
+	ip := peer.AddrPort().Addr().Unmap().WithZone("")
+	if !slices.ContainsFunc(l.Proxies, func(p netip.Prefix) bool { return p.Contains(ip) }) {
+		return conn, nil
+	}
+	return &Conn{TCPConn: tcp, refused: l.Refused, remote: peer}, nil
+}
+
+// Conn is a connection from a proxy. It embeds the socket, which keeps vectored writes and
+// CloseWrite. LocalAddr stays the socket's, because it identifies the listener.
+type Conn struct {
+	*net.TCPConn
+	refused func(net.Addr, error)
+
+	once   sync.Once
+	remote *net.TCPAddr
+	err    error
+}
+
+// Handshake reads the header, once. If that fails, it closes the connection. It clears the read
+// deadline, so a caller that sets one calls Handshake or RemoteAddr first.
+func (c *Conn) Handshake() error {
+	c.once.Do(func() {
+		if c.err = c.readClient(); c.err == nil {
+			return
+		}
+		// A health check may connect and leave, which is worth no line in the log.
+		if _, isOp := errors.AsType[*net.OpError](c.err); !isOp && !errors.Is(c.err, io.EOF) {
+			c.refused(c.remote, c.err)
+		}
+		c.Close() //nolint:errcheck // it is gone either way
+	})
+	return c.err
+}
+
+func (c *Conn) readClient() error {
+	if err := c.SetReadDeadline(time.Now().Add(headerTimeout)); err != nil {
+		return err
+	}
+	client, err := readHeader(c.TCPConn)
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		return fmt.Errorf("it has sent no header of the PROXY protocol within %v", headerTimeout)
+	} else if err != nil {
+		return err
+	}
+	c.remote = clientAddress(c.remote, client)
+	return c.SetReadDeadline(time.Time{})
+}
+
+// clientAddress returns the address that a connection counts as coming from. The loopback of a
+// proxy on another machine is not the broker's, so a client there counts as the proxy.
+func clientAddress(proxy *net.TCPAddr, named netip.AddrPort) *net.TCPAddr {
+	ip := named.Addr().Unmap()
+	if !ip.IsValid() || ip.IsLoopback() && !proxy.IP.IsLoopback() {
+		return proxy
+	}
+	return net.TCPAddrFromAddrPort(netip.AddrPortFrom(ip, named.Port()))
+}
+
+// RemoteAddr waits for the header, and returns the client's address.
+func (c *Conn) RemoteAddr() net.Addr {
+	_ = c.Handshake() // after a failure the address is the proxy's, and nothing can be read
+	return c.remote
+}
+
+func (c *Conn) Read(p []byte) (int, error) {
+	if c.Handshake() != nil {
+		return 0, io.EOF
+	}
+	return c.TCPConn.Read(p)
+}
+
+// WriteTo hides the socket's method, which would copy the header too.
+func (c *Conn) WriteTo(w io.Writer) (int64, error) {
+	return io.Copy(w, struct{ io.Reader }{c})
+}

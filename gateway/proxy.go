@@ -1,0 +1,37 @@
+package gateway
+
+import (
+	"context"
+	"net"
+
+	"github.com/polylog-broker/polylog/gateway/internal/proxied"
+)
+
+// behindProxies makes a socket expect the PROXY protocol from the addresses in proxy.from.
+func (g *Gateway) behindProxies(ln net.Listener) net.Listener {
+	if ln == nil || len(g.plan.proxies) == 0 {
+		return ln
+	}
+	log := partLogger(g.log, "proxy")
+	return &proxied.Listener{Listener: ln, Proxies: g.plan.proxies, Refused: func(proxy net.Addr, err error) {
+		log.Warn("a connection from an address in proxy.from is closed: "+err.Error(), "from", proxy.String(), "to", ln.Addr().String())
+	}}
+}
+
+// awaitProxyHeader reports whether a connection can be served. Otherwise it has been closed.
+func awaitProxyHeader(ctx context.Context, conn net.Conn) bool {
+	relayed, is := conn.(*proxied.Conn)
+	if !is {
+		return true
+	}
+	defer context.AfterFunc(ctx, func() { conn.Close() })() //nolint:errcheck // it is gone either way
+	return relayed.Handshake() == nil
+}
+
+// peerOf returns the address of the socket's peer. Unlike RemoteAddr it waits for no header.
+func peerOf(conn net.Conn) net.Addr {
+	if relayed, is := conn.(*proxied.Conn); is {
+		return relayed.TCPConn.RemoteAddr()
+	}
+	return conn.RemoteAddr()
+}

@@ -1,0 +1,150 @@
+package gateway
+
+import (
+	"context"
+	"crypto/tls"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"strings"
+	"testing"
+
+	paho "github.com/eclipse/paho.mqtt.golang"
+	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/polylog-broker/polylog/gateway/config"
+)
+
+// relay starts a proxy that sends a header before each client's bytes, and returns its address.
+func relay(t *testing.T, to, header string) string {
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { ln.Close() })
+	pass := func(client net.Conn) {
+		defer client.Close()
+		server, err := net.Dial("tcp", to)
+		if err != nil {
+			return
+		}
+		go func() {
+			defer server.Close()
+			_, _ = io.Copy(server, io.MultiReader(strings.NewReader(header), client))
+		}()
+		_, _ = io.Copy(client, server)
+	}
+	go func() {
+		for client, err := ln.Accept(); err == nil; client, err = ln.Accept() {
+			go pass(client)
+		}
+	}()
+	return ln.Addr().String()
+}
+
+// loginAsLocal logs in as guest or anonymously, which only a client on this machine may.
+func loginAsLocal(ctx context.Context, protocol, address string, secure *tls.Config) error {
+	s := ""
+	if secure != nil {
+		s = "s"
+	}
+	switch protocol {
+	case "amqp":
+		conn, err := amqp.DialTLS("amqp"+s+"://guest:guest@"+address, secure)
+		if err != nil {
+			return err
+		}
+		return conn.Close()
+	case "kafka":
+		c, err := kgo.NewClient(kgo.SeedBrokers(address), kgo.DialTLSConfig(secure), kgo.RequestRetries(0))
+		if err != nil {
+			return err
+		}
+		defer c.Close()
+		_, err = kmsg.NewPtrMetadataRequest().RequestWith(ctx, c.SeedBrokers()[0])
+		return err
+	case "http":
+		web := http.Client{Transport: &http.Transport{TLSClientConfig: secure, DisableKeepAlives: true}}
+		res, err := web.Get("http" + s + "://guest:guest@" + address + "/api/whoami")
+		if err != nil {
+			return err
+		}
+		if res.Body.Close(); res.StatusCode != http.StatusOK {
+			return fmt.Errorf("status %d", res.StatusCode)
+		}
+		return nil
+	}
+	scheme := map[string]string{"mqtt": "mqtt", "websocket": "ws"}[protocol] + s
+	c := paho.NewClient(paho.NewClientOptions().AddBroker(scheme + "://" + address).SetTLSConfig(secure).SetProtocolVersion(4))
+	defer c.Disconnect(0)
+	token := c.Connect()
+	token.Wait()
+	return token.Error()
+}
+
+func TestEveryListenerTakesAClientsAddressFromItsProxy(t *testing.T) {
+	t.Parallel()
+	const (
+		local  = "PROXY TCP4 127.0.0.1 127.0.0.1 40000 1\r\n"
+		remote = "\r\n\r\n\x00\r\nQUIT\n\x21\x11\x00\x0c\xc0\x00\x02\x07\x7f\x00\x00\x01\x9c\x40\x00\x01"
+	)
+	i := newIssuer(t)
+	for from, admits := range map[string]map[string]bool{
+		"10.0.0.1, 127.0.0.0/8": {local: true, remote: false, "": false},
+		"10.0.0.1":              {local: false, "": true},
+	} {
+		b := launch(t, Options{Config: configure(t, i.settings(settings{
+			"proxy.from": from, "websocket.listen": "127.0.0.1:0", "kafka.anonymous": "local",
+		}))})
+		listeners := b.Addresses()
+		if len(listeners) != 10 {
+			t.Fatalf("the listeners are %v", listeners)
+		}
+		for name, address := range listeners {
+			var secure *tls.Config
+			protocol, hasTLS := strings.CutSuffix(name, tlsSuffix)
+			if hasTLS {
+				secure = i.trusting()
+			}
+			for header, want := range admits {
+				if err := loginAsLocal(t.Context(), protocol, relay(t, address, header), secure.Clone()); (err == nil) != want {
+					t.Errorf("with proxy.from %q, %s answers a login behind %q with %v", from, name, header, err)
+				}
+			}
+		}
+		if admits[local] {
+			b.awaitLogged("does not begin with a header of the PROXY protocol")
+		}
+	}
+}
+
+func TestASilentProxyHoldsUpNeitherClientsNorTheStop(t *testing.T) {
+	t.Parallel()
+	b := launch(t, Options{Config: configure(t, settings{"proxy.from": "127.0.0.1", "shutdown.timeout": "5s"})})
+	for _, protocol := range []string{"amqp", "http"} {
+		address := b.Addresses()[protocol]
+		silent, err := net.Dial("tcp", address)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer silent.Close()
+		if err := loginAsLocal(t.Context(), protocol, relay(t, address, "PROXY UNKNOWN\r\n"), nil); err != nil {
+			t.Errorf("%s: %v", protocol, err)
+		}
+	}
+	if err := b.end(); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestAProxyIsAnAddressOrANetwork(t *testing.T) {
+	for _, entry := range []string{"proxy.example.com", "10.0.0.1:80", "10.0.0.0/33", "*"} {
+		_, err := config.Load("", nil, []config.Override{{Key: "proxy.from", Value: entry, From: "test"}})
+		if err == nil || !strings.Contains(err.Error(), "is no IP address or network") {
+			t.Errorf("%s: %v", entry, err)
+		}
+	}
+}
