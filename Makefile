@@ -21,7 +21,7 @@ BUILDFLAGS := -buildvcs=false -ldflags '-s -w -X main.version=$(VERSION)'
 # The packages whose files change with the tag portable. go vet sees those files with PLATFORMS.
 PORTABLE = $(sort $(dir $(shell find . -name '*_portable*.go' -not -path './outbox/*' -not -path './bin/*')))
 
-.PHONY: help build package image run cluster test soak ci fuzz lint bench demo conformance peers clean
+.PHONY: help build package image run cluster test chaos soak ci fuzz lint bench demo conformance peers clean
 .DEFAULT_GOAL := help
 
 help: ## list the targets
@@ -51,6 +51,9 @@ cluster: build ## run three nodes on this machine that are one broker (ports: sc
 
 test: ## run the tests whose outcome depends on the code alone, most of them with the race detector
 	@scripts/test.sh
+
+chaos: ## upgrade three nodes from the last release, and play a short script of faults on three, both under load
+	@scripts/chaos.sh
 
 soak: ## run the tests that need luck or much time, for SOAK (default: 30m), or only PARTS of them (scripts/soak.sh names them)
 	@scripts/soak.sh $(SOAK) $(PARTS)

@@ -25,10 +25,6 @@ func (w *chaosWorld) play(s script) {
 	var all sync.WaitGroup
 	defer all.Wait()
 	for _, f := range slices.SortedStableFunc(slices.Values(s), func(a, b fault) int { return cmp.Compare(a.at, b.at) }) {
-		if faultKinds[f.kind].cuts && w.c.Net == nil || f.kind == "fill" && harness.SmallDisks() != nil {
-			w.t.Logf("%v is left out: this user may not make networks or disks", f)
-			continue
-		}
 		w.pause(w.t.Context(), f.at-time.Since(began))
 		if w.checkRunning(); w.t.Failed() {
 			return

@@ -106,6 +106,9 @@ func chaosRun(t *testing.T, r *rand.Rand, s script) {
 
 // startChaos starts a cluster and clients. diskBytes is as in harness.ClusterOptions.
 func startChaos(t *testing.T, r *rand.Rand, diskBytes int64) *chaosWorld {
+	if diskBytes > 0 {
+		seed.NeedsDisks(t, harness.SmallDisks())
+	}
 	w := &chaosWorld{t: t, ledger: newChaosLedger(), faulty: faulty{has: map[int]string{}}}
 	w.c = harness.StartCluster(t, harness.ClusterOptions{Apart: true, DiskBytes: diskBytes, Args: []string{
 		"--set", "cluster.gone_after=3s", "--set", "group.initial_delay=0s", "--set", "group.session_timeout_min=1s", "--set", "shutdown.timeout=2s",
@@ -113,6 +116,7 @@ func startChaos(t *testing.T, r *rand.Rand, diskBytes int64) *chaosWorld {
 		"--set", "storage.segment_bytes=4MiB", "--set", "storage.checkpoint_bytes=1MiB", "--set", "cluster.backlog_bytes=1MiB",
 		"--set", "storage.scrub_rate=256MiB",
 	}})
+	seed.Needs(t, "the right to make networks", w.c.Alone)
 	w.take, w.endTake = context.WithCancel(t.Context())
 	w.feed, w.endFeed = context.WithCancel(t.Context())
 	w.read, w.done = context.WithCancel(t.Context())

@@ -18,6 +18,7 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
 // TestImage checks the image's content everywhere, and runs it where namespaces can be made.
@@ -37,11 +38,9 @@ func TestImage(t *testing.T) {
 		"DockerRun": dockerRun, "OtherNetworks": otherNetworks, "OldVolume": oldVolume, "Compose": composeUp,
 	} {
 		t.Run(name, func(t *testing.T) {
-			if engine, err := harness.NewEngine(t); err != nil {
-				t.Logf("no container can be run here: %v", err)
-			} else {
-				run(t, engine, image)
-			}
+			engine, err := harness.NewEngine(t)
+			seed.Needs(t, "the right to run a container", err)
+			run(t, engine, image)
 		})
 	}
 }

@@ -71,12 +71,9 @@ const (
 	backlogBody = 512 << 10
 )
 
-// startBacklog returns nil where this user may not make disks.
+// startBacklog starts three nodes with small disks of their own.
 func startBacklog(t *testing.T, args ...string) *diskBacklog {
-	if err := harness.SmallDisks(); err != nil {
-		t.Logf("full disks are left out: %v", err)
-		return nil
-	}
+	seed.NeedsDisks(t, harness.SmallDisks())
 	c := harness.StartCluster(t, harness.ClusterOptions{DiskBytes: backlogDisk, Args: append(args, "--set", "shutdown.timeout=1s")})
 	must(t, awaitTolerance(1, c.Nodes...))
 	declare(t, openChannel(t, dialAMQP(t, c.Nodes[0])), "backlog", nil)
@@ -161,9 +158,6 @@ func occupy(t *testing.T, b *harness.Broker, bytes int) (free func()) {
 func TestDisksOfEqualSizeFillAndDrain(t *testing.T) {
 	t.Parallel()
 	w, rounds := startBacklog(t), 1
-	if w == nil {
-		return
-	}
 	if seed.Soaking() {
 		rounds = 3
 	}
@@ -187,9 +181,6 @@ func TestDisksOfEqualSizeFillAndDrain(t *testing.T) {
 func TestTheFullestDiskBlocksAllPublishersOnAllNodes(t *testing.T) {
 	t.Parallel()
 	w := startBacklog(t, "--set", "storage.segment_bytes=1MiB")
-	if w == nil {
-		return
-	}
 	first, full := w.Nodes[0], w.Nodes[2]
 	createTopic(t, first, "events", 1)
 	reading := func() error {
@@ -233,9 +224,6 @@ func TestTheFullestDiskBlocksAllPublishersOnAllNodes(t *testing.T) {
 func TestAClusterThatStartsOnFullDisksServesConsumers(t *testing.T) {
 	t.Parallel()
 	w := startBacklog(t, "--set", "storage.segment_bytes=8MiB")
-	if w == nil {
-		return
-	}
 	w.publish(w.Nodes[0], 16)
 	for _, b := range w.Nodes {
 		must(t, b.Stop())
@@ -246,12 +234,9 @@ func TestAClusterThatStartsOnFullDisksServesConsumers(t *testing.T) {
 }
 
 // startSingleBacklog fills a queue on a single node, and starts the node again on a disk that has no
-// byte left. It returns nil where this user may not make disks.
+// byte left.
 func startSingleBacklog(t *testing.T, arguments amqp.Table) *diskBacklog {
-	if err := harness.SmallDisks(); err != nil {
-		t.Logf("full disks are left out: %v", err)
-		return nil
-	}
+	seed.NeedsDisks(t, harness.SmallDisks())
 	c := harness.StartCluster(t, harness.ClusterOptions{Nodes: 2, Idle: true, DiskBytes: 16 << 20})
 	w, b := &diskBacklog{Cluster: c, t: t, owed: map[string]bool{}}, c.Nodes[0]
 	b.Single(true)
@@ -278,10 +263,9 @@ func (w *diskBacklog) awaitPublisher(b *harness.Broker) {
 
 func TestASingleNodeThatStartsOnAFullDiskServesConsumers(t *testing.T) {
 	t.Parallel()
-	if w := startSingleBacklog(t, nil); w != nil {
-		w.drain(w.Nodes[0])
-		w.awaitPublisher(w.Nodes[0])
-	}
+	w := startSingleBacklog(t, nil)
+	w.drain(w.Nodes[0])
+	w.awaitPublisher(w.Nodes[0])
 }
 
 // The third node is away while the queue outgrows its disk.
@@ -289,9 +273,6 @@ func TestANodeWithoutRoomReturnsWhenTheQueueIsDrained(t *testing.T) {
 	seed.Soak(t)
 	t.Parallel()
 	w := startBacklog(t, "--set", "cluster.gone_after=3s")
-	if w == nil {
-		return
-	}
 	small := w.Nodes[2]
 	w.publish(w.Nodes[0], 8)
 	must(t, small.Stop())
@@ -320,9 +301,6 @@ func TestANodeThatLeftGivesUpItsLogAndReturns(t *testing.T) {
 	seed.Soak(t)
 	t.Parallel()
 	w := startBacklog(t, "--set", "cluster.gone_after=3s", "--set", "storage.segment_bytes=4MiB", "--set", "storage.free_min=1MiB")
-	if w == nil {
-		return
-	}
 	small := w.Nodes[2]
 	for len(w.owed)*backlogBody < 44<<20 {
 		awaitMetric(t, "polylog_log_disk_full", 0, w.Nodes[0])
@@ -343,9 +321,6 @@ func TestANodeThatLeftGivesUpItsLogAndReturns(t *testing.T) {
 func TestANodeThatLeftGivesUpItsReplicaAndReturns(t *testing.T) {
 	t.Parallel()
 	w := startBacklog(t, "--set", "storage.segment_bytes=1MiB")
-	if w == nil {
-		return
-	}
 	small, order := w.Nodes[2], filepath.Join(w.Nodes[2].Dir, "order")
 	server := func() string {
 		name, _ := os.ReadFile(filepath.Join(order, "name"))

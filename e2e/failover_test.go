@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
 // These are the limits for how long writing may stand still. The tests add failoverSlack and what
@@ -285,21 +286,20 @@ func TestAMinorityRefusesAndCatchesUp(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	if c.Net != nil {
-		t.Run("CutOff", func(t *testing.T) {
-			var mend func() error
-			refuses(t, func() {
-				var err error
-				mend, err = c.Net.Isolate(2)
-				must(t, err)
-			}, func() {
-				if took, err := confirming(c.Nodes[0], "orders"); err != nil || took > failoverLead+failoverSlack+machine.allowance() {
-					t.Errorf("the majority does not go on: a publish took %v (%v)", took, err)
-				}
-				must(t, mend())
-			})
+	t.Run("CutOff", func(t *testing.T) {
+		seed.Needs(t, "the right to make networks", c.Alone)
+		var mend func() error
+		refuses(t, func() {
+			var err error
+			mend, err = c.Net.Isolate(2)
+			must(t, err)
+		}, func() {
+			if took, err := confirming(c.Nodes[0], "orders"); err != nil || took > failoverLead+failoverSlack+machine.allowance() {
+				t.Errorf("the majority does not go on: a publish took %v (%v)", took, err)
+			}
+			must(t, mend())
 		})
-	}
+	})
 	t.Run("LeftAlone", func(t *testing.T) {
 		refuses(t, func() {
 			must(t, errors.Join(c.Nodes[0].Kill(), c.Nodes[1].Kill()))

@@ -101,9 +101,6 @@ func expectNoNewGroups(t *testing.T, b *harness.Broker, topic string) {
 func TestNewKindsOfGroupMakeRoomOnAFullDisk(t *testing.T) {
 	t.Parallel()
 	w := startSingleBacklog(t, amqp.Table{"x-ack-policy": "until-read"})
-	if w == nil {
-		return
-	}
 	b, n := w.Nodes[0], len(w.owed)
 	readAsShareGroup(t, b, "backlog", "audit", n)
 	readAsConsumerGroup(t, b, "backlog", n)

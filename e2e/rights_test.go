@@ -157,9 +157,6 @@ func TestWhatOneProtocolRefusesAllRefuse(t *testing.T) {
 func TestRightsChangeWhileTheDisksAreFull(t *testing.T) {
 	t.Parallel()
 	w := startBacklog(t)
-	if w == nil {
-		return
-	}
 	declare(t, openChannel(t, dialAMQP(t, w.Nodes[0])), "orders", nil)
 	for _, b := range w.Nodes {
 		occupy(t, b, backlogDisk*3/4)

@@ -71,8 +71,9 @@ func awaitStatusText(t *testing.T, b *harness.Broker, words ...string) {
 }
 
 // Two nodes found a cluster, and a third makes it bear a failure. That node's disk is then full for
-// a moment, where disks can be made. Afterwards the cluster needs the node's vote.
+// a moment. Afterwards the cluster needs the node's vote.
 func TestAThirdNodeCountsAlsoAfterItsDiskWasFull(t *testing.T) {
+	seed.NeedsDisks(t, harness.SmallDisks())
 	t.Parallel()
 	c := harness.StartCluster(t, harness.ClusterOptions{Nodes: 2, DiskBytes: 128 << 20, Args: []string{"--set", "storage.segment_bytes=4MiB"}})
 	first := c.Nodes[0]
@@ -82,25 +83,23 @@ func TestAThirdNodeCountsAlsoAfterItsDiskWasFull(t *testing.T) {
 	must(t, third.Start())
 	awaitStatusText(t, first, "can bear now: 1", "3 of 3 copies")
 
-	if harness.SmallDisks() == nil {
-		free, err := third.FillDisk()
-		must(t, err)
-		defer free() //nolint:errcheck // only a test that has failed needs this call
-		await(t, "the node to say why it is not ready", func() error {
-			written := writes(first)
-			if err := third.Ready(); err == nil || !strings.Contains(err.Error(), "cannot store the order") {
-				return fmt.Errorf("it says %v, after a write that ended with %v", err, written)
-			}
-			return nil
-		})
-		awaitStatusText(t, third, "cannot store the order")
-		awaitStatusText(t, first, "can bear now: 0", "2 of 3 nodes are live, 2 needed; missing: n3")
-		if !regexp.MustCompile(`"level":"error".*no space left`).MatchString(third.Log()) {
-			t.Error("the full disk is not logged as an error")
+	free, err := third.FillDisk()
+	must(t, err)
+	defer free() //nolint:errcheck // only a test that has failed needs this call
+	await(t, "the node to say why it is not ready", func() error {
+		written := writes(first)
+		if err := third.Ready(); err == nil || !strings.Contains(err.Error(), "cannot store the order") {
+			return fmt.Errorf("it says %v, after a write that ended with %v", err, written)
 		}
-		must(t, free())
-		must(t, awaitTolerance(1, c.Nodes...))
+		return nil
+	})
+	awaitStatusText(t, third, "cannot store the order")
+	awaitStatusText(t, first, "can bear now: 0", "2 of 3 nodes are live, 2 needed; missing: n3")
+	if !regexp.MustCompile(`"level":"error".*no space left`).MatchString(third.Log()) {
+		t.Error("the full disk is not logged as an error")
 	}
+	must(t, free())
+	must(t, awaitTolerance(1, c.Nodes...))
 
 	must(t, first.Stop())
 	must(t, harness.Await(2*patience, "a write without the first node", func() error { return writes(third) }))

@@ -48,6 +48,7 @@ type upgrade struct {
 // startUpgrade begins a soak test with three nodes that run a release and have these queues.
 func startUpgrade(t *testing.T, release string, queues ...string) *upgrade {
 	seed.Soak(t)
+	seed.Needs(t, "the git history", harness.FindRelease(release))
 	t.Parallel()
 	released, err := harness.BuildReleased(t.TempDir(), release)
 	must(t, err)

@@ -1,26 +1,41 @@
 #!/usr/bin/env bash
-# Runs go test, and runs each test that failed again alone, up to twice.
+# Runs go test. A failure is final, unless scripts/unsteady.txt names every test that failed: those
+# run once more, alone.
 # Usage: scripts/rerun.sh REPORT PACKAGES [flag of go test]...
 #
-# If all of them pass then, the exit status is 0, and their names and failures are appended to the
-# file REPORT. More than ten failures, a data race, a panic or a timeout get no second run.
+# The file REPORT gets a line for each test that needed its second run, and for each that was
+# skipped because the machine lacks something.
 set -euo pipefail
 report=$1 packages=$2
 shift 2
 
-scratch=$(mktemp -d)
-trap 'rm -rf "$scratch"' EXIT
-gotestsum=$(CGO_ENABLED=0 go -C "$(dirname "$0")/.." tool -n gotestsum)
+root=$(cd "$(dirname "$0")/.." && pwd)
+events=$(mktemp)
+trap 'rm -f "$events"' EXIT
+gotestsum=$(CGO_ENABLED=0 go -C "$root" tool -n gotestsum)
 
-# The whole test runs again, because a subtest may fail only after the subtests before it.
 # -count=1 turns off Go's cache of results, which does not know the broker that a test builds.
 # -vet=off leaves go vet to make lint.
-"$gotestsum" --format pkgname --format-hide-empty-pkg --hide-summary skipped \
-	--rerun-fails=2 --rerun-fails-max-failures=10 --rerun-fails-run-root-test \
-	--rerun-fails-abort-on-data-race --rerun-fails-report "$scratch/names" \
-	--packages "$packages" -- -count=1 -vet=off "$@" | tee "$scratch/printed"
+status=0
+"$gotestsum" --format pkgname --format-hide-empty-pkg --hide-summary skipped --jsonfile "$events" \
+	--packages "$packages" -- -count=1 -vet=off "$@" || status=$?
 
-if [ -s "$scratch/names" ]; then
-	cat "$scratch/names"
-	sed -n '/=== Failed/,/^DONE /p' "$scratch/printed"
-fi >>"$report"
+sed -nE 's/.*"Test":"([^"]*)".*"Output":".*NOT TESTED: (.*)\\n".*/not tested: \1: \2/p' "$events" >>"$report"
+[ "$status" != 0 ] || exit 0
+
+# After these, other tests of the package may not have run.
+! grep -qE '"Output":"(WARNING: DATA RACE|panic: |fatal error: )|"Action":"build-fail"' "$events" || exit "$status"
+
+# The whole test runs again, because a subtest may fail only after the subtests before it.
+failed=$(sed -nE 's/.*"Action":"fail","Package":"([^"]*)","Test":"([^"/]*)".*/\1 \2/p' "$events" | sort -u)
+[ -n "$failed" ] || exit "$status"
+for package in $(sed -nE 's/.*"Action":"fail","Package":"([^"]*)","Elapsed".*/\1/p' "$events"); do
+	grep -q "^$package " <<<"$failed" || exit "$status" # it failed outside its tests
+done
+while read -r package test; do
+	grep -q "^${package##*/} $test: " "$root/scripts/unsteady.txt" || exit "$status"
+done <<<"$failed"
+while read -r package test; do
+	go test -count=1 -vet=off "$@" -run "^$test\$" "$package" </dev/null
+	echo "passed only in its second run: $package $test" >>"$report"
+done <<<"$failed"

@@ -1,20 +1,20 @@
 #!/usr/bin/env bash
-# Runs the tests whose outcome depends on the code alone, and ends with a list of those that passed
-# only when they ran again (rerun.sh). `make test` calls it; soak.sh has the other tests.
+# Runs the tests whose outcome depends on the code alone, and ends with a list of those that were
+# skipped or ran twice (rerun.sh). `make test` calls it; soak.sh has the other tests.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 # These end-to-end tests run once more on three nodes: crossing, taking and giving back, stopping.
 three_nodes='DelayedExchangeRoutes|DeduplicationApplies|ReadAsAStream|ComesOutByEachProtocol|GetAndConsumeShareProgress|WhatComesBackIsWhatWasGivenBack|BookmarksDoNotDelete|StopTellsClients|WhatOneProtocolRefuses'
 
-unsteady=$(mktemp)
-trap 'rm -f "$unsteady"' EXIT
+report=$(mktemp)
+trap 'rm -f "$report"' EXIT
 
 # run TITLE PACKAGES [flag of go test]...
 run() {
 	printf '\n--- %s (%d s gone)\n' "$1" "$SECONDS"
 	shift
-	scripts/rerun.sh "$unsteady" "$@"
+	scripts/rerun.sh "$report" "$@"
 }
 
 # The race detector changes what allocates, so tests that count allocations also run without it.
@@ -35,7 +35,7 @@ end_to_end() {
 	run 'end-to-end tests' ./e2e/... -timeout 40m "${overlap[@]}"
 	E2E_NODES=3 run 'end-to-end tests on three nodes' ./e2e -run "$three_nodes" "${overlap[@]}"
 	printf '\n--- the module outbox, with the race detector (%d s gone)\n' "$SECONDS"
-	scripts/outbox.sh test "$unsteady"
+	scripts/outbox.sh test "$report"
 	# The tag is in GOFLAGS so that it also reaches the broker that end-to-end tests build.
 	GOFLAGS="$(go env GOFLAGS) -tags=portable"
 	export GOFLAGS
@@ -46,8 +46,9 @@ end_to_end() {
 . scripts/together.sh
 together packages end_to_end
 
-if [ -s "$unsteady" ]; then
-	printf '\nunsteady: these tests failed, and passed when they ran again alone\n'
-	cat "$unsteady"
+if [ -s "$report" ]; then
+	printf '\nno test failed in %d s, but:\n' "$SECONDS"
+	sort -u "$report"
+else
+	printf '\nall tests passed in %d s\n' "$SECONDS"
 fi
-printf '\nall tests passed in %d s\n' "$SECONDS"

@@ -9,7 +9,19 @@ import (
 )
 
 // The releases from which an upgrade must work.
-const FirstRelease, SecondRelease = "237a151", "689fee4"
+const FirstRelease, SecondRelease, ThirdRelease = "237a151", "689fee4", "4f92ea3"
+
+// FindRelease returns an error if the checkout lacks the history with a release.
+func FindRelease(commit string) error {
+	root, err := Root()
+	if err != nil {
+		return err
+	}
+	if text, err := exec.Command("git", "-C", root, "cat-file", "-e", commit+"^{commit}").CombinedOutput(); err != nil {
+		return fmt.Errorf("%w: %s", err, text)
+	}
+	return nil
+}
 
 // BuildReleased builds a release from the git history in an empty folder, and returns the path of
 // the binary.

@@ -14,8 +14,9 @@ import (
 
 // Environment variables of random tests.
 const (
-	seedVar = "POLYLOG_SEED" // the one seed to use: 0 to 2^64-1
-	soakVar = "POLYLOG_SOAK" // anything: new seeds, more of them, and the tests that need luck or time
+	seedVar = "POLYLOG_SEED"       // the one seed to use: 0 to 2^64-1
+	diskVar = "POLYLOG_NEED_DISKS" // anything: a test that cannot mount a disk fails
+	soakVar = "POLYLOG_SOAK"       // anything: new seeds, more of them, and the tests that need luck or time
 )
 
 // soakFactor is how many times as many histories a test plays when it soaks.
@@ -73,6 +74,23 @@ func Soak(t testing.TB) {
 	if !Soaking() {
 		t.Skipf("needs luck or much time: `make soak` runs it, or %s=1", soakVar)
 	}
+}
+
+// Needs skips a test if err says why the machine lacks what it needs. `make test` lists such tests.
+func Needs(t testing.TB, what string, err error) {
+	t.Helper()
+	if err != nil {
+		t.Skipf("NOT TESTED: it needs %s: %q", what, err)
+	}
+}
+
+// NeedsDisks is Needs for the right to mount small disks. Under .ci/run the test fails instead.
+func NeedsDisks(t testing.TB, err error) {
+	t.Helper()
+	if err != nil && os.Getenv(diskVar) != "" {
+		t.Fatalf("%s is set, and no disk can be mounted: %v", diskVar, err)
+	}
+	Needs(t, "the right to mount a tmpfs", err)
 }
 
 // Tell makes a test that uses a seed say how to repeat it if it fails.

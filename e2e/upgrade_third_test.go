@@ -1,0 +1,41 @@
+package e2e
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/polylog-broker/polylog/e2e/harness"
+)
+
+// What the third release has stored and served stays so at each step, also when a node goes back
+// before the last one is upgraded.
+func TestRollingUpgradeFromTheThirdRelease(t *testing.T) {
+	u := startUpgrade(t, harness.ThirdRelease, "a", "b", "crossing")
+	n1, n2, n3 := u.Nodes[0], u.Nodes[1], u.Nodes[2]
+	must(t, openChannel(t, dialAMQP(t, n1)).QueueBind("crossing", "key", "amq.direct", false, nil))
+	createTopic(t, n1, "large", 3)
+	await(t, "bodies to be sent", func() error {
+		if !u.sendsBodies() {
+			return errors.New("all chunks go through the stream")
+		}
+		return nil
+	})
+	load := startLoad(t, u.Cluster, "orders")
+	u.publish()
+	commandSays(t, n1, "move a -to-group readers", 0)
+
+	for _, step := range []struct {
+		node   *harness.Broker
+		binary string
+	}{{n1, u.current}, {n2, u.current}, {n2, u.released}, {n3, u.current}, {n2, u.current}} {
+		u.restart(step.node, 3, step.binary)
+		u.publish()
+		u.crossNodes()
+	}
+
+	commandSays(t, n2, "move a -from-group readers", 0)
+	readAsConsumerGroup(t, n2, "b", len(u.sent))
+	readAsShareGroup(t, n3, "b", "audit", len(u.sent))
+	expectConsumed(t, dialAMQP(t, n1), "a", u.sent)
+	load.check(t, n3)
+}
