@@ -157,7 +157,7 @@ func (f *shareFetch) acquire() {
 		return
 	}
 	terms := queue.ShareFetch{
-		Records: int(f.req.MaxRecords), Lock: f.terms.Lock, DeliveryLimit: f.terms.DeliveryLimit,
+		Records: int(f.req.MaxRecords), Lock: f.terms.Lock, DeliveryLimit: f.terms.DeliveryLimit, LocksMax: f.terms.LocksMax,
 		Bytes: min(int(f.req.MaxBytes), f.server.opts.Limits.ResponseBytes, f.server.memory.Window(budget.Outgoing, shareResponseMax)),
 	}
 	if terms.Bytes = f.meter.Portion(quota.Fetch, terms.Bytes); readable {

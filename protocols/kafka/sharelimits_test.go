@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -113,5 +114,28 @@ func TestAGroupCanForbidRenewals(t *testing.T) {
 		s.gets(9, "a1")
 		s.acks(codeInvalidRecordState, 0, 0, renew)
 		s.acks(codeNone, 0, 0, accept)
+	})
+}
+
+func TestAGroupHoldsNoMoreOfAPartitionThanItsSettingSays(t *testing.T) {
+	withShares(t, nil, func(t *testing.T, b *broker) {
+		tp, r := b.topic("jobs", nil), b.dial()
+		r.setGroup("g", "share.auto.offset.reset", "earliest")
+		r.setGroup("g", "share.partition.max.record.locks", "100")
+		r.mustProduce(tp, slices.Repeat([]string{"a"}, 300)...)
+		one, two := b.dial().sharer("g", tp), b.dial().sharer("g", tp)
+		times := func(word string, n int) string { return strings.TrimSpace(strings.Repeat(word+" ", n)) }
+		one.gets(60, times("a1", 60))
+		two.gets(500, times("a1", 40))
+		waiting := two.request(500)
+		waiting.MaxWaitMillis = 60_000
+		correlation := two.send(waiting)
+		synctest.Wait()
+		one.acks(codeNone, 0, 1, accept)
+		if got := two.told(two.receive(waiting, correlation)); got != "a1 a1" {
+			t.Errorf("after two acknowledgements the waiting member got %q", got)
+		}
+		one.leave()
+		two.gets(500, times("a2", 58))
 	})
 }

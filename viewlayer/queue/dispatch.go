@@ -35,7 +35,7 @@ type Subscription struct {
 	// consumer is fast. The sink's methods are then called by a second goroutine too, one at a time.
 	Preclaim bool
 
-	wants func(part int) bool // set for a member of a share group, which chooses partitions
+	wants func(part int) int // set for a member of a share group, which chooses partitions
 }
 
 // Consumer is one who gets a queue's messages as they come.

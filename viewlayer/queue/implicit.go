@@ -41,7 +41,7 @@ func (v *View) adopt(ctx context.Context, t *topic.Topic, d Declaration) (*topic
 			return nil, err
 		}
 	}
-	adopted, err := v.topics.Adopt(ctx, t, s)
+	adopted, err := v.adoptWithShare(ctx, t, s)
 	v.noteOwner(d, adopted, err)
 	if err == nil {
 		v.logf("queue '%s' in vhost '%s' has adopted the topic that a client of %s created implicitly; its %s is %v",

@@ -21,6 +21,8 @@ type ShareFetch struct {
 	Lock           time.Duration // after which a record comes back unless it is acknowledged
 	// DeliveryLimit is how often a share delivers a record. A queue has its own limit instead.
 	DeliveryLimit int
+	// LocksMax bounds the records of a partition that the group holds at this node; 0: no bound.
+	LocksMax int
 }
 
 // Acquired are messages of one partition that a fetch has acquired.
@@ -159,11 +161,15 @@ func (k *shareSink) serves(t *topic.Topic) bool {
 
 func (k *shareSink) Cancelled(string) { k.cancelled.Store(true) }
 
-// wants reports whether the current take may give the sink messages of a partition.
-func (k *shareSink) wants(part int) bool {
+// wants returns how many messages of a partition the current take may give the sink.
+func (k *shareSink) wants(part int) int {
 	k.s.mu.Lock()
 	defer k.s.mu.Unlock()
-	return k.Partitions[int32(part)] && !k.fetch.served[sharePartition{k.Topic.ID, int32(part)}]
+	p := sharePartition{k.Topic.ID, int32(part)}
+	if !k.Partitions[p.partition] || k.fetch.served[p] {
+		return 0
+	}
+	return k.s.lockRoom(p, k.fetch.LocksMax)
 }
 
 func (k *shareSink) Reserve(n int) int {
@@ -212,7 +218,8 @@ func (k *shareSink) Deliver(ds []Delivery) int {
 	}
 	a := Acquired{Topic: k.Topic, Partition: ds[0].Partition, encoder: batchEncoders.Get().(*batchEncoder)}
 	k.single = f.answerMax(&ds[0], offered) == 1
-	ds, most := f.admit(ds)
+	p := sharePartition{k.Topic.ID, a.Partition}
+	ds, most := f.admit(ds[:min(offered, s.lockRoom(p, f.LocksMax))])
 	ds, a.Batches, a.Err = a.encoder.encode(ds, f.Bytes, f.count == 0, k.Topic.LogAppendTime())
 	if len(ds) == 0 {
 		a.Free()
@@ -220,7 +227,7 @@ func (k *shareSink) Deliver(ds []Delivery) int {
 		return 0
 	}
 	f.count, f.most = f.count+len(ds), most
-	p, until := sharePartition{k.Topic.ID, a.Partition}, s.v.now().Add(f.Lock).UnixMilli()
+	until := s.v.now().Add(f.Lock).UnixMilli()
 	s.setLocks(p, s.locks[p].with(ds, until))
 	s.earliest = min(s.earliest, until)
 	for i := range ds {
@@ -294,9 +301,11 @@ func (q *Queue) narrow(d *demand, part int) bool {
 	want := 0
 	for i := range q.taker.grants {
 		g := &q.taker.grants[i]
-		if g.skips = g.c != nil && g.c.sub.wants != nil && !g.c.sub.wants(part); !g.skips {
-			want += g.n
+		n := g.n
+		if g.c != nil && g.c.sub.wants != nil {
+			n = min(n, g.c.sub.wants(part))
 		}
+		g.skips, want = n == 0, want+n
 	}
 	d.want = min(d.want, want)
 	return want > 0

@@ -1,6 +1,9 @@
 package queue
 
-import "math"
+import (
+	"math"
+	"sync"
+)
 
 // A record that makes its worker fail brings back all records that the worker held with it. So that
 // these are not given up too, an answer has fewer records as their deliveries near the limit, and a
@@ -45,4 +48,57 @@ func (f *shareFetch) admit(ds []Delivery) (admitted []Delivery, most int) {
 		most = with
 	}
 	return ds, most
+}
+
+// groupLocks counts the locks that each group has in each partition at this node. Members fetch
+// from a partition's leader, so those are all of them, except just after the leader has changed.
+type groupLocks struct {
+	mu sync.Mutex // after ShareSession.mu
+	in map[groupPartition]lockCount
+}
+
+type groupPartition struct {
+	group string
+	sharePartition
+}
+
+type lockCount struct {
+	n      int
+	wanted bool // a take has found no room
+}
+
+// lockRoom returns how many further records of a partition the session's group may lock.
+func (s *ShareSession) lockRoom(p sharePartition, most int) int {
+	if most <= 0 {
+		return math.MaxInt
+	}
+	all, key := &s.v.groupLocks, groupPartition{s.group, p}
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	n := all.in[key].n
+	if n >= most {
+		all.in[key] = lockCount{n, true}
+	}
+	return max(most-n, 0)
+}
+
+// countLocks notes that the session has more or fewer locks, and wakes the fetches that wait for
+// room. The caller holds mu.
+func (s *ShareSession) countLocks(p sharePartition, added int) {
+	if added == 0 {
+		return
+	}
+	all, key := &s.v.groupLocks, groupPartition{s.group, p}
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	if all.in == nil {
+		all.in = map[groupPartition]lockCount{}
+	}
+	before := all.in[key]
+	if all.in[key] = (lockCount{n: before.n + added}); before.n+added == 0 {
+		delete(all.in, key)
+	}
+	if sink := s.sinks[p.topic]; before.wanted && sink != nil {
+		sink.consumer.q.nudge()
+	}
 }

@@ -149,7 +149,9 @@ func (s *ShareSession) Close(ctx context.Context, why Why) error {
 	if s.fetch != nil {
 		s.fetch.end()
 	}
-	clear(s.locks)
+	for p := range s.locks {
+		s.setLocks(p, nil)
+	}
 	s.mu.Unlock()
 	for id := range s.sinks {
 		s.unsubscribe(ctx, id)
@@ -244,7 +246,9 @@ func (s *ShareSession) unlock(p *PartitionAcknowledgements, renewed int64, lease
 
 // setLocks replaces the locks in a partition. The caller holds mu.
 func (s *ShareSession) setLocks(p sharePartition, ls locks) {
-	s.locked += len(ls) - len(s.locks[p])
+	added := len(ls) - len(s.locks[p])
+	s.locked += added
+	s.countLocks(p, added)
 	if len(ls) == 0 {
 		delete(s.locks, p)
 	} else {

@@ -71,10 +71,11 @@ type View struct {
 	readers            []Readers
 	defaultType        func(namespace string) string
 
-	counts  counts
-	counter partition.Counter // of the messages behind the cursors
-	finders sync.Pool         // of *finder
-	posts   sync.Pool         // of *post
+	counts     counts
+	groupLocks groupLocks
+	counter    partition.Counter // of the messages behind the cursors
+	finders    sync.Pool         // of *finder
+	posts      sync.Pool         // of *post
 
 	lingering sync.Map // the last consumers of auto-delete queues that wait for other users
 

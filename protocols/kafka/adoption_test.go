@@ -1,0 +1,42 @@
+package kafka
+
+import (
+	"testing"
+
+	"github.com/polylog-broker/polylog/viewlayer/queue"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+func implicitly(s *topic.Spec) { s.Implicit = topic.ImplicitKafka }
+
+func TestAnAdoptionKeepsAShareGroupsProgress(t *testing.T) {
+	withShares(t, nil, func(t *testing.T, b *broker) {
+		tp, r := b.topic("jobs", implicitly), b.dial()
+		r.mustProduce(tp, "skipped")
+		s := b.dial().sharer("jobs", tp)
+		s.gets(9, "")
+		r.mustProduce(tp, "accepted", "released", "rejected", "held", "waiting")
+		s.gets(4, "accepted1 released1 rejected1 held1")
+		s.acks(codeNone, 1, 3, accept, release, reject)
+		b.declare("jobs")
+		s.drains("held2 released2 skipped1 waiting1")
+		if b.sweep(0); b.live(tp) != 4 || b.opts.Store.Count("share") != 0 {
+			t.Errorf("%d records and %d keys of the share are left", b.live(tp), b.opts.Store.Count("share"))
+		}
+	})
+}
+
+func TestAnAdoptionKeepsWhatAMQPHasTaken(t *testing.T) {
+	withShares(t, nil, func(t *testing.T, b *broker) {
+		tp, r := b.topic("jobs", implicitly), b.dial()
+		r.mustProduce(tp, "taken", "a", "b")
+		s := b.dial().sharer("jobs", tp)
+		s.gets(9, "")
+		q, err := b.opts.Queues.Find("/", "jobs", "")
+		must(t, err)
+		_, _, err = q.Get(t.Context(), b.opts.Queues.NewHolder("amqp", nil), true, func(*queue.Delivery) {})
+		must(t, err)
+		b.declare("jobs")
+		s.gets(9, "a1 b1")
+	})
+}
