@@ -39,9 +39,6 @@ func parseImplicit(name string) Implicit { return Implicit(max(slices.Index(impl
 // logstore.ErrConflict if the topic has changed since it was looked up.
 func (c *Catalog) Adopt(ctx context.Context, t *Topic, s Spec) (*Topic, error) {
 	config := map[string]string{}
-	if t.Implicit == ImplicitMQTT && c.store.AllHaveRevision(mqttRevision) {
-		config[ConfigMQTT] = "true" // or the devices that publish to the topic would lose their right
-	}
 	maps.Copy(config, t.Config)
 	maps.Copy(config, s.Config)
 	s.Config = config

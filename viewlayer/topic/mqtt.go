@@ -10,7 +10,8 @@ const mqttRevision = 3
 
 // IsMQTT reports whether the rights on amq.topic are all that MQTT clients need for the topic.
 // Without the setting mqtt.topic, that holds for the topics that MQTT created. Those do not store
-// the setting, so they stay implicit and are removed once they are abandoned.
+// the setting, so they stay implicit and are removed once they are abandoned. A queue that adopts
+// such a topic is no MQTT topic, just as if it had been declared first.
 func (t *Topic) IsMQTT() bool {
 	if value, set := t.Config[ConfigMQTT]; set {
 		return value == "true"

@@ -13,7 +13,8 @@ func TestWhichTopicsAreMQTTs(t *testing.T) {
 		adopt, mqtt, closed bool
 	}{
 		{spec: Spec{Name: "published", Implicit: ImplicitMQTT}, mqtt: true},
-		{spec: Spec{Name: "adopted", Implicit: ImplicitMQTT}, adopt: true, mqtt: true},
+		{spec: Spec{Name: "adopted", Implicit: ImplicitMQTT}, adopt: true},
+		{spec: Spec{Name: "kept", Implicit: ImplicitMQTT, Config: map[string]string{ConfigMQTT: "true"}}, adopt: true, mqtt: true},
 		{spec: Spec{Name: "mqtt.other"}, mqtt: true},
 		{spec: Spec{Name: "mqtt.from-amqp"}, mqtt: true},
 		{spec: Spec{Name: "marked", Config: map[string]string{ConfigMQTT: "TRUE"}}, mqtt: true},
