@@ -46,6 +46,7 @@ func (g *Gateway) openManagement(ctx context.Context) {
 	if g.node == nil {
 		return
 	}
+	v.logins.Table().AwaitOtherNodes(g.api.OtherNodes())
 	stop, err := g.node.Answer(g.api.Answer)
 	if err != nil {
 		g.log.Warn("other nodes will show this node as not running", zap.Error(err))

@@ -47,6 +47,9 @@ func (ch *channel) consume(m *wire.BasicConsume) error {
 	to := &consumer{ch: ch, tag: []byte(tag), noAck: m.NoAck, origin: originOf(q), limit: ch.prefetch, source: q}
 	if !isReply {
 		to.needs = q.RightsToConsume(args)
+		if m.Exclusive {
+			to.needs |= q.RightsToExclude()
+		}
 	}
 	if err := c.rights().Allow(to.needs, access.Topic(q.Topic())); err != nil {
 		return err

@@ -202,6 +202,30 @@ func TestKeyRulesHoldOnAnExchangeThatWasNeverBound(t *testing.T) {
 	b.succeed(nil, b.try(c, publishing("amq.direct", "locks.door", nil))) // it is no topic exchange
 }
 
+func TestAReaderNeitherDeletesAQueueNorLocksOthersOut(t *testing.T) {
+	t.Parallel()
+	b := newGuardedBroker(t)
+	b.permit("reader", "", "", "")
+	b.succeed(nil, b.table.AddACLs(t.Context(), "test", []access.ACL{
+		{Vhost: "/", Principal: "reader", Host: "*", Kind: access.KindTopic, Name: "*", Operation: access.OperationRead},
+	}))
+	ch, c := b.open(), b.dialAs("reader")
+	b.succeed(ch.QueueDeclare("kept", true, false, false, false, client.Table{"x-ack-policy": "retain"}))
+	b.succeed(ch.QueueDeclare("fleeting", true, true, false, false, client.Table{"x-ack-policy": "retain"}))
+	b.succeed(ch.QueueDeclare("stream", true, false, false, false, client.Table{"x-queue-type": "stream"}))
+	reading := func(name string, exclusive bool) func(*client.Channel) error {
+		return func(ch *client.Channel) error {
+			b.succeed(nil, ch.Qos(1, 0, false))
+			return second(ch.Consume(name, "", false, exclusive, false, false, client.Table{"x-stream-offset": "first"}))
+		}
+	}
+	b.succeed(nil, b.try(c, reading("kept", false)))
+	b.succeed(nil, b.try(c, reading("stream", true))) // a stream ignores the flag
+	refusedWith(t, b.try(c, reading("kept", true)), wire.AccessRefused)
+	refusedWith(t, b.try(c, reading("fleeting", false)), wire.AccessRefused)
+	b.ready("fleeting", 0)
+}
+
 func TestOnlyAnImpersonatorSendsAsAnother(t *testing.T) {
 	t.Parallel()
 	b := newGuardedBroker(t)

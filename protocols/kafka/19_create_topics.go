@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/quota"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -93,8 +94,14 @@ func (c *call) createTopic(rt *kmsg.CreateTopicsRequestTopic, out *kmsg.CreateTo
 		out.TopicID = t.ID
 		c.meter.Charge(quota.Partitions, float64(wish.partitions))
 	}
+	name, _ := topic.FromKafkaName(wish.name) // the creation has checked it
+	created := topic.Spec{Name: name, AckPolicy: topic.Retain, Config: wish.config}.Preview()
+	if !c.conn.principal().May(access.DescribeConfigs, access.Topic(created)) {
+		out.ConfigErrorCode = codeTopicAuthorizationFailed
+		return
+	}
 	out.NumPartitions, out.ReplicationFactor = int32(wish.partitions), int16(len(ids))
-	for _, cf := range c.server.topicConfigs(topic.Spec{AckPolicy: topic.Retain, Config: wish.config}.Preview()) {
+	for _, cf := range c.server.topicConfigs(created) {
 		out.Configs = append(out.Configs, kmsg.CreateTopicsResponseTopicConfig{Name: cf.name, Value: &cf.value, Source: int8(cf.source())})
 	}
 }

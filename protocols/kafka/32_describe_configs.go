@@ -117,7 +117,7 @@ func (c *call) describeConfigs() {
 
 func (c *call) configsOf(rr *kmsg.DescribeConfigsRequestResource) ([]config, error) {
 	if rr.ResourceType == resourceBroker {
-		if err := onCluster(access.Describe)(c); err != nil {
+		if err := onCluster(access.DescribeConfigs)(c); err != nil {
 			return nil, err
 		}
 	}
@@ -125,7 +125,7 @@ func (c *call) configsOf(rr *kmsg.DescribeConfigsRequestResource) ([]config, err
 	case rr.ResourceType == resourceGroup:
 		return c.groupConfigs(rr.ResourceName)
 	case rr.ResourceType == resourceTopic:
-		t, err := c.conn.find(access.Describe, rr.ResourceName)
+		t, err := c.conn.find(access.DescribeConfigs, rr.ResourceName)
 		if err != nil {
 			return nil, err
 		}

@@ -70,7 +70,7 @@ func (c *call) alter(rr *kmsg.IncrementalAlterConfigsRequestResource, how altera
 }
 
 func (c *connection) alterTopic(name string, changes []topic.Change, how alteration) error {
-	t, err := c.findManaged(access.Alter, name)
+	t, err := c.findManaged(access.AlterConfigs, name)
 	if err != nil {
 		return err
 	}

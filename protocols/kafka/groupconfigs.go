@@ -9,7 +9,7 @@ import (
 
 // groupConfigs returns the settings of a group, which need not exist.
 func (c *call) groupConfigs(name string) (all []config, err error) {
-	if err := c.conn.allowGroup(access.Describe, name); err != nil {
+	if err := c.conn.allowGroup(access.DescribeConfigs, name); err != nil {
 		return nil, err
 	}
 	settings, err := c.server.opts.Groups.Settings(c.conn.namespace, name)
@@ -26,7 +26,7 @@ func (c *call) groupConfigs(name string) (all []config, err error) {
 }
 
 func (c *connection) alterGroup(name string, changes []topic.Change, how alteration) error {
-	if err := c.allowGroup(access.Alter, name); err != nil {
+	if err := c.allowGroup(access.AlterConfigs, name); err != nil {
 		return err
 	}
 	if how.validateOnly {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -90,7 +91,13 @@ func deniedMessage(e *access.RefusedError) string {
 // checker returns the check for each record of the batch, or nil if there is nothing to check.
 func (p *produced) checker(now int64) func(index, timestamp int64, rec record.Record) error {
 	rules, who := p.Checker(now), p.call.conn.principal()
-	if p.call.conn.isAnonymous() || who.HasTag(access.TagImpersonator) {
+	if p.call.server.opts.Logins == nil {
+		return rules
+	}
+	if router, routes := p.call.server.opts.Router.(*exchange.Router); routes {
+		rules = router.CheckingKeys(who, p.Topic, rules)
+	}
+	if who.HasTag(access.TagImpersonator) {
 		return rules
 	}
 	user := who.Name()
@@ -109,9 +116,18 @@ func (p *produced) checker(now int64) func(index, timestamp int64, rec record.Re
 // operationRights holds the right that each of Kafka's operations needs.
 var operationRights = map[kmsg.ACLOperation]access.Right{
 	kmsg.ACLOperationRead: access.Read, kmsg.ACLOperationWrite: access.Put, kmsg.ACLOperationCreate: access.Create,
-	kmsg.ACLOperationDelete: access.Delete, kmsg.ACLOperationAlter: access.Alter, kmsg.ACLOperationAlterConfigs: access.Alter,
-	kmsg.ACLOperationDescribe: access.Describe, kmsg.ACLOperationDescribeConfigs: access.Describe,
+	kmsg.ACLOperationDelete: access.Delete, kmsg.ACLOperationAlter: access.Alter, kmsg.ACLOperationAlterConfigs: access.AlterConfigs,
+	kmsg.ACLOperationDescribe: access.Describe, kmsg.ACLOperationDescribeConfigs: access.DescribeConfigs,
+	kmsg.ACLOperationClusterAction: access.ClusterAction, kmsg.ACLOperationIdempotentWrite: access.IdempotentWrite,
 }
+
+// The rights that Kafka reports for each kind of resource.
+const (
+	describingRights = access.Describe | access.DescribeConfigs
+	groupRights      = describingRights | access.Read | access.Delete | access.AlterConfigs
+	topicRights      = groupRights | access.Put | access.Create | access.Alter
+	clusterRights    = describingRights | access.Create | access.ClusterAction | access.IdempotentWrite
+)
 
 // operations returns what the client may do with a resource, as bits numbered by the operations'
 // codes (KIP-430). Only the rights in served count.
@@ -126,25 +142,30 @@ func (c *connection) operations(r access.Resource, served access.Right) (bits in
 
 func (c *connection) topicOperations(t *topic.Topic) int32 {
 	if t.Internal {
-		return c.operations(access.Topic(t), access.Read|access.Describe)
+		return c.operations(access.Topic(t), access.Read|describingRights)
 	}
-	return c.operations(access.Topic(t), ^access.Right(0))
+	return c.operations(access.Topic(t), topicRights)
 }
 
 func (c *connection) groupOperations(name string) int32 {
-	return c.operations(access.Group(name), access.Read|access.Delete|access.Describe) &^ (1 << kmsg.ACLOperationDescribeConfigs)
+	return c.operations(access.Group(name), groupRights)
 }
 
-// clusterOperations includes Create for a client that may create any topic, and Alter for one that
-// may change ACLs. Tools show or hide their buttons by these two.
+// clusterOperations includes Create for a client that may create any topic. Alter and AlterConfigs
+// go by the tag that their requests need here, whatever an ACL says. Tools show or hide their
+// buttons by these three. As in Kafka, a client without Describe is told of no operation.
 func (c *connection) clusterOperations() int32 {
 	p := c.principal()
-	bits := 1<<kmsg.ACLOperationIdempotentWrite | c.operations(access.Cluster(), access.Create|access.Describe)
-	if p.IsUnrestricted() {
-		bits |= 1 << kmsg.ACLOperationCreate
+	if !p.May(access.Describe, access.Cluster()) {
+		return 0
 	}
-	if p.HasTag(access.TagAdministrator) {
-		bits |= 1 << kmsg.ACLOperationAlter
+	bits := c.operations(access.Cluster(), clusterRights)
+	if p.IsUnrestricted() {
+		bits |= 1<<kmsg.ACLOperationCreate | 1<<kmsg.ACLOperationIdempotentWrite
+	}
+	if c.isOpenBroker() || p.HasTag(access.TagAdministrator) {
+		bits |= 1<<kmsg.ACLOperationAlter | 1<<kmsg.ACLOperationAlterConfigs |
+			1<<kmsg.ACLOperationClusterAction | 1<<kmsg.ACLOperationIdempotentWrite
 	}
 	return bits
 }

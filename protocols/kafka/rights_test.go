@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"net"
 	"reflect"
 	"slices"
 	"strings"
@@ -102,7 +103,7 @@ func TestListsAndOperationsFollowTheRights(t *testing.T) {
 	b.allow(access.KindTopic, "fresh", access.OperationWrite)
 	r, all := b.as("ann"), metadataRequest(12, true)
 	all.IncludeTopicAuthorizedOperations = true
-	if got := r.ask(all).(*kmsg.MetadataResponse).Topics; len(got) != 1 || got[0].AuthorizedOperations != 1<<3|1<<8|1<<10 {
+	if got := r.ask(all).(*kmsg.MetadataResponse).Topics; len(got) != 1 || got[0].AuthorizedOperations != 1<<3|1<<8 {
 		t.Errorf("%+v", got)
 	}
 	groups := func() int { return len(r.ask(&kmsg.ListGroupsRequest{}).(*kmsg.ListGroupsResponse).Groups) }
@@ -130,9 +131,37 @@ func TestListsAndOperationsFollowTheRights(t *testing.T) {
 	}
 }
 
-func TestAProducerCannotForgeAUserID(t *testing.T) {
+func TestSettingsHaveRightsOfTheirOwn(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t, withLogins)
+	for _, op := range []access.Operation{access.OperationAlter, access.OperationAlterConfigs, access.OperationDescribe} {
+		name := b.topic(string(op), nil).Name
+		b.allow(access.KindTopic, name, op)
+		r := b.as("ann")
+		alters := r.alter(alterRequest(name, changeOf(topic.Set, "retention.ms", "1"))) == codeNone
+		describes := r.ask(&kmsg.DescribeConfigsRequest{
+			Resources: []kmsg.DescribeConfigsRequestResource{{ResourceType: resourceTopic, ResourceName: name}},
+		}).(*kmsg.DescribeConfigsResponse).Resources[0].ErrorCode == codeNone
+		grows := r.ask(&kmsg.CreatePartitionsRequest{
+			Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: name, Count: 2}},
+		}).(*kmsg.CreatePartitionsResponse).Topics[0].ErrorCode == codeNone
+		if onSettings := op == access.OperationAlterConfigs; alters != onSettings || describes != onSettings || grows != (op == access.OperationAlter) {
+			t.Errorf("%s: changes settings %v, sees them %v, adds partitions %v", op, alters, describes, grows)
+		}
+	}
+	b.allow(access.KindTopic, "new", access.OperationCreate)
+	created := b.as("ann").ask(createRequest(7, wished("new", 1, 1))).(*kmsg.CreateTopicsResponse).Topics[0]
+	if created.ErrorCode != codeNone || created.ConfigErrorCode != codeTopicAuthorizationFailed || len(created.Configs) > 0 {
+		t.Errorf("Create alone: %+v", created)
+	}
+}
+
+func TestAProducerCannotForgeAUserID(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t, func(o *Options) {
+		withLogins(o)
+		o.Anonymous = func(net.Conn) bool { return true }
+	})
 	tp, r := b.topic("orders", nil), b.as("root")
 	for user, want := range map[string]int16{"root": codeNone, "ann": codeInvalidRecord} {
 		properties, err := (&message.Properties{Flags: message.FlagUserID, UserID: []byte(user)}).AppendTo(nil)
@@ -142,6 +171,9 @@ func TestAProducerCannotForgeAUserID(t *testing.T) {
 		})
 		if got := r.produce(tp, 0, batch).ErrorCode; got != want {
 			t.Errorf("user-id %s: error %d", user, got)
+		}
+		if got := b.dial().produce(tp, 0, batch).ErrorCode; got != codeInvalidRecord {
+			t.Errorf("user-id %s without a login: error %d", user, got)
 		}
 	}
 }

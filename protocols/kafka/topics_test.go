@@ -157,7 +157,7 @@ func TestAuthorizedOperations(t *testing.T) {
 		t.Errorf("%+v", resp)
 	}
 	req.IncludeClusterAuthorizedOperations, req.IncludeTopicAuthorizedOperations = true, true
-	const clusterOperations, topicOperations = 1<<5 | 1<<8 | 1<<10 | 1<<12, 0b1101_1111_1000
+	const clusterOperations, topicOperations = 0b1_1111_1010_0000, 0b1101_1111_1000
 	if resp := b.dial().ask(req).(*kmsg.MetadataResponse); resp.AuthorizedOperations != clusterOperations || resp.Topics[0].AuthorizedOperations != topicOperations {
 		t.Errorf("%+v", resp)
 	}

@@ -43,7 +43,7 @@ func apis() []api {
 		{43, 0, 2, (*call).electLeaders, perItem},
 		{44, 0, 1, (*call).incrementalAlterConfigs, perItem},
 		{46, 0, 0, (*call).listPartitionReassignments, onCluster(access.Describe)},
-		{48, 0, 1, (*call).describeClientQuotas, onCluster(access.Describe)},
+		{48, 0, 1, (*call).describeClientQuotas, onCluster(access.DescribeConfigs)},
 		{49, 0, 1, (*call).alterClientQuotas, perItem},
 		{50, 0, 0, (*call).describeSCRAM, administrator},
 		{51, 0, 0, (*call).alterSCRAM, perItem},

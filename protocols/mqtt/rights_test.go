@@ -236,6 +236,22 @@ func TestSessionBelongsToItsUser(t *testing.T) {
 	}, withRights)
 }
 
+func TestANewUserDoesNotInheritTheSessionOfItsName(t *testing.T) {
+	scene(t, func(t *testing.T, b *broker) {
+		b.permit("ann", ".*", ".*", ".*")
+		b.connect("c", as("ann"), persistent).subscribe("mail", 1).drop()
+		b.publish(msg("mail=private", 1))
+		must(t, b.table.DeleteUser(t.Context(), "test", "ann"))
+		b.permit("ann", ".*", ".*", ".*")
+		b.cutPower()
+		c := b.connect("c", as("ann"), persistent)
+		equal(t, "the session is resumed", c.connack.SessionPresent, false)
+		c.expect()
+		c.drop()
+		equal(t, "her own session is resumed", b.connect("c", as("ann"), persistent).connack.SessionPresent, true)
+	}, withRights)
+}
+
 func TestSharedMembersClaimOnlyWhatTheyMayRead(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

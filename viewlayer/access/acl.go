@@ -28,20 +28,34 @@ const (
 	OperationIdempotentWrite Operation = "IdempotentWrite"
 )
 
-// operations holds the rights that an ACL allows, and those that it denies. A deny also closes the
-// ways by which AMQP would reach the same messages.
-var operations = map[Operation]struct{ allows, denies Right }{
+// effect holds the rights that an ACL allows, and those that it denies.
+type effect struct{ allows, denies Right }
+
+// operations holds Kafka's meaning of each operation. A deny also closes the ways by which AMQP
+// would reach the same messages.
+var operations = map[Operation]effect{
 	OperationAll:             {allRights &^ Bind, allRights},
 	OperationRead:            {Read | Describe, Read | Take},
 	OperationWrite:           {Put | Describe, Put | Bind},
 	OperationCreate:          {Create, Create},
 	OperationDelete:          {Delete | Take | Describe, Delete | Take},
 	OperationAlter:           {Alter | Describe, Alter},
-	OperationAlterConfigs:    {Alter | Describe, Alter},
+	OperationAlterConfigs:    {AlterConfigs | DescribeConfigs, AlterConfigs},
 	OperationDescribe:        {Describe, Describe},
-	OperationDescribeConfigs: {Describe, Describe},
-	OperationClusterAction:   {}, // no client can act as a broker
-	OperationIdempotentWrite: {}, // since Kafka 3.0 a producer needs no such right
+	OperationDescribeConfigs: {DescribeConfigs, DescribeConfigs},
+	OperationClusterAction:   {ClusterAction, ClusterAction},
+	OperationIdempotentWrite: {IdempotentWrite, IdempotentWrite},
+}
+
+// paired returns rights as they were before revision 4, when Alter and AlterConfigs were one right,
+// and so were Describe and DescribeConfigs.
+func paired(rights Right) Right {
+	for _, pair := range []Right{Alter | AlterConfigs, Describe | DescribeConfigs} {
+		if rights&pair != 0 {
+			rights |= pair
+		}
+	}
+	return rights
 }
 
 // ACL is Kafka's view of a grant.
@@ -83,8 +97,25 @@ func (a ACL) String() string {
 		verb, quote(a.Principal), quote(a.Host), a.Operation, a.Kind, pattern, quote(a.Name), quote(a.Vhost))
 }
 
-func (a *ACL) holder() holder { return holder{a.Principal, a.Vhost} }
-func (a *ACL) prepare() error { return a.Check() }
+// aclRow is a stored ACL.
+type aclRow struct {
+	ACL
+	// Exact is missing in rows from before revision 4, which keep their paired rights. It is no part
+	// of the key, so that an earlier release can still delete the row.
+	Exact bool `json:"exact,omitempty"`
+
+	effect effect
+}
+
+func (a *aclRow) holder() holder { return holder{a.Principal, a.Vhost} }
+
+func (a *aclRow) prepare() error {
+	a.effect = operations[a.Operation]
+	if !a.Exact {
+		a.effect = effect{paired(a.effect.allows), paired(a.effect.denies)}
+	}
+	return a.Check()
+}
 
 func (a *ACL) key() string {
 	sum := sha256.Sum256(encode(a))
@@ -93,7 +124,7 @@ func (a *ACL) key() string {
 
 // aclIndex finds the ACLs of a resource in time that does not grow with their number.
 type aclIndex struct {
-	byPattern        map[aclPattern][]*ACL
+	byPattern        map[aclPattern][]*aclRow
 	prefixed, denies int
 	allowsByHost     map[string]int
 }
@@ -104,16 +135,16 @@ type aclPattern struct {
 	prefixed bool
 }
 
-func (a *ACL) index(g *grants, add bool) {
+func (a *aclRow) index(g *grants, add bool) {
 	x, pattern, step := &g.acls, aclPattern{a.Kind, a.Name, a.Prefixed}, 1
 	if x.byPattern == nil {
-		x.byPattern, x.allowsByHost = map[aclPattern][]*ACL{}, map[string]int{}
+		x.byPattern, x.allowsByHost = map[aclPattern][]*aclRow{}, map[string]int{}
 	}
 	if add {
 		x.byPattern[pattern] = append(x.byPattern[pattern], a)
 	} else {
 		step = -1
-		x.byPattern[pattern] = slices.DeleteFunc(x.byPattern[pattern], func(b *ACL) bool { return a == b })
+		x.byPattern[pattern] = slices.DeleteFunc(x.byPattern[pattern], func(b *aclRow) bool { return a == b })
 		if len(x.byPattern[pattern]) == 0 {
 			delete(x.byPattern, pattern)
 		}
@@ -160,9 +191,9 @@ func (x *aclIndex) add(v *aclVerdict, p aclPattern, host string) (allowed Right)
 		switch {
 		case a.Host != Everyone && a.Host != host:
 		case a.Deny:
-			v.denied |= operations[a.Operation].denies
+			v.denied |= a.effect.denies
 		default:
-			allowed |= operations[a.Operation].allows
+			allowed |= a.effect.allows
 		}
 	}
 	v.allowed |= allowed
@@ -178,8 +209,8 @@ func (t *Table) ACLs(vhost string, match func(ACL) bool) (list []ACL) {
 func (r *rows) acls(vhost string, match func(ACL) bool) (list []ACL) {
 	for _, principal := range sortedKeys(r.held) {
 		r.of(principal, vhost).keys.Scan(func(key string) bool {
-			if a, is := r.byKey[key].(*ACL); is && match(*a) {
-				list = append(list, *a)
+			if a, is := r.byKey[key].(*aclRow); is && match(a.ACL) {
+				list = append(list, a.ACL)
 			}
 			return true
 		})
@@ -198,7 +229,7 @@ func (t *Table) AddACLs(ctx context.Context, by string, acls []ACL) error {
 				return &NotFoundError{"vhost", a.Vhost}
 			}
 			if key := a.key(); e.rows.byKey[key] == nil && e.values[key] == nil {
-				e.put(key, a)
+				e.put(key, aclRow{ACL: a, Exact: t.opts.Store.AllHaveRevision(exactRevision)})
 				e.say("added the ACL: %v", a)
 			}
 		}

@@ -16,6 +16,9 @@ import (
 // revision is the first whose nodes enforce the rows of the log.
 const revision = 3
 
+// exactRevision is the first whose nodes know User.Serial and aclRow.Exact.
+const exactRevision = 4
+
 // edit collects one change of the table.
 type edit struct {
 	t      *Table
@@ -25,13 +28,19 @@ type edit struct {
 }
 
 // change commits what plan has collected, on the condition that the table has not changed since.
-// It calls plan again after a conflict. A plan that changes nothing writes nothing.
+// It calls plan again after a conflict. A plan that changes nothing writes nothing. In a cluster it
+// returns once the other nodes have the change too.
 func (t *Table) change(ctx context.Context, by string, plan func(*edit) error) error {
 	for caughtUp := false; ; {
 		e := &edit{t: t, values: map[string][]byte{}}
 		var version []byte
 		var err error
-		t.read(func(r *rows) { e.rows, version = r, r.version; err = plan(e) })
+		t.read(func(r *rows) {
+			e.rows, version = r, r.version
+			if err = plan(e); len(e.values) > 0 {
+				e.keepAnonymousReplaced()
+			}
+		})
 		if err != nil || len(e.values) == 0 {
 			// No commit checks this outcome, and it may be due to a change that this node lacks.
 			if caughtUp || !t.CatchUp(ctx) {
@@ -52,15 +61,21 @@ func (t *Table) change(ctx context.Context, by string, plan func(*edit) error) e
 		for _, line := range e.lines {
 			t.log.Infof("%s %s", quote(by), line)
 		}
+		t.awaitOtherNodes(ctx, parseVersion(version)+1)
 		return nil
 	}
 }
 
+// parseVersion reads the value of versionKey. A table that was never changed has the version 0.
+func parseVersion(value []byte) uint64 {
+	version, _ := strconv.ParseUint(string(value), 10, 64)
+	return version
+}
+
 func (e *edit) txn(version []byte) logstore.Txn {
-	count, _ := strconv.ParseUint(string(version), 10, 64)
 	txn := logstore.Txn{
 		If: []logstore.Condition{logstore.KeyUnchanged(versionKey, version)},
-		Do: []logstore.Op{logstore.Put(versionKey, strconv.AppendUint(nil, count+1, 10))},
+		Do: []logstore.Op{logstore.Put(versionKey, strconv.AppendUint(nil, parseVersion(version)+1, 10))},
 		// An operator must be able to take a right away from the client that fills the disk.
 		MakesRoom: true,
 	}

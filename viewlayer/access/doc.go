@@ -8,7 +8,9 @@
 //
 //   - A deny wins over every allow, and without an allow an operation is refused.
 //   - A decision sees every change that was made through this Table, and the changes of other nodes
-//     as soon as Run has read them.
+//     as soon as Run has read them. A change waits for that on every node that answers, and a node
+//     catches up before it refuses.
+//   - Taking an allow away never allows more.
 //   - A change is one durable transaction, and is logged with the name of its author.
 //   - A row that cannot be read closes the table to all but the users of the settings file.
 //
@@ -20,6 +22,8 @@
 //	access/t/<user><vhost><exchange>    TopicPermission
 //	access/a/<SHA-256 of the row>       ACL
 //	access/m/<user><vhost>              the user's MQTTRules; those of Everyone are patterns
+//	access/n/<user><vhost>              present while those patterns leave the user out
+//	access/anonymous                    present once a grant has replaced the rights of anonymous
 //	access/guest                        present once the log has replaced the built-in guest
 //	access/version                      counts changes; each change has it as its condition
 //

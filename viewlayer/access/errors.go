@@ -34,7 +34,7 @@ func (e *RefusedError) Error() string {
 // permission returns the part of a RabbitMQ permission that gives the right.
 func (e *RefusedError) permission() string {
 	switch {
-	case e.Right&(Create|Delete|Alter) != 0:
+	case e.Right&(Create|Delete|Alter|AlterConfigs) != 0:
 		return "configure"
 	case e.Right&(Publish|Bind|Put) != 0:
 		return "write"

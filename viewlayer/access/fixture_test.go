@@ -97,12 +97,12 @@ func (f *fixture) enter(name string) *Principal {
 // has checks all rights of a principal on a resource, among those that mean something for its kind.
 func (f *fixture) has(p *Principal, r Resource, want Right) {
 	f.t.Helper()
-	meant := allRights &^ Publish
+	meant := allRights &^ (Publish | ClusterAction | IdempotentWrite)
 	if r.Kind == KindExchange {
-		meant = allRights &^ (Take | Put)
+		meant = meant&^(Take|Put|AlterConfigs|DescribeConfigs) | Publish
 	}
 	var got Right
-	for right := Right(1); right <= Put; right <<= 1 {
+	for right := Right(1); right <= DescribeConfigs; right <<= 1 {
 		if right&meant != 0 && p.May(right, r) {
 			got |= right
 		}

@@ -7,7 +7,7 @@ import "github.com/polylog-broker/polylog/viewlayer/topic"
 // if the messages keep their own.
 //
 // The default exchange reaches any queue by its name, so it needs put on the key's queue or, without
-// a key, on all queues. As in RabbitMQ, key rules do not apply to forwarded messages.
+// a key, on all queues. As in RabbitMQ, the declarer's key rules do not apply to forwarded messages.
 func (p *Principal) AllowForwarding(topics *topic.Catalog, source Resource, exchange string, key []byte) error {
 	if err := p.Allow(Read, source); err != nil {
 		return err
@@ -22,4 +22,15 @@ func (p *Principal) AllowForwarding(topics *topic.Catalog, source Resource, exch
 		return p.refuse(Put, QueueNamed(Everyone))
 	}
 	return nil
+}
+
+// HasKeyRules reports whether a rule for this very principal limits its keys on an exchange. The
+// patterns of an ACL file do not count: they are meant for devices, not for every Kafka producer.
+func (p *Principal) HasKeyRules(exchange string) bool {
+	s := p.current()
+	if !s.limitsKeys {
+		return false
+	}
+	return s.topics[exchange] != nil || s.scopes.limitKeys(exchange) ||
+		exchange == MQTTExchange && s.hasOwnMQTTRules
 }

@@ -30,6 +30,7 @@ type state struct {
 	limitsMQTT  bool // a key rule exists for MQTTExchange
 
 	mqtt               *mqttLimits   // the rules of an ACL file
+	hasOwnMQTTRules    bool          // the file names the principal
 	hasMQTTExpressions bool          // a topic permission or a scope limits the keys of MQTTExchange
 	mqttRights         atomic.Uint32 // the rights on MQTTExchange that are known to be given
 
@@ -86,7 +87,9 @@ func (t *Table) resolve(r *rows, id *Identity, vhost, clientID string) *state {
 	s.limitsKeys = len(s.topics) > 0 || slices.ContainsFunc(s.scopes, func(s Scope) bool { return !s.hasAllKeys() })
 	s.limitsMQTT = s.topics[MQTTExchange] != nil || s.scopes.limitKeys(MQTTExchange)
 	s.hasMQTTExpressions = s.limitsMQTT
-	if s.mqtt = mqttLimitsOf(own.mqtt, everyone.mqtt, id, clientID, len(s.permissions) > 0); s.mqtt != nil {
+	s.hasOwnMQTTRules = own.mqtt != nil
+	exempt := len(s.permissions) > 0 || own.exempt
+	if s.mqtt = mqttLimitsOf(own.mqtt, everyone.mqtt, id, clientID, exempt); s.mqtt != nil {
 		s.limitsKeys, s.limitsMQTT = true, true
 	}
 	if len(s.permissions) == 0 && s.mqtt.rights(Exchange(MQTTExchange)) == 0 &&
@@ -116,17 +119,6 @@ func (t *Table) tags(r *rows, id *Identity) ([]string, error) {
 }
 
 var errUnreadable = errors.New("the table of permissions has a row that this node cannot read")
-
-// hasAnonymousDefault reports whether anonymous clients still have all rights in the default vhost.
-// The first row that allows them something replaces those rights.
-func (r *rows) hasAnonymousDefault() bool {
-	for _, g := range r.held[AnonymousName] {
-		if g.permission != nil || len(g.acls.allowsByHost) > 0 {
-			return false
-		}
-	}
-	return true
-}
 
 func hasTag(tags []string, wanted string) bool {
 	return slices.ContainsFunc(tags, func(has string) bool { return includes(has, wanted) })
@@ -189,14 +181,14 @@ func (p *Principal) decide(s *state, wanted Right, r Resource) (given Right, err
 	given |= acls.allowed | s.mqtt.rights(r)
 	switch {
 	case r.Kind == KindCluster && hasTag(s.tags, TagAdministrator):
-		given |= Describe | Alter
+		given |= Describe | Alter | DescribeConfigs | AlterConfigs
 	case r.Kind == KindTopic && wanted&Create != 0: // as in Kafka, the cluster's Create covers all topics
 		cluster := p.judgeACLs(s, Cluster())
 		given |= cluster.allowed &^ cluster.denied & Create
 	}
 	if r.internal { // such a topic has the records of other vhosts
 		if given = given&^(Read|Take) | acls.byName&Read; hasTag(s.tags, TagMonitoring) {
-			given |= Read | Describe
+			given |= Read | Describe | DescribeConfigs
 		}
 	}
 	return given &^ acls.denied, err
@@ -254,7 +246,7 @@ func (p *Principal) decideKey(s *state, q keyQuestion) (bool, error) {
 		if q.right == Publish {
 			pattern = rule.Write
 		}
-		m, err := CompilePattern(substitute(pattern, strings.TrimPrefix(p.id.Name, TokenPrefix), p.vhost, p.clientID))
+		m, err := CompilePattern(p.fillVariables(pattern, q.right))
 		if err != nil {
 			m = matchNone // a client id made the expression too long
 		}

@@ -9,6 +9,9 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
+// describing is what every permission gives on all of its vhost.
+const describing = Describe | DescribeConfigs
+
 var (
 	claims  = Topic(&topic.Topic{Name: "__claims", AckPolicy: topic.Retain, Internal: true})
 	devices = Topic(&topic.Topic{Name: "devices", AckPolicy: topic.Retain, Implicit: topic.ImplicitMQTT})
@@ -18,13 +21,13 @@ func TestAPermissionGivesTheRightsOfItsThreeExpressions(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)
 	p := f.permit("app", "^c", "w", "r$")
-	f.has(p, QueueNamed("c"), Create|Delete|Alter|Describe)
-	f.has(p, QueueNamed("xc"), Describe)
-	f.has(p, QueueNamed("xwx"), Bind|Describe) // as in RabbitMQ, this write allows no publish
-	f.has(p, TopicNamed("xwx"), Bind|Put|Describe)
+	f.has(p, QueueNamed("c"), Create|Delete|Alter|AlterConfigs|describing)
+	f.has(p, QueueNamed("xc"), describing)
+	f.has(p, QueueNamed("xwx"), Bind|describing) // as in RabbitMQ, this write allows no publish
+	f.has(p, TopicNamed("xwx"), Bind|Put|describing)
 	f.has(p, Exchange("w"), Publish|Bind|Describe)
-	f.has(p, QueueNamed("xr"), Consume|Describe)
-	f.has(f.permit("sender", "", `^amq\.default$`, ""), QueueNamed("any"), Put|Describe)
+	f.has(p, QueueNamed("xr"), Consume|describing)
+	f.has(f.permit("sender", "", `^amq\.default$`, ""), QueueNamed("any"), Put|describing)
 
 	p = f.permit("ahead", `^(?!amq\.).*`, "", "")
 	f.has(p, Exchange("amq.direct"), Describe)
@@ -116,8 +119,8 @@ func TestATokenHasItsScopesAndNoLocalRights(t *testing.T) {
 		{Permission: "read", Vhost: "%2F", Name: "in*x*.%2A"}, {Permission: "write", Vhost: "/", Name: "events", Key: "eu.*"},
 	}}}
 	p := must(f.Enter(id, "/", ""))
-	f.has(p, QueueNamed("inbox1.*"), Consume|Describe)
-	f.has(p, QueueNamed("inbox1.a"), Describe)
+	f.has(p, QueueNamed("inbox1.*"), Consume|describing)
+	f.has(p, QueueNamed("inbox1.a"), describing)
 	if !p.MayUseKey(Publish, "events", "eu.de") || p.MayUseKey(Publish, "events", "us.ny") {
 		t.Error("the scope's key does not decide")
 	}

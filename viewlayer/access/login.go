@@ -20,6 +20,8 @@ type Identity struct {
 	Anonymous bool   `json:"anonymous,omitempty"`
 	Host      string `json:"host,omitempty"` // the client's IP address, for ACLs that name a host
 	Token     *Token `json:"token,omitempty"`
+	// Serial is that of the user when it entered its vhost. Table.Enter sets it.
+	Serial uint64 `json:"serial,omitempty"`
 	// LoopbackOnly is set for a user who may log in from the broker's machine only.
 	LoopbackOnly bool `json:"-"`
 }

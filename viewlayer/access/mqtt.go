@@ -46,11 +46,15 @@ func (p *Principal) refuseMQTT(right Right, name string) error {
 // AllowMQTTPublish checks the MQTT topic of a publish or a will. The topic of the log that stores
 // the message is a question of its own. The error is a *RefusedError, and has been logged.
 func (p *Principal) AllowMQTTPublish(name []byte) error {
-	s := p.current()
-	if p.usesMQTT(s, Publish) && s.mqtt.allows(Publish, name) && p.matchesExpressions(s, Publish, name) {
-		return nil
+	for again := false; ; again = true {
+		s := p.current()
+		if p.usesMQTT(s, Publish) && s.mqtt.allows(Publish, name) && p.matchesExpressions(s, Publish, name) {
+			return nil
+		}
+		if again || !p.table.catchUpToRefuse() {
+			return p.refuseMQTT(Publish, string(name))
+		}
 	}
-	return p.refuseMQTT(Publish, string(name))
 }
 
 // MayMQTTSubscribe reports whether the principal may subscribe to a filter without "$share/NAME/".
@@ -65,7 +69,11 @@ func (p *Principal) MayMQTTSubscribe(pattern string) (may, all bool) {
 
 // AllowMQTTSubscribe is MayMQTTSubscribe with a *RefusedError and a line in the log.
 func (p *Principal) AllowMQTTSubscribe(pattern string) error {
-	if may, _ := p.MayMQTTSubscribe(pattern); !may {
+	may, _ := p.MayMQTTSubscribe(pattern)
+	if !may && p.table.catchUpToRefuse() {
+		may, _ = p.MayMQTTSubscribe(pattern)
+	}
+	if !may {
 		return p.refuseMQTT(Read, pattern)
 	}
 	return nil
@@ -89,7 +97,7 @@ func (p *Principal) MayUseByMQTT(right Right, t *topic.Topic) bool {
 // AllowUseByMQTT is MayUseByMQTT with a *RefusedError and a line in the log.
 func (p *Principal) AllowUseByMQTT(right Right, t *topic.Topic) error {
 	switch {
-	case p.MayUseByMQTT(right, t):
+	case p.MayUseByMQTT(right, t), p.table.catchUpToRefuse() && p.MayUseByMQTT(right, t):
 		return nil
 	case t.IsMQTT():
 		return p.refuse(right, Topic(t))
@@ -103,7 +111,11 @@ func (p *Principal) AllowUseByMQTT(right Right, t *topic.Topic) error {
 // right for that, so only a deny refuses. The error is a *RefusedError, and has been logged.
 func (p *Principal) AllowCreationByMQTT(name string) error {
 	for _, right := range []Right{Create, Put} {
-		if p.Denies(right, TopicNamed(name)) {
+		denied := p.Denies(right, TopicNamed(name))
+		if denied && p.table.catchUpToRefuse() {
+			denied = p.Denies(right, TopicNamed(name))
+		}
+		if denied {
 			return p.refuse(right, TopicNamed(name))
 		}
 	}

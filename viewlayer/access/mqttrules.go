@@ -64,10 +64,11 @@ func judgeEach(rules []MQTTRule, right Right, name []byte) (allowed, denied bool
 // A nil value limits nothing and gives nothing.
 type mqttLimits [2]mqttRules
 
-// mqttLimitsOf returns the MQTT rules of an identity, or nil. The patterns leave out a principal that
-// has a permission and no rules of its own, or an ACL file would lock the applications out.
-func mqttLimitsOf(own, patterns *mqttRow, id *Identity, clientID string, hasPermission bool) *mqttLimits {
-	if own == nil && (patterns == nil || hasPermission) {
+// mqttLimitsOf returns the MQTT rules of an identity, or nil. The patterns leave out an exempt
+// principal without rules of its own. A permission exempts, or an ACL file would lock the
+// applications out.
+func mqttLimitsOf(own, patterns *mqttRow, id *Identity, clientID string, exempt bool) *mqttLimits {
+	if own == nil && (patterns == nil || exempt) {
 		return nil
 	}
 	l := new(mqttLimits)

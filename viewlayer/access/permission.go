@@ -64,10 +64,10 @@ func (p *permissionRow) rights(wanted Right, r Resource) (given Right, err error
 			}
 		}
 	}
-	if given = Describe; r.Kind == KindCluster {
+	if given = Describe | DescribeConfigs; r.Kind == KindCluster {
 		return given, nil
 	}
-	give(Create|Delete|Alter, p.configure, r.Name)
+	give(Create|Delete|Alter|AlterConfigs, p.configure, r.Name)
 	give(Read|Take, p.read, r.Name)
 	give(Publish|Bind, p.write, r.Name)
 	if !r.queue { // in RabbitMQ, write on a queue's name allows only bindings
@@ -178,6 +178,7 @@ func (t *Table) DeletePermission(ctx context.Context, by, user, vhost string) er
 		}
 		e.replaceGuest(user)
 		e.remove(rowKey(permissionPrefix, user, vhost))
+		e.keepExempt(holder{user, vhost})
 		e.say("deleted the permission of %s in vhost %s", quote(user), quote(vhost))
 		return nil
 	})

@@ -13,6 +13,7 @@ type Principal struct {
 	id       Identity
 	vhost    string
 	clientID string
+	pinned   bool // the principal ends with the user of id.Serial, also if another takes the name
 	stripe   int
 	exempt   bool // ACLs that deny do not apply
 	state    atomic.Pointer[state]
@@ -22,10 +23,10 @@ type Principal struct {
 // The error is a *NotFoundError for the vhost or the user, a *VhostRefusedError, or ErrExpired. A
 // refusal is logged, and in a cluster waits for a round trip through the replicated log.
 func (t *Table) Enter(id Identity, vhost, clientID string) (*Principal, error) {
-	p := t.Principal(id, vhost, clientID)
+	p := t.Resume(t.withSerial(id), vhost, clientID)
 	err := p.Err()
 	if err != nil && t.CatchUp(context.Background()) {
-		t.Refresh()
+		p = t.Resume(t.withSerial(id), vhost, clientID)
 		err = p.Err()
 	}
 	if err != nil {
@@ -67,7 +68,7 @@ func (t *Table) HasTag(id Identity, tag string) bool { return hasTag(t.Tags(id),
 
 // AllowTag is HasTag with a *TagError and a line in the log.
 func (t *Table) AllowTag(id Identity, tag string) error {
-	if t.HasTag(id, tag) {
+	if t.HasTag(id, tag) || t.catchUpToRefuse() && t.HasTag(id, tag) {
 		return nil
 	}
 	t.refusals.log(t, "%s is refused what needs the tag %s", quote(id.Name), tag)
@@ -128,7 +129,11 @@ func (p *Principal) current() *state {
 	s := p.state.Load()
 	if s == nil || s.generation != generation {
 		p.table.mu.RLock()
-		s = p.table.resolve(p.table.rows, &p.id, p.vhost, p.clientID)
+		if p.pinned && p.table.isSucceeded(p.table.rows, &p.id) {
+			s = &state{ended: &NotFoundError{"user", p.id.Name}}
+		} else {
+			s = p.table.resolve(p.table.rows, &p.id, p.vhost, p.clientID)
+		}
 		p.table.mu.RUnlock()
 		s.generation = generation
 		p.state.Store(s)
@@ -150,12 +155,17 @@ func (p *Principal) May(rights Right, r Resource) bool {
 	return p.table == nil || p.missing(rights, r) == 0
 }
 
-// Allow is May with a *RefusedError and a line in the log.
+// Allow is May with a *RefusedError and a line in the log. In a cluster a refusal may wait for a
+// round trip through the replicated log, as do those of the other methods that begin with Allow.
 func (p *Principal) Allow(rights Right, r Resource) error {
 	if p.table == nil {
 		return nil
 	}
-	if missing := p.missing(rights, r); missing != 0 {
+	missing := p.missing(rights, r)
+	if missing != 0 && p.table.catchUpToRefuse() {
+		missing = p.missing(rights, r)
+	}
+	if missing != 0 {
 		return p.refuse(missing, r)
 	}
 	return nil
@@ -180,7 +190,7 @@ func (p *Principal) MayUseKey(right Right, exchange, key string) bool {
 
 // AllowKey is MayUseKey with a *RefusedError and a line in the log.
 func (p *Principal) AllowKey(right Right, exchange, key string) error {
-	if p.MayUseKey(right, exchange, key) {
+	if p.MayUseKey(right, exchange, key) || p.table.catchUpToRefuse() && p.MayUseKey(right, exchange, key) {
 		return nil
 	}
 	r := Exchange(strings.Clone(exchange))
@@ -221,7 +231,7 @@ func (p *Principal) MaySendAs(userID []byte) bool {
 		return true
 	}
 	if p.id.Token == nil || TokenPrefix+string(userID) != p.id.Name {
-		return false
+		return p.table.catchUpToRefuse() && p.HasTag(TagImpersonator)
 	}
 	p.table.mu.RLock()
 	defer p.table.mu.RUnlock()

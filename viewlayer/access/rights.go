@@ -14,21 +14,29 @@ type Right uint16
 const (
 	Create   Right = 1 << iota
 	Delete         // the resource, or a topic's records
-	Alter          // its settings
-	Describe       // see that it exists, and its settings and offsets
+	Alter          // add partitions; pause or move a queue
+	Describe       // see that it exists, and its offsets
 	Publish        // to an exchange
 	Bind           // make it the destination of a binding
 	Read           // messages without removing them; use a group; bind from an exchange
 	Take           // remove messages from a queue
 	Put            // append directly to a topic or queue; use a transactional id
 
+	AlterConfigs    // change its settings
+	DescribeConfigs // see its settings
+	ClusterAction   // no operation needs it, because no client can act as a broker
+	IdempotentWrite // no operation needs it, as in Kafka since 3.0
+
 	// Consume is what a queue's consumer needs: it sees messages and removes them.
 	Consume = Read | Take
 
-	allRights = Put<<1 - 1
+	allRights = IdempotentWrite<<1 - 1
 )
 
-var rightNames = []string{"create", "delete", "alter", "describe", "publish", "bind", "read", "take", "put"}
+var rightNames = []string{
+	"create", "delete", "alter", "describe", "publish", "bind", "read", "take", "put",
+	"alter configs", "describe configs", "cluster action", "idempotent write",
+}
 
 func (r Right) String() string {
 	var names []string

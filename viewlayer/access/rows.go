@@ -17,6 +17,8 @@ const (
 	topicPermissionPrefix = prefix + "t/"
 	aclPrefix             = prefix + "a/"
 	mqttPrefix            = prefix + "m/"
+	exemptionPrefix       = prefix + "n/"
+	anonymousKey          = prefix + "anonymous"
 	guestKey              = prefix + "guest"
 	versionKey            = prefix + "version"
 
@@ -50,7 +52,8 @@ type grant interface {
 var grantKinds = map[string]func() grant{
 	permissionPrefix:      func() grant { return new(permissionRow) },
 	topicPermissionPrefix: func() grant { return new(TopicPermission) },
-	aclPrefix:             func() grant { return new(ACL) },
+	aclPrefix:             func() grant { return new(aclRow) },
+	exemptionPrefix:       func() grant { return new(exemption) },
 	mqttPrefix:            func() grant { return new(mqttRow) },
 }
 
@@ -66,6 +69,8 @@ type rows struct {
 	guestReplaced bool
 	unreadable    map[string]bool // keys; one of them may be a deny
 	version       []byte
+
+	anonymousReplaced bool // a grant has once replaced the default rights of anonymous clients
 }
 
 func newRows() *rows {
@@ -115,6 +120,9 @@ func (r *rows) applyReadable(e logstore.Event) (principal string, err error) {
 	case guestKey:
 		r.guestReplaced = !e.Removed
 		return GuestName, nil
+	case anonymousKey:
+		r.anonymousReplaced = !e.Removed
+		return AnonymousName, nil
 	}
 	if newRow := grantKinds[e.Key[:min(len(e.Key), len(aclPrefix))]]; newRow != nil {
 		return r.applyGrant(e, newRow())
@@ -171,6 +179,7 @@ type grants struct {
 	topics     map[string]*TopicPermission // by exchange
 	acls       aclIndex
 	mqtt       *mqttRow
+	exempt     bool // see exemption
 }
 
 // noGrants stands for a holder without rows.

@@ -10,7 +10,7 @@ import "github.com/polylog-broker/polylog/viewlayer/topic"
 func (p *Principal) AllowCreate(topics *topic.Catalog, s *topic.Spec) error {
 	needs, r := Create, Topic(s.Preview())
 	if _, set := s.Config[topic.ConfigMQTT]; set {
-		needs |= Alter
+		needs |= AlterConfigs
 	}
 	if err := p.Allow(needs, r); err != nil {
 		return err
@@ -26,8 +26,8 @@ func (p *Principal) AllowCreate(topics *topic.Catalog, s *topic.Spec) error {
 	return p.allowRouting(topics, r, s.Config)
 }
 
-// AllowChanges checks the settings that reach beyond a topic. The right Alter on the topic itself is
-// a question of its own. The errors are those of AllowCreate.
+// AllowChanges checks the settings that reach beyond a topic. The right AlterConfigs on the topic
+// itself is a question of its own. The errors are those of AllowCreate.
 func (p *Principal) AllowChanges(topics *topic.Catalog, t *topic.Topic, changes []topic.Change) error {
 	config, err := t.Altered(changes)
 	if err != nil {
@@ -43,7 +43,8 @@ func (p *Principal) AllowChanges(topics *topic.Catalog, t *topic.Topic, changes 
 	return nil
 }
 
-// allowRouting checks the setting route.exchange. The producers of the topic are not checked again.
+// allowRouting checks the setting route.exchange. The producers of the topic need no right on the
+// exchange, and are held only to their own key rules.
 func (p *Principal) allowRouting(topics *topic.Catalog, source Resource, config map[string]string) error {
 	if exchange := config[topic.ConfigRouteExchange]; exchange != "" {
 		return p.AllowForwarding(topics, source, exchange, nil)

@@ -41,6 +41,7 @@ type Table struct {
 	fixed    fixedRows
 	refusals refusalLog
 	catchUp  catchUp
+	others   atomic.Pointer[OtherNodes]
 
 	refreshing sync.Mutex // is held while changes are read from watcher
 	watcher    *logstore.Watcher

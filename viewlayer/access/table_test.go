@@ -31,7 +31,7 @@ func TestChangesSurviveAPowerCutAndNameTheirAuthor(t *testing.T) {
 		}
 	}
 	after := openFixture(t, logstore.Options{FS: disk.Snapshot().Crash(vfs.CrashPlan{Kind: vfs.DropUnsynced})})
-	after.has(after.enter("app"), QueueNamed("r"), Consume|Describe)
+	after.has(after.enter("app"), QueueNamed("r"), Consume|describing)
 	if _, found := after.User(GuestName); found {
 		t.Error("guest is back")
 	}
@@ -136,7 +136,7 @@ func TestOtherNodesFollowAChange(t *testing.T) {
 
 		var told atomic.Bool
 		defer p.Watch(func() { told.Store(true) })()
-		there.has(p, QueueNamed("q"), Consume|Describe)
+		there.has(p, QueueNamed("q"), Consume|describing)
 		here.ok(here.DeleteUser(t.Context(), "admin", "app"))
 		if synctest.Wait(); !told.Load() || p.Err() == nil {
 			t.Errorf("told: %v, error: %v", told.Load(), p.Err())

@@ -25,6 +25,9 @@ type User struct {
 	Hash      string                 `json:"hash,omitempty"`
 	Algorithm string                 `json:"algorithm,omitempty"`
 	Verifiers map[Mechanism]Verifier `json:"verifiers,omitempty"`
+	// Serial tells the user from earlier ones of the same name. The table sets it to the version that
+	// creates the user. It is 0 for users from before revision 4, and for those outside the log.
+	Serial uint64 `json:"serial,omitempty"`
 	// Fixed marks a user of the settings file. The table does not know its password.
 	Fixed bool `json:"-"`
 
@@ -140,6 +143,7 @@ func (e *edit) setUser(name string, change func(u *User, exists bool) error) (cr
 	if err := change(&u, old != nil); err != nil {
 		return false, err
 	}
+	u.Serial = e.serialOf(old)
 	switch {
 	case old != nil && bytes.Equal(encode(old), encode(u)):
 		return false, nil
@@ -192,7 +196,7 @@ func (t *Table) DeleteUser(ctx context.Context, by, name string) error {
 		}
 		e.remove(userPrefix + name)
 		for _, g := range e.rows.held[name] {
-			e.removeGrants(g, func(row grant) bool { _, isACL := row.(*ACL); return !isACL })
+			e.removeGrants(g, func(row grant) bool { _, isACL := row.(*aclRow); return !isACL })
 		}
 		e.say("deleted the user %s", quote(name))
 		return nil

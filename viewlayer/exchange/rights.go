@@ -3,6 +3,7 @@ package exchange
 import (
 	"context"
 
+	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -15,12 +16,49 @@ func allowPublish(p *access.Principal, x *exchange, to *Route) error {
 	if err := p.Allow(access.Publish, access.Exchange(name)); err != nil || x == nil || x.matches != Topic {
 		return err
 	}
-	for _, key := range to.keys {
-		if err := p.AllowKey(access.Publish, name, borrow(key)); err != nil {
+	return allowKeys(p, name, to.keys)
+}
+
+func allowKeys(p *access.Principal, exchange string, keys [][]byte) error {
+	for _, key := range keys {
+		if err := p.AllowKey(access.Publish, exchange, borrow(key)); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// recordCheck judges a record of a batch that is produced.
+type recordCheck = func(index, timestamp int64, rec record.Record) error
+
+// CheckingKeys adds a producer's key rules to the check of its records, which may be nil. A record
+// for a topic with route.exchange is a publish to that exchange, whoever has set the route and when.
+// The added error is an *access.RefusedError.
+func (r *Router) CheckingKeys(p *access.Principal, t *topic.Topic, check recordCheck) recordCheck {
+	if p.IsUnrestricted() {
+		return check
+	}
+	name := t.Config[topic.ConfigRouteExchange]
+	if name == "" || !p.HasKeyRules(name) {
+		return check
+	}
+	rr := new(recordRouter)
+	rr.begin(t)
+	if x := rr.route.lookUp(r.table.Load(), t.Namespace, rr.exchange); x != nil && x.matches != Topic {
+		return check
+	}
+	return func(index, timestamp int64, rec record.Record) error {
+		key, isRecordKey := rr.routingKey(rec)
+		m := rr.converter.ToPublished(rec, timestamp, !isRecordKey)
+		m.Exchange, m.RoutingKey = rr.exchange, key
+		if err := rr.route.begin(&m); err != nil {
+			return rr.explain(err, index)
+		}
+		if err := allowKeys(p, name, rr.route.keys); err != nil || check == nil {
+			return err
+		}
+		return check(index, timestamp, rec)
+	}
 }
 
 // allowPut checks a publisher's right on the queue that a routing key of the default exchange

@@ -12,12 +12,22 @@ func (v *View) Allow(p *access.Principal, rights access.Right, name string) erro
 	return p.Allow(rights, access.FindQueue(v.topics, p.Vhost(), name))
 }
 
-// RightsToConsume returns what a consumer with these arguments needs on the queue.
+// RightsToConsume returns what a consumer with these arguments needs on the queue. A reader that
+// takes nothing needs only Read, unless its cancel could delete the queue.
 func (q *Queue) RightsToConsume(consumerArguments message.Table) access.Right {
-	if q.Streams(consumerArguments) {
+	if q.Streams(consumerArguments) && !q.Topic().AutoDelete {
 		return access.Read
 	}
 	return access.Consume
+}
+
+// RightsToExclude returns what an exclusive consumer needs too, because it locks out those that
+// take. Streams and quorum queues ignore the flag.
+func (q *Queue) RightsToExclude() access.Right {
+	if rules := q.rules(); rules.counted || rules.stream {
+		return 0
+	}
+	return access.Take
 }
 
 // AllowDeclare checks that a principal may make a declaration. The error is an *access.RefusedError
@@ -32,7 +42,7 @@ func (v *View) AllowDeclare(p *access.Principal, d *Declaration) error {
 	queue, needs := access.QueueNamed(d.Name), access.Create
 	if t, err := v.topics.Find(d.Namespace, d.Name); err == nil {
 		if queue = access.Topic(t); t.Implicit != topic.Explicit {
-			needs |= access.Alter // the declaration may adopt the topic
+			needs |= access.Alter | access.AlterConfigs // the declaration may adopt the topic
 		}
 	}
 	if d.Passive {

@@ -34,7 +34,7 @@ func (v *View) principalOf(id sessionID) *access.Principal {
 	if json.Unmarshal(raw, &identity) != nil {
 		identity = access.Identity{} // no user has an empty name, so it may do nothing
 	}
-	return v.opts.Access.Principal(identity, id.namespace(), id.client())
+	return v.opts.Access.Resume(identity, id.namespace(), id.client())
 }
 
 // rightsOf returns the principal whose rights a stored session has. A session without an identity
@@ -60,14 +60,13 @@ func (s *Session) allowTakeover(old *stored) (discard bool, _ error) {
 		return false, nil
 	}
 	owner := s.v.principalOf(s.id)
-	if owner == nil || owner.Name() == s.principal.Name() {
+	switch {
+	case owner == nil:
+		return false, nil
+	case owner.IsDeleted():
+		return true, nil
+	case owner.Name() == s.principal.Name():
 		return false, nil
 	}
-	queue := resourceOf(s.id.client())
-	if id := owner.Identity(); !id.Anonymous && id.Token == nil && !s.principal.May(access.Delete, queue) {
-		if _, exists := s.v.opts.Access.User(id.Name); !exists {
-			return true, nil
-		}
-	}
-	return false, s.principal.Allow(access.Delete, queue)
+	return false, s.principal.Allow(access.Delete, resourceOf(s.id.client()))
 }

@@ -63,6 +63,7 @@ type Listener struct {
 type question struct {
 	Files             bool // count the open files
 	Problems, History bool
+	AccessVersion     bool `json:",omitempty"`
 
 	List     *listQuestion     `json:",omitempty"`
 	Close    *closeQuestion    `json:",omitempty"`
@@ -88,6 +89,8 @@ type report struct {
 	Closed   int             `json:",omitzero"`
 	Counts   stream.Counts   `json:",omitzero"`
 
+	AccessVersion *uint64 `json:",omitempty"` // nil from a release that does not tell
+
 	Deletion *outcome `json:",omitempty"` // nil unless the node coordinates the group
 }
 
@@ -106,6 +109,8 @@ func (a *API) Answer(text []byte) []byte {
 func (a *API) report(q question) report {
 	r := report{name: a.Cluster.Node}
 	switch {
+	case q.AccessVersion:
+		r.AccessVersion = new(a.table.Version())
 	case q.List != nil:
 		r.List = a.answerList(q.List)
 	case q.DeleteGroup != nil:

@@ -163,7 +163,7 @@ func (c *call) adjustImported(t *topic.Topic, spec *topic.Spec, source string, d
 			changes = append(changes, topic.Change{Op: topic.Set, Name: name, Value: value})
 		}
 	}
-	if err := cmp.Or(c.principal.Allow(access.Alter, access.Topic(t)), c.principal.AllowChanges(c.Topics, t, changes)); err != nil || dryRun {
+	if err := cmp.Or(c.principal.Allow(access.AlterConfigs, access.Topic(t)), c.principal.AllowChanges(c.Topics, t, changes)); err != nil || dryRun {
 		return t, err
 	}
 	if err = publish.BeginImport(c.ctx, c.Topics, t, source); err == nil && isNew {

@@ -190,7 +190,7 @@ func (c *call) authorize(rt *route) (err error) {
 		return nil
 	}
 	for _, n := range rt.needs {
-		if n.right == access.Describe && c.seesAll() {
+		if (n.right == access.Describe || n.right == access.DescribeConfigs) && c.seesAll() {
 			return nil
 		}
 	}

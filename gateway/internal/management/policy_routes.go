@@ -17,7 +17,7 @@ var policyRoutes = []route{
 	{method: get, path: "operator-policies/{vhost}/{name}", tag: anyUser, serve: operator.get},
 	{method: put, path: "operator-policies/{vhost}/{name}", tag: admin, serve: operator.put, long: true},
 	{method: del, path: "operator-policies/{vhost}/{name}", tag: admin, serve: operator.delete, long: true},
-	{method: get, path: "polylog/settings/{vhost}/{queue}", tag: anyUser, needs: queueRight(access.Describe), serve: (*call).listSettings},
+	{method: get, path: "polylog/settings/{vhost}/{queue}", tag: anyUser, needs: queueRight(access.DescribeConfigs), serve: (*call).listSettings},
 
 	{method: get, path: "vhost-limits", tag: anyUser, serve: (*call).listVhostLimits},
 	{method: get, path: "vhost-limits/{vhost}", tag: anyUser, serve: (*call).listVhostLimits},

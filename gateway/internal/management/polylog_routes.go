@@ -18,11 +18,11 @@ var ownRoutes = append([]route{
 	{method: get, path: "polylog/topics/{vhost}", tag: anyUser, serve: (*call).listTopics},
 	{method: get, path: onTopic, tag: anyUser, needs: topicRight(access.Describe), serve: describing(topicapi.ShowTopic)},
 	{method: put, path: onTopic, tag: anyUser, needs: topicRight(access.Create), serve: (*call).createTopic},
-	{method: http.MethodPatch, path: onTopic, tag: anyUser, needs: topicRight(access.Alter), serve: calling(topicapi.SetTopic)},
+	{method: http.MethodPatch, path: onTopic, tag: anyUser, needs: topicRight(access.AlterConfigs), serve: calling(topicapi.SetTopic)},
 	{method: del, path: onTopic, tag: anyUser, needs: topicRight(access.Delete), serve: calling(topicapi.DeleteTopic)},
 	{method: post, path: onTopic + "/bindings", tag: anyUser, needs: topicRight(access.Bind), serve: calling(topicapi.Bind)},
 	{method: del, path: onTopic + "/bindings", tag: anyUser, needs: topicRight(access.Bind), serve: calling(topicapi.Unbind)},
-	{method: get, path: onTopic + "/settings", tag: anyUser, needs: topicRight(access.Describe), serve: describing(topicapi.ShowSettings)},
+	{method: get, path: onTopic + "/settings", tag: anyUser, needs: topicRight(access.DescribeConfigs), serve: describing(topicapi.ShowSettings)},
 	{method: get, path: onTopic + "/offsets", tag: anyUser, needs: topicRight(access.Describe), serve: describing(topicapi.ShowOffsets)},
 
 	{method: get, path: onTopic + "/messages", tag: anyUser, needs: topicRight(access.Read), serve: calling(topicapi.Search)},

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -71,6 +72,9 @@ func set(p *httpcall.Parameters) topicAction {
 		err := cmp.Or(checkChangeable(t), c.by.AllowChanges(c.Topics, t, changes))
 		// The present number is no error, so that a script can be run again.
 		grows := partitions != 0 && partitions != len(t.Shards)
+		if err == nil && grows {
+			err = c.by.Allow(access.Alter, access.Topic(t))
+		}
 		if err == nil && grows {
 			err = c.Topics.CheckGrowth(t, partitions)
 		}

@@ -73,7 +73,9 @@ func kindOf(t *topic.Topic) string {
 // summarize counts no records in a topic that has just been deleted.
 func (c *call) summarize(t *topic.Topic) Topic {
 	s := Topic{t.Name, kindOf(t), len(t.Shards), t.AckPolicy.String(), c.records(t), map[string]string{}, nil}
-	maps.Copy(s.Settings, t.Config)
+	if c.by.May(access.DescribeConfigs, access.Topic(t)) {
+		maps.Copy(s.Settings, t.Config)
+	}
 	return s
 }
 

@@ -55,9 +55,9 @@ type Call func(*httpcall.Parameters) action
 // The calls on a topic, with the right that each needs on it.
 var (
 	ShowTopic    = onTopic(access.Describe, func(*httpcall.Parameters) topicAction { return (*call).showTopic })
-	ShowSettings = onTopic(access.Describe, func(*httpcall.Parameters) topicAction { return (*call).showSettings })
+	ShowSettings = onTopic(access.DescribeConfigs, func(*httpcall.Parameters) topicAction { return (*call).showSettings })
 	ShowOffsets  = onTopic(access.Describe, showOffsets)
-	SetTopic     = onTopic(access.Alter, set)
+	SetTopic     = onTopic(access.AlterConfigs, set)
 	Bind         = onTopic(access.Bind, bind)
 	Unbind       = onTopic(access.Bind, unbind)
 	DeleteTopic  = onTopic(access.Delete, func(*httpcall.Parameters) topicAction { return (*call).deleteTopic })

@@ -1,0 +1,59 @@
+package access
+
+// A name can be given again after its user was deleted. What the former user has left, such as an
+// MQTT session or an open connection, must not pass to the new one. User.Serial tells them apart.
+
+// serialOf returns the serial of a user that the change stores. A new user has no old row.
+func (e *edit) serialOf(old *User) uint64 {
+	switch {
+	case old != nil:
+		return old.Serial
+	case e.t.opts.Store.AllHaveRevision(exactRevision):
+		return parseVersion(e.rows.version) + 1
+	}
+	return 0
+}
+
+// userOf returns the user who has an identity's name now. It reports false for anonymous clients and
+// tokens, which have no user.
+func (t *Table) userOf(r *rows, id *Identity) (u *User, isUser bool) {
+	if id.Anonymous || id.Token != nil {
+		return nil, false
+	}
+	return t.user(r, id.Name), true
+}
+
+// withSerial returns the identity of a fresh login with the serial of its user.
+func (t *Table) withSerial(id Identity) Identity {
+	t.read(func(r *rows) {
+		if u, _ := t.userOf(r, &id); u != nil {
+			id.Serial = u.Serial
+		}
+	})
+	return id
+}
+
+// isSucceeded reports whether a later user has taken the name of an identity's user.
+func (t *Table) isSucceeded(r *rows, id *Identity) bool {
+	u, _ := t.userOf(r, id)
+	return u != nil && u.Serial > id.Serial
+}
+
+// Resume is Principal for the stored identity of a principal that has entered a vhost earlier. The
+// result may do nothing if its user was deleted, even if another user has the name now.
+func (t *Table) Resume(id Identity, vhost, clientID string) *Principal {
+	p := t.Principal(id, vhost, clientID)
+	p.pinned = true
+	return p
+}
+
+// IsDeleted reports whether the user of a principal from Enter or Resume has been deleted.
+func (p *Principal) IsDeleted() (deleted bool) {
+	if t := p.table; t != nil {
+		t.read(func(r *rows) {
+			u, isUser := t.userOf(r, &p.id)
+			deleted = isUser && u == nil || t.isSucceeded(r, &p.id)
+		})
+	}
+	return deleted
+}

@@ -1,0 +1,26 @@
+package access
+
+import "strings"
+
+// fillVariables returns an expression of a topic permission with the principal's names in it.
+func (p *Principal) fillVariables(pattern string, right Right) string {
+	return substitute(pattern,
+		asText("{username}", strings.TrimPrefix(p.id.Name, TokenPrefix), right),
+		asText("{vhost}", p.vhost, right),
+		asText("{client_id}", p.clientID, right))
+}
+
+// asText returns the value of a variable, or else the variable's own name if the value would stand
+// for the keys of others. The expression is matched against binding keys, in which the words * and
+// # are wildcards. An empty value, as the client id of an AMQP client is, begins every key.
+func asText(variable, value string, right Right) string {
+	if value == "" {
+		return variable
+	}
+	for word := range strings.SplitSeq(value, ".") {
+		if right == Read && (word == "*" || word == "#") {
+			return variable
+		}
+	}
+	return value
+}
