@@ -49,6 +49,9 @@ func (q *Queue) delete(ctx context.Context, ifUnused, ifEmpty bool) (ready int64
 		only = u.noneCame
 	}
 	if ifEmpty {
+		if err := q.recall(ctx); err != nil {
+			return 0, err
+		}
 		o, err := q.owed()
 		if err != nil {
 			return 0, err

@@ -74,6 +74,7 @@
 //	replay/<topic id>        changes with every replay, which stops a sweep that is under way
 //	pause/<topic id>         why the queue delivers no new messages (pause.go), if it is paused
 //	rotation/<topic id>      the node that took last, while several have consumers (rotation.go)
+//	recall/<topic id><node>  asks the node to requeue its preclaimed messages (recall.go)
 //	share/<topic id><group>  the id of a share, which stands for the topic's id in the keys above
 //	share-id/<share id>      that key, until a sweep has removed the share's other keys
 //	topic __claims           the index topic

@@ -1,6 +1,9 @@
 package queue
 
-import "testing"
+import (
+	"errors"
+	"testing"
+)
 
 func TestPurgeReachesWhatAnotherNodeHasPreclaimed(t *testing.T) {
 	t.Parallel()
@@ -13,6 +16,20 @@ func TestPurgeReachesWhatAnotherNodeHasPreclaimed(t *testing.T) {
 	w.first.publish("q", "later")
 	if g := w.receive(); g.body != "later" {
 		t.Errorf("the worker gets %q after the purge", g.body)
+	}
+}
+
+func TestAQueueIsNotEmptyWhileAnotherNodeHasPreclaimed(t *testing.T) {
+	t.Parallel()
+	w := newWorker(t)
+	for w.speedUp(); w.held.offset+int64(w.waiting()) < backlog-1; w.receive() {
+		w.ack()
+	}
+	if w.waiting() == 0 {
+		t.Fatal("the last messages are not preclaimed")
+	}
+	if _, err := w.first.v.Delete(t.Context(), "/", "q", "", false, true); !errors.As(err, new(*NotEmptyError)) {
+		t.Errorf("if-empty returns %v", err)
 	}
 }
 
