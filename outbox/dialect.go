@@ -85,10 +85,13 @@ func (d Dialect) seqIn(seqs []int64) (string, []any) {
 // and waits for the locks of rows that it was not asked about.
 func (d Dialect) index(name string) string {
 	if d == MySQL {
-		return " FORCE INDEX (" + name + ")"
+		return " FORCE INDEX (" + unqualified(name) + ")"
 	}
 	return ""
 }
+
+// unqualified returns the name of a table or index without its schema.
+func unqualified(name string) string { return name[strings.IndexByte(name, '.')+1:] }
 
 // deleteFrom begins a statement that deletes rows by their primary keys.
 func (d Dialect) deleteFrom(table string) string {
@@ -106,15 +109,17 @@ func (d Dialect) slotIn() string {
 	return "((? >> slot) & 1) <> 0"
 }
 
-// tableName leaves room for the suffixes of index names within PostgreSQL's 63 bytes.
-var tableName = regexp.MustCompile(`^[a-z_][a-z0-9_]{0,47}$`)
+// tableName leaves room for the suffixes of index names within PostgreSQL's 63 bytes. The name
+// with its schema is also that of a notification channel, which has the same limit.
+var tableName = regexp.MustCompile(`^([a-z_][a-z0-9_]*\.)?[a-z_][a-z0-9_]{0,47}$`)
 
 func (d Dialect) check(table string) error {
 	if d < PostgreSQL || d > SQLite {
 		return fmt.Errorf("outbox: unknown dialect %d", d)
 	}
-	if !tableName.MatchString(table) {
-		return fmt.Errorf("outbox: the table name %q is not 1 to 48 of a-z, 0-9 and _, with no digit first", table)
+	if !tableName.MatchString(table) || len(table) > 63 {
+		return fmt.Errorf("outbox: the table name %q is not 1 to 48 of a-z, 0-9 and _, with no digit first, "+
+			"behind an optional schema of the same kind and a dot, and at most 63 in all", table)
 	}
 	return nil
 }

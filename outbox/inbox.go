@@ -19,6 +19,7 @@ import (
 // InboxOptions configure an Inbox. A zero field has its default.
 type InboxOptions struct {
 	// Table names the table of ids, by default "inbox". Several inboxes may share it.
+	// The name may have a schema that exists before it, as in "billing.inbox".
 	Table string
 
 	// Keep is how long an id is remembered. It must be longer than any repeat of a message can

@@ -25,7 +25,7 @@ const (
 // states is indexed by the values of the column state.
 var states = []State{Waiting, Delayed, Failing, Held, Sent, GivenUp}
 
-// Entry is a stored message. Its Delay is not kept.
+// Entry is a stored message. Its Delay is not kept, and its Priority and TTL are among its Headers.
 type Entry struct {
 	Message
 	Seq       int64 // the row's number

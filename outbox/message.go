@@ -6,6 +6,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
+	"strconv"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -40,12 +42,38 @@ type Message struct {
 	// Delay keeps the message in the database for this long after Publish, at most 100 years.
 	// Later messages of its key do not wait for it.
 	Delay time.Duration
+
+	// Priority is the message's priority in its queue; the relay sends it no sooner for that. Publish
+	// stores it as the header x-priority, which the AMQP sender and Polylog turn into the property.
+	Priority uint8
+
+	// TTL is how long the message may wait in its queue after it was sent, at most 10 years, or 0 for
+	// ever. Publish stores it as the header x-message-ttl in milliseconds, which the AMQP sender and
+	// Polylog turn into the property expiration.
+	TTL time.Duration
+}
+
+// allHeaders returns the headers with those for Priority and TTL.
+func (m *Message) allHeaders() map[string]string {
+	if m.Priority == 0 && m.TTL == 0 {
+		return m.Headers
+	}
+	all := make(map[string]string, len(m.Headers)+2)
+	maps.Copy(all, m.Headers)
+	if m.Priority > 0 {
+		all["x-priority"] = strconv.Itoa(int(m.Priority))
+	}
+	if m.TTL > 0 {
+		all["x-message-ttl"] = strconv.FormatInt(millis(m.TTL), 10)
+	}
+	return all
 }
 
 const (
 	nameMax    = 255      // AMQP's short string
 	headersMax = 64 << 10 // AMQP headers must fit one frame, which has 128 KiB by default
 	delayMax   = 100 * 365 * 24 * time.Hour
+	ttlMax     = 10 * 365 * 24 * time.Hour // RabbitMQ's
 )
 
 // NewID returns a new message id, a UUID of version 7. Such ids ascend with time, which keeps the
@@ -71,6 +99,9 @@ func (m *Message) check() error {
 	}
 	if m.Delay > delayMax {
 		return errors.New("its Delay is over 100 years")
+	}
+	if m.TTL < 0 || m.TTL > ttlMax {
+		return errors.New("its TTL is negative or over 10 years")
 	}
 	size := 0
 	for name, value := range m.Headers {

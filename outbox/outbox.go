@@ -12,7 +12,8 @@ import (
 // Options configure an Outbox. The zero value has the defaults.
 type Options struct {
 	// Table names the table of messages, by default "outbox". The relays' leases are in a table
-	// with the suffix _relays. Messages for different brokers need different tables.
+	// with the suffix _relays. Messages for different brokers need different tables. The name
+	// may have a schema that exists before it, as in "shop.outbox".
 	Table string
 }
 
@@ -51,7 +52,7 @@ func (o *Outbox[Tx]) Publish(ctx context.Context, tx Tx, messages ...Message) er
 	for i := range messages {
 		err := messages[i].check()
 		if err == nil {
-			headers[i], err = encodeHeaders(messages[i].Headers)
+			headers[i], err = encodeHeaders(messages[i].allHeaders())
 		}
 		if err != nil {
 			return fmt.Errorf("outbox: message %d cannot be published: %w", i, err)

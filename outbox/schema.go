@@ -50,13 +50,13 @@ func (o *Outbox[Tx]) Schema() []string {
 ){options}`
 	if o.db.dialect == MySQL {
 		return o.db.dialect.expand(o.table, relays, columns+`,
-	INDEX {table}_due (state, due_ms, seq),
-	INDEX {table}_held (held_key, seq)
+	INDEX {index}_due (state, due_ms, seq),
+	INDEX {index}_held (held_key, seq)
 ){options}`)
 	}
 	return o.db.dialect.expand(o.table, relays, columns+"\n){options}",
-		"CREATE INDEX IF NOT EXISTS {table}_due ON {table} (state, due_ms, seq)",
-		"CREATE INDEX IF NOT EXISTS {table}_held ON {table} (held_key, seq) WHERE held_key IS NOT NULL")
+		"CREATE INDEX IF NOT EXISTS {index}_due ON {on} (state, due_ms, seq)",
+		"CREATE INDEX IF NOT EXISTS {index}_held ON {on} (held_key, seq) WHERE held_key IS NOT NULL")
 }
 
 // Schema returns the statements that create the inbox's table, for a migration tool.
@@ -65,10 +65,10 @@ func (in *Inbox[Tx]) Schema() []string {
 	id {id} PRIMARY KEY,
 	expires_ms BIGINT NOT NULL`
 	if in.db.dialect == MySQL {
-		return in.db.dialect.expand(in.table, columns+",\n\tINDEX {table}_expires (expires_ms)\n){options}")
+		return in.db.dialect.expand(in.table, columns+",\n\tINDEX {index}_expires (expires_ms)\n){options}")
 	}
 	return in.db.dialect.expand(in.table, columns+"\n)",
-		"CREATE INDEX IF NOT EXISTS {table}_expires ON {table} (expires_ms)")
+		"CREATE INDEX IF NOT EXISTS {index}_expires ON {on} (expires_ms)")
 }
 
 // CreateTables creates the outbox's tables if they do not exist. Every instance may call it at
@@ -98,7 +98,11 @@ func (d Dialect) expand(table string, statements ...string) []string {
 		SQLite: {"{serial}", "INTEGER PRIMARY KEY AUTOINCREMENT",
 			"{name}", "TEXT", "{id}", "TEXT", "{text}", "TEXT", "{bytes}", "BLOB", "{options}", ""},
 	}
-	r := strings.NewReplacer(append(types[d], "{table}", table)...)
+	index, on := unqualified(table), table
+	if d == SQLite { // it takes the schema with the index, and not with the table
+		index, on = on, index
+	}
+	r := strings.NewReplacer(append(types[d], "{table}", table, "{index}", index, "{on}", on)...)
 	for i, s := range statements {
 		statements[i] = r.Replace(s)
 	}

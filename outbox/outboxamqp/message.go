@@ -1,6 +1,8 @@
 package outboxamqp
 
 import (
+	"strconv"
+
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/polylog-broker/polylog/outbox"
@@ -22,6 +24,12 @@ func publishing(m *outbox.Message) amqp.Publishing {
 		} else {
 			p.Headers[name] = value
 		}
+	}
+	if priority, err := strconv.ParseUint(m.Headers["x-priority"], 10, 8); err == nil {
+		p.Priority = uint8(priority)
+	}
+	if ttl, err := strconv.ParseUint(m.Headers["x-message-ttl"], 10, 64); err == nil {
+		p.Expiration = strconv.FormatUint(ttl, 10)
 	}
 	return p
 }
@@ -46,7 +54,7 @@ func property(p *amqp.Publishing, name string) *string {
 
 // headerSize returns an upper bound on the size of a message's content header frame.
 func headerSize(m *outbox.Message) int {
-	const fixed, perField = 64, 6 // framing, flags and the key's field; lengths and a type
+	const fixed, perField = 96, 6 // framing, flags, the key's field, priority and expiration; lengths and a type
 	size := fixed + len(m.ID) + len(m.Key)
 	for name, value := range m.Headers {
 		size += perField + len(name) + len(value)

@@ -24,7 +24,8 @@ type SenderOptions struct {
 // closes the channel over it, as for a missing exchange or a body that is too large.
 //
 // The headers content-type, content-encoding, correlation-id, reply-to, type and app-id become the
-// properties of those names.
+// properties of those names. The headers x-priority and x-message-ttl stay, and also set the
+// properties priority and expiration.
 type Sender struct {
 	broker Broker
 	opts   SenderOptions

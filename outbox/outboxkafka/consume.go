@@ -43,6 +43,7 @@ func Consume[Tx any](ctx context.Context, inbox *outbox.Inbox[Tx],
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	cleaner.Go(func() { inbox.Clean(ctx) })
+	cleaner.Go(func() { watchTopics(ctx, client, inbox.Logger()) })
 
 	for failures := 0; ; {
 		// After a rebalance the rest of a poll may be handled by two members; the inbox lets one win.

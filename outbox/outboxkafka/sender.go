@@ -25,7 +25,8 @@ const idHeader = "message-id"
 // A message is refused if it names an Exchange, if its topic is missing or forbidden, or if the
 // record is too large, invalid or against a policy, which is Polylog's answer for a full queue.
 type Sender struct {
-	opts []kgo.Opt
+	opts    []kgo.Opt
+	connect lastConnect
 
 	mu     sync.Mutex
 	client *kgo.Client // nil after an outage
@@ -38,6 +39,7 @@ func NewSender(opts ...kgo.Opt) (*Sender, error) {
 	s := &Sender{opts: append([]kgo.Opt{
 		kgo.ProducerLinger(0), kgo.UnknownTopicRetries(1), kgo.MetadataMinAge(100 * time.Millisecond),
 	}, opts...)}
+	s.opts = append(s.opts, kgo.WithHooks(&s.connect))
 	var err error
 	if s.client, err = kgo.NewClient(s.opts...); err != nil {
 		return nil, fmt.Errorf("outboxkafka: %w", err)
@@ -126,8 +128,8 @@ func (s *Sender) produce(ctx context.Context, messages []outbox.Message) []error
 		<-closed
 		s.client = nil
 		for i, err := range results {
-			if errors.Is(err, kgo.ErrClientClosed) {
-				results[i] = fmt.Errorf("the broker has not answered: %w", ctx.Err())
+			if errors.Is(err, kgo.ErrClientClosed) || errors.Is(err, ctx.Err()) {
+				results[i] = fmt.Errorf("the broker has not answered: %w%s", ctx.Err(), s.connect.failure())
 			}
 		}
 		return results
