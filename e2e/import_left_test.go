@@ -5,12 +5,15 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
@@ -90,6 +93,7 @@ func TestImportFromKafkaLeavesOddTopicsAndTellsOfOddGroups(t *testing.T) {
 			`group "ahead" has offset 500 in partition 0 of topic 'orders', which is beyond its end`)
 	})
 	commandSays(t, b, "topic set orders ack.policy=delete", 1, "is being imported")
+	commandSays(t, b, "move orders -to-group g", 1, "being imported")
 	there.commit("billing", "orders", 10)
 	await(t, "the follower", func() error { return follower.says(`group "billing" are not copied: it is further here`) })
 	follower.cancel()
@@ -104,6 +108,43 @@ func TestImportFromKafkaLeavesOddTopicsAndTellsOfOddGroups(t *testing.T) {
 	if here.client().ProduceSync(t.Context(), importedRecords("frozen", 0, 1)...).FirstErr() == nil {
 		t.Error("the ACL does not hold for clients")
 	}
+}
+
+func TestATopicOutOfReachHoldsUpNoOtherImport(t *testing.T) {
+	t.Parallel()
+	fake, err := kfake.NewCluster(kfake.NumBrokers(1))
+	must(t, err)
+	t.Cleanup(fake.Close)
+	b := harness.Start(t, harness.Options{})
+	there, here := newKafkaSide(t, fake.ListenAddrs()[0]), newKafkaSide(t, b.Kafka)
+	for _, name := range []string{"offline", "orders"} {
+		there.create(name, 1)
+		produce(t, there.client(), importedRecords(name, 0, 10)...)
+	}
+	topics, err := there.ListTopics(t.Context())
+	must(t, err)
+	var isBack atomic.Bool
+	fake.ControlKey(kmsg.Fetch.Int16(), func(req kmsg.Request) (kmsg.Response, error, bool) {
+		fake.KeepControl()
+		for _, asked := range req.(*kmsg.FetchRequest).Topics {
+			if asked.TopicID == topics["offline"].ID && !isBack.Load() {
+				res := req.ResponseKind().(*kmsg.FetchResponse)
+				res.Topics = []kmsg.FetchResponseTopic{{TopicID: asked.TopicID, Partitions: []kmsg.FetchResponseTopicPartition{{ErrorCode: kerr.KafkaStorageError.Code}}}}
+				return res, nil, true
+			}
+		}
+		return nil, nil, false
+	})
+
+	line := "kafka " + fake.ListenAddrs()[0] + " -acls=false -patience 1s"
+	importSays(t, b, line, 1, "left: topic 'offline'", "orders 1 10 10 10 10")
+	produce(t, there.client(), importedRecords("orders", 0, 5)...)
+	follower := startImport(t, b, line+" -follow")
+	there.wantSame(here, "orders", 15)
+	isBack.Store(true)
+	there.wantSame(here, "offline", 10)
+	follower.cancel()
+	<-follower.status
 }
 
 func TestDefinitionsLeaveOutWhatTheOtherSideDoesNotServe(t *testing.T) {

@@ -31,6 +31,8 @@ type Kafka struct {
 	admin  *kadm.Client
 	topics map[string]*kafkaTopic // by Kafka's name
 	groups map[string]*kafkaGroup
+
+	resting map[string]rest // by topic, until a round with that topic succeeds
 }
 
 const (
@@ -49,6 +51,8 @@ func (k *Kafka) Run(ctx context.Context) (_ Summary, err error) {
 		return nil, err
 	}
 	defer k.client.Close()
+	k.resting = map[string]rest{}
+	defer k.leaveResting()
 	// All topics are checked before the first is created, so that a dry run finds each conflict.
 	if err := k.withOthers(ctx, func() error { return k.survey(ctx, true) }); err != nil {
 		return nil, err
@@ -109,45 +113,6 @@ func fromKafka(err error, format string, args ...any) error {
 		return lasting{err}
 	}
 	return err
-}
-
-func topicObject(name string) string { return fmt.Sprintf("topic '%s'", name) }
-func groupObject(name string) string { return fmt.Sprintf("group %q", name) }
-
-// topicError is the failure of one topic in a step that serves all topics.
-type topicError struct {
-	topic string
-	error
-}
-
-func (e topicError) Unwrap() error { return e.error }
-
-func ofTopic(name string, err error) error { return topicError{name, local{err}} }
-
-// withOthers is persist for a step that serves all topics. It leaves a topic that makes the step
-// fail for good, and repeats the step with the others.
-func (k *Kafka) withOthers(ctx context.Context, step func() error) error {
-	for hasWaited := false; ; {
-		err := k.persist(ctx, func() error {
-			err := step()
-			if hasWaited && errors.As(err, new(topicError)) { // many topics can share one cause
-				return lasting{err}
-			}
-			return err
-		})
-		e, isOfTopic := errors.AsType[topicError](err)
-		if !isOfTopic || ctx.Err() != nil || k.isLeft(topicObject(e.topic)) {
-			return err
-		}
-		hasWaited = hasWaited || !isLasting(err)
-		k.leave(topicObject(e.topic), err)
-		k.dropLeft()
-	}
-}
-
-// dropLeft takes the topics that are left out of the further steps.
-func (k *Kafka) dropLeft() {
-	maps.DeleteFunc(k.topics, func(name string, _ *kafkaTopic) bool { return k.isLeft(topicObject(name)) })
 }
 
 // round copies what the source has now. With Follow it copies for a while instead.

@@ -76,9 +76,9 @@ func (k *Kafka) offsetsOf(group string) (all []importapi.Offsets, exact bool) {
 	for name, committed := range k.groups[group].committed {
 		t := k.topics[name]
 		if t == nil {
-			if k.isLeft(topicObject(name)) {
+			if _, rests := k.resting[name]; rests || k.isLeft(topicObject(name)) {
 				exact = false
-				k.warnOnce("group %q also reads topic '%s', which is left at the source", group, name)
+				k.warnOnce("group %q also reads topic '%s', which is not being copied", group, name)
 			}
 			continue
 		}

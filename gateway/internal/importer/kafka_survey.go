@@ -88,7 +88,7 @@ func (k *Kafka) survey(ctx context.Context, onlyCheck bool) error {
 	if err != nil {
 		return err
 	}
-	k.dropLeft()
+	k.dropAside()
 	total := k.Done.Load()
 	for _, t := range k.sortedTopics() {
 		total += t.behind()
@@ -180,7 +180,7 @@ func (k *Kafka) readMetadata(ctx context.Context) error {
 		cluster = *res.ClusterID
 	}
 	for _, in := range res.Topics {
-		if in.Topic == nil || in.IsInternal || !k.Topics.matches(*in.Topic) || k.isLeft(topicObject(*in.Topic)) {
+		if in.Topic == nil || in.IsInternal || !k.Topics.matches(*in.Topic) || k.isAside(*in.Topic) {
 			continue
 		}
 		name, err := topic.FromKafkaName(*in.Topic)
@@ -234,7 +234,7 @@ func (k *Kafka) readSettings(ctx context.Context) error {
 	if err != nil {
 		return fromKafka(err, "reading the topics' settings")
 	}
-	defer k.dropLeft()
+	defer k.dropAside()
 	for _, d := range res.Resources {
 		t := k.topics[d.ResourceName]
 		if t == nil {

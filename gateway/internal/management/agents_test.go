@@ -1,10 +1,12 @@
 package management
 
 import (
+	"encoding/json"
 	"errors"
 	"testing"
 
 	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
 func TestProbesFollowReadinessAndTheConnectionLimit(t *testing.T) {
@@ -37,6 +39,37 @@ func TestAVhostSumsTheCountersOfItsQueues(t *testing.T) {
 	step()
 	f.want(200, "GET vhosts/%2F", ``, `"publish":10,"publish_details":{"rate":2}`, `"deliver_get":3,`)
 	f.want(200, "GET vhosts/idle", ``, `"publish":0,`)
+}
+
+func TestAQueueHasTheFieldsThatAgentsCollect(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	f.want(201, "PUT queues/%2F/q", ``)
+	f.want(200, "GET queues/%2F/q", ``, `"head_message_timestamp":null`, `"message_bytes_ready":0`, `"consumer_utilisation":0`)
+	for _, seconds := range []string{"1700000001", "1700000002", "1700000003", "1700000004"} {
+		f.want(200, "POST exchanges/%2F/amq.default/publish",
+			`{"routing_key":"q","payload":"body","payload_encoding":"string","properties":{"timestamp":`+seconds+`}}`)
+	}
+	f.want(200, "POST queues/%2F/q/get", `{"count":1,"ackmode":"ack_requeue_false","encoding":"auto"}`)
+	q, err := f.Queues.Find("/", "q", "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	h := f.Queues.NewHolder("test", func(*queue.Queue, *queue.Consumer) {})
+	defer h.Close(t.Context(), queue.Undelivered) //nolint:errcheck // the log is thrown away
+	if _, ok, err := q.Get(t.Context(), h, false, func(*queue.Delivery) {}); !ok {
+		t.Fatal("no message to hold:", err)
+	}
+	f.want(200, "GET queues?columns=head_message_timestamp", ``, `"head_message_timestamp":1700000002`)
+	var got struct {
+		All   int64 `json:"message_bytes"`
+		Ready int64 `json:"message_bytes_ready"`
+		Held  int64 `json:"message_bytes_unacknowledged"`
+	}
+	err = json.Unmarshal([]byte(f.want(200, "GET queues/%2F/q", ``)), &got)
+	if err != nil || got.All == 0 || got.Ready != 2*got.All/3 || got.Held != got.All/3 {
+		t.Errorf("two ready messages and a held one have %+v bytes (%v)", got, err)
+	}
 }
 
 func TestAProtectedVhostIsNotDeleted(t *testing.T) {

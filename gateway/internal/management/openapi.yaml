@@ -598,9 +598,10 @@ paths:
     post:
       operationId: importMessages
       summary: "For polylog import: store AMQP messages in a queue or stream"
+      parameters: [{name: dry_run, in: query, schema: {type: boolean}}]
       requestBody: {content: {application/octet-stream: {schema: {type: string, format: binary}}}}
       responses:
-        "200": {description: Done., content: {application/json: {schema: {type: object, properties: {messages: {type: integer, format: int64}}}}}}
+        "200": {description: Done., content: {application/json: {schema: {type: object, properties: {messages: {type: integer, format: int64}, expires_ms: {type: integer, format: int64}}}}}}
         default: {$ref: "#/components/responses/Error"}
   /imports/{vhost}/retained:
     parameters:

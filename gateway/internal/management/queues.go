@@ -65,6 +65,7 @@ func (c *call) describeQueue(t *topic.Topic) (object, error) {
 		o["idle_since"] = used.UTC().Format(idleFormat)
 	}
 	depth.Ready, depth.Delayed = d.Ready, d.Delayed // these are exact
+	c.addAgentFields(o, t, depth, size)
 	return tallyOf(t, depth, r.Rates).withDepths(o), nil
 }
 
