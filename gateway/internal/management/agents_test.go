@@ -111,6 +111,11 @@ func TestEntriesAreLeftOnlyOnRequest(t *testing.T) {
 	f.want(200, "POST definitions?leave=any", file, `"object":"queue 'odd' in vhost '/'"`, "from 'missing' to 'fine'")
 	f.want(200, "GET queues/%2F/fine", ``)
 	f.want(404, "GET queues/%2F/odd", ``)
+
+	const reserved = `{"queues": [{"vhost": "/", "name": "__claims"}],
+"bindings": [{"vhost": "/", "source": "amq.direct", "destination": "__claims", "destination_type": "queue"}]}`
+	f.want(200, "POST definitions?leave=unserved", reserved, `"object":"queue '__claims' in vhost '/'"`)
+	f.want(200, "POST definitions", reserved, "was NOT created")
 }
 
 func TestAnImportIsHeldUpByADenyOnlyIfItsUserCannotDeleteACLs(t *testing.T) {

@@ -125,6 +125,13 @@ func (im *importing) readQueue(f *fields) (func() error, error) {
 		im.warn("the queue %.255q of vhost %.255q was NOT created: it belongs to a connection or an MQTT session", d.Name, d.Namespace)
 		return nil, nil
 	}
+	if t, err := im.Topics.Find(d.Namespace, d.Name); err == nil && t.Internal {
+		if im.queues[key] = false; im.leaves != nil {
+			return nil, &queue.InternalError{Name: t.Name}
+		}
+		im.warn("the queue %.255q of vhost %.255q was NOT created: the name is the broker's own", d.Name, d.Namespace)
+		return nil, nil
+	}
 	if err := im.Queues.Check(d); err != nil {
 		return nil, err
 	}
