@@ -187,7 +187,7 @@ func (p *preclaimer) deliverWaiting(overdue *preclaimed) *preclaimed {
 	now := q.v.now()
 	for len(p.takes) > 0 {
 		t := p.takes[0]
-		if t == overdue || !now.Before(t.until) || q.isGone() {
+		if t == overdue || !now.Before(t.until) || q.isGone() || q.hasSeveralPriorities() {
 			p.halt()
 			break
 		}
@@ -210,6 +210,13 @@ func (p *preclaimer) deliverWaiting(overdue *preclaimed) *preclaimed {
 	}
 	p.feeding.Store(false)
 	return nil
+}
+
+// hasSeveralPriorities reports whether a waiting message may be more urgent than an earlier one. A
+// quorum queue can gain its second priority while messages are preclaimed.
+func (q *Queue) hasSeveralPriorities() bool {
+	t := q.Topic()
+	return t.Priorities != nil && len(t.Shards) > 1
 }
 
 // halt revokes the waiting messages, and asks the dispatcher to requeue them. The lock is held.

@@ -325,3 +325,34 @@ func TestTheRestOfAReadCostsNoRoundTripOfItsOwn(t *testing.T) {
 		t.Error("the second partition does not get its turn")
 	}
 }
+
+func TestPreclaimedMessagesStayBehindAHigherPriority(t *testing.T) {
+	t.Parallel()
+	for name, stall := range map[string]func(*worker){
+		"they still wait": func(*worker) {},
+		"they have gone back": func(w *worker) {
+			w.expireTimers()
+			until(w.t, "only the delivered message is claimed", func() bool { return w.c.q.out.Load() == 1 })
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			w := newWorker(t, argType, "quorum")
+			w.speedUp()
+			stall(w)
+			last := w.held.offset
+			w.node.check(w.node.publishWithPriority(w.node.find("q").Topic(), 9, "urgent"))
+			w.ack()
+			if g := w.receive(); g.body != "urgent" {
+				t.Fatalf("message %q comes before the urgent one", g.body)
+			}
+			w.ack()
+			w.expect(last+1, 0)
+			// A message that was delivered before still precedes all others.
+			w.node.check(w.node.publishWithPriority(w.node.find("q").Topic(), 9, "urgent"))
+			w.node.check(w.h.Requeue(t.Context(), []Lease{w.held.lease}, Nacked))
+			w.freeCredit()
+			w.expect(last+1, 1)
+		})
+	}
+}

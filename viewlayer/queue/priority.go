@@ -105,8 +105,10 @@ func (q *Queue) watchGrowth(cancels []func()) []func() {
 // message keeps its priority in a classic queue, and precedes all others in a quorum queue.
 func (q *Queue) takeByPriority(ctx context.Context, d demand) (int, error) {
 	if q.rules().counted {
+		again := d
+		again.redeliveries = true // what went back undelivered keeps its priority
 		for _, part := range q.byPriority {
-			if n, err := q.takeReturned(ctx, part, d); n > 0 || err != nil {
+			if n, err := q.takeReturned(ctx, part, again); n > 0 || err != nil {
 				return n, err
 			}
 		}

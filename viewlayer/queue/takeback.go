@@ -38,6 +38,12 @@ func (q *Queue) takeReturned(ctx context.Context, part int, d demand) (int, erro
 			putBack(there) // pick again without what other nodes took
 			continue
 		}
+		if d.redeliveries {
+			if spans = leadingRedeliveries(spans); len(spans) == 0 {
+				putBack(from)
+				return 0, nil
+			}
+		}
 		cut, err := q.readBack(p.shard, spans)
 		if err != nil {
 			putBack(from)
@@ -84,6 +90,14 @@ func (q *Queue) takeReturned(ctx context.Context, part int, d demand) (int, erro
 		}
 		reach = takeMax // all that was picked had expired or been deleted, and more may follow
 	}
+}
+
+// leadingRedeliveries returns the spans before the first whose messages were never delivered.
+func leadingRedeliveries(spans []span) []span {
+	if i := slices.IndexFunc(spans, func(sp span) bool { return sp.acquired == 0 }); i >= 0 {
+		return spans[:i]
+	}
+	return spans
 }
 
 // readBack reads the messages of the spans, as far as one piece of the log has them, into taker.back. cut is the offset up to which that is all of them: what is not

@@ -61,6 +61,8 @@ type demand struct {
 	// trimBelow is the offset below which the take drops the messages that exceed the length limit.
 	trimBelow int64
 	waiting   length // see weigh
+	// redeliveries ends a take of returned messages at the first one that was never delivered.
+	redeliveries bool
 }
 
 // sift returns a prefix of items with at most d.want live messages, and their number. It marks the
