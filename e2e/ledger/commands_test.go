@@ -1,0 +1,76 @@
+package ledger
+
+import (
+	"errors"
+	"strings"
+)
+
+// The readers that an account knows beside the queue.
+const (
+	auditGroup  = "until-read group"
+	mqttSession = "MQTT session"
+)
+
+func (s *subject) movedGroup() string { return s.name + "-billing" }
+func (s *subject) auditGroup() string { return s.name + "-audit" }
+
+// move may be refused, except for a durable queue that has nothing to hand over.
+func (s *subject) move(step) (err error) {
+	if s.moved {
+		return nil
+	}
+	args := []string{"move", s.name, "-to-group", s.movedGroup()}
+	if s.waiting() == 0 && len(s.open) == 0 && !s.kind.transient {
+		s.moved = true
+		return s.mustCommand(args...)
+	}
+	s.moved, err = s.command(append(args, "-timeout", "200ms")...)
+	return err
+}
+
+func (s *subject) moveBack(step) error {
+	if !s.moved {
+		return nil
+	}
+	s.moved = false
+	return s.mustCommand("move", s.name, "-from-group", s.movedGroup())
+}
+
+// addReader sets until-read for a reader, who is then owed all later messages.
+func (s *subject) addReader(reader string, begin func() error) error {
+	if s.unread[reader] != nil || s.moved || len(s.open) > 0 {
+		return nil
+	}
+	s.unread[reader] = numbers{}
+	if err := s.mustCommand("topic", "set", s.name, "ack.policy=until-read"); err != nil {
+		return err
+	}
+	return begin()
+}
+
+func (s *subject) addGroup(step) error {
+	return s.addReader(auditGroup, func() error {
+		return s.mustCommand("group", "reset", s.auditGroup(), s.name, "-to", "earliest")
+	})
+}
+
+func (s *subject) addSession(step) error { return s.addReader(mqttSession, s.subscribe) }
+
+// readAll lets the readers under until-read catch up.
+func (s *subject) readAll(step) error { return errors.Join(s.readAudit(), s.readSession()) }
+
+// bind is the operator's binding, which no application repeats. It must outlive a restart, unless the
+// command warns of that.
+func (s *subject) bind(st step) (err error) {
+	if !s.exists {
+		err = s.produce(st)
+	}
+	if err != nil || s.bound {
+		return err
+	}
+	if s.bound, err = s.command("topic", "bind", s.name, exchange, s.name); strings.Contains(s.output, "restart") {
+		s.answered("a restart removes the binding")
+		s.warned = true
+	}
+	return err
+}
