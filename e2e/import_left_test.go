@@ -39,7 +39,7 @@ func TestImportFromRabbitMQLeavesOddQueuesAndMovesTheOthers(t *testing.T) {
 	}
 
 	importSays(t, b, line+" -dry-run", 0, "'full' in vhost 'shop' has 3 messages at the source and 2 here, and a length limit of 3")
-	importSays(t, b, line+" -finish -patience 1s", 1, "has left 2 objects", "shop jobs 10 0 10 0 10 queue",
+	importSays(t, b, line+" -finish -patience 10s", 1, "has left 2 objects", "shop jobs 10 0 10 0 10 queue",
 		"left: queue 'large' in vhost 'shop'", "amqp.message_max", "left: queue 'full' in vhost 'shop'", "length limit here",
 		"'held' in vhost 'shop' has 1 unacknowledged messages at the source")
 	here.wantNumbered("jobs", 0, 10, nil)

@@ -136,7 +136,7 @@ func importFromRabbitMQ(t *testing.T, there rabbitSide, b *harness.Broker) {
 	// The follower outlasts the node, and leaves what a full queue has no room for at the source.
 	follower := startImport(t, b, line+" -follow")
 	must(t, publishNumbered(ch, "small", 8, 16))
-	await(t, "the follower", func() error { return follower.says("length limit") })
+	await(t, "the follower", func() error { return follower.says("at its length limit") })
 	must(t, b.Kill())
 	must(t, publishNumbered(ch, "jobs", 2500, 2600))
 	must(t, publishNumbered(ch, "log", 30, 40))
