@@ -76,6 +76,7 @@ var sections = []section{
 	{name: scramSection, read: (*importing).readSCRAM},
 	{name: "topic_permissions", read: (*importing).readTopicPermission}, // lists that restrict come before those that allow
 	{name: topicPermissionsSection, read: (*importing).readOwnTopicPermission},
+	{name: revocationsSection, read: (*importing).readRevocation},
 	{name: mqttSection, read: (*importing).readMQTTRules},
 	{name: aclSection, read: (*importing).readACLs},
 	{name: permissionsSection, read: (*importing).readPermission},

@@ -19,6 +19,7 @@ const (
 	aclSection              = "polylog_acls"
 	permissionsSection      = "polylog_permissions"       // of anonymous clients and tokens
 	topicPermissionsSection = "polylog_topic_permissions" // of those, and of the users of the settings
+	revocationsSection      = "polylog_revocations"
 
 	// leftOutSection tells the reader what the export lacks. An import ignores it.
 	leftOutSection = "polylog_left_out"
@@ -49,12 +50,22 @@ func (c *call) exportOwnSections(sections map[string][]object) {
 	if derived > 0 {
 		leaveOut("the SCRAM credentials of %d users with an imported hash, who regain them by logging in with the password", derived)
 	}
+	if n := c.table.CountPairedACLs(); n > 0 {
+		leaveOut("that %d ACLs of an earlier release treat Alter and AlterConfigs as one right, and Describe and DescribeConfigs too", n)
+	}
 	for _, v := range c.table.Vhosts() {
 		if rules := c.table.MQTTACL(v.Name); len(rules) > 0 {
 			add(mqttSection, object{"vhost": v.Name, "rules": rules})
 		}
 		if acls := c.table.ACLs(v.Name, func(access.ACL) bool { return true }); len(acls) > 0 {
 			add(aclSection, object{"vhost": v.Name, "acls": acls})
+		}
+	}
+	for _, x := range c.table.Revocations() {
+		if x.Vhost == "" {
+			add(revocationsSection, object{"user": x.Principal})
+		} else if !fixed[x.Principal] {
+			add(revocationsSection, object{"user": x.Principal, "vhost": x.Vhost})
 		}
 	}
 	for _, p := range c.table.Permissions("", "") {
@@ -132,6 +143,14 @@ func (im *importing) readACLs(f *fields) (func() error, error) {
 		}
 		return nil
 	}, f.err
+}
+
+func (im *importing) readRevocation(f *fields) (func() error, error) {
+	x := access.Revocation{Principal: im.userOf(f).Name}
+	if f.has("vhost") || x.Principal != access.AnonymousName {
+		x.Vhost = im.vhostOf(f)
+	}
+	return func() error { return im.table.AddRevocation(im.ctx, im.by(), x) }, f.err
 }
 
 // readOwnTopicPermission passes over a user that the settings of the exporting broker defined, and

@@ -51,3 +51,22 @@ func TestExportAndImportKeepCredentialsAndGrants(t *testing.T) {
 		t.Errorf("the former password has outlived an edited hash: %+v", app)
 	}
 }
+
+func TestImportDoesNotGiveRevokedRightsBack(t *testing.T) {
+	t.Parallel()
+	f, other := newFixture(t), newFixture(t)
+	f.addUser("app", "", "-")
+	f.want(200, "PUT polylog/mosquitto-acl/%2F", "pattern read #\n")
+	for _, user := range []string{"anonymous", "app"} {
+		f.want(201, "PUT permissions/%2F/"+user, `{"configure":"","write":"","read":"^public"}`)
+		f.want(204, "DELETE permissions/%2F/"+user, ``)
+	}
+	other.want(204, "POST definitions", f.want(200, "GET definitions", ``))
+	if other.table.Principal(access.Identity{Name: "app"}, "/", "c").Err() == nil {
+		t.Error("the patterns serve a user whose permission was deleted")
+	}
+	anonymous := other.table.Principal(access.Identity{Name: access.AnonymousName, Anonymous: true}, "/", "c")
+	if anonymous.May(access.Create, access.QueueNamed("q")) {
+		t.Error("anonymous clients have their default again")
+	}
+}
