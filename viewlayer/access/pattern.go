@@ -95,10 +95,20 @@ func compileOnUse(pattern string) (matcher, error) {
 	return func(name string) (bool, error) { return compiled()(name) }, nil
 }
 
+var (
+	quotedOrEscape = regexp.MustCompile(`(?s)\\Q.*?(?:\\E|$)|\\.`)
+	variable       = regexp.MustCompile(`\{(?:username|vhost|client_id)\}`)
+)
+
 // substitute fills in the variables of a topic permission. A value never acts as an expression.
 func substitute(pattern, user, vhost, clientID string) string {
 	if !strings.Contains(pattern, "{") {
 		return pattern
+	}
+	if strings.Contains(pattern, `\Q`) {
+		pattern = quotedOrEscape.ReplaceAllStringFunc(pattern, func(part string) string {
+			return variable.ReplaceAllString(part, `\E$0\Q`) // the escapes of a value would be text there
+		})
 	}
 	return strings.NewReplacer(
 		"{username}", regexp.QuoteMeta(user),

@@ -31,3 +31,11 @@ func TestStoredExpressionIsReadThoughANewOneIsRefused(t *testing.T) {
 		t.Errorf("stored: %v; new: %v", err, p.Check())
 	}
 }
+
+func TestVariableIsTextWithinQuotesToo(t *testing.T) {
+	t.Parallel()
+	matches := must(CompilePattern(substitute(`^\Qusers.{username}.\E{vhost}$`, "a.b", "v.1", "")))
+	if !must(matches("users.a.b.v.1")) || must(matches("users.axb.v.1")) {
+		t.Error("the user's name is not matched as text")
+	}
+}
