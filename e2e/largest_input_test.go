@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"net"
 	"net/http"
 	"os"
 	"slices"
@@ -14,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/eclipse/paho.golang/paho"
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
@@ -203,6 +205,16 @@ func TestLargestLoginsStayWithinTheMemoryLimit(t *testing.T) {
 		if conn, err := amqp.DialConfig("amqp://alice:x@"+l.Broker.AMQP, amqp.Config{Properties: properties}); err == nil {
 			conn.Close()
 		}
+	})
+	connect := &paho.Connect{ClientID: "c", Properties: &paho.ConnectProperties{User: make(paho.UserProperties, 100_000)}}
+	l.atOnce("MQTT's user properties", clients, func() {
+		conn, err := net.Dial("tcp", l.Broker.MQTT)
+		if err != nil {
+			t.Error(err)
+			return
+		}
+		defer conn.Close()
+		_, _ = paho.NewClient(paho.ClientConfig{Conn: conn}).Connect(t.Context(), connect) // only the memory is judged
 	})
 }
 

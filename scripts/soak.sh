@@ -14,7 +14,7 @@
 #   moving    a shop changes protocols and back while nodes are killed, also during polylog move
 #   outbox    the module outbox under kills, with PostgreSQL, MariaDB and RabbitMQ, which it installs
 #   scale     100,000 idle MQTT clients, a million offline sessions, 100,000 queues, a million aborted transactions; runs only when named
-#   memory    the growth cases with limits.memory at 512 MiB
+#   memory    the growth cases, and the largest input of each route and login, with limits.memory at 512 MiB
 #   nodes     all end-to-end tests, with brokers of three nodes
 #   random    the random tests of all packages, with ten times as many histories
 #   fuzz      each fuzz target
@@ -60,7 +60,7 @@ part() {
 	scale) go test -count=1 -timeout 60m -p 1 -run ScalesTo ./e2e ./protocols/mqtt ./viewlayer/transaction ;;
 	moving) go test -count=1 -timeout 30m -run Killed ./e2e/shop ;;
 	outbox) scripts/outbox.sh soak ;;
-	memory) go run ./e2e/growth -memory 512MiB ;;
+	memory) go run ./e2e/growth -memory 512MiB && go test -count=1 -timeout 60m -run TestLargest ./e2e ;;
 	nodes) E2E_NODES=3 go test -count=1 -timeout 30m -skip "$own_nodes" ./e2e ;;
 	random) CGO_ENABLED=1 go test -count=1 -timeout 60m -race -skip ScalesTo $(go list ./... | grep -v /e2e) ;;
 	fuzz) FUZZTIME=$((share / $(grep -rhE --include='*_test.go' '^func Fuzz' . | wc -l) + 1))s scripts/fuzz.sh ;;
