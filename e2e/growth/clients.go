@@ -100,7 +100,7 @@ func (ch channel) drain(i, n, size int) {
 			ch.t.must(d.Ack(true))
 		}
 	}
-	ch.t.expect("messages left", ch.declare(i), 0)
+	ch.t.expect("messages left", ch.count(i), 0)
 }
 
 func (t *trial) kafka(options ...kgo.Opt) *kgo.Client {
