@@ -71,6 +71,9 @@ func (s *SettledSweeper) Round(ctx context.Context) (pause time.Duration, err er
 	for _, t := range topics {
 		_, quiet := s.quietUntil[t]
 		if t.MayHoldSettled() && !quiet && (t.AckPolicy != topic.Retain || t.IsQueue() && withRetention) {
+			if !withRetention && s.v.isBare(t) { // retention also looks at empty queues, to reset their clocks
+				continue
+			}
 			r, e := s.v.newRemoval(t)
 			if err = cmp.Or(err, e); e == nil {
 				removals = append(removals, r)
@@ -179,6 +182,14 @@ func (s *SettledSweeper) applyRetention(ctx context.Context, r *removal) error {
 		r.ends[part] = max(r.ends[part], end)
 	}
 	return nil
+}
+
+// isBare reports whether no partition of the topic has a record.
+func (v *View) isBare(t *topic.Topic) bool {
+	return !slices.ContainsFunc(t.Shards, func(sh logstore.Shard) bool {
+		first, next, err := v.store.Bounds(sh)
+		return err == nil && first < next
+	})
 }
 
 // hasRecordsBelow reports whether a partition of the topic has a record below its end.
