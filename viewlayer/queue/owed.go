@@ -44,11 +44,13 @@ func (q *Queue) owed() (o owed, err error) {
 		blocked, _ := v.store.LiveBetween(sh, max(end, cursors[part].at), maxOffset)
 		o.blocked += blocked
 	}
-	// Messages become ready from the other parts, so those are counted first.
-	o.retrying, o.parked = q.Delayed(), v.countParked(t)
+	// The parts are counted in the order in which messages pass through them. Counting the ready
+	// ones parks those that have expired.
+	o.retrying = q.Delayed()
 	if o.ready, err = q.undelivered(); err != nil {
 		return o, err
 	}
+	o.parked = v.countParked(t)
 	o.unread, err = v.countUnread(t)
 	return o, q.goneOr(err)
 }

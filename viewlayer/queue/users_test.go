@@ -189,3 +189,26 @@ func TestAMoveBackSaysWhatTheQueuesRulesWillTake(t *testing.T) {
 		}
 	}
 }
+
+func TestAnImportUsesItsTopic(t *testing.T) {
+	t.Parallel()
+	s := newStand(t)
+	events, err := s.topics.Create(t.Context(), topic.Spec{Namespace: "/", Name: "events", Partitions: 1, AckPolicy: topic.Retain, Durable: true})
+	s.check(err)
+	s.check(s.topics.BeginImport(t.Context(), events, "elsewhere"))
+	if _, err := s.v.Delete(t.Context(), "/", "events", "", true, false); !is[*InUseError](err) {
+		t.Errorf("delete if unused: %v", err)
+	}
+}
+
+func TestParkedLettersKeepAQueueFromBeingEmpty(t *testing.T) {
+	t.Parallel()
+	s := newStand(t)
+	s.declare("q", argType, "quorum", argMessageTTL, 1000, "x-overflow", "reject-publish",
+		"x-dead-letter-exchange", "absent", "x-dead-letter-strategy", "at-least-once")
+	s.publish("q", "a")
+	s.clock.Add(10_000)
+	if _, err := s.v.Delete(t.Context(), "/", "q", "", false, true); !is[*NotEmptyError](err) {
+		t.Errorf("delete if empty: %v", err)
+	}
+}
