@@ -5,7 +5,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"runtime"
 	"syscall"
 	"testing"
 
@@ -14,9 +13,6 @@ import (
 
 // The unit forbids a restart after status 2, with which Go also ends a program that has crashed.
 func TestUnderItsUnitACrashEndsByASignal(t *testing.T) {
-	if runtime.GOOS != "linux" {
-		t.Skip("systemd runs on Linux")
-	}
 	t.Parallel()
 	root, err := harness.Root()
 	must(t, err)
