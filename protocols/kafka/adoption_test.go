@@ -2,7 +2,11 @@ package kafka
 
 import (
 	"testing"
+	"time"
 
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -38,5 +42,27 @@ func TestAnAdoptionKeepsWhatAMQPHasTaken(t *testing.T) {
 		must(t, err)
 		b.declare("jobs")
 		s.gets(9, "a1 b1")
+	})
+}
+
+func TestTheTTLOfAdoptedRecordsDoesNotCountFromTheirEventTime(t *testing.T) {
+	withShares(t, nil, func(t *testing.T, b *broker) {
+		tp, records, hourAgo := b.topic("jobs", implicitly), record.NewBuilder(), time.Now().Add(-time.Hour).UnixMilli()
+		records.Append(hourAgo, nil, []byte("arrived an hour ago"), []record.RecordHeader{{Key: []byte(message.MQTTHeader)}})
+		records.Append(hourAgo, nil, []byte("of an event an hour ago"), nil)
+		batch, err := records.Build()
+		must(t, err)
+		_, err = b.opts.Store.Commit(t.Context(), logstore.Txn{Do: []logstore.Op{logstore.AppendBatch(tp.Shards[0], batch)}})
+		var table message.TableBuilder
+		table.Int64("x-message-ttl", 600_000)
+		args, invalid := table.Table()
+		must(t, err, invalid)
+		for i, want := range []int64{1, 1, 0} { // after 0, 6 and 12 minutes
+			status, err := b.opts.Queues.Declare(t.Context(), queue.Declaration{Namespace: "/", Name: "jobs", Durable: true, Arguments: args})
+			if err != nil || status.Ready != want {
+				t.Errorf("after %d minutes %d are ready, want %d: %v", 6*i, status.Ready, want, err)
+			}
+			time.Sleep(6 * time.Minute)
+		}
 	})
 }

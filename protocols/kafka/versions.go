@@ -51,7 +51,7 @@ func apis() []api {
 		{57, 0, 2, (*call).updateFeatures, operator},
 		{60, 0, 2, (*call).describeCluster, anyLogin},
 		{61, 0, 0, (*call).describeProducers, perItem},
-		{74, 0, 1, (*call).listConfigResources, onCluster(access.Describe)},
+		{74, 0, 1, (*call).listConfigResources, onCluster(access.DescribeConfigs)},
 		{75, 0, 0, (*call).describeTopicPartitions, perItem},
 	}, groupAPIs(), transactionAPIs())
 }

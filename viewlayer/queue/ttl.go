@@ -6,6 +6,7 @@ import (
 	"math"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
@@ -31,6 +32,9 @@ const (
 // deadline returns when a message expires, in Unix milliseconds. The lower TTL wins.
 func (r *rules) deadline(it *item) int64 {
 	ttl := r.earlierTTLs.at(it.ts, r.ttl)
+	if ttl != never && it.ts >= 0 && it.ts < r.topic.AdoptedAt && hasProducersTime(it.rec) {
+		ttl += r.topic.AdoptedAt - it.ts // its arrival is not known, so the TTL counts from the adoption
+	}
 	if !it.unmarked {
 		if own, ok := message.ExpirationOf(it.rec); ok {
 			ttl = min(ttl, own)
@@ -40,6 +44,16 @@ func (r *rules) deadline(it *item) int64 {
 		return never
 	}
 	return it.ts + ttl
+}
+
+// hasProducersTime reports whether a record came by Kafka. The broker stamps those of AMQP and MQTT.
+func hasProducersTime(rec record.Record) bool {
+	for it := rec.Headers(); it.Next(); {
+		if key := string(it.Header().Key); key == message.ReservedHeader || key == message.MQTTHeader {
+			return false
+		}
+	}
+	return true
 }
 
 // grace says which messages a take spares during their arrivalGrace.

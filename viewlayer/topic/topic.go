@@ -63,6 +63,9 @@ type Topic struct {
 	// Adopted says that the topic was implicit, and a declaration has made it what it is. A queue that
 	// is not durable also gets the mark when it is moved, so that it outlives a restart.
 	Adopted bool
+	// AdoptedAt is when a topic that kept its producers' timestamps was adopted, in Unix
+	// milliseconds, or 0. Records with such a timestamp had arrived by then.
+	AdoptedAt int64
 	// Importing says that the topic takes only the records of an import (importing.go).
 	Importing bool
 
