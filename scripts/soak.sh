@@ -30,7 +30,7 @@ cd "$(dirname "$0")/.."
 
 # End-to-end tests that have clusters of their own, or look at single processes.
 disks='DisksOfEqualSize|FullestDisk|OnFullDisks|OnAFullDisk|WithoutRoom|GivesUpIts|HealEachOther|LostASegment|FlippedBytes'
-own_nodes=$disks'|WrongClock|HeapComesBack|NoPortOf|TestMistake|TestManual|SecondFailure|ThirdNode|FailoverTimes|Chaos|Histories|NodeEnds|Minority|EmptyNode|FirstOfThree|Rolling|Belong|Operator|Bench|HasNoRaces|Hostile|MQTTKeeps|MovesIn|ImportSpeed|PackagedBroker|ScalesTo|ComeFromRabbitMQ|TransactionChecker'
+own_nodes=$disks'|TestLargest|WrongClock|HeapComesBack|NoPortOf|TestMistake|TestManual|SecondFailure|ThirdNode|FailoverTimes|Chaos|Histories|NodeEnds|Minority|EmptyNode|FirstOfThree|Rolling|Belong|Operator|Bench|HasNoRaces|Hostile|MQTTKeeps|MovesIn|ImportSpeed|PackagedBroker|ScalesTo|ComeFromRabbitMQ|TransactionChecker'
 
 usage() { sed -n '2,/^set /s/^# \{0,1\}//p' "$0" >&2 && exit 2; }
 [[ ${1-} =~ ^([0-9]+)([smh])$ ]] || usage
