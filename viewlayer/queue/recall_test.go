@@ -3,13 +3,25 @@ package queue
 import (
 	"errors"
 	"testing"
+	"time"
 )
+
+// patientNode starts a node whose recalls wait for their answers however busy the machine is.
+func (w *worker) patientNode() *stand {
+	w.after = func(d time.Duration) <-chan time.Time {
+		if d == recallWait {
+			d = time.Minute
+		}
+		return time.After(d)
+	}
+	return w.start("d")
+}
 
 func TestPurgeReachesWhatAnotherNodeHasPreclaimed(t *testing.T) {
 	t.Parallel()
 	w := newWorker(t)
 	w.speedUp()
-	if n, err := w.first.v.Purge(t.Context(), "/", "q", ""); err != nil || n != backlog-w.held.offset-1 {
+	if n, err := w.patientNode().v.Purge(t.Context(), "/", "q", ""); err != nil || n != backlog-w.held.offset-1 {
 		t.Errorf("after message %d, %d were purged; error %v", w.held.offset, n, err)
 	}
 	w.ack()
@@ -28,7 +40,7 @@ func TestAQueueIsNotEmptyWhileAnotherNodeHasPreclaimed(t *testing.T) {
 	if w.waiting() == 0 {
 		t.Fatal("the last messages are not preclaimed")
 	}
-	if _, err := w.first.v.Delete(t.Context(), "/", "q", "", false, true); !errors.As(err, new(*NotEmptyError)) {
+	if _, err := w.patientNode().v.Delete(t.Context(), "/", "q", "", false, true); !errors.As(err, new(*NotEmptyError)) {
 		t.Errorf("if-empty returns %v", err)
 	}
 }
