@@ -35,7 +35,7 @@ func (p *Peer) admit() (err error) {
 			return err
 		}
 	}
-	if p.home.server != "" && !lostItsVote(p.home.server, others) {
+	if !p.mayDropDamaged(others) && p.home.server != "" && !lostItsVote(p.home.server, others) {
 		p.replicaEnd, _ = findReplica(o.Dir, p.home.Identity).latest(math.MaxUint64)
 		return nil
 	}
@@ -121,6 +121,7 @@ func (p *Peer) noteJoined(n *Node) error {
 	p.mu.Lock()
 	p.member, p.self.Identity, p.self.Ready = n, n.s.identity, true
 	p.mu.Unlock()
+	p.b.joined.Store(true)
 	h := p.home
 	h.Cluster, h.Node, h.Identity = p.o.Name, p.o.Node, n.s.identity
 	if h == p.home {

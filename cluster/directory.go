@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"io/fs"
 	"os"
@@ -64,22 +65,33 @@ func readHome(dir string) (h home, err error) {
 		return h, err
 	}
 	h.server = string(name)
-	file := filepath.Join(OrderDir(dir), homeFile)
-	text, err := os.ReadFile(file)
+	text, err := os.ReadFile(filepath.Join(OrderDir(dir), homeFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return h, nil
 	}
 	if err != nil {
 		return h, err
 	}
-	if err := json.Unmarshal(text, &h); err != nil {
-		return h, fmt.Errorf("%s is damaged (%w): delete it, the node writes it again", file, err)
+	stored := storedHome{home: h}
+	if json.Unmarshal(text, &stored) != nil || stored.Sum != "" && stored.Sum != stored.sum() {
+		return h, nil // the log knows the same, and the next join writes the file again
 	}
-	return h, nil
+	return stored.home, nil
+}
+
+// storedHome is the content of homeFile. An earlier release writes no Sum.
+type storedHome struct {
+	home
+	Sum string `json:"sum"`
+}
+
+func (h home) sum() string {
+	text := strings.Join([]string{h.Cluster, h.Node, h.Identity, h.Replaces}, " ")
+	return fmt.Sprintf("%08x", crc32.Checksum([]byte(text), crcTable))
 }
 
 func (h home) write(dir string) error {
-	text, err := json.Marshal(h)
+	text, err := json.Marshal(storedHome{h, h.sum()})
 	if err != nil {
 		return err
 	}

@@ -23,6 +23,7 @@
 // Start reading at roster.go (which chunks count), then outbox.go (sending), order.go (following),
 // node.go (a node's life) and membership.go (heartbeats and the leader). copy.go and receive.go copy
 // a log. admit.go and prepare.go decide whether a directory may join, and recover.go creates a new
-// order. room.go and shrink.go deal with full disks, heal.go with damage, and clock.go with time.
+// order. room.go and shrink.go deal with full disks, hung.go with disks that hang, heal.go and
+// damaged.go with damage, and clock.go with time.
 // body.go has the formats of bodies; ship.go sends them, and bodies.go and bodystore.go keep them.
 package cluster

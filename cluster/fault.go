@@ -12,7 +12,8 @@ import (
 )
 
 // FaultError means that this node can no longer store the order, most often because its disk is
-// full. JetStream never recovers from a failed write, so the Peer must be closed and started again.
+// full or hangs. JetStream never recovers from a failed write, so the Peer must be closed and
+// started again.
 type FaultError struct{ Reason string }
 
 func (e *FaultError) Error() string { return "this node cannot store the order: " + e.Reason }
@@ -94,6 +95,9 @@ func (p *Peer) AwaitRoom(ctx context.Context) error {
 		if err := p.b.shutDown(); err != nil {
 			return err
 		}
+	}
+	if p.b.hung.Load() {
+		return p.b.awaitDisk(ctx)
 	}
 	if p.releaseReserve() && p.probe() == nil {
 		return nil

@@ -33,6 +33,10 @@ type beat struct {
 	// Last is the last sequence of the stream that has come, Need the first one that this node may ask for again.
 	Last uint64 `json:"last"`
 	Need uint64 `json:"need"`
+	// Pending counts the sequences that have come and are not applied yet.
+	Pending uint64 `json:"pending,omitempty"`
+	// DiskWait is how long the node has been waiting for its disk.
+	DiskWait time.Duration `json:"disk_wait,omitempty"`
 
 	Disk    logstore.Room `json:"disk,omitzero"`
 	Damaged bool          `json:"damaged,omitempty"` // the node has failed to heal its log
@@ -201,6 +205,7 @@ func (n *Node) startMembership(epoch uint64) error {
 		stopGiving()
 	})
 	n.tasks.Go(n.watchDisk)
+	n.tasks.Go(n.watchForHungDisk)
 	n.tasks.Go(n.watchDamage)
 	n.updateAdmission()
 	n.tasks.Go(n.watchRoom)
@@ -253,7 +258,7 @@ func (n *Node) hear(m *nats.Msg) {
 // say tells the others that this node lives.
 func (n *Node) say() {
 	b, err := json.Marshal(beat{Node: n.o.Node, Epoch: n.order.wanted(), Last: n.order.last.Load(), Need: n.need(),
-		Disk: n.store.Room(), Damaged: n.store.Damage() != nil})
+		Pending: n.unapplied.Load(), DiskWait: n.p.b.disk.Waited(), Disk: n.store.Room(), Damaged: n.store.Damage() != nil})
 	if err != nil {
 		panic("a beat has no JSON form: " + err.Error())
 	}
@@ -304,6 +309,8 @@ func (n *Node) tick() {
 		}
 		last = now
 		n.judge(now)
+		received := n.order.last.Load()
+		n.unapplied.Store(received - min(received, n.order.applied(n.store)))
 		if n.store.Available() == nil {
 			n.lead(now)
 		}

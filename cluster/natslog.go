@@ -37,6 +37,7 @@ type natsLog struct {
 	warnf   func(format string, args ...any)
 	errorf  func(format string, args ...any)
 	fail    func(reason string)    // is told of critical errors
+	damaged func(line string)      // is told of damage that NATS does not repair
 	awaited sync.Map               // the addresses that were logged as not listening yet
 	fatal   atomic.Pointer[string] // the first fatal error
 }
@@ -47,18 +48,21 @@ func (*natsLog) Tracef(string, ...any)  {}
 
 func (l *natsLog) Warnf(format string, args ...any) {
 	line := fmt.Sprintf(format, args...)
+	l.noteDamage(line)
 	if !slices.ContainsFunc(routine, func(begin string) bool { return strings.HasPrefix(line, begin) }) {
 		l.warnf("nats: %s", line)
 	}
 }
 
 func (l *natsLog) Errorf(format string, args ...any) {
-	if line := fmt.Sprintf(format, args...); critical.MatchString(line) {
+	line := fmt.Sprintf(format, args...)
+	l.noteDamage(line)
+	if critical.MatchString(line) {
 		l.errorf("nats: %s", line)
 		l.fail(line)
 		return
 	}
-	if strings.HasSuffix(fmt.Sprintf(format, args...), "TLS route handshake error: EOF") {
+	if strings.HasSuffix(line, "TLS route handshake error: EOF") {
 		return // a starting node has looked whether this one listens
 	}
 	addr, expected := firstRefusal(format, args)
@@ -71,9 +75,16 @@ func (l *natsLog) Errorf(format string, args ...any) {
 
 func (l *natsLog) Fatalf(format string, args ...any) {
 	line := fmt.Sprintf(format, args...)
+	l.noteDamage(line)
 	l.fatal.CompareAndSwap(nil, &line)
 	l.errorf("nats: fatal: %s", line)
 	l.fail(line)
+}
+
+func (l *natsLog) noteDamage(line string) {
+	if beyondRepair.MatchString(line) {
+		l.damaged(line)
+	}
 }
 
 // firstRefusal reports whether a line says that the first attempt to reach a node was refused, and

@@ -31,10 +31,11 @@ type Node struct {
 	overErr error         // why
 
 	view       clusterView
-	orderBytes atomic.Int64 // as the leader last saw it
-	alarmMin   atomic.Int64 // Room.Min of the disk whose alarm blocks publishers; 0: none does
-	held       *heldCopy    // until this node has joined
-	deadVoters []voterID    // found by the last round of removeServers
+	orderBytes atomic.Int64  // as the leader last saw it
+	alarmMin   atomic.Int64  // Room.Min of the disk whose alarm blocks publishers; 0: none does
+	unapplied  atomic.Uint64 // beat.Pending; a heartbeat must not wait for the log's lock
+	held       *heldCopy     // until this node has joined
+	deadVoters []voterID     // found by the last round of removeServers
 
 	ctx   context.Context
 	stop  context.CancelFunc

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore/logging"
+	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
 // Options say how a node takes part in a cluster. The zero value of every field but Name, Node, Dir and Listen or External stands for its default.
@@ -31,6 +32,8 @@ type Options struct {
 	StreamBytes  int64         // how large the order may grow; default 8 GiB
 	BacklogBytes int64         // how much of it is kept for nodes that are away; default an eighth of StreamBytes
 	GoneAfter    time.Duration // after how much silence a node is declared gone; default 10 s
+	// DiskTimeout is how long the disk may hang before the node leaves; default 8 s, negative: for ever.
+	DiskTimeout time.Duration
 	// Bodies makes the node send large chunks beside the order, once all members read them. Every node
 	// with an embedded server keeps and reads the bodies of others, whatever this says.
 	Bodies bool
@@ -45,6 +48,9 @@ type Options struct {
 
 	scoutLimit time.Duration // replaces the constant in tests
 	waiting    *atomic.Value // the string of Peer.Waiting
+	watched    vfs.FS        // the disk of DiskTimeout; tests replace it
+
+	reachesMajority func() bool // nil until the server runs
 }
 
 var namePattern = regexp.MustCompile(`^[A-Za-z0-9_-]{1,64}$`)
@@ -77,6 +83,12 @@ func (o Options) withDefaults() (Options, error) {
 	}
 	if o.GoneAfter == 0 {
 		o.GoneAfter = 10 * time.Second
+	}
+	if o.DiskTimeout == 0 {
+		o.DiskTimeout = 8 * time.Second
+	}
+	if o.watched == nil {
+		o.watched = vfs.OS
 	}
 	o.log = logging.To(o.Logger, o.Logf)
 	o.Logf = o.log.Infof

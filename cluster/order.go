@@ -20,6 +20,8 @@ type order struct {
 	events chan<- event
 	// findBody returns what a name stands for. It is nil where there are no bodies.
 	findBody func(ctx context.Context, sequence uint64, c *chunk) (body, error)
+	// removeConsumer deletes a consumer and does not wait for the answer.
+	removeConsumer func(name string)
 
 	// unavailable says why proposals are refused now; nil: they are not. The membership's clock sets it.
 	unavailable atomic.Pointer[logstore.UnavailableError]
@@ -34,6 +36,7 @@ type order struct {
 	done   int     // the last place of the chunk next that the log has already; -1: it has nothing of it
 	from   uint64  // pieces of proposals are read again from here up to next
 	avoid  avoidance
+	pace   pace
 	staged logstore.Place // of the proposal that is being delivered
 
 	last  atomic.Uint64 // the last sequence that was delivered here
@@ -79,6 +82,9 @@ func (e *BehindError) Error() string {
 
 func newOrder(o *Options, b *broker, s *stream, events chan<- event) *order {
 	r := &order{o: o, b: b, s: s, events: events, incarnation: randomNumber(), joined: make(chan struct{})}
+	r.removeConsumer = func(name string) {
+		b.nc.Publish("$JS.API.CONSUMER.DELETE."+o.streamName()+"."+name, nil) //nolint:errcheck // it expires too
+	}
 	subject := o.subject("order")
 	r.out = newOutbox(o.Node, r.incarnation, func(chunk []byte) error { return b.nc.Publish(subject, chunk) }, resendAfter, resendPause)
 	return r

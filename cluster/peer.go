@@ -12,6 +12,8 @@ import (
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
 // Peer is this process's part of the NATS that carries the order. It lives as long as the process; a Node, which follows the order, may end before it and begin anew.
@@ -50,7 +52,7 @@ type greeting struct {
 
 // Start starts the embedded server, or connects to the cluster that is operated elsewhere.
 // It fails if the data directory or a running node shows that this node must not join.
-// On a full disk it returns a Peer that has a Fault.
+// On a full disk it returns a Peer that has a Fault. After a *FaultError, another start may succeed.
 func Start(o Options) (*Peer, error) {
 	o, err := o.withDefaults()
 	if err != nil {
@@ -76,6 +78,9 @@ func Start(o Options) (*Peer, error) {
 	if err != nil {
 		return nil, errors.Join(err, p.lock.Close())
 	}
+	p.b.joined.Store(p.home.Identity != "")
+	p.o.reachesMajority = func() bool { return p.b.reachesMajority(len(o.Seeds)) }
+	p.b.disk = vfs.Watch(o.watched, OrderDir(o.Dir), o.DiskTimeout)
 	if p.js, err = jetstream.New(p.b.nc); err != nil {
 		return nil, errors.Join(err, p.Close())
 	}
@@ -114,7 +119,9 @@ func reply(m *nats.Msg, v any) {
 
 // Close ends the connection and the embedded server, after the Node.
 func (p *Peer) Close() error {
-	if err := p.b.stop(); err != nil {
+	err := p.b.stop()
+	p.b.disk.Close()
+	if err != nil {
 		return err // the server may still write, so the directory stays locked
 	}
 	return p.lock.Close()

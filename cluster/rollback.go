@@ -35,9 +35,7 @@ func (n *Node) forked(ctx context.Context, sequence, last uint64, isOwn func(*ch
 			return err == nil, err
 		}
 	}
-	ctx, cancel = context.WithTimeout(ctx, 2*apiTry)
-	defer cancel()
-	m, err := n.s.s.GetMsg(ctx, sequence)
+	m, err := query(ctx, func(ctx context.Context) (*jetstream.RawStreamMsg, error) { return n.s.s.GetMsg(ctx, sequence) })
 	if errors.Is(err, jetstream.ErrMsgNotFound) {
 		return false, nil // trimmed or damaged, which following finds out
 	}

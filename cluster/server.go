@@ -10,10 +10,13 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
+
+	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
 const (
@@ -37,6 +40,11 @@ type broker struct {
 	end  context.CancelCauseFunc
 
 	shutdown serverShutdown
+
+	joined atomic.Bool // now or earlier, so the server knows the voters
+
+	disk *vfs.Watchdog
+	hung atomic.Bool // the disk has hung, and that has ended life
 }
 
 // startBroker starts the embedded server, or connects to the one outside.
@@ -84,8 +92,16 @@ func (b *broker) startServer(o *Options) (err error) {
 		return fmt.Errorf("the embedded NATS server: %w", err)
 	}
 	log := &natsLog{logf: o.Logf, warnf: o.log.Warnf, errorf: o.Errorf, fail: b.fail}
+	var damaged atomic.Bool
+	log.damaged = func(line string) {
+		damaged.Store(true)
+		b.failDamaged(o.Dir, line)
+	}
 	b.srv.SetLoggerV2(log, false, false, false)
 	b.srv.Start()
+	if damaged.Load() {
+		return errors.Join(context.Cause(b.life), b.shutDown())
+	}
 	if fatal := log.fatal.Load(); fatal != nil {
 		b.srv.Shutdown()
 		return fmt.Errorf("the embedded NATS server in %s: %s", dir, *fatal)

@@ -24,7 +24,7 @@ type serverShutdown struct {
 }
 
 // shutDown shuts the embedded server down, if there is one. It returns errServerHangs if that takes
-// too long.
+// too long. The time for which the disk hangs does not count, because a new process would wait too.
 func (b *broker) shutDown() error {
 	if b.srv == nil {
 		return nil
@@ -36,11 +36,17 @@ func (b *broker) shutDown() error {
 			b.srv.WaitForShutdown() // supervise may have begun the shutdown
 			close(done)
 		}()
-		select {
-		case <-done:
-		case <-time.After(cmp.Or(b.shutdown.limit, shutdownLimit)):
-			b.shutdown.err = errServerHangs
+		for left := cmp.Or(b.shutdown.limit, shutdownLimit); left > 0; {
+			select {
+			case <-done:
+				return
+			case <-time.After(retryPause):
+			}
+			if !b.disk.Hangs() {
+				left -= retryPause
+			}
 		}
+		b.shutdown.err = errServerHangs
 	})
 	return b.shutdown.err
 }

@@ -27,7 +27,7 @@ type MemberStatus struct {
 	Member
 	SilentMillis int64  `json:"silent_ms"`       // since it was last heard
 	Last         uint64 `json:"last"`            // the last entry of the order that has come to it
-	Lag          uint64 `json:"lag"`             // how many it is behind
+	Lag          uint64 `json:"lag"`             // how many entries it has not applied
 	ClockMillis  int64  `json:"clock_offset_ms"` // how far its clock is ahead of the majority's
 	LogFormat    int    `json:"log_format"`      // the highest that it reads
 	// Disk is as of the member's last heartbeat. A member of an older release does not report it.
@@ -49,12 +49,18 @@ type OrderStatus struct {
 	Error     string `json:"error,omitempty"` // why the rest is not known
 }
 
+// statusWait is how long Status waits for the stream. The status is most needed when that is silent.
+const statusWait = 3 * apiTry
+
 // Status asks the stream and returns what this node knows.
 func (n *Node) Status(ctx context.Context) Status {
 	st := Status{Cluster: n.o.Name, Node: n.o.Node, Epoch: n.Epoch(), Leader: n.Leader(), SharesBatches: n.order.CanShare()}
+	wait := statusWait
 	if err := n.store.Available(); err != nil {
-		st.Unavailable = err.Error()
+		st.Unavailable, wait = err.Error(), apiTry
 	}
+	ctx, cancel := context.WithTimeout(ctx, wait)
+	defer cancel()
 	info, err := n.s.info(ctx)
 	if err != nil {
 		st.Order.Error = err.Error()
@@ -85,7 +91,7 @@ func (n *Node) memberStatuses() (all []MemberStatus) {
 	}
 	for _, m := range n.view.members {
 		s := MemberStatus{Member: m.withoutFormat(), LogFormat: m.format(), SilentMillis: n.view.silence(m.Name, now).Milliseconds(), Last: n.view.beats[m.Name].Last}
-		s.Lag, s.ClockMillis = last-s.Last, n.p.clock.offset(m.Name).Milliseconds()
+		s.Lag, s.ClockMillis = last-s.Last+n.view.beats[m.Name].Pending, n.p.clock.offset(m.Name).Milliseconds()
 		s.Disk = n.view.beats[m.Name].Disk
 		all = append(all, s)
 	}

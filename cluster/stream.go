@@ -18,9 +18,9 @@ const (
 	metaFormat   = "polylog-format"
 	// streamFormat is that of the chunks and their numbering. A node that does not know it does not join.
 	streamFormat = 1
-	// apiTry is how long one request to JetStream may take. One made while there is no leader is never answered.
+	// apiTry is when a request to JetStream is repeated (insist.go).
 	apiTry = 500 * time.Millisecond
-	// apiSlow is the same for what makes servers move data.
+	// apiSlow is how long a caller waits for the answer.
 	apiSlow = 5 * time.Second
 )
 
@@ -44,9 +44,7 @@ var errNoStream = errors.New("there is no order yet")
 
 // findStream looks for the stream, once.
 func findStream(ctx context.Context, js jetstream.JetStream, o *Options) (*stream, error) {
-	ctx, cancel := context.WithTimeout(ctx, apiTry)
-	defer cancel()
-	s, err := js.Stream(ctx, o.streamName())
+	s, err := query(ctx, func(ctx context.Context) (jetstream.Stream, error) { return js.Stream(ctx, o.streamName()) })
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
 		return nil, errNoStream
 	}
@@ -109,9 +107,7 @@ func (b *broker) checkPayload(context.Context) error {
 
 // info asks for the stream's bounds and its leader.
 func (s *stream) info(ctx context.Context) (*jetstream.StreamInfo, error) {
-	ctx, cancel := context.WithTimeout(ctx, apiTry)
-	defer cancel()
-	return s.s.Info(ctx)
+	return query(ctx, func(ctx context.Context) (*jetstream.StreamInfo, error) { return s.s.Info(ctx) })
 }
 
 // retry calls try until it succeeds or ctx ends. It logs what it waits for every tellEvery.
@@ -131,7 +127,7 @@ func retry(ctx context.Context, o *Options, what string, try func(ctx context.Co
 			told = time.Now()
 			why := err.Error()
 			if unanswered(err) {
-				why = "no answer yet; a majority of the nodes must be running and elect a leader; if it is lost for good, " + recoverAdvice
+				why = o.whyUnanswered()
 			}
 			o.log.Warnf("still %s: %s", what, why)
 			o.noteWait(what + ": " + why)
@@ -142,6 +138,14 @@ func retry(ctx context.Context, o *Options, what string, try func(ctx context.Co
 		case <-time.After(retryPause):
 		}
 	}
+}
+
+// whyUnanswered explains that JetStream is silent. It advises a recovery only if nodes are missing.
+func (o *Options) whyUnanswered() string {
+	if o.reachesMajority != nil && o.reachesMajority() {
+		return "no answer yet; the servers are reached, but they are slow or have not elected a leader"
+	}
+	return "no answer yet; a majority of the nodes must be running and elect a leader; if it is lost for good, " + recoverAdvice
 }
 
 // unanswered reports whether a request failed as all do while JetStream has no leader.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
@@ -17,6 +18,10 @@ type subscription struct {
 	name   string
 	server string // whose copy it reads; "": not known
 	it     jetstream.MessagesContext
+	// silence is pullSilence, and stay is how long another server's copy is read at least. Both are
+	// longer in a slow cluster, where a new subscription costs much.
+	silence, stay time.Duration
+	busy          atomic.Bool // this node is applying a message
 }
 
 const (
@@ -85,7 +90,8 @@ func (r *order) subscribe(ctx context.Context, from uint64) (*subscription, erro
 		return nil, fmt.Errorf("following the order from %d: %w", from, err)
 	}
 	c := &subscription{r: r, name: consumer.CachedInfo().Name, server: serverOf(consumer)}
-	c.it, err = consumer.Messages(jetstream.PullMaxBytes(pullBytes), jetstream.PullHeartbeat(pullSilence/2), jetstream.PullExpiry(30*time.Second))
+	c.silence, c.stay = r.pace.times(2, pullSilence, 4*pullSilence), r.pace.times(10, pullSilence, avoidFor)
+	c.it, err = consumer.Messages(jetstream.PullMaxBytes(pullBytes), jetstream.PullHeartbeat(c.silence/2), jetstream.PullExpiry(30*time.Second))
 	if err != nil {
 		r.removeConsumer(c.name)
 		return nil, fmt.Errorf("following the order from %d: %w", from, err)
@@ -94,14 +100,21 @@ func (r *order) subscribe(ctx context.Context, from uint64) (*subscription, erro
 }
 
 // placeConsumer makes consumers until one is on a preferred server. It keeps each until it has the
-// next, because the preferred server may be the one that never answers.
+// next, because the preferred server may be the one that never answers. In a slow cluster it makes
+// do with another server, because nothing is applied meanwhile.
 func (r *order) placeConsumer(ctx context.Context, from uint64) (jetstream.Consumer, error) {
-	kept, err := r.consumer(ctx, from)
+	every, limit := r.pace.waits()
+	kept, err := r.consumer(ctx, from, every, limit)
 	if err != nil {
+		if errors.Is(err, context.DeadlineExceeded) {
+			r.pace.timeouts++
+		}
 		return nil, err
 	}
-	for try := 1; try < pinTries && !r.prefers(serverOf(kept)); try++ {
-		next, err := r.consumer(ctx, from)
+	every, _ = r.pace.waits()
+	end := time.Now().Add(pullSilence)
+	for try := 1; try < pinTries && time.Now().Before(end) && !r.prefers(serverOf(kept)); try++ {
+		next, err := r.consumer(ctx, from, every, every)
 		if err != nil {
 			break
 		}
@@ -137,18 +150,26 @@ func (r *order) hasCurrentCopy() bool {
 		r.b.srv.JetStreamIsStreamCurrent(server.DEFAULT_GLOBAL_ACCOUNT, r.o.streamName())
 }
 
-func (r *order) consumer(ctx context.Context, from uint64) (jetstream.Consumer, error) {
-	ctx, cancel := context.WithTimeout(ctx, 2*apiTry)
-	defer cancel()
-	return r.s.js.CreateConsumer(ctx, r.o.streamName(), jetstream.ConsumerConfig{
-		DeliverPolicy: jetstream.DeliverByStartSequencePolicy, OptStartSeq: from, AckPolicy: jetstream.AckNonePolicy,
-		MemoryStorage: true, Replicas: 1, InactiveThreshold: forgetAfter,
-	})
-}
-
-// removeConsumer deletes a consumer and does not wait for the answer.
-func (r *order) removeConsumer(name string) {
-	r.b.nc.Publish("$JS.API.CONSUMER.DELETE."+r.o.streamName()+"."+name, nil) //nolint:errcheck // it expires too
+// consumer makes a consumer, and deletes those that its other requests may have made.
+func (r *order) consumer(ctx context.Context, from uint64, every, limit time.Duration) (jetstream.Consumer, error) {
+	js := r.s.js
+	create := func(ctx context.Context) (jetstream.Consumer, error) {
+		name := randomText(10)
+		c, err := js.CreateConsumer(ctx, r.o.streamName(), jetstream.ConsumerConfig{
+			Name: name, DeliverPolicy: jetstream.DeliverByStartSequencePolicy, OptStartSeq: from,
+			AckPolicy: jetstream.AckNonePolicy, MemoryStorage: true, Replicas: 1, InactiveThreshold: forgetAfter,
+		})
+		if err != nil && ctx.Err() != nil {
+			r.removeConsumer(name)
+		}
+		return c, err
+	}
+	discard := func(c jetstream.Consumer) { r.removeConsumer(c.CachedInfo().Name) }
+	c, took, err := insistence[jetstream.Consumer]{every, limit, create, discard}.do(ctx)
+	if err == nil {
+		r.pace.note(took)
+	}
+	return c, err
 }
 
 func (c *subscription) end() {
@@ -165,8 +186,12 @@ func (c *subscription) each(ctx context.Context, f func(sequence uint64, data []
 		cancel(c.watch(ctx, avoid))
 		c.it.Stop()
 	}()
-	for {
+	for missed := false; ; {
 		m, err := c.it.Next()
+		if errors.Is(err, jetstream.ErrNoHeartbeat) && c.server == c.r.b.name && !missed {
+			missed = true // the embedded server has been stopped or starved together with this node
+			continue
+		}
 		if err != nil {
 			if ctx.Err() != nil {
 				return context.Cause(ctx)
@@ -177,18 +202,22 @@ func (c *subscription) each(ctx context.Context, f func(sequence uint64, data []
 		if err != nil {
 			return fmt.Errorf("following the order: %w", err)
 		}
+		missed = false
+		c.busy.Store(true)
 		if err := f(meta.Sequence.Stream, m.Data()); err != nil {
 			return err
 		}
+		c.busy.Store(false)
 	}
 }
 
 // watch returns when another copy should be read, or ctx ends. A node returns to its own copy,
-// because it would otherwise stall when the other server fails.
+// because it would otherwise stall when the other server fails. Silence is counted in ticks, so that
+// the time for which this process did not run is not blamed on the copy.
 func (c *subscription) watch(ctx context.Context, avoid avoidance) error {
 	r := c.r
 	began := time.Now()
-	last, keptUp := r.last.Load(), began
+	last, silent := r.last.Load(), time.Duration(0)
 	t := time.NewTicker(beatEvery)
 	defer t.Stop()
 	for {
@@ -197,13 +226,14 @@ func (c *subscription) watch(ctx context.Context, avoid avoidance) error {
 			return nil
 		case <-t.C:
 		}
-		if at := r.last.Load(); at != last || at >= r.known.Load() {
-			last, keptUp = at, time.Now()
+		silent += beatEvery
+		if at := r.last.Load(); at != last || at >= r.known.Load() || c.busy.Load() {
+			last, silent = at, 0
 		}
 		switch {
-		case time.Since(keptUp) >= pullSilence:
+		case silent >= c.silence:
 			return errSilent
-		case c.server != r.b.name && time.Since(began) >= pullSilence && !avoid.covers(r.b.name) && r.hasCurrentCopy():
+		case c.server != r.b.name && time.Since(began) >= c.stay && !avoid.covers(r.b.name) && r.hasCurrentCopy():
 			return errOwnCopy
 		}
 	}

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -13,12 +14,12 @@ import (
 type muteServer struct {
 	jetstream.JetStream
 	name  string
-	asked int
+	asked atomic.Int64
 }
 
 func (m *muteServer) CreateConsumer(ctx context.Context, stream string, config jetstream.ConsumerConfig) (jetstream.Consumer, error) {
 	c, err := m.JetStream.CreateConsumer(ctx, stream, config)
-	if m.asked++; m.asked%2 == 0 || err == nil && serverOf(c) == m.name {
+	if m.asked.Add(1)%2 == 0 || err == nil && serverOf(c) == m.name {
 		return nil, context.DeadlineExceeded
 	}
 	return c, err

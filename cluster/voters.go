@@ -59,6 +59,22 @@ func (b *broker) connected() (map[voterID]bool, error) {
 	return all, nil
 }
 
+// reachesMajority reports whether the embedded server has routes to a majority of the seeds, and of
+// the voters: a node that has lost its disk answers, and has no vote. Such a node cannot tell.
+func (b *broker) reachesMajority(seeds int) bool {
+	if b.srv == nil {
+		return b.nc.IsConnected()
+	}
+	connected, _ := b.connected() // without an answer, no server counts
+	voters, reached := b.voters(), 0
+	for id := range voters {
+		if connected[id] {
+			reached++
+		}
+	}
+	return b.joined.Load() && 2*len(connected) > seeds && 2*reached > len(voters)
+}
+
 // streamFollowers returns the servers, except the stream's leader, that vote on the stream.
 func (p *Peer) streamFollowers(ctx context.Context) ([]voterID, error) {
 	var info server.JSApiStreamInfoResponse // the client library leaves the ids out

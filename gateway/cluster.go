@@ -58,6 +58,7 @@ func clusterOptions(c *config.Config) cluster.Options {
 	return cluster.Options{
 		Name: k.Name, Node: c.Node, Dir: dir, Listen: k.Listen, Advertise: k.Advertise, Seeds: k.Seeds, Secret: k.Secret, External: k.NATS, Replicas: k.Replicas,
 		StreamBytes: k.StreamBytes, BacklogBytes: k.BacklogBytes, GoneAfter: k.GoneAfter, Bodies: k.Bodies,
+		DiskTimeout: orElse(c.Storage.DiskTimeout, -1),
 	}
 }
 

@@ -117,6 +117,7 @@ func (g *Gateway) Close() error {
 			err = fmt.Errorf("closing the log: %w", err)
 		}
 	case g.store != nil:
+		g.disk.Close()
 		if err = g.store.Close(); err != nil {
 			err = fmt.Errorf("closing the log: %w", err)
 		}

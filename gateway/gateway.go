@@ -38,10 +38,11 @@ type Options struct {
 	// AddressesFile is where the addresses are written once connections are accepted (see addresses.go). Empty: nowhere.
 	AddressesFile string
 
-	fs    vfs.FS        // of the log; nil is the operating system's
-	peer  *cluster.Peer // nil: this node is alone
-	certs *certificates // nil: the Gateway opens its own
-	fault error         // why this node of a cluster starts again, if its disk is the reason
+	fs      vfs.FS        // of the log; nil is the operating system's
+	watched vfs.FS        // of storage.disk_timeout; nil is the operating system's
+	peer    *cluster.Peer // nil: this node is alone
+	certs   *certificates // nil: the Gateway opens its own
+	fault   error         // why this node of a cluster starts again, if its disk is the reason
 }
 
 // Gateway is a broker process.
@@ -53,6 +54,7 @@ type Gateway struct {
 
 	store     *logstore.Store
 	node      *cluster.Node // nil: this node is alone
+	disk      *vfs.Watchdog // of a node that is alone
 	views     *views
 	bridges   container.Bridges // nil: nothing is guessed about clients
 	listeners []*listener
@@ -189,6 +191,7 @@ func (g *Gateway) openStore(ctx context.Context) error {
 		return g.openError(dir, err)
 	}
 	g.store = s
+	g.disk = vfs.Watch(cmp.Or[vfs.FS](g.opts.watched, vfs.OS), dir, g.opts.Config.Storage.DiskTimeout)
 	g.logOpened(dir, began)
 	return g.detach(ctx, dir)
 }
@@ -329,6 +332,9 @@ func (g *Gateway) ready() error {
 		return err
 	}
 	if err := g.fault(); err != nil {
+		return err
+	}
+	if err := g.hungDisk(); err != nil {
 		return err
 	}
 	if !g.accepting.Load() {

@@ -32,6 +32,7 @@ func (g *Gateway) maintain(ctx context.Context) (failed <-chan error) {
 		}
 		return failureStep, nil
 	})
+	g.logHungDisk(ctx)
 	g.maintainRetention(ctx)
 	g.loop(ctx, "consumer timeouts", func(ctx context.Context) (time.Duration, error) {
 		next, err := g.views.queues.Sweep(ctx)

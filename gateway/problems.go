@@ -57,6 +57,9 @@ func (g *Gateway) findLogProblems(l *problemList) {
 	case room.Free > 0 && room.Free < stats.SegmentBytes/10: // a single node has no disk alarm by default
 		l.add("disk", false, fmt.Sprintf("The disk has only %s free. Publishers will be blocked when it is full.", roughSize(room.Free)), makeRoom)
 	}
+	if err := g.hungDisk(); err != nil {
+		l.add("log", true, fmt.Sprintf("Nothing is stored: %v.", err), "Check the disk. The broker goes on by itself when it answers.")
+	}
 	if err := g.store.Failure(); err != nil {
 		l.add("log", true, fmt.Sprintf("The log takes no more writes: %v.", err), "Check the disk, and start the broker again.")
 	}

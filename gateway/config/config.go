@@ -84,8 +84,9 @@ type Storage struct {
 	CleanRate       int64 // bytes a second; 0: no limit
 	OpenFiles       int
 	Downgradable    bool
-	FreeMin         int64 // 0: by the size of the disk in a cluster, and none for a single node
-	ScrubRate       int64 // bytes a second; 0: no scrub
+	FreeMin         int64         // 0: by the size of the disk in a cluster, and none for a single node
+	ScrubRate       int64         // bytes a second; 0: no scrub
+	DiskTimeout     time.Duration // 0: the disk is not watched
 }
 
 // AMQP configures the AMQP front-end.
@@ -251,7 +252,7 @@ func Default() *Config {
 		Cluster: Cluster{Name: "polylog", Replicas: 3, StreamBytes: 8 << 30, BacklogBytes: 1 << 30, GoneAfter: 10 * time.Second, Bodies: true},
 		Log:     Log{Level: "info", Format: "auto"},
 		Sync:    Sync{Policy: logstore.SyncAlways, Interval: 100 * time.Millisecond},
-		Storage: Storage{SegmentBytes: 128 << 20, CheckpointBytes: 32 << 20, CleanRate: 64 << 20, OpenFiles: 256, ScrubRate: 2 << 20},
+		Storage: Storage{SegmentBytes: 128 << 20, CheckpointBytes: 32 << 20, CleanRate: 64 << 20, OpenFiles: 256, ScrubRate: 2 << 20, DiskTimeout: 8 * time.Second},
 		AMQP: AMQP{
 			Listen: ":5672", Connections: 10_000, FrameMax: 128 << 10, ChannelMax: 2047, Heartbeat: time.Minute, MessageMax: 16 << 20,
 			PublishBuffer: 4 << 20, DeliveryBuffer: 1 << 20, UnackedMax: 1 << 18, HandshakeTimeout: 10 * time.Second, WriteTimeout: time.Minute,

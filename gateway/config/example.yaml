@@ -114,6 +114,10 @@ storage:
   # The disk alarm: publishers are blocked while less disk space is free, in a cluster on all nodes.
   # Allowed: 1MiB to 4TiB, or 0: in a cluster a twentieth of the disk, from 32MiB to 256MiB; no alarm on a single node.
   free_min: 0
+  # How long the disk may leave a write or a sync unanswered. After that the node is not ready, and leaves its
+  # cluster until the disk answers.
+  # Allowed: 1s to 1h, or 0: the disk is not watched.
+  disk_timeout: 8s
   # How many bytes a second are read in the background to find damage in the log.
   # Allowed: 64KiB to 1TiB, or 0: no scrub.
   scrub_rate: 2MiB

@@ -85,6 +85,8 @@ func (c *Config) settings() []setting {
 			"How many bytes a second the cleaner may copy to reclaim the space of deleted messages."},
 		{"storage.free_min", size{to: &c.Storage.FreeMin, min: 1 << 20, max: 1 << 42, zero: "in a cluster a twentieth of the disk, from 32MiB to 256MiB; no alarm on a single node"},
 			"The disk alarm: publishers are blocked while less disk space is free, in a cluster on all nodes."},
+		{"storage.disk_timeout", duration{to: &c.Storage.DiskTimeout, min: time.Second, max: time.Hour, zero: "the disk is not watched"},
+			"How long the disk may leave a write or a sync unanswered. After that the node is not ready, and leaves its cluster until the disk answers."},
 		{"storage.scrub_rate", size{to: &c.Storage.ScrubRate, min: 64 << 10, max: 1 << 40, zero: "no scrub"},
 			"How many bytes a second are read in the background to find damage in the log."},
 		{"storage.open_files", number{&c.Storage.OpenFiles, 16, 1 << 20},

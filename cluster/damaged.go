@@ -1,0 +1,44 @@
+package cluster
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+)
+
+// NATS repairs the messages and the logs of its Raft groups from the other servers, but not their
+// snapshots and lists of peers. A server that reports such damage is stopped, and the node starts
+// again as a new voter, like one that has lost its disk.
+
+// damagedFile in OrderDir tells the next start that the embedded server has reported damage.
+const damagedFile = "damaged"
+
+// beyondRepair matches the lines in which NATS reports such damage.
+var beyondRepair = regexp.MustCompile(`(?i)snapshot corrupt|corrupt peer state`)
+
+// failDamaged ends the broker's life, and leaves the note for the next start.
+func (b *broker) failDamaged(dir, line string) {
+	// Without the note, the next server reports the damage again.
+	os.WriteFile(filepath.Join(OrderDir(dir), damagedFile), []byte(line), 0o600) //nolint:errcheck // see above
+	b.fail("a file of its copy is damaged (" + line + ")")
+}
+
+// mayDropDamaged removes the note of damage. It reports whether there was one, and the other nodes
+// can do without this copy: they are a majority and take writes.
+func (p *Peer) mayDropDamaged(others []greeting) bool {
+	if err := os.Remove(filepath.Join(OrderDir(p.o.Dir), damagedFile)); errors.Is(err, fs.ErrNotExist) {
+		return false
+	}
+	identity := p.home.Identity
+	if identity == "" && len(others) > 0 { // the home file is lost too; Open checks the log's identity
+		identity = others[0].Identity
+	}
+	_, majority := largestLog(others, identity)
+	if !majority {
+		p.o.log.Warnf("this node's copy of the order is damaged, and is replaced once the other nodes are a "+
+			"majority and take writes; if they are too few for that, %s", recoverAdvice)
+	}
+	return majority
+}

@@ -1,0 +1,99 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"sync"
+	"time"
+	"unsafe"
+
+	"github.com/nats-io/nats-server/v2/server"
+)
+
+// Heartbeats need no disk, neither ours nor Raft's. So a node whose disk hangs would keep its
+// clients, its partitions and the lead of the order. It takes itself out instead, as after a fault.
+
+// watchForHungDisk ends the Peer with a fault when the cluster is better off without this node.
+func (n *Node) watchForHungDisk() {
+	b := n.p.b
+	n.every(beatEvery, func() {
+		if !b.disk.Hangs() || !n.shouldLeave(b.disk.Waited(), time.Now()) || b.hung.Swap(true) {
+			return
+		}
+		b.fail(fmt.Sprintf("its disk has not answered for %v", b.disk.Waited().Round(time.Second)))
+		b.resign()
+	})
+}
+
+// shouldLeave decides for a node whose disk has hung for the limit. The node stays if the other
+// disks hang too, as when they share a device: its clients would find no better node.
+func (n *Node) shouldLeave(waited time.Duration, now time.Time) bool {
+	v := &n.view
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	sound, hanging := 0, 0
+	for _, m := range v.members {
+		switch {
+		case m.Name == v.self || v.silence(m.Name, now) >= quietAfter:
+		case v.beats[m.Name].DiskWait >= n.o.DiskTimeout/2:
+			hanging++
+		default:
+			sound++
+		}
+	}
+	if 2*sound > len(v.members) || len(n.o.External) > 0 && sound > 0 {
+		return true
+	}
+	// The others may be unheard only because the embedded server waits for the disk.
+	return hanging == 0 && waited >= 2*n.o.DiskTimeout
+}
+
+// resign makes the embedded server give up the lead of all its Raft groups, and does not wait.
+// A group's heartbeats end as soon as it tries to write that down, and the others elect a leader.
+func (b *broker) resign() {
+	if b.srv == nil {
+		return
+	}
+	for _, group := range raftGroups(b.srv) {
+		go func() {
+			group.StepDown() //nolint:errcheck // it may not lead
+			group.SetObserver(true)
+		}()
+	}
+}
+
+// raftGroups returns a server's Raft groups. NATS has no accessor for them, and all its ways to step
+// down first wait for locks that a hung write may hold. A test holds this to the version in go.mod.
+func raftGroups(srv *server.Server) []server.RaftNode {
+	mu, groups := fieldOf[sync.RWMutex](srv, "rnMu"), fieldOf[map[string]server.RaftNode](srv, "raftNodes")
+	if mu == nil || groups == nil {
+		return nil
+	}
+	mu.RLock()
+	defer mu.RUnlock()
+	return slices.Collect(maps.Values(*groups))
+}
+
+// fieldOf returns a server's field, or nil if it has none of that name and type.
+func fieldOf[T any](srv *server.Server, name string) *T {
+	f := reflect.ValueOf(srv).Elem().FieldByName(name)
+	if !f.IsValid() || f.Type() != reflect.TypeFor[T]() {
+		return nil
+	}
+	return (*T)(unsafe.Pointer(f.UnsafeAddr()))
+}
+
+// awaitDisk returns when the disk answers again, or ctx ends.
+func (b *broker) awaitDisk(ctx context.Context) error {
+	for b.disk.Hangs() {
+		select {
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-time.After(retryPause):
+		}
+	}
+	return nil
+}

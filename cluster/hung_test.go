@@ -1,0 +1,87 @@
+package cluster
+
+import (
+	"errors"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/vfs"
+)
+
+func TestANodeLeavesOnlyIfItsDiskIsWorseThanTheOthers(t *testing.T) {
+	t.Parallel()
+	const limit, unheard = 8 * time.Second, -1
+	for _, c := range []struct {
+		own, second, third time.Duration
+		leaves             bool
+	}{
+		{limit, 0, 2 * time.Second, true},
+		{10 * limit, limit, limit, false},
+		{10 * limit, 0, limit, false},
+		{limit, unheard, unheard, false},
+		{2 * limit, unheard, unheard, true},
+	} {
+		n := &Node{o: &Options{DiskTimeout: limit}}
+		n.view.init("n1")
+		n.view.members = []Member{{Name: "n1"}, {Name: "n2"}, {Name: "n3"}}
+		now := time.Now().Add(time.Minute)
+		for name, waited := range map[string]time.Duration{"n2": c.second, "n3": c.third} {
+			if waited != unheard {
+				n.view.beats[name], n.view.heard[name] = beat{DiskWait: waited}, now
+			}
+		}
+		if got := n.shouldLeave(c.own, now); got != c.leaves {
+			t.Errorf("%+v: leaving is %v", c, got)
+		}
+	}
+}
+
+func TestANodeWhoseDiskHangsLeavesAndReturns(t *testing.T) {
+	t.Parallel()
+	c := newTrio(t)
+	m := c.nodes[0]
+	var hangs atomic.Bool
+	back := make(chan struct{})
+	answer := sync.OnceFunc(func() { close(back) })
+	defer answer()
+	disk := vfs.NewMem()
+	must(t, disk.MkdirAll(OrderDir(m.dir)))
+	o := m.options()
+	o.DiskTimeout = time.Second
+	o.watched = vfs.NewFault(disk, func(vfs.Op) error {
+		if hangs.Load() {
+			<-back
+		}
+		return nil
+	})
+	c.start()
+	m.stop()
+	var err error
+	m.p, err = Start(o)
+	must(t, err)
+	m.n, err = m.p.Open(limited(t), logstore.Options{Dir: m.dir})
+	must(t, err)
+	_, err = m.n.Join(limited(t), Member{})
+	must(t, err)
+	c.await("the Raft groups of the embedded server are found", func() bool { return len(raftGroups(m.p.b.srv)) == 2 })
+
+	hangs.Store(true)
+	select {
+	case <-m.n.Over():
+	case <-limited(t).Done():
+		t.Fatal("the node is a member still")
+	}
+	if !errors.As(m.n.Err(), new(*FaultError)) {
+		t.Errorf("the node ended with %v", m.n.Err())
+	}
+	c.nodes[1].put("meanwhile", nil)
+
+	answer()
+	must(t, m.p.AwaitRoom(limited(t)))
+	m.stop()
+	must(t, m.start(limited(t)))
+	c.equal()
+}

@@ -1,0 +1,86 @@
+package cluster
+
+import (
+	"context"
+	"time"
+)
+
+// JetStream never answers a request that was made while it had no leader, so a request must soon be
+// repeated. A slow JetStream answers late, so the earlier requests must stay open meanwhile.
+
+const (
+	// answerLimit is how long a request stays open.
+	answerLimit = 20 * time.Second
+	// paceLasts is how long a measured round trip counts.
+	paceLasts = 2 * time.Minute
+)
+
+// insistence is a request that may be made several times.
+type insistence[T any] struct {
+	every, limit time.Duration
+	request      func(context.Context) (T, error)
+	discard      func(T) // gets the results that come too late; may be nil
+}
+
+// do repeats the request at an interval, and returns the first answer with its round trip. After the
+// limit it returns context.DeadlineExceeded.
+func (in insistence[T]) do(ctx context.Context) (result T, took time.Duration, err error) {
+	type answer struct {
+		result T
+		took   time.Duration
+		err    error
+	}
+	answers, over := make(chan answer), make(chan struct{})
+	defer close(over)
+	for waited := time.Duration(0); waited < in.limit; waited += in.every {
+		go func() {
+			ctx, cancel := context.WithTimeout(ctx, answerLimit)
+			defer cancel()
+			began := time.Now()
+			result, err := in.request(ctx)
+			select {
+			case answers <- answer{result, time.Since(began), err}:
+			case <-over:
+				if err == nil && in.discard != nil {
+					in.discard(result)
+				}
+			}
+		}()
+		select {
+		case a := <-answers:
+			return a.result, a.took, a.err
+		case <-time.After(in.every):
+		}
+	}
+	return result, 0, context.DeadlineExceeded
+}
+
+// query makes a request that changes nothing.
+func query[T any](ctx context.Context, request func(context.Context) (T, error)) (T, error) {
+	result, _, err := insistence[T]{every: apiTry, limit: apiSlow, request: request}.do(ctx)
+	return result, err
+}
+
+// pace is how long JetStream has lately taken to make a consumer. That takes a few syncs on several
+// servers, so it tells how slow the cluster is.
+type pace struct {
+	roundTrip time.Duration
+	measured  time.Time
+	timeouts  int // since the last answer
+}
+
+func (p *pace) note(roundTrip time.Duration) { *p = pace{roundTrip: roundTrip, measured: time.Now()} }
+
+// times returns a multiple of the round trip, within bounds.
+func (p *pace) times(factor, least, most time.Duration) time.Duration {
+	if time.Since(p.measured) > paceLasts {
+		return least
+	}
+	return min(max(factor*p.roundTrip, least), most)
+}
+
+// waits returns when a request is repeated and when it is given up. Both grow with each timeout.
+func (p *pace) waits() (every, limit time.Duration) {
+	limit = min(apiSlow<<min(p.timeouts, 2), answerLimit)
+	return p.times(2, max(2*apiTry, limit/8), answerLimit/2), limit
+}

@@ -1,0 +1,100 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+)
+
+// slowJetStream makes consumers after a delay, also for a client that has stopped waiting.
+type slowJetStream struct {
+	jetstream.JetStream
+	delay time.Duration
+
+	mu        sync.Mutex
+	consumers map[string]bool
+}
+
+type namedConsumer struct {
+	jetstream.Consumer
+	name string
+}
+
+func (c namedConsumer) CachedInfo() *jetstream.ConsumerInfo {
+	return &jetstream.ConsumerInfo{Name: c.name}
+}
+
+func (js *slowJetStream) CreateConsumer(ctx context.Context, _ string, c jetstream.ConsumerConfig) (jetstream.Consumer, error) {
+	js.mu.Lock()
+	js.consumers[c.Name] = true
+	js.mu.Unlock()
+	select {
+	case <-time.After(js.delay):
+		return namedConsumer{name: c.Name}, nil
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
+
+func (js *slowJetStream) remove(name string) {
+	js.mu.Lock()
+	defer js.mu.Unlock()
+	delete(js.consumers, name)
+}
+
+func TestASlowJetStreamGivesOneConsumerAndKeepsNoOther(t *testing.T) {
+	t.Parallel()
+	for delay, want := range map[time.Duration]int{1500 * time.Millisecond: 1, 15 * time.Second: 1, time.Hour: 0} {
+		synctest.Test(t, func(t *testing.T) {
+			js := &slowJetStream{delay: delay, consumers: map[string]bool{}}
+			r := &order{o: &Options{}, b: &broker{}, s: &stream{js: js}, removeConsumer: js.remove}
+			err := context.DeadlineExceeded
+			for try := 0; try < 3 && errors.Is(err, context.DeadlineExceeded); try++ {
+				_, err = r.placeConsumer(t.Context(), 1)
+			}
+			time.Sleep(2 * answerLimit)
+			js.mu.Lock()
+			defer js.mu.Unlock()
+			if (err == nil) != (want == 1) || len(js.consumers) != want {
+				t.Errorf("with answers after %v: error %v and %d consumers, want %d", delay, err, len(js.consumers), want)
+			}
+		})
+	}
+}
+
+func TestAQueryOutlastsAnElectionAndASlowAnswer(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		elected := time.Now().Add(time.Second)
+		_, err := query(t.Context(), func(ctx context.Context) (int, error) {
+			answered := time.After(3 * time.Second)
+			if time.Now().Before(elected) {
+				answered = nil
+			}
+			select {
+			case <-answered:
+				return 1, nil
+			case <-ctx.Done():
+				return 0, ctx.Err()
+			}
+		})
+		must(t, err)
+	})
+}
+
+func TestRecoveryIsAdvisedOnlyWithoutAMajority(t *testing.T) {
+	t.Parallel()
+	c := newTrio(t)
+	c.start()
+	o := &c.nodes[0].p.o
+	c.await("no advice while all nodes run", func() bool { return !strings.Contains(o.whyUnanswered(), recoverAdvice) })
+	c.nodes[1].stop()
+	c.nodes[2].stop()
+	c.await("the advice", func() bool { return strings.Contains(o.whyUnanswered(), recoverAdvice) })
+}

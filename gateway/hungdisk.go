@@ -1,0 +1,33 @@
+package gateway
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"go.uber.org/zap"
+)
+
+// hungDisk returns an error while the disk of a single node does not answer. A node of a cluster
+// has a fault then.
+func (g *Gateway) hungDisk() error {
+	if !g.disk.Hangs() {
+		return nil
+	}
+	return fmt.Errorf("the disk has not answered for %v", g.disk.Waited().Round(time.Second))
+}
+
+// logHungDisk logs when the disk of a single node stops answering, and when it answers again.
+func (g *Gateway) logHungDisk(ctx context.Context) {
+	hung := false
+	g.loop(ctx, "watching the disk", func(context.Context) (time.Duration, error) {
+		err := g.hungDisk()
+		if err != nil && !hung {
+			g.log.Error("nothing is stored until the disk answers", zap.Error(err))
+		} else if err == nil && hung {
+			g.log.Info("the disk answers again")
+		}
+		hung = err != nil
+		return time.Second, nil
+	})
+}
