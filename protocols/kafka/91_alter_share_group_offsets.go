@@ -46,7 +46,7 @@ func (c *call) alterShareGroupOffsets() {
 	})
 }
 
-// concernsTopic reports whether a reset has failed for a reason that spares the group's other topics.
+// concernsTopic reports whether a reset's error leaves the group's other topics free to be reset.
 func concernsTopic(err error) bool {
 	return errors.As(err, new(*queue.MoveError)) || errors.As(err, new(*queue.InternalError)) ||
 		errors.As(err, new(*queue.LockedError)) || errors.As(err, new(*topic.UnknownIDError))

@@ -210,7 +210,7 @@ func (v *View) EachShareStartIn(ctx context.Context, namespace string, groups []
 	return err
 }
 
-// sharedTopics returns for each group the topics of which it has a share, and the queue with its name.
+// sharedTopics returns for each group the topics that it has a share of, and its namesake queue.
 func (v *View) sharedTopics(namespace string, groups ...string) map[string][]*topic.Topic {
 	all := make(map[string][]*topic.Topic, len(groups))
 	for _, group := range groups {
