@@ -144,7 +144,7 @@ func (s *subject) command(args ...string) (done bool, err error) {
 func (s *subject) mustCommand(args ...string) error {
 	done, err := s.command(args...)
 	if err == nil && !done {
-		return faultf("polylog " + args[0] + " was refused")
+		return faultf("polylog %s was refused", args[0])
 	}
 	return err
 }
