@@ -51,7 +51,7 @@ var others = settings{
 	"oauth.issuer": "g", "oauth.audience": "h", "oauth.jwks_url": "https://i.invalid", "oauth.ca": "j", "oauth.name_claim": "k", "oauth.scope_claim": "l",
 	"cluster.tls": "true", "cluster.tls_ca": "d", "cluster.tls_cert": "e", "cluster.tls_key": "f", "kafka.advertise_tls": "there:17",
 	"kafka.anonymous": "none", "kafka.vhosts": "other", "kafka.login_timeout": "75s",
-	"container.guess": "true",
+	"container.guess": "true", "proxy.from": "10.0.0.1",
 }
 
 // A key that nobody hands on would be a promise that nothing keeps.

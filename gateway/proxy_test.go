@@ -18,6 +18,8 @@ import (
 	"github.com/polylog-broker/polylog/gateway/config"
 )
 
+const localHeader = "PROXY TCP4 127.0.0.1 127.0.0.1 40000 1\r\n"
+
 // relay starts a proxy that sends a header before each client's bytes, and returns its address.
 func relay(t *testing.T, to, header string) string {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -88,12 +90,12 @@ func loginAsLocal(ctx context.Context, protocol, address string, secure *tls.Con
 func TestEveryListenerTakesAClientsAddressFromItsProxy(t *testing.T) {
 	t.Parallel()
 	const (
-		local  = "PROXY TCP4 127.0.0.1 127.0.0.1 40000 1\r\n"
+		local  = localHeader
 		remote = "\r\n\r\n\x00\r\nQUIT\n\x21\x11\x00\x0c\xc0\x00\x02\x07\x7f\x00\x00\x01\x9c\x40\x00\x01"
 	)
 	i := newIssuer(t)
 	for from, admits := range map[string]map[string]bool{
-		"10.0.0.1, 127.0.0.0/8": {local: true, remote: false, "": false},
+		"10.0.0.1, 127.0.0.0/8": {local: true, remote: false, "PROXY UNKNOWN\r\n": false, "": false},
 		"10.0.0.1":              {local: false, "": true},
 	} {
 		b := launch(t, Options{Config: configure(t, i.settings(settings{
@@ -131,7 +133,7 @@ func TestASilentProxyHoldsUpNeitherClientsNorTheStop(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer silent.Close()
-		if err := loginAsLocal(t.Context(), protocol, relay(t, address, "PROXY UNKNOWN\r\n"), nil); err != nil {
+		if err := loginAsLocal(t.Context(), protocol, relay(t, address, localHeader), nil); err != nil {
 			t.Errorf("%s: %v", protocol, err)
 		}
 	}

@@ -49,11 +49,13 @@ type Conn struct {
 
 	once   sync.Once
 	remote *net.TCPAddr
+	first  []byte // the client's first byte, until Read has returned it
 	err    error
 }
 
-// Handshake reads the header, once. If that fails, it closes the connection. It clears the read
-// deadline, so a caller that sets one calls Handshake or RemoteAddr first.
+// Handshake reads the header and waits for the client's first byte, once. If that fails, it closes
+// the connection. It clears the read deadline, so a caller that sets one calls Handshake or
+// RemoteAddr first.
 func (c *Conn) Handshake() error {
 	c.once.Do(func() {
 		if c.err = c.readClient(); c.err == nil {
@@ -79,14 +81,25 @@ func (c *Conn) readClient() error {
 		return err
 	}
 	c.remote = clientAddress(c.remote, client)
+	// A health check leaves after its header. No protocol gets to see it, or it would log a failure.
+	first := make([]byte, 1)
+	n, err := c.TCPConn.Read(first)
+	if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
+		return err
+	}
+	c.first = first[:n]
 	return c.SetReadDeadline(time.Time{})
 }
 
 // clientAddress returns the address that a connection counts as coming from. The loopback of a
-// proxy on another machine is not the broker's, so a client there counts as the proxy.
+// proxy on another machine is not the broker's, so a client there counts as the proxy. A client
+// that the proxy does not name may be anywhere, so it must not pass for local.
 func clientAddress(proxy *net.TCPAddr, named netip.AddrPort) *net.TCPAddr {
 	ip := named.Addr().Unmap()
-	if !ip.IsValid() || ip.IsLoopback() && !proxy.IP.IsLoopback() {
+	if !ip.IsValid() {
+		return &net.TCPAddr{IP: net.IPv4zero, Port: proxy.Port}
+	}
+	if ip.IsLoopback() && !proxy.IP.IsLoopback() {
 		return proxy
 	}
 	return net.TCPAddrFromAddrPort(netip.AddrPortFrom(ip, named.Port()))
@@ -101,6 +114,11 @@ func (c *Conn) RemoteAddr() net.Addr {
 func (c *Conn) Read(p []byte) (int, error) {
 	if c.Handshake() != nil {
 		return 0, io.EOF
+	}
+	if len(c.first) > 0 {
+		n := copy(p, c.first)
+		c.first = c.first[n:]
+		return n, nil
 	}
 	return c.TCPConn.Read(p)
 }
