@@ -1,9 +1,11 @@
 package management
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"io"
+	"mime"
 	"mime/multipart"
 	"net/http"
 
@@ -31,6 +33,9 @@ func (c *call) readDryRun() error {
 			return c.noteDryRunField(f.values)
 		}
 		c.dryRun.NoteQuery(string(text))
+		if err := c.noteDryRunForm(text); err != nil {
+			return err
+		}
 	}
 	return c.dryRun.Check(c.route.dryRun)
 }
@@ -47,6 +52,18 @@ func (c *call) noteDryRunField(values object) error {
 		delete(values, name)
 	}
 	return c.dryRun.Check(c.route.dryRun)
+}
+
+// noteDryRunForm notes a dry run in a body, if that is a multipart form.
+func (c *call) noteDryRunForm(text []byte) error {
+	_, parameters, _ := mime.ParseMediaType(c.request.Header.Get("Content-Type"))
+	form := multipart.NewReader(bytes.NewReader(text), parameters["boundary"])
+	for part, err := form.NextPart(); err == nil; part, err = form.NextPart() {
+		if err := c.noteDryRunPart(part); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // noteDryRunPart notes a dry run in a field of a form.

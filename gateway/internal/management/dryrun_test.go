@@ -38,6 +38,7 @@ func TestDryRunIsHonouredInEverySpelling(t *testing.T) {
 	const part = "--b\r\nContent-Disposition: form-data; name="
 	other.want(204, "POST definitions", part+"file\r\n\r\n"+file+"\r\n"+part+"dry-run\r\n\r\ntrue\r\n--b--\r\n")
 	f.want(404, "GET vhosts/new", ``)
+	other.want(400, "DELETE queues/%2F/any", part+"dry_run\r\n\r\ntrue\r\n--b--\r\n", "has no dry run")
 
 	f.want(200, "POST polylog/imports/%2F/topic?dry-run=1", `{"name":"t","source":"s","partitions":1}`)
 	f.want(200, "POST polylog/imports/%2F/topic", `{"name":"t","source":"s","partitions":1,"dry_run":true}`)
