@@ -99,6 +99,7 @@ func TestAllProtocolsJudgeTokensAndCertificatesAlike(t *testing.T) {
 	g := startGuarded(t)
 	const scopes = harness.AllScopes + " polylog.tag:management"
 	good := g.Token("service", scopes, time.Hour)
+	largest := g.Token("service", scopes+" "+strings.Repeat("x", (64<<10-len(good))*3/4-8), time.Hour)
 	unsigned := base64.RawURLEncoding.EncodeToString([]byte(`{"alg":"none"}`)) + "." + strings.Split(good, ".")[1] + "."
 	for _, c := range []struct {
 		what string
@@ -106,6 +107,7 @@ func TestAllProtocolsJudgeTokensAndCertificatesAlike(t *testing.T) {
 		admitted bool
 	}{
 		{"a token", proof{token: good}, true},
+		{"a token of almost 64 KiB", proof{token: largest}, true},
 		{"a user's certificate", proof{certificate: "alice"}, true},
 		{"alg none", proof{token: unsigned}, false},
 		{"another audience", proof{token: g.TokenFor("shop", "service", scopes, time.Hour)}, false},

@@ -64,8 +64,9 @@ type Limits struct {
 const (
 	frameMaxMost   = 16 << 20
 	messageMaxMost = 63 << 20 // a transaction must hold it
-	// frameMaxBeforeTune bounds frames until the peers have agreed on more: enough for client properties and a long password.
-	frameMaxBeforeTune = 64 << 10
+	// frameMaxBeforeTune bounds frames until the peers have agreed on more: enough for
+	// client properties and a token of 64 KiB.
+	frameMaxBeforeTune = 72 << 10
 	// publishCountMax bounds the messages of one transaction of the publisher, which bounds its operations as PublishBytes bounds its bytes.
 	publishCountMax = 16 << 10
 )

@@ -17,8 +17,9 @@ import (
 // other request but ApiVersions logs in with it. Any other client is admitted at its first such
 // request: by its certificate, or as anonymous.
 
-// loginBytesMax bounds a request of a client that has not logged in. Tokens take a few KiB.
-const loginBytesMax = 64 << 10
+// loginBytesMax bounds a request of a client that has not logged in. It has room for a token of
+// 64 KiB.
+const loginBytesMax = 72 << 10
 
 // account is who a client is. It does not change once the client has logged in.
 type account struct{ vhost, user string }

@@ -50,7 +50,16 @@ var keywords = map[string]asn1.ObjectIdentifier{
 	"DC":           {0, 9, 2342, 19200300, 100, 1, 25},
 	"UID":          {0, 9, 2342, 19200300, 100, 1, 1},
 	"emailAddress": {1, 2, 840, 113549, 1, 9, 1},
+	"SN":           {2, 5, 4, 4},
+	"title":        {2, 5, 4, 12},
+	"GN":           {2, 5, 4, 42},
 }
+
+// These are the keywords that other programs spell differently.
+var (
+	rabbitMQKeywords = map[string]string{"emailAddress": "EMAILADDRESS", "SN": "SURNAME", "title": "TITLE", "GN": "GIVENNAME"}
+	openSSLKeywords  = map[string]string{"SERIALNUMBER": "serialNumber", "STREET": "street", "POSTALCODE": "postalCode"}
+)
 
 func writeAttribute(a pkix.AttributeTypeAndValue) string {
 	_, isText := a.Value.(string)
@@ -69,22 +78,28 @@ var (
 )
 
 // Spellings returns the names that the user of a certificate may have, the given one first. A subject
-// may also have EMAILADDRESS, as in RabbitMQ, or numbers for keywords, as earlier releases wrote it.
+// may also have the keywords of RabbitMQ or OpenSSL, or numbers, as earlier releases wrote it.
 func Spellings(name string) []string {
-	capitals := attribute.ReplaceAllStringFunc(name, func(a string) string {
-		if value, found := strings.CutPrefix(a, "emailAddress="); found {
-			return "EMAILADDRESS=" + value
-		}
-		return a
-	})
 	numbers := attribute.ReplaceAllStringFunc(name, func(a string) string {
 		if keyword, value, found := strings.Cut(a, "="); found && keywords[keyword] != nil {
 			return pkix.RDNSequence{{{Type: keywords[keyword], Value: escaped.ReplaceAllString(value, "$1")}}}.String()
 		}
 		return a
 	})
-	if capitals == name {
-		return slices.Compact([]string{name, numbers})
+	all := []string{name}
+	for _, spelled := range []string{respell(name, rabbitMQKeywords), respell(name, openSSLKeywords), numbers} {
+		if !slices.Contains(all, spelled) {
+			all = append(all, spelled)
+		}
 	}
-	return []string{name, capitals, numbers}
+	return all
+}
+
+func respell(subject string, spellings map[string]string) string {
+	return attribute.ReplaceAllStringFunc(subject, func(a string) string {
+		if keyword, value, found := strings.Cut(a, "="); found && spellings[keyword] != "" {
+			return spellings[keyword] + "=" + value
+		}
+		return a
+	})
 }

@@ -26,6 +26,9 @@ func TestSubjectHasKeywordsAndKeepsItsFormerSpelling(t *testing.T) {
 	if want := []string{"emailAddress" + rest, "EMAILADDRESS" + rest, subject.String()}; !slices.Equal(got, want) {
 		t.Errorf("%q, want %q", got, want)
 	}
+	if got := Spellings("GN=Jo,SERIALNUMBER=12"); !slices.Contains(got, "GN=Jo,serialNumber=12") || !slices.Contains(got, "GIVENNAME=Jo,SERIALNUMBER=12") {
+		t.Errorf("%q lacks the spelling of OpenSSL or RabbitMQ", got)
+	}
 	if got := Spellings("alice"); len(got) != 1 {
 		t.Errorf("%q", got)
 	}
