@@ -124,8 +124,8 @@ storage:
   # How many sealed segment files are kept open for reading.
   # Allowed: 16 to 1048576.
   open_files: 256
-  # Whether to hold back text headers and the features that the previous release lacks, so that a node can go
-  # back to that release.
+  # Whether to hold back text headers and the features that the second release lacks, so that a node can go back
+  # to that release.
   # Allowed: true, false.
   downgradable: false
 

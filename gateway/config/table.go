@@ -92,7 +92,7 @@ func (c *Config) settings() []setting {
 		{"storage.open_files", number{&c.Storage.OpenFiles, 16, 1 << 20},
 			"How many sealed segment files are kept open for reading."},
 		{"storage.downgradable", yes{&c.Storage.Downgradable},
-			"Whether to hold back text headers and the features that the previous release lacks, so that a node can go back to that release."},
+			"Whether to hold back text headers and the features that the second release lacks, so that a node can go back to that release."},
 
 		{"amqp.listen", address{&c.AMQP.Listen},
 			"The address for AMQP 0-9-1 clients."},
