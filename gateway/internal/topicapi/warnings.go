@@ -25,8 +25,12 @@ func (c *call) summarizeWarning(t *topic.Topic) Topic {
 // bindingWarnings says if a restart removes a binding to a queue that itself stays.
 func (c *call) bindingWarnings(t *topic.Topic, source string) []string {
 	x, err := c.Router.Exchange(t.Namespace, source)
-	if err != nil || x.Durable || c.store.IsFollowing() || t.KeepsExchanges() || !t.OutlivesRestart() {
+	if err != nil || x.Durable || c.store.IsFollowing() || t.Unmoved().KeepsExchanges() || !t.OutlivesRestart() {
 		return nil
 	}
-	return []string{fmt.Sprintf("exchange %q is not durable, so a restart removes this binding; declare it as durable, or let the application bind the queue", source)}
+	when := ""
+	if t.MovedTo != "" {
+		when = " once the queue has moved back"
+	}
+	return []string{fmt.Sprintf("exchange %q is not durable, so a restart removes this binding%s; declare it as durable, or let the application bind the queue", source, when)}
 }
