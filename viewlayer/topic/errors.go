@@ -18,7 +18,12 @@ func (e *UnknownIDError) Error() string { return fmt.Sprintf("no topic has the i
 type ExistsError struct{ Topic *Topic }
 
 func (e *ExistsError) Error() string {
-	return fmt.Sprintf("topic '%s' exists already in vhost '%s'", e.Topic.Name, e.Topic.Namespace)
+	t := e.Topic
+	text := fmt.Sprintf("topic '%s' exists already in vhost '%s'", t.Name, t.Namespace)
+	if t.Implicit == ImplicitMQTT && t.IsMQTT() { // the caller's topic would have been closed to devices
+		text += fmt.Sprintf("; an MQTT publish has created it, and devices can read and write it unless you set %s=false", ConfigMQTT)
+	}
+	return text
 }
 
 // PartitionsError means that a topic cannot have so many partitions.
