@@ -62,6 +62,7 @@ func TestSettingsWinOverTheGuess(t *testing.T) {
 	}{
 		{settings{}, false, false},
 		{settings{"container.guess": "true"}, true, true},
+		{settings{"container.guess": "true", "proxy.from": "10.0.0.1"}, false, false},
 		{settings{"container.guess": "true", "mqtt.anonymous": "local"}, true, false},
 		{settings{"container.guess": "true", "users": "[{name: guest, password: guest}]"}, false, false},
 	} {

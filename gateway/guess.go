@@ -17,9 +17,10 @@ type guessPlan struct {
 }
 
 // planGuess lets every setting win. An operator who has set users wants passwords for MQTT too.
+// An address that a proxy names may belong to a bridge of another machine, so it proves nothing.
 func planGuess(c *config.Config) guessPlan {
 	set := c.Set()
-	guest := c.Container.Guess && set["users"] == ""
+	guest := c.Container.Guess && set["users"] == "" && len(c.Proxy.From) == 0
 	return guessPlan{enabled: c.Container.Guess, guest: guest, anonymous: guest && set["mqtt.anonymous"] == ""}
 }
 
