@@ -46,9 +46,7 @@ func (c *call) noteDryRunField(values object) error {
 		if !httpcall.NamesDryRun(name) {
 			continue
 		}
-		if value != nil {
-			c.dryRun.Note(name, fmt.Sprint(value))
-		}
+		c.dryRun.Note(name, fmt.Sprint(value))
 		delete(values, name)
 	}
 	return c.dryRun.Check(c.route.dryRun)

@@ -31,6 +31,7 @@ func TestDryRunIsHonouredInEverySpelling(t *testing.T) {
 		f.want(400, "POST definitions?"+query, file, "either true or false")
 	}
 	f.want(204, "POST definitions", `{"dry_run":true,`+file[1:])
+	f.want(400, "POST definitions", `{"dryRun":null,`+file[1:], "either true or false")
 	other := f
 	other.change = func(r *http.Request) { r.Header.Set("X-Dry-Run", "true") }
 	other.want(204, "POST definitions", file)
