@@ -31,6 +31,8 @@ failed=$(sed -nE 's/.*"Action":"fail","Package":"([^"]*)","Test":"([^"/]*)".*/\1
 [ -n "$failed" ] || exit "$status"
 for package in $(sed -nE 's/.*"Action":"fail","Package":"([^"]*)","Elapsed".*/\1/p' "$events"); do
 	grep -q "^$package " <<<"$failed" || exit "$status" # it failed outside its tests
+	# A test binary prints this line only after its last test.
+	grep -qF "\"Package\":\"$package\",\"Output\":\"FAIL\\n\"" "$events" || exit "$status"
 done
 while read -r package test; do
 	grep -q "^${package##*/} $test: " "$root/scripts/unsteady.txt" || exit "$status"
