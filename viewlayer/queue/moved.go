@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
@@ -133,6 +134,41 @@ func (v *View) followGroup(ctx context.Context, t *topic.Topic) error {
 	return err
 }
 
+// restoreOffsets gives the group of a moved queue its offsets back. An earlier release lets them be
+// deleted or expire, and a member that starts at the latest offset would then skip the backlog.
+func (v *View) restoreOffsets(ctx context.Context, t *topic.Topic) error {
+	if t.MovedTo == "" || v.groups == nil {
+		return nil
+	}
+	committed, unchanged, err := v.groups.Committed(t.MovedTo, t)
+	if err != nil || slices.Max(committed) >= 0 {
+		return err
+	}
+	memberless, err := v.groups.Memberless(t.Namespace, t.MovedTo)
+	if err != nil {
+		return nil // its members have chosen their positions already
+	}
+	offsets, _, err := v.followOffsets(t, committed)
+	if err != nil {
+		return err
+	}
+	for i, sh := range t.Shards {
+		first, _, _ := v.store.Bounds(sh)   // the commit fails for a deleted topic
+		offsets[i] = max(offsets[i], first) // a lower offset would be out of range for the group
+	}
+	txn, err := v.groups.Committing(t.MovedTo, t, 0, offsets)
+	if err != nil {
+		return nil // the name is a share group's now, which has no offsets
+	}
+	txn.If, txn.MakesRoom = append(append(txn.If, unchanged...), memberless, t.Unchanged()), true
+	if _, err = v.store.Commit(ctx, txn); errors.Is(err, logstore.ErrConflict) {
+		return nil
+	} else if err == nil {
+		v.log.Warnf("group '%s' had lost its offsets in the moved queue '%s' in vhost '%s', and has them again", t.MovedTo, t.Name, t.Namespace)
+	}
+	return err
+}
+
 const (
 	keeperPause = time.Second
 	// moveAbandoned is how long the pause of a move may stay unchanged before the move counts as
@@ -183,7 +219,10 @@ func (k *MoveKeeper) tend(ctx context.Context, p pause, last sighting) error {
 		return err
 	}
 	if !p.has(pausedForMove) {
-		return v.followGroup(ctx, t)
+		if err := v.followGroup(ctx, t); err != nil {
+			return err
+		}
+		return v.restoreOffsets(ctx, t)
 	}
 	if !bytes.Equal(last.raw, p.raw) {
 		last = sighting{p.raw, v.now()}

@@ -212,3 +212,34 @@ func TestParkedLettersKeepAQueueFromBeingEmpty(t *testing.T) {
 		t.Errorf("delete if empty: %v", err)
 	}
 }
+
+func TestAQueueThatWasSetToKeepItsRecordsOutlivesARestart(t *testing.T) {
+	t.Parallel()
+	s := newStand(t)
+	for _, name := range []string{"keeps", "goes"} {
+		_, err := s.v.Declare(t.Context(), Declaration{Namespace: "/", Name: name, AutoDelete: name == "goes"})
+		s.check(err)
+		s.check(s.topics.Alter(t.Context(), s.find(name).Topic(), []topic.Change{{Name: topic.ConfigAckPolicy, Value: "until-read"}}))
+	}
+	s.publish("keeps", "a")
+	s.topics, s.v = s.open("n1")
+	s.expectDrained("keeps", "a")
+	if s.hasQueue("goes") {
+		t.Error("an auto-delete queue that is not durable has stayed")
+	}
+}
+
+func TestTheGroupOfAMovedQueueGetsLostOffsetsBack(t *testing.T) {
+	t.Parallel()
+	s := withGroups(newStand(t))
+	s.declare("q")
+	s.publish("q", "a", "b")
+	s.settleNext("q")
+	s.moveAt(1)
+	s.check(s.topics.MarkMoved(t.Context(), s.find("q").Topic(), "deleted", logstore.Txn{})) // a group without offsets
+	_, err := s.v.NewMoveKeeper().Round(t.Context())
+	s.check(err)
+	if offsets, _, err := s.groups.Committed("deleted", s.find("q").Topic()); err != nil || offsets[0] != 1 {
+		t.Errorf("the group has the offsets %v (%v)", offsets, err)
+	}
+}
