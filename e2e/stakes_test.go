@@ -34,6 +34,8 @@ func TestCommandsSayWhatIsAtStake(t *testing.T) {
 
 	loginSays(t, b, "policy set keep ^orders$ ack-policy=until-read", 0)
 	loginSays(t, b, "policy set limit ^ord max-length=9 -priority 1", 0, "warning", "ack-policy=until-read of the policy", "keep", "for 1 of its queues")
+	loginSays(t, b, "policy clear limit", 0)
+	loginSays(t, b, "policy clear keep", 0, "warning", "ack-policy=until-read of the policy", "for 1 of its queues")
 
 	commandSays(t, b, "topic create events route.exchange=shop", 0, `warning: there is no exchange "shop"`)
 	commandSays(t, b, "topic show events", 0, `warning: there is no exchange "shop"`)

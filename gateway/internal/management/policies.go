@@ -148,12 +148,20 @@ func (k policyKind) set(c *call, f *fields) (any, error) {
 
 func (k policyKind) delete(c *call) (any, error) {
 	p := policy.Policy{Vhost: c.vhost, Name: c.path["name"], Operator: bool(k)}
-	err := c.mayMakePolicies(c.vhost)
-	if err == nil {
-		err = c.policies().Delete(c.ctx, p)
+	if err := c.mayMakePolicies(c.vhost); err != nil {
+		return nil, err
 	}
-	if err == nil {
-		c.logChange("deleted the "+p.Title(), p.Name)
+	keeping, err := c.keepingQueues()
+	if err != nil {
+		return nil, err
 	}
-	return noContent, err
+	if err := c.policies().Delete(c.ctx, p); err != nil {
+		return nil, err
+	}
+	c.logChange("deleted the "+p.Title(), p.Name)
+	answer := noContent
+	if answer.warning = joinWarnings(c.endedKeeping(keeping)); answer.warning != "" {
+		c.log.Warnf("%s", answer.warning)
+	}
+	return answer, nil
 }
