@@ -10,6 +10,9 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
 )
@@ -19,27 +22,38 @@ import (
 //
 // A cell is the operation's answer, a colon, and what the queue's consumers get in the end: after
 // the message d was sent, the state was ended, and the queue was moved back from its group. "no" is a
-// refusal, and "gone" says that the queue does not exist. A new feature adds its row or column.
+// refusal, and "gone" says that the queue does not exist. A word in brackets is a key of
+// cannotMeet. A new feature adds its row or column.
 const featureTable = `
-state       declare count  delete if-empty if-unused expires purge   limit ack-policy partition move    move-back delete-group reset-group restart kill
-plain       3:abcd  3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd a:bcd      ok:abcd   ok:abcd no:abcd   none:abcd    ok:abcd     ok:abcd ok:abcd
-adopted     3:abcd  3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd a:bcd      ok:abcd   ok:abcd no:abcd   none:abcd    ok:abcd     ok:abcd ok:abcd
-transient   3:abcd  3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd a:bcd      ok:abcd   ok:abcd no:abcd   none:abcd    ok:abcd     ok:gone ok:gone
-auto-delete 3:abcd  3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd a:bcd      ok:abcd   no:abcd no:abcd   none:abcd    ok:abcd     ok:abcd ok:abcd
-exclusive   3:abcd  3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd no:abcd    no:abcd   no:abcd no:abcd   none:abcd    ok:abcd     ok:gone ok:gone
-priorities  3:abcd  3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd a:bcd      no:abcd   no:abcd no:abcd   none:abcd    ok:abcd     ok:abcd ok:abcd
-grown       3:abcd  3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:ad a:bcd      no:abcd   no:abcd no:abcd   none:abcd    ok:abcd     ok:abcd ok:abcd
-until-read  3:abcd  3:abcd 3:gone no:d     no:abcd   ok:abcd 3:d     ok:cd a:bcd      ok:abcd   ok:abcd no:abcd   ok:abcd      ok:abcd     ok:abcd ok:abcd
-paused      3:abcd  3:abcd 3:gone no:abcd  3:gone    ok:gone 3:d     ok:cd -:abcd     ok:abcd   ok:abcd no:abcd   none:abcd    ok:abcd     ok:abcd ok:abcd
-moved       3:abcd  3:abcd 3:gone no:abcd  no:abcd   ok:abcd no:abcd ok:cd -:abcd     ok:abcd   ok:abcd ok:abcd   no:abcd      ok:d        ok:abcd ok:abcd
-shared      3:abcd  3:abcd 3:gone 0:gone   no:abcd   ok:abcd 3:d     ok:cd a:bcd      ok:abcd   ok:abcd no:abcd   none:abcd    ok:abcd     ok:abcd ok:abcd
-open-record 1:abcd  1:abcd 1:gone no:bcd   1:gone    ok:gone 1:bcd   ok:cd a:bcd      ok:abcd   ok:abcd no:abcd   none:abcd    ok:abcd     ok:abcd ok:abcd
-open-offset 3:bcd   3:bcd  3:gone no:bcd   no:bcd    ok:bcd  no:bcd  ok:cd -:bcd      ok:bcd    ok:bcd  no:bcd    no:bcd       ok:bcd      ok:bcd  ok:bcd
-markers     3:abcd  3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd a:bcd      ok:abcd   ok:abcd no:abcd   none:abcd    ok:abcd     ok:abcd ok:abcd
-retrying    2:bcd   2:bcd  2:gone no:d     2:gone    ok:gone 3:d     ok:cd b:cd       ok:bcd    no:bcd  no:bcd    none:bcd     ok:bcd      ok:bcd  ok:bcd
-routed      3:abcd  3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd a:bcd      ok:abcd   ok:abcd no:abcd   none:abcd    ok:abcd     ok:abcd ok:abcd
-mqtt-level  3:abcd  3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd a:bcd      ok:abcd   ok:abcd no:abcd   none:abcd    ok:abcd     ok:abcd ok:abcd
+state       declare adopt      count  delete if-empty if-unused expires purge   limit   ack-policy partition priority  move    move-back delete-group expire-group reset-group restart kill
+plain       3:abcd  3:abcd     3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
+adopted     3:abcd  3:abcd     3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
+transient   3:abcd  3:abcd     3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   a:bcd      ok:abcd   (classic) ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:gone ok:gone
+auto-delete 3:abcd  no:abcd    3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   a:bcd      ok:abcd   (classic) no:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
+exclusive   3:abcd  no:abcd    3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   no:abcd    no:abcd   (classic) no:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:gone ok:gone
+priorities  3:abcd  3:abcd     3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   a:bcd      no:abcd   a:bcde    no:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
+grown       3:abcd  (declared) 3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:ad   a:bcd      no:abcd   e:abcd    no:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
+until-read  3:abcd  3:abcd     3:abcd 3:gone no:d     no:abcd   ok:abcd 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   ok:abcd      ok:abcd      ok:abcd     ok:abcd ok:abcd
+paused      3:abcd  3:abcd     3:abcd 3:gone no:abcd  3:gone    ok:gone 3:d     ok:cd   -:abcd     ok:abcd   -:abcde   ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
+moved       3:abcd  no:abcd    3:abcd 3:gone no:abcd  no:abcd   ok:abcd no:abcd ok:cd   -:abcd     ok:abcd   -:abcde   ok:abcd ok:abcd   no:abcd      no:abcd      ok:d        ok:abcd ok:abcd
+shared      3:abcd  3:abcd     3:abcd 3:gone 0:gone   no:abcd   ok:abcd 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
+open-record 1:abcd  1:abcd     1:abcd 2:gone no:bcd   2:gone    ok:gone no:abcd ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
+open-offset 3:bcd   no:bcd     3:bcd  3:gone no:bcd   no:bcd    ok:bcd  no:bcd  ok:cd   -:bcd      ok:bcd    -:bcde    ok:bcd  no:bcd    no:bcd       no:bcd       ok:bcd      ok:bcd  ok:bcd
+markers     3:abcd  3:abcd     3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
+retrying    2:bcd   (declared) 2:bcd  3:gone no:d     3:gone    ok:gone 3:d     ok:cd   b:cd       ok:bcd    e:bcd     no:bcd  no:bcd    none:bcd     none:bcd     ok:bcd      ok:bcd  ok:bcd
+routed      3:abcd  3:abcd     3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
+mqtt-level  3:abcd  3:abcd     3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
+claimed     2:abcd  2:abcd     2:abcd 2:gone 0:gone   no:abcd   ok:abcd 2:ad    ok:cd   b:acd      ok:abcd   e:abcd    no:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
+importing   3:abcd  (explicit) 3:abcd 3:gone 0:gone   no:abcd   ok:abcd 3:d     ok:abcd a-no:bcd   ok:abcd   (closed)  no:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
 `
+
+// cannotMeet says why a pair cannot occur.
+var cannotMeet = map[string]string{
+	"(declared)": "the state needs an argument of a declaration, which ends the time for an adoption",
+	"(explicit)": "an import makes its topic explicit, so a declaration does what it does in the column declare",
+	"(classic)":  "only a quorum queue gains a priority, and it cannot be in this state",
+	"(closed)":   "an import takes no queue, and its topic takes no other messages",
+}
 
 // meeting is one cell of the table while it runs.
 type meeting struct {
@@ -48,18 +62,37 @@ type meeting struct {
 	conn  *amqp.Connection
 	queue string // also the name of its group, its exchange and its policy
 
+	operation     string
+	beforeReading func() // waits for the end of a state that hides messages for a moment
+
 	declare func(*amqp.Channel) (amqp.Queue, error) // as its application does
 	send    func(body string)
 	end     func() // ends the state
 }
 
 var featureOperations = map[string]func(*meeting) string{
-	"declare": func(m *meeting) string {
-		q, err := m.declare(m.channel())
-		return m.answer(q.Messages, err)
+	"declare": (*meeting).declareAndCount,
+	"adopt": func(m *meeting) string { // the state has begun in an implicit topic; "stays" if it is one still
+		answer := m.declareAndCount()
+		must(m.t, m.b.Settle())
+		if shown, _ := runAtNode(m.t.Context(), m.b, "topic show "+m.queue); answer != "no" && strings.Contains(shown, "implicit topic") {
+			return "stays"
+		}
+		return answer
 	},
-	"count":  func(m *meeting) string { return fmt.Sprint(ready(m.t, m.channel(), m.queue)) },
-	"delete": func(m *meeting) string { return m.answer(m.channel().QueueDelete(m.queue, false, false, false)) },
+	"count": func(m *meeting) string {
+		m.beforeReading()
+		return fmt.Sprint(ready(m.t, m.channel(), m.queue))
+	},
+	"priority": func(m *meeting) string { // e has a new, highest priority; the answer is the next message
+		ch := m.channel()
+		must(m.t, ch.Tx())
+		must(m.t, ch.Publish("", m.queue, false, false, amqp.Publishing{DeliveryMode: amqp.Persistent, Priority: 20, Body: []byte("e")}))
+		must(m.t, ch.TxCommit())
+		return m.take(1)
+	},
+	"expire-group": (*meeting).expireGroup,
+	"delete":       func(m *meeting) string { return m.answer(m.channel().QueueDelete(m.queue, false, false, false)) },
 	"if-empty": func(m *meeting) string { // after the consumers have taken all that they can
 		m.take(10)
 		return m.answer(m.channel().QueueDelete(m.queue, false, true, false))
@@ -80,12 +113,14 @@ var featureOperations = map[string]func(*meeting) string{
 		loginSays(m.t, m.b, m.expand("policy clear Q"), 0)
 		return "ok"
 	},
-	"ack-policy": func(m *meeting) string { // the answer is the message that is taken under retain
+	"ack-policy": func(m *meeting) string { // the answer is the message that is taken under retain, then back to delete
 		if m.run("topic set Q ack.policy=retain") == "no" {
 			return "no"
 		}
 		taken := m.take(1)
-		m.mustRun("topic set Q ack.policy=delete")
+		if m.run("topic set Q ack.policy=delete") == "no" {
+			return taken + "-no"
+		}
 		return taken
 	},
 	"partition":   func(m *meeting) string { return m.run("topic set Q -partitions 4") },
@@ -125,7 +160,12 @@ func TestWhereFeaturesMeet(t *testing.T) {
 			b := harness.Start(t, harness.Options{Env: []string{httpSecretEnv}})
 			for i, operation := range columns {
 				t.Run(operation, func(t *testing.T) {
-					m := &meeting{t: t, b: b, conn: dialAMQP(t, b), queue: fmt.Sprint("q", i), end: func() {}}
+					if why, ok := cannotMeet[cells[i]]; ok {
+						t.Log(why)
+						return
+					}
+					m := &meeting{t: t, b: b, conn: dialAMQP(t, b), queue: fmt.Sprint("q", i), operation: operation}
+					m.beforeReading, m.end = func() {}, func() {}
 					m.send = func(body string) { publishConfirmed(t, m.conn, m.queue, body) }
 					featureStates[state](m)
 					must(t, b.Settle())
@@ -142,11 +182,61 @@ func TestWhereFeaturesMeet(t *testing.T) {
 func (m *meeting) channel() *amqp.Channel { return openChannel(m.t, m.conn) }
 
 func (m *meeting) answer(n int, err error) string {
-	if e, ok := errors.AsType[*amqp.Error](err); ok && e.Code == amqp.PreconditionFailed {
+	if e, ok := errors.AsType[*amqp.Error](err); ok && (e.Code == amqp.PreconditionFailed || e.Code == amqp.ResourceLocked) {
 		return "no"
 	}
 	must(m.t, err)
 	return fmt.Sprint(n)
+}
+
+func (m *meeting) declareAndCount() string {
+	m.beforeReading()
+	q, err := m.declare(m.channel())
+	return m.answer(q.Messages, err)
+}
+
+// expireGroup commits the group's offset again, to be kept for a millisecond, and restarts the
+// broker, which then looks for expired offsets. It comes to the group Q-later last.
+func (m *meeting) expireGroup() string {
+	offsetOf := func(c *kgo.Client, name string) (kadm.OffsetResponse, bool) {
+		var offsets kadm.OffsetResponses
+		await(m.t, "the offsets of a group", func() (err error) {
+			if offsets, err = kadm.NewClient(c).FetchOffsets(m.t.Context(), name); errors.Is(err, kerr.GroupIDNotFound) {
+				return nil
+			}
+			return err
+		})
+		return offsets.Lookup(name, 0)
+	}
+	old := kafkaClient(m.t, m.b, kgo.MaxVersions(kversion.V2_0_0())) // later versions have no retention time
+	commit := func(name string, offset int64) {
+		res, err := (&kmsg.OffsetCommitRequest{Group: name, Generation: -1, RetentionTimeMillis: 1, Topics: []kmsg.OffsetCommitRequestTopic{{
+			Topic: name, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: offset}},
+		}}}).RequestWith(m.t.Context(), old)
+		must(m.t, err)
+		must(m.t, kerr.ErrorForCode(res.Topics[0].Partitions[0].ErrorCode))
+	}
+	before, has := offsetOf(old, m.queue)
+	if !has {
+		return "none"
+	}
+	commit(m.queue, before.At)
+	later := m.expand("Q-later")
+	m.mustRun("topic create Q-later")
+	commit(later, 0)
+	m.startAgain(m.b.Stop)
+	c := kafkaClient(m.t, m.b)
+	await(m.t, "the expiry of another group", func() error {
+		if _, has := offsetOf(c, later); has {
+			return errors.New("it has its offset")
+		}
+		return nil
+	})
+	must(m.t, m.b.Settle())
+	if _, has := offsetOf(c, m.queue); has {
+		return "no"
+	}
+	return "ok"
 }
 
 func (m *meeting) expand(line string) string { return strings.ReplaceAll(line, "Q", m.queue) }
@@ -186,6 +276,7 @@ func (m *meeting) startAgain(stop func() error) string {
 
 // take takes up to so many messages, and returns their bodies in alphabetical order, or "-".
 func (m *meeting) take(most int) string {
+	m.beforeReading()
 	must(m.t, m.b.Settle())
 	var bodies []string
 	for ch := m.channel(); len(bodies) < most; {

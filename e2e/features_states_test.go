@@ -3,7 +3,12 @@ package e2e
 import (
 	"context"
 	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
 	"strings"
+	"time"
 
 	"github.com/eclipse/paho.golang/paho"
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -17,6 +22,8 @@ import (
 var featureStates = map[string]func(*meeting){
 	"plain":       func(m *meeting) { m.make(true, false, nil).sendAll("abc") },
 	"transient":   func(m *meeting) { m.make(false, false, nil).sendAll("abc") },
+	"claimed":     (*meeting).makeClaimedAhead,
+	"importing":   (*meeting).makeImporting,
 	"auto-delete": func(m *meeting) { m.make(true, true, nil).sendAll("abc") },
 	"moved":       (*meeting).makeMoved,
 	"adopted": func(m *meeting) { // by a declaration that is not durable
@@ -28,8 +35,7 @@ var featureStates = map[string]func(*meeting){
 		m.declare = func(ch *amqp.Channel) (amqp.Queue, error) {
 			return ch.QueueDeclare(m.queue, false, false, true, false, nil)
 		}
-		_, err := m.declare(m.channel())
-		must(m.t, err)
+		m.create()
 		m.sendAll("abc")
 	},
 	"priorities": func(m *meeting) {
@@ -98,12 +104,93 @@ var featureStates = map[string]func(*meeting){
 }
 
 func (m *meeting) make(durable, autoDelete bool, args amqp.Table) *meeting {
+	if m.operation == "priority" && !autoDelete && args["x-max-priority"] == nil { // only a quorum queue gains one
+		quorum := amqp.Table{"x-queue-type": "quorum"}
+		maps.Copy(quorum, args)
+		durable, args = true, quorum
+	}
 	m.declare = func(ch *amqp.Channel) (amqp.Queue, error) {
 		return ch.QueueDeclare(m.queue, durable, autoDelete, false, false, args)
 	}
-	_, err := m.declare(m.channel())
-	must(m.t, errors.Join(err, m.b.Settle()))
+	m.create()
 	return m
+}
+
+// create declares the queue. In the column adopt it only has a Kafka client ask for the name, so
+// that the state begins in an implicit topic.
+func (m *meeting) create() {
+	if m.operation != "adopt" {
+		_, err := m.declare(m.channel())
+		must(m.t, errors.Join(err, m.b.Settle()))
+		return
+	}
+	ask := kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: &m.queue}}, AllowAutoTopicCreation: true}
+	_, err := ask.RequestWith(m.t.Context(), kafkaClient(m.t, m.b))
+	must(m.t, errors.Join(err, m.b.Settle()))
+	commandSays(m.t, m.b, "topic show "+m.queue, 0, "implicit topic")
+}
+
+// makeClaimedAhead has a consumer with a prefetch of 1 prove that it is fast, and then stall on a.
+// A cluster has then claimed b and c for it, and gives them back after a quarter of a second. A
+// single node claims nothing ahead, and must give the same answers.
+func (m *meeting) makeClaimedAhead() {
+	m.make(true, false, nil)
+	publishConfirmed(m.t, m.conn, m.queue, append(numbered("fast", 24), "a", "b", "c")...)
+	conn := dialAMQP(m.t, m.b) // to another node
+	ch := openChannel(m.t, conn)
+	must(m.t, errors.Join(m.b.Settle(), ch.Qos(1, 0, false)))
+	deliveries, err := ch.Consume(m.queue, "", false, false, false, false, nil)
+	must(m.t, err)
+	for body := ""; body != "a"; {
+		select {
+		case d := <-deliveries:
+			if body = string(d.Body); body != "a" {
+				must(m.t, d.Ack(false))
+			}
+		case <-time.After(patience):
+			m.t.Fatal("the consumer gets nothing")
+		}
+	}
+	declare(m.t, ch, m.queue+"-synced", nil) // takes the acks to the disk, so that a kill undoes none
+	m.beforeReading = func() { commandSoonSays(m.t, m.b, "topic show "+m.queue, " 1 unacknowledged") }
+	m.end = func() {
+		conn.Close() //nolint:errcheck // a restart may have ended it
+		m.beforeReading = func() {}
+		commandSoonSays(m.t, m.b, "topic show "+m.queue, " 0 unacknowledged")
+	}
+}
+
+// makeImporting imports a topic. It refuses d until the import is finished.
+func (m *meeting) makeImporting() {
+	post := func(route, body string) {
+		res, err := http.Post("http://guest:guest@"+m.b.HTTP+"/api/polylog/imports/%2F/"+route, "application/json", strings.NewReader(m.expand(body)))
+		must(m.t, err)
+		defer res.Body.Close()
+		if text, _ := io.ReadAll(res.Body); res.StatusCode != http.StatusOK {
+			m.t.Fatalf("the import's step %s: %s", route, text)
+		}
+		must(m.t, m.b.Settle())
+	}
+	post("topic", `{"name":"Q","source":"elsewhere","partitions":1}`)
+	messages := `{"queue":"Q"}` + "\n"
+	for offset, body := range "abc" { // with no exchange, routing key or properties
+		messages += fmt.Sprintf("%c\x00\x00\x02\x00\x00\x01%c", offset, body)
+	}
+	post("messages", messages)
+	m.declare = func(ch *amqp.Channel) (amqp.Queue, error) {
+		return ch.QueueDeclare(m.queue, true, false, false, false, nil)
+	}
+	send := m.send
+	m.send = func(body string) {
+		err := kafkaClient(m.t, m.b).ProduceSync(m.t.Context(), &kgo.Record{Topic: m.queue, Value: []byte(body)}).FirstErr()
+		if err == nil {
+			m.t.Error("the topic takes a record during its import")
+		}
+		m.end = func() {
+			post("finish", `{"name":"Q"}`)
+			send(body)
+		}
+	}
 }
 
 func (m *meeting) sendAll(bodies string) {

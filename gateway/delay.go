@@ -12,6 +12,7 @@ func (g *Gateway) openDelays() {
 	v.delays = delay.NewScheduler(delay.Options{
 		Topics: v.topics, Router: v.router, Now: g.now, After: time.After, Logger: partLogger(g.log, "delays"),
 	})
+	v.queues.AttachDelayed(v.delays.CountFor)
 }
 
 // releaseDelayed is the round that stores delayed messages in their queues when they are due.

@@ -12,6 +12,7 @@
 #   clock     three nodes of which one has a wrong clock
 #   leaks     everything is made and removed again and again, and the heaps of three nodes come back
 #   ledger    random operations on queues through all protocols, with an account of each message; on one node and on three
+#   seams     the table of states and operations of a queue, on three nodes
 #   moving    a shop changes protocols and back while nodes are killed, also during polylog move
 #   outbox    the module outbox under kills, with PostgreSQL, MariaDB and RabbitMQ, which it installs
 #   scale     100,000 idle MQTT clients, a million offline sessions, 100,000 queues, a million aborted transactions; runs only when named
@@ -41,7 +42,7 @@ m) total=$((total * 60)) ;;
 h) total=$((total * 3600)) ;;
 esac
 shift
-parts='chaos disks rolling second kills mistakes clock leaks ledger moving outbox scale memory nodes random fuzz upgrade import package peers'
+parts='chaos disks rolling second kills mistakes clock leaks ledger seams moving outbox scale memory nodes random fuzz upgrade import package peers'
 [ $# -gt 0 ] || set -- ${parts/ scale/}
 for name in "$@"; do
 	[[ $name =~ ^(${parts// /|})$ ]] || usage
@@ -60,6 +61,7 @@ part() {
 	leaks) go test -count=1 -timeout 30m -run HeapComesBack ./e2e ;;
 	scale) go test -count=1 -timeout 60m -p 1 -run ScalesTo ./e2e ./protocols/mqtt ./viewlayer/transaction ;;
 	ledger) go test -count=1 -timeout 30m ./e2e/ledger && E2E_NODES=3 go test -count=1 -timeout 60m ./e2e/ledger ;;
+	seams) E2E_NODES=3 go test -count=1 -timeout 30m -run WhereFeaturesMeet ./e2e ;;
 	moving) go test -count=1 -timeout 30m -run Killed ./e2e/shop ;;
 	outbox) scripts/outbox.sh soak ;;
 	memory) go run ./e2e/growth -memory 512MiB && go test -count=1 -timeout 60m -run TestLargest ./e2e ;;

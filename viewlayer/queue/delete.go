@@ -52,7 +52,7 @@ func (q *Queue) delete(ctx context.Context, ifUnused, ifEmpty bool) (ready int64
 		if err := q.recall(ctx); err != nil {
 			return 0, err
 		}
-		o, err := q.owed()
+		o, err := q.owed(ctx)
 		if err != nil {
 			return 0, err
 		}
@@ -60,7 +60,7 @@ func (q *Queue) delete(ctx context.Context, ifUnused, ifEmpty bool) (ready int64
 			return 0, because(&NotEmptyError{q.t.Namespace, q.t.Name}, o.others())
 		}
 		only = append(only, o.noneCame...)
-	} else if ready, err = q.undelivered(); err != nil {
+	} else if ready, err = q.countDoomed(ctx); err != nil {
 		return 0, err
 	}
 	return ready, q.v.deleteTopic(ctx, q.t, only...)

@@ -38,6 +38,7 @@ func (e *InternalError) Error() string {
 }
 
 // InUseError means that a queue should be deleted if nobody consumes from it, and somebody does.
+// It also means that an open Kafka transaction is in the way of a purge.
 type InUseError struct{ Namespace, Name string }
 
 func (e *InUseError) Error() string {

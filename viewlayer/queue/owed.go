@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"context"
 	"fmt"
 
 	"github.com/polylog-broker/polylog/logstore"
@@ -12,6 +13,7 @@ import (
 // are in no part. As in RabbitMQ, neither are the messages that consumers hold; survey.go finds
 // those (docs/decisions/0110-three-questions.md).
 type owed struct {
+	heldBack int64 // Kafka records whose x-delay has not passed; counted only if nothing else is owed
 	ready    int64 // of a moved queue: the group's lag
 	retrying int64 // wait for a delayed retry
 	parked   int64 // dead letters that wait for a target
@@ -22,8 +24,24 @@ type owed struct {
 	noneCame []logstore.Condition
 }
 
-// owed returns what the queue owes. Under until-read it asks all readers.
-func (q *Queue) owed() (o owed, err error) {
+// AttachDelayed tells the view how to count the records that wait outside a topic for their time.
+// It is called before the view is used.
+func (v *View) AttachDelayed(count func(context.Context, *topic.Topic) (int64, error)) {
+	v.countHeldBack = count
+}
+
+// owed returns what the queue owes. If it seems to owe nothing, all delayed messages are read.
+func (q *Queue) owed(ctx context.Context) (o owed, err error) {
+	if o, err = q.owedInLog(); err != nil || o.some() || q.v.countHeldBack == nil {
+		return o, err
+	}
+	// A record that becomes due from now on breaks o.noneCame.
+	o.heldBack, err = q.v.countHeldBack(ctx, q.latestRules().topic)
+	return o, err
+}
+
+// owedInLog is owed without heldBack. Under until-read it asks all readers.
+func (q *Queue) owedInLog() (o owed, err error) {
 	v, t := q.v, q.latestRules().topic
 	cursors, err := v.readCursors(t)
 	if err != nil {
@@ -53,6 +71,70 @@ func (q *Queue) owed() (o owed, err error) {
 	o.parked = v.countParked(t)
 	o.unread, err = v.countUnread(t)
 	return o, q.goneOr(err)
+}
+
+// AtStake names the messages that go with a topic although they are not among its records. The
+// deletion does not depend on it, so what cannot be counted is said too.
+func (v *View) AtStake(ctx context.Context, t *topic.Topic) (lines []string) {
+	parts := []owed{{parked: v.countParked(t)}}
+	if v.countHeldBack != nil {
+		n, err := v.countHeldBack(ctx, t)
+		if err != nil {
+			lines = append(lines, fmt.Sprintf("records that x-delay holds back go too, and cannot be counted: %v", err))
+		}
+		parts = append(parts, owed{heldBack: n})
+	}
+	for _, o := range parts {
+		if o.some() {
+			lines = append(lines, "further messages go with it: "+o.others())
+		}
+	}
+	return lines
+}
+
+// countDoomed counts the messages that a deletion takes from the queue's consumers: those that a
+// purge would count, and those behind an open transaction. A damaged record must not stop the
+// deletion, so it only makes the count less exact.
+func (q *Queue) countDoomed(ctx context.Context) (int64, error) {
+	if q.Consumers() > 0 {
+		if err := q.recall(ctx); err != nil {
+			return 0, err
+		}
+	}
+	q.findMarkers()
+	n, err := q.undelivered()
+	behind, _ := q.countBehindOpen(ctx, q.ends())
+	return n + q.Delayed() + behind, err
+}
+
+// findMarkers reads the whole backlog of the partitions that have markers, so that the counts
+// which follow are exact. The taking lock is not held, so consumers go on meanwhile.
+func (q *Queue) findMarkers() {
+	t := q.Topic()
+	cursors, _ := q.v.readCursors(t) // the count that follows reports errors
+	for part, c := range cursors {
+		_, _ = q.v.counter.Count(q.v.store, t.Shards[part], c.at, partition.Whole)
+	}
+}
+
+// ends returns the next offset of each partition.
+func (q *Queue) ends() map[logstore.Shard]int64 {
+	ends := map[logstore.Shard]int64{}
+	for _, sh := range q.Topic().Shards {
+		ends[sh], _ = q.v.store.Next(sh) // a deleted topic has none
+	}
+	return ends
+}
+
+// countBehindOpen counts the messages below the ends that wait for others' open transactions.
+func (q *Queue) countBehindOpen(ctx context.Context, ends map[logstore.Shard]int64) (n int64, err error) {
+	for sh, end := range ends {
+		behind, err := partition.CountBehindOpen(ctx, q.v.store, sh, logstore.Range{To: end})
+		if n += behind; err != nil {
+			return n, q.goneOr(err)
+		}
+	}
+	return n, nil
 }
 
 // countUnread counts the messages below the cursors that the slowest reader of an until-read topic
@@ -89,6 +171,8 @@ func (o owed) others() string {
 	switch {
 	case o.blocked > 0:
 		return fmt.Sprintf("%d in or behind an open Kafka transaction", o.blocked)
+	case o.heldBack > 0:
+		return fmt.Sprintf("%d held back by x-delay", o.heldBack)
 	case o.retrying > 0:
 		return fmt.Sprintf("%d waiting for a delayed retry", o.retrying)
 	case o.parked > 0:

@@ -3,12 +3,15 @@ package queue
 import (
 	"context"
 	"errors"
+	"fmt"
+	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 )
 
 // Purge deletes the messages that wait, and returns how many there were. Those that are out stay.
+// The error matches *InUseError if messages lie behind a Kafka transaction that stays open.
 func (v *View) Purge(ctx context.Context, namespace, name, owner string) (int64, error) {
 	q, err := v.Find(namespace, name, owner)
 	if err != nil {
@@ -20,7 +23,45 @@ func (v *View) Purge(ctx context.Context, namespace, name, owner string) (int64,
 	if _, err := q.refuseIfMoving(); err != nil {
 		return 0, err
 	}
+	if err := q.awaitTransactions(ctx); err != nil {
+		return 0, err
+	}
+	q.findMarkers()
 	return q.purge(ctx)
+}
+
+// transactionWait is how long a purge waits for open transactions. Most last a tenth of it.
+const transactionWait = time.Second
+
+// awaitTransactions returns when no message that is here now lies behind an open transaction. The
+// cursor cannot pass one, so a purge would leave those messages.
+func (q *Queue) awaitTransactions(ctx context.Context) error {
+	ends := q.ends()
+	behind, err := q.countBehindOpen(ctx, ends)
+	if behind == 0 || err != nil {
+		return err
+	}
+	isOpen := func() bool {
+		for sh, end := range ends {
+			if partition.Held(q.v.store, sh) < end {
+				return true
+			}
+		}
+		return false
+	}
+	for waited, wait := time.Duration(0), movePollLeast; waited < transactionWait && isOpen(); wait = min(2*wait, movePollMost) {
+		select {
+		case <-q.v.after(wait):
+			waited += wait
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	if behind, err = q.countBehindOpen(ctx, ends); behind == 0 || err != nil {
+		return err
+	}
+	return because(&InUseError{q.t.Namespace, q.t.Name},
+		fmt.Sprintf("nothing was purged, because it has %d behind an open Kafka transaction; repeat the purge when that has ended", behind))
 }
 
 func (q *Queue) purge(ctx context.Context) (int64, error) {
@@ -76,7 +117,10 @@ func (q *Queue) purgeFresh(ctx context.Context, part int) (int64, error) {
 		return 0, err
 	}
 	next = max(next, p.cursor.at)
-	n, err := partition.Count(s, p.shard, p.cursor.at, next)
+	n, err := q.v.counter.Between(s, p.shard, p.cursor.at, next, partition.Whole)
+	if err != nil { // a queue with a damaged record can be purged
+		n, err = s.LiveBetween(p.shard, p.cursor.at, next)
+	}
 	if err != nil {
 		return 0, err
 	}

@@ -69,6 +69,7 @@ type View struct {
 	alwaysShowCounters bool
 	ackPolicy          topic.AckPolicy
 	readers            []Readers
+	countHeldBack      func(context.Context, *topic.Topic) (int64, error) // may be nil
 	defaultType        func(namespace string) string
 
 	counts     counts

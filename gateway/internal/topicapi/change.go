@@ -99,6 +99,7 @@ func (c *call) deleteTopic(t *topic.Topic) (any, error) {
 		return nil, err
 	}
 	last := c.summarize(t)
+	last.Warnings = c.Queues.AtStake(c.ctx, t)
 	return last, c.Topics.Delete(c.ctx, t)
 }
 

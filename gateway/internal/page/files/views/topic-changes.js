@@ -25,13 +25,16 @@ export const purge = topic =>
   perform(async () => {
     const t = await loadTopic(topic.vhost, topic.name)
     const ready = count(t.queue?.ready ?? 0, 'ready message')
+    const retrying = t.queue?.delayed ? `, ${count(t.queue.delayed, 'message')} waiting for a retry` : ''
     return {
       title: `Purge ${t.name}?`,
       content: h(
         'p',
         'This removes ',
         h('strong', ready),
-        ', and those that arrive until you confirm. Messages that consumers hold stay.',
+        retrying,
+        ', any dead letters that wait for a target, and what arrives until you confirm. ',
+        'Messages that consumers hold stay, and so do those that x-delay holds back.',
       ),
       verb: 'Purge',
       destroys: true,
@@ -53,7 +56,8 @@ export const deleteTopic = topic =>
         'p',
         'This deletes ',
         h('strong', count(t.records, 'record')),
-        ` for all protocols, and cannot be undone. It has ${readers}.`,
+        ` for all protocols, and cannot be undone. It has ${readers}. `,
+        'Records that x-delay holds back for it go too, as do dead letters that wait for a target.',
       ),
       verb: 'Delete',
       destroys: true,
