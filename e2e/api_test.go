@@ -116,7 +116,7 @@ func apiShowsStates(t *testing.T, a apiClient, b *harness.Broker) {
 	a.says(200, "GET topics/%2F/orders", `"x-ack-policy":"retain"`, `"x-queue-type":"quorum"`)
 	a.says(200, "GET settings/%2F/orders", `"origin":"argument"`)
 	a.says(200, "GET "+orders+"messages/0/1", `"state":"held","holder":"`)
-	a.says(200, "GET topics/%2F?page=1&name=orders", `"ready":2`, `"unacknowledged":1`, `"delayed":1`)
+	a.says(200, "GET topics/%2F?page=1&name=orders", `"ready":2`, `"unacknowledged":1`, `"delayed":1`, `"type":"quorum"`)
 
 	a.says(200, "POST "+orders+"pause", `"paused":true`)
 	a.says(200, "POST "+orders+"resume", `"paused":false`)
@@ -140,6 +140,9 @@ func apiManagesGroups(t *testing.T, a apiClient, b *harness.Broker) {
 	member := kafkaClient(t, b, anyNode, kgo.ConsumerGroup("readers"), kgo.ConsumeTopics("events"), kgo.ClientID("till"), kgo.DisableAutoCommit())
 	must(t, member.PollFetches(t.Context()).Err())
 	a.says(200, "GET groups/%2F/readers", `"client_id":"till"`, `"type":"classic"`)
+	for range a.nodes { // only one of them is the coordinator
+		a.soonSays("GET groups/%2F/readers", `"state":"Stable"`, `"partitions":{"events":[0,1]}`)
+	}
 	a.says(200, "GET groups?page=1&sort=lag", `"members":1`, `"topics":["events"]`)
 	a.says(409, "DELETE groups/%2F/readers", "till")
 	member.Close()
@@ -253,6 +256,7 @@ func apiManagesMQTT(t *testing.T, a apiClient, b *harness.Broker) {
 		})
 	}
 	a.says(200, "GET topics/%2F/sensors/offsets", `"sessions":[{"client_id":"away/1","share":"","connected":false,"offset":0,"lag":2}]`)
+	a.says(200, "GET sessions/%2F/away%2F1", `"backlog":{"records":2,"topics":[{"lag":2,"topic":"sensors"}]}`)
 	a.says(200, "GET exchanges/%2F/amq.topic/route?routing_key=sensors.3", `"mqtt_subscribers":true`)
 	a.says(200, "GET retained/%2F?page=1&filter=sensors/%2B/temp", `"total_count":2`, `"body_bytes":6000`, `"content_type":"text/plain"`)
 	a.says(400, "GET retained/%2F?filter=a%23")

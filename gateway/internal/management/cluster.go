@@ -70,7 +70,8 @@ type question struct {
 	Readings *readingsQuestion `json:",omitempty"`
 	Counts   *account          `json:",omitempty"`
 
-	DeleteGroup *groupName `json:",omitempty"`
+	DeleteGroup   *groupName `json:",omitempty"`
+	DescribeGroup *groupName `json:",omitempty"`
 }
 
 // report is a node's answer.
@@ -91,7 +92,8 @@ type report struct {
 
 	AccessVersion *uint64 `json:",omitempty"` // nil from a release that does not tell
 
-	Deletion *outcome `json:",omitempty"` // nil unless the node coordinates the group
+	Deletion *outcome     `json:",omitempty"` // nil unless the node coordinates the group
+	Group    *coordinated `json:",omitempty"` // the same
 }
 
 // Answer answers the question of another node.
@@ -115,6 +117,8 @@ func (a *API) report(q question) report {
 		r.List = a.answerList(q.List)
 	case q.DeleteGroup != nil:
 		r.Deletion = a.deleteOwnGroup(q.DeleteGroup)
+	case q.DescribeGroup != nil:
+		r.Group = a.describeOwnGroup(q.DescribeGroup)
 	case q.Close != nil:
 		r.Closed = a.closeHere(q.Close)
 	case q.Counts != nil:

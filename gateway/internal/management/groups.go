@@ -3,10 +3,12 @@ package management
 import (
 	"errors"
 	"net/http"
+	"slices"
 
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 	"github.com/polylog-broker/polylog/gateway/internal/topicapi"
 	"github.com/polylog-broker/polylog/viewlayer/group"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 func (c *call) listGroups() (any, error) {
@@ -32,6 +34,50 @@ func (c *call) listGroups() (any, error) {
 
 // groupName names a group in a question to other nodes.
 type groupName struct{ Vhost, Name string }
+
+// coordinated is what only a group's coordinator knows. The partitions go by Kafka's names.
+type coordinated struct {
+	State   string
+	Members []topicapi.Member
+}
+
+// getGroup adds the state and the members' partitions to what the log has, if the coordinator answers.
+func (c *call) getGroup() (any, error) {
+	answer, err := describing(topicapi.ShowGroup)(c)
+	g, ok := answer.(topicapi.Group)
+	if err != nil || !ok {
+		return answer, err
+	}
+	for _, r := range c.ask(question{DescribeGroup: &groupName{c.vhost, g.Name}}) {
+		if r.Group == nil {
+			continue
+		}
+		g.State, g.Members = r.Group.State, orEmpty(r.Group.Members)
+		for i, m := range g.Members {
+			visible := map[string][]int32{} // g.Topics has only those that the caller may see
+			for _, p := range g.Topics {
+				if numbers := m.Partitions[topic.KafkaName(p.Topic)]; len(numbers) > 0 {
+					visible[p.Topic] = slices.Sorted(slices.Values(numbers))
+				}
+			}
+			g.Members[i].Partitions = visible
+		}
+	}
+	return g, nil
+}
+
+// describeOwnGroup returns nil if another node coordinates the group.
+func (a *API) describeOwnGroup(g *groupName) *coordinated {
+	d, err := a.Groups.Describe(g.Vhost, g.Name)
+	if err != nil {
+		return nil
+	}
+	known := &coordinated{State: d.State.String()}
+	for _, m := range d.Members {
+		known.Members = append(known.Members, topicapi.Member{ClientID: m.ClientID, Host: m.Host, Partitions: d.Partitions(&m)})
+	}
+	return known
+}
 
 // outcome is how a call has ended on another node. Status is 0 for success.
 type outcome struct {

@@ -726,6 +726,12 @@ components:
       allOf: [{$ref: "#/components/schemas/Topic"}, {$ref: "#/components/schemas/Queue"}]
       required: [vhost, groups, lag]
       properties:
+        type: {type: string, description: The queue type that AMQP clients see.}
+        policy: {type: string, description: "The name of the policy that applies, or empty."}
+        importing: {type: boolean, description: An import has begun and is not finished.}
+        bytes: {type: integer, format: int64, description: What the records take in the log.}
+        in_rate: {type: number, description: "Records a second, by all protocols."}
+        out_rate: {type: number, description: "Records a second, to AMQP and Kafka consumers."}
         vhost: {type: string}
         groups: {type: integer, format: int64}
         lag: {type: integer, format: int64, description: Of the group that is furthest behind.}
@@ -740,6 +746,8 @@ components:
         queue: {allOf: [{$ref: "#/components/schemas/Queue"}], nullable: true}
         groups: {type: array, items: {$ref: "#/components/schemas/GroupLag"}}
         sessions: {type: integer, format: int64, description: MQTT sessions that subscribe.}
+        importing: {type: boolean, description: An import has begun and is not finished.}
+        priorities: {type: array, items: {type: integer, format: int64}, description: "The priority of each partition, in a queue with priorities."}
     TopicBinding:
       type: object
       required: [exchange, key, arguments]
@@ -1099,6 +1107,7 @@ components:
       properties:
         type: {type: string, enum: [classic, consumer, share]}
         name: {type: string}
+        state: {type: string, description: "As Kafka names it, such as Stable. Absent if the group's coordinator does not answer."}
         members: {type: array, items: {$ref: "#/components/schemas/Member"}}
         topics: {type: array, items: {$ref: "#/components/schemas/Progress"}}
     Member:
@@ -1107,6 +1116,10 @@ components:
       properties:
         client_id: {type: string}
         host: {type: string}
+        partitions:
+          description: "By topic. Absent if the member has none, as while a classic group rebalances."
+          type: object
+          additionalProperties: {type: array, items: {type: integer, format: int64}}
     Progress:
       type: object
       required: [topic, lag, partitions]
@@ -1144,6 +1157,20 @@ components:
         has_will: {type: boolean}
         subscription_count: {type: integer, format: int64}
         subscriptions: {type: array, items: {$ref: "#/components/schemas/Subscription"}, description: The first 100.}
+        backlog: {$ref: "#/components/schemas/Backlog"}
+    Backlog:
+      description: "The records after a session's saved positions, whether or not they match its filters. Not in lists."
+      type: object
+      required: [records, topics]
+      properties:
+        records: {type: integer, format: int64}
+        topics: {type: array, items: {$ref: "#/components/schemas/TopicLag"}, description: The 100 largest.}
+    TopicLag:
+      type: object
+      required: [topic, lag]
+      properties:
+        topic: {type: string}
+        lag: {type: integer, format: int64}
     Subscription:
       type: object
       required: [filter, qos]

@@ -43,7 +43,7 @@ var ownRoutes = append([]route{
 
 	{method: get, path: "polylog/groups", tag: anyUser, serve: (*call).listGroups},
 	{method: get, path: "polylog/groups/{vhost}", tag: anyUser, serve: (*call).listGroups},
-	{method: get, path: onGroup, tag: anyUser, needs: []need{{access.Describe, "group"}}, serve: describing(topicapi.ShowGroup)},
+	{method: get, path: onGroup, tag: anyUser, needs: []need{{access.Describe, "group"}}, serve: (*call).getGroup},
 	{method: del, path: onGroup, tag: anyUser, needs: []need{{access.Delete, "group"}}, serve: (*call).deleteGroup},
 	{method: post, path: onGroup + "/reset/{topic}", tag: anyUser, needs: []need{{access.Read, "group"}, {access.Read, "topic"}}, serve: calling(topicapi.ResetGroup), dryRun: true},
 

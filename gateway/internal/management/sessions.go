@@ -1,12 +1,19 @@
 package management
 
 import (
+	"cmp"
+	"slices"
+
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/session"
 )
 
 // listedBodyMax is how much of a retained message a list shows.
 const listedBodyMax = 256
+
+// backlogTopicsMax is how many topics a session's backlog names.
+const backlogTopicsMax = 100
 
 // listSessions shows a user without the tag monitoring only its own sessions, as with connections.
 func (c *call) listSessions() (any, error) {
@@ -27,7 +34,39 @@ func (c *call) getSession() (any, error) {
 	if !c.seesAll() && c.Sessions.UserOf(c.vhost, c.path["client"]) != c.by() {
 		return nil, errNotFound
 	}
-	return c.describeSession(c.vhost, c.path["client"])
+	o, err := c.describeSession(c.vhost, c.path["client"])
+	if err != nil {
+		return nil, err
+	}
+	return o, c.addBacklog(o, c.path["client"])
+}
+
+// addBacklog is not for lists, because a session with a wildcard costs a look at each topic.
+func (c *call) addBacklog(o object, client string) error {
+	lags, err := c.Sessions.Lags(c.vhost, client)
+	if err != nil {
+		return err
+	}
+	if !c.seesAll() {
+		p, err := c.caller.Enter(c.vhost)
+		if err != nil {
+			return err
+		}
+		lags = slices.DeleteFunc(lags, func(l session.Lag) bool { return !p.May(access.Describe, access.Topic(l.Topic)) })
+	}
+	slices.SortFunc(lags, func(a, b session.Lag) int {
+		return cmp.Or(cmp.Compare(b.Records, a.Records), cmp.Compare(a.Topic.Name, b.Topic.Name))
+	})
+	var sum int64
+	topics := []object{}
+	for _, l := range lags {
+		sum += l.Records
+		if len(topics) < backlogTopicsMax {
+			topics = append(topics, object{"topic": l.Topic.Name, "lag": l.Records})
+		}
+	}
+	o["backlog"] = object{"records": sum, "topics": topics}
+	return nil
 }
 
 func (c *call) describeSession(vhost, client string) (object, error) {

@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/polylog-broker/polylog/gateway/internal/topicapi"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -29,7 +30,13 @@ func (c *call) listTopics() (any, error) {
 		}
 		return c.describeTopic(t, inventories[t.Namespace].Summarize(t), byTopic[t.Name])
 	})
+	l.prepare = func(rows []row) { c.fetchReadings(false, rows) }
 	l.quick = map[string]func(int) any{
+		"in_rate": func(i int) any { return entry(c.samples.queues.rates(all[i].ID), figureAppended) },
+		"bytes": func(i int) any {
+			size, _ := c.storedBytes(all[i]) // the descriptions report the error
+			return size
+		},
 		"ready":          func(i int) any { return census.Of(all[i]).Ready },
 		"unacknowledged": func(i int) any { return census.Of(all[i]).Unacknowledged },
 		"delayed":        func(i int) any { return census.Of(all[i]).Delayed },
@@ -53,7 +60,18 @@ func largest(lags []int64) int64 {
 // describeTopic needs the call's census.
 func (c *call) describeTopic(t *topic.Topic, s topicapi.Topic, lags []int64) (object, error) {
 	d, err := c.Queues.Describe(t)
+	if err != nil {
+		return nil, err
+	}
+	size, err := c.storedBytes(t)
+	r := c.queueReading(t, c.census.Of(t))
+	var out float64
+	for _, e := range []topic.Event{topic.Delivered, topic.DeliveredNoAck, topic.Got, topic.GotNoAck, topic.Fetched} {
+		out += r.rate(figureCounts + int(e))
+	}
 	return object{
+		"type": d.Type, "policy": queue.AppliedTo(t).Policy, "importing": t.Importing,
+		"bytes": size, "in_rate": roundRate(r.rate(figureAppended)), "out_rate": roundRate(out),
 		"vhost": t.Namespace, "name": s.Name, "kind": s.Kind, "partitions": s.Partitions, "ack_policy": s.AckPolicy,
 		"records": s.Records, "settings": s.Settings,
 		"ready": d.Ready, "unacknowledged": c.census.Of(t).Unacknowledged, "delayed": d.Delayed, "consumers": d.Consumers,

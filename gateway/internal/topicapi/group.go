@@ -29,7 +29,8 @@ type GroupLag struct {
 // Group is the answer to show.
 type Group struct {
 	Name    string     `json:"name"`
-	Type    string     `json:"type"` // classic, consumer or share
+	Type    string     `json:"type"`            // classic, consumer or share
+	State   string     `json:"state,omitempty"` // only from the management API, which asks the coordinator
 	Members []Member   `json:"members"`
 	Topics  []Progress `json:"topics"`
 }
@@ -44,8 +45,9 @@ func (g Group) Lag() (lag int64) {
 
 // Member is a member of a group.
 type Member struct {
-	ClientID string `json:"client_id"`
-	Host     string `json:"host"`
+	ClientID   string             `json:"client_id"`
+	Host       string             `json:"host"`
+	Partitions map[string][]int32 `json:"partitions,omitempty"` // by topic; known where Group.State is
 }
 
 // Progress says how far a group has read a topic.
@@ -122,7 +124,7 @@ func (c *call) progressAt(t *topic.Topic, committed []int64) Progress {
 func (c *call) describeGroup(g *group.Summary) Group {
 	d := Group{Name: g.Name, Type: strings.ToLower(g.Type.String()), Members: []Member{}, Topics: []Progress{}}
 	for _, m := range g.Members {
-		d.Members = append(d.Members, Member{m.ClientID, m.Host})
+		d.Members = append(d.Members, Member{ClientID: m.ClientID, Host: m.Host})
 	}
 	for _, id := range c.topicsOf(g) {
 		// Offsets outlive their topic for a while.

@@ -28,12 +28,14 @@ type Topics struct {
 // Shown is a topic as each protocol sees it.
 type Shown struct {
 	Topic
-	KafkaName string     `json:"kafka_name"`
-	Arguments any        `json:"arguments"` // of queue.declare
-	Bindings  []Binding  `json:"bindings"`
-	Queue     *Queue     `json:"queue"` // nil if AMQP consumers cannot be counted
-	Groups    []GroupLag `json:"groups"`
-	Sessions  int        `json:"sessions"` // of MQTT that subscribe
+	KafkaName  string     `json:"kafka_name"`
+	Arguments  any        `json:"arguments"` // of queue.declare
+	Bindings   []Binding  `json:"bindings"`
+	Queue      *Queue     `json:"queue"` // nil if AMQP consumers cannot be counted
+	Groups     []GroupLag `json:"groups"`
+	Sessions   int        `json:"sessions"` // of MQTT that subscribe
+	Importing  bool       `json:"importing,omitempty"`
+	Priorities []int      `json:"priorities,omitempty"` // of each partition, if they hold priorities
 }
 
 // Binding leads from an exchange to the topic.
@@ -113,6 +115,12 @@ func (c *call) showTopic(t *topic.Topic) (any, error) {
 		return nil, err
 	}
 	s.Arguments, s.Sessions = arguments.Describe(), c.Sessions.Subscribers(t)
+	s.Importing = t.Importing
+	if t.Priorities != nil {
+		for _, priority := range t.Priorities.Of {
+			s.Priorities = append(s.Priorities, int(priority))
+		}
+	}
 	for _, b := range c.Router.BindingsTo(t) {
 		if c.by.May(access.Describe, access.Exchange(b.Source)) {
 			s.Bindings = append(s.Bindings, Binding{b.Source, b.Key, b.Arguments.Describe(), nil})
