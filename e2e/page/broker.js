@@ -76,13 +76,16 @@ async function call(url, request) {
 }
 
 /** Calls the API as guest. It returns undefined for what does not exist. */
-const api = (method, parts, body) =>
-  call(`http://${process.env.HTTP_ADDRESS}/api/${parts.map(encodeURIComponent).join('/')}`, {
-    method,
-    // The broker is restarted, so a connection that is kept may be dead.
-    headers: { Authorization: `Basic ${btoa('guest:guest')}`, Connection: 'close' },
-    body: body && JSON.stringify(body),
-  })
+const api = (method, parts, body, query = {}) =>
+  call(
+    `http://${process.env.HTTP_ADDRESS}/api/${parts.map(encodeURIComponent).join('/')}?${new URLSearchParams(query)}`,
+    {
+      method,
+      // The broker is restarted, so a connection that is kept may be dead.
+      headers: { Authorization: `Basic ${btoa('guest:guest')}`, Connection: 'close' },
+      body: body && JSON.stringify(body),
+    },
+  )
 
 const stage = path => call(`${process.env.STAGE_URL}/${path}`, { method: 'POST' })
 

@@ -135,6 +135,14 @@ class Tab {
     })
   }
 
+  /** Returns the beginning of each part that is wider than its room, and so needs scrolling sideways. */
+  cutOff = () =>
+    this.page.evaluate(() =>
+      [document.documentElement, ...document.querySelectorAll('.scroll, .routes, pre')]
+        .filter(part => part.scrollWidth > part.clientWidth + 1)
+        .map(part => part.textContent.slice(0, 80)),
+    )
+
   told = text => this.sees(text, this.page.locator('.toasts'))
 }
 

@@ -16,6 +16,9 @@ scene('a user is created, gets and loses permissions, changes its password, and 
   await fails(tab.submit('Grant'))
   await tab.press('Cancel', tab.dialog)
   equal((await api('GET', ['permissions', '/', 'app'])).read, '^app', 'the right after a second grant')
+  await tab.go('users', { filter: 'app' })
+  await tab.sees(/^app management \/$/, tab.main.locator('tbody'))
+  await tab.go('users', 'app')
   await connect('app:first')
   await tab.press('Grant', tab.card('Topic permissions'))
   await tab.submit('Grant', { Write: '^app\\.' })
@@ -48,7 +51,7 @@ scene('a vhost is created, narrows the lists, and is deleted only by its name', 
   await fill(await amqp('checks', 'team/a'), 'theirs', ['a', 'b'])
   await tab.go('topics')
   await tab.fill({ Vhost: { choose: 'team/a' } }, tab.main)
-  await tab.sees(/^theirs queue[^a-z]*$/, tab.main.locator('tbody'))
+  await tab.sees(/^theirs classic queue 2 .* 0\/s$/, tab.main.locator('tbody'))
 
   await tab.go('vhosts')
   await tab.press('Delete', tab.row('team/a'))

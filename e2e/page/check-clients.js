@@ -40,6 +40,12 @@ scene('an MQTT session and a retained message are shown and deleted', async tab 
 
   await tab.go('sessions', { filter: 'sleeper' })
   await tab.seesSoon(/sleeper away .*house\/\+\/light in 24 h/)
+  await tab.press('sleeper')
+  await tab.sees('house/+/light 1', tab.card('Subscriptions'))
+  const lamp = await mqtt('lamp')
+  for (const state of ['on', 'off']) await lamp.publishAsync('house/hall/light', state, { qos: 1 })
+  // The retained message matches no filter, so the saved position may be before or after it.
+  await tab.seesSoon(/^house [23]$/, tab.card('Backlog').locator('tbody'))
   await tab.press('Delete')
   await tab.sees('1 subscription', tab.dialog)
   await tab.submit('Delete')

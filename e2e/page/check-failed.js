@@ -29,7 +29,53 @@ scene('dead letters are shown by origin and reason, and redriven or dropped, one
   await tab.press('Redrive all')
   await tab.submit('Redrive')
   equal([await depth(channel, 'morgue'), await depth(channel, 'picky')], [0, 2], 'the depths')
-  await tab.sees('This queue holds none')
+  await tab.sees(/^Died here The queue has no dead-letter exchange/, tab.main.locator('.card'))
+})
+
+scene('a queue leads to the letters that died in it, whatever their routing key', async tab => {
+  const channel = await amqp()
+  await channel.assertExchange('burial', 'direct')
+  await channel.assertExchange('life', 'fanout')
+  await fill(channel, 'graves', [])
+  await channel.bindQueue('graves', 'burial', 'own-key')
+  for (const name of ['mortal', 'neighbour']) {
+    await fill(channel, name, [], { 'x-dead-letter-exchange': 'burial' })
+    await channel.bindQueue(name, 'life', '')
+  }
+  await tab.go('topics', '/', 'mortal', 'failed')
+  await tab.sees('go to burial. None was found', tab.card('Died here'))
+
+  for (const body of numbered(3)) channel.publish('life', 'own-key', Buffer.from(body))
+  for (const name of ['mortal', 'mortal', 'neighbour']) channel.reject(await take(channel, name), false)
+  await until('the letters', async () => (await depth(channel, 'graves')) === 3)
+  await tab.seesSoon(/^mortal ?rejected 2 (?!.*neighbour)/, tab.card('Died here, waiting in graves').locator('tbody'))
+  await tab.press('Redrive all')
+  await tab.submit('Redrive')
+  equal([await depth(channel, 'mortal'), await depth(channel, 'graves')], [3, 1], 'the depths')
+})
+
+scene('the failed and delayed messages of all vhosts are shown together', async tab => {
+  await api('PUT', ['vhosts', 'annex'])
+  const channel = await amqp('checks', 'annex')
+  await fill(channel, 'crypt', [])
+  await fill(channel, 'fussy', ['no'], { 'x-dead-letter-exchange': '', 'x-dead-letter-routing-key': 'crypt' })
+  await fill(channel, 'slow', ['no'], { 'x-delayed-retry-type': 'all', 'x-delayed-retry-min': 3_600_000 })
+  channel.reject(await take(channel, 'fussy'), false)
+  channel.reject(await take(channel, 'slow'), true)
+  await channel.assertExchange('someday', 'x-delayed-message', { arguments: { 'x-delayed-type': 'direct' } })
+  channel.publish('someday', 'k', Buffer.from('soon'), { headers: { 'x-delay': 3_600_000 } })
+  await channel.waitForConfirms()
+
+  await tab.go('failed')
+  await tab.seesSoon(/vhost annex .*fussy ?rejected 1/, tab.card('crypt'))
+  await tab.sees('vhost / ', tab.card('graves'))
+  await tab.press('Retrying')
+  await tab.seesSoon('slow annex 1')
+  await tab.press('Delayed')
+  await tab.sees('someday annex k soon')
+  await api('DELETE', ['vhosts', 'annex'])
+  await tab.go('failed')
+  await tab.sees(/^1 ready/, tab.card('graves').locator('header .actions'))
 })
 
 scene('the search for dead letters goes on beyond the first thousand queues when the user asks', async tab => {

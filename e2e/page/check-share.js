@@ -9,7 +9,7 @@ scene('a share group is shown with its member and its place, and can be reset an
   await tab.press('sharers')
   await tab.sees('share group')
   await tab.sees('sharer', tab.card('Members'))
-  await tab.seesSoon('0 5 5 0', tab.card('shared')) // a new share group begins at the end
+  await tab.seesSoon('0 sharer 5 5 0', tab.card('shared')) // a new share group begins at the end
 
   await stage('share/leave')
   await tab.seesSoon('no members', tab.card('Members'))

@@ -103,7 +103,9 @@ scene('a queue moves to a group and back, each time after a dry run', async tab 
   equal(await offsetOf(admin, 'movers', 'moving'), '-1', 'the offset after the dry run')
   await tab.submit('Move')
   equal(await offsetOf(admin, 'movers', 'moving'), '1', 'the offset')
-  await tab.sees('moved to movers')
+  await tab.sees(/moved to the group movers .*Ready 4 for the group movers .*ack policy retain while moved/)
+  await tab.sees('ack-policy retain delete after a move back', tab.card('Settings'))
+  await tab.sees(/^Kafka movers$/, tab.card('Offsets').locator('.lane:not(.records) .reader'))
 
   await commit(admin, 'movers', 'moving', 3)
   await tab.press('Move back')
@@ -121,7 +123,10 @@ scene('a group shows its members, is reset after a dry run, and is deleted', asy
   await tab.go('groups')
   await tab.press('readers')
   await tab.sees('reader-1', tab.card('Members'))
+  await tab.sees('stable', tab.main.locator('.heading'))
+  await tab.sees('0 reader-1 6 6 0', tab.card('reread'))
   await member.disconnect()
+  await tab.seesSoon('empty', tab.main.locator('.heading'))
 
   await tab.press('Reset')
   await tab.submit('Dry run', { 'Read on from': { choose: 'an offset or a time' }, 'Offset or time': 2 })

@@ -2,6 +2,7 @@
 require('./check-overview')
 require('./check-login')
 require('./check-topics')
+require('./check-details')
 require('./check-share')
 require('./check-messages')
 require('./check-failed')

@@ -19,7 +19,7 @@ const lists = [
 ]
 const pause = ms => new Promise(resolve => setTimeout(resolve, ms))
 
-async function shoot({ page }, name) {
+async function shoot({ page, cutOff }, name) {
   for (const [size, viewport] of Object.entries(sizes)) {
     for (const colorScheme of ['light', 'dark']) {
       const file = `${name}-${size}-${colorScheme}.png`
@@ -27,8 +27,8 @@ async function shoot({ page }, name) {
       await page.setViewportSize(viewport)
       await page.emulateMedia({ colorScheme })
       await page.screenshot({ path: `${folder}/${file}`, fullPage: !/dialog|messages/.test(name) })
-      if (await page.evaluate(() => document.documentElement.scrollWidth > innerWidth)) {
-        console.log(`FAIL ${file} is wider than the window`)
+      for (const text of await cutOff()) {
+        console.log(`FAIL ${file} cuts off ${JSON.stringify(text)}`)
         process.exitCode = 1
       }
     }
@@ -78,6 +78,10 @@ async function buildShop() {
   await commit(admin, 'billing', 'orders', 1850)
   await commit(admin, 'audit', 'orders', 2400)
   await admin.createTopics({ topics: [{ topic: 'clicks', numPartitions: 3 }] })
+
+  await fill(channel, 'refunds', orders(1, 75), { 'x-max-priority': 2 })
+  await api('POST', ['polylog', 'topics', '/', 'refunds', 'move'], undefined, { 'to-group': 'refunders' })
+  await api('POST', ['polylog', 'imports', '/', 'topic'], { name: 'archive', source: 'old', partitions: 1 })
 
   await channel.assertExchange('unrouted', 'fanout')
   await channel.assertExchange('shop', 'topic', { alternateExchange: 'unrouted' })
@@ -138,6 +142,9 @@ async function main() {
     ['retries', 'topics', '/', 'orders', 'failed'],
     ['exchange', 'exchanges', '/', 'shop', { try: 1, key: 'order.paid', headers: 'channel = mail' }],
     ['group', 'groups', '/', 'analytics'],
+    ['session', 'sessions', '/', 'dashboard'],
+    ['moved', 'topics', '/', 'refunds'],
+    ['imported', 'topics', '/', 'archive'],
     ['user', 'users', 'shop'],
     ['client', 'clients', (await api('GET', ['connections'])).find(c => c.user_provided_name === 'packer-1').name],
   ])

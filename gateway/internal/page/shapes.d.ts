@@ -54,9 +54,19 @@ declare namespace Api {
     paused: boolean
     moved_to: string
   }
-  type ListedTopic = Summary & Depths & { groups: number; lag: number }
+  type Traffic = { bytes: number; in_rate: number; out_rate: number }
+  type ListedTopic = Summary &
+    Depths &
+    Traffic & { type: string; policy: string; importing: boolean; groups: number; lag: number }
   type GroupLag = { name: string; members: number; lag: number }
-  type Topic = Summary & { kafka_name: string; queue: Depths | null; groups: GroupLag[]; sessions: number }
+  type Topic = Summary & {
+    kafka_name: string
+    queue: Depths | null
+    groups: GroupLag[]
+    sessions: number
+    importing?: boolean
+    priorities?: number[]
+  }
   type Offsets = { partition_count: number; partitions: Partition[]; holders: Holder[] }
   type Holder = {
     holder: string
@@ -85,8 +95,9 @@ declare namespace Api {
     type: string
     messages: number
     consumers: number
-    message_stats?: { publish_details?: Rate; deliver_get_details?: Rate }
+    message_stats?: { publish_details?: Rate; deliver_get_details?: Rate; fetch_details?: Rate }
     consumer_details?: Consumer[]
+    polylog: { paused: boolean; moved_to: string }
   }
 
   // Messages.
@@ -175,7 +186,8 @@ declare namespace Api {
   type ListedGroup = Named & { members: number; lag: number; topics: string[] }
   type Position = { committed: number; end: number; lag: number }
   type Progress = { topic: string; lag: number; partitions: Position[] }
-  type Group = { name: string; type: string; members: { client_id: string; host: string }[]; topics: Progress[] }
+  type Member = { client_id: string; host: string; partitions?: Record<string, number[]> }
+  type Group = { name: string; type: string; state?: string; members: Member[]; topics: Progress[] }
   type Consumer = {
     consumer_tag: string
     active: boolean
@@ -213,6 +225,8 @@ declare namespace Api {
     expires_ms?: number
     subscription_count: number
     subscriptions: { filter: string; qos: number }[]
+    persistent: boolean
+    backlog?: { records: number; topics: { topic: string; lag: number }[] }
   }
 
   // Access.

@@ -4,6 +4,7 @@ import { address } from '../app/address.js'
 import { h } from '../app/dom.js'
 import { moment, plain, relative } from '../app/format.js'
 import { user } from '../app/user.js'
+import { icon } from './icons.js'
 
 /**
  * Returns the head of a view.
@@ -57,6 +58,15 @@ export const badge = (text, tone = '') => h(`span.badge.${tone}`, text)
  * @param {Child} [action]
  */
 export const empty = (title, text, action) => h('div.empty', h('h2', title), h('p', text), action)
+
+/**
+ * Points out what the user should know before all else.
+ * @param {string} tone
+ * @param {Child} title
+ * @param {Child} text
+ */
+export const notice = (tone, title, text) =>
+  h(`div.notice.${tone}`, icon('warning'), h('div', h('strong', title), h('p', text)))
 
 /** Stands in a card that has nothing to list. @param {...Child} text */
 export const none = (...text) => h('p.none', text)

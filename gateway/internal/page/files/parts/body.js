@@ -33,6 +33,12 @@ export const preview = m =>
     m.body_bytes === 0 ? h('span.muted', 'empty') : readable(m.body, m.body_encoding)?.replace(/\r?\n\s*/g, ' '),
   )
 
+/**
+ * Protobuf and Avro are often valid UTF-8, and have control characters that a text has not.
+ * @param {Api.Body} m
+ */
+const isBinary = m => m.body_encoding === 'base64' || /(?![\t\n\r])\p{Cc}/u.test(m.body)
+
 /** @param {Api.Body} m */
 export function bodyCard(m) {
   const data = bytesOf(m.body, m.body_encoding)
@@ -44,7 +50,7 @@ export function bodyCard(m) {
     Hex: () => dump(data),
   }
   const offered = Object.keys(forms).filter(name => forms[name])
-  const shown = offered.find(name => name === here().query.as) ?? (m.body_encoding === 'base64' ? 'Hex' : offered[0])
+  const shown = offered.find(name => name === here().query.as) ?? (isBinary(m) ? 'Hex' : offered[0])
   const write = /** @type {() => string} */ (forms[shown])
   const size =
     data.length < m.body_bytes ? `the first ${bytes(data.length)} of ${bytes(m.body_bytes)}` : bytes(m.body_bytes)
@@ -86,10 +92,11 @@ function indented(text) {
 /** @param {Uint8Array} data */
 function dump(data) {
   const lines = []
-  for (let at = 0; at < data.length; at += 16) {
-    const row = data.subarray(at, at + 16)
+  const width = innerWidth < 720 ? 8 : 16
+  for (let at = 0; at < data.length; at += width) {
+    const row = data.subarray(at, at + width)
     const letters = String.fromCharCode(...row.map(b => (b >= 32 && b < 127 ? b : 46)))
-    lines.push(`${at.toString(16).padStart(6, '0')}  ${hex(row).padEnd(47)}  ${letters}`)
+    lines.push(`${at.toString(16).padStart(6, '0')}  ${hex(row).padEnd(3 * width - 1)}  ${letters}`)
   }
   return lines.join('\n')
 }

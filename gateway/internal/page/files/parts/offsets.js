@@ -21,6 +21,16 @@ const numberedMax = 16
 export const stateBadge = state => badge(state === 'delayed' ? 'retrying' : state, state)
 
 /**
+ * Names a partition by its priority, where a queue has several of those.
+ * @param {Api.Topic} topic
+ * @param {number} partition
+ */
+export function partitionName({ partitions, priorities }, partition) {
+  const priority = partitions > 1 ? priorities?.[partition] : undefined
+  return priority === undefined ? `Partition ${partition}` : `Priority ${priority}`
+}
+
+/**
  * @param {string} vhost
  * @param {Api.Topic} topic
  * @param {Api.Partition[]} partitions
@@ -35,14 +45,14 @@ export function offsetsPicture(vhost, topic, partitions) {
         'div.partition',
         h(
           'div.lane.records',
-          h('span.reader', h('strong', `Partition ${p.partition}`)),
+          h('span.reader', h('strong', { title: `Partition ${p.partition}` }, partitionName(topic, p.partition))),
           h(
             'div.track',
             strip(p, address(['topics', vhost, topic.name, 'messages'], { partition: p.partition, order: 'oldest' })),
           ),
           h('span.lag', count(stored(p), 'record')),
         ),
-        isConsumed && lane(p, 'amqp', 'the queue', p.cursor, p.ready, 'ready'),
+        isConsumed && !topic.queue?.moved_to && lane(p, 'amqp', 'the queue', p.cursor, p.ready, 'ready'),
         p.groups.map(g => lane(p, 'kafka', groupLink(vhost, g.name), g.committed, g.lag, 'behind')),
         p.sessions.map(s => lane(p, 'mqtt', s.share ? `share ${s.share}` : s.client_id, s.offset, s.lag, 'behind')),
       ),
@@ -78,7 +88,6 @@ function strip(p, messages) {
         href: `${messages}&from=${b.from}`,
         tabindex: -1,
         title: `${span}: ${inWords(b)}`,
-        style: `flex-grow: ${b.to - b.from}`,
       },
       removed > 0 && h('i.removed', { style: `flex-grow: ${removed}` }),
       stateNames.map(s => b[s] > 0 && h(`i.${s}`, { style: `flex-grow: ${b[s]}` })),

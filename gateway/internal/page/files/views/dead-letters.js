@@ -12,6 +12,9 @@ import { topicPath } from './topic-head.js'
 
 /** @typedef {{vhost: string, name: string}} Queue */
 
+/** A view counts the letters in this many queues, among this many records of each. */
+export const counted = { queues: 8, records: 10_000 }
+
 /**
  * Counts the letters among a queue's oldest ready messages.
  * @param {Queue} queue

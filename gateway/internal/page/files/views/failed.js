@@ -1,24 +1,49 @@
-// The failed and the postponed messages of a whole vhost.
+// The failed and the postponed messages of one vhost or of all.
 
 import { address, here } from '../app/address.js'
 import { get, ifAllowed, ifFound, path } from '../app/api.js'
 import { h } from '../app/dom.js'
 import { count, number } from '../app/format.js'
+import { loadUser, user } from '../app/user.js'
 import { card, empty, exchangeLink, heading, tabs, topicLink, when } from '../parts/blocks.js'
 import { preview } from '../parts/body.js'
 import { table } from '../parts/table.js'
-import { chosenVhost, vhostChoice } from '../parts/vhost.js'
-import { loadOrigins, originsTable } from './dead-letters.js'
+import { chosenVhost, inVhost, vhostChoice, vhostColumn } from '../parts/vhost.js'
+import { counted, loadOrigins, originsTable } from './dead-letters.js'
 import { LetterSearch } from './letter-search.js'
 
-/** The letters are counted in this many queues, among this many records of each. */
-const counted = { queues: 8, records: 10_000 }
+/** Each vhost costs a call, so a view of all asks this many. */
+const vhostsMax = 50
+const delayedMax = 50
+
+/**
+ * Loads something from the vhost that the address names, or else from each that the user may read.
+ * @template T
+ * @param {(vhost: string) => Promise<T[]>} load
+ * @returns {Promise<{found: (T & {vhost: string})[], notice: Child}>} the notice names what is left out
+ */
+async function fromVhosts(load) {
+  const named = async (/** @type {string} */ vhost) => (await load(vhost)).map(item => ({ ...item, vhost }))
+  await loadUser() // vhosts may have come and gone
+  if (here().query.vhost || user.vhosts.length <= 1) return { found: await named(chosenVhost()), notice: false }
+  const { vhosts } = user
+  const answers = await Promise.all(vhosts.slice(0, vhostsMax).map(vhost => ifAllowed(ifFound(named(vhost)))))
+  const refused = answers.filter(answer => !answer).length
+  const notice = [
+    refused > 0 && h('p.muted', `You may not read ${count(refused, 'vhost')}.`),
+    vhosts.length > vhostsMax && h('p.muted', `These are the first ${vhostsMax} vhosts. Choose another to see it.`),
+  ]
+  return { found: answers.flatMap(answer => answer ?? []), notice }
+}
+
+/** @param {Api.Named} queue */
+const failures = ({ vhost, name }) => address(['topics', vhost, name, 'failed'])
 
 /** @param {string} [open] */
 function head(open) {
   const { vhost } = here().query
   return [
-    heading('Failed and delayed', { actions: vhostChoice('one') }),
+    heading('Failed and delayed', { actions: vhostChoice('one or all') }),
     tabs('Kinds of messages', [
       ['Dead letters', address(['failed'], { vhost }), open === undefined],
       ['Retrying', address(['failed', 'retrying'], { vhost }), open === 'retrying'],
@@ -29,19 +54,28 @@ function head(open) {
 
 /** @type {View} */
 export async function deadLettersView(visit) {
-  const vhost = chosenVhost()
-  const search = visit.state(() => new LetterSearch(visit, vhost))
-  const queues = await search.load()
+  const searches = visit.state(() => /** @type {Map<string, LetterSearch>} */ (new Map()))
+  /** Those that this load has had an answer for. @type {LetterSearch[]} */
+  const answered = []
+  const { found, notice } = await fromVhosts(async vhost => {
+    const search = searches.get(vhost) ?? new LetterSearch(visit, vhost)
+    searches.set(vhost, search)
+    const queues = await search.load()
+    answered.push(search)
+    return queues
+  })
+  answered.sort((a, b) => a.vhost.localeCompare(b.vhost))
+  const queues = found.sort((a, b) => b.ready - a.ready)
   const letters = await Promise.all(
-    queues.slice(0, counted.queues).map(q => ifAllowed(ifFound(loadOrigins({ vhost, name: q.name }, counted.records)))),
+    queues.slice(0, counted.queues).map(q => ifAllowed(ifFound(loadOrigins(q, counted.records)))),
   )
   const further = queues.filter((_, i) => !letters[i])
-  const failures = (/** @type {string} */ name) => address(['topics', vhost, name, 'failed'])
   return () => [
     head(),
-    search.notice(),
+    notice,
+    answered.map(search => search.notice(answered.length > 1)),
     queues.length === 0 &&
-      search.done &&
+      answered.every(search => search.done) &&
       h(
         'div.card',
         empty(
@@ -50,12 +84,12 @@ export async function deadLettersView(visit) {
         ),
       ),
     letters.map((l, i) => {
-      const { name, ready } = queues[i]
+      const { vhost, name, ready } = queues[i]
       return (
         l &&
         card(name, originsTable({ vhost, name }, l), [
-          h('span.muted', `${number(ready)} ready`),
-          h('a.button', { href: failures(name) }, 'Open'),
+          h('span.muted', vhostColumn() && `vhost ${vhost} · `, `${number(ready)} ready`),
+          h('a.button', { href: failures(queues[i]) }, 'Open'),
         ])
       )
     }),
@@ -63,7 +97,8 @@ export async function deadLettersView(visit) {
       card(
         `Dead letters in ${count(further.length, 'further queue')}`,
         table(further.slice(0, 200), [
-          { title: 'Queue', cell: q => h('a.name', { href: failures(q.name) }, q.name) },
+          { title: 'Queue', cell: q => h('a.name', { href: failures(q) }, q.name) },
+          vhostColumn(),
           { title: 'Ready', look: 'number', cell: q => number(q.ready) },
         ]),
       ),
@@ -72,9 +107,9 @@ export async function deadLettersView(visit) {
 
 /** @type {View} */
 export async function retryingView() {
-  const vhost = chosenVhost()
+  await loadUser() // vhosts may have come and gone
   /** @type {Api.Page<Api.ListedTopic>} */
-  const page = await get(path`polylog/topics/${vhost}`, { page: 1, page_size: 50, sort: 'delayed', sort_reverse: true })
+  const page = await get(inVhost('polylog/topics'), { page: 1, page_size: 50, sort: 'delayed', sort_reverse: true })
   const queues = page.items.filter(t => t.delayed > 0)
   return () => [
     head('retrying'),
@@ -86,7 +121,8 @@ export async function retryingView() {
             'A queue with delayed retry holds a message back for a while after its delivery has failed.',
           )
         : table(queues, [
-            { title: 'Queue', cell: t => h('a.name', { href: address(['topics', vhost, t.name, 'failed']) }, t.name) },
+            { title: 'Queue', cell: t => h('a.name', { href: failures(t) }, t.name) },
+            vhostColumn(),
             { title: 'Waiting for a retry', look: 'number', cell: t => number(t.delayed) },
           ]),
     ),
@@ -95,11 +131,17 @@ export async function retryingView() {
 
 /** @type {View} */
 export async function delayedView() {
-  const vhost = chosenVhost()
-  /** @type {{messages: Api.Delayed[], more: boolean}} */
-  const { messages, more } = await get(path`polylog/delayed/${vhost}`, { count: 50, bytes: 160 })
+  let hasMore = false
+  const { found, notice } = await fromVhosts(async vhost => {
+    /** @type {{messages: Api.Delayed[], more: boolean}} */
+    const { messages, more } = await get(path`polylog/delayed/${vhost}`, { count: delayedMax, bytes: 160 })
+    hasMore ||= more
+    return messages
+  })
+  const messages = found.sort((a, b) => a.due_ms - b.due_ms).slice(0, delayedMax)
   return () => [
     head('delayed'),
+    notice,
     h(
       'div.card',
       messages.length === 0
@@ -113,12 +155,14 @@ export async function delayedView() {
             {
               title: 'Waits at',
               look: 'tight',
-              cell: m => (m.topic ? topicLink(vhost, m.topic) : exchangeLink(vhost, m.held_by ?? '')),
+              cell: m => (m.topic ? topicLink(m.vhost, m.topic) : exchangeLink(m.vhost, m.held_by ?? '')),
             },
+            vhostColumn(),
             { title: 'Routing key', look: 'wide', cell: m => h('span.key', m.routing_key) },
             { title: 'Body', look: 'fill', cell: preview },
           ]),
-      more && h('footer', `These are the ${messages.length} that are due first.`),
+      (hasMore || found.length > messages.length) &&
+        h('footer', `These are the ${messages.length} that are due first.`),
     ),
   ]
 }

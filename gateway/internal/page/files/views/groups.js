@@ -52,8 +52,9 @@ export async function groupView({ parts: [, vhost, name] }) {
       t.topic,
       table(t.partitions, [
         { title: 'Partition', cell: (_, i) => i },
+        g.members.length > 0 && { title: 'Read by', look: 'name', cell: (_, i) => readersOf(g, t.topic, i) },
         { title: 'Committed', look: 'number', cell: committed },
-        { title: 'End', look: 'number', cell: p => number(p.end) },
+        { title: 'End', look: 'number.wide', cell: p => number(p.end) },
         { title: 'Lag', look: 'number', cell: p => number(p.lag) },
       ]),
       [
@@ -65,11 +66,16 @@ export async function groupView({ parts: [, vhost, name] }) {
   const members = table(g.members, [
     { title: 'Client', look: 'name', cell: m => m.client_id },
     { title: 'Host', look: 'muted', cell: m => m.host.replace(/^\//, '') },
+    {
+      title: 'Partitions',
+      look: 'number',
+      cell: m => number(g.state ? Object.values(m.partitions ?? {}).flat().length : undefined),
+    },
   ])
   return () => [
     heading(name, {
       above: trail('Groups', 'groups', vhost),
-      beside: badge(`${g.type} group`, 'kafka'),
+      beside: [badge(`${g.type} group`, 'kafka'), stateBadge(g.state)],
       actions: button('Delete', () => deleteGroup(vhost, g), 'danger'),
     }),
     figures(
@@ -83,6 +89,26 @@ export async function groupView({ parts: [, vhost, name] }) {
       card('Members', g.members.length > 0 ? members : none('The group has no members, so it can be reset.')),
     ),
   ]
+}
+
+/** Kafka's other states are the steps of a rebalance. @param {string | undefined} state */
+function stateBadge(state) {
+  if (state === undefined) return badge('its coordinator does not answer', 'bad')
+  if (state === 'Stable') return badge('stable', 'good')
+  return state === 'Empty' || state === 'Dead' ? badge('empty') : badge('rebalancing', 'warn')
+}
+
+/**
+ * Names who has a partition. In a share group that may be several members.
+ * @param {Api.Group} g
+ * @param {string} topic
+ * @param {number} partition
+ */
+function readersOf(g, topic, partition) {
+  const has = (/** @type {Api.Member} */ { partitions = {} }) =>
+    Object.hasOwn(partitions, topic) && partitions[topic].includes(partition)
+  const names = g.members.filter(has).map(m => m.client_id)
+  return names.length > 0 ? names.join(', ') : h('span.muted', '–')
 }
 
 /**

@@ -7,7 +7,7 @@ import { button } from '../parts/blocks.js'
 import { perform } from '../parts/dialog.js'
 
 /** A load looks at this many queues that have messages. */
-const firstQueues = 1000
+export const firstQueues = 1000
 
 export class LetterSearch {
   /** What the last load has found. @type {Api.LetterQueues} */
@@ -23,6 +23,7 @@ export class LetterSearch {
    */
   constructor(visit, vhost) {
     this.visit = visit
+    this.vhost = vhost
     this.resource = path`polylog/dead-letters/${vhost}`
   }
 
@@ -38,8 +39,11 @@ export class LetterSearch {
     return [...new Map([...others, ...queues].map(q => [q.name, q])).values()].sort((a, b) => b.ready - a.ready)
   }
 
-  /** Says how far the search has come, unless it is done. */
-  notice() {
+  /**
+   * Says how far the search has come, unless it is done.
+   * @param {boolean} isOneOfSeveral
+   */
+  notice(isOneOfSeveral) {
     const { next } = this.#others ?? this.#first
     const stop = () => {
       this.#run = undefined
@@ -52,7 +56,7 @@ export class LetterSearch {
         h(
           'p.muted',
           { role: 'status' },
-          'The queues are searched in the order of their names, up to ',
+          `The queues ${isOneOfSeveral ? `of ${this.vhost} ` : ''}are searched in the order of their names, up to `,
           h('code', next),
           '.',
         ),

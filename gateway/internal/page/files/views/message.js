@@ -6,7 +6,7 @@ import { h } from '../app/dom.js'
 import { count, moment, relative } from '../app/format.js'
 import { button, card, facts, heading, none, topicLink, trail } from '../parts/blocks.js'
 import { bodyCard, readable } from '../parts/body.js'
-import { stateBadge } from '../parts/offsets.js'
+import { partitionName, stateBadge } from '../parts/offsets.js'
 import { dropOne, redriveOne, replay } from './message-changes.js'
 import { canBeTaken, loadTopic, topicPath } from './topic-head.js'
 
@@ -21,7 +21,7 @@ export async function messageView({ parts: [, vhost, name, , partition, offset] 
   const leave = () => go(messages)
   const { headers = {}, ...properties } = m.properties
   return () => [
-    heading(t.partitions > 1 ? `Partition ${m.partition}, offset ${m.offset}` : `Offset ${m.offset}`, {
+    heading(t.partitions > 1 ? `${partitionName(t, m.partition)}, offset ${m.offset}` : `Offset ${m.offset}`, {
       above: [trail('Topics', 'topics', vhost), topicLink(vhost, name), h('a', { href: messages }, 'Messages')],
       beside: stateBadge(m.state),
       actions: canBeTaken(t) && [

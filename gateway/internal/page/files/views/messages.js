@@ -81,7 +81,22 @@ function searchForm(t, query, again) {
       disabled: Boolean(query.live),
     }),
     t.partitions > 1 &&
-      input('Partition', 'partition', { type: 'number', min: 0, max: t.partitions - 1, value: query.partition ?? '' }),
+      (t.priorities
+        ? select(
+            'Priority',
+            'partition',
+            [
+              ['', 'any'],
+              ...t.priorities.map((priority, i) => /** @type {[string, string]} */ ([String(i), String(priority)])),
+            ],
+            { value: query.partition ?? '' },
+          )
+        : input('Partition', 'partition', {
+            type: 'number',
+            min: 0,
+            max: t.partitions - 1,
+            value: query.partition ?? '',
+          })),
     select('State', 'state', [['', 'any'], ...Object.entries(states)], { value: query.state ?? '' }),
     select(
       'Order',

@@ -3,11 +3,11 @@
 import { address, go } from '../app/address.js'
 import { get, operate, path } from '../app/api.js'
 import { h } from '../app/dom.js'
-import { bytes, count, moment } from '../app/format.js'
-import { badge, button, empty, heading, trail, when } from '../parts/blocks.js'
+import { bytes, count, moment, number } from '../app/format.js'
+import { badge, button, card, empty, figures, heading, none, topicLink, trail, when } from '../parts/blocks.js'
 import { bodyCard, preview } from '../parts/body.js'
 import { ask } from '../parts/dialog.js'
-import { list, loadPage } from '../parts/table.js'
+import { list, loadPage, table } from '../parts/table.js'
 import { chosenVhost, inVhost, vhostChoice, vhostColumn } from '../parts/vhost.js'
 import { clientsHead } from './clients.js'
 import { mqttCard } from './message.js'
@@ -33,8 +33,12 @@ export async function sessionsView() {
         'A session holds a client’s subscriptions, and its place in each topic while it is away.',
       ),
       columns: [
-        { title: 'Client id', sort: 'name', look: 'name', cell: s => s.name },
-        { title: 'State', sort: 'connected', cell: s => (s.connected ? badge('connected', 'good') : badge('away')) },
+        {
+          title: 'Client id',
+          sort: 'name',
+          cell: s => h('a.name', { href: address(['sessions', s.vhost, s.name]) }, s.name),
+        },
+        { title: 'State', sort: 'connected', cell: presence },
         { title: 'User', sort: 'user', look: 'wide', cell: s => s.user },
         vhostColumn(),
         { title: 'Subscriptions', look: 'wide', cell: filters },
@@ -46,7 +50,57 @@ export async function sessionsView() {
 }
 
 /** @param {Api.Session} s */
-const deleteSession = s =>
+const presence = s => (s.connected ? badge('connected', 'good') : badge('away'))
+
+/** @type {View} */
+export async function sessionView({ parts: [, vhost, name] }) {
+  /** @type {Api.Session} */
+  const s = await get(path`polylog/sessions/${vhost}/${name}`)
+  const behind = s.backlog?.topics ?? []
+  const backlog = [
+    table(behind, [
+      { title: 'Topic', cell: t => topicLink(vhost, t.topic) },
+      { title: 'Records behind', look: 'number', cell: t => number(t.lag) },
+    ]),
+    h('footer', 'Records count whether or not they match a filter.'),
+  ]
+  const subscriptions = table(s.subscriptions, [
+    { title: 'Filter', cell: f => h('code', f.filter) },
+    { title: 'QoS', look: 'number', cell: f => f.qos },
+  ])
+  return () => [
+    heading(name, {
+      above: trail('MQTT sessions', 'sessions', vhost),
+      beside: presence(s),
+      actions: button('Delete', () => deleteSession(s, () => go(address(['sessions']))), 'danger'),
+    }),
+    figures(
+      ['Backlog', number(s.backlog?.records), s.connected ? 'records, as last saved' : 'records'],
+      ['Subscriptions', number(s.subscription_count)],
+      ['Expires', s.persistent ? when(s.expires_ms) : 'on leaving'],
+    ),
+    h(
+      'div.columns',
+      card(
+        'Backlog',
+        behind.length > 0
+          ? backlog
+          : none(
+              s.persistent
+                ? 'Nothing waits for this session.'
+                : 'The session ends with its connection, and saves no position.',
+            ),
+      ),
+      card('Subscriptions', s.subscription_count > 0 ? subscriptions : none('The session has none.')),
+    ),
+  ]
+}
+
+/**
+ * @param {Api.Session} s
+ * @param {() => void} [then]
+ */
+const deleteSession = (s, then) =>
   ask({
     title: `Delete the session of ${s.name}?`,
     content: h(
@@ -60,6 +114,7 @@ const deleteSession = s =>
     destroys: true,
     async submit() {
       await operate('DELETE', path`polylog/sessions/${s.vhost}/${s.name}`)
+      then?.()
       return 'The session is deleted.'
     },
   })

@@ -4,11 +4,12 @@ import { address } from '../app/address.js'
 import { get } from '../app/api.js'
 import { h } from '../app/dom.js'
 import { bytes, count, number, rate, short } from '../app/format.js'
-import { badge, card, figures, heading, topicLink } from '../parts/blocks.js'
+import { badge, card, figures, heading, notice, topicLink } from '../parts/blocks.js'
 import { icon } from '../parts/icons.js'
 import { plot } from '../parts/plot.js'
 import { table } from '../parts/table.js'
 import { firstMessage } from './first-message.js'
+import { stateBadges } from './topics.js'
 
 /** Finding the longest queues costs a look at each, so a broker with more has only the link. */
 const rankedMax = 2000
@@ -61,12 +62,7 @@ async function longestQueues() {
 }
 
 /** @param {Api.Problem} p */
-const problem = p =>
-  h(
-    p.severity === 'error' ? 'div.notice.bad' : 'div.notice.warn',
-    icon('warning'),
-    h('div', h('strong', p.node && `${p.node}: `, p.problem), h('p', p.next_step)),
-  )
+const problem = p => notice(p.severity === 'error' ? 'bad' : 'warn', [p.node && `${p.node}: `, p.problem], p.next_step)
 
 /** @param {Api.Overview['polylog']} figures */
 function plots({ protocols = {}, history, backlog = 0, nodes = [] }) {
@@ -137,7 +133,7 @@ const longestCard = queues =>
   card(
     'Longest queues',
     table(queues, [
-      { title: 'Queue', cell: q => topicLink(q.vhost, q.name) },
+      { title: 'Queue', cell: q => [topicLink(q.vhost, q.name), stateBadges(q.polylog)] },
       { title: 'Consumers', look: 'number', cell: q => number(q.consumers) },
       { title: 'Messages', look: 'number', cell: q => number(q.messages) },
     ]),

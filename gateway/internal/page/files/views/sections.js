@@ -7,7 +7,7 @@ import { deadLettersView, delayedView, retryingView } from './failed.js'
 import { groupsView, groupView } from './groups.js'
 import { messageView } from './message.js'
 import { messagesView } from './messages.js'
-import { retainedMessageView, retainedView, sessionsView } from './mqtt.js'
+import { retainedMessageView, retainedView, sessionsView, sessionView } from './mqtt.js'
 import { overviewView } from './overview.js'
 import { policiesView } from './policies.js'
 import { topicView } from './topic.js'
@@ -45,6 +45,7 @@ export const sections = [
       clients: connectionsView,
       'clients/*': connectionView,
       sessions: sessionsView,
+      'sessions/*/*': sessionView,
       retained: retainedView,
       'retained/*/*': retainedMessageView,
     },

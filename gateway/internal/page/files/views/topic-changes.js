@@ -72,6 +72,9 @@ export const deleteTopic = topic =>
 /** Kafka's largest number. */
 const unlimited = '9223372036854775807'
 
+/** @param {Api.Setting} s */
+export const defaultOf = s => (s.default === unlimited ? 'no limit' : s.default)
+
 /** A change of one of these may remove records at once. */
 const removing = /^(retention\.|cleanup\.policy|ack\.policy)/
 
@@ -92,7 +95,7 @@ export const changeSettings = t =>
           settings.map(s =>
             input(s.name, s.name, {
               value: own(s),
-              placeholder: s.default === unlimited ? 'no limit' : s.default,
+              placeholder: defaultOf(s),
               title: s.about,
             }),
           ),

@@ -1,4 +1,5 @@
-// The failed messages of one queue: its dead letters, and those that wait for a retry.
+// The failed messages of one queue: those that died in it, the dead letters that it holds, and those
+// that wait for a retry.
 
 import { get } from '../app/api.js'
 import { h } from '../app/dom.js'
@@ -10,13 +11,18 @@ import { loadOrigins, originsTable } from './dead-letters.js'
 import { dropOne, redriveOne } from './message-changes.js'
 import { offsetColumn } from './messages.js'
 import { loadTopic, topicHead, topicPath } from './topic-head.js'
+import { findLettersOf, lettersElsewhere } from './topic-letters.js'
 
 const shown = 20
 const countedMax = 100_000
 
 /** @type {View} */
 export async function topicFailuresView({ parts: [, vhost, name] }) {
-  const [t, letters] = await Promise.all([loadTopic(vhost, name), loadOrigins({ vhost, name }, countedMax)])
+  const [t, letters, whereabouts] = await Promise.all([
+    loadTopic(vhost, name),
+    loadOrigins({ vhost, name }, countedMax),
+    findLettersOf({ vhost, name }),
+  ])
   /** @returns {Promise<Api.Found[]>} */
   const oldest = async (/** @type {Api.State} */ state) =>
     (await get(`${topicPath(t)}/messages`, { state, count: shown, bytes: 160 })).messages
@@ -29,12 +35,7 @@ export async function topicFailuresView({ parts: [, vhost, name] }) {
 
   return () => [
     topicHead(t, 'failed'),
-    card(
-      'Dead letters',
-      letters.origins.length > 0
-        ? originsTable(t, letters)
-        : none('This queue holds none. Messages that die in it go to its dead-letter exchange, if it has one.'),
-    ),
+    letters.origins.length > 0 && card('Dead letters', originsTable(t, letters)),
     dead.length > 0 &&
       card(
         'Oldest letters',
@@ -58,6 +59,7 @@ export async function topicFailuresView({ parts: [, vhost, name] }) {
           },
         ]),
       ),
+    lettersElsewhere(vhost, whereabouts),
     card(
       'Waiting for a retry',
       waiting > 0

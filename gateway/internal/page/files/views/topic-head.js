@@ -6,7 +6,7 @@ import { badge, button, heading, tabs, trail } from '../parts/blocks.js'
 import { publishTo } from './publish.js'
 import { deleteTopic, purge, setPaused } from './topic-changes.js'
 import { move } from './topic-move.js'
-import { stateBadges } from './topics.js'
+import { importBadge, stateBadges } from './topics.js'
 
 /**
  * Returns the path of a topic's own routes.
@@ -35,7 +35,7 @@ export function topicHead(t, open) {
   return [
     heading(t.name, {
       above: trail('Topics', 'topics', t.vhost),
-      beside: [badge(t.kind), stateBadges(t.queue)],
+      beside: [badge(t.kind), stateBadges(t.queue), importBadge(t)],
       actions: [
         isQueue && !isMoved && button(t.queue?.paused ? 'Resume' : 'Pause', () => setPaused(t, !t.queue?.paused)),
         isQueue && button(isMoved ? 'Move back' : 'Move to a group', () => move(t)),

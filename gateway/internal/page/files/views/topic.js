@@ -4,13 +4,14 @@ import { address, changed } from '../app/address.js'
 import { get, ifAllowed, path } from '../app/api.js'
 import { h } from '../app/dom.js'
 import { number, plain, rate } from '../app/format.js'
-import { badge, button, card, chips, exchangeLink, figures, groupLink, none, when } from '../parts/blocks.js'
+import { badge, button, card, chips, exchangeLink, figures, groupLink, none, notice, when } from '../parts/blocks.js'
 import { offsetsPicture } from '../parts/offsets.js'
 import { table } from '../parts/table.js'
 import { bind, unbind } from './bindings.js'
 import { resetGroup } from './group-reset.js'
-import { changeSettings } from './topic-changes.js'
+import { changeSettings, defaultOf } from './topic-changes.js'
 import { loadTopic, topicHead, topicPath } from './topic-head.js'
+import { queuePlots, record } from './topic-plots.js'
 
 const partitionsShown = 6
 /** A card beside the picture lists at most this many rows. */
@@ -28,24 +29,39 @@ export async function topicView({ parts: [, vhost, name], query }) {
     get(path`queues/${vhost}/${name}/bindings`, { page: 1, page_size: rowsMax }),
     get(path`polylog/settings/${vhost}/${name}`),
   ])
+  const defaults = await loadDefaults(t)
   const stats = queue?.message_stats
+  const movedTo = t.queue?.moved_to
   const taken = (t.kind.endsWith('queue') || offsets.partitions.some(p => p.cursor > 0)) && t.queue
+  const byAMQP = !movedTo && taken
+  const rates = {
+    in: stats?.publish_details?.rate,
+    out: (byAMQP ? stats?.deliver_get_details : stats?.fetch_details)?.rate,
+  }
+  const history =
+    taken &&
+    stats &&
+    record(t, { ready: taken.ready, held: taken.unacknowledged, in: rates.in ?? 0, out: rates.out ?? 0 })
   return () => [
     topicHead(t, ''),
+    notices(t),
     figures(
-      taken ? ['Ready', number(taken.ready), 'for AMQP consumers'] : ['Partitions', number(t.partitions)],
       taken
+        ? ['Ready', number(taken.ready), movedTo ? `for the group ${movedTo}` : 'for AMQP consumers']
+        : ['Partitions', number(t.partitions)],
+      byAMQP
         ? [
             'Held',
-            number(taken.unacknowledged),
-            taken.delayed > 0 ? `${number(taken.delayed)} more wait for a retry` : 'not yet acknowledged',
+            number(byAMQP.unacknowledged),
+            byAMQP.delayed > 0 ? `${number(byAMQP.delayed)} more wait for a retry` : 'not yet acknowledged',
           ]
         : false,
-      ['Records', number(t.records), `ack policy ${t.ack_policy}`],
-      ['In', rate(stats?.publish_details?.rate), 'by all protocols'],
-      taken ? ['Out', rate(stats?.deliver_get_details?.rate), 'to AMQP consumers'] : false,
+      ['Records', number(t.records), `ack policy ${t.ack_policy}${movedTo ? ' while moved' : ''}`],
+      ['In', rate(rates.in), 'by all protocols'],
+      ['Out', rate(rates.out), `to ${byAMQP ? 'AMQP' : 'Kafka'} consumers`],
     ),
-    card('Offsets', offsetsPicture(vhost, t, offsets.partitions), partitionLinks(first, offsets.partition_count)),
+    card('Offsets', offsetsPicture(vhost, t, offsets.partitions), partitionLinks(t, first, offsets.partition_count)),
+    history && queuePlots(history),
     h(
       'div.columns',
       h(
@@ -54,20 +70,55 @@ export async function topicView({ parts: [, vhost, name], query }) {
         groupsCard(t),
         bindingsCard(t, bindings),
       ),
-      settingsCard(t, settings),
+      settingsCard(t, [...settings, ...defaults]),
     ),
   ]
 }
 
 /**
+ * Returns the settings that a topic leaves at their defaults. A queue goes by its own rules instead.
+ * @param {Api.Topic} t
+ * @returns {Promise<Api.Origin[]>}
+ */
+async function loadDefaults(t) {
+  if (t.kind.endsWith('queue')) return []
+  /** @type {{settings: Api.Setting[]} | undefined} */
+  const answer = await ifAllowed(get(`${topicPath(t)}/settings`))
+  const unset = answer?.settings.filter(s => s.has_effect && !s.is_set) ?? []
+  return unset.map(s => ({ name: s.name, value: defaultOf(s), origin: 'default' }))
+}
+
+/** Says why a topic does not take or hand out messages as usual. @param {Api.Topic} t */
+const notices = t => [
+  t.importing &&
+    notice('warn', 'The import of this topic is not finished', [
+      'Clients cannot write to it until ',
+      h('code', 'polylog import'),
+      ' has run with ',
+      h('code', '-finish'),
+      '.',
+    ]),
+  t.queue?.moved_to &&
+    notice(
+      'kafka',
+      ['This queue is moved to the group ', groupLink(t.vhost, t.queue.moved_to)],
+      'AMQP consumers get nothing. TTL, length limits and dead letters rest until it moves back.',
+    ),
+]
+
+/**
+ * @param {Api.Topic} t
  * @param {number} first
  * @param {number} total
  */
-function partitionLinks(first, total) {
+function partitionLinks(t, first, total) {
   const end = Math.min(first + partitionsShown, total)
   return (
     total > partitionsShown && [
-      h('span.muted', `Partitions ${first}–${end - 1} of ${number(total)}`),
+      h(
+        'span.muted',
+        t.priorities ? `${end - first} of ${total} priorities` : `Partitions ${first}–${end - 1} of ${number(total)}`,
+      ),
       h('a.button', first > 0 && { href: changed({ partition: Math.max(first - partitionsShown, 0) }) }, 'Previous'),
       h('a.button', end < total && { href: changed({ partition: end }) }, 'Next'),
     ]
@@ -169,11 +220,13 @@ const origin = s => `${s.origin.replace('_', ' ')}${s.policy ? ` ${s.policy}` : 
  */
 function settingsCard(t, settings) {
   const beaten = (/** @type {Api.Origin} */ s) =>
-    s.overrides?.map(o => h('small', `instead of ${plain(o.value)} by ${origin(o)}`))
+    s.origin === 'move'
+      ? s.overrides && h('small', `${plain(s.overrides[0].value)} after a move back`)
+      : s.overrides?.map(o => h('small', `instead of ${plain(o.value)} by ${origin(o)}`))
   return card(
     'Settings',
     table(settings, [
-      { title: 'Name', cell: s => s.name },
+      { title: 'Name', look: 'name', cell: s => s.name },
       { title: 'Value', cell: s => [h('code', plain(s.value)), beaten(s)] },
       {
         title: 'From',

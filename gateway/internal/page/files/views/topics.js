@@ -2,7 +2,8 @@
 
 import { address, go, here } from '../app/address.js'
 import { operate, path, send } from '../app/api.js'
-import { number } from '../app/format.js'
+import { h } from '../app/dom.js'
+import { bytes, number, rate } from '../app/format.js'
 import { badge, button, empty, heading, topicLink } from '../parts/blocks.js'
 import { ask } from '../parts/dialog.js'
 import { input, pairsField, parsePairs, parseSettings, select, vhostField } from '../parts/fields.js'
@@ -27,14 +28,21 @@ export async function topicsView() {
         'An AMQP queue, a Kafka topic and the first level of an MQTT topic are all topics. Clients create them, or you do.',
       ),
       columns: [
-        { title: 'Name', sort: 'name', cell: t => [topicLink(t.vhost, t.name), stateBadges(t)] },
+        { title: 'Name', sort: 'name', cell: t => [topicLink(t.vhost, t.name), stateBadges(t), importBadge(t)] },
         vhostColumn(),
-        { title: 'Kind', look: 'wide.muted', cell: t => t.kind },
+        {
+          title: 'Type',
+          look: 'wide.muted',
+          cell: t => [t.kind === 'queue' ? `${t.type} queue` : t.kind, t.policy && h('small', `policy ${t.policy}`)],
+        },
         { title: 'Ready', sort: 'ready', look: 'number', cell: t => ofQueue(t, t.ready) },
         { title: 'Held', sort: 'unacknowledged', look: 'number.wide', cell: t => ofQueue(t, t.unacknowledged) },
         { title: 'Consumers', sort: 'consumers', look: 'number.wide', cell: t => ofQueue(t, t.consumers) },
         { title: 'Group lag', sort: 'lag', look: 'number', cell: t => number(t.groups > 0 ? t.lag : undefined) },
         { title: 'Records', sort: 'records', look: 'number.wide', cell: t => number(t.records) },
+        { title: 'Size', sort: 'bytes', look: 'number.wide', cell: t => bytes(t.bytes) },
+        { title: 'In', sort: 'in_rate', look: 'number.wide', cell: t => rate(t.in_rate) },
+        { title: 'Out', look: 'number.wide', cell: t => rate(t.out_rate) },
       ],
     }),
   ]
@@ -43,6 +51,9 @@ export async function topicsView() {
 /** @param {{paused: boolean, moved_to: string} | null} queue */
 export const stateBadges = queue =>
   queue?.moved_to ? badge(`moved to ${queue.moved_to}`, 'kafka') : queue?.paused && badge('paused', 'warn')
+
+/** @param {{importing?: boolean}} t */
+export const importBadge = t => t.importing && badge('importing', 'warn')
 
 const forms = {
   queue: {

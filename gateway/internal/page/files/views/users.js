@@ -1,12 +1,14 @@
 // The list of users, and the form for a new one.
 
 import { address, go } from '../app/address.js'
-import { path, send } from '../app/api.js'
+import { get, path, send } from '../app/api.js'
 import { h } from '../app/dom.js'
 import { badge, button, empty, heading, tabs } from '../parts/blocks.js'
 import { ask } from '../parts/dialog.js'
 import { input } from '../parts/fields.js'
 import { list, loadPage } from '../parts/table.js'
+
+const vhostsShown = 5
 
 /**
  * @param {'users' | 'vhosts'} open
@@ -32,8 +34,20 @@ export const tagsField = (tags = []) =>
 
 /** @type {View} */
 export async function usersView() {
-  /** @type {Api.Page<Api.User>} */
-  const page = await loadPage('users', { columns: 'name,tags,polylog' })
+  /** @type {[Api.Page<Api.User>, Api.Permission[]]} */
+  const [page, permissions] = await Promise.all([
+    loadPage('users', { columns: 'name,tags,polylog' }),
+    get('permissions', { columns: 'user,vhost' }),
+  ])
+  const vhostsOf = (/** @type {Api.User} */ u) => {
+    const vhosts = permissions.filter(p => p.user === u.name).map(p => h('code', p.vhost))
+    if (vhosts.length === 0) return h('span.muted', 'none')
+    return h(
+      'span.chips',
+      vhosts.slice(0, vhostsShown),
+      vhosts.length > vhostsShown && `and ${vhosts.length - vhostsShown} more`,
+    )
+  }
   return () => [
     accessHead('users', button('New user', newUser, 'primary')),
     list(page, {
@@ -45,6 +59,7 @@ export async function usersView() {
           cell: u => [h('a.name', { href: address(['users', u.name]) }, u.name), fixedBadge(u)],
         },
         { title: 'Tags', cell: u => u.tags.map(tag => badge(tag, 'ready')) },
+        { title: 'Vhosts', cell: vhostsOf },
       ],
     }),
   ]
