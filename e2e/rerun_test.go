@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -27,26 +26,24 @@ func TestUnsteady(t *testing.T) { if runs(t) == 1 { t.Error("the first failure")
 `
 
 // TestRerunHidesNoBrokenTest gives scripts/rerun.sh, which decides the outcome of make test, an
-// unsteady test. The run must stay green and report it, unless something else is broken too.
+// unsteady test that is on its list. The run must stay green and report it, unless something else
+// is broken too.
 func TestRerunHidesNoBrokenTest(t *testing.T) {
 	t.Parallel()
 	root, err := harness.Root()
 	must(t, err)
-	var tenMore string
-	for i := range 10 {
-		tenMore += fmt.Sprintf("func Test%d(t *testing.T) { TestUnsteady(t) }\n", i)
-	}
 	for _, c := range []struct {
 		name, beside string
 		other        string // the source of a second package
 		red          string // a part of the output; "": the run is green
 	}{
-		{name: "two failures", beside: `func TestTwice(t *testing.T) { if runs(t) <= 2 { t.Fail() } }`},
-		{name: "three failures", beside: `func TestThrice(t *testing.T) { if runs(t) <= 3 { t.Fail() } }`, red: "TestThrice (re-run 2)"},
-		{name: "eleven tests", beside: tenMore, red: "exceeds maximum"},
-		{name: "a crash", beside: `func TestCrash(t *testing.T) { if runs(t) == 1 { panic("once") } }`, red: "rerun aborted"},
+		{name: "a skip", beside: `func TestDisk(t *testing.T) { t.Log("NOT TESTED: it needs a disk") }`},
+		{name: "a test that is not listed", beside: `func TestOnce(t *testing.T) { TestUnsteady(t) }`, red: "TestOnce"},
+		{name: "two failures", beside: `func TestListed(t *testing.T) { if runs(t) <= 2 { t.Fail() } }`, red: "--- FAIL: TestListed"},
+		{name: "a crash", beside: `func TestListed(t *testing.T) { if runs(t) == 1 { panic("once") } }`, red: "panic: once"},
+		{name: "an exit", beside: `func TestListed(t *testing.T) { if runs(t) == 1 { os.Exit(3) } }`, red: "TestListed"},
 		{name: "a package that does not compile", other: "var _ = missing", red: "undefined: missing"},
-		{name: "a subtest that fails after another", red: "TestSteps/second (re-run 2)", beside: `func TestSteps(t *testing.T) {
+		{name: "a subtest that fails after another", red: "--- FAIL: TestListed/second", beside: `func TestListed(t *testing.T) {
 			spoiled := false
 			t.Run("first", func(*testing.T) { spoiled = true })
 			t.Run("second", func(t *testing.T) { if spoiled { t.Fail() } })
@@ -57,11 +54,12 @@ func TestRerunHidesNoBrokenTest(t *testing.T) {
 			must(t, os.Mkdir(filepath.Join(dir, "other"), 0o700))
 			for name, text := range map[string]string{
 				"go.mod": "module sample\ngo 1.26\n", "sample_test.go": samplePackage + c.beside, "other/other.go": "package other\n" + c.other,
+				"list": "sample TestUnsteady: a reason\nsample TestListed: a reason\n",
 			} {
 				must(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
 			}
 			cmd := exec.Command(filepath.Join(root, "scripts", "rerun.sh"), "report", "./...")
-			cmd.Dir = dir
+			cmd.Dir, cmd.Env = dir, append(os.Environ(), "POLYLOG_UNSTEADY=list")
 			out, err := cmd.CombinedOutput()
 			if (err != nil) != (c.red != "") || !strings.Contains(string(out), c.red) {
 				t.Fatalf("the script ended with %v and printed %q", err, out)
@@ -71,10 +69,8 @@ func TestRerunHidesNoBrokenTest(t *testing.T) {
 			}
 			report, err := os.ReadFile(filepath.Join(dir, "report"))
 			must(t, err)
-			for _, want := range []string{"TestUnsteady: 2 runs, 1 failures", "TestTwice: 3 runs, 2 failures", "the first failure"} {
-				if !strings.Contains(string(report), want) {
-					t.Errorf("the report lacks %q: %q", want, report)
-				}
+			if want := "not tested: TestDisk: it needs a disk\npassed only in its second run: sample TestUnsteady\n"; string(report) != want {
+				t.Errorf("the report is %q, want %q", report, want)
 			}
 		})
 	}

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs go test. A failure is final, unless scripts/unsteady.txt names every test that failed: those
-# run once more, alone.
+# run once more, alone. POLYLOG_UNSTEADY names another list.
 # Usage: scripts/rerun.sh REPORT PACKAGES [flag of go test]...
 #
 # The file REPORT gets a line for each test that needed its second run, and for each that was
@@ -35,7 +35,7 @@ for package in $(sed -nE 's/.*"Action":"fail","Package":"([^"]*)","Elapsed".*/\1
 	grep -qF "\"Package\":\"$package\",\"Output\":\"FAIL\\n\"" "$events" || exit "$status"
 done
 while read -r package test; do
-	grep -q "^${package##*/} $test: " "$root/scripts/unsteady.txt" || exit "$status"
+	grep -q "^${package##*/} $test: " "${POLYLOG_UNSTEADY:-$root/scripts/unsteady.txt}" || exit "$status"
 done <<<"$failed"
 while read -r package test; do
 	go test -count=1 -vet=off "$@" -run "^$test\$" "$package" </dev/null
