@@ -8,7 +8,11 @@ import (
 )
 
 // The test is not parallel, because it reads the heap of the process.
-func TestDecodedSizeIsNotBelowTheTruth(t *testing.T) {
+func TestDecodedSizeIsNotBelowWhatIsAllocated(t *testing.T) {
+	if raceEnabled {
+		t.Log("the race detector pads small objects; `make test` runs this without it")
+		return
+	}
 	var fields strings.Builder
 	for i := range 30_000 {
 		fmt.Fprintf(&fields, `"%x":0,`, i)
