@@ -199,7 +199,7 @@ func (q *Queue) serve() {
 			}
 		}
 		if n > 0 {
-			if q.gathers {
+			if q.gathers.Load() {
 				<-q.v.after(gatherClaimsFor)
 			}
 			continue
@@ -232,7 +232,7 @@ func (q *Queue) dispatch(r *budget.Reservation) (int, error) {
 		return 0, err
 	}
 	n, err := q.takeForConsumers(r)
-	q.gathers = q.hasPreclaimedAll()
+	q.gathers.Store(q.hasPreclaimedAll())
 	if n == 0 && err == nil && q.anyBlocked {
 		err = q.unblock()
 	}

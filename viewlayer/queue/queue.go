@@ -35,7 +35,7 @@ type Queue struct {
 	out atomic.Int64 // messages claimed and not settled, on this node
 
 	anyHalted atomic.Bool // a consumer may have revoked messages, see preclaim.go
-	gathers   bool        // the dispatcher waits before its next take; no other goroutine uses it
+	gathers   atomic.Bool // the dispatcher waits before its next take; a share fetch sets it too
 
 	// taking is held by who takes messages on this node, so that takers of one node do not run into each other's conflicts. It guards parts and taker.
 	taking     turn
