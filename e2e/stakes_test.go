@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
 )
@@ -67,4 +68,21 @@ func TestBoundTopicKeepsItsTransientExchanges(t *testing.T) {
 	}
 	err := openChannel(t, dialAMQP(t, b)).ExchangeDeclarePassive("unneeded", "fanout", false, false, false, false, nil)
 	expectRefusal(t, err, amqp.NotFound, "unneeded")
+}
+
+func TestRoutedTopicKeepsTheTransientExchangesBehindItsOwn(t *testing.T) {
+	t.Parallel()
+	b := harness.Start(t, harness.Options{Alone: true, Env: []string{httpSecretEnv}})
+	ch := openChannel(t, dialAMQP(t, b))
+	for _, name := range []string{"first", "second", "third"} {
+		must(t, ch.ExchangeDeclare(name, "fanout", false, false, false, false, nil))
+	}
+	declare(t, ch, "mails", nil)
+	must(t, ch.ExchangeBind("second", "", "first", false, nil))
+	must(t, ch.ExchangeBind("third", "", "second", false, nil))
+	must(t, ch.QueueBind("mails", "", "third", false, nil))
+	routedTopic(t, b, "events", "first")
+	must(t, b.Restart())
+	produce(t, kafkaClient(t, b), &kgo.Record{Topic: "events", Value: []byte("a")})
+	commandSoonSays(t, b, "topic show mails", "1 ready")
 }

@@ -1,10 +1,15 @@
 package exchange
 
-import "github.com/polylog-broker/polylog/viewlayer/topic"
+import (
+	"maps"
+	"slices"
+
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
 
 // neededAfterRestart returns the ids of the exchanges that no AMQP application can be expected to
 // declare and bind again: those that lead to a topic which keeps its exchanges, also by way of other
-// exchanges, and those that a topic's route.exchange names.
+// exchanges, and those that a topic's route.exchange names or leads to.
 func (r *Router) neededAfterRestart() (map[string]bool, error) {
 	topics, err := r.topics.All()
 	if err != nil {
@@ -23,6 +28,7 @@ func (r *Router) neededAfterRestart() (map[string]bool, error) {
 		}
 	}
 	r.inspect(func(m *mirror) {
+		m.addDownstream(needed)
 		followed := map[string]bool{}
 		for i := 0; i < len(ends); i++ {
 			d := m.destinations[ends[i]]
@@ -38,4 +44,26 @@ func (r *Router) neededAfterRestart() (map[string]bool, error) {
 		}
 	})
 	return needed, nil
+}
+
+// addDownstream adds the exchanges to which some exchanges lead. The mirror's lock is held.
+func (m *mirror) addDownstream(ids map[string]bool) {
+	targets := map[string][]string{}
+	for id, d := range m.destinations {
+		if !d.isExchange {
+			continue
+		}
+		for key := range d.bindings {
+			source, _ := bindingEnds(key)
+			targets[source] = append(targets[source], id)
+		}
+	}
+	found := slices.Collect(maps.Keys(ids))
+	for i := 0; i < len(found); i++ {
+		for _, id := range targets[found[i]] {
+			if !ids[id] {
+				ids[id], found = true, append(found, id)
+			}
+		}
+	}
 }
