@@ -1,19 +1,18 @@
 package management
 
 import (
-	"bytes"
 	"encoding/json"
 	"fmt"
 	"io"
-	"mime"
 	"mime/multipart"
 	"net/http"
+	"regexp"
 
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 )
 
-// dryRunBytes is how much of a form's field, or of a body that its route ignores, is searched for a
-// dry run.
+// dryRunBytes is how much of a form's field is searched for a dry run, and how long a body may be
+// that its route ignores.
 const dryRunBytes = 4 << 10
 
 func withDryRun(rt route) route {
@@ -28,14 +27,29 @@ func (c *call) readDryRun() error {
 	}
 	c.dryRun = httpcall.DryRunOf(c.request)
 	if c.route.method == http.MethodDelete { // these routes do not read their bodies
-		text, _ := io.ReadAll(io.LimitReader(c.request.Body, dryRunBytes))
-		if f, err := parseFields(text); err == nil {
-			return c.noteDryRunField(f.values)
-		}
-		c.dryRun.NoteQuery(string(text))
-		if err := c.noteDryRunForm(text); err != nil {
+		if err := c.searchIgnoredBody(); err != nil {
 			return err
 		}
+	}
+	return c.dryRun.Check(c.route.dryRun)
+}
+
+// dryRunWord finds the name of a dry run in a text of any format.
+var dryRunWord = regexp.MustCompile(`(?i)\bdry(?:[^a-z]{0,3}run)?\b`)
+
+// searchIgnoredBody refuses a request whose route does not read the body, if that body may ask for
+// a dry run. Only well-formed JSON can say that it does not.
+func (c *call) searchIgnoredBody() error {
+	text, _ := io.ReadAll(io.LimitReader(c.request.Body, dryRunBytes+1))
+	if len(text) > dryRunBytes {
+		return badRequest("this call takes no body; nothing was changed")
+	}
+	if f, err := parseFields(text); err == nil {
+		return c.noteDryRunField(f.values)
+	}
+	c.dryRun.NoteQuery(string(text))
+	if dryRunWord.Match(text) {
+		return httpcall.ErrNoDryRun
 	}
 	return c.dryRun.Check(c.route.dryRun)
 }
@@ -50,18 +64,6 @@ func (c *call) noteDryRunField(values object) error {
 		delete(values, name)
 	}
 	return c.dryRun.Check(c.route.dryRun)
-}
-
-// noteDryRunForm notes a dry run in a body, if that is a multipart form.
-func (c *call) noteDryRunForm(text []byte) error {
-	_, parameters, _ := mime.ParseMediaType(c.request.Header.Get("Content-Type"))
-	form := multipart.NewReader(bytes.NewReader(text), parameters["boundary"])
-	for part, err := form.NextPart(); err == nil; part, err = form.NextPart() {
-		if err := c.noteDryRunPart(part); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // noteDryRunPart notes a dry run in a field of a form.

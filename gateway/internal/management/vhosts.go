@@ -117,7 +117,12 @@ func (c *call) setVhost(v access.Vhost) (created bool, err error) {
 
 // protectVhost returns the route that protects a vhost from deletion, or ends the protection.
 func protectVhost(protected bool) func(*call) (any, error) {
-	return func(c *call) (any, error) { return noContent, c.table.ProtectVhost(c.ctx, c.by(), c.vhost, protected) }
+	return func(c *call) (any, error) {
+		if err := c.searchIgnoredBody(); err != nil {
+			return nil, err
+		}
+		return noContent, c.table.ProtectVhost(c.ctx, c.by(), c.vhost, protected)
+	}
 }
 
 func (c *call) deleteVhost() (any, error) {
