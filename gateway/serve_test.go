@@ -2,9 +2,12 @@ package gateway
 
 import (
 	"context"
+	"fmt"
+	"math/rand/v2"
 	"net"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"go.uber.org/zap"
@@ -12,14 +15,24 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 )
 
+// freeAddress returns an address with a port below those that the kernel gives to outgoing
+// connections, which could take a port while its node is stopped. The end-to-end tests begin at 10,000.
 func freeAddress(t *testing.T) string {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
+	for range 1000 {
+		port := 7000 + lastPort.Add(1)%1000
+		if l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", port)); err == nil {
+			defer l.Close()
+			return l.Addr().String()
+		}
 	}
-	defer l.Close()
-	return l.Addr().String()
+	t.Fatal("no port is free")
+	return ""
 }
+
+var lastPort atomic.Int32
+
+// Two test binaries may run at once.
+func init() { lastPort.Store(rand.Int32N(1000)) }
 
 // servedNode is a call of Serve, which must not end by itself.
 type servedNode struct {
