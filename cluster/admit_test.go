@@ -77,7 +77,7 @@ func TestWrongStartsAreRefusedBeforeTheyVote(t *testing.T) {
 	}
 
 	c.await("n3 is removed and has no vote", func() bool {
-		first.n.Remove(t.Context(), "n3") //nolint:errcheck // it fails until n3 is declared gone
+		first.n.Remove(t.Context(), "n3") // it fails until n3 is declared gone
 		a, b := first.n.roll(), c.nodes[1].n.roll()
 		return a != nil && b != nil && lostItsVote(server, []greeting{{Roll: a}, {Roll: b}})
 	})

@@ -27,12 +27,12 @@ func (n *Node) Answer(f func(question []byte) []byte) (stop func(), err error) {
 				return // without the end, the other node takes nothing
 			}
 		}
-		m.Respond(nil) //nolint:errcheck // as above
+		m.Respond(nil)
 	})
 	if err != nil {
 		return nil, fmt.Errorf("listening to the other nodes: %w", err)
 	}
-	return func() { s.Unsubscribe() }, nil //nolint:errcheck // it fails only on a closed connection
+	return func() { s.Unsubscribe() }, nil // it fails only on a closed connection
 }
 
 // Ask returns another node's answer. It fails if the node is silent, or of a release without Answer.
@@ -42,7 +42,7 @@ func (n *Node) Ask(ctx context.Context, node string, question []byte) (answer []
 	if err != nil {
 		return nil, err
 	}
-	defer s.Unsubscribe() //nolint:errcheck // nothing is awaited any more
+	defer s.Unsubscribe() // nothing is awaited any more
 	if err := nc.PublishRequest(n.o.subject("ask."+node), s.Subject, question); err != nil {
 		return nil, err
 	}

@@ -19,7 +19,7 @@ func BenchmarkCommit(b *testing.B) {
 			c := newTrio(b)
 			c.startWithBodies()
 			payload := make([]byte, bench.size)
-			rand.Read(payload) //nolint:errcheck // crypto/rand does not fail
+			rand.Read(payload) // crypto/rand does not fail
 			build := record.NewBuilder()
 			build.Append(1, nil, payload, nil)
 			batch, err := build.Build()

@@ -342,7 +342,7 @@ func TestBodiesThatAreNeverNamedAreFreed(t *testing.T) {
 		for range 100 {
 			writer.isCut.Store(true)
 			store := writer.store
-			go c.write(store, 1) //nolint:errcheck // it ends with its node
+			go c.write(store, 1) // it ends with its node
 			time.Sleep(10 * time.Millisecond)
 			writer.stop()
 			writer.isCut.Store(false)
@@ -406,7 +406,7 @@ func TestAWriterThatIsCutOffIsStuck(t *testing.T) {
 		writer := c.nodes[0]
 		writer.isCut.Store(true)
 		c.net.set(false, dropsAll(subjectBody))
-		go c.write(writer.store, 1) //nolint:errcheck // it ends with its node
+		go c.write(writer.store, 1) // it ends with its node
 		time.Sleep(keepWait / 2)
 		if waiting := writer.order.out.waitingBytes(); waiting < smallBytes {
 			c.t.Errorf("%d bytes count as waiting", waiting)

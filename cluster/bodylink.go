@@ -63,7 +63,7 @@ func (n *Node) openBodies(freeMin int64) (err error) {
 }
 
 func (l *bodyLink) publish(subject string, data []byte) {
-	l.nc.Publish(l.o.subject(subject), data) //nolint:errcheck // any of these messages may be lost
+	l.nc.Publish(l.o.subject(subject), data) // any of these messages may be lost
 }
 
 // attach lets an order send and read bodies.

@@ -304,6 +304,6 @@ func (s *bodyStore) close() {
 	close(s.stop)
 	<-s.done
 	for _, f := range slices.Concat(s.files, s.spares) {
-		f.Close() //nolint:errcheck // what counts was synced
+		f.Close() // what counts was synced
 	}
 }

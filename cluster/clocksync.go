@@ -48,7 +48,7 @@ func (p *Peer) startClock() error {
 		var wrong []string
 		for tick := time.Tick(clockEvery); ; {
 			request := fmt.Appendf(nil, `{"asked":%d}`, time.Since(began))
-			p.b.nc.PublishRequest(p.o.subject("clock"), p.o.subject(answers), request) //nolint:errcheck // it is repeated
+			p.b.nc.PublishRequest(p.o.subject("clock"), p.o.subject(answers), request) // it is repeated
 			select {
 			case <-p.b.life.Done():
 				return

@@ -55,7 +55,7 @@ func freeAddress(t testing.TB) string {
 		case err != nil:
 			t.Fatal(err)
 		}
-		l.Close() //nolint:errcheck // nobody connected
+		l.Close() // nobody connected
 		return address
 	}
 }
@@ -233,7 +233,7 @@ func TestANodeThatWasAwayFetchesBodiesAndAllRoomComesBack(t *testing.T) {
 		t.Errorf("the node has caught up without fetching: %+v", f)
 	}
 	c.await("all bodies are freed", func() bool {
-		writer.store.Commit(ctx, logstore.Txn{Do: []logstore.Op{logstore.Put("later", nil)}}) //nolint:errcheck // it is repeated
+		writer.store.Commit(ctx, logstore.Txn{Do: []logstore.Op{logstore.Put("later", nil)}}) // it is repeated
 		return !slices.ContainsFunc(c.nodes, func(m *member) bool { return m.n.bodyBytes() > 0 })
 	})
 }
@@ -279,7 +279,7 @@ func TestADamagedCopyOfTheOrderIsNotPassedOver(t *testing.T) {
 	c.start()
 	random := make([]byte, 64<<10) // what compresses is healed by the server from what it has compressed
 	for i := range 100 {
-		rand.Read(random) //nolint:errcheck // crypto/rand does not fail
+		rand.Read(random) // crypto/rand does not fail
 		c.nodes[i%3].put(fmt.Sprint("k", i), random)
 	}
 	c.equal()

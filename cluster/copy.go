@@ -99,7 +99,7 @@ func (n *Node) giveCopies() (stop func(), err error) {
 	listen("room", n.hearRoomRequest)
 	return func() {
 		for _, s := range subs {
-			s.Unsubscribe() //nolint:errcheck // the connection may be gone
+			s.Unsubscribe() // the connection may be gone
 		}
 		giving.Wait()
 		c.expire(time.Time{})
@@ -152,7 +152,7 @@ func (c *copies) expire(before time.Time) {
 	for id, g := range c.open {
 		if before.IsZero() || g.used.Before(before) {
 			delete(c.open, id)
-			g.s.Close() //nolint:errcheck // it only lets go
+			g.s.Close() // it only lets go
 		}
 	}
 }
@@ -174,12 +174,12 @@ func (c *copies) give(m *nats.Msg, store *logstore.Store) {
 	c.mu.Unlock()
 	switch {
 	case g == nil:
-		m.Respond(nil) //nolint:errcheck // who asked asks again
+		m.Respond(nil) // who asked asks again
 		return
 	case r.Done:
 		store.Suspect(r.Damaged)
-		g.s.Close()    //nolint:errcheck // it only lets go
-		m.Respond(nil) //nolint:errcheck // it is done
+		g.s.Close()    // it only lets go
+		m.Respond(nil) // it is done
 		return
 	case r.N < 0 || r.N > copyPiece:
 		return
@@ -187,10 +187,10 @@ func (c *copies) give(m *nats.Msg, store *logstore.Store) {
 	b := make([]byte, 4+r.N)
 	if r.N > 0 {
 		if _, err := g.s.ReadAt(r.File, b[4:], r.Off); err != nil {
-			m.Respond([]byte{0}) //nolint:errcheck // who asked asks again
+			m.Respond([]byte{0}) // who asked asks again
 			return
 		}
 	}
 	binary.LittleEndian.PutUint32(b, crc32.Checksum(b[4:], crcTable))
-	m.Respond(b) //nolint:errcheck // who asked asks again
+	m.Respond(b) // who asked asks again
 }

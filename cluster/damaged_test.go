@@ -22,7 +22,7 @@ func TestANodeWithADamagedSnapshotReturnsAsANewVoter(t *testing.T) {
 			was := m.p.b.name
 			var files []string
 			c.await("a snapshot", func() bool {
-				m.p.b.srv.JetStreamSnapshotStream(server.DEFAULT_GLOBAL_ACCOUNT, m.p.o.streamName()) //nolint:errcheck // it is repeated
+				m.p.b.srv.JetStreamSnapshotStream(server.DEFAULT_GLOBAL_ACCOUNT, m.p.o.streamName()) // it is repeated
 				m.stop()
 				files, _ = filepath.Glob(filepath.Join(OrderDir(m.dir), "*/*/_js_", group, "snapshots/*"))
 				if len(files) == 0 {

@@ -66,9 +66,9 @@ func endingWith(ctx, other context.Context) (context.Context, context.CancelFunc
 // probe returns why the disk has no room for the embedded server, or nil.
 func (p *Peer) probe() error {
 	name, filling := filepath.Join(OrderDir(p.o.Dir), "probe"), make([]byte, probeBytes)
-	rand.Read(filling) //nolint:errcheck // crypto/rand does not fail; zeros may take no room
+	rand.Read(filling) // crypto/rand does not fail; zeros may take no room
 	err := os.WriteFile(name, filling, 0o600)
-	os.Remove(name)                     //nolint:errcheck // the next probe replaces it
+	os.Remove(name)                     // the next probe replaces it
 	if errors.Is(err, os.ErrNotExist) { // a start makes the directory again
 		return nil
 	}
@@ -156,5 +156,5 @@ func (n *Node) roomTimer() (hasRoom func() bool) {
 // abortLog closes the log under its users. Nothing else ends a commit that was ordered and now
 // waits for room.
 func (n *Node) abortLog() {
-	n.store.Close() //nolint:errcheck // Node.Close gets the same error
+	n.store.Close() // Node.Close gets the same error
 }

@@ -17,7 +17,7 @@ import (
 func TestAServerThatStoresNothingEndsItsPeer(t *testing.T) {
 	t.Parallel()
 	for reason, cause := range map[string]func(*server.Server){
-		"switched JetStream off": func(s *server.Server) { s.ShutdownJetStream() }, //nolint:errcheck // the fault tells
+		"switched JetStream off": func(s *server.Server) { s.ShutdownJetStream() }, // the fault tells
 		"input/output error":     func(s *server.Server) { s.Errorf("RAFT [a - b] Critical write error: input/output error") },
 	} {
 		c := newTrio(t)
@@ -62,7 +62,7 @@ func TestAMemberWhoseLogHasNoRoomGivesUp(t *testing.T) {
 	}
 	disk.SetCapacity(1)
 	for range 128 {
-		go n.store.Commit(t.Context(), logstore.Txn{Do: []logstore.Op{logstore.Put("k", make([]byte, 32<<10))}}) //nolint:errcheck // most wait for room
+		go n.store.Commit(t.Context(), logstore.Txn{Do: []logstore.Op{logstore.Put("k", make([]byte, 32<<10))}}) // most wait for room
 	}
 	select {
 	case <-n.Over():

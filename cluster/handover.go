@@ -94,7 +94,7 @@ func (n *Node) resendAfterElections() {
 		return // The connection is closed, so nothing can be resent either.
 	}
 	<-n.ctx.Done()
-	sub.Unsubscribe() //nolint:errcheck // the connection may be gone
+	sub.Unsubscribe() // the connection may be gone
 }
 
 // StepDown passes the lead of the stream to another server while the embedded one can still vote.
@@ -108,10 +108,10 @@ func (n *Node) StepDown(ctx context.Context) {
 	if err != nil {
 		return
 	}
-	defer elected.Unsubscribe() //nolint:errcheck // the connection may be gone
+	defer elected.Unsubscribe() // the connection may be gone
 	ctx, cancel := context.WithTimeout(ctx, stepDownLimit)
 	defer cancel()
 	if srv.JetStreamStepdownStream(server.DEFAULT_GLOBAL_ACCOUNT, stream) == nil {
-		elected.NextMsgWithContext(ctx) //nolint:errcheck // the node stops either way
+		elected.NextMsgWithContext(ctx) // the node stops either way
 	}
 }

@@ -59,7 +59,7 @@ func (b *broker) resign() {
 	}
 	for _, group := range raftGroups(b.srv) {
 		go func() {
-			group.StepDown() //nolint:errcheck // it may not lead
+			group.StepDown() // it may not lead
 			group.SetObserver(true)
 		}()
 	}

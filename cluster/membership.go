@@ -183,7 +183,7 @@ func (n *Node) listen() error {
 	n.tasks.Go(n.rescueFollowers)
 	n.tasks.Go(func() {
 		n.keepTrimmed()
-		sub.Unsubscribe() //nolint:errcheck // the connection may be gone
+		sub.Unsubscribe() // the connection may be gone
 	})
 	return nil
 }
@@ -262,7 +262,7 @@ func (n *Node) say() {
 	if err != nil {
 		panic("a beat has no JSON form: " + err.Error())
 	}
-	n.p.b.nc.Publish(n.o.subject("beat"), b) //nolint:errcheck // if it is not sent, this node is not heard, which is the truth
+	n.p.b.nc.Publish(n.o.subject("beat"), b) // if it is not sent, this node is not heard, which is the truth
 }
 
 // need is the first sequence of the stream that this node may ask for again: what it has not on its disk, or gives to another one, or needs for what is not whole.
@@ -380,7 +380,7 @@ func (n *Node) lead(now time.Time) {
 	}
 	for _, m := range silent {
 		n.o.log.Warnf("node '%s' was not heard for %v; it is declared gone", m.Name, n.o.GoneAfter)
-		n.order.out.control(kindGone, m.Name, m.Epoch) //nolint:errcheck // it is done again in the next round
+		n.order.out.control(kindGone, m.Name, m.Epoch) // it is done again in the next round
 		n.view.mu.Lock()
 		n.view.lived[m.Name] = now // gives the entry time to come
 		n.view.mu.Unlock()

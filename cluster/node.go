@@ -174,7 +174,7 @@ func (n *Node) catchUp(ctx context.Context) error {
 		}
 		if n.held != nil && time.Since(kept) > copyIdle/4 {
 			kept = time.Now()
-			n.held.keep(ctx) //nolint:errcheck // if what is needed is trimmed, following says so
+			n.held.keep(ctx) // if what is needed is trimmed, following says so
 		}
 		return fmt.Errorf("%d of %d entries are applied", at-began, target-began)
 	})

@@ -108,12 +108,12 @@ func (o *Options) noteWait(text string) {
 
 func randomText(n int) string {
 	b := make([]byte, n)
-	rand.Read(b) //nolint:errcheck // crypto/rand does not fail
+	rand.Read(b) // crypto/rand does not fail
 	return strings.ToLower(base32.StdEncoding.WithPadding(base32.NoPadding).EncodeToString(b))
 }
 
 func randomNumber() uint64 {
 	var b [8]byte
-	rand.Read(b[:]) //nolint:errcheck // crypto/rand does not fail
+	rand.Read(b[:]) // crypto/rand does not fail
 	return binary.LittleEndian.Uint64(b[:])
 }

@@ -83,7 +83,7 @@ func (e *BehindError) Error() string {
 func newOrder(o *Options, b *broker, s *stream, events chan<- event) *order {
 	r := &order{o: o, b: b, s: s, events: events, incarnation: randomNumber(), joined: make(chan struct{})}
 	r.removeConsumer = func(name string) {
-		b.nc.Publish("$JS.API.CONSUMER.DELETE."+o.streamName()+"."+name, nil) //nolint:errcheck // it expires too
+		b.nc.Publish("$JS.API.CONSUMER.DELETE."+o.streamName()+"."+name, nil) // it expires too
 	}
 	subject := o.subject("order")
 	r.out = newOutbox(o.Node, r.incarnation, func(chunk []byte) error { return b.nc.Publish(subject, chunk) }, resendAfter, resendPause)

@@ -62,7 +62,7 @@ func TestWhatIsTrimmedWhileANodeStartsComesWithACopy(t *testing.T) {
 			t.Fatal(err)
 		}
 		if n, err = p.Open(ctx, so); err != nil {
-			p.Close() //nolint:errcheck // the test has failed
+			p.Close() // the test has failed
 			t.Fatal(err)
 		}
 		if _, err := n.Join(ctx, Member{}); err != nil {

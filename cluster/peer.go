@@ -114,7 +114,7 @@ func reply(m *nats.Msg, v any) {
 	if err != nil {
 		panic("an answer has no JSON form: " + err.Error())
 	}
-	m.Respond(b) //nolint:errcheck // who asked asks again
+	m.Respond(b) // who asked asks again
 }
 
 // Close ends the connection and the embedded server, after the Node.
@@ -149,7 +149,7 @@ func sayHello(ctx context.Context, nc *nats.Conn, o *Options, wait time.Duration
 	if err != nil {
 		return nil, err
 	}
-	defer s.Unsubscribe() //nolint:errcheck // nothing comes any more
+	defer s.Unsubscribe() // nothing comes any more
 	if err := nc.PublishRequest(o.subject("hello"), inbox, nil); err != nil {
 		return nil, err
 	}
@@ -158,7 +158,7 @@ func sayHello(ctx context.Context, nc *nats.Conn, o *Options, wait time.Duration
 	for {
 		m, err := s.NextMsgWithContext(ctx)
 		if err != nil {
-			return all, nil //nolint:nilerr // the time is over
+			return all, nil // the time is over
 		}
 		var g greeting
 		if json.Unmarshal(m.Data, &g) == nil {

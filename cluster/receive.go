@@ -33,7 +33,7 @@ func (h *heldCopy) keep(ctx context.Context) error {
 func (h *heldCopy) close() {
 	ctx, cancel := context.WithTimeout(context.Background(), copyTry)
 	defer cancel()
-	h.ask(ctx, pieceRequest{ID: h.id, Done: true, Damaged: h.damaged}) //nolint:errcheck // it is closed by itself too
+	h.ask(ctx, pieceRequest{ID: h.id, Done: true, Damaged: h.damaged}) // it is closed by itself too
 }
 
 var errCopyGone = errors.New("the other node does not have the copy open any more")
@@ -125,7 +125,7 @@ func (n *Node) askForCopy(ctx context.Context, avoid string) (o offer, err error
 	if err != nil {
 		return o, err
 	}
-	defer answers.Unsubscribe() //nolint:errcheck // the connection may be gone
+	defer answers.Unsubscribe() // the connection may be gone
 	if err := nc.PublishRequest(n.o.subject("copy"), answers.Subject, []byte(n.o.Node)); err != nil {
 		return o, err
 	}
@@ -236,7 +236,7 @@ func (h *heldCopy) verify(ctx context.Context, r *logstore.Restoring) error {
 	for {
 		select {
 		case <-time.After(copyIdle / 4):
-			h.keep(ctx) //nolint:errcheck // if what is needed is trimmed, following says so
+			h.keep(ctx) // if what is needed is trimmed, following says so
 		case err := <-done:
 			if damage, is := errors.AsType[*logstore.CorruptError](err); is {
 				h.damaged = damage.File

@@ -34,7 +34,7 @@ func (n *Node) holdReserve() {
 	f, err := vfs.OS.Create(path)
 	if err == nil {
 		if err = errors.Join(f.Preallocate(size), f.Close()); err != nil {
-			os.Remove(path) //nolint:errcheck // an empty reserve only costs one start
+			os.Remove(path) // an empty reserve only costs one start
 		}
 	}
 	if err != nil {

@@ -108,7 +108,7 @@ func refounder(at *position, all map[string][]greeting) string {
 func (n *Node) refoundIfDue(ctx context.Context, so logstore.Options, at *position) error {
 	all, err := n.p.greet(ctx)
 	if err != nil || len(all) < len(n.o.Seeds) || refounder(at, all) != n.o.Node || len(n.o.External) > 0 {
-		return nil //nolint:nilerr // the caller asks again
+		return nil // the caller asks again
 	}
 	n.o.Errorf("no node's log fits the order, as after a restore of copies of running nodes: a new order "+
 		"begins with this node's log, the furthest; what was confirmed after position %d is missing", at.last>>placeBits)

@@ -76,7 +76,7 @@ func TestAServerWithEntriesThatTheOrderLostGivesUpItsName(t *testing.T) {
 	other, _ := mustJoin(t, outsideServer(t), "n9", t.TempDir())
 	otherHistory := &stream{identity: m.n.s.identity, s: other.s.s, js: other.s.js}
 	c.await("the fault", func() bool {
-		(&Node{o: m.n.o, p: m.p, s: otherHistory}).checkReplica(t.Context()) //nolint:errcheck // the fault counts
+		(&Node{o: m.n.o, p: m.p, s: otherHistory}).checkReplica(t.Context()) // the fault counts
 		return m.p.Fault() != nil
 	})
 	if _, err := os.Stat(filepath.Join(OrderDir(m.dir), nameFile)); err == nil {

@@ -220,8 +220,8 @@ func FuzzChunk(f *testing.F) {
 		r := newRoster()
 		r.writers[c.writer] = &writer{epoch: c.epoch, number: c.number - 1, incarnation: c.incarnation, live: true}
 		if r.judge(&c) == accepted {
-			r.take(&c, 1)                                                           //nolint:errcheck // any error will do
-			c.proposals(func(int, int, []byte) error { return logstore.ErrClosed }) //nolint:errcheck // likewise
+			r.take(&c, 1) // any error will do
+			c.proposals(func(int, int, []byte) error { return logstore.ErrClosed })
 		}
 	})
 }

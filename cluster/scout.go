@@ -79,7 +79,7 @@ func countListening(addresses []string) int {
 		dials.Go(func() {
 			if conn, err := net.DialTimeout("tcp", a, dialLimit); err == nil {
 				count.Add(1)
-				conn.Close() //nolint:errcheck // nothing was sent
+				conn.Close() // nothing was sent
 			}
 		})
 	}

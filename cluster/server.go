@@ -68,7 +68,7 @@ func startBroker(o *Options) (_ *broker, err error) {
 		options = append(options, nats.InProcessServer(b.srv), nats.UserInfo(clientUser, o.Secret))
 	}
 	if b.nc, err = nats.Connect(where, options...); err != nil {
-		b.stop() //nolint:errcheck // the start has failed already
+		b.stop() // the start has failed already
 		if errors.As(err, new(*url.Error)) {
 			err = errors.New("a URL of cluster.nats is malformed") // the error would show its password
 		}

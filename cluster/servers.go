@@ -73,7 +73,7 @@ func (n *Node) forgetServers(dead []voterID) {
 	}
 	ctx, cancel := context.WithTimeout(n.ctx, apiSlow)
 	defer cancel()
-	n.store.Commit(ctx, logstore.Txn{Do: ops}) //nolint:errcheck // the next round does it again
+	n.store.Commit(ctx, logstore.Txn{Do: ops}) // the next round does it again
 }
 
 // Remove makes a node that was stopped, or is gone, no member any more, for good. A live one is not removed.

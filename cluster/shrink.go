@@ -33,7 +33,7 @@ type roomRequest struct {
 
 func (r roomRequest) send(nc *nats.Conn, o *Options) {
 	text, _ := json.Marshal(r)          // it has a JSON form
-	nc.Publish(o.subject("room"), text) //nolint:errcheck // the node asks again
+	nc.Publish(o.subject("room"), text) // the node asks again
 }
 
 func (n *Node) hearRoomRequest(m *nats.Msg) {
@@ -105,7 +105,7 @@ func logBytes(fsys vfs.FS, dir string) (total int64) {
 
 // treeBytes returns the size of all files below a directory.
 func treeBytes(dir string) (total int64) {
-	filepath.WalkDir(dir, func(_ string, e fs.DirEntry, err error) error { //nolint:errcheck // it skips errors
+	filepath.WalkDir(dir, func(_ string, e fs.DirEntry, err error) error { // it skips errors
 		if err == nil && !e.IsDir() {
 			if info, err := e.Info(); err == nil {
 				total += info.Size()

@@ -169,7 +169,7 @@ func (n *simNode) stop() {
 		return
 	}
 	n.order.out.end(logstore.ErrClosed)
-	n.store.Close() //nolint:errcheck // what is left of it is looked at
+	n.store.Close() // what is left of it is looked at
 	n.order.out.close()
 	n.closeBodies()
 	n.store = nil

@@ -48,7 +48,7 @@ func watchStalls(t testing.TB) *stallWatch {
 	})
 	t.Cleanup(func() {
 		watching.Wait()
-		f.Close() //nolint:errcheck // nothing reads it
+		f.Close() // nothing reads it
 	})
 	return w
 }

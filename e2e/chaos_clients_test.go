@@ -46,12 +46,12 @@ func (w *chaosWorld) visits(ctx context.Context, r *rand.Rand, f func(v *visit))
 			continue
 		}
 		stay, leave := context.WithTimeout(ctx, time.Duration(500+r.IntN(int(chaosVisit.Milliseconds())-500))*time.Millisecond)
-		cut := time.AfterFunc(chaosVisit+4*time.Second, func() { sock.Close() }) //nolint:errcheck // it is to break
+		cut := time.AfterFunc(chaosVisit+4*time.Second, func() { sock.Close() }) // it is to break
 		f(&visit{conn, b.Name, dialled, stay})
 		leave()
-		conn.CloseDeadline(time.Now().Add(time.Second)) //nolint:errcheck // it may be broken
+		conn.CloseDeadline(time.Now().Add(time.Second)) // it may be broken
 		cut.Stop()
-		sock.Close() //nolint:errcheck // it is closed most often
+		sock.Close() // it is closed most often
 	}
 }
 
@@ -233,7 +233,7 @@ func (w *chaosWorld) consumer(queue string, r *rand.Rand) {
 						k.take(d)
 					}
 					if k.ack(true) == nil {
-						k.sync() //nolint:errcheck // the connection may be broken
+						k.sync() // the connection may be broken
 					}
 				case 2: // break off
 				}
@@ -339,7 +339,7 @@ func (w *chaosWorld) member(r *rand.Rand) {
 			w.pause(w.read, time.Duration(r.IntN(20))*time.Millisecond)
 		}
 		ctx, cancel := context.WithTimeout(w.t.Context(), time.Second)
-		c.LeaveGroupContext(ctx) //nolint:errcheck // if its node is down, the session will run out
+		c.LeaveGroupContext(ctx) // if its node is down, the session will run out
 		cancel()
 		c.Close()
 	}
@@ -389,7 +389,7 @@ func (w *chaosWorld) watcher(b *harness.Broker) {
 	}
 	defer c.Close()
 	for w.read.Err() == nil {
-		w.bookmarks(w.read, c, b.Name, false) //nolint:errcheck // a node that does not answer now does later
+		w.bookmarks(w.read, c, b.Name, false) // a node that does not answer now does later
 		w.pause(w.read, 200*time.Millisecond)
 	}
 }

@@ -129,7 +129,7 @@ var faultKinds = map[string]faultKind{
 			if err != nil {
 				return err
 			}
-			defer f.Close() //nolint:errcheck // nobody reads it
+			defer f.Close() // nobody reads it
 			for b := make([]byte, 4<<20); ctx.Err() == nil; {
 				if _, err := f.WriteAt(b, 0); err != nil {
 					return err

@@ -222,7 +222,7 @@ func (w *chaosWorld) checkClaims() {
 	for _, b := range w.c.Nodes {
 		conn, err := connectAMQP(b.AMQP)
 		must(w.t, err)
-		defer conn.Close() //nolint:errcheck // what it holds comes back
+		defer conn.Close() // what it holds comes back
 		for _, queue := range chaosQueueNames {
 			ch, err := conn.Channel()
 			must(w.t, err)

@@ -54,7 +54,7 @@ func dialAMQP(t testing.TB, b *harness.Broker) *amqp.Connection {
 	t.Helper()
 	conn, err := connectAMQP(b.AMQP)
 	must(t, err)
-	t.Cleanup(func() { conn.Close() }) //nolint:errcheck // the test may have ended it
+	t.Cleanup(func() { conn.Close() }) // the test may have ended it
 	return conn
 }
 
@@ -74,7 +74,7 @@ func dialToDrop(t testing.TB, b *harness.Broker) dropper {
 		return c, err
 	}})
 	must(t, err)
-	t.Cleanup(func() { conn.Close() }) //nolint:errcheck // the test may have ended it
+	t.Cleanup(func() { conn.Close() }) // the test may have ended it
 	return dropper{conn, func() { sock.Close() }}
 }
 
@@ -96,7 +96,7 @@ func declare(t testing.TB, ch *amqp.Channel, name string, args amqp.Table) {
 func publishConfirmed(t testing.TB, c *amqp.Connection, queue string, texts ...string) {
 	t.Helper()
 	ch := openChannel(t, c)
-	defer ch.Close() //nolint:errcheck // all is confirmed
+	defer ch.Close() // all is confirmed
 	must(t, ch.Confirm(false))
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()

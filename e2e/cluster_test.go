@@ -36,7 +36,7 @@ func writes(b *harness.Broker) error {
 	if err != nil {
 		return err
 	}
-	defer conn.CloseDeadline(time.Now().Add(time.Second)) //nolint:errcheck // it may be broken
+	defer conn.CloseDeadline(time.Now().Add(time.Second)) // it may be broken
 	ch, err := conn.Channel()
 	if err != nil {
 		return err

@@ -28,7 +28,7 @@ func (w *crashWorld) session(ctx context.Context, f func(conn *amqp.Connection, 
 		if w.ledger.life() == life {
 			f(conn, life)
 		}
-		conn.Close() //nolint:errcheck // it may be broken
+		conn.Close() // it may be broken
 	}
 }
 
@@ -220,7 +220,7 @@ func (w *crashWorld) consumer(queue string, r *rand.Rand) {
 				k.note(d)
 			}
 			if len(k.held) == 0 || k.ack(true) == nil {
-				k.sync() //nolint:errcheck // the connection may be broken
+				k.sync() // the connection may be broken
 			}
 		case 1: // close the channel: what is held goes back
 			if ch.Close() == nil {
@@ -322,7 +322,7 @@ func (w *crashWorld) member(r *rand.Rand) {
 			w.pause(w.read, time.Duration(r.IntN(10))*time.Millisecond)
 		}
 		ctx, cancel := context.WithTimeout(w.t.Context(), time.Second)
-		c.LeaveGroupContext(ctx) //nolint:errcheck // if the broker is down just now, the session will run out
+		c.LeaveGroupContext(ctx) // if the broker is down just now, the session will run out
 		cancel()
 		c.Close()
 	}

@@ -56,7 +56,7 @@ func TestRacingPublishersLeaveOneCopyAcrossAKill(t *testing.T) {
 		return errs
 	}
 	kill := sync.OnceValue(b.Kill)
-	race(func() { kill() }) //nolint:errcheck // the next line checks it
+	race(func() { kill() }) // the next line checks it
 	must(t, kill())
 	must(t, b.Start())
 	for _, err := range race(func() {}) {

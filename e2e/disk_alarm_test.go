@@ -130,7 +130,7 @@ func (w *diskBacklog) drain(b *harness.Broker) {
 		if err != nil {
 			return err
 		}
-		defer conn.CloseDeadline(time.Now().Add(patience)) //nolint:errcheck // it may be broken
+		defer conn.CloseDeadline(time.Now().Add(patience)) // it may be broken
 		ch, err := conn.Channel()
 		for more := true; more && err == nil; {
 			var d amqp.Delivery

@@ -72,7 +72,7 @@ func confirming(b *harness.Broker, queue string) (time.Duration, error) {
 		if err != nil {
 			return err
 		}
-		defer conn.CloseDeadline(time.Now().Add(time.Second)) //nolint:errcheck // what was wanted has come
+		defer conn.CloseDeadline(time.Now().Add(time.Second)) // what was wanted has come
 		ch, err := conn.Channel()
 		if err != nil {
 			return err
@@ -194,7 +194,7 @@ func longestGap(b *harness.Broker, queue string, begun chan<- error, stop <-chan
 		begun <- err
 		return g
 	}
-	defer conn.CloseDeadline(time.Now().Add(time.Second)) //nolint:errcheck // it may be broken
+	defer conn.CloseDeadline(time.Now().Add(time.Second)) // it may be broken
 	ch, err := conn.Channel()
 	if err == nil {
 		err = ch.Confirm(false)

@@ -154,7 +154,7 @@ func (m *meeting) makeClaimedAhead() {
 	declare(m.t, ch, m.queue+"-synced", nil) // takes the acks to the disk, so that a kill undoes none
 	m.beforeReading = func() { commandSoonSays(m.t, m.b, "topic show "+m.queue, " 1 unacknowledged") }
 	m.end = func() {
-		conn.Close() //nolint:errcheck // a restart may have ended it
+		conn.Close() // a restart may have ended it
 		m.beforeReading = func() {}
 		commandSoonSays(m.t, m.b, "topic show "+m.queue, " 0 unacknowledged")
 	}

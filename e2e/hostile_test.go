@@ -180,7 +180,7 @@ func figureOf(b *harness.Broker, name string) (float64, error) {
 	if err != nil {
 		return 0, err
 	}
-	defer res.Body.Close() //nolint:errcheck // all of it is read
+	defer res.Body.Close() // all of it is read
 	text, err := io.ReadAll(res.Body)
 	if err != nil {
 		return 0, err
@@ -227,10 +227,10 @@ func garbage(t *testing.T, b *harness.Broker, r *rand.Rand) {
 				for j := range bytes {
 					bytes[j] = byte(r.Uint32())
 				}
-				c.SetDeadline(time.Now().Add(20 * time.Millisecond)) //nolint:errcheck // the write fails too
-				c.Write(append([]byte(prefix), bytes...))            //nolint:errcheck // the broker may cut it off
-				io.Copy(io.Discard, c)                               //nolint:errcheck // until it closes or is late
-				c.Close()                                            //nolint:errcheck // nobody cares
+				c.SetDeadline(time.Now().Add(20 * time.Millisecond)) // the write fails too
+				c.Write(append([]byte(prefix), bytes...))            // the broker may cut it off
+				io.Copy(io.Discard, c)                               // until it closes or is late
+				c.Close()                                            // nobody cares
 				sent.Add(1)
 			}
 		})
@@ -261,7 +261,7 @@ func rawAMQP(t testing.TB, b *harness.Broker) net.Conn {
 
 // send writes bytes; that the broker cuts the connection off is its right.
 func send(c net.Conn, bytes ...[]byte) {
-	c.SetWriteDeadline(time.Now().Add(time.Second)) //nolint:errcheck // the write fails too
+	c.SetWriteDeadline(time.Now().Add(time.Second)) // the write fails too
 	for _, b := range bytes {
 		if _, err := c.Write(b); err != nil {
 			return
@@ -429,7 +429,7 @@ func allConnections(t *testing.T, b *harness.Broker, _ *rand.Rand) {
 	awaitConnections(t, b, "amqp", hostileAMQP, 40)
 	awaitConnections(t, b, "kafka", hostileKafka, 40)
 	if conn, err := connectAMQP(b.AMQP); err == nil {
-		conn.Close() //nolint:errcheck // it should not be there
+		conn.Close() // it should not be there
 		t.Error("one more client could connect")
 	}
 	res, err := http.Get("http://" + b.HTTP + "/readyz")

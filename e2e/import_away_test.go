@@ -161,8 +161,8 @@ func TestImportFromMosquittoFailsWhenTheSourceGoesAway(t *testing.T) {
 				defer client.Close()
 				if server, err := net.Dial("tcp", source.MQTT); err == nil {
 					defer server.Close()
-					go io.Copy(server, client)        //nolint:errcheck // the import reports it
-					io.CopyN(client, server, 100_000) //nolint:errcheck // as above
+					go io.Copy(server, client) // the import reports it
+					io.CopyN(client, server, 100_000)
 				}
 			}()
 		}

@@ -70,7 +70,7 @@ func (g *guide) start() *importRun {
 	cmd.Env = append(slices.Clone(g.env), "POLYLOG_SOURCE_PASSWORD="+sourcePassword)
 	must(g.t, cmd.Start())
 	go func() {
-		cmd.Wait() //nolint:errcheck // the status tells
+		cmd.Wait() // the status tells
 		r.status <- cmd.ProcessState.ExitCode()
 	}()
 	return r

@@ -41,7 +41,7 @@ func spawnImport(t *testing.T, b *harness.Broker, line string) (kill func()) {
 	must(t, cmd.Start())
 	return func() {
 		must(t, cmd.Process.Kill())
-		cmd.Wait() //nolint:errcheck // it was killed, or has met the broker's absence at its start
+		cmd.Wait() // it was killed, or has met the broker's absence at its start
 	}
 }
 
@@ -242,7 +242,7 @@ func TestRealMosquittoMovesInUnderKills(t *testing.T) {
 	must(t, errors.Join(b.Kill(), b.Start()))
 
 	here, seen := dialPaho(t, b, "nothing"), map[string]bool{}
-	go here.Subscribe(t.Context(), &paho.Subscribe{Subscriptions: []paho.SubscribeOptions{{Topic: "fleet/#", QoS: 2}}}) //nolint:errcheck // the messages tell
+	go here.Subscribe(t.Context(), &paho.Subscribe{Subscriptions: []paho.SubscribeOptions{{Topic: "fleet/#", QoS: 2}}}) // the messages tell
 	for range written {
 		m := arrival(t, here.messages)
 		i, err := strconv.Atoi(strings.TrimPrefix(m.Topic, "fleet/"))

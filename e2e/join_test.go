@@ -86,7 +86,7 @@ func (l *confirmedLoad) publish(ctx context.Context, number int) {
 			case <-time.After(5 * time.Millisecond):
 			}
 		}
-		conn.CloseDeadline(time.Now().Add(time.Second)) //nolint:errcheck // it may be broken
+		conn.CloseDeadline(time.Now().Add(time.Second)) // it may be broken
 	}
 }
 
@@ -315,13 +315,13 @@ func TestWhoDoesNotBelongIsRefused(t *testing.T) {
 	t.Run("TakenName", func(t *testing.T) {
 		b, err := c.Aside("n2")
 		must(t, err)
-		defer b.Close() //nolint:errcheck // it was killed
+		defer b.Close() // it was killed
 		refused(t, b, "another process is the node 'n2' already")
 	})
 	t.Run("WrongSecret", func(t *testing.T) {
 		b, err := c.Aside("n5", "POLYLOG_CLUSTER_SECRET=another")
 		must(t, err)
-		defer b.Close() //nolint:errcheck // it was killed
+		defer b.Close() // it was killed
 		refused(t, b, "Authorization Violation")
 	})
 	t.Run("OtherCluster", func(t *testing.T) {
@@ -329,7 +329,7 @@ func TestWhoDoesNotBelongIsRefused(t *testing.T) {
 		must(t, other.Nodes[0].Stop())
 		b, err := c.Aside("n6")
 		must(t, err)
-		defer b.Close() //nolint:errcheck // it was killed
+		defer b.Close() // it was killed
 		must(t, os.RemoveAll(b.Dir))
 		must(t, os.CopyFS(b.Dir, os.DirFS(other.Nodes[0].Dir)))
 		must(t, os.RemoveAll(b.Dir+"/order"))

@@ -90,7 +90,7 @@ func victim(dir string) error {
 		b = binary.BigEndian.AppendUint64(b, n.value)
 		mu.Lock()
 		defer mu.Unlock()
-		os.Stdout.Write(b) //nolint:errcheck // the reader is gone: so are we, soon
+		os.Stdout.Write(b) // the reader is gone: so are we, soon
 	}
 	failed := make(chan error, 1)
 	for w := range victimWriters {
@@ -218,7 +218,7 @@ func runVictim(t *testing.T, dir string, told *told, r *rand.Rand) {
 			break // what was cut off was not told
 		}
 		if kill == nil { // it is at work
-			kill = time.AfterFunc(life, func() { cmd.Process.Kill() }) //nolint:errcheck // SIGKILL; it may be gone already
+			kill = time.AfterFunc(life, func() { cmd.Process.Kill() }) // SIGKILL; it may be gone already
 		}
 		n := note{b[0], binary.BigEndian.Uint64(b[1:]), int64(binary.BigEndian.Uint64(b[9:])), binary.BigEndian.Uint64(b[17:])}
 		switch p := (place{n.shard, n.offset}); n.what {

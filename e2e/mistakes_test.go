@@ -127,7 +127,7 @@ func TestMistakeOfRestoringCopiesOfRunningNodes(t *testing.T) {
 	bodies := publishAndHold(t, c.Nodes[0])
 	for _, b := range c.Nodes {
 		load.awaitMore(t, 200)
-		exec.Command("cp", "-R", b.Dir, b.Dir+".copy").Run() //nolint:errcheck // files vanish meanwhile
+		exec.Command("cp", "-R", b.Dir, b.Dir+".copy").Run() // files vanish meanwhile
 	}
 	load.stop()
 	for _, b := range c.Nodes {
@@ -144,7 +144,7 @@ func TestMistakeOfGivingANodeOtherSettings(t *testing.T) {
 	c, _ := busyCluster(t)
 	b, err := c.Aside("n4", "POLYLOG_RETENTION_TIME=1h")
 	must(t, err)
-	defer b.Close() //nolint:errcheck // only the warning is of interest
+	defer b.Close() // only the warning is of interest
 	must(t, b.Start())
 	awaitStatus(t, c.Nodes[0], "retention.time differs")
 	if !strings.Contains(b.Log(), "1h on n4") {

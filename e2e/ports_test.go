@@ -64,7 +64,7 @@ func sendTo(t *testing.T, address, text string) *bufio.Reader {
 	t.Helper()
 	conn, err := net.DialTimeout("tcp", address, patience)
 	must(t, err)
-	t.Cleanup(func() { conn.Close() }) //nolint:errcheck // the broker may have closed it
+	t.Cleanup(func() { conn.Close() }) // the broker may have closed it
 	must(t, conn.SetDeadline(time.Now().Add(patience)))
 	_, err = io.WriteString(conn, text)
 	must(t, err)

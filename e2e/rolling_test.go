@@ -228,7 +228,7 @@ func (e *amqpEcho) open(address string) (err error) {
 
 func (e *amqpEcho) close() {
 	if e.conn != nil {
-		e.conn.CloseDeadline(time.Now().Add(time.Second)) //nolint:errcheck // the broker may have closed it
+		e.conn.CloseDeadline(time.Now().Add(time.Second)) // the broker may have closed it
 		e.conn = nil
 	}
 }
@@ -257,7 +257,7 @@ func (e *amqpEcho) echo(ctx context.Context, address, text string) error {
 			if !open {
 				return amqp.ErrClosed
 			}
-			d.Ack(false) //nolint:errcheck // the message comes again, and is passed over
+			d.Ack(false) // the message comes again, and is passed over
 			if string(d.Body) == text {
 				return nil
 			}

@@ -85,7 +85,7 @@ func TestAThirdNodeCountsAlsoAfterItsDiskWasFull(t *testing.T) {
 
 	free, err := third.FillDisk()
 	must(t, err)
-	defer free() //nolint:errcheck // only a test that has failed needs this call
+	defer free() // only a test that has failed needs this call
 	await(t, "the node to say why it is not ready", func() error {
 		written := writes(first)
 		if err := third.Ready(); err == nil || !strings.Contains(err.Error(), "cannot store the order") {

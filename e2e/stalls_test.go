@@ -31,7 +31,7 @@ func watchStalls(t testing.TB) *stalls {
 	t.Cleanup(func() { close(stop); <-done })
 	go func() {
 		defer close(done)
-		defer f.Close() //nolint:errcheck // nobody reads it
+		defer f.Close() // nobody reads it
 		for {
 			select {
 			case <-stop:

@@ -137,7 +137,7 @@ func TestEveryMessageIsSettledOnceByManyTakers(t *testing.T) {
 					gets.Add(1)
 				}
 			}
-			getting.Close() //nolint:errcheck // a broken channel shows in what came
+			getting.Close() // a broken channel shows in what came
 		})
 		takers.Go(func() { <-done; consumes.Close() })
 	}

@@ -91,7 +91,7 @@ func (p *pipeline) workUntilKilled(r *rand.Rand) {
 	var workers sync.WaitGroup
 	for _, ch := range channels {
 		workers.Go(func() {
-			p.work(ch, func() { //nolint:errcheck // the kill ends the work
+			p.work(ch, func() { // the kill ends the work
 				if left.Add(-1) == 0 {
 					killed = p.b.Kill()
 				}

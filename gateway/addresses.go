@@ -35,7 +35,7 @@ func writeWhole(name string, text []byte) error {
 		err = os.Rename(f.Name(), name)
 	}
 	if err != nil {
-		os.Remove(f.Name()) //nolint:errcheck // it may be left over
+		os.Remove(f.Name()) // it may be left over
 		return fmt.Errorf("writing %s: %w", name, err)
 	}
 	return nil

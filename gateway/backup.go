@@ -30,7 +30,7 @@ func (g *Gateway) serveBackup(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		return
 	}
-	defer snapshot.Close() //nolint:errcheck // it only releases files
+	defer snapshot.Close() // it only releases files
 	w.Header().Set("Content-Type", "application/x-tar")
 	if err := snapshot.WriteArchive(stallWriter{w}); err != nil {
 		g.log.Warn("a backup was aborted", zap.String("client", r.RemoteAddr), zap.Error(err))

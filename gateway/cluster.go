@@ -212,13 +212,13 @@ func (g *Gateway) clusterHandler() http.Handler {
 		w.Header().Set("Content-Type", "application/json")
 		e := json.NewEncoder(w)
 		e.SetIndent("", "  ")
-		e.Encode(g.node.Status(r.Context())) //nolint:errcheck // the client is gone
+		e.Encode(g.node.Status(r.Context())) // the client is gone
 	})
 	mux.HandleFunc("GET /cluster/hash", func(w http.ResponseWriter, _ *http.Request) {
 		// Nodes that have applied the same part of the order have the same hash. It costs a walk over all keys and shards.
 		seq, hash := g.store.Hash()
 		w.Header().Set("Content-Type", "application/json")
-		fmt.Fprintf(w, "{\"seq\": %d, \"hash\": \"%016x\"}\n", seq, hash) //nolint:errcheck // the client is gone
+		fmt.Fprintf(w, "{\"seq\": %d, \"hash\": \"%016x\"}\n", seq, hash) // the client is gone
 	})
 	mux.HandleFunc("DELETE /cluster/{node}", func(w http.ResponseWriter, r *http.Request) {
 		if !hasSecret(r, g.opts.Config.Cluster.Secret) {

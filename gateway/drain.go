@@ -82,7 +82,7 @@ func (g *Gateway) Close() error {
 	cut, cutNow := context.WithCancel(ctx)
 	cutNow()
 	for _, f := range g.fronts {
-		f.Drain(cut) //nolint:errcheck // connections that are left are cut off, which is what is wanted
+		f.Drain(cut) // connections that are left are cut off, which is what is wanted
 	}
 	orderly := true
 	for _, l := range g.listeners {
@@ -126,7 +126,7 @@ func (g *Gateway) Close() error {
 		g.admin.Close(ctx)
 	}
 	for _, ln := range g.httpSockets() {
-		ln.Close() //nolint:errcheck // nothing is lost
+		ln.Close() // nothing is lost
 	}
 	g.releaseCertificates()
 	return err

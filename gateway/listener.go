@@ -139,7 +139,7 @@ func (l *listener) admit(ctx context.Context, conn net.Conn) {
 // for.
 func (l *listener) refuse(conn net.Conn, key string, limit int64) {
 	l.refused.Add(1)
-	conn.Close() //nolint:errcheck // it is gone either way
+	conn.Close() // it is gone either way
 	l.lastRefusal.since++
 	if now := l.now(); now.Sub(l.lastRefusal.told) >= tellAgain {
 		l.log.Warn("connections were refused because their limit is reached", zap.String("limit", key), zap.Int64("max", limit),
@@ -151,7 +151,7 @@ func (l *listener) refuse(conn net.Conn, key string, limit int64) {
 // stop accepts no more. Connections there are go on.
 func (l *listener) stop() {
 	l.closed.Store(true)
-	l.ln.Close() //nolint:errcheck // nothing to be done, and nothing is lost
+	l.ln.Close() // nothing to be done, and nothing is lost
 	if l.cancelHandshakes != nil {
 		l.cancelHandshakes()
 	}

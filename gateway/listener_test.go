@@ -25,7 +25,7 @@ func (e *echo) Handle(conn net.Conn) {
 	e.mu.Lock()
 	e.conns[conn] = true
 	e.mu.Unlock()
-	io.Copy(conn, conn) //nolint:errcheck // the client is gone
+	io.Copy(conn, conn) // the client is gone
 	conn.Close()
 	e.mu.Lock()
 	delete(e.conns, conn)
@@ -53,7 +53,7 @@ func accepting(t *testing.T, own int64, all *room) (*listener, *observer.Observe
 	l.start()
 	t.Cleanup(func() {
 		l.stop()
-		l.serve.Drain(t.Context()) //nolint:errcheck // it gives none
+		l.serve.Drain(t.Context()) // it gives none
 		ctx, cancel := context.WithTimeout(context.Background(), patience)
 		defer cancel()
 		if err := l.wait(ctx); err != nil {

@@ -99,7 +99,7 @@ func (g *Gateway) httpSockets() map[string]net.Listener {
 func (g *Gateway) refuseClients() {
 	for _, l := range g.listeners {
 		if l.plan.hasFixedPort() {
-			l.ln.Close() //nolint:errcheck // it has accepted nothing
+			l.ln.Close() // it has accepted nothing
 		}
 	}
 }
@@ -127,7 +127,7 @@ func checkClusterPort(c *config.Config, p *plan) error {
 	var b binder
 	try := func(name, addr, source string) {
 		if ln := b.listen(name, addr, source); ln != nil {
-			ln.Close() //nolint:errcheck // it has accepted nothing
+			ln.Close() // it has accepted nothing
 		}
 	}
 	if try("cluster", c.Cluster.Listen, c.Source("cluster.listen")); b.err() == nil {

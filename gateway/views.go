@@ -110,14 +110,14 @@ func (g *Gateway) openViews(ctx context.Context) (err error) {
 }
 
 func randomID() (id topic.ID) {
-	rand.Read(id[:]) //nolint:errcheck // crypto/rand does not fail
+	rand.Read(id[:]) // crypto/rand does not fail
 	return id
 }
 
 // randomText is 22 letters, digits, - and _ that nobody can guess: 16 random bytes.
 func randomText() string {
 	var b [16]byte
-	rand.Read(b[:]) //nolint:errcheck // crypto/rand does not fail
+	rand.Read(b[:]) // crypto/rand does not fail
 	return base64.RawURLEncoding.EncodeToString(b[:])
 }
 

@@ -44,7 +44,7 @@ type follower struct {
 
 func newFollower(s *Store, seq Sequencer) *follower {
 	var w [8]byte
-	rand.Read(w[:]) //nolint:errcheck // crypto/rand does not fail
+	rand.Read(w[:]) // crypto/rand does not fail
 	f := &follower{
 		s: s, seq: seq, writer: binary.LittleEndian.Uint64(w[:]), done: make(chan struct{}),
 		waiting: map[uint64]*request{}, delivered: s.st.seq, large: make(chan struct{}, 1),

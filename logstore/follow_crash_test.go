@@ -175,7 +175,7 @@ func TestAFollowerHasWhatItSaysItHas(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				fresh.Commit(context.Background(), tx) //nolint:errcheck // some are refused
+				fresh.Commit(context.Background(), tx) // some are refused
 			}
 			await(t, func() bool {
 				s.follower.mu.Lock()
@@ -199,9 +199,9 @@ func lived(t *testing.T, r *rand.Rand, s *Store, order *sparseOrder, gen *txns, 
 	for range 300 {
 		switch n := r.IntN(100); {
 		case n < 4:
-			s.Sync(context.Background()) //nolint:errcheck // it may be dead
+			s.Sync(context.Background()) // it may be dead
 		case n < 6:
-			s.Checkpoint() //nolint:errcheck
+			s.Checkpoint()
 		case n < 8:
 			s.cleaner.wake()
 		}

@@ -174,9 +174,9 @@ func TestADamagedProposalHasNoEffectAnywhere(t *testing.T) {
 	defer mustClose(t, s)
 	good := encodeProposal(nil, ProposalID{1, 1}, &Txn{Do: []Op{Put("k", []byte("v"))}})
 	for i := 1; i < len(good); i++ {
-		order.Propose(context.Background(), good[:i]) //nolint:errcheck // cannot fail
+		order.Propose(context.Background(), good[:i]) // cannot fail
 	}
-	order.Propose(context.Background(), good) //nolint:errcheck // cannot fail
+	order.Propose(context.Background(), good) // cannot fail
 	order.caughtUp(t, s)
 	if v, _ := s.Get("k"); string(v) != "v" {
 		t.Errorf("after the good proposal the key is %q", v)

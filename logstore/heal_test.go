@@ -181,7 +181,7 @@ func TestTheScrubHealsAFlippedByteAnywhere(t *testing.T) {
 		if edge := r.Int64N(min(f.Size, 300)); round%4 < 2 { // the header, or the index
 			at = []int64{edge, f.Size - 1 - edge}[r.IntN(2)]
 		}
-		disk.Corrupt("d/"+f.Name, at, 1<<r.IntN(8)) //nolint:errcheck // cleaning may have replaced the file
+		disk.Corrupt("d/"+f.Name, at, 1<<r.IntN(8)) // cleaning may have replaced the file
 		snapshot.Close()
 		awaitScrub(t, s)
 	}

@@ -71,7 +71,7 @@ func (s *Store) start() error {
 	order := &orderer{s: s}
 	switch err := s.holdReserve(); {
 	case vfs.IsNoSpace(err):
-		order.noRoom(err) //nolint:errcheck // it returns what it notes
+		order.noRoom(err) // it returns what it notes
 		order.beginEmergency()
 	case err != nil:
 		return fmt.Errorf("reserving disk space in %s: %w", s.dir, err)

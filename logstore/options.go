@@ -134,7 +134,7 @@ func (o Options) withDefaults() (Options, error) {
 	if o.salt == nil {
 		o.salt = func() uint32 {
 			var b [4]byte
-			rand.Read(b[:]) //nolint:errcheck // crypto/rand does not fail
+			rand.Read(b[:]) // crypto/rand does not fail
 			return binary.LittleEndian.Uint32(b[:])
 		}
 	}

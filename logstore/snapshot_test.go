@@ -167,7 +167,7 @@ func TestACopyIsTheStoreAtOneTransaction(t *testing.T) {
 					s.spares.note(time.Now())
 					awaitCleaning(t, s)
 				case n < 7:
-					s.Checkpoint() //nolint:errcheck // a copy or a commit would fail too
+					s.Checkpoint() // a copy or a commit would fail too
 				}
 				copies = slices.DeleteFunc(copies, func(c *copying) bool {
 					if c.step(t) {

@@ -164,7 +164,7 @@ func (s *Store) reuse(name string) (f vfs.File, written int64) {
 		return nil, 0
 	}
 	if s.hasOtherName(old.name) { // its staged bytes are still needed
-		s.fs.Remove(filepath.Join(s.dir, old.name)) //nolint:errcheck // the next start removes it
+		s.fs.Remove(filepath.Join(s.dir, old.name)) // the next start removes it
 		return nil, 0
 	}
 	f, err := s.renew(old, name)

@@ -225,7 +225,7 @@ func TestBytesStagedInAnEarlierSegmentAreCopiedAndTheirRoomComesBack(t *testing.
 	o.deliver(proposalOf(AppendBatch(2, batchOf(3, strings.Repeat("y", minSegmentBytes*2/5), strings.Repeat("z", minSegmentBytes/50)))), left)
 	o.settle()
 	await(t, func() bool {
-		o.s.Checkpoint() //nolint:errcheck // it only lets the cleaner begin
+		o.s.Checkpoint() // it only lets the cleaner begin
 		o.s.cleaner.wake()
 		return o.s.Stats().RewrittenSegments > 0
 	})
@@ -286,7 +286,7 @@ func TestARepairKeepsStagedBatchesInTheirPlaces(t *testing.T) {
 		"the file's header": {func(disk *vfs.Mem) { flipAt(t, disk, name, 20) }, []string{"0=late", "1=copied", "2=early"}},
 		"the header of staged bytes": {func(disk *vfs.Mem) {
 			sc := entriesOf(files(t, disk)[name])
-			sc.Next() //nolint:errcheck // it is sound
+			sc.Next() // it is sound
 			flipAt(t, disk, name, int64(sc.Pos()))
 		}, []string{"0=late", "1=copied", "2=early"}},
 		"a transaction":  {func(disk *vfs.Mem) { corruptEntries(t, disk, name, 4) }, []string{"1=copied", "2=early"}},

@@ -49,7 +49,7 @@ func (st *state) hash() uint64 {
 	buf := make([]byte, 0, 256)
 	num := func(v uint64) { buf = binary.LittleEndian.AppendUint64(buf, v) }
 	flush := func() {
-		h.Write(buf) //nolint:errcheck // cannot fail
+		h.Write(buf) // cannot fail
 		buf = buf[:0]
 	}
 	num(uint64(st.nextShard))

@@ -159,8 +159,8 @@ func TestAClosedStoreSaysSoAndLeavesNothingOpen(t *testing.T) {
 				t.Error("a failed sync was confirmed")
 			}
 		}
-		s.Close() //nolint:errcheck // fails when the disk did
-		s.Close() //nolint:errcheck // twice is no harm
+		s.Close() // fails when the disk did
+		s.Close() // twice is no harm
 		if n := m.OpenHandles(); n != 0 {
 			t.Errorf("failed %v: %d files are open after closing", failed, n)
 		}

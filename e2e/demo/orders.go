@@ -28,7 +28,7 @@ func publishAll(ctx context.Context, conn *amqp.Connection, queue string, count 
 	if err != nil {
 		return 0, 0, err
 	}
-	defer ch.Close() //nolint:errcheck // all was confirmed
+	defer ch.Close() // all was confirmed
 	if err := ch.Confirm(false); err != nil {
 		return 0, 0, fmt.Errorf("asking for confirms: %w", err)
 	}
@@ -67,7 +67,7 @@ func drainQueue(ctx context.Context, conn *amqp.Connection, queue string, count 
 	if err != nil {
 		return d, err
 	}
-	defer ch.Close() //nolint:errcheck // what counts was answered
+	defer ch.Close() // what counts was answered
 	if err := ch.Qos(200, 0, false); err != nil {
 		return d, err
 	}

@@ -39,7 +39,7 @@ func (s *scene) play(ctx context.Context) error {
 	if s.conn, err = amqp.Dial("amqp://guest:guest@" + s.amqp + "/"); err != nil {
 		return fmt.Errorf("connecting with AMQP: %w", err)
 	}
-	defer s.conn.Close() //nolint:errcheck // all was asked and answered
+	defer s.conn.Close() // all was asked and answered
 	if s.ch, err = s.conn.Channel(); err != nil {
 		return err
 	}

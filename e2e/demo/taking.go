@@ -267,7 +267,7 @@ func (c *crew) close() error {
 
 func (c *crew) disconnect() {
 	for _, conn := range c.conns {
-		conn.Close() //nolint:errcheck // it may have failed before
+		conn.Close() // it may have failed before
 	}
 	c.wg.Wait()
 }

@@ -201,7 +201,7 @@ func compete(t *testing.T, nodes ...*harness.Broker) {
 		workers.Go(func() { shared.workByKgo(ctx, seeds, queueName) })
 		workers.Go(func() {
 			for ; ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
-				shared.workByAMQP(ctx, nodes[i%len(nodes)].AMQP) //nolint:errcheck // its broker was killed
+				shared.workByAMQP(ctx, nodes[i%len(nodes)].AMQP) // its broker was killed
 			}
 		})
 	}

@@ -62,7 +62,7 @@ func removeDead(dir string) {
 	for _, n := range names {
 		text, is := strings.CutPrefix(n.Name(), builtPrefix)
 		if pid, err := strconv.Atoi(text); is && err == nil && errors.Is(syscall.Kill(pid, 0), syscall.ESRCH) {
-			os.Remove(filepath.Join(dir, n.Name())) //nolint:errcheck // another process may have been quicker
+			os.Remove(filepath.Join(dir, n.Name())) // another process may have been quicker
 		}
 	}
 }

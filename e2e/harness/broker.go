@@ -132,7 +132,7 @@ func (b *Broker) Ready() error {
 	if err != nil {
 		return err
 	}
-	defer res.Body.Close() //nolint:errcheck // it was read
+	defer res.Body.Close() // it was read
 	if res.StatusCode != http.StatusOK {
 		why, err := io.ReadAll(res.Body)
 		return errors.Join(fmt.Errorf("readyz says %s: %s", res.Status, strings.TrimSpace(string(why))), err)

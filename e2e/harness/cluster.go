@@ -293,7 +293,7 @@ func (b *Broker) ask(path string, into any) error {
 	if err != nil {
 		return err
 	}
-	defer res.Body.Close() //nolint:errcheck // it was read
+	defer res.Body.Close() // it was read
 	text, err := io.ReadAll(res.Body)
 	if err != nil {
 		return err
@@ -368,8 +368,8 @@ func (c *Cluster) keepLogs(t T) {
 	}
 	for _, b := range c.Nodes {
 		if p := b.process(); t.Failed() && p != nil && !p.ended() {
-			b.Resume() //nolint:errcheck // it tells what it can
-			p.abort()  //nolint:errcheck // the stacks are in the file that is copied
+			b.Resume() // it tells what it can
+			p.abort()  // the stacks are in the file that is copied
 		}
 	}
 	to, err := os.MkdirTemp(dir, "cluster-")

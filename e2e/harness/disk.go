@@ -32,7 +32,7 @@ func mountDisk(size int64) (*disk, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer os.Remove(dir) //nolint:errcheck // it is empty
+	defer os.Remove(dir) // it is empty
 	if text, err := exec.Command("mount", "-t", "tmpfs", "-o", fmt.Sprint("size=", size), "tmpfs", dir).CombinedOutput(); err != nil {
 		return nil, fmt.Errorf("mounting a disk: %w: %s", err, text)
 	}
@@ -45,7 +45,7 @@ func (d *disk) path() string { return fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(),
 
 func (d *disk) close() {
 	if d != nil {
-		d.root.Close() //nolint:errcheck // nothing was written through it
+		d.root.Close() // nothing was written through it
 	}
 }
 

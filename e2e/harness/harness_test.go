@@ -57,7 +57,7 @@ func TestFreePortsAreGivenOnce(t *testing.T) {
 					t.Errorf("%s is not free: %v", a, err)
 					continue
 				}
-				l.Close() //nolint:errcheck // nobody connected
+				l.Close() // nobody connected
 			}
 		})
 	}

@@ -35,13 +35,13 @@ func LaunchIssuer() *Issuer {
 	i := &Issuer{httptest.NewUnstartedServer(mux)}
 	mux.HandleFunc("/keys", func(w http.ResponseWriter, _ *http.Request) {
 		key := issuerKey()
-		json.NewEncoder(w).Encode(jose.JSONWebKeySet{Keys: []jose.JSONWebKey{key.Public()}}) //nolint:errcheck // the client is gone
+		json.NewEncoder(w).Encode(jose.JSONWebKeySet{Keys: []jose.JSONWebKey{key.Public()}}) // the client is gone
 	})
 	mux.HandleFunc("/token", func(w http.ResponseWriter, r *http.Request) {
 		client, _, _ := r.BasicAuth()
 		w.Header().Set("Content-Type", "application/json")
 		answer := map[string]any{"access_token": i.Token(client, AllScopes, time.Hour), "token_type": "Bearer", "expires_in": 3600}
-		json.NewEncoder(w).Encode(answer) //nolint:errcheck // the client is gone
+		json.NewEncoder(w).Encode(answer) // the client is gone
 	})
 	i.Start()
 	return i

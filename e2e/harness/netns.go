@@ -80,7 +80,7 @@ func removeDeadNetworks() {
 		rest, is := strings.CutPrefix(name, networkPrefix)
 		pid, _, _ := strings.Cut(rest, "-")
 		if p, err := strconv.Atoi(pid); is && err == nil && errors.Is(syscall.Kill(p, 0), syscall.ESRCH) {
-			ip("netns", "del", name) //nolint:errcheck // another process may have been quicker
+			ip("netns", "del", name) // another process may have been quicker
 		}
 	}
 }
@@ -217,7 +217,7 @@ func (n *Network) Close() error {
 	}
 	// The links go with the namespaces, a moment later. Only then may the number be given to another network.
 	for i := range n.nodes {
-		ip("link", "del", fmt.Sprintf("plg%d-%d", n.id, i)) //nolint:errcheck // it may be gone already
+		ip("link", "del", fmt.Sprintf("plg%d-%d", n.id, i)) // it may be gone already
 	}
 	return errors.Join(listErr, err, n.held.Close())
 }

@@ -50,7 +50,7 @@ func (p *Peer) Close() error {
 	if errors.As(err, &ended) { // told to end, a JVM says 143 and the script of RabbitMQ whatever the signal left it
 		err = nil
 	}
-	p.main.signal(9) //nolint:errcheck // what is left of the group, normally nothing
+	p.main.signal(9) // what is left of the group, normally nothing
 	for _, a := range p.aside {
 		err = errors.Join(err, a.kill())
 	}

@@ -172,7 +172,7 @@ func speaksKafka(address string, brokers int) error {
 	if err != nil {
 		return err
 	}
-	defer c.Close() //nolint:errcheck // what was wanted was read
+	defer c.Close() // what was wanted was read
 	if err := c.SetDeadline(time.Now().Add(10 * time.Second)); err != nil {
 		return err
 	}

@@ -31,7 +31,7 @@ func FreePort() (int, error) {
 			continue // another process, or this one, has it
 		}
 		if err := tryListen(port); err != nil {
-			mark.Close() //nolint:errcheck // it guards nothing
+			mark.Close() // it guards nothing
 			continue
 		}
 		ports.held = append(ports.held, mark)

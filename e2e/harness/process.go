@@ -35,7 +35,7 @@ func startProcess(name, log string, env, argv []string) (*process, error) {
 	if err != nil {
 		return nil, fmt.Errorf("opening the log of %s: %w", name, err)
 	}
-	defer out.Close() //nolint:errcheck // the child has its own
+	defer out.Close() // the child has its own
 	cmd := exec.Command(argv[0], argv[1:]...)
 	cmd.Env = append(slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "POLYLOG_") }), env...)
 	cmd.Stdout, cmd.Stderr = out, out

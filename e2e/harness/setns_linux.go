@@ -17,12 +17,12 @@ func inSpace(name string, f func()) error {
 	if err != nil {
 		return err
 	}
-	defer home.Close() //nolint:errcheck // nothing was written
+	defer home.Close() // nothing was written
 	space, err := os.Open("/var/run/netns/" + name)
 	if err != nil {
 		return err
 	}
-	defer space.Close() //nolint:errcheck // nothing was written
+	defer space.Close() // nothing was written
 
 	// Entering the own namespace first proves that the thread may return.
 	for _, to := range []*os.File{home, space} {

@@ -78,7 +78,7 @@ func (s *spread) listen() (address string, err error) {
 }
 
 func (s *spread) pass(in net.Conn) {
-	defer in.Close() //nolint:errcheck // it is over
+	defer in.Close() // it is over
 	for range s.to {
 		s.mu.Lock()
 		to := s.to[s.turn%len(s.to)]
@@ -100,12 +100,12 @@ func (s *spread) pass(in net.Conn) {
 func flow(to, from net.Conn) {
 	// The wrappers hide splice(2), whose pipes would take four more files for each connection.
 	if _, err := io.Copy(struct{ io.Writer }{to}, struct{ io.Reader }{from}); err != nil {
-		to.Close()   //nolint:errcheck // it is over
-		from.Close() //nolint:errcheck // it is over
+		to.Close()   // it is over
+		from.Close() // it is over
 		return
 	}
-	to.(*net.TCPConn).CloseWrite() //nolint:errcheck // it is over
+	to.(*net.TCPConn).CloseWrite() // it is over
 }
 
 // close lets the connections end with those who have them.
-func (s *spread) close() { s.l.Close() } //nolint:errcheck // nothing is lost
+func (s *spread) close() { s.l.Close() } // nothing is lost

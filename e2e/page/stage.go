@@ -53,12 +53,12 @@ func (s *stage) routes() http.Handler {
 			if answer, err := act(); err != nil {
 				http.Error(w, err.Error(), http.StatusInternalServerError)
 			} else {
-				json.NewEncoder(w).Encode(answer) //nolint:errcheck // the check fails without it
+				json.NewEncoder(w).Encode(answer) // the check fails without it
 			}
 		})
 	}
 	mux.HandleFunc("GET /elsewhere", func(w http.ResponseWriter, _ *http.Request) {
-		io.WriteString(w, "<!doctype html><title>Another origin</title>") //nolint:errcheck // as above
+		io.WriteString(w, "<!doctype html><title>Another origin</title>")
 	})
 	mux.Handle("/prefix/", http.StripPrefix("/prefix", httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: s.broker.HTTP})))
 	return mux

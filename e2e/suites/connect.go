@@ -80,7 +80,7 @@ func putJSON(ctx context.Context, url string, value any) error {
 	if err != nil {
 		return err
 	}
-	defer res.Body.Close() //nolint:errcheck // it was read
+	defer res.Body.Close() // it was read
 	if body, err = io.ReadAll(res.Body); res.StatusCode >= http.StatusMultipleChoices {
 		return fmt.Errorf("%s: %s", res.Status, body)
 	}

@@ -33,7 +33,7 @@ func (r *runner) runInNamespace(ctx context.Context, s suite) error {
 	if err != nil {
 		return err
 	}
-	defer counts.Close() //nolint:errcheck // it was only read
+	defer counts.Close() // it was only read
 	namespaces := "-n"
 	if os.Getuid() != 0 {
 		namespaces = "-rn"

@@ -87,7 +87,7 @@ func startProxy(ctx context.Context, temp, address string) (api string, stop fun
 	}
 	stop = func() error {
 		err := server.Process.Kill()
-		server.Wait() //nolint:errcheck // it was killed
+		server.Wait() // it was killed
 		return err
 	}
 	for i := range proxies {
@@ -105,7 +105,7 @@ func startProxy(ctx context.Context, temp, address string) (api string, stop fun
 			if err != nil {
 				return err
 			}
-			defer res.Body.Close() //nolint:errcheck // its status says all
+			defer res.Body.Close() // its status says all
 			if res.StatusCode != http.StatusCreated {
 				return fmt.Errorf("the proxy answers %s", res.Status)
 			}

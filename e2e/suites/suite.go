@@ -122,7 +122,7 @@ func (s suite) run(ctx context.Context, address, only string, excluded []string)
 	}
 	args = append(args, ".")
 	report := filepath.Join(os.TempDir(), fmt.Sprintf("polylog-specs-%d.json", os.Getpid()))
-	defer os.Remove(report) //nolint:errcheck // only Ginkgo writes it
+	defer os.Remove(report) // only Ginkgo writes it
 	if s.ginkgo {
 		args = append(args, "-ginkgo.seed=1", "-ginkgo.focus="+only, "-ginkgo.json-report="+report)
 	} else if only != "" {

@@ -147,17 +147,17 @@ func answer(why func() error) http.HandlerFunc {
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 		if err := why(); err != nil {
 			w.WriteHeader(http.StatusServiceUnavailable)
-			fmt.Fprintln(w, err) //nolint:errcheck // the client is gone
+			fmt.Fprintln(w, err) // the client is gone
 			return
 		}
-		fmt.Fprintln(w, "ok") //nolint:errcheck // the client is gone
+		fmt.Fprintln(w, "ok") // the client is gone
 	}
 }
 
 // Close lets requests under way end, but no longer than ctx lasts, and returns when nothing is served any more.
 func (s *Server) Close(ctx context.Context) {
 	if err := s.http.Shutdown(ctx); err != nil {
-		s.http.Close() //nolint:errcheck // connections are cut off, as it should be now
+		s.http.Close() // connections are cut off, as it should be now
 	}
 	s.serving.Wait()
 }

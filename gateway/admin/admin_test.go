@@ -20,7 +20,7 @@ func TestHealthAndReadinessSayWhyNot(t *testing.T) {
 	}
 	var failed, draining atomic.Bool
 	s := Start(ln, Options{
-		Metrics: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "polylog_up 1\n") }), //nolint:errcheck // a test
+		Metrics: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "polylog_up 1\n") }), // a test
 		Health: func() error {
 			if failed.Load() {
 				return errors.New("the disk is gone")

@@ -45,7 +45,7 @@ func (cs *connections) open(ctx context.Context, conn net.Conn) context.Context 
 		if encrypted, is := oldest.(*tls.Conn); is {
 			oldest = encrypted.NetConn() // TLS would wait until its last alert is sent
 		}
-		oldest.Close() //nolint:errcheck // it is gone either way
+		oldest.Close() // it is gone either way
 		cs.idle = slices.Delete(cs.idle, 0, 1)
 	}
 	return context.WithValue(ctx, connKey{}, conn)

@@ -65,7 +65,7 @@ type user struct {
 // New makes the users of a configuration.
 func New(list []config.User, vhosts []string) *Users {
 	us := &Users{byName: map[string]*user{}, vhosts: vhosts, hashing: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2))}
-	rand.Read(us.key[:]) //nolint:errcheck // crypto/rand does not fail
+	rand.Read(us.key[:]) // crypto/rand does not fail
 	us.decoy, us.compare = &user{turn: make(chan struct{}, 1)}, bcrypt.CompareHashAndPassword
 	for _, u := range list {
 		us.byName[u.Name] = &user{User: u, digest: us.digest(u.Password), turn: make(chan struct{}, 1)}
@@ -74,7 +74,7 @@ func New(list []config.User, vhosts []string) *Users {
 		}
 	}
 	if us.decoy.PasswordHash == "" {
-		rand.Read(us.decoy.digest[:]) //nolint:errcheck // as above
+		rand.Read(us.decoy.digest[:])
 	}
 	return us
 }
@@ -82,7 +82,7 @@ func New(list []config.User, vhosts []string) *Users {
 // digest makes passwords equally long, and comparable without telling how much of them is right.
 func (us *Users) digest(password string) (d digest) {
 	m := hmac.New(sha256.New, us.key[:])
-	m.Write([]byte(password)) //nolint:errcheck // a hash takes all
+	m.Write([]byte(password)) // a hash takes all
 	m.Sum(d[:0])
 	return d
 }

@@ -183,7 +183,7 @@ func deriveVerifiers(password string) map[access.Mechanism]access.Verifier {
 
 func randomBytes(n int) []byte {
 	b := make([]byte, n)
-	rand.Read(b) //nolint:errcheck // crypto/rand does not fail
+	rand.Read(b) // crypto/rand does not fail
 	return b
 }
 

@@ -93,7 +93,7 @@ func aNodeBehind(t *testing.T, to string, by time.Duration) string {
 				continue
 			}
 			go func() {
-				io.Copy(far, near) //nolint:errcheck // one of the two has ended
+				io.Copy(far, near) // one of the two has ended
 				far.Close()
 			}()
 			go func() {

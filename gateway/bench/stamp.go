@@ -46,6 +46,6 @@ func stampOf(body []byte) (s stamp, ok bool) {
 // noise returns n bytes that no compression makes shorter: what bodies are filled with.
 func noise(n int) []byte {
 	b := make([]byte, n)
-	rand.NewChaCha8([32]byte{}).Read(b) //nolint:errcheck // it has no errors
+	rand.NewChaCha8([32]byte{}).Read(b) // it has no errors
 	return b
 }

@@ -76,7 +76,7 @@ func fetchBackup(ctx context.Context, node *nodeClient, dir string) (stale strin
 	if err != nil {
 		return "", err
 	}
-	defer res.Body.Close() //nolint:errcheck // it was read
+	defer res.Body.Close() // it was read
 	if err := logstore.RestoreArchive(nil, dir, watchedReader{res.Body, silence}); err != nil {
 		return "", fmt.Errorf("%w; %s holds no backup, run the command again", err, dir)
 	}

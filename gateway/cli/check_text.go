@@ -92,7 +92,7 @@ func writeFigures(w io.Writer, r *logstore.Report) {
 		}
 		row("checkpoint", thousands(c.Seq), inBytes(c.Bytes), remark)
 	}
-	t.Flush() //nolint:errcheck // a builder takes everything
+	t.Flush() // a builder takes everything
 	for line := range strings.Lines(table.String()) {
 		fmt.Fprintln(w, strings.TrimRight(line, " \n"))
 	}
@@ -112,7 +112,7 @@ func writeLargest(w io.Writer, shards []logstore.ShardReport) {
 		}
 		fmt.Fprintf(t, "%d\t%s\t%s\t%s\t  %s\n", s.Shard, thousands(s.Live), thousands(s.First), thousands(s.Next), key)
 	}
-	t.Flush() //nolint:errcheck // the writer below keeps the error
+	t.Flush() // the writer below keeps the error
 }
 
 // writeRepair prints all that a repair did.

@@ -80,7 +80,7 @@ func (c *nodeClient) do(req *http.Request) (*http.Response, error) {
 	if res.StatusCode/100 == 2 {
 		return res, nil
 	}
-	defer res.Body.Close()                                 //nolint:errcheck // it was only read
+	defer res.Body.Close()                                 // it was only read
 	text, _ := io.ReadAll(io.LimitReader(res.Body, 4<<10)) // the status is enough if this fails
 	var refusal struct{ Reason string }
 	if json.Unmarshal(text, &refusal) != nil {
@@ -130,7 +130,7 @@ func readAnswer(res *http.Response, err error) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer res.Body.Close() //nolint:errcheck // it was only read
+	defer res.Body.Close() // it was only read
 	body, err := io.ReadAll(http.MaxBytesReader(nil, res.Body, answerMax))
 	if err != nil {
 		return nil, fmt.Errorf("asking the node at %s: %w", res.Request.URL.Host, err)

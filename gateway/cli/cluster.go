@@ -111,32 +111,32 @@ func runClusterStatus(ctx context.Context, env Env, args []string) int {
 
 // printStatus prints a status for people.
 func printStatus(out io.Writer, st *cluster.Status) error {
-	fmt.Fprintf(out, "cluster %s, as node %s sees it\n", st.Cluster, st.Node) //nolint:errcheck // the flush at the end tells
+	fmt.Fprintf(out, "cluster %s, as node %s sees it\n", st.Cluster, st.Node) // the flush at the end tells
 	if st.Unavailable != "" {
-		fmt.Fprintf(out, "WRITES ARE REFUSED: %s\n", st.Unavailable) //nolint:errcheck // likewise
+		fmt.Fprintf(out, "WRITES ARE REFUSED: %s\n", st.Unavailable)
 	}
 	if t := st.Tolerates; len(t.Reasons) > 0 { // a node of the first release does not say
-		fmt.Fprintf(out, "node failures it can bear now: %d\n  %s\n", t.Failures, strings.Join(t.Reasons, "\n  ")) //nolint:errcheck // likewise
+		fmt.Fprintf(out, "node failures it can bear now: %d\n  %s\n", t.Failures, strings.Join(t.Reasons, "\n  "))
 	}
 	for _, w := range st.Warnings {
-		fmt.Fprintf(out, "WARNING: %s\n", w) //nolint:errcheck // likewise
+		fmt.Fprintf(out, "WARNING: %s\n", w)
 	}
 	printFullestDisk(out, st.Members)
 	o := &st.Order
 	if o.Error != "" {
-		fmt.Fprintf(out, "order: not known now (%s)\n\n", o.Error) //nolint:errcheck // likewise
+		fmt.Fprintf(out, "order: not known now (%s)\n\n", o.Error)
 	} else {
-		fmt.Fprintf(out, "order: entries %d to %d, %.1f MiB, %d copies, first copy on %s\n", o.First, o.Last, float64(o.Bytes)/(1<<20), o.Copies, o.Leader) //nolint:errcheck // likewise
+		fmt.Fprintf(out, "order: entries %d to %d, %.1f MiB, %d copies, first copy on %s\n", o.First, o.Last, float64(o.Bytes)/(1<<20), o.Copies, o.Leader)
 		if o.BodyBytes > 0 {
 			fmt.Fprintf(out, "bodies beside it on this node: %.1f MiB\n", float64(o.BodyBytes)/(1<<20))
 		}
 		if len(o.Behind) > 0 {
-			fmt.Fprintf(out, "copies that are behind: %s\n", strings.Join(o.Behind, ", ")) //nolint:errcheck // likewise
+			fmt.Fprintf(out, "copies that are behind: %s\n", strings.Join(o.Behind, ", "))
 		}
-		fmt.Fprintln(out) //nolint:errcheck // likewise
+		fmt.Fprintln(out)
 	}
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "NODE\tID\tSTATE\tEPOCH\tHEARD\tLAG\tAMQP\tKAFKA\tHTTP\tVERSION") //nolint:errcheck // likewise
+	fmt.Fprintln(w, "NODE\tID\tSTATE\tEPOCH\tHEARD\tLAG\tAMQP\tKAFKA\tHTTP\tVERSION")
 	for _, m := range st.Members {
 		state := "live"
 		switch {
@@ -151,7 +151,7 @@ func printStatus(out io.Writer, st *cluster.Status) error {
 		if m.SilentMillis >= 1000 {
 			heard = fmt.Sprintf("%ds ago", m.SilentMillis/1000)
 		}
-		//nolint:errcheck // likewise
+		// likewise
 		fmt.Fprintf(w, "%s\t%d\t%s\t%d\t%s\t%d\t%s\t%s\t%s\t%s\n", m.Name, m.ID, state, m.Epoch, heard, m.Lag, orDash(m.Serves["amqp"]), orDash(m.Serves["kafka"]), orDash(m.Serves["http"]), orDash(m.Version))
 	}
 	return w.Flush()
@@ -166,7 +166,7 @@ func printFullestDisk(out io.Writer, members []cluster.MemberStatus) {
 		}
 	}
 	if fullest != nil {
-		//nolint:errcheck // the flush of printStatus tells
+		// the flush of printStatus tells
 		fmt.Fprintf(out, "fullest disk: %s, with %d MiB free; publishers are blocked below %d MiB\n",
 			fullest.Name, fullest.Disk.Free>>20, fullest.Disk.Min>>20)
 	}
@@ -207,20 +207,20 @@ func runClusterAdd(ctx context.Context, env Env, args []string) int {
 			seeds = append(seeds, a)
 		}
 	}
-	//nolint:errcheck // nothing can be told then
+	// nothing can be told then
 	fmt.Fprintf(env.Stdout, "start the node, with the cluster's secret in the environment:\n\n  POLYLOG_CLUSTER_SECRET=... polylog serve --node %s --cluster %s --seeds %s --set cluster.name=%s --data DIR\n\n",
 		name, addr, strings.Join(append(seeds, addr), ","), st.Cluster)
 	if *wait == 0 {
 		return ExitOK
 	}
-	fmt.Fprintf(env.Stderr, "waiting until node %s is a member, at most %v\n", name, *wait) //nolint:errcheck // nothing can be told then
+	fmt.Fprintf(env.Stderr, "waiting until node %s is a member, at most %v\n", name, *wait) // nothing can be told then
 	ctx, cancel := context.WithTimeout(ctx, *wait)
 	defer cancel()
 	for {
 		if st, err := c.status(ctx); err == nil {
 			for _, m := range st.Members {
 				if m.Name == name && m.Live {
-					fmt.Fprintf(env.Stdout, "node %s is a member\n", name) //nolint:errcheck // nothing can be told then
+					fmt.Fprintf(env.Stdout, "node %s is a member\n", name) // nothing can be told then
 					return ExitOK
 				}
 			}
@@ -247,6 +247,6 @@ func runClusterRemove(ctx context.Context, env Env, args []string) int {
 	if _, err := c.askCluster(ctx, http.MethodDelete, "/cluster/"+url.PathEscape(fs.Arg(0))); err != nil {
 		return env.Failed(err)
 	}
-	fmt.Fprintf(env.Stdout, "node %s is no longer a member\n", fs.Arg(0)) //nolint:errcheck // nothing can be told then
+	fmt.Fprintf(env.Stdout, "node %s is no longer a member\n", fs.Arg(0)) // nothing can be told then
 	return ExitOK
 }

@@ -78,7 +78,7 @@ func (env Env) readText(file string, limit int) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		defer f.Close() //nolint:errcheck // it was only read
+		defer f.Close() // it was only read
 		from = f
 	}
 	text, err := io.ReadAll(io.LimitReader(from, int64(limit)+1))
@@ -129,7 +129,7 @@ func (env Env) askTerminal(fd int, prompt string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer term.Restore(fd, state) //nolint:errcheck // nothing else could be done
+	defer term.Restore(fd, state) // nothing else could be done
 	line, err := term.NewTerminal(struct {
 		io.Reader
 		io.Writer

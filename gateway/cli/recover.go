@@ -50,7 +50,7 @@ func runRecover(ctx context.Context, env Env, args []string) int {
 		if err != nil {
 			return env.Failed(examineError(dir, err))
 		}
-		defer s.Close() //nolint:errcheck // it only releases the lock
+		defer s.Close() // it only releases the lock
 		all = append(all, s)
 	}
 	best, err := cluster.Furthest(all)
@@ -93,7 +93,7 @@ func printSurvivors(out io.Writer, all []*cluster.Survivor, best *cluster.Surviv
 	for _, s := range all {
 		fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%d\n", s.Dir, orDash(s.Node), s.Order, s.Position, s.Beyond)
 	}
-	w.Flush() //nolint:errcheck // nothing can be told then
+	w.Flush() // nothing can be told then
 	whose := ""
 	if best.Node != "" {
 		whose = ", of node " + best.Node

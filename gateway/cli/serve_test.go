@@ -35,12 +35,12 @@ var buildOnce struct {
 func TestMain(m *testing.M) {
 	for _, variable := range os.Environ() {
 		if name, _, _ := strings.Cut(variable, "="); strings.HasPrefix(name, "POLYLOG_") {
-			os.Unsetenv(name) //nolint:errcheck // it cannot fail on Unix
+			os.Unsetenv(name) // it cannot fail on Unix
 		}
 	}
 	code := m.Run()
 	if buildOnce.binary != "" {
-		os.RemoveAll(filepath.Dir(buildOnce.binary)) //nolint:errcheck // it may be left over
+		os.RemoveAll(filepath.Dir(buildOnce.binary)) // it may be left over
 	}
 	os.Exit(code)
 }
@@ -95,11 +95,11 @@ func (p *process) start(file string) *process {
 		t.Fatal(err)
 	}
 	go func() {
-		p.cmd.Wait() //nolint:errcheck // ProcessState says it too
+		p.cmd.Wait() // ProcessState says it too
 		close(p.ended)
 	}()
 	t.Cleanup(func() {
-		p.cmd.Process.Kill() //nolint:errcheck // it has ended, mostly
+		p.cmd.Process.Kill() // it has ended, mostly
 		<-p.ended
 		if t.Failed() {
 			t.Logf("the process wrote:\n%s", p.stderr.String())

@@ -148,5 +148,5 @@ func (o *Objects) Write(w http.ResponseWriter) {
 			b.Write(append(strconv.AppendInt(append(line, `"} `...), v, 10), '\n'))
 		})
 	}
-	b.Flush() //nolint:errcheck // the client is gone
+	b.Flush() // the client is gone
 }

@@ -153,6 +153,6 @@ func (c *Conn) CloseWrite() error {
 
 // Close sends a close frame if it can, and closes the connection.
 func (c *Conn) Close() error {
-	c.CloseWrite() //nolint:errcheck // the connection ends either way
+	c.CloseWrite() // the connection ends either way
 	return c.Conn.Close()
 }

@@ -34,7 +34,7 @@ func Of(t testing.TB) uint64 {
 		s = rand.Uint64()
 	default:
 		h := fnv.New64a()
-		h.Write([]byte(t.Name())) //nolint:errcheck // a hash takes everything
+		h.Write([]byte(t.Name())) // a hash takes everything
 		s = h.Sum64()
 	}
 	Tell(t, s)

@@ -10,7 +10,7 @@ import (
 
 // Prefetch starts reading into the page cache and does not wait for it.
 func (o osFile) Prefetch(off, size int64) {
-	unix.Fadvise(int(o.f.Fd()), off, size, unix.FADV_WILLNEED) //nolint:errcheck // a hint
+	unix.Fadvise(int(o.f.Fd()), off, size, unix.FADV_WILLNEED) // a hint
 }
 
 // Sync calls fdatasync, which keeps the size. The times of access and change, which fsync keeps

@@ -66,7 +66,7 @@ func (w *Watchdog) run() {
 		select {
 		case <-w.stop:
 			if w.file != nil {
-				w.file.Close() //nolint:errcheck // nobody reads it
+				w.file.Close() // nobody reads it
 			}
 			return
 		case <-time.After(w.limit / probesPerLimit):
@@ -98,13 +98,13 @@ func (w *Watchdog) count(answered <-chan struct{}) {
 func (w *Watchdog) probe() {
 	if w.file == nil {
 		f, err := w.fs.Create(w.name)
-		w.fs.Remove(w.name) //nolint:errcheck // it also removes a file that a crash has left
+		w.fs.Remove(w.name) // it also removes a file that a crash has left
 		if err != nil {
 			return
 		}
 		w.file = f
 	}
 	if _, err := w.file.WriteAt([]byte{1}, 0); err == nil {
-		w.file.Sync() //nolint:errcheck // the owners of the other files learn of errors themselves
+		w.file.Sync() // the owners of the other files learn of errors themselves
 	}
 }

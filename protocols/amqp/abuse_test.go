@@ -167,9 +167,9 @@ func TestRandomBytesNeverHarmTheBroker(t *testing.T) {
 		if rng.IntN(3) == 0 && len(out) > 0 {
 			out = out[:rng.IntN(len(out))]
 		}
-		r.sock.Write(out) //nolint:errcheck // it may be closed meanwhile
+		r.sock.Write(out) // it may be closed meanwhile
 		if err := r.sock.(*net.TCPConn).CloseWrite(); err == nil {
-			io.Copy(io.Discard, r.sock) //nolint:errcheck // whatever comes
+			io.Copy(io.Discard, r.sock) // whatever comes
 		}
 		r.sock.Close()
 	}

@@ -219,7 +219,7 @@ func (ch *channel) expired(q *queue.Queue, from *queue.Consumer) {
 		if from != nil && ch.c.can.consumerCancel {
 			for tag, c := range ch.consumers {
 				if c.queue.Load() == from {
-					ch.drop(tag, c) //nolint:errcheck // the client is told anyway
+					ch.drop(tag, c) // the client is told anyway
 					ch.write(&wire.BasicCancel{ConsumerTag: []byte(tag), NoWait: true})
 				}
 			}

@@ -86,7 +86,7 @@ func (ch *channel) queueName(name []byte) (string, error) {
 // drawName draws a name that nobody has.
 func drawName(prefix string) string {
 	var b [16]byte
-	rand.Read(b[:]) //nolint:errcheck // crypto/rand does not fail
+	rand.Read(b[:]) // crypto/rand does not fail
 	return prefix + base64.RawURLEncoding.EncodeToString(b[:])
 }
 

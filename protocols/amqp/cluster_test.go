@@ -32,7 +32,7 @@ func newCluster(t *testing.T, nodes int) (*logtest.Order, []*broker) {
 		})
 		beside.Go(func() {
 			for ctx.Err() == nil {
-				b.queues.Sweep(ctx) //nolint:errcheck // what fails it does again
+				b.queues.Sweep(ctx) // what fails it does again
 				select {
 				case <-time.After(10 * time.Millisecond):
 				case <-ctx.Done():

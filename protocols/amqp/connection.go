@@ -110,7 +110,7 @@ func newConnection(s *Server, sock net.Conn) *connection {
 func (c *connection) post(f func() error) {
 	c.mu.Lock()
 	c.events = append(c.events, f)
-	c.sock.SetReadDeadline(time.Unix(1, 0)) //nolint:errcheck // it fails on a closed socket only, whose reader is awake
+	c.sock.SetReadDeadline(time.Unix(1, 0)) // it fails on a closed socket only, whose reader is awake
 	c.mu.Unlock()
 }
 
@@ -167,7 +167,7 @@ func (r *socketReader) Read(p []byte) (int, error) {
 		return 0, errEvents
 	}
 	if c.silence > 0 {
-		c.sock.SetReadDeadline(time.Now().Add(c.silence)) //nolint:errcheck // the read fails too
+		c.sock.SetReadDeadline(time.Now().Add(c.silence)) // the read fails too
 	}
 	c.mu.Unlock()
 	c.receiving.BeginIO()
@@ -193,7 +193,7 @@ func (c *connection) setSilence(d time.Duration) {
 	c.mu.Lock()
 	c.silence = d
 	if d == 0 && len(c.events) == 0 {
-		c.sock.SetReadDeadline(time.Time{}) //nolint:errcheck // the read fails too
+		c.sock.SetReadDeadline(time.Time{}) // the read fails too
 	}
 	c.mu.Unlock()
 }
@@ -223,7 +223,7 @@ func (c *connection) run() {
 	switch {
 	case errors.Is(err, errClosed):
 		why = queue.ChannelClosed
-		c.publisher.flush() //nolint:errcheck // what fails is refused, or the end tells
+		c.publisher.flush() // what fails is refused, or the end tells
 	case errors.As(err, &told):
 		why = told.requeueReason()
 		c.sayGoodbye(told)
@@ -276,7 +276,7 @@ func (c *connection) linger() {
 		return
 	default:
 	}
-	c.sock.SetReadDeadline(time.Now().Add(lingerMax)) //nolint:errcheck // the read fails too
+	c.sock.SetReadDeadline(time.Now().Add(lingerMax)) // the read fails too
 	var b [4096]byte
 	for {
 		if _, err := c.sock.Read(b[:]); err != nil {
@@ -316,7 +316,7 @@ func (c *connection) runEvents() error {
 	events := c.events
 	c.events = nil
 	if c.silence == 0 {
-		c.sock.SetReadDeadline(time.Time{}) //nolint:errcheck // the read fails too
+		c.sock.SetReadDeadline(time.Time{}) // the read fails too
 	}
 	c.mu.Unlock()
 	for _, f := range events {

@@ -36,7 +36,7 @@ func TestWhatIsNotAMQPIsClosedWithoutAnAnswer(t *testing.T) {
 	b := newBroker(t)
 	for _, garbage := range []string{"GET / HTTP/1.1\r\nHost: x\r\n\r\n", "\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03", strings.Repeat("x", 100_000), "amqp\x00\x00\x09\x01"} {
 		r := b.connect()
-		r.sock.Write([]byte(garbage)) //nolint:errcheck // it may be closed meanwhile
+		r.sock.Write([]byte(garbage)) // it may be closed meanwhile
 		got, _ := io.ReadAll(r.sock)
 		if len(got) > 0 {
 			t.Errorf("%.20q was answered with %q", garbage, got)
@@ -100,7 +100,7 @@ func TestTuneAgreesOnTheLowerOfBothLimits(t *testing.T) {
 		})
 		r.channel(1)
 		m = (&wire.BasicPublish{RoutingKey: name}).AppendFrame(nil, 1)
-		r.sock.Write(wire.AppendContent(m, 1, []byte{0, 0}, make([]byte, c.wantFrame+1), c.wantFrame+9)) //nolint:errcheck // it is closed meanwhile
+		r.sock.Write(wire.AppendContent(m, 1, []byte{0, 0}, make([]byte, c.wantFrame+1), c.wantFrame+9)) // it is closed meanwhile
 		r.closed(wire.FrameErrorCode)
 	}
 }

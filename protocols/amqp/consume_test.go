@@ -191,7 +191,7 @@ func TestConsumersShareByTurns(t *testing.T) {
 				lock.Lock()
 				counts[i]++
 				lock.Unlock()
-				d.Ack(false) //nolint:errcheck // the test sees that something is missing
+				d.Ack(false) // the test sees that something is missing
 			}
 		}()
 	}
@@ -273,7 +273,7 @@ func TestGetAndConsumeDeliverEachMessageToOneOnly(t *testing.T) {
 		lock.Lock()
 		seen[string(d.Body)]++
 		lock.Unlock()
-		d.Ack(false) //nolint:errcheck // the test sees that something is missing
+		d.Ack(false) // the test sees that something is missing
 	}
 	var wg sync.WaitGroup
 	for range 3 {
@@ -617,7 +617,7 @@ func TestEveryMessageIsSettledOnceWhateverItsConsumersDo(t *testing.T) {
 					t.Error(err)
 					return
 				}
-				ch.Qos(30, 0, false) //nolint:errcheck // the next call fails too
+				ch.Qos(30, 0, false) // the next call fails too
 				ds, err := ch.Consume("orders", "", false, false, false, false, nil)
 				if err != nil {
 					t.Error(err)
@@ -631,14 +631,14 @@ func TestEveryMessageIsSettledOnceWhateverItsConsumersDo(t *testing.T) {
 						k++
 						switch {
 						case k%7 == w:
-							d.Nack(false, true) //nolint:errcheck // as below
+							d.Nack(false, true) // as below
 						case k%11 == w:
-							d.Reject(true) //nolint:errcheck // as below
+							d.Reject(true) // as below
 						default:
 							lock.Lock()
 							acked[string(d.Body)]++
 							lock.Unlock()
-							d.Ack(false) //nolint:errcheck // the test sees that something is missing
+							d.Ack(false) // the test sees that something is missing
 						}
 					case <-stop:
 						break serving

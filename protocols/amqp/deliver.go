@@ -152,7 +152,7 @@ func (c *consumer) Cancelled(string) {
 		if ch.consumers[tag] != c {
 			return nil
 		}
-		ch.drop(tag, c) //nolint:errcheck // the queue is gone
+		ch.drop(tag, c) // the queue is gone
 		if ch.c.can.consumerCancel {
 			ch.write(&wire.BasicCancel{ConsumerTag: c.tag, NoWait: true})
 		}

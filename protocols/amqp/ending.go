@@ -21,7 +21,7 @@ func (c *connection) sayGoodbye(e *exception) {
 		logf = c.s.o.log.Errorf
 	}
 	logf("connection %s: closing: %v", c.name, e)
-	c.publisher.flush() //nolint:errcheck // it has told the publisher's channels
+	c.publisher.flush() // it has told the publisher's channels
 	for _, ch := range c.channels {
 		ch.silence()
 	}
@@ -33,7 +33,7 @@ func (c *connection) sayGoodbye(e *exception) {
 	for {
 		c.mu.Lock()
 		c.events, c.silence = nil, 0     // what others have to tell is no news any more
-		c.sock.SetReadDeadline(deadline) //nolint:errcheck // the read fails too
+		c.sock.SetReadDeadline(deadline) // the read fails too
 		c.mu.Unlock()
 		f, err := c.frames.Next()
 		if errors.Is(err, errEvents) {
@@ -66,7 +66,7 @@ func (e *exception) requeueReason() queue.Why {
 // takeDown gives back all that the connection has. Nothing is delivered to it any more when it returns.
 func (c *connection) takeDown(why queue.Why) {
 	for _, ch := range c.channels {
-		ch.awaitBackground() //nolint:errcheck // nobody is left to tell
+		ch.awaitBackground() // nobody is left to tell
 		ch.silence()
 	}
 	c.cancelConsumers(slices.Collect(maps.Values(c.channels))...)
@@ -111,7 +111,7 @@ func (c *connection) cancelConsumers(chs ...*channel) {
 			room <- struct{}{}
 			all.Go(func() {
 				defer func() { <-room }()
-				to.cancel((*queue.Consumer).CancelBeforeClose) //nolint:errcheck // it is logged, and what is left of it is done later
+				to.cancel((*queue.Consumer).CancelBeforeClose) // it is logged, and what is left of it is done later
 			})
 		}
 	}

@@ -113,7 +113,7 @@ func newNode(t testing.TB, lo logstore.Options, qo queue.Options, change ...func
 		t.Fatal(err)
 	}
 	newID := func() (id topic.ID) {
-		rand.Read(id[:]) //nolint:errcheck // crypto/rand does not fail
+		rand.Read(id[:]) // crypto/rand does not fail
 		return id
 	}
 	b.topics = topic.Open(topic.Options{Store: b.store, Now: time.Now, NewID: newID})
@@ -209,7 +209,7 @@ func (b *broker) dial() *client.Connection {
 	if err != nil {
 		b.t.Fatal(err)
 	}
-	b.t.Cleanup(func() { c.Close() }) //nolint:errcheck // it may be closed already
+	b.t.Cleanup(func() { c.Close() }) // it may be closed already
 	return c
 }
 
@@ -442,7 +442,7 @@ func (r *raw) closed(code wire.Code) *wire.ConnectionClose {
 	if wire.Code(m.ReplyCode) != code {
 		r.t.Fatalf("closed with %d %s, expected %d", m.ReplyCode, m.ReplyText, code)
 	}
-	r.sock.Write((&wire.ConnectionCloseOk{}).AppendFrame(nil, 0)) //nolint:errcheck // it may be gone already
+	r.sock.Write((&wire.ConnectionCloseOk{}).AppendFrame(nil, 0)) // it may be gone already
 	r.ended()
 	return m
 }

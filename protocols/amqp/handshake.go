@@ -20,7 +20,7 @@ var errRefused = errors.New("the client was refused")
 
 // handshake brings the connection from its first byte to connection.open-ok (4.2.2, 2.2.4).
 func (c *connection) handshake() error {
-	c.sock.SetReadDeadline(time.Now().Add(c.s.limits.HandshakeTimeout)) //nolint:errcheck // the read fails too
+	c.sock.SetReadDeadline(time.Now().Add(c.s.limits.HandshakeTimeout)) // the read fails too
 	if err := c.version(); err != nil {
 		return err
 	}
@@ -131,9 +131,9 @@ func (c *connection) login(start *wire.ConnectionStartOk) error {
 // isPresent reports whether the client is still connected after its login has waited. That wait
 // does not count for the handshake's timeout.
 func (c *connection) isPresent() bool {
-	c.sock.SetReadDeadline(time.Now().Add(stream.PresenceWait)) //nolint:errcheck // the read fails too
+	c.sock.SetReadDeadline(time.Now().Add(stream.PresenceWait)) // the read fails too
 	err := c.frames.Await()
-	c.sock.SetReadDeadline(time.Now().Add(c.s.limits.HandshakeTimeout)) //nolint:errcheck // the read fails too
+	c.sock.SetReadDeadline(time.Now().Add(c.s.limits.HandshakeTimeout)) // the read fails too
 	return err == nil || errors.Is(err, os.ErrDeadlineExceeded)
 }
 

@@ -41,7 +41,7 @@ func (p peer) send(words string) {
 	p.t.Helper()
 	for word := range strings.FieldsSeq(words) {
 		m := client.Publishing{Body: []byte(word)}
-		fmt.Sscan(word[1:], &m.Priority) //nolint:errcheck // a word without a number has no priority
+		fmt.Sscan(word[1:], &m.Priority) // a word without a number has no priority
 		confirm, err := p.PublishWithDeferredConfirm("", "q", false, false, m)
 		if p.check(err); !confirm.Wait() {
 			p.t.Fatalf("%s was not confirmed", word)

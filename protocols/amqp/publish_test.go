@@ -107,7 +107,7 @@ func TestConfirmsOfInterleavedChannelsEachAscendAndAnswerOnce(t *testing.T) {
 			for ch := range uint16(channels) {
 				buf = wire.AppendContent(buf, ch+1, []byte{0, 0}, []byte(fmt.Sprintf("%d/%d", ch+1, i)), 0)
 			}
-			r.sock.Write(buf) //nolint:errcheck // the test sees that something is missing
+			r.sock.Write(buf) // the test sees that something is missing
 		}
 	}()
 	var last [channels + 1]uint64

@@ -226,7 +226,7 @@ func TestAutoDeleteQueueGoesWithItsLastConsumer(t *testing.T) {
 		return err == nil
 	}
 	for name, end := range map[string]func(*client.Connection, *client.Channel){
-		"cancel":     func(_ *client.Connection, ch *client.Channel) { ch.Cancel("me", false) }, //nolint:errcheck // the queue tells
+		"cancel":     func(_ *client.Connection, ch *client.Channel) { ch.Cancel("me", false) }, // the queue tells
 		"channel":    func(_ *client.Connection, ch *client.Channel) { ch.Close() },
 		"connection": func(c *client.Connection, _ *client.Channel) { c.Close() },
 	} {

@@ -69,7 +69,7 @@ func (ch *channel) recheckConsumers() error {
 		case !ch.c.can.consumerCancel:
 			return err
 		default:
-			ch.drop(tag, to) //nolint:errcheck // it is logged, and Reserve gives the consumer nothing more
+			ch.drop(tag, to) // it is logged, and Reserve gives the consumer nothing more
 			ch.write(&wire.BasicCancel{ConsumerTag: to.tag, NoWait: true})
 		}
 	}

@@ -212,7 +212,7 @@ func (f *shareFetch) subscribe() (all bool) {
 	defer cancel()
 	topics, failed := map[topic.ID]queue.ShareTopic{}, map[topic.ID]error{}
 	if f.req.ShareSessionEpoch == openingEpoch {
-		f.server.catchUp(ctx) //nolint:errcheck // a node that lags misses the group or a topic, and says so
+		f.server.catchUp(ctx) // a node that lags misses the group or a topic, and says so
 	}
 	for id, parts := range f.parts {
 		t, err := f.conn.sharedTopic(f.session.key.group, id)

@@ -158,7 +158,7 @@ func (c *connection) closeShareSession(s *shareSession, why queue.Why) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), commitPatience)
 	defer cancel()
-	s.Close(ctx, why) //nolint:errcheck // the sweep of the queues repeats what fails
+	s.Close(ctx, why) // the sweep of the queues repeats what fails
 }
 
 // change adds partitions to a session and removes others, and returns those that it has then.

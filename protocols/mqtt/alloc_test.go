@@ -16,7 +16,7 @@ func TestMessagesAllocateNothing(t *testing.T) {
 		const messages, runs = 500, 20
 		b := newBroker(t)
 		c := &client{conn: b.pipe(net.IPv6loopback), version: wire.V5}
-		go io.Copy(io.Discard, c.conn) //nolint:errcheck // it ends with the connection
+		go io.Copy(io.Discard, c.conn) // it ends with the connection
 		c.send(&wire.Connect{}, subscription(0, "t/+"))
 		m := msg("t/a=payload", 1, none.AddUser([]byte("name"), []byte("value"))...)
 		burst := raw(bytes.Repeat(m.Append(nil, wire.V5), messages))

@@ -185,7 +185,7 @@ func (c *connection) isPresent() bool {
 	if len(c.in.pending()) > 0 {
 		return true
 	}
-	c.conn.SetReadDeadline(time.Now().Add(stream.PresenceWait)) //nolint:errcheck // the read fails too
+	c.conn.SetReadDeadline(time.Now().Add(stream.PresenceWait)) // the read fails too
 	n, err := c.conn.Read(c.in.room(0))
 	c.in.add(n)
 	c.countRead(n)

@@ -40,7 +40,7 @@ func (c *connection) Disconnect(reason error) {
 		if c.ended != nil {
 			close(c.ended)
 		}
-		c.conn.SetReadDeadline(time.Now()) //nolint:errcheck // the read fails too
+		c.conn.SetReadDeadline(time.Now()) // the read fails too
 	}
 }
 
@@ -55,11 +55,11 @@ func (c *connection) setReadDeadline() (reason error) {
 		}
 		deadline = c.lastRead
 	}
-	c.conn.SetReadDeadline(deadline) //nolint:errcheck // the read fails too
+	c.conn.SetReadDeadline(deadline) // the read fails too
 	return c.reason
 }
 
-func (c *connection) cut() { c.conn.Close() } //nolint:errcheck // nothing is left to lose
+func (c *connection) cut() { c.conn.Close() } // nothing is left to lose
 
 // end closes the session, tells the client why, and closes the connection.
 func (c *connection) end(cause error) {

@@ -49,5 +49,5 @@ func (d *writeDeadline) set(field *time.Time, to time.Time) {
 	if d.alive.After(at) {
 		at = d.alive
 	}
-	d.conn.SetWriteDeadline(at) //nolint:errcheck // the write fails too
+	d.conn.SetWriteDeadline(at) // the write fails too
 }

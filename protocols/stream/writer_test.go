@@ -159,7 +159,7 @@ func TestWriterCloseWritesWhatWaits(t *testing.T) {
 
 func TestWritingAllocatesNothing(t *testing.T) {
 	ours, theirs := pair(t)
-	go io.Copy(io.Discard, theirs) //nolint:errcheck // it ends when the test does
+	go io.Copy(io.Discard, theirs) // it ends when the test does
 	w := NewWriter(ours, 1<<20, time.Minute, nil)
 	frame := make([]byte, 1000)
 	allocs := testing.AllocsPerRun(5000, func() {

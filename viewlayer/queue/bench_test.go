@@ -27,7 +27,7 @@ func consumeAndSettle(b *testing.B, args ...any) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	defer store.Close() //nolint:errcheck // the benchmark is over
+	defer store.Close() // the benchmark is over
 	id := byte(0)
 	topics := topic.Open(topic.Options{Store: store, Now: time.Now, NewID: func() topic.ID { id++; return topic.ID{id} }})
 	v, err := Open(ctx, Options{Store: store, Topics: topics, Router: routerOf(b, topics), Node: "n", Now: time.Now, After: time.After, Go: func(f func()) { go f() }})
@@ -131,7 +131,7 @@ func BenchmarkConsumeAndCancel(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	defer store.Close() //nolint:errcheck // the benchmark is over
+	defer store.Close() // the benchmark is over
 	id := byte(0)
 	topics := topic.Open(topic.Options{Store: store, Now: time.Now, NewID: func() topic.ID { id++; return topic.ID{id} }})
 	v, err := Open(ctx, Options{Store: store, Topics: topics, Router: routerOf(b, topics), Node: "n", Now: time.Now, After: time.After, Go: func(f func()) { go f() }})

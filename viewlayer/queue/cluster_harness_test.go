@@ -43,7 +43,7 @@ func (c *crowd) start(name string) *stand {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	c.t.Cleanup(func() { store.Close() }) //nolint:errcheck // the test is over
+	c.t.Cleanup(func() { store.Close() }) // the test is over
 	s := &stand{t: c.t, store: store}
 	c.epoch++
 	epoch := c.epoch
@@ -74,7 +74,7 @@ func (c *crowd) kill(name string) (node string, epoch uint64) {
 	c.t.Helper()
 	s := c.nodes[name]
 	c.ends[name]()
-	s.store.Close() //nolint:errcheck // nobody looks at it any more
+	s.store.Close() // nobody looks at it any more
 	delete(c.nodes, name)
 	return s.v.node, s.v.epoch
 }

@@ -29,7 +29,7 @@ func TestEachMessageIsSettledOnceWhicheverNodesTake(t *testing.T) {
 	for _, s := range c.nodes {
 		c.passed(s)
 		for range perNode {
-			mine := rand.New(rand.NewPCG(r.Uint64(), 0)) //nolint:gosec // a test's
+			mine := rand.New(rand.NewPCG(r.Uint64(), 0)) // a test's
 			takers.Go(func() {
 				h, to := s.holder("h"), newSink(20)
 				consumer, err := s.find("q").Consume(ctx, Subscription{Holder: h, Sink: to})

@@ -24,7 +24,7 @@ func TestFullDiskCanBeDrained(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer store.Close() //nolint:errcheck // the test is over
+	defer store.Close() // the test is over
 	id := byte(0)
 	topics := topic.Open(topic.Options{Store: store, Now: time.Now, NewID: func() topic.ID { id++; return topic.ID{id} }})
 	v, err := Open(ctx, Options{Store: store, Topics: topics, Router: routerOf(t, topics), Node: "n1", Now: time.Now, After: time.After, Go: func(f func()) { go f() }})

@@ -35,7 +35,7 @@ func newStand(t *testing.T, change ...func(*Options)) *stand {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { store.Close() }) //nolint:errcheck // the test is over
+	t.Cleanup(func() { store.Close() }) // the test is over
 	s.store = store
 	s.topics, s.v = s.open("n1", change...)
 	return s

@@ -302,7 +302,7 @@ func TestAPolicyMakesRoomOnAFullDisk(t *testing.T) {
 	s, disk := newStand(t), vfs.NewMem()
 	store, err := logstore.Open(logstore.Options{Dir: "log", FS: disk, SegmentBytes: segment, CheckpointBytes: segment})
 	s.check(err)
-	defer store.Close() //nolint:errcheck // the test is over
+	defer store.Close() // the test is over
 	s.store = store
 	s.topics, s.v = s.open("n1")
 	s.declare("q")

@@ -191,7 +191,7 @@ func TestFullDiskIsFreedByLettingSettledRecordsGo(t *testing.T) {
 	disk, s := vfs.NewMem(), &stand{t: t}
 	store, err := logstore.Open(logstore.Options{Dir: "log", FS: disk, SegmentBytes: segment, CheckpointBytes: segment})
 	s.check(err)
-	defer store.Close() //nolint:errcheck // the test is over
+	defer store.Close() // the test is over
 	s.store = store
 	s.topics, s.v = s.open("n1")
 	s.readerAt(0)

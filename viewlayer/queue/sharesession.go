@@ -137,7 +137,7 @@ func (s *ShareSession) unsubscribe(ctx context.Context, id topic.ID) {
 	delete(s.sinks, id)
 	sink.Partitions = nil
 	s.mu.Unlock()
-	sink.consumer.Cancel(ctx) //nolint:errcheck // the sweep repeats what fails
+	sink.consumer.Cancel(ctx) // the sweep repeats what fails
 }
 
 // Close ends the session, and releases the messages that it has acquired.

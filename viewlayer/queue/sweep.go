@@ -85,7 +85,7 @@ func (h *Holder) expire(ctx context.Context) error {
 	if len(late) == 0 {
 		return nil
 	}
-	defer h.handOver(ctx) //nolint:errcheck // a later sweep repeats what fails
+	defer h.handOver(ctx) // a later sweep repeats what fails
 	for _, c := range late {
 		if c.c != nil {
 			if err := c.c.CancelBeforeClose(ctx); err != nil {

@@ -26,7 +26,7 @@ func openStore(t *testing.T) *logstore.Store {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { s.Close() }) //nolint:errcheck // the test is over
+	t.Cleanup(func() { s.Close() }) // the test is over
 	return s
 }
 

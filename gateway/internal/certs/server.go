@@ -52,15 +52,15 @@ func (s *Server) Config() *tls.Config {
 // Accept makes the handshake on a new connection. If that fails, it closes the connection.
 func (s *Server) Accept(ctx context.Context, raw net.Conn) (*Conn, error) {
 	c := &Conn{Conn: tls.Server(raw, s.Config())}
-	raw.SetDeadline(time.Now().Add(s.Timeout)) //nolint:errcheck // the handshake fails too
+	raw.SetDeadline(time.Now().Add(s.Timeout)) // the handshake fails too
 	if err := c.HandshakeContext(ctx); err != nil {
 		if !errors.Is(err, os.ErrDeadlineExceeded) {
 			linger(raw)
 		}
-		raw.Close() //nolint:errcheck // it is gone either way
+		raw.Close() // it is gone either way
 		return nil, s.explain(err)
 	}
-	raw.SetDeadline(time.Time{}) //nolint:errcheck // the first read fails too
+	raw.SetDeadline(time.Time{}) // the first read fails too
 	state := c.ConnectionState()
 	if c.serverName = state.ServerName; len(state.VerifiedChains) > 0 {
 		c.name = nameOf(state.VerifiedChains[0][0], s.NameFrom)
@@ -72,7 +72,7 @@ func (s *Server) Accept(ctx context.Context, raw net.Conn) (*Conn, error) {
 // and the client could lose the alert.
 func linger(raw net.Conn) {
 	if closeWrite(raw) == nil && raw.SetReadDeadline(time.Now().Add(lingerTimeout)) == nil {
-		io.CopyN(io.Discard, raw, 64<<10) //nolint:errcheck // it is closed next
+		io.CopyN(io.Discard, raw, 64<<10) // it is closed next
 	}
 }
 
@@ -127,7 +127,7 @@ func (c *Conn) CloseWrite() error {
 
 // Close closes the connection. The Close of package tls waits 5 s for a client that reads nothing.
 func (c *Conn) Close() error {
-	cut := time.AfterFunc(closeTimeout, func() { c.NetConn().Close() }) //nolint:errcheck // it is gone either way
+	cut := time.AfterFunc(closeTimeout, func() { c.NetConn().Close() }) // it is gone either way
 	defer cut.Stop()
 	return c.Conn.Close()
 }

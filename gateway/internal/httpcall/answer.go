@@ -59,5 +59,5 @@ func Answer(w http.ResponseWriter, answer any, err error, statusOf func(error) i
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")
-	json.NewEncoder(printable.NewWriter(w)).Encode(answer) //nolint:errcheck // the client is gone
+	json.NewEncoder(printable.NewWriter(w)).Encode(answer) // the client is gone
 }

@@ -184,5 +184,5 @@ func (m *Mosquitto) connect(ctx context.Context, received func(*paho.Publish), l
 }
 
 func disconnect(client *paho.Client) {
-	client.Disconnect(&paho.Disconnect{}) //nolint:errcheck // the session ends in any case
+	client.Disconnect(&paho.Disconnect{}) // the session ends in any case
 }

@@ -75,7 +75,7 @@ func (r *RabbitMQ) askOnce(ctx context.Context, path string, answer any) error {
 	if err != nil {
 		return fmt.Errorf("%w; the URL is that of RabbitMQ's management API, such as http://HOST:15672", err)
 	}
-	defer res.Body.Close() //nolint:errcheck // it was only read
+	defer res.Body.Close() // it was only read
 	switch {
 	case res.StatusCode == http.StatusUnauthorized:
 		return fmt.Errorf("%s refuses the user %q: the password is wrong, or the user lacks the tag administrator", at, r.User)

@@ -56,7 +56,7 @@ func TestAQueueHasTheFieldsThatAgentsCollect(t *testing.T) {
 		t.Fatal(err)
 	}
 	h := f.Queues.NewHolder("test", func(*queue.Queue, *queue.Consumer) {})
-	defer h.Close(t.Context(), queue.Undelivered) //nolint:errcheck // the log is thrown away
+	defer h.Close(t.Context(), queue.Undelivered) // the log is thrown away
 	if _, ok, err := q.Get(t.Context(), h, false, func(*queue.Delivery) {}); !ok {
 		t.Fatal("no message to hold:", err)
 	}

@@ -100,7 +100,7 @@ func WriteError(w http.ResponseWriter, err error) {
 }
 
 func writeJSON(w http.ResponseWriter, status int, body any) {
-	beginJSON(w, status).Encode(body) //nolint:errcheck // the client is gone
+	beginJSON(w, status).Encode(body) // the client is gone
 }
 
 func beginJSON(w http.ResponseWriter, status int) *json.Encoder {

@@ -110,7 +110,7 @@ func (c *call) peek(q *queue.Queue, g *getting) error {
 // take settles the messages together at the end, so that an error on the way puts all of them back.
 func (c *call) take(q *queue.Queue, g *getting, settle func(*queue.Holder, context.Context, []queue.Lease) error) error {
 	h := c.Queues.NewHolder("http "+c.request.RemoteAddr, func(*queue.Queue, *queue.Consumer) {})
-	defer h.Close(context.WithoutCancel(c.ctx), queue.Undelivered) //nolint:errcheck // the sweep tries again
+	defer h.Close(context.WithoutCancel(c.ctx), queue.Undelivered) // the sweep tries again
 	var leases []queue.Lease
 	for !g.isFull() {
 		left, ok, err := q.Get(c.ctx, h, false, func(d *queue.Delivery) {

@@ -286,21 +286,21 @@ func (c *call) sendSelection(w http.ResponseWriter, s selection) error {
 		return s.sendPage(w, p)
 	}
 	e, separator := beginJSON(w, http.StatusOK), ""
-	io.WriteString(w, "[") //nolint:errcheck // the encoder reports that the client is gone
+	io.WriteString(w, "[") // the encoder reports that the client is gone
 	for _, r := range s.Rows {
 		v, err := s.value(r)
 		if isGone(err) {
 			continue
 		}
 		if err == nil {
-			io.WriteString(w, separator) //nolint:errcheck // as above
+			io.WriteString(w, separator)
 			separator, err = ",", e.Encode(v)
 		}
 		if err != nil {
 			panic(http.ErrAbortHandler) // the client must not see a regular end
 		}
 	}
-	io.WriteString(w, "]\n") //nolint:errcheck // the client is gone
+	io.WriteString(w, "]\n") // the client is gone
 	return nil
 }
 

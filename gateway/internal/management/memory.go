@@ -33,7 +33,7 @@ func (c *call) holdBody(w http.ResponseWriter, limit int64) (release func(), err
 		mu.Lock()
 		defer mu.Unlock()
 		if w != nil {
-			http.NewResponseController(w).SetReadDeadline(time.Now()) //nolint:errcheck // the connection has ended
+			http.NewResponseController(w).SetReadDeadline(time.Now()) // the connection has ended
 		}
 	}
 	b := &heldBody{ReadCloser: c.request.Body, account: c.store.Memory().Account(budget.Incoming, evict), done: c.ctx.Done()}

@@ -30,7 +30,7 @@ var (
 func (c *call) overview() (any, error) {
 	wait, cancel := context.WithTimeout(c.ctx, overviewWait)
 	defer cancel()
-	c.store.CatchUp(wait) //nolint:errcheck // the problems tell of it, and the figures are this node's last
+	c.store.CatchUp(wait) // the problems tell of it, and the figures are this node's last
 	vhosts := c.visible()
 	sum, err := c.sumQueues(vhosts...)
 	if err != nil {

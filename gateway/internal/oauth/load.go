@@ -47,7 +47,7 @@ func fetcher(url, caFile string) (func() ([]jose.JSONWebKey, error), error) {
 		if err != nil {
 			return nil, err
 		}
-		defer res.Body.Close() //nolint:errcheck // it was only read
+		defer res.Body.Close() // it was only read
 		if res.StatusCode != http.StatusOK {
 			return nil, fmt.Errorf("oauth.jwks_url answers with the status %d", res.StatusCode)
 		}

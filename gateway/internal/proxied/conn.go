@@ -65,7 +65,7 @@ func (c *Conn) Handshake() error {
 		if _, isOp := errors.AsType[*net.OpError](c.err); !isOp && !errors.Is(c.err, io.EOF) {
 			c.refused(c.remote, c.err)
 		}
-		c.Close() //nolint:errcheck // it is gone either way
+		c.Close() // it is gone either way
 	})
 	return c.err
 }

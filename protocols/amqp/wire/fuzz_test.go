@@ -39,7 +39,7 @@ func FuzzFrames(f *testing.F) {
 			if !bytes.Equal(again, rest[:n]) {
 				t.Fatalf("%x became %x", rest[:n], again)
 			}
-			describe(got) //nolint:errcheck // it must not panic
+			describe(got) // it must not panic
 			rest = rest[n:]
 		}
 	})
