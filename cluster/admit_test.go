@@ -54,6 +54,7 @@ func TestADirectoryWithoutAHomeFileHasAnOwner(t *testing.T) {
 func TestWrongStartsAreRefusedBeforeTheyVote(t *testing.T) {
 	t.Parallel()
 	c := newTrio(t)
+	c.goneAfter = 10 * time.Second
 	c.start()
 	first, last := c.nodes[0], c.nodes[2]
 	server := last.p.b.name

@@ -25,6 +25,10 @@ type trio struct {
 	nodes  []*member
 	bodies bool
 	stalls *stallWatch // nil until the first put
+
+	// goneAfter is long unless a test waits for it. A node that a stall of the machine has expired
+	// stays so, because only the gateway joins again.
+	goneAfter time.Duration
 }
 
 type member struct {
@@ -61,7 +65,7 @@ func freeAddress(t testing.TB) string {
 }
 
 func newTrio(t testing.TB) *trio {
-	c := &trio{t: t}
+	c := &trio{t: t, goneAfter: time.Minute}
 	for i := range 3 {
 		c.seeds = append(c.seeds, freeAddress(t))
 		c.nodes = append(c.nodes, &member{t: c, i: i, name: fmt.Sprintf("n%d", i+1), dir: t.TempDir()})
@@ -78,7 +82,7 @@ func newTrio(t testing.TB) *trio {
 
 func (m *member) options() Options {
 	return Options{
-		Name: "test", Node: m.name, Dir: m.dir, Listen: m.t.seeds[m.i], Seeds: m.t.seeds, Secret: "secret", scoutLimit: m.scoutLimit, GoneAfter: 3 * time.Second,
+		Name: "test", Node: m.name, Dir: m.dir, Listen: m.t.seeds[m.i], Seeds: m.t.seeds, Secret: "secret", scoutLimit: m.scoutLimit, GoneAfter: m.t.goneAfter,
 		Bodies: m.t.bodies,
 		Logf:   func(f string, a ...any) { m.t.t.Logf(m.name+": "+f, a...) },
 	}

@@ -7,8 +7,12 @@ cd "$(dirname "$0")/.."
 # These end-to-end tests run once more on three nodes: crossing, taking and giving back, stopping.
 three_nodes='DelayedExchangeRoutes|DeduplicationApplies|ReadAsAStream|ComesOutByEachProtocol|GetAndConsumeShareProgress|WhatComesBackIsWhatWasGivenBack|BookmarksDoNotDelete|StopTellsClients|WhatOneProtocolRefuses'
 
+. scripts/memory-temp.sh
+on_disk=${TMPDIR:-/tmp}
+TMPDIR=$(memory_temp)
+export TMPDIR
+trap 'rm -rf "$TMPDIR"' EXIT
 report=$(mktemp)
-trap 'rm -f "$report"' EXIT
 
 # run TITLE PACKAGES [flag of go test]...
 run() {
@@ -25,8 +29,10 @@ cores=$(getconf _NPROCESSORS_ONLN)
 overlap=(-parallel $((2 * cores)))
 
 packages() {
-	CGO_ENABLED=1 run 'the packages of the broker, with the race detector' "$(go list ./... | grep -v /e2e | tr '\n' ' ')" \
+	CGO_ENABLED=1 run 'the packages of the broker, with the race detector' "$(go list ./... | grep -vE '/e2e|/logstore' | tr '\n' ' ')" \
 		-race -timeout 40m "${overlap[@]}"
+	CGO_ENABLED=1 run 'the log on a real disk, with the race detector' ./logstore/... \
+		-race -timeout 40m "${overlap[@]}" -exec "env 'TMPDIR=$on_disk'"
 	run 'tests that count allocations' "$allocating" -run Alloc
 }
 
