@@ -20,8 +20,6 @@ import (
 const (
 	bodyMark  = 64
 	nameBytes = 13
-	// bodiesRevision is the revision that reads names and keeps bodies.
-	bodiesRevision = 3
 )
 
 // bodyID identifies a body. Its content never changes.

@@ -10,6 +10,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
@@ -128,7 +129,7 @@ func (n *Node) watchBodies() {
 func (n *Node) sendsBodies() bool {
 	const margin = 4 * bodyFileBytes
 	disk := n.order.admission.fullest.Load()
-	return n.o.Bodies && n.order.LowestRevision() >= bodiesRevision &&
+	return n.o.Bodies && n.order.LowestRevision() >= revision.Bodies &&
 		(disk == nil || disk.Free > disk.Min+margin) && n.bodyBytes() < n.o.StreamBytes-n.o.StreamBytes/8
 }
 

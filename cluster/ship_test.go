@@ -9,6 +9,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/revision"
 )
 
 // withShipping runs a test on an outbox whose order has the copies a, b and c. launched returns the
@@ -100,11 +101,11 @@ func TestWhenANodeSendsBodies(t *testing.T) {
 		free, kept int64
 		want       bool
 	}{
-		{name: "all is well", revision: bodiesRevision, free: 1 << 30, want: true},
-		{name: "the setting is off", off: true, revision: bodiesRevision, free: 1 << 30},
-		{name: "a member is older", revision: bodiesRevision - 1, free: 1 << 30},
-		{name: "a disk is near its alarm", revision: bodiesRevision, free: 101 << 20},
-		{name: "the store is nearly full", revision: bodiesRevision, free: 1 << 30, kept: 999},
+		{name: "all is well", revision: revision.Bodies, free: 1 << 30, want: true},
+		{name: "the setting is off", off: true, revision: revision.Bodies, free: 1 << 30},
+		{name: "a member is older", revision: revision.Bodies - 1, free: 1 << 30},
+		{name: "a disk is near its alarm", revision: revision.Bodies, free: 101 << 20},
+		{name: "the store is nearly full", revision: revision.Bodies, free: 1 << 30, kept: 999},
 	} {
 		n := &Node{o: &Options{Bodies: !c.off, StreamBytes: 1000}, order: &order{}}
 		n.bodies = &bodyLink{bodies: &bodies{store: &bodyStore{bytes: c.kept}}}

@@ -64,6 +64,7 @@ var importRules = []importRule{
 	{"logstore/record", []string{"logstore/budget", "logstore/seed"}},
 	{"logstore/vfs", []string{"logstore/seed"}},
 	{"logstore/budget", []string{"logstore/seed"}},
+	{"logstore/revision", nil},
 	{"logstore/seed", nil},
 }
 

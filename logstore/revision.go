@@ -1,12 +1,13 @@
 package logstore
 
-// A revision numbers what a program's views do with the keys and records of a log. It rises with
-// each release that has features which an older node of the same cluster would get wrong.
+import "github.com/polylog-broker/polylog/logstore/revision"
+
+// Package revision says what a revision is, and what each one adds.
 const (
 	// Revision is the first revision, the one that AllUpgraded asks for.
-	Revision = 1
+	Revision = revision.First
 	// LatestRevision is the revision of this program.
-	LatestRevision = 4
+	LatestRevision = revision.Latest
 )
 
 // UpgradingSequencer is a Sequencer whose followers may run older programs.

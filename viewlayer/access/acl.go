@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -229,7 +230,7 @@ func (t *Table) AddACLs(ctx context.Context, by string, acls []ACL) error {
 				return &NotFoundError{"vhost", a.Vhost}
 			}
 			if key := a.key(); e.rows.byKey[key] == nil && e.values[key] == nil {
-				e.put(key, aclRow{ACL: a, Exact: t.opts.Store.AllHaveRevision(exactRevision)})
+				e.put(key, aclRow{ACL: a, Exact: t.opts.Store.AllHaveRevision(revision.ExactRights)})
 				e.say("added the ACL: %v", a)
 			}
 		}

@@ -11,13 +11,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/revision"
 )
-
-// revision is the first whose nodes enforce the rows of the log.
-const revision = 3
-
-// exactRevision is the first whose nodes know User.Serial and aclRow.Exact.
-const exactRevision = 4
 
 // edit collects one change of the table.
 type edit struct {
@@ -49,7 +44,7 @@ func (t *Table) change(ctx context.Context, by string, plan func(*edit) error) e
 			caughtUp = true
 			continue
 		}
-		if !t.opts.Store.AllHaveRevision(revision) {
+		if !t.opts.Store.AllHaveRevision(revision.StoredAccess) {
 			return ErrNotUpgraded
 		}
 		if _, err = t.opts.Store.Commit(ctx, e.txn(version)); errors.Is(err, logstore.ErrConflict) {

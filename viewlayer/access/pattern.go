@@ -7,15 +7,12 @@ import (
 	"sync"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/internal/expression"
 )
 
-const (
-	// patternMax bounds the bytes of an expression.
-	patternMax = 8192
-	// syntaxRevision is the first whose nodes read all of the syntax that package expression serves.
-	syntaxRevision = 4
-)
+// patternMax bounds the bytes of an expression.
+const patternMax = 8192
 
 // matcher reports whether a name belongs to a set. An error means that it could not tell.
 type matcher func(name string) (bool, error)
@@ -67,7 +64,7 @@ func invalidPattern(pattern string, err error) error {
 // CheckPatternsAreRead refuses an expression that an older member of the cluster would misread.
 // The error is an *InvalidError.
 func CheckPatternsAreRead(store *logstore.Store, patterns ...string) error {
-	if store.AllHaveRevision(syntaxRevision) {
+	if store.AllHaveRevision(revision.Expressions) {
 		return nil
 	}
 	for _, pattern := range patterns {

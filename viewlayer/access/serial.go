@@ -1,5 +1,7 @@
 package access
 
+import "github.com/polylog-broker/polylog/logstore/revision"
+
 // A name can be given again after its user was deleted. What the former user has left, such as an
 // MQTT session or an open connection, must not pass to the new one. User.Serial tells them apart.
 
@@ -8,7 +10,7 @@ func (e *edit) serialOf(old *User) uint64 {
 	switch {
 	case old != nil:
 		return old.Serial
-	case e.t.opts.Store.AllHaveRevision(exactRevision):
+	case e.t.opts.Store.AllHaveRevision(revision.ExactRights):
 		return parseVersion(e.rows.version) + 1
 	}
 	return 0

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/revision"
 )
 
 // descriptionMax bounds the bytes of a vhost's description.
@@ -120,7 +121,7 @@ var ErrProtected = errors.New("protected from deletion")
 var errCannotProtect = invalid("a vhost can be protected once all members of the cluster have joined and are upgraded")
 
 // CanProtect reports whether every member of the cluster would refuse to delete a protected vhost.
-func (t *Table) CanProtect() bool { return t.opts.Store.AllHaveRevision(4) }
+func (t *Table) CanProtect() bool { return t.opts.Store.AllHaveRevision(revision.ProtectedVhosts) }
 
 // ProtectVhost protects a vhost from deletion, or ends its protection.
 func (t *Table) ProtectVhost(ctx context.Context, by, name string, protected bool) error {

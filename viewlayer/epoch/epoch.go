@@ -20,6 +20,7 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/internal/stored"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -29,9 +30,6 @@ const (
 	unsyncedKey   = "epoch/unsynced"
 	historyPrefix = "epoch/s/"
 	valueVersion  = 1
-
-	// revision is the first one that reads these keys.
-	revision = 3
 	// keysAtOnce keeps a transaction small enough for the reserve of a full disk.
 	keysAtOnce = 256
 )
@@ -58,7 +56,7 @@ func Open(ctx context.Context, store *logstore.Store, topics *topic.Catalog, uns
 		}
 	}
 	_, crashed := store.Get(unsyncedKey)
-	if store.IsFollowing() || !store.AllHaveRevision(revision) || !crashed && !unsynced {
+	if store.IsFollowing() || !store.AllHaveRevision(revision.LeaderEpochs) || !crashed && !unsynced {
 		return e, nil
 	}
 	ops := []logstore.Op{logstore.Remove(unsyncedKey)}

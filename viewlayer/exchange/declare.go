@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/policy"
 )
 
@@ -89,7 +90,7 @@ func (r *Router) find(namespace, name string) (*exchange, error) {
 func isUnknown(err error) bool { return errors.As(err, new(*UnknownError)) }
 
 func (r *Router) create(ctx context.Context, d *Declaration) error {
-	if t := d.namedType(); t == FederationUpstream && !r.store.AllHaveRevision(2) || t == LocalRandom && !r.store.AllHaveRevision(4) {
+	if t := d.namedType(); t == FederationUpstream && !r.store.AllHaveRevision(revision.FederationUpstream) || t == LocalRandom && !r.store.AllHaveRevision(revision.LocalRandom) {
 		return &ArgumentError{"exchange type '" + string(t) + "'", "it is served once all members of the cluster are upgraded"}
 	}
 	if d.Type == Delayed {

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -13,9 +14,6 @@ const (
 	LeaveEpoch       = -1
 	StaticLeaveEpoch = -2 // the member's instance will come back, and keeps its partitions
 )
-
-// managedRevision is the revision of the log from which all nodes can read managed groups.
-const managedRevision = 3
 
 // HeartbeatRequest is the one request of a member of a managed group. A nil field, and a negative
 // Rebalance, mean "as before".
@@ -76,7 +74,9 @@ func (r *HeartbeatRequest) check() error {
 
 // ServesManaged reports whether groups of the types Consumer and Share are served. In a cluster
 // that needs all nodes to be upgraded.
-func (c *Coordinator) ServesManaged() bool { return c.opts.Store.AllHaveRevision(managedRevision) }
+func (c *Coordinator) ServesManaged() bool {
+	return c.opts.Store.AllHaveRevision(revision.ManagedGroups)
+}
 
 // MemberHeartbeat lets a member of a managed group join, stay or leave.
 func (c *Coordinator) MemberHeartbeat(r *HeartbeatRequest) (HeartbeatResult, error) {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/internal/stored"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -36,10 +37,8 @@ const (
 	shareSession       = "share.session.timeout.ms"
 )
 
-// laterSettings can be set once all nodes have laterSettingsRevision. Others would ignore them.
+// laterSettings can be set once all nodes know them. Older nodes would ignore them.
 var laterSettings = []string{consumerAssignment, shareAssignment, shareLocksMax, shareRenewal}
-
-const laterSettingsRevision = 4
 
 // Setting is a setting of a group with its value.
 type Setting struct {
@@ -156,7 +155,7 @@ func (c *Coordinator) CheckSettings(changes []topic.Change) error {
 		switch {
 		case !known:
 			return &SettingError{change.Name, "there is none of this name; there are " + strings.Join(slices.Sorted(maps.Keys(c.settings)), ", ")}
-		case change.Op == topic.Set && slices.Contains(laterSettings, change.Name) && !c.opts.Store.AllHaveRevision(laterSettingsRevision):
+		case change.Op == topic.Set && slices.Contains(laterSettings, change.Name) && !c.opts.Store.AllHaveRevision(revision.GroupSettings):
 			return &SettingError{change.Name, "it can be set once all nodes of the cluster are upgraded"}
 		case change.Op == topic.Set:
 			if err := rule.check(change.Name, change.Value); err != nil {

@@ -1,6 +1,10 @@
 package group
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/polylog-broker/polylog/logstore/revision"
+)
 
 // EachSubscribed calls f with the Kafka name of each topic in the metadata of a member. Only the
 // members of consumer groups and share groups name topics.
@@ -10,14 +14,10 @@ func EachSubscribed(protocolType string, metadata []byte, f func(topic string)) 
 	}
 }
 
-// unreadableRevision is the revision of the log from which all nodes can read a member that has
-// unreadable topics.
-const unreadableRevision = 4
-
 // AdmitsUnreadable reports whether a member may subscribe to topics that it may not read. In a
 // cluster that needs all nodes to be upgraded.
 func (c *Coordinator) AdmitsUnreadable() bool {
-	return c.opts.Store.AllHaveRevision(unreadableRevision)
+	return c.opts.Store.AllHaveRevision(revision.UnreadableTopics)
 }
 
 // eachReadable is eachTopic without the topics that the member was not allowed to read.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/logging"
+	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/internal/waitlock"
 	"github.com/polylog-broker/polylog/viewlayer/message"
@@ -25,7 +26,7 @@ const (
 	generationID = "g"
 
 	// Revision is the first whose nodes apply policies and limits.
-	Revision = 3
+	Revision = revision.Policies
 	// ChangedAtOnce is how many keys a transaction changes, so that a full disk still takes it.
 	ChangedAtOnce = 128
 )

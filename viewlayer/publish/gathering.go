@@ -8,6 +8,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/dedup"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -82,15 +83,12 @@ func estimate(m *message.Published) int {
 	return len(m.Body) + 2*len(m.Properties) + len(m.Blind) + framingMax
 }
 
-// cloudEventsRevision is the revision from which every node reads what Converter.CloudEvents adds.
-const cloudEventsRevision = 4
-
 // chooseHeaders decides on the version of the broker's headers before the first message.
 func (g *Gathering) chooseHeaders() {
 	if g.messages == 0 {
 		log, ok := g.Log.(interface{ AllHaveRevision(int) bool })
-		g.converter.TextHeaders = ok && log.AllHaveRevision(2)
-		g.converter.CloudEvents = ok && log.AllHaveRevision(cloudEventsRevision)
+		g.converter.TextHeaders = ok && log.AllHaveRevision(revision.TextHeaders)
+		g.converter.CloudEvents = ok && log.AllHaveRevision(revision.CloudEvents)
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -18,7 +19,7 @@ const streamBatchBytes = 256 << 10
 // StoreAMQP is Store for the messages of a stream, each of which has its entry in offsets.
 func (im *Import) StoreAMQP(ctx context.Context, messages []message.Published, offsets []int64, nowMillis int64) error {
 	converter := message.Converter{TextHeaders: true} // every node that can import reads them
-	converter.CloudEvents = im.store.AllHaveRevision(cloudEventsRevision)
+	converter.CloudEvents = im.store.AllHaveRevision(revision.CloudEvents)
 	var batches []record.Batch
 	var end int64
 	for i := 0; i < len(messages); {

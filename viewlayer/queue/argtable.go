@@ -3,6 +3,7 @@ package queue
 import (
 	"time"
 
+	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -101,7 +102,7 @@ const needsUpgrade = "it is served once all members of the cluster have joined a
 func (v *View) checkUpgraded(d Declaration) error {
 	for it := d.Arguments.Fields(); it.Next(); {
 		s := supportOf(it.Field())
-		if s == upgradedNodes && !v.store.AllUpgraded() || s == secondRevision && !v.store.AllHaveRevision(2) {
+		if s == upgradedNodes && !v.store.AllUpgraded() || s == secondRevision && !v.store.AllHaveRevision(revision.TopicSettings) {
 			return &ArgumentError{d.Name, string(it.Field().Name), needsUpgrade}
 		}
 	}

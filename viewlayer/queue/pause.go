@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -107,7 +108,7 @@ func (q *Queue) checkPausable(operation string) error {
 	if q.rules().stream {
 		return &StreamError{q.t.Namespace, q.t.Name, operation}
 	}
-	if !q.v.store.AllHaveRevision(2) { // an older node would go on delivering
+	if !q.v.store.AllHaveRevision(revision.Pauses) { // an older node would go on delivering
 		return q.refuseMove("cannot be paused or moved until all members of the cluster have joined and are upgraded")
 	}
 	return nil

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -28,7 +29,7 @@ const (
 // node knows those messages. The taking lock is not held.
 func (q *Queue) recall(ctx context.Context) error {
 	v := q.v
-	if !v.shared || !v.store.AllHaveRevision(4) { // an older node would not answer
+	if !v.shared || !v.store.AllHaveRevision(revision.Recalls) { // an older node would not answer
 		return nil
 	}
 	if err := v.comeUp(ctx); err != nil {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/revision"
 )
 
 // The nodes that have consumers of a queue take turns, or the fastest node would take all that its
@@ -93,7 +94,7 @@ func (r *ring) next(last round) (m ringMember, begins bool) {
 
 // rotates reports whether nodes take turns at the queue now.
 func (q *Queue) rotates() bool {
-	return q.v.shared && !q.rules().singleActive && q.v.store.AllHaveRevision(2) && q.pause().raw == nil
+	return q.v.shared && !q.rules().singleActive && q.v.store.AllHaveRevision(revision.Rotation) && q.pause().raw == nil
 }
 
 // ring returns the nodes with consumers of a priority. A new consumer counts at once, other changes

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"strconv"
 
+	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -70,7 +71,7 @@ func (v *View) addDefaultPolicy(d Declaration, s *topic.Spec) error {
 	if v.ackPolicy == topic.Delete || s.AckPolicy != topic.Delete || !d.Durable || d.Exclusive || d.namesAckPolicy() {
 		return nil
 	}
-	if !v.store.AllHaveRevision(2) {
+	if !v.store.AllHaveRevision(revision.TopicSettings) {
 		return &ArgumentError{d.Name, argAckPolicy, "the broker's queue.ack_policy asks for it, and " + needsUpgrade}
 	}
 	return s.Set(topic.ConfigAckPolicy, v.ackPolicy.String())

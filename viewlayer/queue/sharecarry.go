@@ -10,6 +10,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -122,14 +123,13 @@ func (c *carry) takeIn(v *View) error {
 // A share may have begun behind records that it never delivered. The queue that adopts its topic
 // owes those, so a share that may become that queue remembers where it began.
 const (
-	shareBeganPrefix   = "share-began/"
-	shareBeganRevision = 4
-	numberBytes        = 9
+	shareBeganPrefix = "share-began/"
+	numberBytes      = 9
 )
 
 // noteBeginning adds to a new share's transaction where the share begins, if that may matter.
 func (v *View) noteBeginning(txn *logstore.Txn, t *topic.Topic, group string, share topic.ID, offsets []int64) {
-	if offsets == nil || t.Implicit == topic.Explicit || !hasNameOf(t, group) || !v.store.AllHaveRevision(shareBeganRevision) {
+	if offsets == nil || t.Implicit == topic.Explicit || !hasNameOf(t, group) || !v.store.AllHaveRevision(revision.ShareBeginnings) {
 		return
 	}
 	var value []byte

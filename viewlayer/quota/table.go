@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/revision"
 )
 
 // Options are what a Table works with. All must be set.
@@ -96,19 +97,15 @@ func Check(e Entity, changes []Change) error {
 	return e.check()
 }
 
-const (
-	// revision is the first one in which nodes enforce quotas.
-	revision = 3
-	// entitiesMax bounds the work of a change, after which every node reads all quotas.
-	entitiesMax = 10_000
-)
+// entitiesMax bounds the work of a change, after which every node reads all quotas.
+const entitiesMax = 10_000
 
 // ErrNotUpgraded refuses a change that some nodes would ignore.
 var ErrNotUpgraded = errors.New("quotas can be set once all members of the cluster have joined and are upgraded")
 
 // Alter changes the rates of an entity durably, all or none. Meters follow after Refresh.
 func (t *Table) Alter(ctx context.Context, e Entity, changes []Change) error {
-	if !t.opts.Store.AllHaveRevision(revision) {
+	if !t.opts.Store.AllHaveRevision(revision.Quotas) {
 		return ErrNotUpgraded
 	}
 	if err := Check(e, changes); err != nil {

@@ -6,15 +6,13 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/revision"
 )
 
 // A session or a group with very many cursors stores them in chunks, each a key for a range of shard
 // numbers. A message then rewrites one chunk, however many topics the filter reads.
 
-const (
-	chunkShards    = 64
-	chunksRevision = 2
-)
+const chunkShards = 64
 
 // chunk is the number of a range of chunkShards shards.
 type chunk int64
@@ -25,7 +23,7 @@ func (c chunk) part() string { return chunkPart + sortable(int64(c)) }
 
 // needsChunks reports whether so many cursors are stored in chunks.
 func (v *View) needsChunks(cursors int) bool {
-	return cursors > chunkShards && v.store.AllHaveRevision(chunksRevision)
+	return cursors > chunkShards && v.store.AllHaveRevision(revision.CursorChunks)
 }
 
 // chunkCursors is the positions of one chunk, and has their encoding. It needs no map, because a

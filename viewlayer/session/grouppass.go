@@ -4,14 +4,13 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 )
 
 // When the windows of all members are full, a group's cursor stops. As for a session (pass.go), the
 // QoS 0 messages behind it overtake. A key for the shard says up to which offset they are assigned,
 // so that no node assigns them again. It is removed when the cursor gets there.
-
-const passingRevision = 3
 
 // passMark is the key that says how far a group's QoS 0 messages have overtaken in a shard.
 type passMark struct {
@@ -49,7 +48,7 @@ type passSearch struct {
 
 // mayPass reports whether the assignment lets QoS 0 messages overtake.
 func (a *assignment) mayPass() bool {
-	return len(a.open) == 0 && len(a.full) > 0 && a.g.v.store.AllHaveRevision(passingRevision)
+	return len(a.open) == 0 && len(a.full) > 0 && a.g.v.store.AllHaveRevision(revision.SharedPassing)
 }
 
 // takePassing searches one page for QoS 0 messages, and assigns them to members with full windows.

@@ -5,19 +5,17 @@ import (
 	"fmt"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
 // A session stores the identity of its last connection. Any node can then tell whose session it is,
 // check its will, and find out what it may read as a member of a shared subscription.
 
-// identityRevision is the revision from which every node replaces the identity when a client connects.
-const identityRevision = 3
-
 // identityOp returns the operation that makes the session that of its principal.
 func (s *Session) identityOp() logstore.Op {
 	key := s.id.key(identityPart)
-	if s.v.opts.Access == nil || s.principal.Name() == "" || !s.v.store.AllHaveRevision(identityRevision) {
+	if s.v.opts.Access == nil || s.principal.Name() == "" || !s.v.store.AllHaveRevision(revision.SessionIdentity) {
 		return logstore.Remove(key)
 	}
 	value, _ := json.Marshal(s.principal.Identity()) // it consists of strings and a token's expiry

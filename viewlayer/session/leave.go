@@ -5,13 +5,12 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/revision"
 )
 
 // A group ends with its last member, and its backlog with it. So a client that changes from a shared
 // subscription to another one that overlaps it stays a member for the messages that were waiting
 // when it unsubscribed. subscription.leaving says where those end.
-
-const leavingRevision = 2
 
 // groupPositions returns all stored cursors of a group.
 func (v *View) groupPositions(id groupID) (cursors positions, err error) {
@@ -30,7 +29,7 @@ func (v *View) groupPositions(id groupID) (cursors positions, err error) {
 // if a subscription that the session keeps may match them.
 func (s *Session) backlogToKeep(sub *subscription, removed map[string]*subscription) (ends positions, _ error) {
 	v := s.v
-	if sub.share == "" || !v.store.AllHaveRevision(leavingRevision) || !s.hasSuccessor(sub, removed) {
+	if sub.share == "" || !v.store.AllHaveRevision(revision.SharedLeaving) || !s.hasSuccessor(sub, removed) {
 		return nil, nil
 	}
 	cursors, err := v.groupPositions(sub.group(s.id.namespace()))

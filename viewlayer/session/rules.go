@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -22,9 +23,6 @@ type Rule struct {
 
 // RulesMax bounds Options.Rules, since a publish is compared with one rule after the other.
 const RulesMax = 100
-
-// rulesRevision is the revision from which nodes read the topics of rules.
-const rulesRevision = 2
 
 // Check returns what is wrong with the rule, or nil.
 func (r Rule) Check() error {
@@ -113,7 +111,7 @@ func (v *View) storeRules() error {
 	if err != nil || slices.Equal(old.current, v.opts.Rules) {
 		return err
 	}
-	if !v.store.AllHaveRevision(rulesRevision) {
+	if !v.store.AllHaveRevision(revision.MQTTRules) {
 		if !v.rulesWait.Swap(true) {
 			v.opts.log.Warnf("mqtt.rules take effect when all nodes of the cluster are upgraded")
 		}

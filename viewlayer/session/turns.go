@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/revision"
 )
 
 // In a cluster the node that hears of a message first would always get it. So a group has a key
@@ -16,8 +17,7 @@ import (
 // its members are full, and then takes what it can, so that a backlog costs nothing extra.
 
 const (
-	turnsRevision = 2
-	turnPoll      = 10 * time.Millisecond
+	turnPoll = 10 * time.Millisecond
 	// turnPatience is how long a node leaves waiting messages to others that take none.
 	turnPatience = 500 * time.Millisecond
 )
@@ -51,7 +51,7 @@ type turns struct {
 // readTurns returns nil if the group's nodes take no turns.
 func (g *group) readTurns() *turns {
 	v := g.v
-	if !v.store.IsFollowing() || !v.store.AllHaveRevision(turnsRevision) {
+	if !v.store.IsFollowing() || !v.store.AllHaveRevision(revision.SharedTurns) {
 		return nil
 	}
 	ts := &turns{g: g}

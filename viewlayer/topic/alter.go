@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/revision"
 )
 
 // Operation is what a Change does to its setting. The numbers are Kafka's (KIP-339).
@@ -139,7 +140,7 @@ func (c *Catalog) Validate(t *Topic, changes []Change) (map[string]string, error
 		switch {
 		case t.Internal:
 			return nil, &ConfigError{change.Name, change.Value, "the topic is the broker's own"}
-		case t.IsQueue() && !c.store.AllHaveRevision(2): // an older node applies no setting to a queue
+		case t.IsQueue() && !c.store.AllHaveRevision(revision.TopicSettings): // an older node applies no setting to a queue
 			return nil, &ConfigError{change.Name, change.Value, needsUpgrade}
 		case t.Importing && change.Name == ConfigAckPolicy && cmp.Or(config[ConfigAckPolicy], Retain.String()) != Retain.String():
 			return nil, &ConfigError{change.Name, change.Value, "the topic is being imported, and keeps its records until that is finished"}
@@ -153,11 +154,11 @@ const needsUpgrade = "it can be set once all members of the cluster have joined 
 // CheckUpgraded returns a *ConfigError for a setting that an older member of the cluster ignores.
 func (c *Catalog) CheckUpgraded(config map[string]string) error {
 	for _, s := range ownSettings {
-		revision := 2
+		needed := revision.TopicSettings
 		if s.Name == ConfigMQTT {
-			revision = mqttRevision
+			needed = revision.MQTTTopicConfig
 		}
-		if value, set := config[s.Name]; set && !c.store.AllHaveRevision(revision) {
+		if value, set := config[s.Name]; set && !c.store.AllHaveRevision(needed) {
 			return &ConfigError{s.Name, value, needsUpgrade}
 		}
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/logging"
+	"github.com/polylog-broker/polylog/logstore/revision"
 )
 
 // Options are what a catalog needs of the world.
@@ -216,7 +217,7 @@ func (c *Catalog) Create(ctx context.Context, s Spec) (*Topic, error) {
 	}
 	t := s.topic()
 	t.ID, t.Created = c.newID(), c.now().UnixMilli()
-	if c.store.AllHaveRevision(2) {
+	if c.store.AllHaveRevision(revision.ImplicitTopics) {
 		t.Implicit = s.Implicit
 	}
 	key := namespaced(topicPrefix, s.Namespace, s.Name)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/revision"
 )
 
 // GrowthError means that a topic has as many partitions as were asked for, or more.
@@ -50,7 +51,7 @@ func (c *Catalog) CheckGrowth(t *Topic, partitions int) error {
 		return fixed("a stream has one partition")
 	case t.MovedTo != "" && partitions > MovedPartitionsMax:
 		return fixed(fmt.Sprintf("a moved queue has at most %d", MovedPartitionsMax))
-	case !c.store.AllHaveRevision(2): // an older node would go on with the partitions that it knows
+	case !c.store.AllHaveRevision(revision.QueuePartitions): // an older node would go on with the partitions that it knows
 		return fixed("that is possible once all members of the cluster have joined and are upgraded")
 	}
 	return nil

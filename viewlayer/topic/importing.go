@@ -6,15 +6,13 @@ import (
 	"fmt"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/revision"
 )
 
 // An import copies records from another broker to the offsets that they had there. Its keys outlive
 // it, so that a repeated command knows the topic, and are deleted with the topic.
 
-const (
-	importPrefix   = "import/"
-	importRevision = 3
-)
+const importPrefix = "import/"
 
 // ImportError means that a topic cannot take an import, or takes nothing but an import.
 type ImportError struct{ Name, Reason string }
@@ -44,7 +42,7 @@ func (c *Catalog) ImportSource(t *Topic) string {
 
 // CanImport returns an *ImportError if an older member of the cluster would ignore an import.
 func (c *Catalog) CanImport(name string) error {
-	if !c.store.AllHaveRevision(importRevision) {
+	if !c.store.AllHaveRevision(revision.Imports) {
 		return &ImportError{name, "can be imported once all members of the cluster have joined and are upgraded"}
 	}
 	return nil

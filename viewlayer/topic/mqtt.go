@@ -5,9 +5,6 @@ import "github.com/polylog-broker/polylog/viewlayer/message"
 // ConfigMQTT names the setting that says which rights MQTT clients need for a topic.
 const ConfigMQTT = "mqtt.topic"
 
-// mqttRevision is the revision from which nodes know ConfigMQTT.
-const mqttRevision = 3
-
 // IsMQTT reports whether the rights on amq.topic are all that MQTT clients need for the topic.
 // Without the setting mqtt.topic, that holds for the topics that MQTT created. Those do not store
 // the setting, so they stay implicit and are removed once they are abandoned. A queue that adopts

@@ -12,6 +12,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/logging"
+	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/producer"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -51,11 +52,8 @@ func New(opts Options) *Coordinator {
 	return c
 }
 
-// revision is the first one in which every view leaves uncommitted records out.
-const revision = 3
-
 // IsServed reports whether transactions are accepted.
-func (c *Coordinator) IsServed() bool { return c.store.AllHaveRevision(revision) }
+func (c *Coordinator) IsServed() bool { return c.store.AllHaveRevision(revision.Transactions) }
 
 // Session is a producer id in one epoch.
 type Session struct {

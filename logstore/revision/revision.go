@@ -1,0 +1,54 @@
+// Package revision lists what each revision adds. A revision numbers what the views do with the
+// keys and records of a log, and rises with each release whose features an older node of the same
+// cluster would get wrong. A feature is used once Store.AllHaveRevision is true for its constant.
+package revision
+
+// Latest is the revision of this program.
+const Latest = 4
+
+// First adds dead letters, length limits, priorities, delays, deduplication and streams.
+// Store.AllUpgraded asks for it.
+const First = 1
+
+// Revision 2.
+const (
+	TopicSettings      = 2 // settings on queues, and Polylog's own settings on topics
+	QueuePartitions    = 2 // partitions are added to a queue
+	ImplicitTopics     = 2 // a topic records that it was created implicitly
+	Pauses             = 2 // a queue is paused
+	Rotation           = 2 // the nodes take turns at a queue
+	FederationUpstream = 2 // the exchange type of that name
+	TextHeaders        = 2 // the broker's own headers are written as text
+	CursorChunks       = 2 // an MQTT session keeps its cursors in chunks
+	SharedLeaving      = 2 // a member leaves a shared subscription after what waited for it
+	SharedTurns        = 2 // the nodes take turns at a shared subscription
+	MQTTRules          = 2 // rules store MQTT messages in topics
+)
+
+// Revision 3.
+const (
+	Bodies          = 3 // the nodes send bodies beside the replicated log
+	StoredAccess    = 3 // users, permissions and vhosts in the log
+	Policies        = 3 // policies and limits
+	Quotas          = 3 // Kafka's client quotas
+	Transactions    = 3 // every view leaves uncommitted records out
+	LeaderEpochs    = 3 // the keys of package epoch
+	ManagedGroups   = 3 // consumer groups that the broker assigns, and share groups
+	Imports         = 3 // a topic records that it is being imported
+	MQTTTopicConfig = 3 // the setting mqtt.topic
+	SharedPassing   = 3 // QoS 0 messages pass full members of a shared subscription
+	SessionIdentity = 3 // a session's identity is replaced when its client connects
+)
+
+// Revision 4.
+const (
+	ExactRights      = 4 // users have serial numbers, and ACLs mean what they mean in Kafka
+	Expressions      = 4 // all of the syntax that package expression serves
+	ProtectedVhosts  = 4 // a vhost is protected from deletion
+	LocalRandom      = 4 // the exchange type x-local-random
+	CloudEvents      = 4 // binary CloudEvents cross between the protocols
+	Recalls          = 4 // a node gives back what it has claimed ahead when another asks
+	ShareBeginnings  = 4 // a share group records where it began in a topic
+	GroupSettings    = 4 // the assignment intervals, share locks and renewals of a group
+	UnreadableTopics = 4 // a member of a group has topics that it may not read
+)
