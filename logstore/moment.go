@@ -52,7 +52,7 @@ func (m *Moment) EachAt(ctx context.Context, sh Shard, f func(offset int64, rec 
 	}
 	left := then.live()
 	if left > 0 && !m.readable {
-		if _, err := m.s.Commit(ctx, Txn{Wait: Durable}); err != nil {
+		if err := m.s.AwaitDurable(ctx); err != nil {
 			return err
 		}
 		m.readable = true

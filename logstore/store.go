@@ -104,6 +104,13 @@ func (s *Store) settled() {
 	s.mu.RUnlock()
 }
 
+// AwaitDurable returns when everything that was ordered before the call is as durable as a
+// transaction with Durable. Its errors are those of Commit.
+func (s *Store) AwaitDurable(ctx context.Context) error {
+	_, err := s.Commit(ctx, Txn{Wait: Durable})
+	return err
+}
+
 // Sync returns when everything ordered so far is on the disk, whatever the sync policy.
 func (s *Store) Sync(ctx context.Context) error {
 	r := s.intake.request(Txn{})

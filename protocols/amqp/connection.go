@@ -11,7 +11,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 	"github.com/polylog-broker/polylog/protocols/stream"
@@ -455,6 +454,5 @@ func (c *connection) settled() error {
 
 // makeDurable waits until everything that was committed so far is on the disk.
 func (c *connection) makeDurable() error {
-	_, err := c.s.o.Store.Commit(context.Background(), logstore.Txn{Wait: logstore.Durable})
-	return err
+	return c.s.o.Store.AwaitDurable(context.Background())
 }

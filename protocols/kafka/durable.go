@@ -59,7 +59,7 @@ func (d *durability) run() {
 		d.round++
 		round := d.round
 		d.mu.Unlock()
-		_, err := d.store.Commit(context.Background(), logstore.Txn{Wait: logstore.Durable})
+		err := d.store.AwaitDurable(context.Background())
 		// Others of the same group came after that transaction had its place. They need not wait for another.
 		durable := d.store.DurableSeq()
 		ready = d.take(round, durable, ready[:0])

@@ -18,7 +18,7 @@ const readBytes = 256 << 10
 // because it learns the offsets after its commit. locate reads each message once.
 func locate(ctx context.Context, s *logstore.Store, queue *topic.Topic) error {
 	// A key is visible before its message is readable.
-	if _, err := s.Commit(ctx, logstore.Txn{Wait: logstore.Durable}); err != nil {
+	if err := s.AwaitDurable(ctx); err != nil {
 		return err
 	}
 	for _, sh := range queue.Grown().Shards {

@@ -62,6 +62,5 @@ func (s *Scheduler) awaitReadable(ctx context.Context, sh logstore.Shard) error 
 	if _, readable, _ := s.store.Bounds(sh); readable >= next {
 		return nil
 	}
-	_, err := s.store.Commit(ctx, logstore.Txn{Wait: logstore.Durable})
-	return err
+	return s.store.AwaitDurable(ctx)
 }

@@ -80,8 +80,7 @@ func (r *Router) update(ctx context.Context, try func() error) error {
 	if err := untilNoConflict(try); err != nil {
 		return err
 	}
-	_, err := r.store.Commit(ctx, logstore.Txn{Wait: logstore.Durable})
-	return err
+	return r.store.AwaitDurable(ctx)
 }
 
 func untilNoConflict(try func() error) error {

@@ -197,7 +197,7 @@ func (t *Table) Apply(ctx context.Context, vhost string) error {
 		t.applying.Delete(vhost)
 		lock.Unlock()
 		if err == nil {
-			_, err = t.store.Commit(ctx, logstore.Txn{Wait: logstore.Durable})
+			err = t.store.AwaitDurable(ctx)
 			return err
 		}
 		if !errors.Is(err, logstore.ErrConflict) {

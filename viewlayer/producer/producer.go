@@ -127,7 +127,7 @@ const lookAhead = 1 << 20
 // Locate returns the offset that the duplicate's original was given; -1 if the original is deleted. It may wait for the disk: the original is durable when it
 // returns.
 func (p *Producers) Locate(ctx context.Context, d *Duplicate) (int64, error) {
-	if _, err := p.opts.Store.Commit(ctx, logstore.Txn{Wait: logstore.Durable}); err != nil {
+	if err := p.opts.Store.AwaitDurable(ctx); err != nil {
 		return -1, err
 	}
 	p.mu.Lock()

@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 
-	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -154,8 +153,7 @@ func (v *View) trimReadable(ctx context.Context, t *topic.Topic) error {
 
 // awaitReadable waits until all messages that have been ordered can be read.
 func (v *View) awaitReadable(ctx context.Context) error {
-	_, err := v.store.Commit(ctx, logstore.Txn{Wait: logstore.Durable})
-	return err
+	return v.store.AwaitDurable(ctx)
 }
 
 // lockQueue returns a topic's Queue with its taking lock held.

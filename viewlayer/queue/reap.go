@@ -188,7 +188,7 @@ func (r *reaping) unused(ctx context.Context) error {
 func (r *reaping) index(ctx context.Context) error {
 	v := r.v
 	// What a dead epoch did last may not be readable yet.
-	if _, err := v.store.Commit(ctx, logstore.Txn{Wait: logstore.Durable}); err != nil {
+	if err := v.store.AwaitDurable(ctx); err != nil {
 		return err
 	}
 	from, next, err := v.store.Bounds(v.index)

@@ -162,7 +162,7 @@ func (v *View) entryAt(src source, offset int64) (*entry, error) {
 	p, err := v.pageAt(src, offset)
 	if err == nil && p.next <= offset {
 		// Keys are visible before records, which this node must write to its disk first.
-		if err = v.commit(logstore.Txn{Wait: logstore.Durable}); err == nil {
+		if err = v.store.AwaitDurable(v.ctx); err == nil {
 			p, err = v.pageAt(src, offset)
 		}
 	}

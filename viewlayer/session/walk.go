@@ -231,7 +231,7 @@ func (s *Session) scan(c *cursor, end int64) (err error) {
 		var p *page
 		if p, from, _, err = s.readAhead(c, from); err == nil && p.next <= from && from < end {
 			// Keys are visible before records, which this node must write to its disk first.
-			s.unlocked(func() { err = s.v.commit(logstore.Txn{Wait: logstore.Durable}) })
+			s.unlocked(func() { err = s.v.store.AwaitDurable(s.v.ctx) })
 		}
 		if err != nil {
 			return err

@@ -19,7 +19,7 @@ import (
 // holdWildcards prepares for a subscription that begins with a wildcard.
 func (s *Session) holdWildcards() (*wildcardFeeds, error) {
 	// Publishes that came before the subscription must have reached their feeds.
-	if err := s.v.commit(logstore.Txn{Wait: logstore.Durable}); err != nil {
+	if err := s.v.store.AwaitDurable(s.v.ctx); err != nil {
 		return nil, err
 	}
 	return s.v.holdWildcardFeeds(s.id.namespace())

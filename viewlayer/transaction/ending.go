@@ -121,7 +121,7 @@ func (n *ending) add(ctx context.Context, m member) (err error) {
 // eachBatch calls f for the transaction's batches in a partition.
 func (n *ending) eachBatch(ctx context.Context, w written, f func(record.Batch) error) error {
 	if !n.readable {
-		if _, err := n.store.Commit(ctx, logstore.Txn{Wait: logstore.Durable}); err != nil {
+		if err := n.store.AwaitDurable(ctx); err != nil {
 			return err
 		}
 		n.readable = true

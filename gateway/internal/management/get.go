@@ -7,7 +7,6 @@ import (
 	"math"
 	"unicode/utf8"
 
-	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
@@ -132,6 +131,5 @@ func (c *call) take(q *queue.Queue, g *getting, settle func(*queue.Holder, conte
 		return err
 	}
 	c.logChange("took messages from the queue", q.Topic().Name)
-	_, err := c.store.Commit(c.ctx, logstore.Txn{Wait: logstore.Durable})
-	return err
+	return c.store.AwaitDurable(c.ctx)
 }

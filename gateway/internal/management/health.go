@@ -6,8 +6,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-
-	"github.com/polylog-broker/polylog/logstore"
 )
 
 // verdict returns the answer of a health check, which has failed if there is a reason.
@@ -23,7 +21,7 @@ func verdict(reason string, details object) (any, error) {
 func (c *call) checkWrites() (any, error) {
 	err := c.store.CatchUp(c.ctx)
 	if err == nil {
-		_, err = c.store.Commit(c.ctx, logstore.Txn{Wait: logstore.Durable})
+		err = c.store.AwaitDurable(c.ctx)
 	}
 	if err != nil {
 		return verdict(err.Error(), object{})

@@ -41,7 +41,7 @@ func importRoute(name string, serve func(*call) (any, error)) route {
 				return nil, err
 			}
 			if answer, err = serve(c); err == nil && !c.dryRun.IsAsked() {
-				_, err = c.store.Commit(c.ctx, logstore.Txn{Wait: logstore.Durable})
+				err = c.store.AwaitDurable(c.ctx)
 			}
 			switch {
 			case errors.Is(err, logstore.ErrConflict):
