@@ -12,6 +12,7 @@ import (
 	"github.com/polylog-broker/polylog/protocols/kafka"
 	"github.com/polylog-broker/polylog/protocols/mqtt"
 	"github.com/polylog-broker/polylog/viewlayer/group"
+	"github.com/polylog-broker/polylog/viewlayer/producer"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/session"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -34,7 +35,7 @@ type plan struct {
 	memory    int64 // 0: by the machine
 	stall     time.Duration
 	groups    group.Options
-	producers group.ProducerOptions
+	producers producer.Options
 	txns      transaction.Options
 	amqp      amqp.Options
 	kafka     kafka.Options
@@ -87,7 +88,7 @@ func newPlan(c *config.Config) *plan {
 		queues:    queueOptions(c),
 		groups:    groupOptions(c),
 		txns:      transaction.Options{TimeoutMax: c.Kafka.TransactionMax, IDExpiry: c.Kafka.TransactionalIDs},
-		producers: group.ProducerOptions{Expiry: c.Kafka.Producers, OffsetsKept: c.Kafka.Batches},
+		producers: producer.Options{Expiry: c.Kafka.Producers, OffsetsKept: c.Kafka.Batches},
 		http:      httpPlan{c.HTTP.Listen, c.Source("http.listen"), c.HTTP.Pprof},
 		https:     httpPlan{addr: c.HTTP.ListenTLS, source: c.Source("http.listen_tls")},
 		oauth:     c.OAuth,

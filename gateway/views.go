@@ -16,6 +16,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/epoch"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/group"
+	"github.com/polylog-broker/polylog/viewlayer/producer"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/quota"
 	"github.com/polylog-broker/polylog/viewlayer/session"
@@ -33,7 +34,7 @@ type views struct {
 	sessions *session.View
 	delays   *delay.Scheduler
 	// producers are those of Kafka that may send a batch twice.
-	producers    *group.Producers
+	producers    *producer.Producers
 	transactions *transaction.Coordinator
 	quotas       *quota.Table
 	epochs       *epoch.Epochs
@@ -98,7 +99,7 @@ func (g *Gateway) openViews(ctx context.Context) (err error) {
 	v.queues.AttachGroups(v.groups)
 	p := g.plan.producers
 	p.Store, p.Now = g.store, g.now
-	if v.producers, err = group.NewProducers(p); err != nil {
+	if v.producers, err = producer.New(p); err != nil {
 		return fmt.Errorf("producers: %w", err)
 	}
 	g.openTransactions()

@@ -7,6 +7,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
+	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
@@ -76,8 +77,8 @@ func (tx *transaction) publish(m *publication) error {
 	c := m.ch.c
 	size := len(m.Exchange) + len(m.RoutingKey) + len(m.Properties) + len(m.Body) + txMessageOverhead
 	switch {
-	case tx.bytes+size > exchange.GatheringMax:
-		return raise(wire.PreconditionFailed, "a transaction publishes at most %d bytes; commit more often", exchange.GatheringMax)
+	case tx.bytes+size > publish.GatheringMax:
+		return raise(wire.PreconditionFailed, "a transaction publishes at most %d bytes; commit more often", publish.GatheringMax)
 	case c.uncommitted+size > uncommittedMax:
 		return raise(wire.PreconditionFailed, "the open transactions of a connection hold at most %d bytes; commit more often", uncommittedMax)
 	}
@@ -110,7 +111,7 @@ func (ch *channel) commitTx(tx *transaction) error {
 		return err
 	}
 	err = ch.storeTx(tx, &r.messages)
-	if is[*logstore.LimitError](err) || is[*exchange.OverflowError](err) || errors.Is(err, logstore.ErrConflict) {
+	if is[*logstore.LimitError](err) || is[*publish.OverflowError](err) || errors.Is(err, logstore.ErrConflict) {
 		return raise(wire.PreconditionFailed, "the transaction was rolled back: %v", err)
 	}
 	if err != nil {
@@ -130,7 +131,7 @@ func (ch *channel) commitTx(tx *transaction) error {
 }
 
 // storeTx commits a routed transaction. A full disk blocks it, as it blocks any publisher.
-func (ch *channel) storeTx(tx *transaction, messages *exchange.Gathering) error {
+func (ch *channel) storeTx(tx *transaction, messages *publish.Gathering) error {
 	c, acks, rejects := ch.c, tx.leases(acknowledged), tx.leases(rejected)
 	err := ch.holder.Commit(c.waits, acks, rejects, messages)
 	if !is[*logstore.DiskFullError](err) {
@@ -147,7 +148,7 @@ func (ch *channel) storeTx(tx *transaction, messages *exchange.Gathering) error 
 
 // routedTx is the messages of a transaction after routing.
 type routedTx struct {
-	messages exchange.Gathering
+	messages publish.Gathering
 	returns  spool // unroutable and mandatory
 	dropped  int64 // unroutable and not mandatory
 }

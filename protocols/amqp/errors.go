@@ -11,6 +11,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -86,7 +87,7 @@ func explain(err error) *exception {
 		return &exception{code: wire.PreconditionFailed, text: text}
 	case errors.Is(err, budget.ErrFull): // as RabbitMQ answers at its limit of queues
 		return &exception{code: wire.PreconditionFailed, text: text}
-	case is[*message.TooLargeError](err), is[*exchange.FullError](err), is[*exchange.OverflowError](err), is[*topic.ImportError](err):
+	case is[*message.TooLargeError](err), is[*publish.FullError](err), is[*publish.OverflowError](err), is[*topic.ImportError](err):
 		return &exception{code: wire.PreconditionFailed, text: text}
 	case is[*wire.SyntaxError](err), is[*message.PropertiesError](err), is[*message.TableError](err):
 		return &exception{code: wire.SyntaxErrorCode, text: text}

@@ -14,6 +14,7 @@ import (
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -36,8 +37,8 @@ func TestEveryErrorOfTheViewsHasItsReplyCode(t *testing.T) {
 		"topic.NameError":             {&topic.NameError{Name: "amq.q"}, wire.AccessRefused},
 		"exchange.UnknownError":       {&exchange.UnknownError{}, wire.NotFound},
 		"exchange.InternalTopicError": {&exchange.InternalTopicError{}, wire.AccessRefused},
-		"exchange.FullError":          {&exchange.FullError{}, wire.PreconditionFailed},
-		"exchange.OverflowError":      {&exchange.OverflowError{}, wire.PreconditionFailed},
+		"publish.FullError":           {&publish.FullError{}, wire.PreconditionFailed},
+		"publish.OverflowError":       {&publish.OverflowError{}, wire.PreconditionFailed},
 		"exchange.ReservedError":      {&exchange.ReservedError{}, wire.AccessRefused},
 		"exchange.InternalError":      {&exchange.InternalError{}, wire.AccessRefused},
 		"exchange.InequivalentError":  {&exchange.InequivalentError{}, wire.PreconditionFailed},

@@ -10,6 +10,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
+	"github.com/polylog-broker/polylog/viewlayer/publish"
 )
 
 // publisher commits what a connection published. The reader fills one gathering while the publisher's goroutine commits the other in one transaction, and then confirms it: the more
@@ -41,7 +42,7 @@ type publisher struct {
 
 // gathering is what is committed together.
 type gathering struct {
-	messages exchange.Gathering
+	messages publish.Gathering
 	runs     []*channel // that have confirms due, in the order of their first
 	number   uint64     // of this filling
 	count    int        // messages, those without a queue too
@@ -151,7 +152,7 @@ func (p *publisher) add(m *publication, to *exchange.Route) error {
 }
 
 func (p *publisher) newGathering(number uint64) *gathering {
-	return &gathering{messages: exchange.Gathering{Log: p.c.s.o.Store, Gate: p.c.s.o.Router.Gate()}, number: number}
+	return &gathering{messages: publish.Gathering{Log: p.c.s.o.Store, Gate: p.c.s.o.Router.Gate()}, number: number}
 }
 
 // rest lets go of memory that was not used since the last call.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/access"
-	"github.com/polylog-broker/polylog/viewlayer/group"
+	"github.com/polylog-broker/polylog/viewlayer/producer"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/quota"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -32,7 +32,7 @@ type produced struct {
 	in   *kmsg.ProduceRequestTopic
 	out  *kmsg.ProduceResponseTopicPartition
 	// duplicate is set when the batch is in the log already.
-	duplicate *group.Duplicate
+	duplicate *producer.Duplicate
 }
 
 // produce appends the batches that can be appended and answers, when the client wants an answer, once they are durable.
@@ -267,25 +267,25 @@ func (p *produced) joinTransaction(ctx context.Context, txn *logstore.Txn) error
 }
 
 // judge decides on a batch by what is known of its producer here.
-func (c *call) judge(p *produced) (d group.Decision, err error) {
+func (c *call) judge(p *produced) (d producer.Decision, err error) {
 	b := p.Batch
 	_, next, err := c.server.opts.Store.Bounds(p.Shard)
 	if err != nil {
 		return d, err
 	}
-	d, err = c.server.opts.Producers.Begin(group.Batch{
+	d, err = c.server.opts.Producers.Begin(producer.Batch{
 		Shard: p.Shard, Next: next,
 		ProducerID: b.ProducerID(), Epoch: b.ProducerEpoch(), First: b.BaseSequence(), Count: b.LastOffsetDelta() + 1,
 	})
 	if want, due := c.conn.retries.before(p.in, p.out.Partition, b); due && d.Unknown {
-		return d, &group.OutOfOrderSequenceError{ProducerID: b.ProducerID(), Epoch: b.ProducerEpoch(), Got: b.BaseSequence(), Want: want}
+		return d, &producer.OutOfOrderSequenceError{ProducerID: b.ProducerID(), Epoch: b.ProducerEpoch(), Got: b.BaseSequence(), Want: want}
 	}
 	return d, err
 }
 
 // isGap reports whether a batch was refused because earlier sequences are missing.
 func isGap(err error) bool {
-	_, gap := errors.AsType[*group.OutOfOrderSequenceError](err)
+	_, gap := errors.AsType[*producer.OutOfOrderSequenceError](err)
 	return gap
 }
 

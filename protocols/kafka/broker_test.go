@@ -21,6 +21,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/viewlayer/group"
+	"github.com/polylog-broker/polylog/viewlayer/producer"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 	"github.com/polylog-broker/polylog/viewlayer/transaction"
 )
@@ -78,7 +79,7 @@ func (b *broker) prepare(change func(*Options)) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { store.Close() })
-	producers, err := group.NewProducers(group.ProducerOptions{Store: store, Now: time.Now})
+	producers, err := producer.New(producer.Options{Store: store, Now: time.Now})
 	if err != nil {
 		t.Fatal(err)
 	}

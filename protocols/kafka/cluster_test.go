@@ -19,6 +19,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/logtest"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 	"github.com/polylog-broker/polylog/viewlayer/group"
+	"github.com/polylog-broker/polylog/viewlayer/producer"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -94,7 +95,7 @@ func (c *cluster) open(nd *node) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	producers, err := group.NewProducers(group.ProducerOptions{Store: nd.store, Now: time.Now})
+	producers, err := producer.New(producer.Options{Store: nd.store, Now: time.Now})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/producer"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/quota"
@@ -126,8 +127,8 @@ var errorCodes = []errorCode{
 	onValue("group.ErrNotUpgraded", group.ErrNotUpgraded, codeUnsupportedVersion),
 	onType[*group.NotCoordinatorError](codeNotCoordinator),
 	onType[*group.UnavailableError](codeCoordinatorNotAvailable),
-	onType[*group.OutOfOrderSequenceError](codeOutOfOrderSequenceNumber),
-	onType[*group.InvalidEpochError](codeInvalidProducerEpoch),
+	onType[*producer.OutOfOrderSequenceError](codeOutOfOrderSequenceNumber),
+	onType[*producer.InvalidEpochError](codeInvalidProducerEpoch),
 	onType[*group.CorruptValueError](codeUnknownServerError),
 
 	onValue("transaction.ErrNotUpgraded", transaction.ErrNotUpgraded, codeUnsupportedVersion),

@@ -20,6 +20,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 	"github.com/polylog-broker/polylog/viewlayer/group"
+	"github.com/polylog-broker/polylog/viewlayer/producer"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -52,7 +53,7 @@ func startGroups(t *testing.T, fs *vfs.Mem, change func(*group.Options)) *broker
 		if o.Groups, err = group.Open(g); err != nil {
 			t.Fatal(err)
 		}
-		if o.Producers, err = group.NewProducers(group.ProducerOptions{Store: store, Now: time.Now}); err != nil {
+		if o.Producers, err = producer.New(producer.Options{Store: store, Now: time.Now}); err != nil {
 			t.Fatal(err)
 		}
 		o.Store = store

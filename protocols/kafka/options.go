@@ -11,8 +11,8 @@ import (
 	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/epoch"
-	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/group"
+	"github.com/polylog-broker/polylog/viewlayer/producer"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/quota"
@@ -28,8 +28,8 @@ type Options struct {
 	Defaults topic.Defaults
 
 	Groups    *group.Coordinator
-	Producers *group.Producers
-	Gate      exchange.Gate  // applies the length limits of queues; nil if there are no queues
+	Producers *producer.Producers
+	Gate      publish.Gate   // applies the length limits of queues; nil if there are no queues
 	Router    publish.Router // serves the topic setting route.exchange; nil if there are no exchanges
 
 	// Queues hands out the records of share groups. Without it they are refused.

@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/polylog-broker/polylog/logstore/record"
-	"github.com/polylog-broker/polylog/viewlayer/group"
+	"github.com/polylog-broker/polylog/viewlayer/producer"
 )
 
 // retries are the batches of idempotent producers that failed on one connection and that the
@@ -54,7 +54,7 @@ func (r *retries) before(rt *kmsg.ProduceRequestTopic, partition int32, b record
 		return 0, false
 	}
 	sequence, ok = r.due[r.key(rt, partition, b)]
-	return sequence, ok && group.SequenceAfter(b.BaseSequence(), sequence)
+	return sequence, ok && producer.SequenceAfter(b.BaseSequence(), sequence)
 }
 
 // note records the outcome of each batch of a request.

@@ -17,6 +17,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -82,7 +83,7 @@ func (s *stand) bind(name string) *topic.Topic {
 
 // publish stores n messages in one transaction.
 func (s *stand) publish(n int, delay func() int64) {
-	var g exchange.Gathering
+	var g publish.Gathering
 	var to exchange.Route
 	var b message.TableBuilder
 	for range n {

@@ -9,10 +9,10 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// SplitMax is publish.SplitMax.
+// Deprecated: Use publish.SplitMax.
 const SplitMax = publish.SplitMax
 
-// Split calls publish.Split.
+// Deprecated: Use publish.Split.
 func Split(b record.Batch, t *topic.Topic, partition int32, inbox logstore.Shard, nowMillis int64) ([]logstore.Op, error) {
 	return publish.Split(b, t, partition, inbox, nowMillis)
 }

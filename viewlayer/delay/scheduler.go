@@ -9,6 +9,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/logging"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
+	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -98,7 +99,7 @@ func (s *Scheduler) Release(ctx context.Context) error {
 
 // isTooLarge reports whether a step's messages, with all their queues, exceed one transaction.
 func isTooLarge(err error) bool {
-	_, full := errors.AsType[*exchange.FullError](err)
+	_, full := errors.AsType[*publish.FullError](err)
 	_, limit := errors.AsType[*logstore.LimitError](err)
 	return full || limit
 }

@@ -35,7 +35,7 @@ type step struct {
 	due      *record.Builder
 	moved    map[string]*record.Builder // by the key of their next shard
 	held     int                        // due envelopes that have to wait for an import
-	messages exchange.Gathering
+	messages publish.Gathering
 	route    exchange.Route
 	headers  []record.RecordHeader
 }

@@ -8,22 +8,28 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// These types are defined and described in package publish.
-type (
-	Gathering     = publish.Gathering
-	Gate          = publish.Gate
-	Admission     = publish.Admission
-	FullError     = publish.FullError
-	OverflowError = publish.OverflowError
-)
+// Deprecated: Use publish.Gathering.
+type Gathering = publish.Gathering
 
-// GatheringMax is publish.GatheringMax.
+// Deprecated: Use publish.Gate.
+type Gate = publish.Gate
+
+// Deprecated: Use publish.Admission.
+type Admission = publish.Admission
+
+// Deprecated: Use publish.FullError.
+type FullError = publish.FullError
+
+// Deprecated: Use publish.OverflowError.
+type OverflowError = publish.OverflowError
+
+// Deprecated: Use publish.GatheringMax.
 const GatheringMax = publish.GatheringMax
 
-// AdmitBatch calls publish.AdmitBatch.
+// Deprecated: Use publish.AdmitBatch.
 func AdmitBatch(ctx context.Context, gate Gate, queue *topic.Topic, b record.Batch) (Admission, error) {
 	return publish.AdmitBatch(ctx, gate, queue, b)
 }
 
-// IsIDRace calls publish.IsIDRace.
+// Deprecated: Use publish.IsIDRace.
 func IsIDRace(err error) bool { return publish.IsIDRace(err) }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -32,7 +33,7 @@ func TestGatheringIsOneTransaction(t *testing.T) {
 		}
 		return x
 	}
-	var g Gathering
+	var g publish.Gathering
 	for i := range 10 {
 		to := []*topic.Topic{find("a")}
 		if i%2 == 1 {
@@ -94,7 +95,7 @@ func TestKeyPicksThePartition(t *testing.T) {
 		t.Fatal(err)
 	}
 	keyed := append([]byte{0x20, 0}, headers.Bytes()...) // the flag of the headers property
-	var g Gathering
+	var g publish.Gathering
 	for range 10 {
 		for _, props := range [][]byte{keyed, nil} {
 			if err := g.Add([]*topic.Topic{x}, &message.Published{RoutingKey: []byte("t"), Properties: props, Body: []byte("m")}, 1); err != nil {
@@ -119,7 +120,7 @@ func TestKeyPicksThePartition(t *testing.T) {
 // What a plain message costs until it is handed to the log: nothing is allocated for it.
 func TestAllocGathering(t *testing.T) {
 	_, r := open(t, map[string]int{"orders": 1})
-	var g Gathering
+	var g publish.Gathering
 	body, props, key := make([]byte, 1024), []byte{0x10, 0, 2}, []byte("orders")
 	var to Route
 	n := testing.AllocsPerRun(100, func() {

@@ -8,6 +8,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/logging"
 	"github.com/polylog-broker/polylog/viewlayer/policy"
+	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -30,7 +31,7 @@ type Router struct {
 
 	policies    *policy.Table
 	subscribers Subscribers
-	gate        Gate
+	gate        publish.Gate
 
 	table  atomic.Pointer[table]
 	mirror mirror
@@ -58,10 +59,10 @@ func Open(ctx context.Context, o Options) (*Router, error) {
 }
 
 // AttachGate sets the gate that Gate returns. It is called before the router is used.
-func (r *Router) AttachGate(g Gate) { r.gate = g }
+func (r *Router) AttachGate(g publish.Gate) { r.gate = g }
 
 // Gate returns the gate for the gatherings of publishers.
-func (r *Router) Gate() Gate { return r.gate }
+func (r *Router) Gate() publish.Gate { return r.gate }
 
 // CatchUp returns when Route sees every change that any node has answered before the call.
 func (r *Router) CatchUp(ctx context.Context) error {

@@ -2,24 +2,34 @@ package group
 
 import "github.com/polylog-broker/polylog/viewlayer/producer"
 
-// These are the earlier names of what package producer has.
-type (
-	Producers               = producer.Producers
-	Producer                = producer.Producer
-	Batch                   = producer.Batch
-	Decision                = producer.Decision
-	Duplicate               = producer.Duplicate
-	OutOfOrderSequenceError = producer.OutOfOrderSequenceError
-	InvalidEpochError       = producer.InvalidEpochError
-)
+// Deprecated: Use producer.Producers.
+type Producers = producer.Producers
 
-// ProducerOptions is the earlier name of producer.Options.
+// Deprecated: Use producer.Producer.
+type Producer = producer.Producer
+
+// Deprecated: Use producer.Batch.
+type Batch = producer.Batch
+
+// Deprecated: Use producer.Decision.
+type Decision = producer.Decision
+
+// Deprecated: Use producer.Duplicate.
+type Duplicate = producer.Duplicate
+
+// Deprecated: Use producer.OutOfOrderSequenceError.
+type OutOfOrderSequenceError = producer.OutOfOrderSequenceError
+
+// Deprecated: Use producer.InvalidEpochError.
+type InvalidEpochError = producer.InvalidEpochError
+
+// Deprecated: Use producer.Options.
 type ProducerOptions producer.Options
 
-// NewProducers is the earlier name of producer.New.
+// Deprecated: Use producer.New.
 func NewProducers(opts ProducerOptions) (*Producers, error) {
 	return producer.New(producer.Options(opts))
 }
 
-// SequenceAfter is the earlier name of producer.SequenceAfter.
+// Deprecated: Use producer.SequenceAfter.
 func SequenceAfter(a, b int32) bool { return producer.SequenceAfter(a, b) }

@@ -8,8 +8,8 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
-	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -49,7 +49,7 @@ func (r *room) fits(size int) bool {
 
 func (r *room) add(size int) { r.added = r.added.plus(length{1, int64(size)}) }
 
-// admission implements exchange.Admission.
+// admission implements publish.Admission.
 type admission struct {
 	v       *View
 	queues  []*topic.Topic
@@ -57,8 +57,8 @@ type admission struct {
 	refused deaths
 }
 
-// Admit implements exchange.Gate.
-func (v *View) Admit(ctx context.Context, queues []*topic.Topic) (exchange.Admission, error) {
+// Admit implements publish.Gate.
+func (v *View) Admit(ctx context.Context, queues []*topic.Topic) (publish.Admission, error) {
 	a := &admission{v: v, queues: queues, rooms: map[topic.ID]*room{}}
 	refusing := slices.DeleteFunc(slices.Clone(queues), func(t *topic.Topic) bool { return t.Overflow != topic.RejectPublish })
 	if len(refusing) > 0 && v.shared { // messages that other nodes have confirmed or delivered count

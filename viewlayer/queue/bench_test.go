@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -37,7 +37,7 @@ func consumeAndSettle(b *testing.B, args ...any) {
 	if _, err := v.Declare(ctx, Declaration{Namespace: "/", Name: "q", Durable: true, Arguments: table(args...)}); err != nil {
 		b.Fatal(err)
 	}
-	var g exchange.Gathering
+	var g publish.Gathering
 	to, err := topics.Find("/", "q")
 	if err != nil {
 		b.Fatal(err)

@@ -6,15 +6,15 @@ import (
 	"testing"
 
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // publishIDs publishes each word as body and id, all in one new millisecond.
 func (s *stand) publishIDs(queue, words string) {
 	s.t.Helper()
-	g, now := exchange.Gathering{Gate: s.v}, s.clock.Add(1)
+	g, now := publish.Gathering{Gate: s.v}, s.clock.Add(1)
 	for id := range strings.FieldsSeq(words) {
 		properties, err := (&message.Properties{Flags: message.FlagMessageID, MessageID: []byte(id)}).AppendTo(nil)
 		s.check(err)

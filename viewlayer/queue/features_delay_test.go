@@ -9,6 +9,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/delay"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/publish"
 )
 
 // scheduledMessage is a message of the featureModel that a delayed exchange holds back.
@@ -28,7 +29,7 @@ func (h *featureHistory) startDelays() {
 }
 
 func (h *featureHistory) publishDelayed() {
-	g := exchange.Gathering{Gate: h.v}
+	g := publish.Gathering{Gate: h.v}
 	for range 1 + h.r.IntN(4) {
 		x, p := h.newMessage()
 		ms := 1 + h.r.IntN(3000)

@@ -16,8 +16,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 	"github.com/polylog-broker/polylog/viewlayer/delay"
-	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -205,8 +205,8 @@ func (h *featureHistory) newMessage() (*featureMessage, message.Properties) {
 }
 
 // gather makes n messages for the queue.
-func (h *featureHistory) gather(n int) (g *exchange.Gathering, xs []*featureMessage) {
-	g = &exchange.Gathering{Gate: h.v}
+func (h *featureHistory) gather(n int) (g *publish.Gathering, xs []*featureMessage) {
+	g = &publish.Gathering{Gate: h.v}
 	for range n {
 		x, p := h.newMessage()
 		properties, err := p.AppendTo(nil)
@@ -330,7 +330,7 @@ func (h *featureHistory) transact() {
 	err := h.holders[holder].Commit(h.t.Context(), leases[:acks], leases[acks:], g)
 	if before := h.m.messages; slices.ContainsFunc(published, h.m.publish) {
 		h.m.messages = before
-		if !errors.As(err, new(*exchange.OverflowError)) {
+		if !errors.As(err, new(*publish.OverflowError)) {
 			h.t.Fatalf("a transaction without room: %v", err)
 		}
 		return

@@ -9,8 +9,8 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/vfs"
-	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -39,7 +39,7 @@ func TestFullDiskCanBeDrained(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var g exchange.Gathering
+	var g publish.Gathering
 	publish := func() error {
 		g.Reset()
 		if err := g.Add([]*topic.Topic{to}, &message.Published{RoutingKey: []byte("q"), Body: bytes.Repeat([]byte("x"), 1000)}, 1); err != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -81,7 +82,7 @@ func (s *stand) declare(name string, args ...any) {
 // publish appends messages with these bodies, in one transaction each.
 func (s *stand) publish(queue string, bodies ...string) {
 	s.t.Helper()
-	var g exchange.Gathering
+	var g publish.Gathering
 	for _, b := range bodies {
 		to, err := s.topics.Find("/", queue)
 		if err != nil {

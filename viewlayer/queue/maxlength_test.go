@@ -9,14 +9,14 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/seed"
-	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // offer publishes messages in one transaction through the gate, and returns how many were refused.
 func (s *stand) offer(queue string, bodies ...string) int {
-	g, to := exchange.Gathering{Gate: s.v}, []*topic.Topic{s.find(queue).Topic()}
+	g, to := publish.Gathering{Gate: s.v}, []*topic.Topic{s.find(queue).Topic()}
 	for _, body := range bodies {
 		s.check(g.Add(to, &message.Published{Body: []byte(body)}, s.clock.Load()))
 	}

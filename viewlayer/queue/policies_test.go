@@ -12,9 +12,9 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/vfs"
-	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/policy"
+	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -307,7 +307,7 @@ func TestAPolicyMakesRoomOnAFullDisk(t *testing.T) {
 	s.topics, s.v = s.open("n1")
 	s.declare("q")
 	disk.SetCapacity(16 * segment)
-	var g exchange.Gathering
+	var g publish.Gathering
 	s.check(g.Add([]*topic.Topic{s.find("q").t}, &message.Published{Body: make([]byte, 4000)}, s.clock.Load()))
 	for err == nil {
 		err = g.Commit(t.Context(), store, logstore.Txn{})

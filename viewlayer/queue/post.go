@@ -6,6 +6,7 @@ import (
 
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -19,7 +20,7 @@ type post struct {
 	writer   message.LetterWriter
 	letter   message.Published
 	route    exchange.Route
-	letters  exchange.Gathering
+	letters  publish.Gathering
 	rooms    map[topic.ID]*room // of the targets that refuse messages when they are full
 	refusals refusals
 }
@@ -27,7 +28,7 @@ type post struct {
 func (v *View) openPost() *post {
 	p, _ := v.posts.Get().(*post)
 	if p == nil {
-		p = &post{v: v, letters: exchange.Gathering{Log: v.store, Holds: true}, rooms: map[topic.ID]*room{}}
+		p = &post{v: v, letters: publish.Gathering{Log: v.store, Holds: true}, rooms: map[topic.ID]*room{}}
 	}
 	p.now, p.caughtUp = v.now().UnixMilli(), !v.shared
 	return p

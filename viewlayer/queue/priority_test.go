@@ -6,14 +6,14 @@ import (
 	"testing"
 
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // publishWithPriority publishes to a topic as it was looked up earlier, as a binding does.
 func (s *stand) publishWithPriority(to *topic.Topic, priority int, body string) error {
-	var g exchange.Gathering
+	var g publish.Gathering
 	m := message.Published{Properties: []byte{byte(message.FlagPriority >> 8), 0, byte(priority)}, Body: []byte(body)}
 	if err := g.Add([]*topic.Topic{to}, &m, s.clock.Load()); err != nil {
 		return err

@@ -7,8 +7,8 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
-	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/publish"
 )
 
 // Why says why a message comes back to its queue.
@@ -153,7 +153,7 @@ func (w *entryWriter) returnedRecords(q *Queue, part int, back []span, at int64)
 // mover copies records to the tail of their shard. It belongs to a holder.
 type mover struct {
 	finder finder
-	moved  exchange.Gathering
+	moved  publish.Gathering
 }
 
 // moveBytes is how many bytes one transaction moves to the tail, or to dead-letter queues, before the rest is left to the next: far less than a transaction may have.

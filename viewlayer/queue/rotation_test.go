@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -66,7 +66,7 @@ func (w *workers) add(prefetch int, nodes ...string) {
 
 // burst publishes n messages in one transaction.
 func (w *workers) burst(n int) {
-	var g exchange.Gathering
+	var g publish.Gathering
 	to := []*topic.Topic{w.first.find("q").Topic()}
 	for i := range n {
 		w.first.check(g.Add(to, &message.Published{RoutingKey: []byte("q"), Body: fmt.Append(nil, i)}, w.clock.Load()))

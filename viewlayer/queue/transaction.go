@@ -8,22 +8,22 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/dedup"
-	"github.com/polylog-broker/polylog/viewlayer/exchange"
+	"github.com/polylog-broker/polylog/viewlayer/publish"
 )
 
 // Commit settles and discards leases and stores messages in one durable transaction. The parts
 // that concern a deleted queue are left out. If a lease was taken away, another consumer may have
 // processed its message: nothing takes effect then, and the error matches logstore.ErrConflict.
-// Nothing takes effect either if a queue is full, and the error is an *exchange.OverflowError.
-func (h *Holder) Commit(ctx context.Context, settled, discarded []Lease, published *exchange.Gathering) error {
+// Nothing takes effect either if a queue is full, and the error is an *publish.OverflowError.
+func (h *Holder) Commit(ctx context.Context, settled, discarded []Lease, published *publish.Gathering) error {
 	for {
-		if err := h.admitAndCommit(ctx, settled, discarded, published); !exchange.IsIDRace(err) {
+		if err := h.admitAndCommit(ctx, settled, discarded, published); !publish.IsIDRace(err) {
 			return err
 		}
 	}
 }
 
-func (h *Holder) admitAndCommit(ctx context.Context, settled, discarded []Lease, published *exchange.Gathering) error {
+func (h *Holder) admitAndCommit(ctx context.Context, settled, discarded []Lease, published *publish.Gathering) error {
 	defer published.EndAdmission(ctx, false)
 	if err := published.AdmitAll(ctx); err != nil {
 		return err
@@ -53,7 +53,7 @@ func (h *Holder) admitAndCommit(ctx context.Context, settled, discarded []Lease,
 }
 
 // commitWith makes one attempt to commit. Nothing is touched when it returns.
-func (h *Holder) commitWith(ctx context.Context, claims []*claim, how *settlement, published *exchange.Gathering) error {
+func (h *Holder) commitWith(ctx context.Context, claims []*claim, how *settlement, published *publish.Gathering) error {
 	for _, c := range claims {
 		c.order()
 		defer c.untouch()
@@ -81,7 +81,7 @@ func (h *Holder) commitWith(ctx context.Context, claims []*claim, how *settlemen
 
 // learnFrom notes the lost claim or deleted queues that made an attempt fail, and reports whether
 // the next attempt will differ.
-func (h *Holder) learnFrom(err error, claims []*claim, published *exchange.Gathering) (learned bool) {
+func (h *Holder) learnFrom(err error, claims []*claim, published *publish.Gathering) (learned bool) {
 	if conflict, ok := errors.AsType[*logstore.ConflictError](err); ok {
 		claims[conflict.Condition].lose()
 		return true

@@ -89,7 +89,7 @@ func (t *Topic) PriorityShard(priority int) logstore.Shard {
 	return now.Shards[now.Priorities.nearest(level)]
 }
 
-// OnGrowth is the earlier name of OnChange.
+// Deprecated: Use OnChange.
 func (c *Catalog) OnGrowth(f func(*Topic)) { c.OnChange(f) }
 
 // addPriority gives a priority a partition, unless it has one.

@@ -1,4 +1,6 @@
 // Package sameorder is the earlier name of package logtest.
+//
+// Deprecated: Use package logtest.
 package sameorder
 
 import "github.com/polylog-broker/polylog/logstore/logtest"
