@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
 // trio is three nodes in this process, on loopback.
@@ -146,11 +147,7 @@ func (c *trio) startWithBodies() {
 
 func (c *trio) await(what string, ok func() bool) {
 	c.t.Helper()
-	for end := time.Now().Add(2 * time.Minute); !ok(); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(end) {
-			c.t.Fatalf("still not: %s", what)
-		}
-	}
+	seed.Await(c.t, what, ok)
 }
 
 func (c *trio) equal() {

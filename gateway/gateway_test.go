@@ -23,6 +23,7 @@ import (
 
 	"github.com/polylog-broker/polylog/gateway/admin"
 	"github.com/polylog-broker/polylog/gateway/config"
+	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
@@ -79,7 +80,7 @@ func launch(t *testing.T, o Options) *broker {
 		stop()
 		b.wait()
 	})
-	await(t, "the broker is ready", func() bool { return g.ready() == nil && len(logs.FilterMessage("ready").All()) == 1 })
+	seed.Await(t, "the broker is ready", func() bool { return g.ready() == nil && len(logs.FilterMessage("ready").All()) == 1 })
 	return b
 }
 
@@ -99,18 +100,6 @@ func (b *broker) end() error {
 	b.stop()
 	b.wait()
 	return b.err
-}
-
-// await polls until ok.
-func await(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	deadline := time.Now().Add(patience)
-	for !ok() {
-		if time.Now().After(deadline) {
-			t.Fatalf("waited %v in vain: %s", patience, what)
-		}
-		time.Sleep(2 * time.Millisecond)
-	}
 }
 
 // get asks the broker's HTTP side.
@@ -137,7 +126,7 @@ func TestBrokerSaysWhereItServesAndEndsInOrder(t *testing.T) {
 	}
 	b := launch(t, Options{Config: c, AddressesFile: file})
 	var text []byte
-	await(t, "the addresses are written", func() (ok bool) {
+	seed.Await(t, "the addresses are written", func() (ok bool) {
 		var err error
 		text, err = os.ReadFile(file)
 		return err == nil && string(text) != "left over"
@@ -282,7 +271,7 @@ func TestRetentionOfTheConfigurationTakesRecordsAway(t *testing.T) {
 	}
 	appendRecord(t, b.store, top.Shards[0], time.Now().Add(-time.Hour))
 	appendRecord(t, b.store, top.Shards[0], time.Now().Add(time.Hour))
-	await(t, "the old record is gone", func() bool {
+	seed.Await(t, "the old record is gone", func() bool {
 		first, next, err := b.store.Bounds(top.Shards[0])
 		return err == nil && first == 1 && next == 2
 	})

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
@@ -24,11 +25,11 @@ func TestASingleNodeSaysThatItsDiskHangs(t *testing.T) {
 	})
 	b := launch(t, Options{Config: configure(t, settings{"storage.disk_timeout": "1s"}), watched: disk})
 	hangs.Store(true)
-	await(t, "the broker is not ready, and logs why", func() bool {
+	seed.Await(t, "the broker is not ready, and logs why", func() bool {
 		code, text := b.get("/readyz")
 		return code == http.StatusServiceUnavailable && strings.Contains(text, "the disk has not answered") &&
 			b.logs.FilterMessageSnippet("until the disk answers").Len() == 1
 	})
 	answer()
-	await(t, "the broker is ready again", func() bool { return b.ready() == nil })
+	seed.Await(t, "the broker is ready again", func() bool { return b.ready() == nil })
 }

@@ -14,6 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
+
+	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
 func (b *broker) kafkaClient(listener string, options ...kgo.Opt) *kgo.Client {
@@ -105,7 +107,7 @@ func TestTheFirstUserEndsAnonymousKafkaFromOtherMachines(t *testing.T) {
 		t.Fatal(err)
 	}
 	b.awaitLogged("Kafka clients on other machines must log in")
-	await(t, "the log remembers it", func() bool { _, marked := b.store.Get(kafkaClosedKey); return marked })
+	seed.Await(t, "the log remembers it", func() bool { _, marked := b.store.Get(kafkaClosedKey); return marked })
 	if err := table.DeleteUser(t.Context(), "test", "ann"); err != nil || b.admitsAnonymousKafka(fromAfar{}) {
 		t.Errorf("they are admitted once the user is gone: %v", err)
 	}

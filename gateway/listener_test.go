@@ -13,6 +13,8 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 	"go.uber.org/zap/zaptest/observer"
+
+	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
 // echo is a front-end that gives back what it gets, until the client or Drain ends the connection.
@@ -108,7 +110,7 @@ func TestConnectionsOverTheLimitAreClosedAndCounted(t *testing.T) {
 				t.Errorf("%d lines of the log say so, want 1", n)
 			}
 			first.Close()
-			await(t, "a place is free", func() bool { return l.own.used.Load() == 1 })
+			seed.Await(t, "a place is free", func() bool { return l.own.used.Load() == 1 })
 			if _, served := dial(t, l); !served {
 				t.Error("a place is free and nobody gets it")
 			}

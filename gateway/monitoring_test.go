@@ -12,6 +12,7 @@ import (
 	paho "github.com/eclipse/paho.mqtt.golang"
 
 	"github.com/polylog-broker/polylog/gateway/internal/management"
+	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
 // problem returns the broker's first problem of a kind, or the zero value.
@@ -29,7 +30,7 @@ func TestStateNearItsLimitIsAProblem(t *testing.T) {
 	b := launch(t, Options{Config: configure(t, nil)})
 	const limit = 1 << 30
 	for live, severity := range map[int64]string{limit / 2: "", limit / 16 * 15: "warning", 2 * limit: "error"} {
-		await(t, "the problem's severity is "+strconv.Quote(severity), func() bool {
+		seed.Await(t, "the problem's severity is "+strconv.Quote(severity), func() bool {
 			b.store.Memory().Measure(live, limit) // the broker's own measurement may replace this one
 			return b.problem("memory").Severity == severity
 		})
@@ -47,7 +48,7 @@ func TestMonitoringTellsOfProblemsAndGuardsNames(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	await(t, "the full listener is a problem", func() bool {
+	seed.Await(t, "the full listener is a problem", func() bool {
 		_, text := b.get("/metrics")
 		return strings.Contains(text, `polylog_problems{severity="warning"} 1`)
 	})

@@ -13,6 +13,8 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 	"go.uber.org/zap/zaptest/observer"
+
+	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
 // freeAddress returns an address with a port below those that the kernel gives to outgoing
@@ -64,7 +66,7 @@ func serveNode(t *testing.T, s settings, joined func()) *servedNode {
 
 func (n *servedNode) awaitLine(message string) {
 	n.t.Helper()
-	await(n.t, "the line "+message, func() bool { return n.t.Failed() || n.logs.FilterMessage(message).Len() > 0 })
+	seed.Await(n.t, "the line "+message, func() bool { return n.t.Failed() || n.logs.FilterMessage(message).Len() > 0 })
 }
 
 func TestANodeThatLosesItsMajorityWhileItStartsBeginsAnew(t *testing.T) {

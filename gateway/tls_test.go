@@ -22,6 +22,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/polylog-broker/polylog/gateway/internal/certs"
+	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
 // issuer is an authority in a directory of its own, with a certificate for the broker.
@@ -100,7 +101,7 @@ func (b *broker) openAMQPS(c *tls.Config) error {
 
 func (b *broker) awaitLogged(text string) {
 	b.t.Helper()
-	await(b.t, "the log says "+text, func() bool { return b.logs.FilterMessageSnippet(text).Len() > 0 })
+	seed.Await(b.t, "the log says "+text, func() bool { return b.logs.FilterMessageSnippet(text).Len() > 0 })
 }
 
 func awaitToken(t *testing.T, token paho.Token) {
@@ -128,7 +129,7 @@ func TestEveryProtocolIsServedWithTLSAlone(t *testing.T) {
 			awaitToken(t, c.Publish("secret/a", 1, false, body))
 		}
 	}
-	await(t, "both subscribers have the message", func() bool { return len(received) == 2 })
+	seed.Await(t, "both subscribers have the message", func() bool { return len(received) == 2 })
 	if first, second := <-received, <-received; !bytes.Equal(first, body) || !bytes.Equal(second, body) {
 		t.Error("the message has changed")
 	}
@@ -252,7 +253,7 @@ func TestNewFilesServeNewConnections(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	await(t, "the new certificate is served", func() bool { return b.openAMQPS(old.trusting()) == nil })
+	seed.Await(t, "the new certificate is served", func() bool { return b.openAMQPS(old.trusting()) == nil })
 	if b.openAMQPS(withdrawn) == nil {
 		t.Error("a certificate of the replaced authority is accepted")
 	}

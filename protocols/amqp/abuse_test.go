@@ -52,7 +52,7 @@ func TestClientThatReadsNothingHarmsNobodyAndIsBounded(t *testing.T) {
 	}
 	roundTrips(t, b.open(), "own", 200)
 	// Far from all of it is on its way: the rest waits in the queue, for somebody who reads.
-	until(t, "deliveries stop", func() bool {
+	seed.Await(t, "deliveries stop", func() bool {
 		before := b.server.Figures().Delivered
 		roundTrips(t, pub, "own", 20)
 		return b.server.Figures().Delivered == before
@@ -120,7 +120,7 @@ func TestHalfAFrameAndThenSilenceHarmsNobody(t *testing.T) {
 	for _, r := range half {
 		r.sock.Close()
 	}
-	until(t, "all are gone", func() bool { return b.server.Figures().Connections == 1 })
+	seed.Await(t, "all are gone", func() bool { return b.server.Figures().Connections == 1 })
 }
 
 // It measures the memory of the process, so it runs alone.
@@ -174,7 +174,7 @@ func TestRandomBytesNeverHarmTheBroker(t *testing.T) {
 		r.sock.Close()
 	}
 	roundTrips(t, own, "own", 10)
-	until(t, "all are gone", func() bool { return b.server.Figures().Connections == 1 })
+	seed.Await(t, "all are gone", func() bool { return b.server.Figures().Connections == 1 })
 }
 
 // appendRandomFrame appends a frame: usually of a method that exists, on a channel that is likely open, with arguments that may make sense.
@@ -254,14 +254,14 @@ func TestNoGoroutineOutlivesItsConnection(t *testing.T) {
 	for _, end := range ends {
 		use(end)
 	}
-	until(t, "the first are gone", func() bool { return b.server.Figures().Connections == 0 })
+	seed.Await(t, "the first are gone", func() bool { return b.server.Figures().Connections == 0 })
 	before := runtime.NumGoroutine()
 	for range 20 {
 		for _, end := range ends {
 			use(end)
 		}
 	}
-	until(t, "all goroutines end", func() bool { return b.server.Figures().Connections == 0 && runtime.NumGoroutine() <= before+2 })
+	seed.Await(t, "all goroutines end", func() bool { return b.server.Figures().Connections == 0 && runtime.NumGoroutine() <= before+2 })
 }
 
 func TestHalfSentMessagesOfAConnectionAreBounded(t *testing.T) {
@@ -353,7 +353,7 @@ func TestLostPublisherOnAFullDiskGivesBackWhatItHeld(t *testing.T) {
 			t.Fatal("the disk does not get full")
 		}
 		r.write(m)
-		until(t, "the message is stored or waits for room", func() bool {
+		seed.Await(t, "the message is stored or waits for room", func() bool {
 			n, err := full.Ready()
 			return err == nil && n == sent || isBlocked()
 		})
@@ -363,7 +363,7 @@ func TestLostPublisherOnAFullDiskGivesBackWhatItHeld(t *testing.T) {
 	taken := b.server.Figures().Published
 	r.write(m)
 	r.write(m)
-	until(t, "the reader waits", func() bool { return b.server.Figures().Published == taken+2 })
+	seed.Await(t, "the reader waits", func() bool { return b.server.Figures().Published == taken+2 })
 	if err := r.sock.SetWriteDeadline(time.Now().Add(200 * time.Millisecond)); err != nil {
 		t.Fatal(err)
 	}
@@ -384,7 +384,7 @@ func TestLostPublisherOnAFullDiskGivesBackWhatItHeld(t *testing.T) {
 	r.sock.Close()
 	b.ready("orders", 3)
 	mem.SetCapacity(-1)
-	until(t, "the connection ends", func() bool { return b.server.Figures().Connections == 1 })
+	seed.Await(t, "the connection ends", func() bool { return b.server.Figures().Connections == 1 })
 	if d, ok, err := pub.Get("orders", true); err != nil || !ok || string(d.Body) != "a" || !d.Redelivered {
 		t.Errorf("%v %v %+v", ok, err, d)
 	}

@@ -4,6 +4,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 )
@@ -60,7 +61,7 @@ func TestExclusiveQueueOfAnUnansweredDeclarationIsDeleted(t *testing.T) {
 	exists := func() bool { _, err := b.topics.Find("/", "q"); return err == nil }
 	r.send(1, &wire.QueueDeclare{Queue: []byte("q"), Exclusive: true})
 	r.send(0, &wire.ConnectionClose{})
-	until(t, "the queue is made", exists)
+	seed.Await(t, "the queue is made", exists)
 	release()
-	until(t, "the queue is deleted", func() bool { return !exists() })
+	seed.Await(t, "the queue is deleted", func() bool { return !exists() })
 }

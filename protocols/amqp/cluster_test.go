@@ -12,6 +12,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/logtest"
+	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
@@ -86,7 +87,7 @@ func TestMessagesAndAcknowledgementsCrossNodes(t *testing.T) {
 // knows waits until the node has heard of a queue.
 func (b *broker) knows(name string) {
 	b.t.Helper()
-	until(b.t, "the queue is known", func() bool { _, err := b.queues.Find("/", name, ""); return err == nil })
+	seed.Await(b.t, "the queue is known", func() bool { _, err := b.queues.Find("/", name, ""); return err == nil })
 }
 
 // A queue that is deleted through one node ends consumers of another, and exclusive queues are locked on all.
@@ -114,7 +115,7 @@ func TestWhatOneNodeDoesToAQueueOthersSee(t *testing.T) {
 	if _, err := a.QueueDeclare("own", false, false, true, false, nil); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "the queue is known to be locked", func() bool {
+	seed.Await(t, "the queue is known to be locked", func() bool {
 		_, err := nodes[1].queues.Find("/", "own", "")
 		return is[*queue.LockedError](err)
 	})
@@ -142,7 +143,7 @@ func TestConfirmsWithoutAMajorityAreNegative(t *testing.T) {
 	n := order.Len()
 	order.Hold()
 	c := publishDeferred(t, ch, "underway")
-	until(t, "it is on its way", func() bool { return order.Len() > n })
+	seed.Await(t, "it is on its way", func() bool { return order.Len() > n })
 	order.Cut()
 	expectConfirm(t, c, false)
 	order.Mend()
@@ -209,7 +210,7 @@ func TestSynchronousMethodsWithoutAMajorityEndTheConnection(t *testing.T) {
 		order.Mend()
 		r.ended()
 	}
-	until(t, "no consumers are left", func() bool {
+	seed.Await(t, "no consumers are left", func() bool {
 		q, err := nodes[0].queues.Find("/", "empty", "")
 		return err == nil && q.Consumers() == 0
 	})
@@ -288,7 +289,7 @@ func TestABrokerWithoutAMajorityShutsDown(t *testing.T) {
 	order.Hold()
 	r.send(1, &wire.BasicAck{DeliveryTag: g.DeliveryTag})
 	getting.send(1, &wire.BasicGet{Queue: []byte("q")})
-	until(t, "both are on their way", func() bool { return order.Len() == n+2 })
+	seed.Await(t, "both are on their way", func() bool { return order.Len() == n+2 })
 	order.Cut()
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()

@@ -13,6 +13,7 @@ import (
 
 	client "github.com/rabbitmq/amqp091-go"
 
+	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 	"github.com/polylog-broker/polylog/viewlayer/message"
@@ -42,7 +43,7 @@ func TestWhatIsNotAMQPIsClosedWithoutAnAnswer(t *testing.T) {
 			t.Errorf("%.20q was answered with %q", garbage, got)
 		}
 	}
-	until(t, "all connections end", func() bool { return b.server.Figures().Connections == 0 })
+	seed.Await(t, "all connections end", func() bool { return b.server.Figures().Connections == 0 })
 }
 
 func TestServerSaysWhatItIs(t *testing.T) {
@@ -482,7 +483,7 @@ func TestDrainTellsClientsAndConfirmsWhatItHasTaken(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	until(t, "the message arrives", func() bool { return b.server.Figures().Published == 1 })
+	seed.Await(t, "the message arrives", func() bool { return b.server.Figures().Published == 1 })
 	b.stop()
 	select {
 	case e := <-closed:
@@ -533,14 +534,14 @@ func TestOnlyClientsThatUnderstandAreToldOfBlocking(t *testing.T) {
 		for _, r := range []*raw{told, untold} {
 			before := b.server.Figures()
 			r.publish(1, "orders", body)
-			until(t, "it is confirmed or blocked", func() bool {
+			seed.Await(t, "it is confirmed or blocked", func() bool {
 				f := b.server.Figures()
 				return f.Confirmed > before.Confirmed || f.PublishersBlocked == 2 || f.PublishersBlocked > before.PublishersBlocked || f.Published > before.Published && f.PublishersBlocked > 0
 			})
 		}
 	}
 	mem.SetCapacity(-1)
-	until(t, "all are confirmed", func() bool { f := b.server.Figures(); return f.Confirmed == f.Published })
+	seed.Await(t, "all are confirmed", func() bool { f := b.server.Figures(); return f.Confirmed == f.Published })
 	for _, c := range []struct {
 		r    *raw
 		told bool

@@ -8,6 +8,7 @@ import (
 
 	client "github.com/rabbitmq/amqp091-go"
 
+	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 )
 
@@ -121,7 +122,7 @@ func TestPrefetchOfConsumersAndOfTheChannel(t *testing.T) {
 				defer lock.Unlock()
 				return len(got)
 			}
-			until(t, "the prefetch is used", func() bool { return count() == c.comes })
+			seed.Await(t, "the prefetch is used", func() bool { return count() == c.comes })
 			if _, err := ch.QueueDeclarePassive("orders", true, false, false, false, nil); err != nil { // a round trip, after which one too many would be there
 				t.Fatal(err)
 			}
@@ -139,8 +140,8 @@ func TestPrefetchOfConsumersAndOfTheChannel(t *testing.T) {
 			if err := ch.Ack(last, true); err != nil {
 				t.Fatal(err)
 			}
-			until(t, "the prefetch is used again", func() bool { return count() == 2*c.comes })
-			until(t, "all are acknowledged", func() bool { return b.server.Figures().Acknowledged == int64(c.comes) })
+			seed.Await(t, "the prefetch is used again", func() bool { return count() == 2*c.comes })
+			seed.Await(t, "all are acknowledged", func() bool { return b.server.Figures().Acknowledged == int64(c.comes) })
 		})
 	}
 }
@@ -159,15 +160,15 @@ func TestPrefetchOfTheChannelChangesAtOnceAndThatOfConsumersForNewOnes(t *testin
 	if _, err := ch.Consume("orders", "", false, false, false, false, nil); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "three come", func() bool { return b.server.Figures().Delivered == 3 })
+	seed.Await(t, "three come", func() bool { return b.server.Figures().Delivered == 3 })
 	if err := ch.Qos(10, 0, true); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "ten come", func() bool { return b.server.Figures().Delivered == 10 })
+	seed.Await(t, "ten come", func() bool { return b.server.Figures().Delivered == 10 })
 	if err := ch.Qos(1, 0, false); err != nil { // limits later consumers, and lifts the channel's limit
 		t.Fatal(err)
 	}
-	until(t, "all come", func() bool { return b.server.Figures().Delivered == 100 })
+	seed.Await(t, "all come", func() bool { return b.server.Figures().Delivered == 100 })
 }
 
 func TestConsumersShareByTurns(t *testing.T) {
@@ -198,7 +199,7 @@ func TestConsumersShareByTurns(t *testing.T) {
 	for i := range 600 {
 		put(t, pub, "orders", fmt.Sprint(i))
 	}
-	until(t, "all are acknowledged", func() bool { return b.server.Figures().Acknowledged == 600 })
+	seed.Await(t, "all are acknowledged", func() bool { return b.server.Figures().Acknowledged == 600 })
 	lock.Lock()
 	defer lock.Unlock()
 	for i, n := range counts {
@@ -302,7 +303,7 @@ func TestGetAndConsumeDeliverEachMessageToOneOnly(t *testing.T) {
 		}()
 	}
 	wg.Wait()
-	until(t, "all are acknowledged", func() bool { return b.server.Figures().Acknowledged == n })
+	seed.Await(t, "all are acknowledged", func() bool { return b.server.Figures().Acknowledged == n })
 	lock.Lock()
 	defer lock.Unlock()
 	for body, times := range seen {
@@ -464,7 +465,7 @@ func TestDroppedSocketGivesBackAtOnceInOrder(t *testing.T) {
 	b.ready("orders", 0)
 	// A lost connection speaks against the message, and a quorum queue says how often.
 	var d client.Delivery
-	until(t, "the message is back", func() bool {
+	seed.Await(t, "the message is back", func() bool {
 		var ok bool
 		if d, ok, err = ch.Get("quorum", false); err != nil {
 			t.Fatal(err)
@@ -530,11 +531,11 @@ func TestConsumerTimeoutCancelsTheConsumerOrClosesTheChannel(t *testing.T) {
 	}
 	put(t, pub, "orders", "x")
 	next(t, ds)
-	until(t, "the message goes back", func() bool {
+	seed.Await(t, "the message goes back", func() bool {
 		sweep()
 		return len(told) > 0
 	})
-	until(t, "the message waits", func() bool { // it may have come to the consumer once more before that was cancelled
+	seed.Await(t, "the message waits", func() bool { // it may have come to the consumer once more before that was cancelled
 		sweep()
 		q, err := pub.QueueDeclarePassive("orders", true, false, false, false, nil)
 		return err == nil && q.Messages == 1
@@ -547,7 +548,7 @@ func TestConsumerTimeoutCancelsTheConsumerOrClosesTheChannel(t *testing.T) {
 		t.Error("it is not marked redelivered")
 	}
 	r.content(1)
-	until(t, "the channel is closed", func() bool {
+	seed.Await(t, "the channel is closed", func() bool {
 		sweep()
 		return b.server.Figures().ChannelErrors == 1
 	})
@@ -658,7 +659,7 @@ func TestEveryMessageIsSettledOnceWhateverItsConsumersDo(t *testing.T) {
 	for i := range n {
 		put(t, pub, "orders", fmt.Sprint(i))
 	}
-	until(t, "all are acknowledged", func() bool { return done() == n })
+	seed.Await(t, "all are acknowledged", func() bool { return done() == n })
 	close(stop)
 	wg.Wait()
 	b.ready("orders", 0)

@@ -7,6 +7,7 @@ import (
 
 	client "github.com/rabbitmq/amqp091-go"
 
+	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 )
 
@@ -101,7 +102,7 @@ func (a *app) get(queue string) client.Delivery {
 func (a *app) closedBy(exchange string, m client.Publishing) error {
 	a.t.Helper()
 	a.ok(a.Publish(exchange, "q", false, false, m))
-	until(a.t, "the channel should be closed", a.IsClosed)
+	seed.Await(a.t, "the channel should be closed", a.IsClosed)
 	return <-a.closes
 }
 

@@ -15,6 +15,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/budget"
+	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 	"github.com/polylog-broker/polylog/protocols/stream"
@@ -160,7 +161,7 @@ func (b *broker) stop() {
 	if n := b.server.Figures(); n.Connections != 0 || n.Channels != 0 || n.Consumers != 0 {
 		b.t.Errorf("after the end there are %d connections, %d channels, %d consumers", n.Connections, n.Channels, n.Consumers)
 	}
-	until(b.t, "the connections have released their memory", func() bool {
+	seed.Await(b.t, "the connections have released their memory", func() bool {
 		used := b.store.Memory().Figures().Used
 		return used[budget.Incoming]+used[budget.Outgoing]+used[budget.Spare] == 0
 	})
@@ -169,21 +170,11 @@ func (b *broker) stop() {
 	}
 }
 
-// until waits for a condition.
-func until(t testing.TB, what string, is func() bool) {
-	t.Helper()
-	for end := time.Now().Add(patience); !is(); time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("waited in vain: %s", what)
-		}
-	}
-}
-
 // ready waits until a queue has so many messages that wait.
 func (b *broker) ready(name string, n int64) {
 	b.t.Helper()
 	var got int64
-	until(b.t, fmt.Sprintf("queue %s should have %d messages", name, n), func() bool {
+	seed.Await(b.t, fmt.Sprintf("queue %s should have %d messages", name, n), func() bool {
 		q, err := b.queues.Find("/", name, "")
 		if err != nil {
 			b.t.Fatal(err)

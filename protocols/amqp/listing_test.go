@@ -6,6 +6,7 @@ import (
 
 	client "github.com/rabbitmq/amqp091-go"
 
+	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/protocols/stream"
 )
 
@@ -47,7 +48,7 @@ func TestOperatorWatchesChannelsComeAndGo(t *testing.T) {
 			look <- struct{}{}
 			check(step())
 		}
-		until(t, "the channel has a delivery, and its confirm", func() bool {
+		seed.Await(t, "the channel has a delivery, and its confirm", func() bool {
 			d := listed.Channels()[0]
 			return d.Confirm && d.Unconfirmed == 0 && d.Unacknowledged > 0 && d.Consumers[0].Prefetch == 2
 		})

@@ -7,6 +7,7 @@ import (
 
 	client "github.com/rabbitmq/amqp091-go"
 
+	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 )
 
@@ -23,7 +24,7 @@ func TestDeclareSaysHowManyMessagesAndConsumersThereAre(t *testing.T) {
 	if _, err := other.Consume("orders", "", false, false, false, false, nil); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "both others are delivered", func() bool { return b.server.Figures().Delivered == 2 })
+	seed.Await(t, "both others are delivered", func() bool { return b.server.Figures().Delivered == 2 })
 	q, err := ch.QueueDeclare("orders", true, false, false, false, nil)
 	if err != nil || q.Messages != 0 || q.Consumers != 1 || q.Name != "orders" {
 		t.Errorf("%+v %v", q, err)
@@ -207,7 +208,7 @@ func TestExclusiveQueueBelongsToItsConnection(t *testing.T) {
 		var e *client.Error
 		return errors.As(err, &e) && e.Code == int(wire.NotFound)
 	}
-	until(t, "the queue goes with its connection", gone)
+	seed.Await(t, "the queue goes with its connection", gone)
 
 	// Also when the socket drops.
 	r := b.login()
@@ -215,7 +216,7 @@ func TestExclusiveQueueBelongsToItsConnection(t *testing.T) {
 	r.send(1, &wire.QueueDeclare{Queue: []byte("mine"), Exclusive: true})
 	expect[wire.QueueDeclareOk](r, 1)
 	r.sock.Close()
-	until(t, "the queue goes with its socket", gone)
+	seed.Await(t, "the queue goes with its socket", gone)
 }
 
 func TestAutoDeleteQueueGoesWithItsLastConsumer(t *testing.T) {
@@ -253,7 +254,7 @@ func TestAutoDeleteQueueGoesWithItsLastConsumer(t *testing.T) {
 			t.Fatalf("%s: it went with a consumer that was not the last, %v", name, err)
 		}
 		end(conn, ch)
-		until(t, name, func() bool { return !there(name) })
+		seed.Await(t, name, func() bool { return !there(name) })
 	}
 }
 
@@ -339,7 +340,7 @@ func TestConsumersThatDoNotUnderstandCancelAreNotTold(t *testing.T) {
 	if _, err := b.open().QueueDelete("orders", false, false, false); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "the consumer is gone", func() bool { return b.server.Figures().Consumers == 0 })
+	seed.Await(t, "the consumer is gone", func() bool { return b.server.Figures().Consumers == 0 })
 	r.send(1, &wire.BasicQos{})
 	expect[wire.BasicQosOk](r, 1)
 }

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	client "github.com/rabbitmq/amqp091-go"
+
+	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
 // splitWindow starts a node of a cluster, and a publisher whose window of four messages is split:
@@ -22,11 +24,11 @@ func splitWindow(t *testing.T, wait time.Duration, size int) (b *broker, ch *cli
 	entries := order.Len()
 	order.Hold()
 	first := publishDeferred(t, ch, "1")
-	until(t, "the first message is proposed", func() bool { return order.Len() > entries })
+	seed.Await(t, "the first message is proposed", func() bool { return order.Len() > entries })
 	for range 3 {
 		last = publishDeferred(t, ch, string(make([]byte, size)))
 	}
-	until(t, "all are received", func() bool { return b.gathered() == 3 })
+	seed.Await(t, "all are received", func() bool { return b.gathered() == 3 })
 	order.Mend()
 	expectConfirm(t, first, true)
 	return b, ch, last

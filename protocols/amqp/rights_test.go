@@ -11,6 +11,7 @@ import (
 
 	"github.com/polylog-broker/polylog/gateway/auth"
 	"github.com/polylog-broker/polylog/gateway/config"
+	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
@@ -253,11 +254,11 @@ func TestARightThatIsTakenAwayEndsWhatReliedOnIt(t *testing.T) {
 
 	b.permit("app", "", "", "")
 	put(t, b.open(), "q", "later")
-	until(t, "the consumer is cancelled", func() bool { return len(cancelled) > 0 })
+	seed.Await(t, "the consumer is cancelled", func() bool { return len(cancelled) > 0 })
 	refusedWith(t, ch.TxCommit(), wire.AccessRefused)
 	b.ready("q", 1)
 
 	b.succeed(nil, b.table.DeleteUser(t.Context(), "test", "app"))
-	until(t, "the connection is closed", func() bool { return len(closed) > 0 })
+	seed.Await(t, "the connection is closed", func() bool { return len(closed) > 0 })
 	refusedWith(t, <-closed, wire.ConnectionForced)
 }

@@ -10,6 +10,7 @@ import (
 	client "github.com/rabbitmq/amqp091-go"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 )
 
@@ -192,7 +193,7 @@ func getAndRequeue(t *testing.T, b *broker, how string) (client.Delivery, *broke
 	case "connection loss":
 		err = sock.Close()
 	case "consumer timeout":
-		until(t, "the timeout", func() bool {
+		seed.Await(t, "the timeout", func() bool {
 			_, err = b.queues.Sweep(t.Context())
 			return p.IsClosed()
 		})

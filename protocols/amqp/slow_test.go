@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 )
 
@@ -74,6 +75,6 @@ func TestSlowConsumerIsCutOffWhenItsHeartbeatsEnd(t *testing.T) {
 			t.Errorf("two heartbeats later: %+v", f)
 		}
 		b.ready("orders", backlog)
-		until(t, "the socket is closed", func() bool { return b.server.Figures().Connections == 0 })
+		seed.Await(t, "the socket is closed", func() bool { return b.server.Figures().Connections == 0 })
 	})
 }

@@ -7,6 +7,7 @@ import (
 	client "github.com/rabbitmq/amqp091-go"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 )
 
@@ -127,7 +128,7 @@ func TestTxFailsWholeIfADeliveryTimedOut(t *testing.T) {
 	a.ok(err)
 	a.ok(next(t, ds).Ack(false))
 	put(t, a.Channel, "out", "result")
-	until(t, "the delivery should time out", func() bool {
+	seed.Await(t, "the delivery should time out", func() bool {
 		_, err := b.queues.Sweep(t.Context())
 		return err == nil && b.queues.Figures().TimedOut == 1
 	})

@@ -59,12 +59,12 @@ func TestAllowanceCanBeGivenUp(t *testing.T) {
 			return len(a.waiting) == n
 		}
 	}
-	eventually(t, "the large wish waits", waiting(1))
+	seed.Await(t, "the large wish waits", waiting(1))
 	go func() {
 		_, ok := a.take(3, nil)
 		result <- ok
 	}()
-	eventually(t, "the small wish waits behind it", waiting(2))
+	seed.Await(t, "the small wish waits behind it", waiting(2))
 	close(gone)
 	if first, second := <-result, <-result; first == second {
 		t.Errorf("both got %t", first)

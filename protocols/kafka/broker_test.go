@@ -20,6 +20,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/producer"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -119,7 +120,7 @@ func (b *broker) listen() {
 	var ln net.Listener
 	// A broker that comes back has the same port again, as soon as no connection of another test
 	// has it.
-	eventually(b.t, "the port is free", func() (ok bool) {
+	seed.Await(b.t, "the port is free", func() (ok bool) {
 		var err error
 		ln, err = net.Listen("tcp", b.addr)
 		return err == nil
@@ -368,16 +369,4 @@ func valuesOf(rs []testRecord) []string {
 		vs = append(vs, r.value)
 	}
 	return vs
-}
-
-// eventually waits until f holds.
-func eventually(t testing.TB, what string, f func() bool) {
-	t.Helper()
-	deadline := time.Now().Add(patience)
-	for !f() {
-		if time.Now().After(deadline) {
-			t.Fatalf("it never came that %s", what)
-		}
-		time.Sleep(time.Millisecond)
-	}
 }

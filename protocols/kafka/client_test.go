@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -114,7 +115,7 @@ func TestWaitingConsumerIsWokenByARecord(t *testing.T) {
 	var writing sync.WaitGroup
 	defer writing.Wait()
 	writing.Go(func() {
-		eventually(t, "the consumer waits", func() bool { return b.server.Figures().FetchesWaited > 0 })
+		seed.Await(t, "the consumer waits", func() bool { return b.server.Figures().FetchesWaited > 0 })
 		dialRaw(t, b.addr).mustProduce(tp, "now")
 	})
 	if got := consume(t, r, 1); string(got[0].Value) != "now" {

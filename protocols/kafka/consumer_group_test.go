@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/group"
@@ -29,13 +30,13 @@ func TestALiveGroupChangesItsProtocolAndGoesBack(t *testing.T) {
 			p, adm, written := &workplace{seen: map[string]int{}}, kadm.NewClient(b.client()), 0
 			work := func(kind string, ws ...*worker) {
 				t.Helper()
-				await(t, "a stable group of type "+kind, func() bool {
+				seed.Await(t, "a stable group of type "+kind, func() bool {
 					listed, _ := adm.ListGroupsByType(t.Context(), []string{kind}, "Stable")
 					return len(listed) == 1 && shared(6, ws...)
 				})
 				write(t, b, written, 60, 6)
 				written += 60
-				await(t, "all is read", func() bool { return p.count() == written })
+				seed.Await(t, "all is read", func() bool { return p.count() == written })
 			}
 			hire := func(opts ...kgo.Opt) *worker {
 				return p.hire(b, append(opts, kgo.Balancers(balancer), kgo.FetchMaxWait(100*time.Millisecond))...)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
@@ -55,7 +56,7 @@ func TestAnswersWaitForTheDisk(t *testing.T) {
 	}
 	asking.Wait()
 	answers.Wait()
-	eventually(t, "nobody waits for the log any more", func() bool {
+	seed.Await(t, "nobody waits for the log any more", func() bool {
 		d.mu.Lock()
 		defer d.mu.Unlock()
 		return d.waiting == 0 && len(d.pending) == 0

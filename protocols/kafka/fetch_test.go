@@ -13,6 +13,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -140,7 +141,7 @@ func TestFetchOfDeletedOffsetsMovesOnAndDoesNotSpin(t *testing.T) {
 		waited := b.server.Figures().FetchesWaited
 		req := ask()
 		corr := r.send(req)
-		eventually(t, "the fetch waits", func() bool { return b.server.Figures().FetchesWaited == waited+1 })
+		seed.Await(t, "the fetch waits", func() bool { return b.server.Figures().FetchesWaited == waited+1 })
 		base := w.mustProduce(tp, "new")
 		p := r.receive(req, corr).(*kmsg.FetchResponse).Topics[0].Partitions[0]
 		if rs := recordsOf(t, p.RecordBatches); len(rs) != 1 || rs[0].offset != base {

@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/producer"
@@ -84,16 +85,6 @@ func startGroups(t *testing.T, fs *vfs.Mem, change func(*group.Options)) *broker
 		})
 	})
 	return b
-}
-
-// await waits until a condition holds.
-func await(t testing.TB, what string, f func() bool) {
-	t.Helper()
-	for end := time.Now().Add(patience); !f(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("waited in vain: %s", what)
-		}
-	}
 }
 
 // worker is a group member that counts what it reads.
@@ -237,21 +228,21 @@ func TestMembersShareOutTheWork(t *testing.T) {
 			p := &workplace{seen: map[string]int{}}
 			write(t, b, 0, 600, 6)
 			one := p.hire(b, opt)
-			await(t, "one member reads all", func() bool { return p.count() == 600 && shared(6, one) })
+			seed.Await(t, "one member reads all", func() bool { return p.count() == 600 && shared(6, one) })
 			two, three := p.hire(b, opt), p.hire(b, opt)
-			await(t, "three share", func() bool { return shared(6, one, two, three) })
+			seed.Await(t, "three share", func() bool { return shared(6, one, two, three) })
 			write(t, b, 600, 600, 6)
-			await(t, "three read all", func() bool { return p.count() == 1200 })
+			seed.Await(t, "three read all", func() bool { return p.count() == 1200 })
 			one.end(true)
-			await(t, "two share", func() bool { return shared(6, two, three) })
+			seed.Await(t, "two share", func() bool { return shared(6, two, three) })
 			write(t, b, 1200, 600, 6)
-			await(t, "two read all", func() bool { return p.count() == 1800 })
+			seed.Await(t, "two read all", func() bool { return p.count() == 1800 })
 			for v, n := range p.seen {
 				if n != 1 {
 					t.Errorf("%q was read %d times", v, n)
 				}
 			}
-			await(t, "all is committed", func() bool { // which is after all is read
+			seed.Await(t, "all is committed", func() bool { // which is after all is read
 				lags, err := kadm.NewClient(two.cl).Lag(t.Context(), "workers")
 				lag := lags["workers"]
 				if err != nil || lag.Error() != nil || lag.State != "Stable" {
@@ -265,11 +256,11 @@ func TestMembersShareOutTheWork(t *testing.T) {
 			for range 5 { // its session passes, in steps in which the last one is heard of
 				beats := three.beats.Load()
 				b.pass(patience / 4)
-				await(t, "the last one is heard of", func() bool { return three.beats.Load() > beats+1 })
+				seed.Await(t, "the last one is heard of", func() bool { return three.beats.Load() > beats+1 })
 			}
-			await(t, "the last one has all", func() bool { return shared(6, three) })
+			seed.Await(t, "the last one has all", func() bool { return shared(6, three) })
 			write(t, b, 1800, 600, 6)
-			await(t, "the last one reads all", func() bool { return p.count() == 2400 })
+			seed.Await(t, "the last one reads all", func() bool { return p.count() == 2400 })
 			three.end(true)
 			d, err := b.opts.Groups.Describe("/", "workers")
 			if err != nil || d.State != group.Empty {
@@ -292,13 +283,13 @@ func TestStaticMemberComesBackToItsPlace(t *testing.T) {
 	var joins atomic.Int32
 	one := p.hire(b, append(opts("one"), kgo.OnPartitionsAssigned(func(context.Context, *kgo.Client, map[string][]int32) { joins.Add(1) }))...)
 	two := p.hire(b, opts("two")...)
-	await(t, "two share", func() bool { return len(two.partitions()) == 2 && p.count() == 400 })
+	seed.Await(t, "two share", func() bool { return len(two.partitions()) == 2 && p.count() == 400 })
 	before, joined := two.partitions(), joins.Load()
 	_, generation := two.cl.GroupMetadata()
 
 	two.end(true) // a static member does not leave the group when it ends
 	again := p.hire(b, opts("two")...)
-	await(t, "it is back", func() bool { return len(again.partitions()) == 2 })
+	seed.Await(t, "it is back", func() bool { return len(again.partitions()) == 2 })
 	if got := again.partitions(); !slices.Equal(got, before) {
 		t.Errorf("it has partitions %v, and had %v", got, before)
 	}
@@ -306,7 +297,7 @@ func TestStaticMemberComesBackToItsPlace(t *testing.T) {
 		t.Errorf("generation %d after %d; the other one was assigned %d times", g, generation, joins.Load()-joined)
 	}
 	write(t, b, 400, 400, 4)
-	await(t, "all is read", func() bool { return p.count() == 800 })
+	seed.Await(t, "all is read", func() bool { return p.count() == 800 })
 
 	// An administrator takes it out by its instance id; the other one gets its work.
 	again.end(true)
@@ -314,7 +305,7 @@ func TestStaticMemberComesBackToItsPlace(t *testing.T) {
 	if err != nil || !left.Ok() {
 		t.Fatalf("leave: %v %v", left, err)
 	}
-	await(t, "the other has all", func() bool {
+	seed.Await(t, "the other has all", func() bool {
 		d, err := b.opts.Groups.Describe("/", "workers")
 		return err == nil && d.State == group.Stable && len(d.Members) == 1
 	})
@@ -341,14 +332,14 @@ func TestAdministratorSeesAndChangesGroups(t *testing.T) {
 	p := &workplace{seen: map[string]int{}}
 	write(t, b, 0, 10, 2)
 	w := p.hire(b)
-	await(t, "all is read", func() bool { return p.count() == 10 })
+	seed.Await(t, "all is read", func() bool { return p.count() == 10 })
 	if err := adm.CommitAllOffsets(ctx, "tool", offsets("other", 7, 8)); err != nil {
 		t.Fatal(err)
 	}
 	if err := adm.CommitAllOffsets(ctx, "workers", offsets("other", 7)); !errors.Is(err, kerr.UnknownMemberID) {
 		t.Errorf("somebody else moves the bookmarks of a group at work: %v", err)
 	}
-	await(t, "the work is committed", func() bool {
+	seed.Await(t, "the work is committed", func() bool {
 		o, err := adm.FetchOffsets(ctx, "workers")
 		return err == nil && o["jobs"][0].At == 5 && o["jobs"][1].At == 5
 	})
@@ -441,7 +432,7 @@ func TestCommitSurvivesPowerCut(t *testing.T) {
 	p := &workplace{seen: map[string]int{}}
 	write(t, b, 0, 100, 2)
 	w := p.hire(b, kgo.InstanceID("one"))
-	await(t, "all is read", func() bool { return p.count() == 100 })
+	seed.Await(t, "all is read", func() bool { return p.count() == 100 })
 	var last int64
 	for i := range int64(50) {
 		if err := adm.CommitAllOffsets(ctx, "tool", offsets("jobs", i)); err != nil {
@@ -465,7 +456,7 @@ func TestCommitSurvivesPowerCut(t *testing.T) {
 	}
 	write(t, b, 100, 100, 2)
 	w = p.hire(b, kgo.InstanceID("one"))
-	await(t, "the rest is read", func() bool { return p.count() == 200 })
+	seed.Await(t, "the rest is read", func() bool { return p.count() == 200 })
 	if _, g := w.cl.GroupMetadata(); g != generation {
 		t.Errorf("generation %d after %d", g, generation)
 	}

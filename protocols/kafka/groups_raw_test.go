@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -109,7 +110,7 @@ func (m *groupMember) heartbeat() int16 {
 
 // untilTold sends heartbeats until the answer is not that all is well: what another connection asked for may take its time.
 func (m *groupMember) untilTold() (code int16) {
-	await(m.t, "a heartbeat that says something", func() bool {
+	seed.Await(m.t, "a heartbeat that says something", func() bool {
 		code = m.heartbeat()
 		return code != codeNone
 	})

@@ -13,6 +13,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -65,7 +66,7 @@ func TestBytesThatAreNoRequestEndTheirConnection(t *testing.T) {
 	if resp := other.ask(exampleRequest(b, 3, 12)).(*kmsg.MetadataResponse); len(resp.Topics) == 0 {
 		t.Error("another connection suffers")
 	}
-	eventually(t, "each is counted", func() bool { return b.server.Figures().RequestErrors == int64(len(cases)) })
+	seed.Await(t, "each is counted", func() bool { return b.server.Figures().RequestErrors == int64(len(cases)) })
 }
 
 // librdkafka ends AlterUserScramCredentials (51) with a spare byte, which Kafka ignores.
@@ -217,7 +218,7 @@ func TestLongFetchDoesNotHoldUpAnotherConnection(t *testing.T) {
 	req := fetchRequest(12, tp, 0)
 	req.MaxWaitMillis = 1 << 30
 	corr := slow.send(req)
-	eventually(t, "the fetch waits", func() bool { return b.server.Figures().FetchesWaited == 1 })
+	seed.Await(t, "the fetch waits", func() bool { return b.server.Figures().FetchesWaited == 1 })
 	other := b.dial()
 	other.ask(exampleRequest(b, 3, 9))
 	other.mustProduce(tp, "woken")
@@ -258,7 +259,7 @@ func TestDrainAnswersWhatWasAsked(t *testing.T) {
 	produce, wait := produceRequest(9, tp, 0, -1, batchOf(t, nil, "v")), fetchRequest(12, b.topic("empty", nil), 0)
 	wait.MaxWaitMillis = 1 << 30
 	first, second := r.send(produce), r.send(wait)
-	eventually(t, "the fetch waits", func() bool { return b.server.Figures().FetchesWaited == 1 })
+	seed.Await(t, "the fetch waits", func() bool { return b.server.Figures().FetchesWaited == 1 })
 	idle := b.dial()
 	b.stop()
 	if p := r.receive(produce, first).(*kmsg.ProduceResponse).Topics[0].Partitions[0]; p.ErrorCode != 0 {
@@ -282,7 +283,7 @@ func TestDrainEndsInTime(t *testing.T) {
 	r := b.dial()
 	r.mustProduce(tp, string(make([]byte, 10<<20)))
 	r.send(fetchRequest(12, tp, 0)) // more than the socket takes, and nobody reads
-	eventually(t, "the answer is on its way", func() bool { return b.server.Figures().FetchedBytes > 0 })
+	seed.Await(t, "the answer is on its way", func() bool { return b.server.Figures().FetchedBytes > 0 })
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 	defer cancel()
 	if err := b.server.Drain(ctx); !errors.Is(err, context.DeadlineExceeded) {

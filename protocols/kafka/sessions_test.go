@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -158,7 +159,7 @@ func TestFetchSessionsMakeRoom(t *testing.T) {
 		t.Errorf("the second, which is in use, is gone: error %d", code)
 	}
 	two.conn.Close()
-	eventually(t, "the connection is gone", func() bool { return b.server.Figures().Connections == 2 })
+	seed.Await(t, "the connection is gone", func() bool { return b.server.Figures().Connections == 2 })
 	if id := begin(one); id == 0 {
 		t.Error("the session of a connection that is gone is kept")
 	}

@@ -125,7 +125,7 @@ func TestGroupGoesOnWhileNodesComeAndGo(t *testing.T) {
 	}
 	produce(400)
 	flush()
-	await(t, "the first records are read", func() bool { return count() == written })
+	seed.Await(t, "the first records are read", func() bool { return count() == written })
 	for range 3 {
 		id := group.CoordinatorOf(c.ids(), "/", "workers")
 		stale := c.nodes[r.IntN(len(c.nodes))]
@@ -135,17 +135,17 @@ func TestGroupGoesOnWhileNodesComeAndGo(t *testing.T) {
 			produce(400)
 			flush()
 		})
-		await(t, "all is read without the coordinator", func() bool { return count() == written })
+		seed.Await(t, "all is read without the coordinator", func() bool { return count() == written })
 		lag(c.nodes[r.IntN(len(c.nodes))], r, func() {
 			produce(200)
 			c.back(id)
 			produce(200)
 			flush()
 		})
-		await(t, "all is read when it is back", func() bool { return count() == written })
+		seed.Await(t, "all is read when it is back", func() bool { return count() == written })
 	}
 	adm := kadm.NewClient(w)
-	await(t, "all is committed", func() bool {
+	seed.Await(t, "all is committed", func() bool {
 		offsets, err := adm.FetchOffsets(ctx, "workers")
 		if err != nil {
 			return false
@@ -162,7 +162,7 @@ func TestGroupGoesOnWhileNodesComeAndGo(t *testing.T) {
 	}
 	_, hash := c.nodes[0].store.Hash()
 	for _, nd := range c.nodes[1:] {
-		eventually(t, "all stores are equal", func() bool { _, h := nd.store.Hash(); return h == hash })
+		seed.Await(t, "all stores are equal", func() bool { _, h := nd.store.Hash(); return h == hash })
 	}
 }
 
@@ -207,7 +207,7 @@ func TestClientFollowsLeaders(t *testing.T) {
 	c.lose(2)
 	write()
 	c.back(2) // a new server, that nobody has produced to
-	await(t, "the client goes back to the node that is back", func() bool {
+	seed.Await(t, "the client goes back to the node that is back", func() bool {
 		write()
 		return produced(c.nodes[2]) > 0
 	})

@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -228,7 +229,7 @@ func TestEndsAreAsFarAsWhatWasAcknowledged(t *testing.T) {
 		a, b := behind.dial(), behind.dial()
 		was := behind.seat.Len()
 		ca, cb := a.send(latest), b.send(epoch)
-		eventually(t, "both wait for what is not here yet", func() bool { return behind.seat.Len() >= was+2 })
+		seed.Await(t, "both wait for what is not here yet", func() bool { return behind.seat.Len() >= was+2 })
 		behind.seat.Release()
 		if p := a.receive(latest, ca).(*kmsg.ListOffsetsResponse).Topics[0].Partitions[0]; p.ErrorCode != 0 || p.Offset != n {
 			t.Errorf("the end is %d (error %d), want %d", p.Offset, p.ErrorCode, n)
@@ -252,12 +253,12 @@ func TestOffsetsAreWhatTheLastCoordinatorAcknowledged(t *testing.T) {
 	n := next.seat.Len()
 	var losing sync.WaitGroup
 	losing.Go(func() { c.lose(was.id) }) // which waits for the next one to catch up
-	eventually(t, "the next one has the group", func() bool { return len(c.ids()) == 1 })
+	seed.Await(t, "the next one has the group", func() bool { return len(c.ids()) == 1 })
 	fetch := kmsg.NewPtrOffsetFetchRequest()
 	fetch.Version, fetch.Groups = 8, []kmsg.OffsetFetchRequestGroup{{Group: "g"}}
 	r := next.dial()
 	corr := r.send(fetch)
-	eventually(t, "both catch up", func() bool { return next.seat.Len() >= n+3 }) // and the last one did when it gave the group up
+	seed.Await(t, "both catch up", func() bool { return next.seat.Len() >= n+3 }) // and the last one did when it gave the group up
 	next.seat.Release()
 	g := r.receive(fetch, corr).(*kmsg.OffsetFetchResponse).Groups[0]
 	if g.ErrorCode != 0 || len(g.Topics) != 1 || g.Topics[0].Partitions[0].Offset != 5 {

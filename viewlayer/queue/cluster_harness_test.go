@@ -10,6 +10,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/logtest"
+	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -95,16 +96,6 @@ func (c *crowd) dead(node string, epoch uint64) func(string, uint64) bool {
 	return func(n string, e uint64) bool { return n == node && e == epoch }
 }
 
-// until waits for a condition.
-func until(t *testing.T, what string, is func() bool) {
-	t.Helper()
-	for end := time.Now().Add(2 * time.Minute); !is(); time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("waited in vain: %s", what)
-		}
-	}
-}
-
 // quickly fails the test if f takes long.
 func quickly(t *testing.T, what string, f func() error) error {
 	t.Helper()
@@ -122,7 +113,7 @@ func quickly(t *testing.T, what string, f func() error) error {
 // body takes the message that must come with this body, which may take a moment to be known here.
 func (s *stand) body(queue string, h *Holder, body string) (g got) {
 	s.t.Helper()
-	until(s.t, "message "+body, func() (ok bool) { g, ok = s.tryGet(queue, h); return ok })
+	seed.Await(s.t, "message "+body, func() (ok bool) { g, ok = s.tryGet(queue, h); return ok })
 	if g.body != body {
 		s.t.Fatalf("got %+v, want %s", g, body)
 	}

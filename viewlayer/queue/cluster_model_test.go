@@ -137,7 +137,7 @@ func runClusterHistory(t *testing.T, r *rand.Rand, steps int) {
 		}
 		for name, s := range c.nodes {
 			c.passed(s)
-			until(t, fmt.Sprintf("after step %d (%s), on %s %d messages are ready", step, what, name, len(m.waiting())), func() bool {
+			seed.Await(t, fmt.Sprintf("after step %d (%s), on %s %d messages are ready", step, what, name, len(m.waiting())), func() bool {
 				return s.ready("q") == int64(len(m.waiting()))
 			})
 		}

@@ -75,7 +75,7 @@ func TestEachMessageIsSettledOnceWhicheverNodesTake(t *testing.T) {
 		})
 	}
 	publishers.Wait()
-	until(t, "all messages settled", func() bool { mu.Lock(); defer mu.Unlock(); return len(settled) == 3*each })
+	seed.Await(t, "all messages settled", func() bool { mu.Lock(); defer mu.Unlock(); return len(settled) == 3*each })
 	close(stop)
 	takers.Wait()
 	for body, n := range settled {
@@ -94,7 +94,7 @@ func (c *crowd) leftNothing(queue string) {
 		c.passed(s)
 		_, hash := s.store.Hash()
 		hashes[hash] = true
-		until(c.t, "no messages are ready on "+name, func() bool {
+		seed.Await(c.t, "no messages are ready on "+name, func() bool {
 			_, err := s.v.Sweep(context.Background()) // which forgets what others took
 			s.check(err)
 			return s.ready(queue) == 0
@@ -102,7 +102,7 @@ func (c *crowd) leftNothing(queue string) {
 		if es := s.indexRecords(); len(es) != 0 {
 			c.t.Errorf("on %s the index topic has %d records, the first %+v", name, len(es), es[0])
 		}
-		until(c.t, "what has come back is forgotten on "+name, func() bool {
+		seed.Await(c.t, "what has come back is forgotten on "+name, func() bool {
 			_, err := s.v.Sweep(context.Background())
 			s.check(err)
 			q := s.find(queue)
@@ -169,7 +169,7 @@ func TestReadyIsTheSameOnAllNodes(t *testing.T) {
 	a.check(ha.Settle(ctx, []Lease{gs[0].lease}))
 	for _, s := range c.nodes {
 		c.passed(s)
-		until(t, "4, 5 and 6 are ready", func() bool { return s.ready("q") == 3 })
+		seed.Await(t, "4, 5 and 6 are ready", func() bool { return s.ready("q") == 3 })
 	}
 	// A claim that comes back has a message that was settled.
 	node, epoch := c.kill("n1")
@@ -460,7 +460,7 @@ func TestDeletingAQueueCancelsConsumersOnOtherNodes(t *testing.T) {
 	to.await(t, "the cancellation", func() bool { return len(to.cancelled) == 1 })
 	a.check(h.Settle(ctx, []Lease{to.take()[0].lease}))
 	a.check(consumer.Cancel(ctx))
-	until(t, "nothing is left", func() bool {
+	seed.Await(t, "nothing is left", func() bool {
 		n := 0
 		for _, prefix := range []string{cursorPrefix, consumerPrefix, latestPrefix, exclusivePrefix, boundPrefix} {
 			a.store.Scan(prefix, func(string, []byte) bool { n++; return true })
@@ -496,10 +496,10 @@ func TestWithoutAMajorityNobodyWaits(t *testing.T) {
 	c.order.Hold()
 	full.settled(1)
 	consumer.Wake() // its take is on its way
-	until(t, "the take is proposed", func() bool { return c.order.Len() > proposed })
+	seed.Await(t, "the take is proposed", func() bool { return c.order.Len() > proposed })
 	settling := make(chan error, 1)
 	go func() { settling <- h.Settle(ctx, []Lease{held.lease}) }()
-	until(t, "the settlement is proposed", func() bool { return c.order.Len() > proposed+1 })
+	seed.Await(t, "the settlement is proposed", func() bool { return c.order.Len() > proposed+1 })
 	c.order.Cut()
 	for what, f := range map[string]func() error{
 		"get": func() error {
@@ -531,7 +531,7 @@ func TestWithoutAMajorityNobodyWaits(t *testing.T) {
 	if err := <-settling; err != nil {
 		t.Errorf("the settlement that was on its way: %v", err)
 	}
-	until(t, "what could not be done is done", func() bool {
+	seed.Await(t, "what could not be done is done", func() bool {
 		_, err := a.v.Sweep(ctx)
 		a.check(err)
 		return a.find("q").Consumers() == 0 && a.find("other").Consumers() == 0 && a.ready("q") == 2
@@ -563,7 +563,7 @@ func TestAGetThatIsCalledOffGivesBack(t *testing.T) {
 		_, _, err := a.find("q").Get(ctx, h, false, func(*Delivery) { t.Error("delivered to one who has left") })
 		done <- err
 	}()
-	until(t, "the take is proposed", func() bool { return c.order.Len() > n })
+	seed.Await(t, "the take is proposed", func() bool { return c.order.Len() > n })
 	cancel()
 	if err := <-done; !errors.Is(err, context.Canceled) {
 		t.Fatal(err)
@@ -589,14 +589,14 @@ func TestARequeueOfUnknownOutcomeIsTakenIn(t *testing.T) {
 	c.order.Hold()
 	done := make(chan error, 1)
 	go func() { done <- h.Requeue(ctx, []Lease{x.lease}, Nacked) }()
-	until(t, "it is proposed", func() bool { return c.order.Len() > n })
+	seed.Await(t, "it is proposed", func() bool { return c.order.Len() > n })
 	cancel()
 	if err := <-done; !is[*logstore.UnknownOutcomeError](err) {
 		t.Fatal(err)
 	}
 	c.order.Mend()
 	next := a.holder("next")
-	until(t, "both are ready", func() bool { return a.ready("q") == 2 })
+	seed.Await(t, "both are ready", func() bool { return a.ready("q") == 2 })
 	a.body("q", next, "x")
 	a.body("q", next, "y")
 	if g, ok := a.tryGet("q", next); ok {

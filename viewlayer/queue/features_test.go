@@ -284,7 +284,7 @@ func (h *featureHistory) consume() {
 	}
 	// The dispatcher may trim once more after the last cancel, which must not meet the next step.
 	q := consumers[0].q
-	until(h.t, "the dispatcher to end", func() bool {
+	seed.Await(h.t, "the dispatcher to end", func() bool {
 		q.mu.Lock()
 		defer q.mu.Unlock()
 		return !q.running

@@ -74,7 +74,7 @@ func TestNodesThatTrimAtOnceDropEachMessageOnce(t *testing.T) {
 	}
 	wg.Wait()
 	for _, s := range c.nodes {
-		until(t, "the trims to end", func() bool { return s.v.accountOf(s.find("q").t).trimsDue.Load() == 0 })
+		seed.Await(t, "the trims to end", func() bool { return s.v.accountOf(s.find("q").t).trimsDue.Load() == 0 })
 	}
 	c.passed(a)
 	var bodies []string

@@ -241,7 +241,7 @@ func TestAnInterruptedMoveDoesNotLeaveTheQueuePaused(t *testing.T) {
 		_, err := q.MoveToGroup(ctx, Move{Group: "g", Timeout: time.Hour})
 		ended <- err
 	}()
-	until(t, "the pause", func() bool { return s.v.IsPaused(q.Topic()) })
+	seed.Await(t, "the pause", func() bool { return s.v.IsPaused(q.Topic()) })
 	s.expectDrained("q")
 	cancel()
 	if err := <-ended; err == nil {
@@ -344,7 +344,7 @@ func TestAMoveAmongBusyWorkersCutsExactly(t *testing.T) {
 		})
 	}
 	for at := int64(0); at < messages; {
-		until(t, "progress", func() bool { return count() > at })
+		seed.Await(t, "progress", func() bool { return count() > at })
 		done, err := a.tryMove(2 * time.Minute)
 		a.check(err)
 		if at = done.Partitions[0].Offset; at != count() {

@@ -5,12 +5,13 @@ import (
 	"testing"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
 // sweepUntilReady sweeps until a queue has n messages ready.
 func (s *stand) sweepUntilReady(queue string, n int64) {
 	s.t.Helper()
-	until(s.t, "the sweep to requeue", func() bool {
+	seed.Await(s.t, "the sweep to requeue", func() bool {
 		_, err := s.v.Sweep(context.Background())
 		s.check(err)
 		return s.ready(queue) == n
@@ -35,7 +36,7 @@ func TestATakeForAClosedHolderComesBackWithTheMajority(t *testing.T) {
 		_, _, err := a.find("q").Get(t.Context(), h, false, func(*Delivery) { t.Error("a closed holder got a message") })
 		taken <- err
 	}()
-	until(t, "the take is proposed", func() bool { return c.order.Len() > proposed })
+	seed.Await(t, "the take is proposed", func() bool { return c.order.Len() > proposed })
 	c.order.Cut()
 	if err := h.Close(t.Context(), ConnectionLost); !is[*logstore.UnavailableError](err) {
 		t.Fatalf("closing without a majority: %v", err)
@@ -75,7 +76,7 @@ func TestTheSweepRequeuesAClaimThatNoHolderKnows(t *testing.T) {
 	c.order.Hold()
 	done := make(chan error, 1)
 	go func() { done <- h.Requeue(ctx, []Lease{nacked.lease}, Nacked) }()
-	until(t, "the nack is proposed", func() bool { return c.order.Len() > proposed })
+	seed.Await(t, "the nack is proposed", func() bool { return c.order.Len() > proposed })
 	cancel()
 	if err := <-done; !is[*logstore.UnknownOutcomeError](err) {
 		t.Fatal(err)

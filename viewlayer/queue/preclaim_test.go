@@ -157,7 +157,7 @@ func TestPreclaimedMessagesGoBackUnchanged(t *testing.T) {
 			w := newWorker(t)
 			w.speedUp()
 			end(w)
-			until(t, "only the delivered message is claimed", func() bool { return w.c.q.out.Load() == 1 })
+			seed.Await(t, "only the delivered message is claimed", func() bool { return w.c.q.out.Load() == 1 })
 			w.first.check(w.first.v.comeUp(ctx))
 			expectDelivery(t, w.first.get("q", w.first.holder("other")), w.held.offset+1, 0)
 		})
@@ -207,7 +207,7 @@ func TestPreclaimedMessagesExpire(t *testing.T) {
 	}
 	w.node.clock.Add(10_000)
 	w.ack()
-	until(t, "the messages expire", func() bool { return w.node.v.Figures().Expired == backlog-w.held.offset-1 })
+	seed.Await(t, "the messages expire", func() bool { return w.node.v.Figures().Expired == backlog-w.held.offset-1 })
 }
 
 func TestNothingIsPreclaimed(t *testing.T) {
@@ -332,7 +332,7 @@ func TestPreclaimedMessagesStayBehindAHigherPriority(t *testing.T) {
 		"they still wait": func(*worker) {},
 		"they have gone back": func(w *worker) {
 			w.expireTimers()
-			until(w.t, "only the delivered message is claimed", func() bool { return w.c.q.out.Load() == 1 })
+			seed.Await(w.t, "only the delivered message is claimed", func() bool { return w.c.q.out.Load() == 1 })
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

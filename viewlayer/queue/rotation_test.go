@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -77,7 +78,7 @@ func (w *workers) burst(n int) {
 // shares waits until the workers have n messages in all, and returns how many each has.
 func (w *workers) shares(n int, meanwhile ...func()) (each []int) {
 	w.t.Helper()
-	until(w.t, fmt.Sprint(n, " messages"), func() bool {
+	seed.Await(w.t, fmt.Sprint(n, " messages"), func() bool {
 		for _, f := range meanwhile {
 			f()
 		}
@@ -114,7 +115,7 @@ func (w *workers) awaitWaiting(nodes ...string) {
 	w.t.Helper()
 	for _, name := range nodes {
 		s := w.nodes[name]
-		until(w.t, name+" to wait for the turn", func() bool {
+		seed.Await(w.t, name+" to wait for the turn", func() bool {
 			rot := &s.find("q").rotation
 			last, _ := s.store.Get(rot.key)
 			awaited := rot.awaited.Load()
@@ -127,7 +128,7 @@ func (w *workers) awaitWaiting(nodes ...string) {
 func (w *workers) awaitMembers(n int) {
 	w.t.Helper()
 	for _, s := range w.nodes {
-		until(w.t, fmt.Sprint(n, " nodes in the rotation"), func() bool {
+		seed.Await(w.t, fmt.Sprint(n, " nodes in the rotation"), func() bool {
 			q, err := s.find("q").lock(w.t.Context())
 			s.check(err)
 			defer q.taking.pass()

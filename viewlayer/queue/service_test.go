@@ -1,6 +1,10 @@
 package queue
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/polylog-broker/polylog/logstore/seed"
+)
 
 // subscribe adds a consumer of queue "q" with arguments.
 func (s *stand) subscribe(prefetch int, args ...any) (*Consumer, *sink) {
@@ -47,7 +51,7 @@ func TestConsumerRegainsItsPriorityOverOtherNodesWithItsCredit(t *testing.T) {
 		low.receives(t, "y")
 		high.settled(1)
 		first.Wake()
-		until(t, "the mark to go", func() bool { return b.find("q").rivals().ready == 1 })
+		seed.Await(t, "the mark to go", func() bool { return b.find("q").rivals().ready == 1 })
 	}
 }
 

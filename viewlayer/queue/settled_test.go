@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -201,7 +202,7 @@ func TestFullDiskIsFreedByLettingSettledRecordsGo(t *testing.T) {
 	publish := func() error { return s.publishWithPriority(q.Topic(), 0, strings.Repeat("x", 4000)) }
 	// On a full disk a step may be refused until a checkpoint has let a file go.
 	insist := func(what string, step func() error) {
-		until(t, what, func() bool {
+		seed.Await(t, what, func() bool {
 			err := step()
 			if err != nil && !isDiskFull(err) {
 				t.Fatalf("%s: %v", what, err)
