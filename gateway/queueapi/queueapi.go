@@ -1,5 +1,5 @@
 // Package queueapi serves an operator's calls on a queue over HTTP: peek, redrive, replay, drop,
-// pause, resume and move (docs/queue-commands.md). The gateway checks the secret or the login before it
+// pause, resume and move (docs/commands.md). The gateway checks the secret or the login before it
 // passes a request on.
 package queueapi
 
