@@ -1,160 +1,131 @@
-// The command manual runs the shell sessions that the manual shows, and compares their output:
-// `make conformance` calls it. scripts/clients.sh installs the clients that they use.
+// The command manual runs the shell sessions that the README and the pages of docs/ show, and
+// compares their output. `make conformance` calls it; scripts/clients.sh installs the clients.
 //
-// A session is the indented lines of a page that begin with "$ ", each followed by its output. The
-// commands run as they stand there, except that they get the free ports of a broker of their own.
+//	go run ./e2e/manual [flags] [PAGE...]
+//
+// A session is an indented block in which each command follows "$ " and precedes its output:
+//
+//   - A command continues after a backslash, and to the end of a here-document.
+//   - A page runs in an empty folder. `polylog serve ... &` starts its broker, or restarts it.
+//   - The usual ports stand for free ones, in commands and in their output.
+//   - In the output, "..." stands for any text.
+//   - A command must succeed, unless the next one is `echo $?`.
+//   - A command that only looks, or that ends with "# after a moment", is repeated until its output
+//     is right.
 package main
 
 import (
-	"cmp"
 	"context"
-	"errors"
+	"flag"
 	"fmt"
-	"net"
 	"os"
-	"os/exec"
+	"os/signal"
+	"path"
 	"path/filepath"
-	"regexp"
+	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
 )
 
-var pages = []string{"README.md", "docs/moving.md"}
+// pagesAtOnce is more than a small machine has cores, since a session mostly waits for its broker.
+const pagesAtOnce = 4
 
-// patience bounds a command, and the wait for the output of one that only looks.
-const patience = time.Minute
-
-// onlyLooks matches the commands that are repeated until their output is right. They change nothing,
-// and show the effects of acknowledgements and of background work, for which no client waits.
-var onlyLooks = regexp.MustCompile(`^polylog (topic|group) (show|list)\b`)
+// setup is what all pages run with.
+type setup struct {
+	broker   string        // the polylog binary
+	python   string        // the virtual environment that has the Python clients
+	patience time.Duration // bounds a command, and the repeats of one that only looks
+}
 
 func main() {
-	failed := 0
-	for _, page := range pages {
-		if err := follow(page); err != nil {
-			failed++
-			fmt.Printf("FAIL  %s: %v\n", page, err)
-		} else {
-			fmt.Printf("pass  %s: its commands print what it shows\n", page)
-		}
-	}
-	fmt.Printf("%d passed, %d failed\n", len(pages)-failed, failed)
-	if failed > 0 {
+	var s setup
+	flag.StringVar(&s.broker, "broker", "", "use this polylog `BINARY` instead of building one")
+	flag.StringVar(&s.python, "python", "", "the virtual environment `DIR` with the Python clients (default bin/clients/python)")
+	flag.DurationVar(&s.patience, "patience", time.Minute, "how long a command may take to print what its page shows")
+	flag.Parse()
+	if err := run(s, flag.Args()); err != nil {
+		fmt.Println(err)
 		os.Exit(1)
 	}
 }
 
-// step is a command with the output that the page shows.
-type step struct{ command, output string }
-
-func parse(page string) (steps []step) {
-	inSession := false
-	for line := range strings.Lines(page) {
-		text, indented := strings.CutPrefix(line, "    ")
-		command, isCommand := strings.CutPrefix(text, "$ ")
-		switch {
-		case !indented:
-			inSession = false
-		case isCommand:
-			steps, inSession = append(steps, step{command: strings.TrimSpace(command)}), true
-		case inSession:
-			steps[len(steps)-1].output += text
-		}
-	}
-	return steps
-}
-
-// shell is the state of a session.
-type shell struct {
-	env    []string
-	broker *harness.Broker
-}
-
-func follow(page string) (err error) {
+func run(s setup, names []string) error {
 	root, err := harness.Root()
 	if err != nil {
 		return err
 	}
-	text, err := os.ReadFile(filepath.Join(root, page))
+	pages, err := readPages(os.DirFS(root))
 	if err != nil {
 		return err
 	}
-	var sh shell
-	defer func() {
-		if sh.broker != nil {
-			err = errors.Join(err, sh.broker.Close())
-		}
-	}()
-	for _, s := range parse(string(text)) {
-		if err := sh.perform(s); err != nil {
-			return fmt.Errorf("$ %s\n%w", s.command, err)
-		}
+	if pages, err = choose(pages, names); err != nil {
+		return err
 	}
-	if sh.broker == nil {
-		return errors.New("it shows no session that starts a broker")
+	if err := s.complete(root); err != nil {
+		return err
 	}
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+
+	var failed atomic.Int64
+	var all sync.WaitGroup
+	turns := make(chan struct{}, pagesAtOnce)
+	for _, p := range pages {
+		turns <- struct{}{}
+		all.Go(func() {
+			defer func() { <-turns }()
+			began := time.Now()
+			if err := follow(ctx, s, p); err != nil {
+				failed.Add(1)
+				fmt.Printf("FAIL  %v\n", err)
+				return
+			}
+			fmt.Printf("pass  %s: its commands print what it shows (%.1f s)\n", p.name, time.Since(began).Seconds())
+		})
+	}
+	all.Wait()
+	if n := int(failed.Load()); n > 0 {
+		return fmt.Errorf("%d passed, %d failed", len(pages)-n, n)
+	}
+	fmt.Printf("%d passed, 0 failed\n", len(pages))
 	return nil
 }
 
-func (sh *shell) perform(s step) error {
-	if variable, ok := strings.CutPrefix(s.command, "export "); ok {
-		sh.env = append(sh.env, variable)
-		return nil
+// complete fills in the defaults, and makes the paths absolute for commands that run elsewhere.
+func (s *setup) complete(root string) (err error) {
+	if s.python == "" {
+		s.python = filepath.Join(root, "bin", "clients", "python")
 	}
-	if flags, ok := strings.CutPrefix(s.command, "polylog serve"); ok {
-		return sh.serve(strings.TrimSuffix(flags, "&"))
-	}
-	if sh.broker == nil {
-		return errors.New("no broker runs yet")
-	}
-	if onlyLooks.MatchString(s.command) {
-		return harness.Await(patience, "the output that the page shows", func() error { return sh.check(s) })
-	}
-	return sh.check(s)
-}
-
-func (sh *shell) serve(flags string) error {
-	words, err := exec.Command("bash", "-c", `for word in `+flags+`; do printf '%s\0' "$word"; done`).Output()
-	if err != nil {
+	if s.python, err = filepath.Abs(s.python); err != nil {
 		return err
 	}
-	args := strings.FieldsFunc(string(words), func(r rune) bool { return r == 0 })
-	sh.broker, err = harness.Launch(harness.Options{Args: args, Env: sh.env})
+	if s.broker == "" {
+		s.broker, err = harness.Binary()
+	} else {
+		s.broker, err = filepath.Abs(s.broker)
+	}
 	return err
 }
 
-// addressed holds shell functions that give each tool the broker's address.
-const addressed = `
-polylog() { "$POLYLOG" "$@" -http "$HTTP"; }
-for tool in amqp-declare-queue amqp-publish amqp-get amqp-consume; do
-	eval "$tool() { command $tool --url amqp://\$AMQP \"\$@\"; }"
-done
-for tool in mosquitto_pub mosquitto_sub; do
-	eval "$tool() { command $tool -h 127.0.0.1 -p \$MQTT_PORT \"\$@\"; }"
-done
-set -o pipefail
-`
-
-func (sh *shell) check(s step) error {
-	binary, err := harness.Binary()
-	if err != nil {
-		return err
+// choose returns the named pages, or all if none is named. "docs/tls.md" may be named "tls".
+func choose(pages []page, names []string) ([]page, error) {
+	if len(names) == 0 {
+		return pages, nil
 	}
-	b := sh.broker
-	_, mqttPort, err := net.SplitHostPort(b.MQTT)
-	if err != nil {
-		return err
+	var chosen []page
+	for _, name := range names {
+		i := slices.IndexFunc(pages, func(p page) bool {
+			return p.name == name || path.Base(p.name) == strings.TrimSuffix(name, ".md")+".md"
+		})
+		if i < 0 {
+			return nil, fmt.Errorf("there is no page %s with a session", name)
+		}
+		chosen = append(chosen, pages[i])
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
-	defer cancel()
-	cmd := exec.CommandContext(ctx, "bash", "-c", addressed+strings.ReplaceAll(s.command, "127.0.0.1:9092", b.Kafka))
-	cmd.Env = append(append(os.Environ(), sh.env...), "POLYLOG="+binary, "HTTP="+b.HTTP, "AMQP="+b.AMQP, "MQTT_PORT="+mqttPort)
-	cmd.WaitDelay = time.Second
-	out, err := cmd.CombinedOutput()
-	if err != nil || strings.TrimSpace(string(out)) != strings.TrimSpace(s.output) {
-		return fmt.Errorf("%w; it printed\n%sand the page shows\n%s", cmp.Or(err, errors.New("the output differs")), out, s.output)
-	}
-	return nil
+	return chosen, nil
 }
