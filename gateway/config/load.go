@@ -84,7 +84,7 @@ func (l *loader) set(s setting, text, from string) {
 	if err == nil {
 		err = v.parseNode(doc, "")
 	}
-	l.took(s, err, "what was given", from)
+	l.took(s, err, "refused", from)
 }
 
 // took notes where a key's value came from, and what was wrong with it.
@@ -145,7 +145,7 @@ func (l *loader) check() {
 			continue
 		}
 		if err := s.to.check(); err != nil {
-			given := "as it is"
+			given := "refused"
 			if _, structured := s.to.(nodeValue); !structured {
 				given = fmt.Sprintf("%q", s.to.text())
 			}
