@@ -35,9 +35,9 @@ func subjectOf(c *x509.Certificate) string {
 		return ""
 	}
 	var written []string
-	for _, set := range slices.Backward(names) {
+	for _, name := range slices.Backward(names) {
 		var attributes []string
-		for _, a := range set {
+		for _, a := range name {
 			attributes = append(attributes, writeAttribute(a))
 		}
 		written = append(written, strings.Join(attributes, "+"))
@@ -74,6 +74,7 @@ func writeAttribute(a pkix.AttributeTypeAndValue) string {
 
 var (
 	attribute = regexp.MustCompile(`(?s)(?:\\.|[^\\,+])+`)
+	set       = regexp.MustCompile(`(?s)(?:\\.|[^\\,])+`)
 	escaped   = regexp.MustCompile(`(?s)\\(.)`)
 )
 
@@ -87,7 +88,8 @@ func Spellings(name string) []string {
 		return a
 	})
 	all := []string{name}
-	for _, spelled := range []string{respell(name, rabbitMQKeywords), respell(name, openSSLKeywords), numbers} {
+	openSSL := respell(name, openSSLKeywords)
+	for _, spelled := range []string{respell(name, rabbitMQKeywords), openSSL, reverseSets(openSSL), numbers} {
 		if !slices.Contains(all, spelled) {
 			all = append(all, spelled)
 		}
@@ -101,5 +103,18 @@ func respell(subject string, spellings map[string]string) string {
 			return spellings[keyword] + "=" + value
 		}
 		return a
+	})
+}
+
+// reverseSets reverses the attributes that are joined by "+", as OpenSSL prints them. Their order
+// has no meaning.
+func reverseSets(subject string) string {
+	return set.ReplaceAllStringFunc(subject, func(s string) string {
+		attributes := attribute.FindAllString(s, -1)
+		if slices.ContainsFunc(attributes, func(a string) bool { return !strings.Contains(a, "=") }) || strings.Join(attributes, "+") != s {
+			return s // the name is no subject, but a common name or an address with a plus
+		}
+		slices.Reverse(attributes)
+		return strings.Join(attributes, "+")
 	})
 }

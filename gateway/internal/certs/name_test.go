@@ -29,7 +29,12 @@ func TestSubjectHasKeywordsAndKeepsItsFormerSpelling(t *testing.T) {
 	if got := Spellings("GN=Jo,SERIALNUMBER=12"); !slices.Contains(got, "GN=Jo,serialNumber=12") || !slices.Contains(got, "GIVENNAME=Jo,SERIALNUMBER=12") {
 		t.Errorf("%q lacks the spelling of OpenSSL or RabbitMQ", got)
 	}
-	if got := Spellings("alice"); len(got) != 1 {
-		t.Errorf("%q", got)
+	if got := Spellings(`CN=a\+c+UID=b,O=x`); !slices.Contains(got, `UID=b+CN=a\+c,O=x`) {
+		t.Errorf("%q lacks the order of OpenSSL", got)
+	}
+	for _, name := range []string{"alice", "alice+bob", "alice+"} {
+		if got := Spellings(name); len(got) != 1 {
+			t.Errorf("%q", got)
+		}
 	}
 }
