@@ -101,7 +101,7 @@ func Start(ln net.Listener, o Options) *Server {
 		ReadTimeout: readTimeout, WriteTimeout: writeTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: headerBytes,
 	}
 	if o.Logger != nil {
-		s.http.ErrorLog = slog.NewLogLogger(o.Logger.Handler(), slog.LevelWarn)
+		s.http.ErrorLog = slog.NewLogLogger(withoutProbes{o.Logger.Handler()}, slog.LevelWarn)
 	}
 	s.Serve(ln)
 	return s
