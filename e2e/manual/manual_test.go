@@ -13,6 +13,10 @@ import (
 // featurePages teach a feature, and so need an example that is run.
 var featurePages = []string{
 	"README",
+	"amqp",
+	"dead-letters",
+	"delivery",
+	"expiry",
 	"moving",
 }
 
