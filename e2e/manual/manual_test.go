@@ -17,6 +17,9 @@ var featurePages = []string{
 	"dead-letters",
 	"delivery",
 	"expiry",
+	"api",
+	"commands",
+	"management",
 	"moving",
 }
 
