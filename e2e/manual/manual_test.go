@@ -14,13 +14,17 @@ import (
 var featurePages = []string{
 	"README",
 	"amqp",
-	"dead-letters",
-	"delivery",
-	"expiry",
 	"api",
 	"commands",
+	"dead-letters",
+	"delivery",
+	"exchanges",
+	"expiry",
 	"management",
 	"moving",
+	"page",
+	"policies",
+	"streams",
 }
 
 func TestFeaturePagesHaveAnExample(t *testing.T) {
