@@ -43,8 +43,10 @@ func TestCommandsSayWhatIsAtStake(t *testing.T) {
 	must(t, ch.ExchangeDeclare("shop", "topic", false, false, false, false, nil))
 	warnsOfNothing("topic set events route.key=topic")
 	warnsOfNothing("topic bind events shop #")
-	declare(t, ch, "mails", nil)
-	commandSays(t, b, "topic bind mails shop #", 0, "a restart removes this binding")
+	_, err := ch.QueueDeclare("replies", false, true, false, false, nil)
+	must(t, err)
+	commandSays(t, b, "topic bind replies shop #", 0, "warning", "a restart deletes it with this binding")
+	commandSays(t, b, "topic set replies ack.policy=until-read", 0, "warning", "a restart deletes it with its records")
 }
 
 // Only AMQP applications bind again after a restart, so a topic keeps the exchanges that lead to it.

@@ -1,9 +1,6 @@
 package ledger
 
-import (
-	"errors"
-	"strings"
-)
+import "errors"
 
 // The readers that an account knows beside the queue.
 const (
@@ -59,8 +56,7 @@ func (s *subject) addSession(step) error { return s.addReader(mqttSession, s.sub
 // readAll lets the readers under until-read catch up.
 func (s *subject) readAll(step) error { return errors.Join(s.readAudit(), s.readSession()) }
 
-// bind is the operator's binding, which no application repeats. It must outlive a restart, unless the
-// command warns of that.
+// bind is the operator's binding, which no application repeats. It must outlive a restart.
 func (s *subject) bind(st step) (err error) {
 	if !s.exists {
 		err = s.produce(st)
@@ -68,9 +64,6 @@ func (s *subject) bind(st step) (err error) {
 	if err != nil || s.bound {
 		return err
 	}
-	if s.bound, err = s.command("topic", "bind", s.name, exchange, s.name); strings.Contains(s.output, "restart") {
-		s.answered("a restart removes the binding")
-		s.warned = true
-	}
+	s.bound, err = s.command("topic", "bind", s.name, exchange, s.name)
 	return err
 }

@@ -38,7 +38,6 @@ type subject struct {
 	adopted  bool
 	moved    bool
 	bound    bool        // AMQP publishers use the application's exchange
-	warned   bool        // that a restart removes the binding
 	output   string      // of the last command
 	producer *kgo.Client // of the open transaction
 }
@@ -192,13 +191,10 @@ func (g *stage) restart(how string, end func() error) error {
 
 // checkSurvival lets only a queue go that its own application declared as transient and still uses.
 func (s *subject) checkSurvival() error {
-	if s.warned {
-		s.bound, s.warned = false, false
-	}
 	if s.kind == nil {
 		return nil
 	}
-	if s.kind.transient && !s.adopted && !s.moved {
+	if s.kind.transient && !s.adopted && !s.moved && !s.bound && len(s.unread) == 0 {
 		_, err := s.deleteQueue(false, false) // a cluster may not have removed it yet
 		s.forget()
 		return err

@@ -67,7 +67,8 @@ func (r *Router) removeBindings(ctx context.Context, keys []string) error {
 	return nil
 }
 
-// autoDelete deletes an auto-delete exchange that once had a binding and has none now.
+// autoDelete deletes an auto-delete exchange that once had a binding and has none now. A
+// topic's route.exchange stays, and Sweep deletes it when no topic names it any more.
 func (r *Router) autoDelete(ctx context.Context, id string) error {
 	x := r.table.Load().byID.get(id)
 	if x == nil || !x.AutoDelete {
@@ -78,6 +79,9 @@ func (r *Router) autoDelete(ctx context.Context, id string) error {
 		now, err := r.find(x.Namespace, x.Name) // a policy may have changed its value
 		if stamp == nil || inUse || err != nil || now.id != id {
 			return nil
+		}
+		if routed, err := r.isRoutedTo(now); routed || err != nil {
+			return err
 		}
 		return r.delete(ctx, now, logstore.KeyUnchanged(stampPrefix+id, stamp))
 	})
@@ -102,8 +106,8 @@ func (r *Router) deleteTransient(ctx context.Context) error {
 }
 
 // Sweep removes the bindings whose source or destination is gone, and the auto-delete exchanges
-// that have lost their last binding. It finds any only after a deletion was interrupted, or was
-// made by a node of a version without exchanges.
+// that have lost their last binding. It finds any only after a deletion was interrupted or was
+// made by a node of a version without exchanges, or after a topic has ceased to route.
 func (r *Router) Sweep(ctx context.Context) error {
 	for _, id := range r.deletedEnds() {
 		if err := r.removeBindings(ctx, r.bindingsOf(id)); err != nil {

@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/policy"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // Declare creates an exchange, or checks that it exists with the same properties. Errors:
@@ -65,6 +67,11 @@ func (r *Router) Delete(ctx context.Context, namespace, name string, ifUnused bo
 		stamp, inUse := r.usage(x)
 		if inUse {
 			return &InUseError{namespace, name}
+		}
+		if routed, err := r.isRoutedTo(x); err != nil {
+			return err
+		} else if routed {
+			return fmt.Errorf("%w: it is the %s of a topic", &InUseError{namespace, name}, topic.ConfigRouteExchange)
 		}
 		return r.delete(ctx, x, logstore.KeyUnchanged(stampPrefix+x.id, stamp))
 	})

@@ -35,6 +35,7 @@ type Router struct {
 
 	table  atomic.Pointer[table]
 	mirror mirror
+	routed routedTopics
 	counts counts
 	seed   topic.ID      // of the choices of x-random exchanges
 	draws  atomic.Uint64 // counts those choices

@@ -59,7 +59,7 @@ func (v *View) Deleting(t *topic.Topic) []logstore.Op {
 		ops = append(ops, logstore.Remove(ofTopic(usePrefix, t.ID)))
 		ops = append(ops, v.deletingParked(t)...)
 	}
-	if !t.Durable || t.Owner != "" { // a queue that was moved may still have the key
+	if !t.Durable || t.Owner != "" { // a queue that has come to outlive a restart still has the key
 		ops = append(ops, logstore.Remove(ofTopic(boundPrefix, t.ID)))
 	}
 	n := 0

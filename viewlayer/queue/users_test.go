@@ -243,3 +243,22 @@ func TestTheGroupOfAMovedQueueGetsLostOffsetsBack(t *testing.T) {
 		t.Errorf("the group has the offsets %v (%v)", offsets, err)
 	}
 }
+
+func TestAWidePolicyKeepsNoTemporaryQueue(t *testing.T) {
+	t.Parallel()
+	s := newStand(t)
+	_, err := s.policies().Store(t.Context(), policyOf("p", ".*", "ack-policy", "until-read"))
+	s.check(err)
+	all := []Declaration{{Name: "named"}, {Name: "auto", AutoDelete: true}, {Name: "amq.gen-1", ServerNamed: true}}
+	for _, d := range all {
+		d.Namespace = "/"
+		_, err := s.v.Declare(t.Context(), d)
+		s.check(err)
+	}
+	s.topics, s.v = s.open("n1")
+	for _, d := range all {
+		if stays := s.hasQueue(d.Name); stays != (d.Name == "named") {
+			t.Errorf("%s is there after a restart: %v", d.Name, stays)
+		}
+	}
+}

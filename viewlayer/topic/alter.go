@@ -114,7 +114,6 @@ func (c *Catalog) Alter(ctx context.Context, t *Topic, changes []Change) error {
 		altered := *t
 		altered.configure(config)
 		altered.policyChanged = t.policyChanged || altered.AckPolicy != t.AckPolicy
-		altered.Adopted = t.Adopted || altered.beginsToKeep(t)
 		put := logstore.Put(t.key, altered.encode(len(t.Shards)))
 		_, err = c.store.Commit(ctx, logstore.Txn{If: []logstore.Condition{t.Unchanged()}, Do: []logstore.Op{put}, MakesRoom: true})
 		if err == nil {

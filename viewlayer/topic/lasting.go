@@ -1,22 +1,62 @@
 package topic
 
-// OutlivesRestart reports whether the topic stays when the node ends on which it was declared. A
-// queue that is not durable does so once it has been a topic of Kafka or MQTT clients, by an
-// adoption, a move or a change of its ack policy: they were told that their records are on the disk
-// (docs/decisions/0111-what-outlives-a-restart.md).
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/revision"
+)
+
+// An AMQP application declares its transient queues and exchanges again at each start. Operators and
+// the clients of Kafka and MQTT cannot, so a queue that they rely on gets the mark Adopted, and keeps
+// it (docs/decisions/0111-what-outlives-a-restart.md).
+
+// OutlivesRestart reports whether the topic stays when the node ends on which it was declared.
 func (t *Topic) OutlivesRestart() bool {
 	return t.Owner == "" && (t.Durable || t.Adopted || t.MovedTo != "")
 }
 
-// beginsToKeep reports whether a change of settings opens a queue that is not durable to readers of
-// Kafka or MQTT. Such a queue gets the mark of an adopted one, and keeps it.
-func (t *Topic) beginsToKeep(before *Topic) bool {
-	isTemporary := t.Owner != "" || t.AutoDelete
-	return !t.Durable && !isTemporary && before.AckPolicy == Delete && t.AckPolicy != Delete
-}
-
-// KeepsExchanges reports whether the exchanges that feed the topic must outlive a restart too. An
-// AMQP application declares its exchanges and bindings at each start, and other clients cannot.
+// KeepsExchanges reports whether the exchanges that feed the topic must outlive a restart too.
 func (t *Topic) KeepsExchanges() bool {
 	return t.OutlivesRestart() && (!t.IsDeclared() || t.Adopted || t.MovedTo != "")
+}
+
+// isTemporary reports whether the queue's application has asked that it goes with its clients. After
+// a restart no client would come whose end could delete it.
+func (t *Topic) isTemporary() bool { return t.Owner != "" || t.AutoDelete && !t.Durable }
+
+// mustLast reports whether the settings open a transient queue to the clients of Kafka or MQTT.
+// Policies do not count if the broker has named the queue, because no application takes it up again.
+func (t *Topic) mustLast() bool {
+	if t.Durable || t.isTemporary() || !t.IsQueue() {
+		return false
+	}
+	config := t.Config
+	if t.Hidden {
+		config = t.OwnConfig()
+	}
+	policy, _ := ParseAckPolicy(config[ConfigAckPolicy])
+	return policy != Delete || config[ConfigRouteExchange] != ""
+}
+
+// MakeLasting makes a queue and the exchanges that feed it outlive a restart, durably, and returns
+// its new version. It leaves a temporary queue as it is, and every queue while a member of the
+// cluster cannot read the mark. The error is an *UnknownError or the store's.
+func (c *Catalog) MakeLasting(ctx context.Context, t *Topic) (*Topic, error) {
+	for {
+		t, err := c.Current(t)
+		if err != nil || t.Adopted || !t.IsDeclared() || t.isTemporary() || !c.store.AllHaveRevision(revision.ImplicitTopics) {
+			return t, err
+		}
+		marked := *t
+		marked.Adopted = true
+		put := logstore.Put(t.key, marked.encode(len(t.Shards)))
+		_, err = c.store.Commit(ctx, logstore.Txn{If: []logstore.Condition{t.Unchanged()}, Do: []logstore.Op{put}, MakesRoom: true})
+		if err != nil && !errors.Is(err, logstore.ErrConflict) {
+			return nil, fmt.Errorf("making queue '%s' outlive a restart: %w", t.Name, err)
+		}
+		c.changed(t)
+	}
 }

@@ -60,8 +60,8 @@ type Topic struct {
 	// While it is set, AckPolicy is Retain and Overflow is Unlimited.
 	MovedTo  string
 	Implicit Implicit // who created the topic by using its name; Explicit again after an adoption
-	// Adopted says that the topic was implicit, and a declaration has made it what it is. A queue that
-	// is not durable also gets the mark when it is moved, so that it outlives a restart.
+	// Adopted says that the topic was implicit, and a declaration has made it what it is. Other queues
+	// get the mark so that they and their exchanges outlive a restart (lasting.go).
 	Adopted bool
 	// AdoptedAt is when a topic that kept its producers' timestamps was adopted, in Unix
 	// milliseconds, or 0. Records with such a timestamp had arrived by then.

@@ -129,8 +129,14 @@ func onBinding(p *httpcall.Parameters, do func(*call, *topic.Topic, exchange.Bin
 
 func bind(p *httpcall.Parameters) topicAction {
 	return onBinding(p, func(c *call, t *topic.Topic, b exchange.Binding) ([]string, error) {
-		err := c.Router.Bind(c.ctx, b)
-		return c.bindingWarnings(t, b.Source), err
+		if err := c.Router.Bind(c.ctx, b); err != nil {
+			return nil, err
+		}
+		t, err := c.Topics.MakeLasting(c.ctx, t) // no application repeats an operator's binding
+		if err != nil {
+			return nil, err
+		}
+		return bindingWarnings(t), nil
 	})
 }
 

@@ -1,0 +1,89 @@
+package e2e
+
+import (
+	"errors"
+	"testing"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/polylog-broker/polylog/e2e/harness"
+)
+
+func TestWhatNoApplicationDeclaresAgainOutlivesARestart(t *testing.T) {
+	t.Parallel()
+	b := harness.Start(t, harness.Options{Alone: true, Env: []string{httpSecretEnv}})
+	ch := openChannel(t, dialAMQP(t, b))
+	transient := func(name string, arguments amqp.Table) {
+		_, err := ch.QueueDeclare(name, false, false, false, false, arguments)
+		must(t, err)
+	}
+	bound := []string{"bound", "bound-transient", "moved"} // each to the exchange of its name
+	for _, name := range append(bound, "target") {
+		must(t, ch.ExchangeDeclare(name, "fanout", false, false, false, false, nil))
+	}
+	declare(t, ch, "bound", nil)
+	commandSays(t, b, "topic bind bound bound", 0)
+	transient("bound-transient", nil)
+	commandSays(t, b, "topic bind bound-transient bound-transient", 0)
+	declare(t, ch, "moved", nil)
+	commandSays(t, b, "move moved -to-group senders", 0)
+	must(t, ch.QueueBind("moved", "", "moved", false, nil))
+	commandSays(t, b, "move moved -from-group senders", 0)
+
+	kept := []string{"argument", "policy-before", "policy-after", "routed"}
+	transient("argument", amqp.Table{"x-ack-policy": "until-read"})
+	transient("policy-before", nil)
+	loginSays(t, b, "policy set keep ^policy ack-policy=until-read", 0)
+	transient("policy-after", nil)
+	transient("routed", nil)
+	commandSays(t, b, "topic set routed route.exchange=target", 0)
+	transient("plain", nil)
+	producer := kafkaClient(t, b)
+	for _, name := range kept {
+		produce(t, producer, &kgo.Record{Topic: name, Value: []byte("a")})
+	}
+
+	must(t, b.Kill())
+	must(t, b.Start())
+	conn := dialAMQP(t, b)
+	for _, name := range bound {
+		publishVia(t, conn, name, "", nil, 1, []string{"a"})
+	}
+	for _, name := range append(bound, kept...) {
+		commandSays(t, b, "topic show "+name, 0, "1 ready")
+	}
+	commandSays(t, b, "topic show plain", 1)
+}
+
+func TestARouteExchangeIsInUse(t *testing.T) {
+	t.Parallel()
+	b := harness.Start(t, harness.Options{Alone: true, Env: []string{httpSecretEnv}})
+	conn := dialAMQP(t, b)
+	ch := openChannel(t, conn)
+	exists := func(name string) error {
+		return openChannel(t, conn).ExchangeDeclarePassive(name, "fanout", true, true, false, false, nil)
+	}
+	loseLastBinding := func(name string) {
+		declare(t, ch, "mails", nil)
+		must(t, ch.QueueBind("mails", "", name, false, nil))
+		_, err := ch.QueueDelete("mails", false, false, false)
+		must(t, err)
+	}
+	for _, name := range []string{"early", "late"} { // the second is named after the first question
+		must(t, ch.ExchangeDeclare(name, "fanout", true, true, false, false, nil))
+		routedTopic(t, b, name, name)
+		loseLastBinding(name)
+		must(t, exists(name))
+		expectRefusal(t, openChannel(t, conn).ExchangeDelete(name, true, false), amqp.PreconditionFailed, "route.exchange")
+	}
+	_, err := ch.QueueDelete("late", false, false, false)
+	must(t, err)
+	await(t, "the end of the auto-delete exchange", func() error {
+		if exists("late") == nil {
+			return errors.New("it exists")
+		}
+		return nil
+	})
+	must(t, exists("early"))
+}

@@ -1,0 +1,76 @@
+package exchange
+
+import (
+	"errors"
+	"sync"
+
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// routedTopics knows which exchanges the topics name as their route.exchange. It lists a namespace
+// once and then follows the changes, so that deleting many exchanges does not list all topics for each.
+type routedTopics struct {
+	mu          sync.Mutex
+	journal     *topic.Journal // begins with the first question, and ends with the store
+	byNamespace map[string]*topicRoutes
+}
+
+// topicRoutes are the routed topics of one namespace.
+type topicRoutes struct {
+	position  uint64            // in the journal
+	exchanges map[string]string // by the name of the topic
+}
+
+// isRoutedTo reports whether an exchange is the route.exchange of a topic.
+func (r *Router) isRoutedTo(x *exchange) (bool, error) {
+	all := &r.routed
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	if all.journal == nil {
+		all.journal, all.byNamespace = r.topics.NewJournal(), map[string]*topicRoutes{}
+	}
+	routes := all.byNamespace[x.Namespace]
+	if routes == nil {
+		routes = &topicRoutes{}
+		all.byNamespace[x.Namespace] = routes
+	}
+	if err := routes.update(r.topics, all.journal, x.Namespace); err != nil {
+		return false, err
+	}
+	for _, name := range routes.exchanges {
+		if name == x.Name {
+			return true, nil
+		}
+	}
+	return false, nil
+}
+
+func (rs *topicRoutes) update(topics *topic.Catalog, journal *topic.Journal, namespace string) error {
+	changed, position, complete := journal.Since(rs.position, namespace)
+	if !complete {
+		all, err := topics.List(namespace)
+		if err != nil {
+			return err
+		}
+		rs.exchanges = map[string]string{}
+		for _, t := range all {
+			rs.note(t)
+		}
+	}
+	for _, name := range changed {
+		delete(rs.exchanges, name)
+		if t, err := topics.Find(namespace, name); err == nil {
+			rs.note(t)
+		} else if !errors.As(err, new(*topic.UnknownError)) {
+			return err
+		}
+	}
+	rs.position = position
+	return nil
+}
+
+func (rs *topicRoutes) note(t *topic.Topic) {
+	if t.IsRouted() {
+		rs.exchanges[t.Name] = t.Config[topic.ConfigRouteExchange]
+	}
+}
