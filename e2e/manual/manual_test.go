@@ -20,11 +20,20 @@ var featurePages = []string{
 	"delivery",
 	"exchanges",
 	"expiry",
+	"groups",
+	"kafka",
 	"management",
+	"mapping",
 	"moving",
+	"mqtt",
+	"mqtt-access",
 	"page",
 	"policies",
+	"security",
 	"streams",
+	"tls",
+	"topics",
+	"transactions",
 }
 
 func TestFeaturePagesHaveAnExample(t *testing.T) {
