@@ -28,8 +28,8 @@ import (
 // still meanwhile. The cluster also heals before and after a wipe, because Raft replaces a voter
 // only while the others are there.
 //
-// There is no slow disk among them, for want of a way to slow a disk without a device of one's own; busy comes near, which keeps the disk of all nodes at syncing. And no
-// clock jumps: namespaces of time leave the time of day alone.
+// Faults without a weight are drawn only for sick nodes (chaos_sick_test.go). No clock jumps,
+// because namespaces of time leave the time of day alone.
 type fault struct {
 	at, hold  time.Duration
 	kind, who string
@@ -107,20 +107,20 @@ var faultKinds = map[string]faultKind{
 	}},
 	// A machine that has no time for its node.
 	"crawl": {2 * time.Second, 6 * time.Second, 2, false, false, func(w *chaosWorld, i int) (func() error, error) {
-		return background(func(ctx context.Context) error {
-			b := w.c.Nodes[i]
-			for ctx.Err() == nil {
-				if err := b.Pause(); err != nil {
-					return err
-				}
-				w.pause(ctx, 80*time.Millisecond)
-				if err := b.Resume(); err != nil {
-					return err
-				}
-				w.pause(ctx, 20*time.Millisecond)
-			}
-			return nil
-		}), nil
+		return w.ration(w.c.Nodes[i], 80*time.Millisecond, 20*time.Millisecond), nil
+	}},
+	"starve": {10 * time.Second, 25 * time.Second, 0, false, false, func(w *chaosWorld, i int) (func() error, error) {
+		return w.ration(w.c.Nodes[i], 570*time.Millisecond, 30*time.Millisecond), nil
+	}},
+	// The node's syncs take long or never end, or its writes hang too.
+	"slow": {10 * time.Second, 30 * time.Second, 0, false, false, func(w *chaosWorld, i int) (func() error, error) {
+		return w.c.Nodes[i].SlowDisk(time.Duration(200+w.fork().IntN(1800)) * time.Millisecond)
+	}},
+	"hang":   {4 * time.Second, 25 * time.Second, 0, false, true, func(w *chaosWorld, i int) (func() error, error) { return w.c.Nodes[i].HangDisk() }},
+	"freeze": {4 * time.Second, 25 * time.Second, 0, false, true, func(w *chaosWorld, i int) (func() error, error) { return w.c.Nodes[i].FreezeDisk() }},
+	// The node's link to the others carries 1 to 10 Mbit/s.
+	"thin": {10 * time.Second, 25 * time.Second, 0, true, false, func(w *chaosWorld, i int) (func() error, error) {
+		return w.c.Net.Thin(i, 1000+w.fork().IntN(9000))
 	}},
 	"busy": {2 * time.Second, 5 * time.Second, 1, false, false, func(w *chaosWorld, _ int) (func() error, error) {
 		dir := w.t.TempDir()
@@ -160,6 +160,10 @@ var faultKinds = map[string]faultKind{
 		b := w.c.Nodes[i]
 		return b.Begin, errors.Join(b.Kill(), flipAnywhere(w, b))
 	}},
+	// A bit flips in any file of the node, which restarts and so reads its files again.
+	"decay": {500 * time.Millisecond, 3 * time.Second, 0, false, true, func(w *chaosWorld, i int) (func() error, error) {
+		return w.c.Nodes[i].Begin, decay(w, w.c.Nodes[i])
+	}},
 	// The node dies, and comes back with an empty disk.
 	"wipe": {500 * time.Millisecond, 7 * time.Second, 2, false, true, func(w *chaosWorld, i int) (func() error, error) {
 		b := w.c.Nodes[i]
@@ -179,6 +183,30 @@ var faultKinds = map[string]faultKind{
 			return err
 		}, err
 	}},
+}
+
+// ration stops a node and lets it run, in turns.
+func (w *chaosWorld) ration(b *harness.Broker, stopped, running time.Duration) (end func() error) {
+	return background(func(ctx context.Context) error {
+		for ctx.Err() == nil {
+			if err := b.Pause(); err != nil {
+				return err
+			}
+			w.pause(ctx, stopped)
+			if err := b.Resume(); err != nil {
+				return err
+			}
+			w.pause(ctx, running)
+		}
+		return nil
+	})
+}
+
+// fork returns a source of random numbers for one fault.
+func (w *chaosWorld) fork() *rand.Rand {
+	w.faulty.mu.Lock()
+	defer w.faulty.mu.Unlock()
+	return rand.New(rand.NewPCG(w.flips.Uint64(), 0))
 }
 
 // background runs f until the function that it returns is called.

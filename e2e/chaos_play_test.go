@@ -13,10 +13,14 @@ import (
 // diskBytes returns the size of the disks that a script needs, or 0 if it fills none. Such disks
 // are in memory, so other scripts keep the timing of a real one.
 func (s script) diskBytes() int64 {
-	if !slices.ContainsFunc(s, func(f fault) bool { return f.kind == "fill" }) {
+	if !s.has("fill") {
 		return 0
 	}
 	return (256 + int64(s[len(s)-1].at.Seconds())) << 20
+}
+
+func (s script) has(kinds ...string) bool {
+	return slices.ContainsFunc(s, func(f fault) bool { return slices.Contains(kinds, f.kind) })
 }
 
 // play lets the faults of a script happen, and ends them all.
@@ -49,7 +53,7 @@ func (w *chaosWorld) checkRunning() {
 	w.faulty.mu.Lock()
 	defer w.faulty.mu.Unlock()
 	for i, b := range w.c.Nodes {
-		if has := w.faulty.has[i]; has != "kill" && has != "stop" && has != "rot" && has != "blackout" && b.Ended() {
+		if has := w.faulty.has[i]; !slices.Contains([]string{"kill", "stop", "rot", "decay", "blackout"}, has) && b.Ended() {
 			w.t.Errorf("%s has ended by itself", b.Name)
 		}
 	}

@@ -74,6 +74,7 @@ type chaosWorld struct {
 	// faulty.mu guards these while faults are played.
 	flips   *rand.Rand
 	flipped bool
+	decayed map[string]int // flips, by kind of file
 
 	// The clients, which end one kind after another.
 	take, feed, read       context.Context
@@ -89,7 +90,7 @@ func (w *chaosWorld) pause(ctx context.Context, d time.Duration) {
 }
 
 func chaosRun(t *testing.T, r *rand.Rand, s script) {
-	w := startChaos(t, r, s.diskBytes())
+	w := startChaos(t, r, s)
 	defer w.stop()
 	t.Cleanup(func() {
 		if t.Failed() {
@@ -104,13 +105,17 @@ func chaosRun(t *testing.T, r *rand.Rand, s script) {
 	w.ledger.report(t)
 }
 
-// startChaos starts a cluster and clients. diskBytes is as in harness.ClusterOptions.
-func startChaos(t *testing.T, r *rand.Rand, diskBytes int64) *chaosWorld {
+// startChaos starts a cluster and clients, with the disks that a script needs.
+func startChaos(t *testing.T, r *rand.Rand, s script) *chaosWorld {
+	diskBytes, sickDisks := s.diskBytes(), s.has("slow", "hang", "freeze")
+	if sickDisks {
+		seed.Needs(t, "seccomp notifications", harness.SickDisks())
+	}
 	if diskBytes > 0 {
 		seed.NeedsDisks(t, harness.SmallDisks())
 	}
-	w := &chaosWorld{t: t, ledger: newChaosLedger(), faulty: faulty{has: map[int]string{}}}
-	w.c = harness.StartCluster(t, harness.ClusterOptions{Apart: true, DiskBytes: diskBytes, Args: []string{
+	w := &chaosWorld{t: t, ledger: newChaosLedger(), decayed: map[string]int{}, faulty: faulty{has: map[int]string{}}}
+	w.c = harness.StartCluster(t, harness.ClusterOptions{Apart: true, DiskBytes: diskBytes, SickDisks: sickDisks, Args: []string{
 		"--set", "cluster.gone_after=3s", "--set", "group.initial_delay=0s", "--set", "group.session_timeout_min=1s", "--set", "shutdown.timeout=2s",
 		// Small files, so that segments are sealed and cleaned and checkpoints written; and a short memory of the order, so that who was away needs a copy.
 		"--set", "storage.segment_bytes=4MiB", "--set", "storage.checkpoint_bytes=1MiB", "--set", "cluster.backlog_bytes=1MiB",

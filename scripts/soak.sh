@@ -4,6 +4,7 @@
 #
 # TIME is a whole number with s, m or h (90s, 30m, 8h). The parts share it; each runs at least once:
 #   chaos     three nodes that are killed, paused, cut off and deprived of their disks while clients work
+#   sick      hung and slow disks, starved processors, thin and cut links, a flipped bit in any file, while clients work
 #   rolling   no client waits over half a second in a rolling restart; needs an idle machine
 #   second    a node is lost, the cluster heals, and another is lost, in all pairs of ways
 #   disks     disks of equal size that fill and drain, nodes without room, bytes that flip on any node
@@ -32,7 +33,7 @@ cd "$(dirname "$0")/.."
 
 # End-to-end tests that have clusters of their own, or look at single processes.
 disks='DisksOfEqualSize|FullestDisk|OnFullDisks|OnAFullDisk|WithoutRoom|GivesUpIts|HealEachOther|LostASegment|FlippedBytes'
-own_nodes=$disks'|TestLargest|WrongClock|HeapComesBack|NoPortOf|TestMistake|TestManual|SecondFailure|ThirdNode|FailoverTimes|Chaos|Histories|NodeEnds|Minority|EmptyNode|FirstOfThree|Rolling|Belong|Operator|Bench|HasNoRaces|Hostile|MQTTKeeps|MovesIn|ImportSpeed|PackagedBroker|ScalesTo|ComeFromRabbitMQ|TransactionChecker'
+own_nodes=$disks'|TestSick|TestLargest|WrongClock|HeapComesBack|NoPortOf|TestMistake|TestManual|SecondFailure|ThirdNode|FailoverTimes|Chaos|Histories|NodeEnds|Minority|EmptyNode|FirstOfThree|Rolling|Belong|Operator|Bench|HasNoRaces|Hostile|MQTTKeeps|MovesIn|ImportSpeed|PackagedBroker|ScalesTo|ComeFromRabbitMQ|TransactionChecker'
 
 usage() { sed -n '2,/^set /s/^# \{0,1\}//p' "$0" >&2 && exit 2; }
 [[ ${1-} =~ ^([0-9]+)([smh])$ ]] || usage
@@ -42,7 +43,7 @@ m) total=$((total * 60)) ;;
 h) total=$((total * 3600)) ;;
 esac
 shift
-parts='chaos disks rolling second kills mistakes clock leaks ledger seams moving outbox scale memory nodes random fuzz upgrade import package peers'
+parts='chaos sick disks rolling second kills mistakes clock leaks ledger seams moving outbox scale memory nodes random fuzz upgrade import package peers'
 [ $# -gt 0 ] || set -- ${parts/ scale/}
 for name in "$@"; do
 	[[ $name =~ ^(${parts// /|})$ ]] || usage
@@ -52,6 +53,7 @@ share=$((total / $#))
 part() {
 	case $1 in
 	chaos) go test -count=1 -timeout 30m -run 'Chaos|Histories' ./e2e ;;
+	sick) go test -count=1 -timeout 60m -parallel 1 -run '^TestSick' ./e2e ;;
 	rolling) go test -count=1 -run HoldsUpNoClient ./e2e ;;
 	second) go test -count=1 -timeout 60m -run SecondFailure ./e2e ;;
 	disks) go test -count=1 -timeout 30m -run "$disks" ./e2e ;;

@@ -45,8 +45,9 @@ type Broker struct {
 	apart   []string // what Single took out of args
 	env     []string
 	logFile string
-	disk    *disk  // nil: Dir is on the disk of the machine
-	temp    string // folder to remove in the end
+	disk    *disk     // nil: Dir is on the disk of the machine
+	sick    *sickDisk // nil: the disk cannot be made sick
+	temp    string    // folder to remove in the end
 
 	cluster *Cluster // this is the first of its nodes and stands for all; nil: it stands for itself
 	spreads []*spread
@@ -110,7 +111,16 @@ func (b *Broker) Start() error {
 
 // Begin does as Start and does not wait: a node of a cluster serves only when others are there.
 func (b *Broker) Begin() error {
-	p, err := startProcess(b.Name, b.logFile, b.env, append(slices.Clip(b.prefix), b.args...))
+	start := func() (*process, error) {
+		return startProcess(b.Name, b.logFile, b.env, append(slices.Clip(b.prefix), b.args...))
+	}
+	var p *process
+	var err error
+	if b.sick != nil {
+		p, err = b.sick.start(start)
+	} else {
+		p, err = start()
+	}
 	if err != nil {
 		return err
 	}
