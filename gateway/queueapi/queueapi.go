@@ -125,3 +125,11 @@ func position(p *httpcall.Parameters) queue.Position {
 		Offset:    p.Number("offset", 0, math.MaxInt64, 0),
 	}
 }
+
+// Patterns returns "METHOD /path" for each route of Serve.
+func Patterns() (all []string) {
+	for name := range calls {
+		all = append(all, "POST /queue/"+name)
+	}
+	return all
+}

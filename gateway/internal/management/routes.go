@@ -178,3 +178,11 @@ func (rt *route) match(parts []string) (values map[string]string, ok bool) {
 	}
 	return values, true
 }
+
+// Patterns returns "METHOD /path" for each route.
+func Patterns() (all []string) {
+	for _, rt := range routes {
+		all = append(all, rt.method+" "+Prefix+rt.path)
+	}
+	return all
+}

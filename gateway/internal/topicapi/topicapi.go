@@ -185,3 +185,11 @@ func checkChangeable(t *topic.Topic) error {
 	}
 	return nil
 }
+
+// Patterns returns "METHOD /path" for each route of Serve.
+func Patterns() (all []string) {
+	for path := range commands {
+		all = append(all, "POST "+path)
+	}
+	return all
+}
