@@ -34,7 +34,7 @@ func keyTable() string {
 
 func figureTable(table []metrics.Description) string {
 	var b strings.Builder
-	b.WriteString("| figure | kind | what it is |\n| --- | --- | --- |\n")
+	b.WriteString("| metric | kind | meaning |\n| --- | --- | --- |\n")
 	for _, d := range table {
 		name := d.Name
 		if len(d.Labels) > 0 {

@@ -68,7 +68,7 @@ cluster:
   # Allowed: 1MiB to 4TiB.
   backlog_bytes: 1GiB
   # Whether this node sends large batches to the other nodes directly, so that only their names pass through the
-  # replicated log. It has no effect with cluster.nats, or while a member runs an earlier release.
+  # replicated log. It has no effect with cluster.nats, or until all members are upgraded.
   # Allowed: true, false.
   bodies: true
   # How long a node may be silent before it is declared gone. Its unacknowledged messages are then requeued, and
@@ -124,8 +124,7 @@ storage:
   # How many sealed segment files are kept open for reading.
   # Allowed: 16 to 1048576.
   open_files: 256
-  # Whether to hold back text headers and the features that the second release lacks, so that a node can go back
-  # to that release.
+  # Whether to hold back text headers and later features, so that a node can go back to 0.2.0.
   # Allowed: true, false.
   downgradable: false
 
@@ -350,7 +349,8 @@ websocket:
   connections: 10000
 
 http:
-  # The address for /metrics, /healthz and /readyz, which need no login.
+  # The address for the web page, the API and the commands, and for /metrics, /healthz and /readyz, which need no
+  # login.
   # Allowed: HOST:PORT, :PORT for all addresses, or "": off.
   listen: 127.0.0.1:15672
   # The address for HTTPS, like :15671. It serves the same routes as http.listen.
@@ -359,8 +359,8 @@ http:
   # Whether to serve profiles of the process under /debug/pprof/.
   # Allowed: true, false.
   pprof: false
-  # The secret that 'polylog backup' needs, and that 'polylog queue' takes in place of a login. With it, a client
-  # of http.listen can read and remove every message.
+  # The secret that 'polylog backup' needs, and that 'polylog topic', 'group', 'queue' and 'move' take in place
+  # of a login. With it, a client of http.listen can read and remove every message.
   # Allowed: any text.
   secret: ""
 

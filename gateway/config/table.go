@@ -60,7 +60,7 @@ func (c *Config) settings() []setting {
 		{"cluster.backlog_bytes", size{to: &c.Cluster.BacklogBytes, min: 1 << 20, max: 1 << 42},
 			"How much of the replicated log is kept for an offline node. A node that has missed more copies another node's log when it returns."},
 		{"cluster.bodies", yes{&c.Cluster.Bodies},
-			"Whether this node sends large batches to the other nodes directly, so that only their names pass through the replicated log. It has no effect with cluster.nats, or while a member runs an earlier release."},
+			"Whether this node sends large batches to the other nodes directly, so that only their names pass through the replicated log. It has no effect with cluster.nats, or until all members are upgraded."},
 		{"cluster.gone_after", duration{to: &c.Cluster.GoneAfter, min: time.Second, max: time.Hour},
 			"How long a node may be silent before it is declared gone. Its unacknowledged messages are then requeued, and its exclusive and auto-delete queues are deleted."},
 
@@ -92,7 +92,7 @@ func (c *Config) settings() []setting {
 		{"storage.open_files", number{&c.Storage.OpenFiles, 16, 1 << 20},
 			"How many sealed segment files are kept open for reading."},
 		{"storage.downgradable", yes{&c.Storage.Downgradable},
-			"Whether to hold back text headers and the features that the second release lacks, so that a node can go back to that release."},
+			"Whether to hold back text headers and later features, so that a node can go back to 0.2.0."},
 
 		{"amqp.listen", address{&c.AMQP.Listen},
 			"The address for AMQP 0-9-1 clients."},
@@ -225,13 +225,13 @@ func (c *Config) settings() []setting {
 			"The limit of connections for each WebSocket listener. Further ones are closed at once."},
 
 		{"http.listen", address{&c.HTTP.Listen},
-			"The address for /metrics, /healthz and /readyz, which need no login."},
+			"The address for the web page, the API and the commands, and for /metrics, /healthz and /readyz, which need no login."},
 		{"http.listen_tls", address{&c.HTTP.ListenTLS},
 			"The address for HTTPS, like :15671. It serves the same routes as http.listen."},
 		{"http.pprof", yes{&c.HTTP.Pprof},
 			"Whether to serve profiles of the process under /debug/pprof/."},
 		{"http.secret", secret{&c.HTTP.Secret},
-			"The secret that 'polylog backup' needs, and that 'polylog queue' takes in place of a login. With it, a client of http.listen can read and remove every message."},
+			"The secret that 'polylog backup' needs, and that 'polylog topic', 'group', 'queue' and 'move' take in place of a login. With it, a client of http.listen can read and remove every message."},
 
 		{"tls.cert", optional{&c.TLS.Cert, pemFile},
 			"The broker's certificate for every listen_tls, followed by its intermediate certificates. All files of TLS are read again when they change."},
