@@ -6,6 +6,7 @@ cd "$(dirname "$0")/.."
 . scripts/install.sh
 
 missing=()
+have_all curl || missing+=(curl)
 have_all kcat || missing+=(kcat)
 have_all amqp-publish amqp-get amqp-consume amqp-declare-queue || missing+=(amqp-tools)
 have_all mosquitto_pub mosquitto_sub mosquitto_rr || missing+=(mosquitto-clients)

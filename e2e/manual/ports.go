@@ -2,6 +2,7 @@ package main
 
 import (
 	"regexp"
+	"slices"
 	"strconv"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
@@ -16,15 +17,25 @@ type ports struct{ free, usual map[string]string }
 func drawPorts() (ports, error) {
 	p := ports{free: map[string]string{}, usual: map[string]string{}}
 	for _, usual := range usualPorts {
-		port, err := harness.FreePort()
+		free, err := unusualPort()
 		if err != nil {
 			return ports{}, err
 		}
-		free := strconv.Itoa(port)
 		p.free[usual] = free
 		p.usual[free] = usual
 	}
 	return p, nil
+}
+
+// unusualPort returns a free port that is none of the usual ones, which sitecustomize.py would
+// replace a second time.
+func unusualPort() (string, error) {
+	for {
+		port, err := harness.FreePort()
+		if free := strconv.Itoa(port); err != nil || !slices.Contains(usualPorts, free) {
+			return free, err
+		}
+	}
 }
 
 var (
