@@ -1,14 +1,12 @@
 package e2e
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
 	"os"
 	"slices"
-	"sync"
 	"testing"
 	"time"
 
@@ -67,7 +65,7 @@ var (
 
 // chaosWorld is a cluster and the clients that work with it.
 type chaosWorld struct {
-	t      *testing.T
+	workload
 	c      *harness.Cluster
 	ledger *chaosLedger
 	faulty faulty
@@ -75,18 +73,6 @@ type chaosWorld struct {
 	flips   *rand.Rand
 	flipped bool
 	decayed map[string]int // flips, by kind of file
-
-	// The clients, which end one kind after another.
-	take, feed, read       context.Context
-	endTake, endFeed, done context.CancelFunc
-	takers, feeders, rest  sync.WaitGroup
-}
-
-func (w *chaosWorld) pause(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
 }
 
 func chaosRun(t *testing.T, r *rand.Rand, s script) {
@@ -114,7 +100,7 @@ func startChaos(t *testing.T, r *rand.Rand, s script) *chaosWorld {
 	if diskBytes > 0 {
 		seed.NeedsDisks(t, harness.SmallDisks())
 	}
-	w := &chaosWorld{t: t, ledger: newChaosLedger(), decayed: map[string]int{}, faulty: faulty{has: map[int]string{}}}
+	w := &chaosWorld{ledger: newChaosLedger(), decayed: map[string]int{}, faulty: faulty{has: map[int]string{}}}
 	w.c = harness.StartCluster(t, harness.ClusterOptions{Apart: true, DiskBytes: diskBytes, SickDisks: sickDisks, Args: []string{
 		"--set", "cluster.gone_after=3s", "--set", "group.initial_delay=0s", "--set", "group.session_timeout_min=1s", "--set", "shutdown.timeout=2s",
 		// Small files, so that segments are sealed and cleaned and checkpoints written; and a short memory of the order, so that who was away needs a copy.
@@ -122,9 +108,7 @@ func startChaos(t *testing.T, r *rand.Rand, s script) *chaosWorld {
 		"--set", "storage.scrub_rate=256MiB",
 	}})
 	seed.Needs(t, "the right to make networks", w.c.Alone)
-	w.take, w.endTake = context.WithCancel(t.Context())
-	w.feed, w.endFeed = context.WithCancel(t.Context())
-	w.read, w.done = context.WithCancel(t.Context())
+	w.prepare(t, w, chaosPlan)
 	createTopic(t, w.c.Nodes[0], chaosEvents, chaosPartitions)
 	for i, name := range chaosQueueNames {
 		declare(t, openChannel(t, dialAMQP(t, w.c.Nodes[i%len(w.c.Nodes)])), name, chaosQueues[name])
@@ -148,16 +132,6 @@ func startChaos(t *testing.T, r *rand.Rand, s script) *chaosWorld {
 		w.rest.Go(func() { w.watcher(b) })
 	}
 	return w
-}
-
-// stop ends all clients.
-func (w *chaosWorld) stop() {
-	w.endTake()
-	w.endFeed()
-	w.done()
-	w.takers.Wait()
-	w.feeders.Wait()
-	w.rest.Wait()
 }
 
 // conclude sees that all nodes serve, ends the clients, and compares what is there with what should be.
@@ -234,7 +208,7 @@ func (w *chaosWorld) checkClaims() {
 			must(w.t, ch.Qos(5, 0, false))
 			ds, err := ch.Consume(queue, "", false, false, false, false, nil)
 			must(w.t, err)
-			v := &visit{conn, b.Name, time.Now(), w.t.Context()}
+			v := &visit{node: b.Name, dialled: time.Now()}
 			k := &holding{w: w, v: v, queue: queue, ch: ch}
 			for idle := false; !idle && len(k.held) < 5; {
 				select {
@@ -292,7 +266,7 @@ func (w *chaosWorld) drain() {
 		ds, err := ch.Consume(queue, "", false, false, false, false, nil)
 		must(w.t, err)
 		missing, n := w.ledger.owed(queue), 0
-		k := &holding{w: w, v: &visit{conn, b.Name, dialled, w.t.Context()}, queue: queue, ch: ch}
+		k := &holding{w: w, v: &visit{node: b.Name, dialled: dialled}, queue: queue, ch: ch}
 		for calm := false; !calm; {
 			select {
 			case d, ok := <-ds:
@@ -300,7 +274,7 @@ func (w *chaosWorld) drain() {
 					w.t.Fatalf("the consumer of queue %s ended", queue)
 				}
 				n++
-				delete(missing, chaosID(d))
+				delete(missing, messageOf(queue, d).id)
 				k.take(d)
 				if len(k.held) >= 100 {
 					must(w.t, k.ack(true))

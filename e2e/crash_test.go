@@ -6,7 +6,6 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
-	"sync"
 	"testing"
 	"time"
 
@@ -64,31 +63,17 @@ var crashQueues = map[string]amqp.Table{
 
 // crashWorld is a broker and the clients that work with it.
 type crashWorld struct {
-	t      *testing.T
+	workload
 	b      *harness.Broker
 	ledger *crashLedger
-
-	// The clients, which end one kind after another.
-	take, feed, read       context.Context
-	endTake, endFeed, done context.CancelFunc
-	takers, feeders, rest  sync.WaitGroup
 }
 
 func crashRun(t *testing.T, b *harness.Broker, kills int) {
 	r := seed.Rand(t)
-	w := &crashWorld{t: t, b: b, ledger: newCrashLedger()}
-	w.take, w.endTake = context.WithCancel(t.Context())
-	w.feed, w.endFeed = context.WithCancel(t.Context())
-	w.read, w.done = context.WithCancel(t.Context())
-	defer func() {
-		w.endTake()
-		w.endFeed()
-		w.done()
-		w.takers.Wait()
-		w.feeders.Wait()
-		w.rest.Wait()
-	}()
-	createTopic(t, b, crashEvents, 3)
+	w := &crashWorld{b: b, ledger: newCrashLedger()}
+	w.prepare(t, w, crashPlan)
+	defer w.stop()
+	createTopic(t, b, crashEvents, int32(crashPlan.partitions))
 	ch := openChannel(t, dialAMQP(t, b))
 	for name, args := range crashQueues {
 		declare(t, ch, name, args)
@@ -243,14 +228,6 @@ func (w *crashWorld) checkBookmarks() {
 	}
 }
 
-// pause waits a little, or until ctx ends.
-func (w *crashWorld) pause(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
-}
-
 // drain takes and settles everything that is left in the queues.
 func (w *crashWorld) drain() {
 	conn := dialAMQP(w.t, w.b)
@@ -262,15 +239,15 @@ func (w *crashWorld) drain() {
 		ds, err := ch.Consume(queue, "", false, false, false, false, nil)
 		must(w.t, err)
 		missing, came := w.ledger.waiting(queue), map[queued]bool{}
-		k := &taken{w: w, queue: queue, life: w.ledger.life(), ch: ch}
+		k := &holding{w: w, v: &visit{life: w.ledger.life()}, queue: queue, ch: ch}
 		for calm := false; !calm; {
 			select {
 			case d, ok := <-ds:
 				if !ok {
 					w.t.Fatalf("the consumer of queue %s ended", queue)
 				}
-				k.note(d)
-				m := crashMessage(queue, d.Body)
+				k.take(d)
+				m := messageOf(queue, d)
 				if came[m] {
 					w.ledger.mu.Lock()
 					w.ledger.fail(promiseOnce, "%v", m)
@@ -282,9 +259,7 @@ func (w *crashWorld) drain() {
 					must(w.t, k.ack(true))
 				}
 			case <-time.After(200 * time.Millisecond):
-				if len(k.held) > 0 {
-					must(w.t, k.ack(true))
-				}
+				must(w.t, k.ack(true))
 				must(w.t, k.sync())
 				calm = ready(w.t, ch, queue) == 0 && len(missing) == 0 || time.Now().After(deadline)
 			}

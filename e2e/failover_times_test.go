@@ -14,7 +14,7 @@ import (
 func TestFailoverTimes(t *testing.T) {
 	seed.Soak(t)
 	const rounds = 5
-	w := &chaosWorld{t: t, c: harness.StartCluster(t, harness.ClusterOptions{})}
+	w := &chaosWorld{workload: workload{t: t}, c: harness.StartCluster(t, harness.ClusterOptions{})}
 	declare(t, openChannel(t, dialAMQP(t, w.c.Nodes[0])), "orders", nil)
 	table := fmt.Sprintf("| failure | median of %d | longest |\n| --- | --- | --- |\n", rounds)
 	for _, row := range []struct {

@@ -135,7 +135,7 @@ func TestSickDiskHoldsUpTheSoundNodesForAtMost15Seconds(t *testing.T) {
 	p := startPulse(t)
 	for _, kind := range []string{"hang", "freeze"} {
 		for _, role := range []string{"order", "leader", "other"} {
-			w := &chaosWorld{t: t, c: p.c}
+			w := &chaosWorld{workload: workload{t: t}, c: p.c}
 			i := w.victim(role)
 			began := time.Now()
 			cure, err := faultKinds[kind].begin(w, i)
