@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"os"
@@ -225,8 +226,12 @@ func (g *Gateway) clusterHandler() http.Handler {
 			http.Error(w, "the cluster's secret (cluster.secret) is needed for this, as a bearer token", http.StatusUnauthorized)
 			return
 		}
-		if httpcall.DryRunOf(r).IsAsked() {
-			http.Error(w, httpcall.ErrNoDryRun.Error(), http.StatusBadRequest)
+		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, 4<<10))
+		if err == nil {
+			err = httpcall.ParametersOf(r, body, false).CheckDryRun(false)
+		}
+		if err != nil {
+			http.Error(w, err.Error(), http.StatusBadRequest)
 			return
 		}
 		if err := g.node.Remove(r.Context(), r.PathValue("node")); err != nil {

@@ -28,7 +28,7 @@ type Moved struct {
 }
 
 func move(p *httpcall.Parameters) action {
-	answer := Moved{ToGroup: p.Text("to-group"), FromGroup: p.Text("from-group"), DryRun: p.Switch("dry-run")}
+	answer := Moved{ToGroup: p.Text("to-group"), FromGroup: p.Text("from-group"), DryRun: p.IsDryRun()}
 	if (answer.ToGroup == "") == (answer.FromGroup == "") {
 		p.Refuse("to-group", "or 'from-group' must be given, and not both")
 	}

@@ -48,7 +48,7 @@ func Serve(queues *queue.View, w http.ResponseWriter, r *http.Request) {
 
 // ServeFor is Serve within the rights of a caller.
 func ServeFor(caller httpcall.Caller, queues *queue.View, w http.ResponseWriter, r *http.Request) {
-	answer, err := Perform(r.Context(), caller, queues, strings.TrimPrefix(r.URL.Path, "/queue/"), httpcall.ParametersOf(r))
+	answer, err := Perform(r.Context(), caller, queues, strings.TrimPrefix(r.URL.Path, "/queue/"), httpcall.ParametersOf(r, nil, false))
 	httpcall.Answer(w, answer, err, statusOf)
 }
 
@@ -63,6 +63,7 @@ func perform(ctx context.Context, caller httpcall.Caller, queues *queue.View, ca
 	if !known {
 		return nil, httpcall.Refuse(http.StatusNotFound, "the calls are peek, redrive, replay, drop, drop-letters, pause, resume and move")
 	}
+	p.CheckCommand(callName == "move")
 	name, vhost, act := p.Required("queue"), p.Vhost(), call.read(p)
 	if err := p.Finish(); err != nil {
 		return nil, err

@@ -1,16 +1,45 @@
 package httpcall
 
 import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"io"
+	"maps"
+	"mime/multipart"
 	"net/http"
 	"net/url"
+	"regexp"
 	"strings"
 	"unicode"
+
+	"github.com/polylog-broker/polylog/gateway/internal/textfile"
 )
 
 // ErrNoDryRun refuses a dry run of a call that has none.
 var ErrNoDryRun = Refuse(http.StatusBadRequest, "this call has no dry run; nothing was changed")
 
 var errDryRunValue = Refuse(http.StatusBadRequest, "a dry run must be either true or false; nothing was changed")
+
+// dryRun collects what a request says of a dry run. A caller who asks for one relies on it, so no
+// spelling or place is ignored, and a value that is not plainly true or false is an error.
+type dryRun struct{ yes, no, unclear bool }
+
+// IsDryRun reports whether the request must change nothing.
+func (p *Parameters) IsDryRun() bool { return p.dryRun.yes || p.dryRun.unclear }
+
+// CheckDryRun returns an error unless a call that writes can go on. isOffered says whether the call
+// honours IsDryRun.
+func (p *Parameters) CheckDryRun(isOffered bool) error {
+	maps.DeleteFunc(p.unread, func(name string, _ []string) bool { return NamesDryRun(name) })
+	switch d := p.dryRun; {
+	case p.IsDryRun() && !isOffered:
+		return ErrNoDryRun
+	case d.unclear || d.yes && d.no:
+		return errDryRunValue
+	}
+	return nil
+}
 
 // NamesDryRun reports whether a name is a spelling of dry-run, such as dry_run, dryRun or X-Dry-Run.
 func NamesDryRun(name string) bool {
@@ -23,34 +52,8 @@ func NamesDryRun(name string) bool {
 	return letters == "dry" || letters == "dryrun" || letters == "xdryrun"
 }
 
-// DryRun collects what a request says of a dry run. A caller who asks for one relies on it, so no
-// spelling is ignored, and a value that is not plainly true or false is an error.
-type DryRun struct{ yes, no, unclear bool }
-
-// DryRunOf reads a request's query and headers.
-func DryRunOf(r *http.Request) (d DryRun) {
-	d.NoteQuery(r.URL.RawQuery)
-	for name, values := range r.Header {
-		for _, value := range values {
-			d.Note(name, value)
-		}
-	}
-	return d
-}
-
-// NoteQuery notes the parameters of a query, including the malformed ones that package url drops.
-func (d *DryRun) NoteQuery(query string) {
-	for pair := range strings.FieldsFuncSeq(query, func(r rune) bool { return r == '&' || r == ';' || r == '?' }) {
-		if plain, err := url.QueryUnescape(pair); err == nil {
-			pair = plain
-		}
-		name, value, _ := strings.Cut(pair, "=")
-		d.Note(name, value)
-	}
-}
-
-// Note notes a parameter, if it names a dry run. One without a value asks for it.
-func (d *DryRun) Note(name, value string) {
+// note notes a parameter, if it names a dry run. One without a value asks for it.
+func (d *dryRun) note(name, value string) {
 	if !NamesDryRun(name) {
 		return
 	}
@@ -64,16 +67,115 @@ func (d *DryRun) Note(name, value string) {
 	}
 }
 
-// IsAsked reports whether the request must change nothing.
-func (d DryRun) IsAsked() bool { return d.yes || d.unclear }
-
-// Check returns an error unless the call can go on. isOffered says whether the call has a dry run.
-func (d DryRun) Check(isOffered bool) error {
-	switch {
-	case d.IsAsked() && !isOffered:
-		return ErrNoDryRun
-	case d.unclear || d.yes && d.no:
-		return errDryRunValue
+// search looks into all parts of a request.
+func (d *dryRun) search(r *http.Request, body []byte, isData bool) {
+	d.searchQuery(r.URL.RawQuery)
+	for _, header := range []http.Header{r.Header, r.Trailer} {
+		for name, values := range header {
+			for _, value := range values {
+				d.note(name, value)
+			}
+		}
 	}
-	return nil
+	isForm := d.searchForm(r, body)
+	d.searchText(body, isData || isForm)
+}
+
+// searchQuery notes the parameters of a query, including the malformed ones that package url drops.
+func (d *dryRun) searchQuery(query string) {
+	for pair := range strings.FieldsFuncSeq(query, func(r rune) bool { return r == '&' || r == ';' || r == '?' }) {
+		if plain, err := url.QueryUnescape(pair); err == nil {
+			pair = plain
+		}
+		name, value, _ := strings.Cut(pair, "=")
+		d.note(name, value)
+	}
+}
+
+// searchForm notes the fields of a multipart form, and reports whether the body is one.
+func (d *dryRun) searchForm(r *http.Request, body []byte) bool {
+	isForm := false
+	err := EachPart(r, body, func(name string, value []byte) {
+		isForm = true
+		if NamesDryRun(name) {
+			d.note(name, string(value))
+		}
+		d.searchText(value, name == "file")
+	})
+	return isForm && err == nil
+}
+
+// EachPart visits the parts of a body that is a multipart form.
+func EachPart(r *http.Request, body []byte, visit func(name string, value []byte)) error {
+	form, err := (&http.Request{Header: r.Header, Body: io.NopCloser(bytes.NewReader(body))}).MultipartReader()
+	for err == nil {
+		var part *multipart.Part
+		if part, err = form.NextPart(); err == io.EOF {
+			return nil
+		} else if err == nil {
+			var value []byte
+			value, err = io.ReadAll(part)
+			visit(part.FormName(), value)
+		}
+	}
+	return err
+}
+
+// dryRunWord finds the name of a dry run in a text of any format.
+var dryRunWord = regexp.MustCompile(`(?i)\bdry(?:[^a-z]{0,3}run)?\b`)
+
+// searchText notes the outermost fields of JSON. A text that is neither data nor one JSON object
+// cannot say clearly what it wants, so it must not mention a dry run.
+func (d *dryRun) searchText(text []byte, isData bool) {
+	if len(text) > 1 && (text[0] != '{' && text[0] != '[' || text[1] == 0) { // JSON may be followed by binary data
+		if plain, err := textfile.Decode(text); err == nil {
+			text = plain
+		}
+	}
+	text = bytes.TrimSpace(text)
+	d.searchJSON(text)
+	if !isData && !(bytes.HasPrefix(text, []byte("{")) && json.Valid(text)) {
+		d.searchQuery(string(text))
+		d.unclear = d.unclear || dryRunWord.Match(text)
+	}
+}
+
+// searchJSON notes the fields of the object that begins a text, or of the objects in such a list.
+// It reads the text itself, because a decoder keeps only the last field of a name. Nested objects
+// are the caller's data, such as the headers of a message.
+func (d *dryRun) searchJSON(text []byte) {
+	objects, lists := 0, 0 // that are open
+	for i := 0; i < len(text) && (i == 0 || objects+lists > 0); i++ {
+		switch text[i] {
+		case '{':
+			objects++
+		case '}':
+			objects--
+		case '[':
+			lists++
+		case ']':
+			lists--
+		case '"':
+			start := i
+			i = EndOfString(text, i)
+			rest, isName := bytes.CutPrefix(bytes.TrimLeft(text[min(i+1, len(text)):], " \t\r\n"), []byte(":"))
+			var name string
+			if objects == 1 && isName && json.Unmarshal(text[start:i+1], &name) == nil && NamesDryRun(name) {
+				value, _ := json.NewDecoder(bytes.NewReader(rest)).Token() // nil is unclear
+				d.note(name, fmt.Sprint(value))
+			}
+		}
+	}
+}
+
+// EndOfString returns the index of the quote that ends the JSON string at start. For a string
+// without an end, the index lies beyond the text.
+func EndOfString(text []byte, start int) int {
+	i := start + 1
+	for ; i < len(text) && text[i] != '"'; i++ {
+		if text[i] == '\\' {
+			i++
+		}
+	}
+	return i
 }

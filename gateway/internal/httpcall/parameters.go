@@ -15,24 +15,25 @@ import (
 )
 
 // Parameters reads a request's query and keeps the first error. It ignores nothing, because a
-// redrive whose count got lost would move the whole queue.
+// redrive whose count got lost would move the whole queue. RabbitMQ's routes must ignore unknown
+// parameters, so they look into Query and do not call Finish.
 type Parameters struct {
+	Query  url.Values
 	unread url.Values
+	dryRun dryRun
 	err    error
 }
 
-// ParametersOf returns the parameters of a request.
-func ParametersOf(r *http.Request) *Parameters {
+// ParametersOf returns the parameters of a request whose body has been read. isData says that the
+// body is a file or a list, whose contents may have any words.
+func ParametersOf(r *http.Request, body []byte, isData bool) *Parameters {
 	values, err := url.ParseQuery(r.URL.RawQuery)
-	if d := DryRunOf(r); d.IsAsked() { // a call that has no dry run leaves the parameter unread
-		maps.DeleteFunc(values, func(name string, _ []string) bool { return NamesDryRun(name) })
-		values.Set("dry-run", "true")
-		err = cmp.Or(err, d.Check(true))
-	}
+	p := &Parameters{Query: values, unread: maps.Clone(values), err: err}
+	p.dryRun.search(r, body, isData)
 	if r.ContentLength != 0 {
-		err = errors.New("parameters belong in the URL, and the body must be empty")
+		p.err = errors.New("parameters belong in the URL, and the body must be empty")
 	}
-	return &Parameters{values, err}
+	return p
 }
 
 // Add adds a parameter that the request's path has given.
@@ -116,15 +117,6 @@ func (p *Parameters) Number(name string, least, most, absent int64) int64 {
 	return n
 }
 
-// Switch reports whether a parameter is present and true.
-func (p *Parameters) Switch(name string) bool {
-	on, err := strconv.ParseBool(cmp.Or(p.Text(name), "false"))
-	if err != nil {
-		p.Refuse(name, "must be true or false")
-	}
-	return on
-}
-
 // Vhost returns the parameter vhost, or the default one.
 func (p *Parameters) Vhost() string { return cmp.Or(p.Text("vhost"), topic.DefaultNamespace) }
 
@@ -137,4 +129,13 @@ func (p *Parameters) Finish() error {
 		return refusal{http.StatusBadRequest, p.err}
 	}
 	return nil
+}
+
+// CheckCommand is CheckDryRun in the words of the routes outside /api/.
+func (p *Parameters) CheckCommand(hasDryRun bool) {
+	if err := p.CheckDryRun(hasDryRun); errors.Is(err, ErrNoDryRun) {
+		p.Refuse("dry-run", "is no parameter of this call")
+	} else if p.err == nil {
+		p.err = err
+	}
 }

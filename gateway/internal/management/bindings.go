@@ -153,7 +153,7 @@ func (c *call) allowBinding(b exchange.Binding) error {
 }
 
 func (c *call) postBinding() (any, error) {
-	f, err := c.body()
+	f, err := c.fields()
 	if err != nil {
 		return nil, err
 	}

@@ -2,9 +2,9 @@ package management
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
-	"io"
 	"maps"
 	"math"
 	"net/http"
@@ -24,51 +24,46 @@ func tooLarge(limit int64) error {
 	return httpcall.Refuse(http.StatusRequestEntityTooLarge, "the body has more than %d MiB", limit>>20)
 }
 
-// read is readAll for a text that will be decoded.
-func (c *call) read(r io.Reader) ([]byte, error) {
-	text, err := c.readAll(r)
-	if err != nil {
-		return nil, err
+// readBody reads the whole body before the route runs, so that no route can overlook a dry run in
+// it. The body counts in the memory budget until release is called.
+func (c *call) readBody(w http.ResponseWriter) (release func(), err error) {
+	release, limit := func() {}, cmp.Or(c.route.bodyMax, bodyMax)
+	if c.request.ContentLength > limit {
+		return release, tooLarge(limit)
 	}
-	return text, c.holdDecoded(text)
-}
-
-// readAll returns all of a request's body, or of a part of it.
-func (c *call) readAll(r io.Reader) ([]byte, error) {
+	if c.request.ContentLength == 0 || c.route.method == get {
+		return release, nil
+	}
+	c.request.Body = http.MaxBytesReader(w, c.request.Body, limit)
+	if release, err = c.holdBody(w, limit); err != nil {
+		return release, err
+	}
 	var all bytes.Buffer
-	if c.held != nil && c.held.isReserved && r == c.request.Body { // the budget has granted its length
+	if c.held.isReserved { // the budget has granted its length
 		all.Grow(int(max(c.request.ContentLength, 0)) + bytes.MinRead)
 	}
-	_, err := all.ReadFrom(r)
-	if large, ok := errors.AsType[*http.MaxBytesError](err); ok {
-		return nil, tooLarge(large.Limit)
+	if _, err := all.ReadFrom(c.request.Body); errors.As(err, new(*http.MaxBytesError)) {
+		return release, tooLarge(limit)
+	} else if err != nil {
+		return release, badRequest("reading the body: %v", err)
 	}
-	if err != nil {
-		return nil, badRequest("reading the body: %v", err)
-	}
-	return all.Bytes(), nil
+	c.body = all.Bytes()
+	return release, nil
 }
 
-// body returns the request's JSON object, whatever its content type. An empty body has no fields.
-func (c *call) body() (*fields, error) { return c.readFields(c.request.Body) }
+// fields returns the request's JSON object, whatever its content type. An empty body has no fields.
+func (c *call) fields() (*fields, error) { return c.decodeFields(c.body) }
 
-func (c *call) readFields(r io.Reader) (*fields, error) {
-	text, err := c.readAll(r)
-	if err != nil {
-		return nil, err
-	}
-	return c.decodeFields(text)
-}
-
+// decodeFields decodes the body or a part of it.
 func (c *call) decodeFields(text []byte) (*fields, error) {
 	if err := c.holdDecoded(text); err != nil || len(text) == 0 {
 		return &fields{}, err
 	}
 	f, err := parseFields(text)
-	if err != nil {
-		return nil, err
+	if err == nil { // the parameters have noted a dry run
+		maps.DeleteFunc(f.values, func(name string, _ any) bool { return httpcall.NamesDryRun(name) })
 	}
-	return f, c.noteDryRunField(f.values)
+	return f, err
 }
 
 func parseFields(text []byte) (*fields, error) {

@@ -1,6 +1,9 @@
 package management
 
-import "github.com/polylog-broker/polylog/gateway/internal/textfile"
+import (
+	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
+	"github.com/polylog-broker/polylog/gateway/internal/textfile"
+)
 
 // These are about the memory of the parts of decoded JSON, beside their texts.
 const (
@@ -39,11 +42,7 @@ func decodedSize(text []byte) (size int) {
 		case ':':
 			size += fieldBytes
 		case '"':
-			for i++; i < len(text) && text[i] != '"'; i++ {
-				if text[i] == '\\' {
-					i++
-				}
-			}
+			i = httpcall.EndOfString(text, i)
 		}
 	}
 	return size

@@ -70,7 +70,7 @@ func readExchange(vhost, name string, f *fields) (exchange.Declaration, error) {
 }
 
 func (c *call) putExchange() (any, error) {
-	f, err := c.body()
+	f, err := c.fields()
 	if err != nil {
 		return nil, err
 	}

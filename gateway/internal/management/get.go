@@ -56,7 +56,7 @@ func (g *getting) add(d *queue.Delivery) {
 }
 
 func (c *call) getMessages() (any, error) {
-	f, err := c.body()
+	f, err := c.fields()
 	if err != nil {
 		return nil, err
 	}

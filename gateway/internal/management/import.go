@@ -1,13 +1,13 @@
 package management
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"maps"
 	"mime"
-	"mime/multipart"
 	"net/http"
 	"slices"
 
@@ -104,7 +104,7 @@ func (c *call) importDefinitions() (any, error) {
 	if !known {
 		return nil, badRequest("leave must be unserved or any")
 	}
-	loaded, err := c.load(file, c.dryRun.IsAsked(), leaves)
+	loaded, err := c.load(file, c.parameters.IsDryRun(), leaves)
 	if errors.Is(err, ErrUnfinished) { // whatever the cause, the file itself is not wrong
 		return nil, httpcall.Refuse(http.StatusServiceUnavailable, "%v", err)
 	}
@@ -171,34 +171,21 @@ func (c *call) load(file *fields, dryRun bool, leaves func(error) bool) (none im
 // definitionsFile returns the body, or the part named file of a form.
 func (c *call) definitionsFile() (*fields, error) {
 	if kind, _, _ := mime.ParseMediaType(c.request.Header.Get("Content-Type")); kind != "multipart/form-data" {
-		return c.body()
+		return c.fields()
 	}
-	form, err := c.request.MultipartReader()
-	var file *fields
-	for err == nil { // a dry run may be asked for behind the file
-		var part *multipart.Part
-		if part, err = form.NextPart(); err != nil {
-			break
+	var file []byte
+	err := httpcall.EachPart(c.request, c.body, func(name string, value []byte) {
+		if name == "file" && file == nil {
+			file = value
 		}
-		if part.FormName() == "file" && file == nil {
-			file, err = c.readFields(part)
-		} else {
-			err = c.noteDryRunPart(part)
-		}
-		if err != nil {
-			return nil, err
-		}
-	}
-	if large, ok := errors.AsType[*http.MaxBytesError](err); ok {
-		return nil, tooLarge(large.Limit)
-	}
-	if file == nil {
-		return nil, badRequest("the form has no part named file: %v", err)
-	}
-	if !errors.Is(err, io.EOF) {
+	})
+	switch {
+	case file == nil:
+		return nil, badRequest("the form has no part named file: %v", cmp.Or(err, io.EOF))
+	case err != nil:
 		return nil, badRequest("reading the form: %v", err)
 	}
-	return file, nil
+	return c.decodeFields(file)
 }
 
 // check reads the whole file, and returns the steps of each section.
@@ -245,7 +232,8 @@ func (im *importing) check(file *fields) (steps [][]step, err error) {
 		return nil, badRequest("this is no definitions file: it has none of the lists users, vhosts, queues, exchanges and so on")
 	}
 	for _, key := range slices.Sorted(maps.Keys(file.values)) {
-		if !slices.Contains(preamble, key) && !slices.ContainsFunc(sections, func(s section) bool { return s.name == key }) {
+		isSection := slices.ContainsFunc(sections, func(s section) bool { return s.name == key })
+		if !isSection && !slices.Contains(preamble, key) {
 			im.warn("the unknown key %.100q was ignored", key)
 		}
 	}

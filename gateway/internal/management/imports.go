@@ -35,12 +35,12 @@ var importRoutes = []route{
 // has not known the present state, and may ask for it and go on.
 func importRoute(name string, serve func(*call) (any, error)) route {
 	return route{
-		method: post, path: "polylog/imports/{vhost}/" + name, tag: admin, bodyMax: importapi.BodyMax, long: true,
+		method: post, path: "polylog/imports/{vhost}/" + name, tag: admin, bodyMax: importapi.BodyMax, isData: true, long: true,
 		serve: func(c *call) (answer any, err error) {
 			if c.principal, err = c.caller.Enter(c.vhost); err != nil {
 				return nil, err
 			}
-			if answer, err = serve(c); err == nil && !c.dryRun.IsAsked() {
+			if answer, err = serve(c); err == nil && !c.parameters.IsDryRun() {
 				err = c.store.AwaitDurable(c.ctx)
 			}
 			switch {
@@ -65,14 +65,13 @@ func despiteDenies(serve func(*call) (any, error)) func(*call) (any, error) {
 
 // decodeBody reads the request's JSON into a value of package importapi.
 func (c *call) decodeBody(into any) error {
-	text, err := c.read(c.request.Body)
-	if err != nil {
+	if err := c.holdDecoded(c.body); err != nil {
 		return err
 	}
-	if json.Unmarshal(text, into) != nil {
+	if json.Unmarshal(c.body, into) != nil {
 		return badRequest("the body is not the JSON that this route takes")
 	}
-	return c.noteDryRunJSON(text)
+	return nil
 }
 
 // findImported returns a topic that the caller may write to.
@@ -125,7 +124,7 @@ func (c *call) importTopic() (any, error) {
 			warnings = append(warnings, fmt.Sprintf("a setting of topic '%s' is left out: %v", wish.Name, err))
 		}
 	}
-	dryRun := c.dryRun.IsAsked()
+	dryRun := c.parameters.IsDryRun()
 	t, err := c.findImported(wish.Name)
 	if httpcall.IsAny(err, new(*topic.UnknownError)) {
 		err = cmp.Or(topic.CheckAMQPName(spec.Name), c.Topics.CanImport(spec.Name), c.principal.AllowCreate(c.Topics, &spec))
@@ -217,4 +216,9 @@ func (c *call) finishImport() (any, error) {
 	state = c.importState(t)
 	state.Finished = true
 	return state, nil
+}
+
+func withDryRun(rt route) route {
+	rt.dryRun = true
+	return rt
 }

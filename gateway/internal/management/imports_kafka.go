@@ -18,11 +18,7 @@ import (
 
 // importRecords stores record batches at their offsets. Each piece succeeds or fails by itself.
 func (c *call) importRecords() (any, error) {
-	body, err := c.readAll(c.request.Body)
-	if err != nil {
-		return nil, err
-	}
-	line, body, _ := bytes.Cut(body, []byte("\n"))
+	line, body, _ := bytes.Cut(c.body, []byte("\n"))
 	if err := c.holdDecoded(line); err != nil {
 		return nil, err
 	}
@@ -149,7 +145,7 @@ func (c *call) importACLs() (any, error) {
 	for _, name := range slices.Compact(unknown) {
 		warnings = append(warnings, fmt.Sprintf("%q has ACLs and is no user here; Kafka does not give out passwords, so add it with `polylog user add`", name))
 	}
-	if c.dryRun.IsAsked() {
+	if c.parameters.IsDryRun() {
 		acls = nil
 	}
 	// The denies come first, so that an import which stops halfway allows nothing too much.

@@ -14,11 +14,7 @@ import (
 // being imported. Without messages it only checks that the caller could. Each call counts as a
 // use of the queue.
 func (c *call) importMessages() (any, error) {
-	body, err := c.readAll(c.request.Body)
-	if err != nil {
-		return nil, err
-	}
-	in, err := importapi.DecodeMessages(body)
+	in, err := importapi.DecodeMessages(c.body)
 	if err != nil {
 		return nil, badRequest("%v", err)
 	}
@@ -51,7 +47,7 @@ func (c *call) importMessages() (any, error) {
 		offsets[i] = m.Offset
 	}
 	stored, now := len(messages), c.Now().UnixMilli()
-	dryRun := c.dryRun.IsAsked()
+	dryRun := c.parameters.IsDryRun()
 	if dryRun && len(messages) > 0 {
 		return nil, badRequest("a dry run takes no messages")
 	}

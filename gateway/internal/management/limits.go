@@ -58,7 +58,7 @@ func (c *call) putLimit() (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	f, err := c.body()
+	f, err := c.fields()
 	if err != nil {
 		return nil, err
 	}

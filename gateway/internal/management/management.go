@@ -76,14 +76,15 @@ func New(o Options) *API {
 // call is one request.
 type call struct {
 	*API
-	ctx     context.Context
-	request *http.Request
-	query   url.Values
-	route   *route
-	dryRun  httpcall.DryRun
-	path    map[string]string // the values of the route's wildcards
-	caller  httpcall.Caller
-	vhost   string // of the path; empty if it names none
+	ctx        context.Context
+	request    *http.Request
+	query      url.Values
+	route      *route
+	body       []byte
+	parameters *httpcall.Parameters
+	path       map[string]string // the values of the route's wildcards
+	caller     httpcall.Caller
+	vhost      string // of the path; empty if it names none
 	// principal is the caller in that vhost. It is set if the route needs a right.
 	principal *access.Principal
 	held      *heldBody           // nil unless the request has a body
@@ -92,7 +93,7 @@ type call struct {
 }
 
 func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	c := &call{API: a, ctx: r.Context(), request: r, query: r.URL.Query()}
+	c := &call{API: a, ctx: r.Context(), request: r}
 	if err := c.serve(w); err != nil {
 		WriteError(w, err)
 	}
@@ -116,24 +117,21 @@ func (c *call) serve(w http.ResponseWriter) (err error) {
 		return err
 	}
 	c.route = rt
-	if err := c.readDryRun(); err != nil {
-		return err
-	}
-	limit := cmp.Or(rt.bodyMax, bodyMax)
-	if c.request.ContentLength > limit {
-		return tooLarge(limit)
-	}
-	c.request.Body = http.MaxBytesReader(w, c.request.Body, limit)
 	if rt.long {
 		until, control := time.Now().Add(longTimeout), http.NewResponseController(w)
 		if err := cmp.Or(control.SetReadDeadline(until), control.SetWriteDeadline(until)); err != nil {
 			return err
 		}
 	}
-	if c.request.ContentLength != 0 {
-		release, err := c.holdBody(w, limit)
-		defer release()
-		if err != nil {
+	release, err := c.readBody(w)
+	defer release()
+	if err != nil {
+		return err
+	}
+	c.parameters = httpcall.ParametersOf(c.request, c.body, rt.isData)
+	c.query = c.parameters.Query
+	if rt.method != get {
+		if err := c.parameters.CheckDryRun(rt.dryRun); err != nil {
 			return err
 		}
 	}

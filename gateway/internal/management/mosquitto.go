@@ -19,11 +19,8 @@ const ruleBytes, userBytes = 256, 768
 
 // readLines returns the body, once the budget has room for what its lines become.
 func (c *call) readLines(lineBytes int) ([]byte, error) {
-	file, err := c.readAll(c.request.Body)
+	file, err := textfile.Decode(c.body)
 	if err != nil {
-		return nil, err
-	}
-	if file, err = textfile.Decode(file); err != nil {
 		return nil, badRequest("%v", err)
 	}
 	lines := bytes.Count(file, []byte("\n")) + bytes.Count(file, []byte("\r")) - bytes.Count(file, []byte("\r\n"))

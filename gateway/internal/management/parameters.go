@@ -82,7 +82,7 @@ func (c *call) putParameter() (any, error) {
 		return nil, badRequest("the component %.255q is not served: the broker runs no shovels and no federation links, "+
 			"and its components are %s and %s", component, componentOperatorPolicy, componentLimits)
 	}
-	f, err := c.body()
+	f, err := c.fields()
 	if err == nil {
 		f, err = valueFields(f)
 	}
@@ -158,7 +158,7 @@ func (c *call) getGlobalParameter() (any, error) {
 }
 
 func (c *call) putGlobalParameter() (any, error) {
-	f, err := c.body()
+	f, err := c.fields()
 	if err != nil {
 		return nil, err
 	}
@@ -194,7 +194,7 @@ func (a *API) shownName() string {
 }
 
 func (c *call) putClusterName() (any, error) {
-	f, err := c.body()
+	f, err := c.fields()
 	if err != nil {
 		return nil, err
 	}

@@ -51,7 +51,7 @@ func (c *call) getPermission() (any, error) {
 }
 
 func (c *call) putPermission() (any, error) {
-	f, err := c.body()
+	f, err := c.fields()
 	if err != nil {
 		return nil, err
 	}
@@ -91,7 +91,7 @@ func (c *call) getTopicPermissions() (any, error) {
 }
 
 func (c *call) putTopicPermission() (any, error) {
-	f, err := c.body()
+	f, err := c.fields()
 	if err != nil {
 		return nil, err
 	}

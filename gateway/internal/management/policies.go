@@ -117,7 +117,7 @@ func (k policyKind) put(c *call) (any, error) {
 	if err := c.mayMakePolicies(c.vhost); err != nil {
 		return nil, err
 	}
-	f, err := c.body()
+	f, err := c.fields()
 	if err != nil {
 		return nil, err
 	}

@@ -70,7 +70,7 @@ func topicRight(r access.Right) []need { return []need{{r, "topic"}} }
 // calling serves a call within the caller's rights.
 func calling(what topicapi.Call) func(*call) (any, error) {
 	return func(c *call) (any, error) {
-		return c.logged(topicapi.Perform(c.ctx, c.caller, c.views(), what, c.parameters("topic")))
+		return c.logged(topicapi.Perform(c.ctx, c.caller, c.views(), what, c.withPath("topic")))
 	}
 }
 
@@ -81,13 +81,13 @@ func describing(what topicapi.Call) func(*call) (any, error) {
 		if c.seesAll() {
 			caller = httpcall.Caller{}
 		}
-		return topicapi.Perform(c.ctx, caller, c.views(), what, c.parameters("topic"))
+		return topicapi.Perform(c.ctx, caller, c.views(), what, c.withPath("topic"))
 	}
 }
 
 func callingQueue(name string) func(*call) (any, error) {
 	return func(c *call) (any, error) {
-		return c.logged(queueapi.Perform(c.ctx, c.caller, c.Queues, name, c.parameters("queue")))
+		return c.logged(queueapi.Perform(c.ctx, c.caller, c.Queues, name, c.withPath("queue")))
 	}
 }
 
@@ -97,9 +97,9 @@ func (c *call) views() topicapi.Views {
 	}
 }
 
-// parameters returns the query and the path's wildcards. The call knows the topic by topicName.
-func (c *call) parameters(topicName string) *httpcall.Parameters {
-	p := httpcall.ParametersOf(c.request)
+// withPath returns the query and the path's wildcards. The call knows the topic by topicName.
+func (c *call) withPath(topicName string) *httpcall.Parameters {
+	p := c.parameters
 	for name, value := range c.path {
 		if name == "topic" {
 			name = topicName

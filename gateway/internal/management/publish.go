@@ -88,14 +88,14 @@ func (c *call) readMessage(f *fields) (m message.Published, err error) {
 
 // allowRoutingKey checks the right on the queue that a message for the default exchange names, before
 // the rest of the body is decoded. The route has checked the right on any other exchange.
-func (c *call) allowRoutingKey(text []byte) error {
+func (c *call) allowRoutingKey() error {
 	if c.exchangeName("exchange") != "" || c.principal.IsUnrestricted() {
 		return nil
 	}
 	var only struct {
 		Key string `json:"routing_key"`
 	}
-	if json.Unmarshal(text, &only) != nil {
+	if json.Unmarshal(c.body, &only) != nil {
 		return nil // decoding says what is wrong, and routing checks the right again
 	}
 	return c.principal.Allow(access.Put, access.FindQueue(c.Topics, c.vhost, only.Key))
@@ -103,14 +103,10 @@ func (c *call) allowRoutingKey(text []byte) error {
 
 // publish answers when the message is durable.
 func (c *call) publish() (any, error) {
-	text, err := c.readAll(c.request.Body)
-	if err != nil {
+	if err := c.allowRoutingKey(); err != nil {
 		return nil, err
 	}
-	if err := c.allowRoutingKey(text); err != nil {
-		return nil, err
-	}
-	f, err := c.decodeFields(text)
+	f, err := c.fields()
 	if err != nil {
 		return nil, err
 	}

@@ -144,7 +144,7 @@ func readQueue(vhost, name string, f *fields) (queue.Declaration, error) {
 }
 
 func (c *call) putQueue() (any, error) {
-	f, err := c.body()
+	f, err := c.fields()
 	if err != nil {
 		return nil, err
 	}

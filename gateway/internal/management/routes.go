@@ -22,7 +22,8 @@ type route struct {
 	anyVhost bool  // the vhost need not exist
 	local    bool  // the route also answers while the cluster has no majority
 	own      bool  // the route changes only what is the caller's own, unless that is an administrator
-	dryRun   bool  // the route honours call.dryRun; other routes that write refuse a dry run
+	dryRun   bool  // the route honours a dry run; other routes that write refuse it
+	isData   bool  // the route refuses a body that is not its file or list, in which "dry" is just a word
 	long     bool  // the route may take longTimeout
 }
 
@@ -72,9 +73,9 @@ var rabbitMQRoutes = []route{
 	{method: del, path: "topic-permissions/{vhost}/{user}", tag: admin, serve: (*call).deleteTopicPermissions},
 	{method: del, path: "topic-permissions/{vhost}/{user}/{exchange}", tag: admin, serve: (*call).deleteTopicPermissions},
 	{method: get, path: "polylog/mosquitto-acl/{vhost}", tag: admin, serve: (*call).getMQTTACL},
-	{method: put, path: "polylog/mosquitto-acl/{vhost}", tag: admin, serve: (*call).putMQTTACL, bodyMax: MosquittoFileMax, long: true},
+	{method: put, path: "polylog/mosquitto-acl/{vhost}", tag: admin, serve: (*call).putMQTTACL, bodyMax: MosquittoFileMax, isData: true, long: true},
 	{method: del, path: "polylog/mosquitto-acl/{vhost}", tag: admin, serve: (*call).deleteMQTTACL},
-	{method: post, path: "polylog/mosquitto-users", tag: admin, serve: (*call).importPasswords, bodyMax: MosquittoFileMax, long: true},
+	{method: post, path: "polylog/mosquitto-users", tag: admin, serve: (*call).importPasswords, bodyMax: MosquittoFileMax, isData: true, long: true},
 
 	{method: get, path: "queues", tag: anyUser, serve: (*call).listQueues},
 	{method: get, path: "queues/{vhost}", tag: anyUser, serve: (*call).listQueues},
@@ -120,8 +121,8 @@ var rabbitMQRoutes = []route{
 
 	{method: get, path: "definitions", tag: admin, serve: (*call).export, long: true},
 	{method: get, path: "definitions/{vhost}", tag: admin, serve: (*call).export, long: true},
-	{method: post, path: "definitions", tag: admin, serve: (*call).importDefinitions, bodyMax: DefinitionsMax, long: true, dryRun: true},
-	{method: post, path: "definitions/{vhost}", tag: admin, serve: (*call).importDefinitions, bodyMax: DefinitionsMax, long: true, dryRun: true},
+	{method: post, path: "definitions", tag: admin, serve: (*call).importDefinitions, bodyMax: DefinitionsMax, isData: true, long: true, dryRun: true},
+	{method: post, path: "definitions/{vhost}", tag: admin, serve: (*call).importDefinitions, bodyMax: DefinitionsMax, isData: true, long: true, dryRun: true},
 
 	{method: get, path: "overview", tag: anyUser, serve: (*call).overview, local: true},
 	{method: get, path: "cluster-name", tag: anyUser, serve: (*call).clusterName, local: true},

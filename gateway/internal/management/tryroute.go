@@ -5,7 +5,6 @@ import (
 	"math"
 	"slices"
 
-	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
@@ -48,7 +47,7 @@ func (c *call) tryRoute() (any, error) {
 
 // readTrial returns a message with the routing key and headers of the query.
 func (c *call) readTrial() (m message.Published, err error) {
-	p := httpcall.ParametersOf(c.request)
+	p := c.parameters
 	m = message.Published{Exchange: []byte(c.exchangeName("exchange")), RoutingKey: []byte(p.MaybeEmpty("routing_key"))}
 	if len(m.RoutingKey) > math.MaxUint8 {
 		p.Refuse("routing_key", "has more than 255 bytes")

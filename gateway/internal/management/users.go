@@ -94,7 +94,7 @@ func (c *call) setUser(given newUser, mustBeNew bool) (created bool, err error) 
 }
 
 func (c *call) putUser() (any, error) {
-	f, err := c.body()
+	f, err := c.fields()
 	if err != nil {
 		return nil, err
 	}
@@ -111,7 +111,7 @@ func (c *call) putUser() (any, error) {
 
 // patchUser changes only the tags or the password, whichever the body names.
 func (c *call) patchUser() (any, error) {
-	f, err := c.body()
+	f, err := c.fields()
 	if err != nil {
 		return nil, err
 	}
@@ -140,7 +140,7 @@ func (c *call) deleteUser() (any, error) {
 
 // deleteUsers passes over users that do not exist.
 func (c *call) deleteUsers() (any, error) {
-	f, err := c.body()
+	f, err := c.fields()
 	if err != nil {
 		return nil, err
 	}

@@ -95,7 +95,7 @@ func (c *call) readVhost(name string, f *fields) (access.Vhost, error) {
 }
 
 func (c *call) putVhost() (any, error) {
-	f, err := c.body()
+	f, err := c.fields()
 	if err != nil {
 		return nil, err
 	}
@@ -118,9 +118,6 @@ func (c *call) setVhost(v access.Vhost) (created bool, err error) {
 // protectVhost returns the route that protects a vhost from deletion, or ends the protection.
 func protectVhost(protected bool) func(*call) (any, error) {
 	return func(c *call) (any, error) {
-		if err := c.searchIgnoredBody(); err != nil {
-			return nil, err
-		}
 		return noContent, c.table.ProtectVhost(c.ctx, c.by(), c.vhost, protected)
 	}
 }

@@ -178,7 +178,7 @@ type resetting struct {
 
 func reset(p *httpcall.Parameters) topicAction {
 	r := resetting{group: p.Required("group"), partition: int(p.Number("partition", 0, math.MaxInt32, -1))}
-	r.dryRun = p.Switch("dry-run")
+	r.dryRun = p.IsDryRun()
 	var ok bool
 	if r.to, ok = parseTarget(p.Required("to")); !ok {
 		p.Refuse("to", "must be earliest, latest, an offset, or a time such as 2026-01-31T08:00:00Z")

@@ -134,7 +134,9 @@ func Serve(caller httpcall.Caller, views Views, w http.ResponseWriter, r *http.R
 		err = httpcall.Refuse(http.StatusNotFound, "there is no such call")
 	}
 	if err == nil {
-		answer, err = Perform(r.Context(), caller, views, commands[r.URL.Path], httpcall.ParametersOf(r))
+		p := httpcall.ParametersOf(r, nil, false)
+		p.CheckCommand(r.URL.Path == "/group/reset")
+		answer, err = Perform(r.Context(), caller, views, commands[r.URL.Path], p)
 	}
 	httpcall.Answer(w, answer, err, statusOf)
 }
