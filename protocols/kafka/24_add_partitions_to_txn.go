@@ -58,6 +58,6 @@ func (c *call) addToTransaction(p transaction.Producer, partitions []transaction
 		answer(c.coordinatorCode(err, fencedSince))
 		return
 	}
-	c.server.txnConnections.note(p.Session, c.conn)
+	c.conn.noteProducer(p.Session)
 	c.afterOrder(func(err error) { answer(code(err)) })
 }

@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"context"
+	"errors"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -21,20 +22,26 @@ func (c *call) endTxn() {
 		Producer: c.producer(req.TransactionalID, req.ProducerID, req.ProducerEpoch),
 		Commit:   req.Commit, Bump: c.version >= 5, Appender: c.server.appender,
 	}
-	c.conn.work.Go(func() {
-		if !end.Bump && c.server.txnConnections.hasLeft(end.Session, c.conn) {
-			c.hangUp(errLateEnd)
-			return
+	inTime := func() error {
+		if end.Bump { // the epoch tells the transactions apart
+			return nil
 		}
+		return c.conn.checkProducer(end.Session)
+	}
+	c.conn.work.Go(func() {
 		var s transaction.Session
 		err := c.withCoordinator(func(_ context.Context, tc *transaction.Coordinator) (err error) {
-			s, err = tc.End(c.conn.ctx, end) // without a deadline, as in initSession
+			s, err = tc.EndIf(c.conn.ctx, end, inTime) // without a deadline, as in initSession
 			return err
 		})
+		if errors.Is(err, errLateEnd) {
+			c.hangUp(err)
+			return
+		}
 		if err != nil {
 			s = transaction.NoSession
 		} else if !end.Bump {
-			c.server.txnConnections.note(end.Session, c.conn)
+			c.conn.noteProducer(end.Session)
 		}
 		resp.ProducerID, resp.ProducerEpoch, resp.ErrorCode = s.ProducerID, s.Epoch, c.coordinatorCode(err, 2)
 		switch resp.ErrorCode {

@@ -23,10 +23,10 @@ import (
 // connection is one client. Its reading goroutine (serve) decodes requests and runs their handlers, its writing goroutine (write) sends the answers in the order
 // of the requests.
 type connection struct {
-	server *Server
-	net    net.Conn
-	remote string
-	serial int64 // is higher for a connection that the server has accepted later
+	server   *Server
+	net      net.Conn
+	remote   string
+	accepted presence
 	// namespace is where the topics and groups of the client are. The login sets it and account.
 	namespace string
 	account   account

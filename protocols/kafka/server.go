@@ -72,7 +72,7 @@ func (s *Server) Handle(nc net.Conn) {
 	defer s.roster.Leave(c)
 	s.figures.connections.Add(1)
 	defer s.figures.connections.Add(-1)
-	c.serial = s.figures.connectionsTotal.Add(1)
+	c.accepted = presence{s.figures.connectionsTotal.Add(1), s.opts.LeaderEpoch()}
 	c.openAccounts()
 	c.serve()
 }

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"sync/atomic"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -76,5 +77,33 @@ func TestALateEndOnAnOldConnectionSparesTheNextTransaction(t *testing.T) {
 		if codes != [4]int16{} {
 			t.Errorf("with a late commit=%v, the requests around it get the errors %v", commit, codes)
 		}
+	}
+}
+
+// While the brokers change and change back, the producer may end its transaction at another node,
+// and begin the next one there.
+func TestAnEndIsRepeatedIfTheBrokersHaveChangedSinceTheProducerSpoke(t *testing.T) {
+	t.Parallel()
+	var leaderEpoch atomic.Int32
+	b := startBroker(t, func(o *Options) { o.LeaderEpoch = leaderEpoch.Load })
+	r := b.dial()
+	p := r.ask(&kmsg.InitProducerIDRequest{
+		Version: 4, TransactionalID: new("a"), TransactionTimeoutMillis: 60_000, ProducerID: -1, ProducerEpoch: -1,
+	}).(*kmsg.InitProducerIDResponse)
+	begin := func() int16 {
+		req := &kmsg.AddOffsetsToTxnRequest{TransactionalID: "a", ProducerID: p.ProducerID, Group: "g"}
+		return r.ask(req).(*kmsg.AddOffsetsToTxnResponse).ErrorCode
+	}
+	end := func(commit bool) kmsg.Request {
+		return &kmsg.EndTxnRequest{Version: 3, TransactionalID: "a", ProducerID: p.ProducerID, Commit: commit}
+	}
+	leaderEpoch.Add(2) // a change between two transactions costs the producer nothing
+	codes := [4]int16{begin(), r.ask(end(true)).(*kmsg.EndTxnResponse).ErrorCode, begin()}
+	leaderEpoch.Add(2)
+	r.send(end(true))
+	r.expectClosed()
+	codes[3] = b.dial().ask(end(false)).(*kmsg.EndTxnResponse).ErrorCode
+	if codes != [4]int16{} {
+		t.Errorf("the requests around a late commit get the errors %v", codes)
 	}
 }

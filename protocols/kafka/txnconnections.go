@@ -9,34 +9,62 @@ import (
 
 // A producer whose EndTxn times out gives up the connection, repeats the request on a new one and
 // begins its next transaction. The first request may still arrive, and without KIP-890 only its
-// connection shows that it is not meant for that transaction.
+// connection shows that it is not meant for that transaction. The new connection may have gone to
+// another node, if the brokers have changed meanwhile.
 
 // errLateEnd closes the connection, because a producer that does still use it then retries on a
 // new one. After an error code it would retry on the same connection for ever.
-var errLateEnd = errors.New("the producer has moved to a newer connection")
+var errLateEnd = errors.New("the producer may have moved to a newer connection")
 
 // txnSessionsKept is how many producers are remembered at least, and half as many as at most.
 const txnSessionsKept = 1 << 15
+
+// presence says that a client was on a connection at a time.
+type presence struct {
+	serial      int64 // is higher for a connection that the server has accepted later
+	leaderEpoch int32 // Options.LeaderEpoch at that time
+}
 
 // txnConnections remembers the newest connection on which each producer has begun or ended a
 // transaction.
 type txnConnections struct {
 	mu            sync.Mutex
-	recent, older map[transaction.Session]int64 // to connection.serial
+	recent, older map[transaction.Session]presence
 }
 
-func (t *txnConnections) note(s transaction.Session, c *connection) {
+// noteProducer is called before a request that begins or ends a transaction is answered.
+func (c *connection) noteProducer(s transaction.Session) {
+	t, now := &c.server.txnConnections, presence{c.accepted.serial, c.server.opts.LeaderEpoch()}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.recent == nil || len(t.recent) >= txnSessionsKept {
-		t.recent, t.older = map[transaction.Session]int64{}, t.recent
+		t.recent, t.older = map[transaction.Session]presence{}, t.recent
 	}
-	t.recent[s] = max(t.recent[s], t.older[s], c.serial)
+	if last := t.last(s); last.serial > now.serial {
+		now = last
+	}
+	t.recent[s] = now
 }
 
-// hasLeft reports whether the producer has used a newer connection.
-func (t *txnConnections) hasLeft(s transaction.Session, c *connection) bool {
+func (t *txnConnections) last(s transaction.Session) presence {
+	if p, ok := t.recent[s]; ok {
+		return p
+	}
+	return t.older[s]
+}
+
+// checkProducer returns errLateEnd if the producer has used a newer connection, or if the brokers
+// have changed since it was last known to use this one.
+func (c *connection) checkProducer(s transaction.Session) error {
+	t, leaderEpoch := &c.server.txnConnections, c.server.opts.LeaderEpoch()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return max(t.recent[s], t.older[s]) > c.serial
+	last := t.last(s)
+	if last.serial < c.accepted.serial {
+		last = c.accepted
+	}
+	if last != (presence{c.accepted.serial, leaderEpoch}) {
+		return errLateEnd
+	}
+	return nil
 }

@@ -24,6 +24,12 @@ type EndRequest struct {
 // that is repeated gets the same answer. If the records cannot be routed, the error is that of
 // package publish, and the transaction stays open.
 func (c *Coordinator) End(ctx context.Context, r EndRequest) (s Session, err error) {
+	return c.EndIf(ctx, r, func() error { return nil })
+}
+
+// EndIf is End for a request that may become outdated. Each attempt calls check after it has read
+// the transaction's state, and fails with its error.
+func (c *Coordinator) EndIf(ctx context.Context, r EndRequest, check func() error) (s Session, err error) {
 	wanted, again := aborted, false
 	if r.Commit {
 		wanted = committed
@@ -34,6 +40,9 @@ func (c *Coordinator) End(ctx context.Context, r EndRequest) (s Session, err err
 			return err
 		}
 		if err := c.checkMine(r.Producer); err != nil {
+			return err
+		}
+		if err := check(); err != nil {
 			return err
 		}
 		repeated, err := e.checkEnd(r, wanted)
