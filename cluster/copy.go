@@ -21,9 +21,11 @@ const (
 	copyAhead = 8
 	// copyIdle is after how long without a request a copy is closed.
 	copyIdle = 30 * time.Second
-	// copyTry is how long a piece may take to come before it is asked for again, and copyTries how often it is.
+	// copyTry is how long an offer or a piece may take at first. A piece is asked for copyTries times.
 	copyTry   = 5 * time.Second
-	copyTries = 12
+	copyTries = 6
+	// offerWaitMax bounds the wait for an offer, for which the other node writes a checkpoint.
+	offerWaitMax = 8 * copyTry
 	// copiesMax bounds the copies that a node gives at a time.
 	copiesMax = 4
 )
@@ -41,7 +43,7 @@ type givenCopy struct {
 
 // held returns the number of the order up to which the oldest open copy goes; 0: none is open.
 func (c *copies) held() (min uint64) {
-	c.expire(time.Now().Add(-copyIdle)) // all members make an offer, and only one is taken
+	c.expire(time.Now().Add(-copyIdle)) // the node that asked may be gone
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, g := range c.open {

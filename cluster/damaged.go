@@ -37,8 +37,11 @@ func (p *Peer) mayDropDamaged(others []greeting) bool {
 	}
 	_, majority := largestLog(others, identity)
 	if !majority {
-		p.o.log.Warnf("this node's copy of the order is damaged, and is replaced once the other nodes are a "+
-			"majority and take writes; if they are too few for that, %s", recoverAdvice)
+		text := "this node's copy of the order is damaged, and is replaced once the other nodes are a majority and take writes"
+		if len(others) == 0 || tooFewFollow(others, len(p.o.Seeds)) {
+			text += "; if they stay too few for that, " + recoverAdvice
+		}
+		p.o.log.Warnf("%s", text)
 	}
 	return majority
 }

@@ -59,15 +59,20 @@ var _ logstore.HealingSequencer = (*order)(nil)
 // FetchBatch implements logstore.HealingSequencer. The log verifies the batch.
 func (r *order) FetchBatch(ctx context.Context, sh logstore.Shard, base int64, since uint64) ([]byte, uint64, error) {
 	request := batchRequest{Identity: r.s.identity, Shard: sh, Base: base, Since: since}
+	waits := map[string]time.Duration{} // grow for the nodes that have not answered in time
 	for round := 1; ; round++ {
 		var errs []error
 		for _, m := range r.live() {
 			if m.Name == r.o.Node {
 				continue
 			}
-			batch, seq, err := r.fetchFrom(ctx, m.Name, request)
+			wait := max(waits[m.Name], quietAfter+r.o.disks.times(syncsPerQuery))
+			batch, seq, err := r.fetchFrom(ctx, m.Name, request, wait)
 			if err == nil {
 				return batch, seq, nil
+			}
+			if errors.Is(err, context.DeadlineExceeded) {
+				waits[m.Name] = 3 * wait
 			}
 			errs = append(errs, fmt.Errorf("node '%s': %w", m.Name, err))
 		}
@@ -78,11 +83,12 @@ func (r *order) FetchBatch(ctx context.Context, sh logstore.Shard, base int64, s
 	}
 }
 
-func (r *order) fetchFrom(ctx context.Context, node string, request batchRequest) (batch []byte, seq uint64, err error) {
+// fetchFrom waits for each piece of the batch for a time.
+func (r *order) fetchFrom(ctx context.Context, node string, request batchRequest, wait time.Duration) (batch []byte, seq uint64, err error) {
 	for size := -1; len(batch) != size; {
 		request.Off = len(batch)
 		text, _ := json.Marshal(request) // it has a JSON form
-		try, cancel := context.WithTimeout(ctx, quietAfter)
+		try, cancel := context.WithTimeout(ctx, wait)
 		m, err := r.b.nc.RequestWithContext(try, r.o.subject("batch."+node), text)
 		cancel()
 		var piece batchPiece

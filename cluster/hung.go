@@ -23,7 +23,10 @@ func (n *Node) watchForHungDisk() {
 		if !b.disk.Hangs() || !n.shouldLeave(b.disk.Waited(), time.Now()) || b.hung.Swap(true) {
 			return
 		}
-		b.fail(fmt.Sprintf("its disk has not answered for %v", b.disk.Waited().Round(time.Second)))
+		waited := b.disk.Waited().Round(time.Second)
+		n.say()
+		time.Sleep(beatEvery) // the fault stops the server, which must first send that heartbeat
+		b.fail(fmt.Sprintf("its disk has not answered for %v", waited))
 		b.resign()
 	})
 }

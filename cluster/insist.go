@@ -9,7 +9,7 @@ import (
 // repeated. A slow JetStream answers late, so the earlier requests must stay open meanwhile.
 
 const (
-	// answerLimit is how long a request stays open.
+	// answerLimit is how long a request stays open at least.
 	answerLimit = 20 * time.Second
 	// paceLasts is how long a measured round trip counts.
 	paceLasts = 2 * time.Minute
@@ -34,7 +34,7 @@ func (in insistence[T]) do(ctx context.Context) (result T, took time.Duration, e
 	defer close(over)
 	for waited := time.Duration(0); waited < in.limit; waited += in.every {
 		go func() {
-			ctx, cancel := context.WithTimeout(ctx, answerLimit)
+			ctx, cancel := context.WithTimeout(ctx, max(answerLimit, in.limit))
 			defer cancel()
 			began := time.Now()
 			result, err := in.request(ctx)
@@ -56,8 +56,9 @@ func (in insistence[T]) do(ctx context.Context) (result T, took time.Duration, e
 }
 
 // query makes a request that changes nothing.
-func query[T any](ctx context.Context, request func(context.Context) (T, error)) (T, error) {
-	result, _, err := insistence[T]{every: apiTry, limit: apiSlow, request: request}.do(ctx)
+func query[T any](ctx context.Context, disks *slowDisks, request func(context.Context) (T, error)) (T, error) {
+	slow := disks.times(syncsPerQuery)
+	result, _, err := insistence[T]{every: apiTry + slow, limit: apiSlow + 3*slow, request: request}.do(ctx)
 	return result, err
 }
 

@@ -72,7 +72,7 @@ func TestAQueryOutlastsAnElectionAndASlowAnswer(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		elected := time.Now().Add(time.Second)
-		_, err := query(t.Context(), func(ctx context.Context) (int, error) {
+		_, err := query(t.Context(), nil, func(ctx context.Context) (int, error) {
 			answered := time.After(3 * time.Second)
 			if time.Now().Before(elected) {
 				answered = nil
@@ -93,8 +93,8 @@ func TestRecoveryIsAdvisedOnlyWithoutAMajority(t *testing.T) {
 	c := newTrio(t)
 	c.start()
 	o := &c.nodes[0].p.o
-	c.await("no advice while all nodes run", func() bool { return !strings.Contains(o.whyUnanswered(), recoverAdvice) })
+	c.await("no advice while all nodes run", func() bool { return !strings.Contains(o.whyUnanswered(t.Context()), recoverAdvice) })
 	c.nodes[1].stop()
 	c.nodes[2].stop()
-	c.await("the advice", func() bool { return strings.Contains(o.whyUnanswered(), recoverAdvice) })
+	c.await("the advice", func() bool { return strings.Contains(o.whyUnanswered(t.Context()), recoverAdvice) })
 }

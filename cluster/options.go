@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"context"
 	"crypto/rand"
 	"encoding/base32"
 	"encoding/binary"
@@ -50,7 +51,9 @@ type Options struct {
 	waiting    *atomic.Value // the string of Peer.Waiting
 	watched    vfs.FS        // the disk of DiskTimeout; tests replace it
 
-	reachesMajority func() bool // nil until the server runs
+	disks *slowDisks
+	// These functions are the Peer's, and nil until its server runs.
+	lacksMajority, othersServe func(context.Context) bool
 }
 
 var namePattern = regexp.MustCompile(`^[A-Za-z0-9_-]{1,64}$`)
@@ -95,7 +98,7 @@ func (o Options) withDefaults() (Options, error) {
 	if o.Errorf == nil {
 		o.Errorf = o.log.Errorf
 	}
-	o.waiting = new(atomic.Value)
+	o.waiting, o.disks = new(atomic.Value), &slowDisks{hangsAfter: o.DiskTimeout}
 	return o, nil
 }
 

@@ -79,12 +79,15 @@ func Start(o Options) (*Peer, error) {
 		return nil, errors.Join(err, p.lock.Close())
 	}
 	p.b.joined.Store(p.home.Identity != "")
-	p.o.reachesMajority = func() bool { return p.b.reachesMajority(len(o.Seeds)) }
+	p.o.lacksMajority, p.o.othersServe = p.lacksMajority, p.othersServe
 	p.b.disk = vfs.Watch(o.watched, OrderDir(o.Dir), o.DiskTimeout)
 	if p.js, err = jetstream.New(p.b.nc); err != nil {
 		return nil, errors.Join(err, p.Close())
 	}
 	if err := p.startClock(); err != nil {
+		return nil, errors.Join(err, p.Close())
+	}
+	if err := p.answer("beat", p.hearDisk); err != nil {
 		return nil, errors.Join(err, p.Close())
 	}
 	if err := p.answer("hello", func(m *nats.Msg) {

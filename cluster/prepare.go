@@ -2,14 +2,12 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"path/filepath"
 
 	"github.com/polylog-broker/polylog/logstore"
 )
-
-// recoverAdvice ends the messages about states that a cluster may not leave by itself.
-const recoverAdvice = "stop all nodes and see 'polylog cluster recover -h'"
 
 // misfit says why a log must be replaced by a copy of another node's.
 type misfit struct {
@@ -41,11 +39,15 @@ func (n *Node) prepare(ctx context.Context, so logstore.Options, at position) er
 	defer n.p.announceMisfit("")
 	n.o.Logf("this node must copy another node's log: %s", m.why)
 	var failed string // the node whose copy could not be used last
+	wait := copyTry
 	return retry(ctx, n.o, "copying the log of another node", func(ctx context.Context) error {
-		o, err := n.askForCopy(ctx, failed)
+		o, err := n.askForCopy(ctx, failed, wait)
 		if err == nil {
 			failed = o.Node
 			return n.takeOffer(ctx, so, o, m, &at)
+		}
+		if errors.Is(err, context.DeadlineExceeded) {
+			wait = min(2*wait, offerWaitMax)
 		}
 		if m.kind == outOfStep {
 			if err := n.refoundIfDue(ctx, so, &at); err != nil {

@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/nats-io/nats.go"
+
 	"github.com/polylog-broker/polylog/logstore"
 )
 
@@ -22,28 +24,27 @@ type heldCopy struct {
 	from    string
 	id      string
 	damaged string // the file in which damage was found
+	pace    piecePace
 }
 
 // keep says that the copy is still needed.
 func (h *heldCopy) keep(ctx context.Context) error {
-	_, err := h.ask(ctx, pieceRequest{ID: h.id})
+	_, err := h.ask(ctx, pieceRequest{ID: h.id}, copyTry)
 	return err
 }
 
 func (h *heldCopy) close() {
-	ctx, cancel := context.WithTimeout(context.Background(), copyTry)
-	defer cancel()
-	h.ask(ctx, pieceRequest{ID: h.id, Done: true, Damaged: h.damaged}) // it is closed by itself too
+	h.ask(context.Background(), pieceRequest{ID: h.id, Done: true, Damaged: h.damaged}, copyTry) // it is closed by itself too
 }
 
 var errCopyGone = errors.New("the other node does not have the copy open any more")
 
-func (h *heldCopy) ask(ctx context.Context, r pieceRequest) ([]byte, error) {
+func (h *heldCopy) ask(ctx context.Context, r pieceRequest, wait time.Duration) ([]byte, error) {
 	q, err := json.Marshal(r)
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, copyTry)
+	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	m, err := h.p.b.nc.RequestWithContext(ctx, h.p.o.subject("piece."+h.from), q)
 	switch {
@@ -116,35 +117,60 @@ func (o *offer) size() (bytes int64) {
 }
 
 // askForCopy asks all members and takes the first offer. It takes that of the node to avoid only if
-// no other comes.
-func (n *Node) askForCopy(ctx context.Context, avoid string) (o offer, err error) {
-	ctx, cancel := context.WithTimeout(ctx, copyTry)
-	defer cancel()
+// no other comes within the wait.
+func (n *Node) askForCopy(ctx context.Context, avoid string, wait time.Duration) (o offer, err error) {
 	nc := n.p.b.nc
 	answers, err := nc.SubscribeSync(nc.NewInbox())
 	if err != nil {
 		return o, err
 	}
-	defer answers.Unsubscribe() // the connection may be gone
+	defer func() { go n.p.declineOffers(answers) }()
 	if err := nc.PublishRequest(n.o.subject("copy"), answers.Subject, []byte(n.o.Node)); err != nil {
 		return o, err
 	}
-	for o.Node == "" || o.Node == avoid {
-		m, err := answers.NextMsgWithContext(ctx)
-		if err != nil && o.Node != "" {
-			break
-		} else if err != nil {
-			return o, fmt.Errorf("no member offers a sound copy of its log (%v): start the other nodes; if all of them say this, %s", err, recoverAdvice)
-		}
-		if o.Node != "" {
-			(&heldCopy{p: n.p, from: o.Node, id: o.ID}).close()
+	for end := time.Now().Add(wait); o.Node == "" || o.Node == avoid; {
+		waiting, cancel := context.WithDeadline(ctx, end)
+		m, err := answers.NextMsgWithContext(waiting)
+		cancel()
+		switch {
+		case err != nil && o.Node != "":
+			return o, nil
+		case err != nil && n.p.othersServe(ctx):
+			return o, fmt.Errorf("no member offers a sound copy of its log yet (%w): the members are slow, or heal their logs", err)
+		case err != nil:
+			return o, fmt.Errorf("no member offers a sound copy of its log (%w): start the other nodes; if all of them say this, %s", err, recoverAdvice)
+		case o.Node != "":
+			n.p.decline(o)
 		}
 		if o = (offer{}); json.Unmarshal(m.Data, &o) != nil {
 			return o, errors.New("an offer of a copy cannot be read")
 		}
+		if soon := time.Now().Add(2 * copyTry); soon.Before(end) { // an offer does not last
+			end = soon
+		}
 	}
 	return o, nil
 }
+
+// declineOffers closes the copies that are offered besides the one that was taken, or too late.
+// Each keeps its node from cleaning and trimming, and from offering further ones.
+func (p *Peer) declineOffers(answers *nats.Subscription) {
+	defer answers.Unsubscribe() // the connection may be gone
+	ctx, cancel := context.WithTimeout(p.b.life, offerWaitMax)
+	defer cancel()
+	for {
+		m, err := answers.NextMsgWithContext(ctx)
+		if err != nil {
+			return
+		}
+		var o offer
+		if json.Unmarshal(m.Data, &o) == nil {
+			p.decline(o)
+		}
+	}
+}
+
+func (p *Peer) decline(o offer) { (&heldCopy{p: p, from: o.Node, id: o.ID}).close() }
 
 // piece is a part of a file.
 type piece struct {
@@ -176,9 +202,11 @@ func (n *Node) receive(ctx context.Context, h *heldCopy, o offer, so logstore.Op
 	go func() {
 		defer close(pieces)
 		for i, f := range o.Files {
-			for off := int64(0); off < f.Size; off += copyPiece {
+			for off := int64(0); off < f.Size; {
+				size := min(int64(h.pace.size()), f.Size-off)
 				select {
-				case pieces <- piece{i, off, int(min(copyPiece, f.Size-off))}:
+				case pieces <- piece{i, off, int(size)}:
+					off += size
 				case <-ctx.Done():
 					return
 				}
@@ -248,8 +276,13 @@ func (h *heldCopy) verify(ctx context.Context, r *logstore.Restoring) error {
 
 // fetch reads a piece, again and again if it has to.
 func (h *heldCopy) fetch(ctx context.Context, p piece) (b []byte, err error) {
-	for range copyTries {
-		if b, err = h.ask(ctx, pieceRequest{ID: h.id, File: p.file, Off: p.off, N: p.n}); err == nil && len(b) == p.n {
+	for failed := range copyTries {
+		began := time.Now()
+		b, err = h.ask(ctx, pieceRequest{ID: h.id, File: p.file, Off: p.off, N: p.n}, h.pace.wait(failed))
+		if err == nil || errors.Is(err, context.DeadlineExceeded) {
+			h.pace.note(p.n, time.Since(began))
+		}
+		if err == nil && len(b) == p.n {
 			return b, nil
 		}
 		if errors.Is(err, errCopyGone) || ctx.Err() != nil {

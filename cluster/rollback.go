@@ -23,7 +23,7 @@ var errNewOrder = errors.New("the cluster has a new order")
 // forked reports whether the order has lost an entry that this node has seen at a sequence. last is
 // the end of the stream as its leader has told it, and isOwn recognizes the entry.
 func (n *Node) forked(ctx context.Context, sequence, last uint64, isOwn func(*chunk) bool) (bool, error) {
-	ctx, cancel := context.WithTimeout(ctx, apiSlow)
+	ctx, cancel := context.WithTimeout(ctx, apiSlow+n.o.disks.times(syncsPerWrite))
 	defer cancel()
 	if sequence > last {
 		// A deposed leader may have told the end. Only a write proves where it is: a chunk of epoch 0,
@@ -35,7 +35,7 @@ func (n *Node) forked(ctx context.Context, sequence, last uint64, isOwn func(*ch
 			return err == nil, err
 		}
 	}
-	m, err := query(ctx, func(ctx context.Context) (*jetstream.RawStreamMsg, error) { return n.s.s.GetMsg(ctx, sequence) })
+	m, err := query(ctx, n.o.disks, func(ctx context.Context) (*jetstream.RawStreamMsg, error) { return n.s.s.GetMsg(ctx, sequence) })
 	if errors.Is(err, jetstream.ErrMsgNotFound) {
 		return false, nil // trimmed or damaged, which following finds out
 	}

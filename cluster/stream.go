@@ -37,6 +37,7 @@ type stream struct {
 	s        jetstream.Stream
 	js       jetstream.JetStream
 	replicas int
+	disks    *slowDisks
 }
 
 // errNoStream means that there is a JetStream, and no stream yet.
@@ -44,17 +45,17 @@ var errNoStream = errors.New("there is no order yet")
 
 // findStream looks for the stream, once.
 func findStream(ctx context.Context, js jetstream.JetStream, o *Options) (*stream, error) {
-	s, err := query(ctx, func(ctx context.Context) (jetstream.Stream, error) { return js.Stream(ctx, o.streamName()) })
+	s, err := query(ctx, o.disks, func(ctx context.Context) (jetstream.Stream, error) { return js.Stream(ctx, o.streamName()) })
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
 		return nil, errNoStream
 	}
 	if err != nil {
 		return nil, err
 	}
-	return readStream(s, js)
+	return readStream(s, js, o)
 }
 
-func readStream(s jetstream.Stream, js jetstream.JetStream) (*stream, error) {
+func readStream(s jetstream.Stream, js jetstream.JetStream, o *Options) (*stream, error) {
 	c := s.CachedInfo().Config
 	format, err := strconv.Atoi(c.Metadata[metaFormat])
 	if err != nil {
@@ -67,7 +68,7 @@ func readStream(s jetstream.Stream, js jetstream.JetStream) (*stream, error) {
 	if err != nil {
 		return nil, fmt.Errorf("the stream %s: its %s is %q", c.Name, metaBase, c.Metadata[metaBase])
 	}
-	return &stream{numbering: numbering{base}, identity: c.Metadata[metaIdentity], origin: c.Metadata[metaOrigin], s: s, js: js, replicas: c.Replicas}, nil
+	return &stream{numbering: numbering{base}, identity: c.Metadata[metaIdentity], origin: c.Metadata[metaOrigin], s: s, js: js, replicas: c.Replicas, disks: o.disks}, nil
 }
 
 // createStream makes the stream. If another node does so at the same time, one of them gets an error.
@@ -89,7 +90,7 @@ func createStream(ctx context.Context, js jetstream.JetStream, o *Options, base 
 	if err != nil {
 		return nil, err
 	}
-	return readStream(s, js)
+	return readStream(s, js, o)
 }
 
 // checkPayload fails for good if NATS would refuse the largest chunk. The node would send such a
@@ -107,7 +108,7 @@ func (b *broker) checkPayload(context.Context) error {
 
 // info asks for the stream's bounds and its leader.
 func (s *stream) info(ctx context.Context) (*jetstream.StreamInfo, error) {
-	return query(ctx, func(ctx context.Context) (*jetstream.StreamInfo, error) { return s.s.Info(ctx) })
+	return query(ctx, s.disks, func(ctx context.Context) (*jetstream.StreamInfo, error) { return s.s.Info(ctx) })
 }
 
 // retry calls try until it succeeds or ctx ends. It logs what it waits for every tellEvery.
@@ -127,7 +128,7 @@ func retry(ctx context.Context, o *Options, what string, try func(ctx context.Co
 			told = time.Now()
 			why := err.Error()
 			if unanswered(err) {
-				why = o.whyUnanswered()
+				why = o.whyUnanswered(ctx)
 			}
 			o.log.Warnf("still %s: %s", what, why)
 			o.noteWait(what + ": " + why)
@@ -138,14 +139,6 @@ func retry(ctx context.Context, o *Options, what string, try func(ctx context.Co
 		case <-time.After(retryPause):
 		}
 	}
-}
-
-// whyUnanswered explains that JetStream is silent. It advises a recovery only if nodes are missing.
-func (o *Options) whyUnanswered() string {
-	if o.reachesMajority != nil && o.reachesMajority() {
-		return "no answer yet; the servers are reached, but they are slow or have not elected a leader"
-	}
-	return "no answer yet; a majority of the nodes must be running and elect a leader; if it is lost for good, " + recoverAdvice
 }
 
 // unanswered reports whether a request failed as all do while JetStream has no leader.

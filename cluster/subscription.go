@@ -104,7 +104,8 @@ func (r *order) subscribe(ctx context.Context, from uint64) (*subscription, erro
 // do with another server, because nothing is applied meanwhile.
 func (r *order) placeConsumer(ctx context.Context, from uint64) (jetstream.Consumer, error) {
 	every, limit := r.pace.waits()
-	kept, err := r.consumer(ctx, from, every, limit)
+	slow := r.o.disks.times(syncsPerConsumer)
+	kept, err := r.consumer(ctx, from, every+slow, limit+3*slow)
 	if err != nil {
 		if errors.Is(err, context.DeadlineExceeded) {
 			r.pace.timeouts++
@@ -112,7 +113,7 @@ func (r *order) placeConsumer(ctx context.Context, from uint64) (jetstream.Consu
 		return nil, err
 	}
 	every, _ = r.pace.waits()
-	end := time.Now().Add(pullSilence)
+	end := time.Now().Add(pullSilence - r.o.disks.times(syncsPerConsumer))
 	for try := 1; try < pinTries && time.Now().Before(end) && !r.prefers(serverOf(kept)); try++ {
 		next, err := r.consumer(ctx, from, every, every)
 		if err != nil {
@@ -186,10 +187,10 @@ func (c *subscription) each(ctx context.Context, f func(sequence uint64, data []
 		cancel(c.watch(ctx, avoid))
 		c.it.Stop()
 	}()
-	for missed := false; ; {
+	for missed := time.Duration(0); ; {
 		m, err := c.it.Next()
-		if errors.Is(err, jetstream.ErrNoHeartbeat) && c.server == c.r.b.name && !missed {
-			missed = true // the embedded server has been stopped or starved together with this node
+		if errors.Is(err, jetstream.ErrNoHeartbeat) && c.excuses(missed) {
+			missed += c.silence
 			continue
 		}
 		if err != nil {
@@ -202,13 +203,19 @@ func (c *subscription) each(ctx context.Context, f func(sequence uint64, data []
 		if err != nil {
 			return fmt.Errorf("following the order: %w", err)
 		}
-		missed = false
+		missed = 0
 		c.busy.Store(true)
 		if err := f(meta.Sequence.Stream, m.Data()); err != nil {
 			return err
 		}
 		c.busy.Store(false)
 	}
+}
+
+// excuses reports whether the server may still be sound, although its heartbeats have been missed
+// for a time, and now once more. The embedded server is stopped or starved together with this node.
+func (c *subscription) excuses(missed time.Duration) bool {
+	return missed == 0 && c.server == c.r.b.name || missed < c.r.o.disks.times(syncsPerWrite)
 }
 
 // watch returns when another copy should be read, or ctx ends. A node returns to its own copy,
@@ -231,8 +238,9 @@ func (c *subscription) watch(ctx context.Context, avoid avoidance) error {
 			last, silent = at, 0
 		}
 		switch {
-		case silent >= c.silence:
+		case silent >= c.silence+r.o.disks.times(syncsPerWrite):
 			return errSilent
+		case r.o.disks.times(1) > 0: // a new subscription would hold up this node for long
 		case c.server != r.b.name && time.Since(began) >= c.stay && !avoid.covers(r.b.name) && r.hasCurrentCopy():
 			return errOwnCopy
 		}

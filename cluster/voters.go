@@ -60,19 +60,16 @@ func (b *broker) connected() (map[voterID]bool, error) {
 }
 
 // reachesMajority reports whether the embedded server has routes to a majority of the seeds, and of
-// the voters: a node that has lost its disk answers, and has no vote. Such a node cannot tell.
-func (b *broker) reachesMajority(seeds int) bool {
-	if b.srv == nil {
-		return b.nc.IsConnected()
-	}
+// the voters: a node that has lost its disk answers, and has no vote.
+func (b *broker) reachesMajority(seeds int, voters map[voterID]string) bool {
 	connected, _ := b.connected() // without an answer, no server counts
-	voters, reached := b.voters(), 0
+	reached := 0
 	for id := range voters {
 		if connected[id] {
 			reached++
 		}
 	}
-	return b.joined.Load() && 2*len(connected) > seeds && 2*reached > len(voters)
+	return 2*len(connected) > seeds && 2*reached > len(voters)
 }
 
 // streamFollowers returns the servers, except the stream's leader, that vote on the stream.

@@ -1,0 +1,36 @@
+package cluster
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestAFirstStartAdvisesNoRecovery(t *testing.T) {
+	t.Parallel()
+	p, err := Start(newTrio(t).nodes[0].options())
+	must(t, err)
+	defer p.Close()
+	if why := p.o.whyUnanswered(t.Context()); strings.Contains(why, recoverAdvice) {
+		t.Error(why)
+	}
+}
+
+func TestAnEmptyNodeAdvisesRecoveryOnlyIfMostLogsAreLost(t *testing.T) {
+	t.Parallel()
+	empty, starting := greeting{Ready: true}, greeting{}
+	old, member := greeting{Ready: true, Identity: "a"}, greeting{Ready: true, Identity: "a", Roll: &roll{}}
+	for _, c := range []struct {
+		second, third greeting
+		advises       bool
+	}{
+		{empty, empty, false},
+		{old, old, false},
+		{old, starting, false},
+		{member, empty, false},
+		{old, empty, true},
+	} {
+		if got := tooFewFollow([]greeting{empty, c.second, c.third}, 3); got != c.advises {
+			t.Errorf("%+v: the advice is %v", c, got)
+		}
+	}
+}

@@ -1,0 +1,83 @@
+package cluster
+
+import (
+	"encoding/json"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/nats-io/nats.go"
+)
+
+// Whatever JetStream does takes several syncs in a row, and it answers little during each. With slow
+// disks, a node that gave up after a fixed time and asked again would only add to that work. So each
+// wait for JetStream grows by a number of syncs, of the length that the nodes' watchdogs measure.
+
+const (
+	// slowLasts is how long a measured sync counts.
+	slowLasts = 10 * time.Second
+
+	// These constants say how many syncs in a row a step may take. A follower syncs each entry of a
+	// Raft log by itself, and so falls behind the leader by a few.
+	syncsPerQuery    = 4
+	syncsPerWrite    = 12
+	syncsPerConsumer = 10
+)
+
+// slowDisks knows how long the syncs of all nodes have lately taken. A nil slowDisks knows of no
+// slow one.
+type slowDisks struct {
+	hangsAfter time.Duration
+
+	mu    sync.Mutex
+	waits []diskWait // oldest first
+}
+
+type diskWait struct {
+	node   string
+	waited time.Duration
+	at     time.Time
+}
+
+// note takes in for how long a node has been waiting for its disk. A disk that hangs does not count
+// as slow, because waiting longer for it would not help.
+func (s *slowDisks) note(node string, waited time.Duration) {
+	if s == nil || waited <= 0 {
+		return
+	}
+	hangs, now := waited >= s.hangsAfter, time.Now()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.waits = slices.DeleteFunc(s.waits, func(w diskWait) bool {
+		return now.Sub(w.at) >= slowLasts || w.node == node && (hangs || w.waited <= waited)
+	})
+	if !hangs {
+		s.waits = append(s.waits, diskWait{node, waited, now})
+	}
+}
+
+// times returns how long a number of syncs take on the slowest disk. It is 0 if all disks are quick.
+func (s *slowDisks) times(syncs time.Duration) time.Duration {
+	if s == nil {
+		return 0
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var slowest time.Duration
+	for _, w := range s.waits {
+		if time.Since(w.at) < slowLasts {
+			slowest = max(slowest, w.waited)
+		}
+	}
+	return syncs * slowest
+}
+
+// hearDisk notes what a heartbeat says of its node's disk. A node does so from its start, because
+// it needs JetStream long before it is a member.
+func (p *Peer) hearDisk(m *nats.Msg) {
+	var b beat
+	if json.Unmarshal(m.Data, &b) == nil {
+		p.o.disks.note(b.Node, b.DiskWait)
+	}
+	p.o.disks.note(p.o.Node, p.b.disk.Waited()) // a starting node sends no heartbeats
+}

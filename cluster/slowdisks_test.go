@@ -1,0 +1,51 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestASlowDiskCountsForAWhileAndAHungOneDoesNot(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := &slowDisks{hangsAfter: 8 * time.Second}
+		expect := func(want time.Duration) {
+			t.Helper()
+			if got := s.times(1); got != want {
+				t.Errorf("a sync is taken to last %v, want %v", got, want)
+			}
+		}
+		s.note("n1", 2*time.Second)
+		time.Sleep(slowLasts / 2)
+		s.note("n1", time.Second)
+		s.note("n2", 7*time.Second)
+		expect(7 * time.Second)
+		s.note("n2", 8*time.Second)
+		expect(2 * time.Second)
+		time.Sleep(slowLasts / 2)
+		expect(time.Second)
+		time.Sleep(slowLasts / 2)
+		expect(0)
+	})
+}
+
+// A new subscription costs the slow cluster many more syncs than waiting does.
+func TestASubscriptionOutlastsSlowSyncs(t *testing.T) {
+	t.Parallel()
+	for sync, want := range map[time.Duration]error{0: errSilent, 2 * time.Second: nil} {
+		synctest.Test(t, func(t *testing.T) {
+			r := &order{o: &Options{disks: &slowDisks{hangsAfter: 8 * time.Second}}, b: &broker{}}
+			r.know(1)
+			r.o.disks.note("n1", sync)
+			ctx, cancel := context.WithTimeout(t.Context(), 8*time.Second)
+			defer cancel()
+			c := &subscription{r: r, silence: pullSilence}
+			if err := c.watch(ctx, avoidance{}); !errors.Is(err, want) {
+				t.Errorf("with syncs of %v, a silent subscription ends with %v", sync, err)
+			}
+		})
+	}
+}
