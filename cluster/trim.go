@@ -47,7 +47,7 @@ func (n *Node) keepTrimmed() {
 		if !leads {
 			n.orderBytes.Store(0)
 		}
-		trims := leads || n.order.out.stuckFor(time.Now()) > trimEvery
+		trims := leads || n.order.out.stuckFor(time.Now()) > trimEvery+n.o.disks.times(syncsPerWrite)
 		if !trims && raised {
 			return
 		}
@@ -88,7 +88,7 @@ func (n *Node) trim(info *jetstream.StreamInfo) {
 	if floor <= first || floor < first+trimMin && size < trimBytes && bodies == 0 && !crowded {
 		return
 	}
-	ctx, cancel := context.WithTimeout(n.ctx, apiSlow)
+	ctx, cancel := context.WithTimeout(n.ctx, apiSlow+n.o.disks.times(syncsPerWrite))
 	defer cancel()
 	if err := n.s.s.Purge(ctx, jetstream.WithPurgeSequence(floor)); err != nil && n.ctx.Err() == nil {
 		n.o.log.Warnf("trimming the order failed and is tried again: %v", err)
