@@ -12,7 +12,8 @@ import (
 )
 
 // Each request is checked when it arrives. This file ends what outlasts a request when its right is
-// taken away: the connection, a fetch that waits, and the membership in a group.
+// taken away: the connection, a fetch that waits, and the membership in a group. A member that can
+// still read some of its topics stays.
 
 // membershipsMax bounds the members that a connection remembers. Clients have one. A forgotten
 // member that loses its right stays in its group until its session times out.
@@ -65,22 +66,28 @@ func (c *connection) review() {
 	c.reviews.mu.Lock()
 	members := slices.Collect(maps.Keys(c.reviews.members))
 	c.reviews.mu.Unlock()
+	generation := p.Generation()
 	for _, m := range members {
-		if errors.Is(err, errNeedsLogin) || !c.mayStay(m) {
+		if errors.Is(err, errNeedsLogin) || !c.reviewMember(m) {
 			// If this fails, the member's session times out, because its heartbeats are refused.
 			c.server.opts.Groups.Leave(c.namespace, m.group, []group.Leaver{{MemberID: m.memberID, Reason: "its right was taken away"}})
 		}
 	}
+	if len(members) > 0 && p.Generation() != generation { // this review may have overtaken a newer one
+		c.reviewSoon()
+	}
 }
 
-// mayStay reports whether a member still has the rights that it needed to join.
-func (c *connection) mayStay(m membership) bool {
+// reviewMember tells the group which of its topics a member may not read now, and reports whether the
+// member still has the rights that it needed to join.
+func (c *connection) reviewMember(m membership) bool {
 	if !c.principal().May(access.Read, access.Group(m.group)) {
 		return false
 	}
-	return !slices.ContainsFunc(c.server.opts.Groups.ReadBy(c.namespace, m.group, m.memberID), func(name string) bool {
-		return c.allowReading(name) != nil
-	})
+	groups := c.server.opts.Groups
+	names := groups.SubscribedBy(c.namespace, m.group, m.memberID)
+	unreadable, err := c.allowSubscription(names)
+	return err == nil && (len(names) == 0 || groups.SetUnreadable(c.namespace, m.group, m.memberID, unreadable) == nil)
 }
 
 // allowSubscription returns those of a member's topics that the client may not read. They stop only

@@ -35,6 +35,15 @@ func TestAnUnreadableTopicStopsOnlyItself(t *testing.T) {
 		if got := read(); !slices.Equal(got, []string{"orders", "orders"}) {
 			t.Errorf("the two groups read %v", got)
 		}
+		m.sync()()
+		b.allow(access.KindTopic, "salaries", access.OperationRead)
+		if got := read(); len(got) != 4 {
+			t.Errorf("with the right on both topics they read %v", got)
+		}
+		b.revoke("salaries")
+		if got := read(); !slices.Equal(got, []string{"orders", "orders"}) {
+			t.Errorf("after the right on one topic was taken away they read %v", got)
+		}
 		if b.revoke("orders"); len(read()) > 0 {
 			t.Errorf("without any right they read %v", read())
 		}

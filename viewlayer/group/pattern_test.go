@@ -123,7 +123,7 @@ func TestAnUnreadableTopicDoesNotWaitForItsMember(t *testing.T) {
 	s.restart()
 	var read []string
 	err := s.c.Readers(topics, func(t *topic.Topic, _ int, _ int64) { read = append(read, t.Name) })
-	if own := s.c.ReadBy("/", scenesGroup, "a"); err != nil || !slices.Equal(read, []string{"orders"}) || !slices.Equal(own, read) {
-		t.Errorf("the group reads %v, and its member %v: %v", read, own, err)
+	if err != nil || !slices.Equal(read, []string{"orders"}) {
+		t.Errorf("the group reads %v: %v", read, err)
 	}
 }

@@ -3,6 +3,7 @@ package group
 import (
 	"slices"
 
+	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/revision"
 )
 
@@ -29,16 +30,43 @@ func (m *member) eachReadable(f func(string)) {
 	})
 }
 
-// ReadBy returns the Kafka names of the topics that a member reads, at a cost that does not depend
-// on the other members. It returns none if this coordinator does not have the member.
-func (c *Coordinator) ReadBy(namespace, group, memberID string) (names []string) {
+// SubscribedBy returns the Kafka names of the topics that a member subscribes to, at a cost that does
+// not depend on the other members. It returns none if this coordinator does not have the member.
+func (c *Coordinator) SubscribedBy(namespace, group, memberID string) (names []string) {
 	g, err := c.lock(groupName{namespace, group})
 	if err != nil {
 		return nil
 	}
 	defer c.unlockLater(g)
 	if m := g.byID[memberID]; m != nil && (g.protocolType == consumerType || g.protocolType == shareType) {
-		m.eachReadable(func(name string) { names = append(names, name) })
+		m.eachTopic(func(name string) { names = append(names, name) })
 	}
 	return names
+}
+
+// SetUnreadable replaces the topics that a member may not read, as in a JoinRequest. The member keeps
+// its partitions, so its other topics are not disturbed.
+func (c *Coordinator) SetUnreadable(namespace, group, memberID string, names []string) error {
+	g, err := c.lock(groupName{namespace, group})
+	if err != nil {
+		return err
+	}
+	defer c.unlockLater(g)
+	m, unreadable := g.byID[memberID], sortedSet(names)
+	if m == nil || slices.Equal(unreadable, m.unreadable) {
+		return nil
+	}
+	m.unreadable = unreadable
+	switch {
+	case g.managed != nil:
+		g.touch(m)
+		return g.flush()
+	case g.state != Stable: // the end of the rebalance stores the member
+		return nil
+	}
+	// The head stays as it is, so that no commit of another member has to be repeated.
+	if err := g.write([]logstore.Op{logstore.Put(g.name.memberKey(slices.Index(g.members, m)), m.encode())}); err != nil {
+		return g.abandon(err)
+	}
+	return nil
 }
