@@ -79,23 +79,22 @@ func (v *View) measure(a *account, limit length, p precision) (total length, err
 	if weighs := m.finder != nil; weighs != m.weighs { // a policy has changed the limit
 		m.weighs, m.shards, m.returned = weighs, nil, nil
 	}
-	t := v.latest(a.t)
+	t, parts := v.latest(a.t), partReady|partBlocked
+	if t.Overflow == topic.DropHead { // no message gives way to one that may be aborted
+		parts = partReady
+	}
 	for part, sh := range t.Shards {
 		c := newCursor(t.ID, part)
 		if err := c.read(v.store); err != nil {
 			return total, err
 		}
-		end := int64(maxOffset)
-		if t.Overflow == topic.DropHead && p == exactly { // no message gives way to one that may be aborted
-			end = partition.Held(v.store, sh)
-		}
-		if err := m.addShard(&total, sh, c.at, end); err != nil {
+		if err := m.addShard(&total, sh, c.at, parts); err != nil {
 			return total, err
 		}
 	}
 	// Parked letters hold publishers back, as in RabbitMQ. They must not push other messages out.
 	if sh, ok := v.parkedShard(t); ok && t.Overflow == topic.RejectPublish {
-		if err := m.addShard(&total, sh, 0, maxOffset); err != nil {
+		if err := m.addShard(&total, sh, 0, parts); err != nil {
 			return total, err
 		}
 	}
@@ -103,17 +102,18 @@ func (v *View) measure(a *account, limit length, p precision) (total length, err
 	return total, err
 }
 
-// count returns the number of messages at from <= offset < to, where from is a cursor.
-func (m *measuring) count(sh logstore.Shard, from, to int64) (int64, error) {
+// count returns the number of messages that a partition owes from a cursor on.
+func (m *measuring) count(sh logstore.Shard, from int64, parts owedParts) (int64, error) {
 	if m.precision == atMost {
-		return m.v.store.LiveBetween(sh, from, to)
+		return m.v.store.LiveBetween(sh, from, maxOffset)
 	}
-	return m.v.counter.Between(m.v.store, sh, from, to, partition.Whole)
+	o, err := m.v.owedFrom(sh, from, parts, partition.Whole)
+	return o.ready + o.blocked, err
 }
 
-// addShard adds the messages at from <= offset < to.
-func (m *measuring) addShard(total *length, sh logstore.Shard, from, to int64) error {
-	n, err := m.count(sh, from, to)
+// addShard adds the messages from a cursor on.
+func (m *measuring) addShard(total *length, sh logstore.Shard, from int64, parts owedParts) error {
+	n, err := m.count(sh, from, parts)
 	if total.messages += n; err != nil || m.finder == nil {
 		return err
 	}
@@ -164,7 +164,7 @@ func (w *weights) add(it *item) {
 
 // reweigh reads the pieces again that have lost messages. Usually that is the first one.
 func (m *measuring) reweigh(w *weights, sh logstore.Shard, from int64) error {
-	all, err := m.count(sh, from, w.end)
+	all, err := m.v.counter.Between(m.v.store, sh, from, w.end, partition.Whole)
 	marked := partition.HasMarkers(m.v.store, sh) // then an equal number of records proves nothing
 	for i := 0; err == nil && i < len(w.pieces) && w.sum.messages > all; i++ {
 		p := &w.pieces[i]

@@ -43,7 +43,8 @@ type Moved struct {
 	Unsettled  Unsettled        `json:"unsettled"`  // of a dry run: what the move would wait for
 	Paused     int64            `json:"paused_ms"`  // how long the move held deliveries up
 	Policy     string           `json:"ack_policy"` // the queue's, which applies while it is not moved
-	// Warnings say which messages a move back costs, and what else a dry run has found to wait for.
+	// Warnings say which messages a move back costs, which an open transaction holds up, and what
+	// else a dry run has found to wait for.
 	Warnings []string `json:"warnings,omitempty"`
 }
 
@@ -51,13 +52,10 @@ type Moved struct {
 type MovedPartition struct {
 	Offset   int64 `json:"offset"`
 	Previous int64 `json:"previous"` // the group's offset before the move; -1: none
-	Waiting  int64 `json:"waiting"`  // messages from Offset on
+	Waiting  int64 `json:"waiting"`  // messages from Offset on, also behind an open transaction
 }
 
 const (
-	// A move looks for unsettled messages at growing intervals between these two.
-	movePollLeast = time.Millisecond
-	movePollMost  = 50 * time.Millisecond
 	// moveRenewal is how often a waiting move rewrites its pause, to show MoveKeeper that it lives.
 	moveRenewal = time.Second
 	// moveCleanup bounds the attempt to resume the queue after a failed move.
@@ -93,25 +91,20 @@ type moving struct {
 	unsettled      Unsettled // at the last look
 }
 
-func (m *moving) run(ctx context.Context) (Moved, error) {
-	v := m.q.v
-	timeout := v.after(m.Timeout)
-	for wait := movePollLeast; ; wait = min(2*wait, movePollMost) {
-		done, err := m.attempt(ctx)
-		if !errors.Is(err, errUnsettled) && !errors.Is(err, errPending) && !errors.Is(err, logstore.ErrConflict) {
-			return done, err
-		}
-		select {
-		case <-v.after(wait):
-		case <-ctx.Done():
-			return Moved{}, ctx.Err()
-		case <-timeout:
-			if errors.Is(err, errPending) {
-				return Moved{}, m.q.pendingTimeoutError(m.Move)
-			}
-			return Moved{}, m.timeoutError()
-		}
+func (m *moving) run(ctx context.Context) (done Moved, err error) {
+	ended, interrupted := m.q.v.poll(ctx, m.Timeout, func() bool {
+		done, err = m.attempt(ctx)
+		return !errors.Is(err, errUnsettled) && !errors.Is(err, errPending) && !errors.Is(err, logstore.ErrConflict)
+	})
+	switch {
+	case ended:
+		return done, err
+	case interrupted != nil:
+		return Moved{}, interrupted
+	case errors.Is(err, errPending):
+		return Moved{}, m.q.pendingTimeoutError(m.Move)
 	}
+	return Moved{}, m.timeoutError()
 }
 
 func (m *moving) timeoutError() error {
@@ -376,12 +369,19 @@ func (m *moving) report(t *topic.Topic, offsets []int64) (Moved, error) {
 
 func (v *View) describeMove(t *topic.Topic, offsets, previous []int64) (Moved, error) {
 	done := Moved{Policy: t.Unmoved().AckPolicy.String()}
+	var blocked int64
 	for i, sh := range t.Shards {
-		waiting, err := partition.Count(v.store, sh, offsets[i], maxOffset)
+		o, err := v.owedFrom(sh, offsets[i], partReady|partBlocked, partition.Near)
 		if err != nil {
 			return Moved{}, err
 		}
-		done.Partitions = append(done.Partitions, MovedPartition{offsets[i], previous[i], waiting})
+		done.Partitions = append(done.Partitions, MovedPartition{offsets[i], previous[i], o.ready + o.blocked - o.open})
+		if partition.Held(v.store, sh) < maxOffset {
+			blocked += o.blocked
+		}
+	}
+	if blocked > 0 {
+		done.Warnings = []string{"the queue has " + owed{blocked: blocked}.others() + "; they are delivered only after its end"}
 	}
 	return done, nil
 }

@@ -19,27 +19,22 @@ import (
 // MoveFromGroup makes the queue's consumers continue at the offsets that the group has committed,
 // durably. It waits up to Move.Timeout for offsets in open transactions. Its errors are those of
 // MoveToGroup.
-func (q *Queue) MoveFromGroup(ctx context.Context, m Move) (Moved, error) {
-	timeout := q.v.after(m.Timeout)
-	for {
-		if err := q.v.awaitLatest(ctx); err != nil {
-			return Moved{}, err
+func (q *Queue) MoveFromGroup(ctx context.Context, m Move) (done Moved, err error) {
+	ended, interrupted := q.v.poll(ctx, m.Timeout, func() bool {
+		for err = logstore.ErrConflict; errors.Is(err, logstore.ErrConflict); {
+			if err = q.v.awaitLatest(ctx); err == nil {
+				done, err = q.tryReturn(ctx, m)
+			}
 		}
-		done, err := q.tryReturn(ctx, m)
-		if errors.Is(err, logstore.ErrConflict) {
-			continue
-		}
-		if !errors.Is(err, errPending) {
-			return done, q.goneOr(err)
-		}
-		select {
-		case <-q.v.after(movePollMost):
-		case <-ctx.Done():
-			return Moved{}, ctx.Err()
-		case <-timeout:
-			return Moved{}, q.pendingTimeoutError(m)
-		}
+		return !errors.Is(err, errPending)
+	})
+	switch {
+	case ended:
+		return done, q.goneOr(err)
+	case interrupted != nil:
+		return Moved{}, interrupted
 	}
+	return Moved{}, q.pendingTimeoutError(m)
 }
 
 func (q *Queue) tryReturn(ctx context.Context, m Move) (Moved, error) {
@@ -62,7 +57,8 @@ func (q *Queue) tryReturn(ctx context.Context, m Move) (Moved, error) {
 	if err != nil {
 		return Moved{}, err
 	}
-	if done.Warnings = q.stakesOfReturn(t, done.Partitions); pending {
+	done.Warnings = append(done.Warnings, q.stakesOfReturn(t, done.Partitions)...)
+	if pending {
 		done.Warnings = append(done.Warnings, pendingWarning())
 	}
 	if m.DryRun {

@@ -18,10 +18,37 @@ type owed struct {
 	retrying int64 // wait for a delayed retry
 	parked   int64 // dead letters that wait for a target
 	blocked  int64 // lie in or behind an open Kafka transaction
+	open     int64 // of the blocked ones, those in an open transaction, which may yet be aborted
 	unread   int64 // settled under until-read, and a reader has not passed them
 
 	// noneCame holds while no record has been appended. It is empty if there are too many partitions.
 	noneCame []logstore.Condition
+}
+
+// owedParts chooses among the parts of owed that lie behind a position in a partition.
+type owedParts uint8
+
+const (
+	partReady   owedParts = 1 << iota
+	partBlocked           // with open
+)
+
+// owedFrom returns the chosen parts of what a partition owes from an offset on. Counts, length
+// limits, moves and if-empty all ask here. The reach bounds what is read to find the ready messages.
+func (v *View) owedFrom(sh logstore.Shard, from int64, parts owedParts, reach partition.Reach) (o owed, err error) {
+	end, err := partition.CountedEnd(v.store, sh)
+	if err == nil && parts&partReady != 0 {
+		o.ready, err = v.counter.Between(v.store, sh, from, end, reach)
+	}
+	if err != nil || parts&partBlocked == 0 {
+		return o, err
+	}
+	rest := logstore.Range{From: max(from, end), To: maxOffset}
+	// A record that cannot be read counts as a message, so a damaged one stops no caller.
+	found, _ := partition.CountBlocked(context.Background(), v.store, sh, rest, partition.Near)
+	live, err := v.store.LiveBetween(sh, rest.From, rest.To)
+	o.blocked, o.open = max(live-found.Hidden, found.Open), found.Open
+	return o, err
 }
 
 // AttachDelayed tells the view how to count the records that wait outside a topic for their time.
@@ -55,12 +82,11 @@ func (q *Queue) owedInLog() (o owed, err error) {
 		if len(t.Shards) <= logstore.MaxConditions/2 {
 			o.noneCame = append(o.noneCame, logstore.NextIs(sh, next))
 		}
-		end, err := partition.CountedEnd(v.store, sh)
+		inPartition, err := v.owedFrom(sh, cursors[part].at, partBlocked, partition.Near)
 		if err != nil {
 			return o, q.goneOr(err)
 		}
-		blocked, _ := v.store.LiveBetween(sh, max(end, cursors[part].at), maxOffset)
-		o.blocked += blocked
+		o.blocked, o.open = o.blocked+inPartition.blocked, o.open+inPartition.open
 	}
 	// The parts are counted in the order in which messages pass through them. Counting the ready
 	// ones parks those that have expired.
@@ -113,7 +139,7 @@ func (q *Queue) findMarkers() {
 	t := q.Topic()
 	cursors, _ := q.v.readCursors(t) // the count that follows reports errors
 	for part, c := range cursors {
-		_, _ = q.v.counter.Count(q.v.store, t.Shards[part], c.at, partition.Whole)
+		_, _ = q.v.owedFrom(t.Shards[part], c.at, partReady, partition.Whole)
 	}
 }
 
@@ -129,8 +155,8 @@ func (q *Queue) ends() map[logstore.Shard]int64 {
 // countBehindOpen counts the messages below the ends that wait for others' open transactions.
 func (q *Queue) countBehindOpen(ctx context.Context, ends map[logstore.Shard]int64) (n int64, err error) {
 	for sh, end := range ends {
-		behind, err := partition.CountBehindOpen(ctx, q.v.store, sh, logstore.Range{To: end})
-		if n += behind; err != nil {
+		blocked, err := partition.CountBlocked(ctx, q.v.store, sh, logstore.Range{To: end}, partition.Whole)
+		if n += blocked.Messages; err != nil {
 			return n, q.goneOr(err)
 		}
 	}

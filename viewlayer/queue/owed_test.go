@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"context"
 	"strings"
 	"testing"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/delay"
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 func (s *stand) commitOps(ops ...logstore.Op) {
@@ -46,12 +48,9 @@ func TestADelayedRecordKeepsItsQueueFromBeingEmpty(t *testing.T) {
 	}
 }
 
-func TestAPurgeIsRefusedForMessagesBehindAnOpenTransaction(t *testing.T) {
-	t.Parallel()
-	s := newStand(t)
-	s.declare("q")
-	s.publish("q", "a")
-	sh := s.find("q").Topic().Shards[0]
+// openTransaction gives a queue one record in an open transaction of producer 1.
+func (s *stand) openTransaction(queue string) logstore.Shard {
+	sh := s.find(queue).Topic().Shards[0]
 	b := record.NewBuilder()
 	b.SetTransactional(true)
 	b.SetProducer(1, 0, 0)
@@ -61,6 +60,51 @@ func TestAPurgeIsRefusedForMessagesBehindAnOpenTransaction(t *testing.T) {
 	var txn logstore.Txn
 	s.check(partition.Open(s.store, &txn, sh, 1))
 	s.commitOps(append(txn.Do, logstore.AppendBatch(sh, batch))...)
+	return sh
+}
+
+func TestAMoveCountsTheMessagesBehindAnOpenTransaction(t *testing.T) {
+	t.Parallel()
+	s := withGroups(newStand(t))
+	s.declare("q")
+	s.publish("q", "a")
+	s.openTransaction("q")
+	s.publishMarked("q", "b", "c")
+	q := s.find("q")
+	for _, move := range []func(context.Context, Move) (Moved, error){q.MoveToGroup, q.MoveFromGroup} {
+		for _, dry := range []bool{true, false} {
+			done, err := move(t.Context(), Move{Group: "g", DryRun: dry, Timeout: time.Minute})
+			s.check(err)
+			if said := strings.Join(done.Warnings, "; "); done.Partitions[0].Waiting != 3 || !strings.Contains(said, "3 in or behind an open") {
+				t.Errorf("the move says %+v", done)
+			}
+		}
+	}
+}
+
+func TestALengthLimitCountsNoMarkersBehindAnOpenTransaction(t *testing.T) {
+	t.Parallel()
+	s := newStand(t)
+	s.declare("q", "x-max-length", 4, "x-overflow", "reject-publish")
+	s.openTransaction("q")
+	s.publishMarked("q", "a", "b")
+	tp := s.find("q").Topic()
+	admission, err := s.v.Admit(t.Context(), []*topic.Topic{tp})
+	s.check(err)
+	defer admission.End(t.Context())
+	for i, want := range []bool{true, false} {
+		if takes, err := admission.Takes(t.Context(), tp, 1); takes != want || err != nil {
+			t.Errorf("message %d is taken: %v (%v)", 4+i, takes, err)
+		}
+	}
+}
+
+func TestAPurgeIsRefusedForMessagesBehindAnOpenTransaction(t *testing.T) {
+	t.Parallel()
+	s := newStand(t)
+	s.declare("q")
+	s.publish("q", "a")
+	sh := s.openTransaction("q")
 	if n, err := s.v.Purge(t.Context(), "/", "q", ""); n != 1 || err != nil {
 		t.Fatalf("with nothing behind the transaction, the purge takes %d (%v)", n, err)
 	}

@@ -154,17 +154,12 @@ func (q *Queue) movedError() error {
 
 // followPauses wakes the dispatchers of the queues that other nodes resume, until ctx ends.
 func (v *View) followPauses(ctx context.Context) {
-	for err := logstore.ErrWatchLagged; errors.Is(err, logstore.ErrWatchLagged); {
-		w := v.store.Watch(pausePrefix)
+	wakeAll := func() {
 		v.mu.Lock()
-		for _, q := range v.queues { // a new watch does not report the keys that were removed before
+		defer v.mu.Unlock()
+		for _, q := range v.queues {
 			q.nudge()
 		}
-		v.mu.Unlock()
-		var e logstore.Event
-		for e, err = w.Next(ctx); err == nil; e, err = w.Next(ctx) {
-			v.nudge(topic.ID([]byte(e.Key[len(pausePrefix):])))
-		}
-		w.Stop()
 	}
+	v.watch(ctx, pausePrefix, wakeAll, func(e logstore.Event) { v.nudge(topic.ID([]byte(e.Key[len(pausePrefix):]))) })
 }

@@ -41,21 +41,16 @@ func (q *Queue) awaitTransactions(ctx context.Context) error {
 	if behind == 0 || err != nil {
 		return err
 	}
-	isOpen := func() bool {
+	haveEnded := func() bool {
 		for sh, end := range ends {
 			if partition.Held(q.v.store, sh) < end {
-				return true
+				return false
 			}
 		}
-		return false
+		return true
 	}
-	for waited, wait := time.Duration(0), movePollLeast; waited < transactionWait && isOpen(); wait = min(2*wait, movePollMost) {
-		select {
-		case <-q.v.after(wait):
-			waited += wait
-		case <-ctx.Done():
-			return ctx.Err()
-		}
+	if _, err := q.v.poll(ctx, transactionWait, haveEnded); err != nil {
+		return err
 	}
 	if behind, err = q.countBehindOpen(ctx, ends); behind == 0 || err != nil {
 		return err

@@ -114,8 +114,8 @@ func notify(c chan<- struct{}) {
 // messages at the head of the queue.
 func (q *Queue) Ready() (int64, error) {
 	if q.rules().stream {
-		n, err := q.v.counter.Count(q.v.store, q.t.Shards[0], 0, partition.Near)
-		return n, q.goneOr(err)
+		o, err := q.v.owedFrom(q.t.Shards[0], 0, partReady, partition.Near)
+		return o.ready, q.goneOr(err)
 	}
 	q, err := q.lock(context.Background())
 	if err != nil {
@@ -130,20 +130,21 @@ func (q *Queue) ready() (n int64, err error) {
 	counts := q.counts()
 	for i := range q.parts {
 		p := &q.parts[i]
-		var live int64
+		var from int64
 		if counts {
 			cursor := p.cursor // that of the partition goes with what was read behind it
-			if err = cursor.read(q.v.store); err == nil {
-				live, err = q.v.counter.Count(q.v.store, p.shard, cursor.at, partition.Near)
+			if err := cursor.read(q.v.store); err != nil {
+				return 0, q.goneOr(err)
 			}
-			live += q.countReturned(i)
-		} else {
-			live, err = q.v.counter.Count(q.v.store, p.shard, 0, partition.Near)
+			from = cursor.at
 		}
+		o, err := q.v.owedFrom(p.shard, from, partReady, partition.Near)
 		if err != nil {
 			return 0, q.goneOr(err)
 		}
-		n += live
+		if n += o.ready; counts {
+			n += q.countReturned(i)
+		}
 	}
 	if !counts {
 		n -= q.out.Load() + q.Delayed()

@@ -2,7 +2,6 @@ package queue
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"slices"
 	"time"
@@ -72,35 +71,19 @@ func (v *View) awaitAnswers(ctx context.Context, keys []string) bool {
 		_, there := v.store.Get(key)
 		return there
 	}
-	timeout := v.after(recallWait)
-	for wait := movePollLeast; slices.ContainsFunc(keys, isOpen); wait = min(2*wait, movePollMost) {
-		select {
-		case <-v.after(wait):
-		case <-timeout:
-			return false
-		case <-ctx.Done():
-			return false
-		}
-	}
-	return true
+	// The caller's next commit reports the end of ctx.
+	answered, _ := v.poll(ctx, recallWait, func() bool { return !slices.ContainsFunc(keys, isOpen) })
+	return answered
 }
 
 // followRecalls answers the recalls for this node, until ctx ends or the store is closed.
 func (v *View) followRecalls(ctx context.Context) {
 	const nodeAt = len(recallPrefix) + len(topic.ID{})
-	for err := logstore.ErrWatchLagged; errors.Is(err, logstore.ErrWatchLagged); {
-		w := v.store.Watch(recallPrefix) // it first reports the keys that exist
-		for {
-			var e logstore.Event
-			if e, err = w.Next(ctx); err != nil {
-				break
-			}
-			if !e.Removed && len(e.Key) > nodeAt && e.Key[nodeAt:] == v.node {
-				v.spawn(func() { _ = v.answerRecall(ctx, e) }) // after an error, the caller's wait runs out
-			}
+	v.watch(ctx, recallPrefix, nil, func(e logstore.Event) {
+		if !e.Removed && len(e.Key) > nodeAt && e.Key[nodeAt:] == v.node {
+			v.spawn(func() { _ = v.answerRecall(ctx, e) }) // after an error, the caller's wait runs out
 		}
-		w.Stop()
-	}
+	})
 }
 
 func (v *View) answerRecall(ctx context.Context, e logstore.Event) error {

@@ -116,18 +116,12 @@ func (v *View) followConsumers(ctx context.Context) {
 // followKeys calls f with the queue of each key under a prefix, at first and when the key changes,
 // until ctx ends or the store is closed. Queues that are not in use on this node are left out.
 func (v *View) followKeys(ctx context.Context, prefix string, f func(*Queue)) {
-	for err := logstore.ErrWatchLagged; errors.Is(err, logstore.ErrWatchLagged); {
-		// A new watch first reports all keys, which makes up for the changes that were missed.
-		w := v.store.Watch(prefix)
-		var e logstore.Event
-		for e, err = w.Next(ctx); err == nil; e, err = w.Next(ctx) {
-			v.mu.Lock()
-			q := v.queues[topic.ID([]byte(e.Key[len(prefix):]))]
-			v.mu.Unlock()
-			if q != nil {
-				f(q)
-			}
+	v.watch(ctx, prefix, nil, func(e logstore.Event) {
+		v.mu.Lock()
+		q := v.queues[topic.ID([]byte(e.Key[len(prefix):]))]
+		v.mu.Unlock()
+		if q != nil {
+			f(q)
 		}
-		w.Stop()
-	}
+	})
 }

@@ -7,12 +7,19 @@ import (
 	"github.com/polylog-broker/polylog/logstore/budget"
 )
 
-// CountBehindOpen returns the number of messages within a range that nobody can read only because
-// an open transaction lies before them. The records of open transactions are no messages yet. It
-// reads nothing of a partition without an open transaction.
-func CountBehindOpen(ctx context.Context, s *logstore.Store, sh logstore.Shard, r logstore.Range) (n int64, err error) {
+// Blocked counts the records from the beginning of a partition's oldest open transaction on.
+type Blocked struct {
+	Open     int64 // of open transactions, and so no messages yet
+	Messages int64 // that nobody can read only because an open transaction lies before them
+	Hidden   int64 // markers and aborted records
+}
+
+// CountBlocked counts the blocked records within a range, as far as the reach. It reads nothing of a
+// partition without an open transaction.
+func CountBlocked(ctx context.Context, s *logstore.Store, sh logstore.Shard, r logstore.Range, reach Reach) (n Blocked, err error) {
 	var buf logstore.Buffer
-	for r.From = max(r.From, Held(s, sh)); err == nil && r.From < r.To; {
+	r.From = max(r.From, Held(s, sh))
+	for read := 0; err == nil && r.From < r.To && read < int(reach); read += pieceBytes {
 		err = s.Memory().Run(ctx, budget.Scratch, 1, func(memory *budget.Reservation) error {
 			buf.Memory = memory
 			chunk, more, err := s.ReadFrom(sh, r.From, memory.Restart(pieceBytes), &buf)
@@ -20,12 +27,14 @@ func CountBehindOpen(ctx context.Context, s *logstore.Store, sh logstore.Shard, 
 				return err
 			}
 			for _, b := range chunk.Batches {
+				live := liveWithin(s, sh, []logstore.Range{{From: b.BaseOffset(), To: b.LastOffset() + 1}}, r)
 				// A transaction that is aborted meanwhile is seen by one of the two questions.
-				if b.Control() || b.Transactional() && isOpen(s, sh, b) {
-					continue
-				}
-				if _, aborted := AbortedSince(s, sh, b); !aborted {
-					n += liveWithin(s, sh, []logstore.Range{{From: b.BaseOffset(), To: b.LastOffset() + 1}}, r)
+				if !b.Control() && b.Transactional() && isOpen(s, sh, b) {
+					n.Open += live
+				} else if _, aborted := AbortedSince(s, sh, b); aborted || b.Control() {
+					n.Hidden += live
+				} else {
+					n.Messages += live
 				}
 			}
 			if r.From = chunk.Next; !more {

@@ -50,15 +50,6 @@ type stretch struct {
 	live, hidden int64 // all its records, and those of them that are no messages
 }
 
-// Count returns the number of messages from an offset up to CountedEnd.
-func (c *Counter) Count(s *logstore.Store, sh logstore.Shard, from int64, reach Reach) (int64, error) {
-	end, err := CountedEnd(s, sh)
-	if err != nil {
-		return 0, err
-	}
-	return c.Between(s, sh, from, end, reach)
-}
-
 // CountedEnd returns the offset at which counts end: where the oldest open transaction begins. In
 // a partition with markers they also end before the records that cannot be read yet.
 func CountedEnd(s *logstore.Store, sh logstore.Shard) (int64, error) {

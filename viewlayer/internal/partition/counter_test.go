@@ -1,6 +1,7 @@
 package partition
 
 import (
+	"math"
 	"math/rand/v2"
 	"testing"
 
@@ -62,7 +63,7 @@ func (m *marked) expect(c *Counter, from int64, reach Reach) {
 			want++
 		}
 	}
-	if got, err := c.Count(m.s, m.sh, from, reach); err != nil || got != want {
+	if got, err := c.Between(m.s, m.sh, from, math.MaxInt64, reach); err != nil || got != want {
 		m.t.Fatalf("%d messages from offset %d of %d (%v), want %d", got, from, len(m.isMessage), err, want)
 	}
 }
@@ -104,7 +105,7 @@ func TestRepeatedCountReadsNothing(t *testing.T) {
 	for range 100 {
 		m.transact(1, 60<<10, true)
 	}
-	near, err := c.Count(m.s, m.sh, 0, Near)
+	near, err := c.Between(m.s, m.sh, 0, math.MaxInt64, Near)
 	if read := c.shards[m.sh].bytes; err != nil || near <= 102 || read > countedBytes+stretchBytes {
 		t.Fatalf("a near count gives %d (%v) after reading %d bytes", near, err, read)
 	}
