@@ -1,8 +1,13 @@
 package kafka
 
 import (
+	"slices"
+	"strings"
+	"sync"
 	"testing"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
@@ -23,9 +28,37 @@ func TestAnAdoptionKeepsAShareGroupsProgress(t *testing.T) {
 		s.gets(4, "accepted1 released1 rejected1 held1")
 		s.acks(codeNone, 1, 3, accept, release, reject)
 		b.declare("jobs")
+		s.acks(codeInvalidRecordState, 4, 4, accept)
 		s.drains("held2 released2 skipped1 waiting1")
 		if b.sweep(0); b.live(tp) != 4 || b.opts.Store.Count("share") != 0 {
 			t.Errorf("%d records and %d keys of the share are left", b.live(tp), b.opts.Store.Count("share"))
+		}
+	})
+}
+
+func TestAnAcceptDuringAnAdoptionCountsOrFails(t *testing.T) {
+	withShares(t, nil, func(t *testing.T, b *broker) {
+		const records = 200
+		tp, r := b.topic("jobs", implicitly), b.dial()
+		s := b.dial().sharer("jobs", tp)
+		s.gets(9, "")
+		r.mustProduce(tp, slices.Repeat([]string{"a"}, records)...)
+		s.gets(records, strings.TrimSpace(strings.Repeat("a1 ", records)))
+		var adoption sync.WaitGroup
+		var refused int64
+		for offset := range int64(records) {
+			if offset == 10 {
+				adoption.Go(func() { b.declare("jobs") })
+			}
+			batches := []ackBatch{{FirstOffset: offset, LastOffset: offset, AcknowledgeTypes: []int8{accept}}}
+			if s.acknowledge(false, kmsg.ShareAcknowledgeRequestTopicPartition{AcknowledgementBatches: batches})[0].ErrorCode != codeNone {
+				refused++
+			}
+		}
+		adoption.Wait()
+		status, err := b.opts.Queues.Declare(t.Context(), queue.Declaration{Namespace: "/", Name: "jobs", Passive: true})
+		if err != nil || status.Ready > refused {
+			t.Errorf("%d accepts were refused, and %d messages are ready again (%v)", refused, status.Ready, err)
 		}
 	})
 }

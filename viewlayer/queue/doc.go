@@ -77,6 +77,7 @@
 //	recall/<topic id><node>  asks the node to requeue its preclaimed messages (recall.go)
 //	share/<topic id><group>  the id of a share, which stands for the topic's id in the keys above
 //	share-began/<share id>   where a share began whose topic may be adopted (sharecarry.go)
+//	share-closing/<share id> an adoption is reading the share's progress (shareclosing.go)
 //	share-id/<share id>      that key, until a sweep has removed the share's other keys
 //	topic __claims           the index topic
 //

@@ -76,8 +76,12 @@ func (e *GoneError) Error() string {
 type NotAcquiredError struct {
 	partition int32
 	offset    int64
+	adopted   bool
 }
 
 func (e *NotAcquiredError) Error() string {
+	if e.adopted {
+		return fmt.Sprintf("a queue has adopted the topic, and may deliver the records from offset %d of partition %d again", e.offset, e.partition)
+	}
 	return fmt.Sprintf("the member does not hold offset %d of partition %d; it was acknowledged before, or its lock has ended", e.offset, e.partition)
 }

@@ -81,7 +81,7 @@ func (q *Queue) look(part int) error {
 // deadlineAt returns the deadline of the first message at or behind an offset.
 func (q *Queue) deadlineAt(part int, offset int64) (deadline int64, found bool, err error) {
 	if t := &q.taker; t.part == part && len(t.ahead) > 0 && t.ahead[0].offset == offset {
-		return q.rules().deadline(&t.ahead[0]), true, nil
+		return q.rules().deadline(part, &t.ahead[0]), true, nil
 	}
 	f := q.v.finders.Get().(*finder)
 	defer q.v.recycle(f)
@@ -89,7 +89,7 @@ func (q *Queue) deadlineAt(part int, offset int64) (deadline int64, found bool, 
 	if len(items) == 0 {
 		return never, false, err
 	}
-	return q.rules().deadline(&items[0]), true, nil
+	return q.rules().deadline(part, &items[0]), true, nil
 }
 
 // expireHeads removes the messages at the heads of all partitions that have expired or exceed the

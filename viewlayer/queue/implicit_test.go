@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -149,5 +151,50 @@ func TestOnlyAbandonedTopicsOfMQTTAreRemoved(t *testing.T) {
 		if _, err := s.topics.Find("/", name); (err != nil) != (name == "abandoned") {
 			t.Errorf("%s: %v", name, err)
 		}
+	}
+}
+
+// produceDated appends a record as a Kafka producer does whose clock is off by some time.
+func (s *stand) produceDated(tp *topic.Topic, body string, off time.Duration) {
+	b := record.NewBuilder()
+	b.Append(s.clock.Load()+off.Milliseconds(), nil, []byte(body), nil)
+	batch, err := b.Build()
+	s.check(err)
+	s.commitOps(logstore.AppendBatch(tp.Shards[0], batch))
+}
+
+func TestTheTTLOfAdoptedRecordsCountsFromTheirArrival(t *testing.T) {
+	t.Parallel()
+	for _, off := range []time.Duration{0, time.Hour, -time.Hour} {
+		s := newStand(t)
+		s.clock.Add((2 * time.Hour).Milliseconds())
+		tp := s.createAs(topic.ImplicitKafka, "q", 1)
+		for range 40 { // more sweeps than a partition has marks
+			s.produceDated(tp, "swept", off)
+			s.check(s.topics.SweepRetention(t.Context(), topic.StandardDefaults))
+			s.clock.Add(1000)
+		}
+		s.produceDated(tp, "recent", off)
+		s.declare("q", argMessageTTL, 2500)
+		for second, want := range []int64{3, 2, 1, 0} {
+			if s.topics, s.v = s.open("n1"); s.ready("q") != want {
+				t.Errorf("dated %v off: %d are ready after %d s, want %d", off, s.ready("q"), second, want)
+			}
+			s.clock.Add(1000)
+		}
+	}
+}
+
+func TestARecordFromTheFutureExpiresAtTheTailToo(t *testing.T) {
+	t.Parallel()
+	s := newStand(t)
+	s.produceDated(s.createAs(topic.ImplicitKafka, "q", 1), "a", time.Hour)
+	s.declare("q", argMessageTTL, 5000, "x-requeue", "tail")
+	h := s.holder("h")
+	s.check(h.Requeue(t.Context(), []Lease{s.get("q", h).lease}, Rejected))
+	s.check(s.store.AwaitDurable(t.Context())) // only a readable record expires
+	before := s.ready("q")
+	if s.clock.Add(5000); before != 1 || s.ready("q") != 0 {
+		t.Errorf("%d are ready before the TTL ends, and %d after", before, s.ready("q"))
 	}
 }

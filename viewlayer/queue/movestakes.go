@@ -75,7 +75,7 @@ func (q *Queue) inspectBacklog(t *topic.Topic, r *rules, parts []MovedPartition,
 			if err != nil {
 				return waiting, expired, err
 			}
-			expired = expired || isHead && now >= r.deadline(it)
+			expired = expired || isHead && now >= r.deadline(i, it)
 			isHead = false
 			if waiting.bytes += lengthOf(it).bytes; bytesMax == never || waiting.bytes > bytesMax {
 				break

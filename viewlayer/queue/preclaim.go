@@ -124,7 +124,8 @@ func (q *Queue) preclaimUntil(ds []Delivery, now time.Time) time.Time {
 	r, first := q.rules(), int64(never)
 	for i := range ds {
 		d := &ds[i]
-		first = min(first, r.deadline(&item{rec: d.Record, ts: d.Timestamp, unmarked: message.IsUnmarked(&d.Record)}))
+		it := item{rec: d.Record, ts: d.Timestamp, offset: d.Offset, unmarked: message.IsUnmarked(&d.Record)}
+		first = min(first, r.deadline(int(d.Partition), &it))
 	}
 	return now.Add(millis(min(max(first-now.UnixMilli(), 0), preclaimFor.Milliseconds())))
 }

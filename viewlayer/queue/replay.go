@@ -40,7 +40,7 @@ func (q *Queue) checkReplay(ctx context.Context, at Position) error {
 	f := q.v.finders.Get().(*finder)
 	defer q.v.recycle(f)
 	it, err := f.find(q.v.store, q.parts[at.Partition].shard, at.Offset)
-	if it == nil || q.v.now().UnixMilli() >= q.rules().deadline(it) {
+	if it == nil || q.v.now().UnixMilli() >= q.rules().deadline(at.Partition, it) {
 		return cmp.Or(err, q.refuseOffset(at, "has expired"))
 	}
 	backlogs, err := q.v.unsettled(ctx, q.Topic())

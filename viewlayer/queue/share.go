@@ -286,34 +286,6 @@ func (v *View) shareReaders(topics []*topic.Topic, need func(*topic.Topic, int, 
 	return err
 }
 
-// RestartingShare returns a transaction that makes a group read t again from the given offsets, by
-// partition. In the other partitions it goes on from its start offset, or from the end if it has
-// none. The group must have no members. ResetShare does the same and keeps more.
-func (v *View) RestartingShare(ctx context.Context, t *topic.Topic, group string, starts map[int]int64) (logstore.Txn, error) {
-	if err := canShare(t, group); err != nil {
-		return logstore.Txn{}, err
-	}
-	before, err := v.SharePositions(ctx, t.Namespace, group)
-	if err != nil {
-		return logstore.Txn{}, err
-	}
-	cursors := make([]int64, len(t.Shards))
-	for part, sh := range t.Shards {
-		_, end, err := v.store.Bounds(sh)
-		if err != nil {
-			return logstore.Txn{}, err
-		}
-		start, given := starts[part]
-		if !given {
-			if start = end; part < len(before[t.ID]) {
-				start = before[t.ID][part].Start
-			}
-		}
-		cursors[part] = min(max(start, 0), end)
-	}
-	return v.beginShare(t, group, cursors)
-}
-
 // RemovingShare returns the operation that makes a group forget its position in t.
 func (v *View) RemovingShare(t *topic.Topic, group string) (logstore.Op, error) {
 	return logstore.Remove(shareKey(t.ID, group)), canShare(t, group)
@@ -361,7 +333,7 @@ func (v *View) removeShareKeys(ctx context.Context, id topic.ID, key string) err
 		}
 		unchanged = logstore.KeyAbsent(key)
 	}
-	for _, kind := range []string{cursorPrefix, doubtPrefix, consumerPrefix, latestPrefix, rotationPrefix, shareBeganPrefix, shareIDPrefix} {
+	for _, kind := range []string{cursorPrefix, doubtPrefix, consumerPrefix, latestPrefix, rotationPrefix, shareBeganPrefix, shareClosingPrefix, shareIDPrefix} {
 		if err := prefix.Remove(ctx, v.store, ofTopic(kind, id), unchanged, nil); err != nil {
 			return err
 		}

@@ -17,7 +17,7 @@ import (
 // A share's progress passes to another queue on the same shards when a reset replaces the share, or
 // when its topic is adopted as the queue that the group then takes from. The new queue gets the
 // cursors, and a returned record for what is unsettled. A message that the share settles after its
-// progress was read is delivered again; none is lost.
+// progress was read is delivered again, and its member is told so (shareclosing.go); none is lost.
 
 // progress is how far a share is in a partition.
 type progress struct {
@@ -159,15 +159,19 @@ func (v *View) beginningOf(share *topic.Topic) ([]int64, error) {
 // adoptWithShare is Catalog.Adopt. If a share group is going to take from the adopted queue, the
 // messages that the group has settled stay settled.
 func (v *View) adoptWithShare(ctx context.Context, t *topic.Topic, s topic.Spec) (adopted *topic.Topic, err error) {
+	share := v.namesakeShare(t)
+	if share == nil || !s.Preview().IsQueue() {
+		return v.topics.Adopt(ctx, t, s)
+	}
+	defer func() {
+		if err != nil && !errors.Is(err, logstore.ErrConflict) && !errors.As(err, new(*logstore.UnknownOutcomeError)) {
+			v.reopenShare(ctx, share)
+		}
+	}()
 	var c carry
 	txn := logstore.Txn{If: s.With.If, Do: s.With.Do}
-	for _, group := range []string{topic.KafkaName(t.Name), t.Name} {
-		if share, err := v.shareAt(shareKey(t.ID, group)); err == nil && s.Preview().IsQueue() {
-			if err := v.planAdoption(ctx, t, share, &c, &txn); err != nil {
-				return nil, err
-			}
-			break
-		}
+	if err := v.planAdoption(ctx, t, share, &c, &txn); err != nil {
+		return nil, err
 	}
 	s.With.If, s.With.Do = txn.If, txn.Do
 	err = c.commit(ctx, v, func(ctx context.Context) error {
@@ -177,12 +181,25 @@ func (v *View) adoptWithShare(ctx context.Context, t *topic.Topic, s topic.Spec)
 	return adopted, err
 }
 
+// namesakeShare returns the share of the group that has the topic's name, or nil.
+func (v *View) namesakeShare(t *topic.Topic) *topic.Topic {
+	for _, group := range []string{topic.KafkaName(t.Name), t.Name} {
+		if share, err := v.shareAt(shareKey(t.ID, group)); err == nil {
+			return share
+		}
+	}
+	return nil
+}
+
 // planAdoption moves the cursors of t to those of the share. Below its own cursors the queue keeps
 // what AMQP consumers have made of the messages.
 func (v *View) planAdoption(ctx context.Context, t, share *topic.Topic, c *carry, txn *logstore.Txn) error {
 	began, err := v.beginningOf(share)
 	if began == nil {
 		return err // the share may have skipped any record, so the queue delivers all
+	}
+	if err := v.closeShare(ctx, share); err != nil {
+		return err
 	}
 	parts, err := v.progressOf(ctx, share)
 	if err != nil {

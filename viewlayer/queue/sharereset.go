@@ -26,18 +26,45 @@ func (v *View) ResetShare(ctx context.Context, groups ShareGroups, t *topic.Topi
 	var c carry
 	return c.commit(ctx, v, func(ctx context.Context) error {
 		return groups.ChangeShareGroup(ctx, t.Namespace, group, func() (logstore.Txn, error) {
-			return v.planReset(ctx, groups, t, group, starts, &c)
+			return v.planReset(ctx, groups.ShareBeginning, t, group, starts, &c)
 		})
 	})
 }
 
-func (v *View) planReset(ctx context.Context, groups ShareGroups, t *topic.Topic, group string, starts map[int]int64, c *carry) (txn logstore.Txn, err error) {
+// RestartingShare returns a transaction that makes a group read t again from the given offsets, by
+// partition. In the other partitions it goes on from its start offset, or from the end if it has
+// none. The group must have no members.
+//
+// Deprecated: use ResetShare, which also keeps what is settled above a start offset.
+func (v *View) RestartingShare(ctx context.Context, t *topic.Topic, group string, starts map[int]int64) (logstore.Txn, error) {
+	if err := canShare(t, group); err != nil {
+		return logstore.Txn{}, err
+	}
+	atTheEnd := func(_ context.Context, _ string, t *topic.Topic) (ends []int64, err error) {
+		for _, sh := range t.Shards {
+			_, end, err := v.store.Bounds(sh)
+			if err != nil {
+				return nil, err
+			}
+			ends = append(ends, end)
+		}
+		return ends, nil
+	}
+	return v.planReset(ctx, atTheEnd, t, group, starts, nil)
+}
+
+// shareBeginning is ShareGroups.ShareBeginning.
+type shareBeginning func(ctx context.Context, group string, t *topic.Topic) ([]int64, error)
+
+// planReset returns the transaction that replaces a group's share. Without a carry, a partition goes
+// back to its first unsettled message.
+func (v *View) planReset(ctx context.Context, beginning shareBeginning, t *topic.Topic, group string, starts map[int]int64, c *carry) (txn logstore.Txn, err error) {
 	if t, err = v.topics.FindID(t.ID); err != nil {
 		return txn, err
 	}
 	key := shareKey(t.ID, group)
 	old, _ := v.store.Get(key)
-	parts, began, err := v.progressBeforeReset(ctx, groups, t, group)
+	parts, began, err := v.progressBeforeReset(ctx, beginning, t, group)
 	if err != nil {
 		return txn, err
 	}
@@ -49,6 +76,8 @@ func (v *View) planReset(ctx context.Context, groups ShareGroups, t *topic.Topic
 				return txn, err
 			}
 			parts[part] = progress{cursor: min(max(start, 0), end)}
+		} else if open := parts[part].open; c == nil && len(open) > 0 {
+			parts[part].cursor = open[0].first
 		}
 		if cursors[part] = parts[part].cursor; began != nil {
 			began[part] = min(began[part], cursors[part])
@@ -60,15 +89,17 @@ func (v *View) planReset(ctx context.Context, groups ShareGroups, t *topic.Topic
 	}
 	txn.If = append(txn.If, logstore.KeyUnchanged(key, old), t.Unchanged())
 	txn.MakesRoom = true // the returned records replace those of the old share
-	err = c.plan(v, share, parts[:len(cursors)], &txn)
+	if c != nil {
+		err = c.plan(v, share, parts[:len(cursors)], &txn)
+	}
 	return txn, err
 }
 
 // progressBeforeReset returns a group's progress in t, and the result of beginningOf.
-func (v *View) progressBeforeReset(ctx context.Context, groups ShareGroups, t *topic.Topic, group string) (parts []progress, began []int64, err error) {
+func (v *View) progressBeforeReset(ctx context.Context, beginning shareBeginning, t *topic.Topic, group string) (parts []progress, began []int64, err error) {
 	share, err := v.shareAt(shareKey(t.ID, group))
 	if errors.As(err, new(*topic.UnknownIDError)) {
-		began, err = groups.ShareBeginning(ctx, group, t)
+		began, err = beginning(ctx, group, t)
 		for _, offset := range began {
 			parts = append(parts, progress{cursor: offset})
 		}

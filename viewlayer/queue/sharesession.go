@@ -186,10 +186,12 @@ type PartitionAcknowledgements struct {
 	Partition int32
 	Ranges    []Acknowledgement
 	// Err is a *NotAcquiredError if the session has not acquired one of the offsets; nothing changes
-	// in the partition then. Acknowledge skips a partition that already has an error.
+	// in the partition then. It is one too if an adoption has taken the messages over. Acknowledge
+	// skips a partition that already has an error.
 	Err error
 
-	has [verdicts]bool
+	has   [verdicts]bool
+	share *topic.Topic // the stand-in of the share from which some of the messages came, or nil
 }
 
 // Acknowledge applies verdicts, with one transaction for each kind, and sets the partitions' errors.
@@ -216,6 +218,18 @@ func (s *ShareSession) Acknowledge(ctx context.Context, parts []PartitionAcknowl
 			}
 		}
 	}
+	for i := range parts {
+		if p := &parts[i]; p.Err == nil && p.share != nil && s.isSuperseded(p.share) {
+			p.Err = &NotAcquiredError{partition: p.Partition, offset: p.Ranges[0].First, adopted: true}
+		}
+	}
+}
+
+// isSuperseded reports whether the group takes, or is about to take, from a queue in place of a share.
+func (s *ShareSession) isSuperseded(share *topic.Topic) bool {
+	source, _ := parseShareKey(share.Owner)
+	t, err := s.v.topics.FindID(source)
+	return err == nil && (Competes(t, s.group) || hasNameOf(t, s.group) && s.v.isClosedShare(share))
 }
 
 // unlock renews locks, and removes those with another verdict. It adds their leases to leases.
@@ -233,6 +247,9 @@ func (s *ShareSession) unlock(p *PartitionAcknowledgements, renewed int64, lease
 		some := all.between(a.First, a.Last)
 		leases[a.Verdicts[0]] = slices.Grow(leases[a.Verdicts[0]], len(some))
 		for i := range some {
+			if from := some[i].Queue().t; isShare(from) {
+				p.share = from
+			}
 			if l, verdict := &some[i], a.verdict(some[i].offset); verdict == Renew {
 				l.until, s.earliest = renewed, min(s.earliest, renewed)
 			} else {

@@ -29,21 +29,51 @@ const (
 	expiredReadBytes = 8 * readBytes
 )
 
-// deadline returns when a message expires, in Unix milliseconds. The lower TTL wins.
-func (r *rules) deadline(it *item) int64 {
-	ttl := r.earlierTTLs.at(it.ts, r.ttl)
-	if ttl != never && it.ts >= 0 && it.ts < r.topic.AdoptedAt && hasProducersTime(it.rec) {
-		ttl += r.topic.AdoptedAt - it.ts // its arrival is not known, so the TTL counts from the adoption
+// deadline returns when a message of a partition expires, in Unix milliseconds. The lower TTL wins.
+func (r *rules) deadline(part int, it *item) int64 {
+	deadline := int64(never)
+	if r.ttl != never || len(r.earlierTTLs) > 0 {
+		arrival, adopted := r.arrival(part, it)
+		ttl := r.earlierTTLs.at(arrival, r.ttl)
+		if adopted { // before all changes of the TTL
+			ttl = r.earlierTTLs.at(0, r.ttl)
+		}
+		deadline = endOf(arrival, ttl)
 	}
 	if !it.unmarked {
 		if own, ok := message.ExpirationOf(it.rec); ok {
-			ttl = min(ttl, own)
+			deadline = min(deadline, endOf(it.ts, own))
 		}
 	}
-	if ttl == never || it.ts < 0 || it.ts > never-ttl { // a Kafka producer may send any timestamp
+	return deadline
+}
+
+func endOf(start, ttl int64) int64 {
+	if ttl == never || start < 0 || start > never-ttl { // a Kafka producer may send any timestamp
 		return never
 	}
-	return it.ts + ttl
+	return start + ttl
+}
+
+// arrival returns the time from which the queue's TTL counts for a message. That is the timestamp,
+// unless the record has its producer's time and was there when the queue adopted the topic.
+func (r *rules) arrival(part int, it *item) (at int64, adopted bool) {
+	t := r.topic
+	if t.AdoptedAt == 0 {
+		return it.ts, false
+	}
+	offset := it.offset
+	if moved, ok := message.MovedOf(it.rec); ok {
+		offset = min(offset, moved.First)
+	}
+	at, adopted = t.ArrivedBy(part, offset)
+	if !adopted && it.ts < t.AdoptedAt { // it has come during the adoption
+		at, adopted = t.AdoptedAt, true
+	}
+	if !adopted || !hasProducersTime(it.rec) {
+		return it.ts, false
+	}
+	return at, true
 }
 
 // hasProducersTime reports whether a record came by Kafka. The broker stamps those of AMQP and MQTT.
@@ -87,7 +117,7 @@ func (q *Queue) sift(ctx context.Context, part int, items []item, d demand) (pre
 	for i := range items {
 		it, reason := &items[i], message.MaxLength
 		it.dead = it.offset < d.trimBelow && d.waiting.exceeds(q.rules().length.most)
-		if deadline := q.rules().deadline(it); deadline != never {
+		if deadline := q.rules().deadline(part, it); deadline != never {
 			if now == 0 {
 				now = q.v.now().UnixMilli()
 			}
@@ -95,7 +125,7 @@ func (q *Queue) sift(ctx context.Context, part int, items []item, d demand) (pre
 				it.dead, reason = true, message.Expired
 			}
 		}
-		if it.dead = it.dead && !q.parts[part].spares(it, d.grace, now); !it.dead {
+		if it.dead = it.dead && !q.spares(part, it, d.grace, now); !it.dead {
 			if live == d.want {
 				return items[:i], live, nil
 			}
@@ -113,11 +143,11 @@ func (q *Queue) sift(ctx context.Context, part int, items []item, d demand) (pre
 }
 
 // spares reports whether a message is still on its way to a waiting consumer.
-func (p *partitionState) spares(it *item, g grace, now int64) bool {
-	if it.acquired > 0 || now-it.ts >= arrivalGrace {
+func (q *Queue) spares(part int, it *item, g grace, now int64) bool {
+	if arrival, _ := q.rules().arrival(part, it); it.acquired > 0 || now-arrival >= arrivalGrace {
 		return false
 	}
-	return g == graceAll || g == graceLocal && it.offset >= p.waited.Load()
+	return g == graceAll || g == graceLocal && it.offset >= q.parts[part].waited.Load()
 }
 
 // appendEnds appends the offset behind the last readable message of each partition.

@@ -53,7 +53,7 @@ func (c *Catalog) Adopt(ctx context.Context, t *Topic, s Spec) (*Topic, error) {
 	adopted := s.topic()
 	adopted.ID, adopted.Created, adopted.Adopted = t.ID, t.Created, true
 	if !t.LogAppendTime() {
-		adopted.AdoptedAt = c.now().UnixMilli()
+		adopted.arrivals, adopted.AdoptedAt = c.arrivalsUntilNow(t)
 	}
 	adopted.policyChanged = t.policyChanged || adopted.AckPolicy != t.AckPolicy
 	txn := logstore.Txn{If: append([]logstore.Condition{t.Unchanged()}, s.With.If...), Do: slices.Clone(s.With.Do)}

@@ -1,7 +1,5 @@
 package topic
 
-import "strconv"
-
 // Marks are facts about a topic that only the broker sets. They are stored among the settings, under
 // names that no setting has, so that the format of a topic's value stays the same. They are written
 // only when all members of a cluster have revision 2.
@@ -17,7 +15,7 @@ const (
 func (t *Topic) marks() map[string]string {
 	marks := map[string]string{}
 	if t.Adopted {
-		marks[markAdopted] = strconv.FormatInt(t.AdoptedAt, 10)
+		marks[markAdopted] = t.encodeAdoption()
 	}
 	if t.Implicit != Explicit {
 		marks[markImplicit] = t.Implicit.String()
@@ -39,8 +37,7 @@ func (t *Topic) marks() map[string]string {
 func (t *Topic) readMark(name, value string) bool {
 	switch name {
 	case markAdopted:
-		t.Adopted = true
-		t.AdoptedAt, _ = strconv.ParseInt(value, 10, 64) // earlier releases write no time
+		t.readAdoption(value)
 	case markImplicit:
 		t.Implicit = parseImplicit(value)
 	case markPolicyChanged:

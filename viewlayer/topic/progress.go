@@ -29,18 +29,23 @@ type progress struct {
 	retention  timeline // of arrivals, for retention.ms
 	lag        timeline // of arrivals, for min.compaction.lag.ms
 	tombstones timeline // of first compactions, for delete.retention.ms
+	arrivals   timeline // for an adoption (arrivals.go); left out if empty, as earlier releases do
 }
 
 // encode returns nil if there is nothing to remember.
 func (p *progress) encode() []byte {
-	if p.active == 0 && p.activeSince == 0 && len(p.retention) == 0 {
+	if p.active == 0 && p.activeSince == 0 && len(p.retention)+len(p.arrivals) == 0 {
 		return nil
 	}
 	b := []byte{progressVersion}
 	for _, n := range []int64{p.active, p.activeSince, p.compacted, p.purged} {
 		b = binary.AppendVarint(b, n)
 	}
-	return p.tombstones.appendTo(p.lag.appendTo(p.retention.appendTo(b)))
+	b = p.tombstones.appendTo(p.lag.appendTo(p.retention.appendTo(b)))
+	if len(p.arrivals) > 0 {
+		b = p.arrivals.appendTo(b)
+	}
+	return b
 }
 
 // decodeProgress returns the zero progress for a value that it cannot read. The clocks then
@@ -50,7 +55,10 @@ func decodeProgress(b []byte) progress {
 		return progress{}
 	}
 	r := valueReader{b: b[1:]}
-	p := progress{r.varint(), r.varint(), r.varint(), r.varint(), r.timeline(), r.timeline(), r.timeline()}
+	p := progress{r.varint(), r.varint(), r.varint(), r.varint(), r.timeline(), r.timeline(), r.timeline(), nil}
+	if len(r.b) > 0 {
+		p.arrivals = r.timeline()
+	}
 	if r.err != nil {
 		return progress{}
 	}

@@ -99,8 +99,9 @@ func (s *sweep) run(ctx context.Context) (err error) {
 	case s.topic.Compacts():
 		err = s.compact(ctx)
 	default:
-		s.progress = progress{retention: s.retention} // compaction restarts if it is turned on again
+		s.progress = progress{retention: s.retention, arrivals: s.arrivals} // compaction restarts if it is turned on again
 	}
+	s.noteArrivals()
 	return cmp.Or(err, s.save(ctx, stored))
 }
 

@@ -72,6 +72,7 @@ type Topic struct {
 	imposed *Imposed
 	own     map[string]string // see OwnConfig
 
+	arrivals []timeline // by partition, of the records that were there at AdoptedAt
 	unmoved  unmoved
 	versions *versions // nil unless the catalog has read the topic
 

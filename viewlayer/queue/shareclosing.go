@@ -1,0 +1,45 @@
+package queue
+
+import (
+	"context"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// An adoption reads a share's progress while its members go on. A verdict that comes after the
+// reading is lost with the share, and the member must be told. So the adoption first writes the key
+// share-closing/<share id>, and a member looks for it after each verdict: either the adoption reads
+// the verdict, or the member gets an error.
+
+const (
+	shareClosingPrefix = "share-closing/"
+	// shareClosingFor is how long the key counts, in case the adopting node dies.
+	shareClosingFor = 30 * time.Second
+)
+
+// closeShare announces that a share's progress is about to be read for the last time.
+func (v *View) closeShare(ctx context.Context, share *topic.Topic) error {
+	_, err := v.store.Commit(ctx, logstore.Txn{
+		If: []logstore.Condition{stillThere(share)},
+		Do: []logstore.Op{logstore.Put(ofTopic(shareClosingPrefix, share.ID), number(uint64(v.now().UnixMilli())))},
+	})
+	return err
+}
+
+// reopenShare takes closeShare back. If that fails, the key's time runs out.
+func (v *View) reopenShare(ctx context.Context, share *topic.Topic) {
+	remove := logstore.Remove(ofTopic(shareClosingPrefix, share.ID))
+	_, _ = v.store.Commit(ctx, logstore.Txn{Do: []logstore.Op{remove}, Wait: logstore.Relaxed, MakesRoom: true})
+}
+
+// isClosedShare reports whether the verdicts that a share has just stored may be lost with it.
+func (v *View) isClosedShare(share *topic.Topic) bool {
+	if raw, ok := v.store.Get(ofTopic(shareClosingPrefix, share.ID)); ok {
+		if since, err := parseNumber(raw); err == nil && v.now().UnixMilli()-int64(since) < shareClosingFor.Milliseconds() {
+			return true
+		}
+	}
+	return v.isDeletedShare(share) // after the key, which is removed only after the share
+}

@@ -1,0 +1,96 @@
+package topic
+
+import (
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// A record of a Kafka producer has the producer's time, which may be hours off either way. A queue
+// that adopts the topic needs the time of the arrival for its TTL. So the retention sweep notes how far
+// an implicit topic has come, and the adoption stores those notes in the topic
+// (docs/decisions/0113-adoption-keeps-progress-and-age.md).
+
+const (
+	arrivalsMax        = 16  // marks of a partition
+	adoptedArrivalsMax = 512 // marks of an adopted topic, unless it has more partitions
+)
+
+// noteArrivals records that all records of the partition have arrived by now.
+func (s *sweep) noteArrivals() {
+	if s.topic.Implicit != ImplicitKafka || s.topic.LogAppendTime() {
+		s.arrivals = nil
+		return
+	}
+	s.arrivals.note(s.next, s.now, 0)
+	s.arrivals = s.arrivals.thinned(s.first, s.now, arrivalsMax)
+}
+
+// thinned returns at most so many marks of the offsets from first on. The records of a dropped mark
+// count as those of the next, so it drops the marks for which that errs least beside their age.
+func (l timeline) thinned(first, now int64, most int) timeline {
+	l = slices.DeleteFunc(l, func(m mark) bool { return m.end <= first })
+	for len(l) > max(most, 1) {
+		drop, least := 0, math.Inf(1)
+		for i := range len(l) - 1 {
+			gap := l[i+1].at - l[max(i-1, 0)].at
+			if share := float64(gap) / float64(max(now-l[i].at, 1)); share < least {
+				drop, least = i, share
+			}
+		}
+		l = slices.Delete(l, drop, drop+1)
+	}
+	return l
+}
+
+// arrivalsUntilNow returns the arrivals of each partition of a topic that is being adopted.
+func (c *Catalog) arrivalsUntilNow(t *Topic) (all []timeline, now int64) {
+	ends := make([]int64, len(t.Shards))
+	for part, sh := range t.Shards {
+		ends[part], _ = c.store.Next(sh) // the adoption of a deleted topic fails
+	}
+	now = c.now().UnixMilli()
+	for part, sh := range t.Shards {
+		stored, _ := c.store.Get(progressKey(sh))
+		first, _, _ := c.store.Bounds(sh)
+		l := decodeProgress(stored).arrivals
+		l.note(ends[part], now, math.MinInt64) // even if the clock of the sweep was ahead
+		all = append(all, l.thinned(first, now, adoptedArrivalsMax/len(t.Shards)))
+	}
+	return all, now
+}
+
+// ArrivedBy returns a time in Unix milliseconds by which a record had arrived, if it was there when
+// the topic was adopted. That is at most one retention sweep late for recent records.
+func (t *Topic) ArrivedBy(partition int, offset int64) (at int64, known bool) {
+	if partition < len(t.arrivals) {
+		for _, m := range t.arrivals[partition] {
+			if offset < m.end {
+				return min(m.at, t.AdoptedAt), true
+			}
+		}
+	}
+	return 0, false
+}
+
+// encodeAdoption returns the value of markAdopted: AdoptedAt in decimal, a space, and the arrivals
+// of each partition.
+func (t *Topic) encodeAdoption() string {
+	b := append(strconv.AppendInt(nil, t.AdoptedAt, 10), ' ')
+	for _, l := range t.arrivals {
+		b = l.appendTo(b)
+	}
+	return string(b)
+}
+
+func (t *Topic) readAdoption(value string) {
+	at, arrivals, _ := strings.Cut(value, " ")
+	t.Adopted = true
+	t.AdoptedAt, _ = strconv.ParseInt(at, 10, 64) // earlier releases write no value
+	for r := (valueReader{b: []byte(arrivals)}); len(r.b) > 0; {
+		if l := r.timeline(); r.err == nil {
+			t.arrivals = append(t.arrivals, l)
+		}
+	}
+}
