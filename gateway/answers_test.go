@@ -30,7 +30,10 @@ const (
 
 // allRoutes returns "METHOD /path" for each row of the route tables.
 func allRoutes() []string {
-	all := slices.Concat(management.Patterns(), topicapi.Patterns(), queueapi.Patterns())
+	all := slices.Concat(topicapi.Patterns(), queueapi.Patterns())
+	for _, rt := range management.Routes(nil) {
+		all = append(all, rt.Method+" /api/"+rt.Path)
+	}
 	slices.Sort(all)
 	return append(all, "POST /queue/unknown", "POST /topic/unknown", "GET /api/unknown", "POST /api/whoami")
 }

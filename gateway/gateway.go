@@ -67,7 +67,8 @@ type Gateway struct {
 	httpsLn   net.Listener
 	certs     *certificates
 	admin     *admin.Server
-	api       *management.API
+	stats     *management.Stats
+	api       http.Handler
 
 	began     time.Time
 	opened    atomic.Bool // log and views are there

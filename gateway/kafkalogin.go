@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/config"
-	"github.com/polylog-broker/polylog/gateway/internal/management"
+	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/access"
@@ -51,7 +51,7 @@ func (g *Gateway) closeKafkaWhenUsed() func(context.Context) (time.Duration, err
 			return kafkaClosedStep, nil
 		}
 		if !told && g.plan.kafkaAuth.anonymous == "auto" {
-			g.log.Warn(management.KafkaClosed)
+			g.log.Warn(api.KafkaClosed)
 			g.kafka.ReviewAnonymous()
 		}
 		told = true

@@ -15,6 +15,7 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/sys/unix"
 
+	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 	"github.com/polylog-broker/polylog/gateway/internal/management"
 	"github.com/polylog-broker/polylog/protocols/stream"
@@ -25,29 +26,31 @@ import (
 // it too: it may lead the cluster, and other nodes ask for its figures.
 func (g *Gateway) openManagement(ctx context.Context) {
 	v := g.views
-	g.api = management.New(management.Options{
+	broker := api.NewBroker(api.Options{
 		Logins: v.logins, Topics: v.topics, Router: v.router, Queues: v.queues, Groups: v.groups, Sessions: v.sessions,
-		Cluster: g.managedCluster(), Version: g.opts.Version, MessageMax: int(g.opts.Config.AMQP.MessageMax),
+		Version: g.opts.Version, MessageMax: int(g.opts.Config.AMQP.MessageMax),
 		Defaults:    topicDefaults(g.opts.Config),
 		IsKafkaOpen: func() bool { return g.kafka != nil && g.isKafkaOpen(false) },
 		Now:         time.Now, Logger: partLogger(g.log, "http"),
 	})
+	g.stats = &management.Stats{Broker: broker, Cluster: g.managedCluster()}
+	g.api = broker.Handler(management.Routes(g.stats))
 	v.queues.AttachDefaultType(func(namespace string) string {
 		vhost, _ := v.logins.Table().Vhost(namespace)
 		return vhost.DefaultQueueType
 	})
-	g.loop(ctx, "finishing the deletion of vhosts", g.ifLeading(g.api.NewVhostSweeper()))
-	g.loop(ctx, "sampling queues", g.api.SampleQueues)
-	g.loop(ctx, "sampling rates", g.api.SampleNode)
+	g.loop(ctx, "finishing the deletion of vhosts", g.ifLeading(management.NewVhostSweeper(broker)))
+	g.loop(ctx, "sampling queues", g.stats.SampleQueues)
+	g.loop(ctx, "sampling rates", g.stats.SampleNode)
 	g.loop(ctx, "finishing changes of policies", g.ifLeading(v.router.Policies().NewFinisher().Round))
 	g.clients.Admit = func(c *stream.Client, isChannel bool, here stream.Counts) error {
-		return g.api.Admit(ctx, c, isChannel, here)
+		return g.stats.Admit(ctx, c, isChannel, here)
 	}
 	if g.node == nil {
 		return
 	}
-	v.logins.Table().AwaitOtherNodes(g.api.OtherNodes())
-	stop, err := g.node.Answer(g.api.Answer)
+	v.logins.Table().AwaitOtherNodes(g.stats.OtherNodes())
+	stop, err := g.node.Answer(g.stats.Answer)
 	if err != nil {
 		g.log.Warn("other nodes will show this node as not running", zap.Error(err))
 		return
@@ -58,7 +61,7 @@ func (g *Gateway) openManagement(ctx context.Context) {
 // serveAPI answers the requests below /api/.
 func (g *Gateway) serveAPI(w http.ResponseWriter, r *http.Request) {
 	if !g.opened.Load() {
-		management.WriteError(w, httpcall.Refuse(http.StatusServiceUnavailable, "the broker is starting"))
+		api.WriteError(w, httpcall.Refuse(http.StatusServiceUnavailable, "the broker is starting"))
 		return
 	}
 	g.api.ServeHTTP(w, r)

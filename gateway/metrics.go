@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 
+	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/management"
 	"github.com/polylog-broker/polylog/gateway/metrics"
 )
@@ -12,7 +13,7 @@ import (
 func (g *Gateway) nodeMetrics() metrics.Node {
 	self := g.describeSelf(true)
 	n := metrics.Node{
-		Name: g.api.Cluster.Node, Cluster: g.api.Cluster.Name, DialectVersion: management.DialectVersion,
+		Name: g.stats.Cluster.Node, Cluster: g.stats.Cluster.Name, DialectVersion: api.DialectVersion,
 		UptimeSeconds: self.UptimeMillis / 1000, MemoryUsed: self.MemoryUsed, MemoryMax: self.MemoryMax,
 		FilesUsed: self.FilesUsed, FilesMax: self.FilesMax,
 		Clients: g.clients.Churn(), Topics: g.views.topics.Totals(),
@@ -21,7 +22,7 @@ func (g *Gateway) nodeMetrics() metrics.Node {
 		n.Inflow = g.amqp.Inflow()
 	}
 	if self.Leads {
-		n.Depths = g.api.Depths(context.Background())
+		n.Depths = g.stats.Depths(context.Background())
 	}
 	for _, p := range g.problems() {
 		if p.Severity == management.SeverityError {
@@ -38,10 +39,10 @@ func (g *Gateway) serveObjectMetrics(w http.ResponseWriter, r *http.Request) {
 	caller, err := g.callerOf(r)
 	switch {
 	case err != nil:
-		management.WriteError(w, err)
+		api.WriteError(w, err)
 	case !g.opened.Load():
 		http.Error(w, "starting", http.StatusServiceUnavailable)
 	default:
-		g.api.ServeObjects(caller, w, r)
+		management.ServeObjects(g.stats, caller, w, r)
 	}
 }

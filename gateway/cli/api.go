@@ -12,7 +12,7 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/polylog-broker/polylog/gateway/internal/management"
+	"github.com/polylog-broker/polylog/gateway/internal/api"
 )
 
 // needsAdministrator ends the usage of the commands that are made of apiCalls.
@@ -96,7 +96,7 @@ func apiPath(parts ...string) string {
 	for i, part := range parts {
 		escaped[i] = url.PathEscape(part)
 	}
-	return management.Prefix + strings.Join(escaped, "/")
+	return api.Prefix + strings.Join(escaped, "/")
 }
 
 // send sends a request and returns its answer. The body is nil, bytes, or a value for JSON.
@@ -116,8 +116,8 @@ func (r *apiRequest) send(method, path string, body any) (answer []byte, err err
 		req.Header[name] = values
 	}
 	res, err := r.node.do(req)
-	if err == nil && res.Header.Get(management.WarningHeader) != "" {
-		fmt.Fprintf(r.Stderr, "warning: %q\n", res.Header.Get(management.WarningHeader))
+	if err == nil && res.Header.Get(api.WarningHeader) != "" {
+		fmt.Fprintf(r.Stderr, "warning: %q\n", res.Header.Get(api.WarningHeader))
 	}
 	return readAnswer(res, err)
 }

@@ -11,10 +11,10 @@ import (
 // Admit refuses a new connection or channel that would exceed a limit of its vhost or user. here is
 // what this node has, with the new one. Other nodes are asked only if a limit is set and this node
 // alone stays within it.
-func (a *API) Admit(ctx context.Context, c *stream.Client, isChannel bool, here stream.Counts) error {
+func (a *Stats) Admit(ctx context.Context, c *stream.Client, isChannel bool, here stream.Counts) error {
 	var elsewhere *stream.Counts
 	check := func(h policy.Holder, limit string, count func(stream.Counts) int) error {
-		most, isSet := a.policies().Limit(h, limit)
+		most, isSet := a.Policies().Limit(h, limit)
 		if !isSet {
 			return nil
 		}
@@ -30,11 +30,11 @@ func (a *API) Admit(ctx context.Context, c *stream.Client, isChannel bool, here 
 		}
 		return nil
 	}
-	user := limitsOfUser(c.User)
+	user := policy.Holder{Name: c.User, IsUser: true}
 	if isChannel {
 		return check(user, policy.MaxChannels, func(n stream.Counts) int { return n.UserChannels })
 	}
-	if err := check(limitsOfVhost(c.Vhost), policy.MaxConnections, func(n stream.Counts) int { return n.VhostConnections }); err != nil {
+	if err := check(policy.Holder{Name: c.Vhost}, policy.MaxConnections, func(n stream.Counts) int { return n.VhostConnections }); err != nil {
 		return err
 	}
 	return check(user, policy.MaxConnections, func(n stream.Counts) int { return n.UserConnections })

@@ -123,7 +123,7 @@ func TestAnImportIsHeldUpByADenyOnlyIfItsUserCannotDeleteACLs(t *testing.T) {
 	f := newFixture(t)
 	deny := func(kind access.Kind, name string) {
 		acl := access.ACL{Vhost: "/", Principal: access.Everyone, Host: "*", Kind: kind, Name: name, Operation: access.OperationAll, Deny: true}
-		if err := f.table.AddACLs(t.Context(), "guest", []access.ACL{acl}); err != nil {
+		if err := f.Table.AddACLs(t.Context(), "guest", []access.ACL{acl}); err != nil {
 			t.Fatal(err)
 		}
 	}

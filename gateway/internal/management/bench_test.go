@@ -52,7 +52,7 @@ func BenchmarkPageOf10000Connections(b *testing.B) {
 	f := newFixture(b)
 	nodes := f.addNodes(2)
 	for port := range 10_000 {
-		nodes[port%len(nodes)].connect(b, "guest", port).BytesRead.Add(int64(port % 97))
+		connect(nodes[port%len(nodes)], b, "guest", port).BytesRead.Add(int64(port % 97))
 	}
 	benchmarkGets(b, f, map[string]string{
 		"name": "connections?page=1", "traffic": "connections?page=1&sort=recv_oct&sort_reverse=true", "search": "connections?page=1&name=777",

@@ -1,61 +1,16 @@
 package management
 
 import (
-	"crypto/sha256"
-	"encoding/base64"
-	"encoding/json"
 	"net/http"
 	"net/url"
 	"slices"
 	"strings"
 
+	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
-
-// argumentsHash tells the bindings of two ends and one key apart. It is empty without arguments.
-func argumentsHash(b exchange.Binding) string {
-	if b.Arguments.IsEmpty() {
-		return ""
-	}
-	text, _ := json.Marshal(b.Arguments.Describe()) // the fields are JSON already, and get sorted
-	sum := sha256.Sum256(text)
-	return base64.RawURLEncoding.EncodeToString(sum[:9])
-}
-
-// propertiesKey names a binding in a path, as RabbitMQ does.
-func propertiesKey(b exchange.Binding) string {
-	key, hash := strings.ReplaceAll(url.QueryEscape(b.Key), "~", "%7E"), argumentsHash(b)
-	if key == "" || hash != "" {
-		key += "~" + hash
-	}
-	return key
-}
-
-// hasKey decodes before it compares, because clients send a.# as well as a.%23.
-func hasKey(b exchange.Binding, propertiesKey string) bool {
-	escaped, hash, _ := strings.Cut(propertiesKey, "~")
-	key, err := url.QueryUnescape(escaped)
-	return err == nil && key == b.Key && hash == argumentsHash(b)
-}
-
-func bindingDefinition(b exchange.Binding) object {
-	kind := "queue"
-	if b.ToExchange {
-		kind = "exchange"
-	}
-	return object{
-		"vhost": b.Namespace, "source": b.Source, "destination": b.Destination, "destination_type": kind,
-		"routing_key": b.Key, "arguments": describeTable(b.Arguments),
-	}
-}
-
-func describeBinding(b exchange.Binding) object {
-	o := bindingDefinition(b)
-	o["properties_key"] = propertiesKey(b)
-	return o
-}
 
 // defaultBinding is the one that every queue has to the default exchange.
 func defaultBinding(t *topic.Topic) exchange.Binding {
@@ -64,20 +19,20 @@ func defaultBinding(t *topic.Topic) exchange.Binding {
 
 // candidates returns a vhost's bindings, or only those at one of the ends that the path names.
 func (c *call) candidates(p *access.Principal) ([]exchange.Binding, error) {
-	if _, named := c.path["queue"]; named {
-		t, err := c.findQueue()
+	if _, named := c.Path["queue"]; named {
+		t, err := c.FindQueue()
 		if err != nil {
 			return nil, err
 		}
 		return append([]exchange.Binding{defaultBinding(t)}, c.Router.BindingsTo(t)...), nil
 	}
-	if source := c.exchangeName("exchange"); source != "" {
-		return c.Router.BindingsFrom(c.vhost, source), nil
+	if source := c.ExchangeName("exchange"); source != "" {
+		return c.Router.BindingsFrom(c.Vhost, source), nil
 	}
-	if _, named := c.path["destination"]; named { // the default exchange has no binding to an exchange
+	if _, named := c.Path["destination"]; named { // the default exchange has no binding to an exchange
 		return c.Router.Bindings(p.Vhost()), nil
 	}
-	queues, err := c.queuesOf(p)
+	queues, err := c.QueuesOf(p)
 	all := make([]exchange.Binding, 0, len(queues))
 	for _, t := range queues {
 		all = append(all, defaultBinding(t))
@@ -87,15 +42,15 @@ func (c *call) candidates(p *access.Principal) ([]exchange.Binding, error) {
 
 // bindings returns the bindings that have the ends of the path, and whose ends the caller may see.
 func (c *call) bindings() (all []exchange.Binding, err error) {
-	_, hasSource := c.path["exchange"]
-	_, hasDestination := c.path["destination"]
+	_, hasSource := c.Path["exchange"]
+	_, hasDestination := c.Path["destination"]
 	for wildcard, named := range map[string]bool{"exchange": hasSource, "destination": hasDestination} {
 		if _, err := c.findExchange(wildcard); named && err != nil {
 			return nil, err
 		}
 	}
-	source, destination := c.exchangeName("exchange"), c.exchangeName("destination")
-	for _, p := range c.visible() {
+	source, destination := c.ExchangeName("exchange"), c.ExchangeName("destination")
+	for _, p := range c.Visible() {
 		some, err := c.candidates(p)
 		if err != nil {
 			return nil, err
@@ -103,25 +58,17 @@ func (c *call) bindings() (all []exchange.Binding, err error) {
 		seesAll := p.IsUnrestricted()
 		all = append(all, slices.DeleteFunc(some, func(b exchange.Binding) bool {
 			return hasSource && b.Source != source || hasDestination && (!b.ToExchange || b.Destination != destination) ||
-				!seesAll && !c.seesEnds(p, b)
+				!seesAll && !c.SeesEnds(p, b)
 		})...)
 	}
 	return all, nil
 }
 
-func (c *call) seesEnds(p *access.Principal, b exchange.Binding) bool {
-	destination := access.Exchange(b.Destination)
-	if !b.ToExchange {
-		destination = access.FindQueue(c.Topics, b.Namespace, b.Destination)
-	}
-	return p.May(access.Describe, access.Exchange(b.Source)) && p.May(access.Describe, destination)
-}
-
 func (c *call) listBindings() (any, error) {
 	all, err := c.bindings()
-	return indexed{
-		count: len(all), name: func(i int) (string, string) { return all[i].Namespace, all[i].Source },
-		describe: func(i int) (object, error) { return describeBinding(all[i]), nil },
+	return api.Indexed{
+		Count: len(all), Name: func(i int) (string, string) { return all[i].Namespace, all[i].Source },
+		Describe: func(i int) (object, error) { return describeBinding(all[i]), nil },
 	}, err
 }
 
@@ -130,9 +77,9 @@ func (c *call) findBinding() (b exchange.Binding, err error) {
 	if err != nil {
 		return b, err
 	}
-	i := slices.IndexFunc(all, func(b exchange.Binding) bool { return hasKey(b, c.path["key"]) })
+	i := slices.IndexFunc(all, func(b exchange.Binding) bool { return hasKey(b, c.Path["key"]) })
 	if i < 0 {
-		return b, errNotFound
+		return b, api.ErrNotFound
 	}
 	return all[i], nil
 }
@@ -145,35 +92,35 @@ func (c *call) getBinding() (any, error) {
 // allowBinding checks the key rule. It refuses an exclusive queue, as AMQP does for other connections.
 func (c *call) allowBinding(b exchange.Binding) error {
 	if !b.ToExchange {
-		if _, err := c.Queues.Find(c.vhost, b.Destination, ""); err != nil {
+		if _, err := c.Queues.Find(c.Vhost, b.Destination, ""); err != nil {
 			return err
 		}
 	}
-	return c.Router.AllowBinding(c.ctx, c.principal, b)
+	return c.Router.AllowBinding(c.Ctx, c.Principal, b)
 }
 
 func (c *call) postBinding() (any, error) {
-	f, err := c.fields()
+	f, err := c.Fields()
 	if err != nil {
 		return nil, err
 	}
 	b := exchange.Binding{
-		Namespace: c.vhost, Source: c.exchangeName("exchange"), Destination: c.path["queue"],
-		Key: f.text("routing_key"), Arguments: f.table("arguments"),
+		Namespace: c.Vhost, Source: c.ExchangeName("exchange"), Destination: c.Path["queue"],
+		Key: f.Text("routing_key"), Arguments: f.Table("arguments"),
 	}
 	if b.ToExchange = b.Destination == ""; b.ToExchange {
-		b.Destination = c.exchangeName("destination")
+		b.Destination = c.ExchangeName("destination")
 	}
-	if f.err != nil {
-		return nil, f.err
+	if f.Err != nil {
+		return nil, f.Err
 	}
 	if err := c.allowBinding(b); err != nil {
 		return nil, err
 	}
-	if err = c.Router.Bind(c.ctx, b); err == nil {
-		c.logChange("added a binding to", b.Destination)
+	if err = c.Router.Bind(c.Ctx, b); err == nil {
+		c.LogChange("added a binding to", b.Destination)
 	}
-	return reply{status: http.StatusCreated, location: url.PathEscape(b.Destination) + "/" + escapeAgain.Replace(propertiesKey(b))}, err
+	return api.Reply{Status: http.StatusCreated, Location: url.PathEscape(b.Destination) + "/" + escapeAgain.Replace(propertiesKey(b))}, err
 }
 
 // escapeAgain escapes a properties key so that it reads the same as a path and as a form's value.
@@ -187,8 +134,8 @@ func (c *call) deleteBinding() (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err = c.Router.Unbind(c.ctx, b); err == nil {
-		c.logChange("removed a binding to", b.Destination)
+	if err = c.Router.Unbind(c.Ctx, b); err == nil {
+		c.LogChange("removed a binding to", b.Destination)
 	}
-	return noContent, err
+	return api.NoContent, err
 }

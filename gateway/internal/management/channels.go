@@ -2,8 +2,8 @@ package management
 
 import (
 	"strconv"
-	"strings"
 
+	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
@@ -15,7 +15,7 @@ type channel struct {
 	name string
 }
 
-func (a *API) selectChannels(f clientFilter) (found []channel) {
+func (a *Stats) selectChannels(f clientFilter) (found []channel) {
 	for _, conn := range a.selectClients(f) {
 		if conn.Channels == nil {
 			continue
@@ -29,13 +29,13 @@ func (a *API) selectChannels(f clientFilter) (found []channel) {
 	return found
 }
 
-func (a *API) channelsHere(f clientFilter) indexed {
+func (a *Stats) channelsHere(f clientFilter) api.Indexed {
 	all := a.selectChannels(f)
-	l := indexed{
-		count: len(all), name: func(i int) (string, string) { return all[i].conn.Vhost, all[i].name },
-		describe: func(i int) (object, error) { return all[i].describe(f.Channel != 0), nil }, aliases: []string{"user"},
+	l := api.Indexed{
+		Count: len(all), Name: func(i int) (string, string) { return all[i].conn.Vhost, all[i].name },
+		Describe: func(i int) (object, error) { return all[i].describe(f.Channel != 0), nil }, Aliases: []string{"user"},
 	}
-	l.quick = map[string]func(int) any{
+	l.Quick = map[string]func(int) any{
 		"user":                    func(i int) any { return all[i].conn.User },
 		"consumer_count":          func(i int) any { return len(all[i].Consumers) },
 		"messages_unacknowledged": func(i int) any { return all[i].Unacknowledged },
@@ -62,50 +62,28 @@ func (ch *channel) describe(withConsumers bool) object {
 	return o
 }
 
-func (c *call) listChannelsOfConnection() (any, error) {
-	if _, err := c.getConnection(); err != nil {
-		return nil, err
-	}
-	return listOfNodes(channelList)(c)
-}
-
-// getChannel reads a name of the form "CONNECTION (NUMBER)".
-func (c *call) getChannel() (any, error) {
-	name, isClosed := strings.CutSuffix(c.path["channel"], ")")
-	i := strings.LastIndex(name, " (")
-	if !isClosed || i <= 0 {
-		return nil, errNotFound
-	}
-	f := c.clientFilter(monitor)
-	f.Connection = name[:i]
-	if f.Channel, _ = strconv.Atoi(name[i+2:]); f.Channel <= 0 {
-		return nil, errNotFound
-	}
-	return c.gatherOne(channelList, f)
-}
-
 // consumersHere lists the consumers of every queue that the caller may see, whichever user has them.
-func (a *API) consumersHere(f clientFilter) indexed {
+func (a *Stats) consumersHere(f clientFilter) api.Indexed {
 	caller, principals := f.Caller, map[string]*access.Principal{}
 	maySee := func(vhost, queue string) bool {
 		if principals[vhost] == nil {
-			principals[vhost] = a.table.Principal(*caller, vhost, "")
+			principals[vhost] = a.Table.Principal(*caller, vhost, "")
 		}
 		p := principals[vhost]
 		return p.Err() == nil && p.May(access.Describe, access.FindQueue(a.Topics, vhost, queue))
 	}
 	f.Caller = nil
-	var l list
+	var l api.List
 	for _, ch := range a.selectChannels(f) {
 		for i := range ch.Consumers {
 			of, vhost := &ch.Consumers[i], ch.conn.Vhost
 			if (f.Queue == "" || f.Queue == of.Queue) && (caller == nil || maySee(vhost, of.Queue)) {
 				// A consumer has no name of its own. This one orders the list, and is searched.
-				l = append(l, item{vhost, of.Queue + " " + of.Tag + " " + ch.name, func() (object, error) { return ch.describeConsumer(of), nil }})
+				l = append(l, api.Item{Vhost: vhost, Name: of.Queue + " " + of.Tag + " " + ch.name, Describe: func() (object, error) { return ch.describeConsumer(of), nil }})
 			}
 		}
 	}
-	return l.indexed()
+	return l.Indexed()
 }
 
 func (ch *channel) describeConsumer(of *stream.Consumer) object {
@@ -123,13 +101,4 @@ func (ch *channel) describeConsumer(of *stream.Consumer) object {
 			"name": ch.name, "number": ch.Number, "connection_name": conn.name, "node": conn.node, "user": conn.User,
 		}),
 	}
-}
-
-// consumersOfQueue describes the consumers of the queue that the path names.
-func (c *call) consumersOfQueue() ([]any, error) {
-	s, err := c.gather(listQuestion{Kind: consumerList, Of: c.clientFilter(monitor)})
-	if err != nil {
-		return nil, err
-	}
-	return s.values(s.Rows)
 }

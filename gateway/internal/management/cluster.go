@@ -6,13 +6,32 @@ import (
 	"errors"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
+	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/protocols/stream"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
+
+// Stats has a node's samples, and its way to the other nodes. Any goroutine may call its methods.
+type Stats struct {
+	*api.Broker
+	Cluster Cluster
+	samples samples
+}
+
+// reader reads the figures of the cluster for one call. It fetches each kind only once.
+type reader struct {
+	*api.Call
+	Stats     *Stats
+	census    *queue.Census       // nil until it is needed
+	elsewhere map[place][]reading // of the other nodes; see fetchReadings
+}
+
+// readerFor returns the reader of a call.
+func (a *Stats) readerFor(c *api.Call) *reader { return &reader{Call: c, Stats: a} }
 
 // Cluster is this node and the way to the others. A node that is alone leaves the last three nil.
 type Cluster struct {
@@ -31,7 +50,7 @@ type Cluster struct {
 
 	// Others lists the other members, each with whether it is live.
 	Others func() map[string]bool
-	// Ask brings a question to API.Answer on another node.
+	// Ask brings a question to Stats.Answer on another node.
 	Ask func(ctx context.Context, node string, question []byte) ([]byte, error)
 	// Tolerates says how many more nodes may fail.
 	Tolerates func(context.Context) Tolerance
@@ -76,16 +95,16 @@ type question struct {
 
 // report is a node's answer.
 type report struct {
-	name string
-	err  error // the node is not running, or is silent
+	name string `json:"-"`
+	err  error  `json:"-"` // the node is not running, or is silent
 
 	Node     Node                 `json:",omitzero"`
 	Rates    map[string]float64   `json:",omitzero"` // of the Node's counters
 	Problems []Problem            `json:",omitzero"`
 	History  map[string][]float64 `json:",omitzero"`
-	until    time.Time            // of this node's History
+	until    time.Time            `json:"-"` // of this node's History
 
-	List     selection       `json:",omitzero"`
+	List     api.Selection   `json:",omitzero"`
 	Readings []placedReading `json:",omitzero"`
 	Closed   int             `json:",omitzero"`
 	Counts   stream.Counts   `json:",omitzero"`
@@ -97,22 +116,22 @@ type report struct {
 }
 
 // Answer answers the question of another node.
-func (a *API) Answer(text []byte) []byte {
+func (a *Stats) Answer(text []byte) []byte {
 	var q question
 	if json.Unmarshal(text, &q) != nil {
 		return nil
 	}
 	r := a.report(q)
-	r.List.encode()
+	encode(&r.List)
 	text, _ = json.Marshal(r) // a report has only texts, numbers and valid JSON
 	return text
 }
 
-func (a *API) report(q question) report {
+func (a *Stats) report(q question) report {
 	r := report{name: a.Cluster.Node}
 	switch {
 	case q.AccessVersion:
-		r.AccessVersion = new(a.table.Version())
+		r.AccessVersion = new(a.Table.Version())
 	case q.List != nil:
 		r.List = a.answerList(q.List)
 	case q.DeleteGroup != nil:
@@ -131,7 +150,7 @@ func (a *API) report(q question) report {
 	return r
 }
 
-func (a *API) describeSelf(q question, r *report) {
+func (a *Stats) describeSelf(q question, r *report) {
 	r.Node, r.Rates = a.Cluster.Self(q.Files), map[string]float64{}
 	for name := range r.Node.Counters {
 		r.Rates[name] = entry(a.samples.node.rates(name), 0)
@@ -144,16 +163,14 @@ func (a *API) describeSelf(q question, r *report) {
 	}
 }
 
-func compareNames(a, b report) int { return strings.Compare(a.name, b.name) }
-
 // ask returns a report for each member of the cluster. This node's is the first.
-func (c *call) ask(q question) []report {
-	others := c.askOthers(c.ctx, q)
-	return append([]report{c.report(q)}, others()...)
+func (c *reader) ask(q question) []report {
+	others := c.Stats.askOthers(c.Ctx, q)
+	return append([]report{c.Stats.report(q)}, others()...)
 }
 
 // askOthers sends a question to the other members. The result waits for their reports.
-func (a *API) askOthers(ctx context.Context, q question) (wait func() []report) {
+func (a *Stats) askOthers(ctx context.Context, q question) (wait func() []report) {
 	var all []report
 	var asking sync.WaitGroup
 	if a.Cluster.Others != nil {
@@ -172,7 +189,7 @@ func (a *API) askOthers(ctx context.Context, q question) (wait func() []report) 
 	}
 }
 
-func (a *API) askNode(ctx context.Context, question []byte, into *report) error {
+func (a *Stats) askNode(ctx context.Context, question []byte, into *report) error {
 	answer, err := a.Cluster.Ask(ctx, into.name, question)
 	if err != nil {
 		return err

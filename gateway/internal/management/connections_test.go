@@ -25,7 +25,7 @@ func (s socket) RemoteAddr() net.Addr { return s.peer }
 func (socket) LocalAddr() net.Addr    { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 5672} }
 
 // connect adds a client in the vhost v, whose one channel consumes from the queue q.
-func (a *API) connect(t testing.TB, user string, port int) *stream.Client {
+func connect(a *Stats, t testing.TB, user string, port int) *stream.Client {
 	c := &stream.Client{
 		Protocol: "AMQP 0-9-1", User: user, Vhost: "v", Conn: socket{peer: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: port}},
 		Close: func(string) {},
@@ -40,8 +40,8 @@ func (a *API) connect(t testing.TB, user string, port int) *stream.Client {
 }
 
 // addNodes makes the fixture a cluster with so many further nodes on the same log, and a silent one.
-func (f fixture) addNodes(n int) (all []*API) {
-	others, isLive := map[string]*API{}, map[string]bool{"silent": true}
+func (f fixture) addNodes(n int) (all []*Stats) {
+	others, isLive := map[string]*Stats{}, map[string]bool{"silent": true}
 	f.Cluster.Others = func() map[string]bool { return isLive }
 	f.Cluster.Ask = func(_ context.Context, node string, question []byte) ([]byte, error) {
 		if others[node] == nil {
@@ -50,12 +50,12 @@ func (f fixture) addNodes(n int) (all []*API) {
 		return others[node].Answer(question), nil
 	}
 	for i := range n {
-		o := f.Options
-		o.Cluster.Node, o.Cluster.Clients = fmt.Sprint("m", i), new(stream.Registry)
-		others[o.Cluster.Node], isLive[o.Cluster.Node] = New(o), true
-		all = append(all, others[o.Cluster.Node])
+		s := &Stats{Broker: f.Broker, Cluster: f.Cluster}
+		s.Cluster.Node, s.Cluster.Clients = fmt.Sprint("m", i), new(stream.Registry)
+		others[s.Cluster.Node], isLive[s.Cluster.Node] = s, true
+		all = append(all, s)
 	}
-	return append(all, f.API)
+	return append(all, f.Stats)
 }
 
 func TestUsersSeeAndCloseOnlyTheirOwnConnections(t *testing.T) {
@@ -67,8 +67,8 @@ func TestUsersSeeAndCloseOnlyTheirOwnConnections(t *testing.T) {
 	f.addUser("bob", "management", ".*")
 	f.addUser("outsider", "management", "-")
 	f.addUser("watcher", "monitoring", "-")
-	other.connect(t, "ann", 1)
-	f.connect(t, "bob", 1)
+	connect(other, t, "ann", 1)
+	connect(f.Stats, t, "bob", 1)
 	ann, watcher := f.as("ann"), f.as("watcher")
 	both := url.PathEscape("127.0.0.1:1 -> 127.0.0.1:5672")
 	anns, bobs := both+"%20on%20m0", both+"%20on%20n"
@@ -111,7 +111,7 @@ func TestPagesOfSeveralNodesAreThoseOfTheSortedList(t *testing.T) {
 	var want []listed
 	for port := 1000; port < 1200; port++ {
 		user := []string{"even", "odd"}[port%2]
-		read := nodes[random.IntN(len(nodes))].connect(t, user, port).BytesRead.Add(random.Int64N(20))
+		read := connect(nodes[random.IntN(len(nodes))], t, user, port).BytesRead.Add(random.Int64N(20))
 		if user == "odd" {
 			want = append(want, listed{port, read})
 		}

@@ -1,6 +1,7 @@
 package management
 
 import (
+	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -22,12 +23,12 @@ type placedReading struct {
 }
 
 // fetchReadings asks the other nodes for their readings of the rows, unless the call has them.
-func (c *call) fetchReadings(exchanges bool, rows []row) {
-	if c.Cluster.Others == nil || c.elsewhere != nil || len(rows) == 0 {
+func (c *reader) fetchReadings(exchanges bool, rows []api.Row) {
+	if c.Stats.Cluster.Others == nil || c.elsewhere != nil || len(rows) == 0 {
 		return
 	}
 	q := readingsQuestion{Exchanges: exchanges}
-	if len(rows) <= pageSizeMax {
+	if len(rows) <= api.PageSizeMax {
 		for _, r := range rows {
 			q.Places = append(q.Places, place{r.Vhost, r.Name})
 		}
@@ -35,16 +36,16 @@ func (c *call) fetchReadings(exchanges bool, rows []row) {
 	c.askForReadings(q)
 }
 
-func (c *call) askForReadings(q readingsQuestion) {
+func (c *reader) askForReadings(q readingsQuestion) {
 	c.elsewhere = map[place][]reading{}
-	for _, r := range c.askOthers(c.ctx, question{Readings: &q})() {
+	for _, r := range c.Stats.askOthers(c.Ctx, question{Readings: &q})() {
 		for _, found := range r.Readings {
 			c.elsewhere[found.Place] = append(c.elsewhere[found.Place], found.Reading)
 		}
 	}
 }
 
-func (a *API) answerReadings(q *readingsQuestion) (all []placedReading) {
+func (a *Stats) answerReadings(q *readingsQuestion) (all []placedReading) {
 	if q.Vhosts {
 		if sampled := a.samples.totals.Load(); sampled != nil {
 			for vhost, r := range sampled.figures {
@@ -84,14 +85,14 @@ func (a *API) answerReadings(q *readingsQuestion) (all []placedReading) {
 	return all
 }
 
-func (a *API) exchangeReading(p place) reading {
+func (a *Stats) exchangeReading(p place) reading {
 	c := a.Router.CountOf(p.Vhost, p.Name)
 	return reading{Values: []int64{c.In, c.Out}, Rates: a.samples.exchanges.rates(p)}
 }
 
 // exchangeStats returns the message_stats of an exchange.
-func (c *call) exchangeStats(p place) object {
-	r := c.exchangeReading(p)
+func (c *reader) exchangeStats(p place) object {
+	r := c.Stats.exchangeReading(p)
 	for _, other := range c.elsewhere[p] {
 		r.add(other, 0)
 	}
@@ -100,8 +101,8 @@ func (c *call) exchangeStats(p place) object {
 }
 
 // queueReading returns the figures of a queue on all nodes.
-func (c *call) queueReading(t *topic.Topic, d queue.Depth) reading {
-	r := c.samples.queues.read(t.ID, queueFigures(nil, t, d), c.Now())
+func (c *reader) queueReading(t *topic.Topic, d queue.Depth) reading {
+	r := c.Stats.samples.queues.read(t.ID, queueFigures(nil, t, d), c.Now())
 	for _, other := range c.elsewhere[place{t.Namespace, t.Name}] {
 		r.add(other, figureCounts)
 	}
@@ -109,13 +110,13 @@ func (c *call) queueReading(t *topic.Topic, d queue.Depth) reading {
 }
 
 // vhostReading returns the sums of a vhost's queues on all nodes, as of each node's last sample.
-func (c *call) vhostReading(vhost string) reading {
-	if c.Cluster.Others != nil && c.elsewhere == nil {
+func (c *reader) vhostReading(vhost string) reading {
+	if c.Stats.Cluster.Others != nil && c.elsewhere == nil {
 		// A node of an earlier release does not know Vhosts, and has nothing for no places.
 		c.askForReadings(readingsQuestion{Vhosts: true, Places: []place{}})
 	}
 	r := noFigures()
-	if sampled := c.samples.totals.Load(); sampled != nil && sampled.figures[vhost] != nil {
+	if sampled := c.Stats.samples.totals.Load(); sampled != nil && sampled.figures[vhost] != nil {
 		r.add(*sampled.figures[vhost], 0)
 	}
 	for _, other := range c.elsewhere[place{Vhost: vhost}] {
@@ -142,4 +143,9 @@ func queueStats(r reading) object {
 		}
 	}
 	return withRate(o, "deliver_get", out, outRate)
+}
+
+// appendRate returns the records a second that were appended to a topic, as of the last sample.
+func (a *Stats) appendRate(t *topic.Topic) float64 {
+	return entry(a.samples.queues.rates(t.ID), figureAppended)
 }

@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/text/encoding/unicode"
 
+	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/session"
 )
@@ -23,7 +24,7 @@ const definitions = `{"rabbit_version": "3.8.9",
 func TestDefinitionsAreCheckedImportedAndExported(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)
-	_, before := f.store.Hash()
+	_, before := f.Store.Hash()
 	for _, wrong := range [][3]string{
 		{`"60000"`, `"soon"`, "queues[0]: invalid arg 'x-message-ttl'"},
 		{`"max-length"`, `"max-size"`, `policies[0]: the policy cannot have the key \"max-size\"`},
@@ -36,7 +37,7 @@ func TestDefinitionsAreCheckedImportedAndExported(t *testing.T) {
 		f.want(400, "POST definitions", strings.Replace(definitions, wrong[0], wrong[1], 1), wrong[2])
 	}
 	f.want(200, "POST definitions?dry_run=true", "\ufeff"+definitions)
-	if _, after := f.store.Hash(); after != before {
+	if _, after := f.Store.Hash(); after != before {
 		t.Error("a refused import has changed the log")
 	}
 	utf16, err := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(strings.ReplaceAll(definitions, "\n", "\r\n"))
@@ -93,15 +94,15 @@ func TestSweeperFinishesTheDeletionOfAVhost(t *testing.T) {
 	q, _ := f.Topics.Find("v", "größe")
 	txn, err := f.Groups.Committing("readers", q, 0, []int64{0})
 	if err == nil {
-		_, err = f.store.Commit(t.Context(), txn)
+		_, err = f.Store.Commit(t.Context(), txn)
 	}
-	if err != nil || f.table.DeleteVhost(t.Context(), "test", "v") != nil {
+	if err != nil || f.Table.DeleteVhost(t.Context(), "test", "v") != nil {
 		t.Fatal("no group, or no deletion: ", err)
 	}
 	now := time.Now()
-	sweeper := &API{Options: f.Options, table: f.table, store: f.store}
+	sweeper := api.NewBroker(f.Options)
 	sweeper.Now = func() time.Time { now = now.Add(deletionGrace); return now }
-	for round, i := sweeper.NewVhostSweeper(), 0; i < 2; i++ {
+	for round, i := NewVhostSweeper(sweeper), 0; i < 2; i++ {
 		if _, err := round(t.Context()); err != nil {
 			t.Fatal(err)
 		}
@@ -110,7 +111,7 @@ func TestSweeperFinishesTheDeletionOfAVhost(t *testing.T) {
 		t.Error("the client was not disconnected")
 	}
 	for _, prefix := range []string{"m/s/", "m/d/", "m/o/", "m/r/", "m/l/", "g/h/", "g/b/", "r/e/", "r/b/", "t/\x01v", "access/v/", "policy"} {
-		if n := f.store.Count(prefix); n > 0 {
+		if n := f.Store.Count(prefix); n > 0 {
 			t.Errorf("%d keys are left under %q", n, prefix)
 		}
 	}

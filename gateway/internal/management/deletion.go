@@ -6,6 +6,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -19,45 +20,38 @@ const (
 	// deletionGrace is how long the connections of a deleted vhost may take to end.
 	deletionGrace = 10 * time.Second
 	sweepStep     = time.Second
-	// workers bounds the transactions that one call has under way. They share the disk's syncs.
-	workers = 64
 )
 
-// inParallel calls do for each value, and returns the first error.
-func inParallel[T any](values []T, do func(T) error) error {
-	return logstore.TryInParallel(nil, workers, len(values), func(i int) error { return do(values[i]) })
-}
-
 // emptyVhost removes the contents of a vhost that is marked as deleted. Otherwise it does nothing.
-func (a *API) emptyVhost(ctx context.Context, name string) error {
+func emptyVhost(ctx context.Context, b *api.Broker, name string) error {
 	for {
-		marked, ok := a.table.WhileDeleting(name)
+		marked, ok := b.Table.WhileDeleting(name)
 		if !ok {
 			return nil
 		}
-		if err := a.removeContents(ctx, name, marked); !errors.Is(err, logstore.ErrConflict) {
+		if err := removeContents(ctx, b, name, marked); !errors.Is(err, logstore.ErrConflict) {
 			return err
 		}
 	}
 }
 
-func (a *API) removeContents(ctx context.Context, name string, marked logstore.Condition) error {
+func removeContents(ctx context.Context, b *api.Broker, name string, marked logstore.Condition) error {
 	// The sessions are first, because a will could create a topic.
-	if err := a.Sessions.DeleteNamespace(ctx, name, marked); err != nil {
+	if err := b.Sessions.DeleteNamespace(ctx, name, marked); err != nil {
 		return err
 	}
-	if err := a.Router.DeleteNamespace(ctx, name, marked); err != nil {
+	if err := b.Router.DeleteNamespace(ctx, name, marked); err != nil {
 		return err
 	}
-	topics, err := a.Topics.List(name)
+	topics, err := b.Topics.List(name)
 	if err != nil {
 		return err
 	}
-	err = inParallel(topics, func(t *topic.Topic) error {
+	err = api.InParallel(topics, func(t *topic.Topic) error {
 		if t.Internal {
 			return nil
 		}
-		if err := a.Topics.Delete(ctx, t, marked); !isGone(err) {
+		if err := b.Topics.Delete(ctx, t, marked); !api.IsGone(err) {
 			return err
 		}
 		return nil
@@ -65,33 +59,33 @@ func (a *API) removeContents(ctx context.Context, name string, marked logstore.C
 	if err != nil {
 		return err
 	}
-	if err := a.policies().DeleteVhost(ctx, name, marked); err != nil {
+	if err := b.Policies().DeleteVhost(ctx, name, marked); err != nil {
 		return err
 	}
-	return a.Groups.DeleteNamespace(ctx, name, marked)
+	return b.Groups.DeleteNamespace(ctx, name, marked)
 }
 
 // finishDeletion empties a vhost that is marked as deleted, and frees its name.
-func (a *API) finishDeletion(ctx context.Context, name string) error {
-	if _, ok := a.table.WhileDeleting(name); !ok {
+func finishDeletion(ctx context.Context, b *api.Broker, name string) error {
+	if _, ok := b.Table.WhileDeleting(name); !ok {
 		return nil
 	}
-	if err := a.emptyVhost(ctx, name); err != nil {
+	if err := emptyVhost(ctx, b, name); err != nil {
 		return err
 	}
-	return a.table.ForgetVhost(ctx, name)
+	return b.Table.ForgetVhost(ctx, name)
 }
 
 // NewVhostSweeper returns a round that finishes the deletion of vhosts, also after a crash. The round
 // returns when it is due again. One goroutine calls it.
-func (a *API) NewVhostSweeper() func(context.Context) (time.Duration, error) {
+func NewVhostSweeper(b *api.Broker) func(context.Context) (time.Duration, error) {
 	var seen map[string]time.Time
 	return func(ctx context.Context) (_ time.Duration, err error) {
-		earlier, now := seen, a.Now()
+		earlier, now := seen, b.Now()
 		seen = map[string]time.Time{}
-		for _, name := range a.table.DeletingVhosts() {
+		for _, name := range b.Table.DeletingVhosts() {
 			if seen[name] = cmp.Or(earlier[name], now); now.Sub(seen[name]) >= deletionGrace {
-				err = errors.Join(err, a.finishDeletion(ctx, name))
+				err = errors.Join(err, finishDeletion(ctx, b, name))
 				delete(seen, name)
 			}
 		}

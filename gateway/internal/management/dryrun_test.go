@@ -5,12 +5,13 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 )
 
 // examplePath fills in the route's wildcards: v for the vhost, and x for the others.
-func (rt *route) examplePath() string {
-	parts := strings.Split(strings.Replace(rt.path, "{vhost}", "v", 1), "/")
+func examplePath(rt api.Route) string {
+	parts := strings.Split(strings.Replace(rt.Path, "{vhost}", "v", 1), "/")
 	for i, part := range parts {
 		if part[0] == '{' {
 			parts[i] = "x"
@@ -70,11 +71,11 @@ func TestRouteWithoutADryRunRefusesIt(t *testing.T) {
 	f := newFixture(t)
 	f.want(201, "PUT vhosts/v", ``)
 	f.addUser("x", "administrator", ".*")
-	for _, rt := range routes {
-		if rt.method != get && !rt.dryRun {
-			f.as("x").want(400, rt.method+" "+rt.examplePath()+"?dry-run=true", ``, "has no dry run")
+	for _, rt := range Routes(nil) {
+		if rt.Method != get && !rt.DryRun {
+			f.as("x").want(400, rt.Method+" "+examplePath(rt)+"?dry-run=true", ``, "has no dry run")
 			for _, body := range []string{`{"dry_run":true,"dry_run":false}`, `[{"dryRun":1}]`} {
-				f.as("x").want(400, rt.method+" "+rt.examplePath(), body, "has no dry run")
+				f.as("x").want(400, rt.Method+" "+examplePath(rt), body, "has no dry run")
 			}
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
@@ -13,31 +14,28 @@ import (
 // reservedPrefix begins the names that only a broker may give to queues and exchanges.
 const reservedPrefix = "amq."
 
-// productName tells the broker's own definitions files from RabbitMQ's.
-const productName = "Polylog"
-
 // export answers with the definitions of all vhosts, or with the topology and policies of one.
-func (c *call) export() (any, error) {
+func export(c *api.Call) (any, error) {
 	sections := map[string][]object{"parameters": {}, "policies": {}, "queues": {}, "exchanges": {}, "bindings": {}}
-	if c.vhost == "" {
-		c.exportAccess(sections)
-		c.exportOwnSections(sections)
+	if c.Vhost == "" {
+		exportAccess(c, sections)
+		exportOwnSections(c, sections)
 	}
-	for _, p := range c.visible() {
-		sections["parameters"] = append(sections["parameters"], c.parametersOf(p.Vhost())...)
-		for _, made := range c.policies().List(p.Vhost(), false) {
+	for _, p := range c.Visible() {
+		sections["parameters"] = append(sections["parameters"], parametersOf(c.Broker, p.Vhost())...)
+		for _, made := range c.Policies().List(p.Vhost(), false) {
 			sections["policies"] = append(sections["policies"], describePolicy(made))
 		}
-		if err := c.exportTopology(p, sections); err != nil {
+		if err := exportTopology(c, p, sections); err != nil {
 			return nil, err
 		}
 	}
 	o := object{
-		"rabbit_version": DialectVersion, "rabbitmq_version": DialectVersion, "product_name": productName, "product_version": c.Version,
+		"rabbit_version": api.DialectVersion, "rabbitmq_version": api.DialectVersion, "product_name": api.ProductName, "product_version": c.Version,
 	}
 	for name, entries := range sections {
 		for _, entry := range entries {
-			if c.vhost != "" {
+			if c.Vhost != "" {
 				delete(entry, "vhost")
 			}
 		}
@@ -48,28 +46,28 @@ func (c *call) export() (any, error) {
 
 // exportAccess fills RabbitMQ's lists. It leaves out the users of the settings, whose passwords the
 // table does not have, and the grants of principals that are no users, which RabbitMQ would refuse.
-func (c *call) exportAccess(sections map[string][]object) {
+func exportAccess(c *api.Call, sections map[string][]object) {
 	for _, name := range []string{"users", "vhosts", "permissions", "topic_permissions", "global_parameters"} {
 		sections[name] = []object{}
 	}
 	exported := map[string]bool{}
-	for _, u := range c.table.Users() {
+	for _, u := range c.Table.Users() {
 		if exported[u.Name] = !u.Fixed; !u.Fixed {
-			sections["users"] = append(sections["users"], c.userDefinition(u))
+			sections["users"] = append(sections["users"], userDefinition(c.Broker, u))
 		}
 	}
-	for _, p := range c.policies().Parameters("") {
+	for _, p := range c.Policies().Parameters("") {
 		sections["global_parameters"] = append(sections["global_parameters"], describeGlobalParameter(p))
 	}
-	for _, v := range c.table.Vhosts() {
+	for _, v := range c.Table.Vhosts() {
 		sections["vhosts"] = append(sections["vhosts"], vhostDefinition(v))
 	}
-	for _, p := range c.table.Permissions("", "") {
+	for _, p := range c.Table.Permissions("", "") {
 		if exported[p.User] {
 			sections["permissions"] = append(sections["permissions"], describePermission(p))
 		}
 	}
-	for _, p := range c.table.TopicPermissions("", "") {
+	for _, p := range c.Table.TopicPermissions("", "") {
 		if exported[p.User] {
 			sections["topic_permissions"] = append(sections["topic_permissions"], describeTopicPermission(p))
 		}
@@ -81,8 +79,8 @@ func isDeclared(t *topic.Topic) bool {
 	return t.Owner == "" && t.IsDeclared() && !strings.HasPrefix(t.Name, reservedPrefix)
 }
 
-func (c *call) exportTopology(p *access.Principal, sections map[string][]object) error {
-	topics, err := c.queuesOf(p)
+func exportTopology(c *api.Call, p *access.Principal, sections map[string][]object) error {
+	topics, err := c.QueuesOf(p)
 	if err != nil {
 		return err
 	}
@@ -93,7 +91,7 @@ func (c *call) exportTopology(p *access.Principal, sections map[string][]object)
 			return err
 		}
 		// Without its type, a classic queue would get the default type of the vhost that imports it.
-		arguments := describeTable(table)
+		arguments := api.DescribeTable(table)
 		if arguments[argQueueType] == nil {
 			arguments[argQueueType] = "classic"
 		}
@@ -102,7 +100,7 @@ func (c *call) exportTopology(p *access.Principal, sections map[string][]object)
 			"name": t.Name, "vhost": t.Namespace, "durable": t.Durable, "auto_delete": t.AutoDelete, "arguments": arguments,
 		})
 	}
-	for _, d := range c.exchangesOf(p) {
+	for _, d := range c.ExchangesOf(p) {
 		if !exchange.IsPredeclared(d.Name) {
 			sections["exchanges"] = append(sections["exchanges"], describeExchange(d))
 		}

@@ -1,6 +1,10 @@
 package management
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/polylog-broker/polylog/gateway/internal/api"
+)
 
 // featureFlags are those of RabbitMQ that tools ask for. They cannot be switched off.
 var featureFlags = [][2]string{
@@ -11,18 +15,18 @@ var featureFlags = [][2]string{
 }
 
 func (c *call) featureFlags() (any, error) {
-	return listOf(featureFlags, func(flag [2]string) object {
+	return api.ListOf(featureFlags, func(flag [2]string) object {
 		return object{"name": flag[0], "desc": flag[1], "doc_url": "", "state": "enabled", "stability": "required", "provided_by": "polylog"}
 	}), nil
 }
 
 // enableFeatureFlag succeeds for the flags that are listed, because those are enabled already.
 func (c *call) enableFeatureFlag() (any, error) {
-	if !slices.ContainsFunc(featureFlags, func(flag [2]string) bool { return flag[0] == c.path["flag"] }) {
-		return nil, badRequest("unsupported")
+	if !slices.ContainsFunc(featureFlags, func(flag [2]string) bool { return flag[0] == c.Path["flag"] }) {
+		return nil, api.BadRequest("unsupported")
 	}
-	return noContent, nil
+	return api.NoContent, nil
 }
 
 // deprecatedFeatures is empty, because the broker has deprecated nothing.
-func (c *call) deprecatedFeatures() (any, error) { return list{}, nil }
+func (c *call) deprecatedFeatures() (any, error) { return api.List{}, nil }

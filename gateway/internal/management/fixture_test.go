@@ -12,6 +12,7 @@ import (
 
 	"github.com/polylog-broker/polylog/gateway/auth"
 	"github.com/polylog-broker/polylog/gateway/config"
+	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/protocols/stream"
@@ -24,7 +25,7 @@ import (
 
 // fixture is the API on a log of its own, and a user who calls it. Every password is "guest".
 type fixture struct {
-	*API
+	*Stats
 	t         testing.TB
 	url, user string
 	change    func(*http.Request)
@@ -41,8 +42,8 @@ func newFixture(t testing.TB) fixture {
 	store, err := logstore.Open(logstore.Options{Dir: t.TempDir(), SegmentBytes: 1 << 20, Memory: budget.New(64 << 20)})
 	check(err)
 	t.Cleanup(func() { check(store.Close()) })
-	o := Options{Now: time.Now, MessageMax: 1 << 20, Topics: topic.Open(topic.Options{Store: store, Now: time.Now, NewID: newID})}
-	o.Cluster = Cluster{Node: "n", Self: func(bool) Node { return Node{} }, Clients: new(stream.Registry)}
+	o := api.Options{Now: time.Now, MessageMax: 1 << 20, Topics: topic.Open(topic.Options{Store: store, Now: time.Now, NewID: newID})}
+	cluster := Cluster{Node: "n", Self: func(bool) Node { return Node{} }, Clients: new(stream.Registry)}
 	o.Logins, err = auth.Open(auth.Options{Store: store, Config: config.Default()})
 	check(err)
 	o.Router, err = exchange.Open(t.Context(), exchange.Options{Topics: o.Topics, NewID: newID})
@@ -57,10 +58,10 @@ func newFixture(t testing.TB) fixture {
 	check(err)
 	o.Sessions = session.Open(session.Options{Topics: o.Topics, Router: o.Router, NewID: rand.Text, Now: time.Now, After: time.After, Go: spawn})
 	t.Cleanup(o.Sessions.Close)
-	api := New(o)
-	server := httptest.NewServer(api)
+	s := &Stats{Broker: api.NewBroker(o), Cluster: cluster}
+	server := httptest.NewServer(s.Handler(Routes(s)))
 	t.Cleanup(server.Close)
-	return fixture{API: api, t: t, url: server.URL, user: "guest"}
+	return fixture{Stats: s, t: t, url: server.URL, user: "guest"}
 }
 
 func (f fixture) as(user string) fixture {
@@ -72,14 +73,14 @@ func (f fixture) as(user string) fixture {
 func (f fixture) want(status int, request, body string, texts ...string) string {
 	f.t.Helper()
 	method, path, _ := strings.Cut(request, " ")
-	req, err := http.NewRequestWithContext(f.t.Context(), method, f.url+Prefix+path, strings.NewReader(body))
+	req, err := http.NewRequestWithContext(f.t.Context(), method, f.url+api.Prefix+path, strings.NewReader(body))
 	if err != nil {
 		f.t.Fatal(err)
 	}
 	if f.user != "" {
 		req.SetBasicAuth(f.user, "guest")
 	}
-	if len(body) > bodyMax {
+	if len(body) > api.BodyMax {
 		req.Header.Set("Expect", "100-continue") // or the refusal could break the client's write
 	}
 	if f.change != nil {

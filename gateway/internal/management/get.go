@@ -7,6 +7,7 @@ import (
 	"math"
 	"unicode/utf8"
 
+	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
@@ -56,41 +57,41 @@ func (g *getting) add(d *queue.Delivery) {
 }
 
 func (c *call) getMessages() (any, error) {
-	f, err := c.fields()
+	f, err := c.Fields()
 	if err != nil {
 		return nil, err
 	}
-	f.required("count")
-	g := &getting{left: min(f.number("count", 0, math.MaxInt64, 0), gotMax), truncate: f.number("truncate", 0, math.MaxInt64, math.MaxInt64)}
-	encoding := f.required("encoding")
+	f.Required("count")
+	g := &getting{left: min(f.Number("count", 0, math.MaxInt64, 0), gotMax), truncate: f.Number("truncate", 0, math.MaxInt64, math.MaxInt64)}
+	encoding := f.Required("encoding")
 	if g.asBase64 = encoding == "base64"; !g.asBase64 && encoding != "auto" {
-		f.refuse("encoding", "must be auto or base64")
+		f.Refuse("encoding", "must be auto or base64")
 	}
 	var settle func(*queue.Holder, context.Context, []queue.Lease) error
-	switch f.required("ackmode") {
+	switch f.Required("ackmode") {
 	case "ack_requeue_true", "reject_requeue_true":
 	case "ack_requeue_false":
 		settle = (*queue.Holder).Settle
 	case "reject_requeue_false":
 		settle = (*queue.Holder).Discard
 	default:
-		f.refuse("ackmode", "must be ack_requeue_true, reject_requeue_true, ack_requeue_false or reject_requeue_false")
+		f.Refuse("ackmode", "must be ack_requeue_true, reject_requeue_true, ack_requeue_false or reject_requeue_false")
 	}
-	q, err := c.Queues.Find(c.vhost, c.path["queue"], "")
-	if err := cmp.Or(f.err, err); err != nil {
+	q, err := c.Queues.Find(c.Vhost, c.Path["queue"], "")
+	if err := cmp.Or(f.Err, err); err != nil {
 		return nil, err
 	}
 	if settle == nil {
 		err = c.peek(q, g)
-	} else if err = c.principal.Allow(access.Take, access.Topic(q.Topic())); err == nil {
+	} else if err = c.Principal.Allow(access.Take, access.Topic(q.Topic())); err == nil {
 		err = c.take(q, g, settle)
 	}
-	return orEmpty(g.messages), err
+	return api.OrEmpty(g.messages), err
 }
 
 // peek stands for a get that requeues. It changes nothing, so it counts against no delivery limit.
 func (c *call) peek(q *queue.Queue, g *getting) error {
-	err := q.Peek(c.ctx, queue.Position{Partition: queue.AllPartitions}, func(d *queue.Delivery) bool {
+	err := q.Peek(c.Ctx, queue.Position{Partition: queue.AllPartitions}, func(d *queue.Delivery) bool {
 		if !g.isFull() {
 			g.add(d)
 		}
@@ -108,11 +109,11 @@ func (c *call) peek(q *queue.Queue, g *getting) error {
 
 // take settles the messages together at the end, so that an error on the way puts all of them back.
 func (c *call) take(q *queue.Queue, g *getting, settle func(*queue.Holder, context.Context, []queue.Lease) error) error {
-	h := c.Queues.NewHolder("http "+c.request.RemoteAddr, func(*queue.Queue, *queue.Consumer) {})
-	defer h.Close(context.WithoutCancel(c.ctx), queue.Undelivered) // the sweep tries again
+	h := c.Queues.NewHolder("http "+c.Request.RemoteAddr, func(*queue.Queue, *queue.Consumer) {})
+	defer h.Close(context.WithoutCancel(c.Ctx), queue.Undelivered) // the sweep tries again
 	var leases []queue.Lease
 	for !g.isFull() {
-		left, ok, err := q.Get(c.ctx, h, false, func(d *queue.Delivery) {
+		left, ok, err := q.Get(c.Ctx, h, false, func(d *queue.Delivery) {
 			g.add(d)
 			leases = append(leases, d.Lease)
 		})
@@ -124,12 +125,12 @@ func (c *call) take(q *queue.Queue, g *getting, settle func(*queue.Holder, conte
 		}
 		g.messages[len(g.messages)-1]["message_count"] = left
 	}
-	if err := cmp.Or(g.err, c.ctx.Err()); err != nil || len(leases) == 0 {
+	if err := cmp.Or(g.err, c.Ctx.Err()); err != nil || len(leases) == 0 {
 		return err
 	}
-	if err := settle(h, c.ctx, leases); err != nil {
+	if err := settle(h, c.Ctx, leases); err != nil {
 		return err
 	}
-	c.logChange("took messages from the queue", q.Topic().Name)
-	return c.store.AwaitDurable(c.ctx)
+	c.LogChange("took messages from the queue", q.Topic().Name)
+	return c.Store.AwaitDurable(c.Ctx)
 }

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/polylog-broker/polylog/gateway/internal/api"
 )
 
 // verdict returns the answer of a health check, which has failed if there is a reason.
@@ -14,14 +16,14 @@ func verdict(reason string, details object) (any, error) {
 		return details, nil
 	}
 	details["status"], details["reason"] = "failed", reason
-	return reply{status: http.StatusServiceUnavailable, body: details}, nil
+	return api.Reply{Status: http.StatusServiceUnavailable, Body: details}, nil
 }
 
 // checkWrites passes if the log takes a transaction. All vhosts share the log.
 func (c *call) checkWrites() (any, error) {
-	err := c.store.CatchUp(c.ctx)
+	err := c.Store.CatchUp(c.Ctx)
 	if err == nil {
-		err = c.store.AwaitDurable(c.ctx)
+		err = c.Store.AwaitDurable(c.Ctx)
 	}
 	if err != nil {
 		return verdict(err.Error(), object{})
@@ -39,8 +41,8 @@ func (c *call) checkServing() (any, error) {
 }
 
 func (c *call) whyNotReady() string {
-	if c.Cluster.Ready != nil {
-		if err := c.Cluster.Ready(); err != nil {
+	if c.Stats.Cluster.Ready != nil {
+		if err := c.Stats.Cluster.Ready(); err != nil {
 			return err.Error()
 		}
 	}
@@ -48,14 +50,14 @@ func (c *call) whyNotReady() string {
 }
 
 func (c *call) whyFull() string {
-	if c.Cluster.IsFull != nil && c.Cluster.IsFull() {
+	if c.Stats.Cluster.IsFull != nil && c.Stats.Cluster.IsFull() {
 		return "the node refuses further connections, because it is at its limit"
 	}
 	return ""
 }
 
 func (c *call) checkAlarms() (any, error)      { return alarmsOf(c.ask(question{})...) }
-func (c *call) checkLocalAlarms() (any, error) { return alarmsOf(c.report(question{})) }
+func (c *call) checkLocalAlarms() (any, error) { return alarmsOf(c.Stats.report(question{})) }
 
 func alarmsOf(reports ...report) (any, error) {
 	var alarms []object
@@ -74,10 +76,10 @@ func alarmsOf(reports ...report) (any, error) {
 }
 
 func (c *call) checkQuorum() (any, error) {
-	if c.Cluster.Tolerates == nil {
+	if c.Stats.Cluster.Tolerates == nil {
 		return verdict("", object{"reason": "single node cluster"})
 	}
-	if t := c.Cluster.Tolerates(c.ctx); t.Failures < 1 {
+	if t := c.Stats.Cluster.Tolerates(c.Ctx); t.Failures < 1 {
 		return verdict("the cluster cannot do without a further node: "+strings.Join(t.Reasons, "; "), object{})
 	}
 	return verdict("", object{})
@@ -87,13 +89,13 @@ var daysOfUnit = map[string]float64{"days": 1, "weeks": 7, "months": 30, "years"
 
 // checkCertificates fails if a certificate of this node expires within a time.
 func (c *call) checkCertificates() (any, error) {
-	within, err := strconv.ParseUint(c.path["within"], 10, 31)
-	unit := daysOfUnit[c.path["unit"]]
+	within, err := strconv.ParseUint(c.Path["within"], 10, 31)
+	unit := daysOfUnit[c.Path["unit"]]
 	if err != nil || unit == 0 {
-		return nil, badRequest("the time must be a whole number of days, weeks, months or years")
+		return nil, api.BadRequest("the time must be a whole number of days, weeks, months or years")
 	}
 	var expiring []string
-	for setting, days := range c.Cluster.CertificateDays() {
+	for setting, days := range c.Stats.Cluster.CertificateDays() {
 		if days < float64(within)*unit {
 			expiring = append(expiring, setting)
 		}
@@ -107,12 +109,12 @@ func (c *call) checkCertificates() (any, error) {
 const noListener = "No active listener"
 
 func (c *call) checkPort() (any, error) {
-	port, err := strconv.ParseUint(c.path["port"], 10, 16)
+	port, err := strconv.ParseUint(c.Path["port"], 10, 16)
 	if err != nil {
-		return nil, badRequest("the port must be a number up to 65535")
+		return nil, api.BadRequest("the port must be a number up to 65535")
 	}
 	var ports []int
-	for _, l := range c.Cluster.Self(false).Listeners {
+	for _, l := range c.Stats.Cluster.Self(false).Listeners {
 		ports = append(ports, l.Port)
 	}
 	if !slices.Contains(ports, int(port)) {
@@ -129,10 +131,10 @@ var protocolAliases = map[string]string{
 // checkProtocol takes several protocols with commas between them.
 func (c *call) checkProtocol() (any, error) {
 	var served, missing []string
-	for _, l := range c.Cluster.Self(false).Listeners {
+	for _, l := range c.Stats.Cluster.Self(false).Listeners {
 		served = append(served, l.Protocol)
 	}
-	for name := range strings.SplitSeq(strings.ToLower(c.path["protocol"]), ",") {
+	for name := range strings.SplitSeq(strings.ToLower(c.Path["protocol"]), ",") {
 		if !slices.Contains(served, name) && !slices.Contains(served, protocolAliases[name]) {
 			missing = append(missing, name)
 		}

@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 	"github.com/polylog-broker/polylog/viewlayer/access"
@@ -35,7 +36,7 @@ type named struct{ vhost, name string }
 
 // importing is a definitions file that is checked before any of it is applied.
 type importing struct {
-	*call
+	*api.Call
 	warnings []string
 	omitted  int // warnings beyond warningsMax
 
@@ -62,7 +63,7 @@ type importing struct {
 type section struct {
 	name string
 	// read checks an entry, and returns what applies it. That is nil if the entry is passed over.
-	read     func(im *importing, f *fields) (apply func() error, err error)
+	read     func(im *importing, f *api.Fields) (apply func() error, err error)
 	inVhost  bool // the section is also read by the import into one vhost
 	parallel bool // its entries may be applied at the same time
 	// finish, if set, is called when the section's entries have been applied.
@@ -95,21 +96,22 @@ var preamble = []string{
 	"original_cluster_name", "original_vhost_name", "explanation", "description", "metadata", "limits", leftOutSection,
 }
 
-func (c *call) importDefinitions() (any, error) {
-	file, err := c.definitionsFile()
+// importDefinitions applies the file in a request's body.
+func importDefinitions(c *api.Call) (any, error) {
+	file, err := definitionsFile(c)
 	if err != nil {
 		return nil, err
 	}
-	leaves, known := leavers[c.query.Get("leave")]
+	leaves, known := leavers[c.Query.Get("leave")]
 	if !known {
-		return nil, badRequest("leave must be unserved or any")
+		return nil, api.BadRequest("leave must be unserved or any")
 	}
-	loaded, err := c.load(file, c.parameters.IsDryRun(), leaves)
+	loaded, err := load(c, file, c.Parameters.IsDryRun(), leaves)
 	if errors.Is(err, ErrUnfinished) { // whatever the cause, the file itself is not wrong
 		return nil, httpcall.Refuse(http.StatusServiceUnavailable, "%v", err)
 	}
 	if err != nil || loaded.Warnings == nil && loaded.Left == nil {
-		return noContent, err
+		return api.NoContent, err
 	}
 	return loaded, nil
 }
@@ -117,24 +119,24 @@ func (c *call) importDefinitions() (any, error) {
 // ErrUnfinished means that a definitions file could not be applied to its end, through no fault of its own.
 var ErrUnfinished = errors.New("the import was not finished, and can be repeated")
 
-// Import imports a definitions file as the route does. The log names the author and has the warnings.
-func (a *API) Import(ctx context.Context, author string, text []byte) error {
-	file, err := parseFields(text)
+// Load imports a definitions file as the route does. The log names the author and has the warnings.
+func Load(ctx context.Context, b *api.Broker, author string, text []byte) error {
+	file, err := api.ParseFields(text)
 	if err != nil {
 		return err
 	}
-	if err := a.store.CatchUp(ctx); err != nil {
+	if err := b.Store.CatchUp(ctx); err != nil {
 		return fmt.Errorf("%w: %w", ErrUnfinished, err)
 	}
-	return second((&call{API: a, ctx: ctx, caller: httpcall.Caller{Identity: access.Identity{Name: author}}}).load(file, false, nil))
+	return second(load(&api.Call{Broker: b, Ctx: ctx, Caller: httpcall.Caller{Identity: access.Identity{Name: author}}}, file, false, nil))
 }
 
 // load checks a file and then applies it, unless it is a dry run. It passes over the entries of the
 // topology whose errors leaves accepts; leaves may be nil.
-func (c *call) load(file *fields, dryRun bool, leaves func(error) bool) (none importapi.Loaded, err error) {
+func load(c *api.Call, file *api.Fields, dryRun bool, leaves func(error) bool) (none importapi.Loaded, err error) {
 	im := &importing{
 		leaves: leaves, leftExchanges: map[named]bool{},
-		call: c, users: map[string]bool{}, vhosts: map[string]access.Vhost{},
+		Call: c, users: map[string]bool{}, vhosts: map[string]access.Vhost{},
 		exchanges: map[named]exchange.Declaration{}, queues: map[named]bool{},
 		inFile: map[string][]policy.Policy{}, previews: map[string]*policy.Set{},
 		newQueues: map[string]int64{}, queuesMax: map[string]int64{},
@@ -151,62 +153,62 @@ func (c *call) load(file *fields, dryRun bool, leaves func(error) bool) (none im
 		return loaded, nil
 	}
 	// Without this check, the queues of a file could be created and its policies refused.
-	if !c.store.AllHaveRevision(policy.Revision) {
+	if !c.Store.AllHaveRevision(policy.Revision) {
 		return none, fmt.Errorf("%w: all members of the cluster must have joined and be upgraded", ErrUnfinished)
 	}
 	if err := im.applyAll(steps); err != nil {
 		return none, fmt.Errorf("%w: %w", ErrUnfinished, err)
 	}
-	c.log.Infof("%q imported definitions", c.by())
+	c.Log.Infof("%q imported definitions", c.By())
 	// Most of RabbitMQ's tools do not show the answer.
 	for _, w := range im.warnings {
-		c.log.Warnf("definitions: %s", w)
+		c.Log.Warnf("definitions: %s", w)
 	}
 	for _, left := range im.left {
-		c.log.Warnf("definitions: %q was left out: %q", left.Object, left.Reason)
+		c.Log.Warnf("definitions: %q was left out: %q", left.Object, left.Reason)
 	}
 	return loaded, nil
 }
 
 // definitionsFile returns the body, or the part named file of a form.
-func (c *call) definitionsFile() (*fields, error) {
-	if kind, _, _ := mime.ParseMediaType(c.request.Header.Get("Content-Type")); kind != "multipart/form-data" {
-		return c.fields()
+func definitionsFile(c *api.Call) (*api.Fields, error) {
+	if kind, _, _ := mime.ParseMediaType(c.Request.Header.Get("Content-Type")); kind != "multipart/form-data" {
+		return c.Fields()
 	}
 	var file []byte
-	err := httpcall.EachPart(c.request, c.body, func(name string, value []byte) {
+	err := httpcall.EachPart(c.Request, c.Body, func(name string, value []byte) {
 		if name == "file" && file == nil {
 			file = value
 		}
 	})
 	switch {
 	case file == nil:
-		return nil, badRequest("the form has no part named file: %v", cmp.Or(err, io.EOF))
+		return nil, api.BadRequest("the form has no part named file: %v", cmp.Or(err, io.EOF))
 	case err != nil:
-		return nil, badRequest("reading the form: %v", err)
+		return nil, api.BadRequest("reading the form: %v", err)
 	}
-	return c.decodeFields(file)
+	return c.DecodeFields(file)
 }
 
 // check reads the whole file, and returns the steps of each section.
-func (im *importing) check(file *fields) (steps [][]step, err error) {
+func (im *importing) check(file *api.Fields) (steps [][]step, err error) {
 	steps = make([][]step, len(sections))
 	found := false
-	if im.vhost != "" { // the export of one vhost has its limits beside its lists
-		apply, err := im.withLimits(limitsOfVhost(im.vhost), file, nil, nil)
+	if im.Vhost != "" { // the export of one vhost has its limits beside its lists
+		apply, err := im.withLimits(limitsOfVhost(im.Vhost), file, nil, nil)
 		if err != nil {
-			return nil, badRequest("limits: %v", err)
+			return nil, api.BadRequest("limits: %v", err)
 		} else if apply != nil {
 			steps[0] = append(steps[0], step{"limits", apply})
 		}
 	}
 	for i, s := range sections {
-		entries, isList := file.values[s.name].([]any)
+		entries, isList := file.Values[s.name].([]any)
 		found = found || isList
 		switch {
-		case !isList && file.has(s.name):
-			return nil, badRequest("%s: must be a list", s.name)
-		case !s.inVhost && im.vhost != "" && len(entries) > 0:
+		case !isList && file.Has(s.name):
+			return nil, api.BadRequest("%s: must be a list", s.name)
+		case !s.inVhost && im.Vhost != "" && len(entries) > 0:
 			im.warn("%s were NOT applied: an import into one vhost takes only its topology, policies and parameters", s.name)
 			continue
 		}
@@ -214,14 +216,14 @@ func (im *importing) check(file *fields) (steps [][]step, err error) {
 			place := fmt.Sprintf("%s[%d]", s.name, j)
 			values, isObject := entry.(object)
 			if !isObject {
-				return nil, badRequest("%s: must be an object", place)
+				return nil, api.BadRequest("%s: must be an object", place)
 			}
-			apply, err := s.read(im, &fields{values: values})
-			if err != nil && im.leave(s.name, &fields{values: values}, err) {
+			apply, err := s.read(im, &api.Fields{Values: values})
+			if err != nil && im.leave(s.name, &api.Fields{Values: values}, err) {
 				continue
 			}
 			if err != nil {
-				return nil, badRequest("%s: %v", place, err)
+				return nil, api.BadRequest("%s: %v", place, err)
 			}
 			if apply != nil {
 				steps[i] = append(steps[i], step{place, apply})
@@ -229,9 +231,9 @@ func (im *importing) check(file *fields) (steps [][]step, err error) {
 		}
 	}
 	if !found {
-		return nil, badRequest("this is no definitions file: it has none of the lists users, vhosts, queues, exchanges and so on")
+		return nil, api.BadRequest("this is no definitions file: it has none of the lists users, vhosts, queues, exchanges and so on")
 	}
-	for _, key := range slices.Sorted(maps.Keys(file.values)) {
+	for _, key := range slices.Sorted(maps.Keys(file.Values)) {
 		isSection := slices.ContainsFunc(sections, func(s section) bool { return s.name == key })
 		if !isSection && !slices.Contains(preamble, key) {
 			im.warn("the unknown key %.100q was ignored", key)
@@ -242,14 +244,14 @@ func (im *importing) check(file *fields) (steps [][]step, err error) {
 }
 
 func (im *importing) applyAll(steps [][]step) error {
-	apply := func(s step) error { return at(s.place, s.apply()) }
+	apply := func(s step) error { return api.At(s.place, s.apply()) }
 	for i, s := range sections {
 		width := 1
 		if s.parallel {
-			width = 16 * workers
+			width = 16 * api.Workers
 		}
 		for some := range slices.Chunk(steps[i], width) {
-			if err := inParallel(some, apply); err != nil {
+			if err := api.InParallel(some, apply); err != nil {
 				return err
 			}
 		}
@@ -271,16 +273,16 @@ func (im *importing) warn(format string, args ...any) {
 }
 
 // vhostOf returns the vhost of an entry, which must exist or be in the file.
-func (im *importing) vhostOf(f *fields) string {
-	if im.vhost != "" {
-		return im.vhost
+func (im *importing) vhostOf(f *api.Fields) string {
+	if im.Vhost != "" {
+		return im.Vhost
 	}
-	if !f.has("vhost") {
-		f.refuse("vhost", "is missing; the definitions of one vhost are imported into a named vhost")
+	if !f.Has("vhost") {
+		f.Refuse("vhost", "is missing; the definitions of one vhost are imported into a named vhost")
 	}
-	name := f.text("vhost")
+	name := f.Text("vhost")
 	if _, exists := im.findVhost(name); !exists {
-		f.refuse("vhost", fmt.Sprintf("is %.255q, which neither exists nor is in the file", name))
+		f.Refuse("vhost", fmt.Sprintf("is %.255q, which neither exists nor is in the file", name))
 	}
 	return name
 }
@@ -290,16 +292,16 @@ func (im *importing) findVhost(name string) (v access.Vhost, exists bool) {
 	if v, inFile := im.vhosts[name]; inFile {
 		return v, true
 	}
-	return im.table.Vhost(name)
+	return im.Table.Vhost(name)
 }
 
 // userOf returns the user of a grant, who must exist or be in the file. Anonymous clients and tokens
 // need no user.
-func (im *importing) userOf(f *fields) (u access.User) {
-	name := f.required("user")
-	u, exists := im.table.User(name)
+func (im *importing) userOf(f *api.Fields) (u access.User) {
+	name := f.Required("user")
+	u, exists := im.Table.User(name)
 	if u.Name = name; !exists && !im.users[name] && !isNoUser(name) {
-		f.refuse("user", fmt.Sprintf("is %.255q, who neither exists nor is in the file", name))
+		f.Refuse("user", fmt.Sprintf("is %.255q, who neither exists nor is in the file", name))
 	}
 	return u
 }

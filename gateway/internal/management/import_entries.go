@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
@@ -20,47 +21,47 @@ const (
 // second drops the first result of a call.
 func second[T any](_ T, err error) error { return err }
 
-func (im *importing) readVhost(f *fields) (func() error, error) {
-	v, err := im.call.readVhost(f.required("name"), f)
-	if old, _ := im.table.Vhost(v.Name); v.Protected && !old.Protected && !im.table.CanProtect() {
+func (im *importing) readVhost(f *api.Fields) (func() error, error) {
+	v, err := readVhost(im.Call, f.Required("name"), f)
+	if old, _ := im.Table.Vhost(v.Name); v.Protected && !old.Protected && !im.Table.CanProtect() {
 		v.Protected = false
 		im.warn("the vhost %.255q is NOT protected from deletion: all members of the cluster must be upgraded first", v.Name)
 	}
 	im.vhosts[v.Name] = v
-	return im.withLimits(limitsOfVhost(v.Name), f, func() error { return second(im.setVhost(v)) }, cmp.Or(err, v.Check()))
+	return im.withLimits(limitsOfVhost(v.Name), f, func() error { return second(setVhost(im.Call, v)) }, cmp.Or(err, v.Check()))
 }
 
-func (im *importing) readUser(f *fields) (func() error, error) {
-	u, err := readUser(f.required("name"), f)
-	if known, _ := im.table.User(u.name); known.Fixed {
+func (im *importing) readUser(f *api.Fields) (func() error, error) {
+	u, err := readUser(f.Required("name"), f)
+	if known, _ := im.Table.User(u.name); known.Fixed {
 		im.warn("the user %.255q was NOT changed: it is defined in the broker's settings", u.name)
 		return im.withLimits(limitsOfUser(u.name), f, nil, err)
 	}
 	im.users[u.name] = true
-	u.keepsSCRAM = f.text("password") == "" && f.text("password_hash") == ""
+	u.keepsSCRAM = f.Text("password") == "" && f.Text("password_hash") == ""
 	err = cmp.Or(err, (&access.User{Name: u.name, Tags: u.tags}).Check())
-	return im.withLimits(limitsOfUser(u.name), f, func() error { return second(im.setUser(u, false)) }, err)
+	return im.withLimits(limitsOfUser(u.name), f, func() error { return second(setUser(im.Call, u, false)) }, err)
 }
 
-func (im *importing) readPermission(f *fields) (func() error, error) {
+func (im *importing) readPermission(f *api.Fields) (func() error, error) {
 	u := im.userOf(f)
 	p, err := readPermission(u.Name, im.vhostOf(f), f)
 	if err = cmp.Or(err, p.Check()); err == nil && u.Fixed {
-		if !slices.Contains(im.table.Permissions(p.User, p.Vhost), p) {
+		if !slices.Contains(im.Table.Permissions(p.User, p.Vhost), p) {
 			im.warn("the permission of %.255q in vhost %.255q was NOT applied: the user is defined in the broker's settings", p.User, p.Vhost)
 		}
 		return nil, nil
 	}
-	return func() error { return second(im.table.SetPermission(im.ctx, im.by(), p)) }, err
+	return func() error { return second(im.Table.SetPermission(im.Ctx, im.By(), p)) }, err
 }
 
-func (im *importing) readTopicPermission(f *fields) (func() error, error) {
+func (im *importing) readTopicPermission(f *api.Fields) (func() error, error) {
 	p, err := readTopicPermission(im.userOf(f).Name, im.vhostOf(f), f)
-	return func() error { return second(im.table.SetTopicPermission(im.ctx, im.by(), p)) }, cmp.Or(err, p.Check())
+	return func() error { return second(im.Table.SetTopicPermission(im.Ctx, im.By(), p)) }, cmp.Or(err, p.Check())
 }
 
-func (im *importing) readExchange(f *fields) (func() error, error) {
-	d, err := readExchange(im.vhostOf(f), f.required("name"), f)
+func (im *importing) readExchange(f *api.Fields) (func() error, error) {
+	d, err := readExchange(im.vhostOf(f), f.Required("name"), f)
 	if err != nil || d.Name == "" || strings.HasPrefix(d.Name, reservedPrefix) {
 		return nil, err
 	}
@@ -72,7 +73,7 @@ func (im *importing) readExchange(f *fields) (func() error, error) {
 		return nil, nil // it stays as it is
 	}
 	im.exchanges[key] = d
-	return func() error { return im.Router.Declare(im.ctx, d) }, nil
+	return func() error { return im.Router.Declare(im.Ctx, d) }, nil
 }
 
 // findExchangeIn returns an exchange that exists, or that the file defines.
@@ -85,8 +86,8 @@ func (im *importing) findExchangeIn(key named) (exchange.Declaration, error) {
 
 // normalizeQueue brings an entry into the form that a declaration has, and returns the queue's type.
 // The default type of its vhost is filled in here, so that the check sees the queue as it will be.
-func normalizeQueue(f *fields, defaultType string) (kind string) {
-	arguments := f.object("arguments")
+func normalizeQueue(f *api.Fields, defaultType string) (kind string) {
+	arguments := f.Object("arguments")
 	if arguments == nil {
 		arguments = object{}
 	}
@@ -97,8 +98,8 @@ func normalizeQueue(f *fields, defaultType string) (kind string) {
 		}
 	}
 	// rabbitmqctl writes the type beside the arguments, in some releases as the name of a module.
-	kind = strings.TrimSuffix(strings.TrimPrefix(f.text("type"), "rabbit_"), "_queue")
-	if kind == "" && f.flag("durable", false) && !f.flag("auto_delete", false) {
+	kind = strings.TrimSuffix(strings.TrimPrefix(f.Text("type"), "rabbit_"), "_queue")
+	if kind == "" && f.Flag("durable", false) && !f.Flag("auto_delete", false) {
 		kind = defaultType
 	}
 	if named := arguments[argQueueType]; named == nil || named == "undefined" { // RabbitMQ 3.13 may export the latter
@@ -106,15 +107,15 @@ func normalizeQueue(f *fields, defaultType string) (kind string) {
 			arguments[argQueueType] = kind
 		}
 	}
-	f.values["arguments"] = arguments
+	f.Values["arguments"] = arguments
 	kind, _ = arguments[argQueueType].(string)
 	return kind
 }
 
-func (im *importing) readQueue(f *fields) (func() error, error) {
+func (im *importing) readQueue(f *api.Fields) (func() error, error) {
 	vhost, _ := im.findVhost(im.vhostOf(f))
 	kind := normalizeQueue(f, vhost.DefaultQueueType)
-	d, err := readQueue(vhost.Name, f.required("name"), f)
+	d, err := readQueue(vhost.Name, f.Required("name"), f)
 	if err != nil {
 		return nil, err
 	}
@@ -135,7 +136,7 @@ func (im *importing) readQueue(f *fields) (func() error, error) {
 	if err := im.Queues.Check(d); err != nil {
 		return nil, err
 	}
-	if f.object("arguments")[argDeduplication] == true {
+	if f.Object("arguments")[argDeduplication] == true {
 		im.warn("the queue %.255q of vhost %.255q also drops a duplicate within x-cache-ttl after the first message has left, unlike the plugin", d.Name, d.Namespace)
 	}
 	if t, err := im.Topics.Find(d.Namespace, d.Name); isRepeated || err == nil && t.Implicit == topic.Explicit {
@@ -146,32 +147,32 @@ func (im *importing) readQueue(f *fields) (func() error, error) {
 	}
 	return func() error {
 		// A client may have created a topic of this name that cannot become the queue.
-		if _, err := im.Queues.Declare(im.ctx, d); !errors.As(err, new(*queue.InequivalentError)) {
+		if _, err := im.Queues.Declare(im.Ctx, d); !errors.As(err, new(*queue.InequivalentError)) {
 			return err
 		}
 		return nil
 	}, nil
 }
 
-func (im *importing) readBinding(f *fields) (func() error, error) {
-	kind := f.required("destination_type")
+func (im *importing) readBinding(f *api.Fields) (func() error, error) {
+	kind := f.Required("destination_type")
 	if kind != "queue" && kind != "exchange" {
-		f.refuse("destination_type", "must be queue or exchange")
+		f.Refuse("destination_type", "must be queue or exchange")
 	}
 	b := exchange.Binding{
-		Namespace: im.vhostOf(f), Source: f.required("source"), Destination: f.required("destination"),
-		ToExchange: kind == "exchange", Key: f.text("routing_key"), Arguments: f.table("arguments"),
+		Namespace: im.vhostOf(f), Source: f.Required("source"), Destination: f.Required("destination"),
+		ToExchange: kind == "exchange", Key: f.Text("routing_key"), Arguments: f.Table("arguments"),
 	}
 	destination := named{b.Namespace, b.Destination}
 	isCreated, inFile := im.queues[destination]
-	if f.err != nil || b.Source == "" || !b.ToExchange && inFile && !isCreated {
-		return nil, f.err
+	if f.Err != nil || b.Source == "" || !b.ToExchange && inFile && !isCreated {
+		return nil, f.Err
 	}
 	if im.leftExchanges[named{b.Namespace, b.Source}] || b.ToExchange && im.leftExchanges[destination] {
 		return nil, nil
 	}
 	source, err := im.findExchangeIn(named{b.Namespace, b.Source})
-	if isGone(err) && strings.HasPrefix(b.Source, reservedPrefix) {
+	if api.IsGone(err) && strings.HasPrefix(b.Source, reservedPrefix) {
 		im.warn("the binding from %.255q to %.255q was NOT created: the broker has no such exchange", b.Source, b.Destination)
 		return nil, nil
 	}
@@ -183,5 +184,5 @@ func (im *importing) readBinding(f *fields) (func() error, error) {
 	if err == nil {
 		err = b.CheckFrom(source)
 	}
-	return func() error { return im.Router.Bind(im.ctx, b) }, err
+	return func() error { return im.Router.Bind(im.Ctx, b) }, err
 }

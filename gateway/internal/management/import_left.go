@@ -3,6 +3,7 @@ package management
 import (
 	"fmt"
 
+	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
@@ -23,11 +24,11 @@ var leavers = map[string]func(error) bool{
 
 // leave passes over an entry that cannot be taken, and reports whether it did. It leaves no user,
 // vhost or permission, because the others could then allow too much.
-func (im *importing) leave(section string, f *fields, why error) bool {
+func (im *importing) leave(section string, f *api.Fields, why error) bool {
 	if im.leaves == nil || !im.leaves(why) {
 		return false
 	}
-	key, left := named{im.vhostOf(f), f.text("name")}, importapi.Left{Reason: why.Error()}
+	key, left := named{im.vhostOf(f), f.Text("name")}, importapi.Left{Reason: why.Error()}
 	switch section {
 	case "exchanges":
 		im.leftExchanges[key] = true
@@ -39,8 +40,8 @@ func (im *importing) leave(section string, f *fields, why error) bool {
 	case "policies":
 		left.Object = importapi.Object("policy", key.name, key.vhost)
 	case "bindings":
-		kind := fmt.Sprintf("binding with the key '%.255s' from '%.255s' to", f.text("routing_key"), f.text("source"))
-		left.Object = importapi.Object(kind, f.text("destination"), key.vhost)
+		kind := fmt.Sprintf("binding with the key '%.255s' from '%.255s' to", f.Text("routing_key"), f.Text("source"))
+		left.Object = importapi.Object(kind, f.Text("destination"), key.vhost)
 	default:
 		return false
 	}

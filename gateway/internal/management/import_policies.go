@@ -6,19 +6,20 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/viewlayer/policy"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
-func (im *importing) readPolicy(f *fields) (func() error, error) {
-	return im.readPolicyOf(ordinary, im.vhostOf(f), f.required("name"), f)
+func (im *importing) readPolicy(f *api.Fields) (func() error, error) {
+	return im.readPolicyOf(false, im.vhostOf(f), f.Required("name"), f)
 }
 
 // readPolicyOf returns what stores a policy. applyPolicies applies all of them together.
-func (im *importing) readPolicyOf(k policyKind, vhost, name string, f *fields) (func() error, error) {
-	p, err := k.read(vhost, name, f)
+func (im *importing) readPolicyOf(isOperator bool, vhost, name string, f *api.Fields) (func() error, error) {
+	p, err := readPolicy(isOperator, vhost, name, f)
 	if err == nil {
-		err = im.policies().Check(p)
+		err = im.Policies().Check(p)
 	}
 	if err != nil {
 		return nil, err
@@ -31,47 +32,47 @@ func (im *importing) readPolicyOf(k policyKind, vhost, name string, f *fields) (
 		im.hasDeliveryLimit = im.hasDeliveryLimit || n >= 0
 	}
 	im.inFile[vhost] = append(im.inFile[vhost], p)
-	return func() error { return second(im.policies().Store(im.ctx, p)) }, nil
+	return func() error { return second(im.Policies().Store(im.Ctx, p)) }, nil
 }
 
 func (im *importing) applyPolicies() error {
 	for _, vhost := range slices.Sorted(maps.Keys(im.inFile)) {
-		if err := im.policies().Apply(im.ctx, vhost); err != nil {
+		if err := im.Policies().Apply(im.Ctx, vhost); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (im *importing) readParameter(f *fields) (func() error, error) {
-	vhost, component, name := im.vhostOf(f), f.required("component"), f.required("name")
+func (im *importing) readParameter(f *api.Fields) (func() error, error) {
+	vhost, component, name := im.vhostOf(f), f.Required("component"), f.Required("name")
 	if component == componentOperatorPolicy || component == componentLimits {
 		value, err := valueFields(f)
 		switch {
-		case err != nil || f.err != nil:
-			return nil, cmp.Or(f.err, err)
+		case err != nil || f.Err != nil:
+			return nil, cmp.Or(f.Err, err)
 		case component == componentLimits:
-			return im.readLimits(limitsOfVhost(vhost), value.values)
+			return im.readLimits(limitsOfVhost(vhost), value.Values)
 		}
-		return im.readPolicyOf(operator, vhost, name, value)
+		return im.readPolicyOf(true, vhost, name, value)
 	}
 	p, err := readParameter(vhost, component, name, f)
 	im.warn("the %.100s %.255q of vhost %.255q does NOT run here, and is only kept for the export", component, name, vhost)
-	return func() error { return second(im.policies().SetParameter(im.ctx, p)) }, err
+	return func() error { return second(im.Policies().SetParameter(im.Ctx, p)) }, err
 }
 
 // limitsField returns the limits of a user or vhost. RabbitMQ writes those of a vhost also as a list
 // of objects.
-func limitsField(f *fields) object {
-	entries, isList := f.values["limits"].([]any)
+func limitsField(f *api.Fields) object {
+	entries, isList := f.Values["limits"].([]any)
 	if !isList {
-		return f.object("limits")
+		return f.Object("limits")
 	}
 	limits := object{}
 	for _, entry := range entries {
 		o, isObject := entry.(object)
 		if !isObject {
-			f.refuse("limits", "must be an object")
+			f.Refuse("limits", "must be an object")
 		}
 		maps.Copy(limits, o)
 	}
@@ -83,13 +84,13 @@ func (im *importing) readLimits(h policy.Holder, o object) (func() error, error)
 	if most, has := limits[policy.MaxQueues]; has {
 		im.queuesMax[h.Name] = most
 	}
-	return func() error { return im.setLimits(h, limits) }, err
+	return func() error { return setLimits(im.Call, h, limits) }, err
 }
 
 // withLimits adds the limits of an entry to what applies the entry, which may be nil.
-func (im *importing) withLimits(h policy.Holder, f *fields, apply func() error, err error) (func() error, error) {
+func (im *importing) withLimits(h policy.Holder, f *api.Fields, apply func() error, err error) (func() error, error) {
 	limits := limitsField(f)
-	if err = cmp.Or(err, f.err); err != nil || len(limits) == 0 {
+	if err = cmp.Or(err, f.Err); err != nil || len(limits) == 0 {
 		return apply, err
 	}
 	setLimits, err := im.readLimits(h, limits)
@@ -109,28 +110,28 @@ func (im *importing) checkQueueLimits() error {
 	for _, vhost := range slices.Sorted(maps.Keys(im.newQueues)) {
 		most, limited := im.queuesMax[vhost]
 		if !limited {
-			most, limited = im.policies().Limit(limitsOfVhost(vhost), policy.MaxQueues)
+			most, limited = im.Policies().Limit(limitsOfVhost(vhost), policy.MaxQueues)
 		}
 		if !limited || most < 0 {
 			continue
 		}
 		added := im.newQueues[vhost]
 		if exceeds, err := im.Topics.HasDeclared(vhost, most-added+1); err != nil || exceeds {
-			return cmp.Or(err, badRequest("queues: %d new queues would exceed the limit of %d in vhost %q", added, most, vhost))
+			return cmp.Or(err, api.BadRequest("queues: %d new queues would exceed the limit of %d in vhost %q", added, most, vhost))
 		}
 	}
 	return nil
 }
 
-func (im *importing) readGlobalParameter(f *fields) (func() error, error) {
-	p, err := readParameter("", "", f.required("name"), f)
+func (im *importing) readGlobalParameter(f *api.Fields) (func() error, error) {
+	p, err := readParameter("", "", f.Required("name"), f)
 	switch p.Name {
 	case "internal_cluster_id", "imported_definition_hash": // they describe the cluster that wrote the file
-		return nil, f.err
+		return nil, f.Err
 	case "mqtt_default_vhosts", "mqtt_port_to_vhost_mapping":
 		im.warn("the global parameter %s has NO effect: an MQTT client names its vhost in its login, as VHOST:USER", p.Name)
 	}
-	return func() error { return second(im.policies().SetParameter(im.ctx, p)) }, err
+	return func() error { return second(im.Policies().SetParameter(im.Ctx, p)) }, err
 }
 
 // noteQuorumQueue notes what decides on the warnings about a queue's delivery limit.
@@ -152,10 +153,10 @@ func (im *importing) previewOf(vhost string) *policy.Set {
 }
 
 // warnOfDeliveryLimits names the differences to the release of RabbitMQ that wrote the file.
-func (im *importing) warnOfDeliveryLimits(file *fields) {
-	release := cmp.Or(file.text("rabbitmq_version"), file.text("rabbit_version"))
+func (im *importing) warnOfDeliveryLimits(file *api.Fields) {
+	release := cmp.Or(file.Text("rabbitmq_version"), file.Text("rabbit_version"))
 	var major, minor int
-	if _, err := fmt.Sscanf(release, "%d.%d", &major, &minor); err != nil || file.text("product_name") == productName {
+	if _, err := fmt.Sscanf(release, "%d.%d", &major, &minor); err != nil || file.Text("product_name") == api.ProductName {
 		return
 	}
 	if major < 4 && im.defaultLimits > 0 {

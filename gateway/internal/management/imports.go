@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 	"github.com/polylog-broker/polylog/logstore"
@@ -20,37 +21,36 @@ import (
 // importRoutes serve `polylog import kafka`, `rabbitmq` and `mosquitto`. They are for administrators,
 // because an imported message may name any user as its sender. Each also checks the caller's rights
 // on what it changes.
-var importRoutes = []route{
-	{method: get, path: "polylog/imports/{vhost}", tag: admin, serve: (*call).listImports},
-	withDryRun(importRoute("topic", despiteDenies((*call).importTopic))),
-	importRoute("records", despiteDenies((*call).importRecords)),
-	importRoute("offsets", despiteDenies((*call).importOffsets)),
-	withDryRun(importRoute("acls", (*call).importACLs)),
-	withDryRun(importRoute("messages", (*call).importMessages)),
-	importRoute("retained", (*call).importRetained),
-	importRoute("finish", despiteDenies((*call).finishImport)),
+func importRoutes(with binder) []api.Route {
+	return []api.Route{
+		{Method: get, Path: "polylog/imports/{vhost}", Tag: admin, Serve: with((*call).listImports)},
+		withDryRun(importRoute(with, "topic", despiteDenies((*call).importTopic))),
+		importRoute(with, "records", despiteDenies((*call).importRecords)),
+		importRoute(with, "offsets", despiteDenies((*call).importOffsets)),
+		withDryRun(importRoute(with, "acls", (*call).importACLs)),
+		withDryRun(importRoute(with, "messages", (*call).importMessages)),
+		importRoute(with, "retained", (*call).importRetained),
+		importRoute(with, "finish", despiteDenies((*call).finishImport)),
+	}
 }
 
 // importRoute returns a route that answers when its changes are durable. 412 means that the caller
 // has not known the present state, and may ask for it and go on.
-func importRoute(name string, serve func(*call) (any, error)) route {
-	return route{
-		method: post, path: "polylog/imports/{vhost}/" + name, tag: admin, bodyMax: importapi.BodyMax, isData: true, long: true,
-		serve: func(c *call) (answer any, err error) {
-			if c.principal, err = c.caller.Enter(c.vhost); err != nil {
-				return nil, err
-			}
-			if answer, err = serve(c); err == nil && !c.parameters.IsDryRun() {
-				err = c.store.AwaitDurable(c.ctx)
+func importRoute(with binder, name string, serve func(*call) (any, error)) api.Route {
+	return api.Route{
+		Method: post, Path: "polylog/imports/{vhost}/" + name, Tag: admin, BodyMax: importapi.BodyMax, IsData: true, Long: true, Enters: true,
+		Serve: with(func(c *call) (answer any, err error) {
+			if answer, err = serve(c); err == nil && !c.Parameters.IsDryRun() {
+				err = c.Store.AwaitDurable(c.Ctx)
 			}
 			switch {
 			case errors.Is(err, logstore.ErrConflict):
 				err = httpcall.Refuse(http.StatusPreconditionFailed, "%v", err)
 			case httpcall.IsAny(err, new(*topic.ImportError), new(*topic.FixedPartitionsError), new(*logstore.LimitError)):
-				err = badRequest("%v", err)
+				err = api.BadRequest("%v", err)
 			}
 			return answer, err
-		},
+		}),
 	}
 }
 
@@ -58,34 +58,34 @@ func importRoute(name string, serve func(*call) (any, error)) route {
 // exempted its super users, and they must not stop it halfway.
 func despiteDenies(serve func(*call) (any, error)) func(*call) (any, error) {
 	return func(c *call) (any, error) {
-		c.principal = c.principal.DespiteDenies()
+		c.Principal = c.Principal.DespiteDenies()
 		return serve(c)
 	}
 }
 
 // decodeBody reads the request's JSON into a value of package importapi.
 func (c *call) decodeBody(into any) error {
-	if err := c.holdDecoded(c.body); err != nil {
+	if err := c.HoldDecoded(c.Body); err != nil {
 		return err
 	}
-	if json.Unmarshal(c.body, into) != nil {
-		return badRequest("the body is not the JSON that this route takes")
+	if json.Unmarshal(c.Body, into) != nil {
+		return api.BadRequest("the body is not the JSON that this route takes")
 	}
 	return nil
 }
 
 // findImported returns a topic that the caller may write to.
 func (c *call) findImported(name string) (*topic.Topic, error) {
-	t, err := c.Topics.Find(c.vhost, name)
+	t, err := c.Topics.Find(c.Vhost, name)
 	resource := access.TopicNamed(name)
 	if err == nil {
 		resource = access.Topic(t)
 	}
-	return t, cmp.Or(c.principal.Allow(access.Put, resource), err)
+	return t, cmp.Or(c.Principal.Allow(access.Put, resource), err)
 }
 
 func (c *call) listImports() (any, error) {
-	topics, err := c.Topics.List(c.vhost)
+	topics, err := c.Topics.List(c.Vhost)
 	states := []importapi.State{}
 	for _, t := range topics {
 		if c.Topics.ImportSource(t) != "" {
@@ -99,8 +99,8 @@ func (c *call) importState(t *topic.Topic) importapi.State {
 	s := importapi.State{Name: t.Name, Source: c.Topics.ImportSource(t)}
 	s.Finished = s.Source != "" && !t.Importing
 	for i, sh := range t.Shards {
-		live, _ := c.store.Live(sh) // a deleted topic has none
-		s.Ends, s.Records = append(s.Ends, publish.ImportedEnd(c.store, t, i)), s.Records+live
+		live, _ := c.Store.Live(sh) // a deleted topic has none
+		s.Ends, s.Records = append(s.Ends, publish.ImportedEnd(c.Store, t, i)), s.Records+live
 	}
 	return s
 }
@@ -113,9 +113,9 @@ func (c *call) importTopic() (any, error) {
 		return nil, err
 	}
 	if wish.Source == "" || len(wish.Source) > 1024 || wish.Partitions < 1 || wish.Partitions > topic.PartitionsMax {
-		return nil, badRequest("topic '%.255s' needs a source and 1 to %d partitions", wish.Name, topic.PartitionsMax)
+		return nil, api.BadRequest("topic '%.255s' needs a source and 1 to %d partitions", wish.Name, topic.PartitionsMax)
 	}
-	spec := topic.Spec{Namespace: c.vhost, Name: wish.Name, Partitions: wish.Partitions, AckPolicy: topic.Retain, Durable: true}
+	spec := topic.Spec{Namespace: c.Vhost, Name: wish.Name, Partitions: wish.Partitions, AckPolicy: topic.Retain, Durable: true}
 	var warnings []string
 	for _, name := range slices.Sorted(maps.Keys(wish.Settings)) {
 		if value := wish.Settings[name]; name == topic.ConfigAckPolicy && value != topic.Retain.String() {
@@ -124,14 +124,14 @@ func (c *call) importTopic() (any, error) {
 			warnings = append(warnings, fmt.Sprintf("a setting of topic '%s' is left out: %v", wish.Name, err))
 		}
 	}
-	dryRun := c.parameters.IsDryRun()
+	dryRun := c.Parameters.IsDryRun()
 	t, err := c.findImported(wish.Name)
 	if httpcall.IsAny(err, new(*topic.UnknownError)) {
-		err = cmp.Or(topic.CheckAMQPName(spec.Name), c.Topics.CanImport(spec.Name), c.principal.AllowCreate(c.Topics, &spec))
+		err = cmp.Or(topic.CheckAMQPName(spec.Name), c.Topics.CanImport(spec.Name), c.Principal.AllowCreate(c.Topics, &spec))
 		if err != nil || dryRun {
 			return importapi.State{Name: wish.Name, Ends: make([]int64, wish.Partitions), Warnings: warnings}, err
 		}
-		t, err = c.Topics.Create(c.ctx, spec)
+		t, err = c.Topics.Create(c.Ctx, spec)
 	}
 	if err == nil {
 		t, err = c.adjustImported(t, &spec, wish.Source, dryRun)
@@ -154,7 +154,7 @@ func (c *call) adjustImported(t *topic.Topic, spec *topic.Spec, source string, d
 		return t, nil
 	}
 	if len(t.Shards) > spec.Partitions { // keys would go to other partitions than before
-		return nil, badRequest("topic '%s' has %d partitions here, and %d at the source", t.Name, len(t.Shards), spec.Partitions)
+		return nil, api.BadRequest("topic '%s' has %d partitions here, and %d at the source", t.Name, len(t.Shards), spec.Partitions)
 	}
 	var changes []topic.Change
 	for name, value := range spec.Config {
@@ -162,17 +162,17 @@ func (c *call) adjustImported(t *topic.Topic, spec *topic.Spec, source string, d
 			changes = append(changes, topic.Change{Op: topic.Set, Name: name, Value: value})
 		}
 	}
-	if err := cmp.Or(c.principal.Allow(access.AlterConfigs, access.Topic(t)), c.principal.AllowChanges(c.Topics, t, changes)); err != nil || dryRun {
+	if err := cmp.Or(c.Principal.Allow(access.AlterConfigs, access.Topic(t)), c.Principal.AllowChanges(c.Topics, t, changes)); err != nil || dryRun {
 		return t, err
 	}
-	if err = publish.BeginImport(c.ctx, c.Topics, t, source); err == nil && isNew {
-		c.logChange("began to import the topic", t.Name)
+	if err = publish.BeginImport(c.Ctx, c.Topics, t, source); err == nil && isNew {
+		c.LogChange("began to import the topic", t.Name)
 	}
 	if err == nil && len(changes) > 0 {
-		err = c.Topics.Alter(c.ctx, t, changes)
+		err = c.Topics.Alter(c.Ctx, t, changes)
 	}
 	if err == nil && len(t.Shards) < spec.Partitions {
-		err = c.Topics.Grow(c.ctx, t, spec.Partitions)
+		err = c.Topics.Grow(c.Ctx, t, spec.Partitions)
 	}
 	if err != nil {
 		return nil, err
@@ -188,7 +188,7 @@ func (c *call) finishImport() (any, error) {
 	}
 	t, err := c.findImported(wish.Name)
 	if err == nil {
-		err = c.principal.Allow(access.Alter, access.Topic(t))
+		err = c.Principal.Allow(access.Alter, access.Topic(t))
 	}
 	if err != nil {
 		return nil, err
@@ -196,7 +196,7 @@ func (c *call) finishImport() (any, error) {
 	state := c.importState(t)
 	switch {
 	case state.Source == "":
-		return nil, badRequest("topic '%s' is not being imported", t.Name)
+		return nil, api.BadRequest("topic '%s' is not being imported", t.Name)
 	case state.Finished:
 		return state, nil
 	case wish.Ends != nil && !slices.Equal(wish.Ends, state.Ends):
@@ -204,21 +204,21 @@ func (c *call) finishImport() (any, error) {
 	}
 	for i, end := range state.Ends {
 		// Without Ends the operator gives the import up, and wants the topic as it is.
-		_, err := publish.OpenImport(c.ctx, c.store, t, i, end)
+		_, err := publish.OpenImport(c.Ctx, c.Store, t, i, end)
 		if err != nil && (wish.Ends != nil || !httpcall.IsAny(err, new(*topic.ImportError))) {
 			return nil, err
 		}
 	}
-	if err := c.Topics.EndImport(c.ctx, t); err != nil {
+	if err := c.Topics.EndImport(c.Ctx, t); err != nil {
 		return nil, err
 	}
-	c.logChange("finished the import of the topic", t.Name)
+	c.LogChange("finished the import of the topic", t.Name)
 	state = c.importState(t)
 	state.Finished = true
 	return state, nil
 }
 
-func withDryRun(rt route) route {
-	rt.dryRun = true
+func withDryRun(rt api.Route) api.Route {
+	rt.DryRun = true
 	return rt
 }

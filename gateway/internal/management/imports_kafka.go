@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 	"github.com/polylog-broker/polylog/logstore/record"
@@ -18,23 +19,23 @@ import (
 
 // importRecords stores record batches at their offsets. Each piece succeeds or fails by itself.
 func (c *call) importRecords() (any, error) {
-	line, body, _ := bytes.Cut(c.body, []byte("\n"))
-	if err := c.holdDecoded(line); err != nil {
+	line, body, _ := bytes.Cut(c.Body, []byte("\n"))
+	if err := c.HoldDecoded(line); err != nil {
 		return nil, err
 	}
 	var pieces []importapi.Piece
 	if json.Unmarshal(line, &pieces) != nil {
-		return nil, badRequest("the body needs a JSON list of pieces as its first line")
+		return nil, api.BadRequest("the body needs a JSON list of pieces as its first line")
 	}
 	var steps []func() error
 	for _, p := range pieces {
 		if p.Bytes < 0 || p.Bytes > len(body) {
-			return nil, badRequest("the body ends within the batches of topic '%.255s'", p.Topic)
+			return nil, api.BadRequest("the body ends within the batches of topic '%.255s'", p.Topic)
 		}
 		batches := body[:p.Bytes]
 		body, steps = body[p.Bytes:], append(steps, func() error { return c.importPiece(p, batches) })
 	}
-	return noContent, inParallel(steps, func(step func() error) error { return step() })
+	return api.NoContent, api.InParallel(steps, func(step func() error) error { return step() })
 }
 
 func (c *call) importPiece(p importapi.Piece, raw []byte) error {
@@ -46,15 +47,15 @@ func (c *call) importPiece(p importapi.Piece, raw []byte) error {
 	for len(raw) > 0 {
 		var b record.Batch
 		if b, raw, err = record.Parse(raw); err != nil {
-			return badRequest("partition %d of topic '%s': %v", p.Partition, t.Name, err)
+			return api.BadRequest("partition %d of topic '%s': %v", p.Partition, t.Name, err)
 		}
 		batches = append(batches, b)
 	}
-	im, err := publish.OpenImport(c.ctx, c.store, t, p.Partition, p.From)
+	im, err := publish.OpenImport(c.Ctx, c.Store, t, p.Partition, p.From)
 	if err != nil {
 		return err
 	}
-	return im.Store(c.ctx, batches, p.To)
+	return im.Store(c.Ctx, batches, p.To)
 }
 
 // importOffsets stores groups' offsets. It passes over a group that has members here.
@@ -72,7 +73,7 @@ func (c *call) importOffsets() (any, error) {
 	}
 	var mu sync.Mutex
 	refusals := importapi.Refusals{}
-	return refusals, inParallel(names, func(name string) error {
+	return refusals, api.InParallel(names, func(name string) error {
 		err := c.importGroup(name, byGroup[name])
 		if !errors.Is(err, errFurther) && !httpcall.IsAny(err, new(*group.NonEmptyGroupError), new(*group.InvalidGroupError), new(*group.TypeError)) {
 			return err
@@ -90,7 +91,7 @@ var errFurther = errors.New(importapi.IsFurther)
 
 // importGroup returns errFurther if it has stored all offsets except those that would be lowered.
 func (c *call) importGroup(name string, topics []importapi.Offsets) (further error) {
-	if err := c.principal.Allow(access.Read, access.Group(name)); err != nil {
+	if err := c.Principal.Allow(access.Read, access.Group(name)); err != nil {
 		return err
 	}
 	for _, in := range topics {
@@ -101,12 +102,12 @@ func (c *call) importGroup(name string, topics []importapi.Offsets) (further err
 		var bookmarks []group.Bookmark
 		for _, o := range in.Offsets {
 			// An offset beyond the imported ones would name another record than it does at the source.
-			if _, ok := t.Partition(o.Partition); !ok || o.Offset > publish.ImportedEnd(c.store, t, int(o.Partition)) {
-				return badRequest("offset %d of partition %d of topic '%s' is not imported", o.Offset, o.Partition, t.Name)
+			if _, ok := t.Partition(o.Partition); !ok || o.Offset > publish.ImportedEnd(c.Store, t, int(o.Partition)) {
+				return api.BadRequest("offset %d of partition %d of topic '%s' is not imported", o.Offset, o.Partition, t.Name)
 			}
 			bookmarks = append(bookmarks, group.Bookmark{TopicPartition: group.TopicPartition{Partition: o.Partition}, Offset: o.Offset, Metadata: o.Metadata})
 		}
-		if err := c.Groups.Import(c.ctx, name, t, bookmarks); err != nil {
+		if err := c.Groups.Import(c.Ctx, name, t, bookmarks); err != nil {
 			return err
 		}
 		committed, _, err := c.Groups.Committed(name, t)
@@ -120,9 +121,6 @@ func (c *call) importGroup(name string, topics []importapi.Offsets) (further err
 	return further
 }
 
-// aclsPerChange keeps a change of the access table within one transaction.
-const aclsPerChange = 1000
-
 // importACLs adds ACLs, and warns of their principals that cannot log in.
 func (c *call) importACLs() (any, error) {
 	var acls []access.ACL
@@ -132,11 +130,11 @@ func (c *call) importACLs() (any, error) {
 	var unknown []string
 	for i := range acls {
 		a := &acls[i]
-		a.Vhost = c.vhost
+		a.Vhost = c.Vhost
 		if err := a.Check(); err != nil {
 			return nil, err
 		}
-		if _, exists := c.table.User(a.Principal); !exists && a.Principal != access.Everyone && a.Principal != access.AnonymousName {
+		if _, exists := c.Table.User(a.Principal); !exists && a.Principal != access.Everyone && a.Principal != access.AnonymousName {
 			unknown = append(unknown, a.Principal)
 		}
 	}
@@ -145,15 +143,8 @@ func (c *call) importACLs() (any, error) {
 	for _, name := range slices.Compact(unknown) {
 		warnings = append(warnings, fmt.Sprintf("%q has ACLs and is no user here; Kafka does not give out passwords, so add it with `polylog user add`", name))
 	}
-	if c.parameters.IsDryRun() {
+	if c.Parameters.IsDryRun() {
 		acls = nil
 	}
-	// The denies come first, so that an import which stops halfway allows nothing too much.
-	denies := slices.DeleteFunc(slices.Clone(acls), func(a access.ACL) bool { return !a.Deny })
-	for some := range slices.Chunk(append(denies, acls...), aclsPerChange) {
-		if err := c.table.AddACLs(c.ctx, c.by(), some); err != nil {
-			return nil, err
-		}
-	}
-	return object{"warnings": warnings}, nil
+	return object{"warnings": warnings}, addACLs(c.Call, acls)
 }

@@ -62,7 +62,7 @@ func TestImportedRecordsKeepTheirOffsets(t *testing.T) {
 
 	var got []int64
 	for at := int64(start); at <= far; {
-		chunk, err := f.store.Read(f.importedShard(), at, 1<<20, nil)
+		chunk, err := f.Store.Read(f.importedShard(), at, 1<<20, nil)
 		if at = chunk.Next; err != nil {
 			t.Fatal(err)
 		}
@@ -84,7 +84,7 @@ func TestImportedRecordsKeepTheirOffsets(t *testing.T) {
 	f.want(200, imports+"finish", `{"name":"t","ends":[8000000001]}`, `"records":5`, `"finished":true`)
 	f.want(400, imports+"records", pieceOf(t, far+1, far+2), "no partition 0 that is being imported")
 	f.want(204, "DELETE queues/%2F/t", ``)
-	if n := f.store.Count("import/"); n != 0 {
+	if n := f.Store.Count("import/"); n != 0 {
 		t.Errorf("%d keys of the import outlive their topic", n)
 	}
 }
@@ -96,7 +96,7 @@ func TestImportRecoversHolesAndNoticesOtherWriters(t *testing.T) {
 	f.want(200, imports+"topic", `{"name":"t","source":"a","partitions":1}`)
 	topic, _ := f.Topics.Find("/", "t")
 	commit := func(ops ...logstore.Op) {
-		if _, err := f.store.Commit(t.Context(), logstore.Txn{Do: ops}); err != nil {
+		if _, err := f.Store.Commit(t.Context(), logstore.Txn{Do: ops}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -132,7 +132,7 @@ func TestImportNeedsTheRightsOnWhatItChanges(t *testing.T) {
 func TestImportsWaitForMemoryAndAreEvictedWhenTheyStall(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)
-	memory := f.store.Memory()
+	memory := f.Store.Memory()
 	until := func(what string, holds func(budget.Figures) bool) {
 		for late := time.Now().Add(time.Minute); !holds(memory.Figures()); time.Sleep(time.Millisecond) {
 			if time.Now().After(late) {

@@ -1,41 +1,25 @@
 package management
 
 import (
-	"context"
 	"net/http"
 
+	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 	"github.com/polylog-broker/polylog/gateway/internal/topicapi"
 	"github.com/polylog-broker/polylog/gateway/metrics"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
-// Depths returns the sums of the last sample of all queues, or nil if they cannot be counted.
-func (a *API) Depths(ctx context.Context) *metrics.Depths {
-	var sum tally
-	var err error
-	if sampled := a.samples.totals.Load(); sampled != nil {
-		sum = sampled.all
-	} else {
-		c := &call{API: a, ctx: ctx}
-		sum, err = c.sumQueues(c.visible()...)
-	}
-	if err != nil {
-		return nil
-	}
-	return &metrics.Depths{Queues: sum.queues, Ready: sum.ready, Unacknowledged: sum.unacknowledged, Backlog: sum.backlog}
-}
-
 // ServeObjects answers /metrics/per-object with the objects that the caller may see. The parameter
 // vhost narrows them to one.
-func (a *API) ServeObjects(caller httpcall.Caller, w http.ResponseWriter, r *http.Request) {
-	c := &call{API: a, ctx: r.Context(), caller: caller, vhost: r.URL.Query().Get("vhost")}
+func ServeObjects(a *Stats, caller httpcall.Caller, w http.ResponseWriter, r *http.Request) {
+	c := &call{a.readerFor(&api.Call{Broker: a.Broker, Ctx: r.Context(), Caller: caller, Vhost: r.URL.Query().Get("vhost")})}
 	o := &metrics.Objects{Node: a.Cluster.Node, Cluster: a.Cluster.Name}
 	leads, principals := a.Cluster.Self(false).Leads, map[string]*access.Principal{}
-	for _, p := range c.visible() {
+	for _, p := range c.Visible() {
 		principals[p.Vhost()] = p
 		if err := c.addObjects(o, p, leads); err != nil {
-			WriteError(w, err)
+			api.WriteError(w, err)
 			return
 		}
 	}
@@ -48,7 +32,7 @@ func (a *API) ServeObjects(caller httpcall.Caller, w http.ResponseWriter, r *htt
 }
 
 func (c *call) addObjects(o *metrics.Objects, p *access.Principal, leads bool) error {
-	all, err := c.queuesOf(p)
+	all, err := c.QueuesOf(p)
 	if err != nil {
 		return err
 	}
@@ -66,7 +50,7 @@ func (c *call) addObjects(o *metrics.Objects, p *access.Principal, leads bool) e
 	if !leads {
 		return nil
 	}
-	inventory := topicapi.NewInventory(c.ctx, c.views(), p)
+	inventory := topicapi.NewInventory(c.Ctx, c.views(), p)
 	groups, err := inventory.Groups()
 	for i := range groups {
 		d := inventory.DescribeGroup(&groups[i])

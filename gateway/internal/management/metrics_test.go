@@ -23,7 +23,7 @@ func TestObjectMetricsShowWhatTheCallerMaySee(t *testing.T) {
 	hidden, _ := f.Topics.Find("/", "hidden")
 	txn, err := f.Groups.Committing("readers", hidden, 0, []int64{2})
 	if err == nil {
-		_, err = f.store.Commit(t.Context(), txn)
+		_, err = f.Store.Commit(t.Context(), txn)
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -31,7 +31,7 @@ func TestObjectMetricsShowWhatTheCallerMaySee(t *testing.T) {
 	check := func(caller httpcall.Caller, absent string, lines ...string) {
 		t.Helper()
 		w := httptest.NewRecorder()
-		f.ServeObjects(caller, w, httptest.NewRequest("GET", "/", nil))
+		ServeObjects(f.Stats, caller, w, httptest.NewRequest("GET", "/", nil))
 		for _, line := range lines {
 			if text := w.Body.String(); !strings.Contains(text, line+"\n") || strings.Contains(text, absent) {
 				t.Fatalf("%s should get %s and nothing with %s:\n%s", caller.Name(), line, absent, text)
@@ -41,7 +41,7 @@ func TestObjectMetricsShowWhatTheCallerMaySee(t *testing.T) {
 	const published = `rabbitmq_exchange_messages_published_total{vhost="/",exchange=""} 3`
 	check(httpcall.Caller{}, "__claims", published,
 		`polylog_queue_backlog_messages{vhost="/",queue="hidden"} 2`, `polylog_group_lag_records{vhost="/",group="readers",topic="hidden"} 1`)
-	check(httpcall.Caller{Table: f.table, Identity: access.Identity{Name: "app"}}, `vhost="/"`,
+	check(httpcall.Caller{Table: f.Table, Identity: access.Identity{Name: "app"}}, `vhost="/"`,
 		`rabbitmq_queue_messages{vhost="v",queue="a\"\\\n`+"\uFFFD"+`"} 0`)
 	leads = false
 	check(httpcall.Caller{}, "_ready{", published)

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/mosquitto"
 	"github.com/polylog-broker/polylog/gateway/internal/textfile"
 	"github.com/polylog-broker/polylog/viewlayer/access"
@@ -19,20 +20,20 @@ const ruleBytes, userBytes = 256, 768
 
 // readLines returns the body, once the budget has room for what its lines become.
 func (c *call) readLines(lineBytes int) ([]byte, error) {
-	file, err := textfile.Decode(c.body)
+	file, err := textfile.Decode(c.Body)
 	if err != nil {
-		return nil, badRequest("%v", err)
+		return nil, api.BadRequest("%v", err)
 	}
 	lines := bytes.Count(file, []byte("\n")) + bytes.Count(file, []byte("\r")) - bytes.Count(file, []byte("\r\n"))
-	return file, c.holdMore(lineBytes * lines)
+	return file, c.HoldMore(lineBytes * lines)
 }
 
 func (c *call) getMQTTACL() (any, error) {
-	return object{"file": mosquitto.FormatACL(c.table.MQTTACL(c.vhost))}, nil
+	return object{"file": mosquitto.FormatACL(c.Table.MQTTACL(c.Vhost))}, nil
 }
 
 func (c *call) deleteMQTTACL() (any, error) {
-	return noContent, c.table.SetMQTTACL(c.ctx, c.by(), c.vhost, nil)
+	return api.NoContent, c.Table.SetMQTTACL(c.Ctx, c.By(), c.Vhost, nil)
 }
 
 // putMQTTACL replaces a vhost's MQTT rules with those of the ACL file in the body.
@@ -43,19 +44,19 @@ func (c *call) putMQTTACL() (any, error) {
 	}
 	acl, warnings, err := mosquitto.ParseACL(file)
 	if err != nil {
-		return nil, badRequest("%v", err)
+		return nil, api.BadRequest("%v", err)
 	}
 	rules, unknown := 0, []string{}
 	for name, own := range acl {
 		rules += len(own)
-		if _, exists := c.table.User(name); !exists && (&access.User{Name: name}).Check() == nil {
+		if _, exists := c.Table.User(name); !exists && (&access.User{Name: name}).Check() == nil {
 			unknown = append(unknown, name)
 		}
 	}
 	if len(unknown) > 0 {
 		warnings = append(warnings, fmt.Sprintf("%d users of the file do not exist yet, such as %q", len(unknown), slices.Min(unknown)))
 	}
-	return object{"imported": rules, "warnings": orEmpty(warnings)}, c.table.SetMQTTACL(c.ctx, c.by(), c.vhost, acl)
+	return object{"imported": rules, "warnings": api.OrEmpty(warnings)}, c.Table.SetMQTTACL(c.Ctx, c.By(), c.Vhost, acl)
 }
 
 // importPasswords adds the users of the password file in the body. mosquitto.Clash decides on a
@@ -67,11 +68,11 @@ func (c *call) importPasswords() (any, error) {
 	}
 	passwords, err := mosquitto.ParsePasswords(file)
 	if err != nil {
-		return nil, badRequest("%v", err)
+		return nil, api.BadRequest("%v", err)
 	}
 	names := slices.Sorted(maps.Keys(passwords))
 	clashes, leftOut := map[string]string{}, map[string]bool{}
-	err = c.table.SetUsers(c.ctx, c.by(), names, func(u *access.User, exists bool) error {
+	err = c.Table.SetUsers(c.Ctx, c.By(), names, func(u *access.User, exists bool) error {
 		delete(clashes, u.Name) // the change is planned again after a conflict
 		delete(leftOut, u.Name)
 		if exists {
@@ -87,5 +88,5 @@ func (c *call) importPasswords() (any, error) {
 		passwords[u.Name].Set(u)
 		return nil
 	})
-	return object{"imported": len(names) - len(leftOut), "warnings": orEmpty(slices.Sorted(maps.Values(clashes)))}, err
+	return object{"imported": len(names) - len(leftOut), "warnings": api.OrEmpty(slices.Sorted(maps.Values(clashes)))}, err
 }

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"net/url"
 	"slices"
+
+	"github.com/polylog-broker/polylog/gateway/internal/api"
 )
 
 // Connections, channels and consumers are known only to their node. Each node filters and sorts its
@@ -28,54 +30,42 @@ type listQuestion struct {
 	Query url.Values
 }
 
-// listOfNodes returns the route of a list.
-func listOfNodes(kind string) func(*call) (any, error) {
-	return func(c *call) (any, error) {
-		if user := c.path["user"]; user != "" && user != c.by() {
-			if err := c.table.AllowTag(c.caller.Identity, monitor); err != nil {
-				return nil, err
-			}
-		}
-		return c.gather(listQuestion{kind, c.clientFilter(monitor), c.query})
-	}
-}
-
 // gather merges the parts of the nodes. A node that is silent adds nothing.
-func (c *call) gather(q listQuestion) (selection, error) {
-	others, asked := c.askOthers(c.ctx, question{List: &q}), c.callOf(&q)
-	s, err := asked.selectRows(asked.partOf(&q))
+func (c *reader) gather(q listQuestion) (api.Selection, error) {
+	others, asked := c.Stats.askOthers(c.Ctx, question{List: &q}), c.Stats.callOf(&q)
+	s, err := asked.SelectRows(c.Stats.partOf(&q))
 	reports := others()
 	if err != nil {
 		return s, err
 	}
 	for _, r := range reports {
 		if r.List.Refusal != "" {
-			return s, badRequest("node '%s': %s", r.name, r.List.Refusal)
+			return s, api.BadRequest("node '%s': %s", r.name, r.List.Refusal)
 		}
 		s.Rows, s.Total, s.Filtered = append(s.Rows, r.List.Rows...), s.Total+r.List.Total, s.Filtered+r.List.Filtered
 	}
-	slices.SortFunc(s.Rows, asked.order())
+	slices.SortFunc(s.Rows, asked.Order())
 	return s, nil
 }
 
 // gatherOne returns the only member of a list.
-func (c *call) gatherOne(kind string, of clientFilter) (any, error) {
-	s, err := c.gather(listQuestion{kind, of, url.Values{"columns": c.query["columns"]}})
+func (c *reader) gatherOne(kind string, of clientFilter) (any, error) {
+	s, err := c.gather(listQuestion{kind, of, url.Values{"columns": c.Query["columns"]}})
 	if err != nil {
 		return nil, err
 	}
 	if len(s.Rows) != 1 {
-		return nil, errNotFound
+		return nil, api.ErrNotFound
 	}
-	return s.value(s.Rows[0])
+	return s.Value(s.Rows[0])
 }
 
 // callOf returns a call that has the parameters of a question, and no caller.
-func (a *API) callOf(q *listQuestion) *call {
-	return &call{API: a, ctx: context.Background(), query: q.Query}
+func (a *Stats) callOf(q *listQuestion) *api.Call {
+	return &api.Call{Broker: a.Broker, Ctx: context.Background(), Query: q.Query}
 }
 
-func (a *API) partOf(q *listQuestion) indexed {
+func (a *Stats) partOf(q *listQuestion) api.Indexed {
 	switch q.Kind {
 	case connectionList:
 		return a.connectionsHere(q.Of)
@@ -84,22 +74,22 @@ func (a *API) partOf(q *listQuestion) indexed {
 	case consumerList:
 		return a.consumersHere(q.Of)
 	}
-	return indexed{} // a later release has asked
+	return api.Indexed{} // a later release has asked
 }
 
-func (a *API) answerList(q *listQuestion) selection {
-	s, err := a.callOf(q).selectRows(a.partOf(q))
+func (a *Stats) answerList(q *listQuestion) api.Selection {
+	s, err := a.callOf(q).SelectRows(a.partOf(q))
 	if err != nil {
-		return selection{Refusal: err.Error()}
+		return api.Selection{Refusal: err.Error()}
 	}
 	return s
 }
 
 // encode describes the rows for another node.
-func (s *selection) encode() {
+func encode(s *api.Selection) {
 	size := 0
 	for i := range s.Rows {
-		v, err := s.value(s.Rows[i])
+		v, err := s.Value(s.Rows[i])
 		if err == nil {
 			s.Rows[i].JSON, err = json.Marshal(v)
 		}
@@ -107,7 +97,7 @@ func (s *selection) encode() {
 			err = fmt.Errorf("its part of the list has more than %d MiB; ask for an earlier page, a name or fewer columns", partMax>>20)
 		}
 		if err != nil {
-			*s = selection{Refusal: err.Error()}
+			*s = api.Selection{Refusal: err.Error()}
 			return
 		}
 	}

@@ -1,6 +1,10 @@
 package management
 
-import "strconv"
+import (
+	"strconv"
+
+	"github.com/polylog-broker/polylog/gateway/internal/api"
+)
 
 func describeNode(r report) object {
 	n := r.Node
@@ -21,17 +25,17 @@ func describeNode(r report) object {
 }
 
 func (c *call) listNodes() (any, error) {
-	return listOf(c.ask(question{Files: true}), describeNode), nil
+	return api.ListOf(c.ask(question{Files: true}), describeNode), nil
 }
 
 // findNode returns the report of the node that the path names.
 func (c *call) findNode() (report, error) {
 	for _, r := range c.ask(question{Files: true}) {
-		if r.name == c.path["node"] {
+		if r.name == c.Path["node"] {
 			return r, nil
 		}
 	}
-	return report{}, errNotFound
+	return report{}, api.ErrNotFound
 }
 
 func (c *call) getNode() (any, error) {

@@ -21,11 +21,11 @@ func TestOpenAPIHasExactlyTheOwnRoutes(t *testing.T) {
 			}
 		}
 	}
-	for _, rt := range routes {
-		if i := slices.Index(described, rt.method+" "+rt.path); i >= 0 {
+	for _, rt := range Routes(nil) {
+		if i := slices.Index(described, rt.Method+" "+rt.Path); i >= 0 {
 			described = slices.Delete(described, i, i+1)
-		} else if strings.HasPrefix(rt.path, "polylog/") {
-			t.Errorf("openapi.yaml lacks %s %s", rt.method, rt.path)
+		} else if strings.HasPrefix(rt.Path, "polylog/") {
+			t.Errorf("openapi.yaml lacks %s %s", rt.Method, rt.Path)
 		}
 	}
 	if len(described) > 0 {

@@ -3,14 +3,13 @@ package management
 import (
 	"context"
 	"slices"
+	"strings"
 	"time"
 
+	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 )
-
-// DialectVersion is the release of RabbitMQ whose API is served. Tools choose their calls by it.
-const DialectVersion = "4.2.0"
 
 // overviewWait bounds each wait for the cluster, because the overview must tell of a lost majority.
 const overviewWait = 2 * time.Second
@@ -24,14 +23,13 @@ var (
 	churnNames = []string{
 		"connection_created", "connection_closed", "channel_created", "channel_closed", "queue_declared", "queue_created", "queue_deleted",
 	}
-	protocols = []string{"amqp", "kafka", "mqtt"}
 )
 
 func (c *call) overview() (any, error) {
-	wait, cancel := context.WithTimeout(c.ctx, overviewWait)
+	wait, cancel := context.WithTimeout(c.Ctx, overviewWait)
 	defer cancel()
-	c.store.CatchUp(wait) // the problems tell of it, and the figures are this node's last
-	vhosts := c.visible()
+	c.Store.CatchUp(wait) // the problems tell of it, and the figures are this node's last
+	vhosts := c.Visible()
 	sum, err := c.sumQueues(vhosts...)
 	if err != nil {
 		return nil, err
@@ -43,27 +41,27 @@ func (c *call) overview() (any, error) {
 	totals := object{"queues": sum.queues, "consumers": sum.consumers, "exchanges": c.countExchanges(vhosts)}
 	own := object{"backlog": sum.backlog, "problems": []Problem{}}
 	o := object{
-		"cluster_name": c.shownName(), "node": c.Cluster.Node, "product_name": productName, "product_version": c.Version,
-		"rabbitmq_version": DialectVersion, "management_version": DialectVersion, "erlang_version": "0", "erlang_full_version": "0",
+		"cluster_name": c.shownName(), "node": c.Stats.Cluster.Node, "product_name": api.ProductName, "product_version": c.Version,
+		"rabbitmq_version": api.DialectVersion, "management_version": api.DialectVersion, "erlang_version": "0", "erlang_full_version": "0",
 		"rates_mode": "basic", "statistics_db_event_queue": 0, "exchange_types": types, "object_totals": totals,
 		"message_stats": object{}, "queue_totals": sum.withDepths(object{}), "polylog": own,
 	}
-	if !c.seesAll() {
-		here, elsewhere := c.Cluster.Clients.Counts(c.by(), ""), c.CountOnOtherNodes(c.ctx, c.by(), "")
+	if !c.SeesAll() {
+		here, elsewhere := c.Stats.Cluster.Clients.Counts(c.By(), ""), c.Stats.CountOnOtherNodes(c.Ctx, c.By(), "")
 		totals["connections"], totals["channels"] = here.UserConnections+elsewhere.UserConnections, here.UserChannels+elsewhere.UserChannels
 		return o, nil
 	}
-	reports := c.ask(question{Problems: true, History: c.query.Get("history") == "true"})
+	reports := c.ask(question{Problems: true, History: c.Query.Get("history") == "true"})
 	nodes := sumNodes(reports)
 	totals["connections"] = nodes.counts["connection_created"] - nodes.counts["connection_closed"]
 	totals["channels"] = nodes.counts["channel_created"] - nodes.counts["channel_closed"]
 	o["listeners"], o["message_stats"], o["churn_rates"] = nodes.listeners, nodes.describe("", messageNames...), nodes.describe("", churnNames...)
 	own["protocols"], own["nodes"] = nodes.describeProtocols(), nodes.summaries
 	var tolerance *Tolerance
-	if c.Cluster.Tolerates != nil {
-		wait, cancel := context.WithTimeout(c.ctx, overviewWait)
+	if c.Stats.Cluster.Tolerates != nil {
+		wait, cancel := context.WithTimeout(c.Ctx, overviewWait)
 		defer cancel()
-		tolerance = new(c.Cluster.Tolerates(wait))
+		tolerance = new(c.Stats.Cluster.Tolerates(wait))
 		own["tolerates"] = tolerance
 	}
 	if own["problems"] = problemsOf(reports, tolerance); reports[0].History != nil {
@@ -77,7 +75,7 @@ func (c *call) countExchanges(vhosts []*access.Principal) (n int) {
 		if p.IsUnrestricted() {
 			n += c.Router.CountExchanges(p.Vhost())
 		} else {
-			n += len(c.exchangesOf(p))
+			n += len(c.ExchangesOf(p))
 		}
 	}
 	return n
@@ -164,3 +162,5 @@ func sumHistories(reports []report) object {
 }
 
 func (c *call) clusterName() (any, error) { return object{"name": c.shownName()}, nil }
+
+func compareNames(a, b report) int { return strings.Compare(a.name, b.name) }

@@ -14,10 +14,10 @@ func TestExportAndImportKeepCredentialsAndGrants(t *testing.T) {
 	f, other := newFixture(t), newFixture(t)
 	verifier := access.NewVerifier(access.SCRAMSHA512, []byte("salt"), access.RoundsMin, make([]byte, sha512.Size))
 	deny := access.ACL{Vhost: "/", Principal: "app", Host: "*", Kind: access.KindTopic, Name: "t", Operation: access.OperationRead, Deny: true}
-	if err := f.table.SetVerifiers(t.Context(), "", "ann", map[access.Mechanism]*access.Verifier{access.SCRAMSHA512: &verifier}); err != nil {
+	if err := f.Table.SetVerifiers(t.Context(), "", "ann", map[access.Mechanism]*access.Verifier{access.SCRAMSHA512: &verifier}); err != nil {
 		t.Fatal(err)
 	}
-	if err := f.table.AddACLs(t.Context(), "", []access.ACL{deny}); err != nil {
+	if err := f.Table.AddACLs(t.Context(), "", []access.ACL{deny}); err != nil {
 		t.Fatal(err)
 	}
 	f.want(201, "PUT users/app", `{"password":"secret","tags":""}`)
@@ -30,9 +30,9 @@ func TestExportAndImportKeepCredentialsAndGrants(t *testing.T) {
 		into.want(200, "GET polylog/mosquitto-acl/%2F", ``, `pattern read %u/#`, "user limited")
 		into.want(200, "GET permissions/%2F/anonymous", ``, "^public")
 		into.want(200, "GET topic-permissions/%2F/oauth:device", ``, `"^a"`)
-		ann, _ := into.table.User("ann")
-		app, _ := into.table.User("app")
-		acls := into.table.ACLs("/", func(access.ACL) bool { return true })
+		ann, _ := into.Table.User("ann")
+		app, _ := into.Table.User("app")
+		acls := into.Table.ACLs("/", func(access.ACL) bool { return true })
 		if !reflect.DeepEqual(ann.Verifiers[access.SCRAMSHA512], verifier) || len(app.Verifiers) != 2 || len(acls) != 1 || acls[0] != deny {
 			t.Errorf("%+v, %+v, %v", ann, app, acls)
 		}
@@ -40,14 +40,14 @@ func TestExportAndImportKeepCredentialsAndGrants(t *testing.T) {
 
 	// An export of an earlier release has such a user with an empty hash and no credential.
 	f.want(204, "POST definitions", `{"users":[{"name":"ann","password_hash":"","tags":[]}]}`)
-	if ann, _ := f.table.User("ann"); len(ann.Verifiers) != 1 {
+	if ann, _ := f.Table.User("ann"); len(ann.Verifiers) != 1 {
 		t.Error("the import has erased a credential")
 	}
 
-	app, _ := f.table.User("app")
+	app, _ := f.Table.User("app")
 	users := strings.LastIndex(exported, app.Hash) // the list users is the last of the file's lists that has it
 	f.want(204, "POST definitions", exported[:users]+guestHash+exported[users+len(app.Hash):])
-	if app, _ = f.table.User("app"); app.Hash != guestHash || len(app.Verifiers) != 0 {
+	if app, _ = f.Table.User("app"); app.Hash != guestHash || len(app.Verifiers) != 0 {
 		t.Errorf("the former password has outlived an edited hash: %+v", app)
 	}
 }
@@ -62,10 +62,10 @@ func TestImportDoesNotGiveRevokedRightsBack(t *testing.T) {
 		f.want(204, "DELETE permissions/%2F/"+user, ``)
 	}
 	other.want(204, "POST definitions", f.want(200, "GET definitions", ``))
-	if other.table.Principal(access.Identity{Name: "app"}, "/", "c").Err() == nil {
+	if other.Table.Principal(access.Identity{Name: "app"}, "/", "c").Err() == nil {
 		t.Error("the patterns serve a user whose permission was deleted")
 	}
-	anonymous := other.table.Principal(access.Identity{Name: access.AnonymousName, Anonymous: true}, "/", "c")
+	anonymous := other.Table.Principal(access.Identity{Name: access.AnonymousName, Anonymous: true}, "/", "c")
 	if anonymous.May(access.Create, access.QueueNamed("q")) {
 		t.Error("anonymous clients have their default again")
 	}

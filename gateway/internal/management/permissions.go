@@ -3,6 +3,7 @@ package management
 import (
 	"errors"
 
+	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
@@ -11,97 +12,75 @@ func isNotInTable(err error) bool { return errors.As(err, new(*access.NotFoundEr
 // granted returns the answer to the PUT of a grant. RabbitMQ answers 400 if its user or vhost is absent.
 func granted(created bool, err error) (any, error) {
 	if isNotInTable(err) {
-		return nil, badRequest("%v", err)
+		return nil, api.BadRequest("%v", err)
 	}
-	return stored(created), err
+	return api.Stored(created), err
 }
 
 // checkUser returns errNotFound if the path names a user that neither exists nor has a grant.
 func (c *call) checkUser(grants int) error {
-	if name := c.path["user"]; name != "" && grants == 0 {
-		if _, found := c.table.User(name); !found {
-			return errNotFound
+	if name := c.Path["user"]; name != "" && grants == 0 {
+		if _, found := c.Table.User(name); !found {
+			return api.ErrNotFound
 		}
 	}
 	return nil
 }
 
-func describePermission(p access.Permission) object {
-	return object{"user": p.User, "vhost": p.Vhost, "configure": p.Configure, "write": p.Write, "read": p.Read}
-}
-
-func readPermission(user, vhost string, f *fields) (access.Permission, error) {
-	p := access.Permission{
-		User: user, Vhost: vhost, Configure: f.required("configure"), Write: f.required("write"), Read: f.required("read"),
-	}
-	return p, f.err
-}
-
 func (c *call) listPermissions() (any, error) {
-	all := c.table.Permissions(c.path["user"], c.vhost)
-	return listOf(all, describePermission), c.checkUser(len(all))
+	all := c.Table.Permissions(c.Path["user"], c.Vhost)
+	return api.ListOf(all, describePermission), c.checkUser(len(all))
 }
 
 func (c *call) getPermission() (any, error) {
-	all := c.table.Permissions(c.path["user"], c.vhost)
+	all := c.Table.Permissions(c.Path["user"], c.Vhost)
 	if len(all) == 0 {
-		return nil, errNotFound
+		return nil, api.ErrNotFound
 	}
 	return describePermission(all[0]), nil
 }
 
 func (c *call) putPermission() (any, error) {
-	f, err := c.fields()
+	f, err := c.Fields()
 	if err != nil {
 		return nil, err
 	}
-	p, err := readPermission(c.path["user"], c.vhost, f)
+	p, err := readPermission(c.Path["user"], c.Vhost, f)
 	if err != nil {
 		return nil, err
 	}
-	return granted(c.table.SetPermission(c.ctx, c.by(), p))
+	return granted(c.Table.SetPermission(c.Ctx, c.By(), p))
 }
 
 func (c *call) deletePermission() (any, error) {
-	return noContent, c.table.DeletePermission(c.ctx, c.by(), c.path["user"], c.vhost)
-}
-
-func describeTopicPermission(p access.TopicPermission) object {
-	return object{"user": p.User, "vhost": p.Vhost, "exchange": p.Exchange, "write": p.Write, "read": p.Read}
-}
-
-func readTopicPermission(user, vhost string, f *fields) (access.TopicPermission, error) {
-	p := access.TopicPermission{
-		User: user, Vhost: vhost, Exchange: f.required("exchange"), Write: f.required("write"), Read: f.required("read"),
-	}
-	return p, f.err
+	return api.NoContent, c.Table.DeletePermission(c.Ctx, c.By(), c.Path["user"], c.Vhost)
 }
 
 func (c *call) listTopicPermissions() (any, error) {
-	all := c.table.TopicPermissions(c.path["user"], c.vhost)
-	return listOf(all, describeTopicPermission), c.checkUser(len(all))
+	all := c.Table.TopicPermissions(c.Path["user"], c.Vhost)
+	return api.ListOf(all, describeTopicPermission), c.checkUser(len(all))
 }
 
 func (c *call) getTopicPermissions() (any, error) {
-	all := c.table.TopicPermissions(c.path["user"], c.vhost)
+	all := c.Table.TopicPermissions(c.Path["user"], c.Vhost)
 	if len(all) == 0 {
-		return nil, errNotFound
+		return nil, api.ErrNotFound
 	}
-	return listOf(all, describeTopicPermission), nil
+	return api.ListOf(all, describeTopicPermission), nil
 }
 
 func (c *call) putTopicPermission() (any, error) {
-	f, err := c.fields()
+	f, err := c.Fields()
 	if err != nil {
 		return nil, err
 	}
-	p, err := readTopicPermission(c.path["user"], c.vhost, f)
+	p, err := readTopicPermission(c.Path["user"], c.Vhost, f)
 	if err != nil {
 		return nil, err
 	}
-	return granted(c.table.SetTopicPermission(c.ctx, c.by(), p))
+	return granted(c.Table.SetTopicPermission(c.Ctx, c.By(), p))
 }
 
 func (c *call) deleteTopicPermissions() (any, error) {
-	return noContent, c.table.DeleteTopicPermissions(c.ctx, c.by(), c.path["user"], c.vhost, c.path["exchange"])
+	return api.NoContent, c.Table.DeleteTopicPermissions(c.Ctx, c.By(), c.Path["user"], c.Vhost, c.Path["exchange"])
 }

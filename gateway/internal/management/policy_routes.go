@@ -1,52 +1,57 @@
 package management
 
-import "github.com/polylog-broker/polylog/viewlayer/access"
+import (
+	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/viewlayer/access"
+)
 
 const policymaker = access.TagPolicymaker
 
 // policyRoutes serve policies, limits and parameters. A route with the tag policymaker also needs a
 // permission in the vhost, unless the caller is an administrator.
-var policyRoutes = []route{
-	{method: get, path: "policies", tag: anyUser, serve: ordinary.list},
-	{method: get, path: "policies/{vhost}", tag: anyUser, serve: ordinary.list},
-	{method: get, path: "policies/{vhost}/{name}", tag: anyUser, serve: ordinary.get},
-	{method: put, path: "policies/{vhost}/{name}", tag: policymaker, serve: ordinary.put, long: true},
-	{method: del, path: "policies/{vhost}/{name}", tag: policymaker, serve: ordinary.delete, long: true},
-	{method: get, path: "operator-policies", tag: anyUser, serve: operator.list},
-	{method: get, path: "operator-policies/{vhost}", tag: anyUser, serve: operator.list},
-	{method: get, path: "operator-policies/{vhost}/{name}", tag: anyUser, serve: operator.get},
-	{method: put, path: "operator-policies/{vhost}/{name}", tag: admin, serve: operator.put, long: true},
-	{method: del, path: "operator-policies/{vhost}/{name}", tag: admin, serve: operator.delete, long: true},
-	{method: get, path: "polylog/settings/{vhost}/{queue}", tag: anyUser, needs: queueRight(access.DescribeConfigs), serve: (*call).listSettings},
+func policyRoutes(with binder) []api.Route {
+	return []api.Route{
+		{Method: get, Path: "policies", Tag: anyUser, Serve: with(ordinary.list)},
+		{Method: get, Path: "policies/{vhost}", Tag: anyUser, Serve: with(ordinary.list)},
+		{Method: get, Path: "policies/{vhost}/{name}", Tag: anyUser, Serve: with(ordinary.get)},
+		{Method: put, Path: "policies/{vhost}/{name}", Tag: policymaker, Serve: with(ordinary.put), Long: true},
+		{Method: del, Path: "policies/{vhost}/{name}", Tag: policymaker, Serve: with(ordinary.delete), Long: true},
+		{Method: get, Path: "operator-policies", Tag: anyUser, Serve: with(operator.list)},
+		{Method: get, Path: "operator-policies/{vhost}", Tag: anyUser, Serve: with(operator.list)},
+		{Method: get, Path: "operator-policies/{vhost}/{name}", Tag: anyUser, Serve: with(operator.get)},
+		{Method: put, Path: "operator-policies/{vhost}/{name}", Tag: admin, Serve: with(operator.put), Long: true},
+		{Method: del, Path: "operator-policies/{vhost}/{name}", Tag: admin, Serve: with(operator.delete), Long: true},
+		{Method: get, Path: "polylog/settings/{vhost}/{queue}", Tag: anyUser, Needs: api.On("queue", access.DescribeConfigs), Serve: with((*call).listSettings)},
 
-	{method: get, path: "vhost-limits", tag: anyUser, serve: (*call).listVhostLimits},
-	{method: get, path: "vhost-limits/{vhost}", tag: anyUser, serve: (*call).listVhostLimits},
-	{method: put, path: "vhost-limits/{vhost}/{name}", tag: admin, serve: (*call).putLimit},
-	{method: del, path: "vhost-limits/{vhost}/{name}", tag: admin, serve: (*call).deleteLimit},
-	{method: get, path: "user-limits", tag: admin, serve: (*call).listUserLimits},
-	{method: get, path: "user-limits/{user}", tag: admin, serve: (*call).listUserLimits},
-	{method: put, path: "user-limits/{user}/{name}", tag: admin, serve: (*call).putLimit},
-	{method: del, path: "user-limits/{user}/{name}", tag: admin, serve: (*call).deleteLimit},
+		{Method: get, Path: "vhost-limits", Tag: anyUser, Serve: with((*call).listVhostLimits)},
+		{Method: get, Path: "vhost-limits/{vhost}", Tag: anyUser, Serve: with((*call).listVhostLimits)},
+		{Method: put, Path: "vhost-limits/{vhost}/{name}", Tag: admin, Serve: with((*call).putLimit)},
+		{Method: del, Path: "vhost-limits/{vhost}/{name}", Tag: admin, Serve: with((*call).deleteLimit)},
+		{Method: get, Path: "user-limits", Tag: admin, Serve: with((*call).listUserLimits)},
+		{Method: get, Path: "user-limits/{user}", Tag: admin, Serve: with((*call).listUserLimits)},
+		{Method: put, Path: "user-limits/{user}/{name}", Tag: admin, Serve: with((*call).putLimit)},
+		{Method: del, Path: "user-limits/{user}/{name}", Tag: admin, Serve: with((*call).deleteLimit)},
 
-	{method: get, path: "parameters", tag: policymaker, serve: (*call).listParameters},
-	{method: get, path: "parameters/{component}", tag: policymaker, serve: (*call).listParameters},
-	{method: get, path: "parameters/{component}/{vhost}", tag: policymaker, serve: (*call).listParameters},
-	{method: get, path: onParameter, tag: policymaker, serve: (*call).getParameter},
-	{method: put, path: onParameter, tag: admin, serve: (*call).putParameter, long: true},
-	{method: del, path: onParameter, tag: admin, serve: (*call).deleteParameter, long: true},
-	{method: get, path: "global-parameters", tag: policymaker, serve: (*call).listGlobalParameters},
-	{method: get, path: "global-parameters/{name}", tag: policymaker, serve: (*call).getGlobalParameter},
-	{method: put, path: "global-parameters/{name}", tag: admin, serve: (*call).putGlobalParameter},
-	{method: del, path: "global-parameters/{name}", tag: admin, serve: (*call).deleteGlobalParameter},
-	{method: put, path: "cluster-name", tag: admin, serve: (*call).putClusterName},
+		{Method: get, Path: "parameters", Tag: policymaker, Serve: with((*call).listParameters)},
+		{Method: get, Path: "parameters/{component}", Tag: policymaker, Serve: with((*call).listParameters)},
+		{Method: get, Path: "parameters/{component}/{vhost}", Tag: policymaker, Serve: with((*call).listParameters)},
+		{Method: get, Path: onParameter, Tag: policymaker, Serve: with((*call).getParameter)},
+		{Method: put, Path: onParameter, Tag: admin, Serve: with((*call).putParameter), Long: true},
+		{Method: del, Path: onParameter, Tag: admin, Serve: with((*call).deleteParameter), Long: true},
+		{Method: get, Path: "global-parameters", Tag: policymaker, Serve: with((*call).listGlobalParameters)},
+		{Method: get, Path: "global-parameters/{name}", Tag: policymaker, Serve: with((*call).getGlobalParameter)},
+		{Method: put, Path: "global-parameters/{name}", Tag: admin, Serve: with((*call).putGlobalParameter)},
+		{Method: del, Path: "global-parameters/{name}", Tag: admin, Serve: with((*call).deleteGlobalParameter)},
+		{Method: put, Path: "cluster-name", Tag: admin, Serve: with((*call).putClusterName)},
 
-	{method: get, path: "shovels", tag: monitor, serve: listLinks},
-	{method: get, path: "shovels/{vhost}", tag: monitor, serve: listLinks},
-	{method: get, path: "federation-links", tag: monitor, serve: listLinks},
-	{method: get, path: "federation-links/{vhost}", tag: monitor, serve: listLinks},
+		{Method: get, Path: "shovels", Tag: monitor, Serve: with(listLinks)},
+		{Method: get, Path: "shovels/{vhost}", Tag: monitor, Serve: with(listLinks)},
+		{Method: get, Path: "federation-links", Tag: monitor, Serve: with(listLinks)},
+		{Method: get, Path: "federation-links/{vhost}", Tag: monitor, Serve: with(listLinks)},
+	}
 }
 
 const onParameter = "parameters/{component}/{vhost}/{name}"
 
 // listLinks lists the shovels or federation links that run. The broker runs none.
-func listLinks(*call) (any, error) { return list{}, nil }
+func listLinks(*call) (any, error) { return api.List{}, nil }

@@ -15,7 +15,7 @@ import (
 
 // keepingQueues returns the queues of the call's vhost that may keep settled records by a policy.
 func (c *call) keepingQueues() ([]*topic.Topic, error) {
-	all, err := c.Topics.List(c.vhost)
+	all, err := c.Topics.List(c.Vhost)
 	return slices.DeleteFunc(all, func(t *topic.Topic) bool {
 		return t.Imposed() == nil || t.Unmoved().AckPolicy == topic.Delete
 	}), err

@@ -3,6 +3,7 @@ package management
 import (
 	"net/http"
 
+	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 	"github.com/polylog-broker/polylog/gateway/internal/topicapi"
 	"github.com/polylog-broker/polylog/gateway/queueapi"
@@ -11,52 +12,54 @@ import (
 
 // ownRoutes serve what RabbitMQ has no words for (docs/api.md). openapi.yaml describes them. Most are
 // calls of the packages topicapi and queueapi, which check the rights again, and further ones.
-var ownRoutes = append([]route{
-	{method: get, path: "polylog/openapi.json", tag: anyUser, serve: (*call).openAPI, local: true},
+func ownRoutes(with binder) []api.Route {
+	return append([]api.Route{
+		{Method: get, Path: "polylog/openapi.json", Tag: anyUser, Serve: with((*call).openAPI), Local: true},
 
-	{method: get, path: "polylog/topics", tag: anyUser, serve: (*call).listTopics},
-	{method: get, path: "polylog/topics/{vhost}", tag: anyUser, serve: (*call).listTopics},
-	{method: get, path: onTopic, tag: anyUser, needs: topicRight(access.Describe), serve: describing(topicapi.ShowTopic)},
-	{method: put, path: onTopic, tag: anyUser, needs: topicRight(access.Create), serve: (*call).createTopic},
-	{method: http.MethodPatch, path: onTopic, tag: anyUser, needs: topicRight(access.AlterConfigs), serve: calling(topicapi.SetTopic)},
-	{method: del, path: onTopic, tag: anyUser, needs: topicRight(access.Delete), serve: calling(topicapi.DeleteTopic)},
-	{method: post, path: onTopic + "/bindings", tag: anyUser, needs: topicRight(access.Bind), serve: calling(topicapi.Bind)},
-	{method: del, path: onTopic + "/bindings", tag: anyUser, needs: topicRight(access.Bind), serve: calling(topicapi.Unbind)},
-	{method: get, path: onTopic + "/settings", tag: anyUser, needs: topicRight(access.DescribeConfigs), serve: describing(topicapi.ShowSettings)},
-	{method: get, path: onTopic + "/offsets", tag: anyUser, needs: topicRight(access.Describe), serve: describing(topicapi.ShowOffsets)},
+		{Method: get, Path: "polylog/topics", Tag: anyUser, Serve: with((*call).listTopics)},
+		{Method: get, Path: "polylog/topics/{vhost}", Tag: anyUser, Serve: with((*call).listTopics)},
+		{Method: get, Path: onTopic, Tag: anyUser, Needs: api.On("topic", access.Describe), Serve: with(describing(topicapi.ShowTopic))},
+		{Method: put, Path: onTopic, Tag: anyUser, Needs: api.On("topic", access.Create), Serve: with((*call).createTopic)},
+		{Method: http.MethodPatch, Path: onTopic, Tag: anyUser, Needs: api.On("topic", access.AlterConfigs), Serve: with(calling(topicapi.SetTopic))},
+		{Method: del, Path: onTopic, Tag: anyUser, Needs: api.On("topic", access.Delete), Serve: with(calling(topicapi.DeleteTopic))},
+		{Method: post, Path: onTopic + "/bindings", Tag: anyUser, Needs: api.On("topic", access.Bind), Serve: with(calling(topicapi.Bind))},
+		{Method: del, Path: onTopic + "/bindings", Tag: anyUser, Needs: api.On("topic", access.Bind), Serve: with(calling(topicapi.Unbind))},
+		{Method: get, Path: onTopic + "/settings", Tag: anyUser, Needs: api.On("topic", access.DescribeConfigs), Serve: with(describing(topicapi.ShowSettings))},
+		{Method: get, Path: onTopic + "/offsets", Tag: anyUser, Needs: api.On("topic", access.Describe), Serve: with(describing(topicapi.ShowOffsets))},
 
-	{method: get, path: onTopic + "/messages", tag: anyUser, needs: topicRight(access.Read), serve: calling(topicapi.Search)},
-	{method: get, path: onTopic + "/messages/{partition}/{offset}", tag: anyUser, needs: topicRight(access.Read), serve: calling(topicapi.ShowMessage)},
-	{method: get, path: onTopic + "/tail", tag: anyUser, needs: topicRight(access.Read), serve: calling(topicapi.Tail)},
-	{method: get, path: onTopic + "/ready", tag: anyUser, needs: topicRight(access.Read), serve: callingQueue("peek")},
+		{Method: get, Path: onTopic + "/messages", Tag: anyUser, Needs: api.On("topic", access.Read), Serve: with(calling(topicapi.Search))},
+		{Method: get, Path: onTopic + "/messages/{partition}/{offset}", Tag: anyUser, Needs: api.On("topic", access.Read), Serve: with(calling(topicapi.ShowMessage))},
+		{Method: get, Path: onTopic + "/tail", Tag: anyUser, Needs: api.On("topic", access.Read), Serve: with(calling(topicapi.Tail))},
+		{Method: get, Path: onTopic + "/ready", Tag: anyUser, Needs: api.On("topic", access.Read), Serve: with(callingQueue("peek"))},
 
-	{method: get, path: "polylog/delayed/{vhost}", tag: anyUser, serve: calling(topicapi.ListDelayed)},
-	{method: get, path: "polylog/dead-letters/{vhost}", tag: anyUser, serve: calling(topicapi.FindLetters)},
-	{method: get, path: onTopic + "/dead-letters", tag: anyUser, needs: topicRight(access.Read), serve: calling(topicapi.CountLetters)},
-	{method: del, path: onTopic + "/dead-letters", tag: anyUser, needs: topicRight(access.Consume), serve: callingQueue("drop-letters"), long: true},
-	{method: post, path: onTopic + "/redrive", tag: anyUser, needs: topicRight(access.Consume), serve: callingQueue("redrive"), long: true},
-	{method: post, path: onTopic + "/replay", tag: anyUser, needs: topicRight(access.Take), serve: callingQueue("replay")},
-	{method: post, path: onTopic + "/drop", tag: anyUser, needs: topicRight(access.Take), serve: callingQueue("drop")},
-	{method: post, path: onTopic + "/pause", tag: anyUser, needs: topicRight(access.Alter), serve: callingQueue("pause")},
-	{method: post, path: onTopic + "/resume", tag: anyUser, needs: topicRight(access.Alter), serve: callingQueue("resume")},
-	{method: post, path: onTopic + "/move", tag: anyUser, needs: topicRight(access.Take | access.Alter), serve: callingQueue("move"), long: true, dryRun: true},
+		{Method: get, Path: "polylog/delayed/{vhost}", Tag: anyUser, Serve: with(calling(topicapi.ListDelayed))},
+		{Method: get, Path: "polylog/dead-letters/{vhost}", Tag: anyUser, Serve: with(calling(topicapi.FindLetters))},
+		{Method: get, Path: onTopic + "/dead-letters", Tag: anyUser, Needs: api.On("topic", access.Read), Serve: with(calling(topicapi.CountLetters))},
+		{Method: del, Path: onTopic + "/dead-letters", Tag: anyUser, Needs: api.On("topic", access.Consume), Serve: with(callingQueue("drop-letters")), Long: true},
+		{Method: post, Path: onTopic + "/redrive", Tag: anyUser, Needs: api.On("topic", access.Consume), Serve: with(callingQueue("redrive")), Long: true},
+		{Method: post, Path: onTopic + "/replay", Tag: anyUser, Needs: api.On("topic", access.Take), Serve: with(callingQueue("replay"))},
+		{Method: post, Path: onTopic + "/drop", Tag: anyUser, Needs: api.On("topic", access.Take), Serve: with(callingQueue("drop"))},
+		{Method: post, Path: onTopic + "/pause", Tag: anyUser, Needs: api.On("topic", access.Alter), Serve: with(callingQueue("pause"))},
+		{Method: post, Path: onTopic + "/resume", Tag: anyUser, Needs: api.On("topic", access.Alter), Serve: with(callingQueue("resume"))},
+		{Method: post, Path: onTopic + "/move", Tag: anyUser, Needs: api.On("topic", access.Take|access.Alter), Serve: with(callingQueue("move")), Long: true, DryRun: true},
 
-	{method: get, path: "polylog/groups", tag: anyUser, serve: (*call).listGroups},
-	{method: get, path: "polylog/groups/{vhost}", tag: anyUser, serve: (*call).listGroups},
-	{method: get, path: onGroup, tag: anyUser, needs: []need{{access.Describe, "group"}}, serve: (*call).getGroup},
-	{method: del, path: onGroup, tag: anyUser, needs: []need{{access.Delete, "group"}}, serve: (*call).deleteGroup},
-	{method: post, path: onGroup + "/reset/{topic}", tag: anyUser, needs: []need{{access.Read, "group"}, {access.Read, "topic"}}, serve: calling(topicapi.ResetGroup), dryRun: true},
+		{Method: get, Path: "polylog/groups", Tag: anyUser, Serve: with((*call).listGroups)},
+		{Method: get, Path: "polylog/groups/{vhost}", Tag: anyUser, Serve: with((*call).listGroups)},
+		{Method: get, Path: onGroup, Tag: anyUser, Needs: api.On("group", access.Describe), Serve: with((*call).getGroup)},
+		{Method: del, Path: onGroup, Tag: anyUser, Needs: api.On("group", access.Delete), Serve: with((*call).deleteGroup)},
+		{Method: post, Path: onGroup + "/reset/{topic}", Tag: anyUser, Needs: []api.Need{{Right: access.Read, On: "group"}, {Right: access.Read, On: "topic"}}, Serve: with(calling(topicapi.ResetGroup)), DryRun: true},
 
-	{method: get, path: "polylog/sessions", tag: anyUser, serve: (*call).listSessions},
-	{method: get, path: "polylog/sessions/{vhost}", tag: anyUser, serve: (*call).listSessions},
-	{method: get, path: onSession, tag: anyUser, serve: (*call).getSession},
-	{method: del, path: onSession, tag: anyUser, needs: []need{{access.Delete, "client"}}, serve: (*call).deleteSession},
-	{method: get, path: "polylog/retained/{vhost}", tag: anyUser, serve: (*call).listRetained},
-	{method: get, path: onRetained, tag: anyUser, serve: (*call).getRetained},
-	{method: del, path: onRetained, tag: anyUser, needs: []need{{access.Publish, "mqtt_topic"}}, serve: (*call).deleteRetained},
+		{Method: get, Path: "polylog/sessions", Tag: anyUser, Serve: with((*call).listSessions)},
+		{Method: get, Path: "polylog/sessions/{vhost}", Tag: anyUser, Serve: with((*call).listSessions)},
+		{Method: get, Path: onSession, Tag: anyUser, Serve: with((*call).getSession)},
+		{Method: del, Path: onSession, Tag: anyUser, Needs: api.On("client", access.Delete), Serve: with((*call).deleteSession)},
+		{Method: get, Path: "polylog/retained/{vhost}", Tag: anyUser, Serve: with((*call).listRetained)},
+		{Method: get, Path: onRetained, Tag: anyUser, Serve: with((*call).getRetained)},
+		{Method: del, Path: onRetained, Tag: anyUser, Needs: api.On("mqtt_topic", access.Publish), Serve: with((*call).deleteRetained)},
 
-	{method: get, path: "polylog/" + onExchange + "/route", tag: anyUser, needs: exchangeRight(access.Describe), serve: (*call).tryRoute},
-}, importRoutes...)
+		{Method: get, Path: "polylog/" + onExchange + "/route", Tag: anyUser, Needs: api.On("exchange", access.Describe), Serve: with((*call).tryRoute)},
+	}, importRoutes(with)...)
+}
 
 const (
 	onTopic    = "polylog/topics/{vhost}/{topic}"
@@ -65,42 +68,40 @@ const (
 	onRetained = "polylog/retained/{vhost}/{mqtt_topic}"
 )
 
-func topicRight(r access.Right) []need { return []need{{r, "topic"}} }
-
 // calling serves a call within the caller's rights.
 func calling(what topicapi.Call) func(*call) (any, error) {
 	return func(c *call) (any, error) {
-		return c.logged(topicapi.Perform(c.ctx, c.caller, c.views(), what, c.withPath("topic")))
+		return c.logged(topicapi.Perform(c.Ctx, c.Caller, c.views(), what, c.withPath("topic")))
 	}
 }
 
 // describing serves a call that needs only the right describe, for which the tag monitoring is enough.
 func describing(what topicapi.Call) func(*call) (any, error) {
 	return func(c *call) (any, error) {
-		caller := c.caller
-		if c.seesAll() {
+		caller := c.Caller
+		if c.SeesAll() {
 			caller = httpcall.Caller{}
 		}
-		return topicapi.Perform(c.ctx, caller, c.views(), what, c.withPath("topic"))
+		return topicapi.Perform(c.Ctx, caller, c.views(), what, c.withPath("topic"))
 	}
 }
 
 func callingQueue(name string) func(*call) (any, error) {
 	return func(c *call) (any, error) {
-		return c.logged(queueapi.Perform(c.ctx, c.caller, c.Queues, name, c.withPath("queue")))
+		return c.logged(queueapi.Perform(c.Ctx, c.Caller, c.Queues, name, c.withPath("queue")))
 	}
 }
 
 func (c *call) views() topicapi.Views {
 	return topicapi.Views{
-		Topics: c.Topics, Router: c.Router, Queues: c.Queues, Groups: c.Groups, Sessions: c.Sessions, Table: c.table, Defaults: c.Defaults,
+		Topics: c.Topics, Router: c.Router, Queues: c.Queues, Groups: c.Groups, Sessions: c.Sessions, Table: c.Table, Defaults: c.Defaults,
 	}
 }
 
 // withPath returns the query and the path's wildcards. The call knows the topic by topicName.
 func (c *call) withPath(topicName string) *httpcall.Parameters {
-	p := c.parameters
-	for name, value := range c.path {
+	p := c.Parameters
+	for name, value := range c.Path {
 		if name == "topic" {
 			name = topicName
 		}
@@ -111,11 +112,11 @@ func (c *call) withPath(topicName string) *httpcall.Parameters {
 
 // logged logs a call that may have changed something. A redrive that fails may have done so too.
 func (c *call) logged(answer any, err error) (any, error) {
-	if r := c.request; r.Method != get && r.Method != http.MethodHead {
+	if r := c.Request; r.Method != get && r.Method != http.MethodHead {
 		if err == nil {
-			c.log.Infof("%q called %s %q", c.by(), r.Method, r.URL.RequestURI())
+			c.Log.Infof("%q called %s %q", c.By(), r.Method, r.URL.RequestURI())
 		} else {
-			c.log.Infof("%q called %s %q, which failed: %q", c.by(), r.Method, r.URL.RequestURI(), err)
+			c.Log.Infof("%q called %s %q, which failed: %q", c.By(), r.Method, r.URL.RequestURI(), err)
 		}
 	}
 	return answer, err

@@ -14,7 +14,7 @@ const headTimestampField = "head_message_timestamp"
 func (c *call) addAgentFields(o object, t *topic.Topic, d queue.Depth, size int64) {
 	var records int64
 	for _, sh := range t.Shards {
-		live, _ := c.store.Live(sh) // a deleted queue has none
+		live, _ := c.Store.Live(sh) // a deleted queue has none
 		records += live
 	}
 	share := func(messages int64) int64 {
@@ -31,8 +31,8 @@ func (c *call) addAgentFields(o object, t *topic.Topic, d queue.Depth, size int6
 	o["consumer_utilisation"], o["consumer_capacity"] = capacity, capacity
 
 	o[headTimestampField] = nil
-	columns := c.columns()
-	isWanted := len(columns) == 0 || c.query.Get("sort") == headTimestampField ||
+	columns := c.Columns()
+	isWanted := len(columns) == 0 || c.Query.Get("sort") == headTimestampField ||
 		slices.ContainsFunc(columns, func(path []string) bool { return path[0] == headTimestampField })
 	if isWanted && t.HasBacklog() && d.Ready+d.Unacknowledged > 0 {
 		if seconds, found := c.Queues.HeadTimestamp(t); found {

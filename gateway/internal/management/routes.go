@@ -1,37 +1,13 @@
+// Package management has the routes of the HTTP API.
 package management
 
 import (
 	"net/http"
 	"slices"
-	"strings"
 
+	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
-
-// route is a method on a path, with what a caller needs for it.
-//
-// If the path has the wildcard {vhost}, the vhost must exist. The caller must be able to enter it,
-// except that the tag monitoring is enough for a route that needs no right but describe.
-type route struct {
-	method, path string
-	tag          string
-	needs        []need
-	serve        func(*call) (answer any, err error)
-
-	bodyMax  int64 // 0: the constant bodyMax
-	anyVhost bool  // the vhost need not exist
-	local    bool  // the route also answers while the cluster has no majority
-	own      bool  // the route changes only what is the caller's own, unless that is an administrator
-	dryRun   bool  // the route honours a dry run; other routes that write refuse it
-	isData   bool  // the route refuses a body that is not its file or list, in which "dry" is just a word
-	long     bool  // the route may take longTimeout
-}
-
-// need is a right on the queue or exchange that a wildcard of the path names.
-type need struct {
-	right access.Right
-	on    string // "queue", or the wildcard of an exchange
-}
 
 const (
 	get, put, post, del = http.MethodGet, http.MethodPut, http.MethodPost, http.MethodDelete
@@ -39,112 +15,127 @@ const (
 	anyUser, monitor, admin = access.TagManagement, access.TagMonitoring, access.TagAdministrator
 )
 
-// routes are tried in order.
-var routes = slices.Concat(rabbitMQRoutes, policyRoutes, ownRoutes)
+type object = map[string]any
 
-var rabbitMQRoutes = []route{
-	{method: get, path: "whoami", tag: anyUser, serve: (*call).whoami, local: true},
-	{method: get, path: "users", tag: admin, serve: (*call).listUsers},
-	{method: get, path: "users/without-permissions", tag: admin, serve: (*call).listUsersWithoutPermissions},
-	{method: post, path: "users/bulk-delete", tag: admin, serve: (*call).deleteUsers, long: true},
-	{method: get, path: "users/{user}", tag: admin, serve: (*call).getUser},
-	{method: put, path: "users/{user}", tag: admin, serve: (*call).putUser},
-	{method: del, path: "users/{user}", tag: admin, serve: (*call).deleteUser},
-	{method: get, path: "users/{user}/permissions", tag: admin, serve: (*call).listPermissions},
-	{method: get, path: "users/{user}/topic-permissions", tag: admin, serve: (*call).listTopicPermissions},
-	{method: http.MethodPatch, path: "polylog/users/{user}", tag: admin, serve: (*call).patchUser},
+// call is a request, with the figures of the cluster.
+type call struct{ *reader }
 
-	{method: get, path: "vhosts", tag: anyUser, serve: (*call).listVhosts},
-	{method: get, path: "vhosts/{vhost}", tag: anyUser, serve: (*call).getVhost},
-	{method: put, path: "vhosts/{vhost}", tag: admin, serve: (*call).putVhost, anyVhost: true, long: true},
-	{method: del, path: "vhosts/{vhost}", tag: admin, serve: (*call).deleteVhost, long: true},
-	{method: post, path: "vhosts/{vhost}/deletion/protection", tag: admin, serve: protectVhost(true)},
-	{method: del, path: "vhosts/{vhost}/deletion/protection", tag: admin, serve: protectVhost(false)},
-	{method: get, path: "vhosts/{vhost}/permissions", tag: admin, serve: (*call).listPermissions},
-	{method: get, path: "vhosts/{vhost}/topic-permissions", tag: admin, serve: (*call).listTopicPermissions},
+// binder makes a route's handler of a method of call.
+type binder func(func(*call) (any, error)) api.Handler
 
-	{method: get, path: "permissions", tag: admin, serve: (*call).listPermissions},
-	{method: get, path: "permissions/{vhost}/{user}", tag: admin, serve: (*call).getPermission},
-	{method: put, path: "permissions/{vhost}/{user}", tag: admin, serve: (*call).putPermission, anyVhost: true},
-	{method: del, path: "permissions/{vhost}/{user}", tag: admin, serve: (*call).deletePermission},
-	{method: get, path: "topic-permissions", tag: admin, serve: (*call).listTopicPermissions},
-	{method: get, path: "topic-permissions/{vhost}/{user}", tag: admin, serve: (*call).getTopicPermissions},
-	{method: put, path: "topic-permissions/{vhost}/{user}", tag: admin, serve: (*call).putTopicPermission, anyVhost: true},
-	{method: del, path: "topic-permissions/{vhost}/{user}", tag: admin, serve: (*call).deleteTopicPermissions},
-	{method: del, path: "topic-permissions/{vhost}/{user}/{exchange}", tag: admin, serve: (*call).deleteTopicPermissions},
-	{method: get, path: "polylog/mosquitto-acl/{vhost}", tag: admin, serve: (*call).getMQTTACL},
-	{method: put, path: "polylog/mosquitto-acl/{vhost}", tag: admin, serve: (*call).putMQTTACL, bodyMax: MosquittoFileMax, isData: true, long: true},
-	{method: del, path: "polylog/mosquitto-acl/{vhost}", tag: admin, serve: (*call).deleteMQTTACL},
-	{method: post, path: "polylog/mosquitto-users", tag: admin, serve: (*call).importPasswords, bodyMax: MosquittoFileMax, isData: true, long: true},
+// Routes returns the routes, in the order in which they are tried.
+func Routes(s *Stats) []api.Route {
+	with := func(serve func(*call) (any, error)) api.Handler {
+		return func(c *api.Call) (any, error) { return serve(&call{s.readerFor(c)}) }
+	}
+	return slices.Concat(mainRoutes(with), policyRoutes(with), ownRoutes(with))
+}
 
-	{method: get, path: "queues", tag: anyUser, serve: (*call).listQueues},
-	{method: get, path: "queues/{vhost}", tag: anyUser, serve: (*call).listQueues},
-	{method: get, path: onQueue, tag: anyUser, needs: queueRight(access.Describe), serve: (*call).getQueue},
-	{method: put, path: onQueue, tag: anyUser, needs: queueRight(access.Create), serve: (*call).putQueue},
-	{method: del, path: onQueue, tag: anyUser, needs: queueRight(access.Delete), serve: (*call).deleteQueue},
-	{method: del, path: onQueue + "/contents", tag: anyUser, needs: queueRight(access.Take), serve: (*call).purgeQueue},
-	{method: post, path: onQueue + "/get", tag: anyUser, needs: queueRight(access.Read), serve: (*call).getMessages},
-	{method: get, path: onQueue + "/bindings", tag: anyUser, needs: queueRight(access.Describe), serve: (*call).listBindings},
+func mainRoutes(with binder) []api.Route {
+	return []api.Route{
+		{Method: get, Path: "whoami", Tag: anyUser, Serve: with((*call).whoami), Local: true},
+		{Method: get, Path: "users", Tag: admin, Serve: with((*call).listUsers)},
+		{Method: get, Path: "users/without-permissions", Tag: admin, Serve: with((*call).listUsersWithoutPermissions)},
+		{Method: post, Path: "users/bulk-delete", Tag: admin, Serve: with((*call).deleteUsers), Long: true},
+		{Method: get, Path: "users/{user}", Tag: admin, Serve: with((*call).getUser)},
+		{Method: put, Path: "users/{user}", Tag: admin, Serve: with((*call).putUser)},
+		{Method: del, Path: "users/{user}", Tag: admin, Serve: with((*call).deleteUser)},
+		{Method: get, Path: "users/{user}/permissions", Tag: admin, Serve: with((*call).listPermissions)},
+		{Method: get, Path: "users/{user}/topic-permissions", Tag: admin, Serve: with((*call).listTopicPermissions)},
+		{Method: http.MethodPatch, Path: "polylog/users/{user}", Tag: admin, Serve: with((*call).patchUser)},
 
-	{method: get, path: "exchanges", tag: anyUser, serve: (*call).listExchanges},
-	{method: get, path: "exchanges/{vhost}", tag: anyUser, serve: (*call).listExchanges},
-	{method: get, path: onExchange, tag: anyUser, needs: exchangeRight(access.Describe), serve: (*call).getExchange},
-	{method: put, path: onExchange, tag: anyUser, needs: exchangeRight(access.Create), serve: (*call).putExchange},
-	{method: del, path: onExchange, tag: anyUser, needs: exchangeRight(access.Delete), serve: (*call).deleteExchange},
-	{method: post, path: onExchange + "/publish", tag: anyUser, needs: exchangeRight(access.Publish), serve: (*call).publish, bodyMax: publishMax},
-	{method: get, path: onExchange + "/bindings/source", tag: anyUser, needs: exchangeRight(access.Describe), serve: (*call).listBindings},
-	{method: get, path: "exchanges/{vhost}/{destination}/bindings/destination", tag: anyUser, serve: (*call).listBindings},
+		{Method: get, Path: "vhosts", Tag: anyUser, Serve: with((*call).listVhosts)},
+		{Method: get, Path: "vhosts/{vhost}", Tag: anyUser, Serve: with((*call).getVhost)},
+		{Method: put, Path: "vhosts/{vhost}", Tag: admin, Serve: with((*call).putVhost), AnyVhost: true, Long: true},
+		{Method: del, Path: "vhosts/{vhost}", Tag: admin, Serve: with((*call).deleteVhost), Long: true},
+		{Method: post, Path: "vhosts/{vhost}/deletion/protection", Tag: admin, Serve: with(protectVhost(true))},
+		{Method: del, Path: "vhosts/{vhost}/deletion/protection", Tag: admin, Serve: with(protectVhost(false))},
+		{Method: get, Path: "vhosts/{vhost}/permissions", Tag: admin, Serve: with((*call).listPermissions)},
+		{Method: get, Path: "vhosts/{vhost}/topic-permissions", Tag: admin, Serve: with((*call).listTopicPermissions)},
 
-	{method: get, path: "bindings", tag: anyUser, serve: (*call).listBindings},
-	{method: get, path: "bindings/{vhost}", tag: anyUser, serve: (*call).listBindings},
-	{method: get, path: toQueue, tag: anyUser, serve: (*call).listBindings},
-	{method: post, path: toQueue, tag: anyUser, needs: bindRights("queue"), serve: (*call).postBinding},
-	{method: get, path: toQueue + "/{key}", tag: anyUser, serve: (*call).getBinding},
-	{method: del, path: toQueue + "/{key}", tag: anyUser, needs: bindRights("queue"), serve: (*call).deleteBinding},
-	{method: get, path: toExchange, tag: anyUser, serve: (*call).listBindings},
-	{method: post, path: toExchange, tag: anyUser, needs: bindRights("destination"), serve: (*call).postBinding},
-	{method: get, path: toExchange + "/{key}", tag: anyUser, serve: (*call).getBinding},
-	{method: del, path: toExchange + "/{key}", tag: anyUser, needs: bindRights("destination"), serve: (*call).deleteBinding},
+		{Method: get, Path: "permissions", Tag: admin, Serve: with((*call).listPermissions)},
+		{Method: get, Path: "permissions/{vhost}/{user}", Tag: admin, Serve: with((*call).getPermission)},
+		{Method: put, Path: "permissions/{vhost}/{user}", Tag: admin, Serve: with((*call).putPermission), AnyVhost: true},
+		{Method: del, Path: "permissions/{vhost}/{user}", Tag: admin, Serve: with((*call).deletePermission)},
+		{Method: get, Path: "topic-permissions", Tag: admin, Serve: with((*call).listTopicPermissions)},
+		{Method: get, Path: "topic-permissions/{vhost}/{user}", Tag: admin, Serve: with((*call).getTopicPermissions)},
+		{Method: put, Path: "topic-permissions/{vhost}/{user}", Tag: admin, Serve: with((*call).putTopicPermission), AnyVhost: true},
+		{Method: del, Path: "topic-permissions/{vhost}/{user}", Tag: admin, Serve: with((*call).deleteTopicPermissions)},
+		{Method: del, Path: "topic-permissions/{vhost}/{user}/{exchange}", Tag: admin, Serve: with((*call).deleteTopicPermissions)},
+		{Method: get, Path: "polylog/mosquitto-acl/{vhost}", Tag: admin, Serve: with((*call).getMQTTACL)},
+		{Method: put, Path: "polylog/mosquitto-acl/{vhost}", Tag: admin, Serve: with((*call).putMQTTACL), BodyMax: MosquittoFileMax, IsData: true, Long: true},
+		{Method: del, Path: "polylog/mosquitto-acl/{vhost}", Tag: admin, Serve: with((*call).deleteMQTTACL)},
+		{Method: post, Path: "polylog/mosquitto-users", Tag: admin, Serve: with((*call).importPasswords), BodyMax: MosquittoFileMax, IsData: true, Long: true},
 
-	{method: get, path: "connections", tag: anyUser, serve: listOfNodes(connectionList), local: true},
-	{method: get, path: "vhosts/{vhost}/connections", tag: anyUser, serve: listOfNodes(connectionList)},
-	{method: get, path: "connections/username/{user}", tag: anyUser, serve: listOfNodes(connectionList), local: true},
-	{method: del, path: "connections/username/{user}", tag: anyUser, serve: (*call).closeConnectionsOfUser, local: true, own: true},
-	{method: get, path: "connections/{connection}", tag: anyUser, serve: (*call).getConnection, local: true},
-	{method: del, path: "connections/{connection}", tag: anyUser, serve: (*call).closeConnection, local: true, own: true},
-	{method: get, path: "connections/{connection}/channels", tag: anyUser, serve: (*call).listChannelsOfConnection, local: true},
-	{method: get, path: "channels", tag: anyUser, serve: listOfNodes(channelList), local: true},
-	{method: get, path: "vhosts/{vhost}/channels", tag: anyUser, serve: listOfNodes(channelList)},
-	{method: get, path: "channels/{channel}", tag: anyUser, serve: (*call).getChannel, local: true},
-	{method: get, path: "consumers", tag: anyUser, serve: listOfNodes(consumerList), local: true},
-	{method: get, path: "consumers/{vhost}", tag: anyUser, serve: listOfNodes(consumerList)},
+		{Method: get, Path: "queues", Tag: anyUser, Serve: with((*call).listQueues)},
+		{Method: get, Path: "queues/{vhost}", Tag: anyUser, Serve: with((*call).listQueues)},
+		{Method: get, Path: onQueue, Tag: anyUser, Needs: api.On("queue", access.Describe), Serve: with((*call).getQueue)},
+		{Method: put, Path: onQueue, Tag: anyUser, Needs: api.On("queue", access.Create), Serve: with((*call).putQueue)},
+		{Method: del, Path: onQueue, Tag: anyUser, Needs: api.On("queue", access.Delete), Serve: with((*call).deleteQueue)},
+		{Method: del, Path: onQueue + "/contents", Tag: anyUser, Needs: api.On("queue", access.Take), Serve: with((*call).purgeQueue)},
+		{Method: post, Path: onQueue + "/get", Tag: anyUser, Needs: api.On("queue", access.Read), Serve: with((*call).getMessages)},
+		{Method: get, Path: onQueue + "/bindings", Tag: anyUser, Needs: api.On("queue", access.Describe), Serve: with((*call).listBindings)},
 
-	{method: get, path: "definitions", tag: admin, serve: (*call).export, long: true},
-	{method: get, path: "definitions/{vhost}", tag: admin, serve: (*call).export, long: true},
-	{method: post, path: "definitions", tag: admin, serve: (*call).importDefinitions, bodyMax: DefinitionsMax, isData: true, long: true, dryRun: true},
-	{method: post, path: "definitions/{vhost}", tag: admin, serve: (*call).importDefinitions, bodyMax: DefinitionsMax, isData: true, long: true, dryRun: true},
+		{Method: get, Path: "exchanges", Tag: anyUser, Serve: with((*call).listExchanges)},
+		{Method: get, Path: "exchanges/{vhost}", Tag: anyUser, Serve: with((*call).listExchanges)},
+		{Method: get, Path: onExchange, Tag: anyUser, Needs: api.On("exchange", access.Describe), Serve: with((*call).getExchange)},
+		{Method: put, Path: onExchange, Tag: anyUser, Needs: api.On("exchange", access.Create), Serve: with((*call).putExchange)},
+		{Method: del, Path: onExchange, Tag: anyUser, Needs: api.On("exchange", access.Delete), Serve: with((*call).deleteExchange)},
+		{Method: post, Path: onExchange + "/publish", Tag: anyUser, Needs: api.On("exchange", access.Publish), Serve: with((*call).publish), BodyMax: publishMax},
+		{Method: get, Path: onExchange + "/bindings/source", Tag: anyUser, Needs: api.On("exchange", access.Describe), Serve: with((*call).listBindings)},
+		{Method: get, Path: "exchanges/{vhost}/{destination}/bindings/destination", Tag: anyUser, Serve: with((*call).listBindings)},
 
-	{method: get, path: "overview", tag: anyUser, serve: (*call).overview, local: true},
-	{method: get, path: "cluster-name", tag: anyUser, serve: (*call).clusterName, local: true},
-	{method: get, path: "feature-flags", tag: anyUser, serve: (*call).featureFlags, local: true},
-	{method: put, path: "feature-flags/{flag}/enable", tag: admin, serve: (*call).enableFeatureFlag, local: true},
-	{method: get, path: "deprecated-features", tag: anyUser, serve: (*call).deprecatedFeatures, local: true},
-	{method: get, path: "deprecated-features/used", tag: anyUser, serve: (*call).deprecatedFeatures, local: true},
-	{method: get, path: "nodes", tag: monitor, serve: (*call).listNodes, local: true},
-	{method: get, path: "nodes/{node}", tag: monitor, serve: (*call).getNode, local: true},
-	{method: get, path: "nodes/{node}/memory", tag: monitor, serve: (*call).getNodeMemory, local: true},
-	{method: get, path: "aliveness-test/{vhost}", tag: anyUser, serve: (*call).checkWrites, local: true},
-	{method: get, path: "healthchecks/node", tag: anyUser, serve: (*call).checkReady, local: true},
-	{method: get, path: "health/checks/is-in-service", tag: anyUser, serve: (*call).checkReady, local: true},
-	{method: get, path: "health/checks/ready-to-serve-clients", tag: anyUser, serve: (*call).checkServing, local: true},
-	{method: get, path: "health/checks/below-node-connection-limit", tag: anyUser, serve: (*call).checkConnectionLimit, local: true},
-	{method: get, path: "health/checks/alarms", tag: anyUser, serve: (*call).checkAlarms, local: true},
-	{method: get, path: "health/checks/local-alarms", tag: anyUser, serve: (*call).checkLocalAlarms, local: true},
-	{method: get, path: "health/checks/virtual-hosts", tag: anyUser, serve: (*call).checkWrites, local: true},
-	{method: get, path: "health/checks/node-is-quorum-critical", tag: anyUser, serve: (*call).checkQuorum, local: true},
-	{method: get, path: "health/checks/certificate-expiration/{within}/{unit}", tag: anyUser, serve: (*call).checkCertificates, local: true},
-	{method: get, path: "health/checks/port-listener/{port}", tag: anyUser, serve: (*call).checkPort, local: true},
-	{method: get, path: "health/checks/protocol-listener/{protocol}", tag: anyUser, serve: (*call).checkProtocol, local: true},
+		{Method: get, Path: "bindings", Tag: anyUser, Serve: with((*call).listBindings)},
+		{Method: get, Path: "bindings/{vhost}", Tag: anyUser, Serve: with((*call).listBindings)},
+		{Method: get, Path: toQueue, Tag: anyUser, Serve: with((*call).listBindings)},
+		{Method: post, Path: toQueue, Tag: anyUser, Needs: bindRights("queue"), Serve: with((*call).postBinding)},
+		{Method: get, Path: toQueue + "/{key}", Tag: anyUser, Serve: with((*call).getBinding)},
+		{Method: del, Path: toQueue + "/{key}", Tag: anyUser, Needs: bindRights("queue"), Serve: with((*call).deleteBinding)},
+		{Method: get, Path: toExchange, Tag: anyUser, Serve: with((*call).listBindings)},
+		{Method: post, Path: toExchange, Tag: anyUser, Needs: bindRights("destination"), Serve: with((*call).postBinding)},
+		{Method: get, Path: toExchange + "/{key}", Tag: anyUser, Serve: with((*call).getBinding)},
+		{Method: del, Path: toExchange + "/{key}", Tag: anyUser, Needs: bindRights("destination"), Serve: with((*call).deleteBinding)},
+
+		{Method: get, Path: "connections", Tag: anyUser, Serve: with(listOfNodes(connectionList)), Local: true},
+		{Method: get, Path: "vhosts/{vhost}/connections", Tag: anyUser, Serve: with(listOfNodes(connectionList))},
+		{Method: get, Path: "connections/username/{user}", Tag: anyUser, Serve: with(listOfNodes(connectionList)), Local: true},
+		{Method: del, Path: "connections/username/{user}", Tag: anyUser, Serve: with((*call).closeConnectionsOfUser), Local: true, Own: true},
+		{Method: get, Path: "connections/{connection}", Tag: anyUser, Serve: with((*call).getConnection), Local: true},
+		{Method: del, Path: "connections/{connection}", Tag: anyUser, Serve: with((*call).closeConnection), Local: true, Own: true},
+		{Method: get, Path: "connections/{connection}/channels", Tag: anyUser, Serve: with((*call).listChannelsOfConnection), Local: true},
+		{Method: get, Path: "channels", Tag: anyUser, Serve: with(listOfNodes(channelList)), Local: true},
+		{Method: get, Path: "vhosts/{vhost}/channels", Tag: anyUser, Serve: with(listOfNodes(channelList))},
+		{Method: get, Path: "channels/{channel}", Tag: anyUser, Serve: with((*call).getChannel), Local: true},
+		{Method: get, Path: "consumers", Tag: anyUser, Serve: with(listOfNodes(consumerList)), Local: true},
+		{Method: get, Path: "consumers/{vhost}", Tag: anyUser, Serve: with(listOfNodes(consumerList))},
+
+		{Method: get, Path: "definitions", Tag: admin, Serve: export, Long: true},
+		{Method: get, Path: "definitions/{vhost}", Tag: admin, Serve: export, Long: true},
+		{Method: post, Path: "definitions", Tag: admin, Serve: importDefinitions, BodyMax: DefinitionsMax, IsData: true, Long: true, DryRun: true},
+		{Method: post, Path: "definitions/{vhost}", Tag: admin, Serve: importDefinitions, BodyMax: DefinitionsMax, IsData: true, Long: true, DryRun: true},
+
+		{Method: get, Path: "overview", Tag: anyUser, Serve: with((*call).overview), Local: true},
+		{Method: get, Path: "cluster-name", Tag: anyUser, Serve: with((*call).clusterName), Local: true},
+		{Method: get, Path: "feature-flags", Tag: anyUser, Serve: with((*call).featureFlags), Local: true},
+		{Method: put, Path: "feature-flags/{flag}/enable", Tag: admin, Serve: with((*call).enableFeatureFlag), Local: true},
+		{Method: get, Path: "deprecated-features", Tag: anyUser, Serve: with((*call).deprecatedFeatures), Local: true},
+		{Method: get, Path: "deprecated-features/used", Tag: anyUser, Serve: with((*call).deprecatedFeatures), Local: true},
+		{Method: get, Path: "nodes", Tag: monitor, Serve: with((*call).listNodes), Local: true},
+		{Method: get, Path: "nodes/{node}", Tag: monitor, Serve: with((*call).getNode), Local: true},
+		{Method: get, Path: "nodes/{node}/memory", Tag: monitor, Serve: with((*call).getNodeMemory), Local: true},
+		{Method: get, Path: "aliveness-test/{vhost}", Tag: anyUser, Serve: with((*call).checkWrites), Local: true},
+		{Method: get, Path: "healthchecks/node", Tag: anyUser, Serve: with((*call).checkReady), Local: true},
+		{Method: get, Path: "health/checks/is-in-service", Tag: anyUser, Serve: with((*call).checkReady), Local: true},
+		{Method: get, Path: "health/checks/ready-to-serve-clients", Tag: anyUser, Serve: with((*call).checkServing), Local: true},
+		{Method: get, Path: "health/checks/below-node-connection-limit", Tag: anyUser, Serve: with((*call).checkConnectionLimit), Local: true},
+		{Method: get, Path: "health/checks/alarms", Tag: anyUser, Serve: with((*call).checkAlarms), Local: true},
+		{Method: get, Path: "health/checks/local-alarms", Tag: anyUser, Serve: with((*call).checkLocalAlarms), Local: true},
+		{Method: get, Path: "health/checks/virtual-hosts", Tag: anyUser, Serve: with((*call).checkWrites), Local: true},
+		{Method: get, Path: "health/checks/node-is-quorum-critical", Tag: anyUser, Serve: with((*call).checkQuorum), Local: true},
+		{Method: get, Path: "health/checks/certificate-expiration/{within}/{unit}", Tag: anyUser, Serve: with((*call).checkCertificates), Local: true},
+		{Method: get, Path: "health/checks/port-listener/{port}", Tag: anyUser, Serve: with((*call).checkPort), Local: true},
+		{Method: get, Path: "health/checks/protocol-listener/{protocol}", Tag: anyUser, Serve: with((*call).checkProtocol), Local: true},
+	}
 }
 
 const (
@@ -154,36 +145,6 @@ const (
 	toExchange = "bindings/{vhost}/e/{exchange}/e/{destination}"
 )
 
-func queueRight(r access.Right) []need    { return []need{{r, "queue"}} }
-func exchangeRight(r access.Right) []need { return []need{{r, "exchange"}} }
-
-func bindRights(destination string) []need {
-	return []need{{access.Bind, destination}, {access.Read, "exchange"}}
-}
-
-// match returns the values of the wildcards if the parts are the route's path. Only the name of an
-// exchange may be empty: for the table of access, an empty user or vhost stands for all.
-func (rt *route) match(parts []string) (values map[string]string, ok bool) {
-	if strings.Count(rt.path, "/") != len(parts)-1 {
-		return nil, false
-	}
-	values = map[string]string{}
-	for i, want := range strings.Split(rt.path, "/") {
-		name, isWildcard := strings.CutPrefix(want, "{")
-		if !isWildcard && want != parts[i] || parts[i] == "" && (want != "{exchange}" || i == len(parts)-1) {
-			return nil, false
-		}
-		if isWildcard {
-			values[strings.TrimSuffix(name, "}")] = parts[i]
-		}
-	}
-	return values, true
-}
-
-// Patterns returns "METHOD /path" for each route.
-func Patterns() (all []string) {
-	for _, rt := range routes {
-		all = append(all, rt.method+" "+Prefix+rt.path)
-	}
-	return all
+func bindRights(destination string) []api.Need {
+	return []api.Need{{Right: access.Bind, On: destination}, {Right: access.Read, On: "exchange"}}
 }

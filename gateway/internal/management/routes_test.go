@@ -6,23 +6,24 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
 // Only an administrator or a holder of a right changes anything, and only wildcards carry rights.
 func TestEveryRouteNamesWhatItNeeds(t *testing.T) {
 	t.Parallel()
-	for _, rt := range routes {
-		if !slices.Contains([]string{anyUser, policymaker, monitor, admin}, rt.tag) {
-			t.Errorf("%s %s needs no tag", rt.method, rt.path)
+	for _, rt := range Routes(nil) {
+		if !slices.Contains([]string{anyUser, policymaker, monitor, admin}, rt.Tag) {
+			t.Errorf("%s %s needs no tag", rt.Method, rt.Path)
 		}
-		changes := slices.ContainsFunc(rt.needs, func(n need) bool { return n.right&^access.Describe != 0 })
-		if rt.method != http.MethodGet && rt.tag != admin && rt.tag != policymaker && !changes && !rt.own {
-			t.Errorf("%s %s needs no right", rt.method, rt.path)
+		changes := slices.ContainsFunc(rt.Needs, func(n api.Need) bool { return n.Right&^access.Describe != 0 })
+		if rt.Method != http.MethodGet && rt.Tag != admin && rt.Tag != policymaker && !changes && !rt.Own {
+			t.Errorf("%s %s needs no right", rt.Method, rt.Path)
 		}
-		for _, n := range rt.needs {
-			if !strings.Contains(rt.path, "{vhost}") || !strings.Contains(rt.path, "{"+n.on+"}") {
-				t.Errorf("%s %s has no wildcard for its right on %s", rt.method, rt.path, n.on)
+		for _, n := range rt.Needs {
+			if !strings.Contains(rt.Path, "{vhost}") || !strings.Contains(rt.Path, "{"+n.On+"}") {
+				t.Errorf("%s %s has no wildcard for its right on %s", rt.Method, rt.Path, n.On)
 			}
 		}
 	}
@@ -38,26 +39,26 @@ func TestEveryRouteRefusesWhoLacksWhatItNeeds(t *testing.T) {
 	f.addUser("outsider", "management", "-")
 	f.addUser("rightless", "management", "")
 	f.addUser("watcher", "monitoring", "")
-	for _, rt := range routes {
-		parts := strings.Split(strings.Replace(rt.path, "{vhost}", "v", 1), "/")
+	for _, rt := range Routes(nil) {
+		parts := strings.Split(strings.Replace(rt.Path, "{vhost}", "v", 1), "/")
 		for i, part := range parts {
 			if part[0] == '{' {
 				parts[i] = "x"
 			}
 		}
 		refused := []string{"", "nobody", "untagged"}
-		changes := rt.method != http.MethodGet && !rt.own // see TestUsersSeeAndCloseOnlyTheirOwnConnections
-		if rt.tag != anyUser || strings.Contains(rt.path, "{vhost}") {
+		changes := rt.Method != http.MethodGet && !rt.Own // see TestUsersSeeAndCloseOnlyTheirOwnConnections
+		if rt.Tag != anyUser || strings.Contains(rt.Path, "{vhost}") {
 			refused = append(refused, "outsider")
 		}
-		if rt.tag != anyUser || changes {
+		if rt.Tag != anyUser || changes {
 			refused = append(refused, "rightless")
 		}
-		if rt.tag == admin || rt.tag == policymaker || changes {
+		if rt.Tag == admin || rt.Tag == policymaker || changes {
 			refused = append(refused, "watcher")
 		}
 		for _, user := range refused {
-			f.as(user).want(401, rt.method+" "+strings.Join(parts, "/"), `{}`)
+			f.as(user).want(401, rt.Method+" "+strings.Join(parts, "/"), `{}`)
 		}
 	}
 }
@@ -83,7 +84,7 @@ func TestUsersAndPermissions(t *testing.T) {
 	f.as("app").want(200, "GET whoami", ``, `["monitoring"]`)
 	f.want(400, "PUT users/app", `{"password":"x"}`, "'tags' is missing")
 	f.want(400, "PUT users/app", `{"tags":"","password":hunter2}`, `"not valid JSON at line 1, column 23"`)
-	f.want(413, "PUT users/app", strings.Repeat(" ", bodyMax+1))
+	f.want(413, "PUT users/app", strings.Repeat(" ", api.BodyMax+1))
 	f.want(400, "PUT permissions/v/app", `{"configure":"(","write":"","read":""}`)
 	f.want(400, "PUT permissions/absent/app", `{"configure":"","write":"","read":""}`)
 	f.want(201, "PUT topic-permissions/v/app", `{"exchange":"amq.topic","write":"^a","read":"^b"}`)

@@ -68,7 +68,7 @@ func noFigures() *reading {
 }
 
 // SampleQueues samples all queues and exchanges, and returns when it is due again. One goroutine calls it.
-func (a *API) SampleQueues(ctx context.Context) (time.Duration, error) {
+func (a *Stats) SampleQueues(ctx context.Context) (time.Duration, error) {
 	began, s := a.Now(), &a.samples
 	s.exchanges.sampleAll(began, func(note func(place, []int64) []float64) {
 		for _, c := range a.exchangeCounts() {
@@ -113,17 +113,17 @@ func (a *API) SampleQueues(ctx context.Context) (time.Duration, error) {
 	return min(max(samplingRest*a.Now().Sub(began), sampleStep), sampleStepMax), nil
 }
 
-func (a *API) exchangeCounts() []exchange.Count {
+func (a *Stats) exchangeCounts() []exchange.Count {
 	a.Router.Refresh()
 	vhosts := map[string]bool{}
-	for _, v := range a.table.Vhosts() {
+	for _, v := range a.Table.Vhosts() {
 		vhosts[v.Name] = true
 	}
 	return a.Router.Counts(func(vhost string) bool { return vhosts[vhost] })
 }
 
 // SampleNode samples this node's own figures, and returns when it is due again. One goroutine calls it.
-func (a *API) SampleNode(context.Context) (time.Duration, error) {
+func (a *Stats) SampleNode(context.Context) (time.Duration, error) {
 	n, now, s := a.Cluster.Self(false), a.Now(), &a.samples
 	s.node.sampleAll(now, func(note func(string, []int64) []float64) {
 		for name, count := range n.Counters {
@@ -134,7 +134,7 @@ func (a *API) SampleNode(context.Context) (time.Duration, error) {
 	if totals := s.totals.Load(); totals != nil {
 		latest["backlog"] = float64(totals.all.backlog)
 	}
-	for _, protocol := range protocols {
+	for _, protocol := range []string{"amqp", "kafka", "mqtt"} {
 		for _, name := range []string{protocol + "_in", protocol + "_out"} {
 			if _, isServed := n.Counters[name]; isServed {
 				latest[name] = entry(s.node.rates(name), 0)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/session"
@@ -17,13 +18,13 @@ const backlogTopicsMax = 100
 
 // listSessions shows a user without the tag monitoring only its own sessions, as with connections.
 func (c *call) listSessions() (any, error) {
-	var l list
-	seesAll := c.seesAll()
-	for _, p := range c.visible() {
+	var l api.List
+	seesAll := c.SeesAll()
+	for _, p := range c.Visible() {
 		vhost := p.Vhost()
 		for client := range c.Sessions.Clients(vhost) {
-			if seesAll || c.Sessions.UserOf(vhost, client) == c.by() {
-				l = append(l, item{vhost, client, func() (object, error) { return c.describeSession(vhost, client) }})
+			if seesAll || c.Sessions.UserOf(vhost, client) == c.By() {
+				l = append(l, api.Item{Vhost: vhost, Name: client, Describe: func() (object, error) { return c.describeSession(vhost, client) }})
 			}
 		}
 	}
@@ -31,24 +32,24 @@ func (c *call) listSessions() (any, error) {
 }
 
 func (c *call) getSession() (any, error) {
-	if !c.seesAll() && c.Sessions.UserOf(c.vhost, c.path["client"]) != c.by() {
-		return nil, errNotFound
+	if !c.SeesAll() && c.Sessions.UserOf(c.Vhost, c.Path["client"]) != c.By() {
+		return nil, api.ErrNotFound
 	}
-	o, err := c.describeSession(c.vhost, c.path["client"])
+	o, err := c.describeSession(c.Vhost, c.Path["client"])
 	if err != nil {
 		return nil, err
 	}
-	return o, c.addBacklog(o, c.path["client"])
+	return o, c.addBacklog(o, c.Path["client"])
 }
 
 // addBacklog is not for lists, because a session with a wildcard costs a look at each topic.
 func (c *call) addBacklog(o object, client string) error {
-	lags, err := c.Sessions.Lags(c.vhost, client)
+	lags, err := c.Sessions.Lags(c.Vhost, client)
 	if err != nil {
 		return err
 	}
-	if !c.seesAll() {
-		p, err := c.caller.Enter(c.vhost)
+	if !c.SeesAll() {
+		p, err := c.Caller.Enter(c.Vhost)
 		if err != nil {
 			return err
 		}
@@ -90,33 +91,33 @@ func (c *call) describeSession(vhost, client string) (object, error) {
 }
 
 func (c *call) deleteSession() (any, error) {
-	err := c.Sessions.Delete(c.ctx, c.vhost, c.path["client"])
+	err := c.Sessions.Delete(c.Ctx, c.Vhost, c.Path["client"])
 	if err == nil {
-		c.logChange("deleted the MQTT session", c.path["client"])
+		c.LogChange("deleted the MQTT session", c.Path["client"])
 	}
-	return noContent, err
+	return api.NoContent, err
 }
 
 // listRetained goes by the caller's rights, whatever its tags, because it shows messages.
 func (c *call) listRetained() (any, error) {
-	p, err := c.caller.Enter(c.vhost)
+	p, err := c.Caller.Enter(c.Vhost)
 	if err != nil {
 		return nil, err
 	}
-	names, err := c.Sessions.RetainedTopics(p, c.query.Get("filter"))
-	l := make(list, len(names))
+	names, err := c.Sessions.RetainedTopics(p, c.Query.Get("filter"))
+	l := make(api.List, len(names))
 	for i, name := range names {
-		l[i] = item{c.vhost, name, func() (object, error) { return c.describeRetained(p, name, listedBodyMax) }}
+		l[i] = api.Item{Vhost: c.Vhost, Name: name, Describe: func() (object, error) { return c.describeRetained(p, name, listedBodyMax) }}
 	}
 	return l, err
 }
 
 func (c *call) getRetained() (any, error) {
-	p, err := c.caller.Enter(c.vhost)
+	p, err := c.Caller.Enter(c.Vhost)
 	if err != nil {
 		return nil, err
 	}
-	return c.describeRetained(p, c.path["mqtt_topic"], httpcall.ShownBytesMax)
+	return c.describeRetained(p, c.Path["mqtt_topic"], httpcall.ShownBytesMax)
 }
 
 func (c *call) describeRetained(p *access.Principal, name string, bodyMax int) (object, error) {
@@ -125,15 +126,15 @@ func (c *call) describeRetained(p *access.Principal, name string, bodyMax int) (
 		return nil, err
 	}
 	o := httpcall.DescribeMQTT(m)
-	o["vhost"], o["name"], o["time_ms"], o["body_bytes"] = c.vhost, name, time, len(m.Payload)
+	o["vhost"], o["name"], o["time_ms"], o["body_bytes"] = c.Vhost, name, time, len(m.Payload)
 	o["body"], o["body_encoding"] = httpcall.Beginning(m.Payload, bodyMax)
 	return o, nil
 }
 
 func (c *call) deleteRetained() (any, error) {
-	err := c.Sessions.DeleteRetained(c.ctx, c.vhost, c.path["mqtt_topic"])
+	err := c.Sessions.DeleteRetained(c.Ctx, c.Vhost, c.Path["mqtt_topic"])
 	if err == nil {
-		c.logChange("deleted the retained message of", c.path["mqtt_topic"])
+		c.LogChange("deleted the retained message of", c.Path["mqtt_topic"])
 	}
-	return noContent, err
+	return api.NoContent, err
 }

@@ -1,6 +1,7 @@
 package management
 
 import (
+	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/policy"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
@@ -8,12 +9,12 @@ import (
 
 // listSettings lists the settings that are in force on a queue, each with its origin.
 func (c *call) listSettings() (any, error) {
-	t, err := c.findQueue()
+	t, err := c.FindQueue()
 	if err != nil {
 		return nil, err
 	}
 	settings, err := c.Queues.Settings(t)
-	return listOf(settings, func(s queue.Setting) object {
+	return api.ListOf(settings, func(s queue.Setting) object {
 		o := describeChoice(s.Ranked[0])
 		o["name"] = s.Name
 		var overridden []object
@@ -31,7 +32,7 @@ func describeChoice(c policy.Choice) object {
 	var b message.TableBuilder
 	b.Value("value", c.Value)
 	t, _ := b.Table() // the value comes from a valid table
-	o := describeTable(t)
+	o := api.DescribeTable(t)
 	if o["origin"] = string(c.Origin); c.Policy != "" {
 		o["policy"] = c.Policy
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/topicapi"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -14,25 +15,25 @@ func (c *call) listTopics() (any, error) {
 	var all []*topic.Topic
 	inventories := map[string]topicapi.Inventory{} // by vhost, as is lags
 	lags := map[string]func() (map[string][]int64, error){}
-	for _, p := range c.visible() {
-		inventory := topicapi.NewInventory(c.ctx, c.views(), p)
-		some, err := inventory.Topics(c.query.Get("hidden") == "true")
+	for _, p := range c.Visible() {
+		inventory := topicapi.NewInventory(c.Ctx, c.views(), p)
+		some, err := inventory.Topics(c.Query.Get("hidden") == "true")
 		if err != nil {
 			return nil, err
 		}
 		all, inventories[p.Vhost()], lags[p.Vhost()] = append(all, some...), inventory, sync.OnceValues(inventory.Lags)
 	}
 	census, err := c.queueCensus()
-	l := listOfTopics(all, func(t *topic.Topic) (object, error) {
+	l := api.ListOfTopics(all, func(t *topic.Topic) (object, error) {
 		byTopic, err := lags[t.Namespace]()
 		if err != nil {
 			return nil, err
 		}
-		return c.describeTopic(t, inventories[t.Namespace].Summarize(t), byTopic[t.Name])
+		return c.describeTopic(t, census, inventories[t.Namespace].Summarize(t), byTopic[t.Name])
 	})
-	l.prepare = func(rows []row) { c.fetchReadings(false, rows) }
-	l.quick = map[string]func(int) any{
-		"in_rate": func(i int) any { return entry(c.samples.queues.rates(all[i].ID), figureAppended) },
+	l.Prepare = func(rows []api.Row) { c.fetchReadings(false, rows) }
+	l.Quick = map[string]func(int) any{
+		"in_rate": func(i int) any { return c.Stats.appendRate(all[i]) },
 		"bytes": func(i int) any {
 			size, _ := c.storedBytes(all[i]) // the descriptions report the error
 			return size
@@ -57,14 +58,13 @@ func largest(lags []int64) int64 {
 	return slices.Max(lags)
 }
 
-// describeTopic needs the call's census.
-func (c *call) describeTopic(t *topic.Topic, s topicapi.Topic, lags []int64) (object, error) {
+func (c *call) describeTopic(t *topic.Topic, census *queue.Census, s topicapi.Topic, lags []int64) (object, error) {
 	d, err := c.Queues.Describe(t)
 	if err != nil {
 		return nil, err
 	}
 	size, err := c.storedBytes(t)
-	r := c.queueReading(t, c.census.Of(t))
+	r := c.queueReading(t, census.Of(t))
 	var out float64
 	for _, e := range []topic.Event{topic.Delivered, topic.DeliveredNoAck, topic.Got, topic.GotNoAck, topic.Fetched} {
 		out += r.rate(figureCounts + int(e))
@@ -74,12 +74,12 @@ func (c *call) describeTopic(t *topic.Topic, s topicapi.Topic, lags []int64) (ob
 		"bytes": size, "in_rate": roundRate(r.rate(figureAppended)), "out_rate": roundRate(out),
 		"vhost": t.Namespace, "name": s.Name, "kind": s.Kind, "partitions": s.Partitions, "ack_policy": s.AckPolicy,
 		"records": s.Records, "settings": s.Settings,
-		"ready": d.Ready, "unacknowledged": c.census.Of(t).Unacknowledged, "delayed": d.Delayed, "consumers": d.Consumers,
+		"ready": d.Ready, "unacknowledged": census.Of(t).Unacknowledged, "delayed": d.Delayed, "consumers": d.Consumers,
 		"paused": c.Queues.IsPaused(t), "moved_to": t.MovedTo, "groups": len(lags), "lag": largest(lags),
 	}, err
 }
 
 func (c *call) createTopic() (any, error) {
 	created, err := calling(topicapi.CreateTopic)(c)
-	return reply{status: http.StatusCreated, body: created}, err
+	return api.Reply{Status: http.StatusCreated, Body: created}, err
 }

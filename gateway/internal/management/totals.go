@@ -1,6 +1,12 @@
 package management
 
 import (
+	"context"
+	"errors"
+
+	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/metrics"
+	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -39,16 +45,16 @@ func (t tally) withDepths(o object) object {
 }
 
 // queueCensus returns the census that serves the whole call.
-func (c *call) queueCensus() (_ *queue.Census, err error) {
+func (c *reader) queueCensus() (_ *queue.Census, err error) {
 	if c.census == nil {
-		c.census, err = c.Queues.Census(c.ctx)
+		c.census, err = c.Queues.Census(c.Ctx)
 	}
 	return c.census, err
 }
 
 // sumQueues sums the queues that the principals may see.
-func (c *call) sumQueues(vhosts ...*access.Principal) (sum tally, err error) {
-	sampled := c.samples.totals.Load()
+func (c *reader) sumQueues(vhosts ...*access.Principal) (sum tally, err error) {
+	sampled := c.Stats.samples.totals.Load()
 	for _, p := range vhosts {
 		if sampled != nil && sampled.all.queues > manyQueues && p.IsUnrestricted() {
 			if ofVhost := sampled.byVhost[p.Vhost()]; ofVhost != nil {
@@ -60,13 +66,44 @@ func (c *call) sumQueues(vhosts ...*access.Principal) (sum tally, err error) {
 		if err != nil {
 			return sum, err
 		}
-		all, err := c.queuesOf(p)
+		all, err := c.QueuesOf(p)
 		if err != nil {
 			return sum, err
 		}
 		for _, t := range all {
-			sum.add(tallyOf(t, census.Of(t), c.samples.queues.rates(t.ID)))
+			sum.add(tallyOf(t, census.Of(t), c.Stats.samples.queues.rates(t.ID)))
 		}
+	}
+	return sum, nil
+}
+
+// Depths returns the sums of the last sample of all queues, or nil if they cannot be counted.
+func (a *Stats) Depths(ctx context.Context) *metrics.Depths {
+	var sum tally
+	var err error
+	if sampled := a.samples.totals.Load(); sampled != nil {
+		sum = sampled.all
+	} else {
+		c := a.readerFor(&api.Call{Broker: a.Broker, Ctx: ctx})
+		sum, err = c.sumQueues(c.Visible()...)
+	}
+	if err != nil {
+		return nil
+	}
+	return &metrics.Depths{Queues: sum.queues, Ready: sum.ready, Unacknowledged: sum.unacknowledged, Backlog: sum.backlog}
+}
+
+// storedBytes returns what a topic's records take in the log. The sum of their bodies, which
+// RabbitMQ gives, could only be found by reading them all.
+func (c *reader) storedBytes(t *topic.Topic) (sum int64, err error) {
+	for _, sh := range t.Shards {
+		size, err := c.Topics.Store().Size(c.Ctx, sh)
+		if errors.As(err, new(*logstore.UnknownShardError)) {
+			return 0, &queue.GoneError{Namespace: t.Namespace, Name: t.Name}
+		} else if err != nil {
+			return 0, err
+		}
+		sum += size
 	}
 	return sum, nil
 }

@@ -47,7 +47,7 @@ func (g Group) Lag() (lag int64) {
 type Member struct {
 	ClientID   string             `json:"client_id"`
 	Host       string             `json:"host"`
-	Partitions map[string][]int32 `json:"partitions,omitempty"` // by topic; known where Group.State is
+	Partitions map[string][]int32 `json:"partitions,omitempty"`
 }
 
 // Progress says how far a group has read a topic.

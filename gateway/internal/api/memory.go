@@ -1,4 +1,4 @@
-package management
+package api
 
 import (
 	"io"
@@ -8,6 +8,7 @@ import (
 
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 	"github.com/polylog-broker/polylog/logstore/budget"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
 // decodedMax bounds the memory that a body may become beside its text. An administrator's may become
@@ -27,7 +28,7 @@ type heldBody struct {
 
 // holdBody counts the body and its copies in the budget as they arrive. Only for an administrator's
 // file does it trust the announced length. A client that stalls while others wait is disconnected.
-func (c *call) holdBody(w http.ResponseWriter, limit int64) (release func(), err error) {
+func (c *Call) holdBody(w http.ResponseWriter, limit int64) (release func(), err error) {
 	var mu sync.Mutex // the budget may evict after the answer, when w must not be used any more
 	evict := func() {
 		mu.Lock()
@@ -36,8 +37,8 @@ func (c *call) holdBody(w http.ResponseWriter, limit int64) (release func(), err
 			http.NewResponseController(w).SetReadDeadline(time.Now()) // the connection has ended
 		}
 	}
-	b := &heldBody{ReadCloser: c.request.Body, account: c.store.Memory().Account(budget.Incoming, evict), done: c.ctx.Done()}
-	c.held, c.request.Body = b, b
+	b := &heldBody{ReadCloser: c.Request.Body, account: c.Store.Memory().Account(budget.Incoming, evict), done: c.Ctx.Done()}
+	c.held, c.Request.Body = b, b
 	release = func() {
 		b.account.Set(0)
 		if b.isBulky {
@@ -47,11 +48,11 @@ func (c *call) holdBody(w http.ResponseWriter, limit int64) (release func(), err
 		defer mu.Unlock()
 		w = nil
 	}
-	if c.route.tag != admin || limit <= bodyMax {
+	if c.route.Tag != access.TagAdministrator || limit <= BodyMax {
 		return release, nil
 	}
-	if c.request.ContentLength >= 0 {
-		limit = c.request.ContentLength
+	if c.Request.ContentLength >= 0 {
+		limit = c.Request.ContentLength
 	}
 	b.isReserved, b.text = true, int(limit)
 	return release, b.await()
@@ -79,17 +80,17 @@ func (b *heldBody) Read(p []byte) (n int, err error) {
 	return n, err
 }
 
-// holdDecoded waits for the memory that a JSON text takes once it is decoded.
-func (c *call) holdDecoded(text []byte) error { return c.holdMore(decodedSize(text)) }
+// HoldDecoded waits for the memory that a JSON text takes once it is decoded.
+func (c *Call) HoldDecoded(text []byte) error { return c.HoldMore(decodedSize(text)) }
 
-// holdMore waits for the memory that decoding will take, or refuses a body that would take too much.
-func (c *call) holdMore(n int) error {
+// HoldMore waits for the memory that decoding will take, or refuses a body that would take too much.
+func (c *Call) HoldMore(n int) error {
 	b := c.held
 	if b == nil {
 		return nil
 	}
 	most := decodedMax
-	if memory := c.store.Memory(); c.route.tag == admin && memory != nil {
+	if memory := c.Store.Memory(); c.route.Tag == access.TagAdministrator && memory != nil {
 		most = max(most, int(memory.Figures().Limit/2))
 	}
 	if b.decoded += n; b.decoded > most {

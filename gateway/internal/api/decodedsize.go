@@ -1,4 +1,4 @@
-package management
+package api
 
 import (
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
@@ -7,7 +7,7 @@ import (
 
 // These are about the memory of the parts of decoded JSON, beside their texts.
 const (
-	objectBytes  = 352 // a map with fields, or a struct
+	ObjectBytes  = 352 // a map with fields, or a struct
 	elementBytes = 384 // of a list, which may be decoded as a struct whatever it is
 	fieldBytes   = 104
 
@@ -28,7 +28,7 @@ func decodedSize(text []byte) (size int) {
 			continue
 		}
 		if last == '{' && c != '}' && !isElement {
-			size += objectBytes
+			size += ObjectBytes
 		}
 		isElement = c != ']' && (last == '[' || last == ',' && len(open) > 0 && open[len(open)-1] == '[')
 		if isElement {

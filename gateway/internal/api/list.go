@@ -1,4 +1,4 @@
-package management
+package api
 
 import (
 	"cmp"
@@ -13,51 +13,52 @@ import (
 	"strings"
 
 	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 const (
 	pageSizeDefault = 100
-	pageSizeMax     = 500
+	PageSizeMax     = 500
 	columnsMax      = 100
 )
 
-// item is a member of a list. It is described only when it is sent or sorted, so a page of a long
+// Item is a member of a list. It is described only when it is sent or sorted, so a page of a long
 // list is cheap, and a whole list is never in memory as JSON.
-type item struct {
-	vhost, name string
-	describe    func() (object, error)
+type Item struct {
+	Vhost, Name string
+	Describe    func() (object, error)
 }
 
-// list is an answer that takes the parameters columns, sort, sort_reverse and page.
-type list []item
+// List is an answer that takes the parameters columns, sort, sort_reverse and page.
+type List []Item
 
-// listOf makes a list of values that are described without an error.
-func listOf[T any](values []T, describe func(T) object) (l list) {
+// ListOf makes a list of values that are described without an error.
+func ListOf[T any](values []T, describe func(T) object) (l List) {
 	for _, v := range values {
 		o := describe(v)
 		vhost, _ := o["vhost"].(string)
 		name, _ := o["name"].(string)
-		l = append(l, item{vhost, name, func() (object, error) { return o, nil }})
+		l = append(l, Item{vhost, name, func() (object, error) { return o, nil }})
 	}
 	return l
 }
 
-// indexed is a list that may be too long for an item each. Its functions get an index of the list.
+// Indexed is a list that may be too long for an item each. Its functions get an index of the list.
 // The shortcuts quick, aliases and prepare may be nil.
-type indexed struct {
-	count    int
-	name     func(int) (vhost, name string)
-	describe func(int) (object, error)
-	// quick has the fields that are cheaper to find than a whole description, for sorting.
-	quick map[string]func(int) any
-	// aliases are further fields of quick in which the parameter name is looked for.
-	aliases []string
-	// prepare is told which items are described next.
-	prepare func([]row)
+type Indexed struct {
+	Count    int
+	Name     func(int) (vhost, name string)
+	Describe func(int) (object, error)
+	// Quick has the fields that are cheaper to find than a whole description, for sorting.
+	Quick map[string]func(int) any
+	// Aliases are further fields of quick in which the parameter name is looked for.
+	Aliases []string
+	// Prepare is told which items are described next.
+	Prepare func([]Row)
 }
 
-// row is an item with the key that it is sorted by. Nodes exchange rows as JSON.
-type row struct {
+// Row is an item with the key that it is sorted by. Nodes exchange rows as JSON.
+type Row struct {
 	Vhost, Name string
 	Number      float64         `json:",omitzero"`
 	Text        string          `json:",omitzero"`
@@ -66,9 +67,9 @@ type row struct {
 	index int // in its list
 }
 
-// selection is the first rows of a list after filtering and sorting, up to the end of the page.
-type selection struct {
-	Rows            []row
+// Selection is the first rows of a list after filtering and sorting, up to the end of the page.
+type Selection struct {
+	Rows            []Row
 	Total, Filtered int
 	Refusal         string `json:",omitzero"` // why a node has sent no rows
 
@@ -79,43 +80,43 @@ type selection struct {
 // paging is the parameters page and page_size. The page is 0 if the whole list is asked for.
 type paging struct{ page, size int }
 
-func (c *call) paging() (p paging, err error) {
-	if c.query.Get("page") == "" {
+func (c *Call) paging() (p paging, err error) {
+	if c.Query.Get("page") == "" {
 		return p, nil
 	}
-	if p.page, err = strconv.Atoi(c.query.Get("page")); err != nil || p.page < 1 {
-		return p, badRequest("page must be a number from 1")
+	if p.page, err = strconv.Atoi(c.Query.Get("page")); err != nil || p.page < 1 {
+		return p, BadRequest("page must be a number from 1")
 	}
-	p.size, err = strconv.Atoi(cmp.Or(c.query.Get("page_size"), strconv.Itoa(pageSizeDefault)))
-	if err != nil || p.size < 1 || p.size > pageSizeMax {
-		return p, badRequest("page_size must be a number from 1 to %d", pageSizeMax)
+	p.size, err = strconv.Atoi(cmp.Or(c.Query.Get("page_size"), strconv.Itoa(pageSizeDefault)))
+	if err != nil || p.size < 1 || p.size > PageSizeMax {
+		return p, BadRequest("page_size must be a number from 1 to %d", PageSizeMax)
 	}
 	return p, nil
 }
 
 // end returns how many rows are needed.
 func (p paging) end() int {
-	if p.page == 0 || p.page > math.MaxInt32/pageSizeMax {
+	if p.page == 0 || p.page > math.MaxInt32/PageSizeMax {
 		return math.MaxInt32
 	}
 	return p.page * p.size
 }
 
-func (c *call) sendList(w http.ResponseWriter, l indexed) error {
-	s, err := c.selectRows(l)
+func (c *Call) sendList(w http.ResponseWriter, l Indexed) error {
+	s, err := c.SelectRows(l)
 	if err != nil {
 		return err
 	}
-	if p, _ := c.paging(); l.prepare != nil { // selectRows has checked the parameters
-		l.prepare(s.page(p))
+	if p, _ := c.paging(); l.Prepare != nil { // selectRows has checked the parameters
+		l.Prepare(s.page(p))
 	}
 	return c.sendSelection(w, s)
 }
 
-// selectRows applies the parameters name, use_regex, sort, sort_reverse and page. It never sorts more
+// SelectRows applies the parameters name, use_regex, sort, sort_reverse and page. It never sorts more
 // than twice the rows that are needed, so an early page of a long list takes one pass.
-func (c *call) selectRows(l indexed) (selection, error) {
-	s := selection{Total: l.count, columns: c.columns(), describe: l.describe}
+func (c *Call) SelectRows(l Indexed) (Selection, error) {
+	s := Selection{Total: l.Count, columns: c.Columns(), describe: l.Describe}
 	p, err := c.paging()
 	if err != nil {
 		return s, err
@@ -124,10 +125,10 @@ func (c *call) selectRows(l indexed) (selection, error) {
 	if err != nil {
 		return s, err
 	}
-	key, order, end := c.sortKey(l), c.order(), p.end()
-	var r row // one for all, because key makes it escape
+	key, order, end := c.sortKey(l), c.Order(), p.end()
+	var r Row // one for all, because key makes it escape
 	isCut := false
-	for i := range l.count {
+	for i := range l.Count {
 		if !matches(i) {
 			continue
 		}
@@ -149,71 +150,71 @@ func (c *call) selectRows(l indexed) (selection, error) {
 	return s, nil
 }
 
-func (l list) indexed() indexed {
-	return indexed{
-		count: len(l), name: func(i int) (string, string) { return l[i].vhost, l[i].name },
-		describe: func(i int) (object, error) { return l[i].describe() },
+func (l List) Indexed() Indexed {
+	return Indexed{
+		Count: len(l), Name: func(i int) (string, string) { return l[i].Vhost, l[i].Name },
+		Describe: func(i int) (object, error) { return l[i].Describe() },
 	}
 }
 
-func (l *indexed) row(i int) row {
-	vhost, name := l.name(i)
-	return row{Vhost: vhost, Name: name, index: i}
+func (l *Indexed) row(i int) Row {
+	vhost, name := l.Name(i)
+	return Row{Vhost: vhost, Name: name, index: i}
 }
 
 // nameFilter reads the parameters name and use_regex. Like RabbitMQ, it ignores letter case, and
 // filters only a list with pages.
-func (c *call) nameFilter(l indexed, p paging) (func(int) bool, error) {
-	pattern := c.query.Get("name")
+func (c *Call) nameFilter(l Indexed, p paging) (func(int) bool, error) {
+	pattern := c.Query.Get("name")
 	if pattern == "" || p.page == 0 {
 		return func(int) bool { return true }, nil
 	}
 	lower := strings.ToLower(pattern)
 	matches := func(text string) bool { return strings.Contains(strings.ToLower(text), lower) }
-	if c.query.Get("use_regex") == "true" {
+	if c.Query.Get("use_regex") == "true" {
 		re, err := access.CompileFilter("(?i)" + pattern)
 		if err != nil {
-			return nil, badRequest("the parameter name: %v", err)
+			return nil, BadRequest("the parameter name: %v", err)
 		}
 		matches = re.MatchString
 	}
 	return func(i int) bool {
-		_, name := l.name(i)
-		return matches(name) || slices.ContainsFunc(l.aliases, func(field string) bool {
-			text, _ := l.quick[field](i).(string)
+		_, name := l.Name(i)
+		return matches(name) || slices.ContainsFunc(l.Aliases, func(field string) bool {
+			text, _ := l.Quick[field](i).(string)
 			return matches(text)
 		})
 	}, nil
 }
 
 // sortKey returns the function that gives a row the value of the field that the parameter sort names.
-func (c *call) sortKey(l indexed) func(*row) error {
-	field := c.query.Get("sort")
-	switch quick := l.quick[field]; {
+func (c *Call) sortKey(l Indexed) func(*Row) error {
+	field := c.Query.Get("sort")
+	switch quick := l.Quick[field]; {
 	case field == "" || field == "vhost":
-		return func(*row) error { return nil }
+		return func(*Row) error { return nil }
 	case field == "name":
-		return func(r *row) error { r.Text = r.Name; return nil }
+		return func(r *Row) error { r.Text = r.Name; return nil }
 	case quick != nil:
-		return func(r *row) error { r.setKey(quick(r.index)); return nil }
-	case l.prepare != nil:
-		all := make([]row, l.count)
+		return func(r *Row) error { r.setKey(quick(r.index)); return nil }
+	case l.Prepare != nil:
+		all := make([]Row, l.Count)
 		for i := range all {
 			all[i] = l.row(i)
 		}
-		l.prepare(all)
+		l.Prepare(all)
 	}
 	path := strings.Split(field, ".")
-	return func(r *row) error {
-		o, err := l.describe(r.index)
-		if r.setKey(valueAt(o, path)); isGone(err) {
+	return func(r *Row) error {
+		o, err := l.Describe(r.index)
+		if r.setKey(valueAt(o, path)); IsGone(err) {
 			return nil
 		}
 		return err
 	}
 }
 
-func (r *row) setKey(value any) {
+func (r *Row) setKey(value any) {
 	switch v := value.(type) {
 	case int:
 		r.Number = float64(v)
@@ -228,13 +229,13 @@ func (r *row) setKey(value any) {
 	}
 }
 
-// order compares rows by their keys, and then by vhost and name.
-func (c *call) order() func(a, b row) int {
+// Order compares rows by their keys, and then by vhost and name.
+func (c *Call) Order() func(a, b Row) int {
 	sign := 1
-	if c.query.Get("sort_reverse") == "true" {
+	if c.Query.Get("sort_reverse") == "true" {
 		sign = -1
 	}
-	return func(a, b row) int {
+	return func(a, b Row) int {
 		d := cmp.Compare(a.Number, b.Number)
 		if d == 0 {
 			d = strings.Compare(a.Text, b.Text)
@@ -247,7 +248,7 @@ func (c *call) order() func(a, b row) int {
 }
 
 // page returns the rows that are sent.
-func (s selection) page(p paging) []row {
+func (s Selection) page(p paging) []Row {
 	end := p.end()
 	if p.page == 0 {
 		return s.Rows
@@ -255,8 +256,8 @@ func (s selection) page(p paging) []row {
 	return s.Rows[min(end-p.size, len(s.Rows)):min(end, len(s.Rows))]
 }
 
-// value returns what is sent for a row.
-func (s selection) value(r row) (any, error) {
+// Value returns what is sent for a row.
+func (s Selection) Value(r Row) (any, error) {
 	if r.JSON != nil {
 		return r.JSON, nil
 	}
@@ -264,20 +265,20 @@ func (s selection) value(r row) (any, error) {
 	return s.columns.of(o), err
 }
 
-// values describes rows, and leaves out those whose object has been deleted meanwhile.
-func (s selection) values(rows []row) ([]any, error) {
+// Values describes rows, and leaves out those whose object has been deleted meanwhile.
+func (s Selection) Values(rows []Row) ([]any, error) {
 	all := []any{}
 	for _, r := range rows {
-		if v, err := s.value(r); err == nil {
+		if v, err := s.Value(r); err == nil {
 			all = append(all, v)
-		} else if !isGone(err) {
+		} else if !IsGone(err) {
 			return nil, err
 		}
 	}
 	return all, nil
 }
 
-func (c *call) sendSelection(w http.ResponseWriter, s selection) error {
+func (c *Call) sendSelection(w http.ResponseWriter, s Selection) error {
 	p, err := c.paging()
 	if err != nil {
 		return err
@@ -288,8 +289,8 @@ func (c *call) sendSelection(w http.ResponseWriter, s selection) error {
 	e, separator := beginJSON(w, http.StatusOK), ""
 	io.WriteString(w, "[") // the encoder reports that the client is gone
 	for _, r := range s.Rows {
-		v, err := s.value(r)
-		if isGone(err) {
+		v, err := s.Value(r)
+		if IsGone(err) {
 			continue
 		}
 		if err == nil {
@@ -304,12 +305,12 @@ func (c *call) sendSelection(w http.ResponseWriter, s selection) error {
 	return nil
 }
 
-func (s selection) sendPage(w http.ResponseWriter, p paging) error {
+func (s Selection) sendPage(w http.ResponseWriter, p paging) error {
 	pages := (s.Filtered + p.size - 1) / p.size
 	if p.page > max(pages, 1) {
-		return badRequest("page_out_of_range")
+		return BadRequest("page_out_of_range")
 	}
-	items, err := s.values(s.page(p))
+	items, err := s.Values(s.page(p))
 	if err != nil {
 		return err
 	}
@@ -332,8 +333,8 @@ func valueAt(o object, path []string) (v any) {
 // columns are the paths of the fields that a client has asked for. Without any, it gets all fields.
 type columns [][]string
 
-func (c *call) columns() (cs columns) {
-	for column := range strings.SplitSeq(c.query.Get("columns"), ",") {
+func (c *Call) Columns() (cs columns) {
+	for column := range strings.SplitSeq(c.Query.Get("columns"), ",") {
 		if column != "" && len(cs) < columnsMax {
 			cs = append(cs, strings.Split(column, "."))
 		}
@@ -364,4 +365,12 @@ func withValue(o object, path []string, v any) object {
 	maps.Copy(changed, o)
 	changed[path[0]] = v
 	return changed
+}
+
+// ListOfTopics makes a list of queues or topics.
+func ListOfTopics(all []*topic.Topic, describe func(*topic.Topic) (object, error)) Indexed {
+	return Indexed{
+		Count: len(all), Name: func(i int) (string, string) { return all[i].Namespace, all[i].Name },
+		Describe: func(i int) (object, error) { return describe(all[i]) },
+	}
 }

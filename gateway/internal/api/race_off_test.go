@@ -1,5 +1,5 @@
 //go:build !race
 
-package management
+package api
 
 const raceEnabled = false

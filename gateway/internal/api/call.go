@@ -1,0 +1,195 @@
+// Package api is what all routes of the HTTP API share: the login, the check of rights, bodies,
+// lists and errors. Its packages rabbitmq and polylog have the routes.
+//
+// A route is one row and one handler. The row names the tag and the rights that the route needs,
+// and they are checked before the handler runs. Any node answers for the whole cluster, after it
+// has caught up with the log.
+package api
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/logging"
+	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/exchange"
+	"github.com/polylog-broker/polylog/viewlayer/group"
+	"github.com/polylog-broker/polylog/viewlayer/policy"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
+	"github.com/polylog-broker/polylog/viewlayer/session"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// Prefix begins the paths of the API.
+const Prefix = "/api/"
+
+// WarningHeader is set in the answer to a call that has an effect beyond what it asked for.
+const WarningHeader = "Polylog-Warning"
+
+// KafkaClosed tells of the end of kafka.anonymous=auto.
+const KafkaClosed = "Kafka clients on other machines must log in, because users or grants were stored; kafka.anonymous=all admits them without"
+
+// longTimeout is how long a route may take whose work follows the size of a vhost or a file.
+const longTimeout = 15 * time.Minute
+
+// Options are what the API works on.
+type Options struct {
+	Logins   access.Logins
+	Topics   *topic.Catalog
+	Router   *exchange.Router
+	Queues   *queue.View
+	Groups   *group.Coordinator
+	Sessions *session.View
+	Defaults topic.Defaults
+	// IsKafkaOpen reports whether Kafka clients on other machines need no login. It may be nil.
+	IsKafkaOpen func() bool
+
+	Version    string // of the broker
+	MessageMax int    // bounds the bytes of a published body
+	Now        func() time.Time
+	Logger     *logging.Logger
+}
+
+// Broker is what the routes work on. Its methods may be called from any goroutine.
+type Broker struct {
+	Options
+	Table *access.Table
+	Store *logstore.Store
+	Log   logging.Printer
+	bulky chan struct{} // has a place for the one request that may decode more than decodedMax
+}
+
+// NewBroker returns the Broker of a node.
+func NewBroker(o Options) *Broker {
+	return &Broker{Options: o, Table: o.Logins.Table(), Store: o.Topics.Store(), Log: logging.To(o.Logger, nil), bulky: make(chan struct{}, 1)}
+}
+
+// Policies returns the table of policies, limits and parameters.
+func (b *Broker) Policies() *policy.Table { return b.Router.Policies() }
+
+// Call is one request.
+type Call struct {
+	*Broker
+	Ctx        context.Context
+	Request    *http.Request // nil for a command, which has only parameters
+	Body       []byte
+	Parameters *httpcall.Parameters
+	Query      url.Values
+	Path       map[string]string // the values of the route's wildcards
+	Caller     httpcall.Caller
+	Vhost      string            // of the path; empty if it names none
+	Principal  *access.Principal // the caller in that vhost
+
+	route *Route
+	held  *heldBody // nil unless the request has a body
+}
+
+// Handler serves the routes below Prefix, and tries them in order. Each request needs a login.
+func (b *Broker) Handler(routes []Route) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		c := &Call{Broker: b, Ctx: r.Context(), Request: r}
+		if err := c.serve(w, routes); err != nil {
+			WriteError(w, err)
+		}
+	}
+}
+
+func (c *Call) serve(w http.ResponseWriter, routes []Route) (err error) {
+	if c.Caller, err = httpcall.Login(c.Logins, c.Request); err != nil {
+		return err
+	}
+	rt, err := c.findRoute(w, routes)
+	if err != nil {
+		return err
+	}
+	// A script may have made its last call through another node.
+	if !rt.Local {
+		if err := c.Store.CatchUp(c.Ctx); err != nil {
+			return err
+		}
+	}
+	if err := c.authorize(rt); err != nil {
+		return err
+	}
+	if rt.Long {
+		until, control := time.Now().Add(longTimeout), http.NewResponseController(w)
+		if err := errors.Join(control.SetReadDeadline(until), control.SetWriteDeadline(until)); err != nil {
+			return err
+		}
+	}
+	release, err := c.readBody(w)
+	defer release()
+	if err != nil {
+		return err
+	}
+	c.Parameters = httpcall.ParametersOf(c.Request, c.Body, rt.IsData)
+	c.Query = c.Parameters.Query
+	if rt.Method != http.MethodGet {
+		if err := c.Parameters.CheckDryRun(rt.DryRun); err != nil {
+			return err
+		}
+	}
+	wasOpen := rt.Method != http.MethodGet && c.IsKafkaOpen != nil && c.IsKafkaOpen()
+	answer, err := rt.Serve(c)
+	if wasOpen && !c.IsKafkaOpen() {
+		w.Header().Set(WarningHeader, KafkaClosed)
+	}
+	if err != nil {
+		return err
+	}
+	return c.send(w, answer)
+}
+
+// findRoute splits the path before it decodes the parts, because names may contain a slash.
+func (c *Call) findRoute(w http.ResponseWriter, routes []Route) (*Route, error) {
+	u, method := c.Request.URL, c.Request.Method
+	if method == http.MethodHead {
+		method = http.MethodGet
+	}
+	parts := strings.Split(strings.TrimSuffix(strings.TrimPrefix(cmp.Or(u.RawPath, u.EscapedPath()), Prefix), "/"), "/")
+	for i, part := range parts {
+		parts[i], _ = url.PathUnescape(part) // the server has refused a wrong escape
+	}
+	var allowed []string
+	for i := range routes {
+		rt := &routes[i]
+		if path, ok := rt.match(parts); ok && rt.Method == method {
+			c.Path, c.Vhost = path, path["vhost"]
+			return rt, nil
+		} else if ok && !slices.Contains(allowed, rt.Method) {
+			allowed = append(allowed, rt.Method)
+		}
+	}
+	if allowed == nil {
+		return nil, ErrNotFound
+	}
+	w.Header().Set("Allow", strings.Join(allowed, ", "))
+	return nil, httpcall.Refuse(http.StatusMethodNotAllowed, "the methods of this path are %s", strings.Join(allowed, ", "))
+}
+
+// LogChange logs a change of topology or messages. The table of access logs its own changes.
+func (c *Call) LogChange(what, name string) {
+	c.Log.Infof("%q %s %q in vhost %q", c.By(), what, name, c.Vhost)
+}
+
+// DialectVersion is the release of RabbitMQ whose API is served. Tools choose their calls by it.
+const DialectVersion = "4.2.0"
+
+// ProductName tells the broker's own definitions files from RabbitMQ's.
+const ProductName = "Polylog"
+
+// Workers bounds the transactions that one call has under way. They share the disk's syncs.
+const Workers = 64
+
+// InParallel calls do for each value, and returns the first error.
+func InParallel[T any](values []T, do func(T) error) error {
+	return logstore.TryInParallel(nil, Workers, len(values), func(i int) error { return do(values[i]) })
+}

@@ -1,0 +1,143 @@
+package management
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/polylog-broker/polylog/gateway/auth"
+	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/viewlayer/access"
+)
+
+func userDefinition(b *api.Broker, u access.User) object {
+	return object{
+		"name": u.Name, "tags": api.OrEmpty(u.Tags), "limits": b.Policies().Limits(limitsOfUser(u.Name)),
+		"password_hash": u.Hash, "hashing_algorithm": cmp.Or(u.Algorithm, auth.RabbitSHA256),
+	}
+}
+
+// newUser is a user as a body describes it.
+type newUser struct {
+	name     string
+	tags     []string
+	password auth.Password
+	// keepsSCRAM is set for a user of a definitions file who has no hash. RabbitMQ's list of users has
+	// no other way to show one whose password Kafka has set.
+	keepsSCRAM bool
+}
+
+func readUser(name string, f *api.Fields) (u newUser, err error) {
+	u = newUser{name: name, tags: f.Words("tags")}
+	password, hash, algorithm := f.Text("password"), f.Text("password_hash"), f.Text("hashing_algorithm")
+	switch {
+	case f.Err != nil:
+		err = f.Err
+	case password != "" && hash != "":
+		err = api.BadRequest("'password' and 'password_hash' must not both be given")
+	case password != "":
+		u.password, err = auth.NewPassword(password)
+	default:
+		u.password, err = auth.ParseHash(hash, algorithm)
+	}
+	return u, err
+}
+
+// setUser stores a user. As in RabbitMQ, a user that comes without a password loses its own.
+func setUser(c *api.Call, given newUser, mustBeNew bool) (created bool, err error) {
+	return c.Table.SetUser(c.Ctx, c.By(), given.name, func(u *access.User, exists bool) error {
+		if exists && mustBeNew {
+			return api.BadRequest("the user %q exists", given.name)
+		}
+		u.Tags = given.tags
+		if !given.keepsSCRAM || u.Hash != "" {
+			given.password.Set(u)
+		}
+		return nil
+	})
+}
+
+const protectedField = "protected_from_deletion"
+
+func vhostDefinition(v access.Vhost) object {
+	metadata := object{
+		"description": v.Description, "tags": api.OrEmpty(v.Tags), "default_queue_type": cmp.Or(v.DefaultQueueType, "classic"),
+	}
+	if v.Protected {
+		metadata[protectedField] = true
+	}
+	return object{
+		"name": v.Name, "metadata": metadata,
+		"description": metadata["description"], "tags": metadata["tags"], "default_queue_type": metadata["default_queue_type"],
+	}
+}
+
+// readVhost takes each field from the object itself, or else from its metadata. A vhost stays
+// protected unless the object says otherwise.
+func readVhost(c *api.Call, name string, f *api.Fields) (access.Vhost, error) {
+	metadata := &api.Fields{Values: f.Object("metadata")}
+	of := func(field string) *api.Fields {
+		if f.Has(field) {
+			return f
+		}
+		return metadata
+	}
+	v := access.Vhost{Name: name, Description: of("description").Text("description"), Tags: of("tags").Words("tags")}
+	old, _ := c.Table.Vhost(name)
+	v.Protected = of(protectedField).Flag(protectedField, old.Protected)
+	switch kind := of("default_queue_type").Text("default_queue_type"); kind {
+	case "", "undefined", "classic": // RabbitMQ 3.13 exports "undefined"
+	case "quorum", "stream":
+		v.DefaultQueueType = kind
+	default:
+		f.Refuse("default_queue_type", "must be classic, quorum or stream")
+	}
+	if f.Flag("tracing", false) {
+		f.Refuse("tracing", "is not served")
+	}
+	return v, cmp.Or(f.Err, metadata.Err)
+}
+
+// setVhost first finishes the deletion of an earlier vhost of the same name.
+func setVhost(c *api.Call, v access.Vhost) (created bool, err error) {
+	if err := finishDeletion(c.Ctx, c.Broker, v.Name); err != nil {
+		return false, err
+	}
+	return c.Table.SetVhost(c.Ctx, c.By(), v)
+}
+
+func describePermission(p access.Permission) object {
+	return object{"user": p.User, "vhost": p.Vhost, "configure": p.Configure, "write": p.Write, "read": p.Read}
+}
+
+func readPermission(user, vhost string, f *api.Fields) (access.Permission, error) {
+	p := access.Permission{
+		User: user, Vhost: vhost, Configure: f.Required("configure"), Write: f.Required("write"), Read: f.Required("read"),
+	}
+	return p, f.Err
+}
+
+func describeTopicPermission(p access.TopicPermission) object {
+	return object{"user": p.User, "vhost": p.Vhost, "exchange": p.Exchange, "write": p.Write, "read": p.Read}
+}
+
+func readTopicPermission(user, vhost string, f *api.Fields) (access.TopicPermission, error) {
+	p := access.TopicPermission{
+		User: user, Vhost: vhost, Exchange: f.Required("exchange"), Write: f.Required("write"), Read: f.Required("read"),
+	}
+	return p, f.Err
+}
+
+// aclsPerChange keeps a change of the access table within one transaction.
+const aclsPerChange = 1000
+
+// addACLs stores the denies first, so that an import which stops halfway allows nothing too much.
+func addACLs(c *api.Call, acls []access.ACL) error {
+	denies := slices.DeleteFunc(slices.Clone(acls), func(a access.ACL) bool { return !a.Deny })
+	allows := slices.DeleteFunc(slices.Clone(acls), func(a access.ACL) bool { return a.Deny })
+	for some := range slices.Chunk(append(denies, allows...), aclsPerChange) {
+		if err := c.Table.AddACLs(c.Ctx, c.By(), some); err != nil {
+			return err
+		}
+	}
+	return nil
+}

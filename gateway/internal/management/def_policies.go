@@ -1,0 +1,158 @@
+package management
+
+import (
+	"cmp"
+	"encoding/json"
+	"maps"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/viewlayer/policy"
+)
+
+// policyValue returns a policy without its name and vhost, as a parameter holds it.
+func policyValue(p policy.Policy) object {
+	return object{"pattern": p.Pattern, "apply-to": p.ApplyTo, "priority": p.Priority, "definition": api.DescribeTable(p.Definition)}
+}
+
+func describePolicy(p policy.Policy) object {
+	o := policyValue(p)
+	o["vhost"], o["name"] = p.Vhost, p.Name
+	return o
+}
+
+// numericKeys are read as numbers also where a definition has them as texts. With "x-" before them
+// they are the arguments of a queue.
+var numericKeys = []string{
+	"message-ttl", "expires", "max-length", "max-length-bytes", "max-priority", "delivery-limit", "consumer-timeout",
+	"queue-version", "stream-max-segment-size-bytes", "delayed-retry-min", "delayed-retry-max", "partitions",
+}
+
+// readNumbers turns the texts of numericKeys into numbers.
+func readNumbers(o object, prefix string) {
+	for _, key := range numericKeys {
+		text, _ := o[prefix+key].(string)
+		if n, err := strconv.ParseInt(strings.TrimSpace(text), 10, 64); err == nil {
+			o[prefix+key] = json.Number(strconv.FormatInt(n, 10))
+		}
+	}
+}
+
+func readPolicy(isOperator bool, vhost, name string, f *api.Fields) (policy.Policy, error) {
+	if !f.Has("definition") {
+		f.Refuse("definition", "is missing")
+	}
+	readNumbers(f.Object("definition"), "")
+	p := policy.Policy{
+		Vhost: vhost, Name: name, Operator: isOperator, Pattern: f.Required("pattern"), ApplyTo: cmp.Or(f.Text("apply-to"), "all"),
+		Priority: f.Number("priority", math.MinInt64, math.MaxInt64, 0), Definition: f.Table("definition"),
+	}
+	return p, f.Err
+}
+
+// unservedKeys returns the warning for a policy with keys that have no effect, or "".
+func unservedKeys(p policy.Policy) string {
+	names := p.Unserved()
+	if len(names) == 0 {
+		return ""
+	}
+	why := "every node has every queue, and all messages are in the log"
+	if slices.ContainsFunc(names, func(name string) bool { return strings.HasPrefix(name, "federation-") }) {
+		why = "the broker runs no federation links, so NO messages arrive from the upstream"
+	}
+	return "the " + p.Title() + " " + strconv.Quote(p.Name) + " of vhost " + strconv.Quote(p.Vhost) +
+		" has keys without effect (" + strings.Join(names, ", ") + "): " + why
+}
+
+// RabbitMQ keeps operator policies and the limits of a vhost as parameters, and its tools use both
+// ways to them. The parameters of other components are stored for the export and have no effect.
+const (
+	componentOperatorPolicy = "operator_policy"
+	componentLimits         = "vhost-limits"
+	limitsName              = "limits"
+
+	clusterNameParameter = "cluster_name"
+)
+
+// parametersOf returns the parameters of a vhost, by component and name.
+func parametersOf(b *api.Broker, vhost string) (all []object) {
+	add := func(component, name string, value any) {
+		all = append(all, object{"vhost": vhost, "component": component, "name": name, "value": value})
+	}
+	for _, p := range b.Policies().List(vhost, true) {
+		add(componentOperatorPolicy, p.Name, policyValue(p))
+	}
+	if limits := b.Policies().Limits(limitsOfVhost(vhost)); len(limits) > 0 {
+		add(componentLimits, limitsName, limits)
+	}
+	for _, p := range b.Policies().Parameters(vhost) {
+		add(p.Component, p.Name, p.Value)
+	}
+	return all
+}
+
+// valueFields returns the object that is a parameter's value. Some tools write it as a text.
+func valueFields(f *api.Fields) (*api.Fields, error) {
+	if text, isText := f.Values["value"].(string); isText {
+		return api.ParseFields([]byte(text))
+	}
+	if !f.Has("value") {
+		f.Refuse("value", "is missing")
+	}
+	value := &api.Fields{Values: f.Object("value")}
+	return value, f.Err
+}
+
+// readParameter reads a parameter that is stored as it is.
+func readParameter(vhost, component, name string, f *api.Fields) (p policy.Parameter, err error) {
+	p = policy.Parameter{Vhost: vhost, Component: component, Name: name}
+	if !f.Has("value") {
+		f.Refuse("value", "is missing")
+	}
+	if text, _ := f.Values["value"].(string); vhost == "" && name == clusterNameParameter && text == "" {
+		f.Refuse("value", "must be a text that is not empty")
+	}
+	p.Value, err = json.Marshal(f.Values["value"])
+	return p, cmp.Or(f.Err, err, p.Check())
+}
+
+func describeGlobalParameter(p policy.Parameter) object {
+	return object{"name": p.Name, "value": p.Value}
+}
+
+func limitsOfVhost(name string) policy.Holder { return policy.Holder{Name: name} }
+
+func limitsOfUser(name string) policy.Holder { return policy.Holder{Name: name, IsUser: true} }
+
+// readLimits checks an object that has limits by their names.
+func readLimits(h policy.Holder, o object) (map[string]int64, error) {
+	f, limits := &api.Fields{Values: o}, map[string]int64{}
+	for _, name := range slices.Sorted(maps.Keys(o)) {
+		if err := h.CheckLimit(name); err != nil {
+			return nil, err
+		}
+		if !f.Has(name) {
+			f.Refuse(name, "has no value")
+		}
+		limits[name] = f.Number(name, math.MinInt64, math.MaxInt64, 0)
+	}
+	return limits, f.Err
+}
+
+// setLimits stores some limits of a holder. Its other limits stay.
+func setLimits(c *api.Call, h policy.Holder, limits map[string]int64) error {
+	has := c.Policies().Limits(h)
+	for _, name := range slices.Sorted(maps.Keys(limits)) {
+		if most, isSet := has[name]; isSet && most == limits[name] {
+			continue
+		}
+		if err := c.Policies().SetLimit(c.Ctx, h, name, limits[name]); err != nil {
+			return err
+		}
+		c.Log.Infof("%q set the limit %s of the %s %q to %d", c.By(), name, h.Title(), h.Name, limits[name])
+	}
+	return nil
+}

@@ -1,0 +1,84 @@
+package management
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/json"
+	"net/url"
+	"strings"
+
+	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/viewlayer/exchange"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
+)
+
+func describeExchange(d exchange.Declaration) object {
+	return object{
+		"name": d.Name, "vhost": d.Namespace, "type": string(d.Type), "durable": d.Durable,
+		"auto_delete": d.AutoDelete, "internal": d.Internal, "arguments": api.DescribeTable(d.Arguments),
+	}
+}
+
+func readExchange(vhost, name string, f *api.Fields) (exchange.Declaration, error) {
+	d := exchange.Declaration{
+		Namespace: vhost, Name: name, Type: cmp.Or(exchange.Type(f.Text("type")), exchange.Direct),
+		Durable: f.Flag("durable", false), AutoDelete: f.Flag("auto_delete", false), Internal: f.Flag("internal", false),
+		Arguments: f.Table("arguments"),
+	}
+	return d, f.Err
+}
+
+func readQueue(vhost, name string, f *api.Fields) (queue.Declaration, error) {
+	d := queue.Declaration{
+		Namespace: vhost, Name: name, Durable: f.Flag("durable", false), AutoDelete: f.Flag("auto_delete", false),
+		Arguments: f.Table("arguments"),
+	}
+	if f.Flag("exclusive", false) {
+		f.Refuse("exclusive", "needs a connection that owns the queue")
+	}
+	return d, f.Err
+}
+
+// argumentsHash tells the bindings of two ends and one key apart. It is empty without arguments.
+func argumentsHash(b exchange.Binding) string {
+	if b.Arguments.IsEmpty() {
+		return ""
+	}
+	text, _ := json.Marshal(b.Arguments.Describe()) // the fields are JSON already, and get sorted
+	sum := sha256.Sum256(text)
+	return base64.RawURLEncoding.EncodeToString(sum[:9])
+}
+
+// propertiesKey names a binding in a path, as RabbitMQ does.
+func propertiesKey(b exchange.Binding) string {
+	key, hash := strings.ReplaceAll(url.QueryEscape(b.Key), "~", "%7E"), argumentsHash(b)
+	if key == "" || hash != "" {
+		key += "~" + hash
+	}
+	return key
+}
+
+// hasKey decodes before it compares, because clients send a.# as well as a.%23.
+func hasKey(b exchange.Binding, propertiesKey string) bool {
+	escaped, hash, _ := strings.Cut(propertiesKey, "~")
+	key, err := url.QueryUnescape(escaped)
+	return err == nil && key == b.Key && hash == argumentsHash(b)
+}
+
+func bindingDefinition(b exchange.Binding) object {
+	kind := "queue"
+	if b.ToExchange {
+		kind = "exchange"
+	}
+	return object{
+		"vhost": b.Namespace, "source": b.Source, "destination": b.Destination, "destination_type": kind,
+		"routing_key": b.Key, "arguments": api.DescribeTable(b.Arguments),
+	}
+}
+
+func describeBinding(b exchange.Binding) object {
+	o := bindingDefinition(b)
+	o["properties_key"] = propertiesKey(b)
+	return o
+}

@@ -1,0 +1,149 @@
+package management
+
+import (
+	"context"
+	"net"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/protocols/stream"
+	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+)
+
+// clientFilter selects connections, and within them channels and consumers. An empty field selects all.
+type clientFilter struct {
+	Connection, User, Vhost string
+	Channel                 int
+	Queue                   string
+	// Caller is set if the caller lacks the tag that gives all. It then gets its own connections and
+	// channels, and the consumers of the queues that it may see.
+	Caller *access.Identity `json:",omitempty"`
+}
+
+// connection is a client of this node.
+type connection struct {
+	*stream.Client
+	name, node string
+}
+
+// selectClients returns the connections of this node that pass a filter. In a cluster a name ends with
+// the node's, because the addresses alone can be the same on two machines. A filter may leave that out.
+func (a *Stats) selectClients(f clientFilter) (found []connection) {
+	suffix := ""
+	if a.Cluster.Others != nil {
+		suffix = " on " + a.Cluster.Node
+	}
+	for _, client := range a.Cluster.Clients.Clients() {
+		if f.User != "" && f.User != client.User || f.Vhost != "" && f.Vhost != client.Vhost ||
+			f.Caller != nil && f.Caller.Name != client.User {
+			continue
+		}
+		name := client.Conn.RemoteAddr().String() + " -> " + client.Conn.LocalAddr().String() + suffix
+		if f.Connection == "" || f.Connection == name || f.Connection == strings.TrimSuffix(name, suffix) {
+			found = append(found, connection{client, name, a.Cluster.Node})
+		}
+	}
+	return found
+}
+
+func (a *Stats) connectionsHere(f clientFilter) api.Indexed {
+	all := a.selectClients(f)
+	l := api.Indexed{
+		Count: len(all), Name: func(i int) (string, string) { return all[i].Vhost, all[i].name },
+		Describe: func(i int) (object, error) { return all[i].describe(), nil }, Aliases: []string{"user", "protocol", "user_provided_name"},
+	}
+	l.Quick = map[string]func(int) any{
+		"user":               func(i int) any { return all[i].User },
+		"protocol":           func(i int) any { return all[i].Protocol },
+		"user_provided_name": func(i int) any { return all[i].About().Name },
+		"node":               func(i int) any { return all[i].node },
+		"state":              func(i int) any { return all[i].state() },
+		"connected_at":       func(i int) any { return all[i].Since },
+		"channels":           func(i int) any { return all[i].ChannelCount() },
+		"recv_oct":           func(i int) any { return all[i].BytesRead.Load() },
+		"send_oct":           func(i int) any { return all[i].BytesWritten.Load() },
+	}
+	return l
+}
+
+func (conn *connection) state() string {
+	if conn.Blocked.Load() {
+		return "blocked"
+	}
+	return "running"
+}
+
+func (conn *connection) describe() object {
+	about := conn.About()
+	o := object{
+		"name": conn.name, "node": conn.node, "vhost": conn.Vhost, "user": conn.User, "protocol": conn.Protocol,
+		"type": "network", "state": conn.state(), "ssl": access.IsEncrypted(conn.Conn), "connected_at": conn.Since,
+		"channels": conn.ChannelCount(), "recv_oct": conn.BytesRead.Load(), "send_oct": conn.BytesWritten.Load(),
+		"timeout": int64(about.Heartbeat / time.Second), "channel_max": about.ChannelMax, "frame_max": about.FrameMax,
+	}
+	properties, nameField := describeStoredTable(about.Properties), "client_id"
+	if conn.Channels != nil {
+		nameField = "connection_name"
+	}
+	if about.Name != "" {
+		o["user_provided_name"] = about.Name
+		if properties[nameField] == nil {
+			properties[nameField] = about.Name
+		}
+	}
+	if about.Product != "" {
+		properties["product"], properties["version"] = about.Product, about.Version
+	}
+	if o["client_properties"] = properties; conn.Channels == nil {
+		o["client_id"] = about.Name
+	}
+	return withAddress(conn.withPeer(o), "", conn.Conn.LocalAddr())
+}
+
+func (conn *connection) withPeer(o object) object {
+	return withAddress(o, "peer_", conn.Conn.RemoteAddr())
+}
+
+func withAddress(o object, prefix string, address net.Addr) object {
+	host, digits, _ := net.SplitHostPort(address.String()) // an address without a port has neither
+	o[prefix+"host"] = host
+	o[prefix+"port"], _ = strconv.Atoi(digits)
+	return o
+}
+
+func describeStoredTable(raw []byte) object {
+	t, _, _ := message.ParseTable(raw) // an absent table is empty
+	return api.DescribeTable(t)
+}
+
+// closeQuestion asks a node to close connections.
+type closeQuestion struct {
+	Of     clientFilter
+	Reason string
+}
+
+// closeHere takes the connections off the lists at once, though their clients may be slow to leave.
+func (a *Stats) closeHere(q *closeQuestion) int {
+	all := a.selectClients(q.Of)
+	for _, conn := range all {
+		a.Cluster.Clients.Remove(conn.Client)
+		conn.Close(q.Reason)
+	}
+	return len(all)
+}
+
+// account names a user and a vhost.
+type account struct{ User, Vhost string }
+
+// CountOnOtherNodes returns what a user and a vhost have open on the other nodes that answer.
+func (a *Stats) CountOnOtherNodes(ctx context.Context, user, vhost string) (sum stream.Counts) {
+	for _, r := range a.askOthers(ctx, question{Counts: &account{user, vhost}})() {
+		sum.VhostConnections += r.Counts.VhostConnections
+		sum.UserConnections += r.Counts.UserConnections
+		sum.UserChannels += r.Counts.UserChannels
+	}
+	return sum
+}

@@ -1,0 +1,56 @@
+package management
+
+import (
+	"errors"
+
+	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/viewlayer/group"
+)
+
+// groupName names a group in a question to other nodes.
+type groupName struct{ Vhost, Name string }
+
+// coordinated is what only a group's coordinator knows. The partitions go by Kafka's names.
+type coordinated struct {
+	State   string
+	Members []Member
+}
+
+// describeOwnGroup returns nil if another node coordinates the group.
+func (a *Stats) describeOwnGroup(g *groupName) *coordinated {
+	d, err := a.Groups.Describe(g.Vhost, g.Name)
+	if err != nil {
+		return nil
+	}
+	known := &coordinated{State: d.State.String()}
+	for _, m := range d.Members {
+		known.Members = append(known.Members, Member{ClientID: m.ClientID, Host: m.Host, Partitions: d.Partitions(&m)})
+	}
+	return known
+}
+
+// outcome is how a call has ended on another node. Status is 0 for success.
+type outcome struct {
+	Status int
+	Reason string
+}
+
+// deleteOwnGroup returns nil if another node coordinates the group.
+func (a *Stats) deleteOwnGroup(g *groupName) *outcome {
+	switch err := a.Groups.Delete(g.Vhost, g.Name); {
+	case err == nil:
+		return &outcome{}
+	case errors.As(err, new(*group.NotCoordinatorError)):
+		return nil
+	default:
+		status, _ := api.StatusOf(err)
+		return &outcome{status, err.Error()}
+	}
+}
+
+// Member is a member of a group.
+type Member struct {
+	ClientID   string             `json:"client_id"`
+	Host       string             `json:"host"`
+	Partitions map[string][]int32 `json:"partitions,omitempty"` // by topic; only the coordinator knows them
+}
