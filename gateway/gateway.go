@@ -20,7 +20,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/admin"
 	"github.com/polylog-broker/polylog/gateway/config"
 	"github.com/polylog-broker/polylog/gateway/container"
-	"github.com/polylog-broker/polylog/gateway/internal/management"
+	"github.com/polylog-broker/polylog/gateway/internal/stats"
 	"github.com/polylog-broker/polylog/gateway/metrics"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/vfs"
@@ -67,7 +67,7 @@ type Gateway struct {
 	httpsLn   net.Listener
 	certs     *certificates
 	admin     *admin.Server
-	stats     *management.Stats
+	stats     *stats.Stats
 	api       http.Handler
 
 	began     time.Time

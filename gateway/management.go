@@ -18,6 +18,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 	"github.com/polylog-broker/polylog/gateway/internal/management"
+	"github.com/polylog-broker/polylog/gateway/internal/stats"
 	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -33,7 +34,7 @@ func (g *Gateway) openManagement(ctx context.Context) {
 		IsKafkaOpen: func() bool { return g.kafka != nil && g.isKafkaOpen(false) },
 		Now:         time.Now, Logger: partLogger(g.log, "http"),
 	})
-	g.stats = &management.Stats{Broker: broker, Cluster: g.managedCluster()}
+	g.stats = &stats.Stats{Broker: broker, Cluster: g.managedCluster()}
 	g.api = broker.Handler(management.Routes(g.stats))
 	v.queues.AttachDefaultType(func(namespace string) string {
 		vhost, _ := v.logins.Table().Vhost(namespace)
@@ -67,9 +68,9 @@ func (g *Gateway) serveAPI(w http.ResponseWriter, r *http.Request) {
 	g.api.ServeHTTP(w, r)
 }
 
-func (g *Gateway) managedCluster() management.Cluster {
+func (g *Gateway) managedCluster() stats.Cluster {
 	self := g.opts.Config.Node
-	c := management.Cluster{Name: self, Node: self, Self: g.describeSelf, Clients: &g.clients, Problems: g.problems}
+	c := stats.Cluster{Name: self, Node: self, Self: g.describeSelf, Clients: &g.clients, Problems: g.problems}
 	c.Ready, c.IsFull = g.ready, g.isFull
 	c.CertificateDays = func() map[string]float64 { return g.tlsMetrics().ExpiryDays }
 	if g.node == nil {
@@ -84,8 +85,8 @@ func (g *Gateway) managedCluster() management.Cluster {
 		delete(others, self)
 		return others
 	}
-	c.Tolerates = func(ctx context.Context) management.Tolerance {
-		return management.Tolerance(g.node.Status(ctx).Tolerates)
+	c.Tolerates = func(ctx context.Context) stats.Tolerance {
+		return stats.Tolerance(g.node.Status(ctx).Tolerates)
 	}
 	return c
 }
@@ -105,20 +106,20 @@ var listenerProtocols = map[string]string{
 	"amqp_tls": "amqp/ssl", "mqtt_tls": "mqtt/ssl", "http_tls": "https", "websocket": "http/web-mqtt", "websocket_tls": "https/web-mqtt",
 }
 
-func (g *Gateway) describeSelf(withFiles bool) management.Node {
+func (g *Gateway) describeSelf(withFiles bool) stats.Node {
 	samples := []metrics.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}}
 	metrics.Read(samples)
 	memory := g.store.Memory().Figures()
-	n := management.Node{
+	n := stats.Node{
 		UptimeMillis: time.Since(g.began).Milliseconds(), PID: os.Getpid(), Processors: runtime.GOMAXPROCS(0),
 		MemoryUsed: int64(samples[0].Value.Uint64() - samples[1].Value.Uint64()), MemoryMax: debug.SetMemoryLimit(-1), MemoryAlarm: memory.Waiting > 0,
 		Draining: !g.accepting.Load(), Disk: g.store.Room(), DiskUsed: g.store.Stats().SegmentBytes, Leads: g.leads(),
 	}
 	for name, address := range g.Addresses() {
 		host, port := split(address)
-		n.Listeners = append(n.Listeners, management.Listener{Protocol: cmp.Or(listenerProtocols[name], name), Host: host, Port: int(port)})
+		n.Listeners = append(n.Listeners, stats.Listener{Protocol: cmp.Or(listenerProtocols[name], name), Host: host, Port: int(port)})
 	}
-	slices.SortFunc(n.Listeners, func(a, b management.Listener) int { return cmp.Compare(a.Protocol, b.Protocol) })
+	slices.SortFunc(n.Listeners, func(a, b stats.Listener) int { return cmp.Compare(a.Protocol, b.Protocol) })
 	g.addCounters(&n)
 	var files unix.Rlimit
 	if withFiles && unix.Getrlimit(unix.RLIMIT_NOFILE, &files) == nil {
@@ -128,7 +129,7 @@ func (g *Gateway) describeSelf(withFiles bool) management.Node {
 }
 
 // addCounters adds the counters of the overview to this node's description.
-func (g *Gateway) addCounters(n *management.Node) {
+func (g *Gateway) addCounters(n *stats.Node) {
 	churn, topics := g.clients.Churn(), g.views.topics.Totals()
 	n.Connections, n.Counters = map[string]int64{}, map[string]int64{
 		"connection_created": churn.ConnectionsOpened, "connection_closed": churn.ConnectionsClosed,
@@ -136,7 +137,7 @@ func (g *Gateway) addCounters(n *management.Node) {
 		"queue_declared": topics.Declared, "queue_created": topics.Created, "queue_deleted": topics.Deleted,
 		"deliver_get": topics.Out(),
 	}
-	for event, name := range management.EventNames {
+	for event, name := range stats.EventNames {
 		n.Counters[name] = topics.Counts[event]
 	}
 	add := func(protocol string, connections, in, out, bytesIn, bytesOut int64) {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/management"
+	"github.com/polylog-broker/polylog/gateway/internal/stats"
 	"github.com/polylog-broker/polylog/gateway/metrics"
 )
 
@@ -25,7 +26,7 @@ func (g *Gateway) nodeMetrics() metrics.Node {
 		n.Depths = g.stats.Depths(context.Background())
 	}
 	for _, p := range g.problems() {
-		if p.Severity == management.SeverityError {
+		if p.Severity == stats.SeverityError {
 			n.Errors++
 		} else {
 			n.Warnings++

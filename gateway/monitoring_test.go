@@ -11,18 +11,18 @@ import (
 
 	paho "github.com/eclipse/paho.mqtt.golang"
 
-	"github.com/polylog-broker/polylog/gateway/internal/management"
+	"github.com/polylog-broker/polylog/gateway/internal/stats"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
 // problem returns the broker's first problem of a kind, or the zero value.
-func (b *broker) problem(kind string) management.Problem {
+func (b *broker) problem(kind string) stats.Problem {
 	for _, p := range b.problems() {
 		if p.Kind == kind {
 			return p
 		}
 	}
-	return management.Problem{}
+	return stats.Problem{}
 }
 
 func TestStateNearItsLimitIsAProblem(t *testing.T) {

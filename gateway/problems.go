@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/gateway/config"
-	"github.com/polylog-broker/polylog/gateway/internal/management"
+	"github.com/polylog-broker/polylog/gateway/internal/stats"
 )
 
 // expiryWarningDays is how long before its end a certificate is a problem.
@@ -15,19 +15,19 @@ const expiryWarningDays = 14
 // problemList gathers the problems of one node.
 type problemList struct {
 	node string
-	all  []management.Problem
+	all  []stats.Problem
 }
 
 func (l *problemList) add(kind string, isError bool, problem, nextStep string) {
-	p := management.Problem{Kind: kind, Severity: management.SeverityWarning, Node: l.node, Problem: problem, NextStep: nextStep}
+	p := stats.Problem{Kind: kind, Severity: stats.SeverityWarning, Node: l.node, Problem: problem, NextStep: nextStep}
 	if isError {
-		p.Severity = management.SeverityError
+		p.Severity = stats.SeverityError
 	}
 	l.all = append(l.all, p)
 }
 
 // problems returns what is wrong with this node now.
-func (g *Gateway) problems() []management.Problem {
+func (g *Gateway) problems() []stats.Problem {
 	l := &problemList{node: g.opts.Config.Node}
 	g.findLogProblems(l)
 	g.findMemoryProblems(l)

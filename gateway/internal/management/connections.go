@@ -7,14 +7,15 @@ import (
 	"strings"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/stats"
 )
 
 // reasonMax bounds the text with which an operator closes a connection.
 const reasonMax = 200
 
 // clientFilter returns what the path names. A caller without the tag gets only its own.
-func (c *call) clientFilter(tag string) clientFilter {
-	f := clientFilter{Connection: c.Path["connection"], User: c.Path["user"], Vhost: c.Vhost, Queue: c.Path["queue"]}
+func (c *call) clientFilter(tag string) stats.ClientFilter {
+	f := stats.ClientFilter{Connection: c.Path["connection"], User: c.Path["user"], Vhost: c.Vhost, Queue: c.Path["queue"]}
 	if !c.Table.HasTag(c.Caller.Identity, tag) {
 		f.Caller = &c.Caller.Identity
 	}
@@ -29,19 +30,19 @@ func listOfNodes(kind string) func(*call) (any, error) {
 				return nil, err
 			}
 		}
-		return c.gather(listQuestion{kind, c.clientFilter(monitor), c.Query})
+		return c.Gather(stats.ListQuestion{Kind: kind, Of: c.clientFilter(monitor), Query: c.Query})
 	}
 }
 
 func (c *call) getConnection() (any, error) {
-	return c.gatherOne(connectionList, c.clientFilter(monitor))
+	return c.GatherOne(stats.ConnectionList, c.clientFilter(monitor))
 }
 
 func (c *call) listChannelsOfConnection() (any, error) {
 	if _, err := c.getConnection(); err != nil {
 		return nil, err
 	}
-	return listOfNodes(channelList)(c)
+	return listOfNodes(stats.ChannelList)(c)
 }
 
 // getChannel reads a name of the form "CONNECTION (NUMBER)".
@@ -56,12 +57,12 @@ func (c *call) getChannel() (any, error) {
 	if f.Channel, _ = strconv.Atoi(name[i+2:]); f.Channel <= 0 {
 		return nil, api.ErrNotFound
 	}
-	return c.gatherOne(channelList, f)
+	return c.GatherOne(stats.ChannelList, f)
 }
 
 // consumersOfQueue describes the consumers of the queue that the path names.
 func (c *call) consumersOfQueue() ([]any, error) {
-	s, err := c.gather(listQuestion{Kind: consumerList, Of: c.clientFilter(monitor)})
+	s, err := c.Gather(stats.ListQuestion{Kind: stats.ConsumerList, Of: c.clientFilter(monitor)})
 	if err != nil {
 		return nil, err
 	}
@@ -71,10 +72,10 @@ func (c *call) consumersOfQueue() ([]any, error) {
 // closeClients closes the connections that the path names. The error is that of a silent node.
 func (c *call) closeClients() (closed int, err error) {
 	reason := cmp.Or(c.Request.Header.Get("X-Reason"), "Closed via management plugin")
-	q := closeQuestion{c.clientFilter(admin), strings.ToValidUTF8(reason[:min(len(reason), reasonMax)], "")}
-	for _, r := range c.ask(question{Close: &q}) {
-		if closed += r.Closed; !errors.Is(r.err, errNotRunning) {
-			err = cmp.Or(err, r.err)
+	q := stats.CloseQuestion{Of: c.clientFilter(admin), Reason: strings.ToValidUTF8(reason[:min(len(reason), reasonMax)], "")}
+	for _, r := range c.Ask(stats.Question{Close: &q}) {
+		if closed += r.Closed; !errors.Is(r.Err, stats.ErrNotRunning) {
+			err = cmp.Or(err, r.Err)
 		}
 	}
 	if closed > 0 {

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/polylog-broker/polylog/gateway/internal/stats"
 	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/protocols/stream"
 )
@@ -25,7 +26,7 @@ func (s socket) RemoteAddr() net.Addr { return s.peer }
 func (socket) LocalAddr() net.Addr    { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 5672} }
 
 // connect adds a client in the vhost v, whose one channel consumes from the queue q.
-func connect(a *Stats, t testing.TB, user string, port int) *stream.Client {
+func connect(a *stats.Stats, t testing.TB, user string, port int) *stream.Client {
 	c := &stream.Client{
 		Protocol: "AMQP 0-9-1", User: user, Vhost: "v", Conn: socket{peer: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: port}},
 		Close: func(string) {},
@@ -40,8 +41,8 @@ func connect(a *Stats, t testing.TB, user string, port int) *stream.Client {
 }
 
 // addNodes makes the fixture a cluster with so many further nodes on the same log, and a silent one.
-func (f fixture) addNodes(n int) (all []*Stats) {
-	others, isLive := map[string]*Stats{}, map[string]bool{"silent": true}
+func (f fixture) addNodes(n int) (all []*stats.Stats) {
+	others, isLive := map[string]*stats.Stats{}, map[string]bool{"silent": true}
 	f.Cluster.Others = func() map[string]bool { return isLive }
 	f.Cluster.Ask = func(_ context.Context, node string, question []byte) ([]byte, error) {
 		if others[node] == nil {
@@ -50,7 +51,7 @@ func (f fixture) addNodes(n int) (all []*Stats) {
 		return others[node].Answer(question), nil
 	}
 	for i := range n {
-		s := &Stats{Broker: f.Broker, Cluster: f.Cluster}
+		s := &stats.Stats{Broker: f.Broker, Cluster: f.Cluster}
 		s.Cluster.Node, s.Cluster.Clients = fmt.Sprint("m", i), new(stream.Registry)
 		others[s.Cluster.Node], isLive[s.Cluster.Node] = s, true
 		all = append(all, s)

@@ -2,6 +2,7 @@ package management
 
 import (
 	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/stats"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 )
 
@@ -11,14 +12,14 @@ func (c *call) listExchanges() (any, error) {
 		l = append(l, api.Item{Vhost: d.Namespace, Name: d.Name, Describe: func() (object, error) { return c.describeLiveExchange(d), nil }})
 	}
 	all := l.Indexed()
-	all.Prepare = func(rows []api.Row) { c.fetchReadings(true, rows) }
+	all.Prepare = func(rows []api.Row) { c.FetchReadings(true, rows) }
 	return all, nil
 }
 
 // describeLiveExchange adds what an export leaves out.
 func (c *call) describeLiveExchange(d exchange.Declaration) object {
 	o := addPolicies(describeExchange(d), c.Router.AppliedTo(d.Namespace, d.Name))
-	o["message_stats"] = c.exchangeStats(place{d.Namespace, d.Name})
+	o["message_stats"] = c.ExchangeStats(stats.Place{Vhost: d.Namespace, Name: d.Name})
 	return o
 }
 
@@ -36,7 +37,7 @@ func (c *call) getExchange() (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	c.fetchReadings(true, []api.Row{{Vhost: d.Namespace, Name: d.Name}})
+	c.FetchReadings(true, []api.Row{{Vhost: d.Namespace, Name: d.Name}})
 	return c.describeLiveExchange(d), nil
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/auth"
 	"github.com/polylog-broker/polylog/gateway/config"
 	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/stats"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/protocols/stream"
@@ -25,7 +26,7 @@ import (
 
 // fixture is the API on a log of its own, and a user who calls it. Every password is "guest".
 type fixture struct {
-	*Stats
+	*stats.Stats
 	t         testing.TB
 	url, user string
 	change    func(*http.Request)
@@ -43,7 +44,7 @@ func newFixture(t testing.TB) fixture {
 	check(err)
 	t.Cleanup(func() { check(store.Close()) })
 	o := api.Options{Now: time.Now, MessageMax: 1 << 20, Topics: topic.Open(topic.Options{Store: store, Now: time.Now, NewID: newID})}
-	cluster := Cluster{Node: "n", Self: func(bool) Node { return Node{} }, Clients: new(stream.Registry)}
+	cluster := stats.Cluster{Node: "n", Self: func(bool) stats.Node { return stats.Node{} }, Clients: new(stream.Registry)}
 	o.Logins, err = auth.Open(auth.Options{Store: store, Config: config.Default()})
 	check(err)
 	o.Router, err = exchange.Open(t.Context(), exchange.Options{Topics: o.Topics, NewID: newID})
@@ -58,7 +59,7 @@ func newFixture(t testing.TB) fixture {
 	check(err)
 	o.Sessions = session.Open(session.Options{Topics: o.Topics, Router: o.Router, NewID: rand.Text, Now: time.Now, After: time.After, Go: spawn})
 	t.Cleanup(o.Sessions.Close)
-	s := &Stats{Broker: api.NewBroker(o), Cluster: cluster}
+	s := &stats.Stats{Broker: api.NewBroker(o), Cluster: cluster}
 	server := httptest.NewServer(s.Handler(Routes(s)))
 	t.Cleanup(server.Close)
 	return fixture{Stats: s, t: t, url: server.URL, user: "guest"}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
+	"github.com/polylog-broker/polylog/gateway/internal/stats"
 	"github.com/polylog-broker/polylog/gateway/internal/topicapi"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -38,7 +39,7 @@ func (c *call) getGroup() (any, error) {
 	if err != nil || !ok {
 		return answer, err
 	}
-	for _, r := range c.ask(question{DescribeGroup: &groupName{c.Vhost, g.Name}}) {
+	for _, r := range c.Ask(stats.Question{DescribeGroup: &stats.GroupName{Vhost: c.Vhost, Name: g.Name}}) {
 		if r.Group == nil {
 			continue
 		}
@@ -61,11 +62,11 @@ func (c *call) getGroup() (any, error) {
 
 // deleteGroup asks all nodes, because only the group's coordinator knows of clients that are joining.
 func (c *call) deleteGroup() (any, error) {
-	g := &groupName{c.Vhost, c.Path["group"]}
+	g := &stats.GroupName{Vhost: c.Vhost, Name: c.Path["group"]}
 	if _, err := c.Groups.Memberless(g.Vhost, g.Name); err != nil { // this error names the members
 		return nil, err
 	}
-	for _, r := range c.ask(question{DeleteGroup: g}) {
+	for _, r := range c.Ask(stats.Question{DeleteGroup: g}) {
 		if o := r.Deletion; o != nil && o.Status != 0 {
 			return nil, httpcall.Refuse(o.Status, "%s", o.Reason)
 		} else if o != nil {

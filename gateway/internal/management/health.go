@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/stats"
 )
 
 // verdict returns the answer of a health check, which has failed if there is a reason.
@@ -56,17 +57,17 @@ func (c *call) whyFull() string {
 	return ""
 }
 
-func (c *call) checkAlarms() (any, error)      { return alarmsOf(c.ask(question{})...) }
-func (c *call) checkLocalAlarms() (any, error) { return alarmsOf(c.Stats.report(question{})) }
+func (c *call) checkAlarms() (any, error)      { return alarmsOf(c.Ask(stats.Question{})...) }
+func (c *call) checkLocalAlarms() (any, error) { return alarmsOf(c.Stats.Report(stats.Question{})) }
 
-func alarmsOf(reports ...report) (any, error) {
+func alarmsOf(reports ...stats.Report) (any, error) {
 	var alarms []object
 	for _, r := range reports {
 		if r.Node.Disk.Alarm {
-			alarms = append(alarms, object{"node": r.name, "resource": "disk"})
+			alarms = append(alarms, object{"node": r.Name, "resource": "disk"})
 		}
 		if r.Node.MemoryAlarm {
-			alarms = append(alarms, object{"node": r.name, "resource": "memory"})
+			alarms = append(alarms, object{"node": r.Name, "resource": "memory"})
 		}
 	}
 	if alarms != nil {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
+	"github.com/polylog-broker/polylog/gateway/internal/stats"
 	"github.com/polylog-broker/polylog/gateway/internal/topicapi"
 	"github.com/polylog-broker/polylog/gateway/metrics"
 	"github.com/polylog-broker/polylog/viewlayer/access"
@@ -12,8 +13,8 @@ import (
 
 // ServeObjects answers /metrics/per-object with the objects that the caller may see. The parameter
 // vhost narrows them to one.
-func ServeObjects(a *Stats, caller httpcall.Caller, w http.ResponseWriter, r *http.Request) {
-	c := &call{a.readerFor(&api.Call{Broker: a.Broker, Ctx: r.Context(), Caller: caller, Vhost: r.URL.Query().Get("vhost")})}
+func ServeObjects(a *stats.Stats, caller httpcall.Caller, w http.ResponseWriter, r *http.Request) {
+	c := &call{a.Reader(&api.Call{Broker: a.Broker, Ctx: r.Context(), Caller: caller, Vhost: r.URL.Query().Get("vhost")})}
 	o := &metrics.Objects{Node: a.Cluster.Node, Cluster: a.Cluster.Name}
 	leads, principals := a.Cluster.Self(false).Leads, map[string]*access.Principal{}
 	for _, p := range c.Visible() {
@@ -23,7 +24,7 @@ func ServeObjects(a *Stats, caller httpcall.Caller, w http.ResponseWriter, r *ht
 			return
 		}
 	}
-	for _, count := range a.exchangeCounts() {
+	for _, count := range a.ExchangeCounts() {
 		if p := principals[count.Namespace]; p != nil && p.May(access.Describe, access.Exchange(count.Name)) {
 			o.Exchanges = append(o.Exchanges, count)
 		}
@@ -39,7 +40,7 @@ func (c *call) addObjects(o *metrics.Objects, p *access.Principal, leads bool) e
 	for _, t := range all {
 		q := metrics.Queue{Topic: t}
 		if leads {
-			census, err := c.queueCensus()
+			census, err := c.QueueCensus()
 			if err != nil {
 				return err
 			}

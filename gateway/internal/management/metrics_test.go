@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
+	"github.com/polylog-broker/polylog/gateway/internal/stats"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
@@ -13,7 +14,7 @@ func TestObjectMetricsShowWhatTheCallerMaySee(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)
 	leads := true
-	f.Cluster.Self = func(bool) Node { return Node{Leads: leads} }
+	f.Cluster.Self = func(bool) stats.Node { return stats.Node{Leads: leads} }
 	f.want(201, "PUT vhosts/v", ``)
 	f.addUser("app", "management", ".*")
 	f.want(201, "PUT queues/v/a%22%5C%0A%FF", ``)

@@ -4,38 +4,39 @@ import (
 	"strconv"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/stats"
 )
 
-func describeNode(r report) object {
+func describeNode(r stats.Report) object {
 	n := r.Node
-	if r.err != nil {
-		return object{"name": r.name, "type": "disc", "running": false}
+	if r.Err != nil {
+		return object{"name": r.Name, "type": "disc", "running": false}
 	}
 	o := object{
-		"name": r.name, "type": "disc", "running": true, "being_drained": n.Draining, "partitions": []string{},
+		"name": r.Name, "type": "disc", "running": true, "being_drained": n.Draining, "partitions": []string{},
 		"uptime": n.UptimeMillis, "os_pid": strconv.Itoa(n.PID), "processors": n.Processors, "rates_mode": "basic",
 		"fd_used": n.FilesUsed, "fd_total": n.FilesMax, "mem_used": n.MemoryUsed, "mem_limit": n.MemoryMax, "mem_alarm": n.MemoryAlarm,
 		"disk_free": n.Disk.Free, "disk_free_limit": n.Disk.Min, "disk_free_alarm": n.Disk.Alarm,
 		"run_queue": 0, "proc_used": 0, "proc_total": 0, "enabled_plugins": []string{},
 	}
 	for _, name := range churnNames {
-		withRate(o, name, n.Counters[name], r.Rates[name])
+		stats.WithRate(o, name, n.Counters[name], r.Rates[name])
 	}
 	return o
 }
 
 func (c *call) listNodes() (any, error) {
-	return api.ListOf(c.ask(question{Files: true}), describeNode), nil
+	return api.ListOf(c.Ask(stats.Question{Files: true}), describeNode), nil
 }
 
 // findNode returns the report of the node that the path names.
-func (c *call) findNode() (report, error) {
-	for _, r := range c.ask(question{Files: true}) {
-		if r.name == c.Path["node"] {
+func (c *call) findNode() (stats.Report, error) {
+	for _, r := range c.Ask(stats.Question{Files: true}) {
+		if r.Name == c.Path["node"] {
 			return r, nil
 		}
 	}
-	return report{}, api.ErrNotFound
+	return stats.Report{}, api.ErrNotFound
 }
 
 func (c *call) getNode() (any, error) {
@@ -53,7 +54,7 @@ var erlangMemory = []string{
 
 func (c *call) getNodeMemory() (any, error) {
 	r, err := c.findNode()
-	if err != nil || r.err != nil {
+	if err != nil || r.Err != nil {
 		return object{"memory": "not_available"}, err
 	}
 	used := r.Node.MemoryUsed

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/stats"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 )
@@ -30,7 +31,7 @@ func (c *call) overview() (any, error) {
 	defer cancel()
 	c.Store.CatchUp(wait) // the problems tell of it, and the figures are this node's last
 	vhosts := c.Visible()
-	sum, err := c.sumQueues(vhosts...)
+	sum, err := c.SumQueues(vhosts...)
 	if err != nil {
 		return nil, err
 	}
@@ -38,33 +39,33 @@ func (c *call) overview() (any, error) {
 	for _, name := range exchange.Types() {
 		types = append(types, object{"name": string(name), "enabled": true})
 	}
-	totals := object{"queues": sum.queues, "consumers": sum.consumers, "exchanges": c.countExchanges(vhosts)}
-	own := object{"backlog": sum.backlog, "problems": []Problem{}}
+	totals := object{"queues": sum.Queues, "consumers": sum.Consumers, "exchanges": c.countExchanges(vhosts)}
+	own := object{"backlog": sum.Backlog, "problems": []stats.Problem{}}
 	o := object{
 		"cluster_name": c.shownName(), "node": c.Stats.Cluster.Node, "product_name": api.ProductName, "product_version": c.Version,
 		"rabbitmq_version": api.DialectVersion, "management_version": api.DialectVersion, "erlang_version": "0", "erlang_full_version": "0",
 		"rates_mode": "basic", "statistics_db_event_queue": 0, "exchange_types": types, "object_totals": totals,
-		"message_stats": object{}, "queue_totals": sum.withDepths(object{}), "polylog": own,
+		"message_stats": object{}, "queue_totals": sum.WithDepths(object{}), "polylog": own,
 	}
 	if !c.SeesAll() {
 		here, elsewhere := c.Stats.Cluster.Clients.Counts(c.By(), ""), c.Stats.CountOnOtherNodes(c.Ctx, c.By(), "")
 		totals["connections"], totals["channels"] = here.UserConnections+elsewhere.UserConnections, here.UserChannels+elsewhere.UserChannels
 		return o, nil
 	}
-	reports := c.ask(question{Problems: true, History: c.Query.Get("history") == "true"})
+	reports := c.Ask(stats.Question{Problems: true, History: c.Query.Get("history") == "true"})
 	nodes := sumNodes(reports)
 	totals["connections"] = nodes.counts["connection_created"] - nodes.counts["connection_closed"]
 	totals["channels"] = nodes.counts["channel_created"] - nodes.counts["channel_closed"]
 	o["listeners"], o["message_stats"], o["churn_rates"] = nodes.listeners, nodes.describe("", messageNames...), nodes.describe("", churnNames...)
 	own["protocols"], own["nodes"] = nodes.describeProtocols(), nodes.summaries
-	var tolerance *Tolerance
+	var tolerance *stats.Tolerance
 	if c.Stats.Cluster.Tolerates != nil {
 		wait, cancel := context.WithTimeout(c.Ctx, overviewWait)
 		defer cancel()
 		tolerance = new(c.Stats.Cluster.Tolerates(wait))
 		own["tolerates"] = tolerance
 	}
-	if own["problems"] = problemsOf(reports, tolerance); reports[0].History != nil {
+	if own["problems"] = stats.ProblemsOf(reports, tolerance); reports[0].History != nil {
 		own["history"] = sumHistories(reports)
 	}
 	return o, nil
@@ -89,20 +90,20 @@ type nodeSums struct {
 	listeners, summaries []object
 }
 
-func sumNodes(reports []report) nodeSums {
+func sumNodes(reports []stats.Report) nodeSums {
 	s := nodeSums{counts: map[string]int64{}, connections: map[string]int64{}, rates: map[string]float64{}, listeners: []object{}}
 	for _, r := range slices.SortedFunc(slices.Values(reports), compareNames) {
 		n := &r.Node
-		if r.err != nil {
-			s.summaries = append(s.summaries, object{"name": r.name, "running": false})
+		if r.Err != nil {
+			s.summaries = append(s.summaries, object{"name": r.Name, "running": false})
 			continue
 		}
 		s.summaries = append(s.summaries, object{
-			"name": r.name, "running": true, "leader": n.Leads, "mem_used": n.MemoryUsed, "mem_limit": n.MemoryMax,
+			"name": r.Name, "running": true, "leader": n.Leads, "mem_used": n.MemoryUsed, "mem_limit": n.MemoryMax,
 			"disk_used": n.DiskUsed, "disk_free": n.Disk.Free, "disk_free_limit": n.Disk.Min,
 		})
 		for _, l := range n.Listeners {
-			s.listeners = append(s.listeners, object{"node": r.name, "protocol": l.Protocol, "ip_address": l.Host, "port": l.Port})
+			s.listeners = append(s.listeners, object{"node": r.Name, "protocol": l.Protocol, "ip_address": l.Host, "port": l.Port})
 		}
 		for name, count := range n.Counters {
 			s.counts[name] += count
@@ -119,7 +120,7 @@ func sumNodes(reports []report) nodeSums {
 func (s nodeSums) describe(prefix string, names ...string) object {
 	o := object{}
 	for _, name := range names {
-		withRate(o, name, s.counts[prefix+name], s.rates[prefix+name])
+		stats.WithRate(o, name, s.counts[prefix+name], s.rates[prefix+name])
 	}
 	return o
 }
@@ -134,8 +135,8 @@ func (s nodeSums) describeProtocols() object {
 }
 
 // sumHistories aligns the series of the nodes at their ends, so their clocks do not matter.
-func sumHistories(reports []report) object {
-	o := object{"step_ms": sampleStep.Milliseconds(), "until": reports[0].until.UnixMilli()}
+func sumHistories(reports []stats.Report) object {
+	o := object{"step_ms": stats.SampleStep.Milliseconds(), "until": reports[0].Until.UnixMilli()}
 	sums := map[string][]float64{}
 	for i, r := range reports {
 		for name, series := range r.History {
@@ -154,7 +155,7 @@ func sumHistories(reports []report) object {
 	}
 	for name, series := range sums {
 		for i := range series {
-			series[i] = roundRate(series[i])
+			series[i] = stats.RoundRate(series[i])
 		}
 		o[name] = series
 	}
@@ -163,4 +164,4 @@ func sumHistories(reports []report) object {
 
 func (c *call) clusterName() (any, error) { return object{"name": c.shownName()}, nil }
 
-func compareNames(a, b report) int { return strings.Compare(a.name, b.name) }
+func compareNames(a, b stats.Report) int { return strings.Compare(a.Name, b.Name) }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/stats"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -13,7 +14,7 @@ import (
 const idleFormat = "2006-01-02T15:04:05.000-07:00"
 
 func (c *call) describeQueue(t *topic.Topic) (object, error) {
-	census, err := c.queueCensus()
+	census, err := c.QueueCensus()
 	if err != nil {
 		return nil, err
 	}
@@ -21,17 +22,17 @@ func (c *call) describeQueue(t *topic.Topic) (object, error) {
 	if err != nil {
 		return nil, err
 	}
-	size, err := c.storedBytes(t)
+	size, err := c.StoredBytes(t)
 	if err != nil {
 		return nil, err
 	}
 	depth := census.Of(t)
-	r := c.queueReading(t, depth)
+	r := c.QueueReading(t, depth)
 	o := object{
 		"name": t.Name, "vhost": t.Namespace, "node": c.Stats.Cluster.Node, "type": d.Type, "state": "running",
 		"durable": t.Durable, "auto_delete": t.AutoDelete, "exclusive": t.Owner != "",
 		"arguments": api.DescribeTable(d.Arguments), "consumers": d.Consumers,
-		"message_stats": queueStats(r), "message_bytes": size,
+		"message_stats": stats.QueueStats(r), "message_bytes": size,
 		"memory": 0, // that of the queue's Erlang process
 		"polylog": object{
 			"partitions": len(t.Shards), "ack_policy": t.AckPolicy.String(), "paused": c.Queues.IsPaused(t), "messages_delayed": d.Delayed,
@@ -43,12 +44,12 @@ func (c *call) describeQueue(t *topic.Topic) (object, error) {
 		o["delivery_limit"] = d.DeliveryLimit
 	}
 	used := time.UnixMilli(max(r.Changed, t.Created))
-	if c.Now().Sub(used) >= sampleStep && !slices.ContainsFunc(r.Rates, func(rate float64) bool { return rate != 0 }) {
+	if c.Now().Sub(used) >= stats.SampleStep && !slices.ContainsFunc(r.Rates, func(rate float64) bool { return rate != 0 }) {
 		o["idle_since"] = used.UTC().Format(idleFormat)
 	}
 	depth.Ready, depth.Delayed = d.Ready, d.Delayed // these are exact
 	c.addAgentFields(o, t, depth, size)
-	return tallyOf(t, depth, r.Rates).withDepths(o), nil
+	return stats.TallyOf(t, depth, r.Rates).WithDepths(o), nil
 }
 
 func (c *call) listQueues() (any, error) {
@@ -60,18 +61,18 @@ func (c *call) listQueues() (any, error) {
 		}
 		all = append(all, some...)
 	}
-	census, err := c.queueCensus()
+	census, err := c.QueueCensus()
 	if err != nil {
 		return nil, err
 	}
 	l := api.ListOfTopics(all, c.describeQueue)
-	l.Prepare = func(rows []api.Row) { c.fetchReadings(false, rows) }
+	l.Prepare = func(rows []api.Row) { c.FetchReadings(false, rows) }
 	l.Quick = map[string]func(int) any{
 		"messages":                           func(i int) any { return census.Of(all[i]).Messages() },
 		"messages_ready":                     func(i int) any { return census.Of(all[i]).Ready },
 		"messages_unacknowledged":            func(i int) any { return census.Of(all[i]).Unacknowledged },
 		"consumers":                          func(i int) any { return census.Of(all[i]).Consumers },
-		"message_stats.publish_details.rate": func(i int) any { return c.Stats.appendRate(all[i]) },
+		"message_stats.publish_details.rate": func(i int) any { return c.Stats.AppendRate(all[i]) },
 	}
 	return l, nil
 }
@@ -81,7 +82,7 @@ func (c *call) getQueue() (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	c.fetchReadings(false, []api.Row{{Vhost: t.Namespace, Name: t.Name}})
+	c.FetchReadings(false, []api.Row{{Vhost: t.Namespace, Name: t.Name}})
 	o, err := c.describeQueue(t)
 	if err != nil {
 		return nil, err

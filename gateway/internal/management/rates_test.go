@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/stats"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -18,7 +19,7 @@ import (
 func (f fixture) stopClock() (step func()) {
 	var steps atomic.Int64
 	start := time.Now()
-	f.Now = func() time.Time { return start.Add(time.Duration(steps.Load()) * sampleStep) }
+	f.Now = func() time.Time { return start.Add(time.Duration(steps.Load()) * stats.SampleStep) }
 	return func() {
 		steps.Add(1)
 		f.SampleQueues(f.t.Context())
@@ -95,7 +96,7 @@ func TestQueuesAndExchangesHaveCountsAndRates(t *testing.T) {
 	step()
 	f.want(200, "GET queues/%2F/a", ``, `"deliver_get":0,`)
 	f.want(200, "GET exchanges/%2F/x", ``, `"publish_in":0,"publish_in_details":{"rate":0}`)
-	if n := len(f.exchangeCounts()); n > 0 {
+	if n := len(f.ExchangeCounts()); n > 0 {
 		t.Errorf("%d counters of deleted objects are left", n)
 	}
 }
@@ -149,7 +150,7 @@ func TestTotalsOfManyQueuesComeFromTheLastSample(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)
 	step := f.stopClock()
-	f.declareMany(manyQueues+1, 1)
+	f.declareMany(stats.ManyQueues+1, 1)
 	step()
 	f.publishTo("amq.default", "queue-7", 1)
 	f.want(200, "GET overview", ``, `"backlog":0`)
@@ -162,10 +163,10 @@ func TestOverviewSumsTheNodesAndTellsOfALostOne(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)
 	var received atomic.Int64
-	f.Cluster.Self = func(bool) Node {
-		return Node{Connections: map[string]int64{"mqtt": 1}, Counters: map[string]int64{"mqtt_in": received.Load()}}
+	f.Cluster.Self = func(bool) stats.Node {
+		return stats.Node{Connections: map[string]int64{"mqtt": 1}, Counters: map[string]int64{"mqtt_in": received.Load()}}
 	}
-	f.Cluster.Problems = func() []Problem { return []Problem{{Kind: "cluster", Severity: SeverityWarning}} }
+	f.Cluster.Problems = func() []stats.Problem { return []stats.Problem{{Kind: "cluster", Severity: stats.SeverityWarning}} }
 	step := f.stopClock()
 	late := f.addNodes(1)[0]
 	for i := range 3 {
@@ -179,10 +180,10 @@ func TestOverviewSumsTheNodesAndTellsOfALostOne(t *testing.T) {
 	f.addUser("plain", "management", "-")
 	f.as("plain").want(200, "GET overview", ``, `"polylog":{"backlog":0,"problems":[]}`)
 
-	for range historyMax {
+	for range stats.HistoryMax {
 		step()
 	}
-	if history := f.report(question{History: true}).History["mqtt_in"]; !slices.Equal(history, make([]float64, historyMax)) {
+	if history := f.Report(stats.Question{History: true}).History["mqtt_in"]; !slices.Equal(history, make([]float64, stats.HistoryMax)) {
 		t.Errorf("the history is %v", history)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/stats"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
@@ -18,15 +19,15 @@ const (
 type object = map[string]any
 
 // call is a request, with the figures of the cluster.
-type call struct{ *reader }
+type call struct{ *stats.Reader }
 
 // binder makes a route's handler of a method of call.
 type binder func(func(*call) (any, error)) api.Handler
 
 // Routes returns the routes, in the order in which they are tried.
-func Routes(s *Stats) []api.Route {
+func Routes(s *stats.Stats) []api.Route {
 	with := func(serve func(*call) (any, error)) api.Handler {
-		return func(c *api.Call) (any, error) { return serve(&call{s.readerFor(c)}) }
+		return func(c *api.Call) (any, error) { return serve(&call{s.Reader(c)}) }
 	}
 	return slices.Concat(mainRoutes(with), policyRoutes(with), ownRoutes(with))
 }
@@ -96,18 +97,18 @@ func mainRoutes(with binder) []api.Route {
 		{Method: get, Path: toExchange + "/{key}", Tag: anyUser, Serve: with((*call).getBinding)},
 		{Method: del, Path: toExchange + "/{key}", Tag: anyUser, Needs: bindRights("destination"), Serve: with((*call).deleteBinding)},
 
-		{Method: get, Path: "connections", Tag: anyUser, Serve: with(listOfNodes(connectionList)), Local: true},
-		{Method: get, Path: "vhosts/{vhost}/connections", Tag: anyUser, Serve: with(listOfNodes(connectionList))},
-		{Method: get, Path: "connections/username/{user}", Tag: anyUser, Serve: with(listOfNodes(connectionList)), Local: true},
+		{Method: get, Path: "connections", Tag: anyUser, Serve: with(listOfNodes(stats.ConnectionList)), Local: true},
+		{Method: get, Path: "vhosts/{vhost}/connections", Tag: anyUser, Serve: with(listOfNodes(stats.ConnectionList))},
+		{Method: get, Path: "connections/username/{user}", Tag: anyUser, Serve: with(listOfNodes(stats.ConnectionList)), Local: true},
 		{Method: del, Path: "connections/username/{user}", Tag: anyUser, Serve: with((*call).closeConnectionsOfUser), Local: true, Own: true},
 		{Method: get, Path: "connections/{connection}", Tag: anyUser, Serve: with((*call).getConnection), Local: true},
 		{Method: del, Path: "connections/{connection}", Tag: anyUser, Serve: with((*call).closeConnection), Local: true, Own: true},
 		{Method: get, Path: "connections/{connection}/channels", Tag: anyUser, Serve: with((*call).listChannelsOfConnection), Local: true},
-		{Method: get, Path: "channels", Tag: anyUser, Serve: with(listOfNodes(channelList)), Local: true},
-		{Method: get, Path: "vhosts/{vhost}/channels", Tag: anyUser, Serve: with(listOfNodes(channelList))},
+		{Method: get, Path: "channels", Tag: anyUser, Serve: with(listOfNodes(stats.ChannelList)), Local: true},
+		{Method: get, Path: "vhosts/{vhost}/channels", Tag: anyUser, Serve: with(listOfNodes(stats.ChannelList))},
 		{Method: get, Path: "channels/{channel}", Tag: anyUser, Serve: with((*call).getChannel), Local: true},
-		{Method: get, Path: "consumers", Tag: anyUser, Serve: with(listOfNodes(consumerList)), Local: true},
-		{Method: get, Path: "consumers/{vhost}", Tag: anyUser, Serve: with(listOfNodes(consumerList))},
+		{Method: get, Path: "consumers", Tag: anyUser, Serve: with(listOfNodes(stats.ConsumerList)), Local: true},
+		{Method: get, Path: "consumers/{vhost}", Tag: anyUser, Serve: with(listOfNodes(stats.ConsumerList))},
 
 		{Method: get, Path: "definitions", Tag: admin, Serve: export, Long: true},
 		{Method: get, Path: "definitions/{vhost}", Tag: admin, Serve: export, Long: true},

@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/stats"
 	"github.com/polylog-broker/polylog/gateway/internal/topicapi"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -23,7 +24,7 @@ func (c *call) listTopics() (any, error) {
 		}
 		all, inventories[p.Vhost()], lags[p.Vhost()] = append(all, some...), inventory, sync.OnceValues(inventory.Lags)
 	}
-	census, err := c.queueCensus()
+	census, err := c.QueueCensus()
 	l := api.ListOfTopics(all, func(t *topic.Topic) (object, error) {
 		byTopic, err := lags[t.Namespace]()
 		if err != nil {
@@ -31,11 +32,11 @@ func (c *call) listTopics() (any, error) {
 		}
 		return c.describeTopic(t, census, inventories[t.Namespace].Summarize(t), byTopic[t.Name])
 	})
-	l.Prepare = func(rows []api.Row) { c.fetchReadings(false, rows) }
+	l.Prepare = func(rows []api.Row) { c.FetchReadings(false, rows) }
 	l.Quick = map[string]func(int) any{
-		"in_rate": func(i int) any { return c.Stats.appendRate(all[i]) },
+		"in_rate": func(i int) any { return c.Stats.AppendRate(all[i]) },
 		"bytes": func(i int) any {
-			size, _ := c.storedBytes(all[i]) // the descriptions report the error
+			size, _ := c.StoredBytes(all[i]) // the descriptions report the error
 			return size
 		},
 		"ready":          func(i int) any { return census.Of(all[i]).Ready },
@@ -63,15 +64,15 @@ func (c *call) describeTopic(t *topic.Topic, census *queue.Census, s topicapi.To
 	if err != nil {
 		return nil, err
 	}
-	size, err := c.storedBytes(t)
-	r := c.queueReading(t, census.Of(t))
+	size, err := c.StoredBytes(t)
+	r := c.QueueReading(t, census.Of(t))
 	var out float64
 	for _, e := range []topic.Event{topic.Delivered, topic.DeliveredNoAck, topic.Got, topic.GotNoAck, topic.Fetched} {
-		out += r.rate(figureCounts + int(e))
+		out += r.Rate(stats.FigureCounts + int(e))
 	}
 	return object{
 		"type": d.Type, "policy": queue.AppliedTo(t).Policy, "importing": t.Importing,
-		"bytes": size, "in_rate": roundRate(r.rate(figureAppended)), "out_rate": roundRate(out),
+		"bytes": size, "in_rate": stats.RoundRate(r.Rate(stats.FigureAppended)), "out_rate": stats.RoundRate(out),
 		"vhost": t.Namespace, "name": s.Name, "kind": s.Kind, "partitions": s.Partitions, "ack_policy": s.AckPolicy,
 		"records": s.Records, "settings": s.Settings,
 		"ready": d.Ready, "unacknowledged": census.Of(t).Unacknowledged, "delayed": d.Delayed, "consumers": d.Consumers,

@@ -6,6 +6,7 @@ import (
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
+	"github.com/polylog-broker/polylog/gateway/internal/stats"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
@@ -18,11 +19,11 @@ func (c *call) describeVhost(p *access.Principal) (object, error) {
 	o["tracing"], o["polylog"] = false, object{"in_settings": v.Fixed}
 	o[protectedField] = v.Protected
 	if p.IsUnrestricted() { // the sums cover all queues
-		o["message_stats"] = queueStats(c.vhostReading(v.Name))
+		o["message_stats"] = stats.QueueStats(c.VhostReading(v.Name))
 	}
 	o["cluster_state"] = c.vhostStates()
-	sum, err := c.sumQueues(p)
-	return sum.withDepths(o), err
+	sum, err := c.SumQueues(p)
+	return sum.WithDepths(o), err
 }
 
 // vhostStates is the same for all vhosts, because each runs on every live node.

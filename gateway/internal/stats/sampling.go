@@ -1,4 +1,4 @@
-package management
+package stats
 
 import (
 	"context"
@@ -14,35 +14,35 @@ import (
 )
 
 const (
-	// sampleStep is the time between two samples, and so the time over which a rate is measured.
-	sampleStep = 5 * time.Second
+	// SampleStep is the time between two samples, and so the time over which a rate is measured.
+	SampleStep = 5 * time.Second
 	// The pause after a sample of all queues is at least samplingRest times as long as that took,
 	// and at most sampleStepMax.
 	samplingRest  = 200
 	sampleStepMax = time.Minute
-	// historyMax is how many samples of a node are kept for plots.
-	historyMax = 120
-	// manyQueues is the number above which totals come from the last sample.
-	manyQueues = 2000
+	// HistoryMax is how many samples of a node are kept for plots.
+	HistoryMax = 120
+	// ManyQueues is the number above which totals come from the last sample.
+	ManyQueues = 2000
 )
 
 // The figures of a queue. The first come from the log, and are the same on all nodes. They are
 // followed by a node's own topic.Counts.
 const (
-	figureAppended = iota
+	FigureAppended = iota
 	figureMessages
 	figureReady
 	figureUnacknowledged
-	figureCounts
+	FigureCounts
 )
 
-// place names a queue or an exchange.
-type place struct{ Vhost, Name string }
+// Place names a queue or an exchange.
+type Place struct{ Vhost, Name string }
 
 // samples is what the sampling has found.
 type samples struct {
 	queues    meter[topic.ID]
-	exchanges meter[place]
+	exchanges meter[Place]
 	node      meter[string]
 	totals    atomic.Pointer[sampledTotals] // nil before the first round, and after one that failed
 
@@ -63,26 +63,26 @@ func queueFigures(dst []int64, t *topic.Topic, d queue.Depth) []int64 {
 }
 
 func noFigures() *reading {
-	const n = figureCounts + topic.Events
+	const n = FigureCounts + topic.Events
 	return &reading{Values: make([]int64, n), Rates: make([]float64, n)}
 }
 
 // SampleQueues samples all queues and exchanges, and returns when it is due again. One goroutine calls it.
-func (a *Stats) SampleQueues(ctx context.Context) (time.Duration, error) {
-	began, s := a.Now(), &a.samples
-	s.exchanges.sampleAll(began, func(note func(place, []int64) []float64) {
-		for _, c := range a.exchangeCounts() {
-			note(place{c.Namespace, c.Name}, []int64{c.In, c.Out})
+func (st *Stats) SampleQueues(ctx context.Context) (time.Duration, error) {
+	began, s := st.Now(), &st.samples
+	s.exchanges.sampleAll(began, func(note func(Place, []int64) []float64) {
+		for _, c := range st.ExchangeCounts() {
+			note(Place{c.Namespace, c.Name}, []int64{c.In, c.Out})
 		}
 	})
-	all, err := a.Topics.All()
+	all, err := st.Topics.All()
 	var census *queue.Census
 	if err == nil {
-		census, err = a.Queues.Census(ctx)
+		census, err = st.Queues.Census(ctx)
 	}
 	if err != nil {
 		s.totals.Store(nil) // a request then counts by itself, and reports the error
-		return sampleStep, nil
+		return SampleStep, nil
 	}
 	totals := &sampledTotals{byVhost: map[string]*tally{}, figures: map[string]*reading{}}
 	s.queues.sampleAll(began, func(note func(topic.ID, []int64) []float64) {
@@ -98,7 +98,7 @@ func (a *Stats) SampleQueues(ctx context.Context) (time.Duration, error) {
 			}
 			figures = queueFigures(figures[:0], t, d)
 			rates := note(t.ID, figures)
-			sum.add(tallyOf(t, d, rates))
+			sum.add(TallyOf(t, d, rates))
 			ofVhost := totals.figures[t.Namespace]
 			for i, value := range figures {
 				ofVhost.Values[i] += value
@@ -110,21 +110,21 @@ func (a *Stats) SampleQueues(ctx context.Context) (time.Duration, error) {
 		totals.all.add(*sum)
 	}
 	s.totals.Store(totals)
-	return min(max(samplingRest*a.Now().Sub(began), sampleStep), sampleStepMax), nil
+	return min(max(samplingRest*st.Now().Sub(began), SampleStep), sampleStepMax), nil
 }
 
-func (a *Stats) exchangeCounts() []exchange.Count {
-	a.Router.Refresh()
+func (st *Stats) ExchangeCounts() []exchange.Count {
+	st.Router.Refresh()
 	vhosts := map[string]bool{}
-	for _, v := range a.Table.Vhosts() {
+	for _, v := range st.Table.Vhosts() {
 		vhosts[v.Name] = true
 	}
-	return a.Router.Counts(func(vhost string) bool { return vhosts[vhost] })
+	return st.Router.Counts(func(vhost string) bool { return vhosts[vhost] })
 }
 
 // SampleNode samples this node's own figures, and returns when it is due again. One goroutine calls it.
-func (a *Stats) SampleNode(context.Context) (time.Duration, error) {
-	n, now, s := a.Cluster.Self(false), a.Now(), &a.samples
+func (st *Stats) SampleNode(context.Context) (time.Duration, error) {
+	n, now, s := st.Cluster.Self(false), st.Now(), &st.samples
 	s.node.sampleAll(now, func(note func(string, []int64) []float64) {
 		for name, count := range n.Counters {
 			note(name, []int64{count})
@@ -132,7 +132,7 @@ func (a *Stats) SampleNode(context.Context) (time.Duration, error) {
 	})
 	latest := map[string]float64{"mem_used": float64(n.MemoryUsed), "disk_used": float64(n.DiskUsed)}
 	if totals := s.totals.Load(); totals != nil {
-		latest["backlog"] = float64(totals.all.backlog)
+		latest["backlog"] = float64(totals.all.Backlog)
 	}
 	for _, protocol := range []string{"amqp", "kafka", "mqtt"} {
 		for _, name := range []string{protocol + "_in", protocol + "_out"} {
@@ -148,9 +148,9 @@ func (a *Stats) SampleNode(context.Context) (time.Duration, error) {
 	}
 	for name, value := range latest {
 		series := s.history[name]
-		s.history[name] = append(series[max(len(series)+1-historyMax, 0):], value)
+		s.history[name] = append(series[max(len(series)+1-HistoryMax, 0):], value)
 	}
-	return sampleStep, nil
+	return SampleStep, nil
 }
 
 // copyHistory returns the series, and the time of their last samples.

@@ -1,4 +1,4 @@
-package management
+package stats
 
 import (
 	"context"
@@ -15,24 +15,24 @@ import (
 
 // The lists that each node has a part of.
 const (
-	connectionList = "connections"
-	channelList    = "channels"
-	consumerList   = "consumers"
+	ConnectionList = "connections"
+	ChannelList    = "channels"
+	ConsumerList   = "consumers"
 )
 
 // partMax bounds the bytes of the descriptions that one node sends to another.
 const partMax = 32 << 20
 
-// listQuestion asks a node for its part of a list.
-type listQuestion struct {
+// ListQuestion asks a node for its part of a list.
+type ListQuestion struct {
 	Kind  string
-	Of    clientFilter
+	Of    ClientFilter
 	Query url.Values
 }
 
-// gather merges the parts of the nodes. A node that is silent adds nothing.
-func (c *reader) gather(q listQuestion) (api.Selection, error) {
-	others, asked := c.Stats.askOthers(c.Ctx, question{List: &q}), c.Stats.callOf(&q)
+// Gather merges the parts of the nodes. A node that is silent adds nothing.
+func (c *Reader) Gather(q ListQuestion) (api.Selection, error) {
+	others, asked := c.Stats.askOthers(c.Ctx, Question{List: &q}), c.Stats.callOf(&q)
 	s, err := asked.SelectRows(c.Stats.partOf(&q))
 	reports := others()
 	if err != nil {
@@ -40,7 +40,7 @@ func (c *reader) gather(q listQuestion) (api.Selection, error) {
 	}
 	for _, r := range reports {
 		if r.List.Refusal != "" {
-			return s, api.BadRequest("node '%s': %s", r.name, r.List.Refusal)
+			return s, api.BadRequest("node '%s': %s", r.Name, r.List.Refusal)
 		}
 		s.Rows, s.Total, s.Filtered = append(s.Rows, r.List.Rows...), s.Total+r.List.Total, s.Filtered+r.List.Filtered
 	}
@@ -48,9 +48,9 @@ func (c *reader) gather(q listQuestion) (api.Selection, error) {
 	return s, nil
 }
 
-// gatherOne returns the only member of a list.
-func (c *reader) gatherOne(kind string, of clientFilter) (any, error) {
-	s, err := c.gather(listQuestion{kind, of, url.Values{"columns": c.Query["columns"]}})
+// GatherOne returns the only member of a list.
+func (c *Reader) GatherOne(kind string, of ClientFilter) (any, error) {
+	s, err := c.Gather(ListQuestion{kind, of, url.Values{"columns": c.Query["columns"]}})
 	if err != nil {
 		return nil, err
 	}
@@ -61,24 +61,24 @@ func (c *reader) gatherOne(kind string, of clientFilter) (any, error) {
 }
 
 // callOf returns a call that has the parameters of a question, and no caller.
-func (a *Stats) callOf(q *listQuestion) *api.Call {
-	return &api.Call{Broker: a.Broker, Ctx: context.Background(), Query: q.Query}
+func (st *Stats) callOf(q *ListQuestion) *api.Call {
+	return &api.Call{Broker: st.Broker, Ctx: context.Background(), Query: q.Query}
 }
 
-func (a *Stats) partOf(q *listQuestion) api.Indexed {
+func (st *Stats) partOf(q *ListQuestion) api.Indexed {
 	switch q.Kind {
-	case connectionList:
-		return a.connectionsHere(q.Of)
-	case channelList:
-		return a.channelsHere(q.Of)
-	case consumerList:
-		return a.consumersHere(q.Of)
+	case ConnectionList:
+		return st.connectionsHere(q.Of)
+	case ChannelList:
+		return st.channelsHere(q.Of)
+	case ConsumerList:
+		return st.consumersHere(q.Of)
 	}
 	return api.Indexed{} // a later release has asked
 }
 
-func (a *Stats) answerList(q *listQuestion) api.Selection {
-	s, err := a.callOf(q).SelectRows(a.partOf(q))
+func (st *Stats) answerList(q *ListQuestion) api.Selection {
+	s, err := st.callOf(q).SelectRows(st.partOf(q))
 	if err != nil {
 		return api.Selection{Refusal: err.Error()}
 	}

@@ -1,4 +1,4 @@
-package management
+package stats
 
 import (
 	"errors"
@@ -7,8 +7,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/group"
 )
 
-// groupName names a group in a question to other nodes.
-type groupName struct{ Vhost, Name string }
+// GroupName names a group in a question to other nodes.
+type GroupName struct{ Vhost, Name string }
 
 // coordinated is what only a group's coordinator knows. The partitions go by Kafka's names.
 type coordinated struct {
@@ -17,8 +17,8 @@ type coordinated struct {
 }
 
 // describeOwnGroup returns nil if another node coordinates the group.
-func (a *Stats) describeOwnGroup(g *groupName) *coordinated {
-	d, err := a.Groups.Describe(g.Vhost, g.Name)
+func (st *Stats) describeOwnGroup(g *GroupName) *coordinated {
+	d, err := st.Groups.Describe(g.Vhost, g.Name)
 	if err != nil {
 		return nil
 	}
@@ -36,8 +36,8 @@ type outcome struct {
 }
 
 // deleteOwnGroup returns nil if another node coordinates the group.
-func (a *Stats) deleteOwnGroup(g *groupName) *outcome {
-	switch err := a.Groups.Delete(g.Vhost, g.Name); {
+func (st *Stats) deleteOwnGroup(g *GroupName) *outcome {
+	switch err := st.Groups.Delete(g.Vhost, g.Name); {
 	case err == nil:
 		return &outcome{}
 	case errors.As(err, new(*group.NotCoordinatorError)):

@@ -1,4 +1,4 @@
-package management
+package stats
 
 import (
 	"slices"

@@ -1,4 +1,4 @@
-package management
+package stats
 
 import (
 	"context"
@@ -11,17 +11,17 @@ import (
 // Admit refuses a new connection or channel that would exceed a limit of its vhost or user. here is
 // what this node has, with the new one. Other nodes are asked only if a limit is set and this node
 // alone stays within it.
-func (a *Stats) Admit(ctx context.Context, c *stream.Client, isChannel bool, here stream.Counts) error {
+func (st *Stats) Admit(ctx context.Context, c *stream.Client, isChannel bool, here stream.Counts) error {
 	var elsewhere *stream.Counts
 	check := func(h policy.Holder, limit string, count func(stream.Counts) int) error {
-		most, isSet := a.Policies().Limit(h, limit)
+		most, isSet := st.Policies().Limit(h, limit)
 		if !isSet {
 			return nil
 		}
 		n := int64(count(here))
 		if n <= most {
 			if elsewhere == nil {
-				elsewhere = new(a.CountOnOtherNodes(ctx, c.User, c.Vhost))
+				elsewhere = new(st.CountOnOtherNodes(ctx, c.User, c.Vhost))
 			}
 			n += int64(count(*elsewhere))
 		}

@@ -1,4 +1,4 @@
-package management
+package stats
 
 import (
 	"context"
@@ -13,8 +13,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
-// clientFilter selects connections, and within them channels and consumers. An empty field selects all.
-type clientFilter struct {
+// ClientFilter selects connections, and within them channels and consumers. An empty field selects all.
+type ClientFilter struct {
 	Connection, User, Vhost string
 	Channel                 int
 	Queue                   string
@@ -31,26 +31,26 @@ type connection struct {
 
 // selectClients returns the connections of this node that pass a filter. In a cluster a name ends with
 // the node's, because the addresses alone can be the same on two machines. A filter may leave that out.
-func (a *Stats) selectClients(f clientFilter) (found []connection) {
+func (st *Stats) selectClients(f ClientFilter) (found []connection) {
 	suffix := ""
-	if a.Cluster.Others != nil {
-		suffix = " on " + a.Cluster.Node
+	if st.Cluster.Others != nil {
+		suffix = " on " + st.Cluster.Node
 	}
-	for _, client := range a.Cluster.Clients.Clients() {
+	for _, client := range st.Cluster.Clients.Clients() {
 		if f.User != "" && f.User != client.User || f.Vhost != "" && f.Vhost != client.Vhost ||
 			f.Caller != nil && f.Caller.Name != client.User {
 			continue
 		}
 		name := client.Conn.RemoteAddr().String() + " -> " + client.Conn.LocalAddr().String() + suffix
 		if f.Connection == "" || f.Connection == name || f.Connection == strings.TrimSuffix(name, suffix) {
-			found = append(found, connection{client, name, a.Cluster.Node})
+			found = append(found, connection{client, name, st.Cluster.Node})
 		}
 	}
 	return found
 }
 
-func (a *Stats) connectionsHere(f clientFilter) api.Indexed {
-	all := a.selectClients(f)
+func (st *Stats) connectionsHere(f ClientFilter) api.Indexed {
+	all := st.selectClients(f)
 	l := api.Indexed{
 		Count: len(all), Name: func(i int) (string, string) { return all[i].Vhost, all[i].name },
 		Describe: func(i int) (object, error) { return all[i].describe(), nil }, Aliases: []string{"user", "protocol", "user_provided_name"},
@@ -119,17 +119,17 @@ func describeStoredTable(raw []byte) object {
 	return api.DescribeTable(t)
 }
 
-// closeQuestion asks a node to close connections.
-type closeQuestion struct {
-	Of     clientFilter
+// CloseQuestion asks a node to close connections.
+type CloseQuestion struct {
+	Of     ClientFilter
 	Reason string
 }
 
 // closeHere takes the connections off the lists at once, though their clients may be slow to leave.
-func (a *Stats) closeHere(q *closeQuestion) int {
-	all := a.selectClients(q.Of)
+func (st *Stats) closeHere(q *CloseQuestion) int {
+	all := st.selectClients(q.Of)
 	for _, conn := range all {
-		a.Cluster.Clients.Remove(conn.Client)
+		st.Cluster.Clients.Remove(conn.Client)
 		conn.Close(q.Reason)
 	}
 	return len(all)
@@ -139,8 +139,8 @@ func (a *Stats) closeHere(q *closeQuestion) int {
 type account struct{ User, Vhost string }
 
 // CountOnOtherNodes returns what a user and a vhost have open on the other nodes that answer.
-func (a *Stats) CountOnOtherNodes(ctx context.Context, user, vhost string) (sum stream.Counts) {
-	for _, r := range a.askOthers(ctx, question{Counts: &account{user, vhost}})() {
+func (st *Stats) CountOnOtherNodes(ctx context.Context, user, vhost string) (sum stream.Counts) {
+	for _, r := range st.askOthers(ctx, Question{Counts: &account{user, vhost}})() {
 		sum.VhostConnections += r.Counts.VhostConnections
 		sum.UserConnections += r.Counts.UserConnections
 		sum.UserChannels += r.Counts.UserChannels

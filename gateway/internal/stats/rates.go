@@ -1,4 +1,4 @@
-package management
+package stats
 
 import (
 	"encoding/binary"
@@ -18,7 +18,7 @@ type reading struct {
 
 func (r *reading) value(i int) int64 { return entry(r.Values, i) }
 
-func (r *reading) rate(i int) float64 { return entry(r.Rates, i) }
+func (r *reading) Rate(i int) float64 { return entry(r.Rates, i) }
 
 func entry[T any](all []T, i int) (v T) {
 	if i < len(all) {
@@ -31,21 +31,21 @@ func entry[T any](all []T, i int) (v T) {
 func (r *reading) add(other reading, from int) {
 	rates := make([]float64, len(r.Values))
 	for i := range r.Values {
-		if rates[i] = r.rate(i); i >= from {
+		if rates[i] = r.Rate(i); i >= from {
 			r.Values[i] += other.value(i)
-			rates[i] += other.rate(i)
+			rates[i] += other.Rate(i)
 		}
 	}
 	r.Rates, r.Changed = rates, max(r.Changed, other.Changed)
 }
 
-// withRate puts a figure X into an object, with X_details.rate.
-func withRate(o object, name string, value int64, rate float64) object {
-	o[name], o[name+"_details"] = value, object{"rate": roundRate(rate)}
+// WithRate puts a figure X into an object, with X_details.rate.
+func WithRate(o object, name string, value int64, rate float64) object {
+	o[name], o[name+"_details"] = value, object{"rate": RoundRate(rate)}
 	return o
 }
 
-func roundRate(rate float64) float64 { return math.Round(10*rate) / 10 }
+func RoundRate(rate float64) float64 { return math.Round(10*rate) / 10 }
 
 // meter finds the rates of the same figures for many subjects. One goroutine samples, and any may read.
 type meter[K comparable] struct {

@@ -1,4 +1,4 @@
-package management
+package stats
 
 import (
 	"strconv"
@@ -15,8 +15,8 @@ type channel struct {
 	name string
 }
 
-func (a *Stats) selectChannels(f clientFilter) (found []channel) {
-	for _, conn := range a.selectClients(f) {
+func (st *Stats) selectChannels(f ClientFilter) (found []channel) {
+	for _, conn := range st.selectClients(f) {
 		if conn.Channels == nil {
 			continue
 		}
@@ -29,8 +29,8 @@ func (a *Stats) selectChannels(f clientFilter) (found []channel) {
 	return found
 }
 
-func (a *Stats) channelsHere(f clientFilter) api.Indexed {
-	all := a.selectChannels(f)
+func (st *Stats) channelsHere(f ClientFilter) api.Indexed {
+	all := st.selectChannels(f)
 	l := api.Indexed{
 		Count: len(all), Name: func(i int) (string, string) { return all[i].conn.Vhost, all[i].name },
 		Describe: func(i int) (object, error) { return all[i].describe(f.Channel != 0), nil }, Aliases: []string{"user"},
@@ -63,18 +63,18 @@ func (ch *channel) describe(withConsumers bool) object {
 }
 
 // consumersHere lists the consumers of every queue that the caller may see, whichever user has them.
-func (a *Stats) consumersHere(f clientFilter) api.Indexed {
+func (st *Stats) consumersHere(f ClientFilter) api.Indexed {
 	caller, principals := f.Caller, map[string]*access.Principal{}
 	maySee := func(vhost, queue string) bool {
 		if principals[vhost] == nil {
-			principals[vhost] = a.Table.Principal(*caller, vhost, "")
+			principals[vhost] = st.Table.Principal(*caller, vhost, "")
 		}
 		p := principals[vhost]
-		return p.Err() == nil && p.May(access.Describe, access.FindQueue(a.Topics, vhost, queue))
+		return p.Err() == nil && p.May(access.Describe, access.FindQueue(st.Topics, vhost, queue))
 	}
 	f.Caller = nil
 	var l api.List
-	for _, ch := range a.selectChannels(f) {
+	for _, ch := range st.selectChannels(f) {
 		for i := range ch.Consumers {
 			of, vhost := &ch.Consumers[i], ch.conn.Vhost
 			if (f.Queue == "" || f.Queue == of.Queue) && (caller == nil || maySee(vhost, of.Queue)) {

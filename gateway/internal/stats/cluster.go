@@ -1,4 +1,6 @@
-package management
+// Package stats has the figures that stay out of the log: counts and rates, the connections of each
+// node, and the limits on them. A node samples its own figures, and asks the other nodes for theirs.
+package stats
 
 import (
 	"context"
@@ -15,6 +17,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
+type object = map[string]any
+
 // Stats has a node's samples, and its way to the other nodes. Any goroutine may call its methods.
 type Stats struct {
 	*api.Broker
@@ -22,16 +26,16 @@ type Stats struct {
 	samples samples
 }
 
-// reader reads the figures of the cluster for one call. It fetches each kind only once.
-type reader struct {
+// Reader reads the figures of the cluster for one call. It fetches each kind only once.
+type Reader struct {
 	*api.Call
 	Stats     *Stats
 	census    *queue.Census       // nil until it is needed
-	elsewhere map[place][]reading // of the other nodes; see fetchReadings
+	elsewhere map[Place][]reading // of the other nodes; see fetchReadings
 }
 
-// readerFor returns the reader of a call.
-func (a *Stats) readerFor(c *api.Call) *reader { return &reader{Call: c, Stats: a} }
+// Reader returns the Reader of a call.
+func (st *Stats) Reader(c *api.Call) *Reader { return &Reader{Call: c, Stats: st} }
 
 // Cluster is this node and the way to the others. A node that is alone leaves the last three nil.
 type Cluster struct {
@@ -78,31 +82,31 @@ type Listener struct {
 	Port     int
 }
 
-// question is what one node asks of all. Without one of the pointers, it asks for the Node.
-type question struct {
+// Question is what one node asks of all. Without one of the pointers, it asks for the Node.
+type Question struct {
 	Files             bool // count the open files
 	Problems, History bool
 	AccessVersion     bool `json:",omitempty"`
 
-	List     *listQuestion     `json:",omitempty"`
-	Close    *closeQuestion    `json:",omitempty"`
+	List     *ListQuestion     `json:",omitempty"`
+	Close    *CloseQuestion    `json:",omitempty"`
 	Readings *readingsQuestion `json:",omitempty"`
 	Counts   *account          `json:",omitempty"`
 
-	DeleteGroup   *groupName `json:",omitempty"`
-	DescribeGroup *groupName `json:",omitempty"`
+	DeleteGroup   *GroupName `json:",omitempty"`
+	DescribeGroup *GroupName `json:",omitempty"`
 }
 
-// report is a node's answer.
-type report struct {
-	name string `json:"-"`
-	err  error  `json:"-"` // the node is not running, or is silent
+// Report is a node's answer.
+type Report struct {
+	Name string `json:"-"`
+	Err  error  `json:"-"` // the node is not running, or is silent
 
 	Node     Node                 `json:",omitzero"`
 	Rates    map[string]float64   `json:",omitzero"` // of the Node's counters
 	Problems []Problem            `json:",omitzero"`
 	History  map[string][]float64 `json:",omitzero"`
-	until    time.Time            `json:"-"` // of this node's History
+	Until    time.Time            `json:"-"` // of this node's History
 
 	List     api.Selection   `json:",omitzero"`
 	Readings []placedReading `json:",omitzero"`
@@ -116,85 +120,85 @@ type report struct {
 }
 
 // Answer answers the question of another node.
-func (a *Stats) Answer(text []byte) []byte {
-	var q question
+func (st *Stats) Answer(text []byte) []byte {
+	var q Question
 	if json.Unmarshal(text, &q) != nil {
 		return nil
 	}
-	r := a.report(q)
+	r := st.Report(q)
 	encode(&r.List)
 	text, _ = json.Marshal(r) // a report has only texts, numbers and valid JSON
 	return text
 }
 
-func (a *Stats) report(q question) report {
-	r := report{name: a.Cluster.Node}
+func (st *Stats) Report(q Question) Report {
+	r := Report{Name: st.Cluster.Node}
 	switch {
 	case q.AccessVersion:
-		r.AccessVersion = new(a.Table.Version())
+		r.AccessVersion = new(st.Table.Version())
 	case q.List != nil:
-		r.List = a.answerList(q.List)
+		r.List = st.answerList(q.List)
 	case q.DeleteGroup != nil:
-		r.Deletion = a.deleteOwnGroup(q.DeleteGroup)
+		r.Deletion = st.deleteOwnGroup(q.DeleteGroup)
 	case q.DescribeGroup != nil:
-		r.Group = a.describeOwnGroup(q.DescribeGroup)
+		r.Group = st.describeOwnGroup(q.DescribeGroup)
 	case q.Close != nil:
-		r.Closed = a.closeHere(q.Close)
+		r.Closed = st.closeHere(q.Close)
 	case q.Counts != nil:
-		r.Counts = a.Cluster.Clients.Counts(q.Counts.User, q.Counts.Vhost)
+		r.Counts = st.Cluster.Clients.Counts(q.Counts.User, q.Counts.Vhost)
 	case q.Readings != nil:
-		r.Readings = a.answerReadings(q.Readings)
+		r.Readings = st.answerReadings(q.Readings)
 	default:
-		a.describeSelf(q, &r)
+		st.describeSelf(q, &r)
 	}
 	return r
 }
 
-func (a *Stats) describeSelf(q question, r *report) {
-	r.Node, r.Rates = a.Cluster.Self(q.Files), map[string]float64{}
+func (st *Stats) describeSelf(q Question, r *Report) {
+	r.Node, r.Rates = st.Cluster.Self(q.Files), map[string]float64{}
 	for name := range r.Node.Counters {
-		r.Rates[name] = entry(a.samples.node.rates(name), 0)
+		r.Rates[name] = entry(st.samples.node.rates(name), 0)
 	}
-	if q.Problems && a.Cluster.Problems != nil {
-		r.Problems = a.Cluster.Problems()
+	if q.Problems && st.Cluster.Problems != nil {
+		r.Problems = st.Cluster.Problems()
 	}
 	if q.History {
-		r.History, r.until = a.samples.copyHistory()
+		r.History, r.Until = st.samples.copyHistory()
 	}
 }
 
-// ask returns a report for each member of the cluster. This node's is the first.
-func (c *reader) ask(q question) []report {
+// Ask returns a report for each member of the cluster. This node's is the first.
+func (c *Reader) Ask(q Question) []Report {
 	others := c.Stats.askOthers(c.Ctx, q)
-	return append([]report{c.Stats.report(q)}, others()...)
+	return append([]Report{c.Stats.Report(q)}, others()...)
 }
 
 // askOthers sends a question to the other members. The result waits for their reports.
-func (a *Stats) askOthers(ctx context.Context, q question) (wait func() []report) {
-	var all []report
+func (st *Stats) askOthers(ctx context.Context, q Question) (wait func() []Report) {
+	var all []Report
 	var asking sync.WaitGroup
-	if a.Cluster.Others != nil {
+	if st.Cluster.Others != nil {
 		text, _ := json.Marshal(q) // a question has only texts, numbers and flags
-		isLive := a.Cluster.Others()
-		all = make([]report, len(isLive))
+		isLive := st.Cluster.Others()
+		all = make([]Report, len(isLive))
 		for i, name := range slices.Sorted(maps.Keys(isLive)) {
-			if all[i] = (report{name: name, err: errNotRunning}); isLive[name] {
-				asking.Go(func() { all[i].err = a.askNode(ctx, text, &all[i]) })
+			if all[i] = (Report{Name: name, Err: ErrNotRunning}); isLive[name] {
+				asking.Go(func() { all[i].Err = st.askNode(ctx, text, &all[i]) })
 			}
 		}
 	}
-	return func() []report {
+	return func() []Report {
 		asking.Wait()
 		return all
 	}
 }
 
-func (a *Stats) askNode(ctx context.Context, question []byte, into *report) error {
-	answer, err := a.Cluster.Ask(ctx, into.name, question)
+func (st *Stats) askNode(ctx context.Context, question []byte, into *Report) error {
+	answer, err := st.Cluster.Ask(ctx, into.Name, question)
 	if err != nil {
 		return err
 	}
 	return json.Unmarshal(answer, into)
 }
 
-var errNotRunning = errors.New("the node is not running")
+var ErrNotRunning = errors.New("the node is not running")

@@ -1,4 +1,4 @@
-package management
+package stats
 
 import (
 	"cmp"
@@ -27,15 +27,15 @@ type Tolerance struct {
 	Reasons  []string `json:"reasons"`
 }
 
-// problemsOf returns the problems of all nodes, errors first. t is nil on a node that is alone.
-func problemsOf(reports []report, t *Tolerance) []Problem {
+// ProblemsOf returns the problems of all nodes, errors first. t is nil on a node that is alone.
+func ProblemsOf(reports []Report, t *Tolerance) []Problem {
 	all := []Problem{}
 	for _, r := range reports {
 		all = append(all, r.Problems...)
-		if r.err != nil {
-			all = append(all, Problem{"node", SeverityError, r.name,
-				"Node " + r.name + " is not running, or this node cannot reach it.",
-				"Start it again, or check the network. If its machine is lost for good, run 'polylog cluster remove " + r.name + "' and add a new node."})
+		if r.Err != nil {
+			all = append(all, Problem{"node", SeverityError, r.Name,
+				"Node " + r.Name + " is not running, or this node cannot reach it.",
+				"Start it again, or check the network. If its machine is lost for good, run 'polylog cluster remove " + r.Name + "' and add a new node."})
 		}
 	}
 	if t != nil && t.Failures < 1 && len(reports) > 1 {

@@ -1,0 +1,37 @@
+package stats
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+
+	"github.com/polylog-broker/polylog/viewlayer/access"
+)
+
+var errNoAccessVersion = errors.New("its release does not tell which changes it has")
+
+// OtherNodes returns the way by which the table of rights asks the other nodes of a cluster.
+func (st *Stats) OtherNodes() access.OtherNodes {
+	return access.OtherNodes{Live: st.liveOthers, Version: st.accessVersionOf}
+}
+
+func (st *Stats) liveOthers() (names []string) {
+	for name, isLive := range st.Cluster.Others() {
+		if isLive {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+func (st *Stats) accessVersionOf(ctx context.Context, node string) (uint64, error) {
+	text, _ := json.Marshal(Question{AccessVersion: true}) // a question has only texts, numbers and flags
+	r := Report{Name: node}
+	if err := st.askNode(ctx, text, &r); err != nil {
+		return 0, err
+	}
+	if r.AccessVersion == nil {
+		return 0, errNoAccessVersion
+	}
+	return *r.AccessVersion, nil
+}

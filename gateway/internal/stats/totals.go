@@ -1,0 +1,109 @@
+package stats
+
+import (
+	"context"
+	"errors"
+
+	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/metrics"
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// tally sums the figures of queues.
+type tally struct {
+	Queues, Consumers               int64
+	messages, ready, unacknowledged int64
+	Backlog                         int64 // the messages without those that streams and Kafka's topics retain
+	rates                           [FigureCounts]float64
+}
+
+func TallyOf(t *topic.Topic, d queue.Depth, rates []float64) tally {
+	one := tally{Queues: 1, Consumers: d.Consumers, messages: d.Messages(), ready: d.Ready, unacknowledged: d.Unacknowledged}
+	if copy(one.rates[:], rates); t.HasBacklog() {
+		one.Backlog = one.messages
+	}
+	return one
+}
+
+func (t *tally) add(o tally) {
+	t.Queues, t.Consumers, t.Backlog = t.Queues+o.Queues, t.Consumers+o.Consumers, t.Backlog+o.Backlog
+	t.messages, t.ready, t.unacknowledged = t.messages+o.messages, t.ready+o.ready, t.unacknowledged+o.unacknowledged
+	for i, rate := range o.rates {
+		t.rates[i] += rate
+	}
+}
+
+// WithDepths puts the depths into an object. The messages that wait for a retry count among all
+// messages, though they are neither ready nor unacknowledged.
+func (t tally) WithDepths(o object) object {
+	WithRate(o, "messages", t.messages, t.rates[figureMessages])
+	WithRate(o, "messages_ready", t.ready, t.rates[figureReady])
+	return WithRate(o, "messages_unacknowledged", t.unacknowledged, t.rates[figureUnacknowledged])
+}
+
+// QueueCensus returns the census that serves the whole call.
+func (c *Reader) QueueCensus() (_ *queue.Census, err error) {
+	if c.census == nil {
+		c.census, err = c.Queues.Census(c.Ctx)
+	}
+	return c.census, err
+}
+
+// SumQueues sums the queues that the principals may see.
+func (c *Reader) SumQueues(vhosts ...*access.Principal) (sum tally, err error) {
+	sampled := c.Stats.samples.totals.Load()
+	for _, p := range vhosts {
+		if sampled != nil && sampled.all.Queues > ManyQueues && p.IsUnrestricted() {
+			if ofVhost := sampled.byVhost[p.Vhost()]; ofVhost != nil {
+				sum.add(*ofVhost)
+			}
+			continue
+		}
+		census, err := c.QueueCensus()
+		if err != nil {
+			return sum, err
+		}
+		all, err := c.QueuesOf(p)
+		if err != nil {
+			return sum, err
+		}
+		for _, t := range all {
+			sum.add(TallyOf(t, census.Of(t), c.Stats.samples.queues.rates(t.ID)))
+		}
+	}
+	return sum, nil
+}
+
+// Depths returns the sums of the last sample of all queues, or nil if they cannot be counted.
+func (st *Stats) Depths(ctx context.Context) *metrics.Depths {
+	var sum tally
+	var err error
+	if sampled := st.samples.totals.Load(); sampled != nil {
+		sum = sampled.all
+	} else {
+		c := st.Reader(&api.Call{Broker: st.Broker, Ctx: ctx})
+		sum, err = c.SumQueues(c.Visible()...)
+	}
+	if err != nil {
+		return nil
+	}
+	return &metrics.Depths{Queues: sum.Queues, Ready: sum.ready, Unacknowledged: sum.unacknowledged, Backlog: sum.Backlog}
+}
+
+// StoredBytes returns what a topic's records take in the log. The sum of their bodies, which
+// RabbitMQ gives, could only be found by reading them all.
+func (c *Reader) StoredBytes(t *topic.Topic) (sum int64, err error) {
+	for _, sh := range t.Shards {
+		size, err := c.Topics.Store().Size(c.Ctx, sh)
+		if errors.As(err, new(*logstore.UnknownShardError)) {
+			return 0, &queue.GoneError{Namespace: t.Namespace, Name: t.Name}
+		} else if err != nil {
+			return 0, err
+		}
+		sum += size
+	}
+	return sum, nil
+}
