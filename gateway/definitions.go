@@ -8,7 +8,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/polylog-broker/polylog/gateway/internal/management"
+	"github.com/polylog-broker/polylog/gateway/internal/definitions"
 	"github.com/polylog-broker/polylog/gateway/internal/textfile"
 )
 
@@ -27,11 +27,11 @@ func (g *Gateway) loadDefinitions(ctx, loops context.Context) error {
 	if file == "" {
 		return nil
 	}
-	text, err := textfile.Read(file, management.DefinitionsMax)
+	text, err := textfile.Read(file, definitions.FileMax)
 	if err == nil {
-		err = management.Load(ctx, g.stats.Broker, definitionsAuthor, text)
+		err = definitions.Load(ctx, g.stats.Broker, definitionsAuthor, text)
 	}
-	if g.node != nil && errors.Is(err, management.ErrUnfinished) {
+	if g.node != nil && errors.Is(err, definitions.ErrUnfinished) {
 		g.log.Warn("the definitions are imported as soon as the cluster can take them", zap.String("file", file), zap.Error(err))
 		g.loops.Go(func() { g.retryDefinitions(loops, text) })
 		return nil
@@ -49,10 +49,10 @@ func (g *Gateway) retryDefinitions(ctx context.Context, text []byte) {
 			return
 		case <-time.After(pause):
 		}
-		switch err := management.Load(ctx, g.stats.Broker, definitionsAuthor, text); {
+		switch err := definitions.Load(ctx, g.stats.Broker, definitionsAuthor, text); {
 		case err == nil || ctx.Err() != nil:
 			return
-		case errors.Is(err, management.ErrUnfinished):
+		case errors.Is(err, definitions.ErrUnfinished):
 			g.log.Warn("importing the definitions failed and is tried again", zap.Error(err))
 		default:
 			g.log.Error("the definitions were not imported", zap.Error(err))

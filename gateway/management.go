@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/definitions"
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 	"github.com/polylog-broker/polylog/gateway/internal/management"
 	"github.com/polylog-broker/polylog/gateway/internal/stats"
@@ -40,7 +41,7 @@ func (g *Gateway) openManagement(ctx context.Context) {
 		vhost, _ := v.logins.Table().Vhost(namespace)
 		return vhost.DefaultQueueType
 	})
-	g.loop(ctx, "finishing the deletion of vhosts", g.ifLeading(management.NewVhostSweeper(broker)))
+	g.loop(ctx, "finishing the deletion of vhosts", g.ifLeading(definitions.NewVhostSweeper(broker)))
 	g.loop(ctx, "sampling queues", g.stats.SampleQueues)
 	g.loop(ctx, "sampling rates", g.stats.SampleNode)
 	g.loop(ctx, "finishing changes of policies", g.ifLeading(v.router.Policies().NewFinisher().Round))

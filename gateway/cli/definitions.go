@@ -10,8 +10,8 @@ import (
 	"os"
 	"strings"
 
+	"github.com/polylog-broker/polylog/gateway/internal/definitions"
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
-	"github.com/polylog-broker/polylog/gateway/internal/management"
 	"github.com/polylog-broker/polylog/gateway/internal/printable"
 )
 
@@ -51,7 +51,7 @@ func definitionsPath(fs *flag.FlagSet) func() string {
 func importDefinitions(fs *flag.FlagSet) apiAction {
 	path, dryRun := definitionsPath(fs), fs.Bool("dry-run", false, "check the file and show the warnings, and change nothing")
 	return func(r *apiRequest) error {
-		text, err := r.readText(r.arguments[0], management.DefinitionsMax)
+		text, err := r.readText(r.arguments[0], definitions.FileMax)
 		if err != nil {
 			return err
 		}

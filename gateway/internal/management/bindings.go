@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/definitions"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -68,7 +69,7 @@ func (c *call) listBindings() (any, error) {
 	all, err := c.bindings()
 	return api.Indexed{
 		Count: len(all), Name: func(i int) (string, string) { return all[i].Namespace, all[i].Source },
-		Describe: func(i int) (object, error) { return describeBinding(all[i]), nil },
+		Describe: func(i int) (object, error) { return definitions.DescribeBinding(all[i]), nil },
 	}, err
 }
 
@@ -77,7 +78,7 @@ func (c *call) findBinding() (b exchange.Binding, err error) {
 	if err != nil {
 		return b, err
 	}
-	i := slices.IndexFunc(all, func(b exchange.Binding) bool { return hasKey(b, c.Path["key"]) })
+	i := slices.IndexFunc(all, func(b exchange.Binding) bool { return definitions.HasKey(b, c.Path["key"]) })
 	if i < 0 {
 		return b, api.ErrNotFound
 	}
@@ -86,7 +87,7 @@ func (c *call) findBinding() (b exchange.Binding, err error) {
 
 func (c *call) getBinding() (any, error) {
 	b, err := c.findBinding()
-	return describeBinding(b), err
+	return definitions.DescribeBinding(b), err
 }
 
 // allowBinding checks the key rule. It refuses an exclusive queue, as AMQP does for other connections.
@@ -120,7 +121,7 @@ func (c *call) postBinding() (any, error) {
 	if err = c.Router.Bind(c.Ctx, b); err == nil {
 		c.LogChange("added a binding to", b.Destination)
 	}
-	return api.Reply{Status: http.StatusCreated, Location: url.PathEscape(b.Destination) + "/" + escapeAgain.Replace(propertiesKey(b))}, err
+	return api.Reply{Status: http.StatusCreated, Location: url.PathEscape(b.Destination) + "/" + escapeAgain.Replace(definitions.PropertiesKey(b))}, err
 }
 
 // escapeAgain escapes a properties key so that it reads the same as a path and as a form's value.

@@ -8,11 +8,12 @@ import (
 	"golang.org/x/text/encoding/unicode"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/definitions"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/session"
 )
 
-const definitions = `{"rabbit_version": "3.8.9",
+const definitionsFile = `{"rabbit_version": "3.8.9",
 "users": [{"name": "app", "password_hash": "` + guestHash + `", "hashing_algorithm": "rabbit_password_hashing_sha256", "tags": "management"}],
 "vhosts": [{"name": "v"}],
 "permissions": [{"user": "app", "vhost": "v", "configure": "", "write": ".*", "read": ".*"}],
@@ -34,13 +35,13 @@ func TestDefinitionsAreCheckedImportedAndExported(t *testing.T) {
 		{`"write": ".*"`, `"write": "("`, "permissions[0]"},
 		{`größe`, "gr\xf6\xdfe", "line 6 is not in UTF-8"},
 	} {
-		f.want(400, "POST definitions", strings.Replace(definitions, wrong[0], wrong[1], 1), wrong[2])
+		f.want(400, "POST definitions", strings.Replace(definitionsFile, wrong[0], wrong[1], 1), wrong[2])
 	}
-	f.want(200, "POST definitions?dry_run=true", "\ufeff"+definitions)
+	f.want(200, "POST definitions?dry_run=true", "\ufeff"+definitionsFile)
 	if _, after := f.Store.Hash(); after != before {
 		t.Error("a refused import has changed the log")
 	}
-	utf16, err := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(strings.ReplaceAll(definitions, "\n", "\r\n"))
+	utf16, err := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(strings.ReplaceAll(definitionsFile, "\n", "\r\n"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -74,7 +75,7 @@ func (e ended) Disconnect(reason error) {
 func TestSweeperFinishesTheDeletionOfAVhost(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)
-	f.want(200, "POST definitions", definitions)
+	f.want(200, "POST definitions", definitionsFile)
 	connected := make(ended, 1)
 	for _, id := range []string{"offline", "connected"} {
 		s, _, err := f.Sessions.Connect(session.Request{
@@ -101,8 +102,8 @@ func TestSweeperFinishesTheDeletionOfAVhost(t *testing.T) {
 	}
 	now := time.Now()
 	sweeper := api.NewBroker(f.Options)
-	sweeper.Now = func() time.Time { now = now.Add(deletionGrace); return now }
-	for round, i := NewVhostSweeper(sweeper), 0; i < 2; i++ {
+	sweeper.Now = func() time.Time { now = now.Add(definitions.DeletionGrace); return now }
+	for round, i := definitions.NewVhostSweeper(sweeper), 0; i < 2; i++ {
 		if _, err := round(t.Context()); err != nil {
 			t.Fatal(err)
 		}

@@ -2,6 +2,7 @@ package management
 
 import (
 	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/definitions"
 	"github.com/polylog-broker/polylog/gateway/internal/stats"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 )
@@ -18,7 +19,7 @@ func (c *call) listExchanges() (any, error) {
 
 // describeLiveExchange adds what an export leaves out.
 func (c *call) describeLiveExchange(d exchange.Declaration) object {
-	o := addPolicies(describeExchange(d), c.Router.AppliedTo(d.Namespace, d.Name))
+	o := addPolicies(definitions.DescribeExchange(d), c.Router.AppliedTo(d.Namespace, d.Name))
 	o["message_stats"] = c.ExchangeStats(stats.Place{Vhost: d.Namespace, Name: d.Name})
 	return o
 }
@@ -46,7 +47,7 @@ func (c *call) putExchange() (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	d, err := readExchange(c.Vhost, c.ExchangeName("exchange"), f)
+	d, err := definitions.ReadExchange(c.Vhost, c.ExchangeName("exchange"), f)
 	if err == nil {
 		err = c.Router.AllowDeclare(c.Principal, d, false)
 	}

@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/definitions"
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 	"github.com/polylog-broker/polylog/logstore/record"
@@ -146,5 +147,5 @@ func (c *call) importACLs() (any, error) {
 	if c.Parameters.IsDryRun() {
 		acls = nil
 	}
-	return object{"warnings": warnings}, addACLs(c.Call, acls)
+	return object{"warnings": warnings}, definitions.AddACLs(c.Call, acls)
 }

@@ -2,6 +2,7 @@ package management
 
 import (
 	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/definitions"
 	"github.com/polylog-broker/polylog/viewlayer/policy"
 )
 
@@ -19,7 +20,7 @@ func (c *call) listLimits(holders []policy.Holder) api.List {
 func (c *call) listVhostLimits() (any, error) {
 	var holders []policy.Holder
 	for _, p := range c.Visible() {
-		holders = append(holders, limitsOfVhost(p.Vhost()))
+		holders = append(holders, definitions.LimitsOfVhost(p.Vhost()))
 	}
 	return c.listLimits(holders), nil
 }
@@ -31,7 +32,7 @@ func (c *call) listUserLimits() (any, error) {
 	}
 	var holders []policy.Holder
 	for _, u := range c.Table.Users() {
-		holders = append(holders, limitsOfUser(u.Name))
+		holders = append(holders, definitions.LimitsOfUser(u.Name))
 	}
 	return c.listLimits(holders), nil
 }
@@ -39,12 +40,12 @@ func (c *call) listUserLimits() (any, error) {
 // holder returns the vhost or the user that the path names.
 func (c *call) holder() (policy.Holder, error) {
 	if c.Vhost != "" {
-		return limitsOfVhost(c.Vhost), nil
+		return definitions.LimitsOfVhost(c.Vhost), nil
 	}
 	if _, found := c.Table.User(c.Path["user"]); !found {
 		return policy.Holder{}, api.ErrNotFound
 	}
-	return limitsOfUser(c.Path["user"]), nil
+	return definitions.LimitsOfUser(c.Path["user"]), nil
 }
 
 func (c *call) putLimit() (any, error) {
@@ -56,9 +57,9 @@ func (c *call) putLimit() (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	limits, err := readLimits(h, object{c.Path["name"]: f.Values["value"]})
+	limits, err := definitions.ReadLimits(h, object{c.Path["name"]: f.Values["value"]})
 	if err == nil {
-		err = setLimits(c.Call, h, limits)
+		err = definitions.SetLimits(c.Call, h, limits)
 	}
 	return api.NoContent, err
 }
@@ -79,5 +80,5 @@ func (c *call) removeUser(name string) error {
 	if err := c.Table.DeleteUser(c.Ctx, c.By(), name); err != nil {
 		return err
 	}
-	return c.Policies().ClearLimits(c.Ctx, limitsOfUser(name))
+	return c.Policies().ClearLimits(c.Ctx, definitions.LimitsOfUser(name))
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/definitions"
 	"github.com/polylog-broker/polylog/viewlayer/policy"
 )
 
@@ -14,7 +15,7 @@ import (
 func (c *call) findParameters() (all []object, err error) {
 	for _, p := range c.Visible() {
 		if err := c.mayMakePolicies(p.Vhost()); err == nil {
-			all = append(all, parametersOf(c.Broker, p.Vhost())...)
+			all = append(all, definitions.ParametersOf(c.Broker, p.Vhost())...)
 		} else if c.Vhost != "" {
 			return nil, err
 		}
@@ -40,27 +41,27 @@ func (c *call) getParameter() (any, error) {
 
 func (c *call) putParameter() (any, error) {
 	component := c.Path["component"]
-	if component != componentOperatorPolicy && component != componentLimits {
+	if component != definitions.ComponentOperatorPolicy && component != definitions.ComponentLimits {
 		return nil, api.BadRequest("the component %.255q is not served: the broker runs no shovels and no federation links, "+
-			"and its components are %s and %s", component, componentOperatorPolicy, componentLimits)
+			"and its components are %s and %s", component, definitions.ComponentOperatorPolicy, definitions.ComponentLimits)
 	}
 	f, err := c.Fields()
 	if err == nil {
-		f, err = valueFields(f)
+		f, err = definitions.ValueFields(f)
 	}
 	if err != nil {
 		return nil, err
 	}
-	if component == componentOperatorPolicy {
+	if component == definitions.ComponentOperatorPolicy {
 		return operator.set(c, f)
 	}
-	h := limitsOfVhost(c.Vhost)
-	limits, err := readLimits(h, f.Values)
+	h := definitions.LimitsOfVhost(c.Vhost)
+	limits, err := definitions.ReadLimits(h, f.Values)
 	if err != nil {
 		return nil, err
 	}
-	if c.Path["name"] != limitsName {
-		return nil, api.BadRequest("the parameter of %s is called %s", componentLimits, limitsName)
+	if c.Path["name"] != definitions.LimitsName {
+		return nil, api.BadRequest("the parameter of %s is called %s", definitions.ComponentLimits, definitions.LimitsName)
 	}
 	had := c.Policies().Limits(h)
 	for name := range had {
@@ -68,7 +69,7 @@ func (c *call) putParameter() (any, error) {
 			err = c.Policies().ClearLimit(c.Ctx, h, name)
 		}
 	}
-	return api.Stored(len(had) == 0), cmp.Or(err, setLimits(c.Call, h, limits))
+	return api.Stored(len(had) == 0), cmp.Or(err, definitions.SetLimits(c.Call, h, limits))
 }
 
 func (c *call) deleteParameter() (any, error) {
@@ -77,10 +78,10 @@ func (c *call) deleteParameter() (any, error) {
 	}
 	var err error
 	switch component := c.Path["component"]; component {
-	case componentOperatorPolicy:
+	case definitions.ComponentOperatorPolicy:
 		return operator.delete(c)
-	case componentLimits:
-		err = c.Policies().ClearLimits(c.Ctx, limitsOfVhost(c.Vhost))
+	case definitions.ComponentLimits:
+		err = c.Policies().ClearLimits(c.Ctx, definitions.LimitsOfVhost(c.Vhost))
 	default:
 		err = c.Policies().DeleteParameter(c.Ctx, policy.Parameter{Vhost: c.Vhost, Component: component, Name: c.Path["name"]})
 	}
@@ -91,7 +92,7 @@ func (c *call) deleteParameter() (any, error) {
 }
 
 func (c *call) listGlobalParameters() (any, error) {
-	return api.ListOf(c.Policies().Parameters(""), describeGlobalParameter), nil
+	return api.ListOf(c.Policies().Parameters(""), definitions.DescribeGlobalParameter), nil
 }
 
 func (c *call) getGlobalParameter() (any, error) {
@@ -99,7 +100,7 @@ func (c *call) getGlobalParameter() (any, error) {
 	if p.Value = c.Policies().Parameter(p); p.Value == nil {
 		return nil, api.ErrNotFound
 	}
-	return describeGlobalParameter(p), nil
+	return definitions.DescribeGlobalParameter(p), nil
 }
 
 func (c *call) putGlobalParameter() (any, error) {
@@ -112,7 +113,7 @@ func (c *call) putGlobalParameter() (any, error) {
 }
 
 func (c *call) setGlobalParameter(name string, f *api.Fields) (created bool, err error) {
-	p, err := readParameter("", "", name, f)
+	p, err := definitions.ReadParameter("", "", name, f)
 	if err == nil {
 		created, err = c.Policies().SetParameter(c.Ctx, p)
 	}
@@ -134,7 +135,7 @@ func (c *call) deleteGlobalParameter() (any, error) {
 // the settings there, and nowhere else.
 func (c *call) shownName() string {
 	name := c.Stats.Cluster.Name
-	_ = json.Unmarshal(c.Policies().Parameter(policy.Parameter{Name: clusterNameParameter}), &name) // it is a text or absent
+	_ = json.Unmarshal(c.Policies().Parameter(policy.Parameter{Name: definitions.ClusterNameParameter}), &name) // it is a text or absent
 	return name
 }
 
@@ -147,6 +148,6 @@ func (c *call) putClusterName() (any, error) {
 	if f.Err != nil || name == "" {
 		return nil, cmp.Or(f.Err, api.BadRequest("'name' is empty"))
 	}
-	_, err = c.setGlobalParameter(clusterNameParameter, &api.Fields{Values: object{"value": name}})
+	_, err = c.setGlobalParameter(definitions.ClusterNameParameter, &api.Fields{Values: object{"value": name}})
 	return api.NoContent, err
 }

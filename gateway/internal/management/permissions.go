@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/definitions"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
@@ -29,7 +30,7 @@ func (c *call) checkUser(grants int) error {
 
 func (c *call) listPermissions() (any, error) {
 	all := c.Table.Permissions(c.Path["user"], c.Vhost)
-	return api.ListOf(all, describePermission), c.checkUser(len(all))
+	return api.ListOf(all, definitions.DescribePermission), c.checkUser(len(all))
 }
 
 func (c *call) getPermission() (any, error) {
@@ -37,7 +38,7 @@ func (c *call) getPermission() (any, error) {
 	if len(all) == 0 {
 		return nil, api.ErrNotFound
 	}
-	return describePermission(all[0]), nil
+	return definitions.DescribePermission(all[0]), nil
 }
 
 func (c *call) putPermission() (any, error) {
@@ -45,7 +46,7 @@ func (c *call) putPermission() (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	p, err := readPermission(c.Path["user"], c.Vhost, f)
+	p, err := definitions.ReadPermission(c.Path["user"], c.Vhost, f)
 	if err != nil {
 		return nil, err
 	}
@@ -58,7 +59,7 @@ func (c *call) deletePermission() (any, error) {
 
 func (c *call) listTopicPermissions() (any, error) {
 	all := c.Table.TopicPermissions(c.Path["user"], c.Vhost)
-	return api.ListOf(all, describeTopicPermission), c.checkUser(len(all))
+	return api.ListOf(all, definitions.DescribeTopicPermission), c.checkUser(len(all))
 }
 
 func (c *call) getTopicPermissions() (any, error) {
@@ -66,7 +67,7 @@ func (c *call) getTopicPermissions() (any, error) {
 	if len(all) == 0 {
 		return nil, api.ErrNotFound
 	}
-	return api.ListOf(all, describeTopicPermission), nil
+	return api.ListOf(all, definitions.DescribeTopicPermission), nil
 }
 
 func (c *call) putTopicPermission() (any, error) {
@@ -74,7 +75,7 @@ func (c *call) putTopicPermission() (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	p, err := readTopicPermission(c.Path["user"], c.Vhost, f)
+	p, err := definitions.ReadTopicPermission(c.Path["user"], c.Vhost, f)
 	if err != nil {
 		return nil, err
 	}

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/definitions"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/policy"
 )
@@ -32,7 +33,7 @@ func (k policyKind) list(c *call) (any, error) {
 	for _, p := range c.Visible() {
 		all = append(all, c.Policies().List(p.Vhost(), bool(k))...)
 	}
-	return api.ListOf(all, describePolicy), nil
+	return api.ListOf(all, definitions.DescribePolicy), nil
 }
 
 func (k policyKind) get(c *call) (any, error) {
@@ -41,7 +42,7 @@ func (k policyKind) get(c *call) (any, error) {
 	if i < 0 {
 		return nil, api.ErrNotFound
 	}
-	return describePolicy(all[i]), nil
+	return definitions.DescribePolicy(all[i]), nil
 }
 
 // mayMakePolicies checks that a policymaker has a permission in the vhost. The tag monitoring, which
@@ -66,7 +67,7 @@ func (k policyKind) put(c *call) (any, error) {
 
 // set stores and applies the policy that the path names.
 func (k policyKind) set(c *call, f *api.Fields) (any, error) {
-	p, err := readPolicy(bool(k), c.Vhost, c.Path["name"], f)
+	p, err := definitions.ReadPolicy(bool(k), c.Vhost, c.Path["name"], f)
 	if err != nil {
 		return nil, err
 	}
@@ -80,7 +81,7 @@ func (k policyKind) set(c *call, f *api.Fields) (any, error) {
 	}
 	c.LogChange("set the "+p.Title(), p.Name)
 	answer := api.Stored(created)
-	if answer.Warning = joinWarnings(append(c.endedKeeping(keeping), unservedKeys(p))); answer.Warning != "" {
+	if answer.Warning = joinWarnings(append(c.endedKeeping(keeping), definitions.UnservedKeys(p))); answer.Warning != "" {
 		c.Log.Warnf("%s", answer.Warning)
 	}
 	return answer, nil

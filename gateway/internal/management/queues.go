@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/definitions"
 	"github.com/polylog-broker/polylog/gateway/internal/stats"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -98,7 +99,7 @@ func (c *call) putQueue() (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	d, err := readQueue(c.Vhost, c.Path["queue"], f)
+	d, err := definitions.ReadQueue(c.Vhost, c.Path["queue"], f)
 	if err == nil {
 		err = c.Queues.AllowDeclare(c.Principal, &d)
 	}

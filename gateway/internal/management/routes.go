@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/definitions"
 	"github.com/polylog-broker/polylog/gateway/internal/stats"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
@@ -110,10 +111,10 @@ func mainRoutes(with binder) []api.Route {
 		{Method: get, Path: "consumers", Tag: anyUser, Serve: with(listOfNodes(stats.ConsumerList)), Local: true},
 		{Method: get, Path: "consumers/{vhost}", Tag: anyUser, Serve: with(listOfNodes(stats.ConsumerList))},
 
-		{Method: get, Path: "definitions", Tag: admin, Serve: export, Long: true},
-		{Method: get, Path: "definitions/{vhost}", Tag: admin, Serve: export, Long: true},
-		{Method: post, Path: "definitions", Tag: admin, Serve: importDefinitions, BodyMax: DefinitionsMax, IsData: true, Long: true, DryRun: true},
-		{Method: post, Path: "definitions/{vhost}", Tag: admin, Serve: importDefinitions, BodyMax: DefinitionsMax, IsData: true, Long: true, DryRun: true},
+		{Method: get, Path: "definitions", Tag: admin, Serve: definitions.Export, Long: true},
+		{Method: get, Path: "definitions/{vhost}", Tag: admin, Serve: definitions.Export, Long: true},
+		{Method: post, Path: "definitions", Tag: admin, Serve: definitions.Import, BodyMax: definitions.FileMax, IsData: true, Long: true, DryRun: true},
+		{Method: post, Path: "definitions/{vhost}", Tag: admin, Serve: definitions.Import, BodyMax: definitions.FileMax, IsData: true, Long: true, DryRun: true},
 
 		{Method: get, Path: "overview", Tag: anyUser, Serve: with((*call).overview), Local: true},
 		{Method: get, Path: "cluster-name", Tag: anyUser, Serve: with((*call).clusterName), Local: true},

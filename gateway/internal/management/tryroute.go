@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/definitions"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
@@ -31,7 +32,7 @@ func (c *call) tryRoute() (any, error) {
 	slices.Sort(queues)
 	for _, b := range e.Bindings {
 		if c.SeesEnds(p, b) {
-			bindings = append(bindings, describeBinding(b))
+			bindings = append(bindings, definitions.DescribeBinding(b))
 		}
 	}
 	for _, b := range e.Alternates {

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/definitions"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
@@ -13,7 +14,7 @@ func (c *call) whoami() (any, error) {
 }
 
 func (c *call) describeUser(u access.User) object {
-	o := userDefinition(c.Broker, u)
+	o := definitions.UserDefinition(c.Broker, u)
 	o["polylog"] = object{"in_settings": u.Fixed}
 	return o
 }
@@ -45,11 +46,11 @@ func (c *call) putUser() (any, error) {
 	if _, named := f.Values["tags"]; !named {
 		f.Refuse("tags", "is missing")
 	}
-	u, err := readUser(c.Path["user"], f)
+	u, err := definitions.ReadUser(c.Path["user"], f)
 	if err != nil {
 		return nil, err
 	}
-	created, err := setUser(c.Call, u, c.Request.Header.Get("If-None-Match") == "*")
+	created, err := definitions.SetUser(c.Call, u, c.Request.Header.Get("If-None-Match") == "*")
 	return api.Stored(created), err
 }
 
@@ -59,19 +60,19 @@ func (c *call) patchUser() (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	given, err := readUser(c.Path["user"], f)
+	given, err := definitions.ReadUser(c.Path["user"], f)
 	if err != nil {
 		return nil, err
 	}
-	_, err = c.Table.SetUser(c.Ctx, c.By(), given.name, func(u *access.User, exists bool) error {
+	_, err = c.Table.SetUser(c.Ctx, c.By(), given.Name, func(u *access.User, exists bool) error {
 		if !exists {
-			return &access.NotFoundError{What: "user", Name: given.name}
+			return &access.NotFoundError{What: "user", Name: given.Name}
 		}
 		if f.Has("tags") {
-			u.Tags = given.tags
+			u.Tags = given.Tags
 		}
 		if f.Has("password") || f.Has("password_hash") {
-			given.password.Set(u)
+			given.Password.Set(u)
 		}
 		return nil
 	})

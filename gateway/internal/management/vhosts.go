@@ -5,6 +5,7 @@ import (
 	"net/http"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/definitions"
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 	"github.com/polylog-broker/polylog/gateway/internal/stats"
 	"github.com/polylog-broker/polylog/viewlayer/access"
@@ -15,9 +16,9 @@ func (c *call) describeVhost(p *access.Principal) (object, error) {
 	if !found {
 		return nil, api.ErrNotFound
 	}
-	o := vhostDefinition(v)
+	o := definitions.VhostDefinition(v)
 	o["tracing"], o["polylog"] = false, object{"in_settings": v.Fixed}
-	o[protectedField] = v.Protected
+	o[definitions.ProtectedField] = v.Protected
 	if p.IsUnrestricted() { // the sums cover all queues
 		o["message_stats"] = stats.QueueStats(c.VhostReading(v.Name))
 	}
@@ -59,11 +60,11 @@ func (c *call) putVhost() (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	v, err := readVhost(c.Call, c.Vhost, f)
+	v, err := definitions.ReadVhost(c.Call, c.Vhost, f)
 	if err != nil {
 		return nil, err
 	}
-	created, err := setVhost(c.Call, v)
+	created, err := definitions.SetVhost(c.Call, v)
 	return api.Stored(created), err
 }
 
@@ -82,5 +83,5 @@ func (c *call) deleteVhost() (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return api.NoContent, emptyVhost(c.Ctx, c.Broker, c.Vhost)
+	return api.NoContent, definitions.EmptyVhost(c.Ctx, c.Broker, c.Vhost)
 }

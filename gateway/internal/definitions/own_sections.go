@@ -1,4 +1,4 @@
-package management
+package definitions
 
 import (
 	"cmp"
@@ -69,12 +69,12 @@ func exportOwnSections(c *api.Call, sections map[string][]object) {
 	}
 	for _, p := range c.Table.Permissions("", "") {
 		if isNoUser(p.User) {
-			add(permissionsSection, describePermission(p))
+			add(permissionsSection, DescribePermission(p))
 		}
 	}
 	for _, p := range c.Table.TopicPermissions("", "") {
 		if isNoUser(p.User) || fixed[p.User] {
-			add(topicPermissionsSection, describeTopicPermission(p))
+			add(topicPermissionsSection, DescribeTopicPermission(p))
 		}
 	}
 }
@@ -121,7 +121,7 @@ func (im *importing) readACLs(f *api.Fields) (func() error, error) {
 			return nil, err
 		}
 	}
-	return func() error { return addACLs(im.Call, all) }, f.Err
+	return func() error { return AddACLs(im.Call, all) }, f.Err
 }
 
 func (im *importing) readRevocation(f *api.Fields) (func() error, error) {

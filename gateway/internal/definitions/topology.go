@@ -1,4 +1,4 @@
-package management
+package definitions
 
 import (
 	"cmp"
@@ -13,14 +13,14 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
-func describeExchange(d exchange.Declaration) object {
+func DescribeExchange(d exchange.Declaration) object {
 	return object{
 		"name": d.Name, "vhost": d.Namespace, "type": string(d.Type), "durable": d.Durable,
 		"auto_delete": d.AutoDelete, "internal": d.Internal, "arguments": api.DescribeTable(d.Arguments),
 	}
 }
 
-func readExchange(vhost, name string, f *api.Fields) (exchange.Declaration, error) {
+func ReadExchange(vhost, name string, f *api.Fields) (exchange.Declaration, error) {
 	d := exchange.Declaration{
 		Namespace: vhost, Name: name, Type: cmp.Or(exchange.Type(f.Text("type")), exchange.Direct),
 		Durable: f.Flag("durable", false), AutoDelete: f.Flag("auto_delete", false), Internal: f.Flag("internal", false),
@@ -29,7 +29,7 @@ func readExchange(vhost, name string, f *api.Fields) (exchange.Declaration, erro
 	return d, f.Err
 }
 
-func readQueue(vhost, name string, f *api.Fields) (queue.Declaration, error) {
+func ReadQueue(vhost, name string, f *api.Fields) (queue.Declaration, error) {
 	d := queue.Declaration{
 		Namespace: vhost, Name: name, Durable: f.Flag("durable", false), AutoDelete: f.Flag("auto_delete", false),
 		Arguments: f.Table("arguments"),
@@ -50,8 +50,8 @@ func argumentsHash(b exchange.Binding) string {
 	return base64.RawURLEncoding.EncodeToString(sum[:9])
 }
 
-// propertiesKey names a binding in a path, as RabbitMQ does.
-func propertiesKey(b exchange.Binding) string {
+// PropertiesKey names a binding in a path, as RabbitMQ does.
+func PropertiesKey(b exchange.Binding) string {
 	key, hash := strings.ReplaceAll(url.QueryEscape(b.Key), "~", "%7E"), argumentsHash(b)
 	if key == "" || hash != "" {
 		key += "~" + hash
@@ -59,8 +59,8 @@ func propertiesKey(b exchange.Binding) string {
 	return key
 }
 
-// hasKey decodes before it compares, because clients send a.# as well as a.%23.
-func hasKey(b exchange.Binding, propertiesKey string) bool {
+// HasKey decodes before it compares, because clients send a.# as well as a.%23.
+func HasKey(b exchange.Binding, propertiesKey string) bool {
 	escaped, hash, _ := strings.Cut(propertiesKey, "~")
 	key, err := url.QueryUnescape(escaped)
 	return err == nil && key == b.Key && hash == argumentsHash(b)
@@ -77,8 +77,8 @@ func bindingDefinition(b exchange.Binding) object {
 	}
 }
 
-func describeBinding(b exchange.Binding) object {
+func DescribeBinding(b exchange.Binding) object {
 	o := bindingDefinition(b)
-	o["properties_key"] = propertiesKey(b)
+	o["properties_key"] = PropertiesKey(b)
 	return o
 }

@@ -1,4 +1,6 @@
-package management
+// Package definitions has RabbitMQ's JSON form of users, vhosts, policies and topology. It reads and
+// describes single objects for the routes, imports and exports whole files, and empties deleted vhosts.
+package definitions
 
 import (
 	"cmp"
@@ -20,10 +22,12 @@ import (
 )
 
 const (
-	// DefinitionsMax bounds the bytes of a definitions file.
-	DefinitionsMax = 32 << 20
-	warningsMax    = 200
+	// FileMax bounds the bytes of a definitions file.
+	FileMax     = 32 << 20
+	warningsMax = 200
 )
+
+type object = map[string]any
 
 // step applies one entry of a definitions file.
 type step struct {
@@ -96,8 +100,8 @@ var preamble = []string{
 	"original_cluster_name", "original_vhost_name", "explanation", "description", "metadata", "limits", leftOutSection,
 }
 
-// importDefinitions applies the file in a request's body.
-func importDefinitions(c *api.Call) (any, error) {
+// Import applies the file in a request's body.
+func Import(c *api.Call) (any, error) {
 	file, err := definitionsFile(c)
 	if err != nil {
 		return nil, err
@@ -195,7 +199,7 @@ func (im *importing) check(file *api.Fields) (steps [][]step, err error) {
 	steps = make([][]step, len(sections))
 	found := false
 	if im.Vhost != "" { // the export of one vhost has its limits beside its lists
-		apply, err := im.withLimits(limitsOfVhost(im.Vhost), file, nil, nil)
+		apply, err := im.withLimits(LimitsOfVhost(im.Vhost), file, nil, nil)
 		if err != nil {
 			return nil, api.BadRequest("limits: %v", err)
 		} else if apply != nil {

@@ -1,4 +1,4 @@
-package management
+package definitions
 
 import (
 	"cmp"
@@ -17,13 +17,13 @@ import (
 // that the closing connections still wrote, and then the mark (decision 76).
 
 const (
-	// deletionGrace is how long the connections of a deleted vhost may take to end.
-	deletionGrace = 10 * time.Second
+	// DeletionGrace is how long the connections of a deleted vhost may take to end.
+	DeletionGrace = 10 * time.Second
 	sweepStep     = time.Second
 )
 
-// emptyVhost removes the contents of a vhost that is marked as deleted. Otherwise it does nothing.
-func emptyVhost(ctx context.Context, b *api.Broker, name string) error {
+// EmptyVhost removes the contents of a vhost that is marked as deleted. Otherwise it does nothing.
+func EmptyVhost(ctx context.Context, b *api.Broker, name string) error {
 	for {
 		marked, ok := b.Table.WhileDeleting(name)
 		if !ok {
@@ -70,7 +70,7 @@ func finishDeletion(ctx context.Context, b *api.Broker, name string) error {
 	if _, ok := b.Table.WhileDeleting(name); !ok {
 		return nil
 	}
-	if err := emptyVhost(ctx, b, name); err != nil {
+	if err := EmptyVhost(ctx, b, name); err != nil {
 		return err
 	}
 	return b.Table.ForgetVhost(ctx, name)
@@ -84,7 +84,7 @@ func NewVhostSweeper(b *api.Broker) func(context.Context) (time.Duration, error)
 		earlier, now := seen, b.Now()
 		seen = map[string]time.Time{}
 		for _, name := range b.Table.DeletingVhosts() {
-			if seen[name] = cmp.Or(earlier[name], now); now.Sub(seen[name]) >= deletionGrace {
+			if seen[name] = cmp.Or(earlier[name], now); now.Sub(seen[name]) >= DeletionGrace {
 				err = errors.Join(err, finishDeletion(ctx, b, name))
 				delete(seen, name)
 			}

@@ -1,4 +1,4 @@
-package management
+package definitions
 
 import (
 	"cmp"
@@ -9,25 +9,25 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
-func userDefinition(b *api.Broker, u access.User) object {
+func UserDefinition(b *api.Broker, u access.User) object {
 	return object{
-		"name": u.Name, "tags": api.OrEmpty(u.Tags), "limits": b.Policies().Limits(limitsOfUser(u.Name)),
+		"name": u.Name, "tags": api.OrEmpty(u.Tags), "limits": b.Policies().Limits(LimitsOfUser(u.Name)),
 		"password_hash": u.Hash, "hashing_algorithm": cmp.Or(u.Algorithm, auth.RabbitSHA256),
 	}
 }
 
-// newUser is a user as a body describes it.
-type newUser struct {
-	name     string
-	tags     []string
-	password auth.Password
+// User is a user as a body describes it.
+type User struct {
+	Name     string
+	Tags     []string
+	Password auth.Password
 	// keepsSCRAM is set for a user of a definitions file who has no hash. RabbitMQ's list of users has
 	// no other way to show one whose password Kafka has set.
 	keepsSCRAM bool
 }
 
-func readUser(name string, f *api.Fields) (u newUser, err error) {
-	u = newUser{name: name, tags: f.Words("tags")}
+func ReadUser(name string, f *api.Fields) (u User, err error) {
+	u = User{Name: name, Tags: f.Words("tags")}
 	password, hash, algorithm := f.Text("password"), f.Text("password_hash"), f.Text("hashing_algorithm")
 	switch {
 	case f.Err != nil:
@@ -35,35 +35,35 @@ func readUser(name string, f *api.Fields) (u newUser, err error) {
 	case password != "" && hash != "":
 		err = api.BadRequest("'password' and 'password_hash' must not both be given")
 	case password != "":
-		u.password, err = auth.NewPassword(password)
+		u.Password, err = auth.NewPassword(password)
 	default:
-		u.password, err = auth.ParseHash(hash, algorithm)
+		u.Password, err = auth.ParseHash(hash, algorithm)
 	}
 	return u, err
 }
 
-// setUser stores a user. As in RabbitMQ, a user that comes without a password loses its own.
-func setUser(c *api.Call, given newUser, mustBeNew bool) (created bool, err error) {
-	return c.Table.SetUser(c.Ctx, c.By(), given.name, func(u *access.User, exists bool) error {
+// SetUser stores a user. As in RabbitMQ, a user that comes without a password loses its own.
+func SetUser(c *api.Call, given User, mustBeNew bool) (created bool, err error) {
+	return c.Table.SetUser(c.Ctx, c.By(), given.Name, func(u *access.User, exists bool) error {
 		if exists && mustBeNew {
-			return api.BadRequest("the user %q exists", given.name)
+			return api.BadRequest("the user %q exists", given.Name)
 		}
-		u.Tags = given.tags
+		u.Tags = given.Tags
 		if !given.keepsSCRAM || u.Hash != "" {
-			given.password.Set(u)
+			given.Password.Set(u)
 		}
 		return nil
 	})
 }
 
-const protectedField = "protected_from_deletion"
+const ProtectedField = "protected_from_deletion"
 
-func vhostDefinition(v access.Vhost) object {
+func VhostDefinition(v access.Vhost) object {
 	metadata := object{
 		"description": v.Description, "tags": api.OrEmpty(v.Tags), "default_queue_type": cmp.Or(v.DefaultQueueType, "classic"),
 	}
 	if v.Protected {
-		metadata[protectedField] = true
+		metadata[ProtectedField] = true
 	}
 	return object{
 		"name": v.Name, "metadata": metadata,
@@ -71,9 +71,9 @@ func vhostDefinition(v access.Vhost) object {
 	}
 }
 
-// readVhost takes each field from the object itself, or else from its metadata. A vhost stays
+// ReadVhost takes each field from the object itself, or else from its metadata. A vhost stays
 // protected unless the object says otherwise.
-func readVhost(c *api.Call, name string, f *api.Fields) (access.Vhost, error) {
+func ReadVhost(c *api.Call, name string, f *api.Fields) (access.Vhost, error) {
 	metadata := &api.Fields{Values: f.Object("metadata")}
 	of := func(field string) *api.Fields {
 		if f.Has(field) {
@@ -83,7 +83,7 @@ func readVhost(c *api.Call, name string, f *api.Fields) (access.Vhost, error) {
 	}
 	v := access.Vhost{Name: name, Description: of("description").Text("description"), Tags: of("tags").Words("tags")}
 	old, _ := c.Table.Vhost(name)
-	v.Protected = of(protectedField).Flag(protectedField, old.Protected)
+	v.Protected = of(ProtectedField).Flag(ProtectedField, old.Protected)
 	switch kind := of("default_queue_type").Text("default_queue_type"); kind {
 	case "", "undefined", "classic": // RabbitMQ 3.13 exports "undefined"
 	case "quorum", "stream":
@@ -97,30 +97,30 @@ func readVhost(c *api.Call, name string, f *api.Fields) (access.Vhost, error) {
 	return v, cmp.Or(f.Err, metadata.Err)
 }
 
-// setVhost first finishes the deletion of an earlier vhost of the same name.
-func setVhost(c *api.Call, v access.Vhost) (created bool, err error) {
+// SetVhost first finishes the deletion of an earlier vhost of the same name.
+func SetVhost(c *api.Call, v access.Vhost) (created bool, err error) {
 	if err := finishDeletion(c.Ctx, c.Broker, v.Name); err != nil {
 		return false, err
 	}
 	return c.Table.SetVhost(c.Ctx, c.By(), v)
 }
 
-func describePermission(p access.Permission) object {
+func DescribePermission(p access.Permission) object {
 	return object{"user": p.User, "vhost": p.Vhost, "configure": p.Configure, "write": p.Write, "read": p.Read}
 }
 
-func readPermission(user, vhost string, f *api.Fields) (access.Permission, error) {
+func ReadPermission(user, vhost string, f *api.Fields) (access.Permission, error) {
 	p := access.Permission{
 		User: user, Vhost: vhost, Configure: f.Required("configure"), Write: f.Required("write"), Read: f.Required("read"),
 	}
 	return p, f.Err
 }
 
-func describeTopicPermission(p access.TopicPermission) object {
+func DescribeTopicPermission(p access.TopicPermission) object {
 	return object{"user": p.User, "vhost": p.Vhost, "exchange": p.Exchange, "write": p.Write, "read": p.Read}
 }
 
-func readTopicPermission(user, vhost string, f *api.Fields) (access.TopicPermission, error) {
+func ReadTopicPermission(user, vhost string, f *api.Fields) (access.TopicPermission, error) {
 	p := access.TopicPermission{
 		User: user, Vhost: vhost, Exchange: f.Required("exchange"), Write: f.Required("write"), Read: f.Required("read"),
 	}
@@ -130,8 +130,8 @@ func readTopicPermission(user, vhost string, f *api.Fields) (access.TopicPermiss
 // aclsPerChange keeps a change of the access table within one transaction.
 const aclsPerChange = 1000
 
-// addACLs stores the denies first, so that an import which stops halfway allows nothing too much.
-func addACLs(c *api.Call, acls []access.ACL) error {
+// AddACLs stores the denies first, so that an import which stops halfway allows nothing too much.
+func AddACLs(c *api.Call, acls []access.ACL) error {
 	denies := slices.DeleteFunc(slices.Clone(acls), func(a access.ACL) bool { return !a.Deny })
 	allows := slices.DeleteFunc(slices.Clone(acls), func(a access.ACL) bool { return a.Deny })
 	for some := range slices.Chunk(append(denies, allows...), aclsPerChange) {

@@ -1,4 +1,4 @@
-package management
+package definitions
 
 import (
 	"cmp"
@@ -17,14 +17,14 @@ func (im *importing) readPolicy(f *api.Fields) (func() error, error) {
 
 // readPolicyOf returns what stores a policy. applyPolicies applies all of them together.
 func (im *importing) readPolicyOf(isOperator bool, vhost, name string, f *api.Fields) (func() error, error) {
-	p, err := readPolicy(isOperator, vhost, name, f)
+	p, err := ReadPolicy(isOperator, vhost, name, f)
 	if err == nil {
 		err = im.Policies().Check(p)
 	}
 	if err != nil {
 		return nil, err
 	}
-	if warning := unservedKeys(p); warning != "" {
+	if warning := UnservedKeys(p); warning != "" {
 		im.warn("%s", warning)
 	}
 	if limit, has := p.Definition.Get("delivery-limit"); has {
@@ -46,17 +46,17 @@ func (im *importing) applyPolicies() error {
 
 func (im *importing) readParameter(f *api.Fields) (func() error, error) {
 	vhost, component, name := im.vhostOf(f), f.Required("component"), f.Required("name")
-	if component == componentOperatorPolicy || component == componentLimits {
-		value, err := valueFields(f)
+	if component == ComponentOperatorPolicy || component == ComponentLimits {
+		value, err := ValueFields(f)
 		switch {
 		case err != nil || f.Err != nil:
 			return nil, cmp.Or(f.Err, err)
-		case component == componentLimits:
-			return im.readLimits(limitsOfVhost(vhost), value.Values)
+		case component == ComponentLimits:
+			return im.readLimits(LimitsOfVhost(vhost), value.Values)
 		}
 		return im.readPolicyOf(true, vhost, name, value)
 	}
-	p, err := readParameter(vhost, component, name, f)
+	p, err := ReadParameter(vhost, component, name, f)
 	im.warn("the %.100s %.255q of vhost %.255q does NOT run here, and is only kept for the export", component, name, vhost)
 	return func() error { return second(im.Policies().SetParameter(im.Ctx, p)) }, err
 }
@@ -80,11 +80,11 @@ func limitsField(f *api.Fields) object {
 }
 
 func (im *importing) readLimits(h policy.Holder, o object) (func() error, error) {
-	limits, err := readLimits(h, o)
+	limits, err := ReadLimits(h, o)
 	if most, has := limits[policy.MaxQueues]; has {
 		im.queuesMax[h.Name] = most
 	}
-	return func() error { return setLimits(im.Call, h, limits) }, err
+	return func() error { return SetLimits(im.Call, h, limits) }, err
 }
 
 // withLimits adds the limits of an entry to what applies the entry, which may be nil.
@@ -110,7 +110,7 @@ func (im *importing) checkQueueLimits() error {
 	for _, vhost := range slices.Sorted(maps.Keys(im.newQueues)) {
 		most, limited := im.queuesMax[vhost]
 		if !limited {
-			most, limited = im.Policies().Limit(limitsOfVhost(vhost), policy.MaxQueues)
+			most, limited = im.Policies().Limit(LimitsOfVhost(vhost), policy.MaxQueues)
 		}
 		if !limited || most < 0 {
 			continue
@@ -124,7 +124,7 @@ func (im *importing) checkQueueLimits() error {
 }
 
 func (im *importing) readGlobalParameter(f *api.Fields) (func() error, error) {
-	p, err := readParameter("", "", f.Required("name"), f)
+	p, err := ReadParameter("", "", f.Required("name"), f)
 	switch p.Name {
 	case "internal_cluster_id", "imported_definition_hash": // they describe the cluster that wrote the file
 		return nil, f.Err

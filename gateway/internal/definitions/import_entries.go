@@ -1,4 +1,4 @@
-package management
+package definitions
 
 import (
 	"cmp"
@@ -22,30 +22,30 @@ const (
 func second[T any](_ T, err error) error { return err }
 
 func (im *importing) readVhost(f *api.Fields) (func() error, error) {
-	v, err := readVhost(im.Call, f.Required("name"), f)
+	v, err := ReadVhost(im.Call, f.Required("name"), f)
 	if old, _ := im.Table.Vhost(v.Name); v.Protected && !old.Protected && !im.Table.CanProtect() {
 		v.Protected = false
 		im.warn("the vhost %.255q is NOT protected from deletion: all members of the cluster must be upgraded first", v.Name)
 	}
 	im.vhosts[v.Name] = v
-	return im.withLimits(limitsOfVhost(v.Name), f, func() error { return second(setVhost(im.Call, v)) }, cmp.Or(err, v.Check()))
+	return im.withLimits(LimitsOfVhost(v.Name), f, func() error { return second(SetVhost(im.Call, v)) }, cmp.Or(err, v.Check()))
 }
 
 func (im *importing) readUser(f *api.Fields) (func() error, error) {
-	u, err := readUser(f.Required("name"), f)
-	if known, _ := im.Table.User(u.name); known.Fixed {
-		im.warn("the user %.255q was NOT changed: it is defined in the broker's settings", u.name)
-		return im.withLimits(limitsOfUser(u.name), f, nil, err)
+	u, err := ReadUser(f.Required("name"), f)
+	if known, _ := im.Table.User(u.Name); known.Fixed {
+		im.warn("the user %.255q was NOT changed: it is defined in the broker's settings", u.Name)
+		return im.withLimits(LimitsOfUser(u.Name), f, nil, err)
 	}
-	im.users[u.name] = true
+	im.users[u.Name] = true
 	u.keepsSCRAM = f.Text("password") == "" && f.Text("password_hash") == ""
-	err = cmp.Or(err, (&access.User{Name: u.name, Tags: u.tags}).Check())
-	return im.withLimits(limitsOfUser(u.name), f, func() error { return second(setUser(im.Call, u, false)) }, err)
+	err = cmp.Or(err, (&access.User{Name: u.Name, Tags: u.Tags}).Check())
+	return im.withLimits(LimitsOfUser(u.Name), f, func() error { return second(SetUser(im.Call, u, false)) }, err)
 }
 
 func (im *importing) readPermission(f *api.Fields) (func() error, error) {
 	u := im.userOf(f)
-	p, err := readPermission(u.Name, im.vhostOf(f), f)
+	p, err := ReadPermission(u.Name, im.vhostOf(f), f)
 	if err = cmp.Or(err, p.Check()); err == nil && u.Fixed {
 		if !slices.Contains(im.Table.Permissions(p.User, p.Vhost), p) {
 			im.warn("the permission of %.255q in vhost %.255q was NOT applied: the user is defined in the broker's settings", p.User, p.Vhost)
@@ -56,12 +56,12 @@ func (im *importing) readPermission(f *api.Fields) (func() error, error) {
 }
 
 func (im *importing) readTopicPermission(f *api.Fields) (func() error, error) {
-	p, err := readTopicPermission(im.userOf(f).Name, im.vhostOf(f), f)
+	p, err := ReadTopicPermission(im.userOf(f).Name, im.vhostOf(f), f)
 	return func() error { return second(im.Table.SetTopicPermission(im.Ctx, im.By(), p)) }, cmp.Or(err, p.Check())
 }
 
 func (im *importing) readExchange(f *api.Fields) (func() error, error) {
-	d, err := readExchange(im.vhostOf(f), f.Required("name"), f)
+	d, err := ReadExchange(im.vhostOf(f), f.Required("name"), f)
 	if err != nil || d.Name == "" || strings.HasPrefix(d.Name, reservedPrefix) {
 		return nil, err
 	}
@@ -115,7 +115,7 @@ func normalizeQueue(f *api.Fields, defaultType string) (kind string) {
 func (im *importing) readQueue(f *api.Fields) (func() error, error) {
 	vhost, _ := im.findVhost(im.vhostOf(f))
 	kind := normalizeQueue(f, vhost.DefaultQueueType)
-	d, err := readQueue(vhost.Name, f.Required("name"), f)
+	d, err := ReadQueue(vhost.Name, f.Required("name"), f)
 	if err != nil {
 		return nil, err
 	}

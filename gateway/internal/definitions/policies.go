@@ -1,4 +1,4 @@
-package management
+package definitions
 
 import (
 	"cmp"
@@ -18,7 +18,7 @@ func policyValue(p policy.Policy) object {
 	return object{"pattern": p.Pattern, "apply-to": p.ApplyTo, "priority": p.Priority, "definition": api.DescribeTable(p.Definition)}
 }
 
-func describePolicy(p policy.Policy) object {
+func DescribePolicy(p policy.Policy) object {
 	o := policyValue(p)
 	o["vhost"], o["name"] = p.Vhost, p.Name
 	return o
@@ -41,7 +41,7 @@ func readNumbers(o object, prefix string) {
 	}
 }
 
-func readPolicy(isOperator bool, vhost, name string, f *api.Fields) (policy.Policy, error) {
+func ReadPolicy(isOperator bool, vhost, name string, f *api.Fields) (policy.Policy, error) {
 	if !f.Has("definition") {
 		f.Refuse("definition", "is missing")
 	}
@@ -53,8 +53,8 @@ func readPolicy(isOperator bool, vhost, name string, f *api.Fields) (policy.Poli
 	return p, f.Err
 }
 
-// unservedKeys returns the warning for a policy with keys that have no effect, or "".
-func unservedKeys(p policy.Policy) string {
+// UnservedKeys returns the warning for a policy with keys that have no effect, or "".
+func UnservedKeys(p policy.Policy) string {
 	names := p.Unserved()
 	if len(names) == 0 {
 		return ""
@@ -70,23 +70,23 @@ func unservedKeys(p policy.Policy) string {
 // RabbitMQ keeps operator policies and the limits of a vhost as parameters, and its tools use both
 // ways to them. The parameters of other components are stored for the export and have no effect.
 const (
-	componentOperatorPolicy = "operator_policy"
-	componentLimits         = "vhost-limits"
-	limitsName              = "limits"
+	ComponentOperatorPolicy = "operator_policy"
+	ComponentLimits         = "vhost-limits"
+	LimitsName              = "limits"
 
-	clusterNameParameter = "cluster_name"
+	ClusterNameParameter = "cluster_name"
 )
 
-// parametersOf returns the parameters of a vhost, by component and name.
-func parametersOf(b *api.Broker, vhost string) (all []object) {
+// ParametersOf returns the parameters of a vhost, by component and name.
+func ParametersOf(b *api.Broker, vhost string) (all []object) {
 	add := func(component, name string, value any) {
 		all = append(all, object{"vhost": vhost, "component": component, "name": name, "value": value})
 	}
 	for _, p := range b.Policies().List(vhost, true) {
-		add(componentOperatorPolicy, p.Name, policyValue(p))
+		add(ComponentOperatorPolicy, p.Name, policyValue(p))
 	}
-	if limits := b.Policies().Limits(limitsOfVhost(vhost)); len(limits) > 0 {
-		add(componentLimits, limitsName, limits)
+	if limits := b.Policies().Limits(LimitsOfVhost(vhost)); len(limits) > 0 {
+		add(ComponentLimits, LimitsName, limits)
 	}
 	for _, p := range b.Policies().Parameters(vhost) {
 		add(p.Component, p.Name, p.Value)
@@ -94,8 +94,8 @@ func parametersOf(b *api.Broker, vhost string) (all []object) {
 	return all
 }
 
-// valueFields returns the object that is a parameter's value. Some tools write it as a text.
-func valueFields(f *api.Fields) (*api.Fields, error) {
+// ValueFields returns the object that is a parameter's value. Some tools write it as a text.
+func ValueFields(f *api.Fields) (*api.Fields, error) {
 	if text, isText := f.Values["value"].(string); isText {
 		return api.ParseFields([]byte(text))
 	}
@@ -106,29 +106,29 @@ func valueFields(f *api.Fields) (*api.Fields, error) {
 	return value, f.Err
 }
 
-// readParameter reads a parameter that is stored as it is.
-func readParameter(vhost, component, name string, f *api.Fields) (p policy.Parameter, err error) {
+// ReadParameter reads a parameter that is stored as it is.
+func ReadParameter(vhost, component, name string, f *api.Fields) (p policy.Parameter, err error) {
 	p = policy.Parameter{Vhost: vhost, Component: component, Name: name}
 	if !f.Has("value") {
 		f.Refuse("value", "is missing")
 	}
-	if text, _ := f.Values["value"].(string); vhost == "" && name == clusterNameParameter && text == "" {
+	if text, _ := f.Values["value"].(string); vhost == "" && name == ClusterNameParameter && text == "" {
 		f.Refuse("value", "must be a text that is not empty")
 	}
 	p.Value, err = json.Marshal(f.Values["value"])
 	return p, cmp.Or(f.Err, err, p.Check())
 }
 
-func describeGlobalParameter(p policy.Parameter) object {
+func DescribeGlobalParameter(p policy.Parameter) object {
 	return object{"name": p.Name, "value": p.Value}
 }
 
-func limitsOfVhost(name string) policy.Holder { return policy.Holder{Name: name} }
+func LimitsOfVhost(name string) policy.Holder { return policy.Holder{Name: name} }
 
-func limitsOfUser(name string) policy.Holder { return policy.Holder{Name: name, IsUser: true} }
+func LimitsOfUser(name string) policy.Holder { return policy.Holder{Name: name, IsUser: true} }
 
-// readLimits checks an object that has limits by their names.
-func readLimits(h policy.Holder, o object) (map[string]int64, error) {
+// ReadLimits checks an object that has limits by their names.
+func ReadLimits(h policy.Holder, o object) (map[string]int64, error) {
 	f, limits := &api.Fields{Values: o}, map[string]int64{}
 	for _, name := range slices.Sorted(maps.Keys(o)) {
 		if err := h.CheckLimit(name); err != nil {
@@ -142,8 +142,8 @@ func readLimits(h policy.Holder, o object) (map[string]int64, error) {
 	return limits, f.Err
 }
 
-// setLimits stores some limits of a holder. Its other limits stay.
-func setLimits(c *api.Call, h policy.Holder, limits map[string]int64) error {
+// SetLimits stores some limits of a holder. Its other limits stay.
+func SetLimits(c *api.Call, h policy.Holder, limits map[string]int64) error {
 	has := c.Policies().Limits(h)
 	for _, name := range slices.Sorted(maps.Keys(limits)) {
 		if most, isSet := has[name]; isSet && most == limits[name] {

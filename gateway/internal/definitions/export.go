@@ -1,4 +1,4 @@
-package management
+package definitions
 
 import (
 	"slices"
@@ -14,17 +14,17 @@ import (
 // reservedPrefix begins the names that only a broker may give to queues and exchanges.
 const reservedPrefix = "amq."
 
-// export answers with the definitions of all vhosts, or with the topology and policies of one.
-func export(c *api.Call) (any, error) {
+// Export answers with the definitions of all vhosts, or with the topology and policies of one.
+func Export(c *api.Call) (any, error) {
 	sections := map[string][]object{"parameters": {}, "policies": {}, "queues": {}, "exchanges": {}, "bindings": {}}
 	if c.Vhost == "" {
 		exportAccess(c, sections)
 		exportOwnSections(c, sections)
 	}
 	for _, p := range c.Visible() {
-		sections["parameters"] = append(sections["parameters"], parametersOf(c.Broker, p.Vhost())...)
+		sections["parameters"] = append(sections["parameters"], ParametersOf(c.Broker, p.Vhost())...)
 		for _, made := range c.Policies().List(p.Vhost(), false) {
-			sections["policies"] = append(sections["policies"], describePolicy(made))
+			sections["policies"] = append(sections["policies"], DescribePolicy(made))
 		}
 		if err := exportTopology(c, p, sections); err != nil {
 			return nil, err
@@ -53,23 +53,23 @@ func exportAccess(c *api.Call, sections map[string][]object) {
 	exported := map[string]bool{}
 	for _, u := range c.Table.Users() {
 		if exported[u.Name] = !u.Fixed; !u.Fixed {
-			sections["users"] = append(sections["users"], userDefinition(c.Broker, u))
+			sections["users"] = append(sections["users"], UserDefinition(c.Broker, u))
 		}
 	}
 	for _, p := range c.Policies().Parameters("") {
-		sections["global_parameters"] = append(sections["global_parameters"], describeGlobalParameter(p))
+		sections["global_parameters"] = append(sections["global_parameters"], DescribeGlobalParameter(p))
 	}
 	for _, v := range c.Table.Vhosts() {
-		sections["vhosts"] = append(sections["vhosts"], vhostDefinition(v))
+		sections["vhosts"] = append(sections["vhosts"], VhostDefinition(v))
 	}
 	for _, p := range c.Table.Permissions("", "") {
 		if exported[p.User] {
-			sections["permissions"] = append(sections["permissions"], describePermission(p))
+			sections["permissions"] = append(sections["permissions"], DescribePermission(p))
 		}
 	}
 	for _, p := range c.Table.TopicPermissions("", "") {
 		if exported[p.User] {
-			sections["topic_permissions"] = append(sections["topic_permissions"], describeTopicPermission(p))
+			sections["topic_permissions"] = append(sections["topic_permissions"], DescribeTopicPermission(p))
 		}
 	}
 }
@@ -102,7 +102,7 @@ func exportTopology(c *api.Call, p *access.Principal, sections map[string][]obje
 	}
 	for _, d := range c.ExchangesOf(p) {
 		if !exchange.IsPredeclared(d.Name) {
-			sections["exchanges"] = append(sections["exchanges"], describeExchange(d))
+			sections["exchanges"] = append(sections["exchanges"], DescribeExchange(d))
 		}
 	}
 	for _, b := range c.Router.Bindings(p.Vhost()) {
