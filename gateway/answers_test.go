@@ -14,9 +14,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/polylog-broker/polylog/gateway/internal/api/polylog"
 	"github.com/polylog-broker/polylog/gateway/internal/management"
-	"github.com/polylog-broker/polylog/gateway/internal/topicapi"
-	"github.com/polylog-broker/polylog/gateway/queueapi"
 )
 
 var recordAnswers = flag.Bool("record", false, "write the answers of the HTTP routes to "+answersFile)
@@ -30,8 +29,11 @@ const (
 
 // allRoutes returns "METHOD /path" for each row of the route tables.
 func allRoutes() []string {
-	all := slices.Concat(topicapi.Patterns(), queueapi.Patterns())
-	for _, rt := range management.Routes(nil) {
+	var all []string
+	for command := range polylog.Commands {
+		all = append(all, "POST "+command)
+	}
+	for _, rt := range slices.Concat(management.Routes(nil), polylog.Routes(nil)) {
 		all = append(all, rt.Method+" /api/"+rt.Path)
 	}
 	slices.Sort(all)

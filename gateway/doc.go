@@ -18,7 +18,7 @@
 // plan.go passes each setting to the code that needs it. No package below the gateway reads the
 // configuration.
 //
-// Packages: config (what may be set), auth (who may come in), admin (HTTP), queueapi and
-// internal/topicapi (an operator's calls), metrics, spelling (hints), cli (commands), bench (load).
+// Packages: config (what may be set), auth (who may come in), admin (HTTP), internal/api (the
+// HTTP API), internal/stats, metrics, spelling (hints), cli (commands), bench (load).
 // The caller is cli/serve.go. Start with gateway.go.
 package gateway

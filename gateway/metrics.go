@@ -5,7 +5,7 @@ import (
 	"net/http"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
-	"github.com/polylog-broker/polylog/gateway/internal/management"
+	"github.com/polylog-broker/polylog/gateway/internal/api/polylog"
 	"github.com/polylog-broker/polylog/gateway/internal/stats"
 	"github.com/polylog-broker/polylog/gateway/metrics"
 )
@@ -44,6 +44,6 @@ func (g *Gateway) serveObjectMetrics(w http.ResponseWriter, r *http.Request) {
 	case !g.opened.Load():
 		http.Error(w, "starting", http.StatusServiceUnavailable)
 	default:
-		management.ServeObjects(g.stats, caller, w, r)
+		polylog.ServeObjects(g.stats, caller, w, r)
 	}
 }

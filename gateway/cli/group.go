@@ -7,7 +7,7 @@ import (
 	"io"
 	"net/http"
 
-	"github.com/polylog-broker/polylog/gateway/internal/topicapi"
+	"github.com/polylog-broker/polylog/gateway/internal/api/polylog"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -59,7 +59,7 @@ func deleteGroup(fs *flag.FlagSet) apiAction {
 	}
 }
 
-func printGroups(w io.Writer, list *topicapi.Groups) error {
+func printGroups(w io.Writer, list *polylog.Groups) error {
 	rows := [][]any{{"GROUP", "MEMBERS", "LAG"}}
 	for _, g := range list.Groups {
 		rows = append(rows, []any{word(g.Name), g.Members, g.Lag})
@@ -67,7 +67,7 @@ func printGroups(w io.Writer, list *topicapi.Groups) error {
 	return printRows(w, rows)
 }
 
-func printGroup(w io.Writer, g *topicapi.Group) error {
+func printGroup(w io.Writer, g *polylog.Group) error {
 	kind := "group"
 	if g.Type == "share" || g.Type == "consumer" {
 		kind = g.Type + " group"
@@ -85,7 +85,7 @@ func printGroup(w io.Writer, g *topicapi.Group) error {
 	return printRows(w, rows)
 }
 
-func printReset(w io.Writer, r *topicapi.Reset) error {
+func printReset(w io.Writer, r *polylog.Reset) error {
 	rows := [][]any{{"PARTITION", "BEFORE", "AFTER", "LAG"}}
 	for i, p := range r.After.Partitions {
 		rows = append(rows, []any{i, offsetText(r.Before.Partitions[i].Committed), offsetText(p.Committed), p.Lag})

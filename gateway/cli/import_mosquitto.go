@@ -4,8 +4,8 @@ import (
 	"errors"
 	"flag"
 
+	"github.com/polylog-broker/polylog/gateway/internal/api/polylog"
 	"github.com/polylog-broker/polylog/gateway/internal/importer"
-	"github.com/polylog-broker/polylog/gateway/internal/management"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -34,7 +34,7 @@ func importMosquitto(fs *flag.FlagSet) apiAction {
 		}
 		for into, file := range map[*[]byte]string{&m.Passwords: *passwords, &m.ACL: *acl} {
 			if file != "" {
-				text, err := r.readText(file, management.MosquittoFileMax)
+				text, err := r.readText(file, polylog.MosquittoFileMax)
 				if *into = append([]byte{}, text...); err != nil {
 					return err
 				}

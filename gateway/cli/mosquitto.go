@@ -7,7 +7,7 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/polylog-broker/polylog/gateway/internal/management"
+	"github.com/polylog-broker/polylog/gateway/internal/api/polylog"
 	"github.com/polylog-broker/polylog/gateway/internal/printable"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -67,7 +67,7 @@ func printACL(w io.Writer, acl *struct{ File string }) error {
 
 // importFile sends the file that the command names, and prints how many entries were imported.
 func (r *apiRequest) importFile(method, path, entry string) error {
-	text, err := r.readText(r.arguments[0], management.MosquittoFileMax)
+	text, err := r.readText(r.arguments[0], polylog.MosquittoFileMax)
 	if err != nil {
 		return err
 	}

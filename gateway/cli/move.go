@@ -5,7 +5,7 @@ import (
 	"io"
 	"strings"
 
-	"github.com/polylog-broker/polylog/gateway/queueapi"
+	"github.com/polylog-broker/polylog/gateway/internal/api/polylog"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -32,7 +32,7 @@ With -from-group the AMQP consumers continue at the group's committed offsets. S
 	}
 }
 
-func printMoved(w io.Writer, m *queueapi.Moved) error {
+func printMoved(w io.Writer, m *polylog.Moved) error {
 	verb := "is"
 	switch {
 	case m.Already:

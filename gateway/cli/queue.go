@@ -7,7 +7,7 @@ import (
 	"io"
 	"time"
 
-	"github.com/polylog-broker/polylog/gateway/queueapi"
+	"github.com/polylog-broker/polylog/gateway/internal/api/polylog"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
@@ -76,7 +76,7 @@ func queueCommands() []Command {
 }
 
 // printPeeked quotes all that a publisher wrote, so that a message cannot control the terminal.
-func printPeeked(w io.Writer, peeked *queueapi.Peeked) error {
+func printPeeked(w io.Writer, peeked *polylog.Peeked) error {
 	for _, m := range peeked.Messages {
 		properties, err := json.Marshal(m.Properties)
 		if err != nil {
@@ -107,7 +107,7 @@ func printDropped(w io.Writer, d *struct{ Dropped int64 }) error {
 	return err
 }
 
-func printPaused(w io.Writer, p *queueapi.Paused) error {
+func printPaused(w io.Writer, p *polylog.Paused) error {
 	text := fmt.Sprintf("queue %q is not paused any more\n", p.Queue)
 	if p.Paused {
 		text = fmt.Sprintf("queue %q is paused\n", p.Queue)

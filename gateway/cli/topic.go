@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/polylog-broker/polylog/gateway/internal/topicapi"
+	"github.com/polylog-broker/polylog/gateway/internal/api/polylog"
 )
 
 func topicCommand() Command {
@@ -71,7 +71,7 @@ func topicCommands() []Command {
 	}
 }
 
-func printTopics(w io.Writer, list *topicapi.Topics) error {
+func printTopics(w io.Writer, list *polylog.Topics) error {
 	rows := [][]any{{"NAME", "KIND", "PARTITIONS", "ACK POLICY", "RECORDS"}}
 	for _, t := range list.Topics {
 		rows = append(rows, []any{word(t.Name), t.Kind, t.Partitions, t.AckPolicy, t.Records})
@@ -80,7 +80,7 @@ func printTopics(w io.Writer, list *topicapi.Topics) error {
 }
 
 // headline returns a topic in one line.
-func headline(t *topicapi.Topic) string {
+func headline(t *polylog.Topic) string {
 	items := []string{counted(t.Partitions, "partition"), "ack.policy=" + t.AckPolicy}
 	for _, name := range slices.Sorted(maps.Keys(t.Settings)) {
 		if name != "ack.policy" {
@@ -91,18 +91,18 @@ func headline(t *topicapi.Topic) string {
 }
 
 func printChanged(verb string) func(io.Writer, []byte) error {
-	return decoded(func(w io.Writer, t *topicapi.Topic) error {
+	return decoded(func(w io.Writer, t *polylog.Topic) error {
 		_, err := fmt.Fprintln(w, verb, headline(t))
 		return err
 	})
 }
 
-func printDeleted(w io.Writer, t *topicapi.Topic) error {
+func printDeleted(w io.Writer, t *polylog.Topic) error {
 	_, err := fmt.Fprintf(w, "deleted %s %s with %s\n", t.Kind, word(t.Name), counted(t.Records, "record"))
 	return err
 }
 
-func printShown(w io.Writer, s *topicapi.Shown) error {
+func printShown(w io.Writer, s *polylog.Shown) error {
 	rows := [][]any{{headline(&s.Topic)}}
 	row := func(view, text string) { rows = append(rows, []any{"  " + view, text}) }
 	if arguments := tableText(s.Arguments); arguments != "" {
@@ -128,7 +128,7 @@ func printShown(w io.Writer, s *topicapi.Shown) error {
 	return printRows(w, rows)
 }
 
-func queueText(q *topicapi.Queue) string {
+func queueText(q *polylog.Queue) string {
 	text := fmt.Sprintf("%d ready, %d unacknowledged, %s", q.Ready, q.Unacknowledged, counted(q.Consumers, "consumer"))
 	if q.Delayed > 0 {
 		text += fmt.Sprintf(", %d waiting for a retry", q.Delayed)

@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/polylog-broker/polylog/gateway/internal/topicapi"
+	"github.com/polylog-broker/polylog/gateway/internal/api/polylog"
 )
 
 var tailCall = nodeCall{
@@ -38,7 +38,7 @@ func tail(ctx context.Context, r *request) error {
 		if ctx.Err() != nil {
 			return nil // Ctrl-C is the usual end
 		}
-		var page topicapi.Tailed
+		var page polylog.Tailed
 		if err == nil {
 			err = decode(answer, &page)
 		}
@@ -59,7 +59,7 @@ func tail(ctx context.Context, r *request) error {
 	return nil
 }
 
-func printTailed(r *request, m *topicapi.Message) error {
+func printTailed(r *request, m *polylog.KeyedMessage) error {
 	if r.asJSON {
 		return json.NewEncoder(r.Stdout).Encode(m)
 	}

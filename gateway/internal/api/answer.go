@@ -78,3 +78,14 @@ func OrEmpty[T any](values []T) []T {
 	}
 	return values
 }
+
+// WriteCommand answers a command, whose error is a line of text.
+func WriteCommand(w http.ResponseWriter, answer any, err error) {
+	if err != nil {
+		_, status := StatusOf(err)
+		http.Error(w, printable.Line(err.Error()), status)
+		return
+	}
+	w.Header().Set("Content-Type", "application/json")
+	json.NewEncoder(printable.NewWriter(w)).Encode(answer) // the client is gone
+}

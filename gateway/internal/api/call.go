@@ -110,12 +110,6 @@ func (c *Call) serve(w http.ResponseWriter, routes []Route) (err error) {
 	if err != nil {
 		return err
 	}
-	// A script may have made its last call through another node.
-	if !rt.Local {
-		if err := c.Store.CatchUp(c.Ctx); err != nil {
-			return err
-		}
-	}
 	if err := c.authorize(rt); err != nil {
 		return err
 	}
@@ -146,6 +140,23 @@ func (c *Call) serve(w http.ResponseWriter, routes []Route) (err error) {
 		return err
 	}
 	return c.send(w, answer)
+}
+
+// Command runs a route for a caller that has sent the values of its wildcards as parameters.
+func (b *Broker) Command(ctx context.Context, caller httpcall.Caller, rt *Route, path map[string]string, p *httpcall.Parameters) (any, error) {
+	c := &Call{Broker: b, Ctx: ctx, Caller: caller, Parameters: p, Path: path, Vhost: path["vhost"]}
+	if err := p.Err(); err != nil {
+		return nil, err
+	}
+	if err := p.CheckDryRun(rt.DryRun); errors.Is(err, httpcall.ErrNoDryRun) {
+		return nil, BadRequest("'dry-run' is no parameter of this call")
+	} else if err != nil {
+		return nil, err
+	}
+	if err := c.authorize(rt); err != nil {
+		return nil, WithOwnStatus(err)
+	}
+	return rt.Serve(c)
 }
 
 // findRoute splits the path before it decodes the parts, because names may contain a slash.

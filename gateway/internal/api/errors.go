@@ -85,6 +85,16 @@ func StatusOf(err error) (rabbitMQ, own int) {
 	return http.StatusServiceUnavailable, http.StatusServiceUnavailable
 }
 
+// WithOwnStatus gives an error the broker's own status. It leaves the refusal of a right as it is,
+// because that has one status on all routes below /api/.
+func WithOwnStatus(err error) error {
+	if err == nil || httpcall.IsRefused(err) {
+		return err
+	}
+	_, status := StatusOf(err)
+	return httpcall.Refuse(status, "%w", err)
+}
+
 // errorNames are RabbitMQ's.
 var errorNames = map[int]string{
 	http.StatusBadRequest:            "bad_request",

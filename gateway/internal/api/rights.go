@@ -11,9 +11,14 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// authorize checks what the route's row asks for. No handler checks it again.
+// authorize catches up with the log, and checks what the route's row asks for.
 func (c *Call) authorize(rt *Route) (err error) {
 	c.route = rt
+	if !rt.Local { // a script may have made its last call through another node
+		if err := c.Store.CatchUp(c.Ctx); err != nil {
+			return err
+		}
+	}
 	if c.Caller.Table != nil {
 		err = c.Caller.Table.AllowTag(c.Caller.Identity, rt.Tag)
 	}
@@ -42,6 +47,11 @@ func (c *Call) authorize(rt *Route) (err error) {
 func (c *Call) allow(n Need) error {
 	switch name := c.Path[n.On]; n.On {
 	case "queue", "topic":
+		if c.route.SaysTopic {
+			if _, err := c.Topics.Find(c.Vhost, name); err != nil || n.Right == access.Create {
+				return c.Principal.Allow(n.Right, access.TopicNamed(name))
+			}
+		}
 		return c.Queues.Allow(c.Principal, n.Right, name)
 	case "group":
 		return c.Principal.Allow(n.Right, access.Group(name))

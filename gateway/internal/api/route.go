@@ -16,14 +16,15 @@ type Route struct {
 	Needs        []Need
 	Serve        Handler
 
-	BodyMax  int64 // 0: the constant bodyMax
-	AnyVhost bool  // the vhost need not exist
-	Enters   bool  // the tag monitoring is not enough, whatever the route needs
-	Local    bool  // the route also answers while the cluster has no majority
-	Own      bool  // the route changes only what is the caller's own, unless that is an administrator
-	DryRun   bool  // the route honours a dry run; other routes that write refuse it
-	IsData   bool  // the route refuses a body that is not its file or list, in which "dry" is just a word
-	Long     bool  // the route may take longTimeout
+	BodyMax   int64 // 0: the constant bodyMax
+	AnyVhost  bool  // the vhost need not exist
+	Enters    bool  // the tag monitoring is not enough, whatever the route needs
+	SaysTopic bool  // a refusal calls an absent topic a topic, and not a queue
+	Local     bool  // the route also answers while the cluster has no majority
+	Own       bool  // the route changes only what is the caller's own, unless that is an administrator
+	DryRun    bool  // the route honours a dry run; other routes that write refuse it
+	IsData    bool  // the route refuses a body that is not its file or list, in which "dry" is just a word
+	Long      bool  // the route may take longTimeout
 }
 
 // Handler does what a route is for. Its answer is a list, a reply, or a value for JSON.

@@ -125,17 +125,13 @@ func (p *Parameters) Finish() error {
 	for _, name := range slices.Sorted(maps.Keys(p.unread)) {
 		p.Refuse(name, "is no parameter of this call")
 	}
+	return p.Err()
+}
+
+// Err returns an error for the first parameter that was wrong so far.
+func (p *Parameters) Err() error {
 	if p.err != nil {
 		return refusal{http.StatusBadRequest, p.err}
 	}
 	return nil
-}
-
-// CheckCommand is CheckDryRun in the words of the routes outside /api/.
-func (p *Parameters) CheckCommand(hasDryRun bool) {
-	if err := p.CheckDryRun(hasDryRun); errors.Is(err, ErrNoDryRun) {
-		p.Refuse("dry-run", "is no parameter of this call")
-	} else if p.err == nil {
-		p.err = err
-	}
 }

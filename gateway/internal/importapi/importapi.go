@@ -1,4 +1,4 @@
-// Package importapi holds the bodies of the routes below /api/polylog/imports. Package management
+// Package importapi holds the bodies of the routes below /api/polylog/imports. Package polylog
 // serves the routes, and package importer calls them.
 package importapi
 

@@ -71,7 +71,7 @@ func TestRouteWithoutADryRunRefusesIt(t *testing.T) {
 	f := newFixture(t)
 	f.want(201, "PUT vhosts/v", ``)
 	f.addUser("x", "administrator", ".*")
-	for _, rt := range Routes(nil) {
+	for _, rt := range allRoutes(nil) {
 		if rt.Method != get && !rt.DryRun {
 			f.as("x").want(400, rt.Method+" "+examplePath(rt)+"?dry-run=true", ``, "has no dry run")
 			for _, body := range []string{`{"dry_run":true,"dry_run":false}`, `[{"dryRun":1}]`} {

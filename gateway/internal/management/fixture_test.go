@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/auth"
 	"github.com/polylog-broker/polylog/gateway/config"
 	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/api/polylog"
 	"github.com/polylog-broker/polylog/gateway/internal/stats"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/budget"
@@ -60,7 +62,7 @@ func newFixture(t testing.TB) fixture {
 	o.Sessions = session.Open(session.Options{Topics: o.Topics, Router: o.Router, NewID: rand.Text, Now: time.Now, After: time.After, Go: spawn})
 	t.Cleanup(o.Sessions.Close)
 	s := &stats.Stats{Broker: api.NewBroker(o), Cluster: cluster}
-	server := httptest.NewServer(s.Handler(Routes(s)))
+	server := httptest.NewServer(s.Handler(allRoutes(s)))
 	t.Cleanup(server.Close)
 	return fixture{Stats: s, t: t, url: server.URL, user: "guest"}
 }
@@ -114,3 +116,6 @@ func (f fixture) addUser(name, tags, expression string) {
 		f.want(201, "PUT permissions/v/"+name, fmt.Sprintf(`{"configure":%q,"write":%[1]q,"read":%[1]q}`, expression))
 	}
 }
+
+// allRoutes has the broker's own routes too, because the tests use both kinds together.
+func allRoutes(s *stats.Stats) []api.Route { return slices.Concat(Routes(s), polylog.Routes(s)) }

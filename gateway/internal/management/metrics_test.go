@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/polylog-broker/polylog/gateway/internal/api/polylog"
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 	"github.com/polylog-broker/polylog/gateway/internal/stats"
 	"github.com/polylog-broker/polylog/viewlayer/access"
@@ -32,7 +33,7 @@ func TestObjectMetricsShowWhatTheCallerMaySee(t *testing.T) {
 	check := func(caller httpcall.Caller, absent string, lines ...string) {
 		t.Helper()
 		w := httptest.NewRecorder()
-		ServeObjects(f.Stats, caller, w, httptest.NewRequest("GET", "/", nil))
+		polylog.ServeObjects(f.Stats, caller, w, httptest.NewRequest("GET", "/", nil))
 		for _, line := range lines {
 			if text := w.Body.String(); !strings.Contains(text, line+"\n") || strings.Contains(text, absent) {
 				t.Fatalf("%s should get %s and nothing with %s:\n%s", caller.Name(), line, absent, text)

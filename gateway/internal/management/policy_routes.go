@@ -21,7 +21,6 @@ func policyRoutes(with binder) []api.Route {
 		{Method: get, Path: "operator-policies/{vhost}/{name}", Tag: anyUser, Serve: with(operator.get)},
 		{Method: put, Path: "operator-policies/{vhost}/{name}", Tag: admin, Serve: with(operator.put), Long: true},
 		{Method: del, Path: "operator-policies/{vhost}/{name}", Tag: admin, Serve: with(operator.delete), Long: true},
-		{Method: get, Path: "polylog/settings/{vhost}/{queue}", Tag: anyUser, Needs: api.On("queue", access.DescribeConfigs), Serve: with((*call).listSettings)},
 
 		{Method: get, Path: "vhost-limits", Tag: anyUser, Serve: with((*call).listVhostLimits)},
 		{Method: get, Path: "vhost-limits/{vhost}", Tag: anyUser, Serve: with((*call).listVhostLimits)},

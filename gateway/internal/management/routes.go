@@ -30,7 +30,7 @@ func Routes(s *stats.Stats) []api.Route {
 	with := func(serve func(*call) (any, error)) api.Handler {
 		return func(c *api.Call) (any, error) { return serve(&call{s.Reader(c)}) }
 	}
-	return slices.Concat(mainRoutes(with), policyRoutes(with), ownRoutes(with))
+	return slices.Concat(mainRoutes(with), policyRoutes(with))
 }
 
 func mainRoutes(with binder) []api.Route {
@@ -44,7 +44,6 @@ func mainRoutes(with binder) []api.Route {
 		{Method: del, Path: "users/{user}", Tag: admin, Serve: with((*call).deleteUser)},
 		{Method: get, Path: "users/{user}/permissions", Tag: admin, Serve: with((*call).listPermissions)},
 		{Method: get, Path: "users/{user}/topic-permissions", Tag: admin, Serve: with((*call).listTopicPermissions)},
-		{Method: http.MethodPatch, Path: "polylog/users/{user}", Tag: admin, Serve: with((*call).patchUser)},
 
 		{Method: get, Path: "vhosts", Tag: anyUser, Serve: with((*call).listVhosts)},
 		{Method: get, Path: "vhosts/{vhost}", Tag: anyUser, Serve: with((*call).getVhost)},
@@ -64,10 +63,6 @@ func mainRoutes(with binder) []api.Route {
 		{Method: put, Path: "topic-permissions/{vhost}/{user}", Tag: admin, Serve: with((*call).putTopicPermission), AnyVhost: true},
 		{Method: del, Path: "topic-permissions/{vhost}/{user}", Tag: admin, Serve: with((*call).deleteTopicPermissions)},
 		{Method: del, Path: "topic-permissions/{vhost}/{user}/{exchange}", Tag: admin, Serve: with((*call).deleteTopicPermissions)},
-		{Method: get, Path: "polylog/mosquitto-acl/{vhost}", Tag: admin, Serve: with((*call).getMQTTACL)},
-		{Method: put, Path: "polylog/mosquitto-acl/{vhost}", Tag: admin, Serve: with((*call).putMQTTACL), BodyMax: MosquittoFileMax, IsData: true, Long: true},
-		{Method: del, Path: "polylog/mosquitto-acl/{vhost}", Tag: admin, Serve: with((*call).deleteMQTTACL)},
-		{Method: post, Path: "polylog/mosquitto-users", Tag: admin, Serve: with((*call).importPasswords), BodyMax: MosquittoFileMax, IsData: true, Long: true},
 
 		{Method: get, Path: "queues", Tag: anyUser, Serve: with((*call).listQueues)},
 		{Method: get, Path: "queues/{vhost}", Tag: anyUser, Serve: with((*call).listQueues)},

@@ -13,7 +13,7 @@ import (
 // Only an administrator or a holder of a right changes anything, and only wildcards carry rights.
 func TestEveryRouteNamesWhatItNeeds(t *testing.T) {
 	t.Parallel()
-	for _, rt := range Routes(nil) {
+	for _, rt := range allRoutes(nil) {
 		if !slices.Contains([]string{anyUser, policymaker, monitor, admin}, rt.Tag) {
 			t.Errorf("%s %s needs no tag", rt.Method, rt.Path)
 		}
@@ -39,7 +39,7 @@ func TestEveryRouteRefusesWhoLacksWhatItNeeds(t *testing.T) {
 	f.addUser("outsider", "management", "-")
 	f.addUser("rightless", "management", "")
 	f.addUser("watcher", "monitoring", "")
-	for _, rt := range Routes(nil) {
+	for _, rt := range allRoutes(nil) {
 		parts := strings.Split(strings.Replace(rt.Path, "{vhost}", "v", 1), "/")
 		for i, part := range parts {
 			if part[0] == '{' {

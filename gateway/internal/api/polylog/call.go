@@ -1,0 +1,111 @@
+// Package polylog has the routes below /api/polylog/, which serve what RabbitMQ has no words for:
+// topics, groups, sessions, imports, and looking at messages without taking them (docs/api.md).
+// openapi.yaml describes them. Start with routes.go.
+package polylog
+
+import (
+	"net/http"
+	"slices"
+
+	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
+	"github.com/polylog-broker/polylog/gateway/internal/stats"
+	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+type object = map[string]any
+
+// call is a request, with the figures of the cluster.
+type call struct{ *stats.Reader }
+
+// as returns the call within a principal's vhost and rights, for a list of several vhosts.
+func (c *call) as(p *access.Principal) *call {
+	within := *c.Call
+	within.Vhost, within.Principal = p.Vhost(), p
+	return &call{c.Stats.Reader(&within)}
+}
+
+// action is a call whose parameters have been read. Its answer is sent as JSON.
+type action = func(*call) (answer any, err error)
+
+// topicAction is an action on the topic that the path names.
+type topicAction = func(*call, *topic.Topic) (answer any, err error)
+
+// strict serves a call that has its parameters in the URL. The call acts only if read has taken all
+// of them and found none wrong. Its errors get the broker's own statuses.
+func strict(read func(*httpcall.Parameters) action) action {
+	return func(c *call) (any, error) {
+		p := c.Parameters
+		for name, value := range c.Path {
+			p.Add(name, value)
+		}
+		act := read(p)
+		for name := range c.Path {
+			p.List(name)
+		}
+		if err := p.Finish(); err != nil {
+			return nil, err
+		}
+		answer, err := act(c)
+		// The gateway logs commands. A redrive that fails may have changed something too.
+		if r := c.Request; r != nil && r.Method != http.MethodGet && r.Method != http.MethodHead {
+			if err == nil {
+				c.Log.Infof("%q called %s %q", c.By(), r.Method, r.URL.RequestURI())
+			} else {
+				c.Log.Infof("%q called %s %q, which failed: %q", c.By(), r.Method, r.URL.RequestURI(), err)
+			}
+		}
+		return answer, api.WithOwnStatus(err)
+	}
+}
+
+// plain returns the reader of a call that has no parameters.
+func plain[A any](act A) func(*httpcall.Parameters) A {
+	return func(*httpcall.Parameters) A { return act }
+}
+
+// onTopic is strict for a call on the topic that the path names.
+func onTopic(read func(*httpcall.Parameters) topicAction) action {
+	return strict(func(p *httpcall.Parameters) action {
+		act := read(p)
+		return func(c *call) (any, error) {
+			t, err := c.Topics.Find(c.Vhost, c.Path["topic"])
+			if err != nil {
+				return nil, err
+			}
+			return act(c, t)
+		}
+	})
+}
+
+// onMessages is onTopic for a call that reads messages.
+func onMessages(read func(*httpcall.Parameters) topicAction) action {
+	return onTopic(func(p *httpcall.Parameters) topicAction {
+		act := read(p)
+		return func(c *call, t *topic.Topic) (any, error) {
+			if t.Owner != "" {
+				return nil, httpcall.Refuse(http.StatusForbidden, "'%s' is an exclusive queue", t.Name)
+			}
+			if t.Internal && slices.ContainsFunc(c.Table.Vhosts(), func(v access.Vhost) bool { return !c.Principal.MayEnter(v.Name) }) {
+				return nil, httpcall.Refuse(http.StatusForbidden, "'%s' has records of vhosts that the user may not enter", t.Name)
+			}
+			return act(c, t)
+		}
+	})
+}
+
+func checkPartition(t *topic.Topic, partition int) error {
+	if partition >= len(t.Shards) {
+		return api.BadRequest("'%s' has the partitions 0 to %d", t.Name, len(t.Shards)-1)
+	}
+	return nil
+}
+
+// checkChangeable refuses the topics that belong to the broker or to one connection.
+func checkChangeable(t *topic.Topic) error {
+	if t.Internal || t.Owner != "" {
+		return httpcall.Refuse(http.StatusForbidden, "'%s' is an %s and cannot be changed", t.Name, kindOf(t))
+	}
+	return nil
+}

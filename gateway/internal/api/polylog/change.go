@@ -1,0 +1,152 @@
+package polylog
+
+import (
+	"cmp"
+	"math"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
+	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/exchange"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+type pair struct{ name, value string }
+
+// pairs reads a repeated parameter whose values are NAME=VALUE.
+func pairs(p *httpcall.Parameters, parameter string) (all []pair) {
+	for _, text := range p.List(parameter) {
+		name, value, ok := strings.Cut(text, "=")
+		if !ok || name == "" {
+			p.Refuse(parameter, "must be NAME=VALUE, and is '"+text+"'")
+		}
+		if slices.ContainsFunc(all, func(earlier pair) bool { return earlier.name == name }) {
+			p.Refuse(parameter, "names '"+name+"' twice")
+		}
+		all = append(all, pair{name, value})
+	}
+	return all
+}
+
+func create(p *httpcall.Parameters) action {
+	// The topic is one that Kafka's CreateTopics would make.
+	spec := topic.Spec{
+		Partitions: int(p.Number("partitions", 1, topic.PartitionsMax, 1)),
+		AckPolicy:  topic.Retain, Durable: true, Config: map[string]string{},
+	}
+	for _, s := range pairs(p, "setting") {
+		spec.Config[s.name] = s.value
+	}
+	return func(c *call) (any, error) {
+		spec.Namespace, spec.Name = c.Vhost, c.Path["topic"]
+		if err := topic.CheckAMQPName(spec.Name); err != nil {
+			return nil, err
+		}
+		if err := c.Principal.AllowCreate(c.Topics, &spec); err != nil {
+			return nil, err
+		}
+		t, err := c.Topics.Create(c.Ctx, spec)
+		if err != nil {
+			return nil, err
+		}
+		return c.summarizeWarning(t), nil
+	}
+}
+
+func set(p *httpcall.Parameters) topicAction {
+	var changes []topic.Change
+	for _, s := range pairs(p, "setting") {
+		changes = append(changes, topic.Change{Op: topic.Set, Name: s.name, Value: s.value})
+	}
+	for _, name := range p.List("reset") {
+		changes = append(changes, topic.Change{Op: topic.Reset, Name: name})
+	}
+	partitions := int(p.Number("partitions", 1, math.MaxInt32, 0))
+	if len(changes) == 0 && partitions == 0 {
+		p.Refuse("setting", "is missing, and so are 'reset' and 'partitions'")
+	}
+	return func(c *call, t *topic.Topic) (any, error) {
+		err := cmp.Or(checkChangeable(t), c.Principal.AllowChanges(c.Topics, t, changes))
+		// The present number is no error, so that a script can be run again.
+		grows := partitions != 0 && partitions != len(t.Shards)
+		if err == nil && grows {
+			err = c.Principal.Allow(access.Alter, access.Topic(t))
+		}
+		if err == nil && grows {
+			err = c.Topics.CheckGrowth(t, partitions)
+		}
+		if err == nil && len(changes) > 0 {
+			err = c.Topics.Alter(c.Ctx, t, changes)
+		}
+		if err == nil && grows {
+			err = c.Topics.Grow(c.Ctx, t, partitions)
+		}
+		if err == nil {
+			t, err = c.Topics.Current(t)
+		}
+		if err != nil {
+			return nil, err
+		}
+		return c.summarizeWarning(t), nil
+	}
+}
+
+func (c *call) deleteTopic(t *topic.Topic) (any, error) {
+	if err := checkChangeable(t); err != nil {
+		return nil, err
+	}
+	last := c.summarize(t)
+	last.Warnings = c.Queues.AtStake(c.Ctx, t)
+	return last, c.Topics.Delete(c.Ctx, t)
+}
+
+// onBinding reads the parameters that describe a binding to the topic.
+func onBinding(p *httpcall.Parameters, do func(*call, *topic.Topic, exchange.Binding) (warnings []string, err error)) topicAction {
+	b := exchange.Binding{Source: p.Required("exchange"), Key: p.MaybeEmpty("key")}
+	var arguments message.TableBuilder
+	for _, a := range pairs(p, "argument") {
+		arguments.Text(a.name, a.value)
+	}
+	var err error
+	if b.Arguments, err = arguments.Table(); err != nil {
+		p.Refuse("argument", "is wrong: "+err.Error())
+	}
+	return func(c *call, t *topic.Topic) (any, error) {
+		if err := checkChangeable(t); err != nil {
+			return nil, err
+		}
+		b.Namespace, b.Destination = t.Namespace, t.Name
+		if err := c.Router.AllowBinding(c.Ctx, c.Principal, b); err != nil {
+			return nil, err
+		}
+		warnings, err := do(c, t, b)
+		return Binding{b.Source, b.Key, b.Arguments.Describe(), warnings}, err
+	}
+}
+
+func bind(p *httpcall.Parameters) topicAction {
+	return onBinding(p, func(c *call, t *topic.Topic, b exchange.Binding) ([]string, error) {
+		if err := c.Router.Bind(c.Ctx, b); err != nil {
+			return nil, err
+		}
+		t, err := c.Topics.MakeLasting(c.Ctx, t) // no application repeats an operator's binding
+		if err != nil {
+			return nil, err
+		}
+		return bindingWarnings(t), nil
+	})
+}
+
+// unbind refuses a binding that does not exist. AMQP accepts that, but here it is a typing error.
+func unbind(p *httpcall.Parameters) topicAction {
+	return onBinding(p, func(c *call, t *topic.Topic, b exchange.Binding) ([]string, error) {
+		if !slices.ContainsFunc(c.Router.BindingsTo(t), b.Equals) {
+			return nil, httpcall.Refuse(http.StatusNotFound,
+				"'%s' has no binding from exchange '%s' with key '%s' and these arguments", t.Name, b.Source, b.Key)
+		}
+		return nil, c.Router.Unbind(c.Ctx, b)
+	})
+}

@@ -1,0 +1,74 @@
+package polylog
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
+	"github.com/polylog-broker/polylog/gateway/internal/stats"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+func (c *call) listGroups() (any, error) {
+	var l api.List
+	for _, p := range c.Visible() {
+		within := c.as(p)
+		all, err := within.groups()
+		if err != nil {
+			return nil, err
+		}
+		for i := range all {
+			l = append(l, api.Item{Vhost: p.Vhost(), Name: all[i].Name, Describe: func() (object, error) {
+				g, topics := within.describeGroup(&all[i]), []string{}
+				for _, progress := range g.Topics {
+					topics = append(topics, progress.Topic)
+				}
+				return object{"vhost": p.Vhost(), "name": g.Name, "type": g.Type, "members": len(g.Members), "lag": g.Lag(), "topics": topics}, nil
+			}})
+		}
+	}
+	return l, nil
+}
+
+// getGroup adds the state and the members' partitions to what the log has, if the coordinator answers.
+func (c *call) getGroup() (any, error) {
+	answer, err := strict(plain((*call).showGroup))(c)
+	g, ok := answer.(Group)
+	if err != nil || !ok {
+		return answer, err
+	}
+	for _, r := range c.Ask(stats.Question{DescribeGroup: &stats.GroupName{Vhost: c.Vhost, Name: g.Name}}) {
+		if r.Group == nil {
+			continue
+		}
+		g.State, g.Members = r.Group.State, api.OrEmpty(r.Group.Members)
+		for i, m := range g.Members {
+			visible := map[string][]int32{} // g.Topics has only those that the caller may see
+			for _, p := range g.Topics {
+				if numbers := m.Partitions[topic.KafkaName(p.Topic)]; len(numbers) > 0 {
+					visible[p.Topic] = slices.Sorted(slices.Values(numbers))
+				}
+			}
+			g.Members[i].Partitions = visible
+		}
+	}
+	return g, nil
+}
+
+// deleteGroup asks all nodes, because only the group's coordinator knows of clients that are joining.
+func (c *call) deleteGroup() (any, error) {
+	g := &stats.GroupName{Vhost: c.Vhost, Name: c.Path["group"]}
+	if _, err := c.Groups.Memberless(g.Vhost, g.Name); err != nil { // this error names the members
+		return nil, err
+	}
+	for _, r := range c.Ask(stats.Question{DeleteGroup: g}) {
+		if o := r.Deletion; o != nil && o.Status != 0 {
+			return nil, httpcall.Refuse(o.Status, "%s", o.Reason)
+		} else if o != nil {
+			c.LogChange("deleted the group", g.Name)
+			return api.NoContent, nil
+		}
+	}
+	return nil, errors.New("the group's coordinator did not answer; the call can be repeated")
+}

@@ -1,0 +1,224 @@
+package polylog
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+
+	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
+	"github.com/polylog-broker/polylog/gateway/internal/importapi"
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/publish"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// importRoutes serve `polylog import kafka`, `rabbitmq` and `mosquitto`. They are for administrators,
+// because an imported message may name any user as its sender. Each also checks the caller's rights
+// on what it changes.
+func importRoutes(with binder) []api.Route {
+	return []api.Route{
+		{Method: get, Path: "polylog/imports/{vhost}", Tag: admin, Serve: with((*call).listImports)},
+		withDryRun(importRoute(with, "topic", despiteDenies((*call).importTopic))),
+		importRoute(with, "records", despiteDenies((*call).importRecords)),
+		importRoute(with, "offsets", despiteDenies((*call).importOffsets)),
+		withDryRun(importRoute(with, "acls", (*call).importACLs)),
+		withDryRun(importRoute(with, "messages", (*call).importMessages)),
+		importRoute(with, "retained", (*call).importRetained),
+		importRoute(with, "finish", despiteDenies((*call).finishImport)),
+	}
+}
+
+// importRoute returns a route that answers when its changes are durable. 412 means that the caller
+// has not known the present state, and may ask for it and go on.
+func importRoute(with binder, name string, serve action) api.Route {
+	return api.Route{
+		Method: post, Path: "polylog/imports/{vhost}/" + name, Tag: admin, BodyMax: importapi.BodyMax, IsData: true, Long: true, Enters: true,
+		Serve: with(func(c *call) (answer any, err error) {
+			if answer, err = serve(c); err == nil && !c.Parameters.IsDryRun() {
+				err = c.Store.AwaitDurable(c.Ctx)
+			}
+			switch {
+			case errors.Is(err, logstore.ErrConflict):
+				err = httpcall.Refuse(http.StatusPreconditionFailed, "%v", err)
+			case httpcall.IsAny(err, new(*topic.ImportError), new(*topic.FixedPartitionsError), new(*logstore.LimitError)):
+				err = api.BadRequest("%v", err)
+			}
+			return answer, err
+		}),
+	}
+}
+
+// despiteDenies serves a step of an import from Kafka. That import copies ACLs from which Kafka had
+// exempted its super users, and they must not stop it halfway.
+func despiteDenies(serve action) action {
+	return func(c *call) (any, error) {
+		c.Principal = c.Principal.DespiteDenies()
+		return serve(c)
+	}
+}
+
+// decodeBody reads the request's JSON into a value of package importapi.
+func (c *call) decodeBody(into any) error {
+	if err := c.HoldDecoded(c.Body); err != nil {
+		return err
+	}
+	if json.Unmarshal(c.Body, into) != nil {
+		return api.BadRequest("the body is not the JSON that this route takes")
+	}
+	return nil
+}
+
+// findImported returns a topic that the caller may write to.
+func (c *call) findImported(name string) (*topic.Topic, error) {
+	t, err := c.Topics.Find(c.Vhost, name)
+	resource := access.TopicNamed(name)
+	if err == nil {
+		resource = access.Topic(t)
+	}
+	return t, cmp.Or(c.Principal.Allow(access.Put, resource), err)
+}
+
+func (c *call) listImports() (any, error) {
+	topics, err := c.Topics.List(c.Vhost)
+	states := []importapi.State{}
+	for _, t := range topics {
+		if c.Topics.ImportSource(t) != "" {
+			states = append(states, c.importState(t))
+		}
+	}
+	return states, err
+}
+
+func (c *call) importState(t *topic.Topic) importapi.State {
+	s := importapi.State{Name: t.Name, Source: c.Topics.ImportSource(t)}
+	s.Finished = s.Source != "" && !t.Importing
+	for i, sh := range t.Shards {
+		live, _ := c.Store.Live(sh) // a deleted topic has none
+		s.Ends, s.Records = append(s.Ends, publish.ImportedEnd(c.Store, t, i)), s.Records+live
+	}
+	return s
+}
+
+// importTopic creates a topic, or takes over an unused one, and closes it to other writers. It brings
+// the settings and partitions of a topic that is being imported up to date.
+func (c *call) importTopic() (any, error) {
+	var wish importapi.Topic
+	if err := c.decodeBody(&wish); err != nil {
+		return nil, err
+	}
+	if wish.Source == "" || len(wish.Source) > 1024 || wish.Partitions < 1 || wish.Partitions > topic.PartitionsMax {
+		return nil, api.BadRequest("topic '%.255s' needs a source and 1 to %d partitions", wish.Name, topic.PartitionsMax)
+	}
+	spec := topic.Spec{Namespace: c.Vhost, Name: wish.Name, Partitions: wish.Partitions, AckPolicy: topic.Retain, Durable: true}
+	var warnings []string
+	for _, name := range slices.Sorted(maps.Keys(wish.Settings)) {
+		if value := wish.Settings[name]; name == topic.ConfigAckPolicy && value != topic.Retain.String() {
+			warnings = append(warnings, fmt.Sprintf("a setting of topic '%s' is left out: set %s when the import is finished", wish.Name, name))
+		} else if err := spec.Set(name, value); err != nil {
+			warnings = append(warnings, fmt.Sprintf("a setting of topic '%s' is left out: %v", wish.Name, err))
+		}
+	}
+	dryRun := c.Parameters.IsDryRun()
+	t, err := c.findImported(wish.Name)
+	if httpcall.IsAny(err, new(*topic.UnknownError)) {
+		err = cmp.Or(topic.CheckAMQPName(spec.Name), c.Topics.CanImport(spec.Name), c.Principal.AllowCreate(c.Topics, &spec))
+		if err != nil || dryRun {
+			return importapi.State{Name: wish.Name, Ends: make([]int64, wish.Partitions), Warnings: warnings}, err
+		}
+		t, err = c.Topics.Create(c.Ctx, spec)
+	}
+	if err == nil {
+		t, err = c.adjustImported(t, &spec, wish.Source, dryRun)
+	}
+	if err != nil {
+		return nil, err
+	}
+	state := c.importState(t)
+	state.Warnings = warnings
+	return state, nil
+}
+
+// adjustImported makes an existing topic what the spec says. It leaves a finished import alone.
+func (c *call) adjustImported(t *topic.Topic, spec *topic.Spec, source string, dryRun bool) (_ *topic.Topic, err error) {
+	if err := c.Topics.CheckImport(t, source); err != nil {
+		return nil, err
+	}
+	isNew := c.Topics.ImportSource(t) == ""
+	if !isNew && !t.Importing {
+		return t, nil
+	}
+	if len(t.Shards) > spec.Partitions { // keys would go to other partitions than before
+		return nil, api.BadRequest("topic '%s' has %d partitions here, and %d at the source", t.Name, len(t.Shards), spec.Partitions)
+	}
+	var changes []topic.Change
+	for name, value := range spec.Config {
+		if t.Config[name] != value {
+			changes = append(changes, topic.Change{Op: topic.Set, Name: name, Value: value})
+		}
+	}
+	if err := cmp.Or(c.Principal.Allow(access.AlterConfigs, access.Topic(t)), c.Principal.AllowChanges(c.Topics, t, changes)); err != nil || dryRun {
+		return t, err
+	}
+	if err = publish.BeginImport(c.Ctx, c.Topics, t, source); err == nil && isNew {
+		c.LogChange("began to import the topic", t.Name)
+	}
+	if err == nil && len(changes) > 0 {
+		err = c.Topics.Alter(c.Ctx, t, changes)
+	}
+	if err == nil && len(t.Shards) < spec.Partitions {
+		err = c.Topics.Grow(c.Ctx, t, spec.Partitions)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return c.Topics.Current(t)
+}
+
+// finishImport opens a topic to all writers.
+func (c *call) finishImport() (any, error) {
+	var wish importapi.Finish
+	if err := c.decodeBody(&wish); err != nil {
+		return nil, err
+	}
+	t, err := c.findImported(wish.Name)
+	if err == nil {
+		err = c.Principal.Allow(access.Alter, access.Topic(t))
+	}
+	if err != nil {
+		return nil, err
+	}
+	state := c.importState(t)
+	switch {
+	case state.Source == "":
+		return nil, api.BadRequest("topic '%s' is not being imported", t.Name)
+	case state.Finished:
+		return state, nil
+	case wish.Ends != nil && !slices.Equal(wish.Ends, state.Ends):
+		return nil, fmt.Errorf("%w: topic '%s' ends at other offsets", logstore.ErrConflict, t.Name)
+	}
+	for i, end := range state.Ends {
+		// Without Ends the operator gives the import up, and wants the topic as it is.
+		_, err := publish.OpenImport(c.Ctx, c.Store, t, i, end)
+		if err != nil && (wish.Ends != nil || !httpcall.IsAny(err, new(*topic.ImportError))) {
+			return nil, err
+		}
+	}
+	if err := c.Topics.EndImport(c.Ctx, t); err != nil {
+		return nil, err
+	}
+	c.LogChange("finished the import of the topic", t.Name)
+	state = c.importState(t)
+	state.Finished = true
+	return state, nil
+}
+
+func withDryRun(rt api.Route) api.Route {
+	rt.DryRun = true
+	return rt
+}

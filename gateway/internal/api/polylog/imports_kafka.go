@@ -1,0 +1,151 @@
+package polylog
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/definitions"
+	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
+	"github.com/polylog-broker/polylog/gateway/internal/importapi"
+	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/group"
+	"github.com/polylog-broker/polylog/viewlayer/publish"
+)
+
+// importRecords stores record batches at their offsets. Each piece succeeds or fails by itself.
+func (c *call) importRecords() (any, error) {
+	line, body, _ := bytes.Cut(c.Body, []byte("\n"))
+	if err := c.HoldDecoded(line); err != nil {
+		return nil, err
+	}
+	var pieces []importapi.Piece
+	if json.Unmarshal(line, &pieces) != nil {
+		return nil, api.BadRequest("the body needs a JSON list of pieces as its first line")
+	}
+	var steps []func() error
+	for _, p := range pieces {
+		if p.Bytes < 0 || p.Bytes > len(body) {
+			return nil, api.BadRequest("the body ends within the batches of topic '%.255s'", p.Topic)
+		}
+		batches := body[:p.Bytes]
+		body, steps = body[p.Bytes:], append(steps, func() error { return c.importPiece(p, batches) })
+	}
+	return api.NoContent, api.InParallel(steps, func(step func() error) error { return step() })
+}
+
+func (c *call) importPiece(p importapi.Piece, raw []byte) error {
+	t, err := c.findImported(p.Topic)
+	if err != nil {
+		return err
+	}
+	var batches []record.Batch
+	for len(raw) > 0 {
+		var b record.Batch
+		if b, raw, err = record.Parse(raw); err != nil {
+			return api.BadRequest("partition %d of topic '%s': %v", p.Partition, t.Name, err)
+		}
+		batches = append(batches, b)
+	}
+	im, err := publish.OpenImport(c.Ctx, c.Store, t, p.Partition, p.From)
+	if err != nil {
+		return err
+	}
+	return im.Store(c.Ctx, batches, p.To)
+}
+
+// importOffsets stores groups' offsets. It passes over a group that has members here.
+func (c *call) importOffsets() (any, error) {
+	var all []importapi.Offsets
+	if err := c.decodeBody(&all); err != nil {
+		return nil, err
+	}
+	byGroup := map[string][]importapi.Offsets{} // the transactions of one group would conflict
+	var names []string
+	for _, o := range all {
+		if byGroup[o.Group] = append(byGroup[o.Group], o); len(byGroup[o.Group]) == 1 {
+			names = append(names, o.Group)
+		}
+	}
+	var mu sync.Mutex
+	refusals := importapi.Refusals{}
+	return refusals, api.InParallel(names, func(name string) error {
+		err := c.importGroup(name, byGroup[name])
+		if !errors.Is(err, errFurther) && !httpcall.IsAny(err, new(*group.NonEmptyGroupError), new(*group.InvalidGroupError), new(*group.TypeError)) {
+			return err
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		if refusals[name] = err.Error(); errors.As(err, new(*group.NonEmptyGroupError)) {
+			refusals[name] = importapi.HasMembers
+		}
+		return nil
+	})
+}
+
+var errFurther = errors.New(importapi.IsFurther)
+
+// importGroup returns errFurther if it has stored all offsets except those that would be lowered.
+func (c *call) importGroup(name string, topics []importapi.Offsets) (further error) {
+	if err := c.Principal.Allow(access.Read, access.Group(name)); err != nil {
+		return err
+	}
+	for _, in := range topics {
+		t, err := c.findImported(in.Topic)
+		if err != nil {
+			return err
+		}
+		var bookmarks []group.Bookmark
+		for _, o := range in.Offsets {
+			// An offset beyond the imported ones would name another record than it does at the source.
+			if _, ok := t.Partition(o.Partition); !ok || o.Offset > publish.ImportedEnd(c.Store, t, int(o.Partition)) {
+				return api.BadRequest("offset %d of partition %d of topic '%s' is not imported", o.Offset, o.Partition, t.Name)
+			}
+			bookmarks = append(bookmarks, group.Bookmark{TopicPartition: group.TopicPartition{Partition: o.Partition}, Offset: o.Offset, Metadata: o.Metadata})
+		}
+		if err := c.Groups.Import(c.Ctx, name, t, bookmarks); err != nil {
+			return err
+		}
+		committed, _, err := c.Groups.Committed(name, t)
+		if err != nil {
+			return err
+		}
+		if slices.ContainsFunc(bookmarks, func(b group.Bookmark) bool { return committed[b.Partition] > b.Offset }) {
+			further = errFurther
+		}
+	}
+	return further
+}
+
+// importACLs adds ACLs, and warns of their principals that cannot log in.
+func (c *call) importACLs() (any, error) {
+	var acls []access.ACL
+	if err := c.decodeBody(&acls); err != nil {
+		return nil, err
+	}
+	var unknown []string
+	for i := range acls {
+		a := &acls[i]
+		a.Vhost = c.Vhost
+		if err := a.Check(); err != nil {
+			return nil, err
+		}
+		if _, exists := c.Table.User(a.Principal); !exists && a.Principal != access.Everyone && a.Principal != access.AnonymousName {
+			unknown = append(unknown, a.Principal)
+		}
+	}
+	slices.Sort(unknown)
+	warnings := []string{}
+	for _, name := range slices.Compact(unknown) {
+		warnings = append(warnings, fmt.Sprintf("%q has ACLs and is no user here; Kafka does not give out passwords, so add it with `polylog user add`", name))
+	}
+	if c.Parameters.IsDryRun() {
+		acls = nil
+	}
+	return object{"warnings": warnings}, definitions.AddACLs(c.Call, acls)
+}

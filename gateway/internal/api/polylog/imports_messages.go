@@ -1,0 +1,91 @@
+package polylog
+
+import (
+	"errors"
+
+	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/importapi"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/publish"
+	"github.com/polylog-broker/polylog/viewlayer/session"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// importMessages appends AMQP messages to a queue, or stores them at their offsets in a stream that is
+// being imported. Without messages it only checks that the caller could. Each call counts as a
+// use of the queue.
+func (c *call) importMessages() (any, error) {
+	in, err := importapi.DecodeMessages(c.Body)
+	if err != nil {
+		return nil, api.BadRequest("%v", err)
+	}
+	if err := c.HoldMore(api.ObjectBytes * len(in.Messages)); err != nil {
+		return nil, err
+	}
+	t, err := c.findImported(in.Queue)
+	if err == nil {
+		err = c.Topics.CanImport(t.Name)
+	}
+	if err != nil {
+		return nil, err
+	}
+	messages, offsets := make([]message.Published, len(in.Messages)), make([]int64, len(in.Messages))
+	for i, m := range in.Messages {
+		if len(m.Exchange) > 255 || len(m.RoutingKey) > 255 {
+			return nil, api.BadRequest("an exchange and a routing key have at most 255 bytes")
+		}
+		if len(m.Body) > c.MessageMax && i > 0 && in.Token != nil { // a queue takes the messages before it
+			messages = messages[:i]
+			break
+		}
+		if len(m.Body) > c.MessageMax {
+			return nil, api.BadRequest("a message for '%s' has %d bytes, which is more than amqp.message_max (%d)", t.Name, len(m.Body), c.MessageMax)
+		}
+		// The routing key need not name this queue: the message may have come by a CC or BCC header.
+		messages[i] = message.Published{
+			Exchange: m.Exchange, RoutingKey: m.RoutingKey, Properties: m.Properties, Body: m.Body, Addressed: string(m.RoutingKey) != t.Name,
+		}
+		offsets[i] = m.Offset
+	}
+	stored, now := len(messages), c.Now().UnixMilli()
+	dryRun := c.Parameters.IsDryRun()
+	if dryRun && len(messages) > 0 {
+		return nil, api.BadRequest("a dry run takes no messages")
+	}
+	if in.Token == nil {
+		im, err := publish.OpenImport(c.Ctx, c.Store, t, 0, in.From)
+		if err == nil {
+			err = im.StoreAMQP(c.Ctx, messages, offsets, now)
+		}
+		return importapi.Stored{Messages: stored}, err
+	}
+	isAdoptable := dryRun && t.Implicit != topic.Explicit // the queue's declaration is still to come
+	if len(in.Token) != 16 || !t.IsQueue() && !isAdoptable || t.Internal || t.Owner != "" {
+		return nil, api.BadRequest("'%s' is not a queue that all clients may use, or the token has not 16 bytes", t.Name)
+	}
+	if dryRun {
+		return importapi.Stored{}, nil
+	}
+	expires, err := c.Queues.NoteImport(c.Ctx, t)
+	if err != nil {
+		return nil, err
+	}
+	stored, err = publish.ImportToQueue(c.Ctx, c.Store, c.Router.Gate(), t, [16]byte(in.Token), messages, now)
+	return importapi.Stored{Messages: stored, Expires: expires.Milliseconds()}, err
+}
+
+func (c *call) importRetained() (any, error) {
+	var messages importapi.Retained
+	if err := c.decodeBody(&messages); err != nil {
+		return nil, err
+	}
+	skipped, err := c.Sessions.ImportRetained(c.Principal, messages)
+	if errors.Is(err, session.ErrRetained) {
+		err = api.BadRequest("%v", err)
+	}
+	warnings := []string{}
+	for _, why := range skipped {
+		warnings = append(warnings, why.Error())
+	}
+	return object{"warnings": warnings}, err
+}

@@ -1,0 +1,139 @@
+package polylog
+
+import (
+	"cmp"
+	"errors"
+	"maps"
+	"slices"
+
+	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
+	"github.com/polylog-broker/polylog/viewlayer/stream"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// originsMax ends a call, because any publisher can make up origins.
+const originsMax = 1000
+
+// Counted is the answer to countLetters. It has only the messages that this call has gone through.
+type Counted struct {
+	Origins []*Origin `json:"origins"` // the largest first
+	Others  int64     `json:"others"`  // ready messages that are no dead letters
+	Scanned
+}
+
+// Origin counts the ready letters that died last in one queue for one reason.
+type Origin struct {
+	Queue     string `json:"queue"`
+	Reason    string `json:"reason"`
+	Messages  int64  `json:"messages"`
+	DeathsMax int64  `json:"deaths_max"`
+	First     int64  `json:"first_ms"` // when the first letter arrived
+	Last      int64  `json:"last_ms"`
+}
+
+func countLetters(p *httpcall.Parameters) topicAction {
+	s := readScan(p)
+	s.state = queue.StateReady
+	return func(c *call, t *topic.Topic) (any, error) {
+		b, err := c.browse(t)
+		if err != nil {
+			return nil, err
+		}
+		var answer Counted
+		origins := map[[2]string]*Origin{}
+		answer.Scanned, err = s.each(b, func(m *stream.Message) bool {
+			death := deathOf(&b.converter, m)
+			if death == nil {
+				answer.Others++
+				return true
+			}
+			key := [2]string{death.Queue, death.Reason}
+			if origins[key] == nil {
+				origins[key] = &Origin{Queue: death.Queue, Reason: death.Reason, First: m.Timestamp}
+			}
+			o := origins[key]
+			o.Messages, o.DeathsMax = o.Messages+1, max(o.DeathsMax, death.Count)
+			o.First, o.Last = min(o.First, m.Timestamp), max(o.Last, m.Timestamp)
+			return len(origins) < originsMax
+		})
+		answer.Origins = slices.AppendSeq([]*Origin{}, maps.Values(origins))
+		slices.SortFunc(answer.Origins, func(a, b *Origin) int {
+			return cmp.Or(cmp.Compare(b.Messages, a.Messages), cmp.Compare(a.Queue, b.Queue), cmp.Compare(a.Reason, b.Reason))
+		})
+		return answer, err
+	}
+}
+
+// LetterQueues is the answer to findLetters.
+type LetterQueues struct {
+	Queues []LetterQueue `json:"queues"`
+	Done   bool          `json:"done"`
+	Next   string        `json:"next"` // the parameter next of the following call
+}
+
+// LetterQueue is a queue that has dead letters.
+type LetterQueue struct {
+	Name  string `json:"name"`
+	Ready int64  `json:"ready"` // letters or not
+}
+
+// findLetters looks only at both ends of each queue that the caller may read. Nothing else marks a
+// queue as one of dead letters, because any queue may be bound to a dead-letter exchange.
+func findLetters(p *httpcall.Parameters) action {
+	bound, after := readBound(p), p.Text("next")
+	return func(c *call) (any, error) {
+		all, err := c.topics(false)
+		if err != nil {
+			return nil, err
+		}
+		slices.SortFunc(all, func(a, b *topic.Topic) int { return cmp.Compare(a.Name, b.Name) })
+		answer := LetterQueues{Queues: []LetterQueue{}, Done: true}
+		for i, t := range all {
+			if t.Name <= after || c.records(t) == 0 || !c.Principal.May(access.Read, access.Topic(t)) {
+				continue
+			}
+			ready, bytes, err := c.readyIfLetters(t)
+			if err != nil && !errors.As(err, new(*logstore.UnknownShardError)) && !errors.As(err, new(*queue.GoneError)) {
+				return nil, err
+			}
+			if ready > 0 {
+				answer.Queues = append(answer.Queues, LetterQueue{t.Name, ready})
+			}
+			if answer.Next = t.Name; !bound.spend(bytes) {
+				answer.Done = i == len(all)-1
+				break
+			}
+		}
+		return answer, nil
+	}
+}
+
+// readyIfLetters counts the ready messages of a queue whose oldest or newest record is a dead letter.
+func (c *call) readyIfLetters(t *topic.Topic) (ready int64, bytesRead int, err error) {
+	var converter message.Converter
+	hasLetters := false
+	for _, backward := range []bool{true, false} {
+		s := stream.Search{
+			Store: c.Store, Topic: t, Backward: backward, Passed: func(int) bool { return false },
+			Match: func(m *stream.Message) bool {
+				hasLetters, bytesRead = hasLetters || deathOf(&converter, m) != nil, bytesRead+len(m.Record.Value)
+				return false
+			},
+		}
+		if s.Left, err = stream.Readable(c.Store, t); err == nil {
+			err = s.Run(c.Ctx)
+		}
+		if err != nil {
+			return 0, bytesRead, err
+		}
+		if hasLetters {
+			d, err := c.Queues.Describe(t)
+			return d.Ready, bytesRead, err
+		}
+	}
+	return 0, bytesRead, nil
+}

@@ -1,0 +1,64 @@
+package polylog
+
+import (
+	"net/http"
+
+	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
+	"github.com/polylog-broker/polylog/gateway/internal/stats"
+	"github.com/polylog-broker/polylog/gateway/metrics"
+	"github.com/polylog-broker/polylog/viewlayer/access"
+)
+
+// ServeObjects answers /metrics/per-object with the objects that the caller may see. The parameter
+// vhost narrows them to one.
+func ServeObjects(s *stats.Stats, caller httpcall.Caller, w http.ResponseWriter, r *http.Request) {
+	c := &call{s.Reader(&api.Call{Broker: s.Broker, Ctx: r.Context(), Caller: caller, Vhost: r.URL.Query().Get("vhost")})}
+	o := &metrics.Objects{Node: s.Cluster.Node, Cluster: s.Cluster.Name}
+	leads, principals := s.Cluster.Self(false).Leads, map[string]*access.Principal{}
+	for _, p := range c.Visible() {
+		principals[p.Vhost()] = p
+		if err := c.addObjects(o, p, leads); err != nil {
+			api.WriteError(w, err)
+			return
+		}
+	}
+	for _, count := range s.ExchangeCounts() {
+		if p := principals[count.Namespace]; p != nil && p.May(access.Describe, access.Exchange(count.Name)) {
+			o.Exchanges = append(o.Exchanges, count)
+		}
+	}
+	o.Write(w)
+}
+
+func (c *call) addObjects(o *metrics.Objects, p *access.Principal, leads bool) error {
+	all, err := c.QueuesOf(p)
+	if err != nil {
+		return err
+	}
+	for _, t := range all {
+		q := metrics.Queue{Topic: t}
+		if leads {
+			census, err := c.QueueCensus()
+			if err != nil {
+				return err
+			}
+			q.Depth = new(census.Of(t))
+		}
+		o.Queues = append(o.Queues, q)
+	}
+	if !leads {
+		return nil
+	}
+	within := c.as(p)
+	groups, err := within.groups()
+	for i := range groups {
+		d := within.describeGroup(&groups[i])
+		g := metrics.Group{Vhost: p.Vhost(), Name: d.Name, Members: len(d.Members), Lag: map[string]int64{}}
+		for _, progress := range d.Topics {
+			g.Lag[progress.Topic] = progress.Lag
+		}
+		o.Groups = append(o.Groups, g)
+	}
+	return err
+}

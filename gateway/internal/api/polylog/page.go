@@ -1,0 +1,131 @@
+package polylog
+
+import (
+	"encoding/base64"
+	"unicode/utf8"
+
+	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
+	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+)
+
+// These limits bound the memory of an answer, and the time for which a peek holds up deliveries.
+const (
+	countMax      = 1000
+	shownBytesMax = 1 << 20
+	readBytesMax  = 64 << 20
+	propertiesMax = 128 << 10
+
+	headersMax     = 256 // of Kafka's headers, and of MQTT's user properties
+	headerBytesMax = 4 << 10
+)
+
+// Message is a stored message as an AMQP consumer would get it.
+type Message struct {
+	Partition    int32          `json:"partition"`
+	Offset       int64          `json:"offset"`
+	Time         int64          `json:"time_ms"`
+	Exchange     string         `json:"exchange"`
+	RoutingKey   string         `json:"routing_key"`
+	Properties   map[string]any `json:"properties"`
+	Body         string         `json:"body"`
+	BodyEncoding string         `json:"body_encoding"` // "string" or "base64"
+	BodyBytes    int            `json:"body_bytes"`    // of the whole body
+}
+
+// messagePage describes the messages of one answer, and says when there are enough.
+type messagePage struct {
+	left, bodyMax int
+	shown, read   int // bytes
+	converter     message.Converter
+}
+
+// readPage reads the parameters count and bytes.
+func readPage(p *httpcall.Parameters, count int64) *messagePage {
+	return newPage(readCount(p, count), readBytes(p, 1024))
+}
+
+// readCount reads the parameter that says how many messages are shown.
+func readCount(p *httpcall.Parameters, absent int64) int {
+	return int(p.Number("count", 1, countMax, absent))
+}
+
+// readBytes reads the parameter that says how much of a body is shown.
+func readBytes(p *httpcall.Parameters, absent int64) int {
+	return int(p.Number("bytes", 0, shownBytesMax, absent))
+}
+
+// newPage returns a page for so many messages, with so many bytes of each body.
+func newPage(count, bodyMax int) *messagePage {
+	return &messagePage{left: count, bodyMax: bodyMax, converter: message.Converter{PropertiesMax: propertiesMax}}
+}
+
+// Shown returns the bytes of the bodies and properties that the page has described.
+func (pg *messagePage) Shown() int { return pg.shown }
+
+// Full reports whether the answer takes no further message.
+func (pg *messagePage) Full() bool {
+	return pg.left == 0 || pg.shown >= shownBytesMax || pg.read >= readBytesMax
+}
+
+// Describe returns a copy of a record for the answer, and counts it.
+func (pg *messagePage) Describe(rec record.Record, timestamp int64, origin message.Origin) (Message, error) {
+	var m message.Delivered
+	var properties message.Properties
+	err := pg.converter.ToAMQP(rec, timestamp, origin, &m)
+	if err == nil {
+		err = properties.Parse(m.Properties)
+	}
+	body, encoding := pg.beginning(m.Body)
+	pg.left--
+	pg.shown += len(m.Properties)
+	pg.read += len(m.Body)
+	return Message{
+		Partition: origin.Partition, Offset: origin.Offset, Time: timestamp,
+		Exchange: string(m.Exchange), RoutingKey: string(m.RoutingKey), Properties: properties.Describe(),
+		Body: body, BodyEncoding: encoding, BodyBytes: len(m.Body),
+	}, err
+}
+
+// beginning returns as much of a body or key as was asked for, and counts it.
+func (pg *messagePage) beginning(b []byte) (text, encoding string) {
+	text, encoding = beginning(b, pg.bodyMax)
+	pg.shown += len(text)
+	return text, encoding
+}
+
+// beginning returns up to n bytes as a text, or in base64 if they are no UTF-8. It cuts a text
+// between two characters.
+func beginning(b []byte, n int) (text, encoding string) {
+	if n = min(n, len(b)); !utf8.Valid(b) {
+		return base64.StdEncoding.EncodeToString(b[:n]), "base64"
+	}
+	for n < len(b) && !utf8.RuneStart(b[n]) {
+		n--
+	}
+	return string(b[:n]), "string"
+}
+
+// describeMQTT returns copies of an MQTT message's flags and properties, without topic and payload.
+func describeMQTT(m *message.MQTT) map[string]any {
+	user := []map[string]string{}
+	for _, h := range m.User[:min(len(m.User), headersMax)] {
+		name, _ := beginning(h.Key, headerBytesMax) // MQTT's properties are UTF-8
+		value, _ := beginning(h.Value, headerBytesMax)
+		user = append(user, map[string]string{"name": name, "value": value})
+	}
+	o := map[string]any{"qos": int(m.QoS), "retain": m.Retain, "user_properties": user}
+	if m.ContentType != nil {
+		o["content_type"] = string(m.ContentType)
+	}
+	if m.ResponseTopic != nil {
+		o["response_topic"] = string(m.ResponseTopic)
+	}
+	if m.CorrelationData != nil {
+		o["correlation_data"], o["correlation_data_encoding"] = beginning(m.CorrelationData, headerBytesMax)
+	}
+	if m.Expires {
+		o["expiry_seconds"] = int64(m.Expiry)
+	}
+	return o
+}

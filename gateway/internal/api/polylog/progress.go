@@ -1,0 +1,241 @@
+package polylog
+
+import (
+	"cmp"
+	"errors"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
+	"github.com/polylog-broker/polylog/gateway/internal/stats"
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/group"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// Groups is the answer to list.
+type Groups struct {
+	Groups []GroupLag `json:"groups"`
+}
+
+// GroupLag is a group in a list.
+type GroupLag struct {
+	Name    string `json:"name"`
+	Members int    `json:"members"`
+	Lag     int64  `json:"lag"`
+}
+
+// Group is the answer to show.
+type Group struct {
+	Name    string         `json:"name"`
+	Type    string         `json:"type"`            // classic, consumer or share
+	State   string         `json:"state,omitempty"` // only the coordinator knows it
+	Members []stats.Member `json:"members"`
+	Topics  []Progress     `json:"topics"`
+}
+
+// Lag returns the group's lag in all topics.
+func (g Group) Lag() (lag int64) {
+	for _, p := range g.Topics {
+		lag += p.Lag
+	}
+	return lag
+}
+
+// Progress says how far a group has read a topic.
+type Progress struct {
+	Topic      string     `json:"topic"`
+	Lag        int64      `json:"lag"`
+	Partitions []Position `json:"partitions"`
+}
+
+// Position says how far a group has read a partition.
+type Position struct {
+	Committed int64 `json:"committed"` // -1: nothing
+	End       int64 `json:"end"`
+	Lag       int64 `json:"lag"` // the records that are in the log from Committed on
+}
+
+// Reset is the answer to reset.
+type Reset struct {
+	Before Progress `json:"before"`
+	After  Progress `json:"after"`
+	DryRun bool     `json:"dry_run"`
+}
+
+// topicsOf returns the topics in which a group has committed or that its members subscribe to.
+func (c *call) topicsOf(g *group.Summary) (ids []topic.ID) {
+	for _, b := range g.Offsets {
+		ids = append(ids, b.Topic)
+	}
+	seen := map[string]bool{}
+	for _, m := range g.Members {
+		for _, name := range m.Topics {
+			if seen[name] {
+				continue
+			}
+			seen[name] = true
+			if t, err := c.Topics.FindKafka(c.Vhost, name); err == nil {
+				ids = append(ids, t.ID)
+			}
+		}
+	}
+	slices.SortFunc(ids, func(a, b topic.ID) int { return slices.Compare(a[:], b[:]) })
+	return slices.Compact(ids)
+}
+
+// progress relies on the order of g.Offsets, so that a group with many topics is not scanned for each.
+func (c *call) progress(g *group.Summary, t *topic.Topic) Progress {
+	committed := slices.Repeat([]int64{-1}, len(t.Shards))
+	i, _ := slices.BinarySearchFunc(g.Offsets, t.ID, func(b group.Bookmark, id topic.ID) int {
+		return slices.Compare(b.Topic[:], id[:])
+	})
+	for ; i < len(g.Offsets) && g.Offsets[i].Topic == t.ID; i++ {
+		if _, ok := t.Partition(g.Offsets[i].Partition); ok {
+			committed[g.Offsets[i].Partition] = max(g.Offsets[i].Offset, -1)
+		}
+	}
+	return c.progressAt(t, committed)
+}
+
+// progressAt counts no lag in a topic that has just been deleted.
+func (c *call) progressAt(t *topic.Topic, committed []int64) Progress {
+	p := Progress{Topic: t.Name}
+	for i, sh := range t.Shards {
+		at := Position{Committed: committed[i]}
+		if _, end, err := c.Store.Bounds(sh); err == nil {
+			at.End = end
+			at.Lag, _ = c.Store.LiveBetween(sh, min(max(at.Committed, 0), end), end)
+		}
+		p.Lag += at.Lag
+		p.Partitions = append(p.Partitions, at)
+	}
+	return p
+}
+
+func (c *call) describeGroup(g *group.Summary) Group {
+	d := Group{Name: g.Name, Type: strings.ToLower(g.Type.String()), Members: []stats.Member{}, Topics: []Progress{}}
+	for _, m := range g.Members {
+		d.Members = append(d.Members, stats.Member{ClientID: m.ClientID, Host: m.Host})
+	}
+	for _, id := range c.topicsOf(g) {
+		// Offsets outlive their topic for a while.
+		if t, err := c.Topics.FindID(id); err == nil && c.Principal.May(access.Describe, access.Topic(t)) {
+			d.Topics = append(d.Topics, c.progress(g, t))
+		}
+	}
+	slices.SortFunc(d.Topics, func(a, b Progress) int { return cmp.Compare(a.Topic, b.Topic) })
+	return d
+}
+
+// groups returns the groups that the caller may see.
+func (c *call) groups() ([]group.Summary, error) {
+	all, err := c.Groups.Summaries(c.Vhost)
+	return slices.DeleteFunc(all, func(g group.Summary) bool { return !c.Principal.May(access.Describe, access.Group(g.Name)) }), err
+}
+
+func (c *call) listGroupLags() (any, error) {
+	all, err := c.groups()
+	list := Groups{[]GroupLag{}}
+	for _, g := range all {
+		list.Groups = append(list.Groups, GroupLag{g.Name, len(g.Members), c.describeGroup(&g).Lag()})
+	}
+	return list, err
+}
+
+// groupsOf returns the groups that read a topic, and that the caller may see.
+func (c *call) groupsOf(t *topic.Topic) ([]group.Summary, error) {
+	all, err := c.groups()
+	return slices.DeleteFunc(all, func(g group.Summary) bool { return !slices.Contains(c.topicsOf(&g), t.ID) }), err
+}
+
+// showGroup shows what the log knows of a group.
+func (c *call) showGroup() (any, error) {
+	g, err := c.Groups.Summary(c.Vhost, c.Path["group"])
+	return c.describeGroup(&g), err
+}
+
+// resetting is a call of reset.
+type resetting struct {
+	group     string
+	to        target
+	partition int // -1: all
+	dryRun    bool
+}
+
+func reset(p *httpcall.Parameters) topicAction {
+	r := resetting{partition: int(p.Number("partition", 0, math.MaxInt32, -1))}
+	r.dryRun = p.IsDryRun()
+	var ok bool
+	if r.to, ok = parseTarget(p.Required("to")); !ok {
+		p.Refuse("to", "must be earliest, latest, an offset, or a time such as 2026-01-31T08:00:00Z")
+	}
+	return func(c *call, t *topic.Topic) (any, error) {
+		r.group = c.Path["group"]
+		if err := checkPartition(t, r.partition); err != nil {
+			return nil, err
+		}
+		for {
+			if done, err := r.attempt(c, t); !errors.Is(err, logstore.ErrConflict) {
+				return done, err
+			}
+		}
+	}
+}
+
+// attempt sets all offsets in one transaction, on condition that no member has joined.
+func (r *resetting) attempt(c *call, t *topic.Topic) (done Reset, err error) {
+	memberless, err := c.Groups.Memberless(c.Vhost, r.group)
+	if err != nil {
+		return done, err
+	}
+	offsets, _, err := c.Groups.Committed(r.group, t)
+	if err != nil {
+		return done, err
+	}
+	g, _ := c.Groups.Summary(c.Vhost, r.group) // a group that does not exist becomes a classic one
+	if g.Type == group.Share {
+		for i, p := range c.progress(&g, t).Partitions {
+			offsets[i] = p.Committed
+		}
+	}
+	done.Before, done.DryRun = c.progressAt(t, offsets), r.dryRun
+	from, to := 0, len(t.Shards)
+	if r.partition >= 0 {
+		from, to = r.partition, r.partition+1
+	}
+	for i := from; i < to; i++ {
+		wanted, err := r.to(c, t.Shards[i])
+		if err != nil {
+			return done, err
+		}
+		first, next, err := c.Store.Bounds(t.Shards[i])
+		if err != nil {
+			return done, err
+		}
+		offsets[i] = min(max(wanted, first), next)
+	}
+	if done.After = c.progressAt(t, offsets); r.dryRun {
+		return done, nil
+	}
+	if g.Type == group.Share {
+		return done, r.restartShare(c, t, from, offsets[from:to])
+	}
+	txn, err := c.Groups.Committing(r.group, t, from, offsets[from:to])
+	if err == nil {
+		txn.If = append(txn.If, memberless)
+		_, err = c.Store.Commit(c.Ctx, txn)
+	}
+	return done, err
+}
+
+// restartShare sets the start offsets of a share group in the partitions from first on.
+func (r *resetting) restartShare(c *call, t *topic.Topic, first int, offsets []int64) error {
+	starts := map[int]int64{}
+	for i, offset := range offsets {
+		starts[first+i] = offset
+	}
+	return c.Queues.ResetShare(c.Ctx, c.Groups, t, r.group, starts)
+}

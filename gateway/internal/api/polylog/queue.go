@@ -1,0 +1,72 @@
+package polylog
+
+import (
+	"cmp"
+
+	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
+)
+
+// queueAction is an action on the queue that the path names.
+type queueAction = func(*call, *queue.Queue) (answer any, err error)
+
+// onQueue is strict for a call on the queue that the path names.
+func onQueue(read func(*httpcall.Parameters) queueAction) action {
+	return strict(func(p *httpcall.Parameters) action {
+		act := read(p)
+		return func(c *call) (any, error) {
+			q, err := c.Queues.Find(c.Vhost, c.Path["topic"], "")
+			if err != nil {
+				return nil, err
+			}
+			return act(c, q)
+		}
+	})
+}
+
+// Paused is the answer to pause and resume.
+type Paused struct {
+	Queue     string          `json:"queue"`
+	Paused    bool            `json:"paused"`
+	Unsettled queue.Unsettled `json:"unsettled,omitzero"`
+}
+
+func (c *call) pause(q *queue.Queue) (any, error) {
+	if err := q.Pause(c.Ctx); err != nil {
+		return nil, err
+	}
+	unsettled, err := q.Unsettled(c.Ctx)
+	return Paused{q.Topic().Name, true, unsettled}, err
+}
+
+func (c *call) resume(q *queue.Queue) (any, error) {
+	return Paused{Queue: q.Topic().Name}, q.Resume(c.Ctx)
+}
+
+// Peeked is the answer to peek.
+type Peeked struct {
+	Messages []Message `json:"messages"`
+	More     bool      `json:"more"` // further messages are ready
+}
+
+func peek(p *httpcall.Parameters) queueAction {
+	from, page := position(p), readPage(p, 10)
+	return func(c *call, q *queue.Queue) (any, error) {
+		peeked := Peeked{Messages: []Message{}}
+		var undescribed error
+		err := q.Peek(c.Ctx, from, func(d *queue.Delivery) (goOn bool) {
+			if peeked.More = page.Full(); peeked.More {
+				return false
+			}
+			var m Message
+			m, undescribed = page.Describe(d.Record, d.Timestamp, message.Origin{
+				Topic: d.Queue.Topic().Name, Partition: d.Partition, Offset: d.Offset,
+				Counted: d.Queue.Counted(), Acquired: d.Acquired, Failed: d.Failed,
+			})
+			peeked.Messages = append(peeked.Messages, m)
+			return undescribed == nil
+		})
+		return peeked, cmp.Or(err, undescribed)
+	}
+}

@@ -1,0 +1,92 @@
+package polylog
+
+import (
+	"context"
+	"fmt"
+	"math"
+
+	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
+	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
+)
+
+// onLetters reads the parameters that choose dead letters.
+func onLetters(p *httpcall.Parameters, do func(*call, *queue.Queue, queue.Letters) (any, error)) queueAction {
+	which := queue.Letters{Origin: p.Text("origin"), Reason: p.Text("reason"), Limit: p.Number("count", 1, math.MaxInt64, math.MaxInt64)}
+	if p.Has("offset") || p.Has("partition") {
+		p.Require("offset")
+		which.At = new(position(p))
+	}
+	return func(c *call, q *queue.Queue) (any, error) {
+		if which.At != nil {
+			if err := completePosition(q, which.At); err != nil {
+				return nil, err
+			}
+		}
+		return do(c, q, which)
+	}
+}
+
+func redrive(p *httpcall.Parameters) queueAction {
+	return onLetters(p, func(c *call, q *queue.Queue, which queue.Letters) (any, error) {
+		if err := c.allowRedrive(q, which.Origin); err != nil {
+			return nil, err
+		}
+		done, err := q.RedriveLetters(c.Ctx, which)
+		return done, after(done.Moved, "moved", err)
+	})
+}
+
+// allowRedrive asks for put on the origin. Without one it asks for put on all queues, because any
+// publisher can write the header that names a letter's origin.
+func (c *call) allowRedrive(q *queue.Queue, origin string) error {
+	if origin != "" {
+		return c.Queues.Allow(c.Principal, access.Put, origin)
+	}
+	return c.Principal.AllowForwarding(nil, access.Topic(q.Topic()), "", nil)
+}
+
+func dropLetters(p *httpcall.Parameters) queueAction {
+	return onLetters(p, func(c *call, q *queue.Queue, which queue.Letters) (any, error) {
+		n, err := q.DropLetters(c.Ctx, which)
+		return map[string]int64{"dropped": n}, after(n, "dropped", err)
+	})
+}
+
+// after adds to an error how far the call had come.
+func after(n int64, done string, err error) error {
+	if err != nil && n > 0 {
+		return fmt.Errorf("after %d messages were %s: %w", n, done, err)
+	}
+	return err
+}
+
+func onOneMessage(done string, do func(*queue.Queue, context.Context, queue.Position) error) func(*httpcall.Parameters) queueAction {
+	return func(p *httpcall.Parameters) queueAction {
+		p.Require("offset")
+		at := position(p)
+		return func(c *call, q *queue.Queue) (any, error) {
+			if err := completePosition(q, &at); err != nil {
+				return nil, err
+			}
+			return map[string]int{done: 1}, do(q, c.Ctx, at)
+		}
+	}
+}
+
+// completePosition fills in the partition of a queue that has only one.
+func completePosition(q *queue.Queue, at *queue.Position) error {
+	if n := len(q.Topic().Grown().Shards); at.Partition == queue.AllPartitions && n > 1 {
+		return api.BadRequest("'partition' is missing: the queue has %d partitions", n)
+	}
+	at.Partition = max(at.Partition, 0)
+	return nil
+}
+
+func position(p *httpcall.Parameters) queue.Position {
+	return queue.Position{
+		Partition: int(p.Number("partition", 0, math.MaxInt32, queue.AllPartitions)),
+		Offset:    p.Number("offset", 0, math.MaxInt64, 0),
+	}
+}

@@ -1,0 +1,86 @@
+package polylog
+
+import (
+	"net/http"
+
+	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/stats"
+	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
+)
+
+const (
+	get, put, post, del = http.MethodGet, http.MethodPut, http.MethodPost, http.MethodDelete
+
+	anyUser, admin = access.TagManagement, access.TagAdministrator
+)
+
+// binder makes a route's handler of an action.
+type binder func(action) api.Handler
+
+// Routes returns the routes, in the order in which they are tried.
+func Routes(s *stats.Stats) []api.Route {
+	with := func(serve action) api.Handler {
+		return func(c *api.Call) (any, error) { return serve(&call{s.Reader(c)}) }
+	}
+	return append([]api.Route{
+		{Method: get, Path: "polylog/openapi.json", Tag: anyUser, Serve: with((*call).openAPI), Local: true},
+
+		{Method: get, Path: "polylog/topics", Tag: anyUser, Serve: with((*call).listTopics)},
+		{Method: get, Path: "polylog/topics/{vhost}", Tag: anyUser, Serve: with((*call).listTopics)},
+		{Method: get, Path: topicPath, Tag: anyUser, Needs: api.On("topic", access.Describe), Serve: with(onTopic(plain((*call).showTopic)))},
+		{Method: put, Path: topicPath, Tag: anyUser, Needs: api.On("topic", access.Create), Serve: with((*call).createTopic)},
+		{Method: http.MethodPatch, Path: topicPath, Tag: anyUser, Needs: api.On("topic", access.AlterConfigs), Serve: with(onTopic(set))},
+		{Method: del, Path: topicPath, Tag: anyUser, Needs: api.On("topic", access.Delete), Serve: with(onTopic(plain((*call).deleteTopic)))},
+		{Method: post, Path: topicPath + "/bindings", Tag: anyUser, Needs: api.On("topic", access.Bind), Serve: with(onTopic(bind))},
+		{Method: del, Path: topicPath + "/bindings", Tag: anyUser, Needs: api.On("topic", access.Bind), Serve: with(onTopic(unbind))},
+		{Method: get, Path: topicPath + "/settings", Tag: anyUser, Needs: api.On("topic", access.DescribeConfigs), Serve: with(onTopic(plain((*call).showSettings)))},
+		{Method: get, Path: topicPath + "/offsets", Tag: anyUser, Needs: api.On("topic", access.Describe), Serve: with(onTopic(showOffsets))},
+
+		{Method: get, Path: topicPath + "/messages", Tag: anyUser, Needs: api.On("topic", access.Read), Serve: with(onMessages(search))},
+		{Method: get, Path: topicPath + "/messages/{partition}/{offset}", Tag: anyUser, Needs: api.On("topic", access.Read), Serve: with(onMessages(showMessage))},
+		{Method: get, Path: topicPath + "/tail", Tag: anyUser, Needs: api.On("topic", access.Read), Serve: with(onMessages(tail))},
+		{Method: get, Path: topicPath + "/ready", Tag: anyUser, Needs: api.On("topic", access.Read), Serve: with(onQueue(peek))},
+
+		{Method: get, Path: "polylog/delayed/{vhost}", Tag: anyUser, Serve: with(strict(listDelayed)), Enters: true},
+		{Method: get, Path: "polylog/dead-letters/{vhost}", Tag: anyUser, Serve: with(strict(findLetters)), Enters: true},
+		{Method: get, Path: topicPath + "/dead-letters", Tag: anyUser, Needs: api.On("topic", access.Read), Serve: with(onMessages(countLetters))},
+		{Method: del, Path: topicPath + "/dead-letters", Tag: anyUser, Needs: api.On("topic", access.Consume), Serve: with(onQueue(dropLetters)), Long: true},
+		{Method: post, Path: topicPath + "/redrive", Tag: anyUser, Needs: api.On("topic", access.Consume), Serve: with(onQueue(redrive)), Long: true},
+		{Method: post, Path: topicPath + "/replay", Tag: anyUser, Needs: api.On("topic", access.Take), Serve: with(onQueue(onOneMessage("replayed", (*queue.Queue).Replay)))},
+		{Method: post, Path: topicPath + "/drop", Tag: anyUser, Needs: api.On("topic", access.Take), Serve: with(onQueue(onOneMessage("dropped", (*queue.Queue).Drop)))},
+		{Method: post, Path: topicPath + "/pause", Tag: anyUser, Needs: api.On("topic", access.Alter), Serve: with(onQueue(plain((*call).pause)))},
+		{Method: post, Path: topicPath + "/resume", Tag: anyUser, Needs: api.On("topic", access.Alter), Serve: with(onQueue(plain((*call).resume)))},
+		{Method: post, Path: topicPath + "/move", Tag: anyUser, Needs: api.On("topic", access.Take|access.Alter), Serve: with(onQueue(move)), Long: true, DryRun: true},
+
+		{Method: get, Path: "polylog/groups", Tag: anyUser, Serve: with((*call).listGroups)},
+		{Method: get, Path: "polylog/groups/{vhost}", Tag: anyUser, Serve: with((*call).listGroups)},
+		{Method: get, Path: groupPath, Tag: anyUser, Needs: api.On("group", access.Describe), Serve: with((*call).getGroup)},
+		{Method: del, Path: groupPath, Tag: anyUser, Needs: api.On("group", access.Delete), Serve: with((*call).deleteGroup)},
+		{Method: post, Path: groupPath + "/reset/{topic}", Tag: anyUser, Needs: []api.Need{{Right: access.Read, On: "group"}, {Right: access.Read, On: "topic"}}, Serve: with(onTopic(reset)), DryRun: true},
+
+		{Method: get, Path: "polylog/sessions", Tag: anyUser, Serve: with((*call).listSessions)},
+		{Method: get, Path: "polylog/sessions/{vhost}", Tag: anyUser, Serve: with((*call).listSessions)},
+		{Method: get, Path: sessionPath, Tag: anyUser, Serve: with((*call).getSession)},
+		{Method: del, Path: sessionPath, Tag: anyUser, Needs: api.On("client", access.Delete), Serve: with((*call).deleteSession)},
+		{Method: get, Path: "polylog/retained/{vhost}", Tag: anyUser, Serve: with((*call).listRetained), Enters: true},
+		{Method: get, Path: retainedPath, Tag: anyUser, Serve: with((*call).getRetained), Enters: true},
+		{Method: del, Path: retainedPath, Tag: anyUser, Needs: api.On("mqtt_topic", access.Publish), Serve: with((*call).deleteRetained)},
+
+		{Method: get, Path: "polylog/exchanges/{vhost}/{exchange}/route", Tag: anyUser, Needs: api.On("exchange", access.Describe), Serve: with((*call).tryRoute)},
+
+		{Method: http.MethodPatch, Path: "polylog/users/{user}", Tag: admin, Serve: with((*call).patchUser)},
+		{Method: get, Path: "polylog/mosquitto-acl/{vhost}", Tag: admin, Serve: with((*call).getMQTTACL)},
+		{Method: put, Path: "polylog/mosquitto-acl/{vhost}", Tag: admin, Serve: with((*call).putMQTTACL), BodyMax: MosquittoFileMax, IsData: true, Long: true},
+		{Method: del, Path: "polylog/mosquitto-acl/{vhost}", Tag: admin, Serve: with((*call).deleteMQTTACL)},
+		{Method: post, Path: "polylog/mosquitto-users", Tag: admin, Serve: with((*call).importPasswords), BodyMax: MosquittoFileMax, IsData: true, Long: true},
+		{Method: get, Path: "polylog/settings/{vhost}/{queue}", Tag: anyUser, Needs: api.On("queue", access.DescribeConfigs), Serve: with((*call).listSettings)},
+	}, importRoutes(with)...)
+}
+
+const (
+	topicPath    = "polylog/topics/{vhost}/{topic}"
+	groupPath    = "polylog/groups/{vhost}/{group}"
+	sessionPath  = "polylog/sessions/{vhost}/{client}"
+	retainedPath = "polylog/retained/{vhost}/{mqtt_topic}"
+)

@@ -1,0 +1,79 @@
+package polylog
+
+import (
+	"context"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
+	"github.com/polylog-broker/polylog/gateway/internal/stats"
+)
+
+// A command is a POST outside /api/ that has all its names as parameters, and whose error is a line
+// of text. Only commands take http.secret, so the secret opens no route that is not named here.
+
+// Commands has the route below /api/polylog/ that serves each command. Its wildcards name parameters.
+var Commands = map[string]string{
+	"/queue/peek":         "GET topics/{vhost}/{queue}/ready",
+	"/queue/redrive":      "POST topics/{vhost}/{queue}/redrive",
+	"/queue/drop-letters": "DELETE topics/{vhost}/{queue}/dead-letters",
+	"/queue/replay":       "POST topics/{vhost}/{queue}/replay",
+	"/queue/drop":         "POST topics/{vhost}/{queue}/drop",
+	"/queue/pause":        "POST topics/{vhost}/{queue}/pause",
+	"/queue/resume":       "POST topics/{vhost}/{queue}/resume",
+	"/queue/move":         "POST topics/{vhost}/{queue}/move",
+	"/topic/list":         "GET topics/{vhost}",
+	"/topic/show":         "GET topics/{vhost}/{topic}",
+	"/topic/create":       "PUT topics/{vhost}/{topic}",
+	"/topic/set":          "PATCH topics/{vhost}/{topic}",
+	"/topic/bind":         "POST topics/{vhost}/{topic}/bindings",
+	"/topic/unbind":       "DELETE topics/{vhost}/{topic}/bindings",
+	"/topic/delete":       "DELETE topics/{vhost}/{topic}",
+	"/topic/tail":         "GET topics/{vhost}/{topic}/tail",
+	"/group/list":         "GET groups/{vhost}",
+	"/group/show":         "GET groups/{vhost}/{group}",
+	"/group/reset":        "POST groups/{vhost}/{group}/reset/{topic}",
+}
+
+// ownAnswers are the commands whose answers differ from those of their routes.
+var ownAnswers = map[string]action{
+	"/topic/list":   strict(plain((*call).listSummaries)),
+	"/topic/create": strict(create),
+	"/group/list":   strict(plain((*call).listGroupLags)),
+	"/group/show":   strict(plain((*call).showGroup)),
+}
+
+// commandRoutes serve the commands. No command asks other nodes, so these routes have no Stats.
+var commandRoutes = Routes(nil)
+
+// ServeCommand answers a command. The gateway has checked the secret or the login.
+func ServeCommand(b *api.Broker, caller httpcall.Caller, w http.ResponseWriter, r *http.Request) {
+	answer, err := Perform(r.Context(), b, caller, r.URL.Path, httpcall.ParametersOf(r, nil, false))
+	api.WriteCommand(w, answer, err)
+}
+
+// Perform runs a command. One below /queue/ needs only the broker's Queues.
+func Perform(ctx context.Context, b *api.Broker, caller httpcall.Caller, command string, p *httpcall.Parameters) (any, error) {
+	method, pattern, _ := strings.Cut(Commands[command], " ")
+	routePath, isQueue := "polylog/"+strings.Replace(pattern, "{queue}", "{topic}", 1), strings.HasPrefix(command, "/queue/")
+	i := slices.IndexFunc(commandRoutes, func(rt api.Route) bool { return rt.Method == method && rt.Path == routePath })
+	if i < 0 && isQueue {
+		return nil, httpcall.Refuse(http.StatusNotFound, "the calls are peek, redrive, replay, drop, drop-letters, pause, resume and move")
+	} else if i < 0 {
+		return nil, httpcall.Refuse(http.StatusNotFound, "there is no such call")
+	}
+	rt := commandRoutes[i]
+	rt.Enters, rt.AnyVhost, rt.Local, rt.SaysTopic = true, isQueue, isQueue, !isQueue
+	if serve := ownAnswers[command]; serve != nil {
+		rt.Serve = func(c *api.Call) (any, error) { return serve(&call{&stats.Reader{Call: c}}) }
+	}
+	path := map[string]string{"vhost": p.Vhost()}
+	for _, name := range []string{"queue", "topic", "group"} {
+		if strings.Contains(pattern, "{"+name+"}") {
+			path[strings.Replace(name, "queue", "topic", 1)] = p.Required(name)
+		}
+	}
+	return b.Command(ctx, caller, &rt, path, p)
+}

@@ -1,0 +1,40 @@
+package polylog
+
+import (
+	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/policy"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
+)
+
+// listSettings lists the settings that are in force on a queue, each with its origin.
+func (c *call) listSettings() (any, error) {
+	t, err := c.FindQueue()
+	if err != nil {
+		return nil, err
+	}
+	settings, err := c.Queues.Settings(t)
+	return api.ListOf(settings, func(s queue.Setting) object {
+		o := describeChoice(s.Ranked[0])
+		o["name"] = s.Name
+		var overridden []object
+		for _, choice := range s.Ranked[1:] {
+			overridden = append(overridden, describeChoice(choice))
+		}
+		if overridden != nil {
+			o["overrides"] = overridden
+		}
+		return o
+	}), err
+}
+
+func describeChoice(c policy.Choice) object {
+	var b message.TableBuilder
+	b.Value("value", c.Value)
+	t, _ := b.Table() // the value comes from a valid table
+	o := api.DescribeTable(t)
+	if o["origin"] = string(c.Origin); c.Policy != "" {
+		o["policy"] = c.Policy
+	}
+	return o
+}

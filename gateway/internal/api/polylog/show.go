@@ -1,0 +1,178 @@
+package polylog
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// Topic is a topic in a list, and the answer to a change.
+type Topic struct {
+	Name       string            `json:"name"`
+	Kind       string            `json:"kind"`
+	Partitions int               `json:"partitions"`
+	AckPolicy  string            `json:"ack_policy"`
+	Records    int64             `json:"records"`  // in the log, settled or not
+	Settings   map[string]string `json:"settings"` // those that the topic sets
+	Warnings   []string          `json:"warnings,omitempty"`
+}
+
+// Topics is the answer to list.
+type Topics struct {
+	Topics []Topic `json:"topics"`
+}
+
+// Shown is a topic as each protocol sees it.
+type Shown struct {
+	Topic
+	KafkaName  string     `json:"kafka_name"`
+	Arguments  any        `json:"arguments"` // of queue.declare
+	Bindings   []Binding  `json:"bindings"`
+	Queue      *Queue     `json:"queue"` // nil if AMQP consumers cannot be counted
+	Groups     []GroupLag `json:"groups"`
+	Sessions   int        `json:"sessions"` // of MQTT that subscribe
+	Importing  bool       `json:"importing,omitempty"`
+	Priorities []int      `json:"priorities,omitempty"` // of each partition, if they hold priorities
+}
+
+// Binding leads from an exchange to the topic.
+type Binding struct {
+	Exchange  string   `json:"exchange"`
+	Key       string   `json:"key"`
+	Arguments any      `json:"arguments"`
+	Warnings  []string `json:"warnings,omitempty"`
+}
+
+// Queue is a topic as AMQP consumers see it, on all nodes.
+type Queue struct {
+	Ready          int64  `json:"ready"`
+	Unacknowledged int64  `json:"unacknowledged"`
+	Delayed        int64  `json:"delayed"` // wait for a retry
+	Consumers      int64  `json:"consumers"`
+	Paused         bool   `json:"paused"`
+	MovedTo        string `json:"moved_to"` // the group that has taken the queue over, if any
+}
+
+func kindOf(t *topic.Topic) string {
+	switch {
+	case t.Internal:
+		return "internal topic"
+	case t.Owner != "":
+		return "exclusive queue"
+	case t.IsQueue():
+		return "queue"
+	case t.Arguments != nil:
+		return "stream"
+	case t.Implicit != topic.Explicit:
+		return "implicit topic"
+	}
+	return "topic"
+}
+
+// summarize counts no records in a topic that has just been deleted.
+func (c *call) summarize(t *topic.Topic) Topic {
+	s := Topic{t.Name, kindOf(t), len(t.Shards), t.AckPolicy.String(), c.records(t), map[string]string{}, nil}
+	if c.Principal.May(access.DescribeConfigs, access.Topic(t)) {
+		maps.Copy(s.Settings, t.Config)
+	}
+	return s
+}
+
+// records counts the records of a topic. One that has just been deleted has none.
+func (c *call) records(t *topic.Topic) (sum int64) {
+	for _, sh := range t.Shards {
+		if n, err := c.Store.Live(sh); err == nil {
+			sum += n
+		}
+	}
+	return sum
+}
+
+func (c *call) listSummaries() (any, error) {
+	all, err := c.topics(false)
+	list := Topics{[]Topic{}}
+	for _, t := range all {
+		list.Topics = append(list.Topics, c.summarize(t))
+	}
+	return list, err
+}
+
+// topics returns the topics that the caller may see, without the broker's own.
+func (c *call) topics(withHidden bool) ([]*topic.Topic, error) {
+	all, err := c.Topics.List(c.Vhost)
+	return slices.DeleteFunc(all, func(t *topic.Topic) bool {
+		return t.Hidden && !withHidden || t.Internal || !c.Principal.May(access.Describe, access.Topic(t))
+	}), err
+}
+
+func (c *call) showTopic(t *topic.Topic) (any, error) {
+	s := Shown{Topic: c.summarizeWarning(t), KafkaName: topic.KafkaName(t.Name), Bindings: []Binding{}, Groups: []GroupLag{}}
+	arguments, err := queue.ArgumentsOf(t)
+	if err != nil {
+		return nil, err
+	}
+	s.Arguments, s.Sessions = arguments.Describe(), c.Sessions.Subscribers(t)
+	s.Importing = t.Importing
+	if t.Priorities != nil {
+		for _, priority := range t.Priorities.Of {
+			s.Priorities = append(s.Priorities, int(priority))
+		}
+	}
+	for _, b := range c.Router.BindingsTo(t) {
+		if c.Principal.May(access.Describe, access.Exchange(b.Source)) {
+			s.Bindings = append(s.Bindings, Binding{b.Source, b.Key, b.Arguments.Describe(), nil})
+		}
+	}
+	if !t.Internal {
+		if s.Queue, err = c.queueOf(t); err != nil {
+			return nil, err
+		}
+	}
+	groups, err := c.groupsOf(t)
+	for _, g := range groups {
+		s.Groups = append(s.Groups, GroupLag{g.Name, len(g.Members), c.progress(&g, t).Lag})
+	}
+	return s, err
+}
+
+// Setting is one that the call set can change.
+type Setting struct {
+	Name      string `json:"name"`
+	Value     string `json:"value"`
+	Default   string `json:"default"`
+	IsSet     bool   `json:"is_set"`
+	HasEffect bool   `json:"has_effect"`
+	About     string `json:"about"`
+}
+
+func (c *call) showSettings(t *topic.Topic) (any, error) {
+	var all []Setting
+	for _, s := range t.Settings(c.Defaults) {
+		value, isSet := t.Config[s.Name]
+		if !isSet {
+			value = s.Default
+		}
+		all = append(all, Setting{s.Name, value, s.Default, isSet, !s.Ignored, s.About})
+	}
+	return map[string][]Setting{"settings": all}, nil
+}
+
+func (c *call) queueOf(t *topic.Topic) (*Queue, error) {
+	q, err := c.Queues.Find(t.Namespace, t.Name, t.Owner)
+	if err != nil {
+		return nil, err
+	}
+	unsettled, err := q.Unsettled(c.Ctx)
+	if err != nil {
+		return nil, err
+	}
+	s := &Queue{
+		Unacknowledged: unsettled.Unacknowledged(), Delayed: unsettled.Delayed, Consumers: q.Consumers(),
+		Paused: c.Queues.IsPaused(t), MovedTo: t.MovedTo,
+	}
+	s.Ready, err = q.Ready()
+	return s, err
+}

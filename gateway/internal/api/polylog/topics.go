@@ -1,0 +1,97 @@
+package polylog
+
+import (
+	"net/http"
+	"slices"
+	"sync"
+
+	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/stats"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+func (c *call) listTopics() (any, error) {
+	var all []*topic.Topic
+	vhosts := map[string]*call{} // by vhost, as is lags
+	lags := map[string]func() (map[string][]int64, error){}
+	for _, p := range c.Visible() {
+		within := c.as(p)
+		some, err := within.topics(c.Query.Get("hidden") == "true")
+		if err != nil {
+			return nil, err
+		}
+		all, vhosts[p.Vhost()], lags[p.Vhost()] = append(all, some...), within, sync.OnceValues(within.lags)
+	}
+	census, err := c.QueueCensus()
+	l := api.ListOfTopics(all, func(t *topic.Topic) (object, error) {
+		byTopic, err := lags[t.Namespace]()
+		if err != nil {
+			return nil, err
+		}
+		return c.describeTopic(t, census, vhosts[t.Namespace].summarize(t), byTopic[t.Name])
+	})
+	l.Prepare = func(rows []api.Row) { c.FetchReadings(false, rows) }
+	l.Quick = map[string]func(int) any{
+		"in_rate": func(i int) any { return c.Stats.AppendRate(all[i]) },
+		"bytes": func(i int) any {
+			size, _ := c.StoredBytes(all[i]) // the descriptions report the error
+			return size
+		},
+		"ready":          func(i int) any { return census.Of(all[i]).Ready },
+		"unacknowledged": func(i int) any { return census.Of(all[i]).Unacknowledged },
+		"delayed":        func(i int) any { return census.Of(all[i]).Delayed },
+		"consumers":      func(i int) any { return census.Of(all[i]).Consumers },
+		"records":        func(i int) any { return vhosts[all[i].Namespace].records(all[i]) },
+		"lag": func(i int) any {
+			byTopic, _ := lags[all[i].Namespace]() // the descriptions report the error
+			return largest(byTopic[all[i].Name])
+		},
+	}
+	return l, err
+}
+
+// lags returns the lag of each group that reads a topic, by the topic's name.
+func (c *call) lags() (map[string][]int64, error) {
+	groups, err := c.groups()
+	lags := map[string][]int64{}
+	for _, g := range groups {
+		for _, p := range c.describeGroup(&g).Topics {
+			lags[p.Topic] = append(lags[p.Topic], p.Lag)
+		}
+	}
+	return lags, err
+}
+
+func largest(lags []int64) int64 {
+	if len(lags) == 0 {
+		return 0
+	}
+	return slices.Max(lags)
+}
+
+func (c *call) describeTopic(t *topic.Topic, census *queue.Census, s Topic, lags []int64) (object, error) {
+	d, err := c.Queues.Describe(t)
+	if err != nil {
+		return nil, err
+	}
+	size, err := c.StoredBytes(t)
+	r := c.QueueReading(t, census.Of(t))
+	var out float64
+	for _, e := range []topic.Event{topic.Delivered, topic.DeliveredNoAck, topic.Got, topic.GotNoAck, topic.Fetched} {
+		out += r.Rate(stats.FigureCounts + int(e))
+	}
+	return object{
+		"type": d.Type, "policy": queue.AppliedTo(t).Policy, "importing": t.Importing,
+		"bytes": size, "in_rate": stats.RoundRate(r.Rate(stats.FigureAppended)), "out_rate": stats.RoundRate(out),
+		"vhost": t.Namespace, "name": s.Name, "kind": s.Kind, "partitions": s.Partitions, "ack_policy": s.AckPolicy,
+		"records": s.Records, "settings": s.Settings,
+		"ready": d.Ready, "unacknowledged": census.Of(t).Unacknowledged, "delayed": d.Delayed, "consumers": d.Consumers,
+		"paused": c.Queues.IsPaused(t), "moved_to": t.MovedTo, "groups": len(lags), "lag": largest(lags),
+	}, err
+}
+
+func (c *call) createTopic() (any, error) {
+	created, err := strict(create)(c)
+	return api.Reply{Status: http.StatusCreated, Body: created}, err
+}

@@ -1,0 +1,39 @@
+package polylog
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/exchange"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// summarizeWarning is summarize, with warnings if a restart takes records that the topic keeps for
+// Kafka or MQTT, or if it routes to an exchange that does not exist. The latter is no error, because
+// an application may declare the exchange later.
+func (c *call) summarizeWarning(t *topic.Topic) Topic {
+	s, name := c.summarize(t), t.Config[topic.ConfigRouteExchange]
+	if !t.OutlivesRestart() && t.IsQueue() && (t.AckPolicy != topic.Delete || t.IsRouted()) {
+		s.Warnings = append(s.Warnings, temporaryWarning(t, "its records and settings"))
+	}
+	if !t.IsRouted() || !c.Principal.May(access.Describe, access.Exchange(name)) {
+		return s
+	}
+	if _, err := c.Router.Exchange(t.Namespace, name); errors.As(err, new(*exchange.UnknownError)) {
+		s.Warnings = append(s.Warnings, fmt.Sprintf("there is no exchange %q (%s), so Kafka producers are refused until it is declared", name, topic.ConfigRouteExchange))
+	}
+	return s
+}
+
+// bindingWarnings says if a restart removes a binding, because the queue could not be made lasting.
+func bindingWarnings(t *topic.Topic) []string {
+	if t.OutlivesRestart() {
+		return nil
+	}
+	return []string{temporaryWarning(t, "this binding")}
+}
+
+func temporaryWarning(t *topic.Topic, with string) string {
+	return fmt.Sprintf("queue %q is temporary, so a restart deletes it with %s; use a durable queue that is not exclusive", t.Name, with)
+}

@@ -1,0 +1,31 @@
+// Package httpcall reads an HTTP request: who sends it, its parameters, and whether it asks for a
+// dry run. It is apart from package api, because the signatures of package queueapi name its types.
+package httpcall
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+)
+
+// refusal is an error with its HTTP status.
+type refusal struct {
+	status int
+	error
+}
+
+// Refuse returns an error that is answered with this status.
+func Refuse(status int, format string, args ...any) error {
+	return refusal{status, fmt.Errorf(format, args...)}
+}
+
+// Status returns the status of an error that Refuse has made.
+func Status(err error) (status int, ok bool) {
+	refused, ok := errors.AsType[refusal](err)
+	return refused.status, ok
+}
+
+// IsAny reports whether an error has one of the types that the targets point to.
+func IsAny(err error, targets ...any) bool {
+	return slices.ContainsFunc(targets, func(target any) bool { return errors.As(err, target) })
+}
