@@ -15,7 +15,7 @@ import (
 	"testing"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api/polylog"
-	"github.com/polylog-broker/polylog/gateway/internal/management"
+	"github.com/polylog-broker/polylog/gateway/internal/api/rabbitmq"
 )
 
 var recordAnswers = flag.Bool("record", false, "write the answers of the HTTP routes to "+answersFile)
@@ -33,7 +33,7 @@ func allRoutes() []string {
 	for command := range polylog.Commands {
 		all = append(all, "POST "+command)
 	}
-	for _, rt := range slices.Concat(management.Routes(nil), polylog.Routes(nil)) {
+	for _, rt := range slices.Concat(rabbitmq.Routes(nil), polylog.Routes(nil)) {
 		all = append(all, rt.Method+" /api/"+rt.Path)
 	}
 	slices.Sort(all)

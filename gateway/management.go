@@ -17,9 +17,9 @@ import (
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/api/polylog"
+	"github.com/polylog-broker/polylog/gateway/internal/api/rabbitmq"
 	"github.com/polylog-broker/polylog/gateway/internal/definitions"
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
-	"github.com/polylog-broker/polylog/gateway/internal/management"
 	"github.com/polylog-broker/polylog/gateway/internal/stats"
 	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -37,7 +37,7 @@ func (g *Gateway) openManagement(ctx context.Context) {
 		Now:         time.Now, Logger: partLogger(g.log, "http"),
 	})
 	g.stats = &stats.Stats{Broker: broker, Cluster: g.managedCluster()}
-	g.api = broker.Handler(slices.Concat(management.Routes(g.stats), polylog.Routes(g.stats)))
+	g.api = broker.Handler(slices.Concat(rabbitmq.Routes(g.stats), polylog.Routes(g.stats)))
 	v.queues.AttachDefaultType(func(namespace string) string {
 		vhost, _ := v.logins.Table().Vhost(namespace)
 		return vhost.DefaultQueueType

@@ -1,0 +1,105 @@
+package rabbitmq
+
+import (
+	"cmp"
+	"errors"
+	"strconv"
+	"strings"
+
+	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/stats"
+)
+
+// reasonMax bounds the text with which an operator closes a connection.
+const reasonMax = 200
+
+// clientFilter returns what the path names. A caller without the tag gets only its own.
+func (c *call) clientFilter(tag string) stats.ClientFilter {
+	f := stats.ClientFilter{Connection: c.Path["connection"], User: c.Path["user"], Vhost: c.Vhost, Queue: c.Path["queue"]}
+	if !c.Table.HasTag(c.Caller.Identity, tag) {
+		f.Caller = &c.Caller.Identity
+	}
+	return f
+}
+
+// listOfNodes returns the route of a list.
+func listOfNodes(kind string) func(*call) (any, error) {
+	return func(c *call) (any, error) {
+		if user := c.Path["user"]; user != "" && user != c.By() {
+			if err := c.Table.AllowTag(c.Caller.Identity, monitor); err != nil {
+				return nil, err
+			}
+		}
+		return c.Gather(stats.ListQuestion{Kind: kind, Of: c.clientFilter(monitor), Query: c.Query})
+	}
+}
+
+func (c *call) getConnection() (any, error) {
+	return c.GatherOne(stats.ConnectionList, c.clientFilter(monitor))
+}
+
+func (c *call) listChannelsOfConnection() (any, error) {
+	if _, err := c.getConnection(); err != nil {
+		return nil, err
+	}
+	return listOfNodes(stats.ChannelList)(c)
+}
+
+// getChannel reads a name of the form "CONNECTION (NUMBER)".
+func (c *call) getChannel() (any, error) {
+	name, isClosed := strings.CutSuffix(c.Path["channel"], ")")
+	i := strings.LastIndex(name, " (")
+	if !isClosed || i <= 0 {
+		return nil, api.ErrNotFound
+	}
+	f := c.clientFilter(monitor)
+	f.Connection = name[:i]
+	if f.Channel, _ = strconv.Atoi(name[i+2:]); f.Channel <= 0 {
+		return nil, api.ErrNotFound
+	}
+	return c.GatherOne(stats.ChannelList, f)
+}
+
+// consumersOfQueue describes the consumers of the queue that the path names.
+func (c *call) consumersOfQueue() ([]any, error) {
+	s, err := c.Gather(stats.ListQuestion{Kind: stats.ConsumerList, Of: c.clientFilter(monitor)})
+	if err != nil {
+		return nil, err
+	}
+	return s.Values(s.Rows)
+}
+
+// closeClients closes the connections that the path names. The error is that of a silent node.
+func (c *call) closeClients() (closed int, err error) {
+	reason := cmp.Or(c.Request.Header.Get("X-Reason"), "Closed via management plugin")
+	q := stats.CloseQuestion{Of: c.clientFilter(admin), Reason: strings.ToValidUTF8(reason[:min(len(reason), reasonMax)], "")}
+	for _, r := range c.Ask(stats.Question{Close: &q}) {
+		if closed += r.Closed; !errors.Is(r.Err, stats.ErrNotRunning) {
+			err = cmp.Or(err, r.Err)
+		}
+	}
+	if closed > 0 {
+		c.Log.Infof("%q closed %d connections of %q: %q", c.By(), closed, cmp.Or(q.Of.Connection, q.Of.User), q.Reason)
+	}
+	return closed, err
+}
+
+func (c *call) closeConnection() (any, error) {
+	if _, err := c.getConnection(); err != nil {
+		return nil, err
+	}
+	if closed, err := c.closeClients(); closed == 0 { // it has just ended, or is another user's
+		return api.NoContent, cmp.Or(c.Table.AllowTag(c.Caller.Identity, admin), err)
+	}
+	return api.NoContent, nil
+}
+
+func (c *call) closeConnectionsOfUser() (any, error) {
+	if c.Path["user"] != c.By() {
+		if err := c.Table.AllowTag(c.Caller.Identity, admin); err != nil {
+			return nil, err
+		}
+	}
+	_, err := c.closeClients()
+	return api.NoContent, err
+}

@@ -1,0 +1,66 @@
+package rabbitmq
+
+import (
+	"strconv"
+
+	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/stats"
+)
+
+func describeNode(r stats.Report) object {
+	n := r.Node
+	if r.Err != nil {
+		return object{"name": r.Name, "type": "disc", "running": false}
+	}
+	o := object{
+		"name": r.Name, "type": "disc", "running": true, "being_drained": n.Draining, "partitions": []string{},
+		"uptime": n.UptimeMillis, "os_pid": strconv.Itoa(n.PID), "processors": n.Processors, "rates_mode": "basic",
+		"fd_used": n.FilesUsed, "fd_total": n.FilesMax, "mem_used": n.MemoryUsed, "mem_limit": n.MemoryMax, "mem_alarm": n.MemoryAlarm,
+		"disk_free": n.Disk.Free, "disk_free_limit": n.Disk.Min, "disk_free_alarm": n.Disk.Alarm,
+		"run_queue": 0, "proc_used": 0, "proc_total": 0, "enabled_plugins": []string{},
+	}
+	for _, name := range churnNames {
+		stats.WithRate(o, name, n.Counters[name], r.Rates[name])
+	}
+	return o
+}
+
+func (c *call) listNodes() (any, error) {
+	return api.ListOf(c.Ask(stats.Question{Files: true}), describeNode), nil
+}
+
+// findNode returns the report of the node that the path names.
+func (c *call) findNode() (stats.Report, error) {
+	for _, r := range c.Ask(stats.Question{Files: true}) {
+		if r.Name == c.Path["node"] {
+			return r, nil
+		}
+	}
+	return stats.Report{}, api.ErrNotFound
+}
+
+func (c *call) getNode() (any, error) {
+	r, err := c.findNode()
+	return describeNode(r), err
+}
+
+// erlangMemory are the parts into which RabbitMQ divides its memory. Some tools need every one.
+var erlangMemory = []string{
+	"connection_readers", "connection_writers", "connection_channels", "connection_other", "queue_procs", "quorum_queue_procs",
+	"quorum_queue_dlx_procs", "stream_queue_procs", "stream_queue_replica_reader_procs", "stream_queue_coordinator_procs",
+	"plugins", "metadata_store", "other_proc", "metrics", "mgmt_db", "mnesia", "quorum_ets", "metadata_store_ets", "other_ets",
+	"binary", "msg_index", "code", "atom", "allocated_unused", "reserved_unallocated",
+}
+
+func (c *call) getNodeMemory() (any, error) {
+	r, err := c.findNode()
+	if err != nil || r.Err != nil {
+		return object{"memory": "not_available"}, err
+	}
+	used := r.Node.MemoryUsed
+	memory := object{"other_system": used, "strategy": "allocated", "total": object{"rss": used, "allocated": used, "erlang": used}}
+	for _, name := range erlangMemory {
+		memory[name] = 0
+	}
+	return object{"memory": memory}, nil
+}

@@ -1,0 +1,153 @@
+package rabbitmq
+
+import (
+	"cmp"
+	"encoding/json"
+	"slices"
+
+	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/definitions"
+	"github.com/polylog-broker/polylog/viewlayer/policy"
+)
+
+// findParameters returns the parameters that the path names. A shovel's address holds a password, so
+// the caller must be a policymaker of each vhost.
+func (c *call) findParameters() (all []object, err error) {
+	for _, p := range c.Visible() {
+		if err := c.mayMakePolicies(p.Vhost()); err == nil {
+			all = append(all, definitions.ParametersOf(c.Broker, p.Vhost())...)
+		} else if c.Vhost != "" {
+			return nil, err
+		}
+	}
+	return slices.DeleteFunc(all, func(o object) bool {
+		differs := func(field string) bool { return c.Path[field] != "" && o[field] != c.Path[field] }
+		return differs("component") || differs("name")
+	}), nil
+}
+
+func (c *call) listParameters() (any, error) {
+	all, err := c.findParameters()
+	return api.ListOf(all, func(o object) object { return o }), err
+}
+
+func (c *call) getParameter() (any, error) {
+	all, err := c.findParameters()
+	if len(all) == 0 {
+		return nil, cmp.Or(err, api.ErrNotFound)
+	}
+	return all[0], nil
+}
+
+func (c *call) putParameter() (any, error) {
+	component := c.Path["component"]
+	if component != definitions.ComponentOperatorPolicy && component != definitions.ComponentLimits {
+		return nil, api.BadRequest("the component %.255q is not served: the broker runs no shovels and no federation links, "+
+			"and its components are %s and %s", component, definitions.ComponentOperatorPolicy, definitions.ComponentLimits)
+	}
+	f, err := c.Fields()
+	if err == nil {
+		f, err = definitions.ValueFields(f)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if component == definitions.ComponentOperatorPolicy {
+		return operator.set(c, f)
+	}
+	h := definitions.LimitsOfVhost(c.Vhost)
+	limits, err := definitions.ReadLimits(h, f.Values)
+	if err != nil {
+		return nil, err
+	}
+	if c.Path["name"] != definitions.LimitsName {
+		return nil, api.BadRequest("the parameter of %s is called %s", definitions.ComponentLimits, definitions.LimitsName)
+	}
+	had := c.Policies().Limits(h)
+	for name := range had {
+		if _, stays := limits[name]; !stays && err == nil {
+			err = c.Policies().ClearLimit(c.Ctx, h, name)
+		}
+	}
+	return api.Stored(len(had) == 0), cmp.Or(err, definitions.SetLimits(c.Call, h, limits))
+}
+
+func (c *call) deleteParameter() (any, error) {
+	if _, err := c.getParameter(); err != nil {
+		return nil, err
+	}
+	var err error
+	switch component := c.Path["component"]; component {
+	case definitions.ComponentOperatorPolicy:
+		return operator.delete(c)
+	case definitions.ComponentLimits:
+		err = c.Policies().ClearLimits(c.Ctx, definitions.LimitsOfVhost(c.Vhost))
+	default:
+		err = c.Policies().DeleteParameter(c.Ctx, policy.Parameter{Vhost: c.Vhost, Component: component, Name: c.Path["name"]})
+	}
+	if err == nil {
+		c.LogChange("deleted the parameter", c.Path["component"]+"/"+c.Path["name"])
+	}
+	return api.NoContent, err
+}
+
+func (c *call) listGlobalParameters() (any, error) {
+	return api.ListOf(c.Policies().Parameters(""), definitions.DescribeGlobalParameter), nil
+}
+
+func (c *call) getGlobalParameter() (any, error) {
+	p := policy.Parameter{Name: c.Path["name"]}
+	if p.Value = c.Policies().Parameter(p); p.Value == nil {
+		return nil, api.ErrNotFound
+	}
+	return definitions.DescribeGlobalParameter(p), nil
+}
+
+func (c *call) putGlobalParameter() (any, error) {
+	f, err := c.Fields()
+	if err != nil {
+		return nil, err
+	}
+	created, err := c.setGlobalParameter(c.Path["name"], f)
+	return api.Stored(created), err
+}
+
+func (c *call) setGlobalParameter(name string, f *api.Fields) (created bool, err error) {
+	p, err := definitions.ReadParameter("", "", name, f)
+	if err == nil {
+		created, err = c.Policies().SetParameter(c.Ctx, p)
+	}
+	if err == nil {
+		c.Log.Infof("%q set the global parameter %q", c.By(), name)
+	}
+	return created, err
+}
+
+func (c *call) deleteGlobalParameter() (any, error) {
+	err := c.Policies().DeleteParameter(c.Ctx, policy.Parameter{Name: c.Path["name"]})
+	if err == nil {
+		c.Log.Infof("%q deleted the global parameter %q", c.By(), c.Path["name"])
+	}
+	return api.NoContent, err
+}
+
+// shownName returns the cluster's name in the API. The global parameter cluster_name replaces that of
+// the settings there, and nowhere else.
+func (c *call) shownName() string {
+	name := c.Stats.Cluster.Name
+	_ = json.Unmarshal(c.Policies().Parameter(policy.Parameter{Name: definitions.ClusterNameParameter}), &name) // it is a text or absent
+	return name
+}
+
+func (c *call) putClusterName() (any, error) {
+	f, err := c.Fields()
+	if err != nil {
+		return nil, err
+	}
+	name := f.Required("name")
+	if f.Err != nil || name == "" {
+		return nil, cmp.Or(f.Err, api.BadRequest("'name' is empty"))
+	}
+	_, err = c.setGlobalParameter(definitions.ClusterNameParameter, &api.Fields{Values: object{"value": name}})
+	return api.NoContent, err
+}

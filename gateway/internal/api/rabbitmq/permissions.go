@@ -1,0 +1,87 @@
+package rabbitmq
+
+import (
+	"errors"
+
+	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/definitions"
+	"github.com/polylog-broker/polylog/viewlayer/access"
+)
+
+func isNotInTable(err error) bool { return errors.As(err, new(*access.NotFoundError)) }
+
+// granted returns the answer to the PUT of a grant. RabbitMQ answers 400 if its user or vhost is absent.
+func granted(created bool, err error) (any, error) {
+	if isNotInTable(err) {
+		return nil, api.BadRequest("%v", err)
+	}
+	return api.Stored(created), err
+}
+
+// checkUser returns errNotFound if the path names a user that neither exists nor has a grant.
+func (c *call) checkUser(grants int) error {
+	if name := c.Path["user"]; name != "" && grants == 0 {
+		if _, found := c.Table.User(name); !found {
+			return api.ErrNotFound
+		}
+	}
+	return nil
+}
+
+func (c *call) listPermissions() (any, error) {
+	all := c.Table.Permissions(c.Path["user"], c.Vhost)
+	return api.ListOf(all, definitions.DescribePermission), c.checkUser(len(all))
+}
+
+func (c *call) getPermission() (any, error) {
+	all := c.Table.Permissions(c.Path["user"], c.Vhost)
+	if len(all) == 0 {
+		return nil, api.ErrNotFound
+	}
+	return definitions.DescribePermission(all[0]), nil
+}
+
+func (c *call) putPermission() (any, error) {
+	f, err := c.Fields()
+	if err != nil {
+		return nil, err
+	}
+	p, err := definitions.ReadPermission(c.Path["user"], c.Vhost, f)
+	if err != nil {
+		return nil, err
+	}
+	return granted(c.Table.SetPermission(c.Ctx, c.By(), p))
+}
+
+func (c *call) deletePermission() (any, error) {
+	return api.NoContent, c.Table.DeletePermission(c.Ctx, c.By(), c.Path["user"], c.Vhost)
+}
+
+func (c *call) listTopicPermissions() (any, error) {
+	all := c.Table.TopicPermissions(c.Path["user"], c.Vhost)
+	return api.ListOf(all, definitions.DescribeTopicPermission), c.checkUser(len(all))
+}
+
+func (c *call) getTopicPermissions() (any, error) {
+	all := c.Table.TopicPermissions(c.Path["user"], c.Vhost)
+	if len(all) == 0 {
+		return nil, api.ErrNotFound
+	}
+	return api.ListOf(all, definitions.DescribeTopicPermission), nil
+}
+
+func (c *call) putTopicPermission() (any, error) {
+	f, err := c.Fields()
+	if err != nil {
+		return nil, err
+	}
+	p, err := definitions.ReadTopicPermission(c.Path["user"], c.Vhost, f)
+	if err != nil {
+		return nil, err
+	}
+	return granted(c.Table.SetTopicPermission(c.Ctx, c.By(), p))
+}
+
+func (c *call) deleteTopicPermissions() (any, error) {
+	return api.NoContent, c.Table.DeleteTopicPermissions(c.Ctx, c.By(), c.Path["user"], c.Vhost, c.Path["exchange"])
+}

@@ -1,0 +1,108 @@
+package rabbitmq
+
+import (
+	"slices"
+
+	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/definitions"
+	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/policy"
+)
+
+// policyKind has the routes of policies or of operator policies.
+type policyKind bool
+
+const (
+	ordinary policyKind = false
+	operator policyKind = true
+)
+
+// addPolicies adds the policies of a queue or exchange to its description.
+func addPolicies(o object, a policy.Applied) object {
+	if o["effective_policy_definition"] = api.DescribeTable(a.Effective()); a.Policy != "" {
+		o["policy"] = a.Policy
+	}
+	if a.OperatorPolicy != "" {
+		o["operator_policy"] = a.OperatorPolicy
+	}
+	return o
+}
+
+func (k policyKind) list(c *call) (any, error) {
+	var all []policy.Policy
+	for _, p := range c.Visible() {
+		all = append(all, c.Policies().List(p.Vhost(), bool(k))...)
+	}
+	return api.ListOf(all, definitions.DescribePolicy), nil
+}
+
+func (k policyKind) get(c *call) (any, error) {
+	all := c.Policies().List(c.Vhost, bool(k))
+	i := slices.IndexFunc(all, func(p policy.Policy) bool { return p.Name == c.Path["name"] })
+	if i < 0 {
+		return nil, api.ErrNotFound
+	}
+	return definitions.DescribePolicy(all[i]), nil
+}
+
+// mayMakePolicies checks that a policymaker has a permission in the vhost. The tag monitoring, which
+// lets it look at all vhosts, is not enough.
+func (c *call) mayMakePolicies(vhost string) (err error) {
+	if !c.Table.HasTag(c.Caller.Identity, access.TagAdministrator) {
+		_, err = c.Caller.Enter(vhost)
+	}
+	return err
+}
+
+func (k policyKind) put(c *call) (any, error) {
+	if err := c.mayMakePolicies(c.Vhost); err != nil {
+		return nil, err
+	}
+	f, err := c.Fields()
+	if err != nil {
+		return nil, err
+	}
+	return k.set(c, f)
+}
+
+// set stores and applies the policy that the path names.
+func (k policyKind) set(c *call, f *api.Fields) (any, error) {
+	p, err := definitions.ReadPolicy(bool(k), c.Vhost, c.Path["name"], f)
+	if err != nil {
+		return nil, err
+	}
+	keeping, err := c.keepingQueues()
+	if err != nil {
+		return nil, err
+	}
+	created, err := c.Policies().Put(c.Ctx, p)
+	if err != nil {
+		return nil, err
+	}
+	c.LogChange("set the "+p.Title(), p.Name)
+	answer := api.Stored(created)
+	if answer.Warning = joinWarnings(append(c.endedKeeping(keeping), definitions.UnservedKeys(p))); answer.Warning != "" {
+		c.Log.Warnf("%s", answer.Warning)
+	}
+	return answer, nil
+}
+
+func (k policyKind) delete(c *call) (any, error) {
+	p := policy.Policy{Vhost: c.Vhost, Name: c.Path["name"], Operator: bool(k)}
+	if err := c.mayMakePolicies(c.Vhost); err != nil {
+		return nil, err
+	}
+	keeping, err := c.keepingQueues()
+	if err != nil {
+		return nil, err
+	}
+	if err := c.Policies().Delete(c.Ctx, p); err != nil {
+		return nil, err
+	}
+	c.LogChange("deleted the "+p.Title(), p.Name)
+	answer := api.NoContent
+	if answer.Warning = joinWarnings(c.endedKeeping(keeping)); answer.Warning != "" {
+		c.Log.Warnf("%s", answer.Warning)
+	}
+	return answer, nil
+}

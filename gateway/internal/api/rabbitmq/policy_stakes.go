@@ -1,0 +1,42 @@
+package rabbitmq
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/polylog-broker/polylog/viewlayer/queue"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// Only one policy applies to a queue. So a new policy that says nothing about the ack policy ends
+// the until-read of another, and the queue's Kafka groups and MQTT sessions begin to miss messages.
+
+// keepingQueues returns the queues of the call's vhost that may keep settled records by a policy.
+func (c *call) keepingQueues() ([]*topic.Topic, error) {
+	all, err := c.Topics.List(c.Vhost)
+	return slices.DeleteFunc(all, func(t *topic.Topic) bool {
+		return t.Imposed() == nil || t.Unmoved().AckPolicy == topic.Delete
+	}), err
+}
+
+// endedKeeping returns a warning for each policy whose queues no longer keep settled records. It
+// names no queue, because a policymaker may have no right to see them.
+func (c *call) endedKeeping(before []*topic.Topic) (warnings []string) {
+	ended := map[string]int{}
+	for _, t := range before {
+		if now, err := c.Topics.Current(t); err == nil && now.Unmoved().AckPolicy == topic.Delete {
+			ended[fmt.Sprintf("ack-policy=%v of the policy %q", t.Unmoved().AckPolicy, queue.AppliedTo(t).Policy)]++
+		}
+	}
+	for _, what := range slices.Sorted(maps.Keys(ended)) {
+		warnings = append(warnings, fmt.Sprintf("%s has ended for %d of its queues, so Kafka groups and MQTT sessions miss what is acknowledged there; "+
+			"only one policy applies to a queue, and it must have the key itself", what, ended[what]))
+	}
+	return warnings
+}
+
+func joinWarnings(warnings []string) string {
+	return strings.Join(slices.DeleteFunc(warnings, func(w string) bool { return w == "" }), "; ")
+}

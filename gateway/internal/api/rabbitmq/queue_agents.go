@@ -1,0 +1,42 @@
+package rabbitmq
+
+import (
+	"slices"
+
+	"github.com/polylog-broker/polylog/viewlayer/queue"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+const headTimestampField = "head_message_timestamp"
+
+// addAgentFields adds the fields of a queue that agents for RabbitMQ collect. The queue's records take
+// size bytes.
+func (c *call) addAgentFields(o object, t *topic.Topic, d queue.Depth, size int64) {
+	var records int64
+	for _, sh := range t.Shards {
+		live, _ := c.Store.Live(sh) // a deleted queue has none
+		records += live
+	}
+	share := func(messages int64) int64 {
+		return int64(float64(size) * float64(messages) / float64(max(records, messages, 1)))
+	}
+	o["message_bytes_ready"], o["message_bytes_unacknowledged"] = share(d.Ready), share(d.Unacknowledged)
+	o["message_bytes_persistent"], o["message_bytes_ram"], o["message_bytes_paged_out"] = size, 0, 0
+
+	// Messages wait beside consumers only while none of those has room for another.
+	capacity := 0.0
+	if d.Consumers > 0 && d.Ready == 0 {
+		capacity = 1
+	}
+	o["consumer_utilisation"], o["consumer_capacity"] = capacity, capacity
+
+	o[headTimestampField] = nil
+	columns := c.Columns()
+	isWanted := len(columns) == 0 || c.Query.Get("sort") == headTimestampField ||
+		slices.ContainsFunc(columns, func(path []string) bool { return path[0] == headTimestampField })
+	if isWanted && t.HasBacklog() && d.Ready+d.Unacknowledged > 0 {
+		if seconds, found := c.Queues.HeadTimestamp(t); found {
+			o[headTimestampField] = int64(seconds)
+		}
+	}
+}
