@@ -66,6 +66,8 @@ func Perform(ctx context.Context, b *api.Broker, caller httpcall.Caller, command
 	}
 	rt := commandRoutes[i]
 	rt.Enters, rt.AnyVhost, rt.Local, rt.SaysTopic = true, isQueue, isQueue, !isQueue
+	rt.Needs = slices.Clone(rt.Needs)
+	slices.Reverse(rt.Needs) // a command names a refused topic before a refused group
 	if serve := ownAnswers[command]; serve != nil {
 		rt.Serve = func(c *api.Call) (any, error) { return serve(&call{&stats.Reader{Call: c}}) }
 	}
