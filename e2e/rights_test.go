@@ -153,6 +153,19 @@ func TestWhatOneProtocolRefusesAllRefuse(t *testing.T) {
 	}
 }
 
+func TestADeviceDoesNotOpenAKafkaTopicByComingFirst(t *testing.T) {
+	t.Parallel()
+	b := harness.Start(t, harness.Options{})
+	loginSays(t, b, "user add device", 0)
+	loginSays(t, b, "permission set device ^x ^amq.topic$ ^amq.topic$", 0)
+	device := rightsClient{t, b, "device"}
+	must(t, device.publishByMQTT())
+	createTopic(t, b, "orders", 2)
+	if err := device.publishByMQTT(); !errors.Is(err, errNoRight) {
+		t.Errorf("the device publishes to the application's topic: %v", err)
+	}
+}
+
 // An operator must be able to shut out the client that has filled the disks.
 func TestRightsChangeWhileTheDisksAreFull(t *testing.T) {
 	t.Parallel()

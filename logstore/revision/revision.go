@@ -43,6 +43,7 @@ const (
 // Revision 4.
 const (
 	ExactRights      = 4 // users have serial numbers, and ACLs mean what they mean in Kafka
+	AdoptingCreation = 4 // Kafka's CreateTopics adopts a topic that MQTT has created
 	Expressions      = 4 // all of the syntax that package expression serves
 	ProtectedVhosts  = 4 // a vhost is protected from deletion
 	LocalRandom      = 4 // the exchange type x-local-random

@@ -92,6 +92,7 @@ func (c *call) createTopic(rt *kmsg.CreateTopicsRequestTopic, out *kmsg.CreateTo
 	}
 	if t != nil {
 		out.TopicID = t.ID
+		wish.partitions = len(t.Shards) // an adopted topic may have had more
 		c.meter.Charge(quota.Partitions, float64(wish.partitions))
 	}
 	name, _ := topic.FromKafkaName(wish.name) // the creation has checked it
@@ -194,7 +195,7 @@ func (c *connection) mayCreate(w topicWish) error {
 	if _, unknown := errors.AsType[*topic.UnknownError](err); unknown {
 		return nil
 	}
-	if err != nil {
+	if err != nil || w.implicit == topic.Explicit && c.server.opts.Topics.YieldsToCreation(t) {
 		return err
 	}
 	return &topic.ExistsError{Topic: t}
@@ -207,7 +208,7 @@ func (c *connection) create(ctx context.Context, w topicWish) (*topic.Topic, err
 		return nil, err
 	}
 	c.warnOfCollision(spec.Name)
-	return c.server.opts.Topics.Create(ctx, spec)
+	return c.server.opts.Topics.CreateOrAdopt(ctx, spec)
 }
 
 // warnOfCollision says so when a name differs from that of another topic only by '.' and '_', which Kafka's own tools then cannot tell apart in their metrics.

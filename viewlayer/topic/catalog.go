@@ -215,6 +215,11 @@ func (c *Catalog) Create(ctx context.Context, s Spec) (*Topic, error) {
 	if err := c.CheckUpgraded(s.Config); err != nil {
 		return nil, err
 	}
+	if s.Implicit == ImplicitMQTT {
+		if err := c.noteAdoptable(ctx); err != nil {
+			return nil, fmt.Errorf("creating topic '%s': %w", s.Name, err)
+		}
+	}
 	t := s.topic()
 	t.ID, t.Created = c.newID(), c.now().UnixMilli()
 	if c.store.AllHaveRevision(revision.ImplicitTopics) {

@@ -1,8 +1,11 @@
 package topic
 
 import (
+	"errors"
 	"testing"
 	"time"
+
+	"github.com/polylog-broker/polylog/logstore"
 )
 
 func TestWhichTopicsAreMQTTs(t *testing.T) {
@@ -32,6 +35,40 @@ func TestWhichTopicsAreMQTTs(t *testing.T) {
 		}
 		if got.IsMQTT() != want.mqtt || got.IsClosedToMQTT() != want.closed {
 			t.Errorf("topic %s: IsMQTT %v, IsClosedToMQTT %v", got.Name, got.IsMQTT(), got.IsClosedToMQTT())
+		}
+	}
+}
+
+func TestACreationAdoptsOnlyWhatDevicesHaveLatelyCreated(t *testing.T) {
+	t.Parallel()
+	now := time.UnixMilli(1000)
+	c := openCatalog(openStore(t), func() time.Time { return now })
+	byDevice := func(name string, config map[string]string) {
+		spec := Spec{Name: name, Partitions: 1, AckPolicy: Retain, Implicit: ImplicitMQTT, Config: config}
+		if _, err := c.Create(t.Context(), spec); err != nil {
+			t.Fatal(err)
+		}
+	}
+	byDevice("earlier", nil)
+	// An earlier release has not written the key.
+	if _, err := c.store.Commit(t.Context(), logstore.Txn{Do: []logstore.Op{logstore.Remove(adoptableKey)}}); err != nil {
+		t.Fatal(err)
+	}
+	now = now.Add(time.Hour)
+	byDevice("new", nil)
+	byDevice("kept", map[string]string{ConfigMQTT: "true"})
+	byDevice("mqtt.other", nil)
+	for name, adopted := range map[string]bool{"earlier": false, "new": true, "kept": false, "mqtt.other": false} {
+		spec := Spec{Name: name, Partitions: 3, AckPolicy: Retain}
+		got, err := c.CreateOrAdopt(t.Context(), spec)
+		if adopted && (err != nil || got.IsMQTT() || len(got.Shards) != 3) {
+			t.Errorf("topic %s was not adopted: %+v, %v", name, got, err)
+		}
+		if adopted {
+			_, err = c.CreateOrAdopt(t.Context(), spec)
+		}
+		if !errors.As(err, new(*ExistsError)) {
+			t.Errorf("creating topic %s again: %v", name, err)
 		}
 	}
 }

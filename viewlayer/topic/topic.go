@@ -18,6 +18,7 @@
 //	k/<namespace><kafka name>  the name for which a Kafka name is a digest (name.go)
 //	cleanup/<shard>            the partition's clocks for retention and compaction (progress.go)
 //	import/<id>[<partition>]   the source of an imported topic, and how far it is (importing.go)
+//	adoptable-since            when MQTT first created a topic under revision 4 (devicefirst.go)
 //
 // Start with catalog.go. settings.go and alter.go have the settings, ackpolicy.go and sweep.go
 // decide what a topic keeps, and implicit.go handles topics that nobody created on purpose.

@@ -1,0 +1,60 @@
+package topic
+
+import (
+	"context"
+	"errors"
+	"strconv"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/revision"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+)
+
+// A device could open an application's topic to all devices by publishing to its name first. So the
+// application's creation adopts the topic, which then has the rights of one that was created first.
+// Topics from before revision 4 are exempt: applications have been told for long that those exist,
+// and would lock a fleet out at their next start (docs/decisions/0122-taking-away-never-gives.md).
+
+// adoptableKey holds the time in Unix milliseconds from which MQTT's topics are not exempt.
+const adoptableKey = "adoptable-since"
+
+// noteAdoptable is called before MQTT creates a topic.
+func (c *Catalog) noteAdoptable(ctx context.Context) error {
+	if _, noted := c.store.Get(adoptableKey); noted || !c.store.AllHaveRevision(revision.AdoptingCreation) {
+		return nil
+	}
+	_, err := c.store.Commit(ctx, logstore.Txn{
+		If: []logstore.Condition{logstore.KeyAbsent(adoptableKey)},
+		Do: []logstore.Op{logstore.Put(adoptableKey, strconv.AppendInt(nil, c.now().UnixMilli(), 10))},
+	})
+	if errors.Is(err, logstore.ErrConflict) {
+		return nil
+	}
+	return err
+}
+
+// YieldsToCreation reports whether CreateOrAdopt adopts a topic. An operator keeps a topic for
+// devices by setting mqtt.topic.
+func (c *Catalog) YieldsToCreation(t *Topic) bool {
+	if _, isSet := t.Config[ConfigMQTT]; isSet || t.Implicit != ImplicitMQTT || t.Name == message.OtherTopic {
+		return false
+	}
+	raw, _ := c.store.Get(adoptableKey)
+	since, err := strconv.ParseInt(string(raw), 10, 64)
+	return err == nil && t.Created >= since
+}
+
+// CreateOrAdopt is Create for a client that takes an *ExistsError to mean that it has created the
+// topic before. It adopts a topic that only an MQTT publish has created.
+func (c *Catalog) CreateOrAdopt(ctx context.Context, s Spec) (*Topic, error) {
+	for {
+		t, err := c.Create(ctx, s)
+		exists, ok := errors.AsType[*ExistsError](err)
+		if !ok || s.Implicit != Explicit || !c.YieldsToCreation(exists.Topic) {
+			return t, err
+		}
+		if t, err = c.Adopt(ctx, exists.Topic, s); !errors.Is(err, logstore.ErrConflict) {
+			return t, err
+		}
+	}
+}
