@@ -57,7 +57,7 @@ var importRules = []importRule{
 	{"viewlayer/session", []string{"viewlayer/access", "viewlayer/publish", "viewlayer/internal", "viewlayer/message", "viewlayer/topic", "viewlayer/exchange", "logstore"}},
 	{"viewlayer/delay", []string{"viewlayer/publish", "viewlayer/message", "viewlayer/topic", "viewlayer/exchange", "logstore"}},
 	{"cluster", []string{"logstore"}},
-	{"logstore", []string{"logstore/budget", "logstore/segment", "logstore/record", "logstore/vfs", "logstore/seed"}},
+	{"logstore", []string{"logstore/budget", "logstore/revision", "logstore/segment", "logstore/record", "logstore/vfs", "logstore/seed"}},
 	{"logstore/logbench", []string{"logstore"}},
 	{"logstore/logtest", []string{"logstore"}},
 	{"logstore/segment", []string{"logstore/record", "logstore/vfs", "logstore/seed"}},
