@@ -190,12 +190,12 @@ func (b *bodies) find(ctx context.Context, sequence uint64, c *chunk) (body, err
 		b.behind = false
 		return body, nil
 	}
-	wait := lateBy
+	wait := lateBy + b.patience()
 	if b.behind {
 		wait = 0
 	}
 	request := append(binary.LittleEndian.AppendUint64(w.id.append(nil), sequence), b.o.Node...)
-	for try, since := 0, time.Now(); ; try, wait = try+1, askAfter {
+	for try, since := 0, time.Now(); ; try, wait = try+1, askAfter+b.patience() {
 		select {
 		case a := <-w.arrived:
 			if b.behind = a.fetched; a.fetched {
@@ -218,6 +218,14 @@ func (b *bodies) find(ctx context.Context, sequence uint64, c *chunk) (body, err
 		}
 		b.publish(b.whomToAsk(c.writer, try), request)
 	}
+}
+
+// patience returns how much longer a body takes because links are full.
+func (b *bodies) patience() time.Duration {
+	if r := b.order.Load(); r != nil {
+		return r.out.patience()
+	}
+	return 0
 }
 
 // whomToAsk returns the subject for a fetch. The writer is asked first, because every node that is

@@ -38,6 +38,12 @@ type beat struct {
 	// DiskWait is how long the node has been waiting for its disk.
 	DiskWait time.Duration `json:"disk_wait,omitempty"`
 
+	// These fields serve while a link is cut (links.go).
+	Misses   []string    `json:"misses,omitempty"`   // the members that the node does not hear directly
+	Stranded bool        `json:"stranded,omitempty"` // the node lacks a link, and cannot write
+	Via      string      `json:"via,omitempty"`      // the node that has relayed this beat
+	Fenced   []leaderRef `json:"fenced,omitempty"`   // the epochs of stranded nodes that are over
+
 	Disk    logstore.Room `json:"disk,omitzero"`
 	Damaged bool          `json:"damaged,omitempty"` // the node has failed to heal its log
 	forgoes bool          // see roomRequest
@@ -58,6 +64,8 @@ type clusterView struct {
 	since    time.Time            // silence counts from here on
 
 	lastBeats map[leaderRef]time.Time // when the last beat of a node's recent epochs arrived
+	direct    map[string]time.Time    // when a node was last heard without a relay
+	cuts      map[link]time.Time      // since when a link between running nodes has been cut
 }
 
 // leaderRef is who leads, as the order has it.
@@ -69,6 +77,7 @@ type leaderRef struct {
 func (v *clusterView) init(self string) {
 	v.self, v.beats, v.heard, v.lived, v.since = self, map[string]beat{}, map[string]time.Time{}, map[string]time.Time{}, time.Now()
 	v.advanced, v.lastBeats = map[string]time.Time{}, map[leaderRef]time.Time{}
+	v.direct = map[string]time.Time{}
 }
 
 // begin sets this node's epoch, or 0. It is called when the node has begun to listen to the others,
@@ -200,6 +209,8 @@ func (n *Node) startMembership(epoch uint64) error {
 	n.view.begin(epoch)
 	n.tasks.Go(n.follow)
 	n.tasks.Go(n.resendAfterElections)
+	n.tasks.Go(n.tryOrderWhileCut)
+	n.tasks.Go(n.sendMarks)
 	n.tasks.Go(func() {
 		n.tick()
 		stopGiving()
@@ -237,32 +248,65 @@ func (n *Node) follow() {
 
 func (n *Node) hear(m *nats.Msg) {
 	var b beat
-	if json.Unmarshal(m.Data, &b) != nil {
-		return
+	if json.Unmarshal(m.Data, &b) == nil && n.noteBeat(&b, time.Now()) {
+		b.Via = n.o.Node
+		n.publishBeat(&b)
 	}
-	n.view.mu.Lock()
-	if b.Last != n.view.beats[b.Node].Last || b.Last >= n.order.last.Load() {
-		n.view.advanced[b.Node] = time.Now()
+}
+
+// noteBeat takes in a beat, and reports whether it should be relayed.
+func (n *Node) noteBeat(b *beat, now time.Time) (relay bool) {
+	// A stranded node is not to blame while this one cannot write either, as during an election.
+	isWorking := !b.Stranded || n.order.out.stuckFor(now) >= quietAfter/2
+	v := &n.view
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if b.Via == "" {
+		v.direct[b.Node] = now
+	} else if v.directSilence(b.Node, now) < missAfter {
+		return false // it may be older than the last direct one
 	}
-	n.view.beats[b.Node] = b
-	n.view.heard[b.Node] = time.Now()
+	if b.Last != v.beats[b.Node].Last || b.Last >= n.order.last.Load() {
+		v.advanced[b.Node] = now
+	}
+	v.beats[b.Node] = *b
+	v.heard[b.Node] = now
 	if b.Epoch != 0 {
-		n.view.lived[b.Node] = time.Now()
-		n.view.lastBeats[leaderRef{b.Node, b.Epoch}] = time.Now()
-		delete(n.view.lastBeats, leaderRef{b.Node, b.Epoch - 2})
+		if isWorking {
+			v.lived[b.Node] = now
+		}
+		v.lastBeats[leaderRef{b.Node, b.Epoch}] = now
+		delete(v.lastBeats, leaderRef{b.Node, b.Epoch - 2})
 	}
-	n.view.mu.Unlock()
 	n.order.know(b.Last)
+	if slices.Contains(b.Fenced, leaderRef{v.self, v.own}) {
+		n.order.tell(eventGone)
+	}
+	return v.shouldRelay(b, now)
 }
 
 // say tells the others that this node lives.
 func (n *Node) say() {
-	b, err := json.Marshal(beat{Node: n.o.Node, Epoch: n.order.wanted(), Last: n.order.last.Load(), Need: n.need(),
-		Pending: n.unapplied.Load(), DiskWait: n.p.b.disk.Waited(), Disk: n.store.Room(), Damaged: n.store.Damage() != nil})
+	b := n.ownBeat(time.Now())
+	b.DiskWait = n.p.b.disk.Waited()
+	n.publishBeat(&b)
+}
+
+func (n *Node) ownBeat(now time.Time) beat {
+	b := beat{Node: n.o.Node, Epoch: n.order.wanted(), Last: n.order.last.Load(), Need: n.need(), Pending: n.unapplied.Load(),
+		Disk: n.store.Room(), Damaged: n.store.Damage() != nil, Stranded: n.isStranded(now)}
+	n.view.mu.Lock()
+	defer n.view.mu.Unlock()
+	b.Misses, b.Fenced = n.view.missed(now), n.view.fenced(now)
+	return b
+}
+
+func (n *Node) publishBeat(b *beat) {
+	data, err := json.Marshal(b)
 	if err != nil {
 		panic("a beat has no JSON form: " + err.Error())
 	}
-	n.p.b.nc.Publish(n.o.subject("beat"), b) // if it is not sent, this node is not heard, which is the truth
+	n.p.b.nc.Publish(n.o.subject("beat"), data) // if it is not sent, the node is not heard, which is the truth
 }
 
 // need is the first sequence of the stream that this node may ask for again: what it has not on its disk, or gives to another one, or needs for what is not whole.
@@ -308,6 +352,7 @@ func (n *Node) tick() {
 			n.view.mu.Unlock()
 		}
 		last = now
+		n.view.noteCuts(now)
 		n.judge(now)
 		received := n.order.last.Load()
 		n.unapplied.Store(received - min(received, n.order.applied(n.store)))
@@ -368,18 +413,24 @@ func (n *Node) lead(now time.Time) {
 	}
 	wait := now.Sub(n.view.since) < rank*2*beatEvery
 	mine := l == leaderRef{n.o.Node, own}
-	var silent []Member
+	var absent []Member
+	stranded := map[string]bool{}
 	for _, m := range n.view.members {
 		if mine && m.Live && n.view.absence(m.Name, now) >= n.o.GoneAfter {
-			silent = append(silent, m)
+			absent = append(absent, m)
+			stranded[m.Name] = n.view.beats[m.Name].Stranded && n.view.silence(m.Name, now) < quietAfter
 		}
 	}
 	n.view.mu.Unlock()
 	if !alive && !wait {
 		n.takeLead(own)
 	}
-	for _, m := range silent {
-		n.o.log.Warnf("node '%s' was not heard for %v; it is declared gone", m.Name, n.o.GoneAfter)
+	for _, m := range absent {
+		why := "was not heard"
+		if stranded[m.Name] {
+			why = "lacks a link, and could not write"
+		}
+		n.o.log.Warnf("node '%s' %s for %v; it is declared gone", m.Name, why, n.o.GoneAfter)
 		n.order.out.control(kindGone, m.Name, m.Epoch) // it is done again in the next round
 		n.view.mu.Lock()
 		n.view.lived[m.Name] = now // gives the entry time to come

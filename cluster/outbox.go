@@ -69,6 +69,7 @@ type outbox struct {
 	bodies      shipping
 	inFlight    []flying // ascending numbers
 	flightBytes int
+	link        linkWindow
 	next        uint64
 	progress    time.Time // when something of what is in flight was last seen, or flight began
 	tried       time.Time // when all of it was last sent anew, or something was seen
@@ -86,6 +87,7 @@ func newOutbox(name string, incarnation uint64, publish func([]byte) error, rese
 		chunkMax: chunkMax, kick: make(chan struct{}, 1), stop: make(chan struct{}), done: make(chan struct{}),
 	}
 	o.room.L = &o.mu
+	o.link.paths, o.link.markDue = map[markPath]*pathState{}, make(chan struct{}, 1)
 	go o.run()
 	return o
 }
@@ -99,6 +101,7 @@ func (o *outbox) begin(epoch uint64, description []byte) {
 	o.epoch, o.closed, o.next = epoch, nil, 1
 	o.quick, o.bulk, o.inFlight, o.flightBytes = lane{}, lane{}, nil, 0
 	o.bodies.shipments, o.bodies.bytes = nil, 0
+	o.link.waiting, o.link.second = nil, nil
 	o.quick.add(append(o.beginChunk(kindJoin, len(description)), description...))
 	o.wake()
 }
@@ -219,6 +222,7 @@ func (o *outbox) seen(epoch, number uint64, now time.Time) {
 	for n < len(o.inFlight) && o.inFlight[n].number <= number {
 		o.flightBytes -= len(o.inFlight[n].bytes)
 		o.bodies.bytes -= o.inFlight[n].named
+		o.link.ordered += int64(len(o.inFlight[n].bytes) + o.inFlight[n].named)
 		o.inFlight[n] = flying{}
 		n++
 	}
@@ -226,6 +230,7 @@ func (o *outbox) seen(epoch, number uint64, now time.Time) {
 		return
 	}
 	o.inFlight = o.inFlight[n:]
+	o.link.advance(now)
 	o.progress, o.tried = now, now
 	o.room.Broadcast()
 	o.wake()
@@ -295,7 +300,7 @@ func (o *outbox) run() {
 func (o *outbox) due(now time.Time) (bs [][]byte) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	after := o.resendAfter
+	after := o.resendAfter + o.link.patience(now)
 	if o.tried.After(o.progress) {
 		after *= 2 // a disk that is slow does not get faster by more to write
 	}
@@ -316,7 +321,7 @@ func (o *outbox) due(now time.Time) (bs [][]byte) {
 	send := func(l *lane, fits func(size int) bool) {
 		for len(l.chunks) > 0 {
 			size := len(l.chunks[0])
-			if !fits(size) || size < smallBytes && small >= smallWindow {
+			if !fits(size) || size < smallBytes && small >= smallWindow || !o.admits(l, now) {
 				return
 			}
 			if size < smallBytes {
@@ -334,6 +339,7 @@ func (o *outbox) due(now time.Time) (bs [][]byte) {
 		return len(o.inFlight) == 0 || len(o.inFlight) < windowChunks && o.flightBytes+size <= windowBytes
 	})
 	o.ship(now)
+	o.link.askForMark()
 	if len(bs) > 0 {
 		o.room.Broadcast()
 	}

@@ -76,6 +76,9 @@ func (o *outbox) shipsNext(now time.Time) bool {
 func (o *outbox) ship(now time.Time) {
 	b := &o.bodies
 	for o.shipsNext(now) && len(o.inFlight)+len(b.shipments) < windowChunks && b.bytes+len(o.bulk.chunks[0]) <= bodyWindowBytes {
+		if !o.admits(&o.bulk, now) {
+			return
+		}
 		b.number++
 		s := &shipment{body: finishBody(o.bulk.take(), b.number), sent: now, awaited: slices.Clone(b.copies), needed: len(b.copies)/2 + 1}
 		b.shipments, b.bytes = append(b.shipments, s), b.bytes+len(s.bytes)
@@ -92,7 +95,7 @@ func (o *outbox) launchNames(bs [][]byte, now time.Time) [][]byte {
 		s := b.shipments[0]
 		name := s.name()
 		if s.needed > 0 {
-			if now.Sub(s.sent) < keepWait || now.Sub(b.progress) < keepWait {
+			if wait := keepWait + o.link.patience(now); now.Sub(s.sent) < wait || now.Sub(b.progress) < wait {
 				break
 			}
 			name = append(name, s.content...)

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
@@ -25,7 +26,7 @@ type Status struct {
 // MemberStatus is a member and how it does.
 type MemberStatus struct {
 	Member
-	SilentMillis int64  `json:"silent_ms"`       // since it was last heard
+	SilentMillis int64  `json:"silent_ms"`       // since it was last heard directly
 	Last         uint64 `json:"last"`            // the last entry of the order that has come to it
 	Lag          uint64 `json:"lag"`             // how many entries it has not applied
 	ClockMillis  int64  `json:"clock_offset_ms"` // how far its clock is ahead of the majority's
@@ -78,6 +79,10 @@ func (n *Node) Status(ctx context.Context) Status {
 	st.Order.BodyBytes = n.bodyBytes()
 	st.Members, st.Warnings = n.memberStatuses(), n.Warnings()
 	st.Tolerates = toleranceOf(&st, info, n.p.b.voters(), n.p.b.srv != nil)
+	if cuts := len(n.view.cutLinks(time.Now())); cuts > 0 { // the nodes that remain may be a link's ends
+		st.Tolerates.Failures = max(0, st.Tolerates.Failures-cuts)
+		st.Tolerates.Reasons = append(st.Tolerates.Reasons, fmt.Sprintf("links that are cut: %d", cuts))
+	}
 	return st
 }
 
@@ -90,7 +95,7 @@ func (n *Node) memberStatuses() (all []MemberStatus) {
 		last = max(last, b.Last)
 	}
 	for _, m := range n.view.members {
-		s := MemberStatus{Member: m.withoutFormat(), LogFormat: m.format(), SilentMillis: n.view.silence(m.Name, now).Milliseconds(), Last: n.view.beats[m.Name].Last}
+		s := MemberStatus{Member: m.withoutFormat(), LogFormat: m.format(), SilentMillis: n.view.directSilence(m.Name, now).Milliseconds(), Last: n.view.beats[m.Name].Last}
 		s.Lag, s.ClockMillis = last-s.Last+n.view.beats[m.Name].Pending, n.p.clock.offset(m.Name).Milliseconds()
 		s.Disk = n.view.beats[m.Name].Disk
 		all = append(all, s)

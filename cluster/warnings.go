@@ -53,7 +53,7 @@ func (n *Node) Warnings() []string { return append(n.diskWarnings(), n.SetupWarn
 
 // SetupWarnings is Warnings without full disks and damage.
 func (n *Node) SetupWarnings() []string {
-	warnings := differingSettings(n.Members())
+	warnings := append(differingSettings(n.Members()), n.linkWarnings()...)
 	for _, node := range n.p.clock.wrong() {
 		warnings = append(warnings, n.p.clockWarning(node))
 	}

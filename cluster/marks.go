@@ -1,0 +1,149 @@
+package cluster
+
+import (
+	"encoding/json"
+	"strconv"
+	"sync/atomic"
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
+)
+
+// Two servers have two connections. One carries bodies, beats, and chunks on their way to the
+// order's leader. The other belongs to the system account, and carries Raft's entries from that
+// leader to its followers. The marks of window.go take both ways, since either may be the full one.
+const (
+	subjectMark = "mark"  // a mark, from a writer to all; the order's leader repeats it beside Raft
+	subjectEcho = "echo." // + the writer's incarnation: the mark with its path
+	// subjectPulse carries a node's name beside Raft, so that it is heard while its beats wait
+	// behind a large body.
+	subjectPulse = "pulse"
+)
+
+// mark follows a writer's chunks through the links.
+type mark struct {
+	Writer   uint64        `json:"writer"` // its incarnation
+	Position int64         `json:"position"`
+	Sent     time.Duration `json:"sent"` // since the writer's first mark
+	Path     markPath      `json:"path,omitzero"`
+}
+
+// marker sends this node's marks and echoes those of the others. Any of its messages may be lost.
+type marker struct {
+	n          *Node
+	began      time.Time
+	system     *nats.Conn  // nil with an external NATS
+	leadsOrder atomic.Bool // asking the server may wait for its disk, and an echo must not
+}
+
+// sendMarks keeps the outbox's window informed for as long as the node is a member.
+func (n *Node) sendMarks() {
+	m := &marker{n: n, began: time.Now()}
+	stop, err := m.listen()
+	defer stop()
+	if err != nil {
+		n.o.log.Warnf("the links are not measured, so a full one may cause refused writes: %v", err)
+		return
+	}
+	out := n.order.out
+	t := time.NewTicker(beatEvery)
+	defer t.Stop()
+	for {
+		select {
+		case <-n.over:
+			return
+		case <-n.ctx.Done():
+			return
+		case <-t.C:
+			out.tickLinks(n.view.neighbours(time.Now()), time.Now())
+			if m.system != nil {
+				m.system.Publish(n.o.subject(subjectPulse), []byte(n.o.Node))
+			}
+		case <-out.link.markDue:
+		}
+		m.publish(subjectMark, mark{Writer: n.order.incarnation, Position: out.mark(), Sent: time.Since(m.began)})
+	}
+}
+
+// listen subscribes to marks, echoes and pulses. The caller calls stop even after an error.
+func (m *marker) listen() (stop func(), err error) {
+	n := m.n
+	var subs []*nats.Subscription
+	stop = func() {
+		for _, s := range subs {
+			s.Unsubscribe() // the connection may be gone
+		}
+		m.system.Close()
+	}
+	subscribe := func(nc *nats.Conn, subject string, f nats.MsgHandler) {
+		if err == nil {
+			var s *nats.Subscription
+			s, err = nc.Subscribe(n.o.subject(subject), f)
+			subs = append(subs, s)
+		}
+	}
+	if srv := n.p.b.srv; srv != nil {
+		m.system, err = nats.Connect("", nats.InProcessServer(srv), nats.UserInfo(systemUser, n.o.Secret),
+			nats.Name("polylog marks "+n.o.Node), nats.MaxReconnects(-1), nats.ReconnectWait(retryPause),
+			nats.ReconnectBufSize(-1), nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {}))
+		subscribe(m.system, subjectMark, func(msg *nats.Msg) { m.echo(msg.Data, true) })
+		subscribe(m.system, subjectPulse, func(msg *nats.Msg) { n.view.notePulse(string(msg.Data), time.Now()) })
+		go n.every(beatEvery, func() { // closing does not wait for it, since the server may hang
+			m.leadsOrder.Store(srv.JetStreamIsStreamLeader(server.DEFAULT_GLOBAL_ACCOUNT, n.o.streamName()))
+		})
+	}
+	subscribe(n.p.b.nc, subjectMark, m.hearMark)
+	subscribe(n.p.b.nc, echoSubject(n.order.incarnation), m.hearEcho)
+	return stop, err
+}
+
+func echoSubject(writer uint64) string { return subjectEcho + strconv.FormatUint(writer, 10) }
+
+func (m *marker) hearMark(msg *nats.Msg) {
+	m.echo(msg.Data, false)
+	if m.leadsOrder.Load() {
+		m.system.Publish(msg.Subject, msg.Data)
+	}
+}
+
+func (m *marker) echo(data []byte, raft bool) {
+	var k mark
+	if json.Unmarshal(data, &k) == nil && k.Writer != m.n.order.incarnation {
+		k.Path = markPath{m.n.o.Node, raft}
+		m.publish(echoSubject(k.Writer), k)
+	}
+}
+
+func (m *marker) hearEcho(msg *nats.Msg) {
+	var k mark
+	if json.Unmarshal(msg.Data, &k) == nil {
+		m.n.order.out.echoed(k.Path, k.Position, m.began.Add(k.Sent), time.Now())
+	}
+}
+
+func (m *marker) publish(subject string, k mark) {
+	data, err := json.Marshal(k)
+	if err != nil {
+		panic("a mark has no JSON form: " + err.Error())
+	}
+	m.n.p.b.nc.Publish(m.n.o.subject(subject), data)
+}
+
+func (v *clusterView) notePulse(name string, now time.Time) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.heard[name], v.direct[name] = now, now
+}
+
+// neighbours returns the live members that this node hears directly.
+func (v *clusterView) neighbours(now time.Time) (names []string) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	for _, m := range v.members {
+		if m.Live && v.directSilence(m.Name, now) < missAfter {
+			names = append(names, m.Name)
+		}
+	}
+	return names
+}
