@@ -37,10 +37,11 @@ func TestImportFromRabbitMQLeavesOddQueuesAndMovesTheOthers(t *testing.T) {
 	if _, got, err := there.channel().Get("held", false); !got {
 		t.Fatal("no message to hold:", err)
 	}
+	there.addClosedVhost()
 
-	importSays(t, b, line+" -dry-run", 0, "'full' in vhost 'shop' has 3 messages at the source and 2 here, and a length limit of 3")
-	importSays(t, b, line+" -finish -patience 10s", 1, "has left 2 objects", "shop jobs 10 0 10 0 10 queue",
-		"left: queue 'large' in vhost 'shop'", "amqp.message_max", "left: queue 'full' in vhost 'shop'", "length limit here",
+	importSays(t, b, line+" -dry-run", 1, closedVhostIsLeft, "'full' in vhost 'shop' has 3 messages at the source and 2 here, and a length limit of 3")
+	importSays(t, b, line+" -finish -patience 10s", 1, "has left 3 objects", "shop jobs 10 0 10 0 10 queue", closedVhostIsLeft,
+		"left: queue 'large' in vhost 'shop'", "amqp.message_max", "left: queue 'full' in vhost 'shop': the queue is at its length limit here",
 		"'held' in vhost 'shop' has 1 unacknowledged messages at the source")
 	here.wantNumbered("jobs", 0, 10, nil)
 	here.wantNumbered("large", 0, 2, nil)
@@ -49,6 +50,14 @@ func TestImportFromRabbitMQLeavesOddQueuesAndMovesTheOthers(t *testing.T) {
 	if n := ready(t, ch, "large"); n != 3 { // a failed delivery would have dropped them
 		t.Errorf("the source has %d messages left, want 3", n)
 	}
+}
+
+const closedVhostIsLeft = "left: queue 'q' in vhost 'closed': the source says 530"
+
+// addClosedVhost adds a vhost with a queue, which the user mover may not enter.
+func (s rabbitSide) addClosedVhost() {
+	s.put("vhosts/closed", "{}")
+	s.put("queues/closed/q", `{"durable": true}`)
 }
 
 func TestAQueueDoesNotExpireWhileItIsImported(t *testing.T) {
@@ -108,6 +117,42 @@ func TestImportFromKafkaLeavesOddTopicsAndTellsOfOddGroups(t *testing.T) {
 	if here.client().ProduceSync(t.Context(), importedRecords("frozen", 0, 1)...).FirstErr() == nil {
 		t.Error("the ACL does not hold for clients")
 	}
+}
+
+// lockOut adds ACLs that deny everybody the cluster, the group billing and writing to the topic orders.
+func (s *kafkaSide) lockOut() {
+	for _, acls := range []*kadm.ACLBuilder{
+		kadm.NewACLs().Deny("User:*").Clusters().Groups("billing").Operations(kadm.OpAll),
+		kadm.NewACLs().Deny("User:*").Topics("orders").Operations(kadm.OpWrite),
+		kadm.NewACLs().Allow("User:app").Clusters().Operations(kadm.OpAlter),
+	} {
+		results, err := s.CreateACLs(s.t.Context(), acls.ResourcePatternType(kadm.ACLPatternLiteral))
+		for _, r := range results {
+			err = errors.Join(err, r.Err)
+		}
+		must(s.t, err)
+	}
+}
+
+func TestImportFromKafkaCopiesNoACLThatNobodyCouldDelete(t *testing.T) {
+	t.Parallel()
+	fake, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.EnableSASL(), kfake.EnableACLs(), kfake.Superuser("SCRAM-SHA-512", "mover", sourcePassword))
+	must(t, err)
+	t.Cleanup(fake.Close)
+	b := harness.Start(t, harness.Options{})
+	there := newKafkaSide(t, fake.ListenAddrs()[0], kgo.SASL(scram.Auth{User: "mover", Pass: sourcePassword}.AsSha512Mechanism()))
+	here := newKafkaSide(t, b.Kafka, kgo.SASL(scram.Auth{User: "guest", Pass: "guest"}.AsSha512Mechanism()))
+	there.create("orders", 1)
+	produce(t, there.client(), importedRecords("orders", 0, 10)...)
+	there.commit("billing", "orders", 7)
+	there.lockOut()
+
+	line := "kafka " + fake.ListenAddrs()[0] + " -source-user mover -source-password-file " + fileWith(t, sourcePassword)
+	importSays(t, b, line+" -dry-run", 1, "left: the ACLs of the cluster", "ACLs to copy: 2")
+	importSays(t, b, line+" -finish", 1, "has left 1 object", "ACLs copied: 2", "orders 1 10 10 10 10 finished", "offsets were copied: 1")
+	deleted, err := here.DeleteACLs(t.Context(), kadm.NewACLs().Deny().DenyHosts().Groups().ResourcePatternType(kadm.ACLPatternAny).Operations(kadm.OpAny))
+	must(t, errors.Join(err, deleted[0].Err))
+	here.wantCommitted("billing", "orders", 7)
 }
 
 func TestATopicOutOfReachHoldsUpNoOtherImport(t *testing.T) {

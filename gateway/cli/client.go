@@ -87,10 +87,12 @@ func (c *nodeClient) do(req *http.Request) (*http.Response, error) {
 		refusal.Reason = strings.TrimSpace(string(text))
 	}
 	if res.StatusCode == http.StatusUnauthorized && c.login.isDefault {
-		refusal.Reason += "\nThe command logged in as guest. Name another user with -user."
+		refusal.Reason += "\n" + guestHint
 	}
 	return nil, &statusError{res.StatusCode, refusal.Reason}
 }
+
+const guestHint = "The command logged in as guest. Name another user with -user."
 
 // trust makes the client accept the authority of -ca, and no other.
 func (c *nodeClient) trust() error {

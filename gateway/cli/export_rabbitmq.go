@@ -5,8 +5,11 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strings"
+
+	"github.com/polylog-broker/polylog/gateway/auth"
 )
 
 // RabbitMQ stops an import at the first entry that it refuses. These tables say what 4.2 takes.
@@ -27,6 +30,18 @@ var (
 	policyKeys = append(strings.Fields(`alternate-exchange consumer-timeout dead-letter-exchange dead-letter-routing-key
 		dead-letter-strategy queue-mode max-age stream-max-segment-size-bytes stream-filter-size-bytes queue-leader-locator
 		initial-cluster-size`), operatorPolicyKeys...)
+	// valueChecks are for the arguments and policy keys whose values have no effect here, and so are
+	// not checked here. An argument's name has "x-" before the key.
+	valueChecks = map[string]func(any) bool{
+		"queue-mode": isOneOf("default", "lazy"), "queue-version": isWithin(1, 2),
+		"queue-leader-locator": isLocator, "queue-master-locator": isLocator,
+		"target-group-size": isPositive, "quorum-target-group-size": isPositive,
+		"quorum-initial-group-size": isPositive, "initial-cluster-size": isPositive,
+		"max-in-memory-length": isWithin(0, math.MaxInt64), "max-in-memory-bytes": isWithin(0, math.MaxInt64),
+		"stream-filter-size-bytes": isWithin(16, 255),
+	}
+	isLocator  = isOneOf("client-local", "balanced", "random", "least-leaders", "min-masters")
+	isPositive = isWithin(1, math.MaxInt64)
 	// pluginOf is by exchange type, component or policy key.
 	pluginOf = map[string]string{
 		"x-consistent-hash": "rabbitmq_consistent_hash_exchange", "x-random": "rabbitmq_random_exchange",
@@ -35,6 +50,29 @@ var (
 		"federation-upstream-set": "rabbitmq_federation", "federation-upstream-pattern": "rabbitmq_federation",
 	}
 )
+
+func isOneOf(values ...any) func(any) bool {
+	return func(v any) bool { return slices.Contains(values, v) }
+}
+
+func isWithin(least, most int64) func(any) bool {
+	return func(v any) bool {
+		number, _ := v.(json.Number)
+		n, err := number.Int64()
+		return err == nil && least <= n && n <= most
+	}
+}
+
+// hasNull reports whether a value is null or holds a null, which RabbitMQ reads in no table.
+func hasNull(v any) bool {
+	switch v := v.(type) {
+	case []any:
+		return slices.ContainsFunc(v, hasNull)
+	case map[string]any:
+		return slices.ContainsFunc(slices.Collect(maps.Values(v)), hasNull)
+	}
+	return v == nil
+}
 
 // definition is an entry of a definitions file, or a table in one.
 type definition map[string]any
@@ -61,11 +99,12 @@ type trimming struct {
 	file    definition
 	plugins []string
 	warn    func(string)
+	queues  map[string]int64 // by vhost
 }
 
 // forRabbitMQ returns a file that RabbitMQ with these plugins takes, and warns of all that it lacks.
 func forRabbitMQ(text []byte, plugins []string, warn func(string)) ([]byte, error) {
-	t := &trimming{plugins: plugins, warn: warn}
+	t := &trimming{plugins: plugins, warn: warn, queues: map[string]int64{}}
 	decoder := json.NewDecoder(bytes.NewReader(text))
 	decoder.UseNumber()
 	if err := decoder.Decode(&t.file); err != nil {
@@ -78,6 +117,7 @@ func forRabbitMQ(text []byte, plugins []string, warn func(string)) ([]byte, erro
 			t.leave("the list "+section, "RabbitMQ has no such credentials or rights")
 		}
 	}
+	t.filter("users", t.trimUser)
 	t.trimTopology()
 	t.filter("policies", func(p definition) bool { return t.trimPolicy(p.named("policy"), p, policyKeys) })
 	t.filter("parameters", t.trimParameter)
@@ -107,9 +147,31 @@ func (t *trimming) hasPlugin(what, feature string) bool {
 	return plugin == "" || slices.Contains(t.plugins, plugin) || t.leave(what, "-plugins "+plugin+" keeps it")
 }
 
+// trimUser takes away a hash that RabbitMQ cannot read. The user stays, because permissions name it.
+func (t *trimming) trimUser(u definition) bool {
+	if algorithm := u.text("hashing_algorithm"); u.text("password_hash") != "" && !strings.HasPrefix(algorithm, "rabbit_") {
+		u["password_hash"], u["hashing_algorithm"] = "", auth.RabbitSHA256
+		t.leave("the password of "+u.named("user"), "RabbitMQ cannot read a hash of "+algorithm+", so set it there again")
+	}
+	return true
+}
+
+// trimValues takes the values that RabbitMQ refuses out of a table of arguments or policy keys.
+func (t *trimming) trimValues(what string, table definition, prefix string) {
+	for _, name := range slices.Sorted(maps.Keys(table)) {
+		key, isKnown := strings.CutPrefix(name, prefix)
+		if isValid := valueChecks[key]; hasNull(table[name]) || isKnown && isValid != nil && !isValid(table[name]) {
+			delete(table, name)
+			t.leave(name+" of "+what, "RabbitMQ refuses its value")
+		}
+	}
+}
+
 func (t *trimming) trimTopology() {
 	t.filter("queues", func(q definition) bool {
+		t.queues[q.text("vhost")]++
 		arguments := q.table("arguments")
+		t.trimValues(q.named("queue"), arguments, "x-")
 		kind := arguments.text("x-queue-type")
 		for _, name := range slices.Sorted(maps.Keys(arguments)) {
 			if types, known := argumentTypes[name]; known && !strings.Contains(types, kind) {
@@ -119,23 +181,45 @@ func (t *trimming) trimTopology() {
 		}
 		return true
 	})
-	left := map[[2]string]bool{}
+	left, isLocal := map[[2]string]bool{}, map[[2]string]bool{}
 	t.filter("exchanges", func(x definition) bool {
 		what := x.named("exchange") + ", with its bindings,"
 		served := t.hasPlugin(what, x.text("type")) &&
 			(x.text("type") != "x-delayed-message" || t.hasPlugin(what, x.table("arguments").text("x-delayed-type")))
-		left[[2]string{x.text("vhost"), x.text("name")}] = !served
+		if served && x.text("type") == "x-federation-upstream" && x.table("arguments")["x-max-hops"] == nil {
+			served = t.leave(what, "RabbitMQ wants the argument x-max-hops")
+		}
+		if served {
+			t.trimValues(x.named("exchange"), x.table("arguments"), "x-")
+		}
+		key := [2]string{x.text("vhost"), x.text("name")}
+		left[key], isLocal[key] = !served, x.text("type") == "x-local-random"
 		return served
 	})
 	t.filter("bindings", func(b definition) bool {
 		isLeft := func(field string) bool { return left[[2]string{b.text("vhost"), b.text(field)}] }
-		return !isLeft("source") && (b.text("destination_type") != "exchange" || !isLeft("destination"))
+		toExchange := b.text("destination_type") == "exchange"
+		what := fmt.Sprintf("the binding from %q to %q in vhost %q", b.text("source"), b.text("destination"), b.text("vhost"))
+		switch {
+		case isLeft("source") || toExchange && isLeft("destination"):
+			return false
+		case hasNull(map[string]any(b.table("arguments"))): // without that argument it would match other messages
+			return t.leave(what, "RabbitMQ refuses a null argument")
+		case !isLocal[[2]string{b.text("vhost"), b.text("source")}]:
+		case toExchange:
+			return t.leave(what, "RabbitMQ binds only queues to x-local-random")
+		case b.text("routing_key") != "":
+			b["routing_key"] = ""
+			t.leave("the key of "+what, "x-local-random ignores it, and RabbitMQ refuses it")
+		}
+		return true
 	})
 }
 
 // trimPolicy reports whether a key remains.
 func (t *trimming) trimPolicy(what string, policy definition, known []string) bool {
 	keys := policy.table("definition")
+	t.trimValues(what, keys, "")
 	for _, key := range slices.Sorted(maps.Keys(keys)) {
 		if pluginOf[key] == "" && !slices.Contains(known, key) {
 			t.leave(key+" of "+what, "RabbitMQ does not have it")
@@ -147,12 +231,21 @@ func (t *trimming) trimPolicy(what string, policy definition, known []string) bo
 	return len(keys) > 0 || t.leave(what, "none of its keys remains")
 }
 
+// trimLimits takes away a limit that the vhost's queues exceed, and reports whether a limit remains.
+func (t *trimming) trimLimits(vhost string, limits definition) bool {
+	if n := t.queues[vhost]; isWithin(0, n-1)(limits["max-queues"]) {
+		delete(limits, "max-queues")
+		t.leave(fmt.Sprintf("max-queues of vhost %q", vhost), fmt.Sprintf("RabbitMQ would refuse some of its %d queues", n))
+	}
+	return len(limits) > 0
+}
+
 func (t *trimming) trimParameter(p definition) bool {
 	switch component := p.text("component"); {
 	case component == "operator_policy":
 		return t.trimPolicy(p.named("operator policy"), p.table("value"), operatorPolicyKeys)
 	case component == "vhost-limits":
-		return true
+		return t.trimLimits(p.text("vhost"), p.table("value"))
 	case pluginOf[component] == "":
 		return slices.Contains(t.plugins, component) || t.leave(p.named(component), "it needs a plugin; -plugins "+component+" keeps it")
 	default:

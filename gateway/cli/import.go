@@ -123,7 +123,8 @@ func (f *importFlags) run(r *apiRequest, unit string, run func(context.Context) 
 		within := apiRequest{Env: r.Env, ctx: ctx, node: r.node}
 		answer, err := within.send(method, path, body)
 		if refused, ok := errors.AsType[*statusError](err); ok {
-			err = &importer.StatusError{Status: refused.status, Err: err}
+			inOneLine := strings.Replace(err.Error(), "\n"+guestHint, ". "+guestHint, 1)
+			err = &importer.StatusError{Status: refused.status, Err: errors.New(inOneLine)}
 		}
 		return answer, err
 	}

@@ -84,7 +84,9 @@ func (c *amqpConn) open(r *RabbitMQ, vhost string) error {
 	if err := c.send(0, &wire.ConnectionTuneOk{ChannelMax: onlyChannel, FrameMax: min(cmp.Or(tune.FrameMax, frameMax), frameMax)}); err != nil {
 		return err
 	}
-	if _, err := answerOf[*wire.ConnectionOpenOk](c, 0, &wire.ConnectionOpen{VirtualHost: []byte(vhost)}); err != nil {
+	if _, err := answerOf[*wire.ConnectionOpenOk](c, 0, &wire.ConnectionOpen{VirtualHost: []byte(vhost)}); isLasting(err) {
+		return local{err} // the source refuses this vhost, and may admit the user to others
+	} else if err != nil {
 		return err
 	}
 	_, err = answerOf[*wire.ChannelOpenOk](c, onlyChannel, &wire.ChannelOpen{})

@@ -9,11 +9,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
-	"github.com/polylog-broker/polylog/protocols/kafka"
-	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
 // kafkaGroup is a consumer group of the source.
@@ -45,6 +42,9 @@ func (k *Kafka) readGroups(ctx context.Context) error {
 		case g.GroupType == "share":
 			k.warnOnce("the state of share group %q is not copied", name)
 		default:
+			if g.GroupType == "streams" {
+				k.warnOnce("group %q uses the protocol streams, which is not served; start it here with group.protocol=classic", name)
+			}
 			if k.groups[name] == nil {
 				k.groups[name] = &kafkaGroup{written: map[string][]importapi.Offset{}}
 			}
@@ -145,59 +145,5 @@ func (k *Kafka) writeGroups(ctx context.Context) error {
 			}
 		}
 	}
-	return nil
-}
-
-// copyACLs adds all ACLs of the source, whichever topics are imported.
-func (k *Kafka) copyACLs(ctx context.Context) error {
-	req := kmsg.NewPtrDescribeACLsRequest()
-	req.ResourceType, req.ResourcePatternType = kmsg.ACLResourceTypeAny, kmsg.ACLResourcePatternTypeAny
-	req.Operation, req.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
-	asking, cancel := context.WithTimeout(ctx, answerTimeout)
-	defer cancel()
-	res, err := req.RequestWith(asking, k.client)
-	if err == nil {
-		err = kerr.ErrorForCode(res.ErrorCode)
-	}
-	if err == kerr.SecurityDisabled {
-		return nil
-	}
-	if err != nil {
-		return fromKafka(err, "reading the ACLs (-acls=false leaves them out)")
-	}
-	var acls []access.ACL
-	for _, r := range res.Resources {
-		for _, in := range r.ACLs {
-			a, err := kafka.ParseACL(k.Vhost, &kmsg.CreateACLsRequestCreation{
-				ResourceType: r.ResourceType, ResourceName: r.ResourceName, ResourcePatternType: r.ResourcePatternType,
-				Principal: in.Principal, Host: in.Host, Operation: in.Operation, PermissionType: in.PermissionType,
-			})
-			switch {
-			case err == nil:
-				acls = append(acls, a)
-				if a.Deny && a.Principal == access.Everyone {
-					k.warnOnce("an ACL denies everybody %v on %v %q, and here administrators too; if it only froze the source, delete it on both sides",
-						in.Operation, r.ResourceType, r.ResourceName)
-				}
-			case in.PermissionType == kmsg.ACLPermissionTypeDeny: // without it, the others would allow too much
-				return lastingf("an ACL that denies %q access to %q cannot be copied: %v; -acls=false leaves all out", in.Principal, r.ResourceName, err)
-			default:
-				k.warnOnce("an ACL of %q on %q is left out: %v", in.Principal, r.ResourceName, err)
-			}
-		}
-	}
-	if len(acls) == 0 {
-		return nil
-	}
-	var answer struct{ Warnings []string }
-	route, verb := "acls", "copied"
-	if k.DryRun {
-		route, verb = "acls?dry_run=true", "to copy"
-	}
-	if err := k.post(ctx, k.Vhost, route, acls, &answer); err != nil {
-		return err
-	}
-	k.warnAll(answer.Warnings)
-	k.sayf("ACLs %s: %d", verb, len(acls))
 	return nil
 }

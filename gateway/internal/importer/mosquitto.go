@@ -7,9 +7,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"net/http"
 	"net/url"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/eclipse/paho.golang/packets"
@@ -90,8 +93,11 @@ func (m *Mosquitto) checkFiles() (users, rules int, err error) {
 	} else if m.Passwords != nil {
 		m.warnOnce("the users get no rights without -acl; a file with the line `pattern readwrite #` allows everything")
 	}
-	for _, own := range acl {
-		rules += len(own)
+	for _, name := range slices.Sorted(maps.Keys(acl)) {
+		rules += len(acl[name])
+		if _, has := passwords[name]; !has && m.Passwords != nil && (&access.User{Name: name}).Check() == nil {
+			m.warnOnce("the user %q has rules, and is not in the password file", name)
+		}
 	}
 	return len(passwords), rules, nil
 }
@@ -143,6 +149,9 @@ func (m *Mosquitto) sendFile(ctx context.Context, method, path string, file []by
 		Warnings []string
 	}
 	err = json.Unmarshal(text, &answer)
+	if m.Passwords != nil { // the rules come before their users, of whom checkFiles knows better
+		answer.Warnings = slices.DeleteFunc(answer.Warnings, func(w string) bool { return strings.Contains(w, "do not exist yet") })
+	}
 	m.warnAll(answer.Warnings)
 	return answer.Imported, err
 }

@@ -3,7 +3,9 @@ package importer
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"net/http"
 	"strings"
 	"time"
 
@@ -132,6 +134,14 @@ func (c *retainedCopy) add(ctx context.Context, p *paho.Publish) error {
 			m.User, c.bytes = append(m.User, record.RecordHeader{Key: []byte(u.Key), Value: []byte(u.Value)}), c.bytes+len(u.Key)+len(u.Value)
 		}
 	}
+	if len(m.Payload) >= retainedBytes { // it goes alone, so that the node's refusal is its own
+		err := c.store(ctx, importapi.Retained{m})
+		if hasStatus(err, http.StatusBadRequest) || hasStatus(err, http.StatusRequestEntityTooLarge) {
+			c.leave(fmt.Sprintf("the retained message of %.200q", m.Topic), err)
+			return nil
+		}
+		return err
+	}
 	c.batch, c.bytes = append(c.batch, m), c.bytes+len(m.Topic)+len(m.Payload)+len(m.CorrelationData)+len(m.ContentType)+len(m.ResponseTopic)
 	if len(c.batch) < retainedPerCall && c.bytes < retainedBytes {
 		return nil
@@ -141,14 +151,31 @@ func (c *retainedCopy) add(ctx context.Context, p *paho.Publish) error {
 
 func (c *retainedCopy) flush(ctx context.Context) error {
 	batch := c.batch
-	if c.batch, c.bytes = nil, 0; c.DryRun || len(batch) == 0 {
+	c.batch, c.bytes = nil, 0
+	return c.store(ctx, batch)
+}
+
+func (c *retainedCopy) store(ctx context.Context, batch importapi.Retained) error {
+	if c.DryRun || len(batch) == 0 {
 		return nil
 	}
 	var answer struct{ Warnings []string }
 	if err := c.persist(ctx, func() error { return c.post(ctx, c.Vhost, "retained", batch, &answer) }); err != nil {
 		return err
 	}
-	c.warnAll(answer.Warnings)
+	for _, warning := range answer.Warnings { // each names a message that the node has passed over
+		object, why := cutLast(warning, " is left out: ")
+		c.leave(object, errors.New(why))
+	}
 	c.Done.Add(int64(len(batch) - len(answer.Warnings)))
 	return nil
+}
+
+// cutLast cuts at the last separator, because a topic may hold it too.
+func cutLast(text, separator string) (before, after string) {
+	i := strings.LastIndex(text, separator)
+	if i < 0 {
+		return text, "left out"
+	}
+	return text[:i], text[i+len(separator):]
 }

@@ -50,6 +50,9 @@ func (q *rabbitQueue) String() string { return fmt.Sprintf("'%s' in vhost '%s'",
 
 func (q *rabbitQueue) object() string { return importapi.Object("queue", q.name, q.vhost) }
 
+// isDrained reports whether the source had nothing more for the queue when it was last asked.
+func (q *rabbitQueue) isDrained() bool { return !q.busy && (q.isStream || q.left == 0) }
+
 // path returns the queue's path in a management API.
 func (q *rabbitQueue) path() string {
 	return "/api/queues/" + url.PathEscape(q.vhost) + "/" + url.PathEscape(q.name)
@@ -79,7 +82,7 @@ func (r *RabbitMQ) Run(ctx context.Context) (Summary, error) {
 	if r.Follow && len(r.queues) > followedMax {
 		return nil, fmt.Errorf("one command follows at most %d queues, and %d match; divide them with -queues", followedMax, len(r.queues))
 	}
-	// The lengths are read first, so that a wrong AMQP address or a closed vhost changes nothing.
+	// The lengths are read first, so that a wrong AMQP address changes nothing.
 	if err := r.readLengths(ctx, r.queues, r.leaveQueue); err != nil {
 		return nil, err
 	}
@@ -149,6 +152,12 @@ func (r *RabbitMQ) readLengths(ctx context.Context, queues []*rabbitQueue, refus
 // readLengthsOfVhost returns how many queues it has asked. A refusal closes its channel.
 func (r *RabbitMQ) readLengthsOfVhost(ctx context.Context, queues []*rabbitQueue, refused func(*rabbitQueue, error)) (int, error) {
 	c, err := r.dial(ctx, queues[0].vhost)
+	if refusal, ok := errors.AsType[local](err); ok {
+		for _, q := range queues {
+			refused(q, refusal)
+		}
+		return len(queues), nil
+	}
 	if err != nil {
 		return 0, fmt.Errorf("%w; -amqp names another address, and -vhosts leaves vhosts out", err)
 	}
@@ -205,10 +214,11 @@ func (r *RabbitMQ) finish(ctx context.Context) error {
 		return err
 	}
 	r.warnOfUnacknowledged(ctx)
-	for _, q := range r.open() {
-		if q.busy || !q.isStream && q.left > 0 {
-			return fmt.Errorf("nothing was finished: %v still gets messages at the source; stop its publishers", q)
+	if busy := slices.DeleteFunc(r.open(), (*rabbitQueue).isDrained); len(busy) > 0 {
+		for _, q := range busy[1:] {
+			r.warnOnce("%v still gets messages at the source", q)
 		}
+		return fmt.Errorf("nothing was finished: %v still gets messages at the source; stop its publishers, or name it in -except-queues", busy[0])
 	}
 	return each(ctx, calls, r.open(), func(ctx context.Context, q *rabbitQueue) error {
 		if !q.isStream {

@@ -83,6 +83,9 @@ func (r *RabbitMQ) storeAndAcknowledge(ctx context.Context, c *amqpConn, q *rabb
 			}
 			return err
 		})
+		if errors.Is(err, errFull) && ctx.Err() == nil {
+			err = lastingf("%w, and was for %v (-patience); start its consumers here", errFull, r.Patience)
+		}
 		if err != nil {
 			return lasting{err} // another connection would only hand the messages out once more
 		}
