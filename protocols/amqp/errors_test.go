@@ -84,8 +84,9 @@ func TestEveryErrorOfTheViewsHasItsReplyCode(t *testing.T) {
 					continue
 				}
 				for _, s := range g.Specs {
-					name := s.(*ast.TypeSpec).Name.Name
-					if ast.IsExported(name) && strings.HasSuffix(name, "Error") && codes[view+"."+name].err == nil {
+					spec := s.(*ast.TypeSpec)
+					name, isAlias := spec.Name.Name, spec.Assign.IsValid()
+					if !isAlias && ast.IsExported(name) && strings.HasSuffix(name, "Error") && codes[view+"."+name].err == nil {
 						t.Errorf("%s.%s has no line here", view, name)
 					}
 				}
