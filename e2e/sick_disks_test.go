@@ -34,7 +34,11 @@ const pulsePartitions = 6
 func startPulse(t *testing.T, args ...string) *pulse {
 	seed.Soak(t)
 	seed.Needs(t, "seccomp notifications", harness.SickDisks())
-	p := &pulse{t: t, c: harness.StartCluster(t, harness.ClusterOptions{SickDisks: true, Args: args}), sent: map[string]time.Time{}}
+	return startPulseOn(t, harness.StartCluster(t, harness.ClusterOptions{SickDisks: true, Args: args}))
+}
+
+func startPulseOn(t *testing.T, c *harness.Cluster) *pulse {
+	p := &pulse{t: t, c: c, sent: map[string]time.Time{}}
 	declare(t, openChannel(t, dialAMQP(t, p.c.Nodes[0])), "orders", nil)
 	createTopic(t, p.c.Nodes[0], "events", pulsePartitions)
 	p.heal()

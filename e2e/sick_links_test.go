@@ -1,0 +1,58 @@
+package e2e
+
+import (
+	"crypto/rand"
+	"testing"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/logstore/seed"
+)
+
+// startPulseApart also returns the node that leads the order.
+func startPulseApart(t *testing.T, args ...string) (p *pulse, first int) {
+	seed.Soak(t)
+	c := harness.StartCluster(t, harness.ClusterOptions{Apart: true, Args: args})
+	seed.Needs(t, "the right to make networks", c.Alone)
+	p = startPulseOn(t, c)
+	return p, (&chaosWorld{workload: workload{t: t}, c: c}).victim("order")
+}
+
+func TestSickLinkThatIsCutTakesNoNodeOut(t *testing.T) {
+	const goneAfter = 5 * time.Second
+	p, first := startPulseApart(t, "--set", "cluster.gone_after="+goneAfter.String())
+	p.expectUnharmed(func() {
+		mend, err := p.c.Net.Sever((first+1)%3, (first+2)%3)
+		must(t, err)
+		p.awaitConfirms(time.Now().Add(4*goneAfter), nil)
+		must(t, mend())
+	})
+}
+
+func TestSickLinkThatIsFullRefusesNoWrite(t *testing.T) {
+	p, first := startPulseApart(t)
+	body := make([]byte, 500_000)
+	rand.Read(body) // what compresses would not fill the link
+	for _, thin := range []int{first, (first + 1) % 3} {
+		p.expectUnharmed(func() {
+			ch := openChannel(t, dialAMQP(t, p.c.Nodes[first]))
+			must(t, ch.Confirm(false))
+			mend, err := p.c.Net.Thin(thin, 10_000)
+			must(t, err)
+			var confirms []*amqp.DeferredConfirmation
+			for range 24 {
+				d, err := ch.PublishWithDeferredConfirm("", "orders", false, false, amqp.Publishing{DeliveryMode: amqp.Persistent, Body: body})
+				must(t, err)
+				confirms = append(confirms, d)
+			}
+			for i, d := range confirms {
+				if !d.Wait() {
+					t.Fatalf("message %d is refused", i)
+				}
+			}
+			must(t, mend())
+		})
+	}
+}
