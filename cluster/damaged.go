@@ -25,6 +25,24 @@ func (b *broker) failDamaged(dir, line string) {
 	b.fail("a file of its copy is damaged (" + line + ")")
 }
 
+// damagedPeerList returns a Raft group's list of peers whose group size cannot be right, or "". NATS
+// keeps no checksum of that file. A server that takes 3 for 1 would lead by itself and commit alone.
+//
+//	group size u32 | count u32 | peers
+func damagedPeerList(dir string, seeds int) string {
+	files := os.DirFS(OrderDir(dir))
+	names, _ := fs.Glob(files, "*/*/_js_/*/peers.idx") // the pattern is well formed
+	for _, name := range names {
+		content, _ := fs.ReadFile(files, name) // NATS reports a file that is short or unreadable
+		list := fields(content)
+		size, count := list.number(4), list.number(4)
+		if len(list) > 0 && (size < min(count, 2) || size > 2*max(count, uint64(seeds))) {
+			return name
+		}
+	}
+	return ""
+}
+
 // mayDropDamaged removes the note of damage. It reports whether there was one, and the other nodes
 // can do without this copy: they are a majority and take writes.
 func (p *Peer) mayDropDamaged(others []greeting) bool {

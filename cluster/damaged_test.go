@@ -50,6 +50,33 @@ func TestANodeWithADamagedSnapshotReturnsAsANewVoter(t *testing.T) {
 	}
 }
 
+func TestAServerDoesNotStartWithAnotherMajority(t *testing.T) {
+	t.Parallel()
+	c := newTrio(t)
+	c.start()
+	m := c.nodes[2]
+	m.stop()
+	if file := damagedPeerList(m.dir, 3); file != "" {
+		t.Fatalf("%s is taken for damaged", file)
+	}
+	files, _ := filepath.Glob(filepath.Join(OrderDir(m.dir), "*/*/_js_/_meta_/peers.idx"))
+	if len(files) != 1 {
+		t.Fatalf("the lists of peers are %q", files)
+	}
+	content, err := os.ReadFile(files[0])
+	must(t, err)
+	for _, size := range []byte{3 ^ 4, 3 ^ 2} {
+		content[0] = size
+		must(t, os.WriteFile(files[0], content, 0o600))
+		if damagedPeerList(m.dir, 3) == "" {
+			t.Errorf("a group of three is believed to have %d members", size)
+		}
+	}
+	if err := m.start(limited(t)); !errors.As(err, new(*FaultError)) {
+		t.Errorf("the start ends with %v", err)
+	}
+}
+
 func TestADamagedCopyStaysWhileTheOthersAreNoMajority(t *testing.T) {
 	t.Parallel()
 	o, err := newTrio(t).nodes[0].options().withDefaults()

@@ -83,6 +83,10 @@ func (b *broker) startServer(o *Options) (err error) {
 	if b.name, err = serverName(dir, o.Node); err != nil {
 		return err
 	}
+	if file := damagedPeerList(o.Dir, len(o.Seeds)); file != "" {
+		b.failDamaged(o.Dir, file+" has an impossible number of peers")
+		return context.Cause(b.life)
+	}
 	opts, err := serverOptions(o, b.name)
 	if err != nil {
 		return err
