@@ -28,6 +28,8 @@ const (
 	lateBy = 100 * time.Millisecond
 	// askAfter is how long an answer may take before all nodes are asked.
 	askAfter = 500 * time.Millisecond
+	// askDoublings is how often that wait doubles. Every node that is asked sends the whole body again.
+	askDoublings = 3
 	// missingAfter is how long a body may be missing before the node takes a copy of a log or logs an
 	// error. It is also how long a writer that did not answer is not asked alone.
 	missingAfter = 10 * time.Second
@@ -195,7 +197,7 @@ func (b *bodies) find(ctx context.Context, sequence uint64, c *chunk) (body, err
 		wait = 0
 	}
 	request := append(binary.LittleEndian.AppendUint64(w.id.append(nil), sequence), b.o.Node...)
-	for try, since := 0, time.Now(); ; try, wait = try+1, askAfter+b.patience() {
+	for try, since := 0, time.Now(); ; try, wait = try+1, askAfter<<min(try, askDoublings)+b.patience() {
 		select {
 		case a := <-w.arrived:
 			if b.behind = a.fetched; a.fetched {
@@ -213,7 +215,11 @@ func (b *bodies) find(ctx context.Context, sequence uint64, c *chunk) (body, err
 			if w.passed.Load() {
 				return body{}, fmt.Errorf("%w, and another node has applied it: %w", err, &BehindError{Need: sequence, First: sequence, Damaged: true})
 			}
-			b.o.log.Errorf("%v: nothing behind it is applied until a node that has it runs; if none is left, %s", err, recoverAdvice)
+			if b.o.othersServe != nil && b.o.othersServe(ctx) {
+				b.o.log.Errorf("%v yet: nothing behind it is applied meanwhile", err)
+			} else {
+				b.o.log.Errorf("%v: nothing behind it is applied until a node that has it runs; if none is left, %s", err, recoverAdvice)
+			}
 			since = time.Now()
 		}
 		b.publish(b.whomToAsk(c.writer, try), request)

@@ -26,5 +26,6 @@
 // order. room.go and shrink.go deal with full disks, hung.go with disks that hang, heal.go and
 // damaged.go with damage, and clock.go with time.
 // body.go has the formats of bodies; ship.go sends them, and bodies.go and bodystore.go keep them.
-// links.go deals with cut links, and window.go and marks.go with full ones.
+// links.go deals with cut links, and window.go and marks.go with full ones. slowdisks.go stretches
+// the waits for JetStream.
 package cluster

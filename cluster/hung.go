@@ -31,6 +31,17 @@ func (n *Node) watchForHungDisk() {
 	})
 }
 
+// leavingPatience is how long a node that has said that it leaves may be silent.
+const leavingPatience = 4 * beatEvery
+
+// patience returns after how much silence a member is declared gone. The view's lock is held.
+func (n *Node) patience(m Member) time.Duration {
+	if b := n.view.beats[m.Name]; b.Leaves && b.Epoch == m.Epoch {
+		return min(leavingPatience, n.o.GoneAfter)
+	}
+	return n.o.GoneAfter
+}
+
 // shouldLeave decides for a node whose disk has hung for the limit. The node stays if the other
 // disks hang too, as when they share a device: its clients would find no better node.
 func (n *Node) shouldLeave(waited time.Duration, now time.Time) bool {

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
@@ -37,6 +38,31 @@ func TestANodeLeavesOnlyIfItsDiskIsWorseThanTheOthers(t *testing.T) {
 			t.Errorf("%+v: leaving is %v", c, got)
 		}
 	}
+}
+
+func TestANodeThatSaysThatItLeavesIsNotWaitedFor(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		nodes := simNodes(t, 3)
+		for _, n := range nodes {
+			defer n.stop()
+		}
+		n := nodes[0].node()
+		defer n.stop()
+		n.o.GoneAfter = time.Hour
+		synctest.Wait()
+		n.takeLead(nodes[0].epoch)
+		must(t, n.view.refresh(n.store))
+		n.view.begin(nodes[0].epoch)
+		n.noteBeat(&beat{Node: "n2", Epoch: nodes[1].epoch, Leaves: true}, time.Now())
+		n.noteBeat(&beat{Node: "n3", Epoch: nodes[2].epoch}, time.Now())
+		time.Sleep(leavingPatience)
+		n.lead(time.Now())
+		time.Sleep(time.Minute)
+		if second, third := n.Dead("n2", nodes[1].epoch), n.Dead("n3", nodes[2].epoch); !second || third {
+			t.Errorf("the node that has left is gone: %v; the silent one: %v", second, third)
+		}
+	})
 }
 
 func TestANodeWhoseDiskHangsLeavesAndReturns(t *testing.T) {

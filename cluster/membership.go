@@ -37,6 +37,8 @@ type beat struct {
 	Pending uint64 `json:"pending,omitempty"`
 	// DiskWait is how long the node has been waiting for its disk.
 	DiskWait time.Duration `json:"disk_wait,omitempty"`
+	// Leaves says that the node gives up its epoch, because its disk hangs.
+	Leaves bool `json:"leaves,omitempty"`
 
 	// These fields serve while a link is cut (links.go).
 	Misses   []string    `json:"misses,omitempty"`   // the members that the node does not hear directly
@@ -288,7 +290,7 @@ func (n *Node) noteBeat(b *beat, now time.Time) (relay bool) {
 // say tells the others that this node lives.
 func (n *Node) say() {
 	b := n.ownBeat(time.Now())
-	b.DiskWait = n.p.b.disk.Waited()
+	b.DiskWait, b.Leaves = n.p.b.disk.Waited(), n.p.b.hung.Load()
 	n.publishBeat(&b)
 }
 
@@ -380,7 +382,7 @@ func (n *Node) judge(now time.Time) {
 		why = &logstore.UnavailableError{Err: fmt.Errorf("the connection to NATS is lost")}
 	case len(n.o.External) == 0 && 2*near <= total:
 		why = &logstore.UnavailableError{Err: fmt.Errorf("%d of %d nodes are heard", near, total)}
-	case stuck > stuckAfter:
+	case stuck > stuckAfter+n.o.disks.times(syncsPerWrite):
 		why = &logstore.UnavailableError{Err: fmt.Errorf("no write has been replicated for %v", stuck.Round(time.Second))}
 	}
 	was := n.order.unavailable.Swap(why)
@@ -404,7 +406,7 @@ func (n *Node) lead(now time.Time) {
 	alive := false
 	var rank time.Duration
 	for _, m := range n.view.members {
-		if m.Name == l.Node && m.Epoch == l.Epoch && m.Live && n.view.absence(m.Name, now) < n.o.GoneAfter {
+		if m.Name == l.Node && m.Epoch == l.Epoch && m.Live && n.view.absence(m.Name, now) < n.patience(m) {
 			alive = true
 		}
 		if m.Live && m.Name < n.o.Node && n.view.silence(m.Name, now) < quietAfter {
@@ -414,11 +416,11 @@ func (n *Node) lead(now time.Time) {
 	wait := now.Sub(n.view.since) < rank*2*beatEvery
 	mine := l == leaderRef{n.o.Node, own}
 	var absent []Member
-	stranded := map[string]bool{}
+	reasons := map[string]string{}
 	for _, m := range n.view.members {
-		if mine && m.Live && n.view.absence(m.Name, now) >= n.o.GoneAfter {
+		if mine && m.Live && n.view.absence(m.Name, now) >= n.patience(m) {
 			absent = append(absent, m)
-			stranded[m.Name] = n.view.beats[m.Name].Stranded && n.view.silence(m.Name, now) < quietAfter
+			reasons[m.Name] = n.whyGone(m, now)
 		}
 	}
 	n.view.mu.Unlock()
@@ -426,16 +428,23 @@ func (n *Node) lead(now time.Time) {
 		n.takeLead(own)
 	}
 	for _, m := range absent {
-		why := "was not heard"
-		if stranded[m.Name] {
-			why = "lacks a link, and could not write"
-		}
-		n.o.log.Warnf("node '%s' %s for %v; it is declared gone", m.Name, why, n.o.GoneAfter)
+		n.o.log.Warnf("node '%s' %s; it is declared gone", m.Name, reasons[m.Name])
 		n.order.out.control(kindGone, m.Name, m.Epoch) // it is done again in the next round
 		n.view.mu.Lock()
 		n.view.lived[m.Name] = now // gives the entry time to come
 		n.view.mu.Unlock()
 	}
+}
+
+// whyGone completes "node 'n1' ...". The view's lock is held.
+func (n *Node) whyGone(m Member, now time.Time) string {
+	switch b := n.view.beats[m.Name]; {
+	case b.Leaves:
+		return "has left, because its disk hangs"
+	case b.Stranded && n.view.silence(m.Name, now) < quietAfter:
+		return fmt.Sprintf("lacks a link, and could not write for %v", n.o.GoneAfter)
+	}
+	return fmt.Sprintf("was not heard for %v", n.o.GoneAfter)
 }
 
 // takeLead makes this node the leader, if nobody else has become it meanwhile.

@@ -87,6 +87,7 @@ func newOrder(o *Options, b *broker, s *stream, events chan<- event) *order {
 	}
 	subject := o.subject("order")
 	r.out = newOutbox(o.Node, r.incarnation, func(chunk []byte) error { return b.nc.Publish(subject, chunk) }, resendAfter, resendPause)
+	r.out.waitFor(o.disks)
 	return r
 }
 

@@ -64,6 +64,7 @@ type outbox struct {
 
 	mu          sync.Mutex
 	room        sync.Cond
+	disks       *slowDisks
 	epoch       uint64
 	quick, bulk lane
 	bodies      shipping
@@ -300,7 +301,7 @@ func (o *outbox) run() {
 func (o *outbox) due(now time.Time) (bs [][]byte) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	after := o.resendAfter + o.link.patience(now)
+	after := o.resendAfter + o.link.patience(now) + o.disks.times(syncsPerResend)
 	if o.tried.After(o.progress) {
 		after *= 2 // a disk that is slow does not get faster by more to write
 	}

@@ -95,7 +95,7 @@ func (o *outbox) launchNames(bs [][]byte, now time.Time) [][]byte {
 		s := b.shipments[0]
 		name := s.name()
 		if s.needed > 0 {
-			if wait := keepWait + o.link.patience(now); now.Sub(s.sent) < wait || now.Sub(b.progress) < wait {
+			if wait := keepWait + o.link.patience(now) + o.disks.times(syncsPerBody); now.Sub(s.sent) < wait || now.Sub(b.progress) < wait {
 				break
 			}
 			name = append(name, s.content...)

@@ -19,7 +19,9 @@ const (
 
 	// These constants say how many syncs in a row a step may take. A follower syncs each entry of a
 	// Raft log by itself, and so falls behind the leader by a few.
+	syncsPerBody     = 3
 	syncsPerQuery    = 4
+	syncsPerResend   = 8
 	syncsPerWrite    = 12
 	syncsPerConsumer = 10
 )
@@ -70,6 +72,13 @@ func (s *slowDisks) times(syncs time.Duration) time.Duration {
 		}
 	}
 	return syncs * slowest
+}
+
+// waitFor makes the outbox as patient as the disks are slow.
+func (o *outbox) waitFor(disks *slowDisks) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.disks = disks
 }
 
 // hearDisk notes what a heartbeat says of its node's disk. A node does so from its start, because

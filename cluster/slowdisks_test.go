@@ -49,3 +49,25 @@ func TestASubscriptionOutlastsSlowSyncs(t *testing.T) {
 		})
 	}
 }
+
+// Every chunk that is sent again is one more entry for the slow disks to sync.
+func TestAWriteWaitsForSlowDisks(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		disks := &slowDisks{hangsAfter: 8 * time.Second}
+		out := newOutbox("n1", 1, func([]byte) error { return nil }, resendAfter, resendPause)
+		defer out.close()
+		out.waitFor(disks)
+		n := &Node{o: &Options{disks: disks}, order: &order{out: out}}
+		n.view.init("n1")
+		n.view.members = []Member{{Name: "n1"}}
+		out.begin(1, nil)
+		for range 15 {
+			disks.note("n1", 2*time.Second)
+			time.Sleep(time.Second)
+		}
+		if n.judge(time.Now()); n.order.Available() != nil || out.resent.Load() != 0 {
+			t.Errorf("%d chunks were sent again, and writes get the error %v", out.resent.Load(), n.order.Available())
+		}
+	})
+}

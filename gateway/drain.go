@@ -70,20 +70,36 @@ func (g *Gateway) cancelWithoutMajority(ctx context.Context, cancel context.Canc
 	}
 }
 
+// cutConnections cuts off the connections of all protocols at once. The end of one connection may
+// wait for a disk that hangs, and the other clients must learn meanwhile to go to another node.
+func (g *Gateway) cutConnections() {
+	closeSessions := sync.OnceFunc(func() {
+		if v := g.views; v != nil && v.sessions != nil {
+			v.sessions.Close()
+		}
+	})
+	cut, cutNow := context.WithCancel(context.Background())
+	cutNow()
+	var wg sync.WaitGroup
+	for _, f := range g.fronts {
+		wg.Go(func() {
+			if f.frontEnd != g.amqp && f.frontEnd != g.kafka {
+				closeSessions() // first, so that no MQTT connection goes on waiting for the log
+			}
+			f.Drain(cut) // its error says that it has cut connections off
+		})
+	}
+	closeSessions()
+	wg.Wait()
+}
+
 // Close ends what New and Run began and closes the log. Clients are not told. It returns what the log says of its end.
 func (g *Gateway) Close() error {
 	g.accepting.Store(false)
 	g.stopLoops()
 	ctx, cancel := context.WithTimeout(context.Background(), lingering)
 	defer cancel()
-	if v := g.views; v != nil && v.sessions != nil {
-		v.sessions.Close() // first, so that no connection or loop goes on waiting for the log
-	}
-	cut, cutNow := context.WithCancel(ctx)
-	cutNow()
-	for _, f := range g.fronts {
-		f.Drain(cut) // connections that are left are cut off, which is what is wanted
-	}
+	g.cutConnections()
 	orderly := true
 	for _, l := range g.listeners {
 		l.stop()

@@ -1,0 +1,31 @@
+package gateway
+
+import (
+	"context"
+	"sync"
+	"testing"
+	"testing/synctest"
+)
+
+// stuckFront has connections that do not end before all front-ends have been told to cut theirs.
+type stuckFront struct {
+	frontEnd
+	told *sync.WaitGroup
+}
+
+func (f stuckFront) Drain(context.Context) error {
+	f.told.Done()
+	f.told.Wait()
+	return nil
+}
+
+// The bubble fails the test if the front-ends wait for each other for ever.
+func TestAStuckConnectionKeepsNoOtherProtocolOpen(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(*testing.T) {
+		stuck := stuckFront{told: new(sync.WaitGroup)}
+		stuck.told.Add(2)
+		g := &Gateway{fronts: []front{{"amqp", stuck}, {"kafka", stuck}}}
+		g.cutConnections()
+	})
+}
