@@ -15,16 +15,26 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/api"
 )
 
-// needsAdministrator ends the usage of the commands that are made of apiCalls.
+// needsAdministrator ends the usage of the commands on users, vhosts and definitions.
 const needsAdministrator = needsLogin + "\nThe user needs the tag administrator."
 
-// apiCall is a command that uses the management API.
+// apiCall is a command that asks a node by HTTP.
 type apiCall struct {
 	name           string // as typed after polylog, such as "user add"
-	arguments      string // their names; the last ones may be optional, as [USER]
+	arguments      string // their names; the last may be optional, as [USER], or repeated, as [SETTING=VALUE]...
 	summary, about string
 	// define adds the command's own flags, and returns what the command does.
 	define func(fs *flag.FlagSet) apiAction
+
+	// A command without define passes its flags and arguments on as parameters, which the node checks.
+	// polylog.Commands has its route, and it also takes http.secret.
+	flags map[string]string // their descriptions by name; one without a `VALUE` is a switch
+	// print writes the answer for people. Its error fails the command, with -json too.
+	print func(w io.Writer, answer []byte) error
+	// perform, if set, replaces the one request and print.
+	perform apiAction
+	// columns are those of a list. The answer for http.secret has only these, within an object.
+	columns string
 }
 
 type apiAction func(r *apiRequest) error
@@ -36,6 +46,10 @@ type apiRequest struct {
 	node      nodeClient
 	arguments []string // one for each name; empty if it was left out
 	header    http.Header
+
+	call   *apiCall
+	query  url.Values // of a command without define
+	asJSON bool
 }
 
 func (c apiCall) command() Command {
@@ -58,10 +72,14 @@ func apiGroup(name, summary string, calls func() []apiCall) Command {
 }
 
 func (c apiCall) run(ctx context.Context, env Env, args []string) int {
-	fs, r := env.Flags(), &apiRequest{Env: env, ctx: ctx, header: http.Header{}}
+	fs, r := env.Flags(), &apiRequest{Env: env, ctx: ctx, header: http.Header{}, call: &c, query: url.Values{}}
 	r.node.addTo(fs)
 	r.node.login.addTo(fs)
-	act := c.define(fs)
+	define := c.define
+	if define == nil {
+		define = r.definePassing
+	}
+	act := define(fs)
 	given, code, ok := env.parseMixed(fs, args)
 	if !ok {
 		return code
@@ -69,10 +87,14 @@ func (c apiCall) run(ctx context.Context, env Env, args []string) int {
 	names := strings.Fields(c.arguments)
 	r.arguments = make([]string, len(names))
 	// The arguments are not quoted, because one too many may be a password.
-	if len(given) > len(names) || len(given) < len(names)-strings.Count(c.arguments, "[") {
+	tooMany := len(given) > len(names) && !strings.HasSuffix(c.arguments, "...")
+	if tooMany || len(given) < len(names)-strings.Count(c.arguments, "[") {
 		return env.Misused("takes %s", cmp.Or(c.arguments, "no arguments"))
 	}
-	if copy(r.arguments, given); len(given) > 0 && given[0] == "" {
+	copy(r.arguments, given)
+	if c.define == nil {
+		passArguments(r.query, names, given)
+	} else if len(given) > 0 && given[0] == "" {
 		return env.Misused("%s is empty", strings.Trim(names[0], "[]"))
 	}
 	err := r.node.logIn(env)

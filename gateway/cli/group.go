@@ -24,19 +24,17 @@ func groupCommand() Command {
 
 func groupCommands() []Command {
 	return []Command{
-		nodeCall{
-			route: "/group/list", api: "GET groups/{vhost}?columns=name,members,lag", list: "groups",
+		apiCall{
+			name: "group list", columns: "name,members,lag",
 			summary: "list the groups with their lag", print: decoded(printGroups),
 			about: "Lists the groups of a vhost. The lag is the number of records that a group has not committed.",
 		}.command(),
-		nodeCall{
-			route: "/group/show", api: "GET groups/{vhost}/{group}",
-			arguments: "GROUP", summary: "show a group's members and offsets", print: decoded(printGroup),
+		apiCall{
+			name: "group show", arguments: "GROUP", summary: "show a group's members and offsets", print: decoded(printGroup),
 			about: "Shows a group's members, and how far it has read each partition.",
 		}.command(),
-		nodeCall{
-			route: "/group/reset", api: "POST groups/{vhost}/{group}/reset/{topic}",
-			arguments: "GROUP TOPIC", summary: "set a group's offsets in a topic", print: decoded(printReset),
+		apiCall{
+			name: "group reset", arguments: "GROUP TOPIC", summary: "set a group's offsets in a topic", print: decoded(printReset),
 			about: "Sets the offsets of a group that has no members, and creates the group if necessary.\n" +
 				"An offset outside a partition becomes the partition's start or end.",
 			flags: map[string]string{

@@ -10,9 +10,8 @@ import (
 )
 
 func moveCommand() Command {
-	call := nodeCall{
-		route: "/queue/move", api: "POST topics/{vhost}/{queue}/move",
-		arguments: "QUEUE", print: decoded(printMoved),
+	call := apiCall{
+		name: "queue move", arguments: "QUEUE", print: decoded(printMoved),
 		flags: map[string]string{
 			"to-group":   "hand the queue from its AMQP consumers to this Kafka `GROUP`",
 			"from-group": "take the queue back from this `GROUP`",

@@ -30,46 +30,39 @@ func queueCommands() []Command {
 		"offset": "only the letter at this `OFFSET`", "partition": partition["partition"],
 	}
 	return []Command{
-		nodeCall{
-			route: "/queue/peek", api: "GET topics/{vhost}/{queue}/ready",
-			arguments: "QUEUE", summary: "show ready messages and their offsets", print: decoded(printPeeked),
+		apiCall{
+			name: "queue peek", arguments: "QUEUE", summary: "show ready messages and their offsets", print: decoded(printPeeked),
 			about: "Shows the first ready messages. It changes nothing, and does not count as a delivery.",
 			flags: map[string]string{
 				"count": "show at most `N` messages (default 10)", "bytes": "show at most `N` bytes of a body (default 1024)",
 				"partition": "show only the partition of this `NUMBER`", "offset": "begin at this `OFFSET`",
 			},
 		}.command(),
-		nodeCall{
-			route: "/queue/redrive", api: "POST topics/{vhost}/{queue}/redrive",
-			arguments: "QUEUE", summary: "move dead letters back to the queues they came from", print: decoded(printRedriven),
+		apiCall{
+			name: "queue redrive", arguments: "QUEUE", summary: "move dead letters back to the queues they came from", print: decoded(printRedriven),
 			about: "Moves the dead letters in QUEUE to the queues in which they died last. Others stay in place.\n" +
 				"The exit status is 1 if a letter stays because its queue is full or gone.",
 			flags: letters,
 		}.command(),
-		nodeCall{
-			route: "/queue/drop-letters", api: "DELETE topics/{vhost}/{queue}/dead-letters",
-			arguments: "QUEUE", summary: "remove dead letters", print: decoded(printDropped),
+		apiCall{
+			name: "queue drop-letters", arguments: "QUEUE", summary: "remove dead letters", print: decoded(printDropped),
 			about: "Removes the ready dead letters in QUEUE, without asking. Other messages stay in place.", flags: letters,
 		}.command(),
-		nodeCall{
-			route: "/queue/replay", api: "POST topics/{vhost}/{queue}/replay",
-			arguments: "QUEUE OFFSET", summary: "deliver a settled message of a retained topic once more",
+		apiCall{
+			name: "queue replay", arguments: "QUEUE OFFSET", summary: "deliver a settled message of a retained topic once more",
 			about: "Makes a settled message ready again, at its old offset.", flags: partition, print: printLine("the message is ready again"),
 		}.command(),
-		nodeCall{
-			route: "/queue/drop", api: "POST topics/{vhost}/{queue}/drop",
-			arguments: "QUEUE OFFSET", summary: "remove one ready message",
+		apiCall{
+			name: "queue drop", arguments: "QUEUE OFFSET", summary: "remove one ready message",
 			about: "Removes a ready message without a dead letter.", flags: partition, print: printLine("the message was dropped"),
 		}.command(),
-		nodeCall{
-			route: "/queue/pause", api: "POST topics/{vhost}/{queue}/pause",
-			arguments: "QUEUE", summary: "stop delivering new messages", print: decoded(printPaused),
+		apiCall{
+			name: "queue pause", arguments: "QUEUE", summary: "stop delivering new messages", print: decoded(printPaused),
 			about: "Stops the delivery of new messages on all nodes, also across restarts. Consumers stay connected,\n" +
 				"and finish the messages that they hold or requeue. Publishing goes on.",
 		}.command(),
-		nodeCall{
-			route: "/queue/resume", api: "POST topics/{vhost}/{queue}/resume",
-			arguments: "QUEUE", summary: "end a pause", print: decoded(printPaused),
+		apiCall{
+			name: "queue resume", arguments: "QUEUE", summary: "end a pause", print: decoded(printPaused),
 			about: "Lets a paused queue deliver again.",
 		}.command(),
 	}

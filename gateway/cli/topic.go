@@ -26,45 +26,39 @@ func topicCommand() Command {
 func topicCommands() []Command {
 	argument := map[string]string{"argument": "an argument of the binding, as `NAME=TEXT`; may be repeated"}
 	return []Command{
-		nodeCall{
-			route: "/topic/list", api: "GET topics/{vhost}?columns=name,kind,partitions,ack_policy,records,settings", list: "topics",
+		apiCall{
+			name: "topic list", columns: "name,kind,partitions,ack_policy,records,settings",
 			summary: "list the topics and queues", print: decoded(printTopics),
 			about: "Lists the topics and queues of a vhost, with the records that each has in the log.",
 		}.command(),
-		nodeCall{
-			route: "/topic/show", api: "GET topics/{vhost}/{topic}",
-			arguments: "TOPIC", summary: "show a topic as AMQP, Kafka and MQTT see it",
+		apiCall{
+			name: "topic show", arguments: "TOPIC", summary: "show a topic as AMQP, Kafka and MQTT see it",
 			about: "Shows a topic's settings and bindings, its queue, the lag of each group, and its MQTT sessions.",
 			print: decoded(printShown),
 		}.command(),
-		nodeCall{
-			route: "/topic/create", api: "PUT topics/{vhost}/{topic}",
-			arguments: "TOPIC [SETTING=VALUE]...", summary: "create a topic",
+		apiCall{
+			name: "topic create", arguments: "TOPIC [SETTING=VALUE]...", summary: "create a topic",
 			about: "Creates a topic as a Kafka client would. It retains its records unless ack.policy says otherwise.",
 			flags: map[string]string{"partitions": "the `NUMBER` of partitions (default 1)"}, print: printChanged("created"),
 		}.command(),
-		nodeCall{
-			route: "/topic/set", api: "PATCH topics/{vhost}/{topic}",
-			arguments: "TOPIC [SETTING=VALUE]...", summary: "change settings, or add partitions",
+		apiCall{
+			name: "topic set", arguments: "TOPIC [SETTING=VALUE]...", summary: "change settings, or add partitions",
 			about: "Changes a topic or queue while its clients go on.", print: printChanged("changed"),
 			flags: map[string]string{
 				"partitions": "add partitions until there are `NUMBER`",
 				"reset":      "return a `SETTING` to its default; may be repeated",
 			},
 		}.command(),
-		nodeCall{
-			route: "/topic/bind", api: "POST topics/{vhost}/{topic}/bindings",
-			arguments: "TOPIC EXCHANGE [KEY]", summary: "bind a topic to an exchange",
+		apiCall{
+			name: "topic bind", arguments: "TOPIC EXCHANGE [KEY]", summary: "bind a topic to an exchange",
 			about: "Has the exchange route the messages that match KEY to the topic.", flags: argument, print: printLine("bound"),
 		}.command(),
-		nodeCall{
-			route: "/topic/unbind", api: "DELETE topics/{vhost}/{topic}/bindings",
-			arguments: "TOPIC EXCHANGE [KEY]", summary: "remove a binding",
+		apiCall{
+			name: "topic unbind", arguments: "TOPIC EXCHANGE [KEY]", summary: "remove a binding",
 			about: "Removes the binding with this key and these arguments.", flags: argument, print: printLine("unbound"),
 		}.command(),
-		nodeCall{
-			route: "/topic/delete", api: "DELETE topics/{vhost}/{topic}",
-			arguments: "TOPIC", summary: "delete a topic with its messages",
+		apiCall{
+			name: "topic delete", arguments: "TOPIC", summary: "delete a topic with its messages",
 			about: "Deletes a topic or queue with its messages, bindings and committed offsets.", print: decoded(printDeleted),
 		}.command(),
 		tailCall.command(),

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"cmp"
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -12,9 +11,8 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/api/polylog"
 )
 
-var tailCall = nodeCall{
-	route: "/topic/tail", api: "GET topics/{vhost}/{topic}/tail",
-	arguments: "TOPIC", summary: "print messages as they come", perform: tail,
+var tailCall = apiCall{
+	name: "topic tail", arguments: "TOPIC", summary: "print messages as they come", perform: tail,
 	about: "Prints a line for each new message until Ctrl-C, and takes none. With -json a line is an object.\n" +
 		"It is no reader that until-read waits for: it says how many messages were removed before it came.",
 	flags: map[string]string{
@@ -27,15 +25,15 @@ var tailCall = nodeCall{
 // tailPage is how many messages one request asks for.
 const tailPage = 1000
 
-func tail(ctx context.Context, r *request) error {
+func tail(r *apiRequest) error {
 	left, err := strconv.ParseUint(cmp.Or(r.query.Get("count"), "9223372036854775807"), 10, 63)
 	if err != nil {
 		return errors.New("'count' must be a whole number")
 	}
 	for left > 0 {
 		r.query.Set("count", strconv.FormatUint(min(left, tailPage), 10))
-		answer, err := r.ask(ctx)
-		if ctx.Err() != nil {
+		answer, err := r.ask()
+		if r.ctx.Err() != nil {
 			return nil // Ctrl-C is the usual end
 		}
 		var page polylog.Tailed
@@ -59,7 +57,7 @@ func tail(ctx context.Context, r *request) error {
 	return nil
 }
 
-func printTailed(r *request, m *polylog.KeyedMessage) error {
+func printTailed(r *apiRequest, m *polylog.KeyedMessage) error {
 	if r.asJSON {
 		return json.NewEncoder(r.Stdout).Encode(m)
 	}
