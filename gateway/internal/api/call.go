@@ -204,3 +204,11 @@ const Workers = 64
 func InParallel[T any](values []T, do func(T) error) error {
 	return logstore.TryInParallel(nil, Workers, len(values), func(i int) error { return do(values[i]) })
 }
+
+// Done returns the answer to a change that has no result, and logs the change if it has succeeded.
+func (c *Call) Done(err error, what, name string) (any, error) {
+	if err == nil {
+		c.LogChange(what, name)
+	}
+	return NoContent, err
+}

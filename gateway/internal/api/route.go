@@ -16,7 +16,7 @@ type Route struct {
 	Needs        []Need
 	Serve        Handler
 
-	BodyMax   int64 // 0: the constant bodyMax
+	BodyMax   int64 // 0: the constant BodyMax
 	AnyVhost  bool  // the vhost need not exist
 	Enters    bool  // the tag monitoring is not enough, whatever the route needs
 	SaysTopic bool  // a refusal calls an absent topic a topic, and not a queue

@@ -85,10 +85,7 @@ func (c *call) describeSession(vhost, client string) (object, error) {
 
 func (c *call) deleteSession() (any, error) {
 	err := c.Sessions.Delete(c.Ctx, c.Vhost, c.Path["client"])
-	if err == nil {
-		c.LogChange("deleted the MQTT session", c.Path["client"])
-	}
-	return api.NoContent, err
+	return c.Done(err, "deleted the MQTT session", c.Path["client"])
 }
 
 func (c *call) listRetained() (any, error) {
@@ -117,8 +114,5 @@ func (c *call) describeRetained(name string, bodyMax int) (object, error) {
 
 func (c *call) deleteRetained() (any, error) {
 	err := c.Sessions.DeleteRetained(c.Ctx, c.Vhost, c.Path["mqtt_topic"])
-	if err == nil {
-		c.LogChange("deleted the retained message of", c.Path["mqtt_topic"])
-	}
-	return api.NoContent, err
+	return c.Done(err, "deleted the retained message of", c.Path["mqtt_topic"])
 }

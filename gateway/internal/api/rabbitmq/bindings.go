@@ -100,11 +100,7 @@ func (c *call) allowBinding(b exchange.Binding) error {
 	return c.Router.AllowBinding(c.Ctx, c.Principal, b)
 }
 
-func (c *call) postBinding() (any, error) {
-	f, err := c.Fields()
-	if err != nil {
-		return nil, err
-	}
+func (c *call) postBinding(f *api.Fields) (any, error) {
 	b := exchange.Binding{
 		Namespace: c.Vhost, Source: c.ExchangeName("exchange"), Destination: c.Path["queue"],
 		Key: f.Text("routing_key"), Arguments: f.Table("arguments"),
@@ -118,7 +114,8 @@ func (c *call) postBinding() (any, error) {
 	if err := c.allowBinding(b); err != nil {
 		return nil, err
 	}
-	if err = c.Router.Bind(c.Ctx, b); err == nil {
+	err := c.Router.Bind(c.Ctx, b)
+	if err == nil {
 		c.LogChange("added a binding to", b.Destination)
 	}
 	return api.Reply{Status: http.StatusCreated, Location: url.PathEscape(b.Destination) + "/" + escapeAgain.Replace(definitions.PropertiesKey(b))}, err
@@ -135,8 +132,6 @@ func (c *call) deleteBinding() (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err = c.Router.Unbind(c.Ctx, b); err == nil {
-		c.LogChange("removed a binding to", b.Destination)
-	}
-	return api.NoContent, err
+	err = c.Router.Unbind(c.Ctx, b)
+	return c.Done(err, "removed a binding to", b.Destination)
 }

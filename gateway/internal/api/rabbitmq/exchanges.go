@@ -42,11 +42,7 @@ func (c *call) getExchange() (any, error) {
 	return c.describeLiveExchange(d), nil
 }
 
-func (c *call) putExchange() (any, error) {
-	f, err := c.Fields()
-	if err != nil {
-		return nil, err
-	}
+func (c *call) putExchange(f *api.Fields) (any, error) {
 	d, err := definitions.ReadExchange(c.Vhost, c.ExchangeName("exchange"), f)
 	if err == nil {
 		err = c.Router.AllowDeclare(c.Principal, d, false)
@@ -66,8 +62,6 @@ func (c *call) deleteExchange() (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err = c.Router.Delete(c.Ctx, c.Vhost, d.Name, c.Query.Get("if-unused") == "true"); err == nil {
-		c.LogChange("deleted the exchange", d.Name)
-	}
-	return api.NoContent, err
+	err = c.Router.Delete(c.Ctx, c.Vhost, d.Name, c.Query.Get("if-unused") == "true")
+	return c.Done(err, "deleted the exchange", d.Name)
 }

@@ -56,11 +56,7 @@ func (g *getting) add(d *queue.Delivery) {
 	g.messages, g.left, g.bytes = append(g.messages, o), g.left-1, g.bytes+len(m.Body)+len(m.Properties)
 }
 
-func (c *call) getMessages() (any, error) {
-	f, err := c.Fields()
-	if err != nil {
-		return nil, err
-	}
+func (c *call) getMessages(f *api.Fields) (any, error) {
 	f.Required("count")
 	g := &getting{left: min(f.Number("count", 0, math.MaxInt64, 0), gotMax), truncate: f.Number("truncate", 0, math.MaxInt64, math.MaxInt64)}
 	encoding := f.Required("encoding")

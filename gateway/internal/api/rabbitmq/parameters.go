@@ -85,10 +85,7 @@ func (c *call) deleteParameter() (any, error) {
 	default:
 		err = c.Policies().DeleteParameter(c.Ctx, policy.Parameter{Vhost: c.Vhost, Component: component, Name: c.Path["name"]})
 	}
-	if err == nil {
-		c.LogChange("deleted the parameter", c.Path["component"]+"/"+c.Path["name"])
-	}
-	return api.NoContent, err
+	return c.Done(err, "deleted the parameter", c.Path["component"]+"/"+c.Path["name"])
 }
 
 func (c *call) listGlobalParameters() (any, error) {
@@ -103,11 +100,7 @@ func (c *call) getGlobalParameter() (any, error) {
 	return definitions.DescribeGlobalParameter(p), nil
 }
 
-func (c *call) putGlobalParameter() (any, error) {
-	f, err := c.Fields()
-	if err != nil {
-		return nil, err
-	}
+func (c *call) putGlobalParameter(f *api.Fields) (any, error) {
 	created, err := c.setGlobalParameter(c.Path["name"], f)
 	return api.Stored(created), err
 }
@@ -139,15 +132,11 @@ func (c *call) shownName() string {
 	return name
 }
 
-func (c *call) putClusterName() (any, error) {
-	f, err := c.Fields()
-	if err != nil {
-		return nil, err
-	}
+func (c *call) putClusterName(f *api.Fields) (any, error) {
 	name := f.Required("name")
 	if f.Err != nil || name == "" {
 		return nil, cmp.Or(f.Err, api.BadRequest("'name' is empty"))
 	}
-	_, err = c.setGlobalParameter(definitions.ClusterNameParameter, &api.Fields{Values: object{"value": name}})
+	_, err := c.setGlobalParameter(definitions.ClusterNameParameter, &api.Fields{Values: object{"value": name}})
 	return api.NoContent, err
 }

@@ -41,11 +41,7 @@ func (c *call) getPermission() (any, error) {
 	return definitions.DescribePermission(all[0]), nil
 }
 
-func (c *call) putPermission() (any, error) {
-	f, err := c.Fields()
-	if err != nil {
-		return nil, err
-	}
+func (c *call) putPermission(f *api.Fields) (any, error) {
 	p, err := definitions.ReadPermission(c.Path["user"], c.Vhost, f)
 	if err != nil {
 		return nil, err
@@ -70,11 +66,7 @@ func (c *call) getTopicPermissions() (any, error) {
 	return api.ListOf(all, definitions.DescribeTopicPermission), nil
 }
 
-func (c *call) putTopicPermission() (any, error) {
-	f, err := c.Fields()
-	if err != nil {
-		return nil, err
-	}
+func (c *call) putTopicPermission(f *api.Fields) (any, error) {
 	p, err := definitions.ReadTopicPermission(c.Path["user"], c.Vhost, f)
 	if err != nil {
 		return nil, err

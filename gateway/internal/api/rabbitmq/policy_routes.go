@@ -39,9 +39,9 @@ func policyRoutes(with binder) []api.Route {
 		{Method: del, Path: onParameter, Tag: admin, Serve: with((*call).deleteParameter), Long: true},
 		{Method: get, Path: "global-parameters", Tag: policymaker, Serve: with((*call).listGlobalParameters)},
 		{Method: get, Path: "global-parameters/{name}", Tag: policymaker, Serve: with((*call).getGlobalParameter)},
-		{Method: put, Path: "global-parameters/{name}", Tag: admin, Serve: with((*call).putGlobalParameter)},
+		{Method: put, Path: "global-parameters/{name}", Tag: admin, Serve: with.fields((*call).putGlobalParameter)},
 		{Method: del, Path: "global-parameters/{name}", Tag: admin, Serve: with((*call).deleteGlobalParameter)},
-		{Method: put, Path: "cluster-name", Tag: admin, Serve: with((*call).putClusterName)},
+		{Method: put, Path: "cluster-name", Tag: admin, Serve: with.fields((*call).putClusterName)},
 
 		{Method: get, Path: "shovels", Tag: monitor, Serve: with(listLinks)},
 		{Method: get, Path: "shovels/{vhost}", Tag: monitor, Serve: with(listLinks)},

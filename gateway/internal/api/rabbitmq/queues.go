@@ -94,11 +94,7 @@ func (c *call) getQueue() (any, error) {
 	return o, err
 }
 
-func (c *call) putQueue() (any, error) {
-	f, err := c.Fields()
-	if err != nil {
-		return nil, err
-	}
+func (c *call) putQueue(f *api.Fields) (any, error) {
 	d, err := definitions.ReadQueue(c.Vhost, c.Path["queue"], f)
 	if err == nil {
 		err = c.Queues.AllowDeclare(c.Principal, &d)
@@ -119,16 +115,10 @@ func (c *call) deleteQueue() (any, error) {
 		return nil, err
 	}
 	_, err = c.Queues.Delete(c.Ctx, c.Vhost, t.Name, "", c.Query.Get("if-unused") == "true", c.Query.Get("if-empty") == "true")
-	if err == nil {
-		c.LogChange("deleted the queue", t.Name)
-	}
-	return api.NoContent, err
+	return c.Done(err, "deleted the queue", t.Name)
 }
 
 func (c *call) purgeQueue() (any, error) {
 	_, err := c.Queues.Purge(c.Ctx, c.Vhost, c.Path["queue"], "")
-	if err == nil {
-		c.LogChange("purged the queue", c.Path["queue"])
-	}
-	return api.NoContent, err
+	return c.Done(err, "purged the queue", c.Path["queue"])
 }

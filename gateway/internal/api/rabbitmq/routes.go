@@ -26,6 +26,17 @@ type call struct{ *stats.Reader }
 // binder makes a route's handler of a method of call.
 type binder func(func(*call) (any, error)) api.Handler
 
+// fields is for a method that takes the JSON object in the request's body.
+func (with binder) fields(serve func(*call, *api.Fields) (any, error)) api.Handler {
+	return with(func(c *call) (any, error) {
+		f, err := c.Fields()
+		if err != nil {
+			return nil, err
+		}
+		return serve(c, f)
+	})
+}
+
 // Routes returns the routes, in the order in which they are tried.
 func Routes(s *stats.Stats) []api.Route {
 	with := func(serve func(*call) (any, error)) api.Handler {
@@ -39,16 +50,16 @@ func mainRoutes(with binder) []api.Route {
 		{Method: get, Path: "whoami", Tag: anyUser, Serve: with((*call).whoami), Local: true},
 		{Method: get, Path: "users", Tag: admin, Serve: with((*call).listUsers)},
 		{Method: get, Path: "users/without-permissions", Tag: admin, Serve: with((*call).listUsersWithoutPermissions)},
-		{Method: post, Path: "users/bulk-delete", Tag: admin, Serve: with((*call).deleteUsers), Long: true},
+		{Method: post, Path: "users/bulk-delete", Tag: admin, Serve: with.fields((*call).deleteUsers), Long: true},
 		{Method: get, Path: "users/{user}", Tag: admin, Serve: with((*call).getUser)},
-		{Method: put, Path: "users/{user}", Tag: admin, Serve: with((*call).putUser)},
+		{Method: put, Path: "users/{user}", Tag: admin, Serve: with.fields((*call).putUser)},
 		{Method: del, Path: "users/{user}", Tag: admin, Serve: with((*call).deleteUser)},
 		{Method: get, Path: "users/{user}/permissions", Tag: admin, Serve: with((*call).listPermissions)},
 		{Method: get, Path: "users/{user}/topic-permissions", Tag: admin, Serve: with((*call).listTopicPermissions)},
 
 		{Method: get, Path: "vhosts", Tag: anyUser, Serve: with((*call).listVhosts)},
 		{Method: get, Path: "vhosts/{vhost}", Tag: anyUser, Serve: with((*call).getVhost)},
-		{Method: put, Path: "vhosts/{vhost}", Tag: admin, Serve: with((*call).putVhost), AnyVhost: true, Long: true},
+		{Method: put, Path: "vhosts/{vhost}", Tag: admin, Serve: with.fields((*call).putVhost), AnyVhost: true, Long: true},
 		{Method: del, Path: "vhosts/{vhost}", Tag: admin, Serve: with((*call).deleteVhost), Long: true},
 		{Method: post, Path: "vhosts/{vhost}/deletion/protection", Tag: admin, Serve: with(protectVhost(true))},
 		{Method: del, Path: "vhosts/{vhost}/deletion/protection", Tag: admin, Serve: with(protectVhost(false))},
@@ -57,27 +68,27 @@ func mainRoutes(with binder) []api.Route {
 
 		{Method: get, Path: "permissions", Tag: admin, Serve: with((*call).listPermissions)},
 		{Method: get, Path: "permissions/{vhost}/{user}", Tag: admin, Serve: with((*call).getPermission)},
-		{Method: put, Path: "permissions/{vhost}/{user}", Tag: admin, Serve: with((*call).putPermission), AnyVhost: true},
+		{Method: put, Path: "permissions/{vhost}/{user}", Tag: admin, Serve: with.fields((*call).putPermission), AnyVhost: true},
 		{Method: del, Path: "permissions/{vhost}/{user}", Tag: admin, Serve: with((*call).deletePermission)},
 		{Method: get, Path: "topic-permissions", Tag: admin, Serve: with((*call).listTopicPermissions)},
 		{Method: get, Path: "topic-permissions/{vhost}/{user}", Tag: admin, Serve: with((*call).getTopicPermissions)},
-		{Method: put, Path: "topic-permissions/{vhost}/{user}", Tag: admin, Serve: with((*call).putTopicPermission), AnyVhost: true},
+		{Method: put, Path: "topic-permissions/{vhost}/{user}", Tag: admin, Serve: with.fields((*call).putTopicPermission), AnyVhost: true},
 		{Method: del, Path: "topic-permissions/{vhost}/{user}", Tag: admin, Serve: with((*call).deleteTopicPermissions)},
 		{Method: del, Path: "topic-permissions/{vhost}/{user}/{exchange}", Tag: admin, Serve: with((*call).deleteTopicPermissions)},
 
 		{Method: get, Path: "queues", Tag: anyUser, Serve: with((*call).listQueues)},
 		{Method: get, Path: "queues/{vhost}", Tag: anyUser, Serve: with((*call).listQueues)},
 		{Method: get, Path: onQueue, Tag: anyUser, Needs: api.On("queue", access.Describe), Serve: with((*call).getQueue)},
-		{Method: put, Path: onQueue, Tag: anyUser, Needs: api.On("queue", access.Create), Serve: with((*call).putQueue)},
+		{Method: put, Path: onQueue, Tag: anyUser, Needs: api.On("queue", access.Create), Serve: with.fields((*call).putQueue)},
 		{Method: del, Path: onQueue, Tag: anyUser, Needs: api.On("queue", access.Delete), Serve: with((*call).deleteQueue)},
 		{Method: del, Path: onQueue + "/contents", Tag: anyUser, Needs: api.On("queue", access.Take), Serve: with((*call).purgeQueue)},
-		{Method: post, Path: onQueue + "/get", Tag: anyUser, Needs: api.On("queue", access.Read), Serve: with((*call).getMessages)},
+		{Method: post, Path: onQueue + "/get", Tag: anyUser, Needs: api.On("queue", access.Read), Serve: with.fields((*call).getMessages)},
 		{Method: get, Path: onQueue + "/bindings", Tag: anyUser, Needs: api.On("queue", access.Describe), Serve: with((*call).listBindings)},
 
 		{Method: get, Path: "exchanges", Tag: anyUser, Serve: with((*call).listExchanges)},
 		{Method: get, Path: "exchanges/{vhost}", Tag: anyUser, Serve: with((*call).listExchanges)},
 		{Method: get, Path: onExchange, Tag: anyUser, Needs: api.On("exchange", access.Describe), Serve: with((*call).getExchange)},
-		{Method: put, Path: onExchange, Tag: anyUser, Needs: api.On("exchange", access.Create), Serve: with((*call).putExchange)},
+		{Method: put, Path: onExchange, Tag: anyUser, Needs: api.On("exchange", access.Create), Serve: with.fields((*call).putExchange)},
 		{Method: del, Path: onExchange, Tag: anyUser, Needs: api.On("exchange", access.Delete), Serve: with((*call).deleteExchange)},
 		{Method: post, Path: onExchange + "/publish", Tag: anyUser, Needs: api.On("exchange", access.Publish), Serve: with((*call).publish), BodyMax: publishMax},
 		{Method: get, Path: onExchange + "/bindings/source", Tag: anyUser, Needs: api.On("exchange", access.Describe), Serve: with((*call).listBindings)},
@@ -86,11 +97,11 @@ func mainRoutes(with binder) []api.Route {
 		{Method: get, Path: "bindings", Tag: anyUser, Serve: with((*call).listBindings)},
 		{Method: get, Path: "bindings/{vhost}", Tag: anyUser, Serve: with((*call).listBindings)},
 		{Method: get, Path: toQueue, Tag: anyUser, Serve: with((*call).listBindings)},
-		{Method: post, Path: toQueue, Tag: anyUser, Needs: bindRights("queue"), Serve: with((*call).postBinding)},
+		{Method: post, Path: toQueue, Tag: anyUser, Needs: bindRights("queue"), Serve: with.fields((*call).postBinding)},
 		{Method: get, Path: toQueue + "/{key}", Tag: anyUser, Serve: with((*call).getBinding)},
 		{Method: del, Path: toQueue + "/{key}", Tag: anyUser, Needs: bindRights("queue"), Serve: with((*call).deleteBinding)},
 		{Method: get, Path: toExchange, Tag: anyUser, Serve: with((*call).listBindings)},
-		{Method: post, Path: toExchange, Tag: anyUser, Needs: bindRights("destination"), Serve: with((*call).postBinding)},
+		{Method: post, Path: toExchange, Tag: anyUser, Needs: bindRights("destination"), Serve: with.fields((*call).postBinding)},
 		{Method: get, Path: toExchange + "/{key}", Tag: anyUser, Serve: with((*call).getBinding)},
 		{Method: del, Path: toExchange + "/{key}", Tag: anyUser, Needs: bindRights("destination"), Serve: with((*call).deleteBinding)},
 

@@ -38,11 +38,7 @@ func (c *call) getUser() (any, error) {
 	return c.describeUser(u), nil
 }
 
-func (c *call) putUser() (any, error) {
-	f, err := c.Fields()
-	if err != nil {
-		return nil, err
-	}
+func (c *call) putUser(f *api.Fields) (any, error) {
 	if _, named := f.Values["tags"]; !named {
 		f.Refuse("tags", "is missing")
 	}
@@ -59,11 +55,7 @@ func (c *call) deleteUser() (any, error) {
 }
 
 // deleteUsers passes over users that do not exist.
-func (c *call) deleteUsers() (any, error) {
-	f, err := c.Fields()
-	if err != nil {
-		return nil, err
-	}
+func (c *call) deleteUsers(f *api.Fields) (any, error) {
 	names := f.Words("users")
 	if !f.Has("users") {
 		f.Refuse("users", "is missing")

@@ -55,11 +55,7 @@ func (c *call) getVhost() (any, error) {
 	return nil, api.ErrNotFound
 }
 
-func (c *call) putVhost() (any, error) {
-	f, err := c.Fields()
-	if err != nil {
-		return nil, err
-	}
+func (c *call) putVhost(f *api.Fields) (any, error) {
 	v, err := definitions.ReadVhost(c.Call, c.Vhost, f)
 	if err != nil {
 		return nil, err
