@@ -23,8 +23,6 @@ var recordAnswers = flag.Bool("record", false, "write the answers of the HTTP ro
 const (
 	answersFile   = "testdata/answers.txt"
 	answersSecret = "the-secret-of-this-test"
-	// guestHash is RabbitMQ's hash of "guest".
-	guestHash = "hQL5q61+UbrD1ImmKANKOB95g+C6ih1jfcIelVCQDQiv/eI+"
 )
 
 // allRoutes returns "METHOD /path" for each row of the route tables.
@@ -43,9 +41,7 @@ func allRoutes() []string {
 // scene is the requests that make the objects on which each route is tried.
 var scene = [][2]string{
 	{"POST /api/definitions", `{"vhosts":[{"name":"v","limits":{"max-queues":9}}],
-		"users":[{"name":"u","tags":"","limits":{"max-channels":9}},
-			{"name":"few","tags":"management","password_hash":"` + guestHash + `"},
-			{"name":"monitor","tags":"monitoring","password_hash":"` + guestHash + `"}],
+		"users":[{"name":"u","tags":"","limits":{"max-channels":9}}],
 		"permissions":[{"user":"guest","vhost":"v","configure":".*","write":".*","read":".*"},
 			{"user":"u","vhost":"v","configure":"","write":"","read":""},
 			{"user":"few","vhost":"v","configure":"^$","write":"^$","read":"^q$"}],
@@ -194,7 +190,7 @@ func (b *broker) setScene() {
 
 var (
 	// A stalled machine changes which of these fields exist, or what they hold.
-	volatileField = regexp.MustCompile(`^(idle_since|problems|os_pid|ports?|password_hash)$|_ms$|rate$|bytes$`)
+	volatileField = regexp.MustCompile(`^(idle_since|problems|os_pid|ports?|password_hash|polylog_scram_credentials)$|_ms$|rate$|bytes$`)
 	// These routes answer with what they have found in a second, or with a description of all routes.
 	volatileRoute = regexp.MustCompile(`/tail$|^GET .*/(messages|dead-letters|openapi.json)$|/(delayed|dead-letters)/`)
 )
@@ -297,6 +293,8 @@ func (b *broker) tryRoute(route string, usual map[string]string) string {
 func TestRoutesAnswerAsRecorded(t *testing.T) {
 	t.Parallel()
 	b := launch(t, Options{Config: configure(t, settings{"node": "n", "http.secret": answersSecret, "sync.policy": "os"})})
+	b.send("guest", "PUT /api/users/few", `{"tags":"management","password":"guest"}`)
+	b.send("guest", "PUT /api/users/monitor", `{"tags":"monitoring","password":"guest"}`)
 	b.setScene()
 	usual := map[string]string{
 		"nobody": `401 (WWW-Authenticate: Basic realm="Polylog") not_authorised: ` +
