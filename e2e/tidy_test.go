@@ -426,16 +426,21 @@ func checkTree(t *testing.T, check func(*source) []string) {
 	}
 }
 
-// logCalls say which files may make which calls on the log. Protocols write through package publish,
-// and views read clients' topics through package partition, so that each rule about messages stands
-// once. The files in except read shards that hold the broker's own records.
-var logCalls = []struct {
+// callRule forbids some calls in a folder, and says what to use instead.
+type callRule struct {
 	in     string
 	calls  []string
 	except []string
 	use    string
-}{
+}
+
+// logCalls say which files may make which calls on the log. Protocols and the gateway write
+// through package publish, and views read clients' topics through package partition, so that each
+// rule about messages stands once. The files in except read shards that hold the broker's own records.
+var logCalls = []callRule{
 	{"protocols", []string{"AppendBatch", "ShareBatch"}, nil, "viewlayer/publish"},
+	{"gateway", []string{"AppendBatch", "ShareBatch"}, nil, "viewlayer/publish"},
+	{"gateway", []string{"Read", "ReadFrom"}, nil, "a view, which reads through viewlayer/internal/partition"},
 	{"viewlayer", []string{"Read", "ReadFrom"}, []string{
 		"viewlayer/internal/partition",
 		"viewlayer/delay/step.go",        // envelopes
@@ -445,10 +450,18 @@ var logCalls = []struct {
 	}, "viewlayer/internal/partition"},
 }
 
+// localCalls keep the answer to "is this client local" in one place.
+var localCalls = []callRule{
+	{"protocols", []string{"IsLoopback"}, []string{"protocols/stream/local.go"}, "stream.IsLocal"},
+	{"gateway", []string{"IsLoopback"}, []string{"gateway/container", "gateway/bench"}, "stream.IsLocal"}, // these two list interfaces
+}
+
 // detours finds calls that bypass the one way into a topic, or the one way out.
-func detours(s *source) []string {
+func detours(s *source) []string { return forbiddenCalls(s, logCalls) }
+
+func forbiddenCalls(s *source, rules []callRule) []string {
 	var found []string
-	for _, rule := range logCalls {
+	for _, rule := range rules {
 		for _, f := range s.files {
 			if f.isTest || !below(f.name, rule.in) || belowAny(f.name, rule.except) {
 				continue
@@ -483,3 +496,7 @@ func TestNamesSaySomething(t *testing.T)         { checkTree(t, vagueNames) }
 func TestFilesAreShort(t *testing.T)             { checkTree(t, longFiles) }
 func TestDocumentsLinkToWhatExists(t *testing.T) { checkTree(t, deadLinks) }
 func TestProjectSpeaksOnlyOfItself(t *testing.T) { checkTree(t, foreignText) }
+
+func TestOnePlaceDecidesWhoIsLocal(t *testing.T) {
+	checkTree(t, func(s *source) []string { return forbiddenCalls(s, localCalls) })
+}

@@ -130,6 +130,9 @@ func TestChecksFindViolations(t *testing.T) {
 			"protocols/kafka/a.go": "package kafka\nvar op = logstore.AppendBatch(sh, b)\n",
 			"viewlayer/queue/a.go": "package queue\nvar c, more, err = s.ReadFrom(sh, 0, 1, nil)\n",
 		}, []string{"kafka/a.go:2:10 calls AppendBatch", "queue/a.go:2:20 calls ReadFrom"}},
+		{"other ways in the gateway", detours, map[string]string{
+			"gateway/a.go": "package gateway\nvar op = logstore.AppendBatch(sh, b)\nvar c, err = s.Read(sh, 0, 1, nil)\n",
+		}, []string{"gateway/a.go:2:10 calls AppendBatch", "gateway/a.go:3:14 calls Read"}},
 
 		{"packages with comments", packagesWithoutComment, map[string]string{
 			"main.go":      "// Polylog is a broker.\npackage main\n",

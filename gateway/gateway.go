@@ -279,14 +279,14 @@ func (g *Gateway) announce() error {
 	a := g.Addresses()
 	for _, l := range g.listeners {
 		g.log.Info("listening", zap.String("protocol", l.name), zap.String("address", a[l.name]), zap.Int64("connections_max", l.own.max))
-		if l.plan.protocol == "kafka" && !onlyHere(l.ln.Addr()) && g.isKafkaOpen(l.plan.tls) {
+		if l.plan.protocol == "kafka" && !stream.IsLocal(l.ln.Addr(), nil) && g.isKafkaOpen(l.plan.tls) {
 			g.log.Warn("Kafka clients need no login (kafka.anonymous): by default, anyone who reaches this address can read and write everything in the vhost /",
 				zap.String("address", a[l.name]))
 		}
 	}
 	for name, ln := range g.httpSockets() {
 		g.log.Info("listening", zap.String("protocol", name), zap.String("address", a[name]), zap.Bool("pprof", g.plan.http.pprof))
-		if g.plan.http.pprof && !onlyHere(ln.Addr()) {
+		if g.plan.http.pprof && !stream.IsLocal(ln.Addr(), nil) {
 			g.log.Warn("anyone who reaches this address can request profiles, which cost processor time", zap.String("address", a[name]))
 		}
 	}
@@ -295,12 +295,6 @@ func (g *Gateway) announce() error {
 		return nil
 	}
 	return writeAddresses(g.opts.AddressesFile, a)
-}
-
-// onlyHere reports whether an address can be reached from this machine only.
-func onlyHere(a net.Addr) bool {
-	t, is := a.(*net.TCPAddr)
-	return is && t.IP.IsLoopback()
 }
 
 // Addresses returns where each protocol ("amqp", "kafka", "mqtt", "websocket", "http") is served: as it really is, also when port 0 was asked for.

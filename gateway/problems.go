@@ -7,6 +7,7 @@ import (
 
 	"github.com/polylog-broker/polylog/gateway/config"
 	"github.com/polylog-broker/polylog/gateway/internal/stats"
+	"github.com/polylog-broker/polylog/protocols/stream"
 )
 
 // expiryWarningDays is how long before its end a certificate is a problem.
@@ -96,7 +97,7 @@ func (g *Gateway) findListenerProblems(l *problemList) {
 			l.add("connections", false, fmt.Sprintf("%d of %d connections of the listener %s are in use.", ln.own.used.Load(), ln.own.max, ln.name),
 				"Look for a client that leaks connections, or raise "+ln.plan.protocol+".connections.")
 		}
-		if ln.plan.protocol == "kafka" && !onlyHere(ln.ln.Addr()) && g.isKafkaOpen(ln.plan.tls) {
+		if ln.plan.protocol == "kafka" && !stream.IsLocal(ln.ln.Addr(), nil) && g.isKafkaOpen(ln.plan.tls) {
 			l.add("kafka-open", false, fmt.Sprintf("Kafka clients need no login at %v. By default, anyone who reaches it can read and write the vhost /.", ln.ln.Addr()),
 				"Give the Kafka clients a user, and set kafka.anonymous to local or none.")
 		}

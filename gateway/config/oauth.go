@@ -1,8 +1,9 @@
 package config
 
 import (
-	"net"
 	"net/url"
+
+	"github.com/polylog-broker/polylog/protocols/stream"
 )
 
 // OAuth says which tokens are accepted as logins.
@@ -35,5 +36,5 @@ func isTrustedURL(text string) bool {
 	if err != nil || u.Host == "" || u.User != nil {
 		return false
 	}
-	return u.Scheme == "https" || u.Scheme == "http" && (u.Hostname() == "localhost" || net.ParseIP(u.Hostname()).IsLoopback())
+	return u.Scheme == "https" || u.Scheme == "http" && stream.IsLocalHost(u.Hostname())
 }

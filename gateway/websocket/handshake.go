@@ -4,13 +4,14 @@ import (
 	"bytes"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/url"
 	"slices"
 	"strings"
 
 	"github.com/gobwas/ws"
+
+	"github.com/polylog-broker/polylog/protocols/stream"
 )
 
 // requestMax limits the HTTP request. Browsers send all cookies of the host with it.
@@ -99,6 +100,5 @@ func (o *Options) allowsOrigin(r request) bool {
 		return false
 	}
 	name, broker := page.Hostname(), url.URL{Host: r.host}
-	return name == "localhost" || net.ParseIP(name).IsLoopback() ||
-		!r.browser && strings.EqualFold(name, broker.Hostname())
+	return stream.IsLocalHost(name) || !r.browser && strings.EqualFold(name, broker.Hostname())
 }

@@ -13,3 +13,8 @@ func IsLocal(remote net.Addr, near func(net.Addr) bool) bool {
 	}
 	return false
 }
+
+// IsLocalHost reports whether the host of a URL is this machine, without asking DNS.
+func IsLocalHost(name string) bool {
+	return name == "localhost" || IsLocal(&net.TCPAddr{IP: net.ParseIP(name)}, nil)
+}

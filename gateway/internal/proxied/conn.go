@@ -12,6 +12,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/polylog-broker/polylog/protocols/stream"
 )
 
 // headerTimeout is how long a proxy may take to send its header.
@@ -99,10 +101,11 @@ func clientAddress(proxy *net.TCPAddr, named netip.AddrPort) *net.TCPAddr {
 	if !ip.IsValid() {
 		return &net.TCPAddr{IP: net.IPv4zero, Port: proxy.Port}
 	}
-	if ip.IsLoopback() && !proxy.IP.IsLoopback() {
+	client := net.TCPAddrFromAddrPort(netip.AddrPortFrom(ip, named.Port()))
+	if stream.IsLocal(client, nil) && !stream.IsLocal(proxy, nil) {
 		return proxy
 	}
-	return net.TCPAddrFromAddrPort(netip.AddrPortFrom(ip, named.Port()))
+	return client
 }
 
 // RemoteAddr waits for the header, and returns the client's address.
