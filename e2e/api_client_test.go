@@ -34,7 +34,7 @@ type apiTarget struct {
 }
 
 func newAPIClient(t *testing.T, nodes []*harness.Broker) apiClient {
-	described, err := openapi3.NewLoader().LoadFromData([]byte(askAPI(t, nodes[0], "polylog/openapi.json")))
+	described, err := openapi3.NewLoader().LoadFromData([]byte(callAPI(t, nodes[0].HTTP, "GET polylog/openapi.json", ``)))
 	must(t, err)
 	must(t, described.Validate(t.Context()))
 	return apiClient{t: t, login: "guest:guest", apiTarget: &apiTarget{nodes: nodes, described: described, succeeded: map[*openapi3.Operation]bool{}}}

@@ -286,7 +286,7 @@ func apiKeepsToRights(t *testing.T, a apiClient, b *harness.Broker) {
 	loginSays(t, b, "user add watcher -tags monitoring", 0)
 	app, watcher := a.as("app"), a.as("watcher")
 	await(t, "all nodes to know the users", func() error {
-		return expectText(askAPI(t, a.nodes[1], "users")+askAPI(t, a.nodes[2], "users"), "watcher")
+		return expectText(callAPI(t, a.nodes[1].HTTP, "GET users", ``)+callAPI(t, a.nodes[2].HTTP, "GET users", ``), "watcher")
 	})
 	for _, route := range []string{"messages", "messages/0/2", "tail", "ready", "dead-letters"} {
 		app.says(401, "GET topics/%2F/jobs/"+route)

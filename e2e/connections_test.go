@@ -18,14 +18,14 @@ import (
 // awaitAPI waits until the answer to a GET has the texts.
 func awaitAPI(t *testing.T, b *harness.Broker, path string, texts ...string) {
 	t.Helper()
-	await(t, path, func() error { return expectText(askAPI(t, b, path), texts...) })
+	await(t, path, func() error { return expectText(callAPI(t, b.HTTP, "GET "+path, ``), texts...) })
 }
 
 // closeByAPI closes the first connection that matches a text.
 func closeByAPI(t *testing.T, b *harness.Broker, text string) (name string) {
 	t.Helper()
 	var page struct{ Items []struct{ Name string } }
-	must(t, json.Unmarshal([]byte(askAPI(t, b, "connections?page=1&name="+text)), &page))
+	must(t, json.Unmarshal([]byte(callAPI(t, b.HTTP, "GET connections?page=1&name="+text, ``)), &page))
 	if len(page.Items) == 0 {
 		t.Fatalf("no connection matches %q", text)
 	}
@@ -106,7 +106,7 @@ func TestAnyNodeCountsTheTrafficOfAllAndTellsOfALostMajority(t *testing.T) {
 	awaitAPI(t, n[0], "overview?columns=polylog.protocols.amqp.out,polylog.protocols.kafka.in,polylog.protocols.mqtt.in,churn_rates.queue_declared",
 		`"amqp":{"out":4},"kafka":{"in":1},"mqtt":{"in":1}`, `"queue_declared":1`)
 	await(t, "a count of fetched records", func() error {
-		if text := askAPI(t, n[0], "queues/%2F/jobs?columns=message_stats.fetch"); expectText(text, `"fetch":0`) == nil {
+		if text := callAPI(t, n[0].HTTP, "GET queues/%2F/jobs?columns=message_stats.fetch", ``); expectText(text, `"fetch":0`) == nil {
 			return errors.New(text)
 		}
 		return nil

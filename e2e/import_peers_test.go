@@ -213,7 +213,7 @@ func TestRealMosquittoMovesInUnderKills(t *testing.T) {
 		var page struct {
 			Total int `json:"total_count"`
 		}
-		must(t, json.Unmarshal([]byte(askAPI(t, b, "polylog/retained/%2F?page=1&page_size=1")), &page))
+		must(t, json.Unmarshal([]byte(callAPI(t, b.HTTP, "GET polylog/retained/%2F?page=1&page_size=1", ``)), &page))
 		return page.Total
 	}
 	// awaitMore lets the next kill fall into the copy.

@@ -31,13 +31,21 @@ func loginSays(t *testing.T, b *harness.Broker, line string, want int, words ...
 	}
 }
 
-func askAPI(t *testing.T, b *harness.Broker, path string) string {
+// callAPI sends "METHOD path" as guest, and returns the answer. A refused change fails the test. A
+// refused GET does not, so that a caller can wait for an object.
+func callAPI(t *testing.T, address, request, body string) string {
 	t.Helper()
-	res, err := http.Get("http://guest:guest@" + b.HTTP + "/api/" + path)
+	method, path, _ := strings.Cut(request, " ")
+	req, err := http.NewRequestWithContext(t.Context(), method, "http://guest:guest@"+address+"/api/"+path, strings.NewReader(body))
+	must(t, err)
+	req.Header.Set("Content-Type", "application/json")
+	res, err := http.DefaultClient.Do(req)
 	must(t, err)
 	defer res.Body.Close()
 	text, err := io.ReadAll(res.Body)
-	must(t, err)
+	if err != nil || method != http.MethodGet && res.StatusCode >= http.StatusMultipleChoices {
+		t.Fatalf("%s: %d %s (%v)", request, res.StatusCode, text, err)
+	}
 	return string(text)
 }
 
@@ -60,10 +68,10 @@ func TestOperatorManagesAVhostThroughAnyNode(t *testing.T) {
 	publishConfirmed(t, conn, "app.jobs", "a", "b")
 	get(t, ch, "app.jobs")
 	await(t, "the depths", func() error {
-		return expectText(askAPI(t, n[1], "queues/shop/app.jobs"), `"messages_ready":1`, `"messages_unacknowledged":1`, `"type":"quorum"`)
+		return expectText(callAPI(t, n[1].HTTP, "GET queues/shop/app.jobs", ``), `"messages_ready":1`, `"messages_unacknowledged":1`, `"type":"quorum"`)
 	})
 	await(t, "all nodes", func() error {
-		return expectText(askAPI(t, n[2], "overview")+askAPI(t, n[2], "nodes/n1"), `"publish":2`, `"running":true`)
+		return expectText(callAPI(t, n[2].HTTP, "GET overview", ``)+callAPI(t, n[2].HTTP, "GET nodes/n1", ``), `"publish":2`, `"running":true`)
 	})
 
 	const app = " -user app -password-file - -vhost shop"

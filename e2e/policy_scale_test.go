@@ -3,7 +3,6 @@ package e2e
 import (
 	"context"
 	"fmt"
-	"io"
 	"net/http"
 	"slices"
 	"strings"
@@ -15,23 +14,6 @@ import (
 	"github.com/polylog-broker/polylog/e2e/harness"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
-
-// callAPI sends "METHOD path" as guest to a management API, and returns the answer of a success.
-func callAPI(t *testing.T, address, request, body string) string {
-	t.Helper()
-	method, path, _ := strings.Cut(request, " ")
-	req, err := http.NewRequestWithContext(t.Context(), method, "http://guest:guest@"+address+"/api/"+path, strings.NewReader(body))
-	must(t, err)
-	req.Header.Set("Content-Type", "application/json")
-	res, err := http.DefaultClient.Do(req)
-	must(t, err)
-	defer res.Body.Close()
-	text, err := io.ReadAll(res.Body)
-	if err != nil || res.StatusCode >= http.StatusMultipleChoices {
-		t.Fatalf("%s: %d %s (%v)", request, res.StatusCode, text, err)
-	}
-	return string(text)
-}
 
 // importQueues declares queue-0 and so on.
 func importQueues(t *testing.T, b *harness.Broker, n int) {
@@ -53,7 +35,7 @@ func TestNextLeaderFinishesAPolicy(t *testing.T) {
 	i := slices.IndexFunc(nodes, func(b *harness.Broker) bool { return b.Name == status.Leader })
 	leader, survivors := nodes[i], slices.Concat(nodes[:i], nodes[i+1:])
 	governed := func(b *harness.Broker) int {
-		return strings.Count(askAPI(t, b, "queues?columns=policy"), `"policy":"all"`)
+		return strings.Count(callAPI(t, b.HTTP, "GET queues?columns=policy", ``), `"policy":"all"`)
 	}
 
 	put, err := http.NewRequestWithContext(t.Context(), http.MethodPut, "http://guest:guest@"+leader.HTTP+"/api/policies/%2F/all",
@@ -110,7 +92,7 @@ func TestPolicyScalesToManyQueues(t *testing.T) {
 				if took := measure(change[0], func() { callAPI(t, b.HTTP, change[1]+" policies/%2F/all", change[2]) }); took > target {
 					t.Errorf("the %s took over %v", change[0], target)
 				}
-				if answer := askAPI(t, b, "queues/%2F/queue-99999"); strings.Contains(answer, `"policy":"all"`) != (change[1] == "PUT") {
+				if answer := callAPI(t, b.HTTP, "GET queues/%2F/queue-99999", ``); strings.Contains(answer, `"policy":"all"`) != (change[1] == "PUT") {
 					t.Errorf("after the %s the last queue is %s", change[0], answer)
 				}
 			}

@@ -26,7 +26,7 @@ func TestCommandsSayWhatIsAtStake(t *testing.T) {
 	declare(t, ch, "orders", amqp.Table{"x-max-length": 2})
 	warnsOfNothing("move orders -to-group billing")
 	loginSays(t, b, "policy explain orders", 0, `ack-policy "retain" move "delete" (default)`, `max-length "none" move 2 (argument)`, `moved-to "billing"`)
-	must(t, expectText(askAPI(t, b, "queues/%2F/orders"), `"moved_to":"billing"`, `"ack_policy":"retain"`))
+	must(t, expectText(callAPI(t, b.HTTP, "GET queues/%2F/orders", ``), `"moved_to":"billing"`, `"ack_policy":"retain"`))
 	publishConfirmed(t, conn, "orders", "a", "b")
 	warnsOfNothing("move orders -from-group billing -dry-run")
 	publishConfirmed(t, conn, "orders", "c")
