@@ -39,13 +39,14 @@ func runBackup(ctx context.Context, env Env, args []string) int {
 	var node nodeClient
 	node.addTo(fs)
 	node.addSecretTo(fs, "http.secret")
-	if code, ok := env.Parse(fs, args); !ok {
+	given, code, ok := env.parseMixed(fs, args)
+	if !ok {
 		return code
 	}
-	if fs.NArg() != 1 {
-		return env.Misused("name one directory, got %d", fs.NArg())
+	if len(given) != 1 {
+		return env.Misused("name one directory, got %d", len(given))
 	}
-	dir := fs.Arg(0)
+	dir := given[0]
 	entries, _ := os.ReadDir(dir) // writing reports a directory that cannot be used
 	if unfinished, _ := logstore.Unfinished(nil, dir); len(entries) > 0 && !unfinished {
 		return env.Failed(fmt.Errorf("%s is not empty: name a new directory", dir))

@@ -35,13 +35,14 @@ func runCheck(ctx context.Context, env Env, args []string) int {
 	fs := env.Flags()
 	repair := fs.Bool("repair", false, "drop what is damaged, and say what that was")
 	asJSON := fs.Bool("json", false, "print the result as JSON")
-	if code, ok := env.Parse(fs, args); !ok {
+	given, code, ok := env.parseMixed(fs, args)
+	if !ok {
 		return code
 	}
-	if fs.NArg() != 1 {
-		return env.Misused("name one directory, got %d", fs.NArg())
+	if len(given) != 1 {
+		return env.Misused("name one directory, got %d", len(given))
 	}
-	c := &logCheck{env: env, dir: fs.Arg(0), asJSON: *asJSON}
+	c := &logCheck{env: env, dir: given[0], asJSON: *asJSON}
 	err := c.run(ctx, *repair)
 	if *asJSON && c.found != nil {
 		err = errors.Join(err, c.writeJSON())

@@ -129,6 +129,13 @@ func TestCheckOfADamagedLogSaysWhatToDoAndRepairWhatIsLost(t *testing.T) {
 	}
 }
 
+func TestCheckTakesFlagsAfterTheDirectory(t *testing.T) {
+	t.Parallel()
+	if code, stdout, stderr := check(t, logDir(t), "-json"); code != ExitOK || !json.Valid([]byte(stdout)) {
+		t.Errorf("status %d:\n%s%s", code, stdout, stderr)
+	}
+}
+
 func TestCheckPrintsJSON(t *testing.T) {
 	t.Parallel()
 	dir := logDir(t)

@@ -184,13 +184,14 @@ func runClusterAdd(ctx context.Context, env Env, args []string) int {
 	var c nodeClient
 	c.addTo(fs)
 	wait := fs.Duration("wait", 10*time.Minute, "how long to wait until the node has joined; 0: not at all")
-	if code, ok := env.Parse(fs, args); !ok {
+	given, code, ok := env.parseMixed(fs, args)
+	if !ok {
 		return code
 	}
-	if fs.NArg() != 2 {
+	if len(given) != 2 {
 		return env.Misused("takes the node's NAME and its ADDR")
 	}
-	name, addr := fs.Arg(0), fs.Arg(1)
+	name, addr := given[0], given[1]
 	if err := cluster.CheckName(name); err != nil {
 		return env.Misused("%s", err)
 	}
@@ -238,15 +239,16 @@ func runClusterRemove(ctx context.Context, env Env, args []string) int {
 	var c nodeClient
 	c.addTo(fs)
 	c.addSecretTo(fs, "cluster.secret")
-	if code, ok := env.Parse(fs, args); !ok {
+	given, code, ok := env.parseMixed(fs, args)
+	if !ok {
 		return code
 	}
-	if fs.NArg() != 1 {
+	if len(given) != 1 {
 		return env.Misused("takes the node's NAME")
 	}
-	if _, err := c.askCluster(ctx, http.MethodDelete, "/cluster/"+url.PathEscape(fs.Arg(0))); err != nil {
+	if _, err := c.askCluster(ctx, http.MethodDelete, "/cluster/"+url.PathEscape(given[0])); err != nil {
 		return env.Failed(err)
 	}
-	fmt.Fprintf(env.Stdout, "node %s is no longer a member\n", fs.Arg(0)) // nothing can be told then
+	fmt.Fprintf(env.Stdout, "node %s is no longer a member\n", given[0]) // nothing can be told then
 	return ExitOK
 }

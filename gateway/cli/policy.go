@@ -12,7 +12,7 @@ import (
 )
 
 func policyCommand() Command {
-	return apiGroup("policy", "list, set and clear policies, and show where a queue's settings come from", func() []apiCall {
+	group := apiGroup("policy", "list, set and clear policies, and show where a queue's settings come from", func() []apiCall {
 		return []apiCall{
 			{name: "policy list", summary: "list the policies", about: "Lists the policies, or the operator policies, of a vhost.", define: listPolicies},
 			{
@@ -29,6 +29,8 @@ func policyCommand() Command {
 			},
 		}
 	})
+	group.Usage = strings.Replace(group.Usage, "the tag administrator", "the tag policymaker, or administrator for an operator policy", 1)
+	return group
 }
 
 func vhostFlag(fs *flag.FlagSet) *string {

@@ -177,7 +177,9 @@ func unwrapped(err error) error {
 func TestVariablesThatNobodyMeantAreOnlyAWarning(t *testing.T) {
 	t.Parallel()
 	// As Kubernetes sets them for a service of this name.
-	c := load(t, "", []string{"POLYLOG_PORT=tcp://10.0.0.1:5672", "POLYLOG_SERVICE_HOST=10.0.0.1", "POLYLOG_PORT_5672_TCP_ADDR=10.0.0.1"})
+	c := load(t, "", []string{"POLYLOG_PORT=tcp://10.0.0.1:5672", "POLYLOG_SERVICE_HOST=10.0.0.1", "POLYLOG_PORT_5672_TCP_ADDR=10.0.0.1",
+		"POLYLOG_CLIENT_USER=admin", // is meant for the commands
+	})
 	if len(c.Warnings) != 3 || !strings.Contains(c.Warnings[0], "POLYLOG_PORT ") {
 		t.Errorf("the warnings are %q", c.Warnings)
 	}

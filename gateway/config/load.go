@@ -113,6 +113,9 @@ func polylogOf(environ []string) map[string]string {
 	return env
 }
 
+// commandVariables are read by the commands that ask a node, which may share a shell with it.
+var commandVariables = []string{"CLIENT_USER", "CLIENT_PASSWORD", "CLIENT_TOKEN", "NEW_PASSWORD", "SOURCE_PASSWORD"}
+
 // readEnv takes the variables that set keys. One that nearly names a key is an error. Others with the prefix are only a warning, since they may have come about without
 // anybody's doing: in Kubernetes, a service named polylog gives POLYLOG_PORT and its like to every container.
 func (l *loader) readEnv(env map[string]string) {
@@ -130,6 +133,9 @@ func (l *loader) readEnv(env map[string]string) {
 	}
 	slices.Sort(left)
 	for _, name := range left {
+		if slices.Contains(commandVariables, strings.TrimPrefix(name, EnvPrefix)) {
+			continue
+		}
 		if near := spelling.Nearest(strings.TrimPrefix(name, EnvPrefix), known); near != "" {
 			l.wrong("unknown environment variable %s, did you mean %s?", name, EnvPrefix+near)
 			continue
