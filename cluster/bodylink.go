@@ -72,12 +72,12 @@ func (l *bodyLink) attach(r *order) {
 	l.bodies.attach(r, func(body []byte) {
 		select {
 		case l.outgoing <- body:
-		default: // the outbox gives up on it
+		default: // the sender gives up on it
 		}
 	})
 }
 
-// sendAll publishes this node's bodies until ctx ends. The outbox cannot, because small chunks
+// sendAll publishes this node's bodies until ctx ends. The sender cannot, because small chunks
 // would wait for it.
 func (l *bodyLink) sendAll(ctx context.Context) {
 	for {
@@ -105,7 +105,7 @@ func (n *Node) bodyBytes() int64 {
 	return n.bodies.store.size()
 }
 
-// watchBodies frees bodies, and tells the outbox whether to send them and who must keep them.
+// watchBodies frees bodies, and tells the sender whether to send them and who must keep them.
 func (n *Node) watchBodies() {
 	n.every(reclaimEvery, func() {
 		sends := n.sendsBodies()

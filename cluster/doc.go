@@ -3,7 +3,7 @@
 // replicated log, which the code calls the order. The package also keeps the membership, elects a
 // leader, compares clocks, and copies the log to nodes that join.
 //
-//	Commit -> outbox -> chunk -> stream (Raft, every replica syncs) -> on each node:
+//	Commit -> sender -> chunk -> stream (Raft, every replica syncs) -> on each node:
 //	roster accepts the chunk -> the log applies it -> the proposing node answers
 //
 // Large chunks ("bodies") go to the nodes directly, and only their names go through the stream.
@@ -20,7 +20,7 @@
 // reordering and damage. It is trimmed once every node has applied it. The package knows nothing of
 // topics and protocols.
 //
-// Start reading at roster.go (which chunks count), then outbox.go (sending), order.go (following),
+// Start reading at roster.go (which chunks count), then sender.go (sending), order.go (following),
 // node.go (a node's life) and membership.go (heartbeats and the leader). copy.go and receive.go copy
 // a log. admit.go and prepare.go decide whether a directory may join, and recover.go creates a new
 // order. room.go and shrink.go deal with full disks, hung.go with disks that hang, heal.go and

@@ -84,7 +84,7 @@ func (o *Options) electedSubject() string {
 }
 
 // resendAfterElections resends the chunks in flight as soon as the stream has a new leader, until
-// the node closes. The old leader has dropped them, and the outbox's timer takes a second.
+// the node closes. The old leader has dropped them, and the sender's timer takes a second.
 func (n *Node) resendAfterElections() {
 	sub, err := n.p.b.nc.Subscribe(n.o.electedSubject(), func(*nats.Msg) {
 		n.order.out.resend()

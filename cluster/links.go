@@ -113,7 +113,7 @@ func (n *Node) tryOrderWhileCut() {
 		}
 		ctx, cancel := context.WithTimeout(n.ctx, tryEvery)
 		defer cancel()
-		n.store.CatchUp(ctx) // the outbox keeps sending it, and stuckFor tells the outcome
+		n.store.CatchUp(ctx) // the sender keeps sending it, and stuckFor tells the outcome
 	})
 }
 

@@ -37,7 +37,7 @@ type marker struct {
 	leadsOrder atomic.Bool // asking the server may wait for its disk, and an echo must not
 }
 
-// sendMarks keeps the outbox's window informed for as long as the node is a member.
+// sendMarks keeps the sender's window informed for as long as the node is a member.
 func (n *Node) sendMarks() {
 	m := &marker{n: n, began: time.Now()}
 	stop, err := m.listen()

@@ -11,12 +11,12 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// order is the logstore.Sequencer of one node. Proposals go out by the outbox; the stream is followed from the copy that this node's own server has, if it has one.
+// order is the logstore.Sequencer of one node. Proposals go out by the sender; the stream is followed from the copy that this node's own server has, if it has one.
 type order struct {
 	o      *Options
 	b      *broker
 	s      *stream
-	out    *outbox
+	out    *sender
 	events chan<- event
 	// findBody returns what a name stands for. It is nil where there are no bodies.
 	findBody func(ctx context.Context, sequence uint64, c *chunk) (body, error)
@@ -86,7 +86,7 @@ func newOrder(o *Options, b *broker, s *stream, events chan<- event) *order {
 		b.nc.Publish("$JS.API.CONSUMER.DELETE."+o.streamName()+"."+name, nil) // it expires too
 	}
 	subject := o.subject("order")
-	r.out = newOutbox(o.Node, r.incarnation, func(chunk []byte) error { return b.nc.Publish(subject, chunk) }, resendAfter, resendPause)
+	r.out = newSender(o.Node, r.incarnation, func(chunk []byte) error { return b.nc.Publish(subject, chunk) }, resendAfter, resendPause)
 	r.out.waitFor(o.disks)
 	return r
 }

@@ -126,7 +126,7 @@ func (n *Node) rooms() (rooms []memberRoom, live int) {
 
 // watchRoom keeps the admission up to date until the node is closed.
 func (n *Node) watchRoom() {
-	// Without a limit, a proposal that waits for its allowance gets the error of the closed outbox.
+	// Without a limit, a proposal that waits for its allowance gets the error of the closed sender.
 	defer n.order.admission.fullest.Store(nil)
 	n.every(beatEvery, n.updateAdmission)
 }

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// This file has the outbox's part of bodies (body.go). A large chunk of the bulk lane is sent as a
+// This file has the sender's part of bodies (body.go). A large chunk of the bulk lane is sent as a
 // body. Its name is launched once a majority of the order's copies has synced it, in the lane's order.
 
 const (
@@ -18,7 +18,7 @@ const (
 	bodyWindowBytes = 8 << 20
 )
 
-// shipping is the outbox's state of bodies. The outbox's lock guards it.
+// shipping is the sender's state of bodies. The sender's lock guards it.
 type shipping struct {
 	send      func(body) // does not block
 	copies    []string   // the servers that hold the order; nil: no bodies are sent
@@ -40,14 +40,14 @@ type shipment struct {
 }
 
 // setCopies says which servers hold the order. With nil, large chunks go through the stream.
-func (o *outbox) setCopies(servers []string) {
+func (o *sender) setCopies(servers []string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.bodies.copies = servers
 }
 
 // kept notes that a server has synced a body.
-func (o *outbox) kept(id bodyID, server string, now time.Time) {
+func (o *sender) kept(id bodyID, server string, now time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, s := range o.bodies.shipments {
@@ -63,7 +63,7 @@ func (o *outbox) kept(id bodyID, server string, now time.Time) {
 
 // shipsNext reports whether the first chunk of the bulk lane is to be sent as a body. A small one is,
 // if it is complete and would otherwise have to wait for the bodies before it.
-func (o *outbox) shipsNext(now time.Time) bool {
+func (o *sender) shipsNext(now time.Time) bool {
 	b, l := &o.bodies, &o.bulk
 	if len(l.chunks) == 0 || b.copies == nil || now.Before(b.paused) {
 		return false
@@ -73,7 +73,7 @@ func (o *outbox) shipsNext(now time.Time) bool {
 }
 
 // ship sends bodies for as long as the window has room.
-func (o *outbox) ship(now time.Time) {
+func (o *sender) ship(now time.Time) {
 	b := &o.bodies
 	for o.shipsNext(now) && len(o.inFlight)+len(b.shipments) < windowChunks && b.bytes+len(o.bulk.chunks[0]) <= bodyWindowBytes {
 		if !o.admits(&o.bulk, now) {
@@ -89,7 +89,7 @@ func (o *outbox) ship(now time.Time) {
 }
 
 // launchNames appends to bs the names that are due.
-func (o *outbox) launchNames(bs [][]byte, now time.Time) [][]byte {
+func (o *sender) launchNames(bs [][]byte, now time.Time) [][]byte {
 	b := &o.bodies
 	for len(b.shipments) > 0 {
 		s := b.shipments[0]
@@ -109,7 +109,7 @@ func (o *outbox) launchNames(bs [][]byte, now time.Time) [][]byte {
 }
 
 // bodyCounts returns how many bodies were sent, and how many of them went through the stream after all.
-func (o *outbox) bodyCounts() (sent, inlined int64) {
+func (o *sender) bodyCounts() (sent, inlined int64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.bodies.sent, o.bodies.inlined

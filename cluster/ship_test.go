@@ -12,14 +12,14 @@ import (
 	"github.com/polylog-broker/polylog/logstore/revision"
 )
 
-// withShipping runs a test on an outbox whose order has the copies a, b and c. launched returns the
+// withShipping runs a test on a sender whose order has the copies a, b and c. launched returns the
 // chunks that went to the stream since its last call.
-func withShipping(t *testing.T, test func(t *testing.T, o *outbox, sent *[]bodyID, launched func() []chunk)) {
+func withShipping(t *testing.T, test func(t *testing.T, o *sender, sent *[]bodyID, launched func() []chunk)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var sent []bodyID
 		published := make(chan []byte, 100)
-		o := newOutbox("n1", 1, func(b []byte) error { published <- b; return nil }, time.Hour, resendPause)
+		o := newSender("n1", 1, func(b []byte) error { published <- b; return nil }, time.Hour, resendPause)
 		defer o.close()
 		launched := func() (all []chunk) {
 			for synctest.Wait(); len(published) > 0; {
@@ -40,7 +40,7 @@ func withShipping(t *testing.T, test func(t *testing.T, o *outbox, sent *[]bodyI
 }
 
 func TestANameWaitsForAMajorityOfTheOrdersCopies(t *testing.T) {
-	withShipping(t, func(t *testing.T, o *outbox, sent *[]bodyID, launched func() []chunk) {
+	withShipping(t, func(t *testing.T, o *sender, sent *[]bodyID, launched func() []chunk) {
 		must(t, o.propose(t.Context(), make([]byte, smallBytes)))
 		launched()
 		id := (*sent)[0]
@@ -61,7 +61,7 @@ func TestANameWaitsForAMajorityOfTheOrdersCopies(t *testing.T) {
 }
 
 func TestNamesKeepTheOrderOfTheirBodies(t *testing.T) {
-	withShipping(t, func(t *testing.T, o *outbox, sent *[]bodyID, launched func() []chunk) {
+	withShipping(t, func(t *testing.T, o *sender, sent *[]bodyID, launched func() []chunk) {
 		must(t, o.propose(t.Context(), make([]byte, chunkMax+1))) // its third piece has one byte
 		launched()
 		o.setCopies(nil)

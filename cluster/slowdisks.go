@@ -74,8 +74,8 @@ func (s *slowDisks) times(syncs time.Duration) time.Duration {
 	return syncs * slowest
 }
 
-// waitFor makes the outbox as patient as the disks are slow.
-func (o *outbox) waitFor(disks *slowDisks) {
+// waitFor makes the sender as patient as the disks are slow.
+func (o *sender) waitFor(disks *slowDisks) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.disks = disks

@@ -55,7 +55,7 @@ func TestAWriteWaitsForSlowDisks(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		disks := &slowDisks{hangsAfter: 8 * time.Second}
-		out := newOutbox("n1", 1, func([]byte) error { return nil }, resendAfter, resendPause)
+		out := newSender("n1", 1, func([]byte) error { return nil }, resendAfter, resendPause)
 		defer out.close()
 		out.waitFor(disks)
 		n := &Node{o: &Options{disks: disks}, order: &order{out: out}}

@@ -13,7 +13,7 @@ import (
 // window bounds the other bytes. It grows while marks return quickly, and shrinks when they do not.
 
 const (
-	// The window begins with one chunk. At its largest, the outbox's other bounds come first.
+	// The window begins with one chunk. At its largest, the sender's other bounds come first.
 	linkWindowMin = chunkBytes
 	linkWindowMax = 4 * bodyWindowBytes
 	// Marks that are delayed by linkBusy stop the window's growth. linkFull halves the window.
@@ -39,7 +39,7 @@ type pathState struct {
 	base         time.Duration // the shortest round trip, which is distance and no delay
 }
 
-// linkWindow is the outbox's state of the links. The outbox's lock guards it. Positions count the
+// linkWindow is the sender's state of the links. The sender's lock guards it. Positions count the
 // bytes that this process has sent.
 type linkWindow struct {
 	bytes   int      // 0: there is no bound, because no marks are sent
@@ -106,11 +106,11 @@ func (w *linkWindow) askForMark() {
 }
 
 // sentBytes returns the position behind all that was sent.
-func (o *outbox) sentBytes() int64 { return o.link.ordered + int64(o.flightBytes+o.bodies.bytes) }
+func (o *sender) sentBytes() int64 { return o.link.ordered + int64(o.flightBytes+o.bodies.bytes) }
 
 // admits reports whether the links have room for a lane's first chunk, which must then be sent. A
 // chunk larger than the window goes alone. Small chunks may exceed it, since consumers wait for them.
-func (o *outbox) admits(l *lane, now time.Time) bool {
+func (o *sender) admits(l *lane, now time.Time) bool {
 	w := &o.link
 	if w.bytes == 0 {
 		return true
@@ -139,7 +139,7 @@ func (o *outbox) admits(l *lane, now time.Time) bool {
 }
 
 // tickLinks is called at every beat with the members that are heard. The first call turns the window on.
-func (o *outbox) tickLinks(members []string, now time.Time) {
+func (o *sender) tickLinks(members []string, now time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	w := &o.link
@@ -155,7 +155,7 @@ func (o *outbox) tickLinks(members []string, now time.Time) {
 }
 
 // mark returns the position for a mark that is about to be sent.
-func (o *outbox) mark() int64 {
+func (o *sender) mark() int64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.link.marked = o.link.ordered
@@ -163,7 +163,7 @@ func (o *outbox) mark() int64 {
 }
 
 // echoed takes in the echo of a mark.
-func (o *outbox) echoed(p markPath, position int64, sent, now time.Time) {
+func (o *sender) echoed(p markPath, position int64, sent, now time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	w, trip := &o.link, now.Sub(sent)
@@ -190,8 +190,8 @@ func (o *outbox) echoed(p markPath, position int64, sent, now time.Time) {
 	}
 }
 
-// patience is that of the window, for callers outside the outbox.
-func (o *outbox) patience() time.Duration {
+// patience is that of the window, for callers outside the sender.
+func (o *sender) patience() time.Duration {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.link.patience(time.Now())

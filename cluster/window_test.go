@@ -11,9 +11,9 @@ const (
 	fastRate = 1 << 30
 )
 
-// wires feeds an outbox and carries what it sends to two followers, on a clock of its own.
+// wires feeds a sender and carries what it sends to two followers, on a clock of its own.
 type wires struct {
-	o     *outbox
+	o     *sender
 	now   time.Time
 	rates [2]int        // of the links; 0: the follower is dead
 	disks time.Duration // what a sync takes
@@ -35,7 +35,7 @@ type wireEvent struct {
 var followers = [2]string{"n2", "n3"}
 
 func newWires(rates [2]int, disks time.Duration) *wires {
-	o := &outbox{name: "n1", epoch: 1, next: 2, resendAfter: resendAfter}
+	o := &sender{name: "n1", epoch: 1, next: 2, resendAfter: resendAfter}
 	o.link.paths, o.link.markDue = map[markPath]*pathState{}, make(chan struct{}, 1)
 	w := &wires{o: o, now: time.Unix(1e9, 0), rates: rates, disks: disks}
 	w.run(time.Second)

@@ -24,8 +24,8 @@ const (
 	// smallBytes is a chunk that is not worth its own sync: there are no more than smallWindow of those on their way, and what comes meanwhile gathers.
 	smallBytes  = 32 << 10
 	smallWindow = 2
-	// outboxBytes bounds what waits to be sent in each lane; who proposes more waits.
-	outboxBytes = 32 << 20
+	// senderBytes bounds what waits to be sent in each lane; who proposes more waits.
+	senderBytes = 32 << 20
 	// resendAfter is how long after the last sign of progress chunks are sent again; see toResend.
 	resendAfter = time.Second
 	// resendPause is the least time between two such: one lost chunk is noticed at each that was on its way behind it.
@@ -49,12 +49,12 @@ type lane struct {
 	count  int // proposals in the last one; 0: it is complete, or there is none
 }
 
-// outbox holds what this node wants in the order until it is there. Chunks get ascending numbers when they are sent, in a window, and are sent again until they are seen. So
+// sender holds what this node wants in the order until it is there. Chunks get ascending numbers when they are sent, in a window, and are sent again until they are seen. So
 // each gets there once and in its place, whatever becomes of single messages; see roster.judge.
 //
 // There are two lanes: what is small goes before what is large, since it is claims, settlements and the like, for which consumers wait. What is committed at the same time has no order of
 // its own.
-type outbox struct {
+type sender struct {
 	publish     func(b []byte) error
 	name        string
 	incarnation uint64
@@ -82,8 +82,8 @@ type outbox struct {
 	done        chan struct{}
 }
 
-func newOutbox(name string, incarnation uint64, publish func([]byte) error, resendAfter, resendPause time.Duration) *outbox {
-	o := &outbox{
+func newSender(name string, incarnation uint64, publish func([]byte) error, resendAfter, resendPause time.Duration) *sender {
+	o := &sender{
 		publish: publish, name: name, incarnation: incarnation, resendAfter: resendAfter, resendPause: resendPause, closed: errNotJoined,
 		chunkMax: chunkMax, kick: make(chan struct{}, 1), stop: make(chan struct{}), done: make(chan struct{}),
 	}
@@ -96,7 +96,7 @@ func newOutbox(name string, incarnation uint64, publish func([]byte) error, rese
 var errNotJoined = &logstore.UnavailableError{Err: errors.New("this node has not joined yet")}
 
 // begin begins an epoch with its join chunk. Nothing of an earlier one is sent any more.
-func (o *outbox) begin(epoch uint64, description []byte) {
+func (o *sender) begin(epoch uint64, description []byte) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.epoch, o.closed, o.next = epoch, nil, 1
@@ -107,7 +107,7 @@ func (o *outbox) begin(epoch uint64, description []byte) {
 	o.wake()
 }
 
-func (o *outbox) beginChunk(k kind, room int) []byte {
+func (o *sender) beginChunk(k kind, room int) []byte {
 	return beginChunk(make([]byte, 0, chunkHeader+len(o.name)+room), k, o.name, o.epoch, o.incarnation)
 }
 
@@ -130,10 +130,10 @@ func (l *lane) take() []byte {
 }
 
 // isFull reports whether a proposal of this size must wait for room.
-func (l *lane) isFull(size int) bool { return l.bytes > 0 && l.bytes+size > outboxBytes }
+func (l *lane) isFull(size int) bool { return l.bytes > 0 && l.bytes+size > senderBytes }
 
 // propose adds a proposal.
-func (o *outbox) propose(ctx context.Context, p []byte) error {
+func (o *sender) propose(ctx context.Context, p []byte) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	l := &o.bulk
@@ -163,7 +163,7 @@ func (o *outbox) propose(ctx context.Context, p []byte) error {
 }
 
 // gather adds a proposal to a lane's last chunk, or begins another one.
-func (o *outbox) gather(l *lane, p []byte) {
+func (o *sender) gather(l *lane, p []byte) {
 	if n := len(l.chunks); n == 0 || l.count == 0 || l.count == proposalsMax || len(l.chunks[n-1])+len(p) > chunkBytes {
 		l.add(o.beginChunk(kindData, max(len(p)+binary.MaxVarintLen32, 4<<10)))
 	}
@@ -176,7 +176,7 @@ func (o *outbox) gather(l *lane, p []byte) {
 }
 
 // control sends a chunk of the membership's.
-func (o *outbox) control(k kind, name string, epoch uint64) error {
+func (o *sender) control(k kind, name string, epoch uint64) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.closed != nil {
@@ -188,7 +188,7 @@ func (o *outbox) control(k kind, name string, epoch uint64) error {
 }
 
 // split has a large proposal sent in pieces.
-func (o *outbox) split(p []byte) {
+func (o *sender) split(p []byte) {
 	version := logstore.VersionOf(p)
 	for len(p) > 0 {
 		n, k := min(len(p), o.chunkMax/2), kindPart
@@ -202,7 +202,7 @@ func (o *outbox) split(p []byte) {
 	}
 }
 
-func (o *outbox) wake() { wake(o.kick) }
+func (o *sender) wake() { wake(o.kick) }
 
 // wake puts a value into a channel with room for one, unless it has one.
 func wake(c chan<- struct{}) {
@@ -213,7 +213,7 @@ func wake(c chan<- struct{}) {
 }
 
 // seen takes the chunks up to number out: they are in the order.
-func (o *outbox) seen(epoch, number uint64, now time.Time) {
+func (o *sender) seen(epoch, number uint64, now time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if epoch != o.epoch {
@@ -238,14 +238,14 @@ func (o *outbox) seen(epoch, number uint64, now time.Time) {
 }
 
 // resend has everything sent again: one on the way was lost, and those behind it did not count.
-func (o *outbox) resend() {
+func (o *sender) resend() {
 	o.mu.Lock()
 	o.again = true
 	o.mu.Unlock()
 }
 
 // stuckFor returns for how long nothing has come into the order though something is on its way; 0: nothing is.
-func (o *outbox) stuckFor(now time.Time) time.Duration {
+func (o *sender) stuckFor(now time.Time) time.Duration {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if len(o.inFlight) == 0 {
@@ -255,14 +255,14 @@ func (o *outbox) stuckFor(now time.Time) time.Duration {
 }
 
 // waitingBytes returns the size of the chunks that are not ordered yet.
-func (o *outbox) waitingBytes() int64 {
+func (o *sender) waitingBytes() int64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return int64(o.flightBytes + o.bodies.bytes + o.quick.bytes + o.bulk.bytes)
 }
 
 // end takes nothing any more, because of err.
-func (o *outbox) end(err error) {
+func (o *sender) end(err error) {
 	o.mu.Lock()
 	o.closed = err
 	o.room.Broadcast()
@@ -270,14 +270,14 @@ func (o *outbox) end(err error) {
 }
 
 // close ends the sending.
-func (o *outbox) close() {
+func (o *sender) close() {
 	o.end(logstore.ErrClosed)
 	close(o.stop)
 	<-o.done
 }
 
 // run sends.
-func (o *outbox) run() {
+func (o *sender) run() {
 	defer close(o.done)
 	t := time.NewTimer(resendPause)
 	defer t.Stop()
@@ -298,7 +298,7 @@ func (o *outbox) run() {
 }
 
 // due returns what is to be sent now.
-func (o *outbox) due(now time.Time) (bs [][]byte) {
+func (o *sender) due(now time.Time) (bs [][]byte) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	after := o.resendAfter + o.link.patience(now) + o.disks.times(syncsPerResend)
@@ -351,7 +351,7 @@ func (o *outbox) due(now time.Time) (bs [][]byte) {
 // whole window of repeats every few seconds would then leave no room for anything new. So only the
 // last chunk of a large window goes: if others were lost, it arrives early and resend is called.
 // A lost join cannot be found that way, because the chunks behind it count as expired.
-func (o *outbox) toResend() []flying {
+func (o *sender) toResend() []flying {
 	if joining := o.inFlight[0].number == 1; o.again || joining || o.flightBytes <= chunkBytes {
 		return o.inFlight
 	}
@@ -359,7 +359,7 @@ func (o *outbox) toResend() []flying {
 }
 
 // launch numbers a chunk: it is in flight from here on. named is as in flying.
-func (o *outbox) launch(b []byte, named int, now time.Time) []byte {
+func (o *sender) launch(b []byte, named int, now time.Time) []byte {
 	finishChunk(b, o.next)
 	if len(o.inFlight) == 0 {
 		o.progress, o.tried = now, now
