@@ -13,16 +13,20 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
-type (
-	// Message is a ready message as an AMQP consumer would get it.
-	Message = polylog.Message
-	// Peeked is the answer to peek.
-	Peeked = polylog.Peeked
-	// Paused is the answer to pause and resume.
-	Paused = polylog.Paused
-	// Moved is the answer to move.
-	Moved = polylog.Moved
-)
+// Message is a ready message as an AMQP consumer would get it.
+type Message polylog.Message
+
+// Peeked is the answer to peek.
+type Peeked struct {
+	Messages []Message `json:"messages"`
+	More     bool      `json:"more"` // further messages are ready
+}
+
+// Paused is the answer to pause and resume.
+type Paused polylog.Paused
+
+// Moved is the answer to move.
+type Moved polylog.Moved
 
 // Serve answers POST /queue/CALL, and checks no rights.
 func Serve(queues *queue.View, w http.ResponseWriter, r *http.Request) {
@@ -37,5 +41,18 @@ func ServeFor(caller httpcall.Caller, queues *queue.View, w http.ResponseWriter,
 
 // Perform makes the call of this name.
 func Perform(ctx context.Context, caller httpcall.Caller, queues *queue.View, name string, p *httpcall.Parameters) (any, error) {
-	return polylog.Perform(ctx, &api.Broker{Options: api.Options{Queues: queues}}, caller, "/queue/"+name, p)
+	answer, err := polylog.Perform(ctx, &api.Broker{Options: api.Options{Queues: queues}}, caller, "/queue/"+name, p)
+	switch a := answer.(type) {
+	case polylog.Paused:
+		return Paused(a), err
+	case polylog.Moved:
+		return Moved(a), err
+	case polylog.Peeked:
+		peeked := Peeked{make([]Message, len(a.Messages)), a.More}
+		for i, m := range a.Messages {
+			peeked.Messages[i] = Message(m)
+		}
+		return peeked, err
+	}
+	return answer, err
 }
