@@ -55,7 +55,7 @@ func drawSickScript(r *rand.Rand) (s script) {
 func TestSickFilesHeal(t *testing.T) {
 	seed.Soak(t)
 	t.Parallel()
-	const kindsOfFiles = 24 // or a few less
+	const kindsOfFiles = 28 // or a few less
 	var s script
 	for i := range kindsOfFiles {
 		who := []string{"n1", "n2", "n3"}[i%3]

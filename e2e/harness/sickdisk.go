@@ -19,29 +19,6 @@ type illness struct {
 	cured  chan struct{}
 }
 
-// holds returns the illness that a call must wait for, or nil.
-func (d *sickDisk) holds(isSync bool) *illness {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if ill := d.illness; ill != nil && (isSync || ill.writes) {
-		return ill
-	}
-	return nil
-}
-
-// wait returns when a call may go on, or its process has ended.
-func (ill *illness) wait(ended <-chan struct{}) {
-	var served <-chan time.Time
-	if ill.delay > 0 {
-		served = time.After(ill.delay)
-	}
-	select {
-	case <-served:
-	case <-ill.cured:
-	case <-ended:
-	}
-}
-
 // SlowDisk makes each sync of the node take longer, also after a restart, until cure is called.
 // Like HangDisk and FreezeDisk, it needs ClusterOptions.SickDisks.
 func (b *Broker) SlowDisk(delay time.Duration) (cure func() error, err error) {

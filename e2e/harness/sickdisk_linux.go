@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"runtime"
 	"sync"
+	"time"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -107,6 +108,29 @@ func (d *sickDisk) serve(listener int, p *process) {
 			ill.wait(p.done)
 			letGoOn(listener, n.id)
 		})
+	}
+}
+
+// holds returns the illness that a call must wait for, or nil.
+func (d *sickDisk) holds(isSync bool) *illness {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if ill := d.illness; ill != nil && (isSync || ill.writes) {
+		return ill
+	}
+	return nil
+}
+
+// wait returns when a call may go on, or its process has ended.
+func (ill *illness) wait(ended <-chan struct{}) {
+	var served <-chan time.Time
+	if ill.delay > 0 {
+		served = time.After(ill.delay)
+	}
+	select {
+	case <-served:
+	case <-ill.cured:
+	case <-ended:
 	}
 }
 
