@@ -113,6 +113,13 @@ func (c *connection) fail(err error) {
 	c.net.SetDeadline(time.Unix(1, 0))
 }
 
+// cut is fail that closes the socket at once. A handler may wait for a disk that hangs, and the
+// client must learn meanwhile to go to another node.
+func (c *connection) cut(err error) {
+	c.fail(err)
+	go c.net.Close() // Close waits for a write, which may be reading from that disk
+}
+
 // drain makes the reading goroutine stop at the next request.
 func (c *connection) drain() { c.net.SetReadDeadline(time.Unix(1, 0)) }
 

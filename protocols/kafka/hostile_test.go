@@ -275,6 +275,26 @@ func TestDrainAnswersWhatWasAsked(t *testing.T) {
 	}
 }
 
+// A request may wait for a disk that hangs. Its client must learn meanwhile to go to another node.
+func TestACutOffClientDoesNotWaitForItsRequest(t *testing.T) {
+	t.Parallel()
+	var back chan struct{}
+	hang := func(o *Options) {
+		back = make(chan struct{}) // it must belong to the bubble
+		o.Advertise = func(net.Conn) (string, int32) { <-back; return "localhost", 9092 }
+	}
+	inBubble(t, hang, func(t *testing.T, b *broker) {
+		defer close(back)
+		r := b.dial()
+		r.send(kmsg.NewPtrMetadataRequest())
+		synctest.Wait()
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		b.serving.Go(func() { b.server.Drain(ctx) })
+		r.expectClosed()
+	})
+}
+
 // A drain whose time is over closes what is left.
 func TestDrainEndsInTime(t *testing.T) {
 	t.Parallel()

@@ -81,7 +81,7 @@ func (s *Server) Handle(nc net.Conn) {
 // the metadata then leads them. When ctx ends first, it closes what is left and returns the context's error.
 func (s *Server) Drain(ctx context.Context) error {
 	s.drain.Do(func() { close(s.draining) })
-	return s.roster.Drain(ctx, (*connection).drain, func(c *connection) { c.fail(context.Cause(ctx)) })
+	return s.roster.Drain(ctx, (*connection).drain, func(c *connection) { c.cut(context.Cause(ctx)) })
 }
 
 // complain tells the operator of what comes again as often as clients try again: once in a second.
