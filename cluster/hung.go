@@ -42,6 +42,33 @@ func (n *Node) patience(m Member) time.Duration {
 	return n.o.GoneAfter
 }
 
+// awaitsSuccessor reports whether writes should wait for the election that a leaving node may have
+// caused. That election begins only after the disk timeout, which has used up most of stuckAfter. A
+// node that refuses writes already goes on doing so.
+func (n *Node) awaitsSuccessor(now time.Time) bool {
+	n.view.mu.Lock()
+	defer n.view.mu.Unlock()
+	return n.order.unavailable.Load() == nil && now.Sub(n.view.resigned) < stuckAfter
+}
+
+// hungWarnings tells of the members whose disks hang, whether they have left or stay.
+func (n *Node) hungWarnings(now time.Time) (warnings []string) {
+	v := &n.view
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	for _, m := range v.members {
+		switch b := v.beats[m.Name]; {
+		case b.Leaves:
+			warnings = append(warnings, fmt.Sprintf("node '%s' has left, because its disk hangs; "+
+				"it returns when the disk answers", m.Name))
+		case n.o.DiskTimeout > 0 && b.DiskWait >= n.o.DiskTimeout && v.silence(m.Name, now) < quietAfter:
+			warnings = append(warnings, fmt.Sprintf("the disk of node '%s' has not answered for %v",
+				m.Name, b.DiskWait.Round(time.Second)))
+		}
+	}
+	return warnings
+}
+
 // shouldLeave decides for a node whose disk has hung for the limit. The node stays if the other
 // disks hang too, as when they share a device: its clients would find no better node.
 func (n *Node) shouldLeave(waited time.Duration, now time.Time) bool {

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/logging"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
@@ -65,6 +67,53 @@ func TestANodeThatSaysThatItLeavesIsNotWaitedFor(t *testing.T) {
 	})
 }
 
+func TestWritesWaitForTheElectionAfterAHungDisk(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct{ leaves, refused time.Duration }{
+		{9 * time.Second, 9*time.Second + stuckAfter},
+		{15 * time.Second, stuckAfter + time.Second},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			out := newSender("n1", 1, func([]byte) error { return nil }, resendAfter, resendPause)
+			defer out.close()
+			n := &Node{o: &Options{}, order: &order{out: out}, store: new(logstore.Store)}
+			n.o.Logf = t.Logf
+			n.o.log = logging.To(nil, t.Logf)
+			n.view.init("n1")
+			n.view.members = []Member{{Name: "n1"}}
+			out.begin(1, nil)
+			for waited := time.Second; waited < time.Minute; waited += time.Second {
+				time.Sleep(time.Second)
+				n.noteBeat(&beat{Node: "n2", Leaves: waited >= c.leaves}, time.Now())
+				n.judge(time.Now())
+				if err := n.order.Available(); (err != nil) != (waited >= c.refused) {
+					t.Fatalf("a node leaves after %v; after %v writes get the error %v", c.leaves, waited, err)
+				}
+			}
+		})
+	}
+}
+
+func TestTheStatusNamesHungDisks(t *testing.T) {
+	t.Parallel()
+	n := &Node{o: &Options{DiskTimeout: 8 * time.Second}}
+	n.view.init("n1")
+	n.view.members = []Member{{Name: "n1"}, {Name: "n2"}, {Name: "n3"}, {Name: "n4"}}
+	now := time.Now().Add(time.Minute)
+	n.view.beats = map[string]beat{
+		"n1": {DiskWait: 2 * time.Second}, "n2": {Leaves: true},
+		"n3": {DiskWait: 20 * time.Second}, "n4": {DiskWait: 20 * time.Second},
+	}
+	n.view.heard["n3"] = now
+	want := []string{
+		"node 'n2' has left, because its disk hangs; it returns when the disk answers",
+		"the disk of node 'n3' has not answered for 20s",
+	}
+	if got := n.hungWarnings(now); !slices.Equal(got, want) {
+		t.Errorf("the warnings are %q", got)
+	}
+}
+
 func TestANodeWhoseDiskHangsLeavesAndReturns(t *testing.T) {
 	t.Parallel()
 	c := newTrio(t)
@@ -103,6 +152,7 @@ func TestANodeWhoseDiskHangsLeavesAndReturns(t *testing.T) {
 	if !errors.As(m.n.Err(), new(*FaultError)) {
 		t.Errorf("the node ended with %v", m.n.Err())
 	}
+	must(t, m.n.Leave(limited(t)))
 	c.nodes[1].put("meanwhile", nil)
 
 	answer()

@@ -64,6 +64,7 @@ type clusterView struct {
 	lived    map[string]time.Time // it as a member, or as one that is about to be
 	advanced map[string]time.Time // when it last had applied more, or all that this node had
 	since    time.Time            // silence counts from here on
+	resigned time.Time            // when a node last said that it leaves, because its disk hangs
 
 	lastBeats map[leaderRef]time.Time // when the last beat of a node's recent epochs arrived
 	direct    map[string]time.Time    // when a node was last heard without a relay
@@ -271,6 +272,9 @@ func (n *Node) noteBeat(b *beat, now time.Time) (relay bool) {
 	if b.Last != v.beats[b.Node].Last || b.Last >= n.order.last.Load() {
 		v.advanced[b.Node] = now
 	}
+	if b.Leaves && !v.beats[b.Node].Leaves {
+		v.resigned = now
+	}
 	v.beats[b.Node] = *b
 	v.heard[b.Node] = now
 	if b.Epoch != 0 {
@@ -382,7 +386,7 @@ func (n *Node) judge(now time.Time) {
 		why = &logstore.UnavailableError{Err: fmt.Errorf("the connection to NATS is lost")}
 	case len(n.o.External) == 0 && 2*near <= total:
 		why = &logstore.UnavailableError{Err: fmt.Errorf("%d of %d nodes are heard", near, total)}
-	case stuck > stuckAfter+n.o.disks.times(syncsPerWrite):
+	case stuck > stuckAfter+n.o.disks.times(syncsPerWrite) && !n.awaitsSuccessor(now):
 		why = &logstore.UnavailableError{Err: fmt.Errorf("no write has been replicated for %v", stuck.Round(time.Second))}
 	}
 	was := n.order.unavailable.Swap(why)

@@ -286,6 +286,9 @@ func (n *Node) Leave(ctx context.Context) error {
 	if epoch == 0 || n.store.Available() != nil {
 		return nil
 	}
+	if n.p.b.hung.Load() { // its last heartbeat has told the others
+		return nil
+	}
 	if err := n.order.out.control(kindLeave, n.o.Node, epoch); err != nil {
 		return err
 	}

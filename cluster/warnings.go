@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 )
 
 // settingsEntry is the entry of Member.Serves in which a node announces Options.Settings, encoded as
@@ -49,9 +50,11 @@ func differingSettings(members []Member) (warnings []string) {
 }
 
 // Warnings returns what the operator should put right although the node works.
-func (n *Node) Warnings() []string { return append(n.diskWarnings(), n.SetupWarnings()...) }
+func (n *Node) Warnings() []string {
+	return slices.Concat(n.hungWarnings(time.Now()), n.diskWarnings(), n.SetupWarnings())
+}
 
-// SetupWarnings is Warnings without full disks and damage.
+// SetupWarnings is Warnings without hung disks, full disks and damage.
 func (n *Node) SetupWarnings() []string {
 	warnings := append(differingSettings(n.Members()), n.linkWarnings()...)
 	for _, node := range n.p.clock.wrong() {

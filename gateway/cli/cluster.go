@@ -126,7 +126,11 @@ func printStatus(out io.Writer, st *cluster.Status) error {
 	if o.Error != "" {
 		fmt.Fprintf(out, "order: not known now (%s)\n\n", o.Error)
 	} else {
-		fmt.Fprintf(out, "order: entries %d to %d, %.1f MiB, %d copies, first copy on %s\n", o.First, o.Last, float64(o.Bytes)/(1<<20), o.Copies, o.Leader)
+		leader := "first copy on " + o.Leader
+		if o.Leader == "" {
+			leader = "no leader"
+		}
+		fmt.Fprintf(out, "order: entries %d to %d, %.1f MiB, %d copies, %s\n", o.First, o.Last, float64(o.Bytes)/(1<<20), o.Copies, leader)
 		if o.BodyBytes > 0 {
 			fmt.Fprintf(out, "bodies beside it on this node: %.1f MiB\n", float64(o.BodyBytes)/(1<<20))
 		}
