@@ -321,6 +321,9 @@ func (c *call) locate(parts []produced) {
 			continue
 		}
 		base, err := c.server.opts.Producers.Locate(c.conn.ctx, p.duplicate)
+		if err == nil {
+			err = p.checkOriginal(base)
+		}
 		if err != nil {
 			p.fail(err)
 			continue
@@ -330,4 +333,18 @@ func (c *call) locate(parts []produced) {
 			p.out.LogAppendTime = -1 // that of the original is not known
 		}
 	}
+}
+
+// checkOriginal refuses a duplicate whose original belongs to a transaction that has ended. When
+// librdkafka aborts while it waits to retry a batch, it uses that batch's sequence again. If the
+// batch was stored, the next transaction would commit without the records that look like it.
+func (p *produced) checkOriginal(base int64) error {
+	if _, elsewhere := p.Relocated(); !p.Batch.Transactional() || len(elsewhere) > 0 {
+		return nil // relocated records leave no open transaction in the named partition
+	}
+	if since := transaction.OpenSince(p.call.server.opts.Store, p.Shard, p.Batch.ProducerID()); since >= 0 && since <= base {
+		return nil
+	}
+	// Clients abort after this code, and go on in a new epoch.
+	return batchErrorf(codeUnknownProducerID, "the sequence %d was used in an earlier transaction", p.Batch.BaseSequence())
 }

@@ -50,6 +50,7 @@ const (
 	codeOperationNotAttempted              int16 = 55
 	codeKafkaStorageError                  int16 = 56
 	codeSASLAuthenticationFailed           int16 = 58
+	codeUnknownProducerID                  int16 = 59
 	codeNonEmptyGroup                      int16 = 68
 	codeGroupIDNotFound                    int16 = 69
 	codeFetchSessionIDNotFound             int16 = 70

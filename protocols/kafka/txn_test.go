@@ -54,6 +54,40 @@ func TestMistakesInATransactionGetKafkasCodes(t *testing.T) {
 	}
 }
 
+func TestABatchIsNoDuplicateOfAnEarlierTransaction(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t, nil)
+	tp, r := b.topic("t", nil), b.dial()
+	p := r.ask(&kmsg.InitProducerIDRequest{
+		Version: 4, TransactionalID: new("a"), TransactionTimeoutMillis: 60_000, ProducerID: -1, ProducerEpoch: -1,
+	}).(*kmsg.InitProducerIDResponse)
+	write := func(sequence int32) int16 {
+		req := produceRequest(12, tp, 0, -1, batchOf(t, func(b *record.Builder) {
+			b.SetProducer(p.ProducerID, p.ProducerEpoch, sequence)
+			b.SetTransactional(true)
+		}, "x"))
+		req.TransactionID = new("a")
+		return r.ask(req).(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode
+	}
+	abort := &kmsg.EndTxnRequest{Version: 3, TransactionalID: "a", ProducerID: p.ProducerID, ProducerEpoch: p.ProducerEpoch}
+	for _, step := range []struct {
+		what      string
+		got, want int16
+	}{
+		{"a batch", write(0), codeNone},
+		{"its retry", write(0), codeNone},
+		{"an abort", r.ask(abort).(*kmsg.EndTxnResponse).ErrorCode, codeNone},
+		{"its sequence in the next transaction", write(0), codeUnknownProducerID},
+		{"the next batch", write(1), codeNone},
+		{"the retry of that", write(1), codeNone},
+		{"the old sequence while the transaction is open", write(0), codeUnknownProducerID},
+	} {
+		if step.got != step.want {
+			t.Errorf("%s: error %d, want %d", step.what, step.got, step.want)
+		}
+	}
+}
+
 func TestALateEndOnAnOldConnectionSparesTheNextTransaction(t *testing.T) {
 	t.Parallel()
 	for _, commit := range []bool{true, false} {
