@@ -67,7 +67,7 @@ func TestTimeSpentOnRequestsIsThrottled(t *testing.T) {
 		o.LeaderEpoch = func() int32 { time.Sleep(time.Second); return 0 }
 	}
 	inBubble(t, slow, func(t *testing.T, b *broker) {
-		r := b.dial()
+		r, admin := b.dial(), b.dial() // a new connection asks for the leader epoch too
 		r.setQuota("request_percentage", 10, "user")
 		r.ask(metadataRequest(12, true))
 		// A second of work is worth ten. One was saved up, and one passes in this request.
@@ -75,7 +75,7 @@ func TestTimeSpentOnRequestsIsThrottled(t *testing.T) {
 			t.Errorf("a throttle time of %d ms", told)
 		}
 		began := time.Now()
-		b.dial().setQuota("request_percentage", 0, "user")
+		admin.setQuota("request_percentage", 0, "user")
 		if r.ask(&kmsg.ApiVersionsRequest{}); time.Since(began) > quota.Step {
 			t.Errorf("muted for %v without a quota", time.Since(began))
 		}
