@@ -60,6 +60,21 @@ scene('a queue has even cells, names its priorities, and plots its depth', async
   equal(new Set(await heights()).size, 2, 'the number of depths in the plot')
 })
 
+scene('held messages, lists and the move name a priority as one', async tab => {
+  const channel = await amqp()
+  await fill(channel, 'urgent', [], { 'x-max-priority': 2 })
+  channel.sendToQueue('urgent', Buffer.from('now'), { priority: 2 })
+  await take(channel, 'urgent')
+  await tab.go('topics', '/', 'urgent')
+  await tab.seesSoon(/Held by .*priority 2: 0/, tab.card('Consumers'))
+  await tab.press('Move to a group')
+  await tab.submit('Dry run', { Group: 'hurried' })
+  await tab.sees(/Priority Offset Messages waiting/, tab.dialog)
+  await tab.page.keyboard.press('Escape')
+  await tab.go('topics', '/', 'urgent', 'messages')
+  await tab.seesSoon('priority 2: 0')
+})
+
 scene('a binary body opens as hex although it is valid UTF-8', async tab => {
   await (await kafka('producer')).send({ topic: 'packed', messages: [{ value: Buffer.from([8, 1, 18, 1, 97]) }] })
   await tab.go('topics', '/', 'packed', 'messages', 0, 0)

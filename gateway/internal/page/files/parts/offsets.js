@@ -31,6 +31,16 @@ export function partitionName({ partitions, priorities }, partition) {
 }
 
 /**
+ * Returns what stands before an offset, where a topic has several partitions or priorities.
+ * @param {Api.Topic} topic
+ * @param {number} partition
+ */
+export function offsetPrefix({ partitions, priorities }, partition) {
+  if (partitions === 1) return ''
+  return priorities ? `priority ${priorities[partition]}: ` : `${partition}:`
+}
+
+/**
  * @param {string} vhost
  * @param {Api.Topic} topic
  * @param {Api.Partition[]} partitions

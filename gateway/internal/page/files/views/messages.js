@@ -6,7 +6,7 @@ import { bytes, count, moment, number, parseMoment } from '../app/format.js'
 import { button, empty } from '../parts/blocks.js'
 import { preview, readable } from '../parts/body.js'
 import { input, select, valuesOf } from '../parts/fields.js'
-import { stateBadge, states } from '../parts/offsets.js'
+import { offsetPrefix, stateBadge, states } from '../parts/offsets.js'
 import { table } from '../parts/table.js'
 import { Search } from './search.js'
 import { loadTopic, topicHead, topicPath } from './topic-head.js'
@@ -163,7 +163,7 @@ export const offsetColumn = t => ({
     h(
       'a.name',
       { href: address(['topics', t.vhost, t.name, 'messages', m.partition, m.offset]) },
-      t.partitions > 1 && `${m.partition}:`,
+      offsetPrefix(t, m.partition),
       m.offset,
     ),
 })

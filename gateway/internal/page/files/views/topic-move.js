@@ -39,7 +39,7 @@ async function dryRun(t, direction, whereTo) {
     content: [
       h('p', 'Nothing has changed yet. The other side would begin here:'),
       table(partitions, [
-        { title: 'Partition', cell: (_, i) => i },
+        { title: t.priorities ? 'Priority' : 'Partition', cell: (_, i) => t.priorities?.[i] ?? i },
         { title: 'Offset', look: 'number', cell: p => number(p.offset) },
         { title: 'Messages waiting', look: 'number', cell: p => number(p.waiting) },
       ]),

@@ -5,7 +5,7 @@ import { get, ifAllowed, path } from '../app/api.js'
 import { h } from '../app/dom.js'
 import { number, plain, rate } from '../app/format.js'
 import { badge, button, card, chips, exchangeLink, figures, groupLink, none, notice, when } from '../parts/blocks.js'
-import { offsetsPicture } from '../parts/offsets.js'
+import { offsetPrefix, offsetsPicture } from '../parts/offsets.js'
 import { table } from '../parts/table.js'
 import { bind, unbind } from './bindings.js'
 import { resetGroup } from './group-reset.js'
@@ -142,7 +142,7 @@ function consumersCard(consumers, holders, t) {
           state: 'held',
         }),
       },
-      t.partitions > 1 && `${r.partition}:`,
+      offsetPrefix(t, r.partition),
       r.to - r.from > 1 ? `${r.from}–${r.to - 1}` : r.from,
     )
   const connection = (/** @type {Api.Consumer} */ c) => address(['clients', c.channel_details.connection_name])
