@@ -1,6 +1,7 @@
 package stats
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -55,6 +56,8 @@ type sampledTotals struct {
 	all     tally
 	byVhost map[string]*tally
 	figures map[string]*reading // the sums of the queues' figures on this node, by vhost
+
+	capacities map[topic.ID]capacity // of the queues that have consumers
 }
 
 func queueFigures(dst []int64, t *topic.Topic, d queue.Depth) []int64 {
@@ -84,7 +87,8 @@ func (st *Stats) SampleQueues(ctx context.Context) (time.Duration, error) {
 		s.totals.Store(nil) // a request then counts by itself, and reports the error
 		return SampleStep, nil
 	}
-	totals := &sampledTotals{byVhost: map[string]*tally{}, figures: map[string]*reading{}}
+	totals := &sampledTotals{byVhost: map[string]*tally{}, figures: map[string]*reading{}, capacities: map[topic.ID]capacity{}}
+	before := cmp.Or(s.totals.Load(), new(sampledTotals))
 	s.queues.sampleAll(began, func(note func(topic.ID, []int64) []float64) {
 		var figures []int64
 		for _, t := range all {
@@ -95,6 +99,9 @@ func (st *Stats) SampleQueues(ctx context.Context) (time.Duration, error) {
 			if sum == nil {
 				sum = new(tally)
 				totals.byVhost[t.Namespace], totals.figures[t.Namespace] = sum, noFigures()
+			}
+			if d.Consumers > 0 {
+				totals.capacities[t.ID] = before.capacities[t.ID].with(d)
 			}
 			figures = queueFigures(figures[:0], t, d)
 			rates := note(t.ID, figures)

@@ -133,3 +133,39 @@ func TestAnImportIsHeldUpByADenyOnlyIfItsUserCannotDeleteACLs(t *testing.T) {
 	deny(access.KindCluster, access.ClusterName)
 	f.want(401, imports+"records", pieceOf(t, 1, 2, []int64{1}))
 }
+
+// fullSink is a consumer that has no room.
+type fullSink struct{ queue.Sink }
+
+func (fullSink) Reserve(int) int  { return 0 }
+func (fullSink) Release(int)      {}
+func (fullSink) Cancelled(string) {}
+
+func TestConsumerUtilisationIsAShareOfTheRecentTime(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	step := f.stopClock()
+	after := func(steps int, want string) {
+		t.Helper()
+		for range steps {
+			step()
+		}
+		f.want(200, "GET queues/%2F/q", ``, `"consumer_utilisation":`+want+",", `"consumer_capacity":`+want+",")
+	}
+	f.want(201, "PUT queues/%2F/q", ``)
+	after(5, "0")
+	q, err := f.Queues.Find("/", "q", "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	h := f.Queues.NewHolder("test", func(*queue.Queue, *queue.Consumer) {})
+	defer h.Close(t.Context(), queue.Undelivered) // the log is thrown away
+	if _, err := q.Consume(t.Context(), queue.Subscription{Holder: h, Sink: fullSink{}}); err != nil {
+		t.Fatal(err)
+	}
+	after(3, "1")
+	f.publishTo("amq.default", "q", 1)
+	after(0, "0.75")
+	after(8, "0.25")
+	after(3, "0")
+}

@@ -23,11 +23,7 @@ func (c *call) addAgentFields(o object, t *topic.Topic, d queue.Depth, size int6
 	o["message_bytes_ready"], o["message_bytes_unacknowledged"] = share(d.Ready), share(d.Unacknowledged)
 	o["message_bytes_persistent"], o["message_bytes_ram"], o["message_bytes_paged_out"] = size, 0, 0
 
-	// Messages wait beside consumers only while none of those has room for another.
-	capacity := 0.0
-	if d.Consumers > 0 && d.Ready == 0 {
-		capacity = 1
-	}
+	capacity := c.Stats.ConsumerCapacity(t.ID, d)
 	o["consumer_utilisation"], o["consumer_capacity"] = capacity, capacity
 
 	o[headTimestampField] = nil

@@ -1,0 +1,41 @@
+package stats
+
+import (
+	"math/bits"
+
+	"github.com/polylog-broker/polylog/viewlayer/queue"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// capacitySamples is the number of samples over which the capacity of consumers is measured.
+const capacitySamples = 12
+
+// capacity holds a queue's latest samples since it has had consumers. Sampling costs the deliveries
+// nothing, as a clock in the dispatcher would.
+type capacity struct {
+	samples int
+	hadRoom uint // a bit for each sample, the latest in the lowest
+}
+
+// with adds a sample. Messages wait beside consumers only while none of those has room for another.
+func (c capacity) with(d queue.Depth) capacity {
+	c.samples, c.hadRoom = min(c.samples+1, capacitySamples), c.hadRoom<<1&(1<<capacitySamples-1)
+	if d.Ready == 0 {
+		c.hadRoom |= 1
+	}
+	return c
+}
+
+// ConsumerCapacity returns the share of the recent time in which the consumers of a queue with this
+// depth could take a message at once. It is 0 without consumers.
+func (st *Stats) ConsumerCapacity(id topic.ID, d queue.Depth) float64 {
+	if d.Consumers == 0 {
+		return 0
+	}
+	var c capacity
+	if totals := st.samples.totals.Load(); totals != nil {
+		c = totals.capacities[id]
+	}
+	c = c.with(d)
+	return float64(bits.OnesCount(c.hadRoom)) / float64(c.samples)
+}
