@@ -233,3 +233,23 @@ func TestDefinitionsLeaveOutWhatTheOtherSideDoesNotServe(t *testing.T) {
 	says("vhost unprotect v", 0)
 	says("vhost delete v", 0)
 }
+
+func TestImportFromKafkaLeavesAGroupThatItsUserMayNotRead(t *testing.T) {
+	t.Parallel()
+	fake, err := kfake.NewCluster(kfake.NumBrokers(1))
+	must(t, err)
+	t.Cleanup(fake.Close)
+	b := harness.Start(t, harness.Options{})
+	there, here := newKafkaSide(t, fake.ListenAddrs()[0]), newKafkaSide(t, b.Kafka)
+	there.create("orders", 1)
+	produce(t, there.client(), importedRecords("orders", 0, 10)...)
+	there.commit("billing", "orders", 7)
+	there.commit("secret", "orders", 7)
+	api := rabbitSide{t, b.AMQP, b.HTTP}
+	api.put("users/mover", `{"password":"`+sourcePassword+`","tags":"administrator"}`)
+	api.put("permissions/%2F/mover", `{"configure":".*","write":".*","read":"^(orders|billing)$"}`)
+
+	importSays(t, b, "kafka "+fake.ListenAddrs()[0]+" -acls=false -finish -user mover -password-file "+fileWith(t, sourcePassword), 1,
+		`left: group "secret": read access`, "has left 1 object", "orders 1 10 10 10 10 finished")
+	here.wantCommitted("billing", "orders", 7)
+}

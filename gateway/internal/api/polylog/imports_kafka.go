@@ -76,7 +76,8 @@ func (c *call) importOffsets() (any, error) {
 	refusals := importapi.Refusals{}
 	return refusals, api.InParallel(names, func(name string) error {
 		err := c.importGroup(name, byGroup[name])
-		if !errors.Is(err, errFurther) && !httpcall.IsAny(err, new(*group.NonEmptyGroupError), new(*group.InvalidGroupError), new(*group.TypeError)) {
+		isOwn := httpcall.IsAny(err, new(*group.NonEmptyGroupError), new(*group.InvalidGroupError), new(*group.TypeError), new(*access.RefusedError))
+		if !isOwn && !errors.Is(err, errFurther) {
 			return err
 		}
 		mu.Lock()
