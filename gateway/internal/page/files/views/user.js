@@ -75,6 +75,7 @@ const permissionsTable = (kind, permissions, mayChange) =>
     { title: 'Vhost', look: 'name', cell: p => p.vhost },
     ...kind.rights.map(right => ({
       title: capital(right),
+      look: 'expression',
       cell: (/** @type {Api.Permission} */ p) => (p[right] ? h('code', p[right]) : h('span.muted', 'nothing')),
     })),
     mayChange && {
