@@ -1,0 +1,92 @@
+package e2e
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/polylog-broker/polylog/e2e/harness"
+)
+
+// Kafka's programs keep their state in topics of their own, which they write in transactions and
+// read to the end at each start. A test stops one at the real Kafka, imports, and starts it here.
+
+const programPatience = 10 * patience
+
+// runProgram runs a program of Kafka's while during does.
+func runProgram(t *testing.T, class string, settings []string, during func() error) {
+	t.Helper()
+	program, err := harness.LaunchKafkaProgram(class, append(settings, "session.timeout.ms=10000", "heartbeat.interval.ms=500")...)
+	must(t, err)
+	if err = during(); err != nil {
+		err = fmt.Errorf("%w\n%s", err, program.Log())
+	}
+	must(t, errors.Join(err, program.Close()))
+}
+
+// visit passes the first n committed records of a topic to check.
+func (s *kafkaSide) visit(topic string, n int, check func(*kgo.Record) error) error {
+	c := s.client(kgo.ConsumeTopics(topic))
+	defer c.Close()
+	ctx, cancel := context.WithTimeout(s.t.Context(), programPatience)
+	defer cancel()
+	for n > 0 {
+		records := c.PollRecords(ctx, n).Records()
+		if ctx.Err() != nil {
+			return fmt.Errorf("%d records of %s are missing", n, topic)
+		}
+		for _, r := range records {
+			if err := check(r); err != nil {
+				return err
+			}
+		}
+		n -= len(records)
+	}
+	return nil
+}
+
+func TestRealKafkaMovesInWithAStreamsApplication(t *testing.T) {
+	peer := startPeer(t, harness.LaunchKafka, "transaction.state.log.num.partitions=1")
+	nodes := harness.StartCluster(t, harness.ClusterOptions{Env: []string{"POLYLOG_GROUP_INITIAL_DELAY=0s"}}).Nodes
+	there, here := newKafkaSide(t, peer.Address), newKafkaSide(t, nodes[2].Kafka)
+	there.create("words", 2)
+	there.create("counts", 1)
+	const distinct = 7
+	written := 0
+	write := func(s *kafkaSide) {
+		var records []*kgo.Record
+		for range 50 * distinct {
+			records = append(records, &kgo.Record{Topic: "words", Partition: int32(written % 2), Value: fmt.Append(nil, "word", written%distinct)})
+			written++
+		}
+		produce(t, s.client(), records...)
+	}
+	// A lost state would begin at 1 again, and a lost offset would count beyond a word's share.
+	count := func(s *kafkaSide, address, state string) {
+		t.Helper()
+		seen := map[string]int{}
+		runProgram(t, "clients/java/Counts.java", []string{
+			"bootstrap.servers=" + address, "application.id=counter", "state.dir=" + state,
+			"processing.guarantee=exactly_once_v2", "statestore.cache.max.bytes=0", "transaction.timeout.ms=60000",
+		}, func() error {
+			return s.visit("counts", written, func(r *kgo.Record) error {
+				if seen[string(r.Key)]++; string(r.Value) != fmt.Sprint(seen[string(r.Key)]) || seen[string(r.Key)] > written/distinct {
+					return fmt.Errorf("count %d of %s is %s", seen[string(r.Key)], r.Key, r.Value)
+				}
+				return nil
+			})
+		})
+	}
+	state := t.TempDir()
+	write(there)
+	count(there, peer.Address, state)
+	write(there)
+
+	importSays(t, nodes[1], "kafka "+peer.Address+" -finish", 0, "-changelog 2", "-repartition 2", "offsets were copied: 1")
+	count(here, nodes[0].Kafka, t.TempDir()) // it restores all its state from the imported changelog
+	write(here)
+	count(here, nodes[0].Kafka, state) // it goes on from a checkpoint that it wrote at the source
+}
