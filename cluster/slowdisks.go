@@ -74,6 +74,22 @@ func (s *slowDisks) times(syncs time.Duration) time.Duration {
 	return syncs * slowest
 }
 
+// isOnly reports whether a node's disk is slow, and no other is.
+func (s *slowDisks) isOnly(node string) bool {
+	if s == nil {
+		return false
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	own, other := false, false
+	for _, w := range s.waits {
+		if time.Since(w.at) < slowLasts {
+			own, other = own || w.node == node, other || w.node != node
+		}
+	}
+	return own && !other
+}
+
 // waitFor makes the sender as patient as the disks are slow.
 func (o *sender) waitFor(disks *slowDisks) {
 	o.mu.Lock()

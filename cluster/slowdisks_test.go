@@ -50,6 +50,24 @@ func TestASubscriptionOutlastsSlowSyncs(t *testing.T) {
 	}
 }
 
+func TestTheOnlySlowNodeReadsAnotherCopy(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		r := &order{o: &Options{Node: "n1", disks: &slowDisks{hangsAfter: 8 * time.Second}}, b: &broker{}}
+		r.know(100)
+		r.o.disks.note("n1", time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), 8*time.Second)
+		defer cancel()
+		for i := range uint64(7) { // its own copy gains an entry with each sync
+			time.AfterFunc(time.Duration(i)*time.Second, func() { r.last.Store(i) })
+		}
+		c := &subscription{r: r, silence: pullSilence}
+		if err := c.watch(ctx, avoidance{}); !errors.Is(err, errSilent) {
+			t.Errorf("the subscription ends with %v", err)
+		}
+	})
+}
+
 // Every chunk that is sent again is one more entry for the slow disks to sync.
 func TestAWriteWaitsForSlowDisks(t *testing.T) {
 	t.Parallel()

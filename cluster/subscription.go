@@ -225,6 +225,7 @@ func (c *subscription) watch(ctx context.Context, avoid avoidance) error {
 	r := c.r
 	began := time.Now()
 	last, silent := r.last.Load(), time.Duration(0)
+	goal, late := r.known.Load(), time.Duration(0) // a sequence that exists, and for how long it has not come
 	t := time.NewTicker(beatEvery)
 	defer t.Stop()
 	for {
@@ -237,8 +238,13 @@ func (c *subscription) watch(ctx context.Context, avoid avoidance) error {
 		if at := r.last.Load(); at != last || at >= r.known.Load() || c.busy.Load() {
 			last, silent = at, 0
 		}
+		late += beatEvery
+		// A slow follower goes on delivering, but falls ever further behind a quick majority.
+		if last >= goal || c.busy.Load() || c.server != r.b.name || !r.o.disks.isOnly(r.o.Node) {
+			goal, late = r.known.Load(), 0
+		}
 		switch {
-		case silent >= c.silence+r.o.disks.times(syncsPerWrite):
+		case late >= 2*c.silence, silent >= c.silence+r.o.disks.times(syncsPerWrite):
 			return errSilent
 		case r.o.disks.times(1) > 0: // a new subscription would hold up this node for long
 		case c.server != r.b.name && time.Since(began) >= c.stay && !avoid.covers(r.b.name) && r.hasCurrentCopy():
