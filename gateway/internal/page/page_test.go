@@ -5,6 +5,9 @@ import (
 	"io/fs"
 	"net/http"
 	"net/http/httptest"
+	"path"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -62,5 +65,31 @@ func TestNothingElseIsServed(t *testing.T) {
 		if w := get(path); w.Code != http.StatusNotFound {
 			t.Errorf("%s: %d", path, w.Code)
 		}
+	}
+}
+
+// A module in a cycle may run before the one that it imports, depending on which view opens first.
+func TestNoModuleImportsItselfThroughOthers(t *testing.T) {
+	imports := regexp.MustCompile(`from '(\.[^']+)'`)
+	checked := map[string]bool{}
+	var visit func(name string, chain []string)
+	visit = func(name string, chain []string) {
+		if slices.Contains(chain, name) {
+			t.Fatalf("the imports form a cycle: %q", append(chain, name))
+		}
+		text, err := fs.ReadFile(files, name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, m := range imports.FindAllSubmatch(text, -1) {
+			if next := path.Join(path.Dir(name), string(m[1])); !checked[next] {
+				visit(next, append(chain, name))
+			}
+		}
+		checked[name] = true
+	}
+	visit("files/main.js", nil)
+	if !checked["files/views/topic-head.js"] {
+		t.Errorf("the imports lead only to %v", checked)
 	}
 }

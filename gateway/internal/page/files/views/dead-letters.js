@@ -8,7 +8,7 @@ import { badge, button, topicLink, when } from '../parts/blocks.js'
 import { ask } from '../parts/dialog.js'
 import { table } from '../parts/table.js'
 import { redriven } from './message-changes.js'
-import { topicPath } from './topic-head.js'
+import { topicPath } from './topic-load.js'
 
 /** @typedef {{vhost: string, name: string}} Queue */
 

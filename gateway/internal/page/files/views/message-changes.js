@@ -4,7 +4,7 @@ import { operate } from '../app/api.js'
 import { h } from '../app/dom.js'
 import { bytes, count } from '../app/format.js'
 import { ask, perform } from '../parts/dialog.js'
-import { topicPath } from './topic-head.js'
+import { topicPath } from './topic-load.js'
 
 /**
  * @param {string} action

@@ -8,7 +8,8 @@ import { button, card, facts, heading, none, topicLink, trail } from '../parts/b
 import { bodyCard, readable } from '../parts/body.js'
 import { partitionName, stateBadge } from '../parts/offsets.js'
 import { dropOne, redriveOne, replay } from './message-changes.js'
-import { canBeTaken, loadTopic, topicPath } from './topic-head.js'
+import { canBeTaken } from './topic-head.js'
+import { loadTopic, topicPath } from './topic-load.js'
 
 /** @type {View} */
 export async function messageView({ parts: [, vhost, name, , partition, offset] }) {

@@ -9,7 +9,8 @@ import { input, select, valuesOf } from '../parts/fields.js'
 import { offsetPrefix, stateBadge, states } from '../parts/offsets.js'
 import { table } from '../parts/table.js'
 import { Search } from './search.js'
-import { loadTopic, topicHead, topicPath } from './topic-head.js'
+import { topicHead } from './topic-head.js'
+import { loadTopic, topicPath } from './topic-load.js'
 
 /** @type {View} */
 export async function messagesView(visit) {

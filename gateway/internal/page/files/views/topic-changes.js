@@ -6,7 +6,7 @@ import { h } from '../app/dom.js'
 import { count, sum } from '../app/format.js'
 import { perform } from '../parts/dialog.js'
 import { input, pairsField, parseSettings } from '../parts/fields.js'
-import { loadTopic, topicPath } from './topic-head.js'
+import { loadTopic, topicPath } from './topic-load.js'
 
 /**
  * @param {Api.Topic} t

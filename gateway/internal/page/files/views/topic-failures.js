@@ -10,8 +10,9 @@ import { table } from '../parts/table.js'
 import { loadOrigins, originsTable } from './dead-letters.js'
 import { dropOne, redriveOne } from './message-changes.js'
 import { offsetColumn } from './messages.js'
-import { loadTopic, topicHead, topicPath } from './topic-head.js'
+import { topicHead } from './topic-head.js'
 import { findLettersOf, lettersElsewhere } from './topic-letters.js'
+import { loadTopic, topicPath } from './topic-load.js'
 
 const shown = 20
 const countedMax = 100_000

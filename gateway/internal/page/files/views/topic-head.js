@@ -1,25 +1,11 @@
-// What the views of one topic share: loading it, its title, its buttons and its tabs.
+// What the views of one topic share: its title, its buttons and its tabs.
 
 import { address } from '../app/address.js'
-import { get, path } from '../app/api.js'
 import { badge, button, heading, tabs, trail } from '../parts/blocks.js'
 import { publishTo } from './publish.js'
 import { deleteTopic, purge, setPaused } from './topic-changes.js'
 import { move } from './topic-move.js'
 import { importBadge, stateBadges } from './topics.js'
-
-/**
- * Returns the path of a topic's own routes.
- * @param {{vhost: string, name: string}} topic
- */
-export const topicPath = ({ vhost, name }) => path`polylog/topics/${vhost}/${name}`
-
-/**
- * @param {string} vhost
- * @param {string} name
- * @returns {Promise<Api.Topic>}
- */
-export const loadTopic = async (vhost, name) => ({ ...(await get(topicPath({ vhost, name }))), vhost })
 
 /** Whether AMQP consumers can take the topic's messages away. @param {Api.Topic} t */
 export const canBeTaken = t => t.queue !== null && t.kind !== 'stream' && t.kind !== 'exclusive queue'

@@ -6,7 +6,7 @@ import { count, number, sum } from '../app/format.js'
 import { ask, perform } from '../parts/dialog.js'
 import { input } from '../parts/fields.js'
 import { table } from '../parts/table.js'
-import { topicPath } from './topic-head.js'
+import { topicPath } from './topic-load.js'
 
 /** @param {Api.Topic} t */
 export function move(t) {

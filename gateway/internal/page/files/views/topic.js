@@ -10,7 +10,8 @@ import { table } from '../parts/table.js'
 import { bind, unbind } from './bindings.js'
 import { resetGroup } from './group-reset.js'
 import { changeSettings, defaultOf } from './topic-changes.js'
-import { loadTopic, topicHead, topicPath } from './topic-head.js'
+import { topicHead } from './topic-head.js'
+import { loadTopic, topicPath } from './topic-load.js'
 import { queuePlots, record } from './topic-plots.js'
 
 const partitionsShown = 6
