@@ -56,6 +56,42 @@ func TestWhatNoApplicationDeclaresAgainOutlivesARestart(t *testing.T) {
 	commandSays(t, b, "topic show plain", 1)
 }
 
+func TestAlternateExchangesOnTheWayOutliveARestart(t *testing.T) {
+	t.Parallel()
+	b := harness.Start(t, harness.Options{Alone: true, Env: []string{httpSecretEnv}})
+	ch := openChannel(t, dialAMQP(t, b))
+	transient := func(name string, arguments amqp.Table) {
+		must(t, ch.ExchangeDeclare(name, "fanout", false, false, false, false, arguments))
+	}
+	transient("argument", amqp.Table{"alternate-exchange": "argument.rest"})
+	transient("policy", nil)
+	loginSays(t, b, "policy set rest ^policy$ alternate-exchange=policy.rest", 0)
+	routed := []string{"argument", "policy"}
+	for _, name := range routed {
+		transient(name+".rest", nil)
+		declare(t, ch, name+".queue", nil)
+		must(t, ch.QueueBind(name+".queue", "", name+".rest", false, nil))
+		routedTopic(t, b, name, name)
+	}
+	transient("middle", amqp.Table{"alternate-exchange": "middle.rest"})
+	transient("middle.rest", nil)
+	must(t, ch.ExchangeBind("middle", "", "amq.fanout", false, nil))
+	commandSays(t, b, "topic create events", 0)
+	commandSays(t, b, "topic bind events middle.rest", 0)
+	transient("unused", amqp.Table{"alternate-exchange": "argument.rest"})
+
+	must(t, b.Kill())
+	must(t, b.Start())
+	producer, conn := kafkaClient(t, b), dialAMQP(t, b)
+	for _, name := range routed {
+		produce(t, producer, &kgo.Record{Topic: name, Value: []byte("a")})
+		commandSays(t, b, "topic show "+name+".queue", 0, "1 ready")
+	}
+	publishVia(t, conn, "amq.fanout", "", nil, 1, []string{"a"})
+	commandSays(t, b, "topic show events", 0, "1 ready")
+	expectRefusal(t, openChannel(t, conn).ExchangeDeclarePassive("unused", "fanout", false, false, false, false, nil), amqp.NotFound, "unused")
+}
+
 func TestARouteExchangeIsInUse(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{Alone: true, Env: []string{httpSecretEnv}})

@@ -15,55 +15,59 @@ func (r *Router) neededAfterRestart() (map[string]bool, error) {
 	if err != nil {
 		return nil, err
 	}
-	needed := map[string]bool{}
-	var ends []string // whose sources are needed
+	var starts, ends []string
 	for _, t := range topics {
 		if t.KeepsExchanges() {
 			ends = append(ends, idText(t.ID))
 		}
 		if t.IsRouted() && t.OutlivesRestart() {
 			if x, err := r.find(t.Namespace, t.Config[topic.ConfigRouteExchange]); err == nil {
-				needed[x.id] = true
+				starts = append(starts, x.id)
 			}
 		}
 	}
+	targets, sources := links{}, links{}
 	r.inspect(func(m *mirror) {
-		m.addDownstream(needed)
-		followed := map[string]bool{}
-		for i := 0; i < len(ends); i++ {
-			d := m.destinations[ends[i]]
-			if d == nil {
-				continue
-			}
-			for key := range d.bindings {
-				if source, _ := bindingEnds(key); !followed[source] {
-					followed[source], needed[source] = true, true
-					ends = append(ends, source)
-				}
-			}
-		}
+		m.eachLink(func(from, to string) {
+			targets[from] = append(targets[from], to)
+			sources[to] = append(sources[to], from)
+		})
 	})
+	needed := targets.reachedFrom(starts)
+	maps.Copy(needed, sources.reachedFrom(ends))
 	return needed, nil
 }
 
-// addDownstream adds the exchanges to which some exchanges lead. The mirror's lock is held.
-func (m *mirror) addDownstream(ids map[string]bool) {
-	targets := map[string][]string{}
+// eachLink calls f with the ids at both ends of every step that a message can take: a binding, or
+// the way to an alternate exchange. The mirror's lock is held.
+func (m *mirror) eachLink(f func(from, to string)) {
 	for id, d := range m.destinations {
-		if !d.isExchange {
-			continue
-		}
 		for key := range d.bindings {
 			source, _ := bindingEnds(key)
-			targets[source] = append(targets[source], id)
+			f(source, id)
 		}
 	}
-	found := slices.Collect(maps.Keys(ids))
-	for i := 0; i < len(found); i++ {
-		for _, id := range targets[found[i]] {
-			if !ids[id] {
-				ids[id], found = true, append(found, id)
-			}
+	for id, x := range m.next.byID.all {
+		if len(x.alternate) == 0 {
+			continue
+		}
+		if alternate := m.next.byKey.get(exchangeKey(x.Namespace, string(x.alternate))); alternate != nil {
+			f(id, alternate.id)
 		}
 	}
+}
+
+// links holds the neighbours of exchanges and queues in one direction, by their ids.
+type links map[string][]string
+
+// reachedFrom returns the ids to which the links lead from some ids, and those ids too.
+func (l links) reachedFrom(ids []string) map[string]bool {
+	reached := map[string]bool{}
+	for found := slices.Clone(ids); len(found) > 0; found = found[1:] {
+		if id := found[0]; !reached[id] {
+			reached[id] = true
+			found = append(found, l[id]...)
+		}
+	}
+	return reached
 }
