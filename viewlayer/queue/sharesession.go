@@ -92,6 +92,12 @@ func (s *ShareSession) subscribe(ctx context.Context, t *topic.Topic, start Shar
 	if q.rules().singleActive {
 		return &MoveError{t.Namespace, t.Name, "has a single active consumer, which a member of a share group cannot be"}
 	}
+	// A member cannot declare the queue again, and would skip records of the topic that replaces it.
+	if Competes(t, s.group) && !t.OutlivesRestart() && !t.Hidden {
+		if _, err := s.v.topics.MakeLasting(ctx, t); err != nil {
+			return err
+		}
+	}
 	sink := &shareSink{s: s}
 	sink.consumer, err = q.Consume(ctx, Subscription{Holder: s.h, Sink: sink, wants: sink.wants})
 	if err == nil {
