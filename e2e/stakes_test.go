@@ -88,3 +88,22 @@ func TestRoutedTopicKeepsTheTransientExchangesBehindItsOwn(t *testing.T) {
 	produce(t, kafkaClient(t, b), &kgo.Record{Topic: "events", Value: []byte("a")})
 	commandSoonSays(t, b, "topic show mails", "1 ready")
 }
+
+func TestCommandsSayWhatAReaderWillMiss(t *testing.T) {
+	t.Parallel()
+	b := harness.Start(t, harness.Options{Alone: true, Env: []string{httpSecretEnv}})
+	conn := dialAMQP(t, b)
+	ch := openChannel(t, conn)
+	declare(t, ch, "orders", amqp.Table{"x-ack-policy": "until-read"})
+	declare(t, ch, "mails", nil)
+	commandSays(t, b, "move mails -to-group senders", 0)
+	for _, name := range []string{"orders", "mails"} {
+		commandSays(t, b, "group reset audit "+name+" -to earliest", 0)
+		publishVia(t, conn, "", name, nil, 1, []string{"a", "b", "c"})
+	}
+	_, err := ch.QueuePurge("orders", false)
+	must(t, err)
+	commandSays(t, b, "topic set orders ack.policy=delete", 0, "warning: ack.policy=delete removes 3 not yet read")
+	commandSays(t, b, "group reset senders mails -to 2", 0)
+	commandSays(t, b, "move mails -from-group senders -dry-run", 0, "removes 2 not yet read by other Kafka groups")
+}

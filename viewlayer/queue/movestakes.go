@@ -56,12 +56,38 @@ func (q *Queue) stakesOfReturn(t *topic.Topic, parts []MovedPartition) (warnings
 		warnings = append(warnings, fmt.Sprintf("more than the queue's max-length-bytes of %d wait, so after the move back the oldest messages %s", most.bytes, fate))
 	}
 	if expired {
-		warnings = append(warnings, "the oldest messages are past their TTL, so after the move back they "+fate)
+		warnings = append(warnings, "waiting messages are past their TTL, so after the move back they "+fate)
 	}
-	return warnings
+	if r.retains() { // the group stays a reader, so the queue neither expires nor removes a record at once
+		return warnings
+	}
+	if r.expires > 0 && waiting.messages > 0 && q.v.countConsumers(t.ID) == 0 {
+		warnings = append(warnings, fmt.Sprintf("the queue has no consumer, so x-expires deletes it with the waiting messages unless it is used within %v", r.expires))
+	}
+	return append(warnings, q.stakesOfOtherReaders(t, parts)...)
 }
 
-// inspectBacklog returns the length of what waits, and whether the head of a partition has expired.
+// stakesOfOtherReaders says what other readers miss when a queue that has retained its records for
+// the time of a move deletes the settled ones again.
+func (q *Queue) stakesOfOtherReaders(t *topic.Topic, parts []MovedPartition) []string {
+	ends := make([]int64, len(parts))
+	for i, p := range parts {
+		ends[i] = p.Offset
+	}
+	switch n, err := q.v.unreadBelow(t, ends); {
+	case err != nil:
+		return []string{fmt.Sprintf("what other readers have yet to read could not be counted: %v", err)}
+	case n > 0:
+		return []string{fmt.Sprintf("after the move back ack.policy=delete removes %d not yet read by other Kafka groups or MQTT sessions; until-read would keep them", n)}
+	}
+	return nil
+}
+
+// expirySearch bounds how much of a backlog is searched for expired messages, beyond the head of each
+// partition. The way back must stay quick whatever the backlog.
+var expirySearch = length{messages: 100_000, bytes: 16 << 20}
+
+// inspectBacklog returns the length of what waits, and whether it has found an expired message.
 // It stops adding bytes once they exceed a limit.
 func (q *Queue) inspectBacklog(t *topic.Topic, r *rules, parts []MovedPartition, bytesMax int64) (waiting length, expired bool, err error) {
 	f, now := q.v.finders.Get().(*finder), q.v.now().UnixMilli()
@@ -69,15 +95,17 @@ func (q *Queue) inspectBacklog(t *topic.Topic, r *rules, parts []MovedPartition,
 	for _, p := range parts {
 		waiting.messages += p.Waiting
 	}
+	var seen int64
 	for i, p := range parts {
-		isHead := true
 		for it, err := range f.between(q.v.store, t.Shards[i], p.Offset, maxOffset) {
 			if err != nil {
 				return waiting, expired, err
 			}
-			expired = expired || isHead && now >= r.deadline(i, it)
-			isHead = false
-			if waiting.bytes += lengthOf(it).bytes; bytesMax == never || waiting.bytes > bytesMax {
+			seen++
+			waiting.bytes += lengthOf(it).bytes
+			expired = expired || now >= r.deadline(i, it)
+			searched := expired || seen >= expirySearch.messages || waiting.bytes >= expirySearch.bytes
+			if searched && (bytesMax == never || waiting.bytes > bytesMax) {
 				break
 			}
 		}

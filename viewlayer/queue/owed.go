@@ -3,6 +3,7 @@ package queue
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
@@ -165,15 +166,25 @@ func (q *Queue) countBehindOpen(ctx context.Context, ends map[logstore.Shard]int
 
 // countUnread counts the messages below the cursors that the slowest reader of an until-read topic
 // has not passed.
-func (v *View) countUnread(t *topic.Topic) (n int64, err error) {
+func (v *View) countUnread(t *topic.Topic) (int64, error) {
 	if t.Unmoved().AckPolicy != topic.UntilRead {
 		return 0, nil
 	}
+	return v.Unread(t)
+}
+
+// Unread counts the settled messages that the log still has and its slowest reader has not passed.
+// The readers miss them if the topic's ack.policy becomes delete.
+func (v *View) Unread(t *topic.Topic) (int64, error) {
 	cursors, err := v.readCursors(t)
 	if err != nil {
 		return 0, err
 	}
-	lowest := positions(cursors)
+	return v.unreadBelow(t, positions(cursors))
+}
+
+func (v *View) unreadBelow(t *topic.Topic, ends []int64) (n int64, err error) {
+	lowest := slices.Clone(ends)
 	for _, readers := range v.readers {
 		err := readers([]*topic.Topic{t}, func(_ *topic.Topic, part int, offset int64) { lowest[part] = min(lowest[part], offset) })
 		if err != nil {
@@ -181,7 +192,7 @@ func (v *View) countUnread(t *topic.Topic) (n int64, err error) {
 		}
 	}
 	for part, sh := range t.Shards {
-		unread, err := partition.Count(v.store, sh, lowest[part], cursors[part].at)
+		unread, err := partition.Count(v.store, sh, lowest[part], ends[part])
 		if err != nil {
 			return 0, err
 		}

@@ -176,7 +176,8 @@ func TestAMoveBackSaysWhatTheQueuesRulesWillTake(t *testing.T) {
 	for words, args := range map[string][]any{
 		"max-length-bytes of 2 wait, so after the move back the oldest messages are dropped": {"x-max-length-bytes", 2},
 		"past their TTL, so after the move back they become dead letters":                    {argMessageTTL, 1000, "x-dead-letter-exchange", ""},
-		"": {"x-max-length", 1, "x-overflow", "reject-publish", argMessageTTL, 1001},
+		"x-expires deletes it with the waiting messages unless it is used within 1m0s":       {"x-expires", 60_000},
+		"": {"x-expires", 60_000, "x-ack-policy", "until-read", "x-max-length", 1, "x-overflow", "reject-publish", argMessageTTL, 1001},
 	} {
 		s := withGroups(newStand(t))
 		s.declare("q", args...)
@@ -187,6 +188,19 @@ func TestAMoveBackSaysWhatTheQueuesRulesWillTake(t *testing.T) {
 		if said := strings.Join(done.Warnings, "; "); err != nil || !strings.Contains(said, words) || words == "" && said != "" {
 			t.Errorf("%v: the dry run says %q, %v", args, said, err)
 		}
+	}
+}
+
+func TestAMoveBackFindsExpiredMessagesBehindALiveOne(t *testing.T) {
+	t.Parallel()
+	s := withGroups(newStand(t))
+	s.declare("q")
+	s.moveAt(0)
+	s.publishExpiring("q", 0, "a", "b/1000")
+	s.clock.Add(1000)
+	done, err := s.find("q").MoveFromGroup(t.Context(), Move{Group: "g", DryRun: true})
+	if said := strings.Join(done.Warnings, "; "); err != nil || !strings.Contains(said, "past their TTL") {
+		t.Errorf("the dry run says %q, %v", said, err)
 	}
 }
 
@@ -226,6 +240,26 @@ func TestAQueueThatWasSetToKeepItsRecordsOutlivesARestart(t *testing.T) {
 	s.expectDrained("keeps", "a")
 	if s.hasQueue("goes") {
 		t.Error("an auto-delete queue that is not durable has stayed")
+	}
+}
+
+func TestAQueueThatItsShareGroupHasReadOutlivesARestart(t *testing.T) {
+	t.Parallel()
+	s := newStand(t)
+	member := s.v.OpenShareSession("q", "member")
+	for _, name := range []string{"q", "other"} {
+		_, err := s.v.Declare(t.Context(), Declaration{Namespace: "/", Name: name})
+		s.check(err)
+		tp := s.find(name).Topic()
+		start := func(*topic.Topic) ([]int64, logstore.Condition, error) { return []int64{0}, tp.Exists(), nil }
+		s.check(member.Subscribe(t.Context(), map[topic.ID]ShareTopic{tp.ID: {Topic: tp}}, start)[tp.ID])
+	}
+	s.check(member.Close(t.Context(), ConnectionLost))
+	s.publish("q", "a")
+	s.topics, s.v = s.open("n1")
+	s.expectDrained("q", "a")
+	if s.hasQueue("other") {
+		t.Error("a queue has stayed that the group only read along")
 	}
 }
 

@@ -78,6 +78,10 @@ func set(p *httpcall.Parameters) topicAction {
 		if err == nil && grows {
 			err = c.Topics.CheckGrowth(t, partitions)
 		}
+		var missed []string // counted first, because the records go as soon as the setting has changed
+		if err == nil && slices.ContainsFunc(changes, isOfAckPolicy) {
+			missed = c.unreadWarnings(t)
+		}
 		if err == nil && len(changes) > 0 {
 			err = c.Topics.Alter(c.Ctx, t, changes)
 		}
@@ -90,9 +94,15 @@ func set(p *httpcall.Parameters) topicAction {
 		if err != nil {
 			return nil, err
 		}
-		return c.summarizeWarning(t), nil
+		s := c.summarizeWarning(t)
+		if t.AckPolicy == topic.Delete {
+			s.Warnings = append(s.Warnings, missed...)
+		}
+		return s, nil
 	}
 }
+
+func isOfAckPolicy(c topic.Change) bool { return c.Name == topic.ConfigAckPolicy }
 
 func (c *call) deleteTopic(t *topic.Topic) (any, error) {
 	if err := checkChangeable(t); err != nil {
