@@ -62,16 +62,16 @@ scene('a queue has even cells, names its priorities, and plots its depth', async
 
 scene('held messages, lists and the move name a priority as one', async tab => {
   const channel = await amqp()
-  await fill(channel, 'urgent', [], { 'x-max-priority': 2 })
-  channel.sendToQueue('urgent', Buffer.from('now'), { priority: 2 })
-  await take(channel, 'urgent')
-  await tab.go('topics', '/', 'urgent')
+  await fill(channel, 'express', [], { 'x-max-priority': 2 })
+  channel.sendToQueue('express', Buffer.from('now'), { priority: 2 })
+  await take(channel, 'express')
+  await tab.go('topics', '/', 'express')
   await tab.seesSoon(/Held by .*priority 2: 0/, tab.card('Consumers'))
   await tab.press('Move to a group')
   await tab.submit('Dry run', { Group: 'hurried' })
   await tab.sees(/Priority Offset Messages waiting/, tab.dialog)
   await tab.page.keyboard.press('Escape')
-  await tab.go('topics', '/', 'urgent', 'messages')
+  await tab.go('topics', '/', 'express', 'messages')
   await tab.seesSoon('priority 2: 0')
 })
 
