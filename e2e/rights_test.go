@@ -166,6 +166,50 @@ func TestADeviceDoesNotOpenAKafkaTopicByComingFirst(t *testing.T) {
 	}
 }
 
+func TestCreatingATopicGivesNoRightOnWhatDevicesHavePublished(t *testing.T) {
+	t.Parallel()
+	b := harness.Start(t, harness.Options{})
+	admin := kadm.NewClient(kafkaClient(t, b, kgo.SASL(plain.Auth{User: "guest", Pass: "guest"}.AsMechanism())))
+	for _, command := range []string{
+		"user add device", "permission set device ^x ^amq.topic$ ^amq.topic$", "user add creator",
+		"user add limited", "permission set limited .* .* .*", "permission set-topic limited amq.topic ^own ^own",
+		"user add tuner", "permission set tuner .* .* .*", "permission set-topic tuner amq.topic ^own ^own",
+	} {
+		loginSays(t, b, command, 0)
+	}
+	for user, operations := range map[string][]kadm.ACLOperation{
+		"creator": {kadm.OpCreate}, "tuner": {kadm.OpCreate, kadm.OpAlter, kadm.OpAlterConfigs},
+	} {
+		acls := kadm.NewACLs().Allow("User:" + user).Topics("orders").Operations(operations...)
+		_, err := admin.CreateACLs(t.Context(), acls.ResourcePatternType(kadm.ACLPatternLiteral))
+		must(t, err)
+	}
+	device := rightsClient{t, b, "device"}
+	must(t, device.publishByMQTT())
+	for _, user := range []string{"creator", "limited", "tuner"} {
+		c := rightsClient{t, b, user}
+		for _, create := range []func(*kadm.Client, context.Context, int32, int16, map[string]*string, ...string) (kadm.CreateTopicResponses, error){
+			(*kadm.Client).ValidateCreateTopics, (*kadm.Client).CreateTopics,
+		} {
+			err := c.byKafka(func(ctx context.Context, client *kgo.Client) error {
+				res, err := create(kadm.NewClient(client), ctx, 1, 1, nil, "orders")
+				return errors.Join(err, res.Error())
+			})
+			if !errors.Is(err, errNoRight) {
+				t.Errorf("%s creates the devices' topic: %v", user, err)
+			}
+		}
+	}
+	err := rightsClient{t, b, "tuner"}.byAMQP(func(ch *amqp.Channel) error {
+		_, err := ch.QueueDeclare("orders", true, false, false, false, nil)
+		return err
+	})
+	if !errors.Is(err, errNoRight) {
+		t.Errorf("a queue adopts records that its user may not read: %v", err)
+	}
+	must(t, device.publishByMQTT())
+}
+
 // An operator must be able to shut out the client that has filled the disks.
 func TestRightsChangeWhileTheDisksAreFull(t *testing.T) {
 	t.Parallel()

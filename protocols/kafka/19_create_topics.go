@@ -195,8 +195,11 @@ func (c *connection) mayCreate(w topicWish) error {
 	if _, unknown := errors.AsType[*topic.UnknownError](err); unknown {
 		return nil
 	}
-	if err != nil || w.implicit == topic.Explicit && c.server.opts.Topics.YieldsToCreation(t) {
+	if err != nil {
 		return err
+	}
+	if w.implicit == topic.Explicit && c.server.opts.Topics.YieldsToCreation(t) {
+		return c.allowAdoption(t)
 	}
 	return &topic.ExistsError{Topic: t}
 }
@@ -208,7 +211,23 @@ func (c *connection) create(ctx context.Context, w topicWish) (*topic.Topic, err
 		return nil, err
 	}
 	c.warnOfCollision(spec.Name)
-	return c.server.opts.Topics.CreateOrAdopt(ctx, spec)
+	t, err := c.server.opts.Topics.CreateOrAdopt(ctx, spec, c.allowAdoption)
+	if err == nil && t.Adopted && !t.IsMQTT() {
+		c.server.opts.log.Warnf("kafka: CreateTopics has taken topic %q in vhost %q from the devices that created it; %s=true gives it back",
+			t.Name, t.Namespace, topic.ConfigMQTT)
+	}
+	return t, err
+}
+
+// allowAdoption checks that the client may take over a device's topic. The error is not that the topic
+// exists, because an application would ignore that and share its records with the devices.
+func (c *connection) allowAdoption(t *topic.Topic) error {
+	p := c.principal()
+	if err := p.Allow(p.RightsToAdopt(t), access.Topic(t)); err != nil {
+		return &wishError{codeTopicAuthorizationFailed,
+			"an MQTT publish has created the topic, and the user lacks a right to adopt it; the broker's log names the right"}
+	}
+	return nil
 }
 
 // warnOfCollision says so when a name differs from that of another topic only by '.' and '_', which Kafka's own tools then cannot tell apart in their metrics.

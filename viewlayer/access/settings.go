@@ -26,6 +26,16 @@ func (p *Principal) AllowCreate(topics *topic.Catalog, s *topic.Spec) error {
 	return p.allowRouting(topics, r, s.Config)
 }
 
+// RightsToAdopt returns what a creation needs beside Create if it adopts an implicit topic, whose
+// settings and partitions it changes. The adoption also makes the permission of a principal with
+// limited MQTT keys count for the devices' records, so that principal must be a reader already.
+func (p *Principal) RightsToAdopt(t *topic.Topic) Right {
+	if t.IsMQTT() && p.LimitsMQTT() {
+		return Alter | AlterConfigs | Read
+	}
+	return Alter | AlterConfigs
+}
+
 // AllowChanges checks the settings that reach beyond a topic. The right AlterConfigs on the topic
 // itself is a question of its own. The errors are those of AllowCreate.
 func (p *Principal) AllowChanges(topics *topic.Catalog, t *topic.Topic, changes []topic.Change) error {

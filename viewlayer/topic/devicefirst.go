@@ -45,13 +45,17 @@ func (c *Catalog) YieldsToCreation(t *Topic) bool {
 }
 
 // CreateOrAdopt is Create for a client that takes an *ExistsError to mean that it has created the
-// topic before. It adopts a topic that only an MQTT publish has created.
-func (c *Catalog) CreateOrAdopt(ctx context.Context, s Spec) (*Topic, error) {
+// topic before. It adopts a topic that only an MQTT publish has created, unless allow
+// returns an error for that topic.
+func (c *Catalog) CreateOrAdopt(ctx context.Context, s Spec, allow func(*Topic) error) (*Topic, error) {
 	for {
 		t, err := c.Create(ctx, s)
 		exists, ok := errors.AsType[*ExistsError](err)
 		if !ok || s.Implicit != Explicit || !c.YieldsToCreation(exists.Topic) {
 			return t, err
+		}
+		if err := allow(exists.Topic); err != nil {
+			return nil, err
 		}
 		if t, err = c.Adopt(ctx, exists.Topic, s); !errors.Is(err, logstore.ErrConflict) {
 			return t, err

@@ -58,14 +58,15 @@ func TestACreationAdoptsOnlyWhatDevicesHaveLatelyCreated(t *testing.T) {
 	byDevice("new", nil)
 	byDevice("kept", map[string]string{ConfigMQTT: "true"})
 	byDevice("mqtt.other", nil)
+	allow := func(*Topic) error { return nil }
 	for name, adopted := range map[string]bool{"earlier": false, "new": true, "kept": false, "mqtt.other": false} {
 		spec := Spec{Name: name, Partitions: 3, AckPolicy: Retain}
-		got, err := c.CreateOrAdopt(t.Context(), spec)
+		got, err := c.CreateOrAdopt(t.Context(), spec, allow)
 		if adopted && (err != nil || got.IsMQTT() || len(got.Shards) != 3) {
 			t.Errorf("topic %s was not adopted: %+v, %v", name, got, err)
 		}
 		if adopted {
-			_, err = c.CreateOrAdopt(t.Context(), spec)
+			_, err = c.CreateOrAdopt(t.Context(), spec, allow)
 		}
 		if !errors.As(err, new(*ExistsError)) {
 			t.Errorf("creating topic %s again: %v", name, err)
