@@ -95,13 +95,17 @@ func exportDefinitions(fs *flag.FlagSet) apiAction {
 		answer, err := r.send(http.MethodGet, path(), nil)
 		warn := func(line string) { fmt.Fprintln(r.Stderr, "warning:", printable.Line(line)) }
 		var file struct {
-			LeftOut []struct{ What string } `json:"polylog_left_out"`
+			LeftOut  []struct{ What string } `json:"polylog_left_out"`
+			Warnings []struct{ What string } `json:"polylog_warnings"`
 		}
 		if err == nil {
 			err = decode(answer, &file)
 		}
 		for _, left := range file.LeftOut {
 			warn("the export leaves out " + left.What)
+		}
+		for _, warning := range file.Warnings {
+			warn(warning.What)
 		}
 		if err == nil && *rabbitMQ {
 			answer, err = forRabbitMQ(answer, strings.Split(*plugins, ","), warn)

@@ -111,6 +111,7 @@ func forRabbitMQ(text []byte, plugins []string, warn func(string)) ([]byte, erro
 		return nil, err
 	}
 	delete(t.file, "polylog_left_out") // the command has warned of those
+	delete(t.file, "polylog_warnings")
 	for _, section := range slices.Sorted(maps.Keys(t.file)) {
 		if strings.HasPrefix(section, "polylog_") {
 			delete(t.file, section)

@@ -30,6 +30,9 @@ func Export(c *api.Call) (any, error) {
 			return nil, err
 		}
 	}
+	if warnings := exportWarnings(c); warnings != nil {
+		sections[warningsSection] = warnings
+	}
 	o := object{
 		"rabbit_version": api.DialectVersion, "rabbitmq_version": api.DialectVersion, "product_name": api.ProductName, "product_version": c.Version,
 	}

@@ -97,7 +97,8 @@ var sections = []section{
 // preamble are the keys with which RabbitMQ describes a file, or the vhost that it came from.
 var preamble = []string{
 	"rabbit_version", "rabbitmq_version", "product_name", "product_version", "rabbitmq_definition_format",
-	"original_cluster_name", "original_vhost_name", "explanation", "description", "metadata", "limits", leftOutSection,
+	"original_cluster_name", "original_vhost_name", "explanation", "description", "metadata", "limits",
+	leftOutSection, warningsSection,
 }
 
 // Import applies the file in a request's body.
