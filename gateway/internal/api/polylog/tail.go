@@ -11,6 +11,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/stream"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -34,6 +35,10 @@ func tail(p *httpcall.Parameters) topicAction {
 		}
 		tl := tailing{Tailed: Tailed{Messages: []KeyedMessage{}}, topic: t, page: page, offsets: offsets}
 		if err := tl.read(c); err != nil {
+			return nil, err
+		}
+		// The right may have been revoked while the call waited.
+		if err := c.Principal.Allow(access.Read, access.Topic(t)); err != nil {
 			return nil, err
 		}
 		tl.Next = formatOffsets(offsets)
