@@ -45,6 +45,8 @@ type Logins struct {
 	table    *access.Table
 	deriving chan struct{} // has a place for the one login that may derive verifiers
 
+	bySubject bool // a certificate names its user by the whole subject
+
 	mu      sync.Mutex
 	cached  map[string]*user // users of the log with a slow hash
 	derived map[derivation]access.Verifier
@@ -195,7 +197,11 @@ func (l *Logins) token(token string, c access.Client) (access.Identity, error) {
 
 // Certificate implements access.Logins.
 func (l *Logins) Certificate(name string, c access.Client) (access.Identity, error) {
-	for _, spelled := range certs.Spellings(name) {
+	spellings := []string{name}
+	if l.bySubject { // a common name may look like a subject, and is still only text
+		spellings = certs.Spellings(name)
+	}
+	for _, spelled := range spellings {
 		if _, known := l.findUser(spelled); known {
 			return l.admit(spelled, c)
 		}

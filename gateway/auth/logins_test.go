@@ -16,9 +16,8 @@ import (
 var local = access.Client{Remote: here}
 
 // openLogins returns logins with the given value of the setting users, or with the built-in guest.
-func openLogins(t testing.TB, users string) *Logins {
+func openLogins(t testing.TB, users string, overrides ...config.Override) *Logins {
 	t.Helper()
-	var overrides []config.Override
 	if users != "" {
 		overrides = append(overrides, config.Override{Key: "users", Value: users, From: "test"})
 	}
@@ -195,4 +194,15 @@ func FuzzHashAndSCRAM(f *testing.F) {
 			}
 		}
 	})
+}
+
+func TestOnlyASubjectHasOtherSpellings(t *testing.T) {
+	t.Parallel()
+	for from, want := range map[string]bool{"subject": true, "common_name": false} {
+		l := openLogins(t, "", config.Override{Key: "tls.name_from", Value: from, From: "test"})
+		setHash(t, l, "street=x", guestHash, RabbitSHA256)
+		if _, err := l.Certificate("STREET=x", local); (err == nil) != want {
+			t.Errorf("by %s: %v", from, err)
+		}
+	}
 }

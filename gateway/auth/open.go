@@ -41,7 +41,7 @@ func Open(o Options) (*Logins, error) {
 		}
 	}
 	l := &Logins{
-		file: New(c.Users, c.Vhosts), deriving: make(chan struct{}, 1),
+		file: New(c.Users, c.Vhosts), deriving: make(chan struct{}, 1), bySubject: c.TLS.NameFrom == "subject",
 		cached: map[string]*user{}, derived: map[derivation]access.Verifier{},
 	}
 	l.file.Near = o.Near
