@@ -79,6 +79,9 @@ func TestNoExpressionBecomesLarge(t *testing.T) {
 		{strings.Repeat(`\h{1000}`, 400), true},
 		{strings.Repeat(`\pL`, 2700), true},
 		{`(?!a)(?:(?:){60000}){60000}`, true},
+		{"(?si)" + strings.Repeat(`[B-\x{1e900}]`, 17), true},
+		{"(?!a)(?i)" + strings.Repeat("[B-\U0001e900]", 17), true},
+		{"(?i)" + strings.Repeat("[a-zа-я]", 100), false},
 		{`^\pL{990}$`, false},
 		{"^" + strings.Repeat("queue-name|", 700) + "x", false},
 	} {

@@ -19,6 +19,9 @@ const (
 	repeatedMax = 4096
 	// unicodeClassesMax bounds classes such as \pL, each of which the parser expands to some 5 KiB.
 	unicodeClassesMax = 64
+	// foldedRangesMax bounds wide ranges of characters in an expression that ignores case. The parser
+	// folds each character of a range, which takes up to 5 ms for one range.
+	foldedRangesMax = 16
 	// onePassMax bounds the copies of character ranges that package regexp makes for its fastest
 	// matcher, which gives each instruction its own.
 	onePassMax = 8 << 10
@@ -29,7 +32,7 @@ var ErrTooLarge = errors.New("the expression is too large once it is compiled; u
 
 // Linear compiles an unanchored expression in the syntax of RE2.
 func Linear(text string) (*regexp.Regexp, error) {
-	if len(text) > textMax || hasManyClasses(text) {
+	if len(text) > textMax || hasManyClasses(text) || hasManyFoldedRanges(text) {
 		return nil, ErrTooLarge
 	}
 	tree, err := syntax.Parse(text, syntax.Perl)
@@ -58,6 +61,16 @@ func Whole(text string) (*regexp.Regexp, error) {
 
 func hasManyClasses(text string) bool {
 	return strings.Count(text, `\p`)+strings.Count(text, `\P`) > unicodeClassesMax
+}
+
+var (
+	foldingFlag = regexp.MustCompile(`\(\?[msU]*i`)
+	// wideRange finds the end of a range that may reach beyond the alphabets of two bytes.
+	wideRange = regexp.MustCompile(`-(?:\\x\{|[^\x00-\x{7ff}])`)
+)
+
+func hasManyFoldedRanges(text string) bool {
+	return foldingFlag.MatchString(text) && len(wideRange.FindAllStringIndex(text, foldedRangesMax+1)) > foldedRangesMax
 }
 
 // measure returns about how many instructions an expression compiles to, and how many runes its
