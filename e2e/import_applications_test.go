@@ -4,6 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
+	"os"
+	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -11,8 +14,8 @@ import (
 	"github.com/polylog-broker/polylog/e2e/harness"
 )
 
-// Kafka's programs keep their state in topics of their own, which they write in transactions and
-// read to the end at each start. A test stops one at the real Kafka, imports, and starts it here.
+// Streams and Connect keep their state in topics of their own, which they write in transactions and
+// read to the end at each start. These tests stop them at the real Kafka, import, and start them here.
 
 const programPatience = 10 * patience
 
@@ -89,4 +92,54 @@ func TestRealKafkaMovesInWithAStreamsApplication(t *testing.T) {
 	count(here, nodes[0].Kafka, t.TempDir()) // it restores all its state from the imported changelog
 	write(here)
 	count(here, nodes[0].Kafka, state) // it goes on from a checkpoint that it wrote at the source
+}
+
+func TestRealKafkaMovesInWithAConnectSource(t *testing.T) {
+	peer := startPeer(t, harness.LaunchKafka, "transaction.state.log.num.partitions=1")
+	nodes := harness.StartCluster(t, harness.ClusterOptions{Env: []string{"POLYLOG_GROUP_INITIAL_DELAY=0s"}}).Nodes
+	there, here := newKafkaSide(t, peer.Address), newKafkaSide(t, nodes[2].Kafka)
+	there.create("lines", 1)
+	rest, err := harness.FreeAddress()
+	must(t, err)
+	file, written := fileWith(t, ""), 0
+	copyMore := func(s *kafkaSide, address string, begin func() error) {
+		t.Helper()
+		written += 5000
+		var text []byte
+		for i := range written {
+			text = fmt.Appendln(text, i)
+		}
+		must(t, os.WriteFile(file, text, 0o600))
+		const converter = ".converter=org.apache.kafka.connect.storage.StringConverter"
+		settings := []string{
+			"bootstrap.servers=" + address, "listeners=http://" + rest, "group.id=connect", "key" + converter, "value" + converter,
+			"exactly.once.source.support=enabled", "plugin.discovery=service_load", "offset.flush.interval.ms=200", "scheduled.rebalance.max.delay.ms=0",
+		}
+		for _, own := range []string{"config", "offset", "status"} {
+			settings = append(settings, own+".storage.topic=connect-"+own, own+".storage.replication.factor=1")
+		}
+		runProgram(t, "org.apache.kafka.connect.cli.ConnectDistributed", settings, func() error {
+			if err := harness.Await(programPatience, "the worker", begin); err != nil {
+				return err
+			}
+			next := 0 // the connector holds the last lines back until it has read more
+			return s.visit("lines", written-1000, func(r *kgo.Record) error {
+				if next++; string(r.Value) != fmt.Sprint(next-1) {
+					return fmt.Errorf("line %d is %s", next-1, r.Value)
+				}
+				return nil
+			})
+		})
+	}
+	copyMore(there, peer.Address, func() error {
+		res, err := http.Post("http://"+rest+"/connectors", "application/json", strings.NewReader(fmt.Sprintf(`{"name": "lines", "config": {
+"connector.class": "FileStreamSource", "file": %q, "topic": "lines", "batch.size": "100", "exactly.once.support": "required"}}`, file)))
+		if err == nil && res.Body.Close() == nil && res.StatusCode != http.StatusCreated {
+			err = errors.New(res.Status)
+		}
+		return err
+	})
+
+	importSays(t, nodes[1], "kafka "+peer.Address+" -finish", 0, "connect-config 1", "connect-offset 25")
+	copyMore(here, nodes[0].Kafka, func() error { return nil }) // the worker finds its connector in the imported topic
 }
