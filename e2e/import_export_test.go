@@ -12,12 +12,16 @@ import (
 // of the file that polylog export -rabbitmq writes.
 func exportOddObjects(t *testing.T, b *harness.Broker) (file string) {
 	importSays(t, b, fileWith(t, `{"vhosts": [{"name": "back"}],
-"policies": [{"vhost": "back", "name": "p", "pattern": "^p", "definition": {"queue-version": 7, "max-length": 5, "ack-policy": "retain"}}],
+"policies": [{"vhost": "back", "name": "p", "pattern": "^p", "definition": {"queue-version": 7, "max-length": 5, "ack-policy": "retain",
+	"stream-max-segment-size-bytes": 3000000001}}],
 "queues": [{"vhost": "back", "name": "nulls", "durable": true, "arguments": {"inner": {"list": [null]}, "kept": 1}},
 	{"vhost": "back", "name": "placed", "durable": true, "arguments": {"x-queue-type": "quorum", "x-max-priority": 5,
-		"x-queue-leader-locator": "anywhere", "x-quorum-initial-group-size": 0}}],
+		"x-queue-leader-locator": "anywhere", "x-quorum-initial-group-size": 0}},
+	{"vhost": "back", "name": "history", "durable": true, "arguments": {"x-queue-type": "stream"}}],
 "exchanges": [{"vhost": "back", "name": "rpc", "type": "x-local-random", "durable": true}],
 "bindings": [{"vhost": "back", "source": "rpc", "destination": "nulls", "destination_type": "queue", "routing_key": "ignored"},
+	{"vhost": "back", "source": "rpc", "destination": "placed", "destination_type": "queue"},
+	{"vhost": "back", "source": "rpc", "destination": "history", "destination_type": "queue"},
 	{"vhost": "back", "source": "rpc", "destination": "amq.topic", "destination_type": "exchange"},
 	{"vhost": "back", "source": "amq.match", "destination": "nulls", "destination_type": "queue", "arguments": {"present": null}}]}`), 0)
 	startCommand(t, b, "user import "+fileWith(t, mosquittoPasswords)).ends(t, 0)
@@ -26,7 +30,8 @@ func exportOddObjects(t *testing.T, b *harness.Broker) (file string) {
 	file = fileWith(t, "")
 	startCommand(t, b, "export -rabbitmq "+file).ends(t, 0, "cannot read a hash of mosquitto", `queue-version of policy "p"`,
 		`inner of queue "nulls"`, "x-queue-leader-locator of", "x-quorum-initial-group-size of", `max-queues of vhost "back"`,
-		`the key of the binding from "rpc" to "nulls"`, `from "rpc" to "amq.topic"`, `from "amq.match" to "nulls"`)
+		`the key of the binding from "rpc" to "nulls"`, `from "rpc" to "amq.topic"`, `from "amq.match" to "nulls"`,
+		`from "rpc" to "placed"`, `from "rpc" to "history"`, `stream-max-segment-size-bytes of policy "p"`)
 	return file
 }
 
@@ -34,12 +39,15 @@ func TestExportForRabbitMQLeavesOutValuesThatItRefuses(t *testing.T) {
 	t.Parallel()
 	text, err := os.ReadFile(exportOddObjects(t, harness.Start(t, harness.Options{})))
 	must(t, err)
-	for _, refused := range []string{"mosquitto", "$7$", "queue-version", " null", "anywhere", "group-size", "max-queues", "ignored", "amq.topic", "amq.match"} {
+	for _, refused := range []string{
+		"mosquitto", "$7$", "queue-version", " null", "anywhere", "group-size", "max-queues", "ignored", "amq.topic", "amq.match",
+		"3000000001", `"destination": "placed"`, `"destination": "history"`,
+	} {
 		if strings.Contains(string(text), refused) {
 			t.Errorf("the file has %q:\n%s", refused, text)
 		}
 	}
-	for _, kept := range []string{`"max-length": 5`, `"kept": 1`, `"placed"`, `"source": "rpc"`} {
+	for _, kept := range []string{`"max-length": 5`, `"kept": 1`, `"placed"`, `"source": "rpc"`, `"destination": "nulls"`} {
 		if !strings.Contains(string(text), kept) {
 			t.Errorf("the file lacks %s:\n%s", kept, text)
 		}

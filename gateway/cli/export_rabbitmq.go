@@ -169,11 +169,13 @@ func (t *trimming) trimValues(what string, table definition, prefix string) {
 }
 
 func (t *trimming) trimTopology() {
+	isReplicated := map[[2]string]bool{}
 	t.filter("queues", func(q definition) bool {
 		t.queues[q.text("vhost")]++
 		arguments := q.table("arguments")
 		t.trimValues(q.named("queue"), arguments, "x-")
 		kind := arguments.text("x-queue-type")
+		isReplicated[[2]string{q.text("vhost"), q.text("name")}] = kind == "quorum" || kind == "stream"
 		for _, name := range slices.Sorted(maps.Keys(arguments)) {
 			if types, known := argumentTypes[name]; known && !strings.Contains(types, kind) {
 				delete(arguments, name)
@@ -207,8 +209,8 @@ func (t *trimming) trimTopology() {
 		case hasNull(map[string]any(b.table("arguments"))): // without that argument it would match other messages
 			return t.leave(what, "RabbitMQ refuses a null argument")
 		case !isLocal[[2]string{b.text("vhost"), b.text("source")}]:
-		case toExchange:
-			return t.leave(what, "RabbitMQ binds only queues to x-local-random")
+		case toExchange || isReplicated[[2]string{b.text("vhost"), b.text("destination")}]:
+			return t.leave(what, "RabbitMQ binds only classic queues to x-local-random")
 		case b.text("routing_key") != "":
 			b["routing_key"] = ""
 			t.leave("the key of "+what, "x-local-random ignores it, and RabbitMQ refuses it")
@@ -221,6 +223,11 @@ func (t *trimming) trimTopology() {
 func (t *trimming) trimPolicy(what string, policy definition, known []string) bool {
 	keys := policy.table("definition")
 	t.trimValues(what, keys, "")
+	// RabbitMQ takes a larger size as a queue's argument, so valueChecks cannot have this rule.
+	if key := "stream-max-segment-size-bytes"; isWithin(3e9+1, math.MaxInt64)(keys[key]) {
+		delete(keys, key)
+		t.leave(key+" of "+what, "RabbitMQ refuses its value")
+	}
 	for _, key := range slices.Sorted(maps.Keys(keys)) {
 		if pluginOf[key] == "" && !slices.Contains(known, key) {
 			t.leave(key+" of "+what, "RabbitMQ does not have it")
