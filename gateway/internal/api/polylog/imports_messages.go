@@ -60,8 +60,13 @@ func (c *call) importMessages() (any, error) {
 		return importapi.Stored{Messages: stored}, err
 	}
 	isAdoptable := dryRun && t.Implicit != topic.Explicit // the queue's declaration is still to come
-	if len(in.Token) != 16 || !t.IsQueue() && !isAdoptable || t.Internal || t.Owner != "" {
-		return nil, api.BadRequest("'%s' is not a queue that all clients may use, or the token has not 16 bytes", t.Name)
+	switch {
+	case len(in.Token) != 16:
+		return nil, api.BadRequest("a token has 16 bytes")
+	case t.Internal:
+		return nil, api.BadRequest("'%s' is an internal topic of the broker", t.Name)
+	case !t.IsQueue() && !isAdoptable || t.Owner != "":
+		return nil, api.BadRequest("'%s' is not a queue that all clients may use", t.Name)
 	}
 	if dryRun {
 		return importapi.Stored{}, nil
