@@ -1,11 +1,16 @@
 package e2e
 
 import (
+	"encoding/json"
+	"errors"
 	"fmt"
+	"net/http"
+	"os/exec"
 	"strings"
 	"testing"
 
 	"github.com/eclipse/paho.golang/paho"
+	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
@@ -13,6 +18,97 @@ import (
 
 // These tests fill the real brokers with objects that an import cannot take, or not as they are.
 // Their target is a cluster: one node gets the import, and the others are asked for the result.
+
+// get reads from the management API.
+func (s rabbitSide) get(path string, answer any) error {
+	res, err := http.Get("http://guest:guest@" + s.http + "/api/" + path)
+	if err != nil {
+		return err
+	}
+	defer res.Body.Close() // it was only read
+	if res.StatusCode != http.StatusOK {
+		return fmt.Errorf("%s answers %s", path, res.Status)
+	}
+	return json.NewDecoder(res.Body).Decode(answer)
+}
+
+func TestRealRabbitMQMovesIntoAClusterWithOddObjects(t *testing.T) {
+	there, peer := startRabbitMQ(t, "max_message_size = 67108864", "# plugin rabbitmq_recent_history_exchange")
+	nodes := harness.StartCluster(t, harness.ClusterOptions{}).Nodes
+	b, here := nodes[1], rabbitSide{t, nodes[2].AMQP, nodes[2].HTTP}
+	ch := there.furnish(map[string]amqp.Table{
+		"jobs": nil, "held": nil, "huge": nil, "owned": nil, "log": {"x-queue-type": "stream"}, "session": {"x-expires": int32(600_000)},
+		"full": {"x-queue-type": "quorum", "x-max-length": int32(10), "x-overflow": "reject-publish"},
+	})
+	there.addClosedVhost()
+	there.put("queues/%2F/__claims", `{"durable": true}`)
+	there.put("vhosts/shop", `{"description": "kept"}`)
+	protect, err := http.Post("http://guest:guest@"+there.http+"/api/vhosts/shop/deletion/protection", "application/json", nil)
+	must(t, err)
+	must(t, protect.Body.Close())
+	for name, kind := range map[string]string{"recent": "x-recent-history", "rpc": "x-local-random"} {
+		must(t, errors.Join(ch.ExchangeDeclare(name, kind, true, false, false, false, nil), ch.QueueBind("jobs", "", name, false, nil)))
+	}
+	// A quorum queue of RabbitMQ takes one message more than its limit.
+	for queue, n := range map[string]int{"jobs": 3000, "held": 5, "huge": 2, "owned": 3, "log": 30, "session": 5, "full": 11} {
+		must(t, publishNumbered(ch, queue, 0, n))
+	}
+	must(t, errors.Join(ch.Publish("", "huge", false, false, amqp.Publishing{Body: make([]byte, 40<<20)}), publishNumbered(ch, "huge", 2, 3)))
+	other := there.channel()
+	must(t, other.Qos(1, 0, false))
+	_, err = other.Consume("owned", "", false, true, false, false, nil)
+	must(t, err)
+	if _, got, err := other.Get("held", false); !got {
+		t.Fatal("no message to hold:", err)
+	}
+	await(t, "the source's count of the held message", func() error {
+		var q struct {
+			Held int `json:"messages_unacknowledged"`
+		}
+		if err := there.get("queues/shop/held", &q); err != nil || q.Held != 1 {
+			return errors.Join(err, fmt.Errorf("it counts %d", q.Held))
+		}
+		return nil
+	})
+
+	line := "rabbitmq http://mover:" + sourcePassword + "@" + there.http
+	foreseen := []string{closedVhostIsLeft, "left: queue '__claims' in vhost '/'", "left: exchange 'recent' in vhost 'shop'",
+		"'full' in vhost 'shop' has 11 messages at the source", "'session' in vhost 'shop' expires here", "'owned' in vhost 'shop' has consumers"}
+	importSays(t, b, line+" -dry-run", 1, append(foreseen, "would leave 3 objects")...)
+	importSays(t, b, line+" -finish", 1, append(foreseen, "has left 6 objects", "left: queue 'huge'", "left: queue 'full'", "left: queue 'owned'",
+		"'held' in vhost 'shop' has 1 unacknowledged", "'full' in vhost 'shop' got messages back", "30 stream, finished")...)
+	for queue, n := range map[string]int{"jobs": 3000, "huge": 2, "session": 5, "full": 10} {
+		here.wantNumbered(queue, 0, n, nil)
+	}
+	here.wantNumbered("held", 1, 5, nil)
+	here.wantNumbered("log", 0, 30, amqp.Table{"x-stream-offset": "first"})
+	if n := ready(t, ch, "huge"); n != 2 {
+		t.Errorf("the source has %d messages of the queue huge, want 2", n)
+	}
+	startCommand(t, nodes[0], "vhost delete shop").ends(t, 1, "protected from deletion")
+
+	// The causes are gone, so the same command brings the rest.
+	must(t, other.Close())
+	importSays(t, b, line+" -finish -definitions=false -queues held|full|owned", 0)
+	here.wantNumbered("held", 0, 1, nil)
+	// RabbitMQ has counted the return of the message that did not fit, and says so in a header.
+	d, _, err := here.channel().Get("full", true)
+	if err != nil || string(d.Body) != "10" || fmt.Sprint(d.Headers["x-delivery-count"]) != "1" {
+		t.Errorf("the last message of the queue full is %q with the headers %v: %v", d.Body, d.Headers, err)
+	}
+	here.wantNumbered("owned", 0, 3, nil)
+	importSays(t, b, line+" -finish -definitions=false -queues __claims", 1, "'__claims' is an internal topic of the broker")
+
+	load := exec.CommandContext(t.Context(), "sh", "-c", `rabbitmqctl import_definitions "$0"`, exportOddObjects(t, b))
+	load.Env = peer.Environ()
+	if out, err := load.CombinedOutput(); err != nil {
+		t.Fatalf("RabbitMQ refuses the export: %v\n%s", err, out)
+	}
+	var bindings []any // RabbitMQ imports them last
+	if must(t, there.get("bindings/back/e/rpc/q/nulls", &bindings)); len(bindings) != 1 {
+		t.Errorf("RabbitMQ has the bindings %v", bindings)
+	}
+}
 
 func TestRealKafkaMovesIntoAClusterWithOddObjects(t *testing.T) {
 	peer := startPeer(t, harness.LaunchKafka, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS")

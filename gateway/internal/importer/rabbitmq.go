@@ -36,6 +36,7 @@ type RabbitMQ struct {
 type rabbitQueue struct {
 	vhost, name string
 	isStream    bool
+	isQuorum    bool
 	before      int64 // ready messages at the source when the command began
 	left        int64 // ready messages at the source when it was last asked
 	moved       int64

@@ -40,6 +40,10 @@ func (r *RabbitMQ) moveQueue(ctx context.Context, q *rabbitQueue) error {
 		if err := r.storeAndAcknowledge(storing, c, q, &d); err != nil {
 			if isLasting(err) {
 				_ = c.giveBack() // a source that does not answer requeues the messages by itself
+				if q.isQuorum {
+					r.warnOnce("%v got messages back, which RabbitMQ up to 4.2 counts towards its delivery limit: "+
+						"remove the cause before the next run, or they may be DROPPED there", q)
+				}
 			}
 			return err
 		}

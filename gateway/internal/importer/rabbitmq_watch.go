@@ -13,6 +13,7 @@ import (
 // queueFacts is what the source's management API tells of a queue. Its counts lag by seconds.
 type queueFacts struct {
 	Name, Vhost    string
+	Type           string
 	Unacknowledged int64           `json:"messages_unacknowledged"`
 	Arguments      json.RawMessage // RabbitMQ may write an empty table as []
 	Policy         json.RawMessage `json:"effective_policy_definition"`
@@ -59,6 +60,11 @@ func (r *RabbitMQ) foresee(ctx context.Context) {
 		}
 		f := facts[[2]string{q.vhost, q.name}]
 		q.wasHeld = f.Unacknowledged > 0
+		q.isQuorum = f.Type == "quorum"
+		if argument, policy := f.values("delivery-limit"); (argument == 0.0 || policy == 0.0) && (q.left > 0 || r.Follow) {
+			r.warnOnce("%v has a delivery limit of 0: if it is full here or has too large a message, RabbitMQ up to 4.2 DROPS or dead-letters "+
+				"the messages that this command returns", q)
+		}
 		if ms, has := f.limit("expires"); has && (q.left > 0 || r.Follow) {
 			r.warnOnce("%v expires here with its messages if it has no consumer %v after this command has ended", q, time.Duration(ms)*time.Millisecond)
 		}
