@@ -122,11 +122,14 @@ func TestImportNeedsTheRightsOnWhatItChanges(t *testing.T) {
 	for _, user := range []string{"narrow", "outside"} {
 		for route, body := range map[string]string{
 			"topic": `{"name":"new","source":"a","partitions":1}`, "records": pieceOf(t, 0, 1), "finish": `{"name":"t"}`,
-			"offsets": `[{"group":"g","topic":"mine"}]`,
 		} {
 			f.as(user).want(401, in+route, body)
 		}
 	}
+	// A refused group is named in the answer, so that the other groups of the request go on.
+	const offsets = `[{"group":"g","topic":"mine"}]`
+	f.as("narrow").want(200, in+"offsets", offsets, `"g":"read access to group 'g' in vhost 'v' refused`)
+	f.as("outside").want(401, in+"offsets", offsets)
 }
 
 func TestImportsWaitForMemoryAndAreEvictedWhenTheyStall(t *testing.T) {
