@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/logtest"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
-	"github.com/polylog-broker/polylog/viewlayer/queue/sameorder"
 	"github.com/polylog-broker/polylog/viewlayer/session"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -63,12 +63,12 @@ func newBroker(t *testing.T, changes ...func(*setup)) *broker {
 // cluster is three brokers that follow one order.
 type cluster struct {
 	nodes []*broker
-	order *sameorder.Order
+	order *logtest.Order
 	dead  sync.Map // by the nodes' names
 }
 
 func newCluster(t *testing.T, changes ...func(*setup)) *cluster {
-	c := &cluster{order: sameorder.New()}
+	c := &cluster{order: logtest.New()}
 	for _, name := range []string{"n0", "n1", "n2"} {
 		c.nodes = append(c.nodes, newBroker(t, func(s *setup) {
 			for _, change := range changes {

@@ -8,8 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/polylog-broker/polylog/logstore/logtest"
 	"github.com/polylog-broker/polylog/protocols/mqtt/wire"
-	"github.com/polylog-broker/polylog/viewlayer/queue/sameorder"
 	"github.com/polylog-broker/polylog/viewlayer/session"
 )
 
@@ -77,7 +77,7 @@ func TestSessionsLoseNothingWhenRulesChange(t *testing.T) {
 func TestRulesWaitForTheUpgradeAndThenReachConnectedClients(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		order := sameorder.New()
+		order := logtest.New()
 		order.HasOlder.Store(true)
 		inCluster := func(s *setup) {
 			s.order, s.view.Epoch, s.view.Dead = order, 1, func(string, uint64) bool { return false }
