@@ -1,9 +1,11 @@
 package cluster
 
 import (
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -89,6 +91,31 @@ func TestWrongStartsAreRefusedBeforeTheyVote(t *testing.T) {
 	must(t, last.start(limited(t)))
 	c.awaitOwnVoters()
 	c.equal()
+}
+
+func TestAStartTriesSilentSeedsAgain(t *testing.T) {
+	for _, c := range []struct {
+		failure             error
+		answersWithin       time.Duration
+		wantTries, wantSeen int
+	}{
+		{os.ErrDeadlineExceeded, 2 * dialLimit, 2, 1},
+		{os.ErrDeadlineExceeded, time.Hour, 3, 0},
+		{syscall.ECONNREFUSED, time.Hour, 1, 0},
+	} {
+		tries := 0
+		seen := countListening([]string{"seed"}, scoutLimit, func(_, _ string, wait time.Duration) (net.Conn, error) {
+			tries++
+			if wait < c.answersWithin {
+				return nil, &net.OpError{Op: "dial", Err: c.failure}
+			}
+			conn, _ := net.Pipe()
+			return conn, nil
+		})
+		if tries != c.wantTries || seen != c.wantSeen {
+			t.Errorf("%+v: %d tries have found %d seeds", c, tries, seen)
+		}
+	}
 }
 
 func TestSettingsThatDifferAreNamed(t *testing.T) {

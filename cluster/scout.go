@@ -3,6 +3,7 @@ package cluster
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"net"
@@ -20,7 +21,7 @@ const (
 	scoutLimit = 3 * time.Second
 	// scoutRound is the first wait for answers. Each further one is longer by as much.
 	scoutRound = 20 * time.Millisecond
-	// dialLimit is how long a start waits for a seed whose machine is down.
+	// dialLimit is how long a start first waits for a seed whose machine is down.
 	dialLimit = 500 * time.Millisecond
 )
 
@@ -30,7 +31,8 @@ func (p *Peer) scout() ([]greeting, error) { return p.scoutWith(func(*nats.Conn)
 
 // scoutWith is scout, and calls tell before each round of greetings.
 func (p *Peer) scoutWith(tell func(*nats.Conn)) ([]greeting, error) {
-	running := countListening(p.o.Seeds)
+	limit := cmp.Or(p.o.scoutLimit, scoutLimit)
+	running := countListening(p.o.Seeds, limit, net.DialTimeout)
 	if running == 0 {
 		return nil, nil
 	}
@@ -54,7 +56,7 @@ func (p *Peer) scoutWith(tell func(*nats.Conn)) ([]greeting, error) {
 	if _, err := nc.Subscribe(p.o.subject("hello"), func(m *nats.Msg) { reply(m, self) }); err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), cmp.Or(p.o.scoutLimit, scoutLimit))
+	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
 	others := map[string]greeting{}
 	for wait := scoutRound; len(others) < max(running, srv.NumRemotes()) && ctx.Err() == nil; wait += scoutRound {
@@ -71,18 +73,27 @@ func (p *Peer) scoutWith(tell func(*nats.Conn)) ([]greeting, error) {
 	return slices.Collect(maps.Values(others)), nil
 }
 
-// countListening returns how many of the addresses accept a connection.
-func countListening(addresses []string) int {
-	var count atomic.Int64
-	var dials sync.WaitGroup
-	for _, a := range addresses {
-		dials.Go(func() {
-			if conn, err := net.DialTimeout("tcp", a, dialLimit); err == nil {
-				count.Add(1)
-				conn.Close() // nothing was sent
-			}
-		})
+// countListening returns how many of the addresses accept a connection. If none does and one is
+// silent, it tries again for longer, up to a limit: this machine may have stalled, and a node that
+// skips the scout may start with a vote that it has lost.
+func countListening(addresses []string, limit time.Duration, dial func(_, _ string, _ time.Duration) (net.Conn, error)) int {
+	for wait := dialLimit; ; wait *= 2 {
+		var count, silent atomic.Int64
+		var dials sync.WaitGroup
+		for _, a := range addresses {
+			dials.Go(func() {
+				conn, err := dial("tcp", a, wait)
+				if err == nil {
+					count.Add(1)
+					conn.Close() // nothing was sent
+				} else if failure, ok := errors.AsType[net.Error](err); ok && failure.Timeout() {
+					silent.Add(1)
+				}
+			})
+		}
+		dials.Wait()
+		if count.Load() > 0 || silent.Load() == 0 || 2*wait > limit {
+			return int(count.Load())
+		}
 	}
-	dials.Wait()
-	return int(count.Load())
 }
