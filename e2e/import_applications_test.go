@@ -71,7 +71,7 @@ func TestRealKafkaMovesInWithAStreamsApplication(t *testing.T) {
 	count := func(s *kafkaSide, address, state string) {
 		t.Helper()
 		seen := map[string]int{}
-		runProgram(t, "clients/java/Counts.java", []string{
+		runProgram(t, "testdata/Counts.java", []string{
 			"bootstrap.servers=" + address, "application.id=counter", "state.dir=" + state,
 			"processing.guarantee=exactly_once_v2", "statestore.cache.max.bytes=0", "transaction.timeout.ms=60000",
 		}, func() error {
