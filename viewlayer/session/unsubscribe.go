@@ -49,12 +49,33 @@ func (s *Session) removeSubscriptions(removed map[string]*subscription, also []l
 	}
 	for _, sub := range removed {
 		if sub.share != "" {
-			if err := s.v.dropIfEmpty(sub.group(s.id.namespace())); err != nil {
+			if err := s.endGroupIfEmpty(sub, len(returned) > 0); err != nil {
 				return err
 			}
 		}
 	}
 	return nil
+}
+
+// endGroupIfEmpty removes the group of a subscription that the session has left, unless it has members.
+// Two members that leave at once have each left the returned messages to the other. So the session
+// that finds the group empty takes those first, unless it has taken its share already.
+func (s *Session) endGroupIfEmpty(sub *subscription, hasTaken bool) error {
+	id := sub.group(s.id.namespace())
+	if s.v.anyUnder(filterPrefix + string(id)) {
+		return nil
+	}
+	if !hasTaken {
+		returned, err := s.appendReturned(nil, sub)
+		if err == nil && len(returned) > 0 {
+			s.unsubscribe(nil, returned)
+			err = s.save(s.durability())
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return s.v.dropIfEmpty(id)
 }
 
 // unsubscribe changes the session in memory, and leaves the keys to the next save.
