@@ -90,7 +90,8 @@ func (u *upgrade) publish() {
 func (u *upgrade) restart(b *harness.Broker, format int, binary string) {
 	u.t.Helper()
 	must(u.t, b.Stop())
-	if got := checkedLog(u.t, b).Format; got != format {
+	// Staged bytes do not survive cleaning, so a log of format 3 may return to format 2.
+	if got := checkedLog(u.t, b).Format; got > format || got < min(format, 2) {
 		u.t.Fatalf("the log of %s has format %d, want %d", b.Name, got, format)
 	}
 	b.UseBinary(binary)
