@@ -120,6 +120,13 @@ func TestRealRabbitMQMovesInOverTLSAfterItWasAway(t *testing.T) {
 	}).ends(t, 1, "'jobs' in vhost 'shop'", "the same command goes on", "shop jobs 50,000 ?")
 	must(t, peer.Begin())
 	there.put("vhosts/shop", "{}") // waits for the source
+	await(t, "the source's HTTPS port", func() error {
+		conn, err := net.Dial("tcp", fmt.Sprint("127.0.0.1:", https))
+		if err == nil {
+			conn.Close() // nothing was sent
+		}
+		return err
+	})
 	last := startImport(t, b, address+secure+" -finish")
 	last.ends(t, 0)
 	t.Logf("%d repeats\n%s", wantAllInOrder(t, b, n), &last.out)
