@@ -1,6 +1,7 @@
 package session
 
 import (
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -32,15 +33,9 @@ func TestMembersThatLeaveAtOnceKeepWhatWasReturned(t *testing.T) {
 				leaving.Go(func() { c.unsubscribe(filter) })
 			}
 			leaving.Wait()
-			got := map[int]bool{}
-			for _, c := range members[:2] {
-				for _, n := range c.drain() {
-					got[n] = true
-				}
-			}
-			if len(got) != 3 {
-				t.Errorf("the members got only the messages %v", got)
-			}
+			got := append(members[0].drain(), members[1].drain()...)
+			slices.Sort(got)
+			expect(t, "the members' messages", got, "[0 1 2]")
 			for _, c := range members[:2] {
 				c.s.Close(0, false)
 			}

@@ -36,10 +36,13 @@ func (s *Session) removeSubscriptions(removed map[string]*subscription, also []l
 		return nil
 	}
 	var returned []flight
+	hasTaken := map[*subscription]bool{}
 	for _, sub := range removed {
+		before := len(returned)
 		if returned, err = s.appendReturned(returned, sub); err != nil {
 			return err
 		}
+		hasTaken[sub] = len(returned) > before
 	}
 	s.unsubscribe(removed, returned)
 	// One transaction removes the keys and saves the progress. Otherwise a crash could lose the
@@ -49,7 +52,7 @@ func (s *Session) removeSubscriptions(removed map[string]*subscription, also []l
 	}
 	for _, sub := range removed {
 		if sub.share != "" {
-			if err := s.endGroupIfEmpty(sub, len(returned) > 0); err != nil {
+			if err := s.endGroupIfEmpty(sub, hasTaken[sub]); err != nil {
 				return err
 			}
 		}
@@ -66,16 +69,36 @@ func (s *Session) endGroupIfEmpty(sub *subscription, hasTaken bool) error {
 		return nil
 	}
 	if !hasTaken {
-		returned, err := s.appendReturned(nil, sub)
-		if err == nil && len(returned) > 0 {
-			s.unsubscribe(nil, returned)
-			err = s.save(s.durability())
-		}
-		if err != nil {
-			return err
+		if err := s.takeLeftOver(sub); err != nil {
+			return unlessConflict(err) // the session that has taken them removes the group
 		}
 	}
 	return s.v.dropIfEmpty(id)
+}
+
+// takeLeftOver makes the returned messages of a group without members the session's own. It claims
+// them first, because another session that has just left may want them too.
+func (s *Session) takeLeftOver(sub *subscription) error {
+	returned, err := s.appendReturned(nil, sub)
+	if err != nil || len(returned) == 0 {
+		return err
+	}
+	first, isThere := s.v.store.Get(returned[0].claim)
+	if !isThere {
+		return logstore.ErrConflict
+	}
+	txn := logstore.Txn{If: []logstore.Condition{logstore.KeyIs(returned[0].claim, first)}, Wait: logstore.Relaxed}
+	for i := range returned {
+		f := &returned[i]
+		claim := s.id.key(claimPart + f.location.text() + string(sub.group(s.id.namespace())))
+		txn.Do = append(txn.Do, logstore.Remove(f.claim), logstore.Put(claim, nil))
+		f.claim = claim
+	}
+	if err := s.v.commit(txn); err != nil {
+		return err
+	}
+	s.unsubscribe(nil, returned)
+	return s.save(s.durability())
 }
 
 // unsubscribe changes the session in memory, and leaves the keys to the next save.
