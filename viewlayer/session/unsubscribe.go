@@ -1,6 +1,7 @@
 package session
 
 import (
+	"errors"
 	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
@@ -65,40 +66,49 @@ func (s *Session) removeSubscriptions(removed map[string]*subscription, also []l
 // that finds the group empty takes those first, unless it has taken its share already.
 func (s *Session) endGroupIfEmpty(sub *subscription, hasTaken bool) error {
 	id := sub.group(s.id.namespace())
-	if s.v.anyUnder(filterPrefix + string(id)) {
-		return nil
-	}
-	if !hasTaken {
-		if err := s.takeLeftOver(sub); err != nil {
-			return unlessConflict(err) // the session that has taken them removes the group
+	for taken := 0; !s.v.anyUnder(filterPrefix + string(id)); {
+		var returned []flight
+		var err error
+		if !hasTaken && taken < returnedMax {
+			if returned, err = s.appendReturned(nil, sub); err != nil {
+				return err
+			}
 		}
+		if len(returned) == 0 {
+			return s.v.dropIfEmpty(id)
+		}
+		n, err := s.takeLeftOver(id, returned[:min(len(returned), assignMax-1)])
+		if err != nil {
+			return err
+		}
+		taken += n
 	}
-	return s.v.dropIfEmpty(id)
+	return nil
 }
 
-// takeLeftOver makes the returned messages of a group without members the session's own. It claims
-// them first, because another session that has just left may want them too.
-func (s *Session) takeLeftOver(sub *subscription) error {
-	returned, err := s.appendReturned(nil, sub)
-	if err != nil || len(returned) == 0 {
-		return err
-	}
-	first, isThere := s.v.store.Get(returned[0].claim)
-	if !isThere {
-		return logstore.ErrConflict
-	}
-	txn := logstore.Txn{If: []logstore.Condition{logstore.KeyIs(returned[0].claim, first)}, Wait: logstore.Relaxed}
+// takeLeftOver makes returned messages of a group without members the session's own, and returns
+// their number. It claims them first, and takes none if another session has taken one meanwhile.
+func (s *Session) takeLeftOver(id groupID, returned []flight) (int, error) {
+	txn := logstore.Txn{If: []logstore.Condition{s.owned}, Wait: logstore.Relaxed}
 	for i := range returned {
 		f := &returned[i]
-		claim := s.id.key(claimPart + f.location.text() + string(sub.group(s.id.namespace())))
+		value, isThere := s.v.store.Get(f.claim)
+		if !isThere {
+			return 0, nil
+		}
+		claim := s.id.key(claimPart + f.location.text() + string(id))
+		txn.If = append(txn.If, logstore.KeyIs(f.claim, value))
 		txn.Do = append(txn.Do, logstore.Remove(f.claim), logstore.Put(claim, nil))
 		f.claim = claim
 	}
-	if err := s.v.commit(txn); err != nil {
-		return err
+	err := s.v.commit(txn)
+	if conflict, ok := errors.AsType[*logstore.ConflictError](err); ok && conflict.Condition == 0 {
+		return 0, ErrTakenOver
+	} else if err != nil {
+		return 0, unlessConflict(err)
 	}
 	s.unsubscribe(nil, returned)
-	return s.save(s.durability())
+	return len(returned), s.save(s.durability())
 }
 
 // unsubscribe changes the session in memory, and leaves the keys to the next save.
