@@ -37,13 +37,10 @@ func (s *Session) removeSubscriptions(removed map[string]*subscription, also []l
 		return nil
 	}
 	var returned []flight
-	hasTaken := map[*subscription]bool{}
 	for _, sub := range removed {
-		before := len(returned)
 		if returned, err = s.appendReturned(returned, sub); err != nil {
 			return err
 		}
-		hasTaken[sub] = len(returned) > before
 	}
 	s.unsubscribe(removed, returned)
 	// One transaction removes the keys and saves the progress. Otherwise a crash could lose the
@@ -51,9 +48,10 @@ func (s *Session) removeSubscriptions(removed map[string]*subscription, also []l
 	if err := s.save(s.durability(), also...); err != nil {
 		return err
 	}
+	room := returnedMax - len(returned)
 	for _, sub := range removed {
 		if sub.share != "" {
-			if err := s.endGroupIfEmpty(sub, hasTaken[sub]); err != nil {
+			if err := s.endGroupIfEmpty(sub, &room); err != nil {
 				return err
 			}
 		}
@@ -63,13 +61,13 @@ func (s *Session) removeSubscriptions(removed map[string]*subscription, also []l
 
 // endGroupIfEmpty removes the group of a subscription that the session has left, unless it has members.
 // Two members that leave at once have each left the returned messages to the other. So the session
-// that finds the group empty takes those first, unless it has taken its share already.
-func (s *Session) endGroupIfEmpty(sub *subscription, hasTaken bool) error {
+// that finds the group empty takes those first, as far as it has room.
+func (s *Session) endGroupIfEmpty(sub *subscription, room *int) error {
 	id := sub.group(s.id.namespace())
-	for taken := 0; !s.v.anyUnder(filterPrefix + string(id)); {
+	for !s.v.anyUnder(filterPrefix + string(id)) {
 		var returned []flight
 		var err error
-		if !hasTaken && taken < returnedMax {
+		if *room > 0 {
 			if returned, err = s.appendReturned(nil, sub); err != nil {
 				return err
 			}
@@ -77,11 +75,11 @@ func (s *Session) endGroupIfEmpty(sub *subscription, hasTaken bool) error {
 		if len(returned) == 0 {
 			return s.v.dropIfEmpty(id)
 		}
-		n, err := s.takeLeftOver(id, returned[:min(len(returned), assignMax-1)])
+		n, err := s.takeLeftOver(id, returned[:min(len(returned), assignMax, *room)])
 		if err != nil {
 			return err
 		}
-		taken += n
+		*room -= n
 	}
 	return nil
 }
