@@ -52,4 +52,6 @@ const (
 	ShareBeginnings  = 4 // a share group records where it began in a topic
 	GroupSettings    = 4 // the assignment intervals, share locks and renewals of a group
 	UnreadableTopics = 4 // a member of a group has topics that it may not read
+
+	RelocatedSequences = 4 // a transaction keeps the sequence of records that priorities have moved
 )

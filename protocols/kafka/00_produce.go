@@ -252,18 +252,22 @@ func (p *produced) joinTransaction(ctx context.Context, txn *logstore.Txn) error
 	from := c.producer(*p.transactionalID(), b.ProducerID(), b.ProducerEpoch())
 	transactions := c.server.opts.Transactions
 	err := transactions.Write(ctx, txn, from, transaction.Partition{Topic: p.Topic, Index: p.Partition}, c.adding(12))
-	if t, partitions := p.Relocated(); err == nil && len(partitions) > 0 {
-		// The producer cannot announce these partitions. The conditions for the named one still keep
-		// a late batch out, but its readers need not wait for records that lie elsewhere.
+	if r := p.relocation(); err == nil && len(r.To) > 0 {
+		// The conditions for the named partition still keep a late batch out, but its readers need
+		// not wait for records that lie elsewhere.
 		txn.Do = nil
-		for i := 0; err == nil && i < len(partitions); i++ {
-			err = transactions.Write(ctx, txn, from, transaction.Partition{Topic: t, Index: partitions[i]}, transaction.Implicit)
-		}
+		err = transactions.WriteRelocated(ctx, txn, from, r)
 	}
 	if errors.Is(err, transaction.ErrEnding) { // a retry would put the batch into the next transaction
 		return batchErrorf(codeInvalidTxnState, "the transaction is aborted")
 	}
 	return err
+}
+
+// relocation has no partitions unless priorities move records out of the named one.
+func (p *produced) relocation() transaction.Relocation {
+	t, partitions := p.Relocated()
+	return transaction.Relocation{Named: p.Shard, Sequence: p.Batch.BaseSequence(), Topic: t, To: partitions}
 }
 
 // judge decides on a batch by what is known of its producer here.
@@ -339,12 +343,19 @@ func (c *call) locate(parts []produced) {
 // librdkafka aborts while it waits to retry a batch, it uses that batch's sequence again. If the
 // batch was stored, the next transaction would commit without the records that look like it.
 func (p *produced) checkOriginal(base int64) error {
-	if _, elsewhere := p.Relocated(); !p.Batch.Transactional() || len(elsewhere) > 0 {
-		return nil // relocated records leave no open transaction in the named partition
-	}
-	if since := transaction.OpenSince(p.call.server.opts.Store, p.Shard, p.Batch.ProducerID()); since >= 0 && since <= base {
+	if !p.Batch.Transactional() || p.isInOpenTransaction(base) {
 		return nil
 	}
 	// Clients abort after this code, and go on in a new epoch.
 	return batchErrorf(codeUnknownProducerID, "the sequence %d was used in an earlier transaction", p.Batch.BaseSequence())
+}
+
+// isInOpenTransaction judges the original of a duplicate, which is at base unless it was relocated.
+func (p *produced) isInOpenTransaction(base int64) bool {
+	opts, id := &p.call.server.opts, p.Batch.ProducerID()
+	if r := p.relocation(); len(r.To) > 0 {
+		return opts.Transactions.HasRelocated(id, r)
+	}
+	since := transaction.OpenSince(opts.Store, p.Shard, id)
+	return since >= 0 && since <= base
 }

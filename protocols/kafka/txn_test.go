@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // Clients decide by these codes whether to retry, to abort or to give up.
@@ -57,33 +58,58 @@ func TestMistakesInATransactionGetKafkasCodes(t *testing.T) {
 func TestABatchIsNoDuplicateOfAnEarlierTransaction(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t, nil)
-	tp, r := b.topic("t", nil), b.dial()
-	p := r.ask(&kmsg.InitProducerIDRequest{
-		Version: 4, TransactionalID: new("a"), TransactionTimeoutMillis: 60_000, ProducerID: -1, ProducerEpoch: -1,
-	}).(*kmsg.InitProducerIDResponse)
-	write := func(sequence int32) int16 {
-		req := produceRequest(12, tp, 0, -1, batchOf(t, func(b *record.Builder) {
-			b.SetProducer(p.ProducerID, p.ProducerEpoch, sequence)
-			b.SetTransactional(true)
-		}, "x"))
-		req.TransactionID = new("a")
-		return r.ask(req).(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode
+	r := b.dial()
+	ranked := func(s *topic.Spec) {
+		s.AckPolicy, s.Partitions, s.Priorities = topic.Delete, 3, &topic.Priorities{Max: 2, Of: []uint8{0, 1, 2}}
 	}
-	abort := &kmsg.EndTxnRequest{Version: 3, TransactionalID: "a", ProducerID: p.ProducerID, ProducerEpoch: p.ProducerEpoch}
-	for _, step := range []struct {
-		what      string
-		got, want int16
+	for id, c := range map[string]struct {
+		spec          func(*topic.Spec)
+		before, after string // the priority of the records in each transaction; 0 stays in partition 0
 	}{
-		{"a batch", write(0), codeNone},
-		{"its retry", write(0), codeNone},
-		{"an abort", r.ask(abort).(*kmsg.EndTxnResponse).ErrorCode, codeNone},
-		{"its sequence in the next transaction", write(0), codeUnknownProducerID},
-		{"the next batch", write(1), codeNone},
-		{"the retry of that", write(1), codeNone},
-		{"the old sequence while the transaction is open", write(0), codeUnknownProducerID},
+		"plain":      {func(s *topic.Spec) { s.Partitions = 2 }, "0", "0"},
+		"moved":      {ranked, "2", "2"},
+		"moved-then": {ranked, "2", "0"},
+		"moved-now":  {ranked, "0", "2"},
 	} {
-		if step.got != step.want {
-			t.Errorf("%s: error %d, want %d", step.what, step.got, step.want)
+		tp := b.topic(id, c.spec)
+		p := r.ask(&kmsg.InitProducerIDRequest{
+			Version: 4, TransactionalID: &id, TransactionTimeoutMillis: 60_000, ProducerID: -1, ProducerEpoch: -1,
+		}).(*kmsg.InitProducerIDResponse)
+		write := func(partition, sequence int32, priority string) int16 {
+			req := produceRequest(12, tp, partition, -1, batchOf(t, func(b *record.Builder) {
+				b.SetProducer(p.ProducerID, p.ProducerEpoch, sequence)
+				b.SetTransactional(true)
+				b.Append(1, nil, []byte("x"), []record.RecordHeader{{Key: []byte("x-priority"), Value: []byte(priority)}})
+			}))
+			req.TransactionID = &id
+			return r.ask(req).(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode
+		}
+		end := func(commit bool) int16 {
+			return r.ask(&kmsg.EndTxnRequest{
+				Version: 3, TransactionalID: id, ProducerID: p.ProducerID, ProducerEpoch: p.ProducerEpoch, Commit: commit,
+			}).(*kmsg.EndTxnResponse).ErrorCode
+		}
+		for _, step := range []struct {
+			what      string
+			got, want int16
+		}{
+			{"a batch", write(0, 0, c.before), codeNone},
+			{"its retry", write(0, 0, c.before), codeNone},
+			{"an abort", end(false), codeNone},
+			{"its sequence in the next transaction", write(0, 0, c.after), codeUnknownProducerID},
+			{"a batch that names another partition", write(1, 0, c.after), codeNone},
+			{"the old sequence after that", write(0, 0, c.after), codeUnknownProducerID},
+			{"the next batch", write(0, 1, c.after), codeNone},
+			{"a further one", write(0, 2, c.after), codeNone},
+			{"the retry of the next batch", write(0, 1, c.after), codeNone},
+			{"the retry of the further one", write(0, 2, c.after), codeNone},
+			{"the old sequence while the transaction is open", write(0, 0, c.after), codeUnknownProducerID},
+			{"a commit", end(true), codeNone},
+			{"a committed sequence", write(0, 2, c.after), codeUnknownProducerID},
+		} {
+			if step.got != step.want {
+				t.Errorf("%s, %s: error %d, want %d", id, step.what, step.got, step.want)
+			}
 		}
 	}
 }

@@ -21,6 +21,7 @@
 //	txn/w/<name>                        present while a transaction is open; each write changes it
 //	txn/m/<producer id u64>p<shard u64> a partition of the open transaction
 //	txn/m/<producer id u64>o<key>       an offset of the open transaction, by its key in package group
+//	txn/m/<producer id u64>s<shard u64> its first sequence that names the shard and is relocated
 //
 // Start with init.go, write.go and end.go, which follow a producer's life. sweep.go has the
 // timeouts. Kafka's Fetch asks read.go.

@@ -81,6 +81,9 @@ func keepsMarkers(t *topic.Topic) bool { return !t.MayHaveHoles() && t.Arguments
 
 func (n *ending) add(ctx context.Context, m member) (err error) {
 	n.txn.Do = append(n.txn.Do, logstore.Remove(m.key))
+	if m.isSequence {
+		return nil
+	}
 	if m.offsetKey != "" {
 		n.txn.Do = group.ResolvePending(n.store, n.txn.Do, m.offsetKey, n.commit)
 		return nil

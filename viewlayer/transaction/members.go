@@ -9,10 +9,12 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// The members of an open transaction are its partitions and its pending offsets.
+// The members of an open transaction are its partitions, its pending offsets, and the sequences of
+// relocated.go.
 const (
 	partitionKind = 'p'
 	offsetKind    = 'o'
+	sequenceKind  = 's'
 
 	// membersMax lets the commit of a transaction stay within logstore.MaxOps.
 	membersMax = 10_000
@@ -22,15 +24,16 @@ func membersOf(producerID int64) string {
 	return string(binary.BigEndian.AppendUint64([]byte(memberPrefix), uint64(producerID)))
 }
 
-func partitionMember(sh logstore.Shard) string {
-	return string(binary.BigEndian.AppendUint64([]byte{partitionKind}, uint64(sh)))
+func shardMember(kind byte, sh logstore.Shard) string {
+	return string(binary.BigEndian.AppendUint64([]byte{kind}, uint64(sh)))
 }
 
 type member struct {
-	key       string
-	offsetKey string // empty for a partition
-	shard     logstore.Shard
-	Partition // Topic is nil if the topic was deleted
+	key        string
+	offsetKey  string // empty for a partition
+	isSequence bool   // it is no partition either
+	shard      logstore.Shard
+	Partition  // Topic is nil if the topic was deleted
 }
 
 // members returns up to most members of a producer's transaction, and whether those are all.
@@ -53,7 +56,9 @@ func (c *Coordinator) decodeMember(key, suffix string, value []byte) (m member, 
 	switch {
 	case len(suffix) > 1 && suffix[0] == offsetKind:
 		return member{key: key, offsetKey: suffix[1:]}, nil
-	case len(suffix) != len(partitionMember(0)) || len(value) != idBytes+4:
+	case len(suffix) > 1 && suffix[0] == sequenceKind:
+		return member{key: key, isSequence: true}, nil
+	case len(suffix) != len(shardMember(partitionKind, 0)) || len(value) != idBytes+4:
 		return m, &stored.CorruptValueError{Key: key, What: "it names neither a partition nor an offset"}
 	}
 	m = member{key: key, shard: logstore.Shard(binary.BigEndian.Uint64([]byte(suffix[1:])))}

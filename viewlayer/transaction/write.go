@@ -48,7 +48,7 @@ func (w *write) addMember(suffix string, value []byte) {
 }
 
 func (w *write) addPartition(p Partition) {
-	w.addMember(partitionMember(p.shard()), binary.BigEndian.AppendUint32(slices.Clone(p.Topic.ID[:]), uint32(p.Index)))
+	w.addMember(shardMember(partitionKind, p.shard()), binary.BigEndian.AppendUint32(slices.Clone(p.Topic.ID[:]), uint32(p.Index)))
 }
 
 // join adds a change of the producer's transaction to txn, with the condition that the producer

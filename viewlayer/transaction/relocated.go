@@ -1,0 +1,51 @@
+package transaction
+
+import (
+	"context"
+	"encoding/binary"
+	"slices"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/revision"
+	"github.com/polylog-broker/polylog/viewlayer/producer"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// Relocation is a batch whose records their priorities move out of the partition that it names.
+// The moved records have no sequence, so the transaction keeps that of the first such batch.
+type Relocation struct {
+	Named    logstore.Shard
+	Sequence int32 // of the first record
+	Topic    *topic.Topic
+	To       []int32 // the partitions that get records
+}
+
+// WriteRelocated is Write for the partitions that get the records. The producer cannot announce
+// those.
+func (c *Coordinator) WriteRelocated(ctx context.Context, txn *logstore.Txn, p Producer, r Relocation) error {
+	for _, index := range r.To {
+		if err := c.Write(ctx, txn, p, Partition{r.Topic, index}, Implicit); err != nil {
+			return err
+		}
+	}
+	if !c.store.AllHaveRevision(revision.RelocatedSequences) {
+		return nil
+	}
+	return c.join(ctx, txn, p, func(w *write) error {
+		w.addMember(shardMember(sequenceKind, r.Named), binary.BigEndian.AppendUint32(nil, uint32(r.Sequence)))
+		return nil
+	})
+}
+
+// HasRelocated reports whether a batch that was stored belongs to its producer's open transaction,
+// and not to an earlier one.
+func (c *Coordinator) HasRelocated(producerID int64, r Relocation) bool {
+	if !c.store.AllHaveRevision(revision.RelocatedSequences) {
+		// This errs only if batches that name other partitions have opened all of these.
+		return !slices.ContainsFunc(r.To, func(index int32) bool {
+			return OpenSince(c.store, r.Topic.Shards[index], producerID) < 0
+		})
+	}
+	first, _ := c.store.Get(membersOf(producerID) + shardMember(sequenceKind, r.Named))
+	return len(first) == 4 && !producer.SequenceAfter(int32(binary.BigEndian.Uint32(first)), r.Sequence)
+}
