@@ -30,6 +30,16 @@ func TestASingleNodeSaysThatItsDiskHangs(t *testing.T) {
 		return code == http.StatusServiceUnavailable && strings.Contains(text, "the disk has not answered") &&
 			b.logs.FilterMessageSnippet("until the disk answers").Len() == 1
 	})
+	for _, check := range []string{"aliveness-test/%2F", "health/checks/virtual-hosts", "healthchecks/node"} {
+		r, err := http.Get("http://guest:guest@" + b.Addresses()["http"] + "/api/" + check)
+		if err != nil {
+			t.Fatal(err)
+		}
+		r.Body.Close()
+		if r.StatusCode != http.StatusServiceUnavailable {
+			t.Errorf("%s answers %s", check, r.Status)
+		}
+	}
 	answer()
 	seed.Await(t, "the broker is ready again", func() bool { return b.ready() == nil })
 }

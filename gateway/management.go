@@ -73,7 +73,7 @@ func (g *Gateway) serveAPI(w http.ResponseWriter, r *http.Request) {
 func (g *Gateway) managedCluster() stats.Cluster {
 	self := g.opts.Config.Node
 	c := stats.Cluster{Name: self, Node: self, Self: g.describeSelf, Clients: &g.clients, Problems: g.problems}
-	c.Ready, c.IsFull = g.ready, g.isFull
+	c.Ready, c.HungDisk, c.IsFull = g.ready, g.hungDisk, g.isFull
 	c.CertificateDays = func() map[string]float64 { return g.tlsMetrics().ExpiryDays }
 	if g.node == nil {
 		return c

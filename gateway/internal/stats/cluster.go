@@ -47,6 +47,8 @@ type Cluster struct {
 	Problems func() []Problem
 	// Ready returns why this node should get no clients, or nil. It may be nil.
 	Ready func() error
+	// HungDisk returns an error while the disk of a single node does not answer. It may be nil.
+	HungDisk func() error
 	// IsFull reports whether this node refuses AMQP connections for their number. It may be nil.
 	IsFull func() bool
 	// CertificateDays returns when this node's certificates expire, by the setting that names them.

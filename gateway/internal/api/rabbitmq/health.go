@@ -22,6 +22,11 @@ func verdict(reason string, details object) (any, error) {
 
 // checkWrites passes if the log takes a transaction. All vhosts share the log.
 func (c *call) checkWrites() (any, error) {
+	if hung := c.Stats.Cluster.HungDisk; hung != nil { // an idle log has nothing to wait for
+		if err := hung(); err != nil {
+			return verdict(err.Error(), object{})
+		}
+	}
 	err := c.Store.CatchUp(c.Ctx)
 	if err == nil {
 		err = c.Store.AwaitDurable(c.Ctx)
