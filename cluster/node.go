@@ -138,49 +138,6 @@ func (p *Peer) open(ctx context.Context, so logstore.Options) (_ *Node, err erro
 	return n, nil
 }
 
-// catchUp waits until the log has applied what the order had when it is called.
-func (n *Node) catchUp(ctx context.Context) error {
-	var target uint64
-	err := retry(ctx, n.o, "asking for the end of the order", func(ctx context.Context) error {
-		info, err := n.s.info(ctx)
-		if err == nil {
-			target = info.State.LastSeq
-			n.order.know(target)
-		}
-		return err
-	})
-	if err != nil {
-		return err
-	}
-	began := n.order.applied(n.store)
-	kept, hasRoom := time.Now(), n.roomTimer()
-	err = retry(ctx, n.o, "catching up", func(ctx context.Context) error {
-		select {
-		case e := <-n.events:
-			if e == eventLost {
-				return &permanentError{n.order.whyLost()}
-			}
-		default:
-		}
-		if err := n.store.Failure(); err != nil {
-			return &permanentError{err}
-		}
-		if !hasRoom() {
-			return &permanentError{n.p.Fault()}
-		}
-		at := n.order.applied(n.store)
-		if at >= target {
-			return nil
-		}
-		if n.held != nil && time.Since(kept) > copyIdle/4 {
-			kept = time.Now()
-			n.held.keep(ctx) // if what is needed is trimmed, following says so
-		}
-		return fmt.Errorf("%d of %d entries are applied", at-began, target-began)
-	})
-	return err
-}
-
 // applied returns the last sequence of the stream that the log has applied whole.
 func (r *order) applied(s *logstore.Store) uint64 {
 	last := r.last.Load()
@@ -228,7 +185,7 @@ func (n *Node) Join(ctx context.Context, m Member) (epoch uint64, err error) {
 		n.watch()
 		cancel(n.overErr) // a node that follows no more would wait for its join for ever
 	})
-	told := time.AfterFunc(tellEvery, func() { n.o.log.Warnf("still joining: the cluster has no majority, or no leader yet") })
+	told := time.AfterFunc(tellEvery, func() { n.o.log.Warnf("still joining: %s", n.whyNotJoined()) })
 	defer told.Stop()
 	if epoch, err = n.order.join(ctx, w.epoch, description); err != nil {
 		return 0, fmt.Errorf("joining the cluster: %w", err)
