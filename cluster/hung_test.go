@@ -74,7 +74,7 @@ func TestWritesWaitForTheElectionAfterAHungDisk(t *testing.T) {
 		{15 * time.Second, stuckAfter + time.Second},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			out := newSender("n1", 1, func([]byte) error { return nil }, resendAfter, resendPause)
+			out := newSender("n1", 1, func([]byte) error { return nil }, nil, resendAfter, resendPause)
 			defer out.close()
 			n := &Node{o: &Options{}, order: &order{out: out}, store: new(logstore.Store)}
 			n.o.Logf = t.Logf

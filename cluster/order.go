@@ -86,8 +86,7 @@ func newOrder(o *Options, b *broker, s *stream, events chan<- event) *order {
 		b.nc.Publish("$JS.API.CONSUMER.DELETE."+o.streamName()+"."+name, nil) // it expires too
 	}
 	subject := o.subject("order")
-	r.out = newSender(o.Node, r.incarnation, func(chunk []byte) error { return b.nc.Publish(subject, chunk) }, resendAfter, resendPause)
-	r.out.waitFor(o.disks)
+	r.out = newSender(o.Node, r.incarnation, func(chunk []byte) error { return b.nc.Publish(subject, chunk) }, o.disks, resendAfter, resendPause)
 	return r
 }
 

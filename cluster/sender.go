@@ -58,13 +58,13 @@ type sender struct {
 	publish     func(b []byte) error
 	name        string
 	incarnation uint64
+	disks       *slowDisks // the slower they are, the longer the sender waits
 	// These fields hold the constants of the same names, except in tests.
 	resendAfter, resendPause time.Duration
 	chunkMax                 int
 
 	mu          sync.Mutex
 	room        sync.Cond
-	disks       *slowDisks
 	epoch       uint64
 	quick, bulk lane
 	bodies      shipping
@@ -82,10 +82,10 @@ type sender struct {
 	done        chan struct{}
 }
 
-func newSender(name string, incarnation uint64, publish func([]byte) error, resendAfter, resendPause time.Duration) *sender {
+func newSender(name string, incarnation uint64, publish func([]byte) error, disks *slowDisks, resendAfter, resendPause time.Duration) *sender {
 	o := &sender{
 		publish: publish, name: name, incarnation: incarnation, resendAfter: resendAfter, resendPause: resendPause, closed: errNotJoined,
-		chunkMax: chunkMax, kick: make(chan struct{}, 1), stop: make(chan struct{}), done: make(chan struct{}),
+		disks: disks, chunkMax: chunkMax, kick: make(chan struct{}, 1), stop: make(chan struct{}), done: make(chan struct{}),
 	}
 	o.room.L = &o.mu
 	o.link.paths, o.link.markDue = map[markPath]*pathState{}, make(chan struct{}, 1)
@@ -153,7 +153,7 @@ func (o *sender) propose(ctx context.Context, p []byte) error {
 	switch {
 	case o.closed != nil:
 		return o.closed
-	case len(p) > o.chunkMax:
+	case len(p) > o.chunkMax || !o.link.holds(len(p)):
 		o.split(p)
 	default:
 		o.gather(l, p)
@@ -190,8 +190,9 @@ func (o *sender) control(k kind, name string, epoch uint64) error {
 // split has a large proposal sent in pieces.
 func (o *sender) split(p []byte) {
 	version := logstore.VersionOf(p)
+	size := o.link.pieceBytes(o.chunkMax / 2)
 	for len(p) > 0 {
-		n, k := min(len(p), o.chunkMax/2), kindPart
+		n, k := min(len(p), size), kindPart
 		if n == len(p) {
 			k = kindLast
 		}

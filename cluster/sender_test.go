@@ -16,7 +16,7 @@ func carrySlowly(t *testing.T, loses bool) float64 {
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
 	sent := make(chan []byte, 1<<16)
-	o := newSender("n1", 1, func(b []byte) error { sent <- b; return nil }, resendAfter, resendPause)
+	o := newSender("n1", 1, func(b []byte) error { sent <- b; return nil }, nil, resendAfter, resendPause)
 	defer o.close()
 	o.begin(1, nil)
 	<-sent

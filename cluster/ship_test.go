@@ -19,7 +19,7 @@ func withShipping(t *testing.T, test func(t *testing.T, o *sender, sent *[]bodyI
 	synctest.Test(t, func(t *testing.T) {
 		var sent []bodyID
 		published := make(chan []byte, 100)
-		o := newSender("n1", 1, func(b []byte) error { published <- b; return nil }, time.Hour, resendPause)
+		o := newSender("n1", 1, func(b []byte) error { published <- b; return nil }, nil, time.Hour, resendPause)
 		defer o.close()
 		launched := func() (all []chunk) {
 			for synctest.Wait(); len(published) > 0; {

@@ -132,7 +132,7 @@ func (n *simNode) start() {
 	n.o = &Options{Name: "sim", Node: n.name, Seeds: n.seeds, Logf: func(string, ...any) {}}
 	n.events = make(chan event, 64)
 	r := &order{o: n.o, s: &stream{identity: "sim", replicas: 3}, events: n.events, incarnation: randomNumber(), joined: make(chan struct{})}
-	r.out = newSender(n.name, r.incarnation, n.publish, 5*time.Millisecond, time.Millisecond)
+	r.out = newSender(n.name, r.incarnation, n.publish, nil, 5*time.Millisecond, time.Millisecond)
 	r.out.chunkMax = cmp.Or(n.chunkMax, chunkMax)
 	n.attachBodies(r)
 	n.order = &simOrder{r, n.s}

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"encoding/json"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -16,6 +17,8 @@ import (
 const (
 	// slowLasts is how long a measured sync counts.
 	slowLasts = 10 * time.Second
+	// slowWarning is the shortest sync that the status warns of.
+	slowWarning = 250 * time.Millisecond
 
 	// These constants say how many syncs in a row a step may take. A follower syncs each entry of a
 	// Raft log by itself, and so falls behind the leader by a few.
@@ -90,11 +93,30 @@ func (s *slowDisks) isOnly(node string) bool {
 	return own && !other
 }
 
-// waitFor makes the sender as patient as the disks are slow.
-func (o *sender) waitFor(disks *slowDisks) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.disks = disks
+// of returns the longest sync that a node has lately had.
+func (s *slowDisks) of(node string) (slowest time.Duration) {
+	if s == nil {
+		return 0
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, w := range s.waits {
+		if w.node == node && time.Since(w.at) < slowLasts {
+			slowest = max(slowest, w.waited)
+		}
+	}
+	return slowest
+}
+
+// warnings tells of the members whose disks are slow.
+func (s *slowDisks) warnings(members []Member) (warnings []string) {
+	for _, m := range members {
+		if took := s.of(m.Name); took >= slowWarning {
+			warnings = append(warnings, fmt.Sprintf("the disk of node '%s' is slow: a sync took at least %v "+
+				"within the last %v", m.Name, took.Truncate(time.Millisecond), slowLasts))
+		}
+	}
+	return warnings
 }
 
 // hearDisk notes what a heartbeat says of its node's disk. A node does so from its start, because

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"errors"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -29,6 +30,24 @@ func TestASlowDiskCountsForAWhileAndAHungOneDoesNot(t *testing.T) {
 		expect(time.Second)
 		time.Sleep(slowLasts / 2)
 		expect(0)
+	})
+}
+
+func TestASlowDiskIsNamedForAWhile(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s, members := &slowDisks{hangsAfter: 8 * time.Second}, []Member{{Name: "n1"}, {Name: "n2"}, {Name: "n3"}}
+		s.note("n1", slowWarning/2)
+		s.note("n2", 2*time.Second)
+		s.note("n2", time.Second)
+		want := []string{"the disk of node 'n2' is slow: a sync took at least 2s within the last 10s"}
+		if got := s.warnings(members); !slices.Equal(got, want) {
+			t.Errorf("the warnings are %q", got)
+		}
+		time.Sleep(slowLasts)
+		if got := s.warnings(members); got != nil || s.of("n2") != 0 {
+			t.Errorf("later, the warnings are %q, and a sync takes %v", got, s.of("n2"))
+		}
 	})
 }
 
@@ -73,9 +92,8 @@ func TestAWriteWaitsForSlowDisks(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		disks := &slowDisks{hangsAfter: 8 * time.Second}
-		out := newSender("n1", 1, func([]byte) error { return nil }, resendAfter, resendPause)
+		out := newSender("n1", 1, func([]byte) error { return nil }, disks, resendAfter, resendPause)
 		defer out.close()
-		out.waitFor(disks)
 		n := &Node{o: &Options{disks: disks}, order: &order{out: out}}
 		n.view.init("n1")
 		n.view.members = []Member{{Name: "n1"}}

@@ -77,7 +77,7 @@ func (n *Node) Status(ctx context.Context) Status {
 		}
 	}
 	st.Order.BodyBytes = n.bodyBytes()
-	st.Members, st.Warnings = n.memberStatuses(), n.Warnings()
+	st.Members, st.Warnings = n.memberStatuses(), append(n.Warnings(), n.o.disks.warnings(n.Members())...)
 	st.Tolerates = toleranceOf(&st, info, n.p.b.voters(), n.p.b.srv != nil)
 	if cuts := len(n.view.cutLinks(time.Now())); cuts > 0 { // the nodes that remain may be a link's ends
 		st.Tolerates.Failures = max(0, st.Tolerates.Failures-cuts)
@@ -116,6 +116,7 @@ type Figures struct {
 	Resent      int64         // chunks sent more than once
 	OrderBytes  int64         // size of the order, as the leader last saw it; 0 elsewhere
 	ClockOffset time.Duration // of this machine's clock from the majority's
+	SlowSync    time.Duration // the longest that this node has lately waited for its disk
 	Refused     int64         // chunks that did not count: repeats, disorder, epochs that are over
 
 	BodyBytes     int64 // kept on this node
@@ -134,6 +135,7 @@ func (n *Node) Figures() Figures {
 		Resent: r.out.resent.Load(), Refused: r.refused.Load(), OrderBytes: n.orderBytes.Load(),
 	}
 	f.ClockOffset = n.p.clock.offset(n.o.Node)
+	f.SlowSync = max(n.o.disks.of(n.o.Node), n.p.b.disk.Waited())
 	if k := r.known.Load(); k > f.Last {
 		f.Behind = k - f.Last
 	}

@@ -98,6 +98,18 @@ func (w *linkWindow) patience(now time.Time) time.Duration {
 	return min(2*delay, pathLost)
 }
 
+// holds reports whether a proposal may travel whole. Nothing overtakes a chunk on a connection, and
+// NATS closes a connection whose pings wait for 4 s.
+func (w *linkWindow) holds(size int) bool { return w.bytes == 0 || size <= w.bytes }
+
+// pieceBytes returns the size of pieces of which two fit the window, with their headers.
+func (w *linkWindow) pieceBytes(most int) int {
+	if w.bytes == 0 {
+		return most
+	}
+	return min(most, w.bytes/2-1<<10)
+}
+
 // askForMark has a mark sent before the next tick, if chunks would otherwise wait for that.
 func (w *linkWindow) askForMark() {
 	if unmarked := w.ordered - w.marked; unmarked > int64(w.bytes/4) || unmarked > 0 && w.waiting != nil {

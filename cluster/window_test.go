@@ -132,6 +132,27 @@ func TestAThinLinkIsFilledAndStillCarriesBeats(t *testing.T) {
 	}
 }
 
+func TestALargeProposalDoesNotBlockAThinLink(t *testing.T) {
+	t.Parallel()
+	const rate, size = thinRate / 5, 1_000_000
+	w := newWires([2]int{rate, rate}, 10*time.Millisecond)
+	w.o.chunkMax = chunkMax
+	for range 3 {
+		must(t, w.o.propose(t.Context(), make([]byte, size)))
+	}
+	w.run(30 * time.Second)
+	if left := w.o.waitingBytes(); w.longest > pathLost*2/3 || left > 0 || w.o.resent.Load() > 0 {
+		t.Errorf("a ping waits for %v, %d bytes are left, and %d chunks are sent twice", w.longest, left, w.o.resent.Load())
+	}
+	w.rates, w.sizes[1] = [2]int{fastRate, fastRate}, chunkBytes
+	w.run(time.Second)
+	w.o.bulk = lane{}
+	must(t, w.o.propose(t.Context(), make([]byte, size)))
+	if n := len(w.o.bulk.chunks); n != 1 {
+		t.Errorf("on a fast link, a proposal travels in %d pieces", n)
+	}
+}
+
 func TestBothLanesGetAThinLink(t *testing.T) {
 	t.Parallel()
 	w := newWires([2]int{thinRate, thinRate}, 10*time.Millisecond)

@@ -203,6 +203,14 @@ var rows = append([]row{
 			}
 		},
 	},
+	{
+		Description{"polylog_cluster_slow_sync_seconds", "The longest that a sync of this node's disk took in the last 10 s, in steps of 1/32 of storage.disk_timeout. It is 0 for a quick disk.", Gauge, nil},
+		func(s *Snapshot, out func(float64, ...string)) {
+			if s.Cluster != nil {
+				out(s.Cluster.SlowSync.Seconds())
+			}
+		},
+	},
 	ofCluster(Counter, "polylog_cluster_resent_total", "Chunks of transactions that this node sent more than once.", func(f *cluster.Figures) int64 { return f.Resent }),
 	ofCluster(Gauge, "polylog_cluster_body_bytes", "Size of the large chunks (bodies) that this node keeps beside the replicated log.",
 		func(f *cluster.Figures) int64 { return f.BodyBytes }),
