@@ -32,50 +32,52 @@ func (s *Session) Unsubscribe(filters []string) ([]error, error) {
 
 // removeSubscriptions removes subscriptions, together with other operations. The caller holds
 // s.changing.
-func (s *Session) removeSubscriptions(removed map[string]*subscription, also []logstore.Op) (err error) {
+func (s *Session) removeSubscriptions(removed map[string]*subscription, also []logstore.Op) error {
 	if len(removed)+len(also) == 0 {
 		return nil
 	}
-	var returned []flight
+	// The last member takes a group's returned messages before it leaves. After a crash, the sweep
+	// would drop them with a group that has no members.
+	room := returnedMax
 	for _, sub := range removed {
-		if returned, err = s.appendReturned(returned, sub); err != nil {
+		if err := s.takeReturned(sub, 1, &room); err != nil {
 			return err
 		}
 	}
-	s.unsubscribe(removed, returned)
+	s.unsubscribe(removed, nil)
 	// One transaction removes the keys and saves the progress. Otherwise a crash could lose the
 	// messages in flight, or leave a subscription without its cursor.
 	if err := s.save(s.durability(), also...); err != nil {
 		return err
 	}
-	room := returnedMax - len(returned)
 	for _, sub := range removed {
-		if sub.share != "" {
-			if err := s.endGroupIfEmpty(sub, &room); err != nil {
-				return err
-			}
+		if sub.share == "" {
+			continue
+		}
+		// Two members that leave at once have each left the returned messages to the other.
+		if err := s.takeReturned(sub, 0, &room); err != nil {
+			return err
+		}
+		if err := s.v.dropIfEmpty(sub.group(s.id.namespace())); err != nil {
+			return err
 		}
 	}
 	return nil
 }
 
-// endGroupIfEmpty removes the group of a subscription that the session has left, unless it has members.
-// Two members that leave at once have each left the returned messages to the other. So the session
-// that finds the group empty takes those first, as far as it has room.
-func (s *Session) endGroupIfEmpty(sub *subscription, room *int) error {
+// takeReturned takes the returned messages of a subscription's group, as far as the session has
+// room, and while the group has no more than so many members.
+func (s *Session) takeReturned(sub *subscription, members int, room *int) error {
+	if sub.share == "" {
+		return nil
+	}
 	id := sub.group(s.id.namespace())
-	for !s.v.anyUnder(filterPrefix + string(id)) {
-		var returned []flight
-		var err error
-		if *room > 0 {
-			if returned, err = s.appendReturned(nil, sub); err != nil {
-				return err
-			}
+	for *room > 0 && s.v.anyUnder(id.key(returnedPart)) && s.v.store.Count(filterPrefix+string(id)) <= members {
+		returned, err := s.returnedFlights(sub, min(assignMax, *room))
+		if err != nil || len(returned) == 0 {
+			return err
 		}
-		if len(returned) == 0 {
-			return s.v.dropIfEmpty(id)
-		}
-		n, err := s.takeLeftOver(id, returned[:min(len(returned), assignMax, *room)])
+		n, err := s.claimReturned(id, returned)
 		if err != nil {
 			return err
 		}
@@ -84,9 +86,9 @@ func (s *Session) endGroupIfEmpty(sub *subscription, room *int) error {
 	return nil
 }
 
-// takeLeftOver makes returned messages of a group without members the session's own, and returns
-// their number. It claims them first, and takes none if another session has taken one meanwhile.
-func (s *Session) takeLeftOver(id groupID, returned []flight) (int, error) {
+// claimReturned makes returned messages of a group the session's own, and returns their number. It
+// claims them first, and takes none if one has been assigned or taken meanwhile.
+func (s *Session) claimReturned(id groupID, returned []flight) (int, error) {
 	txn := logstore.Txn{If: []logstore.Condition{s.owned}, Wait: logstore.Relaxed}
 	for i := range returned {
 		f := &returned[i]
@@ -172,18 +174,15 @@ func (s *Session) keepClaimed(id groupID) {
 // returnedMax bounds the returned messages that the last members of groups take with them.
 const returnedMax = 4096
 
-// appendReturned appends flights for the messages that were sent once and have gone back to a
-// group, if the session is its last member. The claim of such a flight is the group's key.
-func (s *Session) appendReturned(flights []flight, sub *subscription) ([]flight, error) {
+// returnedFlights returns flights for the first messages that were sent once and have gone back to a
+// group. The claim of such a flight is the group's key.
+func (s *Session) returnedFlights(sub *subscription, most int) (flights []flight, _ error) {
 	v, id := s.v, sub.group(s.id.namespace())
-	if sub.share == "" || !v.anyUnder(id.key(returnedPart)) || v.store.Count(filterPrefix+string(id)) > 1 {
-		return flights, nil
-	}
 	sources, _, err := v.sourcesOf(s.id.namespace(), sub.pattern)
 	for rest := range v.under(id.key(returnedPart)) {
 		at := parseLocation(rest)
 		i := slices.IndexFunc(sources, func(src source) bool { return src.shard == at.shard })
-		if err != nil || len(flights) == returnedMax {
+		if err != nil || len(flights) == most {
 			break
 		} else if i < 0 {
 			continue // its topic was deleted
