@@ -32,7 +32,7 @@ func (c *Call) authorize(rt *Route) (err error) {
 			return ErrNotFound // tools expect RabbitMQ's words
 		}
 	}
-	onlyLooks := !slices.ContainsFunc(rt.Needs, func(n Need) bool { return n.Right&^(access.Describe|access.DescribeConfigs) != 0 })
+	onlyLooks := !slices.ContainsFunc(rt.Needs, func(n Need) bool { return (n.Right|n.Or)&^(access.Describe|access.DescribeConfigs) != 0 })
 	if onlyLooks && !rt.Enters && c.SeesAll() {
 		c.Principal = access.Unrestricted(c.By(), c.Vhost)
 		return nil
@@ -47,6 +47,9 @@ func (c *Call) authorize(rt *Route) (err error) {
 func (c *Call) allow(n Need) error {
 	switch name := c.Path[n.On]; n.On {
 	case "queue", "topic":
+		if n.Or != 0 && c.Principal.May(n.Or, access.FindQueue(c.Topics, c.Vhost, name)) {
+			return nil
+		}
 		if c.route.SaysTopic {
 			if _, err := c.Topics.Find(c.Vhost, name); err != nil || n.Right == access.Create {
 				return c.Principal.Allow(n.Right, access.TopicNamed(name))

@@ -34,10 +34,12 @@ type Handler func(*Call) (answer any, err error)
 type Need struct {
 	Right access.Right
 	On    string // the wildcard
+	// Or is a right on a topic that will do in place of Right. The handler checks which one it needs.
+	Or access.Right
 }
 
 // On returns the need of a right on the object that a wildcard names.
-func On(wildcard string, r access.Right) []Need { return []Need{{r, wildcard}} }
+func On(wildcard string, r access.Right) []Need { return []Need{{Right: r, On: wildcard}} }
 
 // match returns the values of the wildcards if the parts are the route's path. Only the name of an
 // exchange may be empty: for the table of access, an empty user or vhost stands for all.

@@ -69,6 +69,11 @@ func set(p *httpcall.Parameters) topicAction {
 		p.Refuse("setting", "is missing, and so are 'reset' and 'partitions'")
 	}
 	return func(c *call, t *topic.Topic) (any, error) {
+		if len(changes) > 0 {
+			if err := c.Principal.Allow(access.AlterConfigs, access.Topic(t)); err != nil {
+				return nil, err
+			}
+		}
 		err := cmp.Or(checkChangeable(t), c.Principal.AllowChanges(c.Topics, t, changes))
 		// The present number is no error, so that a script can be run again.
 		grows := partitions != 0 && partitions != len(t.Shards)
