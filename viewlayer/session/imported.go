@@ -8,15 +8,28 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
+// SkippedError says why ImportRetained has left out the message of a topic.
+type SkippedError struct {
+	Topic string
+	Err   error
+}
+
+func (e *SkippedError) Error() string {
+	return fmt.Sprintf("the retained message of %.200q is left out: %v", e.Topic, e.Err)
+}
+
+func (e *SkippedError) Unwrap() error { return e.Err }
+
 // ImportRetained makes another broker's messages the retained ones of their topics, durably. It does
 // not publish them, so present subscribers and queues get nothing. It skips the messages that no client
-// could publish here. After an error, such as ErrRetained or an *access.RefusedError, none is stored.
+// could publish here, each with a *SkippedError. After an error, such as ErrRetained or an
+// *access.RefusedError, none is stored.
 func (v *View) ImportRetained(p *access.Principal, messages []message.MQTT) (skipped []error, err error) {
 	a := &appender{v: v, namespace: p.Vhost(), now: v.now(), retained: map[string]*message.MQTT{}}
 	for i := range messages {
 		m := &messages[i]
 		if err := checkMessage(m); err != nil {
-			skipped = append(skipped, fmt.Errorf("the retained message of %.200q is left out: %w", m.Topic, err))
+			skipped = append(skipped, &SkippedError{string(m.Topic), err})
 			continue
 		}
 		if err := p.AllowMQTTPublish(m.Topic); err != nil {

@@ -81,7 +81,7 @@ type Loaded struct {
 	Left     []Left   `json:"left,omitempty"`
 }
 
-// Left is an entry of a definitions file that was passed over.
+// Left is a retained message, or an entry of a definitions file, that was passed over.
 type Left struct {
 	Object string `json:"object"`
 	Reason string `json:"reason"`
@@ -92,5 +92,14 @@ func Object(kind, name, vhost string) string {
 	return fmt.Sprintf("%s '%.255s' in vhost '%.255s'", kind, name, vhost)
 }
 
-// Retained are MQTT's retained messages.
+// Retained are MQTT's retained messages. The answer is a RetainedStored.
 type Retained []message.MQTT
+
+// RetainedStored names the retained messages that were passed over, both in words and in fields.
+type RetainedStored struct {
+	Warnings []string `json:"warnings"`
+	Left     []Left   `json:"left,omitempty"` // 0.3.0 has only the warnings
+}
+
+// RetainedObject returns the name by which both sides list a retained message that was left.
+func RetainedObject(topic string) string { return fmt.Sprintf("the retained message of %.200q", topic) }

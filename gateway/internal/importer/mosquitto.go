@@ -12,7 +12,6 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/eclipse/paho.golang/packets"
@@ -147,10 +146,13 @@ func (m *Mosquitto) sendFile(ctx context.Context, method, path string, file []by
 	var answer struct {
 		Imported int64
 		Warnings []string
+		// FileWarnings lack the one of unknown users. It is nil in the answer of 0.3.0.
+		FileWarnings []string `json:"file_warnings"`
 	}
 	err = json.Unmarshal(text, &answer)
-	if m.Passwords != nil { // the rules come before their users, of whom checkFiles knows better
-		answer.Warnings = slices.DeleteFunc(answer.Warnings, func(w string) bool { return strings.Contains(w, "do not exist yet") })
+	// The rules come before their users, of whom checkFiles knows better.
+	if m.Passwords != nil && answer.FileWarnings != nil {
+		answer.Warnings = answer.FileWarnings
 	}
 	m.warnAll(answer.Warnings)
 	return answer.Imported, err

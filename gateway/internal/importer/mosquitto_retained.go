@@ -137,7 +137,7 @@ func (c *retainedCopy) add(ctx context.Context, p *paho.Publish) error {
 	if len(m.Payload) >= retainedBytes { // it goes alone, so that the node's refusal is its own
 		err := c.store(ctx, importapi.Retained{m})
 		if hasStatus(err, http.StatusBadRequest) || hasStatus(err, http.StatusRequestEntityTooLarge) {
-			c.leave(fmt.Sprintf("the retained message of %.200q", m.Topic), err)
+			c.leave(importapi.RetainedObject(string(m.Topic)), err)
 			return nil
 		}
 		return err
@@ -159,23 +159,18 @@ func (c *retainedCopy) store(ctx context.Context, batch importapi.Retained) erro
 	if c.DryRun || len(batch) == 0 {
 		return nil
 	}
-	var answer struct{ Warnings []string }
+	var answer importapi.RetainedStored
 	if err := c.persist(ctx, func() error { return c.post(ctx, c.Vhost, "retained", batch, &answer) }); err != nil {
 		return err
 	}
-	for _, warning := range answer.Warnings { // each names a message that the node has passed over
-		object, why := cutLast(warning, " is left out: ")
-		c.leave(object, errors.New(why))
+	if answer.Left == nil { // each warning of 0.3.0 names a message that it has passed over
+		for _, warning := range answer.Warnings {
+			answer.Left = append(answer.Left, importapi.Left{Object: warning, Reason: "the node has not stored it"})
+		}
 	}
-	c.Done.Add(int64(len(batch) - len(answer.Warnings)))
+	for _, left := range answer.Left {
+		c.leave(left.Object, errors.New(left.Reason))
+	}
+	c.Done.Add(int64(len(batch) - len(answer.Left)))
 	return nil
-}
-
-// cutLast cuts at the last separator, because a topic may hold it too.
-func cutLast(text, separator string) (before, after string) {
-	i := strings.LastIndex(text, separator)
-	if i < 0 {
-		return text, "left out"
-	}
-	return text[:i], text[i+len(separator):]
 }

@@ -88,9 +88,12 @@ func (c *call) importRetained() (any, error) {
 	if errors.Is(err, session.ErrRetained) {
 		err = api.BadRequest("%v", err)
 	}
-	warnings := []string{}
+	answer := importapi.RetainedStored{Warnings: []string{}}
 	for _, why := range skipped {
-		warnings = append(warnings, why.Error())
+		answer.Warnings = append(answer.Warnings, why.Error())
+		if e, ok := errors.AsType[*session.SkippedError](why); ok {
+			answer.Left = append(answer.Left, importapi.Left{Object: importapi.RetainedObject(e.Topic), Reason: e.Err.Error()})
+		}
 	}
-	return object{"warnings": warnings}, err
+	return answer, err
 }

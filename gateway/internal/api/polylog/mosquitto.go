@@ -53,10 +53,12 @@ func (c *call) putMQTTACL() (any, error) {
 			unknown = append(unknown, name)
 		}
 	}
+	answer := object{"imported": rules, "file_warnings": api.OrEmpty(warnings), "unknown_users": len(unknown)}
 	if len(unknown) > 0 {
 		warnings = append(warnings, fmt.Sprintf("%d users of the file do not exist yet, such as %q", len(unknown), slices.Min(unknown)))
 	}
-	return object{"imported": rules, "warnings": api.OrEmpty(warnings)}, c.Table.SetMQTTACL(c.Ctx, c.By(), c.Vhost, acl)
+	answer["warnings"] = api.OrEmpty(warnings)
+	return answer, c.Table.SetMQTTACL(c.Ctx, c.By(), c.Vhost, acl)
 }
 
 // importPasswords adds the users of the password file in the body. mosquitto.Clash decides on a

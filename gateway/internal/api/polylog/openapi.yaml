@@ -611,7 +611,7 @@ paths:
       summary: "For polylog import: set MQTT's retained messages"
       requestBody: {content: {application/json: {schema: {type: array, items: {type: object, additionalProperties: true}}}}}
       responses:
-        "200": {description: Done., content: {application/json: {schema: {type: object, properties: {warnings: {type: array, items: {type: string}}}}}}}
+        "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/RetainedStored"}}}}
         default: {$ref: "#/components/responses/Error"}
   /imports/{vhost}/finish:
     parameters:
@@ -1239,6 +1239,16 @@ components:
       properties:
         imported: {type: integer, format: int64}
         warnings: {type: array, items: {type: string}}
+        file_warnings: {type: array, items: {type: string}, description: Of an ACL file. The warnings without that of unknown users.}
+        unknown_users: {type: integer, format: int64, description: Of an ACL file. How many of its users do not exist yet.}
+    RetainedStored:
+      type: object
+      required: [warnings]
+      properties:
+        warnings: {type: array, items: {type: string}, description: One for each message that was left out.}
+        left:
+          type: array
+          items: {type: object, required: [object, reason], properties: {object: {type: string}, reason: {type: string}}}
     Page:
       type: object
       required: [page, page_size, page_count, item_count, filtered_count, total_count]

@@ -1,0 +1,46 @@
+package importer
+
+import (
+	"context"
+	"net/http"
+	"slices"
+	"testing"
+
+	"github.com/polylog-broker/polylog/gateway/internal/importapi"
+)
+
+// answering returns an import whose node gives this answer to every call.
+func answering(answer string) *Mosquitto {
+	call := func(context.Context, string, string, []byte) ([]byte, error) { return []byte(answer), nil }
+	return &Mosquitto{Job: &Job{Call: call}, Vhost: "/", Passwords: []byte{}}
+}
+
+func TestRetainedMessagesThatANodePassesOverAreLeft(t *testing.T) {
+	t.Parallel()
+	for answer, want := range map[string]string{
+		`{"warnings":["words"],"left":[{"object":"a","reason":"why"}]}`: "a: why",
+		`{"warnings":["words of 0.3.0"]}`:                               "words of 0.3.0: the node has not stored it",
+	} {
+		c := retainedCopy{Mosquitto: answering(answer)}
+		err := c.store(t.Context(), make(importapi.Retained, 3))
+		if left := c.Left(); err != nil || c.Done.Load() != 2 || !slices.Equal(left, []string{want}) {
+			t.Errorf("%s: %d are imported and %q left (%v)", answer, c.Done.Load(), left, err)
+		}
+	}
+}
+
+func TestOnlyTheWarningOfUnknownUsersIsHeldBack(t *testing.T) {
+	t.Parallel()
+	for answer, want := range map[string][]string{
+		`{"warnings":["line","users"],"file_warnings":["line"]}`: {"line"},
+		`{"warnings":["users"],"file_warnings":[]}`:              nil,
+		`{"warnings":["line","users"]}`:                          {"line", "users"},
+	} {
+		var got []string
+		m := answering(answer)
+		m.Warn = func(line string) { got = append(got, line) }
+		if _, err := m.sendFile(t.Context(), http.MethodPut, "mosquitto-acl/v", nil); err != nil || !slices.Equal(got, want) {
+			t.Errorf("%s: the warnings are %q (%v)", answer, got, err)
+		}
+	}
+}
