@@ -16,7 +16,9 @@ import (
 )
 
 // needsAdministrator ends the usage of the commands on users, vhosts and definitions.
-const needsAdministrator = needsLogin + "\nThe user needs the tag administrator."
+const needsAdministrator = needsTag + "administrator."
+
+const needsTag = needsLogin + "\nThe user needs the tag "
 
 // apiCall is a command that asks a node by HTTP.
 type apiCall struct {
@@ -57,10 +59,10 @@ func (c apiCall) command() Command {
 	return Command{Name: c.name[strings.LastIndexByte(c.name, ' ')+1:], Summary: c.summary, Usage: line + "\n\n" + c.about, Run: c.run}
 }
 
-// apiGroup returns a command that has these calls as its commands.
-func apiGroup(name, summary string, calls func() []apiCall) Command {
+// apiGroup returns a command that has these calls as its commands. They need the tag.
+func apiGroup(name, summary, tag string, calls func() []apiCall) Command {
 	return Command{
-		Name: name, Summary: summary, Usage: "polylog " + name + " COMMAND [flags] [ARGUMENTS]\n\n" + needsAdministrator,
+		Name: name, Summary: summary, Usage: "polylog " + name + " COMMAND [flags] [ARGUMENTS]\n\n" + needsTag + tag + ".",
 		Run: func(ctx context.Context, env Env, args []string) int {
 			var table []Command
 			for _, c := range calls() {

@@ -15,10 +15,8 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/textfile"
 )
 
-const sourcePasswordEnv = config.EnvPrefix + "SOURCE_PASSWORD"
-
 // needsSource ends the usage of an import from a running broker.
-const needsSource = "The source's password comes from -source-password-file, $" + sourcePasswordEnv + " or the terminal.\n\n" +
+const needsSource = "The source's password comes from -source-password-file, $" + config.SourcePasswordEnv + " or the terminal.\n\n" +
 	needsAdministrator
 
 // sourceFlags say how to log in at the broker that is imported from.
@@ -36,9 +34,9 @@ func (s *sourceFlags) addTo(fs *flag.FlagSet) {
 }
 
 func (s *sourceFlags) password(env Env) (string, error) {
-	password, err := env.readPassword(s.passwordFile, sourcePasswordEnv, "password of "+word(s.user)+" at the source")
+	password, err := env.readPassword(s.passwordFile, config.SourcePasswordEnv, "password of "+word(s.user)+" at the source")
 	if errors.Is(err, errNoPassword) {
-		err = fmt.Errorf("the password of %s at the source is needed: give -source-password-file, or set %s", word(s.user), sourcePasswordEnv)
+		err = fmt.Errorf("the password of %s at the source is needed: give -source-password-file, or set %s", word(s.user), config.SourcePasswordEnv)
 	}
 	return password, err
 }

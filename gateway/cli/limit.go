@@ -7,7 +7,7 @@ import (
 )
 
 func limitCommand() Command {
-	return apiGroup("limit", "list, set and clear the limits of vhosts and users", func() []apiCall {
+	return apiGroup("limit", "list, set and clear the limits of vhosts and users", "administrator", func() []apiCall {
 		return []apiCall{
 			{name: "limit list", summary: "list the limits", about: "Lists the limits of a vhost, or with -of-user those of a user.", define: listLimits},
 			{

@@ -15,16 +15,8 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/textfile"
 )
 
-// The variables of a login. No flag takes a password, because other users can read a command line.
-const (
-	userEnv        = config.EnvPrefix + "CLIENT_USER"
-	passwordEnv    = config.EnvPrefix + "CLIENT_PASSWORD"
-	tokenEnv       = config.EnvPrefix + "CLIENT_TOKEN"
-	newPasswordEnv = config.EnvPrefix + "NEW_PASSWORD"
-)
-
-const needsLogin = `Asks a running node by HTTP, as the user of -user or $` + userEnv + `, or else as guest. The password
-comes from -password-file, $` + passwordEnv + ` or the terminal. $` + tokenEnv + ` holds a token.`
+const needsLogin = `Asks a running node by HTTP, as the user of -user or $` + config.ClientUserEnv + `, or else as guest. The password
+comes from -password-file, $` + config.ClientPasswordEnv + ` or the terminal. $` + config.ClientTokenEnv + ` holds a token.`
 
 // login is the user that a command asks as.
 type login struct {
@@ -34,31 +26,31 @@ type login struct {
 }
 
 func (l *login) addTo(fs *flag.FlagSet) {
-	fs.StringVar(&l.user, "user", "", "log in as `USER` (default $"+userEnv+", or guest)")
+	fs.StringVar(&l.user, "user", "", "log in as `USER` (default $"+config.ClientUserEnv+", or guest)")
 	fs.StringVar(&l.file, "password-file", "", "read that user's password from `FILE`, or with - from standard input")
 }
 
 // logIn chooses among a named user, a token, the secret and the default user, in this order.
 func (c *nodeClient) logIn(env Env) (err error) {
 	l := &c.login
-	if l.user = cmp.Or(l.user, os.Getenv(userEnv)); l.user == "" {
-		l.isToken = os.Getenv(tokenEnv) != ""
-		if c.secret = cmp.Or(os.Getenv(tokenEnv), c.secret); c.secret != "" && l.file == "" {
+	if l.user = cmp.Or(l.user, os.Getenv(config.ClientUserEnv)); l.user == "" {
+		l.isToken = os.Getenv(config.ClientTokenEnv) != ""
+		if c.secret = cmp.Or(os.Getenv(config.ClientTokenEnv), c.secret); c.secret != "" && l.file == "" {
 			return nil
 		}
 		// Inside the image these variables name the broker's only user.
 		l.user = cmp.Or(os.Getenv(config.DefaultUserEnv), config.GuestUser)
 		if l.isDefault = l.user == config.GuestUser; l.file == "" {
-			l.password = cmp.Or(os.Getenv(passwordEnv), os.Getenv(config.DefaultPasswordEnv), config.GuestUser)
+			l.password = cmp.Or(os.Getenv(config.ClientPasswordEnv), os.Getenv(config.DefaultPasswordEnv), config.GuestUser)
 			return nil
 		}
 	}
 	if strings.Contains(l.user, ":") {
 		return errors.New("a user whose name has a colon cannot log in by HTTP")
 	}
-	l.password, err = env.readPassword(l.file, passwordEnv, "password of "+word(l.user))
+	l.password, err = env.readPassword(l.file, config.ClientPasswordEnv, "password of "+word(l.user))
 	if errors.Is(err, errNoPassword) {
-		err = fmt.Errorf("the password of %s is needed: give -password-file, or set %s", word(l.user), passwordEnv)
+		err = fmt.Errorf("the password of %s is needed: give -password-file, or set %s", word(l.user), config.ClientPasswordEnv)
 	}
 	return err
 }

@@ -10,7 +10,7 @@ import (
 )
 
 func permissionCommand() Command {
-	return apiGroup("permission", "list, set and clear the permissions of users", func() []apiCall { return append(permissionCalls(), aclCalls...) })
+	return apiGroup("permission", "list, set and clear the permissions of users", "administrator", func() []apiCall { return append(permissionCalls(), aclCalls...) })
 }
 
 func permissionCalls() []apiCall {

@@ -12,7 +12,8 @@ import (
 )
 
 func policyCommand() Command {
-	group := apiGroup("policy", "list, set and clear policies, and show where a queue's settings come from", func() []apiCall {
+	const tag = "policymaker, or administrator for an operator policy"
+	return apiGroup("policy", "list, set and clear policies, and show where a queue's settings come from", tag, func() []apiCall {
 		return []apiCall{
 			{name: "policy list", summary: "list the policies", about: "Lists the policies, or the operator policies, of a vhost.", define: listPolicies},
 			{
@@ -29,8 +30,6 @@ func policyCommand() Command {
 			},
 		}
 	})
-	group.Usage = strings.Replace(group.Usage, "the tag administrator", "the tag policymaker, or administrator for an operator policy", 1)
-	return group
 }
 
 func vhostFlag(fs *flag.FlagSet) *string {

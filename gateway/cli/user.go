@@ -6,13 +6,15 @@ import (
 	"flag"
 	"fmt"
 	"net/http"
+
+	"github.com/polylog-broker/polylog/gateway/config"
 )
 
 func userCommand() Command {
-	return apiGroup("user", "list, add, change and delete users", userCalls)
+	return apiGroup("user", "list, add, change and delete users", "administrator", userCalls)
 }
 
-const aboutNewPassword = "The new password comes from -new-password-file, $" + newPasswordEnv + " or standard input."
+const aboutNewPassword = "The new password comes from -new-password-file, $" + config.NewPasswordEnv + " or standard input."
 
 func userCalls() []apiCall {
 	return []apiCall{
@@ -65,9 +67,9 @@ func newPassword(fs *flag.FlagSet) func(*apiRequest) (string, error) {
 			return "", nil
 		}
 		prompt := "new password of " + word(r.arguments[0])
-		password, err := r.readPassword(*file, newPasswordEnv, prompt)
+		password, err := r.readPassword(*file, config.NewPasswordEnv, prompt)
 		if errors.Is(err, errNoPassword) && *file == "" {
-			password, err = r.readPassword("-", newPasswordEnv, prompt)
+			password, err = r.readPassword("-", config.NewPasswordEnv, prompt)
 		}
 		if errors.Is(err, errNoPassword) {
 			err = fmt.Errorf("%s has no password; -no-password allows a user without one", cmp.Or(*file, "standard input"))

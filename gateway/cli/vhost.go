@@ -6,7 +6,7 @@ import (
 )
 
 func vhostCommand() Command {
-	return apiGroup("vhost", "list, add and delete vhosts", vhostCalls)
+	return apiGroup("vhost", "list, add and delete vhosts", "administrator", vhostCalls)
 }
 
 func vhostCalls() []apiCall {

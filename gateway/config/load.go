@@ -113,8 +113,17 @@ func polylogOf(environ []string) map[string]string {
 	return env
 }
 
-// commandVariables are read by the commands that ask a node, which may share a shell with it.
-var commandVariables = []string{"CLIENT_USER", "CLIENT_PASSWORD", "CLIENT_TOKEN", "NEW_PASSWORD", "SOURCE_PASSWORD"}
+// These variables set no key. The commands that ask a node read them, and may share a shell with it.
+// No flag takes a password, because other users can read a command line.
+const (
+	ClientUserEnv     = EnvPrefix + "CLIENT_USER"
+	ClientPasswordEnv = EnvPrefix + "CLIENT_PASSWORD"
+	ClientTokenEnv    = EnvPrefix + "CLIENT_TOKEN"
+	NewPasswordEnv    = EnvPrefix + "NEW_PASSWORD"
+	SourcePasswordEnv = EnvPrefix + "SOURCE_PASSWORD"
+)
+
+var commandVariables = []string{ClientUserEnv, ClientPasswordEnv, ClientTokenEnv, NewPasswordEnv, SourcePasswordEnv}
 
 // readEnv takes the variables that set keys. One that nearly names a key is an error. Others with the prefix are only a warning, since they may have come about without
 // anybody's doing: in Kubernetes, a service named polylog gives POLYLOG_PORT and its like to every container.
@@ -133,7 +142,7 @@ func (l *loader) readEnv(env map[string]string) {
 	}
 	slices.Sort(left)
 	for _, name := range left {
-		if slices.Contains(commandVariables, strings.TrimPrefix(name, EnvPrefix)) {
+		if slices.Contains(commandVariables, name) {
 			continue
 		}
 		if near := spelling.Nearest(strings.TrimPrefix(name, EnvPrefix), known); near != "" {
