@@ -64,5 +64,7 @@ func (t *Topic) configure(own map[string]string) {
 	if p, ok := ParseAckPolicy(t.Config[ConfigAckPolicy]); ok {
 		t.overridden, t.AckPolicy = t.AckPolicy, p
 	}
-	t.Adopted = t.Adopted || t.mustLast()
+	if !t.isLasting() && t.mustLast() {
+		t.markLasting()
+	}
 }

@@ -10,17 +10,23 @@ import (
 )
 
 // An AMQP application declares its transient queues and exchanges again at each start. Operators and
-// the clients of Kafka and MQTT cannot, so a queue that they rely on gets the mark Adopted, and keeps
-// it (docs/decisions/0111-what-outlives-a-restart.md).
+// the clients of Kafka and MQTT cannot, so a queue that they rely on is marked as lasting, and stays
+// so (docs/decisions/0111-what-outlives-a-restart.md).
+
+// isLasting reports whether the topic has the mark. It is stored as an adoption, because earlier
+// releases keep an adopted queue too.
+func (t *Topic) isLasting() bool { return t.Adopted }
+
+func (t *Topic) markLasting() { t.Adopted = true }
 
 // OutlivesRestart reports whether the topic stays when the node ends on which it was declared.
 func (t *Topic) OutlivesRestart() bool {
-	return t.Owner == "" && (t.Durable || t.Adopted || t.MovedTo != "")
+	return t.Owner == "" && (t.Durable || t.isLasting() || t.MovedTo != "")
 }
 
 // KeepsExchanges reports whether the exchanges that feed the topic must outlive a restart too.
 func (t *Topic) KeepsExchanges() bool {
-	return t.OutlivesRestart() && (!t.IsDeclared() || t.Adopted || t.MovedTo != "")
+	return t.OutlivesRestart() && (!t.IsDeclared() || t.isLasting() || t.MovedTo != "")
 }
 
 // isTemporary reports whether the queue's application has asked that it goes with its clients. After
@@ -47,11 +53,11 @@ func (t *Topic) mustLast() bool {
 func (c *Catalog) MakeLasting(ctx context.Context, t *Topic) (*Topic, error) {
 	for {
 		t, err := c.Current(t)
-		if err != nil || t.Adopted || !t.IsDeclared() || t.isTemporary() || !c.store.AllHaveRevision(revision.ImplicitTopics) {
+		if err != nil || t.isLasting() || !t.IsDeclared() || t.isTemporary() || !c.store.AllHaveRevision(revision.ImplicitTopics) {
 			return t, err
 		}
 		marked := *t
-		marked.Adopted = true
+		marked.markLasting()
 		put := logstore.Put(t.key, marked.encode(len(t.Shards)))
 		_, err = c.store.Commit(ctx, logstore.Txn{If: []logstore.Condition{t.Unchanged()}, Do: []logstore.Op{put}, MakesRoom: true})
 		if err != nil && !errors.Is(err, logstore.ErrConflict) {

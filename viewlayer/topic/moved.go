@@ -42,7 +42,7 @@ func (t *Topic) Unmoved() *Topic {
 func (c *Catalog) MarkMoved(ctx context.Context, t *Topic, group string, with logstore.Txn) error {
 	marked := *t
 	marked.moveTo(group)
-	marked.Adopted = true // the queue and its exchanges outlive a restart also after the move back
+	marked.markLasting() // the queue and its exchanges outlive a restart also after the move back
 	marked.policyChanged = t.policyChanged || marked.AckPolicy != t.AckPolicy
 	with.If = append(with.If, t.Unchanged())
 	with.Do = append(with.Do, logstore.Put(t.key, marked.encode(len(t.Shards))))

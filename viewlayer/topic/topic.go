@@ -61,8 +61,8 @@ type Topic struct {
 	// While it is set, AckPolicy is Retain and Overflow is Unlimited.
 	MovedTo  string
 	Implicit Implicit // who created the topic by using its name; Explicit again after an adoption
-	// Adopted says that the topic was implicit, and a declaration has made it what it is. Other queues
-	// get the mark so that they and their exchanges outlive a restart (lasting.go).
+	// Adopted says that the topic was implicit, and a declaration has made it what it is. The field also
+	// stores the mark of isLasting.
 	Adopted bool
 	// AdoptedAt is when a topic that kept its producers' timestamps was adopted, in Unix
 	// milliseconds, or 0. Records with such a timestamp had arrived by then.
