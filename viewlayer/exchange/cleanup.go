@@ -109,6 +109,7 @@ func (r *Router) deleteTransient(ctx context.Context) error {
 // that have lost their last binding. It finds any only after a deletion was interrupted or was
 // made by a node of a version without exchanges, or after a topic has ceased to route.
 func (r *Router) Sweep(ctx context.Context) error {
+	r.forgetRoutes() // every node sweeps, while only one deletes a vhost
 	for _, id := range r.deletedEnds() {
 		if err := r.removeBindings(ctx, r.bindingsOf(id)); err != nil {
 			return err

@@ -2,6 +2,7 @@ package exchange
 
 import (
 	"errors"
+	"maps"
 	"sync"
 
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -73,4 +74,14 @@ func (rs *topicRoutes) note(t *topic.Topic) {
 	if t.IsRouted() {
 		rs.exchanges[t.Name] = t.Config[topic.ConfigRouteExchange]
 	}
+}
+
+// forgetRoutes drops what is known of the namespaces without exchanges, such as deleted vhosts.
+func (r *Router) forgetRoutes() {
+	all := &r.routed
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	maps.DeleteFunc(all.byNamespace, func(namespace string, _ *topicRoutes) bool {
+		return r.store.Count(exchangeKey(namespace, "")) == 0
+	})
 }
