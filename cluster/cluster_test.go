@@ -5,13 +5,10 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	mathrand "math/rand/v2"
-	"net"
 	"os"
 	"path/filepath"
 	"slices"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
@@ -43,32 +40,10 @@ type member struct {
 	scoutLimit time.Duration
 }
 
-// freeAddress returns a loopback address on which nobody listens. The kernel gives neither the host
-// nor the port to a process that does not ask for it, so a node can listen there again after a
-// restart.
-func freeAddress(t testing.TB) string {
-	host := fmt.Sprintf("127.%d.%d.%d", 1+mathrand.IntN(254), mathrand.IntN(256), 1+mathrand.IntN(254))
-	for {
-		address := fmt.Sprintf("%s:%d", host, 10_000+mathrand.IntN(20_000))
-		l, err := net.Listen("tcp", address)
-		switch {
-		case errors.Is(err, syscall.EADDRINUSE):
-			continue
-		case errors.Is(err, syscall.EADDRNOTAVAIL): // macOS and FreeBSD have one loopback address only
-			host = "127.0.0.1"
-			continue
-		case err != nil:
-			t.Fatal(err)
-		}
-		l.Close() // nobody connected
-		return address
-	}
-}
-
 func newTrio(t testing.TB) *trio {
 	c := &trio{t: t, goneAfter: time.Minute}
 	for i := range 3 {
-		c.seeds = append(c.seeds, freeAddress(t))
+		c.seeds = append(c.seeds, seed.FreeAddress(t))
 		c.nodes = append(c.nodes, &member{t: c, i: i, name: fmt.Sprintf("n%d", i+1), dir: t.TempDir()})
 	}
 	t.Cleanup(func() {

@@ -2,12 +2,8 @@ package gateway
 
 import (
 	"context"
-	"fmt"
-	"math/rand/v2"
-	"net"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 
 	"go.uber.org/zap"
@@ -16,25 +12,6 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
-
-// freeAddress returns an address with a port below those that the kernel gives to outgoing
-// connections, which could take a port while its node is stopped. The end-to-end tests begin at 10,000.
-func freeAddress(t *testing.T) string {
-	for range 1000 {
-		port := 7000 + lastPort.Add(1)%1000
-		if l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", port)); err == nil {
-			defer l.Close()
-			return l.Addr().String()
-		}
-	}
-	t.Fatal("no port is free")
-	return ""
-}
-
-var lastPort atomic.Int32
-
-// Two test binaries may run at once.
-func init() { lastPort.Store(rand.Int32N(1000)) }
 
 // servedNode is a call of Serve, which must not end by itself.
 type servedNode struct {
@@ -71,7 +48,7 @@ func (n *servedNode) awaitLine(message string) {
 
 func TestANodeThatLosesItsMajorityWhileItStartsBeginsAnew(t *testing.T) {
 	t.Parallel()
-	seeds := []string{freeAddress(t), freeAddress(t)}
+	seeds := []string{seed.FreeAddress(t), seed.FreeAddress(t)}
 	node := func(name, address string) settings {
 		return settings{
 			"node": name, "data": t.TempDir(), "cluster.secret": "secret",

@@ -1,7 +1,8 @@
 // Package seed says how random tests run: with which seeds, and whether for long. A test that
 // failed prints the command that repeats it, which sets POLYLOG_SEED. `make test` uses the same
 // seeds each time, so that its outcome depends on the code alone; `make soak` sets POLYLOG_SOAK and
-// draws new ones. Await is how tests wait. Only tests import this package. Start reading at Rand.
+// draws new ones. Await is how tests wait, and FreeAddress where their nodes listen. Only tests
+// import this package. Start reading at Rand.
 package seed
 
 import (
