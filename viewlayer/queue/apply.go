@@ -81,6 +81,22 @@ func (v *View) ApplyPolicies(ctx context.Context, c *policy.Change) error {
 	return context.Cause(ctx)
 }
 
+// SkipsOf counts the topics that match a policy and get nothing from it.
+func SkipsOf(p policy.Policy, topics []*topic.Topic) policy.Skips {
+	return p.Skips(func(yield func(string, policy.Kind) bool) {
+		for _, t := range topics {
+			var kind policy.Kind
+			if t.IsDeclared() {
+				args, _ := argumentsOf(t) // every use of the queue reports the error
+				kind = kindOf(args)
+			}
+			if !yield(t.Name, kind) {
+				return
+			}
+		}
+	})
+}
+
 // applyTo stores the policies of some topics in one transaction.
 func (v *View) applyTo(ctx context.Context, c *policy.Change, topics []*topic.Topic) error {
 	txn := logstore.Txn{If: []logstore.Condition{c.Unchanged()}, Wait: logstore.Relaxed, MakesRoom: true}

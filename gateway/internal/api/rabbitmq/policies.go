@@ -81,7 +81,8 @@ func (k policyKind) set(c *call, f *api.Fields) (any, error) {
 	}
 	c.LogChange("set the "+p.Title(), p.Name)
 	answer := api.Stored(created)
-	if answer.Warning = joinWarnings(append(c.endedKeeping(keeping), definitions.UnservedKeys(p))); answer.Warning != "" {
+	warnings := slices.Concat(c.endedKeeping(keeping), []string{definitions.UnservedKeys(p)}, c.skipped(p))
+	if answer.Warning = joinWarnings(warnings); answer.Warning != "" {
 		c.Log.Warnf("%s", answer.Warning)
 	}
 	return answer, nil

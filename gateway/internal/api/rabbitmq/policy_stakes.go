@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/polylog-broker/polylog/viewlayer/policy"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -33,6 +34,27 @@ func (c *call) endedKeeping(before []*topic.Topic) (warnings []string) {
 	for _, what := range slices.Sorted(maps.Keys(ended)) {
 		warnings = append(warnings, fmt.Sprintf("%s has ended for %d of its queues, so Kafka groups and MQTT sessions miss what is acknowledged there; "+
 			"only one policy applies to a queue, and it must have the key itself", what, ended[what]))
+	}
+	return warnings
+}
+
+// skipped returns warnings of what matches a policy and gets nothing from it. It counts only what the
+// caller may see, because patterns could otherwise find out names.
+func (c *call) skipped(p policy.Policy) (warnings []string) {
+	for _, visible := range c.Visible() {
+		all, err := c.QueuesOf(visible)
+		if err != nil {
+			return nil // the policy is set, and the call must say so
+		}
+		s := queue.SkipsOf(p, all)
+		skips := fmt.Sprintf("the %s %q of vhost %q does not apply to", p.Title(), p.Name, p.Vhost)
+		if s.Queues > 0 {
+			warnings = append(warnings, fmt.Sprintf("%s %d of the matching queues, because their type lacks a key (%s)",
+				skips, s.Queues, strings.Join(s.Keys, ", ")))
+		}
+		if s.Topics > 0 {
+			warnings = append(warnings, fmt.Sprintf("%s %d of the matching topics, because they were not declared as queues", skips, s.Topics))
+		}
 	}
 	return warnings
 }
