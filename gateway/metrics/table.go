@@ -228,6 +228,7 @@ var rows = append([]row{
 	gauge("polylog_queue_consumers", "Consumers of queues.", func(s *Snapshot) int64 { return s.Queues.Consumers }),
 	gauge("polylog_queue_unsettled_messages", "Messages delivered and not settled.", func(s *Snapshot) int64 { return s.Queues.Out }),
 	gauge("polylog_queue_delayed_messages", "Messages that wait for a delayed retry, in the whole cluster.", func(s *Snapshot) int64 { return s.Queues.Delayed }),
+	gauge("polylog_queue_parked_messages", "Dead letters that wait until their target takes them, in the whole cluster.", func(s *Snapshot) int64 { return s.Queues.Parked }),
 	counter("polylog_queue_taken_total", "Messages handed to consumers.", func(s *Snapshot) int64 { return s.Queues.Taken }),
 	counter("polylog_queue_settled_total", "Messages acknowledged, or taken without acknowledgement.", func(s *Snapshot) int64 { return s.Queues.Settled }),
 	counter("polylog_queue_returned_total", "Messages that were requeued.", func(s *Snapshot) int64 { return s.Queues.Returned }),

@@ -108,8 +108,11 @@ func TestAtLeastOnceKeepsDeadLettersUntilTheTargetTakesThem(t *testing.T) {
 	e := s.v.NewExpirer()
 	s.expireAfter(e, 0)
 	s.declare("dead", "x-max-length", 2, "x-overflow", "reject-publish")
-	for _, want := range [][]string{{"a", "b"}, {"c", "d"}} {
+	for i, want := range [][]string{{"a", "b"}, {"c", "d"}} {
 		s.expireAfter(e, parkedPause)
+		if parked := s.v.Figures().Parked; parked != int64(3-2*i) {
+			t.Errorf("%d letters are parked after round %d", parked, i)
+		}
 		s.expectAll("dead", want...)
 	}
 	_, err := s.v.Purge(t.Context(), "/", "q", "")

@@ -108,8 +108,8 @@ func (v *View) retryShards(prefix string) (shards []retryShard) {
 	return shards
 }
 
-// countDelayed returns how many messages wait in the retry shards whose keys have the prefix.
-func (v *View) countDelayed(prefix string) (n int64) {
+// countWaiting returns how many messages wait in the shards whose keys have the prefix.
+func (v *View) countWaiting(prefix string) (n int64) {
 	for _, s := range v.retryShards(prefix) {
 		live, _ := v.store.Live(s.shard) // a shard that was dropped meanwhile has none
 		n += live
@@ -122,7 +122,7 @@ func (q *Queue) Delayed() int64 {
 	if r := q.rules(); !r.retry.enabled() && r.topic.Imposed() == nil { // a former policy may have delayed some
 		return 0
 	}
-	return q.v.countDelayed(ofTopic(retryPrefix, q.t.ID))
+	return q.v.countWaiting(ofTopic(retryPrefix, q.t.ID))
 }
 
 // shardForDelay finds or creates a retry shard.

@@ -122,6 +122,7 @@ type Figures struct {
 	Consumers  int64
 	Out        int64 // messages delivered and not settled
 	Delayed    int64 // messages that wait for a retry, in the whole cluster
+	Parked     int64 // dead letters that wait for a target, in the whole cluster
 
 	Expired       int64 // messages removed because their TTL had passed
 	ExpiredQueues int64 // queues deleted because they were unused for their x-expires
@@ -216,7 +217,7 @@ func (v *View) Figures() Figures {
 		Duplicates: c.duplicates.Load(),
 		TimedOut:   c.timedOut.Load(), Conflicts: c.conflicts.Load(), Expired: c.died[message.Expired].Load(), ExpiredQueues: c.expiredQueues.Load(),
 	}
-	f.Delayed = v.countDelayed(retryPrefix)
+	f.Delayed, f.Parked = v.countWaiting(retryPrefix), v.countWaiting(parkedPrefix)
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	for _, q := range v.queues {
