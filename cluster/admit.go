@@ -41,7 +41,7 @@ func (p *Peer) admit() (err error) {
 	}
 	to, err := setOrderAside(o.Dir)
 	if to != "" {
-		o.log.Warnf("this node starts as a new voter; its outdated copy of the order is in %s and can be deleted", to)
+		o.log.Warnf("this node starts as a new voter; its outdated copy of the replicated log is in %s and can be deleted", to)
 	}
 	return err
 }
@@ -53,12 +53,12 @@ func (g *greeting) objection(o *Options, h home) error {
 	case g.Node == o.Node:
 		return nameTaken(o.Node)
 	case h.Identity == "" && h.Replaces != "" && g.Identity == h.Replaces:
-		return fmt.Errorf("node '%s' still follows the order that 'polylog cluster recover' has replaced: "+
+		return fmt.Errorf("node '%s' still follows the replicated log that 'polylog cluster recover' has replaced: "+
 			"stop it and give it an empty data directory, then start both nodes", g.Node)
 	case h.Identity == "":
 		return nil
 	case g.Replaces == h.Identity:
-		return fmt.Errorf("the data directory %s follows the order that 'polylog cluster recover' has "+
+		return fmt.Errorf("the data directory %s follows the replicated log that 'polylog cluster recover' has "+
 			"replaced on node '%s': move it away, and start this node with an empty one", o.Dir, g.Node)
 	case g.Roll == nil:
 		return nil
@@ -76,7 +76,7 @@ func nameTaken(node string) error {
 }
 
 func otherOrder(o *Options, own, theirs string) error {
-	return fmt.Errorf("the log in %s follows another order (%s) than that of cluster '%s' (%s): it belongs "+
+	return fmt.Errorf("the log in %s follows another replicated log (%s) than that of cluster '%s' (%s): it belongs "+
 		"to another cluster, or this one was created again; correct cluster.seeds and cluster.name, or give "+
 		"the node an empty data directory", o.Dir, own, o.Name, theirs)
 }

@@ -27,7 +27,7 @@ func TestGreetingsThatKeepANodeOut(t *testing.T) {
 		"removed":                 {member, removed, "was removed"},
 		"removed and emptied":     {home{}, removed, ""},
 		"not emptied":             {member, greeting{Replaces: "old"}, "start this node with an empty one"},
-		"another was not emptied": {recovered, greeting{Identity: "old"}, "still follows the order"},
+		"another was not emptied": {recovered, greeting{Identity: "old"}, "still follows the replicated log"},
 		"recovered long ago":      {home{Identity: "new", Replaces: "old"}, greeting{Identity: "old"}, ""},
 	} {
 		t.Run(name, func(t *testing.T) { wantError(t, c.other.objection(&Options{Node: "n1"}, c.own), c.want) })

@@ -254,7 +254,7 @@ type missingBodyError struct {
 }
 
 func (e *missingBodyError) Error() string {
-	return fmt.Sprintf("entry %d of the order names the body %v of node '%s', which no node has sent", e.sequence, e.id, e.writer)
+	return fmt.Sprintf("entry %d of the replicated log names the body %v of node '%s', which no node has sent", e.sequence, e.id, e.writer)
 }
 
 // reclaim frees the bodies that no node can ask for. first is the stream's first sequence.

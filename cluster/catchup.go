@@ -64,7 +64,7 @@ func inRounds(round func() (time.Duration, error)) error {
 // An error of check ends the wait.
 func (n *Node) applyToEnd(ctx context.Context, check func(context.Context) error) (time.Duration, error) {
 	var target uint64
-	err := retry(ctx, n.o, "asking for the end of the order", func(ctx context.Context) error {
+	err := retry(ctx, n.o, "asking for the end of the replicated log", func(ctx context.Context) error {
 		info, err := n.s.info(ctx)
 		if err == nil {
 			target = info.State.LastSeq

@@ -121,7 +121,7 @@ func parseChunk(b []byte) (c chunk, err error) {
 		return c, err
 	}
 	if b[0] < 1 || b[0] > chunkVersion {
-		return c, &VersionError{"a chunk of the order", int(b[0]), chunkVersion}
+		return c, &VersionError{"a chunk of the replicated log", int(b[0]), chunkVersion}
 	}
 	switch c = splitChunk(b); {
 	case c.kind < kindData || c.kind > kindNamed:

@@ -55,7 +55,7 @@ func (p *Peer) mayDropDamaged(others []greeting) bool {
 	}
 	_, majority := largestLog(others, identity)
 	if !majority {
-		text := "this node's copy of the order is damaged, and is replaced once the other nodes are a majority and take writes"
+		text := "this node's copy of the replicated log is damaged, and is replaced once the other nodes are a majority and take writes"
 		if len(others) == 0 || tooFewFollow(others, len(p.o.Seeds)) {
 			text += "; if they stay too few for that, " + recoverAdvice
 		}

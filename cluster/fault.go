@@ -16,7 +16,7 @@ import (
 // started again.
 type FaultError struct{ Reason string }
 
-func (e *FaultError) Error() string { return "this node cannot store the order: " + e.Reason }
+func (e *FaultError) Error() string { return "this node cannot store the replicated log: " + e.Reason }
 
 const (
 	// faultEvery is how often a node looks for a fault, and for room after one.

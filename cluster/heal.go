@@ -42,7 +42,7 @@ type batchPiece struct {
 func (n *Node) giveBatch(m *nats.Msg) {
 	var r batchRequest
 	if json.Unmarshal(m.Data, &r) != nil || r.Identity != n.s.identity || r.Off < 0 {
-		reply(m, batchPiece{Err: "it follows another order"})
+		reply(m, batchPiece{Err: "it follows another replicated log"})
 		return
 	}
 	batch, seq, err := n.store.StoredBatch(r.Shard, r.Base, r.Since)

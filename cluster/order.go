@@ -74,10 +74,10 @@ type BehindError struct {
 
 func (e *BehindError) Error() string {
 	if e.Damaged {
-		return fmt.Sprintf("the order's entry %d is missing in the stream although it was not trimmed (the next one there is %d): this node's copy of the stream is damaged; the node restarts with a copy of "+
+		return fmt.Sprintf("entry %d of the replicated log is missing in the stream although it was not trimmed (the next one there is %d): this node's copy of the stream is damaged; the node restarts with a copy of "+
 			"another one's log", e.Need, e.First)
 	}
-	return fmt.Sprintf("the order's entry %d was trimmed (the first one there is %d): this node was away for too long; it restarts with a copy of another node's log", e.Need, e.First)
+	return fmt.Sprintf("entry %d of the replicated log was trimmed (the first one there is %d): this node was away for too long; it restarts with a copy of another node's log", e.Need, e.First)
 }
 
 func newOrder(o *Options, b *broker, s *stream, events chan<- event) *order {
@@ -176,9 +176,9 @@ func (r *order) message(ctx context.Context, sequence uint64, data []byte, deliv
 	c, err := parseChunk(data)
 	if err != nil {
 		if errors.Is(err, errBadChunk) {
-			return fmt.Errorf("entry %d of the order: %w", sequence, errors.Join(err, &BehindError{Need: sequence, First: sequence, Damaged: true}))
+			return fmt.Errorf("entry %d of the replicated log: %w", sequence, errors.Join(err, &BehindError{Need: sequence, First: sequence, Damaged: true}))
 		}
-		return fmt.Errorf("entry %d of the order: %w", sequence, err)
+		return fmt.Errorf("entry %d of the replicated log: %w", sequence, err)
 	}
 	if sequence < r.next {
 		return r.recollect(ctx, sequence, &c)
@@ -251,7 +251,7 @@ func (r *order) chunk(ctx context.Context, sequence uint64, c *chunk, deliver fu
 		}
 		ops, whole, err := r.roster.take(c, sequence)
 		if err != nil {
-			return fmt.Errorf("entry %d of the order: %w", sequence, err)
+			return fmt.Errorf("entry %d of the replicated log: %w", sequence, err)
 		}
 		if whole != nil && r.done < 0 {
 			if err := deliver(r.s.number(sequence, 0), whole); err != nil {

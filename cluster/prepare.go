@@ -26,7 +26,7 @@ const (
 // untouched until another node has offered its own.
 func (n *Node) prepare(ctx context.Context, so logstore.Options, at position) error {
 	var m *misfit
-	err := retry(ctx, n.o, "comparing the log with the order", func(ctx context.Context) (err error) {
+	err := retry(ctx, n.o, "comparing this node's log with the replicated log", func(ctx context.Context) (err error) {
 		if err = n.checkReplica(ctx); err == nil {
 			m, err = n.compare(ctx, &at)
 		}
@@ -92,17 +92,17 @@ func (n *Node) compare(ctx context.Context, at *position) (*misfit, error) {
 	case at.damage != nil:
 		return &misfit{fmt.Sprintf("it is damaged (%v)", at.damage), true, unreadable}, nil
 	case at.detached != 0:
-		return &misfit{why: "it was served without the cluster's settings, or repaired, and has left the order", keep: true}, nil
+		return &misfit{why: "it was served without the cluster's settings, or repaired, and has left the replicated log", keep: true}, nil
 	case logDamage != nil:
 		return &misfit{why: fmt.Sprintf("it is damaged (%v)", logDamage)}, nil
 	case damaged:
-		return &misfit{why: "this node's copy of the order is damaged"}, nil
+		return &misfit{why: "this node's copy of the replicated log is damaged"}, nil
 	case at.unfinished:
 		return &misfit{why: "the last copy was not finished"}, nil
 	case at.last == 0 && (n.s.base > 0 || first > 1):
 		return &misfit{why: "its log is empty"}, nil
 	case max(end, 1) < first:
-		return &misfit{why: fmt.Sprintf("the order begins at %d and its log ends at %d", first, end), kind: outOfStep}, nil
+		return &misfit{why: fmt.Sprintf("the replicated log begins at %d and this node's log ends at %d", first, end), kind: outOfStep}, nil
 	case at.resumesAt(n.s.numbering) < first:
 		return &misfit{why: "it ends within a large transaction whose beginning was trimmed"}, nil
 	case end == 0:
@@ -111,7 +111,7 @@ func (n *Node) compare(ctx context.Context, at *position) (*misfit, error) {
 	if forked, err := n.forked(ctx, end, info.State.LastSeq, at.endsWith); err != nil || !forked {
 		return nil, err
 	}
-	return &misfit{fmt.Sprintf("it ends with an entry %d that the order does not have, as when other nodes "+
+	return &misfit{fmt.Sprintf("it ends with an entry %d that the replicated log does not have, as when other nodes "+
 		"were put back to an earlier state", end), true, outOfStep}, nil
 }
 

@@ -74,7 +74,7 @@ func (n *Node) takeOffer(ctx context.Context, so logstore.Options, o offer, m *m
 	}()
 	refounded := o.Refounded == n.s.identity
 	if o.Identity != n.s.identity && !refounded {
-		return &permanentError{fmt.Errorf("node '%s' follows another order", o.Node)}
+		return &permanentError{fmt.Errorf("node '%s' follows another replicated log", o.Node)}
 	}
 	keep := m.keep || refounded || old.exceeds(o.Writers)
 	mayDelete := !keep || m.kind == unreadable && !refounded

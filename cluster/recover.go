@@ -61,7 +61,7 @@ func (s *Survivor) examine() error {
 	case s.at.unfinished:
 		return errors.New("it holds an unfinished copy of another log")
 	case s.at.identity == "":
-		return errors.New("its log follows no order, so a cluster can begin with it as it is")
+		return errors.New("its log follows no replicated log, so a cluster can begin with it as it is")
 	}
 	s.Node, s.Order, s.Detached = cmp.Or(h.Node, s.at.roster.nodeOf(h.server)), s.at.identity, s.at.detached != 0
 	s.Members = slices.Sorted(maps.Keys(s.at.roster.members))
@@ -143,7 +143,7 @@ func Furthest(all []*Survivor) (*Survivor, error) {
 func (s *Survivor) Recover(ctx context.Context) (aside string, err error) {
 	if s.replica != nil {
 		if err := s.takeIn(ctx); err != nil {
-			return "", fmt.Errorf("applying the rest of the order: %w", err)
+			return "", fmt.Errorf("applying the rest of the replicated log: %w", err)
 		}
 	}
 	if aside, err = setOrderAside(s.Dir, bodiesFolder); err != nil {

@@ -18,7 +18,7 @@ import (
 // order loses committed entries, and may fit none of the logs. This file deals with both.
 
 // errNewOrder means that the order was replaced while the node was starting. It opens again.
-var errNewOrder = errors.New("the cluster has a new order")
+var errNewOrder = errors.New("the cluster has a new replicated log")
 
 // forked reports whether the order has lost an entry that this node has seen at a sequence. last is
 // the end of the stream as its leader has told it, and isOwn recognizes the entry.
@@ -110,7 +110,7 @@ func (n *Node) refoundIfDue(ctx context.Context, so logstore.Options, at *positi
 	if err != nil || len(all) < len(n.o.Seeds) || refounder(at, all) != n.o.Node || len(n.o.External) > 0 {
 		return nil // the caller asks again
 	}
-	n.o.Errorf("no node's log fits the order, as after a restore of copies of running nodes: a new order "+
+	n.o.Errorf("no node's log fits the replicated log, as after a restore of copies of running nodes: a new replicated log "+
 		"begins with this node's log, the furthest; what was confirmed after position %d is missing", at.last>>placeBits)
 	if err := n.dropOrder(ctx); err != nil {
 		return err
@@ -123,7 +123,7 @@ func (n *Node) refoundIfDue(ctx context.Context, so logstore.Options, at *positi
 		return err
 	}
 	n.p.refounded.Store(at.identity)
-	err = retry(ctx, n.o, "founding the new order", func(ctx context.Context) error {
+	err = retry(ctx, n.o, "founding the new replicated log", func(ctx context.Context) error {
 		_, err := findStream(ctx, n.p.js, n.o)
 		if errors.Is(err, errNoStream) {
 			_, err = createStream(ctx, n.p.js, n.o, baseFor(begin.last), begin.origin(), n.s.replicas)
@@ -146,10 +146,10 @@ func (n *Node) dropOrder(ctx context.Context) error {
 			err = os.CopyFS(filepath.Join(folder, bodiesFolder), os.DirFS(bodiesDir(n.o.Dir)))
 		}
 		if err != nil {
-			return fmt.Errorf("keeping a copy of the old order: %w", err)
+			return fmt.Errorf("keeping a copy of the old replicated log: %w", err)
 		}
 	}
-	return retry(ctx, n.o, "deleting the old order", func(ctx context.Context) error {
+	return retry(ctx, n.o, "deleting the old replicated log", func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, 2*apiTry)
 		defer cancel()
 		if err := n.p.js.DeleteStream(ctx, n.o.streamName()); !errors.Is(err, jetstream.ErrStreamNotFound) {

@@ -162,7 +162,7 @@ func (p *Peer) giveUpReplica(size, margin int64) error {
 	if size < margin {
 		return nil
 	}
-	p.o.log.Warnf("this node gives up its copy of the order (%d MiB) to make room", size>>20)
+	p.o.log.Warnf("this node gives up its copy of the replicated log (%d MiB) to make room", size>>20)
 	aside, err := setOrderAside(p.o.Dir, bodiesFolder)
 	if err != nil {
 		return err

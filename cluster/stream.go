@@ -41,7 +41,7 @@ type stream struct {
 }
 
 // errNoStream means that there is a JetStream, and no stream yet.
-var errNoStream = errors.New("there is no order yet")
+var errNoStream = errors.New("there is no replicated log yet")
 
 // findStream looks for the stream, once.
 func findStream(ctx context.Context, js jetstream.JetStream, o *Options) (*stream, error) {

@@ -74,7 +74,7 @@ func (r *order) read(ctx context.Context, f func(sequence uint64, data []byte) e
 // awaitSubscription subscribes at r.from. It waits out an election, which is part of every restart
 // and which the caller of Follow would log as a failure.
 func (r *order) awaitSubscription(ctx context.Context) (c *subscription, err error) {
-	err = retry(ctx, r.o, "subscribing to the order", func(ctx context.Context) error {
+	err = retry(ctx, r.o, "subscribing to the replicated log", func(ctx context.Context) error {
 		if c, err = r.subscribe(ctx, r.from); err != nil && !unanswered(err) {
 			return &permanentError{err}
 		}
@@ -87,14 +87,14 @@ func (r *order) awaitSubscription(ctx context.Context) (c *subscription, err err
 func (r *order) subscribe(ctx context.Context, from uint64) (*subscription, error) {
 	consumer, err := r.placeConsumer(ctx, from)
 	if err != nil {
-		return nil, fmt.Errorf("following the order from %d: %w", from, err)
+		return nil, fmt.Errorf("following the replicated log from %d: %w", from, err)
 	}
 	c := &subscription{r: r, name: consumer.CachedInfo().Name, server: serverOf(consumer)}
 	c.silence, c.stay = r.pace.times(2, pullSilence, 4*pullSilence), r.pace.times(10, pullSilence, avoidFor)
 	c.it, err = consumer.Messages(jetstream.PullMaxBytes(pullBytes), jetstream.PullHeartbeat(c.silence/2), jetstream.PullExpiry(30*time.Second))
 	if err != nil {
 		r.removeConsumer(c.name)
-		return nil, fmt.Errorf("following the order from %d: %w", from, err)
+		return nil, fmt.Errorf("following the replicated log from %d: %w", from, err)
 	}
 	return c, nil
 }
@@ -197,11 +197,11 @@ func (c *subscription) each(ctx context.Context, f func(sequence uint64, data []
 			if ctx.Err() != nil {
 				return context.Cause(ctx)
 			}
-			return fmt.Errorf("following the order: %w", err)
+			return fmt.Errorf("following the replicated log: %w", err)
 		}
 		meta, err := m.Metadata()
 		if err != nil {
-			return fmt.Errorf("following the order: %w", err)
+			return fmt.Errorf("following the replicated log: %w", err)
 		}
 		missed = 0
 		c.busy.Store(true)

@@ -58,7 +58,7 @@ func toleranceOf(st *Status, stream *jetstream.StreamInfo, voters map[voterID]st
 	}
 	t := Tolerance{Failures: nodes.total}
 	if stream == nil || stream.Cluster != nil && stream.Cluster.Leader == "" {
-		t = Tolerance{Reasons: []string{"the order has no leader, or does not answer"}}
+		t = Tolerance{Reasons: []string{"the replicated log has no leader, or does not answer"}}
 	} else {
 		quorums = append(quorums, copyQuorum(stream))
 	}
@@ -87,7 +87,7 @@ func copyQuorum(stream *jetstream.StreamInfo) quorum {
 	if stream.Cluster != nil {
 		followers = stream.Cluster.Replicas
 	}
-	q := majorityOf(1+len(followers), "copies of the order are up to date")
+	q := majorityOf(1+len(followers), "copies of the replicated log are up to date")
 	for _, f := range followers {
 		keepsUp := f.Current || f.Active > 0 && f.Lag <= lagMax
 		if f.Offline || f.Active >= quietAfter || !keepsUp {

@@ -17,7 +17,7 @@ func TestToleranceIsThatOfTheWeakestMajority(t *testing.T) {
 		voters   map[voterID]string
 		embedded bool
 	}
-	const behind = "2 of 3 copies of the order are up to date, 2 needed; missing: n3-s"
+	const behind = "2 of 3 copies of the replicated log are up to date, 2 needed; missing: n3-s"
 	for name, c := range map[string]struct {
 		change   func(s *scene)
 		failures int

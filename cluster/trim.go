@@ -91,7 +91,7 @@ func (n *Node) trim(info *jetstream.StreamInfo) {
 	ctx, cancel := context.WithTimeout(n.ctx, apiSlow+n.o.disks.times(syncsPerWrite))
 	defer cancel()
 	if err := n.s.s.Purge(ctx, jetstream.WithPurgeSequence(floor)); err != nil && n.ctx.Err() == nil {
-		n.o.log.Warnf("trimming the order failed and is tried again: %v", err)
+		n.o.log.Warnf("trimming the replicated log failed and is tried again: %v", err)
 	}
 }
 

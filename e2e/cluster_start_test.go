@@ -10,7 +10,7 @@ import (
 )
 
 // alarming matches log lines that report the wait for other nodes as a failure.
-var alarming = regexp.MustCompile(`.*("level":"error"|\(attempt 1\).*refused|(looking for|order from).*deadline exceeded|contact with a meta leader|Waiting for routing).*`)
+var alarming = regexp.MustCompile(`.*("level":"error"|\(attempt 1\).*refused|(looking for|replicated log from).*deadline exceeded|contact with a meta leader|Waiting for routing).*`)
 
 // One node starts before the others: first on empty directories, then after all have been down.
 func TestNormalStartOfThreeNodesLogsNoErrors(t *testing.T) {

@@ -172,7 +172,7 @@ func TestDisksOfEqualSizeFillAndDrain(t *testing.T) {
 	}
 	must(t, awaitTolerance(1, w.Nodes...))
 	for _, b := range w.Nodes {
-		if strings.Contains(b.Log(), "cannot store the order") {
+		if strings.Contains(b.Log(), "cannot store the replicated log") {
 			t.Errorf("%s has left the cluster, which began with the epochs %v", b.Name, before)
 		}
 	}
@@ -284,7 +284,7 @@ func TestANodeWithoutRoomReturnsWhenTheQueueIsDrained(t *testing.T) {
 	}
 	must(t, small.Begin())
 	await(t, "the node to find that it has no room", func() error {
-		if text := small.Log(); !strings.Contains(text, "this node has room for") && !strings.Contains(text, "cannot store the order") {
+		if text := small.Log(); !strings.Contains(text, "this node has room for") && !strings.Contains(text, "cannot store the replicated log") {
 			return errors.New("it says nothing of that")
 		}
 		return nil
@@ -310,7 +310,7 @@ func TestANodeThatLeftGivesUpItsLogAndReturns(t *testing.T) {
 	must(t, os.Remove(filepath.Join(small.Dir, "order", "reserve")))
 	occupy(t, small, backlogDisk)
 	must(t, small.Begin())
-	awaitStatusText(t, small, "cannot store the order")
+	awaitStatusText(t, small, "cannot store the replicated log")
 	w.drain(w.Nodes[0])
 	must(t, awaitTolerance(1, w.Nodes...))
 	must(t, w.AwaitEqual(patience))
@@ -344,7 +344,7 @@ func TestANodeThatLeftGivesUpItsReplicaAndReturns(t *testing.T) {
 	}
 
 	must(t, w.Start())
-	if !strings.Contains(small.Log(), "gives up its copy of the order") || server() == before {
+	if !strings.Contains(small.Log(), "gives up its copy of the replicated log") || server() == before {
 		t.Errorf("the node still has the replica of the server %s", before)
 	}
 	must(t, awaitTolerance(1, w.Nodes...))

@@ -160,7 +160,7 @@ func TestManualRestoresASingleNode(t *testing.T) {
 	o.fails(b, "polylog cluster recover /backup/polylog", "there is no directory")
 	o.follow("Make a backup")
 	o.fails(b, "polylog backup -http 127.0.0.1:15672 /backup/polylog", "is not empty")
-	o.fails(b, "polylog cluster recover /backup/polylog", "follows no order")
+	o.fails(b, "polylog cluster recover /backup/polylog", "follows no replicated log")
 	o.fails(b, "polylog cluster recover /var/lib/polylog", "stop all nodes first")
 	publishConfirmed(t, dialAMQP(t, b), "kept", "after the backup")
 	o.follow("Restore a single node")

@@ -77,7 +77,7 @@ func TestAThirdNodeCountsAlsoAfterItsDiskWasFull(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, harness.ClusterOptions{Nodes: 2, DiskBytes: 128 << 20, Args: []string{"--set", "storage.segment_bytes=4MiB"}})
 	first := c.Nodes[0]
-	awaitStatusText(t, first, "can bear now: 0", "2 of 2 copies of the order are up to date, 2 needed")
+	awaitStatusText(t, first, "can bear now: 0", "2 of 2 copies of the replicated log are up to date, 2 needed")
 	third, err := c.Add("n3")
 	must(t, err)
 	must(t, third.Start())
@@ -88,12 +88,12 @@ func TestAThirdNodeCountsAlsoAfterItsDiskWasFull(t *testing.T) {
 	defer free() // only a test that has failed needs this call
 	await(t, "the node to say why it is not ready", func() error {
 		written := writes(first)
-		if err := third.Ready(); err == nil || !strings.Contains(err.Error(), "cannot store the order") {
+		if err := third.Ready(); err == nil || !strings.Contains(err.Error(), "cannot store the replicated log") {
 			return fmt.Errorf("it says %v, after a write that ended with %v", err, written)
 		}
 		return nil
 	})
-	awaitStatusText(t, third, "cannot store the order")
+	awaitStatusText(t, third, "cannot store the replicated log")
 	awaitStatusText(t, first, "can bear now: 0", "2 of 3 nodes are live, 2 needed; missing: n3")
 	if !regexp.MustCompile(`"level":"error".*no space left`).MatchString(third.Log()) {
 		t.Error("the full disk is not logged as an error")

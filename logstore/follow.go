@@ -68,7 +68,7 @@ func (f *follower) run() {
 		if f.ctx.Err() != nil || f.s.Failure() != nil {
 			return
 		}
-		f.s.opts.log.Warnf("following the order after %d: %v; trying again", after, err)
+		f.s.opts.log.Warnf("following the replicated log after %d: %v; trying again", after, err)
 		select {
 		case <-f.ctx.Done():
 		case <-time.After(followRetry):
@@ -179,7 +179,7 @@ func (f *follower) forget(number uint64) bool {
 // deliver hands the next proposal of the order to the ordering goroutine.
 func (f *follower) deliver(seq uint64, p []byte) error {
 	if seq <= f.delivered {
-		return fmt.Errorf("the order delivered %d after %d", seq, f.delivered)
+		return fmt.Errorf("the replicated log delivered %d after %d", seq, f.delivered)
 	}
 	var at Place
 	if f.stager != nil {

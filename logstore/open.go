@@ -106,7 +106,7 @@ func (s *Store) start() error {
 	if s.follower != nil {
 		if err := s.opts.Sequencer.Attach(s); err != nil {
 			close(s.follower.done) // it never began
-			return errors.Join(fmt.Errorf("following the order: %w", err), s.Close())
+			return errors.Join(fmt.Errorf("following the replicated log: %w", err), s.Close())
 		}
 		s.follower.start()
 	}

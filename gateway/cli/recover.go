@@ -16,7 +16,7 @@ import (
 
 func recoverCommand() Command {
 	return Command{
-		Name: "recover", Summary: "begin a new order with the furthest log, after a majority was lost",
+		Name: "recover", Summary: "begin a new replicated log with the furthest log, after a majority was lost",
 		Usage: `polylog cluster recover [-apply] DIR...
 
 The way back when a majority of the disks is lost for good, or when a backup is restored. Each DIR
@@ -24,7 +24,7 @@ is the data directory of a stopped node, or a backup.
 
   1. Stop all nodes.
   2. Run the command on the directories that are left, together or on each machine. It shows their
-     positions in the order and changes nothing.
+     positions in the replicated log and changes nothing.
   3. Run it with -apply on the directory with the highest position, and on no other machine. Given
      several directories, it changes only the furthest.
   4. Move the data directories of all other nodes away.
@@ -37,7 +37,7 @@ Messages that only the lost disks had are missing afterwards.`,
 
 func runRecover(ctx context.Context, env Env, args []string) int {
 	fs := env.Flags()
-	apply := fs.Bool("apply", false, "make the furthest directory the beginning of a new order")
+	apply := fs.Bool("apply", false, "make the furthest directory the beginning of a new replicated log")
 	if code, ok := env.Parse(fs, args); !ok {
 		return code
 	}
@@ -68,7 +68,7 @@ func runRecover(ctx context.Context, env Env, args []string) int {
 	if err != nil {
 		return env.Failed(fmt.Errorf("%s: %w", best.Dir, err))
 	}
-	fmt.Fprintf(env.Stdout, "\nA new order begins with %s. Entries taken in from its copy of the old one: %d.\n", best.Dir, best.Beyond)
+	fmt.Fprintf(env.Stdout, "\nA new replicated log begins with %s. Entries taken in from its copy of the old one: %d.\n", best.Dir, best.Beyond)
 	if aside != "" {
 		fmt.Fprintf(env.Stdout, "That copy is now in %s; delete it when the cluster works.\n", aside)
 	}
@@ -108,7 +108,7 @@ func printMissing(w io.Writer, all []*cluster.Survivor, best *cluster.Survivor) 
 	for _, s := range all {
 		unseen = slices.DeleteFunc(unseen, func(name string) bool { return name == s.Node })
 		if end := s.Position + s.Stranded; end > best.Position {
-			fmt.Fprintf(w, "The order had reached position %d, but %s cannot apply its last entries.\n", end, s.Dir)
+			fmt.Fprintf(w, "The replicated log had reached position %d, but %s cannot apply its last entries.\n", end, s.Dir)
 		}
 		if s.LacksBody && s.Position+s.Stranded > best.Position {
 			fmt.Fprintf(w, "%s lacks a large batch that another node may have: copy the files in order/bodies of the "+
