@@ -123,14 +123,15 @@ func printStatus(out io.Writer, st *cluster.Status) error {
 	}
 	printFullestDisk(out, st.Members)
 	o := &st.Order
+	// The line keeps its released label, because scripts look for it.
 	if o.Error != "" {
-		fmt.Fprintf(out, "replicated log: not known now (%s)\n\n", o.Error)
+		fmt.Fprintf(out, "order: not known now (%s)\n\n", o.Error)
 	} else {
 		leader := "first copy on " + o.Leader
 		if o.Leader == "" {
 			leader = "no leader"
 		}
-		fmt.Fprintf(out, "replicated log: entries %d to %d, %.1f MiB, %d copies, %s\n", o.First, o.Last, float64(o.Bytes)/(1<<20), o.Copies, leader)
+		fmt.Fprintf(out, "order: entries %d to %d, %.1f MiB, %d copies, %s\n", o.First, o.Last, float64(o.Bytes)/(1<<20), o.Copies, leader)
 		if o.BodyBytes > 0 {
 			fmt.Fprintf(out, "bodies beside it on this node: %.1f MiB\n", float64(o.BodyBytes)/(1<<20))
 		}
