@@ -117,3 +117,13 @@ func TestAWrongPasswordQueueOrTopicIsLogged(t *testing.T) {
 		})
 	})
 }
+
+func TestARefusalIsLoggedWithItsTopic(t *testing.T) {
+	onEachDatabase(t, func(f *fixture) {
+		f.publish(outbox.Message{Topic: "typo"})
+		refuser := &scripted{answer: func(outbox.Message) error { return outbox.ErrRefused }}
+		f.awaitLogged("topic=typo", func(ctx context.Context, _ *outbox.Inbox[any], log *slog.Logger) error {
+			return f.box.Relay(ctx, refuser, relayOptions{Logger: log})
+		})
+	})
+}

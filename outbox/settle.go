@@ -68,7 +68,7 @@ func (r *relay[Tx]) settle(ctx context.Context, batch []*item) error {
 	}
 	if len(refused) > 0 {
 		r.log.Warn("outbox: the broker refused messages", "count", len(refused),
-			"first", refused[0].ID, "attempts", refused[0].attempts, "error", refused[0].refusal)
+			"first", refused[0].ID, "topic", refused[0].Topic, "attempts", refused[0].attempts, "error", refused[0].refusal)
 	}
 	for _, it := range toGiveUp {
 		err := r.giveUp(ctx, it)
