@@ -13,7 +13,13 @@ import (
 func exportOddObjects(t *testing.T, b *harness.Broker) (file string) {
 	importSays(t, b, fileWith(t, `{"vhosts": [{"name": "back"}],
 "policies": [{"vhost": "back", "name": "p", "pattern": "^p", "definition": {"queue-version": 7, "max-length": 5, "ack-policy": "retain",
-	"stream-max-segment-size-bytes": 3000000001}}],
+	"stream-max-segment-size-bytes": 3000000001}},
+	{"vhost": "back", "name": "smile", "pattern": "\\x{1F600}", "definition": {"max-length": 6}}],
+"parameters": [{"vhost": "back", "component": "operator_policy", "name": "twice",
+	"value": {"pattern": "(?P<twin>a)(?P<twin>b)", "definition": {"max-length": 7}}}],
+"users": [{"name": "greek", "password_hash": "", "tags": []}],
+"permissions": [{"vhost": "back", "user": "greek", "configure": "^stays", "write": "\\p{Letter}", "read": ".*"}],
+"topic_permissions": [{"vhost": "back", "user": "greek", "exchange": "amq.fanout", "write": ".*", "read": "(?<!a+)b"}],
 "queues": [{"vhost": "back", "name": "nulls", "durable": true, "arguments": {"inner": {"list": [null]}, "kept": 1}},
 	{"vhost": "back", "name": "placed", "durable": true, "arguments": {"x-queue-type": "quorum", "x-max-priority": 5,
 		"x-queue-leader-locator": "anywhere", "x-quorum-initial-group-size": 0}},
@@ -31,7 +37,8 @@ func exportOddObjects(t *testing.T, b *harness.Broker) (file string) {
 	startCommand(t, b, "export -rabbitmq "+file).ends(t, 0, "cannot read a hash of mosquitto", `queue-version of policy "p"`,
 		`inner of queue "nulls"`, "x-queue-leader-locator of", "x-quorum-initial-group-size of", `max-queues of vhost "back"`,
 		`the key of the binding from "rpc" to "nulls"`, `from "rpc" to "amq.topic"`, `from "amq.match" to "nulls"`,
-		`from "rpc" to "placed"`, `from "rpc" to "history"`, `stream-max-segment-size-bytes of policy "p"`)
+		`from "rpc" to "placed"`, `from "rpc" to "history"`, `stream-max-segment-size-bytes of policy "p"`,
+		`policy "smile"`, `operator policy "twice"`, `user "greek" to write in vhost "back"`, `to read in vhost "back" at exchange "amq.fanout"`)
 	return file
 }
 
@@ -41,13 +48,14 @@ func TestExportForRabbitMQLeavesOutValuesThatItRefuses(t *testing.T) {
 	must(t, err)
 	for _, refused := range []string{
 		"mosquitto", "$7$", "queue-version", " null", "anywhere", "group-size", "max-queues", "ignored", "amq.topic", "amq.match",
-		"3000000001", `"destination": "placed"`, `"destination": "history"`,
+		"3000000001", `"destination": "placed"`, `"destination": "history"`, "1F600", "twin", "Letter", "a+",
 	} {
 		if strings.Contains(string(text), refused) {
 			t.Errorf("the file has %q:\n%s", refused, text)
 		}
 	}
-	for _, kept := range []string{`"max-length": 5`, `"kept": 1`, `"placed"`, `"source": "rpc"`, `"destination": "nulls"`} {
+	for _, kept := range []string{`"max-length": 5`, `"kept": 1`, `"placed"`, `"source": "rpc"`, `"destination": "nulls"`,
+		"^stays", `"write": "^$"`, `"read": "^$"`} {
 		if !strings.Contains(string(text), kept) {
 			t.Errorf("the file lacks %s:\n%s", kept, text)
 		}

@@ -119,6 +119,8 @@ func forRabbitMQ(text []byte, plugins []string, warn func(string)) ([]byte, erro
 		}
 	}
 	t.filter("users", t.trimUser)
+	t.filter("permissions", t.trimPermission)
+	t.filter("topic_permissions", t.trimPermission)
 	t.trimTopology()
 	t.filter("policies", func(p definition) bool { return t.trimPolicy(p.named("policy"), p, policyKeys) })
 	t.filter("parameters", t.trimParameter)
@@ -219,8 +221,11 @@ func (t *trimming) trimTopology() {
 	})
 }
 
-// trimPolicy reports whether a key remains.
+// trimPolicy reports whether the policy stays, for which a key must remain.
 func (t *trimming) trimPolicy(what string, policy definition, known []string) bool {
+	if !t.hasPCREPattern(what, policy) {
+		return false
+	}
 	keys := policy.table("definition")
 	t.trimValues(what, keys, "")
 	// RabbitMQ takes a larger size as a queue's argument, so valueChecks cannot have this rule.
