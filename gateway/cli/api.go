@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/printable"
 )
 
 // needsAdministrator ends the usage of the commands on users, vhosts and definitions.
@@ -141,7 +142,7 @@ func (r *apiRequest) send(method, path string, body any) (answer []byte, err err
 	}
 	res, err := r.node.do(req)
 	if err == nil && res.Header.Get(api.WarningHeader) != "" {
-		fmt.Fprintf(r.Stderr, "warning: %q\n", res.Header.Get(api.WarningHeader))
+		fmt.Fprintln(r.Stderr, "warning:", printable.Line(res.Header.Get(api.WarningHeader)))
 	}
 	return readAnswer(res, err)
 }
