@@ -81,6 +81,15 @@ scene('a binary body opens as hex although it is valid UTF-8', async tab => {
   await tab.sees('000000 08 01 12 01 61', tab.card('Body'))
 })
 
+scene('a binary header is shown in hex, and a text that looks like base64 is not', async tab => {
+  const channel = await amqp()
+  await fill(channel, 'sealed', [])
+  channel.sendToQueue('sealed', Buffer.from('x'), { headers: { seal: Buffer.from([255]), word: '/w==' } })
+  await channel.waitForConfirms()
+  await tab.go('topics', '/', 'sealed', 'messages', 0, 0)
+  await tab.sees('seal hex ff word /w==', tab.card('As AMQP sees it'))
+})
+
 check('nothing is cut off on a phone', async () => {
   const name = 'com.example.warehouse.shipments.rejected'
   const letters = `${name}.letters`

@@ -124,6 +124,7 @@ declare namespace Api {
     exchange: string
     routing_key: string
     properties: Table & { headers?: Table }
+    binary_headers?: string[]
     key: string | null
     key_encoding: Encoding
     state: State

@@ -880,6 +880,7 @@ components:
         partition: {type: integer, format: int64}
         offset: {type: integer, format: int64}
         time_ms: {type: integer, format: int64}
+        binary_headers: {type: array, items: {type: string}, description: The names of the headers that are bytes in base64.}
     Message:
       type: object
       allOf: [{$ref: "#/components/schemas/Stored"}]

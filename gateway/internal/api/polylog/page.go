@@ -2,6 +2,8 @@ package polylog
 
 import (
 	"encoding/base64"
+	"maps"
+	"slices"
 	"unicode/utf8"
 
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
@@ -31,6 +33,8 @@ type Message struct {
 	Body         string         `json:"body"`
 	BodyEncoding string         `json:"body_encoding"` // "string" or "base64"
 	BodyBytes    int            `json:"body_bytes"`    // of the whole body
+	// BinaryHeaders names the headers that are arrays of bytes. Properties has those in base64.
+	BinaryHeaders []string `json:"binary_headers,omitempty"`
 }
 
 // messagePage describes the messages of one answer, and says when there are enough.
@@ -83,8 +87,21 @@ func (pg *messagePage) Describe(rec record.Record, timestamp int64, origin messa
 	return Message{
 		Partition: origin.Partition, Offset: origin.Offset, Time: timestamp,
 		Exchange: string(m.Exchange), RoutingKey: string(m.RoutingKey), Properties: properties.Describe(),
-		Body: body, BodyEncoding: encoding, BodyBytes: len(m.Body),
+		Body: body, BodyEncoding: encoding, BodyBytes: len(m.Body), BinaryHeaders: binaryNames(properties.Headers),
 	}, err
+}
+
+// binaryNames returns the names of a table's arrays of bytes. Of a repeated name the last field counts.
+func binaryNames(t message.Table) []string {
+	names := map[string]bool{}
+	for it := t.Fields(); it.Next(); {
+		if f := it.Field(); f.Value.Type() == message.TypeBytes {
+			names[string(f.Name)] = true
+		} else {
+			delete(names, string(f.Name))
+		}
+	}
+	return slices.Sorted(maps.Keys(names))
 }
 
 // beginning returns as much of a body or key as was asked for, and counts it.

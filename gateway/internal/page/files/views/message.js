@@ -39,7 +39,10 @@ export async function messageView({ parts: [, vhost, name, , partition, offset] 
         'amqp',
         'AMQP',
         { exchange: m.exchange || '(default)', 'routing key': m.routing_key, ...properties },
-        Object.entries(headers),
+        Object.entries(headers).map(([key, value]) => [
+          key,
+          m.binary_headers?.includes(key) ? readable(String(value), 'base64') : value,
+        ]),
       ),
       asSeenBy(
         'kafka',
