@@ -25,7 +25,7 @@ func TestImportFromRabbitMQLeavesOddQueuesAndMovesTheOthers(t *testing.T) {
 	b := harness.Start(t, harness.Options{Args: []string{"--set", "amqp.message_max=64KiB"}})
 	there, here := rabbitSide{t, source.AMQP, source.HTTP}, rabbitSide{t, b.AMQP, b.HTTP}
 	ch := there.furnish(map[string]amqp.Table{
-		"jobs": nil, "held": nil, "large": {"x-queue-type": "quorum", "x-delivery-limit": int32(0)},
+		"jobs": nil, "held": nil, "large": nil,
 		"full": {"x-max-length": int32(3), "x-overflow": "reject-publish"},
 	})
 	must(t, publishNumbered(ch, "full", 0, 2))
@@ -39,18 +39,32 @@ func TestImportFromRabbitMQLeavesOddQueuesAndMovesTheOthers(t *testing.T) {
 	}
 	there.addClosedVhost()
 
-	importSays(t, b, line+" -dry-run", 1, closedVhostIsLeft, "'full' in vhost 'shop' has 3 messages at the source and 2 here, and a length limit of 3",
-		"'large' in vhost 'shop' has a delivery limit of 0")
+	importSays(t, b, line+" -dry-run", 1, closedVhostIsLeft, "'full' in vhost 'shop' has 3 messages at the source and 2 here, and a length limit of 3")
 	importSays(t, b, line+" -finish -patience 10s", 1, "has left 3 objects", "shop jobs 10 0 10 0 10 queue", closedVhostIsLeft,
 		"left: queue 'large' in vhost 'shop'", "amqp.message_max", "left: queue 'full' in vhost 'shop': the queue is at its length limit here",
-		"'held' in vhost 'shop' has 1 unacknowledged messages at the source", "'large' in vhost 'shop' got messages back")
+		"'held' in vhost 'shop' has 1 unacknowledged messages at the source")
 	here.wantNumbered("jobs", 0, 10, nil)
 	here.wantNumbered("large", 0, 2, nil)
 	here.wantNumbered("full", 0, 3, nil)
 	there.wantNumbered("full", 3, 5, nil)
-	if n := ready(t, ch, "large"); n != 3 { // a failed delivery would have dropped them
+	if n := ready(t, ch, "large"); n != 3 {
 		t.Errorf("the source has %d messages left, want 3", n)
 	}
+}
+
+func TestADryRunForeseesQueuesThatCannotBeReadOrWritten(t *testing.T) {
+	t.Parallel()
+	source, b := harness.Start(t, harness.Options{Alone: true}), harness.Start(t, harness.Options{})
+	there, here := rabbitSide{t, source.AMQP, source.HTTP}, rabbitSide{t, b.AMQP, b.HTTP}
+	ch := there.furnish(map[string]amqp.Table{"jobs": nil, "secret": nil, "empty": nil, "log": nil})
+	must(t, errors.Join(publishNumbered(ch, "jobs", 0, 1), publishNumbered(ch, "secret", 0, 1), publishNumbered(ch, "log", 0, 1)))
+	there.put("permissions/shop/mover", `{"configure":".*","write":".*","read":"^(?!secret|empty)"}`)
+	here.furnish(map[string]amqp.Table{"jobs": nil, "secret": nil, "empty": nil, "log": {"x-queue-type": "stream"}})
+	here.put("permissions/shop/guest", `{"configure":".*","write":".*","read":".*"}`)
+
+	line, isStream := "rabbitmq http://mover:"+sourcePassword+"@"+there.http+" -definitions=false", "'log' is a queue at the source, but a stream"
+	importSays(t, b, line+" -dry-run", 1, `left: queue 'secret' in vhost 'shop': the user "mover" may not read it`, isStream, "would leave 2 objects")
+	importSays(t, b, line, 1, "left: queue 'secret'", isStream, "has left 2 objects")
 }
 
 const closedVhostIsLeft = "left: queue 'q' in vhost 'closed': the source says 530"

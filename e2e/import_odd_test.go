@@ -76,7 +76,7 @@ func TestRealRabbitMQMovesIntoAClusterWithOddObjects(t *testing.T) {
 		"'full' in vhost 'shop' has 11 messages at the source", "'session' in vhost 'shop' expires here", "'owned' in vhost 'shop' has consumers"}
 	importSays(t, b, line+" -dry-run", 1, append(foreseen, "would leave 3 objects")...)
 	importSays(t, b, line+" -finish", 1, append(foreseen, "has left 6 objects", "left: queue 'huge'", "left: queue 'full'", "left: queue 'owned'",
-		"'held' in vhost 'shop' has 1 unacknowledged", "'full' in vhost 'shop' got messages back", "30 stream, finished")...)
+		"'held' in vhost 'shop' has 1 unacknowledged", "30 stream, finished")...)
 	for queue, n := range map[string]int{"jobs": 3000, "huge": 2, "session": 5, "full": 10} {
 		here.wantNumbered(queue, 0, n, nil)
 	}
@@ -91,11 +91,7 @@ func TestRealRabbitMQMovesIntoAClusterWithOddObjects(t *testing.T) {
 	must(t, other.Close())
 	importSays(t, b, line+" -finish -definitions=false -queues held|full|owned", 0)
 	here.wantNumbered("held", 0, 1, nil)
-	// RabbitMQ has counted the return of the message that did not fit, and says so in a header.
-	d, _, err := here.channel().Get("full", true)
-	if err != nil || string(d.Body) != "10" || fmt.Sprint(d.Headers["x-delivery-count"]) != "1" {
-		t.Errorf("the last message of the queue full is %q with the headers %v: %v", d.Body, d.Headers, err)
-	}
+	here.wantNumbered("full", 10, 11, nil)
 	here.wantNumbered("owned", 0, 3, nil)
 	importSays(t, b, line+" -finish -definitions=false -queues __claims", 1, "'__claims' is an internal topic of the broker")
 

@@ -77,3 +77,20 @@ func ImportToQueue(ctx context.Context, s *logstore.Store, gate Gate, queue *top
 	}
 	return 0, nil
 }
+
+// Overfilling returns a gate that lets a full queue take further messages. It still deduplicates.
+func Overfilling(gate Gate) Gate { return overfillingGate{gate} }
+
+type overfillingGate struct{ Gate }
+
+func (g overfillingGate) Admit(ctx context.Context, queues []*topic.Topic) (Admission, error) {
+	a, err := g.Gate.Admit(ctx, queues)
+	if err != nil {
+		return nil, err
+	}
+	return overfillingAdmission{a}, nil
+}
+
+type overfillingAdmission struct{ Admission }
+
+func (overfillingAdmission) Takes(context.Context, *topic.Topic, int) (bool, error) { return true, nil }

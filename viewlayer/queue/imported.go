@@ -16,3 +16,34 @@ func (v *View) NoteImport(ctx context.Context, t *topic.Topic) (expires time.Dur
 	}
 	return q.rules().expires, q.noteUse(ctx)
 }
+
+// RoomForImport returns how many more messages a queue takes before it refuses one, if it refuses
+// any. Under a limit in bytes that is an estimate from the messages that the queue has.
+func (v *View) RoomForImport(ctx context.Context, t *topic.Topic) (messages int64, isLimited bool, err error) {
+	if t.Overflow != topic.RejectPublish {
+		return 0, false, nil
+	}
+	if v.shared { // messages that other nodes have confirmed or delivered count
+		if err := v.comeUp(ctx); err != nil {
+			return 0, true, err
+		}
+	}
+	r, err := v.roomIn(ctx, v.accountOf(t), atMost)
+	if err == nil {
+		err = (&admission{v: v}).survey(ctx, r)
+	}
+	if err != nil {
+		return 0, true, err
+	}
+	free := r.most.minus(r.stored)
+	switch {
+	case free.messages <= 0 || free.bytes <= 0:
+		return 0, true, nil
+	case r.most.bytes == never:
+		return free.messages, true, nil
+	case r.stored.messages == 0:
+		return 1, true, nil
+	}
+	average := r.stored.bytes/r.stored.messages + 1
+	return min(free.messages, max(free.bytes/average, 1)), true, nil
+}

@@ -73,6 +73,10 @@ type Stored struct {
 	Messages int `json:"messages"`
 	// Expires is for how many milliseconds the queue may now be unused, or 0 for ever.
 	Expires int64 `json:"expires_ms,omitempty"`
+	// Room is how many more messages the queue takes. It is absent if no limit refuses any.
+	Room *int64 `json:"room,omitempty"`
+	// Oversized says that a message was stored although it is larger than amqp.message_max.
+	Oversized bool `json:"oversized,omitempty"`
 }
 
 // Loaded is the answer to a definitions file.

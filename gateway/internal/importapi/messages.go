@@ -18,7 +18,10 @@ const MessagesMax = 1 << 14
 type Messages struct {
 	Queue string `json:"queue"`
 	// Token is 16 random bytes. A queue does not store the messages again if the request is repeated.
-	Token    []byte    `json:"token,omitempty"`
+	Token []byte `json:"token,omitempty"`
+	// Taken says that the messages could be lost if they went back to the source. A queue stores them
+	// beyond its length limit and amqp.message_max, and answers with its room.
+	Taken    bool      `json:"taken,omitempty"`
 	From     int64     `json:"from,omitempty"` // where a stream ends
 	Messages []Message `json:"-"`
 }

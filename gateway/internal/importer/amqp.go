@@ -22,7 +22,6 @@ import (
 const (
 	onlyChannel = 1
 	frameMax    = 128 << 10
-	consumerTag = "polylog-import"
 )
 
 // amqpConn is a connection to the source with one channel. It belongs to one goroutine.
@@ -31,6 +30,11 @@ type amqpConn struct {
 	events chan amqpEvent
 	closed chan struct{}
 	err    error // why events was closed
+
+	consumers int // how many it has started
+	prefetch  int // of the last one
+	// These are the delivery tags up to which the node has the messages, and the source knows it.
+	stored, acknowledged uint64
 }
 
 // amqpEvent is a method of the source, and the content of a delivery.
@@ -131,12 +135,25 @@ func askLength(queue string) wire.Method {
 }
 
 // consume starts the connection's consumer. The arguments are a field table as on the wire.
-func (c *amqpConn) consume(queue string, prefetch uint16, arguments message.Table) error {
-	if _, err := answerOf[*wire.BasicQosOk](c, onlyChannel, &wire.BasicQos{PrefetchCount: prefetch}); err != nil {
+func (c *amqpConn) consume(queue string, prefetch int, arguments message.Table) error {
+	if _, err := answerOf[*wire.BasicQosOk](c, onlyChannel, &wire.BasicQos{PrefetchCount: uint16(prefetch)}); err != nil {
 		return err
 	}
+	c.consumers, c.prefetch = c.consumers+1, prefetch
 	// A delivery that overtook consume-ok would be dropped by answerOf, so no answer is asked for.
-	return c.send(onlyChannel, &wire.BasicConsume{Queue: []byte(queue), ConsumerTag: []byte(consumerTag), NoWait: true, Arguments: arguments.Bytes()})
+	return c.send(onlyChannel, &wire.BasicConsume{Queue: []byte(queue), ConsumerTag: c.consumerTag(), NoWait: true, Arguments: arguments.Bytes()})
+}
+
+// consumerTag is new for each consumer, because a quorum queue would revive a cancelled one.
+func (c *amqpConn) consumerTag() []byte { return fmt.Appendf(nil, "polylog-import-%d", c.consumers) }
+
+// acknowledge tells the source of all messages that the node has stored.
+func (c *amqpConn) acknowledge() error {
+	if c.acknowledged == c.stored {
+		return nil
+	}
+	c.acknowledged = c.stored
+	return c.send(onlyChannel, &wire.BasicAck{DeliveryTag: c.stored, Multiple: true})
 }
 
 // close ends the connection when the source has taken all acknowledgements.
@@ -151,7 +168,10 @@ func (c *amqpConn) close() error {
 // giveBack requeues the consumer's messages and ends the connection. A connection that just breaks
 // would count as a failed delivery for each message, and might lose the last acknowledgements.
 func (c *amqpConn) giveBack() error {
-	if _, err := answerOf[*wire.BasicCancelOk](c, onlyChannel, &wire.BasicCancel{ConsumerTag: []byte(consumerTag)}); err != nil {
+	if _, err := answerOf[*wire.BasicCancelOk](c, onlyChannel, &wire.BasicCancel{ConsumerTag: c.consumerTag()}); err != nil {
+		return err
+	}
+	if err := c.acknowledge(); err != nil {
 		return err
 	}
 	if err := c.send(onlyChannel, &wire.BasicNack{Multiple: true, Requeue: true}); err != nil {
@@ -260,6 +280,7 @@ type deliveries struct {
 	tags        []uint64
 	redelivered []bool
 	length      *wire.QueueDeclareOk
+	paused      bool  // the run has ended because no further message came in time
 	cancelled   bool  // the source has confirmed basic.cancel
 	tooLarge    error // the last message has no body, because the log could not take it
 }
@@ -283,9 +304,10 @@ const (
 func (c *amqpConn) gather(maxBytes int) (d deliveries, err error) {
 	timer := time.NewTimer(idleTime)
 	defer timer.Stop()
-	for maxBytes > 0 && len(d.messages) < prefetch/2 && !d.cancelled {
+	for maxBytes > 0 && len(d.messages) < max(c.prefetch/2, 1) && !d.cancelled {
 		select {
 		case <-timer.C:
+			d.paused = true
 			return d, nil
 		case e, open := <-c.events:
 			if !open {

@@ -45,6 +45,8 @@ type rabbitQueue struct {
 	busy        bool   // the stream was still written when its copy ended
 	consumers   uint32 // at the source when it was last asked
 	wasHeld     bool   // other clients held messages when the command began
+
+	dropsReturned bool // its delivery limit may be 0
 }
 
 func (q *rabbitQueue) String() string { return fmt.Sprintf("'%s' in vhost '%s'", q.name, q.vhost) }
@@ -86,6 +88,9 @@ func (r *RabbitMQ) Run(ctx context.Context) (Summary, error) {
 	// The lengths are read first, so that a wrong AMQP address changes nothing.
 	if err := r.readLengths(ctx, r.queues, r.leaveQueue); err != nil {
 		return nil, err
+	}
+	if r.DryRun {
+		r.foreseeUnreadable(file)
 	}
 	if err := r.writeDefinitions(ctx, file); err != nil {
 		return nil, err

@@ -167,7 +167,8 @@ func (r *RabbitMQ) readDefinitions(ctx context.Context) (file definitions, err e
 	}
 	file.filter("queues", func(e entry) bool {
 		var arguments struct {
-			Type string `json:"x-queue-type"`
+			Type          string `json:"x-queue-type"`
+			DeliveryLimit any    `json:"x-delivery-limit"`
 		}
 		_ = json.Unmarshal(e.Arguments, &arguments) // RabbitMQ may write an empty table as []
 		switch q := (&rabbitQueue{vhost: e.Vhost, name: e.Name, isStream: arguments.Type == "stream"}); {
@@ -175,10 +176,12 @@ func (r *RabbitMQ) readDefinitions(ctx context.Context) (file definitions, err e
 		case e.AutoDelete:
 			r.warnOnce("the messages of %v stay at the source: a consumer that ends would delete this auto-delete queue", q)
 		default:
+			q.isQuorum, q.dropsReturned = arguments.Type == "quorum", arguments.DeliveryLimit == 0.0
 			r.queues = append(r.queues, q)
 		}
 		return true
 	})
+	r.markZeroLimits(file)
 	slices.SortFunc(r.queues, func(a, b *rabbitQueue) int { return cmp.Or(cmp.Compare(a.vhost, b.vhost), cmp.Compare(a.name, b.name)) })
 	if len(r.queues) == 0 && (r.Follow || r.Queues.Only != nil || r.Vhosts.Only != nil) {
 		return nil, errors.New("the source has no queue that matches")

@@ -3,7 +3,9 @@ package importer
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 
@@ -60,10 +62,10 @@ func (r *RabbitMQ) foresee(ctx context.Context) {
 		}
 		f := facts[[2]string{q.vhost, q.name}]
 		q.wasHeld = f.Unacknowledged > 0
-		q.isQuorum = f.Type == "quorum"
-		if argument, policy := f.values("delivery-limit"); (argument == 0.0 || policy == 0.0) && (q.left > 0 || r.Follow) {
-			r.warnOnce("%v has a delivery limit of 0: if it is full here or has too large a message, RabbitMQ up to 4.2 DROPS or dead-letters "+
-				"the messages that this command returns", q)
+		q.isQuorum = q.isQuorum || f.Type == "quorum"
+		if q.isQuorum && q.dropsReturned && (q.left > 0 || r.Follow) {
+			r.warnOnce("%v has a delivery limit of 0, so its messages move one by one; RabbitMQ up to 4.2 DROPS or dead-letters "+
+				"the one that is on its way if this command is killed or loses a side", q)
 		}
 		if ms, has := f.limit("expires"); has && (q.left > 0 || r.Follow) {
 			r.warnOnce("%v expires here with its messages if it has no consumer %v after this command has ended", q, time.Duration(ms)*time.Millisecond)
@@ -83,15 +85,45 @@ func (r *RabbitMQ) foresee(ctx context.Context) {
 	}
 }
 
-// warnOfUnacknowledged names the queues of which other clients hold messages at the source.
-func (r *RabbitMQ) warnOfUnacknowledged(ctx context.Context) {
-	facts := r.readFacts(ctx)
-	for _, q := range r.open() {
-		// A count that lags may still include the messages that this command has moved.
-		n := facts[[2]string{q.vhost, q.name}].Unacknowledged
-		if n > 0 && !q.isStream && (q.moved == 0 || q.wasHeld || q.consumers > 0) {
-			r.warnOnce("%v has %d unacknowledged messages at the source, which are NOT moved; stop its consumers there, and run this command again", q, n)
+// foreseeUnreadable leaves the queues that the permissions at the source keep from its user. Only a dry
+// run needs that: it cannot try, because a consumer would take messages.
+func (r *RabbitMQ) foreseeUnreadable(file definitions) {
+	var permissions []struct{ User, Vhost, Read string }
+	_ = json.Unmarshal(file["permissions"], &permissions) // an absent section has none
+	for _, p := range permissions {
+		if p.User != r.User {
+			continue
 		}
+		mayRead := mayMatcher(p.Read)
+		for _, q := range r.queues {
+			if q.vhost == p.Vhost && (q.left > 0 || q.isStream || r.Follow) && !mayRead(q.name) {
+				r.leaveQueue(q, fmt.Errorf("the user %q may not read it at the source", r.User))
+			}
+		}
+	}
+}
+
+// countsLag is how long RabbitMQ's management API may show an old count: two of its intervals.
+const countsLag = 12 * time.Second
+
+// warnOfUnacknowledged names the queues of which other clients hold messages at the source. It waits
+// out the lag first, because a count may be that of an import that was killed a moment ago.
+func (r *RabbitMQ) warnOfUnacknowledged(ctx context.Context) {
+	for began := time.Now(); ; {
+		facts := r.readFacts(ctx)
+		count := func(q *rabbitQueue) int64 { return facts[[2]string{q.vhost, q.name}].Unacknowledged }
+		held := slices.DeleteFunc(r.open(), func(q *rabbitQueue) bool {
+			isOwn := q.moved > 0 && !q.wasHeld && q.consumers == 0 // the count has the messages that were just moved
+			return count(q) == 0 || q.isStream || isOwn
+		})
+		if len(held) > 0 && r.source.Product != polylog && time.Since(began) < countsLag && pause(ctx, 2*time.Second) == nil {
+			continue
+		}
+		for _, q := range held {
+			r.warnOnce("%v has %d unacknowledged messages at the source by its last count, which are NOT moved; "+
+				"stop its consumers there, and run this command again", q, count(q))
+		}
+		return
 	}
 }
 

@@ -2,6 +2,7 @@ package polylog
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
@@ -34,11 +35,12 @@ func (c *call) importMessages() (any, error) {
 		if len(m.Exchange) > 255 || len(m.RoutingKey) > 255 {
 			return nil, api.BadRequest("an exchange and a routing key have at most 255 bytes")
 		}
-		if len(m.Body) > c.MessageMax && i > 0 && in.Token != nil { // a queue takes the messages before it
+		isRefused := len(m.Body) > c.MessageMax && !in.Taken
+		if isRefused && i > 0 && in.Token != nil { // a queue takes the messages before it
 			messages = messages[:i]
 			break
 		}
-		if len(m.Body) > c.MessageMax {
+		if isRefused {
 			return nil, api.BadRequest("a message for '%s' has %d bytes, which is more than amqp.message_max (%d)", t.Name, len(m.Body), c.MessageMax)
 		}
 		// The routing key need not name this queue: the message may have come by a CC or BCC header.
@@ -65,8 +67,11 @@ func (c *call) importMessages() (any, error) {
 		return nil, api.BadRequest("a token has 16 bytes")
 	case t.Internal:
 		return nil, api.BadRequest("'%s' is an internal topic of the broker", t.Name)
-	case !t.IsQueue() && !isAdoptable || t.Owner != "":
-		return nil, api.BadRequest("'%s' is not a queue that all clients may use", t.Name)
+	case t.Owner != "":
+		return nil, api.BadRequest("'%s' is an exclusive queue of a client here", t.Name)
+	case !t.IsQueue() && !isAdoptable:
+		return nil, api.BadRequest("'%s' is a queue at the source, but a stream or topic here, which keeps what is acknowledged; "+
+			"delete it here if the queue is to take its name", t.Name)
 	}
 	if dryRun {
 		return importapi.Stored{}, nil
@@ -75,8 +80,29 @@ func (c *call) importMessages() (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	stored, err = publish.ImportToQueue(c.Ctx, c.Store, c.Router.Gate(), t, [16]byte(in.Token), messages, now)
-	return importapi.Stored{Messages: stored, Expires: expires.Milliseconds()}, err
+	gate := c.Router.Gate()
+	if in.Taken {
+		gate = publish.Overfilling(gate)
+	}
+	answer := importapi.Stored{Expires: expires.Milliseconds()}
+	answer.Messages, err = publish.ImportToQueue(c.Ctx, c.Store, gate, t, [16]byte(in.Token), messages, now)
+	if err == nil && in.Taken {
+		answer.Oversized = slices.ContainsFunc(messages, func(m message.Published) bool { return len(m.Body) > c.MessageMax })
+		answer.Room, err = c.roomForImport(t)
+	}
+	return answer, err
+}
+
+// roomForImport returns nil if nothing limits a queue's further messages.
+func (c *call) roomForImport(t *topic.Topic) (*int64, error) {
+	if c.Store.Stats().DiskFull {
+		return new(int64), nil
+	}
+	room, isLimited, err := c.Queues.RoomForImport(c.Ctx, t)
+	if !isLimited {
+		return nil, err
+	}
+	return &room, err
 }
 
 func (c *call) importRetained() (any, error) {
