@@ -51,8 +51,17 @@ func TestLargeBatchesTravelBesideTheOrderAndSurviveAKillOfAll(t *testing.T) {
 		for _, head := range produceLarge(t, clients[round%len(clients)], "large", partitions, round) {
 			produced[head] = true
 		}
-		if sent := bodiesSent(c); sent <= 2*partitions {
-			return fmt.Errorf("%v were sent", sent)
+		// Only a body that travels whole is staged, and these fit the smallest window of the links.
+		round++
+		before := bodiesSent(c)
+		for p := range int32(partitions) {
+			head := fmt.Sprintf("%d/%d", p, round)
+			value := []byte(head + strings.Repeat(" ", 200_000))
+			produce(t, clients[round%len(clients)], &kgo.Record{Topic: "large", Partition: p, Value: value})
+			produced[head] = true
+		}
+		if sent := bodiesSent(c); sent <= 2*partitions || sent < before+partitions {
+			return fmt.Errorf("%v were sent, %v of them whole", sent, sent-before)
 		}
 		return nil
 	})
