@@ -27,6 +27,8 @@ type link [2]string
 
 func linkOf(a, b string) link { return link{min(a, b), max(a, b)} }
 
+func (l link) has(node string) bool { return l[0] == node || l[1] == node }
+
 // directSilence returns for how long a node was not heard over the link to it.
 func (v *clusterView) directSilence(name string, now time.Time) time.Duration {
 	return v.lasting(v.direct, name, now)

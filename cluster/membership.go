@@ -213,6 +213,7 @@ func (n *Node) startMembership(epoch uint64) error {
 	n.tasks.Go(n.follow)
 	n.tasks.Go(n.resendAfterElections)
 	n.tasks.Go(n.tryOrderWhileCut)
+	n.tasks.Go(n.steerElections)
 	n.tasks.Go(n.sendMarks)
 	n.tasks.Go(func() {
 		n.tick()

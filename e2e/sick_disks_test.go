@@ -137,8 +137,12 @@ func (p *pulse) awaitConfirms(after time.Time, except *harness.Broker) {
 
 func TestSickDiskHoldsUpTheSoundNodesForAtMost15Seconds(t *testing.T) {
 	p := startPulse(t)
+	roles := []string{"order"}
+	for _, b := range p.c.Nodes { // one of them leads the cluster, and one the meta group of NATS
+		roles = append(roles, b.Name)
+	}
 	for _, kind := range []string{"hang", "freeze"} {
-		for _, role := range []string{"order", "leader", "other"} {
+		for _, role := range roles {
 			w := &chaosWorld{workload: workload{t: t}, c: p.c}
 			i := w.victim(role)
 			began := time.Now()

@@ -31,6 +31,27 @@ func TestSickLinkThatIsCutTakesNoNodeOut(t *testing.T) {
 	})
 }
 
+// Raft alone would need one or more elections, each after 4 to 9 s.
+func TestSickLinkOfTheOrdersLeaderHoldsUpWritesForAtMost10Seconds(t *testing.T) {
+	p, _ := startPulseApart(t)
+	for round := range 4 {
+		p.expectUnharmed(func() {
+			first := (&chaosWorld{workload: workload{t: t}, c: p.c}).victim("order")
+			began := time.Now()
+			mend, err := p.c.Net.Sever(first, (first+1+round%2)%3)
+			must(t, err)
+			p.awaitConfirms(began.Add(time.Second), nil)
+			took := time.Since(began).Round(100 * time.Millisecond)
+			t.Logf("all clients go on after %v", took)
+			if took > 10*time.Second {
+				t.Error("that is too late")
+			}
+			p.awaitConfirms(began.Add(15*time.Second), nil)
+			must(t, mend())
+		})
+	}
+}
+
 func TestSickLinkThatIsFullRefusesNoWrite(t *testing.T) {
 	p, first := startPulseApart(t)
 	body := make([]byte, 500_000)
