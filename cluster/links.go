@@ -88,10 +88,41 @@ func (v *clusterView) cutLinks(now time.Time) (links []link) {
 	return links
 }
 
+// CutLinks returns the pairs of running nodes that do not reach each other. known is false while a
+// link is in doubt, as it is when this node has just started.
+func (n *Node) CutLinks() (pairs [][2]string, known bool) {
+	now := time.Now()
+	cuts := n.view.cutLinks(now)
+	for _, l := range cuts {
+		pairs = append(pairs, l)
+	}
+	return pairs, !n.view.missesOtherLinks(cuts, now)
+}
+
+// missesOtherLinks reports whether beats are missing between two members that may both be running,
+// apart from those of some links.
+func (v *clusterView) missesOtherLinks(except []link, now time.Time) bool {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	mayRun := func(m Member) bool { return m.Live && v.silence(m.Name, now) < quietAfter }
+	for _, a := range v.members {
+		for _, b := range v.members {
+			misses := slices.Contains(v.beats[a.Name].Misses, b.Name)
+			if a.Name == v.self && b.Name != v.self {
+				misses = now.Sub(v.direct[b.Name]) >= missAfter
+			}
+			if misses && mayRun(a) && mayRun(b) && !slices.Contains(except, linkOf(a.Name, b.Name)) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // isStranded reports whether this node lacks a link, and its writes make no progress. A node with
 // all its links is merely slow.
 func (n *Node) isStranded(now time.Time) bool {
-	isOwn := func(l link) bool { return slices.Contains(l[:], n.o.Node) }
+	isOwn := func(l link) bool { return l.has(n.o.Node) }
 	return slices.ContainsFunc(n.view.cutLinks(now), isOwn) && n.order.out.stuckFor(now) >= quietAfter
 }
 

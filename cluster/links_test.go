@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -95,6 +96,31 @@ func TestOneCutLinkTakesNoNodeOut(t *testing.T) {
 				m.run(2 * tryEvery)
 				if n := m.nodes[2]; len(n.linkWarnings()) > 0 || n.order.last.Load() != before {
 					t.Error("a node still warns or tries the order after the link was mended")
+				}
+			})
+		})
+	}
+}
+
+func TestAStartingNodeDoubtsItsLinksUntilItKnowsThem(t *testing.T) {
+	for _, cut := range [][][2]string{nil, {{"n1", "n2"}}, {{"n1", "n3"}}} {
+		t.Run(fmt.Sprint(cut), func(t *testing.T) {
+			withMesh(t, 3, func(t *testing.T, m *mesh) {
+				for _, l := range cut {
+					m.cut[l] = true
+				}
+				m.run(2 * quietAfter)
+				n := m.nodes[1]
+				n.view.mu.Lock()
+				n.view.init("n2")
+				n.view.cuts = nil
+				n.view.mu.Unlock()
+				got, known := n.CutLinks()
+				for end := time.Now().Add(2 * quietAfter); !known && time.Now().Before(end); got, known = n.CutLinks() {
+					m.run(beatEvery)
+				}
+				if !known || !slices.Equal(got, cut) {
+					t.Errorf("the cut links are %v; that is known: %v", got, known)
 				}
 			})
 		})

@@ -14,7 +14,7 @@ import (
 
 const (
 	settleEvery = 100 * time.Millisecond
-	// settleLimit is how long a node stays unready because of another node's copy of the order.
+	// settleLimit is how long a node stays unready because of other nodes' copies and links.
 	settleLimit = time.Minute
 	// absentAfter is after how much silence a member is not waited for.
 	absentAfter = 2 * time.Second
@@ -28,8 +28,10 @@ var errSettling = errors.New("this node serves clients, but the cluster cannot b
 // take this one out of a load balancer.
 func (g *Gateway) settle(ctx context.Context) {
 	for began := time.Now(); ; {
+		cuts, known := g.node.CutLinks() // it comes first, so that the status counts these cuts
 		st := g.node.Status(ctx)
-		own, others := stillSettling(&st)
+		own, others := stillSettling(&st, cuts)
+		others = others || !known
 		if !own && (!others || time.Since(began) > settleLimit) {
 			if others {
 				g.log.Warn("this node is ready, although the cluster cannot bear the stop of another",
@@ -47,18 +49,26 @@ func (g *Gateway) settle(ctx context.Context) {
 }
 
 // stillSettling reports whether the cluster could bear a stop if it were not for this node's copy
-// of the order, or for other copies that are about to catch up.
-func stillSettling(st *cluster.Status) (own, others bool) {
+// of the order and its links, or for those of other nodes.
+func stillSettling(st *cluster.Status, cuts [][2]string) (own, others bool) {
 	if st.Tolerates.Failures > 0 {
 		return false, false
 	}
 	own, others = st.Order.Error != "", len(st.Members) >= 3 && st.Order.Copies >= 3
+	lacksLink := func(node string) bool {
+		return slices.ContainsFunc(cuts, func(ends [2]string) bool { return slices.Contains(ends[:], node) })
+	}
+	hasMiddle := false // without a node that has all its links, none might ever become ready
 	for _, m := range st.Members {
-		if m.Name == st.Node {
+		switch {
+		case m.Name == st.Node:
 			own = own || slices.Contains(st.Order.Behind, m.Server)
-		} else if !m.Live || m.SilentMillis >= absentAfter.Milliseconds() {
+		case lacksLink(m.Name): // it runs, although it may seem silent from here
+		case !m.Live || m.SilentMillis >= absentAfter.Milliseconds():
 			others = false
+		default:
+			hasMiddle = true
 		}
 	}
-	return own, others
+	return own || others && hasMiddle && lacksLink(st.Node), others
 }
