@@ -386,9 +386,10 @@ func (n *Node) judge(now time.Time) {
 	case len(n.o.External) > 0 && !n.p.b.nc.IsConnected():
 		why = &logstore.UnavailableError{Err: fmt.Errorf("the connection to NATS is lost")}
 	case len(n.o.External) == 0 && 2*near <= total:
-		why = &logstore.UnavailableError{Err: fmt.Errorf("%d of %d nodes are heard", near, total)}
+		why = &logstore.UnavailableError{Err: fmt.Errorf("no majority: %d of %d nodes are heard", near, total)}
 	case stuck > stuckAfter+n.o.disks.times(syncsPerWrite) && !n.awaitsSuccessor(now):
-		why = &logstore.UnavailableError{Err: fmt.Errorf("no write has been replicated for %v", stuck.Round(time.Second))}
+		why = &logstore.UnavailableError{Err: fmt.Errorf("no write has been replicated for %v, although %d of %d nodes are heard; "+
+			"the order is slow or full, or has no leader that this node reaches", stuck.Round(time.Second), near, total)}
 	}
 	was := n.order.unavailable.Swap(why)
 	if why != nil {

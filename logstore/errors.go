@@ -106,12 +106,12 @@ func (e *UnknownOutcomeError) Error() string {
 }
 func (e *UnknownOutcomeError) Unwrap() error { return e.Err }
 
-// UnavailableError means that this node cannot reach a majority of its cluster. The transaction
-// has no effect, and may be committed again later or on another node.
+// UnavailableError means that this node cannot write to its cluster, most often for want of a
+// majority. The transaction has no effect, and may be committed again later or on another node.
 type UnavailableError struct{ Err error }
 
 func (e *UnavailableError) Error() string {
-	return fmt.Sprintf("no majority of the cluster can be reached (%v): nothing was changed; try again, or use another node", e.Err)
+	return fmt.Sprintf("the cluster cannot be written to (%v): nothing was changed; try again, or use another node", e.Err)
 }
 func (e *UnavailableError) Unwrap() error { return e.Err }
 

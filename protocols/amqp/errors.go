@@ -94,7 +94,7 @@ func explain(err error) *exception {
 	case is[*wire.FrameError](err):
 		return &exception{code: wire.FrameErrorCode, text: text, desynced: true}
 	case isOutOfTouch(err):
-		return &exception{code: wire.ConnectionForced, text: "this node is not in touch with a majority of the cluster; try again, or connect to another node"}
+		return &exception{code: wire.ConnectionForced, text: "this node cannot write to a majority of the cluster; try again, or connect to another node"}
 	case is[*logstore.DiskFullError](err):
 		return &exception{code: wire.ResourceError, text: text}
 	}

@@ -74,7 +74,7 @@ func explain(err error) (wire.Code, string) {
 	case errors.As(err, new(*logstore.LimitError)):
 		return wire.QuotaExceeded, "the session is too large to store"
 	case errors.As(err, new(*logstore.UnavailableError)), errors.As(err, new(*logstore.UnknownOutcomeError)):
-		return wire.UseAnotherServer, "this node is not in touch with a majority of its cluster"
+		return wire.UseAnotherServer, "this node cannot write to a majority of its cluster"
 	}
 	return wire.UnspecifiedError, "the broker has failed; its log says why"
 }
