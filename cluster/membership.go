@@ -9,8 +9,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/nats-io/nats.go"
-
 	"github.com/polylog-broker/polylog/logstore"
 )
 
@@ -187,15 +185,12 @@ func (n *Node) listen() error {
 	if err := n.view.refresh(n.store); err != nil {
 		return err
 	}
-	sub, err := n.p.b.nc.Subscribe(n.o.subject("beat"), n.hear)
-	if err != nil {
-		return fmt.Errorf("listening to the other nodes: %w", err)
-	}
+	n.p.listener.Store(n)
 	n.view.begin(0)
 	n.tasks.Go(n.rescueFollowers)
 	n.tasks.Go(func() {
 		n.keepTrimmed()
-		sub.Unsubscribe() // the connection may be gone
+		n.p.listener.CompareAndSwap(n, nil)
 	})
 	return nil
 }
@@ -250,11 +245,10 @@ func (n *Node) follow() {
 	}
 }
 
-func (n *Node) hear(m *nats.Msg) {
-	var b beat
-	if json.Unmarshal(m.Data, &b) == nil && n.noteBeat(&b, time.Now()) {
+func (n *Node) hear(b *beat) {
+	if n.noteBeat(b, time.Now()) {
 		b.Via = n.o.Node
-		n.publishBeat(&b)
+		n.publishBeat(b)
 	}
 }
 

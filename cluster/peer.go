@@ -29,7 +29,8 @@ type Peer struct {
 	refounded  atomic.Value // the identity, a string, of an order that refoundIfDue has replaced
 	copies     copies
 	clock      *clock
-	forgoes    bool // see roomRequest
+	forgoes    bool                 // see roomRequest
+	listener   atomic.Pointer[Node] // it gets the heartbeats; nil: no Node listens now
 
 	mu        sync.Mutex
 	self      greeting
@@ -87,7 +88,7 @@ func Start(o Options) (*Peer, error) {
 	if err := p.startClock(); err != nil {
 		return nil, errors.Join(err, p.Close())
 	}
-	if err := p.answer("beat", p.hearDisk); err != nil {
+	if err := p.answer("beat", p.hearBeat); err != nil {
 		return nil, errors.Join(err, p.Close())
 	}
 	if err := p.answer("hello", func(m *nats.Msg) {
@@ -102,6 +103,20 @@ func Start(o Options) (*Peer, error) {
 		return nil, errors.Join(err, p.Close())
 	}
 	return p, nil
+}
+
+// hearBeat takes in a heartbeat. What it says of its node's disk counts from this process's start,
+// because a node needs JetStream long before it is a member.
+func (p *Peer) hearBeat(m *nats.Msg) {
+	var b beat
+	if json.Unmarshal(m.Data, &b) != nil {
+		return
+	}
+	p.o.disks.note(b.Node, b.DiskWait)
+	p.o.disks.note(p.o.Node, p.b.disk.Waited()) // a starting node sends no heartbeats
+	if n := p.listener.Load(); n != nil {
+		n.hear(&b)
+	}
 }
 
 // answer has f called for each message on a subject of the cluster's.

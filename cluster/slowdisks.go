@@ -1,13 +1,10 @@
 package cluster
 
 import (
-	"encoding/json"
 	"fmt"
 	"slices"
 	"sync"
 	"time"
-
-	"github.com/nats-io/nats.go"
 )
 
 // Whatever JetStream does takes several syncs in a row, and it answers little during each. With slow
@@ -117,14 +114,4 @@ func (s *slowDisks) warnings(members []Member) (warnings []string) {
 		}
 	}
 	return warnings
-}
-
-// hearDisk notes what a heartbeat says of its node's disk. A node does so from its start, because
-// it needs JetStream long before it is a member.
-func (p *Peer) hearDisk(m *nats.Msg) {
-	var b beat
-	if json.Unmarshal(m.Data, &b) == nil {
-		p.o.disks.note(b.Node, b.DiskWait)
-	}
-	p.o.disks.note(p.o.Node, p.b.disk.Waited()) // a starting node sends no heartbeats
 }
