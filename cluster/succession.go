@@ -19,9 +19,11 @@ const (
 	pauseDoublings = 4
 	// syncsPerElection is how many syncs in a row a vote takes.
 	syncsPerElection = 4
+	// unelectableSync is so slow that a vote may outlast Raft's timers, and no election ends.
+	unelectableSync = time.Second
 )
 
-// fitness says which servers should lead a Raft group. Those of silent nodes are in neither list.
+// fitness says which servers should lead a Raft group. Silent and slow ones are in neither list.
 type fitness struct{ fit, unfit []voterID }
 
 // fitness judges the members by their heartbeats. No server is fit unless a majority can vote.
@@ -42,6 +44,8 @@ func (n *Node) fitness(now time.Time) (f fitness) {
 		case slices.ContainsFunc(cuts, func(l link) bool { return l.has(m.Name) }):
 			voters++
 			f.unfit = append(f.unfit, id)
+		case n.o.disks.of(m.Name) >= unelectableSync:
+			voters++
 		default:
 			voters++
 			f.fit = append(f.fit, id)

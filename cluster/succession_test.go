@@ -23,7 +23,7 @@ func TestWhichServersAreFitToLead(t *testing.T) {
 		cuts       []link
 		fit, unfit []string
 	}{
-		"a slow disk":    {beats: map[string]beat{"a": {DiskWait: 2 * time.Second}}, fit: []string{"a", "b", "c"}},
+		"a slow disk":    {beats: map[string]beat{"a": {DiskWait: 2 * time.Second}}, fit: []string{"b", "c"}},
 		"a hung disk":    {beats: map[string]beat{"a": {DiskWait: limit}}, fit: []string{"b", "c"}, unfit: []string{"a"}},
 		"a node left":    {beats: map[string]beat{"b": {Leaves: true}}, silent: "b", fit: []string{"a", "c"}, unfit: []string{"b"}},
 		"two disks hang": {beats: map[string]beat{"a": {DiskWait: limit}, "b": {DiskWait: limit / 2}}, unfit: []string{"a"}},
@@ -31,12 +31,13 @@ func TestWhichServersAreFitToLead(t *testing.T) {
 		"a cut link":     {cuts: []link{{"a", "b"}}, fit: []string{"c"}, unfit: []string{"a", "b"}},
 		"no middle":      {cuts: []link{{"a", "b"}, {"b", "c"}}, unfit: []string{"a", "b", "c"}},
 	} {
-		n := &Node{o: &Options{DiskTimeout: limit}}
+		n := &Node{o: &Options{DiskTimeout: limit, disks: &slowDisks{hangsAfter: limit}}}
 		n.view.init("c")
 		now := time.Now().Add(time.Minute)
 		n.view.beats, n.view.cuts = c.beats, map[link]time.Time{}
 		for _, node := range []string{"a", "b", "c"} {
 			n.view.members = append(n.view.members, Member{Name: node, Server: node})
+			n.o.disks.note(node, c.beats[node].DiskWait)
 			if node != c.silent {
 				n.view.heard[node] = now
 			}
