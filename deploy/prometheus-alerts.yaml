@@ -14,7 +14,7 @@ groups:
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} is not in touch with a majority, and takes no writes."
+          summary: "{{ $labels.instance }} cannot write to a majority, and takes no writes."
           description: Start the stopped nodes or mend the network. 'polylog cluster status' names those that are missing.
       - alert: PolylogClockIsWrong
         expr: abs(polylog_cluster_clock_offset_seconds) > 1
