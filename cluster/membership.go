@@ -383,7 +383,7 @@ func (n *Node) judge(now time.Time) {
 		why = &logstore.UnavailableError{Err: fmt.Errorf("no majority: %d of %d nodes are heard", near, total)}
 	case stuck > stuckAfter+n.o.disks.times(syncsPerWrite) && !n.awaitsSuccessor(now):
 		why = &logstore.UnavailableError{Err: fmt.Errorf("no write has been replicated for %v, although %d of %d nodes are heard; "+
-			"the order is slow or full, or has no leader that this node reaches", stuck.Round(time.Second), near, total)}
+			"the replicated log is slow or full, or has no leader that this node reaches", stuck.Round(time.Second), near, total)}
 	}
 	was := n.order.unavailable.Swap(why)
 	if why != nil {

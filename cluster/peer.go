@@ -242,7 +242,7 @@ func (p *Peer) decideFounder(all map[string][]greeting) (founding, error) {
 
 // findOrder finds the order, or founds it.
 func (p *Peer) findOrder(ctx context.Context, at *position) (s *stream, err error) {
-	err = retry(ctx, &p.o, "looking for the order of the cluster", func(ctx context.Context) error {
+	err = retry(ctx, &p.o, "looking for the replicated log of the cluster", func(ctx context.Context) error {
 		if s, err = findStream(ctx, p.js, &p.o); !errors.Is(err, errNoStream) {
 			if errors.As(err, new(*VersionError)) {
 				return &permanentError{err}
@@ -269,7 +269,7 @@ func (p *Peer) findOrder(ctx context.Context, at *position) (s *stream, err erro
 		}
 		s, err = createStream(ctx, p.js, &p.o, f.base, at.origin(), f.copies)
 		if err == nil {
-			p.o.Logf("founded the order of cluster '%s' with %d copies", p.o.Name, s.replicas)
+			p.o.Logf("founded the replicated log of cluster '%s' with %d copies", p.o.Name, s.replicas)
 		}
 		return err
 	})
@@ -277,7 +277,7 @@ func (p *Peer) findOrder(ctx context.Context, at *position) (s *stream, err erro
 }
 
 func orderLost(node string) error {
-	return &permanentError{fmt.Errorf("the log of node '%s' follows an order that is not there any more, "+
+	return &permanentError{fmt.Errorf("the log of node '%s' follows a replicated log that is not there any more, "+
 		"as after the loss of most disks or the restore of a backup: %s", node, recoverAdvice)}
 }
 
