@@ -65,6 +65,9 @@ func (s *Scanner) Next() (Entry, error) {
 
 // window returns the bytes at the current position, at least n of them unless the file ends before.
 func (s *Scanner) window(n int) ([]byte, error) {
+	if s.pos < s.from { // a search has looked ahead and come back
+		s.buf, s.from = s.buf[:0], s.pos
+	}
 	have := int(s.from) + len(s.buf) - int(s.pos)
 	if have >= n {
 		return s.buf[s.pos-s.from:], nil
@@ -155,9 +158,4 @@ func leadingZeros(b []byte) int {
 }
 
 // Rewind goes back to the position of an entry that Next has returned.
-func (s *Scanner) Rewind(pos uint32) {
-	s.pos = pos
-	if pos < s.from {
-		s.buf, s.from = s.buf[:0], pos
-	}
-}
+func (s *Scanner) Rewind(pos uint32) { s.pos = pos }
