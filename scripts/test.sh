@@ -28,8 +28,19 @@ allocating=$(grep -rlE --include='*_test.go' '^func Test[A-Za-z0-9]*Alloc' . | x
 cores=$(getconf _NPROCESSORS_ONLN)
 overlap=(-parallel $((2 * cores)))
 
+# A test of the cluster runs three nodes in its own process, and under the race detector they need
+# about one core. With less they miss their heartbeats and rightly refuse writes. So these tests
+# have the machine to themselves, and only the compiler gets the time in which they wait.
+cluster() {
+	CGO_ENABLED=1 run 'the cluster, with the race detector' ./cluster -race -timeout 40m -parallel "$cores"
+}
+
+compile() {
+	CGO_ENABLED=1 nice -n 19 go list -race -test -export $(go list ./... | grep -v /e2e) >/dev/null
+}
+
 packages() {
-	CGO_ENABLED=1 run 'the packages of the broker, with the race detector' "$(go list ./... | grep -vE '/e2e|/logstore' | tr '\n' ' ')" \
+	CGO_ENABLED=1 run 'the packages of the broker, with the race detector' "$(go list ./... | grep -vE '/e2e|/logstore|/cluster$' | tr '\n' ' ')" \
 		-race -timeout 40m "${overlap[@]}"
 	CGO_ENABLED=1 run 'the log on a real disk, with the race detector' ./logstore/... \
 		-race -timeout 40m "${overlap[@]}" -exec "env 'TMPDIR=$on_disk'"
@@ -50,6 +61,7 @@ end_to_end() {
 }
 
 . scripts/together.sh
+together cluster compile
 together packages end_to_end
 
 if [ -s "$report" ]; then
