@@ -121,7 +121,7 @@ func (h home) owner(o *Options) (string, error) {
 	if h.server == "" || h.server[:max(strings.LastIndex(h.server, "-"), 0)] == o.Node {
 		return o.Node, nil
 	}
-	at, err := look(logstore.Options{Dir: o.Dir})
+	at, err := look(logstore.Options{Dir: o.Dir, Offline: true})
 	if err != nil || at.roster.members[o.Node].Server == h.server {
 		return o.Node, err
 	}

@@ -55,7 +55,7 @@ func (s *Survivor) examine() error {
 	if err != nil {
 		return err
 	}
-	switch s.at, err = look(logstore.Options{Dir: s.Dir}); {
+	switch s.at, err = look(logstore.Options{Dir: s.Dir, Offline: true}); {
 	case err != nil:
 		return err
 	case s.at.unfinished:
@@ -152,7 +152,7 @@ func (s *Survivor) Recover(ctx context.Context) (aside string, err error) {
 	if err := (home{Replaces: s.Order}).write(s.Dir); err != nil {
 		return "", err
 	}
-	return aside, endOrder(ctx, logstore.Options{Dir: s.Dir})
+	return aside, endOrder(ctx, logstore.Options{Dir: s.Dir, Offline: true})
 }
 
 // endOrder removes the order's identity and members from a log, and ends all epochs. Epochs go on

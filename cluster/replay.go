@@ -46,7 +46,7 @@ func (s *Survivor) newOrder() *order {
 func (s *Survivor) takeIn(ctx context.Context) error {
 	r := &replay{order: s.newOrder(), from: s, done: make(chan error, 1)}
 	defer r.order.out.close()
-	store, err := logstore.Open(logstore.Options{Dir: s.Dir, Sequencer: r})
+	store, err := logstore.Open(logstore.Options{Dir: s.Dir, Sequencer: r, Offline: true})
 	if err != nil {
 		return err
 	}

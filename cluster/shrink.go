@@ -146,7 +146,7 @@ func (p *Peer) giveUpLog(ctx context.Context) error {
 	if own == 0 {
 		return p.giveUpReplica(replica, margin)
 	}
-	at, err := look(logstore.Options{Dir: dir})
+	at, err := look(logstore.Options{Dir: dir, Offline: true})
 	covered := at.identity == p.home.Identity && at.roster != nil && at.detached == 0 && !at.exceeds(theirs.Writers)
 	if !covered && !at.unfinished {
 		return fmt.Errorf("its log cannot be replaced, because it may hold messages that the cluster lacks (%v)", err)

@@ -15,6 +15,7 @@ const rescanShare = 10
 // goroutine changes the books.
 func (c *cleaner) account() (seq uint64, err error) {
 	s := c.s
+	released := s.checkpoints.released.Load()
 	s.mu.Lock()
 	freed := s.freed.take()
 	sealed := s.segs.sealed
@@ -29,11 +30,15 @@ func (c *cleaner) account() (seq uint64, err error) {
 	}
 	rescan := c.scattered > 0 && uint64(c.scattered) >= total/rescanShare
 	var st *state
-	if uncounted || rescan {
+	if uncounted || rescan || released != c.booked {
 		st = s.st.snapshot()
 	}
 	s.mu.Unlock()
 
+	c.dropBooked(&freed)
+	if released != c.booked {
+		c.book(released, st, &freed)
+	}
 	live := make(map[*sealedSegment]uint64)
 	if rescan {
 		c.scattered = 0
@@ -43,7 +48,7 @@ func (c *cleaner) account() (seq uint64, err error) {
 	}
 	for _, g := range sealed {
 		if rescan || !g.counted {
-			if live[g], err = countLive(s.files, g, st); err != nil {
+			if live[g], err = countLive(s.files, g, st, c.floors()); err != nil {
 				return 0, err
 			}
 		}
@@ -89,7 +94,7 @@ func (c *cleaner) measure() error {
 		s.mu.Lock()
 		st := s.st.snapshot()
 		s.mu.Unlock()
-		uses, _, err := liveUses(s.files, g, st)
+		uses, _, err := liveUses(s.files, g, st, c.floors())
 		if err != nil {
 			c.skip[g.name] = true
 			return err
@@ -160,14 +165,15 @@ func (c *cleaner) overlap(g *sealedSegment, sh Shard, ranges []Range) (n int64, 
 }
 
 // countLive counts the segment's offsets that are live in the state.
-func countLive(files *fileCache, g *sealedSegment, st *state) (uint64, error) {
+func countLive(files *fileCache, g *sealedSegment, st *state, floors floors) (uint64, error) {
 	var n uint64
-	err := walkLive(files, g, st, func(_ segment.Loc, live int64, _ []Range) { n += uint64(live) })
+	err := walkLive(files, g, st, floors, func(_ segment.Loc, live int64, _ []Range) { n += uint64(live) })
 	return n, err
 }
 
 // walkLive calls f for each batch of the segment in the order of its index, with the number of its offsets that are live in the state and their runs.
-func walkLive(files *fileCache, g *sealedSegment, st *state, f func(l segment.Loc, live int64, runs []Range)) error {
+// Offsets below the floors count as deleted.
+func walkLive(files *fileCache, g *sealedSegment, st *state, floors floors, f func(l segment.Loc, live int64, runs []Range)) error {
 	var cur segment.Cursor
 	if err := g.index.Seek(&cur, cachedReader{files, g.name}, 0, 0); err != nil {
 		return g.corrupt(err)
@@ -175,6 +181,7 @@ func walkLive(files *fileCache, g *sealedSegment, st *state, f func(l segment.Lo
 	var (
 		sh      *shard
 		last    uint64
+		first   int64
 		deleted *setIterator
 		runs    []Range
 	)
@@ -188,13 +195,13 @@ func walkLive(files *fileCache, g *sealedSegment, st *state, f func(l segment.Lo
 		}
 		if l.Shard != last {
 			if last, sh = l.Shard, st.shards.get(Shard(l.Shard)); sh != nil {
-				deleted = sh.deleted.iterator()
+				first, deleted = max(sh.first, floors[Shard(last)]), sh.deleted.iterator()
 			}
 		}
 		live := int64(0)
 		runs = runs[:0]
 		if sh != nil {
-			runs, live = liveRuns(runs, max(l.Base, sh.first), min(l.End(), sh.next), deleted)
+			runs, live = liveRuns(runs, max(l.Base, first), min(l.End(), sh.next), deleted)
 		}
 		f(l, live, runs)
 	}

@@ -131,7 +131,7 @@ func (st *state) apply(t *Txn, out *outcome) {
 		case opTrimBefore:
 			st.trim(o.shard, o.offset, out)
 		case opPut:
-			st.kv.put(o.key, append(make([]byte, 0, len(o.value)), o.value...))
+			st.put(o.key, append(make([]byte, 0, len(o.value)), o.value...))
 		case opRemove:
 			st.kv.remove(o.key)
 		case opCreateShard:

@@ -28,7 +28,11 @@ func (s *Store) OffsetByTime(ctx context.Context, sh Shard, ts int64) (offset, t
 			return 0, 0, false, err
 		}
 		end := b.End()
-		offset, timestamp, found, err = s.findTime(sh, max(b.Base, from), end, ts, &buf)
+		if b.remote {
+			offset, timestamp, found, err = s.findRemoteTime(ctx, sh, max(b.Base, from), ts, &buf)
+		} else {
+			offset, timestamp, found, err = s.findTime(sh, max(b.Base, from), end, ts, &buf)
+		}
 		if err != nil || found {
 			return offset, timestamp, found, err
 		}

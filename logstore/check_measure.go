@@ -14,12 +14,16 @@ const largestListed = 10
 func (c *checker) measure() error {
 	r := c.report
 	r.Shards, r.Keys, r.KeyBytes = c.st.shards.n, c.st.kv.m.Len(), c.st.kv.bytes
+	if n := c.st.remoteRecords(); n > 0 {
+		r.note("%d live records are in the bucket, which was not read", n)
+	}
+	floors := c.st.floors()
 	for _, g := range c.sealed {
 		if err := c.ctx.Err(); err != nil {
 			return err
 		}
 		var uses batchUses
-		err := walkLive(c.files, g, c.st, func(l segment.Loc, live int64, runs []Range) {
+		err := walkLive(c.files, g, c.st, floors, func(l segment.Loc, live int64, runs []Range) {
 			uses.add(l, runs)
 			r.DeadRecords += int64(l.Span) - live
 		})

@@ -37,6 +37,11 @@ type checkpoints struct {
 	kept   []checkpointID // ascending
 	size   int64          // of the newest, bytes
 	logged int64          // counters.logBytes when it was taken
+	// newestFloors is nil until this process has written a checkpoint with a manifest.
+	newestFloors *keptFloors
+
+	// released are the floors of the oldest, below which cleaning may take local records away.
+	released atomic.Pointer[keptFloors]
 
 	newest atomic.Uint64
 	oldest atomic.Uint64 // cleaning may take away what lies at or before; 0 while there are fewer than keptCheckpoints
@@ -113,7 +118,7 @@ func (s *Store) keepCheckpoint(st *state, logged int64, always bool) (id checkpo
 	c := &s.checkpoints
 	id.seq = st.seq
 	if n := len(c.kept); n > 0 && c.kept[n-1].seq == st.seq {
-		if n >= keptCheckpoints && c.kept[0].seq == st.seq && !always {
+		if n >= keptCheckpoints && c.kept[0].seq == st.seq && !always && !s.floorsWait(st) {
 			return c.kept[n-1], nil
 		}
 		id.copy = c.kept[n-1].copy + 1 // nothing was ordered since; the older one still is not needed any more when there is a second of these
@@ -142,6 +147,7 @@ func (s *Store) keepCheckpoint(st *state, logged int64, always bool) (id checkpo
 		c.kept = c.kept[1:]
 	}
 	c.publish()
+	s.keepFloors(st)
 	s.stats.checkpoints.Add(1)
 	s.stats.checkpointBytes.Store(size)
 	return id, nil

@@ -20,10 +20,14 @@ import (
 //	key item:         u8 2, key, value (each a uvarint length and bytes)
 const (
 	checkpointMagic      = "PLOGCKP1"
-	checkpointVersion    = 1
 	checkpointHeaderSize = 64
 	checkpointBlock      = 256 << 10 // items are gathered up to this size
 	maxCheckpointBlock   = 1 << 30
+
+	// The versions have the same layout. The second is that of a state with a manifest: a program that
+	// knows only the first would take remote records for lost.
+	checkpointVersion       = 1
+	checkpointVersionRemote = 2
 
 	itemShard = 1
 	itemKey   = 2
@@ -35,7 +39,11 @@ var errBadCheckpoint = errors.New("bad checkpoint")
 func checkpointHeader(st *state) []byte {
 	h := make([]byte, checkpointHeaderSize)
 	copy(h, checkpointMagic)
-	binary.LittleEndian.PutUint32(h[8:], checkpointVersion)
+	version := uint32(checkpointVersion)
+	if st.hasManifest() {
+		version = checkpointVersionRemote
+	}
+	binary.LittleEndian.PutUint32(h[8:], version)
 	binary.LittleEndian.PutUint64(h[16:], st.seq)
 	binary.LittleEndian.PutUint64(h[24:], uint64(st.nextShard))
 	binary.LittleEndian.PutUint64(h[32:], uint64(st.shards.n))
@@ -154,8 +162,8 @@ func readCheckpointHeader(r io.ReaderAt, size int64) ([]byte, error) {
 	if got, want := segment.Checksum(h[:60]), binary.LittleEndian.Uint32(h[60:]); got != want {
 		return nil, badCheckpoint("header CRC is %08x, stored %08x", got, want)
 	}
-	if v := binary.LittleEndian.Uint32(h[8:]); v != checkpointVersion {
-		return nil, fmt.Errorf("%w: checkpoint has version %d, this program knows %d; use a newer polylog", segment.ErrVersion, v, checkpointVersion)
+	if v := binary.LittleEndian.Uint32(h[8:]); v != checkpointVersion && v != checkpointVersionRemote {
+		return nil, fmt.Errorf("%w: checkpoint has version %d, this program knows %d; use a newer polylog", segment.ErrVersion, v, checkpointVersionRemote)
 	}
 	return h, nil
 }
@@ -216,7 +224,7 @@ func (st *state) readItems(items []byte) error {
 		case itemKey:
 			key := d.string(MaxKey)
 			if value := d.bytes(MaxValue); !d.bad {
-				st.kv.put(key, append([]byte{}, value...))
+				st.put(key, append([]byte{}, value...))
 			}
 		default:
 			return fmt.Errorf("item kind %d is unknown to this version", kind)

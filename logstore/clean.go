@@ -14,13 +14,16 @@ const cleanInterval = 100 * time.Millisecond
 // of those that are mostly dead, or small, into a file that takes their place.
 //
 // A file is taken away only when no kept checkpoint needs to replay it, and when the deletions that emptied it are on the disk: so at every moment, and after
-// every crash, each live record is in a file.
+// every crash, each live record is in a file or, by the rule of floors.go, in an object.
 type cleaner struct {
 	s         *Store
 	kick      chan struct{}
 	buf       Buffer
 	scattered int64 // offsets freed since the last count, and not taken off the books
 	skip      map[string]bool
+
+	booked              *keptFloors // below which the books count no offset as live
+	nextFloorCheckpoint time.Time
 
 	// waitsForCheckpoint: there is something to clean that a checkpoint still needs.
 	waitsForCheckpoint atomic.Bool
@@ -52,6 +55,7 @@ func (c *cleaner) run() {
 			kicked = true
 		case now := <-tick.C:
 			c.s.pins.relieve()
+			c.askForFloors(now)
 			c.s.spares.note(now)
 			if err := c.s.spares.trim(now); err != nil {
 				c.s.opts.log.Warnf("removing a spare segment file: %v; the next start removes it", err)
@@ -71,11 +75,11 @@ func (c *cleaner) run() {
 	}
 }
 
-// hasWork reports whether anything was deleted since the last round.
+// hasWork reports whether anything was deleted or released since the last round.
 func (c *cleaner) hasWork() bool {
 	c.s.mu.RLock()
 	defer c.s.mu.RUnlock()
-	return c.s.freed.offsets > 0
+	return c.s.freed.offsets > 0 || c.s.checkpoints.released.Load() != c.booked
 }
 
 // round keeps the books and cleans while there is something to clean.

@@ -58,7 +58,7 @@ func (c cachedReader) ReadAt(p []byte, pos int64) (int, error) {
 }
 
 // walkCoverage compares the state with what the segments hold: lost is called for each run of live offsets that no segment holds, twice for each that more than one batch
-// holds. Both may be nil. Its memory grows with the number of segments only.
+// holds. Both may be nil. Offsets that are in an object are left out. Its memory grows with the number of segments only.
 func walkCoverage(files *fileCache, sealed []*sealedSegment, st *state, lost, twice func(LostRange)) error {
 	var h walks
 	for i, g := range sealed {
@@ -78,7 +78,9 @@ func walkCoverage(files *fileCache, sealed []*sealedSegment, st *state, lost, tw
 	var failed error
 	report := func(f func(LostRange), id Shard, sh *shard, from, to int64) {
 		if from = max(from, sh.first); f != nil && from < min(to, sh.next) {
-			sh.deleted.absent(from, min(to, sh.next), func(r Range) { f(LostRange{id, r}) })
+			st.outsideObjects(id, Range{from, min(to, sh.next)}, func(local Range) {
+				sh.deleted.absent(local.From, local.To, func(r Range) { f(LostRange{id, r}) })
+			})
 		}
 	}
 	st.shards.all(func(id Shard, sh *shard) bool {

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/polylog-broker/polylog/logstore/bucket"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/logstore/vfs"
@@ -26,19 +27,24 @@ func TestEveryCrashLeavesAWholePrefix(t *testing.T) {
 	for _, of := range seed.Draw(n) {
 		t.Run(fmt.Sprint(of), func(t *testing.T) {
 			t.Parallel()
-			seed.Tell(t, of)
-			h := &history{t: t, r: rand.New(rand.NewPCG(of, 1)), disk: vfs.NewMem(), m: newModel(), hashes: map[uint64]uint64{}}
-			h.gen = &txns{r: h.r, builder: record.NewBuilder(), big: h.r.IntN(2) == 0}
-			h.policy = []SyncPolicy{SyncAlways, SyncAlways, SyncInterval, SyncOS}[h.r.IntN(4)]
-			h.aheadBytes = []int{1, 4 << 10, aheadBytes}[h.r.IntN(3)]
-			h.spareMemory = []time.Duration{time.Nanosecond, time.Minute}[h.r.IntN(2)]
-			for range 6 {
-				h.life()
-				if t.Failed() {
-					return
-				}
-			}
+			newHistory(t, of).run()
 		})
+	}
+}
+
+func newHistory(t *testing.T, of uint64) *history {
+	seed.Tell(t, of)
+	h := &history{t: t, r: rand.New(rand.NewPCG(of, 1)), disk: vfs.NewMem(), m: newModel(), hashes: map[uint64]uint64{}}
+	h.gen = &txns{r: h.r, builder: record.NewBuilder(), big: h.r.IntN(2) == 0}
+	h.policy = []SyncPolicy{SyncAlways, SyncAlways, SyncInterval, SyncOS}[h.r.IntN(4)]
+	h.aheadBytes = []int{1, 4 << 10, aheadBytes}[h.r.IntN(3)]
+	h.spareMemory = []time.Duration{time.Nanosecond, time.Minute}[h.r.IntN(2)]
+	return h
+}
+
+func (h *history) run() {
+	for i := 0; i < 6 && !h.t.Failed(); i++ {
+		h.life()
 	}
 }
 
@@ -50,6 +56,7 @@ type history struct {
 	disk   *vfs.Mem
 	policy SyncPolicy
 	s      *Store
+	bucket bucket.Bucket // nil, or a *buckettest.Faulty
 
 	aheadBytes  int
 	spareMemory time.Duration
@@ -82,7 +89,7 @@ func (h *history) life() {
 	s, err := Open(Options{
 		Dir: "d", FS: fault, SegmentBytes: minSegmentBytes, CheckpointBytes: 16 << 10, CleanRate: -1, OpenFiles: 3,
 		Sync: h.policy, SyncInterval: time.Millisecond, Logf: h.t.Logf,
-		aheadBytes: h.aheadBytes, spareMemory: h.spareMemory,
+		aheadBytes: h.aheadBytes, spareMemory: h.spareMemory, Bucket: h.bucket,
 	})
 	if err != nil {
 		if ops.Load() < crashAt {
@@ -168,7 +175,7 @@ func (h *history) recovered() {
 
 // expectCleanShutdown opens what Close left: nothing is to be replayed.
 func (h *history) expectCleanShutdown() {
-	s, err := Open(Options{Dir: "d", FS: h.disk, SegmentBytes: minSegmentBytes, Logf: h.t.Logf})
+	s, err := Open(Options{Dir: "d", FS: h.disk, SegmentBytes: minSegmentBytes, Logf: h.t.Logf, Bucket: h.bucket})
 	if err != nil {
 		h.t.Fatalf("opening after a clean shutdown: %v", err)
 	}
@@ -182,6 +189,9 @@ func (h *history) expectCleanShutdown() {
 
 // step does one thing and reports whether the store still works.
 func (h *history) step() bool {
+	if h.bucket != nil && h.r.IntN(10) == 0 {
+		return h.tierStep()
+	}
 	switch n := h.r.IntN(100); {
 	case n < 3:
 		return h.s.Checkpoint() == nil

@@ -9,6 +9,7 @@
 //     the order of their offsets, and never after their deletion.
 //   - The same transactions in the same order lead to the same state (Hash), whether the store
 //     orders them itself or follows a replicated log (Sequencer).
+//   - A live record is in a segment, or in an object of the bucket that the manifest names.
 //   - Damage on disk is healed without loss, or reported with its file and position.
 //
 // The package knows no topics, queues or consumer groups. The view layer builds them from shards
@@ -25,6 +26,8 @@
 //	clean.go, room.go         reclaiming disk space, and the disk alarm
 //	scrub.go, heal.go         finding and healing damage
 //	snapshot.go, restore.go   copying a store
+//	offload.go, manifest.go   moving records to a bucket
+//	floors.go, remote.go      dropping their local copies, and reading them back
 //
 // docs/log-format.md describes the files. The packages segment and record encode them, and vfs is
 // the file system.

@@ -18,6 +18,7 @@ type located struct {
 	segment.Loc
 	// The live offsets are Buffer.runs[from:to] when some are deleted; all are live when whole is set.
 	whole    bool
+	remote   bool // it stands for a whole object; see walkShard
 	from, to int
 }
 
@@ -31,11 +32,15 @@ func locatedBytes(items []located) (n int) {
 	return n
 }
 
-// step is the part of a read that lies in one segment file.
+// step is the part of a read that lies in one segment file or object.
 type step struct {
 	name   string // of the file; empty: nothing left to read
 	sealed bool   // the file does not grow
 	end    int64  // offset to go on from after the located batches
+
+	// A step in an object has its name, ends where the object does, and has no located batches.
+	object *RemoteObject
+	from   int64 // the live offset in the object
 }
 
 // visibleNext is the offset behind the shard's last batch that may be read. The store's lock is held.
@@ -90,6 +95,12 @@ func (s *Store) locate(sh Shard, from int64, max int, strict bool, buf *Buffer) 
 	if from = p.deleted.nextAbsent(from); from >= next {
 		s.mu.RUnlock()
 		return step{end: next}, nil
+	}
+	if s.st.uploads > 0 {
+		if o := s.st.objectAt(sh, from); o != nil {
+			defer s.mu.RUnlock()
+			return s.remoteStep(o, from)
+		}
 	}
 	if m, c := s.inMemory(p, from); m != nil {
 		defer s.mu.RUnlock()

@@ -53,6 +53,11 @@ func (s *Store) start() error {
 	if err := r.run(); err != nil {
 		return err
 	}
+	if s.opts.Bucket == nil && !s.opts.Offline {
+		if n := r.st.remoteRecords(); n > 0 {
+			return &NoBucketError{s.dir, n}
+		}
+	}
 	s.Recovery = r.Recovery
 	s.st, s.segs.sealed = r.st, r.sealed
 	s.durableSeq.Store(s.st.seq)
@@ -76,6 +81,7 @@ func (s *Store) start() error {
 	case err != nil:
 		return fmt.Errorf("reserving disk space in %s: %w", s.dir, err)
 	}
+	s.remote.start(s)
 	w := &writer{s: s}
 	s.logTasks.Add(4)
 	go order.run()

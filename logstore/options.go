@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/polylog-broker/polylog/logstore/bucket"
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/logstore/logging"
 	"github.com/polylog-broker/polylog/logstore/vfs"
@@ -65,6 +66,14 @@ type Options struct {
 	// ScrubRate is how many bytes a second are read in the background to find damage. Default: none.
 	ScrubRate int64
 
+	// Bucket holds the records that Offload moves. Open refuses a log with such records without it.
+	Bucket bucket.Bucket
+	// RemoteCache is the memory for what is read from the bucket. Default: 64 MiB. It counts in Memory,
+	// of which it takes at most an eighth.
+	RemoteCache int64
+	// Offline lets a program that serves no client open a log without its Bucket.
+	Offline bool
+
 	// Downgradable makes the store count as one of Revision, which the last release has, so that the
 	// views write nothing that the previous release would misread.
 	Downgradable bool
@@ -87,6 +96,8 @@ type Options struct {
 	spareMemory time.Duration
 	// scrubPause replaces the constant in tests.
 	scrubPause time.Duration
+	// remoteWait replaces the constant in tests.
+	remoteWait time.Duration
 	// aheadBytes is the least size of a group that is written while the one before is still being forced to the disk. Default: 256 KiB.
 	aheadBytes int
 }
@@ -130,6 +141,9 @@ func (o Options) withDefaults() (Options, error) {
 	}
 	if o.OpenFiles <= 0 {
 		o.OpenFiles = 256
+	}
+	if o.RemoteCache <= 0 {
+		o.RemoteCache = 64 << 20
 	}
 	if o.salt == nil {
 		o.salt = func() uint32 {

@@ -27,6 +27,8 @@ type Buffer struct {
 	Memory *budget.Reservation
 	// Unsynced lets Read return the records of Lazy transactions, which a power loss may take back.
 	Unsynced bool
+	// NoWait makes Read return a *NotYetError where it would wait for the bucket.
+	NoWait bool
 
 	bytes   []byte
 	batches []record.Batch
@@ -104,14 +106,22 @@ func (b *Buffer) take(n int) []byte {
 //
 // The error is *UnknownShardError, *OffsetRangeError when from lies outside the shard's Bounds, or
 // *CorruptError. A read that meets damage returns what lies before it. If nothing does, the read
-// waits some seconds for the store to heal the file, and fails only if the store cannot.
+// waits some seconds for the store to heal the file, and fails only if the store cannot. In the same
+// way a read returns what lies before records that must be downloaded, or waits some seconds for
+// them. Its error is a *BucketError if they do not come.
 func (s *Store) Read(sh Shard, from int64, max int, buf *Buffer) (Chunk, error) {
 	if buf == nil {
 		buf = &Buffer{}
 	}
 	c, err := s.read(sh, from, max, buf)
-	if err != nil && s.awaitHealing(err) {
-		return s.read(sh, from, max, buf)
+	if err == nil {
+		return c, nil
+	}
+	if s.awaitHealing(err) {
+		c, err = s.read(sh, from, max, buf)
+	}
+	if notYet, is := errors.AsType[*NotYetError](err); is {
+		return s.readRemote(notYet, sh, from, max, buf)
 	}
 	return c, err
 }
@@ -170,6 +180,9 @@ func (s *Store) filesVersion() uint64 {
 
 // load reads the located batches that fit into max, verifies them and takes the deleted records out. It sets st.end to where it stopped.
 func (s *Store) load(st *step, buf *Buffer, got *int, max int) error {
+	if st.object != nil {
+		return s.loadRemote(st, buf, got, max)
+	}
 	size := locatedBytes(buf.items)
 	if *got > 0 && *got+size > max {
 		size = 0 // a single batch, which is left to the next Read
@@ -252,27 +265,36 @@ func (s *Store) loadRun(f *cachedFile, sealed bool, items []located, size int, b
 		if err != nil {
 			return s.corruptRead(name, int64(it.Pos), err)
 		}
-		if !it.whole {
-			runs, at := buf.runs[it.from:it.to], 0
-			b, _, err = b.Filter(func(o int64) bool {
-				for at < len(runs) && runs[at].To <= o {
-					at++
-				}
-				return at < len(runs) && runs[at].From <= o
-			}, &buf.scratch, nil)
-			if errors.Is(err, budget.ErrShort) {
-				return err
-			}
-			if err != nil {
-				return undecodableError{s.corruptRead(name, int64(it.Pos), err)}
-			}
-			buf.held += b.Len()
-			if b.Count() == 0 {
-				continue // the live offsets were those of records that are not there, as in a batch from a compacted topic
-			}
+		if it.whole {
+			buf.batches = append(buf.batches, b)
+		} else if err := buf.addLive(b, it); errors.Is(err, budget.ErrShort) {
+			return err
+		} else if err != nil {
+			return undecodableError{s.corruptRead(name, int64(it.Pos), err)}
 		}
-		buf.batches = append(buf.batches, b)
 	}
+	return nil
+}
+
+// addLive adds a batch to what the read returns, without its deleted records.
+func (b *Buffer) addLive(batch record.Batch, it *located) (err error) {
+	if !it.whole {
+		runs, at := b.runs[it.from:it.to], 0
+		batch, _, err = batch.Filter(func(o int64) bool {
+			for at < len(runs) && runs[at].To <= o {
+				at++
+			}
+			return at < len(runs) && runs[at].From <= o
+		}, &b.scratch, nil)
+		if err != nil {
+			return err
+		}
+		b.held += batch.Len()
+		if batch.Count() == 0 {
+			return nil // the live offsets were those of records that are not there, as in a batch from a compacted topic
+		}
+	}
+	b.batches = append(b.batches, batch)
 	return nil
 }
 

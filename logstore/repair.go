@@ -87,6 +87,10 @@ func (st *state) prepareRepair(ops []appliedOp) {
 			}
 		case opTrimBefore:
 			reach(o.shard, o.offset)
+		case opPut:
+			if entered, is := parseObject(o.key, o.value); is {
+				reach(entered.Shard, entered.To) // a new record must not get an offset that an object has
+			}
 		case opDropShard:
 			reach(o.shard, 0)
 		case opCreateShard:

@@ -11,6 +11,7 @@ type Retention struct {
 	Below    int64 // offsets below this one, whatever their timestamps; batches without a timestamp age only so
 	MaxBytes int64 // the oldest batches until at most this many bytes are left; 0: none for their size
 	End      int64 // batches from this offset on do not count towards MaxBytes; 0: all count
+	Local    bool  // the records below the floor are left out, as if they were trimmed
 }
 
 // Retain trims the shard as the retention says, and returns its lowest live offset after that. It takes whole batches from the beginning only, and
@@ -30,14 +31,17 @@ func (s *Store) Retain(ctx context.Context, sh Shard, keep Retention) (first int
 	return first, err
 }
 
-// FirstKept returns the offset before which Retain would trim the shard. It reads indexes only.
-// Errors are those of Read.
+// FirstKept returns the offset before which Retain would trim the shard. It reads indexes and keys
+// only, and takes objects whole. Errors are those of Read.
 func (s *Store) FirstKept(ctx context.Context, sh Shard, keep Retention) (int64, error) {
 	first, next, err := s.Bounds(sh)
 	if err != nil {
 		return 0, err
 	}
 	cut := max(first, min(keep.Below, next))
+	if keep.Local {
+		cut = max(cut, s.Floor(sh))
+	}
 	if keep.Before > 0 {
 		err = s.walkShard(ctx, sh, cut, func(b *located) bool {
 			if b.MaxTime >= keep.Before || b.MaxTime < 0 {
@@ -61,6 +65,9 @@ func (s *Store) FirstKept(ctx context.Context, sh Shard, keep Retention) (int64,
 		})
 		if err == nil && total > keep.MaxBytes {
 			err = s.walkShard(ctx, sh, cut, func(b *located) bool {
+				if b.remote && total-int64(b.Size) < keep.MaxBytes {
+					return false // an object is so large that far less than the limit could be left
+				}
 				cut = b.End()
 				total -= int64(b.Size)
 				return total > keep.MaxBytes
@@ -93,6 +100,7 @@ func (s *Store) LastPiece(ctx context.Context, sh Shard, r Range, size int64) (s
 }
 
 // walkShard calls f for each readable batch of the shard that has live records, from offset from on, until f returns false. It reads indexes only.
+// An object counts as one batch.
 func (s *Store) walkShard(ctx context.Context, sh Shard, from int64, f func(b *located) bool) error {
 	var buf Buffer
 	for {
@@ -105,6 +113,9 @@ func (s *Store) walkShard(ctx context.Context, sh Shard, from int64, f func(b *l
 		}
 		if err != nil {
 			return err
+		}
+		if st.object != nil {
+			buf.items = append(buf.items, s.asBatch(st.object))
 		}
 		for i := range buf.items {
 			if !f(&buf.items[i]) {

@@ -100,7 +100,7 @@ type keeper struct {
 
 // copyLive copies the batches of a segment that have live records, in the order in which they lie in the file.
 func (k *keeper) copyLive(g *sealedSegment, st *state) error {
-	u, live, err := liveUses(k.c.s.files, g, st)
+	u, live, err := liveUses(k.c.s.files, g, st, k.c.floors())
 	if err != nil {
 		return err
 	}

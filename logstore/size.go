@@ -1,15 +1,26 @@
 package logstore
 
-import "context"
+import (
+	"context"
+	"math"
+)
 
 // sizeSample is how many batches Size looks at, so that its cost does not follow the backlog.
 const sizeSample = 4096
 
 // Size returns the bytes of the shard's batches that have live records. For a shard with very many
-// batches it is an estimate from the oldest ones. It reads indexes only. Errors are those of Read.
+// batches it is an estimate from the oldest ones. It reads indexes and keys only. Errors are those
+// of Read.
 func (s *Store) Size(ctx context.Context, sh Shard) (int64, error) {
+	remote := s.RemoteBytes(sh) // first, so that an upload in between is not counted twice
+	local, err := s.LocalSize(ctx, sh)
+	return remote + local, err
+}
+
+// LocalSize is Size for the records that are not in the bucket.
+func (s *Store) LocalSize(ctx context.Context, sh Shard) (int64, error) {
 	first, next, err := s.Bounds(sh)
-	if err != nil || first == next {
+	if first = max(first, s.Floor(sh)); err != nil || first >= next {
 		return 0, err
 	}
 	var size, end, batches int64
@@ -24,6 +35,6 @@ func (s *Store) Size(ctx context.Context, sh Shard) (int64, error) {
 	if err != nil || sampled == 0 {
 		return size, err
 	}
-	all, err := s.Live(sh)
+	all, err := s.LiveBetween(sh, first, math.MaxInt64)
 	return int64(float64(size) / float64(sampled) * float64(all)), err
 }

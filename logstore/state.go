@@ -17,6 +17,9 @@ type state struct {
 	shards    shardTable
 	kv        kv
 	epochs    uint64 // snapshots taken so far; the newest epoch is the one whose nodes may be changed in place
+	// uploads counts the objects that have entered the manifest since this process began to read the
+	// log. It is not hashed. While it is 0, nothing has to look for remote records.
+	uploads uint64
 }
 
 func newState() *state {
@@ -28,7 +31,7 @@ func (st *state) snapshot() *state {
 	st.epochs++
 	return &state{
 		seq: st.seq, nextShard: st.nextShard, kv: st.kv.snapshot(),
-		shards: st.shards.snapshot(st.epochs), epochs: st.epochs,
+		shards: st.shards.snapshot(st.epochs), epochs: st.epochs, uploads: st.uploads,
 	}
 }
 
@@ -101,11 +104,11 @@ func chainDigest(digest uint64, base int64, b record.Batch) uint64 {
 	return digest ^ digest>>32
 }
 
-// hasLive reports whether any shard has a record that is not deleted.
-func (st *state) hasLive() bool {
+// hasLocal reports whether any shard has a live record that is in no object.
+func (st *state) hasLocal() bool {
 	some := false
-	st.shards.all(func(_ Shard, sh *shard) bool {
-		some = sh.first < sh.next
+	st.shards.all(func(id Shard, sh *shard) bool {
+		st.outsideObjects(id, Range{sh.first, sh.next}, func(r Range) { some = some || st.liveIn(id, r) > 0 })
 		return !some
 	})
 	return some

@@ -56,6 +56,7 @@ type Store struct {
 	marks       endMarks
 	damaged     damagedFiles
 	room        roomWatch
+	remote      remoteCache
 	follower    *follower // nil: the order is made here
 	stats       counters
 
@@ -158,15 +159,10 @@ func (s *Store) Live(sh Shard) (int64, error) {
 func (s *Store) LiveBetween(sh Shard, from, to int64) (int64, error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	p := s.st.shards.get(sh)
-	if p == nil {
+	if s.st.shards.get(sh) == nil {
 		return 0, &UnknownShardError{sh}
 	}
-	from, to = max(from, p.first), min(to, p.next)
-	if from >= to {
-		return 0, nil
-	}
-	return to - from - p.deleted.count(from, to), nil
+	return s.st.liveIn(sh, Range{from, to}), nil
 }
 
 // Hash returns the sequence number of the last transaction that took effect, and a digest of the state: shards with their bounds, deletions and the checksums of all

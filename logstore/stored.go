@@ -41,9 +41,9 @@ func (u *batchUses) sort() {
 }
 
 // liveUses returns the uses in a segment that have live offsets, and the number of those offsets.
-func liveUses(files *fileCache, g *sealedSegment, st *state) (u *batchUses, offsets uint64, err error) {
+func liveUses(files *fileCache, g *sealedSegment, st *state, floors floors) (u *batchUses, offsets uint64, err error) {
 	u = &batchUses{}
-	err = walkLive(files, g, st, func(l segment.Loc, live int64, runs []Range) {
+	err = walkLive(files, g, st, floors, func(l segment.Loc, live int64, runs []Range) {
 		if live > 0 {
 			offsets += uint64(live)
 			u.add(l, runs)

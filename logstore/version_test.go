@@ -17,7 +17,7 @@ func TestNewerVersionsAreRefusedAndStay(t *testing.T) {
 		"0000000000000001-1.seg":  "segment has version 4, this program knows 3; use a newer polylog",
 		"0000000000000002-0.seg":  "segment has version 4, this program knows 3; use a newer polylog",
 		unsealedName:              "segment has version 4, this program knows 3; use a newer polylog",
-		"000000000000000e-0.ckpt": "checkpoint has version 4, this program knows 1; use a newer polylog",
+		"000000000000000e-0.ckpt": "checkpoint has version 4, this program knows 2; use a newer polylog",
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

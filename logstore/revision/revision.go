@@ -52,6 +52,7 @@ const (
 	ShareBeginnings  = 4 // a share group records where it began in a topic
 	GroupSettings    = 4 // the assignment intervals, share locks and renewals of a group
 	UnreadableTopics = 4 // a member of a group has topics that it may not read
+	Tiers            = 4 // records are in a bucket, as the manifest says
 
 	RelocatedSequences = 4 // a transaction keeps the sequence of records that priorities have moved
 )

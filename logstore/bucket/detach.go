@@ -1,0 +1,68 @@
+package bucket
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"sync"
+)
+
+// callsMax bounds the calls of a Dir that are in the file system. Each holds a thread for as long as
+// a mount hangs.
+const callsMax = 64
+
+// call is a request that its caller can leave, because nothing interrupts a system call on a hung mount.
+type call struct {
+	ctx context.Context
+	mu  sync.Mutex // is held while the request uses what belongs to the caller
+}
+
+// withCaller runs use unless the caller may have left. The caller cannot leave meanwhile.
+func (c *call) withCaller(use func()) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if err := c.ctx.Err(); err != nil {
+		return err
+	}
+	use()
+	return nil
+}
+
+// detach runs do on a goroutine of its own, and waits for it until ctx ends.
+func (d *Dir) detach(ctx context.Context, op, name string, do func(*call) error) error {
+	if err := ctx.Err(); err != nil {
+		return &Error{op, name, err}
+	}
+	select {
+	case d.calls <- struct{}{}:
+	case <-ctx.Done():
+		return &Error{op, name, ctx.Err()}
+	}
+	c, done := &call{ctx: ctx}, make(chan error, 1)
+	go func() {
+		done <- do(c)
+		<-d.calls
+	}()
+	select {
+	case err := <-done:
+		if err == nil {
+			return nil
+		}
+		return &Error{op, name, notLocal(err)}
+	case <-ctx.Done():
+		return &Error{op, name, c.withCaller(func() {})} // this waits for a use that has begun
+	}
+}
+
+// notLocal keeps only the text of an error of the file system.
+func notLocal(err error) error {
+	switch {
+	case errors.Is(err, fs.ErrPermission):
+		return fmt.Errorf("%w: %v", ErrDenied, err)
+	case errors.As(err, new(*fs.PathError)), errors.As(err, new(*os.LinkError)):
+		return errors.New(err.Error())
+	}
+	return err
+}

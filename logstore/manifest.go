@@ -1,0 +1,259 @@
+package logstore
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+	"strings"
+
+	"github.com/polylog-broker/polylog/logstore/object"
+)
+
+// ManifestPrefix begins the keys that say which records are in the bucket. Only the store writes
+// them. They are keys like all others, so they are replicated, hashed and checkpointed.
+const ManifestPrefix = "manifest/"
+
+const (
+	// An object's key ends with its shard and the end of its offsets, so one seek finds an offset.
+	objectPrefix = ManifestPrefix + "o/"
+	floorPrefix  = ManifestPrefix + "f/"
+)
+
+// RemoteObject is an entry of the manifest: an object of the bucket, with offsets of one shard.
+type RemoteObject struct {
+	Shard Shard
+	Range
+	Name    string
+	Size    int64 // of the object
+	Bytes   int64 // of its batches
+	Records int64 // in its batches
+	MaxTime int64 // the newest timestamp, in Unix milliseconds
+	// Dead says that all its records are deleted, or that the shard is dropped. That is final.
+	Dead bool
+
+	info object.Info
+}
+
+func remoteObject(name string, info object.Info) RemoteObject {
+	return RemoteObject{
+		Shard: Shard(info.Shard), Range: Range{info.First, info.Next}, Name: name,
+		Size: info.Size, Bytes: info.Bytes, Records: info.Records, MaxTime: info.MaxTime, info: info,
+	}
+}
+
+func bigEndian(n uint64) string { return string(binary.BigEndian.AppendUint64(nil, n)) }
+
+func floorKey(sh Shard) string { return floorPrefix + bigEndian(uint64(sh)) }
+
+func objectKey(sh Shard, end int64) string {
+	return objectPrefix + bigEndian(uint64(sh)) + bigEndian(uint64(end))
+}
+
+// entry returns the operations that enter the object and raise the floor to its end.
+func (o *RemoteObject) entry() []Op {
+	return []Op{
+		Touch(o.Shard), // fails if the shard is dropped
+		Put(objectKey(o.Shard, o.To), append(o.info.Append(nil), o.Name...)),
+		Put(floorKey(o.Shard), []byte(bigEndian(uint64(o.To)))),
+	}
+}
+
+// parseObject reads an entry of the manifest. Any other key or value names no object, and so
+// releases no local record.
+func parseObject(key string, value []byte) (o RemoteObject, ok bool) {
+	if !strings.HasPrefix(key, objectPrefix) {
+		return o, false
+	}
+	info, name, err := object.ParseInfo(value)
+	if err != nil || key != objectKey(Shard(info.Shard), info.Next) {
+		return o, false
+	}
+	return remoteObject(string(name), info), true
+}
+
+func parseFloor(value []byte) int64 {
+	if len(value) != 8 {
+		return 0
+	}
+	return int64(binary.BigEndian.Uint64(value))
+}
+
+// put sets a key to the value itself, and counts the entries of the manifest.
+func (st *state) put(key string, value []byte) {
+	st.kv.put(key, value)
+	if strings.HasPrefix(key, objectPrefix) {
+		st.uploads++
+	}
+}
+
+// objectsFrom calls f for the shard's objects that end behind the offset, until f returns false.
+func (st *state) objectsFrom(sh Shard, offset int64, f func(RemoteObject) bool) {
+	if st.uploads == 0 {
+		return
+	}
+	from := objectKey(sh, offset+1)
+	st.kv.m.Ascend(from, func(key string, value []byte) bool {
+		if !strings.HasPrefix(key, from[:len(from)-8]) {
+			return false
+		}
+		o, ok := parseObject(key, value)
+		return !ok || f(o)
+	})
+}
+
+// objectAt returns the object that has the offset, or nil.
+func (st *state) objectAt(sh Shard, offset int64) (found *RemoteObject) {
+	st.objectsFrom(sh, offset, func(o RemoteObject) bool {
+		if o.From <= offset {
+			found = &o
+		}
+		return false
+	})
+	return found
+}
+
+// allObjects calls f for each entry of the manifest, by shard and offset.
+func (st *state) allObjects(f func(RemoteObject)) {
+	st.kv.scan(objectPrefix, func(key string, value []byte) bool {
+		if o, ok := parseObject(key, value); ok {
+			f(o)
+		}
+		return true
+	})
+}
+
+// hasManifest reports whether the manifest has an entry.
+func (st *state) hasManifest() (has bool) {
+	st.kv.scan(objectPrefix, func(string, []byte) bool {
+		has = true
+		return false
+	})
+	return has
+}
+
+// liveIn counts the live offsets of a range. A dropped shard has none.
+func (st *state) liveIn(id Shard, r Range) int64 {
+	sh := st.shards.get(id)
+	if sh == nil {
+		return 0
+	}
+	from, to := max(r.From, sh.first), min(r.To, sh.next)
+	if from >= to {
+		return 0
+	}
+	return to - from - sh.deleted.count(from, to)
+}
+
+// remoteRecords counts the live offsets that are in objects.
+func (st *state) remoteRecords() (n int64) {
+	st.allObjects(func(o RemoteObject) { n += st.liveIn(o.Shard, o.Range) })
+	return n
+}
+
+// outsideObjects calls f for the parts of a range that no object has.
+func (st *state) outsideObjects(sh Shard, r Range, f func(Range)) {
+	st.objectsFrom(sh, r.From, func(o RemoteObject) bool {
+		if end := min(o.From, r.To); r.From < end {
+			f(Range{r.From, end})
+		}
+		r.From = max(r.From, o.To)
+		return r.From < r.To
+	})
+	if r.From < r.To {
+		f(r)
+	}
+}
+
+// Floor returns the offset below which the shard's live records are in the bucket, or 0.
+func (s *Store) Floor(sh Shard) int64 {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	if s.st.uploads == 0 {
+		return 0
+	}
+	value, _ := s.st.kv.get(floorKey(sh))
+	return parseFloor(value)
+}
+
+// Objects returns the shard's entries of the manifest in the order of their offsets. An entry
+// outlasts its records and its shard, until ForgetObjects removes it.
+func (s *Store) Objects(sh Shard) (objects []RemoteObject) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	s.st.objectsFrom(sh, 0, func(o RemoteObject) bool {
+		o.Dead = s.st.liveIn(sh, o.Range) == 0
+		objects = append(objects, o)
+		return true
+	})
+	return objects
+}
+
+// AllObjects returns the whole manifest as it is at one moment, by shard and offset.
+func (s *Store) AllObjects() (objects []RemoteObject) {
+	st := s.Moment().st
+	st.allObjects(func(o RemoteObject) {
+		o.Dead = st.liveIn(o.Shard, o.Range) == 0
+		objects = append(objects, o)
+	})
+	return objects
+}
+
+// RemoteBytes returns the bytes of the shard's live records in the bucket. An object that is partly
+// deleted counts in proportion. It reads keys only.
+func (s *Store) RemoteBytes(sh Shard) (bytes int64) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	s.st.objectsFrom(sh, 0, func(o RemoteObject) bool {
+		bytes += s.st.liveBytesOf(&o)
+		return true
+	})
+	return bytes
+}
+
+func (st *state) liveBytesOf(o *RemoteObject) int64 {
+	live := st.liveIn(o.Shard, o.Range)
+	if live == 0 {
+		return 0
+	}
+	return max(1, o.Bytes*min(live, o.Records)/max(o.Records, 1))
+}
+
+// ForgetObjects removes dead objects from the manifest, in one transaction with the conditions and
+// operations of another. A floor goes with the last object of its shard. The error is an
+// *InvalidError if an object has a live record, or else that of Commit.
+func (s *Store) ForgetObjects(ctx context.Context, objects []RemoteObject, with Txn) error {
+	st := s.Moment().st
+	t := Txn{Wait: with.Wait, MakesRoom: true}
+	t.If, t.Do = append(t.If, with.If...), append(t.Do, with.Do...)
+	leaving := map[string]bool{}
+	for _, o := range objects {
+		key := objectKey(o.Shard, o.To)
+		value, _ := st.kv.get(key)
+		entered, ok := parseObject(key, value)
+		if !ok || entered.Name != o.Name {
+			continue
+		}
+		if st.liveIn(o.Shard, entered.Range) > 0 {
+			return &InvalidError{fmt.Sprintf("object %s has live records, so the manifest must keep it", o.Name)}
+		}
+		leaving[key] = true
+		t.If, t.Do = append(t.If, KeyIs(key, value)), append(t.Do, Remove(key))
+	}
+	seen := map[Shard]bool{}
+	for _, o := range objects {
+		if seen[o.Shard] {
+			continue
+		}
+		seen[o.Shard] = true
+		emptied := true
+		st.objectsFrom(o.Shard, 0, func(other RemoteObject) bool {
+			emptied = leaving[objectKey(other.Shard, other.To)]
+			return emptied
+		})
+		if floor, has := st.kv.get(floorKey(o.Shard)); has && emptied {
+			t.If, t.Do = append(t.If, KeyIs(floorKey(o.Shard), floor)), append(t.Do, Remove(floorKey(o.Shard)))
+		}
+	}
+	_, err := s.Commit(ctx, t)
+	return err
+}

@@ -1,0 +1,162 @@
+package logstore
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore/bucket"
+	"github.com/polylog-broker/polylog/logstore/budget"
+	"github.com/polylog-broker/polylog/logstore/object"
+	"github.com/polylog-broker/polylog/logstore/revision"
+)
+
+const (
+	// transferLimit is how long the upload of an object may take, and how long reading it back.
+	transferLimit = 5 * time.Minute
+	// offloadRead is how much of a shard is read at a time.
+	offloadRead = 1 << 20
+	// offloadShare is the part of the memory budget that an object may take while it is uploaded.
+	offloadShare = 16
+	// verifyBytes is the memory that object.Verify needs at most for ordinary blocks.
+	verifyBytes = 8 << 20
+)
+
+// Offload says which records Store.Offload moves to the bucket.
+type Offload struct {
+	Prefix   string // of the object's name
+	Before   int64  // only batches that end at or before this offset move
+	MinBytes int64  // fewer stay local; default 4 MiB
+	MaxBytes int64  // of the object; default and at most 64 MiB
+	// If must hold when the object enters the manifest.
+	If []Condition
+}
+
+// Bucket returns Options.Bucket.
+func (s *Store) Bucket() bucket.Bucket { return s.opts.Bucket }
+
+// Offload makes one object of the shard's oldest local records, uploads it and reads it back. Then
+// one transaction enters it in the manifest and raises the floor. ok is false if too little is due.
+//
+// The error is a *BucketError, a *ConflictError if a condition has failed or the floor has moved, an
+// *InvalidError if the log cannot have remote records yet, or one of Read or Commit. An object that
+// was uploaded stays in the bucket after an error, because its transaction may still take effect.
+func (s *Store) Offload(ctx context.Context, sh Shard, how Offload) (_ RemoteObject, ok bool, err error) {
+	var none RemoteObject
+	if s.opts.Bucket == nil {
+		return none, false, &InvalidError{"the store has no bucket"}
+	}
+	if !s.AllHaveRevision(revision.Tiers) {
+		return none, false, &InvalidError{fmt.Sprintf("records move to the bucket once all nodes have revision %d", revision.Tiers)}
+	}
+	floor, _ := s.Get(floorKey(sh))
+	due, bytes, err := s.dueRange(ctx, sh, parseFloor(floor), how)
+	if err != nil || bytes == 0 {
+		return none, false, err
+	}
+	memory := s.opts.Memory.Account(budget.ReadAhead, nil)
+	memory.Set(int(bytes + min(bytes, verifyBytes)))
+	defer memory.Set(0)
+	data, info, err := s.buildObject(ctx, sh, due, bytes)
+	if err != nil || data == nil {
+		return none, false, err
+	}
+	o := remoteObject(fmt.Sprintf("%s%d-%d-%s", how.Prefix, sh, info.First, rand.Text()), info)
+	if err := s.upload(ctx, o, data); err != nil {
+		return none, false, err
+	}
+	t := Txn{Do: o.entry(), MakesRoom: true}
+	t.If = append(append(t.If, how.If...), KeyUnchanged(floorKey(sh), floor))
+	if _, err := s.Commit(ctx, t); err != nil {
+		return none, false, err
+	}
+	return o, true, nil
+}
+
+// dueRange finds the offsets of the next object, from the indexes. bytes is 0 if too little is due.
+func (s *Store) dueRange(ctx context.Context, sh Shard, floor int64, how Offload) (due Range, bytes int64, err error) {
+	least := cmp.Or(how.MinBytes, object.MinSize)
+	most := min(cmp.Or(how.MaxBytes, object.MaxSize), object.MaxSize)
+	if s.opts.Memory != nil {
+		most = min(most, max(s.opts.Memory.Figures().Limit/offloadShare, least))
+	}
+	full := false
+	err = s.walkShard(ctx, sh, floor, func(b *located) bool {
+		if b.remote || b.End() > how.Before { // remote: another call has raised the floor
+			return false
+		}
+		if bytes == 0 {
+			due.From = max(b.Base, floor)
+		} else if full = bytes+int64(b.Size) > most || b.End()-due.From > math.MaxInt32; full {
+			return false
+		}
+		due.To, bytes = b.End(), bytes+int64(b.Size)
+		return true
+	})
+	if err != nil || bytes < least && !full {
+		return due, 0, err
+	}
+	return due, bytes, nil
+}
+
+// buildObject reads the live records of a range into an object. It returns nil if all are deleted.
+func (s *Store) buildObject(ctx context.Context, sh Shard, r Range, bytes int64) ([]byte, object.Info, error) {
+	w := object.NewWriter(uint64(sh), r.From, make([]byte, 0, bytes+budget.Small))
+	var buf Buffer
+	added := false
+	for from := r.From; from < r.To; {
+		if err := ctx.Err(); err != nil {
+			return nil, object.Info{}, err
+		}
+		chunk, more, err := s.ReadFrom(sh, from, offloadRead, &buf)
+		if err != nil {
+			return nil, object.Info{}, err
+		}
+		if !more {
+			break
+		}
+		for _, b := range chunk.Batches {
+			if b.BaseOffset() >= r.To {
+				break
+			}
+			if err := w.Add(b); errors.Is(err, object.ErrFull) {
+				return w.Finish(b.BaseOffset())
+			} else if err != nil {
+				return nil, object.Info{}, err
+			}
+			added = true
+		}
+		from = chunk.Next
+	}
+	if !added {
+		return nil, object.Info{}, nil
+	}
+	return w.Finish(r.To)
+}
+
+func (s *Store) upload(ctx context.Context, o RemoteObject, data []byte) error {
+	putting, cancel := context.WithTimeout(ctx, transferLimit)
+	defer cancel()
+	if err := s.opts.Bucket.Put(putting, o.Name, data); err != nil {
+		return &BucketError{o.Name, err}
+	}
+	return s.VerifyObject(ctx, o)
+}
+
+// VerifyObject downloads all of an object and compares it with the manifest's checksum. It does not
+// use the cache. The error is a *BucketError.
+func (s *Store) VerifyObject(ctx context.Context, o RemoteObject) error {
+	if s.opts.Bucket == nil {
+		return &BucketError{o.Name, errNoBucket}
+	}
+	ctx, cancel := context.WithTimeout(ctx, transferLimit)
+	defer cancel()
+	if err := object.Verify(ctx, s.opts.Bucket, o.Name, o.info); err != nil {
+		return &BucketError{o.Name, err}
+	}
+	return nil
+}

@@ -1,0 +1,217 @@
+package logstore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"sort"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore/budget"
+	"github.com/polylog-broker/polylog/logstore/object"
+	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/logstore/segment"
+)
+
+// remoteWait is how long a read without Buffer.NoWait waits for the bucket.
+const remoteWait = 10 * time.Second
+
+// awaitRemote follows an attempt that has failed with err, and repeats it while it misses the cache.
+func (s *Store) awaitRemote(ctx context.Context, err error, attempt func() error) error {
+	limit := time.NewTimer(cmp.Or(s.opts.remoteWait, remoteWait))
+	defer limit.Stop()
+	for {
+		notYet, is := errors.AsType[*NotYetError](err)
+		if !is {
+			return err
+		}
+		select {
+		case <-notYet.Ready:
+		case <-limit.C:
+			return &BucketError{notYet.object, errSlowBucket}
+		case <-s.closing:
+			return ErrClosed
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+		err = attempt()
+	}
+}
+
+// readRemote follows a read that has missed the cache.
+func (s *Store) readRemote(notYet *NotYetError, sh Shard, from int64, max int, buf *Buffer) (Chunk, error) {
+	c := Chunk{Next: from}
+	if buf.NoWait {
+		notYet.short = buf.Memory != nil
+		buf.Memory.Postpone(notYet.Ready)
+		return c, notYet
+	}
+	err := s.awaitRemote(context.Background(), notYet, func() (err error) {
+		if c, err = s.read(sh, from, max, buf); err != nil && s.awaitHealing(err) {
+			c, err = s.read(sh, from, max, buf)
+		}
+		return err
+	})
+	return c, err
+}
+
+// remoteStep is the step for an offset that is in an object. A deleted record never comes back from
+// the bucket, not even to a read of the past. The store's lock is held.
+func (s *Store) remoteStep(o *RemoteObject, from int64) (step, error) {
+	if !s.st.shards.get(o.Shard).isLive(from) {
+		return step{}, ErrCleaned
+	}
+	return step{name: o.Name, sealed: true, end: o.To, object: o, from: from}, nil
+}
+
+// loadRemote is load for a step in an object. It takes batches from one block.
+func (s *Store) loadRemote(st *step, buf *Buffer, got *int, max int) error {
+	o := st.object
+	index, err := s.remote.index(o, demanded)
+	if err != nil {
+		return err
+	}
+	i := index.Find(st.from)
+	block, err := s.remote.block(o, index, i, demanded)
+	if err != nil {
+		return err
+	}
+	if st.end, err = s.locateInBlock(o.Shard, block.batches, st.from, max-*got, buf); err != nil {
+		return err
+	}
+	if st.end < 0 {
+		st.end = index.Blocks[i].Next
+	}
+	size := locatedBytes(buf.items)
+	if *got > 0 && *got+size > max { // a single batch, which is left to the next Read
+		st.end = buf.items[0].Base
+		return nil
+	}
+	if err := buf.Memory.Admit(size); err != nil {
+		return err
+	}
+	room := buf.take(size)
+	for k := range buf.items {
+		it := &buf.items[k]
+		n := copy(room, block.batches[it.Pos].Bytes()) // the caller may change what it gets
+		b, _, err := record.ParseTrusted(room[:n:n])
+		if room = room[n:]; err == nil {
+			err = buf.addLive(b, it)
+		}
+		if errors.Is(err, budget.ErrShort) {
+			return err
+		} else if err != nil {
+			return &BucketError{o.Name, err}
+		}
+	}
+	*got += size
+	finished := st.end == index.Blocks[i].Next
+	s.remote.noteRead(block, finished)
+	if finished {
+		s.readAhead(o, index, i, block.depth+1)
+	}
+	return nil
+}
+
+// locateInBlock is locate for the batches of a block, whose numbers it puts in the place of their
+// positions. It returns the offset to go on from, or -1 at the end of the block.
+func (s *Store) locateInBlock(sh Shard, batches []record.Batch, from int64, max int, buf *Buffer) (end int64, err error) {
+	i := sort.Search(len(batches), func(i int) bool { return batches[i].LastOffset() >= from })
+	for size := 0; i < len(batches) && len(buf.items) < stepBatches; i++ {
+		b := batches[i]
+		if size > 0 && size+b.Len() > max {
+			break
+		}
+		size += b.Len()
+		buf.items = append(buf.items, located{Loc: locOf(sh, b.BaseOffset(), b, uint32(i))})
+		end = b.LastOffset() + 1
+	}
+	if i == len(batches) {
+		end = -1
+	}
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	p := s.st.shards.get(sh)
+	if p == nil {
+		return 0, &UnknownShardError{sh}
+	}
+	buf.keepLive(p)
+	return end, nil
+}
+
+// maxAheadDepth bounds the read-ahead at eight blocks.
+const maxAheadDepth = 3
+
+// readAhead starts the downloads for a reader that has finished block i. The distance doubles with
+// the depth, which counts the rounds of read-ahead that the reader has used.
+func (s *Store) readAhead(o *RemoteObject, index *object.Index, i, depth int) {
+	depth = min(depth, maxAheadDepth)
+	from := index.Blocks[i].Next
+	for range 1 << depth {
+		var next *RemoteObject
+		s.mu.RLock()
+		if p := s.st.shards.get(o.Shard); p != nil {
+			from = p.deleted.nextAbsent(max(from, p.first))
+			next = s.st.objectAt(o.Shard, from)
+		}
+		s.mu.RUnlock()
+		if next == nil {
+			return
+		}
+		index, err := s.remote.index(next, depth)
+		if err != nil {
+			return
+		}
+		i := index.Find(from)
+		if _, err := s.remote.block(next, index, i, depth); err != nil && !errors.Is(err, ErrNotYet) {
+			return
+		}
+		from = index.Blocks[i].Next
+	}
+}
+
+// asBatch describes an object to walkShard as one large batch.
+func (s *Store) asBatch(o *RemoteObject) located {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return located{remote: true, Loc: segment.Loc{
+		Shard: uint64(o.Shard), Base: o.From, Span: uint32(o.To - o.From),
+		Size: uint32(s.st.liveBytesOf(o)), MaxTime: o.MaxTime,
+	}}
+}
+
+// findRemoteTime is findTime for the object that has the offset from. It downloads only blocks that
+// have a record of that time or a later one.
+func (s *Store) findRemoteTime(ctx context.Context, sh Shard, from, ts int64, buf *Buffer) (offset, timestamp int64, found bool, err error) {
+	s.mu.RLock()
+	o := s.st.objectAt(sh, from)
+	s.mu.RUnlock()
+	if o == nil {
+		return 0, 0, false, nil // it was forgotten meanwhile
+	}
+	var index *object.Index
+	attempt := func() (err error) {
+		index, err = s.remote.index(o, demanded)
+		return err
+	}
+	if err := s.awaitRemote(ctx, attempt(), attempt); err != nil {
+		return 0, 0, false, err
+	}
+	for from < o.To && ctx.Err() == nil {
+		i := index.FindTime(from, ts)
+		if i == len(index.Blocks) {
+			break
+		}
+		chunk, more, err := s.ReadFrom(sh, max(from, index.Blocks[i].First), budget.Small, buf)
+		if err != nil || !more {
+			return 0, 0, false, err
+		}
+		for _, b := range chunk.Batches {
+			if offset, timestamp, found, err = record.FirstOffsetAtOrAfterTime(b, ts, &buf.scratch); err != nil || found {
+				return offset, timestamp, found, err
+			}
+		}
+		from = chunk.Next
+	}
+	return 0, 0, false, ctx.Err()
+}

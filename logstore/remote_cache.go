@@ -1,0 +1,337 @@
+package logstore
+
+import (
+	"container/list"
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore/bucket"
+	"github.com/polylog-broker/polylog/logstore/budget"
+	"github.com/polylog-broker/polylog/logstore/object"
+	"github.com/polylog-broker/polylog/logstore/record"
+)
+
+const (
+	// cacheShare is the part of the memory budget that the cache may take. It leaves half of the
+	// memory for read-ahead to the queues.
+	cacheShare = 8
+	// maxDownloads bounds the requests that are under way.
+	maxDownloads = 32
+	// downloadLimit is how long a download may take, plus a second for each MiB.
+	downloadLimit = 30 * time.Second
+	// A download that may succeed at another time is repeated, with a pause that grows fourfold.
+	downloadAttempts = 3
+	downloadPause    = 50 * time.Millisecond
+	// keepFailure is how long readers get the error of a download before another one starts.
+	keepFailure = 500 * time.Millisecond
+	// keepWanted is how long a piece is reserved for the reader that has asked for it.
+	keepWanted = 5 * time.Second
+	// keepIdle is how long a piece stays that nobody reads.
+	keepIdle = time.Minute
+	// batchOverhead is the memory of a parsed batch beside its bytes.
+	batchOverhead = 24
+)
+
+// demanded is the depth of a download for which a reader waits. Read-ahead has a greater one.
+const demanded = 0
+
+// RemoteStats are the figures of the reads from the bucket.
+type RemoteStats struct {
+	Downloads       int64 // of blocks and indexes
+	DownloadedBytes int64
+	Failures        int64 // downloads that were given up
+	CacheBytes      int64
+}
+
+// RemoteStats returns the figures of the reads from the bucket.
+func (s *Store) RemoteStats() RemoteStats {
+	s.remote.mu.Lock()
+	defer s.remote.mu.Unlock()
+	return s.remote.stats
+}
+
+// pieceID names a block of an object, or with -1 its index.
+type pieceID struct {
+	object string
+	block  int
+}
+
+// piece is a block or an index that is in the cache or on its way there.
+type piece struct {
+	id    pieceID
+	depth int
+	ready chan struct{} // is closed when the download has ended
+
+	// The download sets these, and they never change afterwards.
+	index   *object.Index
+	batches []record.Batch
+	err     error
+
+	// remoteCache.mu guards the rest.
+	size   int64
+	place  *list.Element
+	used   time.Time
+	done   bool
+	wanted bool // a reader has asked for it and not got it yet
+	spent  bool // a reader has reached its end
+}
+
+// remoteCache downloads and keeps the pieces of objects. None of its methods waits for the bucket.
+type remoteCache struct {
+	s        *Store
+	capacity int64
+	ctx      context.Context // ends when the store closes
+	cancel   context.CancelFunc
+	slots    chan struct{}
+	running  sync.WaitGroup
+
+	mu      sync.Mutex
+	pieces  map[pieceID]*piece
+	order   list.List // the least recently used first
+	memory  *budget.Account
+	room    chan struct{} // is closed when there may be room again; nil if nobody waits
+	failing bool          // the last download was given up
+	stats   RemoteStats
+}
+
+// start does nothing in a store without a bucket.
+func (c *remoteCache) start(s *Store) {
+	if c.s = s; s.opts.Bucket == nil {
+		return
+	}
+	c.capacity = s.opts.RemoteCache
+	if s.opts.Memory != nil {
+		c.capacity = min(c.capacity, s.opts.Memory.Figures().Limit/cacheShare)
+	}
+	c.ctx, c.cancel = context.WithCancel(context.Background())
+	c.slots, c.pieces = make(chan struct{}, maxDownloads), map[pieceID]*piece{}
+	c.memory = s.opts.Memory.Account(budget.ReadAhead, nil)
+	s.tasks.Go(c.run)
+}
+
+func (c *remoteCache) run() {
+	tick := time.NewTicker(cleanInterval)
+	defer tick.Stop()
+	for {
+		select {
+		case <-tick.C:
+			c.expire()
+		case <-c.s.stopTasks:
+			c.close()
+			return
+		}
+	}
+}
+
+func (c *remoteCache) close() {
+	c.mu.Lock()
+	c.cancel() // under the lock, so that no download starts afterwards
+	c.mu.Unlock()
+	c.running.Wait()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.evict(0, func(*piece) bool { return true })
+	c.offerRoom()
+}
+
+// expire ends the reservations of readers that have not come back, and frees idle memory.
+func (c *remoteCache) expire() {
+	now, tight := time.Now(), c.s.opts.Memory.IsTight(budget.ReadAhead)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, p := range c.pieces {
+		if p.done && now.Sub(p.used) > keepWanted {
+			p.wanted = false
+		}
+		if p.done && !p.wanted && (now.Sub(p.used) > keepIdle || tight && p.spent) {
+			c.remove(p)
+		}
+	}
+	c.offerRoom()
+}
+
+// index returns the index of an object. The errors are those of get.
+func (c *remoteCache) index(o *RemoteObject, depth int) (*object.Index, error) {
+	p, err := c.get(pieceID{o.Name, -1}, int64(o.info.IndexSize), depth, func(ctx context.Context, p *piece) (err error) {
+		p.index, err = object.ReadIndex(ctx, c.s.opts.Bucket, o.Name, o.info)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return p.index, nil
+}
+
+// block returns a block of an object. The caller reports with noteRead when it has read from it.
+func (c *remoteCache) block(o *RemoteObject, index *object.Index, i, depth int) (*piece, error) {
+	return c.get(pieceID{o.Name, i}, int64(index.Blocks[i].Size), depth, func(ctx context.Context, p *piece) (err error) {
+		p.batches, err = index.ReadBlock(ctx, c.s.opts.Bucket, o.Name, i)
+		return err
+	})
+}
+
+// get returns a piece from the cache, or starts its download and returns a *NotYetError. Other
+// errors are *BucketError and ErrClosed.
+func (c *remoteCache) get(id pieceID, size int64, depth int, fetch func(context.Context, *piece) error) (*piece, error) {
+	if c.s.opts.Bucket == nil {
+		return nil, &BucketError{id.object, errNoBucket}
+	}
+	now := time.Now()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.ctx.Err() != nil {
+		return nil, ErrClosed
+	}
+	p := c.pieces[id]
+	if p != nil && p.done && p.err != nil && !p.wanted && now.Sub(p.used) > keepFailure {
+		c.remove(p)
+		p = nil
+	}
+	if p == nil {
+		// An index always gets in, because the blocks that fill the cache are of no use without it.
+		if !c.makeRoom(size, depth) && id.block >= 0 {
+			if c.room == nil {
+				c.room = make(chan struct{})
+			}
+			return nil, &NotYetError{Ready: c.room, object: id.object}
+		}
+		p = &piece{id: id, depth: depth, ready: make(chan struct{})}
+		p.place, c.pieces[id] = c.order.PushBack(p), p
+		c.resize(p, size)
+		c.running.Go(func() { c.download(p, size, fetch) })
+	}
+	switch {
+	case !p.done:
+		p.wanted = p.wanted || depth == demanded
+		return nil, &NotYetError{Ready: p.ready, object: id.object}
+	case p.err != nil:
+		p.wanted = p.wanted && depth != demanded
+		return nil, &BucketError{id.object, p.err}
+	case depth == demanded:
+		p.used, p.wanted = now, p.wanted && id.block >= 0
+		c.order.MoveToBack(p.place)
+	}
+	return p, nil
+}
+
+// noteRead ends the reservation of a block.
+func (c *remoteCache) noteRead(p *piece, finished bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	p.wanted, p.spent = false, finished
+	c.offerRoom()
+}
+
+// makeRoom evicts for a new piece, and reports whether it may come in. Read-ahead displaces only
+// blocks that are spent, and leaves half of the cache to the readers that wait.
+func (c *remoteCache) makeRoom(size int64, depth int) bool {
+	var unread int64
+	for _, p := range c.pieces {
+		if !p.spent && p.id.block >= 0 {
+			unread += p.size
+		}
+	}
+	if depth != demanded && (unread+size > c.capacity/2 || c.s.opts.Memory.IsTight(budget.ReadAhead)) {
+		return false
+	}
+	goal := c.capacity - size
+	c.evict(goal, func(p *piece) bool { return p.spent })
+	if depth != demanded {
+		return c.stats.CacheBytes <= goal
+	}
+	free := func(p *piece) bool { return p.done && !p.wanted && p.err == nil }
+	c.evict(goal, func(p *piece) bool { return free(p) && p.id.block >= 0 })
+	if size < c.capacity/2 { // dropping the indexes would hardly help a larger block
+		c.evict(goal, free)
+	}
+	if c.stats.CacheBytes <= goal {
+		return true
+	}
+	// One block at a time gets in whatever its size.
+	for _, p := range c.pieces {
+		if p.id.block >= 0 && p.size > 0 {
+			return false
+		}
+	}
+	return true
+}
+
+// evict removes the least recently used pieces that may go, until the cache has at most goal bytes.
+func (c *remoteCache) evict(goal int64, may func(*piece) bool) {
+	for e := c.order.Front(); e != nil && c.stats.CacheBytes > goal; {
+		p := e.Value.(*piece)
+		if e = e.Next(); may(p) {
+			c.remove(p)
+		}
+	}
+}
+
+func (c *remoteCache) remove(p *piece) {
+	delete(c.pieces, p.id)
+	c.order.Remove(p.place)
+	c.resize(p, 0)
+}
+
+func (c *remoteCache) resize(p *piece, size int64) {
+	c.stats.CacheBytes += size - p.size
+	p.size = size
+	c.memory.Set(int(c.stats.CacheBytes))
+}
+
+func (c *remoteCache) offerRoom() {
+	if c.room != nil {
+		close(c.room)
+		c.room = nil
+	}
+}
+
+func (c *remoteCache) download(p *piece, size int64, fetch func(context.Context, *piece) error) {
+	ctx, cancel := context.WithTimeout(c.ctx, downloadLimit+time.Duration(size>>20)*time.Second)
+	defer cancel()
+	p.err = c.persist(ctx, func() error { return fetch(ctx, p) })
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	defer close(p.ready)
+	p.done, p.used = true, time.Now()
+	if p.err == nil {
+		c.resize(p, size+int64(len(p.batches))*batchOverhead)
+		c.stats.Downloads++
+		c.stats.DownloadedBytes += size
+		c.failing = false
+		return
+	}
+	c.resize(p, 0)
+	c.offerRoom()
+	c.stats.Failures++
+	if !c.failing && c.ctx.Err() == nil {
+		c.s.opts.log.Warnf("remote records cannot be read: %v", &BucketError{p.id.object, p.err})
+	}
+	c.failing = true
+}
+
+// persist makes a request, and repeats it unless the answer is final.
+func (c *remoteCache) persist(ctx context.Context, request func() error) error {
+	select {
+	case c.slots <- struct{}{}:
+		defer func() { <-c.slots }()
+	case <-ctx.Done():
+		return errSlowBucket
+	}
+	for attempt, pause := 1, downloadPause; ; attempt, pause = attempt+1, 4*pause {
+		err := request()
+		switch {
+		case err != nil && ctx.Err() != nil:
+			return errSlowBucket // a reader must not take it for the end of its own context
+		case err == nil, attempt == downloadAttempts,
+			errors.Is(err, bucket.ErrNotFound), errors.Is(err, object.ErrDamaged), errors.Is(err, object.ErrVersion):
+			return err
+		}
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+			return err
+		}
+	}
+}
