@@ -51,6 +51,7 @@ var importRules = []importRule{
 	{"viewlayer/queue", []string{"viewlayer/access", "viewlayer/policy", "viewlayer/publish", "viewlayer/internal", "viewlayer/dedup", "viewlayer/stream", "viewlayer/message", "viewlayer/topic", "viewlayer/exchange", "logstore"}},
 	{"viewlayer/epoch", []string{"viewlayer/internal", "viewlayer/topic", "logstore"}},
 	{"viewlayer/quota", []string{"viewlayer/internal", "logstore"}},
+	{"viewlayer/tier", []string{"viewlayer/internal", "viewlayer/topic", "logstore"}},
 	{"viewlayer/producer", []string{"viewlayer/internal", "logstore"}},
 	{"viewlayer/transaction", []string{"viewlayer/group", "viewlayer/producer", "viewlayer/publish", "viewlayer/internal", "viewlayer/topic", "logstore"}},
 	{"viewlayer/group", []string{"viewlayer/producer", "viewlayer/internal", "viewlayer/message", "viewlayer/topic", "viewlayer/exchange", "logstore"}},

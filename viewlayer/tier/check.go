@@ -1,0 +1,111 @@
+package tier
+
+import (
+	"context"
+	"errors"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/bucket"
+	"github.com/polylog-broker/polylog/logstore/budget"
+	"github.com/polylog-broker/polylog/logstore/object"
+)
+
+// Finding is an object that is missing or damaged.
+type Finding struct {
+	Name    string
+	Missing bool
+	// Records is the manifest's entry, or nil for a part of a snapshot.
+	Records *logstore.RemoteObject
+}
+
+// Report is the outcome of Check.
+type Report struct {
+	Objects  int // with live records
+	Bytes    int64
+	Snapshot *Snapshot // the newest, if its list is sound
+	Findings []Finding
+}
+
+// judge adds a finding if err says that the object is lost. It returns the errors that say nothing
+// about the object, such as those of a bucket that cannot be reached.
+func (r *Report) judge(err error, name string, records *logstore.RemoteObject) error {
+	missing := errors.Is(err, bucket.ErrNotFound)
+	if !missing && !errors.Is(err, object.ErrDamaged) && !errors.Is(err, errOtherBytes) {
+		return err
+	}
+	r.Findings = append(r.Findings, Finding{name, missing, records})
+	return nil
+}
+
+// Check downloads and verifies every object that has live records, and the newest snapshot. It
+// changes nothing, so a copy of the log may call it. retry is asked after a failed request whether
+// to repeat it, and may pause first.
+func (o *Owner) Check(ctx context.Context, progress Progress, retry func(failures int) bool) (*Report, error) {
+	patiently := func(request func() error) error {
+		for failures := 1; ; failures++ {
+			if err := request(); err == nil || errors.Is(err, bucket.ErrDenied) || !retry(failures) {
+				return err
+			}
+		}
+	}
+	// The bucket's first answer has a short deadline, unlike a list or a download.
+	if _, err := o.readMark(ctx); err != nil && !errors.Is(err, bucket.ErrNotFound) && !errors.Is(err, errOtherBytes) {
+		return nil, err
+	}
+	memory := o.store.Memory().Account(budget.ReadAhead, nil)
+	memory.Set(pieceSize)
+	defer memory.Set(0)
+	live, r := o.liveObjects(), &Report{}
+	total := o.Status().SnapshotBytes
+	for _, records := range live {
+		total += records.Size
+	}
+	for _, records := range live {
+		err := patiently(func() error {
+			if err := o.store.VerifyObject(ctx, records); err != nil && o.isLive(records) {
+				return r.judge(err, records.Name, &records)
+			}
+			return nil
+		})
+		if err != nil {
+			return nil, err
+		}
+		r.Objects, r.Bytes = r.Objects+1, r.Bytes+records.Size
+		progress(r.Bytes, total)
+	}
+	err := o.checkSnapshot(ctx, r, patiently, func(done, of int64) { progress(r.Bytes+done, r.Bytes+of) })
+	return r, err
+}
+
+func (o *Owner) checkSnapshot(ctx context.Context, r *Report, patiently func(func() error) error, progress Progress) error {
+	cluster := o.opts.Cluster
+	all, err := snapshotsIn(ctx, o.bucket, cluster)
+	if err != nil || len(all) == 0 {
+		return err
+	}
+	newest, before := all[0], len(r.Findings)
+	if r.Snapshot, err = readSnapshot(ctx, o.bucket, newest.Entry); err != nil {
+		return r.judge(err, newest.Name, nil)
+	}
+	buf, done, total := make([]byte, pieceSize), int64(0), r.Snapshot.Bytes()
+	for _, f := range r.Snapshot.Files {
+		for i, sum := range f.Pieces {
+			err := patiently(func() error {
+				return r.judge(readPiece(ctx, o.bucket, cluster, sum, buf[:f.lengthOf(i)]), piecesOf(cluster)+sum, nil)
+			})
+			if err != nil {
+				return err
+			}
+			done += f.lengthOf(i)
+			progress(done, total)
+		}
+	}
+	if len(r.Findings) == before {
+		return nil
+	}
+	// Newer snapshots may have replaced this one during the check.
+	if _, err := get(ctx, o.bucket, newest.Name, buf[:1]); errors.Is(err, bucket.ErrNotFound) {
+		r.Snapshot, r.Findings = nil, r.Findings[:before]
+	}
+	return nil
+}

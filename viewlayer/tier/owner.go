@@ -1,0 +1,227 @@
+package tier
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/bucket"
+	"github.com/polylog-broker/polylog/logstore/logging"
+)
+
+var (
+	// ErrNotOwner means that this log may read the bucket and must not change it.
+	ErrNotOwner = errors.New("this broker does not own the bucket")
+	// ErrNoRound means that the leader has not written to the bucket yet.
+	ErrNoRound = errors.New("the bucket has nothing of this broker yet")
+)
+
+// notOwnerPause is how soon a copy looks again whether it has been adopted.
+const notOwnerPause = 5 * time.Second
+
+// OwnerOptions are the settings of an Owner. Cluster, Now and Token are required.
+type OwnerOptions struct {
+	// Cluster is the log's id, which all its copies share. The names of its objects begin with it.
+	Cluster string
+	// Home says where the log is served, in words that follow "in", and is the same on all nodes. A
+	// log that turns up in another home is a copy, even if the original has not run since.
+	Home string
+	// Keep is how long an object stays in the bucket after the log has ceased to need it.
+	Keep time.Duration
+	// SnapshotInterval is the time between two snapshots, or 0 for none.
+	SnapshotInterval time.Duration
+	Now              func() time.Time
+	Token            func() string // returns a random text
+	Logger           *logging.Logger
+}
+
+// Owner decides whether this copy of the log may change the bucket, and does all the deleting. Its
+// methods may be called from any goroutine, and on any node.
+type Owner struct {
+	store  *logstore.Store
+	bucket bucket.Bucket
+	opts   OwnerOptions
+	log    logging.Printer
+
+	rounds   turn // is held while the round is compared or changed
+	sweeping turn
+	swept    bool // this process has begun a round for a sweep; sweeping guards it
+	taking   turn // is held while snapshots are made or deleted
+	pieces   pieceCache
+
+	mu      sync.Mutex
+	trouble error // of the last look at the bucket's round
+	foreign bool  // the last look that had an answer found another owner
+}
+
+// turn is a lock whose waiters can give up, because its holder may be waiting for the bucket.
+type turn chan struct{}
+
+func (t turn) take(ctx context.Context) error {
+	select {
+	case t <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func (t turn) release() { <-t }
+
+// NewOwner returns the Owner for a store that has a bucket. It makes no request.
+func NewOwner(store *logstore.Store, opts OwnerOptions) *Owner {
+	return &Owner{
+		store: store, bucket: store.Bucket(), opts: opts, log: logging.To(opts.Logger, nil),
+		rounds: make(turn, 1), sweeping: make(turn, 1), taking: make(turn, 1),
+	}
+}
+
+// Confirm reads the bucket's round, and returns the permission to upload if this log has made it. A
+// log that has never used the bucket becomes its owner. The error matches ErrNotOwner for a copy.
+func (o *Owner) Confirm(ctx context.Context) (Round, error) {
+	r, err := o.withRound(ctx, o.confirm)
+	return Round{o.opts.Cluster, r.Sweep}, err
+}
+
+// withRound runs a step that compares or changes the round, and notes its outcome. It repeats the
+// step if another node has changed the round meanwhile.
+func (o *Owner) withRound(ctx context.Context, step func(context.Context) (round, error)) (round, error) {
+	if err := o.rounds.take(ctx); err != nil {
+		return round{}, err
+	}
+	defer o.rounds.release()
+	for {
+		r, err := step(ctx)
+		if !errors.Is(err, logstore.ErrConflict) {
+			o.note(err)
+			return r, err
+		}
+	}
+}
+
+func (o *Owner) note(err error) {
+	if errors.Is(err, context.Canceled) {
+		return
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.trouble = err
+	switch foreign := errors.Is(err, ErrNotOwner); {
+	case foreign && !o.foreign:
+		o.log.Errorf("%v. It reads remote records, and uploads and deletes nothing. If no other copy of it runs or will run again, "+
+			"make it the owner with 'polylog tier adopt'", err)
+		o.foreign = true
+	case err == nil:
+		o.foreign = false
+	}
+}
+
+// compare reads both rounds. m is empty if the bucket has none and this log may write the first.
+func (o *Owner) compare(ctx context.Context) (r round, m mark, err error) {
+	m, markErr := o.readMark(ctx)
+	absent := errors.Is(markErr, bucket.ErrNotFound) || errors.Is(markErr, bucket.ErrNoBucket)
+	if markErr != nil && !absent {
+		return r, m, markErr
+	}
+	if r, err = o.loadRound(); err == nil && !absent && (!r.knows(m) || r.Home != o.opts.Home) {
+		// Another node of this cluster may have made a round that this node has not applied yet.
+		if err = o.store.CatchUp(ctx); err == nil {
+			r, err = o.loadRound()
+		}
+	}
+	switch used := r.Seen || o.store.Count(logstore.ManifestPrefix) > 0; {
+	case err != nil:
+	case absent && used && errors.Is(markErr, bucket.ErrNoBucket):
+		err = markErr
+	case absent && used:
+		err = fmt.Errorf("%w: it has used a bucket before, and this one has no object %s; is tier.url right?", ErrNotOwner, markOf(o.opts.Cluster))
+	case !absent && !r.knows(m):
+		err = fmt.Errorf("%w: another copy of its log, in %s, began round %d at %s", ErrNotOwner, m.Home, m.Number, m.Time.UTC().Format(time.RFC3339))
+	case r.stored != nil && r.Home != o.opts.Home:
+		err = fmt.Errorf("%w: its log was in %s, and is now in %s", ErrNotOwner, r.Home, o.opts.Home)
+	}
+	return r, m, err
+}
+
+// confirm returns the log's round, once the bucket has it too.
+func (o *Owner) confirm(ctx context.Context) (round, error) {
+	r, m, err := o.compare(ctx)
+	if err == nil && m.Token == "" {
+		err = o.initBucket(ctx)
+	}
+	if err == nil && r.stored == nil {
+		r.Home = o.opts.Home
+		r, err = o.commitNext(ctx, r, true)
+	}
+	if err == nil && m.Token != r.Token {
+		err = o.writeMark(ctx, r)
+	}
+	return r, err
+}
+
+func (o *Owner) initBucket(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, requestLimit)
+	defer cancel()
+	return bucket.Init(ctx, o.bucket)
+}
+
+// advance begins a new round, so that no copy that was made before can own the bucket.
+func (o *Owner) advance(ctx context.Context, sweep bool) (round, error) {
+	return o.withRound(ctx, func(ctx context.Context) (round, error) {
+		r, err := o.confirm(ctx)
+		if err != nil {
+			return r, err
+		}
+		r.Seen, r.Earlier = true, r.Earlier[max(len(r.Earlier)-tokensKept, 0):]
+		if r, err = o.commitNext(ctx, r, sweep); err != nil {
+			return r, err
+		}
+		return r, o.writeMark(ctx, r)
+	})
+}
+
+// OutdateCopies is called after a backup has taken its snapshot. It begins a round that the backup
+// does not know. If the bucket cannot be reached now, the round gets there with the next Confirm.
+func (o *Owner) OutdateCopies(ctx context.Context) error {
+	for {
+		r, err := o.loadRound()
+		if err != nil || r.stored == nil {
+			return err
+		}
+		if len(r.Earlier) < tokensMax {
+			_, err = o.commitNext(ctx, r, false)
+		}
+		if err == nil {
+			_, err = o.Confirm(ctx)
+		}
+		if !errors.Is(err, logstore.ErrConflict) {
+			return err
+		}
+	}
+}
+
+// Probe returns nil if this node can read a round of its log, or of a copy, in the bucket. It
+// changes nothing. The error is ErrNoRound while the leader has not written the first one.
+func (o *Owner) Probe(ctx context.Context) error {
+	_, err := o.readMark(ctx)
+	if errors.Is(err, bucket.ErrNotFound) || errors.Is(err, bucket.ErrNoBucket) {
+		if r, _ := o.loadRound(); !r.Seen {
+			return ErrNoRound
+		}
+	}
+	return err
+}
+
+// Look compares the bucket's round with the log's, and changes neither. Status has the outcome.
+func (o *Owner) Look(ctx context.Context) {
+	_, m, err := o.compare(ctx)
+	if err == nil && m.Token == "" {
+		if err = o.Status().Trouble; err == nil { // the leader knows why it could not write
+			err = ErrNoRound
+		}
+	}
+	o.note(err)
+}

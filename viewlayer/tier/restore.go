@@ -1,0 +1,83 @@
+package tier
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/bucket"
+)
+
+// Found is a snapshot in a bucket. Snapshot is nil if its list cannot be read, and Err says why.
+type Found struct {
+	Cluster  string
+	Number   uint64
+	Snapshot *Snapshot
+	Err      error
+}
+
+// FindSnapshots returns the snapshots of one log, or of all if cluster is empty. They are sorted by
+// log, and the newest of each comes first.
+func FindSnapshots(ctx context.Context, b bucket.Bucket, cluster string) ([]Found, error) {
+	prefix := ""
+	if cluster != "" {
+		prefix = snapshotsOf(cluster)
+	}
+	sizes, err := list(ctx, b, prefix)
+	if err != nil {
+		return nil, err
+	}
+	var all []Found
+	for name, size := range sizes {
+		id, _, _ := strings.Cut(name, "/")
+		if number, ok := snapshotNumber(id, name); ok {
+			s, err := readSnapshot(ctx, b, bucket.Entry{Name: name, Size: size})
+			all = append(all, Found{id, number, s, err})
+		}
+	}
+	slices.SortFunc(all, func(a, b Found) int {
+		return cmp.Or(cmp.Compare(a.Cluster, b.Cluster), cmp.Compare(b.Number, a.Number))
+	})
+	return all, nil
+}
+
+// Restore makes a directory the log of a snapshot. It only reads the bucket. After an error the
+// directory cannot be opened, and another Restore may fill it.
+func Restore(ctx context.Context, b bucket.Bucket, s *Snapshot, dir string, progress Progress) error {
+	r, err := logstore.Restore(nil, dir)
+	if err != nil {
+		return err
+	}
+	if err = download(ctx, b, s, r, progress); err == nil {
+		err = r.Finish()
+	}
+	if err != nil {
+		return errors.Join(err, r.Abort())
+	}
+	return nil
+}
+
+func download(ctx context.Context, b bucket.Bucket, s *Snapshot, r *logstore.Restoring, progress Progress) error {
+	buf, done, total := make([]byte, pieceSize), int64(0), s.Bytes()
+	for _, f := range s.Files {
+		file, err := r.Create(f.Name, f.Size)
+		if err != nil {
+			return err
+		}
+		for i, sum := range f.Pieces {
+			p := buf[:f.lengthOf(i)]
+			if err := readPiece(ctx, b, s.Cluster, sum, p); err != nil {
+				return err
+			}
+			if _, err := r.WriteAt(file, p, int64(i)*pieceSize); err != nil {
+				return err
+			}
+			done += int64(len(p))
+			progress(done, total)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,150 @@
+package tier
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/bucket"
+)
+
+const (
+	roundKey = "tier/round"
+	// sweepKey has the number of the round that the last sweep or adoption began. Uploads depend on
+	// it and not on roundKey, so that a backup or a snapshot aborts none of them.
+	sweepKey = "tier/sweep"
+
+	// tokensKept is how many earlier rounds a log knows as its own. A write of a former leader can
+	// arrive late, and leave one of them in the bucket.
+	tokensKept = 16
+	// tokensMax bounds the rounds that backups add while the bucket cannot be reached.
+	tokensMax = 256
+	// markMax bounds the object that holds the round.
+	markMax = 4 << 10
+)
+
+// Round is the permission to upload, until the next sweep or adoption.
+type Round struct {
+	cluster string
+	sweep   uint64
+}
+
+// Prefix returns the beginning of the names of the objects that are uploaded in this round.
+func (r Round) Prefix() string { return fmt.Sprintf("%s%d-", objectsOf(r.cluster), r.sweep) }
+
+// Condition must be part of the transaction that enters an object in the manifest. The sweep relies
+// on it when it takes an unknown object of an earlier round for garbage.
+func (r Round) Condition() logstore.Condition { return logstore.KeyIs(sweepKey, decimal(r.sweep)) }
+
+func decimal(n uint64) []byte { return strconv.AppendUint(nil, n, 10) }
+
+func markOf(cluster string) string      { return cluster + "/round" }
+func objectsOf(cluster string) string   { return cluster + "/objects/" }
+func snapshotsOf(cluster string) string { return cluster + "/snapshots/" }
+func piecesOf(cluster string) string    { return cluster + "/pieces/" }
+
+// mark is the round as the bucket has it.
+type mark struct {
+	Number uint64    `json:"round"`
+	Token  string    `json:"token"`
+	Home   string    `json:"home"`
+	Time   time.Time `json:"time"`
+}
+
+// round is the round as the log has it.
+type round struct {
+	mark
+	Earlier []string  `json:"earlier"` // tokens, the oldest first
+	Sweep   uint64    `json:"sweep"`   // the value of sweepKey
+	Swept   time.Time `json:"swept"`   // when Sweep was set
+	// Seen says that the bucket has had a round of this log. An empty bucket is then a wrong one.
+	Seen bool `json:"seen"`
+	// Adopted is the round of the last adoption, which was at AdoptedAt.
+	Adopted   uint64    `json:"adopted"`
+	AdoptedAt time.Time `json:"adopted_at"`
+
+	stored []byte // nil: the log has no round yet
+}
+
+func (r *round) knows(m mark) bool {
+	return r.stored != nil && (m.Token == r.Token || slices.Contains(r.Earlier, m.Token))
+}
+
+// encode is for values that JSON can always hold.
+func encode(v any) []byte {
+	b, _ := json.Marshal(v)
+	return b
+}
+
+// load decodes the value of a key into v. It returns the value, or nil if the key has none.
+func (o *Owner) load(key string, v any) ([]byte, error) {
+	value, ok := o.store.Get(key)
+	if !ok {
+		return nil, nil
+	}
+	if err := json.Unmarshal(value, v); err != nil {
+		return nil, fmt.Errorf("reading the key %s: %w", key, err)
+	}
+	return value, nil
+}
+
+func (o *Owner) loadRound() (r round, err error) {
+	r.stored, err = o.load(roundKey, &r)
+	return r, err
+}
+
+// commitNext makes the round after r durable in the log. With sweep it also ends the permission of
+// the uploads that are under way.
+func (o *Owner) commitNext(ctx context.Context, r round, sweep bool) (round, error) {
+	if r.stored != nil {
+		r.Earlier = append(r.Earlier, r.Token)
+	}
+	r.Number, r.Token, r.Time = r.Number+1, o.opts.Token(), o.opts.Now()
+	if sweep {
+		r.Sweep, r.Swept = r.Number, r.Time
+	}
+	t := logstore.Txn{If: []logstore.Condition{logstore.KeyUnchanged(roundKey, r.stored)}, MakesRoom: true}
+	r.stored = encode(r)
+	t.Do = []logstore.Op{logstore.Put(roundKey, r.stored), logstore.Put(sweepKey, decimal(r.Sweep))}
+	_, err := o.store.Commit(ctx, t)
+	return r, err
+}
+
+// readMark returns the bucket's round. The error matches bucket.ErrNotFound if there is none.
+func (o *Owner) readMark(ctx context.Context) (m mark, err error) {
+	ctx, cancel := context.WithTimeout(ctx, requestLimit)
+	defer cancel()
+	name, p := markOf(o.opts.Cluster), make([]byte, markMax)
+	n, err := o.bucket.Get(ctx, name, 0, p)
+	if err != nil {
+		return m, err
+	}
+	if err := unseal(p[:n], &m); err != nil {
+		return m, fmt.Errorf("%s: %w", name, err)
+	}
+	return m, nil
+}
+
+// writeMark puts the round into the bucket, and reads it back.
+func (o *Owner) writeMark(ctx context.Context, r round) error {
+	// A round that a crash took back from the log would look like that of another copy.
+	if err := o.store.AwaitDurable(ctx); err != nil {
+		return err
+	}
+	if err := put(ctx, o.bucket, markOf(o.opts.Cluster), seal(r.mark), requestLimit); err != nil {
+		return err
+	}
+	m, err := o.readMark(ctx)
+	if errors.Is(err, bucket.ErrNotFound) {
+		return fmt.Errorf("the bucket does not keep what it has accepted: %w", err)
+	}
+	if err == nil && m.Token != r.Token {
+		return fmt.Errorf("the bucket has round %d after round %d was written to it", m.Number, r.Number)
+	}
+	return err
+}

@@ -1,0 +1,351 @@
+package tier
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/bucket"
+	"github.com/polylog-broker/polylog/logstore/budget"
+)
+
+const (
+	snapshotKey   = "tier/snapshot"
+	snapshotsKept = 2
+	// snapshotPause is the longest pause after a failed snapshot, and between two looks whether one
+	// is due.
+	snapshotPause = time.Minute
+)
+
+var errOvertaken = errors.New("another node has begun a snapshot meanwhile")
+
+// snapshotState is what the log knows of its snapshots.
+type snapshotState struct {
+	// Attempt names the snapshot that is under way, or that has failed. It began in Round.
+	Attempt string    `json:"attempt"`
+	Round   uint64    `json:"round"`
+	Began   time.Time `json:"began"` // the last attempt, even if it has ended
+	Time    time.Time `json:"time"`  // of the newest whole snapshot
+	Bytes   int64     `json:"bytes"`
+}
+
+// Progress is told how many bytes of a long job are done.
+type Progress func(done, total int64)
+
+// pieceCache spares a snapshot the reading of files that this process has uploaded before.
+type pieceCache struct {
+	healed   int64 // Stats.HealedFiles when files was begun, since healing may change a file in place
+	files    map[logstore.SnapshotFile][]string
+	verified map[string]bool // digests of the pieces that were read back since the last whole snapshot
+}
+
+// SnapshotIfDue is a round of the leader. It takes a snapshot when the newest is SnapshotInterval old.
+func (o *Owner) SnapshotIfDue(ctx context.Context) (next time.Duration, err error) {
+	var state snapshotState
+	if _, err := o.load(snapshotKey, &state); err != nil || o.opts.SnapshotInterval == 0 {
+		return snapshotPause, err
+	}
+	pause := min(o.opts.SnapshotInterval, snapshotPause)
+	wait := state.Began.Add(o.opts.SnapshotInterval).Sub(o.opts.Now())
+	if state.Attempt != "" {
+		wait = state.Began.Add(pause).Sub(o.opts.Now())
+	}
+	if 0 < wait && wait <= o.opts.SnapshotInterval { // a longer wait means that the clock was set back
+		return min(wait, pause), nil
+	}
+	if _, err = o.TakeSnapshot(ctx, func(int64, int64) {}); errors.Is(err, ErrNotOwner) {
+		return notOwnerPause, nil
+	}
+	return 0, err
+}
+
+// TakeSnapshot copies this node's log to the bucket, and deletes all snapshots but the newest two.
+// The snapshot has everything that was confirmed before the call. Pieces that the bucket has already
+// are not uploaded again.
+func (o *Owner) TakeSnapshot(ctx context.Context, progress Progress) (*Snapshot, error) {
+	if err := o.taking.take(ctx); err != nil {
+		return nil, err
+	}
+	defer o.taking.release()
+	if err := o.store.Damage(); err != nil {
+		return nil, fmt.Errorf("a damaged log must not replace a sound snapshot: %w", err)
+	}
+	a := &attempt{o: o, progress: progress}
+	if err := a.begin(ctx); err != nil {
+		return nil, err
+	}
+	if err := a.survey(ctx); err != nil {
+		return nil, err
+	}
+	s, err := a.uploadFiles(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if err := a.publish(ctx, s); err != nil {
+		return nil, err
+	}
+	return s, a.prune(ctx, s)
+}
+
+// attempt is one snapshot on its way to the bucket.
+type attempt struct {
+	o        *Owner
+	progress Progress
+	state    snapshotState
+	stored   []byte // the value of snapshotKey, as long as no other attempt has begun
+
+	listed map[string]int64 // the pieces in the bucket, by name
+	sound  map[string]bool  // digests of the pieces that were read back at some time
+	before *Snapshot        // the newest snapshot that is whole
+	stale  []listEntry      // the other snapshots
+	buf    []byte
+}
+
+// begin notes the attempt in the log, so that no sweep deletes what the snapshot will need.
+func (a *attempt) begin(ctx context.Context) error {
+	o := a.o
+	r, err := o.withRound(ctx, o.confirm)
+	if err != nil {
+		return err
+	}
+	if a.stored, err = o.load(snapshotKey, &a.state); err != nil {
+		return err
+	}
+	a.state.Attempt, a.state.Round, a.state.Began = o.opts.Token(), r.Number, o.opts.Now()
+	return a.commitState(ctx)
+}
+
+func (a *attempt) commitState(ctx context.Context) error {
+	t := logstore.Txn{If: []logstore.Condition{logstore.KeyUnchanged(snapshotKey, a.stored)}, MakesRoom: true}
+	a.stored = encode(a.state)
+	t.Do = []logstore.Op{logstore.Put(snapshotKey, a.stored)}
+	_, err := a.o.store.Commit(ctx, t)
+	if errors.Is(err, logstore.ErrConflict) {
+		return errOvertaken
+	}
+	return err
+}
+
+// survey finds the pieces that need no upload, and the snapshot that stays beside the new one.
+func (a *attempt) survey(ctx context.Context) (err error) {
+	o, cluster := a.o, a.o.opts.Cluster
+	if a.listed, err = list(ctx, o.bucket, piecesOf(cluster)); err != nil {
+		return err
+	}
+	all, err := snapshotsIn(ctx, o.bucket, cluster)
+	if err != nil {
+		return err
+	}
+	a.sound = map[string]bool{}
+	for _, e := range all {
+		if a.before == nil {
+			s, err := readSnapshot(ctx, o.bucket, e.Entry)
+			if err != nil && !errors.Is(err, errOtherBytes) && !errors.Is(err, bucket.ErrNotFound) {
+				return err
+			}
+			if err == nil && a.notePieces(s) {
+				a.before = s
+				continue
+			}
+		}
+		a.stale = append(a.stale, e)
+	}
+	return nil
+}
+
+// notePieces counts the snapshot's pieces as sound, and reports whether the bucket has all of them.
+func (a *attempt) notePieces(s *Snapshot) (whole bool) {
+	whole = true
+	for _, f := range s.Files {
+		for i, sum := range f.Pieces {
+			a.sound[sum] = true
+			whole = whole && a.has(sum, f.lengthOf(i))
+		}
+	}
+	return whole
+}
+
+func (a *attempt) has(sum string, size int64) bool {
+	return (a.sound[sum] || a.o.pieces.verified[sum]) && a.listed[piecesOf(a.o.opts.Cluster)+sum] == size
+}
+
+func (a *attempt) uploadFiles(ctx context.Context) (*Snapshot, error) {
+	o, cache := a.o, &a.o.pieces
+	if healed := o.store.Stats().HealedFiles; cache.files == nil || healed != cache.healed {
+		*cache = pieceCache{healed, map[logstore.SnapshotFile][]string{}, map[string]bool{}}
+	}
+	s := &Snapshot{
+		Version: listVersion, Cluster: o.opts.Cluster, Number: a.state.Round, Time: a.state.Began,
+		Home: o.opts.Home, Clustered: o.store.IsFollowing(),
+	}
+	local, err := o.store.Snapshot(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer local.Close() // it only releases files
+	// A broker that is restored from the snapshot must not own the bucket before it is adopted.
+	if _, err := o.advance(ctx, false); err != nil {
+		return nil, err
+	}
+	var largest int64
+	for _, f := range local.Files {
+		s.Files = append(s.Files, snapshotFile{Name: f.Name, Size: f.Size})
+		largest = max(largest, min(f.Size, pieceSize))
+	}
+	memory := o.store.Memory().Account(budget.ReadAhead, nil)
+	memory.Set(int(largest))
+	defer memory.Set(0)
+	a.buf = make([]byte, largest)
+	done, total := int64(0), s.Bytes()
+	known := map[logstore.SnapshotFile][]string{}
+	// The checkpoint is file 0. It goes last, because no later attempt can use it.
+	for n := range s.Files {
+		i := (n + 1) % len(s.Files)
+		f, cached := &s.Files[i], cache.files[local.Files[i]]
+		for k := range f.pieceCount() {
+			sum := ""
+			if cached != nil && a.has(cached[k], f.lengthOf(k)) {
+				sum = cached[k]
+			} else if sum, err = a.uploadPiece(ctx, local, i, int64(k)*pieceSize, a.buf[:f.lengthOf(k)]); err != nil {
+				return nil, err
+			}
+			f.Pieces, done = append(f.Pieces, sum), done+f.lengthOf(k)
+			a.progress(done, total)
+		}
+		if i > 0 {
+			cache.files[local.Files[i]], known[local.Files[i]] = f.Pieces, f.Pieces
+		}
+	}
+	cache.files = known
+	return s, nil
+}
+
+// uploadPiece makes sure that the bucket has a piece of a file, and returns its digest.
+func (a *attempt) uploadPiece(ctx context.Context, local *logstore.Snapshot, file int, off int64, p []byte) (string, error) {
+	o := a.o
+	if err := ctx.Err(); err != nil {
+		return "", err
+	}
+	if _, err := local.ReadAt(file, p, off); err != nil && err != io.EOF {
+		return "", err
+	}
+	sum := digest(p)
+	if a.has(sum, int64(len(p))) {
+		return sum, nil
+	}
+	name := piecesOf(o.opts.Cluster) + sum
+	delete(o.pieces.verified, sum)
+	if err := put(ctx, o.bucket, name, p, transferLimit); err != nil {
+		return "", err
+	}
+	if err := readPiece(ctx, o.bucket, o.opts.Cluster, sum, p); err != nil {
+		_ = remove(ctx, o.bucket, name) // an older list may name it, and would vouch for it next time
+		return "", err
+	}
+	o.pieces.verified[sum], a.listed[name] = true, int64(len(p))
+	return sum, nil
+}
+
+// stillMine returns nil if this log owns the bucket, and no other node has begun a snapshot.
+func (a *attempt) stillMine(ctx context.Context) error {
+	if _, err := a.o.Confirm(ctx); err != nil {
+		return err
+	}
+	_, err := a.o.store.Commit(ctx, logstore.Txn{If: []logstore.Condition{logstore.KeyUnchanged(snapshotKey, a.stored)}})
+	if errors.Is(err, logstore.ErrConflict) {
+		return errOvertaken
+	}
+	return err
+}
+
+// publish writes the list, with which the snapshot begins to exist.
+func (a *attempt) publish(ctx context.Context, s *Snapshot) error {
+	o := a.o
+	if err := a.stillMine(ctx); err != nil {
+		return err
+	}
+	name, text := snapshotName(s.Cluster, s.Number), seal(s)
+	if err := put(ctx, o.bucket, name, text, transferLimit); err != nil {
+		return err
+	}
+	if _, err := readSnapshot(ctx, o.bucket, bucket.Entry{Name: name, Size: int64(len(text))}); err != nil {
+		return err
+	}
+	clear(o.pieces.verified)
+	a.state.Attempt, a.state.Time, a.state.Bytes = "", s.Time, s.Bytes()
+	return a.commitState(ctx)
+}
+
+// prune deletes the lists and pieces that neither s nor the snapshot before it needs. Lists go
+// first, so that no list outlasts its pieces.
+func (a *attempt) prune(ctx context.Context, s *Snapshot) error {
+	var names []string
+	for _, e := range a.stale {
+		if s == nil || e.number != s.Number {
+			names = append(names, e.Name)
+		}
+	}
+	for _, kept := range [snapshotsKept]*Snapshot{s, a.before} {
+		if kept == nil {
+			continue
+		}
+		for _, f := range kept.Files {
+			for _, sum := range f.Pieces {
+				delete(a.listed, piecesOf(kept.Cluster)+sum)
+			}
+		}
+	}
+	for name := range a.listed {
+		names = append(names, name)
+	}
+	for i, name := range names {
+		if i%sweepBatch == 0 {
+			if err := a.stillMine(ctx); errors.Is(err, errOvertaken) {
+				return nil // the next snapshot deletes the rest
+			} else if err != nil {
+				return err
+			}
+		}
+		if err := remove(ctx, a.o.bucket, name); err != nil {
+			return fmt.Errorf("deleting an old snapshot: %w", err)
+		}
+	}
+	return nil
+}
+
+// expireSnapshots deletes all snapshots if they are turned off and the last is older than Keep. They
+// would otherwise keep every dead object in the bucket for ever.
+func (o *Owner) expireSnapshots(ctx context.Context) (err error) {
+	if o.opts.SnapshotInterval > 0 {
+		return nil
+	}
+	if err := o.taking.take(ctx); err != nil {
+		return err
+	}
+	defer o.taking.release()
+	a := &attempt{o: o}
+	if a.stored, err = o.load(snapshotKey, &a.state); err != nil {
+		return err
+	}
+	r, err := o.loadRound()
+	if before := o.opts.Now().Add(-o.opts.Keep); err != nil || a.state.Began.After(before) || r.AdoptedAt.After(before) {
+		return err
+	}
+	if a.stale, err = snapshotsIn(ctx, o.bucket, o.opts.Cluster); err != nil {
+		return err
+	}
+	if a.listed, err = list(ctx, o.bucket, piecesOf(o.opts.Cluster)); err != nil {
+		return err
+	}
+	if err := a.prune(ctx, nil); err != nil || a.stored == nil {
+		return err
+	}
+	a.state = snapshotState{}
+	if string(a.stored) == string(encode(a.state)) {
+		return nil
+	}
+	return a.commitState(ctx)
+}

@@ -1,0 +1,200 @@
+package tier
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/bucket/buckettest"
+	"github.com/polylog-broker/polylog/logstore/record"
+)
+
+func noProgress(int64, int64) {}
+
+func (s *site) newLogWithSnapshots() *logCopy {
+	c := s.newLog()
+	c.opts.SnapshotInterval = 15 * time.Minute
+	return c
+}
+
+func (c *logCopy) snapshot() *Snapshot {
+	c.t.Helper()
+	s, err := c.TakeSnapshot(c.t.Context(), noProgress)
+	c.must(err)
+	return s
+}
+
+func (s *site) snapshots() []Found {
+	s.t.Helper()
+	all, err := FindSnapshots(s.t.Context(), s.bucket, "")
+	s.must(err)
+	return all
+}
+
+// restore opens a snapshot, and reads all its records.
+func (s *site) restore(snapshot *Snapshot) (c *logCopy, records int) {
+	s.t.Helper()
+	dir := s.t.TempDir()
+	s.must(Restore(s.t.Context(), s.bucket, snapshot, dir, noProgress))
+	c = s.open(dir, "a", s.bucket)
+	s.must(c.store.Moment().Each(s.t.Context(), c.sh, func(record.Record) error {
+		records++
+		return nil
+	}))
+	return c, records
+}
+
+func TestRestoreHasTheMomentOfTheSnapshot(t *testing.T) {
+	s := newSite(t)
+	c := s.newLogWithSnapshots()
+	c.upload()
+	c.write(20)
+	c.commit(logstore.Put("user", []byte("before")))
+	taken, err := c.TakeSnapshot(t.Context(), func(int64, int64) { c.commit(logstore.Put("user", []byte("during"))) })
+	s.must(err)
+	c.write(3)
+	all := s.snapshots()
+	if len(all) != 1 || all[0].Number != taken.Number || c.Status().SnapshotBytes != taken.Bytes() {
+		t.Fatalf("the bucket has %+v, and the status is %+v", all, c.Status())
+	}
+	back, records := s.restore(all[0].Snapshot)
+	if user, _ := back.store.Get("user"); records != 22 || string(user) != "before" {
+		t.Errorf("the restored log has %d records and the user %q", records, user)
+	}
+	back.expectOwns(false)
+	s.must(back.Adopt(t.Context(), false))
+	if next := back.snapshot(); next.Number <= taken.Number {
+		t.Errorf("snapshot %d follows %d", next.Number, taken.Number)
+	}
+}
+
+func TestSnapshotsUploadWhatIsNewAndTwoAreKept(t *testing.T) {
+	s := newSite(t)
+	c := s.newLogWithSnapshots()
+	c.write(60)
+	first := c.snapshot()
+	for i := range 3 {
+		if i == 1 {
+			c.Owner = NewOwner(c.store, c.opts) // as after a restart
+		}
+		c.write(1)
+		before := s.bucket.Calls(buckettest.Put)
+		c.snapshot()
+		// The round, the list, the checkpoint, and the last two segments.
+		if n := s.bucket.Calls(buckettest.Put) - before; n > 6 || len(first.Files) < 10 {
+			t.Errorf("%d uploads for one more record in %d files", n, len(first.Files))
+		}
+	}
+	all, needed := s.snapshots(), map[string]bool{}
+	for i, found := range all {
+		if _, records := s.restore(found.Snapshot); records != 63-i {
+			t.Errorf("snapshot %d has %d records", found.Number, records)
+		}
+		for _, f := range found.Snapshot.Files {
+			needed[f.Pieces[0]] = true
+		}
+	}
+	if pieces := s.contents("pieces/"); len(all) != 2 || len(pieces) != len(needed) {
+		t.Errorf("%d snapshots need %d pieces, and the bucket has %d", len(all), len(needed), len(pieces))
+	}
+	lost := piecesOf("id") + all[0].Snapshot.Files[1].Pieces[0]
+	s.must(s.bucket.Delete(t.Context(), lost))
+	r, err := c.Check(t.Context(), noProgress, func(int) bool { return false })
+	if err != nil || len(r.Findings) != 1 || r.Findings[0].Name != lost {
+		t.Errorf("the check finds %+v and %v", r, err)
+	}
+	s.restore(c.snapshot())
+}
+
+func TestObjectsOutlastTheSnapshotsThatNeedThem(t *testing.T) {
+	s := newSite(t)
+	c := s.newLogWithSnapshots()
+	o := c.upload()
+	sweepLong := func() {
+		c.sweepAfter(0)
+		c.sweepAfter(2 * testKeep)
+	}
+	// The object dies while the first snapshot is uploaded.
+	_, err := c.TakeSnapshot(t.Context(), func(int64, int64) {
+		c.kill(o)
+		sweepLong()
+	})
+	s.must(err)
+	for range 2 {
+		sweepLong()
+		if !s.has(o.Name) {
+			t.Fatal("an object is gone that a snapshot needs")
+		}
+		c.snapshot()
+	}
+	c.snapshot()
+	sweepLong()
+	if s.has(o.Name) {
+		t.Error("an object stays that no snapshot needs")
+	}
+	c.opts.SnapshotInterval = 0
+	sweepLong()
+	if left := s.contents(""); len(left) != 1 || !c.Status().SnapshotTime.IsZero() {
+		t.Errorf("without snapshots the bucket keeps %v", left)
+	}
+}
+
+func TestAFailedSnapshotHarmsNoEarlierOne(t *testing.T) {
+	s := newSite(t)
+	c := s.newLogWithSnapshots()
+	c.write(8)
+	good := c.snapshot()
+	for _, fault := range []buckettest.Fault{buckettest.Fail, buckettest.FailAfter, buckettest.Throttle, buckettest.Garble, buckettest.Lose} {
+		c.write(8)
+		_, err := c.TakeSnapshot(t.Context(), func(int64, int64) { s.bucket.Set(fault, buckettest.Put) })
+		s.bucket.Set(buckettest.None)
+		if all := s.snapshots(); err == nil || len(all) != 1 || all[0].Number != good.Number {
+			t.Fatalf("with fault %v the snapshot ends with %v, and leaves %+v", fault, err, all)
+		}
+	}
+	if _, records := s.restore(c.snapshot()); records != 48 {
+		t.Errorf("the next snapshot has %d records", records)
+	}
+	dir := t.TempDir()
+	s.bucket.Set(buckettest.Garble, buckettest.Get)
+	err := Restore(t.Context(), s.bucket, good, dir, noProgress)
+	if unfinished, _ := logstore.Unfinished(nil, dir); !errors.Is(err, errOtherBytes) || !unfinished {
+		t.Errorf("a restore from other bytes ends with %v", err)
+	}
+	s.bucket.Set(buckettest.None)
+	s.must(Restore(t.Context(), s.bucket, good, dir, noProgress))
+}
+
+func TestOnlyTheLaterOfTwoSnapshotsEnds(t *testing.T) {
+	s := newSite(t)
+	c := s.newLogWithSnapshots()
+	c.write(8)
+	nextLeader, begun := NewOwner(c.store, c.opts), false
+	_, err := c.TakeSnapshot(t.Context(), func(int64, int64) {
+		if !begun {
+			begun = true
+			_, err := nextLeader.TakeSnapshot(t.Context(), noProgress)
+			s.must(err)
+		}
+	})
+	if all := s.snapshots(); !errors.Is(err, errOvertaken) || len(all) != 1 {
+		t.Fatalf("the earlier snapshot ends with %v, and leaves %+v", err, all)
+	}
+	s.restore(s.snapshots()[0].Snapshot)
+}
+
+func TestSnapshotsFollowTheirInterval(t *testing.T) {
+	s := newSite(t)
+	c := s.newLogWithSnapshots()
+	for _, step := range []struct {
+		pass time.Duration
+		want int
+	}{{0, 1}, {14 * time.Minute, 1}, {time.Minute, 2}} {
+		s.pass(step.pass)
+		_, err := c.SnapshotIfDue(t.Context())
+		if n := len(s.snapshots()); err != nil || n != step.want {
+			t.Fatalf("%v later there are %d snapshots, and the error is %v", step.pass, n, err)
+		}
+	}
+}

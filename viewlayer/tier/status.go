@@ -1,0 +1,34 @@
+package tier
+
+import "time"
+
+// Status is what a node knows of its bucket without asking it.
+type Status struct {
+	Cluster string
+	Round   uint64 // 0: the log has never used a bucket
+	// Trouble is the error of this node's last look at the bucket's round. NotOwner stays true while
+	// the bucket cannot be reached.
+	Trouble  error
+	NotOwner bool
+
+	Missing     int // objects that the last sweep has missed
+	DeadObjects int // that wait for their deletion
+
+	SnapshotTime  time.Time // of the newest snapshot; zero: there is none
+	SnapshotBytes int64
+}
+
+// Status reads a few keys, and makes no request.
+func (o *Owner) Status() Status {
+	s := Status{Cluster: o.opts.Cluster, DeadObjects: o.store.Count(deadPrefix)}
+	// The sweep and the snapshots report keys that cannot be read.
+	r, _ := o.loadRound()
+	var state snapshotState
+	_, _ = o.load(snapshotKey, &state)
+	_, _ = o.load(missingKey, &s.Missing)
+	s.Round, s.SnapshotTime, s.SnapshotBytes = r.Number, state.Time, state.Bytes
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	s.Trouble, s.NotOwner = o.trouble, o.foreign
+	return s
+}

@@ -1,0 +1,264 @@
+package tier
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore"
+)
+
+const (
+	// deadPrefix and an object's name are the key that says since when the log does not need it.
+	deadPrefix = "tier/dead/"
+	// missingKey has the number of objects that the last sweep has missed, if there were any.
+	missingKey = "tier/missing"
+
+	sweepInterval = time.Hour
+	// missingInterval is the time between sweeps while objects are missing, so that the report ends
+	// soon after they are put back.
+	missingInterval = time.Minute
+	// sweepBatch keeps a transaction small enough to be taken on a full disk.
+	sweepBatch = 100
+	// missingNamed is how many missing objects a sweep names in the log.
+	missingNamed = 5
+)
+
+// death says when the log ceased to need an object. Snapshots of later rounds do not need it either.
+type death struct {
+	Time  time.Time `json:"time"`
+	Round uint64    `json:"round"`
+}
+
+// Sweep is a round of the leader. It dates the objects that the log does not need, deletes those
+// that have been so for Keep and that no snapshot needs, and reports missing objects. It does
+// nothing for a copy of the log.
+func (o *Owner) Sweep(ctx context.Context) (next time.Duration, err error) {
+	if err := o.sweeping.take(ctx); err != nil {
+		return 0, err
+	}
+	defer o.sweeping.release()
+	missing, err := o.sweep(ctx)
+	if errors.Is(err, ErrNotOwner) {
+		return notOwnerPause, nil
+	}
+	next = min(max(o.opts.Keep/2, time.Second), sweepInterval)
+	if missing > 0 {
+		next = min(next, missingInterval)
+	}
+	return next, err
+}
+
+func (o *Owner) sweep(ctx context.Context) (missing int, err error) {
+	r, err := o.withRound(ctx, o.confirm)
+	if err == nil && (!o.swept || o.opts.Now().Sub(r.Swept) >= sweepInterval) {
+		r, err = o.advance(ctx, true)
+	}
+	if err != nil {
+		return 0, err
+	}
+	o.swept = true
+	permit := Round{o.opts.Cluster, r.Sweep}
+	// The manifest is read after the round and before the list. So it has every object of earlier
+	// rounds that it will ever have, and the list has every object that it names.
+	objects := o.store.AllObjects()
+	listed, err := list(ctx, o.bucket, objectsOf(o.opts.Cluster))
+	if err != nil {
+		return 0, err
+	}
+	lost := o.missingOf(objects, listed)
+	if err := o.reportMissing(ctx, lost); err != nil {
+		return 0, err
+	}
+	if err := o.dateDead(ctx, permit, objects); err != nil {
+		return 0, err
+	}
+	for _, object := range objects {
+		delete(listed, object.Name)
+	}
+	if err := o.dateUnknown(ctx, permit, listed); err != nil {
+		return 0, err
+	}
+	if err := o.expireSnapshots(ctx); err != nil {
+		return 0, err
+	}
+	return len(lost), o.deleteDue(ctx, permit)
+}
+
+func (o *Owner) liveObjects() []logstore.RemoteObject {
+	return slices.DeleteFunc(o.store.AllObjects(), func(object logstore.RemoteObject) bool { return object.Dead })
+}
+
+// missingOf returns the objects that still have live records, and are not listed with their size.
+func (o *Owner) missingOf(objects []logstore.RemoteObject, listed map[string]int64) (missing []logstore.RemoteObject) {
+	for _, object := range objects {
+		if listed[object.Name] != object.Size && o.isLive(object) {
+			missing = append(missing, object)
+		}
+	}
+	return missing
+}
+
+func (o *Owner) isLive(object logstore.RemoteObject) bool {
+	live, _ := o.store.LiveBetween(object.Shard, object.From, object.To) // a dropped shard has none
+	return live > 0
+}
+
+func (o *Owner) reportMissing(ctx context.Context, missing []logstore.RemoteObject) error {
+	var before int
+	if _, err := o.load(missingKey, &before); err != nil || before == len(missing) {
+		return err
+	}
+	op := logstore.Remove(missingKey)
+	if len(missing) == 0 {
+		o.log.Infof("the bucket has all objects again")
+	} else {
+		op = logstore.Put(missingKey, encode(len(missing)))
+		var names []string
+		for _, object := range missing[:min(len(missing), missingNamed)] {
+			names = append(names, object.Name)
+		}
+		o.log.Errorf("objects with live records are missing from the bucket or have the wrong size: %d, among them %s; "+
+			"'polylog tier check' names their topics", len(missing), strings.Join(names, ", "))
+	}
+	_, err := o.store.Commit(ctx, logstore.Txn{Do: []logstore.Op{op}, MakesRoom: true})
+	return err
+}
+
+// dating returns the transaction that dates objects which the log has already ceased to need.
+func (o *Owner) dating(permit Round, names []string) (logstore.Txn, error) {
+	r, err := o.loadRound()
+	t := logstore.Txn{If: []logstore.Condition{permit.Condition()}, MakesRoom: true}
+	value := encode(death{o.opts.Now(), r.Number})
+	for _, name := range names {
+		t.Do = append(t.Do, logstore.Put(deadPrefix+name, value))
+	}
+	return t, err
+}
+
+// dateDead moves the objects without live records from the manifest to the dated keys.
+func (o *Owner) dateDead(ctx context.Context, permit Round, objects []logstore.RemoteObject) error {
+	dead := slices.DeleteFunc(slices.Clone(objects), func(object logstore.RemoteObject) bool { return !object.Dead })
+	for batch := range slices.Chunk(dead, sweepBatch) {
+		var names []string
+		for _, object := range batch {
+			names = append(names, object.Name)
+		}
+		t, err := o.dating(permit, names)
+		if err == nil {
+			err = o.store.ForgetObjects(ctx, batch, t)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// sweepOf returns the round with which the last part of an object's name begins, or 0.
+func sweepOf(base string) uint64 {
+	digits, _, has := strings.Cut(base, "-")
+	if n, err := strconv.ParseUint(digits, 10, 63); has && err == nil {
+		return n
+	}
+	return 0
+}
+
+// dateUnknown dates what failed uploads and former owners have left. It spares the objects of this
+// round, whose transactions may still come, and all that no broker can have named.
+func (o *Owner) dateUnknown(ctx context.Context, permit Round, unknown map[string]int64) error {
+	var names []string
+	for name := range unknown {
+		sweep := sweepOf(strings.TrimPrefix(name, objectsOf(o.opts.Cluster)))
+		if _, dated := o.store.Get(deadPrefix + name); !dated && 0 < sweep && sweep < permit.sweep {
+			names = append(names, name)
+		}
+	}
+	for batch := range slices.Chunk(names, sweepBatch) {
+		t, err := o.dating(permit, batch)
+		if err == nil {
+			_, err = o.store.Commit(ctx, t)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// dueObjects returns the objects that have been dead for Keep, and that no snapshot needs.
+func (o *Owner) dueObjects(ctx context.Context) (due []string, err error) {
+	if o.store.Count(deadPrefix) == 0 {
+		return nil, nil
+	}
+	r, err := o.loadRound()
+	if err != nil {
+		return nil, err
+	}
+	oldest, err := o.oldestSnapshot(ctx)
+	if err != nil {
+		return nil, err
+	}
+	before := o.opts.Now().Add(-o.opts.Keep)
+	// The former owner, and its snapshots, may have needed what this copy gave up long ago.
+	if r.AdoptedAt.After(before) || r.Adopted > oldest {
+		return nil, nil
+	}
+	o.store.Moment().Scan(deadPrefix, func(key string, value []byte) bool {
+		var d death
+		if err = json.Unmarshal(value, &d); err != nil {
+			err = fmt.Errorf("reading the key %s: %w", key, err)
+		} else if !d.Time.After(before) && d.Round < oldest {
+			due = append(due, strings.TrimPrefix(key, deadPrefix))
+		}
+		return err == nil
+	})
+	return due, err
+}
+
+// oldestSnapshot returns the lowest round of the snapshots that are in the bucket or under way.
+func (o *Owner) oldestSnapshot(ctx context.Context) (uint64, error) {
+	oldest := uint64(math.MaxUint64)
+	var state snapshotState // it is read first, so a snapshot that ends meanwhile shows in the list
+	if _, err := o.load(snapshotKey, &state); err != nil {
+		return 0, err
+	}
+	if state.Attempt != "" {
+		oldest = state.Round
+	}
+	kept, err := snapshotsIn(ctx, o.bucket, o.opts.Cluster)
+	if len(kept) > 0 {
+		oldest = min(oldest, kept[len(kept)-1].number)
+	}
+	return oldest, err
+}
+
+func (o *Owner) deleteDue(ctx context.Context, permit Round) error {
+	due, err := o.dueObjects(ctx)
+	if err != nil {
+		return err
+	}
+	for batch := range slices.Chunk(due, sweepBatch) {
+		// Another sweep or an adoption has made the plan stale if the permission has changed.
+		if now, err := o.Confirm(ctx); err != nil || now != permit {
+			return err
+		}
+		t := logstore.Txn{MakesRoom: true}
+		for _, name := range batch {
+			if err := remove(ctx, o.bucket, name); err != nil {
+				return err
+			}
+			t.Do = append(t.Do, logstore.Remove(deadPrefix+name))
+		}
+		if _, err := o.store.Commit(ctx, t); err != nil {
+			return err
+		}
+	}
+	return nil
+}
