@@ -94,6 +94,14 @@ func (r *order) DiskAlarm() bool {
 	return disk != nil && disk.Alarm
 }
 
+// FullestDisk returns the disk of the live member that is nearest to its alarm.
+func (n *Node) FullestDisk() logstore.Room {
+	if disk := n.order.admission.fullest.Load(); disk != nil {
+		return disk.Room
+	}
+	return n.store.Room()
+}
+
 // rooms returns the disks of the live members, the fullest first. Members of an older release do
 // not report theirs.
 func (n *Node) rooms() (rooms []memberRoom, live int) {

@@ -56,6 +56,7 @@ type Gateway struct {
 	node      *cluster.Node // nil: this node is alone
 	disk      *vfs.Watchdog // of a node that is alone
 	views     *views
+	tier      *tiering          // nil without tier.url
 	bridges   container.Bridges // nil: nothing is guessed about clients
 	listeners []*listener
 	fronts    []front
@@ -108,6 +109,9 @@ func New(ctx context.Context, o Options) (_ *Gateway, err error) {
 	if err := g.useCertificates(); err != nil {
 		return nil, err
 	}
+	if err := g.useBucket(); err != nil {
+		return nil, err
+	}
 	if o.peer == nil {
 		err = g.openStore(ctx)
 	} else if err = g.openSockets(); err == nil {
@@ -122,6 +126,7 @@ func New(ctx context.Context, o Options) (_ *Gateway, err error) {
 	if err := g.openViews(ctx); err != nil {
 		return nil, g.viewsError(ctx, err)
 	}
+	g.openTier()
 	if o.peer == nil {
 		err = g.openSockets()
 	} else {

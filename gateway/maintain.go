@@ -34,6 +34,7 @@ func (g *Gateway) maintain(ctx context.Context) (failed <-chan error) {
 	})
 	g.logHungDisk(ctx)
 	g.maintainRetention(ctx)
+	g.maintainTier(ctx)
 	g.loop(ctx, "consumer timeouts", func(ctx context.Context) (time.Duration, error) {
 		next, err := g.views.queues.Sweep(ctx)
 		if errors.As(err, new(*logstore.UnavailableError)) {

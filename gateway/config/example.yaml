@@ -489,6 +489,23 @@ retention:
   # Allowed: 100ms to 24h.
   interval: 5m
 
+tier:
+  # The bucket to which old records move: a directory that exists and that all nodes share.
+  # Allowed: a directory, or "": off.
+  url: ""
+  # Whether the records of a topic or queue move to the bucket unless it sets remote.storage.enable.
+  # Allowed: true, false.
+  default: false
+  # How long records stay on the nodes' disks, unless their topic sets local.retention.ms.
+  # Allowed: 0s to 36500d.
+  local_time: 1h
+  # How much memory holds records that were downloaded from the bucket. It is part of limits.memory.
+  # Allowed: 4MiB to 1TiB.
+  cache: 64MiB
+  # How long an object stays in the bucket after its last record is deleted. A backup is complete for that long.
+  # Allowed: 1s to 36500d.
+  keep: 24h
+
 shutdown:
   # How long a clean shutdown waits for clients before it disconnects them. Confirmed messages are safe either
   # way.

@@ -185,6 +185,7 @@ func (l *loader) check() {
 	if c.Clustered() {
 		l.checkCluster()
 	}
+	l.checkTier()
 	l.checkOrigins()
 	l.checkProxies()
 	l.checkListeners()

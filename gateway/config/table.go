@@ -306,6 +306,17 @@ func (c *Config) settings() []setting {
 		{"retention.interval", duration{to: &c.Retain.Interval, min: 100 * time.Millisecond, max: day},
 			"How often retention and compaction run."},
 
+		{"tier.url", optional{&c.Tier.URL, `a directory, or "": off`},
+			"The bucket to which old records move: a directory that exists and that all nodes share."},
+		{"tier.default", yes{&c.Tier.Default},
+			"Whether the records of a topic or queue move to the bucket unless it sets remote.storage.enable."},
+		{"tier.local_time", duration{to: &c.Tier.LocalTime, min: 0, max: century},
+			"How long records stay on the nodes' disks, unless their topic sets local.retention.ms."},
+		{"tier.cache", size{to: &c.Tier.Cache, min: 4 << 20, max: 1 << 40},
+			"How much memory holds records that were downloaded from the bucket. It is part of limits.memory."},
+		{"tier.keep", duration{to: &c.Tier.Keep, min: time.Second, max: century},
+			"How long an object stays in the bucket after its last record is deleted. A backup is complete for that long."},
+
 		{"shutdown.timeout", duration{to: &c.Shutdown.Timeout, min: 100 * time.Millisecond, max: time.Hour},
 			"How long a clean shutdown waits for clients before it disconnects them. Confirmed messages are safe either way."},
 

@@ -167,6 +167,7 @@ func (f *fetch) wait() {
 			over = !f.sleep(min(pause, time.Until(f.until)))
 		}
 		pause = min(max(2*pause, rereadPause), rereadPauseMost)
+		stopWatching := f.watchDownloads(grown)
 		select {
 		case <-grown:
 		case <-c.conn.reviews.changed: // The next read checks the rights again.
@@ -177,10 +178,12 @@ func (f *fetch) wait() {
 		case <-redirecting:
 			redirecting = nil // The next read finds out whether another broker takes over.
 		case <-c.conn.ctx.Done():
+			stopWatching()
 			<-c.conn.fetching
 			c.respondNothing()
 			return
 		}
+		stopWatching()
 	}
 }
 

@@ -77,6 +77,7 @@ func (c *call) startSearch() bool {
 
 // fillOffsets fills in the answer; unsure is why it is not known whether this node has all that there is.
 func (c *call) fillOffsets(req *kmsg.ListOffsetsRequest, resp *kmsg.ListOffsetsResponse, seen map[fetchKey]int, unsure error) {
+	var bucketErr error
 	resp.Topics = make([]kmsg.ListOffsetsResponseTopic, len(req.Topics))
 	for i := range req.Topics {
 		rt, out := &req.Topics[i], &resp.Topics[i]
@@ -95,13 +96,13 @@ func (c *call) fillOffsets(req *kmsg.ListOffsetsRequest, resp *kmsg.ListOffsetsR
 			case unsure != nil && rp.Timestamp != timeEarliest:
 				po.ErrorCode = codeNotLeaderOrFollower // the client looks for a better one
 			default:
-				c.fillOffset(rt.Topic, rp, po)
+				c.fillOffset(rt.Topic, rp, po, &bucketErr)
 			}
 		}
 	}
 }
 
-func (c *call) fillOffset(name string, rp *kmsg.ListOffsetsRequestTopicPartition, out *kmsg.ListOffsetsResponseTopicPartition) {
+func (c *call) fillOffset(name string, rp *kmsg.ListOffsetsRequestTopicPartition, out *kmsg.ListOffsetsResponseTopicPartition, bucketErr *error) {
 	t, err := c.conn.find(access.Describe, name)
 	var sh logstore.Shard
 	if err == nil {
@@ -127,14 +128,19 @@ func (c *call) fillOffset(name string, rp *kmsg.ListOffsetsRequestTopicPartition
 	switch rp.Timestamp {
 	case timeLatest:
 		out.Offset = end
-	case timeEarliest, timeEarliestLocal:
+	case timeEarliest:
 		out.Offset, err = c.server.earliest(t, rp.Partition, b)
-	case timeLatestTiered, timeEarliestPending:
-		found = false // nothing is tiered
-	case timeMax:
-		out.Offset, out.Timestamp, found, err = c.maxTime(sh, b)
+	case timeEarliestLocal, timeLatestTiered, timeEarliestPending:
+		out.Offset, found, err = c.server.tieredOffset(t, rp.Partition, b, rp.Timestamp)
 	default:
-		out.Offset, out.Timestamp, found, err = c.server.opts.Store.OffsetByTime(c.conn.ctx, sh, rp.Timestamp)
+		err = c.search(sh, b, bucketErr, func() (err error) {
+			if rp.Timestamp == timeMax {
+				out.Offset, out.Timestamp, found, err = c.maxTime(sh, b)
+			} else {
+				out.Offset, out.Timestamp, found, err = c.server.opts.Store.OffsetByTime(c.conn.ctx, sh, rp.Timestamp)
+			}
+			return err
+		})
 	}
 	switch {
 	case err != nil:

@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/bucket"
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/logstore/seed"
@@ -38,7 +39,8 @@ type broker struct {
 	server  *Server
 	ln      net.Listener // nil in a bubble
 	addr    string
-	dir     string // of the log
+	dir     string        // of the log
+	bucket  bucket.Bucket // of the log; may be nil
 	serving sync.WaitGroup
 	pass    func(time.Duration) // puts the clock of the groups forward, if startGroups started the broker
 }
@@ -75,7 +77,7 @@ func (b *broker) prepare(change func(*Options)) {
 	t := b.t
 	t.Helper()
 	b.dir = t.TempDir()
-	store, err := logstore.Open(logstore.Options{Dir: b.dir, Sync: logstore.SyncOS, SegmentBytes: 8 << 20, Memory: budget.New(testMemory)})
+	store, err := logstore.Open(logstore.Options{Dir: b.dir, Sync: logstore.SyncOS, SegmentBytes: 8 << 20, Memory: budget.New(testMemory), Bucket: b.bucket})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -147,6 +147,7 @@ var errorCodes = []errorCode{
 	onType[*logstore.DiskFullError](codeKafkaStorageError),
 	onType[*logstore.FailedError](codeKafkaStorageError),
 	onType[*logstore.CorruptError](codeKafkaStorageError),
+	onType[*logstore.BucketError](codeKafkaStorageError),
 	onValue("logstore.ErrClosed", logstore.ErrClosed, codeNotLeaderOrFollower),
 	onValue("budget.ErrFull", budget.ErrFull, codePolicyViolation),
 	onValue("logstore.ErrReadOnly", logstore.ErrReadOnly, codePolicyViolation),

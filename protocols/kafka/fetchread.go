@@ -89,7 +89,7 @@ func (m *fetchMemory) keep(batches []record.Batch, size int) [][]byte {
 func (m *fetchMemory) buffer() *logstore.Buffer {
 	if m.scratch == nil {
 		m.scratch = readBuffers.Get().(*logstore.Buffer)
-		m.scratch.Memory = m.reservation
+		m.scratch.Memory, m.scratch.NoWait = m.reservation, true
 	}
 	return m.scratch
 }
@@ -111,7 +111,7 @@ const pooledBytes = 1 << 20
 
 func giveBackBuffer(b *logstore.Buffer) {
 	if b != nil && b.Size() <= pooledBytes {
-		b.Memory = nil
+		b.Memory, b.NoWait = nil, false
 		readBuffers.Put(b)
 	}
 }
@@ -151,6 +151,8 @@ type fetchReader struct {
 	topic   *topic.Topic // of last
 	err     error        // of last
 
+	downloads []<-chan struct{} // for which partitions wait
+
 	committed    bool    // the consumer wants only committed records
 	noEmptyBatch bool    // see misreadsEmptyBatch
 	successors   *layout // the brokers that clients are redirected to; nil: none
@@ -160,7 +162,7 @@ type fetchReader struct {
 func (r *fetchReader) read(targets []fetchTarget, results []fetchResult, max int) {
 	r.memory.release()
 	r.left, r.bytes, r.failed, r.ahead, r.topic, r.err = r.memory.reservation.Restart(max), 0, false, false, nil, nil
-	r.refused, r.partial = false, r.left < max
+	r.refused, r.partial, r.downloads = false, r.left < max, r.downloads[:0]
 	defer r.memory.endReading()
 	r.successors = r.conn.successors()
 	for i := range targets {
@@ -241,6 +243,9 @@ func (r *fetchReader) target(t *fetchTarget, res *fetchResult) {
 		err = r.records(t, from, res)
 		if _, moved := errors.AsType[*logstore.OffsetRangeError](err); moved {
 			continue // the log start moved between the two calls
+		}
+		if r.noteCold(err) {
+			return
 		}
 		if errors.Is(err, budget.ErrShort) {
 			r.refused, r.partial = true, true

@@ -24,6 +24,8 @@ type Server struct {
 	durable   durability
 	skipped   watermarks[groupShard]
 	searching chan struct{} // holds who looks for a time
+	// searchingRemote holds the searches that may wait for the bucket.
+	searchingRemote chan struct{}
 
 	txnConnections txnConnections
 
@@ -54,6 +56,8 @@ func New(opts Options) *Server {
 		searching: make(chan struct{}, mostSearching),
 		draining:  make(chan struct{}),
 		roster:    stream.NewRoster[*connection](),
+
+		searchingRemote: make(chan struct{}, mostSearchingRemote),
 
 		redirecting: make(chan struct{}),
 		redirected:  make(chan struct{}, 1),

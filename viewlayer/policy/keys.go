@@ -70,6 +70,9 @@ var keys = []key{
 	{"retention-bytes", argumentWins, Stream, false},
 	{"partitions", argumentWins, Stream, false},
 	{"record-key-from", argumentWins, 0, false},
+	{"remote-storage-enable", argumentWins, 0, false},
+	{"local-retention-ms", argumentWins, 0, false},
+	{"local-retention-bytes", argumentWins, 0, false},
 
 	// Every node has every queue, and all messages are in the log.
 	{"ha-mode", unserved, Quorum | Stream, true},

@@ -34,6 +34,9 @@ func (v *View) govern(s *topic.Spec, d Declaration, waiting bool) error {
 	if err := v.checkUpgraded(d); err != nil {
 		return err
 	}
+	if err := v.checkBucket(s); err != nil {
+		return err
+	}
 	table := v.router.Policies()
 	if most, limited := table.Limit(policy.Holder{Name: d.Namespace}, policy.MaxQueues); limited {
 		alone, stamp := table.NextQueue(d.Namespace)

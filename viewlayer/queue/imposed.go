@@ -193,7 +193,10 @@ func (v *View) CheckPolicy(definition message.Table) error {
 	}
 	queue, err := ofQueue.Table()
 	if err == nil {
-		_, err = v.specOf(Declaration{Name: "q", Durable: true, Arguments: queue})
+		var s topic.Spec
+		if s, err = v.specOf(Declaration{Name: "q", Durable: true, Arguments: queue}); err == nil {
+			err = v.checkBucket(&s)
+		}
 	}
 	if stream, _ := ofStream.Table(); err == nil {
 		_, err = (&Declaration{Arguments: stream}).streamConfig()

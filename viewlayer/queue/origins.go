@@ -19,7 +19,10 @@ type Setting struct {
 }
 
 // settingKeys are the keys of a policy that stand for settings of a queue's topic.
-var settingKeys = []string{"ack-policy", "record-key-from", "retention-bytes", "retention-ms"}
+var settingKeys = []string{
+	"ack-policy", "record-key-from", "retention-bytes", "retention-ms",
+	"remote-storage-enable", "local-retention-bytes", "local-retention-ms",
+}
 
 // Settings returns the settings that are in force on a queue or topic, by name.
 func (v *View) Settings(t *topic.Topic) (all []Setting, err error) {

@@ -12,7 +12,10 @@ import (
 // Some arguments of a declaration are settings of the queue's topic under another name. They give
 // the settings their first values. The settings may change later; the declared arguments do not.
 
-const argAckPolicy = "x-ack-policy"
+const (
+	argAckPolicy     = "x-ack-policy"
+	argRemoteStorage = "x-remote-storage-enable"
+)
 
 // addSettings adds the settings that the declaration's arguments name to a new topic.
 func (d *Declaration) addSettings(s *topic.Spec) error {
@@ -24,7 +27,7 @@ func (d *Declaration) addSettings(s *topic.Spec) error {
 		}
 		value, ok := settingValue(v)
 		if !ok {
-			return &ArgumentError{d.Name, name, "it must be a text or a whole number, and is '" + valueText(v) + "'"}
+			return &ArgumentError{d.Name, name, "it must be a text, a boolean or a whole number, and is '" + valueText(v) + "'"}
 		}
 		var invalid *topic.ConfigError
 		if err := s.Set(setting, value); errors.As(err, &invalid) {
@@ -36,10 +39,21 @@ func (d *Declaration) addSettings(s *topic.Spec) error {
 	return nil
 }
 
+// checkBucket refuses a queue that asks for tiered storage, if the broker cannot serve that.
+func (v *View) checkBucket(s *topic.Spec) error {
+	if refused, is := errors.AsType[*topic.ConfigError](v.topics.CheckBucket(s.Config)); is {
+		return &ArgumentError{s.Name, argRemoteStorage, refused.Reason}
+	}
+	return nil
+}
+
 // settingValue returns an argument's value as the text that a setting has.
 func settingValue(v message.Value) (string, bool) {
 	if n, ok := v.Int(); ok {
 		return strconv.FormatInt(n, 10), true
+	}
+	if on, ok := v.Bool(); ok {
+		return strconv.FormatBool(on), true
 	}
 	text, ok := v.Text()
 	return string(text), ok

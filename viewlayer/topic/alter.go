@@ -145,13 +145,24 @@ func (c *Catalog) Validate(t *Topic, changes []Change) (map[string]string, error
 			return nil, &ConfigError{change.Name, change.Value, "the topic is being imported, and keeps its records until that is finished"}
 		}
 	}
-	return config, c.CheckUpgraded(config)
+	if err := c.checkCompaction(t, config); err != nil {
+		return nil, err
+	}
+	added := maps.Clone(config)
+	if t.OwnConfig()[ConfigRemoteStorage] == "true" { // the topic can be changed after tier.url is gone
+		delete(added, ConfigRemoteStorage)
+	}
+	return config, c.CheckUpgraded(added)
 }
 
 const needsUpgrade = "it can be set once all members of the cluster have joined and are upgraded"
 
-// CheckUpgraded returns a *ConfigError for a setting that an older member of the cluster ignores.
+// CheckUpgraded returns a *ConfigError for a setting that an older member of the cluster ignores,
+// or that needs a bucket when there is none.
 func (c *Catalog) CheckUpgraded(config map[string]string) error {
+	if err := c.CheckBucket(config); err != nil {
+		return err
+	}
 	for _, s := range ownSettings {
 		needed := revision.TopicSettings
 		if s.Name == ConfigMQTT {

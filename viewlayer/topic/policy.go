@@ -14,6 +14,8 @@ type Defaults struct {
 	RetentionBytes  int64         // of a partition; negative: no limit
 	MaxMessageBytes int64
 	DeleteRetention time.Duration
+	RemoteStorage   bool          // the default of remote.storage.enable
+	LocalTime       time.Duration // the default of local.retention.ms
 }
 
 // StandardDefaults are Kafka's.

@@ -16,9 +16,12 @@ const (
 
 	ConfigCleanupPolicy    = "cleanup.policy"
 	ConfigDeleteRetention  = "delete.retention.ms"
+	ConfigLocalBytes       = "local.retention.bytes"
+	ConfigLocalMillis      = "local.retention.ms"
 	ConfigMaxCompactionLag = "max.compaction.lag.ms"
 	ConfigMaxMessageBytes  = "max.message.bytes"
 	ConfigMinCompactionLag = "min.compaction.lag.ms"
+	ConfigRemoteStorage    = "remote.storage.enable"
 	ConfigRetentionBytes   = "retention.bytes"
 	ConfigRetentionMillis  = "retention.ms"
 	ConfigSegmentBytes     = "segment.bytes"
@@ -29,7 +32,7 @@ const (
 
 	// configSmallSegments is segment.bytes without its minimum. Kafka shows it only where it is set.
 	configSmallSegments = "internal.segment.bytes"
-	configRemoteStorage = "remote.storage.enable"
+	configCopyDisable   = "remote.log.copy.disable"
 	// configDelay is not one of Kafka's settings, so it too is shown only where it is set.
 	configDelay = "delay.enable"
 )
@@ -56,7 +59,7 @@ const (
 	noFiles       = "all topics share the files of one log."
 	noFlush       = "the broker's sync.policy holds for all topics."
 	noReplicas    = "every node has every topic, and a write needs a majority of the nodes."
-	noTiers       = "there is no tiered storage."
+	staysRemote   = "records in the bucket stay readable until retention removes them."
 )
 
 var unlimited = decimal(math.MaxInt64)
@@ -97,6 +100,10 @@ var argumentSettings = map[string]string{
 	"x-retention-bytes": ConfigRetentionBytes,
 	"x-retention-ms":    ConfigRetentionMillis,
 	"x-record-key-from": ConfigRecordKey,
+
+	"x-remote-storage-enable": ConfigRemoteStorage,
+	"x-local-retention-bytes": ConfigLocalBytes,
+	"x-local-retention-ms":    ConfigLocalMillis,
 }
 
 // SettingOfArgument returns the name of the setting that an argument of queue.declare sets.
@@ -131,8 +138,8 @@ var kafkaSettings = []Setting{
 	ignored("index.interval.bytes", intFrom(0), "4096", "log.index.interval.bytes", noFiles),
 	effective(configSmallSegments, intFrom(math.MinInt32), "", "", "Replaces segment.bytes, and has no minimum."),
 	ignored("leader.replication.throttled.replicas", replicas, "", "", noReplicas),
-	ignored("local.retention.bytes", longFrom(-2), "-2", "log.local.retention.bytes", noTiers),
-	ignored("local.retention.ms", longFrom(-2), "-2", "log.local.retention.ms", noTiers),
+	effective(ConfigLocalBytes, longFrom(-2), "-2", "log.local.retention.bytes", "How many bytes of a partition stay on the disks before records move to the bucket; -1 or -2: no limit."),
+	effective(ConfigLocalMillis, longFrom(-2), "-2", "log.local.retention.ms", "How long records stay on the disks before they move to the bucket; -1: no limit; -2: tier.local_time."),
 	effective(ConfigMaxCompactionLag, longFrom(1), unlimited, "log.cleaner.max.compaction.lag.ms", "Replaces segment.ms if it is shorter."),
 	effective(ConfigMaxMessageBytes, intFrom(0), "", "message.max.bytes", "The largest batch that a producer may append. No batch can exceed 64 MiB."),
 	effective(ConfigTimestampAfter, longFrom(0), unlimited, "log.message.timestamp.after.max.ms", "How far a producer's timestamp may lie ahead of the broker's clock."),
@@ -142,9 +149,9 @@ var kafkaSettings = []Setting{
 	effective(ConfigMinCompactionLag, longFrom(0), "0", "log.cleaner.min.compaction.lag.ms", "How long after its arrival a record is safe from compaction."),
 	ignored("min.insync.replicas", intFrom(1), "1", "min.insync.replicas", noReplicas),
 	ignored("preallocate", booleans, "false", "log.preallocate", noFiles),
-	ignored("remote.log.copy.disable", booleans, "false", "", noTiers),
-	ignored("remote.log.delete.on.disable", booleans, "false", "", noTiers),
-	ignored(configRemoteStorage, booleans, "false", "", noTiers),
+	effective(configCopyDisable, booleans, "false", "", "Whether no more records move to the bucket. Those that are there stay readable."),
+	ignored("remote.log.delete.on.disable", booleans, "false", "", staysRemote),
+	effective(ConfigRemoteStorage, booleans, "false", "", "Whether old records move to the bucket that tier.url names."),
 	effective(ConfigRetentionBytes, longFrom(math.MinInt64), "", "log.retention.bytes", "How many bytes of a partition are kept; -1: all."),
 	effective(ConfigRetentionMillis, longFrom(-1), "", "log.retention.ms", "How long records are kept; -1: for ever, or until a queue's consumer acknowledges them."),
 	effective(ConfigSegmentBytes, intFrom(1<<20), decimal(defaultSegmentBytes), "log.segment.bytes", "The size at which a partition's active segment is closed for compaction."),
@@ -171,6 +178,8 @@ func (t *Topic) Settings(d Defaults) []Setting {
 			s.Default = decimal(max(d.RetentionBytes, -1))
 		case ConfigRetentionMillis:
 			s.Default = decimal(d.retentionMillis())
+		case ConfigRemoteStorage:
+			s.Default = strconv.FormatBool(t.isRemoteByDefault(d))
 		case ConfigAckPolicy:
 			s.Default = t.defaultPolicy().String()
 		}

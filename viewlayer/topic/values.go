@@ -29,8 +29,8 @@ func ParseConfig(config map[string]string) (map[string]string, error) {
 			return nil, &ConfigError{name, value, "must be " + s.Values.allowed}
 		}
 	}
-	if t.Config[configRemoteStorage] == "true" {
-		return nil, &ConfigError{configRemoteStorage, "true", "this broker has no tiered storage"}
+	if err := t.checkTiering(); err != nil {
+		return nil, err
 	}
 	if least := t.number(ConfigMinCompactionLag, 0); least > t.number(ConfigMaxCompactionLag, math.MaxInt64) {
 		return nil, &ConfigError{ConfigMinCompactionLag, decimal(least), "must not exceed " + ConfigMaxCompactionLag}

@@ -30,7 +30,10 @@ func TestSettingsAreValidatedAsByKafka(t *testing.T) {
 	for _, config := range []string{
 		"cleanup.policy=compact,", "cleanup.policy=Compact", "compression.type=none", "compression.gzip.level=0",
 		"segment.bytes=1048575", "segment.bytes=2147483648", "segment.ms=0", "retention.ms=", "retention.ms=1.5",
-		"min.insync.replicas=0", "min.cleanable.dirty.ratio=1.1", "preallocate=1", "remote.storage.enable=True",
+		"min.insync.replicas=0", "min.cleanable.dirty.ratio=1.1", "preallocate=1",
+		"remote.storage.enable=True;cleanup.policy=compact", "local.retention.ms=-3",
+		"local.retention.ms=6;retention.ms=5;remote.storage.enable=true",
+		"local.retention.bytes=-1;retention.bytes=5;remote.storage.enable=true",
 		"message.format.version=3.0", "min.compaction.lag.ms=5;max.compaction.lag.ms=4",
 		"leader.replication.throttled.replicas=*,0:1", "leader.replication.throttled.replicas=" + strings.Repeat("0:1,", 9000),
 	} {

@@ -1,0 +1,19 @@
+package config
+
+import "time"
+
+// Tier configures tiered storage.
+type Tier struct {
+	URL       string // empty: off
+	Default   bool
+	LocalTime time.Duration
+	Cache     int64
+	Keep      time.Duration
+}
+
+// checkTier checks the settings of tiered storage against each other.
+func (l *loader) checkTier() {
+	if c := l.c; c.Tier.URL == "" && c.Tier.Default {
+		c.Warnings = append(c.Warnings, "tier.default has no effect, because tier.url names no bucket")
+	}
+}

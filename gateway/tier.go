@@ -1,0 +1,121 @@
+package gateway
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"time"
+
+	"github.com/polylog-broker/polylog/gateway/config"
+	"github.com/polylog-broker/polylog/logstore/bucket"
+	"github.com/polylog-broker/polylog/logstore/vfs"
+	"github.com/polylog-broker/polylog/viewlayer/tier"
+)
+
+const (
+	// Records leave early while a disk has less than earlyMargin above its alarm, or less than one
+	// earlyShare of its size if that is lower.
+	earlyMargin = 1 << 30
+	earlyShare  = 4
+	// vouchPause lies between two looks whether this node must show that it can read the bucket.
+	vouchPause = 500 * time.Millisecond
+)
+
+// tiering is the part of a node that moves records to the bucket.
+type tiering struct {
+	bucket   *bucket.Metered
+	owner    *tier.Owner
+	uploader *tier.Uploader
+}
+
+// openBucket returns the bucket that the settings name. It makes no request.
+func openBucket(c config.Tier) (bucket.Bucket, error) {
+	dir, err := filepath.Abs(c.URL)
+	if err != nil {
+		return nil, fmt.Errorf("tier.url: %w", err)
+	}
+	return bucket.NewDir(dir), nil
+}
+
+// useBucket gives the bucket to the log, which is not open yet.
+func (g *Gateway) useBucket() error {
+	c := g.opts.Config.Tier
+	if c.URL == "" {
+		return nil
+	}
+	b, err := openBucket(c)
+	if err != nil {
+		return err
+	}
+	g.tier = &tiering{bucket: bucket.NewMetered(b)}
+	g.plan.store.Bucket, g.plan.store.RemoteCache = g.tier.bucket, c.Cache
+	return nil
+}
+
+// openTier follows openViews.
+func (g *Gateway) openTier() {
+	t := g.tier
+	if t == nil {
+		return
+	}
+	log := partLogger(g.log, "tier")
+	t.owner = tier.NewOwner(g.store, tier.OwnerOptions{
+		Cluster: g.views.cluster, Keep: g.opts.Config.Tier.Keep, Now: g.now, Token: rand.Text, Logger: log,
+	})
+	o := tier.UploaderOptions{
+		Topics: g.views.topics, Defaults: g.plan.topics, Owner: t.owner, Now: g.now, Pressed: g.diskPressure(), Logger: log,
+	}
+	if g.node != nil {
+		o.Members = func() (all []tier.Member) {
+			for _, m := range g.node.Members() {
+				all = append(all, tier.Member{Name: m.Name, Epoch: m.Epoch})
+			}
+			return all
+		}
+	}
+	t.uploader = tier.NewUploader(o)
+}
+
+// diskPressure returns a function that reports whether any node's disk nears its alarm.
+func (g *Gateway) diskPressure() func() bool {
+	size, err := vfs.DiskSize(g.plan.store.Dir)
+	if err != nil {
+		return nil // the disk does not tell its free space either
+	}
+	margin, fullest := min(earlyMargin, size/earlyShare), g.store.Room
+	if g.node != nil {
+		fullest = g.node.FullestDisk
+	}
+	return func() bool {
+		room := fullest()
+		return room.Free < room.Min+margin
+	}
+}
+
+// maintainTier starts the loops that upload records and sweep the bucket.
+func (g *Gateway) maintainTier(ctx context.Context) {
+	t := g.tier
+	if t == nil {
+		return
+	}
+	g.loop(ctx, "sweeping the bucket", g.ifLeading(t.owner.Sweep))
+	g.loop(ctx, "moving records to the bucket", func(ctx context.Context) (time.Duration, error) {
+		if !g.leads() || g.store.Available() != nil {
+			t.uploader.Rest()
+			return idleLeader, nil
+		}
+		return t.uploader.Round(ctx), nil
+	})
+	if g.node == nil {
+		return
+	}
+	g.loop(ctx, "reading the bucket", func(ctx context.Context) (time.Duration, error) {
+		err := t.uploader.Vouch(ctx, tier.Member{Name: g.opts.Config.Node, Epoch: g.node.Epoch()})
+		if errors.Is(err, tier.ErrNoRound) { // the leader has not written to the bucket yet
+			err = nil
+		}
+		return vouchPause, err
+	})
+}

@@ -1,0 +1,39 @@
+package logstore
+
+import (
+	"context"
+
+	"github.com/polylog-broker/polylog/logstore/object"
+)
+
+// DueBytes returns the bytes of the shard's local batches that end at or before an offset, or 0 if
+// they are too few for an object. For very many batches it is an estimate from the oldest ones. It
+// reads indexes only. Errors are those of Read.
+func (s *Store) DueBytes(ctx context.Context, sh Shard, before int64) (int64, error) {
+	floor := s.Floor(sh)
+	if before <= floor {
+		return 0, nil
+	}
+	var bytes, end, batches int64
+	sampled := false
+	err := s.walkShard(ctx, sh, floor, func(b *located) bool {
+		if b.remote || b.End() > before {
+			return false
+		}
+		bytes, end, batches = bytes+int64(b.Size), b.End(), batches+1
+		sampled = batches >= sizeSample && bytes >= object.MinSize
+		return !sampled
+	})
+	if err != nil || bytes < object.MinSize {
+		return 0, err
+	}
+	if !sampled {
+		return bytes, nil
+	}
+	seen, err := s.LiveBetween(sh, floor, end)
+	if err != nil || seen == 0 {
+		return bytes, err
+	}
+	rest, err := s.LiveBetween(sh, end, before)
+	return bytes + int64(float64(bytes)/float64(seen)*float64(rest)), err
+}

@@ -1,0 +1,229 @@
+package tier
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/logging"
+	"github.com/polylog-broker/polylog/logstore/revision"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+const (
+	// Between two looks at all partitions lies a pause of surveyShare times what the last look took,
+	// within these bounds. So a large catalog costs little, and a small one reacts quickly.
+	surveyPauseMin = 250 * time.Millisecond
+	surveyPauseMax = 30 * time.Second
+	surveyShare    = 50
+	// uploadTime is how long uploads go on before all partitions are looked at again.
+	uploadTime = 10 * time.Second
+	// The pause after a failure doubles within these bounds.
+	retryPauseMin = time.Second
+	retryPauseMax = 30 * time.Second
+)
+
+// UploaderOptions are what an Uploader needs of the world.
+type UploaderOptions struct {
+	Topics   *topic.Catalog
+	Defaults topic.Defaults
+	Owner    *Owner
+	Now      func() time.Time
+	// Members returns all members of the cluster, also those that are offline. It is nil for a
+	// single node.
+	Members func() []Member
+	// Pressed reports whether a disk nears its alarm, so that records leave early. It may be nil.
+	Pressed func() bool
+	// Logger receives the log lines. It may be nil.
+	Logger *logging.Logger
+}
+
+// Uploader moves the records that are past their local retention to the bucket.
+type Uploader struct {
+	opts  UploaderOptions
+	store *logstore.Store
+	log   logging.Printer
+
+	waiting atomic.Int64
+	failure atomic.Pointer[error]
+
+	// Only Round and Rest use these.
+	clocks     map[logstore.Shard]*topic.ArrivalClock
+	retryPause time.Duration
+	pressed    bool
+}
+
+// NewUploader returns an uploader that has not looked at any topic yet.
+func NewUploader(o UploaderOptions) *Uploader {
+	return &Uploader{opts: o, store: o.Topics.Store(), log: logging.To(o.Logger, nil)}
+}
+
+// Waiting returns how many bytes are due and not uploaded. It is 0 on a node that does not lead.
+func (u *Uploader) Waiting() int64 { return u.waiting.Load() }
+
+// Failure returns why the last round has left records waiting, or nil.
+func (u *Uploader) Failure() error {
+	if err := u.failure.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
+// Rest forgets the last round. It is called in place of Round while the node does not lead.
+func (u *Uploader) Rest() {
+	u.waiting.Store(0)
+	u.failure.Store(nil)
+	u.clocks, u.retryPause, u.pressed = nil, 0, false
+}
+
+// Round uploads what is due, for some seconds at most, and returns when to call it again. It logs
+// its failures, and the pauses after them grow. One goroutine on the leader calls it.
+func (u *Uploader) Round(ctx context.Context) (next time.Duration) {
+	began := u.opts.Now()
+	due, surveyErr := u.survey(ctx)
+	next = min(max(surveyShare*u.opts.Now().Sub(began), surveyPauseMin), surveyPauseMax)
+	if u.pressed {
+		next = max(next/surveyShare, surveyPauseMin)
+	}
+	moved, err := u.upload(ctx, due)
+	if err = cmp.Or(err, surveyErr); err == nil {
+		if u.failure.Swap(nil) != nil {
+			u.log.Infof("nothing keeps records from moving to the bucket any more")
+		}
+		u.retryPause = 0
+	} else if ctx.Err() == nil {
+		u.failure.Store(&err)
+		u.retryPause = min(max(2*u.retryPause, retryPauseMin), retryPauseMax)
+		if !errors.Is(err, ErrNotOwner) { // the Owner has logged that
+			u.log.Warnf("%d MiB wait for the bucket and stay local: %v", u.Waiting()>>20, err)
+		}
+		next = u.retryPause
+	}
+	if moved {
+		return 0
+	}
+	return next
+}
+
+// duePartition is a partition with enough records for an object.
+type duePartition struct {
+	topic  *topic.Topic
+	index  int
+	before int64 // the records below this offset are due
+	bytes  int64
+}
+
+func (p *duePartition) wrap(err error) error {
+	return fmt.Errorf("partition %d of topic '%s': %w", p.index, p.topic.Name, err)
+}
+
+// survey finds the partitions that are due, the largest first. A partition that fails does not hide
+// the others.
+func (u *Uploader) survey(ctx context.Context) (due []*duePartition, failed error) {
+	topics, err := u.opts.Topics.All()
+	if err != nil {
+		return nil, err
+	}
+	u.pressed = u.isPressed()
+	clocks, waiting := make(map[logstore.Shard]*topic.ArrivalClock, len(u.clocks)), int64(0)
+	for _, t := range topics {
+		if moves, _ := t.Tiering(u.opts.Defaults); !moves {
+			continue
+		}
+		for i, sh := range t.Shards {
+			if clocks[sh] = u.clocks[sh]; clocks[sh] == nil {
+				clocks[sh] = &topic.ArrivalClock{}
+			}
+			p := duePartition{topic: t, index: i}
+			p.before, err = u.opts.Topics.FirstLocal(ctx, t, sh, u.opts.Defaults, clocks[sh], u.pressed)
+			if err == nil {
+				p.bytes, err = u.store.DueBytes(ctx, sh, p.before)
+			}
+			if err == nil && p.bytes > 0 {
+				due, waiting = append(due, new(p)), waiting+p.bytes
+			} else if err != nil && !isOvertaken(err) && failed == nil {
+				failed = p.wrap(err)
+			}
+		}
+	}
+	u.clocks = clocks
+	u.waiting.Store(waiting)
+	slices.SortStableFunc(due, func(a, b *duePartition) int { return cmp.Compare(b.bytes, a.bytes) })
+	return due, failed
+}
+
+func (u *Uploader) isPressed() bool { return u.opts.Pressed != nil && u.opts.Pressed() }
+
+// isOvertaken reports whether a change of the topic, the round or the floor has come first. The next
+// survey sees the change.
+func isOvertaken(err error) bool {
+	return errors.Is(err, logstore.ErrConflict) || errors.As(err, new(*logstore.UnknownShardError))
+}
+
+// upload moves one object of each partition in turn, so that a busy partition starves no other.
+func (u *Uploader) upload(ctx context.Context, due []*duePartition) (moved bool, failed error) {
+	if len(due) == 0 {
+		return false, nil
+	}
+	for until := u.opts.Now().Add(uploadTime); len(due) > 0 && u.opts.Now().Before(until); {
+		var left []*duePartition
+		for _, p := range due {
+			if u.isPressed() != u.pressed {
+				return moved, failed // other records are due now
+			}
+			round, err := u.permit(ctx)
+			if err != nil {
+				return false, err
+			}
+			ok, err := u.uploadObject(ctx, p, round)
+			switch {
+			case errors.As(err, new(*logstore.BucketError)):
+				return false, p.wrap(err)
+			case err != nil && !isOvertaken(err):
+				failed = cmp.Or(failed, p.wrap(err))
+			case ok && p.bytes > 0:
+				left = append(left, p)
+			}
+			moved = moved || ok
+		}
+		due = left
+	}
+	return moved, failed
+}
+
+var errNotUpgraded = errors.New("records move once all members of the cluster are upgraded, " +
+	"and without storage.downgradable")
+
+// permit returns the round in which an object may be uploaded now.
+func (u *Uploader) permit(ctx context.Context) (Round, error) {
+	if !u.store.AllHaveRevision(revision.Tiers) {
+		return Round{}, errNotUpgraded
+	}
+	round, err := u.opts.Owner.Confirm(ctx)
+	if err != nil {
+		return round, err
+	}
+	return round, u.checkReaders()
+}
+
+func (u *Uploader) uploadObject(ctx context.Context, p *duePartition, round Round) (bool, error) {
+	o, ok, err := u.store.Offload(ctx, p.topic.Shards[p.index], logstore.Offload{
+		Prefix: round.Prefix(), Before: p.before,
+		If: []logstore.Condition{round.Condition(), p.topic.Unchanged()},
+	})
+	if err != nil {
+		return false, err
+	}
+	gone := p.bytes // the rest is too little for an object
+	if ok && o.To < p.before {
+		gone = min(o.Bytes, p.bytes)
+	}
+	p.bytes -= gone
+	u.waiting.Add(-gone)
+	return ok, nil
+}

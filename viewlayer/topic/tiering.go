@@ -1,0 +1,116 @@
+package topic
+
+import (
+	"context"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/revision"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
+)
+
+// This file decides which records move to the bucket. Package tier moves them.
+
+// Values of the local retention settings.
+const (
+	localUnlimited = -1
+	localDefault   = -2
+)
+
+// checkTiering refuses the settings that Kafka refuses beside remote.storage.enable.
+func (t *Topic) checkTiering() error {
+	if t.Config[ConfigRemoteStorage] != "true" {
+		return nil
+	}
+	if t.Compacts() {
+		return &ConfigError{ConfigRemoteStorage, "true", "the records of a compacted topic stay local"}
+	}
+	for _, names := range [][2]string{{ConfigLocalMillis, ConfigRetentionMillis}, {ConfigLocalBytes, ConfigRetentionBytes}} {
+		local, all := t.number(names[0], localDefault), t.number(names[1], -1)
+		if all >= 0 && (local > all || local == localUnlimited) {
+			return &ConfigError{names[0], decimal(local), "must not exceed " + names[1] + ", which is " + decimal(all)}
+		}
+	}
+	return nil
+}
+
+// CheckBucket returns a *ConfigError if the settings ask for tiered storage and cannot have it.
+func (c *Catalog) CheckBucket(config map[string]string) error {
+	switch {
+	case config[ConfigRemoteStorage] != "true":
+		return nil
+	case c.store.Bucket() == nil:
+		return &ConfigError{ConfigRemoteStorage, "true", "the broker has no bucket; set tier.url"}
+	case !c.store.AllHaveRevision(revision.Tiers):
+		return &ConfigError{ConfigRemoteStorage, "true", needsUpgrade + ", and without storage.downgradable"}
+	}
+	return nil
+}
+
+// checkCompaction refuses to turn compaction on while the topic has records in the bucket, because
+// each compaction would download them all.
+func (c *Catalog) checkCompaction(t *Topic, config map[string]string) error {
+	if t.Compacts() || !(&Topic{Config: config}).Compacts() {
+		return nil
+	}
+	for _, sh := range t.Shards {
+		if c.store.RemoteBytes(sh) > 0 {
+			return &ConfigError{ConfigCleanupPolicy, config[ConfigCleanupPolicy], "the topic has records in the bucket"}
+		}
+	}
+	return nil
+}
+
+func (t *Topic) isRemoteByDefault(d Defaults) bool {
+	return d.RemoteStorage && !t.Internal && !t.Compacts()
+}
+
+// Tiering reports whether the topic's old records move to the bucket. If the topic asks for that
+// and they stay local, the reason is given.
+func (t *Topic) Tiering(d Defaults) (moves bool, reason string) {
+	enabled, set := t.Config[ConfigRemoteStorage]
+	switch {
+	case enabled != "true" && (set || !t.isRemoteByDefault(d)):
+		return false, ""
+	case t.Config[configCopyDisable] == "true":
+		return false, configCopyDisable + " is set"
+	case t.Compacts():
+		return false, "the topic is compacted"
+	case t.DedupWindow > 0:
+		return false, "the queue deduplicates"
+	case t.Unmoved().IsGated():
+		return false, "the queue has a length limit"
+	}
+	return true, ""
+}
+
+// ArrivalClock remembers when the records of a partition arrived, for those whose timestamps are
+// missing or lie in the future. The zero value knows of no record. Losing it only keeps such records
+// local for longer.
+type ArrivalClock struct{ arrivals timeline }
+
+// FirstLocal returns the first offset of a partition that must stay on the disks. With early, that
+// is not decided by the local retention, and only an open transaction holds records back. FirstLocal
+// reads indexes only. It is called regularly with the same clock.
+func (c *Catalog) FirstLocal(ctx context.Context, t *Topic, sh logstore.Shard, d Defaults, clock *ArrivalClock, early bool) (int64, error) {
+	_, next, err := c.store.Bounds(sh)
+	if err != nil {
+		return 0, err
+	}
+	keep := logstore.Retention{Local: true}
+	wait := t.number(ConfigLocalMillis, localDefault)
+	if wait == localDefault {
+		wait = d.LocalTime.Milliseconds()
+	}
+	if now := c.now().UnixMilli(); wait >= 0 {
+		clock.arrivals.note(next, now, wait)
+		keep.Before, keep.Below = max(now-wait, 0), clock.arrivals.due(now, wait)
+	}
+	if n := t.number(ConfigLocalBytes, localDefault); n >= 0 {
+		keep.MaxBytes = max(n, 1)
+	}
+	first := next
+	if !early {
+		first, err = c.store.FirstKept(ctx, sh, keep)
+	}
+	return min(first, partition.Held(c.store, sh)), err
+}
