@@ -65,7 +65,8 @@ func (g *Gateway) openTier() {
 		Cluster: g.views.cluster, Keep: g.opts.Config.Tier.Keep, Now: g.now, Token: rand.Text, Logger: log,
 	})
 	o := tier.UploaderOptions{
-		Topics: g.views.topics, Defaults: g.plan.topics, Owner: t.owner, Now: g.now, Pressed: g.diskPressure(), Logger: log,
+		Topics: g.views.topics, Defaults: g.plan.topics, ObjectMin: g.opts.Config.Tier.ObjectMin,
+		Owner: t.owner, Now: g.now, Pressed: g.diskPressure(), Logger: log,
 	}
 	if g.node != nil {
 		o.Members = func() (all []tier.Member) {

@@ -1,15 +1,11 @@
 package logstore
 
-import (
-	"context"
-
-	"github.com/polylog-broker/polylog/logstore/object"
-)
+import "context"
 
 // DueBytes returns the bytes of the shard's local batches that end at or before an offset, or 0 if
-// they are too few for an object. For very many batches it is an estimate from the oldest ones. It
+// they are fewer than least. For very many batches it is an estimate from the oldest ones. It
 // reads indexes only. Errors are those of Read.
-func (s *Store) DueBytes(ctx context.Context, sh Shard, before int64) (int64, error) {
+func (s *Store) DueBytes(ctx context.Context, sh Shard, before, least int64) (int64, error) {
 	floor := s.Floor(sh)
 	if before <= floor {
 		return 0, nil
@@ -21,10 +17,10 @@ func (s *Store) DueBytes(ctx context.Context, sh Shard, before int64) (int64, er
 			return false
 		}
 		bytes, end, batches = bytes+int64(b.Size), b.End(), batches+1
-		sampled = batches >= sizeSample && bytes >= object.MinSize
+		sampled = batches >= sizeSample && bytes >= least
 		return !sampled
 	})
-	if err != nil || bytes < object.MinSize {
+	if err != nil || bytes < least {
 		return 0, err
 	}
 	if !sampled {

@@ -499,6 +499,9 @@ tier:
   # How long records stay on the nodes' disks, unless their topic sets local.retention.ms.
   # Allowed: 0s to 36500d.
   local_time: 1h
+  # The smallest object. Fewer due bytes of a partition stay local. Each object costs requests and memory.
+  # Allowed: 1B to 16MiB.
+  object_min: 4MiB
   # How much memory holds records that were downloaded from the bucket. It is part of limits.memory.
   # Allowed: 4MiB to 1TiB.
   cache: 64MiB

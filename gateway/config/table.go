@@ -312,6 +312,8 @@ func (c *Config) settings() []setting {
 			"Whether the records of a topic or queue move to the bucket unless it sets remote.storage.enable."},
 		{"tier.local_time", duration{to: &c.Tier.LocalTime, min: 0, max: century},
 			"How long records stay on the nodes' disks, unless their topic sets local.retention.ms."},
+		{"tier.object_min", size{to: &c.Tier.ObjectMin, min: 1, max: 16 << 20},
+			"The smallest object. Fewer due bytes of a partition stay local. Each object costs requests and memory."},
 		{"tier.cache", size{to: &c.Tier.Cache, min: 4 << 20, max: 1 << 40},
 			"How much memory holds records that were downloaded from the bucket. It is part of limits.memory."},
 		{"tier.keep", duration{to: &c.Tier.Keep, min: time.Second, max: century},

@@ -7,6 +7,7 @@ type Tier struct {
 	URL       string // empty: off
 	Default   bool
 	LocalTime time.Duration
+	ObjectMin int64
 	Cache     int64
 	Keep      time.Duration
 }

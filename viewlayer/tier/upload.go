@@ -32,8 +32,10 @@ const (
 type UploaderOptions struct {
 	Topics   *topic.Catalog
 	Defaults topic.Defaults
-	Owner    *Owner
-	Now      func() time.Time
+	// ObjectMin is the size of the smallest object, and above 0.
+	ObjectMin int64
+	Owner     *Owner
+	Now       func() time.Time
 	// Members returns all members of the cluster, also those that are offline. It is nil for a
 	// single node.
 	Members func() []Member
@@ -142,7 +144,7 @@ func (u *Uploader) survey(ctx context.Context) (due []*duePartition, failed erro
 			p := duePartition{topic: t, index: i}
 			p.before, err = u.opts.Topics.FirstLocal(ctx, t, sh, u.opts.Defaults, clocks[sh], u.pressed)
 			if err == nil {
-				p.bytes, err = u.store.DueBytes(ctx, sh, p.before)
+				p.bytes, err = u.store.DueBytes(ctx, sh, p.before, u.opts.ObjectMin)
 			}
 			if err == nil && p.bytes > 0 {
 				due, waiting = append(due, new(p)), waiting+p.bytes
@@ -213,7 +215,7 @@ func (u *Uploader) permit(ctx context.Context) (Round, error) {
 
 func (u *Uploader) uploadObject(ctx context.Context, p *duePartition, round Round) (bool, error) {
 	o, ok, err := u.store.Offload(ctx, p.topic.Shards[p.index], logstore.Offload{
-		Prefix: round.Prefix(), Before: p.before,
+		Prefix: round.Prefix(), Before: p.before, MinBytes: u.opts.ObjectMin,
 		If: []logstore.Condition{round.Condition(), p.topic.Unchanged()},
 	})
 	if err != nil {
