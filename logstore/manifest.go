@@ -31,13 +31,14 @@ type RemoteObject struct {
 	// Dead says that all its records are deleted, or that the shard is dropped. That is final.
 	Dead bool
 
-	info object.Info
+	info   object.Info
+	values int64 // see valueBytes
 }
 
-func remoteObject(name string, info object.Info) RemoteObject {
+func remoteObject(name string, info object.Info, values int64) RemoteObject {
 	return RemoteObject{
 		Shard: Shard(info.Shard), Range: Range{info.First, info.Next}, Name: name,
-		Size: info.Size, Bytes: info.Bytes, Records: info.Records, MaxTime: info.MaxTime, info: info,
+		Size: info.Size, Bytes: info.Bytes, Records: info.Records, MaxTime: info.MaxTime, info: info, values: values,
 	}
 }
 
@@ -53,7 +54,7 @@ func objectKey(sh Shard, end int64) string {
 func (o *RemoteObject) entry() []Op {
 	return []Op{
 		Touch(o.Shard), // fails if the shard is dropped
-		Put(objectKey(o.Shard, o.To), append(o.info.Append(nil), o.Name...)),
+		Put(objectKey(o.Shard, o.To), append(binary.AppendVarint(o.info.Append(nil), o.values), o.Name...)),
 		Put(floorKey(o.Shard), []byte(bigEndian(uint64(o.To)))),
 	}
 }
@@ -64,11 +65,12 @@ func parseObject(key string, value []byte) (o RemoteObject, ok bool) {
 	if !strings.HasPrefix(key, objectPrefix) {
 		return o, false
 	}
-	info, name, err := object.ParseInfo(value)
-	if err != nil || key != objectKey(Shard(info.Shard), info.Next) {
+	info, rest, err := object.ParseInfo(value)
+	values, n := binary.Varint(rest)
+	if err != nil || n <= 0 || key != objectKey(Shard(info.Shard), info.Next) {
 		return o, false
 	}
-	return remoteObject(string(name), info), true
+	return remoteObject(string(rest[n:]), info, values), true
 }
 
 func parseFloor(value []byte) int64 {
@@ -206,6 +208,20 @@ func (s *Store) RemoteBytes(sh Shard) (bytes int64) {
 	s.st.objectsFrom(sh, 0, func(o RemoteObject) bool {
 		bytes += s.st.liveBytesOf(&o)
 		return true
+	})
+	return bytes
+}
+
+// RemoteValueBytes returns the bytes of the values of the live records that a range has in the
+// bucket. An object counts in proportion to those records, and a compressed batch with its stored
+// size. It reads keys only.
+func (s *Store) RemoteValueBytes(sh Shard, r Range) (bytes int64) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	s.st.objectsFrom(sh, r.From, func(o RemoteObject) bool {
+		live := s.st.liveIn(sh, Range{max(o.From, r.From), min(o.To, r.To)})
+		bytes += o.values * min(live, o.Records) / max(o.Records, 1)
+		return o.To < r.To
 	})
 	return bytes
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/bucket"
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/logstore/object"
+	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/logstore/revision"
 )
 
@@ -61,11 +62,11 @@ func (s *Store) Offload(ctx context.Context, sh Shard, how Offload) (_ RemoteObj
 	memory := s.opts.Memory.Account(budget.ReadAhead, nil)
 	memory.Set(int(bytes + min(bytes, verifyBytes)))
 	defer memory.Set(0)
-	data, info, err := s.buildObject(ctx, sh, due, bytes)
+	data, o, err := s.buildObject(ctx, sh, due, bytes)
 	if err != nil || data == nil {
 		return none, false, err
 	}
-	o := remoteObject(fmt.Sprintf("%s%d-%d-%s", how.Prefix, sh, info.First, rand.Text()), info)
+	o.Name = fmt.Sprintf("%s%d-%d-%s", how.Prefix, sh, o.From, rand.Text())
 	if err := s.upload(ctx, o, data); err != nil {
 		return none, false, err
 	}
@@ -103,18 +104,19 @@ func (s *Store) dueRange(ctx context.Context, sh Shard, floor int64, how Offload
 	return due, bytes, nil
 }
 
-// buildObject reads the live records of a range into an object. It returns nil if all are deleted.
-func (s *Store) buildObject(ctx context.Context, sh Shard, r Range, bytes int64) ([]byte, object.Info, error) {
+// buildObject reads the live records of a range into an object, which has no name yet. The data is
+// nil if all are deleted.
+func (s *Store) buildObject(ctx context.Context, sh Shard, r Range, bytes int64) (data []byte, o RemoteObject, err error) {
 	w := object.NewWriter(uint64(sh), r.From, make([]byte, 0, bytes+budget.Small))
 	var buf Buffer
-	added := false
+	var batches, values int64
 	for from := r.From; from < r.To; {
 		if err := ctx.Err(); err != nil {
-			return nil, object.Info{}, err
+			return nil, o, err
 		}
 		chunk, more, err := s.ReadFrom(sh, from, offloadRead, &buf)
 		if err != nil {
-			return nil, object.Info{}, err
+			return nil, o, err
 		}
 		if !more {
 			break
@@ -124,18 +126,35 @@ func (s *Store) buildObject(ctx context.Context, sh Shard, r Range, bytes int64)
 				break
 			}
 			if err := w.Add(b); errors.Is(err, object.ErrFull) {
-				return w.Finish(b.BaseOffset())
+				r.To = b.BaseOffset()
+				break
 			} else if err != nil {
-				return nil, object.Info{}, err
+				return nil, o, err
 			}
-			added = true
+			batches, values = batches+1, values+valueBytes(b)
 		}
 		from = chunk.Next
 	}
-	if !added {
-		return nil, object.Info{}, nil
+	if batches == 0 {
+		return nil, o, nil
 	}
-	return w.Finish(r.To)
+	data, info, err := w.Finish(r.To)
+	return data, remoteObject("", info, values), err
+}
+
+// valueBytes returns the bytes of a batch's values. A compressed batch is not worth decompressing
+// for that, and counts with its stored size.
+func valueBytes(b record.Batch) (n int64) {
+	if b.Control() {
+		return 0
+	}
+	if b.Codec() != record.None {
+		return int64(b.Len())
+	}
+	for it := b.Iter(nil); it.Next(); {
+		n += int64(len(it.Record().Value))
+	}
+	return n
 }
 
 func (s *Store) upload(ctx context.Context, o RemoteObject, data []byte) error {

@@ -307,6 +307,9 @@ func TestChecksRepairsAndCopiesKnowRemoteRecords(t *testing.T) {
 	}
 	copied := c.end(t, x.withBucket)
 	defer mustClose(t, copied)
+	if n := sealedBytes(copied); n > 400<<10 {
+		t.Errorf("the copy has %d bytes, although only an eighth of 800 KiB is local", n)
+	}
 	mustClose(t, x.Store)
 	if r := mustCheck(t, x.disk); !r.OK() || r.LiveRecords != 800 {
 		t.Fatalf("the check found %v and %d live records", r.Problems, r.LiveRecords)

@@ -16,6 +16,17 @@ import (
 // remoteWait is how long a read without Buffer.NoWait waits for the bucket.
 const remoteWait = 10 * time.Second
 
+// AwaitRemote calls attempt, and again after the download whenever it fails with a *NotYetError. So
+// work can read with Buffer.NoWait under its locks, and wait without them. After some seconds the
+// error is a *BucketError.
+func (s *Store) AwaitRemote(ctx context.Context, attempt func() error) error {
+	err := attempt()
+	if err != nil && errors.Is(err, ErrNotYet) {
+		return s.awaitRemote(ctx, err, attempt)
+	}
+	return err
+}
+
 // awaitRemote follows an attempt that has failed with err, and repeats it while it misses the cache.
 func (s *Store) awaitRemote(ctx context.Context, err error, attempt func() error) error {
 	limit := time.NewTimer(cmp.Or(s.opts.remoteWait, remoteWait))
@@ -42,8 +53,6 @@ func (s *Store) awaitRemote(ctx context.Context, err error, attempt func() error
 func (s *Store) readRemote(notYet *NotYetError, sh Shard, from int64, max int, buf *Buffer) (Chunk, error) {
 	c := Chunk{Next: from}
 	if buf.NoWait {
-		notYet.short = buf.Memory != nil
-		buf.Memory.Postpone(notYet.Ready)
 		return c, notYet
 	}
 	err := s.awaitRemote(context.Background(), notYet, func() (err error) {
@@ -194,7 +203,7 @@ func (s *Store) findRemoteTime(ctx context.Context, sh Shard, from, ts int64, bu
 		index, err = s.remote.index(o, demanded)
 		return err
 	}
-	if err := s.awaitRemote(ctx, attempt(), attempt); err != nil {
+	if err := s.AwaitRemote(ctx, attempt); err != nil {
 		return 0, 0, false, err
 	}
 	for from < o.To && ctx.Err() == nil {

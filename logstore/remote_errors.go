@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-
-	"github.com/polylog-broker/polylog/logstore/budget"
 )
 
 // BucketError means that an object could not be written or read, or is not what the manifest says.
@@ -38,23 +36,18 @@ func (e *NoBucketError) Error() string {
 // ErrNotYet matches every *NotYetError.
 var ErrNotYet = errors.New("the records are being downloaded")
 
-// NotYetError is the answer to a read with Buffer.NoWait whose records are still in the bucket. If
-// the buffer has Memory, the error also matches budget.ErrShort, and the reservation's Await waits
-// for Ready.
+// NotYetError is the answer to a read with Buffer.NoWait whose records are still in the bucket.
 type NotYetError struct {
 	// Ready is closed when the read is worth repeating.
 	Ready <-chan struct{}
 
 	object string
-	short  bool
 }
 
 func (e *NotYetError) Error() string { return ErrNotYet.Error() }
 
 // Is makes errors.Is(err, ErrNotYet) true.
-func (e *NotYetError) Is(target error) bool {
-	return target == ErrNotYet || e.short && target == budget.ErrShort
-}
+func (e *NotYetError) Is(target error) bool { return target == ErrNotYet }
 
 // Wait returns when Ready is closed, or with the context's error.
 func (e *NotYetError) Wait(ctx context.Context) error {

@@ -2,7 +2,9 @@ package logstore
 
 import (
 	"errors"
+	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -102,7 +104,7 @@ func TestNothingLocalWaitsForAHangingBucket(t *testing.T) {
 
 	buf := Buffer{NoWait: true}
 	_, err := x.Read(x.sh, 0, 1, &buf)
-	if !errors.Is(err, ErrNotYet) || errors.Is(err, budget.ErrShort) {
+	if !errors.Is(err, ErrNotYet) {
 		t.Fatalf("a read that does not wait gave %v", err)
 	}
 	x.faulty.Set(buckettest.None)
@@ -117,15 +119,14 @@ func TestNothingLocalWaitsForAHangingBucket(t *testing.T) {
 	}
 }
 
-func TestWorkThatWaitsForMemoryWaitsForDownloadsToo(t *testing.T) {
+func TestWorkIsRepeatedAfterEachDownload(t *testing.T) {
 	t.Parallel()
-	memory := budget.New(64 << 20)
-	x := newTiered(t, 40, func(o *Options) { o.Memory = memory })
+	x := newTiered(t, 40, func(o *Options) { o.remoteWait = time.Minute })
 	x.offload(40)
 	attempts := 0
-	err := memory.Run(t.Context(), budget.Outgoing, 1, func(r *budget.Reservation) error {
+	err := x.AwaitRemote(t.Context(), func() error {
 		attempts++
-		_, err := x.Read(x.sh, 0, 1, &Buffer{NoWait: true, Memory: r})
+		_, err := x.Read(x.sh, 0, 1, &Buffer{NoWait: true})
 		return err
 	})
 	if err != nil || attempts != 3 {
@@ -172,6 +173,54 @@ func TestASequentialReaderDownloadsAheadAndEachBlockOnce(t *testing.T) {
 	x.expectAll()
 	if n := x.RemoteStats().DownloadedBytes; n > o.Size {
 		t.Errorf("%d bytes were downloaded of an object of %d", n, o.Size)
+	}
+}
+
+func TestReadingOneOfManyShardsDownloadsLittleElse(t *testing.T) {
+	t.Parallel()
+	x := newTiered(t, 0)
+	shards := []Shard{x.sh}
+	for i := 1; i < 100; i++ {
+		shards = append(shards, newShard(t, x.Store, fmt.Sprint("s", i)))
+	}
+	for range 8 { // the shards interleave in the segments
+		var ops []Op
+		for _, sh := range shards {
+			ops = append(ops, AppendBatch(sh, batchOf(1, strings.Repeat("x", 500))))
+		}
+		mustCommit(t, x.Store, ops...)
+	}
+	size, err := x.Size(t.Context(), shards[50])
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, sh := range shards {
+		mustOffload(t, x.Store, sh, 8)
+	}
+	before := x.faulty.Downloaded()
+	got := values(t, x.Store, shards[50], 0, 1<<20)
+	if n := x.faulty.Downloaded() - before; len(got) != 8 || n < size || n > size*12/10 {
+		t.Errorf("%d records of %d bytes were read with a download of %d", len(got), size, n)
+	}
+}
+
+func TestTheManifestKnowsTheBytesOfTheValues(t *testing.T) {
+	t.Parallel()
+	x := newTiered(t, 0)
+	for _, size := range []int{10, 10, 300, 300, 7} {
+		value := strings.Repeat("x", size)
+		mustCommit(t, x.Store, AppendBatch(x.sh, batchOf(1, value, value)))
+	}
+	x.offload(4)
+	x.offload(8)
+	mustCommit(t, x.Store, Delete(x.sh, Range{1, 2}))
+	mustClose(t, x.Store)
+	x.open()
+	x.faulty.Set(buckettest.Fail)
+	for r, want := range map[Range]int64{{0, 10}: 1230, {2, 5}: 320, {4, 8}: 1200, {8, 10}: 0} {
+		if got := x.RemoteValueBytes(x.sh, r); got != want {
+			t.Errorf("the offsets %v have %d bytes, want %d", r, got, want)
+		}
 	}
 }
 

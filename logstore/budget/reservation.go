@@ -17,8 +17,6 @@ type Reservation struct {
 	copies  int // that the work makes of each admitted byte
 	used    int
 	wanted  int // what used would have been after the last refusal
-	// awaited is what the work has stopped for, if that was not memory.
-	awaited <-chan struct{}
 }
 
 // Reservation returns an empty reservation for work that holds so many copies of what it reads.
@@ -36,7 +34,7 @@ func (r *Reservation) Admit(bytes int) error {
 	}
 	total := r.used + r.copies*bytes
 	if total > r.account.held && !r.account.TrySet(total) {
-		r.wanted, r.awaited = total, nil
+		r.wanted = total
 		return ErrShort
 	}
 	r.used = total
@@ -68,27 +66,10 @@ func (r *Reservation) Release() {
 	}
 }
 
-// Postpone makes the next Await wait until ready is closed, instead of for memory. It lets work wait
-// for a download in the place where it holds no locks.
-func (r *Reservation) Postpone(ready <-chan struct{}) {
-	if r != nil {
-		r.awaited = ready
-	}
-}
-
 // Await follows ErrShort. It releases the reservation, and waits until it holds enough for the work
 // to get past the point of the refusal.
 func (r *Reservation) Await(ctx context.Context) error {
 	r.Release()
-	if ready := r.awaited; ready != nil {
-		r.awaited = nil
-		select {
-		case <-ready:
-			return nil
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	}
 	if !r.account.Await(r.wanted, ctx.Done()) {
 		return ctx.Err()
 	}
@@ -104,7 +85,7 @@ func (b *Budget) Run(ctx context.Context, k Kind, copies int, work func(*Reserva
 		return work(nil)
 	}
 	r := reservations.Get().(*Reservation)
-	r.account.budget, r.account.kind, r.copies, r.awaited = b, k, copies, nil
+	r.account.budget, r.account.kind, r.copies = b, k, copies
 	defer reservations.Put(r)
 	defer r.Release()
 	for {

@@ -24,7 +24,6 @@ func (r *fetchReader) noteCold(err error) bool {
 	if !is {
 		return false
 	}
-	r.memory.reservation.Postpone(nil) // a wait for memory must not become one for the bucket
 	if len(r.downloads) < mostWatched {
 		r.downloads = append(r.downloads, notYet.Ready)
 	}
