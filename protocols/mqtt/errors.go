@@ -71,6 +71,8 @@ func explain(err error) (wire.Code, string) {
 		return wire.QuotaExceeded, "the broker's disk is full"
 	case errors.As(err, new(*logstore.CorruptError)):
 		return wire.UnspecifiedError, "a message cannot be read, because the broker's log is damaged"
+	case errors.As(err, new(*logstore.BucketError)):
+		return wire.UnspecifiedError, "a message cannot be read from the broker's bucket; try again"
 	case errors.As(err, new(*logstore.LimitError)):
 		return wire.QuotaExceeded, "the session is too large to store"
 	case errors.As(err, new(*logstore.UnavailableError)), errors.As(err, new(*logstore.UnknownOutcomeError)):

@@ -46,7 +46,8 @@ func (l *locator) run(ctx context.Context) error {
 	for err == nil || errors.Is(err, logstore.ErrConflict) {
 		raw, _ := l.store.Get(key)
 		var from, next int64
-		if from, err = l.store.NextLive(l.shard, number(raw, 0)); err != nil || from >= end {
+		// Records move to the bucket only while a queue does not deduplicate, so they hold no ids.
+		if from, err = l.store.NextLive(l.shard, max(number(raw, 0), l.store.Floor(l.shard))); err != nil || from >= end {
 			break
 		}
 		err = l.store.Memory().Run(ctx, budget.Scratch, 1, func(memory *budget.Reservation) (err error) {

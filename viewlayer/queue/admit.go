@@ -8,6 +8,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -29,12 +30,20 @@ func (v *View) roomIn(ctx context.Context, a *account, p precision) (r *room, er
 		err = v.awaitReadable(ctx)
 	}
 	if err == nil {
-		r.stored, err = v.measure(a, r.most, p)
+		err = r.measure(v, p)
 	}
 	if err != nil && !v.exists(a.t) {
 		return &room{account: a, most: r.most, surveyed: true}, nil
 	}
 	return r, err
+}
+
+// measure sets r.stored. A publisher does not wait for the bucket, so markers that are cold count.
+func (r *room) measure(v *View, p precision) (err error) {
+	if r.stored, err = v.measure(r.account, r.most, p); partition.IsCold(err) {
+		r.stored, err = v.measure(r.account, r.most, atMost)
+	}
+	return err
 }
 
 // fits reports whether one more message stays within the limit. The messages for which consumers
@@ -107,8 +116,7 @@ func (a *admission) survey(ctx context.Context, r *room) error {
 	defer q.taking.pass()
 	q.expireBeforeCount(ctx)
 	r.credit = q.credit()
-	r.stored, err = a.v.measure(r.account, r.most, exactly)
-	return err
+	return r.measure(a.v, exactly)
 }
 
 // creditMax bounds the credit of a consumer without a prefetch.

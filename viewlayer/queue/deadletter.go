@@ -7,6 +7,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/budget"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -115,6 +116,9 @@ func (d *deaths) addHeld(ctx context.Context, c *claim, offset int64, reason mes
 		return d.addBy(ctx, letters, q, c.part, nil, reason)
 	}
 	it, err := d.open(q.v).finder.find(q.v.store, c.shard, offset)
+	if partition.IsCold(err) && len(d.runs) > 0 && !d.whole {
+		return errNoRoom // the letters before it go, and need not stay in the cache
+	}
 	if err != nil && !isDeleted(q.goneOr(err)) {
 		return fmt.Errorf("reading queue '%s' for a dead letter: %w", q.t.Name, err)
 	}
@@ -127,7 +131,7 @@ func (d *deaths) addHeld(ctx context.Context, c *claim, offset int64, reason mes
 func (d *deaths) open(v *View) *post {
 	if d.post == nil {
 		d.post = v.openPost()
-		d.post.finder.memory = d.memory
+		d.post.finder.memory, d.post.finder.patient = d.memory, d.whole
 	}
 	return d.post
 }

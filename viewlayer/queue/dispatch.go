@@ -9,6 +9,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/budget"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
@@ -172,6 +173,7 @@ func (q *Queue) serve() {
 			cancel()
 		}
 	}()
+	var waits coldLog
 	failures := 0
 	for {
 		n, err := withMemory(context.Background(), q.v, q.dispatch)
@@ -187,6 +189,12 @@ func (q *Queue) serve() {
 		case errors.Is(err, logstore.ErrClosed):
 			q.stop()
 			return
+		case partition.IsCold(err):
+			waits.note(q, err)
+			if q.hasConsumersHere() {
+				q.v.awaitCold(context.Background(), err, q.wake)
+				continue
+			}
 		default:
 			if failures == 0 {
 				q.v.log.Warnf("queue '%s' in vhost '%s' cannot deliver, trying again: %v", q.t.Name, q.t.Namespace, err)

@@ -42,6 +42,8 @@
 // oldest messages (maxlength.go) or refuses new ones (admit.go). On a full disk, dead letters wait
 // for room (stalled.go).
 //
+// A take may find its messages in the bucket, and then nobody waits under a lock (cold.go).
+//
 // Deletions ask who uses a queue (users.go) and what it still owes (owed.go).
 //
 // The order of service is decided by message priorities (priority.go), consumer priorities

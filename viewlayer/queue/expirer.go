@@ -2,6 +2,7 @@ package queue
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"time"
@@ -208,7 +209,7 @@ func (e *Expirer) expire(ctx context.Context, w *watch) (err error) {
 	default:
 		err = e.expireMessages(ctx, w)
 	}
-	if err == nil || isDeleted(err) {
+	if err == nil || isDeleted(err) || errors.Is(err, logstore.ErrNotYet) { // a later round finds it due
 		return nil
 	}
 	if isDiskFull(err) { // the store has logged it, and expiry in other queues makes room

@@ -19,6 +19,8 @@ type finder struct {
 	items  []item
 	// memory must admit the reads. If it is nil, each read waits for scratch memory.
 	memory *budget.Reservation
+	// patient makes a read wait for the bucket. Otherwise it fails at a cold record.
+	patient bool
 }
 
 // foundMax bounds the messages that a finder keeps. A compressed batch can have millions.
@@ -28,7 +30,7 @@ func (f *finder) size() int { return f.reader.Size() }
 
 // recycle returns a finder to the pool, unless it holds a large batch.
 func (v *View) recycle(f *finder) {
-	if f.size() <= copyKept {
+	if f.patient = false; f.size() <= copyKept {
 		v.finders.Put(f)
 	}
 }
@@ -38,7 +40,7 @@ func (v *View) recycle(f *finder) {
 func (f *finder) from(s *logstore.Store, sh logstore.Shard, offset int64, most int) (items []item, err error) {
 	read := func(r *budget.Reservation) (err error) {
 		r.Restart(0) // the batch replaces the one before
-		f.reader.Memory = r
+		f.reader.Memory, f.reader.NoWait = r, !f.patient
 		items, err = f.read(s, sh, offset, most)
 		f.reader.Memory = nil // r goes back to a pool
 		return err

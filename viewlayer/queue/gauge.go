@@ -25,7 +25,8 @@ func (l length) exceeds(limit length) bool {
 
 // gauge measures the ready messages of a queue with a length limit. The log knows their number.
 // For a limit in bytes, the gauge reads each message once and keeps sums. It takes nobody's word for
-// a change, so it is right whichever node or protocol has added or removed messages.
+// a change, so it is right whichever node or protocol has added or removed messages. The bytes of
+// messages that have moved to the bucket before the limit was set come from the manifest.
 type gauge struct {
 	mu       sync.Mutex
 	weighs   bool // the lengths below include bytes
@@ -72,6 +73,7 @@ func (v *View) measure(a *account, limit length, p precision) (total length, err
 	m := measuring{gauge: &a.gauge, v: v, precision: p}
 	if limit.bytes != never {
 		m.finder = v.finders.Get().(*finder)
+		m.finder.patient = true // it meets a remote record only if an upload ends meanwhile
 		defer v.recycle(m.finder)
 	}
 	m.mu.Lock()
@@ -121,6 +123,8 @@ func (m *measuring) addShard(total *length, sh logstore.Shard, from int64, parts
 	if err != nil {
 		return err
 	}
+	remote, from := m.remoteBytes(sh, from, end)
+	total.bytes += remote
 	w := m.weightsOf(sh)
 	if from = max(from, first); from < w.from { // a move has set the cursor back
 		*w = weights{}
@@ -140,6 +144,14 @@ func (m *measuring) addShard(total *length, sh logstore.Shard, from int64, parts
 	}
 	total.bytes += w.sum.bytes
 	return err
+}
+
+// remoteBytes returns the bytes that a range has in the bucket, and where its local part begins.
+func (m *measuring) remoteBytes(sh logstore.Shard, from, end int64) (bytes, local int64) {
+	if local = min(m.v.store.Floor(sh), end); local <= from {
+		return 0, from
+	}
+	return m.v.store.RemoteValueBytes(sh, logstore.Range{From: from, To: local}), local
 }
 
 func (g *gauge) weightsOf(sh logstore.Shard) *weights {
@@ -185,7 +197,13 @@ func (m *measuring) between(sh logstore.Shard, from, end int64) (l length, err e
 		l.messages, err = m.v.store.LiveBetween(sh, from, end)
 		return l, err
 	}
-	for it, err := range m.finder.between(m.v.store, sh, from, end) {
+	remote, local := m.remoteBytes(sh, from, end)
+	if l.bytes = remote; local > from {
+		if l.messages, err = m.v.store.LiveBetween(sh, from, local); err != nil {
+			return l, err
+		}
+	}
+	for it, err := range m.finder.between(m.v.store, sh, local, end) {
 		if err != nil {
 			return l, err
 		}

@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/polylog-broker/polylog/logstore/budget"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -72,10 +73,14 @@ func (q *Queue) Get(ctx context.Context, h *Holder, noAck bool, f func(*Delivery
 }
 
 func (q *Queue) get(ctx context.Context, h *Holder, noAck bool, g *getter) (left int64, err error) {
-	return withMemory(ctx, q.v, func(r *budget.Reservation) (int64, error) {
-		g.memory = r
-		return q.tryGet(ctx, h, noAck, g)
+	err = q.v.store.AwaitRemote(ctx, func() (err error) {
+		left, err = withMemory(ctx, q.v, func(r *budget.Reservation) (int64, error) {
+			g.memory = r
+			return q.tryGet(ctx, h, noAck, g)
+		})
+		return err
 	})
+	return left, err
 }
 
 func (q *Queue) tryGet(ctx context.Context, h *Holder, noAck bool, g *getter) (left int64, err error) {
@@ -111,7 +116,7 @@ func (q *Queue) tryGet(ctx context.Context, h *Holder, noAck bool, g *getter) (l
 func (q *Queue) takeFor(ctx context.Context, h *Holder, noAck bool, g *getter) (int, error) {
 	// A consumer with credit has waited longer than the Get, even if its goroutine has not run yet.
 	if len(q.localConsumers()) > 0 {
-		if _, err := q.takeForConsumers(g.memory); err != nil {
+		if _, err := q.takeForConsumers(g.memory); err != nil && !partition.IsCold(err) {
 			return 0, err
 		}
 		q.nudge()

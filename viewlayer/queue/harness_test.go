@@ -30,9 +30,16 @@ type stand struct {
 // newStand opens a store in memory-backed files and the queues of node "n1" on it.
 func newStand(t *testing.T, change ...func(*Options)) *stand {
 	t.Helper()
+	return newStandOn(t, logstore.Options{}, change...)
+}
+
+// newStandOn is newStand with further options of the store.
+func newStandOn(t *testing.T, o logstore.Options, change ...func(*Options)) *stand {
+	t.Helper()
+	o.Dir, o.FS, o.Memory = "log", vfs.NewMem(), scarceMemory()
 	s := &stand{t: t}
 	s.clock.Store(1_700_000_000_000)
-	store, err := logstore.Open(logstore.Options{Dir: "log", FS: vfs.NewMem(), Memory: scarceMemory()})
+	store, err := logstore.Open(o)
 	if err != nil {
 		t.Fatal(err)
 	}

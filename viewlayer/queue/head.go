@@ -106,22 +106,23 @@ func (q *Queue) expireHeads(ctx context.Context) error {
 
 func (q *Queue) removeExpired(ctx context.Context) error {
 	now := q.v.now().UnixMilli()
+	var cold partition.Cold
 	for part := range q.parts {
 		err := q.look(part)
 		if err == nil && now >= q.parts[part].outlook.due {
 			err = q.takeDead(ctx, part, demand{asOf: now})
 		}
-		if err != nil {
+		if err != nil && !cold.Skips(err) {
 			return q.goneOr(err)
 		}
 	}
-	return nil
+	return cold.Err
 }
 
 // expireBeforeCount keeps expired messages out of a count. A failure is only logged, so that a
-// queue with a damaged record can still be counted, purged and deleted.
+// queue with a damaged record can still be counted, purged and deleted. A cold head stays.
 func (q *Queue) expireBeforeCount(ctx context.Context) {
-	if err := q.expireHeads(ctx); err != nil && !isDeleted(err) {
+	if err := q.expireHeads(ctx); err != nil && !isDeleted(err) && !partition.IsCold(err) {
 		q.v.log.Warnf("the count of queue '%s' in vhost '%s' may include expired messages: %v", q.t.Name, q.t.Namespace, err)
 	}
 }

@@ -17,28 +17,47 @@ var errEnough = errors.New("no more messages are wanted")
 // goes through one partition after the other, the highest priority first. Deliveries wait
 // meanwhile, so show must not block.
 func (q *Queue) Peek(ctx context.Context, from Position, show func(*Delivery) bool) error {
+	p := peeking{from: from, show: show, next: from.Offset}
+	err := q.v.store.AwaitRemote(ctx, func() error { return p.goOn(ctx, q) })
+	if errors.Is(err, errEnough) {
+		return nil
+	}
+	return err
+}
+
+// peeking is the progress of a Peek, which gives up the taking lock while it waits for the bucket.
+type peeking struct {
+	from  Position
+	show  func(*Delivery) bool
+	parts []int // that are left; nil at first
+	next  int64 // in the first of them
+}
+
+func (p *peeking) goOn(ctx context.Context, q *Queue) error {
 	q, err := q.lockLatest(ctx)
 	if err != nil {
 		return err
 	}
 	defer q.taking.pass()
-	parts := q.serviceOrder()
-	if from.Partition != AllPartitions {
-		parts, err = []int{from.Partition}, q.checkPartition(from.Partition)
+	if p.from.Partition != AllPartitions {
+		p.parts, err = []int{p.from.Partition}, q.checkPartition(p.from.Partition)
+	} else if p.parts == nil {
+		p.parts = q.serviceOrder()
 	}
-	for ; err == nil && len(parts) > 0; parts = parts[1:] {
-		err = q.eachReady(parts[0], logstore.Range{From: from.Offset, To: maxOffset}, func(it *item, _ *returnedRecord) error {
-			if !show(&Delivery{
-				Queue: q, Record: it.rec, Timestamp: it.ts, Offset: it.offset, Partition: int32(parts[0]),
+	for err == nil && len(p.parts) > 0 {
+		part := p.parts[0]
+		err = q.eachReady(part, logstore.Range{From: p.next, To: maxOffset}, func(it *item, _ *returnedRecord) error {
+			if p.next = it.offset + 1; !p.show(&Delivery{
+				Queue: q, Record: it.rec, Timestamp: it.ts, Offset: it.offset, Partition: int32(part),
 				Acquired: it.acquired, Failed: it.failed,
 			}) {
 				return errEnough
 			}
 			return nil
 		})
-	}
-	if errors.Is(err, errEnough) {
-		return nil
+		if err == nil {
+			p.parts, p.next = p.parts[1:], p.from.Offset
+		}
 	}
 	return err
 }

@@ -38,7 +38,7 @@ func (p *post) close() {
 	p.letters.Reset()
 	clear(p.rooms)
 	p.refusals = refusals{}
-	if p.finder.memory = nil; p.finder.size()+p.letters.Cap() <= 2*copyKept {
+	if p.finder.memory, p.finder.patient = nil, false; p.finder.size()+p.letters.Cap() <= 2*copyKept {
 		p.v.posts.Put(p)
 	}
 }

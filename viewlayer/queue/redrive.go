@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -76,7 +77,8 @@ func (r redrive) run(ctx context.Context, q *Queue, operation string) (Redriven,
 		}
 		for r.left.From < r.left.To && r.Moved < r.Limit {
 			before := r
-			if err = r.step(ctx, q); errors.Is(err, logstore.ErrConflict) {
+			err = q.v.store.AwaitRemote(ctx, func() error { return r.step(ctx, q) })
+			if errors.Is(err, logstore.ErrConflict) {
 				r, err = before, q.v.awaitLatest(ctx)
 			}
 			if err != nil {
@@ -131,15 +133,18 @@ func (r *redrive) gather(ctx context.Context, q *Queue, p *post) (withdrawal, er
 		if err != nil {
 			return err
 		}
+		r.left.From++
 		if *count++; count == &r.Moved {
 			w[of] = append(w[of], it.offset)
 		}
 		return ctx.Err()
 	})
-	if errors.Is(err, errNoRoom) {
+	if errors.Is(err, errNoRoom) || partition.IsCold(err) && read.messages > 0 {
 		return w, nil
 	}
-	r.left.From = r.left.To
+	if err == nil {
+		r.left.From = r.left.To
+	}
 	return w, err
 }
 

@@ -17,6 +17,10 @@ func (q *Queue) Replay(ctx context.Context, at Position) error {
 	if !q.retains() {
 		return q.refuseOffset(at, "cannot be replayed, because the queue deletes settled messages")
 	}
+	return q.v.store.AwaitRemote(ctx, func() error { return q.tryReplay(ctx, at) })
+}
+
+func (q *Queue) tryReplay(ctx context.Context, at Position) error {
 	q, err := q.lockLatest(ctx)
 	if err != nil {
 		return err

@@ -7,6 +7,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
 )
@@ -126,7 +127,12 @@ messages:
 		case c.q.rules().retry.delays(why):
 			h.retries.add(c.q, retry{c.part, m.offset, acquired, failed})
 		case tail:
-			if err := h.mover.move(c.shard, h.v.store, m.offset, acquired, failed); err != nil {
+			err := h.mover.move(c.shard, h.v.store, m.offset, acquired, failed)
+			if partition.IsCold(err) && h.mover.moved.Bytes() > 0 {
+				c.postpone(k)
+				break messages
+			}
+			if err != nil {
 				return fmt.Errorf("moving a message of queue '%s' to its tail: %w", c.q.t.Name, err)
 			}
 			*deleted = append(*deleted, one(m.offset))

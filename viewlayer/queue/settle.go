@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -65,6 +66,10 @@ func (h *Holder) endSome(ctx context.Context, claims []*claim, how *settlement) 
 	defer h.deaths.reset()
 	for len(claims) > 0 {
 		e, res, err := h.planAndCommit(ctx, claims, how)
+		if partition.IsCold(err) && h.stall(claims, how, err) {
+			claims = stillTouched(claims)
+			continue
+		}
 		if e == nil {
 			return err
 		}
@@ -87,7 +92,7 @@ func (h *Holder) endSome(ctx context.Context, claims []*claim, how *settlement) 
 					c.q.stop()
 				}
 			}
-		case isDiskFull(err) && h.stall(claims, how):
+		case isDiskFull(err) && h.stall(claims, how, err):
 			claims = stillTouched(claims)
 		default:
 			return err

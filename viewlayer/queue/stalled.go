@@ -6,12 +6,14 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 )
 
 // A full disk refuses a settlement that copies much data, to dead-letter queues or to the tail. The
 // messages that need a copy then stall: they stay claimed, even after their holder is closed, and
 // the sweep settles them once the disk has room. The holder's other settlements go on and make that
 // room. Only memory knows of a stalled settlement, so a restart requeues its messages.
+// A message that must be copied stalls in the same way while it is cold.
 
 // stalledMax bounds the stalled messages of a holder. Beyond it, callers get the store's error.
 const stalledMax = 64 << 10
@@ -43,7 +45,7 @@ func (how *settlement) copies(q *Queue, m *held) bool {
 
 // stall takes the messages that need a copy out of the current settlement, and reports whether
 // there were any. The acting lock is held.
-func (h *Holder) stall(claims []*claim, how *settlement) bool {
+func (h *Holder) stall(claims []*claim, how *settlement, cause error) bool {
 	if how.resumed || h.stalls.messages >= stalledMax {
 		return false
 	}
@@ -62,7 +64,9 @@ func (h *Holder) stall(claims []*claim, how *settlement) bool {
 		return false
 	}
 	if len(h.stalls.waiting) == 0 {
-		h.v.log.Warnf("dead letters or requeued messages of '%s' wait for room on the disk", h.name)
+		if isDiskFull(cause) { // the store logs a failing bucket
+			h.v.log.Warnf("dead letters or requeued messages of '%s' wait for room on the disk", h.name)
+		}
 		h.v.later(h.resume)
 	}
 	h.stalls.waiting = append(h.stalls.waiting, s)
@@ -77,7 +81,7 @@ func (h *Holder) resume(ctx context.Context) (done bool, err error) {
 	}
 	defer h.acting.pass()
 	for _, s := range h.stalls.waiting {
-		if err := h.end(ctx, touch(s.leases), &s.how); isDiskFull(err) {
+		if err := h.end(ctx, touch(s.leases), &s.how); isDiskFull(err) || partition.IsCold(err) {
 			return false, nil
 		} else if err != nil {
 			return false, err

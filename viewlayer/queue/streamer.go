@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/stream"
 )
 
@@ -89,9 +90,16 @@ func (st *streamer) serve() {
 }
 
 func (st *streamer) run() error {
+	var waits coldLog
 	for st.ctx.Err() == nil {
 		st.watchPartitions()
 		messages, atEnd, err := st.reader.Peek(st.ctx)
+		if partition.IsCold(err) {
+			waits.note(st.q, err)
+			st.reader.Pause()
+			st.q.v.awaitCold(st.ctx, err, st.grown)
+			continue
+		}
 		if err == nil && (atEnd || len(messages) > 0 && !st.deliver(messages)) {
 			err = st.sleep(atEnd)
 		}

@@ -140,24 +140,32 @@ func (q *Queue) take(ctx context.Context) (int, error) {
 	if q.byPriority != nil {
 		return q.takeByPriority(ctx, d)
 	}
+	var cold partition.Cold
+	var held []int // partitions whose fresh messages must not overtake a cold one that has come back
 	for i := range q.parts {
 		part := (q.turn + i) % len(q.parts)
-		if n, err := q.takeReturned(ctx, part, d); n > 0 || err != nil {
+		if n, err := q.takeReturned(ctx, part, d); cold.Skips(err) {
+			held = append(held, part)
+		} else if n > 0 || err != nil {
 			return n, err
 		}
 	}
-	if len(q.taker.ahead) > 0 { // what was read is served before another partition is read
-		if n, err := q.takeFresh(ctx, q.taker.part, d); n > 0 || err != nil {
+	// What was read is served before another partition is read.
+	if len(q.taker.ahead) > 0 && !slices.Contains(held, q.taker.part) {
+		if n, err := q.takeFresh(ctx, q.taker.part, d); !cold.Skips(err) && (n > 0 || err != nil) {
 			return n, err
 		}
 	}
 	for i := range q.parts {
 		part := (q.turn + i) % len(q.parts)
-		if n, err := q.takeFresh(ctx, part, d); n > 0 || err != nil {
+		if slices.Contains(held, part) {
+			continue
+		}
+		if n, err := q.takeFresh(ctx, part, d); !cold.Skips(err) && (n > 0 || err != nil) {
 			return n, err
 		}
 	}
-	return 0, nil
+	return 0, cold.Err
 }
 
 // takeFresh takes from behind the cursor.
@@ -261,7 +269,7 @@ func (q *Queue) fill(part, piece int) error {
 	clear(t.space) // the items may point into a large buffer that the next read drops
 	t.part, t.ahead = part, t.space[:0]
 	r := &t.reader
-	for r.KeepBatches = true; len(t.ahead) == 0; {
+	for r.KeepBatches, r.NoWait = true, true; len(t.ahead) == 0; {
 		t.lastPiece = r.Memory.Restart(piece)
 		more, err := r.Load(q.v.store, p.shard, p.from, t.lastPiece)
 		if err != nil {

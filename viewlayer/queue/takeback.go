@@ -111,6 +111,7 @@ func (q *Queue) readBack(sh logstore.Shard, spans []span) (cut int64, err error)
 		end = max(end, sp.end)
 	}
 	r := &b.reader
+	r.NoWait = true
 	more, err := r.Load(q.v.store, sh, spans[0].first, r.Memory.Restart(readBytes))
 	if err != nil {
 		return 0, fmt.Errorf("reading queue '%s': %w", q.t.Name, err)

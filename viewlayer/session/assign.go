@@ -29,6 +29,8 @@ type assignment struct {
 	members  []*storedReader // all of the group; nil until isAwaited needs them
 	txn      logstore.Txn
 	losses   []loss // reported by the node whose transaction succeeds
+	cold     partition.Cold
+	held     []logstore.Shard // their new messages must not overtake a cold one that was returned
 }
 
 // portion is what one member gets in an assignment.
@@ -63,11 +65,14 @@ func (g *group) assign() (more, deferred bool, err error) {
 	} else if err = a.takeReturned(); err == nil && len(a.txn.Do) == 0 && len(a.open) > 0 {
 		err = a.takeNew()
 	}
-	g.live = err == nil && !a.blocked && len(a.open) > 0 && (g.live || len(a.txn.Do) == 0 && !a.deferred)
+	g.live = err == nil && a.cold.Err == nil && !a.blocked && len(a.open) > 0 && (g.live || len(a.txn.Do) == 0 && !a.deferred)
 	if !a.deferred {
 		g.waitedFor = turn{}
 	}
 	if a.turns.update(&a.txn, a.given, a.membersWithRoom()); err != nil || len(a.txn.Do) == 0 {
+		if err == nil && !more {
+			err = a.cold.Err
+		}
 		return more, a.deferred, err
 	}
 	return true, false, a.commit()
@@ -145,11 +150,18 @@ func (a *assignment) takeReturned() error {
 			break
 		}
 		at, key := parseLocation(rest), g.id.key(returnedPart+rest)
+		if slices.Contains(a.held, at.shard) {
+			continue
+		}
 		src, err := g.sourceOf(at.shard)
 		if err != nil {
 			return err
 		}
 		e, err := g.v.entryAt(src, at.offset)
+		if a.cold.Skips(err) {
+			a.held = append(a.held, at.shard)
+			continue
+		}
 		if err != nil {
 			return err
 		}
@@ -209,11 +221,17 @@ func (a *assignment) takeNew() error {
 		if err != nil {
 			return err
 		}
+		if slices.Contains(a.held, sh) {
+			continue
+		}
 		mark, err := g.readPassMark(sh)
 		if err != nil {
 			return err
 		}
 		next, err := a.takeFrom(sh, at.offset, &mark)
+		if a.cold.Skips(err) {
+			continue
+		}
 		if err != nil {
 			return err
 		}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -23,6 +24,7 @@ type cursor struct {
 	queued  bool // the cursor is in Session.behind
 	hurried bool // the cursor is in Session.hurried
 	busy    bool // the last page had a message for the session, so summaries would not help
+	cold    bool // it waits for the bucket; see putOff
 
 	// These let QoS 0 messages overtake a full window (pass.go).
 	passed       int64 // those between next and this offset were sent
@@ -142,13 +144,15 @@ func (s *Session) nextBehind() (c *cursor) {
 // catchUp offers one page to a cursor that is behind.
 func (s *Session) catchUp() error {
 	c := s.nextBehind()
-	if !s.isOpen(c) || c.live {
+	if !s.isOpen(c) || c.live || c.cold {
 		return nil
 	}
 	p, from, allowed, err := s.readAhead(c, c.next)
 	switch {
 	case is[*logstore.UnknownShardError](err):
 		s.closeCursor(c)
+	case partition.IsCold(err):
+		s.putOff(c, err)
 	case err != nil:
 		return err
 	case s.isOpen(c):
@@ -177,6 +181,9 @@ func (s *Session) readAhead(c *cursor, offset int64) (p *page, from, allowed int
 		}
 		if err == nil {
 			p, err = s.v.pageAt(c.feed.connectedSince(c.resumed), from)
+		}
+		if partition.IsCold(err) && from > allowed { // the cursor keeps what it has skipped
+			p, err = &page{from: from, next: from}, nil
 		}
 	})
 	return p, from, allowed, err

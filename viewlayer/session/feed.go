@@ -31,7 +31,7 @@ type feed struct {
 
 	forWildcards atomic.Bool // the feed is among its namespace's wildcardFeeds
 	trailed      atomic.Bool // a session could not take the last page, so the next one is cached
-	resting      atomic.Bool // a read has failed, and is tried again after retryPause
+	resting      atomic.Bool // a read has failed, and is tried again after a pause
 	losses       lossLog
 }
 
@@ -47,16 +47,23 @@ func (f *feed) run() (more bool) {
 		err = f.skipDamage() // the store has logged it
 	}
 	v.untilRead.mark(f.of.ID)
-	if err != nil && !is[*logstore.UnknownShardError](err) && v.ctx.Err() == nil {
+	if partition.IsCold(err) {
+		f.rest(func() { v.awaitCold(err, nil) })
+	} else if err != nil && !is[*logstore.UnknownShardError](err) && v.ctx.Err() == nil {
 		v.opts.log.Warnf("reading topic '%s' for subscribers failed and is tried again: %v", f.topic, err)
-		f.resting.Store(true)
-		v.spawn(func() {
-			v.pause(retryPause)
-			f.resting.Store(false)
-			v.shardsGrew([]logstore.Shard{f.shard})
-		})
+		f.rest(func() { v.pause(retryPause) })
 	}
 	return more
+}
+
+// rest keeps the feed from reading until wait has returned, without holding a worker.
+func (f *feed) rest(wait func()) {
+	f.resting.Store(true)
+	f.v.spawn(func() {
+		wait()
+		f.resting.Store(false)
+		f.v.shardsGrew([]logstore.Shard{f.shard})
+	})
 }
 
 // skipUnread moves the feed to an offset if only groups hold it, which read for themselves.

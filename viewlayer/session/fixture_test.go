@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/bucket"
 	"github.com/polylog-broker/polylog/logstore/logtest"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
@@ -21,12 +22,16 @@ import (
 
 // testCluster is one node or several, on disks in memory. It runs in a bubble of testing/synctest.
 type testCluster struct {
-	t     *testing.T
-	nodes []*node
-	order logstore.Sequencer // nil for one node
-	rules []Rule
-	epoch uint64 // of all nodes
+	t      *testing.T
+	nodes  []*node
+	order  logstore.Sequencer // nil for one node
+	rules  []Rule
+	epoch  uint64 // of all nodes
+	bucket bucket.Bucket
 }
+
+// coldCache is the cache of a node with a bucket.
+const coldCache = 64 << 10
 
 type node struct {
 	*View
@@ -51,7 +56,9 @@ func (c *testCluster) start() {
 	c.epoch++
 	epoch, newID := c.epoch, func() topic.ID { return topic.ID([]byte(rand.Text())) }
 	for i, n := range c.nodes {
-		store, err := logstore.Open(logstore.Options{Dir: "log", FS: n.disk, SegmentBytes: 256 << 10, Sequencer: c.order})
+		store, err := logstore.Open(logstore.Options{
+			Dir: "log", FS: n.disk, SegmentBytes: 256 << 10, Sequencer: c.order, Bucket: c.bucket, RemoteCache: coldCache,
+		})
 		must(c.t, err)
 		synctest.Wait() // until it has followed the order
 		o := Options{

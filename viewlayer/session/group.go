@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 )
 
 // group is a shared subscription that has members connected to this node. Its goroutine assigns
@@ -205,6 +206,8 @@ func (g *group) run(ctx context.Context) {
 		case errors.Is(err, logstore.ErrConflict): // another node was faster, or a member has left
 		case is[*logstore.UnknownShardError](err):
 			g.outdated.Store(true)
+		case partition.IsCold(err):
+			g.v.awaitCold(err, g.work)
 		case isDamage(err):
 			g.reportDamage(err) // the store has logged it
 			g.v.pause(retryPause)

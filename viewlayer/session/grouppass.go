@@ -74,6 +74,8 @@ func (a *assignment) takePassing() (more bool, err error) {
 		more, err = a.passIn(sh)
 		switch {
 		case isDamage(err): // the members are told when the cursor gets there
+		case a.cold.Skips(err):
+			g.unsearched.push(sh)
 		case more || err != nil:
 			g.unsearched.push(sh)
 			return more, err

@@ -172,7 +172,7 @@ func (v *View) extendIndex(src source) (more bool) {
 }
 
 // listOfflineFilters gives an index the filters of the sessions that are offline now. An index that
-// had none begins at the lowest of their cursors.
+// had none begins at the lowest of their cursors, but not in the bucket.
 func (v *View) listOfflineFilters(index *offlineIndex, src source, end int64) {
 	first, _, err := v.store.Bounds(src.shard)
 	rs, rulesErr := v.rules()
@@ -193,7 +193,7 @@ func (v *View) listOfflineFilters(index *offlineIndex, src source, end int64) {
 	index.mu.Lock()
 	defer index.mu.Unlock()
 	if fresh {
-		index.end, index.byPattern = max(first, lowest), map[string]*matchRanges{}
+		index.end, index.byPattern = max(first, lowest, v.store.Floor(src.shard)), map[string]*matchRanges{}
 	}
 	for pattern := range index.byPattern {
 		if _, ok := wanted[pattern]; !ok {

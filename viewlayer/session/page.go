@@ -89,7 +89,7 @@ func (d *decoder) giveBack() {
 }
 
 // read fills a page from an offset on. At the end of the shard, p.next equals from. It waits if
-// the records are large and the memory budget has no room.
+// the records are large and the memory budget has no room, but not for the bucket (cold.go).
 func (v *View) read(src source, from int64, p *page) error {
 	const copies = 2 // in the decoder and in the page
 	return v.store.Memory().Run(v.ctx, budget.Outgoing, copies, func(r *budget.Reservation) error {
@@ -100,7 +100,7 @@ func (v *View) read(src source, from int64, p *page) error {
 func (v *View) readWithin(r *budget.Reservation, src source, from int64, p *page) error {
 	d := decoders.Get().(*decoder)
 	defer d.giveBack()
-	d.reader.Memory = r
+	d.reader.Memory, d.reader.NoWait = r, true
 	d.reader.ReadUnsynced() // QoS 0 waits for no sync
 	clear(p.entries)        // they may hold large payloads
 	p.from, p.entries, p.foreign, p.trimmed = from, p.entries[:0], p.foreign[:0], false

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 )
 
 // A full window stops a cursor at the next message with QoS 1 or 2. The QoS 0 messages behind that
@@ -62,10 +63,14 @@ func (s *Session) schedulePassing(c *cursor) {
 // passPage is the pump's step that lets the QoS 0 messages of one page overtake.
 func (s *Session) passPage() error {
 	c := s.stalled[0]
-	if s.stalled, c.stalled = s.stalled[1:], false; !s.isOpen(c) || c.passing {
+	if s.stalled, c.stalled = s.stalled[1:], false; !s.isOpen(c) || c.passing || c.cold {
 		return nil
 	}
 	p, from, _, err := s.readAhead(c, max(c.next, c.passed))
+	if partition.IsCold(err) {
+		s.putOff(c, err)
+		return nil
+	}
 	if err != nil || !s.isOpen(c) {
 		if is[*logstore.UnknownShardError](err) || isDamage(err) {
 			return nil // catchUp handles it when the cursor gets there

@@ -6,6 +6,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
@@ -85,6 +86,7 @@ type Session struct {
 	waiting       []*group      // groups that found no room here
 	final         []logstore.Op // record the disconnection
 	losses        lossLog
+	cold          *coldReads // nil unless a read waits for the bucket
 
 	loaded, paused, pumping, failed, closed bool
 	hurrying                                bool // the last page was for a hurried cursor
@@ -122,13 +124,15 @@ func (s *Session) pump() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for step := s.nextStep(); step != nil && s.v.ctx.Err() == nil; step = s.nextStep() {
-		if err := step(s); err != nil {
+		if err := step(s); partition.IsCold(err) {
+			s.putOff(nil, err)
+		} else if err != nil {
 			s.failed = true
 			s.sink.Disconnect(err)
 		}
 		s.wakeGroups()
 	}
-	if s.pumping = false; len(s.walks)+len(s.behind)+s.flights.queued.len() == 0 {
+	if s.pumping = false; len(s.walks)+len(s.behind)+s.flights.queued.len() == 0 && s.cold == nil {
 		s.ahead = lookahead{}
 		for _, c := range s.hurried {
 			c.hurried = false
@@ -143,21 +147,21 @@ const settledMax = 256
 // nextStep returns what the pump can do now, or nil. A step is called with s.mu held, and releases
 // it while it reads or writes the log.
 func (s *Session) nextStep() func(*Session) error {
-	queued := s.flights.queued.all()
+	queued, sends := s.flights.queued.all(), s.cold == nil || !s.cold.sending
 	switch {
 	case s.closed || s.failed || s.paused:
 		return nil
-	case len(queued) > 0 && s.maySend(&queued[0]):
+	case sends && len(queued) > 0 && s.maySend(&queued[0]):
 		return (*Session).sendQueued
-	case len(s.walks) > 0 && (s.hasRoom() || !s.walkWaits && s.sink.HasRoom()):
+	case sends && len(s.walks) > 0 && (s.hasRoom() || !s.walkWaits && s.sink.HasRoom()):
 		return (*Session).sendRetained
 	case len(s.releases) > 0 || len(queued) > 0 && queued[0].unsaved:
 		return (*Session).saveFlights
 	case len(s.settled) >= settledMax:
 		return (*Session).saveSettled
-	case len(s.behind) > 0 && s.hasRoom():
+	case sends && len(s.behind) > 0 && s.hasRoom():
 		return (*Session).catchUp
-	case len(s.stalled) > 0 && s.mayPass():
+	case sends && len(s.stalled) > 0 && s.mayPass():
 		return (*Session).passPage
 	}
 	return nil

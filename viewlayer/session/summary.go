@@ -7,6 +7,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
@@ -85,8 +86,8 @@ func (f *feed) skip(patterns []string, from, end int64) (int64, error) {
 	}
 	for ; blockEnd(from) <= end; from = blockEnd(from) {
 		s, err := f.summaryAt(from)
-		if isDamage(err) {
-			return from, nil // the records before the damage can still be read
+		if isDamage(err) || is[*logstore.BucketError](err) {
+			return from, nil // the records before that one can still be read
 		} else if err != nil || slices.ContainsFunc(needs, s.hasAll) {
 			return from, err
 		}
@@ -94,12 +95,24 @@ func (f *feed) skip(patterns []string, from, end int64) (int64, error) {
 	return from, nil
 }
 
+// unfinished is the summary of a block's records before a cold one. The next attempt goes on there,
+// because the cache of the bucket may be too small for a whole block.
+type unfinished struct {
+	summary summary
+	next    int64
+}
+
 func (f *feed) summaryAt(offset int64) (summary, error) {
-	always := func(summary) bool { return true }
-	return f.v.summaries.get(location{f.shard, offset}, always, func() (s summary, _ int, _ error) {
-		end := blockEnd(offset)
-		for from := end - blockRecords; from < end; {
+	at, end := location{f.shard, offset}, blockEnd(offset)
+	return f.v.summaries.get(at, func(summary) bool { return true }, func() (summary, int, error) {
+		begun, _ := f.v.unfinished.find(at, func(unfinished) bool { return true })
+		s, start := slices.Clone(begun.summary), max(begun.next, end-blockRecords)
+		for from := start; from < end; {
 			p, err := f.v.pageAt(f.source, from)
+			if partition.IsCold(err) && from > start {
+				s = s.sorted()
+				f.v.unfinished.add(at, unfinished{s, from}, 4*len(s))
+			}
 			if err != nil {
 				return nil, 0, err
 			}
@@ -108,8 +121,12 @@ func (f *feed) summaryAt(offset int64) (summary, error) {
 			}
 			from = p.next
 		}
-		slices.Sort(s)
-		s = slices.Clone(slices.Compact(s))
+		s = s.sorted()
 		return s, 4 * len(s), nil
 	})
+}
+
+func (s summary) sorted() summary {
+	slices.Sort(s)
+	return slices.Clone(slices.Compact(s))
 }

@@ -188,7 +188,11 @@ func (s *Session) returnedFlights(sub *subscription, most int) (flights []flight
 			continue // its topic was deleted
 		}
 		var e *entry
-		if e, err = v.entryAt(sources[i], at.offset); e != nil {
+		err = v.store.AwaitRemote(v.ctx, func() (err error) {
+			e, err = v.entryAt(sources[i], at.offset)
+			return err
+		})
+		if e != nil {
 			f := flight{location: at, name: sources[i].topic, claim: id.key(returnedPart + rest), unsaved: true}
 			sub.apply(e, &f)
 			flights = append(flights, f)

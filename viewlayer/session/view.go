@@ -99,6 +99,7 @@ type View struct {
 	stopFeeds    func()
 	pages        cache[*page]
 	summaries    cache[summary]
+	unfinished   cache[unfinished]
 	indexes      offlineIndexes
 	horizons     sync.Map // logstore.Shard to *horizon
 	retainedPass retainedPass

@@ -75,6 +75,8 @@ func (r *Reader) Grow(t *topic.Topic) {
 // Peek returns the next messages, which are valid until the next Peek, Pause or Rest. It does a
 // bounded amount of work, so it may return none before the reader is at the end of all partitions.
 // It waits for room in the memory budget. A deleted topic is a *logstore.UnknownShardError.
+// It does not wait for the bucket. If no other partition has messages, the error is a
+// *logstore.NotYetError or a *logstore.BucketError, and a later Peek goes on at the same place.
 func (r *Reader) Peek(ctx context.Context) (messages []Message, atEnd bool, err error) {
 	if len(r.ahead) > 0 {
 		return r.ahead, false, nil
@@ -142,13 +144,14 @@ func (r *Reader) decode() (n int, err error) {
 // read replaces the finished piece by one of the next partition that has records.
 func (r *Reader) read() (atEnd bool, err error) {
 	r.offsets[r.part] = max(r.offsets[r.part], r.records.Resume())
-	r.records.Memory = r.loading
+	r.records.Memory, r.records.NoWait = r.loading, true
 	size := r.loading.Restart(readBytes)
+	var cold partition.Cold
 	for range r.shards {
 		r.part = (r.part + 1) % len(r.shards)
-		if more, err := r.records.Load(r.store, r.shards[r.part], r.offsets[r.part], size); err != nil || more {
+		if more, err := r.records.Load(r.store, r.shards[r.part], r.offsets[r.part], size); !cold.Skips(err) && (err != nil || more) {
 			return false, err
 		}
 	}
-	return true, nil
+	return cold.Err == nil, cold.Err
 }

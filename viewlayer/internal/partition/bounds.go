@@ -48,7 +48,8 @@ const (
 
 // Count returns the number of messages at from <= offset < to, including those that are ordered but
 // not readable yet. It ends at the oldest open transaction. Only reading tells markers and aborted
-// records from messages, so they are counted too where they lie beyond the first countedBytes.
+// records from messages, so they are counted too where they lie beyond the first countedBytes,
+// or behind a cold record.
 func Count(s *logstore.Store, sh logstore.Shard, from, to int64) (int64, error) {
 	to = min(to, Held(s, sh))
 	if !HasMarkers(s, sh) {
@@ -60,9 +61,12 @@ func Count(s *logstore.Store, sh logstore.Shard, from, to int64) (int64, error) 
 	}
 	var n int64
 	err = s.Memory().Run(context.Background(), budget.Scratch, 1, func(memory *budget.Reservation) (err error) {
-		n, err = countByReading(&Reader{Memory: memory}, s, sh, from, min(to, end))
+		n, err = countByReading(&Reader{Memory: memory, NoWait: true}, s, sh, from, min(to, end))
 		return err
 	})
+	if IsCold(err) {
+		return n, nil
+	}
 	return n, err
 }
 
@@ -90,7 +94,7 @@ func SkipHidden(s *logstore.Store, sh logstore.Shard, from int64) (int64, error)
 	}
 	const piece = 16 << 10 // one marker is the usual case
 	err := s.Memory().Run(context.Background(), budget.Scratch, 1, func(memory *budget.Reservation) error {
-		r := Reader{Memory: memory}
+		r := Reader{Memory: memory, NoWait: true}
 		for read := 0; read < countedBytes && len(r.pending) == 0; read += piece {
 			if more, err := r.Load(s, sh, from, memory.Restart(piece)); err != nil || !more {
 				return err

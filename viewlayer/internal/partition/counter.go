@@ -23,8 +23,8 @@ type Counter struct {
 type Reach int
 
 const (
-	Near  Reach = countedBytes // those beyond the first 4 MiB may count as messages
-	Whole Reach = math.MaxInt  // the count is exact
+	Near  Reach = countedBytes // those beyond the first 4 MiB, or behind a cold record, may count as messages
+	Whole Reach = math.MaxInt  // the count is exact, or fails at a cold record
 )
 
 const (
@@ -75,10 +75,14 @@ func (c *Counter) Between(s *logstore.Store, sh logstore.Shard, from, to int64, 
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.advance(counted.From)
-	if err := t.extend(s, sh, counted, reach); err != nil {
+	isTolerated := func(err error) bool { return reach != Whole && IsCold(err) }
+	if err := t.extend(s, sh, counted, reach); err != nil && !isTolerated(err) {
 		return 0, err
 	}
 	hidden, err := t.countHidden(s, sh, counted)
+	if isTolerated(err) {
+		err = nil
+	}
 	return max(n-hidden, 0), err
 }
 
@@ -192,7 +196,7 @@ func (t *tally) detail(s *logstore.Store, sh logstore.Shard, of logstore.Range) 
 // beyond the range. After a lack of memory it goes on behind the last piece that f has seen.
 func eachPiece(s *logstore.Store, sh logstore.Shard, rest logstore.Range, f func(*Reader) bool) error {
 	return s.Memory().Run(context.Background(), budget.Scratch, 1, func(memory *budget.Reservation) error {
-		for r := (&Reader{Memory: memory}); rest.From < rest.To; rest.From = r.end {
+		for r := (&Reader{Memory: memory, NoWait: true}); rest.From < rest.To; rest.From = r.end {
 			if more, err := r.Load(s, sh, rest.From, memory.Restart(stretchBytes)); err != nil || !more || !f(r) {
 				return err
 			}

@@ -29,6 +29,8 @@ type Reader struct {
 	Memory *budget.Reservation
 	// KeepBatches gives each compressed batch of a piece memory of its own.
 	KeepBatches bool
+	// NoWait makes a load fail where it would wait for the bucket; see IsCold.
+	NoWait bool
 
 	buffer  logstore.Buffer
 	scratch []*record.Scratch
@@ -47,7 +49,7 @@ func (r *Reader) ReadUnsynced() { r.buffer.Unsynced = true }
 // were trimmed. more is false at the end of the partition, and at the batch of an open transaction.
 // Errors are those of logstore.Store.Read.
 func (r *Reader) Load(s *logstore.Store, sh logstore.Shard, from int64, bytes int) (more bool, err error) {
-	r.buffer.Memory = r.Memory
+	r.buffer.Memory, r.buffer.NoWait = r.Memory, r.NoWait
 	chunk, more, err := s.ReadFrom(sh, from, bytes, &r.buffer)
 	held := r.start(s, sh, chunk, from)
 	return more && (!held || r.end > from), err
@@ -56,7 +58,7 @@ func (r *Reader) Load(s *logstore.Store, sh logstore.Shard, from int64, bytes in
 // LoadAt is Load for a caller that must learn of trimmed offsets. The error is a
 // *logstore.OffsetRangeError if from lies outside the partition's bounds.
 func (r *Reader) LoadAt(s *logstore.Store, sh logstore.Shard, from int64, bytes int) error {
-	r.buffer.Memory = r.Memory
+	r.buffer.Memory, r.buffer.NoWait = r.Memory, r.NoWait
 	chunk, err := s.Read(sh, from, bytes, &r.buffer)
 	r.start(s, sh, chunk, from)
 	return err
@@ -65,7 +67,7 @@ func (r *Reader) LoadAt(s *logstore.Store, sh logstore.Shard, from int64, bytes 
 // LoadWithDeleted is LoadAt for a reader that also wants the messages which were deleted a short
 // time ago. Errors are those of logstore.Store.ReadWithDeleted.
 func (r *Reader) LoadWithDeleted(s *logstore.Store, sh logstore.Shard, from int64, bytes int) error {
-	r.buffer.Memory = r.Memory
+	r.buffer.Memory, r.buffer.NoWait = r.Memory, r.NoWait
 	chunk, err := s.ReadWithDeleted(sh, from, bytes, &r.buffer)
 	r.start(s, sh, chunk, from)
 	return err

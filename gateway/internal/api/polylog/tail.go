@@ -100,6 +100,9 @@ func (tl *tailing) read(c *call) error {
 	defer r.Rest()
 	for ctx.Err() == nil && !tl.page.Full() {
 		messages, atEnd, err := r.Peek(ctx)
+		if notYet, is := errors.AsType[*logstore.NotYetError](err); is {
+			err = notYet.Wait(ctx)
+		}
 		if err != nil && !errors.Is(err, context.DeadlineExceeded) {
 			return err
 		}
