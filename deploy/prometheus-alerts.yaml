@@ -77,6 +77,40 @@ groups:
           summary: "A certificate in {{ $labels.setting }} of {{ $labels.instance }} has {{ $value | humanize }} days left."
           description: Replace the file. The broker reads it again without a restart.
 
+  - name: polylog-tier
+    rules:
+      - alert: PolylogUploadsFallBehind
+        expr: min_over_time(polylog_tier_waiting_bytes[30m]) > 2^30 or min_over_time(polylog_tier_uploads_blocked[15m]) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} does not get its old records into the bucket, so the disks fill."
+          description: "'polylog tier status' says why. If nothing fails, the bucket is slower than the publishers."
+      - alert: PolylogBucketFails
+        expr: increase(polylog_tier_requests_failed_total[5m]) > 0 or increase(polylog_tier_reads_failed_total[5m]) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Requests of {{ $labels.instance }} to the bucket fail."
+          description: The node's log has the bucket's answer. Readers of remote records wait meanwhile.
+      - alert: PolylogObjectsMissing
+        expr: polylog_tier_missing_objects > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "The bucket has lost {{ $value }} objects with live records."
+          description: "'polylog tier check' names them. Put them back, and look for a lifecycle rule on the bucket."
+      - alert: PolylogBucketHasAnotherOwner
+        expr: polylog_tier_foreign_owner == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "Another copy of the log of {{ $labels.instance }} owns the bucket, and may delete objects that this one needs."
+          description: Stop the other copy, and run 'polylog tier adopt' on the one that is to go on.
+      - alert: PolylogSnapshotIsOld
+        expr: polylog_tier_snapshot_age_seconds > 3600
+        labels: {severity: warning}
+        annotations:
+          summary: "A restore from the bucket would lose the last {{ $value | humanizeDuration }}."
+          description: "'polylog tier status' says why no snapshot is made. Raise this threshold if tier.snapshot_interval is over 15m."
+
   - name: polylog-messages
     rules:
       - alert: PolylogQueueWithoutConsumers

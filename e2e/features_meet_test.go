@@ -44,6 +44,7 @@ retrying    2:bcd   (declared) 2:bcd  3:gone no:d     3:gone    ok:gone 3:d     
 routed      3:abcd  3:abcd     3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
 mqtt-level  3:abcd  3:abcd     3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
 claimed     2:abcd  2:abcd     2:abcd 2:gone 0:gone   no:abcd   ok:abcd 2:ad    ok:cd   b:acd      ok:abcd   e:abcd    no:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
+remote      3:abcd  3:abcd     3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
 importing   3:abcd  (explicit) 3:abcd 3:gone 0:gone   no:abcd   ok:abcd 3:d     ok:abcd a-no:bcd   ok:abcd   (closed)  no:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
 `
 
@@ -157,7 +158,11 @@ func TestWhereFeaturesMeet(t *testing.T) {
 			if len(cells) != len(columns) {
 				t.Fatalf("the row has %d cells for %d operations", len(cells), len(columns))
 			}
-			b := harness.Start(t, harness.Options{Env: []string{httpSecretEnv}})
+			env := []string{httpSecretEnv}
+			if state == "remote" {
+				env = append(env, harness.EagerTiers(t.TempDir())...)
+			}
+			b := harness.Start(t, harness.Options{Env: env})
 			for i, operation := range columns {
 				t.Run(operation, func(t *testing.T) {
 					if why, ok := cannotMeet[cells[i]]; ok {

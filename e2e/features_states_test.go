@@ -31,6 +31,10 @@ var featureStates = map[string]func(*meeting){
 		m.sendAll("abc")
 		m.make(false, false, nil)
 	},
+	"remote": func(m *meeting) { // a, b and c are in the bucket, and later messages follow them
+		m.make(true, false, nil).sendAll("abc")
+		commandSoonSays(m.t, m.b, "topic show "+m.queue, "bucket 3 records")
+	},
 	"exclusive": func(m *meeting) {
 		m.declare = func(ch *amqp.Channel) (amqp.Queue, error) {
 			return ch.QueueDeclare(m.queue, false, false, true, false, nil)

@@ -43,6 +43,9 @@ func wantFigures(t *testing.T, text string) {
 		if strings.HasPrefix(d.Name, "polylog_tls_") {
 			continue // tls_test.go has certificates
 		}
+		if strings.HasPrefix(d.Name, "polylog_tier_") {
+			continue // this node has no bucket; the end-to-end tests have one
+		}
 		if slices.Contains(d.Labels, "queue") || slices.Contains(d.Labels, "topic") {
 			continue // this node has no queues
 		}

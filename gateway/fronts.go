@@ -46,6 +46,7 @@ func (g *Gateway) snapshot() *metrics.Snapshot {
 		Groups: g.views.groups.Figures(), Memory: g.store.Memory().Figures(), Delays: g.views.delays.Figures(),
 		TLS: g.tlsMetrics(), Transactions: g.views.transactions.Metrics(), QuotaPauses: g.views.quotas.Pauses(),
 		Node: g.nodeMetrics(),
+		Tier: g.tierMetrics(),
 	}
 	for _, l := range g.listeners {
 		s.Listeners = append(s.Listeners, metrics.Listener{

@@ -24,6 +24,7 @@ type plan struct {
 	store     logstore.Options
 	topics    topic.Defaults
 	retention time.Duration // between two sweeps
+	tier      config.Tier
 	queues    queue.Options
 	listeners []listenerPlan
 	http      httpPlan
@@ -82,9 +83,11 @@ func newPlan(c *config.Config) *plan {
 			CleanRate: orElse(c.Storage.CleanRate, -1), OpenFiles: c.Storage.OpenFiles,
 			Downgradable: c.Storage.Downgradable,
 			FreeMin:      orElse(c.Storage.FreeMin, -1), ScrubRate: c.Storage.ScrubRate,
+			RemoteCache: c.Tier.Cache,
 		},
 		topics:    topicDefaults(c),
 		retention: c.Retain.Interval,
+		tier:      c.Tier,
 		queues:    queueOptions(c),
 		groups:    groupOptions(c),
 		txns:      transaction.Options{TimeoutMax: c.Kafka.TransactionMax, IDExpiry: c.Kafka.TransactionalIDs},

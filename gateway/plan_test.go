@@ -51,6 +51,7 @@ var others = settings{
 	"oauth.issuer": "g", "oauth.audience": "h", "oauth.jwks_url": "https://i.invalid", "oauth.ca": "j", "oauth.name_claim": "k", "oauth.scope_claim": "l",
 	"cluster.tls": "true", "cluster.tls_ca": "d", "cluster.tls_cert": "e", "cluster.tls_key": "f", "kafka.advertise_tls": "there:17",
 	"kafka.anonymous": "none", "kafka.vhosts": "other", "kafka.login_timeout": "75s",
+	"tier.url": "bucket", "tier.default": "true", "tier.local_time": "81s", "tier.object_min": "82B", "tier.cache": "83MiB", "tier.keep": "84s",
 	"container.guess": "true", "proxy.from": "10.0.0.1",
 }
 

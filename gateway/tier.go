@@ -41,7 +41,7 @@ func openBucket(c config.Tier) (bucket.Bucket, error) {
 
 // useBucket gives the bucket to the log, which is not open yet.
 func (g *Gateway) useBucket() error {
-	c := g.opts.Config.Tier
+	c := g.plan.tier
 	if c.URL == "" {
 		return nil
 	}
@@ -50,7 +50,7 @@ func (g *Gateway) useBucket() error {
 		return err
 	}
 	g.tier = &tiering{bucket: bucket.NewMetered(b)}
-	g.plan.store.Bucket, g.plan.store.RemoteCache = g.tier.bucket, c.Cache
+	g.plan.store.Bucket = g.tier.bucket
 	return nil
 }
 
@@ -62,10 +62,10 @@ func (g *Gateway) openTier() {
 	}
 	log := partLogger(g.log, "tier")
 	t.owner = tier.NewOwner(g.store, tier.OwnerOptions{
-		Cluster: g.views.cluster, Keep: g.opts.Config.Tier.Keep, Now: g.now, Token: rand.Text, Logger: log,
+		Cluster: g.views.cluster, Keep: g.plan.tier.Keep, Now: g.now, Token: rand.Text, Logger: log,
 	})
 	o := tier.UploaderOptions{
-		Topics: g.views.topics, Defaults: g.plan.topics, ObjectMin: g.opts.Config.Tier.ObjectMin,
+		Topics: g.views.topics, Defaults: g.plan.topics, ObjectMin: g.plan.tier.ObjectMin,
 		Owner: t.owner, Now: g.now, Pressed: g.diskPressure(), Logger: log,
 	}
 	if g.node != nil {

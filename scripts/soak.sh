@@ -14,6 +14,7 @@
 #   leaks     everything is made and removed again and again, and the heaps of three nodes come back
 #   ledger    random operations on queues through all protocols, with an account of each message; on one node and on three
 #   seams     the table of states and operations of a queue, on three nodes
+#   tiers     tiered storage: ten times the disks' size goes through three nodes, and leaders are killed while they upload
 #   moving    a shop changes protocols and back while nodes are killed, also during polylog move
 #   outbox    the module outbox under kills, with PostgreSQL, MariaDB and RabbitMQ, which it installs
 #   scale     100,000 idle MQTT clients, a million offline sessions, 100,000 queues, a million aborted transactions; runs only when named
@@ -33,7 +34,7 @@ cd "$(dirname "$0")/.."
 
 # End-to-end tests that have clusters of their own, or look at single processes.
 disks='DisksOfEqualSize|FullestDisk|OnFullDisks|OnAFullDisk|WithoutRoom|GivesUpIts|HealEachOther|LostASegment|FlippedBytes'
-own_nodes=$disks'|TestSick|TestLargest|WrongClock|HeapComesBack|NoPortOf|TestMistake|TestManual|SecondFailure|ThirdNode|FailoverTimes|Chaos|Histories|NodeEnds|Minority|EmptyNode|FirstOfThree|Rolling|Belong|Operator|Bench|HasNoRaces|Hostile|MQTTKeeps|MovesIn|ImportSpeed|PackagedBroker|ScalesTo|ComeFromRabbitMQ|TransactionChecker'
+own_nodes=$disks'|TieredHistory|TieredCluster|TestSick|TestLargest|WrongClock|HeapComesBack|NoPortOf|TestMistake|TestManual|SecondFailure|ThirdNode|FailoverTimes|Chaos|Histories|NodeEnds|Minority|EmptyNode|FirstOfThree|Rolling|Belong|Operator|Bench|HasNoRaces|Hostile|MQTTKeeps|MovesIn|ImportSpeed|PackagedBroker|ScalesTo|ComeFromRabbitMQ|TransactionChecker'
 
 usage() { sed -n '2,/^set /s/^# \{0,1\}//p' "$0" >&2 && exit 2; }
 [[ ${1-} =~ ^([0-9]+)([smh])$ ]] || usage
@@ -43,7 +44,7 @@ m) total=$((total * 60)) ;;
 h) total=$((total * 3600)) ;;
 esac
 shift
-parts='chaos sick disks rolling second kills mistakes clock leaks ledger seams moving outbox scale memory nodes random fuzz upgrade import package peers'
+parts='chaos sick disks rolling second kills mistakes clock leaks ledger seams tiers moving outbox scale memory nodes random fuzz upgrade import package peers'
 [ $# -gt 0 ] || set -- ${parts/ scale/}
 for name in "$@"; do
 	[[ $name =~ ^(${parts// /|})$ ]] || usage
@@ -64,6 +65,7 @@ part() {
 	scale) go test -count=1 -timeout 60m -p 1 -run ScalesTo ./e2e ./protocols/mqtt ./viewlayer/transaction ;;
 	ledger) go test -count=1 -timeout 30m ./e2e/ledger && E2E_NODES=3 go test -count=1 -timeout 60m ./e2e/ledger ;;
 	seams) E2E_NODES=3 go test -count=1 -timeout 30m -run WhereFeaturesMeet ./e2e ;;
+	tiers) go test -count=1 -timeout 30m -run '^TestTiered' ./e2e ;;
 	moving) go test -count=1 -timeout 30m -run Killed ./e2e/shop ;;
 	outbox) scripts/outbox.sh soak ;;
 	memory) go run ./e2e/growth -memory 512MiB && go test -count=1 -timeout 60m -run TestLargest ./e2e ;;

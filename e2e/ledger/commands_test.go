@@ -1,6 +1,9 @@
 package ledger
 
-import "errors"
+import (
+	"errors"
+	"strings"
+)
 
 // The readers that an account knows beside the queue.
 const (
@@ -66,4 +69,21 @@ func (s *subject) bind(st step) (err error) {
 	}
 	s.bound, err = s.command("topic", "bind", s.name, exchange, s.name)
 	return err
+}
+
+// awaitUploads waits until all records of the topic are in the bucket, if nothing holds them back.
+func (s *subject) awaitUploads(step) error {
+	if !s.tiered || !s.exists || len(s.open) > 0 {
+		return nil
+	}
+	said := len(s.lines)
+	return s.await(func() error {
+		s.lines = s.lines[:said]
+		done, err := s.command("topic", "show", s.name)
+		s.lines[said] += ", until no record is local"
+		if done && !strings.Contains(s.output, "; 0 B local") && !strings.Contains(s.output, "no records move") {
+			return faultf("records stay local: %s", s.output)
+		}
+		return err
+	})
 }

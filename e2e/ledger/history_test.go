@@ -56,6 +56,7 @@ var operations = []operation{
 	{2, (*subject).deleteIfEmpty},
 	{1, (*subject).deleteIfUnused},
 	{1, (*subject).delete},
+	{5, (*subject).awaitUploads},
 	{1, func(s *subject, _ step) error { return s.restart("restart", s.broker.Stop) }},
 	{1, func(s *subject, _ step) error { return s.restart("kill -9 and start", s.broker.Kill) }},
 }
@@ -146,14 +147,15 @@ func TestEveryConfirmedMessageIsAccountedFor(t *testing.T) {
 		t.Run(fmt.Sprint(s), func(t *testing.T) {
 			t.Parallel()
 			seed.Tell(t, s)
-			history := drawHistory(rand.New(rand.NewPCG(s, 0)))
-			o := play(t.Context(), history, patience)
+			random := rand.New(rand.NewPCG(s, 0))
+			history, tiered := drawHistory(random), random.IntN(2) == 0
+			o := play(t.Context(), history, patience, tiered)
 			if o.err == nil {
 				t.Logf("played:\n  %s", strings.Join(o.lines, "\n  "))
 				return
 			}
 			t.Errorf("%v\nThe broker printed:\n%s", o.err, o.log)
-			t.Log(shrink(history, o, func(h []step) outcome { return play(t.Context(), h, shrinkingPatience) }))
+			t.Log(shrink(history, o, func(h []step) outcome { return play(t.Context(), h, shrinkingPatience, tiered) }))
 		})
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"os/exec"
 	"strings"
 	"time"
@@ -21,6 +22,7 @@ type stage struct {
 	ctx      context.Context // of the current step
 	patience time.Duration
 	broker   *harness.Broker
+	tiered   bool
 	conn     *amqp.Connection
 	subjects [subjects]*subject
 	named    int // subjects so far; no name is used twice
@@ -42,16 +44,26 @@ type subject struct {
 	producer *kgo.Client // of the open transaction
 }
 
-// play runs a history on a new broker, and then drains and deletes all that is left.
-func play(ctx context.Context, history []step, patience time.Duration) (o outcome) {
+// play runs a history on a new broker, and then drains and deletes all that is left. A tiered
+// broker moves every record to its bucket that it may.
+func play(ctx context.Context, history []step, patience time.Duration, tiered bool) (o outcome) {
+	env := []string{"POLYLOG_HTTP_SECRET=" + httpSecret}
+	if tiered {
+		bucket, err := os.MkdirTemp("", "polylog-bucket-")
+		if err != nil {
+			return outcome{err: err}
+		}
+		defer os.RemoveAll(bucket)
+		env = append(env, harness.EagerTiers(bucket)...)
+	}
 	b, err := harness.Launch(harness.Options{
-		Env:  []string{"POLYLOG_HTTP_SECRET=" + httpSecret},
+		Env:  env,
 		Args: []string{"--set", "group.heartbeat_interval=50ms"},
 	})
 	if err != nil {
 		return outcome{err: err}
 	}
-	g := &stage{patience: patience, broker: b}
+	g := &stage{patience: patience, broker: b, tiered: tiered}
 	for place := range g.subjects {
 		g.renew(place)
 	}

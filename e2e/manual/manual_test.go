@@ -34,6 +34,7 @@ var featurePages = []string{
 	"policies",
 	"security",
 	"streams",
+	"tiered-storage",
 	"tls",
 	"topics",
 	"transactions",

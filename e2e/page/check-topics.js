@@ -29,6 +29,17 @@ scene('the picture of a topic shows its states, and where the queue, a group and
   await tab.sees(/^8 .* m8 2 B 9 .* m9 2 B$/, tab.main.locator('tbody'))
 })
 
+scene('the picture of a topic shows which records are in the bucket', async tab => {
+  const channel = await amqp()
+  const tiered = { 'x-remote-storage-enable': true, 'x-local-retention-ms': 0 }
+  await fill(channel, 'archive', ['x'.repeat(70_000)], tiered)
+  await tab.go('topics', '/', 'archive')
+  await tab.seesSoon('Stored in the bucket none local', tab.card('Offsets'))
+  await fill(channel, 'archive', ['small'], tiered)
+  await tab.seesSoon('Stored in the bucket local local from 1', tab.card('Offsets'))
+  await tab.sees(/In the bucket 68\S* KiB \d+ B local/)
+})
+
 scene('the broker pages, sorts and filters the list of topics', async tab => {
   const names = numbered(60, 'many-')
   await api('POST', ['definitions', '/'], { queues: names.map(name => ({ name, durable: true })) })

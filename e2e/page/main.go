@@ -43,7 +43,14 @@ func run(script string, args []string) (err error) {
 	}
 	issuer := harness.LaunchIssuer()
 	defer issuer.Close()
-	broker, err := harness.Launch(harness.Options{Alone: true, Env: issuer.Env(), Args: []string{"--set", "group.initial_delay=0s"}})
+	bucket, err := os.MkdirTemp("", "polylog-bucket-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(bucket)
+	broker, err := harness.Launch(harness.Options{Alone: true, Env: issuer.Env(), Args: []string{
+		"--set", "group.initial_delay=0s", "--set", "tier.url=" + bucket, "--set", "tier.object_min=64KiB",
+	}})
 	if err != nil {
 		return err
 	}

@@ -106,6 +106,9 @@ func printShown(w io.Writer, s *polylog.Shown) error {
 		row("bound", strings.TrimSpace(fmt.Sprintf("to %s with key %q %s", word(b.Exchange), b.Key, tableText(b.Arguments))))
 	}
 	row("log", counted(s.Records, "record"))
+	if s.Remote != nil {
+		row("bucket", remoteText(s.Remote))
+	}
 	if s.Queue != nil {
 		row("AMQP", queueText(s.Queue))
 	}
@@ -120,6 +123,18 @@ func printShown(w io.Writer, s *polylog.Shown) error {
 	}
 	row("MQTT", counted(s.Sessions, "session"))
 	return printRows(w, rows)
+}
+
+func remoteText(r *polylog.Remote) string {
+	text := "no records"
+	if r.Records > 0 {
+		text = fmt.Sprintf("%s, %s in %s", counted(r.Records, "record"), inBytes(r.Bytes), counted(r.Objects, "object"))
+	}
+	text += "; " + inBytes(r.LocalBytes) + " local"
+	if r.StaysLocal != "" {
+		text += "; no records move, because " + r.StaysLocal
+	}
+	return text
 }
 
 func queueText(q *polylog.Queue) string {

@@ -43,6 +43,7 @@ type Snapshot struct {
 	MQTT      *mqtt.Figures
 	Cluster   *cluster.Figures
 	TLS       TLS
+	Tier      *Tier
 
 	Transactions transaction.Metrics
 	QuotaPauses  int64
@@ -296,4 +297,4 @@ var rows = append([]row{
 	gauge("polylog_transaction_oldest_seconds", "For how long the oldest open transaction has held up consumers.", func(s *Snapshot) int64 { return s.Transactions.OldestMillis / 1000 }),
 	gauge("polylog_transactional_ids", "Transactional ids that have not expired.", func(s *Snapshot) int64 { return s.Transactions.IDs }),
 	counter("polylog_quota_pauses_total", "Times that a connection of any protocol had to pause because of a quota.", func(s *Snapshot) int64 { return s.QuotaPauses }),
-}, slices.Concat(mqttRows, memoryRows, tlsRows, nodeRows)...)
+}, slices.Concat(mqttRows, memoryRows, tierRows, tlsRows, nodeRows)...)

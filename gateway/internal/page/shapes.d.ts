@@ -66,6 +66,7 @@ declare namespace Api {
     sessions: number
     importing?: boolean
     priorities?: number[]
+    remote?: { records: number; bytes: number; objects: number; local_bytes: number; stays_local?: string }
   }
   type Offsets = { partition_count: number; partitions: Partition[]; holders: Holder[] }
   type Holder = {
@@ -86,6 +87,7 @@ declare namespace Api {
     first: number
     end: number
     cursor: number
+    first_local?: number
     buckets: Bucket[]
     groups: (GroupLag & { committed: number })[]
     sessions: { client_id: string; share: string; offset: number; lag: number }[]

@@ -34,6 +34,8 @@ type Partition struct {
 	First     int64 `json:"first"`
 	End       int64 `json:"end"`
 	Cursor    int64 `json:"cursor"`
+	// FirstLocal is set if the records below it are in the bucket.
+	FirstLocal int64 `json:"first_local,omitempty"`
 	States
 	Buckets  []Bucket       `json:"buckets"`
 	Groups   []GroupPlace   `json:"groups"`
@@ -114,6 +116,9 @@ func (b *browser) describePartition(part int, buckets int64) Partition {
 	p := Partition{
 		Partition: part, First: r.From, End: r.To, Cursor: b.layouts[part].Cursor, States: b.countStates(part, r),
 		Buckets: []Bucket{}, Groups: []GroupPlace{}, Sessions: []SessionPlace{},
+	}
+	if floor := b.Store.Floor(b.topic.Shards[part]); floor > r.From {
+		p.FirstLocal = min(floor, r.To)
 	}
 	length := r.To - r.From
 	buckets = min(buckets, length)

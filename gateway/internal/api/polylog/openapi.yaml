@@ -748,6 +748,17 @@ components:
         sessions: {type: integer, format: int64, description: MQTT sessions that subscribe.}
         importing: {type: boolean, description: An import has begun and is not finished.}
         priorities: {type: array, items: {type: integer, format: int64}, description: "The priority of each partition, in a queue with priorities."}
+        remote: {$ref: "#/components/schemas/Remote"}
+    Remote:
+      description: The part of a topic that is in the bucket. Only for a topic that has such records or asks for tiered storage.
+      type: object
+      required: [records, bytes, objects, local_bytes]
+      properties:
+        records: {type: integer, format: int64}
+        bytes: {type: integer, format: int64}
+        objects: {type: integer, format: int64}
+        local_bytes: {type: integer, format: int64}
+        stays_local: {type: string, description: Why no records move although the topic asks for that.}
     TopicBinding:
       type: object
       required: [exchange, key, arguments]
@@ -809,6 +820,7 @@ components:
         first: {type: integer, format: int64}
         end: {type: integer, format: int64}
         cursor: {type: integer, format: int64, description: The offset after the last one that AMQP consumers were given.}
+        first_local: {type: integer, format: int64, description: Only if the records below it are in the bucket.}
         buckets: {type: array, items: {$ref: "#/components/schemas/Bucket"}}
         groups: {type: array, items: {$ref: "#/components/schemas/GroupPlace"}}
         sessions: {type: array, items: {$ref: "#/components/schemas/SessionPlace"}, description: "The 20 furthest behind among the first 1,000 subscriptions."}

@@ -36,6 +36,7 @@ type Shown struct {
 	Sessions   int        `json:"sessions"` // of MQTT that subscribe
 	Importing  bool       `json:"importing,omitempty"`
 	Priorities []int      `json:"priorities,omitempty"` // of each partition, if they hold priorities
+	Remote     *Remote    `json:"remote,omitempty"`
 }
 
 // Binding leads from an exchange to the topic.
@@ -116,6 +117,9 @@ func (c *call) showTopic(t *topic.Topic) (any, error) {
 	}
 	s.Arguments, s.Sessions = arguments.Describe(), c.Sessions.Subscribers(t)
 	s.Importing = t.Importing
+	if s.Remote, err = c.remoteOf(t); err != nil {
+		return nil, err
+	}
 	if t.Priorities != nil {
 		for _, priority := range t.Priorities.Of {
 			s.Priorities = append(s.Priorities, int(priority))

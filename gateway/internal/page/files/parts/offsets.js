@@ -62,6 +62,7 @@ export function offsetsPicture(vhost, topic, partitions) {
           ),
           h('span.lag', count(stored(p), 'record')),
         ),
+        p.first_local !== undefined && tiers(p, p.first_local),
         isConsumed && !topic.queue?.moved_to && lane(p, 'amqp', 'the queue', p.cursor, p.ready, 'ready'),
         p.groups.map(g => lane(p, 'kafka', groupLink(vhost, g.name), g.committed, g.lag, 'behind')),
         p.sessions.map(s => lane(p, 'mqtt', s.share ? `share ${s.share}` : s.client_id, s.offset, s.lag, 'behind')),
@@ -112,6 +113,28 @@ function strip(p, messages) {
     ),
     !isNumbered && h('p.axis', h('span', number(p.first)), h('span', number(p.end - 1))),
   ]
+}
+
+/**
+ * Draws which offsets are in the bucket, and which are on the disks.
+ * @param {Api.Partition} p
+ * @param {number} firstLocal
+ */
+function tiers(p, firstLocal) {
+  /** @type {(kind: string, text: string, from: number, to: number) => Child} */
+  const part = (kind, text, from, to) =>
+    from < to &&
+    h(
+      `span.${kind}`,
+      { style: `flex-grow: ${to - from}`, title: `Offsets ${number(from)} to ${number(to - 1)} are ${text}` },
+      text,
+    )
+  return h(
+    'div.lane',
+    h('span.reader', h('span.muted', 'Stored')),
+    h('div.track.tiers', part('remote', 'in the bucket', p.first, firstLocal), part('local', 'local', firstLocal, p.end)),
+    h('span.lag', firstLocal < p.end ? `local from ${number(firstLocal)}` : 'none local'),
+  )
 }
 
 const protocolNames = { amqp: 'AMQP', kafka: 'Kafka', mqtt: 'MQTT' }

@@ -3,7 +3,7 @@
 import { address, changed } from '../app/address.js'
 import { get, ifAllowed, path } from '../app/api.js'
 import { h } from '../app/dom.js'
-import { number, plain, rate } from '../app/format.js'
+import { bytes, number, plain, rate } from '../app/format.js'
 import { badge, button, card, chips, exchangeLink, figures, groupLink, none, notice, when } from '../parts/blocks.js'
 import { offsetPrefix, offsetsPicture } from '../parts/offsets.js'
 import { table } from '../parts/table.js'
@@ -58,6 +58,7 @@ export async function topicView({ parts: [, vhost, name], query }) {
           ]
         : false,
       ['Records', number(t.records), `ack policy ${t.ack_policy}${movedTo ? ' while moved' : ''}`],
+      t.remote ? ['In the bucket', bytes(t.remote.bytes), `${bytes(t.remote.local_bytes)} local`] : false,
       ['In', rate(rates.in), 'by all protocols'],
       ['Out', rate(rates.out), `to ${byAMQP ? 'AMQP' : 'Kafka'} consumers`],
     ),
@@ -99,6 +100,8 @@ const notices = t => [
       h('code', '-finish'),
       '.',
     ]),
+  t.remote?.stays_local &&
+    notice('warn', 'No records move to the bucket', `They stay local, because ${t.remote.stays_local}.`),
   t.queue?.moved_to &&
     notice(
       'kafka',

@@ -1,0 +1,10 @@
+package harness
+
+// EagerTiers returns the environment of a broker that moves every record to a directory at once,
+// however few there are.
+func EagerTiers(bucket string) []string {
+	return []string{
+		"POLYLOG_TIER_URL=" + bucket, "POLYLOG_TIER_DEFAULT=true",
+		"POLYLOG_TIER_LOCAL_TIME=0s", "POLYLOG_TIER_OBJECT_MIN=1",
+	}
+}

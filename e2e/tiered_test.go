@@ -1,0 +1,193 @@
+package e2e
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/logstore/seed"
+)
+
+func TestTieredStorageNeedsABucket(t *testing.T) {
+	t.Parallel()
+	b := harness.Start(t, harness.Options{Env: []string{httpSecretEnv}})
+	commandSays(t, b, "topic create clicks remote.storage.enable=true", 1, "set tier.url")
+	loginSays(t, b, "policy set all .* remote-storage-enable=true", 1, "set tier.url")
+	_, err := openChannel(t, dialAMQP(t, b)).QueueDeclare("jobs", true, false, false, false, amqp.Table{"x-remote-storage-enable": true})
+	if e, ok := errors.AsType[*amqp.Error](err); !ok || e.Code != amqp.PreconditionFailed || !strings.Contains(e.Reason, "set tier.url") {
+		t.Errorf("declaring a queue: %v", err)
+	}
+}
+
+func TestTieredRecordsAreReadAfterARestart(t *testing.T) {
+	t.Parallel()
+	bucket := t.TempDir()
+	b := harness.Start(t, harness.Options{Env: []string{httpSecretEnv, "POLYLOG_TIER_URL=" + bucket, "POLYLOG_TIER_OBJECT_MIN=1"}})
+	commandSays(t, b, "topic create clicks remote.storage.enable=true local.retention.ms=0", 0)
+	loginSays(t, b, "policy set backlog ^jobs remote-storage-enable=true,local-retention-ms=0", 0)
+	conn := dialAMQP(t, b)
+	declare(t, openChannel(t, conn), "jobs", nil)
+	declare(t, openChannel(t, conn), "jobs.limited", amqp.Table{"x-max-length": 5})
+	must(t, b.Settle())
+	publishConfirmed(t, conn, "jobs", "a", "b")
+	produce(t, kafkaClient(t, b), &kgo.Record{Topic: "clicks", Value: []byte("old")})
+	commandSoonSays(t, b, "topic show clicks", "bucket 1 record, ", " in 1 object; 0 B local")
+	commandSoonSays(t, b, "topic show jobs", "bucket 2 records")
+	commandSays(t, b, "topic show jobs.limited", 0, "no records move, because the queue has a length limit")
+	commandSays(t, b, "topic set clicks remote.storage.enable=false cleanup.policy=compact", 1, "has records in the bucket")
+	awaitAPI(t, b, "polylog/topics/%2F/clicks/offsets", `"first_local":1`)
+	if objects := diskMetric(b, "polylog_tier_objects"); objects < 2 {
+		t.Errorf("the metrics count %v objects", objects)
+	}
+
+	must(t, b.Stop())
+	away := filepath.Join(t.TempDir(), "away")
+	must(t, os.Rename(bucket, away))
+	must(t, b.Start())
+	produce(t, kafkaClient(t, b), &kgo.Record{Topic: "clicks", Value: []byte("new")})
+	c := fetchClient(t, b)
+	await(t, "a storage error", func() error {
+		if rs, err := fetchOn(t.Context(), c, "clicks", map[int32]int64{0: 0}); !errors.Is(err, kerr.KafkaStorageError) {
+			return fmt.Errorf("%d records, %w", len(rs), err)
+		}
+		return nil
+	})
+
+	must(t, os.Rename(away, bucket))
+	if rs := fetchAll(t, b, "clicks"); len(rs) != 2 || string(rs[0].Value) != "old" || string(rs[1].Value) != "new" {
+		t.Errorf("got %d records: %v", len(rs), rs)
+	}
+	ds, err := openChannel(t, dialAMQP(t, b)).Consume("jobs", "", true, false, false, false, nil)
+	must(t, err)
+	if got := string(next(t, ds).Body) + string(next(t, ds).Body); got != "ab" {
+		t.Errorf("the queue hands out %q", got)
+	}
+}
+
+// The bodies of the tests with much data begin with their number.
+const tieredBody = 64 << 10
+
+func tieredValue(n int) []byte { return fmt.Appendf(nil, "%-*d", tieredBody, n) }
+
+// produceNumbered stores the records from..to in partition 0, uncompressed.
+func produceNumbered(t testing.TB, b *harness.Broker, topic string, from, to int) {
+	t.Helper()
+	c := kafkaClient(t, b, kgo.ProducerBatchCompression(kgo.NoCompression()))
+	defer c.Close()
+	for from < to {
+		var some []*kgo.Record
+		for ; from < to && len(some) < 64; from++ {
+			some = append(some, &kgo.Record{Topic: topic, Value: tieredValue(from)})
+		}
+		produce(t, c, some...)
+	}
+}
+
+// expectNumbered reads the records 0..n with an ordinary consumer.
+func expectNumbered(t testing.TB, b *harness.Broker, topic string, n int) {
+	t.Helper()
+	c := kafkaClient(t, b, kgo.ConsumeTopics(topic))
+	defer c.Close()
+	for want := 0; want < n; {
+		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		fetches := c.PollFetches(ctx)
+		cancel()
+		must(t, fetches.Err())
+		for r := range fetches.RecordsAll() {
+			if got := strings.TrimSpace(string(r.Value[:20])); got != strconv.Itoa(want) {
+				t.Fatalf("offset %d of %s is record %s, want %d", r.Offset, b.Name, got, want)
+			}
+			want++
+		}
+	}
+}
+
+// Nothing is due by the local retention, so only the full disks send records away.
+func TestTieredHistoryIsTenTimesTheDisk(t *testing.T) {
+	seed.Soak(t)
+	seed.NeedsDisks(t, harness.SmallDisks())
+	t.Parallel()
+	const records = 10 * backlogDisk / tieredBody
+	c := harness.StartCluster(t, harness.ClusterOptions{
+		DiskBytes: backlogDisk, Env: []string{httpSecretEnv, "POLYLOG_TIER_URL=" + t.TempDir(), "POLYLOG_TIER_DEFAULT=true"},
+	})
+	declare(t, openChannel(t, dialAMQP(t, c.Nodes[0])), "backlog", nil)
+	must(t, c.AwaitEqual(patience))
+	produceNumbered(t, c.Nodes[0], "backlog", 0, records)
+	expectNumbered(t, c.Nodes[1], "backlog", records)
+	ch := openChannel(t, dialAMQP(t, c.Nodes[2]))
+	must(t, ch.Qos(100, 0, false))
+	ds, err := ch.Consume("backlog", "", false, false, false, false, nil)
+	must(t, err)
+	for want := range records {
+		d := next(t, ds)
+		if got := strings.TrimSpace(string(d.Body[:20])); got != strconv.Itoa(want) {
+			t.Fatalf("the queue hands out %s, want %d", got, want)
+		}
+		must(t, d.Ack(false))
+	}
+	awaitMetric(t, "polylog_tier_objects", 0, c.Nodes...)
+}
+
+func leaderAmong(t *testing.T, c *harness.Cluster) (leader *harness.Broker) {
+	await(t, "a leader", func() error {
+		for _, b := range c.Nodes {
+			if s, err := b.Status(); err == nil && s.Leader == b.Name {
+				leader = b
+				return nil
+			}
+		}
+		return errors.New("no node leads")
+	})
+	return leader
+}
+
+func TestTieredClusterOutlivesItsUploaders(t *testing.T) {
+	seed.Soak(t)
+	t.Parallel()
+	const perRound, rounds = 300, 3
+	bucket := t.TempDir()
+	c := harness.StartCluster(t, harness.ClusterOptions{Env: append(harness.EagerTiers(bucket), httpSecretEnv), Args: []string{"--set", "cluster.gone_after=3s"}})
+	createTopic(t, c.Nodes[0], "clicks", 1)
+	awaitMetric(t, "polylog_tier_objects", 0, c.Nodes...)
+
+	// One node looks at another directory, and so no node may drop a record.
+	odd := c.Nodes[0]
+	if odd == leaderAmong(t, c) {
+		odd = c.Nodes[1]
+	}
+	odd.Setenv("POLYLOG_TIER_URL", t.TempDir())
+	must(t, odd.Restart())
+	produceNumbered(t, odd, "clicks", 0, perRound)
+	awaitMetric(t, "polylog_tier_uploads_blocked", 1, leaderAmong(t, c))
+	commandSays(t, odd, "topic show clicks", 0, "bucket no records")
+	odd.Setenv("POLYLOG_TIER_URL", bucket)
+	must(t, odd.Restart())
+
+	for round := 1; round <= rounds; round++ {
+		leader := leaderAmong(t, c)
+		produceNumbered(t, leader, "clicks", round*perRound, (round+1)*perRound)
+		must(t, errors.Join(leader.Kill(), leader.Start()))
+		_, err := c.AwaitWhole(2 * patience)
+		must(t, err)
+	}
+	const all = (rounds + 1) * perRound
+	commandSoonSays(t, odd, "topic show clicks", "; 0 B local")
+	must(t, c.AwaitEqual(patience))
+	joined, err := c.Add("n4")
+	must(t, err)
+	must(t, joined.Start())
+	for _, b := range c.Nodes {
+		expectNumbered(t, b, "clicks", all)
+	}
+}
