@@ -132,7 +132,11 @@ function tiers(p, firstLocal) {
   return h(
     'div.lane',
     h('span.reader', h('span.muted', 'Stored')),
-    h('div.track.tiers', part('remote', 'in the bucket', p.first, firstLocal), part('local', 'local', firstLocal, p.end)),
+    h(
+      'div.track.tiers',
+      part('remote', 'in the bucket', p.first, firstLocal),
+      part('local', 'local', firstLocal, p.end),
+    ),
     h('span.lag', firstLocal < p.end ? `local from ${number(firstLocal)}` : 'none local'),
   )
 }
