@@ -32,7 +32,8 @@ var importRules = []importRule{
 	{".", []string{"gateway/cli"}},
 	{"e2e", []string{"."}},
 	{"outbox", nil}, // a module of its own, which must not pull in the broker
-	{"gateway", []string{"protocols", "viewlayer", "cluster", "logstore"}},
+	{"gateway", []string{"gateway/internal/s3", "protocols", "viewlayer", "cluster", "logstore"}},
+	{"gateway/internal/s3", []string{"logstore"}},
 	{"protocols", []string{"viewlayer", "logstore"}},
 	{"protocols/stream", []string{"logstore/budget", "logstore/seed"}},
 	{"protocols/amqp", []string{"protocols/stream", "viewlayer", "logstore"}},
@@ -77,6 +78,8 @@ var testImports = map[string][]string{
 	"protocols/amqp":  loginsForTests,
 	"protocols/kafka": loginsForTests,
 	"protocols/mqtt":  loginsForTests,
+
+	"gateway/internal/s3": {"e2e/harness"}, // it starts the real servers
 }
 
 var loginsForTests = []string{"gateway/auth", "gateway/config"}
@@ -87,6 +90,7 @@ var outsideRules = []struct {
 	in  []string
 }{
 	{"net/http", []string{"gateway", "e2e", "outbox"}},
+	{"github.com/minio", []string{"gateway/internal/s3"}},
 	{"github.com/nats-io", []string{"cluster", "e2e"}},
 }
 

@@ -1,4 +1,4 @@
-# Read by clients.sh, page.sh and peers.sh (bash): installs Debian packages that are missing, and what a list names into a folder when the list has changed.
+# Read by buckets.sh, clients.sh, page.sh and peers.sh (bash): installs Debian packages that are missing, and what a list names into a folder when the list has changed.
 
 # have_all COMMAND...: whether all are there.
 have_all() {
@@ -52,6 +52,12 @@ install_list() {
 	rm -rf "$into"
 	mkdir -p "${into%/*}"
 	ln -s "$kept" "$into"
+}
+
+# fill_with_conda LIST FOLDER: installs the packages of the list from conda-forge, with $conda.
+fill_with_conda() {
+	rmdir "$2" # conda wants to create the folder
+	"$conda" create --quiet --yes --prefix "$2" --override-channels --channel conda-forge --file "$1" >/dev/null || exit 1
 }
 
 # install_node WHO PACKAGE-LOCK FOLDER

@@ -38,7 +38,7 @@ func (d *Dir) detach(ctx context.Context, op, name string, do func(*call) error)
 	select {
 	case d.calls <- struct{}{}:
 	case <-ctx.Done():
-		return &Error{op, name, ctx.Err()}
+		return &Error{op, name, d.late(ctx.Err())}
 	}
 	c, done := &call{ctx: ctx}, make(chan error, 1)
 	go func() {
@@ -52,8 +52,16 @@ func (d *Dir) detach(ctx context.Context, op, name string, do func(*call) error)
 		}
 		return &Error{op, name, notLocal(err)}
 	case <-ctx.Done():
-		return &Error{op, name, c.withCaller(func() {})} // this waits for a use that has begun
+		return &Error{op, name, d.late(c.withCaller(func() {}))} // this waits for a use that has begun
 	}
+}
+
+// late names the directory if a request has reached its deadline.
+func (d *Dir) late(ended error) error {
+	if errors.Is(ended, context.DeadlineExceeded) {
+		return fmt.Errorf("the directory %s has not answered in time: %w", d.root, ended)
+	}
+	return ended
 }
 
 // notLocal keeps only the text of an error of the file system.

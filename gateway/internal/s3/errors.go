@@ -1,0 +1,75 @@
+package s3
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strings"
+	"unicode"
+
+	"github.com/minio/minio-go/v7"
+
+	"github.com/polylog-broker/polylog/logstore/bucket"
+)
+
+// quoteMax is how many characters of a server's message an error repeats.
+const quoteMax = 200
+
+// explain turns minio-go's error into one that names the cause and the setting to look at. It keeps
+// only the text, and removes the keys from that, because servers repeat them in their messages.
+func (b *Bucket) explain(ctx context.Context, err error) error {
+	server := b.opts.Endpoint.String()
+	switch ended := ctx.Err(); {
+	case errors.Is(ended, context.DeadlineExceeded):
+		return fmt.Errorf("%s has not answered in time: %w", server, ended)
+	case ended != nil:
+		return ended
+	}
+	answer, answered := errors.AsType[minio.ErrorResponse](err)
+	if !answered {
+		if failed, is := errors.AsType[*url.Error](err); is {
+			return fmt.Errorf("%s cannot be reached: %s", server, b.quote(failed.Err.Error()))
+		}
+		return fmt.Errorf("the request to %s has failed: %s", server, b.quote(err.Error()))
+	}
+	said := fmt.Sprintf("%s answers %q", server, b.quote(answer.Code+": "+answer.Message))
+	switch status := answer.StatusCode; {
+	case answer.Code == minio.NoSuchKey:
+		return bucket.ErrNotFound
+	case answer.Code == minio.NoSuchBucket:
+		return fmt.Errorf("%w: %s has no bucket %q; create it, or correct tier.url", bucket.ErrNoBucket, server, b.opts.Bucket)
+	case answer.Code == "AuthorizationHeaderMalformed" || answer.Code == minio.InvalidRegion || status == http.StatusMovedPermanently:
+		return fmt.Errorf("%w: %s; check tier.region and tier.endpoint", bucket.ErrDenied, said)
+	case answer.Code == "RequestTimeTooSkewed":
+		return fmt.Errorf("%w: %s; check this machine's clock", bucket.ErrDenied, said)
+	case status == http.StatusForbidden || status == http.StatusUnauthorized:
+		who := "tier.access_key and tier.secret_key, and that they"
+		if b.opts.Instance {
+			who = "that the instance's role"
+		}
+		return fmt.Errorf("%w: %s; check %s may read, write, list and delete in %q", bucket.ErrDenied, said, who, b.opts.Bucket)
+	case status == http.StatusTooManyRequests || strings.HasPrefix(answer.Code, "SlowDown"):
+		return fmt.Errorf("%w: %s", bucket.ErrThrottled, said)
+	}
+	return errors.New(said)
+}
+
+// quote makes a server's text one short line without the keys.
+func (b *Bucket) quote(text string) string {
+	keys := []string{b.opts.SecretKey, b.opts.AccessKey}
+	if len(keys[0]) < len(keys[1]) { // one may contain the other
+		keys[0], keys[1] = keys[1], keys[0]
+	}
+	for _, key := range keys {
+		if key != "" {
+			text = strings.NewReplacer(key, "[hidden]", url.QueryEscape(key), "[hidden]").Replace(text)
+		}
+	}
+	text = strings.Join(strings.FieldsFunc(text, func(r rune) bool { return r == ' ' || !unicode.IsPrint(r) }), " ")
+	if runes := []rune(text); len(runes) > quoteMax {
+		return string(runes[:quoteMax]) + "..."
+	}
+	return text
+}

@@ -1,0 +1,210 @@
+// Package s3 is a bucket.Bucket in an object store that speaks Amazon's S3 protocol.
+//
+// It uses four requests that all such stores serve: PutObject, GetObject with a range, ListObjectsV2
+// and DeleteObject. It needs no multipart uploads and no conditional writes.
+package s3
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/credentials"
+
+	"github.com/polylog-broker/polylog/logstore/bucket"
+)
+
+// credentialsLimit is how long the machine may take to hand out its credentials.
+const credentialsLimit = 5 * time.Second
+
+// Options say where the bucket is, and how to sign requests.
+type Options struct {
+	Endpoint *url.URL // http or https, and a host
+	Region   string   // empty: the server is asked
+	Bucket   string
+	Prefix   string // without a slash at either end; it may be empty
+
+	AccessKey, SecretKey string
+	// Instance takes the credentials from the machine, container or pod, in place of the keys.
+	Instance bool
+}
+
+// Bucket implements bucket.Bucket. It repeats no request.
+type Bucket struct {
+	core   minio.Core
+	opts   Options
+	prefix string // empty, or with a slash at its end
+}
+
+// New returns the bucket. It makes no request.
+func New(o Options) (*Bucket, error) {
+	secure := o.Endpoint.Scheme == "https"
+	transport, err := minio.DefaultTransport(secure)
+	if err != nil {
+		return nil, err
+	}
+	transport.MaxIdleConnsPerHost = 64 // readers download several blocks at a time
+	keys := credentials.NewStaticV4(o.AccessKey, o.SecretKey, "")
+	if o.Instance {
+		keys = credentials.New(&credentials.IAM{Client: &http.Client{Timeout: credentialsLimit}})
+	}
+	client, err := minio.New(o.Endpoint.Host, &minio.Options{
+		Creds: keys, Secure: secure, Transport: transport, Region: o.Region, MaxRetries: 1,
+	})
+	if err != nil {
+		return nil, err
+	}
+	// Amazon's requests would otherwise go to another host than the one that the operator has named.
+	client.SetS3EnableDualstack(strings.Contains(o.Endpoint.Host, ".dualstack."))
+	b := &Bucket{core: minio.Core{Client: client}, opts: o}
+	if o.Prefix != "" {
+		b.prefix = o.Prefix + "/"
+	}
+	return b, nil
+}
+
+// request checks the name, runs do, and translates its error.
+func (b *Bucket) request(ctx context.Context, op, name string, invalid error, do func() error) error {
+	err := invalid
+	if err == nil {
+		if err = ctx.Err(); err == nil {
+			err = do()
+		}
+		if err != nil {
+			err = b.explain(ctx, err)
+		}
+	}
+	if err != nil {
+		return &bucket.Error{Op: op, Name: name, Err: err}
+	}
+	return nil
+}
+
+// Put implements bucket.Bucket.
+func (b *Bucket) Put(ctx context.Context, name string, data []byte) error {
+	return b.request(ctx, "put", name, bucket.CheckName(name), func() error {
+		body := &loan{data: data}
+		defer body.end()
+		// The signature covers the whole body. That is the oldest way, and the one that all stores
+		// know. minio-go's option only turns off the signing of chunks.
+		sum := sha256.Sum256(data)
+		_, err := b.core.PutObject(ctx, b.opts.Bucket, b.prefix+name, body, int64(len(data)), "", hex.EncodeToString(sum[:]),
+			minio.PutObjectOptions{DisableContentSha256: true, ContentType: "application/octet-stream"})
+		return err
+	})
+}
+
+// loan reads the caller's memory until end. An HTTP transport may go on reading a request's body
+// after the response has come.
+type loan struct {
+	mu    sync.Mutex
+	data  []byte
+	ended bool
+}
+
+func (l *loan) Read(p []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	switch {
+	case len(l.data) == 0:
+		return 0, io.EOF
+	case l.ended:
+		return 0, io.ErrClosedPipe
+	}
+	n := copy(p, l.data)
+	l.data = l.data[n:]
+	return n, nil
+}
+
+func (l *loan) end() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.ended = true
+}
+
+// Get implements bucket.Bucket.
+func (b *Bucket) Get(ctx context.Context, name string, off int64, p []byte) (n int, err error) {
+	err = b.request(ctx, "get", name, bucket.CheckName(name), func() error {
+		var o minio.GetObjectOptions
+		asked := int64(max(len(p), 1)) // a range cannot be empty
+		if err := o.SetRange(off, off+asked-1); err != nil {
+			return err
+		}
+		body, _, header, err := b.core.GetObject(ctx, b.opts.Bucket, b.prefix+name, o)
+		if minio.ToErrorResponse(err).StatusCode == http.StatusRequestedRangeNotSatisfiable {
+			return nil // the object ends before off
+		}
+		if err != nil {
+			return err
+		}
+		defer body.Close() // it was only read
+		if sent := header.Get("Content-Range"); (off > 0 || sent != "") && !strings.HasPrefix(sent, fmt.Sprintf("bytes %d-", off)) {
+			return fmt.Errorf("the server was asked for the bytes from %d on, and has sent others", off)
+		}
+		n, err = fill(p, body)
+		return err
+	})
+	if err != nil {
+		return 0, err
+	}
+	return n, nil
+}
+
+// fill reads a response until p is full or the response ends. Unlike io.ReadFull, it tells a short
+// object from a broken connection.
+func fill(p []byte, body io.Reader) (n int, err error) {
+	for n < len(p) && err == nil {
+		var more int
+		more, err = body.Read(p[n:])
+		n += more
+	}
+	if errors.Is(err, io.EOF) {
+		err = nil
+	}
+	return n, err
+}
+
+// List implements bucket.Bucket. It leaves out the names that no object of a broker can have.
+func (b *Bucket) List(ctx context.Context, prefix string, each func(bucket.Entry) error) error {
+	var refused error
+	err := b.request(ctx, "list", prefix, bucket.CheckPrefix(prefix), func() error {
+		o := minio.ListObjectsOptions{Prefix: b.prefix + prefix, Recursive: true, FetchOwner: new(false)}
+		for info := range b.core.ListObjectsIter(ctx, b.opts.Bucket, o) {
+			if info.Err != nil {
+				return info.Err
+			}
+			name, ours := strings.CutPrefix(info.Key, b.prefix)
+			if !ours || !strings.HasPrefix(name, prefix) || bucket.CheckName(name) != nil {
+				continue
+			}
+			if refused = each(bucket.Entry{Name: name, Size: info.Size}); refused != nil {
+				return nil
+			}
+		}
+		return ctx.Err() // minio-go ends a list silently when the context ends
+	})
+	if refused != nil {
+		return refused
+	}
+	return err
+}
+
+// Delete implements bucket.Bucket.
+func (b *Bucket) Delete(ctx context.Context, name string) error {
+	return b.request(ctx, "delete", name, bucket.CheckName(name), func() error {
+		err := b.core.RemoveObject(ctx, b.opts.Bucket, b.prefix+name, minio.RemoveObjectOptions{})
+		if minio.ToErrorResponse(err).Code == minio.NoSuchKey {
+			return nil
+		}
+		return err
+	})
+}

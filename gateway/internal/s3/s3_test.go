@@ -1,0 +1,144 @@
+package s3
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore/bucket"
+	"github.com/polylog-broker/polylog/logstore/bucket/buckettest"
+)
+
+// These tests have servers that misbehave. Those with real servers are in real_test.go.
+
+const testAccessKey, testSecretKey = "the-access-key", "the/secret+key"
+
+func bucketAt(t *testing.T, o Options, endpoint string) *Bucket {
+	t.Helper()
+	var err error
+	if o.Endpoint, err = url.Parse(endpoint); err != nil {
+		t.Fatal(err)
+	}
+	b, err := New(o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return b
+}
+
+func servedBy(t *testing.T, serve http.HandlerFunc) *Bucket {
+	server := httptest.NewServer(serve)
+	t.Cleanup(server.Close)
+	return bucketAt(t, Options{Region: "here", Bucket: "records", Prefix: "a/b", AccessKey: testAccessKey, SecretKey: testSecretKey}, server.URL)
+}
+
+func expectError(t *testing.T, what any, err, cause error, words string) {
+	t.Helper()
+	switch {
+	case !errors.As(err, new(*bucket.Error)) || cause != nil && !errors.Is(err, cause) || !strings.Contains(err.Error(), words):
+		t.Errorf("%v: %v, want %v with %q", what, err, cause, words)
+	case errors.Is(err, bucket.ErrNotFound):
+		t.Errorf("%v: %v says that an object is lost", what, err)
+	case strings.Contains(err.Error(), testAccessKey) || strings.Contains(err.Error(), testSecretKey) || strings.Contains(err.Error(), "\n"):
+		t.Errorf("%v: %q has a key or several lines", what, err)
+	}
+}
+
+func TestRefusalsNameTheirCause(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		status int
+		code   string
+		cause  error
+		words  string
+	}{
+		{403, "InvalidAccessKeyId", bucket.ErrDenied, "tier.access_key"},
+		{403, "SignatureDoesNotMatch", bucket.ErrDenied, "tier.secret_key"},
+		{403, "RequestTimeTooSkewed", bucket.ErrDenied, "clock"},
+		{400, "AuthorizationHeaderMalformed", bucket.ErrDenied, "tier.region"},
+		{404, "NoSuchBucket", bucket.ErrNoBucket, `no bucket "records"`},
+		{503, "SlowDown", bucket.ErrThrottled, "SlowDown"},
+		{429, "", bucket.ErrThrottled, "429"},
+		{502, "", nil, "502"},
+	} {
+		t.Run(fmt.Sprint(c.status, c.code), func(t *testing.T) {
+			t.Parallel()
+			b := servedBy(t, func(w http.ResponseWriter, r *http.Request) {
+				io.Copy(io.Discard, r.Body)
+				w.WriteHeader(c.status)
+				text := "with " + testAccessKey + "\nand " + testSecretKey
+				if c.code != "" {
+					text = "<Error><Code>" + c.code + "</Code><Message>" + text + "</Message></Error>"
+				}
+				io.WriteString(w, text)
+			})
+			for op, err := range buckettest.Requests(t.Context(), b, "name") {
+				expectError(t, op, err, c.cause, c.words)
+			}
+		})
+	}
+}
+
+func TestRequestsToAServerThatHangsEnd(t *testing.T) {
+	t.Parallel()
+	over := make(chan struct{})
+	defer close(over)
+	b := servedBy(t, func(http.ResponseWriter, *http.Request) { <-over })
+	for op, request := range map[string]func(context.Context) error{
+		"put":    func(ctx context.Context) error { return b.Put(ctx, "name", make([]byte, 8<<20)) },
+		"delete": func(ctx context.Context) error { return b.Delete(ctx, "name") },
+		"list":   func(ctx context.Context) error { return b.List(ctx, "", nil) },
+		"get": func(ctx context.Context) error {
+			_, err := b.Get(ctx, "name", 0, make([]byte, 1))
+			return err
+		},
+	} {
+		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+		expectError(t, op, request(ctx), context.DeadlineExceeded, "has not answered in time")
+		cancel()
+	}
+}
+
+func TestWrongAnswersAreNotTakenForTheObject(t *testing.T) {
+	t.Parallel()
+	for words, header := range map[string][2]string{
+		"has sent others": {"Content-Length", "5"}, // the server ignores the range
+		"unexpected EOF":  {"Content-Range", "bytes 2-11/20"},
+	} {
+		b := servedBy(t, func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path != "/records/a/b/name" {
+				t.Errorf("the request is for %s", r.URL.Path)
+			}
+			w.Header().Set("Last-Modified", time.Unix(1, 0).UTC().Format(http.TimeFormat))
+			w.Header().Set("Content-Length", "10")
+			w.Header().Set(header[0], header[1])
+			io.WriteString(w, "12345")
+		})
+		_, err := b.Get(t.Context(), "name", 2, make([]byte, 10))
+		expectError(t, "get", err, nil, words)
+	}
+}
+
+func TestAListThatIsCutOffFails(t *testing.T) {
+	t.Parallel()
+	b := servedBy(t, func(w http.ResponseWriter, _ *http.Request) {
+		io.WriteString(w, `<ListBucketResult><IsTruncated>true</IsTruncated><NextContinuationToken>more</NextContinuationToken>
+			<Contents><Key>a/b/folder/</Key></Contents><Contents><Key>a/b/first</Key><Size>3</Size></Contents></ListBucketResult>`)
+	})
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	err := b.List(ctx, "", func(e bucket.Entry) error {
+		if cancel(); e != (bucket.Entry{Name: "first", Size: 3}) {
+			t.Errorf("the list has %+v", e)
+		}
+		return nil
+	})
+	expectError(t, "list", err, context.Canceled, "")
+}

@@ -1,0 +1,22 @@
+#!/usr/bin/env bash
+# Installs the S3 servers that tiered storage is tested with under bin/buckets, from conda-forge. The
+# arguments name garage or seaweedfs; the default is both. It needs micromamba, mamba or conda, and
+# starts nothing: e2e/harness does.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+. scripts/install.sh
+
+[ $# -gt 0 ] || set -- garage seaweedfs
+for server in "$@"; do
+	list=e2e/harness/$server-conda.txt
+	[[ $server =~ ^(garage|seaweedfs)$ ]] || {
+		printf 'buckets: unknown server %q; garage and seaweedfs are known\n' "$server" >&2
+		exit 2
+	}
+	changed "$list" "bin/buckets/$server" || continue
+	conda=$(command -v micromamba || command -v mamba || command -v conda) || {
+		echo "buckets: $server comes from conda-forge; install micromamba, mamba or conda" >&2
+		exit 1
+	}
+	install_list buckets fill_with_conda "$list" "bin/buckets/$server"
+done
