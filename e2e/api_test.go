@@ -19,7 +19,7 @@ import (
 // The steps share a cluster and run in order. Together they call every described operation.
 func TestOwnAPIAnswersAsDescribedOnAnyNode(t *testing.T) {
 	t.Parallel()
-	nodes := harness.StartCluster(t, harness.ClusterOptions{Env: []string{"POLYLOG_GROUP_INITIAL_DELAY=0s"}}).Nodes
+	nodes := harness.StartCluster(t, harness.ClusterOptions{Env: []string{"POLYLOG_GROUP_INITIAL_DELAY=0s", "POLYLOG_TIER_URL=" + t.TempDir()}}).Nodes
 	a := newAPIClient(t, nodes)
 	for _, step := range []struct {
 		name string
@@ -28,13 +28,23 @@ func TestOwnAPIAnswersAsDescribedOnAnyNode(t *testing.T) {
 		{"topics", apiChangesTopics}, {"search", apiSearches}, {"states", apiShowsStates}, {"groups", apiManagesGroups},
 		{"dead letters", apiMendsDeadLetters}, {"delays", apiListsDelayed}, {"routing", apiTriesRoutes},
 		{"MQTT", apiManagesMQTT}, {"rights", apiKeepsToRights}, {"commands", commandsUseTheAPI}, {"users", apiImportsUsers},
-		{"imports", apiImportsTopics},
+		{"imports", apiImportsTopics}, {"tier", apiOperatesTheBucket},
 	} {
 		if !t.Run(step.name, func(t *testing.T) { a := a; a.t = t; step.run(t, a, nodes[0]) }) {
 			return
 		}
 	}
 	a.expectAllCalled()
+}
+
+func apiOperatesTheBucket(_ *testing.T, a apiClient, _ *harness.Broker) {
+	a.soonSays("GET tier", `"role":"owner"`, `"waiting_bytes":0`)
+	a.says(204, "POST tier/adopt?force=false")
+	a.says(200, "POST tier/snapshot", `"kind":"snapshot"`)
+	a.soonSays("GET tier/job", `"done":true`, `"snapshot":{`)
+	a.says(200, "POST tier/check", `"kind":"check"`)
+	a.soonSays("GET tier/job", `"kind":"check"`, `"done":true`, `"lost":0`, `"snapshot":{`)
+	a.says(204, "DELETE tier/job")
 }
 
 func apiChangesTopics(t *testing.T, a apiClient, b *harness.Broker) {

@@ -31,6 +31,7 @@ type operator struct {
 	t                *testing.T
 	nodes, survivors []*harness.Broker
 	backup           string
+	settings         string // a configuration file
 	furthest         *harness.Broker
 	position         int
 }
@@ -95,7 +96,7 @@ func (o *operator) run(b *harness.Broker, command string) {
 }
 
 func (o *operator) execute(b *harness.Broker, command string) (out string, err error) {
-	here := strings.NewReplacer("/var/lib/polylog", b.Dir, "/backup/polylog", o.backup, "127.0.0.1:15672", b.HTTP)
+	here := strings.NewReplacer("/var/lib/polylog", b.Dir, "/backup/polylog", o.backup, "/etc/polylog/polylog.yaml", o.settings, "127.0.0.1:15672", b.HTTP)
 	args := strings.Fields(command)
 	for i, arg := range args {
 		if args[i] = here.Replace(arg); args[i] == arg && filepath.IsAbs(arg) {

@@ -31,6 +31,7 @@ func (g *Gateway) serveBackup(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer snapshot.Close() // it only releases files
+	g.outdateBackup(r.Context())
 	w.Header().Set("Content-Type", "application/x-tar")
 	if err := snapshot.WriteArchive(stallWriter{w}); err != nil {
 		g.log.Warn("a backup was aborted", zap.String("client", r.RemoteAddr), zap.Error(err))

@@ -36,7 +36,7 @@ func (g *Gateway) openManagement(ctx context.Context) {
 		IsKafkaOpen: func() bool { return g.kafka != nil && g.isKafkaOpen(false) },
 		Now:         time.Now, Logger: partLogger(g.log, "http"),
 	})
-	g.stats = &stats.Stats{Broker: broker, Cluster: g.managedCluster()}
+	g.stats = &stats.Stats{Broker: broker, Cluster: g.managedCluster(), Tier: g.operateTier(ctx)}
 	g.api = broker.Handler(slices.Concat(rabbitmq.Routes(g.stats), polylog.Routes(g.stats)))
 	v.queues.AttachDefaultType(func(namespace string) string {
 		vhost, _ := v.logins.Table().Vhost(namespace)
@@ -123,6 +123,7 @@ func (g *Gateway) describeSelf(withFiles bool) stats.Node {
 	}
 	slices.SortFunc(n.Listeners, func(a, b stats.Listener) int { return cmp.Compare(a.Protocol, b.Protocol) })
 	g.addCounters(&n)
+	g.describeTier(&n)
 	var files unix.Rlimit
 	if withFiles && unix.Getrlimit(unix.RLIMIT_NOFILE, &files) == nil {
 		n.FilesUsed, n.FilesMax = countOpenFiles(), int64(files.Cur)

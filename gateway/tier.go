@@ -4,11 +4,9 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"fmt"
-	"path/filepath"
 	"time"
 
-	"github.com/polylog-broker/polylog/gateway/config"
+	"github.com/polylog-broker/polylog/gateway/internal/tierops"
 	"github.com/polylog-broker/polylog/logstore/bucket"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 	"github.com/polylog-broker/polylog/viewlayer/tier"
@@ -30,22 +28,13 @@ type tiering struct {
 	uploader *tier.Uploader
 }
 
-// openBucket returns the bucket that the settings name. It makes no request.
-func openBucket(c config.Tier) (bucket.Bucket, error) {
-	dir, err := filepath.Abs(c.URL)
-	if err != nil {
-		return nil, fmt.Errorf("tier.url: %w", err)
-	}
-	return bucket.NewDir(dir), nil
-}
-
 // useBucket gives the bucket to the log, which is not open yet.
 func (g *Gateway) useBucket() error {
 	c := g.plan.tier
 	if c.URL == "" {
 		return nil
 	}
-	b, err := openBucket(c)
+	b, err := tierops.Open(c)
 	if err != nil {
 		return err
 	}
@@ -63,6 +52,7 @@ func (g *Gateway) openTier() {
 	log := partLogger(g.log, "tier")
 	t.owner = tier.NewOwner(g.store, tier.OwnerOptions{
 		Cluster: g.views.cluster, Keep: g.plan.tier.Keep, Now: g.now, Token: rand.Text, Logger: log,
+		Home: g.tierHome(), SnapshotInterval: g.plan.tier.SnapshotInterval,
 	})
 	o := tier.UploaderOptions{
 		Topics: g.views.topics, Defaults: g.plan.topics, ObjectMin: g.plan.tier.ObjectMin,

@@ -17,7 +17,7 @@ func (g *Gateway) tierMetrics() *metrics.Tier {
 		Requests: t.bucket.Stats(), Reads: g.store.RemoteStats(),
 		WaitingBytes: t.uploader.Waiting(), Blocked: t.uploader.Failure() != nil,
 		MissingObjects: int64(status.Missing), NotOwner: status.NotOwner,
-		Snapshots: !status.SnapshotTime.IsZero(), SnapshotAge: time.Since(g.began),
+		Snapshots: g.plan.tier.SnapshotInterval > 0, SnapshotAge: time.Since(g.began),
 	}
 	if !status.SnapshotTime.IsZero() {
 		m.SnapshotAge = g.now().Sub(status.SnapshotTime)

@@ -24,6 +24,7 @@
 #   fuzz      each fuzz target
 #   upgrade   a rolling upgrade from each release, which is built from the git history; go install
 #   import    moving in from the real RabbitMQ, Kafka and Mosquitto, which it installs, under load and kills
+#   s3        the contract of a bucket, and a restore from one, with Garage and SeaweedFS, which it installs
 #   package   the .tar.gz and the .deb for this machine are built, unpacked and run; needs dpkg-deb
 #   peers     starting and stopping the brokers to compare with, where they are installed; the transaction checker on Kafka, and without fencing;
 #             definitions that go from RabbitMQ to Polylog and back
@@ -44,7 +45,7 @@ m) total=$((total * 60)) ;;
 h) total=$((total * 3600)) ;;
 esac
 shift
-parts='chaos sick disks rolling second kills mistakes clock leaks ledger seams tiers moving outbox scale memory nodes random fuzz upgrade import package peers'
+parts='chaos sick disks rolling second kills mistakes clock leaks ledger seams tiers moving outbox scale memory nodes random fuzz upgrade import s3 package peers'
 [ $# -gt 0 ] || set -- ${parts/ scale/}
 for name in "$@"; do
 	[[ $name =~ ^(${parts// /|})$ ]] || usage
@@ -74,6 +75,7 @@ part() {
 	fuzz) FUZZTIME=$((share / $(grep -rhE --include='*_test.go' '^func Fuzz' . | wc -l) + 1))s scripts/fuzz.sh ;;
 	upgrade) go test -count=1 -timeout 30m -run 'RollingUpgrade|GoInstalls' ./e2e ;;
 	import) scripts/peers.sh rabbitmq kafka mosquitto && go test -count=1 -timeout 30m -run 'TestReal.*MovesIn' ./e2e ;;
+	s3) scripts/buckets.sh && E2E_S3='garage seaweedfs' go test -count=1 -timeout 30m -run RealS3 ./gateway/internal/s3 ./e2e ;;
 	package) go test -count=1 -timeout 30m -run PackagedBroker ./e2e ;;
 	peers) scripts/peers.sh kafka rabbitmq && go test -count=1 -p 1 -run 'Peers|ComeFromRabbitMQ|TransactionChecker' ./e2e/harness ./e2e ;;
 	esac

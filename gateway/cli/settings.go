@@ -29,13 +29,18 @@ var settingFlags = []struct{ name, key, usage string }{
 
 // addTo adds the flags that set keys.
 func (s *settings) addTo(fs *flag.FlagSet) {
-	fs.StringVar(&s.file, "config", "", "read the configuration from `FILE`")
+	s.addGeneralTo(fs)
 	for _, f := range settingFlags {
 		fs.Func(f.name, f.usage, func(value string) error {
 			s.flags = append(s.flags, config.Override{Key: f.key, Value: value, From: "--" + f.name})
 			return nil
 		})
 	}
+}
+
+// addGeneralTo adds the two flags that can set any key.
+func (s *settings) addGeneralTo(fs *flag.FlagSet) {
+	fs.StringVar(&s.file, "config", "", "read the configuration from `FILE`")
 	fs.Func("set", "set any key, as `KEY=VALUE`, like sync.policy=interval; may be repeated", func(text string) error {
 		key, value, ok := strings.Cut(text, "=")
 		if !ok {

@@ -21,6 +21,7 @@ func commands() []Command {
 		clusterCommand(),
 		checkCommand(),
 		backupCommand(),
+		tierCommand(),
 		benchCommand(),
 		completionCommand(),
 		versionCommand(),

@@ -6,7 +6,7 @@ import "slices"
 // whichever node leads or is asked. Users are left out, because the values are published.
 var alike = []string{
 	"queue.counter_headers",
-	"tier.default", "tier.local_time", "tier.object_min", "tier.keep",
+	"tier.default", "tier.local_time", "tier.object_min", "tier.keep", "tier.snapshot_interval",
 	"cluster.replicas", "cluster.stream_bytes", "cluster.backlog_bytes", "cluster.gone_after",
 	"queue.ack_policy", "retention.time", "retention.bytes", "retention.tombstones", "group.offsets_retention",
 	"kafka.auto_create_topics", "kafka.partitions", "kafka.producer_retention",

@@ -490,9 +490,26 @@ retention:
   interval: 5m
 
 tier:
-  # The bucket to which old records move: a directory that exists and that all nodes share.
-  # Allowed: a directory, or "": off.
+  # The bucket to which old records move: one on the S3 server tier.endpoint, or a directory that all nodes
+  # share. It must exist.
+  # Allowed: s3://BUCKET/PREFIX, a directory, or "": off.
   url: ""
+  # The S3 server, such as https://s3.eu-west-1.amazonaws.com.
+  # Allowed: https://HOST[:PORT], http://HOST[:PORT], or "".
+  endpoint: ""
+  # The region of the S3 bucket.
+  # Allowed: a name, or "": the server is asked.
+  region: ""
+  # The id of the key with which requests to the S3 server are signed.
+  # Allowed: any text.
+  access_key: ""
+  # The secret of tier.access_key.
+  # Allowed: any text.
+  secret_key: ""
+  # What signs the requests to the S3 server. keys: tier.access_key and tier.secret_key. instance: the AWS role
+  # of the machine, container or pod.
+  # Allowed: keys, instance.
+  credentials: keys
   # Whether the records of a topic or queue move to the bucket unless it sets remote.storage.enable.
   # Allowed: true, false.
   default: false
@@ -508,6 +525,10 @@ tier:
   # How long an object stays in the bucket after its last record is deleted. A backup is complete for that long.
   # Allowed: 1s to 36500d.
   keep: 24h
+  # How often the leader copies its log to the bucket. 'polylog tier restore' loses what was confirmed after the
+  # last copy.
+  # Allowed: 1s to 365d, or 0: no snapshots.
+  snapshot_interval: 15m
 
 shutdown:
   # How long a clean shutdown waits for clients before it disconnects them. Confirmed messages are safe either

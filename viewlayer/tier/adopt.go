@@ -27,6 +27,9 @@ func (o *Owner) Adopt(ctx context.Context, force bool) error {
 			return err
 		}
 	}
+	if err := reach(ctx, o.bucket); err != nil {
+		return err
+	}
 	live := o.liveObjects()
 	listed, err := list(ctx, o.bucket, o.opts.Cluster+"/")
 	if err != nil {

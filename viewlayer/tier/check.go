@@ -48,8 +48,7 @@ func (o *Owner) Check(ctx context.Context, progress Progress, retry func(failure
 			}
 		}
 	}
-	// The bucket's first answer has a short deadline, unlike a list or a download.
-	if _, err := o.readMark(ctx); err != nil && !errors.Is(err, bucket.ErrNotFound) && !errors.Is(err, errOtherBytes) {
+	if err := reach(ctx, o.bucket); err != nil {
 		return nil, err
 	}
 	memory := o.store.Memory().Account(budget.ReadAhead, nil)

@@ -215,8 +215,9 @@ func (o *Owner) Probe(ctx context.Context) error {
 	return err
 }
 
-// Look compares the bucket's round with the log's, and changes neither. Status has the outcome.
-func (o *Owner) Look(ctx context.Context) {
+// Look compares the bucket's round with the log's, and changes neither. It returns nil if this log
+// owns the bucket.
+func (o *Owner) Look(ctx context.Context) error {
 	_, m, err := o.compare(ctx)
 	if err == nil && m.Token == "" {
 		if err = o.Status().Trouble; err == nil { // the leader knows why it could not write
@@ -224,4 +225,5 @@ func (o *Owner) Look(ctx context.Context) {
 		}
 	}
 	o.note(err)
+	return err
 }

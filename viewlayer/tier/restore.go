@@ -22,6 +22,9 @@ type Found struct {
 // FindSnapshots returns the snapshots of one log, or of all if cluster is empty. They are sorted by
 // log, and the newest of each comes first.
 func FindSnapshots(ctx context.Context, b bucket.Bucket, cluster string) ([]Found, error) {
+	if err := reach(ctx, b); err != nil {
+		return nil, err
+	}
 	prefix := ""
 	if cluster != "" {
 		prefix = snapshotsOf(cluster)

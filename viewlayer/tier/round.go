@@ -132,8 +132,8 @@ func (o *Owner) readMark(ctx context.Context) (m mark, err error) {
 
 // writeMark puts the round into the bucket, and reads it back.
 func (o *Owner) writeMark(ctx context.Context, r round) error {
-	// A round that a crash took back from the log would look like that of another copy.
-	if err := o.store.AwaitDurable(ctx); err != nil {
+	// A round that a power loss took back from the log would look like that of another copy.
+	if err := errors.Join(o.store.AwaitDurable(ctx), o.store.Sync(ctx)); err != nil {
 		return err
 	}
 	if err := put(ctx, o.bucket, markOf(o.opts.Cluster), seal(r.mark), requestLimit); err != nil {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/tierops"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
@@ -23,6 +24,7 @@ type object = map[string]any
 type Stats struct {
 	*api.Broker
 	Cluster Cluster
+	Tier    *tierops.Node // nil without a bucket
 	samples samples
 }
 
@@ -75,6 +77,10 @@ type Node struct {
 	DiskUsed              int64            // by the log
 	Connections           map[string]int64 // for each protocol that is served
 	Counters              map[string]int64 // overview.go has their names
+
+	// The leader says how many bytes wait for the bucket, and why.
+	TierWaiting int64  `json:",omitempty"`
+	TierProblem string `json:",omitempty"`
 }
 
 // Listener is a socket for clients.

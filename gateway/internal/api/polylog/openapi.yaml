@@ -509,6 +509,49 @@ paths:
       responses:
         "204": {description: Done.}
         default: {$ref: "#/components/responses/Error"}
+  /tier:
+    get:
+      operationId: showTier
+      summary: Show who owns the bucket of tiered storage, and what it holds
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/Tier"}}}}
+        default: {$ref: "#/components/responses/Error"}
+  /tier/adopt:
+    post:
+      operationId: adoptTier
+      summary: Make this broker the owner of the bucket
+      parameters:
+        - {name: force, in: query, schema: {type: boolean}, description: Adopt a bucket that lacks objects.}
+      responses:
+        "204": {description: Done.}
+        default: {$ref: "#/components/responses/Error"}
+  /tier/check:
+    post:
+      operationId: checkTier
+      summary: Start a job on this node that verifies every object
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/TierJob"}}}}
+        default: {$ref: "#/components/responses/Error"}
+  /tier/snapshot:
+    post:
+      operationId: takeTierSnapshot
+      summary: Start a job on this node that uploads a snapshot
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/TierJob"}}}}
+        default: {$ref: "#/components/responses/Error"}
+  /tier/job:
+    get:
+      operationId: showTierJob
+      summary: Show this node's last job, when it has ended or after a second
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/TierJob"}}}}
+        default: {$ref: "#/components/responses/Error"}
+    delete:
+      operationId: cancelTierJob
+      summary: End this node's job
+      responses:
+        "204": {description: Done.}
+        default: {$ref: "#/components/responses/Error"}
   /mosquitto-acl/{vhost}:
     parameters:
       - $ref: "#/components/parameters/vhostInPath"
@@ -1224,6 +1267,64 @@ components:
         routing_key: {type: string}
         arguments: {type: object, additionalProperties: true}
         properties_key: {type: string}
+    Tier:
+      type: object
+      required: [url, cluster_id, role, round, objects, bytes, dead_objects, missing_objects, snapshot_interval_ms]
+      properties:
+        url: {type: string}
+        cluster_id: {type: string}
+        role: {type: string, enum: [owner, copy, unknown], description: A copy only reads the bucket.}
+        round: {type: integer, format: int64}
+        problem: {type: string, description: Why the role is not that of the owner.}
+        objects: {type: integer, format: int64, description: Those with live records.}
+        bytes: {type: integer, format: int64}
+        dead_objects: {type: integer, format: int64, description: Those that wait for their deletion.}
+        missing_objects: {type: integer, format: int64, description: As of the last sweep.}
+        waiting_bytes: {type: integer, format: int64, description: Due and not uploaded. Absent if no leader answers.}
+        upload_problem: {type: string}
+        snapshot_interval_ms: {type: integer, format: int64}
+        snapshot: {$ref: "#/components/schemas/TierSnapshot"}
+    TierSnapshot:
+      type: object
+      required: [time, age_ms, bytes]
+      properties:
+        time: {type: integer, format: int64}
+        age_ms: {type: integer, format: int64}
+        bytes: {type: integer, format: int64}
+    TierJob:
+      type: object
+      required: [id, kind, node, done, done_bytes, total_bytes, objects, bytes, lost, findings]
+      properties:
+        id: {type: string}
+        kind: {type: string, enum: [check, snapshot]}
+        node: {type: string}
+        done: {type: boolean}
+        error: {type: string}
+        done_bytes: {type: integer, format: int64}
+        total_bytes: {type: integer, format: int64}
+        snapshot: {$ref: "#/components/schemas/TierSnapshot"}
+        objects: {type: integer, format: int64, description: Those that a check has verified.}
+        bytes: {type: integer, format: int64}
+        lost: {type: integer, format: int64, description: Objects that are missing or damaged.}
+        findings:
+          type: array
+          description: The first 1,000 of the lost objects.
+          items:
+            type: object
+            required: [object, missing]
+            properties:
+              object: {type: string}
+              missing: {type: boolean}
+              records:
+                type: object
+                description: Absent for a part of a snapshot.
+                required: [vhost, topic, partition, from, to]
+                properties:
+                  vhost: {type: string}
+                  topic: {type: string}
+                  partition: {type: integer}
+                  from: {type: integer, format: int64}
+                  to: {type: integer, format: int64, description: The offset behind the last.}
     UserChange:
       type: object
       properties:

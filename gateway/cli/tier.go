@@ -1,0 +1,225 @@
+package cli
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"net/http"
+	"time"
+
+	"github.com/polylog-broker/polylog/gateway/internal/printable"
+	"github.com/polylog-broker/polylog/gateway/internal/tierops"
+)
+
+// cancelLimit is how long an interrupted command tries to end its job on the node.
+const cancelLimit = 5 * time.Second
+
+func tierCommand() Command {
+	return Command{
+		Name: "tier", Summary: "show, verify and adopt the bucket of tiered storage, or restore from it",
+		Usage: "polylog tier COMMAND [flags] [ARGUMENTS]\n\n" + needsTag + "administrator, or monitoring for status.\n" +
+			"restore asks no node, and needs no login.",
+		Run: func(ctx context.Context, env Env, args []string) int {
+			var table []Command
+			for _, c := range tierCalls() {
+				table = append(table, c.command())
+			}
+			return Dispatch(ctx, env, append(table, restoreCommand()), args)
+		},
+	}
+}
+
+func tierCalls() []apiCall {
+	return []apiCall{
+		{
+			name: "tier status", summary: "show who owns the bucket, what it holds and what waits", define: tierStatus,
+			about: "Shows whether the broker owns its bucket, how much is there, how much waits for its upload, and the\n" +
+				"age of the newest snapshot. It asks the bucket, and exits with 1 if that fails or objects are missing.",
+		},
+		{
+			name: "tier check", summary: "download and verify every object", define: tierJob(tierops.Check, "checking the bucket", printChecked),
+			about: "The node downloads every object that has live records, and the newest snapshot, and verifies their\n" +
+				"checksums. It changes nothing. The exit status is 1 if an object is missing or damaged.",
+		},
+		{
+			name: "tier snapshot", summary: "upload a snapshot now", define: tierJob(tierops.Snapshot, "uploading the snapshot", printSnapshot),
+			about: "The node uploads a snapshot of its log, with everything that was confirmed before the command began.\n" +
+				"In a cluster ask the leader, which has uploaded most of its files already.",
+		},
+		{
+			name: "tier cancel", summary: "end a node's check or snapshot", about: "Ends the check or the snapshot that a command has started on the node.",
+			define: withoutFlags(func(r *apiRequest) error {
+				return r.change(http.MethodDelete, tierPath("job"), nil, "the node runs no job any more")
+			}),
+		},
+		{
+			name: "tier adopt", summary: "make this broker the owner of the bucket", define: tierAdopt,
+			about: "A broker that was restored, copied or moved only reads its bucket. This command lets it upload and\n" +
+				"delete again. Use it only if no other copy of the broker will run again: the former owner stops\n" +
+				"uploading, its snapshots are replaced, and the objects that only it needs are deleted after tier.keep.",
+		},
+	}
+}
+
+func tierPath(parts ...string) string {
+	return apiPath(append([]string{"polylog", "tier"}, parts...)...)
+}
+
+func tierAdopt(fs *flag.FlagSet) apiAction {
+	force := fs.Bool("force", false, "adopt the bucket although it lacks objects that the broker needs")
+	return func(r *apiRequest) error {
+		return r.change(http.MethodPost, fmt.Sprintf("%s?force=%t", tierPath("adopt"), *force), nil, "this broker owns the bucket now")
+	}
+}
+
+func tierStatus(fs *flag.FlagSet) apiAction {
+	asJSON := fs.Bool("json", false, "print JSON")
+	return func(r *apiRequest) error {
+		answer, err := r.send(http.MethodGet, tierPath(), nil)
+		if err != nil {
+			return err
+		}
+		return r.printAnswer(*asJSON, answer, decoded(printTierStatus))
+	}
+}
+
+// printAnswer prints an answer as it is, or for people. print's error fails the command either way.
+func (r *apiRequest) printAnswer(asJSON bool, answer []byte, print func(io.Writer, []byte) error) error {
+	if !asJSON {
+		return print(r.Stdout, answer)
+	}
+	_, err := r.Stdout.Write(answer)
+	return errors.Join(err, print(io.Discard, answer))
+}
+
+func printTierStatus(w io.Writer, s *tierops.Status) error {
+	owner := map[string]string{tierops.RoleOwner: "this broker", tierops.RoleCopy: "not this broker, which only reads"}[s.Role]
+	if owner == "" {
+		owner = "unknown"
+	}
+	waiting := "unknown: no leader answers"
+	if s.WaitingBytes != nil {
+		waiting = inBytes(*s.WaitingBytes)
+	}
+	err := printRows(w, [][]any{
+		{"bucket", word(s.URL)},
+		{"cluster id", word(s.ClusterID)},
+		{"owner", owner},
+		{"records", inBytes(s.Bytes) + " in " + counted(s.Objects, "object")},
+		{"waiting", waiting},
+		{"to be deleted", counted(s.DeadObjects, "object")},
+		{"snapshot", describeSnapshot(s)},
+	})
+	switch {
+	case s.Role == tierops.RoleCopy:
+		fmt.Fprintf(w, "\n%s.\nIf no other copy of it runs or will run again: polylog tier adopt\n", printable.Line(s.Problem))
+	case s.Problem != "":
+		return errors.New(printable.Line(s.Problem))
+	case s.UploadProblem != "":
+		fmt.Fprintf(w, "\nRecords stay local: %s.\n", printable.Line(s.UploadProblem))
+	}
+	if s.MissingObjects > 0 {
+		return fmt.Errorf("the last sweep has missed %s; 'polylog tier check' names their topics", counted(s.MissingObjects, "object"))
+	}
+	return err
+}
+
+func describeSnapshot(s *tierops.Status) string {
+	switch {
+	case s.Snapshot != nil:
+		age := time.Duration(s.Snapshot.AgeMillis) * time.Millisecond
+		return fmt.Sprintf("%v old, %s", age.Round(time.Second), inBytes(s.Snapshot.Bytes))
+	case s.SnapshotIntervalMillis == 0:
+		return "none: tier.snapshot_interval is 0"
+	}
+	return "none yet"
+}
+
+// tierJob returns the define of a command that starts a job on the node, and follows it to its end.
+func tierJob(kind, doing string, print func(io.Writer, *tierops.Job) error) func(*flag.FlagSet) apiAction {
+	return func(fs *flag.FlagSet) apiAction {
+		asJSON := fs.Bool("json", false, "print JSON")
+		return func(r *apiRequest) error {
+			answer, err := r.followJob(kind, doing)
+			if r.ctx.Err() != nil {
+				ctx, cancel := context.WithTimeout(context.WithoutCancel(r.ctx), cancelLimit)
+				defer cancel()
+				_, err = r.node.ask(ctx, http.MethodDelete, tierPath("job"))
+				return errors.Join(errors.New("interrupted"), err)
+			}
+			if err != nil {
+				return err
+			}
+			return r.printAnswer(*asJSON, answer, decoded(func(w io.Writer, job *tierops.Job) error {
+				if job.Error != "" {
+					return errors.New(printable.Line(job.Error))
+				}
+				return print(w, job)
+			}))
+		}
+	}
+}
+
+// followJob returns the node's last answer. The node holds back each answer for a moment.
+func (r *apiRequest) followJob(kind, doing string) ([]byte, error) {
+	p := r.progress(doing)
+	defer p.end()
+	answer, err := r.send(http.MethodPost, tierPath(kind), nil)
+	for id := ""; err == nil; answer, err = r.send(http.MethodGet, tierPath("job"), nil) {
+		var job tierops.Job
+		if err := json.Unmarshal(answer, &job); err != nil {
+			return nil, err
+		}
+		if id != "" && job.ID != id {
+			return nil, fmt.Errorf("node %s answers with another job; -http must name one node, and not a load balancer", word(job.Node))
+		}
+		if job.Done {
+			return answer, nil
+		}
+		if id = job.ID; job.TotalBytes > 0 {
+			p.show(job.DoneBytes, job.TotalBytes)
+		}
+	}
+	return nil, err
+}
+
+func printSnapshot(w io.Writer, job *tierops.Job) error {
+	_, err := fmt.Fprintf(w, "the bucket has a snapshot of %s, %s\n", stamp(time.UnixMilli(job.Snapshot.Time)), inBytes(job.Snapshot.Bytes))
+	return err
+}
+
+func stamp(t time.Time) string { return t.UTC().Format(time.RFC3339) }
+
+func printChecked(w io.Writer, job *tierops.Job) error {
+	checked := fmt.Sprintf("%s with %s", counted(job.Objects, "object"), inBytes(job.Bytes))
+	if job.Snapshot != nil {
+		checked += ", and the snapshot of " + stamp(time.UnixMilli(job.Snapshot.Time))
+	}
+	if job.Lost == 0 {
+		_, err := fmt.Fprintf(w, "the bucket is sound: %s\n", checked)
+		return err
+	}
+	rows, inSnapshot, inRecords := [][]any{{"OBJECT", "STATE", "HOLDS"}}, false, false
+	for _, f := range job.Findings {
+		state, holds := "damaged", "a part of the snapshot"
+		if f.Missing {
+			state = "missing"
+		}
+		if at := f.Records; at != nil {
+			holds = fmt.Sprintf("offsets %d to %d of %q in vhost %q, partition %d", at.From, at.To-1, at.Topic, at.Vhost, at.Partition)
+		}
+		inSnapshot, inRecords = inSnapshot || f.Records == nil, inRecords || f.Records != nil
+		rows = append(rows, []any{word(f.Object), state, holds})
+	}
+	err := printRows(w, rows)
+	if inRecords {
+		fmt.Fprintln(w, "\nReaders stop at these offsets until you put the objects back, or delete their records.")
+	}
+	if inSnapshot {
+		fmt.Fprintln(w, "\nDelete the damaged parts of the snapshot from the bucket, and run 'polylog tier snapshot'.")
+	}
+	return errors.Join(err, fmt.Errorf("missing or damaged: %s; checked: %s", counted(job.Lost, "object"), checked))
+}

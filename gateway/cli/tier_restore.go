@@ -1,0 +1,172 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/polylog-broker/polylog/cluster"
+	"github.com/polylog-broker/polylog/gateway/internal/printable"
+	"github.com/polylog-broker/polylog/gateway/internal/tierops"
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/bucket"
+	"github.com/polylog-broker/polylog/viewlayer/tier"
+)
+
+func restoreCommand() Command {
+	return Command{
+		Name: "restore", Summary: "make a data directory from the newest snapshot in the bucket",
+		Usage: `polylog tier restore [flags] DIR
+
+The way back when all disks are lost. Downloads the newest snapshot from the bucket to the new
+directory DIR, and verifies it. The broker comes back as it was at that moment, with its queues,
+offsets, sessions and users. What it confirmed later is lost.
+
+The command reads the tier.* settings as serve does, and changes nothing in the bucket.
+
+  1. Stop all nodes, and move away the data directories that they still have.
+  2. Run the command on one node, with its data directory as DIR.
+  3. Start all nodes. In a cluster, the others copy the restored log.
+  4. Run 'polylog tier adopt'. Until then the broker only reads the bucket.`,
+		Run: runRestore,
+	}
+}
+
+func runRestore(ctx context.Context, env Env, args []string) int {
+	fs := env.Flags()
+	var s settings
+	s.addGeneralTo(fs)
+	onlyList := fs.Bool("list", false, "list the snapshots in the bucket, and restore none")
+	id := fs.String("cluster-id", "", "restore the broker with this `ID`, if several share the bucket")
+	number := fs.Uint64("snapshot", 0, "restore the snapshot with this `NUMBER` in place of the newest")
+	given, code, ok := env.parseMixed(fs, args)
+	if !ok {
+		return code
+	}
+	if len(given) > 1 || len(given) == 0 && !*onlyList {
+		return env.Misused("name one directory, got %d", len(given))
+	}
+	if *id != "" && (strings.Contains(*id, "/") || bucket.CheckName(*id) != nil) {
+		return env.Misused("%q is no cluster id; -list shows them", *id)
+	}
+	c, code := s.load(env)
+	if c == nil {
+		return code
+	}
+	if c.Tier.URL == "" {
+		return env.Misused("tier.url names no bucket: give the broker's settings with -config, or -set tier.url=...")
+	}
+	if !*onlyList {
+		if err := checkNew(given[0]); err != nil {
+			return env.Failed(err)
+		}
+	}
+	b, err := tierops.Open(c.Tier)
+	if err != nil {
+		return env.Failed(err)
+	}
+	b = tierops.Patient(b)
+	found, err := tier.FindSnapshots(ctx, b, *id)
+	switch {
+	case err != nil:
+	case len(found) == 0 && *id != "":
+		err = fmt.Errorf("%s has no snapshot of the cluster id %s; -list shows those that it has", c.Tier.URL, *id)
+	case len(found) == 0:
+		err = fmt.Errorf("%s has no snapshot; is tier.url that of the lost broker?", c.Tier.URL)
+	case *onlyList:
+		err = printSnapshots(env.Stdout, found)
+	default:
+		var chosen *tier.Snapshot
+		if chosen, err = chooseSnapshot(env.Stdout, found, *number); err == nil {
+			err = restore(ctx, env, b, chosen, given[0])
+		}
+	}
+	if err != nil {
+		return env.Failed(err)
+	}
+	return ExitOK
+}
+
+// checkNew refuses a directory that has other files than those of an unfinished restore.
+func checkNew(dir string) error {
+	entries, _ := os.ReadDir(dir) // writing reports a directory that cannot be used
+	entries = slices.DeleteFunc(entries, func(e os.DirEntry) bool { return e.Name() == "lost+found" })
+	// A node that has begun to copy another's log leaves the same mark, beside its replicated log.
+	_, err := os.Stat(cluster.OrderDir(dir))
+	if unfinished, _ := logstore.Unfinished(nil, dir); len(entries) > 0 && (!unfinished || err == nil) {
+		return fmt.Errorf("%s is not empty: move it away, or name a new directory", dir)
+	}
+	return nil
+}
+
+func printSnapshots(w io.Writer, all []tier.Found) error {
+	rows := [][]any{{"CLUSTER ID", "SNAPSHOT", "TIME", "SIZE", "OF"}}
+	for _, f := range all {
+		if s := f.Snapshot; s != nil {
+			rows = append(rows, []any{word(f.Cluster), f.Number, stamp(s.Time), inBytes(s.Bytes()), printable.Line(s.Home)})
+		} else {
+			rows = append(rows, []any{word(f.Cluster), f.Number, "-", "-", "unreadable: " + printable.Line(f.Err.Error())})
+		}
+	}
+	return printRows(w, rows)
+}
+
+// chooseSnapshot returns the snapshot with the number, or the newest for 0. It never guesses between
+// brokers: one that was started on an empty disk after the loss has the newest snapshot, and no data.
+func chooseSnapshot(w io.Writer, all []tier.Found, number uint64) (*tier.Snapshot, error) {
+	i := slices.IndexFunc(all, func(f tier.Found) bool { return number == 0 || f.Number == number })
+	var err error
+	switch {
+	case all[0].Cluster != all[len(all)-1].Cluster:
+		err = errors.New("the bucket has snapshots of several brokers: choose one with -cluster-id")
+	case i < 0:
+		err = fmt.Errorf("the bucket has no snapshot %d", number)
+	case all[i].Err != nil:
+		err = fmt.Errorf("snapshot %d cannot be read: try again, or choose another with -snapshot", all[i].Number)
+	default:
+		return all[i].Snapshot, nil
+	}
+	return nil, errors.Join(err, printSnapshots(w, all))
+}
+
+func restore(ctx context.Context, env Env, b bucket.Bucket, s *tier.Snapshot, dir string) error {
+	p := env.progress("downloading the snapshot")
+	err := tier.Restore(ctx, b, s, dir, p.show)
+	p.end()
+	if err != nil {
+		return fmt.Errorf("%w; %s holds no log. Run the command again, or choose another snapshot with -list and -snapshot", err, dir)
+	}
+	switch report, err := (&logCheck{env: env, dir: dir}).check(ctx); {
+	case err != nil:
+		return fmt.Errorf("%w; delete %s, and run the command again", err, dir)
+	case !report.OK():
+		next := "repair it with 'polylog check -repair'"
+		if s.Clustered {
+			next += " and run 'polylog cluster recover -apply' on it"
+		}
+		return fmt.Errorf("the log in %s was damaged before its snapshot was taken: %s, or choose another snapshot with -snapshot", dir, next)
+	}
+	start := "start the broker on it"
+	if s.Clustered {
+		if err := beginOrder(ctx, dir); err != nil {
+			return fmt.Errorf("%w; delete %s, and run the command again", err, dir)
+		}
+		start = "start all nodes, the others with empty data directories"
+	}
+	fmt.Fprintf(env.Stdout, "%s has the broker as it was at %s, and is verified.\nNext: %s, and run 'polylog tier adopt'.\n", dir, stamp(s.Time), start)
+	return nil
+}
+
+// beginOrder does what `polylog cluster recover -apply` does.
+func beginOrder(ctx context.Context, dir string) error {
+	survivor, err := cluster.Examine(dir)
+	if err != nil {
+		return err
+	}
+	_, err = survivor.Recover(ctx)
+	return errors.Join(err, survivor.Close())
+}

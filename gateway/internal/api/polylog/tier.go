@@ -1,0 +1,83 @@
+package polylog
+
+import (
+	"errors"
+	"net/http"
+
+	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
+	"github.com/polylog-broker/polylog/gateway/internal/stats"
+	"github.com/polylog-broker/polylog/gateway/internal/tierops"
+	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/tier"
+)
+
+// tierRoutes serve `polylog tier`. A job belongs to the node that was asked.
+func tierRoutes(with binder) []api.Route {
+	return []api.Route{
+		{Method: get, Path: "polylog/tier", Tag: access.TagMonitoring, Serve: with(onTier(plain((*call).tierStatus)))},
+		{Method: post, Path: "polylog/tier/adopt", Tag: admin, Serve: with(onTier(adopt)), Long: true},
+		{Method: post, Path: "polylog/tier/check", Tag: admin, Serve: with(onTier(plain(beginJob(tierops.Check))))},
+		{Method: post, Path: "polylog/tier/snapshot", Tag: admin, Serve: with(onTier(plain(beginJob(tierops.Snapshot))))},
+		{Method: get, Path: "polylog/tier/job", Tag: admin, Serve: with(onTier(plain((*call).showJob))), Local: true},
+		{Method: del, Path: "polylog/tier/job", Tag: admin, Serve: with(onTier(plain((*call).cancelJob))), Local: true},
+	}
+}
+
+// onTier is strict for a call that needs a bucket.
+func onTier(read func(*httpcall.Parameters) action) action {
+	return strict(func(p *httpcall.Parameters) action {
+		act := read(p)
+		return func(c *call) (any, error) {
+			if c.Stats.Tier == nil {
+				return nil, httpcall.Refuse(http.StatusConflict, "tiered storage is off, because this node's tier.url names no bucket")
+			}
+			return act(c)
+		}
+	})
+}
+
+func (c *call) tierStatus() (any, error) {
+	s := c.Stats.Tier.Status(c.Ctx)
+	for _, r := range c.Ask(stats.Question{}) {
+		if r.Err == nil && r.Node.Leads {
+			s.WaitingBytes, s.UploadProblem = &r.Node.TierWaiting, r.Node.TierProblem
+		}
+	}
+	return s, nil
+}
+
+func adopt(p *httpcall.Parameters) action {
+	force := p.Choice("force", "true", "false") == "true"
+	return func(c *call) (any, error) {
+		err := c.Stats.Tier.Owner.Adopt(c.Ctx, force)
+		if errors.As(err, new(*tier.IncompleteError)) {
+			return nil, httpcall.Refuse(http.StatusConflict, "%v; check tier.url, or adopt it all the same with -force", err)
+		}
+		return api.NoContent, err
+	}
+}
+
+func beginJob(kind string) action {
+	return func(c *call) (any, error) {
+		if err := c.Stats.Tier.Begin(kind); errors.Is(err, tierops.ErrBusy) {
+			return nil, httpcall.Refuse(http.StatusConflict, "%v; wait for it, or end it with 'polylog tier cancel'", err)
+		} else if err != nil {
+			return nil, err
+		}
+		return c.showJob()
+	}
+}
+
+func (c *call) showJob() (any, error) {
+	job, ok := c.Stats.Tier.Await(c.Ctx)
+	if !ok {
+		return nil, httpcall.Refuse(http.StatusNotFound, "this node has run no job since it started")
+	}
+	return job, nil
+}
+
+func (c *call) cancelJob() (any, error) {
+	c.Stats.Tier.Cancel()
+	return api.NoContent, nil
+}

@@ -1,0 +1,37 @@
+// Package tierops is what operators do with the bucket: it opens the one that the settings name,
+// describes it, and runs the long jobs that the HTTP API starts.
+package tierops
+
+import (
+	"fmt"
+	"net/url"
+	"path/filepath"
+
+	"github.com/polylog-broker/polylog/gateway/config"
+	"github.com/polylog-broker/polylog/gateway/internal/s3"
+	"github.com/polylog-broker/polylog/logstore/bucket"
+)
+
+// Open returns the bucket of settings that config.Load has checked. It makes no request.
+func Open(c config.Tier) (bucket.Bucket, error) {
+	name, prefix, isS3 := c.S3()
+	if !isS3 {
+		dir, err := filepath.Abs(c.URL)
+		if err != nil {
+			return nil, fmt.Errorf("tier.url: %w", err)
+		}
+		return bucket.NewDir(dir), nil
+	}
+	endpoint, err := url.Parse(c.Endpoint)
+	if err != nil {
+		return nil, fmt.Errorf("tier.endpoint: %w", err)
+	}
+	b, err := s3.New(s3.Options{
+		Endpoint: endpoint, Region: c.Region, Bucket: name, Prefix: prefix,
+		AccessKey: c.AccessKey, SecretKey: c.SecretKey, Instance: c.Credentials == config.InstanceCredentials,
+	})
+	if err != nil {
+		return nil, fmt.Errorf("tier.endpoint: %w", err)
+	}
+	return b, nil
+}

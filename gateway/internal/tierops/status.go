@@ -1,0 +1,91 @@
+package tierops
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/polylog-broker/polylog/viewlayer/tier"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// Node is one node's access to the bucket. Its methods may be called from any goroutine.
+type Node struct {
+	Name             string
+	URL              string
+	SnapshotInterval time.Duration
+	Owner            *tier.Owner
+	Topics           *topic.Catalog
+	Now              func() time.Time
+
+	mu      sync.Mutex
+	job     *job // the last one that was begun
+	stopped bool
+}
+
+// The roles of a broker towards its bucket.
+const (
+	RoleOwner   = "owner"
+	RoleCopy    = "copy"
+	RoleUnknown = "unknown"
+)
+
+// Status is the answer to `polylog tier status`.
+type Status struct {
+	URL       string `json:"url"`
+	ClusterID string `json:"cluster_id"`
+	Role      string `json:"role"`
+	Round     uint64 `json:"round"`
+	Problem   string `json:"problem,omitempty"` // why the role is not that of the owner
+
+	Objects        int   `json:"objects"` // with live records
+	Bytes          int64 `json:"bytes"`
+	DeadObjects    int   `json:"dead_objects"`
+	MissingObjects int   `json:"missing_objects"`
+
+	// Only the leader knows these. WaitingBytes is absent if it does not answer.
+	WaitingBytes  *int64 `json:"waiting_bytes,omitempty"`
+	UploadProblem string `json:"upload_problem,omitempty"`
+
+	SnapshotIntervalMillis int64         `json:"snapshot_interval_ms"` // 0: none are taken
+	Snapshot               *SnapshotInfo `json:"snapshot,omitempty"`
+}
+
+// SnapshotInfo describes the newest snapshot.
+type SnapshotInfo struct {
+	Time      int64 `json:"time"`
+	AgeMillis int64 `json:"age_ms"`
+	Bytes     int64 `json:"bytes"`
+}
+
+func (n *Node) snapshotInfo(at time.Time, bytes int64) *SnapshotInfo {
+	return &SnapshotInfo{at.UnixMilli(), max(n.Now().Sub(at).Milliseconds(), 0), bytes}
+}
+
+// Status asks the bucket who owns it, and returns all that this node knows.
+func (n *Node) Status(ctx context.Context) Status {
+	trouble := n.Owner.Look(ctx)
+	known := n.Owner.Status()
+	s := Status{
+		URL: n.URL, ClusterID: known.Cluster, Role: RoleOwner, Round: known.Round, DeadObjects: known.DeadObjects,
+		MissingObjects: known.Missing, SnapshotIntervalMillis: n.SnapshotInterval.Milliseconds(),
+	}
+	if trouble != nil {
+		s.Role, s.Problem = RoleUnknown, trouble.Error()
+	}
+	if errors.Is(trouble, tier.ErrNotOwner) {
+		s.Role = RoleCopy
+	}
+	for _, o := range n.Topics.Store().AllObjects() {
+		if o.Dead {
+			s.DeadObjects++
+		} else {
+			s.Objects, s.Bytes = s.Objects+1, s.Bytes+o.Size
+		}
+	}
+	if !known.SnapshotTime.IsZero() {
+		s.Snapshot = n.snapshotInfo(known.SnapshotTime, known.SnapshotBytes)
+	}
+	return s
+}

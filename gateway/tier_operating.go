@@ -1,0 +1,119 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/polylog-broker/polylog/gateway/internal/stats"
+	"github.com/polylog-broker/polylog/gateway/internal/tierops"
+	"github.com/polylog-broker/polylog/viewlayer/tier"
+)
+
+const (
+	// outdateLimit is how long a backup waits for the bucket.
+	outdateLimit = 15 * time.Second
+	// lookPause lies between two looks at the bucket's round, by a node that has seen trouble.
+	lookPause = 5 * time.Second
+	// A snapshot is overdue after snapshotsMissed intervals, and snapshotGrace more.
+	snapshotsMissed = 3
+	snapshotGrace   = time.Minute
+)
+
+// tierHome says where this log is served. A copy of the log that is served elsewhere only reads
+// the bucket.
+func (g *Gateway) tierHome() string {
+	if g.node != nil {
+		return "the cluster " + g.opts.Config.Cluster.Name
+	}
+	dir := g.plan.store.Dir
+	if absolute, err := filepath.Abs(dir); err == nil {
+		dir = absolute
+	}
+	if real, err := filepath.EvalSymlinks(dir); err == nil {
+		dir = real
+	}
+	return "the directory " + dir
+}
+
+// operateTier starts the snapshots, and returns what the API needs. Without a bucket that is nil.
+func (g *Gateway) operateTier(ctx context.Context) *tierops.Node {
+	if g.tier == nil {
+		return nil
+	}
+	c, owner := g.opts.Config, g.tier.owner
+	n := &tierops.Node{
+		Name: c.Node, URL: c.Tier.URL, SnapshotInterval: c.Tier.SnapshotInterval, Owner: owner, Topics: g.views.topics, Now: g.now,
+	}
+	g.loops.Go(func() {
+		<-ctx.Done()
+		n.Stop()
+	})
+	g.loop(ctx, "uploading a snapshot", g.ifLeading(owner.SnapshotIfDue))
+	// A node that does not lead, or that has nothing to upload, would not notice that trouble is over.
+	g.loop(ctx, "looking at the bucket", func(ctx context.Context) (time.Duration, error) {
+		if owner.Status().Trouble != nil {
+			_ = owner.Look(ctx) // the node's problems show it
+		}
+		return lookPause, nil
+	})
+	return n
+}
+
+// outdateBackup keeps a broker that is started from a backup from owning the bucket. The backup has
+// taken its snapshot.
+func (g *Gateway) outdateBackup(ctx context.Context) {
+	if g.tier == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, outdateLimit)
+	defer cancel()
+	if err := g.tier.owner.OutdateCopies(ctx); err != nil && !errors.Is(err, tier.ErrNotOwner) {
+		g.log.Warn("the bucket does not know of this backup yet; until it answers, a broker started from the backup could own it", zap.Error(err))
+	}
+}
+
+// describeTier adds what only the leader knows to its description.
+func (g *Gateway) describeTier(n *stats.Node) {
+	if g.tier == nil {
+		return
+	}
+	n.TierWaiting = g.tier.uploader.Waiting()
+	if err := g.tier.uploader.Failure(); err != nil {
+		n.TierProblem = err.Error()
+	}
+}
+
+func (g *Gateway) findBucketProblems(l *problemList) {
+	if g.tier == nil {
+		return
+	}
+	s := g.tier.owner.Status()
+	switch {
+	case errors.Is(s.Trouble, tier.ErrNotOwner):
+		l.add("bucket", true, fmt.Sprintf("Nothing is uploaded or deleted: %v.", s.Trouble),
+			"If no other copy of this broker runs or will run again, run 'polylog tier adopt'.")
+	case s.Trouble != nil && !errors.Is(s.Trouble, tier.ErrNoRound):
+		l.add("bucket", true, fmt.Sprintf("The bucket cannot be used: %v.", s.Trouble),
+			"Check the bucket and the tier.* settings. Records stay on the disks meanwhile, and readers of remote records wait.")
+	}
+	if !g.leads() {
+		return
+	}
+	if s.Missing > 0 {
+		l.add("bucket", true, fmt.Sprintf("Objects with live records are missing from the bucket: %d.", s.Missing),
+			"'polylog tier check' names them and their topics. Put them back, or delete their records.")
+	}
+	interval, age := g.opts.Config.Tier.SnapshotInterval, time.Since(g.began)
+	if !s.SnapshotTime.IsZero() {
+		age = min(age, g.now().Sub(s.SnapshotTime))
+	}
+	if interval > 0 && s.Trouble == nil && age > snapshotsMissed*interval+snapshotGrace {
+		l.add("bucket", false, fmt.Sprintf("No snapshot has reached the bucket for %v.", age.Round(time.Second)),
+			"Run 'polylog tier snapshot' to see why. A restore would lose all that came after the last snapshot.")
+	}
+}
