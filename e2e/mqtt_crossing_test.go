@@ -23,6 +23,14 @@ type pahoClient struct {
 
 func dialPaho(t *testing.T, b *harness.Broker, filter string) *pahoClient {
 	t.Helper()
+	c := connectPaho(t, b, &paho.Connect{CleanStart: true})
+	_, err := c.Subscribe(t.Context(), &paho.Subscribe{Subscriptions: []paho.SubscribeOptions{{Topic: filter, QoS: 2}}})
+	must(t, err)
+	return c
+}
+
+func connectPaho(t *testing.T, b *harness.Broker, request *paho.Connect) *pahoClient {
+	t.Helper()
 	conn, err := net.Dial("tcp", b.MQTT)
 	must(t, err)
 	t.Cleanup(func() { conn.Close() })
@@ -34,9 +42,7 @@ func dialPaho(t *testing.T, b *harness.Broker, filter string) *pahoClient {
 			return true, nil
 		}},
 	})
-	_, err = c.Connect(t.Context(), &paho.Connect{CleanStart: true})
-	must(t, err)
-	_, err = c.Subscribe(t.Context(), &paho.Subscribe{Subscriptions: []paho.SubscribeOptions{{Topic: filter, QoS: 2}}})
+	_, err = c.Connect(t.Context(), request)
 	must(t, err)
 	return c
 }

@@ -1,0 +1,202 @@
+package e2e
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/eclipse/paho.golang/paho"
+	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/logstore/seed"
+)
+
+// awaitRemote waits until all records of the topics are in the bucket.
+func awaitRemote(t *testing.T, b *harness.Broker, topics ...string) {
+	t.Helper()
+	client := kafkaClient(t, b)
+	defer client.Close()
+	for _, topic := range topics {
+		_, next := bounds(t, b, topic)
+		await(t, "topic "+topic+" to move to the bucket", func() error {
+			local, err := kadm.NewClient(client).ListLocalLogStartOffsets(t.Context(), topic)
+			err = errors.Join(err, local.Error())
+			for part, end := range next {
+				if o, _ := local.Lookup(topic, part); err == nil && o.Offset < end {
+					err = fmt.Errorf("partition %d is local from offset %d to %d", part, o.Offset, end)
+				}
+			}
+			return err
+		})
+	}
+}
+
+// bytesIn adds up the files below a directory whose names end with the suffix.
+func bytesIn(dir, suffix string) (bytes int64) {
+	_ = filepath.WalkDir(dir, func(name string, d fs.DirEntry, err error) error { // files come and go meanwhile
+		if err == nil && !d.IsDir() && strings.HasSuffix(name, suffix) {
+			if info, err := d.Info(); err == nil {
+				bytes += info.Size()
+			}
+		}
+		return nil
+	})
+	return bytes
+}
+
+// dialLasting connects an MQTT client whose session lasts.
+func dialLasting(t *testing.T, b *harness.Broker, id string) *pahoClient {
+	t.Helper()
+	return connectPaho(t, b, &paho.Connect{
+		ClientID: id, Properties: &paho.ConnectProperties{SessionExpiryInterval: new(uint32(3600)), ReceiveMaximum: new(uint16(50))},
+	})
+}
+
+// leaveDevice leaves an offline session with a subscription.
+func leaveDevice(t *testing.T, b *harness.Broker, id, filter string) {
+	t.Helper()
+	c := dialLasting(t, b, id)
+	_, err := c.Subscribe(t.Context(), &paho.Subscribe{Subscriptions: []paho.SubscribeOptions{{Topic: filter, QoS: 1}}})
+	must(t, err)
+	must(t, c.Disconnect(&paho.Disconnect{}))
+}
+
+func expectBody(t *testing.T, reader string, got []byte, want string) {
+	t.Helper()
+	if string(got) != want {
+		t.Fatalf("%s got %.20q (%d bytes), want %.20q", reader, got, len(got), want)
+	}
+}
+
+func TestTieredReadersOutwaitAMissingBucket(t *testing.T) {
+	t.Parallel()
+	bucket := filepath.Join(t.TempDir(), "bucket")
+	must(t, os.Mkdir(bucket, 0o700))
+	b := harness.Start(t, harness.Options{Alone: true, Env: harness.EagerTiers(bucket), Args: []string{"--set", "storage.segment_bytes=64KiB"}})
+	sent := bodies("old", 40, 20<<10)
+	conn := dialAMQP(t, b)
+	declare(t, openChannel(t, conn), "jobs", nil)
+	declare(t, openChannel(t, conn), "local", amqp.Table{"x-remote-storage-enable": false})
+	publishConfirmed(t, conn, "jobs", sent...)
+	createTopic(t, b, "events", 1)
+	leaveDevice(t, b, "device", "fleet/#")
+	producer, sensor := uncompressedClient(t, b), dialLasting(t, b, "sensor")
+	for _, text := range sent {
+		produce(t, producer, &kgo.Record{Topic: "events", Value: []byte(text)})
+		sensor.publish(&paho.Publish{Topic: "fleet/7", QoS: 1, Payload: []byte(text)})
+	}
+	producer.Close()
+	awaitRemote(t, b, "jobs", "events", "fleet")
+	await(t, "the local copies to go", func() error {
+		if n := bytesIn(b.Dir, ".seg"); n > 600<<10 {
+			return fmt.Errorf("the segments have %d bytes", n)
+		}
+		return nil
+	})
+	must(t, errors.Join(conn.Close(), sensor.Disconnect(&paho.Disconnect{}), b.Stop()))
+	checkLog(t, b)
+
+	must(t, os.Rename(bucket, bucket+".away"))
+	must(t, b.Start())
+	conn = dialAMQP(t, b)
+	ch := openChannel(t, conn)
+	jobs, err := ch.Consume("jobs", "", true, false, false, false, nil)
+	must(t, err)
+	stream, device := readStream(t, b, "events", len(sent), "first"), dialLasting(t, b, "device")
+	await(t, "the consumers to wait", func() error {
+		for _, name := range []string{"jobs", "events"} {
+			if !strings.Contains(b.Log(), "'"+name+"' in vhost '/' wait for the bucket") {
+				return fmt.Errorf("the log does not name %s", name)
+			}
+		}
+		return nil
+	})
+	publishConfirmed(t, conn, "local", "new")
+	expectBody(t, "the local queue's consumer", get(t, ch, "local").Body, "new")
+	if n := ready(t, ch, "jobs"); n != len(sent) {
+		t.Errorf("the queue counts %d messages, want %d", n, len(sent))
+	}
+
+	must(t, os.Rename(bucket+".away", bucket))
+	for _, text := range sent {
+		expectBody(t, "the queue's consumer", next(t, jobs).Body, text)
+		expectBody(t, "the stream's consumer", next(t, stream).Body, text)
+		expectBody(t, "the device", arrival(t, device.messages).Payload, text)
+	}
+	expectFetched(t, b, "events", 0, sent)
+	readAsShareGroup(t, b, "events", "workers", len(sent))
+}
+
+func TestTieredHistoryOfEachProtocolIsTenTimesASingleDisk(t *testing.T) {
+	seed.Soak(t)
+	seed.NeedsDisks(t, harness.SmallDisks())
+	const disk, size = 40 << 20, 256 << 10
+	const n = 10 * disk / size
+	body := func(i int) string { return bodies(fmt.Sprint(i), 1, size)[0] }
+	// The default local retention is an hour, so only the pressure on the disk moves records.
+	c := harness.StartCluster(t, harness.ClusterOptions{Nodes: 2, Idle: true, DiskBytes: disk, Args: []string{
+		"--set", "tier.url=" + t.TempDir(), "--set", "tier.default=true",
+		"--set", "storage.segment_bytes=2MiB", "--set", "storage.free_min=12MiB",
+	}})
+	b := c.Nodes[0]
+	b.Single(true)
+	must(t, os.Mkdir(b.Dir, 0o700)) // the broker would sync its parents, which are in /proc
+	must(t, b.Start())
+
+	t.Run("AMQP", func(t *testing.T) {
+		conn := dialAMQP(t, b)
+		declare(t, openChannel(t, conn), "jobs", nil)
+		for i := range n {
+			publishConfirmed(t, conn, "jobs", body(i))
+		}
+		ch := openChannel(t, conn)
+		must(t, ch.Qos(20, 0, false))
+		ds, err := ch.Consume("jobs", "", false, false, false, false, nil)
+		must(t, err)
+		for i := range n {
+			d := next(t, ds)
+			expectBody(t, "the consumer", d.Body, body(i))
+			must(t, d.Ack(false))
+		}
+	})
+	t.Run("Kafka", func(t *testing.T) {
+		createTopic(t, b, "events", 1)
+		producer := uncompressedClient(t, b)
+		for i := range n {
+			produce(t, producer, &kgo.Record{Topic: "events", Value: []byte(body(i))})
+		}
+		consumer, at := fetchClient(t, b), map[int32]int64{0: 0}
+		for at[0] < n {
+			await(t, "records", func() error {
+				rs, err := fetchOn(t.Context(), consumer, "events", at)
+				for i, r := range rs {
+					expectBody(t, "the consumer", r.Value, body(int(at[0])-len(rs)+i))
+				}
+				return err
+			})
+		}
+	})
+	t.Run("MQTT", func(t *testing.T) {
+		leaveDevice(t, b, "device", "fleet/#")
+		sensor := dialLasting(t, b, "sensor")
+		for i := range n {
+			await(t, "room on the disk", func() error {
+				_, err := sensor.Publish(t.Context(), &paho.Publish{Topic: "fleet/7", QoS: 1, Payload: []byte(body(i))})
+				return err
+			})
+		}
+		device := dialLasting(t, b, "device")
+		for i := range n {
+			expectBody(t, "the device", arrival(t, device.messages).Payload, body(i))
+		}
+	})
+	must(t, b.Stop())
+	checkLog(t, b)
+}
