@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"math"
 	"strings"
 
 	"github.com/polylog-broker/polylog/logstore/object"
@@ -180,14 +181,31 @@ func (s *Store) Floor(sh Shard) int64 {
 // Objects returns the shard's entries of the manifest in the order of their offsets. An entry
 // outlasts its records and its shard, until ForgetObjects removes it.
 func (s *Store) Objects(sh Shard) (objects []RemoteObject) {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	s.st.objectsFrom(sh, 0, func(o RemoteObject) bool {
+	s.eachObject(sh, Range{To: math.MaxInt64}, func(o RemoteObject) {
 		o.Dead = s.st.liveIn(sh, o.Range) == 0
 		objects = append(objects, o)
-		return true
 	})
 	return objects
+}
+
+// objectsAtOnce is how many entries are read under the lock. A shard may have a million.
+const objectsAtOnce = 256
+
+// eachObject calls f, with the store's lock held, for the objects that have offsets of a range.
+func (s *Store) eachObject(sh Shard, r Range, f func(RemoteObject)) {
+	for n := objectsAtOnce; n == objectsAtOnce; {
+		n = 0
+		s.mu.RLock()
+		s.st.objectsFrom(sh, r.From, func(o RemoteObject) bool {
+			if o.From >= r.To {
+				return false
+			}
+			f(o)
+			r.From, n = o.To, n+1
+			return n < objectsAtOnce
+		})
+		s.mu.RUnlock()
+	}
 }
 
 // AllObjects returns the whole manifest as it is at one moment, by shard and offset.
@@ -203,12 +221,7 @@ func (s *Store) AllObjects() (objects []RemoteObject) {
 // RemoteBytes returns the bytes of the shard's live records in the bucket. An object that is partly
 // deleted counts in proportion. It reads keys only.
 func (s *Store) RemoteBytes(sh Shard) (bytes int64) {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	s.st.objectsFrom(sh, 0, func(o RemoteObject) bool {
-		bytes += s.st.liveBytesOf(&o)
-		return true
-	})
+	s.eachObject(sh, Range{To: math.MaxInt64}, func(o RemoteObject) { bytes += s.st.liveBytesOf(&o) })
 	return bytes
 }
 
@@ -216,12 +229,9 @@ func (s *Store) RemoteBytes(sh Shard) (bytes int64) {
 // bucket. An object counts in proportion to those records, and a compressed batch with its stored
 // size. It reads keys only.
 func (s *Store) RemoteValueBytes(sh Shard, r Range) (bytes int64) {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	s.st.objectsFrom(sh, r.From, func(o RemoteObject) bool {
+	s.eachObject(sh, r, func(o RemoteObject) {
 		live := s.st.liveIn(sh, Range{max(o.From, r.From), min(o.To, r.To)})
 		bytes += o.values * min(live, o.Records) / max(o.Records, 1)
-		return o.To < r.To
 	})
 	return bytes
 }

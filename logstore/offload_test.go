@@ -3,9 +3,11 @@ package logstore
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/polylog-broker/polylog/logstore/bucket"
@@ -113,6 +115,32 @@ func TestDiskSpaceComesBackAfterAnUpload(t *testing.T) {
 		await(t, func() bool { return sealedBytes(x.Store) == 0 })
 		x.expectAll()
 	}
+}
+
+func TestAnUploadMakesRoomOnAFullDisk(t *testing.T) {
+	t.Parallel()
+	x := newTiered(t, 0)
+	x.disk.SetCapacity(16 * minSegmentBytes)
+	value := strings.Repeat("x", 4000)
+	appendOne := func() error {
+		_, err := x.Commit(t.Context(), Txn{Do: []Op{AppendBatch(x.sh, batchOf(1, value))}})
+		if err == nil {
+			x.want = append(x.want, fmt.Sprint(len(x.want), "=", value))
+		} else if !errors.As(err, new(*DiskFullError)) {
+			t.Fatal(err)
+		}
+		return err
+	}
+	for range 3 {
+		for appendOne() == nil {
+		}
+		await(t, func() bool {
+			_, ok, err := x.Offload(t.Context(), x.sh, Offload{Before: math.MaxInt64, MinBytes: 1})
+			return err == nil && !ok
+		})
+		await(t, func() bool { return sealedBytes(x.Store) < 4*minSegmentBytes && appendOne() == nil })
+	}
+	x.expectAll()
 }
 
 func TestLocalRecordsStayUntilBothCheckpointsHaveTheirObject(t *testing.T) {

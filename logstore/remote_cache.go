@@ -75,7 +75,14 @@ type piece struct {
 	used   time.Time
 	done   bool
 	wanted bool // a reader has asked for it and not got it yet
+	begun  bool // a reader has read from it
 	spent  bool // a reader has reached its end
+}
+
+// isLeft reports whether the readers of a block have stopped in it, as one does that looks at the
+// head of a queue.
+func (p *piece) isLeft(now time.Time) bool {
+	return p.begun && !p.wanted && now.Sub(p.used) > keepWanted
 }
 
 // remoteCache downloads and keeps the pieces of objects. None of its methods waits for the bucket.
@@ -191,7 +198,7 @@ func (c *remoteCache) get(id pieceID, size int64, depth int, fetch func(context.
 	}
 	if p == nil {
 		// An index always gets in, because the blocks that fill the cache are of no use without it.
-		if !c.makeRoom(size, depth) && id.block >= 0 {
+		if !c.makeRoom(size, depth, now) && id.block >= 0 {
 			if c.room == nil {
 				c.room = make(chan struct{})
 			}
@@ -220,16 +227,16 @@ func (c *remoteCache) get(id pieceID, size int64, depth int, fetch func(context.
 func (c *remoteCache) noteRead(p *piece, finished bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	p.wanted, p.spent = false, finished
+	p.wanted, p.begun, p.spent = false, true, finished
 	c.offerRoom()
 }
 
 // makeRoom evicts for a new piece, and reports whether it may come in. Read-ahead displaces only
-// blocks that are spent, and leaves half of the cache to the readers that wait.
-func (c *remoteCache) makeRoom(size int64, depth int) bool {
+// blocks that are spent or left, and leaves half of the cache to the readers that wait.
+func (c *remoteCache) makeRoom(size int64, depth int, now time.Time) bool {
 	var unread int64
 	for _, p := range c.pieces {
-		if !p.spent && p.id.block >= 0 {
+		if !p.spent && !p.isLeft(now) && p.id.block >= 0 {
 			unread += p.size
 		}
 	}
@@ -238,6 +245,7 @@ func (c *remoteCache) makeRoom(size int64, depth int) bool {
 	}
 	goal := c.capacity - size
 	c.evict(goal, func(p *piece) bool { return p.spent })
+	c.evict(goal, func(p *piece) bool { return p.isLeft(now) })
 	if depth != demanded {
 		return c.stats.CacheBytes <= goal
 	}

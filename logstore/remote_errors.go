@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 )
 
 // BucketError means that an object could not be written or read, or is not what the manifest says.
@@ -14,8 +15,12 @@ type BucketError struct {
 }
 
 func (e *BucketError) Error() string {
+	if text := e.Err.Error(); e.Object != "" && strings.Contains(text, e.Object) { // the name is long
+		return "in the bucket: " + text
+	}
 	return fmt.Sprintf("object %s of the bucket: %v", e.Object, e.Err)
 }
+
 func (e *BucketError) Unwrap() error { return e.Err }
 
 var (

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore/bucket/buckettest"
@@ -173,6 +174,49 @@ func TestASequentialReaderDownloadsAheadAndEachBlockOnce(t *testing.T) {
 	x.expectAll()
 	if n := x.RemoteStats().DownloadedBytes; n > o.Size {
 		t.Errorf("%d bytes were downloaded of an object of %d", n, o.Size)
+	}
+}
+
+func TestBlocksThatReadersHaveLeftGiveWayToReadAhead(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		x := newTiered(t, 400, func(o *Options) { o.RemoteCache = 300 << 10 })
+		for end := int64(40); end <= 400; end += 40 {
+			x.offload(end)
+		}
+		read := func(from int64, max int) {
+			if _, err := x.Read(x.sh, from, max, nil); err != nil {
+				t.Fatal(err)
+			}
+			synctest.Wait()
+		}
+		for from := int64(0); from < 240; from += 40 {
+			read(from, 1)
+		}
+		time.Sleep(2 * keepWanted)
+		before := x.RemoteStats().Downloads
+		for from := int64(240); from < 280; from += 4 {
+			read(from, 1)
+		}
+		if n := x.RemoteStats().Downloads - before; n <= 2 {
+			t.Errorf("only the %d downloads of the index and the block were made", n)
+		}
+	})
+}
+
+func TestLongManifestsAreListedWhole(t *testing.T) {
+	t.Parallel()
+	x := newTiered(t, 0)
+	const objects = objectsAtOnce + 2
+	for end := int64(1); end <= objects; end++ {
+		mustCommit(t, x.Store, AppendBatch(x.sh, batchOf(1, "abc")))
+		x.offload(end)
+	}
+	if got := x.Objects(x.sh); !slices.Equal(got, x.AllObjects()) || len(got) != objects {
+		t.Errorf("%d objects are listed, want %d", len(got), objects)
+	}
+	if n := x.RemoteValueBytes(x.sh, Range{1, objects}); n != 3*(objects-1) {
+		t.Errorf("the values have %d bytes", n)
 	}
 }
 
