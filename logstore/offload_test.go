@@ -175,14 +175,21 @@ func TestDeletingRemoteRecordsDoesNotFreeTheirLocalNeighbours(t *testing.T) {
 	t.Parallel()
 	x := newTiered(t, 0, onlyOwnCheckpoints)
 	other := newShard(t, x.Store, "b")
-	for range 10 { // The offsets of the first shard outnumber the other's, whose bytes fill the segments.
+	for range 10 { // The other shard has over half of the offsets, so the upload causes no rewrite.
 		mustCommit(t, x.Store, AppendBatch(x.sh, batchOf(1, make([]string, 20)...)))
 		fill(t, x.Store, other, 28, 4)
 	}
-	want := values(t, x.Store, other, 0, 1<<20)
 	x.offload(200)
 	x.checkpointAndClean(2)
-	mustCommit(t, x.Store, TrimBefore(x.sh, 200))
+	// Fewer offsets stay than the first shard had. If those left the books twice, none would seem live.
+	var want []string
+	var gone []Range
+	for offset, value := range values(t, x.Store, other, 0, 1<<20) {
+		if offset%4 == 0 {
+			want, gone = append(want, value), append(gone, Range{int64(offset) + 1, int64(offset) + 4})
+		}
+	}
+	mustCommit(t, x.Store, TrimBefore(x.sh, 200), Delete(other, gone...))
 	x.checkpointAndClean(2)
 	x.mu.Lock()
 	st, sealed := x.st.snapshot(), x.segs.sealed

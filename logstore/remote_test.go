@@ -193,6 +193,7 @@ func TestBlocksThatReadersHaveLeftGiveWayToReadAhead(t *testing.T) {
 		for from := int64(0); from < 240; from += 40 {
 			read(from, 1)
 		}
+		x.remote.index(&x.Objects(x.sh)[7], demanded) // read-ahead needs the next object's index first
 		time.Sleep(2 * keepWanted)
 		before := x.RemoteStats().Downloads
 		for from := int64(240); from < 280; from += 4 {

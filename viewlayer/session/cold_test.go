@@ -1,14 +1,17 @@
 package session
 
 import (
+	"context"
 	"fmt"
 	"math"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/bucket"
 	"github.com/polylog-broker/polylog/logstore/bucket/buckettest"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 	"github.com/polylog-broker/polylog/viewlayer/message"
@@ -19,14 +22,29 @@ type coldNode struct {
 	*node
 	bucket *buckettest.Faulty
 	source *client
+	slow   *slowBucket
+}
+
+// slowBucket lets each download take so long that the pages before it have left their cache.
+type slowBucket struct {
+	bucket.Bucket
+	on atomic.Bool
+}
+
+func (b *slowBucket) Get(ctx context.Context, name string, off int64, p []byte) (int, error) {
+	if b.on.Load() {
+		time.Sleep(3 * maintainEvery)
+	}
+	return b.Bucket.Get(ctx, name, off, p)
 }
 
 func withBucket(t *testing.T, test func(n coldNode)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		b, n := buckettest.NewFaulty(buckettest.NewMemory()), &node{t: t, disk: vfs.NewMem()}
-		(&testCluster{t: t, nodes: []*node{n}, bucket: b}).start()
-		test(coldNode{n, b, n.connect("source", 0, 0)})
+		slow := &slowBucket{Bucket: b}
+		(&testCluster{t: t, nodes: []*node{n}, bucket: slow}).start()
+		test(coldNode{n, b, n.connect("source", 0, 0), slow})
 	})
 }
 
@@ -159,12 +177,13 @@ func TestDevicesFindTheirMessagesInABacklogThatExceedsTheCache(t *testing.T) {
 		}
 		n.offload("a", coldCache/2)
 		n.indexes.byShard.Clear() // as after a restart
+		n.slow.on.Store(true)
 		var downloads []int64
 		for i, id := range []string{"first", "second"} {
 			time.Sleep(2 * time.Minute) // the caches of pages and blocks are empty
 			before := n.store.RemoteStats().DownloadedBytes
 			device := n.connect(id, 3600, 0)
-			time.Sleep(time.Minute)
+			time.Sleep(10 * time.Minute)
 			expect(n.t, id, device.drain(), fmt.Sprint([]int{i + 1}))
 			downloads = append(downloads, n.store.RemoteStats().DownloadedBytes-before)
 		}
