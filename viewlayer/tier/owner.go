@@ -49,8 +49,11 @@ type Owner struct {
 	rounds   turn // is held while the round is compared or changed
 	sweeping turn
 	swept    bool // this process has begun a round for a sweep; sweeping guards it
-	taking   turn // is held while snapshots are made or deleted
+
+	taking   turn // is held while snapshots are made or deleted, and guards the fields below it
 	pieces   pieceCache
+	failed   string // the token of this process's last snapshot that failed
+	failedAt time.Time
 
 	mu      sync.Mutex
 	trouble error // of the last look at the bucket's round

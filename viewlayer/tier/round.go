@@ -125,7 +125,7 @@ func (o *Owner) readMark(ctx context.Context) (m mark, err error) {
 		return m, err
 	}
 	if err := unseal(p[:n], &m); err != nil {
-		return m, fmt.Errorf("%s: %w", name, err)
+		return m, fmt.Errorf("%s: %w; if only this object is damaged, 'polylog tier adopt' replaces it", name, err)
 	}
 	return m, nil
 }

@@ -42,21 +42,28 @@ type pieceCache struct {
 	verified map[string]bool // digests of the pieces that were read back since the last whole snapshot
 }
 
-// SnapshotIfDue is a round of the leader. It takes a snapshot when the newest is SnapshotInterval old.
+// SnapshotIfDue is a round of the leader. It takes a snapshot when SnapshotInterval has passed since
+// the last one began. It repeats only its own failed attempt sooner, because another node's may still
+// be under way.
 func (o *Owner) SnapshotIfDue(ctx context.Context) (next time.Duration, err error) {
+	if err := o.taking.take(ctx); err != nil {
+		return 0, err
+	}
+	defer o.taking.release()
 	var state snapshotState
 	if _, err := o.load(snapshotKey, &state); err != nil || o.opts.SnapshotInterval == 0 {
 		return snapshotPause, err
 	}
 	pause := min(o.opts.SnapshotInterval, snapshotPause)
-	wait := state.Began.Add(o.opts.SnapshotInterval).Sub(o.opts.Now())
-	if state.Attempt != "" {
-		wait = state.Began.Add(pause).Sub(o.opts.Now())
+	due := state.Began.Add(o.opts.SnapshotInterval)
+	if state.Attempt != "" && state.Attempt == o.failed {
+		due = o.failedAt.Add(pause)
 	}
-	if 0 < wait && wait <= o.opts.SnapshotInterval { // a longer wait means that the clock was set back
+	// A wait beyond the interval means that the clock was set back.
+	if wait := due.Sub(o.opts.Now()); 0 < wait && wait <= o.opts.SnapshotInterval {
 		return min(wait, pause), nil
 	}
-	if _, err = o.TakeSnapshot(ctx, func(int64, int64) {}); errors.Is(err, ErrNotOwner) {
+	if _, err = o.takeSnapshot(ctx, func(int64, int64) {}); errors.Is(err, ErrNotOwner) {
 		return notOwnerPause, nil
 	}
 	return 0, err
@@ -70,10 +77,19 @@ func (o *Owner) TakeSnapshot(ctx context.Context, progress Progress) (*Snapshot,
 		return nil, err
 	}
 	defer o.taking.release()
+	return o.takeSnapshot(ctx, progress)
+}
+
+func (o *Owner) takeSnapshot(ctx context.Context, progress Progress) (_ *Snapshot, err error) {
 	if err := o.store.Damage(); err != nil {
 		return nil, fmt.Errorf("a damaged log must not replace a sound snapshot: %w", err)
 	}
 	a := &attempt{o: o, progress: progress}
+	defer func() {
+		if err != nil && a.token != "" {
+			o.failed, o.failedAt = a.token, o.opts.Now()
+		}
+	}()
 	if err := a.begin(ctx); err != nil {
 		return nil, err
 	}
@@ -94,6 +110,7 @@ func (o *Owner) TakeSnapshot(ctx context.Context, progress Progress) (*Snapshot,
 type attempt struct {
 	o        *Owner
 	progress Progress
+	token    string
 	state    snapshotState
 	stored   []byte // the value of snapshotKey, as long as no other attempt has begun
 
@@ -114,7 +131,8 @@ func (a *attempt) begin(ctx context.Context) error {
 	if a.stored, err = o.load(snapshotKey, &a.state); err != nil {
 		return err
 	}
-	a.state.Attempt, a.state.Round, a.state.Began = o.opts.Token(), r.Number, o.opts.Now()
+	a.token = o.opts.Token()
+	a.state.Attempt, a.state.Round, a.state.Began = a.token, r.Number, o.opts.Now()
 	return a.commitState(ctx)
 }
 

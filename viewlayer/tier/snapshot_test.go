@@ -1,6 +1,7 @@
 package tier
 
 import (
+	"crypto/rand"
 	"errors"
 	"testing"
 	"time"
@@ -51,6 +52,12 @@ func TestRestoreHasTheMomentOfTheSnapshot(t *testing.T) {
 	c.upload()
 	c.write(20)
 	c.commit(logstore.Put("user", []byte("before")))
+	// The last token that a snapshot draws is for the round right behind its moment.
+	var hash uint64
+	c.opts.Token = func() string {
+		_, hash = c.store.Hash()
+		return rand.Text()
+	}
 	taken, err := c.TakeSnapshot(t.Context(), func(int64, int64) { c.commit(logstore.Put("user", []byte("during"))) })
 	s.must(err)
 	c.write(3)
@@ -61,6 +68,9 @@ func TestRestoreHasTheMomentOfTheSnapshot(t *testing.T) {
 	back, records := s.restore(all[0].Snapshot)
 	if user, _ := back.store.Get("user"); records != 22 || string(user) != "before" {
 		t.Errorf("the restored log has %d records and the user %q", records, user)
+	}
+	if _, restored := back.store.Hash(); restored != hash {
+		t.Errorf("the restored log has the hash %x, and the snapshot's was %x", restored, hash)
 	}
 	back.expectOwns(false)
 	s.must(back.Adopt(t.Context(), false))
@@ -196,5 +206,32 @@ func TestSnapshotsFollowTheirInterval(t *testing.T) {
 		if n := len(s.snapshots()); err != nil || n != step.want {
 			t.Fatalf("%v later there are %d snapshots, and the error is %v", step.pass, n, err)
 		}
+	}
+}
+
+func TestLeaderRepeatsOnlyItsOwnFailedSnapshotEarly(t *testing.T) {
+	s := newSite(t)
+	c := s.newLogWithSnapshots()
+	c.write(8)
+	leader := NewOwner(c.store, c.opts)
+	_, err := c.TakeSnapshot(t.Context(), func(int64, int64) {
+		s.pass(snapshotPause)
+		_, err := leader.SnapshotIfDue(t.Context())
+		s.must(err)
+	})
+	s.must(err)
+
+	s.pass(c.opts.SnapshotInterval)
+	s.bucket.Set(buckettest.Fail, buckettest.List)
+	if _, err := leader.SnapshotIfDue(t.Context()); err == nil {
+		t.Fatal("a snapshot was taken without a list")
+	}
+	s.bucket.Set(buckettest.None)
+	for _, want := range []int{1, 2} {
+		_, err := leader.SnapshotIfDue(t.Context())
+		if n := len(s.snapshots()); err != nil || n != want {
+			t.Fatalf("there are %d snapshots in place of %d, and the error is %v", n, want, err)
+		}
+		s.pass(snapshotPause)
 	}
 }

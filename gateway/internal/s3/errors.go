@@ -19,7 +19,7 @@ const quoteMax = 200
 
 // explain turns minio-go's error into one that names the cause and the setting to look at. It keeps
 // only the text, and removes the keys from that, because servers repeat them in their messages.
-func (b *Bucket) explain(ctx context.Context, err error) error {
+func (b *Bucket) explain(ctx context.Context, op string, err error) error {
 	server := b.opts.Endpoint.String()
 	switch ended := ctx.Err(); {
 	case errors.Is(ended, context.DeadlineExceeded):
@@ -36,8 +36,10 @@ func (b *Bucket) explain(ctx context.Context, err error) error {
 	}
 	said := fmt.Sprintf("%s answers %q", server, b.quote(answer.Code+": "+answer.Message))
 	switch status := answer.StatusCode; {
-	case answer.Code == minio.NoSuchKey:
+	case answer.Code == minio.NoSuchKey && op == "get":
 		return bucket.ErrNotFound
+	case answer.Code == minio.NoSuchKey: // minio-go's word for any bare 404
+		return fmt.Errorf("%s answers with the status 404; does tier.endpoint name an S3 server?", server)
 	case answer.Code == minio.NoSuchBucket:
 		return fmt.Errorf("%w: %s has no bucket %q; create it, or correct tier.url", bucket.ErrNoBucket, server, b.opts.Bucket)
 	case answer.Code == "AuthorizationHeaderMalformed" || answer.Code == minio.InvalidRegion || status == http.StatusMovedPermanently:

@@ -80,7 +80,7 @@ func (b *Bucket) request(ctx context.Context, op, name string, invalid error, do
 			err = do()
 		}
 		if err != nil {
-			err = b.explain(ctx, err)
+			err = b.explain(ctx, op, err)
 		}
 	}
 	if err != nil {

@@ -142,3 +142,8 @@ func TestAListThatIsCutOffFails(t *testing.T) {
 	})
 	expectError(t, "list", err, context.Canceled, "")
 }
+
+func TestAServerThatIsNoS3IsNamed(t *testing.T) {
+	t.Parallel()
+	expectError(t, "put", servedBy(t, http.NotFound).Put(t.Context(), "name", nil), nil, "tier.endpoint")
+}
