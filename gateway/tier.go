@@ -6,6 +6,8 @@ import (
 	"errors"
 	"time"
 
+	"go.uber.org/zap"
+
 	"github.com/polylog-broker/polylog/gateway/internal/tierops"
 	"github.com/polylog-broker/polylog/logstore/bucket"
 	"github.com/polylog-broker/polylog/logstore/vfs"
@@ -91,7 +93,7 @@ func (g *Gateway) maintainTier(ctx context.Context) {
 	if t == nil {
 		return
 	}
-	g.loop(ctx, "sweeping the bucket", g.ifLeading(t.owner.Sweep))
+	g.bucketLoop(ctx, "sweeping the bucket", t.owner.Sweep)
 	g.loop(ctx, "moving records to the bucket", func(ctx context.Context) (time.Duration, error) {
 		if !g.leads() || g.store.Available() != nil {
 			t.uploader.Rest()
@@ -109,4 +111,20 @@ func (g *Gateway) maintainTier(ctx context.Context) {
 		}
 		return vouchPause, err
 	})
+}
+
+// bucketLoop is loop for a round of the leader that makes requests to the bucket. The pauses after
+// its failures grow, because each request costs money and a bucket may throttle.
+func (g *Gateway) bucketLoop(ctx context.Context, name string, round func(context.Context) (time.Duration, error)) {
+	var pause time.Duration
+	g.loop(ctx, name, g.ifLeading(func(ctx context.Context) (time.Duration, error) {
+		next, err := round(ctx)
+		if err == nil || ctx.Err() != nil {
+			pause = 0
+			return next, nil
+		}
+		pause = min(max(2*pause, time.Second), sweepMax)
+		g.log.Warn(name+" failed and is tried again", zap.Error(err), zap.Duration("in", pause))
+		return pause, nil
+	}))
 }

@@ -249,6 +249,9 @@ func unlike(t *testing.T, s setting) string {
 	case address, endpoints[address], endpoints[advertised]:
 		return "127.0.0.1:1"
 	case optional:
+		if s.key == "tier.endpoint" {
+			return "http://there:1"
+		}
 		return "there:1"
 	case words, urls:
 		if s.key == "websocket.origins" {

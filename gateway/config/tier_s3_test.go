@@ -8,7 +8,7 @@ import (
 func TestS3SettingsAreCheckedAndShowNoKey(t *testing.T) {
 	t.Parallel()
 	for change, says := range map[string]string{
-		"tier.region=here":                         "secret_key: (not shown)",
+		"tier.region=here":                         `secret_key: "(not shown)"`,
 		"tier.url=s3://records":                    "s3://records",
 		"tier.url=s3://app:hunter2@records/a":      "must be s3://BUCKET",
 		"tier.url=s3://records/a?secret=hunter2":   "must be s3://BUCKET",
@@ -26,14 +26,13 @@ func TestS3SettingsAreCheckedAndShowNoKey(t *testing.T) {
 			"POLYLOG_TIER_URL=s3://records/a/", "POLYLOG_TIER_ENDPOINT=http://127.0.0.1:9000",
 			"POLYLOG_TIER_ACCESS_KEY=hunter2-name", "POLYLOG_TIER_SECRET_KEY=hunter2",
 		}, []Override{{key, value, "--set"}})
-		var out strings.Builder
+		var w writer // without hashes, which take their time
 		if err == nil {
-			err = c.Write(&out)
+			w.config(c)
+		} else {
+			w.b.WriteString(err.Error())
 		}
-		if err != nil {
-			out.WriteString(err.Error())
-		}
-		if got := out.String(); strings.Contains(got, "hunter2") || !strings.Contains(got, says) {
+		if got := w.b.String(); strings.Contains(got, "hunter2") || !strings.Contains(got, says) {
 			t.Errorf("%s gives\n%s", change, got)
 		}
 	}

@@ -23,8 +23,12 @@ import (
 	"github.com/polylog-broker/polylog/logstore/bucket"
 )
 
-// credentialsLimit is how long the machine may take to hand out its credentials.
-const credentialsLimit = 5 * time.Second
+const (
+	// credentialsLimit is how long the machine may take to hand out its credentials.
+	credentialsLimit = 5 * time.Second
+	// smallUpload is the size up to which a body fits into the buffers of a connection.
+	smallUpload = 64 << 10
+)
 
 // Options say where the bucket is, and how to sign requests.
 type Options struct {
@@ -53,12 +57,13 @@ func New(o Options) (*Bucket, error) {
 		return nil, err
 	}
 	transport.MaxIdleConnsPerHost = 64 // readers download several blocks at a time
+	transport.ExpectContinueTimeout = time.Second
 	keys := credentials.NewStaticV4(o.AccessKey, o.SecretKey, "")
 	if o.Instance {
 		keys = credentials.New(&credentials.IAM{Client: &http.Client{Timeout: credentialsLimit}})
 	}
 	client, err := minio.New(o.Endpoint.Host, &minio.Options{
-		Creds: keys, Secure: secure, Transport: transport, Region: o.Region, MaxRetries: 1,
+		Creds: keys, Secure: secure, Transport: askingFirst{transport}, Region: o.Region, MaxRetries: 1,
 	})
 	if err != nil {
 		return nil, err
@@ -70,6 +75,18 @@ func New(o Options) (*Bucket, error) {
 		b.prefix = o.Prefix + "/"
 	}
 	return b, nil
+}
+
+// askingFirst lets the server refuse a large upload before its body is sent. Servers close the
+// connection when they refuse, and the sender would see only that, and not the reason.
+type askingFirst struct{ next http.RoundTripper }
+
+func (t askingFirst) RoundTrip(r *http.Request) (*http.Response, error) {
+	if r.ContentLength > smallUpload {
+		r = r.Clone(r.Context())
+		r.Header.Set("Expect", "100-continue")
+	}
+	return t.next.RoundTrip(r)
 }
 
 // request checks the name, runs do, and translates its error.

@@ -147,3 +147,15 @@ func TestAServerThatIsNoS3IsNamed(t *testing.T) {
 	t.Parallel()
 	expectError(t, "put", servedBy(t, http.NotFound).Put(t.Context(), "name", nil), nil, "tier.endpoint")
 }
+
+func TestALargeUploadLearnsWhyItIsRefused(t *testing.T) {
+	t.Parallel()
+	b := servedBy(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("Expect") == "" {
+			panic(http.ErrAbortHandler) // a client that is busy sending sees only a broken connection
+		}
+		io.Copy(io.Discard, r.Body) // on a stalled machine the client does not wait for the answer
+		w.WriteHeader(http.StatusForbidden)
+	})
+	expectError(t, "put", b.Put(t.Context(), "name", make([]byte, 1<<20)), bucket.ErrDenied, "may read, write")
+}
