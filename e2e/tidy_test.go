@@ -32,7 +32,8 @@ var importRules = []importRule{
 	{".", []string{"gateway/cli"}},
 	{"e2e", []string{"."}},
 	{"outbox", nil}, // a module of its own, which must not pull in the broker
-	{"gateway", []string{"protocols", "viewlayer", "cluster", "logstore"}},
+	{"gateway", []string{"gateway/internal/s3", "protocols", "viewlayer", "cluster", "logstore"}},
+	{"gateway/internal/s3", []string{"logstore"}},
 	{"protocols", []string{"viewlayer", "logstore"}},
 	{"protocols/stream", []string{"logstore/budget", "logstore/seed"}},
 	{"protocols/amqp", []string{"protocols/stream", "viewlayer", "logstore"}},
@@ -51,16 +52,19 @@ var importRules = []importRule{
 	{"viewlayer/queue", []string{"viewlayer/access", "viewlayer/policy", "viewlayer/publish", "viewlayer/internal", "viewlayer/dedup", "viewlayer/stream", "viewlayer/message", "viewlayer/topic", "viewlayer/exchange", "logstore"}},
 	{"viewlayer/epoch", []string{"viewlayer/internal", "viewlayer/topic", "logstore"}},
 	{"viewlayer/quota", []string{"viewlayer/internal", "logstore"}},
+	{"viewlayer/tier", []string{"viewlayer/internal", "viewlayer/topic", "logstore"}},
 	{"viewlayer/producer", []string{"viewlayer/internal", "logstore"}},
 	{"viewlayer/transaction", []string{"viewlayer/group", "viewlayer/producer", "viewlayer/publish", "viewlayer/internal", "viewlayer/topic", "logstore"}},
 	{"viewlayer/group", []string{"viewlayer/producer", "viewlayer/internal", "viewlayer/message", "viewlayer/topic", "viewlayer/exchange", "logstore"}},
 	{"viewlayer/session", []string{"viewlayer/access", "viewlayer/publish", "viewlayer/internal", "viewlayer/message", "viewlayer/topic", "viewlayer/exchange", "logstore"}},
 	{"viewlayer/delay", []string{"viewlayer/publish", "viewlayer/message", "viewlayer/topic", "viewlayer/exchange", "logstore"}},
 	{"cluster", []string{"logstore"}},
-	{"logstore", []string{"logstore/budget", "logstore/revision", "logstore/segment", "logstore/record", "logstore/vfs", "logstore/seed"}},
+	{"logstore", []string{"logstore/bucket", "logstore/object", "logstore/budget", "logstore/revision", "logstore/segment", "logstore/record", "logstore/vfs", "logstore/seed"}},
 	{"logstore/logbench", []string{"logstore"}},
 	{"logstore/logtest", []string{"logstore"}},
 	{"logstore/segment", []string{"logstore/record", "logstore/vfs", "logstore/seed"}},
+	{"logstore/object", []string{"logstore/bucket", "logstore/record", "logstore/seed"}},
+	{"logstore/bucket", []string{"logstore/seed"}},
 	{"logstore/record", []string{"logstore/budget", "logstore/seed"}},
 	{"logstore/vfs", []string{"logstore/seed"}},
 	{"logstore/budget", []string{"logstore/seed"}},
@@ -74,6 +78,8 @@ var testImports = map[string][]string{
 	"protocols/amqp":  loginsForTests,
 	"protocols/kafka": loginsForTests,
 	"protocols/mqtt":  loginsForTests,
+
+	"gateway/internal/s3": {"e2e/harness"}, // it starts the real servers
 }
 
 var loginsForTests = []string{"gateway/auth", "gateway/config"}
@@ -84,6 +90,7 @@ var outsideRules = []struct {
 	in  []string
 }{
 	{"net/http", []string{"gateway", "e2e", "outbox"}},
+	{"github.com/minio", []string{"gateway/internal/s3"}},
 	{"github.com/nats-io", []string{"cluster", "e2e"}},
 }
 
