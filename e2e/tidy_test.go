@@ -36,6 +36,7 @@ var importRules = []importRule{
 	{"protocols", []string{"viewlayer", "logstore"}},
 	{"protocols/stream", []string{"logstore/budget", "logstore/seed"}},
 	{"protocols/amqp", []string{"protocols/stream", "viewlayer", "logstore"}},
+	{"protocols/amqp10", []string{"protocols/stream", "viewlayer", "logstore"}},
 	{"protocols/kafka", []string{"protocols/stream", "viewlayer", "logstore"}},
 	{"protocols/mqtt", []string{"protocols/stream", "viewlayer", "logstore"}},
 	{"viewlayer", []string{"logstore"}},
@@ -70,10 +71,11 @@ var importRules = []importRule{
 
 // testImports are what the tests of a folder may import beyond its rule.
 var testImports = map[string][]string{
-	"viewlayer/queue": {"viewlayer/delay", "viewlayer/group"}, // for the model test and for moves
-	"protocols/amqp":  loginsForTests,
-	"protocols/kafka": loginsForTests,
-	"protocols/mqtt":  loginsForTests,
+	"viewlayer/queue":  {"viewlayer/delay", "viewlayer/group"}, // for the model test and for moves
+	"protocols/amqp":   loginsForTests,
+	"protocols/amqp10": loginsForTests,
+	"protocols/kafka":  loginsForTests,
+	"protocols/mqtt":   loginsForTests,
 }
 
 var loginsForTests = []string{"gateway/auth", "gateway/config"}
