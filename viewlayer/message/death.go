@@ -1,6 +1,10 @@
 package message
 
-import "github.com/polylog-broker/polylog/logstore/record"
+import (
+	"bytes"
+
+	"github.com/polylog-broker/polylog/logstore/record"
+)
 
 // HeaderDeath is the header in which a dead letter has its history, as in RabbitMQ: an array with
 // one table for each queue and reason, the most recent first.
@@ -30,6 +34,18 @@ type Death struct {
 	Time       int64 // Unix ms
 	Exchange   []byte
 	RoutingKey []byte // nil: the message keeps its routing key and those of CC and BCC
+	// Annotations are headers that the rejecting consumer adds or replaces. Only names that begin
+	// with "x-" count, and none that tells the history of deaths.
+	Annotations Table
+}
+
+// annotates reports whether a header of the dead letter is taken from the annotations.
+func (d *Death) annotates(name []byte) bool {
+	if !bytes.HasPrefix(name, []byte("x-")) || string(name) == HeaderDeath || firstDeath.has(name) || lastDeath.has(name) {
+		return false
+	}
+	_, ok := d.Annotations.Get(string(name))
+	return ok
 }
 
 // deathHeaders name the headers that repeat one death as plain texts.
@@ -86,8 +102,13 @@ func (w *LetterWriter) writeHeaders(d *Death) {
 	for it := w.properties.Headers.Fields(); it.Next(); {
 		switch f := it.Field(); {
 		case string(f.Name) == HeaderDeath, lastDeath.has(f.Name), !diedBefore && firstDeath.has(f.Name):
-		case string(f.Name) == "CC" && d.RoutingKey != nil:
+		case string(f.Name) == "CC" && d.RoutingKey != nil, d.annotates(f.Name):
 		default:
+			w.headers.Value(string(f.Name), f.Value)
+		}
+	}
+	for it := d.Annotations.Fields(); it.Next(); {
+		if f := it.Field(); d.annotates(f.Name) {
 			w.headers.Value(string(f.Name), f.Value)
 		}
 	}

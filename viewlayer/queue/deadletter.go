@@ -51,6 +51,8 @@ type deaths struct {
 	// whole says that the transaction is a client's, which cannot leave messages to the next one.
 	whole  bool
 	memory *budget.Reservation // for reading the messages; see finder.memory
+
+	annotations message.Table // see message.Death
 }
 
 // deathRun counts consecutive messages with the same fate.
@@ -127,7 +129,7 @@ func (d *deaths) addHeld(ctx context.Context, c *claim, offset int64, reason mes
 func (d *deaths) open(v *View) *post {
 	if d.post == nil {
 		d.post = v.openPost()
-		d.post.finder.memory = d.memory
+		d.post.finder.memory, d.post.annotations = d.memory, d.annotations
 	}
 	return d.post
 }
@@ -166,7 +168,7 @@ func (d *deaths) reset() {
 		d.post.close()
 	}
 	clear(d.runs)
-	d.runs, d.post = d.runs[:0], nil
+	d.runs, d.post, d.annotations = d.runs[:0], nil, message.Table{}
 }
 
 // planRejects collects the deaths of the rejected messages among those touched in a claim.

@@ -49,7 +49,7 @@ type Consumer struct {
 	spent atomic.Bool
 	// leaving says that it was cancelled. Queue.mu guards it.
 	leaving  bool
-	streamer *streamer // nil unless it reads the queue as a stream
+	streamer *streamer // nil unless it reads the queue as a stream, or browses it
 	// preclaimer is nil if messages are claimed for the sink's credit only.
 	preclaimer *preclaimer
 }
@@ -133,7 +133,7 @@ func (c *Consumer) Cancel(ctx context.Context) error {
 // stop ends the deliveries to the consumer. The first caller has to unregister it.
 func (c *Consumer) stop(ctx context.Context) (first bool, err error) {
 	if c.streamer != nil {
-		return c.streamer.stop(), nil
+		return c.streamer.stop() && c.reg.t != nil, nil // a browser is not registered
 	}
 	q := c.q
 	q.mu.Lock()

@@ -48,6 +48,8 @@
 // (rank.go), the turns of the nodes (rotation.go), the single active consumer (active.go) and
 // delayed retries (retry.go).
 //
+// A consumer can ask for all that is ready now (drain.go). A browser takes nothing (browse.go).
+//
 // An operator can look at messages (peek.go), remove them (withdraw.go) and bring them back
 // (redrive.go, replay.go), pause a queue (pause.go) and hand it to a Kafka group (move.go).
 //

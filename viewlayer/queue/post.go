@@ -23,6 +23,8 @@ type post struct {
 	letters  publish.Gathering
 	rooms    map[topic.ID]*room // of the targets that refuse messages when they are full
 	refusals refusals
+
+	annotations message.Table // for each letter
 }
 
 func (v *View) openPost() *post {
@@ -37,7 +39,7 @@ func (v *View) openPost() *post {
 func (p *post) close() {
 	p.letters.Reset()
 	clear(p.rooms)
-	p.refusals = refusals{}
+	p.refusals, p.annotations = refusals{}, message.Table{}
 	if p.finder.memory = nil; p.finder.size()+p.letters.Cap() <= 2*copyKept {
 		p.v.posts.Put(p)
 	}
@@ -56,8 +58,12 @@ func (p *post) sendDead(ctx context.Context, letters *deadLettering, q *Queue, p
 func (p *post) write(letters *deadLettering, q *Queue, part int, it *item, reason message.Reason) bool {
 	death := message.Death{
 		Origin: message.Origin{Topic: q.t.Name, Partition: int32(part)}, Reason: reason, Time: p.now,
-		Exchange: letters.exchange, RoutingKey: letters.routingKey,
+		Exchange: letters.exchange, RoutingKey: letters.routingKey, Annotations: p.annotations,
 	}
+	if !p.annotations.IsEmpty() && p.writer.Write(it.rec, it.ts, &death, &p.letter) == nil {
+		return true
+	}
+	death.Annotations = message.Table{} // a letter without them is better than none
 	return p.writer.Write(it.rec, it.ts, &death, &p.letter) == nil
 }
 

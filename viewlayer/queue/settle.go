@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -25,11 +26,17 @@ func (h *Holder) Settle(ctx context.Context, ls []Lease) error {
 // Discard ends the leases of messages that their consumer rejected for good, and dead-letters them.
 // On a full disk it may leave that to the sweep, as Requeue may (stalled.go).
 func (h *Holder) Discard(ctx context.Context, ls []Lease) error {
+	return h.DiscardWith(ctx, ls, message.Table{})
+}
+
+// DiscardWith is Discard with annotations for the dead letters (see message.Death). The holder may
+// keep the table.
+func (h *Holder) DiscardWith(ctx context.Context, ls []Lease, annotations message.Table) error {
 	if err := h.acting.take(ctx, h.v); err != nil {
 		return err
 	}
 	defer h.acting.pass()
-	return h.end(ctx, touch(ls), &settlement{discard: true})
+	return h.end(ctx, touch(ls), &settlement{discard: true, annotations: annotations})
 }
 
 // settlement is how leases end.
@@ -40,6 +47,8 @@ type settlement struct {
 	resumed bool // it has stalled before, see stalled.go
 	// rejected are the leases that a client's transaction rejects. It acknowledges the others.
 	rejected map[Lease]bool
+	// annotations are for the dead letters of a discard.
+	annotations message.Table
 }
 
 // end ends what is touched of the claims. The acting lock is held. Whatever happens, nothing is touched when it returns.
@@ -125,7 +134,7 @@ func (h *Holder) plan(ctx context.Context, claims []*claim, how *settlement) (*e
 	defer func() { h.retries = retryWriter{} }()
 	h.mover.moved.Reset()
 	h.deaths.reset()
-	h.deaths.whole = how.rejected != nil
+	h.deaths.whole, h.deaths.annotations = how.rejected != nil, how.annotations
 	var records []logstore.Range // of the index topic, to be deleted
 	for _, c := range claims {
 		c.touched, c.later = append(c.touched, c.later...), nil

@@ -27,6 +27,12 @@ type stall struct {
 	how    settlement
 }
 
+// weight is what the stall counts towards stalledMax. Annotations count by their memory.
+func (s *stall) weight() int {
+	const leaseBytes = 16
+	return len(s.leases) + len(s.how.annotations.Bytes())/leaseBytes
+}
+
 func isDiskFull(err error) bool {
 	_, full := errors.AsType[*logstore.DiskFullError](err)
 	return full
@@ -66,7 +72,7 @@ func (h *Holder) stall(claims []*claim, how *settlement) bool {
 		h.v.later(h.resume)
 	}
 	h.stalls.waiting = append(h.stalls.waiting, s)
-	h.stalls.messages += len(s.leases)
+	h.stalls.messages += s.weight()
 	return true
 }
 
@@ -82,7 +88,7 @@ func (h *Holder) resume(ctx context.Context) (done bool, err error) {
 		} else if err != nil {
 			return false, err
 		}
-		h.stalls = stalls{h.stalls.waiting[1:], h.stalls.messages - len(s.leases)}
+		h.stalls = stalls{h.stalls.waiting[1:], h.stalls.messages - s.weight()}
 	}
 	h.stalls = stalls{}
 	return true, nil

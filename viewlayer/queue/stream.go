@@ -51,7 +51,7 @@ func (q *Queue) consumeStream(ctx context.Context, s Subscription) (*Consumer, e
 	if err != nil {
 		return nil, errors.Join(q.goneOr(err), q.v.leave(ctx, reg))
 	}
-	st := newStreamer(q, s.Sink, reader)
+	st := newStreamer(q, s.Sink, streamFeed{reader})
 	q.v.spawn(st.serve)
 	return &Consumer{q: q, sub: s, reg: reg, streamer: st}, nil
 }

@@ -8,16 +8,44 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/stream"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // streamRest is how long a stream's consumer may get nothing before its memory is freed.
 const streamRest = time.Second
 
-// streamer is the goroutine that delivers to one consumer of a stream.
+// feed is where a streamer gets its messages.
+type feed interface {
+	// step does a bounded amount of work. It reports whether the streamer has to wait, which is for
+	// credit unless it is at the end.
+	step(st *streamer) (waits, atEnd bool, err error)
+	// These are as those of stream.Reader.
+	Grow(*topic.Topic)
+	Pause()
+	Rest()
+}
+
+// streamFeed is the feed of a stream's consumer.
+type streamFeed struct{ *stream.Reader }
+
+func (f streamFeed) step(st *streamer) (waits, atEnd bool, err error) {
+	messages, atEnd, err := f.Peek(st.ctx)
+	if err != nil || atEnd || len(messages) == 0 {
+		return atEnd, atEnd, err
+	}
+	took := st.deliver(len(messages), func(i int) Delivery {
+		m := &messages[i]
+		return Delivery{Queue: st.q, Record: m.Record, Timestamp: m.Timestamp, Offset: m.Offset, Partition: m.Partition}
+	})
+	f.Advance(took)
+	return took == 0, false, nil
+}
+
+// streamer is the goroutine that delivers to one consumer of a stream, or to one browser.
 type streamer struct {
 	q          *Queue
 	sink       Sink
-	reader     *stream.Reader
+	reader     feed
 	deliveries []Delivery
 
 	woken, grown chan struct{}
@@ -25,13 +53,18 @@ type streamer struct {
 	rest         <-chan time.Time // nil while no memory is to be freed
 	active       bool             // the reader was used since rest was set
 
+	drains  chan chan struct{} // takes a channel, which is closed when the streamer next has to wait
+	drained chan struct{}      // the one that it took last, until it is closed
+	ended   chan struct{}
+
 	mu     sync.Mutex // held during a delivery, and to cancel
 	ctx    context.Context
 	cancel context.CancelFunc
 }
 
-func newStreamer(q *Queue, sink Sink, reader *stream.Reader) *streamer {
+func newStreamer(q *Queue, sink Sink, reader feed) *streamer {
 	st := &streamer{q: q, sink: sink, reader: reader, woken: make(chan struct{}, 1), grown: make(chan struct{}, 1)}
+	st.drains, st.ended = make(chan chan struct{}), make(chan struct{})
 	st.ctx, st.cancel = context.WithCancel(context.Background())
 	return st
 }
@@ -65,6 +98,7 @@ func (st *streamer) attach() (detach func()) {
 }
 
 func (st *streamer) serve() {
+	defer close(st.ended)
 	defer st.attach()()
 	v, t := st.q.v, st.q.t
 	st.q.latestRules() // the topic may have changed before the streamer was listed
@@ -91,8 +125,8 @@ func (st *streamer) serve() {
 func (st *streamer) run() error {
 	for st.ctx.Err() == nil {
 		st.watchPartitions()
-		messages, atEnd, err := st.reader.Peek(st.ctx)
-		if err == nil && (atEnd || len(messages) > 0 && !st.deliver(messages)) {
+		waits, atEnd, err := st.reader.step(st)
+		if err == nil && waits {
 			err = st.sleep(atEnd)
 		}
 		if err != nil {
@@ -111,31 +145,31 @@ func (st *streamer) watchPartitions() {
 	}
 }
 
-// deliver hands messages to the sink, and reports false if the sink has no credit.
-func (st *streamer) deliver(messages []stream.Message) bool {
+// deliver hands up to n messages to the sink, and returns how many it took.
+func (st *streamer) deliver(n int, nth func(int) Delivery) int {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	if st.ctx.Err() != nil {
-		return false
+		return 0
 	}
 	st.deliveries = st.deliveries[:0]
-	for _, m := range messages[:st.sink.Reserve(len(messages))] {
-		st.deliveries = append(st.deliveries, Delivery{
-			Queue: st.q, Record: m.Record, Timestamp: m.Timestamp, Offset: m.Offset, Partition: m.Partition,
-		})
+	for i := range st.sink.Reserve(n) {
+		st.deliveries = append(st.deliveries, nth(i))
 	}
 	if len(st.deliveries) == 0 {
-		return false
+		return 0
 	}
-	took := st.sink.Deliver(st.deliveries)
-	clear(st.deliveries)
-	st.reader.Advance(took)
-	return took > 0
+	defer clear(st.deliveries)
+	return st.sink.Deliver(st.deliveries)
 }
 
 // sleep waits for credit, and at the end of the stream also for messages.
 func (st *streamer) sleep(atEnd bool) error {
 	st.reader.Pause()
+	if st.drained != nil {
+		close(st.drained)
+		st.drained = nil
+	}
 	var grown <-chan struct{}
 	if atEnd {
 		grown = st.grown
@@ -151,6 +185,8 @@ func (st *streamer) sleep(atEnd bool) error {
 			_, err := st.q.v.store.Live(st.q.t.Shards[0])
 			return err
 		case <-grown:
+			return nil
+		case st.drained = <-st.drains:
 			return nil
 		case <-st.rest:
 			if st.rest = nil; !st.active {

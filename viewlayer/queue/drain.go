@@ -1,0 +1,100 @@
+package queue
+
+import (
+	"context"
+	"slices"
+
+	"github.com/polylog-broker/polylog/logstore/budget"
+)
+
+// Drain returns when the sink has refused a message, or when nothing is ready for the consumer.
+// That includes all messages that any node had confirmed before the call, and those that this node
+// had preclaimed. Like a Get, a drain does not wait for its node's turn. It gets nothing while the
+// consumer is not the single active one, or while a consumer of a higher priority has credit.
+//
+// Drain calls the sink, so the caller holds no lock that the sink needs.
+func (c *Consumer) Drain(ctx context.Context) error {
+	if c.streamer == nil {
+		if full, err := c.takeAll(ctx); full || err != nil {
+			return err
+		}
+	}
+	if err := c.q.v.awaitLatest(ctx); err != nil {
+		return err
+	}
+	if c.streamer != nil {
+		return c.streamer.drain(ctx)
+	}
+	_, err := c.takeAll(ctx)
+	return err
+}
+
+// takeAll takes for the consumer until nothing is left for it, or until its sink is full.
+func (c *Consumer) takeAll(ctx context.Context) (full bool, err error) {
+	for n := 1; n > 0 && err == nil; {
+		n, err = withMemory(ctx, c.q.v, func(r *budget.Reservation) (n int, err error) {
+			n, full, err = c.takeAlone(ctx, r)
+			return n, err
+		})
+	}
+	return full, err
+}
+
+// takeAlone runs one take for the consumer.
+func (c *Consumer) takeAlone(ctx context.Context, r *budget.Reservation) (n int, full bool, err error) {
+	q, err := c.q.lockWaiting(ctx)
+	if err != nil {
+		return 0, false, err
+	}
+	defer q.taking.pass()
+	if some, err := q.hasSome(); err != nil || !some {
+		return 0, false, err
+	}
+	ctx = context.WithoutCancel(ctx) // the outcome of a take must be known
+	if err := q.trim(ctx); err != nil {
+		return 0, false, err
+	}
+	if first, err := c.comesFirst(); !first {
+		return 0, false, err
+	}
+	sink := c.sink()
+	credit := sink.Reserve(takeMax)
+	if credit == 0 {
+		return 0, true, nil
+	}
+	t := &q.taker
+	t.grants = t.grants[:0]
+	t.grant(c.sub.Holder, c, sink, c.sub.NoAck, credit)
+	q.turn++
+	if n, err = q.takeWithin(ctx, r); n < credit {
+		sink.Release(credit - n)
+	}
+	return n, false, err
+}
+
+// comesFirst reports whether no other consumer has a better right to the next message. The taking
+// lock is held.
+func (c *Consumer) comesFirst() (bool, error) {
+	consumers, err := c.q.mayServe()
+	if !slices.Contains(consumers, c) || c.priority < c.q.rivals().ready {
+		return false, err
+	}
+	return !slices.ContainsFunc(consumers, func(o *Consumer) bool { return o.priority > c.priority && o.hasCredit() }), nil
+}
+
+// drain returns when the streamer has looked for messages once more, and has to wait.
+func (st *streamer) drain(ctx context.Context) error {
+	done := make(chan struct{})
+	for ask := st.drains; ; {
+		select {
+		case ask <- done:
+			ask = nil
+		case <-done:
+			return nil
+		case <-st.ended:
+			return nil
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
