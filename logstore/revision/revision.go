@@ -48,6 +48,7 @@ const (
 	ProtectedVhosts  = 4 // a vhost is protected from deletion
 	LocalRandom      = 4 // the exchange type x-local-random
 	CloudEvents      = 4 // binary CloudEvents cross between the protocols
+	AMQP10           = 4 // a message of AMQP 1.0 keeps its sections in a header
 	Recalls          = 4 // a node gives back what it has claimed ahead when another asks
 	ShareBeginnings  = 4 // a share group records where it began in a topic
 	GroupSettings    = 4 // the assignment intervals, share locks and renewals of a group

@@ -144,7 +144,7 @@ func (ch *channel) contentBody(payload []byte) error {
 func (ch *channel) published(properties, body []byte) error {
 	c, t := ch.c, &ch.content
 	c.charge(quota.Produce, len(t.names)+len(properties)+len(body))
-	properties, err := ch.checkProperties(properties)
+	properties, err := ch.checkProperties(message.WithoutSections(properties))
 	if err != nil {
 		return err
 	}

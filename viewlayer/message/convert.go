@@ -88,6 +88,9 @@ type Converter struct {
 	// CloudEvents adds the attributes of a CloudEvent from AMQP under Kafka's names. Programs before
 	// revision 4 cannot read such records.
 	CloudEvents bool
+	// KeepSections leaves SectionsHeader in the headers of a message from AMQP 1.0. It is for a
+	// message that will be stored again.
+	KeepSections bool
 
 	properties Properties
 	meta       []byte                // the reserved header

@@ -15,5 +15,6 @@
 //
 // Start with convert.go (both directions of AMQP) and reserved.go (the layout of the reserved
 // header). table.go, build.go and equal.go handle AMQP's field tables, and properties.go its
-// property lists. text.go turns field values into text, and mqtt.go converts MQTT's messages.
+// property lists. text.go turns field values into text, and mqtt.go converts MQTT's messages. The
+// files amqp10_*.go convert those of AMQP 1.0, through the form of 0-9-1.
 package message

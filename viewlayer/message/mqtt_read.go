@@ -88,7 +88,7 @@ func (m *MQTT) readHeaders(headers record.HeaderIter, count, userOnly int, isTex
 		h := headers.Header()
 		if property := m.propertyFor(h, isText); property != nil && i >= userOnly {
 			*property = a.keep(h.Value)
-		} else if isText(h.Key) && isText(h.Value) {
+		} else if (i < userOnly || string(h.Key) != SectionsHeader) && isText(h.Key) && isText(h.Value) {
 			a.user = append(a.user, record.RecordHeader{Key: a.keep(h.Key), Value: a.keep(h.Value)})
 		}
 	}

@@ -271,6 +271,9 @@ func (c *Converter) homeEntries(r *reader, key []byte, plain *record.HeaderIter,
 		if r.bad || len(name) > FieldNameMax {
 			return false
 		}
+		if isSections(name, FieldType(letter)) && details == 0 && text != nil && !c.KeepSections {
+			continue
+		}
 		mark := len(c.out)
 		c.out = appendShort(c.out, name)
 		ok := false

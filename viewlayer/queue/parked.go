@@ -114,7 +114,7 @@ func (q *Queue) resendSome(ctx context.Context, sh logstore.Shard, from, end int
 
 // resend adds the parked letters that have targets now, and returns a range for each of them.
 func (p *post) resend(ctx context.Context, q *Queue, sh logstore.Shard, from, end int64) (sent []logstore.Range, next int64, err error) {
-	var converter message.Converter
+	converter := message.Converter{KeepSections: true}
 	var m message.Delivered
 	for it, err := range p.finder.between(p.v.store, sh, from, end) {
 		if err == nil {

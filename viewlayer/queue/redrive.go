@@ -114,7 +114,7 @@ func (r *redrive) step(ctx context.Context, q *Queue) error {
 
 // gather adds the letters of one step to the post, and returns their offsets.
 func (r *redrive) gather(ctx context.Context, q *Queue, p *post) (withdrawal, error) {
-	var converter message.Converter
+	converter := message.Converter{KeepSections: true}
 	var letter message.Delivered
 	var read length
 	w := withdrawal{}

@@ -96,6 +96,19 @@ func AppendBinary(dst, b []byte) []byte { return append(AppendBinaryHead(dst, le
 // AppendBinaryHead appends what precedes the bytes of a binary of this size.
 func AppendBinaryHead(dst []byte, size int) []byte { return appendHead(dst, codeBinary, size) }
 
+// AppendHead appends what precedes the bytes of a binary or a string. With isWide, the size takes
+// four bytes even if one would do.
+func AppendHead(dst []byte, kind Kind, size int, isWide bool) []byte {
+	code := byte(codeBinary)
+	if kind == String {
+		code = codeString
+	}
+	if isWide {
+		return binary.BigEndian.AppendUint32(append(dst, code+wide), uint32(size))
+	}
+	return appendHead(dst, code, size)
+}
+
 // AppendString appends a string.
 func AppendString[T ~string | ~[]byte](dst []byte, text T) []byte {
 	return append(appendHead(dst, codeString, len(text)), text...)

@@ -47,6 +47,15 @@ func (v Value) Bare() Value {
 	return v
 }
 
+// Plain returns the value without any descriptor.
+func (v Value) Plain() Value { return Value{body: v.body, code: v.code} }
+
+// Size returns the bytes that AppendTo appends.
+func (v Value) Size() int { return len(v.descriptors) + 1 + len(v.body) }
+
+// IsWide reports whether the value's size is encoded in four bytes.
+func (v Value) IsWide() bool { return isSized(v.code) && v.code&wide != 0 }
+
 // Code returns the numeric descriptor of a value. names has the codes of the symbolic ones.
 func (v Value) Code(names map[string]uint64) (code uint64, ok bool) {
 	descriptor := v.Descriptor()
