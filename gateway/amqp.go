@@ -1,10 +1,14 @@
 package gateway
 
 import (
+	"context"
+	"errors"
 	"fmt"
 
 	"github.com/polylog-broker/polylog/gateway/config"
 	"github.com/polylog-broker/polylog/protocols/amqp"
+	"github.com/polylog-broker/polylog/protocols/amqp10"
+	"github.com/polylog-broker/polylog/protocols/stream"
 )
 
 // amqpOptions is what the configuration says of AMQP.
@@ -19,19 +23,72 @@ func amqpOptions(c *config.Config) amqp.Options {
 	}
 }
 
-// newAMQP makes the AMQP front-end.
-func (g *Gateway) newAMQP() (*amqp.Server, error) {
+// amqpFront serves both versions of AMQP. The server for 0-9-1 takes each connection, and hands it
+// over if its protocol header asks for 1.0.
+type amqpFront struct {
+	*amqp.Server
+	v1 *amqp10.Server // gets no connections if amqp.v1 is off
+}
+
+// newAMQP makes the AMQP front-ends.
+func (g *Gateway) newAMQP() (*amqpFront, error) {
 	o := g.plan.amqp
 	o.Store, o.Router, o.Queues, o.Logins = g.store, g.views.router, g.views.queues, g.views.logins
 	o.Version, o.Now, o.Logger = g.opts.Version, g.now, partLogger(g.log, "amqp")
-	o.Clients = &g.clients
+	o.Clients, o.Inflow = &g.clients, new(stream.Inflow)
 	o.Quotas = g.views.quotas
 	if g.node != nil {
 		o.Epoch = g.node.Epoch()
+	}
+	v1, err := amqp10.New(amqp10.Options{
+		Store: o.Store, Router: o.Router, Queues: o.Queues, Logins: o.Logins, Limits: amqp10.Limits(o.Limits), Quotas: o.Quotas,
+		Clients: o.Clients, Inflow: o.Inflow, Node: o.Node, Epoch: o.Epoch, Version: o.Version, Now: o.Now, Logger: o.Logger,
+	})
+	if err != nil {
+		return nil, fmt.Errorf("AMQP cannot be served: %w", err)
+	}
+	if g.plan.amqp10 {
+		o.HandOver = v1.Handle
 	}
 	s, err := amqp.New(o)
 	if err != nil {
 		return nil, fmt.Errorf("AMQP cannot be served: %w", err)
 	}
-	return s, nil
+	return &amqpFront{s, v1}, nil
+}
+
+// Drain drains the connections of both versions at the same time.
+func (f *amqpFront) Drain(ctx context.Context) error {
+	other := make(chan error)
+	go func() { other <- f.v1.Drain(ctx) }()
+	return errors.Join(f.Server.Drain(ctx), <-other)
+}
+
+// Figures returns the sums of both versions. A session of 1.0 counts as a channel.
+func (f *amqpFront) Figures() amqp.Figures {
+	sum, v1 := f.Server.Figures(), f.v1.Figures()
+	sum.Connections += v1.Connections
+	sum.Channels += v1.Sessions
+	sum.Consumers += v1.Consumers
+	sum.HandshakesFailed += v1.HandshakesFailed
+	sum.LoginsRefused += v1.LoginsRefused
+	sum.HeartbeatsMissed += v1.HeartbeatsMissed
+	sum.SlowClients += v1.SlowClients
+	sum.ConnectionErrors += v1.ConnectionErrors
+	sum.ChannelErrors += v1.SessionErrors
+	sum.BytesRead += v1.BytesRead
+	sum.BytesWritten += v1.BytesWritten
+	sum.Published += v1.Published
+	sum.Confirmed += v1.Confirmed
+	sum.Refused += v1.Refused
+	sum.Unroutable += v1.Unroutable
+	sum.Returned += v1.Returned
+	sum.Delivered += v1.Delivered
+	sum.Acknowledged += v1.Acknowledged
+	sum.Requeued += v1.Requeued
+	sum.Rejected += v1.Rejected
+	sum.PublishCommits += v1.PublishCommits
+	sum.SettleCommits += v1.SettleCommits
+	sum.PublishersBlocked += v1.PublishersBlocked
+	return sum
 }

@@ -24,7 +24,6 @@ import (
 	"github.com/polylog-broker/polylog/gateway/metrics"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/vfs"
-	"github.com/polylog-broker/polylog/protocols/amqp"
 	"github.com/polylog-broker/polylog/protocols/kafka"
 	"github.com/polylog-broker/polylog/protocols/mqtt"
 	"github.com/polylog-broker/polylog/protocols/stream"
@@ -59,7 +58,7 @@ type Gateway struct {
 	bridges   container.Bridges // nil: nothing is guessed about clients
 	listeners []*listener
 	fronts    []front
-	amqp      *amqp.Server    // nil if it is off
+	amqp      *amqpFront      // nil if it is off
 	kafka     *kafka.Server   // likewise
 	mqtt      *mqtt.Server    // nil if it is off
 	clients   stream.Registry // of all front-ends

@@ -38,6 +38,7 @@ type plan struct {
 	producers producer.Options
 	txns      transaction.Options
 	amqp      amqp.Options
+	amqp10    bool
 	kafka     kafka.Options
 	kafkaAuth kafkaAuthPlan
 	mqtt      mqtt.Options
@@ -98,6 +99,7 @@ func newPlan(c *config.Config) *plan {
 		memory:    c.Limits.Memory,
 		stall:     c.Limits.StallTimeout,
 		amqp:      amqpOptions(c),
+		amqp10:    c.AMQP.V1,
 		kafka:     kafkaOptions(c),
 		kafkaAuth: kafkaAuthPlan{c.Kafka.Anonymous, c.KafkaVhosts},
 		mqtt:      mqttOptions(c),

@@ -27,6 +27,7 @@ var others = settings{
 	"storage.disk_timeout": "78s", "storage.clean_rate": "0", "storage.open_files": "17", "storage.downgradable": "true", "storage.free_min": "3MiB", "storage.scrub_rate": "0",
 	"amqp.listen": ":1", "amqp.connections": "11", "amqp.frame_max": "8KiB", "amqp.channel_max": "12", "amqp.heartbeat": "0s", "amqp.message_max": "3MiB",
 	"amqp.publish_buffer": "65KiB", "amqp.delivery_buffer": "66KiB", "amqp.unacked_max": "13", "amqp.handshake_timeout": "2s", "amqp.write_timeout": "3s", "amqp.close_timeout": "4s",
+	"amqp.v1":      "false",
 	"kafka.listen": ":2", "kafka.advertise": "there:3", "kafka.node_id": "14", "kafka.connections": "15", "kafka.auto_create_topics": "false", "kafka.partitions": "16",
 	"kafka.request_max": "17MiB", "kafka.other_request_max": "18MiB", "kafka.response_max": "19MiB", "kafka.message_max": "20KiB", "kafka.in_flight": "21",
 	"kafka.connection_memory": "22MiB", "kafka.decoding_memory": "23MiB", "kafka.fetch_sessions": "24", "kafka.idle_timeout": "0s", "kafka.stall_timeout": "25s", "kafka.producer_retention": "2m",

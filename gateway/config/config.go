@@ -104,6 +104,7 @@ type AMQP struct {
 	HandshakeTimeout time.Duration
 	WriteTimeout     time.Duration
 	CloseTimeout     time.Duration
+	V1               bool // AMQP 1.0 is served too
 }
 
 // Kafka configures the Kafka front-end.
@@ -256,7 +257,7 @@ func Default() *Config {
 		AMQP: AMQP{
 			Listen: ":5672", Connections: 10_000, FrameMax: 128 << 10, ChannelMax: 2047, Heartbeat: time.Minute, MessageMax: 16 << 20,
 			PublishBuffer: 4 << 20, DeliveryBuffer: 1 << 20, UnackedMax: 1 << 18, HandshakeTimeout: 10 * time.Second, WriteTimeout: time.Minute,
-			CloseTimeout: 5 * time.Second,
+			CloseTimeout: 5 * time.Second, V1: true,
 		},
 		Kafka: Kafka{
 			Listen: "127.0.0.1:9092", Anonymous: "auto", NodeID: 1, Connections: 10_000, AutoCreate: true, Partitions: 1, RequestMax: 100 << 20, OtherMax: 4 << 20,

@@ -95,9 +95,9 @@ func (c *Config) settings() []setting {
 			"Whether to hold back text headers and later features, so that a node can go back to 0.2.0."},
 
 		{"amqp.listen", address{&c.AMQP.Listen},
-			"The address for AMQP 0-9-1 clients."},
+			"The address for AMQP clients."},
 		{"amqp.listen_tls", address{&c.AMQP.ListenTLS},
-			"The address for AMQP 0-9-1 over TLS (amqps), like :5671."},
+			"The address for AMQP over TLS (amqps), like :5671."},
 		{"amqp.connections", number{&c.AMQP.Connections, 1, 1 << 20},
 			"The limit of connections for each AMQP listener. Further ones are closed at once."},
 		{"amqp.frame_max", size{to: &c.AMQP.FrameMax, min: 4 << 10, max: 16 << 20},
@@ -120,6 +120,8 @@ func (c *Config) settings() []setting {
 			"How long a client may take to receive the next 256 KiB. A slower client is disconnected once it also stops sending."},
 		{"amqp.close_timeout", duration{to: &c.AMQP.CloseTimeout, min: 10 * time.Millisecond, max: time.Hour},
 			"How long a client may take to answer when the broker closes its connection."},
+		{"amqp.v1", yes{&c.AMQP.V1},
+			"Whether the AMQP listeners serve AMQP 1.0 too."},
 
 		{"kafka.listen", endpoints[address]{&c.Kafka.Listen},
 			"The address for Kafka clients, with or without SASL. The default admits only this machine."},

@@ -192,7 +192,7 @@ func (ch *channel) release(why queue.Why) {
 		return
 	}
 	if ch.hasPublished {
-		ch.c.s.inflow.publishers.Add(-1)
+		ch.c.s.o.Inflow.Publishers.Add(-1)
 	}
 	ch.takeTx()
 	ch.c.countReceived()

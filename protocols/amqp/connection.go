@@ -32,6 +32,7 @@ type connection struct {
 	waits    context.Context
 	endWaits context.CancelFunc
 
+	in     *stream.Reader // below frames
 	frames *wire.Reader
 	out    *stream.Writer
 	pulse  *pulse
@@ -43,6 +44,7 @@ type connection struct {
 	can        capabilities
 	heartbeat  time.Duration // agreed on, 0: none
 	opened     bool
+	handedOver []byte // what was read from a client that asks for AMQP 1.0
 
 	// principal is set once the vhost is open. Any goroutine may load it.
 	principal    atomic.Pointer[access.Principal]
@@ -98,7 +100,8 @@ func newConnection(s *Server, sock net.Conn) *connection {
 	}
 	c.owner = fmt.Sprintf("%s/%d %s #%d", s.o.Node, s.o.Epoch, c.name, s.serial.Add(1))
 	c.waits, c.endWaits = context.WithCancel(context.Background())
-	c.frames = wire.NewReader(stream.NewReader((*socketReader)(c), 0), c.frameMax)
+	c.in = stream.NewReader((*socketReader)(c), 0)
+	c.frames = wire.NewReader(c.in, c.frameMax)
 	c.publisher.init(c)
 	c.settler.init(c)
 	return c
@@ -203,11 +206,15 @@ var errClosed = errors.New("the connection was closed in order")
 // run serves the connection until it ends.
 func (c *connection) run() {
 	defer c.endWaits()
-	defer c.sock.Close()
 	counted := countedWrites{c.sock, &c.s.counts.bytesWritten, &c.listed.BytesWritten}
 	c.out = stream.NewWriter(counted, c.s.limits.WriteBytes, c.s.limits.WriteTimeout, c.drained)
 	c.openAccounts()
 	err := c.handshake()
+	if c.handedOver != nil {
+		c.out.Close() // nothing was written
+		return
+	}
+	defer c.sock.Close()
 	if err == nil {
 		c.setSilence(2 * c.heartbeat)
 		err = c.serve()

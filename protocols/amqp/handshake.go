@@ -1,6 +1,7 @@
 package amqp
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"os"
@@ -55,6 +56,9 @@ func (c *connection) handshake() error {
 	return nil
 }
 
+// version10 ends the protocol headers of AMQP 1.0.
+const version10 = "\x01\x00\x00"
+
 // version reads the protocol header. Another version of AMQP is told which one is spoken here; what is no AMQP at all is told nothing.
 func (c *connection) version() error {
 	got, err := c.frames.Raw(len(wire.Header0091))
@@ -64,6 +68,12 @@ func (c *connection) version() error {
 	switch {
 	case string(got) == wire.Header0091, string(got) == wire.Header09:
 		return nil
+	case string(got[:4]) == wire.Header0091[:4] && string(got[5:]) == version10 && c.s.o.HandOver != nil:
+		c.handedOver = bytes.Clone(got)
+		c.in.SetMax(c.in.Buffered())
+		rest, _ := c.in.Take(c.in.Buffered()) // it reads nothing, so it cannot fail
+		c.handedOver = append(c.handedOver, rest...)
+		return errRefused
 	case string(got[:4]) == wire.Header0091[:4]:
 		c.out.Write([]byte(wire.Header0091))
 		return fmt.Errorf("%w: it asked for protocol version %d-%d-%d-%d, 0-9-1 is spoken", errRefused, got[4], got[5], got[6], got[7])

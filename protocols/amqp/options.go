@@ -36,6 +36,10 @@ type Options struct {
 	Quotas *quota.Table // nil: no client is throttled
 	// Clients shows the connections to operators, and may refuse one. It may be nil.
 	Clients *stream.Registry
+	Inflow  *stream.Inflow // counts what is published; may be nil
+	// HandOver serves a connection that asks for AMQP 1.0, and gets the bytes that were read from it.
+	// If it is nil, such a client is told that 0-9-1 is spoken.
+	HandOver func(sock net.Conn, read []byte)
 
 	Node    string           // names the broker in what clients are told, and this one among those of a cluster
 	Epoch   uint64           // of the node in its cluster: two starts of it have different ones

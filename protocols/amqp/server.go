@@ -17,7 +17,6 @@ type Server struct {
 	o      Options
 	limits Limits
 	counts counters
-	inflow inflowCounters
 	serial atomic.Uint64 // of connections, which makes their names unique
 	roster *stream.Roster[*connection]
 
@@ -38,6 +37,9 @@ func New(o Options) (*Server, error) {
 	if o.Now == nil {
 		o.Now = time.Now
 	}
+	if o.Inflow == nil {
+		o.Inflow = new(stream.Inflow)
+	}
 	o.log = logging.To(o.Logger, o.Logf)
 	o.Logf = o.log.Infof
 	s := &Server{o: o, limits: limits, roster: stream.NewRoster[*connection]()}
@@ -49,16 +51,25 @@ func New(o Options) (*Server, error) {
 
 // Handle serves one connection until it ends, and closes it.
 func (s *Server) Handle(sock net.Conn) {
+	if read := s.serve(sock); read != nil {
+		s.o.HandOver(sock, read)
+	}
+}
+
+// serve is Handle. If the client asks for AMQP 1.0, it leaves the socket open and returns the bytes
+// that it has read.
+func (s *Server) serve(sock net.Conn) (read []byte) {
 	c := newConnection(s, sock)
 	if !s.roster.Enter(c) {
 		sock.Close()
-		return
+		return nil
 	}
 	defer s.roster.Leave(c)
 	s.counts.accepted.Add(1)
 	s.counts.connections.Add(1)
 	defer s.counts.connections.Add(-1)
 	c.run()
+	return c.handedOver
 }
 
 // Drain ends all connections: each confirms what it has taken, sends connection.close with 320 CONNECTION_FORCED and waits for the answer. When ctx ends, the sockets are closed

@@ -3,7 +3,6 @@ package publish
 import (
 	"context"
 	"fmt"
-	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
@@ -86,6 +85,7 @@ type limits struct {
 	candidates []candidate
 	admission  Admission // nil outside an admission
 	refused    []int
+	refusedBy  []*topic.Topic // the first full queue of each refused message
 
 	keys       int          // candidates with a key
 	ids        *dedup.Check // nil outside an admission, and without keys
@@ -152,6 +152,11 @@ func (g *Gathering) Limited() []*topic.Topic { return g.limits.queues }
 // ascending order. A message's number is Len before it was added. Its other queues have it.
 func (g *Gathering) Refused() []int { return g.limits.refused }
 
+// Refusal names a full queue that has refused the message Refused()[i].
+func (g *Gathering) Refusal(i int) OverflowError {
+	return OverflowError{g.limits.refusedBy[i].Namespace, g.limits.refusedBy[i].Name}
+}
+
 // admit begins an admission, unless one is under way, and marks duplicates and messages without
 // room. It returns a queue that refuses some.
 func (g *Gathering) admit(ctx context.Context) (full *topic.Topic, err error) {
@@ -162,7 +167,7 @@ func (g *Gathering) admit(ctx context.Context) (full *topic.Topic, err error) {
 	if l.admission, err = g.Gate.Admit(ctx, l.queues); err != nil {
 		return nil, err
 	}
-	l.refused, l.duplicates = l.refused[:0], 0
+	l.refused, l.refusedBy, l.duplicates = l.refused[:0], l.refusedBy[:0], 0
 	if l.keys > 0 {
 		l.ids = g.Gate.CheckIDs()
 	}
@@ -175,10 +180,12 @@ func (g *Gathering) admit(ctx context.Context) (full *topic.Topic, err error) {
 		if c.duplicate {
 			c.batch.refused, l.duplicates = append(c.batch.refused, c), l.duplicates+1
 		} else if !stored {
-			full, c.batch.refused, l.refused = c.queue, append(c.batch.refused, c), append(l.refused, c.message)
+			full, c.batch.refused = c.queue, append(c.batch.refused, c)
+			if n := len(l.refused); n == 0 || l.refused[n-1] != c.message {
+				l.refused, l.refusedBy = append(l.refused, c.message), append(l.refusedBy, c.queue)
+			}
 		}
 	}
-	l.refused = slices.Compact(l.refused)
 	return full, nil
 }
 

@@ -1,0 +1,189 @@
+package amqp10
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore/budget"
+	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
+	"github.com/polylog-broker/polylog/protocols/stream"
+	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/quota"
+)
+
+// connection is one client. Its reader owns all fields but those that say otherwise.
+type connection struct {
+	srv  *Server
+	sock net.Conn
+	name string // for the log: the two addresses, and the client's own name
+	// owner is unique among all connections of all nodes. Exclusive queues belong to it.
+	owner string
+	// waits is the context for calls of the views. It ends when the connection is cut off while the
+	// cluster has no majority.
+	waits    context.Context
+	endWaits context.CancelFunc
+
+	early   []byte // was read before the connection was handed over
+	in      *stream.Reader
+	inMax   uint32 // the largest frame that the client may send
+	decoder wire.Decoder
+	out     *stream.Writer
+	pulse   *pulse
+
+	frameMax   int    // the largest frame that the client is sent; fixed once the connection is open
+	channelMax uint16 // the highest number of a session
+	identity   access.Identity
+	vhost      string
+	opened     bool
+
+	principal    atomic.Pointer[access.Principal] // set once the vhost is open
+	stopWatching func()                           // the principal's rights; nil before the vhost is open
+	recheckDue   atomic.Bool                      // the reader has yet to look at a change of rights
+	cutDue       atomic.Bool                      // a timer will end the connection, which has lost its vhost
+
+	listed    stream.Client
+	meter     *quota.Meter // set once the vhost is open; any goroutine may use it
+	overQuota []quota.Kind // that the reader has yet to pause for
+
+	sessions map[uint16]*session // changes through show
+	last     *session            // that the last frame was for
+	hasOwn   bool                // the connection has declared an exclusive queue
+
+	publisher publisher
+	intake    intake
+	consuming consuming
+
+	unfinished int             // bytes of messages that are half received, over all links
+	receiving  *budget.Account // of unfinished
+	blocked    blockage
+
+	gone    chan struct{} // closed when the client is gone or was cut off
+	goneOne sync.Once
+
+	mu      sync.Mutex // guards what follows
+	events  []func() error
+	silence time.Duration // after which the client counts as dead; 0: never
+}
+
+func newConnection(s *Server, sock net.Conn, read []byte) *connection {
+	c := &connection{
+		srv: s, sock: sock, name: fmt.Sprintf("%v -> %v", sock.RemoteAddr(), sock.LocalAddr()), early: read,
+		inMax: frameMaxBeforeOpen, sessions: map[uint16]*session{}, gone: make(chan struct{}),
+	}
+	c.owner = fmt.Sprintf("%s/%d %s #%d (1.0)", s.o.Node, s.o.Epoch, c.name, s.serial.Add(1))
+	c.waits, c.endWaits = context.WithCancel(context.Background())
+	c.in = stream.NewReader((*socketReader)(c), max(frameMaxBeforeOpen, s.limits.FrameMax))
+	c.publisher.init(c)
+	return c
+}
+
+// errClosed means that the client has sent close.
+var errClosed = errors.New("the client has closed the connection")
+
+// run serves the connection until it ends.
+func (c *connection) run() {
+	defer c.endWaits()
+	defer c.sock.Close()
+	counted := countedWrites{c.sock, &c.srv.counts.bytesWritten, &c.listed.BytesWritten}
+	c.out = stream.NewWriter(counted, c.srv.limits.WriteBytes, c.srv.limits.WriteTimeout, c.drained)
+	c.openAccounts()
+	err := c.handshake()
+	if err == nil {
+		c.setSilence(2 * c.srv.limits.Heartbeat)
+		err = c.serve()
+		c.flushInflow()
+		c.srv.o.Clients.Remove(&c.listed)
+	} else {
+		c.srv.counts.handshakesFailed.Add(1)
+	}
+	if c.stopWatching != nil {
+		c.stopWatching()
+	}
+	c.end(err)
+}
+
+// serve reads frames and acts on them until the connection ends.
+func (c *connection) serve() error {
+	for {
+		f, err := c.nextFrame(wire.FrameAMQP)
+		if err == nil {
+			err = c.take(f)
+		} else if errors.Is(err, errEvents) {
+			err = c.runEvents()
+		}
+		if err == nil && len(c.overQuota) > 0 {
+			err = c.awaitQuota()
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// frame is a frame with a body. It is valid until the next one is read.
+type frame struct {
+	channel      uint16
+	performative wire.Performative
+	payload      []byte
+}
+
+// nextFrame returns the next frame that is no heartbeat. After errEvents it can be called again.
+func (c *connection) nextFrame(typ uint8) (f frame, err error) {
+	for {
+		b, err := c.in.Peek(wire.FrameHeaderSize)
+		if err != nil {
+			return f, err
+		}
+		h, err := wire.ParseFrameHeader(b, c.inMax)
+		if err != nil {
+			return f, err
+		}
+		if b, err = c.in.Take(int(h.Size)); err != nil {
+			return f, err
+		}
+		if h.Type != typ {
+			return f, raise(wire.FramingError, "a frame has type %d where type %d is due", h.Type, typ)
+		}
+		if h.BodyAt < h.Size {
+			f.channel = h.Channel
+			f.performative, f.payload, err = c.decoder.Decode(b[h.BodyAt:])
+			return f, err
+		}
+	}
+}
+
+// take acts on one frame. The error ends the connection.
+func (c *connection) take(f frame) error {
+	switch p := f.performative.(type) {
+	case *wire.Close:
+		if p.Error != nil {
+			c.srv.o.log.Infof("connection %s: the client closes it: %.300q", c.name, p.Error.Error())
+		}
+		return errClosed
+	case *wire.Begin:
+		return c.begin(f.channel, p)
+	}
+	s := c.last
+	if s == nil || s.channel != f.channel {
+		if s = c.sessions[f.channel]; s == nil {
+			return raise(wire.IllegalState, "channel %d has no session", f.channel)
+		}
+		c.last = s
+	}
+	return s.fail(s.take(f))
+}
+
+// write sends a frame that belongs to no session.
+func (c *connection) write(p wire.Performative) {
+	c.out.End(wire.AppendFrame(c.out.Begin(), 0, p))
+}
+
+// makeDurable waits until everything that was committed so far is on disk. Any goroutine may call it.
+func (c *connection) makeDurable() error {
+	return c.srv.o.Store.AwaitDurable(context.Background())
+}

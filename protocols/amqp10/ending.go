@@ -1,0 +1,132 @@
+package amqp10
+
+import (
+	"errors"
+	"io"
+	"os"
+	"time"
+
+	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
+)
+
+// lingerMax is how long the broker keeps a socket for a client that was told goodbye.
+const lingerMax = time.Second
+
+// end takes the connection down after the error that has ended its handshake or its reading.
+func (c *connection) end(err error) {
+	switch {
+	case errors.Is(err, errClosed):
+		c.publisher.flush() // a failure is told in the outcomes
+		c.takeDown(queue.ChannelClosed)
+		c.pulse.stop()
+		c.write(&wire.Close{})
+	case is[*wire.Error](err):
+		e := explain(err)
+		c.sayGoodbye(e)
+		c.takeDown(requeueReason(e))
+		c.awaitClose()
+	default:
+		c.logLoss(err)
+		c.takeDown(queue.ConnectionLost)
+		c.pulse.stop()
+	}
+	c.closeAccounts()
+	c.closeSocket(errors.Is(err, errClosed) || errors.Is(err, errRefused) || is[*wire.Error](err))
+}
+
+func (c *connection) logLoss(err error) {
+	log := c.srv.o.log
+	switch {
+	case c.out.Err() != nil: // closeSocket logs it
+	case errors.Is(err, os.ErrDeadlineExceeded) && c.opened:
+		c.srv.counts.heartbeatsMissed.Add(1)
+		log.Infof("connection %s: closed, nothing came from the client for %v, two heartbeats", c.name, 2*c.srv.limits.Heartbeat)
+	case errors.Is(err, os.ErrDeadlineExceeded):
+		log.Infof("connection %s: closed, it was not opened within %v", c.name, c.srv.limits.HandshakeTimeout)
+	case errors.Is(err, io.EOF) && !c.opened, errors.Is(err, errEvents), errors.Is(err, errLogged):
+	case errors.Is(err, errRefused):
+		log.Warnf("connection %s: %v", c.name, err)
+	default:
+		log.Infof("connection %s: lost: %v", c.name, err)
+	}
+}
+
+// sayGoodbye tells the outcomes of what was published, and then sends close with an error.
+func (c *connection) sayGoodbye(e *wire.Error) {
+	if e.Condition != wire.ConnectionForced {
+		c.srv.counts.connectionErrors.Add(1)
+	}
+	logf := c.srv.o.log.Infof
+	if e.Condition == wire.InternalError {
+		logf = c.srv.o.log.Errorf
+	}
+	logf("connection %s: closing: %v", c.name, e)
+	c.publisher.flush() // a failure is told in the outcomes
+	for _, s := range c.sessions {
+		s.silence()
+	}
+	c.pulse.stop()
+	c.write(&wire.Close{Error: e})
+}
+
+// awaitClose drops frames until the client answers the broker's close.
+func (c *connection) awaitClose() {
+	deadline := time.Now().Add(c.srv.limits.CloseTimeout)
+	for {
+		c.ignoreEvents(deadline)
+		f, err := c.nextFrame(wire.FrameAMQP)
+		if _, closed := f.performative.(*wire.Close); closed || err != nil && !errors.Is(err, errEvents) {
+			return
+		}
+	}
+}
+
+// ignoreEvents drops the work that was left for the reader, and lets it read until the deadline.
+func (c *connection) ignoreEvents(deadline time.Time) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.events, c.silence = nil, 0
+	c.sock.SetReadDeadline(deadline) // the read fails too
+}
+
+// takeDown gives back all that the connection has. No session writes a frame when it has returned.
+func (c *connection) takeDown(why queue.Why) {
+	for _, s := range c.sessions {
+		s.silence()
+	}
+	for _, s := range c.sessions {
+		s.release(why)
+	}
+	c.finishConsuming(why)
+	// This follows the requeues, which take long on a full disk and can make room.
+	if why == queue.ConnectionLost {
+		c.giveUp()
+	}
+	if err := c.publisher.finish(); err != nil {
+		c.srv.o.log.Warnf("connection %s: messages published at the end, which were not accepted, are lost: %v", c.name, err)
+	}
+	if c.hasOwn {
+		if err := c.srv.o.Queues.OwnerGone(c.waits, c.owner); err != nil {
+			c.srv.o.log.Warnf("connection %s: its exclusive queues could not be deleted: %v", c.name, err)
+		}
+	}
+	c.srv.counts.sessions.Add(-int64(len(c.sessions)))
+	c.show(func() { c.sessions = nil })
+}
+
+// closeSocket writes what waits. A client that was told goodbye gets a moment to read it, because
+// closing a socket with unread bytes takes back what was written.
+func (c *connection) closeSocket(told bool) {
+	if err := c.out.Close(); err != nil {
+		if errors.Is(err, os.ErrDeadlineExceeded) {
+			c.srv.counts.slowClients.Add(1)
+			c.srv.o.log.Warnf("connection %s: closed, the client took nothing for %v", c.name, c.srv.limits.WriteTimeout)
+		}
+		return
+	}
+	if half, ok := c.sock.(interface{ CloseWrite() error }); ok && told && !c.isGone() && half.CloseWrite() == nil {
+		c.ignoreEvents(time.Now().Add(lingerMax))
+		io.Copy(io.Discard, c.sock) // any end of it will do
+	}
+}

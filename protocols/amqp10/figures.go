@@ -1,0 +1,58 @@
+package amqp10
+
+import "sync/atomic"
+
+// Figures are what the front-end has now, and what it has done since it was made.
+type Figures struct {
+	Connections, Sessions, Links int64 // now
+	Publishers, Consumers        int64 // links, now
+
+	HandshakesFailed  int64 // connections that ended before they were open
+	LoginsRefused     int64 // connections refused for their user, password or vhost
+	HeartbeatsMissed  int64 // connections closed because the client was silent
+	SlowClients       int64 // connections closed because the client did not read
+	ConnectionErrors  int64 // connections closed with an error
+	SessionErrors     int64 // sessions ended with an error
+	LinkErrors        int64 // links refused or detached with an error
+	BytesRead         int64
+	BytesWritten      int64
+	Published         int64 // messages taken from publishers
+	Confirmed         int64 // messages with the outcome accepted
+	Refused           int64 // messages with the outcome rejected
+	Unroutable        int64 // messages that were routed to no queue
+	Returned          int64 // unroutable messages with the outcome released
+	Delivered         int64 // messages sent to consumers
+	Acknowledged      int64 // messages that consumers accepted
+	Requeued          int64 // messages that consumers gave back
+	Rejected          int64 // messages that consumers rejected for good
+	PublishCommits    int64 // transactions of the log that published
+	SettleCommits     int64 // transactions of the log that settled
+	PublishersBlocked int64 // times that a connection's publishing had to wait
+}
+
+type counters struct {
+	connections, sessions, links, publishers, consumers            atomic.Int64
+	handshakesFailed, loginsRefused, heartbeatsMissed, slowClients atomic.Int64
+	connectionErrors, sessionErrors, linkErrors                    atomic.Int64
+	bytesRead, bytesWritten                                        atomic.Int64
+	published, confirmed, refused, unroutable, returned            atomic.Int64
+	delivered, acknowledged, requeued, rejected                    atomic.Int64
+	publishCommits, settleCommits, publishersBlocked               atomic.Int64
+}
+
+// Figures returns the figures.
+func (s *Server) Figures() Figures {
+	c := &s.counts
+	return Figures{
+		Connections: c.connections.Load(), Sessions: c.sessions.Load(), Links: c.links.Load(),
+		Publishers: c.publishers.Load(), Consumers: c.consumers.Load(),
+		HandshakesFailed: c.handshakesFailed.Load(), LoginsRefused: c.loginsRefused.Load(),
+		HeartbeatsMissed: c.heartbeatsMissed.Load(), SlowClients: c.slowClients.Load(),
+		ConnectionErrors: c.connectionErrors.Load(), SessionErrors: c.sessionErrors.Load(), LinkErrors: c.linkErrors.Load(),
+		BytesRead: c.bytesRead.Load(), BytesWritten: c.bytesWritten.Load(),
+		Published: c.published.Load(), Confirmed: c.confirmed.Load(), Refused: c.refused.Load(),
+		Unroutable: c.unroutable.Load(), Returned: c.returned.Load(),
+		Delivered: c.delivered.Load(), Acknowledged: c.acknowledged.Load(), Requeued: c.requeued.Load(), Rejected: c.rejected.Load(),
+		PublishCommits: c.publishCommits.Load(), SettleCommits: c.settleCommits.Load(), PublishersBlocked: c.publishersBlocked.Load(),
+	}
+}

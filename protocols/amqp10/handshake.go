@@ -1,0 +1,173 @@
+package amqp10
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"runtime"
+	"strings"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore/revision"
+	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
+	"github.com/polylog-broker/polylog/protocols/stream"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/message/amqptype"
+)
+
+const (
+	// frameMaxBeforeOpen has room for a token of 64 KiB.
+	frameMaxBeforeOpen = 72 << 10
+	// nameShown is how many bytes of a name that a client has chosen stand in the log.
+	nameShown = 100
+
+	vhostPrefix  = "vhost:"
+	defaultVhost = "/"
+
+	// Clients choose their behaviour by product and version (docs/decisions/0192-amqp-10-front-end.md).
+	dialectProduct = "RabbitMQ"
+	dialectVersion = "4.1.0"
+)
+
+// capabilities are offered to every client.
+var capabilities = []string{"ANONYMOUS-RELAY", "LINK_PAIR_V1_0"}
+
+// errRefused means that the client was turned away before there was a connection to close.
+var errRefused = errors.New("the client was refused")
+
+// handshake brings the connection from its first byte to the answer to open.
+func (c *connection) handshake() error {
+	c.sock.SetReadDeadline(time.Now().Add(c.srv.limits.HandshakeTimeout)) // the read fails too
+	if err := c.negotiate(); err != nil {
+		return err
+	}
+	c.out.Write([]byte(wire.HeaderAMQP))
+	open, err := await[*wire.Open](c, wire.FrameAMQP, "open")
+	if err == nil {
+		err = c.admit(open)
+	}
+	if err != nil && !is[*wire.Error](err) {
+		return err
+	}
+	c.write(c.answerOpen(err != nil)) // a close must follow an open
+	if c.opened = err == nil; c.opened {
+		c.inMax = uint32(c.srv.limits.FrameMax)
+		c.pulse = newPulse(c, time.Duration(open.IdleTimeout)*time.Millisecond)
+	}
+	return err
+}
+
+// negotiate reads the protocol headers, with the login between them.
+func (c *connection) negotiate() error {
+	header, err := c.in.Take(len(wire.HeaderSASL))
+	if err != nil {
+		return err
+	}
+	if string(header) == wire.HeaderAMQP {
+		if err := c.loginAsGuest(); err == nil {
+			return nil
+		}
+		c.srv.counts.loginsRefused.Add(1)
+		c.out.Write([]byte(wire.HeaderSASL))
+		return errLogged
+	}
+	c.out.Write([]byte(wire.HeaderSASL))
+	if string(header) != wire.HeaderSASL {
+		return fmt.Errorf("%w: its protocol header is %q", errRefused, header)
+	}
+	if err := c.login(); is[*wire.Error](err) {
+		return fmt.Errorf("%w: %v", errRefused, err)
+	} else if err != nil {
+		return err
+	}
+	if header, err = c.in.Take(len(wire.HeaderAMQP)); err != nil || string(header) == wire.HeaderAMQP {
+		return err
+	}
+	c.out.Write([]byte(wire.HeaderAMQP))
+	return fmt.Errorf("%w: its protocol header after the login is %q", errRefused, header)
+}
+
+// await reads the performative that must come now.
+func await[P wire.Performative](c *connection, typ uint8, name string) (p P, err error) {
+	f, err := c.nextFrame(typ)
+	if err != nil {
+		return p, err
+	}
+	p, ok := f.performative.(P)
+	if !ok {
+		return p, raise(wire.IllegalState, "another frame came where %s was due", name)
+	}
+	return p, nil
+}
+
+// admit agrees on limits, and lets the client into its vhost. The error is a *wire.Error.
+func (c *connection) admit(open *wire.Open) error {
+	limits := &c.srv.limits
+	if !c.srv.o.Store.AllHaveRevision(revision.AMQP10) {
+		return raise(wire.NotImplemented, "AMQP 1.0 is served once all members of the cluster are upgraded, and storage.downgradable is off")
+	}
+	if open.MaxFrameSize < wire.MinMaxFrameSize {
+		return raise(wire.InvalidField, "max-frame-size is %d, but must be at least %d", open.MaxFrameSize, wire.MinMaxFrameSize)
+	}
+	c.frameMax = int(min(open.MaxFrameSize, uint32(limits.FrameMax)))
+	c.channelMax = min(open.ChannelMax, uint16(limits.ChannelMax-1))
+	about := c.describeClient(open)
+	if about.Name != "" {
+		c.name += fmt.Sprintf(" (%.*q)", nameShown, about.Name)
+	}
+	c.listed.SetAbout(about)
+
+	c.vhost = defaultVhost
+	if name, ok := strings.CutPrefix(open.Hostname, vhostPrefix); ok {
+		c.vhost = name
+	}
+	if err := c.enter(c.identity); err != nil {
+		c.srv.counts.loginsRefused.Add(1)
+		return raise(wire.UnauthorizedAccess, "%v", err)
+	}
+	c.meter = c.srv.o.Quotas.Meter(c.identity.Name)
+	if err := c.register(); err != nil {
+		return raise(wire.ResourceLimitExceeded, "%v", err)
+	}
+	return nil
+}
+
+// describeClient returns what operators see of a client's open.
+func (c *connection) describeClient(open *wire.Open) stream.About {
+	name, _ := open.Properties.Get("connection_name").Text()
+	about := stream.About{
+		Name: cmp.Or(string(name), open.ContainerID), Heartbeat: c.srv.limits.Heartbeat,
+		ChannelMax: int32(c.channelMax), FrameMax: int32(c.frameMax),
+	}
+	var b message.TableBuilder
+	for key, value := range open.Properties.Entries() {
+		k, _ := key.Text()
+		if v, ok := value.Text(); ok {
+			b.Text(string(k), string(v))
+		}
+	}
+	if t, err := b.Table(); err == nil { // it fails for a name that is too long to show
+		about.Properties = t.Bytes()
+	}
+	return about
+}
+
+// answerOpen returns the broker's open. A refusal says that a close follows, as Qpid JMS expects.
+func (c *connection) answerOpen(refuses bool) *wire.Open {
+	o, limits := &c.srv.o, &c.srv.limits
+	b, mark := amqptype.Begin(nil)
+	for _, p := range [][2]string{
+		{"product", dialectProduct}, {"version", dialectVersion}, {"node", o.Node}, {"cluster_name", o.Node},
+		{"polylog_version", o.Version}, {"platform", "Polylog " + o.Version + " on " + runtime.Version()},
+	} {
+		b = amqptype.AppendString(amqptype.AppendSymbol(b, p[0]), p[1])
+	}
+	if refuses {
+		b = amqptype.AppendBool(amqptype.AppendSymbol(b, "amqp:connection-establishment-failed"), true)
+	}
+	return &wire.Open{
+		ContainerID: o.Node, MaxFrameSize: uint32(limits.FrameMax), ChannelMax: c.channelMax,
+		IdleTimeout: uint32(limits.Heartbeat.Milliseconds()), Offered: capabilities,
+		Properties: amqptype.MustParse(amqptype.EndMap(b, mark)),
+	}
+}

@@ -1,0 +1,149 @@
+package amqp10
+
+import (
+	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
+)
+
+// link is an AMQP link. The broker answers with the client's handle.
+type link struct {
+	s        *session
+	handle   uint32
+	name     string
+	end      endpoint // nil if the link was refused
+	ownQueue string   // the queue that ends with the link, if any
+	// silent says that the link has ended, and nothing more is written for it. The session's lock
+	// guards it, but the reader, which alone sets it, reads it without.
+	silent bool
+}
+
+// endpoint is the broker's end of a link. The reader calls its methods, and holds no lock.
+type endpoint interface {
+	// flow acts on the link's part of a flow frame. An error detaches the link.
+	flow(f *wire.Flow) error
+	// recheck follows a change of rights. An error detaches the link.
+	recheck() error
+	// release gives back what the link holds. It is called once, when the link is silent.
+	release(why queue.Why)
+}
+
+func (s *session) attach(a *wire.Attach) error {
+	switch {
+	case a.Handle > s.handleMax:
+		return raise(wire.ResourceLimitExceeded, "handle %d is above handle-max, which is %d", a.Handle, s.handleMax)
+	case s.links[a.Handle] != nil:
+		return raise(wire.HandleInUse, "a link has the handle %d already", a.Handle)
+	}
+	// A refused link stays until the client detaches it, so this refusal has to end the session.
+	if err := s.admitLink(a); err != nil {
+		return err
+	}
+	l := &link{s: s, handle: a.Handle, name: a.Name}
+	s.c.show(func() { s.links[l.handle] = l })
+	s.c.srv.counts.links.Add(1)
+	err := l.connect(a)
+	if err != nil && l.end == nil {
+		l.answer(refusal(a))
+	}
+	if err := l.fail(err); err != nil {
+		return err
+	}
+	return s.c.out.Await()
+}
+
+// connect finds the link's endpoint, which answers the attach.
+func (l *link) connect(a *wire.Attach) error {
+	switch {
+	case a.Unsettled.Len() > 0 || a.IncompleteUnsettled:
+		return raise(wire.NotImplemented, "link resumption is not served; attach without unsettled deliveries")
+	case a.Role == wire.Sender && a.Target != nil && a.Target.Address == managementAddress,
+		a.Role == wire.Receiver && a.Source != nil && a.Source.Address == managementAddress:
+		return l.attachManagement(a)
+	case a.Role == wire.Receiver:
+		return l.attachConsumer(a)
+	case a.Target != nil && a.Target.Coordinator:
+		return raise(wire.NotImplemented, "transactions are not served")
+	}
+	return l.attachPublisher(a)
+}
+
+// refusal returns the attach that has no terminus at the broker's end, which says that a detach follows.
+func refusal(a *wire.Attach) *wire.Attach {
+	reply := &wire.Attach{Role: !a.Role, SendMode: a.SendMode, ReceiveMode: a.ReceiveMode}
+	if reply.Role == wire.Sender {
+		reply.InitialDeliveryCount = wire.Some(0)
+	}
+	return reply
+}
+
+// accept answers the attach, and gives the link its endpoint.
+func (l *link) accept(reply *wire.Attach, e endpoint) {
+	l.s.c.show(func() { l.end = e })
+	l.answer(reply)
+}
+
+func (l *link) answer(reply *wire.Attach) {
+	reply.Name, reply.Handle = l.name, l.handle
+	l.s.send(reply)
+}
+
+// fail detaches the link for an error, which may be nil. It returns the errors that end the connection.
+func (l *link) fail(err error) error {
+	if err == nil {
+		return nil
+	}
+	if isBrokers(explain(err)) {
+		return err
+	}
+	l.detach(err)
+	return nil
+}
+
+// detach ends the link with an error, unless it has ended. The handle stays in use until the client
+// answers. Only the reader calls it.
+func (l *link) detach(err error) {
+	if l.silent {
+		return
+	}
+	c, e := l.s.c, explain(err)
+	c.srv.counts.linkErrors.Add(1)
+	c.srv.o.log.Infof("connection %s: link %.*q is detached: %v", c.name, nameShown, l.name, e)
+	l.close(&wire.Detach{Handle: l.handle, Closed: true, Error: e})
+}
+
+// detach acts on the client's detach.
+func (s *session) detach(d *wire.Detach) error {
+	l, err := s.link(d.Handle)
+	if err != nil {
+		return err
+	}
+	if !l.silent {
+		l.close(&wire.Detach{Handle: l.handle, Closed: d.Closed})
+	}
+	s.c.show(func() { delete(s.links, l.handle) })
+	s.last = nil
+	return nil
+}
+
+func (l *link) close(d *wire.Detach) {
+	if in, ok := l.end.(*inbound); ok && in.publishes {
+		l.s.c.publisher.flush() // a failure is told in the outcomes
+	}
+	l.release(requeueReason(d.Error))
+	l.deleteOwnQueue()
+	l.s.send(d)
+}
+
+// release silences the link and its endpoint, once.
+func (l *link) release(why queue.Why) {
+	if l.silent {
+		return
+	}
+	l.s.mu.Lock()
+	l.silent = true
+	l.s.mu.Unlock()
+	l.s.c.srv.counts.links.Add(-1)
+	if l.end != nil {
+		l.end.release(why)
+	}
+}

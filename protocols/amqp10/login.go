@@ -1,0 +1,162 @@
+package amqp10
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
+	"github.com/polylog-broker/polylog/protocols/stream"
+	"github.com/polylog-broker/polylog/viewlayer/access"
+)
+
+// errLogged means that a login was refused, and that the log has the reason already.
+var errLogged = fmt.Errorf("%w at its login", errRefused)
+
+var errOtherName = errors.New("the token belongs to another user")
+
+// login runs the SASL exchange, and sets the connection's identity.
+func (c *connection) login() error {
+	mechanisms := []string{"PLAIN", "ANONYMOUS"}
+	if access.CertificateName(c.sock) != "" {
+		mechanisms = []string{"PLAIN", "EXTERNAL", "ANONYMOUS"}
+	}
+	c.write(&wire.SASLMechanisms{Mechanisms: mechanisms})
+	init, err := await[*wire.SASLInit](c, wire.FrameSASL, "sasl-init")
+	if err != nil {
+		return err
+	}
+	if init.Mechanism == "PLAIN" && len(init.Response) == 0 {
+		c.write(&wire.SASLChallenge{Challenge: []byte{}})
+		answer, err := await[*wire.SASLResponse](c, wire.FrameSASL, "sasl-response")
+		if err != nil {
+			return err
+		}
+		init.Response = answer.Response
+	}
+	if err := c.authenticate(init.Mechanism, init.Response); err != nil {
+		c.srv.counts.loginsRefused.Add(1)
+		c.write(&wire.SASLOutcome{Code: wire.SASLAuth})
+		if errors.Is(err, errRefused) {
+			return err
+		}
+		return errLogged
+	}
+	c.write(&wire.SASLOutcome{Code: wire.SASLOK})
+	return nil
+}
+
+func (c *connection) authenticate(mechanism string, response []byte) (err error) {
+	logins, certified := c.srv.o.Logins, access.CertificateName(c.sock)
+	switch {
+	case mechanism == "ANONYMOUS":
+		return c.loginAsGuest()
+	case mechanism == "EXTERNAL" && certified != "":
+		c.identity, err = logins.Certificate(certified, c.client())
+		return err
+	case mechanism != "PLAIN":
+		return fmt.Errorf("%w: the mechanism %.*q was not offered", errRefused, nameShown, mechanism)
+	}
+	parts := bytes.SplitN(response, []byte{0}, 3) // RFC 4616: authorization identity, user, password
+	if len(parts) != 3 {
+		return fmt.Errorf("%w: its response to PLAIN has %d parts instead of 3", errRefused, len(parts))
+	}
+	c.identity, err = logins.Password(string(parts[1]), string(parts[2]), c.client())
+	return err
+}
+
+// loginAsGuest admits a client without credentials exactly where the well-known ones would admit it.
+func (c *connection) loginAsGuest() (err error) {
+	c.identity, err = c.srv.o.Logins.Password(access.GuestName, access.GuestName, c.client())
+	return err
+}
+
+func (c *connection) client() access.Client {
+	return access.Client{Remote: c.sock.RemoteAddr(), Present: c.isPresent}
+}
+
+// isPresent reports whether the client is still connected after its login has waited. That wait
+// does not count for the handshake's timeout.
+func (c *connection) isPresent() bool {
+	c.sock.SetReadDeadline(time.Now().Add(stream.PresenceWait)) // the read fails too
+	_, err := c.in.Peek(1)
+	c.sock.SetReadDeadline(time.Now().Add(c.srv.limits.HandshakeTimeout)) // the read fails too
+	return err == nil || errors.Is(err, os.ErrDeadlineExceeded)
+}
+
+// enter gives the connection the rights that an identity has in its vhost, and follows their changes.
+func (c *connection) enter(id access.Identity) error {
+	p, err := c.srv.o.Logins.Table().Enter(id, c.vhost, "")
+	if err != nil {
+		return err
+	}
+	if c.stopWatching != nil {
+		c.stopWatching()
+	}
+	c.identity = id
+	c.principal.Store(p)
+	if c.stopWatching = p.Watch(c.rightsChanged); p.Err() != nil {
+		c.rightsChanged()
+	}
+	return nil
+}
+
+// renew replaces the connection's token or password. The new rights replace the former ones.
+func (c *connection) renew(secret string) error {
+	client := access.Client{Remote: c.sock.RemoteAddr()}
+	id, err := c.srv.o.Logins.Password(c.identity.Name, secret, client)
+	switch {
+	case err != nil:
+		err = access.ErrCredentials // the log has the cause, which may tell about the issuer
+	case id.Name != c.identity.Name:
+		err = errOtherName
+	default:
+		err = c.enter(id)
+	}
+	if err != nil {
+		return raise(wire.UnauthorizedAccess, "%v", err)
+	}
+	c.rightsChanged()
+	return nil
+}
+
+// rights returns the principal of an open connection. Any goroutine may call it.
+func (c *connection) rights() *access.Principal { return c.principal.Load() }
+
+// rightsChanged has the reader check the connection again. Any goroutine may call it.
+func (c *connection) rightsChanged() {
+	if !c.recheckDue.Swap(true) {
+		c.post(c.recheck)
+	}
+	if c.rights().Err() != nil && !c.cutDue.Swap(true) {
+		// The reader may be waiting for room on the disk, or for a client that does not read.
+		time.AfterFunc(2*c.srv.limits.CloseTimeout, func() {
+			if c.cutDue.Store(false); c.waits.Err() == nil && c.rights().Err() != nil {
+				c.cut()
+			}
+		})
+	}
+}
+
+// recheck closes a connection that has lost its vhost, and detaches the links that have lost a right.
+func (c *connection) recheck() error {
+	c.recheckDue.Store(false)
+	if err := c.rights().Err(); errors.Is(err, access.ErrExpired) {
+		return raise(wire.UnauthorizedAccess, "credential expired")
+	} else if err != nil {
+		return raise(wire.ConnectionForced, "%v", err)
+	}
+	for _, s := range c.sessions {
+		for _, l := range s.links {
+			if l.silent {
+				continue
+			}
+			if err := l.end.recheck(); err != nil {
+				l.detach(err)
+			}
+		}
+	}
+	return nil
+}

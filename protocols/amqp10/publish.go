@@ -1,0 +1,266 @@
+package amqp10
+
+import (
+	"slices"
+
+	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
+	"github.com/polylog-broker/polylog/protocols/stream"
+	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/exchange"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/quota"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// intake is the reader's state for the messages that a connection publishes.
+type intake struct {
+	sections  message.Sections
+	converter message.AMQP10
+	route     exchange.Route
+	wanting   map[*inbound]struct{} // links that wait for credit
+
+	inflow    stream.PendingInflow
+	exchanges exchange.Tally
+}
+
+func (t *intake) want(in *inbound) {
+	if t.wanting == nil {
+		t.wanting = map[*inbound]struct{}{}
+	}
+	t.wanting[in] = struct{}{}
+}
+
+// grantWanted gives credit to the links that have waited for room in the publisher.
+func (c *connection) grantWanted() error {
+	wanting := c.intake.wanting
+	c.intake.wanting = nil
+	for in := range wanting {
+		in.grant()
+	}
+	return nil
+}
+
+// flushInflow counts what was published since the last read. It also drops the pointers to the last
+// message, so that an idle connection holds no large one.
+func (c *connection) flushInflow() {
+	t, o := &c.intake, &c.srv.o
+	t.sections, t.route.Message.Body = message.Sections{}, nil
+	if t.inflow.Messages > 0 {
+		c.srv.counts.published.Add(t.inflow.Messages)
+		t.inflow.Flush(o.Inflow)
+		t.exchanges.Flush(o.Router, c.vhost)
+	}
+}
+
+// producer is the broker's end of a link that publishes.
+type producer struct {
+	inbound
+	relays bool // the link has no address, and each message names its own
+	target target
+	// lastTo and lastIsTopic are what the target of a relay was read from.
+	lastTo      string
+	lastIsTopic bool
+}
+
+// target is an address with its names as messages carry them.
+type target struct {
+	address
+	exchangeBytes, keyBytes []byte
+}
+
+func newTarget(a address) target { return target{a, []byte(a.exchange), []byte(a.key)} }
+
+func (l *link) attachPublisher(a *wire.Attach) error {
+	c, p := l.s.c, &producer{}
+	reply := wire.Target{}
+	if a.Target != nil {
+		reply.Terminus = wire.Terminus{Address: a.Target.Address, Dynamic: a.Target.Dynamic, Capabilities: a.Target.Capabilities}
+	}
+	if reply.Dynamic {
+		var err error
+		if reply.Address, err = l.makeTarget(&reply.Terminus); err != nil {
+			return err
+		}
+	}
+	if p.relays = reply.Address == ""; !p.relays {
+		to, err := parseAddress(reply.Address, isTopic(&reply.Terminus))
+		if err != nil {
+			return err
+		}
+		// JMS makes a temporary queue with a link that never sends, and may lack the right to.
+		if p.target = newTarget(to); !reply.Dynamic {
+			if err := c.openTarget(to); err != nil {
+				return err
+			}
+			p.check = func() error { return c.allowTarget(to) }
+		}
+	}
+	p.l, p.take, p.publishes = l, p.publish, true
+	c.countPublishers(1)
+	p.accept(a, &wire.Attach{Target: &reply})
+	return nil
+}
+
+func (c *connection) countPublishers(delta int64) {
+	c.srv.counts.publishers.Add(delta)
+	c.srv.o.Inflow.Publishers.Add(delta)
+}
+
+// makeTarget returns the address for a dynamic target. A temporary topic is only a routing key.
+func (l *link) makeTarget(t *wire.Terminus) (string, error) {
+	if slices.Contains(t.Capabilities, "temporary-topic") {
+		return "/exchanges/" + topicExchange + "/" + drawName("temporary-"), nil
+	}
+	name, err := l.declareOwnQueue(t)
+	return queueAddress(name), err
+}
+
+// openTarget checks that a target exists and that the client may publish to it.
+func (c *connection) openTarget(a address) error {
+	if err := c.allowTarget(a); err != nil {
+		return err
+	}
+	if a.isQueue() {
+		return c.findQueue(a)
+	}
+	return c.srv.o.Router.Check(c.waits, c.vhost, a.exchange)
+}
+
+// allowTarget checks the right that all messages to a target need. Routing checks each message too.
+func (c *connection) allowTarget(a address) error {
+	if a.isQueue() {
+		return c.srv.o.Queues.Allow(c.rights(), access.Put, a.key)
+	}
+	return c.rights().Allow(access.Publish, access.Exchange(a.exchange))
+}
+
+// publish takes a message that is complete.
+func (p *producer) publish(d *arrival, payload []byte) error {
+	c := p.l.s.c
+	c.charge(quota.Produce, len(payload))
+	var m message.Published
+	if err := p.prepare(payload, &m); err != nil {
+		return p.refuse(d, err)
+	}
+	t, o := &c.intake, &c.srv.o
+	to := &t.route
+	t.inflow.Add(len(m.Body), len(to.Queues), !d.settled)
+	t.exchanges.Add(o.Router, c.vhost, m.Exchange, len(to.Queues))
+	if len(to.Queues) == 0 && to.Version == nil {
+		return p.giveBack(d, nil)
+	}
+	var r receipt
+	if !d.settled {
+		r = receipt{l: p.l, id: d.id}
+	}
+	if err := c.publisher.add(&m, to, r); err != nil {
+		return p.refuse(d, err)
+	}
+	return nil
+}
+
+// prepare converts a message, and routes it into the intake's route.
+func (p *producer) prepare(payload []byte, m *message.Published) error {
+	c := p.l.s.c
+	s, to := &c.intake.sections, &c.intake.route
+	if err := s.Parse(payload); err != nil {
+		return raise(wire.DecodeError, "%v", err)
+	}
+	if s.UserID != nil && !c.rights().MaySendAs(s.UserID) {
+		return raise(wire.UnauthorizedAccess, "user_id property set to '%.*s' but authenticated user was '%s'", nameShown, s.UserID, c.identity.Name)
+	}
+	if err := p.address(s, m); err != nil {
+		return err
+	}
+	if err := c.intake.converter.ToPublished(s, m); err != nil {
+		return err
+	}
+	if err := c.findRoute(m); err != nil || len(to.Queues) > 0 || !p.target.isQueue() {
+		return err
+	}
+	// The queue is missing. A relay gives the message back, unless it may declare the queue.
+	if p.relays && !p.target.declares {
+		return nil
+	}
+	if err := c.findQueue(p.target.address); err != nil {
+		return err
+	}
+	return c.findRoute(m)
+}
+
+// The values of the annotation x-opt-jms-dest that mean a topic.
+const jmsTopic, jmsTemporaryTopic = 1, 3
+
+// address sets the exchange and the routing key of a message.
+func (p *producer) address(s *message.Sections, m *message.Published) error {
+	if p.relays {
+		if len(s.To) == 0 {
+			return raise(wire.PreconditionFailed, "a message on a link without an address needs the property to")
+		}
+		kind, _ := s.MessageAnnotations.Get("x-opt-jms-dest").Int()
+		if isTopic := kind == jmsTopic || kind == jmsTemporaryTopic; string(s.To) != p.lastTo || isTopic != p.lastIsTopic {
+			text := string(s.To)
+			a, err := parseAddress(text, isTopic)
+			if err != nil {
+				return err
+			}
+			p.target, p.lastTo, p.lastIsTopic = newTarget(a), text, isTopic
+		}
+	}
+	m.Exchange, m.RoutingKey = p.target.exchangeBytes, p.target.keyBytes
+	if p.target.bySubject {
+		if m.RoutingKey = s.Subject; len(s.Subject) > nameMax {
+			return raise(wire.InvalidField, "a subject that is the routing key has at most %d bytes", nameMax)
+		}
+	}
+	return nil
+}
+
+// findRoute routes a message into the intake's route. The route keeps its version only if it is
+// provisional: it may be outdated, and the commit has to check it.
+func (c *connection) findRoute(m *message.Published) error {
+	router, to := c.srv.o.Router, &c.intake.route
+	to.Publisher = c.rights()
+	err := router.Route(c.vhost, m, to)
+	if c.srv.o.Store.IsFollowing() {
+		if err == nil && !to.Missed {
+			return nil
+		}
+		// Another node may have just answered that the exchange or the queue exists.
+		if err := router.CatchUp(c.waits); err != nil {
+			return err
+		}
+		err = router.Route(c.vhost, m, to)
+	}
+	to.Version = nil
+	return err
+}
+
+// giveBack releases a message that no queue is for, and returns the reason, which may be nil.
+func (p *producer) giveBack(d *arrival, reason error) error {
+	c := p.l.s.c
+	c.srv.counts.unroutable.Add(1)
+	if !d.settled {
+		c.countOutcomes(wire.Released, 1)
+	}
+	p.settle(d, wire.State{Kind: wire.Released})
+	return reason
+}
+
+// refuse rejects a message. It returns an error, which detaches the link, if the client would not
+// learn of the refusal otherwise, or if the link's target is gone.
+func (p *producer) refuse(d *arrival, err error) error {
+	if !p.relays && (is[*topic.UnknownError](err) || is[*exchange.UnknownError](err)) {
+		return p.giveBack(d, raise(wire.ResourceDeleted, "%s", explain(err).Description))
+	}
+	if d.settled {
+		return err
+	}
+	e := explain(err)
+	p.l.s.c.countOutcomes(wire.Rejected, 1)
+	p.settle(d, wire.State{Kind: wire.Rejected, Error: e})
+	if isBrokers(e) {
+		return err
+	}
+	return nil
+}

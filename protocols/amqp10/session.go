@@ -1,0 +1,235 @@
+package amqp10
+
+import (
+	"math"
+	"sync"
+	"sync/atomic"
+
+	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
+)
+
+const (
+	// incomingWindow is the number of transfer frames that a client may send ahead. It is renewed as
+	// frames are read, because link credit and the socket bound the memory.
+	incomingWindow = 1 << 20
+	// handleMax is the highest handle of a link.
+	handleMax = 4095
+)
+
+// session is an AMQP session. The broker answers on the client's channel number.
+type session struct {
+	c         *connection
+	channel   uint16
+	handleMax uint32
+	links     map[uint32]*link // changes through connection.show
+	last      *link            // that the last transfer was for
+	released  bool
+
+	nextIncomingID atomic.Uint32 // the transfer-id of the client's next frame
+	sinceWindow    int           // transfer frames since the reader renewed the window
+	unconfirmed    atomic.Int64  // published messages whose outcome is due
+
+	// mu orders the session's frames, and guards what follows. Only the reader sets silent, so it
+	// reads that field without the lock.
+	mu             sync.Mutex
+	silent         bool   // the session has ended, and nothing more is written for it
+	nextOutgoingID uint32 // the transfer-id of the broker's next frame
+	remoteWindow   uint32 // transfer frames that the client still takes
+	outgoing       outgoing
+}
+
+// begin acts on a begin frame.
+func (c *connection) begin(channel uint16, b *wire.Begin) error {
+	switch {
+	case channel > c.channelMax:
+		return raise(wire.FramingError, "channel %d is above channel-max, which is %d", channel, c.channelMax)
+	case c.sessions[channel] != nil:
+		return raise(wire.IllegalState, "channel %d has a session already", channel)
+	case b.RemoteChannel.Set:
+		return raise(wire.IllegalState, "begin answers a session that the broker has not begun")
+	}
+	if err := c.admitSession(); err != nil {
+		return raise(wire.ResourceLimitExceeded, "%v", err)
+	}
+	s := &session{
+		c: c, channel: channel, handleMax: min(b.HandleMax, handleMax), links: map[uint32]*link{},
+		remoteWindow: b.IncomingWindow,
+	}
+	s.nextIncomingID.Store(b.NextOutgoingID)
+	c.show(func() { c.sessions[channel] = s })
+	c.srv.counts.sessions.Add(1)
+	s.send(&wire.Begin{
+		RemoteChannel: wire.Some(uint32(channel)), IncomingWindow: incomingWindow, OutgoingWindow: math.MaxInt32,
+		HandleMax: s.handleMax,
+	})
+	return nil
+}
+
+// take acts on a frame of the session. The caller passes the error to fail.
+func (s *session) take(f frame) error {
+	if _, ends := f.performative.(*wire.End); ends {
+		s.end(nil)
+		s.forget()
+		return nil
+	}
+	if s.silent {
+		return nil // the frame has crossed the broker's end
+	}
+	switch p := f.performative.(type) {
+	case *wire.Transfer:
+		return s.transfer(p, f.payload)
+	case *wire.Disposition:
+		if p.Role == wire.Sender {
+			return nil // the broker settles first, so it has forgotten these deliveries
+		}
+		return s.disposition(p)
+	case *wire.Flow:
+		return s.flow(p)
+	case *wire.Attach:
+		return s.attach(p)
+	case *wire.Detach:
+		return s.detach(p)
+	}
+	return raise(wire.IllegalState, "a session takes no such frame")
+}
+
+// fail ends the session for an error, which may be nil. It returns an error that ends the connection.
+func (s *session) fail(err error) error {
+	if err == nil {
+		return nil
+	}
+	if s.c.isGone() || s.c.out.Err() != nil {
+		return err
+	}
+	e := explain(err)
+	if isBrokers(e) {
+		return e
+	}
+	s.c.srv.counts.sessionErrors.Add(1)
+	s.c.srv.o.log.Infof("connection %s: session %d ends: %v", s.c.name, s.channel, e)
+	s.end(e)
+	return nil
+}
+
+// end gives back what the session holds, and sends end. The session stays until the client's end.
+func (s *session) end(e *wire.Error) {
+	if s.silent {
+		return
+	}
+	s.c.publisher.flush() // a failure is told in the outcomes
+	s.silence()
+	s.release(requeueReason(e))
+	for _, l := range s.links {
+		l.deleteOwnQueue()
+	}
+	s.c.out.End(wire.AppendFrame(s.c.out.Begin(), s.channel, &wire.End{Error: e}))
+}
+
+// forget frees the session's channel.
+func (s *session) forget() {
+	c := s.c
+	c.show(func() { delete(c.sessions, s.channel) })
+	c.last = nil
+	c.srv.counts.sessions.Add(-1)
+	c.srv.o.Clients.CloseChannel(&c.listed)
+}
+
+// silence stops the frames of the session.
+func (s *session) silence() {
+	s.mu.Lock()
+	s.silent = true
+	s.mu.Unlock()
+}
+
+// release ends the links of a silent session, once.
+func (s *session) release(why queue.Why) {
+	if s.released {
+		return
+	}
+	s.released = true
+	for _, l := range s.links {
+		l.release(why)
+	}
+	s.releaseDeliveries(why)
+}
+
+func (s *session) flow(f *wire.Flow) error {
+	s.mu.Lock()
+	// Frames that the client has not counted yet use up its window. The first one has the id 0.
+	inFlight := s.nextOutgoingID - f.NextIncomingID.Value
+	s.remoteWindow = f.IncomingWindow - min(inFlight, f.IncomingWindow)
+	s.mu.Unlock()
+	s.windowOpened()
+	if !f.Handle.Set {
+		if f.Echo {
+			s.sendFlow(wire.Flow{})
+		}
+		return nil
+	}
+	l, err := s.link(f.Handle.Value)
+	if err != nil || l.silent {
+		return err
+	}
+	return l.fail(l.end.flow(f))
+}
+
+func (s *session) transfer(t *wire.Transfer, payload []byte) (err error) {
+	s.nextIncomingID.Add(1)
+	if s.sinceWindow++; s.sinceWindow == incomingWindow/2 {
+		s.sinceWindow = 0
+		s.sendFlow(wire.Flow{})
+	}
+	l := s.last
+	if l == nil || l.handle != t.Handle {
+		if l, err = s.link(t.Handle); err != nil {
+			return err
+		}
+		s.last = l
+	}
+	if l.silent {
+		return nil // the frame has crossed the broker's detach
+	}
+	in, ok := l.end.(*inbound)
+	if !ok {
+		return l.fail(raise(wire.IllegalState, "a receiver has sent a transfer"))
+	}
+	return l.fail(in.transfer(t, payload))
+}
+
+func (s *session) link(handle uint32) (*link, error) {
+	if l := s.links[handle]; l != nil {
+		return l, nil
+	}
+	return nil, raise(wire.UnattachedHandle, "no link has the handle %d", handle)
+}
+
+// send writes a frame, unless the session has ended. Any goroutine may call it.
+func (s *session) send(p wire.Performative) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.sendLocked(p)
+}
+
+func (s *session) sendLocked(p wire.Performative) {
+	if !s.silent {
+		s.c.out.End(wire.AppendFrame(s.c.out.Begin(), s.channel, p))
+	}
+}
+
+// sendFlow writes a flow with the state of the session's windows. The caller sets a link's fields.
+func (s *session) sendFlow(f wire.Flow) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.sendFlowLocked(f)
+}
+
+func (s *session) sendFlowLocked(f wire.Flow) {
+	if s.silent {
+		return
+	}
+	f.NextIncomingID, f.IncomingWindow = wire.Some(s.nextIncomingID.Load()), incomingWindow
+	f.NextOutgoingID, f.OutgoingWindow = s.nextOutgoingID, math.MaxInt32
+	b, mark := wire.BeginFrame(s.c.out.Begin(), wire.FrameAMQP, s.channel)
+	s.c.out.End(wire.EndFrame(f.AppendTo(b), mark, 0))
+}

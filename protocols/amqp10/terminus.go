@@ -1,0 +1,104 @@
+package amqp10
+
+import (
+	"crypto/rand"
+	"encoding/base64"
+	"slices"
+
+	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
+	"github.com/polylog-broker/polylog/viewlayer/exchange"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// drawName returns a name that nobody has.
+func drawName(prefix string) string {
+	var b [16]byte
+	rand.Read(b[:]) // crypto/rand does not fail
+	return prefix + base64.RawURLEncoding.EncodeToString(b[:])
+}
+
+// declare declares a queue in the connection's vhost, if the client may.
+func (c *connection) declare(d queue.Declaration) (queue.Status, error) {
+	d.Namespace, d.Owner = c.vhost, c.owner
+	if err := c.srv.o.Queues.AllowDeclare(c.rights(), &d); err != nil {
+		return queue.Status{}, err
+	}
+	c.hasOwn = c.hasOwn || d.Exclusive && !d.Passive
+	return c.srv.o.Queues.Declare(c.waits, d)
+}
+
+// findQueue checks that the queue of an address exists, and declares it if the address says so.
+// Another connection's exclusive queue counts, because everyone may publish to it.
+func (c *connection) findQueue(a address) error {
+	_, err := c.srv.o.Queues.Find(c.vhost, a.key, c.owner)
+	if a.declares && is[*topic.UnknownError](err) {
+		_, err = c.declare(queue.Declaration{Name: a.key, Durable: true})
+	}
+	if is[*queue.LockedError](err) || is[*queue.InequivalentError](err) {
+		return nil
+	}
+	return err
+}
+
+// sourceQueue returns the queue that a receiver reads. A dynamic source and a subscription to an
+// exchange get a queue that ends with the link. The caller checks the right to consume.
+func (l *link) sourceQueue(src *wire.Source) (name string, err error) {
+	switch {
+	case src == nil:
+		return "", raise(wire.NotFound, "the link has no source; durable subscriptions are not served")
+	case src.Dynamic:
+		return l.declareOwnQueue(&src.Terminus)
+	}
+	a, err := parseAddress(src.Address, isTopic(&src.Terminus))
+	switch {
+	case err != nil:
+		return "", err
+	case !a.isQueue():
+		return l.subscribe(a, src)
+	case a.declares:
+		err = l.s.c.findQueue(a)
+	}
+	return a.key, err
+}
+
+// subscribe binds a queue of the link's own to an exchange.
+func (l *link) subscribe(a address, src *wire.Source) (name string, err error) {
+	if src.Durable > 0 || src.ExpiryPolicy == "never" || slices.Contains(src.Capabilities, "shared") {
+		return "", raise(wire.NotImplemented, "durable and shared subscriptions are not served; bind a queue to '%s' and read that", a.exchange)
+	}
+	if name, err = l.declareOwnQueue(&src.Terminus); err != nil {
+		return "", err
+	}
+	c := l.s.c
+	b := exchange.Binding{Namespace: c.vhost, Source: a.exchange, Destination: name, Key: a.key}
+	if err := c.srv.o.Router.AllowBinding(c.waits, c.rights(), b); err != nil {
+		return "", err
+	}
+	return name, c.srv.o.Router.Bind(c.waits, b)
+}
+
+// declareOwnQueue declares the exclusive queue that ends with the link.
+func (l *link) declareOwnQueue(t *wire.Terminus) (name string, err error) {
+	if t.Dynamic && t.Address != "" {
+		return "", raise(wire.InvalidField, "a dynamic terminus has no address")
+	}
+	name = drawName("amq.gen-")
+	if _, err := l.s.c.declare(queue.Declaration{Name: name, Exclusive: true, ServerNamed: true}); err != nil {
+		return "", err
+	}
+	l.ownQueue = name
+	return name, nil
+}
+
+// deleteOwnQueue follows the end of a link whose connection goes on.
+func (l *link) deleteOwnQueue() {
+	c, name := l.s.c, l.ownQueue
+	if name == "" {
+		return
+	}
+	l.ownQueue = ""
+	if _, err := c.srv.o.Queues.Delete(c.waits, c.vhost, name, c.owner, false, false); err != nil {
+		c.srv.o.log.Warnf("connection %s: queue '%s' stays until the connection ends: %v", c.name, name, err)
+	}
+}
