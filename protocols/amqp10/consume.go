@@ -1,22 +1,220 @@
 package amqp10
 
 import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
 	"github.com/polylog-broker/polylog/protocols/stream"
+	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
-type consuming struct{}
+// distributionCopy is the distribution mode of a source whose messages stay in their queue.
+const distributionCopy = "copy"
 
-type outgoing struct{}
+// defaultOutcome is what becomes of a message that its consumer leaves without an outcome.
+var defaultOutcome = wire.State{Kind: wire.Released}
 
-func (l *link) attachConsumer(*wire.Attach) error {
-	return raise(wire.NotImplemented, "receiving is not served")
+var servedOutcomes = []string{"amqp:accepted:list", "amqp:rejected:list", "amqp:released:list", "amqp:modified:list"}
+
+// attachConsumer begins a link on which the client receives.
+func (l *link) attachConsumer(a *wire.Attach) error {
+	s, c := l.s, l.s.c
+	if a.Source == nil {
+		return raise(wire.NotFound, "link '%s' names no source, and no link is kept for resuming", a.Name)
+	}
+	sel, err := selectionOf(a)
+	if err != nil {
+		return err
+	}
+	if err := c.settled(); err != nil {
+		return err
+	}
+	name, err := l.sourceQueue(a.Source)
+	if err != nil {
+		return err
+	}
+	q, err := c.srv.o.Queues.Find(c.vhost, name, c.owner)
+	if err != nil {
+		return cmp.Or(c.srv.o.Queues.Allow(c.rights(), access.Read, name), err)
+	}
+	if size := a.Source.Filter.Size(); size > linkBytes {
+		if err := c.srv.o.Store.Memory().AdmitState(2 * size); err != nil {
+			return err
+		}
+	}
+	to := newConsumer(l, q, a)
+	if err := to.subscribe(sel, a.Source.DistributionMode == distributionCopy); err != nil {
+		to.cancel()
+		return err
+	}
+	s.mu.Lock()
+	s.outgoing.consumers[to.of] = to
+	s.mu.Unlock()
+	c.srv.counts.consumers.Add(1)
+
+	source := *a.Source
+	source.DefaultOutcome, source.Outcomes = defaultOutcome, servedOutcomes
+	if source.Dynamic {
+		source.Address = queueAddress(name)
+	}
+	l.accept(&wire.Attach{
+		Role: wire.Sender, SendMode: a.SendMode, ReceiveMode: a.ReceiveMode, Source: &source, Target: a.Target,
+		InitialDeliveryCount: wire.Some(0),
+	}, to)
+	return nil
 }
 
-func (s *session) disposition(*wire.Disposition) error { return nil }
-func (s *session) windowOpened()                       {}
-func (s *session) releaseDeliveries(queue.Why)         {}
-func (s *session) describeConsumers(*stream.Channel)   {}
-func (c *connection) drained()                         {}
-func (c *connection) finishConsuming(queue.Why)        {}
+// subscribe makes the link a consumer of its queue, a reader of its stream, or a browser.
+func (to *consumer) subscribe(sel selection, copies bool) (err error) {
+	c, q, t := to.s.c, to.source, to.source.Topic()
+	args := sel.arguments
+	streams := q.Streams(args)
+	to.expression = sel.expression
+	to.origin = message.Origin{Topic: t.Name, Retained: !t.IsQueue(), Counted: q.Counted(), Streamed: streams}
+	// The queue of a subscription is the link's own, and would never shrink under a browser.
+	to.browses = copies && !streams && t.Owner == ""
+	if to.needs = q.RightsToConsume(args); to.browses {
+		to.needs = access.Read
+	}
+	if err := c.rights().Allow(to.needs, access.Topic(t)); err != nil {
+		return err
+	}
+	if sel.streamOnly != "" && !streams {
+		return raise(wire.PreconditionFailed, "the filter %s needs a stream, or %s on a topic whose ack.policy is retain, and '%s' is read as a queue",
+			sel.streamOnly, filterOffset, t.Name)
+	}
+	holder := to.s.holder()
+	if to.browses {
+		to.of, err = q.Browse(c.waits, to)
+		return err
+	}
+	to.of, err = q.Consume(c.waits, queue.Subscription{Holder: holder, Arguments: args, Sink: to, Preclaim: true})
+	return err
+}
+
+// holder returns the holder of the session's messages. Only the reader calls it.
+func (s *session) holder() *queue.Holder {
+	c, o := s.c, &s.outgoing
+	if o.holder == nil {
+		holder := c.srv.o.Queues.NewHolder(fmt.Sprintf("amqp %v session %d", c.sock.RemoteAddr(), s.channel), s.expired)
+		s.mu.Lock()
+		o.holder, o.consumers, o.waiting = holder, map[*queue.Consumer]*consumer{}, map[*consumer]struct{}{}
+		s.mu.Unlock()
+	}
+	return o.holder
+}
+
+// expired detaches a link whose message has gone back after the queue's consumer timeout.
+func (s *session) expired(q *queue.Queue, of *queue.Consumer) {
+	s.mu.Lock()
+	to := s.outgoing.consumers[of]
+	s.mu.Unlock()
+	if to != nil {
+		to.fail(raise(wire.PreconditionFailed, "a delivery of queue '%s' was not settled within the queue's consumer timeout", q.Topic().Name), queue.TimedOut)
+	}
+}
+
+// fail has the reader detach the link, whose messages then go back for the given reason. Any
+// goroutine may call it.
+func (to *consumer) fail(err error, why queue.Why) {
+	to.s.c.post(func() error {
+		to.blame = &why
+		to.l.detach(err)
+		return nil
+	})
+}
+
+// Cancelled detaches the link of a queue that was deleted.
+func (to *consumer) Cancelled(string) {
+	t := to.source.Topic()
+	to.fail(raise(wire.ResourceDeleted, "%v", &queue.GoneError{Namespace: t.Namespace, Name: t.Name}), queue.BrokerClosed)
+}
+
+// Failed detaches a link that has met damage in the log.
+func (to *consumer) Failed(err error) {
+	to.fail(raise(wire.InternalError, "the broker's log is damaged: %v", err), queue.BrokerClosed)
+}
+
+func (to *consumer) recheck() error {
+	if err := to.s.c.rights().Allow(to.needs, access.Topic(to.source.Topic())); err != nil {
+		to.blame = new(queue.BrokerClosed)
+		return err
+	}
+	to.wake() // it may have been refused credit while the right was gone
+	return nil
+}
+
+// release ends the deliveries, and requeues the link's unsettled messages. The client's earlier
+// outcomes are on disk when it returns, unless the connection is lost.
+func (to *consumer) release(why queue.Why) {
+	s, c := to.s, to.s.c
+	if to.blame != nil {
+		why = *to.blame
+	} else if why == queue.ChannelClosed && !s.silent {
+		why = queue.Nacked // a client that detaches may only have prefetched the messages
+	}
+	to.cancel()
+	giveBack := func() error {
+		s.mu.Lock()
+		s.settleLocked(outcome{kind: requeued, why: queue.Undelivered}, s.dropStalled(to.l))
+		s.settleLocked(outcome{kind: requeued, why: why}, s.outgoing.ledger.takeOf(to))
+		s.mu.Unlock()
+		return s.awaitSettled()
+	}
+	err := errors.Join(to.of.CancelAfter(c.waits, giveBack), giveBack())
+
+	s.mu.Lock()
+	delete(s.outgoing.consumers, to.of)
+	delete(s.outgoing.waiting, to)
+	s.sendStalled()
+	s.mu.Unlock()
+	c.srv.counts.consumers.Add(-1)
+	if err == nil && why != queue.ConnectionLost {
+		err = s.syncOutcomes()
+	}
+	if err != nil && !errors.Is(err, context.Canceled) {
+		c.srv.o.log.Warnf("connection %s: messages of link '%s' may be delivered again: %v", c.name, to.l.name, err)
+	}
+}
+
+// releaseDeliveries requeues what an ending session still holds, such as the messages of a
+// transaction.
+func (s *session) releaseDeliveries(why queue.Why) {
+	c, holder := s.c, s.outgoing.holder
+	s.mu.Lock()
+	s.dropStalled(nil)
+	s.mu.Unlock()
+	c.consuming.forget(s)
+	if holder == nil {
+		return
+	}
+	_ = s.awaitSettled() // closing the holder requeues what could not be settled
+	if err := holder.Close(c.waits, why); err != nil {
+		c.srv.o.log.Warnf("connection %s: the messages of session %d go back later: %v", c.name, s.channel, err)
+	}
+}
+
+// describeConsumers adds the session's consumers to its description. Any goroutine may call it.
+func (s *session) describeConsumers(d *stream.Channel) {
+	var all []*queue.Consumer
+	s.mu.Lock()
+	for of, to := range s.outgoing.consumers {
+		all = append(all, of)
+		d.Unacknowledged += to.unsettled
+		d.Consumers = append(d.Consumers, stream.Consumer{
+			Tag: to.l.name, Queue: to.origin.Topic, NoAck: to.presettles, Prefetch: int(min(to.granted, 1<<31-1)), Unacknowledged: to.unsettled,
+		})
+	}
+	s.mu.Unlock()
+	for i, of := range all {
+		about, c := of.Describe(), &d.Consumers[i]
+		c.SingleActive, c.Waiting, c.Timeout, c.Arguments = about.SingleActive, about.Waiting, about.Timeout, about.Arguments.Bytes()
+	}
+	slices.SortFunc(d.Consumers, func(a, b stream.Consumer) int { return cmp.Compare(a.Tag, b.Tag) })
+}

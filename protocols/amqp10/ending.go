@@ -98,7 +98,6 @@ func (c *connection) takeDown(why queue.Why) {
 	for _, s := range c.sessions {
 		s.release(why)
 	}
-	c.finishConsuming(why)
 	// This follows the requeues, which take long on a full disk and can make room.
 	if why == queue.ConnectionLost {
 		c.giveUp()

@@ -1,0 +1,246 @@
+package amqp10
+
+import (
+	"context"
+	"slices"
+	"sync"
+
+	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
+	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
+	"github.com/polylog-broker/polylog/viewlayer/quota"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+const (
+	sizeAtFirst   = 4 << 10   // what a delivery is thought to take before the first
+	sizeLeast     = 128       // what it takes at least
+	sectionsAbout = 384       // what the frames and sections of most messages take beside the body
+	converterKept = 256 << 10 // after a larger delivery, the session drops its converter's memory
+)
+
+// consumer is a link on which the client receives: the sink of its queue's messages.
+//
+// Its messages are always claimed, even if the link sends them settled. The broker then settles
+// each one when it has written it, so a link that ends loses none that it has not sent.
+type consumer struct {
+	l       *link
+	s       *session
+	source  *queue.Queue
+	of      *queue.Consumer
+	origin  message.Origin // the part that is the same for all deliveries
+	needs   access.Right   // on the source, for as long as the link lasts
+	sizeMax uint64         // of a message that the client takes; 0: any
+	blame   *queue.Why     // replaces the reason for which the link's messages go back; reader only
+
+	expression          expression
+	presettles, browses bool
+
+	ctx    context.Context // ends with the link
+	cancel context.CancelFunc
+	woken  chan struct{} // holds one token: a drain may go on
+
+	// The session's lock guards the rest.
+	credit    linkCredit
+	granted   uint32 // the credit of the client's last flow
+	reserved  int    // of the credit, for a take that is under way
+	stalled   int    // messages that wait for the session's window
+	unsettled int    // messages whose leases have not ended
+	size      int    // of a delivery, as estimated
+	broken    bool   // a message was too large, and the link is about to be detached
+	draining
+}
+
+func newConsumer(l *link, q *queue.Queue, a *wire.Attach) *consumer {
+	to := &consumer{
+		l: l, s: l.s, source: q, sizeMax: a.MaxMessageSize, presettles: a.SendMode == wire.SendSettled,
+		size: sizeAtFirst, woken: make(chan struct{}, 1),
+	}
+	to.ctx, to.cancel = context.WithCancel(l.s.c.waits)
+	return to
+}
+
+// wake makes the queue ask again. It does not block, and takes no lock.
+func (to *consumer) wake() {
+	to.of.Wake()
+	select {
+	case to.woken <- struct{}{}:
+	default:
+	}
+}
+
+// Reserve sets link credit aside, as far as the session and the writer have room.
+func (to *consumer) Reserve(n int) int {
+	s, c, o := to.s, to.s.c, &to.s.outgoing
+	allowed := to.isAllowed()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	n = int(min(int64(n), int64(to.credit.left)-int64(to.reserved)))
+	if n <= 0 || !allowed || to.isOver() {
+		return 0
+	}
+	if n = min(n, c.srv.limits.UnackedMax-o.unsettled); n <= 0 {
+		// Only the client can make room, so a drain does not wait for it.
+		to.heldBack = to.heldBack || o.settler.running
+		o.waiting[to] = struct{}{}
+		return 0
+	}
+	room := 0
+	// A message that is on its way back comes before those that wait behind it.
+	if s.remoteWindow > 0 && len(o.stalled) == 0 && o.settler.goingBack == 0 {
+		room = s.writerRoom()
+	}
+	if room == 0 {
+		to.heldBack, o.waiting[to] = true, struct{}{}
+		return 0
+	}
+	n = int(min(int64(n), int64(s.remoteWindow), int64(1+c.meter.Portion(quota.Fetch, room)/to.size)))
+	to.reserved += n
+	return n
+}
+
+// isOver reports whether the link takes no more messages. The session's lock is held.
+func (to *consumer) isOver() bool { return to.broken || to.l.silent || to.s.silent }
+
+// isAllowed reports whether the link may still get messages. The reader may be too busy to detach it.
+func (to *consumer) isAllowed() bool {
+	p := to.s.c.rights()
+	if p.IsUnrestricted() || p.May(to.needs, access.Topic(to.source.Topic())) {
+		return true
+	}
+	to.s.c.rightsChanged() // the queue's settings may have changed, and not the table
+	return false
+}
+
+// Release gives credit back.
+func (to *consumer) Release(n int) {
+	to.s.mu.Lock()
+	defer to.s.mu.Unlock()
+	to.reserved -= n
+	to.answerFlow()
+}
+
+// Deliver writes messages to the client, or keeps them until the session's window opens.
+func (to *consumer) Deliver(ds []queue.Delivery) int {
+	s, c := to.s, to.s.c
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	to.reserved -= len(ds)
+	if to.isOver() {
+		return 0
+	}
+	estimate := 0
+	for i := range ds {
+		estimate += sectionsAbout + len(ds[i].Record.Value)
+	}
+	count := to.credit.count
+	b, took, bytes, err := to.appendDeliveries(slices.Grow(c.out.Begin(), estimate), ds)
+	c.out.End(b)
+	if s.afterSending(); estimate > converterKept {
+		s.outgoing.converter = message.AMQP10{}
+	}
+	if err != nil {
+		to.broken = true
+		to.fail(err, queue.BrokerClosed)
+	}
+	if sent := int(to.credit.count - count); sent > 0 {
+		to.size = max(sizeLeast, bytes/sent, (3*to.size+bytes/sent)/4)
+		c.meter.Charge(quota.Fetch, float64(bytes))
+		c.srv.counts.delivered.Add(int64(sent))
+		if !to.browses {
+			to.source.CountDeliveries(topic.Delivered, ds[:sent]) // only a stream's are passed over
+		}
+	}
+	to.answerFlow()
+	return took
+}
+
+// appendDeliveries appends the frames of messages, up to one that the client cannot get. The
+// session's lock and the writer's are held.
+func (to *consumer) appendDeliveries(b []byte, ds []queue.Delivery) (_ []byte, took, bytes int, err error) {
+	o, origin := &to.s.outgoing, to.origin
+	origin.Partitioned = origin.Streamed && len(ds[0].Queue.Topic().Shards) > 1 // the topic may have grown
+	var m message.Delivered10
+	for i := range ds {
+		d := &ds[i]
+		origin.Partition, origin.Offset, origin.Acquired, origin.Failed = d.Partition, d.Offset, d.Acquired, d.Failed
+		if d.Redelivered {
+			origin.Acquired = max(d.Acquired, 1) // after a crash, the count may be unknown
+		}
+		if err := o.converter.FromRecord(d.Record, d.Timestamp, origin, &m); err != nil {
+			return b, i, bytes, raise(wire.InternalError, "the message at offset %d cannot be encoded: %v", d.Offset, err)
+		}
+		if !to.expression.matches(m.Head) {
+			continue
+		}
+		if to.sizeMax > 0 && uint64(m.Size()) > to.sizeMax {
+			return b, i, bytes, raise(wire.MessageSizeExceeded, "the next message has %d bytes, and the link takes at most %d", m.Size(), to.sizeMax)
+		}
+		bytes += m.Size()
+		to.credit.spend()
+		if d.Lease != (queue.Lease{}) {
+			to.unsettled++
+			o.unsettled++
+		}
+		b = to.s.appendOrHold(b, &transmission{l: to.l, to: to, lease: d.Lease, settled: to.presettles, rest: [3][]byte{m.Head, m.Body, m.Tail}})
+	}
+	return b, len(ds), bytes, nil
+}
+
+// consuming has the sessions of a connection that wait for its writer or its quota.
+type consuming struct {
+	mu      sync.Mutex // a leaf
+	starved map[*session]struct{}
+}
+
+func (g *consuming) starve(s *session) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.starved == nil {
+		g.starved = map[*session]struct{}{}
+	}
+	g.starved[s] = struct{}{}
+}
+
+func (g *consuming) forget(s *session) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	delete(g.starved, s)
+}
+
+// writerRoom returns how many bytes the session may add. If that is none, drained will wake it.
+func (s *session) writerRoom() int {
+	c := s.c
+	if pause := c.meter.Pause(quota.Fetch); pause > 0 {
+		c.consuming.starve(s)
+		c.meter.Remind(pause, c.drained)
+		return 0
+	}
+	if room := c.out.Room(); room > 0 {
+		return room
+	}
+	c.consuming.starve(s)
+	return c.out.Room() // room may have come before the session was listed
+}
+
+// drained wakes the consumers that have waited for the writer or the quota.
+func (c *connection) drained() {
+	c.consuming.mu.Lock()
+	starved := c.consuming.starved
+	c.consuming.starved = nil
+	c.consuming.mu.Unlock()
+	for s := range starved {
+		s.mu.Lock()
+		s.wakeWaiting()
+		s.mu.Unlock()
+	}
+}
+
+// wakeWaiting wakes the consumers that had credit and were refused. The session's lock is held.
+func (s *session) wakeWaiting() {
+	for to := range s.outgoing.waiting {
+		to.wake()
+		delete(s.outgoing.waiting, to)
+	}
+}

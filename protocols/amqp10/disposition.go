@@ -1,0 +1,93 @@
+package amqp10
+
+import (
+	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
+)
+
+// outcome is what becomes of a message in its queue.
+type outcome struct {
+	kind outcomeKind
+	why  queue.Why // of a requeue
+}
+
+type outcomeKind uint8
+
+const (
+	accepted outcomeKind = iota
+	discarded
+	requeued
+)
+
+// outcomeOf translates a state. One that is no outcome stands for defaultOutcome.
+func outcomeOf(state *wire.State) outcome {
+	switch {
+	case state.Kind == wire.Accepted:
+		return outcome{kind: accepted}
+	case state.Kind == wire.Rejected, state.UndeliverableHere:
+		return outcome{kind: discarded}
+	case state.DeliveryFailed:
+		return outcome{requeued, queue.Rejected}
+	}
+	return outcome{requeued, queue.Nacked}
+}
+
+// disposition acts on the client's outcome for a range of deliveries, which may belong to several
+// links. Ids that are unknown or settled have no effect.
+func (s *session) disposition(d *wire.Disposition) error {
+	switch {
+	case int32(d.Last-d.First) < 0:
+		return raise(wire.InvalidField, "a disposition ends at delivery %d, before its first, %d", d.Last, d.First)
+	case d.State.TxnID != nil:
+		return raise(wire.NotImplemented, "transactions are not served")
+	case !d.Settled && (d.State.Kind == wire.NoState || d.State.Kind == wire.Received):
+		return nil
+	}
+	how := outcomeOf(&d.State)
+	annotations, err := s.annotationsOf(&d.State)
+	if err != nil {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	o := &s.outgoing
+	if d.Settled && annotations.IsEmpty() {
+		o.written = o.ledger.take(o.written, d.First, d.Last)
+		s.settleLocked(how, o.written)
+		clear(o.written)
+		o.written = o.written[:0]
+		return nil
+	}
+	b := batch{outcome: how, entries: o.ledger.take(nil, d.First, d.Last), annotations: annotations}
+	if !d.Settled { // the client settles second
+		state := wire.State{Kind: d.State.Kind, DeliveryFailed: d.State.DeliveryFailed, UndeliverableHere: d.State.UndeliverableHere}
+		b.answers = []wire.Disposition{{Role: wire.Sender, First: d.First, Last: d.Last, Settled: true, State: state}}
+	}
+	if len(b.entries) > 0 {
+		s.enqueue(b)
+	} else if !d.Settled {
+		s.sendLocked(&b.answers[0])
+	}
+	return nil
+}
+
+// annotationsOf returns what a state adds to dead letters. A requeued message stays where it is in
+// the log, and cannot change.
+func (s *session) annotationsOf(state *wire.State) (message.Table, error) {
+	if !state.UndeliverableHere || state.Annotations.Len() == 0 {
+		return message.Table{}, nil
+	}
+	annotations, err := message.AnnotationsTable(state.Annotations)
+	if err != nil {
+		return annotations, raise(wire.InvalidField, "the annotations of a modified message are not usable: %v", err)
+	}
+	return annotations.Clone(), s.awaitSettled() // so at most one table waits in memory
+}
+
+// takeUnsettled removes a range of deliveries from the ledger. The caller ends their leases.
+func (s *session) takeUnsettled(first, last uint32) []unsettled {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.outgoing.ledger.take(nil, first, last)
+}

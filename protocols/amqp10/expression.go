@@ -1,0 +1,130 @@
+package amqp10
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
+	"github.com/polylog-broker/polylog/viewlayer/message/amqptype"
+)
+
+// The filter expressions by which the reader of a stream chooses messages, as in RabbitMQ 4.1. They
+// look at the sections that the reader would get, so they also work on records of other protocols.
+const (
+	filterProperties            = "amqp:properties-filter"
+	filterApplicationProperties = "amqp:application-properties-filter"
+
+	codePropertiesFilter, codeApplicationFilter   = 0x173, 0x174
+	codePropertiesSection, codeApplicationSection = 0x73, 0x74
+
+	// conditionsMax bounds the conditions of a link, because each one is tried on every message.
+	conditionsMax = 32
+)
+
+var expressionCodes = map[string]uint64{
+	filterProperties: codePropertiesFilter, filterApplicationProperties: codeApplicationFilter,
+	"amqp:properties:list": codePropertiesSection, "amqp:application-properties:map": codeApplicationSection,
+}
+
+// propertyNames are the fields of the properties section, in their order.
+var propertyNames = []string{
+	"message-id", "user-id", "to", "subject", "reply-to", "correlation-id", "content-type", "content-encoding",
+	"absolute-expiry-time", "creation-time", "group-id", "group-sequence", "reply-to-group-id",
+}
+
+// expression is conditions that a message must all meet.
+type expression []condition
+
+type condition struct {
+	field int // of the properties section; negative for an application property
+	name  string
+	want  amqptype.Value
+}
+
+// isExpression reports whether a filter is one for expression.add.
+func isExpression(filter amqptype.Value) bool {
+	code, _ := filter.Code(expressionCodes)
+	return code == codePropertiesFilter || code == codeApplicationFilter
+}
+
+// add adds the conditions of a filter, and shares its bytes.
+func (e *expression) add(filter amqptype.Value) error {
+	if filter.Kind() != amqptype.Map || len(*e)+filter.Len()/2 > conditionsMax {
+		return raise(wire.InvalidField, "%s and %s are maps with at most %d entries together", filterProperties, filterApplicationProperties, conditionsMax)
+	}
+	code, _ := filter.Code(expressionCodes)
+	for key, want := range filter.Entries() {
+		name, ok := key.Text()
+		c := condition{field: -1, name: string(name), want: want}
+		if code == codePropertiesFilter {
+			c.field = slices.Index(propertyNames, c.name)
+			ok = c.field >= 0
+		}
+		if kind := want.Kind(); !ok || kind == amqptype.List || kind == amqptype.Map || kind == amqptype.Array {
+			return raise(wire.InvalidField, "a filter asks for '%.100s', which is no property, or for a value that is not simple", name)
+		}
+		*e = append(*e, c)
+	}
+	return nil
+}
+
+// matches tries the expression on the sections that precede the body of a message.
+func (e expression) matches(head []byte) bool {
+	var properties, application amqptype.Value
+	for len(head) > 0 && len(e) > 0 {
+		section, rest, err := amqptype.Parse(head)
+		if err != nil {
+			break // the head ends with the beginning of the body's section
+		}
+		switch code, _ := section.Code(expressionCodes); code {
+		case codePropertiesSection:
+			properties = section
+		case codeApplicationSection:
+			application = section
+		}
+		head = rest
+	}
+	return !slices.ContainsFunc(e, func(c condition) bool { return !c.holds(properties, application) })
+}
+
+// holds tries one condition. Null stands for any value, but an application property must be there.
+func (c *condition) holds(properties, application amqptype.Value) bool {
+	if c.field < 0 {
+		got := application.Get(c.name)
+		return !got.IsNull() && isLike(got, c.want)
+	}
+	fields := properties.Elements()
+	for range c.field {
+		fields.Next()
+	}
+	return isLike(fields.Next(), c.want)
+}
+
+// isLike compares integers of any width, and texts with "&p:PREFIX", "&s:SUFFIX" or "&&" for "&".
+func isLike(got, want amqptype.Value) bool {
+	if pattern, ok := want.Text(); ok {
+		text, ok := got.Text()
+		if prefix, is := bytes.CutPrefix(pattern, []byte("&p:")); is {
+			return ok && bytes.HasPrefix(text, prefix)
+		}
+		if suffix, is := bytes.CutPrefix(pattern, []byte("&s:")); is {
+			return ok && bytes.HasSuffix(text, suffix)
+		}
+		if bytes.HasPrefix(pattern, []byte("&&")) {
+			pattern = pattern[1:]
+		}
+		return ok && bytes.Equal(text, pattern)
+	}
+	content, hasContent := want.Bytes()
+	other, _ := got.Bytes()
+	return want.IsNull() || hasContent && got.Kind() == want.Kind() && bytes.Equal(content, other) ||
+		agree(got, want, amqptype.Value.Int) || agree(got, want, amqptype.Value.Uint) || agree(got, want, amqptype.Value.Float) ||
+		agree(got, want, amqptype.Value.Bool) || agree(got, want, amqptype.Value.Timestamp)
+}
+
+// agree reports whether two values can both be read in one way, and are equal then.
+func agree[T comparable](a, b amqptype.Value, read func(amqptype.Value) (T, bool)) bool {
+	x, okA := read(a)
+	y, okB := read(b)
+	return okA && okB && x == y
+}

@@ -1,0 +1,178 @@
+package amqp10
+
+import (
+	"encoding/binary"
+	"slices"
+
+	"github.com/polylog-broker/polylog/logstore/budget"
+	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
+)
+
+// outgoing is the side of a session that sends messages. The session's lock guards it.
+type outgoing struct {
+	holder    *queue.Holder // nil until a consumer is attached
+	consumers map[*queue.Consumer]*consumer
+	waiting   map[*consumer]struct{} // they have credit, and were refused for another reason
+	converter message.AMQP10
+
+	ledger    ledger
+	settler   settler
+	unsettled int         // messages whose leases have not ended, wherever they are
+	written   []unsettled // pre-settled messages, until afterSending
+
+	stalled      []transmission // they wait for the client's window, in order
+	stalledBytes int
+	stalling     *budget.Account // of stalled
+}
+
+// transmission is a message on its way into frames.
+type transmission struct {
+	l       *link
+	to      *consumer // nil for a reply of the broker's own
+	lease   queue.Lease
+	settled bool
+	begun   bool
+	rest    [3][]byte // of the payload
+	held    int       // bytes of its copy, if it is stalled
+}
+
+func (t *transmission) size() int { return len(t.rest[0]) + len(t.rest[1]) + len(t.rest[2]) }
+
+// transmitSettled sends a message of the broker's own. The caller has spent the link's credit, and
+// holds the session's lock.
+func (s *session) transmitSettled(l *link, payload []byte) {
+	if !s.silent && !l.silent {
+		s.c.out.End(s.appendOrHold(s.c.out.Begin(), &transmission{l: l, settled: true, rest: [3][]byte{payload}}))
+	}
+}
+
+// appendOrHold appends the frames that the client's window has room for, and keeps a copy of the
+// rest. The session's lock and the writer's are held.
+func (s *session) appendOrHold(b []byte, t *transmission) []byte {
+	o, done := &s.outgoing, false
+	if len(o.stalled) == 0 {
+		if b, done = s.appendFrames(b, t); done {
+			return b
+		}
+		if o.stalling == nil {
+			o.stalling = s.c.srv.o.Store.Memory().Account(budget.Outgoing, func() {
+				s.c.post(func() error { return raise(wire.ResourceLimitExceeded, "%v", budget.ErrEvicted) })
+			})
+		}
+		o.stalling.BeginIO()
+	}
+	kept := *t
+	kept.rest, kept.held = [3][]byte{slices.Concat(t.rest[:]...)}, t.size()+sizeLeast
+	o.stalled, o.stalledBytes = append(o.stalled, kept), o.stalledBytes+kept.held
+	o.stalling.Set(o.stalledBytes)
+	if t.to != nil {
+		t.to.stalled++
+	}
+	return b
+}
+
+// appendFrames appends frames while the client's window is open, and reports whether the message is
+// complete. A message gets its delivery id with its first frame, because clients allow no gaps.
+func (s *session) appendFrames(b []byte, t *transmission) (_ []byte, done bool) {
+	o := &s.outgoing
+	for !done && s.remoteWindow > 0 {
+		room := s.c.frameMax - wire.FrameHeaderSize - wire.TransferMax
+		done = t.size() <= room
+		frame := wire.Transfer{Handle: t.l.handle, Settled: t.settled, More: !done}
+		var tag [4]byte
+		if !t.begun {
+			id := o.ledger.nextID()
+			if t.begun = true; !t.settled && t.lease != (queue.Lease{}) {
+				o.ledger.enter(unsettled{t.lease, t.to})
+			}
+			binary.BigEndian.PutUint32(tag[:], id)
+			frame.DeliveryID, frame.DeliveryTag, frame.MessageFormat = wire.Some(id), tag[:], wire.Some(0)
+		}
+		var mark int
+		b, mark = wire.BeginFrame(b, wire.FrameAMQP, s.channel)
+		b = frame.AppendTo(b)
+		for i, part := range t.rest {
+			n := min(len(part), room)
+			b, t.rest[i], room = append(b, part[:n]...), part[n:], room-n
+		}
+		b = wire.EndFrame(b, mark, 0)
+		s.nextOutgoingID++
+		s.remoteWindow--
+	}
+	if done && t.settled && t.lease != (queue.Lease{}) {
+		o.written = append(o.written, unsettled{t.lease, t.to})
+	}
+	return b, done
+}
+
+// afterSending settles the pre-settled messages that were written. The session's lock is held.
+func (s *session) afterSending() {
+	o := &s.outgoing
+	s.settleLocked(outcome{kind: accepted}, o.written)
+	clear(o.written)
+	o.written = o.written[:0]
+}
+
+// windowOpened goes on sending after a flow.
+func (s *session) windowOpened() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.sendStalled()
+}
+
+// sendStalled writes what has waited for the client's window, and then lets the consumers go on. The
+// session's lock is held.
+func (s *session) sendStalled() {
+	o := &s.outgoing
+	for len(o.stalled) > 0 && s.remoteWindow > 0 && !s.silent {
+		t := &o.stalled[0]
+		if t.l.silent {
+			s.settleLocked(outcome{kind: requeued, why: queue.Undelivered}, s.dropStalled(t.l))
+			continue
+		}
+		before := t.size()
+		b, done := s.appendFrames(s.c.out.Begin(), t)
+		s.c.out.End(b)
+		o.stalling.EndIO(before - t.size())
+		if done {
+			to := t.to
+			o.stalledBytes -= t.held
+			o.stalling.Set(o.stalledBytes)
+			o.stalled[0] = transmission{}
+			if o.stalled = o.stalled[1:]; to != nil {
+				to.stalled--
+				to.answerFlow()
+			}
+		}
+		if len(o.stalled) > 0 {
+			o.stalling.BeginIO()
+		}
+	}
+	if s.afterSending(); len(o.stalled) == 0 && s.remoteWindow > 0 {
+		s.wakeWaiting()
+	}
+}
+
+// dropStalled forgets the stalled messages of a link, or with nil those of all links. It returns
+// the ones that are not in the ledger. The session's lock is held.
+func (s *session) dropStalled(l *link) (unsent []unsettled) {
+	o := &s.outgoing
+	if len(o.stalled) == 0 {
+		return nil
+	}
+	o.stalled = slices.DeleteFunc(o.stalled, func(t transmission) bool {
+		if l != nil && t.l != l {
+			return false
+		}
+		if o.stalledBytes -= t.held; t.lease != (queue.Lease{}) && (t.settled || !t.begun) {
+			unsent = append(unsent, unsettled{t.lease, t.to})
+		}
+		return true
+	})
+	if o.stalling.Set(o.stalledBytes); len(o.stalled) == 0 {
+		o.stalling.EndIO(0)
+	}
+	return unsent
+}

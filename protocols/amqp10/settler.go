@@ -1,0 +1,208 @@
+package amqp10
+
+import (
+	"context"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
+)
+
+// settler hands a session's outcomes to the queues, in their order. Equal outcomes that come while
+// it commits share the next transaction. Its goroutine runs only while there is work. The session's
+// lock guards it.
+type settler struct {
+	batches   []batch
+	running   bool
+	goingBack int   // messages that are about to be requeued
+	unsynced  bool  // an outcome may not be on disk yet
+	err       error // that has ended the settling for good
+}
+
+// batch is messages with the same outcome.
+type batch struct {
+	outcome
+	entries     []unsettled
+	annotations message.Table
+	answers     []wire.Disposition // to send when the outcome is on disk
+	done        chan struct{}      // if not nil, the batch is empty and is closed in its turn
+}
+
+// settle ends the leases of messages that are out of the ledger.
+func (s *session) settle(how outcome, entries []unsettled) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.settleLocked(how, entries)
+}
+
+// settleLocked is settle with the session's lock held. It copies the entries.
+func (s *session) settleLocked(how outcome, entries []unsettled) {
+	if len(entries) > 0 {
+		s.enqueue(batch{outcome: how, entries: entries})
+	}
+}
+
+// enqueue adds a copy of a batch to the settler's work. The session's lock is held.
+func (s *session) enqueue(b batch) {
+	t := &s.outgoing.settler
+	if b.kind == requeued {
+		t.goingBack += len(b.entries)
+	}
+	if n := len(t.batches); n == 0 || !t.batches[n-1].joins(&b) {
+		t.batches = append(t.batches, batch{outcome: b.outcome, annotations: b.annotations, done: b.done})
+	}
+	last := &t.batches[len(t.batches)-1]
+	last.entries, last.answers = append(last.entries, b.entries...), append(last.answers, b.answers...)
+	if !t.running {
+		t.running = true
+		go s.runSettler()
+	}
+}
+
+func (b *batch) joins(next *batch) bool {
+	return b.outcome == next.outcome && b.done == nil && next.done == nil && b.annotations.IsEmpty() && next.annotations.IsEmpty()
+}
+
+func (s *session) runSettler() {
+	t := &s.outgoing.settler
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for len(t.batches) > 0 {
+		b := t.batches[0]
+		t.batches[0], t.batches = batch{}, t.batches[1:]
+		if b.done != nil {
+			close(b.done)
+			continue
+		}
+		if t.err == nil {
+			s.mu.Unlock()
+			err := s.commitOutcome(&b)
+			if err != nil {
+				s.c.post(func() error { return err })
+			}
+			s.mu.Lock()
+			t.err = err
+		}
+		if b.kind == requeued {
+			t.goingBack -= len(b.entries)
+		} else {
+			t.unsynced = true
+		}
+		for i := 0; i < len(b.answers) && t.err == nil; i++ {
+			s.sendLocked(&b.answers[i])
+		}
+		s.freeRoomLocked(b.entries)
+	}
+	t.running = false
+}
+
+// commitOutcome ends the leases of a batch. It tries again on a full disk, because settling makes
+// room sooner or later, and so it does without a majority of the cluster.
+func (s *session) commitOutcome(b *batch) (err error) {
+	leases := make([]queue.Lease, len(b.entries))
+	for i, e := range b.entries {
+		leases[i] = e.lease
+	}
+	c, ctx, holder := s.c, context.Background(), s.outgoing.holder
+	for {
+		count := &c.srv.counts.acknowledged
+		switch b.kind {
+		case accepted:
+			err = holder.Settle(ctx, leases)
+		case discarded:
+			count, err = &c.srv.counts.rejected, holder.DiscardWith(ctx, leases, b.annotations)
+		case requeued:
+			count, err = &c.srv.counts.requeued, holder.Requeue(ctx, leases, b.why)
+		}
+		if err == nil && len(b.answers) > 0 {
+			err = c.makeDurable()
+		}
+		if err == nil {
+			count.Add(int64(len(leases)))
+			c.srv.counts.settleCommits.Add(1)
+			return nil
+		}
+		if !is[*logstore.DiskFullError](err) && !is[*logstore.UnavailableError](err) || !c.pause(retryEvery) {
+			return err
+		}
+	}
+}
+
+// freeRoom stops counting messages whose leases have ended.
+func (s *session) freeRoom(entries []unsettled) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.freeRoomLocked(entries)
+}
+
+func (s *session) freeRoomLocked(entries []unsettled) {
+	s.outgoing.unsettled -= len(entries)
+	for _, e := range entries {
+		e.consumer.unsettled--
+	}
+	s.wakeWaiting()
+}
+
+// awaitSettled waits until the session's outcomes so far are committed. It does not wait without a
+// majority of the cluster.
+func (s *session) awaitSettled() error {
+	t := &s.outgoing.settler
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !t.running {
+		return t.err
+	}
+	done := make(chan struct{})
+	s.enqueue(batch{done: done})
+	s.mu.Unlock()
+	err := s.c.awaitWhileAvailable(done)
+	s.mu.Lock()
+	if err != nil {
+		return err
+	}
+	return t.err
+}
+
+func (c *connection) awaitWhileAvailable(done <-chan struct{}) error {
+	for {
+		select {
+		case <-done:
+			return nil
+		case <-c.waits.Done():
+			return c.waits.Err()
+		case <-time.After(retryEvery):
+			if err := c.srv.o.Store.Available(); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+// syncOutcomes waits until the outcomes that are committed are on disk.
+func (s *session) syncOutcomes() error {
+	t := &s.outgoing.settler
+	s.mu.Lock()
+	unsynced := t.unsynced
+	t.unsynced = false
+	s.mu.Unlock()
+	if !unsynced {
+		return nil
+	}
+	return s.c.makeDurable()
+}
+
+// settled waits until all that the connection has published and settled so far is committed. Only
+// the reader calls it.
+func (c *connection) settled() error {
+	if err := c.publisher.flush(); err != nil {
+		return err
+	}
+	for _, s := range c.sessions {
+		if err := s.awaitSettled(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
