@@ -87,12 +87,18 @@ func (l *link) answer(reply *wire.Attach) {
 	l.s.send(reply)
 }
 
-// fail detaches the link for an error, which may be nil. It returns the errors that end the connection.
+// sessionError is an error of a link that ends its session.
+type sessionError struct{ error }
+
+func (e sessionError) Unwrap() error { return e.error }
+
+// fail detaches the link for an error, which may be nil. It returns the errors that end the session
+// or the connection.
 func (l *link) fail(err error) error {
 	if err == nil {
 		return nil
 	}
-	if isBrokers(explain(err)) {
+	if is[sessionError](err) || isBrokers(explain(err)) {
 		return err
 	}
 	l.detach(err)

@@ -9,6 +9,8 @@ import (
 const (
 	// DepthMax is how deep lists, maps and arrays may lie in each other.
 	DepthMax = 40
+	// descriptorsMax is how often one value may be described. Most decoders recurse for each time.
+	descriptorsMax = 4
 	// WeightlessMax bounds the array elements without bytes, such as nulls, in all of a value. Ten
 	// bytes could otherwise stand for billions of them.
 	WeightlessMax = 4096
@@ -51,7 +53,10 @@ func (v *Value) take(b []byte) (rest []byte, err error) {
 
 func (v *Value) takeConstructor(b []byte) (rest []byte, err error) {
 	rest = b
-	for len(rest) > 1 && rest[0] == codeDescribed {
+	for n := 0; len(rest) > 1 && rest[0] == codeDescribed; n++ {
+		if n == descriptorsMax {
+			return nil, fmt.Errorf("a value has more than %d descriptors", descriptorsMax)
+		}
 		descriptor := Value{code: rest[1]}
 		if kind := kinds[descriptor.code]; kind == 0 || kind >= List {
 			return nil, fmt.Errorf("a descriptor has the format code %#02x", descriptor.code)

@@ -70,6 +70,7 @@ var malformed = map[string]string{
 	"a key alone":           "\xc1\x02\x01\x40",
 	"a descriptor alone":    "\x00\x53\x01",
 	"described descriptors": strings.Repeat("\x00", 1000),
+	"many descriptors":      strings.Repeat("\x00\x44", descriptorsMax+1) + "\x40",
 	"too deep":              string(nested(DepthMax + 1)),
 }
 
