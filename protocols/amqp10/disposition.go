@@ -72,11 +72,18 @@ func (s *session) disposition(d *wire.Disposition) error {
 	return nil
 }
 
+// annotationsMax bounds the annotations of an outcome, which are compared with each header of each
+// dead letter.
+const annotationsMax = 64
+
 // annotationsOf returns what a state adds to dead letters. A requeued message stays where it is in
 // the log, and cannot change.
 func (s *session) annotationsOf(state *wire.State) (message.Table, error) {
 	if !state.UndeliverableHere || state.Annotations.Len() == 0 {
 		return message.Table{}, nil
+	}
+	if state.Annotations.Len() > 2*annotationsMax {
+		return message.Table{}, raise(wire.InvalidField, "modified has at most %d annotations", annotationsMax)
 	}
 	annotations, err := message.AnnotationsTable(state.Annotations)
 	if err != nil {

@@ -167,15 +167,15 @@ func (s *session) awaitSettled() error {
 
 func (c *connection) awaitWhileAvailable(done <-chan struct{}) error {
 	for {
+		if err := c.srv.o.Store.Available(); err != nil {
+			return err
+		}
 		select {
 		case <-done:
 			return nil
 		case <-c.waits.Done():
 			return c.waits.Err()
 		case <-time.After(retryEvery):
-			if err := c.srv.o.Store.Available(); err != nil {
-				return err
-			}
 		}
 	}
 }
