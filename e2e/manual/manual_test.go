@@ -14,6 +14,7 @@ import (
 var featurePages = []string{
 	"README",
 	"amqp",
+	"amqp10",
 	"api",
 	"commands",
 	"dead-letters",
