@@ -17,6 +17,9 @@ have_all javac || missing+=(default-jdk-headless)
 ruby -e 'require "bunny"' 2>/dev/null || missing+=(ruby ruby-bunny)
 # Debian's python3 comes without what makes virtual environments.
 if have_all python3 && python3 -c 'import ensurepip, venv' 2>/dev/null; then :; else missing+=(python3-venv); fi
+# Proton has no wheel for Linux, so pip compiles it.
+have_all gcc || missing+=(gcc libc6-dev)
+python3 -c 'import os, sysconfig; os.stat(sysconfig.get_path("include") + "/Python.h")' 2>/dev/null || missing+=(python3-dev)
 if [ ${#missing[@]} -gt 0 ]; then
 	printf 'clients: installing %s\n' "${missing[*]}"
 	apt_install "${missing[@]}"
