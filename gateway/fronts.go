@@ -54,7 +54,7 @@ func (g *Gateway) snapshot() *metrics.Snapshot {
 	}
 	if g.amqp != nil {
 		f := g.amqp.Figures()
-		s.AMQP = &f
+		s.AMQP, s.AMQP10 = &f, g.amqp.v1.Figures()
 	}
 	if g.kafka != nil {
 		f := g.kafka.Figures()

@@ -24,7 +24,7 @@ body { max-width: 42rem; margin: 3rem auto; padding: 0 1rem }
 th { padding-right: 2rem; text-align: left }
 </style>
 <h1>Polylog</h1>
-<p>A message broker that serves AMQP 0-9-1, Kafka and MQTT from one log.
+<p>A message broker that serves AMQP 0-9-1 and 1.0, Kafka and MQTT from one log.
 This port serves metrics, health checks and RabbitMQ's management API. A browser gets the web page here.</p>
 <table>
 `

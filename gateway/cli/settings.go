@@ -17,7 +17,7 @@ type settings struct {
 // settingFlags are the keys that have a flag of their own.
 var settingFlags = []struct{ name, key, usage string }{
 	{"data", "data", "keep the log in `DIR`"},
-	{"amqp", "amqp.listen", "serve AMQP 0-9-1 at `ADDR`, like :5672; \"\" turns it off"},
+	{"amqp", "amqp.listen", "serve AMQP at `ADDR`, like :5672; \"\" turns it off"},
 	{"kafka", "kafka.listen", "serve Kafka at `ADDR`, like 127.0.0.1:9092; \"\" turns it off"},
 	{"mqtt", "mqtt.listen", "serve MQTT at `ADDR`, like :1883; \"\" turns it off"},
 	{"websocket", "websocket.listen", "serve MQTT over WebSocket at `ADDR`, like 127.0.0.1:8083"},

@@ -7,6 +7,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/protocols/amqp"
+	"github.com/polylog-broker/polylog/protocols/amqp10"
 	"github.com/polylog-broker/polylog/protocols/kafka"
 	"github.com/polylog-broker/polylog/protocols/mqtt"
 	"github.com/polylog-broker/polylog/viewlayer/delay"
@@ -38,7 +39,8 @@ type Snapshot struct {
 	Misses    []topic.MissCount
 	Groups    group.Figures
 	Delays    delay.Figures
-	AMQP      *amqp.Figures
+	AMQP      *amqp.Figures // of both versions
+	AMQP10    amqp10.Figures
 	Kafka     *kafka.Figures
 	MQTT      *mqtt.Figures
 	Cluster   *cluster.Figures
@@ -102,6 +104,15 @@ func perListener(kind Kind, name, help string, read func(l *Listener) int64) row
 	return row{Description{name, help, kind, []string{"protocol"}}, func(s *Snapshot, out func(float64, ...string)) {
 		for i := range s.Listeners {
 			out(float64(read(&s.Listeners[i])), s.Listeners[i].Protocol)
+		}
+	}}
+}
+
+// ofAMQP10 is a row about AMQP 1.0 alone, which is there while AMQP is served.
+func ofAMQP10(kind Kind, name, help string, read func(f *amqp10.Figures) int64) row {
+	return row{Description{name, help, kind, nil}, func(s *Snapshot, out func(float64, ...string)) {
+		if s.AMQP != nil {
+			out(float64(read(&s.AMQP10)))
 		}
 	}}
 }
@@ -277,6 +288,12 @@ var rows = append([]row{
 	ofAMQP(Counter, "polylog_amqp_publish_commits_total", "Transactions that published. polylog_amqp_published_total divided by it is how many messages share one.", func(f *amqp.Figures) int64 { return f.PublishCommits }),
 	ofAMQP(Counter, "polylog_amqp_settle_commits_total", "Transactions that acknowledged, requeued or rejected.", func(f *amqp.Figures) int64 { return f.SettleCommits }),
 	ofAMQP(Counter, "polylog_amqp_publishers_blocked_total", "Times that a connection's publishing had to wait for room on the disk, or over a second for memory.", func(f *amqp.Figures) int64 { return f.PublishersBlocked }),
+	ofAMQP10(Gauge, "polylog_amqp10_connections", "Open connections of AMQP 1.0. The other AMQP metrics count both versions, and a session as a channel.", func(f *amqp10.Figures) int64 { return f.Connections }),
+	ofAMQP10(Gauge, "polylog_amqp10_sessions", "Open sessions of AMQP 1.0.", func(f *amqp10.Figures) int64 { return f.Sessions }),
+	ofAMQP10(Gauge, "polylog_amqp10_links", "Attached links of AMQP 1.0.", func(f *amqp10.Figures) int64 { return f.Links }),
+	ofAMQP10(Counter, "polylog_amqp10_link_errors_total", "Links that were refused, or detached with an error.", func(f *amqp10.Figures) int64 { return f.LinkErrors }),
+	ofAMQP10(Counter, "polylog_amqp10_published_total", "Messages taken from publishers of AMQP 1.0.", func(f *amqp10.Figures) int64 { return f.Published }),
+	ofAMQP10(Counter, "polylog_amqp10_delivered_total", "Messages sent to consumers of AMQP 1.0.", func(f *amqp10.Figures) int64 { return f.Delivered }),
 
 	ofKafka(Counter, "polylog_kafka_requests_total", "Requests.", func(f *kafka.Figures) int64 { return f.Requests }),
 	ofKafka(Counter, "polylog_kafka_broken_connections_total", "Connections ended because of what their client sent.", func(f *kafka.Figures) int64 { return f.RequestErrors }),

@@ -22,6 +22,8 @@ type address struct {
 	exchange string // empty for a queue
 	key      string // the routing key, or the queue's name
 	declares bool   // a missing queue is declared
+	// isTopic says that a message without a subscriber counts as sent, as JMS requires.
+	isTopic bool
 	// bySubject says that each message's subject is its routing key, as in RabbitMQ 3's /exchange/X.
 	bySubject bool
 }
@@ -46,6 +48,7 @@ func parseAddress(text string, isTopic bool) (address, error) {
 	case a.exchange == access.DefaultExchange:
 		return a, raise(wire.InvalidField, "the default exchange has no address; use /queues/QUEUE")
 	}
+	a.isTopic = isTopic && !a.isQueue()
 	return a, nil
 }
 

@@ -54,12 +54,13 @@ type connection struct {
 	last     *session            // that the last frame was for
 	hasOwn   bool                // the connection has declared an exclusive queue
 
-	publisher publisher
-	intake    intake
-	consuming consuming
+	publisher    publisher
+	intake       intake
+	consuming    consuming
+	transactions transactions
 
 	unfinished int             // bytes of messages that are half received, over all links
-	receiving  *budget.Account // of unfinished
+	receiving  *budget.Account // of unfinished and of the transactions
 	blocked    blockage
 
 	gone    chan struct{} // closed when the client is gone or was cut off

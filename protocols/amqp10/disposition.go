@@ -40,7 +40,7 @@ func (s *session) disposition(d *wire.Disposition) error {
 	case int32(d.Last-d.First) < 0:
 		return raise(wire.InvalidField, "a disposition ends at delivery %d, before its first, %d", d.Last, d.First)
 	case d.State.TxnID != nil:
-		return raise(wire.NotImplemented, "transactions are not served")
+		return s.settleIn(d)
 	case !d.Settled && (d.State.Kind == wire.NoState || d.State.Kind == wire.Received):
 		return nil
 	}

@@ -33,6 +33,7 @@ type receipt struct {
 	l       *link
 	id      uint32
 	outcome wire.StateKind
+	isTopic bool        // the message is accepted also without a queue
 	reason  *wire.Error // of a rejection
 }
 
@@ -90,7 +91,9 @@ func (g *gathering) add(m *message.Published, to *exchange.Route, r receipt, o *
 func (g *gathering) place(to *exchange.Route, at int32, nowMillis int64) error {
 	if len(to.Queues) == 0 {
 		g.unroutable++
-		g.decide(at, wire.Released, nil)
+		if at != noReceipt {
+			g.decide(at, unroutableOutcome(g.receipts[at].isTopic), nil)
+		}
 		return nil
 	}
 	number := g.messages.Len()
@@ -105,6 +108,13 @@ func (g *gathering) place(to *exchange.Route, at int32, nowMillis int64) error {
 		g.numbered = append(g.numbered, at)
 	}
 	return nil
+}
+
+func unroutableOutcome(isTopic bool) wire.StateKind {
+	if isTopic {
+		return wire.Accepted
+	}
+	return wire.Released
 }
 
 func (g *gathering) decide(at int32, outcome wire.StateKind, reason *wire.Error) {

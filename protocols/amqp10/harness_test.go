@@ -69,8 +69,12 @@ func startOn(t testing.TB, lo logstore.Options, change ...func(*Options)) *broke
 	b.topics = topic.Open(topic.Options{Store: b.store, Now: time.Now, NewID: newID})
 	b.router, err = exchange.Open(ctx, exchange.Options{Topics: b.topics, NewID: newID})
 	b.check(err)
+	node := "n1"
+	if lo.Sequencer != nil {
+		node = rand.Text()
+	}
 	b.queues, err = queue.Open(context.Background(), queue.Options{
-		Node: "n1", Store: b.store, Topics: b.topics, Router: b.router, Now: time.Now, After: time.After, Go: func(f func()) { go f() },
+		Node: node, Shared: lo.Sequencer != nil, Store: b.store, Topics: b.topics, Router: b.router, Now: time.Now, After: time.After, Go: func(f func()) { go f() },
 	})
 	b.check(err)
 	logins, err := auth.Open(auth.Options{Store: b.store, Config: config.Default()})
@@ -187,6 +191,16 @@ func (b *broker) permit(user, configure, write, read string) {
 	b.check(err)
 	_, err = b.table.SetPermission(b.ctx, "test", access.Permission{User: user, Vhost: "/", Configure: configure, Write: write, Read: read})
 	b.check(err)
+}
+
+// allowPut lets a user publish to these queues, and to no others by their names.
+func (b *broker) allowPut(user string, queues ...string) {
+	b.t.Helper()
+	var acls []access.ACL
+	for _, name := range queues {
+		acls = append(acls, access.ACL{Vhost: "/", Principal: user, Host: "*", Kind: access.KindTopic, Name: name, Operation: access.OperationWrite})
+	}
+	b.check(b.table.AddACLs(b.ctx, "test", acls))
 }
 
 func (b *broker) tryDial(o *amqp.ConnOptions) (*amqp.Conn, error) {

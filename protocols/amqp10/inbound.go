@@ -2,6 +2,8 @@ package amqp10
 
 import (
 	"bytes"
+	"errors"
+	"sync/atomic"
 
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
@@ -26,12 +28,13 @@ type inbound struct {
 	l         *link
 	take      func(d *arrival, payload []byte) error // gets each message; an error detaches the link
 	check     func() error                           // of the client's rights; may be nil
+	ended     func(why queue.Why)                    // follows the end of the link; may be nil
 	publishes bool                                   // the messages go to the connection's publisher
 
-	count   uint32 // the delivery-count
-	credit  uint32
-	granted uint32 // the credit after the last grant
-	bytes   int    // of the messages since the last grant
+	// count is the delivery-count, and limit its value when the credit is used up. Listings read them.
+	count, limit atomic.Uint32
+	granted      uint32 // the credit after the last grant
+	bytes        int    // of the messages since the last grant
 
 	arriving bool // a message is half received
 	arrival  arrival
@@ -63,7 +66,8 @@ func (l *link) acceptInbound(a *wire.Attach, take func(payload []byte) error) {
 func (in *inbound) accept(a, reply *wire.Attach) {
 	reply.Role, reply.SendMode, reply.ReceiveMode, reply.Source = wire.Receiver, a.SendMode, wire.ReceiveFirst, a.Source
 	reply.MaxMessageSize = uint64(in.l.s.c.srv.limits.MessageMax)
-	in.count = a.InitialDeliveryCount.Value
+	in.count.Store(a.InitialDeliveryCount.Value)
+	in.limit.Store(a.InitialDeliveryCount.Value)
 	in.l.accept(reply, in)
 	in.grant()
 }
@@ -82,17 +86,28 @@ func (in *inbound) recheck() error {
 	return in.check()
 }
 
-func (in *inbound) release(queue.Why) {
+func (in *inbound) release(why queue.Why) {
 	c := in.l.s.c
+	if in.arriving {
+		c.transactions.doom(in.arrival.txn, errors.New("a link has ended in the middle of a message"))
+	}
 	in.forgetPartial()
+	if in.ended != nil {
+		in.ended(why)
+	}
 	if in.publishes {
 		delete(c.intake.wanting, in)
 		c.countPublishers(-1)
 	}
 }
 
+func (in *inbound) credit() uint32 {
+	count := in.count.Load() // before the limit, which is never lower
+	return in.limit.Load() - count
+}
+
 func (in *inbound) sendFlow() {
-	in.l.s.sendFlow(wire.Flow{Handle: wire.Some(in.l.handle), DeliveryCount: wire.Some(in.count), LinkCredit: wire.Some(in.credit)})
+	in.l.s.sendFlow(wire.Flow{Handle: wire.Some(in.l.handle), DeliveryCount: wire.Some(in.count.Load()), LinkCredit: wire.Some(in.credit())})
 }
 
 // grant renews the link's credit, or notes that the link waits for room in the publisher. Credit is
@@ -109,15 +124,15 @@ func (in *inbound) grant() {
 			c.intake.want(in)
 			return
 		}
-		if messages := int(in.granted - in.credit); messages > 0 {
+		if messages := int(in.granted - in.credit()); messages > 0 {
 			credit = min(max(room/(in.bytes/messages+messageOverhead), creditMin), creditMax)
 		}
 	}
-	if uint32(credit) > in.credit {
-		in.credit = uint32(credit)
+	if uint32(credit) > in.credit() {
+		in.limit.Store(in.count.Load() + uint32(credit))
 		in.sendFlow()
 	}
-	in.granted, in.bytes = in.credit, 0
+	in.granted, in.bytes = in.credit(), 0
 }
 
 // transfer acts on a frame. A message that comes in one frame is not copied.
@@ -145,7 +160,7 @@ func (in *inbound) transfer(t *wire.Transfer, payload []byte) error {
 		}
 	}
 	in.forgetPartial()
-	if in.credit <= in.granted/2 {
+	if in.credit() <= in.granted/2 {
 		in.grant()
 	}
 	return nil
@@ -164,11 +179,10 @@ func (in *inbound) identify(t *wire.Transfer) error {
 	case in.arriving:
 	case !t.DeliveryID.Set:
 		return raise(wire.InvalidField, "the first transfer of a delivery has no delivery-id")
-	case in.credit == 0:
+	case in.credit() == 0:
 		return raise(wire.TransferLimitExceeded, "the link has no credit")
 	default:
-		in.credit--
-		in.count++
+		in.count.Add(1)
 		in.arriving, *d = true, arrival{id: t.DeliveryID.Value}
 	}
 	d.settled = d.settled || t.Settled
@@ -214,6 +228,7 @@ func (in *inbound) forgetPartial() {
 // settle tells the outcome of a delivery at once, if the client wants one.
 func (in *inbound) settle(d *arrival, outcome wire.State) {
 	if !d.settled {
+		outcome.TxnID = d.txn
 		in.l.sendOutcome(d.id, d.id, outcome)
 	}
 }

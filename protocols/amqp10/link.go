@@ -10,6 +10,7 @@ type link struct {
 	s        *session
 	handle   uint32
 	name     string
+	address  string   // of the broker's end, for listings; set with end
 	end      endpoint // nil if the link was refused
 	ownQueue string   // the queue that ends with the link, if any
 	// silent says that the link has ended, and nothing more is written for it. The session's lock
@@ -62,7 +63,7 @@ func (l *link) connect(a *wire.Attach) error {
 	case a.Role == wire.Receiver:
 		return l.attachConsumer(a)
 	case a.Target != nil && a.Target.Coordinator:
-		return raise(wire.NotImplemented, "transactions are not served")
+		return l.attachCoordinator(a)
 	}
 	return l.attachPublisher(a)
 }
@@ -78,7 +79,7 @@ func refusal(a *wire.Attach) *wire.Attach {
 
 // accept answers the attach, and gives the link its endpoint.
 func (l *link) accept(reply *wire.Attach, e endpoint) {
-	l.s.c.show(func() { l.end = e })
+	l.s.c.show(func() { l.end, l.address = e, shownAddress(reply) })
 	l.answer(reply)
 }
 

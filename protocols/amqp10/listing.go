@@ -1,6 +1,7 @@
 package amqp10
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -42,8 +43,57 @@ func (c *connection) describeSessions() []stream.Channel {
 	c.mu.Unlock()
 	all := make([]stream.Channel, len(sessions))
 	for i, s := range sessions {
-		all[i] = stream.Channel{Number: int(s.channel), Confirm: true, Unconfirmed: int(s.unconfirmed.Load())}
+		// The channels of 0-9-1 begin at 1, and the API relies on that.
+		all[i] = stream.Channel{Number: int(s.channel) + 1, Confirm: true, Unconfirmed: int(s.unconfirmed.Load())}
+		s.describeLinks(&all[i])
 		s.describeConsumers(&all[i])
 	}
 	return all
+}
+
+// describeLinks takes one lock at a time, so it has no part in their order.
+func (s *session) describeLinks(d *stream.Channel) {
+	var links []*link
+	s.c.mu.Lock()
+	for _, l := range s.links {
+		if l.end != nil {
+			links = append(links, l)
+		}
+	}
+	s.c.mu.Unlock()
+	slices.SortFunc(links, func(a, b *link) int { return cmp.Compare(a.handle, b.handle) })
+
+	d.Links = make([]stream.Link, 0, len(links))
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, l := range links {
+		if l.silent {
+			continue
+		}
+		shown := stream.Link{Name: l.name, Address: l.address, Receives: true}
+		switch end := l.end.(type) {
+		case *inbound:
+			shown.Receives, shown.Credit, shown.DeliveryCount = false, end.credit(), end.count.Load()
+			d.Transactional = d.Transactional || l.address == coordinatorAddress
+		case *consumer:
+			shown.Credit, shown.DeliveryCount = end.credit.left, end.credit.count
+		}
+		d.Links = append(d.Links, shown)
+	}
+}
+
+// coordinatorAddress is shown for a coordinator, which has no address.
+const coordinatorAddress = "(transaction coordinator)"
+
+// shownAddress returns the address of the broker's end of a link.
+func shownAddress(reply *wire.Attach) string {
+	switch {
+	case reply.Role == wire.Sender && reply.Source != nil:
+		return reply.Source.Address
+	case reply.Role == wire.Sender || reply.Target == nil:
+		return ""
+	case reply.Target.Coordinator:
+		return coordinatorAddress
+	}
+	return reply.Target.Address
 }

@@ -41,7 +41,7 @@ func (c *connection) closeAccounts() {
 }
 
 // received returns the memory that the messages need which the reader holds.
-func (c *connection) received() int { return budget.ForIncoming(c.unfinished) }
+func (c *connection) received() int { return budget.ForIncoming(c.unfinished + c.transactions.bytes) }
 
 func (c *connection) countReceived() { c.receiving.Set(c.received()) }
 

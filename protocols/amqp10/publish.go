@@ -146,12 +146,15 @@ func (p *producer) publish(d *arrival, payload []byte) error {
 	to := &t.route
 	t.inflow.Add(len(m.Body), len(to.Queues), !d.settled)
 	t.exchanges.Add(o.Router, c.vhost, m.Exchange, len(to.Queues))
+	if d.txn != nil {
+		return p.publishIn(d, &m)
+	}
 	if len(to.Queues) == 0 && to.Version == nil {
 		return p.giveBack(d, nil)
 	}
 	var r receipt
 	if !d.settled {
-		r = receipt{l: p.l, id: d.id}
+		r = receipt{l: p.l, id: d.id, isTopic: p.target.isTopic}
 	}
 	if err := c.publisher.add(&m, to, r); err != nil {
 		return p.refuse(d, err)
@@ -174,6 +177,14 @@ func (p *producer) prepare(payload []byte, m *message.Published) error {
 	}
 	if err := c.intake.converter.ToPublished(s, m); err != nil {
 		return err
+	}
+	if !s.MessageAnnotations.IsNull() {
+		m.Due = s.Due(c.srv.o.Now().UnixMilli())
+	}
+	if m.Due > 0 {
+		if _, err := exchange.CreateDelayInbox(c.waits, c.srv.o.Store); err != nil {
+			return err
+		}
 	}
 	if err := c.findRoute(m); err != nil || len(to.Queues) > 0 || !p.target.isQueue() {
 		return err
@@ -222,16 +233,21 @@ func (c *connection) findRoute(m *message.Published) error {
 	router, to := c.srv.o.Router, &c.intake.route
 	to.Publisher = c.rights()
 	err := router.Route(c.vhost, m, to)
-	if c.srv.o.Store.IsFollowing() {
-		if err == nil && !to.Missed {
-			return nil
-		}
-		// Another node may have just answered that the exchange or the queue exists.
-		if err := router.CatchUp(c.waits); err != nil {
-			return err
-		}
-		err = router.Route(c.vhost, m, to)
+	if !c.srv.o.Store.IsFollowing() {
+		to.Version = nil
+	} else if err != nil || to.Missed {
+		return c.routeSurely(m)
 	}
+	return err
+}
+
+// routeSurely routes a message again, by all that other nodes have declared and bound so far.
+func (c *connection) routeSurely(m *message.Published) error {
+	router, to := c.srv.o.Router, &c.intake.route
+	if err := router.CatchUp(c.waits); err != nil {
+		return err
+	}
+	err := router.Route(c.vhost, m, to)
 	to.Version = nil
 	return err
 }
@@ -240,16 +256,18 @@ func (c *connection) findRoute(m *message.Published) error {
 func (p *producer) giveBack(d *arrival, reason error) error {
 	c := p.l.s.c
 	c.srv.counts.unroutable.Add(1)
+	kind := unroutableOutcome(p.target.isTopic && reason == nil)
 	if !d.settled {
-		c.countOutcomes(wire.Released, 1)
+		c.countOutcomes(kind, 1)
 	}
-	p.settle(d, wire.State{Kind: wire.Released})
+	p.settle(d, wire.State{Kind: kind})
 	return reason
 }
 
 // refuse rejects a message. It returns an error, which detaches the link, if the client would not
 // learn of the refusal otherwise, or if the link's target is gone.
 func (p *producer) refuse(d *arrival, err error) error {
+	p.l.s.c.transactions.doom(d.txn, err)
 	if !p.relays && (is[*topic.UnknownError](err) || is[*exchange.UnknownError](err)) {
 		return p.giveBack(d, raise(wire.ResourceDeleted, "%s", explain(err).Description))
 	}

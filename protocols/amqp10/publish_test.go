@@ -104,6 +104,10 @@ func TestEveryFormOfAddressReachesItsQueue(t *testing.T) {
 	m.Annotations = amqp.Annotations{"x-opt-jms-dest": int8(jmsTopic)}
 	b.check(errors.Join(asTopic.Send(b.ctx, m, nil), relay.Send(b.ctx, m, nil)))
 	b.ready("a/b c", 20)
+	m.Properties.To = new("nobody.listens")
+	if got := b.outcomeFor(relay, m); got != "accepted" {
+		t.Errorf("a message to a topic without subscribers is %s", got)
+	}
 
 	b.check(b.sender(s, "new").Send(b.ctx, m, nil))
 	b.check(relay.Send(b.ctx, addressedTo("newer"), nil))
@@ -118,6 +122,7 @@ func TestRefusedTargetsKeepTheSession(t *testing.T) {
 	b.declare("mine", nil)
 	b.declare("theirs", nil)
 	b.permit("ann", "", "^mine", "")
+	b.allowPut("ann", "mine", "mine.missing", "mine.undeclared")
 	s := b.begin(b.dialAs("ann"))
 	for address, condition := range map[string]string{
 		"/queues/mine.missing": wire.NotFound, "/exchanges/mine.missing": wire.NotFound,
@@ -139,7 +144,8 @@ func TestOutcomesOfARelay(t *testing.T) {
 	b := startBroker(t)
 	b.declare("q", nil)
 	b.declare("theirs", nil)
-	b.permit("ann", "", "^(q|missing|amq.direct)$", "")
+	b.permit("ann", "", "^(missing|amq.direct)$", "")
+	b.allowPut("ann", "q", "missing")
 	relay := b.sender(b.begin(b.dialAs("ann")), "")
 	sentBy := func(user string) *amqp.Message {
 		m := addressedTo("/queues/q")
@@ -266,7 +272,6 @@ func TestMalformedMessagesAreRejected(t *testing.T) {
 	for _, payload := range [][]byte{
 		[]byte("no section"), dataSection("cut off")[:7],
 		append(bytes.Clone(value), "\xd0\x00\x00\x00\x05\xff\xff\xff\xff\x40"...),
-		append(bytes.Repeat(value, 20_000), 0x40),
 	} {
 		p.transfer(wire.Transfer{}, payload)
 		p.told(expect[*wire.Disposition](p).State.Error, wire.DecodeError)

@@ -1,6 +1,7 @@
 package amqp10
 
 import (
+	"errors"
 	"math"
 	"sync"
 	"sync/atomic"
@@ -151,6 +152,7 @@ func (s *session) release(why queue.Why) {
 	for _, l := range s.links {
 		l.release(why)
 	}
+	s.c.transactions.abandon(s)
 	s.releaseDeliveries(why)
 }
 
@@ -171,6 +173,9 @@ func (s *session) flow(f *wire.Flow) error {
 	if err != nil || l.silent {
 		return err
 	}
+	if !f.Properties.Get("txn-id").IsNull() {
+		return l.fail(raise(wire.NotImplemented, "transactional acquisition is not served; settle within the transaction instead"))
+	}
 	return l.fail(l.end.flow(f))
 }
 
@@ -188,13 +193,19 @@ func (s *session) transfer(t *wire.Transfer, payload []byte) (err error) {
 		s.last = l
 	}
 	if l.silent {
+		if t.State.TxnID != nil {
+			s.c.transactions.doom(t.State.TxnID, errors.New("a message was sent on a link that the broker had detached"))
+		}
 		return nil // the frame has crossed the broker's detach
 	}
 	in, ok := l.end.(*inbound)
 	if !ok {
 		return l.fail(raise(wire.IllegalState, "a receiver has sent a transfer"))
 	}
-	return l.fail(in.transfer(t, payload))
+	if err = in.transfer(t, payload); err != nil {
+		s.c.transactions.doom(t.State.TxnID, err)
+	}
+	return l.fail(err)
 }
 
 func (s *session) link(handle uint32) (*link, error) {

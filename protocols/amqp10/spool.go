@@ -12,10 +12,11 @@ type spool struct {
 type spoolEntry struct {
 	lengths [4]int // of the exchange, the routing key, the properties and the body
 	receipt int32
+	due     int64
 }
 
 func (s *spool) add(m *message.Published, receipt int32) {
-	e := spoolEntry{receipt: receipt}
+	e := spoolEntry{receipt: receipt, due: m.Due}
 	for i, part := range [...][]byte{m.Exchange, m.RoutingKey, m.Properties, m.Body} {
 		s.bytes, e.lengths[i] = append(s.bytes, part...), len(part)
 	}
@@ -31,6 +32,7 @@ func (s *spool) all(yield func(*message.Published, int32) bool) {
 			n := e.lengths[i]
 			*part, rest = rest[:n:n], rest[n:]
 		}
+		m.Due = e.due
 		if !yield(&m, e.receipt) {
 			return
 		}

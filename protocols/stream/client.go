@@ -78,6 +78,14 @@ type Channel struct {
 	Prefetch, GlobalPrefetch    int
 	Unacknowledged, Unconfirmed int
 	Consumers                   []Consumer
+	Links                       []Link // of a session of AMQP 1.0; nil for a channel of 0-9-1
+}
+
+// Link describes a link of AMQP 1.0.
+type Link struct {
+	Name, Address         string
+	Receives              bool // the client is the receiver
+	Credit, DeliveryCount uint32
 }
 
 // Consumer describes an AMQP consumer.

@@ -8,7 +8,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// CountFor returns how many records wait for a topic. AMQP messages are not among them, because
+// CountFor returns how many records wait for a topic. Messages to an exchange do not count, because
 // they are routed only when they are due. It reads all delayed messages, in the order in which they
 // travel. So a record that the scheduler moves meanwhile may count twice, but is missed only if it
 // has reached the topic.

@@ -19,7 +19,7 @@ type Waiting struct {
 
 	// Exchange holds an AMQP message back, whose key is RoutingKey.
 	Exchange, RoutingKey string
-	// Topic waits for a Kafka record. It is nil for an AMQP message.
+	// Topic waits for a Kafka record, or for an AMQP message that names it. Otherwise it is nil.
 	Topic *topic.Topic
 
 	envelope record.Record
@@ -29,7 +29,7 @@ type Waiting struct {
 // Record returns a copy of the message, as a topic would store it.
 func (w *Waiting) Record() (rec record.Record, err error) {
 	b := record.NewBuilder()
-	if w.Topic != nil {
+	if w.Topic != nil && publish.IsRecordEnvelope(w.envelope) {
 		b.Append(w.Due, w.envelope.Key, w.envelope.Value, w.envelope.AppendHeaders(nil)[1:])
 	} else if err := new(message.Converter).AppendAMQP(b, w.Due, &w.message); err != nil {
 		return rec, err
@@ -111,6 +111,11 @@ func (l *lister) open(envelope record.Record, due, floor int64) *Waiting {
 	if !publish.IsRecordEnvelope(envelope) {
 		if e, err := publish.OpenEnvelope(envelope); err == nil {
 			w.Namespace, w.Exchange, w.RoutingKey, w.message = string(e.Namespace), string(e.Exchange), string(e.Message.RoutingKey), e.Message
+			if w.Exchange == "" {
+				if w.Topic, err = l.topics.Find(w.Namespace, w.RoutingKey); err != nil {
+					w.Namespace = ""
+				}
+			}
 		}
 	} else if id, _, err := publish.ParseTarget(envelope.AppendHeaders(nil)[0]); err == nil {
 		if t, err := l.topics.FindID(id); err == nil {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -15,8 +16,11 @@ import (
 // A delayed exchange interrupts the routing of a message with a delay. Route lists the exchange's
 // stand-in among the queues: an internal topic that is in no catalog and whose shard is the inbox.
 // Gathering.Add stores an envelope there, and package delay hands it to RouteDue when it is due.
+// A message with a due time of its own is held back in the same way by the exchange that it names.
 
 const argDelayedType = "x-delayed-type"
+
+var errNoInbox = errors.New("there is no inbox for delayed messages")
 
 // matching returns the type by which the exchange chooses among its bindings.
 func (d *Declaration) matching() Type {
@@ -59,11 +63,23 @@ func CreateDelayInbox(ctx context.Context, s *logstore.Store) (logstore.Shard, e
 func (x *exchange) attachInbox(s *logstore.Store) error {
 	inbox, exists := publish.FindInbox(s)
 	if !exists {
-		return errors.New("there is no inbox for delayed messages")
+		return errNoInbox
 	}
 	x.standIn = &topic.Topic{
 		ID: topic.ID([]byte(x.id)), Namespace: x.Namespace, Name: x.Name, Internal: true, Shards: []logstore.Shard{inbox},
 	}
+	return nil
+}
+
+// holdBack makes the inbox the only destination of a message with a due time. The publisher has
+// called CreateDelayInbox.
+func (r *Router) holdBack(namespace string, to *Route) error {
+	inbox, exists := r.DelayInbox()
+	if !exists {
+		return errNoInbox
+	}
+	standIn := &topic.Topic{Namespace: namespace, Name: string(to.Message.Exchange), Internal: true, Shards: []logstore.Shard{inbox}}
+	to.Queues = append(to.Queues[:0], standIn)
 	return nil
 }
 
@@ -83,8 +99,13 @@ func (r *Router) RouteDue(envelope record.Record, to *Route) error {
 		return err
 	}
 	t := r.table.Load()
-	if x := to.lookUp(t, borrow(e.Namespace), e.Exchange); x != nil {
-		err = r.routeFrom(t, x, to)
+	if len(e.Exchange) == 0 {
+		err = r.routeByName(string(e.Namespace), nil, to)
+		r.keepBCC(to)
+	} else if x := to.lookUp(t, borrow(e.Namespace), e.Exchange); x != nil {
+		if err = r.routeFrom(t, x, to); err == nil && string(e.Exchange) == message.TopicExchange {
+			err = r.routeToSubscribers(string(e.Namespace), to)
+		}
 	}
 	to.Queues = without(to.Queues, e.Source)
 	return err

@@ -49,8 +49,10 @@ func (r *Router) Route(namespace string, m *message.Published, to *Route) error 
 	}
 	if len(m.Exchange) == 0 {
 		err := r.routeByName(namespace, checked, to)
-		r.keepBCC(to)
-		return err
+		if r.keepBCC(to); err != nil || m.Due == 0 || len(to.Queues) == 0 {
+			return err
+		}
+		return r.holdBack(namespace, to)
 	}
 	t := r.table.Load()
 	x := to.lookUp(t, namespace, m.Exchange)
@@ -64,6 +66,8 @@ func (r *Router) Route(namespace string, m *message.Published, to *Route) error 
 		return &UnknownError{namespace, string(m.Exchange)}
 	case x.Internal && !to.deadLetter:
 		return &InternalError{namespace, string(m.Exchange)}
+	case m.Due > 0:
+		return r.holdBack(namespace, to)
 	}
 	if err := r.routeFrom(t, x, to); err != nil {
 		return err

@@ -38,6 +38,8 @@ type Published struct {
 	Blind BlindKeys
 	// Chain is 0 unless the message is a dead letter.
 	Chain Chain
+	// Due is the time in Unix ms until which routing holds the message back, or 0.
+	Due int64
 }
 
 // Delivered is a message as an AMQP client gets it. All of it is valid until the converter's next call, and no longer than the record.

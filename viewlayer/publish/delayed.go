@@ -86,7 +86,7 @@ func (g *Gathering) addDelayed(to []*topic.Topic, m *message.Published, nowMilli
 		if isStandIn(t) {
 			key := appendShort(appendShort(g.envelope[:0], t.Namespace), t.Name)
 			g.envelope = append(appendShort(appendShort(key, m.Exchange), m.RoutingKey), raw...)
-			g.AddRecord(t, t.Shards[0], nowMillis+properties.Delay(), g.envelope, m.Body, g.source)
+			g.AddRecord(t, t.Shards[0], max(nowMillis+properties.Delay(), m.Due), g.envelope, m.Body, g.source)
 		}
 	}
 	return nil

@@ -218,6 +218,15 @@ declare namespace Api {
     prefetch_count: number
     messages_unacknowledged: number
     messages_unconfirmed: number
+    links?: Link[]
+  }
+
+  interface Link {
+    name: string
+    role: 'sender' | 'receiver'
+    address: string
+    credit: number
+    delivery_count: number
   }
 
   interface Session extends Named {

@@ -52,6 +52,9 @@ func (ch *channel) describe(withConsumers bool) object {
 		"messages_unacknowledged": ch.Unacknowledged, "messages_unconfirmed": ch.Unconfirmed,
 		"connection_details": conn.withPeer(object{"name": conn.name}),
 	}
+	if ch.Links != nil {
+		o["links"] = describeLinks(ch.Links)
+	}
 	if withConsumers {
 		consumers := []object{}
 		for i := range ch.Consumers {
@@ -60,6 +63,18 @@ func (ch *channel) describe(withConsumers bool) object {
 		o["consumer_details"] = consumers
 	}
 	return o
+}
+
+// describeLinks describes the links of a session of AMQP 1.0. The role is the client's.
+func describeLinks(links []stream.Link) []object {
+	all := make([]object, len(links))
+	for i, l := range links {
+		all[i] = object{"name": l.Name, "role": "sender", "address": l.Address, "credit": l.Credit, "delivery_count": l.DeliveryCount}
+		if l.Receives {
+			all[i]["role"] = "receiver"
+		}
+	}
+	return all
 }
 
 // consumersHere lists the consumers of every queue that the caller may see, whichever user has them.

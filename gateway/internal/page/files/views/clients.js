@@ -78,6 +78,8 @@ export async function connectionView({ parts: [, name] }) {
     received: bytes(c.recv_oct),
     sent: bytes(c.send_oct),
   }
+  const hasSessions = channels.items.some(ch => ch.links)
+  const links = channels.items.flatMap(ch => (ch.links ?? []).map(link => ({ ...link, session: ch.number })))
   return () => [
     heading(nameOf(c), {
       above: h('a', { href: address(['clients']) }, 'Clients'),
@@ -91,13 +93,27 @@ export async function connectionView({ parts: [, name] }) {
     ),
     channels.items.length > 0 &&
       card(
-        'Channels',
+        hasSessions ? 'Sessions' : 'Channels',
         table(channels.items, [
-          { title: 'Channel', cell: ch => [h('span', ch.number), ch.confirm && badge('confirms')] },
+          {
+            title: hasSessions ? 'Session' : 'Channel',
+            cell: ch => [h('span', ch.number), ch.confirm && !hasSessions && badge('confirms')],
+          },
           { title: 'Consumers', look: 'number', cell: ch => number(ch.consumer_count) },
           { title: 'Prefetch', look: 'number.wide', cell: ch => ch.prefetch_count || 'any' },
           { title: 'Held', look: 'number', cell: ch => number(ch.messages_unacknowledged) },
           { title: 'Unconfirmed', look: 'number.wide', cell: ch => number(ch.messages_unconfirmed) },
+        ]),
+      ),
+    links.length > 0 &&
+      card(
+        'Links',
+        table(links, [
+          { title: 'Address', cell: l => [h('span', l.address || 'any'), h('small', l.name)] },
+          { title: 'Role', cell: l => badge(l.role) },
+          { title: 'Session', look: 'number.wide', cell: l => number(l.session) },
+          { title: 'Credit', look: 'number', cell: l => number(l.credit) },
+          { title: 'Delivery count', look: 'number.wide', cell: l => number(l.delivery_count) },
         ]),
       ),
   ]

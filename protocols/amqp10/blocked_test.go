@@ -1,0 +1,174 @@
+package amqp10
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+
+	"github.com/Azure/go-amqp"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/logtest"
+	"github.com/polylog-broker/polylog/logstore/seed"
+	"github.com/polylog-broker/polylog/logstore/vfs"
+	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
+	"github.com/polylog-broker/polylog/viewlayer/exchange"
+)
+
+// fillDisk takes the disk's free space away, and returns the function that gives it back.
+func (b *broker) fillDisk() (free func()) {
+	b.fs.SetCapacity(b.fs.Used())
+	return func() { b.fs.SetCapacity(-1) }
+}
+
+// blockPublishing sends a message that needs a new file, and waits until the full disk blocks it.
+func (p *peer) blockPublishing(handle uint32) {
+	message := dataSection(string(make([]byte, 4<<20)))
+	for ; len(message) > 100_000; message = message[100_000:] {
+		p.transfer(wire.Transfer{Handle: handle, More: true}, message[:100_000])
+	}
+	p.transfer(wire.Transfer{Handle: handle}, message)
+	seed.Await(p.t, "publishing is blocked", func() bool { return p.server.Figures().PublishersBlocked == 1 })
+}
+
+func TestBlockedPublisherGetsNoCreditAndItsConnectionGoesOn(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	b.declare("q", nil)
+	b.declare("work", nil)
+	b.check(b.sender(b.session(), "work").Send(b.ctx, amqp.NewMessage([]byte("job")), nil))
+	p := b.peer()
+	credit := p.attachSender(0, targetAt("q"))
+	p.attachSender(1, targetAt("q"))
+	free := b.fillDisk()
+	defer free()
+	p.blockPublishing(1)
+	for range credit {
+		p.transfer(wire.Transfer{}, dataSection("waits"))
+	}
+	p.send(&wire.Flow{IncomingWindow: 9, Handle: wire.Some(0), Echo: true})
+	if f := expect[*wire.Flow](p); f.LinkCredit.Value != 0 || f.DeliveryCount.Value != credit {
+		t.Fatalf("a blocked link has %+v", f)
+	}
+	if !b.isBlocked() {
+		t.Error("no connection is shown as blocked")
+	}
+	p.receive(2, "work", 1)
+	expect[*wire.Transfer](p)
+
+	free()
+	accepted, renewed := uint32(0), false
+	for accepted < credit+1 || !renewed {
+		switch f := p.next().(type) {
+		case *wire.Disposition:
+			if accepted += f.Last - f.First + 1; f.State.Kind != wire.Accepted {
+				t.Fatalf("got %+v", f)
+			}
+		case *wire.Flow:
+			renewed = renewed || f.Handle.Value == 0 && f.LinkCredit.Value > 0
+		}
+	}
+	b.ready("q", int64(credit+1))
+}
+
+func (b *broker) isBlocked() (blocked bool) {
+	for _, c := range b.clients.Clients() {
+		blocked = blocked || c.Blocked.Load()
+	}
+	return blocked
+}
+
+// receive attaches a link to a source, and gives it credit.
+func (p *peer) receive(handle uint32, address string, credit uint32) {
+	p.t.Helper()
+	p.send(&wire.Attach{Name: "receiver", Handle: handle, Role: wire.Receiver, Source: &wire.Source{Terminus: wire.Terminus{Address: address}}})
+	expect[*wire.Attach](p)
+	p.send(&wire.Flow{IncomingWindow: 1 << 20, Handle: wire.Some(handle), LinkCredit: wire.Some(credit)})
+}
+
+func TestOverrunCreditEndsTheLink(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	b.declare("q", nil)
+	p := b.peer()
+	credit := p.attachSender(0, targetAt("q"))
+	defer b.fillDisk()()
+	p.blockPublishing(0)
+	for range credit {
+		p.transfer(wire.Transfer{}, dataSection("body"))
+	}
+	p.told(expect[*wire.Detach](p).Error, wire.TransferLimitExceeded)
+}
+
+// lagging is a node's access to the replicated log with the longest possible delay: the node hears
+// of other nodes' transactions only when it proposes one itself.
+type lagging struct {
+	*logtest.Order
+	heard    atomic.Uint64
+	proposed chan struct{}
+}
+
+func (l *lagging) Propose(ctx context.Context, proposal []byte) error {
+	err := l.Order.Propose(ctx, proposal)
+	select {
+	case l.proposed <- struct{}{}:
+	default:
+	}
+	return err
+}
+
+func (l *lagging) Follow(ctx context.Context, after uint64, deliver func(uint64, []byte) error) error {
+	return l.Order.Follow(ctx, after, func(seq uint64, proposal []byte) error {
+		for seq > l.heard.Load() {
+			select {
+			case <-l.proposed:
+				l.heard.Store(uint64(l.Len()))
+			case <-ctx.Done():
+				return ctx.Err()
+			}
+		}
+		return deliver(seq, proposal)
+	})
+}
+
+func TestLaggingNodeRoutesByTheLatestBindings(t *testing.T) {
+	t.Parallel()
+	order := logtest.New()
+	current := startOn(t, logstore.Options{FS: vfs.NewMem(), Sequencer: order})
+	behind := startOn(t, logstore.Options{FS: vfs.NewMem(), Sequencer: &lagging{Order: order, proposed: make(chan struct{}, 1)}})
+	relay := behind.sender(behind.session(), "")
+	want := func(to, outcome string) {
+		t.Helper()
+		if got := behind.outcomeFor(relay, addressedTo(to)); got != outcome {
+			t.Fatalf("%s: got %s, want %s", to, got, outcome)
+		}
+	}
+	current.declare("q", map[string]any{"x-max-length": 2, "x-overflow": "reject-publish"})
+	want("/queues/q", "accepted")
+	current.check(current.router.Declare(current.ctx, exchange.Declaration{Namespace: "/", Name: "x", Type: exchange.Fanout}))
+	want("/exchanges/x", "released")
+	current.bind("x", "", "q")
+	want("/exchanges/x", "accepted")
+	current.bind("amq.fanout", "", "q")
+	want("/exchanges/amq.fanout", wire.ResourceLimitExceeded)
+	current.check(current.router.Unbind(current.ctx, exchange.Binding{Namespace: "/", Source: "x", Destination: "q"}))
+	want("/exchanges/x", "released")
+	current.check(current.router.Delete(current.ctx, "/", "x", false))
+	want("/exchanges/x", wire.NotFound)
+	current.ready("q", 2)
+}
+
+func TestMessagesAreRejectedWithoutAMajority(t *testing.T) {
+	t.Parallel()
+	order := logtest.New()
+	b := startOn(t, logstore.Options{FS: vfs.NewMem(), Sequencer: order})
+	b.declare("q", nil)
+	l := b.sender(b.session(), "/queues/q")
+	order.Cut()
+	defer order.Mend()
+	if got := b.outcomeFor(l, amqp.NewMessage(nil)); got != wire.ConnectionForced {
+		t.Errorf("the outcome is %s", got)
+	}
+	order.Mend()
+	b.check(l.Send(b.ctx, amqp.NewMessage(nil), nil))
+}

@@ -1,0 +1,252 @@
+package amqp10
+
+import (
+	"encoding/binary"
+	"errors"
+	"slices"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
+	"github.com/polylog-broker/polylog/viewlayer/exchange"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/publish"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
+)
+
+// uncommittedMax bounds the bytes in all transactions of a connection.
+const uncommittedMax = 128 << 20
+
+// transaction is what a client has published and settled under one txn-id. It is in memory only,
+// and belongs to the reader.
+type transaction struct {
+	of        *coordinator
+	published spool
+	bytes     int   // of published, as the limits count them
+	failure   error // the first reason for which the transaction can only roll back
+
+	// One holder commits atomically, so all settled deliveries are of one session. They are out of its
+	// ledger, and count as unsettled until the transaction ends.
+	session *session
+	settled map[outcome][]unsettled
+	answers []wire.Disposition // to the dispositions that the client has left unsettled
+}
+
+// transactions are the open transactions of a connection.
+type transactions struct {
+	open  map[string]*transaction // by id
+	drawn uint64                  // the number of ids so far
+	bytes int                     // that they have published
+}
+
+func (ts *transactions) declare(of *coordinator) (id []byte) {
+	if ts.open == nil {
+		ts.open = map[string]*transaction{}
+	}
+	ts.drawn++
+	id = binary.BigEndian.AppendUint64(nil, ts.drawn)
+	ts.open[string(id)] = &transaction{of: of}
+	of.open++
+	return id
+}
+
+func (ts *transactions) find(id []byte) (*transaction, error) {
+	if tx := ts.open[string(id)]; tx != nil {
+		return tx, nil
+	}
+	return nil, raise(unknownTransaction, "the connection has no open transaction with the id %.32x", id)
+}
+
+// doom makes the transaction of a refused delivery roll back, if it has one. A client need not wait
+// for outcomes within a transaction, and would otherwise commit only a part of its work.
+func (ts *transactions) doom(id []byte, reason error) {
+	if tx := ts.open[string(id)]; tx != nil && tx.failure == nil {
+		tx.failure = reason
+	}
+}
+
+// abandon gives up the settlements of a session that ends, whose holder requeues their messages.
+func (ts *transactions) abandon(s *session) {
+	for id, tx := range ts.open {
+		if tx.session == s {
+			ts.doom([]byte(id), errors.New("the session of its deliveries has ended"))
+			tx.session, tx.settled, tx.answers = nil, nil, nil
+		}
+	}
+}
+
+// forgetTransaction frees the id and the memory of a transaction that has ended.
+func (c *connection) forgetTransaction(id string, tx *transaction) {
+	delete(c.transactions.open, id)
+	tx.of.open--
+	c.transactions.bytes -= tx.bytes
+	c.countReceived()
+}
+
+// publishIn adds a message that was just routed to the transaction of its delivery. The route has
+// only shown that the message is valid, and the commit routes it again.
+func (p *producer) publishIn(d *arrival, m *message.Published) error {
+	c := p.l.s.c
+	tx, err := c.transactions.find(d.txn)
+	if err != nil {
+		return p.refuse(d, err)
+	}
+	if to := &c.intake.route; len(to.Queues) == 0 && !p.target.isTopic {
+		if to.Version != nil {
+			if err := c.routeSurely(m); err != nil {
+				return p.refuse(d, err)
+			}
+		}
+		if len(to.Queues) == 0 {
+			return p.giveBack(d, nil)
+		}
+	}
+	size := len(m.Exchange) + len(m.RoutingKey) + len(m.Properties) + len(m.Body) + messageOverhead
+	switch {
+	case tx.bytes+size > publish.GatheringMax:
+		return p.refuse(d, raise(wire.ResourceLimitExceeded, "a transaction publishes at most %d bytes; commit more often", publish.GatheringMax))
+	case c.transactions.bytes+size > uncommittedMax:
+		return p.refuse(d, raise(wire.ResourceLimitExceeded, "the open transactions of a connection hold at most %d bytes; commit more often", uncommittedMax))
+	}
+	tx.bytes += size
+	c.transactions.bytes += size
+	tx.published.add(m, noReceipt)
+	if p.partial == nil { // otherwise the transaction inherits the memory of the message's frames
+		if err := c.awaitMemory(); err != nil {
+			return err
+		}
+	}
+	p.settle(d, wire.State{Kind: wire.Accepted})
+	return nil
+}
+
+// settleIn adds the client's outcome for a range of deliveries to their transaction.
+func (s *session) settleIn(d *wire.Disposition) error {
+	tx, err := s.c.transactions.find(d.State.TxnID)
+	switch {
+	case err != nil:
+		return err
+	case d.State.Kind == wire.NoState && !d.Settled:
+		return nil
+	case tx.session != nil && tx.session != s:
+		err = raise(wire.NotImplemented, "a transaction that settles the deliveries of several sessions is not served")
+	case d.State.UndeliverableHere && d.State.Annotations.Len() > 0:
+		err = raise(wire.NotImplemented, "annotations of a modified message are not served within a transaction")
+	}
+	if err != nil {
+		s.c.transactions.doom(d.State.TxnID, err)
+		return err
+	}
+	entries := s.takeUnsettled(d.First, d.Last)
+	if len(entries) == 0 {
+		return nil
+	}
+	if tx.session == nil {
+		tx.session, tx.settled = s, map[outcome][]unsettled{}
+	}
+	how := outcomeOf(&d.State)
+	tx.settled[how] = append(tx.settled[how], entries...)
+	if !d.Settled {
+		state := wire.State{Kind: d.State.Kind, DeliveryFailed: d.State.DeliveryFailed, UndeliverableHere: d.State.UndeliverableHere}
+		tx.answers = append(tx.answers, wire.Disposition{Role: wire.Sender, First: d.First, Last: d.Last, Settled: true, State: state})
+	}
+	return nil
+}
+
+// rollBack requeues the messages that the transaction has settled.
+func (tx *transaction) rollBack(why queue.Why) {
+	for _, entries := range tx.settled {
+		tx.session.settle(outcome{requeued, why}, entries)
+	}
+	for _, d := range tx.answers {
+		d.State = wire.State{Kind: wire.Released}
+		tx.session.send(&d)
+	}
+}
+
+// commit stores the publishes, accepts and rejects as one durable transaction of the log. After an
+// error nothing has taken effect, unless the error is the broker's own.
+func (tx *transaction) commit() error {
+	s := tx.of.l.s
+	c := s.c
+	if tx.session != nil {
+		s = tx.session
+	}
+	if tx.failure != nil {
+		return tx.failure
+	}
+	if err := c.settled(); err != nil {
+		return err
+	}
+	messages, unroutable, err := c.routeAll(&tx.published)
+	if err != nil {
+		return err
+	}
+	accepts, rejects := tx.settled[outcome{kind: accepted}], tx.settled[outcome{kind: discarded}]
+	if messages.Len()+len(accepts)+len(rejects) > 0 {
+		err = s.holder().Commit(c.waits, leasesOf(accepts), leasesOf(rejects), messages)
+	}
+	if errors.Is(err, logstore.ErrConflict) {
+		return raise(wire.PreconditionFailed, "%v", err)
+	} else if err != nil {
+		return err
+	}
+	c.countCommit(len(tx.published.entries), unroutable, len(accepts), len(rejects))
+
+	// Requeueing may follow the commit, because a crash in between requeues too.
+	for how, entries := range tx.settled {
+		if how.kind == requeued {
+			s.settle(how, entries)
+		}
+	}
+	s.freeRoom(slices.Concat(accepts, rejects))
+	for _, d := range tx.answers {
+		s.send(&d)
+	}
+	return nil
+}
+
+func leasesOf(entries []unsettled) []queue.Lease {
+	leases := make([]queue.Lease, len(entries))
+	for i, e := range entries {
+		leases[i] = e.lease
+	}
+	return leases
+}
+
+// routeAll routes a transaction's messages by the current bindings and rights.
+func (c *connection) routeAll(published *spool) (messages *publish.Gathering, unroutable int, err error) {
+	o := &c.srv.o
+	if len(published.entries) > 0 && o.Store.IsFollowing() {
+		if err := o.Router.CatchUp(c.waits); err != nil {
+			return nil, 0, err
+		}
+	}
+	messages = &publish.Gathering{Log: o.Store, Gate: o.Router.Gate()}
+	to, now := exchange.Route{Publisher: c.rights()}, o.Now().UnixMilli()
+	for m := range published.all {
+		if err := o.Router.Route(c.vhost, m, &to); err != nil {
+			return nil, 0, err
+		}
+		if len(to.Queues) == 0 {
+			unroutable++
+		}
+		if err := messages.Add(to.Queues, &to.Message, now); err != nil {
+			return nil, 0, err
+		}
+	}
+	return messages, unroutable, nil
+}
+
+func (c *connection) countCommit(published, unroutable, accepts, rejects int) {
+	counts := &c.srv.counts
+	counts.confirmed.Add(int64(published))
+	counts.unroutable.Add(int64(unroutable))
+	counts.acknowledged.Add(int64(accepts))
+	counts.rejected.Add(int64(rejects))
+	if published > unroutable {
+		counts.publishCommits.Add(1)
+	}
+	if accepts+rejects > 0 {
+		counts.settleCommits.Add(1)
+	}
+}
