@@ -2,7 +2,7 @@
 // clients that are not ours what the documents promise. Each file is named by its promise:
 //
 //	crash_test.go       nothing is lost or forged when the broker is killed, again and again
-//	crossing_test.go    what goes in by one protocol comes out by each as the table says
+//	crossing*_test.go   what goes in by one protocol comes out by each as the table says
 //	taking_test.go      taking messages away: what must never happen, line by line
 //	hostile_test.go     a client that misbehaves harms nobody else
 //	shutdown_test.go    an orderly end tells clients and loses nothing

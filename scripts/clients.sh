@@ -49,4 +49,6 @@ if [ ! -e bin/clients/rabbitmqadmin/rabbitmqadmin ]; then
 fi
 
 install_jars clients e2e/clients/spring/pom.xml bin/clients/spring
+install_jars clients e2e/clients/boot/pom.xml bin/clients/boot
+install_jars clients e2e/clients/jms/pom.xml bin/clients/jms
 scripts/peers.sh kafka

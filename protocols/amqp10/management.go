@@ -136,4 +136,11 @@ func (r *replies) flow(f *wire.Flow) error {
 // recheck has nothing to check, because each request is checked.
 func (r *replies) recheck() error { return nil }
 
-func (r *replies) release(queue.Why) { r.waiting = nil }
+func (r *replies) release(queue.Why) {
+	s := r.l.s
+	r.waiting = nil
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.dropStalled(r.l)
+	s.sendStalled()
+}
