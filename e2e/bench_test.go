@@ -32,6 +32,7 @@ func TestBenchFindsEveryMessageOfTheBroker(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{})
 	amqp, kafka := "amqp -url amqp://"+b.AMQP+"/ -json ", "kafka -broker "+b.Kafka+" -json "
+	amqp10 := "amqp10 -url amqp://" + b.AMQP + "/ -json "
 	mqtt := "mqtt -url mqtt://guest:guest@" + b.MQTT + " -json "
 	for _, c := range []struct {
 		args                              string
@@ -48,6 +49,8 @@ func TestBenchFindsEveryMessageOfTheBroker(t *testing.T) {
 		{amqp + "-messages 300 -feature limits", 300, 300, 300},
 		{amqp + "-messages 300 -feature dead-letter -queues 2 -producers 2 -multiple 5", 300, 300, 300},
 		{amqp + "-messages 300 -feature priority", 300, 300, 300},
+		{amqp10 + "-messages 3000 -producers 3 -consumers 2 -queues 3 -credit 50 -multiple 20", 3000, 3000, 3000},
+		{amqp10 + "-messages 20 -size 300000 -confirm-window 3 -settled", 20, 20, 0},
 		{mqtt + "-messages 3000 -producers 3 -consumers 2 -backlog 300", 3000, 6000, 6000},
 		{mqtt + "-messages 1000 -qos 2 -version 3.1.1", 1000, 1000, 1000},
 		{mqtt + "-messages 1000 -qos 0 -version 3.1", 1000, 1000, 0},

@@ -22,7 +22,7 @@ import (
 // comparison is the broker to compare with, and what `polylog bench` is told about the two.
 type comparison struct {
 	name  string
-	part  string // of polylog bench: amqp, kafka, mqtt or lag
+	part  string // of polylog bench: amqp, amqp10, kafka, mqtt or lag
 	start starter
 	loads []string
 }
@@ -46,6 +46,7 @@ func beside(nodes int, launch func() (*contestant, error)) starter {
 
 var comparisons = []comparison{
 	{"amqp", "amqp", beside(1, one(harness.LaunchRabbitMQ)), []string{"-producers", "1,2,4", "-consumers", "1,2,4"}},
+	{"amqp10", "amqp10", beside(1, one(harness.LaunchRabbitMQ)), []string{"-producers", "1,2", "-consumers", "1,2", "-steady", "0", "-latency-target", "0"}},
 	{"exchanges", "amqp", beside(1, one(harness.LaunchRabbitMQ)), []string{"-exchange", "fanout,topic,headers", "-steady", "0", "-latency-target", "0"}},
 	{"features", "amqp", beside(1, one(harness.LaunchRabbitMQ)), []string{"-feature", "limits,dead-letter,priority", "-steady", "0", "-latency-target", "0"}},
 	{"kafka", "kafka", beside(1, one(harness.LaunchKafka)), kafkaLoads("3")},
@@ -144,7 +145,7 @@ func polylog(nodes int, serve []string) (*contestant, error) {
 // between returns which brokers `polylog bench` drives. theirs may be nil.
 func (c comparison) between(ours, theirs *contestant) []string {
 	switch c.part {
-	case "amqp":
+	case "amqp", "amqp10":
 		return []string{"-url", urls(ours.amqp), "-against", urls(theirs.amqp)}
 	case "kafka":
 		return []string{"-broker", strings.Join(ours.kafka, ","), "-against", strings.Join(theirs.kafka, ",")}

@@ -1,5 +1,5 @@
-// Package bench measures a broker through AMQP 0-9-1, Kafka or MQTT. It works with Polylog and with
-// other brokers, and implements `polylog bench amqp`, `kafka`, `mqtt` and `lag`.
+// Package bench measures a broker through AMQP, Kafka or MQTT. It works with Polylog and with other
+// brokers, and implements `polylog bench amqp`, `amqp10`, `kafka`, `mqtt` and `lag`.
 //
 // A load has producers and consumers, each with its own connection. Every message carries its
 // sender, its number and the time. A run reports the rate, the latencies of confirms and deliveries,
