@@ -120,6 +120,9 @@ func startChaos(t *testing.T, r *rand.Rand, s script) *chaosWorld {
 		w.feeders.Go(func() { w.publisher(name, a) })
 		w.takers.Go(func() { w.consumer(name, b) })
 		w.takers.Go(func() { w.getter(name, c) })
+		d, e := fork(), fork()
+		w.feeders.Go(func() { w.sender10(name, d) })
+		w.takers.Go(func() { w.receiver10(name, e) })
 	}
 	for i := range 2 {
 		a, b := fork(), fork()

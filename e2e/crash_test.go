@@ -116,8 +116,10 @@ func (w *crashWorld) begin(r *rand.Rand) {
 	fork := func() *rand.Rand { return rand.New(rand.NewPCG(r.Uint64(), r.Uint64())) }
 	for _, name := range crashTaken {
 		if name != crashEvents {
-			r := fork()
-			w.feeders.Go(func() { w.publisher(name, r) })
+			a, b, c := fork(), fork(), fork()
+			w.feeders.Go(func() { w.publisher(name, a) })
+			w.feeders.Go(func() { w.sender10(name, b) })
+			w.takers.Go(func() { w.receiver10(name, c) })
 		}
 		a, b := fork(), fork()
 		w.takers.Go(func() { w.consumer(name, a) })

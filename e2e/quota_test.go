@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	amqp10 "github.com/Azure/go-amqp"
 	"github.com/eclipse/paho.golang/paho"
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -80,6 +81,17 @@ func TestQuotasHoldInEveryProtocol(t *testing.T) {
 					must(t, err)
 					for range count {
 						next(t, deliveries)
+					}
+				},
+				"AMQP 1.0": func() {
+					_, s, err := dial10(t, "amqp://"+b.AMQP, nil)
+					must(t, err)
+					l, err := s.NewReceiver(t.Context(), "linked", &amqp10.ReceiverOptions{Credit: count})
+					must(t, err)
+					for range count {
+						must(t, send10(t.Context(), s, "linked", body))
+						_, err := l.Receive(t.Context(), nil)
+						must(t, err)
 					}
 				},
 				"MQTT": func() {

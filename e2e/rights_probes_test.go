@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"hash/crc32"
 	"io"
@@ -10,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	amqp10 "github.com/Azure/go-amqp"
 	"github.com/eclipse/paho.golang/paho"
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -28,6 +30,7 @@ type prober struct {
 	b                     *harness.Broker
 	vhost, user, password string
 	amqp                  *amqp.Connection
+	amqp10                *amqp10.Session
 	kafka                 *kgo.Client
 	mqtt                  *paho.Client
 }
@@ -41,6 +44,8 @@ func newProber(t *testing.T, b *harness.Broker, vhost, user, password string) *p
 	p.amqp, err = amqp.Dial(fmt.Sprintf("amqp://%s:%s@%s/%s", user, password, b.AMQP, vhost))
 	must(t, err)
 	t.Cleanup(func() { p.amqp.Close() })
+	_, p.amqp10, err = dial10(t, "amqp://"+b.AMQP, &amqp10.ConnOptions{SASLType: amqp10.SASLTypePlain(user, password), HostName: "vhost:" + vhost})
+	must(t, err)
 	p.kafka = kafkaClient(t, b, namingVersions(), kgo.SASL(plain.Auth{User: login, Pass: password}.AsMechanism()))
 	conn, err := net.Dial("tcp", b.MQTT)
 	must(t, err)
@@ -65,6 +70,13 @@ func (p *prober) byAMQP(operation func(*amqp.Channel) error) bool {
 		p.t.Fatal(e)
 	}
 	return false
+}
+
+func (p *prober) byAMQP10(err error) bool {
+	if !errors.Is(err, errNoRight) {
+		must(p.t, err)
+	}
+	return err == nil
 }
 
 // byHTTP puts the vhost in place of the path's %s.
@@ -164,6 +176,8 @@ func (p *prober) probe() map[string]bool {
 		may[action+" by AMQP"] = p.byAMQP(func(ch *amqp.Channel) error {
 			return ch.Publish(strings.TrimPrefix(exchange, "amq.default"), key, false, false, amqp.Publishing{})
 		})
+		address := strings.Replace("/exchanges/"+exchange+"/"+key, "/exchanges/amq.default/", "/queues/", 1)
+		may[action+" by AMQP 1.0"] = p.byAMQP10(send10(p.t.Context(), p.amqp10, address, nil))
 		may[action+" by HTTP"] = p.byHTTP("POST", "exchanges/%s/"+exchange+"/publish",
 			`{"routing_key":"`+key+`","properties":{},"payload":"","payload_encoding":"string"}`)
 	}
@@ -181,6 +195,7 @@ func (p *prober) probe() map[string]bool {
 		may["read "+name+" by Kafka"] = p.fetches(name)
 	}
 	may["get by AMQP"] = p.byAMQP(func(ch *amqp.Channel) error { _, _, err := ch.Get("orders", false); return err })
+	may["get by AMQP 1.0"] = p.byAMQP10(attach10(p.t.Context(), p.amqp10, "/queues/orders"))
 	may["get by HTTP"] = p.byHTTP("POST", "queues/%s/orders/get", `{"count":1,"ackmode":"ack_requeue_false","encoding":"auto"}`)
 	may["see settings by Kafka"] = p.describesSettings("events")
 	may["change settings by Kafka"] = p.altersSettings("events")

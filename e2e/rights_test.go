@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	amqp10 "github.com/Azure/go-amqp"
 	"github.com/eclipse/paho.golang/paho"
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -43,6 +44,12 @@ func (c rightsClient) byAMQP(operation func(*amqp.Channel) error) error {
 		return e
 	}
 	return errNoRight
+}
+
+func (c rightsClient) session10() *amqp10.Session {
+	_, s, err := dial10(c.t, "amqp://"+c.b.AMQP, &amqp10.ConnOptions{SASLType: amqp10.SASLTypePlain(c.user, "sesame")})
+	must(c.t, err)
+	return s
 }
 
 func (c rightsClient) byKafka(operation func(context.Context, *kgo.Client) error, opts ...kgo.Opt) error {
@@ -92,8 +99,9 @@ func (c rightsClient) writes() map[string]error {
 		"Kafka": c.byKafka(func(ctx context.Context, client *kgo.Client) error {
 			return client.ProduceSync(ctx, &kgo.Record{Topic: "orders"}).FirstErr()
 		}),
-		"MQTT": c.publishByMQTT(),
-		"HTTP": c.byHTTP("exchanges/%2F/amq.default/publish", `{"routing_key":"orders","properties":{},"payload":"","payload_encoding":"string"}`),
+		"MQTT":     c.publishByMQTT(),
+		"AMQP 1.0": send10(c.t.Context(), c.session10(), "/queues/orders", nil),
+		"HTTP":     c.byHTTP("exchanges/%2F/amq.default/publish", `{"routing_key":"orders","properties":{},"payload":"","payload_encoding":"string"}`),
 	}
 }
 
@@ -102,7 +110,8 @@ func (c rightsClient) reads() map[string]error {
 		"AMQP": c.byAMQP(func(ch *amqp.Channel) error { _, _, err := ch.Get("orders", false); return err }),
 		"Kafka": c.byKafka(func(ctx context.Context, client *kgo.Client) error { return client.PollRecords(ctx, 1).Err() },
 			kgo.ConsumeTopics("orders")),
-		"HTTP": c.byHTTP("queues/%2F/orders/get", `{"count":1,"ackmode":"ack_requeue_true","encoding":"auto"}`),
+		"AMQP 1.0": attach10(c.t.Context(), c.session10(), "/queues/orders"),
+		"HTTP":     c.byHTTP("queues/%2F/orders/get", `{"count":1,"ackmode":"ack_requeue_true","encoding":"auto"}`),
 	}
 }
 
@@ -148,8 +157,8 @@ func TestWhatOneProtocolRefusesAllRefuse(t *testing.T) {
 		check("writes", u.writes, c.writes())
 		check("reads", u.reads, c.reads())
 	}
-	if n := ready(t, openChannel(t, dialAMQP(t, b)), "orders"); n != 1+2*4 {
-		t.Errorf("the queue has %d messages, want the first and four of each writer", n)
+	if n := ready(t, openChannel(t, dialAMQP(t, b)), "orders"); n != 1+2*5 {
+		t.Errorf("the queue has %d messages, want the first and five of each writer", n)
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	amqp10 "github.com/Azure/go-amqp"
 	"github.com/IBM/sarama"
 	paho "github.com/eclipse/paho.mqtt.golang"
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -54,6 +55,15 @@ func (g guarded) amqp(p proof) (*amqp.Connection, error) {
 	if err == nil {
 		g.t.Cleanup(func() { conn.Close() })
 	}
+	return conn, err
+}
+
+func (g guarded) amqp10(p proof) (*amqp10.Conn, error) {
+	login := amqp10.SASLTypePlain("", p.token)
+	if p.token == "" {
+		login = amqp10.SASLTypeExternal("")
+	}
+	conn, _, err := dial10(g.t, "amqps://"+g.Broker.TLS.AMQP, &amqp10.ConnOptions{TLSConfig: g.tls(p), SASLType: login})
 	return conn, err
 }
 
@@ -117,6 +127,9 @@ func TestAllProtocolsJudgeTokensAndCertificatesAlike(t *testing.T) {
 	} {
 		errs := map[string]error{"Kafka": g.produce(c.proof, "t")}
 		_, errs["AMQP"] = g.amqp(c.proof)
+		if c.token != largest { // go-amqp cannot send a login of that size
+			_, errs["AMQP 1.0"] = g.amqp10(c.proof)
+		}
 		_, errs["MQTT"] = g.mqtt("tls://"+g.Broker.TLS.MQTT, c.proof)
 		_, errs["WebSocket"] = g.mqtt("wss://"+g.Broker.TLS.WebSocket, c.proof)
 		if c.token != "" {
@@ -151,13 +164,15 @@ func TestExpiryClosesAConnectionUnlessItsTokenIsRenewed(t *testing.T) {
 	t.Parallel()
 	g := startGuarded(t)
 	var expiring, renewed *amqp.Connection
+	var expiring10 *amqp10.Conn
 	var device paho.Client
 	life := 2 * time.Second
 	await(t, "logins with a short token", func() error {
 		life += time.Second // A busy machine needs a longer one.
-		var errs [3]error
+		var errs [4]error
 		p := proof{token: g.Token("service", harness.AllScopes, life)}
 		expiring, errs[0] = g.amqp(p)
+		expiring10, errs[3] = g.amqp10(p)
 		device, errs[1] = g.mqtt("tls://"+g.Broker.TLS.MQTT, p)
 		if renewed, errs[2] = g.amqp(p); errs[2] == nil {
 			errs[2] = renewed.UpdateSecret(g.Token("service", harness.AllScopes, time.Hour), "renewal")
@@ -165,7 +180,7 @@ func TestExpiryClosesAConnectionUnlessItsTokenIsRenewed(t *testing.T) {
 		return errors.Join(errs[:]...)
 	})
 	await(t, "the expiry", func() error {
-		if !expiring.IsClosed() || device.IsConnectionOpen() {
+		if !expiring.IsClosed() || expiring10.Err() == nil || device.IsConnectionOpen() {
 			return errors.New("a connection is open")
 		}
 		return nil

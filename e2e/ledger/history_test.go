@@ -42,6 +42,8 @@ var operations = []operation{
 	{4, declared((*subject).get)},
 	{2, declared((*subject).requeue)},
 	{2, declared((*subject).consume)},
+	{3, declared((*subject).send10)},
+	{2, declared((*subject).receive10)},
 	{3, (*subject).share},
 	{2, declared((*subject).addGroup)},
 	{1, declared((*subject).addSession)},

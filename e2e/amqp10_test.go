@@ -1,0 +1,103 @@
+package e2e
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"strings"
+	"testing"
+
+	amqp10 "github.com/Azure/go-amqp"
+
+	"github.com/polylog-broker/polylog/e2e/harness"
+)
+
+// dial10 opens a connection of AMQP 1.0 with a session, whose beginning shows that the broker has
+// admitted the client.
+func dial10(t *testing.T, address string, o *amqp10.ConnOptions) (*amqp10.Conn, *amqp10.Session, error) {
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	conn, err := amqp10.Dial(ctx, address, o)
+	if err != nil {
+		return nil, nil, err
+	}
+	t.Cleanup(func() { conn.Close() })
+	s, err := conn.NewSession(ctx, nil)
+	return conn, s, err
+}
+
+// send10 sends a message on a new link. The error is errNoRight if a right is missing.
+func send10(ctx context.Context, s *amqp10.Session, address string, body []byte) error {
+	l, err := s.NewSender(ctx, address, nil)
+	if err == nil {
+		err = l.Send(ctx, amqp10.NewMessage(body), nil)
+	}
+	return orNoRight10(err)
+}
+
+// attach10 attaches a receiver without credit. The error is errNoRight if a right is missing.
+func attach10(ctx context.Context, s *amqp10.Session, address string) error {
+	l, err := s.NewReceiver(ctx, address, &amqp10.ReceiverOptions{Credit: -1})
+	if err == nil {
+		err = l.Close(ctx)
+	}
+	return orNoRight10(err)
+}
+
+func orNoRight10(err error) error {
+	if e, ok := errors.AsType[*amqp10.Error](err); ok && e.Condition == amqp10.ErrCondUnauthorizedAccess {
+		return errNoRight
+	}
+	return err
+}
+
+func TestAMQP10ShowsInTheAPIAndTheMetricsAndEndsInOrder(t *testing.T) {
+	t.Parallel()
+	b := harness.Start(t, harness.Options{Alone: true})
+	conn, s, err := dial10(t, "amqp://"+b.AMQP, &amqp10.ConnOptions{ContainerID: "shop"})
+	must(t, err)
+	must(t, send10(t.Context(), s, "orders", nil))
+	shows := func(path string, parts ...string) (text string) {
+		t.Helper()
+		res, err := http.Get("http://guest:guest@" + b.HTTP + "/api/" + path)
+		must(t, err)
+		defer res.Body.Close()
+		body, err := io.ReadAll(res.Body)
+		must(t, err)
+		for _, part := range parts {
+			if !strings.Contains(string(body), part) {
+				t.Errorf("%s lacks %s: %s", path, part, body)
+			}
+		}
+		return string(body)
+	}
+	shows("connections", `"protocol":"AMQP 1-0"`, `"user_provided_name":"shop"`, `"channels":1`)
+	_, port, _ := strings.Cut(shows("connections?columns=peer_port"), ":")
+	name := "127.0.0.1:" + strings.TrimRight(port, "}]\n") + " -> " + b.AMQP + " (1)"
+	shows("channels/"+url.PathEscape(name), `"address":"orders"`, `"role":"sender"`, `"delivery_count":1`)
+	for _, metric := range []string{"polylog_amqp10_connections", "polylog_amqp10_links", "polylog_amqp_channels", "polylog_amqp_confirmed_total"} {
+		if n, err := figureOf(b, metric); n != 1 {
+			t.Errorf("%s is %v, %v", metric, n, err)
+		}
+	}
+
+	must(t, b.Stop())
+	<-conn.Done()
+	if e, ok := errors.AsType[*amqp10.ConnError](conn.Err()); !ok || e.RemoteErr == nil || e.RemoteErr.Condition != amqp10.ErrCondConnectionForced {
+		t.Errorf("the connection ended with %v", conn.Err())
+	}
+
+	b.Setenv("POLYLOG_AMQP_V1", "false")
+	must(t, b.Start())
+	sock, err := net.Dial("tcp", b.AMQP)
+	must(t, err)
+	defer sock.Close()
+	_, err = sock.Write([]byte("AMQP\x03\x01\x00\x00"))
+	must(t, err)
+	if answer, _ := io.ReadAll(sock); string(answer) != "AMQP\x00\x00\x09\x01" {
+		t.Errorf("with amqp.v1 off the answer is %q", answer)
+	}
+}
