@@ -38,6 +38,8 @@ type Published struct {
 	Blind BlindKeys
 	// Chain is 0 unless the message is a dead letter.
 	Chain Chain
+	// Due is the time in Unix ms until which routing holds the message back, or 0.
+	Due int64
 }
 
 // Delivered is a message as an AMQP client gets it. All of it is valid until the converter's next call, and no longer than the record.
@@ -88,6 +90,9 @@ type Converter struct {
 	// CloudEvents adds the attributes of a CloudEvent from AMQP under Kafka's names. Programs before
 	// revision 4 cannot read such records.
 	CloudEvents bool
+	// KeepSections leaves SectionsHeader in the headers of a message from AMQP 1.0. It is for a
+	// message that will be stored again.
+	KeepSections bool
 
 	properties Properties
 	meta       []byte                // the reserved header

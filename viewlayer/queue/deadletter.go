@@ -52,6 +52,8 @@ type deaths struct {
 	// whole says that the transaction is a client's, which cannot leave messages to the next one.
 	whole  bool
 	memory *budget.Reservation // for reading the messages; see finder.memory
+
+	annotations message.Table // see message.Death
 }
 
 // deathRun counts consecutive messages with the same fate.
@@ -132,6 +134,7 @@ func (d *deaths) open(v *View) *post {
 	if d.post == nil {
 		d.post = v.openPost()
 		d.post.finder.memory, d.post.finder.patient = d.memory, d.whole
+		d.post.annotations = d.annotations
 	}
 	return d.post
 }
@@ -170,7 +173,7 @@ func (d *deaths) reset() {
 		d.post.close()
 	}
 	clear(d.runs)
-	d.runs, d.post = d.runs[:0], nil
+	d.runs, d.post, d.annotations = d.runs[:0], nil, message.Table{}
 }
 
 // planRejects collects the deaths of the rejected messages among those touched in a claim.

@@ -29,6 +29,12 @@ type stall struct {
 	how    settlement
 }
 
+// weight is what the stall counts towards stalledMax. Annotations count by their memory.
+func (s *stall) weight() int {
+	const leaseBytes = 16
+	return len(s.leases) + len(s.how.annotations.Bytes())/leaseBytes
+}
+
 func isDiskFull(err error) bool {
 	_, full := errors.AsType[*logstore.DiskFullError](err)
 	return full
@@ -70,7 +76,7 @@ func (h *Holder) stall(claims []*claim, how *settlement, cause error) bool {
 		h.v.later(h.resume)
 	}
 	h.stalls.waiting = append(h.stalls.waiting, s)
-	h.stalls.messages += len(s.leases)
+	h.stalls.messages += s.weight()
 	return true
 }
 
@@ -86,7 +92,7 @@ func (h *Holder) resume(ctx context.Context) (done bool, err error) {
 		} else if err != nil {
 			return false, err
 		}
-		h.stalls = stalls{h.stalls.waiting[1:], h.stalls.messages - len(s.leases)}
+		h.stalls = stalls{h.stalls.waiting[1:], h.stalls.messages - s.weight()}
 	}
 	h.stalls = stalls{}
 	return true, nil
