@@ -28,6 +28,9 @@ const (
 	storeMax = 1 << 44
 	// startLimit is how long an embedded server may take until it accepts connections.
 	startLimit = 30 * time.Second
+	// routeRetries is how often, once a second, a server tries again to reach a node that is no seed.
+	// A new node's name may not resolve at first. There is a limit, because the node may be removed.
+	routeRetries = 300
 )
 
 // broker is the NATS that carries the order: a server in this process, or one elsewhere.
@@ -134,6 +137,7 @@ func serverOptions(o *Options, name string) (*server.Options, error) {
 		Cluster: server.ClusterOpts{
 			Name: o.Name, Host: host, Port: port, Advertise: o.Advertise, Username: clientUser, Password: o.Secret, PoolSize: 1,
 			PingInterval: 2 * time.Second, MaxPingsOut: 2, Compression: server.CompressionOpts{Mode: server.CompressionOff},
+			ConnectRetries: routeRetries,
 		},
 	}
 	o.TLS.secureRoutes(&opts.Cluster)

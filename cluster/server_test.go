@@ -1,0 +1,93 @@
+package cluster
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+
+	"github.com/nats-io/nats-server/v2/server"
+
+	"github.com/polylog-broker/polylog/logstore/seed"
+)
+
+// closedPort reserves an address that accepts no connections until open is called.
+func closedPort(t *testing.T) (address string, open func() net.Listener) {
+	fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM, 0)
+	must(t, err)
+	socket := os.NewFile(uintptr(fd), "socket")
+	t.Cleanup(func() { socket.Close() })
+	must(t, syscall.Bind(fd, &syscall.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}}))
+	bound, err := syscall.Getsockname(fd)
+	must(t, err)
+	return fmt.Sprint("127.0.0.1:", bound.(*syscall.SockaddrInet4).Port), func() net.Listener {
+		must(t, syscall.Listen(fd, 16))
+		l, err := net.FileListener(socket)
+		must(t, err)
+		t.Cleanup(func() { l.Close() })
+		return l
+	}
+}
+
+func forward(l net.Listener, to string) {
+	for in, err := l.Accept(); err == nil; in, err = l.Accept() {
+		out, err := net.Dial("tcp", to)
+		if err != nil {
+			in.Close()
+			continue
+		}
+		for _, way := range [][2]net.Conn{{in, out}, {out, in}} {
+			go func() {
+				io.Copy(way[0], way[1])
+				way[0].Close()
+			}()
+		}
+	}
+}
+
+// failedRoutes counts the routes whose first attempt has failed.
+type failedRoutes struct {
+	*natsLog
+	count *atomic.Int32
+}
+
+func (f failedRoutes) Warnf(string, ...any) {}
+
+func (f failedRoutes) Errorf(format string, _ ...any) {
+	if strings.HasPrefix(format, "Error trying to connect to route") {
+		f.count.Add(1)
+	}
+}
+
+// On Kubernetes, the name of a new pod resolves only some time after the others have heard of it.
+func TestNodesThatAreNoSeedsTryAgainToReachEachOther(t *testing.T) {
+	t.Parallel()
+	var failed atomic.Int32
+	start := func(name, advertise string, seeds ...string) *server.Server {
+		opts, err := serverOptions(&Options{Name: "test", Listen: "127.0.0.1:1", Advertise: advertise, Secret: "secret", Seeds: seeds}, name)
+		must(t, err)
+		opts.Cluster.Port = server.RANDOM_PORT
+		s, err := server.NewServer(opts)
+		must(t, err)
+		s.SetLogger(failedRoutes{&natsLog{errorf: t.Errorf, fail: func(string) {}}, &failed}, false, false)
+		s.Start()
+		t.Cleanup(s.Shutdown)
+		if !s.ReadyForConnections(startLimit) {
+			t.Fatalf("%s does not start", name)
+		}
+		return s
+	}
+	first := start("seed", "").ClusterAddr().String()
+	never, _ := closedPort(t)
+	early := start("early", never, first)
+	seed.Await(t, "the route to the seed", func() bool { return early.NumRoutes() == 2 })
+	address, open := closedPort(t)
+	late := start("late", address, first)
+	seed.Await(t, "the failure of both routes", func() bool { return failed.Load() >= 2 })
+	go forward(open(), late.ClusterAddr().String())
+	seed.Await(t, "the link", func() bool { return early.NumRemotes() == 2 && late.NumRemotes() == 2 })
+}
