@@ -19,6 +19,6 @@
 // configuration.
 //
 // Packages: config (what may be set), auth (who may come in), admin (HTTP), internal/api (the
-// HTTP API), internal/stats, metrics, spelling (hints), cli (commands), bench (load).
+// HTTP API), internal/stats, metrics, spelling (hints), cli (commands), bench (load), internal/probe.
 // The caller is cli/serve.go. Start with gateway.go.
 package gateway

@@ -5,6 +5,7 @@ func commands() []Command {
 	return []Command{
 		serveCommand(),
 		readyCommand(),
+		probeCommand(),
 		configCommand(),
 		certsCommand(),
 		topicCommand(),

@@ -1,0 +1,102 @@
+// Package probe checks a running broker as its clients see it. It sends one message by each
+// protocol into a temporary queue, and reads all of them by each protocol.
+package probe
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net"
+	"slices"
+	"strings"
+	"time"
+)
+
+// tlsPrefix begins the address of a listener with TLS.
+const tlsPrefix = "tls://"
+
+// Broker says how to reach a broker. An address is HOST:PORT or tls://HOST:PORT. Kafka and MQTT are
+// left out if their address is empty.
+type Broker struct {
+	AMQP, Kafka, MQTT string
+	User, Password    string
+	Trust             *x509.CertPool // nil: the system's authorities
+}
+
+// client is a connection by one protocol, which is subscribed to the queue.
+type client interface {
+	send(ctx context.Context, body string) error
+	receive(ctx context.Context) (bodies []string, err error)
+	close() error
+}
+
+// Run probes the broker, and writes a line for each protocol that has received all messages.
+func (b *Broker) Run(ctx context.Context, out io.Writer) (err error) {
+	queue := "polylog-probe-" + strings.ToLower(rand.Text()[:12])
+	var names []string
+	clients := map[string]client{}
+	for _, p := range []struct {
+		name, address string
+		connect       func(ctx context.Context, queue string) (client, error)
+	}{{"AMQP", b.AMQP, b.connectAMQP}, {"Kafka", b.Kafka, b.connectKafka}, {"MQTT", b.MQTT, b.connectMQTT}} {
+		if p.address == "" {
+			continue
+		}
+		c, failure := p.connect(ctx, queue)
+		if failure != nil {
+			return fmt.Errorf("connecting to %s by %s: %w", p.address, p.name, failure)
+		}
+		defer func() { err = errors.Join(err, c.close()) }()
+		names, clients[p.name] = append(names, p.name), c
+	}
+	for _, name := range names {
+		if err := clients[name].send(ctx, name); err != nil {
+			return fmt.Errorf("sending by %s: %w", name, err)
+		}
+	}
+	for _, name := range names {
+		if err := receiveAll(ctx, clients[name], names); err != nil {
+			return fmt.Errorf("receiving by %s: %w", name, err)
+		}
+		fmt.Fprintf(out, "%s received what was sent by %s\n", name, strings.Join(names, ", "))
+	}
+	return nil
+}
+
+func receiveAll(ctx context.Context, c client, senders []string) error {
+	missing := map[string]bool{}
+	for _, name := range senders {
+		missing[name] = true
+	}
+	for len(missing) > 0 {
+		bodies, err := c.receive(ctx)
+		if err != nil {
+			return fmt.Errorf("nothing came from %s: %w", strings.Join(slices.Sorted(maps.Keys(missing)), ", "), err)
+		}
+		for _, body := range bodies {
+			delete(missing, body)
+		}
+	}
+	return nil
+}
+
+// closeTime is how long a connection outlives the probe's deadline, so that the queue is deleted.
+const closeTime = 5 * time.Second
+
+// dial connects to an address. The connection fails soon after the context's deadline.
+func (b *Broker) dial(ctx context.Context, address string) (conn net.Conn, err error) {
+	if hostPort, secure := strings.CutPrefix(address, tlsPrefix); secure {
+		conn, err = (&tls.Dialer{Config: &tls.Config{RootCAs: b.Trust}}).DialContext(ctx, "tcp", hostPort)
+	} else {
+		conn, err = new(net.Dialer).DialContext(ctx, "tcp", address)
+	}
+	if err == nil {
+		context.AfterFunc(ctx, func() { time.AfterFunc(closeTime, func() { conn.Close() }) })
+	}
+	return conn, err
+}
