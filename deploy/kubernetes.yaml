@@ -1,71 +1,108 @@
-# Three nodes that are one broker. docs/containers.md says how to apply this file.
-apiVersion: v1
-kind: Service
-metadata:
-  name: polylog-nodes
-spec:
-  clusterIP: None
-  publishNotReadyAddresses: true # Nodes must find each other before they are ready.
-  selector: {app: polylog}
-  ports:
-    - {name: cluster, port: 7000}
-    - {name: kafka, port: 9092}
----
-apiVersion: v1
-kind: Service
-metadata:
-  name: polylog
-spec:
-  selector: {app: polylog}
-  ports:
-    - {name: amqp, port: 5672}
-    - {name: kafka, port: 9092}
-    - {name: mqtt, port: 1883}
-    - {name: http, port: 15672}
----
+# Three nodes that are one broker. docs/kubernetes.md says how to apply this file.
+# `scripts/chart.sh render` makes it from the Helm chart.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: polylog
+  labels:
+    app.kubernetes.io/name: polylog
+    app.kubernetes.io/instance: "polylog"
 spec:
-  maxUnavailable: 1
+  maxUnavailable: 1 # The replicated log has three copies, also with five nodes.
   selector:
-    matchLabels: {app: polylog}
+    matchLabels:
+      app: polylog
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: polylog-nodes
+  labels:
+    app.kubernetes.io/name: polylog
+    app.kubernetes.io/instance: "polylog"
+    app.kubernetes.io/component: nodes
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true # Nodes must find each other before they are ready.
+  selector:
+    app: polylog
+  ports:
+    - {name: cluster, port: 7000}
+    - {name: http, port: 15672}
+    - {name: kafka, port: 9092}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: polylog
+  labels:
+    app.kubernetes.io/name: polylog
+    app.kubernetes.io/instance: "polylog"
+spec:
+  selector:
+    app: polylog
+  ports:
+    - {name: amqp, port: 5672}
+    - {name: http, port: 15672}
+    - {name: kafka, port: 9092}
+    - {name: mqtt, port: 1883}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: polylog
+  labels:
+    app.kubernetes.io/name: polylog
+    app.kubernetes.io/instance: "polylog"
+  annotations:
+    polylog/persistence: 50Gi
 spec:
   serviceName: polylog-nodes
   replicas: 3
   podManagementPolicy: Parallel # No node is ready alone.
   minReadySeconds: 60
   selector:
-    matchLabels: {app: polylog}
+    matchLabels:
+      app: polylog
   template:
     metadata:
-      labels: {app: polylog}
+      labels:
+        app: polylog
+      annotations:
+        polylog/config: |
+          kafka:
+            anonymous: auto
+          mqtt:
+            anonymous: none
     spec:
       terminationGracePeriodSeconds: 45
       enableServiceLinks: false # They would be variables that begin with POLYLOG_.
       automountServiceAccountToken: false
       securityContext:
-        runAsNonRoot: true
-        runAsUser: 1000
-        runAsGroup: 1000
         fsGroup: 1000
         fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: {type: RuntimeDefault}
+        runAsGroup: 1000
+        runAsNonRoot: true
+        runAsUser: 1000
+        seccompProfile:
+          type: RuntimeDefault
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
-            matchLabels: {app: polylog}
+            matchLabels:
+              app: polylog
       containers:
         - name: polylog
-          image: registry.example.org/polylog:VERSION # where you pushed the result of `make image`
+          image: "registry.example.org/polylog:VERSION"
+          imagePullPolicy: IfNotPresent
+          terminationMessagePolicy: FallbackToLogsOnError
+          securityContext:
+            readOnlyRootFilesystem: true
+            allowPrivilegeEscalation: false
+            capabilities: {drop: [ALL]}
+          args: [serve, --config, /etc/polylog/config/polylog.yaml]
           env:
             - name: NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
@@ -81,15 +118,35 @@ spec:
               value: $(POLYLOG_NODE).$(NODES):7000
             - name: POLYLOG_CLUSTER_SEEDS
               value: polylog-0.$(NODES):7000,polylog-1.$(NODES):7000,polylog-2.$(NODES):7000
+            - name: POLYLOG_AMQP_LISTEN
+              value: ":5672"
+            - name: POLYLOG_HTTP_LISTEN
+              value: ":15672"
+            - name: POLYLOG_KAFKA_LISTEN
+              value: ":9092"
+            - name: POLYLOG_KAFKA_ADVERTISE
+              value: $(POLYLOG_NODE).$(NODES):9092
+            - name: POLYLOG_MQTT_LISTEN
+              value: ":1883"
             - name: POLYLOG_CLUSTER_SECRET
-              valueFrom: {secretKeyRef: {name: polylog, key: cluster-secret}}
+              valueFrom: {secretKeyRef: {name: "polylog", key: cluster-secret}}
             - name: POLYLOG_USERS
-              valueFrom: {secretKeyRef: {name: polylog, key: users}}
-            - name: POLYLOG_MQTT_ANONYMOUS
-              value: none # A sidecar proxy would make every client look local.
+              valueFrom: {secretKeyRef: {name: "polylog", key: users}}
+            # The commands log in with these under `kubectl exec`.
+            - name: POLYLOG_CLIENT_USER
+              valueFrom: {secretKeyRef: {name: "polylog", key: username, optional: true}}
+            - name: POLYLOG_CLIENT_PASSWORD
+              valueFrom: {secretKeyRef: {name: "polylog", key: password, optional: true}}
+          ports:
+            - {name: amqp, containerPort: 5672}
+            - {name: http, containerPort: 15672}
+            - {name: kafka, containerPort: 9092}
+            - {name: mqtt, containerPort: 1883}
+          # /healthz also answers 200 while a node catches up or waits for a majority.
           startupProbe:
             httpGet: {path: /healthz, port: 15672}
             periodSeconds: 2
+            timeoutSeconds: 5
             failureThreshold: 300
           livenessProbe:
             httpGet: {path: /healthz, port: 15672}
@@ -97,15 +154,22 @@ spec:
           readinessProbe:
             httpGet: {path: /readyz, port: 15672}
             periodSeconds: 2
+            timeoutSeconds: 2
           resources:
-            requests: {cpu: 500m, memory: 1Gi}
-            limits: {memory: 1Gi}
-          securityContext:
-            readOnlyRootFilesystem: true
-            allowPrivilegeEscalation: false
-            capabilities: {drop: [ALL]}
+            limits:
+              memory: 1Gi
+            requests:
+              cpu: 500m
+              memory: 1Gi
           volumeMounts:
             - {name: data, mountPath: /data}
+            - {name: config, mountPath: /etc/polylog/config}
+      volumes:
+        - name: config
+          downwardAPI:
+            items:
+              - path: polylog.yaml
+                fieldRef: {fieldPath: "metadata.annotations['polylog/config']"}
   volumeClaimTemplates:
     - metadata:
         name: data

@@ -1,4 +1,4 @@
-# Read by clients.sh, page.sh and peers.sh (bash): installs Debian packages that are missing, and what a list names into a folder when the list has changed.
+# Read by the scripts that install something (bash): installs Debian packages that are missing, and what a list names into a folder when the list has changed.
 
 # have_all COMMAND...: whether all are there.
 have_all() {
@@ -75,4 +75,15 @@ fill_with_jars() {
 		printf 'Maven failed:\n%s\n' "$said" >&2
 		exit 1
 	}
+}
+
+# fill_from_conda_forge LIST FOLDER
+fill_from_conda_forge() {
+	local conda
+	conda=$(command -v micromamba || command -v mamba || command -v conda) || {
+		printf '%s: micromamba, mamba or conda is needed to install what %s names\n' "$0" "$1" >&2
+		exit 1
+	}
+	rmdir "$2" # conda wants to create the folder
+	"$conda" create --quiet --yes --prefix "$2" --override-channels --channel conda-forge --file "$1" >/dev/null || exit 1
 }

@@ -20,19 +20,10 @@ debian_service() {
 # With a version, `go install` builds outside of our module and leaves go.mod alone.
 mochi() { GOBIN=$PWD/bin/peers/mochi go install github.com/mochi-mqtt/server/v2/cmd@v2.7.9; }
 
-# fill_with_conda LIST FOLDER: installs the packages of the list from conda-forge.
-fill_with_conda() {
-	rmdir "$2" # conda wants to create the folder
-	"$conda" create --quiet --yes --prefix "$2" --override-channels --channel conda-forge --file "$1" >/dev/null || exit 1
-}
-
 rabbitmq() {
-	local list=e2e/harness/rabbitmq-conda.txt conda
+	local list=e2e/harness/rabbitmq-conda.txt
 	changed "$list" bin/peers/rabbitmq || return 0
-	if conda=$(command -v micromamba || command -v mamba || command -v conda) &&
-		(install_list peers fill_with_conda "$list" bin/peers/rabbitmq); then
-		return
-	fi
+	if (install_list peers fill_from_conda_forge "$list" bin/peers/rabbitmq); then return; fi
 	echo "peers: RabbitMQ 4 cannot be had from conda-forge; using Debian's RabbitMQ"
 	debian_service rabbitmq-server
 }

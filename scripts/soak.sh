@@ -23,7 +23,8 @@
 #   fuzz      each fuzz target
 #   upgrade   a rolling upgrade from each release, which is built from the git history; go install
 #   import    moving in from the real RabbitMQ, Kafka and Mosquitto, which it installs, under load and kills
-#   package   the .tar.gz and the .deb for this machine are built, unpacked and run; needs dpkg-deb
+#   package   a release for this machine is built, unpacked and run; needs dpkg-deb
+#   kubernetes  the chart on a real Kubernetes, which it installs: upgraded, grown, shrunk and drained under load; needs root
 #   peers     starting and stopping the brokers to compare with, where they are installed; the transaction checker on Kafka, and without fencing;
 #             definitions that go from RabbitMQ to Polylog and back
 #
@@ -43,7 +44,7 @@ m) total=$((total * 60)) ;;
 h) total=$((total * 3600)) ;;
 esac
 shift
-parts='chaos sick disks rolling second kills mistakes clock leaks ledger seams moving outbox scale memory nodes random fuzz upgrade import package peers'
+parts='chaos sick disks rolling second kills mistakes clock leaks ledger seams moving outbox scale memory nodes random fuzz upgrade import package kubernetes peers'
 [ $# -gt 0 ] || set -- ${parts/ scale/}
 for name in "$@"; do
 	[[ $name =~ ^(${parts// /|})$ ]] || usage
@@ -73,6 +74,7 @@ part() {
 	upgrade) go test -count=1 -timeout 30m -run 'RollingUpgrade|GoInstalls' ./e2e ;;
 	import) scripts/peers.sh rabbitmq kafka mosquitto && go test -count=1 -timeout 30m -run 'TestReal.*MovesIn' ./e2e ;;
 	package) go test -count=1 -timeout 30m -run PackagedBroker ./e2e ;;
+	kubernetes) go test -count=1 -timeout 60m -v -run OnKubernetes ./e2e/kubernetes ;;
 	peers) scripts/peers.sh kafka rabbitmq && go test -count=1 -p 1 -run 'Peers|ComeFromRabbitMQ|TransactionChecker' ./e2e/harness ./e2e ;;
 	esac
 }
@@ -93,7 +95,7 @@ for name in "$@"; do
 			cat "$printed"
 			printf '%s: FAILED after %d s\n' "$name" "$((SECONDS - began))"
 		fi
-		[[ $name != peers && $name != package && $name != scale && $name != memory && $name != upgrade ]] && [ "$SECONDS" -lt "$until" ] || break # these have nothing random
+		[[ $name != peers && $name != package && $name != kubernetes && $name != scale && $name != memory && $name != upgrade ]] && [ "$SECONDS" -lt "$until" ] || break # these have nothing random
 	done
 done
 printf '%d runs, %d failed\n' "$runs" "$failed"

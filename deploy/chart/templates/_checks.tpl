@@ -1,0 +1,86 @@
+{{/* Refuses the values that the schema cannot judge. */}}
+{{- define "polylog.checkValues" -}}
+{{- $name := include "polylog.name" . }}
+{{- $config := .Values.config | default dict }}
+{{- $listeners := include "polylog.listeners" . | fromJson }}
+{{- if not (regexMatch "^[a-z][a-z0-9-]{0,49}$" $name) }}
+  {{- fail (printf "the release's name gives %q, which must begin with a letter, and have at most 50 letters, digits and hyphens" $name) }}
+{{- end }}
+
+{{- $secret := "it belongs in the Secret; see existingSecret" }}
+{{- $owned := dict "data" "the chart sets it" "node" "the chart sets it" "users" $secret "cluster.secret" $secret
+  "cluster.listen" "the chart sets it" "cluster.advertise" "the chart sets it" "cluster.seeds" "the chart sets it"
+  "cluster.nats" "the chart uses the embedded NATS server"
+  "kafka.advertise" "use kafka.external.address" "kafka.advertise_tls" "use kafka.external.address"
+  "tls.cert" "use tls.secretName" "tls.key" "use tls.secretName"
+  "http.secret" "set POLYLOG_HTTP_SECRET from a Secret in extraEnv" }}
+{{- if .Values.definitions }}
+  {{- $_ := set $owned "definitions" "the value definitions is set too" }}
+{{- end }}
+{{- range $section, $settings := $config }}
+  {{- if contains "." $section }}
+    {{- fail (printf "config has the key %q: write it as nested maps" $section) }}
+  {{- end }}
+  {{- $keys := list $section }}
+  {{- if kindIs "map" $settings }}
+    {{- range keys $settings }}{{ $keys = append $keys (print $section "." .) }}{{ end }}
+  {{- end }}
+  {{- range $key := $keys }}
+    {{- with get $owned $key }}{{ fail (printf "config.%s is refused: %s" $key .) }}{{ end }}
+  {{- end }}
+{{- end }}
+
+{{- if not $listeners.http }}
+  {{- fail "config.http.listen must not be empty: the probes need it" }}
+{{- end }}
+{{- $ports := dict }}
+{{- range $port, $l := $listeners }}
+  {{- $key := trimPrefix "POLYLOG_" $l.variable | lower | replace "_listen" ".listen" }}
+  {{- with get $ports (toString $l.port) }}{{ fail (printf "config.%s and config.%s have the same port" . $key) }}{{ end }}
+  {{- $_ := set $ports (toString $l.port) $key }}
+  {{- if and (hasSuffix "_tls" $key) (not $.Values.tls.secretName) }}{{ fail (printf "config.%s needs tls.secretName" $key) }}{{ end }}
+{{- end }}
+{{- if hasKey (.Values.podLabels | default dict) "app" }}
+  {{- fail "podLabels.app is refused: the chart selects its pods by it" }}
+{{- end }}
+{{- with .Values.definitions }}
+  {{- with (fromJson .).Error }}{{ fail (printf "definitions must be the text of a JSON file, as --set-file gives it: %s" .) }}{{ end }}
+{{- end }}
+
+{{- with include "polylog.external" . }}
+  {{- $external := $.Values.kafka.external }}
+  {{- $port := splitList ":" $external.address | last }}
+  {{- if not (hasKey $listeners .) }}
+    {{- fail (printf "kafka.external.address needs the listener %s, which config turns off" .) }}
+  {{- else if and (gt (int $.Values.replicas) 1) (not (contains "{index}" (eq $external.type "NodePort" | ternary $port $external.address))) }}
+    {{- fail "kafka.external.address must differ for each pod: use {index} in it, and with the type NodePort in its port" }}
+  {{- else if gt (replace "{index}" "4" $port | atoi) 65535 }}
+    {{- fail "kafka.external.address has a port above 65535" }}
+  {{- end }}
+{{- end }}
+
+{{- if and (eq (int .Values.replicas) 4) (ne .Values.leaving (print $name "-4")) }}
+  {{- fail (printf "replicas must be 1, 3 or 5; 4 is only a step from 5 to 3, and needs leaving=%s-4" $name) }}
+{{- end }}
+{{- end }}
+
+{{/* Refuses an upgrade that would harm the running cluster, or that Kubernetes would refuse halfway. */}}
+{{- define "polylog.checkChange" -}}
+{{- $name := include "polylog.name" . }}
+{{- $new := int .Values.replicas }}
+{{- with include "polylog.running" . | fromJson }}
+  {{- $old := int .spec.replicas }}
+  {{- $last := printf "%s-%d" $name (sub $old 1) }}
+  {{- if and (gt $old 1) (eq $new 1) }}
+    {{- fail "replicas: a cluster cannot shrink to one node" }}
+  {{- else if and (lt $new $old) (or (ne (sub $old $new) 1) (ne $.Values.leaving $last)) }}
+    {{- fail (printf "replicas: the cluster has %d nodes, and shrinks by one at a time: set replicas=%d and leaving=%s, and follow the notes that Helm then prints" $old (sub $old 1) $last) }}
+  {{- else if and (eq $old 4) (eq $new 3) (lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "data-%s-4" $name)) }}
+    {{- fail (printf "replicas: %s-4 has not left yet: run 'polylog cluster remove %s-4' in a pod, and delete the claim data-%s-4" $name $name $name) }}
+  {{- end }}
+  {{- $was := dig "metadata" "annotations" "polylog/persistence" "" . }}
+  {{- if and $was (ne $was (include "polylog.persistence" $)) }}
+    {{- fail (printf "persistence was %q, and a StatefulSet cannot change it: enlarge the claims, run 'kubectl delete statefulset %s --cascade=orphan', and upgrade again" $was $name) }}
+  {{- end }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,141 @@
+package kubernetes
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"go.yaml.in/yaml/v4"
+
+	"github.com/polylog-broker/polylog/gateway/config"
+	"github.com/polylog-broker/polylog/logstore/seed"
+)
+
+var installHelm = sync.OnceValues(func() (string, error) { return output("scripts/chart.sh", "install") })
+
+// render runs helm template for the release shop in the namespace prod. It returns the objects, or
+// Helm's complaint.
+func render(t *testing.T, values string) (string, error) {
+	seed.Soak(t) // make lint runs these tests, because they need a download
+	t.Parallel()
+	_, err := installHelm()
+	must(t, err)
+	cmd := exec.Command("bin/kubernetes/helm/bin/helm", "template", "shop", "deploy/chart", "--namespace", "prod", "--values", "-")
+	var complaint strings.Builder
+	cmd.Dir, cmd.Stdin, cmd.Stderr = root, strings.NewReader(values), &complaint
+	text, err := cmd.Output()
+	if err != nil {
+		return complaint.String(), err
+	}
+	return string(text), nil
+}
+
+func TestChartNamesAWrongValue(t *testing.T) {
+	for values, want := range map[string]string{
+		"replicas: 2":                                          "/replicas",
+		"replicas: 4":                                          "leaving=shop-polylog-4",
+		"tls: {secret: x}":                                     "'secret' not allowed",
+		"persistence: {size: 50GB}":                            "/persistence/size",
+		"config: {cluster: {secret: x}}":                       "config.cluster.secret",
+		"config: {cluster.seeds: x}":                           "cluster.seeds",
+		"config: {http: {listen: ''}}":                         "config.http.listen",
+		"config: {amqp: {listen: '127.0.0.1:5672'}}":           "config.amqp.listen",
+		"config: {amqp: {listen: ':1883'}}":                    "config.amqp.listen and config.mqtt.listen",
+		"config: {mqtt: {listen_tls: ':8883'}}":                "config.mqtt.listen_tls needs tls.secretName",
+		"definitions: definitions.json":                        "definitions must be the text",
+		"kafka: {external: {address: 'kafka.example.com:94'}}": "kafka.external.address must differ",
+	} {
+		t.Run(values, func(t *testing.T) {
+			if text, err := render(t, values); err == nil || !strings.Contains(text, want) {
+				t.Errorf("got %v, and no complaint with %q in:\n%s", err, want, text)
+			}
+		})
+	}
+}
+
+// settings returns the configuration of the pod with the index 1, as kubelet and broker put it together.
+func settings(t *testing.T, objects string) *config.Config {
+	var set struct {
+		Spec struct {
+			Template struct {
+				Metadata struct{ Annotations map[string]string }
+				Spec     struct {
+					Containers []struct {
+						Env []struct{ Name, Value string }
+					}
+				}
+			}
+		}
+	}
+	for document := range strings.SplitSeq(objects, "\n---\n") { // Only the StatefulSet has these fields.
+		must(t, yaml.Unmarshal([]byte(document), &set))
+	}
+	provided := map[string]string{
+		"NAMESPACE": "prod", "POLYLOG_NODE": "shop-polylog-1", "POD_INDEX": "1", "HOST_IP": "192.0.2.1",
+		"POLYLOG_CLUSTER_SECRET": "secret", "POLYLOG_USERS": "[{name: app, password: x}]",
+	}
+	var env, earlier []string
+	for _, v := range set.Spec.Template.Spec.Containers[0].Env {
+		value := provided[v.Name] + strings.NewReplacer(earlier...).Replace(v.Value)
+		earlier = append(earlier, "$("+v.Name+")", value)
+		env = append(env, v.Name+"="+value)
+	}
+	file := filepath.Join(t.TempDir(), "polylog.yaml")
+	must(t, os.WriteFile(file, []byte(set.Spec.Template.Metadata.Annotations["polylog/config"]), 0o600))
+	c, err := config.Load(file, env, nil)
+	must(t, err)
+	if len(c.Warnings) > 0 {
+		t.Errorf("the broker warns: %q", c.Warnings)
+	}
+	return c
+}
+
+func TestChartRefusesAnonymousClientsByDefault(t *testing.T) {
+	objects, err := render(t, "replicas: 1")
+	must(t, err)
+	if c := settings(t, objects); c.Kafka.Anonymous != "none" || c.MQTT.Anonymous != "none" || c.Clustered() {
+		t.Errorf("a single node has %+v, %+v and %+v", c.Kafka, c.MQTT, c.Cluster)
+	}
+}
+
+func TestChartWithEveryOption(t *testing.T) {
+	objects, err := render(t, `
+replicas: 5
+config: {mqtt: {sessions_max: 3000000, rules: [{filter: "+/$x", topic: t}]}, websocket: {listen: ":8083"}}
+existingSecret: mine
+tls: {secretName: certificate}
+definitions: "{}"
+kafka: {external: {address: "kafka-{index}.example.com:443", annotations: {host: "kafka-{index}"}}}
+serviceMonitor: {enabled: true, labels: {release: prometheus}}
+prometheusRule: {enabled: true}
+networkPolicy: {enabled: true, from: [{namespaceSelector: {}}]}
+extraVolumes: [{name: more, emptyDir: {}}]
+extraVolumeMounts: [{name: more, mountPath: /more}]
+extraEnv: [{name: POLYLOG_HTTP_SECRET, value: x}]
+podLabels: {team: shop}
+podAnnotations: {a: b}
+tolerations: [{operator: Exists}]
+`)
+	must(t, err)
+	c := settings(t, objects)
+	if len(c.Cluster.Seeds) != 3 || !slices.Contains(c.Cluster.Seeds, c.Cluster.Advertise) {
+		t.Errorf("the node is at %s, and the seeds are %q", c.Cluster.Advertise, c.Cluster.Seeds)
+	}
+	if want := "internal://shop-polylog-1.shop-polylog-nodes.prod.svc:9093,external://kafka-1.example.com:443"; c.Kafka.AdvertiseTLS != want {
+		t.Errorf("Kafka clients are told %s, want %s", c.Kafka.AdvertiseTLS, want)
+	}
+	if c.MQTT.Sessions != 3000000 || len(c.MQTT.Rules) != 1 {
+		t.Errorf("the settings have not arrived: %+v", c.MQTT)
+	}
+	must(t, hasAll(objects, []string{
+		"name: shop-polylog-kafka-4", `"host": "kafka-4"`, "{name: websocket, port: 8083}", "- port: 8083",
+		"release: prometheus", "replacement: polylog-objects", "alert: PolylogNodeDown", "{{ $labels.instance }}",
+	}))
+	if strings.Contains(objects, "cluster-secret: ") {
+		t.Error("a secret is generated beside existingSecret")
+	}
+}

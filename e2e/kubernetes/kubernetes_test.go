@@ -1,0 +1,184 @@
+package kubernetes
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/logstore/seed"
+)
+
+const (
+	// install shortens the pause between two restarts, which is harder on the clients.
+	install = "helm install polylog deploy/chart --set minReadySeconds=5 "
+	upgrade = "helm upgrade polylog deploy/chart --reset-then-reuse-values "
+	crossed = "MQTT received what was sent by AMQP, Kafka, MQTT"
+)
+
+// The test needs root on Debian, and conda-forge. Its parts take turns, because they share the nodes.
+func TestOnKubernetes(t *testing.T) {
+	seed.Soak(t)
+	c := startCluster(t)
+	t.Run("defaults", func(t *testing.T) { testDefaults(c.namespace(t, "defaults")) })
+	t.Run("day-two", func(t *testing.T) { testDayTwo(c.namespace(t, "day-two")) })
+	t.Run("options", func(t *testing.T) { testOptions(c.namespace(t, "options")) })
+	t.Run("manifest", func(t *testing.T) { testManifest(c.namespace(t, "manifest")) })
+
+	// The network has no way out, so the kernel counts each attempt to reach an outside address.
+	for line := range strings.Lines(execute(t, "scripts/kubernetes.sh", "run", c.dir, "nstat", "-asz", "IpOutNoRoutes", "IpExtInNoRoutes")) {
+		if counter := strings.Fields(line); len(counter) > 1 && counter[1] != "0" {
+			t.Errorf("something has tried to leave the cluster: %s", line)
+		}
+	}
+}
+
+func testDefaults(n *namespace) {
+	n.refuses(install+"--set config.retention.tme=1h", "retention.tme", "did you mean")
+	n.run("helm uninstall polylog")
+	printed := n.follow(n.run("helm install polylog deploy/chart"))
+	must(n.t, hasAll(printed, []string{crossed, `"routed":true`, "Hello"}))
+
+	// Even a client in the broker's own pod needs a login, and guest is none.
+	n.refuses("echo guest | kubectl exec -i polylog-0 -- /polylog probe -user guest -password-file -", "403")
+	n.refuses("kubectl exec polylog-0 -- /polylog bench mqtt -messages 1 -patience 3s", "refused the connection")
+	n.refuses("kubectl exec polylog-0 -- /polylog bench kafka -messages 1 -patience 3s")
+	n.shows(`secret() { kubectl get secret polylog -o jsonpath={.data.monitoring-$1} | base64 -d; }
+		for pod in $(kubectl get pod -l app=polylog -o jsonpath={..podIP}); do
+			curl -sf -u $(secret username):$(secret password) http://$pod:15672/metrics/per-object
+		done`, `rabbitmq_queue_messages_ready{vhost="/",queue="hello"} 1`)
+
+	const state = "kubectl get secret polylog -o jsonpath={.data}; kubectl get pod -l app=polylog -o jsonpath={..metadata.uid}"
+	before := n.run(state)
+	n.refuses(upgrade+"--set config.retention.time=soon", "retention.time", "soon")
+	n.refuses(upgrade+"--set persistence.size=60Gi", "persistence", "--cascade=orphan")
+	n.refuses(upgrade+"--set replicas=1", "replicas", "cannot shrink")
+	n.run("kubectl delete statefulset polylog --cascade=orphan; " + upgrade + "--set persistence.size=60Gi")
+	n.settle(3)
+	if n.run(state) != before {
+		n.t.Error("the secret or the pods have changed")
+	}
+
+	n.run("helm uninstall polylog --wait; kubectl wait --for delete pod -l app=polylog --timeout 2m; " + install)
+	n.settle(3)
+	n.shows("kubectl exec polylog-0 -- /polylog queue peek hello", "Hello")
+}
+
+func testDayTwo(n *namespace) {
+	n.run(install + "--set image.tag=released")
+	n.settle(3)
+	n.startClients()
+	n.plannedStep("the upgrade from the last release", func() {
+		n.run(upgrade + "--set image.tag=latest")
+		n.settle(3)
+		n.shows("helm test polylog --logs", crossed)
+	})
+	n.plannedStep("growing to five", func() {
+		n.run(upgrade + "--set replicas=5")
+		n.settle(5)
+	})
+	n.refuses(upgrade+"--set replicas=3", "replicas=4 and leaving=polylog-4")
+	// The new voter's copy of the replicated log may go to a node that leaves in the next step.
+	n.plannedStep("a lost volume of five", func() { n.loseVolume("polylog-1", 5) })
+	n.plannedStep("shrinking to three", func() {
+		notes := n.run(upgrade + "--set replicas=4,leaving=polylog-4")
+		n.refuses(upgrade+"--set replicas=3,leaving=polylog-3", "polylog-4 has not left")
+		n.follow(notes)
+		n.settle(4)
+		n.follow(n.run(upgrade + "--set replicas=3,leaving=polylog-3"))
+		n.settle(3)
+	})
+	n.plannedStep("a lost volume of three", func() { n.loseVolume("polylog-0", 3) })
+	n.plannedStep("draining two nodes", func() {
+		// The pod of node-2 joins that of node-3, so the second drain must wait for the budget.
+		n.run("kubectl cordon node-1; kubectl drain node-2 --timeout 5m; kubectl uncordon node-1")
+		n.settle(3)
+		n.run("kubectl drain node-3 --timeout 5m")
+		n.settle(3)
+		n.run("kubectl uncordon node-2 node-3")
+	})
+	n.plannedStep("a deleted pod", func() {
+		n.run("kubectl delete pod polylog-2")
+		n.settle(3)
+	})
+	if restarts := n.run("kubectl get pod -l app=polylog -o jsonpath={..restartCount}"); restarts != "0 0 0" {
+		n.t.Errorf("the brokers were restarted %s times", restarts)
+	}
+	n.step("a killed broker", func() {
+		n.run(`set -- $(kubectl get pod polylog-1 -o jsonpath='{.spec.nodeName} {..containerID}')
+			ctr --address ` + n.dir + `/$1/containerd.sock --namespace k8s.io tasks kill --signal KILL ${2#*//}`)
+		n.eventually("kubectl get pod polylog-1 -o jsonpath={..restartCount}", "1")
+		n.settle(3)
+	})
+	n.wantAllStored()
+}
+
+func (n *namespace) loseVolume(pod string, nodes int) {
+	volume := "kubectl get pvc data-" + pod + " -o jsonpath={.spec.volumeName}"
+	before := n.run(volume)
+	n.run("kubectl delete pvc data-" + pod + " --wait=false; kubectl delete pod " + pod)
+	n.settle(nodes)
+	if n.run(volume) == before {
+		n.t.Fatalf("%s still has the volume %s", pod, before)
+	}
+}
+
+// testOptions begins with one node that serves only TLS, also outside the cluster, and grows it to three.
+func testOptions(n *namespace) {
+	files := n.t.TempDir()
+	issue := func(name string) (ca string) {
+		n.run(fmt.Sprintf(`cd %s; %s certs %s -host polylog.options.svc -host '*.polylog-nodes.options.svc' -host 10.244.0.1 -host 10.244.0.2 -host 10.244.0.3
+			kubectl create secret tls certificate --cert %[3]s/server.pem --key %[3]s/server.key --dry-run=client -o yaml | kubectl apply -f -`,
+			files, n.binary, name))
+		return files + "/" + name + "/ca.pem"
+	}
+	ca := issue("first")
+	n.run(`echo '{"queues": [{"vhost": "/", "name": "defined", "durable": true}]}' >` + files + "/definitions.json\n" +
+		install + "--set-file definitions=" + files + `/definitions.json --values - <<END
+replicas: 1
+tls: {secretName: certificate}
+config: {amqp: {listen: ""}, kafka: {listen: ""}, mqtt: {listen: ""}, websocket: {listen_tls: ":8084"}}
+service: {type: NodePort}
+kafka: {external: {type: NodePort, address: "{hostIP}:3109{index}"}}
+networkPolicy: {enabled: true}
+END
+		kubectl rollout status statefulset/polylog`)
+	n.shows("helm test polylog --logs", crossed)
+	n.shows("kubectl exec polylog-0 -- /polylog topic create kept; kubectl exec polylog-0 -- /polylog topic list", "defined")
+
+	// This client runs outside the cluster, where no name of a pod resolves.
+	probe := `port() { echo tls://10.244.0.1:$(kubectl get service polylog -o jsonpath="{.spec.ports[?(@.name=='$1')].nodePort}"); }
+		kubectl get secret polylog -o jsonpath={.data.password} | base64 -d |
+		` + n.binary + " probe -user admin -password-file - -amqp $(port amqps) -mqtt $(port mqtts) -kafka tls://10.244.0.1:31090 -timeout 10s -ca "
+	n.shows(probe+ca, crossed)
+	ca = issue("second")
+	n.eventually(probe+ca, crossed)
+	n.shows("kubectl get pod polylog-0 -o jsonpath=restarts={..restartCount}", "restarts=0")
+
+	n.follow(n.run(upgrade + "--set replicas=3"))
+	n.settle(3)
+	n.shows(probe+ca, crossed)
+	n.shows("kubectl exec polylog-2 -- /polylog topic list", "kept")
+}
+
+// testManifest applies the present manifest over that of the last release, and then hands it to Helm.
+func testManifest(n *namespace) {
+	apply := func(source, tag string) {
+		n.run(source + " | sed -e 's|registry.example.org/polylog:VERSION|polylog:" + tag + "|' -e 's/minReadySeconds: 60/minReadySeconds: 5/' | kubectl apply -f -")
+		n.settle(3)
+	}
+	const anonymous = "kubectl exec polylog-0 -- /polylog bench kafka -messages 10 -broker polylog:9092"
+	n.run(`kubectl create secret generic polylog --from-literal cluster-secret=between-nodes --from-literal users='[{name: app, password: secret}]' \
+		--from-literal username=app --from-literal password=secret`)
+	apply("git show "+harness.ThirdRelease+":deploy/kubernetes.yaml", "released")
+	n.run(anonymous)
+	n.startClients()
+	n.plannedStep("applying the new manifest", func() { apply("cat deploy/kubernetes.yaml", "latest") })
+	n.run(anonymous)
+	n.plannedStep("moving to Helm", func() {
+		n.run(install + "--take-ownership --force-conflicts --set existingSecret=polylog")
+		n.settle(3)
+	})
+	n.shows("helm test polylog --logs", crossed)
+	n.wantAllStored()
+}
