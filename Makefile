@@ -31,7 +31,7 @@ build: ## build the static binary bin/polylog
 	go build $(BUILDFLAGS) -o bin/polylog .
 	@scripts/image-root.sh
 
-package: ## build .tar.gz and .deb files in bin/packages for PACKAGES (default: Linux and macOS, amd64 and arm64)
+package: ## build a release in bin/packages: .tar.gz and .deb for PACKAGES (default: Linux and macOS, amd64 and arm64), the image IMAGE, the chart
 	@scripts/package.sh bin/packages $(VERSION) $(PACKAGES)
 
 image: ## build the images polylog:VERSION-ARCH for ARCHES (default: amd64 arm64); this machine's is also tagged polylog
@@ -64,13 +64,14 @@ ci: ## run .ci/run, all that must pass before a change is taken, on a fresh clon
 fuzz: ## run each fuzz target for FUZZTIME (default: 5s)
 	FUZZTIME=$(FUZZTIME) scripts/fuzz.sh
 
-lint: ## gofmt, go vet, staticcheck, apidiff, and tsc and Biome for the page; build and vet for PLATFORMS (default: macOS, FreeBSD and Linux)
+lint: ## gofmt, go vet, staticcheck, apidiff, tsc and Biome for the page, helm for the chart; build and vet for PLATFORMS (default: macOS, FreeBSD and Linux)
 	@unformatted=$$(gofmt -l .); if [ -n "$$unformatted" ]; then printf 'not formatted, run gofmt -w on:\n%s\n' "$$unformatted"; exit 1; fi
 	go vet ./...
 	go tool staticcheck ./...
 	go tool staticcheck -tags portable $(PORTABLE)
 	scripts/apidiff.sh
 	scripts/page.sh
+	scripts/chart.sh
 	go -C e2e/clients/watermill vet ./...
 	@for platform in $(PLATFORMS); do \
 		echo "go build and go vet for $$platform"; \

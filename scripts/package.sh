@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Builds a .tar.gz for each platform, a .deb for each of Linux, and their SHA256SUMS.
+# Builds a release: a .tar.gz for each platform, a .deb for each of Linux, one image for those, the Helm chart, and SHA256SUMS.
 # Usage: scripts/package.sh FOLDER VERSION OS/ARCH...
-# MAINTAINER in the environment goes into the .deb.
+# MAINTAINER in the environment goes into the .deb. IMAGE is the name under which you will push the image (default: polylog).
 set -euo pipefail
 [ $# -ge 3 ] || { sed -n '2,/^set /s/^# //p' "$0" >&2 && exit 2; }
 mkdir -p "$1"
@@ -14,31 +14,48 @@ umask 022
 # With a version, `go install` builds outside of our module and leaves go.mod alone.
 nfpm_version=v2.45.2
 nfpm=${XDG_CACHE_HOME:-$HOME/.cache}/polylog/nfpm-$nfpm_version/nfpm
-# A Debian version begins with a digit. Without a tag, the commit's time makes later builds upgrades.
-deb_version=${version#v}
-[[ $deb_version =~ ^[0-9]+\. ]] ||
-	deb_version=0~$(TZ=UTC git log -1 --date=format-local:%Y%m%d%H%M --format=%cd 2>/dev/null || echo 0).$version
+deb_version=$(scripts/version.sh debian "$version")
+chart_version=$(scripts/version.sh helm "$version")
+image=${IMAGE:-polylog}
+[[ $image =~ ^([a-z0-9.-]+(:[0-9]+)?/)?[a-z0-9][a-z0-9._/-]*$ ]] || { echo "IMAGE is '$image': give a name without a tag" >&2 && exit 2; }
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 build() { go build -trimpath -buildvcs=false -ldflags "-s -w -X main.version=$version" -o "$1" .; }
 build "$work/polylog" # for this machine, to print the completion scripts
-made=()
+
+# The chart and the manifest of a release name its image.
+mkdir "$work/deploy" "$work/chart"
+cp deploy/prometheus-alerts.yaml deploy/grafana-dashboard.json "$work/deploy"
+sed "s|registry.example.org/polylog:VERSION|$image:$version|" deploy/kubernetes.yaml >"$work/deploy/kubernetes.yaml"
+cp -RL deploy/chart "$work/chart/polylog"
+cp LICENSE "$work/chart/polylog"
+sed -e '/^#/d' -e "s/^version: .*/version: $chart_version/" -e "s/^appVersion: .*/appVersion: \"$version\"/" \
+	deploy/chart/Chart.yaml >"$work/chart/polylog/Chart.yaml"
+sed "s|^  repository: .*|  repository: $image|" deploy/chart/values.yaml >"$work/chart/polylog/values.yaml"
+tar -C "$work/chart" -czf "$out/polylog-$version-chart.tgz" polylog
+
+made=("polylog-$version-chart.tgz") binaries=()
 for platform in "$@"; do
 	os=${platform%/*} arch=${platform#*/}
 	name=polylog-$version-$os-$arch
 	mkdir -p "$work/$name/completion"
 	GOOS=$os GOARCH=$arch build "$work/$name/polylog"
-	cp -R LICENSE README.md docs "$work/$name"
+	cp -R LICENSE README.md docs "$work/deploy" "$work/$name"
 	for shell in bash zsh fish; do "$work/polylog" completion "$shell" >"$work/$name/completion/polylog.$shell"; done
 	tar -C "$work" -czf "$out/$name.tar.gz" "$name"
 	made+=("$name.tar.gz")
 	[ "$os" = linux ] || continue
+	binaries+=("$arch=$work/$name/polylog")
 	[ -x "$nfpm" ] || GOBIN=${nfpm%/*} go install "github.com/goreleaser/nfpm/v2/cmd/nfpm@$nfpm_version"
-	STAGE=$work/$name ARCH=$arch DEB_VERSION=${deb_version//-/.} MAINTAINER=${MAINTAINER:-Polylog <root@localhost>} \
+	STAGE=$work/$name ARCH=$arch DEB_VERSION=$deb_version MAINTAINER=${MAINTAINER:-Polylog <root@localhost>} \
 		"$nfpm" package --config deploy/debian/nfpm.yaml --packager deb --target "$out/$name.deb" >/dev/null
 	made+=("$name.deb")
 done
+if [ ${#binaries[@]} -gt 0 ]; then
+	scripts/oci-image.sh "$out/polylog-$version-image.tar" "$image:$version" "${binaries[@]}"
+	made+=("polylog-$version-image.tar")
+fi
 
 cd "$out"
 if command -v sha256sum >/dev/null; then sha256sum "${made[@]}"; else shasum -a 256 "${made[@]}"; fi >SHA256SUMS
