@@ -21,12 +21,9 @@ debian_service() {
 mochi() { GOBIN=$PWD/bin/peers/mochi go install github.com/mochi-mqtt/server/v2/cmd@v2.7.9; }
 
 rabbitmq() {
-	local list=e2e/harness/rabbitmq-conda.txt conda
+	local list=e2e/harness/rabbitmq-conda.txt
 	changed "$list" bin/peers/rabbitmq || return 0
-	if conda=$(command -v micromamba || command -v mamba || command -v conda) &&
-		(install_list peers fill_with_conda "$list" bin/peers/rabbitmq); then
-		return
-	fi
+	if (install_list peers fill_from_conda_forge "$list" bin/peers/rabbitmq); then return; fi
 	echo "peers: RabbitMQ 4 cannot be had from conda-forge; using Debian's RabbitMQ"
 	debian_service rabbitmq-server
 }
