@@ -2,6 +2,7 @@ package queue
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -339,4 +340,39 @@ func TestColdMarkersCountUntilTheyAreDownloaded(t *testing.T) {
 			t.Errorf("%d messages are counted after the download", n)
 		}
 	})
+}
+
+func TestADrainWaitsForADownloadButNotForAFailingBucket(t *testing.T) {
+	consumers := map[string]func(s coldStand) (*Consumer, *sink){
+		"classic": func(s coldStand) (*Consumer, *sink) { return s.addIdle() },
+		"stream":  func(s coldStand) (*Consumer, *sink) { return s.addIdle(argStreamOffset, "first") },
+		"quorum": func(s coldStand) (*Consumer, *sink) { // a browser
+			to := newSink(1)
+			to.out = 1
+			c, err := s.find("q").Browse(s.t.Context(), to)
+			s.check(err)
+			s.t.Cleanup(func() { s.check(c.Cancel(context.Background())) })
+			return c, to
+		},
+	}
+	for kind, add := range consumers {
+		t.Run(kind, func(t *testing.T) {
+			withBucket(t, func(s coldStand) {
+				s.declare("q", argType, kind)
+				s.publish("q", "a", "b")
+				s.offload("q", 0)
+				s.bucket.Set(buckettest.Fail)
+				c, to := add(s)
+				to.settled(5)
+				if err := c.Drain(t.Context()); err != nil && !errors.As(err, new(*logstore.BucketError)) {
+					t.Fatal(err)
+				}
+				to.settled(-5)
+				s.bucket.Set(buckettest.Hang)
+				time.Sleep(2 * time.Second) // the cache forgets the failure
+				time.AfterFunc(3*time.Second, func() { s.bucket.Set(buckettest.None) })
+				s.expectDrain(c, to, 5, "a", "b")
+			})
+		})
+	}
 }
