@@ -26,6 +26,8 @@ const (
 	// The pause after a failure doubles within these bounds.
 	retryPauseMin = time.Second
 	retryPauseMax = 30 * time.Second
+
+	pressureLogEvery = time.Hour
 )
 
 // UploaderOptions are what an Uploader needs of the world.
@@ -55,9 +57,10 @@ type Uploader struct {
 	failure atomic.Pointer[error]
 
 	// Only Round and Rest use these.
-	clocks     map[logstore.Shard]*topic.ArrivalClock
-	retryPause time.Duration
-	pressed    bool
+	clocks         map[logstore.Shard]*topic.ArrivalClock
+	retryPause     time.Duration
+	pressed        bool
+	toldOfPressure time.Time
 }
 
 // NewUploader returns an uploader that has not looked at any topic yet.
@@ -92,6 +95,10 @@ func (u *Uploader) Round(ctx context.Context) (next time.Duration) {
 	if u.pressed {
 		next = max(next/surveyShare, surveyPauseMin)
 	}
+	if u.pressed && len(due) > 0 && began.Sub(u.toldOfPressure) >= pressureLogEvery {
+		u.toldOfPressure = began
+		u.log.Infof("a disk nears its alarm, so records move to the bucket before their local retention ends")
+	}
 	moved, err := u.upload(ctx, due)
 	if err = cmp.Or(err, surveyErr); err == nil {
 		if u.failure.Swap(nil) != nil {
@@ -124,8 +131,7 @@ func (p *duePartition) wrap(err error) error {
 	return fmt.Errorf("partition %d of topic '%s': %w", p.index, p.topic.Name, err)
 }
 
-// survey finds the partitions that are due, the largest first. A partition that fails does not hide
-// the others.
+// survey finds the partitions that are due. A partition that fails does not hide the others.
 func (u *Uploader) survey(ctx context.Context) (due []*duePartition, failed error) {
 	topics, err := u.opts.Topics.All()
 	if err != nil {
@@ -138,6 +144,9 @@ func (u *Uploader) survey(ctx context.Context) (due []*duePartition, failed erro
 			continue
 		}
 		for i, sh := range t.Shards {
+			if first, next, err := u.store.Bounds(sh); err != nil || first == next {
+				continue // it is empty, or was just deleted
+			}
 			if clocks[sh] = u.clocks[sh]; clocks[sh] == nil {
 				clocks[sh] = &topic.ArrivalClock{}
 			}
@@ -155,7 +164,6 @@ func (u *Uploader) survey(ctx context.Context) (due []*duePartition, failed erro
 	}
 	u.clocks = clocks
 	u.waiting.Store(waiting)
-	slices.SortStableFunc(due, func(a, b *duePartition) int { return cmp.Compare(b.bytes, a.bytes) })
 	return due, failed
 }
 
@@ -167,33 +175,29 @@ func isOvertaken(err error) bool {
 	return errors.Is(err, logstore.ErrConflict) || errors.As(err, new(*logstore.UnknownShardError))
 }
 
-// upload moves one object of each partition in turn, so that a busy partition starves no other.
+// upload always serves the partition with the most due bytes, because large objects move the most
+// in a given time. A partition that is passed over grows until it is the largest.
 func (u *Uploader) upload(ctx context.Context, due []*duePartition) (moved bool, failed error) {
-	if len(due) == 0 {
-		return false, nil
-	}
-	for until := u.opts.Now().Add(uploadTime); len(due) > 0 && u.opts.Now().Before(until); {
-		var left []*duePartition
-		for _, p := range due {
-			if u.isPressed() != u.pressed {
-				return moved, failed // other records are due now
-			}
-			round, err := u.permit(ctx)
-			if err != nil {
-				return false, err
-			}
-			ok, err := u.uploadObject(ctx, p, round)
-			switch {
-			case errors.As(err, new(*logstore.BucketError)):
-				return false, p.wrap(err)
-			case err != nil && !isOvertaken(err):
-				failed = cmp.Or(failed, p.wrap(err))
-			case ok && p.bytes > 0:
-				left = append(left, p)
-			}
-			moved = moved || ok
+	until := u.opts.Now().Add(uploadTime)
+	for len(due) > 0 && u.isPressed() == u.pressed { // with the pressure, other records are due
+		p := slices.MaxFunc(due, func(a, b *duePartition) int { return cmp.Compare(a.bytes, b.bytes) })
+		round, err := u.permit(ctx)
+		if err != nil {
+			return false, err
 		}
-		due = left
+		ok, err := u.uploadObject(ctx, p, round)
+		if errors.As(err, new(*logstore.BucketError)) {
+			return false, p.wrap(err)
+		}
+		if err != nil && !isOvertaken(err) && failed == nil {
+			failed = p.wrap(err)
+		}
+		if !ok || p.bytes == 0 {
+			due = slices.DeleteFunc(due, func(other *duePartition) bool { return other == p })
+		}
+		if moved = moved || ok; !u.opts.Now().Before(until) {
+			break
+		}
 	}
 	return moved, failed
 }

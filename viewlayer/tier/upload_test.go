@@ -91,6 +91,23 @@ func TestRecordsLeaveEarlyFromAFullDisk(t *testing.T) {
 	u.expectFloor(sh, 5)
 }
 
+func TestLargestBacklogMovesFirst(t *testing.T) {
+	var u *uploading
+	u = newUploading(t, func(o *UploaderOptions) {
+		o.Members = func() []Member { // is asked before each object
+			u.pass(uploadTime)
+			return nil
+		}
+	})
+	small, large, other := u.topicWith(3, nil), u.topicWith(9, nil), u.topicWith(3, nil)
+	u.pass(2 * time.Hour)
+	if pause := u.expectFloor(large, 9); pause != 0 || u.store.Floor(small)+u.store.Floor(other) > 0 {
+		t.Errorf("after the time for one object the pause is %v, and %d bytes wait", pause, u.uploader.Waiting())
+	}
+	u.expectFloor(large, 9)
+	u.expectFloor(small, 3)
+}
+
 func TestFailingBucketKeepsRecordsLocal(t *testing.T) {
 	u := newUploading(t, nil)
 	sh := u.topicWith(3, nil)
