@@ -90,7 +90,7 @@ var outsideRules = []struct {
 	in  []string
 }{
 	{"net/http", []string{"gateway", "e2e", "outbox"}},
-	{"github.com/minio", []string{"gateway/internal/s3"}},
+	{"github.com/minio", []string{"gateway/internal/s3", "e2e"}},
 	{"github.com/nats-io", []string{"cluster", "e2e"}},
 }
 

@@ -170,6 +170,7 @@ func TestTieredClusterOutlivesItsUploaders(t *testing.T) {
 	must(t, odd.Restart())
 	produceNumbered(t, odd, "clicks", 0, perRound)
 	awaitMetric(t, "polylog_tier_uploads_blocked", 1, leaderAmong(t, c))
+	awaitAPI(t, odd, "overview", "have not read the bucket since they started: "+odd.Name)
 	commandSays(t, odd, "topic show clicks", 0, "bucket no records")
 	odd.Setenv("POLYLOG_TIER_URL", bucket)
 	must(t, odd.Restart())

@@ -104,6 +104,10 @@ func (g *Gateway) findBucketProblems(l *problemList) {
 	if !g.leads() {
 		return
 	}
+	if err := g.tier.uploader.Failure(); err != nil && s.Trouble == nil {
+		l.add("bucket", false, fmt.Sprintf("Records that are due stay on the disks: %v.", err),
+			"The disks fill until that is put right. 'polylog tier status' shows how much waits.")
+	}
 	if s.Missing > 0 {
 		l.add("bucket", true, fmt.Sprintf("Objects with live records are missing from the bucket: %d.", s.Missing),
 			"'polylog tier check' names them and their topics. Put them back, or delete their records.")

@@ -1,0 +1,64 @@
+# One node with tiered storage, and SeaweedFS as its S3 server:
+#
+#   make image && docker compose -f deploy/compose-tiered.yml up
+#
+# From this machine: AMQP at 5672 and MQTT at 1883 (guest, guest), Kafka at localhost:9092, and the
+# web page at http://127.0.0.1:15672/. Records move to the bucket when they are a minute old.
+#
+# Both servers use this machine's disk, so this is a trial. A bucket that is to outlive the broker's
+# disk belongs on another machine.
+name: polylog-tiered
+
+services:
+  s3:
+    image: &seaweedfs chrislusf/seaweedfs:4.18
+    restart: unless-stopped
+    entrypoint: [weed]
+    command:
+      - server
+      - -dir=/data
+      - -ip=s3
+      - -ip.bind=0.0.0.0
+      - -master.telemetry=false
+      - -master.volumeSizeLimitMB=1024
+      - -volume.max=0
+      - -s3
+    environment:
+      AWS_ACCESS_KEY_ID: &access_key ${S3_ACCESS_KEY:-polylog}
+      AWS_SECRET_ACCESS_KEY: &secret_key ${S3_SECRET_KEY:-change-me}
+    volumes: ["s3:/data"]
+    healthcheck:
+      test: [CMD, wget, -q, -O, /dev/null, "http://127.0.0.1:8333/healthz"]
+      interval: 2s
+      retries: 30
+
+  # Polylog does not create its bucket.
+  bucket:
+    image: *seaweedfs
+    entrypoint: [sh, -c, "echo 's3.bucket.create -name records' | weed shell -master=s3:9333"]
+    depends_on: {s3: {condition: service_healthy}}
+
+  polylog:
+    build: ..
+    image: polylog
+    restart: unless-stopped
+    stop_grace_period: 45s
+    read_only: true
+    cap_drop: [ALL]
+    environment:
+      POLYLOG_TIER_URL: s3://records/polylog
+      POLYLOG_TIER_ENDPOINT: http://s3:8333
+      POLYLOG_TIER_ACCESS_KEY: *access_key
+      POLYLOG_TIER_SECRET_KEY: *secret_key
+      POLYLOG_TIER_DEFAULT: "true"
+      POLYLOG_TIER_LOCAL_TIME: 1m
+      POLYLOG_KAFKA_LISTEN: external://:9192,internal://:9092
+      POLYLOG_KAFKA_ADVERTISE: external://localhost:9092,internal://polylog:9092
+      POLYLOG_USERS: '[{name: guest, password: guest, loopback_only: false}]'
+    ports: ["127.0.0.1:5672:5672", "127.0.0.1:9092:9192", "127.0.0.1:1883:1883", "127.0.0.1:15672:15672"]
+    volumes: ["polylog:/data"]
+    depends_on: {bucket: {condition: service_completed_successfully}}
+
+volumes:
+  s3:
+  polylog:
