@@ -203,6 +203,20 @@ func TestDeadLetterTellsAMQP10ItsHistory(t *testing.T) {
 	}
 }
 
+func TestAnnotationsOfAConsumerReplaceThePublishers(t *testing.T) {
+	t.Parallel()
+	var letter message.Published
+	death := &message.Death{Annotations: mappingcases.Table(f("x-opt-kind", "other"), f("x-why", "cold"))}
+	if err := new(message.LetterWriter).Write(stored(t, published10(t, encoded10(t, rich10()))), 1000, death, &letter); err != nil {
+		t.Fatal(err)
+	}
+	payload := payloadOf(t, stored(t, &letter), message.Origin{})
+	m := received10(t, stored(t, &letter), message.Origin{})
+	if a := m.Annotations; a["x-opt-kind"] != "other" || a["x-why"] != "cold" || bytes.Count(payload, []byte("x-opt-kind")) != 1 || m.Value != "grün" {
+		t.Errorf("the annotations are %v, and the value is %v", a, m.Value)
+	}
+}
+
 func TestSectionsOfAnotherMessageAreIgnored(t *testing.T) {
 	t.Parallel()
 	genuine := func() *message.Published { return published10(t, encoded10(t, rich10())) }

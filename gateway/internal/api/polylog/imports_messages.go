@@ -45,7 +45,8 @@ func (c *call) importMessages() (any, error) {
 		}
 		// The routing key need not name this queue: the message may have come by a CC or BCC header.
 		messages[i] = message.Published{
-			Exchange: m.Exchange, RoutingKey: m.RoutingKey, Properties: m.Properties, Body: m.Body, Addressed: string(m.RoutingKey) != t.Name,
+			Exchange: m.Exchange, RoutingKey: m.RoutingKey, Properties: message.WithoutSections(m.Properties), Body: m.Body,
+			Addressed: string(m.RoutingKey) != t.Name,
 		}
 		offsets[i] = m.Offset
 	}
