@@ -78,7 +78,7 @@ func (to *consumer) subscribe(sel selection, copies bool) (err error) {
 	to.expression = sel.expression
 	to.origin = message.Origin{Topic: t.Name, Retained: !t.IsQueue(), Counted: q.Counted(), Streamed: streams}
 	// The queue of a subscription is the link's own, and would never shrink under a browser.
-	to.browses = copies && !streams && t.Owner == ""
+	to.browses = copies && !streams && to.l.ownQueue == ""
 	if to.needs = q.RightsToConsume(args); to.browses {
 		to.needs = access.Read
 	}

@@ -301,6 +301,22 @@ func TestLedgerFindsIDsAcrossTheWrap(t *testing.T) {
 	}
 }
 
+func TestBrowserTakesNothingFromATemporaryQueue(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	r := b.rawSession(100)
+	r.write(&wire.Attach{Name: "owner", Handle: 2, Role: wire.Receiver, Source: &wire.Source{Terminus: wire.Terminus{Dynamic: true}}})
+	reply, _ := expectFrame[*wire.Attach](r)
+	name := strings.TrimPrefix(reply.Source.Address, "/queues/")
+	b.enqueue(name, "kept")
+	for handle := range uint32(2) {
+		r.attach(handle, name, func(a *wire.Attach) { a.SendMode, a.Source.DistributionMode = wire.SendSettled, distributionCopy })
+		r.flow(handle, 0, 2, withDrain)
+		r.expectBodies("kept")
+		r.expectFlow(2, 0, true)
+	}
+}
+
 func TestBrowserTakesNothing(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t)
