@@ -247,6 +247,22 @@ func TestStreamsAndRetainedTopicsAreReadFromAnOffset(t *testing.T) {
 	}
 }
 
+func TestEmptyFilterValueCountsAsNone(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	b.declare("stream", map[string]any{"x-queue-type": "stream"})
+	s := b.session()
+	sender := b.sender(s, queueAddress("stream"))
+	for _, value := range []string{"pear", "", "apple"} {
+		b.check(sender.Send(b.ctx, &amqp.Message{Annotations: amqp.Annotations{"x-stream-filter-value": value}, Data: [][]byte{[]byte(value)}}, nil))
+	}
+	o := startingAt("first")
+	o.Filters = append(o.Filters, amqp.NewLinkFilter(filterValues, 0, []any{"apple"}))
+	b.expectBody(b.receiverOn(s, "stream", o), "apple")
+	o.Filters = append(o.Filters, amqp.NewLinkFilter(filterUnfiltered, 0, true))
+	b.expectBody(b.receiverOn(s, "stream", o), "")
+}
+
 func TestFilterExpressionsChooseAmongAStreamsMessages(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t)

@@ -136,7 +136,7 @@ func (c *connection) admit(open *wire.Open) error {
 func (c *connection) describeClient(open *wire.Open) stream.About {
 	name, _ := open.Properties.Get("connection_name").Text()
 	about := stream.About{
-		Name: cmp.Or(string(name), open.ContainerID), Heartbeat: c.srv.limits.Heartbeat,
+		Name: cmp.Or(string(name), open.ContainerID), Container: open.ContainerID, Heartbeat: c.srv.limits.Heartbeat,
 		ChannelMax: int32(c.channelMax), FrameMax: int32(c.frameMax),
 	}
 	var b message.TableBuilder

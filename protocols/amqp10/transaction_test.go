@@ -156,7 +156,7 @@ func TestLinksAreListed(t *testing.T) {
 	w := startWorker(t, nil)
 	w.work()
 	for _, c := range w.clients.Clients() {
-		if c.About().Name != "peer" {
+		if about := c.About(); about.Name != "peer" || about.Container != "peer" {
 			continue
 		}
 		s := c.Channels()[0]

@@ -34,6 +34,7 @@ type Client struct {
 type About struct {
 	Name             string // AMQP's connection_name, or the client id
 	Product, Version string // of Kafka's client software
+	Container        string // the container-id of AMQP 1.0
 	Properties       []byte // AMQP's field table
 
 	Heartbeat            time.Duration // or MQTT's keep alive; 0: none
@@ -48,7 +49,7 @@ const (
 // SetAbout keeps a copy of a. It cuts long texts and drops large properties, so that a client cannot
 // make the broker hold much for as long as it is connected.
 func (c *Client) SetAbout(a About) {
-	for _, text := range []*string{&a.Name, &a.Product, &a.Version} {
+	for _, text := range []*string{&a.Name, &a.Product, &a.Version, &a.Container} {
 		if len(*text) > textKept {
 			*text = strings.Clone((*text)[:textKept])
 		}

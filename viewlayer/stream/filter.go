@@ -13,7 +13,7 @@ const headerFilterValue = "x-stream-filter-value"
 // Filter chooses messages by their filter value. The zero Filter chooses all.
 type Filter struct {
 	values     map[string]bool
-	unfiltered bool // messages without a filter value are chosen too
+	unfiltered bool // messages without a filter value, or with an empty one, are chosen too
 }
 
 // ParseFilter interprets a consumer's x-stream-filter and x-stream-match-unfiltered.
@@ -49,7 +49,7 @@ func (f Filter) matches(rec record.Record) bool {
 	}
 	for it := rec.Headers(); it.Next(); {
 		if h := it.Header(); string(h.Key) == headerFilterValue {
-			return f.values[string(h.Value)]
+			return f.values[string(h.Value)] || len(h.Value) == 0 && f.unfiltered
 		}
 	}
 	return f.unfiltered

@@ -88,6 +88,9 @@ func (conn *connection) describe() object {
 	if conn.Channels != nil {
 		nameField = "connection_name"
 	}
+	if about.Container != "" {
+		o["container_id"] = about.Container
+	}
 	if about.Name != "" {
 		o["user_provided_name"] = about.Name
 		if properties[nameField] == nil {
