@@ -364,8 +364,8 @@ func TestADrainWaitsForADownloadButNotForAFailingBucket(t *testing.T) {
 				s.bucket.Set(buckettest.Fail)
 				c, to := add(s)
 				to.settled(5)
-				if err := c.Drain(t.Context()); err != nil && !errors.As(err, new(*logstore.BucketError)) {
-					t.Fatal(err)
+				if err := c.Drain(s.t.Context()); err != nil && !errors.As(err, new(*logstore.BucketError)) {
+					s.t.Fatal(err)
 				}
 				to.settled(-5)
 				s.bucket.Set(buckettest.Hang)
