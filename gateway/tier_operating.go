@@ -53,7 +53,7 @@ func (g *Gateway) operateTier(ctx context.Context) *tierops.Node {
 		<-ctx.Done()
 		n.Stop()
 	})
-	g.loop(ctx, "uploading a snapshot", g.ifLeading(owner.SnapshotIfDue))
+	g.bucketLoop(ctx, "uploading a snapshot", owner.SnapshotIfDue)
 	// A node that does not lead, or that has nothing to upload, would not notice that trouble is over.
 	g.loop(ctx, "looking at the bucket", func(ctx context.Context) (time.Duration, error) {
 		if owner.Status().Trouble != nil {

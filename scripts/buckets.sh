@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs the S3 servers that tiered storage is tested with under bin/buckets, from conda-forge. The
-# arguments name garage or seaweedfs; the default is both. It needs micromamba, mamba or conda, and
-# starts nothing: e2e/harness does.
+# arguments name garage or seaweedfs; the default is both. e2e/harness starts them. The exit status
+# is 3 if the machine has none of micromamba, mamba and conda.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . scripts/install.sh
@@ -16,7 +16,7 @@ for server in "$@"; do
 	changed "$list" "bin/buckets/$server" || continue
 	conda=$(command -v micromamba || command -v mamba || command -v conda) || {
 		echo "buckets: $server comes from conda-forge; install micromamba, mamba or conda" >&2
-		exit 1
+		exit 3
 	}
 	install_list buckets fill_with_conda "$list" "bin/buckets/$server"
 done

@@ -138,10 +138,18 @@ func TestObjectsOutlastTheSnapshotsThatNeedThem(t *testing.T) {
 		}
 		c.snapshot()
 	}
-	c.snapshot()
 	sweepLong()
 	if s.has(o.Name) {
 		t.Error("an object stays that no snapshot needs")
+	}
+	// Two snapshots that follow the sweep are enough, with no other round between them.
+	o = c.upload()
+	c.kill(o)
+	c.sweepAfter(0)
+	c.snapshot()
+	c.snapshot()
+	if c.sweepAfter(testKeep); s.has(o.Name) {
+		t.Error("an object stays after two newer snapshots")
 	}
 	c.opts.SnapshotInterval = 0
 	sweepLong()

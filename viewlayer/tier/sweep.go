@@ -133,13 +133,19 @@ func (o *Owner) reportMissing(ctx context.Context, missing []logstore.RemoteObje
 
 // dating returns the transaction that dates objects which the log has already ceased to need.
 func (o *Owner) dating(permit Round, names []string) (logstore.Txn, error) {
+	var state snapshotState // it is read first, because a snapshot ends in a later round than it began
+	_, stateErr := o.load(snapshotKey, &state)
 	r, err := o.loadRound()
+	d := death{o.opts.Now(), r.Number}
+	if state.Attempt == "" || state.Round < r.Number {
+		d.Round-- // a snapshot of this round is yet to begin
+	}
 	t := logstore.Txn{If: []logstore.Condition{permit.Condition()}, MakesRoom: true}
-	value := encode(death{o.opts.Now(), r.Number})
+	value := encode(d)
 	for _, name := range names {
 		t.Do = append(t.Do, logstore.Put(deadPrefix+name, value))
 	}
-	return t, err
+	return t, errors.Join(stateErr, err)
 }
 
 // dateDead moves the objects without live records from the manifest to the dated keys.

@@ -58,6 +58,7 @@ func TestRealS3MeetsTheContract(t *testing.T) {
 
 // longList has more objects than a server lists in one answer.
 func longList(t *testing.T, b *Bucket) {
+	seed.Soak(t)
 	const objects = 1010
 	err := logstore.TryInParallel(nil, 8, objects, func(i int) error { return b.Put(t.Context(), fmt.Sprint("o/", i), []byte("x")) })
 	if n := len(buckettest.Sizes(t, b, "o/")); err != nil || n != objects {
