@@ -195,12 +195,12 @@ func TestBlocksThatReadersHaveLeftGiveWayToReadAhead(t *testing.T) {
 		}
 		x.remote.index(&x.Objects(x.sh)[7], demanded) // read-ahead needs the next object's index first
 		time.Sleep(2 * keepWanted)
-		before := x.RemoteStats().Downloads
+		before := x.RemoteStats().DownloadedBytes
 		for from := int64(240); from < 280; from += 4 {
 			read(from, 1)
 		}
-		if n := x.RemoteStats().Downloads - before; n <= 2 {
-			t.Errorf("only the %d downloads of the index and the block were made", n)
+		if n := x.RemoteStats().DownloadedBytes - before; n < 80_000 {
+			t.Errorf("%d bytes were downloaded, which is less than the block and the next", n)
 		}
 	})
 }
