@@ -129,10 +129,10 @@ storage:
   downgradable: false
 
 amqp:
-  # The address for AMQP 0-9-1 clients.
+  # The address for AMQP clients.
   # Allowed: HOST:PORT, :PORT for all addresses, or "": off.
   listen: ":5672"
-  # The address for AMQP 0-9-1 over TLS (amqps), like :5671.
+  # The address for AMQP over TLS (amqps), like :5671.
   # Allowed: HOST:PORT, :PORT for all addresses, or "": off.
   listen_tls: ""
   # The limit of connections for each AMQP listener. Further ones are closed at once.
@@ -171,6 +171,9 @@ amqp:
   # How long a client may take to answer when the broker closes its connection.
   # Allowed: 10ms to 1h.
   close_timeout: 5s
+  # Whether the AMQP listeners serve AMQP 1.0 too.
+  # Allowed: true, false.
+  v1: true
 
 kafka:
   # The address for Kafka clients, with or without SASL. The default admits only this machine.

@@ -289,12 +289,18 @@ var rows = append([]row{
 	ofAMQP(Counter, "polylog_amqp_publish_commits_total", "Transactions that published. polylog_amqp_published_total divided by it is how many messages share one.", func(f *amqp.Figures) int64 { return f.PublishCommits }),
 	ofAMQP(Counter, "polylog_amqp_settle_commits_total", "Transactions that acknowledged, requeued or rejected.", func(f *amqp.Figures) int64 { return f.SettleCommits }),
 	ofAMQP(Counter, "polylog_amqp_publishers_blocked_total", "Times that a connection's publishing had to wait for room on the disk, or over a second for memory.", func(f *amqp.Figures) int64 { return f.PublishersBlocked }),
-	ofAMQP10(Gauge, "polylog_amqp10_connections", "Open connections of AMQP 1.0. The other AMQP metrics count both versions, and a session as a channel.", func(f *amqp10.Figures) int64 { return f.Connections }),
-	ofAMQP10(Gauge, "polylog_amqp10_sessions", "Open sessions of AMQP 1.0.", func(f *amqp10.Figures) int64 { return f.Sessions }),
-	ofAMQP10(Gauge, "polylog_amqp10_links", "Attached links of AMQP 1.0.", func(f *amqp10.Figures) int64 { return f.Links }),
-	ofAMQP10(Counter, "polylog_amqp10_link_errors_total", "Links that were refused, or detached with an error.", func(f *amqp10.Figures) int64 { return f.LinkErrors }),
-	ofAMQP10(Counter, "polylog_amqp10_published_total", "Messages taken from publishers of AMQP 1.0.", func(f *amqp10.Figures) int64 { return f.Published }),
-	ofAMQP10(Counter, "polylog_amqp10_delivered_total", "Messages sent to consumers of AMQP 1.0.", func(f *amqp10.Figures) int64 { return f.Delivered }),
+	{Description{"polylog_amqp_connections", "Open connections by the version of AMQP. The other AMQP metrics count both versions, and a session of 1.0 as a channel.", Gauge, []string{"version"}},
+		func(s *Snapshot, out func(float64, ...string)) {
+			if s.AMQP != nil {
+				out(float64(max(s.AMQP.Connections-s.AMQP10.Connections, 0)), "0-9-1")
+				out(float64(s.AMQP10.Connections), "1.0")
+			}
+		}},
+	ofAMQP10(Gauge, "polylog_amqp_sessions", "Open sessions of AMQP 1.0.", func(f *amqp10.Figures) int64 { return f.Sessions }),
+	ofAMQP10(Gauge, "polylog_amqp_links", "Attached links of AMQP 1.0.", func(f *amqp10.Figures) int64 { return f.Links }),
+	ofAMQP10(Counter, "polylog_amqp_link_errors_total", "Links that were refused, or detached with an error.", func(f *amqp10.Figures) int64 { return f.LinkErrors }),
+	ofAMQP10(Counter, "polylog_amqp_link_published_total", "Messages taken from publishers of AMQP 1.0.", func(f *amqp10.Figures) int64 { return f.Published }),
+	ofAMQP10(Counter, "polylog_amqp_link_delivered_total", "Messages sent to consumers of AMQP 1.0.", func(f *amqp10.Figures) int64 { return f.Delivered }),
 
 	ofKafka(Counter, "polylog_kafka_requests_total", "Requests.", func(f *kafka.Figures) int64 { return f.Requests }),
 	ofKafka(Counter, "polylog_kafka_broken_connections_total", "Connections ended because of what their client sent.", func(f *kafka.Figures) int64 { return f.RequestErrors }),
