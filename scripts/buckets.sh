@@ -14,9 +14,9 @@ for server in "$@"; do
 		exit 2
 	}
 	changed "$list" "bin/buckets/$server" || continue
-	conda=$(command -v micromamba || command -v mamba || command -v conda) || {
+	command -v micromamba mamba conda >/dev/null || {
 		echo "buckets: $server comes from conda-forge; install micromamba, mamba or conda" >&2
 		exit 3
 	}
-	install_list buckets fill_with_conda "$list" "bin/buckets/$server"
+	install_list buckets fill_from_conda_forge "$list" "bin/buckets/$server"
 done

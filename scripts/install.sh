@@ -54,12 +54,6 @@ install_list() {
 	ln -s "$kept" "$into"
 }
 
-# fill_with_conda LIST FOLDER: installs the packages of the list from conda-forge, with $conda.
-fill_with_conda() {
-	rmdir "$2" # conda wants to create the folder
-	"$conda" create --quiet --yes --prefix "$2" --override-channels --channel conda-forge --file "$1" >/dev/null || exit 1
-}
-
 # install_node WHO PACKAGE-LOCK FOLDER
 install_node() { install_list "$1" fill_with_node "$2" "$3"; }
 
