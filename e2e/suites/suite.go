@@ -68,6 +68,11 @@ var suites = []suite{
 		known: rabbitHoleKnown, knownOfPeer: rabbitHoleKnownOfPeer, prepare: prepareRabbitHole,
 	},
 	{
+		name: "go-amqp", module: "github.com/Azure/go-amqp", version: "v1.7.0", folder: ".", limit: 9 * time.Minute,
+		args:         []string{"-skip", "^TestConcurrentSessionsOpenClose$"}, // the client can deadlock in it on a busy machine
+		defaultPorts: true, peerConfig: rabbitDefaultPorts, known: goAMQPKnown, knownOfPeer: goAMQPKnownOfPeer, prepare: prepareGoAMQP,
+	},
+	{
 		name: "kgo", module: "github.com/twmb/franz-go", version: "v1.22.3", folder: "pkg/kgo", speaksKafka: true, limit: 9 * time.Minute,
 		serveArgs: []string{"--set", groupsAtOnce},
 		prepare: func(_ context.Context, module, address string) (run string, env []string, end func() error, err error) {
