@@ -27,6 +27,20 @@ func TestTieredStorageNeedsABucket(t *testing.T) {
 	if e, ok := errors.AsType[*amqp.Error](err); !ok || e.Code != amqp.PreconditionFailed || !strings.Contains(e.Reason, "set tier.url") {
 		t.Errorf("declaring a queue: %v", err)
 	}
+	// A tiered topic of Kafka can be imported all the same.
+	const wish = `{"name":"old","source":"s","partitions":1,"settings":{"remote.storage.enable":"true"}}`
+	must(t, expectText(callAPI(t, b.HTTP, "POST polylog/imports/%2F/topic", wish), "is left out", "set tier.url"))
+}
+
+func TestTieredRecordsLeaveADiskWithAnAlarm(t *testing.T) {
+	t.Parallel()
+	env := append(harness.EagerTiers(t.TempDir()), httpSecretEnv, "POLYLOG_TIER_LOCAL_TIME=1h")
+	b := harness.Start(t, harness.Options{Alone: true, Env: env})
+	createTopic(t, b, "clicks", 1)
+	produce(t, kafkaClient(t, b), &kgo.Record{Topic: "clicks", Value: []byte("new")})
+	b.Setenv("POLYLOG_STORAGE_FREE_MIN", "4096GiB")
+	must(t, b.Restart())
+	commandSoonSays(t, b, "topic show clicks", "bucket 1 record, ")
 }
 
 func TestTieredRecordsAreReadAfterARestart(t *testing.T) {

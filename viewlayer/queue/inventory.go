@@ -90,5 +90,8 @@ func (v *View) Check(d Declaration) error {
 	if err == nil {
 		_, err = topic.ParseConfig(s.Config)
 	}
+	if err == nil {
+		err = v.checkBucket(&s)
+	}
 	return err
 }

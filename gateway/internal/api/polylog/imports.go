@@ -8,6 +8,7 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+	"strings"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
@@ -120,7 +121,7 @@ func (c *call) importTopic() (any, error) {
 	for _, name := range slices.Sorted(maps.Keys(wish.Settings)) {
 		if value := wish.Settings[name]; name == topic.ConfigAckPolicy && value != topic.Retain.String() {
 			warnings = append(warnings, fmt.Sprintf("a setting of topic '%s' is left out: set %s when the import is finished", wish.Name, name))
-		} else if err := spec.Set(name, value); err != nil {
+		} else if err := c.setImported(&spec, name, value); err != nil {
 			warnings = append(warnings, fmt.Sprintf("a setting of topic '%s' is left out: %v", wish.Name, err))
 		}
 	}
@@ -142,6 +143,14 @@ func (c *call) importTopic() (any, error) {
 	state := c.importState(t)
 	state.Warnings = warnings
 	return state, nil
+}
+
+// setImported adds a setting of the source to the spec, unless this broker cannot serve it.
+func (c *call) setImported(spec *topic.Spec, name, value string) error {
+	if err := c.Topics.CheckBucket(map[string]string{name: strings.ToLower(value)}); err != nil {
+		return err
+	}
+	return spec.Set(name, value)
 }
 
 // adjustImported makes an existing topic what the spec says. It leaves a finished import alone.
