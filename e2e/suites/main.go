@@ -1,5 +1,5 @@
 // The command suites runs the test suites of public Go clients against a broker: those of github.com/rabbitmq/amqp091-go, of rabbit-hole, of franz-go's kgo and of IBM/sarama.
-// For AMQP 1.0 it runs that of Azure/go-amqp.
+// For AMQP 1.0 it runs those of Azure/go-amqp and of RabbitMQ's Go client.
 // It also runs Kafka Connect and MirrorMaker 2 (scenario.go).
 //
 // The suites come from the module cache and are run as they are published; nothing of them is kept here. Some ask for what Polylog does not do yet, or for a cluster:
@@ -29,7 +29,7 @@ func main() {
 	verbose := flag.Bool("v", false, "print the output of tests that fail as known, too")
 	only := flag.String("run", "", "run only tests that match this `REGEXP`; lists of known failures are then not held to be complete")
 	flag.Usage = func() {
-		fmt.Fprintf(flag.CommandLine.Output(), "usage: suites [flags] [amqp091-go] [rabbit-hole] [go-amqp] [kgo] [sarama] [connect] [mirrormaker]\n")
+		fmt.Fprintf(flag.CommandLine.Output(), "usage: suites [flags] [amqp091-go] [rabbit-hole] [go-amqp] [rabbitmq-amqp-go] [kgo] [sarama] [connect] [mirrormaker]\n")
 		flag.PrintDefaults()
 	}
 	flag.Parse()
@@ -60,7 +60,7 @@ type runner struct {
 func (r *runner) runAll(ctx context.Context, names []string) error {
 	for _, n := range names {
 		if !slices.ContainsFunc(suites, func(s suite) bool { return s.name == n }) {
-			return fmt.Errorf("unknown suite %q; there are amqp091-go, rabbit-hole, go-amqp, kgo, sarama, connect and mirrormaker", n)
+			return fmt.Errorf("unknown suite %q; there are amqp091-go, rabbit-hole, go-amqp, rabbitmq-amqp-go, kgo, sarama, connect and mirrormaker", n)
 		}
 	}
 	for _, s := range suites {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strconv"
 	"syscall"
 
@@ -68,7 +69,7 @@ func (s suite) fetchDependencies(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, folder := range []string{module, root} {
+	for _, folder := range []string{filepath.Join(module, s.folder), root} {
 		cmd := exec.CommandContext(ctx, "go", "list", "-deps", "-test", "-tags", "integration", ".")
 		cmd.Dir = folder
 		if text, err := cmd.CombinedOutput(); err != nil {

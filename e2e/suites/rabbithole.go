@@ -16,18 +16,25 @@ import (
 
 // prepareRabbitHole sets the broker up as the suite's own script does with rabbitmqctl.
 func prepareRabbitHole(ctx context.Context, module, _ string) (run string, env []string, end func() error, err error) {
-	const all = `{"configure":".*","write":".*","read":".*"}`
-	for _, put := range [][2]string{
-		{"users/policymaker", `{"password":"policymaker","tags":"policymaker"}`}, {"permissions/%2F/policymaker", all},
-		{"vhosts/rabbit%2Fhole", `{}`}, {"permissions/rabbit%2Fhole/guest", all},
+	return module, nil, nothing, putAll(ctx, [][2]string{
+		{"users/policymaker", `{"password":"policymaker","tags":"policymaker"}`}, {"permissions/%2F/policymaker", allRights},
+		{"vhosts/rabbit%2Fhole", `{}`}, {"permissions/rabbit%2Fhole/guest", allRights},
 		{"cluster-name", `{"name":"rabbitmq@localhost"}`},
-	} {
+	})
+}
+
+// allRights is the permission to do everything in a vhost.
+const allRights = `{"configure":".*","write":".*","read":".*"}`
+
+// putAll sends paths and bodies to the management API.
+func putAll(ctx context.Context, puts [][2]string) error {
+	for _, put := range puts {
 		// RabbitMQ serves HTTP a moment after AMQP.
 		if err := harness.Await(time.Minute, "PUT "+put[0], func() error { return putByAPI(ctx, put[0], put[1]) }); err != nil {
-			return "", nil, nil, err
+			return err
 		}
 	}
-	return module, nil, nothing, nil
+	return nil
 }
 
 func putByAPI(ctx context.Context, path, body string) error {
@@ -47,7 +54,7 @@ func putByAPI(ctx context.Context, path, body string) error {
 }
 
 // readSpecs replaces the one Go test of a Ginkgo suite with the specs of its report.
-func (r *result) readSpecs(report string) error {
+func (r *result) readSpecs(report, goTest string) error {
 	text, err := os.ReadFile(report)
 	if err != nil {
 		return err
@@ -65,7 +72,7 @@ func (r *result) readSpecs(report string) error {
 	if err := json.Unmarshal(text, &suites); err != nil || len(suites) != 1 {
 		return errors.Join(errors.New("the report has not one suite"), err)
 	}
-	r.tests = slices.DeleteFunc(r.tests, func(t *test) bool { return t.name == "TestRabbitHole" })
+	r.tests = slices.DeleteFunc(r.tests, func(t *test) bool { return t.name == goTest })
 	for _, spec := range suites[0].SpecReports {
 		state, ok := map[string]state{"passed": passed, "skipped": skipped, "pending": skipped}[spec.State]
 		if !ok {
@@ -73,8 +80,10 @@ func (r *result) readSpecs(report string) error {
 		} else if spec.LeafNodeType != "It" {
 			continue // such as BeforeSuite
 		}
-		// The outermost container only names the library.
-		contexts := spec.ContainerHierarchyTexts[min(1, len(spec.ContainerHierarchyTexts)):]
+		contexts := spec.ContainerHierarchyTexts
+		if goTest == "TestRabbitHole" && len(contexts) > 0 {
+			contexts = contexts[1:] // its outermost container only names the library
+		}
 		t, f := &test{name: strings.Join(append(contexts, spec.LeafNodeText), ": "), state: state}, spec.Failure
 		t.lines = []string{fmt.Sprintf("line %d: %s", f.Location.LineNumber, strings.Join(strings.Fields(f.Message+" "+f.ForwardedPanic), " "))}
 		r.tests, r.byName[t.name] = append(r.tests, t), t

@@ -24,7 +24,7 @@ type suite struct {
 	folder                string   // of the package in the module
 	args                  []string // of go test
 	defaultPorts          bool     // it dials RabbitMQ's ports, and so runs in a network namespace
-	ginkgo                bool     // its tests are Ginkgo's specs
+	ginkgo                string   // the Go test that runs its Ginkgo specs, if it has any
 	speaksKafka           bool
 	serveArgs             []string // of polylog serve
 	peerConfig            []string // lines of RabbitMQ's or Kafka's configuration
@@ -64,13 +64,18 @@ var suites = []suite{
 	},
 	{
 		name: "rabbit-hole", module: "github.com/michaelklishin/rabbit-hole/v3", version: "v3.5.0", folder: ".", limit: 9 * time.Minute,
-		defaultPorts: true, ginkgo: true, peerConfig: rabbitDefaultPorts,
+		defaultPorts: true, ginkgo: "TestRabbitHole", peerConfig: rabbitDefaultPorts,
 		known: rabbitHoleKnown, knownOfPeer: rabbitHoleKnownOfPeer, prepare: prepareRabbitHole,
 	},
 	{
 		name: "go-amqp", module: "github.com/Azure/go-amqp", version: "v1.7.0", folder: ".", limit: 9 * time.Minute,
 		args:         []string{"-skip", "^TestConcurrentSessionsOpenClose$"}, // the client can deadlock in it on a busy machine
 		defaultPorts: true, peerConfig: rabbitDefaultPorts, known: goAMQPKnown, knownOfPeer: goAMQPKnownOfPeer, prepare: prepareGoAMQP,
+	},
+	{
+		name: "rabbitmq-amqp-go", module: "github.com/rabbitmq/rabbitmq-amqp-go-client", version: "v0.4.0", folder: "pkg/rabbitmqamqp", limit: 9 * time.Minute,
+		defaultPorts: true, ginkgo: "TestPkg", peerConfig: rabbitDefaultPorts,
+		known: rabbitAMQPKnown, knownOfPeer: rabbitAMQPKnownOfPeer, prepare: prepareRabbitAMQP,
 	},
 	{
 		name: "kgo", module: "github.com/twmb/franz-go", version: "v1.22.3", folder: "pkg/kgo", speaksKafka: true, limit: 9 * time.Minute,
@@ -128,7 +133,7 @@ func (s suite) run(ctx context.Context, address, only string, excluded []string)
 	args = append(args, ".")
 	report := filepath.Join(os.TempDir(), fmt.Sprintf("polylog-specs-%d.json", os.Getpid()))
 	defer os.Remove(report) // only Ginkgo writes it
-	if s.ginkgo {
+	if s.ginkgo != "" {
 		args = append(args, "-ginkgo.seed=1", "-ginkgo.focus="+only, "-ginkgo.json-report="+report)
 	} else if only != "" {
 		args = append(args, "-run", only)
@@ -155,8 +160,8 @@ func (s suite) run(ctx context.Context, address, only string, excluded []string)
 	if err != nil && !errors.As(err, &exit) || readErr != nil || len(r.tests) == 0 {
 		return nil, errors.Join(err, readErr, end(), errors.New(aside.String()), errors.New(r.broken))
 	}
-	if r.close(); s.ginkgo && r.broken == "" {
-		return r, errors.Join(r.readSpecs(report), end())
+	if r.close(); s.ginkgo != "" && r.broken == "" {
+		return r, errors.Join(r.readSpecs(report, s.ginkgo), end())
 	}
 	return r, end()
 }
