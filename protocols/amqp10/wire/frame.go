@@ -88,6 +88,13 @@ type Decoder struct {
 // *Flow or *Disposition shares the body and is valid until the next call; the others have memory of
 // their own. The error is an *Error.
 func (d *Decoder) Decode(body []byte) (p Performative, payload []byte, err error) {
+	if p, payload = d.decodeUsual(body); p != nil {
+		return p, payload, nil
+	}
+	return d.decodeAny(body)
+}
+
+func (d *Decoder) decodeAny(body []byte) (p Performative, payload []byte, err error) {
 	v, payload, err := amqptype.Parse(body)
 	if err != nil {
 		return nil, nil, Errorf(DecodeError, "%v", err)
