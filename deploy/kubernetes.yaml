@@ -160,7 +160,6 @@ spec:
               memory: 1Gi
             requests:
               cpu: 500m
-              memory: 1Gi
           volumeMounts:
             - {name: data, mountPath: /data}
             - {name: config, mountPath: /etc/polylog/config}

@@ -39,9 +39,10 @@ persistence:
   # Empty means the default class.
   storageClass: ""
 
-# The broker's limits.memory is two thirds of the memory limit.
+# The broker's limits.memory is two thirds of the memory limit. Kubernetes reserves all of the limit,
+# unless you request less.
 resources:
-  requests: {cpu: 500m, memory: 1Gi}
+  requests: {cpu: 500m}
   limits: {memory: 1Gi}
 
 # The Service for clients.
@@ -79,7 +80,7 @@ networkPolicy:
 
 # The pause between two restarts in an upgrade, in which Kafka clients forget closed connections.
 minReadySeconds: 60
-# It must be above config.shutdown.timeout.
+# It must be 5 s above config.shutdown.timeout.
 terminationGracePeriodSeconds: 45
 
 # Further variables, volumes and mounts of the broker's container.

@@ -36,6 +36,11 @@ func render(t *testing.T, values string) (string, error) {
 
 func TestChartNamesAWrongValue(t *testing.T) {
 	for values, want := range map[string]string{
+		"image: {repository: 'registry/polylog:v1'}":                      "/image/repository",
+		"resources: {limits: {memory: 2048}}":                             "resources.limits.memory",
+		"resources: {requests: {memory: 1.5Gi}}":                          "resources.requests.memory",
+		"config: {shutdown: {timeout: 2m}}":                               "terminationGracePeriodSeconds must be at least 125",
+		"kafka: {external: {type: NodePort, address: 'host:909{index}'}}": "kafka.external.address needs ports",
 		"replicas: 2":                                          "/replicas",
 		"replicas: 4":                                          "leaving=shop-polylog-4",
 		"tls: {secret: x}":                                     "'secret' not allowed",
@@ -95,16 +100,21 @@ func settings(t *testing.T, objects string) *config.Config {
 }
 
 func TestChartRefusesAnonymousClientsByDefault(t *testing.T) {
-	objects, err := render(t, "replicas: 1")
-	must(t, err)
-	if c := settings(t, objects); c.Kafka.Anonymous != "none" || c.MQTT.Anonymous != "none" || c.Clustered() {
-		t.Errorf("a single node has %+v, %+v and %+v", c.Kafka, c.MQTT, c.Cluster)
+	for _, values := range []string{"replicas: 1", "config:", "config: {kafka: null, mqtt: {anonymous: null}}"} {
+		t.Run(values, func(t *testing.T) {
+			objects, err := render(t, values)
+			must(t, err)
+			if c := settings(t, objects); c.Kafka.Anonymous != "none" || c.MQTT.Anonymous != "none" {
+				t.Errorf("Kafka admits %s, and MQTT %s", c.Kafka.Anonymous, c.MQTT.Anonymous)
+			}
+		})
 	}
 }
 
 func TestChartWithEveryOption(t *testing.T) {
 	objects, err := render(t, `
 replicas: 5
+resources: {limits: {memory: 4294967296, cpu: 1}, requests: {memory: 512Mi}}
 config: {mqtt: {sessions_max: 3000000, rules: [{filter: "+/$x", topic: t}]}, websocket: {listen: ":8083"}}
 existingSecret: mine
 tls: {secretName: certificate}

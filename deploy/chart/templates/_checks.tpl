@@ -1,3 +1,11 @@
+{{/* A quantity such as 500m or 1Gi, in thousandths. */}}
+{{- define "polylog.thousandths" -}}
+{{- $unit := regexFind "[a-zA-Z]*$" (toString .) }}
+{{- $factors := dict "m" 1 "" 1e3 "k" 1e6 "M" 1e9 "G" 1e12 "T" 1e15 "P" 1e18
+  "Ki" 1024e3 "Mi" 1048576e3 "Gi" 1073741824e3 "Ti" 1099511627776e3 "Pi" 1125899906842624e3 }}
+{{- mulf (trimSuffix $unit (toString .)) (get $factors $unit) }}
+{{- end }}
+
 {{/* Refuses the values that the schema cannot judge. */}}
 {{- define "polylog.checkValues" -}}
 {{- $name := include "polylog.name" . }}
@@ -43,8 +51,26 @@
 {{- if hasKey (.Values.podLabels | default dict) "app" }}
   {{- fail "podLabels.app is refused: the chart selects its pods by it" }}
 {{- end }}
+{{- $resources := .Values.resources | default dict }}
+{{- range $resource, $limit := $resources.limits }}
+  {{- if $limit }}
+    {{- $most := include "polylog.thousandths" $limit | float64 }}
+    {{- $request := get ($resources.requests | default dict) $resource | default 0 }}
+    {{- if and (eq $resource "memory") (lt $most (include "polylog.thousandths" "128Mi" | float64)) }}
+      {{- fail (printf "resources.limits.memory is %v: give at least 128Mi" $limit) }}
+    {{- else if gt (include "polylog.thousandths" $request | float64) $most }}
+      {{- fail (printf "resources.requests.%s is %v, which is above resources.limits.%s, %v" $resource $request $resource $limit) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+{{- $epoch := toDate "2006" "2000" }}
+{{- $shutdown := kindIs "map" $config.shutdown | ternary $config.shutdown dict | dig "timeout" "" | default "30s" | toString }}
+{{- $grace := sub (dateModify $shutdown $epoch | unixEpoch) (unixEpoch $epoch) | add 5 }}
+{{- if lt (int64 .Values.terminationGracePeriodSeconds) $grace }}
+  {{- fail (printf "terminationGracePeriodSeconds must be at least %d, because config.shutdown.timeout is %s" $grace $shutdown) }}
+{{- end }}
 {{- with .Values.definitions }}
-  {{- with (fromJson .).Error }}{{ fail (printf "definitions must be the text of a JSON file, as --set-file gives it: %s" .) }}{{ end }}
+  {{- with (trimPrefix "\ufeff" . | fromJson).Error }}{{ fail (printf "definitions must be the text of a JSON file, as --set-file gives it: %s" .) }}{{ end }}
 {{- end }}
 
 {{- with include "polylog.external" . }}
@@ -56,6 +82,8 @@
     {{- fail "kafka.external.address must differ for each pod: use {index} in it, and with the type NodePort in its port" }}
   {{- else if gt (replace "{index}" "4" $port | atoi) 65535 }}
     {{- fail "kafka.external.address has a port above 65535" }}
+  {{- else if and (eq $external.type "NodePort") (or (lt (replace "{index}" "0" $port | atoi) 30000) (gt (replace "{index}" "4" $port | atoi) 32767)) }}
+    {{- fail "kafka.external.address needs ports from 30000 to 32767 with the type NodePort" }}
   {{- end }}
 {{- end }}
 

@@ -33,7 +33,13 @@ The configuration file is an annotation of the pod. With a ConfigMap, a pod of t
 that restarts during an upgrade would read the settings of the new one.
 */}}
 {{- define "polylog.configAnnotation" -}}
-polylog/config: | {{- .Values.config | default dict | toYaml | nindent 2 }}
+{{- /* An empty "config:" in a values file deletes the defaults, and must not admit anonymous clients. */}}
+{{- $config := .Values.config | default dict | deepCopy }}
+{{- range list "kafka" "mqtt" }}
+  {{- $section := get $config . | default dict }}
+  {{- $_ := set $config . (set $section "anonymous" ($section.anonymous | default "none")) }}
+{{- end -}}
+polylog/config: | {{- toYaml $config | nindent 2 }}
 {{- end }}
 
 {{- define "polylog.configVolume" -}}
