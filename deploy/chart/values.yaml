@@ -83,7 +83,8 @@ minReadySeconds: 60
 # It must be 5 s above config.shutdown.timeout.
 terminationGracePeriodSeconds: 45
 
-# Further variables, volumes and mounts of the broker's container.
+# Further variables, volumes and mounts of the broker's container. The keys of config.tier go here:
+#   - {name: POLYLOG_TIER_SECRET_KEY, valueFrom: {secretKeyRef: {name: bucket, key: secret-key}}}
 extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []

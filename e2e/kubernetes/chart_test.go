@@ -41,18 +41,19 @@ func TestChartNamesAWrongValue(t *testing.T) {
 		"resources: {requests: {memory: 1.5Gi}}":                          "resources.requests.memory",
 		"config: {shutdown: {timeout: 2m}}":                               "terminationGracePeriodSeconds must be at least 125",
 		"kafka: {external: {type: NodePort, address: 'host:909{index}'}}": "kafka.external.address needs ports",
-		"replicas: 2":                                          "/replicas",
-		"replicas: 4":                                          "leaving=shop-polylog-4",
-		"tls: {secret: x}":                                     "'secret' not allowed",
-		"persistence: {size: 50GB}":                            "/persistence/size",
-		"config: {cluster: {secret: x}}":                       "config.cluster.secret",
-		"config: {cluster.seeds: x}":                           "cluster.seeds",
-		"config: {http: {listen: ''}}":                         "config.http.listen",
-		"config: {amqp: {listen: '127.0.0.1:5672'}}":           "config.amqp.listen",
-		"config: {amqp: {listen: ':1883'}}":                    "config.amqp.listen and config.mqtt.listen",
-		"config: {mqtt: {listen_tls: ':8883'}}":                "config.mqtt.listen_tls needs tls.secretName",
-		"definitions: definitions.json":                        "definitions must be the text",
-		"kafka: {external: {address: 'kafka.example.com:94'}}": "kafka.external.address must differ",
+		"config: {tier: {secret_key: x}}":                                 "POLYLOG_TIER_SECRET_KEY",
+		"replicas: 2":                                                     "/replicas",
+		"replicas: 4":                                                     "leaving=shop-polylog-4",
+		"tls: {secret: x}":                                                "'secret' not allowed",
+		"persistence: {size: 50GB}":                                       "/persistence/size",
+		"config: {cluster: {secret: x}}":                                  "config.cluster.secret",
+		"config: {cluster.seeds: x}":                                      "cluster.seeds",
+		"config: {http: {listen: ''}}":                                    "config.http.listen",
+		"config: {amqp: {listen: '127.0.0.1:5672'}}":                      "config.amqp.listen",
+		"config: {amqp: {listen: ':1883'}}":                               "config.amqp.listen and config.mqtt.listen",
+		"config: {mqtt: {listen_tls: ':8883'}}":                           "config.mqtt.listen_tls needs tls.secretName",
+		"definitions: definitions.json":                                   "definitions must be the text",
+		"kafka: {external: {address: 'kafka.example.com:94'}}":            "kafka.external.address must differ",
 	} {
 		t.Run(values, func(t *testing.T) {
 			if text, err := render(t, values); err == nil || !strings.Contains(text, want) {
@@ -82,6 +83,7 @@ func settings(t *testing.T, objects string) *config.Config {
 	provided := map[string]string{
 		"NAMESPACE": "prod", "POLYLOG_NODE": "shop-polylog-1", "POD_INDEX": "1", "HOST_IP": "192.0.2.1",
 		"POLYLOG_CLUSTER_SECRET": "secret", "POLYLOG_USERS": "[{name: app, password: x}]",
+		"POLYLOG_TIER_ACCESS_KEY": "id", "POLYLOG_TIER_SECRET_KEY": "key",
 	}
 	var env, earlier []string
 	for _, v := range set.Spec.Template.Spec.Containers[0].Env {
@@ -147,5 +149,18 @@ tolerations: [{operator: Exists}]
 	}))
 	if strings.Contains(objects, "cluster-secret: ") {
 		t.Error("a secret is generated beside existingSecret")
+	}
+}
+
+func TestChartTakesTheManualsValuesForTieredStorage(t *testing.T) {
+	page, err := os.ReadFile(filepath.Join(root, "docs/kubernetes.md"))
+	must(t, err)
+	_, values, _ := strings.Cut(string(page), "### Tiered storage")
+	_, values, _ = strings.Cut(values, "```yaml")
+	values, _, _ = strings.Cut(values, "```")
+	objects, err := render(t, values)
+	must(t, err)
+	if c := settings(t, objects); c.Tier.URL != "s3://polylog-history/production" || c.Tier.AccessKey != "id" || c.Tier.SecretKey != "key" {
+		t.Errorf("the broker gets %+v", c.Tier)
 	}
 }

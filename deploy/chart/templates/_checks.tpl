@@ -21,6 +21,7 @@
   "cluster.nats" "the chart uses the embedded NATS server"
   "kafka.advertise" "use kafka.external.address" "kafka.advertise_tls" "use kafka.external.address"
   "tls.cert" "use tls.secretName" "tls.key" "use tls.secretName"
+  "tier.secret_key" "set POLYLOG_TIER_SECRET_KEY from a Secret in extraEnv"
   "http.secret" "set POLYLOG_HTTP_SECRET from a Secret in extraEnv" }}
 {{- if .Values.definitions }}
   {{- $_ := set $owned "definitions" "the value definitions is set too" }}
