@@ -152,13 +152,18 @@ tolerations: [{operator: Exists}]
 	}
 }
 
-func TestChartTakesTheManualsValuesForTieredStorage(t *testing.T) {
+// example returns the first YAML below a heading of the manual's page.
+func example(t *testing.T, heading string) string {
 	page, err := os.ReadFile(filepath.Join(root, "docs/kubernetes.md"))
 	must(t, err)
-	_, values, _ := strings.Cut(string(page), "### Tiered storage")
-	_, values, _ = strings.Cut(values, "```yaml")
-	values, _, _ = strings.Cut(values, "```")
-	objects, err := render(t, values)
+	_, text, _ := strings.Cut(string(page), "### "+heading)
+	_, text, _ = strings.Cut(text, "```yaml")
+	text, _, _ = strings.Cut(text, "```")
+	return text
+}
+
+func TestChartTakesTheManualsValuesForTieredStorage(t *testing.T) {
+	objects, err := render(t, example(t, "Tiered storage"))
 	must(t, err)
 	if c := settings(t, objects); c.Tier.URL != "s3://polylog-history/production" || c.Tier.AccessKey != "id" || c.Tier.SecretKey != "key" {
 		t.Errorf("the broker gets %+v", c.Tier)

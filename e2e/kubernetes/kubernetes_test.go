@@ -62,6 +62,12 @@ func testDefaults(n *namespace) {
 	n.run("helm uninstall polylog --wait; kubectl wait --for delete pod -l app=polylog --timeout 2m; " + install)
 	n.settle(3)
 	n.shows("kubectl exec polylog-0 -- /polylog queue peek hello", "Hello")
+
+	n.run("kubectl delete statefulset polylog --cascade=foreground; kubectl create -f - <<END" + example(n.t, "A lost majority") + "END")
+	n.run("kubectl wait pod/recover --for jsonpath={.status.phase}=Succeeded --timeout 2m")
+	n.run("kubectl delete pod recover; kubectl delete pvc data-polylog-1 data-polylog-2; " + upgrade)
+	n.settle(3)
+	n.shows("kubectl exec polylog-2 -- /polylog queue peek hello", "Hello")
 }
 
 func testDayTwo(n *namespace) {
