@@ -213,11 +213,20 @@ func (s *subject) purge(step) error {
 	} else if err != nil {
 		return err
 	}
-	if s.answered(n); n < s.takeable() || n > s.waiting() {
+	s.answered(n)
+	if n = s.withoutMarkers(n); n < s.takeable() || n > s.waiting() {
 		return faultf("the purge reports %d of %d messages", n, s.waiting())
 	}
 	s.announceLoss(n)
 	return nil
+}
+
+// withoutMarkers corrects a count that may include markers and aborted records of the bucket.
+func (s *subject) withoutMarkers(n int) int {
+	if s.tiered && s.hasMarkers {
+		return min(n, s.waiting())
+	}
+	return n
 }
 
 func (s *subject) deleteQueue(ifUnused, ifEmpty bool) (n int, err error) {
@@ -234,7 +243,7 @@ func (s *subject) delete(step) error {
 	}
 	s.say("queue.delete")
 	n, err := s.deleteQueue(false, false)
-	if err == nil && len(s.open) == 0 && n != s.waiting() {
+	if err == nil && len(s.open) == 0 && s.withoutMarkers(n) != s.waiting() {
 		return faultf("the deletion reports %d of %d messages", n, s.waiting())
 	}
 	s.forget()

@@ -72,8 +72,8 @@ func (s *subject) bind(st step) (err error) {
 }
 
 // awaitUploads waits until all records of the topic are in the bucket, if nothing holds them back.
-func (s *subject) awaitUploads(step) error {
-	if !s.tiered || !s.exists || len(s.open) > 0 {
+func (s *subject) awaitUploads() error {
+	if !s.exists || len(s.open) > 0 {
 		return nil
 	}
 	said := len(s.lines)

@@ -8,6 +8,8 @@
 //  3. No protocol sees a record of an open or aborted transaction.
 //  4. A drained queue counts no message, and deleted queues leave no topic and no claim.
 //
+// When tests soak, half of the histories run on a broker that moves all records to a bucket.
+//
 // A history that fails is shrunk, and printed as steps that a person can repeat.
 //
 // Start with account_test.go, which has the rules. A new operation is a row in history_test.go.

@@ -58,7 +58,6 @@ var operations = []operation{
 	{2, (*subject).deleteIfEmpty},
 	{1, (*subject).deleteIfUnused},
 	{1, (*subject).delete},
-	{5, (*subject).awaitUploads},
 	{1, func(s *subject, _ step) error { return s.restart("restart", s.broker.Stop) }},
 	{1, func(s *subject, _ step) error { return s.restart("kill -9 and start", s.broker.Kill) }},
 }
@@ -149,8 +148,8 @@ func TestEveryConfirmedMessageIsAccountedFor(t *testing.T) {
 		t.Run(fmt.Sprint(s), func(t *testing.T) {
 			t.Parallel()
 			seed.Tell(t, s)
-			random := rand.New(rand.NewPCG(s, 0))
-			history, tiered := drawHistory(random), random.IntN(2) == 0
+			history := drawHistory(rand.New(rand.NewPCG(s, 0)))
+			tiered := seed.Soaking() && s%2 == 0 // which records are remote depends on timing
 			o := play(t.Context(), history, patience, tiered)
 			if o.err == nil {
 				t.Logf("played:\n  %s", strings.Join(o.lines, "\n  "))

@@ -73,7 +73,7 @@ func (s *subject) transact(st step) (err error) {
 	}
 	ms := s.number(st.n)
 	s.say("produce %v with priority %d in a transaction", ms, st.priority)
-	s.open = append(s.open, ms...)
+	s.open, s.hasMarkers = append(s.open, ms...), true
 	return s.write(s.producer, st.priority, ms)
 }
 

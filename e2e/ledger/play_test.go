@@ -33,15 +33,16 @@ type stage struct {
 type subject struct {
 	*stage
 	account
-	name     string
-	place    int
-	exists   bool
-	kind     *kind // nil until it is declared
-	adopted  bool
-	moved    bool
-	bound    bool        // AMQP publishers use the application's exchange
-	output   string      // of the last command
-	producer *kgo.Client // of the open transaction
+	name       string
+	place      int
+	exists     bool
+	kind       *kind // nil until it is declared
+	adopted    bool
+	moved      bool
+	bound      bool        // AMQP publishers use the application's exchange
+	hasMarkers bool        // it has had a transaction
+	output     string      // of the last command
+	producer   *kgo.Client // of the open transaction
 }
 
 // play runs a history on a new broker, and then drains and deletes all that is left. A tiered
@@ -71,6 +72,9 @@ func play(ctx context.Context, history []step, patience time.Duration, tiered bo
 	for ; o.err == nil && o.steps < len(history); o.steps++ {
 		st := history[o.steps]
 		o.err = g.within(ctx, func() error { return st.do(g.subjects[st.subject], st) })
+		if o.err == nil && tiered && st.n%2 == 0 {
+			o.err = g.within(ctx, g.subjects[st.subject].awaitUploads)
+		}
 	}
 	for _, s := range g.subjects {
 		if o.err == nil {
