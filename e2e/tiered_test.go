@@ -77,6 +77,7 @@ func TestTieredRecordsAreReadAfterARestart(t *testing.T) {
 		return nil
 	})
 
+	loginSays(t, b, "tier status", 1, "owner unknown")
 	must(t, os.Rename(away, bucket))
 	if rs := fetchAll(t, b, "clicks"); len(rs) != 2 || string(rs[0].Value) != "old" || string(rs[1].Value) != "new" {
 		t.Errorf("got %d records: %v", len(rs), rs)

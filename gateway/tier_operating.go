@@ -56,8 +56,12 @@ func (g *Gateway) operateTier(ctx context.Context) *tierops.Node {
 	g.bucketLoop(ctx, "uploading a snapshot", owner.SnapshotIfDue)
 	// A node that does not lead, or that has nothing to upload, would not notice that trouble is over.
 	g.loop(ctx, "looking at the bucket", func(ctx context.Context) (time.Duration, error) {
-		if owner.Status().Trouble != nil {
-			_ = owner.Look(ctx) // the node's problems show it
+		switch { // the node's problems show the errors
+		case owner.Status().Trouble == nil:
+		case g.leads():
+			_, _ = owner.Confirm(ctx) // it also repeats a write that has failed
+		default:
+			_ = owner.Look(ctx)
 		}
 		return lookPause, nil
 	})

@@ -37,12 +37,13 @@ func tierCalls() []apiCall {
 		{
 			name: "tier status", summary: "show who owns the bucket, what it holds and what waits", define: tierStatus,
 			about: "Shows whether the broker owns its bucket, how much is there, how much waits for its upload, and the\n" +
-				"age of the newest snapshot. It asks the bucket, and exits with 1 if that fails or objects are missing.",
+				"age of the newest snapshot. It asks the bucket, and exits with 1 if that or an upload fails,\n" +
+				"or if objects are missing.",
 		},
 		{
 			name: "tier check", summary: "download and verify every object", define: tierJob(tierops.Check, "checking the bucket", printChecked),
 			about: "The node downloads every object that has live records, and the newest snapshot, and verifies their\n" +
-				"checksums. It changes nothing. The exit status is 1 if an object is missing or damaged.",
+				"checksums. It changes no object. The exit status is 1 if an object is missing or damaged.",
 		},
 		{
 			name: "tier snapshot", summary: "upload a snapshot now", define: tierJob(tierops.Snapshot, "uploading the snapshot", printSnapshot),
@@ -119,7 +120,7 @@ func printTierStatus(w io.Writer, s *tierops.Status) error {
 	case s.Problem != "":
 		return errors.New(printable.Line(s.Problem))
 	case s.UploadProblem != "":
-		fmt.Fprintf(w, "\nRecords stay local: %s.\n", printable.Line(s.UploadProblem))
+		return fmt.Errorf("records stay local: %s", printable.Line(s.UploadProblem))
 	}
 	if s.MissingObjects > 0 {
 		return fmt.Errorf("the last sweep has missed %s; 'polylog tier check' names their topics", counted(s.MissingObjects, "object"))
@@ -219,7 +220,7 @@ func printChecked(w io.Writer, job *tierops.Job) error {
 		fmt.Fprintln(w, "\nReaders stop at these offsets until you put the objects back, or delete their records.")
 	}
 	if inSnapshot {
-		fmt.Fprintln(w, "\nDelete the damaged parts of the snapshot from the bucket, and run 'polylog tier snapshot'.")
+		fmt.Fprintln(w, "\nRun 'polylog tier snapshot', which uploads those parts of the snapshot again.")
 	}
 	return errors.Join(err, fmt.Errorf("missing or damaged: %s; checked: %s", counted(job.Lost, "object"), checked))
 }

@@ -150,6 +150,7 @@ func restore(ctx context.Context, env Env, b bucket.Bucket, s *tier.Snapshot, di
 		}
 		return fmt.Errorf("the log in %s was damaged before its snapshot was taken: %s, or choose another snapshot with -snapshot", dir, next)
 	}
+	remoteErr := tier.CheckRestored(ctx, b, s, dir)
 	start := "start the broker on it"
 	if s.Clustered {
 		if err := beginOrder(ctx, dir); err != nil {
@@ -158,6 +159,11 @@ func restore(ctx context.Context, env Env, b bucket.Bucket, s *tier.Snapshot, di
 		start = "start all nodes, the others with empty data directories"
 	}
 	fmt.Fprintf(env.Stdout, "%s has the broker as it was at %s, and is verified.\nNext: %s, and run 'polylog tier adopt'.\n", dir, stamp(s.Time), start)
+	if errors.As(remoteErr, new(*tier.IncompleteError)) {
+		fmt.Fprintf(env.Stderr, "warning: %v. Readers stop at their records. 'polylog tier check' names them, and 'adopt' needs -force.\n", remoteErr)
+	} else if remoteErr != nil {
+		fmt.Fprintf(env.Stderr, "warning: it is not known whether the bucket has all remote records: %v\n", remoteErr)
+	}
 	return nil
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/polylog-broker/polylog/logstore/bucket"
 )
@@ -62,8 +63,39 @@ func (o *Owner) Adopt(ctx context.Context, force bool) error {
 		}
 		return r, o.writeMark(ctx, r)
 	})
-	if err == nil {
-		o.log.Infof("this broker has adopted the bucket")
+	if err != nil {
+		return err
 	}
-	return err
+	o.log.Infof("this broker has adopted the bucket")
+	if err := o.noteNewestSnapshot(ctx); err != nil {
+		o.log.Warnf("the age of the bucket's snapshot is not known until the next one: %v", err)
+	}
+	return nil
+}
+
+// noteNewestSnapshot makes Status tell of the bucket's newest snapshot. A restored log knows only
+// the one before its own.
+func (o *Owner) noteNewestSnapshot(ctx context.Context) (err error) {
+	a := &attempt{o: o}
+	if a.stored, err = o.load(snapshotKey, &a.state); err != nil {
+		return err
+	}
+	all, err := snapshotsIn(ctx, o.bucket, o.opts.Cluster)
+	if err != nil {
+		return err
+	}
+	var at time.Time
+	var bytes int64
+	if len(all) > 0 {
+		s, err := readSnapshot(ctx, o.bucket, all[0].Entry)
+		if err != nil {
+			return err
+		}
+		at, bytes = s.Time, s.Bytes()
+	}
+	if at.Equal(a.state.Time) {
+		return nil
+	}
+	a.state.Time, a.state.Bytes = at, bytes
+	return a.commitState(ctx)
 }

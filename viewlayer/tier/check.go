@@ -3,6 +3,8 @@ package tier
 import (
 	"context"
 	"errors"
+	"slices"
+	"strings"
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/bucket"
@@ -38,8 +40,8 @@ func (r *Report) judge(err error, name string, records *logstore.RemoteObject) e
 }
 
 // Check downloads and verifies every object that has live records, and the newest snapshot. It
-// changes nothing, so a copy of the log may call it. retry is asked after a failed request whether
-// to repeat it, and may pause first.
+// changes nothing in the bucket, so a copy of the log may call it. retry is asked after a failed
+// request whether to repeat it, and may pause first.
 func (o *Owner) Check(ctx context.Context, progress Progress, retry func(failures int) bool) (*Report, error) {
 	patiently := func(request func() error) error {
 		for failures := 1; ; failures++ {
@@ -105,6 +107,26 @@ func (o *Owner) checkSnapshot(ctx context.Context, r *Report, patiently func(fun
 	// Newer snapshots may have replaced this one during the check.
 	if _, err := get(ctx, o.bucket, newest.Name, buf[:1]); errors.Is(err, bucket.ErrNotFound) {
 		r.Snapshot, r.Findings = nil, r.Findings[:before]
+	}
+	return o.noteDamagedPieces(ctx, r.Findings[before:])
+}
+
+// noteDamagedPieces keeps the next snapshot from using them again, whichever node takes it.
+func (o *Owner) noteDamagedPieces(ctx context.Context, findings []Finding) error {
+	var ops []logstore.Op
+	for _, f := range findings {
+		if !f.Missing {
+			ops = append(ops, logstore.Put(damagedPrefix+strings.TrimPrefix(f.Name, piecesOf(o.opts.Cluster)), []byte{1}))
+		}
+	}
+	return o.commitInBatches(ctx, ops)
+}
+
+func (o *Owner) commitInBatches(ctx context.Context, ops []logstore.Op) error {
+	for batch := range slices.Chunk(ops, sweepBatch) {
+		if _, err := o.store.Commit(ctx, logstore.Txn{Do: batch, MakesRoom: true}); err != nil {
+			return err
+		}
 	}
 	return nil
 }

@@ -17,6 +17,8 @@ var (
 	ErrNotOwner = errors.New("this broker does not own the bucket")
 	// ErrNoRound means that the leader has not written to the bucket yet.
 	ErrNoRound = errors.New("the bucket has nothing of this broker yet")
+
+	errOtherBucket = errors.New("this is not the bucket that the broker has used before")
 )
 
 // notOwnerPause is how soon a copy looks again whether it has been adopted.
@@ -140,7 +142,10 @@ func (o *Owner) compare(ctx context.Context) (r round, m mark, err error) {
 	case absent && used && errors.Is(markErr, bucket.ErrNoBucket):
 		err = markErr
 	case absent && used:
-		err = fmt.Errorf("%w: it has used a bucket before, and this one has no object %s; is tier.url right?", ErrNotOwner, markOf(o.opts.Cluster))
+		err = fmt.Errorf("%w: it has no object %s; check tier.url, or adopt it if it is to replace that one", errOtherBucket, markOf(o.opts.Cluster))
+	case !absent && !r.knows(m) && m.Home == o.opts.Home:
+		err = fmt.Errorf("%w: it was restored, or another copy of its log has run in its place, so it does not know round %d of %s",
+			ErrNotOwner, m.Number, m.Time.UTC().Format(time.RFC3339))
 	case !absent && !r.knows(m):
 		err = fmt.Errorf("%w: another copy of its log, in %s, began round %d at %s", ErrNotOwner, m.Home, m.Number, m.Time.UTC().Format(time.RFC3339))
 	case r.stored != nil && r.Home != o.opts.Home:
@@ -221,11 +226,12 @@ func (o *Owner) Probe(ctx context.Context) error {
 // Look compares the bucket's round with the log's, and changes neither. It returns nil if this log
 // owns the bucket.
 func (o *Owner) Look(ctx context.Context) error {
-	_, m, err := o.compare(ctx)
+	r, m, err := o.compare(ctx)
+	if err == nil && (m.Token == "" || m.Token != r.Token) {
+		err = o.Status().Trouble // the leader knows why it could not write
+	}
 	if err == nil && m.Token == "" {
-		if err = o.Status().Trouble; err == nil { // the leader knows why it could not write
-			err = ErrNoRound
-		}
+		err = ErrNoRound
 	}
 	o.note(err)
 	return err

@@ -264,7 +264,9 @@ func TestAnEmptyBucketIsNotTakenForTheOldOne(t *testing.T) {
 	}
 	c.upload()
 	empty := buckettest.NewMemory()
-	c.copyTo("a", empty).expectOwns(false)
+	if _, err := c.copyTo("a", empty).Confirm(t.Context()); !errors.Is(err, errOtherBucket) {
+		t.Errorf("with an empty bucket: %v", err)
+	}
 	if left := buckettest.Sizes(t, empty, ""); len(left) > 0 {
 		t.Errorf("the wrong bucket got %v", left)
 	}
@@ -274,6 +276,19 @@ func TestAnEmptyBucketIsNotTakenForTheOldOne(t *testing.T) {
 			t.Errorf("with an empty directory: %v", err)
 		}
 	}
+}
+
+func TestLookKnowsThatTheBucketRefusesWrites(t *testing.T) {
+	s := newSite(t)
+	c := s.newLog()
+	c.upload()
+	s.bucket.Set(buckettest.Fail, buckettest.Put)
+	if _, err := c.Sweep(t.Context()); err == nil || c.Look(t.Context()) == nil {
+		t.Errorf("the sweep ends with %v, and the status is %+v", err, c.Status())
+	}
+	s.bucket.Set(buckettest.None)
+	c.sweepAfter(0)
+	s.must(c.Look(t.Context()))
 }
 
 func TestOwnerOutlastsAFaultyBucket(t *testing.T) {

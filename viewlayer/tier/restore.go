@@ -63,6 +63,30 @@ func Restore(ctx context.Context, b bucket.Bucket, s *Snapshot, dir string, prog
 	return nil
 }
 
+// CheckRestored lists the bucket, and returns an *IncompleteError if an object with live records of
+// a restored log is missing or has the wrong size. No program may use the directory meanwhile.
+func CheckRestored(ctx context.Context, b bucket.Bucket, s *Snapshot, dir string) error {
+	// The rate keeps the cleaner from beginning anything.
+	store, err := logstore.Open(logstore.Options{Dir: dir, Offline: true, CleanRate: 1})
+	if err != nil {
+		return err
+	}
+	live := slices.DeleteFunc(store.AllObjects(), func(o logstore.RemoteObject) bool { return o.Dead })
+	if err := store.Close(); err != nil || len(live) == 0 {
+		return err
+	}
+	listed, err := list(ctx, b, objectsOf(s.Cluster))
+	if err != nil {
+		return err
+	}
+	needed := len(live)
+	missing := slices.DeleteFunc(live, func(o logstore.RemoteObject) bool { return listed[o.Name] == o.Size })
+	if len(missing) > 0 {
+		return &IncompleteError{len(missing), needed}
+	}
+	return nil
+}
+
 func download(ctx context.Context, b bucket.Bucket, s *Snapshot, r *logstore.Restoring, progress Progress) error {
 	buf, done, total := make([]byte, pieceSize), int64(0), s.Bytes()
 	for _, f := range s.Files {

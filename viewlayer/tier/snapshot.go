@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
@@ -13,7 +14,9 @@ import (
 )
 
 const (
-	snapshotKey   = "tier/snapshot"
+	snapshotKey = "tier/snapshot"
+	// damagedPrefix and a digest are a key while a check has found that piece damaged.
+	damagedPrefix = "tier/damaged/"
 	snapshotsKept = 2
 	// snapshotPause is the longest pause after a failed snapshot, and between two looks whether one
 	// is due.
@@ -103,7 +106,10 @@ func (o *Owner) takeSnapshot(ctx context.Context, progress Progress) (_ *Snapsho
 	if err := a.publish(ctx, s); err != nil {
 		return nil, err
 	}
-	return s, a.prune(ctx, s)
+	if err := a.prune(ctx, s); err != nil {
+		return s, err
+	}
+	return s, o.commitInBatches(ctx, a.mended)
 }
 
 // attempt is one snapshot on its way to the bucket.
@@ -118,6 +124,7 @@ type attempt struct {
 	sound  map[string]bool  // digests of the pieces that were read back at some time
 	before *Snapshot        // the newest snapshot that is whole
 	stale  []listEntry      // the other snapshots
+	mended []logstore.Op    // remove the keys of the damaged pieces, which this attempt replaces
 	buf    []byte
 }
 
@@ -171,6 +178,13 @@ func (a *attempt) survey(ctx context.Context) (err error) {
 		}
 		a.stale = append(a.stale, e)
 	}
+	o.store.Scan(damagedPrefix, func(key string, _ []byte) bool {
+		sum := strings.TrimPrefix(key, damagedPrefix)
+		delete(a.sound, sum)
+		delete(o.pieces.verified, sum)
+		a.mended = append(a.mended, logstore.Remove(key))
+		return true
+	})
 	return nil
 }
 

@@ -74,8 +74,40 @@ func TestRestoreHasTheMomentOfTheSnapshot(t *testing.T) {
 	}
 	back.expectOwns(false)
 	s.must(back.Adopt(t.Context(), false))
+	if status := back.Status(); !status.SnapshotTime.Equal(taken.Time) || status.SnapshotBytes != taken.Bytes() {
+		t.Errorf("the restored log does not know its snapshot: %+v", status)
+	}
 	if next := back.snapshot(); next.Number <= taken.Number {
 		t.Errorf("snapshot %d follows %d", next.Number, taken.Number)
+	}
+}
+
+func TestSnapshotReplacesAPieceThatACheckFoundDamaged(t *testing.T) {
+	s := newSite(t)
+	c := s.newLogWithSnapshots()
+	c.write(20)
+	name := piecesOf("id") + c.snapshot().Files[1].Pieces[0]
+	piece := s.read(name)
+	piece[0]++
+	s.must(s.bucket.Put(t.Context(), name, piece))
+	if r, err := c.Check(t.Context(), noProgress, func(int) bool { return false }); err != nil || len(r.Findings) != 1 {
+		t.Fatalf("the check ends with %+v, %v", r, err)
+	}
+	if _, records := s.restore(c.snapshot()); records != 20 || c.store.Count(damagedPrefix) > 0 {
+		t.Errorf("%d records are restored, and %d pieces count as damaged", records, c.store.Count(damagedPrefix))
+	}
+}
+
+func TestRestoreTellsOfMissingObjects(t *testing.T) {
+	s := newSite(t)
+	c := s.newLogWithSnapshots()
+	lost, _ := c.upload(), c.upload()
+	taken, dir := c.snapshot(), t.TempDir()
+	s.must(Restore(t.Context(), s.bucket, taken, dir, noProgress))
+	s.must(CheckRestored(t.Context(), s.bucket, taken, dir))
+	s.must(s.bucket.Delete(t.Context(), lost.Name))
+	if err, is := errors.AsType[*IncompleteError](CheckRestored(t.Context(), s.bucket, taken, dir)); !is || *err != (IncompleteError{1, 2}) {
+		t.Errorf("got %v", err)
 	}
 }
 

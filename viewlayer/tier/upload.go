@@ -109,7 +109,7 @@ func (u *Uploader) Round(ctx context.Context) (next time.Duration) {
 		u.failure.Store(&err)
 		u.retryPause = min(max(2*u.retryPause, retryPauseMin), retryPauseMax)
 		if !errors.Is(err, ErrNotOwner) { // the Owner has logged that
-			u.log.Warnf("%d MiB wait for the bucket and stay local: %v", u.Waiting()>>20, err)
+			u.log.Warnf("%d bytes wait for the bucket and stay local: %v", u.Waiting(), err)
 		}
 		next = u.retryPause
 	}
