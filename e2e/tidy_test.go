@@ -52,6 +52,7 @@ var importRules = []importRule{
 	{"viewlayer/stream", []string{"viewlayer/internal", "viewlayer/message", "viewlayer/topic", "logstore"}},
 	{"viewlayer/queue", []string{"viewlayer/access", "viewlayer/policy", "viewlayer/publish", "viewlayer/internal", "viewlayer/dedup", "viewlayer/stream", "viewlayer/message", "viewlayer/topic", "viewlayer/exchange", "logstore"}},
 	{"viewlayer/epoch", []string{"viewlayer/internal", "viewlayer/topic", "logstore"}},
+	{"viewlayer/schema", []string{"viewlayer/internal", "viewlayer/message", "viewlayer/topic", "logstore"}},
 	{"viewlayer/quota", []string{"viewlayer/internal", "logstore"}},
 	{"viewlayer/tier", []string{"viewlayer/internal", "viewlayer/topic", "logstore"}},
 	{"viewlayer/producer", []string{"viewlayer/internal", "logstore"}},

@@ -138,6 +138,9 @@ func (g *Gateway) Close() error {
 			err = fmt.Errorf("closing the log: %w", err)
 		}
 	}
+	if g.registry.server != nil {
+		g.registry.server.Close(ctx)
+	}
 	if g.admin != nil { // last, so that one can see the end
 		g.admin.Close(ctx)
 	}

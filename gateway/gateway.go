@@ -69,6 +69,7 @@ type Gateway struct {
 	admin     *admin.Server
 	stats     *stats.Stats
 	api       http.Handler
+	registry  registry
 
 	began     time.Time
 	opened    atomic.Bool // log and views are there
@@ -142,6 +143,7 @@ func New(ctx context.Context, o Options) (_ *Gateway, err error) {
 
 // serveHTTP starts to answer on the administration listener.
 func (g *Gateway) serveHTTP() {
+	g.serveRegistry()
 	if first := cmp.Or(g.httpLn, g.httpsLn); first != nil {
 		a := g.Addresses()
 		g.admin = admin.Start(first, admin.Options{
@@ -289,8 +291,9 @@ func (g *Gateway) announce() error {
 		}
 	}
 	for name, ln := range g.httpSockets() {
-		g.log.Info("listening", zap.String("protocol", name), zap.String("address", a[name]), zap.Bool("pprof", g.plan.http.pprof))
-		if g.plan.http.pprof && !stream.IsLocal(ln.Addr(), nil) {
+		pprof := g.plan.http.pprof && g.registry.sockets[name] == nil
+		g.log.Info("listening", zap.String("protocol", name), zap.String("address", a[name]), zap.Bool("pprof", pprof))
+		if pprof && !stream.IsLocal(ln.Addr(), nil) {
 			g.log.Warn("anyone who reaches this address can request profiles, which cost processor time", zap.String("address", a[name]))
 		}
 	}

@@ -10,12 +10,14 @@ import (
 	"runtime/debug"
 	"runtime/metrics"
 	"slices"
+	"strings"
 	"time"
 
 	"go.uber.org/zap"
 	"golang.org/x/sys/unix"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/api/confluent"
 	"github.com/polylog-broker/polylog/gateway/internal/api/polylog"
 	"github.com/polylog-broker/polylog/gateway/internal/api/rabbitmq"
 	"github.com/polylog-broker/polylog/gateway/internal/definitions"
@@ -31,6 +33,7 @@ func (g *Gateway) openManagement(ctx context.Context) {
 	v := g.views
 	broker := api.NewBroker(api.Options{
 		Logins: v.logins, Topics: v.topics, Router: v.router, Queues: v.queues, Groups: v.groups, Sessions: v.sessions,
+		Schemas: v.schemas,
 		Version: g.opts.Version, MessageMax: int(g.opts.Config.AMQP.MessageMax),
 		Defaults:    topicDefaults(g.opts.Config),
 		IsKafkaOpen: func() bool { return g.kafka != nil && g.isKafkaOpen(false) },
@@ -38,6 +41,7 @@ func (g *Gateway) openManagement(ctx context.Context) {
 	})
 	g.stats = &stats.Stats{Broker: broker, Cluster: g.managedCluster(), Tier: g.operateTier(ctx)}
 	g.api = broker.Handler(slices.Concat(rabbitmq.Routes(g.stats), polylog.Routes(g.stats)))
+	g.registry.api = &confluent.API{Broker: broker}
 	v.queues.AttachDefaultType(func(namespace string) string {
 		vhost, _ := v.logins.Table().Vhost(namespace)
 		return vhost.DefaultQueueType
@@ -65,6 +69,10 @@ func (g *Gateway) openManagement(ctx context.Context) {
 func (g *Gateway) serveAPI(w http.ResponseWriter, r *http.Request) {
 	if !g.opened.Load() {
 		api.WriteError(w, httpcall.Refuse(http.StatusServiceUnavailable, "the broker is starting"))
+		return
+	}
+	if strings.HasPrefix(r.URL.Path, confluent.ManagementPrefix) {
+		g.registry.api.ServeManagement(w, r)
 		return
 	}
 	g.api.ServeHTTP(w, r)

@@ -36,6 +36,8 @@ func (b *binder) listen(name, addr, source string) net.Listener {
 	if protocol, isTLS := strings.CutSuffix(name, tlsSuffix); isTLS {
 		key = protocol + ".listen_tls"
 		flag = "--set " + key + "="
+	} else if name == "schemas" {
+		flag = "--set " + key + "="
 	}
 	b.failures = append(b.failures, fmt.Sprintf("%s is %s (%s): %v, change it with %sHOST:PORT", key, addr, source, err, flag))
 	return nil
@@ -83,12 +85,14 @@ func (g *Gateway) openSockets() error {
 	if ln := b.required.listen("http"+tlsSuffix, g.plan.https.addr, g.plan.https.source); ln != nil {
 		g.httpsLn = httpsListener{g.behindProxies(ln), g.certs.http}
 	}
+	g.openRegistrySockets(&b.required)
 	return b.err(g.log)
 }
 
 // httpSockets returns the open sockets of HTTP by their names.
 func (g *Gateway) httpSockets() map[string]net.Listener {
 	all := map[string]net.Listener{"http": g.httpLn, "http" + tlsSuffix: g.httpsLn}
+	maps.Copy(all, g.registry.sockets)
 	maps.DeleteFunc(all, func(_ string, ln net.Listener) bool { return ln == nil })
 	return all
 }

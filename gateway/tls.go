@@ -76,7 +76,7 @@ func openCertificates(c *config.Config, log *zap.Logger) (*certificates, error) 
 		cs.sources = append(cs.sources, s)
 		return s, err
 	}
-	if p.https.addr != "" || slices.ContainsFunc(p.listeners, func(l listenerPlan) bool { return l.tls && l.addr != "" }) {
+	if p.https.addr != "" || c.Schemas.ListenTLS != "" || slices.ContainsFunc(p.listeners, func(l listenerPlan) bool { return l.tls && l.addr != "" }) {
 		s, err := open(p.tls.clientFiles())
 		if err != nil {
 			return nil, err

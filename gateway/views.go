@@ -19,6 +19,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/producer"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/quota"
+	"github.com/polylog-broker/polylog/viewlayer/schema"
 	"github.com/polylog-broker/polylog/viewlayer/session"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 	"github.com/polylog-broker/polylog/viewlayer/transaction"
@@ -38,6 +39,7 @@ type views struct {
 	transactions *transaction.Coordinator
 	quotas       *quota.Table
 	epochs       *epoch.Epochs
+	schemas      *schema.Registry
 	wake         chan struct{} // has a value when the groups' timers are due earlier than they said
 	cluster      string        // the name of the data, for as long as there is any
 }
@@ -53,6 +55,7 @@ func (g *Gateway) openViews(ctx context.Context) (err error) {
 		return fmt.Errorf("users: %w", err)
 	}
 	v.topics = topic.Open(topic.Options{Store: g.store, Now: g.now, NewID: randomID, Logger: partLogger(g.log, "topics")})
+	g.openSchemas()
 	v.epochs, err = epoch.Open(ctx, g.store, v.topics, g.plan.store.Sync != logstore.SyncAlways)
 	if errors.As(err, new(*logstore.DiskFullError)) { // only consumers can make room, so the node must start
 		g.log.Warn("Kafka consumers are not told if the last stop has lost records", zap.Error(err))

@@ -33,6 +33,7 @@ var featurePages = []string{
 	"operating",
 	"page",
 	"policies",
+	"schemas",
 	"security",
 	"streams",
 	"tiered-storage",

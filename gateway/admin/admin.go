@@ -94,10 +94,19 @@ func Start(ln net.Listener, o Options) *Server {
 	if o.Pprof {
 		handleProfiles(mux)
 	}
+	return start(ln, withAPI(o.API, mux), o)
+}
+
+// StartOnly serves one handler, with the bounds of Start. Of the options it uses Connections and the loggers.
+func StartOnly(ln net.Listener, handler http.Handler, o Options) *Server {
+	return start(ln, withAPI(nil, bounded(writeTimeout, handler.ServeHTTP)), o)
+}
+
+func start(ln net.Listener, handler http.Handler, o Options) *Server {
 	s := &Server{log: logging.To(o.Logger, o.Logf)}
 	conns := newConnections(o.Connections)
 	s.http = http.Server{
-		Handler: conns.serve(withAPI(o.API, mux)), ConnContext: conns.open, ConnState: conns.changed,
+		Handler: conns.serve(handler), ConnContext: conns.open, ConnState: conns.changed,
 		ReadTimeout: readTimeout, WriteTimeout: writeTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: headerBytes,
 	}
 	if o.Logger != nil {

@@ -80,12 +80,13 @@ func (c *nodeClient) do(req *http.Request) (*http.Response, error) {
 	if res.StatusCode/100 == 2 {
 		return res, nil
 	}
-	defer res.Body.Close()                                 // it was only read
-	text, _ := io.ReadAll(io.LimitReader(res.Body, 4<<10)) // the status is enough if this fails
-	var refusal struct{ Reason string }
+	defer res.Body.Close()                                  // it was only read
+	text, _ := io.ReadAll(io.LimitReader(res.Body, 32<<10)) // the status is enough if this fails
+	var refusal struct{ Reason, Message string }            // the schema registry has the second
 	if json.Unmarshal(text, &refusal) != nil {
 		refusal.Reason = strings.TrimSpace(string(text))
 	}
+	refusal.Reason = cmp.Or(refusal.Reason, refusal.Message)
 	if res.StatusCode == http.StatusUnauthorized && c.login.isDefault {
 		refusal.Reason += "\n" + guestHint
 	}

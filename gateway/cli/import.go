@@ -20,7 +20,7 @@ import (
 
 // importCalls are the commands of polylog import. Any other word behind it names a definitions file.
 func importCalls() []apiCall {
-	return []apiCall{kafkaImport, rabbitMQImport, mosquittoImport, importList, importEnd}
+	return []apiCall{kafkaImport, rabbitMQImport, mosquittoImport, schemasImport, importList, importEnd}
 }
 
 func importsCommand() Command {

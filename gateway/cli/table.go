@@ -16,6 +16,7 @@ func commands() []Command {
 		vhostCommand(),
 		permissionCommand(),
 		policyCommand(),
+		schemaCommand(),
 		limitCommand(),
 		importsCommand(),
 		exportCommand(),

@@ -26,6 +26,7 @@ type Config struct {
 	MQTT      MQTT
 	WebSocket WebSocket
 	HTTP      HTTP
+	Schemas   Schemas
 	TLS       TLS
 	Proxy     Proxy
 	OAuth     OAuth
@@ -176,6 +177,12 @@ type HTTP struct {
 	ListenTLS string // empty: off
 	Pprof     bool
 	Secret    string // empty: backups and queue commands are refused
+}
+
+// Schemas configures the listeners of the schema registry.
+type Schemas struct {
+	Listen    string // empty: off
+	ListenTLS string // empty: off
 }
 
 // Limits bound what clients together may take.

@@ -235,6 +235,11 @@ func (c *Config) settings() []setting {
 		{"http.secret", secret{&c.HTTP.Secret},
 			"The secret that 'polylog backup' needs, and that 'polylog topic', 'group', 'queue' and 'move' take in place of a login. With it, a client of http.listen can read and remove every message."},
 
+		{"schemas.listen", address{&c.Schemas.Listen},
+			"The address for the API of Confluent's Schema Registry, like :8081. Its clients log in as the broker's users."},
+		{"schemas.listen_tls", address{&c.Schemas.ListenTLS},
+			"The address for the schema registry over HTTPS, like :8082."},
+
 		{"tls.cert", optional{&c.TLS.Cert, pemFile},
 			"The broker's certificate for every listen_tls, followed by its intermediate certificates. All files of TLS are read again when they change."},
 		{"tls.key", optional{&c.TLS.Key, pemFile},

@@ -31,7 +31,7 @@ func (l *loader) checkTLS() {
 		}
 	}
 	listens := false
-	for _, protocol := range []string{"amqp", "kafka", "mqtt", "websocket", "http"} {
+	for _, protocol := range []string{"amqp", "kafka", "mqtt", "websocket", "http", "schemas"} {
 		if s, _ := find(l.rows, protocol+".listen_tls"); s.to.text() != "" && !listens {
 			listens = true
 			needs(s.key, true, "tls.cert", "tls.key")

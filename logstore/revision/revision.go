@@ -54,6 +54,7 @@ const (
 	GroupSettings    = 4 // the assignment intervals, share locks and renewals of a group
 	UnreadableTopics = 4 // a member of a group has topics that it may not read
 	Tiers            = 4 // records are in a bucket, as the manifest says
+	Schemas          = 4 // the schema registry, and the settings that hold a topic to it
 
 	RelocatedSequences = 4 // a transaction keeps the sequence of records that priorities have moved
 )

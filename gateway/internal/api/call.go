@@ -24,6 +24,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/policy"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
+	"github.com/polylog-broker/polylog/viewlayer/schema"
 	"github.com/polylog-broker/polylog/viewlayer/session"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -48,6 +49,7 @@ type Options struct {
 	Queues   *queue.View
 	Groups   *group.Coordinator
 	Sessions *session.View
+	Schemas  *schema.Registry
 	Defaults topic.Defaults
 	// IsKafkaOpen reports whether Kafka clients on other machines need no login. It may be nil.
 	IsKafkaOpen func() bool

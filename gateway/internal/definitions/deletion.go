@@ -62,6 +62,9 @@ func removeContents(ctx context.Context, b *api.Broker, name string, marked logs
 	if err := b.Policies().DeleteVhost(ctx, name, marked); err != nil {
 		return err
 	}
+	if err := b.Schemas.DeleteVhost(ctx, name, marked); err != nil {
+		return err
+	}
 	return b.Groups.DeleteNamespace(ctx, name, marked)
 }
 

@@ -23,12 +23,20 @@ type Caller struct {
 	Identity access.Identity
 }
 
-// Login checks a request's password or token, and that its user has the tag management.
+// Login is Identify for a user who must have the tag management.
+func Login(logins access.Logins, r *http.Request) (c Caller, err error) {
+	if c, err = Identify(logins, r); err != nil {
+		return c, err
+	}
+	return c, c.Table.AllowTag(c.Identity, access.TagManagement)
+}
+
+// Identify checks a request's password or token.
 //
-// A browser sends a remembered password whichever page asks for the request. Login therefore refuses
+// A browser sends a remembered password whichever page asks for the request. Identify therefore refuses
 // writes from another origin. It also refuses a loopback-only user under a public host name, because
 // a page can point its own name to this machine, and guest's password is known.
-func Login(logins access.Logins, r *http.Request) (c Caller, err error) {
+func Identify(logins access.Logins, r *http.Request) (c Caller, err error) {
 	if new(http.CrossOriginProtection).Check(r) != nil {
 		return c, Refuse(http.StatusForbidden, "a page of another origin may not change anything")
 	}
@@ -49,7 +57,7 @@ func Login(logins access.Logins, r *http.Request) (c Caller, err error) {
 		c.Table.LogRefusedLogin(c.Identity.Name, c.Identity.Host, errors.New("a loopback-only user came under the host name "+r.Host))
 		return c, errLogin
 	}
-	return c, c.Table.AllowTag(c.Identity, access.TagManagement)
+	return c, nil
 }
 
 // isLocalName reports whether a Host header is an address, or a name that public DNS cannot have.

@@ -1,0 +1,40 @@
+package cli
+
+import (
+	"flag"
+	"net/http"
+	"strings"
+
+	"github.com/polylog-broker/polylog/gateway/internal/importer"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+var schemasImport = apiCall{
+	name: "import schemas", arguments: "URL", summary: "copy a schema registry, with its ids", define: importSchemas,
+	about: `Copies the subjects, versions and levels of compatibility of the registry at URL, such as http://USER@HOST:8081.
+Each schema keeps its id and GUID, because records contain them. Run it before anything registers a schema
+here, and again for what the source has got since. The source is only read.
+
+` + needsSource,
+}
+
+func importSchemas(fs *flag.FlagSet) apiAction {
+	f := new(importFlags)
+	s := &importer.Schemas{Job: &f.job}
+	f.addTo(fs)
+	fs.StringVar(&s.Vhost, "vhost", topic.DefaultNamespace, "import into this `VHOST`")
+	return func(r *apiRequest) error {
+		at, password, err := f.source.login(r.Env, r.arguments[0], "http", "8081", "443")
+		if err != nil {
+			return err
+		}
+		secure, err := f.source.tls(at.Scheme == "https", "https://")
+		if err != nil {
+			return err
+		}
+		s.URL, s.User, s.Password = strings.TrimSuffix(at.String(), "/"), f.source.user, password
+		s.Client = &http.Client{Transport: &http.Transport{TLSClientConfig: secure}}
+		defer s.Client.CloseIdleConnections()
+		return f.run(r, "versions", s.Run)
+	}
+}

@@ -1,0 +1,202 @@
+package cli
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"net/http"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"github.com/polylog-broker/polylog/gateway/internal/api/confluent"
+	"github.com/polylog-broker/polylog/gateway/internal/printable"
+	"github.com/polylog-broker/polylog/viewlayer/schema"
+)
+
+const aboutSchemaFile = "FILE is an Avro schema (.avsc), a JSON Schema (.json) or a .proto file, or - for standard input."
+
+func schemaCommand() Command {
+	return apiGroup("schema", "list, show, add, check and delete the schemas of the registry", "management", func() []apiCall {
+		return []apiCall{
+			{name: "schema list", summary: "list the subjects", about: "Lists the subjects of a vhost, each with its newest version.", define: listSubjects},
+			{
+				name: "schema show", arguments: "SUBJECT [VERSION]", summary: "print a schema",
+				about: "Prints a version of a subject, by default the newest.", define: showSchema,
+			},
+			{
+				name: "schema add", arguments: "SUBJECT FILE", summary: "register a schema as the next version of a subject",
+				about:  aboutSchemaFile + "\nThe values of the topic T have the subject T-value. A schema that the subject has is not added again.",
+				define: addSchema,
+			},
+			{
+				name: "schema check", arguments: "SUBJECT FILE", summary: "say whether a schema is compatible with a subject",
+				about: aboutSchemaFile + "\nFails with the reasons if the subject would refuse the schema. It changes nothing.", define: checkSchema,
+			},
+			{
+				name: "schema level", arguments: "SUBJECT LEVEL", summary: "set a subject's level of compatibility",
+				about: "LEVEL is none, backward, forward or full. The last three also exist with _transitive.", define: setLevel,
+			},
+			{
+				name: "schema delete", arguments: "SUBJECT [VERSION]", summary: "delete a subject, or one of its versions",
+				about:  "Consumers can still read the deleted schemas by their ids. A second deletion with -permanent ends that.",
+				define: deleteSchema,
+			},
+		}
+	})
+}
+
+// registryPath adds the flag -vhost, and returns what gives a path of that vhost's registry.
+func registryPath(fs *flag.FlagSet) func(parts ...string) string {
+	vhost := vhostFlag(fs)
+	return func(parts ...string) string {
+		return apiPath(append([]string{"schemas", "vhosts", *vhost}, parts...)...)
+	}
+}
+
+// exchange is send for an answer in JSON.
+func (r *apiRequest) exchange(method, path string, body, answer any) error {
+	text, err := r.send(method, path, body)
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(text, answer)
+}
+
+func listSubjects(fs *flag.FlagSet) apiAction {
+	path := registryPath(fs)
+	return listing(fs, func(*apiRequest) string { return path("summary") }, []any{"SUBJECT", "TYPE", "VERSION", "ID", "COMPATIBILITY"},
+		func(s confluent.Summary) []any {
+			return []any{word(s.Subject), word(string(s.Type)), s.Versions[len(s.Versions)-1], s.ID, word(string(s.Level))}
+		})
+}
+
+func showSchema(fs *flag.FlagSet) apiAction {
+	path, asJSON := registryPath(fs), fs.Bool("json", false, "print the registry's answer, with the id and the references")
+	return func(r *apiRequest) error {
+		var d confluent.Document
+		if err := r.exchange(http.MethodGet, path("subjects", r.arguments[0], "versions", cmp.Or(r.arguments[1], "latest")), nil, &d); err != nil {
+			return err
+		}
+		if *asJSON {
+			return json.NewEncoder(r.Stdout).Encode(d)
+		}
+		var indented bytes.Buffer
+		if json.Indent(&indented, []byte(d.Schema), "", "  ") == nil {
+			d.Schema = indented.String()
+		}
+		for line := range strings.Lines(d.Schema) {
+			if _, err := fmt.Fprintln(r.Stdout, printable.Line(strings.ReplaceAll(strings.TrimSuffix(line, "\n"), "\t", "  "))); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+}
+
+var referenceForm = regexp.MustCompile(`^([^=]+)=(.+?)(?::(\d+|latest))?$`)
+
+// schemaFile adds the flags of a schema, and returns what reads it from the argument FILE.
+func schemaFile(fs *flag.FlagSet) func(*apiRequest) (confluent.Document, error) {
+	var d confluent.Document
+	kind := fs.String("type", "", "the `TYPE`: avro, json or protobuf (default by the file's name and text)")
+	fs.Func("reference", "what the schema imports or refers to, as `NAME=SUBJECT[:VERSION]`; may be repeated", func(text string) error {
+		parts := referenceForm.FindStringSubmatch(text)
+		if parts == nil {
+			return errors.New("it must look like money.proto=money:2")
+		}
+		version, err := strconv.Atoi(parts[3])
+		if err != nil {
+			version = schema.Latest
+		}
+		d.References = append(d.References, schema.Reference{Name: parts[1], Subject: parts[2], Version: version})
+		return nil
+	})
+	return func(r *apiRequest) (confluent.Document, error) {
+		text, err := r.readText(r.arguments[1], 4*schema.TextMax)
+		if err != nil {
+			return d, err
+		}
+		if d.Schema, d.Type = string(text), schema.Type(strings.ToUpper(*kind)); d.Type == "" {
+			d.Type, err = typeOfSchema(r.arguments[1], text)
+		}
+		return d, err
+	}
+}
+
+// typeOfSchema refuses to guess where a text means one thing in Avro and another as a JSON Schema.
+func typeOfSchema(file string, text []byte) (schema.Type, error) {
+	has := func(pattern string) bool { return regexp.MustCompile(pattern).Match(text) }
+	isAvro := has(`"type"\s*:\s*"(record|enum|fixed)"`)
+	switch extension := strings.ToLower(filepath.Ext(file)); {
+	case extension == ".avsc":
+		return schema.Avro, nil
+	case extension == ".proto" || has(`(?m)^\s*((syntax|edition)\s*=|message\s+\w+\s*\{)`):
+		return schema.Protobuf, nil
+	case has(`"\$schema"\s*:`) || !isAvro && (extension == ".json" || has(`"type"\s*:\s*"object"|"properties"\s*:`)):
+		return schema.JSON, nil
+	case isAvro:
+		return schema.Avro, nil
+	}
+	return "", errors.New("the file does not tell its type; give -type avro, json or protobuf")
+}
+
+func addSchema(fs *flag.FlagSet) apiAction {
+	path, read := registryPath(fs), schemaFile(fs)
+	return func(r *apiRequest) error {
+		d, err := read(r)
+		if err != nil {
+			return err
+		}
+		if err := r.exchange(http.MethodPost, path("subjects", r.arguments[0], "versions"), d, &d); err != nil {
+			return errors.New(printable.Line(err.Error()))
+		}
+		_, err = fmt.Fprintf(r.Stdout, "%s has the schema as version %d, with the id %d\n", word(r.arguments[0]), d.Version, d.ID)
+		return err
+	}
+}
+
+func checkSchema(fs *flag.FlagSet) apiAction {
+	path, read := registryPath(fs), schemaFile(fs)
+	return func(r *apiRequest) error {
+		d, err := read(r)
+		if err != nil {
+			return err
+		}
+		var verdict struct{ Messages []string }
+		if err := r.exchange(http.MethodPost, path("compatibility", "subjects", r.arguments[0], "versions")+"?verbose=true", d, &verdict); err != nil {
+			return errors.New(printable.Line(err.Error()))
+		}
+		for _, problem := range verdict.Messages {
+			fmt.Fprintln(r.Stdout, printable.Line(problem))
+		}
+		if len(verdict.Messages) > 0 {
+			return errors.New("the schema is not compatible with " + word(r.arguments[0]))
+		}
+		return printLine("the schema is compatible with "+word(r.arguments[0]))(r.Stdout, nil)
+	}
+}
+
+func setLevel(fs *flag.FlagSet) apiAction {
+	path := registryPath(fs)
+	return func(r *apiRequest) error {
+		level := strings.ToUpper(r.arguments[1])
+		return r.change(http.MethodPut, path("config", r.arguments[0]), map[string]string{"compatibility": level},
+			word(r.arguments[0])+" has the level "+word(level))
+	}
+}
+
+func deleteSchema(fs *flag.FlagSet) apiAction {
+	path, permanent := registryPath(fs), fs.Bool("permanent", false, "remove what was deleted before; records with these schemas cannot be decoded any more")
+	return func(r *apiRequest) error {
+		target, what := path("subjects", r.arguments[0]), "the subject "+word(r.arguments[0])
+		if version := r.arguments[1]; version != "" {
+			target, what = path("subjects", r.arguments[0], "versions", version), "version "+word(version)+" of "+what
+		}
+		return r.change(http.MethodDelete, target+"?permanent="+strconv.FormatBool(*permanent), nil, "deleted "+what)
+	}
+}

@@ -1,0 +1,287 @@
+// Package confluent serves the API of Confluent's Schema Registry on package schema.
+//
+// The prefix /vhosts/V selects a vhost. Rights on a subject are those on a topic of its name, and
+// those on the topic T also cover T-key and T-value. Any node answers, after it has caught up with
+// the log. Requests may have unknown fields, and answers have only Confluent's.
+package confluent
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"iter"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
+	"github.com/polylog-broker/polylog/gateway/internal/textfile"
+	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/schema"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// ManagementPrefix is where the management listener has the same routes, for the commands and the page.
+const ManagementPrefix = api.Prefix + "schemas/"
+
+const (
+	contentType = "application/vnd.schemaregistry.v1+json"
+	bodyMax     = 3 * schema.TextMax // a schema grows when it is quoted
+)
+
+// API answers the registry's requests. Its methods may be called from any goroutine.
+type API struct{ *api.Broker }
+
+// call is one request.
+type call struct {
+	*api.Broker
+	ctx       context.Context
+	request   *http.Request
+	query     url.Values
+	path      map[string]string // the values of the route's wildcards
+	body      []byte
+	principal *access.Principal
+	registry  schema.Vhost
+}
+
+// ServeHTTP answers a request to schemas.listen, whose user needs no tag.
+func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	a.serve(w, r, "/", httpcall.Identify, routes)
+}
+
+// ServeManagement answers a request below ManagementPrefix.
+func (a *API) ServeManagement(w http.ResponseWriter, r *http.Request) {
+	a.serve(w, r, ManagementPrefix, httpcall.Login, managementRoutes)
+}
+
+type login func(access.Logins, *http.Request) (httpcall.Caller, error)
+
+func (a *API) serve(w http.ResponseWriter, r *http.Request, prefix string, logIn login, routes []route) {
+	c := &call{Broker: a.Broker, ctx: r.Context(), request: r, query: r.URL.Query()}
+	caller, err := logIn(a.Logins, r)
+	var answer any
+	if err == nil {
+		answer, err = c.serve(w, caller, prefix, routes)
+	}
+	if err == nil { // a crash must not take back an id that a client has seen
+		err = a.Store.AwaitDurable(c.ctx)
+	}
+	if err != nil {
+		WriteError(w, err)
+		return
+	}
+	write(w, http.StatusOK, answer)
+}
+
+func (c *call) serve(w http.ResponseWriter, caller httpcall.Caller, prefix string, routes []route) (answer any, err error) {
+	// The path is split before it is decoded, because names may contain a slash.
+	parts := strings.Split(strings.Trim(strings.TrimPrefix(c.request.URL.EscapedPath(), prefix), "/"), "/")
+	for i, part := range parts {
+		parts[i], _ = url.PathUnescape(part) // the server has refused a wrong escape
+	}
+	vhost := topic.DefaultNamespace
+	if len(parts) >= 2 && parts[0] == "vhosts" && parts[1] != "" {
+		vhost, parts = parts[1], parts[2:]
+	}
+	rt, err := c.findRoute(routes, parts)
+	if err != nil {
+		return nil, err
+	}
+	if !rt.local {
+		if err := c.Store.CatchUp(c.ctx); err != nil {
+			return nil, err
+		}
+	}
+	if c.principal, err = caller.Enter(vhost); errors.As(err, new(*access.NotFoundError)) {
+		return nil, httpcall.Refuse(http.StatusForbidden, "%w", err) // a 404 would stand for a missing subject
+	} else if err != nil {
+		return nil, err
+	}
+	c.registry = c.Schemas.In(vhost)
+	if err := c.allow(rt.needs, c.path["subject"]); err != nil {
+		return nil, err
+	}
+	if rt.method != http.MethodGet {
+		if err := c.readBody(w); err != nil {
+			return nil, err
+		}
+	}
+	return rt.serve(c)
+}
+
+func (c *call) findRoute(routes []route, parts []string) (*route, error) {
+	status := http.StatusNotFound
+	for i := range routes {
+		if rt := &routes[i]; c.matches(rt.path, parts) {
+			if rt.method == c.request.Method || rt.method == http.MethodGet && c.request.Method == http.MethodHead {
+				return rt, nil
+			}
+			status = http.StatusMethodNotAllowed
+		}
+	}
+	return nil, httpcall.Refuse(status, "HTTP %d %s", status, http.StatusText(status))
+}
+
+// matches sets c.path if the parts are the route's path.
+func (c *call) matches(path string, parts []string) bool {
+	if path == "" || strings.Count(path, "/") != len(parts)-1 {
+		c.path = nil
+		return path == "" && strings.Join(parts, "/") == ""
+	}
+	c.path = map[string]string{}
+	for i, want := range strings.Split(path, "/") {
+		if name, isWildcard := strings.CutPrefix(want, "{"); isWildcard && parts[i] != "" {
+			c.path[strings.TrimSuffix(name, "}")] = parts[i]
+		} else if want != parts[i] {
+			return false
+		}
+	}
+	return true
+}
+
+func (c *call) readBody(w http.ResponseWriter) (err error) {
+	c.body, err = io.ReadAll(http.MaxBytesReader(w, c.request.Body, bodyMax))
+	if errors.As(err, new(*http.MaxBytesError)) {
+		return schema.Refuse(schema.TooLarge, "the body has more than %d bytes; a schema has at most %d", bodyMax, schema.TextMax)
+	} else if err != nil {
+		return api.BadRequest("reading the body: %v", err)
+	}
+	// A caller that asks for a dry run, as the management API offers it, must not change anything.
+	return httpcall.ParametersOf(c.request, nil, true).CheckDryRun(false)
+}
+
+// decode reads the request's JSON object.
+func (c *call) decode(into any) error {
+	text, err := textfile.Decode(c.body)
+	if err == nil {
+		err = json.Unmarshal(text, into)
+	}
+	if wrong, is := errors.AsType[*json.UnmarshalTypeError](err); is {
+		return httpcall.Refuse(http.StatusUnprocessableEntity, "%s must not be a JSON %s", cmp.Or(wrong.Field, "the body"), wrong.Value)
+	} else if err != nil {
+		return api.BadRequest("the body is not a JSON object: %v", err)
+	}
+	return nil
+}
+
+func (c *call) flag(name string) bool { return strings.EqualFold(c.query.Get(name), "true") }
+
+// page applies the parameters offset and limit to a list.
+func page[T any](c *call, all []T) []T {
+	offset, _ := strconv.Atoi(c.query.Get("offset"))
+	all = all[min(max(offset, 0), len(all)):]
+	if limit, err := strconv.Atoi(c.query.Get("limit")); err == nil && limit >= 0 {
+		all = all[:min(limit, len(all))]
+	}
+	return append([]T{}, all...)
+}
+
+// resources returns the topics whose rights cover a subject.
+func resources(subject string) []access.Resource {
+	all := []access.Resource{access.TopicNamed(subject)}
+	for _, suffix := range []string{"-key", "-value"} {
+		if name, ok := strings.CutSuffix(subject, suffix); ok && name != "" {
+			all = append(all, access.TopicNamed(name))
+		}
+	}
+	return all
+}
+
+// deciding returns the resource that decides on a right: one that denies it, else one that allows it.
+func deciding(p *access.Principal, right access.Right, subject string) access.Resource {
+	all := resources(subject)
+	i := slices.IndexFunc(all, func(r access.Resource) bool { return p.Denies(right, r) })
+	if i < 0 {
+		i = slices.IndexFunc(all, func(r access.Resource) bool { return p.May(right, r) })
+	}
+	if i < 0 {
+		i = len(all) - 1
+	}
+	return all[i]
+}
+
+// Sees reports whether a principal may read a subject.
+func Sees(p *access.Principal, subject string) bool {
+	return p.May(access.Describe, deciding(p, access.Describe, subject))
+}
+
+// allow checks a right on a subject. A change of the whole registry needs the right on the cluster.
+func (c *call) allow(right access.Right, subject string) error {
+	switch {
+	case right == 0 || subject == "" && right == access.Describe:
+		return nil
+	case subject == "":
+		return c.principal.Allow(right, access.Cluster())
+	}
+	return c.principal.Allow(right, deciding(c.principal, right, subject))
+}
+
+// visible removes the versions of subjects that the caller may not read.
+func (c *call) visible(all []schema.Version) []schema.Version {
+	return slices.DeleteFunc(all, func(x schema.Version) bool { return !Sees(c.principal, x.Subject) })
+}
+
+func (c *call) logChange(what, subject string) {
+	c.Log.Infof("%q %s %q in vhost %q", c.principal.Name(), what, subject, c.principal.Vhost())
+}
+
+// text is an answer that is sent as it is.
+type text string
+
+// write sends an answer: a text, a sequence that becomes a list without being held whole, or a value.
+// It ignores errors, after which the client is gone.
+func write(w http.ResponseWriter, status int, answer any) {
+	w.Header().Set("Content-Type", contentType)
+	w.Header().Set("X-Content-Type-Options", "nosniff")
+	w.WriteHeader(status)
+	switch answer := answer.(type) {
+	case text:
+		io.WriteString(w, string(answer))
+	case iter.Seq[any]:
+		separator := ""
+		io.WriteString(w, "[")
+		for item := range answer {
+			if _, err := w.Write(append([]byte(separator), encode(item)...)); err != nil {
+				return
+			}
+			separator = ","
+		}
+		io.WriteString(w, "]")
+	default:
+		w.Write(encode(answer))
+	}
+}
+
+func encode(value any) []byte {
+	var b bytes.Buffer
+	e := json.NewEncoder(&b)
+	e.SetEscapeHTML(false)
+	e.Encode(value) // answers have only types that JSON can hold
+	return bytes.TrimSpace(b.Bytes())
+}
+
+// WriteError answers with an error in the registry's form.
+func WriteError(w http.ResponseWriter, err error) {
+	const forbidden, storeError = 40301, 50001
+	status, isKnown := httpcall.Status(err)
+	code := status
+	if refusal, is := errors.AsType[*schema.Error](err); is {
+		if status, code = int(refusal.Code), int(refusal.Code); status > 999 {
+			status /= 100
+		}
+	} else if httpcall.IsRefused(err) || status == http.StatusForbidden {
+		status, code = http.StatusForbidden, forbidden
+	} else if !isKnown {
+		status, code = http.StatusServiceUnavailable, storeError
+	}
+	if status == http.StatusUnauthorized {
+		w.Header().Set("WWW-Authenticate", `Basic realm="Polylog"`)
+	}
+	write(w, status, map[string]any{"error_code": code, "message": err.Error()})
+}

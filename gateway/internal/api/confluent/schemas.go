@@ -1,0 +1,197 @@
+package confluent
+
+import (
+	"encoding/json"
+	"iter"
+	"net/http"
+	"slices"
+	"strconv"
+
+	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
+	"github.com/polylog-broker/polylog/viewlayer/schema"
+)
+
+// Document is a schema in a request or an answer, with its version where it has one.
+type Document struct {
+	Subject    string             `json:"subject,omitempty"`
+	Version    int                `json:"version,omitempty"`
+	ID         int                `json:"id,omitempty"`
+	GUID       string             `json:"guid,omitempty"`
+	Type       schema.Type        `json:"schemaType,omitempty"` // empty for Avro
+	References []schema.Reference `json:"references,omitempty"`
+	Metadata   json.RawMessage    `json:"metadata,omitempty"`
+	RuleSet    json.RawMessage    `json:"ruleSet,omitempty"`
+	Schema     string             `json:"schema"`
+	Deleted    bool               `json:"deleted,omitempty"`
+}
+
+func (d *Document) schema() schema.Schema {
+	return schema.Schema{ID: d.ID, GUID: d.GUID, Type: d.Type, Text: d.Schema, References: d.References, Metadata: d.Metadata, RuleSet: d.RuleSet}
+}
+
+// readDocument decodes the body. The caller must be able to read all that the schema refers to.
+func (c *call) readDocument() (d Document, err error) {
+	if err := c.decode(&d); err != nil {
+		return d, err
+	}
+	if d.Schema == "" {
+		return d, schema.Refuse(schema.InvalidSchema, "Empty schema")
+	}
+	for _, r := range d.References {
+		if err := c.allow(describe, r.Subject); err != nil {
+			return d, err
+		}
+	}
+	return d, nil
+}
+
+// document returns a schema in the format that the request asks for.
+func (c *call) document(s *schema.Schema) (d Document, err error) {
+	d = Document{GUID: s.GUID, References: s.References, Metadata: s.Metadata, RuleSet: s.RuleSet, Schema: s.Text}
+	if s.Type != schema.Avro {
+		d.Type = s.Type
+	}
+	if c.query.Get("format") == "serialized" {
+		d.Schema, err = c.registry.Serialized(c.ctx, s)
+	}
+	return d, err
+}
+
+func (c *call) versionDocument(x schema.Version) (Document, error) {
+	s, err := c.registry.Schema(x.ID)
+	if err != nil {
+		return Document{}, err
+	}
+	d, err := c.document(s)
+	d.Subject, d.Version, d.ID, d.Deleted = x.Subject, x.Number, x.ID, x.Deleted
+	return d, err
+}
+
+// findSchema returns the schema of the path, if the caller may read one of its subjects.
+func (c *call) findSchema() (s *schema.Schema, err error) {
+	find := func() (*schema.Schema, error) { return c.registry.ByGUID(c.path["guid"]) }
+	if text, ok := c.path["id"]; ok {
+		id, err := strconv.Atoi(text)
+		if err != nil {
+			return nil, httpcall.Refuse(http.StatusNotFound, "HTTP 404 Not Found")
+		}
+		find = func() (*schema.Schema, error) { return c.registry.Schema(id) }
+	}
+	if s, err = find(); err != nil { // another node may have stored it a moment ago
+		if err = c.Store.CatchUp(c.ctx); err == nil {
+			s, err = find()
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	uses := c.registry.Uses(s.ID, true)
+	if len(uses) == 0 || slices.ContainsFunc(uses, func(x schema.Version) bool { return Sees(c.principal, x.Subject) }) {
+		return s, nil
+	}
+	return nil, httpcall.Refuse(http.StatusForbidden, "user %q may describe no subject of the schema %d", c.principal.Name(), s.ID)
+}
+
+func showSchema(c *call) (any, error) {
+	s, err := c.findSchema()
+	if err != nil {
+		return nil, err
+	}
+	return c.document(s)
+}
+
+func showSchemaText(c *call) (any, error) {
+	s, err := c.findSchema()
+	if err != nil {
+		return nil, err
+	}
+	d, err := c.document(s)
+	return text(d.Schema), err
+}
+
+func listIDsOfSchema(c *call) (any, error) {
+	s, err := c.findSchema()
+	if err != nil {
+		return nil, err
+	}
+	return []map[string]any{{"context": ".", "id": s.ID}}, nil
+}
+
+func listSubjectsOfSchema(c *call) (any, error) {
+	s, err := c.findSchema()
+	if err != nil {
+		return nil, err
+	}
+	return page(c, subjectsOf(c.visible(c.registry.Uses(s.ID, c.flag("deleted"))))), nil
+}
+
+func listVersionsOfSchema(c *call) (any, error) {
+	s, err := c.findSchema()
+	if err != nil {
+		return nil, err
+	}
+	var all []map[string]any
+	for _, x := range c.visible(c.registry.Uses(s.ID, c.flag("deleted"))) {
+		all = append(all, map[string]any{"subject": x.Subject, "version": x.Number})
+	}
+	return page(c, all), nil
+}
+
+func listSchemas(c *call) (any, error) {
+	all := c.matching()
+	if c.flag("latestOnly") {
+		all = newest(all)
+	}
+	return iter.Seq[any](func(yield func(any) bool) {
+		for _, x := range page(c, all) {
+			if d, err := c.versionDocument(x); err == nil && !yield(d) { // it may have been deleted meanwhile
+				return
+			}
+		}
+	}), nil
+}
+
+// newest keeps the last version of each subject.
+func newest(all []schema.Version) (last []schema.Version) {
+	for i, x := range all {
+		if i == len(all)-1 || all[i+1].Subject != x.Subject {
+			last = append(last, x)
+		}
+	}
+	return last
+}
+
+// Summary is a subject in the list of the commands and the page.
+type Summary struct {
+	Subject  string       `json:"subject"`
+	Type     schema.Type  `json:"type"`
+	Versions []int        `json:"versions"`
+	ID       int          `json:"id"` // of the newest version
+	Level    schema.Level `json:"compatibility"`
+}
+
+func summarize(c *call) (any, error) {
+	all, numbers := c.matching(), map[string][]int{}
+	for _, x := range all {
+		numbers[x.Subject] = append(numbers[x.Subject], x.Number)
+	}
+	list := []Summary{}
+	for _, x := range page(c, newest(all)) {
+		if s, err := c.registry.Schema(x.ID); err == nil {
+			list = append(list, Summary{x.Subject, s.Type, numbers[x.Subject], x.ID, c.registry.Level(x.Subject)})
+		}
+	}
+	return list, nil
+}
+
+func importVersion(c *call) (any, error) {
+	d, err := c.readDocument()
+	if err != nil {
+		return nil, err
+	}
+	isNew, err := c.registry.Import(c.ctx, schema.Version{Subject: d.Subject, Number: d.Version, Deleted: d.Deleted}, d.schema())
+	if isNew && err == nil {
+		c.logChange("imported a version of the subject", d.Subject)
+	}
+	return map[string]bool{"new": isNew}, err
+}

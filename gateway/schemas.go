@@ -1,0 +1,53 @@
+package gateway
+
+import (
+	"net"
+	"net/http"
+
+	"github.com/polylog-broker/polylog/gateway/admin"
+	"github.com/polylog-broker/polylog/gateway/internal/api/confluent"
+	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
+	"github.com/polylog-broker/polylog/viewlayer/schema"
+)
+
+// registry is the HTTP side of the schema registry.
+type registry struct {
+	sockets map[string]net.Listener // by name; nil for one that is off
+	server  *admin.Server           // nil until a socket is served
+	api     *confluent.API
+}
+
+func (g *Gateway) openSchemas() {
+	g.views.schemas = schema.Open(schema.Options{Store: g.store, Now: g.now, NewID: func() [16]byte { return randomID() }})
+}
+
+func (g *Gateway) openRegistrySockets(b *binder) {
+	const name = "schemas"
+	c := g.opts.Config
+	g.registry.sockets = map[string]net.Listener{name: g.behindProxies(b.listen(name, c.Schemas.Listen, c.Source("schemas.listen")))}
+	if ln := b.listen(name+tlsSuffix, c.Schemas.ListenTLS, c.Source("schemas.listen_tls")); ln != nil {
+		g.registry.sockets[name+tlsSuffix] = httpsListener{g.behindProxies(ln), g.certs.http}
+	}
+}
+
+// serveRegistry starts to answer on the registry's sockets, unless it has done so.
+func (g *Gateway) serveRegistry() {
+	r := &g.registry
+	if r.server != nil {
+		return
+	}
+	handler := http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {
+		if !g.opened.Load() {
+			confluent.WriteError(w, httpcall.Refuse(http.StatusServiceUnavailable, "the broker is starting"))
+			return
+		}
+		r.api.ServeHTTP(w, request)
+	})
+	for _, ln := range r.sockets {
+		if ln != nil && r.server == nil {
+			r.server = admin.StartOnly(ln, handler, admin.Options{Logger: partLogger(g.log, "schemas"), Connections: g.httpConnectionsMax()})
+		} else if ln != nil {
+			r.server.Serve(ln)
+		}
+	}
+}

@@ -1,0 +1,104 @@
+// Package avro serves Avro schemas. The library parses them, judges their compatibility and turns
+// payloads into JSON. check.go walks a payload without building its values.
+package avro
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/twmb/avro"
+
+	"github.com/polylog-broker/polylog/viewlayer/internal/format"
+)
+
+type schema struct {
+	text, identity string
+	parsed, strict *avro.Schema // strict has no implied defaults
+	root           *node
+	nodes          int
+}
+
+// Parse parses a schema, which may use the named types of its sources.
+func Parse(text string, sources []format.Source) (format.Schema, error) {
+	text, _, err := format.CompactJSON(text)
+	if err != nil {
+		return nil, err
+	}
+	s := &schema{text: text}
+	if s.parsed, err = parse(text, sources); err != nil {
+		return nil, errors.New(format.Shorten(strings.TrimPrefix(err.Error(), "avro: ")))
+	}
+	root, b := s.parsed.Root(), builder{named: map[string]*node{}}
+	if s.root, err = b.build(root, ""); err != nil {
+		return nil, err
+	}
+	s.nodes = b.nodes
+	// The canonical form drops defaults and documentation, so it is no test of equality. A schema
+	// that is rebuilt from its tree keeps them, and has one spelling for each name and type.
+	rebuilt, err := root.Schema(avro.WithLaxNames(avro.JavaNaming))
+	if err != nil {
+		rebuilt = s.parsed
+	}
+	s.identity = rebuilt.String()
+	if value, _, wrong := format.DecodeJSON([]byte(s.identity)); wrong == nil {
+		s.identity = format.SortedJSON(value)
+	}
+	if s.strict = s.parsed; len(b.nullables) > 0 {
+		// The library takes null for the default of a union that begins with it. Consumers in other
+		// languages do not, so compatibility is judged with null at the end.
+		for _, union := range b.nullables {
+			slices.Reverse(union)
+		}
+		s.strict, err = root.Schema(avro.WithLaxNames(avro.JavaNaming))
+		return s, err
+	}
+	return s, nil
+}
+
+func parse(text string, sources []format.Source) (*avro.Schema, error) {
+	names := avro.WithLaxNames(avro.JavaNaming)
+	if len(sources) == 0 {
+		return avro.Parse(text, names)
+	}
+	var cache avro.SchemaCache
+	for _, source := range sources {
+		if _, err := cache.Parse(source.Text, names); err != nil {
+			return nil, fmt.Errorf("the reference %s: %w", source.Name, err)
+		}
+	}
+	return cache.Parse(text, names)
+}
+
+func (s *schema) Text() string     { return s.text }
+func (s *schema) Identity() string { return s.identity }
+func (s *schema) Size() int        { return 8*len(s.identity) + s.nodes<<10 }
+
+func (s *schema) Reads(writer format.Schema) []string {
+	err := avro.CheckCompatibility(writer.(*schema).parsed, s.strict)
+	wrong, is := errors.AsType[*avro.CompatibilityError](err)
+	switch {
+	case err == nil:
+		return nil
+	case !is:
+		return []string{format.Shorten(err.Error())}
+	case wrong.WriterType == "":
+		return []string{format.Shorten(wrong.Path + ": " + wrong.Detail)}
+	}
+	return []string{format.Shorten(fmt.Sprintf("%s: %s (reader %s, writer %s)", wrong.Path, wrong.Detail, wrong.ReaderType, wrong.WriterType))}
+}
+
+func (s *schema) JSON(payload []byte, _ []int) ([]byte, error) {
+	if len(payload) > format.ShownMax {
+		return nil, format.ErrTooLargeToShow
+	}
+	if err := s.check(payload, min(s.steps(payload), format.ValuesMax)); err != nil {
+		return nil, err
+	}
+	var value any
+	if _, err := s.parsed.Decode(payload, &value); err != nil {
+		return nil, err
+	}
+	return s.parsed.EncodeJSON(value)
+}

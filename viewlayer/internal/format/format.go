@@ -1,0 +1,101 @@
+// Package format is what the three schema languages have in common. Its packages avro, jsonschema
+// and protobuf each serve one language, and know nothing of the broker.
+//
+// Libraries parse the schemas. These packages bound the time and memory that a schema or a payload
+// may take, and they read no file and no address: a schema sees only the sources that it is given.
+package format
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"unicode/utf8"
+)
+
+// Schema is a parsed schema. Its methods may be called from any goroutine.
+type Schema interface {
+	// Text returns the schema as the registry stores and serves it.
+	Text() string
+	// Identity returns a text that two schemas share if they differ only in their spelling.
+	Identity() string
+	// Size returns about how many bytes of memory the schema holds.
+	Size() int
+	// Check returns a *MismatchError unless the payload fits. message holds Protobuf's indexes of
+	// the payload's message, and is empty for the first message and in the other languages.
+	Check(payload []byte, message []int) error
+	// JSON returns a payload as JSON, for people to read.
+	JSON(payload []byte, message []int) ([]byte, error)
+	// Reads returns why a reader with this schema cannot read all that the writer's schema allows.
+	// The writer has the same language.
+	Reads(writer Schema) (problems []string)
+}
+
+// Source is a schema that another one refers to by this name. In a list of sources, each comes
+// after those that it refers to.
+type Source struct{ Name, Text string }
+
+const (
+	// TextMax bounds the bytes of one schema.
+	TextMax = 512 << 10
+	// DepthMax bounds the nesting of a schema and of a payload.
+	DepthMax = 100
+	// ShownMax bounds the bytes of a payload that is turned into JSON.
+	ShownMax = 256 << 10
+	// ProblemsMax bounds the result of Schema.Reads.
+	ProblemsMax = 20
+
+	reasonMax = 300
+)
+
+// Clean removes a byte order mark and the carriage returns of CRLF, and checks a schema's size.
+func Clean(text string) (string, error) {
+	text = strings.ReplaceAll(strings.TrimPrefix(text, "\ufeff"), "\r\n", "\n")
+	switch {
+	case len(text) > TextMax:
+		return "", fmt.Errorf("the schema has %d bytes, and at most %d are allowed", len(text), TextMax)
+	case !utf8.ValidString(text):
+		return "", errors.New("the schema is not in UTF-8")
+	}
+	return text, nil
+}
+
+// MismatchError means that a payload does not fit its schema.
+type MismatchError struct {
+	Field  string // such as items[2].price; empty for the payload as a whole
+	Reason string
+}
+
+func (e *MismatchError) Error() string {
+	if e.Field == "" {
+		return Shorten(e.Reason)
+	}
+	return "field " + Shorten(e.Field) + ": " + Shorten(e.Reason)
+}
+
+// Mismatch returns the error of a value. Its callers add the field with Within.
+func Mismatch(format string, args ...any) *MismatchError {
+	return &MismatchError{Reason: fmt.Sprintf(format, args...)}
+}
+
+// Within puts the name of the enclosing field, or an index in brackets, before the error's field.
+func (e *MismatchError) Within(outer string) *MismatchError {
+	if outer = Shorten(outer); e.Field != "" && e.Field[0] != '[' {
+		outer += "."
+	}
+	e.Field = outer + e.Field
+	return e
+}
+
+// TooDeep returns the error of a payload that is nested beyond DepthMax.
+func TooDeep() *MismatchError { return Mismatch("is nested more than %d levels deep", DepthMax) }
+
+// ErrTooLargeToShow refuses to turn a large payload into JSON.
+var ErrTooLargeToShow = fmt.Errorf("only payloads of up to %d KiB are decoded", ShownMax>>10)
+
+// Shorten bounds a text that may quote a schema or a payload, and makes it valid UTF-8.
+func Shorten(text string) string {
+	if len(text) > reasonMax {
+		text = text[:reasonMax] + "..."
+	}
+	return strings.ToValidUTF8(text, "?")
+}

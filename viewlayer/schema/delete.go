@@ -1,0 +1,105 @@
+package schema
+
+import (
+	"context"
+	"slices"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/internal/prefix"
+)
+
+// DeleteSubject marks the versions of a subject as deleted, and returns them. Their schemas can still
+// be read by id. A permanent deletion must follow such a one, and removes the versions.
+func (v Vhost) DeleteSubject(ctx context.Context, subject string, permanently bool) (deleted []Version, err error) {
+	err = v.change(ctx, func(c *change) error {
+		all, err := c.Versions(subject, true)
+		if err != nil {
+			return err
+		}
+		switch deleted = c.All(subject+"\x00", false); {
+		case permanently && len(deleted) > 0:
+			return Refuse(SubjectNotDeleted, "Subject '%s' was not deleted first before being permanently deleted", subject)
+		case permanently:
+			deleted = all
+		case len(deleted) == 0:
+			return Refuse(SubjectDeleted, "Subject '%s' was soft deleted.Set permanent=true to delete permanently", subject)
+		}
+		if err := c.delete(deleted, permanently); err != nil {
+			return err
+		}
+		c.remove(c.settingsKey(subject))
+		if permanently || c.Mode(subject) != Import {
+			c.remove(c.modeKey(subject))
+		}
+		return nil
+	})
+	return deleted, err
+}
+
+// DeleteVersion is DeleteSubject for one version.
+func (v Vhost) DeleteVersion(ctx context.Context, subject string, number int, permanently bool) (x Version, err error) {
+	err = v.change(ctx, func(c *change) (err error) {
+		switch x, err = c.Version(subject, number, permanently || number != Latest); {
+		case err != nil:
+			return err
+		case permanently && !x.Deleted:
+			return Refuse(VersionNotDeleted, "Subject '%s' Version %d was not deleted first before being permanently deleted", subject, x.Number)
+		case !permanently && x.Deleted:
+			return Refuse(VersionDeleted, "Subject '%s' Version %d was soft deleted.Set permanent=true to delete permanently", subject, x.Number)
+		}
+		return c.delete([]Version{x}, permanently)
+	})
+	return x, err
+}
+
+// delete takes versions of one subject.
+func (c *change) delete(versions []Version, permanently bool) error {
+	subject := versions[0].Subject
+	if mode := c.Mode(subject); mode != ReadWrite && mode != Import {
+		return readOnly(subject)
+	}
+	stays := func(x Version) bool {
+		_, isGoing := slices.BinarySearchFunc(versions, x.Number, func(going Version, n int) int { return going.Number - n })
+		return x.Subject != subject || !isGoing
+	}
+	removed := map[int]bool{}
+	for _, x := range versions {
+		for _, id := range c.Referrers(x, permanently) {
+			if slices.ContainsFunc(c.Uses(id, permanently), stays) {
+				return Refuse(Referenced, "One or more references exist to version %d of the subject '%s', such as from the schema %d", x.Number, subject, id)
+			}
+		}
+		if x.Deleted = true; !permanently {
+			c.put(c.versionsPrefix()+x.place(), x.encode())
+			continue
+		}
+		c.remove(c.versionsPrefix() + x.place())
+		c.remove(c.usesPrefix(x.ID) + x.place())
+		if !removed[x.ID] && !slices.ContainsFunc(c.Uses(x.ID, true), stays) {
+			removed[x.ID] = true
+			if err := c.removeSchema(x.ID); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (c *change) removeSchema(id int) error {
+	s, err := c.Schema(id)
+	if err != nil {
+		return err
+	}
+	c.remove(c.schemaKey(id))
+	c.remove(c.guidKey(s.GUID))
+	c.remove(c.digestPrefix(s.digest) + number(id))
+	for _, r := range s.References {
+		c.remove(c.referrersPrefix(r.Subject, r.Version) + number(id))
+	}
+	return nil
+}
+
+// DeleteVhost removes the registry of a vhost, in transactions that have the condition.
+func (r *Registry) DeleteVhost(ctx context.Context, vhost string, only logstore.Condition) error {
+	return prefix.Remove(ctx, r.Store, vhostPrefix(vhost), only, nil)
+}

@@ -1,0 +1,210 @@
+package schema
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/polylog-broker/polylog/viewlayer/internal/format"
+	"github.com/polylog-broker/polylog/viewlayer/internal/format/avro"
+	"github.com/polylog-broker/polylog/viewlayer/internal/format/jsonschema"
+	"github.com/polylog-broker/polylog/viewlayer/internal/format/protobuf"
+)
+
+const (
+	// TextMax bounds the bytes of a schema.
+	TextMax = format.TextMax
+	// sourcesMax and sourceBytesMax bound all that a schema refers to, directly or not.
+	sourcesMax, sourceBytesMax = 200, 1 << 20
+	contractMax                = 64 << 10 // bytes of metadata, and of rules
+	// cacheBytes bounds the memory of the parsed schemas that a node keeps.
+	cacheBytes = 64 << 20
+)
+
+// prepare brings a client's schema into the form that is stored, and parses it.
+func (v Vhost) prepare(ctx context.Context, s *Schema) (parsed format.Schema, err error) {
+	if s.Type == "" {
+		s.Type = Avro
+	}
+	if len(s.Text) > 2*TextMax { // base64 and CRLF may shrink
+		return nil, Refuse(TooLarge, "the schema has %d bytes, and at most %d are allowed", len(s.Text), TextMax)
+	}
+	s.References = slices.Clone(s.References)
+	for i, r := range s.References[:min(len(s.References), sourcesMax+1)] {
+		x, err := v.Version(r.Subject, r.Version, true)
+		if err != nil || r.Name == "" || len(r.Name) > 1024 {
+			return nil, Refuse(InvalidSchema, "Invalid schema: the reference %q needs a name, and version %d of the subject %q",
+				format.Shorten(r.Name), r.Version, format.Shorten(r.Subject))
+		}
+		s.References[i].Version = x.Number
+	}
+	if s.Metadata, err = normalObject("metadata", s.Metadata); err != nil {
+		return nil, err
+	}
+	if s.RuleSet, err = normalObject("ruleSet", s.RuleSet); err != nil {
+		return nil, err
+	}
+	if parsed, err = v.parse(ctx, s); err != nil {
+		return nil, err
+	}
+	references := slices.SortedFunc(slices.Values(s.References), func(a, b Reference) int { return strings.Compare(a.Name, b.Name) })
+	digest := sha256.New()
+	fmt.Fprintf(digest, "%s %#v %s", s.Type, references, parsed.Identity())
+	s.Text, s.digest = parsed.Text(), digest.Sum(nil)
+	return parsed, nil
+}
+
+// normalObject sorts the keys of a JSON object and drops those with null. It returns nil if none is left.
+func normalObject(name string, text json.RawMessage) (json.RawMessage, error) {
+	if len(text) == 0 || string(text) == "null" {
+		return nil, nil
+	}
+	var object map[string]any
+	if len(text) <= contractMax {
+		value, _, _ := format.DecodeJSON(text)
+		object, _ = value.(map[string]any)
+	}
+	if object == nil {
+		return nil, Refuse(InvalidSchema, "%s must be a JSON object of at most %d bytes", name, contractMax)
+	}
+	for key, value := range object {
+		if value == nil {
+			delete(object, key)
+		}
+	}
+	if len(object) == 0 {
+		return nil, nil
+	}
+	return json.RawMessage(format.SortedJSON(object)), nil
+}
+
+// sources collects the schemas that one refers to, each after those that it needs.
+type sources struct {
+	v     Vhost
+	list  []format.Source
+	seen  map[string]bool // names; the first use of a name decides, as in a compiler
+	bytes int
+}
+
+func (c *sources) add(s *Schema) error {
+	for _, r := range s.References {
+		if c.seen[r.Name] {
+			continue
+		}
+		c.seen[r.Name] = true
+		x, exists := c.v.version(r.Subject, r.Version)
+		source, err := c.v.Schema(x.ID)
+		if !exists || err != nil || source.Type != s.Type {
+			return Refuse(InvalidSchema, "Invalid schema: version %d of the subject %q is not a schema of the type %s", r.Version, r.Subject, s.Type)
+		}
+		if c.bytes += len(source.Text); len(c.seen) > sourcesMax || c.bytes > sourceBytesMax {
+			return errSources
+		}
+		if err := c.add(source); err != nil {
+			return err
+		}
+		if s.Type != Avro || !slices.ContainsFunc(c.list, func(other format.Source) bool { return other.Text == source.Text }) {
+			c.list = append(c.list, format.Source{Name: r.Name, Text: source.Text})
+		}
+	}
+	return nil
+}
+
+var errSources = Refuse(InvalidSchema, "Invalid schema: a schema refers to at most %d others, of %d KiB together", sourcesMax, sourceBytesMax>>10)
+
+// parse returns a schema's parsed form, from the cache if it is there.
+func (v Vhost) parse(ctx context.Context, s *Schema) (format.Schema, error) {
+	if len(s.References) > sourcesMax {
+		return nil, errSources
+	}
+	c := sources{v: v, seen: map[string]bool{}}
+	if err := c.add(s); err != nil {
+		return nil, err
+	}
+	digest := sha256.New()
+	for _, source := range append(c.list, format.Source{Name: string(s.Type), Text: s.Text}) {
+		fmt.Fprintf(digest, "%d %d %s%s", len(source.Name), len(source.Text), source.Name, source.Text)
+	}
+	return v.r.parsed.get(ctx, [sha256.Size]byte(digest.Sum(nil)), func() (parsed format.Schema, err error) {
+		switch s.Type {
+		case Avro:
+			parsed, err = avro.Parse(s.Text, c.list)
+		case JSON:
+			parsed, err = jsonschema.Parse(s.Text, c.list, v.r.Now)
+		case Protobuf:
+			parsed, err = protobuf.Parse(s.Text, c.list)
+		default:
+			return nil, Refuse(InvalidSchema, "Invalid schema type %q: it must be AVRO, JSON or PROTOBUF", format.Shorten(string(s.Type)))
+		}
+		if err != nil {
+			return nil, Refuse(InvalidSchema, "Invalid schema of the type %s: %v", s.Type, err)
+		}
+		return parsed, nil
+	})
+}
+
+// Serialized returns a Protobuf schema as its descriptor in base64, and any other as its text.
+func (v Vhost) Serialized(ctx context.Context, s *Schema) (string, error) {
+	if s.Type != Protobuf {
+		return s.Text, nil
+	}
+	parsed, err := v.parse(ctx, s)
+	if err != nil {
+		return "", err
+	}
+	return protobuf.Serialized(parsed), nil
+}
+
+// cache holds parsed schemas by a digest of their text and their sources, so no entry gets outdated.
+type cache struct {
+	parsing chan struct{} // has a token while a schema is parsed, which may take some ten MiB
+
+	mu      sync.Mutex
+	entries map[[sha256.Size]byte]format.Schema
+	bytes   int
+}
+
+func newCache() *cache {
+	return &cache{parsing: make(chan struct{}, 1), entries: map[[sha256.Size]byte]format.Schema{}}
+}
+
+func (c *cache) find(key [sha256.Size]byte) format.Schema {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.entries[key]
+}
+
+func (c *cache) get(ctx context.Context, key [sha256.Size]byte, parse func() (format.Schema, error)) (format.Schema, error) {
+	if parsed := c.find(key); parsed != nil {
+		return parsed, nil
+	}
+	select {
+	case c.parsing <- struct{}{}:
+		defer func() { <-c.parsing }()
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	if parsed := c.find(key); parsed != nil {
+		return parsed, nil
+	}
+	parsed, err := parse()
+	if err != nil {
+		return nil, err
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.bytes += parsed.Size()
+	for other, dropped := range c.entries { // in no order
+		if c.bytes <= cacheBytes {
+			break
+		}
+		c.bytes -= dropped.Size()
+		delete(c.entries, other)
+	}
+	c.entries[key] = parsed
+	return parsed, nil
+}

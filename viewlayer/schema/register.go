@@ -1,0 +1,319 @@
+package schema
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"math"
+	"regexp"
+	"slices"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/revision"
+	"github.com/polylog-broker/polylog/viewlayer/internal/format"
+)
+
+const (
+	numberMax  = math.MaxInt32 // of an id or a version, which clients keep in 32 bits
+	subjectMax = 512           // bytes
+	// Every node holds the registry in memory. keysMax and bytesMax bound that of one vhost.
+	keysMax, bytesMax = 500_000, 128 << 20
+	versionsMax       = 10_000 // of one subject, whose deletion is one transaction
+)
+
+// change is a transaction on the registry of a vhost.
+type change struct {
+	Vhost
+	lastID int
+	bytes  int // of all values with schemas and settings
+	ops    []logstore.Op
+}
+
+func (c *change) put(key string, value []byte) {
+	c.remove(key)
+	c.ops[len(c.ops)-1], c.bytes = logstore.Put(key, value), c.bytes+len(value)
+}
+
+func (c *change) remove(key string) {
+	old, _ := c.r.Store.Get(key)
+	c.ops, c.bytes = append(c.ops, logstore.Remove(key)), max(c.bytes-len(old), 0)
+}
+
+// change calls plan, and commits its operations durably unless the registry has changed meanwhile.
+// In that case it starts again.
+func (v Vhost) change(ctx context.Context, plan func(*change) error) error {
+	if !v.r.Store.AllHaveRevision(revision.Schemas) {
+		return ErrNotUpgraded
+	}
+	for {
+		err := v.try(ctx, plan)
+		if err == nil {
+			return v.r.Store.AwaitDurable(ctx)
+		} else if !errors.Is(err, logstore.ErrConflict) {
+			return err
+		}
+	}
+}
+
+func (v Vhost) try(ctx context.Context, plan func(*change) error) error {
+	select {
+	case v.r.changing <- struct{}{}:
+		defer func() { <-v.r.changing }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	head, _ := v.r.Store.Get(v.headKey())
+	before := numberAtEnd(head[:max(len(head)-4, 0)])
+	c := &change{Vhost: v, lastID: numberAtEnd(head), bytes: before}
+	if err := plan(c); err != nil || len(c.ops) == 0 {
+		return err
+	}
+	if c.bytes > before && (c.bytes > bytesMax || v.r.Store.Count(v.prefix) > keysMax) {
+		return Refuse(NotPermitted, "the registry of this vhost is full; delete subjects permanently")
+	}
+	stamp := v.r.NewID()
+	c.ops = append(c.ops, logstore.Put(v.headKey(), []byte(string(stamp[:])+number(c.bytes)+number(c.lastID))))
+	unchanged := []logstore.Condition{logstore.KeyUnchanged(v.headKey(), head)}
+	_, err := v.r.Store.Commit(ctx, logstore.Txn{If: unchanged, Do: c.ops, Wait: logstore.Relaxed})
+	return err
+}
+
+// CheckSubject refuses a name that no subject can have.
+func CheckSubject(subject string) error {
+	switch {
+	case subject == "" || len(subject) > subjectMax || !utf8.ValidString(subject) || strings.ContainsFunc(subject, unicode.IsControl):
+		return Refuse(InvalidSubject, "a subject has 1 to %d bytes of UTF-8, and no control characters", subjectMax)
+	case strings.HasPrefix(subject, ":."):
+		return Refuse(InvalidSubject, "the subject %q names a context; use a vhost in its place", subject)
+	}
+	return nil
+}
+
+// Register makes a schema the next version of a subject, unless a version has it already. In the
+// mode Import, s.ID, s.GUID and the version's number are kept if they are set, and compatibility is
+// not checked. isNew reports whether the subject has got a version.
+func (v Vhost) Register(ctx context.Context, subject string, s Schema, number int) (x Version, isNew bool, err error) {
+	if err := CheckSubject(subject); err != nil {
+		return x, false, err
+	}
+	if _, err := v.prepare(ctx, &s); err != nil { // not while other changes wait
+		return x, false, err
+	}
+	err = v.change(ctx, func(c *change) (err error) {
+		x, err = c.register(ctx, subject, s, number)
+		isNew = len(c.ops) > 0
+		return err
+	})
+	return x, isNew, err
+}
+
+func (c *change) register(ctx context.Context, subject string, s Schema, wanted int) (Version, error) {
+	parsed, err := c.prepare(ctx, &s)
+	if err != nil {
+		return Version{}, err
+	}
+	mode := c.Mode(subject)
+	if mode == Import {
+		return c.importVersion(subject, &s, wanted)
+	}
+	live := c.All(subject+"\x00", false)
+	if x, ok := c.newestEqual(live, &s); ok && (s.ID <= 0 || s.ID == x.ID) {
+		return x, nil
+	}
+	next := c.nextNumber(subject)
+	switch {
+	case mode != ReadWrite:
+		return Version{}, readOnly(subject)
+	case s.ID > 0:
+		return Version{}, Refuse(NotPermitted, "Subject %s is not in import mode, which a chosen id needs", subject)
+	case wanted > 0 && wanted != next:
+		return Version{}, Refuse(InvalidSchema, "Invalid schema: the next version of the subject is %d, and not %d", next, wanted)
+	}
+	if problems, err := c.compare(ctx, subject, &s, parsed, live); err != nil {
+		return Version{}, err
+	} else if problems != nil {
+		return Version{}, Refuse(Incompatible, "Schema being registered is incompatible with an earlier schema for subject %q under %s: %s",
+			subject, c.Level(subject), strings.Join(problems, "; "))
+	}
+	if len(live) > 0 && s.Metadata == nil && s.RuleSet == nil { // a serializer knows nothing of them, and must not drop them
+		if previous, err := c.Schema(live[len(live)-1].ID); err == nil {
+			s.Metadata, s.RuleSet = previous.Metadata, previous.RuleSet
+		}
+	}
+	s.ID, s.GUID = 0, ""
+	return c.add(subject, &s, next)
+}
+
+func readOnly(subject string) error {
+	return Refuse(NotPermitted, "Subject %s is in read-only mode", subject)
+}
+
+func (c *change) nextNumber(subject string) int {
+	if all := c.All(subject+"\x00", true); len(all) > 0 {
+		return all[len(all)-1].Number + 1
+	}
+	return 1
+}
+
+// Import is Register in the mode Import, whatever the subject's mode is. It also copies x.Deleted.
+func (v Vhost) Import(ctx context.Context, x Version, s Schema) (isNew bool, err error) {
+	if err := CheckSubject(x.Subject); err != nil {
+		return false, err
+	}
+	err = v.change(ctx, func(c *change) error {
+		s := s
+		if _, err := c.prepare(ctx, &s); err != nil {
+			return err
+		}
+		stored, err := c.importVersion(x.Subject, &s, x.Number)
+		if isNew = len(c.ops) > 0; err == nil && stored.Deleted != x.Deleted {
+			stored.Deleted = x.Deleted
+			c.put(c.versionsPrefix()+stored.place(), stored.encode())
+		}
+		if mode := c.Mode(x.Subject); len(c.ops) > 0 && mode != ReadWrite && mode != Import {
+			return readOnly(x.Subject)
+		}
+		return err
+	})
+	return isNew, err
+}
+
+var guidForm = regexp.MustCompile(`^([0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12})?$`)
+
+// importVersion can be repeated. It never gives an id, a GUID or a version another meaning.
+func (c *change) importVersion(subject string, s *Schema, wanted int) (Version, error) {
+	if s.GUID = strings.ToLower(s.GUID); s.ID <= 0 || s.ID > numberMax || !guidForm.MatchString(s.GUID) {
+		return Version{}, Refuse(NotPermitted, "Subject %s is in import mode, in which a schema needs its id, and may have a GUID", subject)
+	}
+	if stored, err := c.Schema(s.ID); err == nil && !slices.Equal(stored.digest, s.digest) {
+		return Version{}, Refuse(NotPermitted, "Overwrite new schema with id %d is not permitted: the id belongs to another schema here", s.ID)
+	}
+	if stored, err := c.ByGUID(s.GUID); err == nil && !slices.Equal(stored.digest, s.digest) {
+		return Version{}, Refuse(NotPermitted, "the GUID %s belongs to another schema here", s.GUID)
+	}
+	for _, x := range c.All(subject+"\x00", true) {
+		if x.ID == s.ID && (x.Number == wanted || wanted <= 0 && !x.Deleted) {
+			return x, nil
+		} else if x.Number == wanted {
+			return Version{}, Refuse(NotPermitted, "version %d of the subject %s has another schema here", wanted, subject)
+		}
+	}
+	if wanted <= 0 {
+		wanted = c.nextNumber(subject)
+	}
+	return c.add(subject, s, wanted)
+}
+
+// add stores a version, and its schema unless the registry has that. A schema without an id gets
+// that of an equal one, or the next.
+func (c *change) add(subject string, s *Schema, n int) (Version, error) {
+	for _, id := range c.numbersBelow(c.digestPrefix(s.digest)) {
+		if stored, err := c.Schema(id); s.ID == 0 && err == nil && stored.hasContractOf(s) {
+			s.ID = id
+		}
+	}
+	if s.ID == 0 {
+		s.ID = c.lastID + 1
+	}
+	if s.ID > numberMax || n > numberMax || c.r.Store.Count(c.subjectPrefix(subject)) >= versionsMax {
+		return Version{}, Refuse(NotPermitted, "a subject has at most %d versions, and ids and versions end at %d", versionsMax, numberMax)
+	}
+	if _, exists := c.r.Store.Get(c.schemaKey(s.ID)); !exists {
+		if err := c.addSchema(s); err != nil {
+			return Version{}, err
+		}
+	}
+	x := Version{Subject: subject, Number: n, ID: s.ID}
+	c.put(c.versionsPrefix()+x.place(), x.encode())
+	c.put(c.usesPrefix(x.ID)+x.place(), nil)
+	return x, nil
+}
+
+func (c *change) addSchema(s *Schema) error {
+	if s.GUID == "" {
+		sum := sha256.Sum256(fmt.Appendf(nil, "%x %s %s", s.digest, s.Metadata, s.RuleSet))
+		s.GUID = guidText(sum[:16])
+	}
+	if _, isTaken := c.r.Store.Get(c.guidKey(s.GUID)); isTaken { // an import has brought one schema under two ids
+		random := c.r.NewID()
+		s.GUID = guidText(random[:])
+	}
+	value, err := s.encode()
+	c.lastID = max(c.lastID, s.ID)
+	c.put(c.schemaKey(s.ID), value)
+	c.put(c.guidKey(s.GUID), []byte(number(s.ID)))
+	c.put(c.digestPrefix(s.digest)+number(s.ID), nil)
+	for _, r := range s.References {
+		c.put(c.referrersPrefix(r.Subject, r.Version)+number(s.ID), nil)
+	}
+	return err
+}
+
+func guidText(b []byte) string {
+	h := hex.EncodeToString(b)
+	return h[:8] + "-" + h[8:12] + "-" + h[12:16] + "-" + h[16:20] + "-" + h[20:]
+}
+
+// Compare returns why a schema could not become the next version of a subject, under the subject's
+// level. If against is not 0, it compares with that version alone.
+func (v Vhost) Compare(ctx context.Context, subject string, s Schema, against int) (problems []string, err error) {
+	versions := v.All(subject+"\x00", false)
+	if against != 0 && (against != Latest || len(versions) > 0) {
+		x, err := v.Version(subject, against, false)
+		if err != nil {
+			return nil, err
+		}
+		versions = []Version{x}
+	}
+	parsed, err := v.prepare(ctx, &s)
+	if err != nil {
+		return nil, err
+	}
+	if _, isThere := v.newestEqual(versions, &s); isThere {
+		return nil, nil
+	}
+	return v.compare(ctx, subject, &s, parsed, versions)
+}
+
+// compare returns the problems with the newest of the versions that has any.
+func (v Vhost) compare(ctx context.Context, subject string, s *Schema, parsed format.Schema, versions []Version) (problems []string, err error) {
+	level := v.Level(subject)
+	direction, isTransitive := strings.CutSuffix(string(level), "_TRANSITIVE")
+	if level == None {
+		return nil, nil
+	} else if !isTransitive {
+		versions = versions[max(len(versions)-1, 0):]
+	}
+	for _, x := range slices.Backward(versions) {
+		earlier, err := v.Schema(x.ID)
+		if err = errors.Join(err, ctx.Err()); err != nil {
+			return nil, err
+		} else if earlier.Type != s.Type {
+			return []string{fmt.Sprintf("version %d has the type %s, and the new schema %s", x.Number, earlier.Type, s.Type)}, nil
+		}
+		old, err := v.parse(ctx, earlier)
+		if err != nil {
+			return nil, err
+		}
+		note := func(what string, found []string) {
+			for _, problem := range found {
+				problems = append(problems, fmt.Sprintf(what+": %s", x.Number, problem))
+			}
+		}
+		if direction != string(Forward) {
+			note("the new schema cannot read version %d", parsed.Reads(old))
+		}
+		if direction != string(Backward) {
+			note("version %d cannot read the new schema", old.Reads(parsed))
+		}
+		if problems != nil {
+			break
+		}
+	}
+	return problems, nil
+}

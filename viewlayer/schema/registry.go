@@ -1,0 +1,205 @@
+package schema
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore"
+)
+
+// Type names a schema language.
+type Type string
+
+// The types.
+const (
+	Avro     Type = "AVRO"
+	JSON     Type = "JSON"
+	Protobuf Type = "PROTOBUF"
+)
+
+// Reference gives a version of another subject the name by which a schema uses it.
+type Reference struct {
+	Name    string `json:"name"`
+	Subject string `json:"subject"`
+	Version int    `json:"version"`
+}
+
+// Schema is what an id stands for.
+type Schema struct {
+	ID         int
+	GUID       string
+	Type       Type
+	Text       string
+	References []Reference
+	// Metadata and RuleSet are JSON objects, or nil. They are stored, and their rules are not run.
+	Metadata, RuleSet json.RawMessage
+
+	digest []byte // the same for equal schemas, whatever their metadata and rules
+}
+
+// Version is one version of a subject.
+type Version struct {
+	Subject string
+	Number  int
+	ID      int
+	Deleted bool // but not permanently
+}
+
+// Latest stands for the highest version of a subject.
+const Latest = -1
+
+// Options are what a Registry needs of the world. All must be set.
+type Options struct {
+	Store *logstore.Store
+	Now   func() time.Time
+	NewID func() [16]byte // a random one
+}
+
+// Registry holds the schemas of all vhosts. Its methods may be called from any goroutine.
+type Registry struct {
+	Options
+	// changing has a token while this node makes a change, so that its own changes do not conflict.
+	changing chan struct{}
+	parsed   *cache
+}
+
+// Open returns the registry that a store holds.
+func Open(o Options) *Registry {
+	return &Registry{Options: o, changing: make(chan struct{}, 1), parsed: newCache()}
+}
+
+// Vhost is the registry of one vhost.
+type Vhost struct {
+	r      *Registry
+	prefix string
+}
+
+// In returns the registry of a vhost.
+func (r *Registry) In(vhost string) Vhost { return Vhost{r, vhostPrefix(vhost)} }
+
+// All returns the versions of the subjects whose names begin with a prefix, in order.
+func (v Vhost) All(prefix string, withDeleted bool) (all []Version) {
+	v.r.Store.Scan(v.versionsPrefix()+prefix, func(key string, value []byte) bool {
+		if x := decodeVersion(key[len(v.versionsPrefix()):], value); withDeleted || !x.Deleted {
+			all = append(all, x)
+		}
+		return true
+	})
+	return all
+}
+
+// Versions returns the versions of a subject, which are at least one.
+func (v Vhost) Versions(subject string, withDeleted bool) ([]Version, error) {
+	all := v.All(subject+"\x00", withDeleted)
+	if len(all) == 0 || strings.Contains(subject, "\x00") {
+		return nil, noSubject(subject)
+	}
+	return all, nil
+}
+
+// Version returns a version of a subject by its number, or the Latest.
+func (v Vhost) Version(subject string, number int, withDeleted bool) (Version, error) {
+	if x, ok := v.version(subject, number); ok && (withDeleted || !x.Deleted) {
+		return x, nil
+	}
+	all, err := v.Versions(subject, withDeleted)
+	if err != nil {
+		return Version{}, err
+	} else if number != Latest {
+		return Version{}, noVersion(number)
+	}
+	return all[len(all)-1], nil
+}
+
+func (v Vhost) version(subject string, n int) (x Version, exists bool) {
+	place := Version{Subject: subject, Number: n}.place()
+	value, exists := v.r.Store.Get(v.versionsPrefix() + place)
+	return decodeVersion(place, value), exists && n > 0 && n <= numberMax
+}
+
+// Schema returns the schema with an id.
+func (v Vhost) Schema(id int) (*Schema, error) {
+	value, exists := v.r.Store.Get(v.schemaKey(id))
+	if !exists || id < 0 || id > numberMax {
+		return nil, Refuse(NoSchema, "Schema %d not found", id)
+	}
+	return decodeSchema(id, value)
+}
+
+// ByGUID returns the schema with a GUID.
+func (v Vhost) ByGUID(guid string) (*Schema, error) {
+	value, exists := v.r.Store.Get(v.guidKey(strings.ToLower(guid)))
+	if !exists {
+		return nil, Refuse(NoSchema, "Schema %s not found", guid)
+	}
+	return v.Schema(numberAtEnd(value))
+}
+
+// Uses returns the versions that name a schema.
+func (v Vhost) Uses(id int, withDeleted bool) (all []Version) {
+	prefix := v.usesPrefix(id)
+	v.r.Store.Scan(prefix, func(key string, _ []byte) bool {
+		x := decodeVersion(key[len(prefix):], nil)
+		if x, ok := v.version(x.Subject, x.Number); ok && (withDeleted || !x.Deleted) {
+			all = append(all, x)
+		}
+		return true
+	})
+	return all
+}
+
+// Referrers returns the ids of the schemas that refer to a version. Without withDeleted it leaves
+// out those that only deleted versions name.
+func (v Vhost) Referrers(x Version, withDeleted bool) []int {
+	ids := v.numbersBelow(v.referrersPrefix(x.Subject, x.Number))
+	return slices.DeleteFunc(ids, func(id int) bool { return len(v.Uses(id, withDeleted)) == 0 })
+}
+
+// numbersBelow returns the numbers that end the keys with a prefix.
+func (v Vhost) numbersBelow(prefix string) []int {
+	all := []int{}
+	v.r.Store.Scan(prefix, func(key string, _ []byte) bool {
+		all = append(all, numberAtEnd(key))
+		return true
+	})
+	return all
+}
+
+// Lookup returns the newest version of a subject whose schema equals this one. Metadata and rules
+// count only if the given schema has some.
+func (v Vhost) Lookup(ctx context.Context, subject string, s Schema, withDeleted bool) (Version, error) {
+	versions, err := v.Versions(subject, withDeleted)
+	if err != nil {
+		return Version{}, err
+	}
+	if _, err := v.prepare(ctx, &s); err != nil {
+		return Version{}, err
+	}
+	if x, ok := v.newestEqual(versions, &s); ok {
+		return x, nil
+	}
+	return Version{}, Refuse(NoSchema, "Schema not found")
+}
+
+func (v Vhost) newestEqual(versions []Version, s *Schema) (x Version, ok bool) {
+	ids := v.numbersBelow(v.digestPrefix(s.digest))
+	for _, x := range slices.Backward(versions) {
+		if !slices.Contains(ids, x.ID) {
+			continue
+		}
+		if s.Metadata == nil && s.RuleSet == nil {
+			return x, true
+		}
+		if stored, err := v.Schema(x.ID); err == nil && stored.hasContractOf(s) {
+			return x, true
+		}
+	}
+	return Version{}, false
+}
+
+func (s *Schema) hasContractOf(other *Schema) bool {
+	return slices.Equal(s.Metadata, other.Metadata) && slices.Equal(s.RuleSet, other.RuleSet)
+}

@@ -1,0 +1,140 @@
+package schema
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+	"strings"
+)
+
+// Level says which earlier versions a new one must be compatible with, and in which direction.
+type Level string
+
+// The levels that compare with the newest version. With "_TRANSITIVE" they compare with all.
+const (
+	None     Level = "NONE"
+	Backward Level = "BACKWARD" // the new schema reads what the old one wrote
+	Forward  Level = "FORWARD"  // the old schema reads what the new one writes
+	Full     Level = "FULL"
+)
+
+// Settings are those of a subject, or under the empty subject those of the registry.
+type Settings struct {
+	Level Level `json:"level,omitempty"`
+	// Normalize is stored for the clients that set it. Schemas are always compared in a normal form.
+	Normalize *bool `json:"normalize,omitempty"`
+}
+
+// Settings returns the settings that are stored for a subject.
+func (v Vhost) Settings(subject string) (s Settings, exists bool) {
+	value, exists := v.r.Store.Get(v.settingsKey(subject))
+	return s, exists && json.Unmarshal(value, &s) == nil
+}
+
+// Level returns the level in force for a subject.
+func (v Vhost) Level(subject string) Level {
+	for _, from := range []string{subject, ""} {
+		if s, _ := v.Settings(from); s.Level != "" {
+			return s.Level
+		}
+	}
+	return Backward
+}
+
+// Configure changes those settings of a subject that s sets.
+func (v Vhost) Configure(ctx context.Context, subject string, s Settings) error {
+	s.Level = Level(strings.ToUpper(string(s.Level)))
+	direction := Level(strings.TrimSuffix(string(s.Level), "_TRANSITIVE"))
+	if s.Level != None && !slices.Contains([]Level{Backward, Forward, Full}, direction) && (s.Level != "" || s.Normalize == nil) {
+		return Refuse(InvalidLevel, "Invalid compatibility level. Valid values are none, backward, forward, full, "+
+			"backward_transitive, forward_transitive, and full_transitive")
+	}
+	return v.changeSettings(ctx, subject, func(c *change) error {
+		now, _ := c.Settings(subject)
+		if s.Level != "" {
+			now.Level = s.Level
+		}
+		if s.Normalize != nil {
+			now.Normalize = s.Normalize
+		}
+		value, err := json.Marshal(now)
+		c.put(c.settingsKey(subject), value)
+		return err
+	})
+}
+
+// Unconfigure removes the settings of a subject.
+func (v Vhost) Unconfigure(ctx context.Context, subject string) error {
+	return v.changeSettings(ctx, subject, func(c *change) error {
+		c.remove(c.settingsKey(subject))
+		return nil
+	})
+}
+
+func (v Vhost) changeSettings(ctx context.Context, subject string, plan func(*change) error) error {
+	if err := CheckSubject(subject); subject != "" && err != nil {
+		return err
+	}
+	return v.change(ctx, func(c *change) error {
+		if mode := c.Mode(subject); mode != ReadWrite && mode != Import {
+			return readOnly(subject)
+		}
+		return plan(c)
+	})
+}
+
+// Mode says which changes a subject takes.
+type Mode string
+
+// The modes.
+const (
+	ReadWrite Mode = "READWRITE"
+	ReadOnly  Mode = "READONLY"
+	// ReadOnlyOverride is a mode of the registry that holds for subjects with a mode of their own too.
+	ReadOnlyOverride Mode = "READONLY_OVERRIDE"
+	// Import takes schemas with their ids.
+	Import Mode = "IMPORT"
+)
+
+// OwnMode returns the mode that is stored for a subject, or "".
+func (v Vhost) OwnMode(subject string) Mode {
+	value, _ := v.r.Store.Get(v.modeKey(subject))
+	return Mode(value)
+}
+
+// Mode returns the mode in force for a subject.
+func (v Vhost) Mode(subject string) Mode {
+	switch own, all := v.OwnMode(subject), v.OwnMode(""); {
+	case own != "" && all != ReadOnlyOverride:
+		return own
+	case all != "":
+		return all
+	}
+	return ReadWrite
+}
+
+// SetMode sets the mode of a subject, or removes it if the mode is "". Without force, Import is
+// refused where there are versions.
+func (v Vhost) SetMode(ctx context.Context, subject string, mode Mode, force bool) error {
+	if !slices.Contains([]Mode{"", ReadWrite, ReadOnly, ReadOnlyOverride, Import}, mode) {
+		return Refuse(InvalidMode, "Invalid mode. Valid values are READWRITE, READONLY, READONLY_OVERRIDE, and IMPORT.")
+	}
+	prefix := ""
+	if subject != "" {
+		if err := CheckSubject(subject); err != nil {
+			return err
+		}
+		prefix = subject + "\x00"
+	}
+	return v.change(ctx, func(c *change) error {
+		switch {
+		case mode == "":
+			c.remove(c.modeKey(subject))
+		case mode == Import && !force && c.Mode(subject) != Import && len(c.All(prefix, false)) > 0:
+			return Refuse(NotPermitted, "Cannot import since found existing subjects; force=true allows it")
+		default:
+			c.put(c.modeKey(subject), []byte(mode))
+		}
+		return nil
+	})
+}
