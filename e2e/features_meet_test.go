@@ -42,6 +42,7 @@ open-offset 3:bcd   no:bcd     3:bcd  3:gone no:bcd   no:bcd    ok:bcd  no:bcd  
 markers     3:abcd  3:abcd     3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
 retrying    2:bcd   (declared) 2:bcd  3:gone no:d     3:gone    ok:gone 3:d     ok:cd   b:cd       ok:bcd    e:bcd     no:bcd  no:bcd    none:bcd     none:bcd     ok:bcd      ok:bcd  ok:bcd
 routed      3:abcd  3:abcd     3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
+schema      3:abcd  (declared) 3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
 mqtt-level  3:abcd  3:abcd     3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
 claimed     2:abcd  2:abcd     2:abcd 2:gone 0:gone   no:abcd   ok:abcd 2:ad    ok:cd   b:acd      ok:abcd   e:abcd    no:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
 remote      3:abcd  3:abcd     3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd

@@ -90,6 +90,7 @@ var featureStates = map[string]func(*meeting){
 		must(m.t, get(m.t, m.channel(), m.queue).Reject(true))
 		commandSoonSays(m.t, m.b, "topic show "+m.queue, "1 waiting for a retry")
 	},
+	"schema": (*meeting).makeChecked,
 	"routed": func(m *meeting) { // by the route.exchange of another topic
 		m.make(true, false, nil).bindToTransient()
 		routedTopic(m.t, m.b, "to-"+m.queue, m.queue)
@@ -211,6 +212,22 @@ func (m *meeting) sendRanked(priorities map[string]uint8) {
 		must(m.t, ch.Tx())
 		must(m.t, ch.Publish("", m.queue, false, false, amqp.Publishing{DeliveryMode: amqp.Persistent, Priority: priorities[body], Body: []byte(body)}))
 		must(m.t, ch.TxCommit())
+	}
+	m.sendAll("abc")
+}
+
+// makeChecked has a schema that takes one byte. A longer message is sent before each of the others.
+func (m *meeting) makeChecked() {
+	callAPI(m.t, m.b.HTTP, "POST schemas/subjects/"+m.queue+"-value/versions", `{"schema":"{\"type\":\"fixed\",\"name\":\"F\",\"size\":1}"}`)
+	m.make(true, false, amqp.Table{"x-schema-validation": "payload", "x-schema-stamp": true})
+	send := m.send
+	m.send = func(body string) {
+		ch := m.channel()
+		must(m.t, ch.Confirm(false))
+		confirm, err := ch.PublishWithDeferredConfirm("", m.queue, false, false, amqp.Publishing{Body: []byte("misfit")})
+		must(m.t, err)
+		<-confirm.Done()
+		send(body)
 	}
 	m.sendAll("abc")
 }

@@ -45,8 +45,8 @@ func (g *Gateway) snapshot() *metrics.Snapshot {
 		Deaths: g.views.queues.DeathCounts(), Misses: g.views.topics.Misses(),
 		Groups: g.views.groups.Figures(), Memory: g.store.Memory().Figures(), Delays: g.views.delays.Figures(),
 		TLS: g.tlsMetrics(), Transactions: g.views.transactions.Metrics(), QuotaPauses: g.views.quotas.Pauses(),
-		Node: g.nodeMetrics(),
 		Tier: g.tierMetrics(),
+		Node: g.nodeMetrics(), Misfits: g.views.schemas.Tallies(),
 	}
 	for _, l := range g.listeners {
 		s.Listeners = append(s.Listeners, metrics.Listener{

@@ -19,6 +19,7 @@ type registry struct {
 
 func (g *Gateway) openSchemas() {
 	g.views.schemas = schema.Open(schema.Options{Store: g.store, Now: g.now, NewID: func() [16]byte { return randomID() }})
+	g.views.topics.AttachSchemas(g.views.schemas)
 }
 
 func (g *Gateway) openRegistrySockets(b *binder) {

@@ -12,6 +12,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api/confluent"
 	"github.com/polylog-broker/polylog/gateway/internal/printable"
@@ -36,6 +37,10 @@ func schemaCommand() Command {
 			{
 				name: "schema check", arguments: "SUBJECT FILE", summary: "say whether a schema is compatible with a subject",
 				about: aboutSchemaFile + "\nFails with the reasons if the subject would refuse the schema. It changes nothing.", define: checkSchema,
+			},
+			{
+				name: "schema invalid", arguments: "TOPIC", summary: "show the messages that did not fit a topic's schema",
+				about: "Prints the counts and the newest reasons that the asked node has seen since it started.", define: showInvalid,
 			},
 			{
 				name: "schema level", arguments: "SUBJECT LEVEL", summary: "set a subject's level of compatibility",
@@ -178,6 +183,24 @@ func checkSchema(fs *flag.FlagSet) apiAction {
 			return errors.New("the schema is not compatible with " + word(r.arguments[0]))
 		}
 		return printLine("the schema is compatible with "+word(r.arguments[0]))(r.Stdout, nil)
+	}
+}
+
+func showInvalid(fs *flag.FlagSet) apiAction {
+	path, asJSON := registryPath(fs), fs.Bool("json", false, "print JSON, with the beginning of each body")
+	return func(r *apiRequest) error {
+		var invalid confluent.Invalid
+		if err := r.exchange(http.MethodGet, path("invalid", r.arguments[0]), nil, &invalid); err != nil {
+			return err
+		}
+		if *asJSON {
+			return json.NewEncoder(r.Stdout).Encode(invalid)
+		}
+		_, err := fmt.Fprintf(r.Stdout, "%d refused, %d diverted, %d counted\n", invalid.Refused, invalid.Diverted, invalid.Counted)
+		for _, m := range invalid.Recent {
+			fmt.Fprintf(r.Stdout, "%s %s: %s\n", time.UnixMilli(m.Time).UTC().Format(time.RFC3339), m.Outcome, printable.Line(m.Reason))
+		}
+		return err
 	}
 }
 

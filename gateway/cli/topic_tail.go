@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api/polylog"
+	"github.com/polylog-broker/polylog/gateway/internal/printable"
 )
 
 var tailCall = apiCall{
@@ -62,11 +63,17 @@ func printTailed(r *apiRequest, m *polylog.KeyedMessage) error {
 		return json.NewEncoder(r.Stdout).Encode(m)
 	}
 	key := "no key"
-	if m.Key != nil {
+	if m.KeyDecoded != nil {
+		key = "key " + printable.Line(m.KeyDecoded.JSON)
+	} else if m.Key != nil {
 		key = "key " + encodedText(*m.Key, m.KeyEncoding)
 	}
+	body := encodedText(m.Body, m.BodyEncoding)
+	if m.Decoded != nil {
+		body = fmt.Sprintf("schema %d %s", m.Decoded.ID, printable.Line(m.Decoded.JSON))
+	}
 	_, err := fmt.Fprintf(r.Stdout, "%d:%d %s %s, %s: %s\n", m.Partition, m.Offset,
-		time.UnixMilli(m.Time).UTC().Format(time.RFC3339), key, counted(m.BodyBytes, "byte"), encodedText(m.Body, m.BodyEncoding))
+		time.UnixMilli(m.Time).UTC().Format(time.RFC3339), key, counted(m.BodyBytes, "byte"), body)
 	return err
 }
 

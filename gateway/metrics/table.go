@@ -13,6 +13,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/delay"
 	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
+	"github.com/polylog-broker/polylog/viewlayer/schema"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 	"github.com/polylog-broker/polylog/viewlayer/transaction"
 )
@@ -37,6 +38,7 @@ type Snapshot struct {
 	Queues    queue.Figures
 	Deaths    []queue.DeathCount
 	Misses    []topic.MissCount
+	Misfits   []schema.Tally
 	Groups    group.Figures
 	Delays    delay.Figures
 	AMQP      *amqp.Figures // of both versions
@@ -248,6 +250,7 @@ var rows = append([]row{
 	counter("polylog_queue_over_limit_total", "Messages removed because they came back more often than their queue's delivery limit.", func(s *Snapshot) int64 { return s.Queues.OverLimit }),
 	counter("polylog_queue_expired_total", "Messages removed because their TTL had passed.", func(s *Snapshot) int64 { return s.Queues.Expired }),
 	ofMisses("polylog_topic_missed_messages_total", "Messages that a Kafka consumer or MQTT subscriber passed because a queue had removed them first."),
+	ofMisfits("polylog_topic_invalid_messages_total", "Messages that did not fit their topic's schema, and were refused, diverted or only counted."),
 	ofDeaths("polylog_queue_dead_lettered_total", "Messages that became dead letters, parked ones included.", func(c queue.DeathCount) int64 { return c.DeadLettered }),
 	ofDeaths("polylog_queue_dropped_total", "Messages that a queue removed or refused without a dead letter.", func(c queue.DeathCount) int64 { return c.Dropped }),
 	counter("polylog_queues_expired_total", "Queues deleted because they were unused for their x-expires.", func(s *Snapshot) int64 { return s.Queues.ExpiredQueues }),

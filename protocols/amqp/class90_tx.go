@@ -111,7 +111,7 @@ func (ch *channel) commitTx(tx *transaction) error {
 		return err
 	}
 	err = ch.storeTx(tx, &r.messages)
-	if is[*logstore.LimitError](err) || is[*publish.OverflowError](err) || errors.Is(err, logstore.ErrConflict) {
+	if is[*logstore.LimitError](err) || is[*publish.OverflowError](err) || is[*publish.SchemaError](err) || errors.Is(err, logstore.ErrConflict) {
 		return raise(wire.PreconditionFailed, "the transaction was rolled back: %v", err)
 	}
 	if err != nil {

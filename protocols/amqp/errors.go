@@ -87,7 +87,8 @@ func explain(err error) *exception {
 		return &exception{code: wire.PreconditionFailed, text: text}
 	case errors.Is(err, budget.ErrFull): // as RabbitMQ answers at its limit of queues
 		return &exception{code: wire.PreconditionFailed, text: text}
-	case is[*message.TooLargeError](err), is[*publish.FullError](err), is[*publish.OverflowError](err), is[*topic.ImportError](err):
+	case is[*message.TooLargeError](err), is[*publish.FullError](err), is[*publish.OverflowError](err), is[*topic.ImportError](err),
+		is[*publish.SchemaError](err):
 		return &exception{code: wire.PreconditionFailed, text: text}
 	case is[*wire.SyntaxError](err), is[*message.PropertiesError](err), is[*message.TableError](err):
 		return &exception{code: wire.SyntaxErrorCode, text: text}

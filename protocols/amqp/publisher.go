@@ -114,6 +114,7 @@ func (p *publisher) add(m *publication, to *exchange.Route) error {
 		return p.err
 	}
 	g, ch := p.filling, m.ch
+	number := g.messages.Len()
 	if ch.confirming {
 		m.sequence = ch.sequence + 1
 	}
@@ -148,6 +149,9 @@ func (p *publisher) add(m *publication, to *exchange.Route) error {
 		p.work.Signal()
 	}
 	p.noteAdded()
+	if misfit := g.messages.Misfit(number); misfit != nil && !ch.confirming {
+		return misfit // only the end of the channel can tell the publisher
+	}
 	return nil
 }
 

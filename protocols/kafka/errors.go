@@ -87,6 +87,7 @@ var errorCodes = []errorCode{
 	onType[*publish.RouteError](codePolicyViolation),
 	onType[*publish.TransactionError](codePolicyViolation),
 	onType[*publish.RecordError](codeInvalidRecord),
+	onType[*publish.SchemaError](codeInvalidRecord),
 	onType[*publish.TimestampError](codeInvalidTimestamp),
 	onValue("publish.ErrNotUpgraded", publish.ErrNotUpgraded, codeInvalidRecord),
 	onType[*queue.LockedError](codeTopicAuthorizationFailed),

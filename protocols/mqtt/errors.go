@@ -7,6 +7,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/protocols/mqtt/wire"
 	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/session"
 )
 
@@ -67,6 +68,8 @@ func explain(err error) (wire.Code, string) {
 	case errors.As(err, new(*access.RefusedError)), errors.As(err, new(*access.VhostRefusedError)),
 		errors.As(err, new(*access.NotFoundError)):
 		return wire.NotAuthorized, err.Error()
+	case errors.As(err, new(*publish.SchemaError)):
+		return wire.PayloadFormatInvalid, err.Error()
 	case errors.As(err, new(*logstore.DiskFullError)):
 		return wire.QuotaExceeded, "the broker's disk is full"
 	case errors.As(err, new(*logstore.CorruptError)):

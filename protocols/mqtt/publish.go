@@ -36,7 +36,7 @@ func (c *connection) gather() (*session.Incoming, error) {
 	if c.batch == nil {
 		c.batch = batches.Get().(*batch)
 	}
-	c.batch.packets = append(c.batch.packets, session.Incoming{})
+	c.batch.packets = append(c.batch.packets, session.Incoming{Mute: c.decoder.Version != wire.V5})
 	return &c.batch.packets[len(c.batch.packets)-1], nil
 }
 
@@ -125,7 +125,9 @@ func (c *connection) appendAnswer(out []byte, in *session.Incoming) ([]byte, err
 	}
 	if in.Missed && in.Message.QoS == 1 && c.decoder.Version == wire.V5 {
 		// The client may repeat the message for the queue. With QoS 2, subscribers would get it twice.
-		in.Err = session.ErrQueueFull
+		if in.Err = session.ErrQueueFull; in.Misfit != nil {
+			in.Err = in.Misfit
+		}
 	}
 	if in.Err != nil {
 		var text string

@@ -23,6 +23,9 @@ func (p *Principal) AllowCreate(topics *topic.Catalog, s *topic.Spec) error {
 			return err
 		}
 	}
+	if err := p.allowDiverting(topics, r, s.Config); err != nil {
+		return err
+	}
 	return p.allowRouting(topics, r, s.Config)
 }
 
@@ -47,6 +50,11 @@ func (p *Principal) AllowChanges(topics *topic.Catalog, t *topic.Topic, changes 
 	if differs(topic.ConfigMQTT) && p.LimitsMQTT() {
 		return p.refuse(Alter, Exchange(MQTTExchange))
 	}
+	if differs(topic.ConfigSchemaInvalid) {
+		if err := p.allowDiverting(topics, Topic(t), config); err != nil {
+			return err
+		}
+	}
 	if differs(topic.ConfigRouteExchange) || differs(topic.ConfigRouteKey) {
 		return p.allowRouting(topics, Topic(t), config)
 	}
@@ -60,4 +68,17 @@ func (p *Principal) allowRouting(topics *topic.Catalog, source Resource, config 
 		return p.AllowForwarding(topics, source, exchange, nil)
 	}
 	return nil
+}
+
+// allowDiverting checks the topic that schema.invalid names. The broker creates it when it is missing,
+// and the publishers need no right on it.
+func (p *Principal) allowDiverting(topics *topic.Catalog, source Resource, config map[string]string) error {
+	target := topic.DivertTarget(config)
+	if target == "" {
+		return nil
+	}
+	if err := p.Allow(Create, TopicNamed(target)); err != nil {
+		return err
+	}
+	return p.AllowForwarding(topics, source, "", []byte(target))
 }

@@ -39,7 +39,7 @@ func (st *step) openProduced(envelope record.Record, now int64) (released bool, 
 	sh, exists := t.Partition(partition)
 	if exists {
 		sh = publish.ShardOfRecord(t, sh, envelope)
-		st.messages.AddRecord(t, sh, now, envelope.Key, envelope.Value, st.headers[1:])
+		st.messages.AddDue(t, sh, now, envelope.Key, envelope.Value, st.headers[1:])
 	}
 	return exists, nil
 }

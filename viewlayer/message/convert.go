@@ -40,6 +40,8 @@ type Published struct {
 	Chain Chain
 	// Due is the time in Unix ms until which routing holds the message back, or 0.
 	Due int64
+	// Stamp names the schema of the body for Kafka's consumers, if it is set (schema.go).
+	Stamp []byte
 }
 
 // Delivered is a message as an AMQP client gets it. All of it is valid until the converter's next call, and no longer than the record.
@@ -113,7 +115,7 @@ type Converter struct {
 	key                   []byte // the topic's name
 	foreign               foreign
 	decoded               []byte // the layout of the reserved header that is read
-	address               int    // how many of the record's last headers hold its exchange and routing key
+	address               int    // how many of the record's last headers hold its exchange, routing key and stamp
 	omit                  omissions
 }
 
@@ -210,6 +212,9 @@ func (c *Converter) AppendAMQP(b *record.Builder, now int64, p *Published) error
 	}
 	if first&plainAddress != 0 {
 		c.appendPlainAddress(p)
+	}
+	if p.Stamp != nil {
+		first, c.headers = first|amqpStamped, append(c.headers, record.RecordHeader{Key: stampName, Value: p.Stamp})
 	}
 	c.meta[0] = c.ownVersion()<<4 | first
 	c.headers[0] = record.RecordHeader{Key: reservedName, Value: c.ownValue()}

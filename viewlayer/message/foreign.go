@@ -120,7 +120,7 @@ func (c *Converter) abroad(rec record.Record, it record.HeaderIter, ts int64, o 
 	d.Exchange, d.RoutingKey, d.Body = nil, c.topicKey(o), rec.Value
 	tombstone, timed := rec.Value == nil, ts != noTime
 	showKey := rec.Key != nil && !c.omit.key
-	deliveryMode := c.readMQTTHeader(&it, rec.Key, d)
+	deliveryMode, isStamped := c.readMQTTHeader(&it, rec.Key, d)
 	flags := FlagHeaders | c.foreign.gather(it, func(name []byte) bool {
 		switch string(name) {
 		case HeaderRecordKey:
@@ -136,7 +136,7 @@ func (c *Converter) abroad(rec record.Record, it record.HeaderIter, ts int64, o 
 		case HeaderTombstone:
 			return tombstone
 		}
-		return false
+		return isStamped && bytes.Equal(name, stampName)
 	})
 	if ts >= 0 && ts/1000 <= lastFormable { // the dates of Python and .NET end with the year 9999
 		flags |= FlagTimestamp

@@ -26,6 +26,9 @@ type MQTT struct {
 	UTF8      bool // the payload format indicator
 	// Routed says that TopicExchange routes the message to the topic of the log that stores it.
 	Routed Routed
+	// Stamp names the schema of the payload for Kafka's consumers, if it is set (schema.go). A
+	// message that is read has an empty one in its place.
+	Stamp []byte
 }
 
 // Routed tells where the record of an MQTT message has the topic from which AMQP consumers get
@@ -42,7 +45,7 @@ const (
 // user properties follow it, and then content-type, reply-to and correlation-id.
 //
 //	uint8    vvvv urqq: version (see ownheader.go), UTF-8 payload, retain, QoS
-//	uint8    0bbp ecrt: Routed, publisher, expiry, correlation data, response topic, content type
+//	uint8    sbbp ecrt: stamp, Routed, publisher, expiry, correlation data, response topic, content type
 //	uvarint  if e: the message expiry interval
 //	uvarint  if p: the publisher
 const MQTTHeader = "_mqtt"
@@ -94,6 +97,10 @@ func (c *Converter) AppendMQTT(b *record.Builder, now int64, m *MQTT) error {
 			c.headers = append(c.headers, record.RecordHeader{Key: mqttNames[i], Value: *value})
 		}
 	}
+	if len(m.Stamp) > 0 {
+		c.meta[1] |= mqttStamped
+		c.headers = append(c.headers, record.RecordHeader{Key: stampName, Value: m.Stamp})
+	}
 	c.headers[0].Value = c.ownValue()
 	value := m.Payload
 	if value == nil {
@@ -124,7 +131,9 @@ func (m *MQTT) parseHeader(h record.RecordHeader) (properties int, ok bool) {
 	}
 	m.QoS, m.Retain, m.UTF8 = first&mqttQoSMask, first&mqttRetain != 0, first&mqttUTF8 != 0
 	m.Expires, m.Expiry, m.Publisher = has&mqttHasExpiry != 0, uint32(expiry), publisher
-	m.Routed = Routed(has >> mqttRoutedShift)
+	if m.Routed = Routed(has &^ mqttStamped >> mqttRoutedShift); has&mqttStamped != 0 {
+		m.Stamp = noFields[:0]
+	}
 	return bits.OnesCount8(has & mqttNamedMask), true
 }
 
@@ -134,14 +143,14 @@ func (m *MQTT) deliveryMode() uint8 { return min(m.QoS+1, 2) }
 // readMQTTHeader moves the iterator past MQTTHeader and returns the message's delivery mode. It
 // gives d the address of a message that TopicExchange has routed. It returns 0 if the next header is
 // another one.
-func (c *Converter) readMQTTHeader(it *record.HeaderIter, key []byte, d *Delivered) (deliveryMode uint8) {
+func (c *Converter) readMQTTHeader(it *record.HeaderIter, key []byte, d *Delivered) (deliveryMode uint8, isStamped bool) {
 	var m MQTT
 	next := *it
 	if !next.Next() {
-		return 0
+		return 0, false
 	}
 	if _, ok := m.parseHeader(next.Header()); !ok {
-		return 0
+		return 0, false
 	}
 	*it = next
 	var topic []byte
@@ -155,7 +164,7 @@ func (c *Converter) readMQTTHeader(it *record.HeaderIter, key []byte, d *Deliver
 		c.key = AppendSwapped(c.key[:0], topic)
 		d.Exchange, d.RoutingKey = topicExchangeName, c.key
 	}
-	return m.deliveryMode()
+	return m.deliveryMode(), m.Stamp != nil
 }
 
 var topicExchangeName = []byte(TopicExchange)

@@ -55,6 +55,10 @@ func (c *Converter) ToMQTT(rec record.Record, topic string, a *Arena, m *MQTT) b
 		first := rest.Header()
 		if properties, ok := m.parseHeader(first); ok {
 			headers, userOnly, isText = rest, rec.HeaderCount()-1-properties, isMQTTString
+			if m.Stamp != nil && withoutStamp(rest, count-1) >= 0 {
+				userOnly, count = userOnly-1, count-2
+			}
+			m.Stamp = nil
 		} else if _, moved := parseMoved(first); moved {
 			return false
 		} else if d, ok := c.asAMQP(rec, rest); ok {

@@ -15,8 +15,8 @@ import (
 // record's key, then the readable properties in the order of their flags, then the address (see
 // address.go). The reserved header holds the rest. See ownheader.go for its two versions.
 //
-//	uint8    0001 bpkx in version 1, 001a bpkx in version 2
-//	         a: plain address, b: BCC keys, p: no properties, k: a routing key, x: an exchange
+//	uint8    0001 bpkx in version 1, 0s1a bpkx in version 2
+//	         s: a stamp (schema.go), a: plain address, b: BCC keys, p: no properties, k: a routing key, x: an exchange
 //	short    if x, unless a without k: the exchange, not empty (short: a uint8 length, and the bytes)
 //	short    if k: the routing key; without a and k it is the record's key (with x; null is the
 //	         empty one) or the topic's name (without x)
@@ -158,7 +158,7 @@ func openReserved(value, space []byte) (r reader, flags byte) {
 	r, version := openOwn(value, space)
 	known := byte(hasExchange | hasRoutingKey | noProperties | hasBlindKeys)
 	if version > 1 {
-		known |= plainAddress
+		known |= plainAddress | amqpStamped
 	}
 	first := r.uint8()
 	r.bad = r.bad || first&^known != version<<4
@@ -173,10 +173,14 @@ func (c *Converter) home(rec record.Record, reserved []byte, plain record.Header
 	}
 	c.decoded = slices.Grow(c.decoded[:0], len(reserved))
 	r, first := openReserved(reserved, c.decoded)
-	if r.bad || !c.readAddress(&r, first, rec.Key, plain, count, o, d) {
+	unstamped := count
+	if first&amqpStamped != 0 {
+		unstamped = withoutStamp(plain, count)
+	}
+	if r.bad || unstamped < 0 || !c.readAddress(&r, first, rec.Key, plain, unstamped, o, d) {
 		return false
 	}
-	c.address = addressHeaders(first)
+	c.address = addressHeaders(first) + count - unstamped
 	var flags uint16
 	if first&noProperties == 0 {
 		if b := r.take(2); b != nil {

@@ -73,6 +73,10 @@ var keys = []key{
 	{"remote-storage-enable", argumentWins, 0, false},
 	{"local-retention-ms", argumentWins, 0, false},
 	{"local-retention-bytes", argumentWins, 0, false},
+	{"schema-validation", argumentWins, 0, false},
+	{"schema-subject", argumentWins, 0, false},
+	{"schema-invalid", argumentWins, 0, false},
+	{"schema-stamp", argumentWins, 0, false},
 
 	// Every node has every queue, and all messages are in the log.
 	{"ha-mode", unserved, Quorum | Stream, true},

@@ -190,9 +190,13 @@ func (g *Gathering) admit(ctx context.Context) (full *topic.Topic, err error) {
 }
 
 // AdmitAll is for publishers whose messages are stored together or not at all. It returns an
-// *OverflowError unless all messages have room. In any case the caller ends the admission.
+// *OverflowError unless all messages have room, or a *SchemaError unless all fit. In any case the caller
+// ends the admission.
 func (g *Gathering) AdmitAll(ctx context.Context) error {
 	full, err := g.admit(ctx)
+	if err == nil && len(g.schemas.refused) > 0 {
+		return g.firstMisfit()
+	}
 	if full != nil {
 		return &OverflowError{full.Namespace, full.Name}
 	}
@@ -211,6 +215,9 @@ func (g *Gathering) EndAdmission(ctx context.Context, final bool) {
 			b.reportRefused(ctx, a)
 		}
 		b.refused = b.refused[:0]
+	}
+	if final {
+		g.ReportMisfits()
 	}
 	a.End(ctx)
 	g.limits.admission, g.limits.ids = nil, nil

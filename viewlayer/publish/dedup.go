@@ -32,6 +32,9 @@ func (l *limits) hasRoomForIDs(to []*topic.Topic) bool {
 // judge decides whether a queue stores a message. A duplicate takes no room, and a message without
 // room takes no id, so that its publisher can try again.
 func (l *limits) judge(ctx context.Context, c *candidate) (stored bool, err error) {
+	if c.batch.misfit {
+		return false, nil
+	}
 	if c.key != "" && refuses(c.queue) {
 		if err := l.ids.Locate(ctx, c.queue, c.key); err != nil {
 			return false, err

@@ -1,6 +1,6 @@
 // Package publish turns the messages of all three protocols into appends to the log. It is the only
 // way into a client's topic, so each rule for new messages stands here once: the choice of the
-// key and the partition, length limits, deduplication and delays.
+// key and the partition, length limits, deduplication, delays and schemas.
 //
 // It promises:
 //

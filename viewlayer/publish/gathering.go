@@ -25,7 +25,11 @@ type Gathering struct {
 	Gate Gate
 	// Holds lets a message for a topic that is being imported wait for the end of the import, in place
 	// of a *topic.ImportError (held.go). Log must be a *logstore.Store.
+	// Such a message has no publisher to refuse, so it is also diverted if it does not fit a schema.
 	Holds bool
+	// Diverts says that the publisher cannot be told why it is refused. Its messages that do not fit a
+	// schema are diverted, unless the topic sets schema.invalid (schema.go).
+	Diverts bool
 
 	converter message.Converter
 	batches   batches
@@ -40,6 +44,7 @@ type Gathering struct {
 	envelope  []byte                // the key of a delayed message
 	source    []record.RecordHeader // of an envelope: the topic whose records are being routed
 	keyed     keyed
+	schemas   schemas
 	result    logstore.Result // of the last commit
 }
 
@@ -67,7 +72,9 @@ const (
 func (g *Gathering) Fits(to []*topic.Topic, m *message.Published) bool {
 	copies := len(to)
 	if copies > 1 && g.canShare() {
-		copies = g.keyed.variants(to)
+		if copies = g.keyed.variants(to); !g.schemas.skips && slices.ContainsFunc(to, hasSchema) {
+			copies = min(copies+2, len(to)) // one with a stamp, and one that is diverted
+		}
 	}
 	return g.hasRoom(copies, m) && g.batches.appends+len(to) <= shardsMax && g.limits.hasRoomForIDs(to)
 }
@@ -106,6 +113,9 @@ func (g *Gathering) Add(to []*topic.Topic, m *message.Published, nowMillis int64
 		return &FullError{len(m.Body), len(to)}
 	}
 	g.chooseHeaders()
+	if !g.schemas.skips && slices.ContainsFunc(to, hasSchema) {
+		return g.addChecked(to, m, nowMillis)
+	}
 	isKeyed := false
 	for _, t := range to {
 		if t.Importing {
@@ -230,6 +240,9 @@ func (g *Gathering) AddMoved(sh logstore.Shard, rec record.Record, ts int64, mov
 // before the commit, Commit fails with a *logstore.UnknownShardError, so that the caller can create
 // the topic again. The error is a *topic.ImportError or that of message.Converter.AppendMQTT.
 func (g *Gathering) AddMQTT(queue *topic.Topic, sh logstore.Shard, m *message.MQTT, nowMillis int64) error {
+	if g.schemas.keptOut = false; !g.schemas.skips && hasSchema(queue) {
+		return g.addCheckedMQTT(queue, sh, *m, nowMillis)
+	}
 	if queue.Importing {
 		convert := func(alone *Gathering, t *topic.Topic) error { return alone.AddMQTT(t, sh, m, nowMillis) }
 		return g.hold([]*topic.Topic{queue}, nowMillis, convert, nil)
@@ -278,12 +291,14 @@ func (g *Gathering) Cap() (n int) {
 func (g *Gathering) Reset() {
 	g.batches.reset()
 	g.limits.reset()
+	g.schemas.reset()
 	g.messages, g.bytes, g.runBytes = 0, 0, 0
 }
 
 // AppendOps appends the operations that store the messages to those of a transaction. They are
 // valid until the gathering changes.
 func (g *Gathering) AppendOps(ops []logstore.Op) ([]logstore.Op, error) {
+	g.ReportMisfits()
 	return g.batches.appendOps(ops)
 }
 

@@ -53,6 +53,7 @@ func ImportToQueue(ctx context.Context, s *logstore.Store, gate Gate, queue *top
 		return int(n), nil
 	}
 	g, to := Gathering{Log: s, Gate: gate}, []*topic.Topic{queue}
+	g.schemas.skips = true // the source has accepted the messages
 	for n := len(messages); n > 0; n /= 2 {
 		g.Reset()
 		for i := 0; i < n; i++ {

@@ -26,11 +26,13 @@ type Produced struct {
 	Err      error
 
 	rules        recordRules
-	delayed      bool             // a record has asked for a delay
-	misplaced    bool             // a record belongs in another partition by its priority
-	parts        []logstore.Op    // store the batch, if it is split
-	shards       []logstore.Shard // of the topic, to which parts append
-	routedBefore bool             // an earlier attempt has routed the records
+	schemaCheck  topic.SchemaCheck // nil unless the topic has a schema
+	misfitsFrom  int64             // the records before this index have been counted if they do not fit
+	delayed      bool              // a record has asked for a delay
+	misplaced    bool              // a record belongs in another partition by its priority
+	parts        []logstore.Op     // store the batch, if it is split
+	shards       []logstore.Shard  // of the topic, to which parts append
+	routedBefore bool              // an earlier attempt has routed the records
 }
 
 // UnknownOffset is the offset of a batch that was split, whose records have no consecutive offsets.

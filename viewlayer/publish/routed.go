@@ -61,6 +61,10 @@ func (a *Appender) commitRouted(ctx context.Context, txn logstore.Txn, p *Produc
 		return logstore.Result{}, err
 	}
 	if p.Batch.Transactional() { // CommitRoutable stores the messages; this attempt only finds errors early
+		if err := g.firstMisfit(); err != nil {
+			g.ReportMisfits()
+			return logstore.Result{}, err
+		}
 		return a.Store.Commit(ctx, txn)
 	}
 	// After a conflict this node has applied all bindings that were confirmed before the request.

@@ -31,6 +31,7 @@ type recordRules struct {
 	earliest, latest int64 // timestamps
 	delays           bool  // the topic delays records that ask for it
 	prioritized      bool  // priorities decide the partitions
+	schema           *topic.SchemaRule
 }
 
 // noRules are the rules of a topic that stores every record where its producer has sent it.
@@ -41,10 +42,13 @@ const noTimestamp = -1
 
 // Checker returns the function for record.Limits.Each that holds the records of the batch to the
 // settings of p.Topic, or nil if there is nothing to check. All records must pass it before Append.
-// Its error is a *RecordError or *TimestampError.
+// Its error is a *RecordError, *TimestampError or *SchemaError, or the store's.
 func (p *Produced) Checker(nowMillis int64) func(index, timestamp int64, rec record.Record) error {
 	t := p.Topic
-	p.rules = recordRules{needsKey: t.Compacts(), delays: t.Delays(), prioritized: t.Priorities != nil}
+	p.rules = recordRules{needsKey: t.Compacts(), delays: t.Delays(), prioritized: t.Priorities != nil, schema: t.SchemaRule()}
+	if p.schemaCheck = nil; p.rules.schema != nil {
+		p.schemaCheck = t.Schemas().Check(t.Namespace, p.rules.schema)
+	}
 	if p.rules.earliest, p.rules.latest = t.Timestamps(nowMillis); p.rules == noRules {
 		return nil
 	}
@@ -66,6 +70,8 @@ func (p *Produced) check(index, timestamp int64, rec record.Record) error {
 		return outside("latest", r.latest, topic.ConfigTimestampAfter)
 	case timestamp < r.earliest && timestamp != noTimestamp:
 		return outside("earliest", r.earliest, topic.ConfigTimestampBefore)
+	case p.schemaCheck != nil:
+		return p.checkSchema(index, rec)
 	}
 	return nil
 }

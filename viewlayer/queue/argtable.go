@@ -102,7 +102,9 @@ const needsUpgrade = "it is served once all members of the cluster have joined a
 func (v *View) checkUpgraded(d Declaration) error {
 	for it := d.Arguments.Fields(); it.Next(); {
 		s := supportOf(it.Field())
-		if s == upgradedNodes && !v.store.AllUpgraded() || s == secondRevision && !v.store.AllHaveRevision(revision.TopicSettings) {
+		setting, _ := topic.SettingOfArgument(string(it.Field().Name))
+		if topic.IsSchemaSetting(setting) && !v.store.AllHaveRevision(revision.Schemas) ||
+			s == upgradedNodes && !v.store.AllUpgraded() || s == secondRevision && !v.store.AllHaveRevision(revision.TopicSettings) {
 			return &ArgumentError{d.Name, string(it.Field().Name), needsUpgrade}
 		}
 	}

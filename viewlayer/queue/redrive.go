@@ -17,6 +17,7 @@ type Redriven struct {
 	OtherOrigin int64 `json:"other_origin"` // the caller has asked for another origin or reason
 	OriginGone  int64 `json:"origin_gone"`
 	OriginFull  int64 `json:"origin_full"`
+	Invalid     int64 `json:"invalid,omitempty"` // they do not fit the schema of their origin
 }
 
 // Letters chooses among the ready dead letters of a queue.
@@ -170,6 +171,9 @@ func (r *redrive) sendBack(ctx context.Context, q *Queue, p *post, letter *messa
 	}
 	if err != nil {
 		return nil, err
+	}
+	if !p.letters.Conforms(t, &revived) {
+		return &r.Invalid, nil
 	}
 	if room := p.rooms[t.ID]; t.Importing || room != nil && !room.fits(len(revived.Body)) {
 		return &r.OriginFull, nil

@@ -26,6 +26,9 @@ func (h *Holder) Commit(ctx context.Context, settled, discarded []Lease, publish
 func (h *Holder) admitAndCommit(ctx context.Context, settled, discarded []Lease, published *publish.Gathering) error {
 	defer published.EndAdmission(ctx, false)
 	if err := published.AdmitAll(ctx); err != nil {
+		if errors.As(err, new(*publish.SchemaError)) {
+			published.ReportMisfits()
+		}
 		return err
 	}
 	if err := h.acting.take(ctx, h.v); err != nil {

@@ -162,14 +162,15 @@ func (v Vhost) Serialized(ctx context.Context, s *Schema) (string, error) {
 // cache holds parsed schemas by a digest of their text and their sources, so no entry gets outdated.
 type cache struct {
 	parsing chan struct{} // has a token while a schema is parsed, which may take some ten MiB
+	dropped func()        // is called when entries have been dropped
 
 	mu      sync.Mutex
 	entries map[[sha256.Size]byte]format.Schema
 	bytes   int
 }
 
-func newCache() *cache {
-	return &cache{parsing: make(chan struct{}, 1), entries: map[[sha256.Size]byte]format.Schema{}}
+func newCache(dropped func()) *cache {
+	return &cache{dropped: dropped, parsing: make(chan struct{}, 1), entries: map[[sha256.Size]byte]format.Schema{}}
 }
 
 func (c *cache) find(key [sha256.Size]byte) format.Schema {
@@ -204,6 +205,7 @@ func (c *cache) get(ctx context.Context, key [sha256.Size]byte, parse func() (fo
 		}
 		c.bytes -= dropped.Size()
 		delete(c.entries, other)
+		c.dropped()
 	}
 	c.entries[key] = parsed
 	return parsed, nil

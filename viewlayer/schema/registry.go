@@ -62,13 +62,17 @@ type Options struct {
 type Registry struct {
 	Options
 	// changing has a token while this node makes a change, so that its own changes do not conflict.
-	changing chan struct{}
-	parsed   *cache
+	changing  chan struct{}
+	parsed    *cache
+	contracts contracts
+	tallies   tallies
 }
 
 // Open returns the registry that a store holds.
 func Open(o Options) *Registry {
-	return &Registry{Options: o, changing: make(chan struct{}, 1), parsed: newCache()}
+	r := &Registry{Options: o, changing: make(chan struct{}, 1), tallies: tallies{all: map[contractKey]*Tally{}}}
+	r.parsed = newCache(r.contracts.forget)
+	return r
 }
 
 // Vhost is the registry of one vhost.

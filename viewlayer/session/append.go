@@ -51,6 +51,7 @@ func (v *View) append(p *access.Principal, namespace string, packets []Incoming,
 	defer appenders.Put(a)
 	isWill := len(packets) > 0 && packets[0].isWill
 	a.records.Holds, a.writer = isWill, v.writer
+	a.records.Diverts = len(packets) > 0 && packets[0].Mute
 	if isWill {
 		a.writer = 0
 	}
@@ -86,7 +87,7 @@ func (a *appender) commit(packets []Incoming, checkBindings bool) (err error) {
 		a.txn.If = append(a.txn.If, a.route.Version.Unchanged())
 	}
 	for i := range packets {
-		if packets[i].Missed = false; packets[i].isNew() {
+		if packets[i].Missed, packets[i].Misfit = false, nil; packets[i].isNew() {
 			a.numbers = append(a.numbers, a.records.Len())
 			if err := a.add(&packets[i].Message, bound); err != nil {
 				return err
@@ -120,22 +121,23 @@ func (a *appender) commit(packets []Incoming, checkBindings bool) (err error) {
 // onlyCopiesRefused reports whether the error is about full queues that are bound to amq.topic, and
 // marks the packets that those miss. Subscribers and other queues still get the messages.
 func (a *appender) onlyCopiesRefused(packets []Incoming, err error) bool {
-	full, ok := errors.AsType[*publish.OverflowError](err)
+	ok := is[*publish.OverflowError](err)
 	isOwn := func(number int) bool { _, found := slices.BinarySearch(a.numbers, number); return found }
 	refused := a.records.Refused()
-	if !ok || slices.ContainsFunc(refused, isOwn) {
+	if !ok && !is[*publish.SchemaError](err) || slices.ContainsFunc(refused, isOwn) {
 		return false
 	}
 	next := 0
 	for i := range packets {
 		if packets[i].isNew() {
 			_, packets[i].Missed = slices.BinarySearch(refused, a.numbers[next]+1) // its copies follow it
+			packets[i].Misfit = a.records.Misfit(a.numbers[next] + 1)
 			next++
 		}
 	}
 	if quietUntil := a.v.fullQueueLog.Load(); a.now >= quietUntil &&
 		a.v.fullQueueLog.CompareAndSwap(quietUntil, a.now+lossLogEvery.Milliseconds()) {
-		a.v.opts.log.Warnf("a queue that is bound to amq.topic misses MQTT messages: %v", full)
+		a.v.opts.log.Warnf("a queue that is bound to amq.topic misses MQTT messages: %q", err)
 	}
 	return true
 }
@@ -164,7 +166,7 @@ func (a *appender) add(m *message.MQTT, bound bool) (err error) {
 	}
 	a.messages++
 	a.forQueue = a.forQueue || a.home.IsQueue()
-	if m.Retain {
+	if m.Retain && !a.records.KeptOut() {
 		a.retained[string(m.Topic)] = m
 	}
 	a.copies += len(others)

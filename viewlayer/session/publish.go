@@ -9,6 +9,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/publish"
 )
 
 // Incoming is a PUBLISH or PUBREL of the client.
@@ -17,11 +18,15 @@ type Incoming struct {
 	PacketID uint16
 	Release  bool // it is a PUBREL, and has no message
 	// Err is set by Publish if this packet alone was refused: ErrTopic, ErrReserved, ErrTooLarge,
-	// ErrPayloadFormat, ErrQueueFull, ErrRetained, ErrReceiveMaximum, ErrUnknownID, ErrClosed or an
-	// *access.RefusedError.
+	// ErrPayloadFormat, ErrQueueFull, ErrRetained, ErrReceiveMaximum, ErrUnknownID, ErrClosed, an
+	// *access.RefusedError or a *publish.SchemaError.
 	Err error
 	// Missed is set by Publish if the message is stored, but a full queue refused its copy.
 	Missed bool
+	// Misfit is set with Missed if the cause is the queue's schema.
+	Misfit *publish.SchemaError
+	// Mute says that the client's version has no way to tell it of a refusal.
+	Mute bool
 
 	repeated bool // a QoS 2 message that is stored already
 	isWill   bool // no client is left that could be refused
@@ -52,7 +57,7 @@ func (s *Session) Publish(packets []Incoming) error {
 	case errors.Is(err, logstore.ErrConflict):
 		return ErrTakenOver
 	case !errors.Is(err, ErrTooLarge) && !errors.Is(err, ErrQueueFull) && !errors.Is(err, ErrRetained) &&
-		!errors.Is(err, budget.ErrFull) && !isRefusal(err):
+		!errors.Is(err, budget.ErrFull) && !isRefusal(err) && !is[*publish.SchemaError](err):
 		return err
 	case len(packets) == 1:
 		packets[0].Err = err

@@ -58,6 +58,7 @@ func (t *Topic) configure(own map[string]string) {
 	defer t.moveTo(t.MovedTo)
 	t.moveTo("")
 	t.AckPolicy, t.Config = t.defaultPolicy(), t.imposed.over(own)
+	t.schema = t.readSchemaRule()
 	if t.imposed != nil {
 		t.own = own
 	}

@@ -167,6 +167,8 @@ func (c *Catalog) CheckUpgraded(config map[string]string) error {
 		needed := revision.TopicSettings
 		if s.Name == ConfigMQTT {
 			needed = revision.MQTTTopicConfig
+		} else if IsSchemaSetting(s.Name) {
+			needed = revision.Schemas
 		}
 		if value, set := config[s.Name]; set && !c.store.AllHaveRevision(needed) {
 			return &ConfigError{s.Name, value, needsUpgrade}

@@ -70,8 +70,8 @@ var settings = slices.SortedFunc(slices.Values(slices.Concat(kafkaSettings, ownS
 	func(a, b Setting) int { return strings.Compare(a.Name, b.Name) })
 
 // ownSettings are settings that Kafka lacks. They are listed only where they are set, and need
-// revision 2 on all members of a cluster; mqtt.topic needs revision 3.
-var ownSettings = []Setting{
+// revision 2 on all members of a cluster; mqtt.topic needs revision 3, and those of schemas 4.
+var ownSettings = append([]Setting{
 	{
 		Name: ConfigAckPolicy, Values: oneOf("delete", "until-read", "retain"),
 		About: "Whether a record that a queue has settled is removed at once (delete), when all readers have passed it (until-read), or by retention (retain).",
@@ -92,7 +92,7 @@ var ownSettings = []Setting{
 		Name: ConfigRouteKey, Values: routeKeys, Default: "key",
 		About: "The routing key for route.exchange: the record's key, one of its headers, or the topic's name.",
 	},
-}
+}, schemaSettings...)
 
 // argumentSettings maps arguments of queue.declare to the settings that they spell.
 var argumentSettings = map[string]string{
@@ -104,6 +104,10 @@ var argumentSettings = map[string]string{
 	"x-remote-storage-enable": ConfigRemoteStorage,
 	"x-local-retention-bytes": ConfigLocalBytes,
 	"x-local-retention-ms":    ConfigLocalMillis,
+	"x-schema-validation":     ConfigSchemaValidation,
+	"x-schema-subject":        ConfigSchemaSubject,
+	"x-schema-invalid":        ConfigSchemaInvalid,
+	"x-schema-stamp":          ConfigSchemaStamp,
 }
 
 // SettingOfArgument returns the name of the setting that an argument of queue.declare sets.

@@ -70,6 +70,7 @@ type Topic struct {
 	// Importing says that the topic takes only the records of an import (importing.go).
 	Importing bool
 
+	schema  *SchemaRule // nil unless the records are checked
 	imposed *Imposed
 	own     map[string]string // see OwnConfig
 

@@ -65,6 +65,7 @@ declare namespace Api {
     groups: GroupLag[]
     sessions: number
     importing?: boolean
+    has_schema?: boolean
     priorities?: number[]
     remote?: { records: number; bytes: number; objects: number; local_bytes: number; stays_local?: string }
   }
@@ -104,7 +105,17 @@ declare namespace Api {
 
   // Messages.
 
-  type Body = { body: string; body_encoding: Encoding; body_bytes: number }
+  type Body = { body: string; body_encoding: Encoding; body_bytes: number; decoded?: Decoded; key_decoded?: Decoded }
+  type Decoded = { schema_id: number; schema_type: string; json: string; bytes: number }
+  type Subject = { subject: string; type: string; versions: number[]; id: number; compatibility: string }
+  type Reference = { name: string; subject: string; version: number }
+  type Schema = { version: number; id: number; schema: string; schemaType?: string; references?: Reference[] }
+  type InvalidMessage = { time_ms: number; outcome: string; reason: string; beginning: string; body_bytes: number }
+  type Invalid = Record<'refused' | 'diverted' | 'counted', number> & {
+    subject: string
+    diverts_to: string
+    recent: InvalidMessage[]
+  }
   type Searched = { messages: Found[]; scanned: number; remaining: number; done: boolean; next: string }
   type DeathOrigin = {
     queue: string
@@ -115,7 +126,7 @@ declare namespace Api {
     last_ms: number
   }
   type DeadLetters = { origins: DeathOrigin[]; scanned: number; remaining: number; done: boolean }
-  type Redriven = { moved: number; origin_gone: number; origin_full: number }
+  type Redriven = { moved: number; origin_gone: number; origin_full: number; invalid?: number }
   type Delayed = Body & { due_ms: number; held_by?: string; topic?: string; routing_key: string }
   type Retained = Named & Body & MQTT & { time_ms: number }
 

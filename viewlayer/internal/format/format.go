@@ -63,6 +63,7 @@ func Clean(text string) (string, error) {
 type MismatchError struct {
 	Field  string // such as items[2].price; empty for the payload as a whole
 	Reason string
+	IsSlow bool // the check was given up after a long time
 }
 
 func (e *MismatchError) Error() string {

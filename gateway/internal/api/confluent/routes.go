@@ -58,6 +58,7 @@ var routes = []route{
 // managementRoutes also have those that Confluent lacks.
 var managementRoutes = append(slices.Clip(routes),
 	route{"GET", "summary", describe, summarize, false},
+	route{"GET", "invalid/{topic}", describe, listInvalid, false},
 	route{"POST", "import", alter, importVersion, false},
 )
 

@@ -17,12 +17,15 @@ import (
 // KeyedMessage is a record as an AMQP consumer would get it, with its Kafka key.
 type KeyedMessage struct {
 	Message
-	Key         *string `json:"key"`
-	KeyEncoding string  `json:"key_encoding,omitempty"`
+	Key         *string  `json:"key"`
+	KeyEncoding string   `json:"key_encoding,omitempty"`
+	Decoded     *Decoded `json:"decoded,omitempty"`
+	KeyDecoded  *Decoded `json:"key_decoded,omitempty"`
 }
 
-func describeMessage(page *messagePage, t *topic.Topic, m *stream.Message) (shown KeyedMessage, err error) {
+func (c *call) describeMessage(page *messagePage, t *topic.Topic, m *stream.Message) (shown KeyedMessage, err error) {
 	shown.Message, err = page.Describe(m.Record, m.Timestamp, message.Origin{Topic: t.Name, Partition: m.Partition, Offset: m.Offset})
+	shown.KeyDecoded, shown.Decoded = c.decode(page, t, m.Record)
 	if m.Record.Key != nil {
 		shown.Key = new("")
 		*shown.Key, shown.KeyEncoding = page.beginning(m.Record.Key)
@@ -70,7 +73,7 @@ func deathOf(converter *message.Converter, m *stream.Message) *message.DeathSumm
 }
 
 func (b *browser) describe(page *messagePage, m *stream.Message) (*Found, error) {
-	shown, err := describeMessage(page, b.topic, m)
+	shown, err := b.describeMessage(page, b.topic, m)
 	run := b.layouts[m.Partition].At(m.Offset)
 	return &Found{
 		KeyedMessage: shown, State: run.State, Holder: run.Holder, Returns: run.Acquired, Failures: run.Failed, Death: deathOf(&b.converter, m),

@@ -772,6 +772,7 @@ components:
         type: {type: string, description: The queue type that AMQP clients see.}
         policy: {type: string, description: "The name of the policy that applies, or empty."}
         importing: {type: boolean, description: An import has begun and is not finished.}
+        has_schema: {type: boolean, description: Its records are held to a schema.}
         bytes: {type: integer, format: int64, description: What the records take in the log.}
         in_rate: {type: number, description: "Records a second, by all protocols."}
         out_rate: {type: number, description: "Records a second, to AMQP and Kafka consumers."}
@@ -790,6 +791,7 @@ components:
         groups: {type: array, items: {$ref: "#/components/schemas/GroupLag"}}
         sessions: {type: integer, format: int64, description: MQTT sessions that subscribe.}
         importing: {type: boolean, description: An import has begun and is not finished.}
+        has_schema: {type: boolean, description: Its records are held to a schema.}
         priorities: {type: array, items: {type: integer, format: int64}, description: "The priority of each partition, in a queue with priorities."}
         remote: {$ref: "#/components/schemas/Remote"}
     Remote:
@@ -918,6 +920,15 @@ components:
         body: {type: string, description: Its beginning.}
         body_encoding: {$ref: "#/components/schemas/Encoding"}
         body_bytes: {type: integer, format: int64, description: Of the whole body.}
+    Decoded:
+      description: A key or a body as its schema reads it.
+      type: object
+      required: [schema_id, schema_type, json, bytes]
+      properties:
+        schema_id: {type: integer, format: int64}
+        schema_type: {type: string, enum: [AVRO, JSON, PROTOBUF]}
+        json: {type: string, description: Its beginning.}
+        bytes: {type: integer, format: int64, description: Of the whole JSON.}
     Content:
       description: A message as an AMQP consumer gets it.
       type: object
@@ -943,6 +954,8 @@ components:
       properties:
         key: {type: string, nullable: true, description: The record's key.}
         key_encoding: {$ref: "#/components/schemas/Encoding"}
+        decoded: {$ref: "#/components/schemas/Decoded"}
+        key_decoded: {$ref: "#/components/schemas/Decoded"}
     Found:
       type: object
       allOf: [{$ref: "#/components/schemas/Message"}]
@@ -1097,6 +1110,7 @@ components:
         other_origin: {type: integer, format: int64, description: Or another reason.}
         origin_gone: {type: integer, format: int64}
         origin_full: {type: integer, format: int64}
+        invalid: {type: integer, format: int64, description: The letters that do not fit the schema of their origin.}
     Dropped:
       type: object
       required: [dropped]

@@ -35,6 +35,7 @@ type Shown struct {
 	Groups     []GroupLag `json:"groups"`
 	Sessions   int        `json:"sessions"` // of MQTT that subscribe
 	Importing  bool       `json:"importing,omitempty"`
+	HasSchema  bool       `json:"has_schema,omitempty"`
 	Priorities []int      `json:"priorities,omitempty"` // of each partition, if they hold priorities
 	Remote     *Remote    `json:"remote,omitempty"`
 }
@@ -115,6 +116,7 @@ func (c *call) showTopic(t *topic.Topic) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	s.HasSchema = t.SchemaRule() != nil
 	s.Arguments, s.Sessions = arguments.Describe(), c.Sessions.Subscribers(t)
 	s.Importing = t.Importing
 	if s.Remote, err = c.remoteOf(t); err != nil {

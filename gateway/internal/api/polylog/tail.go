@@ -129,7 +129,7 @@ func (tl *tailing) add(c *call, messages []stream.Message) error {
 		if tl.page.Full() {
 			break
 		}
-		shown, err := describeMessage(tl.page, tl.topic, &m)
+		shown, err := c.describeMessage(tl.page, tl.topic, &m)
 		if err != nil {
 			return err
 		}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/polylog-broker/polylog/gateway/internal/api/confluent"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -16,6 +17,11 @@ func (c *call) summarizeWarning(t *topic.Topic) Topic {
 	s, name := c.summarize(t), t.Config[topic.ConfigRouteExchange]
 	if !t.OutlivesRestart() && t.IsQueue() && (t.AckPolicy != topic.Delete || t.IsRouted()) {
 		s.Warnings = append(s.Warnings, temporaryWarning(t, "its records and settings"))
+	}
+	if rule := t.SchemaRule(); rule != nil && rule.Subject != "" && !rule.Counts && confluent.Sees(c.Principal, rule.Subject) {
+		if _, err := c.Schemas.In(t.Namespace).Versions(rule.Subject, false); err != nil {
+			s.Warnings = append(s.Warnings, fmt.Sprintf("the subject %q has no schema, so no message fits until one is added", rule.Subject))
+		}
 	}
 	if !t.IsRouted() || !c.Principal.May(access.Describe, access.Exchange(name)) {
 		return s

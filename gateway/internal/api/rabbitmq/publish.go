@@ -86,7 +86,9 @@ func (c *call) publish() (any, error) {
 	if g.Len() > 0 {
 		err = g.Commit(c.Ctx, c.Store, logstore.Txn{Wait: logstore.Durable})
 	}
-	if err == nil && len(g.Refused()) > 0 {
+	if misfit := g.Misfit(0); err == nil && misfit != nil {
+		err = api.BadRequest("%v", misfit)
+	} else if err == nil && len(g.Refused()) > 0 {
 		err = api.BadRequest("Unable to publish message. Check queue limits.")
 	}
 	return object{"routed": len(to.Queues) > 0}, err

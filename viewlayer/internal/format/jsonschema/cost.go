@@ -31,6 +31,7 @@ type meter struct {
 func (m *meter) spend(steps int) (ok bool) {
 	if m.steps += steps; m.steps > m.limit && m.err == nil {
 		m.err = format.Mismatch("would take too long to check against this schema")
+		m.err.IsSlow = true
 	}
 	return m.err == nil
 }
@@ -133,6 +134,7 @@ func (m *meter) match(re lib.Regexp, text string) {
 	}
 	if m.backtracked += min(m.now().Sub(began), backtrackingMax/4); err != nil || m.backtracked > backtrackingMax {
 		m.err = format.Mismatch("takes too long to match the pattern %s", p.text)
+		m.err.IsSlow = true
 	}
 }
 

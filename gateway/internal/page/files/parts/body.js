@@ -30,7 +30,8 @@ export const readable = (text, encoding) =>
 export const preview = m =>
   h(
     'span.preview',
-    m.body_bytes === 0 ? h('span.muted', 'empty') : readable(m.body, m.body_encoding)?.replace(/\r?\n\s*/g, ' '),
+    m.decoded?.json ??
+      (m.body_bytes === 0 ? h('span.muted', 'empty') : readable(m.body, m.body_encoding)?.replace(/\r?\n\s*/g, ' ')),
   )
 
 /**
@@ -42,7 +43,7 @@ const isBinary = m => m.body_encoding === 'base64' || /(?![\t\n\r])\p{Cc}/u.test
 /** @param {Api.Body} m */
 export function bodyCard(m) {
   const data = bytesOf(m.body, m.body_encoding)
-  const json = m.body_encoding === 'string' && indented(m.body)
+  const json = m.decoded ? indented(m.decoded.json) || m.decoded.json : m.body_encoding === 'string' && indented(m.body)
   /** @type {Record<string, false | (() => string)>} */
   const forms = {
     JSON: json !== false && (() => json),
@@ -50,7 +51,7 @@ export function bodyCard(m) {
     Hex: () => dump(data),
   }
   const offered = Object.keys(forms).filter(name => forms[name])
-  const shown = offered.find(name => name === here().query.as) ?? (isBinary(m) ? 'Hex' : offered[0])
+  const shown = offered.find(name => name === here().query.as) ?? (isBinary(m) && !m.decoded ? 'Hex' : offered[0])
   const write = /** @type {() => string} */ (forms[shown])
   const size =
     data.length < m.body_bytes ? `the first ${bytes(data.length)} of ${bytes(m.body_bytes)}` : bytes(m.body_bytes)
@@ -58,7 +59,7 @@ export function bodyCard(m) {
     'Body',
     data.length > 0 ? h(`pre.body.${shown.toLowerCase()}`, { tabindex: 0 }, write()) : none('The body is empty.'),
     [
-      h('span.muted', size),
+      h('span.muted', size, m.decoded && `, ${m.decoded.schema_type} with the schema id ${m.decoded.schema_id}`),
       tabs(
         'Form of the body',
         offered.map(name => [name, changed({ as: name }), name === shown]),
@@ -72,7 +73,7 @@ export function bodyCard(m) {
  * Indents JSON without changing its numbers or the order of its names. It returns false for other text.
  * @param {string} text
  */
-function indented(text) {
+export function indented(text) {
   try {
     JSON.parse(text)
   } catch {

@@ -53,6 +53,8 @@ export function redriven(r) {
   const moved = `${count(r.moved, 'message')} went back.`
   if (r.origin_gone > 0)
     throw new Error(`${moved} ${count(r.origin_gone, 'message')} stayed, because the queue is gone.`)
+  if (r.invalid)
+    throw new Error(`${moved} ${count(r.invalid, 'message')} stayed, because the queue’s schema refuses that.`)
   if (r.origin_full > 0)
     throw new Error(`${moved} ${count(r.origin_full, 'message')} stayed, because the queue is full.`)
   return moved

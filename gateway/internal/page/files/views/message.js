@@ -52,7 +52,7 @@ export async function messageView({ parts: [, vhost, name, , partition, offset] 
           partition: m.kafka.partition,
           offset: m.kafka.offset,
           timestamp: m.kafka.timestamp_ms,
-          key: readable(m.key, m.key_encoding),
+          key: m.key_decoded?.json ?? readable(m.key, m.key_encoding),
           tombstone: m.kafka.tombstone || undefined,
         },
         m.kafka.headers.map(header => [header.key, readable(header.value, header.value_encoding)]),

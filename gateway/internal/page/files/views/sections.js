@@ -10,6 +10,7 @@ import { messagesView } from './messages.js'
 import { retainedMessageView, retainedView, sessionsView, sessionView } from './mqtt.js'
 import { overviewView } from './overview.js'
 import { policiesView } from './policies.js'
+import { invalidView, subjectsView, subjectView } from './schemas.js'
 import { topicView } from './topic.js'
 import { topicFailuresView } from './topic-failures.js'
 import { topicsView } from './topics.js'
@@ -29,6 +30,7 @@ export const sections = [
       'topics/*/*/messages': messagesView,
       'topics/*/*/messages/*/*': messageView,
       'topics/*/*/failed': topicFailuresView,
+      'topics/*/*/invalid': invalidView,
     },
   },
   {
@@ -38,6 +40,7 @@ export const sections = [
   },
   { title: 'Exchanges', icon: 'fork', views: { exchanges: exchangesView, 'exchanges/*/*': exchangeView } },
   { title: 'Groups', icon: 'bookmark', views: { groups: groupsView, 'groups/*/*': groupView } },
+  { title: 'Schemas', icon: 'braces', views: { schemas: subjectsView, 'schemas/*/*': subjectView } },
   {
     title: 'Clients',
     icon: 'plug',

@@ -12,7 +12,7 @@ export const canBeTaken = t => t.queue !== null && t.kind !== 'stream' && t.kind
 
 /**
  * @param {Api.Topic} t
- * @param {'' | 'messages' | 'failed'} open
+ * @param {'' | 'messages' | 'failed' | 'invalid'} open
  */
 export function topicHead(t, open) {
   const here = ['topics', t.vhost, t.name]
@@ -34,6 +34,7 @@ export function topicHead(t, open) {
       ['Offsets', address(here), open === ''],
       ['Messages', address([...here, 'messages']), open === 'messages'],
       canBeTaken(t) && ['Failed', address([...here, 'failed']), open === 'failed'],
+      t.has_schema === true && ['Invalid', address([...here, 'invalid']), open === 'invalid'],
     ]),
   ]
 }

@@ -1,0 +1,40 @@
+package polylog
+
+import (
+	"github.com/polylog-broker/polylog/gateway/internal/api/confluent"
+	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/schema"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// Decoded is a key or a body as its schema reads it.
+type Decoded struct {
+	ID    int         `json:"schema_id"`
+	Type  schema.Type `json:"schema_type"`
+	JSON  string      `json:"json"`  // its beginning
+	Bytes int         `json:"bytes"` // of the whole JSON
+}
+
+// decode returns nil for a key or a body that names no schema which the caller may read.
+func (c *call) decode(page *messagePage, t *topic.Topic, rec record.Record) (key, body *Decoded) {
+	contents := topic.Contents{Key: rec.Key, Value: rec.Value}
+	for it := rec.Headers(); it.Next(); {
+		contents.NoteHeader(it.Header().Key, it.Header().Value)
+	}
+	one := func(payload, header []byte, subject string) *Decoded {
+		if payload == nil || c.Schemas == nil {
+			return nil
+		}
+		d := c.Schemas.In(t.Namespace).Decode(c.Ctx, payload, header, subject, func(subject string) bool { return confluent.Sees(c.Principal, subject) })
+		if d == nil {
+			return nil
+		}
+		text, _ := page.beginning(d.JSON)
+		return &Decoded{d.ID, d.Type, text, len(d.JSON)}
+	}
+	subject := ""
+	if rule := t.SchemaRule(); rule != nil {
+		subject = rule.Subject
+	}
+	return one(contents.Key, contents.KeyID, ""), one(contents.Value, contents.ValueID, subject)
+}

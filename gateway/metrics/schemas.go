@@ -1,0 +1,19 @@
+package metrics
+
+import "strings"
+
+// ofMisfits is a counter for each topic and outcome.
+func ofMisfits(name, help string) row {
+	return row{Description{name, help, Counter, []string{"vhost", "topic", "outcome"}}, func(s *Snapshot, out func(float64, ...string)) {
+		// Labels must be UTF-8 and unique, and AMQP's names are any bytes.
+		sums := map[[3]string]int64{}
+		for _, t := range s.Misfits {
+			for outcome, n := range t.Counts {
+				sums[[3]string{strings.ToValidUTF8(t.Vhost, "\uFFFD"), strings.ToValidUTF8(t.Topic, "\uFFFD"), string(outcome)}] += n
+			}
+		}
+		for labels, n := range sums {
+			out(float64(n), labels[:]...)
+		}
+	}}
+}

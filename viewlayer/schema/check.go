@@ -1,0 +1,331 @@
+package schema
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/polylog-broker/polylog/viewlayer/internal/format"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// A record names its schema by a marker, before its payload or in a header. The marker is a zero byte
+// and an id of four bytes, or a one and a GUID. For Protobuf, the indexes of the message follow.
+const idMarker, guidMarker = 1 + 4, 1 + 16
+
+// cutMarker returns nil for the marker if the bytes do not begin with one.
+func cutMarker(b []byte) (marker, rest []byte) {
+	switch {
+	case len(b) >= idMarker && b[0] == 0:
+		return b[:idMarker], b[idMarker:]
+	case len(b) >= guidMarker && b[0] == 1:
+		return b[:guidMarker], b[guidMarker:]
+	}
+	return nil, b
+}
+
+func (v Vhost) byMarker(marker []byte) (*Schema, error) {
+	if len(marker) == idMarker {
+		return v.Schema(numberAtEnd(marker))
+	}
+	return v.ByGUID(guidText(marker[1:]))
+}
+
+func describeMarker(marker []byte) string {
+	if len(marker) == idMarker {
+		return fmt.Sprint("the schema id ", numberAtEnd(marker))
+	}
+	return "the schema " + guidText(marker[1:])
+}
+
+// cutIndexes reads the indexes of a Protobuf message. An empty list stands for the first message.
+func cutIndexes(b []byte) (indexes []int, rest []byte, err error) {
+	count, n := binary.Varint(b)
+	for ; n > 0 && count > 0 && count <= format.DepthMax; count-- {
+		var index int64
+		b = b[n:]
+		index, n = binary.Varint(b)
+		indexes = append(indexes, int(index))
+	}
+	if n <= 0 || count != 0 {
+		return nil, nil, errors.New("the indexes of the Protobuf message are missing after the schema's id")
+	}
+	return indexes, b[n:], nil
+}
+
+// contract is the live versions of a subject, as they were at one head of the registry.
+type contract struct {
+	Vhost
+	subject, headKey string
+	head             []byte
+
+	mu       sync.RWMutex
+	versions map[string]*term // by marker, as far as records have named them; the newest under ""
+	// missed is the marker that was unknown even after catching up, at the time missedAt.
+	missed   string
+	missedAt time.Time
+}
+
+// term is a version with what checking needs of it.
+type term struct {
+	id, number int
+	kind       Type
+	stamp      []byte
+	parsed     atomic.Pointer[format.Schema]
+}
+
+type contractKey struct{ vhost, subject string }
+
+// contractsMax bounds the contracts that a node keeps.
+const contractsMax = 10_000
+
+// contracts holds the contracts that topics have used.
+type contracts struct {
+	mu  sync.RWMutex
+	all map[contractKey]*contract
+}
+
+// forget drops all contracts, so that they do not keep schemas that the cache has dropped.
+func (cs *contracts) forget() {
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	cs.all = nil
+}
+
+func (r *Registry) contract(vhost, subject string) *contract {
+	cs, key := &r.contracts, contractKey{vhost, subject}
+	cs.mu.RLock()
+	c := cs.all[key]
+	cs.mu.RUnlock()
+	if c != nil {
+		if head, _ := r.Store.Get(c.headKey); bytes.Equal(head, c.head) {
+			return c
+		}
+	}
+	v := r.In(vhost)
+	c = &contract{Vhost: v, subject: subject, headKey: v.headKey(), versions: map[string]*term{}}
+	c.head, _ = r.Store.Get(c.headKey)
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	if cs.all == nil || len(cs.all) >= contractsMax {
+		cs.all = map[contractKey]*contract{}
+	}
+	cs.all[key] = c
+	return c
+}
+
+// find returns the version that a marker names, or the newest for an empty marker, or nil.
+func (c *contract) find(marker []byte) *term {
+	c.mu.RLock()
+	t := c.versions[string(marker)]
+	c.mu.RUnlock()
+	if t != nil {
+		return t
+	}
+	s, x, ok := c.read(marker)
+	if !ok {
+		return nil
+	}
+	guid, _ := hex.DecodeString(strings.ReplaceAll(s.GUID, "-", "")) // it was checked when it was stored
+	t = &term{id: s.ID, number: x.Number, kind: s.Type, stamp: append([]byte{1}, guid...)}
+	if s.Type == Protobuf {
+		t.stamp = append(t.stamp, 0)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.versions[string(marker)] = t
+	return t
+}
+
+func (c *contract) read(marker []byte) (s *Schema, x Version, ok bool) {
+	if len(marker) == 0 {
+		x, err := c.Version(c.subject, Latest, false)
+		if err == nil {
+			s, err = c.Schema(x.ID)
+		}
+		return s, x, err == nil
+	}
+	id := numberAtEnd(marker)
+	if len(marker) == guidMarker {
+		value, _ := c.r.Store.Get(c.guidKey(guidText(marker[1:])))
+		id = numberAtEnd(value)
+	}
+	c.r.Store.Scan(c.usesPrefix(id)+c.subject+"\x00", func(key string, _ []byte) bool {
+		if found, exists := c.version(c.subject, numberAtEnd(key)); exists && !found.Deleted {
+			x, ok = found, true
+		}
+		return true
+	})
+	if !ok {
+		return nil, x, false
+	}
+	s, err := c.Schema(id)
+	return s, x, err == nil
+}
+
+// fit checks a payload against a version.
+func (c *contract) fit(t *term, payload []byte, indexes []int) error {
+	parsed := t.parsed.Load()
+	if parsed == nil {
+		s, err := c.Schema(t.id)
+		if parsed = new(format.Schema); err == nil {
+			*parsed, err = c.parse(context.Background(), s)
+		}
+		if err != nil {
+			return c.misfit(t, err)
+		}
+		t.parsed.Store(parsed)
+	}
+	return c.misfit(t, (*parsed).Check(payload, indexes))
+}
+
+func (c *contract) misfit(t *term, err error) error {
+	if err == nil {
+		return nil
+	}
+	text := err.Error()
+	mismatch, isMismatch := errors.AsType[*format.MismatchError](err)
+	if isMismatch && mismatch.Field == "" {
+		text = "the payload: " + text
+	}
+	return &topic.MisfitError{Reason: fmt.Sprintf("%s (version %d of %s)", text, t.number, c.subject), IsSlow: isMismatch && mismatch.IsSlow}
+}
+
+// quietTime is how long a node does not catch up again for the same unknown schema.
+const quietTime = 100 * time.Millisecond
+
+// isMissedAgain reports whether the marker was unknown a moment ago, and notes it if not.
+func (c *contract) isMissedAgain(marker []byte) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	now := c.r.Now()
+	if c.missed == string(marker) && now.Sub(c.missedAt) < quietTime {
+		return true
+	}
+	c.missed, c.missedAt = string(marker), now
+	return false
+}
+
+// checker checks the keys or the values of the records of one transaction.
+type checker struct {
+	*contract
+	vhost    string
+	payloads bool
+	caughtUp bool
+	marker   []byte // of the last record, and its version
+	last     *term
+}
+
+// Check implements topic.Schemas.
+func (r *Registry) Check(vhost string, rule *topic.SchemaRule) topic.SchemaCheck {
+	var keys, values *checker
+	if rule.KeySubject != "" {
+		keys = &checker{contract: r.contract(vhost, rule.KeySubject), vhost: vhost}
+	}
+	if rule.Subject != "" {
+		values = &checker{contract: r.contract(vhost, rule.Subject), vhost: vhost, payloads: rule.Payloads}
+	}
+	return func(c topic.Contents, mayStamp bool) (stamp []byte, err error) {
+		if keys != nil && c.Key != nil {
+			if _, err := keys.check(c.Key, c.KeyID, false); errors.As(err, new(*topic.MisfitError)) {
+				return nil, &topic.MisfitError{Reason: "the key: " + err.Error()}
+			} else if err != nil {
+				return nil, err
+			}
+		}
+		if values == nil || c.Value == nil {
+			return nil, nil
+		}
+		return values.check(c.Value, c.ValueID, mayStamp && rule.Stamps)
+	}
+}
+
+// check asks the other nodes once before it refuses a record, because one of them may have just stored
+// the version that the record fits.
+func (c *checker) check(payload, header []byte, stamps bool) (stamp []byte, err error) {
+	stamp, unknown, err := c.try(payload, header, stamps)
+	if err == nil {
+		return stamp, nil
+	}
+	if unknown != nil && c.r.Store.IsFollowing() && !c.caughtUp && !c.isMissedAgain(unknown) {
+		if err := c.r.Store.CatchUp(context.Background()); err != nil {
+			return nil, err
+		}
+		c.caughtUp = true
+	}
+	if head, _ := c.r.Store.Get(c.headKey); !bytes.Equal(head, c.head) {
+		c.contract, c.last = c.r.contract(c.vhost, c.subject), nil
+		stamp, _, err = c.try(payload, header, stamps)
+	}
+	return stamp, err
+}
+
+func (c *checker) lookUp(marker []byte) *term {
+	if c.last == nil || !bytes.Equal(marker, c.marker) {
+		c.marker, c.last = append(c.marker[:0], marker...), c.find(marker)
+	}
+	return c.last
+}
+
+// try returns the marker as unknown if it names no version. That of a subject without versions is empty.
+func (c *checker) try(payload, header []byte, stamps bool) (stamp, unknown []byte, err error) {
+	if header != nil {
+		marker, rest := cutMarker(header)
+		if marker == nil {
+			return nil, nil, &topic.MisfitError{Reason: "the header that should name its schema is malformed"}
+		}
+		unknown, err = c.tryNamed(marker, rest, payload, true)
+		return nil, unknown, err
+	}
+	marker, rest := cutMarker(payload)
+	if marker != nil {
+		if unknown, err = c.tryNamed(marker, rest, nil, false); err == nil {
+			return nil, nil, nil
+		}
+	}
+	// A bare payload in Avro can begin as a marker does.
+	switch newest := c.lookUp(nil); {
+	case newest == nil:
+		return nil, []byte{}, &topic.MisfitError{Reason: "the subject " + c.subject + " has no schema"}
+	case marker != nil && (newest.kind != Avro || !c.payloads && !stamps):
+		return nil, unknown, err
+	case !c.payloads && !stamps:
+		return nil, nil, &topic.MisfitError{Reason: "it names no version of " + c.subject + ", by a prefix or by a header"}
+	default:
+		if bare := c.fit(newest, payload, nil); bare != nil && marker != nil {
+			return nil, unknown, err
+		} else if bare != nil || !stamps {
+			return nil, nil, bare
+		}
+		return newest.stamp, nil, nil
+	}
+}
+
+// tryNamed checks a record with a marker. The payload follows the marker unless that is in a header.
+func (c *checker) tryNamed(marker, rest, payload []byte, inHeader bool) (unknown []byte, err error) {
+	t := c.lookUp(marker)
+	if t == nil {
+		return slices.Clone(marker), &topic.MisfitError{Reason: describeMarker(marker) + " is no version of " + c.subject}
+	}
+	if !c.payloads {
+		return nil, nil
+	}
+	var indexes []int
+	if t.kind == Protobuf {
+		if indexes, rest, err = cutIndexes(rest); err != nil {
+			return nil, c.misfit(t, err)
+		}
+	}
+	if !inHeader {
+		payload = rest
+	}
+	return nil, c.fit(t, payload, indexes)
+}

@@ -1,0 +1,193 @@
+package topic
+
+import (
+	"cmp"
+	"strings"
+)
+
+// Names of the settings that hold a topic to a schema.
+const (
+	ConfigSchemaValidation = "schema.validation"
+	ConfigSchemaSubject    = "schema.subject"
+	ConfigSchemaInvalid    = "schema.invalid"
+	ConfigSchemaStamp      = "schema.stamp"
+
+	configValueValidation = "confluent.value.schema.validation"
+	configKeyValidation   = "confluent.key.schema.validation"
+
+	divertPrefix = "divert:"
+)
+
+var schemaSettings = []Setting{
+	{
+		Name: ConfigSchemaValidation, Values: oneOf("none", "id", "payload"), Default: "none",
+		About: "Whether each value must name a version of the topic's subject (id), or must also fit its schema (payload).",
+	},
+	{
+		Name: ConfigSchemaSubject, Values: matching("the name of a subject", `[^\x00-\x1f\x7f]+`),
+		About: "The subject of the values. By default it is the topic's name with -value.",
+	},
+	{
+		Name: ConfigSchemaInvalid, Values: matching("refuse, count or divert:TOPIC", `refuse|count|divert:[^\s\x00-\x1f][^\x00-\x1f]*`),
+		About: "Whether a message that does not fit is refused, only counted, or stored in another topic.",
+	},
+	{
+		Name: ConfigSchemaStamp, Values: booleans, Default: "false",
+		About: "Whether a message from AMQP or MQTT that names no schema gets the header that Confluent's deserializers read.",
+	},
+	{Name: configValueValidation, Values: booleans, Default: "false", About: "Confluent's name for schema.validation=id."},
+	{Name: configKeyValidation, Values: booleans, Default: "false", About: "Whether each key must name a version of the subject TOPIC-key."},
+}
+
+// IsSchemaSetting reports whether a setting needs revision.Schemas.
+func IsSchemaSetting(name string) bool {
+	return strings.HasPrefix(name, "schema.") || name == configValueValidation || name == configKeyValidation
+}
+
+// SchemaRule is what a topic's settings demand of its records. It is never changed.
+type SchemaRule struct {
+	Subject    string // of the values; empty if they are not checked
+	KeySubject string // of the keys; empty if they are not checked
+	Payloads   bool   // a value must fit its schema, and not only name it
+	Stamps     bool
+	Counts     bool // a record that does not fit is stored all the same
+	Diverts    bool // it is stored in Aside, whoever has sent it
+	Refuses    bool // schema.invalid says so, so it holds for MQTT 3 too
+	// Aside is the topic for diverted messages, and for those whose sender cannot be refused.
+	Aside string
+}
+
+// DivertTarget returns the topic that a configuration's schema.invalid names, or "".
+func DivertTarget(config map[string]string) string {
+	if target, ok := strings.CutPrefix(config[ConfigSchemaInvalid], divertPrefix); ok {
+		return target
+	}
+	return ""
+}
+
+func (t *Topic) readSchemaRule() *SchemaRule {
+	validation, invalid := t.Config[ConfigSchemaValidation], t.Config[ConfigSchemaInvalid]
+	values := validation == "id" || validation == "payload" || t.Config[configValueValidation] == "true"
+	keys := t.Config[configKeyValidation] == "true"
+	if !values && !keys {
+		return nil
+	}
+	target := DivertTarget(t.Config)
+	r := &SchemaRule{
+		Payloads: validation == "payload", Stamps: t.Config[ConfigSchemaStamp] == "true",
+		Counts: invalid == "count", Refuses: invalid == "refuse", Diverts: target != "", Aside: cmp.Or(target, t.Name+"-invalid"),
+	}
+	if values {
+		r.Subject = cmp.Or(t.Config[ConfigSchemaSubject], t.Name+"-value")
+	}
+	if keys {
+		r.KeySubject = t.Name + "-key"
+	}
+	return r
+}
+
+// SchemaRule returns the rule of the topic's latest version, or nil if its records are not checked.
+func (t *Topic) SchemaRule() *SchemaRule { return t.Latest().schema }
+
+// Contents are the parts of a record that a schema concerns.
+type Contents struct {
+	Key, Value     []byte // nil is null
+	KeyID, ValueID []byte // the headers that name their schemas; nil if there is none
+}
+
+// The headers in which Confluent's serializers can name the schemas of a record.
+const (
+	HeaderKeySchema   = "__key_schema_id"
+	HeaderValueSchema = "__value_schema_id"
+)
+
+// NoteHeader takes a header if it names a schema. Deserializers differ in which of two headers they
+// read, so two different ones count as a malformed one.
+func (c *Contents) NoteHeader(name, value []byte) {
+	var id *[]byte
+	switch string(name) {
+	case HeaderKeySchema:
+		id = &c.KeyID
+	case HeaderValueSchema:
+		id = &c.ValueID
+	default:
+		return
+	}
+	if value == nil || *id != nil && string(*id) != string(value) {
+		value = []byte{}
+	}
+	*id = value
+}
+
+// SchemaCheck holds a record to a rule. The error is a *MisfitError, or the store's. If the record may
+// get a stamp and needs one, the result is the value of its HeaderValueSchema. A SchemaCheck serves
+// one goroutine for the records of one transaction.
+type SchemaCheck func(c Contents, mayStamp bool) (stamp []byte, err error)
+
+// MisfitError says why a record does not fit.
+type MisfitError struct {
+	Reason string
+	IsSlow bool // the check was given up, so checking more records of that sender is not worth it
+}
+
+func (e *MisfitError) Error() string { return e.Reason }
+
+// Outcome is what has become of a message that did not fit.
+type Outcome string
+
+// The outcomes.
+const (
+	Refused  Outcome = "refused"
+	Diverted Outcome = "diverted"
+	Counted  Outcome = "counted"
+)
+
+// Misfit is a message that did not fit the schema of a topic.
+type Misfit struct {
+	Topic     *Topic
+	Outcome   Outcome
+	Reason    string
+	Beginning []byte // of the body
+	Bytes     int
+}
+
+// NewMisfit returns a Misfit that shares no memory with the body.
+func NewMisfit(t *Topic, outcome Outcome, why error, body []byte) Misfit {
+	const kept = 256
+	return Misfit{t, outcome, why.Error(), append([]byte{}, body[:min(len(body), kept)]...), len(body)}
+}
+
+// Schemas is the view that knows the schemas. Its methods may be called from any goroutine.
+type Schemas interface {
+	Check(namespace string, r *SchemaRule) SchemaCheck
+	Note(Misfit)
+}
+
+// AttachSchemas gives the catalog's topics their schemas. It is called before any publisher runs.
+func (c *Catalog) AttachSchemas(s Schemas) { c.schemas = s }
+
+// Catalog returns the catalog that has read the topic, or nil.
+func (t *Topic) Catalog() *Catalog {
+	if t.versions == nil {
+		return nil
+	}
+	return t.versions.catalog
+}
+
+// Schemas returns the view that checks the topic's records. Without one, no record fits.
+func (t *Topic) Schemas() Schemas {
+	if c := t.Catalog(); c != nil && c.schemas != nil {
+		return c.schemas
+	}
+	return noSchemas{}
+}
+
+type noSchemas struct{}
+
+func (noSchemas) Note(Misfit) {}
+
+func (noSchemas) Check(string, *SchemaRule) SchemaCheck {
+	return func(Contents, bool) ([]byte, error) {
+		return nil, &MisfitError{Reason: "this broker has no schema registry"}
+	}
+}
