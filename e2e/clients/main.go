@@ -79,6 +79,7 @@ const (
 	needOneLog     // the addresses are views of one log
 	needCommands   // POLYLOG is the binary, and its commands reach the broker at HTTP_ADDRESS
 	needManagement // RabbitMQ's management API is at HTTP_ADDRESS
+	needRegistry   // REGISTRY_URL is the schema registry of the broker at the other addresses
 )
 
 const (
@@ -107,6 +108,9 @@ var programs = []program{
 	{"moving: pika, confluent-kafka", needCommands, []string{python, "e2e/clients/python/moving.py"}},
 	{"crossing: odd records", needAMQP | needKafka | needOneLog, []string{python, "e2e/clients/python/odd_records.py"}},
 	{"pika", needAMQP, []string{python, "e2e/clients/python/pika_client.py"}},
+	{"schemas: confluent-kafka", needRegistry, []string{python, "e2e/clients/python/registry_client.py"}},
+	{"schemas: javascript", needRegistry, []string{node, "e2e/clients/node/registry_clients.js"}},
+	{"schemas: franz-go", needRegistry, []string{"go", "run", "./e2e/clients/sr"}},
 	{"kcat", needKafka, []string{bash, "e2e/clients/tools/kcat.sh"}},
 	{"kafka-python", needKafka, []string{python, "e2e/clients/python/kafka_python_client.py"}},
 	{"amqplib", needAMQP, []string{node, "e2e/clients/node/amqplib_client.js"}},
@@ -206,7 +210,11 @@ func (s *suite) start() (end func(), err error) {
 		}
 		return func() {}, nil
 	}
-	args := []string{"--websocket", s.websocket}
+	registry, err := harness.FreeAddress()
+	if err != nil {
+		return nil, err
+	}
+	args := []string{"--websocket", s.websocket, "--set", "schemas.listen=" + registry}
 	if os.Getenv("E2E_NODES") != "" { // Several nodes cannot share the address.
 		args, s.websocket = nil, ""
 	}
@@ -221,6 +229,10 @@ func (s *suite) start() (end func(), err error) {
 	}
 	s.commands = []string{secret, "POLYLOG=" + binary, "HTTP_ADDRESS=" + b.HTTP}
 	s.amqp, s.kafka, s.mqtt, s.has = b.AMQP, b.Kafka, b.MQTT, needAMQP|needKafka|needMQTT|needOneLog|needCommands|needManagement
+	if args == nil {
+		registry = b.HTTP + "/api/schemas"
+	}
+	s.commands, s.has = append(s.commands, "REGISTRY_URL=http://"+registry), s.has|needRegistry
 	s.broker = b
 	return func() { s.endBroker(b) }, nil
 }
