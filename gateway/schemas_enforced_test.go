@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	amqp10 "github.com/Azure/go-amqp"
 	"github.com/eclipse/paho.golang/paho"
 	mqtt3 "github.com/eclipse/paho.mqtt.golang"
 	amqp091 "github.com/rabbitmq/amqp091-go"
@@ -95,6 +96,19 @@ func (b *strictBroker) mqtt5(connect *paho.Connect, received chan<- *paho.Publis
 	return c, conn
 }
 
+// send10 sends a message to the queue by AMQP 1.0.
+func (b *strictBroker) send10(mode amqp10.SenderSettleMode, body string) error {
+	ctx := b.t.Context()
+	conn, err := amqp10.Dial(ctx, "amqp://guest:guest@"+b.Addresses()["amqp"], nil)
+	b.must(err)
+	b.t.Cleanup(func() { conn.Close() })
+	session, err := conn.NewSession(ctx, nil)
+	b.must(err)
+	sender, err := session.NewSender(ctx, "/queues/strict", &amqp10.SenderOptions{SettlementMode: &mode})
+	b.must(err)
+	return sender.Send(ctx, amqp10.NewMessage([]byte(body)), nil)
+}
+
 // messages waits until a topic has so many messages, and returns all that it has.
 func (b *strictBroker) messages(name string, least int) []polylog.KeyedMessage {
 	b.t.Helper()
@@ -150,6 +164,7 @@ func TestEveryPublisherIsRefused(t *testing.T) {
 	ch = b.channel()
 	b.must(errors.Join(ch.Tx(), ch.Publish("", "strict", false, false, text(fitting)), ch.Publish("", "strict", false, false, text(misfit("tx")))))
 	b.wantReason("an AMQP transaction", ch.TxCommit())
+	b.wantReason("AMQP 1.0", b.send10(amqp10.SenderSettleModeUnsettled, misfit("1.0")))
 
 	for _, r := range []*kgo.Record{
 		{Topic: "strict", Value: []byte(misfit("kafka"))},
@@ -183,7 +198,7 @@ func TestEveryPublisherIsRefused(t *testing.T) {
 	if status, _ := b.call("http", "guest", "GET", "/api/polylog/retained/%2F/strict%2F1", ""); status != 404 {
 		t.Errorf("the refused message is retained: %d", status)
 	}
-	for until := time.Now().Add(schemaWait); b.invalid().Refused != 11; time.Sleep(10 * time.Millisecond) {
+	for until := time.Now().Add(schemaWait); b.invalid().Refused != 12; time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(until) {
 			t.Fatalf("the node has seen %+v", b.invalid())
 		}
@@ -211,8 +226,10 @@ func TestMessagesWithoutAnAnswerAreDiverted(t *testing.T) {
 	b.must(ch.QueueBind("strict", "", "later", false, nil))
 	b.confirmed("later", "", amqp091.Publishing{Body: []byte(misfit("delayed")), Headers: amqp091.Table{"x-delay": 1}})
 
-	b.wantBodies("strict-invalid", misfit("mqtt 3"), misfit("will"), misfit("dead"), misfit("delayed"))
-	for _, m := range b.messages("strict-invalid", 4) {
+	b.must(b.send10(amqp10.SenderSettleModeSettled, misfit("settled")))
+
+	b.wantBodies("strict-invalid", misfit("settled"), misfit("mqtt 3"), misfit("will"), misfit("dead"), misfit("delayed"))
+	for _, m := range b.messages("strict-invalid", 5) {
 		b.wantReason(m.Body, m.Properties["headers"])
 	}
 	b.wantBodies("strict")

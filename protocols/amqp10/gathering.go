@@ -97,6 +97,7 @@ func (g *gathering) place(to *exchange.Route, at int32, nowMillis int64) error {
 		return nil
 	}
 	number := g.messages.Len()
+	g.messages.Diverts = at == noReceipt // a settled message gets no outcome
 	if err := g.messages.Add(to.Queues, &to.Message, nowMillis); err != nil {
 		return err
 	}
@@ -123,7 +124,7 @@ func (g *gathering) decide(at int32, outcome wire.StateKind, reason *wire.Error)
 	}
 }
 
-// noteRefused rejects the messages that full queues have refused in the last commit.
+// noteRefused rejects the messages that full queues or schemas have refused in the last commit.
 func (g *gathering) noteRefused() {
 	var last publish.OverflowError
 	var reason *wire.Error
@@ -131,7 +132,9 @@ func (g *gathering) noteRefused() {
 		if number >= len(g.numbered) {
 			break
 		}
-		if full := g.messages.Refusal(i); full != last {
+		if misfit := g.messages.Misfit(number); misfit != nil {
+			last, reason = publish.OverflowError{}, explain(misfit)
+		} else if full := g.messages.Refusal(i); full != last {
 			last, reason = full, explain(&full)
 		}
 		g.decide(g.numbered[number], wire.Rejected, reason)

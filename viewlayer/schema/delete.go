@@ -18,11 +18,11 @@ func (v Vhost) DeleteSubject(ctx context.Context, subject string, permanently bo
 		}
 		switch deleted = c.All(subject+"\x00", false); {
 		case permanently && len(deleted) > 0:
-			return Refuse(SubjectNotDeleted, "Subject '%s' was not deleted first before being permanently deleted", subject)
+			return Refuse(SubjectNotDeleted, "the subject '%s' must be deleted before it is deleted permanently", subject)
 		case permanently:
 			deleted = all
 		case len(deleted) == 0:
-			return Refuse(SubjectDeleted, "Subject '%s' was soft deleted.Set permanent=true to delete permanently", subject)
+			return Refuse(SubjectDeleted, "the subject '%s' is deleted already; only a permanent deletion is left", subject)
 		}
 		if err := c.delete(deleted, permanently); err != nil {
 			return err
@@ -43,9 +43,9 @@ func (v Vhost) DeleteVersion(ctx context.Context, subject string, number int, pe
 		case err != nil:
 			return err
 		case permanently && !x.Deleted:
-			return Refuse(VersionNotDeleted, "Subject '%s' Version %d was not deleted first before being permanently deleted", subject, x.Number)
+			return Refuse(VersionNotDeleted, "version %d of '%s' must be deleted before it is deleted permanently", x.Number, subject)
 		case !permanently && x.Deleted:
-			return Refuse(VersionDeleted, "Subject '%s' Version %d was soft deleted.Set permanent=true to delete permanently", subject, x.Number)
+			return Refuse(VersionDeleted, "version %d of '%s' is deleted already; only a permanent deletion is left", x.Number, subject)
 		}
 		return c.delete([]Version{x}, permanently)
 	})
@@ -66,7 +66,7 @@ func (c *change) delete(versions []Version, permanently bool) error {
 	for _, x := range versions {
 		for _, id := range c.Referrers(x, permanently) {
 			if slices.ContainsFunc(c.Uses(id, permanently), stays) {
-				return Refuse(Referenced, "One or more references exist to version %d of the subject '%s', such as from the schema %d", x.Number, subject, id)
+				return Refuse(Referenced, "the schema %d refers to version %d of '%s'", id, x.Number, subject)
 			}
 		}
 		if x.Deleted = true; !permanently {

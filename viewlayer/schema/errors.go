@@ -52,6 +52,7 @@ func Is(err error, code Code) bool {
 // ErrNotUpgraded refuses a change while an older node, which knows no schemas, is in the cluster.
 var ErrNotUpgraded = Refuse(NotPermitted, "schemas can be stored once all members of the cluster have joined and are upgraded")
 
-// Clients compare these two texts with those of Confluent's registry.
-func noSubject(subject string) error { return Refuse(NoSubject, "Subject '%s' not found.", subject) }
-func noVersion(number int) error     { return Refuse(NoVersion, "Version %d not found.", number) }
+func noSubject(subject string) error {
+	return Refuse(NoSubject, "the subject '%s' is not found", subject)
+}
+func noVersion(number int) error { return Refuse(NoVersion, "version %d is not found", number) }

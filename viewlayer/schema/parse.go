@@ -37,7 +37,7 @@ func (v Vhost) prepare(ctx context.Context, s *Schema) (parsed format.Schema, er
 	for i, r := range s.References[:min(len(s.References), sourcesMax+1)] {
 		x, err := v.Version(r.Subject, r.Version, true)
 		if err != nil || r.Name == "" || len(r.Name) > 1024 {
-			return nil, Refuse(InvalidSchema, "Invalid schema: the reference %q needs a name, and version %d of the subject %q",
+			return nil, Refuse(InvalidSchema, "the reference %q needs a name, and version %d of the subject %q",
 				format.Shorten(r.Name), r.Version, format.Shorten(r.Subject))
 		}
 		s.References[i].Version = x.Number
@@ -99,7 +99,7 @@ func (c *sources) add(s *Schema) error {
 		x, exists := c.v.version(r.Subject, r.Version)
 		source, err := c.v.Schema(x.ID)
 		if !exists || err != nil || source.Type != s.Type {
-			return Refuse(InvalidSchema, "Invalid schema: version %d of the subject %q is not a schema of the type %s", r.Version, r.Subject, s.Type)
+			return Refuse(InvalidSchema, "version %d of the subject %q is not a schema of the type %s", r.Version, r.Subject, s.Type)
 		}
 		if c.bytes += len(source.Text); len(c.seen) > sourcesMax || c.bytes > sourceBytesMax {
 			return errSources
@@ -114,7 +114,7 @@ func (c *sources) add(s *Schema) error {
 	return nil
 }
 
-var errSources = Refuse(InvalidSchema, "Invalid schema: a schema refers to at most %d others, of %d KiB together", sourcesMax, sourceBytesMax>>10)
+var errSources = Refuse(InvalidSchema, "a schema refers to at most %d others, of %d KiB together", sourcesMax, sourceBytesMax>>10)
 
 // parse returns a schema's parsed form, from the cache if it is there.
 func (v Vhost) parse(ctx context.Context, s *Schema) (format.Schema, error) {
@@ -138,10 +138,10 @@ func (v Vhost) parse(ctx context.Context, s *Schema) (format.Schema, error) {
 		case Protobuf:
 			parsed, err = protobuf.Parse(s.Text, c.list)
 		default:
-			return nil, Refuse(InvalidSchema, "Invalid schema type %q: it must be AVRO, JSON or PROTOBUF", format.Shorten(string(s.Type)))
+			return nil, Refuse(InvalidSchema, "the type is %q, and must be AVRO, JSON or PROTOBUF", format.Shorten(string(s.Type)))
 		}
 		if err != nil {
-			return nil, Refuse(InvalidSchema, "Invalid schema of the type %s: %v", s.Type, err)
+			return nil, Refuse(InvalidSchema, "invalid %s schema: %v", s.Type, err)
 		}
 		return parsed, nil
 	})

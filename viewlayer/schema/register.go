@@ -130,14 +130,14 @@ func (c *change) register(ctx context.Context, subject string, s Schema, wanted 
 	case mode != ReadWrite:
 		return Version{}, readOnly(subject)
 	case s.ID > 0:
-		return Version{}, Refuse(NotPermitted, "Subject %s is not in import mode, which a chosen id needs", subject)
+		return Version{}, Refuse(NotPermitted, "a chosen id needs the mode IMPORT, which '%s' does not have", subject)
 	case wanted > 0 && wanted != next:
-		return Version{}, Refuse(InvalidSchema, "Invalid schema: the next version of the subject is %d, and not %d", next, wanted)
+		return Version{}, Refuse(InvalidSchema, "the next version of the subject is %d, and not %d", next, wanted)
 	}
 	if problems, err := c.compare(ctx, subject, &s, parsed, live); err != nil {
 		return Version{}, err
 	} else if problems != nil {
-		return Version{}, Refuse(Incompatible, "Schema being registered is incompatible with an earlier schema for subject %q under %s: %s",
+		return Version{}, Refuse(Incompatible, "the schema is incompatible with '%s' at the level %s: %s",
 			subject, c.Level(subject), strings.Join(problems, "; "))
 	}
 	if len(live) > 0 && s.Metadata == nil && s.RuleSet == nil { // a serializer knows nothing of them, and must not drop them
@@ -150,7 +150,7 @@ func (c *change) register(ctx context.Context, subject string, s Schema, wanted 
 }
 
 func readOnly(subject string) error {
-	return Refuse(NotPermitted, "Subject %s is in read-only mode", subject)
+	return Refuse(NotPermitted, "the mode of '%s' is read-only", subject)
 }
 
 func (c *change) nextNumber(subject string) int {
@@ -188,10 +188,10 @@ var guidForm = regexp.MustCompile(`^([0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12})?
 // importVersion can be repeated. It never gives an id, a GUID or a version another meaning.
 func (c *change) importVersion(subject string, s *Schema, wanted int) (Version, error) {
 	if s.GUID = strings.ToLower(s.GUID); s.ID <= 0 || s.ID > numberMax || !guidForm.MatchString(s.GUID) {
-		return Version{}, Refuse(NotPermitted, "Subject %s is in import mode, in which a schema needs its id, and may have a GUID", subject)
+		return Version{}, Refuse(NotPermitted, "'%s' has the mode IMPORT, in which a schema needs its id, and may have a GUID", subject)
 	}
 	if stored, err := c.Schema(s.ID); err == nil && !slices.Equal(stored.digest, s.digest) {
-		return Version{}, Refuse(NotPermitted, "Overwrite new schema with id %d is not permitted: the id belongs to another schema here", s.ID)
+		return Version{}, Refuse(NotPermitted, "the id %d belongs to another schema here", s.ID)
 	}
 	if stored, err := c.ByGUID(s.GUID); err == nil && !slices.Equal(stored.digest, s.digest) {
 		return Version{}, Refuse(NotPermitted, "the GUID %s belongs to another schema here", s.GUID)

@@ -128,7 +128,7 @@ func (v Vhost) version(subject string, n int) (x Version, exists bool) {
 func (v Vhost) Schema(id int) (*Schema, error) {
 	value, exists := v.r.Store.Get(v.schemaKey(id))
 	if !exists || id < 0 || id > numberMax {
-		return nil, Refuse(NoSchema, "Schema %d not found", id)
+		return nil, Refuse(NoSchema, "the schema %d is not found", id)
 	}
 	return decodeSchema(id, value)
 }
@@ -137,7 +137,7 @@ func (v Vhost) Schema(id int) (*Schema, error) {
 func (v Vhost) ByGUID(guid string) (*Schema, error) {
 	value, exists := v.r.Store.Get(v.guidKey(strings.ToLower(guid)))
 	if !exists {
-		return nil, Refuse(NoSchema, "Schema %s not found", guid)
+		return nil, Refuse(NoSchema, "the schema %s is not found", guid)
 	}
 	return v.Schema(numberAtEnd(value))
 }
@@ -185,7 +185,7 @@ func (v Vhost) Lookup(ctx context.Context, subject string, s Schema, withDeleted
 	if x, ok := v.newestEqual(versions, &s); ok {
 		return x, nil
 	}
-	return Version{}, Refuse(NoSchema, "Schema not found")
+	return Version{}, Refuse(NoSchema, "the schema is not found in this subject")
 }
 
 func (v Vhost) newestEqual(versions []Version, s *Schema) (x Version, ok bool) {

@@ -46,8 +46,7 @@ func (v Vhost) Configure(ctx context.Context, subject string, s Settings) error 
 	s.Level = Level(strings.ToUpper(string(s.Level)))
 	direction := Level(strings.TrimSuffix(string(s.Level), "_TRANSITIVE"))
 	if s.Level != None && !slices.Contains([]Level{Backward, Forward, Full}, direction) && (s.Level != "" || s.Normalize == nil) {
-		return Refuse(InvalidLevel, "Invalid compatibility level. Valid values are none, backward, forward, full, "+
-			"backward_transitive, forward_transitive, and full_transitive")
+		return Refuse(InvalidLevel, "the level must be NONE, BACKWARD, FORWARD or FULL; the last three may end with _TRANSITIVE")
 	}
 	return v.changeSettings(ctx, subject, func(c *change) error {
 		now, _ := c.Settings(subject)
@@ -117,7 +116,7 @@ func (v Vhost) Mode(subject string) Mode {
 // refused where there are versions.
 func (v Vhost) SetMode(ctx context.Context, subject string, mode Mode, force bool) error {
 	if !slices.Contains([]Mode{"", ReadWrite, ReadOnly, ReadOnlyOverride, Import}, mode) {
-		return Refuse(InvalidMode, "Invalid mode. Valid values are READWRITE, READONLY, READONLY_OVERRIDE, and IMPORT.")
+		return Refuse(InvalidMode, "the mode must be READWRITE, READONLY, READONLY_OVERRIDE or IMPORT")
 	}
 	prefix := ""
 	if subject != "" {
@@ -131,7 +130,7 @@ func (v Vhost) SetMode(ctx context.Context, subject string, mode Mode, force boo
 		case mode == "":
 			c.remove(c.modeKey(subject))
 		case mode == Import && !force && c.Mode(subject) != Import && len(c.All(prefix, false)) > 0:
-			return Refuse(NotPermitted, "Cannot import since found existing subjects; force=true allows it")
+			return Refuse(NotPermitted, "where there are versions, the mode IMPORT needs force=true")
 		default:
 			c.put(c.modeKey(subject), []byte(mode))
 		}

@@ -125,7 +125,7 @@ func (c *call) findRoute(routes []route, parts []string) (*route, error) {
 			status = http.StatusMethodNotAllowed
 		}
 	}
-	return nil, httpcall.Refuse(status, "HTTP %d %s", status, http.StatusText(status))
+	return nil, httpcall.Refuse(status, "the registry does not serve %s on this path", c.request.Method)
 }
 
 // matches sets c.path if the parts are the route's path.

@@ -35,7 +35,7 @@ func (c *call) readDocument() (d Document, err error) {
 		return d, err
 	}
 	if d.Schema == "" {
-		return d, schema.Refuse(schema.InvalidSchema, "Empty schema")
+		return d, schema.Refuse(schema.InvalidSchema, "the body has no schema")
 	}
 	for _, r := range d.References {
 		if err := c.allow(describe, r.Subject); err != nil {
@@ -73,7 +73,7 @@ func (c *call) findSchema() (s *schema.Schema, err error) {
 	if text, ok := c.path["id"]; ok {
 		id, err := strconv.Atoi(text)
 		if err != nil {
-			return nil, httpcall.Refuse(http.StatusNotFound, "HTTP 404 Not Found")
+			return nil, httpcall.Refuse(http.StatusNotFound, "an id is a number")
 		}
 		find = func() (*schema.Schema, error) { return c.registry.Schema(id) }
 	}

@@ -14,7 +14,7 @@ func showSettings(c *call) (any, error) {
 	subject := c.path["subject"]
 	s, exists := c.registry.Settings(subject)
 	if !exists && subject != "" && !c.flag("defaultToGlobal") {
-		return nil, schema.Refuse(schema.NoSettings, "Subject '%s' does not have subject-level compatibility configured", subject)
+		return nil, schema.Refuse(schema.NoSettings, "'%s' has no level of its own", subject)
 	}
 	return struct {
 		Level     schema.Level `json:"compatibilityLevel"`
@@ -49,7 +49,7 @@ func configure(c *call) (any, error) {
 func unconfigure(c *call) (any, error) {
 	subject := c.path["subject"]
 	if _, exists := c.registry.Settings(subject); !exists && subject != "" {
-		return nil, schema.Refuse(schema.NoSubject, "Subject '%s' not found.", subject)
+		return nil, schema.Refuse(schema.NoSubject, "'%s' has no level of its own", subject)
 	}
 	before, err := showSettings(c)
 	if err != nil {
@@ -68,7 +68,7 @@ type mode struct {
 func showMode(c *call) (any, error) {
 	subject := c.path["subject"]
 	if subject != "" && c.registry.OwnMode(subject) == "" && !c.flag("defaultToGlobal") {
-		return nil, schema.Refuse(schema.NoMode, "Subject '%s' does not have subject-level mode configured", subject)
+		return nil, schema.Refuse(schema.NoMode, "'%s' has no mode of its own", subject)
 	}
 	return mode{c.registry.Mode(subject)}, nil
 }
@@ -79,7 +79,7 @@ func setMode(c *call) (any, error) {
 		return nil, err
 	}
 	if wanted.Mode = schema.Mode(strings.ToUpper(string(wanted.Mode))); wanted.Mode == "" {
-		return nil, schema.Refuse(schema.InvalidMode, "Invalid mode: the body names none")
+		return nil, schema.Refuse(schema.InvalidMode, "the body names no mode")
 	}
 	err := c.registry.SetMode(c.ctx, c.path["subject"], wanted.Mode, c.flag("force"))
 	if err == nil {
@@ -92,7 +92,7 @@ func deleteMode(c *call) (any, error) {
 	subject := c.path["subject"]
 	before := c.registry.OwnMode(subject)
 	if before == "" && subject != "" {
-		return nil, schema.Refuse(schema.NoSubject, "Subject '%s' not found.", subject)
+		return nil, schema.Refuse(schema.NoSubject, "'%s' has no mode of its own", subject)
 	}
 	err := c.registry.SetMode(c.ctx, subject, "", false)
 	if err == nil {

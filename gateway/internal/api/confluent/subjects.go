@@ -59,8 +59,7 @@ func (c *call) number() (int, error) {
 	case strings.EqualFold(text, "latest") || n == schema.Latest:
 		return schema.Latest, nil
 	case err != nil || n < 1 || n > math.MaxInt32:
-		return 0, schema.Refuse(schema.InvalidVersion,
-			`The specified version '%s' is not a valid version id. Allowed values are between [1, 2^31-1] and the string "latest"`, text)
+		return 0, schema.Refuse(schema.InvalidVersion, "a version is 'latest' or a number from 1, and not '%s'", text)
 	}
 	return n, nil
 }
@@ -109,7 +108,7 @@ func showVersionWithMetadata(c *call) (any, error) {
 			return c.versionDocument(x)
 		}
 	}
-	return nil, schema.Refuse(schema.NoSchema, "Schema not found")
+	return nil, schema.Refuse(schema.NoSchema, "no version has this metadata")
 }
 
 func listReferrers(c *call) (any, error) {
