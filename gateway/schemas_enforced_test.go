@@ -268,11 +268,18 @@ func TestCountAndDivertAreChosenByPolicyOrSetting(t *testing.T) {
 	}
 
 	b.manage("PUT", "users/app", `{"password":"app","tags":"management"}`)
-	b.manage("PUT", "permissions/%2F/app", `{"configure":"^strict","write":"^strict","read":"^strict"}`)
+	b.manage("PUT", "permissions/%2F/app", `{"configure":"^strict","write":"amq.default","read":"^strict"}`)
 	for target, want := range map[string]int{"letters": 401, "strict-aside": 200} {
 		if status, answer := b.call("http", "app", "PATCH", "/api/polylog/topics/%2F/strict?setting=schema.invalid=divert:"+target, ""); status != want {
 			t.Errorf("diverting to %s: %d %s", target, status, answer)
 		}
+	}
+	if status, answer := b.call("http", "app", "PUT", "/api/queues/%2F/strict-2", `{"arguments":{"x-schema-invalid":"divert:letters"}}`); status != 401 {
+		t.Errorf("a declaration diverts to another's queue: %d %s", status, answer)
+	}
+	b.manage("PUT", "permissions/%2F/app", `{"configure":".*","write":".*","read":"-invalid$"}`)
+	if status, answer := b.call("http", "app", "PATCH", "/api/polylog/topics/%2F/letters?setting=schema.validation=id", ""); status != 401 {
+		t.Errorf("a user who cannot read the queue gives it a schema: %d %s", status, answer)
 	}
 }
 

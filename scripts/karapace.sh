@@ -13,7 +13,8 @@ fill_with_karapace() {
 	local into=$2
 	python3 -c 'import ensurepip, venv' 2>/dev/null || apt_install python3 python3-venv
 	python3 -m venv "$into"
-	git -c advice.detachedHead=false clone --quiet --branch $release "${KARAPACE_GIT:-https://github.com/Aiven-Open/karapace}" "$into/source"
+	git clone --quiet --no-checkout --branch $release "${KARAPACE_GIT:-https://github.com/Aiven-Open/karapace}" "$into/source"
+	git -C "$into/source" checkout --quiet HEAD -- karapace requirements setup.py version.py pyproject.toml README.rst
 	sed "s/^avro .*/avro==$avro/" "$into/source/requirements/requirements.txt" >"$into/requirements.txt"
 	"$into/bin/pip" install --quiet --disable-pip-version-check --requirement "$into/requirements.txt"
 	"$into/bin/pip" install --quiet --disable-pip-version-check --no-deps "$into/source"

@@ -23,7 +23,7 @@ func (p *Principal) AllowCreate(topics *topic.Catalog, s *topic.Spec) error {
 			return err
 		}
 	}
-	if err := p.allowDiverting(topics, r, s.Config); err != nil {
+	if err := p.AllowDiverting(topics, r, s.Config); err != nil {
 		return err
 	}
 	return p.allowRouting(topics, r, s.Config)
@@ -50,8 +50,8 @@ func (p *Principal) AllowChanges(topics *topic.Catalog, t *topic.Topic, changes 
 	if differs(topic.ConfigMQTT) && p.LimitsMQTT() {
 		return p.refuse(Alter, Exchange(MQTTExchange))
 	}
-	if differs(topic.ConfigSchemaInvalid) {
-		if err := p.allowDiverting(topics, Topic(t), config); err != nil {
+	if differs(topic.ConfigSchemaInvalid) || t.SchemaRule() == nil && topic.IsValidated(config) {
+		if err := p.AllowDiverting(topics, Topic(t), config); err != nil {
 			return err
 		}
 	}
@@ -70,11 +70,14 @@ func (p *Principal) allowRouting(topics *topic.Catalog, source Resource, config 
 	return nil
 }
 
-// allowDiverting checks the topic that schema.invalid names. The broker creates it when it is missing,
-// and the publishers need no right on it.
-func (p *Principal) allowDiverting(topics *topic.Catalog, source Resource, config map[string]string) error {
+// AllowDiverting checks the topic that schema.invalid names. The broker creates it when it is missing,
+// and the publishers need no right on it. A topic with a schema can divert without that setting too, so
+// only a reader may give it one.
+func (p *Principal) AllowDiverting(topics *topic.Catalog, source Resource, config map[string]string) error {
 	target := topic.DivertTarget(config)
-	if target == "" {
+	if target == "" && topic.IsValidated(config) {
+		return p.Allow(Read, source)
+	} else if target == "" {
 		return nil
 	}
 	if err := p.Allow(Create, TopicNamed(target)); err != nil {

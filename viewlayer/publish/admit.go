@@ -194,7 +194,7 @@ func (g *Gathering) admit(ctx context.Context) (full *topic.Topic, err error) {
 // ends the admission.
 func (g *Gathering) AdmitAll(ctx context.Context) error {
 	full, err := g.admit(ctx)
-	if err == nil && len(g.schemas.refused) > 0 {
+	if len(g.schemas.refused) > 0 && (full != nil || g.Gate == nil) {
 		return g.firstMisfit()
 	}
 	if full != nil {

@@ -56,20 +56,25 @@ type verdict struct {
 	misfit error // nil if the message fits
 }
 
-func (g *Gathering) judgeSchema(t *topic.Topic, c topic.Contents) verdict {
+// judgeSchema fails with the store's error if it cannot tell, so that the publisher tries again. A
+// message without a publisher is diverted then.
+func (g *Gathering) judgeSchema(t *topic.Topic, c topic.Contents) (verdict, error) {
 	s, rule := &g.schemas, t.SchemaRule()
 	if rule == nil {
-		return verdict{to: t}
+		return verdict{to: t}, nil
 	}
 	if s.rule != rule {
 		s.rule, s.check = rule, t.Schemas().Check(t.Namespace, rule)
 	}
 	stamp, err := s.check(c, true)
-	if err == nil || rule.Counts {
-		return verdict{t, stamp, err}
-	}
-	if !rule.Diverts && !g.Holds && (rule.Refuses || !g.Diverts) {
-		return verdict{misfit: err}
+	_, isMisfit := err.(*topic.MisfitError)
+	switch {
+	case err != nil && !isMisfit && !g.Holds:
+		return verdict{}, err
+	case err == nil || rule.Counts:
+		return verdict{t, stamp, err}, nil
+	case !rule.Diverts && !g.Holds && (rule.Refuses || !g.Diverts):
+		return verdict{misfit: err}, nil
 	}
 	aside, failure := findAside(t, rule.Aside)
 	if failure != nil {
@@ -77,7 +82,7 @@ func (g *Gathering) judgeSchema(t *topic.Topic, c topic.Contents) verdict {
 			aside = t // the message was confirmed, and nobody could send it again
 		}
 	}
-	return verdict{to: aside, misfit: err}
+	return verdict{to: aside, misfit: err}, nil
 }
 
 // findAside returns the topic for diverted messages, which it creates if needed. MQTT clients cannot use
@@ -226,8 +231,12 @@ func (g *Gathering) addChecked(to []*topic.Topic, m *message.Published, nowMilli
 		if c.Key, err = g.keyFor(t, *m); err != nil {
 			return err
 		}
-		verdicts = append(verdicts, g.judgeSchema(t, c))
-		s.assign(t, verdicts[len(verdicts)-1])
+		v, err := g.judgeSchema(t, c)
+		if err != nil {
+			return err
+		}
+		verdicts = append(verdicts, v)
+		s.assign(t, v)
 	}
 	if len(s.parts) > 1 && !g.hasRoom(len(s.parts), m) {
 		return &FullError{len(m.Body), len(to)}
@@ -296,7 +305,10 @@ func (g *Gathering) addCheckedMQTT(t *topic.Topic, sh logstore.Shard, m message.
 		g.messages++ // it removes a retained message, and is no value that a consumer could decode
 		return nil
 	}
-	v := g.judgeSchema(t, c)
+	v, err := g.judgeSchema(t, c)
+	if err != nil {
+		return err
+	}
 	if m.Stamp = v.stamp; v.to != nil && v.to != t {
 		m = m.Diverted(t.Name, v.misfit.Error())
 		sh = ShardOfMQTT(v.to, &m)
@@ -320,7 +332,7 @@ func (g *Gathering) AddDue(t *topic.Topic, sh logstore.Shard, ts int64, key, val
 		for _, h := range headers {
 			c.NoteHeader(h.Key, h.Value)
 		}
-		v := g.judgeSchema(t, c)
+		v, _ := g.judgeSchema(t, c) // it does not fail with Holds
 		if g.noteMisfit(t, v, g.messages, value); v.to != t {
 			headers = slices.Concat(headers, message.MQTT{}.Diverted(t.Name, v.misfit.Error()).User)
 			t, sh = v.to, v.to.Shards[0]

@@ -52,6 +52,13 @@ func (v *View) AllowDeclare(p *access.Principal, d *Declaration) error {
 		return err
 	}
 	d.closedToMQTT = p.LimitsMQTT()
+	var settings topic.Spec
+	if err := d.addSettings(&settings); err != nil {
+		return err
+	}
+	if err := p.AllowDiverting(v.topics, queue, settings.Config); err != nil {
+		return err
+	}
 	r, err := parseRules(d.Name, d.Arguments, v.requeue)
 	if err != nil || r.letters.exchange == nil {
 		return err

@@ -129,7 +129,11 @@ func (v Vhost) parse(ctx context.Context, s *Schema) (format.Schema, error) {
 	for _, source := range append(c.list, format.Source{Name: string(s.Type), Text: s.Text}) {
 		fmt.Fprintf(digest, "%d %d %s%s", len(source.Name), len(source.Text), source.Name, source.Text)
 	}
-	return v.r.parsed.get(ctx, [sha256.Size]byte(digest.Sum(nil)), func() (parsed format.Schema, err error) {
+	lane := v.r.parsed.stored
+	if s.digest == nil {
+		lane = v.r.parsed.sent
+	}
+	return v.r.parsed.get(ctx, lane, [sha256.Size]byte(digest.Sum(nil)), func() (parsed format.Schema, err error) {
 		switch s.Type {
 		case Avro:
 			parsed, err = avro.Parse(s.Text, c.list)
@@ -161,8 +165,10 @@ func (v Vhost) Serialized(ctx context.Context, s *Schema) (string, error) {
 
 // cache holds parsed schemas by a digest of their text and their sources, so no entry gets outdated.
 type cache struct {
-	parsing chan struct{} // has a token while a schema is parsed, which may take some ten MiB
-	dropped func()        // is called when entries have been dropped
+	// A lane has a token while a schema is parsed, which may take some ten MiB. Stored schemas have
+	// their own, so that publishers never wait behind the texts that clients send.
+	sent, stored chan struct{}
+	dropped      func() // is called when entries have been dropped
 
 	mu      sync.Mutex
 	entries map[[sha256.Size]byte]format.Schema
@@ -170,7 +176,7 @@ type cache struct {
 }
 
 func newCache(dropped func()) *cache {
-	return &cache{dropped: dropped, parsing: make(chan struct{}, 1), entries: map[[sha256.Size]byte]format.Schema{}}
+	return &cache{dropped: dropped, sent: make(chan struct{}, 1), stored: make(chan struct{}, 1), entries: map[[sha256.Size]byte]format.Schema{}}
 }
 
 func (c *cache) find(key [sha256.Size]byte) format.Schema {
@@ -179,13 +185,13 @@ func (c *cache) find(key [sha256.Size]byte) format.Schema {
 	return c.entries[key]
 }
 
-func (c *cache) get(ctx context.Context, key [sha256.Size]byte, parse func() (format.Schema, error)) (format.Schema, error) {
+func (c *cache) get(ctx context.Context, lane chan struct{}, key [sha256.Size]byte, parse func() (format.Schema, error)) (format.Schema, error) {
 	if parsed := c.find(key); parsed != nil {
 		return parsed, nil
 	}
 	select {
-	case c.parsing <- struct{}{}:
-		defer func() { <-c.parsing }()
+	case lane <- struct{}{}:
+		defer func() { <-lane }()
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}

@@ -7,7 +7,8 @@
   (list "kafka" "kafka" "listen" ":9092") (list "kafka-tls" "kafka" "listen_tls" (and $tls ":9093"))
   (list "mqtt" "mqtt" "listen" ":1883") (list "mqtts" "mqtt" "listen_tls" (and $tls ":8883"))
   (list "http" "http" "listen" ":15672") (list "https" "http" "listen_tls" (and $tls ":15671"))
-  (list "websocket" "websocket" "listen" "") (list "websocket-tls" "websocket" "listen_tls" "") }}
+  (list "websocket" "websocket" "listen" "") (list "websocket-tls" "websocket" "listen_tls" "")
+  (list "schemas" "schemas" "listen" "") (list "schemas-tls" "schemas" "listen_tls" "") }}
   {{- $section := index . 1 }}
   {{- $key := index . 2 }}
   {{- $given := get ($.Values.config | default dict) $section | default dict }}
