@@ -16,7 +16,7 @@ from confluent_kafka.serialization import MessageField, SerializationContext
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory, text_format, timestamp_pb2  # noqa: F401
 from google.type import money_pb2  # noqa: F401 (the two are imported by ORDER_PROTO)
 
-ORDER_AVRO = json.dumps({"type": "record", "name": "Order", "fields": [{"name": "id", "type": "int"}]})
+ORDER_AVRO = json.dumps({"type": "record", "name": "Order", "fields": [{"name": "id", "type": "long"}]})
 ORDER_JSON = json.dumps({"title": "Order", "type": "object", "properties": {"id": {"type": "integer"}}, "required": ["id"]})
 ITEM_PROTO = """name: "shop/item.proto" package: "shop" syntax: "proto3"
     message_type { name: "Item" field { name: "name" number: 1 type: TYPE_STRING label: LABEL_OPTIONAL } }"""
@@ -81,7 +81,7 @@ def round_trip(serializer, deserializer, value):
 
 @check("Avro, with the id in a prefix and in a header")
 def _():
-    round_trip(lambda conf: AvroSerializer(registry(), ORDER_AVRO, conf=conf), lambda: AvroDeserializer(registry()), {"id": 7})
+    round_trip(lambda conf: AvroSerializer(registry(), ORDER_AVRO, conf=conf), lambda: AvroDeserializer(registry()), {"id": 1 << 50})
 
 
 @check("JSON Schema, with the id in a prefix and in a header")
@@ -128,10 +128,10 @@ def _():
 @check("compatibility, lookup and deletion")
 def _():
     subject, client = name("subject"), registry()
-    first, other = Schema(ORDER_AVRO, "AVRO"), Schema(ORDER_AVRO.replace("int", "string"), "AVRO")
+    first, other = Schema(ORDER_AVRO, "AVRO"), Schema(ORDER_AVRO.replace("long", "string"), "AVRO")
     number = client.register_schema(subject, first)
     equal(registry().lookup_schema(subject, first).schema_id, number, "the id")
-    true(not client.test_compatibility(subject, other), "a string reads an int")
+    true(not client.test_compatibility(subject, other), "a string reads a long")
     equal(raises(SchemaRegistryError, client.register_schema, subject, other).error_code, 409, "the code")
     client.set_compatibility(subject, "NONE")
     client.register_schema(subject, other)

@@ -2,17 +2,21 @@ package format_test
 
 import (
 	"bytes"
+	"encoding/base64"
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/descriptorpb"
 
 	"github.com/polylog-broker/polylog/viewlayer/internal/format"
 	"github.com/polylog-broker/polylog/viewlayer/internal/format/avro"
@@ -107,6 +111,10 @@ func TestPayloadsAreShownAsJSON(t *testing.T) {
 		want    string
 	}{
 		{mustParse(t, avro.Parse, orderAvro), nil, "\x02\x01\x02\x02\x02a\x02\x00", `{"id":1,"paid":true,"items":[{"name":"a","size":"L"}]}`},
+		{mustParse(t, avro.Parse, `{"type":"map","values":["null","float","bytes",{"type":"long","logicalType":"timestamp-millis"},
+			{"type":"fixed","name":"D","size":2,"logicalType":"decimal","precision":4,"scale":2}]}`), nil,
+			"\x0a\x02a\x00\x02b\x02\xcd\xcc\xcc\x3d\x02c\x04\x02\xff\x02d\x06\x02\x02e\x08\xfb\x2e\x00",
+			`{"a":null,"b":0.1,"c":"/w==","d":"1970-01-01T00:00:00.001Z","e":-12.34}`},
 		{proto, nil, "\x08\x01\x12\x03\x0a\x01a", `{"id":1,"items":[{"name":"a"}]}`},
 		{proto, []int{0, 0}, "\x0a\x01a", `{"name":"a"}`},
 	} {
@@ -117,6 +125,22 @@ func TestPayloadsAreShownAsJSON(t *testing.T) {
 		}
 	}
 	wantError(t, "index", proto.Check(nil, []int{0, 1}), "no message with the index 1")
+}
+
+func TestDescriptorOfGeneratedCodeEqualsItsText(t *testing.T) {
+	t.Parallel()
+	text := mustParse(t, protobuf.Parse, `syntax = "proto3"; message M { int32 order_id = 1; map<string, M> by_name = 2; optional bool x = 3; }`)
+	descriptor := &descriptorpb.FileDescriptorProto{}
+	if err := proto.Unmarshal([]byte(text.Identity()), descriptor); err != nil {
+		t.Fatal(err)
+	}
+	for _, f := range slices.Concat(descriptor.MessageType[0].Field, descriptor.MessageType[0].NestedType[0].Field) {
+		f.JsonName = nil
+	}
+	raw, _ := proto.Marshal(descriptor)
+	if got := mustParse(t, protobuf.Parse, base64.StdEncoding.EncodeToString(raw)); got.Identity() != text.Identity() {
+		t.Errorf("the descriptor has become %s", got.Text())
+	}
 }
 
 func nested(open, middle, end string, n int) string {
@@ -141,8 +165,9 @@ func TestExcessiveSchemasAreRefused(t *testing.T) {
 	}{
 		{avro.Parse, nested(`{"type":"array","items":`, `"int"`, `}`, 5000), "nested more than"},
 		{avro.Parse, `"` + strings.Repeat("a", format.TextMax) + `"`, "at most"},
+		{avro.Parse, `{"type":"fixed","name":"F","size":1,"namespace":"` + strings.Repeat("a", 5000) + `"}`, "namespace has more"},
 		{parseJSON, nested(`{"not":`, `{}`, `}`, 5000), "nested more than"},
-		{parseJSON, `{"anyOf":[` + numbered(`{}`, ",", 9000) + `]}`, "more than 8192 objects"},
+		{parseJSON, `{"anyOf":[` + numbered(`{}`, ",", 9000) + `]}`, "more than 4096 objects"},
 		{parseJSON, `{"properties":{"` + strings.Repeat("a", 9000) + `":{"anyOf":[` + numbered(`{}`, ",", 900) + `]}}}`, "names are too long"},
 		{parseJSON, `{"maximum":1e999999999}`, "exponent"},
 		{parseJSON, `{"pattern":"` + strings.Repeat("a", 5000) + `"}`, "pattern"},

@@ -1,5 +1,5 @@
-// Package avro serves Avro schemas. The library parses them, judges their compatibility and turns
-// payloads into JSON. check.go walks a payload without building its values.
+// Package avro serves Avro schemas. The library parses them and judges their compatibility. check.go
+// walks a payload without building its values, and show.go turns one into JSON.
 package avro
 
 import (
@@ -22,9 +22,11 @@ type schema struct {
 
 // Parse parses a schema, which may use the named types of its sources.
 func Parse(text string, sources []format.Source) (format.Schema, error) {
-	text, _, err := format.CompactJSON(text)
+	text, document, err := format.CompactJSON(text)
 	if err != nil {
 		return nil, err
+	} else if hasLongName(document) {
+		return nil, fmt.Errorf("a name or a namespace has more than %d bytes", nameMax)
 	}
 	s := &schema{text: text}
 	if s.parsed, err = parse(text, sources); err != nil {
@@ -89,16 +91,17 @@ func (s *schema) Reads(writer format.Schema) []string {
 	return []string{format.Shorten(fmt.Sprintf("%s: %s (reader %s, writer %s)", wrong.Path, wrong.Detail, wrong.ReaderType, wrong.WriterType))}
 }
 
-func (s *schema) JSON(payload []byte, _ []int) ([]byte, error) {
-	if len(payload) > format.ShownMax {
-		return nil, format.ErrTooLargeToShow
+// nameMax bounds a name and a namespace, which each full name below it repeats.
+const nameMax = 512
+
+func hasLongName(value any) bool {
+	switch v := value.(type) {
+	case []any:
+		return slices.ContainsFunc(v, hasLongName)
+	case map[string]any:
+		name, _ := v["name"].(string)
+		namespace, _ := v["namespace"].(string)
+		return len(name) > nameMax || len(namespace) > nameMax || hasLongName([]any{v["type"], v["fields"], v["items"], v["values"]})
 	}
-	if err := s.check(payload, min(s.steps(payload), format.ValuesMax)); err != nil {
-		return nil, err
-	}
-	var value any
-	if _, err := s.parsed.Decode(payload, &value); err != nil {
-		return nil, err
-	}
-	return s.parsed.EncodeJSON(value)
+	return false
 }

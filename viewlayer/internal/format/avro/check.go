@@ -34,7 +34,10 @@ type node struct {
 	kind  kind
 	size  int64    // the bytes of a fixed, or the symbols of an enum
 	parts []*node  // the fields, the branches, or the one type of the items
-	names []string // of the fields
+	names []string // of the fields, or the symbols
+
+	logical string // the logical type, if it is valid
+	scale   int    // of a decimal
 }
 
 var primitives = map[string]*node{
@@ -52,8 +55,13 @@ type builder struct {
 func (b *builder) build(from *avro.SchemaNode, namespace string) (*node, error) {
 	b.nodes++
 	n := &node{}
+	if from.LogicalType != "" && from.OkLogicalType() {
+		n.logical, n.scale = from.LogicalType, from.Scale
+	}
 	var parts []*avro.SchemaNode
 	switch {
+	case primitives[from.Type] != nil && n.logical != "":
+		n.kind = primitives[from.Type].kind // null, float and double have no logical types
 	case primitives[from.Type] != nil:
 		return primitives[from.Type], nil
 	case from.Type == "array" && from.Items != nil:
@@ -69,7 +77,7 @@ func (b *builder) build(from *avro.SchemaNode, namespace string) (*node, error) 
 		n.size = int64(from.Size)
 		b.define(from, n)
 	case from.Type == "enum" && from.Name != "":
-		n.kind, n.size = kindEnum, int64(len(from.Symbols))
+		n.kind, n.size, n.names = kindEnum, int64(len(from.Symbols)), from.Symbols
 		b.define(from, n)
 	case (from.Type == "record" || from.Type == "error") && from.Name != "":
 		n.kind, namespace = kindRecord, b.define(from, n)
@@ -117,10 +125,8 @@ func (b *builder) find(name, namespace string) (*node, error) {
 // limit a few bytes could stand for billions of values.
 func (s *schema) steps(payload []byte) int { return 1024 + s.nodes + 16*len(payload) }
 
-func (s *schema) Check(payload []byte, _ []int) error { return s.check(payload, s.steps(payload)) }
-
-func (s *schema) check(payload []byte, steps int) error {
-	w := walker{payload, steps}
+func (s *schema) Check(payload []byte, _ []int) error {
+	w := walker{payload, s.steps(payload)}
 	if err := w.value(s.root, 0); err != nil {
 		return err
 	}

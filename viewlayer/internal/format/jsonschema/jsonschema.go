@@ -26,7 +26,7 @@ const (
 	ownURL  = base + "default"
 	quickly = base + "default-negated"
 	// objectsMax bounds a schema with its sources, because compiling takes the square of their number.
-	objectsMax = 8192
+	objectsMax = 4096
 	// pathsMax bounds the sum of the lengths of their JSON pointers, which the library keeps.
 	pathsMax = 2 << 20
 )
@@ -94,6 +94,10 @@ func (e *extent) add(value any, path int) {
 			e.add(item, path+4)
 		}
 	case map[string]any:
+		for _, keyword := range []string{"$id", "id"} { // the addresses below an id repeat it
+			id, _ := v[keyword].(string)
+			path += len(id)
+		}
 		e.objects, e.paths = e.objects+1, e.paths+path
 		for name, part := range v {
 			if _, isFlag := part.(bool); !isFlag || !slices.Contains(flags, name) {

@@ -8,6 +8,7 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/bufbuild/protocompile"
@@ -77,7 +78,27 @@ func decodeDescriptor(text string) *descriptorpb.FileDescriptorProto {
 		return nil
 	}
 	descriptor.Name, descriptor.SourceCodeInfo = new(ownName), nil
+	nameFields(descriptor.Extension, descriptor.MessageType)
 	return descriptor
+}
+
+// nameFields gives fields their default names in JSON. The compiler needs them, and the descriptors
+// in generated code lack them.
+func nameFields(fields []*descriptorpb.FieldDescriptorProto, messages []*descriptorpb.DescriptorProto) {
+	for _, f := range fields {
+		if f.JsonName != nil {
+			continue
+		}
+		words := strings.Split(f.GetName(), "_")
+		for i, word := range words[1:] {
+			first := min(len(word), 1)
+			words[i+1] = strings.ToUpper(word[:first]) + word[first:]
+		}
+		f.JsonName = new(strings.Join(words, ""))
+	}
+	for _, m := range messages {
+		nameFields(slices.Concat(m.Field, m.Extension), m.NestedType)
+	}
 }
 
 // printDescriptor returns the text of a descriptor, so that the registry holds one form only.
@@ -164,7 +185,9 @@ func compile(own protocompile.SearchResult, sources []format.Source) (_ protoref
 
 func readable(err error) error {
 	text := err.Error()
-	if rest, ok := strings.CutPrefix(text, ownName+":"); ok {
+	if rest, ok := strings.CutPrefix(text, ownName+": "); ok {
+		text = rest
+	} else if rest, ok := strings.CutPrefix(text, ownName+":"); ok {
 		text = "line " + rest
 	}
 	return errors.New(format.Shorten(text))
