@@ -46,10 +46,7 @@ func withSetupSpecs(known map[string]string) map[string]string {
 	return known
 }
 
-const (
-	wantsRabbitMQ42 = "the client refuses the feature below RabbitMQ 4.2, and Polylog does not serve it"
-	wantsItsWords   = `it looks for RabbitMQ's words "Connection forced" in the error`
-)
+const wantsRabbitMQ42 = "the client refuses the feature below RabbitMQ 4.2, and Polylog does not serve it"
 
 var rabbitAMQPKnown = withSetupSpecs(map[string]string{
 	"Consumer stream test: SQL filter consumer":                                                           wantsRabbitMQ42,
@@ -58,9 +55,6 @@ var rabbitAMQPKnown = withSetupSpecs(map[string]string{
 
 	"NewConsumer tests: AMQP NewConsumer should requeue the message to the queue with annotations": "a requeued message does not change",
 	"AMQP publisher : Send a message to a deleted queue should fail":                               "the message is released before its link is detached",
-
-	"Recovery connection test: connection should reconnect producers and consumers if dropped by via REST API":           wantsItsWords,
-	"Recovery connection test: connection should not reconnect producers and consumers if the auto-recovery is disabled": wantsItsWords,
 })
 
 var rabbitAMQPKnownOfPeer = withSetupSpecs(map[string]string{

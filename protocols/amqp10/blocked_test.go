@@ -158,17 +158,15 @@ func TestLaggingNodeRoutesByTheLatestBindings(t *testing.T) {
 	current.ready("q", 2)
 }
 
-func TestMessagesAreRejectedWithoutAMajority(t *testing.T) {
+func TestMessageInDoubtGetsNoOutcomeAndEndsItsConnection(t *testing.T) {
 	t.Parallel()
 	order := logtest.New()
 	b := startOn(t, logstore.Options{FS: vfs.NewMem(), Sequencer: order})
 	b.declare("q", nil)
-	l := b.sender(b.session(), "/queues/q")
+	p := b.peer()
+	p.attachSender(0, targetAt("/queues/q"))
 	order.Cut()
 	defer order.Mend()
-	if got := b.outcomeFor(l, amqp.NewMessage(nil)); got != wire.ConnectionForced {
-		t.Errorf("the outcome is %s", got)
-	}
-	order.Mend()
-	b.check(l.Send(b.ctx, amqp.NewMessage(nil), nil))
+	p.transfer(wire.Transfer{}, dataSection("in doubt"))
+	p.told(expect[*wire.Close](p).Error, wire.ConnectionForced)
 }

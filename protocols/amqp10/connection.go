@@ -40,6 +40,7 @@ type connection struct {
 	identity   access.Identity
 	vhost      string
 	opened     bool
+	isQpidJMS  bool
 
 	principal    atomic.Pointer[access.Principal] // set once the vhost is open
 	stopWatching func()                           // the principal's rights; nil before the vhost is open
@@ -164,6 +165,9 @@ func (c *connection) take(f frame) error {
 	case *wire.Close:
 		if p.Error != nil {
 			c.srv.o.log.Infof("connection %s: the client closes it: %.300q", c.name, p.Error.Error())
+		}
+		for _, s := range c.sessions {
+			s.leaves = p.Error == nil
 		}
 		return errClosed
 	case *wire.Begin:

@@ -156,8 +156,8 @@ func (to *consumer) release(why queue.Why) {
 	s, c := to.s, to.s.c
 	if to.blame != nil {
 		why = *to.blame
-	} else if why == queue.ChannelClosed && !s.silent {
-		why = queue.Nacked // a client that detaches may only have prefetched the messages
+	} else if why == queue.ChannelClosed && (!s.silent || s.leaves) {
+		why = queue.Nacked // a client that leaves in order may only have prefetched the messages
 	}
 	to.cancel()
 	giveBack := func() error {

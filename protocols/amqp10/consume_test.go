@@ -329,3 +329,24 @@ func TestFiltersThatAreNotServedAreRefusedByName(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyALossOrAnErrorCountsAgainstPrefetchedMessages(t *testing.T) {
+	t.Parallel()
+	b, failure := startBroker(t), wire.Errorf(wire.InternalError, "the client has failed")
+	for i, c := range []struct {
+		last   wire.Performative
+		failed uint32
+	}{{&wire.End{}, 0}, {&wire.Close{}, 0}, {&wire.End{Error: failure}, 1}, {&wire.Close{Error: failure}, 1}, {nil, 1}} {
+		name, p := fmt.Sprint("q", i), b.peer()
+		b.stock(name, 1, map[string]any{"x-queue-type": "quorum"})
+		p.receive(0, name, 1)
+		if expect[*wire.Transfer](p); c.last != nil {
+			p.send(c.last)
+			p.next()
+		}
+		p.sock.Close()
+		if m := b.expectBody(b.receiverOn(b.session(), name, amqp.ReceiverOptions{}), 0); m.Header.DeliveryCount != c.failed {
+			t.Errorf("after %+v the delivery-count is %d", c.last, m.Header.DeliveryCount)
+		}
+	}
+}

@@ -104,7 +104,12 @@ func (k *coordinator) discharge(id []byte, fails bool) error {
 		return err // the end of the connection requeues what the commit has not settled
 	}
 	tx.rollBack(queue.Nacked)
-	return &wire.Error{Condition: rolledBack, Description: "the transaction was rolled back: " + e.Description, Info: e.Info}
+	e.Description = "the transaction was rolled back: " + e.Description
+	// Qpid JMS reports the specification's condition as a result in doubt, and any other as a rollback.
+	if !c.isQpidJMS {
+		e.Condition = rolledBack
+	}
+	return e
 }
 
 func (k *coordinator) rollBackAll(why queue.Why) {

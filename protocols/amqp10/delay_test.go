@@ -54,7 +54,7 @@ func TestDeliveryTimeHoldsAMessageBackAcrossAPowerCut(t *testing.T) {
 	r, err := b.session().NewReceiver(b.ctx, "q", &amqp.ReceiverOptions{Credit: 4})
 	b.check(err)
 	for range 4 {
-		if m, err := r.Receive(b.ctx, nil); err != nil || m.Value != "body" {
+		if m, err := r.Receive(b.ctx, nil); err != nil || m.Value != "body" || m.Annotations["x-opt-delivery-delay"] != nil {
 			t.Fatalf("got %+v, %v", m, err)
 		}
 	}

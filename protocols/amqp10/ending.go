@@ -17,10 +17,13 @@ const lingerMax = time.Second
 func (c *connection) end(err error) {
 	switch {
 	case errors.Is(err, errClosed):
-		c.publisher.flush() // a failure is told in the outcomes
+		var answer wire.Close
+		if err := c.publisher.flush(); err != nil {
+			answer.Error = explain(err)
+		}
 		c.takeDown(queue.ChannelClosed)
 		c.pulse.stop()
-		c.write(&wire.Close{})
+		c.write(&answer)
 	case is[*wire.Error](err):
 		e := explain(err)
 		c.sayGoodbye(e)
@@ -62,7 +65,7 @@ func (c *connection) sayGoodbye(e *wire.Error) {
 		logf = c.srv.o.log.Errorf
 	}
 	logf("connection %s: closing: %v", c.name, e)
-	c.publisher.flush() // a failure is told in the outcomes
+	c.publisher.flush() // the connection ends anyway
 	for _, s := range c.sessions {
 		s.silence()
 	}
@@ -103,7 +106,7 @@ func (c *connection) takeDown(why queue.Why) {
 		c.giveUp()
 	}
 	if err := c.publisher.finish(); err != nil {
-		c.srv.o.log.Warnf("connection %s: messages published at the end, which were not accepted, are lost: %v", c.name, err)
+		c.srv.o.log.Warnf("connection %s: messages published at the end, which were not accepted, may be lost: %v", c.name, err)
 	}
 	if c.hasOwn {
 		if err := c.srv.o.Queues.OwnerGone(c.waits, c.owner); err != nil {

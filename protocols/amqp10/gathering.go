@@ -197,14 +197,7 @@ func (p *publisher) reroute(g *gathering, txn logstore.Txn) error {
 }
 
 // tell sends the outcomes of a commit, with one frame for each run of deliveries that have the same.
-// If the commit has failed, all messages are rejected.
-func (c *connection) tell(receipts []receipt, failure error) {
-	if failure != nil {
-		reason := explain(failure)
-		for i := range receipts {
-			receipts[i].outcome, receipts[i].reason = wire.Rejected, reason
-		}
-	}
+func (c *connection) tell(receipts []receipt) {
 	for len(receipts) > 0 {
 		next, n := receipts[0], 0
 		for ; n < len(receipts) && receipts[n] == next; n++ {

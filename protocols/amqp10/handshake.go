@@ -116,6 +116,8 @@ func (c *connection) admit(open *wire.Open) error {
 		c.name += fmt.Sprintf(" (%.*q)", nameShown, about.Name)
 	}
 	c.listed.SetAbout(about)
+	product, _ := open.Properties.Get("product").Text()
+	c.isQpidJMS = string(product) == "QpidJMS"
 
 	c.vhost = defaultVhost
 	if name, ok := strings.CutPrefix(open.Hostname, vhostPrefix); ok {

@@ -19,7 +19,7 @@ func (c *connection) register() error {
 }
 
 func (c *connection) closeForOperator(reason string) {
-	c.post(func() error { return raise(wire.ConnectionForced, "%s", reason) })
+	c.post(func() error { return raise(wire.ConnectionForced, "Connection forced: %s", reason) })
 	// The reader may be waiting for room on the disk, or for a client that does not read.
 	time.AfterFunc(2*c.srv.limits.CloseTimeout, func() {
 		if c.waits.Err() == nil {

@@ -139,7 +139,11 @@ func (p *producer) publish(d *arrival, payload []byte) error {
 	c := p.l.s.c
 	c.charge(quota.Produce, len(payload))
 	var m message.Published
-	if err := p.prepare(payload, &m); err != nil {
+	err := p.prepare(payload, &m)
+	if err == nil && slices.ContainsFunc(c.intake.route.Queues, needsPriority) {
+		err = c.namePriority(&m)
+	}
+	if err != nil {
 		return p.refuse(d, err)
 	}
 	t, o := &c.intake, &c.srv.o
@@ -194,6 +198,25 @@ func (p *producer) prepare(payload []byte, m *message.Published) error {
 		return nil
 	}
 	if err := c.findQueue(p.target.address); err != nil {
+		return err
+	}
+	return c.findRoute(m)
+}
+
+// needsPriority reports whether a queue ranks a message without a priority otherwise than AMQP 1.0
+// does. The queues behind the inbox of delayed messages are not known yet.
+func needsPriority(t *topic.Topic) bool {
+	p := t.Priorities
+	return t.Internal || p != nil && p.Default != min(message.DefaultPriority10, p.Max)
+}
+
+// namePriority prepares a message again with the default priority, which clients leave out.
+func (c *connection) namePriority(m *message.Published) error {
+	t := &c.intake
+	if !t.sections.NamePriority() {
+		return nil
+	}
+	if err := t.converter.ToPublished(&t.sections, m); err != nil {
 		return err
 	}
 	return c.findRoute(m)
@@ -265,20 +288,18 @@ func (p *producer) giveBack(d *arrival, reason error) error {
 }
 
 // refuse rejects a message. It returns an error, which detaches the link, if the client would not
-// learn of the refusal otherwise, or if the link's target is gone.
+// learn of the refusal otherwise, or if the link's target is gone. The broker's own errors give no
+// outcome and end the connection, so that the client sends the message again.
 func (p *producer) refuse(d *arrival, err error) error {
 	p.l.s.c.transactions.doom(d.txn, err)
 	if !p.relays && (is[*topic.UnknownError](err) || is[*exchange.UnknownError](err)) {
 		return p.giveBack(d, raise(wire.ResourceDeleted, "%s", explain(err).Description))
 	}
-	if d.settled {
+	e := explain(err)
+	if d.settled || isBrokers(e) {
 		return err
 	}
-	e := explain(err)
 	p.l.s.c.countOutcomes(wire.Rejected, 1)
 	p.settle(d, wire.State{Kind: wire.Rejected, Error: e})
-	if isBrokers(e) {
-		return err
-	}
 	return nil
 }

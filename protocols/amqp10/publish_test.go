@@ -136,6 +136,9 @@ func TestRefusedTargetsKeepTheSession(t *testing.T) {
 			t.Errorf("%s: got %v, want %s", address, err, condition)
 		}
 	}
+	if _, err := s.NewSender(b.ctx, "theirs", nil); !strings.Contains(err.Error(), "amq.default") {
+		t.Errorf("%v does not name the right that is missing", err)
+	}
 	b.check(b.sender(s, "mine").Send(b.ctx, amqp.NewMessage(nil), nil))
 }
 
@@ -296,4 +299,20 @@ func TestWhatIsNotServedIsRefusedByName(t *testing.T) {
 	p.attachSender(0, targetAt("q"))
 	p.transfer(wire.Transfer{MessageFormat: wire.Some(0x80013700)}, dataSection("batch"))
 	refusedAs("message-format")
+}
+
+// Clients leave the priority out if it is 4, which is the default.
+func TestDefaultPriorityRanksBetweenThreeAndFive(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	b.declare("q", map[string]any{"x-max-priority": 9})
+	s := b.session()
+	l := b.sender(s, "q")
+	for _, priority := range []uint8{1, 4, 3, 5} {
+		b.check(l.Send(b.ctx, &amqp.Message{Header: &amqp.MessageHeader{Priority: priority}, Data: [][]byte{{'0' + priority}}}, nil))
+	}
+	r := b.receiverOn(s, "q", amqp.ReceiverOptions{Credit: 4})
+	for _, priority := range []int{5, 4, 3, 1} {
+		b.expectBody(r, priority)
+	}
 }

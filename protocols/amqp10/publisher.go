@@ -138,21 +138,17 @@ func (p *publisher) run() {
 	}
 }
 
-// storeAndTell commits a gathering, tells its outcomes and empties it. The error ends the connection.
+// storeAndTell commits a gathering, tells its outcomes and empties it. An error ends the connection
+// without outcomes, because none of them says that a message may be stored or not.
 func (p *publisher) storeAndTell(g *gathering) error {
 	c, wait := p.c, logstore.Durable
 	if len(g.receipts) == 0 {
 		wait = logstore.Relaxed
 	}
 	err := p.store(g, wait)
-	c.srv.counts.unroutable.Add(g.unroutable)
-	c.tell(g.receipts, err)
-	if isOutOfTouch(err) && !c.isGone() {
-		// A client with outcomes can send again. To the others nothing was promised.
-		if unsure := g.count - len(g.receipts); unsure > 0 {
-			c.srv.o.log.Warnf("connection %s: %d messages that were sent settled may be lost: %v", c.name, unsure, err)
-		}
-		err = nil
+	if err == nil {
+		c.srv.counts.unroutable.Add(g.unroutable)
+		c.tell(g.receipts)
 	}
 	g.reset()
 	return err

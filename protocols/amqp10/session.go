@@ -26,6 +26,7 @@ type session struct {
 	links     map[uint32]*link // changes through connection.show
 	last      *link            // that the last transfer was for
 	released  bool
+	leaves    bool // the client has ended the session or the connection without an error
 
 	nextIncomingID atomic.Uint32 // the transfer-id of the client's next frame
 	sinceWindow    int           // transfer frames since the reader renewed the window
@@ -69,7 +70,8 @@ func (c *connection) begin(channel uint16, b *wire.Begin) error {
 
 // take acts on a frame of the session. The caller passes the error to fail.
 func (s *session) take(f frame) error {
-	if _, ends := f.performative.(*wire.End); ends {
+	if end, ends := f.performative.(*wire.End); ends {
+		s.leaves = end.Error == nil
 		s.end(nil)
 		s.forget()
 		return nil
@@ -118,7 +120,7 @@ func (s *session) end(e *wire.Error) {
 	if s.silent {
 		return
 	}
-	s.c.publisher.flush() // a failure is told in the outcomes
+	s.c.publisher.flush() // after a failure the publisher ends the connection
 	s.silence()
 	s.release(requeueReason(e))
 	for _, l := range s.links {

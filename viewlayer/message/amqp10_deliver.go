@@ -121,6 +121,8 @@ func (s *headersSeen) replaces(name []byte) bool {
 	switch string(name) {
 	case HeaderExchange, HeaderRoutingKey:
 		return true
+	case annotationDelay: // a consumer that forwards the message must not delay it again
+		return true
 	case annotationDeaths, HeaderDeath:
 		return s.hasDied()
 	}

@@ -119,6 +119,7 @@ func (c *AMQP10) readMaps(s *Sections) {
 			text, _ := v.Text()
 			c.set(FlagType, text)
 		case HeaderExchange, HeaderRoutingKey, HeaderDeath, annotationDeaths: // of an earlier delivery
+		case annotationDelay: // it is used up when the message is delivered
 		default:
 			if isAnnotation(name) {
 				hasKey = hasKey || string(name) == HeaderRecordKey && !v.IsNull()

@@ -83,6 +83,20 @@ func (s *Sections) Parse(payload []byte) error {
 	return nil
 }
 
+// DefaultPriority10 is the priority of a message of AMQP 1.0 that names none.
+const DefaultPriority10 = 4
+
+var defaultPriority10 = amqptype.MustParse(amqptype.AppendUbyte(nil, DefaultPriority10))
+
+// NamePriority gives the message the default priority, and reports false if it has one already.
+func (s *Sections) NamePriority() bool {
+	if !s.priority.IsNull() {
+		return false
+	}
+	s.priority = defaultPriority10
+	return true
+}
+
 func (s *Sections) has(code uint64) bool { return s.seen&(1<<(code-sectionHeader)) != 0 }
 
 // take notes a section, and reports whether its types are right. A consumer's library would fail on
