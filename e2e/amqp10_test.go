@@ -78,7 +78,10 @@ func TestAMQP10ShowsInTheAPIAndTheMetricsAndEndsInOrder(t *testing.T) {
 	_, port, _ := strings.Cut(shows("connections?columns=peer_port"), ":")
 	name := "127.0.0.1:" + strings.TrimRight(port, "}]\n") + " -> " + b.AMQP + " (1)"
 	shows("channels/"+url.PathEscape(name), `"address":"orders"`, `"role":"sender"`, `"delivery_count":1`)
-	for _, metric := range []string{`polylog_amqp_connections{version="1.0"}`, "polylog_amqp_links", "polylog_amqp_channels", "polylog_amqp_confirmed_total"} {
+	for _, metric := range []string{
+		`rabbitmq_global_publishers{protocol="amqp10"}`, `rabbitmq_global_messages_received_total{protocol="amqp10"}`,
+		`polylog_amqp_connections{version="1.0"}`, "polylog_amqp_links", "polylog_amqp_channels", "polylog_amqp_confirmed_total",
+	} {
 		if n, err := figureOf(b, metric); n != 1 {
 			t.Errorf("%s is %v, %v", metric, n, err)
 		}

@@ -65,8 +65,11 @@ func (f *amqpFront) Drain(ctx context.Context) error {
 }
 
 // Figures returns the sums of both versions. A session of 1.0 counts as a channel.
-func (f *amqpFront) Figures() amqp.Figures {
-	sum, v1 := f.Server.Figures(), f.v1.Figures()
+func (f *amqpFront) Figures() amqp.Figures { return f.figuresWith(f.v1.Figures()) }
+
+// figuresWith is Figures with one reading of 1.0's, which the caller can subtract again.
+func (f *amqpFront) figuresWith(v1 amqp10.Figures) amqp.Figures {
+	sum := f.Server.Figures()
 	sum.Connections += v1.Connections
 	sum.Channels += v1.Sessions
 	sum.Consumers += v1.Consumers

@@ -54,8 +54,8 @@ func (g *Gateway) snapshot() *metrics.Snapshot {
 		})
 	}
 	if g.amqp != nil {
-		f := g.amqp.Figures()
-		s.AMQP, s.AMQP10 = &f, g.amqp.v1.Figures()
+		s.AMQP10 = g.amqp.v1.Figures()
+		s.AMQP = new(g.amqp.figuresWith(s.AMQP10))
 	}
 	if g.kafka != nil {
 		f := g.kafka.Figures()

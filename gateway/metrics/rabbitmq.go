@@ -2,6 +2,7 @@ package metrics
 
 import (
 	"github.com/polylog-broker/polylog/protocols/amqp"
+	"github.com/polylog-broker/polylog/protocols/amqp10"
 	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -46,6 +47,22 @@ func byProtocol(kind Kind, name, help string, ofAMQP func(*Snapshot) int64, othe
 
 func messages(name, help string, ofAMQP func(*Snapshot) int64, others func(*Snapshot, func(float64, ...string))) row {
 	return byProtocol(Counter, "messages_"+name+"_total", help, ofAMQP, others)
+}
+
+// splitOff moves the part of AMQP 1.0 in a row of byProtocol to a label of its own.
+func splitOff(r row, part func(*amqp10.Figures) int64) row {
+	whole := r.read
+	r.read = func(s *Snapshot, out func(float64, ...string)) {
+		whole(s, func(value float64, labels ...string) {
+			if labels[0] == "amqp091" {
+				v1 := float64(part(&s.AMQP10))
+				out(v1, "amqp10")
+				value = max(value-v1, 0)
+			}
+			out(value, labels...)
+		})
+	}
+	return r
 }
 
 func event(e topic.Event) func(*Snapshot) int64 {
@@ -131,14 +148,20 @@ var nodeRows = []row{
 	counter("rabbitmq_queues_created_total", "Queues and topics created.", func(s *Snapshot) int64 { return s.Node.Topics.Created }),
 	counter("rabbitmq_queues_deleted_total", "Queues and topics deleted.", func(s *Snapshot) int64 { return s.Node.Topics.Deleted }),
 
-	byProtocol(Gauge, "publishers", "Open channels that have published.", func(s *Snapshot) int64 { return s.Node.Inflow.Publishers }, nil),
-	byProtocol(Gauge, "consumers", "Consumers.", func(s *Snapshot) int64 { return s.AMQP.Consumers }, nil),
-	messages("received", "Messages taken from publishers of all protocols.", func(s *Snapshot) int64 { return s.AMQP.Published }, receivedByOthers),
+	splitOff(byProtocol(Gauge, "publishers", "Open channels that have published.", func(s *Snapshot) int64 { return s.Node.Inflow.Publishers }, nil),
+		func(f *amqp10.Figures) int64 { return f.Publishers }),
+	splitOff(byProtocol(Gauge, "consumers", "Consumers.", func(s *Snapshot) int64 { return s.AMQP.Consumers }, nil),
+		func(f *amqp10.Figures) int64 { return f.Consumers }),
+	splitOff(messages("received", "Messages taken from publishers of all protocols.", func(s *Snapshot) int64 { return s.AMQP.Published }, receivedByOthers),
+		func(f *amqp10.Figures) int64 { return f.Published }),
 	messages("received_confirm", "Messages published on channels with confirms.", func(s *Snapshot) int64 { return s.Node.Inflow.WithConfirm }, nil),
-	messages("confirmed", "Messages confirmed or refused to publishers.", func(s *Snapshot) int64 { return s.AMQP.Confirmed + s.AMQP.Refused }, nil),
+	splitOff(messages("confirmed", "Messages confirmed or refused to publishers.", func(s *Snapshot) int64 { return s.AMQP.Confirmed + s.AMQP.Refused }, nil),
+		func(f *amqp10.Figures) int64 { return f.Confirmed + f.Refused }),
 	messages("routed", "Copies of published messages in queues.", func(s *Snapshot) int64 { return s.Node.Inflow.Routed }, nil),
-	messages("unroutable_dropped", "Unroutable messages that were dropped.", func(s *Snapshot) int64 { return s.AMQP.Unroutable - s.AMQP.Returned }, nil),
-	messages("unroutable_returned", "Unroutable messages that were returned.", func(s *Snapshot) int64 { return s.AMQP.Returned }, nil),
+	splitOff(messages("unroutable_dropped", "Unroutable messages that were dropped.", func(s *Snapshot) int64 { return s.AMQP.Unroutable - s.AMQP.Returned }, nil),
+		func(f *amqp10.Figures) int64 { return f.Unroutable - f.Returned }),
+	splitOff(messages("unroutable_returned", "Unroutable messages that were returned.", func(s *Snapshot) int64 { return s.AMQP.Returned }, nil),
+		func(f *amqp10.Figures) int64 { return f.Returned }),
 	messages("delivered", "Messages sent to clients of all protocols.", func(s *Snapshot) int64 { return s.Node.Topics.Out() }, deliveredByOthers),
 	messages("delivered_consume_manual_ack", "Messages sent to consumers that acknowledge.", event(topic.Delivered), nil),
 	messages("delivered_consume_auto_ack", "Messages sent to consumers that do not, and to those of Kafka and MQTT.", event(topic.DeliveredNoAck), deliveredByOthers),
@@ -146,6 +169,7 @@ var nodeRows = []row{
 	messages("delivered_get_auto_ack", "Messages got without acknowledgement.", event(topic.GotNoAck), nil),
 	messages("get_empty", "Gets that found their queue empty.", event(topic.GotNothing), nil),
 	messages("redelivered", "Deliveries that were marked as redelivered.", event(topic.Redelivered), nil),
-	messages("acknowledged", "Messages acknowledged by consumers.", func(s *Snapshot) int64 { return s.AMQP.Acknowledged }, nil),
+	splitOff(messages("acknowledged", "Messages acknowledged by consumers.", func(s *Snapshot) int64 { return s.AMQP.Acknowledged }, nil),
+		func(f *amqp10.Figures) int64 { return f.Acknowledged }),
 	{Description: Description{"rabbitmq_message_size_bytes", "Sizes of the bodies that were published by AMQP.", Histogram, []string{"protocol"}}},
 }

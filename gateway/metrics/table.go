@@ -295,7 +295,7 @@ var rows = append([]row{
 	{Description{"polylog_amqp_connections", "Open connections by the version of AMQP. The other AMQP metrics count both versions, and a session of 1.0 as a channel.", Gauge, []string{"version"}},
 		func(s *Snapshot, out func(float64, ...string)) {
 			if s.AMQP != nil {
-				out(float64(max(s.AMQP.Connections-s.AMQP10.Connections, 0)), "0-9-1")
+				out(float64(s.AMQP.Connections-s.AMQP10.Connections), "0-9-1")
 				out(float64(s.AMQP10.Connections), "1.0")
 			}
 		}},

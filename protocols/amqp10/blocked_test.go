@@ -33,7 +33,7 @@ func (p *peer) blockPublishing(handle uint32) {
 
 func TestBlockedPublisherGetsNoCreditAndItsConnectionGoesOn(t *testing.T) {
 	t.Parallel()
-	b := startBroker(t)
+	b := startBroker(t, func(o *Options) { o.Limits.PublishBytes = 64 << 10 }) // less than the credit takes
 	b.declare("q", nil)
 	b.declare("work", nil)
 	b.check(b.sender(b.session(), "work").Send(b.ctx, amqp.NewMessage([]byte("job")), nil))
@@ -44,7 +44,7 @@ func TestBlockedPublisherGetsNoCreditAndItsConnectionGoesOn(t *testing.T) {
 	defer free()
 	p.blockPublishing(1)
 	for range credit {
-		p.transfer(wire.Transfer{}, dataSection("waits"))
+		p.transfer(wire.Transfer{}, dataSection(string(make([]byte, 1000))))
 	}
 	p.send(&wire.Flow{IncomingWindow: 9, Handle: wire.Some(0), Echo: true})
 	if f := expect[*wire.Flow](p); f.LinkCredit.Value != 0 || f.DeliveryCount.Value != credit {

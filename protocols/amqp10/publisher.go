@@ -53,7 +53,7 @@ func (p *publisher) add(m *message.Published, to *exchange.Route, r receipt) err
 	if p.filling == nil {
 		p.filling = newGathering(o)
 	}
-	for p.err == nil && p.filling.isFull(to, p.window()) {
+	for p.err == nil && p.filling.isFull(to, p.capacity()) {
 		p.idle.Wait()
 	}
 	if p.err != nil {
@@ -74,8 +74,21 @@ func (p *publisher) add(m *message.Published, to *exchange.Route, r receipt) err
 	return nil
 }
 
-// window returns the bytes that a gathering may have. The lock is held.
+// window returns the bytes that a gathering usually has at most. The lock is held.
 func (p *publisher) window() int { return p.storing.Window(p.c.srv.limits.PublishBytes) }
+
+// blockedFactor is how much more than usual a blocked publisher gathers.
+const blockedFactor = 8
+
+// capacity returns the bytes beyond which the reader waits. A blocked publisher takes more while the
+// budget has room, so that its links can use up their credit, and the reader goes on serving
+// consumers. The lock is held.
+func (p *publisher) capacity() int {
+	if p.blocked {
+		return p.storing.Window(blockedFactor * p.c.srv.limits.PublishBytes)
+	}
+	return p.window()
+}
 
 // room returns the bytes for which a link may get credit. After it has returned 0, the reader will
 // be told when there is room again.

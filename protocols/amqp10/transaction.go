@@ -227,6 +227,9 @@ func (c *connection) routeAll(published *spool) (messages *publish.Gathering, un
 		if err := o.Router.Route(c.vhost, m, &to); err != nil {
 			return nil, 0, err
 		}
+		if len(to.Queues) == 0 && len(m.Exchange) == 0 {
+			return nil, 0, raise(wire.ResourceDeleted, "queue '%s' was deleted", m.RoutingKey)
+		}
 		if len(to.Queues) == 0 {
 			unroutable++
 		}

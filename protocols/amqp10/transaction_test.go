@@ -129,6 +129,16 @@ func TestFullQueueRollsTheWholeTransactionBack(t *testing.T) {
 	w.isUndone()
 }
 
+func TestDeletedQueueRollsTheWholeTransactionBack(t *testing.T) {
+	t.Parallel()
+	w := startWorker(t, nil)
+	id := w.work()
+	_, err := w.queues.Delete(w.ctx, "/", "out", "", false, false)
+	w.check(err)
+	w.told(w.discharge(id, false).Error, rolledBack)
+	w.ready("in", 1)
+}
+
 func TestRejectedMessageDoomsItsTransaction(t *testing.T) {
 	t.Parallel()
 	w := startWorker(t, nil)
