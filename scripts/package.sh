@@ -26,7 +26,7 @@ build "$work/polylog" # for this machine, to print the completion scripts
 
 # The chart and the manifest of a release name its image.
 mkdir "$work/deploy" "$work/chart"
-cp deploy/prometheus-alerts.yaml deploy/grafana-dashboard.json "$work/deploy"
+cp deploy/prometheus-alerts.yaml deploy/grafana-dashboard.json deploy/compose-tiered.yml "$work/deploy"
 sed "s|registry.example.org/polylog:VERSION|$image:$version|" deploy/kubernetes.yaml >"$work/deploy/kubernetes.yaml"
 cp -RL deploy/chart "$work/chart/polylog"
 cp LICENSE "$work/chart/polylog"
@@ -34,6 +34,7 @@ sed -e '/^#/d' -e "s/^version: .*/version: $chart_version/" -e "s/^appVersion: .
 	deploy/chart/Chart.yaml >"$work/chart/polylog/Chart.yaml"
 sed "s|^  repository: .*|  repository: $image|" deploy/chart/values.yaml >"$work/chart/polylog/values.yaml"
 tar -C "$work/chart" -czf "$out/polylog-$version-chart.tgz" polylog
+mv "$work/chart/polylog" "$work/deploy/chart" # The manual links to its values.
 
 made=("polylog-$version-chart.tgz") binaries=()
 for platform in "$@"; do

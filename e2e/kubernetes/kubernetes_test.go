@@ -59,7 +59,9 @@ func testDefaults(n *namespace) {
 		n.t.Error("the secret or the pods have changed")
 	}
 
-	n.run("helm uninstall polylog --wait; kubectl wait --for delete pod -l app=polylog --timeout 2m; " + install)
+	n.run("helm uninstall polylog --wait; kubectl wait --for delete pod -l app=polylog --timeout 2m")
+	n.refuses(install+"--set replicas=1", "data-polylog-2 is left")
+	n.run(install)
 	n.settle(3)
 	n.shows("kubectl exec polylog-0 -- /polylog queue peek hello", "Hello")
 

@@ -111,5 +111,13 @@
   {{- if and $was (ne $was (include "polylog.persistence" $)) }}
     {{- fail (printf "persistence was %q, and a StatefulSet cannot change it: enlarge the claims, run 'kubectl delete statefulset %s --cascade=orphan', and upgrade again" $was $name) }}
   {{- end }}
+{{- else }}
+  {{- /* After an uninstall, only the claims tell how many members the cluster has. */}}
+  {{- range $index := list 4 3 2 1 }}
+    {{- $claim := printf "data-%s-%d" $name $index }}
+    {{- if and (ge $index $new) (lookup "v1" "PersistentVolumeClaim" $.Release.Namespace $claim) }}
+      {{- fail (printf "replicas is %d, but the claim %s is left from a larger cluster: continue with that cluster's replicas, or delete all its claims to begin anew" $new $claim) }}
+    {{- end }}
+  {{- end }}
 {{- end }}
 {{- end }}
