@@ -134,6 +134,13 @@ func (st *state) hasManifest() (has bool) {
 	return has
 }
 
+// hasEmptiedManifest reports whether the manifest had entries since the store was opened, and has none.
+func (s *Store) hasEmptiedManifest() bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.st.uploads > 0 && !s.st.hasManifest()
+}
+
 // liveIn counts the live offsets of a range. A dropped shard has none.
 func (st *state) liveIn(id Shard, r Range) int64 {
 	sh := st.shards.get(id)

@@ -307,9 +307,14 @@ func TestOnlyDeadObjectsAreForgotten(t *testing.T) {
 	}
 	x.want = x.want[39:]
 	x.expectAll()
+	x.checkpointAndClean(2)
 	mustCommit(t, x.Store, DropShard(x.sh))
 	if err := x.ForgetObjects(t.Context(), x.Objects(x.sh), Txn{}); err != nil || x.Count(ManifestPrefix) != 0 {
 		t.Errorf("%d keys are left (%v)", x.Count(ManifestPrefix), err)
+	}
+	mustClose(t, x.Store)
+	if versions := x.checkpointVersions(); string(versions) != "\x01\x01" {
+		t.Errorf("without a manifest, the checkpoints have the versions %v", versions)
 	}
 }
 

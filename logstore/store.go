@@ -233,5 +233,9 @@ func (s *Store) finish() error {
 		return f // what is in memory is ahead of the disk, and must not be written down
 	}
 	defer s.holdRest()
-	return errors.Join(s.takeCheckpoint(), s.spares.close(), s.unmark(0, segment.MaxID))
+	err := s.takeCheckpoint()
+	if err == nil && s.hasEmptiedManifest() {
+		err = s.takeCheckpoint() // an older program refuses the log while either checkpoint names an object
+	}
+	return errors.Join(err, s.spares.close(), s.unmark(0, segment.MaxID))
 }

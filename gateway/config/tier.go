@@ -1,6 +1,9 @@
 package config
 
-import "time"
+import (
+	"path/filepath"
+	"time"
+)
 
 // Tier configures tiered storage.
 type Tier struct {
@@ -21,8 +24,19 @@ type Tier struct {
 
 // checkTier checks the settings of tiered storage against each other.
 func (l *loader) checkTier() {
+	if _, _, isS3 := l.c.Tier.S3(); !isS3 && l.c.Tier.URL != "" && liesIn(l.c.Tier.URL, l.c.Data) {
+		l.wrong("%s: tier.url lies in the data directory, and would be moved or erased with it; name another directory", l.c.Source("tier.url"))
+	}
 	l.checkS3()
 	if c := l.c; c.Tier.URL == "" && c.Tier.Default {
 		c.Warnings = append(c.Warnings, "tier.default has no effect, because tier.url names no bucket")
 	}
+}
+
+// liesIn reports whether a path is a directory or lies below it, judging by their names.
+func liesIn(path, dir string) bool {
+	path, pathErr := filepath.Abs(path)
+	dir, dirErr := filepath.Abs(dir)
+	below, err := filepath.Rel(dir, path)
+	return pathErr == nil && dirErr == nil && err == nil && filepath.IsLocal(below)
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore/bucket"
+	"github.com/polylog-broker/polylog/logstore/revision"
 )
 
 // IncompleteError means that a bucket lacks objects that have live records of the log.
@@ -23,6 +24,9 @@ func (e *IncompleteError) Error() string {
 // Without force, the error is an *IncompleteError if objects are missing, since the bucket may then
 // be the wrong one.
 func (o *Owner) Adopt(ctx context.Context, force bool) error {
+	if !o.store.AllHaveRevision(revision.Tiers) {
+		return ErrNotUpgraded
+	}
 	if force || len(o.liveObjects()) == 0 {
 		if err := o.initBucket(ctx); err != nil {
 			return err

@@ -10,6 +10,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/bucket"
 	"github.com/polylog-broker/polylog/logstore/logging"
+	"github.com/polylog-broker/polylog/logstore/revision"
 )
 
 var (
@@ -18,11 +19,18 @@ var (
 	// ErrNoRound means that the leader has not written to the bucket yet.
 	ErrNoRound = errors.New("the bucket has nothing of this broker yet")
 
+	// ErrNotUpgraded means that a program may read this log that knows nothing of the bucket.
+	ErrNotUpgraded = errors.New("the bucket is used once all members of the cluster have joined and are upgraded, " +
+		"and without storage.downgradable")
+
 	errOtherBucket = errors.New("this is not the bucket that the broker has used before")
 )
 
 // notOwnerPause is how soon a copy looks again whether it has been adopted.
 const notOwnerPause = 5 * time.Second
+
+// upgradePause is how soon the leader looks again whether all members have joined and are upgraded.
+const upgradePause = 250 * time.Millisecond
 
 // OwnerOptions are the settings of an Owner. Cluster, Now and Token are required.
 type OwnerOptions struct {
@@ -126,6 +134,9 @@ func (o *Owner) note(err error) {
 
 // compare reads both rounds. m is empty if the bucket has none and this log may write the first.
 func (o *Owner) compare(ctx context.Context) (r round, m mark, err error) {
+	if !o.store.AllHaveRevision(revision.Tiers) {
+		return r, m, ErrNotUpgraded
+	}
 	m, markErr := o.readMark(ctx)
 	absent := errors.Is(markErr, bucket.ErrNotFound) || errors.Is(markErr, bucket.ErrNoBucket)
 	if markErr != nil && !absent {
@@ -227,8 +238,8 @@ func (o *Owner) Probe(ctx context.Context) error {
 // owns the bucket.
 func (o *Owner) Look(ctx context.Context) error {
 	r, m, err := o.compare(ctx)
-	if err == nil && (m.Token == "" || m.Token != r.Token) {
-		err = o.Status().Trouble // the leader knows why it could not write
+	if last := o.Status().Trouble; err == nil && (m.Token == "" || m.Token != r.Token) && !errors.Is(last, ErrNotUpgraded) {
+		err = last // the leader knows why it could not write
 	}
 	if err == nil && m.Token == "" {
 		err = ErrNoRound

@@ -68,6 +68,8 @@ func (o *Owner) SnapshotIfDue(ctx context.Context) (next time.Duration, err erro
 	}
 	if _, err = o.takeSnapshot(ctx, func(int64, int64) {}); errors.Is(err, ErrNotOwner) {
 		return notOwnerPause, nil
+	} else if errors.Is(err, ErrNotUpgraded) {
+		return upgradePause, nil
 	}
 	return 0, err
 }

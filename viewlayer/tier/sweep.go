@@ -47,6 +47,8 @@ func (o *Owner) Sweep(ctx context.Context) (next time.Duration, err error) {
 	missing, err := o.sweep(ctx)
 	if errors.Is(err, ErrNotOwner) {
 		return notOwnerPause, nil
+	} else if errors.Is(err, ErrNotUpgraded) {
+		return upgradePause, nil
 	}
 	next = min(max(o.opts.Keep/2, time.Second), sweepInterval)
 	if missing > 0 {

@@ -11,7 +11,6 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/logging"
-	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -202,14 +201,8 @@ func (u *Uploader) upload(ctx context.Context, due []*duePartition) (moved bool,
 	return moved, failed
 }
 
-var errNotUpgraded = errors.New("records move once all members of the cluster are upgraded, " +
-	"and without storage.downgradable")
-
 // permit returns the round in which an object may be uploaded now.
 func (u *Uploader) permit(ctx context.Context) (Round, error) {
-	if !u.store.AllHaveRevision(revision.Tiers) {
-		return Round{}, errNotUpgraded
-	}
 	round, err := u.opts.Owner.Confirm(ctx)
 	if err != nil {
 		return round, err

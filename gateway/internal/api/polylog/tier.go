@@ -54,6 +54,9 @@ func adopt(p *httpcall.Parameters) action {
 		if errors.As(err, new(*tier.IncompleteError)) {
 			return nil, httpcall.Refuse(http.StatusConflict, "%v; check tier.url, or adopt it all the same with -force", err)
 		}
+		if errors.Is(err, tier.ErrNotUpgraded) {
+			return nil, httpcall.Refuse(http.StatusConflict, "%v", err)
+		}
 		return api.NoContent, err
 	}
 }
