@@ -3,6 +3,7 @@ package e2e
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -82,9 +83,13 @@ func TestAMQP10ShowsInTheAPIAndTheMetricsAndEndsInOrder(t *testing.T) {
 		`rabbitmq_global_publishers{protocol="amqp10"}`, `rabbitmq_global_messages_received_total{protocol="amqp10"}`,
 		`polylog_amqp_connections{version="1.0"}`, "polylog_amqp_links", "polylog_amqp_channels", "polylog_amqp_confirmed_total",
 	} {
-		if n, err := figureOf(b, metric); n != 1 {
-			t.Errorf("%s is %v, %v", metric, n, err)
-		}
+		await(t, metric, func() error {
+			n, err := figureOf(b, metric)
+			if err == nil && n != 1 {
+				err = fmt.Errorf("it is %v", n)
+			}
+			return err
+		})
 	}
 
 	must(t, b.Stop())

@@ -209,7 +209,9 @@ func TestClientThatNeverReadsIsClosed(t *testing.T) {
 	b := startBroker(t, func(o *Options) {
 		o.Limits = Limits{WriteBytes: 64 << 10, WriteTimeout: 50 * time.Millisecond, Heartbeat: -1}
 	})
-	p := b.peer()
+	p := b.connect()
+	open := wire.AppendFrame([]byte(wire.HeaderAMQP), 0, &wire.Open{ContainerID: "c", MaxFrameSize: 1 << 20})
+	p.raw(wire.AppendFrame(open, 0, &wire.Begin{}))
 	attach := &wire.Attach{Name: strings.Repeat("n", 100<<10), Target: targetAt("")}
 	frames := wire.AppendFrame(wire.AppendFrame(nil, 0, attach), 0, &wire.Detach{Closed: true})
 	for sent := 0; ; sent += len(frames) {
