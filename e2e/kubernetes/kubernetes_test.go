@@ -67,7 +67,9 @@ func testDefaults(n *namespace) {
 
 	n.run("kubectl delete statefulset polylog --cascade=foreground; kubectl create -f - <<END" + example(n.t, "A lost majority") + "END")
 	n.run("kubectl wait pod/recover --for jsonpath={.status.phase}=Succeeded --timeout 2m")
-	n.run("kubectl delete pod recover; kubectl delete pvc data-polylog-1 data-polylog-2; " + upgrade)
+	n.run("kubectl delete pod recover; kubectl delete pvc data-polylog-1 data-polylog-2")
+	n.refuses(upgrade+"--set replicas=5", "start with 3")
+	n.run(upgrade + "--set replicas=3")
 	n.settle(3)
 	n.shows("kubectl exec polylog-2 -- /polylog queue peek hello", "Hello")
 }
@@ -163,8 +165,12 @@ END
 	n.eventually(probe+ca, crossed)
 	n.shows("kubectl get pod polylog-0 -o jsonpath=restarts={..restartCount}", "restarts=0")
 
-	n.follow(n.run(upgrade + "--set replicas=3"))
+	n.refuses(upgrade+"--set replicas=5", "grow to 3 first")
+	notes := n.run(upgrade + "--set replicas=3")
+	n.refuses(upgrade+"--set replicas=5", "grow to 3 first")
+	n.follow(notes)
 	n.settle(3)
+	n.run(upgrade + "--set replicas=5 --dry-run=server")
 	n.shows(probe+ca, crossed)
 	n.shows("kubectl exec polylog-2 -- /polylog topic list", "kept")
 }

@@ -97,11 +97,16 @@
 {{- define "polylog.checkChange" -}}
 {{- $name := include "polylog.name" . }}
 {{- $new := int .Values.replicas }}
+{{- /* Three empty nodes found a new cluster, so there must never be that many beside a node with data. */}}
+{{- $first := lookup "v1" "Pod" .Release.Namespace (print $name "-0") }}
+{{- $isAlone := and $first (not (contains "POLYLOG_CLUSTER_SEEDS" (toJson $first.spec))) }}
 {{- with include "polylog.running" . | fromJson }}
   {{- $old := int .spec.replicas }}
   {{- $last := printf "%s-%d" $name (sub $old 1) }}
   {{- if and (gt $old 1) (eq $new 1) }}
     {{- fail "replicas: a cluster cannot shrink to one node" }}
+  {{- else if and (gt $new 3) (or (eq $old 1) $isAlone) }}
+    {{- fail (printf "replicas: %s-0 runs alone: grow to 3 first, and wait until all three are ready" $name) }}
   {{- else if and (lt $new $old) (or (ne (sub $old $new) 1) (ne $.Values.leaving $last)) }}
     {{- fail (printf "replicas: the cluster has %d nodes, and shrinks by one at a time: set replicas=%d and leaving=%s, and follow the notes that Helm then prints" $old (sub $old 1) $last) }}
   {{- else if and (eq $old 4) (eq $new 3) (lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "data-%s-4" $name)) }}
@@ -113,11 +118,17 @@
   {{- end }}
 {{- else }}
   {{- /* After an uninstall, only the claims tell how many members the cluster has. */}}
-  {{- range $index := list 4 3 2 1 }}
+  {{- $kept := 0 }}
+  {{- range $index := list 4 3 2 1 0 }}
     {{- $claim := printf "data-%s-%d" $name $index }}
-    {{- if and (ge $index $new) (lookup "v1" "PersistentVolumeClaim" $.Release.Namespace $claim) }}
+    {{- $exists := lookup "v1" "PersistentVolumeClaim" $.Release.Namespace $claim }}
+    {{- if $exists }}{{ $kept = add1 $kept }}{{ end }}
+    {{- if and $exists (ge $index $new) }}
       {{- fail (printf "replicas is %d, but the claim %s is left from a larger cluster: continue with that cluster's replicas, or delete all its claims to begin anew" $new $claim) }}
     {{- end }}
+  {{- end }}
+  {{- if and $kept (ge (sub $new $kept) 3) }}
+    {{- fail (printf "replicas is %d, but only %d of the claims exist, and the empty nodes would found a new cluster: start with 3, and grow later" $new $kept) }}
   {{- end }}
 {{- end }}
 {{- end }}
