@@ -34,7 +34,12 @@ func (h *history) tierStep() bool {
 	}
 	switch n := h.r.IntN(10); {
 	case n < 2:
-		return h.s.Checkpoint() == nil && h.s.Checkpoint() == nil && awaitCleaning(h.t, h.s)
+		for range 2 { // Files are deleted only when neither of the two checkpoints needs them.
+			if h.s.Checkpoint() != nil {
+				return false
+			}
+		}
+		return awaitCleaning(h.t, h.s)
 	case n < 3:
 		return h.sweep()
 	}
