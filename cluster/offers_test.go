@@ -15,6 +15,8 @@ func TestOffersThatAreNotTakenAreClosed(t *testing.T) {
 	copies := &giving.p.copies
 	pieces, err := asking.p.b.nc.SubscribeSync(asking.o.subject("piece.n2"))
 	must(t, err)
+	// The test asks only once, so the server must have the other node's subscription by then.
+	must(t, giving.p.b.nc.FlushWithContext(limited(t)))
 	if o, err := asking.askForCopy(t.Context(), "", -time.Second); err == nil {
 		t.Fatalf("the offer of node '%s' has come in no time", o.Node)
 	}
