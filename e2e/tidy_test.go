@@ -284,7 +284,7 @@ func impurities(s *source) []string {
 			forbidden = impureInViews
 		}
 		for _, p := range f.imported() {
-			if belowAny(p, forbidden) {
+			if belowAny(p, forbidden) && p != "net/url" { // that package only handles text
 				found = append(found, fmt.Sprintf("%s is pure and imports %s", f.name, p))
 			}
 		}

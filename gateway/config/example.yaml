@@ -367,6 +367,14 @@ http:
   # Allowed: any text.
   secret: ""
 
+schemas:
+  # The address for the API of Confluent's Schema Registry, like :8081. Its clients log in as the broker's users.
+  # Allowed: HOST:PORT, :PORT for all addresses, or "": off.
+  listen: ""
+  # The address for the schema registry over HTTPS, like :8082.
+  # Allowed: HOST:PORT, :PORT for all addresses, or "": off.
+  listen_tls: ""
+
 tls:
   # The broker's certificate for every listen_tls, followed by its intermediate certificates. All files of TLS
   # are read again when they change.
