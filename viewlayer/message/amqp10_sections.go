@@ -56,8 +56,9 @@ type Sections struct {
 func (s *Sections) Parse(payload []byte) error {
 	*s = Sections{}
 	var last uint64
+	var parser amqptype.Parser
 	for len(payload) > 0 {
-		v, rest, err := amqptype.Parse(payload)
+		v, rest, err := parser.Parse(payload)
 		if err != nil {
 			return err
 		}

@@ -24,9 +24,18 @@ var (
 
 // Parse takes the value at the start of b, checks it, and returns what follows it.
 func Parse(b []byte) (v Value, rest []byte, err error) {
+	var p Parser
+	return p.Parse(b)
+}
+
+// Parser parses values that belong together, such as the sections of a message. WeightlessMax holds
+// for all of them together.
+type Parser struct{ weightless int }
+
+// Parse does what the function Parse does.
+func (p *Parser) Parse(b []byte) (v Value, rest []byte, err error) {
 	if rest, err = v.take(b); err == nil {
-		weightless := 0
-		err = v.check(0, &weightless)
+		err = v.check(0, &p.weightless)
 	}
 	if err != nil {
 		return Value{}, b, err
