@@ -21,6 +21,7 @@ import (
 
 	"github.com/polylog-broker/polylog/gateway/internal/api/confluent"
 	"github.com/polylog-broker/polylog/gateway/internal/api/polylog"
+	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -98,6 +99,10 @@ func (b *strictBroker) mqtt5(connect *paho.Connect, received chan<- *paho.Publis
 
 // send10 sends a message to the queue by AMQP 1.0.
 func (b *strictBroker) send10(mode amqp10.SenderSettleMode, body string) error {
+	return b.sender10(mode).Send(b.t.Context(), amqp10.NewMessage([]byte(body)), nil)
+}
+
+func (b *strictBroker) sender10(mode amqp10.SenderSettleMode) *amqp10.Sender {
 	ctx := b.t.Context()
 	conn, err := amqp10.Dial(ctx, "amqp://guest:guest@"+b.Addresses()["amqp"], nil)
 	b.must(err)
@@ -106,7 +111,7 @@ func (b *strictBroker) send10(mode amqp10.SenderSettleMode, body string) error {
 	b.must(err)
 	sender, err := session.NewSender(ctx, "/queues/strict", &amqp10.SenderOptions{SettlementMode: &mode})
 	b.must(err)
-	return sender.Send(ctx, amqp10.NewMessage([]byte(body)), nil)
+	return sender
 }
 
 // messages waits until a topic has so many messages, and returns all that it has.
@@ -236,6 +241,20 @@ func TestMessagesWithoutAnAnswerAreDiverted(t *testing.T) {
 	if status, _ := b.call("http", "guest", "GET", "/api/polylog/retained/%2F/strict%2F1", ""); status != 404 {
 		t.Errorf("the diverted message is retained: %d", status)
 	}
+}
+
+func TestARefusedSettledMessageEndsItsLink(t *testing.T) {
+	b := launchStrict(t, amqp091.Table{})
+	b.manage("PUT", "policies/%2F/trial", `{"pattern":"^strict$","definition":{"schema-invalid":"refuse"}}`)
+	sender := b.sender10(amqp10.SenderSettleModeSettled)
+	err := sender.Send(t.Context(), amqp10.NewMessage([]byte(misfit("settled"))), nil)
+	seed.Await(t, "the link is detached", func() bool {
+		if err == nil {
+			err = sender.Send(t.Context(), amqp10.NewMessage([]byte(fitting)), nil)
+		}
+		return err != nil
+	})
+	b.wantReason("a settled message", err)
 }
 
 func TestCountAndDivertAreChosenByPolicyOrSetting(t *testing.T) {

@@ -60,6 +60,7 @@ func (p *publisher) add(m *message.Published, to *exchange.Route, r receipt) err
 		return p.err
 	}
 	g := p.filling
+	number := g.messages.Len()
 	if err := g.add(m, to, r, o); err != nil {
 		return err
 	}
@@ -70,6 +71,9 @@ func (p *publisher) add(m *message.Published, to *exchange.Route, r receipt) err
 			go p.run()
 		}
 		p.work.Signal()
+	}
+	if misfit := g.messages.Misfit(number); misfit != nil && r.l == nil {
+		return misfit // only the end of the link can tell the publisher
 	}
 	return nil
 }
