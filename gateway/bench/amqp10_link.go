@@ -99,12 +99,28 @@ func (l *link10) open(n *amqpNode) error {
 	if err != nil {
 		return err
 	}
+	if open.IdleTimeout > 0 {
+		l.beat(time.Duration(open.IdleTimeout) * time.Millisecond / 2)
+	}
 	l.frameMax = int(min(open.MaxFrameSize, frameMaxWish))
 	l.tell(&wire.Begin{IncomingWindow: endlessWindow, OutgoingWindow: endlessWindow, HandleMax: math.MaxUint16})
 	if l.begin, err = await10[*wire.Begin](l); err == nil {
 		l.nextIn = l.begin.NextOutgoingID
 	}
 	return err
+}
+
+// beat sends an empty frame at each interval, until the connection is closed. A client of a slow
+// round would otherwise be taken for dead. Every write has whole frames, so none is split by this.
+func (l *link10) beat(interval time.Duration) {
+	conn := l.conn
+	var send func()
+	send = func() {
+		if _, err := conn.Write(wire.AppendFrame(nil, 0, nil)); err == nil {
+			time.AfterFunc(interval, send)
+		}
+	}
+	time.AfterFunc(interval, send)
 }
 
 func (l *link10) header(want string) error {
