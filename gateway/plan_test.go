@@ -15,10 +15,11 @@ import (
 var elsewhere = map[string]string{
 	"oauth.keys": "TestTokenLogsInWithKeysFromAFile",
 	"log.level":  "TestLogIsWrittenAsConfigured", "log.format": "TestLogIsWrittenAsConfigured",
-	"definitions": "TestDefinitionsAreLoadedAtTheStart",
-	"http.secret": "TestManualRestoresASingleNode",
-	"users":       "TestUsersOfTheFileHaveTagsAndPermissions",
-	"vhosts":      "TestKafkaClientsLogInAndGetWhatTheirACLsAllow",
+	"definitions":    "TestDefinitionsAreLoadedAtTheStart",
+	"http.secret":    "TestManualRestoresASingleNode",
+	"users":          "TestUsersOfTheFileHaveTagsAndPermissions",
+	"schemas.listen": "TestRegistryServesFranzGo", "schemas.listen_tls": "TestRegistryServesHTTPS",
+	"vhosts": "TestKafkaClientsLogInAndGetWhatTheirACLsAllow",
 }
 
 // others are values that are not the defaults.
@@ -55,8 +56,7 @@ var others = settings{
 	"tier.url": "bucket", "tier.default": "true", "tier.local_time": "81s", "tier.object_min": "82B", "tier.cache": "83MiB", "tier.keep": "84s",
 	"tier.endpoint": "http://127.0.0.1:85", "tier.region": "here", "tier.access_key": "id", "tier.secret_key": "key", "tier.credentials": "instance",
 	"tier.snapshot_interval": "86s",
-	"schemas.listen":         ":18", "schemas.listen_tls": ":19",
-	"container.guess": "true", "proxy.from": "10.0.0.1",
+	"container.guess":        "true", "proxy.from": "10.0.0.1",
 }
 
 // A key that nobody hands on would be a promise that nothing keeps.

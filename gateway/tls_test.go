@@ -19,6 +19,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/sr"
 	"go.uber.org/zap"
 
 	"github.com/polylog-broker/polylog/gateway/internal/certs"
@@ -269,5 +270,16 @@ func TestStartIsRefusedWithAnExpiredCertificate(t *testing.T) {
 	c := configure(t, i.settings(nil))
 	if _, err := New(t.Context(), Options{Config: c, Log: zap.NewNop()}); err == nil || !regexp.MustCompile(`^tls.cert: .* expired at`).MatchString(err.Error()) {
 		t.Errorf("the start: %v", err)
+	}
+}
+
+func TestRegistryServesHTTPS(t *testing.T) {
+	t.Parallel()
+	i := newIssuer(t)
+	b := registryBroker{launch(t, Options{Config: configure(t, i.settings(settings{"schemas.listen_tls": "127.0.0.1:0"}))})}
+	c, err := sr.NewClient(sr.URLs("https://"+b.Addresses()["schemas_tls"]), sr.DialTLSConfig(i.trusting()), sr.BasicAuth("guest", "guest"))
+	b.must(err)
+	if stored := b.register(c, "money", moneyProto); stored.Version != 1 {
+		t.Errorf("the registry answers %+v", stored)
 	}
 }

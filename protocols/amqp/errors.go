@@ -88,7 +88,7 @@ func explain(err error) *exception {
 	case errors.Is(err, budget.ErrFull): // as RabbitMQ answers at its limit of queues
 		return &exception{code: wire.PreconditionFailed, text: text}
 	case is[*message.TooLargeError](err), is[*publish.FullError](err), is[*publish.OverflowError](err), is[*topic.ImportError](err),
-		is[*publish.SchemaError](err):
+		is[*publish.SchemaError](err), is[*topic.MisfitError](err):
 		return &exception{code: wire.PreconditionFailed, text: text}
 	case is[*wire.SyntaxError](err), is[*message.PropertiesError](err), is[*message.TableError](err):
 		return &exception{code: wire.SyntaxErrorCode, text: text}

@@ -88,6 +88,7 @@ var errorCodes = []errorCode{
 	onType[*publish.TransactionError](codePolicyViolation),
 	onType[*publish.RecordError](codeInvalidRecord),
 	onType[*publish.SchemaError](codeInvalidRecord),
+	onType[*topic.MisfitError](codeInvalidRecord),
 	onType[*publish.TimestampError](codeInvalidTimestamp),
 	onValue("publish.ErrNotUpgraded", publish.ErrNotUpgraded, codeInvalidRecord),
 	onType[*queue.LockedError](codeTopicAuthorizationFailed),
