@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
@@ -60,6 +61,9 @@ const (
 	moveRenewal = time.Second
 	// moveCleanup bounds the attempt to resume the queue after a failed move.
 	moveCleanup = 5 * time.Second
+	// moveIdle is how long requeued messages lie untouched before a move stops waiting for the queue's
+	// consumers to take them. A consumer of AMQP 1.0 may stay without credit for ever.
+	moveIdle = 2 * time.Second
 	// handedOverMax bounds the records of requeued messages that a move hands to the group. Each is a
 	// condition.
 	handedOverMax = 2000
@@ -89,6 +93,9 @@ type moving struct {
 	q              *Queue
 	began, renewed time.Time // when the move first and last wrote its pause
 	unsettled      Unsettled // at the last look
+
+	returned      []surveyedRecord // at the last look
+	returnedSince time.Time        // when they last changed
 }
 
 func (m *moving) run(ctx context.Context) (done Moved, err error) {
@@ -253,7 +260,11 @@ func (m *moving) planHandover(ctx context.Context, t *topic.Topic, txn *logstore
 		return nil, err
 	}
 	m.unsettled = s.Unsettled
-	offsets, err := q.handoverOffsets(t, cursors, s)
+	now := q.v.now()
+	if len(s.returned) == 0 || !slices.Equal(s.returned, m.returned) {
+		m.returned, m.returnedSince = s.returned, now
+	}
+	offsets, err := q.handoverOffsets(t, cursors, s, now.Sub(m.returnedSince) >= moveIdle)
 	if err != nil {
 		return nil, err
 	}
@@ -269,10 +280,10 @@ func (m *moving) planHandover(ctx context.Context, t *topic.Topic, txn *logstore
 }
 
 // handoverOffsets returns the offset of each partition at which a group would get every unsettled
-// message and no settled one, or errUnsettled. Requeued messages for which the queue has no consumer
-// go to the group, unless settled messages lie among them in the log.
-func (q *Queue) handoverOffsets(t *topic.Topic, cursors []cursor, s survey) ([]int64, error) {
-	if len(s.Held) > 0 || s.Delayed > 0 || len(s.returned) > handedOverMax || s.Requeued > 0 && q.Consumers() > 0 {
+// message and no settled one, or errUnsettled. Requeued messages go to the group if the queue has
+// no consumer or only idle ones, unless settled messages lie among them in the log.
+func (q *Queue) handoverOffsets(t *topic.Topic, cursors []cursor, s survey, idle bool) ([]int64, error) {
+	if len(s.Held) > 0 || s.Delayed > 0 || len(s.returned) > handedOverMax || s.Requeued > 0 && !idle && q.Consumers() > 0 {
 		return nil, errUnsettled
 	}
 	offsets, requeued := positions(cursors), make([]int64, len(cursors))
@@ -345,9 +356,9 @@ func (m *moving) predict(ctx context.Context, t *topic.Topic) (Moved, error) {
 	if err != nil {
 		return Moved{}, err
 	}
-	offsets, err := m.q.handoverOffsets(t, cursors, s)
+	offsets, err := m.q.handoverOffsets(t, cursors, s, false)
 	if errors.Is(err, errUnsettled) {
-		offsets, err = m.q.handoverOffsets(t, cursors, survey{})
+		offsets, err = m.q.handoverOffsets(t, cursors, survey{}, false)
 	} else {
 		s = survey{} // the move would wait for nothing
 	}

@@ -185,6 +185,34 @@ func TestRequeuedMessagesWithoutAConsumerGoToTheGroup(t *testing.T) {
 	s.expectDrained("q", "2", "3", "4")
 }
 
+func TestRequeuedMessagesThatNoConsumerTakesGoToTheGroup(t *testing.T) {
+	t.Parallel()
+	s := withGroups(newStand(t))
+	s.declare("q")
+	s.publish("q", "0", "1", "2")
+	s.settleNext("q")
+	h, creditless := s.holder("worker"), newSink(0)
+	creditless.closed = true
+	s.consume("q", h, creditless, false)
+	s.check(h.Requeue(t.Context(), []Lease{s.get("q", h).lease}, Undelivered))
+	_, err := s.tryMove(time.Millisecond)
+	s.expectRefusal(err, "1 requeued")
+
+	moved := make(chan error, 1)
+	go func() {
+		_, err := s.tryMove(2 * time.Minute)
+		moved <- err
+	}()
+	seed.Await(t, "the move has ended", func() bool {
+		s.clock.Add(moveIdle.Milliseconds())
+		return len(moved) > 0
+	})
+	s.check(<-moved)
+	s.expectOffsets(1)
+	s.moveBack()
+	s.expectDrained("q", "1", "2")
+}
+
 func TestMovingBackFollowsTheGroupAnywhere(t *testing.T) {
 	t.Parallel()
 	c := newCrowd(t, "n1", "n2")
