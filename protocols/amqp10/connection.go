@@ -54,6 +54,8 @@ type connection struct {
 	sessions map[uint16]*session // changes through show
 	last     *session            // that the last frame was for
 	hasOwn   bool                // the connection has declared an exclusive queue
+	trusts   bool                // the client has sent a message for which it wants no outcome
+	doubt    *wire.Error         // why the client's outcomes may not be on disk
 
 	publisher    publisher
 	intake       intake

@@ -28,7 +28,7 @@ func (l *link) attachConsumer(a *wire.Attach) error {
 	if a.Source == nil {
 		return raise(wire.NotFound, "link '%s' names no source, and no link is kept for resuming", a.Name)
 	}
-	sel, err := selectionOf(a)
+	sel, err := selectionOf(a, "")
 	if err != nil {
 		return err
 	}
@@ -48,8 +48,14 @@ func (l *link) attachConsumer(a *wire.Attach) error {
 			return err
 		}
 	}
+	copies := a.Source.DistributionMode == distributionCopy
+	if copies && q.Streams(sel.arguments) && !isTopic(&a.Source.Terminus) { // a browser shows what is there
+		if sel, err = selectionOf(a, "first"); err != nil {
+			return err
+		}
+	}
 	to := newConsumer(l, q, a)
-	if err := to.subscribe(sel, a.Source.DistributionMode == distributionCopy); err != nil {
+	if err := to.subscribe(sel, copies); err != nil {
 		to.cancel()
 		return err
 	}
@@ -151,7 +157,7 @@ func (to *consumer) recheck() error {
 }
 
 // release ends the deliveries, and requeues the link's unsettled messages. The client's earlier
-// outcomes are on disk when it returns, unless the connection is lost.
+// outcomes are on disk when it returns, unless the connection is lost or has a doubt.
 func (to *consumer) release(why queue.Why) {
 	s, c := to.s, to.s.c
 	if to.blame != nil {
@@ -167,7 +173,11 @@ func (to *consumer) release(why queue.Why) {
 		s.mu.Unlock()
 		return s.awaitSettled()
 	}
-	err := errors.Join(to.of.CancelAfter(c.waits, giveBack), giveBack())
+	cancelErr := to.of.CancelAfter(c.waits, giveBack)
+	err := giveBack()
+	if err == nil && isOutOfTouch(cancelErr) {
+		err = cancelErr
+	}
 
 	s.mu.Lock()
 	delete(s.outgoing.consumers, to.of)
@@ -178,8 +188,21 @@ func (to *consumer) release(why queue.Why) {
 	if err == nil && why != queue.ConnectionLost {
 		err = s.syncOutcomes()
 	}
-	if err != nil && !errors.Is(err, context.Canceled) {
+	if err != nil {
+		c.doubtOutcomes(err)
+	}
+	if err = cmp.Or(err, cancelErr); err != nil && !errors.Is(err, context.Canceled) {
 		c.srv.o.log.Warnf("connection %s: messages of link '%s' may be delivered again: %v", c.name, to.l.name, err)
+	}
+}
+
+// doubtOutcomes ends a connection whose outcomes may not be on disk. Until then no detach, end or
+// close is answered without an error, because that answer tells the client that they are.
+func (c *connection) doubtOutcomes(cause error) {
+	if c.doubt == nil {
+		doubt := explain(raise(wire.ConnectionForced, "settled messages may be delivered again: %s", explain(cause).Description))
+		c.doubt = doubt
+		c.post(func() error { return doubt })
 	}
 }
 

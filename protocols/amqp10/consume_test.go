@@ -350,3 +350,30 @@ func TestOnlyALossOrAnErrorCountsAgainstPrefetchedMessages(t *testing.T) {
 		}
 	}
 }
+
+func TestBrowserOfAStreamSeesWhatIsThere(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	b.stock("stream", 3, map[string]any{"x-queue-type": "stream"})
+	for capability, want := range map[string]int{"queue": 3, "topic": 0} { // a subscriber gets only what comes
+		p := b.peer()
+		terminus := wire.Terminus{Address: "/queues/stream", Capabilities: []string{capability}}
+		p.send(&wire.Attach{Name: "browser", Role: wire.Receiver, Source: &wire.Source{Terminus: terminus, DistributionMode: distributionCopy}})
+		expect[*wire.Attach](p)
+		p.send(&wire.Flow{IncomingWindow: 1 << 20, Handle: wire.Some(0), LinkCredit: wire.Some(9), Drain: true})
+		got := 0
+		for drained := false; !drained; {
+			switch f := p.next().(type) {
+			case *wire.Transfer:
+				got++
+			case *wire.Flow:
+				drained = f.Handle.Set && f.LinkCredit.Value == 0
+			case *wire.Detach:
+				t.Fatal(f.Error)
+			}
+		}
+		if got != want {
+			t.Errorf("as a %s the stream shows %d messages, want %d", capability, got, want)
+		}
+	}
+}

@@ -22,6 +22,9 @@ func (c *connection) end(err error) {
 			answer.Error = explain(err)
 		}
 		c.takeDown(queue.ChannelClosed)
+		if answer.Error == nil {
+			answer.Error = c.doubt
+		}
 		c.pulse.stop()
 		c.write(&answer)
 	case is[*wire.Error](err):
@@ -102,7 +105,7 @@ func (c *connection) takeDown(why queue.Why) {
 		s.release(why)
 	}
 	// This follows the requeues, which take long on a full disk and can make room.
-	if why == queue.ConnectionLost {
+	if why == queue.ConnectionLost || c.waitsInVain() {
 		c.giveUp()
 	}
 	if err := c.publisher.finish(); err != nil {
@@ -115,6 +118,14 @@ func (c *connection) takeDown(why queue.Why) {
 	}
 	c.srv.counts.sessions.Add(-int64(len(c.sessions)))
 	c.show(func() { c.sessions = nil })
+}
+
+// waitsInVain reports whether the publisher of an ending connection is blocked, and has only messages
+// that want an outcome. The client gets none any more, so it knows that they may not be stored.
+func (c *connection) waitsInVain() bool {
+	c.publisher.mu.Lock()
+	defer c.publisher.mu.Unlock()
+	return c.publisher.blocked && !c.trusts
 }
 
 // closeSocket writes what waits. A client that was told goodbye gets a moment to read it, because

@@ -29,8 +29,8 @@ type selection struct {
 }
 
 // selectionOf refuses the filters that are not served, because ignoring one would deliver the wrong
-// messages.
-func selectionOf(a *wire.Attach) (sel selection, err error) {
+// messages. A start that is not empty stands in for a missing offset filter.
+func selectionOf(a *wire.Attach, start string) (sel selection, err error) {
 	var b message.TableBuilder
 	for key, filter := range a.Source.Filter.Entries() {
 		name, _ := key.Text()
@@ -51,6 +51,12 @@ func selectionOf(a *wire.Attach) (sel selection, err error) {
 		if sel.streamOnly = string(kind); err != nil {
 			return sel, err
 		}
+		if sel.streamOnly == filterOffset {
+			start = ""
+		}
+	}
+	if start != "" {
+		b.Text(streamArguments[filterOffset], start)
 	}
 	if priority := a.Properties.Get(propertyPriority); !priority.IsNull() {
 		n, ok := priority.Int()

@@ -138,7 +138,9 @@ func (l *link) close(d *wire.Detach) {
 	}
 	l.release(requeueReason(d.Error))
 	l.deleteOwnQueue()
-	l.s.send(d)
+	if d.Error != nil || l.s.c.doubt == nil {
+		l.s.send(d)
+	}
 }
 
 // release silences the link and its endpoint, once.

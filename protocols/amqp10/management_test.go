@@ -57,6 +57,7 @@ func TestQueuesAreManagedOverLinks(t *testing.T) {
 	m.ask("PUT", path, entries{"arguments": arguments}, "201")
 	m.ask("PUT", path, entries{"arguments": arguments, "durable": true}, "200")
 	m.ask("PUT", path, entries{}, "409")
+	m.ask("DELETE", path+"?if-empty=true", nil, "400")
 	b.check(b.sender(b.session(), path).Send(b.ctx, amqp.NewMessage(nil), nil))
 	want := entries{
 		"name": "a/b", "vhost": "/", "type": "quorum", "durable": true, "auto_delete": false, "exclusive": false, "arguments": arguments,

@@ -157,7 +157,9 @@ func (p *producer) publish(d *arrival, payload []byte) error {
 		return p.giveBack(d, nil)
 	}
 	var r receipt
-	if !d.settled {
+	if d.settled {
+		c.trusts = true
+	} else {
 		r = receipt{l: p.l, id: d.id, isTopic: p.target.isTopic}
 	}
 	if err := c.publisher.add(&m, to, r); err != nil {

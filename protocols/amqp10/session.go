@@ -126,7 +126,9 @@ func (s *session) end(e *wire.Error) {
 	for _, l := range s.links {
 		l.deleteOwnQueue()
 	}
-	s.c.out.End(wire.AppendFrame(s.c.out.Begin(), s.channel, &wire.End{Error: e}))
+	if e != nil || s.c.doubt == nil {
+		s.c.out.End(wire.AppendFrame(s.c.out.Begin(), s.channel, &wire.End{Error: e}))
+	}
 }
 
 // forget frees the session's channel.
