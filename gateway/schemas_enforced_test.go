@@ -302,6 +302,33 @@ func TestCountAndDivertAreChosenByPolicyOrSetting(t *testing.T) {
 	}
 }
 
+func TestOnlyAReaderChangesSchemaSettings(t *testing.T) {
+	b := launchStrict(t, amqp091.Table{})
+	b.manage("PUT", "policies/%2F/held", `{"pattern":"^held","definition":{"schema-validation":"id"}}`)
+	b.declare("held", nil)
+	b.manage("PATCH", "polylog/topics/%2F/held?setting=schema.invalid=refuse", "")
+	b.manage("PUT", "users/app", `{"password":"app","tags":"management"}`)
+	call := func(method, path, body string, isAllowed bool) {
+		t.Helper()
+		if status, answer := b.call("http", "app", method, "/api/"+path, body); isAllowed && status/100 != 2 || !isAllowed && status != 401 {
+			t.Errorf("%s %s: %d %s", method, path, status, answer)
+		}
+	}
+	for _, read := range []string{"-invalid$", ".*"} {
+		b.manage("PUT", "permissions/%2F/app", `{"configure":".*","write":".*","read":"`+read+`"}`)
+		isReader := read == ".*"
+		call("PATCH", "polylog/topics/%2F/held?setting=max.message.bytes=5000", "", true)
+		for _, change := range []string{
+			"strict?setting=schema.subject=nothing", "strict?setting=confluent.key.schema.validation=true",
+			"held?setting=schema.subject=nothing", "held?reset=schema.invalid",
+		} {
+			call("PATCH", "polylog/topics/%2F/"+change, "", isReader)
+		}
+		call("PUT", "polylog/topics/%2F/held-topic?setting=schema.subject=nothing", "", isReader)
+		call("PUT", "queues/%2F/held-queue", `{"arguments":{"x-schema-subject":"nothing"}}`, isReader)
+	}
+}
+
 func TestOnlyKafkaConsumersGetTheStamp(t *testing.T) {
 	b := launchStrict(t, amqp091.Table{"x-schema-stamp": true, "x-ack-policy": "retain"})
 	received := make(chan *paho.Publish, 3)

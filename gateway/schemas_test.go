@@ -15,6 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/sr"
 
 	"github.com/polylog-broker/polylog/gateway/internal/importer"
+	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // registryBroker is a broker with a schema registry.
@@ -149,6 +151,21 @@ func TestRegistryHoldsUsersToTheirRightsAndVhosts(t *testing.T) {
 	if status, _ := b.call("schemas", "", "GET", "/subjects", ""); status != 401 {
 		t.Errorf("without a login: %d", status)
 	}
+
+	// A reference would show the fields of another subject, in decoded records and in errors.
+	b.register(b.client("guest", "/vhosts/shop"), "shared/money", moneyProto)
+	b.register(app, "orders", orderProto)
+	b.must(b.views.logins.Table().AddACLs(ctx, "test", []access.ACL{{
+		Vhost: "shop", Principal: "app", Host: "*", Kind: access.KindTopic, Name: topic.KafkaName("shared/money"),
+		Operation: access.OperationDescribe, Deny: true,
+	}}))
+	_, err = app.CreateSchema(ctx, "orders", orderProto)
+	wantRegistryCode(t, 40301, err)
+	_, err = app.LookupSchema(ctx, "orders", orderProto)
+	wantRegistryCode(t, 40301, err)
+	_, err = app.CheckCompatibility(ctx, "orders", -1, orderProto)
+	wantRegistryCode(t, 40301, err)
+
 	b.manage("DELETE", "vhosts/shop", "")
 	if left := b.store.Count("schema/"); left != 0 {
 		t.Errorf("the deleted vhost has left %d keys", left)

@@ -1,6 +1,10 @@
 package access
 
-import "github.com/polylog-broker/polylog/viewlayer/topic"
+import (
+	"maps"
+
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
 
 // AllowCreate checks that a principal may create a topic with its settings. The error is a
 // *RefusedError, or a *topic.ConfigError.
@@ -50,8 +54,8 @@ func (p *Principal) AllowChanges(topics *topic.Catalog, t *topic.Topic, changes 
 	if differs(topic.ConfigMQTT) && p.LimitsMQTT() {
 		return p.refuse(Alter, Exchange(MQTTExchange))
 	}
-	if differs(topic.ConfigSchemaInvalid) || t.SchemaRule() == nil && topic.IsValidated(config) {
-		if err := p.AllowDiverting(topics, Topic(t), config); err != nil {
+	if !maps.Equal(schemaSettings(config), schemaSettings(t.OwnConfig())) {
+		if err := p.allowSchema(topics, Topic(t), config); err != nil {
 			return err
 		}
 	}
@@ -70,15 +74,27 @@ func (p *Principal) allowRouting(topics *topic.Catalog, source Resource, config 
 	return nil
 }
 
-// AllowDiverting checks the topic that schema.invalid names. The broker creates it when it is missing,
-// and the publishers need no right on it. A topic with a schema can divert without that setting too, so
-// only a reader may give it one.
+// AllowDiverting checks the schema settings of a new topic, if it has any.
 func (p *Principal) AllowDiverting(topics *topic.Catalog, source Resource, config map[string]string) error {
-	target := topic.DivertTarget(config)
-	if target == "" && topic.IsValidated(config) {
-		return p.Allow(Read, source)
-	} else if target == "" {
+	if len(schemaSettings(config)) == 0 {
 		return nil
+	}
+	return p.allowSchema(topics, source, config)
+}
+
+func schemaSettings(config map[string]string) map[string]string {
+	settings := maps.Clone(config)
+	maps.DeleteFunc(settings, func(name, _ string) bool { return !topic.IsSchemaSetting(name) })
+	return settings
+}
+
+// allowSchema lets only a reader choose schema settings. Each of them can send messages to another
+// topic, because a policy may supply the others. The broker creates the topic that schema.invalid
+// names when it is missing, and the publishers need no right on it.
+func (p *Principal) allowSchema(topics *topic.Catalog, source Resource, config map[string]string) error {
+	target := topic.DivertTarget(config)
+	if target == "" {
+		return p.Allow(Read, source)
 	}
 	if err := p.Allow(Create, TopicNamed(target)); err != nil {
 		return err

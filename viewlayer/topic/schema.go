@@ -65,11 +65,6 @@ func DivertTarget(config map[string]string) string {
 	return ""
 }
 
-// IsValidated reports whether a configuration holds records to a schema.
-func IsValidated(config map[string]string) bool {
-	return (&Topic{Config: config}).readSchemaRule() != nil
-}
-
 func (t *Topic) readSchemaRule() *SchemaRule {
 	validation, invalid := t.Config[ConfigSchemaValidation], t.Config[ConfigSchemaInvalid]
 	values := validation == "id" || validation == "payload" || t.Config[configValueValidation] == "true"
