@@ -48,6 +48,7 @@ func (v Vhost) prepare(ctx context.Context, s *Schema) (parsed format.Schema, er
 	if s.RuleSet, err = normalObject("ruleSet", s.RuleSet); err != nil {
 		return nil, err
 	}
+	s.digest = nil // parse takes a schema with a digest for a stored one
 	if parsed, err = v.parse(ctx, s); err != nil {
 		return nil, err
 	}
