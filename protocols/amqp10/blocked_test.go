@@ -2,6 +2,7 @@ package amqp10
 
 import (
 	"context"
+	"errors"
 	"sync/atomic"
 	"testing"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // fillDisk takes the disk's free space away, and returns the function that gives it back.
@@ -168,5 +170,39 @@ func TestMessageInDoubtGetsNoOutcomeAndEndsItsConnection(t *testing.T) {
 	order.Cut()
 	defer order.Mend()
 	p.transfer(wire.Transfer{}, dataSection("in doubt"))
+	p.told(expect[*wire.Close](p).Error, wire.ConnectionForced)
+}
+
+// unreachableSchemas is a registry that cannot ask the other nodes.
+type unreachableSchemas struct{}
+
+func (unreachableSchemas) Note(topic.Misfit) {}
+
+func (unreachableSchemas) Check(string, *topic.SchemaRule) topic.SchemaCheck {
+	return func(topic.Contents, bool) ([]byte, error) {
+		return nil, &logstore.UnavailableError{Err: errors.New("no majority")}
+	}
+}
+
+func TestReroutedMessageThatCannotBeJudgedIsNotRejected(t *testing.T) {
+	t.Parallel()
+	order := logtest.New()
+	current := startOn(t, logstore.Options{FS: vfs.NewMem(), Sequencer: order})
+	seat := order.Node()
+	behind := startOn(t, logstore.Options{FS: vfs.NewMem(), Sequencer: seat})
+	behind.topics.AttachSchemas(unreachableSchemas{})
+	current.declare("lax", nil)
+	current.declare("strict", map[string]any{"x-schema-validation": "id"})
+	current.bind("amq.fanout", "", "lax")
+	behind.check(behind.router.CatchUp(behind.ctx))
+	p := behind.peer()
+	p.attachSender(0, targetAt("/exchanges/amq.fanout"))
+
+	seat.Hold()
+	defer seat.Release()
+	current.bind("amq.fanout", "", "strict")
+	p.transfer(wire.Transfer{}, dataSection("good"))
+	seed.Await(t, "the message is routed", func() bool { return behind.server.counts.published.Load() == 1 })
+	seat.Release()
 	p.told(expect[*wire.Close](p).Error, wire.ConnectionForced)
 }

@@ -188,10 +188,15 @@ func (p *publisher) reroute(g *gathering, txn logstore.Txn) error {
 		if err == nil {
 			err = g.place(&to, at, o.Now().UnixMilli())
 		}
-		if err != nil {
-			g.unroutable++
-			g.decide(at, wire.Rejected, explain(err))
+		if err == nil {
+			continue
 		}
+		reason := explain(err)
+		if isBrokers(reason) {
+			return err // a rejection is final, and the client should send the message again
+		}
+		g.unroutable++
+		g.decide(at, wire.Rejected, reason)
 	}
 	return p.commit(g, txn)
 }
