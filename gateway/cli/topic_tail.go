@@ -64,17 +64,26 @@ func printTailed(r *apiRequest, m *polylog.KeyedMessage) error {
 	}
 	key := "no key"
 	if m.KeyDecoded != nil {
-		key = "key " + printable.Line(m.KeyDecoded.JSON)
+		key = "key " + decodedText(m.KeyDecoded)
 	} else if m.Key != nil {
 		key = "key " + encodedText(*m.Key, m.KeyEncoding)
 	}
 	body := encodedText(m.Body, m.BodyEncoding)
 	if m.Decoded != nil {
-		body = fmt.Sprintf("schema %d %s", m.Decoded.ID, printable.Line(m.Decoded.JSON))
+		body = fmt.Sprintf("schema %d %s", m.Decoded.ID, decodedText(m.Decoded))
 	}
 	_, err := fmt.Fprintf(r.Stdout, "%d:%d %s %s, %s: %s\n", m.Partition, m.Offset,
 		time.UnixMilli(m.Time).UTC().Format(time.RFC3339), key, counted(m.BodyBytes, "byte"), body)
 	return err
+}
+
+// decodedText marks a cut, which the size of the record does not reveal.
+func decodedText(d *polylog.Decoded) string {
+	text := printable.Line(d.JSON)
+	if left := d.Bytes - len(d.JSON); left > 0 {
+		text += "[" + counted(left, "byte") + " left out]"
+	}
+	return text
 }
 
 func encodedText(text, encoding string) string {
