@@ -3,6 +3,7 @@ package gateway
 import (
 	"net"
 	"net/http"
+	"time"
 
 	"github.com/polylog-broker/polylog/gateway/admin"
 	"github.com/polylog-broker/polylog/gateway/internal/api/confluent"
@@ -18,7 +19,7 @@ type registry struct {
 }
 
 func (g *Gateway) openSchemas() {
-	g.views.schemas = schema.Open(schema.Options{Store: g.store, Now: g.now, NewID: func() [16]byte { return randomID() }})
+	g.views.schemas = schema.Open(schema.Options{Store: g.store, Now: g.now, After: time.After, NewID: func() [16]byte { return randomID() }})
 	g.views.topics.AttachSchemas(g.views.schemas)
 }
 

@@ -69,7 +69,7 @@ type contract struct {
 
 	mu       sync.RWMutex
 	versions map[string]*term // by marker, as far as records have named them; the newest under ""
-	// missed is the marker that was unknown even after catching up, at the time missedAt.
+	// missed is the marker for which a catch-up last succeeded, and missedAt is when that began.
 	missed   string
 	missedAt time.Time
 }
@@ -199,28 +199,13 @@ func (c *contract) misfit(t *term, err error) error {
 	return &topic.MisfitError{Reason: fmt.Sprintf("%s (version %d of %s)", text, t.number, c.subject), IsSlow: isMismatch && mismatch.IsSlow}
 }
 
-// quietTime is how long a node does not catch up again for the same unknown schema.
-const quietTime = 100 * time.Millisecond
-
-// isMissedAgain reports whether the marker was unknown a moment ago, and notes it if not.
-func (c *contract) isMissedAgain(marker []byte) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	now := c.r.Now()
-	if c.missed == string(marker) && now.Sub(c.missedAt) < quietTime {
-		return true
-	}
-	c.missed, c.missedAt = string(marker), now
-	return false
-}
-
 // checker checks the keys or the values of the records of one transaction.
 type checker struct {
 	*contract
 	vhost    string
 	payloads bool
-	caughtUp bool
-	marker   []byte // of the last record, and its version
+	caughtUp time.Time // when its own last catch-up ended
+	marker   []byte    // of the last record, and its version
 	last     *term
 }
 
@@ -248,18 +233,15 @@ func (r *Registry) Check(vhost string, rule *topic.SchemaRule) topic.SchemaCheck
 	}
 }
 
-// check asks the other nodes once before it refuses a record, because one of them may have just stored
+// check asks the other nodes before it refuses a record, because one of them may have just stored
 // the version that the record fits.
 func (c *checker) check(payload, header []byte, stamps bool) (stamp []byte, err error) {
 	stamp, unknown, err := c.try(payload, header, stamps)
 	if err == nil {
 		return stamp, nil
 	}
-	if unknown != nil && c.r.Store.IsFollowing() && !c.caughtUp && !c.isMissedAgain(unknown) {
-		if err := c.r.Store.CatchUp(context.Background()); err != nil {
-			return nil, err
-		}
-		c.caughtUp = true
+	if err := c.catchUp(unknown); err != nil {
+		return nil, err
 	}
 	if head, _ := c.r.Store.Get(c.headKey); !bytes.Equal(head, c.head) {
 		c.contract, c.last = c.r.contract(c.vhost, c.subject), nil
@@ -275,7 +257,7 @@ func (c *checker) lookUp(marker []byte) *term {
 	return c.last
 }
 
-// try returns the marker as unknown if it names no version. That of a subject without versions is empty.
+// try returns the marker as unknown if it names no version.
 func (c *checker) try(payload, header []byte, stamps bool) (stamp, unknown []byte, err error) {
 	if header != nil {
 		marker, rest := cutMarker(header)
@@ -294,7 +276,7 @@ func (c *checker) try(payload, header []byte, stamps bool) (stamp, unknown []byt
 	// A bare payload in Avro can begin as a marker does.
 	switch newest := c.lookUp(nil); {
 	case newest == nil:
-		return nil, []byte{}, &topic.MisfitError{Reason: "the subject " + c.subject + " has no schema"}
+		return nil, unknown, &topic.MisfitError{Reason: "the subject " + c.subject + " has no schema"}
 	case marker != nil && (newest.kind != Avro || !c.payloads && !stamps):
 		return nil, unknown, err
 	case !c.payloads && !stamps:

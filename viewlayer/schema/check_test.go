@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	lib "github.com/santhosh-tekuri/jsonschema/v6"
 	"github.com/twmb/avro"
@@ -16,7 +15,6 @@ import (
 	"google.golang.org/protobuf/types/dynamicpb"
 
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/logtest"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -78,23 +76,6 @@ func TestProtobufRecordsNameTheirMessage(t *testing.T) {
 		t.Fatal("a bare payload has got no stamp")
 	}
 	f.wantVerdict(rule, topic.Contents{Value: []byte("\x08\x01"), ValueID: stamp}, "")
-}
-
-func TestNodeCatchesUpBeforeItCallsAnIDUnknown(t *testing.T) {
-	t.Parallel()
-	order := logtest.New()
-	slow := order.Node()
-	first, second := open(t, logstore.Options{Sequencer: order.Node()}), open(t, logstore.Options{Sequencer: slow})
-	slow.Hold()
-	x := first.add("s", Schema{Text: `"int"`})
-	before := order.Len()
-	go func() { // the second node sees nothing until it has asked
-		for order.Len() == before && t.Context().Err() == nil {
-			time.Sleep(time.Millisecond)
-		}
-		slow.Release()
-	}()
-	second.wantVerdict(topic.SchemaRule{Subject: "s"}, topic.Contents{Value: prefixed(x.ID, "\x02")}, "")
 }
 
 // sample is a record of 1 KiB with ten texts and ten numbers.

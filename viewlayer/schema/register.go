@@ -109,6 +109,9 @@ func (v Vhost) Register(ctx context.Context, subject string, s Schema, number in
 		isNew = len(c.ops) > 0
 		return err
 	})
+	if err == nil && isNew {
+		err = v.r.outwaitCatchUps(ctx)
+	}
 	return x, isNew, err
 }
 

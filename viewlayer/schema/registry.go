@@ -55,6 +55,7 @@ const Latest = -1
 type Options struct {
 	Store *logstore.Store
 	Now   func() time.Time
+	After func(time.Duration) <-chan time.Time
 	NewID func() [16]byte // a random one
 }
 

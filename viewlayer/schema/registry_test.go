@@ -35,7 +35,7 @@ func open(t testing.TB, o logstore.Options) *fixture {
 		rand.Read(id[:])
 		return id
 	}
-	f.Vhost = Open(Options{Store: store, Now: time.Now, NewID: newID}).In("/")
+	f.Vhost = Open(Options{Store: store, Now: time.Now, After: time.After, NewID: newID}).In("/")
 	return f
 }
 

@@ -47,7 +47,7 @@ func newFixture(t testing.TB) fixture {
 	check(err)
 	t.Cleanup(func() { check(store.Close()) })
 	o := api.Options{Now: time.Now, MessageMax: 1 << 20, Topics: topic.Open(topic.Options{Store: store, Now: time.Now, NewID: newID})}
-	o.Schemas = schema.Open(schema.Options{Store: store, Now: time.Now, NewID: func() [16]byte { return newID() }})
+	o.Schemas = schema.Open(schema.Options{Store: store, Now: time.Now, After: time.After, NewID: func() [16]byte { return newID() }})
 	cluster := stats.Cluster{Node: "n", Self: func(bool) stats.Node { return stats.Node{} }, Clients: new(stream.Registry)}
 	o.Logins, err = auth.Open(auth.Options{Store: store, Config: config.Default()})
 	check(err)
