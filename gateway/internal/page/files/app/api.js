@@ -5,6 +5,9 @@ import { queryText } from './address.js'
 /** How long a read may take before the broker counts as out of reach. */
 const readTimeout = 20_000
 
+/** The schema registry answers with a type of its own, which ends with +json. */
+const jsonType = /^application\/([\w.]+\+)?json/
+
 /** The broker has answered with an error. */
 export class Refusal extends Error {
   /**
@@ -72,9 +75,10 @@ async function call(url, request) {
     throw new Unreachable()
   }
   if (response.status === 502 || response.status === 504) throw new Unreachable() // says a proxy
-  const isJSON = text !== '' && response.headers.get('Content-Type')?.startsWith('application/json')
+  const isJSON = text !== '' && jsonType.test(response.headers.get('Content-Type') ?? '')
   const body = isJSON ? JSON.parse(text, keepLargeNumbers) : undefined
-  if (!response.ok) throw new Refusal(response.status, body?.reason ?? (text.trim() || response.statusText))
+  const reason = body?.reason ?? body?.message
+  if (!response.ok) throw new Refusal(response.status, reason ?? (text.trim() || response.statusText))
   const warning = response.headers.get('Polylog-Warning')
   if (warning) dispatchEvent(new CustomEvent('broker-warning', { detail: warning }))
   return body
