@@ -47,9 +47,10 @@ const (
 	reasonMax = 300
 )
 
-// Clean removes a byte order mark and the carriage returns of CRLF, and checks a schema's size.
+// Clean removes a byte order mark, ends each line with a line feed, and checks a schema's size.
 func Clean(text string) (string, error) {
 	text = strings.ReplaceAll(strings.TrimPrefix(text, "\ufeff"), "\r\n", "\n")
+	text = strings.ReplaceAll(text, "\r", "\n")
 	switch {
 	case len(text) > TextMax:
 		return "", fmt.Errorf("the schema has %d bytes, and at most %d are allowed", len(text), TextMax)

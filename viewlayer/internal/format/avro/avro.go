@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
+	"weak"
 
 	"github.com/twmb/avro"
 
@@ -15,10 +17,21 @@ import (
 
 type schema struct {
 	text, identity string
-	parsed, strict *avro.Schema // strict has no implied defaults
+	sources        []format.Source
 	root           *node
 	nodes          int
+	// The library's forms take ten times the memory of the rest, and only Reads needs them. They
+	// are made again when the collector has taken them.
+	forms weak.Pointer[forms]
 }
+
+// forms are a schema as the library holds it.
+type forms struct {
+	parsed, strict *avro.Schema // strict has no implied defaults
+}
+
+// reparsing guards the forms of all schemas, so that only one at a time is made again.
+var reparsing sync.Mutex
 
 // Parse parses a schema, which may use the named types of its sources.
 func Parse(text string, sources []format.Source) (format.Schema, error) {
@@ -28,57 +41,89 @@ func Parse(text string, sources []format.Source) (format.Schema, error) {
 	} else if hasLongName(document) {
 		return nil, fmt.Errorf("a name or a namespace has more than %d bytes", nameMax)
 	}
-	s := &schema{text: text}
-	if s.parsed, err = parse(text, sources); err != nil {
-		return nil, errors.New(format.Shorten(strings.TrimPrefix(err.Error(), "avro: ")))
-	}
-	root, b := s.parsed.Root(), builder{named: map[string]*node{}}
-	if s.root, err = b.build(root, ""); err != nil {
+	s, _, err := build(text, sources)
+	if err != nil {
 		return nil, err
+	}
+	return s, nil
+}
+
+func build(text string, sources []format.Source) (s *schema, f *forms, err error) {
+	f = &forms{}
+	s = &schema{text: text, sources: sources, forms: weak.Make(f)}
+	t := &tolerance{namespaces: map[string]bool{}}
+	names := avro.WithLaxNames(t.checkName)
+	if f.parsed, err = parse(t, text, sources); err != nil {
+		return nil, nil, errors.New(format.Shorten(strings.TrimPrefix(err.Error(), "avro: ")))
+	}
+	root, b := f.parsed.Root(), builder{named: map[string]*node{}}
+	if s.root, err = b.build(root, ""); err != nil {
+		return nil, nil, err
 	}
 	s.nodes = b.nodes
 	// The canonical form drops defaults and documentation, so it is no test of equality. A schema
 	// that is rebuilt from its tree keeps them, and has one spelling for each name and type.
-	rebuilt, err := root.Schema(avro.WithLaxNames(avro.JavaNaming))
+	rebuilt, err := root.Schema(names)
 	if err != nil {
-		rebuilt = s.parsed
+		rebuilt = f.parsed
 	}
 	s.identity = rebuilt.String()
 	if value, _, wrong := format.DecodeJSON([]byte(s.identity)); wrong == nil {
 		s.identity = format.SortedJSON(value)
 	}
-	if s.strict = s.parsed; len(b.nullables) > 0 {
+	if f.strict = f.parsed; len(b.nullables) > 0 {
 		// The library takes null for the default of a union that begins with it. Consumers in other
 		// languages do not, so compatibility is judged with null at the end.
 		for _, union := range b.nullables {
 			slices.Reverse(union)
 		}
-		s.strict, err = root.Schema(avro.WithLaxNames(avro.JavaNaming))
-		return s, err
+		f.strict, err = root.Schema(names)
+		return s, f, err
 	}
-	return s, nil
+	return s, f, nil
 }
 
-func parse(text string, sources []format.Source) (*avro.Schema, error) {
-	names := avro.WithLaxNames(avro.JavaNaming)
+func parse(t *tolerance, text string, sources []format.Source) (*avro.Schema, error) {
+	names := avro.WithLaxNames(t.checkName)
 	if len(sources) == 0 {
-		return avro.Parse(text, names)
+		return avro.Parse(t.mend(text), names)
 	}
 	var cache avro.SchemaCache
 	for _, source := range sources {
-		if _, err := cache.Parse(source.Text, names); err != nil {
+		if _, err := cache.Parse(t.mend(source.Text), names); err != nil {
 			return nil, fmt.Errorf("the reference %s: %w", source.Name, err)
 		}
 	}
-	return cache.Parse(text, names)
+	return cache.Parse(t.mend(text), names)
 }
 
 func (s *schema) Text() string     { return s.text }
 func (s *schema) Identity() string { return s.identity }
-func (s *schema) Size() int        { return 8*len(s.identity) + s.nodes<<10 }
+
+func (s *schema) Size() int {
+	size := len(s.text) + 2*len(s.identity) + 96*s.nodes + 1<<10
+	for _, source := range s.sources {
+		size += len(source.Text)
+	}
+	return size
+}
+
+func (s *schema) loadForms() (f *forms, err error) {
+	reparsing.Lock()
+	defer reparsing.Unlock()
+	if f = s.forms.Value(); f == nil {
+		_, f, err = build(s.text, s.sources)
+		s.forms = weak.Make(f)
+	}
+	return f, err
+}
 
 func (s *schema) Reads(writer format.Schema) []string {
-	err := avro.CheckCompatibility(writer.(*schema).parsed, s.strict)
+	reading, err := s.loadForms()
+	writing, other := writer.(*schema).loadForms()
+	if err = errors.Join(err, other); err == nil {
+		err = avro.CheckCompatibility(writing.parsed, reading.strict)
+	}
 	wrong, is := errors.AsType[*avro.CompatibilityError](err)
 	switch {
 	case err == nil:

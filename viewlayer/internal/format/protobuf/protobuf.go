@@ -12,9 +12,6 @@ import (
 	"strings"
 
 	"github.com/bufbuild/protocompile"
-	"github.com/bufbuild/protocompile/ast"
-	"github.com/bufbuild/protocompile/parser"
-	"github.com/bufbuild/protocompile/reporter"
 	"github.com/jhump/protoreflect/v2/protoprint"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
@@ -34,6 +31,8 @@ const (
 	nodesMax = 200_000
 	// nameMax bounds a name, because each full name repeats those of its package and its parents.
 	nameMax = 255
+	// shownMax bounds the bytes of JSON, in which each byte of a payload can become a name.
+	shownMax = 64 * format.ShownMax
 )
 
 type schema struct {
@@ -43,6 +42,7 @@ type schema struct {
 	types    *dynamicpb.Types
 	messages map[protoreflect.MessageDescriptor]*message
 	size     int
+	longest  int // the bytes of the longest name that JSON can show
 }
 
 // Parse parses a schema, which may import its sources and the standard files.
@@ -55,7 +55,7 @@ func Parse(text string, sources []format.Source) (_ format.Schema, err error) {
 			return nil, err
 		}
 	}
-	linked, nodes, err := compile(protocompile.SearchResult{Source: strings.NewReader(text)}, sources)
+	linked, nodes, err := compile(nil, append(slices.Clip(sources), format.Source{Name: ownName, Text: text}))
 	if err != nil {
 		return nil, err
 	}
@@ -65,6 +65,9 @@ func Parse(text string, sources []format.Source) (_ format.Schema, err error) {
 		return nil, errors.New(format.Shorten(err.Error()))
 	}
 	s.types = dynamicpb.NewTypes(files)
+	for file := range files.RangeFiles {
+		s.longest = max(s.longest, longestName(file))
+	}
 	s.addMessages(s.file.Messages())
 	s.encoded, err = proto.MarshalOptions{Deterministic: true}.Marshal(protodesc.ToFileDescriptorProto(s.file))
 	return s, err
@@ -106,7 +109,7 @@ func printDescriptor(descriptor *descriptorpb.FileDescriptorProto, sources []for
 	if left := nodesMax / 4; !isModest(descriptor.ProtoReflect(), &left) {
 		return "", errTooLarge
 	}
-	linked, _, err := compile(protocompile.SearchResult{Proto: descriptor}, sources)
+	linked, _, err := compile(descriptor, sources)
 	if err != nil {
 		return "", err
 	}
@@ -146,25 +149,17 @@ func isModest(m protoreflect.Message, left *int) (ok bool) {
 	return ok
 }
 
-// compile links a file with its imports. It also returns the nodes of all syntax trees.
-func compile(own protocompile.SearchResult, sources []format.Source) (_ protoreflect.FileDescriptor, nodes int, err error) {
+// compile links the file ownName with its imports. That file is the descriptor, or else the last
+// source. It also returns the nodes of all syntax trees.
+func compile(own *descriptorpb.FileDescriptorProto, sources []format.Source) (_ protoreflect.FileDescriptor, nodes int, err error) {
 	files := map[string]protocompile.SearchResult{}
 	for _, source := range sources {
-		files[source.Name] = protocompile.SearchResult{Source: strings.NewReader(source.Text)}
-	}
-	files[ownName] = own
-	for name, file := range files {
-		if file.Source == nil {
-			continue
-		}
-		tree, err := parser.Parse(name, file.Source, reporter.NewHandler(nil))
-		if err == nil {
-			err = checkTree(tree, &nodes)
-		}
-		if err != nil {
+		if files[source.Name], err = read(source.Name, source.Text, &nodes); err != nil {
 			return nil, 0, readable(err)
 		}
-		files[name] = protocompile.SearchResult{AST: tree}
+	}
+	if own != nil {
+		files[ownName] = protocompile.SearchResult{Proto: own}
 	}
 	find := func(name string) (protocompile.SearchResult, error) {
 		if file, ok := files[name]; ok {
@@ -177,7 +172,9 @@ func compile(own protocompile.SearchResult, sources []format.Source) (_ protoref
 	}
 	compiler := protocompile.Compiler{Resolver: protocompile.WithStandardImports(protocompile.ResolverFunc(find)), MaxParallelism: 1}
 	linked, err := compiler.Compile(context.Background(), ownName)
-	if err != nil {
+	if errors.As(err, new(protocompile.PanicError)) {
+		return nil, 0, errors.New("the descriptor is not that of a .proto file")
+	} else if err != nil {
 		return nil, 0, readable(err)
 	}
 	return linked[0], nodes, nil
@@ -191,24 +188,6 @@ func readable(err error) error {
 		text = "line " + rest
 	}
 	return errors.New(format.Shorten(text))
-}
-
-// checkTree adds the nodes of a tree to the count, and refuses a tree beyond the limits.
-func checkTree(tree *ast.FileNode, nodes *int) error {
-	depth := 0
-	enter := func(n ast.Node) error {
-		*nodes++
-		name, isName := n.(ast.IdentValueNode)
-		if depth++; depth > format.DepthMax || *nodes > nodesMax || isName && len(name.AsIdentifier()) > nameMax {
-			return errTooLarge
-		}
-		return nil
-	}
-	leave := func(ast.Node) error {
-		depth--
-		return nil
-	}
-	return ast.Walk(tree, &ast.SimpleVisitor{}, ast.WithBefore(enter), ast.WithAfter(leave))
 }
 
 // rebuild registers a file and its imports anew. The compiler's own descriptors keep their syntax
@@ -265,6 +244,8 @@ func (s *schema) find(indexes []int) (found protoreflect.MessageDescriptor, err 
 func (s *schema) JSON(payload []byte, indexes []int) ([]byte, error) {
 	if len(payload) > format.ShownMax {
 		return nil, format.ErrTooLargeToShow
+	} else if len(payload)*s.longest > shownMax {
+		return nil, fmt.Errorf("this schema has long names, so only payloads of up to %d KiB are decoded", shownMax/s.longest>>10)
 	}
 	if err := s.Check(payload, indexes); err != nil {
 		return nil, err
@@ -275,6 +256,33 @@ func (s *schema) JSON(payload []byte, indexes []int) ([]byte, error) {
 		return nil, err
 	}
 	return protojson.MarshalOptions{UseProtoNames: true, Resolver: &fewAnys{s.types, format.DepthMax}}.Marshal(value)
+}
+
+// scope is a file or a message.
+type scope interface {
+	Messages() protoreflect.MessageDescriptors
+	Enums() protoreflect.EnumDescriptors
+	Extensions() protoreflect.ExtensionDescriptors
+}
+
+func longestName(in scope) (n int) {
+	for i := range in.Enums().Len() {
+		values := in.Enums().Get(i).Values()
+		for j := range values.Len() {
+			n = max(n, len(values.Get(j).Name()))
+		}
+	}
+	for i := range in.Extensions().Len() {
+		n = max(n, len(in.Extensions().Get(i).FullName()))
+	}
+	for i := range in.Messages().Len() {
+		m := in.Messages().Get(i)
+		for j := range m.Fields().Len() {
+			n = max(n, len(m.Fields().Get(j).Name()))
+		}
+		n = max(n, longestName(m))
+	}
+	return n
 }
 
 // fewAnys bounds the values of the type Any that are unpacked. Each one copies all that it holds.

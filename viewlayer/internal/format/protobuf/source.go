@@ -1,0 +1,121 @@
+package protobuf
+
+import (
+	"slices"
+	"strings"
+	"text/scanner"
+
+	"github.com/bufbuild/protocompile"
+	"github.com/bufbuild/protocompile/ast"
+	"github.com/bufbuild/protocompile/parser"
+	"github.com/bufbuild/protocompile/reporter"
+	"google.golang.org/protobuf/types/descriptorpb"
+
+	"github.com/polylog-broker/polylog/viewlayer/internal/format"
+)
+
+const metaFile = "confluent/meta.proto"
+
+// read parses the text of a file within the limits, and adds its nodes to the count.
+//
+// It takes two things that protoc refuses, because Confluent's Java libraries write them: a map as
+// a message with the option map_entry, and the options of metaFile without its import.
+func read(name, text string, nodes *int) (none protocompile.SearchResult, err error) {
+	if err := checkTokens(text, nodesMax-*nodes); err != nil {
+		return none, err
+	}
+	tree, err := parser.Parse(name, strings.NewReader(text), reporter.NewHandler(nil))
+	if err != nil {
+		return none, err
+	}
+	if err := checkTree(tree, nodes); err != nil {
+		return none, err
+	}
+	entries, usesMeta := map[ast.Node]bool{}, false
+	err = ast.Walk(tree, &ast.SimpleVisitor{
+		DoVisitMessageNode: func(m *ast.MessageNode) error {
+			if i := slices.IndexFunc(m.Decls, isMapEntryOption); i >= 0 {
+				m.Decls, entries[m] = slices.Delete(m.Decls, i, i+1), true
+			}
+			return nil
+		},
+		DoVisitFieldReferenceNode: func(f *ast.FieldReferenceNode) error {
+			name := strings.TrimPrefix(string(f.Name.AsIdentifier()), ".")
+			usesMeta = usesMeta || strings.HasPrefix(name, "confluent.") && strings.HasSuffix(name, "_meta")
+			return nil
+		},
+	})
+	if err != nil {
+		return none, err
+	} else if len(entries) == 0 && !usesMeta {
+		return protocompile.SearchResult{AST: tree}, nil
+	}
+	result, err := parser.ResultFromAST(tree, true, reporter.NewHandler(nil))
+	if err != nil {
+		return none, err
+	}
+	file := result.FileDescriptorProto()
+	if usesMeta && !slices.Contains(file.Dependency, metaFile) {
+		file.Dependency = append(file.Dependency, metaFile)
+	}
+	if len(entries) == 0 {
+		return protocompile.SearchResult{ParseResult: result}, nil
+	}
+	// The linker lets a field name the entry of a map only in a descriptor without a syntax tree.
+	markEntries(result, file.MessageType, entries)
+	return protocompile.SearchResult{Proto: file}, nil
+}
+
+func isMapEntryOption(e ast.MessageElement) bool {
+	o, is := e.(*ast.OptionNode)
+	return is && len(o.Name.Parts) == 1 && o.Name.Parts[0].Value() == "map_entry" && o.Val.Value() == ast.Identifier("true")
+}
+
+func markEntries(result parser.Result, messages []*descriptorpb.DescriptorProto, entries map[ast.Node]bool) {
+	for _, m := range messages {
+		if entries[result.MessageNode(m)] {
+			m.Options = &descriptorpb.MessageOptions{MapEntry: new(true)}
+		}
+		markEntries(result, m.NestedType, entries)
+	}
+}
+
+// checkTokens refuses a text that checkTree would refuse for its depth or its many nodes. It runs
+// before the parser, which takes some KiB for each bracket that is open.
+func checkTokens(text string, left int) error {
+	var s scanner.Scanner
+	s.Init(strings.NewReader(text))
+	s.Mode = scanner.GoTokens &^ scanner.ScanRawStrings
+	s.Error = func(*scanner.Scanner, string) {} // the parser judges the spelling
+	for depth := 0; ; left-- {
+		switch s.Scan() {
+		case scanner.EOF:
+			return nil
+		case '{', '[', '<', '(':
+			depth++
+		case '}', ']', '>', ')':
+			depth = max(depth-1, 0)
+		}
+		if depth > format.DepthMax || left <= 0 {
+			return errTooLarge
+		}
+	}
+}
+
+// checkTree adds the nodes of a tree to the count, and refuses a tree beyond the limits.
+func checkTree(tree *ast.FileNode, nodes *int) error {
+	depth := 0
+	enter := func(n ast.Node) error {
+		*nodes++
+		name, isName := n.(ast.IdentValueNode)
+		if depth++; depth > format.DepthMax || *nodes > nodesMax || isName && len(name.AsIdentifier()) > nameMax {
+			return errTooLarge
+		}
+		return nil
+	}
+	leave := func(ast.Node) error {
+		depth--
+		return nil
+	}
+	return ast.Walk(tree, &ast.SimpleVisitor{}, ast.WithBefore(enter), ast.WithAfter(leave))
+}
