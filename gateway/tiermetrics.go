@@ -12,20 +12,16 @@ func (g *Gateway) tierMetrics() *metrics.Tier {
 	if t == nil {
 		return nil
 	}
-	status := t.owner.Status()
+	status, totals := t.owner.Status(), t.owner.Totals()
 	m := &metrics.Tier{
 		Requests: t.bucket.Stats(), Reads: g.store.RemoteStats(),
+		Objects: int64(totals.Live), Bytes: totals.Size,
 		WaitingBytes: t.uploader.Waiting(), Blocked: t.uploader.Failure() != nil,
 		MissingObjects: int64(status.Missing), NotOwner: status.NotOwner,
 		Snapshots: g.plan.tier.SnapshotInterval > 0, SnapshotAge: time.Since(g.began),
 	}
 	if !status.SnapshotTime.IsZero() {
 		m.SnapshotAge = g.now().Sub(status.SnapshotTime)
-	}
-	for _, o := range g.store.AllObjects() {
-		if !o.Dead {
-			m.Objects, m.Bytes = m.Objects+1, m.Bytes+o.Size
-		}
 	}
 	return m
 }

@@ -219,6 +219,14 @@ func TestLongManifestsAreListedWhole(t *testing.T) {
 	if n := x.RemoteValueBytes(x.sh, Range{1, objects}); n != 3*(objects-1) {
 		t.Errorf("the values have %d bytes", n)
 	}
+	mustCommit(t, x.Store, Delete(x.sh, Range{0, 1}))
+	want := ObjectTotals{Live: objects - 1, Dead: 1, LiveBytes: x.RemoteBytes(x.sh)}
+	for _, o := range x.Objects(x.sh)[1:] {
+		want.Size += o.Size
+	}
+	if one, all, other := x.CountObjects(x.sh), x.CountAllObjects(), x.CountObjects(x.sh-1); one != want || all != want || other != (ObjectTotals{}) {
+		t.Errorf("the shard has %+v, all have %+v, and another has %+v; want %+v", one, all, other, want)
+	}
 }
 
 func TestReadingOneOfManyShardsDownloadsLittleElse(t *testing.T) {

@@ -65,6 +65,8 @@ type Owner struct {
 	failed   string // the token of this process's last snapshot that failed
 	failedAt time.Time
 
+	kept keptTotals
+
 	mu      sync.Mutex
 	trouble error // of the last look at the bucket's round
 	foreign bool  // the last look that had an answer found another owner

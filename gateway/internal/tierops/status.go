@@ -42,6 +42,7 @@ type Status struct {
 	Objects        int   `json:"objects"` // with live records
 	Bytes          int64 `json:"bytes"`
 	DeadObjects    int   `json:"dead_objects"`
+	UnsweptObjects int   `json:"unswept_objects"` // the dead ones that the manifest still names
 	MissingObjects int   `json:"missing_objects"`
 
 	// Only the leader knows these. WaitingBytes is absent if it does not answer.
@@ -66,9 +67,10 @@ func (n *Node) snapshotInfo(at time.Time, bytes int64) *SnapshotInfo {
 // Status asks the bucket who owns it, and returns all that this node knows.
 func (n *Node) Status(ctx context.Context) Status {
 	trouble := n.Owner.Look(ctx)
-	known := n.Owner.Status()
+	known, totals := n.Owner.Status(), n.Owner.Totals()
 	s := Status{
-		URL: n.URL, ClusterID: known.Cluster, Role: RoleOwner, Round: known.Round, DeadObjects: known.DeadObjects,
+		URL: n.URL, ClusterID: known.Cluster, Role: RoleOwner, Round: known.Round,
+		Objects: totals.Live, Bytes: totals.Size, DeadObjects: known.DeadObjects + totals.Dead, UnsweptObjects: totals.Dead,
 		MissingObjects: known.Missing, SnapshotIntervalMillis: n.SnapshotInterval.Milliseconds(),
 	}
 	if trouble != nil {
@@ -76,13 +78,6 @@ func (n *Node) Status(ctx context.Context) Status {
 	}
 	if errors.Is(trouble, tier.ErrNotOwner) {
 		s.Role = RoleCopy
-	}
-	for _, o := range n.Topics.Store().AllObjects() {
-		if o.Dead {
-			s.DeadObjects++
-		} else {
-			s.Objects, s.Bytes = s.Objects+1, s.Bytes+o.Size
-		}
 	}
 	if !known.SnapshotTime.IsZero() {
 		s.Snapshot = n.snapshotInfo(known.SnapshotTime, known.SnapshotBytes)

@@ -25,13 +25,9 @@ func (c *call) remoteOf(t *topic.Topic) (*Remote, error) {
 		r.StaysLocal = "the broker has no tier.url"
 	}
 	for _, sh := range t.Shards {
-		for _, o := range c.Store.Objects(sh) {
-			if !o.Dead {
-				r.Objects++
-			}
-		}
+		totals := c.Store.CountObjects(sh)
 		records, _ := c.Store.LiveBetween(sh, 0, c.Store.Floor(sh)) // none, if the topic was just deleted
-		r.Records, r.Bytes = r.Records+records, r.Bytes+c.Store.RemoteBytes(sh)
+		r.Objects, r.Records, r.Bytes = r.Objects+totals.Live, r.Records+records, r.Bytes+totals.LiveBytes
 	}
 	if !moves && reason == "" && r.Objects == 0 {
 		return nil, nil

@@ -1,0 +1,53 @@
+package logstore
+
+import "strings"
+
+// ObjectTotals are sums over entries of the manifest.
+type ObjectTotals struct {
+	Live, Dead int
+	Size       int64 // of the live objects
+	LiveBytes  int64 // of their live records, as RemoteBytes counts them
+}
+
+// CountObjects adds up the shard's entries of the manifest.
+func (s *Store) CountObjects(sh Shard) ObjectTotals {
+	return s.countObjects(objectPrefix + bigEndian(uint64(sh)))
+}
+
+// CountAllObjects adds up the whole manifest. Commits go on meanwhile, so the sums need not be those
+// of one moment.
+func (s *Store) CountAllObjects() ObjectTotals { return s.countObjects(objectPrefix) }
+
+func (s *Store) countObjects(prefix string) (t ObjectTotals) {
+	for from := prefix; from != ""; {
+		s.mu.RLock()
+		from = s.st.countSomeObjects(&t, prefix, from)
+		s.mu.RUnlock()
+	}
+	return t
+}
+
+// countSomeObjects adds up to objectsAtOnce entries to t, and returns the key of the next, or "".
+func (st *state) countSomeObjects(t *ObjectTotals, prefix, from string) (next string) {
+	n := 0
+	st.kv.m.Ascend(from, func(key string, value []byte) bool {
+		if !strings.HasPrefix(key, prefix) {
+			return false
+		}
+		if n++; n > objectsAtOnce {
+			next = key
+			return false
+		}
+		o, ok := parseObject(key, value)
+		if !ok {
+			return true
+		}
+		if bytes := st.liveBytesOf(&o); bytes > 0 {
+			t.Live, t.Size, t.LiveBytes = t.Live+1, t.Size+o.Size, t.LiveBytes+bytes
+		} else {
+			t.Dead++
+		}
+		return true
+	})
+	return next
+}
