@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -74,7 +75,7 @@ func (o *Owner) SnapshotIfDue(ctx context.Context) (next time.Duration, err erro
 	return 0, err
 }
 
-// TakeSnapshot copies this node's log to the bucket, and deletes all snapshots but the newest two.
+// TakeSnapshot copies this node's log to the bucket, and keeps one whole snapshot beside it.
 // The snapshot has everything that was confirmed before the call. Pieces that the bucket has already
 // are not uploaded again.
 func (o *Owner) TakeSnapshot(ctx context.Context, progress Progress) (*Snapshot, error) {
@@ -105,13 +106,14 @@ func (o *Owner) takeSnapshot(ctx context.Context, progress Progress) (_ *Snapsho
 	if err != nil {
 		return nil, err
 	}
+	// The upload may have made an earlier snapshot whole again.
+	if i := slices.IndexFunc(a.earlier, a.isWhole); i >= 0 {
+		a.before = a.earlier[i]
+	}
 	if err := a.publish(ctx, s); err != nil {
 		return nil, err
 	}
-	if err := a.prune(ctx, s); err != nil {
-		return s, err
-	}
-	return s, o.commitInBatches(ctx, a.mended)
+	return s, a.prune(ctx, s)
 }
 
 // attempt is one snapshot on its way to the bucket.
@@ -122,12 +124,13 @@ type attempt struct {
 	state    snapshotState
 	stored   []byte // the value of snapshotKey, as long as no other attempt has begun
 
-	listed map[string]int64 // the pieces in the bucket, by name
-	sound  map[string]bool  // digests of the pieces that were read back at some time
-	before *Snapshot        // the newest snapshot that is whole
-	stale  []listEntry      // the other snapshots
-	mended []logstore.Op    // remove the keys of the damaged pieces, which this attempt replaces
-	buf    []byte
+	listed  map[string]int64 // the pieces in the bucket, by name
+	sound   map[string]bool  // digests of the pieces that were read back at some time
+	lists   []listEntry      // of all snapshots in the bucket
+	earlier []*Snapshot      // the newest first, up to the first that was whole before the upload
+	before  *Snapshot        // the newest of them that is whole after it
+	mended  []logstore.Op    // remove the keys of the damaged pieces, which this attempt replaces or deletes
+	buf     []byte
 }
 
 // begin notes the attempt in the log, so that no sweep deletes what the snapshot will need.
@@ -156,50 +159,54 @@ func (a *attempt) commitState(ctx context.Context) error {
 	return err
 }
 
-// survey finds the pieces that need no upload, and the snapshot that stays beside the new one.
+// survey finds the pieces that need no upload, and the snapshots that may stay beside the new one.
 func (a *attempt) survey(ctx context.Context) (err error) {
 	o, cluster := a.o, a.o.opts.Cluster
 	if a.listed, err = list(ctx, o.bucket, piecesOf(cluster)); err != nil {
 		return err
 	}
-	all, err := snapshotsIn(ctx, o.bucket, cluster)
-	if err != nil {
+	if a.lists, err = snapshotsIn(ctx, o.bucket, cluster); err != nil {
 		return err
 	}
-	a.sound = map[string]bool{}
-	for _, e := range all {
-		if a.before == nil {
-			s, err := readSnapshot(ctx, o.bucket, e.Entry)
-			if err != nil && !errors.Is(err, errOtherBytes) && !errors.Is(err, bucket.ErrNotFound) {
-				return err
-			}
-			if err == nil && a.notePieces(s) {
-				a.before = s
-				continue
-			}
-		}
-		a.stale = append(a.stale, e)
-	}
+	damaged := map[string]bool{}
 	o.store.Scan(damagedPrefix, func(key string, _ []byte) bool {
 		sum := strings.TrimPrefix(key, damagedPrefix)
-		delete(a.sound, sum)
+		damaged[sum] = true
 		delete(o.pieces.verified, sum)
 		a.mended = append(a.mended, logstore.Remove(key))
 		return true
 	})
+	a.sound = map[string]bool{}
+	for _, e := range a.lists {
+		s, err := readSnapshot(ctx, o.bucket, e.Entry)
+		if errors.Is(err, errOtherBytes) || errors.Is(err, bucket.ErrNotFound) {
+			continue
+		} else if err != nil {
+			return err
+		}
+		for _, f := range s.Files {
+			for _, sum := range f.Pieces {
+				a.sound[sum] = !damaged[sum]
+			}
+		}
+		a.earlier = append(a.earlier, s)
+		if a.isWhole(s) {
+			break
+		}
+	}
 	return nil
 }
 
-// notePieces counts the snapshot's pieces as sound, and reports whether the bucket has all of them.
-func (a *attempt) notePieces(s *Snapshot) (whole bool) {
-	whole = true
+// isWhole reports whether the bucket has all pieces of the snapshot, and none is known to be damaged.
+func (a *attempt) isWhole(s *Snapshot) bool {
 	for _, f := range s.Files {
 		for i, sum := range f.Pieces {
-			a.sound[sum] = true
-			whole = whole && a.has(sum, f.lengthOf(i))
+			if !a.has(sum, f.lengthOf(i)) {
+				return false
+			}
 		}
 	}
-	return whole
+	return true
 }
 
 func (a *attempt) has(sum string, size int64) bool {
@@ -314,11 +321,11 @@ func (a *attempt) publish(ctx context.Context, s *Snapshot) error {
 }
 
 // prune deletes the lists and pieces that neither s nor the snapshot before it needs. Lists go
-// first, so that no list outlasts its pieces.
+// first, so that no list outlasts its pieces. The keys of damaged pieces go last.
 func (a *attempt) prune(ctx context.Context, s *Snapshot) error {
 	var names []string
-	for _, e := range a.stale {
-		if s == nil || e.number != s.Number {
+	for _, e := range a.lists {
+		if (s == nil || e.number != s.Number) && (a.before == nil || e.number != a.before.Number) {
 			names = append(names, e.Name)
 		}
 	}
@@ -347,7 +354,7 @@ func (a *attempt) prune(ctx context.Context, s *Snapshot) error {
 			return fmt.Errorf("deleting an old snapshot: %w", err)
 		}
 	}
-	return nil
+	return a.o.commitInBatches(ctx, a.mended)
 }
 
 // expireSnapshots deletes all snapshots if they are turned off and the last is older than Keep. They
@@ -368,7 +375,7 @@ func (o *Owner) expireSnapshots(ctx context.Context) (err error) {
 	if before := o.opts.Now().Add(-o.opts.Keep); err != nil || a.state.Began.After(before) || r.AdoptedAt.After(before) {
 		return err
 	}
-	if a.stale, err = snapshotsIn(ctx, o.bucket, o.opts.Cluster); err != nil {
+	if a.lists, err = snapshotsIn(ctx, o.bucket, o.opts.Cluster); err != nil {
 		return err
 	}
 	if a.listed, err = list(ctx, o.bucket, piecesOf(o.opts.Cluster)); err != nil {

@@ -13,6 +13,8 @@ import (
 
 func noProgress(int64, int64) {}
 
+func noRetry(int) bool { return false }
+
 func (s *site) newLogWithSnapshots() *logCopy {
 	c := s.newLog()
 	c.opts.SnapshotInterval = 15 * time.Minute
@@ -82,17 +84,49 @@ func TestRestoreHasTheMomentOfTheSnapshot(t *testing.T) {
 	}
 }
 
+func (s *site) damage(f snapshotFile) {
+	s.t.Helper()
+	name := piecesOf("id") + f.Pieces[0]
+	piece := s.read(name)
+	piece[0]++
+	s.must(s.bucket.Put(s.t.Context(), name, piece))
+}
+
+func (c *logCopy) damageAndCheck(f snapshotFile) {
+	c.t.Helper()
+	c.damage(f)
+	if r, err := c.Check(c.t.Context(), noProgress, noRetry); err != nil || len(r.Findings) != 1 {
+		c.t.Fatalf("the check ends with %+v, %v", r, err)
+	}
+}
+
+func TestTheSnapshotThatStaysIsTheNewestSoundOne(t *testing.T) {
+	// The next snapshot has another checkpoint, and the same first segment, which it mends.
+	for name, v := range map[string]struct{ damagedFile, stays int }{"checkpoint": {0, 0}, "segment": {1, 1}} {
+		t.Run(name, func(t *testing.T) {
+			s := newSite(t)
+			c := s.newLogWithSnapshots()
+			var taken [2]*Snapshot
+			for i := range taken {
+				c.write(20)
+				taken[i] = c.snapshot()
+			}
+			c.damageAndCheck(taken[1].Files[v.damagedFile])
+			c.snapshot()
+			all := s.snapshots()
+			if len(all) != 2 || all[1].Number != taken[v.stays].Number {
+				t.Fatalf("the bucket has %+v, want the newest and %d", all, taken[v.stays].Number)
+			}
+			s.restore(all[1].Snapshot)
+		})
+	}
+}
+
 func TestSnapshotReplacesAPieceThatACheckFoundDamaged(t *testing.T) {
 	s := newSite(t)
 	c := s.newLogWithSnapshots()
 	c.write(20)
-	name := piecesOf("id") + c.snapshot().Files[1].Pieces[0]
-	piece := s.read(name)
-	piece[0]++
-	s.must(s.bucket.Put(t.Context(), name, piece))
-	if r, err := c.Check(t.Context(), noProgress, func(int) bool { return false }); err != nil || len(r.Findings) != 1 {
-		t.Fatalf("the check ends with %+v, %v", r, err)
-	}
+	c.damageAndCheck(c.snapshot().Files[1])
 	if _, records := s.restore(c.snapshot()); records != 20 || c.store.Count(damagedPrefix) > 0 {
 		t.Errorf("%d records are restored, and %d pieces count as damaged", records, c.store.Count(damagedPrefix))
 	}
@@ -142,7 +176,7 @@ func TestSnapshotsUploadWhatIsNewAndTwoAreKept(t *testing.T) {
 	}
 	lost := piecesOf("id") + all[0].Snapshot.Files[1].Pieces[0]
 	s.must(s.bucket.Delete(t.Context(), lost))
-	r, err := c.Check(t.Context(), noProgress, func(int) bool { return false })
+	r, err := c.Check(t.Context(), noProgress, noRetry)
 	if err != nil || len(r.Findings) != 1 || r.Findings[0].Name != lost {
 		t.Errorf("the check finds %+v and %v", r, err)
 	}
