@@ -44,6 +44,7 @@ func apiOperatesTheBucket(_ *testing.T, a apiClient, _ *harness.Broker) {
 	a.soonSays("GET tier/job", `"done":true`, `"snapshot":{`)
 	a.says(200, "POST tier/check", `"kind":"check"`)
 	a.soonSays("GET tier/job", `"kind":"check"`, `"done":true`, `"lost":0`, `"snapshot":{`)
+	a.says(204, "DELETE tier/job?id=another")
 	a.says(204, "DELETE tier/job")
 }
 

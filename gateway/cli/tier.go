@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/url"
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/internal/printable"
@@ -15,7 +16,7 @@ import (
 )
 
 // cancelLimit is how long an interrupted command tries to end its job on the node.
-const cancelLimit = 5 * time.Second
+const cancelLimit = 10 * time.Second
 
 func tierCommand() Command {
 	return Command{
@@ -105,13 +106,17 @@ func printTierStatus(w io.Writer, s *tierops.Status) error {
 	if s.WaitingBytes != nil {
 		waiting = inBytes(*s.WaitingBytes)
 	}
+	dead := counted(s.DeadObjects, "object")
+	if s.UnsweptObjects > 0 {
+		dead += fmt.Sprintf(", %d not swept yet", s.UnsweptObjects)
+	}
 	err := printRows(w, [][]any{
 		{"bucket", word(s.URL)},
 		{"cluster id", word(s.ClusterID)},
 		{"owner", owner},
 		{"records", inBytes(s.Bytes) + " in " + counted(s.Objects, "object")},
 		{"waiting", waiting},
-		{"to be deleted", counted(s.DeadObjects, "object")},
+		{"to be deleted", dead},
 		{"snapshot", describeSnapshot(s)},
 	})
 	switch {
@@ -144,32 +149,38 @@ func tierJob(kind, doing string, print func(io.Writer, *tierops.Job) error) func
 	return func(fs *flag.FlagSet) apiAction {
 		asJSON := fs.Bool("json", false, "print JSON")
 		return func(r *apiRequest) error {
-			answer, err := r.followJob(kind, doing)
-			if r.ctx.Err() != nil {
-				ctx, cancel := context.WithTimeout(context.WithoutCancel(r.ctx), cancelLimit)
-				defer cancel()
-				_, err = r.node.ask(ctx, http.MethodDelete, tierPath("job"))
-				return errors.Join(errors.New("interrupted"), err)
-			}
+			answer, err := r.runJob(kind, doing)
 			if err != nil {
 				return err
 			}
 			return r.printAnswer(*asJSON, answer, decoded(func(w io.Writer, job *tierops.Job) error {
-				if job.Error != "" {
-					return errors.New(printable.Line(job.Error))
+				if job.Error == "" {
+					return print(w, job)
 				}
-				return print(w, job)
+				failed := errors.New(printable.Line(job.Error))
+				if job.Lost == 0 {
+					return failed
+				}
+				return errors.Join(print(w, job), fmt.Errorf("the check has failed: %w", failed))
 			}))
 		}
 	}
 }
 
-// followJob returns the node's last answer. The node holds back each answer for a moment.
-func (r *apiRequest) followJob(kind, doing string) ([]byte, error) {
+// runJob returns the node's last answer. If the command is interrupted, it ends the job that it has
+// begun, and no other.
+func (r *apiRequest) runJob(kind, doing string) ([]byte, error) {
+	// The first request outlasts an interrupt, because only its answer tells which job it has begun.
+	lasting, giveUp := context.WithCancel(context.WithoutCancel(r.ctx))
+	defer giveUp()
+	stop := context.AfterFunc(r.ctx, func() { time.AfterFunc(cancelLimit, giveUp) })
+	defer stop()
 	p := r.progress(doing)
 	defer p.end()
-	answer, err := r.send(http.MethodPost, tierPath(kind), nil)
-	for id := ""; err == nil; answer, err = r.send(http.MethodGet, tierPath("job"), nil) {
+	id := ""
+	answer, err := r.node.ask(lasting, http.MethodPost, tierPath(kind))
+	// The node holds back each answer for a moment.
+	for ; err == nil; answer, err = r.send(http.MethodGet, tierPath("job"), nil) {
 		var job tierops.Job
 		if err := json.Unmarshal(answer, &job); err != nil {
 			return nil, err
@@ -184,7 +195,13 @@ func (r *apiRequest) followJob(kind, doing string) ([]byte, error) {
 			p.show(job.DoneBytes, job.TotalBytes)
 		}
 	}
-	return nil, err
+	if r.ctx.Err() == nil {
+		return nil, err
+	}
+	if id != "" {
+		_, err = r.node.ask(lasting, http.MethodDelete, tierPath("job")+"?id="+url.QueryEscape(id))
+	}
+	return nil, errors.Join(errors.New("interrupted"), err)
 }
 
 func printSnapshot(w io.Writer, job *tierops.Job) error {

@@ -3,6 +3,7 @@ package tier
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -24,7 +25,7 @@ type Finding struct {
 type Report struct {
 	Objects  int // with live records
 	Bytes    int64
-	Snapshot *Snapshot // the newest, if its list is sound
+	Snapshot *Snapshot // the newest, if its list is sound and all its pieces were looked at
 	Findings []Finding
 }
 
@@ -41,17 +42,19 @@ func (r *Report) judge(err error, name string, records *logstore.RemoteObject) e
 
 // Check downloads and verifies every object that has live records, and the newest snapshot. It
 // changes nothing in the bucket, so a copy of the log may call it. retry is asked after a failed
-// request whether to repeat it, and may pause first.
+// request whether to repeat it, and may pause first. With an error, the report has what was found
+// until then.
 func (o *Owner) Check(ctx context.Context, progress Progress, retry func(failures int) bool) (*Report, error) {
 	patiently := func(request func() error) error {
 		for failures := 1; ; failures++ {
-			if err := request(); err == nil || errors.Is(err, bucket.ErrDenied) || !retry(failures) {
+			err := request()
+			if err == nil || errors.Is(err, bucket.ErrDenied) || errors.Is(err, errNewerSnapshot) || !retry(failures) {
 				return err
 			}
 		}
 	}
 	if err := reach(ctx, o.bucket); err != nil {
-		return nil, err
+		return &Report{}, err
 	}
 	memory := o.store.Memory().Account(budget.ReadAhead, nil)
 	memory.Set(pieceSize)
@@ -69,7 +72,7 @@ func (o *Owner) Check(ctx context.Context, progress Progress, retry func(failure
 			return nil
 		})
 		if err != nil {
-			return nil, err
+			return r, err
 		}
 		r.Objects, r.Bytes = r.Objects+1, r.Bytes+records.Size
 		progress(r.Bytes, total)
@@ -79,15 +82,40 @@ func (o *Owner) Check(ctx context.Context, progress Progress, retry func(failure
 }
 
 func (o *Owner) checkSnapshot(ctx context.Context, r *Report, patiently func(func() error) error, progress Progress) error {
-	cluster := o.opts.Cluster
-	all, err := snapshotsIn(ctx, o.bucket, cluster)
+	var all []listEntry
+	err := patiently(func() (err error) {
+		all, err = snapshotsIn(ctx, o.bucket, o.opts.Cluster)
+		return err
+	})
 	if err != nil || len(all) == 0 {
 		return err
 	}
 	newest, before := all[0], len(r.Findings)
-	if r.Snapshot, err = readSnapshot(ctx, o.bucket, newest.Entry); err != nil {
+	err = patiently(func() (err error) {
+		r.Snapshot, err = readSnapshot(ctx, o.bucket, newest.Entry)
 		return r.judge(err, newest.Name, nil)
+	})
+	if r.Snapshot == nil {
+		return err
 	}
+	if err = o.checkPieces(ctx, r, patiently, progress); err != nil {
+		r.Snapshot = nil
+	}
+	if len(r.Findings) == before {
+		return err
+	}
+	// Newer snapshots may have replaced this one during the check.
+	if _, err := get(ctx, o.bucket, newest.Name, make([]byte, 1)); errors.Is(err, bucket.ErrNotFound) {
+		r.Snapshot, r.Findings = nil, r.Findings[:before]
+	}
+	if failed := o.noteDamagedPieces(ctx, r.Findings[before:]); failed != nil {
+		return errors.Join(err, fmt.Errorf("no snapshot replaces the damaged parts until a check can note them in the log: %w", failed))
+	}
+	return err
+}
+
+func (o *Owner) checkPieces(ctx context.Context, r *Report, patiently func(func() error) error, progress Progress) error {
+	cluster := o.opts.Cluster
 	buf, done, total := make([]byte, pieceSize), int64(0), r.Snapshot.Bytes()
 	for _, f := range r.Snapshot.Files {
 		for i, sum := range f.Pieces {
@@ -101,14 +129,7 @@ func (o *Owner) checkSnapshot(ctx context.Context, r *Report, patiently func(fun
 			progress(done, total)
 		}
 	}
-	if len(r.Findings) == before {
-		return nil
-	}
-	// Newer snapshots may have replaced this one during the check.
-	if _, err := get(ctx, o.bucket, newest.Name, buf[:1]); errors.Is(err, bucket.ErrNotFound) {
-		r.Snapshot, r.Findings = nil, r.Findings[:before]
-	}
-	return o.noteDamagedPieces(ctx, r.Findings[before:])
+	return nil
 }
 
 // noteDamagedPieces keeps the next snapshot from using them again, whichever node takes it.

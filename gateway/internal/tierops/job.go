@@ -29,7 +29,8 @@ const (
 // ErrBusy means that the node runs another job.
 var ErrBusy = errors.New("this node is running another job")
 
-// Job is the state of a check or a snapshot. It lives in the memory of the node that runs it.
+// Job is the state of a check or a snapshot. It lives in the memory of the node that runs it. A check
+// that ends with an error keeps what it has found until then.
 type Job struct {
 	ID         string `json:"id"`
 	Kind       string `json:"kind"`
@@ -103,16 +104,12 @@ func (n *Node) run(ctx context.Context, j *job, kind string) {
 	} else {
 		r.Snapshot, err = n.Owner.TakeSnapshot(ctx, progress)
 	}
-	var findings []Finding
-	if err == nil {
-		findings = n.describe(r.Findings[:min(len(r.Findings), findingsMax)])
-	}
+	findings := n.describe(r.Findings[:min(len(r.Findings), findingsMax)])
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	j.Done = true
 	if err != nil {
 		j.Error = err.Error()
-		return
 	}
 	j.Objects, j.Bytes, j.Lost, j.Findings = r.Objects, r.Bytes, len(r.Findings), findings
 	if r.Snapshot != nil {
@@ -180,9 +177,9 @@ func (n *Node) Await(ctx context.Context) (_ Job, ok bool) {
 	return j.Job, true
 }
 
-// Cancel ends the job that runs, and waits for it.
-func (n *Node) Cancel() {
-	if j := n.lastJob(); j != nil {
+// Cancel ends the job that runs, and waits for it. With an id, it leaves any other job alone.
+func (n *Node) Cancel(id string) {
+	if j := n.lastJob(); j != nil && (id == "" || id == j.ID) {
 		j.cancel()
 		<-j.ended
 	}
@@ -193,5 +190,5 @@ func (n *Node) Stop() {
 	n.mu.Lock()
 	n.stopped = true
 	n.mu.Unlock()
-	n.Cancel()
+	n.Cancel("")
 }

@@ -549,6 +549,8 @@ paths:
     delete:
       operationId: cancelTierJob
       summary: End this node's job
+      parameters:
+        - {name: id, in: query, schema: {type: string}, description: End the job only if it has this id.}
       responses:
         "204": {description: Done.}
         default: {$ref: "#/components/responses/Error"}
@@ -1283,7 +1285,7 @@ components:
         properties_key: {type: string}
     Tier:
       type: object
-      required: [url, cluster_id, role, round, objects, bytes, dead_objects, missing_objects, snapshot_interval_ms]
+      required: [url, cluster_id, role, round, objects, bytes, dead_objects, unswept_objects, missing_objects, snapshot_interval_ms]
       properties:
         url: {type: string}
         cluster_id: {type: string}
@@ -1293,6 +1295,7 @@ components:
         objects: {type: integer, format: int64, description: Those with live records.}
         bytes: {type: integer, format: int64}
         dead_objects: {type: integer, format: int64, description: Those that wait for their deletion.}
+        unswept_objects: {type: integer, format: int64, description: The dead objects that no sweep has found yet.}
         missing_objects: {type: integer, format: int64, description: As of the last sweep.}
         waiting_bytes: {type: integer, format: int64, description: Due and not uploaded. Absent if no leader answers.}
         upload_problem: {type: string}

@@ -20,7 +20,7 @@ func tierRoutes(with binder) []api.Route {
 		{Method: post, Path: "polylog/tier/check", Tag: admin, Serve: with(onTier(plain(beginJob(tierops.Check))))},
 		{Method: post, Path: "polylog/tier/snapshot", Tag: admin, Serve: with(onTier(plain(beginJob(tierops.Snapshot))))},
 		{Method: get, Path: "polylog/tier/job", Tag: admin, Serve: with(onTier(plain((*call).showJob))), Local: true},
-		{Method: del, Path: "polylog/tier/job", Tag: admin, Serve: with(onTier(plain((*call).cancelJob))), Local: true},
+		{Method: del, Path: "polylog/tier/job", Tag: admin, Serve: with(onTier(cancelJob)), Local: true},
 	}
 }
 
@@ -80,7 +80,10 @@ func (c *call) showJob() (any, error) {
 	return job, nil
 }
 
-func (c *call) cancelJob() (any, error) {
-	c.Stats.Tier.Cancel()
-	return api.NoContent, nil
+func cancelJob(p *httpcall.Parameters) action {
+	id := p.Text("id")
+	return func(c *call) (any, error) {
+		c.Stats.Tier.Cancel(id)
+		return api.NoContent, nil
+	}
 }
