@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
@@ -20,7 +22,9 @@ import (
 // that E2E_S3 names, which shares the machine with the broker and the clients.
 
 // tieredLoad is the records of 1 KiB that one turn writes or reads.
-const tieredLoad = 256 << 10
+const tieredLoad = 512 << 10
+
+const noSnapshots = "POLYLOG_TIER_SNAPSHOT_INTERVAL=0"
 
 func benchS3(b *testing.B) *harness.S3Server {
 	if len(harness.S3Servers()) == 0 {
@@ -29,9 +33,9 @@ func benchS3(b *testing.B) *harness.S3Server {
 	return harness.StartS3(b, harness.S3Servers()[0])
 }
 
-// tieredEnv moves everything at once, and takes no snapshots.
+// tieredEnv moves everything at once.
 func tieredEnv(s3 *harness.S3Server, more ...string) []string {
-	env := []string{"POLYLOG_TIER_DEFAULT=true", "POLYLOG_TIER_LOCAL_TIME=0s", "POLYLOG_TIER_SNAPSHOT_INTERVAL=0"}
+	env := []string{"POLYLOG_TIER_DEFAULT=true", "POLYLOG_TIER_LOCAL_TIME=0s"}
 	return slices.Concat(s3.Env(), env, more)
 }
 
@@ -40,15 +44,15 @@ func reportMedian(b *testing.B, all []float64, unit string) {
 	b.ReportMetric(all[len(all)/2], unit)
 }
 
-// produceLoad stores so many records of 1 KiB in the topic "load", and returns how long that took.
-func produceLoad(b *testing.B, broker *harness.Broker, records int) time.Duration {
+// produceLoad stores so many records of 1 KiB in a topic, and returns how long that took.
+func produceLoad(b *testing.B, broker *harness.Broker, topic string, records int) time.Duration {
 	c := kafkaClient(b, broker, kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.AllowAutoTopicCreation())
 	defer c.Close()
 	value := make([]byte, 1024)
-	produce(b, c, &kgo.Record{Topic: "load", Value: value})
+	produce(b, c, &kgo.Record{Topic: topic, Value: value})
 	began := time.Now()
 	for range records - 1 {
-		c.Produce(b.Context(), &kgo.Record{Topic: "load", Value: value}, func(_ *kgo.Record, err error) {
+		c.Produce(b.Context(), &kgo.Record{Topic: topic, Value: value}, func(_ *kgo.Record, err error) {
 			if err != nil {
 				b.Error(err)
 			}
@@ -73,13 +77,50 @@ func awaitUploads(b *testing.B, broker *harness.Broker, records int) {
 func BenchmarkTieredPublish(b *testing.B) {
 	plain := harness.Start(b, harness.Options{Alone: true})
 	tiered := harness.Start(b, harness.Options{Alone: true, Env: tieredEnv(benchS3(b))})
-	const records = 4 * tieredLoad
 	var ratios []float64
 	for turn := 1; b.Loop(); turn++ {
-		without, with := produceLoad(b, plain, records), produceLoad(b, tiered, records)
+		without, with := produceLoad(b, plain, "load", tieredLoad), produceLoad(b, tiered, "load", tieredLoad)
 		b.Logf("%v without a bucket and %v with it, where %.0f MiB are uploaded in all", without, with, diskMetric(tiered, "polylog_tier_bytes")/(1<<20))
 		ratios = append(ratios, without.Seconds()/with.Seconds())
-		awaitUploads(b, tiered, turn*records)
+		awaitUploads(b, tiered, turn*tieredLoad)
+	}
+	reportMedian(b, ratios, "of-the-rate")
+}
+
+// BenchmarkTieredHang compares the rate at which recent records are written and read while an upload
+// and a reader of remote records wait for a bucket that hangs, with their rate while the bucket is idle.
+func BenchmarkTieredHang(b *testing.B) {
+	s3 := benchS3(b)
+	broker := harness.Start(b, harness.Options{Alone: true, Env: tieredEnv(s3)})
+	admin := kadm.NewClient(kafkaClient(b, broker))
+	localTraffic := func(topic string) time.Duration {
+		created, err := admin.CreateTopic(b.Context(), 1, 1, map[string]*string{"local.retention.ms": new("3600000")}, topic)
+		must(b, errors.Join(err, created.Err))
+		took := produceLoad(b, broker, topic, tieredLoad) + consumeLoad(b, broker, topic, tieredLoad)
+		deleted, err := admin.DeleteTopic(b.Context(), topic)
+		must(b, errors.Join(err, deleted.Err))
+		return took
+	}
+	const due = 16 << 10 // records, which are enough for an object
+	produceLoad(b, broker, "load", due)
+	var ratios []float64
+	for turn := 1; b.Loop(); turn++ {
+		awaitUploads(b, broker, turn*due)
+		// Both sides begin with a start, which empties the cache.
+		must(b, broker.Restart())
+		idle := localTraffic(fmt.Sprint("idle", turn))
+		must(b, broker.Restart())
+		must(b, s3.Pause())
+		produceLoad(b, broker, "load", due)
+		cold := kafkaClient(b, broker, kgo.ConsumeTopics("load"))
+		hanging := localTraffic(fmt.Sprint("hanging", turn))
+		if waiting, read := diskMetric(broker, "polylog_tier_waiting_bytes"), cold.BufferedFetchRecords(); waiting <= 0 || read > 0 {
+			b.Fatalf("the bucket does not hang: %v bytes wait for it, and %d records were read", waiting, read)
+		}
+		cold.Close()
+		must(b, s3.Resume())
+		b.Logf("%v with an idle bucket and %v with one that hangs", idle, hanging)
+		ratios = append(ratios, idle.Seconds()/hanging.Seconds())
 	}
 	reportMedian(b, ratios, "of-the-rate")
 }
@@ -88,10 +129,9 @@ func BenchmarkTieredPublish(b *testing.B) {
 // downloading their objects one after another.
 func BenchmarkTieredRead(b *testing.B) {
 	s3 := benchS3(b)
-	broker := harness.Start(b, harness.Options{Alone: true, Env: tieredEnv(s3, "POLYLOG_LIMITS_MEMORY=512MiB")})
-	const records = 2 * tieredLoad
-	produceLoad(b, broker, records)
-	awaitUploads(b, broker, records)
+	broker := harness.Start(b, harness.Options{Alone: true, Env: tieredEnv(s3, noSnapshots, "POLYLOG_LIMITS_MEMORY=512MiB")})
+	produceLoad(b, broker, "load", tieredLoad)
+	awaitUploads(b, broker, tieredLoad)
 	direct, err := minio.New(strings.TrimPrefix(s3.Endpoint, "http://"), &minio.Options{
 		Creds: credentials.NewStaticV4(harness.S3AccessKey, harness.S3SecretKey, ""), Region: harness.S3Region,
 	})
@@ -99,7 +139,7 @@ func BenchmarkTieredRead(b *testing.B) {
 	var ratios []float64
 	for b.Loop() {
 		must(b, broker.Restart()) // empties the cache
-		plain, consumed := downloadAll(b, direct), consumeLoad(b, broker, records)
+		plain, consumed := downloadAll(b, direct), consumeLoad(b, broker, "load", tieredLoad)
 		usage, err := broker.Usage()
 		must(b, err)
 		b.Logf("downloading takes %v and consuming %v; the broker has used %+v", plain, consumed, usage)
@@ -121,9 +161,9 @@ func downloadAll(b *testing.B, c *minio.Client) time.Duration {
 	return time.Since(began)
 }
 
-func consumeLoad(b *testing.B, broker *harness.Broker, records int) time.Duration {
+func consumeLoad(b *testing.B, broker *harness.Broker, topic string, records int) time.Duration {
 	began := time.Now()
-	c := kafkaClient(b, broker, kgo.ConsumeTopics("load"))
+	c := kafkaClient(b, broker, kgo.ConsumeTopics(topic))
 	defer c.Close()
 	for records > 0 {
 		ctx, cancel := context.WithTimeout(b.Context(), patience)
@@ -138,11 +178,11 @@ func consumeLoad(b *testing.B, broker *harness.Broker, records int) time.Duratio
 // BenchmarkTieredHistory compares how long a node takes to start, and a new one to join, in two
 // clusters of which one has ten times the remote history of the other.
 func BenchmarkTieredHistory(b *testing.B) {
-	env := tieredEnv(benchS3(b), "POLYLOG_STORAGE_SEGMENT_BYTES=16MiB") // a join copies the active segment
+	env := tieredEnv(benchS3(b), noSnapshots, "POLYLOG_STORAGE_SEGMENT_BYTES=16MiB") // a join copies the active segment
 	var clusters [2]*harness.Cluster
-	for i, records := range [2]int{tieredLoad, 10 * tieredLoad} {
+	for i, records := range [2]int{tieredLoad / 4, 10 * tieredLoad / 4} {
 		clusters[i] = harness.StartCluster(b, harness.ClusterOptions{Env: env})
-		produceLoad(b, clusters[i].Nodes[0], records)
+		produceLoad(b, clusters[i].Nodes[0], "load", records)
 		awaitUploads(b, clusters[i].Nodes[0], records)
 		for _, node := range clusters[i].Nodes {
 			must(b, harness.Await(time.Hour, "the cleaner", func() error {

@@ -14,7 +14,8 @@
 #   leaks     everything is made and removed again and again, and the heaps of three nodes come back
 #   ledger    random operations on queues through all protocols, with an account of each message; on one node and on three
 #   seams     the table of states and operations of a queue, on three nodes
-#   tiers     tiered storage: ten times the disks' size goes through three nodes, and leaders are killed while they upload
+#   tiers     tiered storage: ten times the disks' size goes through three nodes, and leaders are killed while they upload;
+#             the way back to 0.3.0, which is built from the git history
 #   moving    a shop changes protocols and back while nodes are killed, also during polylog move
 #   outbox    the module outbox under kills, with PostgreSQL, MariaDB and RabbitMQ, which it installs
 #   scale     100,000 idle MQTT clients, a million offline sessions, 100,000 queues, a million aborted transactions; runs only when named
@@ -36,7 +37,7 @@ cd "$(dirname "$0")/.."
 
 # End-to-end tests that have clusters of their own, or look at single processes.
 disks='DisksOfEqualSize|FullestDisk|OnFullDisks|OnAFullDisk|WithoutRoom|GivesUpIts|HealEachOther|LostASegment|FlippedBytes'
-own_nodes=$disks'|TieredHistory|TieredCluster|TestSick|TestLargest|WrongClock|HeapComesBack|NoPortOf|TestMistake|TestManual|SecondFailure|ThirdNode|FailoverTimes|Chaos|Histories|NodeEnds|Minority|EmptyNode|FirstOfThree|Rolling|Belong|Operator|Bench|HasNoRaces|Hostile|MQTTKeeps|MovesIn|ImportSpeed|PackagedBroker|ScalesTo|ComeFromRabbitMQ|TransactionChecker'
+own_nodes=$disks'|TieredHistory|TieredCluster|TieredLog|TestSick|TestLargest|WrongClock|HeapComesBack|NoPortOf|TestMistake|TestManual|SecondFailure|ThirdNode|FailoverTimes|Chaos|Histories|NodeEnds|Minority|EmptyNode|FirstOfThree|Rolling|Belong|Operator|Bench|HasNoRaces|Hostile|MQTTKeeps|MovesIn|ImportSpeed|PackagedBroker|ScalesTo|ComeFromRabbitMQ|TransactionChecker'
 
 usage() { sed -n '2,/^set /s/^# \{0,1\}//p' "$0" >&2 && exit 2; }
 [[ ${1-} =~ ^([0-9]+)([smh])$ ]] || usage

@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
 )
 
 // s3Var, in the environment, names the S3 servers that tests use: garage, seaweedfs, or both with a
@@ -75,6 +76,12 @@ func (s *S3Server) Env() []string {
 		"POLYLOG_TIER_ACCESS_KEY=" + S3AccessKey, "POLYLOG_TIER_SECRET_KEY=" + S3SecretKey,
 	}
 }
+
+// Pause stops the server's process, so that all requests hang until Resume.
+func (s *S3Server) Pause() error { return s.main.send(syscall.SIGSTOP) }
+
+// Resume lets the server answer again.
+func (s *S3Server) Resume() error { return s.main.send(syscall.SIGCONT) }
 
 func s3Binary(server, command string) (string, error) {
 	root, err := Root()
