@@ -38,10 +38,10 @@ func withoutStamp(it record.HeaderIter, count int) int {
 
 // Diverted returns the message with the headers that say where it should have gone, and why it has
 // not. The error is a *PropertiesError or a *TableError.
-func (p Published) Diverted(from, reason string) (_ Published, err error) {
+func (m Published) Diverted(from, reason string) (_ Published, err error) {
 	var props Properties
-	if err := props.Parse(p.Properties); err != nil {
-		return p, err
+	if err := props.Parse(m.Properties); err != nil {
+		return m, err
 	}
 	var b TableBuilder
 	for it := props.Headers.Fields(); props.Has(FlagHeaders) && it.Next(); {
@@ -52,12 +52,12 @@ func (p Published) Diverted(from, reason string) (_ Published, err error) {
 	b.Text(HeaderSchemaError, plainText(reason))
 	b.Text(HeaderSchemaTopic, plainText(from))
 	if props.Headers, err = b.Table(); err != nil {
-		return p, err
+		return m, err
 	}
 	props.Flags |= FlagHeaders
-	p.Properties, err = props.AppendTo(nil)
-	p.Addressed = true // the routing key does not name the topic that gets the message
-	return p, err
+	m.Properties, err = props.AppendTo(nil)
+	m.Addressed = true // the routing key does not name the topic that gets the message
+	return m, err
 }
 
 // Diverted is Published.Diverted for MQTT. The result is not retained.
