@@ -30,6 +30,7 @@ type prober struct {
 	b                     *harness.Broker
 	vhost, user, password string
 	amqp                  *amqp.Connection
+	conn10                *amqp10.Conn
 	amqp10                *amqp10.Session
 	kafka                 *kgo.Client
 	mqtt                  *paho.Client
@@ -44,7 +45,7 @@ func newProber(t *testing.T, b *harness.Broker, vhost, user, password string) *p
 	p.amqp, err = amqp.Dial(fmt.Sprintf("amqp://%s:%s@%s/%s", user, password, b.AMQP, vhost))
 	must(t, err)
 	t.Cleanup(func() { p.amqp.Close() })
-	_, p.amqp10, err = dial10(t, "amqp://"+b.AMQP, &amqp10.ConnOptions{SASLType: amqp10.SASLTypePlain(user, password), HostName: "vhost:" + vhost})
+	p.conn10, p.amqp10, err = dial10(t, "amqp://"+b.AMQP, &amqp10.ConnOptions{SASLType: amqp10.SASLTypePlain(user, password), HostName: "vhost:" + vhost})
 	must(t, err)
 	p.kafka = kafkaClient(t, b, namingVersions(), kgo.SASL(plain.Auth{User: login, Pass: password}.AsMechanism()))
 	conn, err := net.Dial("tcp", b.MQTT)
@@ -77,6 +78,41 @@ func (p *prober) byAMQP10(err error) bool {
 		must(p.t, err)
 	}
 	return err == nil
+}
+
+// streamsByAMQP10 attaches a reader that takes nothing.
+func (p *prober) streamsByAMQP10(topic string) bool {
+	start := amqp10.NewLinkFilter("rabbitmq:stream-offset-spec", 0, "first")
+	l, err := p.amqp10.NewReceiver(p.t.Context(), "/queues/"+topic, &amqp10.ReceiverOptions{Credit: -1, Filters: []amqp10.LinkFilter{start}})
+	if err == nil {
+		err = l.Close(p.t.Context())
+	}
+	return p.byAMQP10(orNoRight10(err))
+}
+
+// bindsByAMQP10 asks on a session of its own, because a refusal ends the session.
+func (p *prober) bindsByAMQP10(queue, key string) bool {
+	ctx, paired := p.t.Context(), map[string]any{"paired": true}
+	s, err := p.conn10.NewSession(ctx, nil)
+	must(p.t, err)
+	defer s.Close(ctx)
+	requests, err := s.NewSender(ctx, "/management", &amqp10.SenderOptions{Name: "pair", Properties: paired})
+	must(p.t, err)
+	replies, err := s.NewReceiver(ctx, "/management", &amqp10.ReceiverOptions{Name: "pair", Properties: paired})
+	must(p.t, err)
+	err = requests.Send(ctx, &amqp10.Message{
+		Properties: &amqp10.MessageProperties{MessageID: key, To: new("/bindings"), Subject: new("POST"), ReplyTo: new("$me")},
+		Value:      map[string]any{"source": "amq.topic", "destination_queue": queue, "binding_key": key},
+	}, nil)
+	if !p.byAMQP10(orNoRight10(err)) {
+		return false
+	}
+	reply, err := replies.Receive(ctx, nil)
+	must(p.t, err)
+	if status := *reply.Properties.Subject; status != "204" {
+		p.t.Fatalf("binding %s: %s %v", key, status, reply.Value)
+	}
+	return true
 }
 
 // byHTTP puts the vhost in place of the path's %s.
@@ -194,6 +230,7 @@ func (p *prober) probe() map[string]bool {
 		may["subscribe "+name+" by MQTT"] = p.subscribes(name + "/#")
 		may["read "+name+" by Kafka"] = p.fetches(name)
 	}
+	may["read events by AMQP 1.0"] = p.streamsByAMQP10("events")
 	may["get by AMQP"] = p.byAMQP(func(ch *amqp.Channel) error { _, _, err := ch.Get("orders", false); return err })
 	may["get by AMQP 1.0"] = p.byAMQP10(attach10(p.t.Context(), p.amqp10, "/queues/orders"))
 	may["get by HTTP"] = p.byHTTP("POST", "queues/%s/orders/get", `{"count":1,"ackmode":"ack_requeue_false","encoding":"auto"}`)
@@ -202,6 +239,7 @@ func (p *prober) probe() map[string]bool {
 	may["add partitions by Kafka"] = p.addsPartitions("events")
 	for _, key := range []string{"#", "own.#"} {
 		may["bind "+key+" by AMQP"] = p.byAMQP(func(ch *amqp.Channel) error { return ch.QueueBind("orders", key, "amq.topic", false, nil) })
+		may["bind "+key+" by AMQP 1.0"] = p.bindsByAMQP10("orders", key)
 		may["bind "+key+" by HTTP"] = p.byHTTP("POST", "bindings/%s/e/amq.topic/q/orders", `{"routing_key":"`+key+`"}`)
 	}
 	return may
