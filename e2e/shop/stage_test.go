@@ -207,7 +207,13 @@ func (s *stage) expectAll(t *Tally, f *Flow, from int64) {
 	if to <= from {
 		s.t.Fatalf("no round was sent after round %d", from)
 	}
-	s.await("all messages to be handled", func() error { return t.Missing(from, to) })
+	before := t.Counts()
+	s.await("all messages to be handled", func() error {
+		if err := t.Missing(from, to); err != nil { // the counts tell a slow service from a stalled one
+			return fmt.Errorf("%w; the counts went from %+v to %+v, and %d rounds are sent", err, before, t.Counts(), f.Rounds())
+		}
+		return nil
+	})
 }
 
 func (s *stage) judge() {

@@ -123,27 +123,49 @@ func (s *Session) offerLive(f *feed, entries []entry, indexes []int32, now int64
 // hurry gives a cursor with a new message precedence until it has caught up. The message would
 // otherwise wait until the session has read the shards of a whole fleet.
 func (s *Session) hurry(c *cursor) {
-	if !c.live && !c.hurried && len(s.behind) > 1 {
+	if !c.live && !c.hurried && s.countBehind() > 1 {
 		c.hurried, s.hurried = true, append(s.hurried, c)
 	}
 }
 
-// nextBehind returns the cursor that has waited longest, and at every second call a hurried one.
-// That stays in s.behind too.
-func (s *Session) nextBehind() (c *cursor) {
-	if s.hurrying = !s.hurrying && len(s.hurried) > 0; s.hurrying {
+// countBehind returns how many turns wait for the pump.
+func (s *Session) countBehind() int { return len(s.behind) + len(s.hurried) }
+
+// nextBehind returns the cursor whose turn it is. The hurried cursors get one half of the client's
+// room, and the others get the other half. A slow client's busy topics stay hurried for ever, and
+// would otherwise leave almost nothing to the backlog of a quiet one.
+func (s *Session) nextBehind() (c *cursor, hurried bool) {
+	for len(s.behind) > 0 && s.behind[0].hurried {
+		s.behind[0].queued, s.behind = false, s.behind[1:]
+	}
+	if len(s.behind) == 0 || len(s.hurried) == 0 {
+		s.hurriedLead = 0
+	}
+	if len(s.hurried) > 0 && s.hurriedLead <= 0 {
 		c, s.hurried = s.hurried[0], s.hurried[1:]
 		c.hurried = false
-		return c
+		return c, true
 	}
 	c, s.behind = s.behind[0], s.behind[1:]
 	c.queued = false
-	return c
+	return c, false
+}
+
+// endTurn queues a cursor again unless it has caught up. A turn counts by its messages, because it
+// takes whatever room the client has just made, be that one place or the whole window.
+func (s *Session) endTurn(c *cursor, hurried bool, messages int) {
+	s.schedule(c)
+	if hurried {
+		s.hurriedLead += max(messages, 1)
+		s.hurry(c)
+	} else {
+		s.hurriedLead -= max(messages, 1)
+	}
 }
 
 // catchUp offers one page to a cursor that is behind.
 func (s *Session) catchUp() error {
-	c := s.nextBehind()
+	c, hurried := s.nextBehind()
 	if !s.isOpen(c) || c.live || c.cold {
 		return nil
 	}
@@ -157,11 +179,10 @@ func (s *Session) catchUp() error {
 		return err
 	case s.isOpen(c):
 		s.lose(loss{c.feed.topic, allowed - c.next, beyondBacklog})
+		before := s.flights.serial
 		s.offerPage(c, p, from)
 		s.loseHoles(c, p, from)
-		if s.schedule(c); s.hurrying {
-			s.hurry(c)
-		}
+		s.endTurn(c, hurried, int(s.flights.serial-before))
 	}
 	return nil
 }

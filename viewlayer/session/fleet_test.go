@@ -216,3 +216,47 @@ func TestMembersOnDifferentNodesTakeTurns(t *testing.T) {
 		expect(t, "its jobs", len(members[2].drain())+len(members[3].drain()), "4")
 	})
 }
+
+// The client is slower than its publishers, so their topics never catch up. A turn is worth as many
+// messages as the client has just acknowledged, which must not decide how the window is shared.
+func TestBacklogOfAQuietTopicGetsHalfOfASlowClient(t *testing.T) {
+	t.Parallel()
+	const backlog, devices, window = 100, 16, 8
+	for _, acks := range [][]int{{1, 1, 1, 1}, {1, 7}, {7, 1}} {
+		synctest.Test(t, func(t *testing.T) {
+			n := newTestCluster(t, 1, nil).nodes[0]
+			source, own := n.connect("source", 0, 0), n.connect("own", Forever, 0)
+			own.subscribe(Subscription{Filter: "+/x", QoS: 1})
+			own.close()
+			source.publish(slices.Repeat([]message.MQTT{reading("quiet/x", 1, 1)}, backlog)...)
+			var round []message.MQTT
+			for i := range devices {
+				round = append(round, slices.Repeat([]message.MQTT{reading(fmt.Sprintf("device%d/x", i), 0, 1)}, window)...)
+			}
+			source.publish(round...)
+			synctest.Wait() // until no feed takes the backlog for new messages
+			own = n.connect("own", Forever, window)
+			var inFlight []delivery
+			old, all, rounds := 0, 0, 1
+			for ; old < backlog && all < 3*backlog; rounds++ {
+				source.publish(round...)
+				for _, count := range acks {
+					inFlight = append(inFlight, own.take()...)
+					for _, d := range inFlight[:count] {
+						own.s.Acknowledged(d.id)
+						old, all = old+d.n, all+1
+					}
+					inFlight = inFlight[count:]
+					own.s.Wake()
+				}
+			}
+			if old < backlog || all-old < backlog/2 {
+				t.Fatalf("acknowledging %v: %d of %d messages were of the backlog", acks, old, all)
+			}
+			for _, d := range inFlight {
+				own.acknowledge(d)
+			}
+			expect(t, "all messages", all+len(inFlight)+len(own.drain()), fmt.Sprint(backlog+rounds*len(round)))
+		})
+	}
+}

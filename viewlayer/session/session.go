@@ -75,7 +75,8 @@ type Session struct {
 	saveAll       bool           // the next save includes the implied cursors
 	hasChunks     bool           // the log may have chunks of cursors
 	behind        []*cursor
-	hurried       []*cursor // those that are behind and have a new message
+	hurried       []*cursor // those that are behind and have a new message; they may be missing from behind
+	hurriedLead   int       // how many more messages those have had than the others
 	stalled       []*cursor // those whose QoS 0 messages the pump lets overtake
 	walks         []walk    // retained messages to send, before anything from the cursors
 	walkWaits     bool      // the next retained message needs a place in the window
@@ -89,7 +90,6 @@ type Session struct {
 	cold          *coldReads // nil unless a read waits for the bucket
 
 	loaded, paused, pumping, failed, closed bool
-	hurrying                                bool // the last page was for a hurried cursor
 	waitsToPass                             bool // a waiting group could not even send QoS 0
 	isLeaving                               bool // a subscription may have its field leaving set
 	reportsProgress                         bool // it saves its progress for LowestOffset, even if it is not persistent
@@ -132,11 +132,8 @@ func (s *Session) pump() {
 		}
 		s.wakeGroups()
 	}
-	if s.pumping = false; len(s.walks)+len(s.behind)+s.flights.queued.len() == 0 && s.cold == nil {
+	if s.pumping = false; len(s.walks)+s.countBehind()+s.flights.queued.len() == 0 && s.cold == nil {
 		s.ahead = lookahead{}
-		for _, c := range s.hurried {
-			c.hurried = false
-		}
 		s.hurried = nil
 	}
 }
@@ -159,7 +156,7 @@ func (s *Session) nextStep() func(*Session) error {
 		return (*Session).saveFlights
 	case len(s.settled) >= settledMax:
 		return (*Session).saveSettled
-	case sends && len(s.behind) > 0 && s.hasRoom():
+	case sends && s.countBehind() > 0 && s.hasRoom():
 		return (*Session).catchUp
 	case sends && len(s.stalled) > 0 && s.mayPass():
 		return (*Session).passPage

@@ -155,7 +155,8 @@ func (s *Session) closeUnusedCursors() {
 			s.closeCursor(c)
 		}
 	}
-	s.behind = slices.DeleteFunc(s.behind, func(c *cursor) bool { return !s.isOpen(c) })
+	isClosed := func(c *cursor) bool { return !s.isOpen(c) }
+	s.behind, s.hurried = slices.DeleteFunc(s.behind, isClosed), slices.DeleteFunc(s.hurried, isClosed)
 }
 
 // keepClaimed makes a group's messages in flight the session's own, because the group may end

@@ -127,7 +127,7 @@ func (s *Session) subscriptionsChanged() {
 		value.due = false
 		s.ahead.latest[key] = value
 	}
-	for _, c := range s.behind {
+	for _, c := range slices.Concat(s.behind, s.hurried) {
 		s.schedulePassing(c)
 	}
 }
