@@ -41,10 +41,9 @@ func namingVersions() kgo.Opt { return kgo.MaxVersions(kversion.V2_8_0()) }
 
 func newProber(t *testing.T, b *harness.Broker, vhost, user, password string) *prober {
 	p, login := &prober{t: t, b: b, vhost: vhost, user: user, password: password}, vhost+":"+user
-	var err error
-	p.amqp, err = amqp.Dial(fmt.Sprintf("amqp://%s:%s@%s/%s", user, password, b.AMQP, vhost))
-	must(t, err)
+	p.dialAMQP()
 	t.Cleanup(func() { p.amqp.Close() })
+	var err error
 	p.conn10, p.amqp10, err = dial10(t, "amqp://"+b.AMQP, &amqp10.ConnOptions{SASLType: amqp10.SASLTypePlain(user, password), HostName: "vhost:" + vhost})
 	must(t, err)
 	p.kafka = kafkaClient(t, b, namingVersions(), kgo.SASL(plain.Auth{User: login, Pass: password}.AsMechanism()))
@@ -59,16 +58,28 @@ func newProber(t *testing.T, b *harness.Broker, vhost, user, password string) *p
 	return p
 }
 
+func (p *prober) dialAMQP() {
+	conn, err := amqp.Dial(fmt.Sprintf("amqp://%s:%s@%s/%s", p.user, p.password, p.b.AMQP, p.vhost))
+	must(p.t, err)
+	p.amqp = conn
+}
+
 func (p *prober) byAMQP(operation func(*amqp.Channel) error) bool {
 	ch, err := p.amqp.Channel()
 	must(p.t, err)
 	closed := ch.NotifyClose(make(chan *amqp.Error, 1))
-	if operation(ch) == nil && ch.Qos(0, 0, false) == nil {
+	sent := operation(ch) == nil
+	if sent && ch.Qos(0, 0, false) == nil {
 		must(p.t, ch.Close())
 		return true
 	}
 	if e := <-closed; e.Code != amqp.AccessRefused {
 		p.t.Fatal(e)
+	}
+	if sent {
+		// The client may have written basic.qos after its channel.close-ok, which ends the connection.
+		p.amqp.Close()
+		p.dialAMQP()
 	}
 	return false
 }
