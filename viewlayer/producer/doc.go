@@ -4,7 +4,7 @@
 //
 //   - A batch is stored once, because the transaction of the log that appends the batch also stores
 //     its sequence number.
-//   - No producer id is given out twice.
+//   - No producer id is given out twice, also after a restore from an older copy of the log.
 //
 // Its keys, in which numbers are big-endian:
 //

@@ -55,14 +55,16 @@ func (p *Producers) NewID(ctx context.Context) (int64, error) {
 	return id, nil
 }
 
-// reserve takes the next block of ids.
+// reserve takes the next block of ids. Each millisecond has its own block.
 func (p *Producers) reserve(ctx context.Context) error {
 	ids, raw, err := p.readIDs()
 	if err != nil {
 		return err
 	}
-	from := ids.next
-	ids.next += idBlock
+	// A restored log has forgotten the ids that were given out after its copy was made, and their
+	// producers may still run. The clock does not go back with it. Ids stay below 2^53 until 2255.
+	from := max(ids.next, p.opts.Now().UnixMilli()*idBlock)
+	ids.next = from + idBlock
 	taken, err := p.writeIDs(ctx, &ids, raw)
 	if taken {
 		p.next, p.blocked = from, ids.next

@@ -252,6 +252,24 @@ func TestProducerIDsNeverRepeat(t *testing.T) {
 	}
 }
 
+func TestARestoredLogRepeatsNoProducerID(t *testing.T) {
+	t.Parallel()
+	s := newShop(t)
+	backup := s.fs.Crash(vfs.CrashPlan{Kind: vfs.DropUnsynced})
+	s.store.Close()
+	s.fs = s.fs.Crash(vfs.CrashPlan{Kind: vfs.DropUnsynced})
+	s.open()
+	survivor := s.newID()
+	s.store.Close()
+	s.fs, s.now = backup, s.now.Add(time.Second)
+	s.open()
+	for _, id := range []int64{s.newID(), survivor} {
+		if _, dup, err := s.produce(id, 0, 0, 1, true); dup || err != nil {
+			t.Fatalf("the first batch of producer %d: duplicate %v, %v", id, dup, err)
+		}
+	}
+}
+
 // What was sent before a crash and is sent again after it is stored once, wherever the crash was.
 func TestCrashForgetsNoSequence(t *testing.T) {
 	t.Parallel()
@@ -329,6 +347,7 @@ func TestIdleProducersAreForgotten(t *testing.T) {
 func TestIDsOfAnEarlierReleaseAreRead(t *testing.T) {
 	t.Parallel()
 	s := newShop(t)
+	s.now = time.Unix(0, 0) // the stored counter is ahead of the clock
 	withPairs := logstore.Put(idsKey, []byte{1, 100, 2, 10, 20, 30, 40})
 	if _, err := s.store.Commit(t.Context(), logstore.Txn{Do: []logstore.Op{withPairs}}); err != nil {
 		t.Fatal(err)
