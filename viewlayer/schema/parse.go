@@ -1,6 +1,7 @@
 package schema
 
 import (
+	"container/list"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
@@ -22,7 +23,7 @@ const (
 	sourcesMax, sourceBytesMax = 200, 1 << 20
 	contractMax                = 64 << 10 // bytes of metadata, and of rules
 	// cacheBytes bounds the memory of the parsed schemas that a node keeps.
-	cacheBytes = 64 << 20
+	cacheBytes = 128 << 20
 )
 
 // prepare brings a client's schema into the form that is stored, and parses it.
@@ -172,18 +173,29 @@ type cache struct {
 	dropped      func() // is called when entries have been dropped
 
 	mu      sync.Mutex
-	entries map[[sha256.Size]byte]format.Schema
+	entries map[[sha256.Size]byte]*list.Element
+	byUse   list.List // of cached; the first was used last
 	bytes   int
 }
 
+type cached struct {
+	key [sha256.Size]byte
+	format.Schema
+}
+
 func newCache(dropped func()) *cache {
-	return &cache{dropped: dropped, sent: make(chan struct{}, 1), stored: make(chan struct{}, 1), entries: map[[sha256.Size]byte]format.Schema{}}
+	return &cache{dropped: dropped, sent: make(chan struct{}, 1), stored: make(chan struct{}, 1), entries: map[[sha256.Size]byte]*list.Element{}}
 }
 
 func (c *cache) find(key [sha256.Size]byte) format.Schema {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.entries[key]
+	e := c.entries[key]
+	if e == nil {
+		return nil
+	}
+	c.byUse.MoveToFront(e)
+	return e.Value.(cached).Schema
 }
 
 func (c *cache) get(ctx context.Context, lane chan struct{}, key [sha256.Size]byte, parse func() (format.Schema, error)) (format.Schema, error) {
@@ -203,17 +215,25 @@ func (c *cache) get(ctx context.Context, lane chan struct{}, key [sha256.Size]by
 	if err != nil {
 		return nil, err
 	}
+	c.add(cached{key, parsed})
+	return parsed, nil
+}
+
+// add drops the entries that were used longest ago if the cache is full. It frees an eighth at once,
+// because every topic then looks its schema up again. That also marks those in use.
+func (c *cache) add(entry cached) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.bytes += parsed.Size()
-	for other, dropped := range c.entries { // in no order
-		if c.bytes <= cacheBytes {
-			break
+	if c.entries[entry.key] != nil { // from the other lane
+		return
+	}
+	if c.bytes += entry.Size(); c.bytes > cacheBytes {
+		for c.bytes > cacheBytes-cacheBytes/8 && c.byUse.Len() > 0 {
+			oldest := c.byUse.Remove(c.byUse.Back()).(cached)
+			c.bytes -= oldest.Size()
+			delete(c.entries, oldest.key)
 		}
-		c.bytes -= dropped.Size()
-		delete(c.entries, other)
 		c.dropped()
 	}
-	c.entries[key] = parsed
-	return parsed, nil
+	c.entries[entry.key] = c.byUse.PushFront(entry)
 }
