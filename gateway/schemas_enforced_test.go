@@ -15,8 +15,10 @@ import (
 	"github.com/eclipse/paho.golang/paho"
 	mqtt3 "github.com/eclipse/paho.mqtt.golang"
 	amqp091 "github.com/rabbitmq/amqp091-go"
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sr"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api/confluent"
@@ -326,6 +328,22 @@ func TestOnlyAReaderChangesSchemaSettings(t *testing.T) {
 		}
 		call("PUT", "polylog/topics/%2F/held-topic?setting=schema.subject=nothing", "", isReader)
 		call("PUT", "queues/%2F/held-queue", `{"arguments":{"x-schema-subject":"nothing"}}`, isReader)
+	}
+}
+
+func TestATopicCannotBorrowADeniedSubject(t *testing.T) {
+	b := launchStrict(t, amqp091.Table{})
+	b.manage("PUT", "users/app", `{"password":"app","tags":"management"}`)
+	b.manage("PUT", "permissions/%2F/app", `{"configure":".*","write":".*","read":".*"}`)
+	admin := kadm.NewClient(b.kafkaClient("kafka", kgo.SASL(plain.Auth{User: "guest", Pass: "guest"}.AsMechanism())))
+	denial := kadm.NewACLs().Deny("User:app").DenyHosts("*").Topics("strict").ResourcePatternType(kadm.ACLPatternLiteral).Operations(kadm.OpAll)
+	created, err := admin.CreateACLs(t.Context(), denial)
+	b.must(err)
+	b.must(created[0].Err)
+	for subject, want := range map[string]int{"strict-value": 401, "open-value": 201} {
+		if status, answer := b.call("http", "app", "PUT", "/api/queues/%2F/by-"+subject, `{"arguments":{"x-schema-subject":"`+subject+`"}}`); status != want {
+			t.Errorf("choosing %s: %d %s", subject, status, answer)
+		}
 	}
 }
 

@@ -92,6 +92,12 @@ func schemaSettings(config map[string]string) map[string]string {
 // topic, because a policy may supply the others. The broker creates the topic that schema.invalid
 // names when it is missing, and the publishers need no right on it.
 func (p *Principal) allowSchema(topics *topic.Catalog, source Resource, config map[string]string) error {
+	// A refusal quotes the schema, so only those who may read a subject can choose it.
+	if subject := config[topic.ConfigSchemaSubject]; subject != "" {
+		if err := p.Allow(Describe, p.Subject(Describe, subject)); err != nil {
+			return err
+		}
+	}
 	target := topic.DivertTarget(config)
 	if target == "" {
 		return p.Allow(Read, source)

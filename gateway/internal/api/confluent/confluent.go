@@ -182,33 +182,9 @@ func page[T any](c *call, all []T) []T {
 	return append([]T{}, all...)
 }
 
-// resources returns the topics whose rights cover a subject.
-func resources(subject string) []access.Resource {
-	all := []access.Resource{access.TopicNamed(subject)}
-	for _, suffix := range []string{"-key", "-value"} {
-		if name, ok := strings.CutSuffix(subject, suffix); ok && name != "" {
-			all = append(all, access.TopicNamed(name))
-		}
-	}
-	return all
-}
-
-// deciding returns the resource that decides on a right: one that denies it, else one that allows it.
-func deciding(p *access.Principal, right access.Right, subject string) access.Resource {
-	all := resources(subject)
-	i := slices.IndexFunc(all, func(r access.Resource) bool { return p.Denies(right, r) })
-	if i < 0 {
-		i = slices.IndexFunc(all, func(r access.Resource) bool { return p.May(right, r) })
-	}
-	if i < 0 {
-		i = len(all) - 1
-	}
-	return all[i]
-}
-
 // Sees reports whether a principal may read a subject.
 func Sees(p *access.Principal, subject string) bool {
-	return p.May(access.Describe, deciding(p, access.Describe, subject))
+	return p.May(access.Describe, p.Subject(access.Describe, subject))
 }
 
 // allow checks a right on a subject. A change of the whole registry needs the right on the cluster.
@@ -219,7 +195,7 @@ func (c *call) allow(right access.Right, subject string) error {
 	case subject == "":
 		return c.principal.Allow(right, access.Cluster())
 	}
-	return c.principal.Allow(right, deciding(c.principal, right, subject))
+	return c.principal.Allow(right, c.principal.Subject(right, subject))
 }
 
 // visible removes the versions of subjects that the caller may not read.
