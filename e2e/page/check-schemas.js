@@ -16,7 +16,7 @@ scene('a subject shows what a version has changed, and its topic shows records a
   await tab.go('schemas')
   await tab.sees(/checked-value AVRO BACKWARD 2/)
   await tab.press('checked-value')
-  await tab.sees('+ "name": "room"', tab.card('Changes since version 1'))
+  await tab.sees('+ "name": "room", + "type": "string"', tab.card('Changes since version 1'))
   await tab.press('Version 1')
   await tab.sees('This is the first version')
 

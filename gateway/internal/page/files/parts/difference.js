@@ -48,7 +48,8 @@ export const difference = (before, after) =>
   h(
     'pre.body.json',
     { tabindex: 0 },
-    align(before.split('\n'), after.split('\n')).map(([mark, line]) =>
-      h(mark === '+' ? 'ins.good' : mark === '-' ? 'del.bad' : 'span', `${mark} ${line}\n`),
-    ),
+    align(before.split('\n'), after.split('\n')).map(([mark, line]) => [
+      h(mark === '+' ? 'ins.good' : mark === '-' ? 'del.bad' : 'span', `${mark} ${line}`),
+      '\n', // only a `pre` keeps a line feed as it is
+    ]),
   )
