@@ -152,6 +152,15 @@ tolerations: [{operator: Exists}]
 	}
 }
 
+func TestChartServesTheSchemaRegistry(t *testing.T) {
+	objects, err := render(t, `{config: {schemas: {listen: ":8081"}}, networkPolicy: {enabled: true}}`)
+	must(t, err)
+	if c := settings(t, objects); c.Schemas.Listen != ":8081" {
+		t.Errorf("the registry listens on %q", c.Schemas.Listen)
+	}
+	must(t, hasAll(objects, []string{"{name: schemas, containerPort: 8081}", "{name: schemas, port: 8081}", "- port: 8081"}))
+}
+
 // example returns the first YAML below a heading of the manual's page.
 func example(t *testing.T, heading string) string {
 	page, err := os.ReadFile(filepath.Join(root, "docs/kubernetes.md"))

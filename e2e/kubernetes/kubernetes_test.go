@@ -65,6 +65,13 @@ func testDefaults(n *namespace) {
 	n.settle(3)
 	n.shows("kubectl exec polylog-0 -- /polylog queue peek hello", "Hello")
 
+	n.run("kubectl scale statefulset polylog --replicas=0; kubectl wait --for delete pod -l app=polylog --timeout 2m")
+	n.refuses(upgrade+"--force-conflicts --set replicas=1", "data-polylog-2 is left")
+	n.refuses(upgrade+"--force-conflicts --set replicas=5", "start with 3")
+	n.run(upgrade + "--force-conflicts --set replicas=3")
+	n.settle(3)
+	n.shows("kubectl exec polylog-0 -- /polylog queue peek hello", "Hello")
+
 	n.run("kubectl delete statefulset polylog --cascade=foreground; kubectl create -f - <<END" + example(n.t, "A lost majority") + "END")
 	n.run("kubectl wait pod/recover --for jsonpath={.status.phase}=Succeeded --timeout 2m")
 	n.run("kubectl delete pod recover; kubectl delete pvc data-polylog-1 data-polylog-2")
@@ -133,6 +140,13 @@ func (n *namespace) loseVolume(pod string, nodes int) {
 	}
 }
 
+// withoutPod deletes a pod, and keeps its successor from starting while f runs.
+func (n *namespace) withoutPod(pod string, f func()) {
+	defer n.run("kubectl uncordon node-1 node-2 node-3")
+	n.run("kubectl cordon node-1 node-2 node-3; kubectl delete pod " + pod)
+	f()
+}
+
 // testOptions begins with one node that serves only TLS, also outside the cluster, and grows it to three.
 func testOptions(n *namespace) {
 	files := n.t.TempDir()
@@ -168,6 +182,7 @@ END
 	n.refuses(upgrade+"--set replicas=5", "grow to 3 first")
 	notes := n.run(upgrade + "--set replicas=3")
 	n.refuses(upgrade+"--set replicas=5", "grow to 3 first")
+	n.withoutPod("polylog-0", func() { n.refuses(upgrade+"--set replicas=5", "wait until three are ready") })
 	n.follow(notes)
 	n.settle(3)
 	n.run(upgrade + "--set replicas=5 --dry-run=server")

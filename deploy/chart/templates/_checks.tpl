@@ -100,24 +100,29 @@
 {{- /* Three empty nodes found a new cluster, so there must never be that many beside a node with data. */}}
 {{- $first := lookup "v1" "Pod" .Release.Namespace (print $name "-0") }}
 {{- $isAlone := and $first (not (contains "POLYLOG_CLUSTER_SEEDS" (toJson $first.spec))) }}
-{{- with include "polylog.running" . | fromJson }}
-  {{- $old := int .spec.replicas }}
+{{- $running := include "polylog.running" . | fromJson }}
+{{- $old := dig "spec" "replicas" 0 $running | int }}
+{{- /* With a fourth or fifth claim the cluster does not grow, but returns to its size, as after `kubectl scale`. */}}
+{{- $wasLarger := false }}
+{{- range list 3 4 }}
+  {{- if lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "data-%s-%d" $name .) }}{{ $wasLarger = true }}{{ end }}
+{{- end }}
+{{- if $old }}
+  {{- $ready := dig "status" "readyReplicas" 0 $running | int }}
   {{- $last := printf "%s-%d" $name (sub $old 1) }}
   {{- if and (gt $old 1) (eq $new 1) }}
     {{- fail "replicas: a cluster cannot shrink to one node" }}
   {{- else if and (gt $new 3) (or (eq $old 1) $isAlone) }}
     {{- fail (printf "replicas: %s-0 runs alone: grow to 3 first, and wait until all three are ready" $name) }}
+  {{- else if and (gt $new 3) (le $old 3) (lt $ready 3) (not $wasLarger) }}
+    {{- fail (printf "replicas: %d pods are ready, and empty nodes could found a new cluster: wait until three are ready" $ready) }}
   {{- else if and (lt $new $old) (or (ne (sub $old $new) 1) (ne $.Values.leaving $last)) }}
     {{- fail (printf "replicas: the cluster has %d nodes, and shrinks by one at a time: set replicas=%d and leaving=%s, and follow the notes that Helm then prints" $old (sub $old 1) $last) }}
   {{- else if and (eq $old 4) (eq $new 3) (lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "data-%s-4" $name)) }}
     {{- fail (printf "replicas: %s-4 has not left yet: run 'polylog cluster remove %s-4' in a pod, and delete the claim data-%s-4" $name $name $name) }}
   {{- end }}
-  {{- $was := dig "metadata" "annotations" "polylog/persistence" "" . }}
-  {{- if and $was (ne $was (include "polylog.persistence" $)) }}
-    {{- fail (printf "persistence was %q, and a StatefulSet cannot change it: enlarge the claims, run 'kubectl delete statefulset %s --cascade=orphan', and upgrade again" $was $name) }}
-  {{- end }}
 {{- else }}
-  {{- /* After an uninstall, only the claims tell how many members the cluster has. */}}
+  {{- /* After an uninstall or a scaling to 0, only the claims tell how many members the cluster has. */}}
   {{- $kept := 0 }}
   {{- range $index := list 4 3 2 1 0 }}
     {{- $claim := printf "data-%s-%d" $name $index }}
@@ -127,8 +132,13 @@
       {{- fail (printf "replicas is %d, but the claim %s is left from a larger cluster: continue with that cluster's replicas, or delete all its claims to begin anew" $new $claim) }}
     {{- end }}
   {{- end }}
-  {{- if and $kept (ge (sub $new $kept) 3) }}
-    {{- fail (printf "replicas is %d, but only %d of the claims exist, and the empty nodes would found a new cluster: start with 3, and grow later" $new $kept) }}
+  {{- /* A claim may be empty, so three of them do not show that three nodes have the data. */}}
+  {{- if and $kept (gt $new 3) (or (not $wasLarger) (ge (sub $new $kept) 3)) }}
+    {{- fail (printf "replicas is %d, but only %d of the claims exist, and empty nodes could found a new cluster: start with 3, and grow later" $new $kept) }}
   {{- end }}
+{{- end }}
+{{- $was := dig "metadata" "annotations" "polylog/persistence" "" $running }}
+{{- if and $was (ne $was (include "polylog.persistence" $)) }}
+  {{- fail (printf "persistence was %q, and a StatefulSet cannot change it: enlarge the claims, run 'kubectl delete statefulset %s --cascade=orphan', and upgrade again" $was $name) }}
 {{- end }}
 {{- end }}
