@@ -71,6 +71,7 @@ type sender struct {
 	inFlight    []flying // ascending numbers
 	flightBytes int
 	link        linkWindow
+	saturation  saturation
 	next        uint64
 	progress    time.Time // when something of what is in flight was last seen, or flight began
 	tried       time.Time // when all of it was last sent anew, or something was seen
@@ -341,6 +342,7 @@ func (o *sender) due(now time.Time) (bs [][]byte) {
 		return len(o.inFlight) == 0 || len(o.inFlight) < windowChunks && o.flightBytes+size <= windowBytes
 	})
 	o.ship(now)
+	o.noteSaturation(now)
 	o.link.askForMark()
 	if len(bs) > 0 {
 		o.room.Broadcast()

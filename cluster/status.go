@@ -118,6 +118,7 @@ type Figures struct {
 	ClockOffset time.Duration // of this machine's clock from the majority's
 	SlowSync    time.Duration // the longest that this node has lately waited for its disk
 	Refused     int64         // chunks that did not count: repeats, disorder, epochs that are over
+	Saturated   time.Duration // for how long large chunks have waited for room in a window
 
 	BodyBytes     int64 // kept on this node
 	BodiesSent    int64
@@ -139,7 +140,7 @@ func (n *Node) Figures() Figures {
 	if k := r.known.Load(); k > f.Last {
 		f.Behind = k - f.Last
 	}
-	f.Waiting = r.out.waitingBytes()
+	f.Waiting, f.Saturated = r.out.waitingBytes(), r.out.saturatedFor()
 	f.BodiesSent, f.BodiesInlined = r.out.bodyCounts()
 	if b := n.bodies; b != nil {
 		f.BodyBytes, f.BodiesFetched, f.BodiesDamaged = b.store.size(), b.fetched.Load(), b.damaged.Load()

@@ -50,6 +50,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has healed damaged files."
           description: Check the disk, and replace it if this happens again.
+      - alert: PolylogNearItsWriteLimit
+        expr: rate(polylog_busy_seconds_total[5m]) > 0.7
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is busy {{ $labels.stage }} for {{ $value | humanizePercentage }} of the time."
+          description: More nodes do not help. docs/sizing.md says what does for each stage, and how to split vhosts over clusters.
       - alert: PolylogClientsWaitForMemory
         expr: polylog_memory_waiting > 0
         for: 5m

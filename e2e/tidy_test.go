@@ -61,7 +61,7 @@ var importRules = []importRule{
 	{"viewlayer/session", []string{"viewlayer/access", "viewlayer/publish", "viewlayer/internal", "viewlayer/message", "viewlayer/topic", "viewlayer/exchange", "logstore"}},
 	{"viewlayer/delay", []string{"viewlayer/publish", "viewlayer/message", "viewlayer/topic", "viewlayer/exchange", "logstore"}},
 	{"cluster", []string{"logstore"}},
-	{"logstore", []string{"logstore/bucket", "logstore/object", "logstore/budget", "logstore/revision", "logstore/segment", "logstore/record", "logstore/vfs", "logstore/seed"}},
+	{"logstore", []string{"logstore/bucket", "logstore/object", "logstore/budget", "logstore/revision", "logstore/segment", "logstore/record", "logstore/timing", "logstore/vfs", "logstore/seed"}},
 	{"logstore/logbench", []string{"logstore"}},
 	{"logstore/logtest", []string{"logstore"}},
 	{"logstore/segment", []string{"logstore/record", "logstore/vfs", "logstore/seed"}},
@@ -71,6 +71,7 @@ var importRules = []importRule{
 	{"logstore/vfs", []string{"logstore/seed"}},
 	{"logstore/budget", []string{"logstore/seed"}},
 	{"logstore/revision", nil},
+	{"logstore/timing", nil},
 	{"logstore/seed", nil},
 }
 

@@ -47,6 +47,7 @@ func (g *Gateway) snapshot() *metrics.Snapshot {
 		TLS: g.tlsMetrics(), Transactions: g.views.transactions.Metrics(), QuotaPauses: g.views.quotas.Pauses(),
 		Tier: g.tierMetrics(),
 		Node: g.nodeMetrics(), Misfits: g.views.schemas.Tallies(),
+		Times: g.store.Times(), Confirms: g.confirmTimes(),
 	}
 	for _, l := range g.listeners {
 		s.Listeners = append(s.Listeners, metrics.Listener{

@@ -8,6 +8,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/api/polylog"
 	"github.com/polylog-broker/polylog/gateway/internal/stats"
 	"github.com/polylog-broker/polylog/gateway/metrics"
+	"github.com/polylog-broker/polylog/logstore/timing"
 )
 
 // nodeMetrics reads the figures that the management API has too.
@@ -33,6 +34,21 @@ func (g *Gateway) nodeMetrics() metrics.Node {
 		}
 	}
 	return n
+}
+
+// confirmTimes reads the times to a confirm, by protocol.
+func (g *Gateway) confirmTimes() map[string]timing.Counts {
+	times := map[string]timing.Counts{}
+	if g.amqp != nil {
+		times["amqp091"], times["amqp10"] = g.amqp.ConfirmTimes(), g.amqp.v1.ConfirmTimes()
+	}
+	if g.kafka != nil {
+		times["kafka"] = g.kafka.ConfirmTimes()
+	}
+	if g.mqtt != nil {
+		times["mqtt"] = g.mqtt.ConfirmTimes()
+	}
+	return times
 }
 
 // serveObjectMetrics needs a login or http.secret, because it shows names.

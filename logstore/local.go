@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore/segment"
+	"github.com/polylog-broker/polylog/logstore/timing"
 )
 
 // groupBytes is how much is gathered into one write. More would only delay the answers: a write of this size costs the disk as much as a hundred syncs.
@@ -139,8 +140,10 @@ func (o *orderer) run() {
 
 // advance orders some of the pending requests and does what they then need.
 func (o *orderer) advance() {
+	began := timing.Now()
 	n, why := o.orderSome()
 	o.answerDone()
+	o.s.stats.times.ordering.AddSince(began)
 	o.pending = o.pending[n:]
 	switch why {
 	case stopFlush:

@@ -12,6 +12,8 @@ type counters struct {
 	copiedBytes, reclaimedBytes, rescans   atomic.Int64
 	cleaningRounds                         atomic.Int64
 	corruptReads, healedFiles, scrubPasses atomic.Int64
+
+	times times
 }
 
 func (c *counters) ordered(batches, size int) {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore/segment"
+	"github.com/polylog-broker/polylog/logstore/timing"
 )
 
 // relaxedDelay is how long a group that nobody waits for may stay off the disk under SyncAlways: the most that a power loss takes of
@@ -123,7 +124,9 @@ func (w *writer) syncLoop() {
 		}
 		for _, y := range slices.Backward(all) {
 			if y.seg != nil {
+				began := timing.Now()
 				w.s.syncTo(y.seg, y.end, y.lastSeq)
+				w.s.stats.times.syncing.AddSince(began)
 				break // what was written before is on the disk too
 			}
 		}
@@ -165,6 +168,7 @@ func (w *writer) put(g *group) (mustSync bool) {
 		w.seg = g.seg
 		data := g.withZeros()
 		err := s.whileFull(func() error {
+			defer s.stats.times.writing.AddSince(timing.Now())
 			_, err := g.seg.file.WriteAt(data, int64(g.pos))
 			return err
 		})
@@ -221,11 +225,13 @@ func (s *Store) syncTo(seg *openSegment, end position, lastSeq uint64) {
 	if s.failure.Load() != nil {
 		return
 	}
+	began := timing.Now()
 	if err := seg.file.Sync(); err != nil {
 		s.fail("syncing "+seg.name, err)
 		return
 	}
 	s.stats.synced()
+	s.stats.times.syncs.Add(began.Elapsed(), 1)
 	s.durableSeq.Store(lastSeq)
 	if s.policy() == SyncAlways {
 		s.visible.Store(uint64(end))

@@ -11,7 +11,7 @@ import (
 // collector is the table as Prometheus wants it. It is immutable.
 type collector struct {
 	read  func() *Snapshot
-	descs []*prometheus.Desc // of each row
+	descs []*prometheus.Desc // of each row, and then of each histogram
 }
 
 func (c *collector) Describe(out chan<- *prometheus.Desc) {
@@ -23,12 +23,6 @@ func (c *collector) Describe(out chan<- *prometheus.Desc) {
 func (c *collector) Collect(out chan<- prometheus.Metric) {
 	s := c.read()
 	for i, r := range rows {
-		if r.Kind == Histogram {
-			if count, sum, upTo := sizeBuckets(s); s.AMQP != nil {
-				out <- prometheus.MustNewConstHistogram(c.descs[i], count, sum, upTo, "amqp091")
-			}
-			continue
-		}
 		kind := prometheus.GaugeValue
 		if r.Kind == Counter {
 			kind = prometheus.CounterValue
@@ -37,13 +31,18 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 			out <- prometheus.MustNewConstMetric(c.descs[i], kind, v, labels...)
 		})
 	}
+	for i, h := range histograms {
+		for _, d := range h.read(s) {
+			out <- prometheus.MustNewConstHistogram(c.descs[len(rows)+i], d.count, d.sum, d.upTo, d.labels...)
+		}
+	}
 }
 
 // Handler serves the broker's figures, and those of the Go runtime and the process. read is called for each request.
 func Handler(read func() *Snapshot) http.Handler {
-	c := &collector{read: read, descs: make([]*prometheus.Desc, len(rows))}
-	for i, r := range rows {
-		c.descs[i] = prometheus.NewDesc(r.Name, r.Help, r.Labels, nil)
+	c := &collector{read: read}
+	for _, d := range Table() {
+		c.descs = append(c.descs, prometheus.NewDesc(d.Name, d.Help, d.Labels, nil))
 	}
 	reg := prometheus.NewRegistry()
 	reg.MustRegister(c, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))

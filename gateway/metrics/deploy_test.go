@@ -20,6 +20,9 @@ var (
 func checkNames(t *testing.T, texts ...string) {
 	t.Helper()
 	served, labels := slices.Concat(Table(), ObjectTable()), []string{"instance"}
+	for _, h := range histograms {
+		served = append(served, Description{Name: h.Name + "_bucket", Labels: append([]string{"le"}, h.Labels...)})
+	}
 	for _, text := range texts {
 		for _, name := range metricName.FindAllString(text, -1) {
 			if !slices.ContainsFunc(served, func(d Description) bool { return d.Name == name }) {

@@ -92,14 +92,16 @@ var identity = Description{
 	[]string{"rabbitmq_node", "rabbitmq_cluster", "rabbitmq_endpoint"},
 }
 
-// sizeBuckets returns the histogram of the sizes of messages, which is the table's only one.
-func sizeBuckets(s *Snapshot) (count uint64, sum float64, upTo map[float64]uint64) {
-	upTo = map[float64]uint64{}
+func messageSizes(s *Snapshot) []distribution {
+	if s.AMQP == nil {
+		return nil
+	}
+	count, upTo := uint64(0), map[float64]uint64{}
 	for _, b := range s.Node.Inflow.Sizes {
 		count += uint64(b.Messages)
 		upTo[float64(b.UpTo)] = count
 	}
-	return count, float64(s.Node.Inflow.BodyBytes), upTo
+	return []distribution{{count, float64(s.Node.Inflow.BodyBytes), upTo, []string{"amqp091"}}}
 }
 
 var nodeRows = []row{
@@ -171,5 +173,4 @@ var nodeRows = []row{
 	messages("redelivered", "Deliveries that were marked as redelivered.", event(topic.Redelivered), nil),
 	splitOff(messages("acknowledged", "Messages acknowledged by consumers.", func(s *Snapshot) int64 { return s.AMQP.Acknowledged }, nil),
 		func(f *amqp10.Figures) int64 { return f.Acknowledged }),
-	{Description: Description{"rabbitmq_message_size_bytes", "Sizes of the bodies that were published by AMQP.", Histogram, []string{"protocol"}}},
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/polylog-broker/polylog/cluster"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/budget"
+	"github.com/polylog-broker/polylog/logstore/timing"
 	"github.com/polylog-broker/polylog/protocols/amqp"
 	"github.com/polylog-broker/polylog/protocols/amqp10"
 	"github.com/polylog-broker/polylog/protocols/kafka"
@@ -52,6 +53,9 @@ type Snapshot struct {
 	Transactions transaction.Metrics
 	QuotaPauses  int64
 	Node         Node
+
+	Times    logstore.Times
+	Confirms map[string]timing.Counts // by protocol
 }
 
 // Listener is the figures of an open socket.
@@ -75,9 +79,12 @@ type row struct {
 
 // Table describes all figures, in the order in which they are documented.
 func Table() []Description {
-	ds := make([]Description, len(rows))
-	for i, r := range rows {
-		ds[i] = r.Description
+	var ds []Description
+	for _, r := range rows {
+		ds = append(ds, r.Description)
+	}
+	for _, h := range histograms {
+		ds = append(ds, h.Description)
 	}
 	return ds
 }
@@ -154,7 +161,7 @@ func one(b bool) int64 {
 	return 0
 }
 
-// rows is the table.
+// rows is the table, without the histograms.
 var rows = append([]row{
 	{Description{"polylog_info", "Always 1; the label says which version runs.", Gauge, []string{"version"}},
 		func(s *Snapshot, out func(float64, ...string)) { out(1, s.Version) }},
@@ -170,6 +177,7 @@ var rows = append([]row{
 	perListener(Counter, "polylog_connections_refused_total", "Connections that were closed at once because their limit was reached.", func(l *Listener) int64 { return l.Refused }),
 	perListener(Counter, "polylog_accept_errors_total", "Failures to accept a connection, mostly for lack of file descriptors.", func(l *Listener) int64 { return l.Failed }),
 
+	busyRow,
 	counter("polylog_log_entries_total", "Transactions that took effect.", func(s *Snapshot) int64 { return s.Store.Entries }),
 	counter("polylog_log_batches_total", "Record batches appended.", func(s *Snapshot) int64 { return s.Store.Batches }),
 	counter("polylog_log_written_bytes_total", "Bytes of entries written to the log.", func(s *Snapshot) int64 { return s.Store.LogBytes }),

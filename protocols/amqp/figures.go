@@ -1,6 +1,10 @@
 package amqp
 
-import "sync/atomic"
+import (
+	"sync/atomic"
+
+	"github.com/polylog-broker/polylog/logstore/timing"
+)
 
 // Figures are what the front-end has done since it was made, and what it has now.
 type Figures struct {
@@ -41,6 +45,8 @@ type counters struct {
 	published, confirmed, refused, unroutable, returned                      atomic.Int64
 	delivered, got, gotNothing, acknowledged, requeued, rejected             atomic.Int64
 	publishCommits, settleCommits, publishersBlocked                         atomic.Int64
+
+	confirmTimes timing.Histogram
 }
 
 // Figures returns the figures.
@@ -57,3 +63,6 @@ func (s *Server) Figures() Figures {
 		PublishCommits: c.publishCommits.Load(), SettleCommits: c.settleCommits.Load(), PublishersBlocked: c.publishersBlocked.Load(),
 	}
 }
+
+// ConfirmTimes returns how long messages have waited for their confirms.
+func (s *Server) ConfirmTimes() timing.Counts { return s.counts.confirmTimes.Counts() }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/budget"
+	"github.com/polylog-broker/polylog/logstore/timing"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
@@ -48,6 +49,7 @@ type gathering struct {
 	count    int        // messages, those without a queue too
 	kept     int        // bytes of its buffers after its last commit
 	overflow overflow
+	began    timing.Instant // when its first message came
 
 	// Only a node of a cluster uses these, see reroute.go.
 	spool      spool
@@ -141,6 +143,7 @@ func (p *publisher) add(m *publication, to *exchange.Route) error {
 	p.storing.Set(p.committing + g.held())
 	g.count++
 	if g.count == 1 {
+		g.began = timing.Now()
 		if !p.running {
 			p.running = true
 			p.spare = p.newGathering(0)
@@ -210,7 +213,7 @@ func (p *publisher) run() {
 			p.mu.Unlock()
 		}
 		p.c.s.counts.unroutable.Add(g.unroutable)
-		p.c.confirm(g.overflow.split(dues), err == nil)
+		p.c.confirm(g.overflow.split(dues), err == nil, g.began)
 		if isOutOfTouch(err) && !p.c.isGone() {
 			// Who has confirms knows, and may try again here or elsewhere. To others nothing was promised.
 			if len(dues) == 0 {
@@ -318,7 +321,8 @@ func (c *connection) isGone() bool {
 
 // confirm tells publishers that their messages are safe, or that they are not. All lower sequence numbers of a channel are answered already, so one answer with
 // `multiple` does for each channel.
-func (c *connection) confirm(dues []due, safe bool) {
+func (c *connection) confirm(dues []due, safe bool, began timing.Instant) {
+	waited := began.Elapsed()
 	for _, d := range dues {
 		n := int64(d.last - d.first + 1)
 		d.ch.answered.Store(d.last)
@@ -328,6 +332,7 @@ func (c *connection) confirm(dues []due, safe bool) {
 			if safe && !d.refused && !d.ch.refused {
 				b = (&wire.BasicAck{DeliveryTag: d.last, Multiple: n > 1}).AppendFrame(b, d.ch.id)
 				c.s.counts.confirmed.Add(n)
+				c.s.counts.confirmTimes.Add(waited, int(n))
 			} else {
 				b = (&wire.BasicNack{DeliveryTag: d.last, Multiple: n > 1}).AppendFrame(b, d.ch.id)
 				c.s.counts.refused.Add(n)

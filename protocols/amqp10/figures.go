@@ -1,6 +1,10 @@
 package amqp10
 
-import "sync/atomic"
+import (
+	"sync/atomic"
+
+	"github.com/polylog-broker/polylog/logstore/timing"
+)
 
 // Figures are what the front-end has now, and what it has done since it was made.
 type Figures struct {
@@ -38,6 +42,8 @@ type counters struct {
 	published, confirmed, refused, unroutable, returned            atomic.Int64
 	delivered, acknowledged, requeued, rejected                    atomic.Int64
 	publishCommits, settleCommits, publishersBlocked               atomic.Int64
+
+	confirmTimes timing.Histogram
 }
 
 // Figures returns the figures.
@@ -56,3 +62,6 @@ func (s *Server) Figures() Figures {
 		PublishCommits: c.publishCommits.Load(), SettleCommits: c.settleCommits.Load(), PublishersBlocked: c.publishersBlocked.Load(),
 	}
 }
+
+// ConfirmTimes returns how long messages have waited for their outcomes.
+func (s *Server) ConfirmTimes() timing.Counts { return s.counts.confirmTimes.Counts() }

@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/timing"
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
@@ -20,6 +21,7 @@ type gathering struct {
 	// that a full queue may refuse.
 	numbered   []int32
 	unroutable int64
+	began      timing.Instant // when its first message came
 
 	// In a cluster, another node may have answered a bind that this node has not applied yet. So the
 	// messages are committed under the condition that no binding has changed, and are routed again if

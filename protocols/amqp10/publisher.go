@@ -7,6 +7,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/budget"
+	"github.com/polylog-broker/polylog/logstore/timing"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
@@ -66,6 +67,7 @@ func (p *publisher) add(m *message.Published, to *exchange.Route, r receipt) err
 	}
 	p.storing.Set(p.committing + g.held())
 	if g.count == 1 {
+		g.began = timing.Now()
 		if !p.running {
 			p.running, p.spare = true, newGathering(o)
 			go p.run()
@@ -165,6 +167,7 @@ func (p *publisher) storeAndTell(g *gathering) error {
 	err := p.store(g, wait)
 	if err == nil {
 		c.srv.counts.unroutable.Add(g.unroutable)
+		c.srv.counts.confirmTimes.Add(g.began.Elapsed(), len(g.receipts))
 		c.tell(g.receipts)
 	}
 	g.reset()

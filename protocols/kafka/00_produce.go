@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/timing"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/producer"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
@@ -40,7 +41,7 @@ func (c *call) produce() {
 	req := c.req.(*kmsg.ProduceRequest)
 	resp := req.ResponseKind().(*kmsg.ProduceResponse)
 	acks := req.Acks
-	now := c.server.opts.Now()
+	now, began := c.server.opts.Now(), timing.Now()
 	c.conn.retries.expire(now)
 	c.meter.Charge(quota.Produce, float64(len(c.frame.bytes)))
 	parts := c.checkProduce(req, resp, now.UnixMilli())
@@ -62,10 +63,10 @@ func (c *call) produce() {
 	case slices.ContainsFunc(parts, func(p produced) bool { return p.duplicate != nil }):
 		c.conn.work.Go(func() {
 			c.locate(parts) // which waits for what came before to be durable
-			c.answerDurable(seq, parts, resp)
+			c.answerDurable(seq, parts, resp, began)
 		})
 	default:
-		c.answerDurable(seq, parts, resp)
+		c.answerDurable(seq, parts, resp, began)
 	}
 }
 
@@ -78,7 +79,7 @@ func (c *call) produceContext(req *kmsg.ProduceRequest) (context.Context, contex
 }
 
 // answerDurable answers when transaction seq is durable; 0 is none.
-func (c *call) answerDurable(seq uint64, parts []produced, resp *kmsg.ProduceResponse) {
+func (c *call) answerDurable(seq uint64, parts []produced, resp *kmsg.ProduceResponse, began timing.Instant) {
 	if seq == 0 {
 		c.respond(resp)
 		return
@@ -89,8 +90,19 @@ func (c *call) answerDurable(seq uint64, parts []produced, resp *kmsg.ProduceRes
 				parts[i].fail(err)
 			}
 		}
+		c.server.figures.confirmTimes.Add(began.Elapsed(), confirmedRecords(parts))
 		c.respond(resp)
 	})
+}
+
+// confirmedRecords counts the records of the partitions that are answered without an error.
+func confirmedRecords(parts []produced) (n int) {
+	for i := range parts {
+		if parts[i].out.ErrorCode == codeNone {
+			n += int(parts[i].Batch.Count())
+		}
+	}
+	return n
 }
 
 // fail makes err the partition's answer.

@@ -1,6 +1,10 @@
 package kafka
 
-import "sync/atomic"
+import (
+	"sync/atomic"
+
+	"github.com/polylog-broker/polylog/logstore/timing"
+)
 
 // Figures are what a Server did since it was made, and what it has now.
 type Figures struct {
@@ -23,6 +27,8 @@ type Figures struct {
 type figures struct {
 	connections, connectionsTotal, requests, requestErrors, bytesIn, bytesOut    atomic.Int64
 	producedBatches, producedRecords, producedBytes, fetchedBytes, fetchesWaited atomic.Int64
+
+	confirmTimes timing.Histogram
 }
 
 // Figures returns the server's figures.
@@ -45,3 +51,6 @@ func (s *Server) Figures() Figures {
 		FetchesWaited:    f.fetchesWaited.Load(),
 	}
 }
+
+// ConfirmTimes returns how long messages have waited for the answer to Produce.
+func (s *Server) ConfirmTimes() timing.Counts { return s.figures.confirmTimes.Counts() }

@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/logstore/timing"
 	"github.com/polylog-broker/polylog/protocols/mqtt/wire"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/session"
@@ -22,6 +23,16 @@ const (
 type batch struct {
 	packets []session.Incoming
 	user    []record.RecordHeader
+}
+
+// confirmed counts the messages of a stored batch that get a PUBACK or PUBREC.
+func (b *batch) confirmed() (n int) {
+	for i := range b.packets {
+		if in := &b.packets[i]; in.Message.QoS > 0 && in.Err == nil {
+			n++
+		}
+	}
+	return n
 }
 
 var batches = sync.Pool{New: func() any { return new(batch) }}
@@ -94,7 +105,11 @@ func (c *connection) flush() error {
 	if b == nil {
 		return nil
 	}
+	began := timing.Now()
 	err := c.session.Load().Publish(b.packets)
+	if n := b.confirmed(); err == nil && n > 0 {
+		c.server.confirmTimes.Add(began.Elapsed(), n)
+	}
 	out := c.out.Begin()
 	for i := 0; i < len(b.packets) && err == nil; i++ {
 		out, err = c.appendAnswer(out, &b.packets[i])

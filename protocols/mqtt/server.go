@@ -10,6 +10,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/logstore/logging"
+	"github.com/polylog-broker/polylog/logstore/timing"
 	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/quota"
@@ -77,6 +78,8 @@ type Server struct {
 
 	packetsRead atomic.Int64
 	answers     atomic.Int64 // packets sent, other than PUBLISH
+
+	confirmTimes timing.Histogram
 }
 
 // New returns a server. Its owner calls PublishSystem regularly.
@@ -125,3 +128,6 @@ func (s *Server) Figures() Figures {
 		KeepAlivesMissed: s.silent.Load(), BytesRead: s.bytesRead.Load(), BytesWritten: s.bytesWritten.Load(),
 	}
 }
+
+// ConfirmTimes returns how long messages have waited for PUBACK or PUBREC.
+func (s *Server) ConfirmTimes() timing.Counts { return s.confirmTimes.Counts() }
