@@ -29,6 +29,8 @@ type Buffer struct {
 	Unsynced bool
 	// NoWait makes Read return a *NotYetError where it would wait for the bucket.
 	NoWait bool
+	// Borrow makes Read take memory from shared pools, until the next Read or Release.
+	Borrow bool
 
 	bytes   []byte
 	batches []record.Batch
@@ -40,6 +42,8 @@ type Buffer struct {
 	ahead   readAhead
 	past    *shard // if set, the read goes by its deletions; see moment.go
 	held    int    // bytes that what Read returned last keeps from being freed
+
+	borrowed []*[]byte // see blocks.go
 }
 
 // Size returns how many bytes of memory the buffer and what Read last returned hold, spare room included.
@@ -80,6 +84,9 @@ var sparseRuns = sync.Pool{New: func() any { return new([2 * gapsMax]byte) }}
 
 // reset prepares the buffer for a read of about max bytes.
 func (b *Buffer) reset(max int) {
+	if b.Borrow {
+		b.Release()
+	}
 	clear(b.batches) // they may point into memory that is dropped
 	b.bytes, b.batches = b.bytes[:0], b.batches[:0]
 	if cap(b.bytes) > 4*max && cap(b.bytes) > keptBytes {
@@ -93,7 +100,7 @@ func (b *Buffer) reset(max int) {
 func (b *Buffer) take(n int) []byte {
 	if cap(b.bytes)-len(b.bytes) < n {
 		// What was taken before stays where it is, so doubling a large one would only hold more.
-		b.bytes = make([]byte, 0, max(n, min(2*cap(b.bytes), 256<<10)))
+		b.bytes = b.newBlock(max(n, min(2*cap(b.bytes), 256<<10)))
 		b.held += cap(b.bytes)
 	}
 	at := len(b.bytes)

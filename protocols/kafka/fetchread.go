@@ -61,7 +61,7 @@ const smallRead = 16 << 10
 // smallBlock is the size of the pieces in which memory for that is taken.
 const smallBlock = 64 << 10
 
-var readBuffers = sync.Pool{New: func() any { return &logstore.Buffer{} }}
+var readBuffers = sync.Pool{New: func() any { return &logstore.Buffer{Borrow: true} }}
 
 // keep returns the batches so that they stay until release.
 func (m *fetchMemory) keep(batches []record.Batch, size int) [][]byte {
@@ -106,11 +106,15 @@ func (m *fetchMemory) size() int {
 	return n
 }
 
-// pooledBytes is the largest read buffer that is kept for other fetches.
+// pooledBytes is the most memory for decompression with which a read buffer is kept for other fetches.
 const pooledBytes = 1 << 20
 
 func giveBackBuffer(b *logstore.Buffer) {
-	if b != nil && b.Size() <= pooledBytes {
+	if b == nil {
+		return
+	}
+	b.Release()
+	if b.Size() <= pooledBytes {
 		b.Memory, b.NoWait = nil, false
 		readBuffers.Put(b)
 	}
