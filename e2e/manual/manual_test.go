@@ -35,6 +35,7 @@ var featurePages = []string{
 	"policies",
 	"schemas",
 	"security",
+	"sizing",
 	"streams",
 	"tiered-storage",
 	"tls",
