@@ -89,7 +89,7 @@ func (h *history) life() {
 	s, err := Open(Options{
 		Dir: "d", FS: fault, SegmentBytes: minSegmentBytes, CheckpointBytes: 16 << 10, CleanRate: -1, OpenFiles: 3,
 		Sync: h.policy, SyncInterval: time.Millisecond, Logf: h.t.Logf,
-		aheadBytes: h.aheadBytes, spareMemory: h.spareMemory, Bucket: h.bucket,
+		aheadBytes: h.aheadBytes, spareMemory: h.spareMemory, shrinkBytes: minSegmentBytes / 3, Bucket: h.bucket,
 	})
 	if err != nil {
 		if ops.Load() < crashAt {

@@ -100,6 +100,8 @@ type Options struct {
 	remoteWait time.Duration
 	// aheadBytes is the least size of a group that is written while the one before is still being forced to the disk. Default: 256 KiB.
 	aheadBytes int
+	// shrinkBytes replaces the constant in tests.
+	shrinkBytes int64
 }
 
 const (
@@ -157,6 +159,9 @@ func (o Options) withDefaults() (Options, error) {
 	}
 	if o.aheadBytes == 0 {
 		o.aheadBytes = aheadBytes
+	}
+	if o.shrinkBytes == 0 {
+		o.shrinkBytes = shrinkBytes
 	}
 	o.log = logging.To(o.Logger, o.Logf)
 	o.Logf = o.log.Infof

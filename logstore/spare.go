@@ -123,7 +123,7 @@ func (p *spares) trim(now time.Time) error {
 	}
 	p.mu.Unlock()
 	for _, f := range gone {
-		if err := p.s.fs.Remove(filepath.Join(p.s.dir, f.name)); err != nil {
+		if err := p.s.removeSpare(f); err != nil {
 			return err
 		}
 	}
@@ -214,7 +214,7 @@ func (s *Store) renew(old spare, name string) (vfs.File, error) {
 
 // retire takes the files of segments away that are not in the log any more: some become spares, those of snapshots wait for their end, the others are removed.
 func (s *Store) retire(gone []*sealedSegment) error {
-	var kept []spare
+	var kept, surplus []spare
 	for _, g := range gone {
 		if err := s.unmark(g.header.ID, g.header.CoversTo); err != nil {
 			return err
@@ -226,7 +226,8 @@ func (s *Store) retire(gone []*sealedSegment) error {
 		}
 		name := g.name
 		wanted := s.spares.wants(g.size, len(kept)) && !s.damaged.has(g.name) // its blocks may be bad
-		if wanted {
+		large := g.size > s.opts.shrinkBytes && !s.isNearlyFull() // it is removed in steps
+		if wanted || large {
 			name = spareName(g.name)
 			if err := s.fs.Rename(filepath.Join(s.dir, g.name), filepath.Join(s.dir, name)); err != nil {
 				return err
@@ -235,6 +236,8 @@ func (s *Store) retire(gone []*sealedSegment) error {
 		// Under its new name nobody can open it, but one who did before may still read.
 		if unused := s.files.drop(g.name); wanted && unused {
 			kept = append(kept, spare{name, g.size})
+		} else if large && unused {
+			surplus = append(surplus, spare{name, g.size})
 		} else if err := s.fs.Remove(filepath.Join(s.dir, name)); err != nil {
 			return err
 		}
@@ -245,5 +248,9 @@ func (s *Store) retire(gone []*sealedSegment) error {
 	for _, f := range kept {
 		s.spares.add(f) // not before: after a crash the old name would have what is written into it
 	}
-	return nil
+	var failed error
+	for _, f := range surplus {
+		failed = errors.Join(failed, s.removeSpare(f))
+	}
+	return failed
 }
