@@ -29,6 +29,7 @@ type group struct {
 	lastSeq uint64
 	waiters []*request // answered when the group is as durable as the sync policy says
 	grown   []Shard    // shards with new batches, with repetitions
+	records int        // of the transactions that ask for the sync, each of which counts at least once
 	sync    bool       // somebody waits for it to be on the disk
 	prompt  bool       // it has a transaction that is not Lazy
 	force   bool       // whatever the policy
@@ -74,6 +75,9 @@ type orderer struct {
 	// skipped says that a transaction of an outside order was not written, because the store closes.
 	// No later one may be written: the next start follows on from the last entry.
 	skipped bool
+
+	pace      pacer
+	paceTimer *time.Timer
 }
 
 // fullRetry is how often a full disk is asked for room.
@@ -109,6 +113,11 @@ func (o *orderer) run() {
 			continue
 		}
 		if !o.g.isEmpty() {
+			if o.isPaced() {
+				if fresh = false; !o.awaitPace() {
+					continue
+				}
+			}
 			if fresh && yields < maxYields {
 				fresh = false
 				yields++
@@ -119,11 +128,15 @@ func (o *orderer) run() {
 			if len(o.g.buf) >= o.s.opts.aheadBytes {
 				ahead = o.s.ahead
 			}
+			records := o.g.records
 			select {
 			case o.s.groups <- o.g:
 			case ahead <- o.g:
 			case <-o.s.intake.kick:
 				continue
+			}
+			if records > 0 && o.s.policy() == SyncAlways {
+				o.pace.note(time.Now(), records)
 			}
 			o.g = <-o.s.spare
 			yields = 0
@@ -135,6 +148,31 @@ func (o *orderer) run() {
 			return
 		}
 		<-o.s.intake.kick
+	}
+}
+
+// isPaced reports whether the group's sync waits for the pacer.
+func (o *orderer) isPaced() bool {
+	g := o.g
+	return g.sync && !g.force && len(g.buf) < o.s.opts.aheadBytes && o.pace.holds(g.records)
+}
+
+// awaitPace waits until the group is due. It reports false if a request has come first.
+func (o *orderer) awaitPace() bool {
+	wait := time.Until(o.pace.due())
+	if wait <= 0 {
+		return true
+	}
+	if o.paceTimer == nil {
+		o.paceTimer = time.NewTimer(wait)
+	} else {
+		o.paceTimer.Reset(wait)
+	}
+	select {
+	case <-o.paceTimer.C:
+		return true
+	case <-o.s.intake.kick:
+		return false
 	}
 }
 
@@ -311,7 +349,7 @@ func (o *orderer) enter(r *request) {
 	g.buf = append(g.buf, make([]byte, segment.EntryHeaderSize)...)
 	g.buf = encodeMeta(g.buf, t, &o.out)
 	meta := len(g.buf) - start - segment.EntryHeaderSize
-	appends, pos := 0, uint32(0)
+	appends, records, pos := 0, 0, uint32(0)
 	for i := range t.Do {
 		op := &t.Do[i]
 		if op.kind != opAppend {
@@ -322,6 +360,7 @@ func (o *orderer) enter(r *request) {
 		}
 		base := o.out.bases[appends]
 		appends++
+		records += int(op.batch.Count())
 		if t.pointsAt(i) {
 			pos = t.stagedPos(i)
 		} else if !t.sharesAt(i) {
@@ -343,6 +382,10 @@ func (o *orderer) enter(r *request) {
 	if t.Wait != Lazy {
 		g.prompt = true
 		g.sync = g.sync || appends > 0 // nobody may read them before
+		g.records += records
+	}
+	if t.Wait == Durable && records == 0 {
+		g.records++
 	}
 	r.res.take(&o.out)
 	s.stats.ordered(appends, len(g.buf)-start)
