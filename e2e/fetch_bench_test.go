@@ -56,7 +56,7 @@ func timeFetches(b *testing.B, broker *harness.Broker) (took, processor time.Dur
 	before, err := broker.Usage()
 	must(b, err)
 	for range 4 {
-		took += consumeLoad(b, broker, fetchLoad)
+		took += consumeLoad(b, broker, "load", fetchLoad)
 	}
 	after, err := broker.Usage()
 	must(b, err)
