@@ -164,7 +164,7 @@ func (ch *channel) fail(e *exception) error {
 	if err := ch.c.settler.flush(); err != nil {
 		return explain(err)
 	}
-	ch.release(queue.ChannelClosed)
+	ch.release(e.requeueReason())
 	return ch.c.out.Await()
 }
 

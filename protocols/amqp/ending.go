@@ -54,10 +54,10 @@ func (c *connection) sayGoodbye(e *exception) {
 	}
 }
 
-// requeueReason says why the messages of a connection come back that the exception ends. The
-// broker's own troubles do not count against a message's delivery limit.
+// requeueReason says why the messages of a connection or a channel come back that the exception
+// ends. The broker's own troubles do not count against a message's delivery limit.
 func (e *exception) requeueReason() queue.Why {
-	if e.code == wire.ConnectionForced || e.code == wire.InternalError {
+	if e.code == wire.ConnectionForced || e.code == wire.InternalError || e.blameless {
 		return queue.BrokerClosed
 	}
 	return queue.ChannelClosed

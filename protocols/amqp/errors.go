@@ -23,6 +23,8 @@ type exception struct {
 	method wire.MethodID // that it is about; 0: none
 	// desynced: what follows in the stream of bytes cannot be understood.
 	desynced bool
+	// blameless says that the broker is in trouble, although the code is one of a client's mistakes.
+	blameless bool
 }
 
 func (e *exception) Error() string { return fmt.Sprintf("%d %s - %s", uint16(e.code), e.code, e.text) }
@@ -98,6 +100,8 @@ func explain(err error) *exception {
 		return &exception{code: wire.ConnectionForced, text: "this node cannot write to a majority of the cluster; try again, or connect to another node"}
 	case is[*logstore.DiskFullError](err):
 		return &exception{code: wire.ResourceError, text: text}
+	case is[*logstore.BucketError](err): // the other channels may not need the bucket
+		return &exception{code: wire.PreconditionFailed, text: text, blameless: true}
 	}
 	return &exception{code: wire.InternalError, text: text}
 }

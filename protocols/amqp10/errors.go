@@ -92,6 +92,8 @@ func conditionOf(err error) string {
 		return wire.MessageSizeExceeded
 	case is[*message.PropertiesError](err), is[*message.TableError](err):
 		return wire.DecodeError
+	case is[*logstore.BucketError](err): // the other links may not need the bucket
+		return wire.PreconditionFailed
 	case isOutOfTouch(err):
 		return wire.ConnectionForced
 	}
