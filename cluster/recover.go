@@ -35,10 +35,16 @@ type Survivor struct {
 	bodies  *bodyStore
 }
 
+var errUnfinished = errors.New("it holds an unfinished copy of another log")
+
 // Examine locks a directory and finds out how far it has come. It leaves the content as it is.
 func Examine(dir string) (_ *Survivor, err error) {
 	if err := logstore.CheckHoldsLog(dir); err != nil {
 		return nil, err
+	}
+	// The lock would leave a folder, and a restore does not go on in a directory that has it.
+	if unfinished, _ := logstore.Unfinished(nil, dir); unfinished {
+		return nil, errUnfinished
 	}
 	s := &Survivor{Dir: dir}
 	if s.lock, err = lockDirectory(dir); err != nil {
@@ -59,7 +65,7 @@ func (s *Survivor) examine() error {
 	case err != nil:
 		return err
 	case s.at.unfinished:
-		return errors.New("it holds an unfinished copy of another log")
+		return errUnfinished
 	case s.at.identity == "":
 		return errors.New("its log follows no replicated log, so a cluster can begin with it as it is")
 	}

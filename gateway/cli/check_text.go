@@ -12,7 +12,9 @@ import (
 // writeFound prints what a check found, and what can be done about it.
 func writeFound(w io.Writer, dir string, r *logstore.Report, repair bool) {
 	writeReport(w, dir, r)
-	switch {
+	switch unfinished, _ := logstore.Unfinished(nil, dir); {
+	case unfinished:
+		fmt.Fprint(w, "\nWhat to do: run the restore again, or start the node that was copying the log. A repair cannot help.\n")
 	case repair && r.OK():
 		fmt.Fprint(w, "\nThere is nothing to repair.\n")
 	case !repair && !r.OK():

@@ -14,6 +14,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/tierops"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/bucket"
+	"github.com/polylog-broker/polylog/logstore/vfs"
 	"github.com/polylog-broker/polylog/viewlayer/tier"
 )
 
@@ -133,12 +134,25 @@ func chooseSnapshot(w io.Writer, all []tier.Found, number uint64) (*tier.Snapsho
 	return nil, errors.Join(err, printSnapshots(w, all))
 }
 
+// explainRestore adds the next step to the error of a download.
+func explainRestore(err error, dir string, bytes int64) error {
+	switch {
+	case errors.Is(err, vfs.ErrLocked):
+		return err
+	case errors.Is(err, context.Canceled):
+		return fmt.Errorf("the restore was interrupted, and %s holds no log. Run the command again", dir)
+	case vfs.IsNoSpace(err):
+		return fmt.Errorf("%w; %s holds no log. Make room for %s, and run the command again", err, dir, inBytes(bytes))
+	}
+	return fmt.Errorf("%w; %s holds no log. Run the command again, or choose another snapshot with -list and -snapshot", err, dir)
+}
+
 func restore(ctx context.Context, env Env, b bucket.Bucket, s *tier.Snapshot, dir string) error {
 	p := env.progress("downloading the snapshot")
 	err := tier.Restore(ctx, b, s, dir, p.show)
 	p.end()
 	if err != nil {
-		return fmt.Errorf("%w; %s holds no log. Run the command again, or choose another snapshot with -list and -snapshot", err, dir)
+		return explainRestore(err, dir, s.Bytes())
 	}
 	switch report, err := (&logCheck{env: env, dir: dir}).check(ctx); {
 	case err != nil:

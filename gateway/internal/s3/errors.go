@@ -2,6 +2,7 @@ package s3
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"net/http"
@@ -29,6 +30,9 @@ func (b *Bucket) explain(ctx context.Context, op string, err error) error {
 	}
 	answer, answered := errors.AsType[minio.ErrorResponse](err)
 	if !answered {
+		if unknown, is := errors.AsType[x509.UnknownAuthorityError](err); is {
+			return fmt.Errorf("%s is not trusted: %s; set SSL_CERT_FILE to a file with the authority's certificate", server, b.quote(unknown.Error()))
+		}
 		if failed, is := errors.AsType[*url.Error](err); is {
 			return fmt.Errorf("%s cannot be reached: %s", server, b.quote(failed.Err.Error()))
 		}

@@ -148,6 +148,14 @@ func TestAServerThatIsNoS3IsNamed(t *testing.T) {
 	expectError(t, "put", servedBy(t, http.NotFound).Put(t.Context(), "name", nil), nil, "tier.endpoint")
 }
 
+func TestAnUnknownAuthorityNamesTheVariable(t *testing.T) {
+	t.Parallel()
+	server := httptest.NewTLSServer(http.NotFoundHandler())
+	defer server.Close()
+	b := bucketAt(t, Options{Region: "here", Bucket: "records", AccessKey: testAccessKey, SecretKey: testSecretKey}, server.URL)
+	expectError(t, "put", b.Put(t.Context(), "name", nil), nil, "SSL_CERT_FILE")
+}
+
 func TestALargeUploadLearnsWhyItIsRefused(t *testing.T) {
 	t.Parallel()
 	b := servedBy(t, func(w http.ResponseWriter, r *http.Request) {
