@@ -65,6 +65,8 @@ type orderer struct {
 	retry   time.Time    // when to ask again then
 	// emergency: the disk is full and the reserve in use; only what makes room is taken.
 	emergency bool
+	// freeWhenFull is how many bytes were free when the disk was found full.
+	freeWhenFull int64
 	// retryReserve is when to try again to end the emergency.
 	retryReserve time.Time
 	// sharing: a transaction with a shared batch has come, so new segments get format version 2.
@@ -147,7 +149,21 @@ func (o *orderer) run() {
 			close(o.s.prepare)
 			return
 		}
+		o.rest()
+	}
+}
+
+// rest waits for requests. A full disk is looked at meanwhile, because no publisher may come to
+// find out that there is room again.
+func (o *orderer) rest() {
+	if o.full == nil {
 		<-o.s.intake.kick
+		return
+	}
+	select {
+	case <-o.s.intake.kick:
+	case <-time.After(fullRetry):
+		o.lookForRoom()
 	}
 }
 

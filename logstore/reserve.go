@@ -76,6 +76,20 @@ func (o *orderer) endEmergency() error {
 	return o.s.Failure()
 }
 
+// lookForRoom ends the state of a full disk if clearly more is free than at its beginning. Giving
+// up the reserve frees some bytes too, and those must stay with the transactions that make room.
+func (o *orderer) lookForRoom() {
+	s := o.s
+	if free, err := s.fs.Free(s.dir); err != nil || free < o.freeWhenFull+2*s.reserveBytes() || s.failure.Load() != nil {
+		return
+	}
+	if o.emergency {
+		_ = o.endEmergency() // the disk stays full then
+	} else if _, err := o.nextSegment(); err == nil {
+		o.roomAgain()
+	}
+}
+
 // roomAgain forgets that the disk was full.
 func (o *orderer) roomAgain() {
 	if o.full == nil || o.emergency {
