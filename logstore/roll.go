@@ -60,7 +60,8 @@ func (o *orderer) nextSegment() (*openSegment, error) {
 func (o *orderer) noRoom(err error) error {
 	if o.full == nil {
 		o.s.opts.log.Errorf("the disk is full (%v): messages are refused until there is room", err)
-		o.freeWhenFull, _ = o.s.fs.Free(o.s.dir) // 0 if it is not known
+		free, _ := o.s.fs.Free(o.s.dir)                   // 0 if it is not known
+		o.freeWhenFull = min(free, o.s.opts.SegmentBytes) // room may have been made since the failure
 	}
 	o.full, o.retry = &DiskFullError{Dir: o.s.dir, Err: err}, time.Now().Add(fullRetry)
 	o.s.diskFull.Store(true)

@@ -33,7 +33,7 @@ func (s *Store) shrink(path string, size int64) {
 	logged := s.stats.logBytes.Load()
 	for size -= s.opts.shrinkBytes; size > 0; size -= s.opts.shrinkBytes {
 		began := time.Now()
-		if f.Truncate(size) != nil {
+		if s.damaged.count.Load() > 0 || f.Truncate(size) != nil { // readers wait for the cleaner to heal
 			return
 		}
 		pause := time.Since(began)
