@@ -226,7 +226,7 @@ func (s *Store) retire(gone []*sealedSegment) error {
 		}
 		name := g.name
 		wanted := s.spares.wants(g.size, len(kept)) && !s.damaged.has(g.name) // its blocks may be bad
-		large := g.size > s.opts.shrinkBytes && !s.isNearlyFull() // it is removed in steps
+		large := g.size > s.opts.shrinkBytes && !s.isNearlyFull()             // it is removed in steps
 		if wanted || large {
 			name = spareName(g.name)
 			if err := s.fs.Rename(filepath.Join(s.dir, g.name), filepath.Join(s.dir, name)); err != nil {
