@@ -29,7 +29,7 @@ type group struct {
 	lastSeq uint64
 	waiters []*request // answered when the group is as durable as the sync policy says
 	grown   []Shard    // shards with new batches, with repetitions
-	records int        // of the transactions that ask for the sync, each of which counts at least once
+	records int        // that were published and wait for the sync
 	sync    bool       // somebody waits for it to be on the disk
 	prompt  bool       // it has a transaction that is not Lazy
 	force   bool       // whatever the policy
@@ -130,14 +130,14 @@ func (o *orderer) run() {
 			if len(o.g.buf) >= o.s.opts.aheadBytes {
 				ahead = o.s.ahead
 			}
-			records := o.g.records
+			records, syncs := o.g.records, o.g.sync
 			select {
 			case o.s.groups <- o.g:
 			case ahead <- o.g:
 			case <-o.s.intake.kick:
 				continue
 			}
-			if records > 0 && o.s.policy() == SyncAlways {
+			if syncs && o.s.policy() == SyncAlways {
 				o.pace.note(time.Now(), records)
 			}
 			o.g = <-o.s.spare
@@ -398,10 +398,9 @@ func (o *orderer) enter(r *request) {
 	if t.Wait != Lazy {
 		g.prompt = true
 		g.sync = g.sync || appends > 0 // nobody may read them before
-		g.records += records
 	}
-	if t.Wait == Durable && records == 0 {
-		g.records++
+	if t.Wait != Lazy && !t.MakesRoom { // claims get fewer when syncs do, whatever the clients' rate
+		g.records += records
 	}
 	r.res.take(&o.out)
 	s.stats.ordered(appends, len(g.buf)-start)

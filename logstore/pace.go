@@ -27,6 +27,7 @@ type pacer struct {
 	since   time.Time // when the present sample or pacing began
 	groups  int       // since then
 	records int       // in those groups
+	shared  bool      // one of them had several records
 
 	expected float64 // records that paceInterval must bring; 0: groups do not wait
 	missing  float64 // records by which the paced groups have fallen short of that
@@ -49,6 +50,7 @@ func (p *pacer) note(now time.Time, records int) {
 	p.last = now
 	p.groups++
 	p.records += records
+	p.shared = p.shared || records > 1
 	if p.expected > 0 {
 		p.judge(took, records)
 	} else if p.groups == paceSample {
@@ -57,12 +59,12 @@ func (p *pacer) note(now time.Time, records int) {
 }
 
 // sampled begins pacing if that would at least halve the syncs. A lone publisher that waits for
-// each confirm has one record in every group.
+// each confirm has at most one record in a group.
 func (p *pacer) sampled() {
 	intervals := float64(p.last.Sub(p.since)) / float64(paceInterval)
 	often := intervals > 0 && intervals <= paceSample/2
-	if often && p.records > p.groups && p.last.After(p.restUntil) {
-		if rate := float64(p.records) / intervals; rate < paceRecords {
+	if often && p.shared && p.last.After(p.restUntil) {
+		if rate := float64(p.records) / intervals; rate >= 2 && rate < paceRecords {
 			p.restart(paceKeeps * rate)
 			return
 		}
@@ -89,6 +91,6 @@ func (p *pacer) judge(took time.Duration, records int) {
 }
 
 func (p *pacer) restart(expected float64) {
-	p.since, p.groups, p.records = p.last, 0, 0
+	p.since, p.groups, p.records, p.shared = p.last, 0, 0, false
 	p.expected, p.missing = expected, 0
 }

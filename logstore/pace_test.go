@@ -2,10 +2,14 @@ package logstore
 
 import (
 	"math/rand/v2"
+	"sync"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore/seed"
+	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
 // fastSync is how long a group takes in these tests, from its hand-over to its answer.
@@ -95,4 +99,44 @@ func TestClientsThatWaitForConfirmsKeepTheirRate(t *testing.T) {
 			t.Errorf("a window of %d goes on to get %d records instead of %d", window, r.records, unpaced)
 		}
 	}
+}
+
+// A queue makes one claim for each sync, so its claims get fewer under pacing while the clients'
+// rate holds.
+func TestAStoreWithClaimsIsPaced(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var slow atomic.Bool
+		s := openMem(t, vfs.NewFault(vfs.NewMem(), func(op vfs.Op) error {
+			if slow.Load() && op.Kind == vfs.OpSync {
+				<-time.After(2 * fastSync)
+			}
+			return nil
+		}), func(o *Options) { o.SegmentBytes, o.CheckpointBytes = 4<<20, 64<<20 })
+		defer mustClose(t, s)
+		messages, claims := newShard(t, s, "messages"), newShard(t, s, "claims")
+		commit := func(txn Txn) {
+			if _, err := s.Commit(t.Context(), txn); err != nil {
+				t.Error(err)
+			}
+		}
+		slow.Store(true)
+		defer slow.Store(false)
+		var clients sync.WaitGroup
+		var claimed atomic.Int64
+		const published = 2000
+		for range published {
+			<-time.After(210 * time.Microsecond)
+			clients.Go(func() {
+				commit(Txn{Do: []Op{AppendBatch(messages, batchOf(1, "m"))}})
+				if syncs := s.stats.syncs.Load(); claimed.Swap(syncs) != syncs {
+					commit(Txn{Do: []Op{AppendBatch(claims, batchOf(1, "c"))}, Wait: Relaxed, MakesRoom: true})
+				}
+			})
+		}
+		clients.Wait()
+		if syncs := s.Stats().Syncs; syncs > published/3 {
+			t.Errorf("%d messages have taken %d syncs", published, syncs)
+		}
+	})
 }
