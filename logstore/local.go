@@ -29,7 +29,7 @@ type group struct {
 	lastSeq uint64
 	waiters []*request // answered when the group is as durable as the sync policy says
 	grown   []Shard    // shards with new batches, with repetitions
-	records int        // that were published and wait for the sync
+	records int        // that clients have sent; a durable transaction counts at least once
 	sync    bool       // somebody waits for it to be on the disk
 	prompt  bool       // it has a transaction that is not Lazy
 	force   bool       // whatever the policy
@@ -399,7 +399,10 @@ func (o *orderer) enter(r *request) {
 		g.prompt = true
 		g.sync = g.sync || appends > 0 // nobody may read them before
 	}
-	if t.Wait != Lazy && !t.MakesRoom { // claims get fewer when syncs do, whatever the clients' rate
+	switch {
+	case t.Wait == Durable:
+		g.records += max(records, 1)
+	case t.Wait == Relaxed && !t.MakesRoom: // claims get fewer when syncs do, whatever the clients' rate
 		g.records += records
 	}
 	r.res.take(&o.out)
