@@ -189,6 +189,9 @@ func TestTieredHistoryOfEachProtocolIsTenTimesASingleDisk(t *testing.T) {
 		for i := range n {
 			await(t, "room on the disk", func() error {
 				_, err := sensor.Publish(t.Context(), &paho.Publish{Topic: "fleet/7", QoS: 1, Payload: []byte(body(i))})
+				if err != nil {
+					sensor = dialLasting(t, b, "sensor") // a full disk ends the connection
+				}
 				return err
 			})
 		}
