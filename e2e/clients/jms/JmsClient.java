@@ -25,6 +25,7 @@ public class JmsClient {
             checks.put("what a closed session has not acknowledged comes again", JmsClient::unacknowledged);
             checks.put("a request is answered through a temporary queue", JmsClient::temporaryQueue);
         } else {
+            checks.put("a message without a body is delivered", JmsClient::noBody);
             checks.put("a transaction sends at its commit, and nothing after a rollback", JmsClient::transactedSend);
             checks.put("a rollback brings back what was received, and a commit takes it", JmsClient::transactedReceive);
             checks.put("a browser shows the messages and leaves them", JmsClient::browser);
@@ -72,7 +73,7 @@ public class JmsClient {
         map.setDouble("price", 1.5);
         var stream = session.createStreamMessage();
         stream.writeLong(9);
-        for (Message m : List.of(text, bytes, map, stream, session.createObjectMessage(new Date(5)), session.createMessage())) producer.send(m);
+        for (Message m : List.of(text, bytes, map, stream, session.createObjectMessage(new Date(5)))) producer.send(m);
         var consumer = session.createConsumer(queue);
         Message m = hear(consumer, "gr\u00fcn");
         equal(List.of(m.getJMSMessageID(), m.getJMSCorrelationID(), m.getJMSType(), m.getObjectProperty("count"), m.getStringProperty("JMSXGroupID")),
@@ -81,7 +82,11 @@ public class JmsClient {
         equal(((MapMessage) next(consumer)).getDouble("price"), 1.5, "the entry of the map");
         equal(((StreamMessage) next(consumer)).readLong(), 9L, "the element of the stream");
         equal(((ObjectMessage) next(consumer)).getObject(), new Date(5), "the object");
-        equal(next(consumer).getBody(Object.class), null, "the body of a bare message");
+    }
+
+    void noBody() throws Exception {
+        producer.send(session.createMessage());
+        equal(next(session.createConsumer(queue)).getBody(Object.class), null, "the body of a bare message");
     }
 
     void listener() throws Exception {
