@@ -6,7 +6,7 @@
 //
 // The keys it owns, with numbers as big-endian uint64:
 //
-//	dedup/id/<topic id><digest>  the end of the window, then the message's shard and offset or zeros
+//	dedup/id/<topic id><digest>  the end of the window, then the message's shard (0: unknown) and offset
 //	dedup/read/<shard>           the offset below which messages have been located
 //
 // Start with Check. locate.go finds the offsets of messages, and sweep.go forgets free ids.
@@ -44,7 +44,7 @@ func Key(queue *topic.Topic, id []byte) string {
 type entry struct {
 	until  int64          // Unix milliseconds; it rises with each use of the id
 	shard  logstore.Shard // 0, which no shard has, until the message is located
-	offset int64
+	offset int64          // without a shard, it only differs after each move to the tail
 }
 
 // number returns the i-th number of a value, or 0 if the value is shorter.

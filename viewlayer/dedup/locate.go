@@ -31,6 +31,25 @@ func locate(ctx context.Context, s *logstore.Store, queue *topic.Topic) error {
 	return nil
 }
 
+// AppendMoved appends what belongs into the transaction that moves the message at this offset to
+// the tail of its queue. locate misses a message that moves while it reads. So the move changes the
+// id's key, and whoever has taken the id for free meanwhile gets a conflict.
+func AppendMoved(ops []logstore.Op, s *logstore.Store, queue *topic.Topic, rec record.Record, offset int64) []logstore.Op {
+	if queue.DedupWindow == 0 {
+		return ops
+	}
+	id := message.DedupID(rec.AppendHeaders(nil))
+	if len(id) == 0 {
+		return ops
+	}
+	key := Key(queue, id)
+	raw, known := s.Get(key)
+	if !known {
+		return ops
+	}
+	return append(ops, logstore.Put(key, entry{until: decode(raw).until, offset: offset + 1}.encode()))
+}
+
 // locator locates the messages of one partition.
 type locator struct {
 	store   *logstore.Store

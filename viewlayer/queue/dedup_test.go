@@ -2,10 +2,12 @@ package queue
 
 import (
 	"errors"
+	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/dedup"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -61,6 +63,71 @@ func TestTheCacheSizeIsCheckedOnlyWithDeduplication(t *testing.T) {
 	s.check(declare(1))
 	if err := declare(2); !errors.As(err, new(*InequivalentError)) {
 		t.Errorf("another size: %v", err)
+	}
+}
+
+// The search for a waiting message can miss one that moves, so the move must fail the publish.
+func TestARequeueToTheTailConflictsWithAPublishOfItsID(t *testing.T) {
+	t.Parallel()
+	s := newStand(t)
+	s.declare("q", argDedup, true, argCacheTTL, 1, argRequeue, "tail")
+	s.publishIDs("q", "a")
+	s.clock.Add(1)
+	h, queue := s.holder("h"), s.find("q").t
+	for range 3 {
+		check, key := s.v.CheckIDs(), dedup.Key(queue, []byte("a"))
+		duplicate, err := check.IsDuplicate(t.Context(), key)
+		if s.check(err); duplicate {
+			t.Fatal("the message is located already")
+		}
+		check.Take(queue, key)
+		s.check(h.Requeue(t.Context(), []Lease{s.get("q", h).lease}, Nacked))
+		if _, err := s.store.Commit(t.Context(), logstore.Txn{If: check.If, Do: check.Do}); !errors.Is(err, logstore.ErrConflict) {
+			t.Fatalf("got %v, want a conflict", err)
+		}
+	}
+	s.publishIDs("q", "a")
+	s.expectAll("q", "a")
+}
+
+func TestMessagesThatKeepMovingKeepTheirIDs(t *testing.T) {
+	t.Parallel()
+	s := newStand(t)
+	s.declare("q", argDedup, true, argCacheTTL, 1, argRequeue, "tail")
+	s.publishIDs("q", "a")
+	h, sweeper := s.holder("h"), s.v.NewIDSweeper()
+	for round := range 300 {
+		lease, requeued := s.get("q", h).lease, make(chan error)
+		s.check(h.Requeue(t.Context(), []Lease{lease}, Nacked)) // so the message is not located
+		lease = s.get("q", h).lease
+		go func() { requeued <- h.Requeue(t.Context(), []Lease{lease}, Nacked) }()
+		if round%2 == 0 {
+			_, err := sweeper.Round(t.Context())
+			s.check(err)
+		}
+		s.publishIDs("q", "a")
+		if s.check(<-requeued); s.ready("q") != 1 {
+			t.Fatalf("round %d: %d messages", round, s.ready("q"))
+		}
+	}
+}
+
+func TestManyMessagesWithIDsMoveInSeveralTransactions(t *testing.T) {
+	t.Parallel()
+	const n = dedup.IDsMax + 1
+	s := newStand(t)
+	s.declare("q", argDedup, true, argRequeue, "tail")
+	for i := range n {
+		s.publishIDs("q", strconv.Itoa(i))
+	}
+	h := s.holder("h")
+	for taken := 0; taken < n; {
+		taken += len(s.takeSome("q", h, n-taken))
+	}
+	s.check(h.Close(t.Context(), ChannelClosed))
+	s.check(s.store.AwaitDurable(t.Context()))
+	if first, next, _ := s.store.Bounds(s.find("q").t.Shards[0]); first != n || next != 2*n || s.ready("q") != n {
+		t.Errorf("%d messages at the offsets from %d to %d", s.ready("q"), first, next)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/dedup"
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
@@ -105,7 +106,7 @@ messages:
 		acquired, failed := why.counters(m.acquired, m.failed)
 		dies := c.q.rules().isOverLimit(failed) || why != Undelivered && h.isOverShareLimit(c.q, acquired)
 		// Moved messages and dead letters take turns, because either kind may fill a transaction.
-		if moved := h.mover.moved.Bytes(); moved > moveBytes || dies && moved > 0 || !dies && tail && h.deaths.post != nil {
+		if moved := h.mover.moved.Bytes(); h.mover.isFull() || dies && moved > 0 || !dies && tail && h.deaths.post != nil {
 			c.postpone(k)
 			break
 		}
@@ -127,7 +128,7 @@ messages:
 		case c.q.rules().retry.delays(why):
 			h.retries.add(c.q, retry{c.part, m.offset, acquired, failed})
 		case tail:
-			err := h.mover.move(c.shard, h.v.store, m.offset, acquired, failed)
+			err := h.mover.move(c.q, c.shard, m.offset, acquired, failed)
 			if partition.IsCold(err) && h.mover.moved.Bytes() > 0 {
 				c.postpone(k)
 				break messages
@@ -160,13 +161,26 @@ func (w *entryWriter) returnedRecords(q *Queue, part int, back []span, at int64)
 type mover struct {
 	finder finder
 	moved  publish.Gathering
+	ids    []logstore.Op // for the deduplication ids of the moved messages
+}
+
+func (m *mover) reset() {
+	m.moved.Reset()
+	m.ids = nil
+}
+
+func (m *mover) isFull() bool { return m.moved.Bytes() > moveBytes || len(m.ids) == dedup.IDsMax }
+
+func (m *mover) appendOps(ops []logstore.Op) ([]logstore.Op, error) {
+	return m.moved.AppendOps(append(ops, m.ids...))
 }
 
 // moveBytes is how many bytes one transaction moves to the tail, or to dead-letter queues, before the rest is left to the next: far less than a transaction may have.
 const moveBytes = 4 << 20
 
 // move adds a copy of the record at exactly this offset, unless the record was deleted.
-func (m *mover) move(sh logstore.Shard, s *logstore.Store, offset int64, acquired, failed uint32) error {
+func (m *mover) move(q *Queue, sh logstore.Shard, offset int64, acquired, failed uint32) error {
+	s := q.v.store
 	it, err := m.finder.find(s, sh, offset)
 	if it == nil {
 		return err
@@ -176,6 +190,7 @@ func (m *mover) move(sh logstore.Shard, s *logstore.Store, offset int64, acquire
 		moved.First = offset
 	}
 	moved.Acquired, moved.Failed = acquired, failed
+	m.ids = dedup.AppendMoved(m.ids, s, q.Topic(), it.rec, offset)
 	m.moved.Log = s
 	return m.moved.AddMoved(sh, it.rec, it.ts, moved)
 }

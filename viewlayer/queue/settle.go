@@ -137,7 +137,7 @@ func (h *Holder) plan(ctx context.Context, claims []*claim, how *settlement) (*e
 	e := &ending{h: h, how: how, txn: logstore.Txn{Wait: logstore.Relaxed, MakesRoom: true}, ends: make([]claimEnd, 0, len(claims))}
 	h.w.reset()
 	defer func() { h.retries = retryWriter{} }()
-	h.mover.moved.Reset()
+	h.mover.reset()
 	h.deaths.reset()
 	h.deaths.whole, h.deaths.annotations = how.rejected != nil, how.annotations
 	var records []logstore.Range // of the index topic, to be deleted
@@ -187,7 +187,7 @@ func (h *Holder) plan(ctx context.Context, claims []*claim, how *settlement) (*e
 	if e.txn.Do, err = h.deaths.appendOps(e.txn.Do); err != nil {
 		return nil, err
 	}
-	e.txn.Do, err = h.mover.moved.AppendOps(e.txn.Do)
+	e.txn.Do, err = h.mover.appendOps(e.txn.Do)
 	return e, err
 }
 
