@@ -105,6 +105,8 @@ type Check struct {
 	caughtUp bool
 	reused   map[topic.ID]*topic.Topic // queues with ids that are taken again
 	located  []topic.ID
+	// since has the values that keys had in an earlier retry. It is nil in a first attempt.
+	since map[string]entry
 }
 
 // NewCheck returns a Check without ids.
@@ -112,8 +114,26 @@ func NewCheck(s *logstore.Store, nowMillis int64) *Check {
 	return &Check{store: s, now: nowMillis, taken: map[string]bool{}, reused: map[topic.ID]*topic.Topic{}}
 }
 
+// Repeat tells a new Check that it decides on the same messages as one that has ended in a conflict.
+func (c *Check) Repeat(failed *Check) {
+	if c.since = failed.since; c.since == nil {
+		c.since = map[string]entry{}
+	}
+}
+
+// hasMoved reports whether the id's message has moved to the tail since an earlier retry. It was
+// in the queue then, so a message that keeps moving starves no publisher. The first attempt does not
+// count, because a node that lags may have read the key from before an acknowledgement.
+func (c *Check) hasMoved(key string, e entry) bool {
+	before, known := c.since[key]
+	if !known && c.since != nil {
+		c.since[key] = e
+	}
+	return known && e != before && e.shard == 0 && e.offset > 0
+}
+
 // Locate makes the next IsDuplicate of a key find a message that was not located yet. A caller that
-// may refuse messages needs it, because Finish corrects only the ids that are committed.
+// may refuse all messages without a commit needs it, because Finish corrects only through one.
 func (c *Check) Locate(ctx context.Context, queue *topic.Topic, key string) error {
 	if raw, known := c.store.Get(key); !known || c.now < decode(raw).until || slices.Contains(c.located, queue.ID) {
 		return nil
@@ -126,7 +146,7 @@ func (c *Check) Locate(ctx context.Context, queue *topic.Topic, key string) erro
 func (c *Check) IsDuplicate(ctx context.Context, key string) (bool, error) {
 	c.read, _ = c.store.Get(key)
 	e := decode(c.read)
-	if c.taken[key] || c.now < e.until {
+	if c.taken[key] || c.now < e.until || c.hasMoved(key, e) {
 		return true, nil
 	}
 	if e.shard != 0 && !c.caughtUp { // the message may have been acknowledged on another node
@@ -141,8 +161,14 @@ func (c *Check) IsDuplicate(ctx context.Context, key string) (bool, error) {
 // Take takes the id that IsDuplicate has just found free.
 func (c *Check) Take(queue *topic.Topic, key string) {
 	c.taken[key] = true
-	c.If = append(c.If, logstore.KeyUnchanged(key, c.read))
 	c.Do = append(c.Do, logstore.Put(key, entry{until: c.now + queue.DedupWindow}.encode()))
+	c.Leave(queue, key)
+}
+
+// Leave makes the transaction depend on the id that IsDuplicate has just found free, and does not
+// take it. It is for a message that is refused, which a duplicate would not be.
+func (c *Check) Leave(queue *topic.Topic, key string) {
+	c.If = append(c.If, logstore.KeyUnchanged(key, c.read))
 	if c.read != nil {
 		c.reused[queue.ID] = queue
 	}

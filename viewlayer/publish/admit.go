@@ -89,6 +89,7 @@ type limits struct {
 
 	keys       int          // candidates with a key
 	ids        *dedup.Check // nil outside an admission, and without keys
+	raced      *dedup.Check // from a conflict over an id until the next admission
 	duplicates int
 }
 
@@ -164,12 +165,16 @@ func (g *Gathering) admit(ctx context.Context) (full *topic.Topic, err error) {
 	if len(l.queues)+l.keys == 0 || g.Gate == nil || l.admission != nil {
 		return nil, nil
 	}
+	raced := l.raced
+	l.raced = nil
 	if l.admission, err = g.Gate.Admit(ctx, l.queues); err != nil {
 		return nil, err
 	}
 	l.refused, l.refusedBy, l.duplicates = l.refused[:0], l.refusedBy[:0], 0
 	if l.keys > 0 {
-		l.ids = g.Gate.CheckIDs()
+		if l.ids = g.Gate.CheckIDs(); raced != nil {
+			l.ids.Repeat(raced)
+		}
 	}
 	for _, c := range l.candidates {
 		stored, err := l.judge(ctx, &c)

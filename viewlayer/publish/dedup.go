@@ -47,6 +47,9 @@ func (l *limits) judge(ctx context.Context, c *candidate) (stored bool, err erro
 	}
 	if refuses(c.queue) {
 		if takes, err := l.admission.Takes(ctx, c.queue, c.bytes); err != nil || !takes {
+			if c.key != "" {
+				l.ids.Leave(c.queue, c.key)
+			}
 			return false, err
 		}
 	}
@@ -69,6 +72,7 @@ func (g *Gathering) CommitIDs(ctx context.Context, txn logstore.Txn, commit func
 	txn.If, txn.Do = slices.Concat(txn.If, ids.If), slices.Concat(txn.Do, ids.Do)
 	err := commit(txn)
 	if conflict, ok := errors.AsType[*logstore.ConflictError](err); ok && conflict.Condition >= own {
+		g.limits.raced = ids
 		return errIDRace
 	}
 	if err == nil {

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"context"
 	"errors"
 	"strconv"
 	"strings"
@@ -16,13 +17,25 @@ import (
 // publishIDs publishes each word as body and id, all in one new millisecond.
 func (s *stand) publishIDs(queue, words string) {
 	s.t.Helper()
-	g, now := publish.Gathering{Gate: s.v}, s.clock.Add(1)
+	s.publishIDsThrough(s.v, queue, words)
+}
+
+func (s *stand) publishIDsThrough(gate publish.Gate, queue, words string) {
+	s.t.Helper()
+	g, now := publish.Gathering{Gate: gate}, s.clock.Add(1)
 	for id := range strings.FieldsSeq(words) {
 		properties, err := (&message.Properties{Flags: message.FlagMessageID, MessageID: []byte(id)}).AppendTo(nil)
 		s.check(err)
 		s.check(g.Add([]*topic.Topic{s.find(queue).t}, &message.Published{Properties: properties, Body: []byte(id)}, now))
 	}
 	s.check(g.Commit(s.t.Context(), s.store, logstore.Txn{}))
+}
+
+// getReadable is get for a message that may just have moved to the tail.
+func (s *stand) getReadable(queue string, h *Holder) got {
+	s.t.Helper()
+	s.check(s.store.AwaitDurable(s.t.Context()))
+	return s.get(queue, h)
 }
 
 func TestTheOldestIDsBeyondTheCacheSizeAreForgotten(t *testing.T) {
@@ -81,7 +94,7 @@ func TestARequeueToTheTailConflictsWithAPublishOfItsID(t *testing.T) {
 			t.Fatal("the message is located already")
 		}
 		check.Take(queue, key)
-		s.check(h.Requeue(t.Context(), []Lease{s.get("q", h).lease}, Nacked))
+		s.check(h.Requeue(t.Context(), []Lease{s.getReadable("q", h).lease}, Nacked))
 		if _, err := s.store.Commit(t.Context(), logstore.Txn{If: check.If, Do: check.Do}); !errors.Is(err, logstore.ErrConflict) {
 			t.Fatalf("got %v, want a conflict", err)
 		}
@@ -97,9 +110,9 @@ func TestMessagesThatKeepMovingKeepTheirIDs(t *testing.T) {
 	s.publishIDs("q", "a")
 	h, sweeper := s.holder("h"), s.v.NewIDSweeper()
 	for round := range 300 {
-		lease, requeued := s.get("q", h).lease, make(chan error)
+		lease, requeued := s.getReadable("q", h).lease, make(chan error)
 		s.check(h.Requeue(t.Context(), []Lease{lease}, Nacked)) // so the message is not located
-		lease = s.get("q", h).lease
+		lease = s.getReadable("q", h).lease
 		go func() { requeued <- h.Requeue(t.Context(), []Lease{lease}, Nacked) }()
 		if round%2 == 0 {
 			_, err := sweeper.Round(t.Context())
@@ -110,6 +123,43 @@ func TestMessagesThatKeepMovingKeepTheirIDs(t *testing.T) {
 			t.Fatalf("round %d: %d messages", round, s.ready("q"))
 		}
 	}
+}
+
+// movingGate moves the message of the queue "q" to its tail whenever a publish asks for room.
+type movingGate struct {
+	publish.Gate
+	publish.Admission
+	s     *stand
+	moves int
+}
+
+func (g *movingGate) Admit(ctx context.Context, queues []*topic.Topic) (_ publish.Admission, err error) {
+	g.Admission, err = g.Gate.Admit(ctx, queues)
+	return g, err
+}
+
+func (g *movingGate) Takes(ctx context.Context, queue *topic.Topic, bytes int) (bool, error) {
+	if g.moves++; g.moves > 20 {
+		g.s.t.Fatal("the publish starves")
+	}
+	h := g.s.holder("h")
+	g.s.check(h.Requeue(ctx, []Lease{g.s.getReadable("q", h).lease}, Nacked))
+	return g.Admission.Takes(ctx, queue, bytes)
+}
+
+// The id "b" is free, so its message asks for room, and "a" moves before each look at its id.
+func TestADuplicateOfAMovingMessageIsNeitherRefusedNorStarved(t *testing.T) {
+	t.Parallel()
+	s := newStand(t)
+	s.declare("dead")
+	s.declare("q", lettersTo("dead", argDedup, true, argCacheTTL, 1, argRequeue, "tail",
+		"x-max-length", 1, "x-overflow", "reject-publish-dlx")...)
+	s.publishIDs("q", "b")
+	s.expectAll("q", "b")
+	s.publishIDs("q", "a")
+	s.publishIDsThrough(&movingGate{Gate: s.v, s: s}, "q", "b a")
+	s.expectAll("q", "a")
+	s.expectAll("dead", "b")
 }
 
 func TestManyMessagesWithIDsMoveInSeveralTransactions(t *testing.T) {
