@@ -36,7 +36,10 @@ func newStand(t *testing.T, change ...func(*Options)) *stand {
 // newStandOn is newStand with further options of the store.
 func newStandOn(t *testing.T, o logstore.Options, change ...func(*Options)) *stand {
 	t.Helper()
-	o.Dir, o.FS, o.Memory = "log", vfs.NewMem(), scarceMemory()
+	o.Dir, o.Memory = "log", scarceMemory()
+	if o.FS == nil {
+		o.FS = vfs.NewMem()
+	}
 	s := &stand{t: t}
 	s.clock.Store(1_700_000_000_000)
 	store, err := logstore.Open(o)

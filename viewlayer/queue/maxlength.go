@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -69,19 +70,28 @@ func (q *Queue) trim(ctx context.Context) error {
 	if q.byPriority == nil && len(q.parts) > 1 {
 		return q.goneOr(q.trimOldest(ctx))
 	}
+	var trimmed []trimmedShard
 	for _, part := range q.dropOrder() {
 		l, err := q.v.overLimit(q.Topic())
 		if err == nil && l.messages > 0 {
-			d := demand{asOf: q.v.now().UnixMilli()}
-			if d.trimBelow, err = partition.End(q.v.store, q.parts[part].shard); d.trimBelow > 0 {
+			sh, d := q.parts[part].shard, demand{asOf: q.v.now().UnixMilli(), trimmed: trimmed}
+			if d.trimBelow, err = partition.End(q.v.store, sh); d.trimBelow > 0 {
 				err = q.takeDead(ctx, part, d)
 			}
+			trimmed = append(trimmed, trimmedShard{sh, d.trimBelow})
 		}
 		if err != nil || l.messages == 0 {
 			return q.goneOr(err)
 		}
 	}
 	return nil
+}
+
+// trimmedShard is a partition that a trim has passed up to an offset. The messages from there on
+// could not be read yet. Their own trim drops them, so no later priority gives way to them.
+type trimmedShard struct {
+	shard logstore.Shard
+	end   int64
 }
 
 // weigh sets d.waiting before each transaction of a trim, because other nodes may take or trim too.
@@ -92,6 +102,13 @@ func (q *Queue) weigh(d *demand, part int, fresh bool) (err error) {
 	}
 	if d.waiting, err = q.v.overLimit(q.Topic()); err != nil {
 		return q.goneOr(err)
+	}
+	for _, t := range d.trimmed {
+		unread, err := q.v.owedFrom(t.shard, t.end, partReady, partition.Whole)
+		if err != nil {
+			return q.goneOr(err)
+		}
+		d.waiting.messages -= unread.ready
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -1,0 +1,86 @@
+package queue
+
+import (
+	"sync"
+	"testing"
+	"testing/synctest"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/vfs"
+)
+
+// newStandWithHeldSyncs returns a stand in a bubble of synctest, and a function that holds up the
+// disk's syncs until its result is called. Meanwhile new messages are counted, and cannot be read.
+func newStandWithHeldSyncs(t *testing.T) (s *stand, hold func() (release func())) {
+	var mu sync.Mutex
+	open := make(chan struct{})
+	close(open)
+	s = newStandOn(t, logstore.Options{FS: vfs.NewFault(vfs.NewMem(), func(op vfs.Op) error {
+		mu.Lock()
+		gate := open
+		mu.Unlock()
+		if op.Kind == vfs.OpSync {
+			<-gate
+		}
+		return nil
+	})})
+	return s, func() func() {
+		mu.Lock()
+		defer mu.Unlock()
+		gate := make(chan struct{})
+		open = gate
+		return func() { close(gate) }
+	}
+}
+
+// whileUnsynced requeues a lease to the tail, and lets f get as far as it can before the sync.
+func (s *stand) whileUnsynced(hold func() func(), h *Holder, l Lease, f func()) {
+	release := hold()
+	s.check(h.Requeue(s.t.Context(), []Lease{l}, Nacked))
+	var running sync.WaitGroup
+	running.Go(f)
+	synctest.Wait()
+	release()
+	running.Wait()
+	synctest.Wait()
+}
+
+func TestAPurgeTakesWhatHasJustMovedToTheTail(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s, hold := newStandWithHeldSyncs(t)
+		s.declare("q", argRequeue, "tail")
+		s.publish("q", "a")
+		h := s.holder("h")
+		s.whileUnsynced(hold, h, s.get("q", h).lease, func() {
+			if n, err := s.v.Purge(t.Context(), "/", "q", ""); n != 1 || err != nil {
+				t.Errorf("purged %d, %v", n, err)
+			}
+		})
+		s.expectAll("q")
+	})
+}
+
+func TestAHighPriorityGivesNoWayToALowOneThatIsNotSynced(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s, hold := newStandWithHeldSyncs(t)
+		s.declare("q", "x-queue-type", "quorum", "x-max-length", 2, argRequeue, "tail")
+		h, to := s.holder("h"), s.find("q").t
+		s.check(s.publishWithPriority(to, 1, "low"))
+		low := s.get("q", h).lease
+		s.check(s.publishWithPriority(to, 9, "high 1"))
+		s.check(s.publishWithPriority(to, 9, "high 2"))
+		s.whileUnsynced(hold, h, low, func() {
+			q, err := s.v.lockQueue(t.Context(), to)
+			if err == nil {
+				err = q.trim(t.Context())
+				q.taking.pass()
+			}
+			if err != nil {
+				t.Error(err)
+			}
+		})
+		s.expectAll("q", "high 1", "high 2")
+	})
+}
