@@ -159,8 +159,8 @@ func (g *Gathering) Refusal(i int) OverflowError {
 }
 
 // admit begins an admission, unless one is under way, and marks duplicates and messages without
-// room. It returns a queue that refuses some.
-func (g *Gathering) admit(ctx context.Context) (full *topic.Topic, err error) {
+// room. It returns a queue that refuses some. With commits, the other messages are stored anyway.
+func (g *Gathering) admit(ctx context.Context, commits bool) (full *topic.Topic, err error) {
 	l := &g.limits
 	if len(l.queues)+l.keys == 0 || g.Gate == nil || l.admission != nil {
 		return nil, nil
@@ -177,7 +177,7 @@ func (g *Gathering) admit(ctx context.Context) (full *topic.Topic, err error) {
 		}
 	}
 	for _, c := range l.candidates {
-		stored, err := l.judge(ctx, &c)
+		stored, err := l.judge(ctx, &c, commits)
 		if err != nil {
 			g.EndAdmission(ctx, false)
 			return nil, err
@@ -198,7 +198,7 @@ func (g *Gathering) admit(ctx context.Context) (full *topic.Topic, err error) {
 // *OverflowError unless all messages have room, or a *SchemaError unless all fit. In any case the caller
 // ends the admission.
 func (g *Gathering) AdmitAll(ctx context.Context) error {
-	full, err := g.admit(ctx)
+	full, err := g.admit(ctx, false)
 	if len(g.schemas.refused) > 0 && (full != nil || g.Gate == nil) {
 		return g.firstMisfit()
 	}
@@ -238,7 +238,7 @@ func (g *Gathering) commitAdmitted(ctx context.Context, s *logstore.Store, txn l
 		if allOrNone {
 			err = g.AdmitAll(ctx)
 		} else {
-			_, err = g.admit(ctx)
+			_, err = g.admit(ctx, true)
 		}
 		if err == nil {
 			err = g.CommitIDs(ctx, txn, func(txn logstore.Txn) error { return g.commit(ctx, s, txn) })

@@ -31,7 +31,7 @@ func (l *limits) hasRoomForIDs(to []*topic.Topic) bool {
 
 // judge decides whether a queue stores a message. A duplicate takes no room, and a message without
 // room takes no id, so that its publisher can try again.
-func (l *limits) judge(ctx context.Context, c *candidate) (stored bool, err error) {
+func (l *limits) judge(ctx context.Context, c *candidate, commits bool) (stored bool, err error) {
 	if c.batch.misfit {
 		return false, nil
 	}
@@ -47,7 +47,7 @@ func (l *limits) judge(ctx context.Context, c *candidate) (stored bool, err erro
 	}
 	if refuses(c.queue) {
 		if takes, err := l.admission.Takes(ctx, c.queue, c.bytes); err != nil || !takes {
-			if c.key != "" {
+			if c.key != "" && commits {
 				l.ids.Leave(c.queue, c.key)
 			}
 			return false, err

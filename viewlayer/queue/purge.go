@@ -23,8 +23,10 @@ func (v *View) Purge(ctx context.Context, namespace, name, owner string) (int64,
 	if _, err := q.refuseIfMoving(); err != nil {
 		return 0, err
 	}
-	if err := v.awaitReadable(ctx); err != nil { // a requeue to the tail does not wait for that
-		return 0, err
+	if q.requeuesAtTail() { // such a requeue returns before its message can be read
+		if err := v.awaitReadable(ctx); err != nil {
+			return 0, err
+		}
 	}
 	if err := q.awaitTransactions(ctx); err != nil {
 		return 0, err

@@ -35,7 +35,8 @@ func newStandWithHeldSyncs(t *testing.T) (s *stand, hold func() (release func())
 
 // whileUnsynced requeues a lease to the tail, and lets f get as far as it can before the sync.
 func (s *stand) whileUnsynced(hold func() func(), h *Holder, l Lease, f func()) {
-	release := hold()
+	release := sync.OnceFunc(hold())
+	defer release()
 	s.check(h.Requeue(s.t.Context(), []Lease{l}, Nacked))
 	var running sync.WaitGroup
 	running.Go(f)
