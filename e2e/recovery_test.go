@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"encoding/json"
 	"errors"
 	"os"
 	"os/exec"
@@ -151,6 +152,25 @@ func wantKept(t *testing.T, b *harness.Broker, bodies []string) {
 	}
 }
 
+// registerSchema registers a schema that has this name, and returns its id.
+func registerSchema(t *testing.T, b *harness.Broker, name string) int {
+	t.Helper()
+	text := `{"type":"fixed","name":"` + name + `","size":1}`
+	answer := callAPI(t, b.HTTP, "POST schemas/subjects/"+name+"/versions", `{"schema":`+strconv.Quote(text)+`}`)
+	var registered struct{ ID int }
+	must(t, json.Unmarshal([]byte(answer), &registered))
+	return registered.ID
+}
+
+// wantFreshSchemaID checks that a new schema does not get an id up to the one that a restore has lost.
+func wantFreshSchemaID(t *testing.T, b *harness.Broker, lost int) (id int) {
+	t.Helper()
+	if id = registerSchema(t, b, "fresh"); id <= lost {
+		t.Errorf("a new schema has the id %d, and clients remember the id %d", id, lost)
+	}
+	return id
+}
+
 func TestManualRestoresASingleNode(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{Alone: true, Env: []string{httpSecretEnv}})
@@ -164,8 +184,14 @@ func TestManualRestoresASingleNode(t *testing.T) {
 	o.fails(b, "polylog cluster recover /backup/polylog", "follows no replicated log")
 	o.fails(b, "polylog cluster recover /var/lib/polylog", "stop all nodes first")
 	publishConfirmed(t, dialAMQP(t, b), "kept", "after the backup")
+	lost := registerSchema(t, b, "lost")
 	o.follow("Restore a single node")
 	wantKept(t, b, bodies)
+	fresh := wantFreshSchemaID(t, b, lost)
+	must(t, errors.Join(b.Stop(), b.Begin(), b.AwaitReady()))
+	if id := registerSchema(t, b, "following"); id != fresh+1 {
+		t.Errorf("after an ordinary restart the id %d follows %d", id, fresh)
+	}
 }
 
 func TestManualRecoversFromTwoLostDisks(t *testing.T) {
@@ -182,6 +208,7 @@ func TestManualRecoversFromTwoLostDisks(t *testing.T) {
 	o.survivors = c.Nodes[1:2]
 	o.follow("Recover from a lost majority")
 	wantKept(t, c.Nodes[0], bodies)
+	wantFreshSchemaID(t, c.Nodes[1], 1) // the lost disks might have had a first schema
 	must(t, c.AwaitEqual(patience))
 }
 

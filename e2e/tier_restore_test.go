@@ -140,6 +140,7 @@ func restoreSite(t *testing.T, env []string, nodes ...*harness.Broker) {
 	s.loseAllDisks()
 	o.follow("Restore from the bucket")
 	s.expectAll(nodes[0])
+	wantFreshSchemaID(t, nodes[0], 1) // the lost disks might have had a first schema
 	loginSays(t, nodes[0], "tier snapshot", 0)
 	loginSays(t, nodes[0], "tier status", 0, "owner this broker")
 }

@@ -1,13 +1,19 @@
 package gateway
 
 import (
+	"context"
+	"errors"
 	"net"
 	"net/http"
 	"time"
 
+	"go.uber.org/zap"
+
 	"github.com/polylog-broker/polylog/gateway/admin"
 	"github.com/polylog-broker/polylog/gateway/internal/api/confluent"
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
+	"github.com/polylog-broker/polylog/gateway/internal/restored"
+	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/schema"
 )
 
@@ -21,6 +27,23 @@ type registry struct {
 func (g *Gateway) openSchemas() {
 	g.views.schemas = schema.Open(schema.Options{Store: g.store, Now: g.now, After: time.After, NewID: func() [16]byte { return randomID() }})
 	g.views.topics.AttachSchemas(g.views.schemas)
+}
+
+// skipLostSchemaIDs keeps a restored log from giving out the ids of schemas that it has lost.
+func (g *Gateway) skipLostSchemaIDs(ctx context.Context) error {
+	dir := g.plan.store.Dir
+	if !restored.IsMarked(dir) {
+		return nil
+	}
+	err := g.views.schemas.SkipLostIDs(ctx)
+	if errors.As(err, new(*logstore.DiskFullError)) { // only consumers can make room, so the node must start
+		g.log.Warn("the ids of schemas that the restore has lost may be given out again until the next start", zap.Error(err))
+		return nil
+	} else if err != nil {
+		return err
+	}
+	g.log.Info("the log was restored, so new schemas get ids above those that it may have lost")
+	return restored.Clear(dir)
 }
 
 func (g *Gateway) openRegistrySockets(b *binder) {

@@ -56,6 +56,9 @@ func (g *Gateway) openViews(ctx context.Context) (err error) {
 	}
 	v.topics = topic.Open(topic.Options{Store: g.store, Now: g.now, NewID: randomID, Logger: partLogger(g.log, "topics")})
 	g.openSchemas()
+	if err := g.skipLostSchemaIDs(ctx); err != nil {
+		return fmt.Errorf("schemas: %w", err)
+	}
 	v.epochs, err = epoch.Open(ctx, g.store, v.topics, g.plan.store.Sync != logstore.SyncAlways)
 	if errors.As(err, new(*logstore.DiskFullError)) { // only consumers can make room, so the node must start
 		g.log.Warn("Kafka consumers are not told if the last stop has lost records", zap.Error(err))

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway"
+	"github.com/polylog-broker/polylog/gateway/internal/restored"
 	"github.com/polylog-broker/polylog/logstore"
 )
 
@@ -52,6 +53,9 @@ func runBackup(ctx context.Context, env Env, args []string) int {
 		return env.Failed(fmt.Errorf("%s is not empty: name a new directory", dir))
 	}
 	stale, err := fetchBackup(ctx, &node, dir)
+	if err == nil {
+		err = restored.Mark(dir) // a single node is restored by a plain copy of the directory
+	}
 	if err != nil {
 		return env.Failed(err)
 	}

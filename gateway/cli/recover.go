@@ -10,6 +10,7 @@ import (
 	"text/tabwriter"
 
 	"github.com/polylog-broker/polylog/cluster"
+	"github.com/polylog-broker/polylog/gateway/internal/restored"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
@@ -63,6 +64,9 @@ func runRecover(ctx context.Context, env Env, args []string) int {
 		fmt.Fprintf(env.Stdout, "\nNothing was changed. Unless another machine shows a higher position, run:\n"+
 			"  polylog cluster recover -apply %s\n", best.Dir)
 		return ExitOK
+	}
+	if err := restored.Mark(best.Dir); err != nil {
+		return env.Failed(err)
 	}
 	aside, err := best.Recover(ctx)
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/polylog-broker/polylog/cluster"
 	"github.com/polylog-broker/polylog/gateway/internal/printable"
+	"github.com/polylog-broker/polylog/gateway/internal/restored"
 	"github.com/polylog-broker/polylog/gateway/internal/tierops"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/bucket"
@@ -153,6 +154,9 @@ func restore(ctx context.Context, env Env, b bucket.Bucket, s *tier.Snapshot, di
 	p.end()
 	if err != nil {
 		return explainRestore(err, dir, s.Bytes())
+	}
+	if err := restored.Mark(dir); err != nil {
+		return fmt.Errorf("%w; delete %s, and run the command again", err, dir)
 	}
 	switch report, err := (&logCheck{env: env, dir: dir}).check(ctx); {
 	case err != nil:

@@ -24,5 +24,7 @@
 //	r/<subject><version><id>  a schema that refers to the version
 //	c/<subject>, m/<subject>  the settings and the mode; those of the registry have no subject
 //
+// One more key, "schema-floor", holds for all vhosts: new ids begin above it after a restore.
+//
 // Start with registry.go for reading, register.go for changes and check.go for records.
 package schema

@@ -221,7 +221,7 @@ func (c *change) add(subject string, s *Schema, n int) (Version, error) {
 		}
 	}
 	if s.ID == 0 {
-		s.ID = c.lastID + 1
+		s.ID = max(c.lastID, c.r.floor()) + 1
 	}
 	if s.ID > numberMax || n > numberMax || c.r.Store.Count(c.subjectPrefix(subject)) >= versionsMax {
 		return Version{}, Refuse(NotPermitted, "a subject has at most %d versions, and ids and versions end at %d", versionsMax, numberMax)

@@ -1,0 +1,42 @@
+// Package restored marks a data directory whose log may lack what its broker once confirmed. The
+// commands that make such a directory set the mark, and the next start acts on it and clears it.
+package restored
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/polylog-broker/polylog/logstore/vfs"
+)
+
+// markName is an empty file, so a copy of the directory has the mark too.
+const markName = "restored"
+
+// Mark marks a directory, durably.
+func Mark(dir string) error {
+	err := os.WriteFile(filepath.Join(dir, markName), nil, 0o600)
+	if err == nil {
+		err = vfs.OS.SyncDir(dir)
+	}
+	if err != nil {
+		return fmt.Errorf("marking %s as restored: %w", dir, err)
+	}
+	return nil
+}
+
+// IsMarked reports whether a directory has the mark.
+func IsMarked(dir string) bool {
+	_, err := os.Stat(filepath.Join(dir, markName))
+	return err == nil
+}
+
+// Clear removes the mark.
+func Clear(dir string) error {
+	if err := os.Remove(filepath.Join(dir, markName)); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}
