@@ -73,6 +73,9 @@ func (l *link) attachConsumer(a *wire.Attach) error {
 		Role: wire.Sender, SendMode: a.SendMode, ReceiveMode: a.ReceiveMode, Source: &source, Target: a.Target,
 		InitialDeliveryCount: wire.Some(0),
 	}, to)
+	if l.exchange != "" {
+		to.watchBinding(l.exchange)
+	}
 	return nil
 }
 

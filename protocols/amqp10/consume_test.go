@@ -12,6 +12,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
+	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -157,6 +158,34 @@ func TestDeletedQueueDetachesItsLinks(t *testing.T) {
 		b.check(err)
 		b.expectDetach(r, wire.ResourceDeleted)
 	}
+}
+
+func TestDeletedExchangeDetachesItsReceiversAfterTheirMessages(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	b.check(b.router.Declare(b.ctx, exchange.Declaration{Namespace: "/", Name: "x", Type: exchange.Direct}))
+	s := b.session()
+	subscribe := func(address string, credit int32) *amqp.Receiver {
+		r, err := s.NewReceiver(b.ctx, address, &amqp.ReceiverOptions{Credit: credit})
+		b.check(err)
+		return r
+	}
+	// The idle link comes last, so the broker has looked at the others when it ends.
+	other, behind, holding := subscribe("/exchanges/amq.fanout", 1), subscribe("/exchanges/x/k", -1), subscribe("/exchanges/x/k", 1)
+	idle := subscribe("/exchanges/x/none", 1)
+	b.check(b.sender(s, "/exchanges/x/k").Send(b.ctx, amqp.NewMessage([]byte("last")), nil))
+	held := b.expectBody(holding, "last")
+	b.check(b.router.Delete(b.ctx, "/", "x", false))
+	b.expectDetach(idle, wire.ResourceDeleted)
+
+	b.check(holding.ReleaseMessage(b.ctx, held))
+	b.check(behind.IssueCredit(1))
+	for _, r := range []*amqp.Receiver{behind, holding} {
+		b.check(r.AcceptMessage(b.ctx, b.expectBody(r, "last")))
+		b.expectDetach(r, wire.ResourceDeleted)
+	}
+	b.check(b.sender(s, "/exchanges/amq.fanout").Send(b.ctx, amqp.NewMessage([]byte("more")), nil))
+	b.expectBody(other, "more")
 }
 
 func TestConsumerTimeoutDetachesTheLink(t *testing.T) {

@@ -13,6 +13,7 @@ type link struct {
 	address  string   // of the broker's end, for listings; set with end
 	end      endpoint // nil if the link was refused
 	ownQueue string   // the queue that ends with the link, if any
+	exchange string   // to which that queue is bound, if any
 	// silent says that the link has ended, and nothing more is written for it. The session's lock
 	// guards it, but the reader, which alone sets it, reads it without.
 	silent bool

@@ -75,6 +75,7 @@ func (l *link) subscribe(a address, src *wire.Source) (name string, err error) {
 	if err := c.srv.o.Router.AllowBinding(c.waits, c.rights(), b); err != nil {
 		return "", err
 	}
+	l.exchange = a.exchange
 	return name, c.srv.o.Router.Bind(c.waits, b)
 }
 

@@ -1,0 +1,42 @@
+package amqp10
+
+import (
+	"time"
+
+	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
+)
+
+// bindingStep is the time between two looks whether a subscription still has its exchange. Any node
+// can delete that, and tells nobody.
+const bindingStep = time.Second
+
+// watchBinding detaches a subscription to an exchange once nothing more can arrive, and the client
+// has settled all that did. The link's queue ends with it, so an earlier detach would lose messages.
+func (to *consumer) watchBinding(exchange string) {
+	time.AfterFunc(bindingStep, func() {
+		switch {
+		case to.ctx.Err() != nil:
+		case to.s.c.srv.o.Router.IsBound(to.source.Topic()) || !to.isEmptied():
+			to.watchBinding(exchange)
+		default:
+			to.fail(raise(wire.ResourceDeleted, "exchange '%s' was deleted, or the link's binding to it", exchange), queue.BrokerClosed)
+		}
+	})
+}
+
+// isEmptied reports whether all messages of the link's queue are known to be settled.
+func (to *consumer) isEmptied() bool {
+	to.s.mu.Lock()
+	holds := to.unsettled > 0
+	to.s.mu.Unlock()
+	// The last message that was routed is readable only when it is durable.
+	if holds || to.s.c.srv.o.Store.AwaitDurable(to.ctx) != nil {
+		return false
+	}
+	if ready, err := to.source.Ready(); ready > 0 || err != nil {
+		return false
+	}
+	u, err := to.source.Unsettled(to.ctx)
+	return err == nil && u.Unacknowledged()+u.Requeued+u.Delayed == 0
+}
