@@ -304,6 +304,20 @@ func TestCountAndDivertAreChosenByPolicyOrSetting(t *testing.T) {
 	}
 }
 
+func TestATopicCannotDivertToItself(t *testing.T) {
+	b := launchStrict(t, amqp091.Table{})
+	for _, request := range [][3]string{
+		{"PATCH", "polylog/topics/%2F/strict?setting=schema.invalid=divert:strict", ""},
+		{"PUT", "polylog/topics/%2F/events?setting=schema.invalid=divert:events", ""},
+		{"PUT", "queues/%2F/jobs", `{"arguments":{"x-schema-invalid":"divert:jobs"}}`},
+	} {
+		status, answer := b.call("http", "guest", request[0], "/api/"+request[1], request[2])
+		if status != 400 || !strings.Contains(answer, "cannot divert to itself") {
+			t.Errorf("%s: %d %s", request, status, answer)
+		}
+	}
+}
+
 func TestOnlyAReaderChangesSchemaSettings(t *testing.T) {
 	b := launchStrict(t, amqp091.Table{})
 	b.manage("PUT", "policies/%2F/held", `{"pattern":"^held","definition":{"schema-validation":"id"}}`)

@@ -63,6 +63,9 @@ func (t *Topic) Altered(changes []Change) (map[string]string, error) {
 	if err == nil {
 		err = t.allows(config)
 	}
+	if err == nil {
+		err = checkDivertTarget(t.Name, config)
+	}
 	if err != nil {
 		return nil, err
 	}

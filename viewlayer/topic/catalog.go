@@ -276,8 +276,10 @@ func (s *Spec) check() (err error) {
 	if s.Name == "" || len(s.Name) > 255 {
 		return &NameError{Name: s.Name, Reason: "a topic's name has 1 to 255 bytes"}
 	}
-	s.Config, err = ParseConfig(s.Config)
-	return err
+	if s.Config, err = ParseConfig(s.Config); err != nil {
+		return err
+	}
+	return checkDivertTarget(s.Name, s.Config)
 }
 
 // Delete deletes the topic with its records, and what views keep for it, durably. also is done in the same transaction, which has no effect and is an error

@@ -14,9 +14,16 @@ const (
 
 	configValueValidation = "confluent.value.schema.validation"
 	configKeyValidation   = "confluent.key.schema.validation"
+	configValueStrategy   = "confluent.value.subject.name.strategy"
+	configKeyStrategy     = "confluent.key.subject.name.strategy"
 
-	divertPrefix = "divert:"
+	topicNameStrategy = "io.confluent.kafka.serializers.subject.TopicNameStrategy"
+	divertPrefix      = "divert:"
 )
+
+var strategies = Values{String, topicNameStrategy + ", because a topic has one subject", func(v string) (string, bool) {
+	return topicNameStrategy, v == topicNameStrategy || v == "TopicNameStrategy"
+}}
 
 var schemaSettings = []Setting{
 	{
@@ -37,11 +44,13 @@ var schemaSettings = []Setting{
 	},
 	{Name: configValueValidation, Values: booleans, Default: "false", About: "Confluent's name for schema.validation=id."},
 	{Name: configKeyValidation, Values: booleans, Default: "false", About: "Whether each key must name a version of the subject TOPIC-key."},
+	{Name: configValueStrategy, Values: strategies, Default: topicNameStrategy, About: "How the subject of the values is named. Only the default is served."},
+	{Name: configKeyStrategy, Values: strategies, Default: topicNameStrategy, About: "How the subject of the keys is named. Only the default is served."},
 }
 
 // IsSchemaSetting reports whether a setting needs revision.Schemas.
 func IsSchemaSetting(name string) bool {
-	return strings.HasPrefix(name, "schema.") || name == configValueValidation || name == configKeyValidation
+	return strings.HasPrefix(name, "schema.") || strings.HasPrefix(name, "confluent.")
 }
 
 // SchemaRule is what a topic's settings demand of its records. It is never changed.
@@ -63,6 +72,14 @@ func DivertTarget(config map[string]string) string {
 		return target
 	}
 	return ""
+}
+
+// checkDivertTarget returns a *ConfigError if a topic would divert its misfits to itself.
+func checkDivertTarget(name string, config map[string]string) error {
+	if name != "" && DivertTarget(config) == name {
+		return &ConfigError{ConfigSchemaInvalid, config[ConfigSchemaInvalid], "a topic cannot divert to itself; name another topic, or use count"}
+	}
+	return nil
 }
 
 func (t *Topic) readSchemaRule() *SchemaRule {

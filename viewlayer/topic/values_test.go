@@ -22,6 +22,8 @@ func TestSettingsAreValidatedAsByKafka(t *testing.T) {
 		"cleanup.policy=", "cleanup.policy=compact,compact", "retention.bytes=-7", "max.message.bytes=2147483647",
 		"segment.bytes=1048576", "internal.segment.bytes=100", "min.cleanable.dirty.ratio=1e-2", "compression.zstd.level=-5",
 		"follower.replication.throttled.replicas=*", "min.compaction.lag.ms=5;max.compaction.lag.ms=5",
+		"confluent.value.subject.name.strategy=io.confluent.kafka.serializers.subject.TopicNameStrategy",
+		"confluent.key.subject.name.strategy=TopicNameStrategy",
 	} {
 		if _, err := ParseConfig(configOf(config)); err != nil {
 			t.Error(err)
@@ -35,6 +37,7 @@ func TestSettingsAreValidatedAsByKafka(t *testing.T) {
 		"local.retention.ms=6;retention.ms=5;remote.storage.enable=true",
 		"local.retention.bytes=-1;retention.bytes=5;remote.storage.enable=true",
 		"message.format.version=3.0", "min.compaction.lag.ms=5;max.compaction.lag.ms=4",
+		"confluent.value.subject.name.strategy=io.confluent.kafka.serializers.subject.RecordNameStrategy",
 		"leader.replication.throttled.replicas=*,0:1", "leader.replication.throttled.replicas=" + strings.Repeat("0:1,", 9000),
 	} {
 		name, _, _ := strings.Cut(config, "=")
