@@ -118,21 +118,29 @@ func (c *fileCache) acquire(name string) (*cachedFile, error) {
 	return cf, nil
 }
 
-// release counts one user less.
+// release counts one user less. Closing a removed file frees its blocks, which can take long, so
+// that is done without the lock.
 func (c *fileCache) release(cf *cachedFile) {
+	if c.leave(cf) {
+		cf.Close()
+	}
+}
+
+// leave counts one user less, and reports whether the caller must close the file.
+func (c *fileCache) leave(cf *cachedFile) (mustClose bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if cf.users--; cf.users > 0 {
-		return
+		return false
 	}
 	if cf.dropped || c.closed {
-		cf.Close()
-		return
+		return true
 	}
 	cf.idle = c.idle.PushBack(cf)
 	if c.idle.Len() > c.limit {
 		c.evict(c.idle.Front())
 	}
+	return false
 }
 
 func (c *fileCache) evict(e *list.Element) {
