@@ -27,7 +27,7 @@ func (o *Owner) Adopt(ctx context.Context, force bool) error {
 	if !o.store.AllHaveRevision(revision.Tiers) {
 		return ErrNotUpgraded
 	}
-	if force || len(o.liveObjects()) == 0 {
+	if force || o.store.CountAllObjects().Live == 0 {
 		if err := o.initBucket(ctx); err != nil {
 			return err
 		}
@@ -35,7 +35,7 @@ func (o *Owner) Adopt(ctx context.Context, force bool) error {
 	if err := reach(ctx, o.bucket); err != nil {
 		return err
 	}
-	live := o.liveObjects()
+	live := liveObjects(o.store)
 	listed, err := list(ctx, o.bucket, o.opts.Cluster+"/")
 	if err != nil {
 		return err

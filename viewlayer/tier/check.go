@@ -59,7 +59,7 @@ func (o *Owner) Check(ctx context.Context, progress Progress, retry func(failure
 	memory := o.store.Memory().Account(budget.ReadAhead, nil)
 	memory.Set(pieceSize)
 	defer memory.Set(0)
-	live, r := o.liveObjects(), &Report{}
+	live, r := liveObjects(o.store), &Report{}
 	total := o.Status().SnapshotBytes
 	for _, records := range live {
 		total += records.Size

@@ -71,7 +71,7 @@ func CheckRestored(ctx context.Context, b bucket.Bucket, s *Snapshot, dir string
 	if err != nil {
 		return err
 	}
-	live := slices.DeleteFunc(store.AllObjects(), func(o logstore.RemoteObject) bool { return o.Dead })
+	live := liveObjects(store)
 	if err := store.Close(); err != nil || len(live) == 0 {
 		return err
 	}

@@ -93,8 +93,8 @@ func (o *Owner) sweep(ctx context.Context) (missing int, err error) {
 	return len(lost), o.deleteDue(ctx, permit)
 }
 
-func (o *Owner) liveObjects() []logstore.RemoteObject {
-	return slices.DeleteFunc(o.store.AllObjects(), func(object logstore.RemoteObject) bool { return object.Dead })
+func liveObjects(store *logstore.Store) []logstore.RemoteObject {
+	return slices.DeleteFunc(store.AllObjects(), func(object logstore.RemoteObject) bool { return object.Dead })
 }
 
 // missingOf returns the objects that still have live records, and are not listed with their size.
