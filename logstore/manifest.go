@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
-	"math"
 	"strings"
 
 	"github.com/polylog-broker/polylog/logstore/object"
@@ -185,16 +184,6 @@ func (s *Store) Floor(sh Shard) int64 {
 	return parseFloor(value)
 }
 
-// Objects returns the shard's entries of the manifest in the order of their offsets. An entry
-// outlasts its records and its shard, until ForgetObjects removes it.
-func (s *Store) Objects(sh Shard) (objects []RemoteObject) {
-	s.eachObject(sh, Range{To: math.MaxInt64}, func(o RemoteObject) {
-		o.Dead = s.st.liveIn(sh, o.Range) == 0
-		objects = append(objects, o)
-	})
-	return objects
-}
-
 // objectsAtOnce is how many entries are read under the lock. A shard may have a million.
 const objectsAtOnce = 256
 
@@ -215,7 +204,8 @@ func (s *Store) eachObject(sh Shard, r Range, f func(RemoteObject)) {
 	}
 }
 
-// AllObjects returns the whole manifest as it is at one moment, by shard and offset.
+// AllObjects returns the whole manifest as it is at one moment, by shard and offset. An entry
+// outlasts its records and its shard, until ForgetObjects removes it.
 func (s *Store) AllObjects() (objects []RemoteObject) {
 	st := s.Moment().st
 	st.allObjects(func(o RemoteObject) {
@@ -223,13 +213,6 @@ func (s *Store) AllObjects() (objects []RemoteObject) {
 		objects = append(objects, o)
 	})
 	return objects
-}
-
-// RemoteBytes returns the bytes of the shard's live records in the bucket. An object that is partly
-// deleted counts in proportion. It reads keys only.
-func (s *Store) RemoteBytes(sh Shard) (bytes int64) {
-	s.eachObject(sh, Range{To: math.MaxInt64}, func(o RemoteObject) { bytes += s.st.liveBytesOf(&o) })
-	return bytes
 }
 
 // RemoteValueBytes returns the bytes of the values of the live records that a range has in the

@@ -6,7 +6,7 @@ import "strings"
 type ObjectTotals struct {
 	Live, Dead int
 	Size       int64 // of the live objects
-	LiveBytes  int64 // of their live records, as RemoteBytes counts them
+	LiveBytes  int64 // of their live records; a partly deleted object counts in proportion
 }
 
 // CountObjects adds up the shard's entries of the manifest.

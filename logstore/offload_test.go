@@ -302,14 +302,14 @@ func TestOnlyDeadObjectsAreForgotten(t *testing.T) {
 	if err := x.ForgetObjects(t.Context(), []RemoteObject{first}, Txn{Do: []Op{Put("date", nil)}}); err != nil {
 		t.Fatal(err)
 	}
-	if got := x.Objects(x.sh); len(got) != 1 || got[0].Dead || x.Floor(x.sh) != 40 || x.Count("date") != 1 {
+	if got := x.AllObjects(); len(got) != 1 || got[0].Dead || x.Floor(x.sh) != 40 || x.Count("date") != 1 {
 		t.Fatalf("the manifest is %+v with floor %d", got, x.Floor(x.sh))
 	}
 	x.want = x.want[39:]
 	x.expectAll()
 	x.checkpointAndClean(2)
 	mustCommit(t, x.Store, DropShard(x.sh))
-	if err := x.ForgetObjects(t.Context(), x.Objects(x.sh), Txn{}); err != nil || x.Count(ManifestPrefix) != 0 {
+	if err := x.ForgetObjects(t.Context(), x.AllObjects(), Txn{}); err != nil || x.Count(ManifestPrefix) != 0 {
 		t.Errorf("%d keys are left (%v)", x.Count(ManifestPrefix), err)
 	}
 	mustClose(t, x.Store)
@@ -386,8 +386,8 @@ func TestRecordsStayLocalIfARepairLosesTheirObject(t *testing.T) {
 	x.offload(600)
 	x.repairWithout(lost.Name)
 	x.checkpointAndClean(2)
-	if len(x.Objects(x.sh)) != 1 || len(x.Recovery.Lost) != 0 {
-		t.Fatalf("the manifest is %+v after %+v", x.Objects(x.sh), x.Recovery)
+	if len(x.AllObjects()) != 1 || len(x.Recovery.Lost) != 0 {
+		t.Fatalf("the manifest is %+v after %+v", x.AllObjects(), x.Recovery)
 	}
 	x.expectAll()
 }

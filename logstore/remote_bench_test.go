@@ -49,7 +49,7 @@ func BenchmarkRemoteRead(b *testing.B) {
 	var buf Buffer
 	for b.Loop() {
 		begun := time.Now()
-		for _, o := range s.Objects(sh) {
+		for _, o := range s.AllObjects() {
 			_, err := far.Get(b.Context(), o.Name, 0, make([]byte, o.Size))
 			check(err)
 		}

@@ -193,7 +193,7 @@ func TestBlocksThatReadersHaveLeftGiveWayToReadAhead(t *testing.T) {
 		for from := int64(0); from < 240; from += 40 {
 			read(from, 1)
 		}
-		x.remote.index(&x.Objects(x.sh)[7], demanded) // read-ahead needs the next object's index first
+		x.remote.index(&x.AllObjects()[7], demanded) // read-ahead needs the next object's index first
 		time.Sleep(2 * keepWanted)
 		before := x.RemoteStats().DownloadedBytes
 		for from := int64(240); from < 280; from += 4 {
@@ -213,16 +213,17 @@ func TestLongManifestsAreListedWhole(t *testing.T) {
 		mustCommit(t, x.Store, AppendBatch(x.sh, batchOf(1, "abc")))
 		x.offload(end)
 	}
-	if got := x.Objects(x.sh); !slices.Equal(got, x.AllObjects()) || len(got) != objects {
+	if got := x.AllObjects(); len(got) != objects {
 		t.Errorf("%d objects are listed, want %d", len(got), objects)
 	}
 	if n := x.RemoteValueBytes(x.sh, Range{1, objects}); n != 3*(objects-1) {
 		t.Errorf("the values have %d bytes", n)
 	}
 	mustCommit(t, x.Store, Delete(x.sh, Range{0, 1}))
-	want := ObjectTotals{Live: objects - 1, Dead: 1, LiveBytes: x.RemoteBytes(x.sh)}
-	for _, o := range x.Objects(x.sh)[1:] {
+	want := ObjectTotals{Live: objects - 1, Dead: 1}
+	for _, o := range x.AllObjects()[1:] {
 		want.Size += o.Size
+		want.LiveBytes += o.Bytes
 	}
 	if one, all, other := x.CountObjects(x.sh), x.CountAllObjects(), x.CountObjects(x.sh-1); one != want || all != want || other != (ObjectTotals{}) {
 		t.Errorf("the shard has %+v, all have %+v, and another has %+v; want %+v", one, all, other, want)
@@ -290,7 +291,7 @@ func TestSizesAndRetentionNeedNoDownload(t *testing.T) {
 	}
 	x.faulty.Set(buckettest.Fail)
 	local, _ := x.LocalSize(ctx, x.sh)
-	if got, err := x.Size(ctx, x.sh); err != nil || got != size || local != size-x.RemoteBytes(x.sh) || local > size/3 {
+	if got, err := x.Size(ctx, x.sh); err != nil || got != size || local != size-x.CountObjects(x.sh).LiveBytes || local > size/3 {
 		t.Errorf("the size is %d (%v), %d of it local; it was %d", got, err, local, size)
 	}
 	for keep, want := range map[Retention]int64{

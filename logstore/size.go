@@ -12,7 +12,7 @@ const sizeSample = 4096
 // batches it is an estimate from the oldest ones. It reads indexes and keys only. Errors are those
 // of Read.
 func (s *Store) Size(ctx context.Context, sh Shard) (int64, error) {
-	remote := s.RemoteBytes(sh) // first, so that an upload in between is not counted twice
+	remote := s.CountObjects(sh).LiveBytes // first, so that an upload in between is not counted twice
 	local, err := s.LocalSize(ctx, sh)
 	return remote + local, err
 }

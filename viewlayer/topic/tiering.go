@@ -53,7 +53,7 @@ func (c *Catalog) checkCompaction(t *Topic, config map[string]string) error {
 		return nil
 	}
 	for _, sh := range t.Shards {
-		if c.store.RemoteBytes(sh) > 0 {
+		if c.store.CountObjects(sh).Live > 0 {
 			return &ConfigError{ConfigCleanupPolicy, config[ConfigCleanupPolicy], "the topic has records in the bucket"}
 		}
 	}
