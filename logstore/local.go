@@ -167,31 +167,6 @@ func (o *orderer) rest() {
 	}
 }
 
-// isPaced reports whether the group's sync waits for the pacer.
-func (o *orderer) isPaced() bool {
-	g := o.g
-	return g.sync && !g.force && len(g.buf) < o.s.opts.aheadBytes && o.pace.holds(g.records)
-}
-
-// awaitPace waits until the group is due. It reports false if a request has come first.
-func (o *orderer) awaitPace() bool {
-	wait := time.Until(o.pace.due())
-	if wait <= 0 {
-		return true
-	}
-	if o.paceTimer == nil {
-		o.paceTimer = time.NewTimer(wait)
-	} else {
-		o.paceTimer.Reset(wait)
-	}
-	select {
-	case <-o.paceTimer.C:
-		return true
-	case <-o.s.intake.kick:
-		return false
-	}
-}
-
 // advance orders some of the pending requests and does what they then need.
 func (o *orderer) advance() {
 	began := timing.Now()

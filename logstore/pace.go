@@ -2,10 +2,11 @@ package logstore
 
 import "time"
 
-// A sync and the hand-overs around it cost as much processor time as fifty messages. At a moderate
+// A sync and the hand-overs around it cost far more processor time than a message. At a moderate
 // rate on a fast disk, nearly every message would get a sync of its own. So a log that syncs very
-// often tries to sync once in paceInterval, and keeps to that while its rate holds. Clients that wait
-// for their confirms lower the rate, which ends the pacing (docs/decisions/0219-syncs-are-paced.md).
+// often tries to sync once in paceInterval, and keeps to that while its rate holds. Clients that
+// wait for their confirms lower the rate, which ends the pacing
+// (docs/decisions/0219-syncs-are-paced.md).
 
 const (
 	paceInterval = time.Millisecond
@@ -93,4 +94,29 @@ func (p *pacer) judge(took time.Duration, records int) {
 func (p *pacer) restart(expected float64) {
 	p.since, p.groups, p.records, p.shared = p.last, 0, 0, false
 	p.expected, p.missing = expected, 0
+}
+
+// isPaced reports whether the group's sync waits for the pacer.
+func (o *orderer) isPaced() bool {
+	g := o.g
+	return g.sync && !g.force && len(g.buf) < o.s.opts.aheadBytes && o.pace.holds(g.records)
+}
+
+// awaitPace waits until the group is due. It reports false if a request has come first.
+func (o *orderer) awaitPace() bool {
+	wait := time.Until(o.pace.due())
+	if wait <= 0 {
+		return true
+	}
+	if o.paceTimer == nil {
+		o.paceTimer = time.NewTimer(wait)
+	} else {
+		o.paceTimer.Reset(wait)
+	}
+	select {
+	case <-o.paceTimer.C:
+		return true
+	case <-o.s.intake.kick:
+		return false
+	}
 }
