@@ -51,7 +51,8 @@ groups:
           summary: "{{ $labels.instance }} has healed damaged files."
           description: Check the disk, and replace it if this happens again.
       - alert: PolylogNearItsWriteLimit
-        expr: rate(polylog_busy_seconds_total[5m]) > 0.7
+        # Without a majority, writes wait all the time. PolylogNoMajority tells of that.
+        expr: rate(polylog_busy_seconds_total[5m]) > 0.7 unless ignoring (stage) polylog_cluster_available == 0
         for: 15m
         labels: {severity: warning}
         annotations:
