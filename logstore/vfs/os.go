@@ -110,13 +110,23 @@ func (osFS) Lock(name string) (io.Closer, error) {
 	}
 	err = control(f, func(fd int) error { return unix.Flock(fd, unix.LOCK_EX|unix.LOCK_NB) })
 	if err == nil {
-		return f, nil
+		return osLock{f}, nil
 	}
 	f.Close()
 	if errors.Is(err, unix.EWOULDBLOCK) {
 		err = ErrLocked
 	}
 	return nil, &fs.PathError{Op: "lock", Path: name, Err: err}
+}
+
+// osLock is a file that is locked.
+type osLock struct{ f *os.File }
+
+// Close unlocks first. A child process shares the lock between its fork and its exec, and closing
+// the file alone would leave the lock to that child for so long.
+func (l osLock) Close() error {
+	err := control(l.f, func(fd int) error { return unix.Flock(fd, unix.LOCK_UN) })
+	return errors.Join(err, l.f.Close())
 }
 
 func (osFS) Free(dir string) (int64, error) {
