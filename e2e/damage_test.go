@@ -117,7 +117,8 @@ func TestMembersHealEachOtherAndANewNodeGetsASoundCopy(t *testing.T) {
 	}
 	expectFetched(t, c.Nodes[0], "orders", 0, orders)
 	awaitMetric(t, "polylog_log_healed_files_total", 1, c.Nodes[0])
-	damageMessage(t, c.Nodes[0], orders[10])
+	// A node reads the head of a queue by itself, and would heal damage there before it sends a copy.
+	damageMessage(t, c.Nodes[0], orders[420])
 
 	third := c.Nodes[2]
 	must(t, awaitTolerance(1, c.Nodes...))

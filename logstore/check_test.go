@@ -90,9 +90,13 @@ func files(t testing.TB, disk *vfs.Mem) map[string][]byte {
 	}
 	all := map[string][]byte{}
 	for _, n := range names {
-		if all[n], err = disk.Contents(filepath.Join("d", n)); err != nil {
+		content, err := disk.Contents(filepath.Join("d", n))
+		if errors.Is(err, fs.ErrNotExist) { // an open store has removed it meanwhile
+			continue
+		} else if err != nil {
 			t.Fatal(err)
 		}
+		all[n] = content
 	}
 	return all
 }

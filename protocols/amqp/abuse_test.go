@@ -87,6 +87,7 @@ func TestClientThatTakesNothingIsGivenUp(t *testing.T) {
 		body := strings.Repeat("x", 100_000)
 		for range n {
 			pub.publish(1, "orders", body)
+			synctest.Wait() // or all may become one batch, which is delivered whole
 		}
 		time.Sleep(limit - time.Millisecond)
 		synctest.Wait()
