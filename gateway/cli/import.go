@@ -134,6 +134,7 @@ func (f *importFlags) run(r *apiRequest, unit string, run func(context.Context) 
 	if err := printSummary(r.Stdout, summary); err != nil {
 		return err
 	}
+	job.Remind()
 	incomplete := listLeft(r.Stderr, job.Left(), job.DryRun)
 	switch interrupted := r.ctx.Err() != nil && errors.Is(err, context.Cause(r.ctx)) || errors.Is(err, context.Canceled); {
 	case interrupted && job.Follow:

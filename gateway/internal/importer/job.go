@@ -44,7 +44,8 @@ type Job struct {
 	// Done and Total count messages or offsets for a progress line. Total is 0 while it is not known.
 	Done, Total atomic.Int64
 
-	told sync.Map // the lines that warnOnce has passed on
+	told        sync.Map    // the lines that warnOnce has passed on
+	fromPolylog atomic.Bool // the source has turned out to be a Polylog
 
 	leftMu sync.Mutex
 	left   map[string]error // the objects that stay at the source, with the reasons

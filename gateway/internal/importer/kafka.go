@@ -33,6 +33,8 @@ type Kafka struct {
 	groups map[string]*kafkaGroup
 
 	resting map[string]rest // by topic, until a round with that topic succeeds
+
+	isSourceKnown bool // checkForPolylog has had its answer
 }
 
 const (

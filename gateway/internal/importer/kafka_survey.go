@@ -140,6 +140,9 @@ func (k *Kafka) readSource(ctx context.Context) error {
 	if err := k.readSettings(ctx); err != nil || len(k.topics) == 0 {
 		return err
 	}
+	if err := k.checkForPolylog(ctx); err != nil {
+		return err
+	}
 	names := slices.Collect(maps.Keys(k.topics))
 	for _, bound := range []struct {
 		list func(context.Context, ...string) (kadm.ListedOffsets, error)

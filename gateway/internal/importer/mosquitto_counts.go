@@ -43,7 +43,11 @@ type sourceCounts struct {
 
 func (m *Mosquitto) followCounts(ctx context.Context, lost func(error)) (s *sourceCounts, err error) {
 	s = &sourceCounts{updated: make(chan struct{}, 1), values: map[string]int64{}}
-	if s.client, err = m.connect(ctx, s.receive, lost); err != nil {
+	receive := func(p *paho.Publish) {
+		m.checkForPolylog(p.Topic, p.Payload)
+		s.receive(p)
+	}
+	if s.client, err = m.connect(ctx, receive, lost); err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)

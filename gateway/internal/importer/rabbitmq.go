@@ -85,6 +85,7 @@ func (r *RabbitMQ) Run(ctx context.Context) (Summary, error) {
 	if r.Follow && len(r.queues) > followedMax {
 		return nil, fmt.Errorf("one command follows at most %d queues, and %d match; divide them with -queues", followedMax, len(r.queues))
 	}
+	r.checkForPolylog(ctx, file)
 	// The lengths are read first, so that a wrong AMQP address changes nothing.
 	if err := r.readLengths(ctx, r.queues, r.leaveQueue); err != nil {
 		return nil, err

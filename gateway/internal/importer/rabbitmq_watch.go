@@ -19,6 +19,10 @@ type queueFacts struct {
 	Unacknowledged int64           `json:"messages_unacknowledged"`
 	Arguments      json.RawMessage // RabbitMQ may write an empty table as []
 	Policy         json.RawMessage `json:"effective_policy_definition"`
+	Polylog        struct {
+		AckPolicy string `json:"ack_policy"`
+		Delayed   int64  `json:"messages_delayed"`
+	}
 }
 
 // readFacts asks about all queues. It only warns of a failure, because no message depends on it.

@@ -1,0 +1,73 @@
+package e2e
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/eclipse/paho.golang/paho"
+	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/twmb/franz-go/pkg/kfake"
+
+	"github.com/polylog-broker/polylog/e2e/harness"
+)
+
+const (
+	polylogWarning  = "warning: the source is a Polylog, and this import does NOT carry:"
+	polylogReminder = "warning: this import carries only a part of a Polylog"
+)
+
+func TestImportFromPolylogWarnsOfWhatItDoesNotCarry(t *testing.T) {
+	t.Parallel()
+	source, b := harness.Start(t, harness.Options{Alone: true}), harness.Start(t, harness.Options{})
+	ch := rabbitSide{t, source.AMQP, source.HTTP}.furnish(map[string]amqp.Table{
+		"plain": nil, "kept": {"x-ack-policy": "until-read"}, "log": {"x-queue-type": "stream"},
+		"later": {"x-queue-type": "quorum", "x-delayed-retry-type": "all", "x-delayed-retry-min": int32(3_600_000)},
+	})
+	must(t, publishNumbered(ch, "later", 0, 1))
+	must(t, get(t, ch, "later").Reject(true))
+	await(t, "the retry", func() error {
+		show := startCommand(t, source, "topic show -vhost shop later")
+		<-show.status
+		return show.says("1 waiting for a retry")
+	})
+	startCommand(t, source, "topic create -vhost shop sales").ends(t, 0)
+	startCommand(t, source, "topic create clicks").ends(t, 0)
+	dialPaho(t, source, "nothing").publish(&paho.Publish{Topic: "dev/pump", Payload: []byte("on"), QoS: 1, Retain: true})
+
+	for kind, c := range map[string]struct {
+		arguments string
+		words     []string
+	}{
+		// Each list ends at the next warning, so it has no other names.
+		"rabbitmq": {"http://mover:" + sourcePassword + "@" + source.HTTP + " -vhosts shop -except-queues log", []string{
+			"these topics and their bindings: 'sales' in vhost 'shop' warning:",
+			"the acknowledged records of these queues: 'kept' in vhost 'shop' warning:",
+			"wait for a retry in these queues: 'later' in vhost 'shop'",
+		}},
+		"kafka":     {source.Kafka + " -topics clicks -acls=false", []string{"the bindings of topics"}},
+		"mosquitto": {"mqtt://" + source.MQTT, []string{"sessions, with their subscriptions"}},
+	} {
+		t.Run(kind, func(t *testing.T) {
+			t.Parallel()
+			for _, flag := range []string{" -dry-run", ""} {
+				run := startImport(t, b, kind+" "+c.arguments+flag)
+				run.ends(t, 0, append(c.words, polylogWarning, "docs/sizing.md#split-vhosts-over-clusters")...)
+				if _, end, _ := strings.Cut(run.out.String(), polylogReminder); end == "" || strings.Count(end, "\n") > 2 {
+					t.Errorf("the reminder is not at the end:\n%s", &run.out)
+				}
+			}
+		})
+	}
+}
+
+func TestImportFromKafkaDoesNotTakeItForPolylog(t *testing.T) {
+	t.Parallel()
+	fake, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "clicks"))
+	must(t, err)
+	t.Cleanup(fake.Close)
+	run := startImport(t, harness.Start(t, harness.Options{}), "kafka "+fake.ListenAddrs()[0]+" -dry-run -acls=false")
+	run.ends(t, 0, "clicks")
+	if run.says(polylogWarning) == nil || run.says(polylogReminder) == nil {
+		t.Errorf("the import warns of a Polylog:\n%s", &run.out)
+	}
+}

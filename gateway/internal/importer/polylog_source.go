@@ -1,0 +1,120 @@
+package importer
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// An import sees its source through one protocol, and a Polylog has more than any protocol shows. So
+// each import finds out whether its source is a Polylog, and then warns of what it does not carry
+// (docs/decisions/0223-an-import-from-polylog-warns.md).
+
+const (
+	rabbitMQLacks = "topics that are no queues or streams, and their bindings; groups' offsets, and the records that queues keep for them; " +
+		"what `polylog topic set` has changed; delayed messages and retries; schemas; MQTT sessions and retained messages"
+	kafkaLacks = "exchanges, policies and the bindings of topics; which messages of a queue are acknowledged, as it becomes a plain topic; " +
+		"delayed messages; users; schemas; MQTT sessions and retained messages"
+	mosquittoLacks = "sessions, with their subscriptions and waiting messages; topics, queues, bindings and schemas; " +
+		"users and rules that are not in the given files"
+
+	wholeMove = "a backup moves a whole vhost (docs/sizing.md#split-vhosts-over-clusters)"
+)
+
+func (j *Job) warnOfPolylog(lacks string) {
+	j.fromPolylog.Store(true)
+	j.warnOnce("the source is a Polylog, and this import does NOT carry: %s. Only %s", lacks, wholeMove)
+}
+
+// Remind repeats in short that the source is a Polylog. It belongs below the summary, which would
+// otherwise look complete.
+func (j *Job) Remind() {
+	if j.fromPolylog.Load() {
+		j.Warn("this import carries only a part of a Polylog, so read the warnings above before you delete anything at the source; " + wholeMove)
+	}
+}
+
+// checkForPolylog also names the objects of which the source's list of queues tells.
+func (r *RabbitMQ) checkForPolylog(ctx context.Context, file definitions) {
+	if r.source.Product != polylog {
+		return
+	}
+	r.warnOfPolylog(rabbitMQLacks)
+	facts, defined := r.readFacts(ctx), map[[2]string]bool{}
+	file.filter("queues", func(e entry) bool {
+		defined[[2]string{e.Vhost, e.Name}] = true
+		return true
+	})
+	var topics, keeping, retrying []string
+	for key, f := range facts {
+		if !r.Vhosts.matches(f.Vhost) {
+			continue
+		}
+		name := (&rabbitQueue{vhost: f.Vhost, name: f.Name}).String()
+		if f.Type == "stream" && !defined[key] { // the list shows each topic as a stream
+			topics = append(topics, name)
+		}
+		if f.Type != "stream" && f.Polylog.AckPolicy != "delete" {
+			keeping = append(keeping, name)
+		}
+		if f.Polylog.Delayed > 0 {
+			retrying = append(retrying, name)
+		}
+	}
+	r.warnOfNames("these topics and their bindings", topics)
+	r.warnOfNames("the acknowledged records of these queues", keeping)
+	r.warnOfNames("the messages that wait for a retry in these queues", retrying)
+}
+
+// namesShown bounds a warning's names, because a source can have thousands of topics.
+const namesShown = 20
+
+func (j *Job) warnOfNames(what string, names []string) {
+	if len(names) == 0 {
+		return
+	}
+	slices.Sort(names)
+	if more := len(names) - namesShown; more > 0 {
+		names = append(names[:namesShown], fmt.Sprintf("and %d more", more))
+	}
+	j.warnOnce("the import does not carry %s: %s", what, strings.Join(names, ", "))
+}
+
+// checkForPolylog asks the source to explain a topic's flush.ms, because Kafka's protocol has no name
+// of the product. Polylog's explanation names its setting sync.policy, which Kafka lacks. The question
+// needs no right beyond those of the import.
+func (k *Kafka) checkForPolylog(ctx context.Context) error {
+	if k.isSourceKnown {
+		return nil
+	}
+	req := kmsg.NewPtrDescribeConfigsRequest()
+	req.IncludeDocumentation = true
+	req.Resources = []kmsg.DescribeConfigsRequestResource{{
+		ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: k.sortedTopics()[0].name, ConfigNames: []string{"flush.ms"},
+	}}
+	res, err := req.RequestWith(ctx, k.client)
+	if err != nil {
+		return fromKafka(err, "reading a topic's settings")
+	}
+	for _, d := range res.Resources {
+		k.isSourceKnown = d.ErrorCode == 0 // otherwise the next survey asks again
+		for _, c := range d.Configs {
+			if c.Documentation != nil && strings.Contains(*c.Documentation, "sync.policy") {
+				k.warnOfPolylog(kafkaLacks)
+			}
+		}
+	}
+	return nil
+}
+
+const sysVersion = "$SYS/broker/version"
+
+// checkForPolylog looks at a message of the source's $SYS.
+func (m *Mosquitto) checkForPolylog(topic string, payload []byte) {
+	if topic == sysVersion && strings.HasPrefix(string(payload), "polylog ") {
+		m.warnOfPolylog(mosquittoLacks)
+	}
+}
