@@ -60,6 +60,7 @@ func (g *Gateway) maintain(ctx context.Context) (failed <-chan error) {
 	if g.node != nil {
 		g.loop(ctx, "following the quotas", func(context.Context) (time.Duration, error) { return quota.Step, g.views.quotas.Refresh() })
 		g.loops.Go(func() { g.mindMembers(ctx) })
+		g.loops.Go(func() { g.views.router.Follow(ctx) })
 		g.loop(ctx, "following the queue changes of other nodes", func(ctx context.Context) (time.Duration, error) {
 			return 0, g.views.queues.Follow(ctx)
 		})

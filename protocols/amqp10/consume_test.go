@@ -170,7 +170,7 @@ func TestDeletedExchangeDetachesItsReceiversAfterTheirMessages(t *testing.T) {
 		b.check(err)
 		return r
 	}
-	// The idle link comes last, so the broker has looked at the others when it ends.
+	// The broker looks at the links of x together, so the end of the idle one shows that it has.
 	other, behind, holding := subscribe("/exchanges/amq.fanout", 1), subscribe("/exchanges/x/k", -1), subscribe("/exchanges/x/k", 1)
 	idle := subscribe("/exchanges/x/none", 1)
 	b.check(b.sender(s, "/exchanges/x/k").Send(b.ctx, amqp.NewMessage([]byte("last")), nil))

@@ -7,22 +7,23 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
-// bindingStep is the time between two looks whether a subscription still has its exchange. Any node
-// can delete that, and tells nobody.
-const bindingStep = time.Second
+// emptiedStep is how often a subscription without a binding looks whether its queue is empty.
+const emptiedStep = time.Second
 
 // watchBinding detaches a subscription to an exchange once nothing more can arrive, and the client
 // has settled all that did. The link's queue ends with it, so an earlier detach would lose messages.
 func (to *consumer) watchBinding(exchange string) {
-	time.AfterFunc(bindingStep, func() {
+	router := to.s.c.srv.o.Router
+	look := func() {
 		switch {
 		case to.ctx.Err() != nil:
-		case to.s.c.srv.o.Router.IsBound(to.source.Topic()) || !to.isEmptied():
+		case router.IsBound(to.source.Topic()) || !to.isEmptied():
 			to.watchBinding(exchange)
 		default:
 			to.fail(raise(wire.ResourceDeleted, "exchange '%s' was deleted, or the link's binding to it", exchange), queue.BrokerClosed)
 		}
-	})
+	}
+	router.AfterUnbound(to.source.Topic(), func() { time.AfterFunc(emptiedStep, look) })
 }
 
 // isEmptied reports whether all messages of the link's queue are known to be settled.

@@ -40,6 +40,8 @@ type destination struct {
 	queue *topic.Topic
 	// bindings holds the stored bindings by their keys. The mirror's lock guards it.
 	bindings map[string][]byte
+	// afterUnbound has the functions of Router.AfterUnbound, under the same lock.
+	afterUnbound []func()
 }
 
 // mirror builds tables from the changes of the store's keys.
@@ -54,6 +56,9 @@ type mirror struct {
 
 // restart empties the mirror. The new watcher begins with all keys that exist.
 func (m *mirror) restart(s *logstore.Store) {
+	for _, d := range m.destinations {
+		m.forget(d)
+	}
 	m.watcher, m.next, m.incomplete = s.Watch(routingPrefix), table{version: &Version{}}, false
 	m.destinations, m.sources = map[string]*destination{}, map[string]int{}
 }
@@ -151,7 +156,7 @@ func (m *mirror) removeBinding(key string) error {
 		return err
 	}
 	if delete(d.bindings, key); len(d.bindings) == 0 {
-		delete(m.destinations, id)
+		m.forget(d)
 	}
 	m.count(source, paths, d, -1)
 	return nil

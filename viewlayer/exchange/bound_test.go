@@ -1,0 +1,78 @@
+package exchange
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"testing"
+	"testing/synctest"
+
+	"github.com/polylog-broker/polylog/logstore"
+)
+
+// tellsUnbound returns a function that reports how often AfterUnbound has called back for a queue.
+func tellsUnbound(s *stand, r *Router, queue string) (calls func() int) {
+	q, err := r.topics.Find("/", queue)
+	s.must(err)
+	told := make(chan bool, 2)
+	r.AfterUnbound(q, func() { told <- true })
+	return func() int {
+		synctest.Wait()
+		return len(told)
+	}
+}
+
+func TestAFollowerTellsOfTheLastBindingThatAnotherNodeRemoves(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := newStand(t, "q", "deleted", "never")
+		s.declare("x", Direct)
+		s.bind("x", "q", "k")
+		s.bind("amq.direct", "deleted", "k")
+		second := s.bind("amq.direct", "q", "k")
+		other, err := Open(t.Context(), Options{Topics: s.catalog(s.store), NewID: s.nextID, Logf: t.Errorf})
+		s.must(err)
+		ctx, stop := context.WithCancel(t.Context())
+		var following sync.WaitGroup
+		following.Go(func() { other.Follow(ctx) })
+		defer following.Wait()
+		defer stop()
+
+		q, deleted, never := tellsUnbound(s, other, "q"), tellsUnbound(s, other, "deleted"), tellsUnbound(s, other, "never")
+		expect := func(when, want string) {
+			t.Helper()
+			if got := fmt.Sprint(q(), deleted(), never()); got != want {
+				t.Errorf("%s, the calls are %s, want %s", when, got, want)
+			}
+		}
+		s.must(s.Unbind(ctx, second))
+		expect("with one binding left", "0 0 1")
+		s.must(s.Delete(ctx, "/", "x", false))
+		expect("without the exchange", "1 0 1")
+		gone, err := s.topics.Find("/", "deleted")
+		s.must(err)
+		s.must(s.topics.Delete(ctx, gone))
+		expect("without the queue", "1 1 1")
+	})
+}
+
+func TestAMirrorThatStartsAnewTellsThoseWhoWaitForAnUnbinding(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := newStand(t, "q")
+		s.bind("amq.direct", "q", "k")
+		calls := tellsUnbound(s, s.Router, "q")
+		var flood logstore.Txn
+		for range 1 << 10 {
+			flood.Do = append(flood.Do, s.restamp(versionKey))
+		}
+		for range 17 { // a watcher may be 1<<14 changes behind
+			_, err := s.store.Commit(t.Context(), flood)
+			s.must(err)
+		}
+		s.Refresh()
+		if n := calls(); n != 1 {
+			t.Errorf("the function was called %d times", n)
+		}
+	})
+}
