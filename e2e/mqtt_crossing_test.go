@@ -19,6 +19,7 @@ type pahoClient struct {
 	*paho.Client
 	t        *testing.T
 	messages chan *paho.Publish
+	ended    chan *paho.Disconnect // gets the broker's DISCONNECT
 }
 
 func dialPaho(t *testing.T, b *harness.Broker, filter string) *pahoClient {
@@ -34,9 +35,10 @@ func connectPaho(t *testing.T, b *harness.Broker, request *paho.Connect) *pahoCl
 	conn, err := net.Dial("tcp", b.MQTT)
 	must(t, err)
 	t.Cleanup(func() { conn.Close() })
-	c := &pahoClient{t: t, messages: make(chan *paho.Publish, 100)}
+	c := &pahoClient{t: t, messages: make(chan *paho.Publish, 100), ended: make(chan *paho.Disconnect, 1)}
 	c.Client = paho.NewClient(paho.ClientConfig{
 		Conn: conn, PacketTimeout: time.Minute,
+		OnServerDisconnect: func(d *paho.Disconnect) { c.ended <- d },
 		OnPublishReceived: []func(paho.PublishReceived) (bool, error){func(r paho.PublishReceived) (bool, error) {
 			c.messages <- r.Packet
 			return true, nil

@@ -188,10 +188,15 @@ func TestTieredHistoryOfEachProtocolIsTenTimesASingleDisk(t *testing.T) {
 		sensor := dialLasting(t, b, "sensor")
 		for i := range n {
 			await(t, "room on the disk", func() error {
-				_, err := sensor.Publish(t.Context(), &paho.Publish{Topic: "fleet/7", QoS: 1, Payload: []byte(body(i))})
-				if err != nil {
-					sensor = dialLasting(t, b, "sensor") // a full disk ends the connection
+				refusal, err := sensor.Publish(t.Context(), &paho.Publish{Topic: "fleet/7", QoS: 1, Payload: []byte(body(i))})
+				if err == nil || refusal != nil {
+					return err // the connection goes on
 				}
+				t.Logf("the sensor's message %d: %v", i, err)
+				if d := arrival(t, sensor.ended); d.Properties == nil || d.Properties.ReasonString != "the broker's disk is full" {
+					t.Fatalf("the broker has disconnected the sensor with the code %#x and %+v", d.ReasonCode, d.Properties)
+				}
+				sensor = dialLasting(t, b, "sensor")
 				return err
 			})
 		}
