@@ -65,6 +65,18 @@ func (g *Gateway) openManagement(ctx context.Context) {
 	context.AfterFunc(ctx, stop)
 }
 
+// warnOfUnservedVhosts names the vhosts whose data takes disk space, though no listing shows it.
+func (g *Gateway) warnOfUnservedVhosts() {
+	names, err := definitions.UnservedVhosts(g.stats.Broker)
+	if err != nil {
+		g.log.Warn("the vhosts of the stored data could not be listed", zap.Error(err))
+	}
+	if len(names) > 0 {
+		g.log.Warn("the log holds data of vhosts that this node does not serve; put each into the setting vhosts, or run `polylog vhost delete`",
+			zap.Strings("vhosts", names))
+	}
+}
+
 // serveAPI answers the requests below /api/.
 func (g *Gateway) serveAPI(w http.ResponseWriter, r *http.Request) {
 	if !g.opened.Load() {

@@ -19,7 +19,8 @@ func vhostCalls() []apiCall {
 		{
 			name: "vhost delete", arguments: "VHOST", summary: "delete a vhost with all that is in it",
 			about: "Closes a vhost's connections, and deletes its permissions, queues, topics, exchanges, groups,\n" +
-				"sessions and retained messages, without asking.",
+				"sessions and retained messages, without asking. It also deletes the data of a vhost\n" +
+				"that was taken out of the setting vhosts.",
 			define: withoutFlags(func(r *apiRequest) error {
 				return r.change(http.MethodDelete, apiPath("vhosts", r.arguments[0]), nil, "deleted vhost "+word(r.arguments[0]))
 			}),

@@ -146,9 +146,13 @@ func (t *Table) ProtectVhost(ctx context.Context, by, name string, protected boo
 // is inside, and calls ForgetVhost. After a crash between the two,
 // DeletingVhosts names the vhost.
 func (t *Table) DeleteVhost(ctx context.Context, by, name string) error {
+	return t.deleteVhost(ctx, by, name, false)
+}
+
+func (t *Table) deleteVhost(ctx context.Context, by, name string, orUnserved bool) error {
 	return t.change(ctx, by, func(e *edit) error {
 		switch v, found := t.vhost(e.rows, name); {
-		case !found:
+		case !found && !orUnserved:
 			return &NotFoundError{"vhost", name}
 		case v.Fixed:
 			return &FixedError{"vhost", name, t.opts.File}

@@ -82,6 +82,16 @@ func (r *Router) Bindings(namespace string) (all []Binding) {
 	return all
 }
 
+// Namespaces returns the namespaces with stored exchanges.
+func (r *Router) Namespaces() []string {
+	r.Refresh()
+	names := map[string]bool{}
+	for _, x := range r.table.Load().byID.all {
+		names[x.Namespace] = true
+	}
+	return slices.Sorted(maps.Keys(names))
+}
+
 // DeleteNamespace deletes the exchanges of a namespace with their bindings. Each step has the
 // condition only. After an error it may be called again.
 func (r *Router) DeleteNamespace(ctx context.Context, namespace string, only logstore.Condition) error {

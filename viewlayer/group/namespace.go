@@ -2,10 +2,26 @@ package group
 
 import (
 	"context"
+	"maps"
+	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/internal/prefix"
 )
+
+// Namespaces returns the namespaces with groups or settings of groups.
+func (c *Coordinator) Namespaces() []string {
+	names := map[string]bool{}
+	for _, kind := range []string{settingsPrefix, headPrefix} {
+		c.opts.Store.Scan(kind, func(key string, _ []byte) bool {
+			if n, _, err := parseName(kind, key); err == nil {
+				names[n.namespace] = true
+			}
+			return true
+		})
+	}
+	return slices.Sorted(maps.Keys(names))
+}
 
 // DeleteNamespace removes all groups of a namespace with their members and offsets, whichever node
 // coordinates them. Each step has the condition only. After an error it may be called again.

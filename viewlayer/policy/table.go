@@ -13,6 +13,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/logging"
 	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/internal/prefix"
 	"github.com/polylog-broker/polylog/viewlayer/internal/waitlock"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -234,6 +235,9 @@ func (t *Table) commitAll(ctx context.Context, ops []logstore.Op, only ...logsto
 	}
 	return nil
 }
+
+// Vhosts returns the vhosts that have or had policies, limits or parameters.
+func (t *Table) Vhosts() []string { return prefix.Namespaces(t.store, vhostPrefix) }
 
 // DeleteVhost removes the policies, limits and parameters of a vhost whose queues and exchanges are
 // gone. Each step has the condition only. After an error it may be called again.

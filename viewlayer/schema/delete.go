@@ -99,6 +99,9 @@ func (c *change) removeSchema(id int) error {
 	return nil
 }
 
+// Vhosts returns the vhosts of which the registry has stored anything.
+func (r *Registry) Vhosts() []string { return prefix.Namespaces(r.Store, keyPrefix) }
+
 // DeleteVhost removes the registry of a vhost, in transactions that have the condition.
 func (r *Registry) DeleteVhost(ctx context.Context, vhost string, only logstore.Condition) error {
 	return prefix.Remove(ctx, r.Store, vhostPrefix(vhost), only, nil)

@@ -7,7 +7,9 @@ import (
 	"strings"
 )
 
-func vhostPrefix(vhost string) string { return "schema/" + string([]byte{byte(len(vhost))}) + vhost }
+const keyPrefix = "schema/"
+
+func vhostPrefix(vhost string) string { return keyPrefix + string([]byte{byte(len(vhost))}) + vhost }
 
 func number(n int) string { return string(binary.BigEndian.AppendUint32(nil, uint32(n))) }
 

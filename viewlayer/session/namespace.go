@@ -7,6 +7,11 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/internal/prefix"
 )
 
+// Namespaces returns the namespaces with sessions or retained messages. A name may stand twice.
+func (v *View) Namespaces() []string {
+	return append(prefix.Namespaces(v.store, sessionPrefix), prefix.Namespaces(v.store, retainedPrefix)...)
+}
+
 // DeleteNamespace removes the sessions, shared subscriptions and retained messages of a namespace,
 // and publishes no will. Each step has the condition only. After an error it may be called again.
 func (v *View) DeleteNamespace(ctx context.Context, namespace string, only logstore.Condition) error {

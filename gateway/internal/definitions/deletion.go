@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
@@ -22,8 +23,43 @@ const (
 	sweepStep     = time.Second
 )
 
-// EmptyVhost removes the contents of a vhost that is marked as deleted. Otherwise it does nothing.
-func EmptyVhost(ctx context.Context, b *api.Broker, name string) error {
+// UnservedVhosts returns the vhosts that have left this node's settings, and whose data is still
+// stored. It asks the same views as removeContents.
+func UnservedVhosts(b *api.Broker) ([]string, error) {
+	topics, err := b.Topics.All()
+	if err != nil {
+		return nil, err
+	}
+	names := slices.Concat(b.Sessions.Namespaces(), b.Router.Namespaces(), b.Policies().Vhosts(), b.Schemas.Vhosts(), b.Groups.Namespaces())
+	for _, t := range topics {
+		if !t.Internal {
+			names = append(names, t.Namespace)
+		}
+	}
+	return b.Table.UnservedVhosts(names), nil
+}
+
+// DeleteVhost marks a served or unserved vhost as deleted, and empties it.
+func DeleteVhost(c *api.Call, name string) error {
+	mark := c.Table.DeleteVhost
+	if _, isServed := c.Table.Vhost(name); !isServed {
+		unserved, err := UnservedVhosts(c.Broker)
+		if err != nil {
+			return err
+		}
+		if !slices.Contains(unserved, name) {
+			return api.ErrNotFound
+		}
+		mark = c.Table.DeleteUnservedVhost
+	}
+	if err := mark(c.Ctx, c.By(), name); err != nil {
+		return err
+	}
+	return emptyVhost(c.Ctx, c.Broker, name)
+}
+
+// emptyVhost removes the contents of a vhost that is marked as deleted. Otherwise it does nothing.
+func emptyVhost(ctx context.Context, b *api.Broker, name string) error {
 	for {
 		marked, ok := b.Table.WhileDeleting(name)
 		if !ok {
@@ -73,7 +109,7 @@ func finishDeletion(ctx context.Context, b *api.Broker, name string) error {
 	if _, ok := b.Table.WhileDeleting(name); !ok {
 		return nil
 	}
-	if err := EmptyVhost(ctx, b, name); err != nil {
+	if err := emptyVhost(ctx, b, name); err != nil {
 		return err
 	}
 	return b.Table.ForgetVhost(ctx, name)

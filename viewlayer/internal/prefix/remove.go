@@ -1,4 +1,4 @@
-// Package prefix removes the keys that share a prefix, however many there are.
+// Package prefix surveys and removes the keys that share a prefix, however many there are.
 package prefix
 
 import (

@@ -72,12 +72,9 @@ func protectVhost(protected bool) func(*call) (any, error) {
 }
 
 func (c *call) deleteVhost() (any, error) {
-	err := c.Table.DeleteVhost(c.Ctx, c.By(), c.Vhost)
+	err := definitions.DeleteVhost(c.Call, c.Vhost)
 	if errors.Is(err, access.ErrProtected) {
 		return nil, httpcall.Refuse(http.StatusPreconditionFailed, "%v; `polylog vhost unprotect` ends that", err)
 	}
-	if err != nil {
-		return nil, err
-	}
-	return api.NoContent, definitions.EmptyVhost(c.Ctx, c.Broker, c.Vhost)
+	return api.NoContent, err
 }
