@@ -38,7 +38,7 @@ func (g *Gateway) nodeMetrics() metrics.Node {
 
 // confirmTimes reads the times to a confirm, by protocol.
 func (g *Gateway) confirmTimes() map[string]timing.Counts {
-	times := map[string]timing.Counts{}
+	times := map[string]timing.Counts{"http": g.stats.ConfirmTimes.Counts()}
 	if g.amqp != nil {
 		times["amqp091"], times["amqp10"] = g.amqp.ConfirmTimes(), g.amqp.v1.ConfirmTimes()
 	}

@@ -42,8 +42,12 @@ func TestConfirmsOfEachProtocolAreTimed(t *testing.T) {
 		_, err := device.Publish(t.Context(), &paho.Publish{Topic: "strict/1", QoS: qos, Payload: []byte(fitting)})
 		b.must(err)
 	}
+	for _, body := range []string{fitting, misfit("http")} {
+		b.send("guest", "POST /api/exchanges/%2F/amq.default/publish",
+			`{"routing_key":"strict","properties":{},"payload_encoding":"string","payload":`+strconv.Quote(body)+`}`)
+	}
 
-	for protocol, want := range map[string]float64{"amqp091": 1, "amqp10": 1, "kafka": 3, "mqtt": 2} {
+	for protocol, want := range map[string]float64{"amqp091": 1, "amqp10": 1, "kafka": 3, "mqtt": 2, "http": 1} {
 		label := `{protocol="` + protocol + `"}`
 		count, sum := b.figure("polylog_confirm_seconds_count"+label), b.figure("polylog_confirm_seconds_sum"+label)
 		if count != want || sum <= 0 {

@@ -127,6 +127,9 @@ func (ch *channel) commitTx(tx *transaction) error {
 	c.settler.add(ch, refused, tx.settled[refused])
 	err = c.settler.flush()
 	wake(ch.ledger.free(slices.Concat(tx.settled[acknowledged], tx.settled[rejected]), nil))
+	if err == nil { // the messages count from tx.commit, because the client has not waited before
+		c.s.counts.confirmTimes.Add(c.arrived.Elapsed(), len(tx.published.entries))
+	}
 	return err
 }
 

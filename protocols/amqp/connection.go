@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore/budget"
+	"github.com/polylog-broker/polylog/logstore/timing"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/access"
@@ -36,6 +37,8 @@ type connection struct {
 	frames *wire.Reader
 	out    *stream.Writer
 	pulse  *pulse
+	// arrived is the time of the last read. The frame that is being handled became complete then.
+	arrived timing.Instant
 
 	frameMax   int // agreed on; a frame's bytes in whole
 	channelMax uint16
@@ -176,6 +179,7 @@ func (r *socketReader) Read(p []byte) (int, error) {
 	n, err := c.sock.Read(p)
 	c.receiving.EndIO(n)
 	if n > 0 {
+		c.arrived = timing.Now()
 		c.s.counts.bytesRead.Add(int64(n))
 		c.listed.BytesRead.Add(int64(n))
 		c.out.Alive(2 * c.heartbeat) // a client behind a slow handler sends, but does not read

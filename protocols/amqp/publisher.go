@@ -143,7 +143,7 @@ func (p *publisher) add(m *publication, to *exchange.Route) error {
 	p.storing.Set(p.committing + g.held())
 	g.count++
 	if g.count == 1 {
-		g.began = timing.Now()
+		g.began = p.c.arrived
 		if !p.running {
 			p.running = true
 			p.spare = p.newGathering(0)

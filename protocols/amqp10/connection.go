@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore/budget"
+	"github.com/polylog-broker/polylog/logstore/timing"
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
 	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/access"
@@ -30,7 +31,8 @@ type connection struct {
 
 	early   []byte // was read before the connection was handed over
 	in      *stream.Reader
-	inMax   uint32 // the largest frame that the client may send
+	arrived timing.Instant // of the last read, which completed the frame that is being handled
+	inMax   uint32         // the largest frame that the client may send
 	decoder wire.Decoder
 	out     *stream.Writer
 	pulse   *pulse
@@ -77,7 +79,8 @@ type connection struct {
 func newConnection(s *Server, sock net.Conn, read []byte) *connection {
 	c := &connection{
 		srv: s, sock: sock, name: fmt.Sprintf("%v -> %v", sock.RemoteAddr(), sock.LocalAddr()), early: read,
-		inMax: frameMaxBeforeOpen, sessions: map[uint16]*session{}, gone: make(chan struct{}),
+		arrived: timing.Now(),
+		inMax:   frameMaxBeforeOpen, sessions: map[uint16]*session{}, gone: make(chan struct{}),
 	}
 	c.owner = fmt.Sprintf("%s/%d %s #%d (1.0)", s.o.Node, s.o.Epoch, c.name, s.serial.Add(1))
 	c.waits, c.endWaits = context.WithCancel(context.Background())

@@ -2,6 +2,7 @@ package amqp10
 
 import (
 	"errors"
+	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/timing"
@@ -204,26 +205,28 @@ func (p *publisher) reroute(g *gathering, txn logstore.Txn) error {
 }
 
 // tell sends the outcomes of a commit, with one frame for each run of deliveries that have the same.
-func (c *connection) tell(receipts []receipt) {
+func (c *connection) tell(receipts []receipt, waited time.Duration) {
 	for len(receipts) > 0 {
 		next, n := receipts[0], 0
 		for ; n < len(receipts) && receipts[n] == next; n++ {
 			next.id++
 		}
 		first := &receipts[0]
-		c.countOutcomes(first.outcome, n)
+		c.countOutcomes(first.outcome, n, waited)
 		first.l.s.unconfirmed.Add(-int64(n))
 		first.l.sendOutcome(first.id, next.id-1, wire.State{Kind: first.outcome, Error: first.reason})
 		receipts = receipts[n:]
 	}
 }
 
-func (c *connection) countOutcomes(outcome wire.StateKind, n int) {
+func (c *connection) countOutcomes(outcome wire.StateKind, n int, waited time.Duration) {
 	switch counts := &c.srv.counts; outcome {
 	case wire.Accepted:
 		counts.confirmed.Add(int64(n))
-	case wire.Released:
+		counts.confirmTimes.Add(waited, n)
+	case wire.Released: // AMQP 0-9-1 confirms an unroutable message too
 		counts.returned.Add(int64(n))
+		counts.confirmTimes.Add(waited, n)
 	default:
 		counts.refused.Add(int64(n))
 	}

@@ -283,7 +283,7 @@ func (p *producer) giveBack(d *arrival, reason error) error {
 	c.srv.counts.unroutable.Add(1)
 	kind := unroutableOutcome(p.target.isTopic && reason == nil)
 	if !d.settled {
-		c.countOutcomes(kind, 1)
+		c.countOutcomes(kind, 1, c.arrived.Elapsed())
 	}
 	p.settle(d, wire.State{Kind: kind})
 	return reason
@@ -301,7 +301,7 @@ func (p *producer) refuse(d *arrival, err error) error {
 	if d.settled || isBrokers(e) {
 		return err
 	}
-	p.l.s.c.countOutcomes(wire.Rejected, 1)
+	p.l.s.c.countOutcomes(wire.Rejected, 1, 0)
 	p.settle(d, wire.State{Kind: wire.Rejected, Error: e})
 	return nil
 }

@@ -7,7 +7,6 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/budget"
-	"github.com/polylog-broker/polylog/logstore/timing"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
@@ -67,7 +66,7 @@ func (p *publisher) add(m *message.Published, to *exchange.Route, r receipt) err
 	}
 	p.storing.Set(p.committing + g.held())
 	if g.count == 1 {
-		g.began = timing.Now()
+		g.began = p.c.arrived
 		if !p.running {
 			p.running, p.spare = true, newGathering(o)
 			go p.run()
@@ -167,8 +166,7 @@ func (p *publisher) storeAndTell(g *gathering) error {
 	err := p.store(g, wait)
 	if err == nil {
 		c.srv.counts.unroutable.Add(g.unroutable)
-		c.srv.counts.confirmTimes.Add(g.began.Elapsed(), len(g.receipts))
-		c.tell(g.receipts)
+		c.tell(g.receipts, g.began.Elapsed())
 	}
 	g.reset()
 	return err

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/polylog-broker/polylog/logstore/timing"
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
 	"github.com/polylog-broker/polylog/viewlayer/quota"
 )
@@ -80,6 +81,7 @@ func (r *socketReader) Read(p []byte) (int, error) {
 	n, err := c.sock.Read(p)
 	c.receiving.EndIO(n)
 	if n > 0 {
+		c.arrived = timing.Now()
 		c.srv.counts.bytesRead.Add(int64(n))
 		c.listed.BytesRead.Add(int64(n))
 		c.noteAlive()

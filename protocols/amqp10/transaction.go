@@ -243,6 +243,7 @@ func (c *connection) routeAll(published *spool) (messages *publish.Gathering, un
 func (c *connection) countCommit(published, unroutable, accepts, rejects int) {
 	counts := &c.srv.counts
 	counts.confirmed.Add(int64(published))
+	counts.confirmTimes.Add(c.arrived.Elapsed(), published) // since the discharge
 	counts.unroutable.Add(int64(unroutable))
 	counts.acknowledged.Add(int64(accepts))
 	counts.rejected.Add(int64(rejects))

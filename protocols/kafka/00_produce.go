@@ -41,7 +41,8 @@ func (c *call) produce() {
 	req := c.req.(*kmsg.ProduceRequest)
 	resp := req.ResponseKind().(*kmsg.ProduceResponse)
 	acks := req.Acks
-	now, began := c.server.opts.Now(), timing.Now()
+	c.began = timing.Now()
+	now := c.server.opts.Now()
 	c.conn.retries.expire(now)
 	c.meter.Charge(quota.Produce, float64(len(c.frame.bytes)))
 	parts := c.checkProduce(req, resp, now.UnixMilli())
@@ -63,10 +64,10 @@ func (c *call) produce() {
 	case slices.ContainsFunc(parts, func(p produced) bool { return p.duplicate != nil }):
 		c.conn.work.Go(func() {
 			c.locate(parts) // which waits for what came before to be durable
-			c.answerDurable(seq, parts, resp, began)
+			c.answerDurable(seq, parts, resp)
 		})
 	default:
-		c.answerDurable(seq, parts, resp, began)
+		c.answerDurable(seq, parts, resp)
 	}
 }
 
@@ -79,8 +80,9 @@ func (c *call) produceContext(req *kmsg.ProduceRequest) (context.Context, contex
 }
 
 // answerDurable answers when transaction seq is durable; 0 is none.
-func (c *call) answerDurable(seq uint64, parts []produced, resp *kmsg.ProduceResponse, began timing.Instant) {
+func (c *call) answerDurable(seq uint64, parts []produced, resp *kmsg.ProduceResponse) {
 	if seq == 0 {
+		c.confirmed = confirmedRecords(parts) // duplicates
 		c.respond(resp)
 		return
 	}
@@ -90,7 +92,7 @@ func (c *call) answerDurable(seq uint64, parts []produced, resp *kmsg.ProduceRes
 				parts[i].fail(err)
 			}
 		}
-		c.server.figures.confirmTimes.Add(began.Elapsed(), confirmedRecords(parts))
+		c.confirmed = confirmedRecords(parts)
 		c.respond(resp)
 	})
 }

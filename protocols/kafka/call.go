@@ -6,6 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/polylog-broker/polylog/logstore/timing"
 	"github.com/polylog-broker/polylog/viewlayer/quota"
 )
 
@@ -29,6 +30,10 @@ type call struct {
 	frame       *frame   // what req was decoded from; nil: nobody's to give back
 	held        int64    // bytes of the request
 	extents     []extent // of a fetch answer, one for each nil among parts
+
+	// Only Produce sets these, before it answers.
+	began     timing.Instant
+	confirmed int // records
 
 	// Guarded by conn.mu: the answer.
 	answered bool

@@ -147,6 +147,9 @@ type answerWriter struct {
 
 func (w *answerWriter) send(calls []*call) error {
 	for _, cl := range calls {
+		if cl.confirmed > 0 { // only now, because an answer also waits for those before it
+			w.conn.server.figures.confirmTimes.Add(cl.began.Elapsed(), cl.confirmed)
+		}
 		if cl.head != nil {
 			if err := w.add(*cl.head); err != nil {
 				return err

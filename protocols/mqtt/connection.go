@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore/budget"
+	"github.com/polylog-broker/polylog/logstore/timing"
 	"github.com/polylog-broker/polylog/protocols/mqtt/wire"
 	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/quota"
@@ -28,8 +29,9 @@ type connection struct {
 	in      input
 	out     *stream.Writer
 	decoder wire.Decoder
-	heard   bool      // a whole packet has come since the last read
-	due     time.Time // of the next packet; zero: never
+	arrived timing.Instant // of the last read, which completed the packets that are being handled
+	heard   bool           // a whole packet has come since the last read
+	due     time.Time      // of the next packet; zero: never
 
 	receiving *budget.Account // of a large packet, until it is stored
 

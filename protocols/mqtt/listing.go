@@ -3,6 +3,7 @@ package mqtt
 import (
 	"strings"
 
+	"github.com/polylog-broker/polylog/logstore/timing"
 	"github.com/polylog-broker/polylog/protocols/mqtt/wire"
 	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/access"
@@ -27,6 +28,7 @@ func (c *connection) register(p *access.Principal) error {
 }
 
 func (c *connection) countRead(n int) {
+	c.arrived = timing.Now()
 	c.server.bytesRead.Add(int64(n))
 	c.listed.BytesRead.Add(int64(n))
 }

@@ -6,7 +6,6 @@ import (
 	"sync"
 
 	"github.com/polylog-broker/polylog/logstore/record"
-	"github.com/polylog-broker/polylog/logstore/timing"
 	"github.com/polylog-broker/polylog/protocols/mqtt/wire"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/session"
@@ -25,7 +24,7 @@ type batch struct {
 	user    []record.RecordHeader
 }
 
-// confirmed counts the messages of a stored batch that get a PUBACK or PUBREC.
+// confirmed counts the messages of an answered batch whose PUBACK or PUBREC is no refusal.
 func (b *batch) confirmed() (n int) {
 	for i := range b.packets {
 		if in := &b.packets[i]; in.Message.QoS > 0 && in.Err == nil {
@@ -105,14 +104,13 @@ func (c *connection) flush() error {
 	if b == nil {
 		return nil
 	}
-	began := timing.Now()
 	err := c.session.Load().Publish(b.packets)
-	if n := b.confirmed(); err == nil && n > 0 {
-		c.server.confirmTimes.Add(began.Elapsed(), n)
-	}
 	out := c.out.Begin()
 	for i := 0; i < len(b.packets) && err == nil; i++ {
 		out, err = c.appendAnswer(out, &b.packets[i])
+	}
+	if n := b.confirmed(); err == nil && n > 0 {
+		c.server.confirmTimes.Add(c.arrived.Elapsed(), n)
 	}
 	c.out.End(out)
 	clear(b.packets)

@@ -19,6 +19,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/logging"
+	"github.com/polylog-broker/polylog/logstore/timing"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/group"
@@ -67,6 +68,8 @@ type Broker struct {
 	Store *logstore.Store
 	Log   logging.Printer
 	bulky chan struct{} // has a place for the one request that may decode more than decodedMax
+
+	ConfirmTimes timing.Histogram // of the messages that are published by HTTP
 }
 
 // NewBroker returns the Broker of a node.
@@ -81,6 +84,7 @@ func (b *Broker) Policies() *policy.Table { return b.Router.Policies() }
 type Call struct {
 	*Broker
 	Ctx        context.Context
+	Began      timing.Instant
 	Request    *http.Request // nil for a command, which has only parameters
 	Body       []byte
 	Parameters *httpcall.Parameters
@@ -97,7 +101,7 @@ type Call struct {
 // Handler serves the routes below Prefix, and tries them in order. Each request needs a login.
 func (b *Broker) Handler(routes []Route) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		c := &Call{Broker: b, Ctx: r.Context(), Request: r}
+		c := &Call{Broker: b, Ctx: r.Context(), Began: timing.Now(), Request: r}
 		if err := c.serve(w, routes); err != nil {
 			WriteError(w, err)
 		}
@@ -146,7 +150,7 @@ func (c *Call) serve(w http.ResponseWriter, routes []Route) (err error) {
 
 // Command runs a route for a caller that has sent the values of its wildcards as parameters.
 func (b *Broker) Command(ctx context.Context, caller httpcall.Caller, rt *Route, path map[string]string, p *httpcall.Parameters) (any, error) {
-	c := &Call{Broker: b, Ctx: ctx, Caller: caller, Parameters: p, Path: path, Vhost: path["vhost"]}
+	c := &Call{Broker: b, Ctx: ctx, Began: timing.Now(), Caller: caller, Parameters: p, Path: path, Vhost: path["vhost"]}
 	if err := p.Err(); err != nil {
 		return nil, err
 	}

@@ -91,5 +91,8 @@ func (c *call) publish() (any, error) {
 	} else if err == nil && len(g.Refused()) > 0 {
 		err = api.BadRequest("Unable to publish message. Check queue limits.")
 	}
+	if err == nil {
+		c.ConfirmTimes.Add(c.Began.Elapsed(), 1)
+	}
 	return object{"routed": len(to.Queues) > 0}, err
 }
