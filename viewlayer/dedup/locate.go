@@ -38,25 +38,29 @@ func AppendMoved(ops []logstore.Op, s *logstore.Store, queue *topic.Topic, rec r
 	if queue.DedupWindow == 0 {
 		return ops
 	}
-	id := message.DedupID(rec.AppendHeaders(nil))
-	if len(id) == 0 {
-		return ops
-	}
-	key := Key(queue, id)
-	raw, known := s.Get(key)
-	if !known {
+	key, raw := lookUp(s, queue, rec)
+	if raw == nil {
 		return ops
 	}
 	return append(ops, logstore.Put(key, entry{until: decode(raw).until, offset: offset + 1}.encode()))
 }
 
+// lookUp returns the key of a record's id and its value, which is nil if the queue knows no such id.
+func lookUp(s *logstore.Store, queue *topic.Topic, rec record.Record) (key string, raw []byte) {
+	var few [32]record.RecordHeader
+	if id := message.DedupID(rec.AppendHeaders(few[:0])); len(id) > 0 {
+		key = Key(queue, id)
+		raw, _ = s.Get(key)
+	}
+	return key, raw
+}
+
 // locator locates the messages of one partition.
 type locator struct {
-	store   *logstore.Store
-	queue   *topic.Topic
-	shard   logstore.Shard
-	txn     logstore.Txn
-	headers []record.RecordHeader
+	store *logstore.Store
+	queue *topic.Topic
+	shard logstore.Shard
+	txn   logstore.Txn
 }
 
 func (l *locator) run(ctx context.Context) error {
@@ -100,13 +104,7 @@ func (l *locator) read(from int64, memory *budget.Reservation) (next int64, err 
 }
 
 func (l *locator) note(rec record.Record, offset int64) {
-	l.headers = rec.AppendHeaders(l.headers[:0])
-	id := message.DedupID(l.headers)
-	if len(id) == 0 {
-		return
-	}
-	key := Key(l.queue, id)
-	if raw, known := l.store.Get(key); known {
+	if key, raw := lookUp(l.store, l.queue, rec); raw != nil {
 		l.txn.If = append(l.txn.If, logstore.KeyIs(key, raw))
 		l.txn.Do = append(l.txn.Do, logstore.Put(key, entry{decode(raw).until, l.shard, offset}.encode()))
 	}
