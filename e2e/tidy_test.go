@@ -77,11 +77,12 @@ var importRules = []importRule{
 
 // testImports are what the tests of a folder may import beyond its rule.
 var testImports = map[string][]string{
-	"viewlayer/queue":  {"viewlayer/delay", "viewlayer/group"}, // for the model test and for moves
-	"protocols/amqp":   loginsForTests,
-	"protocols/amqp10": loginsForTests,
-	"protocols/kafka":  loginsForTests,
-	"protocols/mqtt":   loginsForTests,
+	"viewlayer/queue":   {"viewlayer/delay", "viewlayer/group"}, // for the model test and for moves
+	"viewlayer/session": {"viewlayer/dedup"},                    // a publish.Gate names its Check
+	"protocols/amqp":    loginsForTests,
+	"protocols/amqp10":  loginsForTests,
+	"protocols/kafka":   loginsForTests,
+	"protocols/mqtt":    loginsForTests,
 
 	"gateway/internal/s3": {"e2e/harness"}, // it starts the real servers
 }

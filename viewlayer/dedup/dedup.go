@@ -14,10 +14,10 @@
 package dedup
 
 import (
+	"bytes"
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
-	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
@@ -103,10 +103,15 @@ type Check struct {
 	taken    map[string]bool
 	read     []byte // the value that IsDuplicate saw last
 	caughtUp bool
-	reused   map[topic.ID]*topic.Topic // queues with ids that are taken again
-	located  []topic.ID
+	reused   map[topic.ID]*topic.Topic // queues with ids that seem free again
+	watched  []watchedKey
 	// since has the values that keys had in an earlier retry. It is nil in a first attempt.
 	since map[string]entry
+}
+
+type watchedKey struct {
+	key  string
+	read []byte
 }
 
 // NewCheck returns a Check without ids.
@@ -114,7 +119,7 @@ func NewCheck(s *logstore.Store, nowMillis int64) *Check {
 	return &Check{store: s, now: nowMillis, taken: map[string]bool{}, reused: map[topic.ID]*topic.Topic{}}
 }
 
-// Repeat tells a new Check that it decides on the same messages as one that has ended in a conflict.
+// Repeat tells a new Check that it decides on the same messages as one that was outdated.
 func (c *Check) Repeat(failed *Check) {
 	if c.since = failed.since; c.since == nil {
 		c.since = map[string]entry{}
@@ -132,13 +137,13 @@ func (c *Check) hasMoved(key string, e entry) bool {
 	return known && e != before && e.shard == 0 && e.offset > 0
 }
 
-// Locate makes the next IsDuplicate of a key find a message that was not located yet. A caller that
-// may refuse all messages without a commit needs it, because Finish corrects only through one.
+// Locate makes the next IsDuplicate of a key find a message that was not located yet.
+//
+// Deprecated: Locate misses a message that moves to the tail. Use Watch and IsOutdated.
 func (c *Check) Locate(ctx context.Context, queue *topic.Topic, key string) error {
-	if raw, known := c.store.Get(key); !known || c.now < decode(raw).until || slices.Contains(c.located, queue.ID) {
+	if raw, known := c.store.Get(key); !known || c.now < decode(raw).until {
 		return nil
 	}
-	c.located = append(c.located, queue.ID)
 	return locate(ctx, c.store, queue)
 }
 
@@ -161,17 +166,35 @@ func (c *Check) IsDuplicate(ctx context.Context, key string) (bool, error) {
 // Take takes the id that IsDuplicate has just found free.
 func (c *Check) Take(queue *topic.Topic, key string) {
 	c.taken[key] = true
+	c.If = append(c.If, logstore.KeyUnchanged(key, c.read))
 	c.Do = append(c.Do, logstore.Put(key, entry{until: c.now + queue.DedupWindow}.encode()))
-	c.Leave(queue, key)
+	c.noteReuse(queue)
 }
 
-// Leave makes the transaction depend on the id that IsDuplicate has just found free, and does not
-// take it. It is for a message that is refused, which a duplicate would not be.
-func (c *Check) Leave(queue *topic.Topic, key string) {
-	c.If = append(c.If, logstore.KeyUnchanged(key, c.read))
+func (c *Check) noteReuse(queue *topic.Topic) {
 	if c.read != nil {
 		c.reused[queue.ID] = queue
 	}
+}
+
+// Watch notes for IsOutdated the id that IsDuplicate has just found free.
+func (c *Check) Watch(queue *topic.Topic, key string) {
+	c.watched = append(c.watched, watchedKey{key, c.read})
+	c.noteReuse(queue)
+}
+
+// IsOutdated reports whether a watched id may only have seemed free. It does for a refusal what the
+// conditions do for a commit. The store must have caught up before the Check began.
+func (c *Check) IsOutdated(ctx context.Context) (bool, error) {
+	if err := c.Finish(ctx); err != nil {
+		return false, err
+	}
+	for _, w := range c.watched {
+		if raw, _ := c.store.Get(w.key); !bytes.Equal(raw, w.read) {
+			return true, nil
+		}
+	}
+	return false, nil
 }
 
 // Finish is called before the commit. If an id only seemed free because its message was not
@@ -182,5 +205,6 @@ func (c *Check) Finish(ctx context.Context) error {
 			return err
 		}
 	}
+	clear(c.reused)
 	return nil
 }

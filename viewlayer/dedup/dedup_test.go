@@ -150,3 +150,26 @@ func TestIDsOfABacklogLastAsLongAsItsQueue(t *testing.T) {
 	s.must(s.topics.Delete(t.Context(), s.queue))
 	s.sweepLeaves("dedup/", 0)
 }
+
+func TestLocateFindsAWaitingMessage(t *testing.T) {
+	t.Parallel()
+	s := newStand(t)
+	s.publish("a")
+	c, key := NewCheck(s.store, s.now+window), Key(s.queue, []byte("a"))
+	s.must(c.Locate(t.Context(), s.queue, key))
+	if duplicate, err := c.IsDuplicate(t.Context(), key); !duplicate || err != nil {
+		t.Errorf("got %v, %v", duplicate, err)
+	}
+}
+
+func TestAMoveAllocatesNoHeaders(t *testing.T) {
+	s, b := newStand(t), record.NewBuilder()
+	b.Append(s.now, nil, nil, []record.RecordHeader{{Key: []byte("type"), Value: []byte("order")}})
+	batch, err := b.Build()
+	s.must(err)
+	it := batch.Iter(nil)
+	it.Next()
+	if n := testing.AllocsPerRun(100, func() { AppendMoved(nil, s.store, s.queue, it.Record(), 0) }); n > 0 {
+		t.Errorf("%v allocations", n)
+	}
+}

@@ -89,7 +89,7 @@ type limits struct {
 
 	keys       int          // candidates with a key
 	ids        *dedup.Check // nil outside an admission, and without keys
-	raced      *dedup.Check // from a conflict over an id until the next admission
+	raced      *dedup.Check // from a race for an id until the next admission
 	duplicates int
 }
 
@@ -159,8 +159,27 @@ func (g *Gathering) Refusal(i int) OverflowError {
 }
 
 // admit begins an admission, unless one is under way, and marks duplicates and messages without
-// room. It returns a queue that refuses some. With commits, the other messages are stored anyway.
-func (g *Gathering) admit(ctx context.Context, commits bool) (full *topic.Topic, err error) {
+// room. It returns a queue that refuses some. The messages that have asked for room may be
+// duplicates that were not found yet, so a refusal stands only if their ids prove to be free.
+func (g *Gathering) admit(ctx context.Context) (full *topic.Topic, err error) {
+	for l := &g.limits; ; {
+		if full, err = g.admitOnce(ctx); full == nil || l.ids == nil {
+			return full, err
+		}
+		ids := l.ids
+		outdated, err := ids.IsOutdated(ctx)
+		if err == nil && !outdated {
+			return full, nil
+		}
+		if g.EndAdmission(ctx, false); err != nil {
+			return nil, err
+		}
+		l.raced = ids
+	}
+}
+
+// admitOnce is admit without the proof.
+func (g *Gathering) admitOnce(ctx context.Context) (full *topic.Topic, err error) {
 	l := &g.limits
 	if len(l.queues)+l.keys == 0 || g.Gate == nil || l.admission != nil {
 		return nil, nil
@@ -177,7 +196,7 @@ func (g *Gathering) admit(ctx context.Context, commits bool) (full *topic.Topic,
 		}
 	}
 	for _, c := range l.candidates {
-		stored, err := l.judge(ctx, &c, commits)
+		stored, err := l.judge(ctx, &c)
 		if err != nil {
 			g.EndAdmission(ctx, false)
 			return nil, err
@@ -198,14 +217,22 @@ func (g *Gathering) admit(ctx context.Context, commits bool) (full *topic.Topic,
 // *OverflowError unless all messages have room, or a *SchemaError unless all fit. In any case the caller
 // ends the admission.
 func (g *Gathering) AdmitAll(ctx context.Context) error {
-	full, err := g.admit(ctx, false)
+	full, err := g.admit(ctx)
+	if err != nil {
+		return err
+	}
+	return g.refusalBy(full)
+}
+
+// refusalBy returns the error for the result of admit, or nil if no message is refused.
+func (g *Gathering) refusalBy(full *topic.Topic) error {
 	if len(g.schemas.refused) > 0 && (full != nil || g.Gate == nil) {
 		return g.firstMisfit()
 	}
 	if full != nil {
 		return &OverflowError{full.Namespace, full.Name}
 	}
-	return err
+	return nil
 }
 
 // EndAdmission ends the admission, if one is under way. final says that the messages without room
@@ -228,21 +255,33 @@ func (g *Gathering) EndAdmission(ctx context.Context, final bool) {
 	g.limits.admission, g.limits.ids = nil, nil
 }
 
-// commitAdmitted is Commit for a gathering with messages for gated queues. It waits for the
+// Choice is what a publisher makes of an admission that has refused some of its messages.
+type Choice uint8
+
+const (
+	StoreOthers Choice = iota // the other messages are stored, and the refusal is final
+	StoreNone                 // nothing is stored, and the refusal is final
+	TryLater                  // nothing is stored, and the refusal is not counted or dead-lettered
+)
+
+// commitAdmitted is CommitOr for a gathering with messages for gated queues. It waits for the
 // disk after the admission, so that the publishers of one queue share syncs.
-func (g *Gathering) commitAdmitted(ctx context.Context, s *logstore.Store, txn logstore.Txn) error {
-	wait, allOrNone := txn.Wait, g.limits.admission != nil
+func (g *Gathering) commitAdmitted(ctx context.Context, s *logstore.Store, txn logstore.Txn, decide func(refusal error) Choice) error {
+	wait := txn.Wait
 	txn.Wait = logstore.Relaxed
 	err := errIDRace
 	for IsIDRace(err) {
-		if allOrNone {
-			err = g.AdmitAll(ctx)
-		} else {
-			_, err = g.admit(ctx, true)
+		var full *topic.Topic
+		if full, err = g.admit(ctx); err != nil {
+			return err
 		}
-		if err == nil {
-			err = g.CommitIDs(ctx, txn, func(txn logstore.Txn) error { return g.commit(ctx, s, txn) })
+		if refusal := g.refusalBy(full); refusal != nil {
+			if choice := decide(refusal); choice != StoreOthers {
+				g.EndAdmission(ctx, choice == StoreNone)
+				return refusal
+			}
 		}
+		err = g.CommitIDs(ctx, txn, func(txn logstore.Txn) error { return g.commit(ctx, s, txn) })
 		g.EndAdmission(ctx, err == nil)
 	}
 	if err == nil && wait == logstore.Durable {

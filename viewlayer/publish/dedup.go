@@ -31,14 +31,9 @@ func (l *limits) hasRoomForIDs(to []*topic.Topic) bool {
 
 // judge decides whether a queue stores a message. A duplicate takes no room, and a message without
 // room takes no id, so that its publisher can try again.
-func (l *limits) judge(ctx context.Context, c *candidate, commits bool) (stored bool, err error) {
+func (l *limits) judge(ctx context.Context, c *candidate) (stored bool, err error) {
 	if c.batch.misfit {
 		return false, nil
-	}
-	if c.key != "" && refuses(c.queue) {
-		if err := l.ids.Locate(ctx, c.queue, c.key); err != nil {
-			return false, err
-		}
 	}
 	if c.key != "" {
 		if c.duplicate, err = l.ids.IsDuplicate(ctx, c.key); err != nil || c.duplicate {
@@ -46,10 +41,10 @@ func (l *limits) judge(ctx context.Context, c *candidate, commits bool) (stored 
 		}
 	}
 	if refuses(c.queue) {
+		if c.key != "" {
+			l.ids.Watch(c.queue, c.key)
+		}
 		if takes, err := l.admission.Takes(ctx, c.queue, c.bytes); err != nil || !takes {
-			if c.key != "" && commits {
-				l.ids.Leave(c.queue, c.key)
-			}
 			return false, err
 		}
 	}

@@ -312,8 +312,19 @@ func (g *Gathering) DropDeleted(s *logstore.Store) (dropped bool) {
 // that were deleted meanwhile count as reached. On an error nothing was appended, unless it is a
 // *logstore.UnknownOutcomeError or *logstore.FailedError. A full queue is no error: see Refused.
 func (g *Gathering) Commit(ctx context.Context, s *logstore.Store, txn logstore.Txn) error {
+	choice := StoreOthers
+	if g.limits.admission != nil { // AdmitAll has begun it
+		choice = TryLater
+	}
+	return g.CommitOr(ctx, s, txn, func(error) Choice { return choice })
+}
+
+// CommitOr is Commit for a publisher that decides what a refusal means for its other messages.
+// decide gets the error of AdmitAll, which is also the result if nothing is stored. It may look at
+// Refused. After a race for an id the messages are admitted anew, so decide may be called again.
+func (g *Gathering) CommitOr(ctx context.Context, s *logstore.Store, txn logstore.Txn, decide func(refusal error) Choice) error {
 	if len(g.limits.queues)+g.limits.keys > 0 {
-		return g.commitAdmitted(ctx, s, txn)
+		return g.commitAdmitted(ctx, s, txn, decide)
 	}
 	return g.commit(ctx, s, txn)
 }

@@ -22,13 +22,18 @@ func (s *stand) publishIDs(queue, words string) {
 
 func (s *stand) publishIDsThrough(gate publish.Gate, queue, words string) {
 	s.t.Helper()
-	g, now := publish.Gathering{Gate: gate}, s.clock.Add(1)
+	s.check(s.gatherIDs(gate, queue, words).Commit(s.t.Context(), s.store, logstore.Txn{}))
+}
+
+func (s *stand) gatherIDs(gate publish.Gate, queue, words string) *publish.Gathering {
+	s.t.Helper()
+	g, now := &publish.Gathering{Gate: gate}, s.clock.Add(1)
 	for id := range strings.FieldsSeq(words) {
 		properties, err := (&message.Properties{Flags: message.FlagMessageID, MessageID: []byte(id)}).AppendTo(nil)
 		s.check(err)
 		s.check(g.Add([]*topic.Topic{s.find(queue).t}, &message.Published{Properties: properties, Body: []byte(id)}, now))
 	}
-	s.check(g.Commit(s.t.Context(), s.store, logstore.Txn{}))
+	return g
 }
 
 // getReadable is get for a message that may just have moved to the tail.
@@ -160,6 +165,34 @@ func TestADuplicateOfAMovingMessageIsNeitherRefusedNorStarved(t *testing.T) {
 	s.publishIDsThrough(&movingGate{Gate: s.v, s: s}, "q", "b a")
 	s.expectAll("q", "a")
 	s.expectAll("dead", "b")
+}
+
+// The queue has room for "b" alone, and "a" moves before each look at its id.
+func TestATransactionIsNotRefusedForADuplicateOfAMovingMessage(t *testing.T) {
+	t.Parallel()
+	s := newStand(t)
+	s.declare("q", argDedup, true, argCacheTTL, 1, argRequeue, "tail", "x-max-length", 2, "x-overflow", "reject-publish")
+	s.publishIDs("q", "b")
+	s.expectAll("q", "b")
+	s.publishIDs("q", "a")
+	commit := func(words string) error {
+		return s.holder("tx").Commit(t.Context(), nil, nil, s.gatherIDs(&movingGate{Gate: s.v, s: s}, "q", words))
+	}
+	if err := commit("b a c"); !errors.As(err, new(*publish.OverflowError)) {
+		t.Fatalf("two new messages: %v", err)
+	}
+	s.check(commit("b a"))
+	s.expectAll("q", "a", "b")
+}
+
+// The duplicate is not located yet, so it first takes the room that "b" needs.
+func TestADuplicateTakesNoRoomInATransaction(t *testing.T) {
+	t.Parallel()
+	s := newStand(t)
+	s.declare("q", argDedup, true, argCacheTTL, 1, "x-max-length", 2, "x-overflow", "reject-publish")
+	s.publishIDs("q", "a")
+	s.check(s.holder("tx").Commit(t.Context(), nil, nil, s.gatherIDs(s.v, "q", "a b")))
+	s.expectAll("q", "a", "b")
 }
 
 func TestManyMessagesWithIDsMoveInSeveralTransactions(t *testing.T) {

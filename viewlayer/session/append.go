@@ -103,30 +103,40 @@ func (a *appender) commit(packets []Incoming, checkBindings bool) (err error) {
 	if a.txn.Wait == logstore.Lazy && (a.forQueue || a.records.Len() > a.messages) {
 		a.txn.Wait = logstore.Relaxed // basic.get does not wait, and would find the queue empty
 	}
-	if err := a.records.AdmitAll(a.v.ctx); err != nil && !a.onlyCopiesRefused(packets, err) {
-		// Publish tries several packets again in halves.
-		a.records.EndAdmission(a.v.ctx, len(packets) == 1 || packets[0].isWill)
+	var refusal error
+	err = a.records.CommitOr(a.v.ctx, a.v.store, a.txn, func(err error) publish.Choice {
+		refusal = err
+		return a.judgeRefusal(packets)
+	})
+	if err != nil {
 		return err
 	}
-	err = a.records.Commit(a.v.ctx, a.v.store, a.txn)
-	if err == nil {
-		a.v.notePublished(a.home, int64(a.messages))
-		if bound && a.messages > 0 {
-			a.v.opts.Router.CountPublished(a.namespace, []byte(access.MQTTExchange), a.messages, a.copies)
-		}
+	if len(a.records.Refused()) > 0 {
+		a.noteMissed(packets, refusal)
 	}
-	return err
+	a.v.notePublished(a.home, int64(a.messages))
+	if bound && a.messages > 0 {
+		a.v.opts.Router.CountPublished(a.namespace, []byte(access.MQTTExchange), a.messages, a.copies)
+	}
+	return nil
 }
 
-// onlyCopiesRefused reports whether the error is about full queues that are bound to amq.topic, and
-// marks the packets that those miss. Subscribers and other queues still get the messages.
-func (a *appender) onlyCopiesRefused(packets []Incoming, err error) bool {
-	ok := is[*publish.OverflowError](err)
+// judgeRefusal lets subscribers and other queues get the messages if only their copies for queues
+// that are bound to amq.topic are refused.
+func (a *appender) judgeRefusal(packets []Incoming) publish.Choice {
 	isOwn := func(number int) bool { _, found := slices.BinarySearch(a.numbers, number); return found }
-	refused := a.records.Refused()
-	if !ok && !is[*publish.SchemaError](err) || slices.ContainsFunc(refused, isOwn) {
-		return false
+	switch {
+	case !slices.ContainsFunc(a.records.Refused(), isOwn):
+		return publish.StoreOthers
+	case len(packets) == 1 || packets[0].isWill:
+		return publish.StoreNone
 	}
+	return publish.TryLater // Publish tries several packets again in halves
+}
+
+// noteMissed marks the packets whose copies were refused.
+func (a *appender) noteMissed(packets []Incoming, err error) {
+	refused := a.records.Refused()
 	next := 0
 	for i := range packets {
 		if packets[i].isNew() {
@@ -139,7 +149,6 @@ func (a *appender) onlyCopiesRefused(packets []Incoming, err error) bool {
 		a.v.fullQueueLog.CompareAndSwap(quietUntil, a.now+lossLogEvery.Milliseconds()) {
 		a.v.opts.log.Warnf("a queue that is bound to amq.topic misses MQTT messages: %q", err)
 	}
-	return true
 }
 
 func (a *appender) add(m *message.MQTT, bound bool) (err error) {
