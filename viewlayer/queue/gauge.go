@@ -104,6 +104,20 @@ func (v *View) measure(a *account, limit length, p precision) (total length, err
 	return total, err
 }
 
+// readyFrom returns what the ready messages of a partition from an offset on add to measure. It
+// keeps no sums, so it is for the few newest messages.
+func (v *View) readyFrom(sh logstore.Shard, from int64, limit length) (length, error) {
+	o, err := v.owedFrom(sh, from, partReady, partition.Whole)
+	if err != nil || o.ready == 0 || limit.bytes == never {
+		return length{messages: o.ready}, err
+	}
+	m := measuring{v: v, finder: v.finders.Get().(*finder)}
+	m.finder.patient = true
+	defer v.recycle(m.finder)
+	readable, err := m.between(sh, from, maxOffset)
+	return length{o.ready, readable.bytes}, err
+}
+
 // count returns the number of messages that a partition owes from a cursor on.
 func (m *measuring) count(sh logstore.Shard, from int64, parts owedParts) (int64, error) {
 	if m.precision == atMost {

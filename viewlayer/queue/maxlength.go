@@ -104,11 +104,11 @@ func (q *Queue) weigh(d *demand, part int, fresh bool) (err error) {
 		return q.goneOr(err)
 	}
 	for _, t := range d.trimmed {
-		unread, err := q.v.owedFrom(t.shard, t.end, partReady, partition.Whole)
+		unread, err := q.v.readyFrom(t.shard, t.end, q.rules().length.most)
 		if err != nil {
 			return q.goneOr(err)
 		}
-		d.waiting.messages -= unread.ready
+		d.waiting = d.waiting.minus(unread)
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -34,13 +34,17 @@ func newStandWithHeldSyncs(t *testing.T) (s *stand, hold func() (release func())
 }
 
 // whileUnsynced requeues a lease to the tail, and lets f get as far as it can before the sync.
-func (s *stand) whileUnsynced(hold func() func(), h *Holder, l Lease, f func()) {
+// The checks run at that point.
+func (s *stand) whileUnsynced(hold func() func(), h *Holder, l Lease, f func(), checks ...func()) {
 	release := sync.OnceFunc(hold())
 	defer release()
 	s.check(h.Requeue(s.t.Context(), []Lease{l}, Nacked))
 	var running sync.WaitGroup
 	running.Go(f)
 	synctest.Wait()
+	for _, check := range checks {
+		check()
+	}
 	release()
 	running.Wait()
 	synctest.Wait()
@@ -60,6 +64,55 @@ func TestAPurgeTakesWhatHasJustMovedToTheTail(t *testing.T) {
 		})
 		s.expectAll("q")
 	})
+}
+
+// A full disk can hold up a sync for good, and a purge is what makes room.
+func TestAPurgeOfAPlainQueueDeletesBeforeTheNextSync(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s, hold := newStandWithHeldSyncs(t)
+		s.declare("moving", argRequeue, "tail")
+		s.declare("q")
+		s.publish("moving", "a")
+		s.publish("q", "b")
+		h, sh := s.holder("h"), s.find("q").t.Shards[0]
+		s.whileUnsynced(hold, h, s.get("moving", h).lease, func() {
+			if _, err := s.v.Purge(t.Context(), "/", "q", ""); err != nil {
+				t.Error(err)
+			}
+		}, func() {
+			if n, err := s.store.Live(sh); n != 0 || err != nil {
+				t.Errorf("%d messages are left before the sync, %v", n, err)
+			}
+		})
+	})
+}
+
+// The trim has passed the low priority while it seemed empty, and its message is readable since.
+func TestAHighPriorityGivesNoWayToTheBytesOfALowOneThatATrimHasPassed(t *testing.T) {
+	t.Parallel()
+	for limit, want := range map[int][]string{12: {"high 1", "high 2"}, 11: {"high 2"}} {
+		s := newStand(t)
+		s.declare("q", "x-queue-type", "quorum", "x-max-length-bytes", limit)
+		to := s.find("q").t
+		s.check(s.publishWithPriority(to, 1, "the low one"))
+		s.check(s.publishWithPriority(to, 9, "high 1"))
+		s.check(s.publishWithPriority(to, 9, "high 2"))
+		q, err := s.v.lockQueue(t.Context(), to)
+		s.check(err)
+		var d demand
+		for _, part := range q.dropOrder() {
+			sh := q.parts[part].shard
+			if n, _ := s.store.Live(sh); n == 1 {
+				d.trimmed = append(d.trimmed, trimmedShard{sh, 0})
+			} else if n == 2 {
+				d.asOf, d.trimBelow = s.clock.Load(), 2
+				s.check(q.takeDead(t.Context(), part, d))
+			}
+		}
+		q.taking.pass()
+		s.expectAll("q", want...)
+	}
 }
 
 func TestAHighPriorityGivesNoWayToALowOneThatIsNotSynced(t *testing.T) {
