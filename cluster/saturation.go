@@ -2,26 +2,38 @@ package cluster
 
 import "time"
 
-// saturation adds up the time for which a sender's windows hold back large chunks. Small chunks do
-// not count, because they wait on purpose, to share a sync. The sender's lock guards it.
+// A sender with any load has chunks in flight all the time, and more load makes them larger. So its
+// time counts by how full they are (docs/decisions/0214-busy-time-leaves-out-small-syncs.md).
+
+// busyChunks is the fewest full chunks in flight that count as a full load. Fewer leave the nodes
+// idle in turns, and a lone publisher's chunk of chunkMax bytes must stay below the alert.
+const busyChunks = 6
+
+// saturation adds up a sender's time, weighted by its load. The sender's lock guards it.
 type saturation struct {
-	since time.Time // zero while nothing is held back
+	since time.Time
+	load  float64 // since then
 	total time.Duration
 }
 
 // noteSaturation is called when the sender has sent all that it may.
 func (o *sender) noteSaturation(now time.Time) {
 	s := &o.saturation
-	if !s.since.IsZero() {
-		s.total += now.Sub(s.since)
-	}
-	s.since = time.Time{}
-	if o.quick.bytes >= smallBytes || o.bulk.bytes >= smallBytes {
-		s.since = now
-	}
+	s.total += time.Duration(s.load * float64(now.Sub(s.since)))
+	s.since, s.load = now, o.load()
 }
 
-// saturatedFor returns how long large chunks have been held back in all.
+// load returns how near the sender is to its limit, from 0 to 1. It is at the limit while a window
+// holds back a large chunk. Small chunks wait on purpose, to share a sync.
+func (o *sender) load() float64 {
+	if o.quick.bytes >= smallBytes || o.bulk.bytes >= smallBytes {
+		return 1
+	}
+	chunks := max(len(o.inFlight)+len(o.bodies.shipments), busyChunks)
+	return min(1, float64(o.flightBytes+o.bodies.bytes)/float64(chunks*chunkBytes))
+}
+
+// saturatedFor returns the weighted time so far.
 func (o *sender) saturatedFor() time.Duration {
 	o.mu.Lock()
 	defer o.mu.Unlock()

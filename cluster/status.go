@@ -118,7 +118,7 @@ type Figures struct {
 	ClockOffset time.Duration // of this machine's clock from the majority's
 	SlowSync    time.Duration // the longest that this node has lately waited for its disk
 	Refused     int64         // chunks that did not count: repeats, disorder, epochs that are over
-	Saturated   time.Duration // for how long large chunks have waited for room in a window
+	Saturated   time.Duration // the time so far, weighted by how near the sender was to its limit
 
 	BodyBytes     int64 // kept on this node
 	BodiesSent    int64
