@@ -186,7 +186,7 @@ func (s *Store) writeFile(path string, write func(f vfs.File) error) error {
 	if err != nil {
 		return err
 	}
-	if err = write(f); err == nil {
+	if err = write(writebackFile{f}); err == nil {
 		err = f.Sync()
 	}
 	if closeErr := f.Close(); err == nil {

@@ -13,6 +13,12 @@ func (o osFile) Prefetch(off, size int64) {
 	unix.Fadvise(int(o.f.Fd()), off, size, unix.FADV_WILLNEED) // a hint
 }
 
+// StartWriteback starts writing to the disk and does not wait for it. Only the flags that wait
+// would take a write error away from the next Sync.
+func (o osFile) StartWriteback(off, size int64) {
+	unix.SyncFileRange(int(o.f.Fd()), off, size, unix.SYNC_FILE_RANGE_WRITE) // a hint
+}
+
 // Sync calls fdatasync, which keeps the size. The times of access and change, which fsync keeps
 // too, are not worth a second write to the journal.
 func (o osFile) Sync() error {
