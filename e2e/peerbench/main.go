@@ -49,8 +49,8 @@ var comparisons = []comparison{
 	{"amqp10", "amqp10", beside(1, one(harness.LaunchRabbitMQ)), []string{"-producers", "1,2", "-consumers", "1,2", "-steady", "0", "-latency-target", "0"}},
 	{"exchanges", "amqp", beside(1, one(harness.LaunchRabbitMQ)), []string{"-exchange", "fanout,topic,headers", "-steady", "0", "-latency-target", "0"}},
 	{"features", "amqp", beside(1, one(harness.LaunchRabbitMQ)), []string{"-feature", "limits,dead-letter,priority", "-steady", "0", "-latency-target", "0"}},
-	{"kafka", "kafka", beside(1, one(harness.LaunchKafka)), kafkaLoads("3")},
-	{"kafka-synced", "kafka", beside(1, named("Kafka, synced", one(harness.LaunchKafka, synced))), kafkaLoads("3")},
+	{"kafka", "kafka", beside(1, one(harness.LaunchKafka, deletesAtOnce)), kafkaLoads("3")},
+	{"kafka-synced", "kafka", beside(1, named("Kafka, synced", one(harness.LaunchKafka, deletesAtOnce, synced))), kafkaLoads("3")},
 	{"amqp-tls", "amqp", withTLS(rabbitMQWithTLS), []string{"-target", "10", "-steady", "0", "-latency-target", "0"}},
 	{"kafka-tls", "kafka", withTLS(kafkaWithTLS), kafkaLoads("3", "-steady", "0")},
 	{"permissions", "amqp", limitedAndGuest, []string{"-target", "0.97", "-steady", "0", "-latency-target", "0"}},
@@ -62,14 +62,18 @@ var comparisons = []comparison{
 		"amqp-cluster", "amqp", beside(3, named("RabbitMQ, quorum queues", several(harness.LaunchRabbitMQCluster))),
 		slices.Concat([]string{"-producers", "1,2,4", "-consumers", "1,2,4", "-queues", "0", "-queue-type", "quorum"}, clusterTargets),
 	},
-	{"kafka-cluster", "kafka", beside(3, several(harness.LaunchKafkaCluster)), kafkaClusterLoads},
-	{"kafka-cluster-synced", "kafka", beside(3, named("Kafka, synced", several(harness.LaunchKafkaCluster, synced))), kafkaClusterLoads},
+	{"kafka-cluster", "kafka", beside(3, several(harness.LaunchKafkaCluster, deletesAtOnce)), kafkaClusterLoads},
+	{"kafka-cluster-synced", "kafka", beside(3, named("Kafka, synced", several(harness.LaunchKafkaCluster, deletesAtOnce, synced))), kafkaClusterLoads},
 	// Ours alone: acknowledged by the one node, read at each.
 	{"lag", "lag", beside(3, nil), []string{"-producers", "2"}},
 }
 
 // synced gives Kafka the promise that Polylog makes: nothing is acknowledged that is not on the disk.
 const synced = "log.flush.interval.messages=1"
+
+// deletesAtOnce has Kafka remove the files of a round's topic when that round ends. By default it
+// does so a minute later, and then holds up the disk in a round of Polylog.
+const deletesAtOnce = "log.segment.delete.delay.ms=0"
 
 // kafkaLoads are those beside Kafka. A virtual machine for Java is fast when it has compiled what it runs, which takes it some ten seconds of load.
 func kafkaLoads(warmup string, more ...string) []string {

@@ -47,7 +47,7 @@ func kafkaWithTLS(t *harness.TLS) (*contestant, error) {
 	if err := errors.Join(keyErr, certErr, os.WriteFile(store, append(key, cert...), 0o600)); err != nil {
 		return nil, err
 	}
-	p, err := harness.LaunchKafka("ssl.keystore.type=PEM", "ssl.keystore.location="+store,
+	p, err := harness.LaunchKafka(deletesAtOnce, "ssl.keystore.type=PEM", "ssl.keystore.location="+store,
 		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SSL:SSL")
 	if err != nil {
 		return nil, err
