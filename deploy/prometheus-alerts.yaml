@@ -58,6 +58,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is busy {{ $labels.stage }} for {{ $value | humanizePercentage }} of the time."
           description: More nodes do not help. docs/sizing.md says what does for each stage, and how to split vhosts over clusters.
+      - alert: PolylogNearItsProcessorLimit
+        # Other programs have the first two metrics as well.
+        expr: rate(process_cpu_seconds_total[5m]) / go_sched_gomaxprocs_threads > 0.7 and polylog_ready
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its cores."
+          description: Give it more cores, or spread the clients over more nodes. See docs/sizing.md.
       - alert: PolylogClientsWaitForMemory
         expr: polylog_memory_waiting > 0
         for: 5m
