@@ -374,13 +374,11 @@ func TestLostPublisherOnAFullDiskGivesBackWhatItHeld(t *testing.T) {
 		}
 	}
 	// Clients agree on heartbeats in whole seconds, and on a busy machine the shortest interval
-	// could pass before this test has come so far. So the test makes the pulse of the broker faster
-	// only now.
+	// could pass before this test has come so far. So the test adds a faster pulse only now.
 	b.server.roster.Each(func(c *connection) {
-		c.pulse.mu.Lock()
-		defer c.pulse.mu.Unlock()
-		c.pulse.every = 10 * time.Millisecond
-		c.pulse.timer.Reset(c.pulse.every)
+		if c.pulse != nil {
+			t.Cleanup(c.startPulse(20 * time.Millisecond).Stop)
+		}
 	})
 	r.sock.Close()
 	b.ready("orders", 3)

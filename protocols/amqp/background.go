@@ -24,7 +24,7 @@ func (ch *channel) perform(id wire.MethodID, noWait bool, method func() (wire.Me
 		if err == nil {
 			ch.write(ok)
 		} else {
-			ch.c.post(ch.finishBackground)
+			ch.c.Post(ch.finishBackground)
 		}
 		outcome <- explainIf(err, id)
 	}()

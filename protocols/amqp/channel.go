@@ -196,7 +196,7 @@ func (ch *channel) release(why queue.Why) {
 	}
 	ch.takeTx()
 	ch.c.countReceived()
-	if err := ch.holder.Close(ch.c.waits, why); err != nil {
+	if err := ch.holder.Close(ch.c.Waits, why); err != nil {
 		ch.c.s.o.log.Warnf("connection %s: messages of channel %d go back later: %v", ch.c.name, ch.id, err)
 	}
 	ch.holder = nil
@@ -212,7 +212,7 @@ func (ch *channel) forget() {
 
 // expired is told by the queue that a message was held longer than its consumer timeout, and went back.
 func (ch *channel) expired(q *queue.Queue, from *queue.Consumer) {
-	ch.c.post(func() error {
+	ch.c.Post(func() error {
 		if ch.closing || ch.c.channels[ch.id] != ch {
 			return nil
 		}

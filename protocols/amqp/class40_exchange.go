@@ -50,9 +50,9 @@ func (ch *channel) declareExchange(m *wire.ExchangeDeclare) error {
 	}
 	return ch.perform(wire.ExchangeDeclareID, m.NoWait, func() (wire.Method, error) {
 		if m.Passive {
-			return &wire.ExchangeDeclareOk{}, c.s.o.Router.Check(c.waits, c.vhost, d.Name)
+			return &wire.ExchangeDeclareOk{}, c.s.o.Router.Check(c.Waits, c.vhost, d.Name)
 		}
-		return &wire.ExchangeDeclareOk{}, c.s.o.Router.Declare(c.waits, d)
+		return &wire.ExchangeDeclareOk{}, c.s.o.Router.Declare(c.Waits, d)
 	})
 }
 
@@ -66,7 +66,7 @@ func (ch *channel) deleteExchange(m *wire.ExchangeDelete) error {
 		return err
 	}
 	return ch.perform(wire.ExchangeDeleteID, m.NoWait, func() (wire.Method, error) {
-		return &wire.ExchangeDeleteOk{}, c.s.o.Router.Delete(c.waits, c.vhost, name, m.IfUnused)
+		return &wire.ExchangeDeleteOk{}, c.s.o.Router.Delete(c.Waits, c.vhost, name, m.IfUnused)
 	})
 }
 
@@ -93,10 +93,10 @@ func (ch *channel) changeBinding(change bindingChange, b exchange.Binding, argum
 		return err
 	}
 	b.Namespace, b.Arguments = ch.c.vhost, b.Arguments.Clone()
-	if err := ch.c.s.o.Router.AllowBinding(ch.c.waits, ch.c.rights(), b); err != nil {
+	if err := ch.c.s.o.Router.AllowBinding(ch.c.Waits, ch.c.rights(), b); err != nil {
 		return err
 	}
 	return ch.perform(change.id, change.noWait, func() (wire.Method, error) {
-		return change.reply, change.apply(ch.c.waits, b)
+		return change.reply, change.apply(ch.c.Waits, b)
 	})
 }

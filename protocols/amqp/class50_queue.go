@@ -117,7 +117,7 @@ func (ch *channel) declare(m *wire.QueueDeclare) error {
 	c.hasOwn = c.hasOwn || m.Exclusive && !m.Passive
 	ch.lastQueue = d.Name // a failure closes the channel
 	return ch.perform(wire.QueueDeclareID, m.NoWait, func() (wire.Method, error) {
-		st, err := c.s.o.Queues.Declare(c.waits, d)
+		st, err := c.s.o.Queues.Declare(c.Waits, d)
 		return &wire.QueueDeclareOk{
 			Queue: []byte(st.Name), MessageCount: clamp(st.Ready), ConsumerCount: clamp(st.Consumers),
 		}, err
@@ -136,7 +136,7 @@ func (ch *channel) purge(m *wire.QueuePurge) error {
 		return err
 	}
 	return ch.perform(wire.QueuePurgeID, m.NoWait, func() (wire.Method, error) {
-		n, err := ch.c.s.o.Queues.Purge(ch.c.waits, ch.c.vhost, name, ch.c.owner)
+		n, err := ch.c.s.o.Queues.Purge(ch.c.Waits, ch.c.vhost, name, ch.c.owner)
 		return &wire.QueuePurgeOk{MessageCount: clamp(n)}, err
 	})
 }
@@ -150,7 +150,7 @@ func (ch *channel) deleteQueue(m *wire.QueueDelete) error {
 		return err
 	}
 	return ch.perform(wire.QueueDeleteID, m.NoWait, func() (wire.Method, error) {
-		n, err := ch.c.s.o.Queues.Delete(ch.c.waits, ch.c.vhost, name, ch.c.owner, m.IfUnused, m.IfEmpty)
+		n, err := ch.c.s.o.Queues.Delete(ch.c.Waits, ch.c.vhost, name, ch.c.owner, m.IfUnused, m.IfEmpty)
 		return &wire.QueueDeleteOk{MessageCount: clamp(n)}, err
 	})
 }

@@ -57,7 +57,7 @@ func (ch *channel) consume(m *wire.BasicConsume) error {
 	if to.origin.Streamed = q.Streams(args); to.origin.Streamed && to.limit == 0 && !m.NoAck {
 		return raise(wire.PreconditionFailed, "consumer prefetch count is not set for stream queue '%s' in vhost '%s'", name, c.vhost)
 	}
-	of, err := q.Consume(c.waits, queue.Subscription{
+	of, err := q.Consume(c.Waits, queue.Subscription{
 		Holder: ch.holder, NoAck: m.NoAck, Exclusive: m.Exclusive, Arguments: args.Clone(), Sink: to, Preclaim: true,
 	})
 	if err != nil {
@@ -123,7 +123,7 @@ func (ch *channel) get(m *wire.BasicGet) error {
 		return err
 	}
 	var g got
-	left, ok, err := q.Get(c.waits, ch.holder, m.NoAck, func(d *queue.Delivery) {
+	left, ok, err := q.Get(c.Waits, ch.holder, m.NoAck, func(d *queue.Delivery) {
 		ch.out.Lock() // guards the converter
 		defer ch.out.Unlock()
 		ch.convert(d, originOf(q))

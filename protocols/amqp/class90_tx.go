@@ -6,6 +6,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
+	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
@@ -136,15 +137,15 @@ func (ch *channel) commitTx(tx *transaction) error {
 // storeTx commits a routed transaction. A full disk blocks it, as it blocks any publisher.
 func (ch *channel) storeTx(tx *transaction, messages *publish.Gathering) error {
 	c, acks, rejects := ch.c, tx.leases(acknowledged), tx.leases(rejected)
-	err := ch.holder.Commit(c.waits, acks, rejects, messages)
+	err := ch.holder.Commit(c.Waits, acks, rejects, messages)
 	if !is[*logstore.DiskFullError](err) {
 		return err
 	}
 	c.s.o.log.Warnf("connection %s: a transaction waits: %v", c.name, err)
 	c.block("low on disk")
 	defer c.unblock()
-	for is[*logstore.DiskFullError](err) && c.pause(retryEvery) {
-		err = ch.holder.Commit(c.waits, acks, rejects, messages)
+	for is[*logstore.DiskFullError](err) && c.Pause(amqpconn.RetryEvery) {
+		err = ch.holder.Commit(c.Waits, acks, rejects, messages)
 	}
 	return err
 }
@@ -161,7 +162,7 @@ func (c *connection) routeTx(tx *transaction) (*routedTx, error) {
 	r, router, now := &routedTx{}, c.s.o.Router, c.s.o.Now().UnixMilli()
 	r.messages.Log, r.messages.Gate = c.s.o.Store, router.Gate()
 	if tx.bytes > 0 && c.s.o.Store.IsFollowing() {
-		if err := router.CatchUp(c.waits); err != nil {
+		if err := router.CatchUp(c.Waits); err != nil {
 			return nil, err
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/logstore/timing"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
+	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
 	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
@@ -24,19 +25,18 @@ import (
 
 // connection is one client. Its reader, the goroutine of Handle, owns all fields but those that say otherwise.
 type connection struct {
+	amqpconn.Conn
+
 	s    *Server
 	sock net.Conn
 	name string // the two addresses, and what the client calls itself; for people
 	// owner names the connection among all there ever were on all nodes: exclusive queues belong to it.
 	owner string
-	// waits is what calls of the views wait within. It ends when the connection is cut off while there is no majority of the cluster.
-	waits    context.Context
-	endWaits context.CancelFunc
 
 	in     *stream.Reader // below frames
 	frames *wire.Reader
 	out    *stream.Writer
-	pulse  *pulse
+	pulse  *amqpconn.Pulse
 	// arrived is the time of the last read. The frame that is being handled became complete then.
 	arrived timing.Instant
 
@@ -80,13 +80,8 @@ type connection struct {
 	getting   *budget.Account // of the answer to basic.get, until the writer has it
 	blocked   blockage
 
-	gone    chan struct{} // closed when nothing is worth waiting for any more: the client is gone, or was cut off
-	goneOne sync.Once
-
-	mu      sync.Mutex // guards what follows
-	events  []func() error
-	silence time.Duration // after which the client counts as dead; 0: never
-	starved []*consumer   // refused for lack of room in the writer
+	mu      sync.Mutex  // guards starved, and what changes through show
+	starved []*consumer // refused for lack of room in the writer
 }
 
 // capabilities are what the client announced that it understands.
@@ -98,11 +93,11 @@ type capabilities struct {
 
 func newConnection(s *Server, sock net.Conn) *connection {
 	c := &connection{
-		s: s, sock: sock, name: fmt.Sprintf("%v -> %v", sock.RemoteAddr(), sock.LocalAddr()), channels: map[uint16]*channel{}, gone: make(chan struct{}),
+		s: s, sock: sock, name: fmt.Sprintf("%v -> %v", sock.RemoteAddr(), sock.LocalAddr()), channels: map[uint16]*channel{},
 		frameMax: frameMaxBeforeTune,
 	}
 	c.owner = fmt.Sprintf("%s/%d %s #%d", s.o.Node, s.o.Epoch, c.name, s.serial.Add(1))
-	c.waits, c.endWaits = context.WithCancel(context.Background())
+	c.Init(sock, s.o.Store)
 	c.in = stream.NewReader((*socketReader)(c), 0)
 	c.frames = wire.NewReader(c.in, c.frameMax)
 	c.publisher.init(c)
@@ -110,98 +105,20 @@ func newConnection(s *Server, sock net.Conn) *connection {
 	return c
 }
 
-// post leaves something for the reader to do, and wakes it. An error ends the connection or is the client's to know, as if a frame had caused it. Any goroutine may call it; it does not
-// block.
-func (c *connection) post(f func() error) {
-	c.mu.Lock()
-	c.events = append(c.events, f)
-	c.sock.SetReadDeadline(time.Unix(1, 0)) // it fails on a closed socket only, whose reader is awake
-	c.mu.Unlock()
-}
-
-// cut ends the connection without a word. Any goroutine may call it.
-func (c *connection) cut() {
-	c.giveUp()
-	c.sock.Close()
-	go c.watchMajority()
-}
-
-// watchMajority lets nobody wait any more for the outcome of a transaction that is on its way, should there be no majority of the cluster before the connection
-// has ended.
-func (c *connection) watchMajority() {
-	t := time.NewTicker(retryEvery)
-	defer t.Stop()
-	for c.s.o.Store.Available() == nil {
-		select {
-		case <-t.C:
-		case <-c.waits.Done():
-			return
-		}
-	}
-	c.endWaits()
-}
-
-// giveUp ends all waiting for room on the disk, or for a majority of the cluster.
-func (c *connection) giveUp() { c.goneOne.Do(func() { close(c.gone) }) }
-
 // socketReader reads from the connection's socket for as long as nothing else is to be done.
 type socketReader connection
-
-// countedWrites is a socket whose written bytes are counted.
-type countedWrites struct {
-	net.Conn
-	ofAll, ofOne *atomic.Int64
-}
-
-func (w countedWrites) Write(p []byte) (int, error) {
-	n, err := w.Conn.Write(p)
-	w.ofAll.Add(int64(n))
-	w.ofOne.Add(int64(n))
-	return n, err
-}
-
-// errEvents means that somebody has left something for the reader.
-var errEvents = errors.New("there is something else to do")
 
 func (r *socketReader) Read(p []byte) (int, error) {
 	c := (*connection)(r)
 	c.flushInflow()
-	c.mu.Lock()
-	if len(c.events) > 0 {
-		c.mu.Unlock()
-		return 0, errEvents
-	}
-	if c.silence > 0 {
-		c.sock.SetReadDeadline(time.Now().Add(c.silence)) // the read fails too
-	}
-	c.mu.Unlock()
-	c.receiving.BeginIO()
-	n, err := c.sock.Read(p)
-	c.receiving.EndIO(n)
+	n, err := c.Receive(p, c.receiving)
 	if n > 0 {
 		c.arrived = timing.Now()
 		c.s.counts.bytesRead.Add(int64(n))
 		c.listed.BytesRead.Add(int64(n))
-		c.out.Alive(2 * c.heartbeat) // a client behind a slow handler sends, but does not read
-	}
-	if errors.Is(err, os.ErrDeadlineExceeded) {
-		c.mu.Lock()
-		if len(c.events) > 0 {
-			err = errEvents
-		}
-		c.mu.Unlock()
+		c.noteAlive() // a client behind a slow handler sends, but does not read
 	}
 	return n, err
-}
-
-// setSilence sets after which time without a byte the client counts as dead.
-func (c *connection) setSilence(d time.Duration) {
-	c.mu.Lock()
-	c.silence = d
-	if d == 0 && len(c.events) == 0 {
-		c.sock.SetReadDeadline(time.Time{}) // the read fails too
-	}
-	c.mu.Unlock()
 }
 
 // errClosed means that the client was told goodbye, and there is nothing more to say.
@@ -209,8 +126,8 @@ var errClosed = errors.New("the connection was closed in order")
 
 // run serves the connection until it ends.
 func (c *connection) run() {
-	defer c.endWaits()
-	counted := countedWrites{c.sock, &c.s.counts.bytesWritten, &c.listed.BytesWritten}
+	defer c.EndWaits()
+	counted := c.CountingWrites(&c.s.counts.bytesWritten, &c.listed.BytesWritten)
 	c.out = stream.NewWriter(counted, c.s.limits.WriteBytes, c.s.limits.WriteTimeout, c.drained)
 	c.openAccounts()
 	err := c.handshake()
@@ -220,7 +137,7 @@ func (c *connection) run() {
 	}
 	defer c.sock.Close()
 	if err == nil {
-		c.setSilence(2 * c.heartbeat)
+		c.SetSilence(2 * c.heartbeat)
 		err = c.serve()
 		c.flushInflow()
 		c.s.o.Clients.Remove(&c.listed)
@@ -240,11 +157,11 @@ func (c *connection) run() {
 	case c.out.Err() != nil: // closeSocket says it
 	case errors.Is(err, os.ErrDeadlineExceeded) && c.opened:
 		c.s.counts.heartbeatsMissed.Add(1)
-		c.s.o.Logf("connection %s: closed, nothing came from the client for %v, two heartbeats", c.name, c.silence)
+		c.s.o.Logf("connection %s: closed, nothing came from the client for %v, two heartbeats", c.name, 2*c.heartbeat)
 	case errors.Is(err, io.EOF) && !c.opened: // a port scan, a health check
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		c.s.o.Logf("connection %s: closed, it was not opened within %v", c.name, c.s.limits.HandshakeTimeout)
-	case errors.Is(err, errEvents): // the broker shuts down, and the client is not in yet
+	case errors.Is(err, amqpconn.ErrEvents): // the broker shuts down, and the client is not in yet
 	case errors.Is(err, errLogged):
 	case errors.Is(err, errRefused):
 		c.s.o.log.Warnf("connection %s: %v", c.name, err)
@@ -281,10 +198,8 @@ func (c *connection) closeSocket(err error) {
 
 // linger reads until the client closes, for at most lingerMax.
 func (c *connection) linger() {
-	select {
-	case <-c.gone:
+	if c.IsGone() {
 		return
-	default:
 	}
 	c.sock.SetReadDeadline(time.Now().Add(lingerMax)) // the read fails too
 	var b [4096]byte
@@ -304,8 +219,8 @@ func (c *connection) serve() error {
 		f, err := c.frames.Next()
 		if err == nil {
 			err = c.take(f)
-		} else if errors.Is(err, errEvents) {
-			err = c.runEvents()
+		} else if errors.Is(err, amqpconn.ErrEvents) {
+			err = c.RunEvents()
 		}
 		if err == nil && len(c.overQuota) > 0 {
 			err = c.awaitQuota()
@@ -318,23 +233,6 @@ func (c *connection) serve() error {
 			return err
 		}
 	}
-}
-
-// runEvents does what others left for the reader.
-func (c *connection) runEvents() error {
-	c.mu.Lock()
-	events := c.events
-	c.events = nil
-	if c.silence == 0 {
-		c.sock.SetReadDeadline(time.Time{}) // the read fails too
-	}
-	c.mu.Unlock()
-	for _, f := range events {
-		if err := f(); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // take acts on one frame. The error ends the connection.

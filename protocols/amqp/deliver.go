@@ -69,7 +69,7 @@ func (c *consumer) Reserve(n int) int {
 
 // cancel ends the consumer at its queue in the given way, and logs a failure.
 func (c *consumer) cancel(how func(*queue.Consumer, context.Context) error) error {
-	err := how(c.queue.Load(), c.ch.c.waits)
+	err := how(c.queue.Load(), c.ch.c.Waits)
 	if err != nil {
 		c.ch.c.s.o.Logf("connection %s: cancelling consumer '%s': %v", c.ch.c.name, c.tag, err)
 	}
@@ -136,7 +136,7 @@ func (ch *channel) convert(d *queue.Delivery, o message.Origin) {
 // Failed closes the channel, because basic.cancel cannot carry a reason.
 func (c *consumer) Failed(err error) {
 	ch := c.ch
-	ch.c.post(func() error {
+	ch.c.Post(func() error {
 		if ch.consumers[string(c.tag)] != c {
 			return nil
 		}
@@ -147,7 +147,7 @@ func (c *consumer) Failed(err error) {
 // Cancelled tells the client that its queue was deleted, if it understands that.
 func (c *consumer) Cancelled(string) {
 	ch := c.ch
-	ch.c.post(func() error {
+	ch.c.Post(func() error {
 		tag := string(c.tag)
 		if ch.consumers[tag] != c {
 			return nil

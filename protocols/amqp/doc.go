@@ -20,7 +20,7 @@
 //	publisher   (publisher.go)   commits what was published, in one transaction whatever has gathered meanwhile, and confirms it; from the first publish on
 //	settler     (settler.go)     hands acknowledgements to the queues, likewise in groups; from the first acknowledgement on
 //
-// and the queues' own goroutines call it to deliver (deliver.go). What others have to tell the reader they leave with connection.post.
+// and the queues' own goroutines call it to deliver (deliver.go). What others have to tell the reader they leave with Post.
 //
 // Locks, in the order in which they are taken: channel.out (what is written for a channel, and in which order), ledger.mu (delivery tags and credit), then the
 // writer's own. The reader holds none of them while it calls a queue.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
+	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
@@ -31,12 +32,9 @@ func (c *connection) sayGoodbye(e *exception) {
 	}
 	deadline := time.Now().Add(c.s.limits.CloseTimeout)
 	for {
-		c.mu.Lock()
-		c.events, c.silence = nil, 0     // what others have to tell is no news any more
-		c.sock.SetReadDeadline(deadline) // the read fails too
-		c.mu.Unlock()
+		c.IgnoreEvents(deadline)
 		f, err := c.frames.Next()
-		if errors.Is(err, errEvents) {
+		if errors.Is(err, amqpconn.ErrEvents) {
 			continue
 		}
 		if err != nil {
@@ -70,9 +68,7 @@ func (c *connection) takeDown(why queue.Why) {
 		ch.silence()
 	}
 	c.cancelConsumers(slices.Collect(maps.Values(c.channels))...)
-	if c.pulse != nil {
-		c.pulse.stop()
-	}
+	c.pulse.Stop()
 	c.settler.finish()
 	unsynced := false
 	for _, ch := range c.channels {
@@ -81,13 +77,13 @@ func (c *connection) takeDown(why queue.Why) {
 	}
 	// After what the channels held has gone back: on a full disk this takes long, and what has gone back can make room.
 	if why == queue.ConnectionLost {
-		c.giveUp()
+		c.GiveUp()
 	}
 	if err := c.publisher.finish(); err != nil {
 		c.s.o.log.Warnf("connection %s: messages published at the end, which were not confirmed, are lost: %v", c.name, err)
 	}
 	if c.hasOwn {
-		if err := c.s.o.Queues.OwnerGone(c.waits, c.owner); err != nil {
+		if err := c.s.o.Queues.OwnerGone(c.Waits, c.owner); err != nil {
 			c.s.o.log.Warnf("connection %s: its exclusive queues could not be deleted: %v", c.name, err)
 		}
 	}

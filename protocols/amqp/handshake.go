@@ -170,7 +170,7 @@ func (c *connection) tune() error {
 	c.frames.SetMax(c.frameMax + wire.FrameOverhead)
 	heartbeat := time.Duration(ok.Heartbeat) * time.Second
 	if heartbeat > 0 {
-		c.pulse = newPulse(c, heartbeat)
+		c.pulse = c.startPulse(heartbeat)
 	}
 	c.heartbeat = heartbeat
 	return nil

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
@@ -57,7 +58,7 @@ func (l *ledger) stop(on bool, available func() error) (err error) {
 			if err = available(); err != nil {
 				return
 			}
-			waitFor(&l.calm, retryEvery)
+			waitFor(&l.calm, amqpconn.RetryEvery)
 		}
 	})
 	return err

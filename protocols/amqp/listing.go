@@ -20,11 +20,11 @@ func (c *connection) register() error {
 }
 
 func (c *connection) closeForOperator(reason string) {
-	c.post(func() error { return raise(wire.ConnectionForced, "%s", reason) })
+	c.Post(func() error { return raise(wire.ConnectionForced, "%s", reason) })
 	// The reader may be waiting for room on the disk, or for a client that does not read.
 	time.AfterFunc(2*c.s.limits.CloseTimeout, func() {
-		if c.waits.Err() == nil {
-			c.cut()
+		if c.Waits.Err() == nil {
+			c.Cut()
 		}
 	})
 }

@@ -1,17 +1,12 @@
 package amqp
 
 import (
-	"net"
 	"sync"
-	"time"
 
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
-
-// blockedAfter is how long a publisher waits for memory before it gets connection.blocked.
-const blockedAfter = time.Second
 
 // converterKept is the size of a delivery up to which a channel reuses its converter.
 const converterKept = 1 << 20
@@ -19,13 +14,13 @@ const converterKept = 1 << 20
 // openAccounts makes the connection count what it holds in the broker's memory budget.
 func (c *connection) openAccounts() {
 	b := c.s.o.Store.Memory()
-	c.receiving = b.Account(budget.Incoming, func() { c.post(c.evict) })
+	c.receiving = b.Account(budget.Incoming, func() { c.Post(c.evict) })
 	c.getting = b.Account(budget.Outgoing, nil)
 	c.publisher.storing = b.Account(budget.Incoming, nil)
 	c.publisher.keeping = b.Account(budget.Spare, nil)
 	c.out.Charge(b.Account(budget.Outgoing, func() {
 		c.s.o.log.Warnf("connection %s: closed: %v", c.name, budget.ErrEvicted)
-		c.cut()
+		c.Cut()
 	}))
 }
 
@@ -80,30 +75,8 @@ func (ch *channel) chargeTx() error {
 
 // awaitMemory stops reading until the budget has granted what the connection has received.
 func (c *connection) awaitMemory() error {
-	if c.receiving.TrySet(c.received()) {
-		return nil
-	}
-	granted := make(chan bool)
-	go func(bytes int) { granted <- c.receiving.Await(bytes, c.gone) }(c.received())
-	tick := time.NewTicker(blockedAfter)
-	defer tick.Stop()
-	for told := false; ; told = true {
-		select {
-		case ok := <-granted:
-			if told {
-				c.unblock()
-			}
-			if !ok {
-				return net.ErrClosed
-			}
-			return nil
-		case <-tick.C:
-			c.out.Alive(2 * c.heartbeat) // the client's heartbeats are not read meanwhile
-			if !told {
-				c.block("low on memory")
-			}
-		}
-	}
+	block := func() { c.block("low on memory") }
+	return c.AwaitMemory(c.receiving, c.received(), block, c.noteAlive, c.unblock)
 }
 
 // forgetDelivered drops the channel's pointers into the queue's read buffer after a delivery of so

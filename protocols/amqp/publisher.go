@@ -10,6 +10,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/logstore/timing"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
+	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
 )
@@ -214,7 +215,7 @@ func (p *publisher) run() {
 		}
 		p.c.s.counts.unroutable.Add(g.unroutable)
 		p.c.confirm(g.overflow.split(dues), err == nil, g.began)
-		if isOutOfTouch(err) && !p.c.isGone() {
+		if isOutOfTouch(err) && !p.c.IsGone() {
 			// Who has confirms knows, and may try again here or elsewhere. To others nothing was promised.
 			if len(dues) == 0 {
 				p.c.s.o.log.Warnf("connection %s: %d messages that were published without confirms may be lost: %v", p.c.name, g.count, err)
@@ -237,7 +238,7 @@ func (p *publisher) run() {
 	}
 	p.mu.Unlock()
 	if p.err != nil {
-		p.c.post(func() error { return explain(p.err) })
+		p.c.Post(func() error { return explain(p.err) })
 	}
 }
 
@@ -276,7 +277,7 @@ func (p *publisher) commit(g *gathering, txn logstore.Txn) error {
 			p.c.s.o.log.Warnf("connection %s: publishing waits: %v", p.c.name, err)
 			p.c.block(reason)
 		}
-		if !p.c.pause(retryEvery) {
+		if !p.c.Pause(amqpconn.RetryEvery) {
 			return err
 		}
 	}
@@ -292,31 +293,6 @@ func (p *publisher) wait(reason string, err error) {
 		p.idle.Broadcast()
 	}
 	p.mu.Unlock()
-}
-
-// retryEvery is how often what the disk has no room for, or no majority takes, is tried again.
-const retryEvery = 100 * time.Millisecond
-
-// pause waits, and reports false if the connection ends meanwhile.
-func (c *connection) pause(d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-c.gone:
-		return false
-	}
-}
-
-// isGone reports whether nothing is worth waiting for any more.
-func (c *connection) isGone() bool {
-	select {
-	case <-c.gone:
-		return true
-	default:
-		return false
-	}
 }
 
 // confirm tells publishers that their messages are safe, or that they are not. All lower sequence numbers of a channel are answered already, so one answer with

@@ -2,7 +2,6 @@ package amqp
 
 import (
 	"net"
-	"time"
 
 	"github.com/polylog-broker/polylog/viewlayer/quota"
 )
@@ -20,13 +19,11 @@ func (c *connection) charge(kind quota.Kind, bytes int) {
 // awaitQuota waits until what was charged fits the quota.
 func (c *connection) awaitQuota() error {
 	for pause := c.meter.Pause(c.overQuota...); pause > 0; pause = c.meter.Pause(c.overQuota...) {
-		select {
-		case <-time.After(min(pause, quota.Step)):
-		case <-c.gone:
+		if !c.Pause(min(pause, quota.Step)) {
 			return net.ErrClosed
 		}
-		c.out.Alive(2 * c.heartbeat) // the client's heartbeats are not read meanwhile
-		if err := c.runEvents(); err != nil {
+		c.noteAlive()
+		if err := c.RunEvents(); err != nil {
 			return err
 		}
 	}

@@ -29,7 +29,7 @@ func (ch *channel) declareReplyQueue(tag string, noAck bool) (string, error) {
 	c, name := ch.c, drawName(replyToName+".")
 	c.hasOwn = true
 	ch.replies = replyConsumer{tag, []byte(name)}
-	_, err := c.s.o.Queues.Declare(c.waits, queue.Declaration{
+	_, err := c.s.o.Queues.Declare(c.Waits, queue.Declaration{
 		Namespace: c.vhost, Name: name, Exclusive: true, AutoDelete: true, ServerNamed: true, Owner: c.owner,
 	})
 	return name, err
@@ -54,7 +54,7 @@ func isReplyName(name string) bool {
 // pseudo-queue to learn that it is served, and a reply-to to learn that the requester still waits.
 func (ch *channel) probeReplyName(m *wire.QueueDeclare) (err error) {
 	if c, name := ch.c, string(m.Queue); name != replyToName {
-		_, err = c.s.o.Queues.Declare(c.waits, queue.Declaration{Namespace: c.vhost, Name: name, Passive: true})
+		_, err = c.s.o.Queues.Declare(c.Waits, queue.Declaration{Namespace: c.vhost, Name: name, Passive: true})
 		if is[*queue.LockedError](err) {
 			err = nil
 		}

@@ -67,7 +67,7 @@ func (p *publisher) reroute(g *gathering, txn logstore.Txn) error {
 // are still due become basic.nack. The publisher's goroutine calls it.
 func (ch *channel) refuse(err error) {
 	ch.refused = true
-	ch.c.post(func() error {
+	ch.c.Post(func() error {
 		if ch.closing || ch.c.channels[ch.id] != ch {
 			return nil
 		}

@@ -76,5 +76,5 @@ func (s *Server) serve(sock net.Conn) (read []byte) {
 // without it. New connections are refused. It returns when all are gone; the error is the context's, if some had to be cut off.
 func (s *Server) Drain(ctx context.Context) error {
 	farewell := func() error { return &exception{code: wire.ConnectionForced, text: "the broker shuts down"} }
-	return s.roster.Drain(ctx, func(c *connection) { c.post(farewell) }, (*connection).cut)
+	return s.roster.Drain(ctx, func(c *connection) { c.Post(farewell) }, (*connection).Cut)
 }

@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
@@ -178,7 +179,7 @@ func (s *settler) run() {
 	}
 	s.mu.Unlock()
 	if s.err != nil {
-		s.c.post(func() error { return explain(s.err) })
+		s.c.Post(func() error { return explain(s.err) })
 	}
 }
 
@@ -224,7 +225,7 @@ func (s *settler) settle(b *batch, leases []queue.Lease) error {
 			}
 			return nil
 		}
-		if !is[*logstore.DiskFullError](err) && !is[*logstore.UnavailableError](err) || !s.c.pause(retryEvery) {
+		if !is[*logstore.DiskFullError](err) && !is[*logstore.UnavailableError](err) || !s.c.Pause(amqpconn.RetryEvery) {
 			return err
 		}
 	}
@@ -242,7 +243,7 @@ func (s *settler) flush() error {
 		if err := s.c.s.o.Store.Available(); err != nil {
 			return err
 		}
-		waitFor(&s.idle, retryEvery)
+		waitFor(&s.idle, amqpconn.RetryEvery)
 	}
 	return s.err
 }
@@ -260,6 +261,6 @@ func (s *settler) finish() {
 	s.work.Signal()
 	select {
 	case <-s.done:
-	case <-s.c.waits.Done(): // what it is at it ends alone
+	case <-s.c.Waits.Done(): // what it is at it ends alone
 	}
 }

@@ -7,11 +7,11 @@ import (
 	"net"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/logstore/timing"
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
+	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
 	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/quota"
@@ -19,15 +19,13 @@ import (
 
 // connection is one client. Its reader owns all fields but those that say otherwise.
 type connection struct {
+	amqpconn.Conn
+
 	srv  *Server
 	sock net.Conn
 	name string // for the log: the two addresses, and the client's own name
 	// owner is unique among all connections of all nodes. Exclusive queues belong to it.
 	owner string
-	// waits is the context for calls of the views. It ends when the connection is cut off while the
-	// cluster has no majority.
-	waits    context.Context
-	endWaits context.CancelFunc
 
 	early   []byte // was read before the connection was handed over
 	in      *stream.Reader
@@ -35,7 +33,7 @@ type connection struct {
 	inMax   uint32         // the largest frame that the client may send
 	decoder wire.Decoder
 	out     *stream.Writer
-	pulse   *pulse
+	pulse   *amqpconn.Pulse
 
 	frameMax   int    // the largest frame that the client is sent; fixed once the connection is open
 	channelMax uint16 // the highest number of a session
@@ -68,22 +66,17 @@ type connection struct {
 	receiving  *budget.Account // of unfinished and of the transactions
 	blocked    blockage
 
-	gone    chan struct{} // closed when the client is gone or was cut off
-	goneOne sync.Once
-
-	mu      sync.Mutex // guards what follows
-	events  []func() error
-	silence time.Duration // after which the client counts as dead; 0: never
+	mu sync.Mutex // guards what changes through show
 }
 
 func newConnection(s *Server, sock net.Conn, read []byte) *connection {
 	c := &connection{
 		srv: s, sock: sock, name: fmt.Sprintf("%v -> %v", sock.RemoteAddr(), sock.LocalAddr()), early: read,
 		arrived: timing.Now(),
-		inMax:   frameMaxBeforeOpen, sessions: map[uint16]*session{}, gone: make(chan struct{}),
+		inMax:   frameMaxBeforeOpen, sessions: map[uint16]*session{},
 	}
 	c.owner = fmt.Sprintf("%s/%d %s #%d (1.0)", s.o.Node, s.o.Epoch, c.name, s.serial.Add(1))
-	c.waits, c.endWaits = context.WithCancel(context.Background())
+	c.Init(sock, s.o.Store)
 	c.in = stream.NewReader((*socketReader)(c), max(frameMaxBeforeOpen, s.limits.FrameMax))
 	c.publisher.init(c)
 	return c
@@ -94,14 +87,14 @@ var errClosed = errors.New("the client has closed the connection")
 
 // run serves the connection until it ends.
 func (c *connection) run() {
-	defer c.endWaits()
+	defer c.EndWaits()
 	defer c.sock.Close()
-	counted := countedWrites{c.sock, &c.srv.counts.bytesWritten, &c.listed.BytesWritten}
+	counted := c.CountingWrites(&c.srv.counts.bytesWritten, &c.listed.BytesWritten)
 	c.out = stream.NewWriter(counted, c.srv.limits.WriteBytes, c.srv.limits.WriteTimeout, c.drained)
 	c.openAccounts()
 	err := c.handshake()
 	if err == nil {
-		c.setSilence(2 * c.srv.limits.Heartbeat)
+		c.SetSilence(2 * c.srv.limits.Heartbeat)
 		err = c.serve()
 		c.flushInflow()
 		c.srv.o.Clients.Remove(&c.listed)
@@ -120,7 +113,7 @@ func (c *connection) serve() error {
 		f, err := c.nextFrame(wire.FrameAMQP)
 		if err == nil {
 			err = c.take(f)
-		} else if errors.Is(err, errEvents) {
+		} else if errors.Is(err, amqpconn.ErrEvents) {
 			err = c.runEvents()
 		}
 		if err == nil && len(c.overQuota) > 0 {
@@ -139,7 +132,7 @@ type frame struct {
 	payload      []byte
 }
 
-// nextFrame returns the next frame that is no heartbeat. After errEvents it can be called again.
+// nextFrame returns the next frame that is no heartbeat. After ErrEvents it can be called again.
 func (c *connection) nextFrame(typ uint8) (f frame, err error) {
 	for {
 		b, err := c.in.Peek(wire.FrameHeaderSize)

@@ -100,10 +100,10 @@ func (to *consumer) subscribe(sel selection, copies bool) (err error) {
 	}
 	holder := to.s.holder()
 	if to.browses {
-		to.of, err = q.Browse(c.waits, to)
+		to.of, err = q.Browse(c.Waits, to)
 		return err
 	}
-	to.of, err = q.Consume(c.waits, queue.Subscription{Holder: holder, Arguments: args, Sink: to, Preclaim: true})
+	to.of, err = q.Consume(c.Waits, queue.Subscription{Holder: holder, Arguments: args, Sink: to, Preclaim: true})
 	return err
 }
 
@@ -132,7 +132,7 @@ func (s *session) expired(q *queue.Queue, of *queue.Consumer) {
 // fail has the reader detach the link, whose messages then go back for the given reason. Any
 // goroutine may call it.
 func (to *consumer) fail(err error, why queue.Why) {
-	to.s.c.post(func() error {
+	to.s.c.Post(func() error {
 		to.blame = &why
 		to.l.detach(err)
 		return nil
@@ -176,7 +176,7 @@ func (to *consumer) release(why queue.Why) {
 		s.mu.Unlock()
 		return s.awaitSettled()
 	}
-	cancelErr := to.of.CancelAfter(c.waits, giveBack)
+	cancelErr := to.of.CancelAfter(c.Waits, giveBack)
 	err := giveBack()
 	if err == nil && isOutOfTouch(cancelErr) {
 		err = cancelErr
@@ -205,7 +205,7 @@ func (c *connection) doubtOutcomes(cause error) {
 	if c.doubt == nil {
 		doubt := explain(raise(wire.ConnectionForced, "settled messages may be delivered again: %s", explain(cause).Description))
 		c.doubt = doubt
-		c.post(func() error { return doubt })
+		c.Post(func() error { return doubt })
 	}
 }
 
@@ -221,7 +221,7 @@ func (s *session) releaseDeliveries(why queue.Why) {
 		return
 	}
 	_ = s.awaitSettled() // closing the holder requeues what could not be settled
-	if err := holder.Close(c.waits, why); err != nil {
+	if err := holder.Close(c.Waits, why); err != nil {
 		c.srv.o.log.Warnf("connection %s: the messages of session %d go back later: %v", c.name, s.channel, err)
 	}
 }

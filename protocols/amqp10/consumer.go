@@ -57,7 +57,7 @@ func newConsumer(l *link, q *queue.Queue, a *wire.Attach) *consumer {
 		l: l, s: l.s, source: q, sizeMax: a.MaxMessageSize, presettles: a.SendMode == wire.SendSettled,
 		size: sizeAtFirst, woken: make(chan struct{}, 1),
 	}
-	to.ctx, to.cancel = context.WithCancel(l.s.c.waits)
+	to.ctx, to.cancel = context.WithCancel(l.s.c.Waits)
 	return to
 }
 

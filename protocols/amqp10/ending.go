@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
+	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
@@ -25,7 +26,7 @@ func (c *connection) end(err error) {
 		if answer.Error == nil {
 			answer.Error = c.doubt
 		}
-		c.pulse.stop()
+		c.pulse.Stop()
 		c.write(&answer)
 	case is[*wire.Error](err):
 		e := explain(err)
@@ -35,7 +36,7 @@ func (c *connection) end(err error) {
 	default:
 		c.logLoss(err)
 		c.takeDown(queue.ConnectionLost)
-		c.pulse.stop()
+		c.pulse.Stop()
 	}
 	c.closeAccounts()
 	c.closeSocket(errors.Is(err, errClosed) || errors.Is(err, errRefused) || is[*wire.Error](err))
@@ -50,7 +51,7 @@ func (c *connection) logLoss(err error) {
 		log.Infof("connection %s: closed, nothing came from the client for %v, two heartbeats", c.name, 2*c.srv.limits.Heartbeat)
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		log.Infof("connection %s: closed, it was not opened within %v", c.name, c.srv.limits.HandshakeTimeout)
-	case errors.Is(err, io.EOF) && !c.opened, errors.Is(err, errEvents), errors.Is(err, errLogged):
+	case errors.Is(err, io.EOF) && !c.opened, errors.Is(err, amqpconn.ErrEvents), errors.Is(err, errLogged):
 	case errors.Is(err, errRefused):
 		log.Warnf("connection %s: %v", c.name, err)
 	default:
@@ -72,7 +73,7 @@ func (c *connection) sayGoodbye(e *wire.Error) {
 	for _, s := range c.sessions {
 		s.silence()
 	}
-	c.pulse.stop()
+	c.pulse.Stop()
 	c.write(&wire.Close{Error: e})
 }
 
@@ -80,20 +81,12 @@ func (c *connection) sayGoodbye(e *wire.Error) {
 func (c *connection) awaitClose() {
 	deadline := time.Now().Add(c.srv.limits.CloseTimeout)
 	for {
-		c.ignoreEvents(deadline)
+		c.IgnoreEvents(deadline)
 		f, err := c.nextFrame(wire.FrameAMQP)
-		if _, closed := f.performative.(*wire.Close); closed || err != nil && !errors.Is(err, errEvents) {
+		if _, closed := f.performative.(*wire.Close); closed || err != nil && !errors.Is(err, amqpconn.ErrEvents) {
 			return
 		}
 	}
-}
-
-// ignoreEvents drops the work that was left for the reader, and lets it read until the deadline.
-func (c *connection) ignoreEvents(deadline time.Time) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.events, c.silence = nil, 0
-	c.sock.SetReadDeadline(deadline) // the read fails too
 }
 
 // takeDown gives back all that the connection has. No session writes a frame when it has returned.
@@ -106,13 +99,13 @@ func (c *connection) takeDown(why queue.Why) {
 	}
 	// This follows the requeues, which take long on a full disk and can make room.
 	if why == queue.ConnectionLost || c.waitsInVain() {
-		c.giveUp()
+		c.GiveUp()
 	}
 	if err := c.publisher.finish(); err != nil {
 		c.srv.o.log.Warnf("connection %s: messages published at the end, which were not accepted, may be lost: %v", c.name, err)
 	}
 	if c.hasOwn {
-		if err := c.srv.o.Queues.OwnerGone(c.waits, c.owner); err != nil {
+		if err := c.srv.o.Queues.OwnerGone(c.Waits, c.owner); err != nil {
 			c.srv.o.log.Warnf("connection %s: its exclusive queues could not be deleted: %v", c.name, err)
 		}
 	}
@@ -138,8 +131,8 @@ func (c *connection) closeSocket(told bool) {
 		}
 		return
 	}
-	if half, ok := c.sock.(interface{ CloseWrite() error }); ok && told && !c.isGone() && half.CloseWrite() == nil {
-		c.ignoreEvents(time.Now().Add(lingerMax))
+	if half, ok := c.sock.(interface{ CloseWrite() error }); ok && told && !c.IsGone() && half.CloseWrite() == nil {
+		c.IgnoreEvents(time.Now().Add(lingerMax))
 		io.Copy(io.Discard, c.sock) // any end of it will do
 	}
 }

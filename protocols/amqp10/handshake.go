@@ -52,7 +52,7 @@ func (c *connection) handshake() error {
 	c.write(c.answerOpen(err != nil)) // a close must follow an open
 	if c.opened = err == nil; c.opened {
 		c.inMax = uint32(c.srv.limits.FrameMax)
-		c.pulse = newPulse(c, time.Duration(open.IdleTimeout)*time.Millisecond)
+		c.pulse = c.startPulse(time.Duration(open.IdleTimeout) * time.Millisecond)
 	}
 	return err
 }

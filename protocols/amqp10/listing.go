@@ -19,11 +19,11 @@ func (c *connection) register() error {
 }
 
 func (c *connection) closeForOperator(reason string) {
-	c.post(func() error { return raise(wire.ConnectionForced, "Connection forced: %s", reason) })
+	c.Post(func() error { return raise(wire.ConnectionForced, "Connection forced: %s", reason) })
 	// The reader may be waiting for room on the disk, or for a client that does not read.
 	time.AfterFunc(2*c.srv.limits.CloseTimeout, func() {
-		if c.waits.Err() == nil {
-			c.cut()
+		if c.Waits.Err() == nil {
+			c.Cut()
 		}
 	})
 }

@@ -128,13 +128,13 @@ func (c *connection) rights() *access.Principal { return c.principal.Load() }
 // rightsChanged has the reader check the connection again. Any goroutine may call it.
 func (c *connection) rightsChanged() {
 	if !c.recheckDue.Swap(true) {
-		c.post(c.recheck)
+		c.Post(c.recheck)
 	}
 	if c.rights().Err() != nil && !c.cutDue.Swap(true) {
 		// The reader may be waiting for room on the disk, or for a client that does not read.
 		time.AfterFunc(2*c.srv.limits.CloseTimeout, func() {
-			if c.cutDue.Store(false); c.waits.Err() == nil && c.rights().Err() != nil {
-				c.cut()
+			if c.cutDue.Store(false); c.Waits.Err() == nil && c.rights().Err() != nil {
+				c.Cut()
 			}
 		})
 	}

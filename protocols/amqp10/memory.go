@@ -1,17 +1,13 @@
 package amqp10
 
 import (
-	"net"
 	"sync"
-	"time"
 
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
 )
 
 const (
-	// blockedAfter is how long a publisher waits for memory before it is shown as blocked.
-	blockedAfter = time.Second
 	// usualCount is how many sessions a connection, and how many links a session, may have although
 	// the broker's state is at its limit. So clients can still drain and delete queues.
 	usualCount = 4
@@ -23,13 +19,13 @@ const (
 func (c *connection) openAccounts() {
 	b := c.srv.o.Store.Memory()
 	c.receiving = b.Account(budget.Incoming, func() {
-		c.post(func() error { return raise(wire.ResourceLimitExceeded, "%v", budget.ErrEvicted) })
+		c.Post(func() error { return raise(wire.ResourceLimitExceeded, "%v", budget.ErrEvicted) })
 	})
 	c.publisher.storing = b.Account(budget.Incoming, nil)
 	c.publisher.keeping = b.Account(budget.Spare, nil)
 	c.out.Charge(b.Account(budget.Outgoing, func() {
 		c.srv.o.log.Warnf("connection %s: closed: %v", c.name, budget.ErrEvicted)
-		c.cut()
+		c.Cut()
 	}))
 }
 
@@ -47,30 +43,7 @@ func (c *connection) countReceived() { c.receiving.Set(c.received()) }
 
 // awaitMemory stops reading until the budget has granted what the connection has received.
 func (c *connection) awaitMemory() error {
-	if c.receiving.TrySet(c.received()) {
-		return nil
-	}
-	granted := make(chan bool)
-	go func(bytes int) { granted <- c.receiving.Await(bytes, c.gone) }(c.received())
-	tick := time.NewTicker(blockedAfter)
-	defer tick.Stop()
-	for blocked := false; ; blocked = true {
-		select {
-		case ok := <-granted:
-			if blocked {
-				c.unblock()
-			}
-			if !ok {
-				return net.ErrClosed
-			}
-			return nil
-		case <-tick.C:
-			c.noteAlive()
-			if !blocked {
-				c.block()
-			}
-		}
-	}
+	return c.AwaitMemory(c.receiving, c.received(), c.block, c.noteAlive, c.unblock)
 }
 
 // blockage counts the reasons for which a connection is shown as blocked. The reader can wait for

@@ -58,7 +58,7 @@ func (s *session) appendOrHold(b []byte, t *transmission) []byte {
 		}
 		if o.stalling == nil {
 			o.stalling = s.c.srv.o.Store.Memory().Account(budget.Outgoing, func() {
-				s.c.post(func() error { return raise(wire.ResourceLimitExceeded, "%v", budget.ErrEvicted) })
+				s.c.Post(func() error { return raise(wire.ResourceLimitExceeded, "%v", budget.ErrEvicted) })
 			})
 		}
 		o.stalling.BeginIO()

@@ -123,7 +123,7 @@ func (c *connection) openTarget(a address) error {
 	if a.isQueue() {
 		return c.findQueue(a)
 	}
-	return c.srv.o.Router.Check(c.waits, c.vhost, a.exchange)
+	return c.srv.o.Router.Check(c.Waits, c.vhost, a.exchange)
 }
 
 // allowTarget checks the right that all messages to a target need. Routing checks each message too.
@@ -188,7 +188,7 @@ func (p *producer) prepare(payload []byte, m *message.Published) error {
 		m.Due = s.Due(c.srv.o.Now().UnixMilli())
 	}
 	if m.Due > 0 {
-		if _, err := exchange.CreateDelayInbox(c.waits, c.srv.o.Store); err != nil {
+		if _, err := exchange.CreateDelayInbox(c.Waits, c.srv.o.Store); err != nil {
 			return err
 		}
 	}
@@ -269,7 +269,7 @@ func (c *connection) findRoute(m *message.Published) error {
 // routeSurely routes a message again, by all that other nodes have declared and bound so far.
 func (c *connection) routeSurely(m *message.Published) error {
 	router, to := c.srv.o.Router, &c.intake.route
-	if err := router.CatchUp(c.waits); err != nil {
+	if err := router.CatchUp(c.Waits); err != nil {
 		return err
 	}
 	err := router.Route(c.vhost, m, to)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/budget"
+	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
@@ -115,7 +116,7 @@ func (p *publisher) announceRoom() {
 	if p.wanted {
 		p.wanted = false
 		p.mu.Unlock()
-		p.c.post(p.c.grantWanted)
+		p.c.Post(p.c.grantWanted)
 		p.mu.Lock()
 	}
 }
@@ -152,7 +153,7 @@ func (p *publisher) run() {
 	p.idle.Broadcast()
 	p.mu.Unlock()
 	if err != nil {
-		p.c.post(func() error { return err })
+		p.c.Post(func() error { return err })
 	}
 }
 
@@ -198,7 +199,7 @@ func (p *publisher) commit(g *gathering, txn logstore.Txn) error {
 			c.srv.o.log.Warnf("connection %s: publishing waits: %v", c.name, err)
 			p.setBlocked(true)
 		}
-		if waits && c.pause(retryEvery) {
+		if waits && c.Pause(amqpconn.RetryEvery) {
 			continue
 		}
 		if waits || blocked {

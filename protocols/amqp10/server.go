@@ -55,5 +55,5 @@ func (s *Server) Handle(sock net.Conn, read []byte) {
 // remaining connections and returns the context's error.
 func (s *Server) Drain(ctx context.Context) error {
 	farewell := func() error { return raise(wire.ConnectionForced, "the broker shuts down") }
-	return s.roster.Drain(ctx, func(c *connection) { c.post(farewell) }, (*connection).cut)
+	return s.roster.Drain(ctx, func(c *connection) { c.Post(farewell) }, (*connection).Cut)
 }

@@ -102,7 +102,7 @@ func (s *session) fail(err error) error {
 	if err == nil {
 		return nil
 	}
-	if s.c.isGone() || s.c.out.Err() != nil {
+	if s.c.IsGone() || s.c.out.Err() != nil {
 		return err
 	}
 	e := explain(err)

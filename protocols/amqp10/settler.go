@@ -6,6 +6,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
+	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
@@ -80,7 +81,7 @@ func (s *session) runSettler() {
 			s.mu.Unlock()
 			err := s.commitOutcome(&b)
 			if err != nil {
-				s.c.post(func() error { return err })
+				s.c.Post(func() error { return err })
 			}
 			s.mu.Lock()
 			t.err = err
@@ -124,7 +125,7 @@ func (s *session) commitOutcome(b *batch) (err error) {
 			c.srv.counts.settleCommits.Add(1)
 			return nil
 		}
-		if !is[*logstore.DiskFullError](err) && !is[*logstore.UnavailableError](err) || !c.pause(retryEvery) {
+		if !is[*logstore.DiskFullError](err) && !is[*logstore.UnavailableError](err) || !c.Pause(amqpconn.RetryEvery) {
 			return err
 		}
 	}
@@ -173,9 +174,9 @@ func (c *connection) awaitWhileAvailable(done <-chan struct{}) error {
 		select {
 		case <-done:
 			return nil
-		case <-c.waits.Done():
-			return c.waits.Err()
-		case <-time.After(retryEvery):
+		case <-c.Waits.Done():
+			return c.Waits.Err()
+		case <-time.After(amqpconn.RetryEvery):
 		}
 	}
 }

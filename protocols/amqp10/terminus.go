@@ -25,7 +25,7 @@ func (c *connection) declare(d queue.Declaration) (queue.Status, error) {
 		return queue.Status{}, err
 	}
 	c.hasOwn = c.hasOwn || d.Exclusive && !d.Passive
-	return c.srv.o.Queues.Declare(c.waits, d)
+	return c.srv.o.Queues.Declare(c.Waits, d)
 }
 
 // findQueue checks that the queue of an address exists, and declares it if the address says so.
@@ -72,11 +72,11 @@ func (l *link) subscribe(a address, src *wire.Source) (name string, err error) {
 	}
 	c := l.s.c
 	b := exchange.Binding{Namespace: c.vhost, Source: a.exchange, Destination: name, Key: a.key}
-	if err := c.srv.o.Router.AllowBinding(c.waits, c.rights(), b); err != nil {
+	if err := c.srv.o.Router.AllowBinding(c.Waits, c.rights(), b); err != nil {
 		return "", err
 	}
 	l.exchange = a.exchange
-	return name, c.srv.o.Router.Bind(c.waits, b)
+	return name, c.srv.o.Router.Bind(c.Waits, b)
 }
 
 // declareOwnQueue declares the exclusive queue that ends with the link.
@@ -99,7 +99,7 @@ func (l *link) deleteOwnQueue() {
 		return
 	}
 	l.ownQueue = ""
-	if _, err := c.srv.o.Queues.Delete(c.waits, c.vhost, name, c.owner, false, false); err != nil {
+	if _, err := c.srv.o.Queues.Delete(c.Waits, c.vhost, name, c.owner, false, false); err != nil {
 		c.srv.o.log.Warnf("connection %s: queue '%s' stays until the connection ends: %v", c.name, name, err)
 	}
 }

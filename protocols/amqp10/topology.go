@@ -183,14 +183,14 @@ func (c *connection) deleteQueue(name string) (reply, error) {
 	if err := c.srv.o.Queues.Allow(c.rights(), access.Delete, name); err != nil {
 		return reply{}, err
 	}
-	return countReply(c.srv.o.Queues.Delete(c.waits, c.vhost, name, c.owner, false, false))
+	return countReply(c.srv.o.Queues.Delete(c.Waits, c.vhost, name, c.owner, false, false))
 }
 
 func (c *connection) purgeQueue(name string) (reply, error) {
 	if err := c.srv.o.Queues.Allow(c.rights(), access.Take, name); err != nil {
 		return reply{}, err
 	}
-	return countReply(c.srv.o.Queues.Purge(c.waits, c.vhost, name, c.owner))
+	return countReply(c.srv.o.Queues.Purge(c.Waits, c.vhost, name, c.owner))
 }
 
 func countReply(messages int64, err error) (reply, error) {
@@ -209,14 +209,14 @@ func (c *connection) putExchange(name string, body amqptype.Value) error {
 	if err := c.srv.o.Router.AllowDeclare(c.rights(), d, false); err != nil {
 		return err
 	}
-	return c.srv.o.Router.Declare(c.waits, d)
+	return c.srv.o.Router.Declare(c.Waits, d)
 }
 
 func (c *connection) deleteExchange(name string) error {
 	if err := c.rights().Allow(access.Delete, access.Exchange(name)); err != nil {
 		return err
 	}
-	return c.srv.o.Router.Delete(c.waits, c.vhost, name, false)
+	return c.srv.o.Router.Delete(c.Waits, c.vhost, name, false)
 }
 
 // bindingEnds are the parts of a request that name a binding.
@@ -233,7 +233,7 @@ func (c *connection) allowedBinding(ends bindingEnds) (exchange.Binding, error) 
 	case b.Source == "":
 		return b, &exchange.ReservedError{}
 	}
-	if err := c.srv.o.Router.AllowBinding(c.waits, c.rights(), b); err != nil || b.ToExchange {
+	if err := c.srv.o.Router.AllowBinding(c.Waits, c.rights(), b); err != nil || b.ToExchange {
 		return b, err
 	}
 	// Find refuses another connection's exclusive queue. The router decides about a missing one.
@@ -257,14 +257,14 @@ func (c *connection) postBinding(body amqptype.Value) error {
 		return err
 	}
 	b.Arguments = arguments
-	return c.srv.o.Router.Bind(c.waits, b)
+	return c.srv.o.Router.Bind(c.Waits, b)
 }
 
 // findBindings returns the bindings that have the ends and the key in a query, with any arguments.
 func (c *connection) findBindings(query url.Values) ([]exchange.Binding, error) {
 	wanted, err := c.allowedBinding(bindingEnds{query.Get("src"), query.Get("dstq"), query.Get("dste"), query.Get("key")})
 	if err == nil && c.srv.o.Store.IsFollowing() {
-		err = c.srv.o.Router.CatchUp(c.waits)
+		err = c.srv.o.Router.CatchUp(c.Waits)
 	}
 	if err != nil {
 		return nil, err
@@ -318,7 +318,7 @@ func (c *connection) deleteBinding(location string) error {
 	found, err := c.findBindings(values)
 	for _, b := range found {
 		if argumentsID(b.Arguments) == values.Get("args") {
-			return c.srv.o.Router.Unbind(c.waits, b)
+			return c.srv.o.Router.Unbind(c.Waits, b)
 		}
 	}
 	return err

@@ -183,7 +183,7 @@ func (tx *transaction) commit() error {
 	}
 	accepts, rejects := tx.settled[outcome{kind: accepted}], tx.settled[outcome{kind: discarded}]
 	if messages.Len()+len(accepts)+len(rejects) > 0 {
-		err = s.holder().Commit(c.waits, leasesOf(accepts), leasesOf(rejects), messages)
+		err = s.holder().Commit(c.Waits, leasesOf(accepts), leasesOf(rejects), messages)
 	}
 	if errors.Is(err, logstore.ErrConflict) {
 		return raise(wire.PreconditionFailed, "%v", err)
@@ -217,7 +217,7 @@ func leasesOf(entries []unsettled) []queue.Lease {
 func (c *connection) routeAll(published *spool) (messages *publish.Gathering, unroutable int, err error) {
 	o := &c.srv.o
 	if len(published.entries) > 0 && o.Store.IsFollowing() {
-		if err := o.Router.CatchUp(c.waits); err != nil {
+		if err := o.Router.CatchUp(c.Waits); err != nil {
 			return nil, 0, err
 		}
 	}

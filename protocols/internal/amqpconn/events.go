@@ -1,0 +1,81 @@
+package amqpconn
+
+import (
+	"errors"
+	"os"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore/budget"
+)
+
+// ErrEvents means that another goroutine has left work for the reader.
+var ErrEvents = errors.New("there is something else to do")
+
+// Post leaves work for the reader, and wakes it. It does not block. The work's error ends the
+// connection.
+func (c *Conn) Post(f func() error) {
+	c.mu.Lock()
+	c.events = append(c.events, f)
+	c.sock.SetReadDeadline(time.Unix(1, 0)) // it fails only on a closed socket, whose reader is awake
+	c.mu.Unlock()
+}
+
+// Receive reads from the socket, or returns ErrEvents if there is work for the reader, which calls
+// it. The account learns how long the client takes to send.
+func (c *Conn) Receive(p []byte, receiving *budget.Account) (int, error) {
+	c.mu.Lock()
+	if len(c.events) > 0 {
+		c.mu.Unlock()
+		return 0, ErrEvents
+	}
+	if c.silence > 0 {
+		c.sock.SetReadDeadline(time.Now().Add(c.silence)) // the read fails too
+	}
+	c.mu.Unlock()
+	receiving.BeginIO()
+	n, err := c.sock.Read(p)
+	receiving.EndIO(n)
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		c.mu.Lock()
+		if len(c.events) > 0 {
+			err = ErrEvents
+		}
+		c.mu.Unlock()
+	}
+	return n, err
+}
+
+// RunEvents does the posted work, up to the first error. The reader calls it.
+func (c *Conn) RunEvents() error {
+	c.mu.Lock()
+	events := c.events
+	c.events = nil
+	if c.silence == 0 {
+		c.sock.SetReadDeadline(time.Time{}) // the read fails too
+	}
+	c.mu.Unlock()
+	for _, f := range events {
+		if err := f(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// IgnoreEvents drops the posted work, and lets the reader read until the deadline.
+func (c *Conn) IgnoreEvents(deadline time.Time) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.events, c.silence = nil, 0
+	c.sock.SetReadDeadline(deadline) // the read fails too
+}
+
+// SetSilence sets after which time without a byte the client counts as dead. 0 means never.
+func (c *Conn) SetSilence(d time.Duration) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.silence = d
+	if d == 0 && len(c.events) == 0 {
+		c.sock.SetReadDeadline(time.Time{}) // the read fails too
+	}
+}

@@ -1,0 +1,52 @@
+package amqpconn
+
+import (
+	"sync"
+	"time"
+
+	"github.com/polylog-broker/polylog/protocols/stream"
+)
+
+// Pulse sends heartbeats, and notices a lost client while the reader waits for something else.
+type Pulse struct {
+	mu      sync.Mutex
+	timer   *time.Timer
+	stopped bool
+}
+
+// StartPulse writes the heartbeat frame at each beat, and then calls rest, which frees unused memory.
+// It cuts the connection off once out has failed.
+func (c *Conn) StartPulse(every time.Duration, out *stream.Writer, heartbeat []byte, rest func()) *Pulse {
+	p := new(Pulse)
+	beat := func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		if p.stopped {
+			return
+		}
+		if out.Err() != nil {
+			c.Cut()
+			return
+		}
+		if out.Waiting() == 0 { // a client that takes nothing needs no further sign of life
+			out.Write(heartbeat)
+		}
+		rest()
+		p.timer.Reset(every)
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.timer = time.AfterFunc(every, beat)
+	return p
+}
+
+// Stop ends a pulse, which may be nil. No heartbeat is written when it has returned.
+func (p *Pulse) Stop() {
+	if p == nil {
+		return
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.stopped = true
+	p.timer.Stop()
+}
