@@ -50,7 +50,11 @@ func (p *publisher) reroute(g *gathering, txn logstore.Txn) error {
 		switch {
 		case err != nil:
 		case len(to.Queues) > 0:
+			number := g.messages.Len()
 			err = g.add(m, &to, c.s.o.Now().UnixMilli())
+			if misfit := g.messages.Misfit(number); misfit != nil && m.sequence == 0 {
+				err = misfit // only the end of the channel can tell the publisher
+			}
 		case m.mandatory:
 			m.ch.sendBack(&to.Message)
 		default:

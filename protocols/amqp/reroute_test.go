@@ -11,9 +11,11 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/logtest"
+	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // lagging is a node's access to the order with the longest possible delay: the node hears of other
@@ -85,6 +87,31 @@ func TestEveryNodeRoutesTheSameFromBindOk(t *testing.T) {
 		t.Fatal("a message to a deleted exchange was confirmed")
 	}
 	refusedWith(t, <-a.closes, wire.NotFound)
+}
+
+// refusingSchemas is a registry by which no message fits.
+type refusingSchemas struct{}
+
+func (refusingSchemas) Note(topic.Misfit) {}
+
+func (refusingSchemas) Check(string, *topic.SchemaRule) topic.SchemaCheck {
+	return func(topic.Contents, bool) ([]byte, error) { return nil, &topic.MisfitError{Reason: "it is bad"} }
+}
+
+func TestReroutedMisfitWithoutAConfirmEndsItsChannel(t *testing.T) {
+	t.Parallel()
+	current, behind := newLaggingCluster(t)
+	behind.topics.AttachSchemas(refusingSchemas{})
+	admin, a := current.app("lax"), behind.app()
+	_, err := admin.QueueDeclare("strict", true, false, false, false, client.Table{"x-schema-validation": "id"})
+	admin.ok(err)
+	admin.bind("amq.fanout", "lax", "", nil)
+	a.ok(behind.server.o.Router.CatchUp(t.Context()))
+	admin.bind("amq.fanout", "strict", "", nil)
+	a.ok(a.Publish("amq.fanout", "", false, false, client.Publishing{Body: []byte("bad")}))
+	seed.Await(t, "the channel ends", a.IsClosed)
+	refusedWith(t, <-a.closes, wire.PreconditionFailed)
+	current.ready("lax", 1)
 }
 
 func TestMessagesKeepTheirOrderWhileBindingsChange(t *testing.T) {

@@ -184,6 +184,45 @@ func (unreachableSchemas) Check(string, *topic.SchemaRule) topic.SchemaCheck {
 	}
 }
 
+// refusingSchemas is a registry by which no message fits.
+type refusingSchemas struct{ unreachableSchemas }
+
+func (refusingSchemas) Check(string, *topic.SchemaRule) topic.SchemaCheck {
+	return func(topic.Contents, bool) ([]byte, error) { return nil, &topic.MisfitError{Reason: "it is bad"} }
+}
+
+func TestSettledMessageThatIsRefusedWhenReroutedEndsItsLink(t *testing.T) {
+	t.Parallel()
+	for condition, change := range map[string]func(*broker){
+		wire.PreconditionFailed: func(b *broker) { b.bind("x", "", "strict") },
+		wire.NotFound:           func(b *broker) { b.check(b.router.Delete(b.ctx, "/", "x", false)) },
+	} {
+		t.Run(condition, func(t *testing.T) {
+			t.Parallel()
+			order := logtest.New()
+			current := startOn(t, logstore.Options{FS: vfs.NewMem(), Sequencer: order})
+			seat := order.Node()
+			behind := startOn(t, logstore.Options{FS: vfs.NewMem(), Sequencer: seat})
+			behind.topics.AttachSchemas(refusingSchemas{})
+			current.declare("lax", nil)
+			current.declare("strict", map[string]any{"x-schema-validation": "id", "x-schema-invalid": "refuse"})
+			current.check(current.router.Declare(current.ctx, exchange.Declaration{Namespace: "/", Name: "x", Type: exchange.Fanout}))
+			current.bind("x", "", "lax")
+			behind.check(behind.router.CatchUp(behind.ctx))
+			p := behind.peer()
+			p.attachSender(0, targetAt("/exchanges/x"))
+
+			seat.Hold()
+			defer seat.Release()
+			change(current)
+			p.transfer(wire.Transfer{Settled: true}, dataSection("bad"))
+			seed.Await(t, "the message is routed", func() bool { return behind.server.counts.published.Load() == 1 })
+			seat.Release()
+			p.told(expect[*wire.Detach](p).Error, condition)
+		})
+	}
+}
+
 func TestReroutedMessageThatCannotBeJudgedIsNotRejected(t *testing.T) {
 	t.Parallel()
 	order := logtest.New()

@@ -66,7 +66,7 @@ func (g *gathering) isFull(to *exchange.Route, bytesMax int) bool {
 }
 
 // add adds a message with its route. After an error the gathering is as it was.
-func (g *gathering) add(m *message.Published, to *exchange.Route, r receipt, o *Options) error {
+func (g *gathering) add(from *link, m *message.Published, to *exchange.Route, r receipt, o *Options) error {
 	at := int32(noReceipt)
 	if r.l != nil {
 		at, g.receipts = int32(len(g.receipts)), append(g.receipts, r)
@@ -81,7 +81,7 @@ func (g *gathering) add(m *message.Published, to *exchange.Route, r receipt, o *
 		r.l.s.unconfirmed.Add(1)
 	}
 	if o.Store.IsFollowing() {
-		g.spool.add(m, at)
+		g.spool.add(m, sender{from, at})
 		if g.version == nil {
 			g.version = to.Version
 		}
@@ -180,7 +180,7 @@ func (p *publisher) reroute(g *gathering, txn logstore.Txn) error {
 	g.dropMessages()
 	g.unroutable = 0
 	var to exchange.Route
-	for m, at := range g.spool.all {
+	for m, from := range g.spool.all {
 		err := o.Router.Route(c.vhost, m, &to)
 		if err == nil && !g.messages.Fits(to.Queues, &to.Message) {
 			if err := p.commit(g, txn); err != nil {
@@ -188,10 +188,14 @@ func (p *publisher) reroute(g *gathering, txn logstore.Txn) error {
 			}
 			g.dropMessages()
 		}
+		number := g.messages.Len()
 		if err == nil {
-			err = g.place(&to, at, o.Now().UnixMilli())
+			err = g.place(&to, from.receipt, o.Now().UnixMilli())
 		}
 		if err == nil {
+			if misfit := g.messages.Misfit(number); misfit != nil {
+				from.detachIfSettled(misfit)
+			}
 			continue
 		}
 		reason := explain(err)
@@ -199,9 +203,18 @@ func (p *publisher) reroute(g *gathering, txn logstore.Txn) error {
 			return err // a rejection is final, and the client should send the message again
 		}
 		g.unroutable++
-		g.decide(at, wire.Rejected, reason)
+		g.decide(from.receipt, wire.Rejected, reason)
+		from.detachIfSettled(err)
 	}
 	return p.commit(g, txn)
+}
+
+// detachIfSettled ends the link of a refused message that gets no outcome, because nothing else can
+// tell the publisher.
+func (s sender) detachIfSettled(err error) {
+	if s.receipt == noReceipt {
+		s.l.s.c.Post(func() error { return s.l.fail(err) })
+	}
 }
 
 // tell sends the outcomes of a commit, with one frame for each run of deliveries that have the same.

@@ -162,7 +162,7 @@ func (p *producer) publish(d *arrival, payload []byte) error {
 	} else {
 		r = receipt{l: p.l, id: d.id, isTopic: p.target.isTopic}
 	}
-	if err := c.publisher.add(&m, to, r); err != nil {
+	if err := c.publisher.add(p.l, &m, to, r); err != nil {
 		return p.refuse(d, err)
 	}
 	return nil

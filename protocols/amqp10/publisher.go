@@ -47,7 +47,7 @@ func (p *publisher) init(c *connection) {
 
 // add gives a routed message to its queues, and waits while too much has gathered. The receipt has
 // no link if the client wants no outcome.
-func (p *publisher) add(m *message.Published, to *exchange.Route, r receipt) error {
+func (p *publisher) add(from *link, m *message.Published, to *exchange.Route, r receipt) error {
 	o := &p.c.srv.o
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -62,7 +62,7 @@ func (p *publisher) add(m *message.Published, to *exchange.Route, r receipt) err
 	}
 	g := p.filling
 	number := g.messages.Len()
-	if err := g.add(m, to, r, o); err != nil {
+	if err := g.add(from, m, to, r, o); err != nil {
 		return err
 	}
 	p.storing.Set(p.committing + g.held())

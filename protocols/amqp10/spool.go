@@ -11,20 +11,26 @@ type spool struct {
 
 type spoolEntry struct {
 	lengths [4]int // of the exchange, the routing key, the properties and the body
-	receipt int32
 	due     int64
+	from    sender
 }
 
-func (s *spool) add(m *message.Published, receipt int32) {
-	e := spoolEntry{receipt: receipt, due: m.Due}
+// sender is the publisher of a spooled message.
+type sender struct {
+	l       *link
+	receipt int32 // its index in the gathering, or noReceipt
+}
+
+func (s *spool) add(m *message.Published, from sender) {
+	e := spoolEntry{from: from, due: m.Due}
 	for i, part := range [...][]byte{m.Exchange, m.RoutingKey, m.Properties, m.Body} {
 		s.bytes, e.lengths[i] = append(s.bytes, part...), len(part)
 	}
 	s.entries = append(s.entries, e)
 }
 
-// all iterates over the messages in order, with their receipts. Each is valid until the next one.
-func (s *spool) all(yield func(*message.Published, int32) bool) {
+// all iterates over the messages in order, with their senders. Each is valid until the next one.
+func (s *spool) all(yield func(*message.Published, sender) bool) {
 	rest := s.bytes
 	var m message.Published
 	for _, e := range s.entries {
@@ -33,10 +39,13 @@ func (s *spool) all(yield func(*message.Published, int32) bool) {
 			*part, rest = rest[:n:n], rest[n:]
 		}
 		m.Due = e.due
-		if !yield(&m, e.receipt) {
+		if !yield(&m, e.from) {
 			return
 		}
 	}
 }
 
-func (s *spool) reset() { s.bytes, s.entries = s.bytes[:0], s.entries[:0] }
+func (s *spool) reset() {
+	clear(s.entries)
+	s.bytes, s.entries = s.bytes[:0], s.entries[:0]
+}

@@ -109,7 +109,7 @@ func (p *producer) publishIn(d *arrival, m *message.Published) error {
 	}
 	tx.bytes += size
 	c.transactions.bytes += size
-	tx.published.add(m, noReceipt)
+	tx.published.add(m, sender{receipt: noReceipt})
 	if p.partial == nil { // otherwise the transaction inherits the memory of the message's frames
 		if err := c.awaitMemory(); err != nil {
 			return err
