@@ -1,7 +1,7 @@
 package logstore
 
 import (
-	"sync/atomic"
+	"sync"
 	"testing"
 
 	"github.com/polylog-broker/polylog/logstore/vfs"
@@ -23,27 +23,36 @@ func (b backlogFS) Create(name string) (vfs.File, error) {
 
 type backlogFile struct {
 	vfs.File
-	t             *testing.T
-	name          string
-	written, left atomic.Int64 // positions up to which bytes were written, and have left
+	t    *testing.T
+	name string
+
+	mu            sync.Mutex
+	written, left int64 // positions up to which bytes were written, and have left
 }
 
+// WriteAt counts only the writes before this one, because a sync may come before its writeback.
 func (f *backlogFile) WriteAt(p []byte, off int64) (int, error) {
-	f.written.Store(max(f.written.Load(), off+int64(len(p))))
+	f.mu.Lock()
+	f.written = max(f.written, off)
+	f.mu.Unlock()
 	return f.File.WriteAt(p, off)
 }
 
 func (f *backlogFile) StartWriteback(off, size int64) {
-	if off <= f.left.Load() {
-		f.left.Store(off + size)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if off <= f.left {
+		f.left = max(f.left, off+size)
 	}
 }
 
 func (f *backlogFile) Sync() error {
-	written := f.written.Load()
-	if backlog := written - f.left.Swap(written); backlog > 2*writebackBytes {
+	f.mu.Lock()
+	if backlog := f.written - f.left; backlog > 2*writebackBytes {
 		f.t.Errorf("a sync of %s finds %d bytes", f.name, backlog)
 	}
+	f.left = max(f.left, f.written)
+	f.mu.Unlock()
 	return f.File.Sync()
 }
 
@@ -57,7 +66,7 @@ func TestNoSyncFindsManyMegabytes(t *testing.T) {
 	fill(t, s, kept, 4000, 100)
 	fill(t, s, dropped, 9000, 100)
 	mustCommit(t, s, TrimBefore(dropped, 9000))
-	await(t, func() bool { s.cleaner.wake(); return s.Stats().RewrittenSegments > 0 })
+	await(t, func() bool { s.cleaner.wake(); return s.Stats().CopiedBytes > 0 })
 	if copied := s.Stats().CopiedBytes; copied < 3*writebackBytes {
 		t.Errorf("the cleaner copied only %d bytes, which proves nothing", copied)
 	}

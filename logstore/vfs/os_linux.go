@@ -13,8 +13,8 @@ func (o osFile) Prefetch(off, size int64) {
 	unix.Fadvise(int(o.f.Fd()), off, size, unix.FADV_WILLNEED) // a hint
 }
 
-// StartWriteback starts writing to the disk and does not wait for it. Only the flags that wait
-// would take a write error away from the next Sync.
+// StartWriteback starts writing to the disk, and waits only for room in the disk's queue. The flags
+// that wait for the outcome would take a write error away from the next Sync.
 func (o osFile) StartWriteback(off, size int64) {
 	unix.SyncFileRange(int(o.f.Fd()), off, size, unix.SYNC_FILE_RANGE_WRITE) // a hint
 }
