@@ -6,9 +6,11 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/sr"
 
+	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/definitions"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/session"
@@ -102,5 +104,39 @@ func TestAVhostThatLeftTheSettingsIsDeleted(t *testing.T) {
 	}
 	if want := []string{"/ __claims", "kept q"}; !slices.Equal(stay, want) {
 		t.Errorf("the topics %q are left, want %q", stay, want)
+	}
+}
+
+func TestAnOldDeletionSparesAVhostThatTheSettingsBroughtBack(t *testing.T) {
+	t.Parallel()
+	dir := filepath.Join(t.TempDir(), "data")
+	start := func(vhosts ...string) registryBroker {
+		c := configure(t, settings{"data": dir})
+		c.Vhosts = vhosts
+		return registryBroker{launch(t, Options{Config: c})}
+	}
+	passGrace := func(b registryBroker) {
+		now, sweeper := time.Now(), api.NewBroker(b.stats.Broker.Options)
+		sweeper.Now = func() time.Time { now = now.Add(definitions.DeletionGrace); return now }
+		round := definitions.NewVhostSweeper(sweeper)
+		for range 2 {
+			_, err := round(t.Context())
+			b.must(err)
+		}
+	}
+	b := start("/")
+	b.manage("PUT", "vhosts/v", "{}")
+	b.manage("DELETE", "vhosts/v", "")
+	b.must(b.end())
+
+	b = start("/", "v")
+	b.manage("PUT", "queues/v/newer", `{"durable":true}`)
+	passGrace(b)
+	b.must(b.end())
+
+	b = start("/")
+	passGrace(b)
+	if _, err := b.views.topics.Find("v", "newer"); err != nil {
+		t.Errorf("the queue that was declared after the deletion: %v", err)
 	}
 }

@@ -122,10 +122,22 @@ func NewVhostSweeper(b *api.Broker) func(context.Context) (time.Duration, error)
 	return func(ctx context.Context) (_ time.Duration, err error) {
 		earlier, now := seen, b.Now()
 		seen = map[string]time.Time{}
+		isDue := func(name string) bool {
+			since := cmp.Or(earlier[name], now)
+			if now.Sub(since) >= DeletionGrace {
+				return true
+			}
+			seen[name] = since
+			return false
+		}
 		for _, name := range b.Table.DeletingVhosts() {
-			if seen[name] = cmp.Or(earlier[name], now); now.Sub(seen[name]) >= DeletionGrace {
+			if isDue(name) {
 				err = errors.Join(err, finishDeletion(ctx, b, name))
-				delete(seen, name)
+			}
+		}
+		for _, name := range b.Table.RevivedVhosts() {
+			if isDue(name) {
+				err = errors.Join(err, b.Table.UnmarkVhost(ctx, name))
 			}
 		}
 		return sweepStep, err
