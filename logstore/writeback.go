@@ -4,7 +4,7 @@ import "github.com/polylog-broker/polylog/logstore/vfs"
 
 // A sync of tens of megabytes holds up every other sync on that disk, and so every confirm. Bytes
 // that will be synced much later therefore start their way to the disk in pieces, as they are
-// written (docs/decisions/0220-space-is-freed-in-steps.md).
+// written (docs/decisions/0224-large-files-leave-for-the-disk-in-pieces.md).
 
 // writebackBytes is the size of those pieces, and a power of two.
 const writebackBytes = 1 << 20

@@ -84,7 +84,6 @@ func (b *Broker) Policies() *policy.Table { return b.Router.Policies() }
 type Call struct {
 	*Broker
 	Ctx        context.Context
-	Began      timing.Instant
 	Request    *http.Request // nil for a command, which has only parameters
 	Body       []byte
 	Parameters *httpcall.Parameters
@@ -101,7 +100,7 @@ type Call struct {
 // Handler serves the routes below Prefix, and tries them in order. Each request needs a login.
 func (b *Broker) Handler(routes []Route) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		c := &Call{Broker: b, Ctx: r.Context(), Began: timing.Now(), Request: r}
+		c := &Call{Broker: b, Ctx: r.Context(), Request: r}
 		if err := c.serve(w, routes); err != nil {
 			WriteError(w, err)
 		}
@@ -150,7 +149,7 @@ func (c *Call) serve(w http.ResponseWriter, routes []Route) (err error) {
 
 // Command runs a route for a caller that has sent the values of its wildcards as parameters.
 func (b *Broker) Command(ctx context.Context, caller httpcall.Caller, rt *Route, path map[string]string, p *httpcall.Parameters) (any, error) {
-	c := &Call{Broker: b, Ctx: ctx, Began: timing.Now(), Caller: caller, Parameters: p, Path: path, Vhost: path["vhost"]}
+	c := &Call{Broker: b, Ctx: ctx, Caller: caller, Parameters: p, Path: path, Vhost: path["vhost"]}
 	if err := p.Err(); err != nil {
 		return nil, err
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/timing"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
@@ -62,6 +63,7 @@ func (c *call) allowRoutingKey() error {
 
 // publish answers when the message is durable.
 func (c *call) publish() (any, error) {
+	arrived := timing.Now()
 	if err := c.allowRoutingKey(); err != nil {
 		return nil, err
 	}
@@ -92,7 +94,7 @@ func (c *call) publish() (any, error) {
 		err = api.BadRequest("Unable to publish message. Check queue limits.")
 	}
 	if err == nil {
-		c.ConfirmTimes.Add(c.Began.Elapsed(), 1)
+		c.ConfirmTimes.Add(arrived.Elapsed(), 1)
 	}
 	return object{"routed": len(to.Queues) > 0}, err
 }
