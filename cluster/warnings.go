@@ -23,6 +23,12 @@ func encodeSettings(settings map[string]string) string {
 	return q.Encode()
 }
 
+// Setting returns one of the Options.Settings of a member, or "" if it has announced none.
+func (m Member) Setting(key string) string {
+	q, _ := url.ParseQuery(m.Serves[settingsEntry])
+	return q.Get(key)
+}
+
 // differingSettings returns a warning for each setting in which the members differ. They are not
 // refused for it, because a setting is changed one node at a time.
 func differingSettings(members []Member) (warnings []string) {

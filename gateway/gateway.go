@@ -242,7 +242,7 @@ func (g *Gateway) Run(ctx context.Context) error {
 	if err := g.loadDefinitions(ctx, loops); err != nil {
 		return errors.Join(err, g.Close())
 	}
-	g.warnOfUnservedVhosts()
+	g.reconcileVhosts(loops)
 	if g.settling.Load() {
 		g.loops.Go(func() { g.settle(loops) })
 	}

@@ -37,6 +37,7 @@ func (g *Gateway) openManagement(ctx context.Context) {
 		Version: g.opts.Version, MessageMax: int(g.opts.Config.AMQP.MessageMax),
 		Defaults:    topicDefaults(g.opts.Config),
 		IsKafkaOpen: func() bool { return g.kafka != nil && g.isKafkaOpen(false) },
+		NodesNaming: g.nodesNaming,
 		Now:         time.Now, Logger: partLogger(g.log, "http"),
 	})
 	g.stats = &stats.Stats{Broker: broker, Cluster: g.managedCluster(), Tier: g.operateTier(ctx)}
@@ -63,18 +64,6 @@ func (g *Gateway) openManagement(ctx context.Context) {
 		return
 	}
 	context.AfterFunc(ctx, stop)
-}
-
-// warnOfUnservedVhosts names the vhosts whose data takes disk space, though no listing shows it.
-func (g *Gateway) warnOfUnservedVhosts() {
-	names, err := definitions.UnservedVhosts(g.stats.Broker)
-	if err != nil {
-		g.log.Warn("the vhosts of the stored data could not be listed", zap.Error(err))
-	}
-	if len(names) > 0 {
-		g.log.Warn("the log holds data of vhosts that this node does not serve; put each into the setting vhosts, or run `polylog vhost delete`",
-			zap.Strings("vhosts", names))
-	}
 }
 
 // serveAPI answers the requests below /api/.

@@ -6,11 +6,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/sr"
 
-	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/definitions"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/session"
@@ -115,15 +113,6 @@ func TestAnOldDeletionSparesAVhostThatTheSettingsBroughtBack(t *testing.T) {
 		c.Vhosts = vhosts
 		return registryBroker{launch(t, Options{Config: c})}
 	}
-	passGrace := func(b registryBroker) {
-		now, sweeper := time.Now(), api.NewBroker(b.stats.Broker.Options)
-		sweeper.Now = func() time.Time { now = now.Add(definitions.DeletionGrace); return now }
-		round := definitions.NewVhostSweeper(sweeper)
-		for range 2 {
-			_, err := round(t.Context())
-			b.must(err)
-		}
-	}
 	b := start("/")
 	b.manage("PUT", "vhosts/v", "{}")
 	b.manage("DELETE", "vhosts/v", "")
@@ -131,11 +120,10 @@ func TestAnOldDeletionSparesAVhostThatTheSettingsBroughtBack(t *testing.T) {
 
 	b = start("/", "v")
 	b.manage("PUT", "queues/v/newer", `{"durable":true}`)
-	passGrace(b)
 	b.must(b.end())
 
 	b = start("/")
-	passGrace(b)
+	b.manage("PUT", "vhosts/v", "{}") // it finishes a deletion that is still marked
 	if _, err := b.views.topics.Find("v", "newer"); err != nil {
 		t.Errorf("the queue that was declared after the deletion: %v", err)
 	}

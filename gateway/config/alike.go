@@ -1,6 +1,10 @@
 package config
 
-import "slices"
+import (
+	"slices"
+
+	"go.yaml.in/yaml/v4"
+)
 
 // alike are the keys that act on what the nodes of a cluster share, each with the value of
 // whichever node leads or is asked. Users are left out, because the values are published.
@@ -24,4 +28,10 @@ func (c *Config) Alike() map[string]string {
 		}
 	}
 	return values
+}
+
+// NamesVhost reports whether the value that Alike gives for the key vhosts has a name.
+func NamesVhost(value, name string) bool {
+	var names []string
+	return yaml.Unmarshal([]byte(value), &names) == nil && slices.Contains(names, name)
 }

@@ -13,25 +13,27 @@ func (t *Table) WhileDeleting(name string) (_ logstore.Condition, ok bool) {
 	return logstore.KeyIs(vhostPrefix+name, encode(Vhost{Deleting: true})), ok
 }
 
-// RevivedVhosts returns the vhosts that are marked as deleted, though the settings file names them.
-func (t *Table) RevivedVhosts() (names []string) {
-	t.read(func(r *rows) {
-		for name := range t.fixed.vhosts {
-			if v := r.vhosts[name]; v != nil && v.Deleting {
-				names = append(names, name)
-			}
-		}
-	})
-	return names
-}
-
-// UnmarkVhost takes the mark from a vhost of RevivedVhosts, and leaves its content and grants. The
-// mark would otherwise delete newer data once the vhost leaves the file, or another node leads.
-func (t *Table) UnmarkVhost(ctx context.Context, name string) error {
+// UnmarkFixedVhosts ends the deletion of each vhost that the settings file names, and leaves what it
+// still has. The mark would otherwise delete newer data once the vhost leaves the file.
+func (t *Table) UnmarkFixedVhosts(ctx context.Context) error {
+	var marked []string
+	t.read(func(r *rows) { marked = t.markedFixed(r) })
+	if len(marked) == 0 {
+		return nil // change would ask the cluster
+	}
 	return t.change(ctx, "", func(e *edit) error {
-		if v := e.rows.vhosts[name]; v != nil && v.Deleting {
+		for _, name := range t.markedFixed(e.rows) {
 			e.remove(vhostPrefix + name)
 		}
 		return nil
 	})
+}
+
+func (t *Table) markedFixed(r *rows) (names []string) {
+	for name := range t.fixed.vhosts {
+		if v := r.vhosts[name]; v != nil && v.Deleting {
+			names = append(names, name)
+		}
+	}
+	return names
 }

@@ -54,6 +54,8 @@ type Options struct {
 	Defaults topic.Defaults
 	// IsKafkaOpen reports whether Kafka clients on other machines need no login. It may be nil.
 	IsKafkaOpen func() bool
+	// NodesNaming returns the live members whose setting vhosts has a name. It may be nil.
+	NodesNaming func(vhost string) []string
 
 	Version    string // of the broker
 	MessageMax int    // bounds the bytes of a published body

@@ -5,10 +5,12 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -42,7 +44,14 @@ func UnservedVhosts(b *api.Broker) ([]string, error) {
 // DeleteVhost marks a served or unserved vhost as deleted, and empties it.
 func DeleteVhost(c *api.Call, name string) error {
 	mark := c.Table.DeleteVhost
-	if _, isServed := c.Table.Vhost(name); !isServed {
+	v, isServed := c.Table.Vhost(name)
+	if !v.Fixed && c.NodesNaming != nil {
+		// Such a node would keep its connections, and confirm messages for the deleted vhost.
+		if nodes := c.NodesNaming(name); len(nodes) > 0 {
+			return &access.FixedError{What: "vhost", Name: name, File: "the settings of " + strings.Join(nodes, ", ")}
+		}
+	}
+	if !isServed {
 		unserved, err := UnservedVhosts(c.Broker)
 		if err != nil {
 			return err
@@ -122,22 +131,10 @@ func NewVhostSweeper(b *api.Broker) func(context.Context) (time.Duration, error)
 	return func(ctx context.Context) (_ time.Duration, err error) {
 		earlier, now := seen, b.Now()
 		seen = map[string]time.Time{}
-		isDue := func(name string) bool {
-			since := cmp.Or(earlier[name], now)
-			if now.Sub(since) >= DeletionGrace {
-				return true
-			}
-			seen[name] = since
-			return false
-		}
 		for _, name := range b.Table.DeletingVhosts() {
-			if isDue(name) {
+			if seen[name] = cmp.Or(earlier[name], now); now.Sub(seen[name]) >= DeletionGrace {
 				err = errors.Join(err, finishDeletion(ctx, b, name))
-			}
-		}
-		for _, name := range b.Table.RevivedVhosts() {
-			if isDue(name) {
-				err = errors.Join(err, b.Table.UnmarkVhost(ctx, name))
+				delete(seen, name)
 			}
 		}
 		return sweepStep, err

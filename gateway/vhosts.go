@@ -1,0 +1,59 @@
+package gateway
+
+import (
+	"context"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/polylog-broker/polylog/gateway/config"
+	"github.com/polylog-broker/polylog/gateway/internal/definitions"
+)
+
+// The setting vhosts changes between starts, and the nodes of a cluster may differ in it for a while.
+// No node may serve a vhost that is marked as deleted (decision 76).
+
+const (
+	unmarkStep = time.Second
+	// unmarkPatience bounds the wait for the log, so that a node also starts without a majority.
+	unmarkPatience = 10 * time.Second
+)
+
+// reconcileVhosts compares the log with the setting vhosts. It runs before the listeners start.
+func (g *Gateway) reconcileVhosts(loops context.Context) {
+	unmark := func(ctx context.Context) (time.Duration, error) {
+		ctx, cancel := context.WithTimeout(ctx, unmarkPatience)
+		defer cancel()
+		return unmarkStep, g.stats.Table.UnmarkFixedVhosts(ctx)
+	}
+	// The loop logs what still fails. It also finds a deletion that began just before this node joined.
+	if _, err := unmark(loops); err != nil || g.node != nil {
+		g.loop(loops, "keeping the vhosts of the settings", unmark)
+	}
+	g.warnOfUnservedVhosts()
+}
+
+// warnOfUnservedVhosts names the vhosts whose data takes disk space, though no listing shows it.
+func (g *Gateway) warnOfUnservedVhosts() {
+	names, err := definitions.UnservedVhosts(g.stats.Broker)
+	if err != nil {
+		g.log.Warn("the vhosts of the stored data could not be listed", zap.Error(err))
+	}
+	if len(names) > 0 {
+		g.log.Warn("the log holds data of vhosts that this node does not serve; put each into the setting vhosts, or run `polylog vhost delete`",
+			zap.Strings("vhosts", names))
+	}
+}
+
+// nodesNaming returns the live members of a cluster that have a vhost in their settings.
+func (g *Gateway) nodesNaming(vhost string) (nodes []string) {
+	if g.node == nil {
+		return nil
+	}
+	for _, m := range g.node.Live() {
+		if config.NamesVhost(m.Setting("vhosts"), vhost) {
+			nodes = append(nodes, m.Name)
+		}
+	}
+	return nodes
+}
