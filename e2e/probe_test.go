@@ -36,3 +36,14 @@ func TestProbeCrossesTheProtocolsAndLeavesNothing(t *testing.T) {
 		t.Errorf("a queue is left:\n%s", topics)
 	}
 }
+
+func TestProbeWorksWithoutTheDefaultVhost(t *testing.T) {
+	t.Parallel()
+	b := harness.Start(t, harness.Options{Alone: true, Args: []string{"--set", "vhosts=[shop]"}})
+	binary, err := harness.Binary()
+	must(t, err)
+	text := execute(t, "", nil, binary, "probe", "-amqp", b.AMQP, "-kafka", b.Kafka, "-mqtt", b.MQTT, "-vhost", "shop")
+	if strings.Count(text, "received what was sent by AMQP, Kafka, MQTT") != 3 {
+		t.Errorf("the probe says:\n%s", text)
+	}
+}

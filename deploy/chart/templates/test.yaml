@@ -30,6 +30,10 @@ spec:
         - --{{ $plain }}=
         {{- end }}
         {{- end }}
+        {{- $vhosts := .Values.config.vhosts }}
+        {{- if and $vhosts (kindIs "slice" $vhosts) (not (has "/" $vhosts)) }}
+        - {{ printf "--vhost=%v" (first $vhosts) | quote }}
+        {{- end }}
         {{- if .Values.tls.secretName }}
         - --ca=/etc/polylog/tls/tls.crt
         {{- end }}

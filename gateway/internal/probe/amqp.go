@@ -1,6 +1,7 @@
 package probe
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,7 +25,7 @@ func (b *Broker) connectAMQP(ctx context.Context, queue string) (client, error) 
 	}
 	c := &amqpClient{queue: queue}
 	login := &amqp.PlainAuth{Username: b.User, Password: b.Password}
-	if c.conn, err = amqp.Open(socket, amqp.Config{SASL: []amqp.Authentication{login}, Vhost: "/"}); err == nil {
+	if c.conn, err = amqp.Open(socket, amqp.Config{SASL: []amqp.Authentication{login}, Vhost: cmp.Or(b.Vhost, "/")}); err == nil {
 		err = c.subscribe()
 	}
 	if err != nil {

@@ -16,7 +16,7 @@ type kafkaClient struct{ *kgo.Client }
 func (b *Broker) connectKafka(ctx context.Context, queue string) (client, error) {
 	seed, secure := strings.CutPrefix(b.Kafka, tlsPrefix)
 	opts := []kgo.Opt{
-		kgo.SeedBrokers(seed), kgo.SASL(plain.Auth{User: b.User, Pass: b.Password}.AsMechanism()),
+		kgo.SeedBrokers(seed), kgo.SASL(plain.Auth{User: b.loginName(), Pass: b.Password}.AsMechanism()),
 		kgo.DefaultProduceTopic(queue), kgo.ConsumeTopics(queue),
 		kgo.DisableIdempotentWrite(), // an idempotent write cannot be given up at the deadline
 	}

@@ -29,7 +29,7 @@ func (b *Broker) connectMQTT(ctx context.Context, queue string) (client, error) 
 		return true, nil
 	})
 	ack, err := c.Connect(ctx, &paho.Connect{
-		ClientID: queue, CleanStart: true, Username: b.User, UsernameFlag: true, Password: []byte(b.Password), PasswordFlag: true,
+		ClientID: queue, CleanStart: true, Username: b.loginName(), UsernameFlag: true, Password: []byte(b.Password), PasswordFlag: true,
 	})
 	if err == nil {
 		_, err = c.Subscribe(ctx, &paho.Subscribe{Subscriptions: []paho.SubscribeOptions{{Topic: queue + "/#", QoS: 1}}})

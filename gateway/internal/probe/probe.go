@@ -25,7 +25,16 @@ const tlsPrefix = "tls://"
 type Broker struct {
 	AMQP, Kafka, MQTT string
 	User, Password    string
+	Vhost             string         // empty: /, which the logins then do not name
 	Trust             *x509.CertPool // nil: the system's authorities
+}
+
+// loginName returns the user name for Kafka and MQTT, in which it also chooses the vhost.
+func (b *Broker) loginName() string {
+	if b.Vhost == "" {
+		return b.User
+	}
+	return b.Vhost + ":" + b.User
 }
 
 // client is a connection by one protocol, which is subscribed to the queue.
