@@ -56,6 +56,26 @@ func TestRejectedMessagesAreInTheSourceOrTheTargetAfterAKill(t *testing.T) {
 	checkLog(t, b)
 }
 
+// A refusal would make the publisher repeat a message that the subscribers must get only once.
+func TestFullQueueRefusesQoS2OnlyUnderItsOwnName(t *testing.T) {
+	t.Parallel()
+	b := harness.Start(t, harness.Options{Alone: true})
+	ch := openChannel(t, dialAMQP(t, b))
+	declare(t, ch, "full", amqp.Table{"x-max-length": 1, "x-overflow": "reject-publish"})
+	must(t, ch.QueueBind("full", "bound", "amq.topic", false, nil))
+	mqtt, subscriber := dialPaho(t, b, "unused"), dialPaho(t, b, "bound")
+	mqtt.publish(&paho.Publish{Topic: "full", QoS: 1, Payload: []byte("a")})
+	for topic, want := range map[string]byte{"full": 0x97, "bound": 0} {
+		if ack, err := mqtt.Publish(t.Context(), &paho.Publish{Topic: topic, QoS: 2, Payload: []byte("b")}); ack == nil || ack.ReasonCode != want {
+			t.Errorf("publishing to %s: %+v, %v", topic, ack, err)
+		}
+	}
+	subscriber.expect("bound|b|2||||[]|false")
+	if got := fmt.Sprint(storedIn(t, b, "full")); got != "[a]" {
+		t.Errorf("the queue has %s", got)
+	}
+}
+
 func TestLengthLimitsHoldForKafkaAndMQTT(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{})
