@@ -7,6 +7,7 @@ import (
 	"github.com/eclipse/paho.golang/paho"
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
 )
@@ -58,6 +59,48 @@ func TestImportFromPolylogWarnsOfWhatItDoesNotCarry(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestImportFromPolylogDoesNotFinishBehindAnOpenTransaction(t *testing.T) {
+	t.Parallel()
+	source, b := harness.Start(t, harness.Options{Alone: true}), harness.Start(t, harness.Options{})
+	rabbitSide{t, source.AMQP, source.HTTP}.furnish(nil)
+	ch := openChannel(t, dialAMQP(t, source))
+	declare(t, ch, "jobs", nil)
+	declare(t, ch, "fine", nil)
+	declare(t, ch, "log", amqp.Table{"x-queue-type": "stream"})
+	createTopic(t, source, "clicks", 1)
+	producer, others := kafkaClient(t, source, kgo.TransactionalID("open")), kafkaClient(t, source)
+	transact(t, producer, "aborted", "jobs", "log", "clicks")
+	for _, name := range []string{"jobs", "fine", "log", "clicks"} {
+		produce(t, others, &kgo.Record{Topic: name, Value: []byte("behind")})
+	}
+
+	const heldUp = " in vhost '/': an open Kafka transaction has held up its messages"
+	line := "rabbitmq http://mover:" + sourcePassword + "@" + source.HTTP + " -vhosts /"
+	importSays(t, b, line+" -dry-run", 0, "'jobs' in vhost '/' has an open Kafka transaction", "'log' in vhost '/' has an open Kafka transaction")
+	kafka := startImport(t, b, "kafka "+source.Kafka+" -topics clicks -acls=false -finish")
+	importSays(t, b, line+" -finish", 1, "'jobs'"+heldUp, "'log'"+heldUp, "/ fine 1 0 1 0 1 queue")
+	kafka.ends(t, 1, "nothing was finished", "has an open transaction at the source")
+
+	must(t, producer.EndTransaction(t.Context(), kgo.TryAbort))
+	for _, name := range []string{"jobs", "log"} {
+		expectCommitted(t, source, name, "behind")
+	}
+	importSays(t, b, line+" -finish", 0, "/ jobs 1 0 1 0 1 queue", "stream, finished")
+	expectCommitted(t, b, "log", "behind")
+}
+
+func TestImportFromPolylogSaysThatAQueueIsPausedOrMoved(t *testing.T) {
+	t.Parallel()
+	source, b := harness.Start(t, harness.Options{Alone: true}), harness.Start(t, harness.Options{})
+	ch := rabbitSide{t, source.AMQP, source.HTTP}.furnish(map[string]amqp.Table{"resting": nil, "gone": nil})
+	must(t, publishNumbered(ch, "resting", 0, 1))
+	must(t, publishNumbered(ch, "gone", 0, 1))
+	startCommand(t, source, "queue pause -vhost shop resting").ends(t, 0)
+	startCommand(t, source, "move -vhost shop gone -to-group billing").ends(t, 0)
+	importSays(t, b, "rabbitmq http://mover:"+sourcePassword+"@"+source.HTTP+" -vhosts shop", 1,
+		"'resting' in vhost 'shop': it is paused at the source", `'gone' in vhost 'shop': it is moved to the group "billing"`)
 }
 
 func TestImportFromKafkaDoesNotTakeItForPolylog(t *testing.T) {

@@ -3,9 +3,12 @@ package queue
 import (
 	"context"
 	"errors"
+	"math"
+	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -58,6 +61,12 @@ func (v *View) Describe(t *topic.Topic) (d Description, err error) {
 	d.Delayed = q.Delayed()
 	d.Ready, err = q.Ready()
 	return d, err
+}
+
+// HasOpenTransaction reports whether an open Kafka transaction holds up a partition of a topic. The
+// counts of ready messages end where it begins. No record is read.
+func (v *View) HasOpenTransaction(t *topic.Topic) bool {
+	return slices.ContainsFunc(t.Shards, func(sh logstore.Shard) bool { return partition.Held(v.store, sh) != math.MaxInt64 })
 }
 
 // Unacknowledged counts the messages that consumers hold, for all queues and on all nodes. It reads

@@ -2,6 +2,7 @@ package importer
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -67,6 +68,56 @@ func (r *RabbitMQ) checkForPolylog(ctx context.Context, file definitions) {
 	r.warnOfNames("these topics and their bindings", topics)
 	r.warnOfNames("the acknowledged records of these queues", keeping)
 	r.warnOfNames("the messages that wait for a retry in these queues", retrying)
+	for _, q := range r.queues {
+		if f, known := facts[[2]string{q.vhost, q.name}]; known {
+			r.noteObstacles(q, f)
+		}
+	}
+}
+
+// noteObstacles notes what keeps a queue's messages from an AMQP consumer, which AMQP does not tell.
+func (r *RabbitMQ) noteObstacles(q *rabbitQueue, f queueFacts) {
+	if group := f.Polylog.MovedTo; group != "" {
+		q.withheld = fmt.Errorf("it is moved to the group %q at the source; `polylog move` gives it back to AMQP there", group)
+	} else if f.Polylog.Paused {
+		q.withheld = errors.New("it is paused at the source; run `polylog queue resume` there")
+	}
+	if f.Polylog.OpenTransaction == nil {
+		r.warnOnce("the source's release does not tell of open Kafka transactions, and the messages behind one do NOT come; " +
+			"make sure that its metric polylog_transactions_open is 0")
+	}
+	if q.hadTransaction = f.hasOpenTransaction(); q.hadTransaction {
+		r.warnOnce("%v has an open Kafka transaction at the source; the messages in and behind it can come only after its end", q)
+	}
+}
+
+func (f queueFacts) hasOpenTransaction() bool {
+	return f.Polylog.OpenTransaction != nil && *f.Polylog.OpenTransaction
+}
+
+var errHeldUp = errors.New("an open Kafka transaction has held up its messages at the source; run this command again when that has ended")
+
+// leaveHeldUp leaves the queues and streams that only look drained, because no length counts the
+// messages in and behind an open transaction.
+func (r *RabbitMQ) leaveHeldUp(ctx context.Context) error {
+	if r.source.Product != polylog {
+		return nil
+	}
+	var all []queueFacts
+	if err := r.ask(ctx, "queues", &all); err != nil {
+		return fmt.Errorf("nothing was finished: %w", err)
+	}
+	isHeldUp := map[[2]string]bool{}
+	for _, f := range all {
+		isHeldUp[[2]string{f.Vhost, f.Name}] = f.hasOpenTransaction()
+	}
+	for _, q := range r.open() {
+		// A stream's length does not show whether its transaction has ended only after the copy.
+		if isHeldUp[[2]string{q.vhost, q.name}] || q.isStream && q.hadTransaction {
+			r.leaveQueue(q, errHeldUp)
+		}
+	}
+	return nil
 }
 
 // namesShown bounds a warning's names, because a source can have thousands of topics.

@@ -47,6 +47,10 @@ type rabbitQueue struct {
 	wasHeld     bool   // other clients held messages when the command began
 
 	dropsReturned bool // its delivery limit may be 0
+
+	// Only a Polylog tells these, as they were when the command began.
+	withheld       error // why it delivers nothing
+	hadTransaction bool
 }
 
 func (q *rabbitQueue) String() string { return fmt.Sprintf("'%s' in vhost '%s'", q.name, q.vhost) }
@@ -195,6 +199,8 @@ func (r *RabbitMQ) prepare(ctx context.Context, k *keeper) error {
 		case r.isLeft(q.object()):
 		case q.isStream:
 			_, err = r.openStream(ctx, q)
+		case q.withheld != nil && q.left > 0 && !r.Follow:
+			r.leaveQueue(q, q.withheld)
 		default:
 			var answer importapi.Stored
 			if answer, err = r.checkQueue(ctx, q); err == nil {
@@ -215,6 +221,10 @@ func (r *RabbitMQ) prepare(ctx context.Context, k *keeper) error {
 // left there.
 func (r *RabbitMQ) finish(ctx context.Context) error {
 	if err := pause(ctx, quietTime); err != nil {
+		return err
+	}
+	// This comes first, so that the lengths show what a transaction has held up if it ends meanwhile.
+	if err := r.leaveHeldUp(ctx); err != nil {
 		return err
 	}
 	if err := r.readLengths(ctx, r.open(), r.leaveQueue); err != nil {

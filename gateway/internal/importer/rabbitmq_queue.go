@@ -1,6 +1,7 @@
 package importer
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -83,9 +84,9 @@ func (m *queueMove) runConsumer(ctx context.Context) error {
 		if len(d.messages) > 0 || isEmpty {
 			served = time.Now()
 		} else if time.Since(served) > m.Patience && stopping.IsZero() && !m.Follow {
-			return lasting{errWithheld}
+			return lasting{cmp.Or(q.withheld, errWithheld)}
 		} else if time.Since(served) > m.Patience {
-			m.warnOnce("%v: %v", q, errWithheld)
+			m.warnOnce("%v: %v", q, cmp.Or(q.withheld, errWithheld))
 		}
 		// Repeats after a lost connection must not count, or the last messages would stay behind.
 		m.isDone = m.isDone || !m.Follow && (isEmpty || q.moved-q.redelivered >= q.before)

@@ -22,6 +22,10 @@ type queueFacts struct {
 	Polylog        struct {
 		AckPolicy string `json:"ack_policy"`
 		Delayed   int64  `json:"messages_delayed"`
+		Paused    bool
+		MovedTo   string `json:"moved_to"`
+
+		OpenTransaction *bool `json:"open_transaction"` // nil if the source's release does not tell
 	}
 }
 
