@@ -39,7 +39,7 @@ func (c *cleaner) account() (seq uint64, err error) {
 	if released != c.booked {
 		c.book(released, st, &freed)
 	}
-	live := make(map[*sealedSegment]uint64)
+	live := make(map[*sealedSegment]tally)
 	if rescan {
 		c.scattered = 0
 		s.stats.rescans.Add(1)
@@ -48,67 +48,40 @@ func (c *cleaner) account() (seq uint64, err error) {
 	}
 	for _, g := range sealed {
 		if rescan || !g.counted {
-			if live[g], err = countLive(s.files, g, st, c.floors()); err != nil {
+			if live[g], g.wholeWeight, err = countLive(s.files, g, st, c.floors()); err != nil {
 				return 0, err
 			}
 		}
 	}
 	s.mu.Lock()
 	for g, n := range live {
-		g.live, g.counted = n, true
+		g.live, g.weight, g.counted = n.offsets, n.weight, true
 	}
 	s.mu.Unlock()
 	return seq, nil
 }
 
-// measurement is what a walk through the index of a segment with shared batches has found.
-type measurement struct {
-	live      uint64 // offsets at that time; 0: there was no walk yet
-	deadBytes int64  // that rewriting the segment would give back
+// tally is an amount of a segment's contents. Its weight is in bytes: a batch counts by the share of
+// its offsets, and once for each shard that has it. That is too rough to choose a rewrite by, but it
+// comes with the count, and tells when a measurement is worth its time.
+type tally struct {
+	offsets uint64
+	weight  float64
 }
 
-// useBytes is roughly what a shard's use of a batch takes in the metadata and in the index.
-const useBytes = 16
-
-// mayBeHalfDead reports whether a rewrite could free half of the segment. One with staged bytes needs
-// no deletion for that, because most of them may be unused.
-func (g *sealedSegment) mayBeHalfDead() bool { return g.live*2 <= g.offsets() || g.header.Staged }
-
-// needsMeasuring reports whether rewriting a segment with shared batches may have become worth it. After
-// a measurement, a quarter of the offsets that it saw must be deleted before the next.
-func (g *sealedSegment) needsMeasuring() bool {
-	return g.header.Shares && g.live > 0 && g.mayBeHalfDead() &&
-		(g.measured.live == 0 || g.live*4 <= g.measured.live*3)
-}
-
-// measure finds out how many bytes are dead in the segments that need it.
-func (c *cleaner) measure() error {
-	s := c.s
-	s.mu.RLock()
-	sealed := s.segs.sealed
-	s.mu.RUnlock()
-	for _, g := range sealed {
-		if !g.needsMeasuring() || c.skip[g.name] {
-			continue
-		}
-		s.mu.Lock()
-		st := s.st.snapshot()
-		s.mu.Unlock()
-		uses, _, err := liveUses(s.files, g, st, c.floors())
-		if err != nil {
-			c.skip[g.name] = true
-			return err
-		}
-		_, live := uses.bytes()
-		s.mu.Lock()
-		g.measured = measurement{g.live, max(0, g.size-live-int64(len(uses.list))*useBytes)}
-		s.mu.Unlock()
+func (t *tally) add(l *segment.Loc, offsets int64) {
+	if offsets > 0 {
+		t.offsets += uint64(offsets)
+		t.weight += float64(l.Size) * float64(offsets) / float64(l.Span)
 	}
-	return nil
+}
+
+func (t tally) minus(u tally) tally {
+	return tally{t.offsets - min(t.offsets, u.offsets), max(0, t.weight-u.weight)}
 }
 
 // subtract takes freed ranges off the counted segments: live gets the new counts.
-func (c *cleaner) subtract(sealed []*sealedSegment, freed map[Shard][]Range, live map[*sealedSegment]uint64) error {
+func (c *cleaner) subtract(sealed []*sealedSegment, freed map[Shard][]Range, live map[*sealedSegment]tally) error {
 	for sh, ranges := range freed {
 		slices.SortFunc(ranges, func(a, b Range) int { return int(min(max(a.From-b.From, -1), 1)) })
 		c.buf.hint = 0
@@ -125,11 +98,11 @@ func (c *cleaner) subtract(sealed []*sealedSegment, freed map[Shard][]Range, liv
 			if err != nil {
 				return err
 			}
-			if n > 0 && g.counted {
+			if n.offsets > 0 && g.counted {
 				if _, has := live[g]; !has {
-					live[g] = g.live
+					live[g] = tally{g.live, g.weight}
 				}
-				live[g] -= min(live[g], uint64(n))
+				live[g] = live[g].minus(n)
 			}
 			if beyond {
 				break
@@ -140,9 +113,9 @@ func (c *cleaner) subtract(sealed []*sealedSegment, freed map[Shard][]Range, liv
 }
 
 // overlap counts the offsets of the ranges, which ascend, that the segment's batches cover. beyond: the segment goes on behind the last range.
-func (c *cleaner) overlap(g *sealedSegment, sh Shard, ranges []Range) (n int64, beyond bool, err error) {
+func (c *cleaner) overlap(g *sealedSegment, sh Shard, ranges []Range) (n tally, beyond bool, err error) {
 	if err := g.index.Seek(&c.buf.cursor, cachedReader{c.s.files, g.name}, uint64(sh), ranges[0].From); err != nil {
-		return 0, false, g.corrupt(err)
+		return n, false, g.corrupt(err)
 	}
 	for len(ranges) > 0 {
 		l, err := c.buf.cursor.Next()
@@ -150,11 +123,11 @@ func (c *cleaner) overlap(g *sealedSegment, sh Shard, ranges []Range) (n int64, 
 			return n, false, nil
 		}
 		if err != nil {
-			return 0, false, g.corrupt(err)
+			return n, false, g.corrupt(err)
 		}
 		for len(ranges) > 0 {
 			r := ranges[0]
-			n += max(0, min(r.To, l.End())-max(r.From, l.Base))
+			n.add(&l, min(r.To, l.End())-max(r.From, l.Base))
 			if r.To > l.End() {
 				break
 			}
@@ -164,11 +137,13 @@ func (c *cleaner) overlap(g *sealedSegment, sh Shard, ranges []Range) (n int64, 
 	return n, true, nil
 }
 
-// countLive counts the segment's offsets that are live in the state.
-func countLive(files *fileCache, g *sealedSegment, st *state, floors floors) (uint64, error) {
-	var n uint64
-	err := walkLive(files, g, st, floors, func(_ segment.Loc, live int64, _ []Range) { n += uint64(live) })
-	return n, err
+// countLive counts what the segment has that is live in the state, and the weight of all that it has.
+func countLive(files *fileCache, g *sealedSegment, st *state, floors floors) (n tally, whole float64, err error) {
+	err = walkLive(files, g, st, floors, func(l segment.Loc, live int64, _ []Range) {
+		n.add(&l, live)
+		whole += float64(l.Size)
+	})
+	return n, whole, err
 }
 
 // walkLive calls f for each batch of the segment in the order of its index, with the number of its offsets that are live in the state and their runs.

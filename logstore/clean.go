@@ -154,7 +154,7 @@ func (c *cleaner) choose() (dead, rewrite []*sealedSegment) {
 			continue
 		}
 		live := g.liveBytes()
-		mostlyDead := g.mayBeHalfDead() && live*2 <= g.size && g.size-live > 4<<10
+		mostlyDead := live*2 <= g.size && g.size-live > 4<<10
 		small := live < s.opts.SegmentBytes/4
 		if g.live > 0 && (live > room || !mostlyDead && (!small || alarmed)) {
 			end()

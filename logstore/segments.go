@@ -64,7 +64,10 @@ type sealedSegment struct {
 	// How much of it is live. Written by the accountant under the store's lock.
 	counted  bool
 	live     uint64      // offsets
-	measured measurement // zero unless the segment has shared batches and was measured
+	measured measurement // zero unless the segment was measured
+
+	// Only the cleaning goroutine uses these: the weights of the live offsets, and of all. See tally.
+	weight, wholeWeight float64
 }
 
 // offsets is how many offsets of the segment were live when its file was written.
@@ -75,9 +78,9 @@ func (g *sealedSegment) offsets() uint64 {
 	return g.index.Offsets
 }
 
-// liveBytes estimates the bytes of live batches by the fraction of offsets that are live. That
-// fraction says little about shared batches, which stay while one shard needs them: there the last
-// measurement counts, and the whole file before the first.
+// liveBytes estimates the bytes of live batches by the last measurement, or by the fraction of offsets
+// that are live if that is less. The fraction does not count for shared batches, which stay while one
+// shard needs them.
 func (g *sealedSegment) liveBytes() int64 {
 	all := g.offsets()
 	switch {
@@ -86,7 +89,7 @@ func (g *sealedSegment) liveBytes() int64 {
 	case g.header.Shares:
 		return g.size - g.measured.deadBytes
 	}
-	return int64(float64(g.size) * float64(g.live) / float64(all))
+	return min(g.size-g.measured.deadBytes, int64(float64(g.size)*float64(g.live)/float64(all)))
 }
 
 // segments are the files of the log. The store's lock guards the fields; the slice itself is never changed, only replaced, so that a

@@ -40,7 +40,7 @@ type Stats struct {
 	SegmentBytes int64  // of disk
 	CopyBytes    int64  // of a Snapshot, about
 	LiveOffsets  uint64 // in sealed segments
-	LiveBytes    int64  // in sealed segments, estimated from the share of live offsets
+	LiveBytes    int64  // in sealed segments, estimated
 	Uncounted    int    // sealed segments whose live offsets are not counted yet
 	IndexBytes   uint64 // memory that indexes take
 
