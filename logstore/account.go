@@ -28,7 +28,8 @@ func (c *cleaner) account() (seq uint64, err error) {
 	if freed.overflow {
 		c.scattered += freed.offsets
 	}
-	rescan := c.scattered > 0 && uint64(c.scattered) >= total/rescanShare
+	short := s.alarmed() || s.diskFull.Load() // a few offsets may have most of the bytes
+	rescan := c.scattered > 0 && (short || uint64(c.scattered) >= total/rescanShare)
 	var st *state
 	if uncounted || rescan || released != c.booked {
 		st = s.st.snapshot()

@@ -24,17 +24,28 @@ func (g *sealedSegment) weighsHalfDead() bool {
 	return max(size, g.wholeWeight)-g.weight >= size/2 && (g.header.Generation == 0 || g.live < g.offsets())
 }
 
-// needsMeasuring reports whether a rewrite may have become worth it. After a measurement, a quarter of
-// the offsets or of the weight that it saw must be deleted before the next.
+// needsMeasuring reports whether a rewrite may have become worth it.
 func (g *sealedSegment) needsMeasuring() bool {
-	before := g.measured.live
-	if g.live == 0 || before.offsets > 0 && g.live*4 > before.offsets*3 && g.weight*4 >= before.weight*3 {
+	isFirst := g.measured.live.offsets == 0
+	switch {
+	case g.live == 0 || !isFirst && !g.hasOutgrownMeasurement():
 		return false
-	}
-	if g.mayBeHalfDead() {
+	case g.mayBeHalfDead():
 		return g.header.Shares // for others, the offsets are reason enough
+	case isFirst && g.header.Shares && g.header.Generation == 0:
+		return true // the weight of shared batches can hide any amount of keys
 	}
 	return g.weighsHalfDead()
+}
+
+// hasOutgrownMeasurement reports whether a quarter of what the last measurement saw is gone: of its
+// offsets, or of its bytes. Lost weight stands for bytes only if it goes faster than the offsets do.
+// Otherwise shards may just be leaving batches that others still share.
+func (g *sealedSegment) hasOutgrownMeasurement() bool {
+	before := g.measured.live
+	lost := before.minus(tally{g.live, g.weight})
+	ofOffsets := float64(lost.offsets) / float64(before.offsets)
+	return ofOffsets >= 0.25 || lost.weight > float64(g.liveBytes())/4 && lost.weight > 2*ofOffsets*before.weight
 }
 
 // measure finds out how many bytes are dead in the segments that need it.

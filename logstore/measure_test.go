@@ -4,22 +4,27 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
 func TestDeadBytesComeBackWhileMostRecordsLive(t *testing.T) {
 	t.Parallel()
 	const rounds, largeBytes = 60, 16 << 10
 	large := strings.Repeat("x", largeBytes)
-	record := func(busy Shard) Op { return AppendBatch(busy, batchOf(1, large)) }
+	dead := func(busy Shard) Op { return AppendBatch(busy, batchOf(1, large)) }
+	key := func(Shard) Op { return Put("key", []byte(large)) }
 	for name, c := range map[string]struct {
 		keepers  int // shards that share the small records
 		garbage  func(busy Shard) Op
 		restarts bool // before the deletion, so that the books have counted everything as live
 	}{
-		"large records":                    {1, record, false},
-		"large records that die later":     {1, record, true},
-		"large records beside shared ones": {5, record, true},
-		"keys":                             {1, func(Shard) Op { return Put("key", []byte(large)) }, false},
+		"large records":                    {1, dead, false},
+		"large records that die later":     {1, dead, true},
+		"large records beside shared ones": {5, dead, true},
+		"keys beside shared records":       {30, key, false},
+		"keys":                             {1, key, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -28,7 +33,7 @@ func TestDeadBytesComeBackWhileMostRecordsLive(t *testing.T) {
 			for range rounds {
 				f.commit(c.garbage(busy))
 				for range 3 {
-					f.commit(sharedBy(batchOf(1, "small"), keepers...)...)
+					f.commit(sharedBy(batchOf(1, strings.Repeat("s", 200)), keepers...)...)
 				}
 			}
 			if c.restarts {
@@ -38,7 +43,7 @@ func TestDeadBytesComeBackWhileMostRecordsLive(t *testing.T) {
 			f.commit(DropShard(busy))
 			f.shards = keepers
 			f.clean()
-			if r := f.verify(); r.SegmentBytes > rounds*largeBytes/4 {
+			if r := f.verify(); r.SegmentBytes > rounds*largeBytes/3 {
 				t.Errorf("%d small records take %d bytes", 3*rounds, r.SegmentBytes)
 			}
 		})
@@ -64,4 +69,44 @@ func TestThinnedBatchesAreNotCopiedForEachDeletion(t *testing.T) {
 	if copied := f.s.Stats().CopiedBytes - before; copied > 0 {
 		t.Errorf("%d bytes were copied for one deleted record", copied)
 	}
+}
+
+func TestLargeRecordsThatDieOneByOneBesideSharedOnesAreMeasured(t *testing.T) {
+	t.Parallel()
+	const larges = 16
+	f := newFanout(t, 16)
+	for range larges {
+		f.commit(AppendBatch(1, batchOf(1, strings.Repeat("x", 2000))))
+		f.commit(sharedBy(batchOf(1, strings.Repeat("x", 500)), f.shards[1:]...)...)
+	}
+	before := f.verify().SegmentBytes
+	for n := range int64(larges) {
+		f.commit(TrimBefore(1, n+2))
+		f.clean()
+	}
+	if after := f.verify().SegmentBytes; after > before/2 {
+		t.Errorf("%d of %d bytes are left", after, before)
+	}
+}
+
+func TestScatteredDeletionsAreBookedUnderTheDiskAlarm(t *testing.T) {
+	t.Parallel()
+	const records = 2 * (freedLimit + 100)
+	disk := vfs.NewMem()
+	s := openMem(t, disk, func(o *Options) { o.FreeMin = 1 << 20 })
+	defer mustClose(t, s)
+	many, sh := newShard(t, s, "many"), newShard(t, s, "q")
+	mustCommit(t, s, AppendBatch(many, record.Empty(0, 2*rescanShare*records, 1, nil)))
+	for range records / 4 {
+		mustCommit(t, s, AppendBatch(sh, batchOf(1, "a", "b", "c", "d")))
+	}
+	awaitCleaning(t, s)
+	var scattered [2][]Range
+	for o := range int64(records) {
+		scattered[o%2] = append(scattered[o%2], Range{o, o + 1})
+	}
+	before := s.Stats().LiveBytes
+	mustCommit(t, s, Delete(sh, scattered[0]...), Delete(sh, scattered[1]...))
+	disk.SetCapacity(diskUse(t, disk, "d") + 256<<10)
+	await(t, func() bool { return s.Stats().LiveBytes < before/2 })
 }
