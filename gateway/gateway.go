@@ -239,10 +239,11 @@ func (g *Gateway) Run(ctx context.Context) error {
 	g.stopLoops = stop
 	failed := g.maintain(loops)
 	g.openManagement(loops)
+	g.unmarkVhosts(loops)
 	if err := g.loadDefinitions(ctx, loops); err != nil {
 		return errors.Join(err, g.Close())
 	}
-	g.reconcileVhosts(loops)
+	g.warnOfUnservedVhosts()
 	if g.settling.Load() {
 		g.loops.Go(func() { g.settle(loops) })
 	}

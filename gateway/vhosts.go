@@ -19,8 +19,8 @@ const (
 	unmarkPatience = 10 * time.Second
 )
 
-// reconcileVhosts compares the log with the setting vhosts. It runs before the listeners start.
-func (g *Gateway) reconcileVhosts(loops context.Context) {
+// unmarkVhosts ends the deletion of the vhosts in the setting. It runs before anything writes to them.
+func (g *Gateway) unmarkVhosts(loops context.Context) {
 	unmark := func(ctx context.Context) (time.Duration, error) {
 		ctx, cancel := context.WithTimeout(ctx, unmarkPatience)
 		defer cancel()
@@ -30,7 +30,6 @@ func (g *Gateway) reconcileVhosts(loops context.Context) {
 	if _, err := unmark(loops); err != nil || g.node != nil {
 		g.loop(loops, "keeping the vhosts of the settings", unmark)
 	}
-	g.warnOfUnservedVhosts()
 }
 
 // warnOfUnservedVhosts names the vhosts whose data takes disk space, though no listing shows it.
