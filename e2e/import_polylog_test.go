@@ -3,6 +3,7 @@ package e2e
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/eclipse/paho.golang/paho"
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -70,7 +71,7 @@ func TestImportFromPolylogDoesNotFinishBehindAnOpenTransaction(t *testing.T) {
 	declare(t, ch, "fine", nil)
 	declare(t, ch, "log", amqp.Table{"x-queue-type": "stream"})
 	createTopic(t, source, "clicks", 1)
-	producer, others := kafkaClient(t, source, kgo.TransactionalID("open")), kafkaClient(t, source)
+	producer, others := kafkaClient(t, source, kgo.TransactionalID("open"), kgo.TransactionTimeout(10*time.Minute)), kafkaClient(t, source)
 	transact(t, producer, "aborted", "jobs", "log", "clicks")
 	for _, name := range []string{"jobs", "fine", "log", "clicks"} {
 		produce(t, others, &kgo.Record{Topic: name, Value: []byte("behind")})
