@@ -2,9 +2,9 @@ package logstore
 
 import "github.com/polylog-broker/polylog/logstore/vfs"
 
-// A sync of tens of megabytes holds up every other sync on that disk, and so every confirm. Bytes
-// that will be synced much later therefore start their way to the disk in pieces, as they are
-// written (docs/decisions/0224-large-files-leave-for-the-disk-in-pieces.md).
+// A sync of tens of megabytes holds up every other sync on that disk, and so every confirm. A file
+// that is synced only at its end therefore starts its way to the disk in pieces, as it is written
+// (docs/decisions/0224-large-files-leave-for-the-disk-in-pieces.md).
 
 // writebackBytes is the size of those pieces, and a power of two.
 const writebackBytes = 1 << 20
@@ -15,19 +15,15 @@ type writebackStarter interface {
 	StartWriteback(off, size int64)
 }
 
-// startWriteback sends the pieces to the disk that a write of n bytes at off has completed.
-func startWriteback(f vfs.File, off int64, n int) {
-	from, to := off&^(writebackBytes-1), (off+int64(n))&^(writebackBytes-1)
-	if s, can := f.(writebackStarter); can && to > from {
-		s.StartWriteback(from, to-from)
-	}
-}
-
 // writebackFile is a file that is written from front to back, and synced at the end.
 type writebackFile struct{ vfs.File }
 
+// WriteAt also sends the pieces to the disk that the write has completed.
 func (f writebackFile) WriteAt(p []byte, off int64) (int, error) {
 	n, err := f.File.WriteAt(p, off)
-	startWriteback(f.File, off, n)
+	from, to := off&^(writebackBytes-1), (off+int64(n))&^(writebackBytes-1)
+	if s, can := f.File.(writebackStarter); can && to > from {
+		s.StartWriteback(from, to-from)
+	}
 	return n, err
 }

@@ -176,9 +176,6 @@ func (w *writer) put(g *group) (mustSync bool) {
 			s.fail("writing to "+g.seg.name, err)
 			return false
 		}
-		if s.policy() != SyncAlways {
-			startWriteback(g.seg.file.File, int64(g.pos), len(g.buf))
-		}
 		w.dirty = true
 		w.written, w.lastSeq = g.end(), g.lastSeq
 		s.stats.wrote()
