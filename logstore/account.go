@@ -7,8 +7,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/segment"
 )
 
-// rescanShare is the share of the sealed segments' offsets that must be freed in a scattered way before they are counted anew: it bounds the work to ten index
-// entries for each deletion.
+// rescanShare is the share of the sealed offsets that must be freed in a scattered way before all are
+// counted anew. Unless the disk is nearly full, a deletion so costs at most ten index entries.
 const rescanShare = 10
 
 // account brings the books up to date: how many offsets of each sealed segment are live. It returns the entry up to which deletions are in them. Only the cleaning
