@@ -30,7 +30,7 @@ spec:
         - --{{ $plain }}=
         {{- end }}
         {{- end }}
-        {{- $vhosts := .Values.config.vhosts }}
+        {{- $vhosts := get (.Values.config | default dict) "vhosts" }}
         {{- if and $vhosts (kindIs "slice" $vhosts) (not (has "/" $vhosts)) }}
         - {{ printf "--vhost=%v" (first $vhosts) | quote }}
         {{- end }}
