@@ -11,14 +11,15 @@ import (
 // IsBound reports whether an exchange has a binding to the topic.
 func (r *Router) IsBound(t *topic.Topic) bool { return len(r.bindingsOf(idText(t.ID))) > 0 }
 
-// AfterUnbound calls f once, on its own goroutine, when the topic may have no binding any more. The
-// topic's deletion calls it at the latest. A change through another node needs Follow.
+// AfterUnbound calls f once when the topic may have no binding any more. The topic's deletion calls
+// it at the latest. A change through another node needs Follow. f runs under the router's lock, so it
+// must not block or call the router.
 func (r *Router) AfterUnbound(t *topic.Topic, f func()) {
 	r.inspect(func(m *mirror) {
 		if d := m.destinations[idText(t.ID)]; d != nil {
 			d.afterUnbound = append(d.afterUnbound, f)
 		} else {
-			go f()
+			f()
 		}
 	})
 }
@@ -27,7 +28,7 @@ func (r *Router) AfterUnbound(t *topic.Topic, f func()) {
 func (m *mirror) forget(d *destination) {
 	delete(m.destinations, d.id)
 	for _, f := range d.afterUnbound {
-		go f()
+		f()
 	}
 	d.afterUnbound = nil
 }
