@@ -34,11 +34,16 @@ const commitTries = 10
 
 // Commit moves the bookmarks, all of them or, of very many, in several steps. The errors are those of the single bookmarks, nil if none is refused; err is the
 // error of all. When it returns the commit has its place in the order: it holds after a crash once an empty durable transaction was committed after it.
+//
+// Commits of one partition take effect in the order of the calls, or not at all. A commit is not
+// proposed once ctx has ended.
 func (c *Coordinator) Commit(ctx context.Context, r *CommitRequest) (refused []error, err error) {
 	now := c.opts.Now()
 	var ops []logstore.Op
 	var keys []string // of ops
 	n, added := groupName{r.Namespace, r.Group}, 0
+	place := c.commits.enter(n, r.Bookmarks) // first, because even reading the store may wait
+	defer c.commits.leave(place)
 	for i := range r.Bookmarks {
 		b := r.Bookmarks[i]
 		if len(b.Metadata) > c.opts.MetadataMax {
@@ -85,6 +90,9 @@ func (c *Coordinator) Commit(ctx context.Context, r *CommitRequest) (refused []e
 		_, err = c.conditionFor(n, check)
 		return refused, err
 	}
+	if err := place.await(ctx); err != nil {
+		return nil, &UnavailableError{n.group, err}
+	}
 	for len(ops) > 0 {
 		some := ops[:min(len(ops), opsPerTxn)]
 		if err := c.commit(ctx, n, check, some, r.Transaction, keys[:len(some)]); err != nil {
@@ -109,6 +117,10 @@ func (c *Coordinator) commit(ctx context.Context, n groupName, check func(*group
 			if err := within.Join(&txn, keys); err != nil {
 				return err
 			}
+		}
+		// The store would propose it all the same, though the client may have committed elsewhere.
+		if err := ctx.Err(); err != nil {
+			return &UnavailableError{n.group, err}
 		}
 		if _, err = c.opts.Store.Commit(ctx, txn); err == nil {
 			return nil

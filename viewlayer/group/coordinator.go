@@ -120,6 +120,7 @@ type Coordinator struct {
 	taken  uint64     // the term whose groups are in memory
 
 	sweeping  sweepPlace
+	commits   commitOrder
 	committed offsetIndex
 	journal   *topic.Journal // for patterns
 }

@@ -34,8 +34,9 @@
 //	g/s/<namespace><group>                           its settings, which outlive the group
 //
 // Start with classic.go (membership), rebalance.go and sync.go (a new generation), then
-// coordinator.go (storage), timers.go and bookmark.go. readers.go tells queues what groups have not
-// read. pending.go has the offsets of open transactions. Managed groups begin in managed.go and
-// heartbeat.go, and pattern.go finds their topics; mixed.go lets a live group change its protocol.
-// share.go has what concerns only share groups, whose messages package queue hands out.
+// coordinator.go (storage), timers.go, bookmark.go and commitorder.go. readers.go tells queues what
+// groups have not read. pending.go has the offsets of open transactions. Managed groups begin in
+// managed.go and heartbeat.go, and pattern.go finds their topics; mixed.go lets a live group change
+// its protocol. share.go has what concerns only share groups. Package queue hands out their
+// messages.
 package group
