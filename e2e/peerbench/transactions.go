@@ -45,7 +45,7 @@ func compareTransactions(ctx context.Context, serve, more []string) (err error) 
 		return err
 	}
 	defer func() { err = errors.Join(err, ours.close()) }()
-	theirs, err := one(harness.LaunchKafka, synced)()
+	theirs, err := one(harness.LaunchKafka, deletesAtOnce, synced)()
 	if err != nil {
 		return err
 	}
