@@ -28,8 +28,8 @@ func (c *cleaner) account() (seq uint64, err error) {
 	if freed.overflow {
 		c.scattered += freed.offsets
 	}
-	short := s.alarmed() || s.diskFull.Load() // a few offsets may have most of the bytes
-	rescan := c.scattered > 0 && (short || uint64(c.scattered) >= total/rescanShare)
+	// A few offsets may have most of the bytes.
+	rescan := c.scattered > 0 && (s.isShortOfRoom() || uint64(c.scattered) >= total/rescanShare)
 	var st *state
 	if uncounted || rescan || released != c.booked {
 		st = s.st.snapshot()
@@ -40,7 +40,7 @@ func (c *cleaner) account() (seq uint64, err error) {
 	if released != c.booked {
 		c.book(released, st, &freed)
 	}
-	live := make(map[*sealedSegment]tally)
+	live := make(map[*sealedSegment]uint64)
 	if rescan {
 		c.scattered = 0
 		s.stats.rescans.Add(1)
@@ -49,40 +49,21 @@ func (c *cleaner) account() (seq uint64, err error) {
 	}
 	for _, g := range sealed {
 		if rescan || !g.counted {
-			if live[g], g.wholeWeight, err = countLive(s.files, g, st, c.floors()); err != nil {
+			if live[g], err = countLive(s.files, g, st, c.floors()); err != nil {
 				return 0, err
 			}
 		}
 	}
 	s.mu.Lock()
 	for g, n := range live {
-		g.live, g.weight, g.counted = n.offsets, n.weight, true
+		g.live, g.counted = n, true
 	}
 	s.mu.Unlock()
 	return seq, nil
 }
 
-// tally is an amount of a segment's contents. Its weight is in bytes: a batch counts by the share of
-// its offsets, and once for each shard that has it. That is too rough to choose a rewrite by, but it
-// comes with the count, and tells when a measurement is worth its time.
-type tally struct {
-	offsets uint64
-	weight  float64
-}
-
-func (t *tally) add(l *segment.Loc, offsets int64) {
-	if offsets > 0 {
-		t.offsets += uint64(offsets)
-		t.weight += float64(l.Size) * float64(offsets) / float64(l.Span)
-	}
-}
-
-func (t tally) minus(u tally) tally {
-	return tally{t.offsets - min(t.offsets, u.offsets), max(0, t.weight-u.weight)}
-}
-
 // subtract takes freed ranges off the counted segments: live gets the new counts.
-func (c *cleaner) subtract(sealed []*sealedSegment, freed map[Shard][]Range, live map[*sealedSegment]tally) error {
+func (c *cleaner) subtract(sealed []*sealedSegment, freed map[Shard][]Range, live map[*sealedSegment]uint64) error {
 	for sh, ranges := range freed {
 		slices.SortFunc(ranges, func(a, b Range) int { return int(min(max(a.From-b.From, -1), 1)) })
 		c.buf.hint = 0
@@ -99,11 +80,11 @@ func (c *cleaner) subtract(sealed []*sealedSegment, freed map[Shard][]Range, liv
 			if err != nil {
 				return err
 			}
-			if n.offsets > 0 && g.counted {
+			if n > 0 && g.counted {
 				if _, has := live[g]; !has {
-					live[g] = tally{g.live, g.weight}
+					live[g] = g.live
 				}
-				live[g] = live[g].minus(n)
+				live[g] -= min(live[g], uint64(n))
 			}
 			if beyond {
 				break
@@ -114,9 +95,9 @@ func (c *cleaner) subtract(sealed []*sealedSegment, freed map[Shard][]Range, liv
 }
 
 // overlap counts the offsets of the ranges, which ascend, that the segment's batches cover. beyond: the segment goes on behind the last range.
-func (c *cleaner) overlap(g *sealedSegment, sh Shard, ranges []Range) (n tally, beyond bool, err error) {
+func (c *cleaner) overlap(g *sealedSegment, sh Shard, ranges []Range) (n int64, beyond bool, err error) {
 	if err := g.index.Seek(&c.buf.cursor, cachedReader{c.s.files, g.name}, uint64(sh), ranges[0].From); err != nil {
-		return n, false, g.corrupt(err)
+		return 0, false, g.corrupt(err)
 	}
 	for len(ranges) > 0 {
 		l, err := c.buf.cursor.Next()
@@ -124,11 +105,11 @@ func (c *cleaner) overlap(g *sealedSegment, sh Shard, ranges []Range) (n tally, 
 			return n, false, nil
 		}
 		if err != nil {
-			return n, false, g.corrupt(err)
+			return 0, false, g.corrupt(err)
 		}
 		for len(ranges) > 0 {
 			r := ranges[0]
-			n.add(&l, min(r.To, l.End())-max(r.From, l.Base))
+			n += max(0, min(r.To, l.End())-max(r.From, l.Base))
 			if r.To > l.End() {
 				break
 			}
@@ -138,13 +119,11 @@ func (c *cleaner) overlap(g *sealedSegment, sh Shard, ranges []Range) (n tally, 
 	return n, true, nil
 }
 
-// countLive counts what the segment has that is live in the state, and the weight of all that it has.
-func countLive(files *fileCache, g *sealedSegment, st *state, floors floors) (n tally, whole float64, err error) {
-	err = walkLive(files, g, st, floors, func(l segment.Loc, live int64, _ []Range) {
-		n.add(&l, live)
-		whole += float64(l.Size)
-	})
-	return n, whole, err
+// countLive counts the segment's offsets that are live in the state.
+func countLive(files *fileCache, g *sealedSegment, st *state, floors floors) (uint64, error) {
+	var n uint64
+	err := walkLive(files, g, st, floors, func(_ segment.Loc, live int64, _ []Range) { n += uint64(live) })
+	return n, err
 }
 
 // walkLive calls f for each batch of the segment in the order of its index, with the number of its offsets that are live in the state and their runs.

@@ -21,6 +21,7 @@ type cleaner struct {
 	buf       Buffer
 	scattered int64 // offsets freed since the last count, and not taken off the books
 	skip      map[string]bool
+	survey    survey
 
 	booked              *keptFloors // below which the books count no offset as live
 	nextFloorCheckpoint time.Time
@@ -75,8 +76,12 @@ func (c *cleaner) run() {
 	}
 }
 
-// hasWork reports whether anything was deleted or released since the last round.
+// hasWork reports whether anything was deleted or released since the last round, or whether the
+// survey can go on.
 func (c *cleaner) hasWork() bool {
+	if c.survey.isPending && c.maySurvey() {
+		return true
+	}
 	c.s.mu.RLock()
 	defer c.s.mu.RUnlock()
 	return c.s.freed.offsets > 0 || c.s.checkpoints.released.Load() != c.booked

@@ -1,78 +1,133 @@
 package logstore
 
+import (
+	"slices"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore/segment"
+)
+
 // The share of a segment's offsets that are live says little about its bytes if batches are shared,
-// if the records differ much in size, or if it has mostly keys. The cleaner then measures the bytes
+// if the records differ much in size, or if it has mostly keys. So the cleaner measures the bytes
 // (docs/decisions/0225-dead-bytes-are-measured.md).
 
-// measurement is what a walk through the index of a segment has found.
+const (
+	// useBytes is roughly what a shard's use of a batch takes in the metadata and in the index.
+	useBytes = 16
+
+	surveyStep    = 10 * time.Millisecond // after which a survey begins no further segment
+	surveyRest    = 30                    // times as long as its last step took
+	surveyRestMax = 20 * time.Second
+)
+
+// measurement is what the cleaner found when it last measured a segment.
 type measurement struct {
-	live      tally // at that time; zero: there was no walk yet
-	deadBytes int64 // that rewriting the segment would give back
+	live      uint64 // offsets at that time; 0: it was never measured
+	deadBytes int64  // that rewriting the segment would give back
 }
 
-// useBytes is roughly what a shard's use of a batch takes in the metadata and in the index.
-const useBytes = 16
-
-// mayBeHalfDead reports whether the offsets suggest that a rewrite frees half of the segment. One with
-// staged bytes needs no deletion for that, because most of them may be unused.
-func (g *sealedSegment) mayBeHalfDead() bool { return g.live*2 <= g.offsets() || g.header.Staged }
-
-// weighsHalfDead reports whether the weights suggest it. A rewritten file must have lost a record
-// since, so that no estimate can have it rewritten again and again.
-func (g *sealedSegment) weighsHalfDead() bool {
-	size := float64(g.size)
-	return max(size, g.wholeWeight)-g.weight >= size/2 && (g.header.Generation == 0 || g.live < g.offsets())
+// survey is the state of the pass that measures all segments that have changed.
+type survey struct {
+	next      uint64 // the id of the segment with which it goes on
+	restUntil time.Time
+	isPending bool // a segment waits for it
 }
 
-// needsMeasuring reports whether a rewrite may have become worth it.
-func (g *sealedSegment) needsMeasuring() bool {
-	isFirst := g.measured.live.offsets == 0
-	switch {
-	case g.live == 0 || !isFirst && !g.hasOutgrownMeasurement():
-		return false
-	case g.mayBeHalfDead():
-		return g.header.Shares // for others, the offsets are reason enough
-	case isFirst && g.header.Shares && g.header.Generation == 0:
-		return true // the weight of shared batches can hide any amount of keys
-	}
-	return g.weighsHalfDead()
+// hasChanged reports whether measuring the segment can tell something new. A rewritten file must
+// have lost a record since, so that no measurement can have it rewritten again and again.
+func (g *sealedSegment) hasChanged() bool {
+	return g.live > 0 && g.live != g.measured.live && (g.header.Generation == 0 || g.live < g.offsets())
 }
 
-// hasOutgrownMeasurement reports whether a quarter of what the last measurement saw is gone: of its
-// offsets, or of its bytes. Lost weight stands for bytes only if it goes faster than the offsets do.
-// Otherwise shards may just be leaving batches that others still share.
-func (g *sealedSegment) hasOutgrownMeasurement() bool {
-	before := g.measured.live
-	lost := before.minus(tally{g.live, g.weight})
-	ofOffsets := float64(lost.offsets) / float64(before.offsets)
-	return ofOffsets >= 0.25 || lost.weight > float64(g.liveBytes())/4 && lost.weight > 2*ofOffsets*before.weight
+// needsMeasuringNow reports whether a rewrite of a segment with shared batches has probably become
+// worth it. One with staged bytes needs no deletion for that, because most of them may be unused.
+// After a measurement, a quarter of the offsets that it saw must go before the next.
+func (g *sealedSegment) needsMeasuringNow() bool {
+	return g.header.Shares && g.live > 0 && (g.live*2 <= g.offsets() || g.header.Staged) &&
+		(g.measured.live == 0 || g.live*4 <= g.measured.live*3)
 }
 
-// measure finds out how many bytes are dead in the segments that need it.
+// measure measures the segments that cannot wait, and takes a step of the survey.
 func (c *cleaner) measure() error {
-	s := c.s
-	s.mu.RLock()
-	sealed := s.segs.sealed
-	s.mu.RUnlock()
+	c.s.mu.RLock()
+	sealed := c.s.segs.sealed
+	c.s.mu.RUnlock()
 	for _, g := range sealed {
-		if !g.needsMeasuring() || c.skip[g.name] {
+		if g.needsMeasuringNow() && !c.skip[g.name] {
+			if err := c.measureSegment(g); err != nil {
+				return err
+			}
+		}
+	}
+	return c.stepSurvey(sealed)
+}
+
+// maySurvey reports whether the survey has rested, or has no time for that.
+func (c *cleaner) maySurvey() bool {
+	return c.s.isShortOfRoom() || !time.Now().Before(c.survey.restUntil)
+}
+
+// stepSurvey takes the segments in turns, so that a few busy ones cannot keep the others waiting.
+func (c *cleaner) stepSurvey(sealed []*sealedSegment) error {
+	v, began, mayBegin := &c.survey, time.Now(), c.maySurvey()
+	first := max(0, slices.IndexFunc(sealed, func(g *sealedSegment) bool { return g.header.ID >= v.next }))
+	for i := range sealed {
+		g := sealed[(first+i)%len(sealed)]
+		if !g.hasChanged() || c.skip[g.name] {
 			continue
 		}
-		s.mu.Lock()
-		st := s.st.snapshot()
-		s.mu.Unlock()
-		uses, _, err := liveUses(s.files, g, st, c.floors())
+		if v.isPending = true; !mayBegin {
+			return nil
+		}
+		err := c.measureSegment(g)
+		took := time.Since(began)
+		v.next, v.restUntil = g.header.ID+1, time.Now().Add(min(surveyRest*took, surveyRestMax))
 		if err != nil {
-			c.skip[g.name] = true
 			return err
 		}
-		whole, live := uses.bytes()
-		if g.header.Generation > 0 && !g.mayBeHalfDead() {
-			live = whole // the rewrite may have taken the dead records out of these batches already
-		}
-		s.mu.Lock()
-		g.measured = measurement{tally{g.live, g.weight}, max(0, g.size-live-int64(len(uses.list))*useBytes)}
-		s.mu.Unlock()
+		mayBegin = took < surveyStep
 	}
+	v.isPending = false
+	return nil
+}
+
+// measureSegment finds out how many bytes a rewrite would give back.
+func (c *cleaner) measureSegment(g *sealedSegment) error {
+	s := c.s
+	s.mu.Lock()
+	st := s.st.snapshot()
+	s.mu.Unlock()
+	var (
+		kept   int64
+		unsure batchUses // only the batches that may be shared or partly dead take memory
+	)
+	err := walkLive(s.files, g, st, c.floors(), func(l segment.Loc, live int64, runs []Range) {
+		switch {
+		case live == 0:
+		case live == int64(l.Span) && !g.header.Shares:
+			kept += useBytes + int64(l.Size)
+		default:
+			kept += useBytes
+			unsure.add(l, runs)
+		}
+	})
+	if err != nil {
+		c.skip[g.name] = true
+		return err
+	}
+	unsure.sort()
+	var t thinner
+	for uses := range byBatch(unsure.list) {
+		select {
+		case <-s.stopTasks:
+			return nil
+		default:
+		}
+		runs, live := unsure.liveIn(uses)
+		kept += t.size(cachedReader{s.files, g.name}, &uses[0].Loc, runs, live)
+	}
+	s.mu.Lock()
+	g.measured = measurement{g.live, max(0, g.size-kept)}
+	s.mu.Unlock()
 	return nil
 }

@@ -1,6 +1,8 @@
 package logstore
 
 import (
+	"encoding/hex"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
@@ -42,15 +44,68 @@ func TestDeadBytesComeBackWhileMostRecordsLive(t *testing.T) {
 			}
 			f.commit(DropShard(busy))
 			f.shards = keepers
-			f.clean()
-			if r := f.verify(); r.SegmentBytes > rounds*largeBytes/3 {
-				t.Errorf("%d small records take %d bytes", 3*rounds, r.SegmentBytes)
-			}
+			f.shrinksTo(rounds * largeBytes / 3)
 		})
 	}
 }
 
-// A rewrite leaves batches that span more offsets than they have records, and so weigh too little.
+func TestDeadBytesComeBackFromWithinABatch(t *testing.T) {
+	t.Parallel()
+	const batches, span, largeBytes = 30, 8, 24 << 10
+	for _, codec := range []record.Codec{record.None, record.Zstd} {
+		t.Run(codec.String(), func(t *testing.T) {
+			t.Parallel()
+			f := newFanout(t, 1)
+			random, large := rand.NewChaCha8([32]byte{}), make([]byte, largeBytes/2)
+			var larges []Range
+			for n := range int64(batches) {
+				_, _ = random.Read(large) // it never fails
+				vs := append(slices.Repeat([]string{"small"}, span-1), hex.EncodeToString(large))
+				f.commit(AppendBatch(1, compressed(t, codec, vs...)))
+				larges = append(larges, Range{(n + 1) * span, (n+1)*span + 1})
+			}
+			before := f.verify().SegmentBytes
+			f.clean()
+			f.commit(Delete(1, larges...))
+			f.shrinksTo(before / 4)
+		})
+	}
+}
+
+func compressed(t *testing.T, codec record.Codec, values ...string) record.Batch {
+	t.Helper()
+	b := record.NewBuilder()
+	b.SetCodec(codec)
+	for _, v := range values {
+		b.Append(1, nil, []byte(v), nil)
+	}
+	batch, err := b.Build()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return batch
+}
+
+// shrinksTo waits until the segments take no more than limit, and verifies the store.
+func (f *fanout) shrinksTo(limit int64) {
+	f.t.Helper()
+	f.verify() // seals the active segment
+	f.clean()
+	await(f.t, func() bool {
+		f.s.mu.RLock()
+		defer f.s.mu.RUnlock()
+		var size int64
+		for _, g := range f.s.segs.sealed {
+			size += g.size
+		}
+		return size <= limit
+	})
+	if r := f.verify(); r.SegmentBytes > limit {
+		f.t.Errorf("the segments take %d bytes, want at most %d", r.SegmentBytes, limit)
+	}
+}
+
+// A rewrite leaves batches that span more offsets than they have records.
 func TestThinnedBatchesAreNotCopiedForEachDeletion(t *testing.T) {
 	t.Parallel()
 	f := newFanout(t, 1)
@@ -84,9 +139,7 @@ func TestLargeRecordsThatDieOneByOneBesideSharedOnesAreMeasured(t *testing.T) {
 		f.commit(TrimBefore(1, n+2))
 		f.clean()
 	}
-	if after := f.verify().SegmentBytes; after > before/2 {
-		t.Errorf("%d of %d bytes are left", after, before)
-	}
+	f.shrinksTo(before / 2)
 }
 
 func TestScatteredDeletionsAreBookedUnderTheDiskAlarm(t *testing.T) {

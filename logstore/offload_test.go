@@ -198,8 +198,8 @@ func TestDeletingRemoteRecordsDoesNotFreeTheirLocalNeighbours(t *testing.T) {
 		x.mu.RLock()
 		booked, counted := g.live, g.counted
 		x.mu.RUnlock()
-		if live, _, err := countLive(x.files, g, st, nil); err != nil || counted && live.offsets != booked {
-			t.Errorf("%s has %d live offsets (%v), the books say %d", g.name, live.offsets, err, booked)
+		if live, err := countLive(x.files, g, st, nil); err != nil || counted && live != booked {
+			t.Errorf("%s has %d live offsets (%v), the books say %d", g.name, live, err, booked)
 		}
 	}
 	if got := values(t, x.Store, other, 0, 1<<20); !slices.Equal(got, want) {

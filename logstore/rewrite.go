@@ -3,7 +3,6 @@ package logstore
 import (
 	"fmt"
 	"path/filepath"
-	"sort"
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore/record"
@@ -95,7 +94,7 @@ type keeper struct {
 	start   time.Time
 	shares  bool // a batch was kept for several shards
 	healing bool
-	scratch record.Scratch
+	thinner thinner
 }
 
 // copyLive copies the batches of a segment that have live records, in the order in which they lie in the file.
@@ -130,11 +129,9 @@ func (k *keeper) copyLive(g *sealedSegment, st *state) error {
 			} else if err != nil {
 				return &CorruptError{File: g.name, Pos: int64(l.Pos), What: err.Error()}
 			}
-			// Taking few records out of a batch is not worth coding it anew.
-			if runs, live := u.liveIn(uses); live*4 <= int64(l.Span)*3 {
-				if batch, err = k.filter(batch, runs); err != nil {
-					return err
-				}
+			runs, live := u.liveIn(uses)
+			if batch, err = k.thinner.thin(batch, runs, live); err != nil {
+				return err
 			}
 			if err := k.add(batch, uses); err != nil {
 				return err
@@ -160,16 +157,6 @@ func neighbours(list []batchUse) (n int, start, end uint32) {
 		end = l.Pos + l.Size
 	}
 	return n, start, end
-}
-
-// filter returns the batch with only the records in runs, which count from its base offset.
-func (k *keeper) filter(batch record.Batch, runs []Range) (record.Batch, error) {
-	base := batch.BaseOffset()
-	out, _, err := batch.Filter(func(o int64) bool {
-		i := sort.Search(len(runs), func(i int) bool { return runs[i].To > o-base })
-		return i < len(runs) && runs[i].From <= o-base
-	}, &k.scratch, nil)
-	return out, err
 }
 
 // add puts a batch into the entry that is being gathered, once for all its uses.

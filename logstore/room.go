@@ -70,12 +70,15 @@ func (s *Store) alarmed() bool {
 	return r != nil && r.Alarm
 }
 
+// isShortOfRoom reports whether the store's own disk keeps new messages out.
+func (s *Store) isShortOfRoom() bool { return s.alarmed() || s.diskFull.Load() }
+
 // refusesMessages reports whether any disk keeps new messages out.
 func (s *Store) refusesMessages() bool {
 	if seq, is := s.opts.Sequencer.(RoomSequencer); is && seq.DiskAlarm() {
 		return true
 	}
-	return s.alarmed() || s.diskFull.Load() || s.stuck.Load() != nil
+	return s.isShortOfRoom() || s.stuck.Load() != nil
 }
 
 // admit applies the disk alarm to a request. It comes before the request is ordered, because an

@@ -65,9 +65,6 @@ type sealedSegment struct {
 	counted  bool
 	live     uint64      // offsets
 	measured measurement // zero unless the segment was measured
-
-	// Only the cleaning goroutine uses these: the weights of the live offsets, and of all. See tally.
-	weight, wholeWeight float64
 }
 
 // offsets is how many offsets of the segment were live when its file was written.
