@@ -147,6 +147,10 @@ func (c *connection) run() {
 	}
 	why := queue.ConnectionLost
 	var told *exception
+	writeErr := c.out.Err()
+	if errors.As(err, &told) && writeErr != nil && errors.Is(told.cause, writeErr) {
+		err = writeErr // a reply has found the socket broken, which is no failure of the broker
+	}
 	switch {
 	case errors.Is(err, errClosed):
 		why = queue.ChannelClosed
@@ -154,7 +158,9 @@ func (c *connection) run() {
 	case errors.As(err, &told):
 		why = told.requeueReason()
 		c.sayGoodbye(told)
-	case c.out.Err() != nil: // closeSocket says it
+	case errors.Is(writeErr, os.ErrDeadlineExceeded): // closeSocket says it
+	case writeErr != nil:
+		c.s.o.Logf("connection %s: lost: %v", c.name, writeErr)
 	case errors.Is(err, os.ErrDeadlineExceeded) && c.opened:
 		c.s.counts.heartbeatsMissed.Add(1)
 		c.s.o.Logf("connection %s: closed, nothing came from the client for %v, two heartbeats", c.name, 2*c.heartbeat)

@@ -25,6 +25,8 @@ type exception struct {
 	desynced bool
 	// blameless says that the broker is in trouble, although the code is one of a client's mistakes.
 	blameless bool
+	// cause is the error that explain did not know, and took for the broker's own failure.
+	cause error
 }
 
 func (e *exception) Error() string { return fmt.Sprintf("%d %s - %s", uint16(e.code), e.code, e.text) }
@@ -103,5 +105,5 @@ func explain(err error) *exception {
 	case is[*logstore.BucketError](err): // the other channels may not need the bucket
 		return &exception{code: wire.PreconditionFailed, text: text, blameless: true}
 	}
-	return &exception{code: wire.InternalError, text: text}
+	return &exception{code: wire.InternalError, text: text, cause: err}
 }

@@ -307,7 +307,11 @@ func (r *raw) wait(d time.Duration) {
 // login opens a raw connection up to connection.open-ok.
 func (b *broker) login(change ...func(*wire.ConnectionStartOk, *wire.ConnectionTuneOk)) *raw {
 	b.t.Helper()
-	r := b.connect()
+	return b.connect().login(change...)
+}
+
+func (r *raw) login(change ...func(*wire.ConnectionStartOk, *wire.ConnectionTuneOk)) *raw {
+	r.t.Helper()
 	start := &wire.ConnectionStartOk{Mechanism: []byte("PLAIN"), Response: []byte("\x00guest\x00guest"), Locale: []byte("en_US")}
 	ok := &wire.ConnectionTuneOk{}
 	for _, f := range change {

@@ -44,8 +44,10 @@ func (c *connection) end(err error) {
 
 func (c *connection) logLoss(err error) {
 	log := c.srv.o.log
-	switch {
-	case c.out.Err() != nil: // closeSocket logs it
+	switch writeErr := c.out.Err(); {
+	case errors.Is(writeErr, os.ErrDeadlineExceeded): // closeSocket logs it
+	case writeErr != nil:
+		log.Infof("connection %s: lost: %v", c.name, writeErr)
 	case errors.Is(err, os.ErrDeadlineExceeded) && c.opened:
 		c.srv.counts.heartbeatsMissed.Add(1)
 		log.Infof("connection %s: closed, nothing came from the client for %v, two heartbeats", c.name, 2*c.srv.limits.Heartbeat)

@@ -32,7 +32,11 @@ func (b *broker) connect() *peer {
 // peer returns a peer that has logged in as guest, with a session on channel 0.
 func (b *broker) peer() *peer {
 	b.t.Helper()
-	p := b.connect()
+	return b.connect().open()
+}
+
+func (p *peer) open() *peer {
+	p.t.Helper()
 	p.raw([]byte(wire.HeaderAMQP))
 	p.header(wire.HeaderAMQP)
 	p.send(&wire.Open{ContainerID: "peer", MaxFrameSize: 1 << 20, ChannelMax: 9})
