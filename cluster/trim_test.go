@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -78,6 +80,35 @@ func TestHowFarTheOrderIsTrimmed(t *testing.T) {
 		if s.request.Sequence != c.want {
 			t.Errorf("%s: trimmed up to %d, want %d", c.name, s.request.Sequence, c.want)
 		}
+	}
+}
+
+// A node decides anew on the bodies that it finds after a kill, at the last entry that it has
+// applied. The leader may have freed its own long before.
+func TestAnIdleClusterFreesTheBodiesOfAFollower(t *testing.T) {
+	t.Parallel()
+	c := newTrio(t)
+	c.startWithBodies()
+	var follower *Node
+	c.await("a leader", func() bool {
+		i := slices.IndexFunc(c.nodes, func(m *member) bool { return m.n.Leads() })
+		follower = c.nodes[(i+1)%3].n
+		return i >= 0
+	})
+	c.equal()
+	before := follower.order.last.Load()
+	ofEarlierProcess := append(beginChunk(nil, kindPart, "n1", 0, 1), make([]byte, smallBytes)...)
+	follower.bodies.store.keep(finishBody(ofEarlierProcess, 1), nil)
+	if follower.bodyBytes() == 0 {
+		t.Fatal("the body was not kept")
+	}
+	c.await("the files of bodies are removed", func() bool {
+		files, _ := os.ReadDir(bodiesDir(follower.o.Dir))
+		return follower.bodyBytes() == 0 && len(files) == 0
+	})
+	// The file was a spare for several rounds of trimming. A second node may have taken the lead.
+	if written := follower.order.last.Load() - before; written > 3 {
+		t.Errorf("the idle cluster has written %d entries", written)
 	}
 }
 

@@ -59,18 +59,28 @@ const (
 	exactly precision = true
 )
 
+// omission reports whether a measurement leaves out a partition of the topic's latest version.
+type omission func(t *topic.Topic, part int) bool
+
+func omitNone(*topic.Topic, int) bool { return false }
+
 // measuring is one measurement of a queue.
 type measuring struct {
 	*gauge
 	v         *View
 	precision precision
+	omits     omission
 	finder    *finder // nil if bytes do not matter
 }
 
 // measure returns the length of a queue. The bytes are 0 unless they are limited, and they leave out
 // the messages that are not readable yet.
-func (v *View) measure(a *account, limit length, p precision) (total length, err error) {
-	m := measuring{gauge: &a.gauge, v: v, precision: p}
+func (v *View) measure(a *account, limit length, p precision) (length, error) {
+	return v.measureWithout(omitNone, a, limit, p)
+}
+
+func (v *View) measureWithout(omits omission, a *account, limit length, p precision) (total length, err error) {
+	m := measuring{gauge: &a.gauge, v: v, precision: p, omits: omits}
 	if limit.bytes != never {
 		m.finder = v.finders.Get().(*finder)
 		m.finder.patient = true // it meets a remote record only if an upload ends meanwhile
@@ -86,6 +96,9 @@ func (v *View) measure(a *account, limit length, p precision) (total length, err
 		parts = partReady
 	}
 	for part, sh := range t.Shards {
+		if omits(t, part) {
+			continue
+		}
 		c := newCursor(t.ID, part)
 		if err := c.read(v.store); err != nil {
 			return total, err
@@ -102,20 +115,6 @@ func (v *View) measure(a *account, limit length, p precision) (total length, err
 	}
 	err = m.addReturned(&total, t)
 	return total, err
-}
-
-// readyFrom returns what the ready messages of a partition from an offset on add to measure. It
-// keeps no sums, so it is for the few newest messages.
-func (v *View) readyFrom(sh logstore.Shard, from int64, limit length) (length, error) {
-	o, err := v.owedFrom(sh, from, partReady, partition.Whole)
-	if err != nil || o.ready == 0 || limit.bytes == never {
-		return length{messages: o.ready}, err
-	}
-	m := measuring{v: v, finder: v.finders.Get().(*finder)}
-	m.finder.patient = true
-	defer v.recycle(m.finder)
-	readable, err := m.between(sh, from, maxOffset)
-	return length{o.ready, readable.bytes}, err
 }
 
 // count returns the number of messages that a partition owes from a cursor on.
@@ -234,6 +233,9 @@ func (m *measuring) addReturned(total *length, t *topic.Topic) error {
 	known := m.returned
 	m.returned = nil
 	for part := 0; q != nil && part < len(t.Shards); part++ {
+		if m.omits(t, part) {
+			continue
+		}
 		var records []*returnedRecord
 		q.mu.Lock()
 		if set := q.returnedTo(part); m.precision == atMost && m.finder == nil {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 
-	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -39,7 +38,9 @@ func (l *lengthLimit) overflow() topic.Overflow {
 }
 
 // overLimit returns the length of a queue that has to drop messages, and zero for any other.
-func (v *View) overLimit(t *topic.Topic) (l length, err error) {
+func (v *View) overLimit(t *topic.Topic) (length, error) { return v.overLimitWithout(omitNone, t) }
+
+func (v *View) overLimitWithout(omits omission, t *topic.Topic) (l length, err error) {
 	if t.Overflow != topic.DropHead {
 		return length{}, nil
 	}
@@ -49,7 +50,7 @@ func (v *View) overLimit(t *topic.Topic) (l length, err error) {
 		return length{}, nil
 	}
 	for _, p := range [...]precision{atMost, exactly} {
-		if l, err = v.measure(a, limit.most, p); err != nil || !l.exceeds(limit.most) {
+		if l, err = v.measureWithout(omits, a, limit.most, p); err != nil || !l.exceeds(limit.most) {
 			return length{}, err
 		}
 	}
@@ -70,15 +71,13 @@ func (q *Queue) trim(ctx context.Context) error {
 	if q.byPriority == nil && len(q.parts) > 1 {
 		return q.goneOr(q.trimOldest(ctx))
 	}
-	var trimmed []trimmedShard
 	for _, part := range q.dropOrder() {
 		l, err := q.v.overLimit(q.Topic())
 		if err == nil && l.messages > 0 {
-			sh, d := q.parts[part].shard, demand{asOf: q.v.now().UnixMilli(), trimmed: trimmed}
-			if d.trimBelow, err = partition.End(q.v.store, sh); d.trimBelow > 0 {
+			d := demand{asOf: q.v.now().UnixMilli()}
+			if d.trimBelow, err = partition.End(q.v.store, q.parts[part].shard); d.trimBelow > 0 {
 				err = q.takeDead(ctx, part, d)
 			}
-			trimmed = append(trimmed, trimmedShard{sh, d.trimBelow})
 		}
 		if err != nil || l.messages == 0 {
 			return q.goneOr(err)
@@ -87,11 +86,21 @@ func (q *Queue) trim(ctx context.Context) error {
 	return nil
 }
 
-// trimmedShard is a partition that a trim has passed up to an offset. The messages from there on
-// could not be read yet. Their own trim drops them, so no later priority gives way to them.
-type trimmedShard struct {
-	shard logstore.Shard
-	end   int64
+// droppedBefore omits the priorities that lose their messages before a partition does, so that the
+// partition never gives way to them. A trim may have passed such messages because they or their
+// partition were too new. Their own trim drops them.
+func (q *Queue) droppedBefore(part int) omission {
+	lowestFirst := q.rules().counted
+	return func(t *topic.Topic, other int) bool {
+		p := t.Priorities
+		if p == nil || max(part, other) >= len(p.Of) {
+			return false
+		}
+		if lowestFirst {
+			return p.Of[other] < p.Of[part]
+		}
+		return p.Of[other] > p.Of[part]
+	}
 }
 
 // weigh sets d.waiting before each transaction of a trim, because other nodes may take or trim too.
@@ -100,15 +109,8 @@ func (q *Queue) weigh(d *demand, part int, fresh bool) (err error) {
 	if d.trimBelow == 0 {
 		return nil
 	}
-	if d.waiting, err = q.v.overLimit(q.Topic()); err != nil {
+	if d.waiting, err = q.v.overLimitWithout(q.droppedBefore(part), q.Topic()); err != nil {
 		return q.goneOr(err)
-	}
-	for _, t := range d.trimmed {
-		unread, err := q.v.readyFrom(t.shard, t.end, q.rules().length.most)
-		if err != nil {
-			return q.goneOr(err)
-		}
-		d.waiting = d.waiting.minus(unread)
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()

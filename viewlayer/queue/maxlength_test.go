@@ -6,8 +6,10 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
@@ -96,5 +98,75 @@ func TestRejectPublishCountsWhatOtherNodesDid(t *testing.T) {
 	a.get("q", a.holder("h"))
 	if refused = append(refused, b.offer("q", "5")); !slices.Equal(refused, []int{0, 1, 1, 0}) {
 		t.Errorf("%v were refused", refused)
+	}
+}
+
+// A quorum queue drops from its lowest priority, also if that gets its partition after the trim has
+// listed the partitions. The clock is read after that, so it publishes the late message.
+func TestATrimDropsNothingForAPriorityThatItHasNotListed(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		name       string
+		early      []int // the priorities that the trim knows; the queue holds two messages
+		late       int
+		left, dead []string
+	}{
+		{"one partition", []int{9, 9, 9}, 1, []string{"b", "c"}, []string{"a", "late"}},
+		{"below all", []int{5, 9, 9}, 1, []string{"b", "c"}, []string{"a", "late"}},
+		{"in between", []int{1, 9, 9}, 5, []string{"b", "c"}, []string{"a", "late"}},
+		{"above all", []int{1, 5, 5}, 9, []string{"late", "c"}, []string{"a", "b"}},
+	} {
+		for limit, most := range map[string]int{"x-max-length": 2, "x-max-length-bytes": 8} {
+			t.Run(c.name+"/"+limit, func(t *testing.T) {
+				s, interrupt := newStand(t), func() {}
+				s.topics, s.v = s.open("n2", func(o *Options) {
+					o.Go = func(func()) {} // only the test trims
+					o.Now = func() time.Time {
+						f := interrupt
+						interrupt = func() {}
+						f()
+						return s.now()
+					}
+				})
+				s.declare("dead")
+				s.declare("q", lettersTo("dead", "x-queue-type", "quorum", limit, most)...)
+				to, h, padded := s.find("q").t, s.holder("h"), func(body string) string { return fmt.Sprintf("%4s", body) }
+				for i, priority := range c.early {
+					s.check(s.publishWithPriority(to, priority, padded("abc"[i:i+1])))
+				}
+				q, err := s.find("q").lock(t.Context())
+				s.check(err)
+				interrupt = func() { s.check(s.publishWithPriority(to, c.late, "late")) }
+				err = q.trim(t.Context())
+				q.taking.pass()
+				s.check(err)
+				for _, body := range c.left {
+					s.body("q", h, padded(body))
+				}
+				s.check(s.v.awaitReadable(t.Context()))
+				for _, body := range c.dead {
+					s.body("dead", h, padded(body))
+				}
+			})
+		}
+	}
+}
+
+// The partitions of an adopted topic all have the default priority.
+func TestALengthLimitCountsAllPartitionsOfOnePriority(t *testing.T) {
+	t.Parallel()
+	for _, kind := range [][]any{{"x-max-priority", 1}, {"x-queue-type", "quorum"}} {
+		s := newStand(t)
+		to := s.createAs(topic.ImplicitKafka, "q", 3)
+		for _, sh := range to.Shards {
+			b := record.NewBuilder()
+			b.Append(s.clock.Load(), nil, []byte("m"), nil)
+			batch, err := b.Build()
+			s.check(err)
+			_, err = s.store.Commit(t.Context(), logstore.Txn{Do: []logstore.Op{logstore.AppendBatch(sh, batch)}})
+			s.check(err)
+		}
+		s.declare("q", append(kind, "x-max-length", 2)...)
+		s.expectAll("q", "m", "m")
 	}
 }

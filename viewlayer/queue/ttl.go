@@ -105,7 +105,6 @@ type demand struct {
 	// trimBelow is the offset below which the take drops the messages that exceed the length limit.
 	trimBelow int64
 	waiting   length // see weigh
-	trimmed   []trimmedShard
 	// redeliveries ends a take of returned messages at the first one that was never delivered.
 	redeliveries bool
 }

@@ -100,14 +100,9 @@ func TestAHighPriorityGivesNoWayToTheBytesOfALowOneThatATrimHasPassed(t *testing
 		s.check(s.publishWithPriority(to, 9, "high 2"))
 		q, err := s.v.lockQueue(t.Context(), to)
 		s.check(err)
-		var d demand
 		for _, part := range q.dropOrder() {
-			sh := q.parts[part].shard
-			if n, _ := s.store.Live(sh); n == 1 {
-				d.trimmed = append(d.trimmed, trimmedShard{sh, 0})
-			} else if n == 2 {
-				d.asOf, d.trimBelow = s.clock.Load(), 2
-				s.check(q.takeDead(t.Context(), part, d))
+			if n, _ := s.store.Live(q.parts[part].shard); n == 2 {
+				s.check(q.takeDead(t.Context(), part, demand{asOf: s.clock.Load(), trimBelow: 2}))
 			}
 		}
 		q.taking.pass()
