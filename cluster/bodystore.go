@@ -54,6 +54,8 @@ type bodyStore struct {
 	buffer  []byte
 	failing atomic.Bool // the last write or sync failed, and that was logged
 
+	until atomic.Uint64 // the highest decidedAt of the bodies that the last free has left
+
 	mu     sync.Mutex
 	log    stager // nil: nothing is staged
 	bodies map[bodyID]*storedBody
@@ -265,11 +267,15 @@ func (s *bodyStore) free(first uint64, now time.Time) {
 	var unused []*bodyFile
 	s.writing.Lock()
 	s.mu.Lock()
+	var until uint64
 	for _, e := range s.bodies {
 		if e.decidedAt != 0 && e.decidedAt < first {
 			s.remove(e)
+		} else {
+			until = max(until, e.decidedAt)
 		}
 	}
+	s.until.Store(until)
 	s.files = slices.DeleteFunc(s.files, func(f *bodyFile) bool {
 		if f.live > 0 {
 			return false

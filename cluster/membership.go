@@ -33,6 +33,9 @@ type beat struct {
 	Need uint64 `json:"need"`
 	// Pending counts the sequences that have come and are not applied yet.
 	Pending uint64 `json:"pending,omitempty"`
+	// BodiesUntil is the sequence past which the order must be trimmed for the node to free its
+	// bodies, or 0. A node of an older release does not report it.
+	BodiesUntil uint64 `json:"bodies_until,omitempty"`
 	// DiskWait is how long the node has been waiting for its disk.
 	DiskWait time.Duration `json:"disk_wait,omitempty"`
 	// Leaves says that the node gives up its epoch, because its disk hangs.
@@ -296,6 +299,9 @@ func (n *Node) say() {
 func (n *Node) ownBeat(now time.Time) beat {
 	b := beat{Node: n.o.Node, Epoch: n.order.wanted(), Last: n.order.last.Load(), Need: n.need(), Pending: n.unapplied.Load(),
 		Disk: n.store.Room(), Damaged: n.store.Damage() != nil, Stranded: n.isStranded(now)}
+	if n.bodies != nil {
+		b.BodiesUntil = n.bodies.store.until.Load()
+	}
 	n.view.mu.Lock()
 	defer n.view.mu.Unlock()
 	b.Misses, b.Fenced = n.view.missed(now), n.view.fenced(now)

@@ -63,6 +63,7 @@ func (n *Node) keepTrimmed() {
 		}
 		raised = n.resize(info)
 		if leads && n.store.Available() == nil {
+			n.writePastBodies()
 			n.removeServers()
 			lacking = n.replenish(info, lacking)
 		}
@@ -85,7 +86,8 @@ func (n *Node) trim(info *jetstream.StreamInfo) {
 		return // a server copies the order from its front, and starts again when that is gone
 	}
 	first, floor := info.State.FirstSeq, n.firstNeeded(info.State.LastSeq, crowded)
-	if floor <= first || floor < first+trimMin && size < trimBytes && bodies == 0 && !crowded {
+	hasBodies := bodies > 0 || n.view.bodiesUntil() >= first
+	if floor <= first || floor < first+trimMin && size < trimBytes && !hasBodies && !crowded {
 		return
 	}
 	ctx, cancel := context.WithTimeout(n.ctx, apiSlow+n.o.disks.times(syncsPerWrite))
@@ -93,6 +95,35 @@ func (n *Node) trim(info *jetstream.StreamInfo) {
 	if err := n.s.s.Purge(ctx, jetstream.WithPurgeSequence(floor)); err != nil && n.ctx.Err() == nil {
 		n.o.log.Warnf("trimming the replicated log failed and is tried again: %v", err)
 	}
+}
+
+// writePastBodies adds an empty entry to an idle order whose last entry keeps a member's bodies,
+// because a trim never removes the last entry. The new entry keeps no bodies, so it is written once.
+func (n *Node) writePastBodies() {
+	applied, _ := n.store.Following()
+	last, _ := n.s.split(applied)
+	if !n.keepsBodiesAlone(last) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(n.ctx, trimEvery)
+	defer cancel()
+	n.store.CatchUp(ctx) // the next round does it again
+}
+
+// keepsBodiesAlone reports whether a member's bodies wait for a trim past the last entry, and no
+// member needs an earlier one.
+func (n *Node) keepsBodiesAlone(last uint64) bool {
+	return last != 0 && n.view.bodiesUntil() == last && n.firstNeeded(last, false) == last
+}
+
+// bodiesUntil returns the highest beat.BodiesUntil of the members.
+func (v *clusterView) bodiesUntil() (until uint64) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	for _, m := range v.members {
+		until = max(until, v.beats[m.Name].BodiesUntil)
+	}
+	return until
 }
 
 // firstNeeded returns the lowest sequence that a member may read again, or 0 if that is not known.

@@ -36,6 +36,7 @@ func TestHowFarTheOrderIsTrimmed(t *testing.T) {
 		first, bytes    uint64
 		limit, alarmMin int64
 		bodies          int64
+		bodiesUntil     uint64 // of n2
 		forgoes         bool
 		silent, stalled []string
 		want            uint64
@@ -50,6 +51,9 @@ func TestHowFarTheOrderIsTrimmed(t *testing.T) {
 		{name: "a member is silent beyond the backlog", bytes: backlog, silent: []string{"n3"}, want: 800},
 		{name: "a member is silent and bodies exceed the backlog", bodies: backlog, silent: []string{"n3"}, want: 800},
 		{name: "few entries name bodies", replica: current, first: 90, bodies: 1, want: 100},
+		{name: "few entries keep a follower's bodies", replica: current, first: 90, bodiesUntil: 90, want: 100},
+		{name: "a follower is about to free its bodies", replica: current, first: 90, bodiesUntil: 89},
+		{name: "a follower's bodies and a silent member", replica: current, first: 90, bodiesUntil: 700, silent: []string{"n3"}, want: 100},
 		{name: "the limit is below the backlog", bytes: 95, limit: 100, silent: []string{"n3"}, want: 800},
 		{name: "a member is heard and applies nothing", bytes: backlog, stalled: []string{"n3"}, want: 800},
 		{name: "a member is silent during a disk alarm", bytes: 95, alarmMin: 100, silent: []string{"n3"}, want: 800},
@@ -66,6 +70,7 @@ func TestHowFarTheOrderIsTrimmed(t *testing.T) {
 			n.view.members = append(n.view.members, Member{Name: name, Live: true})
 			n.view.beats[name], n.view.heard[name], n.view.advanced[name] = beat{Need: need, forgoes: c.forgoes && name == "n3"}, time.Now(), time.Now()
 		}
+		n.view.beats["n2"] = beat{Need: 800, BodiesUntil: c.bodiesUntil}
 		for _, name := range c.silent {
 			delete(n.view.heard, name)
 		}
@@ -79,6 +84,29 @@ func TestHowFarTheOrderIsTrimmed(t *testing.T) {
 		})
 		if s.request.Sequence != c.want {
 			t.Errorf("%s: trimmed up to %d, want %d", c.name, s.request.Sequence, c.want)
+		}
+	}
+}
+
+// The leader has applied the entry 100.
+func TestWhenAnIdleLeaderWritesPastBodies(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		other beat
+		want  bool
+	}{
+		"no bodies, or an older release":  {beat{Need: 100}, false},
+		"the last entry keeps bodies":     {beat{Need: 100, BodiesUntil: 100}, true},
+		"an entry was written past them":  {beat{Need: 100, BodiesUntil: 99}, false},
+		"a member needs an earlier entry": {beat{Need: 99, BodiesUntil: 100}, false},
+		"the leader lags":                 {beat{Need: 101, BodiesUntil: 101}, false},
+	} {
+		n := &Node{o: &Options{}}
+		n.view.init("n1")
+		n.view.members = []Member{{Name: "n1"}, {Name: "n2"}}
+		n.view.beats["n1"], n.view.beats["n2"] = beat{Need: 100}, c.other
+		if got := n.keepsBodiesAlone(100); got != c.want {
+			t.Errorf("%s: writes is %v", name, got)
 		}
 	}
 }
