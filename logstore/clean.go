@@ -90,21 +90,24 @@ func (c *cleaner) hasWork() bool {
 // round keeps the books and cleans while there is something to clean.
 func (c *cleaner) round() error {
 	for {
-		c.healAll(time.Now()) // readers wait for that, and a round may take long
+		c.healAll(time.Now())      // readers wait for that, and a round may take long
+		c.survey.isPending = false // until measure finds otherwise
 		seq, err := c.account()
 		if err != nil {
 			return err
 		}
-		if err := c.measure(); err != nil {
+		more, err := c.measure()
+		if err != nil {
 			return err
 		}
 		dead, rewrite := c.choose()
-		if len(dead) == 0 && len(rewrite) == 0 {
+		if len(dead) > 0 || len(rewrite) > 0 {
+			// What the books call deleted must be deleted after a crash too.
+			if err := c.s.durable(seq); err != nil {
+				return err
+			}
+		} else if !more {
 			return nil
-		}
-		// What the books call deleted must be deleted after a crash too.
-		if err := c.s.durable(seq); err != nil {
-			return err
 		}
 		if len(dead) > 0 {
 			if err := c.removeDead(dead); err != nil {
@@ -131,6 +134,9 @@ func (c *cleaner) round() error {
 	}
 }
 
+// leavesOut reports whether the segment cannot be rewritten now.
+func (c *cleaner) leavesOut(g *sealedSegment) bool { return c.skip[g.name] || c.s.damaged.has(g.name) }
+
 // choose returns segments with nothing live, and one run of neighbours to be copied into one.
 func (c *cleaner) choose() (dead, rewrite []*sealedSegment) {
 	s := c.s
@@ -154,7 +160,7 @@ func (c *cleaner) choose() (dead, rewrite []*sealedSegment) {
 		run, runLive, runSize, runDeadMost = nil, 0, 0, false
 	}
 	for _, g := range sealed {
-		if !g.counted || g.live > 0 && (c.skip[g.name] || s.damaged.has(g.name)) {
+		if !g.counted || g.live > 0 && c.leavesOut(g) {
 			end()
 			continue
 		}

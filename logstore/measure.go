@@ -18,12 +18,14 @@ const (
 	surveyStep    = 10 * time.Millisecond // after which a survey begins no further segment
 	surveyRest    = 30                    // times as long as its last step took
 	surveyRestMax = 20 * time.Second
+	measureRetry  = 5 * time.Second // after a segment's index could not be read
 )
 
 // measurement is what the cleaner found when it last measured a segment.
 type measurement struct {
 	live      uint64 // offsets at that time; 0: it was never measured
 	deadBytes int64  // that rewriting the segment would give back
+	retryAt   time.Time
 }
 
 // survey is the state of the pass that measures all segments that have changed.
@@ -47,22 +49,25 @@ func (g *sealedSegment) needsMeasuringNow() bool {
 		(g.measured.live == 0 || g.live*4 <= g.measured.live*3)
 }
 
-// measure measures the segments that cannot wait, and takes a step of the survey.
-func (c *cleaner) measure() error {
+// measure measures the segments that cannot wait, and then takes a step of the survey. more means
+// that it has stopped early, so that the caller can clean in between.
+func (c *cleaner) measure() (more bool, err error) {
 	c.s.mu.RLock()
 	sealed := c.s.segs.sealed
 	c.s.mu.RUnlock()
+	began := time.Now()
 	for _, g := range sealed {
-		if g.needsMeasuringNow() && !c.skip[g.name] {
-			if err := c.measureSegment(g); err != nil {
-				return err
-			}
+		if !g.needsMeasuringNow() || c.leavesOut(g) || began.Before(g.measured.retryAt) {
+			continue
+		}
+		if err := c.measureSegment(g); err != nil || time.Since(began) >= surveyStep {
+			return true, err
 		}
 	}
-	return c.stepSurvey(sealed)
+	return false, c.stepSurvey(sealed)
 }
 
-// maySurvey reports whether the survey has rested, or has no time for that.
+// maySurvey reports whether the survey has rested, or the disk leaves no time for that.
 func (c *cleaner) maySurvey() bool {
 	return c.s.isShortOfRoom() || !time.Now().Before(c.survey.restUntil)
 }
@@ -73,11 +78,12 @@ func (c *cleaner) stepSurvey(sealed []*sealedSegment) error {
 	first := max(0, slices.IndexFunc(sealed, func(g *sealedSegment) bool { return g.header.ID >= v.next }))
 	for i := range sealed {
 		g := sealed[(first+i)%len(sealed)]
-		if !g.hasChanged() || c.skip[g.name] {
+		if !g.hasChanged() || c.leavesOut(g) {
 			continue
 		}
-		if v.isPending = true; !mayBegin {
-			return nil
+		if !mayBegin || began.Before(g.measured.retryAt) {
+			v.isPending = true
+			continue
 		}
 		err := c.measureSegment(g)
 		took := time.Since(began)
@@ -87,7 +93,6 @@ func (c *cleaner) stepSurvey(sealed []*sealedSegment) error {
 		}
 		mayBegin = took < surveyStep
 	}
-	v.isPending = false
 	return nil
 }
 
@@ -112,7 +117,10 @@ func (c *cleaner) measureSegment(g *sealedSegment) error {
 		}
 	})
 	if err != nil {
-		c.skip[g.name] = true
+		s.mu.Lock()
+		g.measured.retryAt = time.Now().Add(measureRetry)
+		s.mu.Unlock()
+		c.survey.isPending = true
 		return err
 	}
 	unsure.sort()
@@ -127,7 +135,7 @@ func (c *cleaner) measureSegment(g *sealedSegment) error {
 		kept += t.size(cachedReader{s.files, g.name}, &uses[0].Loc, runs, live)
 	}
 	s.mu.Lock()
-	g.measured = measurement{g.live, max(0, g.size-kept)}
+	g.measured = measurement{live: g.live, deadBytes: max(0, g.size-kept)}
 	s.mu.Unlock()
 	return nil
 }

@@ -1,10 +1,14 @@
 package logstore
 
 import (
+	"bytes"
 	"encoding/hex"
 	"math/rand/v2"
+	"runtime/debug"
 	"slices"
 	"strings"
+	"sync/atomic"
+	"syscall"
 	"testing"
 
 	"github.com/polylog-broker/polylog/logstore/record"
@@ -40,7 +44,7 @@ func TestDeadBytesComeBackWhileMostRecordsLive(t *testing.T) {
 			}
 			if c.restarts {
 				f.verify()
-				f.clean()
+				f.awaitSurvey()
 			}
 			f.commit(DropShard(busy))
 			f.shards = keepers
@@ -65,7 +69,7 @@ func TestDeadBytesComeBackFromWithinABatch(t *testing.T) {
 				larges = append(larges, Range{(n + 1) * span, (n+1)*span + 1})
 			}
 			before := f.verify().SegmentBytes
-			f.clean()
+			f.awaitSurvey()
 			f.commit(Delete(1, larges...))
 			f.shrinksTo(before / 4)
 		})
@@ -86,19 +90,33 @@ func compressed(t *testing.T, codec record.Codec, values ...string) record.Batch
 	return batch
 }
 
+// awaitSurvey waits until all segments are measured as they are.
+func (f *fanout) awaitSurvey() {
+	f.t.Helper()
+	f.clean()
+	await(f.t, func() bool {
+		f.s.mu.RLock()
+		defer f.s.mu.RUnlock()
+		return !slices.ContainsFunc(f.s.segs.sealed, (*sealedSegment).hasChanged)
+	})
+}
+
 // shrinksTo waits until the segments take no more than limit, and verifies the store.
 func (f *fanout) shrinksTo(limit int64) {
 	f.t.Helper()
-	f.verify() // seals the active segment
-	f.clean()
+	f.s.sealActive()
 	await(f.t, func() bool {
+		f.clean()
 		f.s.mu.RLock()
 		defer f.s.mu.RUnlock()
 		var size int64
 		for _, g := range f.s.segs.sealed {
 			size += g.size
 		}
-		return size <= limit
+		if g := f.s.segs.active; g != nil {
+			size += int64(g.pos)
+		}
+		return f.s.segs.sealing == nil && size <= limit
 	})
 	if r := f.verify(); r.SegmentBytes > limit {
 		f.t.Errorf("the segments take %d bytes, want at most %d", r.SegmentBytes, limit)
@@ -162,4 +180,24 @@ func TestScatteredDeletionsAreBookedUnderTheDiskAlarm(t *testing.T) {
 	mustCommit(t, s, Delete(sh, scattered[0]...), Delete(sh, scattered[1]...))
 	disk.SetCapacity(diskUse(t, disk, "d") + 256<<10)
 	await(t, func() bool { return s.Stats().LiveBytes < before/2 })
+}
+
+func TestASegmentIsMeasuredAgainAfterAFailedRead(t *testing.T) {
+	t.Parallel()
+	var failed atomic.Bool
+	f := newFanout(t, 1, func(o *Options) {
+		o.FS = vfs.NewFault(o.FS, func(op vfs.Op) error {
+			// The count reads the same bytes, so only the caller tells the two apart.
+			if op.Kind == vfs.OpRead && bytes.Contains(debug.Stack(), []byte("measureSegment")) && !failed.Swap(true) {
+				return syscall.EMFILE
+			}
+			return nil
+		})
+	})
+	const keyBytes = 16 << 10
+	f.commit(Put("key", make([]byte, keyBytes)))
+	f.shrinksTo(keyBytes / 2)
+	if !failed.Load() {
+		t.Error("no read has failed")
+	}
 }
