@@ -15,6 +15,7 @@ import (
 	"strings"
 
 	"github.com/polylog-broker/polylog/gateway/config"
+	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/textfile"
 )
 
@@ -86,7 +87,7 @@ func (c *nodeClient) do(req *http.Request) (*http.Response, error) {
 	if json.Unmarshal(text, &refusal) != nil {
 		refusal.Reason = strings.TrimSpace(string(text))
 	}
-	refusal.Reason = cmp.Or(refusal.Reason, refusal.Message)
+	refusal.Reason = cmp.Or(res.Header.Get(api.AbsentHeader), refusal.Reason, refusal.Message)
 	if res.StatusCode == http.StatusUnauthorized && c.login.isDefault {
 		refusal.Reason += "\n" + guestHint
 	}

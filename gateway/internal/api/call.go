@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
+	"github.com/polylog-broker/polylog/gateway/internal/printable"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/logging"
 	"github.com/polylog-broker/polylog/logstore/timing"
@@ -104,6 +105,9 @@ func (b *Broker) Handler(routes []Route) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		c := &Call{Broker: b, Ctx: r.Context(), Request: r}
 		if err := c.serve(w, routes); err != nil {
+			if text := c.explainAbsent(err); text != "" {
+				w.Header().Set(AbsentHeader, printable.Line(text))
+			}
 			WriteError(w, err)
 		}
 	}

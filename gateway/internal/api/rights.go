@@ -27,9 +27,9 @@ func (c *Call) authorize(rt *Route) (err error) {
 	}
 	if !rt.AnyVhost {
 		if _, exists := c.Table.Vhost(c.Vhost); !exists && strings.HasPrefix(rt.Path, "polylog/") {
-			return httpcall.Refuse(http.StatusNotFound, "there is no vhost '%s'", c.Vhost)
+			return httpcall.Refuse(http.StatusNotFound, "%s", c.thereIsNo("vhost", c.Vhost))
 		} else if !exists {
-			return ErrNotFound // tools expect RabbitMQ's words
+			return Absent(ErrNotFound, "vhost", c.Vhost) // tools expect RabbitMQ's words
 		}
 	}
 	onlyLooks := !slices.ContainsFunc(rt.Needs, func(n Need) bool { return (n.Right|n.Or)&^(access.Describe|access.DescribeConfigs) != 0 })
@@ -115,7 +115,7 @@ func (c *Call) QueuesOf(p *access.Principal) ([]*topic.Topic, error) {
 func (c *Call) FindQueue() (*topic.Topic, error) {
 	t, err := c.Topics.Find(c.Vhost, c.Path["queue"])
 	if IsGone(err) || err == nil && t.Internal {
-		return nil, ErrNotFound
+		return nil, Absent(ErrNotFound, "queue", c.Path["queue"])
 	}
 	return t, err
 }

@@ -57,7 +57,7 @@ func DeleteVhost(c *api.Call, name string) error {
 			return err
 		}
 		if !slices.Contains(unserved, name) {
-			return api.ErrNotFound
+			return api.Absent(api.ErrNotFound, "vhost", name)
 		}
 		mark = c.Table.DeleteUnservedVhost
 	}

@@ -43,7 +43,7 @@ func (c *call) holder() (policy.Holder, error) {
 		return definitions.LimitsOfVhost(c.Vhost), nil
 	}
 	if _, found := c.Table.User(c.Path["user"]); !found {
-		return policy.Holder{}, api.ErrNotFound
+		return policy.Holder{}, api.Absent(api.ErrNotFound, "user", c.Path["user"])
 	}
 	return definitions.LimitsOfUser(c.Path["user"]), nil
 }

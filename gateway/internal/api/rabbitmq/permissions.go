@@ -12,8 +12,8 @@ func isNotInTable(err error) bool { return errors.As(err, new(*access.NotFoundEr
 
 // granted returns the answer to the PUT of a grant. RabbitMQ answers 400 if its user or vhost is absent.
 func granted(created bool, err error) (any, error) {
-	if isNotInTable(err) {
-		return nil, api.BadRequest("%v", err)
+	if e, ok := errors.AsType[*access.NotFoundError](err); ok {
+		return nil, api.Absent(api.BadRequest("%v", err), e.What, e.Name)
 	}
 	return api.Stored(created), err
 }
@@ -22,7 +22,7 @@ func granted(created bool, err error) (any, error) {
 func (c *call) checkUser(grants int) error {
 	if name := c.Path["user"]; name != "" && grants == 0 {
 		if _, found := c.Table.User(name); !found {
-			return api.ErrNotFound
+			return api.Absent(api.ErrNotFound, "user", name)
 		}
 	}
 	return nil

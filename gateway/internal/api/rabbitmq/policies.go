@@ -1,6 +1,7 @@
 package rabbitmq
 
 import (
+	"errors"
 	"slices"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
@@ -97,7 +98,9 @@ func (k policyKind) delete(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := c.Policies().Delete(c.Ctx, p); err != nil {
+	if err := c.Policies().Delete(c.Ctx, p); errors.Is(err, policy.ErrNotFound) {
+		return nil, api.Absent(err, p.Title(), p.Name)
+	} else if err != nil {
 		return nil, err
 	}
 	c.LogChange("deleted the "+p.Title(), p.Name)
