@@ -1,9 +1,12 @@
 package e2e
 
 import (
+	"io"
+	"strings"
 	"testing"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/gateway/cli"
 )
 
 // A node that serves a deleted vhost would confirm messages that the deletion then takes.
@@ -24,4 +27,36 @@ func TestAVhostIsDeletedOnlyWhenNoNodeHasItInItsSettings(t *testing.T) {
 
 	restartWithoutIt(c.Nodes[1:]...)
 	loginSays(t, c.Nodes[2], "vhost delete a,b", 0, "deleted vhost")
+}
+
+func TestCommandsTellOfAnUnservedVhost(t *testing.T) {
+	t.Parallel()
+	b := harness.Start(t, harness.Options{Alone: true, Env: []string{"POLYLOG_VHOSTS=[/, old]"}})
+	loginSays(t, b, "topic create orders -vhost old", 0)
+	loginSays(t, b, "user add watcher -tags monitoring", 0)
+	b.Setenv("POLYLOG_VHOSTS", "[/]")
+	must(t, b.Restart())
+
+	const unserved = "the vhost 'old' has data, but is not served; `polylog vhost add` serves it again, and `polylog vhost delete` deletes it"
+	expectList := func(flags, want string) {
+		t.Helper()
+		var stderr strings.Builder
+		env := cli.Env{Stdin: strings.NewReader("sesame"), Stdout: io.Discard, Stderr: &stderr}
+		if code := cli.Run(t.Context(), env, strings.Fields("vhost list -http "+b.HTTP+flags)); code != 0 || stderr.String() != want {
+			t.Errorf("vhost list%s ends with %d and warns %q, want %q", flags, code, &stderr, want)
+		}
+	}
+	expectList(" -json", "warning: "+unserved+"\n")
+	for _, line := range []string{"vhost protect old", "policy list -vhost old", "topic list -vhost old", "permission set watcher a b c -vhost old"} {
+		loginSays(t, b, line, 1, unserved)
+	}
+
+	// Only an administrator learns of it.
+	const watcher = " -user watcher -password-file -"
+	expectList(watcher, "")
+	loginSays(t, b, "topic list -vhost old"+watcher, 1, "there is no vhost 'old'")
+
+	loginSays(t, b, "vhost add old", 0)
+	expectList("", "")
+	loginSays(t, b, "topic list -vhost old", 0, "orders")
 }

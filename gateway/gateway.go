@@ -243,7 +243,6 @@ func (g *Gateway) Run(ctx context.Context) error {
 	if err := g.loadDefinitions(ctx, loops); err != nil {
 		return errors.Join(err, g.Close())
 	}
-	g.warnOfUnservedVhosts()
 	if g.settling.Load() {
 		g.loops.Go(func() { g.settle(loops) })
 	}
@@ -258,6 +257,7 @@ func (g *Gateway) Run(ctx context.Context) error {
 	if err := g.announce(); err != nil {
 		return errors.Join(err, g.Close())
 	}
+	g.loops.Go(g.warnOfUnservedVhosts)
 	var over <-chan struct{}
 	if g.node != nil {
 		over = g.node.Over()

@@ -9,7 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/sr"
 
-	"github.com/polylog-broker/polylog/gateway/internal/definitions"
+	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/session"
 )
@@ -59,8 +59,17 @@ func TestAVhostThatLeftTheSettingsIsDeleted(t *testing.T) {
 	}
 	expectWarning := func(b registryBroker, want string) {
 		t.Helper()
-		got := ""
-		for _, line := range b.logs.FilterMessageSnippet("does not serve").All() {
+		const warning = "does not serve"
+		seed.Await(t, "the warning", func() bool { return want == "" || b.logs.FilterMessageSnippet(warning).Len() > 0 })
+		got, isReady := "", false
+		for _, line := range b.logs.All() {
+			isReady = isReady || line.Message == "ready"
+			if !strings.Contains(line.Message, warning) {
+				continue
+			}
+			if !isReady {
+				t.Error("the start has waited for the search for unserved vhosts")
+			}
 			got += fmt.Sprint(line.ContextMap()["vhosts"])
 		}
 		if got != want {
@@ -91,7 +100,7 @@ func TestAVhostThatLeftTheSettingsIsDeleted(t *testing.T) {
 		expectDeletion(b, "guest", name, 404)
 		b.must(b.views.logins.Table().ForgetVhost(t.Context(), name)) // the mark would hide what is left
 	}
-	if names, err := definitions.UnservedVhosts(b.stats.Broker); len(names) > 0 || err != nil {
+	if names, err := b.stats.UnservedVhosts(); len(names) > 0 || err != nil {
 		t.Errorf("after their deletion, the vhosts %q have data (%v)", names, err)
 	}
 	topics, err := b.views.topics.All()

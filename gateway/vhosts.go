@@ -7,7 +7,6 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/polylog-broker/polylog/gateway/config"
-	"github.com/polylog-broker/polylog/gateway/internal/definitions"
 )
 
 // The setting vhosts changes between starts, and the nodes of a cluster may differ in it for a while.
@@ -32,9 +31,10 @@ func (g *Gateway) unmarkVhosts(loops context.Context) {
 	}
 }
 
-// warnOfUnservedVhosts names the vhosts whose data takes disk space, though no listing shows it.
+// warnOfUnservedVhosts names the vhosts whose data takes disk space, though no client reaches it.
+// It reads all topics and groups, so the start does not wait for it.
 func (g *Gateway) warnOfUnservedVhosts() {
-	names, err := definitions.UnservedVhosts(g.stats.Broker)
+	names, err := g.stats.UnservedVhosts()
 	if err != nil {
 		g.log.Warn("the vhosts of the stored data could not be listed", zap.Error(err))
 	}

@@ -2,7 +2,11 @@ package cli
 
 import (
 	"flag"
+	"fmt"
 	"net/http"
+
+	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/printable"
 )
 
 func vhostCommand() Command {
@@ -11,7 +15,11 @@ func vhostCommand() Command {
 
 func vhostCalls() []apiCall {
 	return []apiCall{
-		{name: "vhost list", summary: "list the vhosts", about: "Lists the vhosts of the settings and of the log.", define: listVhosts},
+		{
+			name: "vhost list", summary: "list the vhosts", define: listVhosts,
+			about: "Lists the vhosts of the settings and of the log. A warning names each vhost that was taken out\n" +
+				"of the setting vhosts, and still has data.",
+		},
 		{
 			name: "vhost add", arguments: "VHOST", summary: "add a vhost, or replace its description", define: addVhost,
 			about: "Adds a vhost, in which a caller who is a user of the log gets all rights.\nIf the vhost exists, its description, tags and default queue type are replaced.",
@@ -52,11 +60,24 @@ func listVhosts(fs *flag.FlagSet) apiAction {
 		Messages    int64    `json:"messages"`
 		Origin      origin   `json:"polylog"`
 	}
-	return listing(fs, func(*apiRequest) string { return apiPath("vhosts") },
+	list := listing(fs, func(*apiRequest) string { return apiPath("vhosts") },
 		[]any{"VHOST", "MESSAGES", "QUEUE TYPE", "DEFINED IN", "TAGS", "DESCRIPTION"},
 		func(v vhost) []any {
 			return []any{word(v.Name), v.Messages, word(v.QueueType), v.Origin, words(v.Tags), words([]string{v.Description})}
 		})
+	return func(r *apiRequest) error {
+		if err := list(r); err != nil {
+			return err
+		}
+		// Only an administrator gets an answer, and none from a node of an earlier release.
+		var unserved []string
+		if r.exchange(http.MethodGet, apiPath("polylog", "unserved-vhosts"), nil, &unserved) == nil {
+			for _, name := range unserved {
+				fmt.Fprintln(r.Stderr, "warning:", printable.Line(api.DescribeUnserved(name)))
+			}
+		}
+		return nil
+	}
 }
 
 func addVhost(fs *flag.FlagSet) apiAction {

@@ -3,6 +3,7 @@ package api
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
@@ -34,9 +35,38 @@ func (c *Call) explainAbsent(err error) string {
 }
 
 func (c *Call) thereIsNo(kind, name string) string {
+	if kind == "vhost" && (c.Caller.Table == nil || c.Table.HasTag(c.Caller.Identity, access.TagAdministrator)) {
+		if unserved, err := c.UnservedVhosts(); err == nil && slices.Contains(unserved, name) {
+			return DescribeUnserved(name)
+		}
+	}
 	text := fmt.Sprintf("there is no %s '%.255s'", kind, name)
 	if kind != "vhost" && kind != "user" {
 		text += fmt.Sprintf(" in vhost '%s'", c.Vhost)
 	}
 	return text
+}
+
+// UnservedVhosts returns the vhosts that have left this node's settings, and whose data is still
+// stored. It reads all topics and groups.
+func (b *Broker) UnservedVhosts() ([]string, error) {
+	topics, err := b.Topics.All()
+	if err != nil {
+		return nil, err
+	}
+	names := slices.Concat(b.Sessions.Namespaces(), b.Router.Namespaces(), b.Policies().Vhosts(), b.Schemas.Vhosts(), b.Groups.Namespaces())
+	for _, t := range topics {
+		if !t.Internal {
+			names = append(names, t.Namespace)
+		}
+	}
+	// Global parameters are stored under the empty name, which is no vhost.
+	names = slices.DeleteFunc(names, func(name string) bool { return name == "" })
+	return b.Table.UnservedVhosts(names), nil
+}
+
+// DescribeUnserved says how an operator gets rid of an unserved vhost, or gets it back.
+func DescribeUnserved(vhost string) string {
+	return fmt.Sprintf("the vhost '%s' has data, but is not served; "+
+		"`polylog vhost add` serves it again, and `polylog vhost delete` deletes it", vhost)
 }

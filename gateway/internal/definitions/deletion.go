@@ -25,22 +25,6 @@ const (
 	sweepStep     = time.Second
 )
 
-// UnservedVhosts returns the vhosts that have left this node's settings, and whose data is still
-// stored. It asks the same views as removeContents.
-func UnservedVhosts(b *api.Broker) ([]string, error) {
-	topics, err := b.Topics.All()
-	if err != nil {
-		return nil, err
-	}
-	names := slices.Concat(b.Sessions.Namespaces(), b.Router.Namespaces(), b.Policies().Vhosts(), b.Schemas.Vhosts(), b.Groups.Namespaces())
-	for _, t := range topics {
-		if !t.Internal {
-			names = append(names, t.Namespace)
-		}
-	}
-	return b.Table.UnservedVhosts(names), nil
-}
-
 // DeleteVhost marks a served or unserved vhost as deleted, and empties it.
 func DeleteVhost(c *api.Call, name string) error {
 	mark := c.Table.DeleteVhost
@@ -52,7 +36,7 @@ func DeleteVhost(c *api.Call, name string) error {
 		}
 	}
 	if !isServed {
-		unserved, err := UnservedVhosts(c.Broker)
+		unserved, err := c.UnservedVhosts()
 		if err != nil {
 			return err
 		}
@@ -80,6 +64,7 @@ func emptyVhost(ctx context.Context, b *api.Broker, name string) error {
 	}
 }
 
+// removeContents empties the views that Broker.UnservedVhosts asks.
 func removeContents(ctx context.Context, b *api.Broker, name string, marked logstore.Condition) error {
 	// The sessions are first, because a will could create a topic.
 	if err := b.Sessions.DeleteNamespace(ctx, name, marked); err != nil {

@@ -499,6 +499,13 @@ paths:
       responses:
         "200": {description: Done., content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/QueueSetting"}}}}}
         default: {$ref: "#/components/responses/Error"}
+  /unserved-vhosts:
+    get:
+      operationId: listUnservedVhosts
+      summary: Name the vhosts that have data, and that this node does not serve
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {type: array, items: {type: string}}}}}
+        default: {$ref: "#/components/responses/Error"}
   /users/{user}:
     parameters:
       - $ref: "#/components/parameters/userInPath"

@@ -69,6 +69,7 @@ func Routes(s *stats.Stats) []api.Route {
 
 		{Method: get, Path: "polylog/exchanges/{vhost}/{exchange}/route", Tag: anyUser, Needs: api.On("exchange", access.Describe), Serve: with((*call).tryRoute)},
 
+		{Method: get, Path: "polylog/unserved-vhosts", Tag: admin, Serve: with((*call).listUnservedVhosts)},
 		{Method: http.MethodPatch, Path: "polylog/users/{user}", Tag: admin, Serve: with((*call).patchUser)},
 		{Method: get, Path: "polylog/mosquitto-acl/{vhost}", Tag: admin, Serve: with((*call).getMQTTACL)},
 		{Method: put, Path: "polylog/mosquitto-acl/{vhost}", Tag: admin, Serve: with((*call).putMQTTACL), BodyMax: MosquittoFileMax, IsData: true, Long: true},
