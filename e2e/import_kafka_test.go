@@ -268,6 +268,7 @@ func TestImportFromKafkaKeepsEveryOffset(t *testing.T) {
 	}
 	produce(t, writer, importedRecords("late", 0, 1)...)
 	importSays(t, b, line, 0, "'late' was written at the source after its import was finished")
+	importSays(t, b, line+" -finish", 1, "left: topic 'late': it was written at the source after its import was finished")
 	importSays(t, b, "list", 0, "payments 13 true Kafka cluster")
 	must(t, b.Stop())
 	checkLog(t, b)

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"errors"
 	"strings"
 	"testing"
 	"time"
@@ -90,6 +91,52 @@ func TestImportFromPolylogDoesNotFinishBehindAnOpenTransaction(t *testing.T) {
 	}
 	importSays(t, b, line+" -finish", 0, "/ jobs 1 0 1 0 1 queue", "stream, finished")
 	expectCommitted(t, b, "log", "behind")
+}
+
+func TestImportDoesNotFinishAStreamThatWasWrittenAfterItsCopy(t *testing.T) {
+	t.Parallel()
+	source, b := harness.Start(t, harness.Options{Alone: true}), harness.Start(t, harness.Options{})
+	rabbitSide{t, source.AMQP, source.HTTP}.furnish(nil)
+	there, here := openChannel(t, dialAMQP(t, source)), openChannel(t, dialAMQP(t, b))
+	declare(t, there, "log", amqp.Table{"x-queue-type": "stream"})
+	declare(t, here, "log", amqp.Table{"x-queue-type": "stream"})
+	// The command cannot get to its end while this queue is full.
+	declare(t, there, "slow", nil)
+	declare(t, here, "slow", amqp.Table{"x-max-length": int32(1), "x-overflow": "reject-publish"})
+	writer := kafkaClient(t, source)
+	produce(t, writer, &kgo.Record{Topic: "log", Value: []byte("early")}, &kgo.Record{Topic: "slow"})
+	produce(t, kafkaClient(t, b), &kgo.Record{Topic: "slow"})
+
+	line := "rabbitmq http://mover:" + sourcePassword + "@" + source.HTTP + " -vhosts / -definitions=false -patience 5m"
+	run := startImport(t, b, line+" -finish")
+	awaitAppended(t, b, "log", 1)
+	await(t, "the end of the copy", func() error {
+		q, err := there.QueueDeclarePassive("log", true, false, false, false, nil)
+		if err == nil && q.Consumers > 0 {
+			err = errors.New("the stream is still read")
+		}
+		return err
+	})
+	producer := kafkaClient(t, source, kgo.TransactionalID("short"))
+	transact(t, producer, "late", "log")
+	must(t, producer.EndTransaction(t.Context(), kgo.TryCommit))
+	expectCommitted(t, source, "log", "early", "late")
+	must(t, get(t, here, "slow").Ack(false))
+	run.ends(t, 1, "nothing was finished: 'log' in vhost '/' still gets messages")
+
+	// Neither a transaction's marker nor an aborted message counts as a write.
+	transact(t, producer, "aborted", "log")
+	must(t, producer.EndTransaction(t.Context(), kgo.TryAbort))
+	expectCommitted(t, source, "log", "early", "late")
+	importSays(t, b, line+" -finish", 0, "stream, finished")
+	importSays(t, b, line+" -finish", 0, "stream, finished")
+	expectCommitted(t, b, "log", "early", "late")
+
+	produce(t, writer, &kgo.Record{Topic: "log", Value: []byte("too late")})
+	const written = "was written at the source after its import was finished"
+	importSays(t, b, line, 0, "warning: 'log' in vhost '/' "+written)
+	importSays(t, b, line+" -finish", 1, "left: stream 'log' in vhost '/': it "+written)
+	importSays(t, b, line+" -finish -except-queues log", 0)
 }
 
 func TestImportFromPolylogSaysThatAQueueIsPausedOrMoved(t *testing.T) {

@@ -155,6 +155,9 @@ func (k *Kafka) finish(ctx context.Context) error {
 	var open []*kafkaTopic
 	for _, t := range k.sortedTopics() {
 		if t.state.Finished {
+			if slices.ContainsFunc(t.partitions, func(p *kafkaPartition) bool { return p.end > p.next }) {
+				k.leave(topicObject(t.name), errors.New("it "+writtenLate+", and -except-topics leaves it out"))
+			}
 			continue
 		}
 		for _, p := range t.partitions {

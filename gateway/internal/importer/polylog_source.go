@@ -86,7 +86,7 @@ func (r *RabbitMQ) noteObstacles(q *rabbitQueue, f queueFacts) {
 		r.warnOnce("the source's release does not tell of open Kafka transactions, and the messages behind one do NOT come; " +
 			"make sure that its metric polylog_transactions_open is 0")
 	}
-	if q.hadTransaction = f.hasOpenTransaction(); q.hadTransaction {
+	if f.hasOpenTransaction() {
 		r.warnOnce("%v has an open Kafka transaction at the source; the messages in and behind it can come only after its end", q)
 	}
 }
@@ -112,8 +112,7 @@ func (r *RabbitMQ) leaveHeldUp(ctx context.Context) error {
 		isHeldUp[[2]string{f.Vhost, f.Name}] = f.hasOpenTransaction()
 	}
 	for _, q := range r.open() {
-		// A stream's length does not show whether its transaction has ended only after the copy.
-		if isHeldUp[[2]string{q.vhost, q.name}] || q.isStream && q.hadTransaction {
+		if isHeldUp[[2]string{q.vhost, q.name}] {
 			r.leaveQueue(q, errHeldUp)
 		}
 	}

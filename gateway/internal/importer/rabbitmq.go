@@ -42,20 +42,23 @@ type rabbitQueue struct {
 	moved       int64
 	redelivered int64  // of the moved ones
 	finished    bool   // the stream takes all writers
-	busy        bool   // the stream was still written when its copy ended
+	busy        bool   // the stream was written at the end of its copy, or later
 	consumers   uint32 // at the source when it was last asked
 	wasHeld     bool   // other clients held messages when the command began
 
 	dropsReturned bool // its delivery limit may be 0
 
-	// Only a Polylog tells these, as they were when the command began.
-	withheld       error // why it delivers nothing
-	hadTransaction bool
+	withheld error // why a Polylog delivered nothing from it when the command began
 }
 
 func (q *rabbitQueue) String() string { return fmt.Sprintf("'%s' in vhost '%s'", q.name, q.vhost) }
 
-func (q *rabbitQueue) object() string { return importapi.Object("queue", q.name, q.vhost) }
+func (q *rabbitQueue) object() string {
+	if q.isStream {
+		return importapi.Object("stream", q.name, q.vhost)
+	}
+	return importapi.Object("queue", q.name, q.vhost)
+}
 
 // isDrained reports whether the source had nothing more for the queue when it was last asked.
 func (q *rabbitQueue) isDrained() bool { return !q.busy && (q.isStream || q.left == 0) }
@@ -223,9 +226,13 @@ func (r *RabbitMQ) finish(ctx context.Context) error {
 	if err := pause(ctx, quietTime); err != nil {
 		return err
 	}
-	// This comes first, so that the lengths show what a transaction has held up if it ends meanwhile.
+	// This comes first, so that the next steps see the messages of a transaction that ends meanwhile.
 	if err := r.leaveHeldUp(ctx); err != nil {
 		return err
+	}
+	// A stream's length does not tell whether the stream was written since its copy ended.
+	if err := r.eachStream(ctx, r.checkCopied); err != nil {
+		return fmt.Errorf("nothing was finished: %w", err)
 	}
 	if err := r.readLengths(ctx, r.open(), r.leaveQueue); err != nil {
 		return err
@@ -237,18 +244,23 @@ func (r *RabbitMQ) finish(ctx context.Context) error {
 		}
 		return fmt.Errorf("nothing was finished: %v still gets messages at the source; stop its publishers, or name it in -except-queues", busy[0])
 	}
+	return r.eachStream(ctx, func(ctx context.Context, q *rabbitQueue) error {
+		state, err := r.openStream(ctx, q)
+		if err == nil {
+			state, err = r.End(ctx, q.vhost, q.name, state.Ends)
+		}
+		q.finished = state.Finished
+		return err
+	})
+}
+
+// eachStream persists in a step for each stream that is not left at the source.
+func (r *RabbitMQ) eachStream(ctx context.Context, step func(context.Context, *rabbitQueue) error) error {
 	return each(ctx, calls, r.open(), func(ctx context.Context, q *rabbitQueue) error {
 		if !q.isStream {
 			return nil
 		}
-		return r.orLeave(ctx, q.object(), r.persist(ctx, func() error {
-			state, err := r.openStream(ctx, q)
-			if err == nil {
-				state, err = r.End(ctx, q.vhost, q.name, state.Ends)
-			}
-			q.finished = state.Finished
-			return err
-		}))
+		return r.orLeave(ctx, q.object(), r.persist(ctx, func() error { return step(ctx, q) }))
 	})
 }
 

@@ -244,8 +244,12 @@ func (r *RabbitMQ) postDefinitions(ctx context.Context, body []byte, dryRun bool
 		err = json.Unmarshal(text, &answer)
 	}
 	r.warnAll(answer.Warnings)
+	objects := map[string]string{} // the node calls a stream's definition a queue
+	for _, q := range r.queues {
+		objects[importapi.Object("queue", q.name, q.vhost)] = q.object()
+	}
 	for _, left := range answer.Left {
-		r.leave(left.Object, errors.New(left.Reason))
+		r.leave(cmp.Or(objects[left.Object], left.Object), errors.New(left.Reason))
 	}
 	return err
 }

@@ -2,6 +2,7 @@ package importer
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -44,10 +45,10 @@ func (r *RabbitMQ) readStream(ctx context.Context, q *rabbitQueue, from int64, l
 	return c, nil
 }
 
-// lastChunk returns the offset at which a stream's newest chunk begins, or -1 for an empty stream. AMQP
-// has no other way to ask for a stream's end.
-func (r *RabbitMQ) lastChunk(ctx context.Context, q *rabbitQueue) (int64, error) {
-	c, err := r.readStream(ctx, q, 0, true)
+// firstOffset returns the offset of the first message that readStream gets, or -1 if there is none.
+// AMQP has no other way to ask for a stream's end.
+func (r *RabbitMQ) firstOffset(ctx context.Context, q *rabbitQueue, from int64, last bool) (int64, error) {
+	c, err := r.readStream(ctx, q, from, last)
 	if err != nil {
 		return 0, err
 	}
@@ -71,7 +72,31 @@ func (r *RabbitMQ) lastChunk(ctx context.Context, q *rabbitQueue) (int64, error)
 			answers++
 		}
 	}
+	if err := ctx.Err(); err != nil {
+		return 0, err
+	}
 	return -1, c.close()
+}
+
+const writtenLate = "was written at the source after its import was finished; those messages are NOT copied"
+
+// checkCopied looks for a message at the source beyond the end of a stream's copy.
+func (r *RabbitMQ) checkCopied(ctx context.Context, q *rabbitQueue) error {
+	state, err := r.openStream(ctx, q)
+	if err != nil {
+		return err
+	}
+	first, err := r.firstOffset(ctx, q, state.Ends[0], false)
+	switch {
+	case err != nil || first < state.Ends[0]:
+	case !state.Finished:
+		q.busy = true
+	case r.Finish:
+		r.leaveQueue(q, errors.New("it "+writtenLate+", and -except-queues leaves it out"))
+	default:
+		r.warnOnce("%v %s", q, writtenLate)
+	}
+	return err
 }
 
 const (
@@ -87,12 +112,12 @@ func (r *RabbitMQ) copyStream(ctx context.Context, q *rabbitQueue) error {
 	if err != nil {
 		return err
 	}
+	if state.Finished {
+		return r.checkCopied(ctx, q)
+	}
 	next := state.Ends[0]
-	last, err := r.lastChunk(ctx, q)
-	if err != nil || state.Finished {
-		if err == nil && last >= next {
-			r.warnOnce("%v was written at the source after its import was finished; those messages are NOT copied", q)
-		}
+	last, err := r.firstOffset(ctx, q, 0, true) // where the newest chunk begins
+	if err != nil {
 		return err
 	}
 	r.Total.Add(max(last-next, 0))
