@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/polylog-broker/polylog/cluster"
+	"github.com/polylog-broker/polylog/gateway/config"
 	"github.com/polylog-broker/polylog/gateway/internal/printable"
 	"github.com/polylog-broker/polylog/gateway/internal/restored"
 	"github.com/polylog-broker/polylog/gateway/internal/tierops"
@@ -55,6 +56,12 @@ func runRestore(ctx context.Context, env Env, args []string) int {
 	if *id != "" && (strings.Contains(*id, "/") || bucket.CheckName(*id) != nil) {
 		return env.Misused("%q is no cluster id; -list shows them", *id)
 	}
+	// The bucket must not lie in the new data directory. A list needs no such directory.
+	data := os.DevNull
+	if !*onlyList {
+		data = given[0]
+	}
+	s.flags = append(s.flags, config.Override{Key: "data", Value: data, From: "DIR"})
 	c, code := s.load(env)
 	if c == nil {
 		return code

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -41,5 +42,24 @@ func TestLookingAtHalfARestoreLetsItGoOn(t *testing.T) {
 	}
 	if err := checkNew(dir); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestRestoreChecksTheBucketAgainstItsOwnDirectory(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for _, dir := range []string{"data/bucket", "new/bucket"} {
+		if err := errors.Join(os.MkdirAll(dir, 0o700), os.WriteFile(dir+"/.polylog-bucket", nil, 0o600)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for args, want := range map[string]string{
+		"data/bucket new/other": "has no snapshot",
+		"data/bucket -list":     "has no snapshot",
+		"new/bucket new":        "lies in the data directory",
+	} {
+		line := strings.Fields("tier restore -set tier.url=" + args)
+		if _, _, said := output(func(env Env) int { return Run(t.Context(), env, line) }); !strings.Contains(said, want) {
+			t.Errorf("%s says %q, want %q", line, said, want)
+		}
 	}
 }
