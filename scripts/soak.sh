@@ -61,7 +61,7 @@ part() {
 	rolling) go test -count=1 -run HoldsUpNoClient ./e2e ;;
 	second) go test -count=1 -timeout 60m -run SecondFailure ./e2e ;;
 	disks) go test -count=1 -timeout 30m -run "$disks" ./e2e ;;
-	kills) go test -count=1 -timeout 30m -run 'Kill|Hostile' ./e2e ;;
+	kills) go test -count=1 -timeout 30m -run 'Kill|Hostile' -skip 'TestReal.*MovesIn' ./e2e ;; # those are in import
 	mistakes) go test -count=1 -timeout 30m -run 'TestMistake|TestManual' ./e2e ;;
 	clock) go test -count=1 -run WrongClock ./e2e ;;
 	leaks) go test -count=1 -timeout 30m -run HeapComesBack ./e2e ;;
