@@ -95,7 +95,8 @@ func TestAVhostThatLeftTheSettingsIsDeleted(t *testing.T) {
 	expectDeletion(b, "guest", "kept", 400)
 	expectDeletion(b, "guest", "empty", 404)
 	expectDeletion(b, "app", "queue", 401)
-	for _, name := range left {
+	// "/" is last. It has the topic of the group's offset, without which a sweep may remove the group.
+	for _, name := range slices.Backward(left) {
 		expectDeletion(b, "guest", name, 204)
 		expectDeletion(b, "guest", name, 404)
 		b.must(b.views.logins.Table().ForgetVhost(t.Context(), name)) // the mark would hide what is left
