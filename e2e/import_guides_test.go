@@ -85,7 +85,11 @@ func TestRealKafkaMovesInAndBackByTheGuide(t *testing.T) {
 	peer, b := startPeer(t, harness.LaunchKafka), harness.Start(t, harness.Options{Env: []string{"POLYLOG_GROUP_INITIAL_DELAY=0s"}})
 	classpath, err := harness.KafkaClasspath()
 	must(t, err)
+	// Kafka has no registry of its own, so another broker serves one.
+	registry := harness.Start(t, harness.Options{Alone: true})
+	registerSchema(t, registry, "order")
 	g := openGuide(t, b, "from-kafka.md", "old-1:9092", peer.Address, "old-2:9092", peer.Address, "polylog:9092", b.Kafka,
+		"old-registry:8081", "guest:guest@"+registry.HTTP+"/api/schemas",
 		"kafka-consumer-groups.sh", "java -cp '"+classpath+"' org.apache.kafka.tools.consumer.group.ConsumerGroupCommand")
 	there, here, seen := newKafkaSide(t, peer.Address), newKafkaSide(t, b.Kafka), map[[2]int64]int{}
 	there.create("orders", 1)
@@ -93,6 +97,10 @@ func TestRealKafkaMovesInAndBackByTheGuide(t *testing.T) {
 	there.readAsGroup("billing", "orders", 700, seen)
 
 	g.run("orders 1 1,000 created")
+	g.run()
+	if subjects := callAPI(t, b.HTTP, "GET schemas/subjects", ""); !strings.Contains(subjects, `"order"`) {
+		t.Errorf("the imported subjects are %s", subjects)
+	}
 	follower, mayMove := g.start(), g.block()
 	produce(t, there.client(), importedRecords("orders", 0, 500)...)
 	await(t, "the group's offsets", func() error { return follower.says(mayMove...) })
