@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sasl/plain"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
 )
@@ -86,4 +87,33 @@ func TestAQueueWithALengthLimitRefusesTransactions(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 	expectEmpty(t, ch, "limited")
+}
+
+// A commit would tell the producer that its records are stored, though they went with the vhost.
+func TestDeletingAVhostEndsItsTransactions(t *testing.T) {
+	t.Parallel()
+	b := harness.Start(t, harness.Options{})
+	addVhost := func() {
+		loginSays(t, b, "vhost add shop", 0)
+		loginSays(t, b, "permission set guest .* .* .* -vhost shop", 0)
+		loginSays(t, b, "topic create orders -vhost shop", 0)
+	}
+	addVhost()
+	login := kgo.SASL(plain.Auth{User: "shop:guest", Pass: "guest"}.AsMechanism())
+	old := kafkaClient(t, b, login, kgo.TransactionalID("a"))
+	transact(t, old, "gone", "orders")
+	loginSays(t, b, "vhost delete shop", 0)
+	addVhost()
+
+	listed, err := kadm.NewClient(kafkaClient(t, b, login)).ListTransactions(t.Context(), nil, nil)
+	must(t, err)
+	if len(listed) > 0 {
+		t.Errorf("the new vhost has the transactions %v", listed)
+	}
+	if err := old.EndTransaction(t.Context(), kgo.TryCommit); !errors.Is(err, kerr.InvalidProducerIDMapping) {
+		t.Errorf("the commit ends with %v", err)
+	}
+	newer := kafkaClient(t, b, login, kgo.TransactionalID("a"))
+	transact(t, newer, "kept", "orders")
+	must(t, newer.EndTransaction(t.Context(), kgo.TryCommit))
 }

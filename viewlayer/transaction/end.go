@@ -111,9 +111,9 @@ func (c *Coordinator) commit(ctx context.Context, e *entry, next state, a *publi
 
 // decideAbort stops the open transaction from being written to or committed. It does not wait for
 // the producer to pause, as completing the abort would have to. Its error on success is errAgain.
-func (c *Coordinator) decideAbort(ctx context.Context, e *entry, next state) error {
+func (c *Coordinator) decideAbort(ctx context.Context, e *entry, next state, only ...logstore.Condition) error {
 	next.aborting = true
-	txn := logstore.Txn{If: []logstore.Condition{e.sameState()}, Do: []logstore.Op{c.put(e, next)}, Wait: logstore.Relaxed}
+	txn := logstore.Txn{If: append(only, e.sameState()), Do: []logstore.Op{c.put(e, next)}, Wait: logstore.Relaxed}
 	if _, err := c.store.Commit(ctx, txn); err != nil {
 		return err
 	}

@@ -112,21 +112,25 @@ func (c *Coordinator) Expire(ctx context.Context) (pause time.Duration, err erro
 		return expiryStep, nil
 	}
 	begun := c.opts.Now()
-	err = errors.Join(c.expireIDs(ctx), partition.ForgetDeleted(ctx, c.store, begun.Add(-abortedKept).UnixMilli()))
+	unused := c.removeIDs(ctx, "", c.now()-c.opts.IDExpiry.Milliseconds())
+	err = errors.Join(unused, partition.ForgetDeleted(ctx, c.store, begun.Add(-abortedKept).UnixMilli()))
 	return max(expiryStep, 100*c.opts.Now().Sub(begun)), err
 }
 
-func (c *Coordinator) expireIDs(ctx context.Context) (err error) {
-	old, txn := c.now()-c.opts.IDExpiry.Milliseconds(), logstore.Txn{Wait: logstore.Relaxed}
+// removeIDs removes the ids whose names have a prefix, if they have no open transaction and were
+// last used no later than old.
+func (c *Coordinator) removeIDs(ctx context.Context, prefix string, old int64, only ...logstore.Condition) (err error) {
+	txn := logstore.Txn{Wait: logstore.Relaxed}
 	flush := func() {
 		if len(txn.Do) > 0 && err == nil {
+			txn.If = append(txn.If, only...)
 			if _, err = c.store.Commit(ctx, txn); errors.Is(err, logstore.ErrConflict) {
 				err = nil // one is in use again; the next round finds the others
 			}
 		}
 		txn.If, txn.Do = nil, nil
 	}
-	c.store.Scan(statePrefix, func(key string, value []byte) bool {
+	c.store.Scan(statePrefix+prefix, func(key string, value []byte) bool {
 		if s, damaged := decodeState(key, value); damaged != nil || s.updated > old {
 			return true
 		}

@@ -29,6 +29,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/schema"
 	"github.com/polylog-broker/polylog/viewlayer/session"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
+	"github.com/polylog-broker/polylog/viewlayer/transaction"
 )
 
 // Prefix begins the paths of the API.
@@ -53,6 +54,8 @@ type Options struct {
 	Sessions *session.View
 	Schemas  *schema.Registry
 	Defaults topic.Defaults
+
+	Transactions *transaction.Coordinator
 	// IsKafkaOpen reports whether Kafka clients on other machines need no login. It may be nil.
 	IsKafkaOpen func() bool
 	// NodesNaming returns the live members whose setting vhosts has a name. It may be nil.

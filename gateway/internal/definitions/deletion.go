@@ -64,7 +64,7 @@ func emptyVhost(ctx context.Context, b *api.Broker, name string) error {
 	}
 }
 
-// removeContents empties the views that Broker.UnservedVhosts asks.
+// removeContents empties the views that Broker.UnservedVhosts asks, and ends the transactions.
 func removeContents(ctx context.Context, b *api.Broker, name string, marked logstore.Condition) error {
 	// The sessions are first, because a will could create a topic.
 	if err := b.Sessions.DeleteNamespace(ctx, name, marked); err != nil {
@@ -93,6 +93,9 @@ func removeContents(ctx context.Context, b *api.Broker, name string, marked logs
 		return err
 	}
 	if err := b.Schemas.DeleteVhost(ctx, name, marked); err != nil {
+		return err
+	}
+	if err := b.Transactions.DeleteNamespace(ctx, name, marked); err != nil {
 		return err
 	}
 	return b.Groups.DeleteNamespace(ctx, name, marked)

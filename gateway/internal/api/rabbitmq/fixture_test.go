@@ -25,6 +25,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/schema"
 	"github.com/polylog-broker/polylog/viewlayer/session"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
+	"github.com/polylog-broker/polylog/viewlayer/transaction"
 )
 
 // fixture is the API on a log of its own, and a user who calls it. Every password is "guest".
@@ -61,6 +62,7 @@ func newFixture(t testing.TB) fixture {
 		Store: store, Now: time.Now, NewID: rand.Text, After: time.After, Wake: func() {}, TopicExists: func(topic.ID) bool { return true },
 	})
 	check(err)
+	o.Transactions = transaction.New(transaction.Options{Store: store, Topics: o.Topics, Now: time.Now, NewID: rand.Text})
 	o.Sessions = session.Open(session.Options{Topics: o.Topics, Router: o.Router, NewID: rand.Text, Now: time.Now, After: time.After, Go: spawn})
 	t.Cleanup(o.Sessions.Close)
 	s := &stats.Stats{Broker: api.NewBroker(o), Cluster: cluster}

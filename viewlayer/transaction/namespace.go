@@ -1,0 +1,40 @@
+package transaction
+
+import (
+	"context"
+	"errors"
+	"math"
+
+	"github.com/polylog-broker/polylog/logstore"
+)
+
+// DeleteNamespace aborts the open transactions of a namespace, and removes its transactional ids.
+// Each decision has the condition only. After an error it may be called again. An id that is used
+// meanwhile may be left for the next call.
+func (c *Coordinator) DeleteNamespace(ctx context.Context, namespace string, only logstore.Condition) (err error) {
+	names := nameOf(namespace, "")
+	c.store.Scan(writePrefix+names, func(key string, _ []byte) bool {
+		err = c.abortIf(ctx, key[len(writePrefix):], only)
+		return err == nil
+	})
+	if err != nil {
+		return err
+	}
+	return c.removeIDs(ctx, names, math.MaxInt64, only)
+}
+
+// abortIf aborts an id's open transaction. It leaves a conflict to the caller, since that may mean
+// that the condition will never hold again.
+func (c *Coordinator) abortIf(ctx context.Context, name string, only logstore.Condition) error {
+	for {
+		e, err := c.loadSettled(ctx, name)
+		if err == nil && e.isOpen() {
+			next := e.bumped()
+			next.outcome = aborted
+			err = c.decideAbort(ctx, e, next, only)
+		}
+		if !errors.Is(err, errAgain) {
+			return err
+		}
+	}
+}
