@@ -6,15 +6,22 @@ import (
 	"math"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/internal/stored"
 )
 
 // DeleteNamespace aborts the open transactions of a namespace, and removes its transactional ids.
-// Each decision has the condition only. After an error it may be called again. An id that is used
-// meanwhile may be left for the next call.
+// Each decision has the condition only. After an error it may be called again. It returns
+// logstore.ErrConflict if the condition fails, or an id is used meanwhile. It leaves an id with a
+// damaged key, since no further call could do better.
 func (c *Coordinator) DeleteNamespace(ctx context.Context, namespace string, only logstore.Condition) (err error) {
 	names := nameOf(namespace, "")
 	c.store.Scan(writePrefix+names, func(key string, _ []byte) bool {
-		err = c.abortIf(ctx, key[len(writePrefix):], only)
+		name := key[len(writePrefix):]
+		err = c.abortIf(ctx, name, only)
+		if errors.As(err, new(*stored.CorruptValueError)) {
+			c.log.Warnf("transaction %.128q is left behind in the deleted vhost '%s': %v", name[len(names):], namespace, err)
+			err = nil
+		}
 		return err == nil
 	})
 	if err != nil {

@@ -21,8 +21,9 @@ const (
 	reportAfter = 10 * time.Second
 	// abortedKept lets MQTT subscribers that lag tell aborted records from acknowledged ones.
 	abortedKept = time.Minute
-	// expiredAtOnce keeps a removal small enough for the reserve of a full disk.
-	expiredAtOnce = 256
+	// expiredAtOnce and expiredKeyBytes keep a removal small enough for the reserve of a full disk.
+	expiredAtOnce   = 256
+	expiredKeyBytes = 32 << 10
 )
 
 // AbortOverdue aborts the transactions whose timeout has passed, completes interrupted aborts, and
@@ -118,26 +119,36 @@ func (c *Coordinator) Expire(ctx context.Context) (pause time.Duration, err erro
 }
 
 // removeIDs removes the ids whose names have a prefix, if they have no open transaction and were
-// last used no later than old.
+// last used no later than old. Without the conditions only, it leaves ids that are in use to the
+// next round. With them, it returns logstore.ErrConflict, so that the caller tries again.
 func (c *Coordinator) removeIDs(ctx context.Context, prefix string, old int64, only ...logstore.Condition) (err error) {
-	txn := logstore.Txn{Wait: logstore.Relaxed}
+	txn, size := logstore.Txn{Wait: logstore.Relaxed}, 0
+	mustFinish := len(only) > 0
 	flush := func() {
 		if len(txn.Do) > 0 && err == nil {
 			txn.If = append(txn.If, only...)
-			if _, err = c.store.Commit(ctx, txn); errors.Is(err, logstore.ErrConflict) {
+			_, err = c.store.Commit(ctx, txn)
+			if errors.Is(err, logstore.ErrConflict) && !mustFinish {
 				err = nil // one is in use again; the next round finds the others
 			}
 		}
-		txn.If, txn.Do = nil, nil
+		txn.If, txn.Do, size = nil, nil, 0
 	}
 	c.store.Scan(statePrefix+prefix, func(key string, value []byte) bool {
 		if s, damaged := decodeState(key, value); damaged != nil || s.updated > old {
 			return true
 		}
-		if e, damaged := c.load(key[len(statePrefix):]); damaged == nil && !e.isOpen() && e.updated <= old {
+		switch e, damaged := c.load(key[len(statePrefix):]); {
+		case damaged != nil || e.updated > old:
+		case !e.isOpen():
 			txn.If, txn.Do = append(txn.If, e.unchanged()...), append(txn.Do, logstore.Remove(key))
+			size += len(key)
+		case mustFinish && !e.aborting:
+			// A decided abort is no conflict. It cannot be committed any more, and with a damaged
+			// member it never completes, so the caller would try for ever.
+			err = logstore.ErrConflict
 		}
-		if len(txn.Do) == expiredAtOnce {
+		if len(txn.Do) == expiredAtOnce || size >= expiredKeyBytes {
 			flush()
 		}
 		return err == nil
