@@ -26,8 +26,8 @@ metrics and health on port 15672 to this machine.
 amqp.listen, and so on; --set amqp.listen=... does too, and a flag of its own if there is one. Flags win over variables, variables over
 the file.
 
-SIGTERM and SIGINT shut it down cleanly: it tells clients, finishes their requests and closes the log. Another signal, half a second or more
-later, ends it at once. Neither that nor a kill loses what was confirmed.
+SIGTERM, SIGINT and SIGHUP (except under nohup) shut it down cleanly: it tells clients, finishes their requests and closes the log. Another
+signal, half a second or more later, ends it at once. Neither that nor a kill loses what was confirmed.
 
 The exit status is 0 after a clean shutdown, 1 if the broker could not start or its disk failed, 2 if the configuration is wrong.`,
 		Run: runServe,
@@ -76,11 +76,15 @@ func runServe(ctx context.Context, env Env, args []string) int {
 // sameSignal is how long after a signal another one is taken for the same: a terminal and the program that started this one may both pass it on.
 const sameSignal = 500 * time.Millisecond
 
-// untilSignals returns a context that the first SIGTERM or SIGINT ends, and a channel that the second one closes.
+// untilSignals returns a context that the first SIGTERM, SIGINT or SIGHUP ends, and a channel that
+// the second one closes.
 func untilSignals(parent context.Context) (ctx context.Context, second <-chan struct{}, release func()) {
 	ctx, cancel := context.WithCancelCause(parent)
 	signals, hurry := make(chan os.Signal, 2), make(chan struct{})
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
+	if !signal.Ignored(syscall.SIGHUP) { // Notify would undo nohup
+		signal.Notify(signals, syscall.SIGHUP)
+	}
 	go tellApart(signals, func(sig os.Signal) { cancel(fmt.Errorf("the signal %q", sig)) }, func() { close(hurry) })
 	return ctx, hurry, func() {
 		signal.Stop(signals)

@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
+	"os/signal"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -155,7 +156,10 @@ func (p *process) status(path string) int {
 
 func TestSignalsEndTheBrokerInOrder(t *testing.T) {
 	t.Parallel()
-	for _, sig := range []syscall.Signal{syscall.SIGTERM, syscall.SIGINT} {
+	if signal.Ignored(syscall.SIGHUP) { // under nohup; a child does not inherit a handler
+		signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP)
+	}
+	for _, sig := range []syscall.Signal{syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP} {
 		dir := filepath.Join(t.TempDir(), "data")
 		p := serveProcess(t, dir)
 		if code := p.status("/readyz"); code != 200 {
@@ -173,6 +177,27 @@ func TestSignalsEndTheBrokerInOrder(t *testing.T) {
 		if code, stdout, _ := check(t, dir); code != ExitOK || !strings.Contains(stdout, "unsealed") && !strings.Contains(stdout, "segments") {
 			t.Errorf("%v: check of the log: exit status %d, %s", sig, code, stdout)
 		}
+	}
+}
+
+func TestAnIgnoredHangupStaysIgnored(t *testing.T) {
+	t.Parallel()
+	file := filepath.Join(t.TempDir(), "addresses")
+	p := &process{t: t, ended: make(chan struct{})}
+	p.cmd = exec.Command("nohup", build(t), "serve", "--data", filepath.Join(t.TempDir(), "data"),
+		"--amqp", "", "--kafka", "127.0.0.1:0", "--mqtt", "", "--http", "127.0.0.1:0", "--addresses", file)
+	p.cmd.Stderr = &p.stderr
+	p.start(file)
+	p.signal(syscall.SIGHUP)
+	if code := p.status("/readyz"); code != 200 {
+		t.Errorf("/readyz: %d", code)
+	}
+	p.signal(syscall.SIGTERM)
+	if code := p.wait(); code != ExitOK {
+		t.Errorf("exit status %d", code)
+	}
+	if !strings.Contains(p.stderr.String(), syscall.SIGTERM.String()) {
+		t.Error("the log does not name SIGTERM as the reason to stop")
 	}
 }
 
