@@ -128,7 +128,7 @@ func (c *checker) run() error {
 func (c *checker) sortNames(names []string) {
 	for _, name := range names {
 		switch {
-		case isLogFile(name) || name == lockName || name == reserveName || isEndMark(name):
+		case isLogFile(name) || name == lockName || name == reserveName || name == cleaningReserveName || isEndMark(name):
 		case name == restoringName:
 			c.report.problem(name, 0, "the directory holds an incomplete copy of another log; restore it again")
 		case strings.HasSuffix(name, tmpSuffix):

@@ -22,6 +22,7 @@ type cleaner struct {
 	scattered int64 // offsets freed since the last count, and not taken off the books
 	skip      map[string]bool
 	survey    survey
+	reserve   cleaningReserve
 
 	booked              *keptFloors // below which the books count no offset as live
 	nextFloorCheckpoint time.Time
@@ -32,6 +33,7 @@ type cleaner struct {
 
 func (c *cleaner) init(s *Store) {
 	c.s, c.kick, c.skip = s, make(chan struct{}, 1), map[string]bool{}
+	c.reserve.s = s
 }
 
 func (c *cleaner) wake() {
@@ -115,14 +117,13 @@ func (c *cleaner) round() error {
 			}
 		}
 		if len(rewrite) > 0 {
-			if err := c.rewrite(rewrite, false); vfs.IsNoSpace(err) {
-				return err // when segments with nothing live are gone there may be room to copy the others
-			} else if c.s.noteDamage(err) != nil {
-				continue // choose leaves the file out until it is healed
-			} else if err != nil {
-				for _, g := range rewrite {
-					c.skip[g.name] = true // until the next start; the failure was reported
+			err := c.clean(rewrite)
+			if vfs.IsNoSpace(err) {
+				if g := c.cheapest(); g != nil {
+					err = c.reserve.lend(func() error { return c.clean([]*sealedSegment{g}) })
 				}
+			}
+			if err != nil {
 				return err
 			}
 		}
@@ -133,6 +134,24 @@ func (c *cleaner) round() error {
 		}
 	}
 }
+
+// clean rewrites a run of segments. A failure that will come again has them left out.
+func (c *cleaner) clean(run []*sealedSegment) error {
+	err := c.rewrite(run, false)
+	switch {
+	case err == nil || vfs.IsNoSpace(err):
+	case c.s.noteDamage(err) != nil:
+		return nil // choose leaves the file out until it is healed
+	default:
+		for _, g := range run {
+			c.skip[g.name] = true // until the next start; the failure was reported
+		}
+	}
+	return err
+}
+
+// isMostlyDead reports whether a rewrite that keeps so many bytes is worth it for this segment alone.
+func (g *sealedSegment) isMostlyDead(live int64) bool { return live*2 <= g.size && g.size-live > 4<<10 }
 
 // leavesOut reports whether the segment cannot be rewritten now.
 func (c *cleaner) leavesOut(g *sealedSegment) bool { return c.skip[g.name] || c.s.damaged.has(g.name) }
@@ -165,7 +184,7 @@ func (c *cleaner) choose() (dead, rewrite []*sealedSegment) {
 			continue
 		}
 		live := g.liveBytes()
-		mostlyDead := live*2 <= g.size && g.size-live > 4<<10
+		mostlyDead := g.isMostlyDead(live)
 		small := live < s.opts.SegmentBytes/4
 		if g.live > 0 && (live > room || !mostlyDead && (!small || alarmed)) {
 			end()

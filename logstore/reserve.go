@@ -21,19 +21,19 @@ func (s *Store) reserveBytes() int64 { return 3 * s.smallestSegment() }
 func (s *Store) smallestSegment() int64 { return max(minSegmentBytes, s.opts.SegmentBytes/128) }
 
 // holdReserve puts the space aside, unless it is already.
-func (s *Store) holdReserve() error { return s.reserve(s.reserveBytes()) }
+func (s *Store) holdReserve() error { return s.reserve(reserveName, s.reserveBytes()) }
 
 // holdRest reserves what it can when a store closes on a full disk. Another program could otherwise
 // take the room that consumers need after the next start.
 func (s *Store) holdRest() {
 	size := s.reserveBytes()
-	for s.diskFull.Load() && size >= minSegmentBytes && vfs.IsNoSpace(s.reserve(size)) {
+	for s.diskFull.Load() && size >= minSegmentBytes && vfs.IsNoSpace(s.reserve(reserveName, size)) {
 		size -= size / 4
 	}
 }
 
-func (s *Store) reserve(bytes int64) error {
-	path := filepath.Join(s.dir, reserveName)
+func (s *Store) reserve(name string, bytes int64) error {
+	path := filepath.Join(s.dir, name)
 	f, err := s.fs.OpenWrite(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		f, err = s.fs.Create(path)

@@ -212,7 +212,7 @@ func (k *keeper) write() error {
 	k.copied += int64(len(k.buf))
 	k.buf = k.buf[:0]
 	rate := k.c.s.opts.CleanRate
-	if rate < 0 || k.healing {
+	if rate < 0 || k.healing || k.c.reserve.isLent.Load() { // new segments wait for the reserve
 		return nil
 	}
 	due := time.Duration(float64(k.copied) / float64(rate) * float64(time.Second))

@@ -240,6 +240,7 @@ func (s *Store) prepareLoop(nextID uint64) {
 // newSegment makes a segment file of a spare one, or creates it and reserves its disk space: as much as configured, or on a nearly full disk what there is,
 // down to a small part of it.
 func (s *Store) newSegment(id uint64) (*openSegment, error) {
+	s.cleaner.reserve.adjust()
 	name := segmentName(id, 0)
 	path := filepath.Join(s.dir, name)
 	seg := &openSegment{id: id, name: name, capacity: s.opts.SegmentBytes, pos: segment.HeaderSize, salt: s.opts.salt()}

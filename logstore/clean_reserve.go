@@ -1,0 +1,109 @@
+package logstore
+
+import (
+	"errors"
+	"io/fs"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+)
+
+// cleaningReserveName is a file of zeros that nobody reads, like the reserve for deletions.
+const cleaningReserveName = "reserve-cleaning"
+
+// cleaningReserve is disk space that a store without a disk alarm puts aside as its disk fills. The
+// cleaner needs room for a copy before it can give any back, so a few live records in each segment
+// would otherwise keep the disk full for ever (docs/decisions/0226-a-full-disk-keeps-room-to-clean.md).
+type cleaningReserve struct {
+	s      *Store
+	mu     sync.Mutex // also held while the cleaner uses the space, so that no new segment takes it
+	isLent atomic.Bool
+}
+
+func (r *cleaningReserve) path() string { return filepath.Join(r.s.dir, cleaningReserveName) }
+
+// held returns how many bytes are put aside.
+func (r *cleaningReserve) held() int64 {
+	info, err := r.s.fs.Stat(r.path())
+	if err != nil {
+		return 0
+	}
+	return info.Allocated
+}
+
+// adjust puts space aside before a new segment takes it, or gives it back on a disk with room.
+func (r *cleaningReserve) adjust() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	s := r.s
+	free, err := s.fs.Free(s.dir)
+	if err != nil {
+		return
+	}
+	held := r.held()
+	if s.opts.FreeMin > 0 || free >= 2*s.opts.SegmentBytes {
+		if held > 0 {
+			r.release()
+		}
+		return
+	}
+	usable := free + held
+	s.mu.RLock()
+	for _, g := range s.segs.sealed {
+		usable += g.size
+	}
+	s.mu.RUnlock()
+	// A segment is copied when at most half of it is live. What deletions need is left alone.
+	if want := min(s.opts.SegmentBytes/2, usable/8, held+free-2*s.reserveBytes()); want > held {
+		r.grow(held, want)
+	}
+}
+
+// lend runs a rewrite with the space, and then puts it aside again.
+func (r *cleaningReserve) lend(rewrite func() error) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if held := r.held(); held > 0 {
+		r.release()
+		defer r.grow(0, held)
+	}
+	r.isLent.Store(true)
+	defer r.isLent.Store(false)
+	return rewrite()
+}
+
+// grow enlarges the file, or leaves it as it was: a failed allocation may have taken all free space.
+func (r *cleaningReserve) grow(from, to int64) {
+	if r.s.reserve(cleaningReserveName, to) == nil {
+		return
+	}
+	if f, err := r.s.fs.OpenWrite(r.path()); err == nil {
+		if err := errors.Join(f.Truncate(from), f.Close()); err != nil {
+			r.s.opts.log.Warnf("shrinking the disk space that is reserved for cleaning: %v", err)
+		}
+	}
+}
+
+func (r *cleaningReserve) release() {
+	if err := r.s.fs.Remove(r.path()); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		r.s.opts.log.Warnf("releasing the disk space that is reserved for cleaning: %v", err)
+	}
+}
+
+// cheapest returns the mostly dead segment whose copy is the smallest, if the disk and the reserve
+// have room for that. It goes by measured bytes alone, because an estimate may be too low.
+func (c *cleaner) cheapest() (best *sealedSegment) {
+	s := c.s
+	free, _ := s.fs.Free(s.dir) // 0 if it is not known
+	least := min(free+c.reserve.held(), s.copyRoom())
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	for _, g := range s.segs.sealed {
+		kept := g.size - g.measured.deadBytes
+		if g.live > 0 && kept < least && g.isMostlyDead(kept) && !c.leavesOut(g) &&
+			g.index.LastSeq <= s.checkpoints.oldest.Load() {
+			best, least = g, kept
+		}
+	}
+	return best
+}
