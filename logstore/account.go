@@ -30,6 +30,7 @@ func (c *cleaner) account() (seq uint64, err error) {
 	}
 	// A few offsets may have most of the bytes.
 	rescan := c.scattered > 0 && (s.isShortOfRoom() || uint64(c.scattered) >= total/rescanShare)
+	rescan = rescan || c.mustRescan && s.damaged.count.Load() == 0 // a damaged index would fail it
 	var st *state
 	if uncounted || rescan || released != c.booked {
 		st = s.st.snapshot()
@@ -42,7 +43,7 @@ func (c *cleaner) account() (seq uint64, err error) {
 	}
 	live := make(map[*sealedSegment]uint64)
 	if rescan {
-		c.scattered = 0
+		c.scattered, c.mustRescan = 0, false
 		s.stats.rescans.Add(1)
 	} else if err := c.subtract(sealed, freed.ranges, live); err != nil {
 		return 0, err

@@ -24,6 +24,8 @@ type cleaner struct {
 	survey    survey
 	reserve   cleaningReserve
 
+	mustRescan bool // the books have missed deletions
+
 	booked              *keptFloors // below which the books count no offset as live
 	nextFloorCheckpoint time.Time
 
@@ -92,16 +94,15 @@ func (c *cleaner) hasWork() bool {
 // round keeps the books and cleans while there is something to clean.
 func (c *cleaner) round() error {
 	for {
-		c.healAll(time.Now())      // readers wait for that, and a round may take long
-		c.survey.isPending = false // until measure finds otherwise
+		c.healAll(time.Now()) // readers wait for that, and a round may take long
 		seq, err := c.account()
 		if err != nil {
+			// The deletions that it took are not on the books, and no new one may come to say so.
+			c.mustRescan = true
+			c.survey.isPending, c.survey.restUntil = true, time.Now().Add(measureRetry)
 			return err
 		}
-		more, err := c.measure()
-		if err != nil {
-			return err
-		}
+		more := c.measure()
 		dead, rewrite := c.choose()
 		if len(dead) > 0 || len(rewrite) > 0 {
 			// What the books call deleted must be deleted after a crash too.
@@ -109,7 +110,7 @@ func (c *cleaner) round() error {
 				return err
 			}
 		} else if !more {
-			return nil
+			return c.measureFailure()
 		}
 		if len(dead) > 0 {
 			if err := c.removeDead(dead); err != nil {

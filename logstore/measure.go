@@ -18,13 +18,14 @@ const (
 	surveyStep    = 10 * time.Millisecond // after which a survey begins no further segment
 	surveyRest    = 30                    // times as long as its last step took
 	surveyRestMax = 20 * time.Second
-	measureRetry  = 5 * time.Second // after a segment's index could not be read
+	measureRetry  = 5 * time.Second // after a segment could not be read
 )
 
 // measurement is what the cleaner found when it last measured a segment.
 type measurement struct {
 	live      uint64 // offsets at that time; 0: it was never measured
 	deadBytes int64  // that rewriting the segment would give back
+	err       error  // of the last attempt
 	retryAt   time.Time
 }
 
@@ -51,7 +52,7 @@ func (g *sealedSegment) needsMeasuringNow() bool {
 
 // measure measures the segments that cannot wait, and then takes a step of the survey. more means
 // that it has stopped early, so that the caller can clean in between.
-func (c *cleaner) measure() (more bool, err error) {
+func (c *cleaner) measure() (more bool) {
 	c.s.mu.RLock()
 	sealed := c.s.segs.sealed
 	c.s.mu.RUnlock()
@@ -60,11 +61,26 @@ func (c *cleaner) measure() (more bool, err error) {
 		if !g.needsMeasuringNow() || c.leavesOut(g) || began.Before(g.measured.retryAt) {
 			continue
 		}
-		if err := c.measureSegment(g); err != nil || time.Since(began) >= surveyStep {
-			return true, err
+		c.measureSegment(g)
+		if time.Since(began) >= surveyStep {
+			c.survey.isPending = true // in case the round fails before it comes back
+			return true
 		}
 	}
-	return false, c.stepSurvey(sealed)
+	c.stepSurvey(sealed)
+	return false
+}
+
+// measureFailure returns why a segment still waits for its measurement, or nil.
+func (c *cleaner) measureFailure() error {
+	c.s.mu.RLock()
+	defer c.s.mu.RUnlock()
+	for _, g := range c.s.segs.sealed {
+		if g.measured.err != nil && g.live > 0 {
+			return g.measured.err
+		}
+	}
+	return nil
 }
 
 // maySurvey reports whether the survey has rested, or the disk leaves no time for that.
@@ -73,31 +89,43 @@ func (c *cleaner) maySurvey() bool {
 }
 
 // stepSurvey takes the segments in turns, so that a few busy ones cannot keep the others waiting.
-func (c *cleaner) stepSurvey(sealed []*sealedSegment) error {
+func (c *cleaner) stepSurvey(sealed []*sealedSegment) {
 	v, began, mayBegin := &c.survey, time.Now(), c.maySurvey()
+	v.isPending = false
 	first := max(0, slices.IndexFunc(sealed, func(g *sealedSegment) bool { return g.header.ID >= v.next }))
 	for i := range sealed {
 		g := sealed[(first+i)%len(sealed)]
-		if !g.hasChanged() || c.leavesOut(g) {
+		if !g.hasChanged() && g.measured.err == nil || g.live == 0 || c.leavesOut(g) {
 			continue
 		}
 		if !mayBegin || began.Before(g.measured.retryAt) {
 			v.isPending = true
 			continue
 		}
-		err := c.measureSegment(g)
+		c.measureSegment(g)
 		took := time.Since(began)
 		v.next, v.restUntil = g.header.ID+1, time.Now().Add(min(surveyRest*took, surveyRestMax))
-		if err != nil {
-			return err
-		}
 		mayBegin = took < surveyStep
 	}
-	return nil
 }
 
-// measureSegment finds out how many bytes a rewrite would give back.
-func (c *cleaner) measureSegment(g *sealedSegment) error {
+// measureSegment finds out how many bytes a rewrite would give back. A failure stays with the
+// segment until the next attempt, and does not keep the others from being cleaned.
+func (c *cleaner) measureSegment(g *sealedSegment) {
+	kept, err := c.keptBytes(g)
+	c.s.noteDamage(err)
+	c.s.mu.Lock()
+	defer c.s.mu.Unlock()
+	if err != nil {
+		g.measured.err, g.measured.retryAt = err, time.Now().Add(measureRetry)
+		c.survey.isPending = true
+		return
+	}
+	g.measured = measurement{live: g.live, deadBytes: max(0, g.size-kept)}
+}
+
+// keptBytes returns about how large a rewrite of the segment would be.
+func (c *cleaner) keptBytes(g *sealedSegment) (int64, error) {
 	s := c.s
 	s.mu.Lock()
 	st := s.st.snapshot()
@@ -117,25 +145,22 @@ func (c *cleaner) measureSegment(g *sealedSegment) error {
 		}
 	})
 	if err != nil {
-		s.mu.Lock()
-		g.measured.retryAt = time.Now().Add(measureRetry)
-		s.mu.Unlock()
-		c.survey.isPending = true
-		return err
+		return 0, err
 	}
 	unsure.sort()
 	var t thinner
 	for uses := range byBatch(unsure.list) {
 		select {
 		case <-s.stopTasks:
-			return nil
+			return 0, ErrClosed
 		default:
 		}
 		runs, live := unsure.liveIn(uses)
-		kept += t.size(cachedReader{s.files, g.name}, &uses[0].Loc, runs, live)
+		size, err := t.size(cachedReader{s.files, g.name}, &uses[0].Loc, runs, live)
+		if err != nil {
+			return 0, err
+		}
+		kept += size
 	}
-	s.mu.Lock()
-	g.measured = measurement{live: g.live, deadBytes: max(0, g.size-kept)}
-	s.mu.Unlock()
-	return nil
+	return kept, nil
 }

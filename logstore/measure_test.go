@@ -3,6 +3,7 @@ package logstore
 import (
 	"bytes"
 	"encoding/hex"
+	"fmt"
 	"math/rand/v2"
 	"runtime/debug"
 	"slices"
@@ -182,22 +183,61 @@ func TestScatteredDeletionsAreBookedUnderTheDiskAlarm(t *testing.T) {
 	await(t, func() bool { return s.Stats().LiveBytes < before/2 })
 }
 
-func TestASegmentIsMeasuredAgainAfterAFailedRead(t *testing.T) {
-	t.Parallel()
-	var failed atomic.Bool
-	f := newFanout(t, 1, func(o *Options) {
+// failReads has reads fail that are made below the named function, while fails says so. Several
+// steps of the cleaner read the same bytes, so only the caller tells them apart.
+func failReads(caller string, fails func(vfs.Op) bool) func(*Options) {
+	return func(o *Options) {
 		o.FS = vfs.NewFault(o.FS, func(op vfs.Op) error {
-			// The count reads the same bytes, so only the caller tells the two apart.
-			if op.Kind == vfs.OpRead && bytes.Contains(debug.Stack(), []byte("measureSegment")) && !failed.Swap(true) {
+			if op.Kind == vfs.OpRead && bytes.Contains(debug.Stack(), []byte(caller)) && fails(op) {
 				return syscall.EMFILE
 			}
 			return nil
 		})
+	}
+}
+
+func TestSpaceComesBackAfterAFailedRead(t *testing.T) {
+	t.Parallel()
+	for _, caller := range []string{"measureSegment", "(*thinner).size", "(*cleaner).subtract"} {
+		t.Run(caller, func(t *testing.T) {
+			t.Parallel()
+			var armed atomic.Bool
+			f := newFanout(t, 1, failReads(caller, func(vfs.Op) bool { return armed.Swap(false) }))
+			const largeBytes = 16 << 10
+			f.commit(AppendBatch(1, batchOf(1, "a", "b", "c", strings.Repeat("x", largeBytes))))
+			f.s.sealActive()
+			await(t, func() bool { return f.s.Stats().LiveBytes > largeBytes && f.sealedCount() == 1 })
+			f.awaitSurvey()
+			armed.Store(true)
+			f.commit(Delete(1, Range{4, 5}))
+			f.shrinksTo(largeBytes / 2)
+			if armed.Load() {
+				t.Error("no read has failed")
+			}
+		})
+	}
+}
+
+func (f *fanout) sealedCount() int {
+	f.s.mu.RLock()
+	defer f.s.mu.RUnlock()
+	return len(f.s.segs.sealed)
+}
+
+func TestASegmentThatCannotBeMeasuredIsReportedOnce(t *testing.T) {
+	t.Parallel()
+	var lines atomic.Int64
+	f := newFanout(t, 1, failReads("measureSegment", func(vfs.Op) bool { return true }), func(o *Options) {
+		o.Logf = func(format string, args ...any) {
+			if strings.Contains(fmt.Sprintf(format, args...), "cleaning") {
+				lines.Add(1)
+			}
+		}
 	})
-	const keyBytes = 16 << 10
-	f.commit(Put("key", make([]byte, keyBytes)))
-	f.shrinksTo(keyBytes / 2)
-	if !failed.Load() {
-		t.Error("no read has failed")
+	f.s.sealActive()
+	await(t, func() bool { return lines.Load() > 0 })
+	f.clean()
+	if n := lines.Load(); n != 1 {
+		t.Errorf("%d lines tell of one lasting failure", n)
 	}
 }

@@ -2,7 +2,6 @@ package logstore
 
 import (
 	"errors"
-	"io"
 	"slices"
 	"sort"
 
@@ -43,21 +42,24 @@ func (t *thinner) thin(batch record.Batch, runs []Range, live int64) (record.Bat
 
 // size returns how many bytes thin would keep of a stored batch. It reads the batch only if that is
 // partly dead. A damaged one counts whole, because readers and the scrub report and heal damage.
-func (t *thinner) size(f io.ReaderAt, l *segment.Loc, runs []Range, live int64) int64 {
+func (t *thinner) size(f cachedReader, l *segment.Loc, runs []Range, live int64) (int64, error) {
 	whole := int64(l.Size)
 	if live == int64(l.Span) {
-		return whole
+		return whole, nil
 	}
 	t.in = slices.Grow(t.in[:0], int(l.Size))[:l.Size]
-	if segment.ReadFull(f, t.in, int64(l.Pos)) != nil {
-		return whole
+	if err := segment.ReadFull(f, t.in, int64(l.Pos)); err != nil {
+		if errors.As(unreadable(f.name, int64(l.Pos), err), new(*CorruptError)) {
+			return whole, nil
+		}
+		return 0, err
 	}
 	batch, err := parseStored(t.in, l)
 	if err == nil {
 		batch, err = t.thin(batch, runs, live)
 	}
 	if err != nil {
-		return whole
+		return whole, nil
 	}
-	return int64(batch.Len())
+	return int64(batch.Len()), nil
 }
