@@ -21,6 +21,10 @@ const keptGroups = 5
 // back with their next, and a sync that waits for them serves many instead of a few. With nobody else to run, a yield costs nothing.
 const maxYields = 16
 
+// gatherMax is how long a group gathers while requests keep coming and the writer has nothing to do.
+// Small transactions would otherwise hold up every confirm until they have filled groupBytes.
+const gatherMax = 5 * time.Millisecond
+
 // group is what one write puts into the log, and who waits for it.
 type group struct {
 	seg     *openSegment
@@ -34,6 +38,8 @@ type group struct {
 	prompt  bool       // it has a transaction that is not Lazy
 	force   bool       // whatever the policy
 	last    bool       // of its segment: seal it
+
+	began timing.Instant // when the ordering of its first request began
 }
 
 func (g *group) isEmpty() bool { return len(g.buf) == 0 && len(g.waiters) == 0 && !g.last }
@@ -104,6 +110,9 @@ func (o *orderer) run() {
 		if wanted := &o.s.room.sealWanted; wanted.Load() && wanted.Swap(false) {
 			o.endSegment()
 		}
+		if o.handOverIfLate() {
+			yields = 0
+		}
 		if len(o.pending) == 0 {
 			clear(o.spare)
 			taken := o.s.intake.take(o.spare[:0])
@@ -137,10 +146,7 @@ func (o *orderer) run() {
 			case <-o.s.intake.kick:
 				continue
 			}
-			if syncs && o.s.policy() == SyncAlways {
-				o.pace.note(time.Now(), records)
-			}
-			o.g = <-o.s.spare
+			o.nextGroup(records, syncs)
 			yields = 0
 			continue
 		}
@@ -151,6 +157,30 @@ func (o *orderer) run() {
 		}
 		o.rest()
 	}
+}
+
+// handOverIfLate gives a group that has gathered for gatherMax to the writing goroutine, if that is
+// idle. It reports whether it did.
+func (o *orderer) handOverIfLate() bool {
+	if o.g.isEmpty() || o.g.began.Elapsed() < gatherMax {
+		return false
+	}
+	records, syncs := o.g.records, o.g.sync
+	select {
+	case o.s.groups <- o.g:
+		o.nextGroup(records, syncs)
+		return true
+	default:
+		return false
+	}
+}
+
+// nextGroup tells the pacer of the group that was handed over, and takes an empty one.
+func (o *orderer) nextGroup(records int, syncs bool) {
+	if syncs && o.s.policy() == SyncAlways {
+		o.pace.note(time.Now(), records)
+	}
+	o.g = <-o.s.spare
 }
 
 // rest waits for requests. A full disk is looked at meanwhile, because no publisher may come to
@@ -170,6 +200,9 @@ func (o *orderer) rest() {
 // advance orders some of the pending requests and does what they then need.
 func (o *orderer) advance() {
 	began := timing.Now()
+	if o.g.isEmpty() {
+		o.g.began = began
+	}
 	n, why := o.orderSome()
 	o.answerDone()
 	o.s.stats.times.ordering.AddSince(began)
