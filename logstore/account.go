@@ -3,6 +3,7 @@ package logstore
 import (
 	"io"
 	"slices"
+	"time"
 
 	"github.com/polylog-broker/polylog/logstore/segment"
 )
@@ -30,7 +31,7 @@ func (c *cleaner) account() (seq uint64, err error) {
 	}
 	// A few offsets may have most of the bytes.
 	rescan := c.scattered > 0 && (s.isShortOfRoom() || uint64(c.scattered) >= total/rescanShare)
-	rescan = rescan || c.mustRescan && s.damaged.count.Load() == 0 // a damaged index would fail it
+	rescan = rescan || c.isRescanDue()
 	var st *state
 	if uncounted || rescan || released != c.booked {
 		st = s.st.snapshot()
@@ -43,17 +44,28 @@ func (c *cleaner) account() (seq uint64, err error) {
 	}
 	live := make(map[*sealedSegment]uint64)
 	if rescan {
-		c.scattered, c.mustRescan = 0, false
+		c.scattered, c.rescanAt, c.rescanErr = 0, time.Time{}, nil
 		s.stats.rescans.Add(1)
 	} else if err := c.subtract(sealed, freed.ranges, live); err != nil {
 		return 0, err
 	}
+	began := time.Now()
 	for _, g := range sealed {
-		if rescan || !g.counted {
-			if live[g], err = countLive(s.files, g, st, c.floors()); err != nil {
-				return 0, err
-			}
+		if !rescan && g.counted {
+			continue
 		}
+		switch n, err := countLive(s.files, g, st, c.floors()); {
+		case err == nil:
+			live[g] = n
+		case !g.counted:
+			return 0, err
+		default: // its old count is too high at worst, and the others must not wait for it
+			s.noteDamage(err)
+			c.rescanErr = err
+		}
+	}
+	if c.rescanErr != nil {
+		c.rescanAfter(max(measureRetry, surveyRest*time.Since(began)))
 	}
 	s.mu.Lock()
 	for g, n := range live {
@@ -62,6 +74,15 @@ func (c *cleaner) account() (seq uint64, err error) {
 	s.mu.Unlock()
 	return seq, nil
 }
+
+// rescanAfter has all segments counted anew after a pause, unless that is planned already.
+func (c *cleaner) rescanAfter(pause time.Duration) {
+	if c.rescanAt.IsZero() {
+		c.rescanAt = time.Now().Add(pause)
+	}
+}
+
+func (c *cleaner) isRescanDue() bool { return !c.rescanAt.IsZero() && !time.Now().Before(c.rescanAt) }
 
 // subtract takes freed ranges off the counted segments: live gets the new counts.
 func (c *cleaner) subtract(sealed []*sealedSegment, freed map[Shard][]Range, live map[*sealedSegment]uint64) error {

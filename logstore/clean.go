@@ -1,6 +1,8 @@
 package logstore
 
 import (
+	"cmp"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -24,7 +26,12 @@ type cleaner struct {
 	survey    survey
 	reserve   cleaningReserve
 
-	mustRescan bool // the books have missed deletions
+	// copying is held while a copy takes disk space. Its holder must not wait for the ordering
+	// goroutine, because that may be waiting for a new segment, which waits for the copy.
+	copying sync.Mutex
+
+	rescanAt  time.Time // when to count all anew, because a failed read has lost deletions; or zero
+	rescanErr error     // why the last such count has left out a segment
 
 	booked              *keptFloors // below which the books count no offset as live
 	nextFloorCheckpoint time.Time
@@ -81,9 +88,9 @@ func (c *cleaner) run() {
 }
 
 // hasWork reports whether anything was deleted or released since the last round, or whether the
-// survey can go on.
+// survey or a failed count can go on.
 func (c *cleaner) hasWork() bool {
-	if c.survey.isPending && c.maySurvey() {
+	if c.survey.isPending && c.maySurvey() || c.isRescanDue() {
 		return true
 	}
 	c.s.mu.RLock()
@@ -97,9 +104,7 @@ func (c *cleaner) round() error {
 		c.healAll(time.Now()) // readers wait for that, and a round may take long
 		seq, err := c.account()
 		if err != nil {
-			// The deletions that it took are not on the books, and no new one may come to say so.
-			c.mustRescan = true
-			c.survey.isPending, c.survey.restUntil = true, time.Now().Add(measureRetry)
+			c.rescanAfter(measureRetry) // the deletions that it took are not on the books
 			return err
 		}
 		more := c.measure()
@@ -110,7 +115,7 @@ func (c *cleaner) round() error {
 				return err
 			}
 		} else if !more {
-			return c.measureFailure()
+			return cmp.Or(c.rescanErr, c.measureFailure())
 		}
 		if len(dead) > 0 {
 			if err := c.removeDead(dead); err != nil {
@@ -118,13 +123,7 @@ func (c *cleaner) round() error {
 			}
 		}
 		if len(rewrite) > 0 {
-			err := c.clean(rewrite)
-			if vfs.IsNoSpace(err) {
-				if g := c.cheapest(); g != nil {
-					err = c.reserve.lend(func() error { return c.clean([]*sealedSegment{g}) })
-				}
-			}
-			if err != nil {
+			if err := c.clean(rewrite); err != nil {
 				return err
 			}
 		}
@@ -136,9 +135,22 @@ func (c *cleaner) round() error {
 	}
 }
 
-// clean rewrites a run of segments. A failure that will come again has them left out.
+// clean rewrites a run of segments, or on a full disk the segment that needs the least room. A
+// failure that will come again has them left out.
 func (c *cleaner) clean(run []*sealedSegment) error {
-	err := c.rewrite(run, false)
+	st, err := c.s.durableState()
+	if err != nil {
+		return err
+	}
+	c.copying.Lock()
+	defer c.copying.Unlock()
+	err = c.rewrite(st, run, false)
+	if vfs.IsNoSpace(err) {
+		if g := c.cheapest(); g != nil {
+			run = []*sealedSegment{g}
+			err = c.reserve.lend(func() error { return c.rewrite(st, run, false) })
+		}
+	}
 	switch {
 	case err == nil || vfs.IsNoSpace(err):
 	case c.s.noteDamage(err) != nil:

@@ -1,49 +1,67 @@
 package logstore
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
+	"runtime"
+	"runtime/debug"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
+const (
+	fullSegmentBytes = 8 << 20
+	fullDiskBytes    = 40 << 20
+	busyRecordBytes  = 60 << 10
+)
+
+func withFullSegments(o *Options) { o.SegmentBytes = fullSegmentBytes }
+
+// fillWithTwoShards publishes one transaction, which has a record for each of two new shards, until
+// the disk is full.
+func fillWithTwoShards(t *testing.T, s *Store, keptBytes int) (kept, busy Shard, publish func(*Store) error, published int64) {
+	t.Helper()
+	kept, busy = newShard(t, s, "kept"), newShard(t, s, "busy")
+	small, large := strings.Repeat("k", keptBytes), strings.Repeat("x", busyRecordBytes)
+	publish = func(s *Store) error {
+		_, err := s.Commit(t.Context(), Txn{Do: []Op{
+			AppendBatch(kept, batchOf(1, small)), AppendBatch(busy, batchOf(1, large)),
+		}})
+		return err
+	}
+	var err error
+	for err = publish(s); err == nil; err = publish(s) {
+		published++
+	}
+	if !errors.As(err, new(*DiskFullError)) {
+		t.Fatalf("the disk is not full: %v", err)
+	}
+	return kept, busy, publish, published
+}
+
 func TestAFullDiskIsCleanedAlthoughEverySegmentHasLiveRecords(t *testing.T) {
 	t.Parallel()
-	const segmentBytes, diskBytes = 8 << 20, 40 << 20
-	for _, keptBytes := range []int{1 << 10, 40 << 10} { // beside each 60 KiB that are deleted
+	for _, keptBytes := range []int{1 << 10, 40 << 10} {
 		t.Run(fmt.Sprint(keptBytes), func(t *testing.T) {
 			t.Parallel()
 			disk := vfs.NewMem()
-			disk.SetCapacity(diskBytes)
-			options := func(o *Options) { o.SegmentBytes = segmentBytes }
-			s := openMem(t, disk, options)
-			kept, busy := newShard(t, s, "kept"), newShard(t, s, "busy")
-			small, large := strings.Repeat("k", keptBytes), strings.Repeat("x", 60<<10)
-			publish := func() error {
-				_, err := s.Commit(t.Context(), Txn{Do: []Op{
-					AppendBatch(kept, batchOf(1, small)), AppendBatch(busy, batchOf(1, large)),
-				}})
-				return err
-			}
-			var err error
-			var published int64
-			for err = publish(); err == nil; err = publish() {
-				published++
-			}
-			if !errors.As(err, new(*DiskFullError)) {
-				t.Fatalf("the disk is not full: %v", err)
-			}
-			if taken := published * int64(keptBytes+len(large)); taken < diskBytes*4/5 {
+			disk.SetCapacity(fullDiskBytes)
+			s := openMem(t, disk, withFullSegments)
+			kept, busy, publish, published := fillWithTwoShards(t, s, keptBytes)
+			if taken := published * int64(keptBytes+busyRecordBytes); taken < fullDiskBytes*4/5 {
 				t.Errorf("the disk took only %d bytes", taken)
 			}
 			mustClose(t, s)
 			disk.SetCapacity(disk.Used()) // another program takes the rest
-			s = openMem(t, disk, options)
+			s = openMem(t, disk, withFullSegments)
 			mustCommit(t, s, TrimBefore(busy, published))
-			await(t, func() bool { return s.Stats().ReclaimedBytes > published*int64(len(large))/2 })
-			await(t, func() bool { return publish() == nil })
+			await(t, func() bool { return s.Stats().ReclaimedBytes > published*busyRecordBytes/2 })
+			await(t, func() bool { return publish(s) == nil })
 			if live, _ := s.Live(kept); live != published+1 {
 				t.Errorf("%d of %d records are left", live, published+1)
 			}
@@ -52,6 +70,65 @@ func TestAFullDiskIsCleanedAlthoughEverySegmentHasLiveRecords(t *testing.T) {
 				t.Errorf("the check found %v", report.Problems)
 			}
 		})
+	}
+}
+
+// While the reserve is lent, the ordering goroutine may be waiting for a segment.
+func TestARewriteInTheReserveDoesNotWaitForLaterTransactions(t *testing.T) {
+	t.Parallel()
+	disk := vfs.NewMem()
+	disk.SetCapacity(fullDiskBytes)
+	var (
+		s    *Store
+		lent atomic.Bool
+		acks sync.WaitGroup
+	)
+	ack := Txn{Wait: Relaxed, MakesRoom: true, Do: []Op{Put("ack", make([]byte, 200))}}
+	s = openMem(t, vfs.NewFault(disk, func(op vfs.Op) error {
+		if op.Kind != vfs.OpRemove || !strings.HasSuffix(op.Name, cleaningReserveName) ||
+			!bytes.Contains(debug.Stack(), []byte("lend")) || lent.Swap(true) {
+			return nil
+		}
+		acks.Go(func() {
+			for t.Context().Err() == nil {
+				_, _ = s.Commit(t.Context(), ack) // the full disk may refuse some
+			}
+		})
+		await(t, func() bool {
+			stacks := make([]byte, 16<<20)
+			return bytes.Contains(stacks[:runtime.Stack(stacks, true)], fmt.Appendf(nil, "adjust(%p", &s.cleaner.reserve))
+		})
+		return nil
+	}), withFullSegments)
+	t.Cleanup(func() {
+		if !t.Failed() { // Close would hang too
+			acks.Wait()
+			mustClose(t, s)
+		}
+	})
+	_, busy, _, published := fillWithTwoShards(t, s, 40<<10)
+	mustCommit(t, s, TrimBefore(busy, published))
+	await(t, func() bool { return lent.Load() && s.Stats().ReclaimedBytes > published*busyRecordBytes/2 })
+}
+
+func TestASegmentIsTriedAgainAfterACopyHadTheLastRoom(t *testing.T) {
+	t.Parallel()
+	disk := vfs.NewMem()
+	s := openMem(t, disk)
+	sh := newShard(t, s, "q")
+	fill(t, s, sh, 10, 1)
+	mustClose(t, s) // so that the deletion needs a new segment
+	var refused atomic.Int64
+	s = openMem(t, vfs.NewFault(disk, func(op vfs.Op) error {
+		if op.Kind != vfs.OpCreate || !strings.HasSuffix(op.Name, segmentSuffix) || refused.Add(1) > 1 {
+			return nil
+		}
+		return vfs.ErrNoSpace
+	}))
+	defer mustClose(t, s)
+	mustCommit(t, s, TrimBefore(sh, 1))
+	if _, err := disk.Stat(s.dir + "/" + reserveName); err != nil || refused.Load() < 2 {
+		t.Errorf("the segment was tried %d times, and the reserve gave %v", refused.Load(), err)
 	}
 }
 

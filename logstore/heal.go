@@ -159,7 +159,11 @@ func (c *cleaner) healSegment(g *sealedSegment) error {
 			return err
 		}
 	}
-	return c.rewrite([]*sealedSegment{g}, true)
+	st, err := c.s.durableState()
+	if err != nil {
+		return err
+	}
+	return c.rewrite(st, []*sealedSegment{g}, true)
 }
 
 // rebuildIndex writes a segment's index again, from its entries. The bytes are those that were

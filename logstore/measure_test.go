@@ -241,3 +241,27 @@ func TestASegmentThatCannotBeMeasuredIsReportedOnce(t *testing.T) {
 		t.Errorf("%d lines tell of one lasting failure", n)
 	}
 }
+
+func TestAnUnreadableSegmentDoesNotKeepOthersFromBeingCleaned(t *testing.T) {
+	t.Parallel()
+	var armed, failed atomic.Bool
+	s := openMem(t, vfs.NewMem(), failReads("(*cleaner).account", func(op vfs.Op) bool {
+		fails := armed.Load() && strings.HasSuffix(op.Name, segmentName(1, 0))
+		failed.CompareAndSwap(false, fails)
+		return fails
+	}))
+	defer mustClose(t, s)
+	const records, recordBytes = 20, 30 << 10
+	first, rest := newShard(t, s, "first"), newShard(t, s, "rest")
+	for range 2 {
+		mustCommit(t, s, AppendBatch(first, batchOf(1, strings.Repeat("x", recordBytes-4<<10))))
+	}
+	for range records {
+		mustCommit(t, s, AppendBatch(rest, batchOf(1, strings.Repeat("x", recordBytes))))
+	}
+	awaitCleaning(t, s)
+	armed.Store(true)
+	mustCommit(t, s, TrimBefore(first, 1), TrimBefore(rest, records)) // one round takes both
+	await(t, failed.Load)
+	await(t, func() bool { return s.Stats().ReclaimedBytes > records*recordBytes/2 })
+}

@@ -15,16 +15,19 @@ const (
 	copyBytes      = 1 << 20   // and written in pieces of this
 )
 
-// rewrite copies the live batches of neighbouring segments into one file, which takes their place.
-// When it is healing, it takes damaged batches from another store and ignores Options.CleanRate.
-func (c *cleaner) rewrite(old []*sealedSegment, healing bool) error {
-	s := c.s
+// durableState returns the current state, once a crash can no longer undo its deletions.
+func (s *Store) durableState() (*state, error) {
 	s.mu.Lock()
 	st := s.st.snapshot()
 	s.mu.Unlock()
-	if err := s.durable(st.seq); err != nil {
-		return err
-	}
+	return st, s.durable(st.seq)
+}
+
+// rewrite copies the batches of neighbouring segments that are live in a durable state into one
+// file, which takes their place. When it is healing, it takes damaged batches from another store
+// and ignores Options.CleanRate.
+func (c *cleaner) rewrite(st *state, old []*sealedSegment, healing bool) error {
+	s := c.s
 	first, last := old[0], old[len(old)-1]
 	h := segment.Header{ID: first.header.ID, CoversTo: last.header.CoversTo, PrevSeq: first.header.PrevSeq, Salt: s.opts.salt()}
 	var firstSeq uint64

@@ -232,6 +232,12 @@ func (s *Store) prepareLoop(nextID uint64) {
 	defer s.logTasks.Done()
 	for range s.prepare {
 		seg, err := s.newSegment(nextID)
+		if vfs.IsNoSpace(err) {
+			// A copy may have had the last room for a moment, also what was released for deletions.
+			s.cleaner.copying.Lock()
+			seg, err = s.newSegment(nextID)
+			s.cleaner.copying.Unlock()
+		}
 		nextID++
 		s.prepared <- preparation{seg, err}
 	}
