@@ -182,6 +182,7 @@ func (c *cleaner) choose() (dead, rewrite []*sealedSegment) {
 		run         []*sealedSegment
 		runLive     int64
 		runSize     int64
+		runBatches  int
 		runDeadMost bool
 		blocked     int64 // bytes that a checkpoint holds back
 	)
@@ -189,7 +190,7 @@ func (c *cleaner) choose() (dead, rewrite []*sealedSegment) {
 		if rewrite == nil && (runDeadMost || len(run) >= smallRun) {
 			rewrite = run
 		}
-		run, runLive, runSize, runDeadMost = nil, 0, 0, false
+		run, runLive, runSize, runBatches, runDeadMost = nil, 0, 0, 0, false
 	}
 	for _, g := range sealed {
 		if !g.counted || g.live > 0 && c.leavesOut(g) {
@@ -198,7 +199,8 @@ func (c *cleaner) choose() (dead, rewrite []*sealedSegment) {
 		}
 		live := g.liveBytes()
 		mostlyDead := g.isMostlyDead(live)
-		small := live < s.opts.SegmentBytes/4
+		batches := int(min(g.live, uint64(g.index.Batches))) // a rewrite has their index in memory
+		small := live < s.opts.SegmentBytes/4 && batches < s.maxIndexed()/4
 		if g.live > 0 && (live > room || !mostlyDead && (!small || alarmed)) {
 			end()
 			continue
@@ -216,12 +218,13 @@ func (c *cleaner) choose() (dead, rewrite []*sealedSegment) {
 			continue
 		}
 		// The live bytes are an estimate. The sizes keep the new file within the format's limit.
-		if runLive+live > limit || runSize+g.size > maxSegmentBytes {
+		if runLive+live > limit || runSize+g.size > maxSegmentBytes || runBatches+batches > s.maxIndexed() {
 			end()
 		}
 		run = append(run, g)
 		runLive += live
 		runSize += g.size
+		runBatches += batches
 		runDeadMost = runDeadMost || mostlyDead
 	}
 	end()

@@ -107,7 +107,7 @@ func (o *orderer) run() {
 	o.g = <-o.s.spare
 	fresh, yields := false, 0 // requests came since the last yield; yields for this group
 	for {
-		if wanted := &o.s.room.sealWanted; wanted.Load() && wanted.Swap(false) {
+		if wanted := &o.s.room.sealWanted; wanted.Load() && wanted.Swap(false) || o.isIndexFull() {
 			o.endSegment()
 		}
 		if o.handOverIfLate() {

@@ -69,6 +69,16 @@ func (o *orderer) noRoom(err error) error {
 	return o.full
 }
 
+// maxIndexed is about how many batches a segment may have, counted once for each shard. The index of
+// an open segment takes 64 bytes of memory for each, but a shared batch takes only a few in the file.
+func (s *Store) maxIndexed() int { return int(max(s.opts.SegmentBytes/128, 2*MaxOps)) }
+
+// isIndexFull reports whether the active segment must end although its file has room.
+func (o *orderer) isIndexFull() bool {
+	a := o.s.segs.active
+	return a != nil && a.index.Len() >= o.s.maxIndexed()
+}
+
 // rollFor makes room for a request whose entry does not fit in the active segment, or refuses it.
 func (o *orderer) rollFor(r *request) {
 	err := o.roll(r)

@@ -284,3 +284,29 @@ func TestEntriesThatShareWronglyAreBad(t *testing.T) {
 		}
 	}
 }
+
+func TestAWideFanoutDoesNotFillTheMemoryWithItsIndex(t *testing.T) {
+	t.Parallel()
+	const segmentBytes, shards = 16 << 20, 400
+	s := openMem(t, vfs.NewMem(), func(o *Options) { o.SegmentBytes = segmentBytes })
+	defer mustClose(t, s)
+	var all []Shard
+	for n := range shards {
+		all = append(all, newShard(t, s, fmt.Sprint(n)))
+	}
+	messages := 5 * s.maxIndexed() / shards
+	for range messages {
+		mustCommit(t, s, sharedBy(batchOf(1, "m"), all...)...)
+		// One index is being filled while the one before it is written.
+		if taken := s.Stats().IndexBytes; taken > segmentBytes+segmentBytes/8 {
+			t.Fatalf("the indexes take %d bytes", taken)
+		}
+	}
+	if err := errors.Join(s.Checkpoint(), s.Checkpoint()); err != nil {
+		t.Fatal(err)
+	}
+	awaitCleaning(t, s)
+	if live, _ := s.Live(all[shards-1]); live != int64(messages) || s.Stats().CopiedBytes > 0 {
+		t.Errorf("%d of %d records are live, and %d bytes were copied", live, messages, s.Stats().CopiedBytes)
+	}
+}
