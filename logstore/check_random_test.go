@@ -27,6 +27,7 @@ func TestCheckFindsEveryFlippedByte(t *testing.T) {
 	all := files(t, l.disk)
 	delete(all, lockName)
 	delete(all, reserveName) // means nothing
+	delete(all, cleaningReserveName)
 	var names []string
 	for n := range all {
 		names = append(names, n)

@@ -11,7 +11,7 @@ import (
 // cleaningReserveName is a file of zeros that nobody reads, like the reserve for deletions.
 const cleaningReserveName = "reserve-cleaning"
 
-// cleaningReserve is disk space that a store without a disk alarm puts aside as its disk fills. The
+// cleaningReserve is disk space that a store without a disk alarm puts aside as its log grows. The
 // cleaner needs room for a copy before it can give any back, so a few live records in each segment
 // would otherwise keep the disk full for ever (docs/decisions/0226-a-full-disk-keeps-room-to-clean.md).
 type cleaningReserve struct {
@@ -31,7 +31,8 @@ func (r *cleaningReserve) held() int64 {
 	return info.Allocated
 }
 
-// adjust puts space aside before a new segment takes it, or gives it back on a disk with room.
+// adjust gives the reserve the size that the log needs, before a new segment takes the space. It does
+// not wait for the disk to fill, because another program may fill it at any time.
 func (r *cleaningReserve) adjust() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -40,23 +41,38 @@ func (r *cleaningReserve) adjust() {
 	if err != nil {
 		return
 	}
-	held := r.held()
-	if s.opts.FreeMin > 0 || free >= 2*s.opts.SegmentBytes {
-		if held > 0 {
-			r.release()
-		}
-		return
+	held, want := r.held(), int64(0)
+	if s.opts.FreeMin <= 0 {
+		want = r.needed(free + held)
 	}
-	usable := free + held
-	s.mu.RLock()
-	for _, g := range s.segs.sealed {
-		usable += g.size
+	if want < held/2 {
+		r.release()
+		free, held = free+held, 0
 	}
-	s.mu.RUnlock()
-	// A segment is copied when at most half of it is live. What deletions need is left alone.
-	if want := min(s.opts.SegmentBytes/2, usable/8, held+free-2*s.reserveBytes()); want > held {
+	// What deletions need is left alone.
+	if want = min(want, held+free-2*s.reserveBytes()); want > held {
 		r.grow(held, want)
 	}
+}
+
+// needed returns the size of the reserve if the log has so many bytes to grow into.
+func (r *cleaningReserve) needed(room int64) int64 {
+	s := r.s
+	var size int64
+	s.mu.RLock()
+	for _, g := range s.segs.sealed {
+		size += g.size
+	}
+	if g := s.segs.active; g != nil {
+		size += int64(g.pos)
+	}
+	s.mu.RUnlock()
+	if room < 2*s.opts.SegmentBytes {
+		size += room // the next segment may be the last one
+	} else if size < s.opts.SegmentBytes/4 {
+		return 0
+	}
+	return min(s.opts.SegmentBytes/2, size/8) // a segment is copied when at most half of it is live
 }
 
 // lend runs a rewrite with the space, and then puts it aside again.

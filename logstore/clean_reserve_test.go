@@ -132,20 +132,38 @@ func TestASegmentIsTriedAgainAfterACopyHadTheLastRoom(t *testing.T) {
 	}
 }
 
-func TestTheCleaningReserveIsGivenBackWhenTheDiskHasRoom(t *testing.T) {
+func TestADiskThatAnotherProgramHasFilledIsCleaned(t *testing.T) {
+	t.Parallel()
+	const records = 3 * fullSegmentBytes / busyRecordBytes
+	disk := vfs.NewMem()
+	s := openMem(t, disk, withFullSegments)
+	defer mustClose(t, s)
+	kept, busy := newShard(t, s, "kept"), newShard(t, s, "busy")
+	small, large := strings.Repeat("k", 4<<10), strings.Repeat("x", busyRecordBytes)
+	for range records {
+		mustCommit(t, s, AppendBatch(kept, batchOf(1, small)), AppendBatch(busy, batchOf(1, large)))
+	}
+	awaitCleaning(t, s)
+	disk.SetCapacity(disk.Used())
+	mustCommit(t, s, TrimBefore(busy, records))
+	await(t, func() bool { return s.Stats().ReclaimedBytes > fullSegmentBytes })
+}
+
+func TestASmallLogGivesTheCleaningReserveBackWhenTheDiskHasRoom(t *testing.T) {
 	t.Parallel()
 	const segmentBytes = 1 << 20
 	disk := vfs.NewMem()
 	disk.SetCapacity(2 * segmentBytes)
 	s := openMem(t, disk, func(o *Options) { o.SegmentBytes = segmentBytes })
 	defer mustClose(t, s)
-	sh := newShard(t, s, "q")
+	mustCommit(t, s, Put("key", nil))
 	if s.cleaner.reserve.held() == 0 {
 		t.Fatal("a small disk has no reserve for cleaning")
 	}
 	disk.SetCapacity(1 << 30)
 	await(t, func() bool {
-		mustCommit(t, s, AppendBatch(sh, batchOf(1, strings.Repeat("x", 60<<10))))
+		mustCommit(t, s, Put("key", nil))
+		s.sealActive()
 		return s.cleaner.reserve.held() == 0
 	})
 }

@@ -135,6 +135,7 @@ func makeGolden(t *testing.T) map[string][]byte {
 	}
 	delete(files, lockName)
 	delete(files, reserveName) // zeros
+	delete(files, cleaningReserveName)
 	if mark, is := files["0000000000000003-65536.open.tmp"]; !is || len(mark) > 0 {
 		t.Fatal("the open segment has no empty end mark")
 	}

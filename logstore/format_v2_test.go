@@ -37,6 +37,7 @@ func makeGoldenV2(t *testing.T) map[string][]byte {
 	made := files(t, disk)
 	delete(made, lockName)
 	delete(made, reserveName)
+	delete(made, cleaningReserveName)
 	return made
 }
 

@@ -141,6 +141,7 @@ func TestFormatV3IsWrittenAsEver(t *testing.T) {
 	made := files(t, makeGoldenV3(t))
 	delete(made, lockName)
 	delete(made, reserveName)
+	delete(made, cleaningReserveName)
 	expectGolden(t, formatV3Dir, made)
 }
 
