@@ -57,9 +57,7 @@ func (c *cleaner) account() (seq uint64, err error) {
 		switch n, err := countLive(s.files, g, st, c.floors()); {
 		case err == nil:
 			live[g] = n
-		case !g.counted:
-			return 0, err
-		default: // its old count is too high at worst, and the others must not wait for it
+		default: // it stays uncounted or counted too high, and the others must not wait for it
 			s.noteDamage(err)
 			c.rescanErr = err
 		}

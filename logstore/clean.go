@@ -28,7 +28,8 @@ type cleaner struct {
 
 	// copying is held while a copy takes disk space. Its holder must not wait for the ordering
 	// goroutine, because that may be waiting for a new segment, which waits for the copy.
-	copying sync.Mutex
+	copying   sync.Mutex
+	isAwaited atomic.Bool // a new segment waits for the copy, which then ignores Options.CleanRate
 
 	rescanAt  time.Time // when to count all anew, because a failed read has lost deletions; or zero
 	rescanErr error     // why the last such count has left out a segment

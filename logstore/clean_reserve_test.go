@@ -2,6 +2,7 @@ package logstore
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"runtime"
@@ -10,6 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
@@ -120,15 +122,47 @@ func TestASegmentIsTriedAgainAfterACopyHadTheLastRoom(t *testing.T) {
 	mustClose(t, s) // so that the deletion needs a new segment
 	var refused atomic.Int64
 	s = openMem(t, vfs.NewFault(disk, func(op vfs.Op) error {
-		if op.Kind != vfs.OpCreate || !strings.HasSuffix(op.Name, segmentSuffix) || refused.Add(1) > 1 {
-			return nil
+		switch {
+		case !strings.HasSuffix(op.Name, segmentSuffix):
+		case op.Kind == vfs.OpPreallocate && refused.Add(1) == 1:
+			return vfs.ErrNoSpace
+		case op.Kind == vfs.OpRemove && refused.Load() == 1: // as on a file system that copies on write
+			return vfs.ErrNoSpace
 		}
-		return vfs.ErrNoSpace
+		return nil
 	}))
 	defer mustClose(t, s)
 	mustCommit(t, s, TrimBefore(sh, 1))
 	if _, err := disk.Stat(s.dir + "/" + reserveName); err != nil || refused.Load() < 2 {
 		t.Errorf("the segment was tried %d times, and the reserve gave %v", refused.Load(), err)
+	}
+}
+
+func TestANewSegmentDoesNotWaitForTheRateOfACopy(t *testing.T) {
+	t.Parallel()
+	var copying, refused atomic.Bool
+	s := openMem(t, vfs.NewFault(vfs.NewMem(), func(op vfs.Op) error {
+		switch {
+		case op.Kind != vfs.OpCreate:
+		case strings.HasSuffix(op.Name, segmentSuffix+tmpSuffix):
+			copying.Store(true)
+		case strings.HasSuffix(op.Name, segmentSuffix) && copying.Load() && !refused.Swap(true):
+			return vfs.ErrNoSpace
+		}
+		return nil
+	}), func(o *Options) { o.CleanRate = 1 }) // the copy would take hours
+	defer mustClose(t, s)
+	sh := newShard(t, s, "q")
+	for range 4 {
+		mustCommit(t, s, AppendBatch(sh, batchOf(1, strings.Repeat("x", 10<<10))))
+	}
+	mustCommit(t, s, TrimBefore(sh, 3))
+	s.sealActive()
+	await(t, func() bool { return errors.Join(s.Checkpoint(), s.Checkpoint()) == nil && copying.Load() })
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	if _, err := s.Commit(ctx, Txn{Do: []Op{Put("key", nil)}}); err != nil || !refused.Load() {
+		t.Errorf("the commit gave %v; a segment was refused: %v", err, refused.Load())
 	}
 }
 

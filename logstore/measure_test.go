@@ -265,3 +265,22 @@ func TestAnUnreadableSegmentDoesNotKeepOthersFromBeingCleaned(t *testing.T) {
 	await(t, failed.Load)
 	await(t, func() bool { return s.Stats().ReclaimedBytes > records*recordBytes/2 })
 }
+
+func TestASegmentThatIsUnreadableFromTheStartDoesNotStopCleaning(t *testing.T) {
+	t.Parallel()
+	const records, recordBytes = 20, 30 << 10
+	disk := vfs.NewMem()
+	s := openMem(t, disk)
+	first, rest := newShard(t, s, "first"), newShard(t, s, "rest")
+	mustCommit(t, s, AppendBatch(first, batchOf(1, strings.Repeat("x", 50<<10))))
+	for range records {
+		mustCommit(t, s, AppendBatch(rest, batchOf(1, strings.Repeat("x", recordBytes))))
+	}
+	mustClose(t, s)
+	s = openMem(t, disk, failReads("(*cleaner).account", func(op vfs.Op) bool {
+		return strings.HasSuffix(op.Name, segmentName(1, 0))
+	}))
+	defer mustClose(t, s)
+	mustCommit(t, s, TrimBefore(rest, records))
+	await(t, func() bool { return s.Stats().ReclaimedBytes > records*recordBytes/2 })
+}

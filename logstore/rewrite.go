@@ -219,11 +219,11 @@ func (k *keeper) write() error {
 		return nil
 	}
 	due := time.Duration(float64(k.copied) / float64(rate) * float64(time.Second))
-	if wait := due - time.Since(k.start); wait > 0 {
+	for wait := due - time.Since(k.start); wait > 0 && !k.c.isAwaited.Load(); wait = due - time.Since(k.start) {
 		select {
 		case <-k.c.s.closing:
 			return ErrClosed
-		case <-time.After(wait):
+		case <-time.After(min(wait, cleanInterval)):
 		}
 	}
 	return nil

@@ -244,7 +244,10 @@ func (s *Store) prepareLoop(nextID uint64) {
 		seg, err := s.newSegment(nextID)
 		if vfs.IsNoSpace(err) {
 			// A copy may have had the last room for a moment, also what was released for deletions.
+			nextID++ // the first attempt may have left its file behind
+			s.cleaner.isAwaited.Store(true)
 			s.cleaner.copying.Lock()
+			s.cleaner.isAwaited.Store(false)
 			seg, err = s.newSegment(nextID)
 			s.cleaner.copying.Unlock()
 		}
