@@ -21,7 +21,10 @@ const anewPause = time.Second
 func Serve(ctx context.Context, o Options) error {
 	if !o.Config.Clustered() {
 		g, err := New(ctx, o)
-		if err != nil {
+		if err != nil && ctx.Err() != nil && (errors.Is(err, ctx.Err()) || errors.Is(err, context.Cause(ctx))) {
+			o.Log.Info("stopped during the start", zap.String("cause", context.Cause(ctx).Error()))
+			return nil
+		} else if err != nil {
 			return startError(err)
 		}
 		return g.Run(ctx)

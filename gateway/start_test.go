@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net"
@@ -105,5 +106,14 @@ func TestFirstPageSaysWhatThisIs(t *testing.T) {
 		if strings.Contains(page, off) {
 			t.Errorf("the page offers %q, which is not served", off)
 		}
+	}
+}
+
+func TestAStopDuringTheStartIsNoFailure(t *testing.T) {
+	t.Parallel()
+	ctx, stop := context.WithCancel(t.Context())
+	stop()
+	if err := Serve(ctx, Options{Config: configure(t, nil), Log: zap.NewNop()}); err != nil {
+		t.Error(err)
 	}
 }
