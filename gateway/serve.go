@@ -22,7 +22,7 @@ func Serve(ctx context.Context, o Options) error {
 	if !o.Config.Clustered() {
 		g, err := New(ctx, o)
 		if err != nil && ctx.Err() != nil && (errors.Is(err, ctx.Err()) || errors.Is(err, context.Cause(ctx))) {
-			o.Log.Info("stopped during the start", zap.String("cause", context.Cause(ctx).Error()))
+			o.Log.Info("stopped during the start", zap.String("cause", context.Cause(ctx).Error()), zap.Error(err))
 			return nil
 		} else if err != nil {
 			return startError(err)
