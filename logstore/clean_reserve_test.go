@@ -120,22 +120,23 @@ func TestASegmentIsTriedAgainAfterACopyHadTheLastRoom(t *testing.T) {
 	sh := newShard(t, s, "q")
 	fill(t, s, sh, 10, 1)
 	mustClose(t, s) // so that the deletion needs a new segment
-	var refused atomic.Int64
+	var refused, removals atomic.Int64
 	s = openMem(t, vfs.NewFault(disk, func(op vfs.Op) error {
 		switch {
 		case !strings.HasSuffix(op.Name, segmentSuffix):
 		case op.Kind == vfs.OpPreallocate && refused.Add(1) == 1:
 			return vfs.ErrNoSpace
-		case op.Kind == vfs.OpRemove && refused.Load() == 1: // as on a file system that copies on write
+		case op.Kind == vfs.OpRemove && refused.Load() == 1 && removals.Add(1) == 1: // as with copy on write
 			return vfs.ErrNoSpace
 		}
 		return nil
 	}))
-	defer mustClose(t, s)
 	mustCommit(t, s, TrimBefore(sh, 1))
 	if _, err := disk.Stat(s.dir + "/" + reserveName); err != nil || refused.Load() < 2 {
 		t.Errorf("the segment was tried %d times, and the reserve gave %v", refused.Load(), err)
 	}
+	mustClose(t, s)
+	mustClose(t, openMem(t, disk))
 }
 
 func TestANewSegmentDoesNotWaitForTheRateOfACopy(t *testing.T) {

@@ -240,18 +240,30 @@ func (s *Store) discard(seg *openSegment) {
 // prepareLoop makes a segment file each time it is asked to.
 func (s *Store) prepareLoop(nextID uint64) {
 	defer s.logTasks.Done()
-	for range s.prepare {
+	failed := false
+	attempt := func() (*openSegment, error) {
+		// A failure may have left its file behind, which a start accepts only after the last used one.
+		if failed {
+			err := s.fs.Remove(filepath.Join(s.dir, segmentName(nextID-1, 0)))
+			if err != nil && !errors.Is(err, fs.ErrNotExist) {
+				return nil, err
+			}
+		}
 		seg, err := s.newSegment(nextID)
+		nextID++
+		failed = err != nil
+		return seg, err
+	}
+	for range s.prepare {
+		seg, err := attempt()
 		if vfs.IsNoSpace(err) {
 			// A copy may have had the last room for a moment, also what was released for deletions.
-			nextID++ // the first attempt may have left its file behind
 			s.cleaner.isAwaited.Store(true)
 			s.cleaner.copying.Lock()
 			s.cleaner.isAwaited.Store(false)
-			seg, err = s.newSegment(nextID)
+			seg, err = attempt()
 			s.cleaner.copying.Unlock()
 		}
-		nextID++
 		s.prepared <- preparation{seg, err}
 	}
 }
