@@ -54,13 +54,13 @@ func (c *cleaner) account() (seq uint64, err error) {
 		if !rescan && g.counted {
 			continue
 		}
-		switch n, err := countLive(s.files, g, st, c.floors()); {
-		case err == nil:
-			live[g] = n
-		default: // it stays uncounted or counted too high, and the others must not wait for it
+		n, err := countLive(s.files, g, st, c.floors())
+		if err != nil { // it stays uncounted or counted too high, and the others must not wait for it
 			s.noteDamage(err)
 			c.rescanErr = err
+			continue
 		}
+		live[g] = n
 	}
 	if c.rescanErr != nil {
 		c.rescanAfter(max(measureRetry, surveyRest*time.Since(began)))

@@ -218,6 +218,19 @@ func TestSpaceComesBackAfterAFailedRead(t *testing.T) {
 	}
 }
 
+// No later deletion has such a segment measured again.
+func TestASegmentOfKeysIsCleanedAfterAFailedRead(t *testing.T) {
+	t.Parallel()
+	var failed atomic.Bool
+	f := newFanout(t, 1, failReads("measureSegment", func(vfs.Op) bool { return !failed.Swap(true) }))
+	const keyBytes = 16 << 10
+	f.commit(Put("key", make([]byte, keyBytes)))
+	f.shrinksTo(keyBytes / 2)
+	if !failed.Load() {
+		t.Error("no read has failed")
+	}
+}
+
 func (f *fanout) sealedCount() int {
 	f.s.mu.RLock()
 	defer f.s.mu.RUnlock()
