@@ -91,11 +91,11 @@ func largestLog(answers []greeting, identity string) (largest *logSize, majority
 	return largest, largest != nil && 2*count > largest.Members
 }
 
-// logBytes returns the size of the files of the log in a directory.
+// logBytes returns the size of the files that go when the log in a directory is given up.
 func logBytes(fsys vfs.FS, dir string) (total int64) {
 	names, _ := fsys.List(dir) // what cannot be listed cannot be freed either
 	for _, name := range names {
-		if strings.HasSuffix(name, ".seg") || strings.HasSuffix(name, ".ckpt") {
+		if strings.HasSuffix(name, ".seg") || strings.HasSuffix(name, ".ckpt") || name == "reserve-cleaning" {
 			info, _ := fsys.Stat(filepath.Join(dir, name))
 			total += info.Size
 		}

@@ -3,9 +3,6 @@ package logstore
 import (
 	"cmp"
 	"context"
-	"errors"
-	"io/fs"
-	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -200,9 +197,4 @@ func (s *Store) writeFile(path string, write func(f vfs.File) error) error {
 	return err
 }
 
-func (s *Store) removeCheckpoint(id checkpointID) error {
-	if err := s.fs.Remove(filepath.Join(s.dir, checkpointName(id))); !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return nil
-}
+func (s *Store) removeCheckpoint(id checkpointID) error { return s.removeIfThere(checkpointName(id)) }

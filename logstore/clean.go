@@ -26,6 +26,8 @@ type cleaner struct {
 	survey    survey
 	reserve   cleaningReserve
 
+	lastResortAt time.Time // when it last ended
+
 	// copying is held while a copy takes disk space. Its holder must not wait for the ordering
 	// goroutine, because that may be waiting for a new segment, which waits for the copy.
 	copying   sync.Mutex
@@ -89,9 +91,9 @@ func (c *cleaner) run() {
 }
 
 // hasWork reports whether anything was deleted or released since the last round, or whether the
-// survey or a failed count can go on.
+// survey, a failed count or the cleaning of a full disk can go on.
 func (c *cleaner) hasWork() bool {
-	if c.survey.isPending && c.maySurvey() || c.isRescanDue() {
+	if c.survey.isPending && c.maySurvey() || c.isRescanDue() || c.isLastResortDue() {
 		return true
 	}
 	c.s.mu.RLock()
@@ -116,7 +118,7 @@ func (c *cleaner) round() error {
 				return err
 			}
 		} else if !more {
-			return cmp.Or(c.rescanErr, c.measureFailure())
+			return cmp.Or(c.lastResort(), c.rescanErr, c.measureFailure())
 		}
 		if len(dead) > 0 {
 			if err := c.removeDead(dead); err != nil {
@@ -124,7 +126,7 @@ func (c *cleaner) round() error {
 			}
 		}
 		if len(rewrite) > 0 {
-			if err := c.clean(rewrite); err != nil {
+			if err := c.clean(rewrite, false); err != nil {
 				return err
 			}
 		}
@@ -136,21 +138,24 @@ func (c *cleaner) round() error {
 	}
 }
 
-// clean rewrites a run of segments, or on a full disk the segment that needs the least room. A
-// failure that will come again has them left out.
-func (c *cleaner) clean(run []*sealedSegment) error {
+// clean rewrites a run of segments. If that finds no room, it rewrites the segment that needs the
+// least, in the reserve. A failure that will come again has the segments left out.
+func (c *cleaner) clean(run []*sealedSegment, inReserve bool) error {
 	st, err := c.s.durableState()
 	if err != nil {
 		return err
 	}
 	c.copying.Lock()
 	defer c.copying.Unlock()
-	err = c.rewrite(st, run, false)
-	if vfs.IsNoSpace(err) {
-		if g := c.cheapest(); g != nil {
-			run = []*sealedSegment{g}
-			err = c.reserve.lend(func() error { return c.rewrite(st, run, false) })
+	if !inReserve {
+		if err = c.rewrite(st, run, false); vfs.IsNoSpace(err) {
+			if g := c.cheapest(); g != nil {
+				run, inReserve = []*sealedSegment{g}, true
+			}
 		}
+	}
+	if inReserve {
+		err = c.reserve.lend(func() error { return c.rewrite(st, run, false) })
 	}
 	switch {
 	case err == nil || vfs.IsNoSpace(err):
@@ -164,8 +169,13 @@ func (c *cleaner) clean(run []*sealedSegment) error {
 	return err
 }
 
+// leastGain is how many bytes a segment must give back for a rewrite of its own.
+const leastGain = 4 << 10
+
 // isMostlyDead reports whether a rewrite that keeps so many bytes is worth it for this segment alone.
-func (g *sealedSegment) isMostlyDead(live int64) bool { return live*2 <= g.size && g.size-live > 4<<10 }
+func (g *sealedSegment) isMostlyDead(live int64) bool {
+	return live*2 <= g.size && g.size-live > leastGain
+}
 
 // leavesOut reports whether the segment cannot be rewritten now.
 func (c *cleaner) leavesOut(g *sealedSegment) bool { return c.skip[g.name] || c.s.damaged.has(g.name) }
@@ -231,10 +241,15 @@ func (c *cleaner) choose() (dead, rewrite []*sealedSegment) {
 	end()
 	tight := s.diskFull.Load() || room < 2*s.opts.SegmentBytes || time.Now().Unix() < s.room.reclaimUntil.Load()
 	if blocked > 4*s.stats.checkpointBytes.Load() && blocked > s.opts.SegmentBytes/2 || blocked > 0 && (s.idle() || tight) {
-		c.waitsForCheckpoint.Store(true)
-		s.checkpoints.wake()
+		c.awaitCheckpoint()
 	}
 	return dead, rewrite
+}
+
+// awaitCheckpoint asks for a checkpoint, whose end wakes the cleaner.
+func (c *cleaner) awaitCheckpoint() {
+	c.waitsForCheckpoint.Store(true)
+	c.s.checkpoints.wake()
 }
 
 // smallRun is how many small neighbours are copied into one segment: each byte is copied once each time the log grows by this factor.

@@ -2,7 +2,6 @@ package logstore
 
 import (
 	"errors"
-	"io/fs"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -11,13 +10,15 @@ import (
 // cleaningReserveName is a file of zeros that nobody reads, like the reserve for deletions.
 const cleaningReserveName = "reserve-cleaning"
 
-// cleaningReserve is disk space that a store without a disk alarm puts aside as its log grows. The
-// cleaner needs room for a copy before it can give any back, so a few live records in each segment
-// would otherwise keep the disk full for ever (docs/decisions/0226-a-full-disk-keeps-room-to-clean.md).
+// cleaningReserve is disk space that a store puts aside as its log grows. The cleaner needs room for
+// a copy before it can give any back, so a few live records in each segment would otherwise keep the
+// disk full for ever (docs/decisions/0226-a-full-disk-keeps-room-to-clean.md).
 type cleaningReserve struct {
-	s      *Store
-	mu     sync.Mutex // also held while the cleaner uses the space, so that no new segment takes it
-	isLent atomic.Bool
+	s *Store
+	// mu is held while the cleaner uses the space and while a segment file is made, so that no new
+	// segment takes the space.
+	mu     sync.Mutex
+	isLent atomic.Bool // the space does not end a disk alarm then
 }
 
 func (r *cleaningReserve) path() string { return filepath.Join(r.s.dir, cleaningReserveName) }
@@ -31,26 +32,23 @@ func (r *cleaningReserve) held() int64 {
 	return info.Allocated
 }
 
-// adjust gives the reserve the size that the log needs, before a new segment takes the space. It does
-// not wait for the disk to fill, because another program may fill it at any time.
+// adjust gives the reserve the size that the log needs. It does not wait for the disk to fill,
+// because another program may fill it at any time. The caller holds mu.
 func (r *cleaningReserve) adjust() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
 	s := r.s
 	free, err := s.fs.Free(s.dir)
 	if err != nil {
 		return
 	}
-	held, want := r.held(), int64(0)
-	if s.opts.FreeMin <= 0 {
-		want = r.needed(free + held)
-	}
+	held, margin := r.held(), s.Room().Min
+	room := max(0, held+free-margin-margin/alarmSlack)
+	want := r.needed(room)
 	if want < held/2 {
 		r.release()
-		free, held = free+held, 0
+		held = 0
 	}
 	// What deletions need is left alone.
-	if want = min(want, held+free-2*s.reserveBytes()); want > held {
+	if want = min(want, room-2*s.reserveBytes()); want > held {
 		r.grow(held, want)
 	}
 }
@@ -72,19 +70,19 @@ func (r *cleaningReserve) needed(room int64) int64 {
 	} else if size < s.opts.SegmentBytes/4 {
 		return 0
 	}
-	return min(s.opts.SegmentBytes/2, size/8) // a segment is copied when at most half of it is live
+	return min(s.opts.SegmentBytes-s.opts.SegmentBytes/leastDeadShare, size/8)
 }
 
 // lend runs a rewrite with the space, and then puts it aside again.
 func (r *cleaningReserve) lend(rewrite func() error) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	r.isLent.Store(true)
+	defer r.isLent.Store(false)
 	if held := r.held(); held > 0 {
 		r.release()
 		defer r.grow(0, held)
 	}
-	r.isLent.Store(true)
-	defer r.isLent.Store(false)
 	return rewrite()
 }
 
@@ -101,25 +99,7 @@ func (r *cleaningReserve) grow(from, to int64) {
 }
 
 func (r *cleaningReserve) release() {
-	if err := r.s.fs.Remove(r.path()); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := r.s.removeIfThere(cleaningReserveName); err != nil {
 		r.s.opts.log.Warnf("releasing the disk space that is reserved for cleaning: %v", err)
 	}
-}
-
-// cheapest returns the mostly dead segment whose copy is the smallest, if the disk and the reserve
-// have room for that. It goes by measured bytes alone, because an estimate may be too low.
-func (c *cleaner) cheapest() (best *sealedSegment) {
-	s := c.s
-	free, _ := s.fs.Free(s.dir) // 0 if it is not known
-	least := min(free+c.reserve.held(), s.copyRoom())
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	for _, g := range s.segs.sealed {
-		kept := g.size - g.measured.deadBytes
-		if g.live > 0 && kept < least && g.isMostlyDead(kept) && !c.leavesOut(g) &&
-			g.index.LastSeq <= s.checkpoints.oldest.Load() {
-			best, least = g, kept
-		}
-	}
-	return best
 }

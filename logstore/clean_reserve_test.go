@@ -98,7 +98,7 @@ func TestARewriteInTheReserveDoesNotWaitForLaterTransactions(t *testing.T) {
 		})
 		await(t, func() bool {
 			stacks := make([]byte, 16<<20)
-			return bytes.Contains(stacks[:runtime.Stack(stacks, true)], fmt.Appendf(nil, "adjust(%p", &s.cleaner.reserve))
+			return bytes.Contains(stacks[:runtime.Stack(stacks, true)], fmt.Appendf(nil, "newSegment(%p", s))
 		})
 		return nil
 	}), withFullSegments)

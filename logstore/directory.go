@@ -1,6 +1,12 @@
 package logstore
 
-import "github.com/polylog-broker/polylog/logstore/vfs"
+import (
+	"errors"
+	"io/fs"
+	"path/filepath"
+
+	"github.com/polylog-broker/polylog/logstore/vfs"
+)
 
 // CheckUnlocked fails with vfs.ErrLocked if a store has the directory open. It makes the directory
 // if there is none.
@@ -14,3 +20,11 @@ func CheckUnlocked(dir string) error {
 
 // CheckHoldsLog returns why a directory is not that of a log. It creates nothing.
 func CheckHoldsLog(dir string) error { return holdsLog(vfs.OS, dir) }
+
+// removeIfThere removes a file of the store's directory. One that is missing is no error.
+func (s *Store) removeIfThere(name string) error {
+	if err := s.fs.Remove(filepath.Join(s.dir, name)); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}

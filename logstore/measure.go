@@ -25,7 +25,8 @@ const (
 type measurement struct {
 	live      uint64 // offsets at that time; 0: it was never measured
 	deadBytes int64  // that rewriting the segment would give back
-	err       error  // of the last attempt
+	at        time.Time
+	err       error // of the last attempt
 	retryAt   time.Time
 }
 
@@ -121,7 +122,7 @@ func (c *cleaner) measureSegment(g *sealedSegment) {
 		c.survey.isPending = true
 		return
 	}
-	g.measured = measurement{live: g.live, deadBytes: max(0, g.size-kept)}
+	g.measured = measurement{live: g.live, deadBytes: max(0, g.size-kept), at: time.Now()}
 }
 
 // keptBytes returns about how large a rewrite of the segment would be.

@@ -51,7 +51,7 @@ func (s *Store) reserve(name string, bytes int64) error {
 // beginEmergency gives the reserve to the transactions that make room. From here on no others are taken.
 func (o *orderer) beginEmergency() {
 	o.emergency, o.retry = true, time.Time{}
-	if err := o.s.fs.Remove(filepath.Join(o.s.dir, reserveName)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := o.s.removeIfThere(reserveName); err != nil {
 		o.s.opts.log.Warnf("releasing the reserved disk space: %v", err)
 	}
 }

@@ -123,7 +123,8 @@ func (r *Restoring) wipe() error {
 		return err
 	}
 	for _, name := range names {
-		if !isLogFile(name) && !strings.HasSuffix(name, tmpSuffix) && !strings.HasSuffix(name, spareSuffix) {
+		isScratch := strings.HasSuffix(name, tmpSuffix) || strings.HasSuffix(name, spareSuffix) || name == cleaningReserveName
+		if !isLogFile(name) && !isScratch {
 			continue
 		}
 		if err := r.fs.Remove(filepath.Join(r.dir, name)); err != nil {

@@ -3,7 +3,6 @@ package logstore
 import (
 	"cmp"
 	"errors"
-	"io/fs"
 	"path/filepath"
 	"time"
 
@@ -244,8 +243,7 @@ func (s *Store) prepareLoop(nextID uint64) {
 	attempt := func() (*openSegment, error) {
 		// A failure may have left its file behind, which a start accepts only after the last used one.
 		if failed {
-			err := s.fs.Remove(filepath.Join(s.dir, segmentName(nextID-1, 0)))
-			if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			if err := s.removeIfThere(segmentName(nextID-1, 0)); err != nil {
 				return nil, err
 			}
 		}
@@ -271,6 +269,8 @@ func (s *Store) prepareLoop(nextID uint64) {
 // newSegment makes a segment file of a spare one, or creates it and reserves its disk space: as much as configured, or on a nearly full disk what there is,
 // down to a small part of it.
 func (s *Store) newSegment(id uint64) (*openSegment, error) {
+	s.cleaner.reserve.mu.Lock()
+	defer s.cleaner.reserve.mu.Unlock()
 	s.cleaner.reserve.adjust()
 	name := segmentName(id, 0)
 	path := filepath.Join(s.dir, name)
@@ -294,10 +294,7 @@ func (s *Store) newSegment(id uint64) (*openSegment, error) {
 	}
 	if err != nil {
 		f.Close()
-		if rmErr := s.fs.Remove(path); rmErr != nil && !errors.Is(rmErr, fs.ErrNotExist) {
-			err = errors.Join(err, rmErr)
-		}
-		return nil, err
+		return nil, errors.Join(err, s.removeIfThere(name))
 	}
 	seg.file = s.files.adopt(name, f)
 	s.markEnd(seg)

@@ -16,6 +16,9 @@ import (
 // roomInterval is how often the free space is measured.
 const roomInterval = 50 * time.Millisecond
 
+// alarmSlack: the alarm ends when the free space is above its limit by one of so many parts.
+const alarmSlack = 16
+
 // Room is the state of a disk.
 type Room struct {
 	Free int64 `json:"free_bytes"`
@@ -111,13 +114,17 @@ func (s *Store) watchRoom() {
 
 // measureRoom sets or clears the alarm. A disk that does not tell its free space never has one.
 func (s *Store) measureRoom() {
+	wasLent := s.cleaner.reserve.isLent.Load()
 	free, err := s.fs.Free(s.dir)
 	if err != nil {
 		return
 	}
+	if last := s.room.last.Load(); last != nil && (wasLent || s.cleaner.reserve.isLent.Load()) {
+		free = min(free, last.Free) // publishers must not take the room of the copy
+	}
 	was := s.alarmed()
 	r := Room{Free: free, Min: s.opts.FreeMin + s.stats.checkpointBytes.Load()}
-	r.Alarm = free < r.Min || was && free < r.Min+r.Min/16
+	r.Alarm = free < r.Min || was && free < r.Min+r.Min/alarmSlack
 	s.room.last.Store(&r)
 	switch {
 	case r.Alarm && !was:
