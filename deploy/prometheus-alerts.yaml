@@ -66,6 +66,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its cores."
           description: Give it more cores, or spread the clients over more nodes. See docs/sizing.md.
+      - alert: PolylogConfirmsAreSlow
+        # This also tells of a full link or a slow disk while no stage looks busy.
+        expr: histogram_quantile(0.99, sum without (protocol) (rate(polylog_confirm_seconds_bucket[5m]))) > 0.25
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "On {{ $labels.instance }}, one confirm in a hundred takes {{ $value | humanizeDuration }} or more."
+          description: Check the disk, and in a cluster the disks and links of all nodes. See docs/sizing.md.
       - alert: PolylogClientsWaitForMemory
         expr: polylog_memory_waiting > 0
         for: 5m
