@@ -23,6 +23,8 @@ import (
 
 	"github.com/polylog-broker/polylog/gateway/admin"
 	"github.com/polylog-broker/polylog/gateway/config"
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
@@ -275,6 +277,33 @@ func TestRetentionOfTheConfigurationTakesRecordsAway(t *testing.T) {
 		first, next, err := b.store.Bounds(top.Shards[0])
 		return err == nil && first == 1 && next == 2
 	})
+}
+
+func TestAFullDiskDoesNotWaitForTheIntervalOfRetention(t *testing.T) {
+	t.Parallel()
+	b := launch(t, Options{Config: configure(t, settings{
+		"retention.interval": "24h", "retention.time": "1s", "storage.free_min": "4096GiB",
+	})})
+	top, err := b.views.topics.Create(t.Context(), aTopic("orders"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for offset := range int64(2) { // the sweep at the start can take only the first
+		builder := record.NewBuilder()
+		builder.Append(time.Now().Add(-time.Hour).UnixMilli(), nil, []byte("x"), nil)
+		batch, err := builder.Build()
+		if err != nil {
+			t.Fatal(err)
+		}
+		txn := logstore.Txn{Do: []logstore.Op{logstore.AppendBatch(top.Shards[0], batch)}, MakesRoom: true}
+		if _, err := b.store.Commit(t.Context(), txn); err != nil {
+			t.Fatal(err)
+		}
+		seed.Await(t, "the old record is gone", func() bool {
+			first, _, err := b.store.Bounds(top.Shards[0])
+			return err == nil && first == offset+1
+		})
+	}
 }
 
 func TestEveryFigureIsServed(t *testing.T) {

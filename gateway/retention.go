@@ -31,13 +31,35 @@ func (g *Gateway) retentionPause() time.Duration {
 	return g.plan.retention
 }
 
+// fullDiskPause is the longest pause of retention while a disk is full.
+const fullDiskPause = 5 * time.Second
+
+// isRetentionUrgent reports whether a full disk waits for retention, which last ran at that time.
+func (g *Gateway) isRetentionUrgent(last time.Time) bool {
+	return time.Since(last) >= fullDiskPause && g.store.Stats().DiskFull
+}
+
 // maintainRetention starts the loops that remove old records, settled records and abandoned topics.
 func (g *Gateway) maintainRetention(ctx context.Context) {
 	v, defaults := g.views, g.plan.topics
+	var swept, hurried time.Time
 	g.loop(ctx, "retention", g.ifLeading(func(ctx context.Context) (time.Duration, error) {
-		err := v.topics.SweepRetention(ctx, defaults)
-		return g.retentionPause(), errors.Join(err, v.queues.RemoveAbandoned(ctx, defaults, v.groups.Readers))
+		if time.Since(swept) >= g.retentionPause() || g.isRetentionUrgent(swept) {
+			err := v.topics.SweepRetention(ctx, defaults)
+			if err = errors.Join(err, v.queues.RemoveAbandoned(ctx, defaults, v.groups.Readers)); err != nil {
+				return 0, err
+			}
+			swept = time.Now()
+		}
+		return min(g.retentionPause()-time.Since(swept), fullDiskPause), nil
 	}))
-	g.loop(ctx, "removing settled records", g.ifLeading(v.queues.NewSettledSweeper(defaults, g.plan.retention).Round))
+	settled := v.queues.NewSettledSweeper(defaults, g.plan.retention)
+	g.loop(ctx, "removing settled records", g.ifLeading(func(ctx context.Context) (time.Duration, error) {
+		if g.isRetentionUrgent(hurried) {
+			settled.MakeRetentionDue()
+			hurried = time.Now()
+		}
+		return settled.Round(ctx)
+	}))
 	g.maintainTransactions(ctx)
 }

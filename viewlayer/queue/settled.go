@@ -45,6 +45,9 @@ func (v *View) NewSettledSweeper(d topic.Defaults, retentionInterval time.Durati
 	return &SettledSweeper{v: v, defaults: d, retentionStep: retentionInterval, quietUntil: map[*topic.Topic]time.Time{}}
 }
 
+// MakeRetentionDue has the next round apply retention, although the interval has not passed.
+func (s *SettledSweeper) MakeRetentionDue() { s.retentionDue = time.Time{} }
+
 // removal is what one round may delete from one topic.
 type removal struct {
 	t       *topic.Topic
