@@ -67,8 +67,10 @@ groups:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its cores."
           description: Give it more cores, or spread the clients over more nodes. See docs/sizing.md.
       - alert: PolylogConfirmsAreSlow
-        # This also tells of a full link or a slow disk while no stage looks busy.
-        expr: histogram_quantile(0.99, sum without (protocol) (rate(polylog_confirm_seconds_bucket[5m]))) > 0.25
+        # The median tells of a full link or a slow disk while no stage looks busy.
+        expr: >-
+          histogram_quantile(0.99, sum without (protocol) (rate(polylog_confirm_seconds_bucket[5m]))) > 0.25 or
+          histogram_quantile(0.5, sum without (protocol) (rate(polylog_confirm_seconds_bucket[5m]))) > 0.1
         for: 15m
         labels: {severity: warning}
         annotations:
