@@ -95,9 +95,11 @@ func largestLog(answers []greeting, identity string) (largest *logSize, majority
 func logBytes(fsys vfs.FS, dir string) (total int64) {
 	names, _ := fsys.List(dir) // what cannot be listed cannot be freed either
 	for _, name := range names {
-		if strings.HasSuffix(name, ".seg") || strings.HasSuffix(name, ".ckpt") || name == "reserve-cleaning" {
-			info, _ := fsys.Stat(filepath.Join(dir, name))
+		info, _ := fsys.Stat(filepath.Join(dir, name))
+		if strings.HasSuffix(name, ".seg") || strings.HasSuffix(name, ".ckpt") {
 			total += info.Size
+		} else if name == "reserve-cleaning" {
+			total += info.Allocated // it is sparse where space cannot be reserved
 		}
 	}
 	return total

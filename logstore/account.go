@@ -67,6 +67,9 @@ func (c *cleaner) account() (seq uint64, err error) {
 	}
 	s.mu.Lock()
 	for g, n := range live {
+		if g.counted && n < g.live {
+			g.drain.note(g.live, began)
+		}
 		g.live, g.counted = n, true
 	}
 	s.mu.Unlock()

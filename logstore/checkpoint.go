@@ -160,12 +160,24 @@ func (c *checkpoints) publish() {
 	}
 }
 
-// durable returns when the log is on the disk up to seq.
+// durable returns when the log is on the disk up to seq, which is ordered. It does not rely on the
+// answer to its sync, because that may queue behind an entry that waits for the caller to make room.
 func (s *Store) durable(seq uint64) error {
 	if s.durableSeq.Load() >= seq {
 		return nil
 	}
-	return s.Sync(context.Background())
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	synced := make(chan error, 1)
+	go func() { synced <- s.Sync(ctx) }()
+	for s.durableSeq.Load() < seq {
+		select {
+		case err := <-synced:
+			return err
+		case <-time.After(fullRetry):
+		}
+	}
+	return nil
 }
 
 // storeCheckpoint writes a checkpoint file, which under its own name is always whole.

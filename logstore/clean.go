@@ -26,7 +26,8 @@ type cleaner struct {
 	survey    survey
 	reserve   cleaningReserve
 
-	lastResortAt time.Time // when it last ended
+	nextResort time.Time // before which lastResort does nothing
+	recheckAt  time.Time // when to see whether a segment that was left alone still drains; or zero
 
 	// copying is held while a copy takes disk space. Its holder must not wait for the ordering
 	// goroutine, because that may be waiting for a new segment, which waits for the copy.
@@ -71,6 +72,9 @@ func (c *cleaner) run() {
 		case now := <-tick.C:
 			c.s.pins.relieve()
 			c.askForFloors(now)
+			if now.Sub(c.reserve.reviewedAt) > c.s.opts.spareMemory/2 {
+				c.reserve.review()
+			}
 			c.s.spares.note(now)
 			if err := c.s.spares.trim(now); err != nil {
 				c.s.opts.log.Warnf("removing a spare segment file: %v; the next start removes it", err)
@@ -84,16 +88,22 @@ func (c *cleaner) run() {
 			continue
 		}
 		err := c.round()
+		if vfs.IsNoSpace(err) {
+			c.nextResort = time.Now().Add(noRoomPause)
+		}
 		c.s.noteDamage(err)
 		outcomes.note(err)
 		c.s.stats.cleaningRounds.Add(1)
 	}
 }
 
-// hasWork reports whether anything was deleted or released since the last round, or whether the
-// survey, a failed count or the cleaning of a full disk can go on.
+// hasWork reports whether anything was deleted or released since the last round, or whether
+// something that was put off can go on.
 func (c *cleaner) hasWork() bool {
 	if c.survey.isPending && c.maySurvey() || c.isRescanDue() || c.isLastResortDue() {
+		return true
+	}
+	if !c.recheckAt.IsZero() && time.Now().After(c.recheckAt) {
 		return true
 	}
 	c.s.mu.RLock()
@@ -105,6 +115,7 @@ func (c *cleaner) hasWork() bool {
 func (c *cleaner) round() error {
 	for {
 		c.healAll(time.Now()) // readers wait for that, and a round may take long
+		c.recheckAt = time.Time{}
 		seq, err := c.account()
 		if err != nil {
 			c.rescanAfter(measureRetry) // the deletions that it took are not on the books
@@ -155,7 +166,10 @@ func (c *cleaner) clean(run []*sealedSegment, inReserve bool) error {
 		}
 	}
 	if inReserve {
-		err = c.reserve.lend(func() error { return c.rewrite(st, run, false) })
+		err = c.reserve.lend(func() error {
+			defer c.s.pins.relieve() // a snapshot would keep the space that the reserve takes back
+			return c.rewrite(st, run, false)
+		})
 	}
 	switch {
 	case err == nil || vfs.IsNoSpace(err):
@@ -188,6 +202,11 @@ func (c *cleaner) choose() (dead, rewrite []*sealedSegment) {
 	free := s.checkpoints.oldest.Load()
 	s.mu.RUnlock()
 	room, alarmed := s.copyRoom(), s.alarmed()
+	if s.diskFull.Load() {
+		room = s.freeForCopy()
+	}
+	now := time.Now()
+	tight := s.diskFull.Load() || room < 2*s.opts.SegmentBytes || now.Unix() < s.room.reclaimUntil.Load()
 	limit := min(s.opts.SegmentBytes/8*7, room)
 	var (
 		run         []*sealedSegment
@@ -228,6 +247,11 @@ func (c *cleaner) choose() (dead, rewrite []*sealedSegment) {
 			end()
 			continue
 		}
+		if !tight && g.drain.endsWithin(s.opts.drainPatience, g.live, now) {
+			c.recheckAt = now.Add(settleTime / 4)
+			end()
+			continue
+		}
 		// The live bytes are an estimate. The sizes keep the new file within the format's limit.
 		if runLive+live > limit || runSize+g.size > maxSegmentBytes || runBatches+batches > s.maxIndexed() {
 			end()
@@ -239,7 +263,6 @@ func (c *cleaner) choose() (dead, rewrite []*sealedSegment) {
 		runDeadMost = runDeadMost || mostlyDead
 	}
 	end()
-	tight := s.diskFull.Load() || room < 2*s.opts.SegmentBytes || time.Now().Unix() < s.room.reclaimUntil.Load()
 	if blocked > 4*s.stats.checkpointBytes.Load() && blocked > s.opts.SegmentBytes/2 || blocked > 0 && (s.idle() || tight) {
 		c.awaitCheckpoint()
 	}

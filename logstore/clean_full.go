@@ -14,38 +14,57 @@ const (
 	// lastResortPause lets the store notice the room that a copy has made, before the next one. No
 	// deletion is needed for that one, because segments settle and other programs give room back.
 	lastResortPause = 250 * time.Millisecond
+	// noRoomPause is the pause after a copy that has found no room, and will probably find none again.
+	noRoomPause = 5 * time.Second
 )
 
 func (c *cleaner) isLastResortDue() bool {
-	return c.s.isShortOfRoom() && time.Since(c.lastResortAt) >= lastResortPause
+	return c.s.isShortOfRoom() && !time.Now().Before(c.nextResort)
 }
 
-// lastResort copies one segment in the reserve, when choose has found nothing to do.
+// lastResort copies one segment, when choose has found nothing to do.
 func (c *cleaner) lastResort() error {
 	if !c.isLastResortDue() {
 		return nil
 	}
-	defer func() { c.lastResortAt = time.Now() }()
-	// No new segment may come that would adjust the reserve to a log that has shrunk.
-	c.reserve.mu.Lock()
-	c.reserve.adjust()
-	c.reserve.mu.Unlock()
-	if g := c.cheapest(); g != nil {
-		return c.clean([]*sealedSegment{g}, true)
+	defer func() { c.nextResort = time.Now().Add(lastResortPause) }()
+	c.reserve.review()
+	g := c.cheapest()
+	if g == nil {
+		return nil
 	}
-	return nil
+	err := c.clean([]*sealedSegment{g}, g.measuredLive() >= c.s.freeForCopy())
+	if err == nil {
+		c.wake() // ordinary copies may fit now
+	}
+	return err
 }
 
-// cheapest returns the segment with the smallest copy among those that are worth one, if the disk and
-// the reserve have room for it. It goes by measured bytes alone, because an estimate may be too low.
-func (c *cleaner) cheapest() (best *sealedSegment) {
-	s := c.s
+// freeForCopy returns how many bytes a copy has without the reserve.
+func (s *Store) freeForCopy() int64 {
 	free, _ := s.fs.Free(s.dir) // 0 if it is not known
-	least := max(0, min(free, s.copyRoom())) + c.reserve.held()
+	return max(0, min(free, s.copyRoom()))
+}
+
+// roomWithReserve returns how many bytes a copy has in the reserve. What is missing of that, as
+// after a crash during such a copy, it may take from the margin of a disk alarm.
+func (c *cleaner) roomWithReserve() int64 {
+	s, held := c.s, c.reserve.held()
+	free, _ := s.fs.Free(s.dir) // 0 if it is not known
+	return held + max(s.freeForCopy(), min(c.reserve.needed(0)-held, free-s.reserveBytes()))
+}
+
+// measuredLive returns at most how many bytes a rewrite keeps. An estimate may be too low.
+func (g *sealedSegment) measuredLive() int64 { return g.size - g.measured.deadBytes }
+
+// cheapest returns the segment with the smallest copy among those that are worth one, if the disk and
+// the reserve have room for it.
+func (c *cleaner) cheapest() (best *sealedSegment) {
+	s, least := c.s, c.roomWithReserve()
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	for _, g := range s.segs.sealed {
-		kept := g.size - g.measured.deadBytes
+		kept := g.measuredLive()
 		if g.live == 0 || kept >= least || c.leavesOut(g) || !g.isMostlyDead(kept) && !g.hasSettledWithDeadBytes() {
 			continue
 		}

@@ -2,6 +2,7 @@ package logstore
 
 import (
 	"bytes"
+	"errors"
 	"runtime/debug"
 	"strings"
 	"sync/atomic"
@@ -39,8 +40,9 @@ func newMixedLog(t *testing.T, margin int64, keptBytes int, fault func(vfs.Op) e
 	})
 	t.Cleanup(func() { mustClose(t, m.s) })
 	m.kept, m.busy = newShard(t, m.s, "kept"), newShard(t, m.s, "busy")
+	half := strings.Repeat("k", keptBytes/2)
 	m.publish = Txn{Do: []Op{
-		AppendBatch(m.kept, batchOf(1, strings.Repeat("k", keptBytes))),
+		AppendBatch(m.kept, batchOf(1, half, half)), // so that most offsets stay, too
 		AppendBatch(m.busy, batchOf(1, strings.Repeat("x", mixedRecordBytes-keptBytes))),
 	}}
 	for range mixedRecords {
@@ -86,8 +88,8 @@ func TestAFullDiskTakesMessagesAgainWhenAnEighthIsDeleted(t *testing.T) {
 				}
 				return added*mixedRecordBytes > mixedSegmentBytes
 			})
-			if live, _ := m.s.Live(m.kept); live != before+added {
-				t.Errorf("%d of %d records are left", live, before+added)
+			if live, _ := m.s.Live(m.kept); live != before+2*added {
+				t.Errorf("%d of %d records are left", live, before+2*added)
 			}
 		})
 	}
@@ -151,10 +153,10 @@ func TestTheReserveOfAnEmptiedLogDoesNotKeepTheDiskAlarm(t *testing.T) {
 	t.Parallel()
 	const margin = 16 * mixedSegmentBytes
 	m := newMixedLog(t, margin, mixedRecordBytes/2, nil)
-	m.disk.SetCapacity(margin + mixedSegmentBytes*3/4)
+	m.disk.SetCapacity(margin + margin/alarmSlack + mixedSegmentBytes/2)
 	await(t, m.s.alarmed)
-	mustCommit(t, m.s, TrimBefore(m.busy, mixedRecords), TrimBefore(m.kept, mixedRecords))
-	await(t, func() bool { return m.s.cleaner.reserve.held() < mixedSegmentBytes/4 })
+	mustCommit(t, m.s, TrimBefore(m.busy, mixedRecords), TrimBefore(m.kept, 2*mixedRecords))
+	await(t, func() bool { return !m.s.alarmed() })
 }
 
 func TestAnAbandonedLogLeavesNoReserveForCleaning(t *testing.T) {
@@ -164,4 +166,152 @@ func TestAnAbandonedLogLeavesNoReserveForCleaning(t *testing.T) {
 	if err := Abandon(m.disk, m.s.dir); err != nil || m.disk.Used() > mixedSegmentBytes/2 {
 		t.Errorf("giving up the log gave %v, and left %d bytes", err, m.disk.Used())
 	}
+}
+
+func TestAFullDiskIsCleanedAfterACrashHasLostTheReserve(t *testing.T) {
+	t.Parallel()
+	const margin = 2 * mixedSegmentBytes
+	m := newMixedLog(t, margin, mixedRecordBytes*2/5, nil)
+	mustClose(t, m.s)
+	m.disk.SetCapacity(m.disk.Used() + mixedSegmentBytes/8)
+	if err := m.disk.Remove(m.s.cleaner.reserve.path()); err != nil {
+		t.Fatal(err)
+	}
+	m.s = openMem(t, m.disk, func(o *Options) { o.SegmentBytes, o.FreeMin = mixedSegmentBytes, margin })
+	mustCommit(t, m.s, TrimBefore(m.busy, mixedRecords))
+	await(t, m.publishes)
+}
+
+func TestAFullDiskIsCleanedDuringASnapshot(t *testing.T) {
+	t.Parallel()
+	m := newMixedLog(t, 2*mixedSegmentBytes, mixedRecordBytes*3/5, nil)
+	snapshot, err := m.s.Snapshot(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer snapshot.Close()
+	m.fillDisk()
+	mustCommit(t, m.s, TrimBefore(m.busy, mixedRecords))
+	await(t, func() bool { return m.s.Stats().ReclaimedBytes > 2*mixedSegmentBytes && m.publishes() })
+}
+
+// awaitSettledRounds returns when the cleaner has run some rounds after all segments have settled.
+func (m *mixedLog) awaitSettledRounds() {
+	awaitCleaning(m.t, m.s)
+	await(m.t, func() bool {
+		m.s.cleaner.wake()
+		m.s.mu.RLock()
+		defer m.s.mu.RUnlock()
+		g := m.s.segs.sealed[0]
+		return g.measured.live == g.live && time.Since(g.measured.at) > settleTime+2*lastResortPause
+	})
+	awaitCleaning(m.t, m.s)
+}
+
+func TestADiskWithRoomCopiesNoMostlyLiveSegment(t *testing.T) {
+	t.Parallel()
+	m := newMixedLog(t, mixedSegmentBytes, mixedRecordBytes*3/5, nil)
+	mustCommit(t, m.s, TrimBefore(m.busy, mixedRecords))
+	if err := errors.Join(m.s.Checkpoint(), m.s.Checkpoint()); err != nil {
+		t.Fatal(err)
+	}
+	m.awaitSettledRounds()
+	if n := m.s.Stats().RewrittenSegments; n > 0 {
+		t.Errorf("%d segments were copied", n)
+	}
+}
+
+func TestAFullDiskBeginsNoCopyThatCannotFit(t *testing.T) {
+	t.Parallel()
+	var copies atomic.Int64
+	m := newMixedLog(t, 0, mixedRecordBytes*2/5, func(op vfs.Op) error {
+		if op.Kind == vfs.OpCreate && strings.HasSuffix(op.Name, segmentSuffix+tmpSuffix) {
+			copies.Add(1)
+		}
+		return nil
+	})
+	await(t, func() bool { // another program takes the reserve's space too
+		r := &m.s.cleaner.reserve
+		r.mu.Lock()
+		r.release()
+		m.disk.SetCapacity(m.disk.Used())
+		r.mu.Unlock()
+		return !m.publishes()
+	})
+	mustCommit(t, m.s, TrimBefore(m.busy, mixedRecords))
+	m.awaitSettledRounds()
+	if n := copies.Load(); n > 0 {
+		t.Errorf("%d copies were begun", n)
+	}
+}
+
+func TestTheCleaningReserveLeavesTheMarginAlone(t *testing.T) {
+	t.Parallel()
+	const margin = 8 * mixedSegmentBytes
+	m := newMixedLog(t, margin, mixedRecordBytes/2, nil)
+	r := &m.s.cleaner.reserve
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.release()
+	m.disk.SetCapacity(m.disk.Used() + margin + mixedSegmentBytes/2)
+	if r.adjust(); r.held() > 0 {
+		t.Errorf("the reserve has taken %d bytes", r.held())
+	}
+}
+
+func TestAFollowerCleansWhileAnEntryWaitsForRoom(t *testing.T) {
+	t.Parallel()
+	disk, order := vfs.NewMem(), newSharedOrder()
+	s := openMem(t, disk, func(o *Options) {
+		o.SegmentBytes, o.FreeMin, o.Sequencer = mixedSegmentBytes, mixedSegmentBytes/4, order
+	})
+	defer mustClose(t, s)
+	defer disk.SetCapacity(-1)
+	kept, busy := newShard(t, s, "kept"), newShard(t, s, "busy")
+	small, large := strings.Repeat("k", 4<<10), strings.Repeat("x", mixedRecordBytes-4<<10)
+	for range mixedRecords {
+		mustCommit(t, s, AppendBatch(kept, batchOf(1, small)), AppendBatch(busy, batchOf(1, large)))
+	}
+	awaitCleaning(t, s)
+	disk.SetCapacity(disk.Used())
+	for _, op := range []Op{TrimBefore(busy, mixedRecords), AppendBatch(kept, batchOf(1, strings.Repeat("k", 3<<20)))} {
+		if err := order.Propose(t.Context(), proposalOf(op).bytes); err != nil {
+			t.Fatal(err)
+		}
+	}
+	await(t, func() bool { live, _ := s.Live(kept); return live > mixedRecords })
+}
+
+func TestAStartTakesBackAllOfAReserveThatACrashHasLost(t *testing.T) {
+	t.Parallel()
+	m := newMixedLog(t, 0, mixedRecordBytes/2, nil)
+	mustClose(t, m.s)
+	held := m.s.cleaner.reserve.held()
+	m.disk.SetCapacity(m.disk.Used())
+	m.s.cleaner.reserve.release()
+	m.s = openMem(t, m.disk, keepSpares, func(o *Options) { o.SegmentBytes = mixedSegmentBytes })
+	if got := m.s.cleaner.reserve.held(); got != held || held == 0 {
+		t.Errorf("the reserve has %d of %d bytes", got, held)
+	}
+}
+
+func TestTheReserveTakesWhatTheFileSystemGrants(t *testing.T) {
+	t.Parallel()
+	m := newMixedLog(t, 0, mixedRecordBytes/2, nil)
+	r := &m.s.cleaner.reserve
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	held := r.held()
+	m.disk.SetCapacity(m.disk.Used())
+	r.release()
+	if r.grow(0, held+1); r.held() < held*3/4 {
+		t.Errorf("the reserve has %d of %d bytes", r.held(), held)
+	}
+}
+
+func TestAnEmptiedLogGivesTheReserveBackWithoutANewSegment(t *testing.T) {
+	t.Parallel()
+	m := newMixedLog(t, 0, mixedRecordBytes/2, nil)
+	mustCommit(t, m.s, TrimBefore(m.busy, mixedRecords), TrimBefore(m.kept, 2*mixedRecords))
+	await(t, func() bool { return m.s.Checkpoint() == nil && m.s.cleaner.reserve.held() < mixedSegmentBytes/2 })
 }

@@ -5,6 +5,9 @@ import (
 	"path/filepath"
 	"sync"
 	"sync/atomic"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
 // cleaningReserveName is a file of zeros that nobody reads, like the reserve for deletions.
@@ -19,18 +22,14 @@ type cleaningReserve struct {
 	// segment takes the space.
 	mu     sync.Mutex
 	isLent atomic.Bool // the space does not end a disk alarm then
+
+	reviewedAt time.Time
 }
 
 func (r *cleaningReserve) path() string { return filepath.Join(r.s.dir, cleaningReserveName) }
 
 // held returns how many bytes are put aside.
-func (r *cleaningReserve) held() int64 {
-	info, err := r.s.fs.Stat(r.path())
-	if err != nil {
-		return 0
-	}
-	return info.Allocated
-}
+func (r *cleaningReserve) held() int64 { return r.s.allocated(cleaningReserveName) }
 
 // adjust gives the reserve the size that the log needs. It does not wait for the disk to fill,
 // because another program may fill it at any time. The caller holds mu.
@@ -47,10 +46,18 @@ func (r *cleaningReserve) adjust() {
 		r.release()
 		held = 0
 	}
-	// What deletions need is left alone.
-	if want = min(want, room-2*s.reserveBytes()); want > held {
-		r.grow(held, want)
+	if s.allocated(reserveName) < s.reserveBytes() {
+		room -= 2 * s.reserveBytes() // deletions have had their reserve, and need what is free
 	}
+	r.grow(held, min(want, room))
+}
+
+// review adjusts the reserve between new segments. None may come after a log has shrunk.
+func (r *cleaningReserve) review() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.adjust()
+	r.reviewedAt = time.Now()
 }
 
 // needed returns the size of the reserve if the log has so many bytes to grow into.
@@ -86,13 +93,22 @@ func (r *cleaningReserve) lend(rewrite func() error) error {
 	return rewrite()
 }
 
-// grow enlarges the file, or leaves it as it was: a failed allocation may have taken all free space.
+// grow enlarges the file as far as it can, because a file system may grant less than it calls free.
 func (r *cleaningReserve) grow(from, to int64) {
-	if r.s.reserve(cleaningReserveName, to) == nil {
-		return
+	for step := r.s.smallestSegment(); to > from; to, step = to-step, 2*step {
+		err := r.s.reserve(cleaningReserveName, to)
+		if err == nil {
+			return
+		}
+		if r.shrink(from); !vfs.IsNoSpace(err) { // a failed allocation may have taken all free space
+			return
+		}
 	}
+}
+
+func (r *cleaningReserve) shrink(to int64) {
 	if f, err := r.s.fs.OpenWrite(r.path()); err == nil {
-		if err := errors.Join(f.Truncate(from), f.Close()); err != nil {
+		if err := errors.Join(f.Truncate(to), f.Close()); err != nil {
 			r.s.opts.log.Warnf("shrinking the disk space that is reserved for cleaning: %v", err)
 		}
 	}

@@ -28,3 +28,12 @@ func (s *Store) removeIfThere(name string) error {
 	}
 	return nil
 }
+
+// allocated returns how much of the disk a file of the store's directory takes, or 0.
+func (s *Store) allocated(name string) int64 {
+	info, err := s.fs.Stat(filepath.Join(s.dir, name))
+	if err != nil {
+		return 0
+	}
+	return info.Allocated
+}

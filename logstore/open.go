@@ -81,6 +81,10 @@ func (s *Store) start() error {
 	case err != nil:
 		return fmt.Errorf("reserving disk space in %s: %w", s.dir, err)
 	}
+	if s.opts.FreeMin > 0 {
+		s.measureRoom()
+	}
+	s.cleaner.reserve.review() // before a copy or a segment takes what a crash has left of it
 	s.remote.start(s)
 	w := &writer{s: s}
 	s.logTasks.Add(4)
@@ -96,7 +100,6 @@ func (s *Store) start() error {
 	s.tasks.Add(1)
 	go s.cleaner.run()
 	if s.opts.FreeMin > 0 {
-		s.measureRoom()
 		s.tasks.Add(1)
 		go s.watchRoom()
 	}

@@ -94,6 +94,9 @@ type Options struct {
 	checkpointsByHand bool
 	// spareMemory is how long the log is expected to grow again to the size that it had, and files are kept for that without being used. Default: a minute.
 	spareMemory time.Duration
+	// drainPatience is how soon a segment must be about to be empty for the cleaner not to copy it.
+	// Default: a minute.
+	drainPatience time.Duration
 	// scrubPause replaces the constant in tests.
 	scrubPause time.Duration
 	// remoteWait replaces the constant in tests.
@@ -153,6 +156,9 @@ func (o Options) withDefaults() (Options, error) {
 			rand.Read(b[:]) // crypto/rand does not fail
 			return binary.LittleEndian.Uint32(b[:])
 		}
+	}
+	if o.drainPatience == 0 {
+		o.drainPatience = time.Minute
 	}
 	if o.spareMemory == 0 {
 		o.spareMemory = time.Minute

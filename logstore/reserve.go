@@ -97,5 +97,6 @@ func (o *orderer) roomAgain() {
 	}
 	o.full = nil
 	o.s.diskFull.Store(false)
+	o.s.cleaner.wake() // it may have left segments whose copy did not fit
 	o.s.opts.Logf("there is room on the disk again")
 }

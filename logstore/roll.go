@@ -98,7 +98,12 @@ func (o *orderer) rollFor(r *request) {
 		return
 	}
 	if why == stopRoll && r.delivered != nil && o.s.failure.Load() == nil {
-		// What the outside order holds cannot be refused, only waited for.
+		// What the outside order holds cannot be refused, only waited for. The cleaner can only make
+		// room for it once the deletions before it are on the disk.
+		if o.s.durableSeq.Load() < o.s.st.seq {
+			o.g.force = true
+			o.flush()
+		}
 		select {
 		case <-time.After(fullRetry):
 			return

@@ -135,6 +135,7 @@ func (s *Store) measureRoom() {
 		s.cleaner.wake()
 	case was && !r.Alarm:
 		s.opts.Logf("the disk alarm is over: %d MiB are free in %s", r.Free>>20, s.dir)
+		s.cleaner.wake() // it may have left segments whose copy did not fit
 	}
 }
 

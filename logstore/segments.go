@@ -65,6 +65,7 @@ type sealedSegment struct {
 	counted  bool
 	live     uint64      // offsets
 	measured measurement // zero unless the segment was measured
+	drain    drain
 }
 
 // offsets is how many offsets of the segment were live when its file was written.
