@@ -63,7 +63,12 @@ func (s *subject) transact(st step) (err error) {
 		return nil
 	}
 	if s.producer == nil {
-		s.producer, err = s.newClient(kgo.AllowAutoTopicCreation(), kgo.TransactionalID(s.name), kgo.TransactionTimeout(10*time.Minute))
+		// This client outlives the step. If it could create topics, a refresh of its metadata
+		// would bring back a queue that a later step deletes.
+		if err := s.withClient(s.createImplicitly); err != nil {
+			return err
+		}
+		s.producer, err = s.newClient(kgo.TransactionalID(s.name), kgo.TransactionTimeout(10*time.Minute))
 		if err != nil {
 			return err
 		}
@@ -75,6 +80,19 @@ func (s *subject) transact(st step) (err error) {
 	s.say("produce %v with priority %d in a transaction", ms, st.priority)
 	s.open, s.hasMarkers = append(s.open, ms...), true
 	return s.write(s.producer, st.priority, ms)
+}
+
+// createImplicitly asks for the topic as a producer does that may create it.
+func (s *subject) createImplicitly(c *kgo.Client) error {
+	req := kmsg.NewPtrMetadataRequest()
+	req.AllowAutoTopicCreation, req.Topics = true, []kmsg.MetadataRequestTopic{{Topic: &s.name}}
+	return s.await(func() error {
+		res, err := req.RequestWith(s.ctx, c)
+		if err != nil {
+			return err
+		}
+		return kerr.ErrorForCode(res.Topics[0].ErrorCode)
+	})
 }
 
 func (s *subject) commit(step) error { return s.endTransaction("commit", kgo.TryCommit) }
