@@ -74,7 +74,7 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "On {{ $labels.instance }}, one confirm in a hundred takes {{ $value | humanizeDuration }} or more."
+          summary: "On {{ $labels.instance }}, confirms take {{ $value | humanizeDuration }} or more."
           description: Check the disk, and in a cluster the disks and links of all nodes. See docs/sizing.md.
       - alert: PolylogClientsWaitForMemory
         expr: polylog_memory_waiting > 0

@@ -247,7 +247,7 @@ func (c *cleaner) choose() (dead, rewrite []*sealedSegment) {
 			end()
 			continue
 		}
-		if !tight && g.drain.endsWithin(s.opts.drainPatience, g.live, now) {
+		if !tight && g.drain.endsWithin(s.opts.drainPatience, g.live, now) && !s.isNearlyFull() {
 			c.recheckAt = now.Add(settleTime / 4)
 			end()
 			continue

@@ -253,7 +253,7 @@ func TestTheCleaningReserveLeavesTheMarginAlone(t *testing.T) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.release()
-	m.disk.SetCapacity(m.disk.Used() + margin + mixedSegmentBytes/2)
+	m.disk.SetCapacity(m.disk.Used() + margin + mixedSegmentBytes/4)
 	if r.adjust(); r.held() > 0 {
 		t.Errorf("the reserve has taken %d bytes", r.held())
 	}
@@ -314,4 +314,32 @@ func TestAnEmptiedLogGivesTheReserveBackWithoutANewSegment(t *testing.T) {
 	m := newMixedLog(t, 0, mixedRecordBytes/2, nil)
 	mustCommit(t, m.s, TrimBefore(m.busy, mixedRecords), TrimBefore(m.kept, 2*mixedRecords))
 	await(t, func() bool { return m.s.Checkpoint() == nil && m.s.cleaner.reserve.held() < mixedSegmentBytes/2 })
+}
+
+func TestAnOfflineOpenTakesNoRoomForCleaning(t *testing.T) {
+	t.Parallel()
+	m := newMixedLog(t, 0, mixedRecordBytes/2, nil)
+	mustClose(t, m.s)
+	m.s.cleaner.reserve.release()
+	m.s = openMem(t, m.disk, func(o *Options) { o.SegmentBytes, o.Offline = mixedSegmentBytes, true })
+	mustCommit(t, m.s, Put("key", nil))
+	if held := m.s.cleaner.reserve.held(); held > 0 {
+		t.Errorf("the reserve has taken %d bytes", held)
+	}
+}
+
+func TestDeletionsUseTheCleaningReserveWhenTheirOwnIsGone(t *testing.T) {
+	t.Parallel()
+	m := newMixedLog(t, 0, mixedRecordBytes/2, nil)
+	mustClose(t, m.s)
+	if err := m.s.removeIfThere(reserveName); err != nil {
+		t.Fatal(err)
+	}
+	m.disk.SetCapacity(m.disk.Used())
+	m.s = openMem(t, m.disk, func(o *Options) { o.SegmentBytes = mixedSegmentBytes })
+	if m.publishes() {
+		t.Error("a publisher has had the room")
+	}
+	mustCommit(t, m.s, TrimBefore(m.busy, mixedRecords))
+	await(t, m.publishes)
 }

@@ -36,7 +36,7 @@ func (r *cleaningReserve) held() int64 { return r.s.allocated(cleaningReserveNam
 func (r *cleaningReserve) adjust() {
 	s := r.s
 	free, err := s.fs.Free(s.dir)
-	if err != nil {
+	if err != nil || s.opts.Offline { // such a program knows neither the margin nor the segments' size
 		return
 	}
 	held, margin := r.held(), s.Room().Min
@@ -58,6 +58,16 @@ func (r *cleaningReserve) review() {
 	defer r.mu.Unlock()
 	r.adjust()
 	r.reviewedAt = time.Now()
+}
+
+// yield gives up room for a small segment, and reports whether it had any. Without deletions
+// there would be nothing to clean.
+func (r *cleaningReserve) yield() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	held := r.held()
+	r.shrink(max(0, held-2*r.s.smallestSegment()))
+	return held > 0
 }
 
 // needed returns the size of the reserve if the log has so many bytes to grow into.

@@ -84,7 +84,6 @@ func (s *Store) start() error {
 	if s.opts.FreeMin > 0 {
 		s.measureRoom()
 	}
-	s.cleaner.reserve.review() // before a copy or a segment takes what a crash has left of it
 	s.remote.start(s)
 	w := &writer{s: s}
 	s.logTasks.Add(4)
@@ -97,6 +96,7 @@ func (s *Store) start() error {
 			return errors.Join(err, s.Close()) // Close ends the goroutines
 		}
 	}
+	s.cleaner.reserve.review() // before a copy or a segment takes what a crash has left of it
 	s.tasks.Add(1)
 	go s.cleaner.run()
 	if s.opts.FreeMin > 0 {

@@ -51,6 +51,9 @@ func (s *Store) reserve(name string, bytes int64) error {
 // beginEmergency gives the reserve to the transactions that make room. From here on no others are taken.
 func (o *orderer) beginEmergency() {
 	o.emergency, o.retry = true, time.Time{}
+	if o.asked { // a failure from before the release must not refuse a deletion
+		o.next, o.asked = (<-o.s.prepared).seg, false
+	}
 	if err := o.s.removeIfThere(reserveName); err != nil {
 		o.s.opts.log.Warnf("releasing the reserved disk space: %v", err)
 	}

@@ -311,7 +311,7 @@ func (c *Config) settings() []setting {
 		{"retention.tombstones", duration{to: &c.Retain.Tombstones, min: 0, max: century},
 			"How long a compacted topic keeps a tombstone (a record with a null value), unless it sets delete.retention.ms."},
 		{"retention.interval", duration{to: &c.Retain.Interval, min: 100 * time.Millisecond, max: day},
-			"How often retention and compaction run."},
+			"How often retention and compaction run. While a disk is full, they run at least every 5 s."},
 
 		{"tier.url", optional{&c.Tier.URL, `s3://BUCKET/PREFIX, a directory, or "": off`},
 			"The bucket to which old records move: one on the S3 server tier.endpoint, or a directory that all nodes share. It must exist."},
