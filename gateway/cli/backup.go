@@ -83,6 +83,9 @@ func fetchBackup(ctx context.Context, node *nodeClient, dir string) (stale strin
 	}
 	defer res.Body.Close() // it was read
 	if err := logstore.RestoreArchive(nil, dir, watchedReader{res.Body, silence}); err != nil {
+		if errors.Is(err, io.ErrUnexpectedEOF) {
+			err = fmt.Errorf("%w (the broker ends a backup when it stops, or needs the room on a nearly full disk; see its log)", err)
+		}
 		return "", fmt.Errorf("%w; %s holds no backup, run the command again", err, dir)
 	}
 	return res.Header.Get(gateway.StaleHeader), nil
