@@ -60,14 +60,13 @@ func (r *cleaningReserve) review() {
 	r.reviewedAt = time.Now()
 }
 
-// yield gives up room for a small segment, and reports whether it had any. Without deletions
-// there would be nothing to clean.
-func (r *cleaningReserve) yield() bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	held := r.held()
-	r.shrink(max(0, held-2*r.s.smallestSegment()))
-	return held > 0
+// yield gives up room for a small segment if a start finds none, because without deletions there
+// would be nothing to clean. A running store does not, since replicated appends would take it all.
+func (r *cleaningReserve) yield() {
+	s, need := r.s, 2*r.s.smallestSegment()
+	if free, err := s.fs.Free(s.dir); err == nil && free < need && !s.opts.Offline {
+		r.shrink(max(0, r.held()-(need-free)))
+	}
 }
 
 // needed returns the size of the reserve if the log has so many bytes to grow into.

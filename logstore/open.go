@@ -78,6 +78,7 @@ func (s *Store) start() error {
 	case vfs.IsNoSpace(err):
 		order.noRoom(err) // it returns what it notes
 		order.beginEmergency()
+		s.cleaner.reserve.yield()
 	case err != nil:
 		return fmt.Errorf("reserving disk space in %s: %w", s.dir, err)
 	}

@@ -52,7 +52,11 @@ func (s *Store) reserve(name string, bytes int64) error {
 func (o *orderer) beginEmergency() {
 	o.emergency, o.retry = true, time.Time{}
 	if o.asked { // a failure from before the release must not refuse a deletion
-		o.next, o.asked = (<-o.s.prepared).seg, false
+		p := <-o.s.prepared
+		o.next, o.asked = p.seg, false
+		if p.err != nil && !vfs.IsNoSpace(p.err) {
+			o.s.fail("making a segment file", p.err)
+		}
 	}
 	if err := o.s.removeIfThere(reserveName); err != nil {
 		o.s.opts.log.Warnf("releasing the reserved disk space: %v", err)

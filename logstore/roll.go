@@ -265,9 +265,6 @@ func (s *Store) prepareLoop(nextID uint64) {
 			s.cleaner.copying.Lock()
 			s.cleaner.isAwaited.Store(false)
 			seg, err = attempt()
-			if vfs.IsNoSpace(err) && s.allocated(reserveName) == 0 && s.cleaner.reserve.yield() {
-				seg, err = attempt() // deletions have used up their own reserve
-			}
 			s.cleaner.copying.Unlock()
 		}
 		s.prepared <- preparation{seg, err}

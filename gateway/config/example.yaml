@@ -496,7 +496,7 @@ retention:
   # delete.retention.ms.
   # Allowed: 0s to 36500d.
   tombstones: 24h
-  # How often retention and compaction run.
+  # How often retention and compaction run. While a disk is full, they run at least every 5 s.
   # Allowed: 100ms to 24h.
   interval: 5m
 
