@@ -6,6 +6,8 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+
+	"github.com/nats-io/nats-server/v2/server"
 )
 
 // NATS repairs the messages and the logs of its Raft groups from the other servers, but not their
@@ -41,6 +43,38 @@ func damagedPeerList(dir string, seeds int) string {
 		}
 	}
 	return ""
+}
+
+// sequenceLeapMax is the largest gap within a block that NATS is left to fill.
+const sequenceLeapMax = 1 << 20
+
+var errSequenceLeaps = errors.New("a sequence leaps")
+
+// dropIndexesOfDamagedStores makes NATS verify each store in which a record's sequence leaps. With
+// an index, NATS believes the sequence before its checksum, and fills the gap number by number until
+// memory runs out. Without one it reads the store as after a crash, so a sound leap costs only time.
+func dropIndexesOfDamagedStores(o *Options) error {
+	dir := filepath.Join(OrderDir(o.Dir), server.JetStreamStoreDir)
+	r := replica{files: os.DirFS(dir)}
+	for _, block := range r.blocks("*/*/*") {
+		var before uint64
+		err := r.eachRecord(block, func(sequence uint64, _ []byte) error {
+			if before > 0 && sequence > before+sequenceLeapMax {
+				return errSequenceLeaps
+			}
+			before = sequence
+			return nil
+		})
+		if !errors.Is(err, errSequenceLeaps) {
+			continue // NATS reports a block that is unreadable
+		}
+		o.log.Warnf("%s seems damaged and is verified; check the disk", filepath.Join(dir, block))
+		index := filepath.Join(dir, filepath.Dir(block), "index.db")
+		if err := os.Remove(index); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	return nil
 }
 
 // mayDropDamaged removes the note of damage. It reports whether there was one, and the other nodes

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"time"
@@ -38,20 +39,29 @@ func (p *Peer) Fault() error {
 // fail ends the broker's life. Only the first reason counts.
 func (b *broker) fail(reason string) { b.end(&FaultError{reason}) }
 
-// supervise shuts the server down after a fault, and takes it for a fault when JetStream is off.
-// The other servers would otherwise go on counting on this one.
-func (b *broker) supervise() {
-	t := time.NewTicker(faultEvery)
-	defer t.Stop()
+// supervise takes it for a fault when JetStream is off or hangs, and shuts the server down after any
+// fault. The other servers would otherwise go on counting on this one.
+func (b *broker) supervise(diskTimeout time.Duration) {
+	go b.watchServer(diskTimeout)
+	<-b.life.Done()
+	if err := b.shutDown(); err != nil {
+		b.abandoned <- err
+	}
+}
+
+func (b *broker) watchServer(diskTimeout time.Duration) {
+	// The disk's watchdog must have the time to tell a hung disk from a hung server.
+	limit := max(lockLimitMin, 2*diskTimeout)
 	for {
 		select {
 		case <-b.life.Done():
-			b.srv.Shutdown()
 			return
-		case <-t.C:
-			if !b.srv.JetStreamEnabled() {
-				b.fail("the embedded NATS server has switched JetStream off")
-			}
+		case <-time.After(faultEvery):
+		}
+		if !b.srv.JetStreamEnabled() {
+			b.fail("the embedded NATS server has switched JetStream off")
+		} else if b.disk != nil && !b.returnsWithin(limit, b.takeLocks) {
+			b.fail(fmt.Sprintf("the embedded NATS server has not answered for %v", limit))
 		}
 	}
 }

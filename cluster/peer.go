@@ -82,6 +82,9 @@ func Start(o Options) (*Peer, error) {
 	p.b.joined.Store(p.home.Identity != "")
 	p.o.lacksMajority, p.o.othersServe = p.lacksMajority, p.othersServe
 	p.b.disk = vfs.Watch(o.watched, OrderDir(o.Dir), o.DiskTimeout)
+	if p.b.srv != nil {
+		go p.b.supervise(o.DiskTimeout)
+	}
 	if p.js, err = jetstream.New(p.b.nc); err != nil {
 		return nil, errors.Join(err, p.Close())
 	}

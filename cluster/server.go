@@ -42,7 +42,8 @@ type broker struct {
 	life context.Context // ends with stop, or with a *FaultError
 	end  context.CancelCauseFunc
 
-	shutdown serverShutdown
+	shutdown  serverShutdown
+	abandoned chan error // gets the error of a shutdown that has failed
 
 	joined atomic.Bool // now or earlier, so the server knows the voters
 
@@ -52,7 +53,7 @@ type broker struct {
 
 // startBroker starts the embedded server, or connects to the one outside.
 func startBroker(o *Options) (_ *broker, err error) {
-	b := &broker{}
+	b := &broker{abandoned: make(chan error, 1)}
 	b.life, b.end = context.WithCancelCause(context.Background())
 	options := []nats.Option{
 		nats.Name("polylog " + o.Node), nats.MaxReconnects(-1), nats.ReconnectWait(200 * time.Millisecond), nats.RetryOnFailedConnect(true), nats.ReconnectBufSize(-1),
@@ -90,6 +91,9 @@ func (b *broker) startServer(o *Options) (err error) {
 		b.failDamaged(o.Dir, file+" has an impossible number of peers")
 		return context.Cause(b.life)
 	}
+	if err := dropIndexesOfDamagedStores(o); err != nil {
+		return err
+	}
 	opts, err := serverOptions(o, b.name)
 	if err != nil {
 		return err
@@ -117,7 +121,6 @@ func (b *broker) startServer(o *Options) (err error) {
 		b.srv.Shutdown()
 		return fmt.Errorf("the embedded NATS server does not listen on %s after %v; is the port taken?", o.Listen, startLimit)
 	}
-	go b.supervise()
 	return nil
 }
 

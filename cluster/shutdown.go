@@ -7,12 +7,16 @@ import (
 	"time"
 )
 
-// JetStream can deadlock when a write fails while it trims the stream. Its server then cannot be
-// shut down, keeps its vote and its connections, and stalls the other servers. Only the end of the
-// process frees them.
+// JetStream can deadlock when a write fails while it trims the stream, and loop for ever on a
+// damaged sequence (damaged.go). Its server then cannot be shut down, keeps its vote and its
+// connections, and stalls the other servers. Only the end of the process frees them.
 
-// shutdownLimit is how long the embedded server may take to shut down.
-const shutdownLimit = 20 * time.Second
+const (
+	// shutdownLimit is how long the embedded server may take to shut down.
+	shutdownLimit = 20 * time.Second
+	// lockLimitMin is the least time for which the embedded server may hold a lock.
+	lockLimitMin = 10 * time.Second
+)
 
 var errServerHangs = errors.New("the embedded NATS server does not stop, so this process must be started again")
 
@@ -24,29 +28,52 @@ type serverShutdown struct {
 }
 
 // shutDown shuts the embedded server down, if there is one. It returns errServerHangs if that takes
-// too long. The time for which the disk hangs does not count, because a new process would wait too.
+// too long.
 func (b *broker) shutDown() error {
 	if b.srv == nil {
 		return nil
 	}
 	b.shutdown.once.Do(func() {
-		done := make(chan struct{})
-		go func() {
+		stop := func() {
 			b.srv.Shutdown()
-			b.srv.WaitForShutdown() // supervise may have begun the shutdown
-			close(done)
-		}()
-		for left := cmp.Or(b.shutdown.limit, shutdownLimit); left > 0; {
-			select {
-			case <-done:
-				return
-			case <-time.After(retryPause):
-			}
-			if !b.disk.Hangs() {
-				left -= retryPause
-			}
+			b.srv.WaitForShutdown() // the server may have begun the shutdown itself
 		}
-		b.shutdown.err = errServerHangs
+		if !b.returnsWithin(cmp.Or(b.shutdown.limit, shutdownLimit), stop) {
+			b.shutdown.err = errServerHangs
+		}
 	})
 	return b.shutdown.err
 }
+
+// returnsWithin runs a call into the server, and reports whether it has returned in time. The time
+// for which the disk keeps others waiting does not count, because a new server would wait too.
+func (b *broker) returnsWithin(limit time.Duration, call func()) bool {
+	done := make(chan struct{})
+	go func() {
+		call()
+		close(done)
+	}()
+	for limit > 0 {
+		select {
+		case <-done:
+			return true
+		case <-time.After(retryPause):
+		}
+		if b.disk.Waited() == 0 {
+			limit -= retryPause
+		}
+	}
+	return false
+}
+
+// takeLocks waits in turn for the locks of JetStream, of its stream's store and of its Raft groups.
+func (b *broker) takeLocks() {
+	b.srv.Jsz(nil) // only its return matters
+	for _, group := range raftGroups(b.srv) {
+		group.Size()
+	}
+}
+
+// Abandoned yields an error when the embedded server hangs and cannot be stopped. The process must
+// then exit without closing the Node, whose calls into that server never return.
+func (p *Peer) Abandoned() <-chan error { return p.b.abandoned }

@@ -2,7 +2,9 @@ package cluster
 
 import (
 	"errors"
+	"fmt"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 )
@@ -34,6 +36,29 @@ func TestAPeerDoesNotWaitForEverForAServerThatHangs(t *testing.T) {
 	p.b.fail("a write has failed")
 	if err := p.AwaitRoom(limited(t)); !errors.Is(err, errServerHangs) {
 		t.Errorf("waiting for room ended with %v", err)
+	}
+	if err := p.Close(); !errors.Is(err, errServerHangs) {
+		t.Errorf("closing ended with %v", err)
+	}
+}
+
+func TestAServerThatKeepsALockIsAFaultAndIsAbandoned(t *testing.T) {
+	t.Parallel()
+	o := newTrio(t).nodes[0].options()
+	o.Logf, o.DiskTimeout = func(string, ...any) {}, time.Second
+	p, err := Start(o)
+	must(t, err)
+	p.b.shutdown.limit = 100 * time.Millisecond
+	defer p.b.srv.WaitForShutdown()
+	group := raftGroups(p.b.srv)[0].(sync.Locker)
+	group.Lock()
+	defer group.Unlock()
+	select {
+	case err = <-p.Abandoned():
+	case <-time.After(12 * lockLimitMin):
+	}
+	if !errors.Is(err, errServerHangs) || !strings.Contains(fmt.Sprint(p.Fault()), "has not answered") {
+		t.Errorf("the server is abandoned with %v, after the fault %v", err, p.Fault())
 	}
 	if err := p.Close(); !errors.Is(err, errServerHangs) {
 		t.Errorf("closing ended with %v", err)

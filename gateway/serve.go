@@ -17,7 +17,8 @@ import (
 const anewPause = time.Second
 
 // Serve runs a broker until ctx ends. A node of a cluster drops its connections and starts again
-// when it was declared gone, cannot follow the order any more, or could not write to its disk.
+// when it was declared gone, cannot follow the order any more, or could not write to its disk. If
+// its NATS server cannot be stopped, Serve fails without closing the node, and the process must exit.
 func Serve(ctx context.Context, o Options) error {
 	if !o.Config.Clustered() {
 		g, err := New(ctx, o)
@@ -53,6 +54,17 @@ func serveWithPeer(ctx context.Context, o Options) (err error) {
 	if o.peer, err = startPeer(o); err != nil {
 		return errors.Join(startError(err), o.fault) // after a fault, the disk may be full again
 	}
+	ended := make(chan error, 1)
+	go func() { ended <- runNode(ctx, o) }()
+	select {
+	case err = <-ended:
+	case err = <-o.peer.Abandoned():
+	}
+	return err
+}
+
+// runNode runs the node, again after each end of its membership, and then closes o.peer.
+func runNode(ctx context.Context, o Options) (err error) {
 	defer func() {
 		if stuck := o.peer.Close(); stuck != nil { // no other peer can start in this process
 			err = stuck

@@ -36,7 +36,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 # End-to-end tests that have clusters of their own, or look at single processes.
-disks='DisksOfEqualSize|FullestDisk|OnFullDisks|OnAFullDisk|WithoutRoom|GivesUpIts|HealEachOther|LostASegment|FlippedBytes'
+disks='DisksOfEqualSize|FullestDisk|OnFullDisks|OnAFullDisk|WithoutRoom|GivesUpIts|HealEachOther|LostASegment|FlippedBytes|HangsOnDamage'
 own_nodes=$disks'|TieredHistory|TieredCluster|TieredLog|TestSick|TestLargest|WrongClock|HeapComesBack|NoPortOf|TestMistake|TestManual|SecondFailure|ThirdNode|FailoverTimes|Chaos|Histories|NodeEnds|Minority|EmptyNode|FirstOfThree|Rolling|Belong|Operator|Bench|HasNoRaces|Hostile|MQTTKeeps|MovesIn|ImportSpeed|PackagedBroker|ScalesTo|ComeFromRabbitMQ|TransactionChecker'
 
 usage() { sed -n '2,/^set /s/^# \{0,1\}//p' "$0" >&2 && exit 2; }
