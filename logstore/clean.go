@@ -26,8 +26,9 @@ type cleaner struct {
 	survey    survey
 	reserve   cleaningReserve
 
-	nextResort time.Time // before which lastResort does nothing
-	recheckAt  time.Time // when to see whether a segment that was left alone still drains; or zero
+	nextResort  time.Time // before which lastResort does nothing
+	recheckAt   time.Time // when to see whether a segment that was left alone still drains; or zero
+	noFitWarned time.Time
 
 	// copying is held while a copy takes disk space. Its holder must not wait for the ordering
 	// goroutine, because that may be waiting for a new segment, which waits for the copy.

@@ -1,6 +1,9 @@
 package logstore
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // While the disk keeps messages out, the cleaner also copies segments that it would otherwise leave
 // (docs/decisions/0226-a-full-disk-keeps-room-to-clean.md).
@@ -16,6 +19,8 @@ const (
 	lastResortPause = 250 * time.Millisecond
 	// noRoomPause is the pause after a copy that has found no room, and will probably find none again.
 	noRoomPause = 5 * time.Second
+	// noFitWarnEvery is how often the log repeats that no copy fits.
+	noFitWarnEvery = time.Minute
 )
 
 func (c *cleaner) isLastResortDue() bool {
@@ -31,6 +36,7 @@ func (c *cleaner) lastResort() error {
 	c.reserve.review()
 	g := c.cheapest()
 	if g == nil {
+		c.warnIfNoCopyFits()
 		return nil
 	}
 	err := c.clean([]*sealedSegment{g}, g.measuredLive() >= c.s.freeForCopy())
@@ -65,7 +71,7 @@ func (c *cleaner) cheapest() (best *sealedSegment) {
 	defer s.mu.RUnlock()
 	for _, g := range s.segs.sealed {
 		kept := g.measuredLive()
-		if g.live == 0 || kept >= least || c.leavesOut(g) || !g.isMostlyDead(kept) && !g.hasSettledWithDeadBytes() {
+		if kept >= least || !c.isWorthACopy(g) {
 			continue
 		}
 		if g.index.LastSeq > s.checkpoints.oldest.Load() {
@@ -75,6 +81,34 @@ func (c *cleaner) cheapest() (best *sealedSegment) {
 		best, least = g, kept
 	}
 	return best
+}
+
+// isWorthACopy judges a segment on a full disk. The store's lock is held.
+func (c *cleaner) isWorthACopy(g *sealedSegment) bool {
+	return g.live > 0 && !c.leavesOut(g) && (g.isMostlyDead(g.measuredLive()) || g.hasSettledWithDeadBytes())
+}
+
+// warnIfNoCopyFits tells the operator why deletions have not unblocked the publishers.
+func (c *cleaner) warnIfNoCopyFits() {
+	if time.Since(c.noFitWarned) < noFitWarnEvery {
+		return
+	}
+	s, room := c.s, c.roomWithReserve()
+	var sizes []int64
+	s.mu.RLock()
+	for _, g := range s.segs.sealed {
+		if c.isWorthACopy(g) {
+			sizes = append(sizes, g.measuredLive())
+		}
+	}
+	s.mu.RUnlock()
+	if len(sizes) == 0 || slices.Min(sizes) < room {
+		return
+	}
+	c.noFitWarned = time.Now()
+	s.opts.log.Warnf("the space of deleted messages cannot be freed yet: the smallest copy of a "+
+		"segment file needs %d KiB, and there is room for %d KiB; consume more messages, or make "+
+		"room on the disk", slices.Min(sizes)>>10, room>>10)
 }
 
 // hasSettledWithDeadBytes reports whether a mostly live segment is worth a copy on a full disk.

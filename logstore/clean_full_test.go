@@ -24,6 +24,7 @@ type mixedLog struct {
 	s          *Store
 	kept, busy Shard
 	publish    Txn
+	saidNoFit  atomic.Int64
 }
 
 const mixedRecords = 12 * mixedSegmentBytes / mixedRecordBytes
@@ -34,6 +35,11 @@ func newMixedLog(t *testing.T, margin int64, keptBytes int, fault func(vfs.Op) e
 	m := &mixedLog{t: t, disk: vfs.NewMem()}
 	m.s = openMem(t, m.disk, func(o *Options) {
 		o.SegmentBytes, o.FreeMin = mixedSegmentBytes, margin
+		o.Logf = func(format string, _ ...any) {
+			if strings.Contains(format, "cannot be freed yet") {
+				m.saidNoFit.Add(1)
+			}
+		}
 		if fault != nil {
 			o.FS = vfs.NewFault(o.FS, fault)
 		}
@@ -243,6 +249,7 @@ func TestAFullDiskBeginsNoCopyThatCannotFit(t *testing.T) {
 	if n := copies.Load(); n > 0 {
 		t.Errorf("%d copies were begun", n)
 	}
+	await(t, func() bool { return m.saidNoFit.Load() > 0 })
 }
 
 func TestTheCleaningReserveLeavesTheMarginAlone(t *testing.T) {

@@ -85,9 +85,9 @@ func (g *sealedSegment) liveBytes() int64 {
 	case all == 0 || g.live == 0:
 		return 0
 	case g.header.Shares:
-		return g.size - g.measured.deadBytes
+		return g.measuredLive()
 	}
-	return min(g.size-g.measured.deadBytes, int64(float64(g.size)*float64(g.live)/float64(all)))
+	return min(g.measuredLive(), int64(float64(g.size)*float64(g.live)/float64(all)))
 }
 
 // segments are the files of the log. The store's lock guards the fields; the slice itself is never changed, only replaced, so that a
