@@ -45,36 +45,38 @@ func damagedPeerList(dir string, seeds int) string {
 	return ""
 }
 
-// sequenceLeapMax is the largest gap within a block that NATS is left to fill.
-const sequenceLeapMax = 1 << 20
-
-var errSequenceLeaps = errors.New("a sequence leaps")
-
-// dropIndexesOfDamagedStores makes NATS verify each store in which a record's sequence leaps. With
-// an index, NATS believes the sequence before its checksum, and fills the gap number by number until
-// memory runs out. Without one it reads the store as after a crash, so a sound leap costs only time.
+// dropIndexesOfDamagedStores makes NATS verify each store that has a gap in a block's sequences.
+// With an index, NATS believes a sequence before its checksum. It marks the whole gap as deleted,
+// which hides later writes or exhausts memory. Without one it reads the store as after a crash, so a
+// sound gap costs only time.
 func dropIndexesOfDamagedStores(o *Options) error {
 	dir := filepath.Join(OrderDir(o.Dir), server.JetStreamStoreDir)
 	r := replica{files: os.DirFS(dir)}
 	for _, block := range r.blocks("*/*/*") {
-		var before uint64
-		err := r.eachRecord(block, func(sequence uint64, _ []byte) error {
-			if before > 0 && sequence > before+sequenceLeapMax {
-				return errSequenceLeaps
-			}
-			before = sequence
-			return nil
-		})
-		if !errors.Is(err, errSequenceLeaps) {
-			continue // NATS reports a block that is unreadable
+		if !r.hasGap(block) {
+			continue
 		}
-		o.log.Warnf("%s seems damaged and is verified; check the disk", filepath.Join(dir, block))
+		o.log.Warnf("%s has a gap in its sequences, so NATS will verify its checksums; check the disk "+
+			"if NATS then reports damage", filepath.Join(dir, block))
 		index := filepath.Join(dir, filepath.Dir(block), "index.db")
 		if err := os.Remove(index); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
 	return nil
+}
+
+// hasGap reports whether a record of a block does not follow the one before it.
+func (r *replica) hasGap(block string) (found bool) {
+	var before uint64
+	r.eachRawRecord(block, func(sequence uint64, _ []byte) error {
+		if sequence &^= erasedBit; sequence&tombstoneBit == 0 {
+			found = found || before > 0 && sequence != before+1
+			before = sequence
+		}
+		return nil
+	}) // NATS reports a block that is unreadable
+	return found
 }
 
 // mayDropDamaged removes the note of damage. It reports whether there was one, and the other nodes

@@ -97,18 +97,33 @@ func (r *replica) blocks(store string) []string {
 	return names
 }
 
-// eachRecord visits the records of a block, up to its end or a torn record.
+// The two highest bits of a record's sequence mark the records that have no message.
+const (
+	erasedBit    = 1 << 63
+	tombstoneBit = 1 << 62
+)
+
+// eachRecord visits the records of a block that have a message.
+func (r *replica) eachRecord(name string, visit visitor) error {
+	return r.eachRawRecord(name, func(sequence uint64, message []byte) error {
+		if len(message) == 0 || sequence&(erasedBit|tombstoneBit) != 0 {
+			return nil
+		}
+		return visit(sequence, message)
+	})
+}
+
+// eachRawRecord visits all records of a block, up to its end or a torn record.
 //
 //	length u32 | sequence u64 | time u64 | subject (u16 length) | message | hash u64
-func (r *replica) eachRecord(name string, visit visitor) error {
-	const tombstone = 1 << 62 // and the bit above it marks an erased record
+func (r *replica) eachRawRecord(name string, visit visitor) error {
 	content, err := fs.ReadFile(r.files, name)
 	for block := fields(content); len(block) > 0 && err == nil; {
 		record := block.take(block.number(4) - 4)
 		sequence := record.number(8)
 		record.take(8)
 		record.take(record.number(2))
-		if len(record) > 8 && sequence < tombstone {
+		if len(record) >= 8 {
 			err = visit(sequence, record[:len(record)-8])
 		}
 	}

@@ -2,8 +2,11 @@ package cluster
 
 import (
 	"cmp"
+	"context"
 	"errors"
+	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -22,7 +25,7 @@ var errServerHangs = errors.New("the embedded NATS server does not stop, so this
 
 // serverShutdown is the one attempt to shut a server down.
 type serverShutdown struct {
-	limit time.Duration // 0: shutdownLimit
+	limit atomic.Int64 // in nanoseconds; 0: shutdownLimit
 	once  sync.Once
 	err   error
 }
@@ -38,8 +41,13 @@ func (b *broker) shutDown() error {
 			b.srv.Shutdown()
 			b.srv.WaitForShutdown() // the server may have begun the shutdown itself
 		}
-		if !b.returnsWithin(cmp.Or(b.shutdown.limit, shutdownLimit), stop) {
-			b.shutdown.err = errServerHangs
+		if b.returnsWithin(cmp.Or(time.Duration(b.shutdown.limit.Load()), shutdownLimit), stop) {
+			return
+		}
+		b.shutdown.err = errServerHangs
+		if fault, is := errors.AsType[*FaultError](context.Cause(b.life)); is {
+			// The fault is not wrapped, because a caller would then start another server.
+			b.shutdown.err = fmt.Errorf("%s; %w", fault.Reason, errServerHangs)
 		}
 	})
 	return b.shutdown.err

@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"errors"
-	"fmt"
 	"strings"
 	"sync"
 	"testing"
@@ -32,7 +31,7 @@ func TestAPeerDoesNotWaitForEverForAServerThatHangs(t *testing.T) {
 	defer p.b.srv.WaitForShutdown()
 	defer close(log.release)
 	p.b.srv.SetLoggerV2(log, false, false, false)
-	p.b.shutdown.limit = 100 * time.Millisecond
+	p.b.shutdown.limit.Store(int64(100 * time.Millisecond))
 	p.b.fail("a write has failed")
 	if err := p.AwaitRoom(limited(t)); !errors.Is(err, errServerHangs) {
 		t.Errorf("waiting for room ended with %v", err)
@@ -48,7 +47,7 @@ func TestAServerThatKeepsALockIsAFaultAndIsAbandoned(t *testing.T) {
 	o.Logf, o.DiskTimeout = func(string, ...any) {}, time.Second
 	p, err := Start(o)
 	must(t, err)
-	p.b.shutdown.limit = 100 * time.Millisecond
+	p.b.shutdown.limit.Store(int64(100 * time.Millisecond))
 	defer p.b.srv.WaitForShutdown()
 	group := raftGroups(p.b.srv)[0].(sync.Locker)
 	group.Lock()
@@ -57,7 +56,7 @@ func TestAServerThatKeepsALockIsAFaultAndIsAbandoned(t *testing.T) {
 	case err = <-p.Abandoned():
 	case <-time.After(12 * lockLimitMin):
 	}
-	if !errors.Is(err, errServerHangs) || !strings.Contains(fmt.Sprint(p.Fault()), "has not answered") {
+	if !errors.Is(err, errServerHangs) || !strings.Contains(err.Error(), "has not answered") || errors.As(err, new(*FaultError)) {
 		t.Errorf("the server is abandoned with %v, after the fault %v", err, p.Fault())
 	}
 	if err := p.Close(); !errors.Is(err, errServerHangs) {

@@ -42,9 +42,18 @@ func TestANodeStartsWithDamagedSequencesInItsReplica(t *testing.T) {
 	c := harness.StartCluster(t, harness.ClusterOptions{})
 	orders, b := storeOrders(t, c.Nodes[0]), c.Nodes[2]
 	must(t, c.AwaitEqual(patience))
+	must(t, b.Restart())
+	const warning = "has a gap in its sequences"
+	if strings.Contains(b.Log(), warning) {
+		t.Error("a sound replica is said to have a gap")
+	}
+	must(t, c.AwaitEqual(patience))
 	must(t, b.Stop())
 	raiseSequences(t, b)
 	must(t, b.Start())
+	if !strings.Contains(b.Log(), warning) {
+		t.Error("the log does not name the gap")
+	}
 	expectConsumed(t, dialAMQP(t, b), "orders", orders)
 	must(t, c.AwaitEqual(patience))
 }

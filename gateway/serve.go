@@ -113,13 +113,13 @@ func pauseAfter(ctx context.Context, log *zap.Logger, why error) bool {
 	}
 }
 
-// fault says that this node is out of its cluster because of its disk, until it serves again.
+// fault says that this node is out of its cluster because it cannot store, until it serves again.
 func (g *Gateway) fault() error {
 	if g.opts.peer == nil {
 		return nil
 	}
 	if err := g.opts.peer.Fault(); err != nil {
-		return fmt.Errorf("%w; it starts again when the disk takes writes", err)
+		return fmt.Errorf("%w; it starts again when the disk takes writes, or exits if NATS does not stop", err)
 	}
 	if g.opts.fault != nil && !g.opened.Load() {
 		return fmt.Errorf("starting again after a fault: %w", g.opts.fault)
