@@ -72,7 +72,7 @@ func Start(o Options) (*Peer, error) {
 	}
 	if err = p.admit(); err == nil {
 		p.b, err = startBroker(&p.o)
-		if err != nil && p.faultIfFull() {
+		if err != nil && !errors.Is(err, ErrServerHangs) && p.faultIfFull() {
 			return p, nil
 		}
 	}

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -111,7 +112,7 @@ func (b *broker) startServer(o *Options) (err error) {
 	b.srv.SetLoggerV2(log, false, false, false)
 	b.srv.Start()
 	if damaged.Load() {
-		return errors.Join(context.Cause(b.life), b.shutDown())
+		return cmp.Or(b.shutDown(), context.Cause(b.life))
 	}
 	if fatal := log.fatal.Load(); fatal != nil {
 		b.srv.Shutdown()
@@ -217,7 +218,7 @@ func splitAddress(addr string) (host string, port int, err error) {
 	return host, port, err
 }
 
-// stop closes the connection and shuts the server down. It may return errServerHangs.
+// stop closes the connection and shuts the server down. It may return ErrServerHangs.
 func (b *broker) stop() error {
 	if b.nc != nil {
 		b.nc.Close()

@@ -21,7 +21,8 @@ const (
 	lockLimitMin = 10 * time.Second
 )
 
-var errServerHangs = errors.New("the embedded NATS server does not stop, so this process must be started again")
+// ErrServerHangs means that no other Peer can start in this process, whatever fault comes with it.
+var ErrServerHangs = errors.New("the embedded NATS server does not stop, so this process must be started again")
 
 // serverShutdown is the one attempt to shut a server down.
 type serverShutdown struct {
@@ -30,7 +31,7 @@ type serverShutdown struct {
 	err   error
 }
 
-// shutDown shuts the embedded server down, if there is one. It returns errServerHangs if that takes
+// shutDown shuts the embedded server down, if there is one. It returns ErrServerHangs if that takes
 // too long.
 func (b *broker) shutDown() error {
 	if b.srv == nil {
@@ -44,10 +45,10 @@ func (b *broker) shutDown() error {
 		if b.returnsWithin(cmp.Or(time.Duration(b.shutdown.limit.Load()), shutdownLimit), stop) {
 			return
 		}
-		b.shutdown.err = errServerHangs
+		b.shutdown.err = ErrServerHangs
 		if fault, is := errors.AsType[*FaultError](context.Cause(b.life)); is {
 			// The fault is not wrapped, because a caller would then start another server.
-			b.shutdown.err = fmt.Errorf("%s; %w", fault.Reason, errServerHangs)
+			b.shutdown.err = fmt.Errorf("%s; %w", fault.Reason, ErrServerHangs)
 		}
 	})
 	return b.shutdown.err

@@ -33,10 +33,10 @@ func TestAPeerDoesNotWaitForEverForAServerThatHangs(t *testing.T) {
 	p.b.srv.SetLoggerV2(log, false, false, false)
 	p.b.shutdown.limit.Store(int64(100 * time.Millisecond))
 	p.b.fail("a write has failed")
-	if err := p.AwaitRoom(limited(t)); !errors.Is(err, errServerHangs) {
+	if err := p.AwaitRoom(limited(t)); !errors.Is(err, ErrServerHangs) {
 		t.Errorf("waiting for room ended with %v", err)
 	}
-	if err := p.Close(); !errors.Is(err, errServerHangs) {
+	if err := p.Close(); !errors.Is(err, ErrServerHangs) {
 		t.Errorf("closing ended with %v", err)
 	}
 }
@@ -56,10 +56,10 @@ func TestAServerThatKeepsALockIsAFaultAndIsAbandoned(t *testing.T) {
 	case err = <-p.Abandoned():
 	case <-time.After(12 * lockLimitMin):
 	}
-	if !errors.Is(err, errServerHangs) || !strings.Contains(err.Error(), "has not answered") || errors.As(err, new(*FaultError)) {
+	if !errors.Is(err, ErrServerHangs) || !strings.Contains(err.Error(), "has not answered") || errors.As(err, new(*FaultError)) {
 		t.Errorf("the server is abandoned with %v, after the fault %v", err, p.Fault())
 	}
-	if err := p.Close(); !errors.Is(err, errServerHangs) {
+	if err := p.Close(); !errors.Is(err, ErrServerHangs) {
 		t.Errorf("closing ended with %v", err)
 	}
 }

@@ -37,14 +37,21 @@ func Serve(ctx context.Context, o Options) error {
 	defer o.certs.close()
 	for {
 		err := serveWithPeer(ctx, o)
-		fault, is := errors.AsType[*cluster.FaultError](err)
-		if !is {
+		if o.fault = faultToRestartAfter(err); o.fault == nil {
 			return err
 		}
-		if o.fault = fault; !pauseAfter(ctx, o.Log, err) {
+		if !pauseAfter(ctx, o.Log, err) {
 			return nil
 		}
 	}
+}
+
+// faultToRestartAfter returns the fault in err, or nil if this process must not start another peer.
+func faultToRestartAfter(err error) error {
+	if fault, is := errors.AsType[*cluster.FaultError](err); is && !errors.Is(err, cluster.ErrServerHangs) {
+		return fault
+	}
+	return nil
 }
 
 func startError(err error) error { return fmt.Errorf("the broker could not start: %w", err) }

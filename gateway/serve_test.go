@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"context"
+	"errors"
 	"strings"
 	"sync"
 	"testing"
@@ -10,6 +11,7 @@ import (
 	"go.uber.org/zap/zapcore"
 	"go.uber.org/zap/zaptest/observer"
 
+	"github.com/polylog-broker/polylog/cluster"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
@@ -61,4 +63,15 @@ func TestANodeThatLosesItsMajorityWhileItStartsBeginsAnew(t *testing.T) {
 	n2.awaitLine("restarting")
 	serveNode(t, first, func() {})
 	n2.awaitLine("ready")
+}
+
+func TestNoPeerStartsBesideAServerThatHangs(t *testing.T) {
+	t.Parallel()
+	fault := &cluster.FaultError{Reason: "its disk is full"}
+	if got := faultToRestartAfter(startError(fault)); !errors.Is(got, fault) {
+		t.Errorf("the fault to restart after is %v", got)
+	}
+	if got := faultToRestartAfter(errors.Join(startError(cluster.ErrServerHangs), fault)); got != nil {
+		t.Errorf("the node restarts after %v", got)
+	}
 }
