@@ -53,7 +53,8 @@ type greeting struct {
 
 // Start starts the embedded server, or connects to the cluster that is operated elsewhere.
 // It fails if the data directory or a running node shows that this node must not join.
-// On a full disk it returns a Peer that has a Fault. After a *FaultError, another start may succeed.
+// On a full disk it returns a Peer that has a Fault. After a *FaultError, another start may
+// succeed, unless the error is also ErrServerHangs.
 func Start(o Options) (*Peer, error) {
 	o, err := o.withDefaults()
 	if err != nil {
@@ -72,7 +73,10 @@ func Start(o Options) (*Peer, error) {
 	}
 	if err = p.admit(); err == nil {
 		p.b, err = startBroker(&p.o)
-		if err != nil && !errors.Is(err, ErrServerHangs) && p.faultIfFull() {
+		if errors.Is(err, ErrServerHangs) {
+			return nil, err // the lock stays, because the server may still write
+		}
+		if err != nil && p.faultIfFull() {
 			return p, nil
 		}
 	}

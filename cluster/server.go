@@ -73,11 +73,10 @@ func startBroker(o *Options) (_ *broker, err error) {
 		options = append(options, nats.InProcessServer(b.srv), nats.UserInfo(clientUser, o.Secret))
 	}
 	if b.nc, err = nats.Connect(where, options...); err != nil {
-		b.stop() // the start has failed already
 		if errors.As(err, new(*url.Error)) {
 			err = errors.New("a URL of cluster.nats is malformed") // the error would show its password
 		}
-		return nil, fmt.Errorf("connecting to NATS: %w", err)
+		return nil, errors.Join(fmt.Errorf("connecting to NATS: %w", err), b.stop())
 	}
 	return b, nil
 }
@@ -115,12 +114,11 @@ func (b *broker) startServer(o *Options) (err error) {
 		return cmp.Or(b.shutDown(), context.Cause(b.life))
 	}
 	if fatal := log.fatal.Load(); fatal != nil {
-		b.srv.Shutdown()
-		return fmt.Errorf("the embedded NATS server in %s: %s", dir, *fatal)
+		return errors.Join(fmt.Errorf("the embedded NATS server in %s: %s", dir, *fatal), b.shutDown())
 	}
 	if !b.srv.ReadyForConnections(startLimit) {
-		b.srv.Shutdown()
-		return fmt.Errorf("the embedded NATS server does not listen on %s after %v; is the port taken?", o.Listen, startLimit)
+		err := fmt.Errorf("the embedded NATS server does not listen on %s after %v; is the port taken?", o.Listen, startLimit)
+		return errors.Join(err, b.shutDown())
 	}
 	return nil
 }
