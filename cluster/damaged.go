@@ -10,7 +10,7 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 )
 
-// NATS repairs the messages and the logs of its Raft groups from the other servers, but not their
+// NATS goes on after damage to its messages or to the logs of its Raft groups, but not to their
 // snapshots and lists of peers. A server that reports such damage is stopped, and the node starts
 // again as a new voter, like one that has lost its disk.
 
@@ -45,38 +45,24 @@ func damagedPeerList(dir string, seeds int) string {
 	return ""
 }
 
-// dropIndexesOfDamagedStores makes NATS verify each store that has a gap in a block's sequences.
-// With an index, NATS believes a sequence before its checksum. It marks the whole gap as deleted,
-// which hides later writes or exhausts memory. Without one it reads the store as after a crash, so a
-// sound gap costs only time.
+// dropIndexesOfDamagedStores makes NATS verify each store that has a damaged record. With an index,
+// NATS believes a sequence before its checksum. It marks the whole gap as deleted, which hides later
+// writes or exhausts memory. Without one it reads the store as after a crash.
 func dropIndexesOfDamagedStores(o *Options) error {
 	dir := filepath.Join(OrderDir(o.Dir), server.JetStreamStoreDir)
 	r := replica{files: os.DirFS(dir)}
 	for _, block := range r.blocks("*/*/*") {
-		if !r.hasGap(block) {
+		if !r.hasWrongHash(block) {
 			continue
 		}
-		o.log.Warnf("%s has a gap in its sequences, so NATS will verify its checksums; check the disk "+
-			"if NATS then reports damage", filepath.Join(dir, block))
+		o.log.Warnf("%s has a wrong checksum, so NATS will drop the damaged part; check this node's "+
+			"disk, unless its machine has just crashed", filepath.Join(dir, block))
 		index := filepath.Join(dir, filepath.Dir(block), "index.db")
 		if err := os.Remove(index); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
 	return nil
-}
-
-// hasGap reports whether a record of a block does not follow the one before it.
-func (r *replica) hasGap(block string) (found bool) {
-	var before uint64
-	r.eachRawRecord(block, func(sequence uint64, _ []byte) error {
-		if sequence &^= erasedBit; sequence&tombstoneBit == 0 {
-			found = found || before > 0 && sequence != before+1
-			before = sequence
-		}
-		return nil
-	}) // NATS reports a block that is unreadable
-	return found
 }
 
 // mayDropDamaged removes the note of damage. It reports whether there was one, and the other nodes

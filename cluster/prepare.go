@@ -96,7 +96,7 @@ func (n *Node) compare(ctx context.Context, at *position) (*misfit, error) {
 	case logDamage != nil:
 		return &misfit{why: fmt.Sprintf("it is damaged (%v)", logDamage)}, nil
 	case damaged:
-		return &misfit{why: "this node's copy of the replicated log is damaged"}, nil
+		return &misfit{why: "a part of the replicated log that it needs is damaged"}, nil
 	case at.unfinished:
 		return &misfit{why: "the last copy was not finished"}, nil
 	case at.last == 0 && (n.s.base > 0 || first > 1):

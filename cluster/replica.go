@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"cmp"
+	"crypto/sha256"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
@@ -11,8 +12,10 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/klauspost/compress/s2"
+	"github.com/minio/highwayhash"
 	"github.com/nats-io/nats-server/v2/server"
 )
 
@@ -97,37 +100,53 @@ func (r *replica) blocks(store string) []string {
 	return names
 }
 
-// The two highest bits of a record's sequence mark the records that have no message.
-const (
-	erasedBit    = 1 << 63
-	tombstoneBit = 1 << 62
-)
-
 // eachRecord visits the records of a block that have a message.
 func (r *replica) eachRecord(name string, visit visitor) error {
-	return r.eachRawRecord(name, func(sequence uint64, message []byte) error {
-		if len(message) == 0 || sequence&(erasedBit|tombstoneBit) != 0 {
-			return nil
-		}
-		return visit(sequence, message)
-	})
-}
-
-// eachRawRecord visits all records of a block, up to its end or a torn record.
-//
-//	length u32 | sequence u64 | time u64 | subject (u16 length) | message | hash u64
-func (r *replica) eachRawRecord(name string, visit visitor) error {
-	content, err := fs.ReadFile(r.files, name)
-	for block := fields(content); len(block) > 0 && err == nil; {
-		record := block.take(block.number(4) - 4)
+	const noMessage = 3 << 62 // these bits of a sequence mark erased records and tombstones
+	return r.eachRawRecord(name, func(record fields) error {
 		sequence := record.number(8)
 		record.take(8)
 		record.take(record.number(2))
-		if len(record) >= 8 {
-			err = visit(sequence, record[:len(record)-8])
+		if len(record) <= hashBytes || sequence&noMessage != 0 {
+			return nil
+		}
+		return visit(sequence, record[:len(record)-hashBytes])
+	})
+}
+
+const (
+	recordHeadBytes = 18 // from the sequence to the length of the subject
+	hashBytes       = 8
+)
+
+// eachRawRecord visits all records of a block without their length, up to its end or a torn record.
+//
+//	length u32 | sequence u64 | time u64 | subject (u16 length) | message | hash u64
+func (r *replica) eachRawRecord(name string, visit func(record fields) error) error {
+	content, err := fs.ReadFile(r.files, name)
+	for block := fields(content); len(block) > 0 && err == nil; {
+		if record := block.take(block.number(4) - 4); len(record) >= recordHeadBytes+hashBytes {
+			err = visit(record)
 		}
 	}
 	return err
+}
+
+// hasWrongHash reports whether a record of a block is damaged. The hash leaves out both lengths, and
+// its key comes from the name of the store and the number of the block.
+func (r *replica) hasWrongHash(block string) (found bool) {
+	store, number := path.Base(path.Dir(path.Dir(block))), strings.TrimSuffix(path.Base(block), ".blk")
+	key := sha256.Sum256([]byte(store + "-" + number))
+	hash, _ := highwayhash.New64(key[:]) // the key has the right length
+	r.eachRawRecord(block, func(record fields) error {
+		end := len(record) - hashBytes
+		hash.Reset()
+		hash.Write(record[:recordHeadBytes-2])
+		hash.Write(record[recordHeadBytes:end])
+		found = found || hash.Sum64() != binary.LittleEndian.Uint64(record[end:])
+		return nil
+	}) // NATS reports a block that is unreadable
+	return found
 }
 
 // eachProposed visits the stream's messages in one record of a Raft log.

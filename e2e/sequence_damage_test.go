@@ -43,16 +43,16 @@ func TestANodeStartsWithDamagedSequencesInItsReplica(t *testing.T) {
 	orders, b := storeOrders(t, c.Nodes[0]), c.Nodes[2]
 	must(t, c.AwaitEqual(patience))
 	must(t, b.Restart())
-	const warning = "has a gap in its sequences"
+	const warning = "has a wrong checksum"
 	if strings.Contains(b.Log(), warning) {
-		t.Error("a sound replica is said to have a gap")
+		t.Error("a sound replica is said to be damaged")
 	}
 	must(t, c.AwaitEqual(patience))
 	must(t, b.Stop())
 	raiseSequences(t, b)
 	must(t, b.Start())
 	if !strings.Contains(b.Log(), warning) {
-		t.Error("the log does not name the gap")
+		t.Error("the log does not name the damage")
 	}
 	expectConsumed(t, dialAMQP(t, b), "orders", orders)
 	must(t, c.AwaitEqual(patience))
