@@ -96,7 +96,7 @@ var outsideRules = []struct {
 	in  []string
 }{
 	{"net/http", []string{"gateway", "e2e", "outbox"}},
-	{"github.com/minio", []string{"gateway/internal/s3", "e2e"}},
+	{"github.com/minio/minio-go", []string{"gateway/internal/s3", "e2e"}},
 	{"github.com/nats-io", []string{"cluster", "e2e"}},
 }
 
