@@ -10,9 +10,9 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 )
 
-// NATS goes on after damage to its messages or to the logs of its Raft groups, but not to their
-// snapshots and lists of peers. A server that reports such damage is stopped, and the node starts
-// again as a new voter, like one that has lost its disk.
+// A server cannot vote safely with damage to the log, the snapshot or the list of peers of a Raft
+// group. Such a server is stopped, and the node starts again as a new voter, like one that has lost
+// its disk.
 
 // damagedFile in OrderDir tells the next start that the embedded server has reported damage.
 const damagedFile = "damaged"
@@ -45,18 +45,38 @@ func damagedPeerList(dir string, seeds int) string {
 	return ""
 }
 
-// dropIndexesOfDamagedStores makes NATS verify each store that has a damaged record. With an index,
-// NATS believes a sequence before its checksum. It marks the whole gap as deleted, which hides later
-// writes or exhausts memory. Without one it reads the store as after a crash.
-func dropIndexesOfDamagedStores(o *Options) error {
+// damagedRaftLog returns a block of a Raft log with damage that no torn write explains, or "". NATS
+// would cut the log there, and then vote as if it had never acknowledged the rest.
+func damagedRaftLog(dir string) string {
+	r := replica{files: os.DirFS(OrderDir(dir))}
+	groups, _ := fs.Glob(r.files, "*/*/_js_/*") // the pattern is well formed
+	for _, group := range groups {
+		blocks := r.blocks(group)
+		for i, block := range blocks {
+			if d := r.verify(block); d.wrongSequence || d.beforeLast || d.wrongHash && i < len(blocks)-1 {
+				return block
+			}
+		}
+	}
+	return ""
+}
+
+// checkStream warns of damage in the stream's store, and removes its index if a sequence is damaged.
+// With an index, NATS believes a sequence before its checksum. It marks the whole gap as deleted,
+// which hides later writes or exhausts memory. Without one it drops the rest of a damaged block, so
+// the index stays after any other damage.
+func checkStream(o *Options) error {
 	dir := filepath.Join(OrderDir(o.Dir), server.JetStreamStoreDir)
 	r := replica{files: os.DirFS(dir)}
-	for _, block := range r.blocks("*/*/*") {
-		if !r.hasWrongHash(block) {
+	for _, block := range r.blocks("*/streams/*") {
+		d := r.verify(block)
+		if d.wrongHash {
+			o.log.Warnf("%s has a wrong checksum; check this node's disk, unless its machine has just crashed",
+				filepath.Join(dir, block))
+		}
+		if !d.wrongSequence {
 			continue
 		}
-		o.log.Warnf("%s has a wrong checksum, so NATS will drop the damaged part; check this node's "+
-			"disk, unless its machine has just crashed", filepath.Join(dir, block))
 		index := filepath.Join(dir, filepath.Dir(block), "index.db")
 		if err := os.Remove(index); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err

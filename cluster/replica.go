@@ -100,14 +100,19 @@ func (r *replica) blocks(store string) []string {
 	return names
 }
 
+// The two highest bits of a record's sequence mark the records that have no message.
+const (
+	erasedBit    = 1 << 63
+	tombstoneBit = 1 << 62
+)
+
 // eachRecord visits the records of a block that have a message.
 func (r *replica) eachRecord(name string, visit visitor) error {
-	const noMessage = 3 << 62 // these bits of a sequence mark erased records and tombstones
 	return r.eachRawRecord(name, func(record fields) error {
 		sequence := record.number(8)
 		record.take(8)
 		record.take(record.number(2))
-		if len(record) <= hashBytes || sequence&noMessage != 0 {
+		if len(record) <= hashBytes || sequence&(erasedBit|tombstoneBit) != 0 {
 			return nil
 		}
 		return visit(sequence, record[:len(record)-hashBytes])
@@ -132,21 +137,35 @@ func (r *replica) eachRawRecord(name string, visit func(record fields) error) er
 	return err
 }
 
-// hasWrongHash reports whether a record of a block is damaged. The hash leaves out both lengths, and
-// its key comes from the name of the store and the number of the block.
-func (r *replica) hasWrongHash(block string) (found bool) {
+// blockDamage is what the records of a block show.
+type blockDamage struct {
+	wrongHash     bool // of any record
+	beforeLast    bool // a record with a wrong hash is followed by another one
+	wrongSequence bool // there is a wrong hash, and a gap in the sequences
+}
+
+// verify checks the hashes of a block's records. A hash leaves out both lengths, and its key comes
+// from the name of the store and the number of the block.
+func (r *replica) verify(block string) (d blockDamage) {
 	store, number := path.Base(path.Dir(path.Dir(block))), strings.TrimSuffix(path.Base(block), ".blk")
 	key := sha256.Sum256([]byte(store + "-" + number))
 	hash, _ := highwayhash.New64(key[:]) // the key has the right length
+	before, hasGap := uint64(0), false
 	r.eachRawRecord(block, func(record fields) error {
 		end := len(record) - hashBytes
 		hash.Reset()
 		hash.Write(record[:recordHeadBytes-2])
 		hash.Write(record[recordHeadBytes:end])
-		found = found || hash.Sum64() != binary.LittleEndian.Uint64(record[end:])
+		d.beforeLast = d.wrongHash
+		d.wrongHash = d.wrongHash || hash.Sum64() != binary.LittleEndian.Uint64(record[end:])
+		if sequence := record.number(8) &^ erasedBit; sequence&tombstoneBit == 0 {
+			hasGap = hasGap || before > 0 && sequence != before+1
+			before = sequence
+		}
 		return nil
 	}) // NATS reports a block that is unreadable
-	return found
+	d.wrongSequence = d.wrongHash && hasGap
+	return d
 }
 
 // eachProposed visits the stream's messages in one record of a Raft log.

@@ -91,7 +91,11 @@ func (b *broker) startServer(o *Options) (err error) {
 		b.failDamaged(o.Dir, file+" has an impossible number of peers")
 		return context.Cause(b.life)
 	}
-	if err := dropIndexesOfDamagedStores(o); err != nil {
+	if file := damagedRaftLog(o.Dir); file != "" {
+		b.failDamaged(o.Dir, file+" has a wrong checksum")
+		return context.Cause(b.life)
+	}
+	if err := checkStream(o); err != nil {
 		return err
 	}
 	opts, err := serverOptions(o, b.name)
