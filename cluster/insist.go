@@ -17,13 +17,16 @@ const (
 
 // insistence is a request that may be made several times.
 type insistence[T any] struct {
-	every, limit time.Duration
+	every, limit time.Duration // on quick disks
+	disks        *slowDisks
+	syncs        time.Duration // how many a request takes in a row
 	request      func(context.Context) (T, error)
 	discard      func(T) // gets the results that come too late; may be nil
 }
 
 // do repeats the request at an interval, and returns the first answer with its round trip. After the
-// limit it returns context.DeadlineExceeded.
+// limit it returns context.DeadlineExceeded. Slow disks lengthen both times, but only for as long as
+// they count as slow: a disk that hangs looks slow at first.
 func (in insistence[T]) do(ctx context.Context) (result T, took time.Duration, err error) {
 	type answer struct {
 		result T
@@ -32,9 +35,11 @@ func (in insistence[T]) do(ctx context.Context) (result T, took time.Duration, e
 	}
 	answers, over := make(chan answer), make(chan struct{})
 	defer close(over)
-	for waited := time.Duration(0); waited < in.limit; waited += in.every {
+	slow := in.disks.times(in.syncs)
+	for waited := time.Duration(0); waited < in.limit+3*slow; waited += in.every + slow {
+		open := max(answerLimit, in.limit+3*slow)
 		go func() {
-			ctx, cancel := context.WithTimeout(ctx, max(answerLimit, in.limit))
+			ctx, cancel := context.WithTimeout(ctx, open)
 			defer cancel()
 			began := time.Now()
 			result, err := in.request(ctx)
@@ -46,10 +51,13 @@ func (in insistence[T]) do(ctx context.Context) (result T, took time.Duration, e
 				}
 			}
 		}()
-		select {
-		case a := <-answers:
-			return a.result, a.took, a.err
-		case <-time.After(in.every):
+		for due := time.Now().Add(in.every); time.Until(due)+slow > 0; {
+			select {
+			case a := <-answers:
+				return a.result, a.took, a.err
+			case <-time.After(min(time.Until(due)+slow, beatEvery)):
+			}
+			slow = min(slow, in.disks.times(in.syncs))
 		}
 	}
 	return result, 0, context.DeadlineExceeded
@@ -57,8 +65,7 @@ func (in insistence[T]) do(ctx context.Context) (result T, took time.Duration, e
 
 // query makes a request that changes nothing.
 func query[T any](ctx context.Context, disks *slowDisks, request func(context.Context) (T, error)) (T, error) {
-	slow := disks.times(syncsPerQuery)
-	result, _, err := insistence[T]{every: apiTry + slow, limit: apiSlow + 3*slow, request: request}.do(ctx)
+	result, _, err := insistence[T]{apiTry, apiSlow, disks, syncsPerQuery, request, nil}.do(ctx)
 	return result, err
 }
 

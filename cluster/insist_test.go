@@ -68,6 +68,33 @@ func TestASlowJetStreamGivesOneConsumerAndKeepsNoOther(t *testing.T) {
 	}
 }
 
+func TestARequestIsRepeatedOnceASlowDiskTurnsOutToHang(t *testing.T) {
+	t.Parallel()
+	for waited, want := range map[time.Duration]time.Duration{
+		7 * time.Second: apiTry + 5*time.Second*syncsPerQuery, // it stays slow
+		8 * time.Second: 3 * time.Second,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			disks, began := &slowDisks{hangsAfter: 8 * time.Second}, time.Now()
+			disks.note("n3", 5*time.Second)
+			for at := 3 * time.Second; at < 30*time.Second; at += 3 * time.Second {
+				defer time.AfterFunc(at, func() { disks.note("n3", waited) }).Stop()
+			}
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			_, err := query(ctx, disks, func(ctx context.Context) (int, error) {
+				if time.Since(began) == 0 { // JetStream has no leader
+					<-ctx.Done()
+				}
+				return 0, ctx.Err()
+			})
+			if took := time.Since(began); err != nil || took < want || took > want+beatEvery {
+				t.Errorf("after a sync of %v: error %v after %v, want none after %v", waited, err, took, want)
+			}
+		})
+	}
+}
+
 func TestAQueryOutlastsAnElectionAndASlowAnswer(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

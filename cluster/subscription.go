@@ -104,8 +104,7 @@ func (r *order) subscribe(ctx context.Context, from uint64) (*subscription, erro
 // do with another server, because nothing is applied meanwhile.
 func (r *order) placeConsumer(ctx context.Context, from uint64) (jetstream.Consumer, error) {
 	every, limit := r.pace.waits()
-	slow := r.o.disks.times(syncsPerConsumer)
-	kept, err := r.consumer(ctx, from, every+slow, limit+3*slow)
+	kept, err := r.consumer(ctx, from, every, limit, syncsPerConsumer)
 	if err != nil {
 		if errors.Is(err, context.DeadlineExceeded) {
 			r.pace.timeouts++
@@ -115,7 +114,7 @@ func (r *order) placeConsumer(ctx context.Context, from uint64) (jetstream.Consu
 	every, _ = r.pace.waits()
 	end := time.Now().Add(pullSilence - r.o.disks.times(syncsPerConsumer))
 	for try := 1; try < pinTries && time.Now().Before(end) && !r.prefers(serverOf(kept)); try++ {
-		next, err := r.consumer(ctx, from, every, every)
+		next, err := r.consumer(ctx, from, every, every, 0)
 		if err != nil {
 			break
 		}
@@ -152,7 +151,7 @@ func (r *order) hasCurrentCopy() bool {
 }
 
 // consumer makes a consumer, and deletes those that its other requests may have made.
-func (r *order) consumer(ctx context.Context, from uint64, every, limit time.Duration) (jetstream.Consumer, error) {
+func (r *order) consumer(ctx context.Context, from uint64, every, limit, syncs time.Duration) (jetstream.Consumer, error) {
 	js := r.s.js
 	create := func(ctx context.Context) (jetstream.Consumer, error) {
 		name := randomText(10)
@@ -166,7 +165,7 @@ func (r *order) consumer(ctx context.Context, from uint64, every, limit time.Dur
 		return c, err
 	}
 	discard := func(c jetstream.Consumer) { r.removeConsumer(c.CachedInfo().Name) }
-	c, took, err := insistence[jetstream.Consumer]{every, limit, create, discard}.do(ctx)
+	c, took, err := insistence[jetstream.Consumer]{every, limit, r.o.disks, syncs, create, discard}.do(ctx)
 	if err == nil {
 		r.pace.note(took)
 	}
