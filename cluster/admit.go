@@ -41,7 +41,7 @@ func (p *Peer) admit() (err error) {
 	}
 	to, err := setOrderAside(o.Dir)
 	if to != "" {
-		o.log.Warnf("this node starts as a new voter; its outdated copy of the replicated log is in %s and can be deleted", to)
+		o.log.Warnf("this node starts as a new voter; its former copy of the replicated log is in %s and can be deleted", to)
 	}
 	return err
 }

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
-	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"testing"
@@ -61,7 +61,8 @@ func TestEachFlippedBitUnderARecordsHashIsFound(t *testing.T) {
 	must(t, err)
 	isDamaged := func(content []byte) bool {
 		r := replica{files: fstest.MapFS{loneBlock: {Data: content}}}
-		return r.verify(loneBlock).wrongHash
+		hasWrongHash, _ := r.checkStreamBlock(loneBlock)
+		return hasWrongHash
 	}
 	if isDamaged(block) || isDamaged(block[:len(block)-1]) {
 		t.Fatal("a tombstone, an erased record or a torn one is taken for damage")
@@ -130,40 +131,55 @@ func flipHash(t *testing.T, block string, n int) {
 	must(t, os.WriteFile(block, content, 0o600))
 }
 
+// soundRaftBlock returns a block of a running node's Raft log, and where its last record begins.
+func soundRaftBlock(t *testing.T) (name string, content []byte, last int) {
+	t.Helper()
+	c := newTrio(t)
+	c.start()
+	m := c.nodes[0]
+	c.await("a block with several records", func() bool {
+		m.put("key", nil)
+		r := replica{files: os.DirFS(OrderDir(m.dir))}
+		blocks := r.blocks("*/*/_js_/S-*")
+		if len(blocks) == 0 {
+			return false
+		}
+		name = blocks[len(blocks)-1]
+		content, _ = fs.ReadFile(r.files, name) // the server may have removed it
+		h, end, count := newRecordHash(name), 0, 0
+		for ; count < 5 && h.raftRecord(content[end:]) > 0; count++ {
+			last, end = end, end+h.raftRecord(content[end:])
+		}
+		content = content[:end]
+		return count == 5 && sequenceOf(content[last:]) > 0
+	})
+	return name, content, last
+}
+
 func TestOnlyTheLastRecordOfARaftLogMayBeTorn(t *testing.T) {
 	t.Parallel()
-	source := t.TempDir()
-	js, stop := startLoneServer(t, source)
-	writeAndReadTen(t, js)
-	stop()
-	sound, err := os.ReadFile(filepath.Join(OrderDir(source), loneBlock))
-	must(t, err)
-	for _, c := range []struct {
-		name         string
-		record       int
-		blockFollows bool
-		raised, want bool
-	}{
-		{name: "the last record", record: 9},
-		{name: "an earlier record", record: 8, want: true},
-		{name: "the end of an earlier block", record: 9, blockFollows: true, want: true},
-		{name: "the last sequence", record: 9, raised: true, want: true},
-	} {
-		dir, content := t.TempDir(), bytes.Clone(sound)
-		block := func(n int) string {
-			return filepath.Join(OrderDir(dir), fmt.Sprintf("jetstream/SYS/_js_/S/msgs/%d.blk", n))
+	name, sound, last := soundRaftBlock(t)
+	isDamaged := func(content []byte, isLast bool) bool {
+		r := replica{files: fstest.MapFS{name: {Data: content}}}
+		return r.isDamagedRaftBlock(name, isLast)
+	}
+	flipped := func(bit int) []byte {
+		content := bytes.Clone(sound)
+		content[bit/8] ^= 1 << (bit % 8)
+		return content
+	}
+	for bit := range 8 * len(sound) {
+		if !isDamaged(flipped(bit), bit/8 < last) {
+			t.Fatalf("bit %d may flip unnoticed; the last record is at byte %d", bit, last)
 		}
-		if c.raised {
-			content[len(content)/10*9+8] ^= 0x20
-		}
-		must(t, os.MkdirAll(filepath.Dir(block(1)), 0o700))
-		must(t, os.WriteFile(block(1), content, 0o600))
-		if c.blockFollows {
-			must(t, os.WriteFile(block(2), nil, 0o600))
-		}
-		flipHash(t, block(1), c.record)
-		if got := damagedRaftLog(dir); (got != "") != c.want {
-			t.Errorf("with a wrong hash in %s, the damaged block is %q", c.name, got)
+	}
+	if !isDamaged(flipped(8*(last+4)+37), true) {
+		t.Error("a raised sequence in the last record counts as torn")
+	}
+	for end := last; end <= len(sound); end++ {
+		zeroed := append(bytes.Clone(sound[:end]), make([]byte, len(sound)-end)...)
+		if isDamaged(sound[:end], true) || isDamaged(zeroed, true) {
+			t.Fatalf("a write that is torn at byte %d counts as damage", end)
 		}
 	}
 }
@@ -183,7 +199,7 @@ func TestANodeWithADamagedRaftLogVotesOnlyAsANewVoter(t *testing.T) {
 	if len(blocks) != 1 {
 		t.Fatalf("the blocks are %q", blocks)
 	}
-	// A clean stop leaves as little as one record, which would count as torn.
+	// A clean stop may leave only one record, which would count as torn.
 	content, err := os.ReadFile(blocks[0])
 	must(t, err)
 	must(t, os.WriteFile(blocks[0], bytes.Repeat(content, 2), 0o600))

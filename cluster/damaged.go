@@ -53,7 +53,7 @@ func damagedRaftLog(dir string) string {
 	for _, group := range groups {
 		blocks := r.blocks(group)
 		for i, block := range blocks {
-			if d := r.verify(block); d.wrongSequence || d.beforeLast || d.wrongHash && i < len(blocks)-1 {
+			if r.isDamagedRaftBlock(block, i == len(blocks)-1) {
 				return block
 			}
 		}
@@ -69,12 +69,12 @@ func checkStream(o *Options) error {
 	dir := filepath.Join(OrderDir(o.Dir), server.JetStreamStoreDir)
 	r := replica{files: os.DirFS(dir)}
 	for _, block := range r.blocks("*/streams/*") {
-		d := r.verify(block)
-		if d.wrongHash {
+		hasWrongHash, hasGap := r.checkStreamBlock(block)
+		if hasWrongHash {
 			o.log.Warnf("%s has a wrong checksum; check this node's disk, unless its machine has just crashed",
 				filepath.Join(dir, block))
 		}
-		if !d.wrongSequence {
+		if !hasWrongHash || !hasGap {
 			continue
 		}
 		index := filepath.Join(dir, filepath.Dir(block), "index.db")

@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"cmp"
-	"crypto/sha256"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
@@ -12,10 +11,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/klauspost/compress/s2"
-	"github.com/minio/highwayhash"
 	"github.com/nats-io/nats-server/v2/server"
 )
 
@@ -135,37 +132,6 @@ func (r *replica) eachRawRecord(name string, visit func(record fields) error) er
 		}
 	}
 	return err
-}
-
-// blockDamage is what the records of a block show.
-type blockDamage struct {
-	wrongHash     bool // of any record
-	beforeLast    bool // a record with a wrong hash is followed by another one
-	wrongSequence bool // there is a wrong hash, and a gap in the sequences
-}
-
-// verify checks the hashes of a block's records. A hash leaves out both lengths, and its key comes
-// from the name of the store and the number of the block.
-func (r *replica) verify(block string) (d blockDamage) {
-	store, number := path.Base(path.Dir(path.Dir(block))), strings.TrimSuffix(path.Base(block), ".blk")
-	key := sha256.Sum256([]byte(store + "-" + number))
-	hash, _ := highwayhash.New64(key[:]) // the key has the right length
-	before, hasGap := uint64(0), false
-	r.eachRawRecord(block, func(record fields) error {
-		end := len(record) - hashBytes
-		hash.Reset()
-		hash.Write(record[:recordHeadBytes-2])
-		hash.Write(record[recordHeadBytes:end])
-		d.beforeLast = d.wrongHash
-		d.wrongHash = d.wrongHash || hash.Sum64() != binary.LittleEndian.Uint64(record[end:])
-		if sequence := record.number(8) &^ erasedBit; sequence&tombstoneBit == 0 {
-			hasGap = hasGap || before > 0 && sequence != before+1
-			before = sequence
-		}
-		return nil
-	}) // NATS reports a block that is unreadable
-	d.wrongSequence = d.wrongHash && hasGap
-	return d
 }
 
 // eachProposed visits the stream's messages in one record of a Raft log.

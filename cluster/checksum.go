@@ -1,0 +1,99 @@
+package cluster
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"hash"
+	"io/fs"
+	"path"
+	"strings"
+
+	"github.com/minio/highwayhash"
+)
+
+// searchBytesMax bounds what is hashed in the search for a sound record behind an unsound one.
+// Messages can look like any number of long records.
+const searchBytesMax = 1 << 30
+
+// recordHash checks the records of one block of NATS.
+type recordHash struct {
+	hash   hash.Hash64
+	hashed int
+}
+
+// newRecordHash takes the key from the name of the block's store and the number of the block.
+func newRecordHash(block string) *recordHash {
+	store, number := path.Base(path.Dir(path.Dir(block))), strings.TrimSuffix(path.Base(block), ".blk")
+	key := sha256.Sum256([]byte(store + "-" + number))
+	h, _ := highwayhash.New64(key[:]) // the key has the right length
+	return &recordHash{hash: h}
+}
+
+// matches checks a record that comes without its length. The subject's length is not hashed either.
+func (h *recordHash) matches(record fields) bool {
+	end := len(record) - hashBytes
+	h.hashed += end
+	h.hash.Reset()
+	h.hash.Write(record[:recordHeadBytes-2])
+	h.hash.Write(record[recordHeadBytes:end])
+	return h.hash.Sum64() == binary.LittleEndian.Uint64(record[end:])
+}
+
+// raftRecord returns the length of the sound record of a Raft log with which rest begins, or 0.
+func (h *recordHash) raftRecord(rest fields) int {
+	record := rest.take(rest.number(4) - 4)
+	if len(record) < recordHeadBytes+hashBytes {
+		return 0
+	}
+	if hasSubject := binary.LittleEndian.Uint16(record[recordHeadBytes-2:]) > 0; hasSubject || !h.matches(record) {
+		return 0
+	}
+	return 4 + len(record)
+}
+
+// isDamagedRaftBlock reports whether a block has damage that no torn write explains. NATS syncs each
+// record of a Raft log, so only the last record of the last block can be torn.
+func (r *replica) isDamagedRaftBlock(block string, isLast bool) bool {
+	rest, _ := fs.ReadFile(r.files, block) // NATS reports a block that is unreadable
+	h, before := newRecordHash(block), uint64(0)
+	for length := h.raftRecord(rest); length > 0; length = h.raftRecord(rest) {
+		before, rest = max(before, sequenceOf(rest)), rest[length:]
+	}
+	if len(rest) == 0 {
+		return false
+	}
+	// A torn write may leave zeros, which can only lower a sequence.
+	if !isLast || before > 0 && sequenceOf(rest) > before+1 {
+		return true
+	}
+	for h.hashed = 0; len(rest) > 0 && h.hashed < searchBytesMax; rest = rest[1:] {
+		if h.raftRecord(rest) > 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// sequenceOf returns the sequence of the record with which rest begins, or 0 for a tombstone.
+func sequenceOf(rest fields) uint64 {
+	rest.take(4)
+	if sequence := rest.number(8); sequence&tombstoneBit == 0 {
+		return sequence &^ erasedBit
+	}
+	return 0
+}
+
+// checkStreamBlock reports whether a record of a block has a wrong hash, and whether one does not
+// follow the one before it.
+func (r *replica) checkStreamBlock(block string) (hasWrongHash, hasGap bool) {
+	h, before := newRecordHash(block), uint64(0)
+	r.eachRawRecord(block, func(record fields) error {
+		hasWrongHash = hasWrongHash || !h.matches(record)
+		if sequence := record.number(8) &^ erasedBit; sequence&tombstoneBit == 0 {
+			hasGap = hasGap || before > 0 && sequence != before+1
+			before = sequence
+		}
+		return nil
+	}) // NATS reports a block that is unreadable
+	return hasWrongHash, hasGap
+}
