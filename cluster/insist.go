@@ -36,7 +36,7 @@ func (in insistence[T]) do(ctx context.Context) (result T, took time.Duration, e
 	answers, over := make(chan answer), make(chan struct{})
 	defer close(over)
 	slow := in.disks.times(in.syncs)
-	for waited := time.Duration(0); waited < in.limit+3*slow; waited += in.every + slow {
+	for sent := time.Duration(0); sent*(in.every+slow) < in.limit+3*slow; sent++ {
 		open := max(answerLimit, in.limit+3*slow)
 		go func() {
 			ctx, cancel := context.WithTimeout(ctx, open)

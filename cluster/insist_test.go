@@ -95,6 +95,24 @@ func TestARequestIsRepeatedOnceASlowDiskTurnsOutToHang(t *testing.T) {
 	}
 }
 
+func TestAStretchedWaitDoesNotUseUpTheLimit(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		disks, elected := &slowDisks{hangsAfter: 8 * time.Second}, time.Now().Add(8*time.Second)
+		disks.note("n3", time.Second)
+		time.AfterFunc(7*time.Second, func() { disks.note("n3", 8*time.Second) })
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		_, err := query(ctx, disks, func(ctx context.Context) (int, error) {
+			if time.Now().Before(elected) {
+				<-ctx.Done()
+			}
+			return 0, ctx.Err()
+		})
+		must(t, err)
+	})
+}
+
 func TestAQueryOutlastsAnElectionAndASlowAnswer(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

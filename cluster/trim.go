@@ -90,9 +90,11 @@ func (n *Node) trim(info *jetstream.StreamInfo) {
 	if floor <= first || floor < first+trimMin && size < trimBytes && !hasBodies && !crowded {
 		return
 	}
-	ctx, cancel := context.WithTimeout(n.ctx, apiSlow+n.o.disks.times(syncsPerWrite))
-	defer cancel()
-	if err := n.s.s.Purge(ctx, jetstream.WithPurgeSequence(floor)); err != nil && n.ctx.Err() == nil {
+	purge := func(ctx context.Context) (any, error) {
+		return nil, n.s.s.Purge(ctx, jetstream.WithPurgeSequence(floor))
+	}
+	_, _, err := insistence[any]{apiSlow, apiSlow, n.o.disks, syncsPerWrite, purge, nil}.do(n.ctx)
+	if err != nil && n.ctx.Err() == nil {
 		n.o.log.Warnf("trimming the replicated log failed and is tried again: %v", err)
 	}
 }
