@@ -73,8 +73,12 @@ const (
 
 // startBacklog starts three nodes with small disks of their own.
 func startBacklog(t *testing.T, args ...string) *diskBacklog {
+	return startBacklogOn(t, backlogDisk, args...)
+}
+
+func startBacklogOn(t *testing.T, diskBytes int64, args ...string) *diskBacklog {
 	seed.NeedsDisks(t, harness.SmallDisks())
-	c := harness.StartCluster(t, harness.ClusterOptions{DiskBytes: backlogDisk, Args: append(args, "--set", "shutdown.timeout=1s")})
+	c := harness.StartCluster(t, harness.ClusterOptions{DiskBytes: diskBytes, Args: append(args, "--set", "shutdown.timeout=1s")})
 	must(t, awaitTolerance(1, c.Nodes...))
 	declare(t, openChannel(t, dialAMQP(t, c.Nodes[0])), "backlog", nil)
 	return &diskBacklog{Cluster: c, t: t, owed: map[string]bool{}}
@@ -272,11 +276,13 @@ func TestASingleNodeThatStartsOnAFullDiskServesConsumers(t *testing.T) {
 func TestANodeWithoutRoomReturnsWhenTheQueueIsDrained(t *testing.T) {
 	seed.Soak(t)
 	t.Parallel()
-	w := startBacklog(t, "--set", "cluster.gone_after=3s")
+	// The other disks must hold the queue beside their reserves and the files that an idle NATS keeps.
+	const natsKeeps = 16 << 20
+	w := startBacklogOn(t, backlogDisk+natsKeeps, "--set", "cluster.gone_after=3s")
 	small := w.Nodes[2]
 	w.publish(w.Nodes[0], 8)
 	must(t, small.Stop())
-	occupy(t, small, backlogDisk*45/100)
+	occupy(t, small, backlogDisk*45/100+natsKeeps)
 	w.fill(w.Nodes[:2]...)
 	for len(w.owed)*backlogBody < 32<<20 {
 		awaitMetric(t, "polylog_log_disk_full", 0, w.Nodes[0])
