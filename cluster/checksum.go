@@ -52,7 +52,8 @@ func (h *recordHash) raftRecord(rest fields) int {
 }
 
 // isDamagedRaftBlock reports whether a block has damage that no torn write explains. NATS syncs each
-// record of a Raft log, so only the last record of the last block can be torn.
+// entry of a Raft log, so only the last record of the last block can be torn. Tombstones share a
+// sync, and a tear among them counts as damage.
 func (r *replica) isDamagedRaftBlock(block string, isLast bool) bool {
 	rest, _ := fs.ReadFile(r.files, block) // NATS reports a block that is unreadable
 	h, before := newRecordHash(block), uint64(0)
