@@ -259,6 +259,17 @@ func heapBytes() int64 {
 	return int64(m.HeapAlloc)
 }
 
+// growWriteBuffers gives each write buffer of the store more room than a round of messages needs.
+// The buffers take turns, so timing would otherwise decide in which round the last one grows.
+func (s *stand) growWriteBuffers() {
+	value := make([]byte, 1<<20)
+	for range 20 {
+		var g publish.Gathering
+		g.AddRecord(s.queue, s.queue.Shards[0], s.now.Load(), nil, value, nil)
+		s.must(g.Commit(s.t.Context(), s.store, logstore.Txn{}))
+	}
+}
+
 func TestAMillionWaitingMessagesCostNoMemory(t *testing.T) {
 	const round = 10_000
 	rounds := 10
@@ -266,6 +277,7 @@ func TestAMillionWaitingMessagesCostNoMemory(t *testing.T) {
 		rounds = 100
 	}
 	s, r := newStandOn(t, logstore.Options{Dir: t.TempDir(), SegmentBytes: 4 << 20}), seed.Rand(t)
+	s.growWriteBuffers()
 	var heaps []int64
 	for range rounds {
 		s.publish(round, func() int64 { return 60_000 + r.Int64N(86_400_000) })
@@ -273,7 +285,7 @@ func TestAMillionWaitingMessagesCostNoMemory(t *testing.T) {
 		s.due, heaps = nil, append(heaps, heapBytes())
 	}
 	// The least of three leaves out the buffers of the store's background work.
-	grown := slices.Min(heaps[rounds-3:]) - slices.Max(heaps[:4])
+	grown := slices.Min(heaps[rounds-3:]) - slices.Min(heaps[:3])
 	t.Logf("the heap grew by %d bytes for %d messages", grown, rounds*round)
 	if waiting := s.Figures().Waiting; grown > 4*waiting || waiting != int64(rounds*round) {
 		t.Errorf("%d waiting messages take %d bytes", waiting, grown)
