@@ -40,6 +40,8 @@ type beat struct {
 	DiskWait time.Duration `json:"disk_wait,omitempty"`
 	// Leaves says that the node gives up its epoch, because its disk hangs.
 	Leaves bool `json:"leaves,omitempty"`
+	// Paused says that the node's replica applies nothing, because it still fetches older entries.
+	Paused bool `json:"paused,omitempty"`
 
 	// These fields serve while a link is cut (links.go).
 	Misses   []string    `json:"misses,omitempty"`   // the members that the node does not hear directly
@@ -298,7 +300,7 @@ func (n *Node) say() {
 
 func (n *Node) ownBeat(now time.Time) beat {
 	b := beat{Node: n.o.Node, Epoch: n.order.wanted(), Last: n.order.last.Load(), Need: n.need(), Pending: n.unapplied.Load(),
-		Disk: n.store.Room(), Damaged: n.store.Damage() != nil, Stranded: n.isStranded(now)}
+		Disk: n.store.Room(), Damaged: n.store.Damage() != nil, Stranded: n.isStranded(now), Paused: n.paused.Load()}
 	if n.bodies != nil {
 		b.BodiesUntil = n.bodies.store.until.Load()
 	}

@@ -33,6 +33,8 @@ type MemberStatus struct {
 	LogFormat    int    `json:"log_format"`      // the highest that it reads
 	// Disk is as of the member's last heartbeat. A member of an older release does not report it.
 	Disk logstore.Room `json:"disk,omitzero"`
+
+	paused bool // beat.Paused
 }
 
 // OrderStatus is the stream's.
@@ -63,21 +65,17 @@ func (n *Node) Status(ctx context.Context) Status {
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	info, err := n.s.info(ctx)
+	st.Members = n.memberStatuses()
 	if err != nil {
 		st.Order.Error = err.Error()
 	} else {
 		st.Order = OrderStatus{First: info.State.FirstSeq, Last: info.State.LastSeq, Bytes: info.State.Bytes, Limit: info.Config.MaxBytes, Copies: info.Config.Replicas}
 		if c := info.Cluster; c != nil {
-			st.Order.Leader = c.Leader
-			for _, r := range c.Replicas {
-				if !r.Current || r.Offline {
-					st.Order.Behind = append(st.Order.Behind, r.Name)
-				}
-			}
+			st.Order.Leader, st.Order.Behind = c.Leader, copyQuorum(info, st.Members).missing
 		}
 	}
 	st.Order.BodyBytes = n.bodyBytes()
-	st.Members, st.Warnings = n.memberStatuses(), append(n.Warnings(), n.o.disks.warnings(n.Members())...)
+	st.Warnings = append(n.Warnings(), n.o.disks.warnings(n.Members())...)
 	st.Tolerates = toleranceOf(&st, info, n.p.b.voters(), n.p.b.srv != nil)
 	if cuts := len(n.view.cutLinks(time.Now())); cuts > 0 { // the nodes that remain may be a link's ends
 		st.Tolerates.Failures = max(0, st.Tolerates.Failures-cuts)
@@ -97,7 +95,7 @@ func (n *Node) memberStatuses() (all []MemberStatus) {
 	for _, m := range n.view.members {
 		s := MemberStatus{Member: m.withoutFormat(), LogFormat: m.format(), SilentMillis: n.view.directSilence(m.Name, now).Milliseconds(), Last: n.view.beats[m.Name].Last}
 		s.Lag, s.ClockMillis = last-s.Last+n.view.beats[m.Name].Pending, n.p.clock.offset(m.Name).Milliseconds()
-		s.Disk = n.view.beats[m.Name].Disk
+		s.Disk, s.paused = n.view.beats[m.Name].Disk, n.view.beats[m.Name].Paused
 		all = append(all, s)
 	}
 	return all

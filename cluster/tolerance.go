@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go/jetstream"
 )
 
@@ -42,17 +43,14 @@ func (q quorum) String() string {
 // of JetStream's meta group; embedded is false if NATS is operated elsewhere.
 func toleranceOf(st *Status, stream *jetstream.StreamInfo, voters map[voterID]string, embedded bool) Tolerance {
 	nodes := majorityOf(len(st.Members), "nodes are live")
-	heard := map[voterID]bool{}
 	for _, m := range st.Members {
-		isHeard := m.SilentMillis < quietAfter.Milliseconds()
-		heard[voterOf(m.Server)] = isHeard
-		if !m.Live || !isHeard {
+		if !m.Live || !m.isHeard() {
 			nodes.missing = append(nodes.missing, m.Name)
 		}
 	}
 	quorums := []quorum{nodes}
 	if embedded {
-		quorums = append(quorums, voterQuorum(voters, heard))
+		quorums = append(quorums, voterQuorum(voters, st.Members))
 	} else {
 		quorums[0].needed = 1
 	}
@@ -60,7 +58,7 @@ func toleranceOf(st *Status, stream *jetstream.StreamInfo, voters map[voterID]st
 	if stream == nil || stream.Cluster != nil && stream.Cluster.Leader == "" {
 		t = Tolerance{Reasons: []string{"the replicated log has no leader, or does not answer"}}
 	} else {
-		quorums = append(quorums, copyQuorum(stream))
+		quorums = append(quorums, copyQuorum(stream, st.Members))
 	}
 	if st.Unavailable != "" {
 		t = Tolerance{Reasons: append(t.Reasons, "this node takes no writes")}
@@ -72,27 +70,62 @@ func toleranceOf(st *Status, stream *jetstream.StreamInfo, voters map[voterID]st
 	return t
 }
 
-func voterQuorum(voters map[voterID]string, heard map[voterID]bool) quorum {
+func (m *MemberStatus) isHeard() bool { return m.SilentMillis < quietAfter.Milliseconds() }
+
+func voterQuorum(voters map[voterID]string, members []MemberStatus) quorum {
 	q := majorityOf(len(voters), "voting servers are heard")
 	for id, name := range voters {
-		if !heard[id] {
+		i := slices.IndexFunc(members, func(m MemberStatus) bool { return voterOf(m.Server) == id })
+		if i < 0 {
 			q.missing = append(q.missing, cmp.Or(name, string(id)))
+		} else if !members[i].isHeard() {
+			q.missing = append(q.missing, members[i].Server)
 		}
 	}
 	return q
 }
 
-func copyQuorum(stream *jetstream.StreamInfo) quorum {
+func copyQuorum(stream *jetstream.StreamInfo, members []MemberStatus) quorum {
 	var followers []*jetstream.PeerInfo
 	if stream.Cluster != nil {
 		followers = stream.Cluster.Replicas
 	}
 	q := majorityOf(1+len(followers), "copies of the replicated log are up to date")
 	for _, f := range followers {
-		keepsUp := f.Current || f.Active > 0 && f.Lag <= lagMax
+		name, keepsUp := f.Name, f.Current || f.Active > 0 && f.Lag <= lagMax
+		if i := slices.IndexFunc(members, func(m MemberStatus) bool { return isServer(f, m.Server) }); i >= 0 {
+			name, keepsUp = members[i].Server, keepsUp && !members[i].paused
+		}
 		if f.Offline || f.Active >= quietAfter || !keepsUp {
-			q.missing = append(q.missing, f.Name)
+			q.missing = append(q.missing, name)
 		}
 	}
 	return q
+}
+
+// isServer reports whether a follower is the server of this name. For a server that NATS has not met
+// since its start, it gives a sentence with the id in place of the name.
+func isServer(f *jetstream.PeerInfo, name string) bool {
+	return name != "" && (f.Name == name || strings.Contains(f.Name, string(voterOf(name))))
+}
+
+// watchReplica keeps beat.Paused up to date. A replica that fetches older entries acknowledges new
+// ones meanwhile, so its leader may take it for current. But it cannot lead, and damage in the
+// leader's copy prolongs that until the stream is trimmed.
+func (n *Node) watchReplica() {
+	if n.p.b.srv != nil {
+		n.every(beatEvery, func() { n.paused.Store(isReplicaPaused(n.p.b.srv)) })
+	}
+}
+
+func isReplicaPaused(srv *server.Server) bool {
+	const account = server.DEFAULT_GLOBAL_ACCOUNT
+	if accounts := srv.Raftz(&server.RaftzOptions{AccountFilter: account}); accounts != nil {
+		for _, group := range (*accounts)[account] {
+			if group.Paused {
+				return true
+			}
+		}
+	}
+	return false
 }

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -31,6 +32,9 @@ func TestToleranceIsThatOfTheWeakestMajority(t *testing.T) {
 		"a copy is far behind":  {func(s *scene) { s.copy3.Current, s.copy3.Lag = false, 5000 }, 0, behind},
 		"a copy was never seen": {func(s *scene) { s.copy3.Current, s.copy3.Active = false, 0 }, 0, behind},
 		"a copy is silent":      {func(s *scene) { s.copy3.Active = 5 * time.Second }, 0, behind},
+		"a copy is paused":      {func(s *scene) { s.Members[2].paused = true }, 0, behind},
+		"a copy has no name":    {func(s *scene) { s.copy3.Name, s.copy3.Offline = "id "+string(voterOf("n3-s")), true }, 0, behind},
+		"a voter has no name":   {func(s *scene) { s.voters[voterOf("n2-s")], s.Members[1].SilentMillis = "", 3000 }, 0, "heard, 2 needed; missing: n2-s"},
 		"one copy":              {func(s *scene) { s.stream.Cluster = nil }, 0, "1 of 1 copies"},
 		"an election":           {func(s *scene) { s.stream.Cluster.Leader = "" }, 0, "no leader"},
 		"no answer":             {func(s *scene) { s.stream = nil }, 0, "does not answer"},
@@ -49,4 +53,31 @@ func TestToleranceIsThatOfTheWeakestMajority(t *testing.T) {
 			t.Errorf("%s: got %+v, want %d because of %q", name, got, c.failures, c.reason)
 		}
 	}
+}
+
+// NATS pauses a replica in this way while it fetches the entries before a snapshot.
+func TestAPausedReplicaIsBehindOnAllNodes(t *testing.T) {
+	t.Parallel()
+	c := newTrio(t)
+	c.start()
+	awaitAll := func(failures int, behind ...string) {
+		for _, m := range c.nodes {
+			c.await(m.name+" has behind: "+strings.Join(behind, ""), func() bool {
+				st := m.n.Status(t.Context())
+				return st.Tolerates.Failures == failures && slices.Equal(st.Order.Behind, behind)
+			})
+		}
+	}
+	awaitAll(1)
+	for _, m := range c.nodes {
+		for _, group := range raftGroups(m.p.b.srv) {
+			if strings.HasPrefix(group.Group(), "S-") && group.PauseApply() == nil { // a leader refuses
+				awaitAll(0, m.p.b.name)
+				group.ResumeApply()
+				awaitAll(1)
+				return
+			}
+		}
+	}
+	t.Error("no replica could be paused")
 }
