@@ -146,12 +146,13 @@ const (
 
 func asideName(prefix string) string { return prefix + time.Now().UTC().Format("20060102T150405.000Z") }
 
-// setOrderAside moves the embedded server's name and store, and further entries of OrderDir, to a new
-// folder, so that the next start is that of a new voter. It returns the folder, or "" if there was
-// nothing to move. The name goes first: a server that has its name and not its store could vote twice.
+// setOrderAside moves the embedded server's name, store and note of damage, and further entries of
+// OrderDir, to a new folder, so that the next start is that of a new voter. It returns the folder, or
+// "" if there was nothing to move. The name goes first: a server that has its name and not its store
+// could vote twice.
 func setOrderAside(dir string, further ...string) (to string, err error) {
 	folder := filepath.Join(dir, asideName(asideOrder))
-	for _, name := range append([]string{nameFile, server.JetStreamStoreDir}, further...) {
+	for _, name := range append([]string{nameFile, server.JetStreamStoreDir, damagedFile}, further...) {
 		from := filepath.Join(OrderDir(dir), name)
 		if _, err := os.Stat(from); errors.Is(err, fs.ErrNotExist) {
 			continue

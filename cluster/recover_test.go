@@ -70,8 +70,13 @@ func TestRecoveryTakesInWhatOnlyTheOrderHas(t *testing.T) {
 		if best, err := Furthest([]*Survivor{bare, s}); best != s || s.Node != "n1" || s.Beyond < 2 || s.Stranded != 0 {
 			t.Errorf("%s: %+v, %v", blocks, s, err)
 		}
+		note := filepath.Join(OrderDir(s.Dir), damagedFile)
+		must(t, os.WriteFile(note, nil, 0o600))
 		_, err := s.Recover(t.Context())
 		must(t, errors.Join(err, s.Close()))
+		if _, err := os.Stat(note); err == nil {
+			t.Errorf("%s: the next start would report the damage of the old replica", blocks)
+		}
 		n, _ := mustJoin(t, outsideServer(t), "n2", s.Dir)
 		if got, _ := n.store.Get("large"); !bytes.Equal(got, large) || !has(n.store, "small") {
 			t.Errorf("%s: confirmed writes are missing", blocks)
