@@ -97,6 +97,9 @@ func createStream(ctx context.Context, js jetstream.JetStream, o *Options, base 
 // chunk again for ever, and nothing behind it.
 func (b *broker) checkPayload(context.Context) error {
 	if !b.nc.IsConnected() {
+		if b.srv != nil {
+			return errors.New("the embedded NATS server does not answer")
+		}
 		return errors.New("no server of cluster.nats answers")
 	}
 	if limit := b.nc.MaxPayload(); limit < payloadMax {
