@@ -56,7 +56,7 @@ func TestToleranceIsThatOfTheWeakestMajority(t *testing.T) {
 }
 
 // NATS pauses a replica in this way while it fetches the entries before a snapshot.
-func TestAPausedReplicaIsBehindOnAllNodes(t *testing.T) {
+func TestAPausedReplicaIsBehindAndHasAShortOrderTrimmed(t *testing.T) {
 	t.Parallel()
 	c := newTrio(t)
 	c.start()
@@ -69,10 +69,17 @@ func TestAPausedReplicaIsBehindOnAllNodes(t *testing.T) {
 		}
 	}
 	awaitAll(1)
+	c.nodes[0].put("before", nil)
+	c.equal()
+	last := c.nodes[0].n.order.last.Load()
+	c.nodes[0].put("after", nil)
 	for _, m := range c.nodes {
 		for _, group := range raftGroups(m.p.b.srv) {
 			if strings.HasPrefix(group.Group(), "S-") && group.PauseApply() == nil { // a leader refuses
 				awaitAll(0, m.p.b.name)
+				c.await("the entries that could hold it up are gone", func() bool {
+					return m.n.Status(t.Context()).Order.First >= last
+				})
 				group.ResumeApply()
 				awaitAll(1)
 				return

@@ -87,7 +87,8 @@ func (n *Node) trim(info *jetstream.StreamInfo) {
 	}
 	first, floor := info.State.FirstSeq, n.firstNeeded(info.State.LastSeq, crowded)
 	hasBodies := bodies > 0 || n.view.bodiesUntil() >= first
-	if floor <= first || floor < first+trimMin && size < trimBytes && !hasBodies && !crowded {
+	isUrgent := hasBodies || crowded || n.view.hasPausedReplica() // it may wait at a damaged entry
+	if floor <= first || floor < first+trimMin && size < trimBytes && !isUrgent {
 		return
 	}
 	purge := func(ctx context.Context) (any, error) {
@@ -126,6 +127,13 @@ func (v *clusterView) bodiesUntil() (until uint64) {
 		until = max(until, v.beats[m.Name].BodiesUntil)
 	}
 	return until
+}
+
+// hasPausedReplica reports whether a member's last heartbeat has beat.Paused.
+func (v *clusterView) hasPausedReplica() bool {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return slices.ContainsFunc(v.members, func(m Member) bool { return v.beats[m.Name].Paused })
 }
 
 // firstNeeded returns the lowest sequence that a member may read again, or 0 if that is not known.
