@@ -76,7 +76,7 @@ func (n *Node) checkReplica(ctx context.Context) error {
 
 // refounder returns the node whose log begins a new order, or "". That needs every member to say that
 // its log cannot follow the order, so that no other part of the cluster can go on. It also needs a
-// majority to be out of step, which no failure causes, only a restore.
+// majority to be out of step, which takes a restore, or a damaged replica that the others follow.
 func refounder(at *position, all map[string][]greeting) string {
 	for name := range at.roster.members {
 		if len(all[name]) == 0 {
