@@ -386,6 +386,15 @@ func (w *workload) member(r *rand.Rand) {
 func (w *workload) commit(c *kgo.Client) {
 	ctx, cancel := context.WithTimeout(w.read, 3*time.Second)
 	defer cancel()
+	// franz-go holds a commit back during a rebalance, and then sends it with the new generation.
+	// Its old offsets would rewind the partitions that another member has read meanwhile.
+	_, generation := c.GroupMetadata()
+	ctx = kgo.PreCommitFnContext(ctx, func(req *kmsg.OffsetCommitRequest) error {
+		if req.Generation != generation {
+			return errors.New("the offsets are of an earlier generation")
+		}
+		return nil
+	})
 	c.CommitOffsetsSync(ctx, c.UncommittedOffsets(), func(_ *kgo.Client, req *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitResponse, err error) {
 		if err != nil {
 			return
