@@ -70,9 +70,10 @@ type chaosWorld struct {
 	ledger *chaosLedger
 	faulty faulty
 	// faulty.mu guards these while faults are played.
-	flips   *rand.Rand
-	flipped bool
-	decayed map[string]int // flips, by kind of file
+	flips       *rand.Rand
+	flipped     bool
+	damagedRaft *harness.Broker // see mayDamageRaftLog
+	decayed     map[string]int  // flips, by kind of file
 }
 
 func chaosRun(t *testing.T, r *rand.Rand, s script) {

@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -163,6 +164,9 @@ func flipAnywhere(w *chaosWorld, b *harness.Broker) error {
 		return nil // the node is waiting for a copy
 	}
 	name := names[r.IntN(len(names))]
+	if strings.Contains(name, "/_js_/") && !w.mayDamageRaftLog(b) {
+		return nil
+	}
 	content, err := os.ReadFile(name)
 	if used := len(bytes.TrimRight(content, "\x00")); used > 0 {
 		at := r.IntN(used)
@@ -173,6 +177,15 @@ func flipAnywhere(w *chaosWorld, b *harness.Broker) error {
 		return nil // cleaning was faster
 	}
 	return err
+}
+
+// mayDamageRaftLog admits only the first node that asks. A running node does not notice such damage,
+// and a cluster that starts with two damaged Raft logs waits for its operator by design.
+func (w *chaosWorld) mayDamageRaftLog(b *harness.Broker) bool {
+	w.faulty.mu.Lock()
+	defer w.faulty.mu.Unlock()
+	w.damagedRaft = cmp.Or(w.damagedRaft, b)
+	return w.damagedRaft == b
 }
 
 // awaitScrubs waits until each node has verified its whole log since the last flip, and healed it.
