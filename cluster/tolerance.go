@@ -3,8 +3,10 @@ package cluster
 import (
 	"cmp"
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go/jetstream"
@@ -118,14 +120,17 @@ func (n *Node) watchReplica() {
 	}
 }
 
+// isReplicaPaused reads a field of NATS, and a test holds it to the version in go.mod. Raftz has it
+// too, but waits for the disk with the group's lock held, which delays a leader's heartbeats.
 func isReplicaPaused(srv *server.Server) bool {
-	const account = server.DEFAULT_GLOBAL_ACCOUNT
-	if accounts := srv.Raftz(&server.RaftzOptions{AccountFilter: account}); accounts != nil {
-		for _, group := range (*accounts)[account] {
-			if group.Paused {
-				return true
-			}
+	return slices.ContainsFunc(raftGroups(srv), func(group server.RaftNode) bool {
+		mu, hasLock := group.(interface{ RLocker() sync.Locker })
+		paused := reflect.ValueOf(group).Elem().FieldByName("paused")
+		if !hasLock || paused.Kind() != reflect.Bool || group.Group() == metaGroup {
+			return false
 		}
-	}
-	return false
+		mu.RLocker().Lock()
+		defer mu.RLocker().Unlock()
+		return paused.Bool()
+	})
 }

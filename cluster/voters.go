@@ -10,6 +10,9 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
+// metaGroup is the name of the Raft group that keeps the list of streams and servers.
+const metaGroup = "_meta_"
+
 // voterID is the id under which the Raft groups of NATS know a server. They store no names: after
 // a restart, NATS knows the names of only those servers that it has met since.
 type voterID string
@@ -28,7 +31,6 @@ func voterOf(serverName string) voterID {
 // voters returns the meta group as the embedded server knows it, with the servers' names where it
 // knows them. The result is empty if there is no embedded server or its JetStream is off.
 func (b *broker) voters() map[voterID]string {
-	const metaGroup = "_meta_"
 	all := map[voterID]string{}
 	if b.srv == nil {
 		return all
