@@ -147,6 +147,7 @@ func (s *Store) keepCheckpoint(st *state, logged int64, always bool) (id checkpo
 	s.keepFloors(st)
 	s.stats.checkpoints.Add(1)
 	s.stats.checkpointBytes.Store(size)
+	s.cleaner.wake() // it may have left segments that only the removed checkpoint needed
 	return id, nil
 }
 

@@ -2,6 +2,7 @@ package logstore
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"strings"
@@ -60,6 +61,30 @@ func TestDiskSpaceComesBackWhenEverythingIsDeleted(t *testing.T) {
 	if st := s.Stats(); st.RemovedSegments == 0 || st.ReclaimedBytes < 800<<10 {
 		t.Errorf("stats say %d segments removed, %d bytes reclaimed", st.RemovedSegments, st.ReclaimedBytes)
 	}
+}
+
+// A snapshot, for example, takes a checkpoint for which the cleaner has not asked.
+func TestACheckpointThatFreesASegmentWakesTheCleaner(t *testing.T) {
+	t.Parallel()
+	s := openMem(t, vfs.NewMem(), func(o *Options) { o.checkpointsByHand = true })
+	defer mustClose(t, s)
+	sh := newShard(t, s, "q")
+	fill(t, s, sh, 10, 1)
+	mustCommit(t, s, TrimBefore(sh, 10))
+	s.sealActive()
+	await(t, func() bool {
+		s.mu.RLock()
+		defer s.mu.RUnlock()
+		return len(s.segs.sealed) == 1
+	})
+	awaitCleaning(t, s)
+	if removed := s.Stats().RemovedSegments; removed != 0 {
+		t.Fatalf("%d segments are removed without a checkpoint", removed)
+	}
+	if err := errors.Join(s.Checkpoint(), s.Checkpoint()); err != nil {
+		t.Fatal(err)
+	}
+	await(t, func() bool { return s.Stats().RemovedSegments == 1 })
 }
 
 func TestWhatIsMostlyDeadIsCopiedAndStaysReadable(t *testing.T) {
