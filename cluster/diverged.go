@@ -28,10 +28,14 @@ func (n *Node) rescueFollowers() {
 		return
 	}
 	var before server.RaftzGroup
+	var beforeAt time.Time
 	n.every(divergedAfter, func() {
+		if !mayRescue(n.o.disks, n.o.Node, time.Since(beforeAt)) {
+			return
+		}
 		now := b.ledGroup()
 		stuck := hasStuckFollower(&before, &now)
-		before = now
+		before, beforeAt = now, time.Now()
 		for end := time.Now().Add(divergedAfter); stuck && n.ctx.Err() == nil && time.Now().Before(end); {
 			if b.srv.JetStreamSnapshotStream(server.DEFAULT_GLOBAL_ACCOUNT, n.o.streamName()) == nil {
 				return
@@ -39,6 +43,13 @@ func (n *Node) rescueFollowers() {
 			time.Sleep(snapshotRetry)
 		}
 	})
+}
+
+// mayRescue reports whether a node may judge the followers by their progress during the given time.
+// A slow follower must not pass for a stuck one, because a snapshot holds up writes and Raft's
+// heartbeats for several syncs. On a very slow disk, that would cost the leader its lead.
+func mayRescue(disks *slowDisks, node string, observed time.Duration) bool {
+	return observed >= disks.times(syncsPerWrite) && disks.of(node) < unelectableSync
 }
 
 // ledGroup returns the stream's Raft group if the embedded server leads it, or else the zero value.

@@ -54,3 +54,24 @@ func TestAFormerLeaderDropsItsUncommittedEntriesAtOnce(t *testing.T) {
 		return order.Leader != "" && len(order.Behind) == 0
 	})
 }
+
+func TestSlowDisksPutOffTheSnapshotForAStuckFollower(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		name, slowNode string
+		sync, observed time.Duration
+		want           bool
+	}{
+		{"quick disks", "", 0, divergedAfter, true},
+		{"a slow follower after one sync", "follower", 2 * time.Second, 2 * time.Second, false},
+		{"a slow follower after many syncs", "follower", 2 * time.Second, time.Minute, true},
+		{"a slow leader", "leader", 300 * time.Millisecond, time.Minute, true},
+		{"a leader that would lose its lead", "leader", 2 * time.Second, time.Hour, false},
+	} {
+		disks := &slowDisks{hangsAfter: time.Minute}
+		disks.note(c.slowNode, c.sync)
+		if got := mayRescue(disks, "leader", c.observed); got != c.want {
+			t.Errorf("%s: the leader may take a snapshot: %v", c.name, got)
+		}
+	}
+}
