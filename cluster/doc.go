@@ -27,5 +27,5 @@
 // damaged.go with damage, and clock.go with time.
 // body.go has the formats of bodies; ship.go sends them, and bodies.go and bodystore.go keep them.
 // links.go deals with cut links, and window.go and marks.go with full ones. slowdisks.go stretches
-// the waits for JetStream.
+// the waits for JetStream. raftgroups.go reads what NATS does not export.
 package cluster

@@ -3,14 +3,7 @@ package cluster
 import (
 	"context"
 	"fmt"
-	"maps"
-	"reflect"
-	"slices"
-	"sync"
 	"time"
-	"unsafe"
-
-	"github.com/nats-io/nats-server/v2/server"
 )
 
 // Heartbeats need no disk, neither ours nor Raft's. So a node whose disk hangs would keep its
@@ -104,27 +97,6 @@ func (b *broker) resign() {
 			group.SetObserver(true)
 		}()
 	}
-}
-
-// raftGroups returns a server's Raft groups. NATS has no accessor for them, and all its ways to step
-// down first wait for locks that a hung write may hold. A test holds this to the version in go.mod.
-func raftGroups(srv *server.Server) []server.RaftNode {
-	mu, groups := fieldOf[sync.RWMutex](srv, "rnMu"), fieldOf[map[string]server.RaftNode](srv, "raftNodes")
-	if mu == nil || groups == nil {
-		return nil
-	}
-	mu.RLock()
-	defer mu.RUnlock()
-	return slices.Collect(maps.Values(*groups))
-}
-
-// fieldOf returns a server's field, or nil if it has none of that name and type.
-func fieldOf[T any](srv *server.Server, name string) *T {
-	f := reflect.ValueOf(srv).Elem().FieldByName(name)
-	if !f.IsValid() || f.Type() != reflect.TypeFor[T]() {
-		return nil
-	}
-	return (*T)(unsafe.Pointer(f.UnsafeAddr()))
 }
 
 // awaitDisk returns when the disk answers again, or ctx ends.

@@ -3,12 +3,9 @@ package cluster
 import (
 	"cmp"
 	"fmt"
-	"reflect"
 	"slices"
 	"strings"
-	"sync"
 
-	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go/jetstream"
 )
 
@@ -118,19 +115,4 @@ func (n *Node) watchReplica() {
 	if n.p.b.srv != nil {
 		n.every(beatEvery, func() { n.paused.Store(isReplicaPaused(n.p.b.srv)) })
 	}
-}
-
-// isReplicaPaused reads a field of NATS, and a test holds it to the version in go.mod. Raftz has it
-// too, but waits for the disk with the group's lock held, which delays a leader's heartbeats.
-func isReplicaPaused(srv *server.Server) bool {
-	return slices.ContainsFunc(raftGroups(srv), func(group server.RaftNode) bool {
-		mu, hasLock := group.(interface{ RLocker() sync.Locker })
-		paused := reflect.ValueOf(group).Elem().FieldByName("paused")
-		if !hasLock || paused.Kind() != reflect.Bool || group.Group() == metaGroup {
-			return false
-		}
-		mu.RLocker().Lock()
-		defer mu.RLocker().Unlock()
-		return paused.Bool()
-	})
 }

@@ -1,0 +1,49 @@
+package cluster
+
+import (
+	"maps"
+	"reflect"
+	"slices"
+	"sync"
+	"unsafe"
+
+	"github.com/nats-io/nats-server/v2/server"
+)
+
+// This file reads unexported fields of NATS. Tests hold them to the version in go.mod.
+
+// raftGroups returns a server's Raft groups. NATS has no accessor for them, and all its ways to step
+// down first wait for locks that a hung write may hold.
+func raftGroups(srv *server.Server) []server.RaftNode {
+	mu, groups := fieldOf[sync.RWMutex](srv, "rnMu"), fieldOf[map[string]server.RaftNode](srv, "raftNodes")
+	if mu == nil || groups == nil {
+		return nil
+	}
+	mu.RLock()
+	defer mu.RUnlock()
+	return slices.Collect(maps.Values(*groups))
+}
+
+// isReplicaPaused reports whether the stream's replica applies no entries. Raftz tells that too,
+// but waits for the disk with the group's lock held, which delays a leader's heartbeats.
+func isReplicaPaused(srv *server.Server) bool {
+	return slices.ContainsFunc(raftGroups(srv), func(group server.RaftNode) bool {
+		mu, paused := fieldOf[sync.RWMutex](group, "RWMutex"), fieldOf[bool](group, "paused")
+		if mu == nil || paused == nil || group.Group() == metaGroup {
+			return false
+		}
+		mu.RLock()
+		defer mu.RUnlock()
+		return *paused
+	})
+}
+
+// fieldOf returns a field of the struct to which owner points, or nil if that has none of this name
+// and type.
+func fieldOf[T any](owner any, name string) *T {
+	f := reflect.ValueOf(owner).Elem().FieldByName(name)
+	if !f.IsValid() || f.Type() != reflect.TypeFor[T]() {
+		return nil
+	}
+	return (*T)(unsafe.Pointer(f.UnsafeAddr()))
+}
