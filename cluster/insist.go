@@ -65,7 +65,9 @@ func (in insistence[T]) do(ctx context.Context) (result T, took time.Duration, e
 
 // query makes a request that changes nothing.
 func query[T any](ctx context.Context, disks *slowDisks, request func(context.Context) (T, error)) (T, error) {
-	result, _, err := insistence[T]{apiTry, apiSlow, disks, syncsPerQuery, request, nil}.do(ctx)
+	result, _, err := insistence[T]{
+		every: apiTry, limit: apiSlow, disks: disks, syncs: syncsPerQuery, request: request,
+	}.do(ctx)
 	return result, err
 }
 

@@ -165,7 +165,9 @@ func (r *order) consumer(ctx context.Context, from uint64, every, limit, syncs t
 		return c, err
 	}
 	discard := func(c jetstream.Consumer) { r.removeConsumer(c.CachedInfo().Name) }
-	c, took, err := insistence[jetstream.Consumer]{every, limit, r.o.disks, syncs, create, discard}.do(ctx)
+	c, took, err := insistence[jetstream.Consumer]{
+		every: every, limit: limit, disks: r.o.disks, syncs: syncs, request: create, discard: discard,
+	}.do(ctx)
 	if err == nil {
 		r.pace.note(took)
 	}

@@ -94,7 +94,9 @@ func (n *Node) trim(info *jetstream.StreamInfo) {
 	purge := func(ctx context.Context) (any, error) {
 		return nil, n.s.s.Purge(ctx, jetstream.WithPurgeSequence(floor))
 	}
-	_, _, err := insistence[any]{apiSlow, apiSlow, n.o.disks, syncsPerWrite, purge, nil}.do(n.ctx)
+	_, _, err := insistence[any]{
+		every: apiSlow, limit: apiSlow, disks: n.o.disks, syncs: syncsPerWrite, request: purge,
+	}.do(n.ctx)
 	if err != nil && n.ctx.Err() == nil {
 		n.o.log.Warnf("trimming the replicated log failed and is tried again: %v", err)
 	}
