@@ -134,6 +134,7 @@ func (c *cleaner) round() error {
 		}
 		if len(dead) > 0 {
 			if err := c.removeDead(dead); err != nil {
+				c.wake() // these segments are off the list, and others may be due
 				return err
 			}
 		}
@@ -180,6 +181,7 @@ func (c *cleaner) clean(run []*sealedSegment, inReserve bool) error {
 		for _, g := range run {
 			c.skip[g.name] = true // until the next start; the failure was reported
 		}
+		c.wake() // the failure ends the round, and other segments may be due
 	}
 	return err
 }

@@ -143,7 +143,7 @@ func TestTheLentReserveDoesNotEndTheDiskAlarm(t *testing.T) {
 		}
 		return nil
 	})
-	m.s.sealActive()
+	sealAndWait(t, m.s) // a later seal would give room back
 	awaitCleaning(t, m.s)
 	m.fillDisk()
 	await(t, func() bool {

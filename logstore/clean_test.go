@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"strings"
+	"sync/atomic"
+	"syscall"
 	"testing"
 
 	"github.com/polylog-broker/polylog/logstore/record"
@@ -71,12 +73,7 @@ func TestACheckpointThatFreesASegmentWakesTheCleaner(t *testing.T) {
 	sh := newShard(t, s, "q")
 	fill(t, s, sh, 10, 1)
 	mustCommit(t, s, TrimBefore(sh, 10))
-	s.sealActive()
-	await(t, func() bool {
-		s.mu.RLock()
-		defer s.mu.RUnlock()
-		return len(s.segs.sealed) == 1
-	})
+	sealAndWait(t, s)
 	awaitCleaning(t, s)
 	if removed := s.Stats().RemovedSegments; removed != 0 {
 		t.Fatalf("%d segments are removed without a checkpoint", removed)
@@ -85,6 +82,44 @@ func TestACheckpointThatFreesASegmentWakesTheCleaner(t *testing.T) {
 		t.Fatal(err)
 	}
 	await(t, func() bool { return s.Stats().RemovedSegments == 1 })
+}
+
+func TestCleaningGoesOnByItselfAfterAFailure(t *testing.T) {
+	t.Parallel()
+	for name, fails := range map[string]func(vfs.Op) bool{
+		"copy": func(op vfs.Op) bool {
+			return op.Kind == vfs.OpCreate && strings.HasSuffix(op.Name, segmentSuffix+tmpSuffix)
+		},
+		"removal": func(op vfs.Op) bool {
+			return (op.Kind == vfs.OpRemove || op.Kind == vfs.OpRename) && isSegment(op)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			var armed atomic.Bool
+			s := openMem(t, vfs.NewFault(vfs.NewMem(), func(op vfs.Op) error {
+				if fails(op) && armed.Swap(false) {
+					return syscall.EMFILE
+				}
+				return nil
+			}), func(o *Options) { o.CleanRate, o.checkpointsByHand = -1, true })
+			defer mustClose(t, s)
+			sh := newShard(t, s, "q")
+			fill(t, s, sh, 600, 1)
+			sealAndWait(t, s)
+			if err := errors.Join(s.Checkpoint(), s.Checkpoint()); err != nil {
+				t.Fatal(err)
+			}
+			awaitCleaning(t, s)
+			dead := []Range{{0, 150}}
+			for from := int64(152); from < 600; from += 4 {
+				dead = append(dead, Range{from, from + 3})
+			}
+			armed.Store(true)
+			mustCommit(t, s, Delete(sh, dead...))
+			await(t, func() bool { return !armed.Load() && s.Stats().RewrittenSegments > 0 })
+		})
+	}
 }
 
 func TestWhatIsMostlyDeadIsCopiedAndStaysReadable(t *testing.T) {

@@ -272,6 +272,17 @@ func awaitCleaning(t testing.TB, s *Store) bool {
 	return s.Failure() == nil
 }
 
+// sealAndWait returns when no segment is open any more.
+func sealAndWait(t testing.TB, s *Store) {
+	t.Helper()
+	s.sealActive()
+	await(t, func() bool {
+		s.mu.RLock()
+		defer s.mu.RUnlock()
+		return s.segs.active == nil && s.segs.sealing == nil
+	})
+}
+
 // await waits until a condition holds, and fails the test when it does not within a generous time.
 func await(t testing.TB, ok func() bool) bool {
 	t.Helper()
