@@ -12,7 +12,7 @@ import (
 // snapshot instead, which replaces its whole log at once.
 
 const (
-	// divergedAfter is how long a follower that answers may make no progress.
+	// divergedAfter is how long a follower that answers may make no progress on quick disks.
 	divergedAfter = 2 * time.Second
 	// snapshotRetry is short because NATS takes no snapshot while it sends entries to a follower,
 	// and pauses only briefly between two attempts at that.
@@ -27,15 +27,9 @@ func (n *Node) rescueFollowers() {
 	if b.srv == nil {
 		return
 	}
-	var before server.RaftzGroup
-	var beforeAt time.Time
+	watch := followerWatch{node: n.o.Node, disks: n.o.disks, group: b.ledGroup}
 	n.every(divergedAfter, func() {
-		if !mayRescue(n.o.disks, n.o.Node, time.Since(beforeAt)) {
-			return
-		}
-		now := b.ledGroup()
-		stuck := hasStuckFollower(&before, &now)
-		before, beforeAt = now, time.Now()
+		stuck := watch.needsSnapshot(time.Now())
 		for end := time.Now().Add(divergedAfter); stuck && n.ctx.Err() == nil && time.Now().Before(end); {
 			if b.srv.JetStreamSnapshotStream(server.DEFAULT_GLOBAL_ACCOUNT, n.o.streamName()) == nil {
 				return
@@ -45,11 +39,26 @@ func (n *Node) rescueFollowers() {
 	})
 }
 
-// mayRescue reports whether a node may judge the followers by their progress during the given time.
-// A slow follower must not pass for a stuck one, because a snapshot holds up writes and Raft's
-// heartbeats for several syncs. On a very slow disk, that would cost the leader its lead.
-func mayRescue(disks *slowDisks, node string, observed time.Duration) bool {
-	return observed >= disks.times(syncsPerWrite) && disks.of(node) < unelectableSync
+// followerWatch compares samples of the Raft group that a node leads.
+type followerWatch struct {
+	node  string
+	disks *slowDisks
+	group func() server.RaftzGroup
+
+	last   server.RaftzGroup
+	lastAt time.Time
+}
+
+// needsSnapshot reports whether a follower is stuck and the leader can afford to free it. A
+// snapshot holds up writes and Raft's heartbeats for several syncs. So a slow follower must not
+// pass for a stuck one, and a leader with a very slow disk would lose its lead.
+func (w *followerWatch) needsSnapshot(now time.Time) bool {
+	if now.Sub(w.lastAt) < w.disks.times(syncsPerWrite) || w.disks.of(w.node) >= unelectableSync {
+		return false
+	}
+	before := w.last
+	w.last, w.lastAt = w.group(), now
+	return hasStuckFollower(&before, &w.last)
 }
 
 // ledGroup returns the stream's Raft group if the embedded server leads it, or else the zero value.

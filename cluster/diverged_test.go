@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats-server/v2/server"
+
 	"github.com/polylog-broker/polylog/logstore"
 )
 
@@ -55,23 +57,33 @@ func TestAFormerLeaderDropsItsUncommittedEntriesAtOnce(t *testing.T) {
 	})
 }
 
-func TestSlowDisksPutOffTheSnapshotForAStuckFollower(t *testing.T) {
+func TestOnlyAStuckFollowerCostsASnapshot(t *testing.T) {
 	t.Parallel()
+	const slow, never = 2 * time.Second, time.Hour
 	for _, c := range []struct {
 		name, slowNode string
-		sync, observed time.Duration
+		sync, perEntry time.Duration
 		want           bool
 	}{
-		{"quick disks", "", 0, divergedAfter, true},
-		{"a slow follower after one sync", "follower", 2 * time.Second, 2 * time.Second, false},
-		{"a slow follower after many syncs", "follower", 2 * time.Second, time.Minute, true},
-		{"a slow leader", "leader", 300 * time.Millisecond, time.Minute, true},
-		{"a leader that would lose its lead", "leader", 2 * time.Second, time.Hour, false},
+		{"a stuck follower", "", 0, never, true},
+		{"a slow follower", "follower", slow, 3 * slow, false},
+		{"a follower that is slow and stuck", "follower", slow, never, true},
+		{"a stuck follower of a slow leader", "leader", slow / 8, never, true},
+		{"a leader that would lose its lead", "leader", slow, never, false},
 	} {
-		disks := &slowDisks{hangsAfter: time.Minute}
-		disks.note(c.slowNode, c.sync)
-		if got := mayRescue(disks, "leader", c.observed); got != c.want {
-			t.Errorf("%s: the leader may take a snapshot: %v", c.name, got)
+		var gone time.Duration
+		w := followerWatch{node: "leader", disks: &slowDisks{hangsAfter: never}}
+		w.group = func() server.RaftzGroup {
+			peer := server.RaftzGroupPeer{LastSeen: "1s", LastReplicatedIndex: uint64(gone / c.perEntry)}
+			return server.RaftzGroup{Committed: 1000, Peers: map[string]server.RaftzGroupPeer{"id": peer}}
+		}
+		got := false
+		for began := time.Now(); gone < time.Minute && !got; gone += divergedAfter {
+			w.disks.note(c.slowNode, c.sync)
+			got = w.needsSnapshot(began.Add(gone))
+		}
+		if got != c.want {
+			t.Errorf("%s: snapshot %v after %v", c.name, got, gone)
 		}
 	}
 }

@@ -12,8 +12,8 @@ import (
 
 // This file reads unexported fields of NATS. Tests hold them to the version in go.mod.
 
-// raftGroups returns a server's Raft groups. NATS has no accessor for them, and all its ways to step
-// down first wait for locks that a hung write may hold.
+// raftGroups returns a server's Raft groups. NATS has no accessor for them, and all its ways to
+// step down first wait for locks that a hung write may hold.
 func raftGroups(srv *server.Server) []server.RaftNode {
 	mu, groups := fieldOf[sync.RWMutex](srv, "rnMu"), fieldOf[map[string]server.RaftNode](srv, "raftNodes")
 	if mu == nil || groups == nil {
