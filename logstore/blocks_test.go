@@ -5,6 +5,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
@@ -66,16 +67,20 @@ func TestBorrowedMemoryStaysUntilItIsReleased(t *testing.T) {
 	}
 }
 
+// In a bubble no time passes during the reads, so the cleaner's periodic work is not counted.
 func TestBorrowingReadsAllocateNothing(t *testing.T) {
-	s, a, _ := interleaved(t)
-	buf := Buffer{Borrow: true}
-	allocs := testing.AllocsPerRun(100, func() {
-		if chunk, err := s.Read(a, 0, 1<<20, &buf); err != nil || len(chunk.Batches) != 50 {
-			t.Fatalf("read %d batches: %v", len(chunk.Batches), err)
+	synctest.Test(t, func(t *testing.T) {
+		s, a, _ := interleaved(t)
+		synctest.Wait()
+		buf := Buffer{Borrow: true}
+		allocs := testing.AllocsPerRun(100, func() {
+			if chunk, err := s.Read(a, 0, 1<<20, &buf); err != nil || len(chunk.Batches) != 50 {
+				t.Fatalf("read %d batches: %v", len(chunk.Batches), err)
+			}
+			buf.Release()
+		})
+		if allocs > 0 && !raceEnabled { // the race detector makes pools lose blocks
+			t.Errorf("a read allocates %v times", allocs)
 		}
-		buf.Release()
 	})
-	if allocs > 0 && !raceEnabled { // the race detector makes pools lose blocks
-		t.Errorf("a read allocates %v times", allocs)
-	}
 }
