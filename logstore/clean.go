@@ -9,8 +9,14 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// cleanInterval is how often the cleaner looks at what was deleted meanwhile.
-const cleanInterval = 100 * time.Millisecond
+const (
+	// cleanInterval is how often the cleaner looks at what was deleted meanwhile.
+	cleanInterval = 100 * time.Millisecond
+	// failurePause is how long an otherwise idle cleaner waits after a failure, which may pass.
+	failurePause = time.Second
+	// skipFor is how long after the last failed copy the segments of all failed ones are left out.
+	skipFor = time.Minute
+)
 
 // cleaner is the goroutine that keeps the books of live offsets, and gives disk space back: it removes segments with nothing live, and copies the live batches
 // of those that are mostly dead, or small, into a file that takes their place.
@@ -23,11 +29,13 @@ type cleaner struct {
 	buf       Buffer
 	scattered int64 // offsets freed since the last count, and not taken off the books
 	skip      map[string]bool
+	skipUntil time.Time
+	orphan    string // a complete copy that is not in the log, and may be on the disk; or empty
 	survey    survey
 	reserve   cleaningReserve
 
 	nextResort  time.Time // before which lastResort does nothing
-	recheckAt   time.Time // when to see whether a segment that was left alone still drains; or zero
+	recheckAt   time.Time // when to return to segments that were left for now; or zero
 	noFitWarned time.Time
 
 	// copying is held while a copy takes disk space. Its holder must not wait for the ordering
@@ -101,7 +109,7 @@ func (c *cleaner) run() {
 // hasWork reports whether anything was deleted or released since the last round, or whether
 // something that was put off can go on.
 func (c *cleaner) hasWork() bool {
-	if c.survey.isPending && c.maySurvey() || c.isRescanDue() || c.isLastResortDue() {
+	if c.survey.isPending && c.maySurvey() || c.isRescanDue() || c.isLastResortDue() || c.isSkipOver() {
 		return true
 	}
 	if !c.recheckAt.IsZero() && time.Now().After(c.recheckAt) {
@@ -117,6 +125,9 @@ func (c *cleaner) round() error {
 	for {
 		c.healAll(time.Now()) // readers wait for that, and a round may take long
 		c.recheckAt = time.Time{}
+		if c.isSkipOver() {
+			clear(c.skip)
+		}
 		seq, err := c.account()
 		if err != nil {
 			c.rescanAfter(measureRetry) // the deletions that it took are not on the books
@@ -134,7 +145,7 @@ func (c *cleaner) round() error {
 		}
 		if len(dead) > 0 {
 			if err := c.removeDead(dead); err != nil {
-				c.wake() // these segments are off the list, and others may be due
+				c.recheckAt = time.Now().Add(failurePause)
 				return err
 			}
 		}
@@ -152,7 +163,7 @@ func (c *cleaner) round() error {
 }
 
 // clean rewrites a run of segments. If that finds no room, it rewrites the segment that needs the
-// least, in the reserve. A failure that will come again has the segments left out.
+// least, in the reserve. Any other failure has the segments left out for a while.
 func (c *cleaner) clean(run []*sealedSegment, inReserve bool) error {
 	st, err := c.s.durableState()
 	if err != nil {
@@ -179,9 +190,9 @@ func (c *cleaner) clean(run []*sealedSegment, inReserve bool) error {
 		return nil // choose leaves the file out until it is healed
 	default:
 		for _, g := range run {
-			c.skip[g.name] = true // until the next start; the failure was reported
+			c.skip[g.name] = true
 		}
-		c.wake() // the failure ends the round, and other segments may be due
+		c.recheckAt, c.skipUntil = time.Now().Add(failurePause), time.Now().Add(skipFor)
 	}
 	return err
 }
@@ -193,6 +204,8 @@ const leastGain = 4 << 10
 func (g *sealedSegment) isMostlyDead(live int64) bool {
 	return live*2 <= g.size && g.size-live > leastGain
 }
+
+func (c *cleaner) isSkipOver() bool { return len(c.skip) > 0 && time.Now().After(c.skipUntil) }
 
 // leavesOut reports whether the segment cannot be rewritten now.
 func (c *cleaner) leavesOut(g *sealedSegment) bool { return c.skip[g.name] || c.s.damaged.has(g.name) }

@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/logstore/vfs"
@@ -95,30 +97,50 @@ func TestCleaningGoesOnByItselfAfterAFailure(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			var armed atomic.Bool
-			s := openMem(t, vfs.NewFault(vfs.NewMem(), func(op vfs.Op) error {
-				if fails(op) && armed.Swap(false) {
-					return syscall.EMFILE
-				}
-				return nil
-			}), func(o *Options) { o.CleanRate, o.checkpointsByHand = -1, true })
-			defer mustClose(t, s)
-			sh := newShard(t, s, "q")
-			fill(t, s, sh, 600, 1)
-			sealAndWait(t, s)
-			if err := errors.Join(s.Checkpoint(), s.Checkpoint()); err != nil {
-				t.Fatal(err)
-			}
-			awaitCleaning(t, s)
-			dead := []Range{{0, 150}}
-			for from := int64(152); from < 600; from += 4 {
-				dead = append(dead, Range{from, from + 3})
-			}
-			armed.Store(true)
-			mustCommit(t, s, Delete(sh, dead...))
-			await(t, func() bool { return !armed.Load() && s.Stats().RewrittenSegments > 0 })
+			synctest.Test(t, func(t *testing.T) { cleanAfterFailures(t, fails) })
 		})
+	}
+}
+
+// cleanAfterFailures has operations fail for a moment after one deletion. It runs in a bubble.
+func cleanAfterFailures(t *testing.T, fails func(vfs.Op) bool) {
+	const records = 1000
+	var armed atomic.Bool
+	var failures atomic.Int64
+	s := openMem(t, vfs.NewFault(vfs.NewMem(), func(op vfs.Op) error {
+		if armed.Load() && fails(op) {
+			failures.Add(1)
+			return syscall.EMFILE
+		}
+		return nil
+	}), func(o *Options) { o.CleanRate, o.checkpointsByHand = -1, true })
+	defer mustClose(t, s)
+	sh := newShard(t, s, "q")
+	fill(t, s, sh, records, 1)
+	sealAndWait(t, s)
+	if err := errors.Join(s.Checkpoint(), s.Checkpoint()); err != nil {
+		t.Fatal(err)
+	}
+	awaitCleaning(t, s)
+	dead := []Range{{0, 150}}
+	for from := int64(152); from < records; from += 4 {
+		dead = append(dead, Range{from, from + 3})
+	}
+	armed.Store(true)
+	mustCommit(t, s, Delete(sh, dead...))
+	time.Sleep(failurePause / 2)
+	armed.Store(false)
+	time.Sleep(2 * failurePause)
+	if n, copied := failures.Load(), s.Stats().RewrittenSegments; n != 1 || copied == 0 {
+		t.Errorf("%d segments were copied after %d failures", copied, n)
+	}
+	time.Sleep(skipFor)
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	for _, g := range s.segs.sealed {
+		if g.isMostlyDead(g.liveBytes()) {
+			t.Errorf("%s is still not copied", g.name)
+		}
 	}
 }
 

@@ -27,6 +27,9 @@ func (s *Store) durableState() (*state, error) {
 // file, which takes their place. When it is healing, it takes damaged batches from another store
 // and ignores Options.CleanRate.
 func (c *cleaner) rewrite(st *state, old []*sealedSegment, healing bool) error {
+	if err := c.removeOrphan(); err != nil {
+		return err
+	}
 	s := c.s
 	first, last := old[0], old[len(old)-1]
 	h := segment.Header{ID: first.header.ID, CoversTo: last.header.CoversTo, PrevSeq: first.header.PrevSeq, Salt: s.opts.salt()}
@@ -52,11 +55,14 @@ func (c *cleaner) rewrite(st *state, old []*sealedSegment, healing bool) error {
 		}
 		h.Live, h.Shares = k.live, k.shares
 		_, err := f.WriteAt(h.AppendTo(nil), 0)
+		c.orphan = name
 		return err
 	})
 	if err != nil {
+		c.removeOrphan() // the next rewrite repeats it if it fails
 		return err
 	}
+	c.orphan = ""
 	new := &sealedSegment{header: h, name: name, size: k.pos, index: k.index}
 	s.mu.Lock()
 	if k.index.Batches == 0 {
@@ -77,6 +83,22 @@ func (c *cleaner) rewrite(st *state, old []*sealedSegment, healing bool) error {
 	s.stats.copiedBytes.Add(k.copied)
 	s.stats.reclaimedBytes.Add(gain)
 	return s.retire(old)
+}
+
+// removeOrphan durably removes a copy that may have got its name before it failed. No other copy
+// may be made until then: if the two overlapped, a start could take the later one for replaced.
+func (c *cleaner) removeOrphan() error {
+	if c.orphan == "" {
+		return nil
+	}
+	err := c.s.removeIfThere(c.orphan)
+	if err == nil {
+		err = c.s.fs.SyncDir(c.s.dir)
+	}
+	if err == nil {
+		c.orphan = ""
+	}
+	return err
 }
 
 // keeper writes the batches that are kept into a new segment file.

@@ -1,0 +1,82 @@
+package logstore
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore/vfs"
+)
+
+func TestACopyThatFailsAfterItsRenameReplacesNoLaterOne(t *testing.T) {
+	t.Parallel()
+	for name, failures := range map[string]int64{"the sync": 1, "the sync and the removal": 2} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) { copyOverAnOrphan(t, failures) })
+		})
+	}
+}
+
+// copyOverAnOrphan has a copy of the first three segments fail, and then one of the second to the
+// fourth succeed, which has a lower generation. It runs in a bubble.
+func copyOverAnOrphan(t *testing.T, failures int64) {
+	var armed atomic.Bool
+	var due atomic.Int64
+	disk := vfs.NewMem()
+	s := openMem(t, vfs.NewFault(disk, func(op vfs.Op) error {
+		switch {
+		case op.Kind == vfs.OpRename && strings.HasSuffix(op.Name, segmentSuffix+tmpSuffix):
+			if armed.Swap(false) {
+				due.Store(failures)
+			}
+		case op.Kind == vfs.OpSyncDir, op.Kind == vfs.OpRemove && isSegment(op):
+			if due.Add(-1) >= 0 {
+				return syscall.EMFILE
+			}
+		}
+		return nil
+	}), func(o *Options) { o.CleanRate, o.checkpointsByHand = -1, true })
+	sh := newShard(t, s, "q")
+	fill(t, s, sh, 400, 1)
+	sealAndWait(t, s)
+	if err := errors.Join(s.Checkpoint(), s.Checkpoint()); err != nil {
+		t.Fatal(err)
+	}
+	awaitCleaning(t, s)
+	starts := []int64{0} // of the segments, as offsets
+	s.mu.RLock()
+	for i, g := range s.segs.sealed {
+		starts = append(starts, starts[i]+int64(g.live))
+	}
+	s.mu.RUnlock()
+	mostOf := func(i int) Range { return Range{starts[i] + 5, starts[i+1]} }
+	drop := func(ranges ...Range) {
+		mustCommit(t, s, Delete(sh, ranges...))
+		time.Sleep(3 * failurePause)
+	}
+	drop(Range{25, starts[1]})
+	drop(mostOf(0)) // the first segment is now two generations ahead
+	armed.Store(true)
+	drop(mostOf(1), mostOf(2))
+	drop(Range{0, 5}, mostOf(3))
+	time.Sleep(2 * skipFor)
+	if armed.Load() {
+		t.Error("no copy has failed")
+	}
+
+	want := values(t, s, sh, starts[1], 1<<20)
+	mustClose(t, s)
+	if report := mustCheck(t, disk); !report.OK() {
+		t.Errorf("the check found %v", report.Problems)
+	}
+	s = openMem(t, disk)
+	defer mustClose(t, s)
+	if got := values(t, s, sh, starts[1], 1<<20); !slices.Equal(got, want) {
+		t.Errorf("%d of %d records are left after a restart", len(got), len(want))
+	}
+}
