@@ -128,6 +128,9 @@ func (c *cleaner) round() error {
 		if c.isSkipOver() {
 			clear(c.skip)
 		}
+		if c.removeOrphan() != nil { // it may take the room without which no rewrite begins
+			c.recheckAt = time.Now().Add(failurePause)
+		}
 		seq, err := c.account()
 		if err != nil {
 			c.rescanAfter(measureRetry) // the deletions that it took are not on the books

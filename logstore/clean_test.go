@@ -92,6 +92,9 @@ func TestCleaningGoesOnByItselfAfterAFailure(t *testing.T) {
 		"copy": func(op vfs.Op) bool {
 			return op.Kind == vfs.OpCreate && strings.HasSuffix(op.Name, segmentSuffix+tmpSuffix)
 		},
+		"rename": func(op vfs.Op) bool {
+			return op.Kind == vfs.OpRename && strings.HasSuffix(op.Name, segmentSuffix+tmpSuffix)
+		},
 		"removal": func(op vfs.Op) bool {
 			return (op.Kind == vfs.OpRemove || op.Kind == vfs.OpRename) && isSegment(op)
 		},

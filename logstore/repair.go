@@ -200,14 +200,14 @@ func moveLocs(locs []segment.Loc, piece Range, by int64) {
 // replaceFile writes a file under a temporary name, forces it to the disk and gives it its name, durably.
 func (s *Store) replaceFile(name string, write func(f vfs.File) error) error {
 	path := filepath.Join(s.dir, name)
-	err := s.writeFile(path+tmpSuffix, write)
-	if err == nil {
-		err = s.fs.Rename(path+tmpSuffix, path)
+	if err := s.writeFile(path+tmpSuffix, write); err != nil {
+		return err
 	}
-	if err == nil {
-		err = s.fs.SyncDir(s.dir)
+	if err := s.fs.Rename(path+tmpSuffix, path); err != nil {
+		s.fs.Remove(path + tmpSuffix) // the next attempt needs the name; a start removes it too
+		return err
 	}
-	return err
+	return s.fs.SyncDir(s.dir)
 }
 
 // dropUncovered makes state and segments agree: offsets that are live and that no segment holds are deleted, and reported as lost.

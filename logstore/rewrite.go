@@ -59,7 +59,7 @@ func (c *cleaner) rewrite(st *state, old []*sealedSegment, healing bool) error {
 		return err
 	})
 	if err != nil {
-		c.removeOrphan() // the next rewrite repeats it if it fails
+		c.removeOrphan() // the next round repeats it if it fails
 		return err
 	}
 	c.orphan = ""

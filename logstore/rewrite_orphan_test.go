@@ -62,7 +62,11 @@ func copyOverAnOrphan(t *testing.T, failures int64) {
 	drop(Range{25, starts[1]})
 	drop(mostOf(0)) // the first segment is now two generations ahead
 	armed.Store(true)
+	before, _ := disk.List(s.dir)
 	drop(mostOf(1), mostOf(2))
+	if after, _ := disk.List(s.dir); !slices.Equal(before, after) {
+		t.Errorf("the failed copy has turned the files %v into %v", before, after)
+	}
 	drop(Range{0, 5}, mostOf(3))
 	time.Sleep(2 * skipFor)
 	if armed.Load() {
