@@ -114,6 +114,7 @@ func (c *liarsConsumer) run(ctx context.Context) error {
 
 func (c *liarsConsumer) ready(context.Context) error { return nil }
 func (c *liarsConsumer) finish(context.Context) error {
+	time.Sleep(time.Microsecond) // in a bubble the consumers meanwhile take the last duplicates
 	close(c.ended)
 	return nil
 }
