@@ -136,6 +136,14 @@ func TestANewEpochBeginsOnAFullDisk(t *testing.T) {
 	fill()
 	disk = disk.Crash(vfs.CrashPlan{Kind: vfs.KeepAll})
 	_ = b.end() // its disk is gone
+	// Sealing the segments that the crash left open gives room back, so it is done beforehand.
+	sealer, err := logstore.Open(logstore.Options{Dir: "/data", FS: disk, SegmentBytes: 8 << 20})
+	if err == nil {
+		err = sealer.Close()
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
 	disk.SetCapacity(disk.Used())
 	b = launch(t, Options{Config: c, fs: disk})
 	if h, room := b.views.epochs.Of(orders.Shards[partitions-1]), fill(); h.At(0) != 0 || h.At(1) != 1 || room > 0 {
