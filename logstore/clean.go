@@ -101,7 +101,9 @@ func (c *cleaner) run() {
 			c.nextResort = time.Now().Add(noRoomPause)
 		}
 		c.s.noteDamage(err)
-		outcomes.note(err)
+		if err != nil || len(c.skip) == 0 { // a round that leaves segments out shows no recovery
+			outcomes.note(err)
+		}
 		c.s.stats.cleaningRounds.Add(1)
 	}
 }
@@ -128,9 +130,7 @@ func (c *cleaner) round() error {
 		if c.isSkipOver() {
 			clear(c.skip)
 		}
-		if c.removeOrphan() != nil { // it may take the room without which no rewrite begins
-			c.recheckAt = time.Now().Add(failurePause)
-		}
+		orphanErr := c.removeOrphan() // it may take the room without which no rewrite begins
 		seq, err := c.account()
 		if err != nil {
 			c.rescanAfter(measureRetry) // the deletions that it took are not on the books
@@ -144,7 +144,7 @@ func (c *cleaner) round() error {
 				return err
 			}
 		} else if !more {
-			return cmp.Or(c.lastResort(), c.rescanErr, c.measureFailure())
+			return cmp.Or(c.lastResort(), orphanErr, c.rescanErr, c.measureFailure())
 		}
 		if len(dead) > 0 {
 			if err := c.removeDead(dead); err != nil {

@@ -6,6 +6,7 @@ import (
 	"io"
 	"path/filepath"
 	"slices"
+	"sync"
 	"strings"
 
 	"github.com/polylog-broker/polylog/logstore/segment"
@@ -221,9 +222,13 @@ func (r *recovery) findSegments(names []string) error {
 			return err
 		}
 	}
-	kept := r.found[:0]
+	kept, syncNames := r.found[:0], sync.OnceValue(func() error { return r.fs.SyncDir(r.dir) })
 	for _, g := range r.found {
 		if by := supersededBy(r.found, g); by != nil {
+			// The process may have ended before the copy's name was durable.
+			if err := syncNames(); err != nil {
+				return err
+			}
 			r.s.opts.Logf("removing %s, which %s replaces", g.name, by.name)
 			if err := r.remove(g.name); err != nil {
 				return err
@@ -286,10 +291,15 @@ func inspectSegment(fsys vfs.FS, dir, name string) (*foundSegment, error) {
 	return g, err
 }
 
-// supersededBy returns the segment of a later generation that covers g, if there is one.
+// supersededBy returns the segment that has taken the place of g, if there is one.
 func supersededBy(all []*foundSegment, g *foundSegment) *foundSegment {
 	for _, o := range all {
-		if o != g && o.headErr == nil && o.index != nil && o.header.Generation > g.header.Generation && o.header.ID <= g.header.ID && g.header.ID <= o.header.CoversTo {
+		if o == g || o.headErr != nil || o.index == nil || g.header.ID < o.header.ID || o.header.CoversTo < g.header.ID {
+			continue
+		}
+		// A dead segment whose file has stayed did not count for the generation of its neighbours' copy.
+		surrounds := o.header.ID < g.header.ID && g.header.CoversTo < o.header.CoversTo
+		if surrounds || o.header.Generation > g.header.Generation {
 			return o
 		}
 	}

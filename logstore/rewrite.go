@@ -95,10 +95,12 @@ func (c *cleaner) removeOrphan() error {
 	if err == nil {
 		err = c.s.fs.SyncDir(c.s.dir)
 	}
-	if err == nil {
-		c.orphan = ""
+	if err != nil {
+		c.recheckAt = time.Now().Add(failurePause)
+		return fmt.Errorf("removing the failed copy %s: %w", c.orphan, err)
 	}
-	return err
+	c.orphan = ""
+	return nil
 }
 
 // keeper writes the batches that are kept into a new segment file.

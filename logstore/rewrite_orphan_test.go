@@ -1,7 +1,6 @@
 package logstore
 
 import (
-	"errors"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -40,20 +39,9 @@ func copyOverAnOrphan(t *testing.T, failures int64) {
 			}
 		}
 		return nil
-	}), func(o *Options) { o.CleanRate, o.checkpointsByHand = -1, true })
+	}), cleanAtOnce)
 	sh := newShard(t, s, "q")
-	fill(t, s, sh, 400, 1)
-	sealAndWait(t, s)
-	if err := errors.Join(s.Checkpoint(), s.Checkpoint()); err != nil {
-		t.Fatal(err)
-	}
-	awaitCleaning(t, s)
-	starts := []int64{0} // of the segments, as offsets
-	s.mu.RLock()
-	for i, g := range s.segs.sealed {
-		starts = append(starts, starts[i]+int64(g.live))
-	}
-	s.mu.RUnlock()
+	starts := fillForCleaning(t, s, sh)
 	mostOf := func(i int) Range { return Range{starts[i] + 5, starts[i+1]} }
 	drop := func(ranges ...Range) {
 		mustCommit(t, s, Delete(sh, ranges...))
@@ -75,12 +63,5 @@ func copyOverAnOrphan(t *testing.T, failures int64) {
 
 	want := values(t, s, sh, starts[1], 1<<20)
 	mustClose(t, s)
-	if report := mustCheck(t, disk); !report.OK() {
-		t.Errorf("the check found %v", report.Problems)
-	}
-	s = openMem(t, disk)
-	defer mustClose(t, s)
-	if got := values(t, s, sh, starts[1], 1<<20); !slices.Equal(got, want) {
-		t.Errorf("%d of %d records are left after a restart", len(got), len(want))
-	}
+	expectAfterRestart(t, disk, sh, starts[1], want)
 }

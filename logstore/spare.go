@@ -1,6 +1,7 @@
 package logstore
 
 import (
+	"cmp"
 	"errors"
 	"io/fs"
 	"path/filepath"
@@ -215,14 +216,12 @@ func (s *Store) renew(old spare, name string) (vfs.File, error) {
 // retire takes the files of segments away that are not in the log any more: some become spares, those of snapshots wait for their end, the others are removed.
 func (s *Store) retire(gone []*sealedSegment) error {
 	var kept, surplus []spare
-	for _, g := range gone {
+	takeAway := func(g *sealedSegment) error {
 		if err := s.unmark(g.header.ID, g.header.CoversTo); err != nil {
 			return err
 		}
-		if held, err := s.pins.retire(g); err != nil {
+		if held, err := s.pins.retire(g); err != nil || held {
 			return err
-		} else if held {
-			continue
 		}
 		name := g.name
 		wanted := s.spares.wants(g.size, len(kept)) && !s.damaged.has(g.name) // its blocks may be bad
@@ -234,13 +233,19 @@ func (s *Store) retire(gone []*sealedSegment) error {
 			}
 		}
 		// Under its new name nobody can open it, but one who did before may still read.
-		if unused := s.files.drop(g.name); wanted && unused {
+		switch unused := s.files.drop(g.name); {
+		case wanted && unused:
 			kept = append(kept, spare{name, g.size})
-		} else if large && unused {
+		case large && unused:
 			surplus = append(surplus, spare{name, g.size})
-		} else if err := s.fs.Remove(filepath.Join(s.dir, name)); err != nil {
-			return err
+		default:
+			return s.fs.Remove(filepath.Join(s.dir, name))
 		}
+		return nil
+	}
+	var failed error
+	for _, g := range gone {
+		failed = cmp.Or(failed, takeAway(g)) // nobody returns to a file before the next start
 	}
 	if err := s.fs.SyncDir(s.dir); err != nil {
 		return err
@@ -248,7 +253,6 @@ func (s *Store) retire(gone []*sealedSegment) error {
 	for _, f := range kept {
 		s.spares.add(f) // not before: after a crash the old name would have what is written into it
 	}
-	var failed error
 	for _, f := range surplus {
 		failed = errors.Join(failed, s.removeSpare(f))
 	}

@@ -1,0 +1,117 @@
+package logstore
+
+import (
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore/vfs"
+)
+
+// fillForCleaning fills some segments that no checkpoint needs, and returns the offsets at which
+// they start.
+func fillForCleaning(t *testing.T, s *Store, sh Shard) (starts []int64) {
+	fill(t, s, sh, 400, 1)
+	sealAndWait(t, s)
+	if err := errors.Join(s.Checkpoint(), s.Checkpoint()); err != nil {
+		t.Fatal(err)
+	}
+	awaitCleaning(t, s)
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	starts = []int64{0}
+	for i, g := range s.segs.sealed {
+		starts = append(starts, starts[i]+int64(g.live))
+	}
+	return starts
+}
+
+func cleanAtOnce(o *Options) { o.CleanRate, o.checkpointsByHand = -1, true }
+
+// expectAfterRestart checks the log, opens it, and compares the records from an offset on.
+func expectAfterRestart(t *testing.T, disk *vfs.Mem, sh Shard, from int64, want []string) {
+	t.Helper()
+	if report := mustCheck(t, disk); !report.OK() {
+		t.Errorf("the check found %v", report.Problems)
+	}
+	s := openMem(t, disk)
+	defer mustClose(t, s)
+	if got := values(t, s, sh, from, 1<<20); !slices.Equal(got, want) {
+		t.Errorf("%d of %d records are left after a restart", len(got), len(want))
+	}
+}
+
+func TestADeadSegmentThatStaysIsReplacedByItsNeighboursCopy(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var armed atomic.Bool
+		disk := vfs.NewMem()
+		s := openMem(t, vfs.NewFault(disk, func(op vfs.Op) error {
+			if (op.Kind == vfs.OpRemove || op.Kind == vfs.OpRename) && isSegment(op) && armed.Swap(false) {
+				return syscall.EPERM
+			}
+			return nil
+		}), cleanAtOnce)
+		sh := newShard(t, s, "q")
+		starts := fillForCleaning(t, s, sh)
+		drop := func(ranges ...Range) {
+			mustCommit(t, s, Delete(sh, ranges...))
+			time.Sleep(3 * failurePause)
+		}
+		drop(Range{starts[1] + 5, starts[2]}) // the second segment is now a generation ahead
+		armed.Store(true)
+		drop(Range{starts[1], starts[2]}, Range{starts[3], starts[4]})
+		names, _ := disk.List(s.dir)
+		if !slices.Contains(names, segmentName(2, 1)) || slices.Contains(names, segmentName(4, 0)) {
+			t.Errorf("only the first removal has failed, and the files are %v", names)
+		}
+		drop(Range{5, starts[1]}, Range{starts[2] + 5, starts[3]})
+		want := values(t, s, sh, 0, 1<<20)
+		mustClose(t, s)
+		expectAfterRestart(t, disk, sh, 0, want)
+	})
+}
+
+// The process ends right after a copy was renamed. The power fails during the next start, right
+// after that has removed the file which the copy replaces.
+func TestAStartRemovesNoFileForACopyThatIsNotDurable(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		// crashing crashes the disk at the operation that follows the chosen one.
+		crashing := func(disk *vfs.Mem, left *atomic.Pointer[vfs.Mem], isChosen func(vfs.Op) bool) vfs.FS {
+			var isDue atomic.Bool
+			return vfs.NewFault(disk, func(op vfs.Op) error {
+				if isDue.Swap(isChosen(op)) {
+					left.Store(disk.Crash(vfs.CrashPlan{Kind: vfs.KeepAll}))
+				}
+				return nil
+			})
+		}
+		var killed, interrupted atomic.Pointer[vfs.Mem]
+		s := openMem(t, crashing(vfs.NewMem(), &killed, func(op vfs.Op) bool {
+			return op.Kind == vfs.OpRename && strings.HasSuffix(op.Name, segmentSuffix+tmpSuffix)
+		}), cleanAtOnce)
+		sh := newShard(t, s, "q")
+		starts := fillForCleaning(t, s, sh)
+		want := values(t, s, sh, starts[1]-5, 1<<20)
+		mustCommit(t, s, Delete(sh, Range{0, starts[1] - 5}))
+		time.Sleep(failurePause)
+		s.Close() // its disk is gone
+		_, err := Open(Options{Dir: s.dir, FS: crashing(killed.Load(), &interrupted, func(op vfs.Op) bool {
+			return op.Kind == vfs.OpRemove && isSegment(op)
+		})})
+		if err == nil {
+			t.Fatal("the start has removed no segment")
+		}
+		for i := range uint64(32) {
+			disk := interrupted.Load().Crash(vfs.CrashPlan{Kind: vfs.Reorder, Rand: rand.New(rand.NewPCG(i, 0))})
+			expectAfterRestart(t, disk, sh, starts[1]-5, want)
+		}
+	})
+}
