@@ -49,6 +49,26 @@ func (n *Node) Withdraw(ctx context.Context) (bool, error) {
 // Serving returns the live members that are not shutting down, by their numbers.
 func (n *Node) Serving() []Member { return slices.DeleteFunc(n.Live(), n.isStopping) }
 
+// Successors returns the members that may be going on without this node, by their numbers. There are
+// none unless this node has been cut off from enough of them, and for so long that they have
+// declared it gone. It cannot know whether they still run.
+func (n *Node) Successors() []Member {
+	if n.store.Available() == nil {
+		return nil
+	}
+	serving, now := n.Serving(), time.Now()
+	n.view.mu.Lock()
+	defer n.view.mu.Unlock()
+	silent := slices.DeleteFunc(serving, func(m Member) bool {
+		return n.view.silence(m.Name, now) < n.o.GoneAfter+quietAfter
+	})
+	// With an external NATS, one node can write alone.
+	if len(n.o.External) == 0 && 2*len(silent) <= len(n.view.members) {
+		return nil
+	}
+	return silent
+}
+
 // Generation returns a number that grows whenever Serving changes. It is equal on nodes that have
 // applied the same entries, and 0 while a member is too old to count it.
 //

@@ -151,3 +151,43 @@ func TestReturningNodeHasTimeToBeHeard(t *testing.T) {
 		}
 	})
 }
+
+func TestSuccessorsAreASilentMajority(t *testing.T) {
+	t.Parallel()
+	const goneAfter = 10 * time.Second
+	for name, c := range map[string]struct {
+		heard, gone string
+		external    []string
+		want        int
+	}{
+		"both others are silent":           {want: 2},
+		"one is heard":                     {heard: "n2"},
+		"one had gone before":              {gone: "n2"},
+		"one is enough with external NATS": {gone: "n2", external: []string{"nats"}, want: 1},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			nd := simNodes(t, 1)[0]
+			defer nd.stop()
+			n := nd.node()
+			defer n.stop()
+			n.o = &Options{GoneAfter: goneAfter, External: c.external}
+			for _, member := range []string{"n1", "n2", "n3"} {
+				n.view.members = append(n.view.members, Member{Name: member, Live: member != c.gone})
+			}
+			n.order.unavailable.Store(&logstore.UnavailableError{})
+			time.Sleep(goneAfter)
+			if got := n.Successors(); len(got) > 0 {
+				t.Errorf("%s: the successors are %v before they can have declared the node gone", name, got)
+			}
+			time.Sleep(quietAfter)
+			n.view.heard[c.heard] = time.Now()
+			if got := n.Successors(); len(got) != c.want {
+				t.Errorf("%s: the successors are %v, want %d", name, got, c.want)
+			}
+			n.order.unavailable.Store(nil)
+			if got := n.Successors(); len(got) > 0 {
+				t.Errorf("%s: a node that takes writes has the successors %v", name, got)
+			}
+		})
+	}
+}

@@ -49,6 +49,11 @@ func (c *call) produce() {
 	if l := c.conn.successors(); l != nil && acks != 0 { // Without an answer, a refusal would be a loss.
 		l.redirectProduce(parts, resp)
 		parts = nil
+	} else if c.conn.isCutOff() {
+		for _, p := range parts {
+			p.fail(errCutOff)
+		}
+		parts = nil
 	}
 	ctx, cancel := c.produceContext(req)
 	seq := c.appendProduced(ctx, parts)

@@ -19,7 +19,8 @@ const (
 )
 
 // findCoordinator names the node that coordinates a group or a transactional id. Share groups, and
-// types of key that do not exist, are answered INVALID_REQUEST. A node that is not in touch with a majority may not know who is alive, and says that it does not.
+// types of key that do not exist, are answered INVALID_REQUEST. A node without a majority names none
+// until it has left its clients to the other brokers.
 func (c *call) findCoordinator() {
 	req := c.req.(*kmsg.FindCoordinatorRequest)
 	resp := req.ResponseKind().(*kmsg.FindCoordinatorResponse)
@@ -54,7 +55,7 @@ func (c *call) coordinatorOf(nodes *layout, kind int8, key string) kmsg.FindCoor
 	if err := allow(access.Describe, key); err != nil {
 		return refuse(code(err), *errorMessage(err))
 	}
-	if err := c.server.opts.Store.Available(); err != nil {
+	if err := c.server.opts.Store.Available(); err != nil && nodes.has(c.server.opts.NodeID) {
 		return refuse(codeCoordinatorNotAvailable, err.Error())
 	}
 	b := nodes.coordinator(c.conn.namespace, key)

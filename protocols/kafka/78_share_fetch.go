@@ -152,6 +152,14 @@ func (f *shareFetch) acquire() {
 		f.redirect(successors)
 		return
 	}
+	if f.conn.isCutOff() {
+		for id, parts := range f.parts {
+			for part := range parts {
+				f.fail(id, part, errCutOff)
+			}
+		}
+		return
+	}
 	readable := f.subscribe()
 	if f.req.MaxRecords <= 0 || f.req.MaxBytes <= 0 {
 		return

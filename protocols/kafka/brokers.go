@@ -52,6 +52,8 @@ func (s *Server) layout(conn net.Conn) *layout {
 	return l
 }
 
+func (l *layout) has(id int32) bool { return l.replicas[id] != nil }
+
 // leader returns who leads a partition. Every node gives every client the same answer, as long as they know of the same live nodes, and leadership is spread evenly.
 //
 // The partitions of a queue with priorities have one leader. A share consumer asks each leader for

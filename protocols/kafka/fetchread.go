@@ -169,9 +169,13 @@ func (r *fetchReader) read(targets []fetchTarget, results []fetchResult, max int
 	r.refused, r.partial, r.downloads = false, r.left < max, r.downloads[:0]
 	defer r.memory.endReading()
 	r.successors = r.conn.successors()
+	isCutOff := r.conn.isCutOff()
 	for i := range targets {
 		results[i] = fetchResult{high: -1, start: -1}
 		r.target(&targets[i], &results[i])
+		if res := &results[i]; isCutOff && res.code == codeNone && targets[i].offset >= res.end {
+			res.code = code(errCutOff) // What follows is on other brokers.
+		}
 		if results[i].code != codeNone {
 			r.failed = true
 		}

@@ -30,7 +30,8 @@ func (s *Server) Redirect(ctx context.Context) {
 	}
 }
 
-// successors returns the brokers that take this node's clients, or nil if the node still serves them.
+// successors returns the brokers that take the clients of a stopping node, or nil if the node still
+// serves them.
 func (c *connection) successors() *layout {
 	select {
 	case <-c.server.redirecting:
@@ -38,11 +39,20 @@ func (c *connection) successors() *layout {
 		return nil
 	}
 	l := c.server.layout(c.net)
-	if l.replicas[c.server.opts.NodeID] != nil {
+	if l.has(c.server.opts.NodeID) {
 		return nil // The other brokers are stopping too.
 	}
 	wake(c.server.redirected)
 	return l
+}
+
+var errCutOff = &wishError{codeNotLeaderOrFollower, "this broker is cut off from the others"}
+
+// isCutOff reports whether this node has no majority and names only other brokers. Its refusals name
+// no leader: it knows no later epoch than its clients, so they have to ask for metadata.
+func (c *connection) isCutOff() bool {
+	s := c.server
+	return s.opts.Store.Available() != nil && !s.layout(c.net).has(s.opts.NodeID)
 }
 
 // redirectProduce refuses the partitions of a request and names their leaders.

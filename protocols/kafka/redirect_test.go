@@ -71,3 +71,39 @@ func TestLastNodeServesUntilItDrains(t *testing.T) {
 	c.nodes[0].server.Redirect(t.Context())
 	c.nodes[0].dial().mustProduce(tp, "stored")
 }
+
+func TestNodeThatIsCutOffSendsItsClientsToTheOthers(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 3)
+	tp, r := c.topic("events", 1), c.nodes[0].dial()
+	r.mustProduce(tp, "old")
+	c.nodes[0].seat.Isolate(errNoMajority)
+	if p := r.fetch(tp, 1); p.ErrorCode != codeNone {
+		t.Errorf("a node that still names itself answers a fetch at the end with error %d", p.ErrorCode)
+	}
+	c.mu.Lock()
+	c.live = c.live[1:]
+	c.mu.Unlock()
+	t.Cleanup(c.nodes[0].stop)
+
+	if got := valuesOf(recordsOf(t, r.fetch(tp, 0).RecordBatches)); len(got) != 1 {
+		t.Errorf("the node has one record, and gives %q", got)
+	}
+	for offset := int64(1); offset <= 2; offset++ {
+		req := fetchRequest(16, tp, offset)
+		req.MinBytes, req.MaxWaitMillis = 1, 3_600_000
+		p := r.ask(req).(*kmsg.FetchResponse).Topics[0].Partitions[0]
+		if p.ErrorCode != codeNotLeaderOrFollower || p.CurrentLeader.LeaderID != -1 {
+			t.Errorf("Fetch at offset %d: %+v", offset, p)
+		}
+	}
+	resp := r.ask(produceRequest(10, tp, 0, -1, batchOf(t, nil, "refused"))).(*kmsg.ProduceResponse)
+	if p := resp.Topics[0].Partitions[0]; p.ErrorCode != codeNotLeaderOrFollower || p.CurrentLeader.LeaderID != -1 {
+		t.Errorf("Produce: %+v", p)
+	}
+	coordinator, _ := c.coordinator("g")
+	find := &kmsg.FindCoordinatorRequest{Version: 3, CoordinatorKey: "g"}
+	if got := r.ask(find).(*kmsg.FindCoordinatorResponse); got.ErrorCode != codeNone || got.NodeID != coordinator.id {
+		t.Errorf("FindCoordinator: %+v", got)
+	}
+}
