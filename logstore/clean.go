@@ -34,6 +34,10 @@ type cleaner struct {
 	survey    survey
 	reserve   cleaningReserve
 
+	// leastGeneration is above that of every file whose removal has failed. A start takes such a
+	// file for replaced only if the copy that covers its id has a higher generation.
+	leastGeneration uint32
+
 	nextResort  time.Time // before which lastResort does nothing
 	recheckAt   time.Time // when to return to segments that were left for now; or zero
 	noFitWarned time.Time
@@ -314,5 +318,16 @@ func (c *cleaner) removeDead(dead []*sealedSegment) error {
 		s.stats.removedSegments.Add(1)
 		s.stats.reclaimedBytes.Add(g.size)
 	}
-	return s.retire(dead)
+	return c.retire(dead)
+}
+
+// retire takes away the files of segments that have left the log.
+func (c *cleaner) retire(gone []*sealedSegment) error {
+	err := c.s.retire(gone)
+	if err != nil {
+		for _, g := range gone {
+			c.leastGeneration = max(c.leastGeneration, g.header.Generation+1)
+		}
+	}
+	return err
 }

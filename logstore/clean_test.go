@@ -100,13 +100,17 @@ func TestCleaningGoesOnByItselfAfterAFailure(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { cleanAfterFailures(t, fails) })
+			attempts := int64(1)
+			if name == "removal" {
+				attempts = 2 // one for each dead segment
+			}
+			synctest.Test(t, func(t *testing.T) { cleanAfterFailures(t, fails, attempts) })
 		})
 	}
 }
 
 // cleanAfterFailures has operations fail for a moment after one deletion. It runs in a bubble.
-func cleanAfterFailures(t *testing.T, fails func(vfs.Op) bool) {
+func cleanAfterFailures(t *testing.T, fails func(vfs.Op) bool, attempts int64) {
 	const records = 1000
 	var armed atomic.Bool
 	var failures atomic.Int64
@@ -116,7 +120,7 @@ func cleanAfterFailures(t *testing.T, fails func(vfs.Op) bool) {
 			return syscall.EMFILE
 		}
 		return nil
-	}), func(o *Options) { o.CleanRate, o.checkpointsByHand = -1, true })
+	}), cleanAtOnce)
 	defer mustClose(t, s)
 	sh := newShard(t, s, "q")
 	fill(t, s, sh, records, 1)
@@ -134,7 +138,7 @@ func cleanAfterFailures(t *testing.T, fails func(vfs.Op) bool) {
 	time.Sleep(failurePause / 2)
 	armed.Store(false)
 	time.Sleep(2 * failurePause)
-	if n, copied := failures.Load(), s.Stats().RewrittenSegments; n != 1 || copied == 0 {
+	if n, copied := failures.Load(), s.Stats().RewrittenSegments; n != attempts || copied == 0 {
 		t.Errorf("%d segments were copied after %d failures", copied, n)
 	}
 	time.Sleep(skipFor)

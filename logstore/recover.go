@@ -6,8 +6,8 @@ import (
 	"io"
 	"path/filepath"
 	"slices"
-	"sync"
 	"strings"
+	"sync"
 
 	"github.com/polylog-broker/polylog/logstore/segment"
 	"github.com/polylog-broker/polylog/logstore/vfs"
@@ -291,15 +291,10 @@ func inspectSegment(fsys vfs.FS, dir, name string) (*foundSegment, error) {
 	return g, err
 }
 
-// supersededBy returns the segment that has taken the place of g, if there is one.
+// supersededBy returns the segment of a later generation that covers g, if there is one.
 func supersededBy(all []*foundSegment, g *foundSegment) *foundSegment {
 	for _, o := range all {
-		if o == g || o.headErr != nil || o.index == nil || g.header.ID < o.header.ID || o.header.CoversTo < g.header.ID {
-			continue
-		}
-		// A dead segment whose file has stayed did not count for the generation of its neighbours' copy.
-		surrounds := o.header.ID < g.header.ID && g.header.CoversTo < o.header.CoversTo
-		if surrounds || o.header.Generation > g.header.Generation {
+		if o != g && o.headErr == nil && o.index != nil && o.header.Generation > g.header.Generation && o.header.ID <= g.header.ID && g.header.ID <= o.header.CoversTo {
 			return o
 		}
 	}

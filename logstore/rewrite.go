@@ -35,7 +35,7 @@ func (c *cleaner) rewrite(st *state, old []*sealedSegment, healing bool) error {
 	h := segment.Header{ID: first.header.ID, CoversTo: last.header.CoversTo, PrevSeq: first.header.PrevSeq, Salt: s.opts.salt()}
 	var firstSeq uint64
 	for _, g := range old {
-		h.Generation = max(h.Generation, g.header.Generation+1)
+		h.Generation = max(h.Generation, g.header.Generation+1, c.leastGeneration)
 		h.LastSeq = max(h.LastSeq, g.index.LastSeq)
 		if firstSeq == 0 {
 			firstSeq = g.index.FirstSeq
@@ -76,13 +76,14 @@ func (c *cleaner) rewrite(st *state, old []*sealedSegment, healing bool) error {
 	}
 	if new == nil {
 		if err := s.fs.Remove(filepath.Join(s.dir, name)); err != nil {
+			c.leastGeneration = h.Generation + 1
 			return err
 		}
 	}
 	s.stats.rewrittenSegments.Add(int64(len(old)))
 	s.stats.copiedBytes.Add(k.copied)
 	s.stats.reclaimedBytes.Add(gain)
-	return s.retire(old)
+	return c.retire(old)
 }
 
 // removeOrphan durably removes a copy that may have got its name before it failed. No other copy

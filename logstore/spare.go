@@ -1,8 +1,8 @@
 package logstore
 
 import (
-	"cmp"
 	"errors"
+	"fmt"
 	"io/fs"
 	"path/filepath"
 	"strings"
@@ -245,7 +245,9 @@ func (s *Store) retire(gone []*sealedSegment) error {
 	}
 	var failed error
 	for _, g := range gone {
-		failed = cmp.Or(failed, takeAway(g)) // nobody returns to a file before the next start
+		if err := takeAway(g); err != nil && failed == nil {
+			failed = fmt.Errorf("%s stays until the next start: %w", g.name, err)
+		}
 	}
 	if err := s.fs.SyncDir(s.dir); err != nil {
 		return err
