@@ -86,11 +86,7 @@ func (g *Gateway) kafkaListenerOf(conn net.Conn) (found listenerPlan) {
 func (g *Gateway) brokers(conn net.Conn) (all []kafka.Broker) {
 	l := g.kafkaListenerOf(conn)
 	entry, kind := l.kafkaEntry(), l.kind()
-	members := servingKafka(g.node.Successors())
-	if len(members) == 0 {
-		members = g.kafkaMembers()
-	}
-	for _, m := range members {
+	for _, m := range g.kafkaMembers() {
 		host, port := split(cmp.Or(m.Serves[entry], m.Serves[kind], m.Serves["kafka"]))
 		all = append(all, kafka.Broker{ID: m.ID, Host: host, Port: port})
 	}

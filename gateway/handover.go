@@ -31,14 +31,11 @@ func (g *Gateway) handOver(ctx context.Context) {
 	}
 }
 
-func servingKafka(members []cluster.Member) []cluster.Member {
-	return slices.DeleteFunc(members, func(m cluster.Member) bool { return m.Serves["kafka"] == "" })
-}
-
-// kafkaMembers returns the nodes that are Kafka brokers, by their numbers. When all others have
-// gone, a stopping node names itself.
+// kafkaMembers returns the nodes that Kafka clients are sent to, by their numbers. When all others
+// have gone, a stopping node names itself.
 func (g *Gateway) kafkaMembers() []cluster.Member {
-	if members := servingKafka(g.node.Serving()); len(members) > 0 {
+	members := slices.DeleteFunc(g.node.Serving(), func(m cluster.Member) bool { return m.Serves["kafka"] == "" })
+	if len(members) > 0 {
 		return members
 	}
 	return slices.DeleteFunc(g.node.Members(), func(m cluster.Member) bool { return m.Name != g.opts.Config.Node })

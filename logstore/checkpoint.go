@@ -80,11 +80,16 @@ func (s *Store) checkpointLoop() {
 		err := s.takeCheckpoint()
 		outcomes.note(err)
 		s.cleaner.wake()
-		if err != nil { // The cleaner asks again at once, so a full disk would keep both busy.
-			select {
-			case <-s.stopTasks:
-			case <-time.After(cleanInterval):
-			}
+		if err == nil {
+			continue
+		}
+		pause := failurePause // The cleaner asks again at once, so a failure would keep both busy.
+		if vfs.IsNoSpace(err) {
+			pause = cleanInterval
+		}
+		select {
+		case <-s.stopTasks:
+		case <-time.After(pause):
 		}
 	}
 }
@@ -114,6 +119,12 @@ func (s *Store) writeCheckpointNow(always bool) error {
 func (s *Store) keepCheckpoint(st *state, logged int64, always bool) (id checkpointID, err error) {
 	c := &s.checkpoints
 	id.seq = st.seq
+	if len(c.kept) > keptCheckpoints { // While a removal fails, each attempt would add a file.
+		if err := s.trimCheckpoints(); err != nil {
+			return id, err
+		}
+		always = true // The cleaner learns only from a new one what it may take away.
+	}
 	if n := len(c.kept); n > 0 && c.kept[n-1].seq == st.seq {
 		if n >= keptCheckpoints && c.kept[0].seq == st.seq && !always && !s.floorsWait(st) {
 			return c.kept[n-1], nil
@@ -137,11 +148,8 @@ func (s *Store) keepCheckpoint(st *state, logged int64, always bool) (id checkpo
 	}
 	c.kept = append(c.kept, id)
 	c.size, c.logged = size, logged
-	for len(c.kept) > keptCheckpoints {
-		if err := s.removeCheckpoint(c.kept[0]); err != nil {
-			return id, err
-		}
-		c.kept = c.kept[1:]
+	if err := s.trimCheckpoints(); err != nil {
+		return id, err
 	}
 	c.publish()
 	s.keepFloors(st)
@@ -149,6 +157,16 @@ func (s *Store) keepCheckpoint(st *state, logged int64, always bool) (id checkpo
 	s.stats.checkpointBytes.Store(size)
 	s.cleaner.wake() // it may have left segments that only the removed checkpoint needed
 	return id, nil
+}
+
+// trimCheckpoints removes those that are too many. The lock of the checkpoints is held.
+func (s *Store) trimCheckpoints() error {
+	for c := &s.checkpoints; len(c.kept) > keptCheckpoints; c.kept = c.kept[1:] {
+		if err := s.removeCheckpoint(c.kept[0]); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // publish tells what the kept checkpoints cover.

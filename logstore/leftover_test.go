@@ -115,3 +115,60 @@ func TestAStartRemovesNoFileForACopyThatIsNotDurable(t *testing.T) {
 		}
 	})
 }
+
+func TestCleaningRecoversFromADirectoryThatOnlyTookNewFiles(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var armed atomic.Bool
+		s := openMem(t, vfs.NewFault(vfs.NewMem(), func(op vfs.Op) error {
+			if armed.Load() && (op.Kind == vfs.OpRemove || op.Kind == vfs.OpRename) {
+				return syscall.EPERM
+			}
+			return nil
+		}), cleanAtOnce)
+		defer mustClose(t, s)
+		sh := newShard(t, s, "q")
+		starts := fillForCleaning(t, s, sh)
+		armed.Store(true)
+		mustCommit(t, s, Delete(sh, Range{5, starts[1]}))
+		time.Sleep(failurePause)
+		armed.Store(false)
+		time.Sleep(2 * skipFor)
+		if n := s.Stats().RewrittenSegments; n != 1 {
+			t.Errorf("%d segments were copied", n)
+		}
+	})
+}
+
+func TestCheckpointsDoNotPileUpBehindOneThatStays(t *testing.T) {
+	t.Parallel()
+	var armed atomic.Bool
+	disk := vfs.NewMem()
+	s := openMem(t, vfs.NewFault(disk, func(op vfs.Op) error {
+		if armed.Load() && op.Kind == vfs.OpRemove {
+			return syscall.EPERM
+		}
+		return nil
+	}), cleanAtOnce)
+	defer mustClose(t, s)
+	attempt := func(files int) {
+		t.Helper()
+		err := s.Checkpoint()
+		names, _ := disk.List(s.dir)
+		if (err != nil) != armed.Load() || len(checkpointIDs(names)) != files {
+			t.Fatalf("a checkpoint gives the error %v, and leaves the files %v", err, names)
+		}
+	}
+	mustCommit(t, s, Put("k", nil))
+	attempt(1)
+	mustCommit(t, s, Put("k", nil))
+	attempt(2)
+	armed.Store(true)
+	attempt(3)
+	attempt(3)
+	armed.Store(false)
+	attempt(2)
+	if c := &s.checkpoints; c.oldest.Load() != c.newest.Load() {
+		t.Errorf("cleaning waits at entry %d, and the checkpoints are at %d", c.oldest.Load(), c.newest.Load())
+	}
+}

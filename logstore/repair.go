@@ -1,8 +1,10 @@
 package logstore
 
 import (
+	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"path/filepath"
 	"slices"
 
@@ -200,11 +202,17 @@ func moveLocs(locs []segment.Loc, piece Range, by int64) {
 // replaceFile writes a file under a temporary name, forces it to the disk and gives it its name, durably.
 func (s *Store) replaceFile(name string, write func(f vfs.File) error) error {
 	path := filepath.Join(s.dir, name)
-	if err := s.writeFile(path+tmpSuffix, write); err != nil {
+	err := s.writeFile(path+tmpSuffix, write)
+	if errors.Is(err, fs.ErrExist) { // an earlier attempt could not remove its file
+		if err = s.fs.Remove(path + tmpSuffix); err == nil {
+			err = s.writeFile(path+tmpSuffix, write)
+		}
+	}
+	if err != nil {
 		return err
 	}
 	if err := s.fs.Rename(path+tmpSuffix, path); err != nil {
-		s.fs.Remove(path + tmpSuffix) // the next attempt needs the name; a start removes it too
+		s.fs.Remove(path + tmpSuffix) // or else the next attempt or a start removes it
 		return err
 	}
 	return s.fs.SyncDir(s.dir)

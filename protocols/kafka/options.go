@@ -61,8 +61,7 @@ type Options struct {
 	// Advertise returns the address that the client behind conn reaches this node by.
 	Advertise func(conn net.Conn) (host string, port int32)
 	// Brokers returns the live nodes, by ascending id, at least one, as the client behind conn reaches them. nil: there is only this node. Groups.Mine
-	// must go by the same nodes (group.CoordinatorOf). While Store is unavailable, Brokers may
-	// leave this node out, which sends its clients to the others.
+	// must go by the same nodes (group.CoordinatorOf).
 	Brokers func(conn net.Conn) []Broker
 	// LeaderEpoch returns a number that grows whenever Brokers changes. Clients follow a redirect only
 	// to a leader with a later epoch than they know. Default: the current one of Epochs.
