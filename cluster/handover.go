@@ -50,20 +50,24 @@ func (n *Node) Withdraw(ctx context.Context) (bool, error) {
 func (n *Node) Serving() []Member { return slices.DeleteFunc(n.Live(), n.isStopping) }
 
 // Successors returns the members that may be going on without this node, by their numbers. There are
-// none unless this node has been cut off from enough of them, and for so long that they have
-// declared it gone. It cannot know whether they still run.
+// none unless this node has been cut off from enough of them, and for so long that they would
+// have declared it gone. It cannot know whether they still run.
 func (n *Node) Successors() []Member {
 	if n.store.Available() == nil {
 		return nil
 	}
-	serving, now := n.Serving(), time.Now()
+	serving := slices.DeleteFunc(n.Serving(), func(m Member) bool { return m.Name == n.view.self })
+	others, now := len(serving), time.Now()
 	n.view.mu.Lock()
 	defer n.view.mu.Unlock()
 	silent := slices.DeleteFunc(serving, func(m Member) bool {
 		return n.view.silence(m.Name, now) < n.o.GoneAfter+quietAfter
 	})
-	// With an external NATS, one node can write alone.
-	if len(n.o.External) == 0 && 2*len(silent) <= len(n.view.members) {
+	needed := len(n.view.members)/2 + 1
+	if len(n.o.External) > 0 {
+		needed = others // one can write alone, but a node that hears any other is not cut off
+	}
+	if len(silent) < needed {
 		return nil
 	}
 	return silent

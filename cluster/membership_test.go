@@ -164,6 +164,7 @@ func TestSuccessorsAreASilentMajority(t *testing.T) {
 		"one is heard":                     {heard: "n2"},
 		"one had gone before":              {gone: "n2"},
 		"one is enough with external NATS": {gone: "n2", external: []string{"nats"}, want: 1},
+		"one is heard over external NATS":  {heard: "n2", external: []string{"nats"}},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			nd := simNodes(t, 1)[0]

@@ -30,6 +30,9 @@ func TestSickLinksOfANodeSendItsKafkaClientsToTheOthers(t *testing.T) {
 			}
 		}
 	}
+	if leader < 0 {
+		t.Fatalf("no node leads the partition: %+v", meta)
+	}
 	connect := func(opts ...kgo.Opt) *kgo.Client {
 		client, err := kgo.NewClient(append(opts, kgo.SeedBrokers(c.Nodes[leader].Kafka))...)
 		must(t, err)

@@ -31,6 +31,16 @@ func (g *Gateway) handOver(ctx context.Context) {
 	}
 }
 
+// kafkaSuccessors returns the numbers of the brokers that go on while this node is cut off.
+func (g *Gateway) kafkaSuccessors() (ids []int32) {
+	for _, m := range g.node.Successors() {
+		if m.Serves["kafka"] != "" {
+			ids = append(ids, m.ID)
+		}
+	}
+	return ids
+}
+
 // kafkaMembers returns the nodes that Kafka clients are sent to, by their numbers. When all others
 // have gone, a stopping node names itself.
 func (g *Gateway) kafkaMembers() []cluster.Member {

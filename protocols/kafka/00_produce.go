@@ -49,7 +49,7 @@ func (c *call) produce() {
 	if l := c.conn.successors(); l != nil && acks != 0 { // Without an answer, a refusal would be a loss.
 		l.redirectProduce(parts, resp)
 		parts = nil
-	} else if c.conn.isCutOff() {
+	} else if c.server.isCutOff() {
 		for _, p := range parts {
 			p.fail(errCutOff)
 		}

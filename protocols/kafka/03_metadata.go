@@ -18,7 +18,7 @@ import (
 func (c *call) metadata() {
 	req := c.req.(*kmsg.MetadataRequest)
 	resp := req.ResponseKind().(*kmsg.MetadataResponse)
-	c.nodes = c.server.layout(c.conn.net)
+	c.nodes = c.server.advisedLayout(c.conn.net)
 	for _, b := range c.nodes.brokers {
 		resp.Brokers = append(resp.Brokers, kmsg.MetadataResponseBroker{NodeID: b.ID, Host: b.Host, Port: b.Port, Rack: textOrNull(b.Rack)})
 	}

@@ -24,7 +24,7 @@ const (
 func (c *call) findCoordinator() {
 	req := c.req.(*kmsg.FindCoordinatorRequest)
 	resp := req.ResponseKind().(*kmsg.FindCoordinatorResponse)
-	nodes, kind := c.server.layout(c.conn.net), int8(coordinatesGroup)
+	nodes, kind := c.server.advisedLayout(c.conn.net), int8(coordinatesGroup)
 	if req.Version >= 1 {
 		kind = req.CoordinatorType
 	}

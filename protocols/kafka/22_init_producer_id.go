@@ -19,6 +19,10 @@ import (
 func (c *call) initProducerID() {
 	req := c.req.(*kmsg.InitProducerIDRequest)
 	resp := req.ResponseKind().(*kmsg.InitProducerIDResponse)
+	if req.TransactionalID == nil && c.server.isCutOff() {
+		c.hangUp(errCutOff) // After any error, Java's producer asks the same broker again.
+		return
+	}
 	c.conn.work.Go(func() {
 		s, code := c.initSession(req)
 		if code != codeNone {

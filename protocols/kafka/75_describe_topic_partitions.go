@@ -32,7 +32,7 @@ func (c *call) describeTopicPartitions() {
 	if invalid {
 		start = 0
 	}
-	nodes, room := c.server.layout(c.conn.net), min(max(req.ResponsePartitionLimit, 1), pagePartitionsMax)
+	nodes, room := c.server.advisedLayout(c.conn.net), min(max(req.ResponsePartitionLimit, 1), pagePartitionsMax)
 	for _, name := range names[start:] {
 		if room == 0 {
 			resp.NextCursor = &kmsg.DescribeTopicPartitionsResponseNextCursor{Topic: name}

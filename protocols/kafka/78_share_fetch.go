@@ -152,7 +152,7 @@ func (f *shareFetch) acquire() {
 		f.redirect(successors)
 		return
 	}
-	if f.conn.isCutOff() {
+	if f.server.isCutOff() {
 		for id, parts := range f.parts {
 			for part := range parts {
 				f.fail(id, part, errCutOff)

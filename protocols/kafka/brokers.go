@@ -35,23 +35,41 @@ func (s *Server) isClustered() bool { return s.opts.Brokers != nil }
 type layout struct {
 	epoch    int32 // of all leaders
 	brokers  []Broker
-	ids      []int32           // ascending
+	ids      []int32           // of those that lead, ascending
 	replicas map[int32][]int32 // all ids, the key first
 	topics   *topic.Catalog
 }
 
 func (s *Server) layout(conn net.Conn) *layout {
 	// The epoch is read first. A client that got an old leader with a new epoch would ignore a redirect.
-	l := &layout{epoch: s.opts.LeaderEpoch(), brokers: s.brokers(conn), replicas: map[int32][]int32{}, topics: s.opts.Topics}
+	l := &layout{epoch: s.opts.LeaderEpoch(), brokers: s.brokers(conn), topics: s.opts.Topics}
+	var ids []int32
 	for _, b := range l.brokers {
-		l.ids = append(l.ids, b.ID)
+		ids = append(ids, b.ID)
 	}
-	for i, id := range l.ids {
-		l.replicas[id] = slices.Concat(l.ids[i:], l.ids[:i])
+	l.leadBy(ids)
+	return l
+}
+
+// advisedLayout is the layout that clients are told. A node that is cut off leads nothing in it, but
+// stays a broker: the others may be dead, and librdkafka can deadlock when it reaches no broker.
+func (s *Server) advisedLayout(conn net.Conn) *layout {
+	l, successors := s.layout(conn), s.takenOverBy()
+	ids := slices.DeleteFunc(slices.Clone(l.ids), func(id int32) bool { return !slices.Contains(successors, id) })
+	if len(ids) > 0 {
+		l.leadBy(ids)
 	}
 	return l
 }
 
+func (l *layout) leadBy(ids []int32) {
+	l.ids, l.replicas = ids, map[int32][]int32{}
+	for i, id := range ids {
+		l.replicas[id] = slices.Concat(ids[i:], ids[:i])
+	}
+}
+
+// has reports whether the broker can lead or coordinate.
 func (l *layout) has(id int32) bool { return l.replicas[id] != nil }
 
 // leader returns who leads a partition. Every node gives every client the same answer, as long as they know of the same live nodes, and leadership is spread evenly.
@@ -73,5 +91,5 @@ func (l *layout) leader(t topic.ID, partition int32) int32 {
 // coordinator returns who coordinates a group.
 func (l *layout) coordinator(namespace, key string) Broker {
 	id := group.CoordinatorOf(l.ids, namespace, key)
-	return l.brokers[slices.Index(l.ids, id)]
+	return l.brokers[slices.IndexFunc(l.brokers, func(b Broker) bool { return b.ID == id })]
 }

@@ -43,6 +43,8 @@ type node struct {
 	seat  *logtest.Order
 	store *logstore.Store
 	id    int32
+	// isCutOff makes all other nodes its successors.
+	isCutOff atomic.Bool
 }
 
 func startCluster(t testing.TB, n int) *cluster {
@@ -109,6 +111,9 @@ func (c *cluster) open(nd *node) {
 		Advertise:   func(conn net.Conn) (string, int32) { return "127.0.0.1", int32(conn.LocalAddr().(*net.TCPAddr).Port) },
 		Brokers:     func(net.Conn) []Broker { return c.brokers() },
 		LeaderEpoch: c.epoch.Load,
+		Successors: func() []int32 {
+			return slices.DeleteFunc(c.ids(), func(id int32) bool { return id == nd.id || !nd.isCutOff.Load() })
+		},
 	}
 	done := make(chan struct{})
 	var ticking sync.WaitGroup

@@ -169,7 +169,7 @@ func (r *fetchReader) read(targets []fetchTarget, results []fetchResult, max int
 	r.refused, r.partial, r.downloads = false, r.left < max, r.downloads[:0]
 	defer r.memory.endReading()
 	r.successors = r.conn.successors()
-	isCutOff := r.conn.isCutOff()
+	isCutOff := r.conn.server.isCutOff()
 	for i := range targets {
 		results[i] = fetchResult{high: -1, start: -1}
 		r.target(&targets[i], &results[i])

@@ -63,6 +63,9 @@ type Options struct {
 	// Brokers returns the live nodes, by ascending id, at least one, as the client behind conn reaches them. nil: there is only this node. Groups.Mine
 	// must go by the same nodes (group.CoordinatorOf).
 	Brokers func(conn net.Conn) []Broker
+	// Successors returns the ids of the brokers that take this node's partitions and groups while it is
+	// cut off from them, and else none. nil: there are never any.
+	Successors func() []int32
 	// LeaderEpoch returns a number that grows whenever Brokers changes. Clients follow a redirect only
 	// to a leader with a later epoch than they know. Default: the current one of Epochs.
 	LeaderEpoch func() int32

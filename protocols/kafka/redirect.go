@@ -48,12 +48,17 @@ func (c *connection) successors() *layout {
 
 var errCutOff = &wishError{codeNotLeaderOrFollower, "this broker is cut off from the others"}
 
-// isCutOff reports whether this node has no majority and names only other brokers. Its refusals name
-// no leader: it knows no later epoch than its clients, so they have to ask for metadata.
-func (c *connection) isCutOff() bool {
-	s := c.server
-	return s.opts.Store.Available() != nil && !s.layout(c.net).has(s.opts.NodeID)
+// takenOverBy returns the brokers that go on while this node is cut off from them.
+func (s *Server) takenOverBy() []int32 {
+	if s.opts.Successors == nil {
+		return nil
+	}
+	return s.opts.Successors()
 }
+
+// isCutOff reports whether this node leaves its clients to others. Its refusals name no leader: it
+// knows no later epoch than its clients, so they have to ask for metadata.
+func (s *Server) isCutOff() bool { return len(s.takenOverBy()) > 0 }
 
 // redirectProduce refuses the partitions of a request and names their leaders.
 func (l *layout) redirectProduce(parts []produced, resp *kmsg.ProduceResponse) {

@@ -1,11 +1,13 @@
 package kafka
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/polylog-broker/polylog/logstore/seed"
+	"github.com/polylog-broker/polylog/viewlayer/group"
 )
 
 // withdrawFirst takes node 0 out of the brokers, and has it redirect its clients.
@@ -81,10 +83,7 @@ func TestNodeThatIsCutOffSendsItsClientsToTheOthers(t *testing.T) {
 	if p := r.fetch(tp, 1); p.ErrorCode != codeNone {
 		t.Errorf("a node that still names itself answers a fetch at the end with error %d", p.ErrorCode)
 	}
-	c.mu.Lock()
-	c.live = c.live[1:]
-	c.mu.Unlock()
-	t.Cleanup(c.nodes[0].stop)
+	c.nodes[0].isCutOff.Store(true)
 
 	if got := valuesOf(recordsOf(t, r.fetch(tp, 0).RecordBatches)); len(got) != 1 {
 		t.Errorf("the node has one record, and gives %q", got)
@@ -101,9 +100,14 @@ func TestNodeThatIsCutOffSendsItsClientsToTheOthers(t *testing.T) {
 	if p := resp.Topics[0].Partitions[0]; p.ErrorCode != codeNotLeaderOrFollower || p.CurrentLeader.LeaderID != -1 {
 		t.Errorf("Produce: %+v", p)
 	}
-	coordinator, _ := c.coordinator("g")
 	find := &kmsg.FindCoordinatorRequest{Version: 3, CoordinatorKey: "g"}
-	if got := r.ask(find).(*kmsg.FindCoordinatorResponse); got.ErrorCode != codeNone || got.NodeID != coordinator.id {
+	if got := r.ask(find).(*kmsg.FindCoordinatorResponse); got.ErrorCode != codeNone || got.NodeID != group.CoordinatorOf([]int32{1, 2}, "/", "g") {
 		t.Errorf("FindCoordinator: %+v", got)
 	}
+	meta := r.ask(metadataRequest(12, false, tp.Name)).(*kmsg.MetadataResponse)
+	if p := meta.Topics[0].Partitions[0]; len(meta.Brokers) != 3 || len(p.Replicas) != 2 || slices.Contains(p.Replicas, 0) || p.Leader == 0 {
+		t.Errorf("Metadata names the brokers %+v and the partition %+v", meta.Brokers, p)
+	}
+	r.send(&kmsg.InitProducerIDRequest{Version: 4, ProducerID: -1, ProducerEpoch: -1})
+	r.expectClosed()
 }
