@@ -3,6 +3,7 @@ package kafka
 import (
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -99,6 +100,13 @@ func TestNodeThatIsCutOffSendsItsClientsToTheOthers(t *testing.T) {
 	resp := r.ask(produceRequest(10, tp, 0, -1, batchOf(t, nil, "refused"))).(*kmsg.ProduceResponse)
 	if p := resp.Topics[0].Partitions[0]; p.ErrorCode != codeNotLeaderOrFollower || p.CurrentLeader.LeaderID != -1 {
 		t.Errorf("Produce: %+v", p)
+	}
+	began := time.Now()
+	ends := r.ask(&kmsg.OffsetForLeaderEpochRequest{Version: 3, Topics: []kmsg.OffsetForLeaderEpochRequestTopic{
+		{Topic: tp.Name, Partitions: make([]kmsg.OffsetForLeaderEpochRequestTopicPartition, 1)},
+	}}).(*kmsg.OffsetForLeaderEpochResponse)
+	if p, took := ends.Topics[0].Partitions[0], time.Since(began); p.ErrorCode != codeNotLeaderOrFollower || took < unsurePause {
+		t.Errorf("OffsetForLeaderEpoch is answered after %v: %+v", took, p)
 	}
 	find := &kmsg.FindCoordinatorRequest{Version: 3, CoordinatorKey: "g"}
 	if got := r.ask(find).(*kmsg.FindCoordinatorResponse); got.ErrorCode != codeNone || got.NodeID != group.CoordinatorOf([]int32{1, 2}, "/", "g") {
