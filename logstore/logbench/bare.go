@@ -23,8 +23,9 @@ type bareLog struct {
 	closing  bool
 	finished chan struct{}
 
-	prepared chan bareFile // made ahead
-	err      error         // why writing ended; set before finished is closed
+	prepared  chan bareFile // made ahead
+	preparing sync.WaitGroup
+	err       error // why writing ended; set before finished is closed
 }
 
 // bareGroup is what one write takes.
@@ -42,7 +43,7 @@ type bareFile struct {
 func newBareLog(dir string, fileSize int64) *bareLog {
 	b := &bareLog{dir: dir, size: fileSize, next: &bareGroup{done: make(chan struct{})}, finished: make(chan struct{}), prepared: make(chan bareFile)}
 	b.arrived.L = &b.mu
-	go b.prepare()
+	b.preparing.Go(b.prepare)
 	go b.run()
 	return b
 }
@@ -151,5 +152,6 @@ func (b *bareLog) close() error {
 	b.arrived.Signal()
 	b.mu.Unlock()
 	<-b.finished
+	b.preparing.Wait() // a file that is made later would keep the directory from being removed
 	return b.err
 }
