@@ -123,7 +123,7 @@ func (s *Store) keepCheckpoint(st *state, logged int64, always bool) (id checkpo
 		if err := s.trimCheckpoints(); err != nil {
 			return id, err
 		}
-		always = true // The cleaner learns only from a new one what it may take away.
+		c.publish()
 	}
 	if n := len(c.kept); n > 0 && c.kept[n-1].seq == st.seq {
 		if n >= keptCheckpoints && c.kept[0].seq == st.seq && !always && !s.floorsWait(st) {

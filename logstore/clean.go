@@ -103,6 +103,7 @@ func (c *cleaner) run() {
 		err := c.round()
 		if vfs.IsNoSpace(err) {
 			c.nextResort = time.Now().Add(noRoomPause)
+			c.recheckAt = cmp.Or(c.recheckAt, time.Now().Add(skipFor)) // room may come back unnoticed
 		}
 		c.s.noteDamage(err)
 		if err != nil || len(c.skip) == 0 { // a round that leaves segments out shows no recovery

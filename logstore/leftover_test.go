@@ -120,7 +120,8 @@ func TestCleaningRecoversFromADirectoryThatOnlyTookNewFiles(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var armed atomic.Bool
-		s := openMem(t, vfs.NewFault(vfs.NewMem(), func(op vfs.Op) error {
+		disk := vfs.NewMem()
+		s := openMem(t, vfs.NewFault(disk, func(op vfs.Op) error {
 			if armed.Load() && (op.Kind == vfs.OpRemove || op.Kind == vfs.OpRename) {
 				return syscall.EPERM
 			}
@@ -132,6 +133,35 @@ func TestCleaningRecoversFromADirectoryThatOnlyTookNewFiles(t *testing.T) {
 		armed.Store(true)
 		mustCommit(t, s, Delete(sh, Range{5, starts[1]}))
 		time.Sleep(failurePause)
+		before, _ := disk.List(s.dir)
+		err := s.Checkpoint()
+		if after, _ := disk.List(s.dir); err == nil || len(after) > len(before) {
+			t.Errorf("a checkpoint gives the error %v, and turns the files %v into %v", err, before, after)
+		}
+		armed.Store(false)
+		time.Sleep(2 * skipFor)
+		if n := s.Stats().RewrittenSegments; n != 1 {
+			t.Errorf("%d segments were copied", n)
+		}
+	})
+}
+
+func TestACopyThatFoundNoRoomIsRepeatedInAnIdleLog(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var armed atomic.Bool
+		s := openMem(t, vfs.NewFault(vfs.NewMem(), func(op vfs.Op) error {
+			if armed.Load() && op.Kind == vfs.OpCreate && strings.HasSuffix(op.Name, segmentSuffix+tmpSuffix) {
+				return syscall.ENOSPC
+			}
+			return nil
+		}), cleanAtOnce)
+		defer mustClose(t, s)
+		sh := newShard(t, s, "q")
+		starts := fillForCleaning(t, s, sh)
+		armed.Store(true)
+		mustCommit(t, s, Delete(sh, Range{5, starts[1]}))
+		time.Sleep(skipFor / 2)
 		armed.Store(false)
 		time.Sleep(2 * skipFor)
 		if n := s.Stats().RewrittenSegments; n != 1 {

@@ -1,11 +1,8 @@
 package logstore
 
 import (
-	"errors"
 	"fmt"
 	"io"
-	"io/fs"
-	"path/filepath"
 	"slices"
 
 	"github.com/polylog-broker/polylog/logstore/segment"
@@ -197,25 +194,6 @@ func moveLocs(locs []segment.Loc, piece Range, by int64) {
 			locs[i].Pos = uint32(p+by) | movedBit
 		}
 	}
-}
-
-// replaceFile writes a file under a temporary name, forces it to the disk and gives it its name, durably.
-func (s *Store) replaceFile(name string, write func(f vfs.File) error) error {
-	path := filepath.Join(s.dir, name)
-	err := s.writeFile(path+tmpSuffix, write)
-	if errors.Is(err, fs.ErrExist) { // an earlier attempt could not remove its file
-		if err = s.fs.Remove(path + tmpSuffix); err == nil {
-			err = s.writeFile(path+tmpSuffix, write)
-		}
-	}
-	if err != nil {
-		return err
-	}
-	if err := s.fs.Rename(path+tmpSuffix, path); err != nil {
-		s.fs.Remove(path + tmpSuffix) // or else the next attempt or a start removes it
-		return err
-	}
-	return s.fs.SyncDir(s.dir)
 }
 
 // dropUncovered makes state and segments agree: offsets that are live and that no segment holds are deleted, and reported as lost.

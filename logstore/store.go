@@ -51,6 +51,7 @@ type Store struct {
 
 	checkpoints checkpoints
 	cleaner     cleaner
+	unfinished  unfinishedFiles
 	spares      spares
 	pins        pins
 	marks       endMarks
