@@ -61,7 +61,8 @@ func (n *Node) Successors() []Member {
 	n.view.mu.Lock()
 	defer n.view.mu.Unlock()
 	silent := slices.DeleteFunc(serving, func(m Member) bool {
-		return n.view.silence(m.Name, now) < n.o.GoneAfter+quietAfter
+		// Unlike silence, this does not begin anew after a stall, which would bring the clients back.
+		return now.Sub(n.view.heard[m.Name]) < n.o.GoneAfter+quietAfter
 	})
 	needed := len(n.view.members)/2 + 1
 	if len(n.o.External) > 0 {

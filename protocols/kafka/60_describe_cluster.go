@@ -16,11 +16,11 @@ func (c *call) describeCluster() {
 	resp := req.ResponseKind().(*kmsg.DescribeClusterResponse)
 	switch req.EndpointType {
 	case endpointBrokers:
-		brokers := c.server.brokers(c.conn.net)
-		for _, b := range brokers {
+		nodes := c.server.advisedLayout(c.conn.net)
+		for _, b := range nodes.brokers {
 			resp.Brokers = append(resp.Brokers, kmsg.DescribeClusterResponseBroker{NodeID: b.ID, Host: b.Host, Port: b.Port, Rack: textOrNull(b.Rack)})
 		}
-		resp.ClusterID, resp.ControllerID = c.server.opts.ClusterID, brokers[0].ID
+		resp.ClusterID, resp.ControllerID = c.server.opts.ClusterID, nodes.ids[0]
 		if req.IncludeClusterAuthorizedOperations {
 			resp.ClusterAuthorizedOperations = c.conn.clusterOperations()
 		}

@@ -119,3 +119,10 @@ func TestNodeThatIsCutOffSendsItsClientsToTheOthers(t *testing.T) {
 	r.send(&kmsg.InitProducerIDRequest{Version: 4, ProducerID: -1, ProducerEpoch: -1})
 	r.expectClosed()
 }
+
+func TestNodeThatIsCutOffRefusesAShareFetch(t *testing.T) {
+	cutOff := func(o *Options) { o.Successors = func() []int32 { return []int32{7} } }
+	withShares(t, cutOff, func(t *testing.T, b *broker) {
+		b.dial().sharer("g", b.declare("jobs")).gets(1, "error 6")
+	})
+}
