@@ -12,6 +12,9 @@ import (
 func TestFullStateRefusesOnlyWhatIsNew(t *testing.T) {
 	scene(t, func(t *testing.T, b *broker) {
 		b.connect("old", persistent).subscribe("t/#", 0).send(retained(msg("t/a=1", 1))).drop()
+		for range 2 { // Two calls forget the peak of that client's buffers, which would count as room.
+			b.options.Memory.Measure(0, 1<<20)
+		}
 		b.options.Memory.Measure(1<<20, 1<<20)
 		b.knock("new", persistent).expect("CONNACK 97", closed)
 		b.connect("c").send(retained(msg("t/a=2", 1)), retained(msg("t/b=3", 1)), msg("u/a=4", 1), msg("t/c=5", 1)).

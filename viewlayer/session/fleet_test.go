@@ -93,6 +93,7 @@ func TestNewMessageDoesNotWaitForTheBacklogOfAFleet(t *testing.T) {
 		for i := range devices {
 			source.publish(reading(fmt.Sprintf("device%d/x", i), 0, 1))
 		}
+		synctest.Wait() // A message that its feed has not offered yet would count as new too.
 		own = n.connect("own", Forever, 1)
 		first := own.take()
 		last := counted(&own.s.mu, func() int { return int(own.s.behind[len(own.s.behind)-1].feed.shard) })
