@@ -134,9 +134,18 @@ func TestCleaningRecoversFromADirectoryThatOnlyTookNewFiles(t *testing.T) {
 		mustCommit(t, s, Delete(sh, Range{5, starts[1]}))
 		time.Sleep(failurePause)
 		before, _ := disk.List(s.dir)
-		err := s.Checkpoint()
-		if after, _ := disk.List(s.dir); err == nil || len(after) > len(before) {
-			t.Errorf("a checkpoint gives the error %v, and turns the files %v into %v", err, before, after)
+		for range 3 {
+			mustCommit(t, s, Put("k", nil))
+			if s.Checkpoint() == nil {
+				t.Error("a checkpoint is taken")
+			}
+		}
+		after, _ := disk.List(s.dir)
+		after = slices.DeleteFunc(after, func(name string) bool {
+			return slices.Contains(before, name) || !strings.Contains(name, checkpointSuffix)
+		})
+		if len(after) != 1 {
+			t.Errorf("the failed checkpoints have left %v, want one file", after)
 		}
 		armed.Store(false)
 		time.Sleep(2 * skipFor)

@@ -1,21 +1,16 @@
 package logstore
 
 import (
+	"fmt"
 	"path/filepath"
-	"sync"
 
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// unfinishedFiles are the temporary files of failed attempts, whose removal may have failed too.
-type unfinishedFiles struct {
-	mu    sync.Mutex
-	names []string
-}
-
 // replaceFile writes a file under a temporary name, forces it to the disk and gives it its name, durably.
 func (s *Store) replaceFile(name string, write func(f vfs.File) error) error {
-	if err := s.removeUnfinished(); err != nil {
+	kind := filepath.Ext(name)
+	if err := s.removeUnfinished(kind); err != nil {
 		return err
 	}
 	path := filepath.Join(s.dir, name)
@@ -26,21 +21,20 @@ func (s *Store) replaceFile(name string, write func(f vfs.File) error) error {
 		}
 		s.fs.Remove(path + tmpSuffix) // the next attempt reports a failure
 	}
-	s.unfinished.mu.Lock()
-	defer s.unfinished.mu.Unlock()
-	s.unfinished.names = append(s.unfinished.names, name+tmpSuffix)
+	s.unfinished.Store(kind, name+tmpSuffix)
 	return err
 }
 
-// removeUnfinished must succeed before another attempt, or attempts would fill the disk.
-func (s *Store) removeUnfinished() error {
-	u := &s.unfinished
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	for ; len(u.names) > 0; u.names = u.names[1:] {
-		if err := s.removeIfThere(u.names[0]); err != nil {
-			return err
-		}
+// removeUnfinished must succeed before another attempt at that kind of file, or attempts would fill
+// the disk.
+func (s *Store) removeUnfinished(kind string) error {
+	name, found := s.unfinished.Load(kind)
+	if !found {
+		return nil
 	}
+	if err := s.removeIfThere(name.(string)); err != nil {
+		return fmt.Errorf("removing the unfinished file %s: %w", name, err)
+	}
+	s.unfinished.Delete(kind)
 	return nil
 }

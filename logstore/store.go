@@ -51,7 +51,7 @@ type Store struct {
 
 	checkpoints checkpoints
 	cleaner     cleaner
-	unfinished  unfinishedFiles
+	unfinished  sync.Map // by extension, the temporary file of a failed replaceFile; it may remain
 	spares      spares
 	pins        pins
 	marks       endMarks
