@@ -22,6 +22,17 @@ const (
 // types of key that do not exist, are answered INVALID_REQUEST. A node without a majority names none
 // until it has left its clients to the other brokers.
 func (c *call) findCoordinator() {
+	if !c.server.isCutOff() {
+		c.nameCoordinators()
+		return
+	}
+	c.conn.work.Go(func() {
+		c.slowDown() // the coordinator may be dead
+		c.nameCoordinators()
+	})
+}
+
+func (c *call) nameCoordinators() {
 	req := c.req.(*kmsg.FindCoordinatorRequest)
 	resp := req.ResponseKind().(*kmsg.FindCoordinatorResponse)
 	nodes, kind := c.server.advisedLayout(c.conn.net), int8(coordinatesGroup)

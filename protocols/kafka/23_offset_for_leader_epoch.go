@@ -1,8 +1,6 @@
 package kafka
 
 import (
-	"time"
-
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/polylog-broker/polylog/logstore"
@@ -14,20 +12,13 @@ import (
 // v1 answers with the epoch, v2 has the epoch that the client knows (KIP-320), v3 the replica that asks, v4 is flexible. Consumers ask it after a change of leader, to
 // see whether records that they have read were taken back.
 
-// unsurePause delays a refusal, because librdkafka asks again at once for as long as it is refused.
-const unsurePause = 250 * time.Millisecond
-
 // offsetForLeaderEpoch answers where an epoch ends.
 func (c *call) offsetForLeaderEpoch() {
 	req := c.req.(*kmsg.OffsetForLeaderEpochRequest)
 	resp := req.ResponseKind().(*kmsg.OffsetForLeaderEpochResponse)
 	c.whenCaughtUp(func(err error) {
 		if err != nil {
-			select {
-			case <-time.After(unsurePause):
-			case <-c.server.draining:
-			case <-c.conn.ctx.Done():
-			}
+			c.slowDown()
 		}
 		c.fillEpochEnds(req, resp, err)
 		c.respond(resp)

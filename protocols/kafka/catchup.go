@@ -1,6 +1,9 @@
 package kafka
 
-import "context"
+import (
+	"context"
+	"time"
+)
 
 // catchUp returns when what was readable on any node before the call is readable here. With several nodes that costs a way through the order, a few milliseconds;
 // the error is about a majority that cannot be reached, or the context's.
@@ -18,4 +21,16 @@ func (c *call) whenCaughtUp(f func(error)) {
 		return
 	}
 	c.conn.work.Go(func() { f(c.server.catchUp(c.conn.ctx)) })
+}
+
+// unsurePause is how long slowDown waits.
+const unsurePause = 250 * time.Millisecond
+
+// slowDown delays an answer of a node without a majority after which clients ask again at once.
+func (c *call) slowDown() {
+	select {
+	case <-time.After(unsurePause):
+	case <-c.server.draining:
+	case <-c.conn.ctx.Done():
+	}
 }

@@ -112,6 +112,12 @@ func TestNodeThatIsCutOffSendsItsClientsToTheOthers(t *testing.T) {
 	if got := r.ask(find).(*kmsg.FindCoordinatorResponse); got.ErrorCode != codeNone || got.NodeID != group.CoordinatorOf([]int32{1, 2}, "/", "g") {
 		t.Errorf("FindCoordinator: %+v", got)
 	}
+	if took := time.Since(began); took < 2*unsurePause {
+		t.Errorf("two answers that clients repeat at once have taken %v", took)
+	}
+	if got := r.ask(&kmsg.DescribeClusterRequest{EndpointType: endpointBrokers}).(*kmsg.DescribeClusterResponse); got.ControllerID != 1 {
+		t.Errorf("DescribeCluster: %+v", got)
+	}
 	meta := r.ask(metadataRequest(12, false, tp.Name)).(*kmsg.MetadataResponse)
 	if p := meta.Topics[0].Partitions[0]; len(meta.Brokers) != 3 || len(p.Replicas) != 2 || slices.Contains(p.Replicas, 0) || p.Leader == 0 {
 		t.Errorf("Metadata names the brokers %+v and the partition %+v", meta.Brokers, p)
