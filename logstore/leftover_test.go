@@ -119,10 +119,11 @@ func TestAStartRemovesNoFileForACopyThatIsNotDurable(t *testing.T) {
 func TestCleaningRecoversFromADirectoryThatOnlyTookNewFiles(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		var armed atomic.Bool
+		var armed, onlyCopies atomic.Bool
 		disk := vfs.NewMem()
 		s := openMem(t, vfs.NewFault(disk, func(op vfs.Op) error {
-			if armed.Load() && (op.Kind == vfs.OpRemove || op.Kind == vfs.OpRename) {
+			isSpared := onlyCopies.Load() && !strings.HasSuffix(op.Name, segmentSuffix+tmpSuffix)
+			if armed.Load() && !isSpared && (op.Kind == vfs.OpRemove || op.Kind == vfs.OpRename) {
 				return syscall.EPERM
 			}
 			return nil
@@ -147,8 +148,16 @@ func TestCleaningRecoversFromADirectoryThatOnlyTookNewFiles(t *testing.T) {
 		if len(after) != 1 {
 			t.Errorf("the failed checkpoints have left %v, want one file", after)
 		}
+		onlyCopies.Store(true)
+		if err := s.Checkpoint(); err != nil {
+			t.Errorf("a checkpoint fails because of the unfinished copy: %v", err)
+		}
 		armed.Store(false)
 		time.Sleep(2 * skipFor)
+		after, _ = disk.List(s.dir)
+		if slices.ContainsFunc(after, func(name string) bool { return strings.HasSuffix(name, tmpSuffix) && !isEndMark(name) }) {
+			t.Errorf("unfinished files remain among %v", after)
+		}
 		if n := s.Stats().RewrittenSegments; n != 1 {
 			t.Errorf("%d segments were copied", n)
 		}

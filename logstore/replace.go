@@ -8,6 +8,7 @@ import (
 )
 
 // replaceFile writes a file under a temporary name, forces it to the disk and gives it its name, durably.
+// Only one goroutine at a time may write files with the same extension.
 func (s *Store) replaceFile(name string, write func(f vfs.File) error) error {
 	kind := filepath.Ext(name)
 	if err := s.removeUnfinished(kind); err != nil {
