@@ -153,6 +153,7 @@ func (f *shareFetch) acquire() {
 		return
 	}
 	if f.server.isCutOff() {
+		f.slowDown() // the next leader may be cut off too, and name this node
 		for id, parts := range f.parts {
 			for part := range parts {
 				f.fail(id, part, errCutOff)

@@ -129,6 +129,9 @@ func TestNodeThatIsCutOffSendsItsClientsToTheOthers(t *testing.T) {
 func TestNodeThatIsCutOffRefusesAShareFetch(t *testing.T) {
 	cutOff := func(o *Options) { o.Successors = func() []int32 { return []int32{7} } }
 	withShares(t, cutOff, func(t *testing.T, b *broker) {
-		b.dial().sharer("g", b.declare("jobs")).gets(1, "error 6")
+		member, began := b.dial().sharer("g", b.declare("jobs")), time.Now()
+		if member.gets(1, "error 6"); time.Since(began) < unsurePause {
+			t.Errorf("the refusal has taken only %v", time.Since(began))
+		}
 	})
 }
