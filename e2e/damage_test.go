@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"math/rand/v2"
 	"net/http"
@@ -173,8 +174,8 @@ func flipAnywhere(w *chaosWorld, b *harness.Broker) error {
 		w.t.Logf("%s: byte %d of %d in %s is flipped", b.Name, at, used, filepath.Base(name))
 		err = flipByte(name, int64(at))
 	}
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil // cleaning was faster
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, io.EOF) {
+		return nil // the node has removed or shortened the file meanwhile
 	}
 	return err
 }
