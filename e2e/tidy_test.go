@@ -86,6 +86,7 @@ var testImports = map[string][]string{
 	"protocols/mqtt":    loginsForTests,
 
 	"gateway/internal/s3": {"e2e/harness"}, // it starts the real servers
+	"cluster":             {"e2e/sim"},
 }
 
 var loginsForTests = []string{"gateway/auth", "gateway/config"}
@@ -188,7 +189,7 @@ func readSource(tree fs.FS) (*source, error) {
 			return nil
 		}
 		s.texts = append(s.texts, textFile{name, text})
-		if path.Ext(name) != ".go" || strings.Contains("/"+name, "/testdata/") {
+		if path.Ext(name) != ".go" || strings.Contains("/"+name, "/testdata/") || strings.Contains(name, "/_") { // as go does
 			return nil
 		}
 		syntax, err := parser.ParseFile(s.fset, name, text, parser.ParseComments|parser.SkipObjectResolution)
@@ -249,7 +250,7 @@ func importsAgainstTheOrder(s *source) []string {
 					found = append(found, fmt.Sprintf("%s imports %s, which only %s may", f.name, p, strings.Join(o.in, ", ")))
 				}
 			}
-			if p == forTests && !f.isTest {
+			if p == forTests && !f.isTest && f.dir != "e2e/sim" {
 				found = append(found, fmt.Sprintf("%s imports %s, which only tests may", f.name, p))
 			}
 			if !below(p, module) {

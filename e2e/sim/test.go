@@ -1,0 +1,159 @@
+package sim
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"regexp"
+	"runtime"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server/ats"
+
+	"github.com/polylog-broker/polylog/logstore/seed"
+)
+
+// childVar marks a process that was started for a simulation, and holds its seed. The overlay's
+// runtime knows this name too.
+const childVar = "POLYLOG_SIMULATED"
+
+// testLimit is the simulated time after which a test counts as hung.
+const testLimit = 30 * time.Minute
+
+// Main runs the tests of a package that has simulated ones, and exits. TestMain calls it.
+func Main(m *testing.M) {
+	if !Running() {
+		os.Exit(m.Run())
+	}
+	s, err := strconv.ParseUint(os.Getenv(childVar), 10, 64)
+	if err != nil {
+		panic(err)
+	}
+	std.run(s, func() {
+		ats.Register() // this clock of NATS is global, so its goroutine must belong to no node
+		Clients().Start(nil, func(context.Context) int {
+			os.Exit(m.Run()) // the goroutines of killed processes never end
+			return 0
+		})
+		std.hook()
+		select {}
+	})
+}
+
+// Test makes the rest of a test, with its subtests, run in a simulation. The child process
+// repeats what the test did before this call, so only t.Parallel should come first. When tests
+// soak, the schedule is new each time, and goroutines are overtaken.
+func Test(t *testing.T) {
+	t.Helper()
+	if Available() {
+		Seeded(t, seed.Of(t))
+	}
+}
+
+// Only is Seeded for a test that cannot run in real time, and is skipped without the overlay.
+func Only(t *testing.T, s uint64) {
+	t.Helper()
+	Needed(t)
+	Seeded(t, s)
+}
+
+// Needed skips a test whose binary was built without the overlay.
+func Needed(t *testing.T) {
+	t.Helper()
+	if !Available() {
+		seed.Needs(t, "the simulation", errors.New("it was built without the overlay; scripts/sim.sh test has it"))
+	}
+}
+
+// Seeded is Test for a subtest of one of the seeds of seed.Draw.
+func Seeded(t *testing.T, s uint64) {
+	t.Helper()
+	if !Available() {
+		return
+	}
+	if Running() {
+		if seed.Soaking() {
+			Overtake()
+		}
+		return
+	}
+	ctx := t.Context()
+	if deadline, has := t.Deadline(); has {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadline(ctx, deadline.Add(-2*quitTime))
+		defer cancel()
+	}
+	said, err := Child{Test: t.Name(), Seed: s, Limit: testLimit, Env: testSettings()}.Run(ctx)
+	switch {
+	case err != nil:
+		t.Errorf("in simulated time (repeat it with the overlay: scripts/sim.sh test): %v\n%s", err, said)
+	case strings.Contains(said, "--- SKIP: "+t.Name()+" ("):
+		seed.Needs(t, "what the simulation lacks", errors.New(said))
+	case !strings.Contains(said, "--- PASS: "+t.Name()+" ("):
+		t.Errorf("the simulation did not run this test:\n%s", said)
+	default:
+		t.Logf("in simulated time:\n%s", said)
+	}
+	std.endTest(t)
+}
+
+// testSettings returns the variables by which a person steers tests.
+func testSettings() []string {
+	return slices.Sorted(slices.Values(slices.DeleteFunc(os.Environ(), func(pair string) bool {
+		name, _, _ := strings.Cut(pair, "=")
+		return !slices.Contains([]string{"POLYLOG_SOAK", "POLYLOG_CHAOS", "POLYLOG_CHAOS_SCRIPT", "E2E_NODES", "E2E_LOGS"}, name)
+	})))
+}
+
+// Child is one simulation: a test of this binary in a process of its own. Equal children do
+// exactly the same.
+type Child struct {
+	Test  string        // the full name
+	Seed  uint64        // of the schedule, and of package seed
+	Limit time.Duration // of simulated time
+	Env   []string      // the child inherits none, because even its size would move the heap's addresses
+}
+
+// quitTime is how long a child has to print its goroutines.
+const quitTime = 5 * time.Second
+
+// Run returns what the child printed, and an error if it failed or ctx ended.
+func (c Child) Run(ctx context.Context) (said string, err error) {
+	binary, err := os.Executable()
+	if err != nil {
+		return "", err
+	}
+	temp, err := os.MkdirTemp("", "polylog-sim-")
+	if err != nil {
+		return "", err
+	}
+	defer os.RemoveAll(temp)
+	dir, err := os.Open(temp)
+	if err != nil {
+		return "", err
+	}
+	defer dir.Close()
+
+	only := "^" + strings.ReplaceAll(regexp.QuoteMeta(c.Test), "/", "$/^") + "$"
+	cmd := exec.CommandContext(ctx, binary, "-test.v", "-test.run="+only, "-test.parallel=64", "-test.timeout="+c.Limit.String())
+	cmd.Args[0] = "simulation"
+	// Each child has a folder of its own under the same name.
+	cmd.ExtraFiles = []*os.File{dir}
+	cmd.Env = append([]string{
+		"TMPDIR=/proc/self/fd/3", "GOMAXPROCS=1", "GOGC=off", "GOMEMLIMIT=off", "TZ=UTC", "GORACE=atexit_sleep_ms=0",
+		fmt.Sprint(childVar, "=", c.Seed), fmt.Sprint("POLYLOG_SEED=", c.Seed),
+	}, c.Env...)
+	cmd.Cancel, cmd.WaitDelay = func() error { return cmd.Process.Signal(syscall.SIGQUIT) }, quitTime
+	cmd.SysProcAttr = endsWithThisThread()
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	out, err := cmd.CombinedOutput()
+	return string(out), err
+}
