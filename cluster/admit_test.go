@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore"
 )
 
@@ -55,6 +56,7 @@ func TestADirectoryWithoutAHomeFileHasAnOwner(t *testing.T) {
 
 func TestWrongStartsAreRefusedBeforeTheyVote(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	c := newTrio(t)
 	c.goneAfter = 10 * time.Second
 	c.start()

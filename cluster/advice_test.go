@@ -3,10 +3,13 @@ package cluster
 import (
 	"strings"
 	"testing"
+
+	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
 func TestAFirstStartAdvisesNoRecovery(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	p, err := Start(newTrio(t).nodes[0].options())
 	must(t, err)
 	defer p.Close()

@@ -14,6 +14,8 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
 // startLoneServer starts a NATS server without a cluster in a node's data directory.
@@ -82,6 +84,7 @@ func TestEachFlippedBitUnderARecordsHashIsFound(t *testing.T) {
 
 func TestASmallGapHidesNoLaterWrite(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	o, err := newTrio(t).nodes[0].options().withDefaults()
 	must(t, err)
 	js, stop := startLoneServer(t, o.Dir)
@@ -102,6 +105,7 @@ func TestASmallGapHidesNoLaterWrite(t *testing.T) {
 
 func TestADamagedMessageCostsNoOtherOne(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	o, err := newTrio(t).nodes[0].options().withDefaults()
 	must(t, err)
 	js, stop := startLoneServer(t, o.Dir)
@@ -186,6 +190,7 @@ func TestOnlyTheLastRecordOfARaftLogMayBeTorn(t *testing.T) {
 
 func TestANodeWithADamagedRaftLogVotesOnlyAsANewVoter(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	c := newTrio(t)
 	c.start()
 	m := c.nodes[2]

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
@@ -139,6 +140,7 @@ func (c *trio) equal() {
 
 func TestThreeNodesAreOne(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	c := newTrio(t)
 	began := time.Now()
 	c.start()
@@ -189,6 +191,7 @@ func TestThreeNodesAreOne(t *testing.T) {
 
 func TestANodeThatWasAwayFetchesBodiesAndAllRoomComesBack(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	c := newTrio(t)
 	c.startWithBodies()
 	writer, away := c.nodes[0].n, c.nodes[2]
@@ -216,6 +219,7 @@ func TestANodeThatWasAwayFetchesBodiesAndAllRoomComesBack(t *testing.T) {
 
 func TestANodeWithoutALogBeginsWithACopy(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	c := newTrio(t)
 	ctx := context.Background()
 	c.start()
@@ -250,6 +254,7 @@ func TestANodeWithoutALogBeginsWithACopy(t *testing.T) {
 // TestADamagedCopyOfTheOrderIsNotPassedOver damages the copy of the stream that a node has to read from its beginning: it must come to the others' state all the same.
 func TestADamagedCopyOfTheOrderIsNotPassedOver(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	c := newTrio(t)
 	ctx := context.Background()
 	c.start()

@@ -8,10 +8,13 @@ import (
 	"testing"
 
 	"github.com/nats-io/nats-server/v2/server"
+
+	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
 func TestANodeWithADamagedSnapshotReturnsAsANewVoter(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	for name, group := range map[string]string{"stream": "S-*", "meta": "_meta_"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -52,6 +55,7 @@ func TestANodeWithADamagedSnapshotReturnsAsANewVoter(t *testing.T) {
 
 func TestAServerDoesNotStartWithAnotherMajority(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	c := newTrio(t)
 	c.start()
 	m := c.nodes[2]
@@ -79,6 +83,7 @@ func TestAServerDoesNotStartWithAnotherMajority(t *testing.T) {
 
 func TestADamagedCopyStaysWhileTheOthersAreNoMajority(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	o, err := newTrio(t).nodes[0].options().withDefaults()
 	must(t, err)
 	must(t, os.Mkdir(OrderDir(o.Dir), 0o700))

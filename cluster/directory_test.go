@@ -4,12 +4,14 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
 func TestADirectoryIsLockedBeforeItsServerStarts(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	c := newTrio(t)
 	first := c.nodes[0]
 	second := first.options()

@@ -8,12 +8,14 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 
+	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore"
 )
 
 // The order's leader appends entries while it is alone. Dropping them one by one would take minutes.
 func TestAFormerLeaderDropsItsUncommittedEntriesAtOnce(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	const entries = 100
 	c := newTrio(t)
 	c.start()

@@ -10,12 +10,14 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 
+	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
 func TestAServerThatStoresNothingEndsItsPeer(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	for reason, cause := range map[string]func(*server.Server){
 		"switched JetStream off": func(s *server.Server) { s.ShutdownJetStream() }, // the fault tells
 		"input/output error":     func(s *server.Server) { s.Errorf("RAFT [a - b] Critical write error: input/output error") },
@@ -46,6 +48,7 @@ func TestAServerThatStoresNothingEndsItsPeer(t *testing.T) {
 // The disk has room for the order, and none for another segment of the log.
 func TestAMemberWhoseLogHasNoRoomGivesUp(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	p, err := Start(Options{Name: "test", Node: "n1", Dir: t.TempDir(), External: []string{outsideServer(t)}, Replicas: 1})
 	if err != nil {
 		t.Fatal(err)

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/logging"
 	"github.com/polylog-broker/polylog/logstore/vfs"
@@ -116,6 +117,7 @@ func TestTheStatusNamesHungDisks(t *testing.T) {
 
 func TestANodeWhoseDiskHangsLeavesAndReturns(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	c := newTrio(t)
 	m := c.nodes[0]
 	var hangs atomic.Bool

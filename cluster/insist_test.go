@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
 // slowJetStream makes consumers after a delay, also for a client that has stopped waiting.
@@ -135,6 +137,7 @@ func TestAQueryOutlastsAnElectionAndASlowAnswer(t *testing.T) {
 
 func TestRecoveryIsAdvisedOnlyWithoutAMajority(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	c := newTrio(t)
 	c.start()
 	o := &c.nodes[0].p.o

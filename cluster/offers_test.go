@@ -4,11 +4,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
 func TestOffersThatAreNotTakenAreClosed(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	url := outsideServer(t)
 	asking, _ := mustJoin(t, url, "n1", t.TempDir())
 	giving, _ := mustJoin(t, url, "n2", t.TempDir())

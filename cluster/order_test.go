@@ -12,6 +12,7 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
@@ -53,6 +54,7 @@ func (w lockWatcher) Lock(name string) (io.Closer, error) {
 // if it had seen that at once.
 func TestWhatIsTrimmedWhileANodeStartsComesWithACopy(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	url := outsideServer(t)
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -106,6 +108,7 @@ func TestWhatIsTrimmedWhileANodeStartsComesWithACopy(t *testing.T) {
 
 func TestAnOutsideNATSThatCannotCarryTheOrderIsRefusedAtTheStart(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	for advice, o := range map[string]Options{
 		"set max_payload: 2MB":      {External: []string{outsideServerWith(t, 1<<20)}, Replicas: 1},
 		"set cluster.replicas to 1": {External: []string{outsideServer(t)}},
@@ -127,6 +130,7 @@ func TestAnOutsideNATSThatCannotCarryTheOrderIsRefusedAtTheStart(t *testing.T) {
 // A node meets damage between catching up and joining, so it never reads its own join.
 func TestJoiningEndsWhenTheNodeCannotFollow(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	n, _ := openOutside(t, Options{Node: "n1", Dir: t.TempDir(), External: []string{outsideServer(t)}})
 	if _, err := n.s.js.Publish(t.Context(), n.o.subject("order"), []byte("no chunk")); err != nil {
 		t.Fatal(err)

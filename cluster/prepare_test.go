@@ -13,6 +13,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore"
 )
 
@@ -96,6 +97,7 @@ func onlyAside(t *testing.T, n *Node) string {
 
 func TestALogThatWasServedAloneIsSetAside(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	url, dir := outsideServer(t), t.TempDir()
 	other, _ := mustJoin(t, url, "n1", t.TempDir())
 	_, stop := mustJoin(t, url, "n2", dir)
@@ -149,6 +151,7 @@ func TestADamagedLogOfAMemberIsSetAside(t *testing.T) {
 // In the last case it is also trimmed beyond the log's end.
 func TestALogWithEntriesThatTheOrderLostIsSetAside(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	for _, grown := range []int{0, 20, 30} {
 		t.Run(strconv.Itoa(grown), func(t *testing.T) {
 			t.Parallel()
@@ -181,6 +184,7 @@ func TestALogWithEntriesThatTheOrderLostIsSetAside(t *testing.T) {
 
 func TestALogThatEndsJustBeforeTheStreamIsReplaced(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	url, dir := outsideServer(t), t.TempDir()
 	other, _ := mustJoin(t, url, "n1", t.TempDir())
 	_, stop := mustJoin(t, url, "n2", dir)
@@ -197,6 +201,7 @@ func TestALogThatEndsJustBeforeTheStreamIsReplaced(t *testing.T) {
 
 func TestALogAsLongAsTheFoundersIsNotTakenForIt(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	url, founder, stranger := outsideServer(t), t.TempDir(), t.TempDir()
 	serveAlone(t, founder, func(s *logstore.Store) { put(t, s, "a", nil) })
 	serveAlone(t, stranger, func(s *logstore.Store) { put(t, s, "b", nil) })
@@ -223,6 +228,7 @@ func TestAnOfferThatNobodyTookDoesNotHoldTheOrder(t *testing.T) {
 
 func TestAMemberWithoutAMajorityOffersItsLog(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	n, _ := mustJoin(t, outsideServer(t), "n1", t.TempDir())
 	n.stop() // or its clock would find it available again
 	n.tasks.Wait()

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
@@ -48,6 +49,7 @@ func TestADamagedLogIsDeletedIfACopyDoesNotFitBesideIt(t *testing.T) {
 // just after the node has found that the copy fits.
 func TestASoundLogIsNeverDeletedToMakeRoomForACopy(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	n, _ := mustJoin(t, outsideServer(t), "n1", t.TempDir())
 	offered := offer{Node: "gone", Identity: n.s.identity, Files: []logstore.SnapshotFile{{Size: 100}}}
 	for roomyAnswers := range int64(2) {

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
@@ -16,6 +17,7 @@ import (
 // stream's store, in its Raft log, or in both.
 func TestRecoveryTakesInWhatOnlyTheOrderHas(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	c := newTrio(t)
 	c.startWithBodies()
 	m := c.nodes[0]

@@ -5,10 +5,13 @@ import (
 	"testing"
 
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
 func TestACopyThatStaysUnplacedLeadsToAnElection(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	c := newTrio(t)
 	c.start()
 	n := c.nodes[0].n

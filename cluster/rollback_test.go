@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore"
 )
 
@@ -35,6 +36,7 @@ func TestOnlyARestoreOfAllNodesFoundsANewOrder(t *testing.T) {
 
 func TestAnOrderThatFitsNoLogIsFoundedAnew(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	c := newTrio(t)
 	c.start()
 	old := c.nodes[0].n.s
@@ -66,6 +68,7 @@ func TestAnOrderThatFitsNoLogIsFoundedAnew(t *testing.T) {
 
 func TestAServerWithEntriesThatTheOrderLostGivesUpItsName(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	c := newTrio(t)
 	c.start()
 	m := c.nodes[0]

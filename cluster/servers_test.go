@@ -6,12 +6,15 @@ import (
 	"os"
 	"slices"
 	"testing"
+
+	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
 // Without a majority nobody answers the request to remove a server, and Close waits for the
 // goroutine that asks.
 func TestStoppingNodeDoesNotWaitForTheRemovalOfAServer(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	o := newTrio(t).nodes[0].options()
 	o.Logf = func(string, ...any) {}
 	p, err := Start(o)
@@ -38,6 +41,7 @@ func TestOnlyAVoterWithoutMemberAndProcessIsDead(t *testing.T) {
 // After all nodes have restarted, no server knows the name of the one whose disk was lost.
 func TestAVoterWhoseNameNobodyKnowsIsRemoved(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	c := newTrio(t)
 	c.start()
 	for _, m := range c.nodes {

@@ -6,6 +6,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
 // stallingLog holds a server up at the beginning of its shutdown, until release is closed.
@@ -22,6 +24,7 @@ func (l stallingLog) Noticef(format string, _ ...any) {
 
 func TestAPeerDoesNotWaitForEverForAServerThatHangs(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	o := newTrio(t).nodes[0].options()
 	quiet := func(string, ...any) {}
 	o.Logf = quiet
@@ -43,6 +46,7 @@ func TestAPeerDoesNotWaitForEverForAServerThatHangs(t *testing.T) {
 
 func TestAServerThatKeepsALockIsAFaultAndIsAbandoned(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	o := newTrio(t).nodes[0].options()
 	o.Logf, o.DiskTimeout = func(string, ...any) {}, time.Second
 	p, err := Start(o)

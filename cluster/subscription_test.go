@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
 // muteServer is a JetStream in which every other consumer is placed on a server that never answers.
@@ -27,6 +29,7 @@ func (m *muteServer) CreateConsumer(ctx context.Context, stream string, config j
 
 func TestANodeReadsTheCopyOfTheOrderThatWorks(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	c := newTrio(t)
 	c.start()
 	m := c.nodes[2]

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
+
+	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
 func TestWhichServersAreFitToLead(t *testing.T) {
@@ -95,6 +97,7 @@ func TestOnlyFitServersCallElectionsAndEverMoreSlowly(t *testing.T) {
 // No link is really cut here, so Raft by itself would not change its leaders.
 func TestTheLeadMovesToTheFitServer(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	c := newTrio(t)
 	c.start()
 	for _, middle := range c.nodes[:2] {

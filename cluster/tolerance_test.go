@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
 func TestToleranceIsThatOfTheWeakestMajority(t *testing.T) {
@@ -58,6 +60,7 @@ func TestToleranceIsThatOfTheWeakestMajority(t *testing.T) {
 // NATS pauses a replica in this way while it fetches the entries before a snapshot.
 func TestAPausedReplicaIsBehindAndHasAShortOrderTrimmed(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	c := newTrio(t)
 	c.start()
 	awaitAll := func(failures int, behind ...string) {

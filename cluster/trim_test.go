@@ -12,6 +12,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore"
 )
 
@@ -115,6 +116,7 @@ func TestWhenAnIdleLeaderWritesPastBodies(t *testing.T) {
 // applied. The leader may have freed its own long before.
 func TestAnIdleClusterFreesTheBodiesOfAFollower(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	c := newTrio(t)
 	c.startWithBodies()
 	var follower *Node
@@ -195,6 +197,7 @@ func writeBytes(t *testing.T, n *Node, size int) {
 // The leader has died, and the order has no room for another node's taking the lead.
 func TestAFullOrderWithoutALeaderIsTrimmed(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	o := Options{Node: "n1", Dir: t.TempDir(), External: []string{outsideServer(t)}, StreamBytes: 1 << 20, BacklogBytes: 1 << 30, GoneAfter: 3 * time.Second}
 	leader, kill := joinOutside(t, o)
 	(&trio{t: t}).await("the first node leads", leader.Leads)
@@ -211,6 +214,7 @@ func TestAFullOrderWithoutALeaderIsTrimmed(t *testing.T) {
 
 func TestANodeJoinsAFullOrderAndRaisesItsLimit(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	o := Options{Node: "n1", Dir: t.TempDir(), External: []string{outsideServer(t)}, StreamBytes: 256 << 10, BacklogBytes: 1 << 30}
 	n, stop := joinOutside(t, o)
 	writeBytes(t, n, 192<<10)
@@ -235,6 +239,7 @@ func TestANodeJoinsAFullOrderAndRaisesItsLimit(t *testing.T) {
 // The pieces of a proposal cannot be trimmed before the last one is in the order.
 func TestAProposalLargerThanTheOrderGetsThrough(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	n, _ := joinOutside(t, Options{Node: "n1", Dir: t.TempDir(), External: []string{outsideServer(t)}, StreamBytes: 1100 << 10})
 	writeBytes(t, n, 2<<20)
 	if _, ok := n.store.Get("k63"); !ok {

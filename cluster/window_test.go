@@ -4,6 +4,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
 const (
@@ -217,6 +219,7 @@ func TestABodyIsNotSentAgainWhileItsLinkIsFull(t *testing.T) {
 
 func TestMarksTakeBothWaysToEachMember(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	c := newTrio(t)
 	c.start()
 	writer := c.nodes[0].n
