@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/polylog-broker/polylog/e2e/sim/polylog"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/logstore/seed"
@@ -39,7 +40,7 @@ func TestMain(m *testing.M) {
 		fmt.Fprintln(os.Stderr, "device:", runDevice(setting))
 		os.Exit(1)
 	}
-	os.Exit(m.Run())
+	polylog.Main(m)
 }
 
 const (

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"sync"
 	"syscall"
+
+	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
 // binaryVar, in the environment, names a polylog binary to use instead of building one.
@@ -27,6 +29,9 @@ const builtPrefix = "polylog."
 // Binary returns the path of the polylog binary, which is built from the source once per process. Environment: E2E_BINARY names one to use instead,
 // E2E_RACE=1 builds with the race detector.
 var Binary = sync.OnceValues(func() (string, error) {
+	if sim.Running() {
+		return simulatedBinary, nil
+	}
 	if b := os.Getenv(binaryVar); b != "" {
 		return filepath.Abs(b)
 	}

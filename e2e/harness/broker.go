@@ -12,6 +12,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
 // readyLimit is how long a start may take: a recovery of a log that a crash left on a machine that is busy with other tests.
@@ -47,6 +49,7 @@ type Broker struct {
 	logFile string
 	disk    *disk     // nil: Dir is on the disk of the machine
 	sick    *sickDisk // nil: the disk cannot be made sick
+	host    sim.Host  // only in a simulation
 	temp    string    // folder to remove in the end
 
 	cluster *Cluster // this is the first of its nodes and stands for all; nil: it stands for itself
@@ -116,9 +119,12 @@ func (b *Broker) Begin() error {
 	}
 	var p *process
 	var err error
-	if b.sick != nil {
+	switch {
+	case sim.Running():
+		p, err = b.startSimulated()
+	case b.sick != nil:
 		p, err = b.sick.start(start)
-	} else {
+	default:
 		p, err = start()
 	}
 	if err != nil {

@@ -91,7 +91,7 @@ func (c *Cluster) place() (place, error) {
 	if c.Net != nil {
 		return c.Net.add()
 	}
-	return place{"", "127.0.0.1", "127.0.0.1"}, nil
+	return noNamespace, nil
 }
 
 func freeAddressOf(host string) (address, port string, err error) {
@@ -119,6 +119,9 @@ func (c *Cluster) node(name string, p place, address string) (*Broker, error) {
 			return nil, err
 		}
 		b.Dir = filepath.Join(b.disk.path(), "data")
+	}
+	if c.Net != nil {
+		c.Net.hosts = append(c.Net.hosts, &b.host)
 	}
 	if c.options.SickDisks {
 		b.sick = new(sickDisk)

@@ -10,5 +10,8 @@
 // A cluster is several of them (cluster.go), each in a network namespace of its own if a test wants to cut what connects them (netns.go).
 // Containers are built from such namespaces too (engine.go, image.go).
 //
+// In a test that has called sim.Test, brokers, commands, networks and sick disks are simulated
+// instead (simulated.go).
+//
 // Start reading at Start (in a test) or Launch (in a program); Await is how a test waits for anything.
 package harness

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"sync"
 	"syscall"
+
+	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
 // Network is what connects the nodes of a cluster when each runs in a network namespace of its own. Every node has two links: one to this process, by which clients reach
@@ -26,6 +28,7 @@ type Network struct {
 	mu    sync.Mutex
 	nodes int
 	cuts  map[[2]int]int // from, to: how often
+	hosts []*sim.Host    // of the nodes; a simulation has these in place of namespaces
 }
 
 // networkPrefix begins the names of namespaces; the id of the process, the network's number and the node's or "hub" follow.
@@ -33,8 +36,11 @@ const networkPrefix = "polylog-e2e-"
 
 // NewNetwork makes a network without nodes. Where network namespaces cannot be made, which is most often for want of the right to, the error says so.
 func NewNetwork() (_ *Network, err error) {
-	removeDeadNetworks()
 	n := &Network{id: -1, cuts: map[[2]int]int{}}
+	if sim.Running() {
+		return n, nil
+	}
+	removeDeadNetworks()
 	for id := range 256 {
 		if n.held, err = claim("polylog-e2e-network-" + strconv.Itoa(id)); err == nil {
 			n.id = id
@@ -91,6 +97,9 @@ type place struct {
 	client, cluster string // its addresses
 }
 
+// noNamespace is the place of a node without a namespace.
+var noNamespace = place{"", "127.0.0.1", "127.0.0.1"}
+
 func (n *Network) address(net, node, side int) string {
 	return fmt.Sprintf("198.%d.%d.%d", net, n.id, 4*node+side)
 }
@@ -101,6 +110,9 @@ func (n *Network) add() (place, error) {
 	defer n.mu.Unlock()
 	i := n.nodes
 	n.nodes++
+	if sim.Running() {
+		return noNamespace, nil
+	}
 	if i > 60 {
 		return place{}, errors.New("a network has room for 60 nodes")
 	}
@@ -174,6 +186,9 @@ func (n *Network) ways(node int, to bool) (ws [][2]int) {
 }
 
 func (n *Network) cut(ways [][2]int) (heal func() error, err error) {
+	if sim.Running() {
+		return n.cutSimulated(ways), nil
+	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	var done [][2]int
@@ -207,6 +222,9 @@ func (n *Network) cut(ways [][2]int) (heal func() error, err error) {
 
 // Close removes the namespaces and with them all links. The processes in them must have ended.
 func (n *Network) Close() error {
+	if sim.Running() {
+		return nil
+	}
 	var err error
 	text, listErr := exec.Command("ip", "netns", "list").Output()
 	for line := range strings.Lines(string(text)) {

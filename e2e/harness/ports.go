@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"sync"
 	"syscall"
+
+	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
 // Ports are drawn from below the range that the kernel gives to outgoing connections. A port from that range could be taken by any client while its broker
@@ -16,13 +18,18 @@ const portFirst = 10_000
 
 var ports struct {
 	sync.Mutex
-	held []io.Closer // one for each port: see FreePort
+	held      []io.Closer // one for each port: see FreePort
+	simulated int         // ports given out in a simulation
 }
 
 // FreePort returns a loopback TCP port that nobody listens on and that no other process using this package will be given while this one lives.
 func FreePort() (int, error) {
 	ports.Lock()
 	defer ports.Unlock()
+	if sim.Running() { // the network is this process's own
+		ports.simulated++
+		return portFirst + ports.simulated, nil
+	}
 	last := outgoingFirst() - 1
 	for range 1000 {
 		port := portFirst + rand.IntN(last-portFirst+1)

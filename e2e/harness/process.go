@@ -2,6 +2,7 @@ package harness
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -11,6 +12,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
 // stopLimit is how long a process may take to end in good order.
@@ -18,11 +21,13 @@ const stopLimit = 30 * time.Second
 
 // process is a child in a process group of its own, which prints to a file. Its methods may be called from any goroutine.
 type process struct {
-	name string // for messages
-	log  string // the file it prints to
-	cmd  *exec.Cmd
+	name string        // for messages
+	log  string        // the file it prints to
 	done chan struct{} // closed when it has ended
 	err  error         // how it ended; read after done
+
+	cmd       *exec.Cmd    // nil in a simulation
+	simulated *sim.Process // nil outside one
 
 	mu    sync.Mutex
 	asked bool // it was told to end
@@ -61,16 +66,25 @@ func (p *process) ended() bool {
 	}
 }
 
+// expectEnd notes that the end of the process is no crash.
+func (p *process) expectEnd() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.asked = true
+}
+
 // signal sends s, which ends the process, to the whole group.
 func (p *process) signal(s syscall.Signal) error {
-	p.mu.Lock()
-	p.asked = true
-	p.mu.Unlock()
+	p.expectEnd()
 	return p.send(s)
 }
 
 // send sends s to the whole group. A group that is gone is no error.
 func (p *process) send(s syscall.Signal) error {
+	if p.simulated != nil {
+		sendSimulated(p.simulated, s)
+		return nil
+	}
 	if err := syscall.Kill(-p.cmd.Process.Pid, s); err != nil && !errors.Is(err, syscall.ESRCH) {
 		return fmt.Errorf("sending %v to %s: %w", s, p.name, err)
 	}
@@ -134,7 +148,7 @@ func (p *process) awaitReady(limit time.Duration, ready func() error) error {
 	var gone error
 	err := Await(limit, p.name+" to be ready", func() error {
 		if p.ended() {
-			gone = fmt.Errorf("%s ended before it was ready: %v", p.name, p.cmd.ProcessState)
+			gone = fmt.Errorf("%s ended before it was ready: %v", p.name, cmp.Or(p.err, errors.New("exit status 0")))
 			return nil
 		}
 		return ready()

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"sync"
 	"time"
+
+	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
 // sickDisk holds up the system calls with which one node writes to its disk (sickdisk_linux.go).
@@ -36,6 +38,10 @@ func (b *Broker) sicken(ill *illness) (cure func() error, err error) {
 	if d == nil {
 		return nil, fmt.Errorf("%s was not started with a disk that can be sick", b.Name)
 	}
+	if sim.Running() {
+		b.host.SetDisk(sim.DiskFault{Delay: ill.delay, Hung: ill.delay == 0, Writes: ill.writes})
+		return func() error { b.host.SetDisk(sim.DiskFault{}); return nil }, nil
+	}
 	ill.cured = make(chan struct{})
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -51,6 +57,9 @@ func (b *Broker) sicken(ill *illness) (cure func() error, err error) {
 
 // SickDisks returns why the disks of nodes cannot be made sick, or nil. That takes Linux 5.5.
 var SickDisks = sync.OnceValue(func() error {
+	if sim.Running() {
+		return nil
+	}
 	p, err := new(sickDisk).start(func() (*process, error) {
 		return startProcess("true", "/dev/null", nil, []string{"true"})
 	})

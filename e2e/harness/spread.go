@@ -104,7 +104,7 @@ func flow(to, from net.Conn) {
 		from.Close() // it is over
 		return
 	}
-	to.(*net.TCPConn).CloseWrite() // it is over
+	to.(interface{ CloseWrite() error }).CloseWrite() // it is over
 }
 
 // close lets the connections end with those who have them.

@@ -9,8 +9,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/polylog-broker/polylog/e2e/sim"
+	"github.com/polylog-broker/polylog/e2e/sim/polylog"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
+
+func TestMain(m *testing.M) { polylog.Main(m) }
 
 const (
 	histories = 8
@@ -148,6 +152,7 @@ func TestEveryConfirmedMessageIsAccountedFor(t *testing.T) {
 		t.Run(fmt.Sprint(s), func(t *testing.T) {
 			t.Parallel()
 			seed.Tell(t, s)
+			sim.Seeded(t, s)
 			history := drawHistory(rand.New(rand.NewPCG(s, 0)))
 			tiered := seed.Soaking() && s%2 == 0 // which records are remote depends on timing
 			o := play(t.Context(), history, patience, tiered)

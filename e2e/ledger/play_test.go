@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"strings"
 	"time"
 
@@ -140,17 +139,16 @@ func (g *stage) answered(answer any) { g.lines[len(g.lines)-1] += fmt.Sprint(" -
 // command runs polylog, and reports whether the broker did what it was asked.
 func (s *subject) command(args ...string) (done bool, err error) {
 	s.say("polylog %s", strings.Join(args, " "))
-	binary, err := harness.Binary()
-	if err != nil {
+	out, status, err := harness.Command{Args: append(args, "-http", s.broker.HTTP, "-secret", httpSecret)}.Run(s.ctx)
+	s.output = strings.TrimSpace(out)
+	switch {
+	case err != nil:
 		return false, err
-	}
-	out, err := exec.CommandContext(s.ctx, binary, append(args, "-http", s.broker.HTTP, "-secret", httpSecret)...).CombinedOutput()
-	s.output = strings.TrimSpace(string(out))
-	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == 1 {
+	case status == 1:
 		s.answered(s.output)
 		return false, nil
-	} else if err != nil {
-		return false, fmt.Errorf("%w: %s", err, out)
+	case status != 0:
+		return false, fmt.Errorf("exit status %d: %s", status, out)
 	}
 	return true, s.broker.Settle()
 }
