@@ -77,7 +77,7 @@ func Launch(o Options) (*Broker, error) {
 	if err != nil {
 		return nil, err
 	}
-	b := &Broker{Name: "polylog", Dir: o.Dir, env: o.Env, temp: temp, logFile: filepath.Join(temp, "log")}
+	b := &Broker{Name: "polylog", Dir: o.Dir, env: withSmallSegments(o.Env), temp: temp, logFile: filepath.Join(temp, "log")}
 	if b.Dir == "" {
 		b.Dir = filepath.Join(temp, "data")
 	}
