@@ -91,6 +91,21 @@ func (p *prober) byAMQP10(err error) bool {
 	return err == nil
 }
 
+// sendsByAMQP10 sends a message on a link that it then closes. The broker would detach an open link
+// when its right is revoked. go-amqp may give the handle of such a link to the next one before it
+// has answered the detach, and the broker then rightly ends the session.
+func (p *prober) sendsByAMQP10(address string) bool {
+	ctx := p.t.Context()
+	l, err := p.amqp10.NewSender(ctx, address, nil)
+	if err == nil {
+		err = l.Send(ctx, amqp10.NewMessage(nil), nil)
+		if closed := l.Close(ctx); err == nil {
+			must(p.t, closed)
+		}
+	}
+	return p.byAMQP10(orNoRight10(err))
+}
+
 // streamsByAMQP10 attaches a reader that takes nothing.
 func (p *prober) streamsByAMQP10(topic string) bool {
 	start := amqp10.NewLinkFilter("rabbitmq:stream-offset-spec", 0, "first")
@@ -224,7 +239,7 @@ func (p *prober) probe() map[string]bool {
 			return ch.Publish(strings.TrimPrefix(exchange, "amq.default"), key, false, false, amqp.Publishing{})
 		})
 		address := strings.Replace("/exchanges/"+exchange+"/"+key, "/exchanges/amq.default/", "/queues/", 1)
-		may[action+" by AMQP 1.0"] = p.byAMQP10(send10(p.t.Context(), p.amqp10, address, nil))
+		may[action+" by AMQP 1.0"] = p.sendsByAMQP10(address)
 		may[action+" by HTTP"] = p.byHTTP("POST", "exchanges/%s/"+exchange+"/publish",
 			`{"routing_key":"`+key+`","properties":{},"payload":"","payload_encoding":"string"}`)
 	}
