@@ -39,6 +39,8 @@ type Broker struct {
 
 	TLS *TLS // nil unless it was asked for
 
+	Echo io.Writer // in a simulation, it also gets each line that the broker prints; may be nil
+
 	Name    string // in a cluster, the node's
 	Cluster string // in a cluster, where the other nodes reach it
 

@@ -1,6 +1,7 @@
 package harness
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -65,7 +66,8 @@ func (b *Broker) startSimulated() (*process, error) {
 		return nil, fmt.Errorf("opening the log of %s: %w", b.Name, err)
 	}
 	p := &process{name: b.Name, log: b.logFile, done: make(chan struct{})}
-	if p.simulated, err = simulate(&b.host, b.args, b.env, nil, out, out); err != nil {
+	printed := io.MultiWriter(out, cmp.Or(b.Echo, io.Discard))
+	if p.simulated, err = simulate(&b.host, b.args, b.env, nil, printed, printed); err != nil {
 		return nil, errors.Join(err, out.Close())
 	}
 	go func() {
