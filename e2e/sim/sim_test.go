@@ -275,3 +275,22 @@ func TestOvertakingFindsAGapBetweenTwoLocks(t *testing.T) {
 		t.Errorf("%d updates are lost in a calm schedule, and %d with overtaking", calm, overtaken)
 	}
 }
+
+func TestTheClockMovesWhileAGoroutineSpins(t *testing.T) {
+	simulated(t)
+	var mu sync.Mutex
+	isOver := false
+	time.AfterFunc(3*time.Millisecond, func() {
+		mu.Lock()
+		defer mu.Unlock()
+		isOver = true
+	})
+	for spins, done := 0, false; !done; spins++ {
+		if spins > 100*spinLimit {
+			t.Fatal("the timer never fires")
+		}
+		mu.Lock()
+		done = isOver
+		mu.Unlock()
+	}
+}

@@ -2,7 +2,6 @@ package sim
 
 import (
 	"math/rand/v2"
-	"runtime"
 	"testing"
 	"time"
 )
@@ -35,20 +34,5 @@ func Running() bool { return std != nil && std.child }
 
 // Trace returns the number of switches between goroutines so far, and a hash of who ran when.
 func Trace() (steps, hash uint64) { return std.trace() }
-
-// Overtake makes goroutines yield now and then before locks and channel operations, and stall
-// for up to 10 ms at one such place in fifty, until stop is called.
-func Overtake() (stop func()) {
-	salt, yieldEvery := rand.Uint64(), []int{8, 64, 512}[rand.IntN(3)]
-	std.overtake(func(site uint64) {
-		switch {
-		case (site^salt)*0x9e3779b97f4a7c15>>32%50 == 0 && rand.IntN(4) == 0:
-			time.Sleep(10 * time.Microsecond << rand.IntN(11))
-		case rand.IntN(yieldEvery) == 0:
-			runtime.Gosched()
-		}
-	})
-	return func() { std.overtake(nil) }
-}
 
 func between(least, most time.Duration) time.Duration { return least + rand.N(most-least) }

@@ -43,6 +43,7 @@ func Main(m *testing.M) {
 			return 0
 		})
 		std.hook()
+		std.overtake(beforeOperation)
 		select {}
 	})
 }
