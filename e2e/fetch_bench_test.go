@@ -14,7 +14,7 @@ import (
 const fetchLoad = 128 << 10
 
 // BenchmarkFetchBesideRelease compares a consumer's rate, and the broker's processor time for it,
-// with those of the last release. The two brokers take turns, and read from the page cache.
+// with those of the third release. The two brokers take turns, and read from the page cache.
 func BenchmarkFetchBesideRelease(b *testing.B) {
 	released, err := harness.BuildReleased(b.TempDir(), harness.ThirdRelease)
 	must(b, err)

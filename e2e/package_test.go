@@ -78,7 +78,7 @@ func TestAReleaseCandidateSortsBeforeItsRelease(t *testing.T) {
 	root, err := harness.Root()
 	must(t, err)
 	_, noDpkg := exec.LookPath("dpkg")
-	previous := execute(t, root, nil, "scripts/version.sh", "debian", "4f92ea3-dirty")
+	previous := execute(t, root, nil, "scripts/version.sh", "debian", harness.LastRelease+"-dirty")
 	for _, v := range []struct{ git, debian, helm string }{
 		{"v0.9", "0.9.0", "0.9.0"},
 		{"v1.0.0-rc1", "1.0.0~rc1", "1.0.0-rc1"},

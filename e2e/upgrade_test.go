@@ -58,6 +58,9 @@ func startUpgrade(t *testing.T, release string, queues ...string) *upgrade {
 	if release != harness.FirstRelease { // the first release refuses this setting
 		o.Env = []string{httpSecretEnv}
 	}
+	if release == harness.FourthRelease { // earlier releases have no tiers
+		o.Env = append(o.Env, "POLYLOG_TIER_URL="+t.TempDir(), "POLYLOG_TIER_OBJECT_MIN=1")
+	}
 	c := harness.StartCluster(t, o)
 	for _, b := range c.Nodes {
 		b.UseBinary(released)

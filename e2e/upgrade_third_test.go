@@ -7,10 +7,15 @@ import (
 	"github.com/polylog-broker/polylog/e2e/harness"
 )
 
-// What the third release has stored and served stays so at each step, also when a node goes back
-// before the last one is upgraded.
 func TestRollingUpgradeFromTheThirdRelease(t *testing.T) {
-	u := startUpgrade(t, harness.ThirdRelease, "a", "b", "crossing")
+	startUpgrade(t, harness.ThirdRelease, "a", "b", "crossing").rollUnderLoad(func(*harness.Broker) {})
+}
+
+// rollUnderLoad upgrades nodes that have the queues a, b and crossing. What the release has stored
+// and served stays so at each step, also when a node goes back before the last one is upgraded.
+// afterStep gets the node that has just restarted.
+func (u *upgrade) rollUnderLoad(afterStep func(*harness.Broker)) {
+	t := u.t
 	n1, n2, n3 := u.Nodes[0], u.Nodes[1], u.Nodes[2]
 	must(t, openChannel(t, dialAMQP(t, n1)).QueueBind("crossing", "key", "amq.direct", false, nil))
 	createTopic(t, n1, "large", 3)
@@ -31,6 +36,7 @@ func TestRollingUpgradeFromTheThirdRelease(t *testing.T) {
 		u.restart(step.node, 3, step.binary)
 		u.publish()
 		u.crossNodes()
+		afterStep(step.node)
 	}
 
 	commandSays(t, n2, "move a -from-group readers", 0)

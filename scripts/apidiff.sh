@@ -4,7 +4,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-release=4f92ea3
+release=33a6c214
 if ! git cat-file -e "$release^{commit}" 2>/dev/null; then
 	echo "apidiff: NOT COMPARED: this checkout lacks the history with release $release" >&2
 	exit 0

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs a rolling upgrade from the last release and a short chaos run. .ci/run calls it after
-# `make test`, so that the nodes have the machine to themselves. soak.sh has the long runs.
+# the other tests, so that the nodes have the machine to themselves. soak.sh has the long runs.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -11,4 +11,4 @@ report=$(mktemp)
 trap 'cat "$report"; rm -rf "$TMPDIR"' EXIT
 export POLYLOG_SOAK=1 POLYLOG_SEED=1
 export POLYLOG_CHAOS_SCRIPT='1s+2s kill leader; 6s+2s pause order; 10s+4s isolate other'
-scripts/rerun.sh "$report" ./e2e -parallel 1 -run 'TestRollingUpgradeFromTheThirdRelease|TestNothingIsLostInChaos'
+scripts/rerun.sh "$report" ./e2e -parallel 1 -run 'TestRollingUpgradeFromTheFourthRelease|TestNothingIsLostInChaos'

@@ -9,7 +9,15 @@ import (
 )
 
 // The releases from which an upgrade must work.
-const FirstRelease, SecondRelease, ThirdRelease = "237a151", "689fee4", "4f92ea3"
+const (
+	FirstRelease  = "237a151"
+	SecondRelease = "689fee4"
+	ThirdRelease  = "4f92ea3"
+	FourthRelease = "33a6c214"
+)
+
+// LastRelease is the newest release. scripts/apidiff.sh and scripts/chaos.sh name it too.
+const LastRelease = FourthRelease
 
 // FindRelease returns an error if the checkout lacks the history with a release.
 func FindRelease(commit string) error {

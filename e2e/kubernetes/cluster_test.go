@@ -69,7 +69,7 @@ func startCluster(t *testing.T) *cluster {
 	must(t, err)
 	released := os.Getenv("E2E_RELEASED")
 	if released == "" {
-		released, err = harness.BuildReleased(t.TempDir(), harness.ThirdRelease)
+		released, err = harness.BuildReleased(t.TempDir(), harness.LastRelease)
 		must(t, err)
 	}
 	clients := filepath.Join(work, "clients")

@@ -199,7 +199,7 @@ func testManifest(n *namespace) {
 	const anonymous = "kubectl exec polylog-0 -- /polylog bench kafka -messages 10 -broker polylog:9092"
 	n.run(`kubectl create secret generic polylog --from-literal cluster-secret=between-nodes --from-literal users='[{name: app, password: secret}]' \
 		--from-literal username=app --from-literal password=secret`)
-	apply("git show "+harness.ThirdRelease+":deploy/kubernetes.yaml", "released")
+	apply("git show "+harness.LastRelease+":deploy/kubernetes.yaml", "released")
 	n.run(anonymous)
 	n.startClients()
 	n.plannedStep("applying the new manifest", func() { apply("cat deploy/kubernetes.yaml", "latest") })

@@ -1,0 +1,45 @@
+package e2e
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/polylog-broker/polylog/e2e/harness"
+)
+
+// The fourth release also has AMQP 1.0 and tiers. Each program must read what the other has written
+// with them.
+func TestRollingUpgradeFromTheFourthRelease(t *testing.T) {
+	u := startUpgrade(t, harness.FourthRelease, "a", "b", "crossing", "sections")
+	commandSays(t, u.Nodes[0], "topic create clicks remote.storage.enable=true local.retention.ms=0", 0)
+	var clicks []string
+	offload := func(b *harness.Broker) {
+		click := fmt.Sprint("click ", len(clicks))
+		clicks = append(clicks, click)
+		produce(t, kafkaClient(t, b), &kgo.Record{Topic: "clicks", Value: []byte(click)})
+		commandSoonSays(t, b, "topic show clicks", fmt.Sprintf("bucket %d record", len(clicks)), "; 0 B local")
+		must(t, u.AwaitEqual(patience))
+		for _, reader := range u.Nodes {
+			expectFetched(t, reader, "clicks", 0, clicks)
+		}
+	}
+	offload(u.Nodes[0])
+	u.rollUnderLoad(func(restarted *harness.Broker) {
+		offload(restarted)
+		u.crossNodesByAMQP10()
+	})
+}
+
+// crossNodesByAMQP10 sends a message through each node, and receives it whole from the next one.
+func (u *upgrade) crossNodesByAMQP10() {
+	u.t.Helper()
+	for i, from := range u.Nodes {
+		newCrosser(u.t, from).send("/queues/sections", crossingOrder())
+		to := newCrosser(u.t, u.Nodes[(i+1)%len(u.Nodes)])
+		receiver := to.receiver("sections")
+		sameBareMessage(u.t, to.next(receiver), crossingOrder())
+		must(u.t, receiver.Close(to.ctx))
+	}
+}
