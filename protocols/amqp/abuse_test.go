@@ -235,12 +235,13 @@ func TestNoGoroutineOutlivesItsConnection(t *testing.T) {
 		r.send(1, &wire.BasicAck{DeliveryTag: 1})
 		end(r)
 	}
+	var lingering []*raw // the broker closes these sockets after lingerMax
 	ends := []func(*raw){
 		func(r *raw) { r.sock.Close() },
 		func(r *raw) {
 			r.send(0, &wire.ConnectionClose{})
 			expect[wire.ConnectionCloseOk](r, 0)
-			r.ended()
+			lingering = append(lingering, r)
 		},
 		func(r *raw) {
 			r.send(1, &wire.BasicQos{PrefetchSize: 1})
@@ -252,16 +253,21 @@ func TestNoGoroutineOutlivesItsConnection(t *testing.T) {
 			r.sock.Close()
 		},
 	}
-	for _, end := range ends {
-		use(end)
+	play := func(rounds int) {
+		for range rounds {
+			for _, end := range ends {
+				use(end)
+			}
+		}
+		for _, r := range lingering {
+			r.ended()
+		}
+		lingering = nil
 	}
+	play(1)
 	seed.Await(t, "the first are gone", func() bool { return b.server.Figures().Connections == 0 })
 	before := runtime.NumGoroutine()
-	for range 20 {
-		for _, end := range ends {
-			use(end)
-		}
-	}
+	play(20)
 	seed.Await(t, "all goroutines end", func() bool { return b.server.Figures().Connections == 0 && runtime.NumGoroutine() <= before+2 })
 }
 

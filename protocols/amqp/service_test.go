@@ -108,7 +108,10 @@ func (q timedQueue) sweepAfter(d time.Duration) {
 
 func TestConsumerTimeoutComesFromTheConsumerThenTheQueueThenItsType(t *testing.T) {
 	t.Parallel()
-	const allDay = 24 * time.Hour
+	allDay := 24 * time.Hour
+	if testing.Short() { // the broker's timers tick all day, which takes long under the race detector
+		allDay = time.Hour
+	}
 	after := func(ms int) client.Table { return client.Table{"x-consumer-timeout": ms} }
 	for _, c := range []struct {
 		queue, consumer client.Table
