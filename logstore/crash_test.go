@@ -20,11 +20,7 @@ import (
 // history.
 func TestEveryCrashLeavesAWholePrefix(t *testing.T) {
 	t.Parallel()
-	n := 24
-	if testing.Short() {
-		n = 5
-	}
-	for _, of := range seed.Draw(n) {
+	for _, of := range seed.Draw(24) {
 		t.Run(fmt.Sprint(of), func(t *testing.T) {
 			t.Parallel()
 			newHistory(t, of).run()

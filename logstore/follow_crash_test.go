@@ -97,11 +97,7 @@ func (o *sparseOrder) len() int {
 // of the order again. Half of the histories stage their proposals.
 func TestAFollowerHasWhatItSaysItHas(t *testing.T) {
 	t.Parallel()
-	n := 16
-	if testing.Short() {
-		n = 4
-	}
-	for _, of := range seed.Draw(n) {
+	for _, of := range seed.Draw(16) {
 		t.Run(fmt.Sprint(of), func(t *testing.T) {
 			t.Parallel()
 			seed.Tell(t, of)

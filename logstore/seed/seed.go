@@ -43,13 +43,16 @@ func Of(t testing.TB) uint64 {
 }
 
 // Draw returns the seeds of n histories, each of which calls Tell: 1 to n, or many new ones when
-// tests soak, or the one of POLYLOG_SEED.
+// tests soak, or the one of POLYLOG_SEED. With -short it returns the first quarter.
 func Draw(n int) []uint64 {
 	if s, given := fromEnvironment(); given {
 		return []uint64{s}
 	}
 	if Soaking() {
 		n *= soakFactor
+	}
+	if testing.Short() {
+		n = (n + 3) / 4
 	}
 	seeds := make([]uint64, n)
 	for i := range seeds {
