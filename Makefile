@@ -21,11 +21,11 @@ BUILDFLAGS := -buildvcs=false -ldflags '-s -w -X main.version=$(VERSION)'
 # The packages whose files change with the tag portable. go vet sees those files with PLATFORMS.
 PORTABLE = $(sort $(dir $(shell find . -name '*_portable*.go' -not -path './outbox/*' -not -path './bin/*')))
 
-.PHONY: help build package image run cluster test chaos soak ci fuzz lint bench demo conformance peers clean
+.PHONY: help build package image run cluster test test-full vulnerabilities chaos soak ci fuzz lint bench demo conformance peers clean
 .DEFAULT_GOAL := help
 
 help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-16s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
 
 build: ## build the static binary bin/polylog
 	go build $(BUILDFLAGS) -o bin/polylog .
@@ -49,8 +49,14 @@ run: build ## build and run the broker: bin/polylog serve ARGS, e.g. make run AR
 cluster: build ## run three nodes on this machine that are one broker (ports: scripts/cluster.sh)
 	@exec scripts/cluster.sh $(ARGS)
 
-test: ## run the tests whose outcome depends on the code alone, most of them with the race detector
+test: ## run the tests whose outcome depends on the code alone
 	@scripts/test.sh
+
+test-full: ## run what make test leaves out: the race detector, the module outbox and the tag portable
+	@scripts/test-full.sh
+
+vulnerabilities: ## run govulncheck, if its database (GOVULNDB, default: Go's) can be reached
+	@scripts/vulnerabilities.sh
 
 chaos: ## upgrade three nodes from the last release, and play a short script of faults on three, both under load
 	@scripts/chaos.sh

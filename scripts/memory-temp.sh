@@ -1,4 +1,4 @@
-# Read by test.sh and chaos.sh (bash, with errexit).
+# Read by test-setup.sh and chaos.sh (bash, with errexit).
 
 # memory_temp prints a new temporary folder, which is in memory where the system has room there.
 #

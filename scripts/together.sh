@@ -1,4 +1,4 @@
-# Read by test.sh and .ci/run (bash, with errexit and pipefail).
+# Read by test-setup.sh and .ci/run (bash, with errexit and pipefail).
 
 # together FIRST SECOND: runs two functions at the same time, and fails if one of them does. The
 # output of SECOND is shown when both have ended.

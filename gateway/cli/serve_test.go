@@ -46,9 +46,12 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// build returns the path of the polylog command.
+// build returns the path of the polylog command, which it builds unless E2E_BINARY names one.
 func build(t *testing.T) string {
 	t.Helper()
+	if binary := os.Getenv("E2E_BINARY"); binary != "" {
+		return binary
+	}
 	buildOnce.Do(func() {
 		dir, err := os.MkdirTemp("", "polylog-cli-")
 		if err != nil {

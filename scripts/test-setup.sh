@@ -1,0 +1,54 @@
+# Read by test.sh and test-full.sh, in the project's root (bash, with errexit and pipefail).
+
+. scripts/memory-temp.sh
+. scripts/together.sh
+
+# These are the flags of make, so that each package is compiled once.
+GOFLAGS="$(go env GOFLAGS) -trimpath"
+export GOFLAGS CGO_ENABLED=0
+
+on_disk=${TMPDIR:-/tmp}
+TMPDIR=$(memory_temp)
+export TMPDIR
+trap 'rm -rf "$TMPDIR"' EXIT
+report=$(mktemp)
+
+# Many tests wait for timers or for other processes, so more of them run at once than there are cores.
+cores=$(getconf _NPROCESSORS_ONLN)
+overlap=(-parallel $((2 * cores)))
+
+# broker_packages [PATTERN] lists the broker's packages, except cluster and those that match.
+broker_packages() {
+	go list ./... | grep -vE "/e2e|/cluster\$${1:+|$1}" | tr '\n' ' '
+}
+
+# heading TITLE
+heading() {
+	printf '\n--- %s (%d s gone)\n' "$1" "$SECONDS"
+}
+
+# run TITLE PACKAGES [flag of go test]...
+run() {
+	heading "$1"
+	shift
+	scripts/rerun.sh "$report" "$@"
+}
+
+# link_broker builds the broker for all tests that follow. Each package would link its own otherwise.
+link_broker() {
+	[ -z "${E2E_BINARY-}${E2E_RACE-}" ] || return 0 # the caller has chosen another broker
+	E2E_BINARY=$(mktemp -d)/polylog
+	export E2E_BINARY
+	chmod 755 "${E2E_BINARY%/*}" # some tests run the broker as another user
+	go build -buildvcs=false -o "$E2E_BINARY" .
+}
+
+# sum_up lists the tests that were skipped or ran twice (rerun.sh).
+sum_up() {
+	if [ -s "$report" ]; then
+		printf '\nno test failed in %d s, but:\n' "$SECONDS"
+		sort -u "$report"
+	else
+		printf '\nall tests passed in %d s\n' "$SECONDS"
+	fi
+}
