@@ -8,7 +8,6 @@ import (
 	"maps"
 	"math"
 	"net"
-	"os/exec"
 	"strings"
 	"testing"
 	"time"
@@ -358,12 +357,17 @@ func awaitNoClaims(t testing.TB, b *harness.Broker) {
 // checkLog runs `polylog check` on the data of a stopped broker, which must find nothing wrong.
 func checkLog(t testing.TB, b *harness.Broker) {
 	t.Helper()
-	binary, err := harness.Binary()
-	must(t, err)
-	text, err := exec.Command(binary, "check", b.Dir).CombinedOutput()
-	if err != nil {
-		t.Errorf("polylog check %s: %v\n%s", b.Dir, err, text)
+	if out, status := runCommand(t, harness.Command{Args: []string{"check", b.Dir}}); status != 0 {
+		t.Errorf("polylog check %s ends with %d:\n%s", b.Dir, status, out)
 	}
+}
+
+// runCommand runs polylog, and returns what it printed and its exit status.
+func runCommand(t testing.TB, c harness.Command) (out string, status int) {
+	t.Helper()
+	out, status, err := c.Run(t.Context())
+	must(t, err)
+	return out, status
 }
 
 // texts returns the bodies of messages.

@@ -1,9 +1,7 @@
 package e2e
 
 import (
-	"bytes"
 	"errors"
-	"os/exec"
 	"strings"
 	"testing"
 
@@ -13,16 +11,9 @@ import (
 // polylogCluster runs `polylog cluster` with arguments, and returns what it printed and its exit status.
 func polylogCluster(t testing.TB, args ...string) (out string, status int) {
 	t.Helper()
-	binary, err := harness.Binary()
-	must(t, err)
-	cmd := exec.CommandContext(t.Context(), binary, append([]string{"cluster"}, args...)...)
-	cmd.Env = append(cmd.Environ(), "POLYLOG_CLUSTER_SECRET="+harness.ClusterSecret)
-	var b bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &b, &b
-	if err := cmd.Run(); err != nil && cmd.ProcessState == nil {
-		t.Fatal(err)
-	}
-	return b.String(), cmd.ProcessState.ExitCode()
+	return runCommand(t, harness.Command{
+		Args: append([]string{"cluster"}, args...), Env: []string{"POLYLOG_CLUSTER_SECRET=" + harness.ClusterSecret},
+	})
 }
 
 // TestOperatorSeesAndChangesTheCluster goes through what `polylog cluster` does: status, the removal of a node that lives (refused) and of one that was stopped, and how one is added.

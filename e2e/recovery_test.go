@@ -3,6 +3,7 @@ package e2e
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -13,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
@@ -85,9 +87,11 @@ func (o *operator) run(b *harness.Broker, command string) {
 			must(o.t, b.Stop())
 		}
 	default:
-		out, err := o.execute(b, command)
+		out, status := o.execute(b, command)
 		o.t.Logf("%s$ %s\n%s", b.Name, command, out)
-		must(o.t, err)
+		if status != 0 {
+			o.t.Fatalf("the command ends with %d", status)
+		}
 		if shown := shownPosition.FindStringSubmatch(out); shown != nil {
 			if position, _ := strconv.Atoi(shown[1]); position > o.position {
 				o.furthest, o.position = b, position
@@ -96,7 +100,7 @@ func (o *operator) run(b *harness.Broker, command string) {
 	}
 }
 
-func (o *operator) execute(b *harness.Broker, command string) (out string, err error) {
+func (o *operator) execute(b *harness.Broker, command string) (out string, status int) {
 	here := strings.NewReplacer("/var/lib/polylog", b.Dir, "/backup/polylog", o.backup, "/etc/polylog/polylog.yaml", o.settings, "127.0.0.1:15672", b.HTTP)
 	args := strings.Fields(command)
 	for i, arg := range args {
@@ -108,21 +112,33 @@ func (o *operator) execute(b *harness.Broker, command string) (out string, err e
 		o.t.Fatalf("%q names neither the node's directory nor its address", command)
 	}
 	if args[0] == "polylog" {
-		args[0], err = harness.Binary()
-		must(o.t, err)
+		return runCommand(o.t, harness.Command{Args: args[1:], Env: []string{httpSecretEnv}})
 	}
-	cmd := exec.CommandContext(o.t.Context(), args[0], args[1:]...)
-	cmd.Env = []string{httpSecretEnv}
-	text, err := cmd.CombinedOutput()
-	return string(text), err
+	must(o.t, runFileCommand(args...))
+	return "", 0
+}
+
+// runFileCommand runs mv or cp -R. A simulation cannot start these programs, and does their work.
+func runFileCommand(args ...string) error {
+	switch {
+	case !sim.Running():
+		if out, err := exec.Command(args[0], args[1:]...).CombinedOutput(); err != nil {
+			return fmt.Errorf("%q: %w: %s", args, err, out)
+		}
+		return nil
+	case len(args) == 3 && args[0] == "mv":
+		return os.Rename(args[1], args[2])
+	case len(args) == 4 && args[0] == "cp" && args[1] == "-R":
+		return os.CopyFS(args[3], os.DirFS(args[2]))
+	}
+	return fmt.Errorf("a simulation cannot run %q", args)
 }
 
 // fails runs a command that must end with status 1 and say something.
 func (o *operator) fails(b *harness.Broker, command, says string) {
 	o.t.Helper()
-	out, err := o.execute(b, command)
-	if exit, is := errors.AsType[*exec.ExitError](err); !is || exit.ExitCode() != 1 || !strings.Contains(out, says) {
-		o.t.Errorf("%s ends with %v, and should say %q:\n%s", command, err, says, out)
+	if out, status := o.execute(b, command); status != 1 || !strings.Contains(out, says) {
+		o.t.Errorf("%s ends with %d, and should say %q:\n%s", command, status, says, out)
 	}
 }
 

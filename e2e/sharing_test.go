@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -93,13 +92,12 @@ func expectConsumed(t *testing.T, conn *amqp.Connection, queue string, want []st
 // checkedLog returns what `polylog check` says of the undamaged log of a stopped broker.
 func checkedLog(t *testing.T, b *harness.Broker) (r logstore.Report) {
 	t.Helper()
-	binary, err := harness.Binary()
-	must(t, err)
-	text, err := exec.Command(binary, "check", "--json", b.Dir).Output()
-	if err != nil {
-		t.Fatalf("polylog check: %v\n%s", err, text)
+	var stderr strings.Builder
+	out, status := runCommand(t, harness.Command{Args: []string{"check", "--json", b.Dir}, Stderr: &stderr})
+	if status != 0 {
+		t.Fatalf("polylog check ends with %d:\n%s%s", status, out, &stderr)
 	}
-	must(t, json.Unmarshal(text, &r))
+	must(t, json.Unmarshal([]byte(out), &r))
 	return r
 }
 

@@ -38,7 +38,7 @@ func (c Command) Run(ctx context.Context) (output string, status int, err error)
 		return out.String(), status, nil
 	}
 	cmd := exec.CommandContext(ctx, binary, c.Args...)
-	cmd.Env, cmd.Stdin, cmd.Stdout, cmd.Stderr = append(cmd.Environ(), c.Env...), stdin, &out, stderr
+	cmd.Env, cmd.Stdin, cmd.Stdout, cmd.Stderr = environment(c.Env), stdin, &out, stderr
 	if err := cmd.Run(); cmd.ProcessState == nil {
 		return "", 0, err
 	}

@@ -33,8 +33,13 @@ type process struct {
 	asked bool // it was told to end
 }
 
-// startProcess starts argv with env added to this process's environment, of which what configures a polylog (POLYLOG_...) is left out: a test means what it
-// says. Output is appended to the file log.
+// environment adds env to this process's environment. It leaves out the inherited settings of
+// polylog, so that only the test configures a child.
+func environment(env []string) []string {
+	return append(slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "POLYLOG_") }), env...)
+}
+
+// startProcess starts argv with further environment. Its output is appended to the file log.
 func startProcess(name, log string, env, argv []string) (*process, error) {
 	out, err := os.OpenFile(log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
@@ -42,7 +47,7 @@ func startProcess(name, log string, env, argv []string) (*process, error) {
 	}
 	defer out.Close() // the child has its own
 	cmd := exec.Command(argv[0], argv[1:]...)
-	cmd.Env = append(slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "POLYLOG_") }), env...)
+	cmd.Env = environment(env)
 	cmd.Stdout, cmd.Stderr = out, out
 	cmd.SysProcAttr = OwnGroup() // RabbitMQ's start script has children
 	if err := cmd.Start(); err != nil {

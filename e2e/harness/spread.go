@@ -8,6 +8,9 @@ import (
 	"os"
 	"strconv"
 	"sync"
+	"testing"
+
+	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
 // nodesVar, in the environment, says how many nodes a broker of Launch has: with 3, every test that starts a broker has three, and its connections are spread over them.
@@ -24,6 +27,15 @@ func nodesWanted() (int, error) {
 		return 0, fmt.Errorf("%s is %q; it is a number of nodes, 1 to 9", nodesVar, text)
 	}
 	return n, nil
+}
+
+// SimulateCluster is sim.Test if Launch starts several nodes. With one node the test goes on in
+// real time, and so covers the real binary.
+func SimulateCluster(t *testing.T) {
+	t.Helper()
+	if n, _ := nodesWanted(); n > 1 { // Launch reports a wrong number
+		sim.Test(t)
+	}
 }
 
 // launchSpread starts a cluster that looks like one broker: the first node, which takes the others along, at addresses that spread connections over all.
