@@ -28,6 +28,9 @@ type conn struct {
 	finished bool // it has sent its end
 	reset    bool // it has written to a peer that it knew to be closed
 
+	writing bool      // a Write has begun, and others must wait for its end
+	sendAt  time.Time // before then, a thin link takes no further packet of this connection
+
 	readBy, writeBy    time.Time
 	readable, writable signal
 }
@@ -80,25 +83,42 @@ func (c *conn) take(p []byte) (n int, err error) {
 	return n, nil
 }
 
-func (c *conn) Write(p []byte) (int, error) {
+func (c *conn) Write(p []byte) (n int, err error) {
 	mu.Lock()
 	defer mu.Unlock()
 	for {
+		until := c.writeBy
 		switch {
 		case c.closed:
-			return 0, socketError("write", c.peer.at, net.ErrClosed)
+			return n, socketError("write", c.peer.at, net.ErrClosed)
 		case c.reset, c.finished:
-			return 0, socketError("write", c.peer.at, os.NewSyscallError("write", syscall.EPIPE))
-		case isPast(c.writeBy):
-			return 0, socketError("write", c.peer.at, os.ErrDeadlineExceeded)
+			return n, socketError("write", c.peer.at, os.NewSyscallError("write", syscall.EPIPE))
+		case isPast(until):
+			return n, socketError("write", c.peer.at, os.ErrDeadlineExceeded)
 		case len(p) == 0:
 			return 0, nil
-		case c.peer.unread < window:
+		case c.peer.unread >= window, c.writing && n == 0:
+		case time.Now().Before(c.sendAt):
+			if until.IsZero() || c.sendAt.Before(until) {
+				until = c.sendAt
+			}
+		default:
 			c.reset = c.peer.closed && c.hearsPeer() && len(c.in) > 0 && isPast(c.in[len(c.in)-1].arrives)
-			c.send(bytes.Clone(p))
-			return len(p), nil
+			part := p[n:]
+			if len(thinLinks(c.process.host, c.peer.process.host)) > 0 {
+				part = part[:min(len(part), thinPacket)]
+			}
+			c.send(bytes.Clone(part))
+			if n += len(part); n == len(p) {
+				return n, nil
+			}
+			if !c.writing {
+				c.writing = true
+				defer func() { c.writing = false; c.writable.wake() }()
+			}
+			continue
 		}
-		c.writable.await(c.writeBy)
+		c.writable.await(until)
 	}
 }
 
@@ -107,7 +127,9 @@ func (c *conn) send(data []byte) {
 	if to.closed {
 		return
 	}
-	to.in = append(to.in, packet{arrival(c.process.host, to.process.host, len(data)), data})
+	leaves := departure(c.process.host, to.process.host, len(data))
+	c.sendAt = leaves.Add(-thinQueue)
+	to.in = append(to.in, packet{leaves.Add(latency()), data})
 	if to.unread += len(data); len(to.in) == 1 {
 		to.readable.wake()
 	}

@@ -28,9 +28,8 @@ var loopback = netip.AddrFrom4([4]byte{127, 0, 0, 1})
 
 // links is the state of the links from one host to the others.
 type links struct {
-	cuts []*Host   // a host stands here once for each cut
-	rate int       // bytes a second to and from other nodes; 0: no limit
-	busy time.Time // until then, what was sent earlier fills the thin link
+	cuts    []*Host // a host stands here once for each cut
+	in, out way     // from and to other nodes
 }
 
 // reaches reports whether packets get from h to another host. The caller has mu.
@@ -50,26 +49,48 @@ func (h *Host) Cut(to *Host) (heal func()) {
 	})
 }
 
-// Throttle limits the bytes a second between h and all hosts but the clients'. 0 ends the limit.
+// Throttle limits the bytes a second between h and all hosts but the clients', in each direction.
+// 0 ends the limit.
 func (h *Host) Throttle(rate int) {
 	mu.Lock()
 	defer mu.Unlock()
-	h.rate = rate
+	h.in.rate, h.out.rate = rate, rate
 }
 
-// arrival returns when a packet that is sent now arrives. The caller has mu.
-func arrival(from, to *Host, size int) time.Time {
-	at := time.Now()
-	for _, h := range []*Host{from, to} {
-		if h.rate > 0 && from != to && from != &clients && to != &clients {
-			if h.busy.After(at) {
-				at = h.busy
-			}
-			at = at.Add(time.Duration(size) * time.Second / time.Duration(h.rate))
-			h.busy = at
+// A thin link is shared as TCP shares it. A writer sends small packets, and waits while the link's
+// queue is long, so that its bulk does not hold up other connections.
+const (
+	thinPacket = 8 << 10
+	thinQueue  = 50 * time.Millisecond
+)
+
+// way is one direction of a host's link.
+type way struct {
+	rate int       // bytes a second; 0: no limit
+	busy time.Time // until then, what was sent earlier fills it
+}
+
+// thinLinks returns the limited ways that a packet must pass. The caller has mu.
+func thinLinks(from, to *Host) (thin []*way) {
+	for _, w := range [...]*way{&from.out, &to.in} {
+		if w.rate > 0 && from != to && from != &clients && to != &clients {
+			thin = append(thin, w)
 		}
 	}
-	return at.Add(latency())
+	return thin
+}
+
+// departure returns when a packet that is sent now has passed the thin links. The caller has mu.
+func departure(from, to *Host, size int) time.Time {
+	at := time.Now()
+	for _, w := range thinLinks(from, to) {
+		if w.busy.After(at) {
+			at = w.busy
+		}
+		at = at.Add(time.Duration(size) * time.Second / time.Duration(w.rate))
+		w.busy = at
+	}
+	return at
 }
 
 func latency() time.Duration { return between(100*time.Microsecond, 500*time.Microsecond) }

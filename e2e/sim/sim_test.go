@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -160,6 +162,34 @@ func TestAWriterWaitsForItsReader(t *testing.T) {
 	go readFor(far, time.Second)
 	_, err := near.Write([]byte{1})
 	ok(t, err)
+}
+
+func TestAThinLinkIsSharedByItsConnections(t *testing.T) {
+	simulated(t)
+	var from, to Host
+	dial := func() (near, far net.Conn) {
+		var l net.Listener
+		run(&to, func() { l = must(net.Listen("tcp", "127.0.0.1:0")) })
+		run(&from, func() { near = must(net.Dial("tcp", l.Addr().String())) })
+		return near, must(l.Accept())
+	}
+	bulk, bulkEnd := dial()
+	beat, beatEnd := dial()
+	from.Throttle(1 << 20)
+	began := time.Now()
+	for _, fill := range "ab" {
+		go bulk.Write(bytes.Repeat([]byte{byte(fill)}, 1<<20))
+	}
+	time.Sleep(time.Millisecond)
+	io.WriteString(beat, "beat")
+	if got, err := readFor(beatEnd, 2*thinQueue); got != "beat" {
+		t.Errorf("beside the bulk, a connection gives %q, %v", got, err)
+	}
+	all := make([]byte, 2<<20)
+	must(io.ReadFull(bulkEnd, all))
+	if took, runs := time.Since(began), len(slices.Compact(all)); took.Round(time.Second/10) != 2*time.Second || runs != 2 {
+		t.Errorf("the two writes took %v, and came in %d parts", took, runs)
+	}
 }
 
 func TestAKillClosesSocketsAndAPowerLossIsSilent(t *testing.T) {
