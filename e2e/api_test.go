@@ -14,11 +14,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
 // The steps share a cluster and run in order. Together they call every described operation.
 func TestOwnAPIAnswersAsDescribedOnAnyNode(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	nodes := harness.StartCluster(t, harness.ClusterOptions{Env: []string{"POLYLOG_GROUP_INITIAL_DELAY=0s", "POLYLOG_TIER_URL=" + t.TempDir()}}).Nodes
 	a := newAPIClient(t, nodes)
 	for _, step := range []struct {

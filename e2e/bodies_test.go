@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
 // produceLarge produces a record of 600 KB to each partition of a topic. It returns the beginnings
@@ -38,6 +39,7 @@ func bodiesSent(c *harness.Cluster) (sum float64) {
 
 func TestLargeBatchesTravelBesideTheOrderAndSurviveAKillOfAll(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	const partitions = 4
 	c := harness.StartCluster(t, harness.ClusterOptions{})
 	createTopic(t, c.Nodes[0], "large", partitions)

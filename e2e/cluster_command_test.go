@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
 // polylogCluster runs `polylog cluster` with arguments, and returns what it printed and its exit status.
@@ -19,6 +20,7 @@ func polylogCluster(t testing.TB, args ...string) (out string, status int) {
 // TestOperatorSeesAndChangesTheCluster goes through what `polylog cluster` does: status, the removal of a node that lives (refused) and of one that was stopped, and how one is added.
 func TestOperatorSeesAndChangesTheCluster(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	c := harness.StartCluster(t, harness.ClusterOptions{})
 	_, err := c.AwaitWhole(patience)
 	must(t, err)

@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
 // startOutsideNATS starts a NATS server as docs/cluster.md asks for one, and returns its URL.
@@ -32,6 +33,7 @@ func startOutsideNATSWith(t *testing.T, secure *tls.Config) string {
 
 func TestManualRecoversOnAnOutsideNATS(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	url := startOutsideNATS(t)
 	c := harness.StartCluster(t, harness.ClusterOptions{Idle: true, Env: []string{
 		"POLYLOG_CLUSTER_NATS=" + url, "POLYLOG_CLUSTER_NAME=shop", "POLYLOG_CLUSTER_REPLICAS=1", "POLYLOG_CLUSTER_STREAM_BYTES=256MiB",

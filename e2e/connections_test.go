@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
 // awaitAPI waits until the answer to a GET has the texts.
@@ -43,6 +44,7 @@ func closeByAPI(t *testing.T, b *harness.Broker, text string) (name string) {
 
 func TestAnyNodeListsAndClosesTheClientsOfAllProtocols(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	n := harness.StartCluster(t, harness.ClusterOptions{}).Nodes
 	conn, err := amqp.DialConfig("amqp://guest:guest@"+n[0].AMQP, amqp.Config{Properties: amqp.Table{"connection_name": "billing"}})
 	must(t, err)
@@ -86,6 +88,7 @@ func TestAnyNodeListsAndClosesTheClientsOfAllProtocols(t *testing.T) {
 
 func TestAnyNodeCountsTheTrafficOfAllAndTellsOfALostMajority(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	n := harness.StartCluster(t, harness.ClusterOptions{}).Nodes
 	ch := openChannel(t, dialAMQP(t, n[0]))
 	declare(t, ch, "jobs", nil)

@@ -86,6 +86,7 @@ func sameBareMessage(t *testing.T, got, want *amqp10.Message) {
 // TestWhatAMQP10SendsComesOutByEachProtocol is the row of AMQP 1.0 in the table of protocols.
 func TestWhatAMQP10SendsComesOutByEachProtocol(t *testing.T) {
 	t.Parallel()
+	harness.SimulateCluster(t)
 	b := harness.Start(t, harness.Options{})
 	ch, c, device := openChannel(t, dialAMQP(t, b)), newCrosser(t, b), dialPaho(t, b, "shop/#")
 	for _, queue := range []string{"new", "old", "log"} {

@@ -29,6 +29,7 @@ import (
 // TestWhatAMQPPublishesComesOutByEachProtocol is the first row.
 func TestWhatAMQPPublishesComesOutByEachProtocol(t *testing.T) {
 	t.Parallel()
+	harness.SimulateCluster(t)
 	b := harness.Start(t, harness.Options{})
 	conn := dialAMQP(t, b)
 	ch := openChannel(t, conn)
@@ -101,6 +102,7 @@ func sameJSON(a, b []byte) bool {
 // TestWhatKafkaProducesComesOutByEachProtocol is the second row.
 func TestWhatKafkaProducesComesOutByEachProtocol(t *testing.T) {
 	t.Parallel()
+	harness.SimulateCluster(t)
 	for _, retained := range []bool{false, true} {
 		b := harness.Start(t, harness.Options{})
 		conn := dialAMQP(t, b)

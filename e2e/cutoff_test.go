@@ -9,12 +9,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
 // The clients know only the node that is cut off, and use only a partition that it leads.
 func TestSickLinksOfANodeSendItsKafkaClientsToTheOthers(t *testing.T) {
-	seed.Soak(t)
+	t.Parallel()
+	sim.OrSoak(t)
 	c := harness.StartCluster(t, harness.ClusterOptions{Apart: true})
 	seed.Needs(t, "the right to make networks", c.Alone)
 	must(t, awaitSettled(c))

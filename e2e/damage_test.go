@@ -21,6 +21,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
@@ -111,6 +112,7 @@ func TestASingleNodeTellsOfDamageAndTheRepairNamesTheQueue(t *testing.T) {
 // No node has a sound log, and each message is sound on two of them.
 func TestMembersHealEachOtherAndANewNodeGetsASoundCopy(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	c := harness.StartCluster(t, harness.ClusterOptions{Args: smallSegments})
 	orders := storeOrders(t, c.Nodes[0])
 	must(t, c.AwaitEqual(patience))
@@ -135,8 +137,8 @@ func TestMembersHealEachOtherAndANewNodeGetsASoundCopy(t *testing.T) {
 }
 
 func TestAMemberThatHasLostASegmentTakesACopy(t *testing.T) {
-	seed.Soak(t)
 	t.Parallel()
+	sim.OrSoak(t)
 	c := harness.StartCluster(t, harness.ClusterOptions{Args: smallSegments[:2]})
 	orders, b := storeOrders(t, c.Nodes[0]), c.Nodes[1]
 	must(t, c.AwaitEqual(patience))

@@ -95,6 +95,7 @@ func (c confirmer) holds(queue string, want int) {
 
 func TestDeduplicationAppliesToPublishesOnly(t *testing.T) {
 	t.Parallel()
+	harness.SimulateCluster(t)
 	b := harness.Start(t, harness.Options{})
 	conn := dialAMQP(t, b)
 	id := func(id string) amqp.Publishing { return amqp.Publishing{MessageId: id} }

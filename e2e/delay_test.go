@@ -73,6 +73,7 @@ func TestDelayedMessagesArriveOnceAndNeverEarlyAcrossKills(t *testing.T) {
 
 func TestDelayedExchangeRoutesLikeRabbitMQs(t *testing.T) {
 	t.Parallel()
+	harness.SimulateCluster(t)
 	conn := dialAMQP(t, harness.Start(t, harness.Options{}))
 	ch := openChannel(t, conn)
 	declareDelayed(t, ch, "q", "blind")

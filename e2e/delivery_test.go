@@ -8,6 +8,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
 func TestRetriesAndPrioritiesSurviveAKill(t *testing.T) {
@@ -19,6 +20,7 @@ func TestRetriesAndPrioritiesSurviveAKill(t *testing.T) {
 		checkLog(t, b)
 	})
 	t.Run("three nodes", func(t *testing.T) {
+		sim.Test(t)
 		c := harness.StartCluster(t, harness.ClusterOptions{})
 		must(t, awaitSettled(c))
 		retryAcrossKill(t, c.Nodes[0], func() *harness.Broker {

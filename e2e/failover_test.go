@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
@@ -107,6 +108,7 @@ func publishOnce(ch *amqp.Channel, queue string) (bool, error) {
 // TestWritingGoesOnWhenANodeEnds has nodes die and stop, and measures on each of the others how long a publisher with an open connection is without a confirm.
 func TestWritingGoesOnWhenANodeEnds(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	c := harness.StartCluster(t, harness.ClusterOptions{})
 	must(t, awaitSettled(c))
 	declare(t, openChannel(t, dialAMQP(t, c.Nodes[0])), "orders", nil)
@@ -231,6 +233,7 @@ func longestGap(b *harness.Broker, queue string, begun chan<- error, stop <-chan
 // catches up by itself afterwards.
 func TestAMinorityRefusesAndCatchesUp(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	c := harness.StartCluster(t, harness.ClusterOptions{Apart: true})
 	must(t, awaitSettled(c))
 	alone := c.Nodes[2]
@@ -315,6 +318,7 @@ func oneRecord(topic string, partition int32, value string) *kgo.Record {
 
 func TestMinorityStopsWithoutWaitingForItsRequeues(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	c := harness.StartCluster(t, harness.ClusterOptions{Args: []string{"--set", "shutdown.timeout=10m"}})
 	conn := dialAMQP(t, c.Nodes[0])
 	ch := openChannel(t, conn)

@@ -156,6 +156,7 @@ func TestWhereFeaturesMeet(t *testing.T) {
 		state, cells := cells[0], cells[1:]
 		t.Run(state, func(t *testing.T) {
 			t.Parallel()
+			harness.SimulateCluster(t)
 			if len(cells) != len(columns) {
 				t.Fatalf("the row has %d cells for %d operations", len(cells), len(columns))
 			}

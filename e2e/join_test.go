@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
 // joinBytesVar, in the environment, is how much data a cluster holds when an empty node joins it.
@@ -151,6 +152,7 @@ func fill(t testing.TB, b *harness.Broker, topic string, bytes int) {
 // TestEmptyNodeJoinsUnderLoad fills a cluster, and lets a node with an empty disk join it while others publish: a new one, and then one that has lost its disk.
 func TestEmptyNodeJoinsUnderLoad(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	size := 128 << 20
 	if n, err := strconv.Atoi(os.Getenv(joinBytesVar)); err == nil && n > 0 {
 		size = n
@@ -206,6 +208,7 @@ func ended(b *harness.Broker) error {
 // TestSingleNodeBecomesTheFirstOfThree gives a node data while it is alone, and then starts it as one of a cluster whose other nodes are empty.
 func TestSingleNodeBecomesTheFirstOfThree(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	c, err := harness.LaunchCluster(harness.ClusterOptions{Idle: true})
 	must(t, err)
 	t.Cleanup(func() { must(t, c.Close()) })
@@ -249,6 +252,7 @@ func TestSingleNodeBecomesTheFirstOfThree(t *testing.T) {
 // TestRollingRestartLosesNothing stops and starts one node after another under load, and then lets one be away until the order that it needs is trimmed.
 func TestRollingRestartLosesNothing(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	c := harness.StartCluster(t, harness.ClusterOptions{Args: []string{"--set", "shutdown.timeout=2s", "--set", "cluster.backlog_bytes=1MiB", "--set", "cluster.gone_after=2s"}})
 	must(t, awaitSettled(c))
 	load := startLoad(t, c, "orders")
@@ -296,6 +300,7 @@ func TestRollingRestartLosesNothing(t *testing.T) {
 // TestWhoDoesNotBelongIsRefused starts nodes that must not join: of a name that is taken, with another secret, and with the data of another cluster.
 func TestWhoDoesNotBelongIsRefused(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	c := harness.StartCluster(t, harness.ClusterOptions{})
 	must(t, awaitSettled(c))
 	refused := func(t *testing.T, b *harness.Broker, says string) {

@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
@@ -252,7 +253,8 @@ func TestKafkaTransactionsAreWholeAcrossKills(t *testing.T) {
 }
 
 func TestKafkaTransactionsAreWholeAcrossKillsOfThreeNodes(t *testing.T) {
-	seed.Soak(t)
+	t.Parallel()
+	sim.OrSoak(t)
 	checkerOf(t, harness.StartCluster(t, harness.ClusterOptions{Args: groupsAtOnce}).Nodes).run(4)
 }
 

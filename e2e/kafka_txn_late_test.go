@@ -9,11 +9,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
 // A commit that the network has held up may reach a node that was the coordinator once.
 func TestOnlyTheCoordinatorEndsATransaction(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	c := harness.StartCluster(t, harness.ClusterOptions{})
 	var asks []kmsg.Requestor
 	for _, b := range c.Nodes {

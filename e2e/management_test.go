@@ -13,6 +13,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/gateway/cli"
 )
 
@@ -52,6 +53,7 @@ func callAPI(t *testing.T, address, request, body string) string {
 // Each step goes to another node than the one before.
 func TestOperatorManagesAVhostThroughAnyNode(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	n := harness.StartCluster(t, harness.ClusterOptions{}).Nodes
 	loginSays(t, n[0], "vhost add shop -default-queue-type quorum", 0)
 	loginSays(t, n[1], "user add app -tags management", 0, "added user app", "Kafka clients on other machines must log in")

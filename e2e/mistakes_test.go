@@ -10,13 +10,12 @@ import (
 	"testing"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
-// busyCluster begins a soak test with three nodes to which clients publish.
+// busyCluster starts three nodes to which clients publish.
 func busyCluster(t *testing.T) (*harness.Cluster, *confirmedLoad) {
-	seed.Soak(t)
-	t.Parallel()
 	c := harness.StartCluster(t, harness.ClusterOptions{})
 	load := startLoad(t, c, "orders")
 	load.awaitMore(t, 50)
@@ -61,6 +60,8 @@ func exchangeDirs(t *testing.T, a, b string) {
 }
 
 func TestMistakeOfServingADirectoryAlone(t *testing.T) {
+	t.Parallel()
+	sim.OrSoak(t)
 	c, load := busyCluster(t)
 	b := c.Nodes[2]
 	must(t, b.Stop())
@@ -81,6 +82,8 @@ func TestMistakeOfServingADirectoryAlone(t *testing.T) {
 }
 
 func TestMistakeOfServingAllDirectoriesAlone(t *testing.T) {
+	t.Parallel()
+	sim.OrSoak(t)
 	c, load := busyCluster(t)
 	for _, b := range c.Nodes {
 		must(t, b.Stop())
@@ -97,6 +100,8 @@ func TestMistakeOfServingAllDirectoriesAlone(t *testing.T) {
 }
 
 func TestMistakeOfUsingANameTwice(t *testing.T) {
+	t.Parallel()
+	sim.OrSoak(t)
 	c, load := busyCluster(t)
 	for i := range 4 {
 		twin, err := c.Aside("n1")
@@ -111,6 +116,8 @@ func TestMistakeOfUsingANameTwice(t *testing.T) {
 }
 
 func TestMistakeOfExchangingDirectories(t *testing.T) {
+	t.Parallel()
+	sim.OrSoak(t)
 	c, load := busyCluster(t)
 	a, b := c.Nodes[1], c.Nodes[2]
 	must(t, errors.Join(a.Stop(), b.Stop()))
@@ -122,7 +129,10 @@ func TestMistakeOfExchangingDirectories(t *testing.T) {
 	wantWhole(t, c, load)
 }
 
+// These nodes are real, because a simulated one would stand still while its files are copied.
 func TestMistakeOfRestoringCopiesOfRunningNodes(t *testing.T) {
+	seed.Soak(t)
+	t.Parallel()
 	c, load := busyCluster(t)
 	bodies := publishAndHold(t, c.Nodes[0])
 	for _, b := range c.Nodes {
@@ -141,6 +151,8 @@ func TestMistakeOfRestoringCopiesOfRunningNodes(t *testing.T) {
 }
 
 func TestMistakeOfGivingANodeOtherSettings(t *testing.T) {
+	t.Parallel()
+	sim.OrSoak(t)
 	c, _ := busyCluster(t)
 	b, err := c.Aside("n4", "POLYLOG_RETENTION_TIME=1h")
 	must(t, err)
@@ -154,6 +166,8 @@ func TestMistakeOfGivingANodeOtherSettings(t *testing.T) {
 
 // A repair drops a damaged message, which the other nodes still have.
 func TestMistakeOfRepairingAMembersLog(t *testing.T) {
+	t.Parallel()
+	sim.OrSoak(t)
 	c, load := busyCluster(t)
 	b, body := c.Nodes[2], "the disk damages this"
 	conn := dialAMQP(t, b)

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/protocols/mqtt/wire"
 )
@@ -30,6 +31,7 @@ func TestMQTTKeepsItsQoSWhenBrokerAndClientsAreKilled(t *testing.T) {
 
 func TestMQTTKeepsItsQoSWhenNodesAndClientsAreKilled(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	kills := 1
 	if seed.Soaking() {
 		kills = 15

@@ -15,7 +15,7 @@ const mqttPatience = time.Minute
 // mqttLink is a bare MQTT connection, for tests that a client library cannot serve: they end a
 // client between two chosen packets, or need very many clients.
 type mqttLink struct {
-	conn    *net.TCPConn
+	conn    net.Conn
 	in      *stream.Reader
 	version wire.Version
 	resumed bool // the broker had the session
@@ -27,7 +27,7 @@ func dialMQTT(from net.Addr, address, id string, v wire.Version) (*mqttLink, err
 	if err != nil {
 		return nil, err
 	}
-	l := &mqttLink{conn: conn.(*net.TCPConn), in: stream.NewReader(conn, 1<<20), version: v}
+	l := &mqttLink{conn: conn, in: stream.NewReader(conn, 1<<20), version: v}
 	l.send(&wire.Connect{ClientID: []byte(id), Properties: wire.Properties{}.AddInt(wire.SessionExpiry, 86400)})
 	var answer wire.Connack
 	if err = l.expect(wire.CONNACK, answer.Decode); err == nil && answer.Code.Failed() {
@@ -76,6 +76,8 @@ func (l *mqttLink) subscribe(filter string, qos byte) error {
 
 // reset ends the connection as the death of the client's process does: unread packets are lost.
 func (l *mqttLink) reset() {
-	l.conn.SetLinger(0)
+	if tcp, is := l.conn.(*net.TCPConn); is { // a simulated connection has no such option
+		tcp.SetLinger(0)
+	}
 	l.conn.Close()
 }

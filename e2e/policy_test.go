@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
 // shopDefinitions has the user app with the password "sesame".
@@ -35,6 +36,7 @@ func withDefinitions(t *testing.T, text string) []string {
 // Every node starts with the same file, and each step goes to another node than the one before.
 func TestOperatorSetsPoliciesAndLimitsOnThreeNodes(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	n := harness.StartCluster(t, harness.ClusterOptions{Args: withDefinitions(t, shopDefinitions)}).Nodes
 	awaitAPI(t, n[0], "queues/%2F/dead", `"name":"dead"`)
 

@@ -15,7 +15,6 @@ import (
 
 	"github.com/polylog-broker/polylog/e2e/harness"
 	"github.com/polylog-broker/polylog/e2e/sim"
-	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
 const (
@@ -212,6 +211,7 @@ func TestManualRestoresASingleNode(t *testing.T) {
 
 func TestManualRecoversFromTwoLostDisks(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	c := harness.StartCluster(t, harness.ClusterOptions{})
 	bodies := publishAndHold(t, c.Nodes[1])
 	for _, b := range c.Nodes {
@@ -230,8 +230,8 @@ func TestManualRecoversFromTwoLostDisks(t *testing.T) {
 
 // All logs are left, and one is far behind. Afterwards a directory from before is put back.
 func TestManualRecoversFromLostVoters(t *testing.T) {
-	seed.Soak(t)
 	t.Parallel()
+	sim.OrSoak(t)
 	c := harness.StartCluster(t, harness.ClusterOptions{})
 	load, behind := startLoad(t, c, "orders"), c.Nodes[0]
 	must(t, behind.Stop())
@@ -251,8 +251,8 @@ func TestManualRecoversFromLostVoters(t *testing.T) {
 
 // The operator has first tried what mends one lost disk, and started both nodes with empty ones.
 func TestManualRecoversAfterEmptyNodesWereStarted(t *testing.T) {
-	seed.Soak(t)
 	t.Parallel()
+	sim.OrSoak(t)
 	c := harness.StartCluster(t, harness.ClusterOptions{})
 	bodies := publishAndHold(t, c.Nodes[0])
 	for _, b := range c.Nodes[1:] {
@@ -273,8 +273,8 @@ func TestManualRecoversAfterEmptyNodesWereStarted(t *testing.T) {
 }
 
 func TestManualRestoresACluster(t *testing.T) {
-	seed.Soak(t)
 	t.Parallel()
+	sim.OrSoak(t)
 	c := harness.StartCluster(t, harness.ClusterOptions{Env: []string{httpSecretEnv}})
 	load := startLoad(t, c, "orders")
 	bodies := publishAndHold(t, c.Nodes[0])

@@ -47,6 +47,7 @@ func TestDroppedSocketGivesBackAtOnce(t *testing.T) {
 // TestWhatComesBackIsWhatWasGivenBack settles some messages of a claim and gives others back: exactly those come again, in their order or at the tail, marked and counted.
 func TestWhatComesBackIsWhatWasGivenBack(t *testing.T) {
 	t.Parallel()
+	harness.SimulateCluster(t)
 	b := harness.Start(t, harness.Options{})
 	conn := dialAMQP(t, b)
 	ch := openChannel(t, conn)

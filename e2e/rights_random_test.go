@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
@@ -208,6 +209,7 @@ func TestKeyRulesHoldThroughRouteExchange(t *testing.T) {
 
 func TestAnotherNodeHasAChangeOfRightsWhenItIsAnswered(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	c := harness.StartCluster(t, harness.ClusterOptions{})
 	loginSays(t, c.Nodes[0], "user add ann", 0)
 	admin := newProbedVhost(t, c.Nodes[0], "site", false)

@@ -117,6 +117,7 @@ func (c rightsClient) reads() map[string]error {
 
 func TestWhatOneProtocolRefusesAllRefuse(t *testing.T) {
 	t.Parallel()
+	harness.SimulateCluster(t)
 	b := harness.Start(t, harness.Options{})
 	conn := dialAMQP(t, b)
 	declare(t, openChannel(t, conn), "orders", nil)

@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
@@ -47,6 +48,7 @@ func TestStartingNodeRefusesClients(t *testing.T) {
 // TestRollingRestartMovesClients prints the longest wait of each client.
 func TestRollingRestartMovesClients(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	rollUnderLoad(t)
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
@@ -39,6 +40,7 @@ func raiseSequences(t *testing.T, b *harness.Broker) {
 // A kill would hide the fault, because NATS verifies its checksums after one.
 func TestANodeStartsWithDamagedSequencesInItsReplica(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	c := harness.StartCluster(t, harness.ClusterOptions{})
 	orders, b := storeOrders(t, c.Nodes[0]), c.Nodes[2]
 	must(t, c.AwaitEqual(patience))

@@ -18,6 +18,7 @@ import (
 // confirmed and all that was settled.
 func TestStopTellsClientsAndLosesNothing(t *testing.T) {
 	t.Parallel()
+	harness.SimulateCluster(t)
 	b := harness.Start(t, harness.Options{})
 	idle, busy := dialAMQP(t, b), dialAMQP(t, b)
 	ch := openChannel(t, busy)

@@ -24,6 +24,7 @@ func readStream(t *testing.T, b *harness.Broker, name string, prefetch int, star
 
 func TestKafkaTopicIsReadAsAStream(t *testing.T) {
 	t.Parallel()
+	harness.SimulateCluster(t)
 	const partitions, each = 3, 400
 	b := harness.Start(t, harness.Options{})
 	createTopic(t, b, "events", partitions)

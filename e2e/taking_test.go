@@ -176,6 +176,7 @@ func TestEveryMessageIsSettledOnceByManyTakers(t *testing.T) {
 // TestGetAndConsumeShareProgress takes by turns with both.
 func TestGetAndConsumeShareProgress(t *testing.T) {
 	t.Parallel()
+	harness.SimulateCluster(t)
 	b := harness.Start(t, harness.Options{})
 	one, two := dialAMQP(t, b), dialAMQP(t, b)
 	gets, consumes := openChannel(t, one), openChannel(t, two)

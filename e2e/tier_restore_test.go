@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
@@ -152,8 +153,8 @@ func TestManualRestoresANodeFromTheBucket(t *testing.T) {
 }
 
 func TestManualRestoresAClusterFromTheBucket(t *testing.T) {
-	seed.Soak(t)
 	t.Parallel()
+	sim.OrSoak(t)
 	env := restorable(t.TempDir())
 	c := harness.StartCluster(t, harness.ClusterOptions{Env: env})
 	restoreSite(t, env, c.Nodes...)

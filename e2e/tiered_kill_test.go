@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
@@ -30,6 +31,7 @@ func largeObjects(bucket string) (n int) {
 // the object back and entered it in the manifest.
 func TestTieredClusterLosesNothingWhenLeadersDieDuringUploads(t *testing.T) {
 	seed.Soak(t)
+	sim.Test(t)
 	const kills, each = 4, 96
 	bucket := t.TempDir()
 	c := harness.StartCluster(t, harness.ClusterOptions{Env: harness.EagerTiers(bucket), Args: []string{

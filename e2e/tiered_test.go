@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
@@ -170,6 +171,7 @@ func leaderAmong(t *testing.T, c *harness.Cluster) (leader *harness.Broker) {
 func TestTieredClusterOutlivesItsUploaders(t *testing.T) {
 	seed.Soak(t)
 	t.Parallel()
+	sim.Test(t)
 	const perRound, rounds = 300, 3
 	bucket := t.TempDir()
 	c := harness.StartCluster(t, harness.ClusterOptions{Env: append(harness.EagerTiers(bucket), httpSecretEnv), Args: []string{"--set", "cluster.gone_after=3s"}})

@@ -16,11 +16,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
 // A cluster is switched to TLS as docs/tls.md says. Then a node with an empty disk joins it.
 func TestClusterSwitchesToTLS(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	c := harness.StartCluster(t, harness.ClusterOptions{TLS: true, Env: []string{"POLYLOG_CLUSTER_TLS=false"}})
 	conn, bodies := dialAMQP(t, c.Nodes[0]), numbered("m", 10)
 	declare(t, openChannel(t, conn), "kept", nil)

@@ -6,10 +6,12 @@ import (
 	"testing"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
 func TestWorkersOnThreeNodesShareABurst(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	c := harness.StartCluster(t, harness.ClusterOptions{})
 	must(t, awaitSettled(c))
 	publisher, round := dialAMQP(t, c.Nodes[0]), 0

@@ -6,12 +6,14 @@ import (
 	"testing"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/gateway/cli"
 )
 
 // A node that serves a deleted vhost would confirm messages that the deletion then takes.
 func TestAVhostIsDeletedOnlyWhenNoNodeHasItInItsSettings(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	c := harness.StartCluster(t, harness.ClusterOptions{Env: []string{`POLYLOG_VHOSTS=[/, "a,b"]`}})
 	restartWithoutIt := func(nodes ...*harness.Broker) {
 		for _, b := range nodes {

@@ -142,6 +142,7 @@ func TestKafkaDoesNotSeeWhatWasSettled(t *testing.T) {
 // TestBookmarksDoNotDeleteAndAcksDoNotMoveThem commits offsets of a group and acknowledges over AMQP, on a queue and on a topic made by Kafka: neither changes what the other sees.
 func TestBookmarksDoNotDeleteAndAcksDoNotMoveThem(t *testing.T) {
 	t.Parallel()
+	harness.SimulateCluster(t)
 	b := harness.Start(t, harness.Options{Args: []string{"--set", "group.initial_delay=0s"}})
 	conn := dialAMQP(t, b)
 	ch := openChannel(t, conn)

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
 // The rules that need exact turns between an AMQP worker and a share consumer are checked in
@@ -36,6 +37,7 @@ func TestShareConsumersOfAQueue(t *testing.T) {
 	})
 	t.Run("three nodes", func(t *testing.T) {
 		t.Parallel()
+		sim.Test(t)
 		play(t, harness.StartCluster(t, harness.ClusterOptions{Nodes: 3}).Nodes[0])
 	})
 }

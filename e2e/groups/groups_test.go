@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
@@ -27,6 +28,9 @@ func TestEachGroupReadsWhatAMQPLeavesOnce(t *testing.T) {
 		newScene(t, b.AMQP, b.Kafka).play()
 	})
 	t.Run("three nodes", func(t *testing.T) {
+		if !*allClients { // those clients are processes
+			sim.Test(t)
+		}
 		c := harness.StartCluster(t, harness.ClusterOptions{Nodes: 3, Args: args})
 		newScene(t, c.Nodes[0].AMQP, c.Nodes[1].Kafka).play()
 	})

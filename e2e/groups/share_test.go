@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
 // Ten AMQP consumers and ten share consumers take from one queue, and a second share group reads
@@ -24,6 +25,7 @@ func TestBothKindsOfWorkerSettleEachMessageOnce(t *testing.T) {
 		compete(t, harness.Start(t, harness.Options{Alone: true}))
 	})
 	t.Run("three nodes", func(t *testing.T) {
+		sim.Test(t)
 		compete(t, harness.StartCluster(t, harness.ClusterOptions{Nodes: 3}).Nodes...)
 	})
 }

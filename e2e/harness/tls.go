@@ -1,11 +1,11 @@
 package harness
 
 import (
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"sync"
 )
@@ -49,14 +49,11 @@ func (b *Broker) Setenv(name, value string) { b.env = append(b.env, name+"="+val
 
 // Issue runs polylog certs on Dir.
 func (t *TLS) Issue(args ...string) error {
-	binary, err := Binary()
-	if err != nil {
-		return err
+	out, status, err := Command{Args: append([]string{"certs", t.Dir}, args...)}.Run(context.Background())
+	if err == nil && status != 0 {
+		err = fmt.Errorf("polylog certs ends with %d: %s", status, out)
 	}
-	if out, err := exec.Command(binary, append([]string{"certs", t.Dir}, args...)...).CombinedOutput(); err != nil {
-		return fmt.Errorf("polylog certs: %w: %s", err, out)
-	}
-	return nil
+	return err
 }
 
 // ClientFiles returns the PEM files of a certificate whose common name is the user's.

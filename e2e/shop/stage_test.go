@@ -1,11 +1,11 @@
 package shop
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -160,39 +160,47 @@ func (s *stage) moreMoves() int {
 // kill at a random moment. done is what a repeated command says if the first had its effect.
 func (s *stage) polylog(line string, done ...string) {
 	s.t.Helper()
-	binary, err := harness.Binary()
-	s.must(err)
 	tries := 0
 	s.await("polylog "+line, func() error {
 		node := s.anyNode()
-		var out strings.Builder
-		cmd := exec.CommandContext(s.t.Context(), binary, append(strings.Fields(line), "-http", node.HTTP, "-secret", secret)...)
-		cmd.Stdout, cmd.Stderr = &out, &out
-		s.must(cmd.Start())
+		ctx, kill := context.WithCancel(s.t.Context())
+		defer kill()
+		var out string
+		var status int
+		ended := make(chan error, 1)
+		go func() {
+			var err error
+			out, status, err = harness.Command{Args: append(strings.Fields(line), "-http", node.HTTP, "-secret", secret)}.Run(ctx)
+			ended <- err
+		}()
 		if tries++; s.kills && tries == 1 && strings.HasPrefix(line, "move") {
-			s.interrupt(cmd, node)
+			s.interrupt(kill, node)
 		}
-		err := cmd.Wait()
-		if err == nil || tries > 1 && slices.ContainsFunc(done, func(w string) bool { return strings.Contains(out.String(), w) }) {
+		if err := <-ended; ctx.Err() == nil { // a kill may come before the start
+			s.must(err)
+		} else if err != nil {
+			return err
+		}
+		if status == 0 || tries > 1 && slices.ContainsFunc(done, func(w string) bool { return strings.Contains(out, w) }) {
 			return nil
 		}
 		if !s.kills && !strings.HasPrefix(line, "topic show") {
-			s.t.Fatalf("polylog %s: %v: %s", line, err, &out)
+			s.t.Fatalf("polylog %s: status %d: %s", line, status, out)
 		}
-		s.t.Logf("polylog %s: %v: %s", line, err, &out)
-		return errors.New(out.String())
+		s.t.Logf("polylog %s: status %d: %s", line, status, out)
+		return errors.New(out)
 	})
 }
 
 // interrupt kills the command, its node or any node, about when the node works on the command.
-func (s *stage) interrupt(cmd *exec.Cmd, node *harness.Broker) {
+func (s *stage) interrupt(killCommand func(), node *harness.Broker) {
 	calls := func() int { return strings.Count(node.Log(), "/queue/move") }
 	before := calls()
 	_ = harness.Await(time.Second, "the call", func() error { return atLeast(int64(calls()), int64(before+1)) })
 	pause(s.t.Context(), time.Duration(s.random.Int64N(int64(10*time.Millisecond))))
 	switch s.random.IntN(4) {
 	case 0:
-		_ = cmd.Process.Kill() // it may have ended
+		killCommand()
 	case 1:
 		s.kill(s.anyNode())
 	default:

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
@@ -24,6 +25,7 @@ func TestShopChangesProtocolsOnOneNode(t *testing.T) {
 
 func TestShopChangesProtocolsOnThreeNodes(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	newStage(t, 3, false).play()
 }
 
@@ -34,6 +36,7 @@ func TestShopLosesNothingWhenItsNodeIsKilled(t *testing.T) {
 
 func TestShopLosesNothingWhenOneOfThreeNodesIsKilled(t *testing.T) {
 	seed.Soak(t)
+	sim.Test(t)
 	newStage(t, 3, true).play()
 }
 

@@ -58,6 +58,16 @@ func Test(t *testing.T) {
 	}
 }
 
+// OrSoak is Test for a test that needs luck or much time with real processes. Without the overlay
+// it runs only when tests soak.
+func OrSoak(t *testing.T) {
+	t.Helper()
+	if !Available() {
+		seed.Soak(t)
+	}
+	Test(t)
+}
+
 // Only is Seeded for a test that cannot run in real time, and is skipped without the overlay.
 func Only(t *testing.T, s uint64) {
 	t.Helper()
