@@ -12,23 +12,30 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
 // chaosVisit is the longest stay of a client at a node. A call that hangs a little longer is broken off.
 const chaosVisit = 6 * time.Second
 
-var chaosPlan = workPlan{
-	topic: chaosEvents, group: chaosGroup, partitions: chaosPartitions, idle: 100 * time.Millisecond, session: 3 * time.Second,
-	size: chaosSize,
-	gap:  func(r *rand.Rand) time.Duration { return time.Duration(r.IntN(60)) * time.Millisecond },
-}
-
-// chaosSize draws the size of a message. Some are large enough to travel beside the order.
-func chaosSize(r *rand.Rand) int {
-	if r.IntN(30) == 0 {
-		return 32<<10 + r.IntN(64<<10)
+// chaosPlan returns the pace of the clients. Each message costs a simulation processor time, so
+// there they send fewer and larger ones. Segments then fill, and the order is trimmed, as often.
+func chaosPlan() workPlan {
+	thrift := 1
+	if sim.Running() {
+		thrift = 10
 	}
-	return r.IntN(1000)
+	return workPlan{
+		topic: chaosEvents, group: chaosGroup, partitions: chaosPartitions, session: 3 * time.Second,
+		idle: time.Duration(thrift) * 100 * time.Millisecond,
+		gap:  func(r *rand.Rand) time.Duration { return time.Duration(r.IntN(60*thrift)) * time.Millisecond },
+		size: func(r *rand.Rand) int {
+			if r.IntN(30) < thrift { // large enough to travel beside the order
+				return 32<<10 + r.IntN(64<<10)
+			}
+			return r.IntN(1000 * thrift)
+		},
+	}
 }
 
 // visits runs f with connections to one node after another until ctx ends. A node that does not answer for long is left.

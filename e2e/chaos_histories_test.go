@@ -3,6 +3,7 @@ package e2e
 import (
 	"testing"
 
+	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
@@ -38,6 +39,8 @@ func TestHistoriesThatFailedOnce(t *testing.T) {
 	t.Parallel()
 	for _, h := range chaosHistories {
 		t.Run(h.name, func(t *testing.T) {
+			t.Parallel()
+			sim.Test(t)
 			s, err := parseScript(h.script)
 			must(t, err)
 			chaosRun(t, seed.Rand(t), s)

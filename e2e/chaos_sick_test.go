@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
@@ -25,6 +26,7 @@ var sicknesses = []string{"hang", "freeze", "slow", "starve", "thin", "sever", "
 func TestSickNodesLoseNothing(t *testing.T) {
 	seed.Soak(t)
 	t.Parallel()
+	sim.Only(t, seed.Of(t))
 	r := seed.Rand(t)
 	chaosRun(t, r, drawSickScript(r))
 }
@@ -55,6 +57,7 @@ func drawSickScript(r *rand.Rand) (s script) {
 func TestSickFilesHeal(t *testing.T) {
 	seed.Soak(t)
 	t.Parallel()
+	sim.Test(t)
 	const kindsOfFiles = 28 // or a few less
 	var s script
 	for i := range kindsOfFiles {

@@ -13,6 +13,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
@@ -42,6 +43,9 @@ func TestNothingIsLostInChaos(t *testing.T) {
 		var err error
 		s, err = parseScript(text)
 		must(t, err)
+	}
+	if s.has("slow", "hang", "freeze", "thin") { // no drawn script has these faults
+		sim.Only(t, seed.Of(t))
 	}
 	chaosRun(t, r, s)
 }
@@ -94,22 +98,19 @@ func chaosRun(t *testing.T, r *rand.Rand, s script) {
 
 // startChaos starts a cluster and clients, with the disks that a script needs.
 func startChaos(t *testing.T, r *rand.Rand, s script) *chaosWorld {
-	diskBytes, sickDisks := s.diskBytes(), s.has("slow", "hang", "freeze")
-	if sickDisks {
-		seed.Needs(t, "seccomp notifications", harness.SickDisks())
-	}
+	diskBytes := s.diskBytes()
 	if diskBytes > 0 {
 		seed.NeedsDisks(t, harness.SmallDisks())
 	}
 	w := &chaosWorld{ledger: newChaosLedger(), decayed: map[string]int{}, faulty: faulty{has: map[int]string{}}}
-	w.c = harness.StartCluster(t, harness.ClusterOptions{Apart: true, DiskBytes: diskBytes, SickDisks: sickDisks, Args: []string{
+	w.c = harness.StartCluster(t, harness.ClusterOptions{Apart: true, DiskBytes: diskBytes, Args: []string{
 		"--set", "cluster.gone_after=3s", "--set", "group.initial_delay=0s", "--set", "group.session_timeout_min=1s", "--set", "shutdown.timeout=2s",
 		// Small files, so that segments are sealed and cleaned and checkpoints written; and a short memory of the order, so that who was away needs a copy.
 		"--set", "storage.segment_bytes=4MiB", "--set", "storage.checkpoint_bytes=1MiB", "--set", "cluster.backlog_bytes=1MiB",
 		"--set", "storage.scrub_rate=256MiB",
 	}})
 	seed.Needs(t, "the right to make networks", w.c.Alone)
-	w.prepare(t, w, chaosPlan)
+	w.prepare(t, w, chaosPlan())
 	createTopic(t, w.c.Nodes[0], chaosEvents, chaosPartitions)
 	for i, name := range chaosQueueNames {
 		declare(t, openChannel(t, dialAMQP(t, w.c.Nodes[i%len(w.c.Nodes)])), name, chaosQueues[name])

@@ -3,7 +3,6 @@ package e2e
 import (
 	"fmt"
 	"math"
-	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -11,6 +10,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/gateway/cli"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
@@ -19,10 +19,7 @@ import (
 // delayed messages of half an hour are stored. In a soak every node gets its turn, and so leads.
 func TestWrongClockIsShownAndDecidesNothing(t *testing.T) {
 	t.Parallel()
-	if runtime.GOARCH != "amd64" {
-		t.Log("a wrong clock can be made on amd64 only")
-		return
-	}
+	sim.Only(t, seed.Of(t))
 	c := harness.StartCluster(t, harness.ClusterOptions{})
 	must(t, awaitSettled(c))
 	const halfAnHour = 30 * 60 * 1000
@@ -54,19 +51,19 @@ func TestWrongClockIsShownAndDecidesNothing(t *testing.T) {
 	for seed.Soaking() && len(offsets) < 6 {
 		offsets = append(offsets, time.Duration(1+random.IntN(9000))*time.Hour*time.Duration(1-len(offsets)%2*2))
 	}
-	right, err := harness.Binary()
-	must(t, err)
+	restart := func(b *harness.Broker, ahead time.Duration) {
+		must(t, b.Stop())
+		b.Host().SetClock(ahead)
+		must(t, b.Start())
+	}
 	for i, ahead := range offsets {
 		b := c.Nodes[i%len(c.Nodes)]
-		wrong, err := harness.BinaryWithClock(t.TempDir(), ahead)
-		must(t, err)
-		b.UseBinary(wrong)
-		must(t, b.Restart())
+		restart(b, ahead)
 		must(t, awaitSettled(c))
 		sendThroughAll()
 		await(t, "the wrong clock to show", func() error { return showsClock(t, c, b, ahead) })
-		if b.UseBinary(right); i < len(offsets)-1 {
-			must(t, b.Restart())
+		if i < len(offsets)-1 {
+			restart(b, 0)
 		}
 	}
 	if seed.Soaking() { // it leads when both others have been restarted after it

@@ -13,6 +13,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
@@ -29,6 +30,9 @@ func TestClientsGoOnAfterASecondFailure(t *testing.T) {
 		for _, second := range losses {
 			t.Run(first+"_"+second, func(t *testing.T) {
 				t.Parallel()
+				if first != "fill" && second != "fill" { // only a real disk can be full
+					sim.Test(t)
+				}
 				r := seed.Rand(t)
 				nodes := r.Perm(3)
 				chaosRun(t, r, script{
@@ -110,6 +114,7 @@ func TestAThirdNodeCountsAlsoAfterItsDiskWasFull(t *testing.T) {
 func TestAFullOrderIsNoSecondFailure(t *testing.T) {
 	seed.Soak(t)
 	t.Parallel()
+	sim.Test(t)
 	const limit, body = 64 << 20, 900 << 10
 	settings := filepath.Join(t.TempDir(), "polylog.yaml")
 	setLimit := func(bytes int) {

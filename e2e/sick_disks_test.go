@@ -13,10 +13,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
-// These tests hold the default settings to the times in docs/cluster.md. They need an idle machine.
+// These tests hold the default settings to the times in docs/cluster.md.
 
 // pulse is a cluster with a publisher on each node and a producer for each partition. Each client
 // has one message in flight, and waits for it as long as it takes.
@@ -32,12 +33,7 @@ type pulse struct {
 const pulsePartitions = 6
 
 func startPulse(t *testing.T, args ...string) *pulse {
-	seed.Soak(t)
-	seed.Needs(t, "seccomp notifications", harness.SickDisks())
-	return startPulseOn(t, harness.StartCluster(t, harness.ClusterOptions{SickDisks: true, Args: args}))
-}
-
-func startPulseOn(t *testing.T, c *harness.Cluster) *pulse {
+	c := harness.StartCluster(t, harness.ClusterOptions{Apart: true, Args: args})
 	p := &pulse{t: t, c: c, sent: map[string]time.Time{}}
 	declare(t, openChannel(t, dialAMQP(t, p.c.Nodes[0])), "orders", nil)
 	createTopic(t, p.c.Nodes[0], "events", pulsePartitions)
@@ -136,6 +132,9 @@ func (p *pulse) awaitConfirms(after time.Time, except *harness.Broker) {
 }
 
 func TestSickDiskHoldsUpTheSoundNodesForAtMost15Seconds(t *testing.T) {
+	seed.Soak(t)
+	t.Parallel()
+	sim.Only(t, seed.Of(t))
 	p := startPulse(t)
 	roles := []string{"order"}
 	for _, b := range p.c.Nodes { // one of them leads the cluster, and one the meta group of NATS
@@ -194,6 +193,8 @@ func (p *pulse) expectUnharmed(f func()) {
 }
 
 func TestSickDisksThatAreMerelySlowTakeNoNodeOut(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, seed.Of(t))
 	p := startPulse(t)
 	p.expectUnharmed(func() {
 		cure := p.sicken(func(b *harness.Broker) (func() error, error) { return b.SlowDisk(2 * time.Second) })
@@ -208,6 +209,8 @@ func TestSickDisksThatAreMerelySlowTakeNoNodeOut(t *testing.T) {
 
 // The nodes share a device that stalls for longer than a node may be silent.
 func TestSickDisksThatStallTogetherHoldUpNoHeartbeat(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, seed.Of(t))
 	p := startPulse(t, "--set", "cluster.gone_after=3s")
 	p.expectUnharmed(func() {
 		for range 6 {

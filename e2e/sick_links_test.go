@@ -7,20 +7,19 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
 // startPulseApart also returns the node that leads the order.
 func startPulseApart(t *testing.T, args ...string) (p *pulse, first int) {
-	seed.Soak(t)
-	c := harness.StartCluster(t, harness.ClusterOptions{Apart: true, Args: args})
-	seed.Needs(t, "the right to make networks", c.Alone)
-	p = startPulseOn(t, c)
-	return p, (&chaosWorld{workload: workload{t: t}, c: c}).victim("order")
+	p = startPulse(t, args...)
+	return p, (&chaosWorld{workload: workload{t: t}, c: p.c}).victim("order")
 }
 
 func TestSickLinkThatIsCutTakesNoNodeOut(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, seed.Of(t))
 	const goneAfter = 5 * time.Second
 	p, first := startPulseApart(t, "--set", "cluster.gone_after="+goneAfter.String())
 	p.expectUnharmed(func() {
@@ -33,6 +32,9 @@ func TestSickLinkThatIsCutTakesNoNodeOut(t *testing.T) {
 
 // Raft alone would need one or more elections, each after 4 to 9 s.
 func TestSickLinkOfTheOrdersLeaderHoldsUpWritesForAtMost10Seconds(t *testing.T) {
+	seed.Soak(t)
+	t.Parallel()
+	sim.Only(t, seed.Of(t))
 	p, _ := startPulseApart(t)
 	for round := range 4 {
 		p.expectUnharmed(func() {
@@ -53,6 +55,8 @@ func TestSickLinkOfTheOrdersLeaderHoldsUpWritesForAtMost10Seconds(t *testing.T) 
 }
 
 func TestSickLinkThatIsFullRefusesNoWrite(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, seed.Of(t))
 	p, first := startPulseApart(t)
 	body := make([]byte, 500_000)
 	rand.Read(body) // what compresses would not fill the link

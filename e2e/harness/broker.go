@@ -49,10 +49,9 @@ type Broker struct {
 	apart   []string // what Single took out of args
 	env     []string
 	logFile string
-	disk    *disk     // nil: Dir is on the disk of the machine
-	sick    *sickDisk // nil: the disk cannot be made sick
-	host    sim.Host  // only in a simulation
-	temp    string    // folder to remove in the end
+	disk    *disk    // nil: Dir is on the disk of the machine
+	host    sim.Host // only in a simulation
+	temp    string   // folder to remove in the end
 
 	cluster *Cluster // this is the first of its nodes and stands for all; nil: it stands for itself
 	spreads []*spread
@@ -116,18 +115,12 @@ func (b *Broker) Start() error {
 
 // Begin does as Start and does not wait: a node of a cluster serves only when others are there.
 func (b *Broker) Begin() error {
-	start := func() (*process, error) {
-		return startProcess(b.Name, b.logFile, b.env, append(slices.Clip(b.prefix), b.args...))
-	}
 	var p *process
 	var err error
-	switch {
-	case sim.Running():
+	if sim.Running() {
 		p, err = b.startSimulated()
-	case b.sick != nil:
-		p, err = b.sick.start(start)
-	default:
-		p, err = start()
+	} else {
+		p, err = startProcess(b.Name, b.logFile, b.env, append(slices.Clip(b.prefix), b.args...))
 	}
 	if err != nil {
 		return err

@@ -22,7 +22,6 @@ type ClusterOptions struct {
 	Apart bool // each in a network namespace of its own, where that is possible
 	// DiskBytes gives each node a disk of this size that can be filled, where that is possible.
 	DiskBytes int64
-	SickDisks bool     // the disks can be made slow or hang; see SickDisks
 	TLS       bool     // as in Options
 	Idle      bool     // the nodes are not started
 	Args      []string // further arguments of polylog serve, for all
@@ -122,9 +121,6 @@ func (c *Cluster) node(name string, p place, address string) (*Broker, error) {
 	}
 	if c.Net != nil {
 		c.Net.hosts = append(c.Net.hosts, &b.host)
-	}
-	if c.options.SickDisks {
-		b.sick = new(sickDisk)
 	}
 	if p.space != "" {
 		b.prefix = []string{"ip", "netns", "exec", p.space}
