@@ -3,6 +3,8 @@
 # Usage: scripts/soak.sh TIME [PART]...
 #
 # TIME is a whole number with s, m or h (90s, 30m, 8h). The parts share it; each runs at least once:
+#   sim       random histories of whole brokers in simulated time, as make sim plays them
+#   schedules  the cluster's tests, and the end-to-end tests that make test simulates, with new schedules
 #   chaos     three nodes that are killed, paused, cut off and deprived of their disks while clients work
 #   sick      hung and slow disks, starved processors, thin and cut links, a flipped bit in any file, while clients work
 #   rolling   no client waits over half a second in a rolling restart; needs an idle machine
@@ -20,7 +22,7 @@
 #   outbox    the module outbox under kills, with PostgreSQL, MariaDB and RabbitMQ, which it installs
 #   scale     100,000 idle MQTT clients, a million offline sessions, 100,000 queues, a million aborted transactions; runs only when named
 #   memory    the growth cases, and the largest input of each route and login, with limits.memory at 512 MiB
-#   nodes     all end-to-end tests, with brokers of three nodes
+#   nodes     all end-to-end tests, with brokers of three real processes
 #   random    the random tests of all packages, with ten times as many histories
 #   fuzz      each fuzz target
 #   upgrade   a rolling upgrade from each release, which is built from the git history; go install
@@ -30,6 +32,9 @@
 #   kubernetes  the chart on a real Kubernetes, which it installs: upgraded, grown, shrunk and drained under load; needs root
 #   peers     starting and stopping the brokers to compare with, where they are installed; the transaction checker on Kafka, and without fencing;
 #             definitions that go from RabbitMQ to Polylog and back
+#
+# Most tests of three nodes run in simulated time, where goroutines are overtaken. If the overlay
+# does not fit this Go, they run with real processes, and those that need the simulation are skipped.
 #
 # A failure is printed with the command that repeats it. The run goes on, and ends with status 1.
 set -euo pipefail
@@ -47,29 +52,58 @@ m) total=$((total * 60)) ;;
 h) total=$((total * 3600)) ;;
 esac
 shift
-parts='chaos sick disks rolling second kills mistakes clock leaks ledger seams tiers moving outbox scale memory nodes random fuzz upgrade import s3 package kubernetes peers'
+parts='sim schedules chaos sick disks rolling second kills mistakes clock leaks ledger seams tiers moving outbox scale memory nodes random fuzz upgrade import s3 package kubernetes peers'
 [ $# -gt 0 ] || set -- ${parts/ scale/}
 for name in "$@"; do
 	[[ $name =~ ^(${parts// /|})$ ]] || usage
 done
 share=$((total / $#))
 
+if scripts/sim.sh flag >/dev/null; then
+	simulated() { scripts/sim.sh test -count=1 "$@"; }
+else
+	echo 'there is no simulation: tests run in real time, or are skipped'
+	simulated() { go test -count=1 "$@"; }
+fi
+
+# calling PATTERN prints an expression for the end-to-end tests that have such a line. It leaves
+# out the tests that only soak, because other parts run them.
+calling() {
+	awk -v pattern="$1" '
+		/^func / { name = $2; sub(/\(.*/, "", name); wanted = soaks = 0 }
+		$0 ~ pattern { wanted = 1 }
+		/seed[.]Soak[(]/ { soaks = 1 }
+		/^}/ && name ~ /^Test/ && wanted && !soaks { names = names "|" name; name = "" }
+		END { print "^(" substr(names, 2) ")$" }
+	' e2e/*_test.go e2e/{groups,shop}/*_test.go
+}
+
+schedules() {
+	local status=0
+	simulated -timeout 30m ./cluster || status=1
+	simulated -timeout 60m -run "$(calling 'sim[.](Test|Only|OrSoak)[(]')" ./e2e ./e2e/groups ./e2e/shop || status=1
+	E2E_NODES=3 simulated -timeout 30m -run "$(calling SimulateCluster)" ./e2e || status=1
+	return "$status"
+}
+
 part() {
 	case $1 in
-	chaos) go test -count=1 -timeout 30m -run 'Chaos|Histories' ./e2e ;;
-	sick) go test -count=1 -timeout 60m -parallel 1 -run '^TestSick' ./e2e ;;
+	sim) scripts/sim.sh play "${share}s" ;;
+	schedules) schedules ;;
+	chaos) simulated -timeout 30m -run 'Chaos|Histories' ./e2e ;;
+	sick) simulated -timeout 60m -run '^TestSick' ./e2e ;;
 	rolling) go test -count=1 -run HoldsUpNoClient ./e2e ;;
-	second) go test -count=1 -timeout 60m -run SecondFailure ./e2e ;;
-	disks) go test -count=1 -timeout 30m -run "$disks" ./e2e ;;
-	kills) go test -count=1 -timeout 30m -run 'Kill|Hostile' -skip 'TestReal.*MovesIn' ./e2e ;; # those are in import
-	mistakes) go test -count=1 -timeout 30m -run 'TestMistake|TestManual' ./e2e ;;
-	clock) go test -count=1 -run WrongClock ./e2e ;;
+	second) simulated -timeout 60m -run SecondFailure ./e2e ;;
+	disks) simulated -timeout 30m -run "$disks" ./e2e ;;
+	kills) simulated -timeout 30m -run 'Kill|Hostile' -skip 'TestReal.*MovesIn' ./e2e ;; # those are in import
+	mistakes) simulated -timeout 30m -run 'TestMistake|TestManual' ./e2e ;;
+	clock) simulated -run WrongClock ./e2e ;;
 	leaks) go test -count=1 -timeout 30m -run HeapComesBack ./e2e ;;
 	scale) go test -count=1 -timeout 60m -p 1 -run ScalesTo ./e2e ./protocols/mqtt ./viewlayer/transaction ;;
-	ledger) go test -count=1 -timeout 30m ./e2e/ledger && E2E_NODES=3 go test -count=1 -timeout 60m ./e2e/ledger ;;
-	seams) E2E_NODES=3 go test -count=1 -timeout 30m -run WhereFeaturesMeet ./e2e ;;
-	tiers) go test -count=1 -timeout 30m -run '^TestTiered' ./e2e ;;
-	moving) go test -count=1 -timeout 30m -run Killed ./e2e/shop ;;
+	ledger) simulated -timeout 30m ./e2e/ledger && E2E_NODES=3 simulated -timeout 60m ./e2e/ledger ;;
+	seams) E2E_NODES=3 simulated -timeout 30m -run WhereFeaturesMeet ./e2e ;;
+	tiers) simulated -timeout 30m -run '^TestTiered' ./e2e ;;
+	moving) simulated -timeout 30m -run Killed ./e2e/shop ;;
 	outbox) scripts/outbox.sh soak ;;
 	memory) go run ./e2e/growth -memory 512MiB && go test -count=1 -timeout 60m -run TestLargest ./e2e ;;
 	nodes) E2E_NODES=3 go test -count=1 -timeout 30m -skip "$own_nodes" ./e2e ;;
