@@ -36,3 +36,6 @@ func Running() bool { return std != nil && std.child }
 func Trace() (steps, hash uint64) { return std.trace() }
 
 func between(least, most time.Duration) time.Duration { return least + rand.N(most-least) }
+
+// The overlay hands these types to the standard library. Without it, they would look unused.
+var _ = []any{network{}, files{}}
