@@ -70,7 +70,7 @@ func (m *member) start(ctx context.Context) error {
 	if m.p, err = Start(m.options()); err != nil {
 		return err
 	}
-	if m.n, err = m.p.Open(ctx, logstore.Options{Dir: m.dir}); err != nil {
+	if m.n, err = m.p.Open(ctx, logstore.Options{Dir: m.dir, SegmentBytes: smallSegments}); err != nil {
 		return err
 	}
 	_, err = m.n.Join(ctx, Member{})

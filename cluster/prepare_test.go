@@ -62,7 +62,7 @@ func serveAlone(t *testing.T, dir string, use func(*logstore.Store)) {
 
 // tryJoin makes a directory a member of a cluster on an outside server, until stop or the test's end.
 func tryJoin(t *testing.T, url, name, dir string) (n *Node, stop func(), err error) {
-	return tryJoinWith(t, url, name, logstore.Options{Dir: dir})
+	return tryJoinWith(t, url, name, logstore.Options{Dir: dir, SegmentBytes: smallSegments})
 }
 
 func tryJoinWith(t *testing.T, url, name string, so logstore.Options) (n *Node, stop func(), err error) {
