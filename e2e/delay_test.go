@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
 // declareDelayed declares the direct exchange "later", and queues that are bound by their names.
@@ -39,6 +40,7 @@ func awaitAppended(t *testing.T, b *harness.Broker, topic string, n int64) {
 
 func TestDelayedMessagesArriveOnceAndNeverEarlyAcrossKills(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	const n = 10_000
 	b := harness.Start(t, harness.Options{})
 	ch := openChannel(t, dialAMQP(t, b))
@@ -117,6 +119,7 @@ func TestDelayedExchangeRoutesLikeRabbitMQs(t *testing.T) {
 
 func TestKafkaProducerDelaysByHeader(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	b := harness.Start(t, harness.Options{})
 	c := kafkaClient(t, b, kgo.ProducerBatchCompression(kgo.GzipCompression()))
 	declare(t, openChannel(t, dialAMQP(t, b)), "queue", nil)

@@ -17,10 +17,12 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
 func TestImportFromRabbitMQLeavesOddQueuesAndMovesTheOthers(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	source := harness.Start(t, harness.Options{Alone: true})
 	b := harness.Start(t, harness.Options{Args: []string{"--set", "amqp.message_max=64KiB"}})
 	there, here := rabbitSide{t, source.AMQP, source.HTTP}, rabbitSide{t, b.AMQP, b.HTTP}
@@ -77,6 +79,7 @@ func (s rabbitSide) addClosedVhost() {
 
 func TestAQueueDoesNotExpireWhileItIsImported(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	source, b := harness.Start(t, harness.Options{Alone: true}), harness.Start(t, harness.Options{Env: []string{httpSecretEnv}})
 	there, here := rabbitSide{t, source.AMQP, source.HTTP}, rabbitSide{t, b.AMQP, b.HTTP}
 	must(t, publishNumbered(there.furnish(map[string]amqp.Table{"session": nil}), "session", 0, 5))
@@ -92,6 +95,7 @@ func TestAQueueDoesNotExpireWhileItIsImported(t *testing.T) {
 
 func TestImportFromKafkaLeavesOddTopicsAndTellsOfOddGroups(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	fake, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.EnableSASL(), kfake.EnableACLs(), kfake.Superuser("SCRAM-SHA-512", "mover", sourcePassword))
 	must(t, err)
 	t.Cleanup(fake.Close)
@@ -172,6 +176,7 @@ func TestImportFromKafkaCopiesNoACLThatNobodyCouldDelete(t *testing.T) {
 
 func TestATopicOutOfReachHoldsUpNoOtherImport(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	fake, err := kfake.NewCluster(kfake.NumBrokers(1))
 	must(t, err)
 	t.Cleanup(fake.Close)

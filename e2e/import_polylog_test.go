@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
 const (
@@ -65,6 +66,7 @@ func TestImportFromPolylogWarnsOfWhatItDoesNotCarry(t *testing.T) {
 
 func TestImportFromPolylogDoesNotFinishBehindAnOpenTransaction(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	source, b := harness.Start(t, harness.Options{Alone: true}), harness.Start(t, harness.Options{})
 	rabbitSide{t, source.AMQP, source.HTTP}.furnish(nil)
 	ch := openChannel(t, dialAMQP(t, source))
@@ -95,6 +97,7 @@ func TestImportFromPolylogDoesNotFinishBehindAnOpenTransaction(t *testing.T) {
 
 func TestImportDoesNotFinishAStreamThatWasWrittenAfterItsCopy(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	source, b := harness.Start(t, harness.Options{Alone: true}), harness.Start(t, harness.Options{})
 	rabbitSide{t, source.AMQP, source.HTTP}.furnish(nil)
 	there, here := openChannel(t, dialAMQP(t, source)), openChannel(t, dialAMQP(t, b))

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
 // transact begins a transaction that writes a value to each of the topics.
@@ -115,6 +116,7 @@ func TestTimeoutFreesAQueue(t *testing.T) {
 // A group's offset moves with the commit of a transaction, and not with its abort.
 func TestOffsetsMoveWithTheirTransaction(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	b := harness.Start(t, harness.Options{})
 	createTopic(t, b, "in", 1)
 	createTopic(t, b, "out", 1)

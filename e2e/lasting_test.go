@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
 func TestWhatNoApplicationDeclaresAgainOutlivesARestart(t *testing.T) {
@@ -94,6 +95,7 @@ func TestAlternateExchangesOnTheWayOutliveARestart(t *testing.T) {
 
 func TestARouteExchangeIsInUse(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	b := harness.Start(t, harness.Options{Alone: true, Env: []string{httpSecretEnv}})
 	conn := dialAMQP(t, b)
 	ch := openChannel(t, conn)

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/gateway/cli"
 )
 
@@ -114,6 +115,7 @@ func TestMoveRefusesBadInput(t *testing.T) {
 
 func TestAMoveThatDiesWithItsNodeEnds(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	b := harness.Start(t, harness.Options{Env: []string{httpSecretEnv}})
 	conn := dialAMQP(t, b)
 	ch := openChannel(t, conn)

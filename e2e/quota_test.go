@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
 func setDefaultQuota(t *testing.T, b *harness.Broker, key string, rate float64) {
@@ -52,6 +53,7 @@ func TestPausedClientsDoNotHoldUpAStop(t *testing.T) {
 // asserts only least times, which a busy machine cannot undercut.
 func TestQuotasHoldInEveryProtocol(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	const count, size = 4, 2000
 	body := bytes.Repeat([]byte("x"), size)
 	for _, key := range []string{"producer_byte_rate", "consumer_byte_rate"} {

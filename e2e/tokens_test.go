@@ -23,6 +23,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/oauth"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
 // guarded is a broker with TLS that admits the user alice and the tokens of an issuer.
@@ -162,6 +163,7 @@ func TestScopesLimitAToken(t *testing.T) {
 
 func TestExpiryClosesAConnectionUnlessItsTokenIsRenewed(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	g := startGuarded(t)
 	var expiring, renewed *amqp.Connection
 	var expiring10 *amqp10.Conn
@@ -194,6 +196,7 @@ func TestExpiryClosesAConnectionUnlessItsTokenIsRenewed(t *testing.T) {
 // franz-go logs in again on the same connection before the session's lifetime ends (KIP-368).
 func TestAKafkaClientRenewsItsTokenWithoutReconnecting(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	g := startGuarded(t)
 	var dials, logins atomic.Int64
 	var expired atomic.Bool

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
 // TestIndexTopicSaysWhoHasWhat reads the index topic with a Kafka client while messages are out: it names queue, offsets and holder, cannot be written, and is empty in the end.
@@ -305,6 +306,7 @@ func (c *fetchCount) OnBrokerRead(_ kgo.BrokerMetadata, key int16, _ int, _, _ t
 // its long poll waits, and the next message wakes it.
 func TestReaderOfDeletedOffsetsMovesOnAndWaits(t *testing.T) {
 	t.Parallel()
+	sim.Test(t)
 	const wait = 2 * time.Second
 	b := harness.Start(t, harness.Options{})
 	conn := dialAMQP(t, b)
