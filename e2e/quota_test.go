@@ -66,19 +66,20 @@ func TestQuotasHoldInEveryProtocol(t *testing.T) {
 			must(t, errors.Join(b.Kill(), b.Start()))
 			conn := dialAMQP(t, b)
 			ch := openChannel(t, conn)
-			fill := func(queue string) {
+			fill := func(queue string, count int) {
 				declare(t, ch, queue, nil)
 				publishConfirmed(t, conn, queue, slices.Repeat([]string{string(body)}, count)...)
 			}
 			for name, pass := range map[string]func(){
 				"basic.get": func() {
-					fill("got")
+					fill("got", count)
 					for range count {
 						get(t, ch, "got")
 					}
 				},
 				"basic.consume": func() {
-					fill("consumed")
+					const count = count + 1 // the last two may come in one batch, behind the same three
+					fill("consumed", count)
 					deliveries, err := ch.Consume("consumed", "", true, false, false, false, nil)
 					must(t, err)
 					for range count {
