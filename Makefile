@@ -21,7 +21,7 @@ BUILDFLAGS := -buildvcs=false -ldflags '-s -w -X main.version=$(VERSION)'
 # The packages whose files change with the tag portable. go vet sees those files with PLATFORMS.
 PORTABLE = $(sort $(dir $(shell find . -name '*_portable*.go' -not -path './outbox/*' -not -path './bin/*')))
 
-.PHONY: help build package image run cluster test test-full vulnerabilities chaos soak ci fuzz lint bench demo conformance peers clean
+.PHONY: help build package image run cluster test test-full vulnerabilities chaos soak sim ci fuzz lint bench demo conformance peers clean
 .DEFAULT_GOAL := help
 
 help: ## list the targets
@@ -63,6 +63,10 @@ chaos: ## upgrade three nodes from the last release, and play a short script of 
 
 soak: ## run the tests that need luck or much time, for SOAK (default: 30m), or only PARTS of them (scripts/soak.sh names them)
 	@scripts/soak.sh $(SOAK) $(PARTS)
+
+sim: ## play random histories in simulated time for SOAK, or only SEED; NODES, STEPS and JOBS narrow that
+	@scripts/sim.sh play $(if $(SEED),$(if $(filter file,$(origin SOAK)),0,$(SOAK)) -seed '$(SEED)',$(SOAK)) \
+		$(if $(NODES),-nodes '$(NODES)') $(if $(STEPS),-steps '$(STEPS)') $(if $(JOBS),-jobs '$(JOBS)') $(ARGS)
 
 ci: ## run .ci/run, all that must pass before a change is taken, on a fresh clone of HEAD
 	@scripts/ci.sh

@@ -3,6 +3,7 @@
 #
 #   scripts/sim.sh test [ARGUMENT]...   go test, with the tests that call sim.Test in simulated time
 #   scripts/sim.sh flag                 prints the flag of go test for that, or fails and says why not
+#   scripts/sim.sh play TIME [FLAG]...  plays random histories; make sim calls it, and `play 0 -h` lists the flags
 set -euo pipefail
 root=$(cd "$(dirname "$0")/.." && pwd)
 
@@ -21,6 +22,16 @@ flag) flag ;;
 test)
 	overlay=$(flag)
 	exec go test "$overlay" -vet=off "${@:2}"
+	;;
+play)
+	overlay=$(flag)
+	cd "$root"
+	go test "$overlay" -vet=off -c -o bin/history.test ./e2e/sim/history
+	. scripts/memory-temp.sh
+	TMPDIR=$(memory_temp)
+	export TMPDIR
+	trap 'rm -rf "$TMPDIR"' EXIT
+	bin/history.test -play "${2:?a time like 10m, or 0 for one seed}" "${@:3}"
 	;;
 *)
 	sed -n '2,/^set /s/^# \{0,1\}//p' "$0" >&2

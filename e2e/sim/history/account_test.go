@@ -1,0 +1,273 @@
+package history
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"time"
+)
+
+// message is what the account knows of one message. Numbers count up over all flows.
+type message struct {
+	number int
+	size   int
+	misfit bool // its body breaks the schema
+	flows  []*flow
+	by     *visit
+	sent   time.Time
+	delay  time.Duration
+
+	confirmed bool
+	seen      bool
+	hidden    *objection // nil: it may be seen
+}
+
+// objection says which rule is broken if a message is seen, and why.
+type objection struct{ rule, why string }
+
+// body is JSON, so that a schema can judge it.
+func (m *message) body() []byte {
+	padding := bytes.Repeat([]byte{'a' + byte(m.number%26)}, m.size)
+	return fmt.Appendf(nil, `{"number":%d,"fits":%v,"padding":"%s"}`, m.number, !m.misfit, padding)
+}
+
+// schema is what the bodies fit unless they are misfits.
+const schema = `{"type":"object","properties":{"fits":{"const":true}},"required":["fits"]}`
+
+// reader is somebody who is owed each message of a flow: the queue with all of its consumers
+// together, a group, or a session.
+type reader struct {
+	name     string
+	flow     *flow
+	since    time.Time // it is owed what is sent from then on; zero: nothing yet
+	receipts map[*message]*receipt
+}
+
+type receipt struct {
+	handled bool
+	fresh   int       // deliveries that were marked as the first
+	settled time.Time // when the broker confirmed its acknowledgement
+}
+
+func (r *reader) receipt(m *message) *receipt {
+	if r.receipts[m] == nil {
+		r.receipts[m] = new(receipt)
+	}
+	return r.receipts[m]
+}
+
+// period is a time in which something may have been so.
+type period struct {
+	from, until time.Time // until is zero while it lasts
+}
+
+func (p *period) overlaps(from, until time.Time) bool {
+	return !p.from.After(until) && (p.until.IsZero() || !p.until.Before(from))
+}
+
+func anyOverlaps(periods []*period, from, until time.Time) bool {
+	return slices.ContainsFunc(periods, func(p *period) bool { return p.overlaps(from, until) })
+}
+
+// place is where a record is stored.
+type place struct {
+	topic     string
+	partition int32
+	offset    int64
+}
+
+// compose returns a new message of a writer. One in forty is large enough to travel beside the
+// replicated log.
+func (v *visit) compose() *message {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	m := &message{number: len(v.messages), size: v.rand.IntN(200), flows: v.flow.targets(), by: v, sent: time.Now()}
+	if v.rand.IntN(40) == 0 {
+		m.size = 30_000 + v.rand.IntN(60_000)
+	}
+	if v.flow.has("schema") && !v.kind.delays && v.rand.IntN(40) == 0 {
+		m.misfit, m.hidden = true, &objection{"forged", "it does not fit the schema"}
+	}
+	if v.kind.delays {
+		m.delay = between(v.rand, time.Millisecond, pick(v.rand, 50*time.Millisecond, 20*time.Second)).Truncate(time.Millisecond)
+	}
+	v.messages = append(v.messages, m)
+	return m
+}
+
+// confirm notes that the broker has taken messages.
+func (v *visit) confirm(ms ...*message) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	for _, m := range ms {
+		v.note("confirmed", "%s: %d is confirmed", v.name, m.number)
+		if m.misfit {
+			v.wrong("forged", "%s was confirmed %d, which does not fit the schema", v.name, m.number)
+		}
+		v.checkRight(m.by, m, "wrote")
+		m.confirmed, v.served = true, time.Now()
+	}
+}
+
+// hide notes that nobody may see, or have seen, these messages. nil lifts that.
+func (w *world) hide(o *objection, ms ...*message) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, m := range ms {
+		if m.seen && o != nil {
+			w.wrong(o.rule, "%d was seen, but %s", m.number, o.why)
+		}
+		if !m.misfit {
+			m.hidden = o
+		}
+	}
+}
+
+// checkRight is for a client that has written or read a message just now.
+func (w *world) checkRight(v *visit, m *message, did string) {
+	if v.user == restricted && !anyOverlaps(v.flow.grants, m.sent, time.Now()) {
+		w.wrong("rights", "%s %s %d, and has had no right since that was sent", v.name, did, m.number)
+	}
+}
+
+// see checks a body that a client has got, and returns its message.
+func (v *visit) see(body []byte) *message {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	var said struct{ Number int }
+	if json.Unmarshal(body, &said) != nil || said.Number < 0 || said.Number >= len(v.messages) {
+		v.wrong("forged", "%s got %.100q", v.name, body)
+	}
+	m := v.messages[said.Number]
+	v.note("delivered", "%s: got %d", v.name, m.number)
+	switch waited := time.Since(m.sent); {
+	case !bytes.Equal(body, m.body()) || !slices.Contains(m.flows, v.flow):
+		v.wrong("forged", "%s got %d, which is changed or was not sent there: %.100q", v.name, m.number, body)
+	case m.hidden != nil:
+		v.wrong(m.hidden.rule, "%s got %d, but %s", v.name, m.number, m.hidden.why)
+	case waited < m.delay && !v.script.has("clock"):
+		v.wrong("early", "%s got %d after %v, and its delay is %v", v.name, m.number, waited, m.delay)
+	}
+	v.checkRight(m.by, m, "wrote")
+	v.checkRight(v, m, "read")
+	if m.seen = true; v.reader.since.IsZero() && v.kind.startsLate {
+		v.reader.since = time.Now()
+	}
+	return m
+}
+
+// take is see for a delivery from a queue or a share group, which may say that it is the first.
+func (v *visit) take(body []byte, isFirst bool) *message {
+	m := v.see(body)
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	r := v.reader.receipt(m)
+	if !r.settled.IsZero() && r.settled.Before(v.began) {
+		v.wrong("twice", "%s got %d, whose acknowledgement was confirmed before it connected", v.name, m.number)
+	}
+	if isFirst {
+		if r.fresh++; r.fresh > 1 {
+			v.wrong("twice", "%s got %d, and two deliveries say that they are the first", v.name, m.number)
+		}
+	}
+	return m
+}
+
+// handle notes that a reader is about to acknowledge a message, and needs it no more.
+func (v *visit) handle(m *message) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.reader.receipt(m).handled = true
+}
+
+// settle notes that the broker has confirmed the acknowledgements of messages.
+func (v *visit) settle(ms ...*message) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	for _, m := range ms {
+		v.note("settled", "%s: %d is settled", v.name, m.number)
+		r := v.reader.receipt(m)
+		if !r.settled.IsZero() {
+			v.wrong("twice", "%s has settled %d, which was settled before", v.name, m.number)
+		}
+		r.settled = time.Now()
+	}
+}
+
+// locate notes where a Kafka client has found a message, or was told that it is.
+func (v *visit) locate(m *message, at place) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if other := v.stored[at]; other != nil && other != m {
+		v.wrong("forged", "%s finds %d at %v, where %d was", v.name, m.number, at, other.number)
+	}
+	key := copyOf{m, at.topic}
+	if known, is := v.places[key]; is && known != at && !v.flow.has("tail") {
+		v.wrong("twice", "%s finds %d at %v, and it is at %v too", v.name, m.number, at, known)
+	}
+	v.stored[at], v.places[key] = m, at
+}
+
+// copyOf is a message in one topic.
+type copyOf struct {
+	*message
+	topic string
+}
+
+// missing returns the numbers of the messages that a reader is owed and has not handled.
+func (w *world) missing(r *reader) (numbers []int) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, m := range w.messages {
+		isOwed := m.confirmed && m.hidden == nil && slices.Contains(m.flows, r.flow) && !r.since.IsZero() && !m.sent.Before(r.since)
+		isPurged := r == r.flow.queue && anyOverlaps(r.flow.purges, m.sent, time.Now())
+		if isOwed && !isPurged && !r.receipt(m).handled {
+			numbers = append(numbers, m.number)
+		}
+	}
+	return numbers
+}
+
+// checkOrder compares the offsets of the confirmed messages that each connection has sent.
+func (w *world) checkOrder(f *flow) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	type lane struct {
+		by        *visit
+		partition int32
+	}
+	last := map[lane]int64{}
+	for _, m := range w.messages {
+		at, isKnown := w.places[copyOf{m, f.name}]
+		if !isKnown || !m.confirmed || m.delay > 0 || f.has("tail") || m.by.kind.resends {
+			continue
+		}
+		if before, is := last[lane{m.by, at.partition}]; is && at.offset < before {
+			w.wrong("order", "%d of %s is at %v, and an earlier message at offset %d", m.number, m.by.name, at, before)
+		}
+		last[lane{m.by, at.partition}] = at.offset
+	}
+}
+
+// commitWhole notes that a writer is about to commit messages. If it never learns the outcome and
+// one of them is seen, all are owed.
+func (w *world) commitWhole(ms []*message) {
+	w.hide(nil, ms...)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.commits = append(w.commits, ms)
+}
+
+// completeCommits counts the messages of a transaction as confirmed if one of them was seen.
+func (w *world) completeCommits() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, ms := range w.commits {
+		if slices.ContainsFunc(ms, func(m *message) bool { return m.seen }) {
+			for _, m := range ms {
+				m.confirmed = true
+			}
+		}
+	}
+}

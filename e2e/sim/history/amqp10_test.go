@@ -1,0 +1,71 @@
+package history
+
+import (
+	"time"
+
+	amqp10 "github.com/Azure/go-amqp"
+)
+
+func (v *visit) session10() (*amqp10.Session, error) {
+	socket, err := v.dial(v.node.AMQP)
+	if err != nil {
+		return nil, err
+	}
+	conn, err := amqp10.NewConn(v.ctx, socket, &amqp10.ConnOptions{SASLType: amqp10.SASLTypePlain(v.user, v.user), IdleTimeout: 12 * time.Second})
+	if err != nil {
+		return nil, err
+	}
+	return conn.NewSession(v.ctx, nil)
+}
+
+func send(v *visit) error {
+	session, err := v.session10()
+	if err != nil {
+		return err
+	}
+	address := "/queues/" + v.flow.name
+	if v.flow.name == everyFlow {
+		address = "/exchanges/" + everyFlow + "/" + everyFlow
+	}
+	link, err := session.NewSender(v.ctx, address, nil)
+	for err == nil && v.goesOn() {
+		m := v.compose()
+		out := amqp10.NewMessage(m.body())
+		out.Header = &amqp10.MessageHeader{Durable: true, Priority: v.priority()}
+		var receipt amqp10.SendReceipt
+		if receipt, err = link.SendWithReceipt(v.ctx, out, nil); err != nil {
+			return err
+		}
+		var outcome amqp10.DeliveryState
+		outcome, err = receipt.Wait(v.ctx)
+		if _, isAccepted := outcome.(*amqp10.StateAccepted); isAccepted {
+			v.confirm(m)
+		}
+	}
+	return err
+}
+
+func receive(v *visit) error {
+	session, err := v.session10()
+	if err != nil {
+		return err
+	}
+	link, err := session.NewReceiver(v.ctx, "/queues/"+v.from, &amqp10.ReceiverOptions{Credit: pick[int32](v.rand, 1, 8, 100)})
+	for err == nil {
+		var in *amqp10.Message
+		if in, err = link.Receive(v.ctx, nil); err != nil {
+			return err
+		}
+		switch v.work(v.take(in.GetData(), false)) {
+		case accept:
+			err = link.AcceptMessage(v.ctx, in)
+		case giveBack:
+			err = link.ReleaseMessage(v.ctx, in)
+		case fail:
+			err = link.ModifyMessage(v.ctx, in, &amqp10.ModifyMessageOptions{DeliveryFailed: true})
+		case reject:
+			err = link.RejectMessage(v.ctx, in, nil)
+		}
+	}
+	return err
+}

@@ -1,0 +1,223 @@
+package history
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"time"
+
+	"github.com/eclipse/paho.golang/paho/session/state"
+
+	"github.com/polylog-broker/polylog/e2e/harness"
+)
+
+// restricted is a user who has rights on a flow only during the fault "grant".
+const restricted = "ann"
+
+// clientKind is a way to write or to read.
+type clientKind struct {
+	// visit connects, works until its context ends or something fails, and disconnects.
+	visit func(*visit) error
+	fits  func(*flow) bool
+	// prepare runs once before any writer starts. It may be nil.
+	prepare func(*client)
+
+	company    int  // 1 if several of this kind share the work
+	logsIn     bool // it can be the restricted user
+	takes      bool // it competes for the queue's messages
+	startsLate bool // it is owed only what is sent after its first delivery
+	owedNone   bool // nothing waits for it, so only what it sees is checked
+	delays     bool
+	resends    bool
+}
+
+func anyFlow(*flow) bool      { return true }
+func oneFlow(f *flow) bool    { return f.name != everyFlow }
+func isQueue(f *flow) bool    { return f.isQueue }
+func hasQueue(f *flow) bool   { return f.isQueue || f.name == everyFlow }
+func isTopic(f *flow) bool    { return !f.isQueue }
+func hasNoLimit(f *flow) bool { return !f.reaches("drop-head", "reject") }
+
+// keepsDelayed is false where a full queue drops a delayed message that is due.
+func keepsDelayed(f *flow) bool { return !f.reaches("reject") }
+
+// keepsOrder is false where a requeue at the tail hides a message from an offline session.
+func keepsOrder(f *flow) bool { return !f.has("tail") }
+
+var writers = map[string]clientKind{
+	"amqp":       {visit: publish, fits: anyFlow, logsIn: true},
+	"amqp-tx":    {visit: publishInTransactions, fits: anyFlow},
+	"amqp-delay": {visit: publish, fits: keepsDelayed, delays: true},
+	"amqp-ids":   {visit: publishWithIDs, fits: func(f *flow) bool { return f.has("dedup", "brief-dedup") }, resends: true},
+	"amqp10":     {visit: send, fits: hasQueue, logsIn: true},
+	"mqtt":       {visit: publishMQTT, fits: oneFlow, logsIn: true},
+	"mqtt-qos2":  {visit: publishMQTT, fits: oneFlow, prepare: keepSession, resends: true},
+	"kafka":      {visit: produce, fits: anyFlow, logsIn: true},
+	"kafka-txn":  {visit: transact, fits: hasNoLimit},
+	"kafka-delay": {
+		visit: produce, fits: func(f *flow) bool { return f.isQueue && keepsDelayed(f) }, delays: true,
+	},
+}
+
+var readers = map[string]clientKind{
+	"amqp":    {visit: consume, fits: isQueue, takes: true, company: 1, logsIn: true},
+	"amqp-tx": {visit: consumeInTransactions, fits: isQueue, takes: true},
+	"get":     {visit: get, fits: isQueue, takes: true, logsIn: true},
+	"amqp10":  {visit: receive, fits: isQueue, takes: true, company: 1, logsIn: true},
+	"worker":  {visit: share, fits: func(f *flow) bool { return f.isQueue && !f.has("single") }, takes: true, company: 1},
+
+	"classic":  {visit: readAsGroup, fits: anyFlow, prepare: startGroup, company: 1},
+	"consumer": {visit: readAsGroup, fits: anyFlow, prepare: startGroup, company: 1},
+	"share":    {visit: share, fits: keepsOrder, prepare: startShareGroup, startsLate: true, company: 1},
+	"copier":   {visit: copyOnce, fits: isTopic, prepare: startCopying, company: 1},
+	"fetch":    {visit: fetch, fits: anyFlow, owedNone: true, logsIn: true},
+
+	"session":    {visit: subscribe, fits: keepsOrder, prepare: startSession},
+	"shared":     {visit: subscribe, fits: keepsOrder, prepare: startSession, company: 1},
+	"subscriber": {visit: subscribe, fits: anyFlow, owedNone: true, logsIn: true},
+}
+
+// client is an application. It has one visit at a time.
+type client struct {
+	*world
+	name     string
+	kindName string
+	kind     clientKind
+	flow     *flow
+	from     string // the queue or topic that it reads, if that is not the flow's own
+	user     string
+	reader   *reader // nil for a writer
+	rand     *rand.Rand
+
+	pace     time.Duration // the longest pause between two actions
+	requeues int           // percent of its deliveries
+	served   time.Time     // when it last had a confirm, under mu
+
+	unconfirmed []*message   // to be sent again
+	session     *state.State // of MQTT
+}
+
+// visit is one connection of a client, or the life of one Kafka client.
+type visit struct {
+	*client
+	ctx   context.Context // ends when the visit is to drop its connection
+	began time.Time
+	node  *harness.Broker
+}
+
+func (w *world) newClient(verb string, f *flow, kindName string, kind clientKind) *client {
+	c := &client{world: w, kindName: kindName, kind: kind, flow: f, from: f.name, user: "guest"}
+	c.name = fmt.Sprintf("%s-%s-%s", verb, f.name, kindName)
+	// The name seeds the client, so that it keeps its habits when other steps are left out.
+	w.named[c.name]++
+	c.name += fmt.Sprint("-", w.named[c.name])
+	c.rand = w.newRand(c.name)
+	c.pace, c.requeues = pick(c.rand, 100*time.Millisecond, 400*time.Millisecond, 1500*time.Millisecond), pick(c.rand, 0, 10, 50)
+	if w.isCluster() { // a message costs ten times as much there, and the faults matter more
+		c.pace *= 2
+	}
+	switch {
+	case verb == "write":
+	case kind.takes:
+		c.reader = f.queue
+	case kind.owedNone:
+		c.reader = &reader{name: kindName, flow: f, receipts: map[*message]*receipt{}}
+	case kind.company > 0:
+		c.reader = f.reader(kindName, !kind.startsLate)
+	default:
+		c.reader = f.reader(c.name, true)
+	}
+	return c
+}
+
+// run makes visits of random lengths until ctx ends, except while the clients rest.
+func (c *client) run(ctx context.Context) {
+	for ctx.Err() == nil {
+		c.activity.RLock()
+		visiting, cancel := context.WithTimeout(ctx, between(c.rand, 2*time.Second, pick(c.rand, 10*time.Second, 2*time.Minute)))
+		stop := context.AfterFunc(c.awake, cancel)
+		if err := c.visitOnce(visiting); err != nil {
+			c.note("", "%s: %v", c.name, err)
+		}
+		stop()
+		cancel()
+		c.activity.RUnlock()
+		sleep(ctx, between(c.rand, 10*time.Millisecond, time.Second))
+	}
+}
+
+func (c *client) newVisit(ctx context.Context) *visit {
+	return &visit{client: c, ctx: ctx, began: time.Now(), node: pick(c.rand, c.cluster.Nodes...)}
+}
+
+func (c *client) visitOnce(ctx context.Context) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	v := c.newVisit(ctx)
+	c.note("", "%s: connects to %s", c.name, v.node.Name)
+	return c.kind.visit(v)
+}
+
+// dial returns a socket that is closed when the visit ends.
+func (v *visit) dial(address string) (net.Conn, error) {
+	socket, err := (&net.Dialer{Timeout: 5 * time.Second}).DialContext(v.ctx, "tcp", address)
+	if err == nil {
+		context.AfterFunc(v.ctx, func() { socket.Close() })
+	}
+	return socket, err
+}
+
+// goesOn pauses between two actions of a writer, and reports whether the visit goes on.
+func (v *visit) goesOn() bool { return sleep(v.ctx, between(v.rand, 0, v.pace)) }
+
+// burst returns one to three new messages.
+func (v *visit) burst() (ms []*message) {
+	for range 1 + v.rand.IntN(3) {
+		ms = append(ms, v.compose())
+	}
+	return ms
+}
+
+// priority returns that of a new message. 0 stands for none.
+func (v *visit) priority() uint8 {
+	if v.flow.reaches("priority") {
+		return uint8(v.rand.IntN(4))
+	}
+	return 0
+}
+
+// verdict is what a worker does with a delivery.
+type verdict int
+
+const (
+	accept verdict = iota
+	giveBack
+	fail   // it comes back too, and counts against the delivery limit
+	reject // it becomes a dead letter
+)
+
+// work takes a moment, and decides on a message. Once the writers have stopped, it accepts all.
+func (v *visit) work(m *message) verdict {
+	sleep(v.ctx, between(v.rand, 0, v.pace/50))
+	switch luck := v.rand.IntN(100); {
+	case v.writing.Err() != nil:
+	case luck < v.requeues:
+		return pick(v.rand, giveBack, fail)
+	case luck >= 95 && v.kind.takes && v.from == v.flow.name && v.flow.hasDeadLetters():
+		return reject
+	}
+	v.handle(m)
+	return accept
+}
+
+// sleep reports whether ctx has outlasted the time.
+func sleep(ctx context.Context, d time.Duration) bool {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-ctx.Done():
+	case <-timer.C:
+	}
+	return ctx.Err() == nil
+}

@@ -1,0 +1,175 @@
+package history
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/polylog-broker/polylog/e2e/harness"
+)
+
+// begin adds a period that begins now to a list.
+func (w *world) begin(periods *[]*period) *period {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	p := &period{from: time.Now()}
+	*periods = append(*periods, p)
+	return p
+}
+
+// end ends a period by a command. If that has failed, or a node may not have heard of it, the
+// period lasts until the cluster has healed.
+func (w *world) end(p *period, err error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if err != nil || w.upset {
+		w.doubtful = append(w.doubtful, p)
+	} else {
+		p.until = time.Now()
+	}
+}
+
+// repeat runs a command until it succeeds or says one of some words, however long faults last.
+func (w *world) repeat(line string, enough ...string) {
+	w.await("stuck", w.script.length()+patience, "polylog "+line+" succeeds", func() error {
+		out, err := w.command(strings.Fields(line)...)
+		for _, words := range enough {
+			if strings.Contains(out, words) {
+				return nil
+			}
+		}
+		return err
+	})
+}
+
+func purge(w *world, f *flow, _ time.Duration) {
+	p := w.begin(&f.purges)
+	w.end(p, within(20*time.Second, func(ctx context.Context) error {
+		ch, err := w.operator(ctx).channel()
+		if err == nil {
+			_, err = ch.QueuePurge(f.name, false)
+		}
+		return err
+	}))
+}
+
+func grow(w *world, f *flow, _ time.Duration) {
+	err := within(20*time.Second, func(ctx context.Context) error {
+		return w.operator(ctx).withKafka(func(c *kgo.Client) error {
+			_, err := kadm.NewClient(c).CreatePartitions(ctx, 1, f.name)
+			return err
+		})
+	})
+	w.note("", "%s grows: %v", f.name, err)
+}
+
+func pauseQueue(w *world, f *flow, hold time.Duration) {
+	_, _ = w.command("queue", "pause", f.name) // it may fail
+	time.Sleep(hold)
+	w.resume(f)
+}
+
+func (w *world) resume(f *flow) { w.repeat("queue resume " + f.name) }
+
+// applyPolicy gives a queue a TTL and a length limit for a while.
+func applyPolicy(w *world, f *flow, hold time.Duration) {
+	_, _ = w.command("policy", "set", f.name, "^"+f.name+"$", "message-ttl=700,max-length=5") // it may fail
+	time.Sleep(hold)
+	w.clearPolicy(f)
+}
+
+func (w *world) clearPolicy(f *flow) { w.repeat("policy clear "+f.name, "no policy", "not found") }
+
+func isMovable(f *flow) bool { return f.isQueue }
+
+// move hands a queue to a Kafka group, which works for a while, and takes it back.
+func move(w *world, f *flow, hold time.Duration) {
+	c := w.newClient("read", f, "moved", clientKind{visit: readAsGroup, takes: true})
+	if _, err := w.command("move", f.name, "-to-group", c.group(), "-timeout", "5s"); err == nil {
+		w.note("moves", "%s is moved", f.name)
+		_ = within(hold, func(ctx context.Context) error { c.run(ctx); return nil })
+	}
+	w.moveBack(f)
+}
+
+func (w *world) moveBack(f *flow) {
+	w.repeat("move "+f.name+" -from-group "+f.name+"-moved", "is not moved")
+}
+
+// undoCommands reverses what a command that failed may have done later.
+func (w *world) undoCommands(f *flow) {
+	for _, s := range w.script.all("move", "hold", "policy") {
+		if s.arg(0) == f.name && faults[s.verb].fits(f) {
+			map[string]func(*flow){"move": w.moveBack, "hold": w.resume, "policy": w.clearPolicy}[s.verb](f)
+		}
+	}
+}
+
+// setRights gives the restricted user all rights on some flows, and none on the others.
+func (w *world) setRights(flows ...*flow) error {
+	names := "^nothing$"
+	for _, f := range flows {
+		// These exchanges lead to every flow, but each client keeps to its own.
+		names += `|^(amq\.default|amq\.topic|` + f.name + ")$"
+	}
+	_, err := w.command("permission", "set", restricted, "", names, names)
+	return err
+}
+
+// grant lets the restricted user work with a flow for a while.
+func grant(w *world, f *flow, hold time.Duration) {
+	if !w.granting.TryLock() {
+		return
+	}
+	defer w.granting.Unlock()
+	// The right to write to the default exchange opens all flows.
+	var periods []*period
+	for _, other := range w.flows {
+		periods = append(periods, w.begin(&other.grants))
+	}
+	granted := w.setRights(f)
+	time.Sleep(hold)
+	w.await("stuck", w.script.length()+patience, "the rights are revoked", func() error { return w.setRights() })
+	for _, p := range periods {
+		w.end(p, granted)
+	}
+}
+
+// replace removes a node from the cluster, and adds an empty one of its name.
+func replace(w *world, b *harness.Broker, hold time.Duration) {
+	w.must(b.Stop())
+	w.repeat("cluster remove " + b.Name)
+	time.Sleep(hold)
+	w.must(os.RemoveAll(b.Dir))
+	w.must(b.Begin())
+}
+
+// restore takes the manual's steps with a backup that has everything, because the clients rest.
+func restore(w *world, hold time.Duration) {
+	w.withoutClients(func() {
+		w.named["backup"]++
+		backup, first := filepath.Join(os.TempDir(), fmt.Sprint("backup-", w.named["backup"])), w.cluster.Nodes[0]
+		time.Sleep(time.Second) // for the last bytes of the clients
+		_, err := w.run("backup", "-http", w.victim("leader").HTTP, backup)
+		w.must(err)
+		for _, b := range w.cluster.Nodes {
+			w.must(wipe(b))
+		}
+		time.Sleep(hold)
+		w.must(os.Rename(backup, first.Dir))
+		if w.isCluster() {
+			_, err = w.run("cluster", "recover", "-apply", first.Dir)
+			w.must(err)
+		}
+		w.must(w.cluster.Start())
+		if w.bucket != "" {
+			w.repeat("tier adopt")
+		}
+	})
+}

@@ -1,0 +1,203 @@
+package history
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/eclipse/paho.golang/paho"
+	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/polylog-broker/polylog/e2e/harness"
+)
+
+// resumeLimit is the time after the end of all faults within which each node confirms writes by
+// each protocol again.
+const resumeLimit = 30 * time.Second
+
+// probes write one message each. A Kafka client asks its node for the partition's leader.
+var probes = map[string]func(*visit) error{
+	"AMQP": func(v *visit) error {
+		ch, err := v.confirmingChannel()
+		if err != nil {
+			return err
+		}
+		answer, err := ch.PublishWithDeferredConfirm("", probeQueue, false, false, amqp.Publishing{DeliveryMode: amqp.Persistent})
+		if err != nil {
+			return err
+		}
+		if ok, err := answer.WaitContext(v.ctx); !ok {
+			return errors.Join(errors.New("no confirm"), err)
+		}
+		return nil
+	},
+	"MQTT": func(v *visit) error {
+		return v.withMQTT(nil, func(c *paho.Client, _ *paho.Connack) error {
+			_, err := c.Publish(v.ctx, &paho.Publish{Topic: probeQueue, QoS: 1})
+			return err
+		})
+	},
+	"Kafka": func(v *visit) error {
+		return v.withKafka(func(c *kgo.Client) error {
+			// A record in flight outlasts its context, so ProduceSync could wait for ever.
+			answer := make(chan error, 1)
+			c.Produce(v.ctx, &kgo.Record{Topic: probeQueue}, func(_ *kgo.Record, err error) { answer <- err })
+			select {
+			case err := <-answer:
+				return err
+			case <-v.ctx.Done():
+				return v.ctx.Err()
+			}
+		})
+	},
+}
+
+// heal is called when no fault is under way. It waits until writes have resumed and the cluster
+// can bear the next failure.
+func (w *world) heal() {
+	began := time.Now()
+	var probing sync.WaitGroup
+	for _, b := range w.cluster.Nodes {
+		for _, protocol := range names(probes) {
+			v := w.operator(context.Background())
+			probing.Go(func() {
+				w.await("stuck", resumeLimit, b.Name+" confirms a write by "+protocol, func() error {
+					return within(2*time.Second, func(ctx context.Context) error {
+						return probes[protocol](&visit{client: v.client, ctx: ctx, node: b})
+					})
+				})
+			})
+		}
+	}
+	probing.Wait()
+	w.journal.Lock()
+	w.journal.resume = max(w.journal.resume, time.Since(began))
+	w.journal.Unlock()
+	w.await("stuck", patience, "the cluster is whole", w.checkWhole)
+	w.note("", "healed")
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, p := range w.doubtful {
+		p.until = time.Now()
+	}
+	w.doubtful, w.upset = nil, false
+}
+
+func (w *world) checkWhole() error {
+	for _, b := range w.cluster.Nodes {
+		if err := b.Ready(); err != nil {
+			return fmt.Errorf("%s: %w", b.Name, err)
+		}
+		if !w.isCluster() {
+			return nil
+		}
+		if s, err := b.Status(); err != nil || s.Tolerates.Failures < 1 {
+			return errors.Join(fmt.Errorf("%s bears no failure: %q", b.Name, s.Tolerates.Reasons), err)
+		}
+	}
+	return nil
+}
+
+func (w *world) isCluster() bool { return w.nodes > 1 }
+
+func (w *world) awaitEqual() {
+	if w.isCluster() {
+		w.must(w.cluster.AwaitEqual(patience))
+	}
+}
+
+// conclude lets the clients finish, and checks all that is left to check.
+func (w *world) conclude() {
+	w.heal()
+	healed := time.Now()
+	for _, f := range w.flows {
+		if f.isQueue {
+			w.undoCommands(f)
+			w.start(w.newClient("read", f, "last", readers["amqp"]))
+		}
+	}
+	w.await("stuck", patience, "all clients get on", func() error { return w.checkClients(healed) })
+	w.stopWriting()
+	w.awaitEnd("the writers", &w.writers)
+	for _, f := range w.flows {
+		for _, r := range f.readers {
+			w.await("lost", patience, r.name+" of "+f.name+" has all its messages", func() error {
+				w.completeCommits()
+				if numbers := w.missing(r); len(numbers) > 0 {
+					return fmt.Errorf("%d are missing, the first of which are %v", len(numbers), numbers[:min(len(numbers), 10)])
+				}
+				return nil
+			})
+		}
+		w.checkOrder(f)
+	}
+	w.insist("nothing is left", w.checkDrained)
+	w.stopReading()
+	w.awaitEnd("the readers", &w.readers)
+	w.awaitEqual()
+	for _, b := range w.cluster.Nodes {
+		w.checkFiles(b)
+	}
+}
+
+func (w *world) awaitEnd(who string, clients *sync.WaitGroup) {
+	defer w.watch(patience, who+" end").Stop()
+	clients.Wait()
+}
+
+// checkClients returns an error until each writer has had a confirm since a time. So no history
+// passes because its clients did nothing.
+func (w *world) checkClients(since time.Time) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, c := range w.clients {
+		if c.reader == nil && c.user != restricted && c.served.Before(since) {
+			return fmt.Errorf("%s has had no confirm", c.name)
+		}
+	}
+	return nil
+}
+
+// checkDrained returns an error while a queue has messages, or records that it need not keep.
+func (w *world) checkDrained(ctx context.Context) error {
+	v := w.operator(ctx)
+	ch, err := v.channel()
+	if err != nil {
+		return err
+	}
+	empty := []string{"__claims"}
+	for _, f := range w.flows {
+		if !f.isQueue {
+			continue
+		}
+		q, err := ch.QueueDeclarePassive(f.name, true, false, false, false, nil)
+		if err != nil || q.Messages > 0 {
+			return errors.Join(fmt.Errorf("%s has %d messages", f.name, q.Messages), err)
+		}
+		if f.declaration()["x-ack-policy"] == nil {
+			empty = append(empty, f.name)
+		}
+	}
+	return v.withKafka(func(c *kgo.Client) error {
+		admin := kadm.NewClient(c)
+		starts, err := admin.ListStartOffsets(ctx, empty...)
+		ends, err2 := admin.ListEndOffsets(ctx, empty...)
+		err = errors.Join(err, err2, starts.Error(), ends.Error())
+		ends.Each(func(end kadm.ListedOffset) {
+			if start, _ := starts.Lookup(end.Topic, end.Partition); err == nil && start.Offset != end.Offset {
+				err = fmt.Errorf("%s/%d has records from %d to %d", end.Topic, end.Partition, start.Offset, end.Offset)
+			}
+		})
+		return err
+	})
+}
+
+func (w *world) checkFiles(b *harness.Broker) {
+	w.must(b.Stop())
+	_, err := w.run("check", b.Dir)
+	w.must(err)
+}

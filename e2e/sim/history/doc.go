@@ -1,0 +1,25 @@
+// Package history plays random histories in the simulation, and checks the broker's promises.
+//
+// A seed draws a script: one node or three, a few queues and topics with a random part of their
+// features, real clients of all protocols that write and read them, and faults and operators'
+// commands at random times. The seed also decides the schedule, so a history repeats exactly.
+// The checks know only these rules:
+//
+//	lost     A confirmed message reaches each reader that was there before it, unless a purge took
+//	         it. A queue has handled a message when a client has acknowledged it or its dead letter.
+//	twice    No message is stored twice. No queue hands out a message whose acknowledgement it has
+//	         confirmed, or hands one out twice without saying so.
+//	forged   Nobody sees a message that was not sent to that topic, is changed, has moved to another
+//	         offset, belongs to an open or aborted transaction, or does not fit its schema.
+//	order    The messages of one connection are stored in their order.
+//	early    No delayed message comes before its time.
+//	rights   A user without a right neither writes nor reads.
+//	stuck    Every node confirms writes within resumeLimit of the last fault. Then every client
+//	         gets on again, and queues drain to nothing.
+//	nodes    No node exits by itself, and in the end all have equal state and sound files.
+//
+// A history that fails is shrunk to the steps that it needs. docs/testing.md has the commands.
+//
+// Start with script_test.go and account_test.go. A new feature, client or fault is a row in the
+// tables of flow_test.go, clients_test.go or faults_test.go.
+package history

@@ -1,0 +1,288 @@
+package history
+
+import (
+	"context"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/sim"
+)
+
+// fault is something that happens to the broker: a failure, or an operator's command. One of its
+// three functions is set, and returns when the fault is over.
+type fault struct {
+	most         time.Duration // the longest time for which it is drawn
+	needsCluster bool
+	alone        bool // the cluster heals before and after it, while the script's clock stands still
+	rare         bool // it is drawn by a rule of its own
+
+	onNode func(w *world, b *harness.Broker, hold time.Duration)
+	onAll  func(w *world, hold time.Duration)
+	onFlow func(w *world, f *flow, hold time.Duration)
+	fits   func(*flow) bool
+}
+
+var faults map[string]fault
+
+// The table refers to functions that read it, so it cannot be the variable's initial value.
+func init() {
+	const short, long = 8 * time.Second, 25 * time.Second
+	faults = map[string]fault{
+		"kill":  {most: long, onNode: restart((*harness.Broker).Kill)},
+		"stop":  {most: short, onNode: restart(stop)},
+		"power": {most: long, onNode: restart((*harness.Broker).CutPower)},
+		"pause": {most: long, onNode: pause},
+		"crawl": {most: short, onNode: crawl},
+		"clock": {most: long, onNode: wrongClock},
+
+		"slow":   {most: long, onNode: sickDisk(sim.DiskFault{Delay: 300 * time.Millisecond})},
+		"hang":   {most: long, onNode: sickDisk(sim.DiskFault{Hung: true})},
+		"freeze": {most: long, onNode: sickDisk(sim.DiskFault{Hung: true, Writes: true})},
+
+		"unplug":  {most: long, onNode: cut(theClients, true, true)},
+		"isolate": {most: long, onNode: cut(otherNodes, true, true), needsCluster: true},
+		"mute":    {most: long, onNode: cut(otherNodes, true, false), needsCluster: true},
+		"deafen":  {most: long, onNode: cut(otherNodes, false, true), needsCluster: true},
+		"sever":   {most: long, onNode: cut(nextNode, true, true), needsCluster: true},
+		"oneway":  {most: long, onNode: cut(nextNode, true, false), needsCluster: true},
+		"thin":    {most: long, onNode: thin, needsCluster: true},
+
+		"blackout": {most: short, onAll: restartAll((*harness.Broker).Kill), needsCluster: true},
+		"outage":   {most: short, onAll: restartAll((*harness.Broker).CutPower), needsCluster: true},
+		"idle":     {onAll: idle, alone: true, rare: true},
+		"bucket":   {most: long, onFlow: loseBucket, fits: func(f *flow) bool { return f.has("tier") }},
+
+		"wipe":    {most: long, onNode: restart(wipe), needsCluster: true, alone: true},
+		"replace": {most: short, onNode: replace, needsCluster: true, alone: true},
+		"restore": {most: short, onAll: restore, alone: true},
+
+		"move":   {most: long, onFlow: move, fits: isMovable},
+		"purge":  {onFlow: purge, fits: isQueue},
+		"grow":   {onFlow: grow, fits: func(f *flow) bool { return !f.has("priority", "quorum") }},
+		"hold":   {most: short, onFlow: pauseQueue, fits: isQueue},
+		"policy": {most: long, onFlow: applyPolicy, fits: func(f *flow) bool { return f.has("policy") }},
+		"grant":  {most: long, onFlow: grant, fits: anyFlow, rare: true},
+	}
+}
+
+// playFaults returns when the script's time and all faults are over.
+func (w *world) playFaults() {
+	var running sync.WaitGroup
+	var now time.Duration
+	for _, s := range w.script.all(names(faults)...) {
+		f := faults[s.verb]
+		if f.needsCluster && !w.isCluster() {
+			continue
+		}
+		time.Sleep(s.at - now)
+		if now = max(now, s.at); !f.alone {
+			running.Go(func() { w.inject(s) })
+			continue
+		}
+		running.Wait()
+		w.heal()
+		w.inject(s)
+		w.heal()
+	}
+	time.Sleep(w.script.length() - now)
+	running.Wait()
+}
+
+// inject does nothing if the target is missing, or has another fault already.
+func (w *world) inject(s step) {
+	f := faults[s.verb]
+	var do func()
+	var free func()
+	switch {
+	case f.onFlow != nil:
+		target := w.flow(s.arg(0))
+		if target == nil || !oneFlow(target) || !f.fits(target) {
+			return
+		}
+		do, free = func() { f.onFlow(w, target, s.hold) }, w.reserveFlow(target)
+	case f.onNode != nil:
+		b := w.victim(s.arg(0))
+		do, free = func() { f.onNode(w, b, s.hold) }, w.reserveNodes(b)
+		s.args = []string{b.Name}
+	default:
+		do, free = func() { f.onAll(w, s.hold) }, w.reserveNodes(w.cluster.Nodes...)
+	}
+	if free != nil {
+		defer free()
+		w.note("faults", "FAULT %v", s)
+		do()
+		w.note("", "FAULT %v is over", s)
+	}
+}
+
+// reserveFlow returns nil if another command is under way.
+func (w *world) reserveFlow(f *flow) (free func()) {
+	if !f.operator.TryLock() {
+		return nil
+	}
+	return f.operator.Unlock
+}
+
+// reserveNodes returns nil if one of the nodes has a fault.
+func (w *world) reserveNodes(nodes ...*harness.Broker) (free func()) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if slices.ContainsFunc(nodes, func(b *harness.Broker) bool { return w.sick[b] }) {
+		return nil
+	}
+	for _, b := range nodes {
+		if w.sick[b], w.upset = true, true; b.Ended() {
+			w.wrong("nodes", "%s has exited by itself", b.Name)
+		}
+	}
+	return func() {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		for _, b := range nodes {
+			delete(w.sick, b)
+		}
+	}
+}
+
+// victim returns the node of a name, the cluster's leader, or the leader of the replicated log.
+func (w *world) victim(who string) *harness.Broker {
+	for _, b := range w.cluster.Nodes {
+		w.mu.Lock()
+		isSick := w.sick[b]
+		w.mu.Unlock()
+		if who != "leader" && who != "order" || isSick {
+			continue
+		}
+		if s, err := b.Status(); err == nil && who == "leader" {
+			who = s.Leader
+		} else if err == nil {
+			who, _, _ = strings.Cut(s.Order.Leader, "-")
+		}
+	}
+	return w.cluster.Nodes[max(0, slices.IndexFunc(w.cluster.Nodes, func(b *harness.Broker) bool { return b.Name == who }))]
+}
+
+func restart(end func(*harness.Broker) error) func(*world, *harness.Broker, time.Duration) {
+	return func(w *world, b *harness.Broker, hold time.Duration) {
+		w.must(end(b))
+		time.Sleep(hold)
+		w.must(b.Begin())
+	}
+}
+
+func restartAll(end func(*harness.Broker) error) func(*world, time.Duration) {
+	return func(w *world, hold time.Duration) {
+		var all sync.WaitGroup
+		for _, b := range w.cluster.Nodes {
+			all.Go(func() { restart(end)(w, b, hold/2+rand.N(hold/2+1)) })
+		}
+		all.Wait()
+	}
+}
+
+// stop is SIGTERM. A node that other faults keep from ending cleanly may say so by its status, or
+// be killed as a service manager would.
+func stop(b *harness.Broker) error {
+	_ = b.Stop()
+	return nil
+}
+
+func wipe(b *harness.Broker) error {
+	if err := b.CutPower(); err != nil {
+		return err
+	}
+	return os.RemoveAll(b.Dir)
+}
+
+func pause(w *world, b *harness.Broker, hold time.Duration) {
+	w.must(b.Pause())
+	time.Sleep(hold)
+	w.must(b.Resume())
+}
+
+// crawl is a machine that has a tenth of its time for the node.
+func crawl(w *world, b *harness.Broker, hold time.Duration) {
+	for end := time.Now().Add(hold); time.Now().Before(end); time.Sleep(30 * time.Millisecond) {
+		pause(w, b, 270*time.Millisecond)
+	}
+}
+
+// wrongClock spares a single node the largest error. Without other clocks to compare with, it would
+// rightly hold a delayed message for an hour.
+func wrongClock(w *world, b *harness.Broker, hold time.Duration) {
+	errors := []time.Duration{500 * time.Millisecond, 20 * time.Second}
+	if w.isCluster() {
+		errors = append(errors, time.Hour)
+	}
+	b.Host().SetClock(errors[rand.IntN(len(errors))] * time.Duration(1-2*rand.IntN(2)))
+	time.Sleep(hold)
+	b.Host().SetClock(0)
+}
+
+func sickDisk(f sim.DiskFault) func(*world, *harness.Broker, time.Duration) {
+	return func(_ *world, b *harness.Broker, hold time.Duration) {
+		b.Host().SetDisk(f)
+		time.Sleep(hold)
+		b.Host().SetDisk(sim.DiskFault{})
+	}
+}
+
+// thin leaves a node the 2 Mbit/s to each other node that the manual asks for.
+func thin(_ *world, b *harness.Broker, hold time.Duration) {
+	b.Host().Throttle(1 << 20)
+	time.Sleep(hold)
+	b.Host().Throttle(0)
+}
+
+func theClients(*world, *harness.Broker) []*sim.Host { return []*sim.Host{sim.Clients()} }
+
+func nextNode(w *world, b *harness.Broker) []*sim.Host { return otherNodes(w, b)[:1] }
+
+func otherNodes(w *world, b *harness.Broker) (hosts []*sim.Host) {
+	nodes := w.cluster.Nodes
+	for i := 1; i < len(nodes); i++ {
+		hosts = append(hosts, nodes[(slices.Index(nodes, b)+i)%len(nodes)].Host())
+	}
+	return hosts
+}
+
+// cut holds back what a node sends to some hosts, what it receives from them, or both.
+func cut(others func(*world, *harness.Broker) []*sim.Host, sent, received bool) func(*world, *harness.Broker, time.Duration) {
+	return func(w *world, b *harness.Broker, hold time.Duration) {
+		for _, other := range others(w, b) {
+			if sent {
+				defer b.Host().Cut(other)()
+			}
+			if received {
+				defer other.Cut(b.Host())()
+			}
+		}
+		time.Sleep(hold)
+	}
+}
+
+// loseBucket takes the bucket's directory away, as a lost mount does.
+func loseBucket(w *world, _ *flow, hold time.Duration) {
+	if os.Rename(w.bucket, w.bucket+".away") == nil { // it may be away for another flow
+		time.Sleep(hold)
+		w.must(os.Rename(w.bucket+".away", w.bucket))
+	}
+}
+
+// withoutClients disconnects all clients while something happens.
+func (w *world) withoutClients(do func()) {
+	w.rest()
+	late := w.watch(patience, "all rest")
+	w.activity.Lock()
+	late.Stop()
+	defer w.activity.Unlock()
+	do()
+	w.awake, w.rest = context.WithCancel(context.Background())
+}
+
+func idle(w *world, hold time.Duration) { w.withoutClients(func() { time.Sleep(hold) }) }

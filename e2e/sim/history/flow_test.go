@@ -1,0 +1,177 @@
+package history
+
+import (
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+)
+
+// everyFlow is the name of an exchange that all flows are bound to, and of a topic that is routed
+// to it. Writers can use it as a flow.
+const everyFlow = "all"
+
+// flow is a queue or a topic with the account of its readers.
+type flow struct {
+	name    string
+	isQueue bool
+	with    []string // features
+	members []*flow  // of everyFlow
+
+	queue   *reader // nil for a topic
+	readers []*reader
+	purges  []*period
+	grants  []*period // of the restricted user's rights
+
+	operator sync.Mutex // held while a command is under way
+}
+
+// feature is a way to declare a flow.
+type feature struct {
+	topics   bool     // a topic can have it too
+	excludes []string // these hold in both directions
+	// declare adds arguments to a queue, or settings to a topic.
+	declare func(f *flow, args amqp.Table)
+}
+
+// The reasons for exclusions are limits that the manual states.
+var features = map[string]feature{
+	"quorum":        {declare: arguments("x-queue-type", "quorum")},
+	"priority":      {excludes: []string{"partitions"}, declare: declarePriorities},
+	"partitions":    {topics: true, declare: arguments("x-partitions", 3)},
+	"tail":          {declare: arguments("x-requeue", "tail")},
+	"retry":         {declare: arguments("x-delayed-retry-type", "all", "x-delayed-retry-min", 200, "x-delayed-retry-max", 3000)},
+	"single":        {declare: arguments("x-single-active-consumer", true)},
+	"retain":        {declare: arguments("x-ack-policy", "retain")},
+	"dead":          {declare: deadLetters()},
+	"at-least-once": {declare: deadLetters("x-dead-letter-strategy", "at-least-once")},
+	"ttl":           {declare: deadLetters("x-message-ttl", 1500)},
+	"deliveries":    {declare: deadLetters("x-delivery-limit", 1)},
+	"drop-head":     {declare: deadLetters("x-max-length", 10)},
+	"reject":        {excludes: []string{"drop-head"}, declare: arguments("x-max-length", 30, "x-overflow", "reject-publish")},
+	"policy":        {excludes: []string{"reject"}, declare: deadLetters()}, // see the fault of this name
+	"dedup":         {declare: arguments("x-message-deduplication", true)},
+	// The queue forgets an id as soon as its message has left.
+	"brief-dedup": {
+		excludes: []string{"dedup", "dead", "at-least-once", "ttl", "deliveries", "drop-head", "policy"},
+		declare:  arguments("x-message-deduplication", true, "x-cache-ttl", 1),
+	},
+	"schema": {topics: true, declare: setting("schema.validation", "payload")},
+	"tier": {topics: true, declare: func(f *flow, args amqp.Table) {
+		setting("remote.storage.enable", true)(f, args)
+		setting("local.retention.ms", 0)(f, args)
+	}},
+}
+
+func arguments(pairs ...any) func(*flow, amqp.Table) {
+	return func(_ *flow, args amqp.Table) {
+		for pair := range slices.Chunk(pairs, 2) {
+			args[pair[0].(string)] = pair[1]
+		}
+	}
+}
+
+// deadLetters is arguments for a feature that ends messages. They go to a second queue, whose
+// worker handles them for the first.
+func deadLetters(pairs ...any) func(*flow, amqp.Table) {
+	return func(f *flow, args amqp.Table) {
+		arguments(pairs...)(f, args)
+		arguments("x-dead-letter-exchange", "", "x-dead-letter-routing-key", f.deadQueue())(f, args)
+	}
+}
+
+// setting is a topic's setting, which a queue takes as an argument.
+func setting(key string, value any) func(*flow, amqp.Table) {
+	return func(f *flow, args amqp.Table) {
+		if f.isQueue {
+			args["x-"+strings.ReplaceAll(key, ".", "-")] = value
+		} else {
+			args[key] = value
+		}
+	}
+}
+
+func declarePriorities(f *flow, args amqp.Table) {
+	if !f.has("quorum") { // a quorum queue always has them
+		args["x-max-priority"] = 3
+	}
+}
+
+func newFlow(name string, isQueue bool) *flow {
+	f := &flow{name: name, isQueue: isQueue}
+	if isQueue {
+		f.queue = f.reader("the queue", true)
+	}
+	return f
+}
+
+// turnOn reports whether the flow can have a feature beside those that it has.
+func (f *flow) turnOn(name string) bool {
+	clashes := slices.ContainsFunc(f.with, func(other string) bool {
+		return slices.Contains(features[name].excludes, other) || slices.Contains(features[other].excludes, name)
+	})
+	if clashes || !f.isQueue && !features[name].topics {
+		return false
+	}
+	f.with = append(f.with, name)
+	return true
+}
+
+// has reports whether the flow has any of these features.
+func (f *flow) has(names ...string) bool {
+	return slices.ContainsFunc(f.with, func(name string) bool { return slices.Contains(names, name) })
+}
+
+// reaches reports whether a message to the flow meets any of these features.
+func (f *flow) reaches(names ...string) bool {
+	return slices.ContainsFunc(f.targets(), func(f *flow) bool { return f.has(names...) })
+}
+
+func (f *flow) targets() []*flow {
+	if f.name == everyFlow {
+		return f.members
+	}
+	return []*flow{f}
+}
+
+func (f *flow) kind() string {
+	if f.isQueue {
+		return "queue"
+	}
+	return "topic"
+}
+
+func (f *flow) deadQueue() string { return f.name + "-dead" }
+
+// reader returns the reader of a name, which is made if it is new. If it is not owed messages from
+// the start, its client says when it is.
+func (f *flow) reader(name string, fromStart bool) *reader {
+	if at := slices.IndexFunc(f.readers, func(r *reader) bool { return r.name == name }); at >= 0 {
+		return f.readers[at]
+	}
+	r := &reader{name: name, flow: f, receipts: map[*message]*receipt{}}
+	if fromStart {
+		r.since = time.Now()
+	}
+	f.readers = append(f.readers, r)
+	return r
+}
+
+// declaration returns the arguments of the queue, or the settings of the topic.
+func (f *flow) declaration() amqp.Table {
+	args := amqp.Table{}
+	if f.has("quorum") {
+		args["x-delivery-limit"] = -1
+	}
+	if f.isQueue && len(f.readers) > 1 {
+		args["x-ack-policy"] = "until-read"
+	}
+	for _, name := range f.with {
+		features[name].declare(f, args)
+	}
+	return args
+}
+
+func (f *flow) hasDeadLetters() bool { return f.declaration()["x-dead-letter-exchange"] != nil }

@@ -1,0 +1,135 @@
+package history
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/polylog-broker/polylog/e2e/sim"
+	"github.com/polylog-broker/polylog/e2e/sim/polylog"
+	"github.com/polylog-broker/polylog/logstore/seed"
+)
+
+func TestMain(m *testing.M) {
+	if flag.Parse(); *playFor == 0 && *playSeed == "" {
+		polylog.Main(m)
+	}
+	if err := playByFlags(os.Stdout); err != nil {
+		fmt.Fprintln(os.Stderr, "sim:", err)
+		os.Exit(1)
+	}
+}
+
+// fixedSeeds is how many histories make test plays.
+const fixedSeeds = 12
+
+func TestHistoriesKeepThePromises(t *testing.T) {
+	t.Parallel()
+	sim.Needed(t)
+	if sim.Running() {
+		nodes, _ := strconv.Atoi(os.Getenv(nodesVar)) // the parent has written both
+		steps, _ := parseScript(os.Getenv(stepsVar))
+		play(seed.Of(t), nodes, steps)
+		return
+	}
+	for _, s := range seed.Draw(fixedSeeds) {
+		t.Run(fmt.Sprint(s), func(t *testing.T) {
+			t.Parallel()
+			if o := historyOf(s, 0).run(t.Context()); o.rule != "" {
+				t.Error(o)
+			}
+		})
+	}
+}
+
+func mustParse(t *testing.T, text string) script {
+	t.Helper()
+	s, err := parseScript(text)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return s
+}
+
+func TestASeedRepeatsItsHistory(t *testing.T) {
+	t.Parallel()
+	sim.Needed(t)
+	steps := mustParse(t, "for 8s; overtake; queue a; write a amqp; write a kafka-txn; write a mqtt; read a amqp10; read a consumer; 2s+1s power order")
+	for _, nodes := range []int{1, 3} {
+		first, again, other := history{1, nodes, steps}.run(t.Context()), history{1, nodes, steps}.run(t.Context()), history{2, nodes, steps}.run(t.Context())
+		if first.rule != "" || first.summary != again.summary || first.summary == other.summary {
+			t.Errorf("a seed, the same again, and another one:\n%v\n%v\n%v", first, again, other)
+		}
+	}
+}
+
+// A broker that confirms before it syncs loses messages with its power.
+func TestALossIsFoundAndShrunk(t *testing.T) {
+	t.Parallel()
+	sim.Needed(t)
+	steps := mustParse(t, "queue a; write a amqp; set sync.policy=os; topic b; 3s+1s power n1")
+	run := func(h history) outcome { return h.run(t.Context()) }
+	var failed outcome
+	for s := uint64(1); s < 20 && failed.rule == ""; s++ {
+		failed = run(history{s, 1, steps})
+	}
+	if failed.rule != "lost" {
+		t.Fatalf("no loss is found: %v", failed)
+	}
+	if o := shrink(t.Context(), failed, run); o.rule != "lost" || !o.has("set") || !o.has("power") || run(o.history).summary != o.summary {
+		t.Errorf("it shrinks to %v", o)
+	}
+}
+
+func TestShrinkingKeepsOnlyTheStepsThatBreakTheRule(t *testing.T) {
+	t.Parallel()
+	run := func(h history) outcome {
+		o := outcome{history: h, rule: "another"}
+		if h.has("idle") && h.has("grant") && h.seed%2 == 1 { // a race
+			o.rule = "lost"
+		}
+		return o
+	}
+	steps := slices.DeleteFunc(draw(seed.Of(t), 3), func(s step) bool { return s.verb == "grant" })
+	steps = slices.Insert(append(steps, step{verb: "grant"}), len(steps)/2, step{verb: "idle"})
+	if got := shrink(t.Context(), run(history{1, 3, steps}), run).script.String(); got != "0s+0s idle; 0s+0s grant" {
+		t.Errorf("it shrinks to %s", got)
+	}
+}
+
+func TestScriptsAreReadAsTheyAreWrittenAndUseEverything(t *testing.T) {
+	t.Parallel()
+	used := map[string]bool{}
+	for s := range uint64(1000) {
+		drawn := historyOf(s, 0).script
+		if read := mustParse(t, drawn.String()); read.String() != drawn.String() {
+			t.Fatalf("%v becomes %v", drawn, read)
+		}
+		for _, st := range drawn {
+			used[st.verb], used[st.verb+" "+st.arg(1)] = true, true
+		}
+	}
+	for prefix, all := range map[string][]string{"": names(faults), "with ": names(features), "write ": names(writers), "read ": names(readers)} {
+		for _, name := range all {
+			if !used[prefix+name] {
+				t.Errorf("no script has %s%s", prefix, name)
+			}
+		}
+	}
+}
+
+func TestAWrongStepIsRefusedWithItsCause(t *testing.T) {
+	t.Parallel()
+	for text, want := range map[string]string{
+		"kill n1": "a fault is like", "1s+1s melt n1": "its fault is none of", "1x+1s kill n1": "unknown unit", "for ever": "invalid duration",
+		"queue": "0 words", "with a wings": "its feature is none of", "write a fax": "its writer is none of", "read a amqp bob": "only user",
+	} {
+		if _, err := parseScript(text); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q gives %v, want %q", text, err, want)
+		}
+	}
+}

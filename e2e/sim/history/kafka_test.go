@@ -1,0 +1,292 @@
+package history
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/sasl/plain"
+)
+
+// sessionTimeout is how long a group waits for a member that has dropped its connection.
+const sessionTimeout = 10 * time.Second
+
+// transactionTimeout is how long the readers wait for a producer that has done so.
+const transactionTimeout = 15 * time.Second
+
+// leavingTime is how long a Kafka client may take to leave its group and commit.
+const leavingTime = 5 * time.Second
+
+// kafkaOptions returns options for a client, and a function that closes it within leavingTime.
+func (v *visit) kafkaOptions(more ...kgo.Opt) (_ []kgo.Opt, leave func(closeClient func())) {
+	ctx, drop := context.WithCancel(context.Background())
+	opts := []kgo.Opt{
+		kgo.WithContext(ctx), kgo.SeedBrokers(v.node.Kafka), kgo.DialTimeout(3 * time.Second), kgo.MetadataMinAge(500 * time.Millisecond),
+		kgo.RecordPartitioner(kgo.RoundRobinPartitioner()), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
+		kgo.ProducerBatchCompression(pick(v.rand, kgo.NoCompression(), kgo.SnappyCompression())),
+	}
+	if v.user == restricted {
+		opts = append(opts, kgo.SASL(plain.Auth{User: v.user, Pass: v.user}.AsMechanism()))
+	}
+	return append(opts, more...), func(closeClient func()) {
+		defer drop()
+		defer time.AfterFunc(pick(v.rand, 0, leavingTime, leavingTime, leavingTime), drop).Stop()
+		closeClient()
+	}
+}
+
+func (v *visit) withKafka(f func(*kgo.Client) error, more ...kgo.Opt) error {
+	opts, leave := v.kafkaOptions(more...)
+	c, err := kgo.NewClient(opts...)
+	if err != nil {
+		return err
+	}
+	defer leave(c.Close)
+	return f(c)
+}
+
+func (v *visit) record(m *message) *kgo.Record {
+	r := &kgo.Record{Topic: v.flow.name, Value: m.body()}
+	if priority := v.priority(); priority > 0 {
+		r.Headers = append(r.Headers, kgo.RecordHeader{Key: "x-priority", Value: fmt.Append(nil, priority)})
+	}
+	if m.delay > 0 {
+		r.Headers = append(r.Headers, kgo.RecordHeader{Key: "x-delay", Value: fmt.Append(nil, m.delay.Milliseconds())})
+	}
+	return r
+}
+
+func placeOf(r *kgo.Record) place { return place{r.Topic, r.Partition, r.Offset} }
+
+// write produces messages, and calls stored for each that the broker has acknowledged. It returns
+// when all are answered, or when the visit ends.
+func (v *visit) write(c *kgo.Client, ms []*message, stored func(*message)) (err error) {
+	answers := make(chan error, len(ms))
+	for _, m := range ms {
+		c.Produce(v.ctx, v.record(m), func(r *kgo.Record, err error) {
+			// A record that is delayed or changes its partition has no offset yet.
+			if err == nil && m.delay == 0 && !v.flow.has("priority", "quorum") {
+				v.locate(m, placeOf(r))
+			}
+			if err == nil {
+				stored(m)
+			}
+			answers <- err
+		})
+	}
+	for range ms {
+		select {
+		case answer := <-answers:
+			err = errors.Join(err, answer)
+		case <-v.ctx.Done():
+			return v.ctx.Err()
+		}
+	}
+	return err
+}
+
+// produce is an idempotent producer.
+func produce(v *visit) error {
+	return v.withKafka(func(c *kgo.Client) (err error) {
+		for err == nil && v.goesOn() {
+			err = v.write(c, v.burst(), func(m *message) { v.confirm(m) })
+		}
+		return err
+	})
+}
+
+func transact(v *visit) error {
+	return v.withKafka(func(c *kgo.Client) (err error) {
+		for err == nil && v.goesOn() {
+			err = v.transactOnce(c)
+		}
+		return err
+	}, kgo.TransactionalID(v.name), kgo.TransactionTimeout(transactionTimeout))
+}
+
+func (v *visit) transactOnce(c *kgo.Client) error {
+	if err := c.BeginTransaction(); err != nil {
+		return err
+	}
+	ms := v.burst()
+	v.hide(isOpen, ms...)
+	if err := v.write(c, ms, func(*message) {}); err != nil {
+		return err
+	}
+	if !sleep(v.ctx, between(v.rand, 0, v.pace/2)) {
+		return nil
+	}
+	if v.rand.IntN(4) == 0 {
+		v.hide(isAborted, ms...)
+		return c.EndTransaction(v.ctx, kgo.TryAbort)
+	}
+	v.commitWhole(ms)
+	err := c.EndTransaction(v.ctx, kgo.TryCommit)
+	if err == nil {
+		v.confirm(ms...)
+	}
+	return err
+}
+
+// poll returns the next records, and none when the visit has ended.
+func (v *visit) poll(from func(context.Context) kgo.Fetches) []*kgo.Record {
+	for v.ctx.Err() == nil {
+		fetches := from(v.ctx)
+		if records := fetches.Records(); len(records) > 0 {
+			return records
+		}
+		if err := fetches.Err(); err != nil && v.ctx.Err() == nil {
+			v.note("", "%s: %v", v.name, err)
+			sleep(v.ctx, time.Second)
+		}
+	}
+	return nil
+}
+
+// readAll handles records until the visit ends.
+func (v *visit) readAll(c *kgo.Client, after func([]*kgo.Record)) error {
+	for records := v.poll(c.PollFetches); len(records) > 0; records = v.poll(c.PollFetches) {
+		for _, r := range records {
+			m := v.see(r.Value)
+			v.locate(m, placeOf(r))
+			v.handle(m)
+		}
+		after(records)
+	}
+	return nil
+}
+
+func fetch(v *visit) error {
+	return v.withKafka(func(c *kgo.Client) error { return v.readAll(c, func([]*kgo.Record) {}) },
+		kgo.ConsumeTopics(v.from), kgo.ConsumeResetOffset(kgo.NewOffset().AtEnd().Relative(-20)))
+}
+
+// group returns the name of the client's group. The share group that takes from a queue has the
+// queue's name.
+func (c *client) group() string {
+	if c.kindName == "worker" {
+		return c.flow.name
+	}
+	return c.flow.name + "-" + c.kindName
+}
+
+// startGroup commits offsets, so that a queue keeps its records for the group.
+func startGroup(c *client) {
+	c.mustCommand("group", "reset", c.group(), c.flow.name, "-to", "earliest")
+}
+
+func (v *visit) groupOptions() []kgo.Opt {
+	// A queue promises a group an offset in each partition, so a reset to the end would be a loss.
+	start := kgo.NewOffset().AtStart()
+	if v.flow.isQueue {
+		start = start.AtEnd()
+	}
+	opts := []kgo.Opt{
+		kgo.ConsumeTopics(v.from), kgo.ConsumerGroup(v.group()), kgo.ConsumeResetOffset(start), kgo.MetadataMaxAge(20 * time.Second),
+		kgo.SessionTimeout(sessionTimeout), kgo.RebalanceTimeout(sessionTimeout),
+	}
+	if v.kindName == "consumer" {
+		opts = append(opts, kgo.ServerSideBalancer())
+	}
+	return opts
+}
+
+func readAsGroup(v *visit) error {
+	return v.withKafka(func(c *kgo.Client) error {
+		return v.readAll(c, func(records []*kgo.Record) { c.MarkCommitRecords(records...) })
+	}, append(v.groupOptions(), kgo.AutoCommitMarks(), kgo.AutoCommitInterval(time.Second))...)
+}
+
+func startShareGroup(c *client) {
+	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
+	req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{
+		ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: c.group(),
+		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{
+			{Name: "share.auto.offset.reset", Value: new("earliest")}, {Name: "share.delivery.count.limit", Value: new("1000")},
+		},
+	}}
+	c.insist(c.name+" configures its group", func(ctx context.Context) error {
+		return c.newVisit(ctx).withKafka(func(k *kgo.Client) error {
+			res, err := req.RequestWith(ctx, k)
+			if err != nil {
+				return err
+			}
+			return kerr.ErrorForCode(res.Resources[0].ErrorCode)
+		})
+	})
+}
+
+func share(v *visit) error {
+	var isRefused atomic.Bool
+	answered := kgo.ShareAckCallback(func(_ *kgo.Client, results kgo.ShareAckResults) {
+		if !results.Ok() {
+			isRefused.Store(true)
+		}
+	})
+	return v.withKafka(func(c *kgo.Client) error {
+		for records := v.poll(c.PollFetches); len(records) > 0; records = v.poll(c.PollFetches) {
+			var accepted []*message
+			for _, r := range records {
+				m := v.take(r.Value, r.DeliveryCount() == 1 && !v.script.has("move"))
+				verdict := v.work(m)
+				r.Ack([]kgo.AckStatus{accept: kgo.AckAccept, giveBack: kgo.AckRelease, fail: kgo.AckRelease, reject: kgo.AckReject}[verdict])
+				if verdict == accept {
+					accepted = append(accepted, m)
+				}
+			}
+			if err := c.FlushAcks(v.ctx); err != nil {
+				return err
+			}
+			if !isRefused.Swap(false) {
+				v.settle(accepted...)
+			}
+		}
+		return nil
+	}, kgo.ShareGroup(v.group()), kgo.ConsumeTopics(v.from), kgo.ShareMaxRecords(pick[int32](v.rand, 1, 10, 100)), answered)
+}
+
+func (c *client) copyTopic() string { return c.flow.name + "-copy" }
+
+// startCopying makes the topic to which the copiers write, and a client that reads it. That client
+// handles the messages for them, and finds any that they have copied twice.
+func startCopying(c *client) {
+	if c.named[c.copyTopic()]++; c.named[c.copyTopic()] > 1 {
+		return
+	}
+	c.mustCommand("topic", "create", c.copyTopic(), "-partitions", "2")
+	checker := c.newClient("read", c.flow, "copies", clientKind{visit: readAsGroup, owedNone: true})
+	checker.from, checker.reader = c.copyTopic(), c.reader
+	c.start(checker)
+}
+
+// copyOnce copies records, and commits its offsets in the same transaction.
+func copyOnce(v *visit) error {
+	opts, leave := v.kafkaOptions(append(v.groupOptions(), kgo.TransactionalID(v.name), kgo.TransactionTimeout(sessionTimeout/2))...)
+	s, err := kgo.NewGroupTransactSession(opts...)
+	if err != nil {
+		return err
+	}
+	defer leave(s.Close)
+	for records := v.poll(s.PollFetches); len(records) > 0; records = v.poll(s.PollFetches) {
+		if err := s.Begin(); err != nil {
+			return err
+		}
+		first := kgo.AbortingFirstErrPromise(s.Client())
+		for _, r := range records {
+			v.locate(v.see(r.Value), placeOf(r))
+			s.Produce(v.ctx, &kgo.Record{Topic: v.copyTopic(), Value: r.Value}, first.Promise())
+		}
+		if err := s.Client().Flush(v.ctx); err != nil {
+			return err
+		}
+		if _, err := s.End(v.ctx, kgo.TransactionEndTry(first.Err() == nil && v.rand.IntN(8) > 0)); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,102 @@
+package history
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/eclipse/paho.golang/packets"
+	"github.com/eclipse/paho.golang/paho"
+	"github.com/eclipse/paho.golang/paho/session/state"
+)
+
+// sessionSeconds is longer than any history.
+const sessionSeconds = 30 * 24 * 3600
+
+// keepSession gives a client a session that outlives its connections.
+func keepSession(c *client) { c.session = state.NewInMemory() }
+
+// withMQTT runs f with a connected client, and waits until that has ended.
+func (v *visit) withMQTT(received func(paho.PublishReceived) (bool, error), f func(*paho.Client, *paho.Connack) error) error {
+	socket, err := v.dial(v.node.MQTT)
+	if err != nil {
+		return err
+	}
+	config := paho.ClientConfig{Conn: packets.NewThreadSafeConn(socket), PacketTimeout: 20 * time.Second}
+	connect := paho.Connect{
+		ClientID: v.name, KeepAlive: 8, CleanStart: v.session == nil,
+		UsernameFlag: true, Username: v.user, PasswordFlag: true, Password: []byte(v.user),
+	}
+	if v.session != nil {
+		config.Session = v.session
+		connect.Properties = &paho.ConnectProperties{SessionExpiryInterval: new(uint32(sessionSeconds))}
+	}
+	if received != nil {
+		config.OnPublishReceived = append(config.OnPublishReceived, received)
+	}
+	c := paho.NewClient(config)
+	answer, err := c.Connect(v.ctx, &connect)
+	if err != nil {
+		return err
+	}
+	err = f(c, answer)
+	socket.Close()
+	<-c.Done()
+	return err
+}
+
+// publishMQTT uses QoS 2 if the client has a session, which repeats what is not acknowledged.
+func publishMQTT(v *visit) error {
+	qos := byte(1)
+	if v.session != nil {
+		qos = 2
+	}
+	return v.withMQTT(nil, func(c *paho.Client, _ *paho.Connack) error {
+		for v.goesOn() {
+			m := v.compose()
+			answer, err := c.Publish(v.ctx, &paho.Publish{Topic: v.flow.name + "/" + v.name, QoS: qos, Payload: m.body()})
+			switch {
+			case answer == nil:
+				return err
+			case err == nil && answer.ReasonCode < packets.PubackUnspecifiedError:
+				v.confirm(m)
+			}
+		}
+		return nil
+	})
+}
+
+func (v *visit) addSubscription(c *paho.Client) error {
+	filter := v.flow.name + "/#"
+	if v.kind.company > 0 {
+		filter = "$share/" + v.kindName + "/" + filter
+	}
+	_, err := c.Subscribe(v.ctx, &paho.Subscribe{Subscriptions: []paho.SubscribeOptions{{Topic: filter, QoS: 1}}})
+	return err
+}
+
+func startSession(c *client) {
+	keepSession(c)
+	c.insist(c.name+" subscribes", func(ctx context.Context) error {
+		v := c.newVisit(ctx)
+		return v.withMQTT(nil, func(c *paho.Client, _ *paho.Connack) error { return v.addSubscription(c) })
+	})
+}
+
+func subscribe(v *visit) error {
+	received := func(r paho.PublishReceived) (bool, error) {
+		v.handle(v.see(r.Packet.Payload))
+		return true, nil
+	}
+	return v.withMQTT(received, func(c *paho.Client, answer *paho.Connack) error {
+		if v.session == nil {
+			if err := v.addSubscription(c); err != nil {
+				return err
+			}
+		} else if !answer.SessionPresent {
+			v.wrong("lost", "the session of %s is gone", v.name)
+		}
+		<-c.Done()
+		return errors.New("the connection has ended")
+	})
+}

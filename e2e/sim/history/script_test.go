@@ -1,0 +1,127 @@
+package history
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+)
+
+// A script is a text of steps, so that a person can read, change and repeat it:
+//
+//	for 1m                 how long the clients work, apart from the faults that stop the script
+//	overtake               goroutines are overtaken
+//	set KEY=VALUE          a setting of all nodes
+//	queue a; topic b       the flows
+//	with a ttl             a feature of a flow
+//	write a mqtt [ann]     a client that writes, as guest or as a user with few rights
+//	read a share [ann]     a client that reads
+//	12s+4s kill leader     a fault or a command: when it begins, how long it lasts, and its target
+//
+// Every part of a script is a script too. A step whose flow is missing does nothing.
+type script []step
+
+type step struct {
+	at, hold time.Duration // of a fault
+	verb     string
+	args     []string
+}
+
+// arity is the least and the most number of words that follow a verb other than a fault's.
+var arity = map[string][2]int{
+	"for": {1, 1}, "overtake": {0, 0}, "set": {1, 1}, "queue": {1, 1}, "topic": {1, 1}, "with": {2, 2}, "write": {2, 3}, "read": {2, 3},
+}
+
+func (s step) isFault() bool {
+	_, is := faults[s.verb]
+	return is
+}
+
+// arg returns a word after the verb, or "".
+func (s step) arg(i int) string {
+	if i < len(s.args) {
+		return s.args[i]
+	}
+	return ""
+}
+
+func (s step) String() string {
+	text := strings.Join(append([]string{s.verb}, s.args...), " ")
+	if s.isFault() {
+		return fmt.Sprintf("%v+%v %s", s.at, s.hold, text)
+	}
+	return text
+}
+
+func (s script) String() string {
+	var texts []string
+	for _, st := range s {
+		texts = append(texts, st.String())
+	}
+	return strings.Join(texts, "; ")
+}
+
+// all returns the steps with one of some verbs.
+func (s script) all(verbs ...string) script {
+	return slices.DeleteFunc(slices.Clone(s), func(st step) bool { return !slices.Contains(verbs, st.verb) })
+}
+
+func (s script) has(verbs ...string) bool { return len(s.all(verbs...)) > 0 }
+
+// length returns the time that the step "for" names, or 0.
+func (s script) length() (d time.Duration) {
+	for _, st := range s.all("for") {
+		d, _ = time.ParseDuration(st.arg(0)) // parseStep has checked it
+	}
+	return d
+}
+
+func parseScript(text string) (s script, err error) {
+	for part := range strings.SplitSeq(text, ";") {
+		if words := strings.Fields(part); len(words) > 0 {
+			st, err := parseStep(words)
+			if err != nil {
+				return nil, fmt.Errorf("the step %q: %w", strings.TrimSpace(part), err)
+			}
+			s = append(s, st)
+		}
+	}
+	return s, nil
+}
+
+func parseStep(words []string) (s step, err error) {
+	at, hold, isTimed := strings.Cut(words[0], "+")
+	if isTimed && len(words) > 1 {
+		var errs [2]error
+		s.at, errs[0] = time.ParseDuration(at)
+		s.hold, errs[1] = time.ParseDuration(hold)
+		if s.verb, s.args = words[1], words[2:]; !s.isFault() {
+			return s, unknown("fault", faults)
+		}
+		return s, errors.Join(errs[:]...)
+	}
+	s.verb, s.args = words[0], words[1:]
+	n, known := arity[s.verb]
+	switch {
+	case !known:
+		return s, fmt.Errorf("%w; a fault is like 12s+4s kill n1", unknown("verb", arity))
+	case len(s.args) < n[0] || len(s.args) > n[1]:
+		return s, fmt.Errorf("it has %d words after its verb", len(s.args))
+	case s.verb == "for":
+		_, err = time.ParseDuration(s.arg(0))
+	case s.verb == "with" && features[s.arg(1)].declare == nil:
+		err = unknown("feature", features)
+	case s.verb == "write" && writers[s.arg(1)].visit == nil:
+		err = unknown("writer", writers)
+	case s.verb == "read" && readers[s.arg(1)].visit == nil:
+		err = unknown("reader", readers)
+	case s.arg(2) != "" && s.arg(2) != restricted:
+		err = errors.New("the only user with a name is " + restricted)
+	}
+	return s, err
+}
+
+func unknown[T any](what string, table map[string]T) error {
+	return fmt.Errorf("its %s is none of %s", what, strings.Join(names(table), ", "))
+}
