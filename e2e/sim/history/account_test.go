@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -240,7 +241,9 @@ func (w *world) checkOrder(f *flow) {
 	last := map[lane]int64{}
 	for _, m := range w.messages {
 		at, isKnown := w.places[copyOf{m, f.name}]
-		if !isKnown || !m.confirmed || m.delay > 0 || f.has("tail") || m.by.kind.resends {
+		// A Kafka producer orders records within the partition that it chose, which a priority overrides.
+		isRerouted := f.has("priority", "quorum") && strings.HasPrefix(m.by.kindName, "kafka")
+		if !isKnown || !m.confirmed || m.delay > 0 || f.has("tail") || m.by.kind.resends || isRerouted {
 			continue
 		}
 		if before, is := last[lane{m.by, at.partition}]; is && at.offset < before {

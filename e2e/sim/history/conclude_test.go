@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"time"
 
@@ -164,35 +165,34 @@ func (w *world) checkClients(since time.Time) error {
 
 // checkDrained returns an error while a queue has messages, or records that it need not keep.
 func (w *world) checkDrained(ctx context.Context) error {
-	v := w.operator(ctx)
-	ch, err := v.channel()
-	if err != nil {
-		return err
-	}
-	empty := []string{"__claims"}
 	for _, f := range w.flows {
 		if !f.isQueue {
 			continue
 		}
-		q, err := ch.QueueDeclarePassive(f.name, true, false, false, false, nil)
-		if err != nil || q.Messages > 0 {
-			return errors.Join(fmt.Errorf("%s has %d messages", f.name, q.Messages), err)
+		wanted := []string{"0 ready, 0 unacknowledged"}
+		// The group of a move remains a reader, and nobody reads for it any more.
+		if policy := f.declaration()["x-ack-policy"]; policy == nil || policy == "until-read" && !w.script.has("move") {
+			wanted = append(wanted, "log 0 records")
 		}
-		if f.declaration()["x-ack-policy"] == nil {
-			empty = append(empty, f.name)
+		out, err := w.command("topic", "show", f.name)
+		for _, words := range wanted {
+			if !strings.Contains(strings.Join(strings.Fields(out), " "), " "+words) {
+				return errors.Join(fmt.Errorf("%q is missing in: %s", words, out), err)
+			}
 		}
 	}
-	return v.withKafka(func(c *kgo.Client) error {
+	const claims = "__claims"
+	return w.operator(ctx).withKafka(func(c *kgo.Client) error {
 		admin := kadm.NewClient(c)
-		starts, err := admin.ListStartOffsets(ctx, empty...)
-		ends, err2 := admin.ListEndOffsets(ctx, empty...)
-		err = errors.Join(err, err2, starts.Error(), ends.Error())
-		ends.Each(func(end kadm.ListedOffset) {
-			if start, _ := starts.Lookup(end.Topic, end.Partition); err == nil && start.Offset != end.Offset {
-				err = fmt.Errorf("%s/%d has records from %d to %d", end.Topic, end.Partition, start.Offset, end.Offset)
-			}
-		})
-		return err
+		starts, err := admin.ListStartOffsets(ctx, claims)
+		ends, err2 := admin.ListEndOffsets(ctx, claims)
+		if err = errors.Join(err, err2, starts.Error(), ends.Error()); err != nil {
+			return err
+		}
+		if first, next := starts[claims][0].Offset, ends[claims][0].Offset; first != next {
+			return fmt.Errorf("claims are left at the offsets %d to %d", first, next)
+		}
+		return nil
 	})
 }
 

@@ -207,13 +207,13 @@ func (w *world) summarize() {
 // the nodes and of all goroutines.
 func (w *world) await(rule string, limit time.Duration, what string, holds func() error) {
 	defer w.watch(limit+patience, what).Stop()
-	deadline := time.Now().Add(limit)
+	began := time.Now()
 	for err := holds(); err != nil; err = holds() {
-		if time.Now().After(deadline) {
+		if time.Since(began) > limit {
 			w.describe()
 			w.wrong(rule, "waited %v until %s: %v", limit, what, err)
 		}
-		time.Sleep(250 * time.Millisecond)
+		time.Sleep(200*time.Millisecond + time.Since(began)/20)
 	}
 }
 
