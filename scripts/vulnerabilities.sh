@@ -26,5 +26,5 @@ GOFLAGS="$(go env GOFLAGS) -trimpath"
 export GOFLAGS CGO_ENABLED=0
 status=0
 go run "$govulncheck" -db "$database" $(go list ./... | grep -v /e2e) || status=1
-go run "$govulncheck" -db "$database" -C outbox ./... || status=1
+go run "$govulncheck" -db "$database" -C outbox $(go -C outbox list ./... | grep -v /testbed) || status=1
 exit "$status"
