@@ -137,8 +137,9 @@ func (d *drawer) addFaults(length time.Duration) {
 	slices.SortStableFunc(d.script, func(a, b step) int { return int(a.at - b.at) })
 }
 
-// weekEvery is how many histories of one node there are for one that lasts a week.
-const weekEvery = 100
+// weekEvery is how many histories of one node there are for one that lasts a week,
+// which costs as much as a hundred others.
+const weekEvery = 300
 
 // targets returns the words that may follow a fault's verb.
 func (d *drawer) targets(f fault) (all []string) {

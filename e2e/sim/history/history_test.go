@@ -39,7 +39,11 @@ func TestHistoriesKeepThePromises(t *testing.T) {
 	for _, s := range seed.Draw(fixedSeeds) {
 		t.Run(fmt.Sprint(s), func(t *testing.T) {
 			t.Parallel()
-			if o := historyOf(s, 0).run(t.Context()); o.rule != "" {
+			h := historyOf(s, 0)
+			if !seed.Soaking() { // a week takes minutes
+				h.script = slices.DeleteFunc(h.script, func(s step) bool { return s.verb == "idle" })
+			}
+			if o := h.run(t.Context()); o.rule != "" {
 				t.Error(o)
 			}
 		})
