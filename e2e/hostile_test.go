@@ -55,7 +55,7 @@ func hostileLimits() (args []string) {
 // TestHostileClientsHarmNobodyElse attacks a broker in several ways, one after another. While each lasts, another client's confirms take about as long as before, and
 // the broker takes no more memory than its limits say.
 func TestHostileClientsHarmNobodyElse(t *testing.T) { // not beside others: it measures
-	b := harness.Start(t, harness.Options{Alone: true, Args: hostileLimits()})
+	b := harness.Start(t, harness.Options{Alone: true, Args: hostileLimits(), Env: []string{harness.FullSegments}})
 	v := newBystander(t, b)
 	v.measure(t, 50) // warm
 	quiet := v.measure(t, 300)

@@ -77,7 +77,7 @@ func startLimited(t *testing.T) limited {
 	issuer := harness.LaunchIssuer()
 	t.Cleanup(issuer.Close)
 	env := append(issuer.Env(), "POLYLOG_USERS=[{name: alice, password: x, tags: [administrator]}]", "POLYLOG_LIMITS_MEMORY=512MiB")
-	return limited{guarded{harness.Start(t, harness.Options{Alone: true, TLS: true, Env: env}), issuer, t}}
+	return limited{guarded{harness.Start(t, harness.Options{Alone: true, TLS: true, Env: append(env, harness.FullSegments)}), issuer, t}}
 }
 
 // atOnce sends an input from several clients, and then checks the broker's peak.

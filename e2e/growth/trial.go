@@ -39,7 +39,7 @@ func (c growthCase) measure(n int, limit int64) (_ cost, err error) {
 		args = append(args, "--set", c.setting)
 	}
 	t := &trial{n: n, large: make([]byte, largeBytes(limit))}
-	if t.broker, err = harness.Launch(harness.Options{Args: args, Env: []string{"GOMEMLIMIT="}}); err != nil {
+	if t.broker, err = harness.Launch(harness.Options{Args: args, Env: []string{"GOMEMLIMIT=", harness.FullSegments}}); err != nil {
 		return cost{}, err
 	}
 	defer func() { err = errors.Join(err, t.broker.Close()) }()
