@@ -34,7 +34,7 @@
 #             definitions that go from RabbitMQ to Polylog and back
 #
 # Most tests of three nodes run in simulated time, where goroutines are overtaken. If the overlay
-# does not fit this Go, they run with real processes, and those that need the simulation are skipped.
+# does not fit this Go, they run with real processes or are skipped, and the part sim fails.
 #
 # A failure is printed with the command that repeats it. The run goes on, and ends with status 1.
 set -euo pipefail
