@@ -4,7 +4,7 @@
 #
 # TIME is a whole number with s, m or h (90s, 30m, 8h). The parts share it; each runs at least once:
 #   sim       random histories of whole brokers in simulated time, as make sim plays them
-#   schedules  the cluster's tests, and the end-to-end tests that make test simulates, with new schedules
+#   schedules  the cluster's tests and make test's simulated end-to-end tests, with new schedules
 #   chaos     three nodes that are killed, paused, cut off and deprived of their disks while clients work
 #   sick      hung and slow disks, starved processors, thin and cut links, a flipped bit in any file, while clients work
 #   rolling   no client waits over half a second in a rolling restart; needs an idle machine
