@@ -37,13 +37,13 @@ func Main(m *testing.M) {
 		panic(err)
 	}
 	std.run(s, func() {
+		std.hook()
+		std.overtake(beforeOperation)
 		ats.Register() // this clock of NATS is global, so its goroutine must belong to no node
 		Clients().Start(nil, func(context.Context) int {
 			os.Exit(m.Run()) // the goroutines of killed processes never end
 			return 0
 		})
-		std.hook()
-		std.overtake(beforeOperation)
 		select {}
 	})
 }
@@ -101,10 +101,11 @@ func Seeded(t *testing.T, s uint64) {
 		ctx, cancel = context.WithDeadline(ctx, deadline.Add(-2*quitTime))
 		defer cancel()
 	}
-	said, err := Child{Test: t.Name(), Seed: s, Limit: testLimit, Env: testSettings()}.Run(ctx)
+	child := Child{Test: t.Name(), Seed: s, Limit: testLimit, Env: testSettings()}
+	said, err := child.Run(ctx)
 	switch {
 	case err != nil:
-		t.Errorf("in simulated time (repeat it with the overlay: scripts/sim.sh test): %v\n%s", err, said)
+		t.Errorf("in simulated time: %v\n%s\nrepeat this schedule with: %s", err, said, child.command())
 	case strings.Contains(said, "--- SKIP: "+t.Name()+" ("):
 		seed.Needs(t, "what the simulation lacks", errors.New(said))
 	case !strings.Contains(said, "--- PASS: "+t.Name()+" ("):
@@ -132,6 +133,21 @@ type Child struct {
 	Env   []string      // the child inherits none, because even its size would move the heap's addresses
 }
 
+// pattern returns the value of -run that selects the child's test.
+func (c Child) pattern() string {
+	return "^" + strings.ReplaceAll(regexp.QuoteMeta(c.Test), "/", "$/^") + "$"
+}
+
+// command returns the shell command that runs a test's child again.
+func (c Child) command() string {
+	dir, _ := os.Getwd() // of a test, its package's folder
+	var settings string
+	for _, pair := range c.Env {
+		settings += strings.Replace(pair, "=", "='", 1) + "' "
+	}
+	return fmt.Sprintf("%sPOLYLOG_SEED=%d scripts/sim.sh test %s -run '%s'", settings, c.Seed, dir, c.pattern())
+}
+
 // quitTime is how long a child has to print its goroutines.
 const quitTime = 5 * time.Second
 
@@ -152,8 +168,7 @@ func (c Child) Run(ctx context.Context) (said string, err error) {
 	}
 	defer dir.Close()
 
-	only := "^" + strings.ReplaceAll(regexp.QuoteMeta(c.Test), "/", "$/^") + "$"
-	cmd := exec.CommandContext(ctx, binary, "-test.v", "-test.run="+only, "-test.parallel=64", "-test.timeout="+c.Limit.String())
+	cmd := exec.CommandContext(ctx, binary, "-test.v", "-test.run="+c.pattern(), "-test.parallel=64", "-test.timeout="+c.Limit.String())
 	cmd.Args[0] = "simulation"
 	// Each child has a folder of its own under the same name.
 	cmd.ExtraFiles = []*os.File{dir}
