@@ -8,15 +8,8 @@ cd "$(dirname "$0")/.."
 # With -short, random tests play fewer histories. test.sh plays all of them.
 race=(-race -short -timeout 40m)
 
-# A test of the cluster runs three nodes in its own process, and under the race detector they need
-# about one core. With less they miss their heartbeats and rightly refuse writes. So these tests
-# have the machine to themselves, and only the compiler gets the time in which they wait.
 cluster() {
-	CGO_ENABLED=1 run 'the cluster, with the race detector' ./cluster "${race[@]}" -parallel "$cores"
-}
-
-compile() {
-	CGO_ENABLED=1 nice -n 19 go list -race -test -export $(broker_packages) >/dev/null
+	CGO_ENABLED=1 run 'the cluster, with the race detector' ./cluster ${overlay:+"$overlay"} "${race[@]}" -parallel "$cores"
 }
 
 packages() {
@@ -37,6 +30,5 @@ other_builds() {
 }
 
 link_broker
-together cluster compile
-together packages other_builds
+together_with_cluster packages other_builds
 sum_up

@@ -17,6 +17,30 @@ report=$(mktemp)
 cores=$(getconf _NPROCESSORS_ONLN)
 overlap=(-parallel $((2 * cores)))
 
+# With this flag, the tests that call sim.Test run in simulated time. Without it they use real time
+# and real processes.
+if ! overlay=$(scripts/sim.sh flag); then
+	[ -z "${POLYLOG_NEED_SIMULATION-}" ] || exit 1
+	echo 'not simulated: the overlay does not fit, so tests waited in real time' | tee -a "$report"
+fi
+
+# together_with_cluster FIRST SECOND: runs the function cluster, and the two others side by side.
+# In real time the nodes of those tests miss their heartbeats on a busy machine, and rightly refuse
+# writes. So they then have the machine to themselves.
+together_with_cluster() {
+	if [ -n "$overlay" ]; then
+		local rest=$2
+		second() {
+			cluster
+			"$rest"
+		}
+		together "$1" second
+	else
+		cluster
+		together "$1" "$2"
+	fi
+}
+
 # broker_packages [PATTERN] lists the broker's packages, except cluster and those that match.
 broker_packages() {
 	go list ./... | grep -vE "/e2e|/cluster\$${1:+|$1}" | tr '\n' ' '

@@ -8,14 +8,8 @@ cd "$(dirname "$0")/.."
 # These end-to-end tests run once more on three nodes: crossing, taking and giving back, stopping.
 three_nodes='DelayedExchangeRoutes|DeduplicationApplies|ReadAsAStream|ComesOutByEachProtocol|GetAndConsumeShareProgress|WhatComesBackIsWhatWasGivenBack|BookmarksDoNotDelete|StopTellsClients|WhatOneProtocolRefuses'
 
-# A test of the cluster runs three nodes in its own process. On a busy machine they miss their
-# heartbeats and rightly refuse writes. So only the compiler gets the time in which these tests wait.
 cluster() {
-	run 'the cluster' ./cluster -timeout 20m -parallel "$cores"
-}
-
-compile() {
-	nice -n 19 go list -test -export ./... >/dev/null
+	run 'the cluster' ./cluster ${overlay:+"$overlay"} -timeout 20m -parallel "$cores"
 }
 
 packages() {
@@ -25,11 +19,10 @@ packages() {
 
 # Most of these tests wait for a broker that is nearly idle.
 end_to_end() {
-	run 'end-to-end tests' ./e2e/... -timeout 20m -parallel $((3 * cores))
-	E2E_NODES=3 run 'end-to-end tests on three nodes' ./e2e -run "$three_nodes" "${overlap[@]}"
+	run 'end-to-end tests' ./e2e/... ${overlay:+"$overlay"} -timeout 20m -parallel $((3 * cores))
+	E2E_NODES=3 run 'end-to-end tests on three nodes' ./e2e ${overlay:+"$overlay"} -run "$three_nodes" "${overlap[@]}"
 }
 
 link_broker
-together cluster compile
-together packages end_to_end
+together_with_cluster packages end_to_end
 sum_up
