@@ -194,6 +194,32 @@ func TestAKafkaProducerReachesAnExchange(t *testing.T) {
 	expectFetched(t, b, "events", 0, strings.Fields("1 2 3 4 5 6 7"))
 }
 
+// Kafka Streams and Connect pass a record's headers on, with the envelope that makes CC an array.
+func TestACopiedCCRoutesNothing(t *testing.T) {
+	t.Parallel()
+	b := harness.Start(t, harness.Options{})
+	ch := openChannel(t, dialAMQP(t, b))
+	routedTopic(t, b, "results", "amq.direct")
+	for _, queue := range []string{"jobs", "payroll", "secrets", "done"} {
+		declare(t, ch, queue, amqp.Table{"x-dead-letter-exchange": "amq.direct"}) // so that BCC is stored
+		must(t, ch.QueueBind(queue, queue, "amq.direct", false, nil))
+	}
+	headers := amqp.Table{"CC": []any{"payroll"}, "BCC": []any{"secrets"}, "attempt": int32(1)}
+	publishVia(t, dialAMQP(t, b), "amq.direct", "jobs", headers, 1, []string{"job"})
+	must(t, b.Settle())
+	job := fetchAll(t, b, "jobs")[0]
+	must(t, trySettings(t, b, "results", "route.key=topic"))
+	must(t, ch.QueueBind("done", "results", "amq.direct", false, nil))
+	produce(t, kafkaClient(t, b), &kgo.Record{Topic: "results", Key: job.Key, Value: []byte("result"), Headers: job.Headers})
+
+	result := get(t, ch, "done")
+	expectFields(t, `result|amqp091.Table{"attempt":1}`, string(result.Body), fmt.Sprintf("%#v", result.Headers))
+	for _, queue := range []string{"payroll", "secrets"} {
+		expectFields(t, "job", string(get(t, ch, queue).Body))
+		expectEmpty(t, ch, queue)
+	}
+}
+
 func TestARoutedBatchIsStoredOnceEverywhereOrNowhere(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{})

@@ -318,11 +318,13 @@ func (c *Converter) openTable(o *Origin) {
 	c.out = append(c.out, 0, 0, 0, 0)
 }
 
-// keepEntry looks at the entry that begins at mark and is the last one, and takes it back if there is no room for it or a counter of the queue takes its place.
+// keepEntry looks at the last entry, which begins at mark. It takes the entry back if there is no
+// room for it, if a counter of the queue takes its place, or if it would route a Kafka record.
 func (c *Converter) keepEntry(mark int, name []byte) {
 	switch {
 	case c.told && string(name) == HeaderAcquiredCount, c.counted && string(name) == HeaderDeliveryCount,
-		c.streamed && string(name) == HeaderStreamOffset, c.partitioned && string(name) == HeaderPartition:
+		c.streamed && string(name) == HeaderStreamOffset, c.partitioned && string(name) == HeaderPartition,
+		c.omit.routing && isRouting(name):
 		c.out = c.out[:mark]
 	case c.room > 0 && len(c.out)-c.table > c.room:
 		c.out = c.out[:mark]

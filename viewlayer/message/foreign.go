@@ -125,8 +125,6 @@ func (c *Converter) abroad(rec record.Record, it record.HeaderIter, ts int64, o 
 		switch string(name) {
 		case HeaderRecordKey:
 			return showKey
-		case "CC", "BCC":
-			return c.omit.routing
 		case HeaderStreamOffset:
 			return o.Retained
 		case HeaderPartition:

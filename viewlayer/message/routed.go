@@ -6,9 +6,11 @@ import (
 	"github.com/polylog-broker/polylog/logstore/record"
 )
 
-// omissions are the headers that ToPublished leaves out of a record that did not come from AMQP.
+// omissions are the headers that ToPublished leaves out.
 type omissions struct {
-	routing bool // HeaderPartition, and CC and BCC, which would be taken for routing keys
+	// routing omits HeaderPartition, and CC and BCC, which would be taken for routing keys. Those two
+	// go even if an envelope vouches for them, because a producer can copy or forge an envelope.
+	routing bool
 	key     bool // HeaderRecordKey
 }
 
