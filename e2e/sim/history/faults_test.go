@@ -52,6 +52,8 @@ func init() {
 		"oneway":  {most: long, onNode: cut(nextNode, true, false), needsCluster: true},
 		"thin":    {most: long, onNode: thin, needsCluster: true},
 
+		"relapse": {most: long, onNode: relapse},
+
 		"blackout": {most: short, onAll: restartAll((*harness.Broker).Kill), needsCluster: true},
 		"outage":   {most: short, onAll: restartAll((*harness.Broker).CutPower), needsCluster: true},
 		"idle":     {onAll: idle, alone: true, rare: true},
@@ -183,6 +185,32 @@ func restartAll(end func(*harness.Broker) error) func(*world, time.Duration) {
 		}
 		all.Wait()
 	}
+}
+
+// startLines is about how many lines a node prints until it serves.
+const startLines = 12
+
+// relapse kills a node, and hits it again while it starts. The phases of a start are too short to
+// be met by a random time, so the second fault begins when the node has printed a random line.
+func relapse(w *world, b *harness.Broker, hold time.Duration) {
+	w.must(b.Kill())
+	select {
+	case <-w.printed[b.Name]: // that line was the last process's
+	default:
+	}
+	w.must(b.Begin())
+	for range 1 + rand.IntN(startLines) {
+		select {
+		case <-w.printed[b.Name]:
+		case <-time.After(10 * time.Second):
+		}
+	}
+	second := []string{"kill", "power", "hang"}[rand.IntN(3)]
+	if w.isCluster() && rand.IntN(3) > 0 {
+		second = "isolate"
+	}
+	w.note("", "FAULT %s follows on %s", second, b.Name)
+	faults[second].onNode(w, b, hold)
 }
 
 // stop is SIGTERM. A node that other faults keep from ending cleanly may say so by its status, or

@@ -40,6 +40,8 @@ type world struct {
 	clients []*client
 	named   map[string]int // how often a name was given
 
+	printed map[string]chan struct{} // by node; it holds a token after each line
+
 	writing, reading         context.Context
 	stopWriting, stopReading context.CancelFunc
 	writers, readers         sync.WaitGroup
@@ -73,6 +75,7 @@ func play(seed uint64, nodes int, s script) {
 		seed: seed, nodes: nodes, script: s, began: time.Now(), named: map[string]int{},
 		stored: map[place]*message{}, places: map[copyOf]place{}, sick: map[*harness.Broker]bool{},
 	}
+	w.printed = map[string]chan struct{}{}
 	w.journal.hash, w.journal.counts = fnv.New64a(), map[string]int{}
 	w.writing, w.stopWriting = context.WithCancel(context.Background())
 	w.reading, w.stopReading = context.WithCancel(context.Background())
@@ -147,7 +150,7 @@ func (w *world) startNodes() {
 	w.must(err)
 	for _, b := range w.cluster.Nodes {
 		b.Single(!w.isCluster())
-		b.Echo = nodeLog{w, b.Name}
+		b.Echo, w.printed[b.Name] = nodeLog{w, b.Name}, make(chan struct{}, 1)
 	}
 	w.must(w.cluster.Start())
 }
@@ -160,6 +163,10 @@ type nodeLog struct {
 
 func (l nodeLog) Write(line []byte) (int, error) {
 	_, err := fmt.Printf("%s %s %s", l.clock(), l.name, line)
+	select {
+	case l.printed[l.name] <- struct{}{}:
+	default:
+	}
 	return len(line), err
 }
 
