@@ -83,6 +83,11 @@ func (d *drawer) addFlow(name string) {
 			d.add("with", name, feature)
 		}
 	}
+	for _, feature := range f.with {
+		if kind := features[feature].writer; kind != "" {
+			d.add("write", name, kind)
+		}
+	}
 	d.addClients("write", writers, f, 1+d.IntN(3))
 	d.addClients("read", readers, f, 1+d.IntN(4))
 }

@@ -32,6 +32,7 @@ type flow struct {
 type feature struct {
 	topics   bool     // a topic can have it too
 	excludes []string // these hold in both directions
+	writer   string   // the feature does nothing without a writer of this kind
 	// declare adds arguments to a queue, or settings to a topic.
 	declare func(f *flow, args amqp.Table)
 }
@@ -52,10 +53,11 @@ var features = map[string]feature{
 	"drop-head":     {declare: deadLetters("x-max-length", 10)},
 	"reject":        {excludes: []string{"drop-head"}, declare: arguments("x-max-length", 30, "x-overflow", "reject-publish")},
 	"policy":        {excludes: []string{"reject"}, declare: deadLetters()}, // see the fault of this name
-	"dedup":         {declare: arguments("x-message-deduplication", true)},
+	"dedup":         {writer: "amqp-ids", declare: arguments("x-message-deduplication", true)},
 	// The queue forgets an id as soon as its message has left.
 	"brief-dedup": {
 		excludes: []string{"dedup", "dead", "at-least-once", "ttl", "deliveries", "drop-head", "policy"},
+		writer:   "amqp-ids",
 		declare:  arguments("x-message-deduplication", true, "x-cache-ttl", 1),
 	},
 	"schema": {topics: true, declare: setting("schema.validation", "payload")},
