@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kversion"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 )
 
@@ -30,6 +31,9 @@ func (v *visit) kafkaOptions(more ...kgo.Opt) (_ []kgo.Opt, leave func(closeClie
 		kgo.RecordPartitioner(kgo.RoundRobinPartitioner()), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
 		kgo.ProducerBatchCompression(pick(v.rand, kgo.NoCompression(), kgo.SnappyCompression())),
 	}
+	if v.reader == nil && v.flow.name != probeQueue {
+		opts = append(opts, v.producerHabits()...)
+	}
 	if v.user == restricted {
 		opts = append(opts, kgo.SASL(plain.Auth{User: v.user, Pass: v.user}.AsMechanism()))
 	}
@@ -38,6 +42,19 @@ func (v *visit) kafkaOptions(more ...kgo.Opt) (_ []kgo.Opt, leave func(closeClie
 		defer time.AfterFunc(pick(v.rand, 0, leavingTime, leavingTime, leavingTime), drop).Stop()
 		closeClient()
 	}
+}
+
+// producerHabits makes some producers speak the protocol before KIP-890, as most clients do. Some
+// have a bad link and little patience, so that a request arrives after its own repetition.
+func (v *visit) producerHabits() (opts []kgo.Opt) {
+	if v.rand.IntN(2) == 0 {
+		opts = append(opts, kgo.MaxVersions(kversion.V3_9_0()))
+	}
+	if v.rand.IntN(3) == 0 {
+		opts = append(opts, kgo.Dialer(dialLossy))
+		opts = append(opts, kgo.RequestTimeoutOverhead(time.Second), kgo.ProduceRequestTimeout(time.Second))
+	}
+	return opts
 }
 
 func (v *visit) withKafka(f func(*kgo.Client) error, more ...kgo.Opt) error {

@@ -1,0 +1,60 @@
+package history
+
+import (
+	"bytes"
+	"context"
+	"math/rand/v2"
+	"net"
+	"sync"
+	"time"
+)
+
+// lossy is a connection that loses a packet now and then. TCP sends it again seconds later, even
+// if the client has closed the socket meanwhile. A cut link holds back all connections alike, so
+// it never lets a new one overtake an old one.
+type lossy struct {
+	net.Conn
+	mu   sync.Mutex
+	sent chan struct{} // closed when all that was written so far has left
+}
+
+func dialLossy(ctx context.Context, network, address string) (net.Conn, error) {
+	socket, err := (&net.Dialer{Timeout: 3 * time.Second}).DialContext(ctx, network, address)
+	if err != nil {
+		return nil, err
+	}
+	c := &lossy{Conn: socket, sent: make(chan struct{})}
+	close(c.sent)
+	return c, nil
+}
+
+// later does something after a delay, and after all that was put off before.
+func (c *lossy) later(delay time.Duration, do func()) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	before, done := c.sent, make(chan struct{})
+	c.sent = done
+	time.AfterFunc(delay, func() {
+		defer close(done)
+		<-before
+		do()
+	})
+}
+
+func (c *lossy) Write(p []byte) (int, error) {
+	var delay time.Duration
+	if rand.IntN(20) == 0 {
+		delay = rand.N(4 * time.Second)
+	}
+	p = bytes.Clone(p)
+	c.later(delay, func() { _, _ = c.Conn.Write(p) }) // the next Read fails too
+	return len(p), nil
+}
+
+// SetWriteDeadline does nothing, because Write never waits.
+func (c *lossy) SetWriteDeadline(time.Time) error { return nil }
+
+func (c *lossy) Close() error {
+	c.later(0, func() { c.Conn.Close() })
+	return c.SetReadDeadline(time.Now())
+}
