@@ -210,6 +210,16 @@ func (v *visit) locate(m *message, at place) {
 	v.stored[at], v.places[key] = m, at
 }
 
+// identify notes the producer id with which a record was stored.
+func (v *visit) identify(id int64) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if other := v.producers[id]; other != nil && other != v.client {
+		v.wrong("twice", "%s has the producer id %d, which %s had", v.name, id, other.name)
+	}
+	v.producers[id] = v.client
+}
+
 // copyOf is a message in one topic.
 type copyOf struct {
 	*message

@@ -150,7 +150,7 @@ func replace(w *world, b *harness.Broker, hold time.Duration) {
 	w.must(b.Begin())
 }
 
-// restore takes the manual's steps with a backup that has everything, because the clients rest.
+// restore takes the manual's steps with a backup that has all messages, because the clients rest.
 func restore(w *world, hold time.Duration) {
 	w.withoutClients(func() {
 		w.named["backup"]++
@@ -158,6 +158,12 @@ func restore(w *world, hold time.Duration) {
 		time.Sleep(time.Second) // for the last bytes of the clients
 		_, err := w.run("backup", "-http", w.victim("leader").HTTP, backup)
 		w.must(err)
+		// The broker lives on after its backup, so the restore takes it back in time. Only the
+		// probes write, and nobody is owed their messages. A bucket would move on too.
+		if w.bucket == "" {
+			restartAll((*harness.Broker).Kill)(w, 0)
+			w.heal()
+		}
 		for _, b := range w.cluster.Nodes {
 			w.must(wipe(b))
 		}

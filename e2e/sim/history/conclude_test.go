@@ -46,7 +46,12 @@ var probes = map[string]func(*visit) error{
 		return v.withKafka(func(c *kgo.Client) error {
 			// A record in flight outlasts its context, so ProduceSync could wait for ever.
 			answer := make(chan error, 1)
-			c.Produce(v.ctx, &kgo.Record{Topic: probeQueue}, func(_ *kgo.Record, err error) { answer <- err })
+			c.Produce(v.ctx, &kgo.Record{Topic: probeQueue}, func(r *kgo.Record, err error) {
+				if err == nil {
+					v.identify(r.ProducerID)
+				}
+				answer <- err
+			})
 			select {
 			case err := <-answer:
 				return err

@@ -91,6 +91,7 @@ func (v *visit) write(c *kgo.Client, ms []*message, stored func(*message)) (err 
 				v.locate(m, placeOf(r))
 			}
 			if err == nil {
+				v.identify(r.ProducerID)
 				stored(m)
 			}
 			answers <- err

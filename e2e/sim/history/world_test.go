@@ -61,6 +61,8 @@ type world struct {
 	sick     map[*harness.Broker]bool
 	upset    bool // a fault has begun since the last healing
 
+	producers map[int64]*client // by producer id, under mu
+
 	journal struct {
 		sync.Mutex
 		hash   hash.Hash64 // of what the clients saw, and when
@@ -75,7 +77,7 @@ func play(seed uint64, nodes int, s script) {
 		seed: seed, nodes: nodes, script: s, began: time.Now(), named: map[string]int{},
 		stored: map[place]*message{}, places: map[copyOf]place{}, sick: map[*harness.Broker]bool{},
 	}
-	w.printed = map[string]chan struct{}{}
+	w.printed, w.producers = map[string]chan struct{}{}, map[int64]*client{}
 	w.journal.hash, w.journal.counts = fnv.New64a(), map[string]int{}
 	w.writing, w.stopWriting = context.WithCancel(context.Background())
 	w.reading, w.stopReading = context.WithCancel(context.Background())
