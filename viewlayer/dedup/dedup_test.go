@@ -10,6 +10,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/logstore/vfs"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -149,6 +150,32 @@ func TestIDsOfABacklogLastAsLongAsItsQueue(t *testing.T) {
 	s.sweepLeaves(idPrefix, backlog)
 	s.must(s.topics.Delete(t.Context(), s.queue))
 	s.sweepLeaves("dedup/", 0)
+}
+
+func TestAnIDIsTakenWhileItsMessageWaitsBehindAnOpenTransaction(t *testing.T) {
+	t.Parallel()
+	const producer = 7
+	s, b := newStand(t), record.NewBuilder()
+	b.SetTransactional(true)
+	b.SetProducer(producer, 0, 0)
+	b.Append(s.now, nil, []byte("open"), nil)
+	batch, err := b.Build()
+	s.must(err)
+	var txn logstore.Txn
+	s.must(partition.Open(s.store, &txn, s.queue.Shards[0], producer))
+	txn.Do = append(txn.Do, logstore.AppendBatch(s.queue.Shards[0], batch))
+	_, err = s.store.Commit(t.Context(), txn)
+	s.must(err)
+
+	offset, _ := s.publish("published again")
+	s.publish("swept")
+	s.now += window
+	if _, stored := s.publish("published again"); stored {
+		t.Error("a duplicate is stored")
+	}
+	s.sweepLeaves(idPrefix, 2)
+	s.remove(offset)
+	s.sweepLeaves(idPrefix, 1)
 }
 
 func TestLocateFindsAWaitingMessage(t *testing.T) {

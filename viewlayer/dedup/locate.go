@@ -65,7 +65,7 @@ type locator struct {
 
 func (l *locator) run(ctx context.Context) error {
 	key := readPrefix + string(numbers(int64(l.shard)))
-	end, err := partition.End(l.store, l.shard)
+	_, end, err := l.store.Bounds(l.shard)
 	for err == nil || errors.Is(err, logstore.ErrConflict) {
 		raw, _ := l.store.Get(key)
 		var from, next int64
@@ -88,7 +88,8 @@ func (l *locator) run(ctx context.Context) error {
 
 // read adds the places of some messages to the transaction, and returns the offset after them.
 func (l *locator) read(from int64, memory *budget.Reservation) (next int64, err error) {
-	r := partition.Reader{Memory: memory}
+	// Messages also wait behind an open transaction. Its own records are Kafka's, and take no ids.
+	r := partition.Reader{Memory: memory, PassOpen: true}
 	if _, err := r.Load(l.store, l.shard, from, readBytes); err != nil {
 		return from, err
 	}

@@ -31,6 +31,9 @@ type Reader struct {
 	KeepBatches bool
 	// NoWait makes a load fail where it would wait for the bucket; see IsCold.
 	NoWait bool
+	// PassOpen hides the batches of open transactions, where a load would otherwise end. The caller
+	// then never sees those batches, so it must not be one that delivers messages.
+	PassOpen bool
 
 	buffer  logstore.Buffer
 	scratch []*record.Scratch
@@ -80,11 +83,12 @@ func (r *Reader) start(s *logstore.Store, sh logstore.Shard, chunk logstore.Chun
 	r.pending, r.records, r.used = chunk.Batches[:0], record.Iter{}, 0
 	r.from, r.end, r.hidden = from, max(chunk.Next, from), r.hidden[:0]
 	for _, b := range chunk.Batches {
-		if b.Transactional() && !b.Control() && isOpen(s, sh, b) {
+		open := b.Transactional() && !b.Control() && isOpen(s, sh, b)
+		if open && !r.PassOpen {
 			r.end = max(b.BaseOffset(), from)
 			return true
 		}
-		if _, aborted := AbortedSince(s, sh, b); aborted || b.Control() {
+		if _, aborted := AbortedSince(s, sh, b); open || aborted || b.Control() {
 			r.hidden = append(r.hidden, logstore.Range{From: b.BaseOffset(), To: b.LastOffset() + 1})
 		} else {
 			r.pending = append(r.pending, b)
