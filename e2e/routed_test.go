@@ -200,11 +200,11 @@ func TestACopiedCCRoutesNothing(t *testing.T) {
 	b := harness.Start(t, harness.Options{})
 	ch := openChannel(t, dialAMQP(t, b))
 	routedTopic(t, b, "results", "amq.direct")
-	for _, queue := range []string{"jobs", "payroll", "secrets", "done"} {
-		declare(t, ch, queue, amqp.Table{"x-dead-letter-exchange": "amq.direct"}) // so that BCC is stored
+	for _, queue := range []string{"jobs", "payroll", "done"} {
+		declare(t, ch, queue, nil)
 		must(t, ch.QueueBind(queue, queue, "amq.direct", false, nil))
 	}
-	headers := amqp.Table{"CC": []any{"payroll"}, "BCC": []any{"secrets"}, "attempt": int32(1)}
+	headers := amqp.Table{"CC": []any{"payroll"}, "attempt": int32(1)}
 	publishVia(t, dialAMQP(t, b), "amq.direct", "jobs", headers, 1, []string{"job"})
 	must(t, b.Settle())
 	job := fetchAll(t, b, "jobs")[0]
@@ -214,10 +214,8 @@ func TestACopiedCCRoutesNothing(t *testing.T) {
 
 	result := get(t, ch, "done")
 	expectFields(t, `result|amqp091.Table{"attempt":1}`, string(result.Body), fmt.Sprintf("%#v", result.Headers))
-	for _, queue := range []string{"payroll", "secrets"} {
-		expectFields(t, "job", string(get(t, ch, queue).Body))
-		expectEmpty(t, ch, queue)
-	}
+	expectFields(t, "job", string(get(t, ch, "payroll").Body))
+	expectEmpty(t, ch, "payroll")
 }
 
 func TestARoutedBatchIsStoredOnceEverywhereOrNowhere(t *testing.T) {

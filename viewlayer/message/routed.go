@@ -6,10 +6,10 @@ import (
 	"github.com/polylog-broker/polylog/logstore/record"
 )
 
-// omissions are the headers that ToPublished leaves out.
+// omissions are the headers that ToPublished leaves out, or does not add.
 type omissions struct {
-	// routing omits HeaderPartition, and CC and BCC, which would be taken for routing keys. Those two
-	// go even if an envelope vouches for them, because a producer can copy or forge an envelope.
+	// routing adds no HeaderPartition, and leaves out CC and BCC, which would be taken for routing
+	// keys. Those two go even if an envelope names them, because a producer can copy or forge that.
 	routing bool
 	key     bool // HeaderRecordKey
 }
