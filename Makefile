@@ -66,7 +66,7 @@ soak: ## run the tests that need luck or much time, for SOAK (default: 30m), or 
 
 sim: ## play random histories in simulated time for SOAK, or only SEED; NODES, STEPS and JOBS narrow that
 	@scripts/sim.sh play $(if $(SEED),$(if $(filter file,$(origin SOAK)),0,$(SOAK)) -seed '$(SEED)',$(SOAK)) \
-		$(if $(NODES),-nodes '$(NODES)') $(if $(STEPS),-steps '$(STEPS)') $(if $(JOBS),-jobs '$(JOBS)') $(ARGS)
+		$(if $(NODES),-nodes '$(NODES)') $(if $(STEPS),-steps "$$STEPS") $(if $(JOBS),-jobs '$(JOBS)') $(ARGS)
 
 ci: ## run .ci/run, all that must pass before a change is taken, on a fresh clone of HEAD
 	@scripts/ci.sh

@@ -27,6 +27,9 @@ const childVar = "POLYLOG_SIMULATED"
 // testLimit is the simulated time after which a test counts as hung.
 const testLimit = 30 * time.Minute
 
+// openFiles is the limit of open files in a simulation.
+const openFiles = 16384
+
 // Main runs the tests of a package that has simulated ones, and exits. TestMain calls it.
 func Main(m *testing.M) {
 	if !Running() {
@@ -36,6 +39,8 @@ func Main(m *testing.M) {
 	if err != nil {
 		panic(err)
 	}
+	// A broker derives limits from this one. Where it is not allowed, a seed gives another history.
+	_ = syscall.Setrlimit(syscall.RLIMIT_NOFILE, &syscall.Rlimit{Cur: openFiles, Max: openFiles})
 	std.run(s, func() {
 		std.hook()
 		std.overtake(beforeOperation)

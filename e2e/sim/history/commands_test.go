@@ -37,7 +37,7 @@ func (w *world) end(p *period, err error) {
 
 // repeat runs a command until it succeeds or says one of some words, however long faults last.
 func (w *world) repeat(line string, enough ...string) {
-	w.await("stuck", w.script.length()+patience, "polylog "+line+" succeeds", func() error {
+	w.await("stuck", w.script.longest()+patience, "polylog "+line+" succeeds", func() error {
 		out, err := w.command(strings.Fields(line)...)
 		for _, words := range enough {
 			if strings.Contains(out, words) {
@@ -135,7 +135,7 @@ func grant(w *world, f *flow, hold time.Duration) {
 	}
 	granted := w.setRights(f)
 	time.Sleep(hold)
-	w.await("stuck", w.script.length()+patience, "the rights are revoked", func() error { return w.setRights() })
+	w.await("stuck", w.script.longest()+patience, "the rights are revoked", func() error { return w.setRights() })
 	for _, p := range periods {
 		w.end(p, granted)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -118,15 +119,14 @@ func (w *world) awaitEqual() {
 
 // conclude lets the clients finish, and checks all that is left to check.
 func (w *world) conclude() {
-	w.heal()
-	healed := time.Now()
+	began := time.Now()
 	for _, f := range w.flows {
 		if f.isQueue {
 			w.undoCommands(f)
 			w.start(w.newClient("read", f, "last", readers["amqp"]))
 		}
 	}
-	w.await("stuck", patience, "all clients get on", func() error { return w.checkClients(healed) })
+	w.await("stuck", patience, "all clients get on", func() error { return w.checkClients(began) })
 	w.stopWriting()
 	w.awaitEnd("the writers", &w.writers)
 	for _, f := range w.flows {
@@ -155,14 +155,20 @@ func (w *world) awaitEnd(who string, clients *sync.WaitGroup) {
 	clients.Wait()
 }
 
-// checkClients returns an error until each writer has had a confirm since a time. So no history
-// passes because its clients did nothing.
+// checkClients returns an error until each writer has had a confirm since a time, and each reader
+// is owed messages. So no history passes because its clients did nothing.
 func (w *world) checkClients(since time.Time) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, c := range w.clients {
 		if c.reader == nil && c.user != restricted && c.served.Before(since) {
 			return fmt.Errorf("%s has had no confirm", c.name)
+		}
+		isFed := slices.ContainsFunc(w.clients, func(writer *client) bool {
+			return writer.reader == nil && writer.user != restricted && slices.Contains(writer.flow.targets(), c.flow)
+		})
+		if c.kind.startsLate && isFed && c.reader.since.IsZero() {
+			return fmt.Errorf("%s has got nothing", c.name)
 		}
 	}
 	return nil

@@ -11,11 +11,12 @@
 //	         confirmed, or hands one out twice without saying so. No producer id is given twice.
 //	forged   Nobody sees a message that was not sent to that topic, is changed, has moved to another
 //	         offset, belongs to an open or aborted transaction, or does not fit its schema.
-//	order    The messages of one connection are stored in their order.
+//	order    The messages of one connection are stored in their order, as far as a Kafka client
+//	         has seen their offsets.
 //	early    No delayed message comes before its time.
 //	rights   A user without a right neither writes nor reads.
-//	stuck    Every node confirms writes within resumeLimit of the last fault. Then every client
-//	         gets on again, and queues drain to nothing.
+//	stuck    Every node confirms writes within resumeLimit of the last fault. Then every writer
+//	         gets confirms again, and queues drain to nothing.
 //	nodes    No node exits by itself, and in the end all have equal state and sound files.
 //
 // A history that fails is shrunk to the steps that it needs. docs/testing.md has the commands.

@@ -102,7 +102,6 @@ func (d *drawer) addClients(verb string, table map[string]clientKind, f *flow, c
 		}
 		if count--; hasUser && kind.logsIn && f.name != everyFlow {
 			d.add(verb, f.name, name, restricted)
-			continue
 		}
 		for range 1 + d.IntN(2)*kind.company {
 			d.add(verb, f.name, name)
@@ -129,6 +128,11 @@ func (d *drawer) addFaults(length time.Duration) {
 		if target := pick(d.Rand, d.targets(f)...); target != "" {
 			s.args = []string{target}
 		}
+		if f.onNode != nil && !f.alone && d.nodes > 1 && d.IntN(4) == 0 { // the majority may go
+			second := s
+			second.at, second.args = s.at+between(d.Rand, 0, s.hold).Round(time.Millisecond), []string{pick(d.Rand, nodeNames...)}
+			d.script = append(d.script, second)
+		}
 		if d.script = append(d.script, s); d.IntN(3) > 0 && !f.alone {
 			at += s.hold
 		}
@@ -139,7 +143,7 @@ func (d *drawer) addFaults(length time.Duration) {
 			d.script = append(d.script, step{at: (length * (i + 1) / 5).Round(time.Second), hold: 45 * time.Hour, verb: "idle"})
 		}
 	}
-	slices.SortStableFunc(d.script, func(a, b step) int { return int(a.at - b.at) })
+	d.sort()
 }
 
 // weekEvery is how many histories of one node there are for one that lasts a week,
@@ -161,5 +165,5 @@ func (d *drawer) targets(f fault) (all []string) {
 	case d.nodes == 1:
 		return []string{"n1"}
 	}
-	return []string{"n1", "n2", "n3", "leader", "order"}
+	return nodeNames
 }

@@ -18,7 +18,7 @@ import (
 type fault struct {
 	most         time.Duration // the longest time for which it is drawn
 	needsCluster bool
-	alone        bool // the cluster heals before and after it, while the script's clock stands still
+	alone        bool // the cluster heals before and after it, and later faults are put off that long
 	rare         bool // it is drawn by a rule of its own
 
 	onNode func(w *world, b *harness.Broker, hold time.Duration)
@@ -72,27 +72,30 @@ func init() {
 	}
 }
 
-// playFaults returns when the script's time and all faults are over.
+// playFaults returns when the script's time and all faults are over, and the cluster has healed.
 func (w *world) playFaults() {
 	var running sync.WaitGroup
-	var now time.Duration
+	began := time.Now()
+	await := func(at time.Duration) { time.Sleep(time.Until(began.Add(at))) }
 	for _, s := range w.script.all(names(faults)...) {
-		f := faults[s.verb]
-		if f.needsCluster && !w.isCluster() {
-			continue
-		}
-		time.Sleep(s.at - now)
-		if now = max(now, s.at); !f.alone {
+		switch f := faults[s.verb]; {
+		case f.needsCluster && !w.isCluster():
+			w.ignore(s)
+		case f.alone:
+			running.Wait()
+			w.heal()
+			await(s.at)
+			w.inject(s)
+			w.heal()
+			began = time.Now().Add(-s.at)
+		default:
+			await(s.at)
 			running.Go(func() { w.inject(s) })
-			continue
 		}
-		running.Wait()
-		w.heal()
-		w.inject(s)
-		w.heal()
 	}
-	time.Sleep(w.script.length() - now)
 	running.Wait()
+	w.heal()
+	await(w.script.length())
 }
 
 // inject does nothing if the target is missing, or has another fault already.
@@ -104,6 +107,7 @@ func (w *world) inject(s step) {
 	case f.onFlow != nil:
 		target := w.flow(s.arg(0))
 		if target == nil || !oneFlow(target) || !f.fits(target) {
+			w.ignore(s)
 			return
 		}
 		do, free = func() { f.onFlow(w, target, s.hold) }, w.reserveFlow(target)

@@ -1,7 +1,6 @@
 package history
 
 import (
-	"flag"
 	"fmt"
 	"os"
 	"slices"
@@ -15,7 +14,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	if flag.Parse(); *playFor == 0 && *playSeed == "" {
+	if !isPlaying() {
 		polylog.Main(m)
 	}
 	if err := playByFlags(os.Stdout); err != nil {
@@ -62,7 +61,7 @@ func mustParse(t *testing.T, text string) script {
 func TestASeedRepeatsItsHistory(t *testing.T) {
 	t.Parallel()
 	sim.Needed(t)
-	steps := mustParse(t, "for 8s; overtake; queue a; write a amqp; write a kafka-txn; write a mqtt; read a amqp10; read a consumer; 2s+1s power order")
+	steps := mustParse(t, "for 8s; overtake; queue a; with a tier; write a amqp; write a kafka-txn; write a mqtt; read a amqp10; read a consumer; 2s+1s power order")
 	for _, nodes := range []int{1, 3} {
 		first, again, other := history{1, nodes, steps}.run(t.Context()), history{1, nodes, steps}.run(t.Context()), history{2, nodes, steps}.run(t.Context())
 		if first.rule != "" || first.summary != again.summary || first.summary == other.summary {
@@ -86,6 +85,19 @@ func TestALossIsFoundAndShrunk(t *testing.T) {
 	}
 	if o := shrink(t.Context(), failed, run); o.rule != "lost" || !o.has("set") || !o.has("power") || run(o.history).summary != o.summary {
 		t.Errorf("it shrinks to %v", o)
+	}
+}
+
+// The rule about rights would hold for nothing if the restricted user never got anywhere.
+func TestTheRestrictedUserWorksDuringAGrant(t *testing.T) {
+	t.Parallel()
+	sim.Needed(t)
+	for _, pair := range [][2]string{{"amqp", "amqp"}, {"amqp10", "amqp10"}, {"mqtt", "subscriber"}, {"kafka", "fetch"}, {"amqp", "get"}} {
+		steps := fmt.Sprintf("queue a; with a retain; write a %s ann; read a %s ann; 1s+2m grant a", pair[0], pair[1])
+		o := history{1, 1, mustParse(t, steps)}.run(t.Context())
+		if o.rule != "" || !strings.Contains(o.log, "read-a-"+pair[1]+"-1: got ") {
+			t.Errorf("%s: %v", steps, o)
+		}
 	}
 }
 
@@ -131,6 +143,8 @@ func TestAWrongStepIsRefusedWithItsCause(t *testing.T) {
 	for text, want := range map[string]string{
 		"kill n1": "a fault is like", "1s+1s melt n1": "its fault is none of", "1x+1s kill n1": "unknown unit", "for ever": "invalid duration",
 		"queue": "0 words", "with a wings": "its feature is none of", "write a fax": "its writer is none of", "read a amqp bob": "only user",
+		"queue a; topic a": "two flows", "queue all": "one small letter", "set nonsense=1": "nonsense", "1s+-4s blackout": "negative",
+		"1s+1s kill n9": "its node is none of", "1s+1s move": "0 words",
 	} {
 		if _, err := parseScript(text); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q gives %v, want %q", text, err, want)

@@ -17,7 +17,7 @@ import (
 // sessionTimeout is how long a group waits for a member that has dropped its connection.
 const sessionTimeout = 10 * time.Second
 
-// transactionTimeout is how long the readers wait for a producer that has done so.
+// transactionTimeout is how long the readers wait for a producer that has dropped its connection.
 const transactionTimeout = 15 * time.Second
 
 // leavingTime is how long a Kafka client may take to leave its group and commit.

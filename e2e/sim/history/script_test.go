@@ -1,16 +1,19 @@
 package history
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/polylog-broker/polylog/gateway/config"
 )
 
 // A script is a text of steps, so that a person can read, change and repeat it:
 //
-//	for 1m                 how long the clients work, apart from the faults that stop the script
+//	for 1m                 how long the clients work at least
 //	overtake               goroutines are overtaken
 //	set KEY=VALUE          a setting of all nodes
 //	queue a; topic b       the flows
@@ -19,7 +22,8 @@ import (
 //	read a share [ann]     a client that reads
 //	12s+4s kill leader     a fault or a command: when it begins, how long it lasts, and its target
 //
-// Every part of a script is a script too. A step whose flow is missing does nothing.
+// Every part of a script is a script too. A step that does not fit the rest is ignored, and the
+// log says so.
 type script []step
 
 type step struct {
@@ -37,6 +41,8 @@ func (s step) isFault() bool {
 	_, is := faults[s.verb]
 	return is
 }
+
+func (s step) isFlow() bool { return s.verb == "queue" || s.verb == "topic" }
 
 // arg returns a word after the verb, or "".
 func (s step) arg(i int) string {
@@ -84,10 +90,28 @@ func parseScript(text string) (s script, err error) {
 			if err != nil {
 				return nil, fmt.Errorf("the step %q: %w", strings.TrimSpace(part), err)
 			}
+			if slices.ContainsFunc(s.all("queue", "topic"), func(other step) bool { return st.isFlow() && other.arg(0) == st.arg(0) }) {
+				return nil, fmt.Errorf("there are two flows %s", st.arg(0))
+			}
 			s = append(s, st)
 		}
 	}
+	s.sort()
 	return s, nil
+}
+
+// sort puts the faults in the order of their beginnings.
+func (s script) sort() {
+	slices.SortStableFunc(s, func(a, b step) int { return cmp.Compare(a.at, b.at) })
+}
+
+// longest returns a time within which all faults of the script are over.
+func (s script) longest() time.Duration {
+	d := s.length()
+	for _, st := range s {
+		d = max(d, st.at+st.hold)
+	}
+	return d
 }
 
 func parseStep(words []string) (s step, err error) {
@@ -99,7 +123,7 @@ func parseStep(words []string) (s step, err error) {
 		if s.verb, s.args = words[1], words[2:]; !s.isFault() {
 			return s, unknown("fault", faults)
 		}
-		return s, errors.Join(errs[:]...)
+		return s, cmp.Or(errs[0], errs[1], s.checkFault())
 	}
 	s.verb, s.args = words[0], words[1:]
 	n, known := arity[s.verb]
@@ -110,6 +134,11 @@ func parseStep(words []string) (s step, err error) {
 		return s, fmt.Errorf("it has %d words after its verb", len(s.args))
 	case s.verb == "for":
 		_, err = time.ParseDuration(s.arg(0))
+	case s.isFlow() && (len(s.arg(0)) != 1 || s.arg(0) < "a" || s.arg(0) > "z"):
+		err = errors.New("the name of a flow is one small letter")
+	case s.verb == "set":
+		key, value, _ := strings.Cut(s.arg(0), "=")
+		_, err = config.Load("", nil, []config.Override{{Key: key, Value: value, From: "the step"}})
 	case s.verb == "with" && features[s.arg(1)].declare == nil:
 		err = unknown("feature", features)
 	case s.verb == "write" && writers[s.arg(1)].visit == nil:
@@ -120,6 +149,21 @@ func parseStep(words []string) (s step, err error) {
 		err = errors.New("the only user with a name is " + restricted)
 	}
 	return s, err
+}
+
+// nodeNames are the words by which a fault names its node.
+var nodeNames = []string{"n1", "n2", "n3", "leader", "order"}
+
+func (s step) checkFault() error {
+	switch f := faults[s.verb]; {
+	case s.at < 0 || s.hold < 0:
+		return errors.New("a time is negative")
+	case f.onNode != nil && (len(s.args) != 1 || !slices.Contains(nodeNames, s.arg(0))):
+		return fmt.Errorf("its node is none of %s", strings.Join(nodeNames, ", "))
+	case f.onFlow != nil && len(s.args) != 1, f.onAll != nil && len(s.args) != 0:
+		return fmt.Errorf("it has %d words after its verb", len(s.args))
+	}
+	return nil
 }
 
 func unknown[T any](what string, table map[string]T) error {

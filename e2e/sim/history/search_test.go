@@ -37,7 +37,7 @@ const nodesVar, stepsVar = "POLYLOG_SIM_NODES", "POLYLOG_SIM_STEPS"
 // realLimit ends a history in which a goroutine computes for ever.
 const realLimit = 10 * time.Minute
 
-// history is all that decides a run, apart from the binary.
+// history is all that decides a run, apart from the binary and the kind of file system.
 type history struct {
 	seed  uint64
 	nodes int
@@ -72,6 +72,7 @@ type outcome struct {
 var (
 	wrongLine   = regexp.MustCompile(`(?m)^` + wrongPrefix + `(\w+): (.*)`)
 	summaryLine = regexp.MustCompile(`(?m)^` + summaryPrefix + `(.*)`)
+	ignoredLine = regexp.MustCompile(`(?m)^` + ignoredPrefix + `(.*)`)
 	crashLine   = regexp.MustCompile(`(?m)^(panic: |fatal error: |WARNING: DATA RACE|SIGQUIT).*`)
 )
 
@@ -95,6 +96,9 @@ func (h history) run(ctx context.Context) outcome {
 
 func (o outcome) String() string {
 	text := fmt.Sprintf("seed %d on %d nodes: %s", o.seed, o.nodes, o.summary)
+	for _, found := range ignoredLine.FindAllStringSubmatch(o.log, -1) {
+		text += fmt.Sprintf("\nThe step %q does not fit the others, and was ignored", found[1])
+	}
 	if o.rule != "" {
 		text += fmt.Sprintf("\nIt breaks the rule %q %s\nRepeat it with: %s", o.rule, o.wrong, o.command())
 	}
@@ -138,7 +142,7 @@ func search(next func() history, limit time.Duration, out io.Writer) (failed *ou
 		jobs.Go(func() {
 			mu.Lock()
 			defer mu.Unlock()
-			for failed == nil && time.Since(began) < limit {
+			for failed == nil && (played == 0 || time.Since(began) < limit) {
 				h := next()
 				mu.Unlock()
 				o := h.run(ctx)
@@ -166,6 +170,13 @@ func (o outcome) keep(name string, out io.Writer) error {
 }
 
 var errBroken = errors.New("a rule is broken")
+
+// isPlaying reports whether the flags ask for make sim, and not for the tests.
+func isPlaying() (is bool) {
+	flag.Parse()
+	flag.Visit(func(f *flag.Flag) { is = is || f.Name == "play" || f.Name == "seed" })
+	return is
+}
 
 // playByFlags is make sim.
 func playByFlags(out io.Writer) error {
@@ -200,7 +211,7 @@ func (s script) lines() string { return "  " + strings.ReplaceAll(s.String(), ";
 
 // historiesByFlags returns a function that gives the history of the next seed.
 func historiesByFlags() (func() history, error) {
-	if !slices.Contains([]int{0, 1, 3}, *playNodes) || *playJobs < 1 || *playFor < 0 {
+	if !slices.Contains([]int{0, 1, 3}, *playNodes) || *playJobs < 1 || *playFor < 0 || *playFor == 0 && *playSeed == "" {
 		return nil, errors.New("NODES is 1 or 3, and JOBS and SOAK are positive")
 	}
 	steps, err := parseScript(*playSteps)

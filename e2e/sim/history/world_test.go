@@ -26,6 +26,7 @@ const patience = 2 * time.Minute
 const (
 	wrongPrefix   = "WRONG "
 	summaryPrefix = "SUMMARY "
+	ignoredPrefix = "IGNORED "
 )
 
 // world is one history: the nodes, the clients, and the account of their messages.
@@ -117,21 +118,27 @@ func (w *world) readScript() {
 		w.flows = append(w.flows, newFlow(s.arg(0), s.verb == "queue"))
 	}
 	for _, s := range w.script.all("with") {
-		if f := w.flow(s.arg(0)); f != nil {
-			f.turnOn(s.arg(1))
+		if f := w.flow(s.arg(0)); f == nil || !oneFlow(f) || !f.turnOn(s.arg(1)) {
+			w.ignore(s)
 		}
 	}
 	for _, s := range w.script.all("write", "read") {
 		kind := map[string]map[string]clientKind{"write": writers, "read": readers}[s.verb][s.arg(1)]
-		if f := w.flow(s.arg(0)); f != nil && kind.fits(f) && (s.verb == "write" || oneFlow(f)) {
-			c := w.newClient(s.verb, f, s.arg(1), kind)
-			if s.arg(2) == restricted && kind.logsIn && oneFlow(f) {
-				c.user = restricted
-			}
-			w.clients = append(w.clients, c)
+		f, hasUser := w.flow(s.arg(0)), s.arg(2) == restricted
+		if f == nil || !kind.fits(f) || (s.verb == "read" || hasUser) && !oneFlow(f) || hasUser && !kind.logsIn {
+			w.ignore(s)
+			continue
 		}
+		c := w.newClient(s.verb, f, s.arg(1), kind)
+		if hasUser {
+			c.user = restricted
+		}
+		w.clients = append(w.clients, c)
 	}
 }
+
+// ignore tells of a step that does not fit the rest of the script.
+func (w *world) ignore(s step) { fmt.Printf("%s%v\n", ignoredPrefix, s) }
 
 func (w *world) startNodes() {
 	env := []string{
