@@ -11,8 +11,10 @@ func TestANodeThatMissedAMoveAndItsWayBackReadsFromTheNewCursor(t *testing.T) {
 	b := &stand{t: t, store: a.store}
 	b.topics, b.v = b.open("n2")
 	b.expectDrained("q", "0", "1", "2")
-	a.moveAt(3)
-	a.commitOffset(1)
-	a.moveBack()
-	b.expectDrained("q", "1", "2")
+	for range 2 { // only the second round finds the node at the end of the partition
+		a.moveAt(3)
+		a.commitOffset(1)
+		a.moveBack()
+		b.expectDrained("q", "1", "2")
+	}
 }
