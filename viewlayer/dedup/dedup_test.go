@@ -174,8 +174,10 @@ func TestAnIDIsTakenWhileItsMessageWaitsBehindAnOpenTransaction(t *testing.T) {
 		t.Error("a duplicate is stored")
 	}
 	s.sweepLeaves(idPrefix, 2)
-	s.remove(offset)
-	s.sweepLeaves(idPrefix, 1)
+	s.remove(offset, partition.Close(s.queue.Shards[0], producer))
+	s.publish("after the commit")
+	s.now += window
+	s.sweepLeaves(idPrefix, 2)
 }
 
 func TestLocateFindsAWaitingMessage(t *testing.T) {

@@ -49,8 +49,8 @@ type Reader struct {
 func (r *Reader) ReadUnsynced() { r.buffer.Unsynced = true }
 
 // Load reads about so many bytes from an offset on, and at least one batch. It skips offsets that
-// were trimmed. more is false at the end of the partition, and at the batch of an open transaction.
-// Errors are those of logstore.Store.Read.
+// were trimmed. more is false at the end of the partition, and at the batch of an open transaction
+// unless PassOpen is set. Errors are those of logstore.Store.Read.
 func (r *Reader) Load(s *logstore.Store, sh logstore.Shard, from int64, bytes int) (more bool, err error) {
 	r.buffer.Memory, r.buffer.NoWait = r.Memory, r.NoWait
 	chunk, more, err := s.ReadFrom(sh, from, bytes, &r.buffer)
@@ -97,7 +97,8 @@ func (r *Reader) start(s *logstore.Store, sh logstore.Shard, chunk logstore.Chun
 	return false
 }
 
-// Hidden returns the offsets of the piece's markers and aborted batches, in ascending order.
+// Hidden returns the offsets of the piece's markers and aborted batches, in ascending order. With
+// PassOpen it has the open batches too.
 func (r *Reader) Hidden() []logstore.Range { return r.hidden }
 
 // NextBatch begins the next batch. It returns false at the end of the piece, after an error, and
