@@ -15,9 +15,10 @@
 //	rerun_test.go       running failed tests again hides no broken test
 //	promises_test.go    the tests that documents name exist
 //
-// Beside it: sim (simulated time, and random histories: make sim),
-// harness (starts, kills and restarts the binary), clients (clients in other languages: make conformance), suites (public test suites), demo (make demo),
-// peerbench (load beside other brokers) and growth (the cost of ten times the work).
+// Beside it: harness (starts, kills and restarts the binary), sim (simulated time, and the random
+// histories of make sim), clients (clients in other languages: make conformance), suites (public
+// test suites), demo (make demo), peerbench (load beside other brokers) and growth (the cost of ten
+// times the work).
 //
 // It promises nothing to other packages and nobody imports it. It may import all of them.
 package e2e

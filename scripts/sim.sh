@@ -2,8 +2,8 @@
 # Builds and runs what needs the simulation (docs/testing.md).
 #
 #   scripts/sim.sh test [ARGUMENT]...   go test, with the tests that call sim.Test in simulated time
-#   scripts/sim.sh flag                 prints the flag of go test for that, or fails and says why not
-#   scripts/sim.sh play TIME [FLAG]...  plays random histories; make sim calls it, and `play 0 -h` lists the flags
+#   scripts/sim.sh flag                 prints the flag for that, or fails and says why not
+#   scripts/sim.sh play TIME [FLAG]...  make sim; `play 0 -h` lists the flags
 set -euo pipefail
 root=$(cd "$(dirname "$0")/.." && pwd)
 

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Runs what test.sh leaves out because it is slow to compile or to run: the race detector, the module
-# outbox and the tag portable. `make test-full` calls it.
+# Runs what test.sh leaves out because it is slow to compile or to run: the race detector, the
+# module outbox and the tag portable. `make test-full` calls it.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . scripts/test-setup.sh

@@ -13,7 +13,7 @@ export TMPDIR
 trap 'rm -rf "$TMPDIR"' EXIT
 report=$(mktemp)
 
-# Many tests wait for timers or for other processes, so more of them run at once than there are cores.
+# Many tests wait for timers or other processes, so more run at once than there are cores.
 cores=$(getconf _NPROCESSORS_ONLN)
 overlap=(-parallel $((2 * cores)))
 
@@ -58,7 +58,7 @@ run() {
 	scripts/rerun.sh "$report" "$@"
 }
 
-# link_broker builds the broker for all tests that follow. Each package would link its own otherwise.
+# link_broker builds the broker for all tests that follow. Otherwise each package links its own.
 link_broker() {
 	[ -z "${E2E_BINARY-}${E2E_RACE-}" ] || return 0 # the caller has chosen another broker
 	E2E_BINARY=$(mktemp -d)/polylog

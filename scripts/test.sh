@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Runs the tests whose outcome depends on the code alone, at full size and without the race detector.
-# `make test` calls it. test-full.sh and soak.sh have the other tests.
+# Runs the tests whose outcome depends on the code alone, at full size and without the race
+# detector. `make test` calls it. test-full.sh and soak.sh have the other tests.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . scripts/test-setup.sh

@@ -251,7 +251,7 @@ func (w *world) checkOrder(f *flow) {
 	last := map[lane]int64{}
 	for _, m := range w.messages {
 		at, isKnown := w.places[copyOf{m, f.name}]
-		// A Kafka producer orders records within the partition that it chose, which a priority overrides.
+		// A Kafka producer keeps the order within its own partition, which a priority overrides.
 		isRerouted := f.has("priority", "quorum") && strings.HasPrefix(m.by.kindName, "kafka")
 		if !isKnown || !m.confirmed || m.delay > 0 || f.has("tail") || m.by.kind.resends || isRerouted {
 			continue

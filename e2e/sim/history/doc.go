@@ -6,11 +6,11 @@
 // The checks know only these rules:
 //
 //	lost     A confirmed message reaches each reader that was there before it, unless a purge took
-//	         it. A queue has handled a message when a client has acknowledged it or its dead letter.
+//	         it. For a queue, an acknowledgement of the message or of its dead letter counts.
 //	twice    No message is stored twice. No queue hands out a message whose acknowledgement it has
 //	         confirmed, or hands one out twice without saying so. No producer id is given twice.
-//	forged   Nobody sees a message that was not sent to that topic, is changed, has moved to another
-//	         offset, belongs to an open or aborted transaction, or does not fit its schema.
+//	forged   Nobody sees a message that was not sent to that topic, is changed, has another
+//	         offset than before, is in an open or aborted transaction, or breaks its schema.
 //	order    The messages of one connection are stored in their order, as far as a Kafka client
 //	         has seen their offsets.
 //	early    No delayed message comes before its time.

@@ -109,7 +109,7 @@ func (o outcome) String() string {
 // in which a race may not show.
 const schedules = 3
 
-// shrink leaves out steps of a failed history, for as long as it breaks the same rule and ctx lasts.
+// shrink leaves out steps of a failed history while it breaks the same rule and ctx lasts.
 func shrink(ctx context.Context, failed outcome, run func(history) outcome) outcome {
 	try := func(shorter script) bool {
 		for i := uint64(0); i < schedules && ctx.Err() == nil; i++ {
