@@ -244,9 +244,13 @@ func crawl(w *world, b *harness.Broker, hold time.Duration) {
 	}
 }
 
-// wrongClock spares a single node the largest error. Without other clocks to compare with, it would
-// rightly hold a delayed message for an hour.
+// wrongClock leaves a cluster a majority of right clocks, and spares a single node the largest
+// error. A broker without a right clock to go by would hold a delayed message for an hour.
 func wrongClock(w *world, b *harness.Broker, hold time.Duration) {
+	if !w.skewing.TryLock() {
+		return
+	}
+	defer w.skewing.Unlock()
 	errors := []time.Duration{500 * time.Millisecond, 20 * time.Second}
 	if w.isCluster() {
 		errors = append(errors, time.Hour)

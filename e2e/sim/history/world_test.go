@@ -52,6 +52,7 @@ type world struct {
 	rest     context.CancelFunc
 
 	granting sync.Mutex // held while the restricted user has rights
+	skewing  sync.Mutex // held while a clock is wrong
 
 	mu       sync.Mutex // guards the account: what follows, and the messages, readers and periods
 	messages []*message
