@@ -137,6 +137,8 @@ func TestANewEpochBeginsOnAFullDisk(t *testing.T) {
 	disk = disk.Crash(vfs.CrashPlan{Kind: vfs.KeepAll})
 	_ = b.end() // its disk is gone
 	// Sealing the segments that the crash left open gives room back, so it is done beforehand.
+	// The limit is lifted for that, because the checkpoint that Close writes may not fit otherwise.
+	disk.SetCapacity(-1)
 	sealer, err := logstore.Open(logstore.Options{Dir: "/data", FS: disk, SegmentBytes: 8 << 20})
 	if err == nil {
 		err = sealer.Close()
