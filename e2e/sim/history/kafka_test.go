@@ -86,8 +86,9 @@ func (v *visit) write(c *kgo.Client, ms []*message, stored func(*message)) (err 
 	answers := make(chan error, len(ms))
 	for _, m := range ms {
 		c.Produce(v.ctx, v.record(m), func(r *kgo.Record, err error) {
-			// A record that is delayed or changes its partition has no offset yet.
-			if err == nil && m.delay == 0 && !v.flow.has("priority", "quorum") {
+			// A record that is delayed or changes its partition has no offset yet. Neither has a
+			// repeated record whose original is deleted already.
+			if err == nil && r.Offset >= 0 && m.delay == 0 && !v.flow.has("priority", "quorum") {
 				v.locate(m, placeOf(r))
 			}
 			if err == nil {
