@@ -4,7 +4,7 @@
 package revision
 
 // Latest is the revision of this program.
-const Latest = 4
+const Latest = 5
 
 // First adds dead letters, length limits, priorities, delays, deduplication and streams.
 // Store.AllUpgraded asks for it.
@@ -57,4 +57,9 @@ const (
 	Schemas          = 4 // the schema registry, and the settings that hold a topic to it
 
 	RelocatedSequences = 4 // a transaction keeps the sequence of records that priorities have moved
+)
+
+// Revision 5.
+const (
+	Undelivered = 5 // the queue __undelivered, and the policy key that turns it off
 )
