@@ -16,12 +16,13 @@ type fate uint8
 const (
 	fateSent fate = iota
 	fateParked
-	fateNoExchange // this and all later fates lose the message
+	fateNoExchange // this and all later fates leave no dead letter
 	fateUnroutable
 	fateCycle
 	fateTooLarge
 	fateTargetFull
 	fateRefused
+	fateKept
 	fates
 )
 
@@ -34,6 +35,26 @@ var fateTexts = [fates]string{
 	fateTooLarge:   "dropped: their dead letters are too large to store",
 	fateTargetFull: "dropped: the dead-letter queue is full",
 	fateRefused:    "refused: the queue is full",
+	fateKept:       "kept in __undelivered",
+}
+
+var fateOutcomes = [fates]topic.EndOutcome{
+	fateSent:       topic.DeadLettered,
+	fateParked:     topic.Parked,
+	fateNoExchange: topic.Dropped,
+	fateUnroutable: topic.Lost,
+	fateCycle:      topic.Dropped,
+	fateTooLarge:   topic.Lost,
+	fateTargetFull: topic.Lost,
+	fateRefused:    topic.Told,
+	fateKept:       topic.Kept,
+}
+
+var deathReasons = [message.Reasons]topic.Reason{
+	message.Rejected:      topic.EndRejected,
+	message.Expired:       topic.EndExpired,
+	message.MaxLength:     topic.EndMaxLength,
+	message.DeliveryLimit: topic.EndDeliveryLimit,
 }
 
 // account is what a node keeps about a queue even while the Queue is not in memory. Only a queue that
@@ -121,9 +142,13 @@ func (v *View) pruneAccounts() {
 
 // countDeaths counts and logs messages that have died.
 func (q *Queue) countDeaths(reason message.Reason, f fate, n int64) {
-	v := q.v
+	v, t, why := q.v, q.Topic(), deathReasons[reason]
+	if why == topic.EndMaxLength && t.Overflow == topic.RejectPublish {
+		why = topic.EndFull // such a queue pushes nothing out, so it never had the message
+	}
+	q.end(why, fateOutcomes[f], n)
 	v.counts.died[reason].Add(n)
-	total, due := v.accountOf(q.Topic()).count(reason, f, n, v.now().UnixMilli())
+	total, due := v.accountOf(t).count(reason, f, n, v.now().UnixMilli())
 	// A queue without a dead-letter exchange is meant to drop, but a delivery limit may be a default.
 	if due && (f != fateNoExchange || reason == message.DeliveryLimit) {
 		logf := v.log.Warnf

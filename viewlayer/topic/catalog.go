@@ -298,6 +298,7 @@ func (c *Catalog) Delete(ctx context.Context, t *Topic, only ...logstore.Conditi
 		for _, v := range c.views {
 			ops = append(ops, v.Deleting(t)...)
 		}
+		unended := c.countUnended(ctx, t)
 		_, err := c.store.Commit(ctx, logstore.Txn{If: append([]logstore.Condition{t.Unchanged()}, only...), Do: ops})
 		if errors.Is(err, logstore.ErrConflict) {
 			now, findErr := c.Find(t.Namespace, t.Name)
@@ -317,6 +318,7 @@ func (c *Catalog) Delete(ctx context.Context, t *Topic, only ...logstore.Conditi
 		}
 		c.forget(place{t.Namespace, t.Name})
 		c.totals.deleted.Add(1)
+		t.End(EndDeleted, Dropped, unended)
 		for _, v := range c.views {
 			v.Deleted(t)
 		}

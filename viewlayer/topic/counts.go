@@ -62,6 +62,7 @@ func (t *Topic) HasBacklog() bool { return t.IsQueue() && t.MovedTo == "" }
 
 type totals struct {
 	events                     counters
+	ends                       endTable
 	declared, created, deleted atomic.Int64
 }
 

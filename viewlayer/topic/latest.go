@@ -7,6 +7,7 @@ type versions struct {
 	catalog  *Catalog
 	latest   atomic.Pointer[Topic]
 	counters atomic.Pointer[counters] // see counts.go
+	ends     atomic.Pointer[endTally] // see ends.go
 }
 
 // Latest returns the newest version of the topic that this node has read, at the cost of one atomic

@@ -1,20 +1,25 @@
 package topic
 
 import (
+	"strings"
 	"sync"
 )
 
-// Protocols whose readers can miss records.
+// The kinds of readers that can miss records. A name begins with the reader's protocol.
 const (
-	MissKafka = "kafka"
-	MissMQTT  = "mqtt"
+	MissKafka  = "kafka"             // a consumer while it fetches, with or without a group
+	MissGroup  = "kafka_group"       // a consumer group that resumes at its committed offset
+	MissShare  = "kafka_share_group" // a share group that has a position of its own
+	MissMQTT   = "mqtt"              // a session or a shared subscription
+	MissStream = "amqp_stream"       // a consumer of a stream
 )
 
-// MissCount is how many offsets of a topic the readers of one protocol have passed on this node,
+// MissCount is how many offsets of a topic the readers of one kind have passed on this node,
 // whose records were removed before the readers came.
 type MissCount struct {
 	Namespace, Topic, Protocol string
 	Records                    int64
+	Reader                     string // the kind
 }
 
 // misses are the counts of the topics that have any.
@@ -24,8 +29,8 @@ type misses struct {
 }
 
 type missKey struct {
-	topic    ID
-	protocol string
+	topic  ID
+	reader string
 }
 
 type missTally struct {
@@ -33,18 +38,19 @@ type missTally struct {
 	logged [len(ackPolicyNames)]bool
 }
 
-// NoteMiss counts records of a queue that were removed before a reader came to them. The first
-// miss of a protocol under each ack policy is logged, with the setting that prevents it.
-func (c *Catalog) NoteMiss(t *Topic, protocol string, records int64, reader func() string) {
+// NoteMiss counts records that were removed before a reader came to them. The first miss of a kind
+// of reader under each ack policy is logged, with the setting that prevents it.
+func (c *Catalog) NoteMiss(t *Topic, kind string, records int64, reader func() string) {
 	if records <= 0 {
 		return
 	}
-	m, key := &c.misses, missKey{t.ID, protocol}
+	m, key := &c.misses, missKey{t.ID, kind}
 	m.mu.Lock()
 	tally := m.tallies[key]
 	if tally == nil {
 		c.forgetMisses(2) // more than are added, so deleted topics cannot pile up
-		tally = &missTally{MissCount: MissCount{Namespace: t.Namespace, Topic: t.Name, Protocol: protocol}}
+		protocol, _, _ := strings.Cut(kind, "_")
+		tally = &missTally{MissCount: MissCount{Namespace: t.Namespace, Topic: t.Name, Protocol: protocol, Reader: kind}}
 		m.tallies[key] = tally
 	}
 	tally.Records += records
@@ -55,7 +61,9 @@ func (c *Catalog) NoteMiss(t *Topic, protocol string, records int64, reader func
 		return
 	}
 	cause := "ack.policy=delete removed them when they were acknowledged; ack.policy=until-read keeps them for readers"
-	if t.AckPolicy != Delete {
+	if t.AckPolicy == Retain && !t.MayHaveHoles() {
+		cause = "retention.ms, retention.bytes or a client's deletion removed them"
+	} else if t.AckPolicy != Delete {
 		cause = "they were removed before it was a reader under ack.policy=" + t.AckPolicy.String() +
 			", or by retention.ms or retention.bytes"
 	}
@@ -82,6 +90,18 @@ func (c *Catalog) Misses() (all []MissCount) {
 	c.forgetMisses(len(c.misses.tallies))
 	for _, tally := range c.misses.tallies {
 		all = append(all, tally.MissCount)
+	}
+	return all
+}
+
+// MissesOf returns the counts of one topic, in a fixed order of the kinds of readers.
+func (c *Catalog) MissesOf(t *Topic) (all []MissCount) {
+	c.misses.mu.Lock()
+	defer c.misses.mu.Unlock()
+	for _, kind := range []string{MissKafka, MissGroup, MissShare, MissMQTT, MissStream} {
+		if tally := c.misses.tallies[missKey{t.ID, kind}]; tally != nil {
+			all = append(all, tally.MissCount)
+		}
 	}
 	return all
 }

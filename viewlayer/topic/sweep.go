@@ -112,9 +112,13 @@ func (s *sweep) retain(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if cut = min(cut, partition.Held(store, s.shard)); cut > s.first {
-		s.first, err = store.Retain(ctx, s.shard, logstore.Retention{Below: cut})
+	if cut = min(cut, partition.Held(store, s.shard)); cut <= s.first {
+		return nil
 	}
+	if err := s.catalog.trim(ctx, s.topic, s.shard, cut, logstore.Relaxed, EndRetention, Handled); err != nil {
+		return err
+	}
+	s.first, _, err = store.Bounds(s.shard)
 	return err
 }
 
@@ -179,7 +183,9 @@ func (s *sweep) compact(ctx context.Context) error {
 	expired := max(s.tombstones.due(s.now, wait), s.purged)
 	if end > s.compacted || expired > s.purged {
 		how := logstore.Compaction{From: s.compacted, End: end, TombstonesBefore: expired}
-		if err := partition.Compact(ctx, s.catalog.store, s.shard, how); err != nil {
+		deleted, err := partition.Compact(ctx, s.catalog.store, s.shard, how)
+		s.topic.End(EndCompacted, Handled, deleted)
+		if err != nil {
 			return err
 		}
 		s.compacted, s.purged = end, expired

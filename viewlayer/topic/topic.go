@@ -22,7 +22,7 @@
 //
 // Start with catalog.go. settings.go and alter.go have the settings, ackpolicy.go and sweep.go
 // decide what a topic keeps, and implicit.go handles topics that nobody created on purpose.
-// imposed.go holds what policies make of a queue.
+// imposed.go holds what policies make of a queue, and ends.go counts how messages end.
 package topic
 
 import (

@@ -37,16 +37,18 @@ func ForgetDeleted(ctx context.Context, s *logstore.Store, beforeMillis int64) e
 }
 
 // Compact compacts a partition up to how.End, which lies below all open transactions. Aborted records
-// replace no others and are deleted. Markers are deleted together with tombstones.
-func Compact(ctx context.Context, s *logstore.Store, sh logstore.Shard, how logstore.Compaction) error {
+// replace no others and are deleted. Markers are deleted together with tombstones. It returns how
+// many records it has deleted, also with an error.
+func Compact(ctx context.Context, s *logstore.Store, sh logstore.Shard, how logstore.Compaction) (int64, error) {
 	isVoid := func(b record.Batch) bool {
 		_, aborted := AbortedSince(s, sh, b)
 		return aborted || b.Control() && b.BaseOffset() < how.TombstonesBefore
 	}
-	if _, err := s.CompactKeysWithout(ctx, sh, how, isVoid); err != nil {
-		return err
+	deleted, err := s.CompactKeysWithout(ctx, sh, how, isVoid)
+	if err != nil {
+		return deleted, err
 	}
-	return forget(ctx, s, keyOf(abortedPrefix, sh), func(_ logstore.Shard, r logstore.Range, _ int64) bool { return r.To <= how.End })
+	return deleted, forget(ctx, s, keyOf(abortedPrefix, sh), func(_ logstore.Shard, r logstore.Range, _ int64) bool { return r.To <= how.End })
 }
 
 // forget removes the aborted ranges under a prefix that are due.

@@ -1,0 +1,42 @@
+package queue
+
+import (
+	"context"
+
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// A queue's message ends when it is settled, whether or not its record is deleted then.
+
+// end counts messages that have left the queue. The ends of a share count only in the totals,
+// because the topic's own queue still has those messages.
+func (q *Queue) end(why topic.Reason, how topic.EndOutcome, n int64) {
+	if isShare(q.t) {
+		q.v.topics.End(why, how, n)
+	} else {
+		q.t.End(why, how, n)
+	}
+}
+
+// CountUnended returns how many of a queue's messages are ready, held or wait for a retry. The
+// catalog asks before it deletes the queue, which must not fail for a count, so errors leave it low.
+func (v *View) CountUnended(ctx context.Context, t *topic.Topic) (n int64) {
+	backlog := make([]partitionBacklog, len(t.Shards))
+	if t.MayHoldSettled() && !v.isBare(t) {
+		all, err := v.unsettled(ctx, t)
+		if err != nil {
+			return 0
+		}
+		backlog = all[t.ID]
+	}
+	for part, sh := range t.Shards {
+		o, _ := v.owedFrom(sh, backlog[part].cursor, partReady|partBlocked, partition.Near)
+		n += o.ready + o.blocked - o.open
+		for _, r := range backlog[part].below {
+			live, _ := v.store.LiveBetween(sh, r.From, r.To)
+			n += live
+		}
+	}
+	return n
+}
