@@ -16,7 +16,7 @@ type confirmID struct {
 // add adds a message for its queues.
 func (g *gathering) add(m *publication, to *exchange.Route, nowMillis int64) error {
 	number := g.messages.Len()
-	if err := g.messages.Add(to.Queues, &to.Message, nowMillis); err != nil || len(g.messages.Limited()) == 0 {
+	if err := g.messages.Add(to.Queues, &to.Message, nowMillis); err != nil || !g.messages.MayRefuse() {
 		return err
 	}
 	o := &g.overflow
@@ -27,8 +27,9 @@ func (g *gathering) add(m *publication, to *exchange.Route, nowMillis int64) err
 	return nil
 }
 
-func (o *overflow) noteRefused(numbers []int) {
-	for _, number := range numbers {
+func (g *gathering) noteRefused() {
+	o := &g.overflow
+	for number := range g.messages.Refusals() {
 		if c := o.confirms[number]; c.sequence > 0 {
 			if o.refused == nil {
 				o.refused = map[*channel][]uint64{}

@@ -268,7 +268,7 @@ func (p *publisher) commit(g *gathering, txn logstore.Txn) error {
 			}
 			p.c.s.counts.publishCommits.Add(1)
 			if err == nil {
-				g.overflow.noteRefused(g.messages.Refused())
+				g.noteRefused()
 			}
 			return err
 		}

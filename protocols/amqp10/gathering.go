@@ -105,7 +105,7 @@ func (g *gathering) place(to *exchange.Route, at int32, nowMillis int64) error {
 		return err
 	}
 	g.decide(at, wire.Accepted, nil)
-	if at != noReceipt && len(g.messages.Limited()) > 0 {
+	if at != noReceipt && g.messages.MayRefuse() {
 		for len(g.numbered) < number {
 			g.numbered = append(g.numbered, noReceipt)
 		}
@@ -129,16 +129,14 @@ func (g *gathering) decide(at int32, outcome wire.StateKind, reason *wire.Error)
 
 // noteRefused rejects the messages that full queues or schemas have refused in the last commit.
 func (g *gathering) noteRefused() {
-	var last publish.OverflowError
+	var last error
 	var reason *wire.Error
-	for i, number := range g.messages.Refused() {
+	for number, why := range g.messages.Refusals() {
 		if number >= len(g.numbered) {
 			break
 		}
-		if misfit := g.messages.Misfit(number); misfit != nil {
-			last, reason = publish.OverflowError{}, explain(misfit)
-		} else if full := g.messages.Refusal(i); full != last {
-			last, reason = full, explain(&full)
+		if why != last { // outcomes with the same reason share a frame
+			last, reason = why, explain(why)
 		}
 		g.decide(g.numbered[number], wire.Rejected, reason)
 	}

@@ -84,8 +84,7 @@ type limits struct {
 	known      map[limitedQueue]bool
 	candidates []candidate
 	admission  Admission // nil outside an admission
-	refused    []int
-	refusedBy  []*topic.Topic // the first full queue of each refused message
+	refused    []refusal // by ascending number
 
 	keys       int          // candidates with a key
 	ids        *dedup.Check // nil outside an admission, and without keys
@@ -105,6 +104,9 @@ type candidate struct {
 	key       string // of its id, if the queue deduplicates it
 	duplicate bool
 }
+
+// areSet reports whether the messages need an admission.
+func (l *limits) areSet() bool { return len(l.queues)+l.keys > 0 }
 
 func (l *limits) reset() {
 	clear(l.known)
@@ -149,15 +151,6 @@ func (g *Gathering) noteLimited(queue *topic.Topic, sh logstore.Shard, bytes int
 // Limited returns the queues with a length limit that the gathering has messages for.
 func (g *Gathering) Limited() []*topic.Topic { return g.limits.queues }
 
-// Refused returns the numbers of the messages that a full queue refused in the last Commit, in
-// ascending order. A message's number is Len before it was added. Its other queues have it.
-func (g *Gathering) Refused() []int { return g.limits.refused }
-
-// Refusal names a full queue that has refused the message Refused()[i].
-func (g *Gathering) Refusal(i int) OverflowError {
-	return OverflowError{g.limits.refusedBy[i].Namespace, g.limits.refusedBy[i].Name}
-}
-
 // admit begins an admission, unless one is under way, and marks duplicates and messages without
 // room. It returns a queue that refuses some. The messages that have asked for room may be
 // duplicates that were not found yet, so a refusal stands only if their ids prove to be free.
@@ -171,7 +164,8 @@ func (g *Gathering) admit(ctx context.Context) (full *topic.Topic, err error) {
 		if err == nil && !outdated {
 			return full, nil
 		}
-		if g.EndAdmission(ctx, false); err != nil {
+		g.endAdmission(ctx, false)
+		if err != nil {
 			return nil, err
 		}
 		l.raced = ids
@@ -181,7 +175,7 @@ func (g *Gathering) admit(ctx context.Context) (full *topic.Topic, err error) {
 // admitOnce is admit without the proof.
 func (g *Gathering) admitOnce(ctx context.Context) (full *topic.Topic, err error) {
 	l := &g.limits
-	if len(l.queues)+l.keys == 0 || g.Gate == nil || l.admission != nil {
+	if !l.areSet() || g.Gate == nil || l.admission != nil {
 		return nil, nil
 	}
 	raced := l.raced
@@ -189,7 +183,7 @@ func (g *Gathering) admitOnce(ctx context.Context) (full *topic.Topic, err error
 	if l.admission, err = g.Gate.Admit(ctx, l.queues); err != nil {
 		return nil, err
 	}
-	l.refused, l.refusedBy, l.duplicates = l.refused[:0], l.refusedBy[:0], 0
+	l.refused, l.duplicates = l.refused[:0], 0
 	if l.keys > 0 {
 		if l.ids = g.Gate.CheckIDs(); raced != nil {
 			l.ids.Repeat(raced)
@@ -198,46 +192,27 @@ func (g *Gathering) admitOnce(ctx context.Context) (full *topic.Topic, err error
 	for _, c := range l.candidates {
 		stored, err := l.judge(ctx, &c)
 		if err != nil {
-			g.EndAdmission(ctx, false)
+			g.endAdmission(ctx, false)
 			return nil, err
 		}
 		if c.duplicate {
 			c.batch.refused, l.duplicates = append(c.batch.refused, c), l.duplicates+1
 		} else if !stored {
 			full, c.batch.refused = c.queue, append(c.batch.refused, c)
-			if n := len(l.refused); n == 0 || l.refused[n-1] != c.message {
-				l.refused, l.refusedBy = append(l.refused, c.message), append(l.refusedBy, c.queue)
+			if n := len(l.refused); n == 0 || l.refused[n-1].message != c.message {
+				l.refused = append(l.refused, refusal{c.message, c.queue})
 			}
 		}
 	}
 	return full, nil
 }
 
-// AdmitAll is for publishers whose messages are stored together or not at all. It returns an
-// *OverflowError unless all messages have room, or a *SchemaError unless all fit. In any case the caller
-// ends the admission.
-func (g *Gathering) AdmitAll(ctx context.Context) error {
-	full, err := g.admit(ctx)
-	if err != nil {
-		return err
+// endAdmission ends the admission, if one is under way. final says that the refused messages are
+// refused for good, and will not be tried again.
+func (g *Gathering) endAdmission(ctx context.Context, final bool) {
+	if final {
+		g.ReportMisfits()
 	}
-	return g.refusalBy(full)
-}
-
-// refusalBy returns the error for the result of admit, or nil if no message is refused.
-func (g *Gathering) refusalBy(full *topic.Topic) error {
-	if len(g.schemas.refused) > 0 && (full != nil || g.Gate == nil) {
-		return g.firstMisfit()
-	}
-	if full != nil {
-		return &OverflowError{full.Namespace, full.Name}
-	}
-	return nil
-}
-
-// EndAdmission ends the admission, if one is under way. final says that the messages without room
-// are refused for good, and will not be tried again.
-func (g *Gathering) EndAdmission(ctx context.Context, final bool) {
 	a := g.limits.admission
 	if a == nil {
 		return
@@ -248,46 +223,8 @@ func (g *Gathering) EndAdmission(ctx context.Context, final bool) {
 		}
 		b.refused = b.refused[:0]
 	}
-	if final {
-		g.ReportMisfits()
-	}
 	a.End(ctx)
 	g.limits.admission, g.limits.ids = nil, nil
-}
-
-// Choice is what a publisher makes of an admission that has refused some of its messages.
-type Choice uint8
-
-const (
-	StoreOthers Choice = iota // the other messages are stored, and the refusal is final
-	StoreNone                 // nothing is stored, and the refusal is final
-	TryLater                  // nothing is stored, and the refusal is not counted or dead-lettered
-)
-
-// commitAdmitted is CommitOr for a gathering with messages for gated queues. It waits for the
-// disk after the admission, so that the publishers of one queue share syncs.
-func (g *Gathering) commitAdmitted(ctx context.Context, s *logstore.Store, txn logstore.Txn, decide func(refusal error) Choice) error {
-	wait := txn.Wait
-	txn.Wait = logstore.Relaxed
-	err := errIDRace
-	for IsIDRace(err) {
-		var full *topic.Topic
-		if full, err = g.admit(ctx); err != nil {
-			return err
-		}
-		if refusal := g.refusalBy(full); refusal != nil {
-			if choice := decide(refusal); choice != StoreOthers {
-				g.EndAdmission(ctx, choice == StoreNone)
-				return refusal
-			}
-		}
-		err = g.CommitIDs(ctx, txn, func(txn logstore.Txn) error { return g.commit(ctx, s, txn) })
-		g.EndAdmission(ctx, err == nil)
-	}
-	if err == nil && wait == logstore.Durable {
-		_, err = s.Commit(context.WithoutCancel(ctx), logstore.Txn{Wait: wait})
-	}
-	return err
 }
 
 func (b *batch) reportRefused(ctx context.Context, a Admission) {

@@ -26,7 +26,6 @@ type batch struct {
 	refused  []candidate // during an admission
 	closed   bool        // it takes no further message
 	required bool        // the transaction must fail if the shard was dropped
-	misfit   bool        // it is in no transaction, and stands for a message that a schema has refused
 }
 
 // batchesKept bounds the batches that an empty gathering keeps the memory of.

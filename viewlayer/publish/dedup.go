@@ -10,11 +10,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
+// errIDRace means that the admission is outdated, and must be made again.
 var errIDRace = errors.New("the id of a message has changed since the admission")
-
-// IsIDRace reports whether CommitIDs has failed because the admission is outdated. The caller then
-// ends the admission and begins again.
-func IsIDRace(err error) bool { return errors.Is(err, errIDRace) }
 
 // hasRoomForIDs reports whether the transaction can take a message's id for these topics.
 func (l *limits) hasRoomForIDs(to []*topic.Topic) bool {
@@ -32,9 +29,6 @@ func (l *limits) hasRoomForIDs(to []*topic.Topic) bool {
 // judge decides whether a queue stores a message. A duplicate takes no room, and a message without
 // room takes no id, so that its publisher can try again.
 func (l *limits) judge(ctx context.Context, c *candidate) (stored bool, err error) {
-	if c.batch.misfit {
-		return false, nil
-	}
 	if c.key != "" {
 		if c.duplicate, err = l.ids.IsDuplicate(ctx, c.key); err != nil || c.duplicate {
 			return false, err
@@ -54,9 +48,9 @@ func (l *limits) judge(ctx context.Context, c *candidate) (stored bool, err erro
 	return true, nil
 }
 
-// CommitIDs adds the ids of the admitted messages to the transaction that stores the messages, and
+// commitIDs adds the ids of the admitted messages to the transaction that stores the messages, and
 // passes it to commit. The transaction must have room for dedup.IDsMax more conditions.
-func (g *Gathering) CommitIDs(ctx context.Context, txn logstore.Txn, commit func(logstore.Txn) error) error {
+func (g *Gathering) commitIDs(ctx context.Context, txn logstore.Txn, commit func(logstore.Txn) error) error {
 	ids, own := g.limits.ids, len(txn.If)
 	if ids == nil {
 		return commit(txn)

@@ -13,5 +13,5 @@
 //
 //	delay/inbox   the shard of new delayed messages, see delayed.go and held.go
 //
-// Start with gathering.go for AMQP and MQTT, and with produce.go for Kafka.
+// Start with gathering.go and store.go for AMQP and MQTT, and with produce.go for Kafka.
 package publish

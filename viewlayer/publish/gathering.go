@@ -1,8 +1,6 @@
 package publish
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -306,39 +304,4 @@ func (g *Gathering) AppendOps(ops []logstore.Op) ([]logstore.Op, error) {
 // reports whether there were any. Call it after a *logstore.UnknownShardError.
 func (g *Gathering) DropDeleted(s *logstore.Store) (dropped bool) {
 	return g.batches.dropDeleted(s)
-}
-
-// Commit commits a transaction together with all messages, which stay in the gathering. Topics
-// that were deleted meanwhile count as reached. On an error nothing was appended, unless it is a
-// *logstore.UnknownOutcomeError or *logstore.FailedError. A full queue is no error: see Refused.
-func (g *Gathering) Commit(ctx context.Context, s *logstore.Store, txn logstore.Txn) error {
-	choice := StoreOthers
-	if g.limits.admission != nil { // AdmitAll has begun it
-		choice = TryLater
-	}
-	return g.CommitOr(ctx, s, txn, func(error) Choice { return choice })
-}
-
-// CommitOr is Commit for a publisher that decides what a refusal means for its other messages.
-// decide gets the error of AdmitAll, which is also the result if nothing is stored. It may look at
-// Refused. After a race for an id the messages are admitted anew, so decide may be called again.
-func (g *Gathering) CommitOr(ctx context.Context, s *logstore.Store, txn logstore.Txn, decide func(refusal error) Choice) error {
-	if len(g.limits.queues)+g.limits.keys > 0 {
-		return g.commitAdmitted(ctx, s, txn, decide)
-	}
-	return g.commit(ctx, s, txn)
-}
-
-func (g *Gathering) commit(ctx context.Context, s *logstore.Store, txn logstore.Txn) (err error) {
-	for own := txn.Do; ; {
-		clear(g.ops)
-		if g.ops, err = g.AppendOps(append(g.ops[:0], own...)); err != nil {
-			return err
-		}
-		txn.Do = g.ops
-		g.result, err = s.Commit(ctx, txn)
-		if _, unknown := errors.AsType[*logstore.UnknownShardError](err); !unknown || g.batches.lacksRequired(s) || !g.DropDeleted(s) {
-			return err
-		}
-	}
 }

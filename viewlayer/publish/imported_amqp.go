@@ -63,15 +63,12 @@ func ImportToQueue(ctx context.Context, s *logstore.Store, gate Gate, queue *top
 				return 0, err
 			}
 		}
-		err := g.AdmitAll(ctx)
-		if err == nil {
-			err = g.Commit(ctx, s, logstore.Txn{
-				If:   []logstore.Condition{queue.Exists(), logstore.KeyUnchanged(key, last)},
-				Do:   []logstore.Op{logstore.Put(key, binary.AppendUvarint(token[:], uint64(n)))},
-				Wait: logstore.Relaxed,
-			})
+		txn := logstore.Txn{
+			If:   []logstore.Condition{queue.Exists(), logstore.KeyUnchanged(key, last)},
+			Do:   []logstore.Op{logstore.Put(key, binary.AppendUvarint(token[:], uint64(n)))},
+			Wait: logstore.Relaxed,
 		}
-		g.EndAdmission(ctx, false) // the source keeps what has no room
+		err := g.Store(ctx, s, Plan{Txn: txn, OnRefusal: TryLater.Always}) // the source keeps what has no room
 		if _, full := errors.AsType[*OverflowError](err); !full {
 			return n, err
 		}

@@ -73,19 +73,7 @@ func (a *Appender) commitRouted(ctx context.Context, txn logstore.Txn, p *Produc
 		txn.If, p.routedBefore = append(txn.If, unchanged...), true
 	}
 	g.limits.addQueue(p.Topic) // one admission for all queues, which takes their locks in order
-	err = a.commitGathered(ctx, txn, g, p)
+	own := func(admission Admission) error { return admitWhole(ctx, admission, p.Topic, p.Batch) }
+	err = g.Store(ctx, a.Store, Plan{Txn: txn, OnRefusal: StoreNone.Always, Admit: own})
 	return g.result, err
-}
-
-// commitGathered commits txn with all routed messages. own is the batch that txn stores, or nil.
-func (a *Appender) commitGathered(ctx context.Context, txn logstore.Txn, g *Gathering, own *Produced) (err error) {
-	for err = errIDRace; IsIDRace(err); g.EndAdmission(ctx, true) {
-		if err = g.AdmitAll(ctx); err == nil && own != nil && g.limits.admission != nil {
-			err = admitWhole(ctx, g.limits.admission, own.Topic, own.Batch)
-		}
-		if err == nil {
-			err = g.CommitIDs(ctx, txn, func(txn logstore.Txn) error { return g.commit(ctx, a.Store, txn) })
-		}
-	}
-	return err
 }

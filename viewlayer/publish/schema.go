@@ -14,8 +14,7 @@ import (
 )
 
 // A gathering checks a message against a topic's schema when the message is added. The topic then gets
-// the message, perhaps with a stamp; or another topic gets it with the reason; or it is refused. A
-// refusal is reported with those of full queues: as a candidate whose batch is in no transaction.
+// the message, perhaps with a stamp; or another topic gets it with the reason; or it is refused.
 
 // SchemaError means that a topic has refused a message which does not fit its schema.
 type SchemaError struct{ Namespace, Topic, Reason string }
@@ -116,7 +115,7 @@ func (g *Gathering) noteMisfit(t *topic.Topic, v verdict, number int, body []byt
 	if v.misfit == nil {
 		return
 	}
-	s, l, outcome := &g.schemas, &g.limits, topic.Diverted
+	s, outcome := &g.schemas, topic.Diverted
 	if v.to == t {
 		outcome = topic.Counted
 	} else if v.to == nil {
@@ -130,14 +129,10 @@ func (g *Gathering) noteMisfit(t *topic.Topic, v verdict, number int, body []byt
 		s.refused = map[int]*SchemaError{}
 	}
 	s.refused[number] = &SchemaError{t.Namespace, t.Name, v.misfit.Error()}
-	l.candidates = append(l.candidates, candidate{queue: t, batch: &batch{misfit: true}, message: number})
-	if l.addQueue(t); len(l.queues) == 0 { // an admission must take place
-		l.queues = append(l.queues, t)
-	}
 }
 
 // Misfit returns why a topic's schema has refused the message with this number, or nil. The message is
-// among those of Refused, and the answer is known as soon as the message is added.
+// among those of Refusals, and the answer is known as soon as the message is added.
 func (g *Gathering) Misfit(number int) *SchemaError { return g.schemas.refused[number] }
 
 // KeptOut reports whether the last message of AddMQTT was refused or diverted.
@@ -145,10 +140,8 @@ func (g *Gathering) KeptOut() bool { return g.schemas.keptOut }
 
 // firstMisfit returns the error of the first message that a schema has refused, or nil.
 func (g *Gathering) firstMisfit() error {
-	for _, c := range g.limits.candidates {
-		if c.batch.misfit {
-			return g.schemas.refused[c.message]
-		}
+	if numbers := g.schemas.refusedNumbers(); len(numbers) > 0 {
+		return g.schemas.refused[numbers[0]]
 	}
 	return nil
 }

@@ -77,5 +77,5 @@ func (a *Appender) CommitRoutable(ctx context.Context, txn logstore.Txn, r Routa
 	if err != nil {
 		return err
 	}
-	return a.commitGathered(ctx, txn, g, nil)
+	return g.Store(ctx, a.Store, Plan{Txn: txn, OnRefusal: StoreNone.Always})
 }

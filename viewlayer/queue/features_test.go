@@ -222,8 +222,8 @@ func (h *featureHistory) publish() {
 	h.t.Log("publish up to", h.order)
 	h.check(g.Commit(h.t.Context(), h.store, logstore.Txn{}))
 	for i, x := range xs {
-		if refused := h.m.publish(x); refused != slices.Contains(g.Refused(), i) {
-			h.t.Fatalf("%v were refused; the model says %v of number %d", g.Refused(), refused, i)
+		if refused := h.m.publish(x); refused != (maps.Collect(g.Refusals())[i] != nil) {
+			h.t.Fatalf("%v were refused; the model says %v of number %d", maps.Collect(g.Refusals()), refused, i)
 		}
 	}
 }

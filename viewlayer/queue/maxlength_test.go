@@ -2,6 +2,7 @@ package queue
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -23,7 +24,7 @@ func (s *stand) offer(queue string, bodies ...string) int {
 		s.check(g.Add(to, &message.Published{Body: []byte(body)}, s.clock.Load()))
 	}
 	s.check(g.Commit(s.t.Context(), s.store, logstore.Txn{}))
-	return len(g.Refused())
+	return len(maps.Collect(g.Refusals()))
 }
 
 func TestTheGaugeIsExactOverManyPieces(t *testing.T) {

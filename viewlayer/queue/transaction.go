@@ -16,47 +16,61 @@ import (
 // processed its message: nothing takes effect then, and the error matches logstore.ErrConflict.
 // Nothing takes effect either if a queue is full, and the error is an *publish.OverflowError.
 func (h *Holder) Commit(ctx context.Context, settled, discarded []Lease, published *publish.Gathering) error {
-	for {
-		if err := h.admitAndCommit(ctx, settled, discarded, published); !publish.IsIDRace(err) {
-			return err
-		}
-	}
-}
-
-func (h *Holder) admitAndCommit(ctx context.Context, settled, discarded []Lease, published *publish.Gathering) error {
-	defer published.EndAdmission(ctx, false)
-	if err := published.AdmitAll(ctx); err != nil {
-		if errors.As(err, new(*publish.SchemaError)) {
-			published.ReportMisfits()
-		}
-		return err
-	}
-	if err := h.acting.take(ctx, h.v); err != nil {
-		return err
-	}
-	defer h.acting.pass()
-	defer h.deaths.reset()
 	how := &settlement{rejected: map[Lease]bool{}}
 	for _, l := range discarded {
 		how.rejected[l] = true
 	}
 	leases := slices.Concat(settled, discarded)
+	plan := publish.Plan{
+		Txn:       logstore.Txn{Wait: logstore.Relaxed}, // settleWith waits for the disk
+		OnRefusal: publish.RollBack.Always,
+		Commit: func(messages logstore.Txn) error {
+			messages.MakesRoom = published.Len() == 0
+			return h.settleWith(ctx, leases, how, messages)
+		},
+	}
 	for {
-		for _, l := range leases {
-			if c := l.c; (c.gone || c.held[l.i].done) && !c.isOfDeletedQueue() {
-				return fmt.Errorf("a message has already gone back to queue '%s': %w", c.q.t.Name, logstore.ErrConflict)
-			}
-		}
-		claims := touch(leases)
-		err := h.commitWith(ctx, claims, how, published)
-		if err == nil || !h.learnFrom(err, claims, published) {
+		err := published.Store(ctx, h.v.store, plan)
+		unknown, isUnknown := errors.AsType[*logstore.UnknownShardError](err)
+		if !errors.Is(err, errClaimLost) && (!isUnknown || unknown.Shard == h.v.index) {
 			return err
 		}
 	}
 }
 
-// commitWith makes one attempt to commit. Nothing is touched when it returns.
-func (h *Holder) commitWith(ctx context.Context, claims []*claim, how *settlement, published *publish.Gathering) error {
+// errClaimLost means that an attempt to commit has found a claim gone. The next attempt finds out
+// whether it went with its queue.
+var errClaimLost = errors.New("a claim of the transaction is gone")
+
+// settleWith makes one attempt to end leases in the transaction that stores a client's messages.
+func (h *Holder) settleWith(ctx context.Context, leases []Lease, how *settlement, txn logstore.Txn) error {
+	if err := h.acting.take(ctx, h.v); err != nil {
+		return err
+	}
+	defer h.acting.pass()
+	defer h.deaths.reset()
+	for _, l := range leases {
+		if c := l.c; (c.gone || c.held[l.i].done) && !c.isOfDeletedQueue() {
+			return fmt.Errorf("a message has already gone back to queue '%s': %w", c.q.t.Name, logstore.ErrConflict)
+		}
+	}
+	claims := touch(leases)
+	err := h.commitClaims(ctx, claims, how, txn)
+	if conflict, ok := errors.AsType[*logstore.ConflictError](err); ok && conflict.Condition >= len(txn.If) {
+		claims[conflict.Condition-len(txn.If)].lose()
+		return errClaimLost
+	}
+	for _, c := range claims {
+		if err != nil && c.isOfDeletedQueue() {
+			c.q.stop()
+		}
+	}
+	return err
+}
+
+// commitClaims adds the end of what is touched of the claims to txn, and commits it. Nothing is
+// touched when it returns.
+func (h *Holder) commitClaims(ctx context.Context, claims []*claim, how *settlement, txn logstore.Txn) error {
 	for _, c := range claims {
 		c.order()
 		defer c.untouch()
@@ -65,41 +79,15 @@ func (h *Holder) commitWith(ctx context.Context, claims []*claim, how *settlemen
 	if err != nil {
 		return err
 	}
-	txn := e.txn
-	if txn.Do, err = published.AppendOps(txn.Do); err != nil {
-		return err
-	}
 	// The claims beyond the limit need no condition. This node takes a claim away only under the
 	// acting lock, and another node only after this node's epoch is fenced and can commit nothing.
-	txn.If = txn.If[:min(len(txn.If), logstore.MaxConditions-dedup.IDsMax)]
-	txn.Wait, txn.MakesRoom = logstore.Durable, published.Len() == 0
-	return published.CommitIDs(ctx, txn, func(txn logstore.Txn) error {
-		res, err := h.v.commit(ctx, txn)
-		if err == nil {
-			e.done(&res)
-		}
-		return err
-	})
-}
-
-// learnFrom notes the lost claim or deleted queues that made an attempt fail, and reports whether
-// the next attempt will differ.
-func (h *Holder) learnFrom(err error, claims []*claim, published *publish.Gathering) (learned bool) {
-	if conflict, ok := errors.AsType[*logstore.ConflictError](err); ok {
-		claims[conflict.Condition].lose()
-		return true
+	txn.If = slices.Concat(txn.If, e.txn.If[:min(len(e.txn.If), logstore.MaxConditions-dedup.IDsMax)])
+	txn.Do, txn.Wait = append(e.txn.Do, txn.Do...), logstore.Durable // e.done expects its append first
+	res, err := h.v.commit(ctx, txn)
+	if err == nil {
+		e.done(&res)
 	}
-	unknown, ok := errors.AsType[*logstore.UnknownShardError](err)
-	if !ok || unknown.Shard == h.v.index {
-		return false
-	}
-	for _, c := range claims {
-		if c.isOfDeletedQueue() {
-			c.q.stop()
-		}
-	}
-	published.DropDeleted(h.v.store)
-	return true
+	return err
 }
 
 func (c *claim) isOfDeletedQueue() bool {

@@ -3,6 +3,7 @@ package session
 import (
 	"bytes"
 	"errors"
+	"maps"
 	"slices"
 	"sync"
 
@@ -103,16 +104,12 @@ func (a *appender) commit(packets []Incoming, checkBindings bool) (err error) {
 	if a.txn.Wait == logstore.Lazy && (a.forQueue || a.records.Len() > a.messages) {
 		a.txn.Wait = logstore.Relaxed // basic.get does not wait, and would find the queue empty
 	}
-	var refusal error
-	err = a.records.CommitOr(a.v.ctx, a.v.store, a.txn, func(err error) publish.Choice {
-		refusal = err
-		return a.judgeRefusal(packets)
-	})
-	if err != nil {
+	judge := func(error) publish.Choice { return a.judgeRefusal(packets) }
+	if err := a.records.Store(a.v.ctx, a.v.store, publish.Plan{Txn: a.txn, OnRefusal: judge}); err != nil {
 		return err
 	}
-	if len(a.records.Refused()) > 0 {
-		a.noteMissed(packets, refusal)
+	if a.records.MayRefuse() {
+		a.noteMissed(packets)
 	}
 	a.v.notePublished(a.home, int64(a.messages))
 	if bound && a.messages > 0 {
@@ -124,26 +121,35 @@ func (a *appender) commit(packets []Incoming, checkBindings bool) (err error) {
 // judgeRefusal lets subscribers and other queues get the messages if only their copies for queues
 // that are bound to amq.topic are refused.
 func (a *appender) judgeRefusal(packets []Incoming) publish.Choice {
-	isOwn := func(number int) bool { _, found := slices.BinarySearch(a.numbers, number); return found }
-	switch {
-	case !slices.ContainsFunc(a.records.Refused(), isOwn):
-		return publish.StoreOthers
-	case len(packets) == 1 || packets[0].isWill:
-		return publish.StoreNone
+	for number := range a.records.Refusals() {
+		if _, isOwn := slices.BinarySearch(a.numbers, number); !isOwn {
+			continue
+		}
+		if len(packets) == 1 || packets[0].isWill {
+			return publish.StoreNone
+		}
+		return publish.TryLater // Publish tries several packets again in halves
 	}
-	return publish.TryLater // Publish tries several packets again in halves
+	return publish.StoreOthers
 }
 
 // noteMissed marks the packets whose copies were refused.
-func (a *appender) noteMissed(packets []Incoming, err error) {
-	refused := a.records.Refused()
+func (a *appender) noteMissed(packets []Incoming) {
+	refused := maps.Collect(a.records.Refusals())
+	var err error
 	next := 0
 	for i := range packets {
-		if packets[i].isNew() {
-			_, packets[i].Missed = slices.BinarySearch(refused, a.numbers[next]+1) // its copies follow it
-			packets[i].Misfit = a.records.Misfit(a.numbers[next] + 1)
-			next++
+		if !packets[i].isNew() {
+			continue
 		}
+		if why := refused[a.numbers[next]+1]; why != nil { // its copies follow it
+			packets[i].Missed, err = true, why
+			packets[i].Misfit, _ = errors.AsType[*publish.SchemaError](why)
+		}
+		next++
+	}
+	if err == nil {
+		return
 	}
 	if quietUntil := a.v.fullQueueLog.Load(); a.now >= quietUntil &&
 		a.v.fullQueueLog.CompareAndSwap(quietUntil, a.now+lossLogEvery.Milliseconds()) {

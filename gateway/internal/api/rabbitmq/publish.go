@@ -3,6 +3,7 @@ package rabbitmq
 import (
 	"encoding/base64"
 	"encoding/json"
+	"errors"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/logstore"
@@ -88,10 +89,12 @@ func (c *call) publish() (any, error) {
 	if g.Len() > 0 {
 		err = g.Commit(c.Ctx, c.Store, logstore.Txn{Wait: logstore.Durable})
 	}
-	if misfit := g.Misfit(0); err == nil && misfit != nil {
-		err = api.BadRequest("%v", misfit)
-	} else if err == nil && len(g.Refused()) > 0 {
-		err = api.BadRequest("Unable to publish message. Check queue limits.")
+	for _, why := range g.Refusals() {
+		if _, isMisfit := errors.AsType[*publish.SchemaError](why); err == nil && isMisfit {
+			err = api.BadRequest("%v", why)
+		} else if err == nil {
+			err = api.BadRequest("Unable to publish message. Check queue limits.")
+		}
 	}
 	if err == nil {
 		c.ConfirmTimes.Add(arrived.Elapsed(), 1)
