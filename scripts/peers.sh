@@ -3,7 +3,8 @@
 # bin/peers, and Mosquitto from Debian's package, without starting its service. RabbitMQ 4 comes from
 # conda-forge; without micromamba, mamba or conda, Debian's RabbitMQ takes its place. e2e/harness
 # starts them. The arguments name some of rabbitmq, kafka, mosquitto, mochi and perftest, which is
-# RabbitMQ's load driver; the default is all. rabbitmq-debian names Debian's RabbitMQ.
+# RabbitMQ's load driver; the default is these. rabbitmq-debian names Debian's RabbitMQ.
+# flink names Apache Flink, which only scripts/suites.sh needs.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . scripts/install.sh
@@ -40,14 +41,19 @@ java_program() {
 kafka() { java_program e2e/clients/java/pom.xml bin/peers/kafka; }
 perftest() { java_program e2e/peerbench/perftest/pom.xml bin/peers/perftest; }
 
+flink() {
+	have_all javac || apt_install default-jdk-headless # the job is compiled
+	java_program e2e/suites/flink/pom.xml bin/peers/flink
+}
+
 [ $# -gt 0 ] || set -- rabbitmq kafka mosquitto mochi perftest
 for peer in "$@"; do
 	case $peer in
 	rabbitmq-debian) debian_service rabbitmq-server ;;
 	mosquitto) debian_service mosquitto ;;
-	rabbitmq | kafka | mochi | perftest) "$peer" ;;
+	rabbitmq | kafka | mochi | perftest | flink) "$peer" ;;
 	*)
-		printf 'peers: unknown broker %q; rabbitmq, kafka, mosquitto, mochi and perftest are known\n' "$peer" >&2
+		printf 'peers: unknown broker %q; rabbitmq, kafka, mosquitto, mochi, perftest and flink are known\n' "$peer" >&2
 		exit 2
 		;;
 	esac

@@ -3,6 +3,7 @@ package harness
 import (
 	"errors"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 )
@@ -29,6 +30,24 @@ func LaunchKafkaProgram(class string, properties ...string) (*Peer, error) {
 		})
 	}
 	if err != nil {
+		return nil, errors.Join(err, os.RemoveAll(temp))
+	}
+	return p, nil
+}
+
+// LaunchJava starts a JVM with these arguments. It does not wait for the program to be ready.
+func LaunchJava(name string, args ...string) (*Peer, error) {
+	java, err := exec.LookPath("java")
+	if err != nil {
+		return nil, &NotInstalledError{name, "java"}
+	}
+	temp, err := os.MkdirTemp("", "polylog-java-")
+	if err != nil {
+		return nil, err
+	}
+	p := &Peer{Name: name, temp: temp}
+	command := append([]string{java, "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xmx512m"}, args...)
+	if p.main, err = startProcess(name, filepath.Join(temp, "out"), nil, command); err != nil {
 		return nil, errors.Join(err, os.RemoveAll(temp))
 	}
 	return p, nil

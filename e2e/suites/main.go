@@ -1,6 +1,6 @@
 // The command suites runs the test suites of public Go clients against a broker: those of github.com/rabbitmq/amqp091-go, of rabbit-hole, of franz-go's kgo and of IBM/sarama.
 // For AMQP 1.0 it runs those of Azure/go-amqp and of RabbitMQ's Go client.
-// It also runs Kafka Connect and MirrorMaker 2 (scenario.go).
+// It also runs Kafka Connect, MirrorMaker 2 and Flink (scenario.go).
 //
 // The suites come from the module cache and are run as they are published; nothing of them is kept here. Some ask for what Polylog does not do yet, or for a cluster:
 // known.go names each test that fails, with the reason. A test that fails and is not named, or is named and passes, makes the exit status 1, so that the
@@ -29,7 +29,7 @@ func main() {
 	verbose := flag.Bool("v", false, "print the output of tests that fail as known, too")
 	only := flag.String("run", "", "run only tests that match this `REGEXP`; lists of known failures are then not held to be complete")
 	flag.Usage = func() {
-		fmt.Fprintf(flag.CommandLine.Output(), "usage: suites [flags] [amqp091-go] [rabbit-hole] [go-amqp] [rabbitmq-amqp-go] [kgo] [sarama] [connect] [mirrormaker]\n")
+		fmt.Fprintf(flag.CommandLine.Output(), "usage: suites [flags] [amqp091-go] [rabbit-hole] [go-amqp] [rabbitmq-amqp-go] [kgo] [sarama] [connect] [mirrormaker] [flink]\n")
 		flag.PrintDefaults()
 	}
 	flag.Parse()
@@ -60,7 +60,7 @@ type runner struct {
 func (r *runner) runAll(ctx context.Context, names []string) error {
 	for _, n := range names {
 		if !slices.ContainsFunc(suites, func(s suite) bool { return s.name == n }) {
-			return fmt.Errorf("unknown suite %q; there are amqp091-go, rabbit-hole, go-amqp, rabbitmq-amqp-go, kgo, sarama, connect and mirrormaker", n)
+			return fmt.Errorf("unknown suite %q; there are amqp091-go, rabbit-hole, go-amqp, rabbitmq-amqp-go, kgo, sarama, connect, mirrormaker and flink", n)
 		}
 	}
 	for _, s := range suites {
@@ -80,7 +80,7 @@ func (r *runner) runAll(ctx context.Context, names []string) error {
 
 // runSuite starts a broker, runs one suite, and holds its result against what is known.
 func (r *runner) runSuite(ctx context.Context, s suite) error {
-	address, name, end, err := r.broker(s)
+	address, name, end, err := r.broker(&s)
 	if err != nil {
 		return err
 	}
@@ -145,13 +145,13 @@ func parentKnown(name string, known map[string]string) bool {
 }
 
 // broker starts what the suite is run against.
-func (r *runner) broker(s suite) (address, name string, end func() error, err error) {
+func (r *runner) broker(s *suite) (address, name string, end func() error, err error) {
 	if !r.peers {
 		b, err := harness.Launch(harness.Options{Args: s.serveArgs, DefaultPorts: s.defaultPorts, Alone: s.defaultPorts})
 		if err != nil {
 			return "", "", nil, err
 		}
-		address = b.AMQP
+		s.broker, address = b, b.AMQP
 		if s.speaksKafka {
 			address = b.Kafka
 		}

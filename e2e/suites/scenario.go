@@ -13,7 +13,7 @@ import (
 	"github.com/polylog-broker/polylog/e2e/harness"
 )
 
-// A scenario runs one of Apache Kafka's programs against the broker. Its steps count as tests.
+// A scenario runs one of Apache's programs against the broker. Its steps count as tests.
 type scenario func(ctx context.Context, address string, s *steps) error
 
 // patience is how long a step waits. A worker needs about half a minute to start on a busy machine.
@@ -22,7 +22,8 @@ const patience = 3 * time.Minute
 // steps collects the result of a scenario.
 type steps struct {
 	result
-	program *harness.Peer // its log explains a failure
+	program *harness.Peer   // its log explains a failure
+	broker  *harness.Broker // nil if a peer takes its place
 }
 
 // await records a step that passes as soon as the condition does. After a failed step, the others

@@ -40,6 +40,7 @@ type suite struct {
 
 	// scenario is run instead of a module's tests, if it is set.
 	scenario scenario
+	broker   *harness.Broker // set while the suite runs against Polylog
 
 	// prepare gets the module's folder and the broker's address. It returns the folder to run the suite in and its environment; end undoes it.
 	prepare func(ctx context.Context, module, address string) (run string, env []string, end func() error, err error)
@@ -94,6 +95,7 @@ var suites = []suite{
 	},
 	{name: "connect", speaksKafka: true, serveArgs: []string{"--set", groupsAtOnce}, scenario: connectScenario},
 	{name: "mirrormaker", speaksKafka: true, serveArgs: []string{"--set", groupsAtOnce}, scenario: mirrorScenario},
+	{name: "flink", speaksKafka: true, scenario: flinkScenario},
 }
 
 // moduleFolder returns where the module cache has the suite's module, after fetching it if need be.
@@ -114,7 +116,7 @@ func (s suite) moduleFolder(ctx context.Context) (string, error) {
 // run runs the suite.
 func (s suite) run(ctx context.Context, address, only string, excluded []string) (*result, error) {
 	if s.scenario != nil {
-		var played steps
+		played := steps{broker: s.broker}
 		err := s.scenario(ctx, address, &played)
 		return &played.result, err
 	}
