@@ -270,6 +270,9 @@ func (p *produced) joinTransaction(ctx context.Context, txn *logstore.Txn) error
 	}
 	from := c.producer(*p.transactionalID(), b.ProducerID(), b.ProducerEpoch())
 	transactions := c.server.opts.Transactions
+	if p.Topic.IsRouted() {
+		p.TotalKey = transactions.TotalKey(from.ProducerID)
+	}
 	err := transactions.Write(ctx, txn, from, transaction.Partition{Topic: p.Topic, Index: p.Partition}, c.adding(12))
 	if r := p.relocation(); err == nil && len(r.To) > 0 {
 		// The conditions for the named partition still keep a late batch out, but its readers need

@@ -59,7 +59,9 @@ func (r *Router) RouteBatch(ctx context.Context, p *publish.Produced, to *publis
 		}
 		copies += len(rr.route.Queues)
 	}
-	r.CountPublished(p.Topic.Namespace, rr.exchange, int(p.Batch.Count()), copies)
+	if !p.IsCounted() {
+		r.CountPublished(p.Topic.Namespace, rr.exchange, int(p.Batch.Count()), copies)
+	}
 	if !r.store.IsFollowing() {
 		return nil, it.Err()
 	}

@@ -64,6 +64,9 @@ func (c *Coordinator) Commit(ctx context.Context, r *CommitRequest) (refused []e
 		if r.Transaction != nil {
 			key = pendingKey(key, r.Transaction.ProducerID())
 		}
+		if bounded, is := r.Transaction.(Bounded); is {
+			bounded.Announce(key, len(value))
+		}
 		ops, keys = append(ops, logstore.Put(key, value)), append(keys, key)
 	}
 	if added > 0 {

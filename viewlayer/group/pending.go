@@ -23,6 +23,12 @@ type Transaction interface {
 	Join(txn *logstore.Txn, keys []string) error
 }
 
+// Bounded is a Transaction that limits the bytes of its offsets, so that its commit can hold them.
+type Bounded interface {
+	// Announce is called for each pending offset of a request before the first Join.
+	Announce(key string, valueBytes int)
+}
+
 func pendingKey(bookmarkKey string, producerID int64) string {
 	return string(binary.BigEndian.AppendUint64([]byte(pendingPrefix+bookmarkKey[len(bookmarkPrefix):]), uint64(producerID)))
 }

@@ -8,6 +8,7 @@
 //   - Each partition gets the messages of a Gathering in the order in which they were added.
 //   - A Kafka producer's batch is stored without a copy, unless it must be split.
 //   - The messages that route.exchange makes of a batch are stored in the batch's transaction.
+//     Those of a Kafka transaction are stored by its commit, and admitted when they are produced.
 //
 // It does not route (package exchange) or convert messages (package message). It owns one key:
 //

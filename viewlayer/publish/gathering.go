@@ -43,6 +43,8 @@ type Gathering struct {
 	source    []record.RecordHeader // of an envelope: the topic whose records are being routed
 	keyed     keyed
 	schemas   schemas
+	layout    layout
+	scale     *scale          // nil unless the messages are weighed
 	result    logstore.Result // of the last commit
 }
 
@@ -74,13 +76,13 @@ func (g *Gathering) Fits(to []*topic.Topic, m *message.Published) bool {
 			copies = min(copies+2, len(to)) // one with a stamp, and one that is diverted
 		}
 	}
-	return g.hasRoom(copies, m) && g.batches.appends+len(to) <= shardsMax && g.limits.hasRoomForIDs(to)
+	return g.hasRoom(copies, m) && g.batches.appends+len(to) <= shardsMax && (g.layout != mixed || g.limits.hasRoomForIDs(to))
 }
 
 func (g *Gathering) canShare() bool { return g.Log != nil && g.Log.CanShare() }
 
 func (g *Gathering) hasRoom(copies int, m *message.Published) bool {
-	return copies*estimate(m) <= g.room()
+	return copies*g.reserve(m) <= g.room()
 }
 
 // estimate returns a size that the record of a message exceeds only with unusual headers or keys.
@@ -154,14 +156,17 @@ func (g *Gathering) addSame(to []*topic.Topic, m *message.Published, nowMillis i
 		}
 		g.to = append(g.to, sh)
 	}
+	if g.scale != nil {
+		g.scale.aim(to)
+	}
 	first, copies := g.to[:1], g.to[1:]
 	switch {
-	case len(copies) == 0:
+	case len(copies) == 0 || g.layout == copied:
 	case !slices.ContainsFunc(to, mayLeaveOut):
-		if g.shouldShare(m) {
+		if g.layout == shared || g.shouldShare(m) {
 			first, copies = g.to, nil
 		}
-	case len(m.Body) >= shareBytes && g.canShare() || !g.hasRoom(len(g.to), m):
+	case g.layout == shared || len(m.Body) >= shareBytes && g.canShare() || !g.hasRoom(len(g.to), m):
 		b := g.batches.begin(g.to)
 		err := g.addRecords(g.to, nil, m, nowMillis)
 		b.closed = true // see candidate
@@ -186,6 +191,9 @@ func (g *Gathering) addRecords(first, copies []logstore.Shard, m *message.Publis
 		return &FullError{len(m.Body), len(g.to)}
 	}
 	g.bytes += size
+	if g.scale != nil {
+		g.scale.weigh(g.to, size)
+	}
 	for _, sh := range copies {
 		b = g.batches.builder(sh)
 		g.keyed.remember(b)
@@ -269,6 +277,10 @@ func (g *Gathering) AddRecord(t *topic.Topic, sh logstore.Shard, ts int64, key, 
 	g.bytes += b.Size() - before
 	g.messages++
 	g.noteLimited(t, sh, len(value), nil)
+	if g.scale != nil {
+		g.scale.aim([]*topic.Topic{t})
+		g.scale.weigh([]logstore.Shard{sh}, b.Size()-before)
+	}
 }
 
 // Len returns the number of messages.

@@ -61,7 +61,7 @@ func (g *Gathering) addKeyed(to []*topic.Topic, m *message.Published, nowMillis 
 		for n < len(rest) && rest[n].KeySource() == rest[0].KeySource() {
 			n++
 		}
-		reserved := left * estimate(m) // so that copies do not take the room of the other records
+		reserved := left * g.reserve(m) // so that copies do not take the room of the other records
 		g.bytes += reserved
 		err = g.addVariant(rest[:n], *m, nowMillis)
 		g.bytes -= reserved

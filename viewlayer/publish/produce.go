@@ -18,6 +18,9 @@ type Produced struct {
 	Shard     logstore.Shard
 	Batch     record.Batch // valid, and checked by Checker
 	Sequence  Sequence     // nil unless the producer is idempotent
+	// TotalKey is where a Kafka transaction counts its routed messages. The end of the transaction
+	// must remove the key. Without one, each batch is judged as if it were the only one.
+	TotalKey string
 
 	// Append sets Stored, Repeated or Err.
 	Stored   bool
@@ -33,6 +36,7 @@ type Produced struct {
 	parts        []logstore.Op     // store the batch, if it is split
 	shards       []logstore.Shard  // of the topic, to which parts append
 	routedBefore bool              // an earlier attempt has routed the records
+	atCommit     bool              // the batch is stored, and its transaction commits
 }
 
 // UnknownOffset is the offset of a batch that was split, whose records have no consecutive offsets.

@@ -36,7 +36,9 @@ func (a *Appender) takeGathering() *Gathering {
 
 func (g *Gathering) giveBack() {
 	g.Reset()
-	if g.Log, g.Gate, g.source = nil, nil, nil; g.Cap() <= routedKept {
+	g.Log, g.Gate, g.source = nil, nil, nil
+	g.Holds, g.layout, g.scale = false, mixed, nil
+	if g.Cap() <= routedKept {
 		routedGatherings.Put(g)
 	}
 }
@@ -56,24 +58,30 @@ func (a *Appender) commitRouted(ctx context.Context, txn logstore.Txn, p *Produc
 	g := a.takeGathering()
 	defer g.giveBack()
 	g.bytes = p.Batch.Len()
+	if p.Batch.Transactional() {
+		return a.commitPromising(ctx, txn, p, g)
+	}
 	unchanged, err := a.route(ctx, p, g)
 	if err != nil {
 		return logstore.Result{}, err
 	}
-	if p.Batch.Transactional() { // CommitRoutable stores the messages; this attempt only finds errors early
-		if err := g.firstMisfit(); err != nil {
-			g.ReportMisfits()
-			return logstore.Result{}, err
-		}
-		return a.Store.Commit(ctx, txn)
-	}
-	// After a conflict this node has applied all bindings that were confirmed before the request.
-	// The second attempt therefore needs no condition, and bindings that keep changing starve nobody.
-	if !p.routedBefore {
-		txn.If, p.routedBefore = append(txn.If, unchanged...), true
-	}
+	txn.If = p.requireOnce(txn.If, unchanged)
 	g.limits.addQueue(p.Topic) // one admission for all queues, which takes their locks in order
 	own := func(admission Admission) error { return admitWhole(ctx, admission, p.Topic, p.Batch) }
 	err = g.Store(ctx, a.Store, Plan{Txn: txn, OnRefusal: StoreNone.Always, Admit: own})
 	return g.result, err
 }
+
+// requireOnce adds the condition that the bindings are unchanged to a batch's first attempt. After a
+// conflict this node has applied all bindings that were confirmed before the request. The second
+// attempt therefore needs no condition, and bindings that keep changing starve nobody.
+func (p *Produced) requireOnce(conditions, unchanged []logstore.Condition) []logstore.Condition {
+	if p.routedBefore {
+		return conditions
+	}
+	p.routedBefore = true
+	return append(conditions, unchanged...)
+}
+
+// IsCounted reports whether the exchange has counted the records, because they were routed before.
+func (p *Produced) IsCounted() bool { return p.routedBefore || p.atCommit }

@@ -239,7 +239,7 @@ func (g *Gathering) addChecked(to []*topic.Topic, m *message.Published, nowMilli
 	for i := range s.parts {
 		// All parts have one number, so that the refusal of any of them is the message's.
 		g.messages = number
-		if err := g.addPart(&s.parts[i], *m, (len(s.parts)-1-i)*estimate(m), nowMillis); err != nil {
+		if err := g.addPart(&s.parts[i], *m, (len(s.parts)-1-i)*g.reserve(m), nowMillis); err != nil {
 			return err
 		}
 	}

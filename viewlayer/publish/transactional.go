@@ -1,7 +1,9 @@
 package publish
 
 import (
+	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -56,26 +58,116 @@ type Routable struct {
 	Bytes int64 // the sum of RoutingBytes
 	// Each calls route for each batch, in the order of its partition.
 	Each func(route func(*topic.Topic, record.Batch) error) error
-	// Again says that an earlier attempt had a conflict; see commitRouted.
+	// Again says that an earlier attempt had a conflict; see requireOnce.
 	Again bool
 }
 
+// commitPromising commits the transaction that stores a transactional batch, if CommitRoutable will
+// be able to route it with the transaction's other batches. A producer such as Flink cannot send
+// acknowledged records again, so the refusal must come now. g is empty.
+func (a *Appender) commitPromising(ctx context.Context, txn logstore.Txn, p *Produced, g *Gathering) (logstore.Result, error) {
+	var stored []byte
+	if p.TotalKey != "" {
+		stored, _ = a.Store.Get(p.TotalKey)
+	}
+	total, err := decodeTotal(stored)
+	if err != nil {
+		return logstore.Result{}, err
+	}
+	g.scale = &scale{routedTotal: total, newest: map[logstore.Shard]uint64{}}
+	turn := g.turn
+	unchanged, err := a.route(ctx, p, g)
+	if err != nil {
+		return logstore.Result{}, err
+	}
+	if err := g.firstMisfit(); err != nil {
+		g.ReportMisfits()
+		return logstore.Result{}, err
+	}
+	txn.If = p.requireOnce(txn.If, unchanged)
+	g.scale.finish(g.turn != turn, p.misplaced)
+	total.ids += g.limits.keys
+	if err := g.admitTotal(ctx, p, total); err != nil {
+		return logstore.Result{}, a.confirmRefusal(ctx, err, p.TotalKey, stored)
+	}
+	if p.TotalKey != "" {
+		txn.If = append(txn.If, logstore.KeyUnchanged(p.TotalKey, stored))
+		txn.Do = append(txn.Do, logstore.Put(p.TotalKey, total.encode()))
+	}
+	return a.Store.Commit(ctx, txn)
+}
+
+// admitTotal refuses a batch whose transaction would not fit the log or a queue. Otherwise it adds
+// the gathering's messages to the total's backlogs. It stores and dead-letters nothing, because the
+// records are not committed.
+func (g *Gathering) admitTotal(ctx context.Context, p *Produced, total *routedTotal) error {
+	if reason := total.excess(); reason != "" {
+		return &TransactionError{p.Topic.Name, reason + "; commit more often"}
+	}
+	if g.Gate == nil || !slices.ContainsFunc(g.limits.queues, refuses) {
+		return nil
+	}
+	gate := &backlogGate{Gate: g.Gate, earlier: total.topics}
+	g.Gate = gate
+	full, err := g.admit(ctx)
+	g.endAdmission(ctx, false)
+	if err != nil {
+		return err
+	}
+	if full != nil {
+		return &TransactionError{p.Topic.Name, (&OverflowError{full.Namespace, full.Name}).Error()}
+	}
+	total.topics = gate.after
+	return nil
+}
+
+// confirmRefusal returns the refusal, or logstore.ErrConflict if the total was not the newest. A node
+// that lags may have read that of the producer's previous transaction.
+func (a *Appender) confirmRefusal(ctx context.Context, refusal error, key string, read []byte) error {
+	if read == nil {
+		return refusal
+	}
+	if err := a.Store.CatchUp(ctx); err != nil {
+		return err
+	}
+	if newest, _ := a.Store.Get(key); !bytes.Equal(newest, read) {
+		return logstore.ErrConflict
+	}
+	return refusal
+}
+
 // CommitRoutable commits the end of a Kafka transaction together with the messages that its records
-// become in other topics. Either all topics have room, or nothing is committed.
-func (a *Appender) CommitRoutable(ctx context.Context, txn logstore.Txn, r Routable) error {
+// become in other topics. The records were admitted when they were produced, so full queues take
+// them, an import holds them, and a schema that has changed diverts them. It refuses only if the
+// exchange, its bindings or the topic's route have changed, and commits nothing then.
+func (a *Appender) CommitRoutable(ctx context.Context, txn logstore.Txn, r Routable) (err error) {
 	defer a.Reserve(min(r.Bytes, 4*GatheringMax))()
+	for _, l := range [...]layout{mixed, copied, shared} {
+		err = a.commitLaidOut(ctx, txn, r, l)
+		if !errors.As(err, new(*FullError)) && !errors.As(err, new(*logstore.LimitError)) {
+			break
+		}
+	}
+	return err
+}
+
+func (a *Appender) commitLaidOut(ctx context.Context, txn logstore.Txn, r Routable, l layout) error {
 	g := a.takeGathering()
 	defer g.giveBack()
+	g.Holds, g.layout = true, l
+	if g.Gate != nil {
+		g.Gate = Overfilling(g.Gate)
+	}
 	conditioned := r.Again
 	err := r.Each(func(t *topic.Topic, b record.Batch) error {
-		unchanged, err := a.route(ctx, &Produced{Topic: t, Batch: b}, g)
+		unchanged, err := a.route(ctx, &Produced{Topic: t, Batch: b, atCommit: true}, g)
 		if !conditioned {
-			txn.If, conditioned = append(txn.If, unchanged...), true
+			txn.If, conditioned = slices.Concat(txn.If, unchanged), true
 		}
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	return g.Store(ctx, a.Store, Plan{Txn: txn, OnRefusal: StoreNone.Always})
+	return g.Store(ctx, a.Store, Plan{Txn: txn, OnRefusal: RollBack.Always})
 }

@@ -9,6 +9,7 @@
 //
 //   - All records and offsets of a transaction are committed, or none, whatever crashes when.
 //   - A fenced producer writes nothing, because each write has the id's state as its condition.
+//   - A write that the commit could not hold is refused.
 //   - No record is read before its commit is durable.
 //
 // A Coordinator keeps all state in the log, so any node can take over at once. A node that lags gets
@@ -22,6 +23,7 @@
 //	txn/m/<producer id u64>p<shard u64> a partition of the open transaction
 //	txn/m/<producer id u64>o<key>       an offset of the open transaction, by its key in package group
 //	txn/m/<producer id u64>s<shard u64> its first sequence that names the shard and is relocated
+//	txn/m/<producer id u64>s<0 u64>     the total of its routed messages, see total.go
 //
 // Start with init.go, write.go and end.go, which follow a producer's life. sweep.go has the
 // timeouts. Kafka's Fetch asks read.go.

@@ -14,7 +14,7 @@ var (
 	ErrFenced      = errors.New("the producer is fenced: a newer one has its transactional id, or its transaction timed out")
 	ErrState       = errors.New("the request does not fit the state of the transaction")
 	ErrEnding      = errors.New("the previous transaction is still being aborted")
-	ErrTooLarge    = fmt.Errorf("a transaction has at most %d partitions and offsets", membersMax)
+	ErrTooLarge    = fmt.Errorf("a transaction has at most %d partitions and offsets, and %d MiB of offsets", membersMax, offsetBytesMax>>20)
 
 	ErrNotCoordinator = errors.New("another node coordinates the transactional id")
 )

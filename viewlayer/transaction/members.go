@@ -9,8 +9,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// The members of an open transaction are its partitions, its pending offsets, and the sequences of
-// relocated.go.
+// The members of an open transaction are its partitions, its pending offsets, the sequences of
+// relocated.go and the total of total.go.
 const (
 	partitionKind = 'p'
 	offsetKind    = 'o'
@@ -18,6 +18,8 @@ const (
 
 	// membersMax lets the commit of a transaction stay within logstore.MaxOps.
 	membersMax = 10_000
+	// offsetBytesMax does so for the bytes of the commit's keys and values, beside its routed messages.
+	offsetBytesMax = 5 << 20
 )
 
 func membersOf(producerID int64) string {

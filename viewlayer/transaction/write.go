@@ -126,14 +126,37 @@ func (c *Coordinator) Write(ctx context.Context, txn *logstore.Txn, p Producer, 
 
 // Offsets returns the value of group.CommitRequest.Transaction for a producer.
 func (c *Coordinator) Offsets(ctx context.Context, p Producer, how Adding) group.Transaction {
-	return &offsets{ctx, c, p, how}
+	return &offsets{ctx, c, p, how, map[string]int{}}
 }
 
 type offsets struct {
-	ctx context.Context
-	c   *Coordinator
-	p   Producer
-	how Adding
+	ctx   context.Context
+	c     *Coordinator
+	p     Producer
+	how   Adding
+	sizes map[string]int // of the values that the request stores, by their keys
+}
+
+// Announce implements group.Bounded.
+func (o *offsets) Announce(key string, valueBytes int) { o.sizes[key] = valueBytes }
+
+// commitBytes returns the bytes that the transaction's offsets take in its commit, with the request's.
+func (o *offsets) commitBytes() (sum int) {
+	// The commit removes the member and the pending offset, and puts the group's.
+	add := func(key string, valueBytes int) { sum += 3*len(key) + valueBytes }
+	for key, n := range o.sizes {
+		add(key, n)
+	}
+	prefix := membersOf(o.p.ProducerID) + string(offsetKind)
+	o.c.store.Scan(prefix, func(member string, _ []byte) bool {
+		key := member[len(prefix):]
+		if _, replaced := o.sizes[key]; !replaced {
+			value, _ := o.c.store.Get(key)
+			add(key, len(value))
+		}
+		return true
+	})
+	return sum
 }
 
 func (o *offsets) ProducerID() int64 { return o.p.ProducerID }
@@ -142,6 +165,9 @@ func (o *offsets) Join(txn *logstore.Txn, keys []string) error {
 	return o.c.join(o.ctx, txn, o.p, func(w *write) error {
 		if !w.e.isOpen() && o.how == Announced {
 			return fmt.Errorf("%w: no offsets were added to it", ErrState)
+		}
+		if o.commitBytes() > offsetBytesMax {
+			return ErrTooLarge
 		}
 		for _, key := range keys {
 			w.addMember(string(offsetKind)+key, nil)

@@ -1,0 +1,157 @@
+package publish
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// These bound the routed messages of a Kafka transaction. They leave the rest of a transaction of the
+// log to the markers and offsets of the largest one.
+const (
+	routedBytesMax   = logstore.MaxTxn - 1<<20
+	routedAppendsMax = shardsMax / 2
+	routedIDsMax     = 4000 // each is a condition
+)
+
+// routedTotal is an upper bound of what the commit of an open Kafka transaction stores in other
+// topics. Each routed batch replaces it, on the condition that it is unchanged, so it counts the
+// batches of all nodes. It is stored as uvarints: a version, the fields, and then three for each topic.
+type routedTotal struct {
+	ids                        int
+	copiedBytes, partitions    int // of the layout "copied"
+	sharedBytes, sharedAppends int // of the layout "shared"
+	// steadyRoutes is scale.routes if that was the same for all batches, none of which had an
+	// overlap. Each partition then needs one append. Otherwise it is 0.
+	steadyRoutes uint64
+	// topics has, by their first shard, the topics whose partitions are counted.
+	topics map[logstore.Shard]backlog
+}
+
+// backlog is the messages that a transaction has for a queue with the overflow reject-publish.
+type backlog struct{ messages, bytes int64 }
+
+const (
+	totalVersion = 1
+	// topicsKept bounds the stored topics without a backlog. Further ones count anew in each batch.
+	topicsKept = 1024
+)
+
+var errDamagedTotal = errors.New("the stored total of the transaction's routed messages is damaged")
+
+func (t *routedTotal) fields() []*int {
+	return []*int{&t.ids, &t.copiedBytes, &t.partitions, &t.sharedBytes, &t.sharedAppends}
+}
+
+func (t *routedTotal) encode() []byte {
+	b := []byte{totalVersion}
+	for _, n := range t.fields() {
+		b = binary.AppendUvarint(b, uint64(*n))
+	}
+	b = binary.AppendUvarint(b, t.steadyRoutes)
+	for i, sh := range slices.Sorted(maps.Keys(t.topics)) {
+		if l := t.topics[sh]; l.messages > 0 || i < topicsKept {
+			b = binary.AppendUvarint(binary.AppendUvarint(binary.AppendUvarint(b, uint64(sh)), uint64(l.messages)), uint64(l.bytes))
+		}
+	}
+	return b
+}
+
+// decodeTotal takes nil for a transaction without routed batches.
+func decodeTotal(raw []byte) (*routedTotal, error) {
+	t := &routedTotal{topics: map[logstore.Shard]backlog{}}
+	if raw == nil {
+		return t, nil
+	}
+	sound := true
+	next := func() uint64 {
+		n, size := binary.Uvarint(raw)
+		sound, raw = sound && size > 0, raw[max(size, 0):]
+		return n
+	}
+	version := next()
+	for _, n := range t.fields() {
+		*n = int(next())
+	}
+	for t.steadyRoutes = next(); sound && len(raw) > 0; {
+		sh := logstore.Shard(next())
+		t.topics[sh] = backlog{int64(next()), int64(next())}
+	}
+	if !sound || version != totalVersion {
+		return nil, errDamagedTotal
+	}
+	return t, nil
+}
+
+// reach counts the partitions of a topic that gets a message, once.
+func (t *routedTotal) reach(to *topic.Topic) {
+	if _, counted := t.topics[to.Shards[0]]; !counted {
+		t.topics[to.Shards[0]] = backlog{}
+		t.partitions += len(to.Shards)
+	}
+}
+
+// appendsShared bounds the appends of the layout "shared".
+func (t *routedTotal) appendsShared() int {
+	if t.steadyRoutes != 0 {
+		return min(t.sharedAppends, t.partitions)
+	}
+	return t.sharedAppends
+}
+
+// excess says why no layout holds the messages, or is empty.
+func (t *routedTotal) excess() string {
+	holds := func(bytes, appends int) bool {
+		return appends <= routedAppendsMax && bytes+appends*record.HeaderSize <= routedBytesMax
+	}
+	switch {
+	case t.ids > routedIDsMax:
+		return fmt.Sprintf("it would route more than %d messages with an id to queues that deduplicate", routedIDsMax)
+	case holds(t.copiedBytes, t.partitions) || holds(t.sharedBytes, t.appendsShared()):
+		return ""
+	case t.partitions > routedAppendsMax:
+		return fmt.Sprintf("it would route to more than %d partitions", routedAppendsMax)
+	}
+	return fmt.Sprintf("its routed messages and their copies would exceed %d MiB", routedBytesMax>>20)
+}
+
+// Expecting is an Admission that can count messages which are not stored yet.
+type Expecting interface {
+	// Expect takes the room of so many messages in a queue that refuses messages, even if it has none.
+	Expect(queue *topic.Topic, messages, bytes int64)
+}
+
+// backlogGate admits a batch's messages behind the earlier ones of its transaction.
+type backlogGate struct {
+	Gate
+	Admission
+	earlier, after map[logstore.Shard]backlog
+}
+
+func (g *backlogGate) Admit(ctx context.Context, queues []*topic.Topic) (_ Admission, err error) {
+	if g.Admission, err = g.Gate.Admit(ctx, queues); err != nil {
+		return nil, err
+	}
+	g.after = maps.Clone(g.earlier) // an admission may be repeated
+	if e, expects := g.Admission.(Expecting); expects {
+		for _, t := range queues {
+			if l := g.earlier[t.Shards[0]]; refuses(t) {
+				e.Expect(t, l.messages, l.bytes)
+			}
+		}
+	}
+	return g, nil
+}
+
+func (g *backlogGate) Takes(ctx context.Context, queue *topic.Topic, bytes int) (bool, error) {
+	l := g.after[queue.Shards[0]]
+	g.after[queue.Shards[0]] = backlog{l.messages + 1, l.bytes + int64(bytes)}
+	return g.Admission.Takes(ctx, queue, bytes)
+}
