@@ -7,6 +7,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 func TestFanOutReadsTheLogOnce(t *testing.T) {
@@ -42,6 +44,9 @@ func TestSlowSubscriberFallsBehindAndHarmsNobody(t *testing.T) {
 		got, dropped := len(lossy.drain()), int(b.sessions.Figures().Dropped)
 		if got < 100 || dropped < 300 || got+dropped != n {
 			t.Fatalf("of %d QoS 0 messages %d came and %d were dropped", n, got, dropped)
+		}
+		if all := b.topics.TakeIncidents(); len(all) != 1 || all[0].Kind != topic.IncidentSlowSubscriber || all[0].Count != int64(dropped) {
+			t.Errorf("%d messages were dropped, and the incidents are %+v", dropped, all)
 		}
 	}, func(s *setup) { s.view.Limits.QoS0Backlog = 100 })
 }

@@ -48,6 +48,8 @@ type Table struct {
 
 	mu   sync.RWMutex
 	rows *rows
+	// passwordChanges has an entry for each user at most; see passwords.go.
+	passwordChanges map[string]time.Time
 
 	shared      atomic.Uint64 // counts the changes that may concern every principal
 	generations [stripes]atomic.Uint64
@@ -125,6 +127,7 @@ func (t *Table) readChanges() map[int]bool {
 	changed := map[int]bool{}
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	defer t.notePasswords(t.usersBefore(events))
 	if restarted {
 		t.rows, changed[allStripes] = newRows(), true
 	}

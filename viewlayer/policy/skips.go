@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"cmp"
 	"iter"
 	"slices"
 )
@@ -42,4 +43,55 @@ func (p Policy) Skips(all iter.Seq2[string, Kind]) (s Skips) {
 	}
 	slices.Sort(s.Keys)
 	return s
+}
+
+// Skipped is a policy that would apply to a queue, if the queue's type had all of its keys.
+type Skipped struct {
+	Policy *Policy
+	Key    string // the first that the type lacks
+}
+
+// Skipped returns the policies that a queue passes over and loses something by: they outrank the
+// policy that applies, and have a key that would take effect on the queue.
+func (s *Set) Skipped(kind Kind, name string) (all []Skipped) {
+	var hasPolicy, hasOperatorPolicy bool
+	if !slices.ContainsFunc(s.ranked, func(c *compiled) bool { return c.lackedKey(kind) != "" }) {
+		return nil // most vhosts are spared the patterns
+	}
+	for _, c := range s.ranked {
+		has := &hasPolicy
+		if c.Operator {
+			has = &hasOperatorPolicy
+		}
+		if *has {
+			continue
+		}
+		if key := c.lackedKey(kind); key == "" {
+			*has = c.matches(kind, name)
+		} else if matches, err := c.pattern(name); matches && err == nil {
+			all = append(all, Skipped{&c.Policy, key})
+		}
+	}
+	return all
+}
+
+// lackedKey returns the key for which a kind of queue passes over the policy. It returns "" if there
+// is none, or if no other key would take effect on such a queue anyway.
+func (c *compiled) lackedKey(kind Kind) (lacked string) {
+	if kind&scopes[c.ApplyTo]&^c.kinds == 0 {
+		return ""
+	}
+	loses := false
+	for it := c.Definition.Fields(); it.Next(); {
+		name := string(it.Field().Name)
+		if k, _ := findKey(name); k.lackedBy&kind != 0 {
+			lacked = cmp.Or(lacked, name)
+		} else if IsQueueKey(name) {
+			loses = true
+		}
+	}
+	if !loses {
+		return ""
+	}
+	return lacked
 }

@@ -14,6 +14,7 @@ import (
 func (q *Queue) end(why topic.Reason, how topic.EndOutcome, n int64) {
 	if isShare(q.t) {
 		q.v.topics.End(why, how, n)
+		q.noteGivenUp(why, n)
 	} else {
 		q.t.End(why, how, n)
 	}

@@ -40,6 +40,9 @@ func (s *IDSweeper) evict(ctx context.Context, t *topic.Topic) error {
 	}
 	size := (&arguments{table: args}).cacheSize()
 	n, err := dedup.Evict(ctx, s.v.store, t, size)
+	if err == nil {
+		s.v.topics.NoteIncident(topic.IncidentIDsForgotten, t.Namespace, t.Name, int64(n), nil)
+	}
 	if n > 0 && err == nil && !s.logged[t.ID] {
 		s.logged[t.ID] = true
 		s.v.log.Warnf("queue '%s' in vhost '%s' has forgotten %d ids early and may store their duplicates, because its %s is %d",

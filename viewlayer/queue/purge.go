@@ -8,6 +8,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // Purge deletes the messages that wait, and returns how many there were. Those that are out stay.
@@ -92,7 +93,12 @@ func (q *Queue) purge(ctx context.Context) (int64, error) {
 			break
 		}
 	}
-	return n, q.purgeParked(ctx)
+	parked := q.v.countParked(q.t)
+	if err := q.purgeParked(ctx); err != nil {
+		return n, err
+	}
+	q.v.topics.NoteIncident(topic.IncidentParkedPurged, q.t.Namespace, q.t.Name, parked, nil)
+	return n, nil
 }
 
 // purgePart deletes what waits in a partition, and returns how many messages also with an error, which is a *logstore.ConflictError if somebody took from it

@@ -1,8 +1,11 @@
 package queue
 
 import (
+	"fmt"
 	"math"
 	"sync"
+
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // A record that makes its worker fail brings back all records that the worker held with it. So that
@@ -12,6 +15,17 @@ import (
 // isOverShareLimit reports whether a message of a share was delivered as often as its group allows.
 func (h *Holder) isOverShareLimit(q *Queue, acquired uint32) bool {
 	return isShare(q.t) && int64(acquired) >= h.share.Load().deliveryLimit.Load()
+}
+
+// noteGivenUp notes the ends of a share's records as an incident, if no member has asked for them.
+func (q *Queue) noteGivenUp(why topic.Reason, n int64) {
+	if why != topic.EndDeliveryLimit {
+		return
+	}
+	source, group := parseShareKey(q.t.Owner)
+	if t, err := q.v.topics.FindID(source); err == nil {
+		q.v.topics.NoteIncident(topic.IncidentShareGaveUp, t.Namespace, t.Name, n, func() string { return fmt.Sprintf("%.128q", group) })
+	}
 }
 
 // answerMax returns how many records an answer may have if d is one of them. d is one of so many

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // Backlog bounds how far a session or a shared subscription may be behind in a shard. It counts all
@@ -106,6 +107,9 @@ func (log *lossLog) note(v *View, namespace string, l loss, reader func() string
 		return
 	}
 	v.noteMiss(namespace, l, reader)
+	if l.cause == beyondBacklog {
+		v.topics.NoteIncident(topic.IncidentSlowSubscriber, namespace, l.topic, l.records, reader)
+	}
 	v.overtaken.Add(1)
 	v.skipped.Add(l.records)
 	if now := v.now(); now >= log.quietUntil {

@@ -19,7 +19,7 @@ func (s *Session) offer(c *cursor, e *entry, now int64) bool {
 	switch {
 	case missed:
 	case f.qos == 0 && !needed && s.isTooOld(c, e):
-		s.v.dropped.Add(1)
+		s.dropTooOld(f.name)
 	case s.paused || len(s.walks) > 0 || !s.fits(f.qos):
 		c.next = e.offset
 		return false
@@ -97,7 +97,7 @@ func (s *Session) transmit(f *flight, e *entry, now int64) bool {
 		d.PacketID = f.packetID()
 	}
 	if !s.sink.Send(d) {
-		s.v.dropped.Add(1)
+		s.dropOversized()
 		return false
 	}
 	s.v.delivered.Add(1)

@@ -37,6 +37,7 @@ func (v *View) bridgeFor(namespace string, routingKey []byte) (*topic.Topic, err
 	if !v.HasSubscribers(namespace, routingKey) {
 		return nil, nil
 	}
+	v.noteUnchecked(namespace, routingKey)
 	return v.findOrCreate(namespace, []byte(message.BridgeTopic))
 }
 

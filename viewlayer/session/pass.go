@@ -42,7 +42,7 @@ func (s *Session) pass(c *cursor, e *entry, now int64) bool {
 		c.passing, c.passed = false, e.offset
 		return false
 	case s.isTooOld(c, e):
-		s.v.dropped.Add(1)
+		s.dropTooOld(f.name)
 	default:
 		s.noteOvertaking(c, e)
 		s.send(&f, e, now)

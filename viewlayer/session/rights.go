@@ -198,6 +198,7 @@ func (s *Session) applyRights() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.rights.generation-- // mayRead looks at the remaining subscriptions again
+	s.v.topics.NoteIncident(topic.IncidentUnsubscribed, s.id.namespace(), s.id.client(), int64(len(revoked)), nil)
 	s.v.opts.log.Warnf("client %q loses %d subscriptions, which user %q may no longer read",
 		s.id.client(), len(revoked), s.principal.Name())
 	return err

@@ -50,6 +50,8 @@ type Catalog struct {
 	mu    sync.RWMutex
 	known map[place]*Topic // decoded topics; one is used only while the store has the very same value
 
+	incidents incidents
+
 	schemas  Schemas
 	views    []Dependent
 	watchers []func(*Topic)

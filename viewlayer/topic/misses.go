@@ -44,6 +44,7 @@ func (c *Catalog) NoteMiss(t *Topic, kind string, records int64, reader func() s
 	if records <= 0 {
 		return
 	}
+	c.NoteIncident(t.missIncident(), t.Namespace, t.Name, records, reader)
 	m, key := &c.misses, missKey{t.ID, kind}
 	m.mu.Lock()
 	tally := m.tallies[key]
