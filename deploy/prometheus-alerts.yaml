@@ -102,6 +102,21 @@ groups:
         annotations:
           summary: "A certificate in {{ $labels.setting }} of {{ $labels.instance }} has {{ $value | humanize }} days left."
           description: Replace the file. The broker reads it again without a restart.
+      - alert: PolylogUpgradeIsUnfinished
+        expr: polylog_problems_by_kind{kind="releases"} > 0
+        for: 2h
+        labels: {severity: warning}
+        annotations:
+          summary: "The cluster of {{ $labels.instance }} has run different releases for two hours."
+          description: Finish the upgrade. Members that are offline count too, until they are upgraded or removed.
+      - alert: PolylogProblem
+        # The kinds that are left out have alerts of their own.
+        expr: polylog_problems_by_kind{kind!~"node|majority|tolerance|disk|log|damage|memory|connections|certificate|bucket|releases"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has a problem of the kind {{ $labels.kind }}."
+          description: The overview of the web page names what it concerns, and the next step. docs/problems.md lists the kinds.
 
   - name: polylog-tier
     rules:

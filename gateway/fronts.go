@@ -40,13 +40,14 @@ func (g *Gateway) makeFronts() (err error) {
 
 // snapshot reads all figures.
 func (g *Gateway) snapshot() *metrics.Snapshot {
+	problems := g.problems()
 	s := &metrics.Snapshot{
 		Version: g.opts.Version, Ready: g.ready() == nil, Failed: g.store.Failure() != nil, Store: g.store.Stats(), Queues: g.views.queues.Figures(),
 		Deaths: g.views.queues.DeathCounts(), Misses: g.views.topics.Misses(),
 		Groups: g.views.groups.Figures(), Memory: g.store.Memory().Figures(), Delays: g.views.delays.Figures(),
 		TLS: g.tlsMetrics(), Transactions: g.views.transactions.Metrics(), QuotaPauses: g.views.quotas.Pauses(),
 		Tier: g.tierMetrics(),
-		Node: g.nodeMetrics(), Misfits: g.views.schemas.Tallies(),
+		Node: g.nodeMetrics(problems), Problems: countByKind(problems), Misfits: g.views.schemas.Tallies(),
 		Times: g.store.Times(), Confirms: g.confirmTimes(),
 	}
 	for _, l := range g.listeners {

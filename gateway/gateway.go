@@ -77,6 +77,10 @@ type Gateway struct {
 	settling  atomic.Bool // see settle
 	all       *room
 
+	incidents recentIncidents
+	surveyed  atomic.Pointer[[]stats.Problem] // nil before the first survey
+	logged    loggedProblems
+
 	loops     sync.WaitGroup // of maintain.go
 	stopLoops context.CancelFunc
 }
@@ -287,10 +291,6 @@ func (g *Gateway) announce() error {
 	a := g.Addresses()
 	for _, l := range g.listeners {
 		g.log.Info("listening", zap.String("protocol", l.name), zap.String("address", a[l.name]), zap.Int64("connections_max", l.own.max))
-		if l.plan.protocol == "kafka" && !stream.IsLocal(l.ln.Addr(), nil) && g.isKafkaOpen(l.plan.tls) {
-			g.log.Warn("Kafka clients need no login (kafka.anonymous): by default, anyone who reaches this address can read and write everything in the vhost /",
-				zap.String("address", a[l.name]))
-		}
 	}
 	for name, ln := range g.httpSockets() {
 		pprof := g.plan.http.pprof && g.registry.sockets[name] == nil
@@ -299,6 +299,7 @@ func (g *Gateway) announce() error {
 			g.log.Warn("anyone who reaches this address can request profiles, which cost processor time", zap.String("address", a[name]))
 		}
 	}
+	g.logNewProblems()
 	g.log.Info("ready", zap.Duration("took", time.Since(g.began)))
 	if g.opts.AddressesFile == "" {
 		return nil

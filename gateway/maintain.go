@@ -67,6 +67,8 @@ func (g *Gateway) maintain(ctx context.Context) (failed <-chan error) {
 	}
 	g.loops.Go(func() { g.views.logins.Table().Run(ctx) })
 	g.loops.Go(func() { g.tickGroups(ctx) })
+	g.loop(ctx, "collecting incidents", g.collectIncidents)
+	g.loop(ctx, "looking for problems", g.survey)
 	g.maintainMQTT(ctx)
 	g.maintainMemory(ctx)
 	return c

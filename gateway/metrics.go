@@ -12,7 +12,7 @@ import (
 )
 
 // nodeMetrics reads the figures that the management API has too.
-func (g *Gateway) nodeMetrics() metrics.Node {
+func (g *Gateway) nodeMetrics(problems []stats.Problem) metrics.Node {
 	self := g.describeSelf(true)
 	n := metrics.Node{
 		Name: g.stats.Cluster.Node, Cluster: g.stats.Cluster.Name, DialectVersion: api.DialectVersion,
@@ -26,7 +26,7 @@ func (g *Gateway) nodeMetrics() metrics.Node {
 	if self.Leads {
 		n.Depths = g.stats.Depths(context.Background())
 	}
-	for _, p := range g.problems() {
+	for _, p := range problems {
 		if p.Severity == stats.SeverityError {
 			n.Errors++
 		} else {
@@ -34,6 +34,14 @@ func (g *Gateway) nodeMetrics() metrics.Node {
 		}
 	}
 	return n
+}
+
+func countByKind(problems []stats.Problem) map[string]int64 {
+	counts := map[string]int64{}
+	for _, p := range problems {
+		counts[p.Kind]++
+	}
+	return counts
 }
 
 // confirmTimes reads the times to a confirm, by protocol.

@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"os"
@@ -8,10 +9,11 @@ import (
 	"testing"
 
 	"github.com/polylog-broker/polylog/gateway/config"
+	"github.com/polylog-broker/polylog/gateway/internal/problem"
 	"github.com/polylog-broker/polylog/gateway/metrics"
 )
 
-var update = flag.Bool("update", false, "regenerate the tables of docs/configuration.md, metrics.md and monitoring.md")
+var update = flag.Bool("update", false, "regenerate the tables of docs/configuration.md, metrics.md, monitoring.md and problems.md")
 
 // cell makes text fit for a cell of a table.
 func cell(text string) string { return strings.ReplaceAll(text, "|", `\|`) }
@@ -45,6 +47,19 @@ func figureTable(table []metrics.Description) string {
 	return b.String()
 }
 
+func problemTable() string {
+	var b strings.Builder
+	b.WriteString("| kind | what it says | next step | alert |\n| --- | --- | --- | --- |\n")
+	for _, k := range problem.All() {
+		name := fmt.Sprintf("[`%s`](%s)", k.Name, k.Manual)
+		if !k.Acceptable {
+			name += " †"
+		}
+		fmt.Fprintf(&b, "| %s | %s | %s | %s |\n", name, cell(k.Outline()), cell(k.Step), cmp.Or(k.Alert, problem.GeneralAlert))
+	}
+	return b.String()
+}
+
 // checkTable compares the table between the marks of a page with the given one. With -update it
 // rewrites the page.
 func checkTable(t *testing.T, page, table string) {
@@ -73,6 +88,7 @@ func checkTable(t *testing.T, page, table string) {
 func TestOperatingDocumentIsComplete(t *testing.T) {
 	t.Parallel()
 	checkTable(t, "../docs/configuration.md", keyTable())
+	checkTable(t, "../docs/problems.md", problemTable())
 	checkTable(t, "../docs/metrics.md", figureTable(metrics.Table()))
 	checkTable(t, "../docs/monitoring.md", figureTable(metrics.ObjectTable()))
 }

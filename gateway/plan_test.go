@@ -19,7 +19,8 @@ var elsewhere = map[string]string{
 	"http.secret":    "TestManualRestoresASingleNode",
 	"users":          "TestUsersOfTheFileHaveTagsAndPermissions",
 	"schemas.listen": "TestRegistryServesFranzGo", "schemas.listen_tls": "TestRegistryServesHTTPS",
-	"vhosts": "TestKafkaClientsLogInAndGetWhatTheirACLsAllow",
+	"problems.accept": "TestAcceptedProblemIsNeitherShownNorAlerted",
+	"vhosts":          "TestKafkaClientsLogInAndGetWhatTheirACLsAllow",
 }
 
 // others are values that are not the defaults.

@@ -1,35 +1,119 @@
 package gateway
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
+	"time"
+
+	"go.uber.org/zap"
 
 	"github.com/polylog-broker/polylog/gateway/config"
+	"github.com/polylog-broker/polylog/gateway/internal/problem"
 	"github.com/polylog-broker/polylog/gateway/internal/stats"
-	"github.com/polylog-broker/polylog/protocols/stream"
 )
 
-// expiryWarningDays is how long before its end a certificate is a problem.
-const expiryWarningDays = 14
+// Problems are found in three ways: when somebody asks, by a survey of all topics (survey.go), and
+// from incidents (incidents.go). Package problem has the table of their kinds.
+
+const (
+	// expiryWarningDays is how long before its end a certificate is a problem.
+	expiryWarningDays = 14
+	// problemStep is the pause of the loops that look for problems.
+	problemStep = 5 * time.Second
+	// shownOfAKind bounds the problems of one kind that are told one by one.
+	shownOfAKind = 5
+)
 
 // problemList gathers the problems of one node.
 type problemList struct {
-	node string
-	all  []stats.Problem
+	node     string
+	accepted []string // kinds that are left out
+	all      []stats.Problem
 }
 
-func (l *problemList) add(kind string, isError bool, problem, nextStep string) {
-	p := stats.Problem{Kind: kind, Severity: stats.SeverityWarning, Node: l.node, Problem: problem, NextStep: nextStep}
+func (g *Gateway) newProblemList() *problemList {
+	return &problemList{node: g.opts.Config.Node, accepted: g.opts.Config.Problems.Accept}
+}
+
+// report adds a warning in the words of the table.
+func (l *problemList) report(kind string, facts problem.Facts) {
+	k := problem.Find(kind)
+	l.add(kind, false, k.Say(facts), k.Step)
+}
+
+// add adds a problem in the caller's words.
+func (l *problemList) add(kind string, isError bool, sentence, nextStep string) {
+	if slices.Contains(l.accepted, kind) {
+		return
+	}
+	if problem.Find(kind).Acceptable {
+		nextStep += " To live with it, add " + kind + " to problems.accept."
+	}
+	p := stats.Problem{Kind: kind, Severity: stats.SeverityWarning, Node: l.node, Problem: sentence, NextStep: nextStep}
 	if isError {
 		p.Severity = stats.SeverityError
 	}
 	l.all = append(l.all, p)
 }
 
+// abridged returns the first problems of each kind. The last of them says that more are left out.
+func (l *problemList) abridged() (shown []stats.Problem) {
+	slices.SortFunc(l.all, func(a, b stats.Problem) int {
+		return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Problem, b.Problem))
+	})
+	seen := map[string]int{}
+	for _, p := range l.all {
+		if seen[p.Kind]++; seen[p.Kind] <= shownOfAKind {
+			shown = append(shown, p)
+		} else if seen[p.Kind] == shownOfAKind+1 {
+			shown[len(shown)-1].Problem += " More problems of this kind are not shown."
+		}
+	}
+	return shown
+}
+
+// lastingProblems returns the problems that come from settings, surveys and incidents.
+func (g *Gateway) lastingProblems() []stats.Problem {
+	l := g.newProblemList()
+	findWeakSettings(l, g.opts.Config)
+	g.findOpenKafka(l)
+	g.incidents.report(l)
+	if g.node != nil {
+		l.node = ""
+		findMixedReleases(l, g.node.Members())
+	}
+	if surveyed := g.surveyed.Load(); surveyed != nil {
+		return append(l.abridged(), *surveyed...)
+	}
+	return l.abridged()
+}
+
+// loggedProblems are the kinds that were problems when the log was last told.
+type loggedProblems struct {
+	mu    sync.Mutex
+	kinds map[string]bool
+}
+
+// logNewProblems writes a line for each kind of lasting problem that has appeared since the last call.
+func (g *Gateway) logNewProblems() {
+	g.logged.mu.Lock()
+	defer g.logged.mu.Unlock()
+	kinds := map[string]bool{}
+	for _, p := range g.lastingProblems() {
+		if kinds[p.Kind] = true; !g.logged.kinds[p.Kind] && !problem.Find(p.Kind).IsLogged {
+			g.log.Warn(p.Problem, zap.String("problem", p.Kind), zap.String("next_step", p.NextStep))
+		}
+	}
+	g.logged.kinds = kinds
+}
+
 // problems returns what is wrong with this node now.
 func (g *Gateway) problems() []stats.Problem {
-	l := &problemList{node: g.opts.Config.Node}
+	l := g.newProblemList()
+	l.all = g.lastingProblems()
 	g.findLogProblems(l)
 	g.findMemoryProblems(l)
 	g.findListenerProblems(l)
@@ -97,10 +181,6 @@ func (g *Gateway) findListenerProblems(l *problemList) {
 		if isNearlyFull(&ln.own) && ln.own.max < g.all.max {
 			l.add("connections", false, fmt.Sprintf("%d of %d connections of the listener %s are in use.", ln.own.used.Load(), ln.own.max, ln.name),
 				"Look for a client that leaks connections, or raise "+ln.plan.protocol+".connections.")
-		}
-		if ln.plan.protocol == "kafka" && !stream.IsLocal(ln.ln.Addr(), nil) && g.isKafkaOpen(ln.plan.tls) {
-			l.add("kafka-open", false, fmt.Sprintf("Kafka clients need no login at %v. By default, anyone who reaches it can read and write the vhost /.", ln.ln.Addr()),
-				"Give the Kafka clients a user, and set kafka.anonymous to local or none.")
 		}
 	}
 	expiries := g.tlsMetrics().ExpiryDays

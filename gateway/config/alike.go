@@ -1,13 +1,16 @@
 package config
 
 import (
+	"crypto/sha256"
+	"fmt"
 	"slices"
+	"strings"
 
 	"go.yaml.in/yaml/v4"
 )
 
 // alike are the keys that act on what the nodes of a cluster share, each with the value of
-// whichever node leads or is asked. Users are left out, because the values are published.
+// whichever node leads or is asked. Users are compared by a digest, because the values are published.
 var alike = []string{
 	"queue.counter_headers",
 	"tier.default", "tier.local_time", "tier.object_min", "tier.keep", "tier.snapshot_interval",
@@ -27,7 +30,20 @@ func (c *Config) Alike() map[string]string {
 			values[s.key] = s.to.text()
 		}
 	}
+	values["users"] = digestOf(c.Users)
 	return values
+}
+
+// digestOf stands for the names and rights of some users. It leaves their passwords out, because
+// anybody who reads it could try passwords against it.
+func digestOf(users []User) string {
+	var lines []string
+	for _, u := range users {
+		lines = append(lines, fmt.Sprintf("%q %q %q %q %t", u.Name, u.Vhosts, u.Tags, u.Permissions, u.LoopbackOnly))
+	}
+	slices.Sort(lines)
+	sum := sha256.Sum256([]byte(strings.Join(lines, "\n")))
+	return fmt.Sprintf("%d with the digest %x", len(users), sum[:4])
 }
 
 // NamesVhost reports whether the value that Alike gives for the key vhosts has a name.

@@ -35,6 +35,7 @@ type Config struct {
 	Group     Group
 	Retain    Retain
 	Tier      Tier
+	Problems  Problems
 	Shutdown  Shutdown
 
 	Vhosts []string

@@ -260,6 +260,9 @@ func unlike(t *testing.T, s setting) string {
 		if s.key == "proxy.from" {
 			return "10.0.0.1,10.1.0.0/16"
 		}
+		if s.key == "problems.accept" {
+			return "sync,missed"
+		}
 		return "a:1,b:2"
 	case vhosts:
 		return "[/, other]"

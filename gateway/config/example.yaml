@@ -541,6 +541,11 @@ tier:
   # Allowed: 1s to 365d, or 0: no snapshots.
   snapshot_interval: 15m
 
+problems:
+  # The kinds of problems that you have chosen to live with, such as sync. They are neither shown nor alerted.
+  # Allowed: kinds of problems, separated by commas.
+  accept: ""
+
 shutdown:
   # How long a clean shutdown waits for clients before it disconnects them. Confirmed messages are safe either
   # way.

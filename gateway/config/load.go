@@ -192,6 +192,7 @@ func (l *loader) check() {
 	l.checkTLS()
 	l.checkOAuth()
 	l.checkDeniedFilters()
+	l.checkAcceptedProblems()
 	if c.AMQP.Listen+c.Kafka.Listen+c.MQTT.Listen+c.WebSocket.Listen == "" &&
 		c.AMQP.ListenTLS+c.Kafka.ListenTLS+c.MQTT.ListenTLS+c.WebSocket.ListenTLS == "" {
 		c.Warnings = append(c.Warnings, "amqp.listen, kafka.listen and mqtt.listen are empty: no client can connect")

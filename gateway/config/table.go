@@ -338,6 +338,9 @@ func (c *Config) settings() []setting {
 		{"tier.snapshot_interval", duration{to: &c.Tier.SnapshotInterval, min: time.Second, max: 365 * day, zero: "no snapshots"},
 			"How often the leader copies its log to the bucket. 'polylog tier restore' loses what was confirmed after the last copy."},
 
+		{"problems.accept", words{&c.Problems.Accept, "kinds of problems, separated by commas"},
+			"The kinds of problems that you have chosen to live with, such as sync. They are neither shown nor alerted."},
+
 		{"shutdown.timeout", duration{to: &c.Shutdown.Timeout, min: 100 * time.Millisecond, max: time.Hour},
 			"How long a clean shutdown waits for clients before it disconnects them. Confirmed messages are safe either way."},
 

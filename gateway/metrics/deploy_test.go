@@ -4,9 +4,12 @@ import (
 	"os"
 	"regexp"
 	"slices"
+	"strings"
 	"testing"
 
 	"go.yaml.in/yaml/v4"
+
+	"github.com/polylog-broker/polylog/gateway/internal/problem"
 )
 
 var (
@@ -84,5 +87,25 @@ func TestBoardAndAlertsUseServedMetrics(t *testing.T) {
 		for _, r := range g.Rules {
 			checkNames(t, r.Expr, r.Annotations.Summary, r.Annotations.Description)
 		}
+	}
+}
+
+func TestEveryKindOfProblemHasOneAlert(t *testing.T) {
+	t.Parallel()
+	text, err := os.ReadFile("../../deploy/prometheus-alerts.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var withOwn []string
+	for _, k := range problem.All() {
+		if k.Alert == "" {
+			continue
+		}
+		if withOwn = append(withOwn, k.Name); !strings.Contains(string(text), "alert: "+k.Alert+"\n") {
+			t.Errorf("the kind %s names the alert %s, which does not exist", k.Name, k.Alert)
+		}
+	}
+	if want := `expr: polylog_problems_by_kind{kind!~"` + strings.Join(withOwn, "|") + `"} > 0`; !strings.Contains(string(text), want) {
+		t.Errorf("%s must have %s", problem.GeneralAlert, want)
 	}
 }

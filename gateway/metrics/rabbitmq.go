@@ -112,6 +112,7 @@ var nodeRows = []row{
 			out(float64(s.Node.Warnings), "warning")
 		},
 	},
+	problemsByKind,
 	ofDepths("polylog_backlog_messages", "Messages in queues that are not settled, without streams and Kafka's topics.",
 		func(d *Depths) int64 { return d.Backlog }),
 

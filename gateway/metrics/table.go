@@ -53,6 +53,7 @@ type Snapshot struct {
 	Transactions transaction.Metrics
 	QuotaPauses  int64
 	Node         Node
+	Problems     map[string]int64 // of this node, by kind
 
 	Times    logstore.Times
 	Confirms map[string]timing.Counts // by protocol

@@ -120,6 +120,7 @@ func (c *Call) serve(w http.ResponseWriter, routes []Route) (err error) {
 	if c.Caller, err = httpcall.Login(c.Logins, c.Request); err != nil {
 		return err
 	}
+	c.noteRelayedLogin()
 	rt, err := c.findRoute(w, routes)
 	if err != nil {
 		return err

@@ -19,7 +19,7 @@ declare namespace Api {
 
   type Protocol = 'amqp' | 'kafka' | 'mqtt'
   type Listener = { protocol: string; port: number }
-  type Problem = { severity: 'error' | 'warning'; node?: string; problem: string; next_step: string }
+  type Problem = { severity: 'error' | 'warning'; node?: string; problem: string; next_step: string; manual?: string }
   type Node = { name: string; running: boolean; leader?: boolean } & Partial<
     Record<'mem_used' | 'disk_used' | 'disk_free', number>
   >

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+
+	"github.com/polylog-broker/polylog/gateway/internal/problem"
 )
 
 // Problem is something that an operator should put right.
@@ -13,6 +15,7 @@ type Problem struct {
 	Node     string `json:"node,omitempty"` // empty if the problem is the cluster's
 	Problem  string `json:"problem"`
 	NextStep string `json:"next_step"`
+	Manual   string `json:"manual,omitempty"` // the page that explains it, such as docs/tls.md
 }
 
 // A problem is an error if clients or messages suffer from it now.
@@ -33,15 +36,20 @@ func ProblemsOf(reports []Report, t *Tolerance) []Problem {
 	for _, r := range reports {
 		all = append(all, r.Problems...)
 		if r.Err != nil {
-			all = append(all, Problem{"node", SeverityError, r.Name,
-				"Node " + r.Name + " is not running, or this node cannot reach it.",
-				"Start it again, or check the network. If its machine is lost for good, run 'polylog cluster remove " + r.Name + "' and add a new node."})
+			all = append(all, Problem{Kind: "node", Severity: SeverityError, Node: r.Name,
+				Problem:  "Node " + r.Name + " is not running, or this node cannot reach it.",
+				NextStep: "Start it again, or check the network. If its machine is lost for good, run 'polylog cluster remove " + r.Name + "' and add a new node."})
 		}
 	}
 	if t != nil && t.Failures < 1 && len(reports) > 1 {
-		all = append(all, Problem{"tolerance", SeverityWarning, "",
-			"The cluster cannot bear a further failure: " + strings.Join(t.Reasons, "; ") + ".",
-			"Stop no node now. Bring back the missing ones, or add nodes until there are three."})
+		all = append(all, Problem{Kind: "tolerance", Severity: SeverityWarning,
+			Problem:  "The cluster cannot bear a further failure: " + strings.Join(t.Reasons, "; ") + ".",
+			NextStep: "Stop no node now. Bring back the missing ones, or add nodes until there are three."})
+	}
+	for i := range all {
+		if page := problem.Find(all[i].Kind).Manual; page != "" {
+			all[i].Manual = "docs/" + page
+		}
 	}
 	slices.SortFunc(all, func(a, b Problem) int {
 		return cmp.Or(cmp.Compare(a.Severity, b.Severity), cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Node, b.Node), cmp.Compare(a.Problem, b.Problem))

@@ -176,7 +176,7 @@ func TestOverviewSumsTheNodesAndTellsOfALostOne(t *testing.T) {
 		}
 	}
 	f.want(200, "GET overview?history=true", ``, `"connections":2,"in":300,"in_details":{"rate":20}`, `"mqtt_in":[0,10,20]`,
-		`"problems":[{"kind":"node","severity":"error","node":"silent"`, `new node."},{"kind":"cluster","severity":"warning","problem":"","next_step":""}]`)
+		`"problems":[{"kind":"node","severity":"error","node":"silent"`, `new node.","manual":"docs/cluster.md#the-next-failure"},{"kind":"cluster","severity":"warning","problem":"","next_step":"","manual":"docs/cluster.md#operate"}]`)
 	f.addUser("plain", "management", "-")
 	f.as("plain").want(200, "GET overview", ``, `"polylog":{"backlog":0,"problems":[]}`)
 

@@ -62,7 +62,10 @@ async function longestQueues() {
 }
 
 /** @param {Api.Problem} p */
-const problem = p => notice(p.severity === 'error' ? 'bad' : 'warn', [p.node && `${p.node}: `, p.problem], p.next_step)
+function problem(p) {
+  const manual = p.manual && [' See ', h('code', p.manual), '.']
+  return notice(p.severity === 'error' ? 'bad' : 'warn', [p.node && `${p.node}: `, p.problem], [p.next_step, manual])
+}
 
 /** @param {Api.Overview['polylog']} figures */
 function plots({ protocols = {}, history, backlog = 0, nodes = [] }) {

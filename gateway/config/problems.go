@@ -1,0 +1,22 @@
+package config
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/polylog-broker/polylog/gateway/internal/problem"
+)
+
+// Problems says which problems the operator has chosen to live with.
+type Problems struct{ Accept []string }
+
+// checkAcceptedProblems refuses entries of problems.accept that would hide nothing, or too much.
+func (l *loader) checkAcceptedProblems() {
+	kinds := problem.Acceptable()
+	for _, kind := range l.c.Problems.Accept {
+		if !slices.Contains(kinds, kind) {
+			l.wrong("problems.accept (%s): %q is no kind of problem that can be accepted%s; allowed: %s",
+				l.c.Source("problems.accept"), kind, hint(kind, kinds), strings.Join(kinds, ", "))
+		}
+	}
+}

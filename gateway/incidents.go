@@ -1,0 +1,95 @@
+package gateway
+
+import (
+	"context"
+	"maps"
+	"sync"
+	"time"
+
+	"github.com/polylog-broker/polylog/gateway/config"
+	"github.com/polylog-broker/polylog/gateway/internal/problem"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// An incident is over as soon as it has happened. It stays a problem for a while, so that an alert
+// fires and an operator finds it.
+
+const (
+	incidentLife = 15 * time.Minute
+	// clockJump is the least change of the time that is an incident. A time service makes smaller ones.
+	clockJump = time.Minute
+)
+
+// recentIncidents are this node's incidents that are younger than incidentLife.
+type recentIncidents struct {
+	mu     sync.Mutex
+	byKind map[topic.IncidentKind]map[incidentName]recentIncident
+
+	// The moment of the last collection, on the monotonic clock and as the broker's time in Unix ns.
+	collected time.Time
+	wall      int64
+}
+
+type incidentName struct{ vhost, name string }
+
+type recentIncident struct {
+	problem.Facts
+	last time.Time
+}
+
+// collectIncidents is the round of a loop.
+func (g *Gateway) collectIncidents(context.Context) (time.Duration, error) {
+	g.incidents.collect(g.views.topics.TakeIncidents(), time.Now(), g.now())
+	g.logNewProblems()
+	return problemStep, nil
+}
+
+// collect adds new incidents and forgets old ones. Their age is measured by now, which does not
+// jump. brokerTime is the time by which messages expire.
+func (r *recentIncidents) collect(taken []topic.Incident, now, brokerTime time.Time) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	jump := time.Duration(brokerTime.UnixNano()-r.wall) - now.Sub(r.collected)
+	if !r.collected.IsZero() && jump.Abs() >= clockJump {
+		taken = append(taken, topic.Incident{Kind: "clock", Detail: describeJump(jump)})
+	}
+	r.collected, r.wall = now, brokerTime.UnixNano()
+	for _, ofKind := range r.byKind {
+		maps.DeleteFunc(ofKind, func(_ incidentName, in recentIncident) bool { return now.Sub(in.last) >= incidentLife })
+	}
+	for _, in := range taken {
+		r.add(in, now)
+	}
+}
+
+func describeJump(jump time.Duration) string {
+	by := config.FormatDuration(jump.Abs().Round(time.Second))
+	if jump < 0 {
+		return "back by " + by
+	}
+	return "ahead by " + by
+}
+
+func (r *recentIncidents) add(in topic.Incident, now time.Time) {
+	if r.byKind == nil {
+		r.byKind = map[topic.IncidentKind]map[incidentName]recentIncident{}
+	}
+	if r.byKind[in.Kind] == nil {
+		r.byKind[in.Kind] = map[incidentName]recentIncident{}
+	}
+	ofKind, name := r.byKind[in.Kind], incidentName{in.Namespace, in.Name}
+	if earlier, known := ofKind[name]; known || len(ofKind) < topic.IncidentsMax {
+		facts := problem.Facts{Vhost: in.Namespace, Name: in.Name, Detail: in.Detail, Count: earlier.Count + in.Count}
+		ofKind[name] = recentIncident{facts, now}
+	}
+}
+
+func (r *recentIncidents) report(l *problemList) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for kind, ofKind := range r.byKind {
+		for _, in := range ofKind {
+			l.report(string(kind), in.Facts)
+		}
+	}
+}

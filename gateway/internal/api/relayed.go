@@ -1,0 +1,19 @@
+package api
+
+import (
+	"fmt"
+	"slices"
+)
+
+// relayHeaders are those with which an HTTP proxy names its client.
+var relayHeaders = []string{"Forwarded", "X-Forwarded-For", "X-Real-Ip"}
+
+// noteRelayedLogin notes a user who may log in only from this machine, and has come through a proxy.
+func (c *Call) noteRelayedLogin() {
+	isSet := func(header string) bool { return c.Request.Header.Get(header) != "" }
+	if id := c.Caller.Identity; id.LoopbackOnly && slices.ContainsFunc(relayHeaders, isSet) {
+		c.Topics.NoteIncident("proxy", "", id.Name, 1, func() string {
+			return fmt.Sprintf("the loopback-only user %q has logged in through it by HTTP", id.Name)
+		})
+	}
+}

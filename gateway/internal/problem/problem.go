@@ -1,0 +1,99 @@
+// Package problem is the table of all kinds of problems: what each says, the step that fixes it,
+// and its page in the manual. The overview, the metric polylog_problems_by_kind, the alert
+// PolylogProblem, the setting problems.accept and docs/problems.md all follow from the table.
+//
+// The package finds no problems. gateway/problems.go does, and is the place to start reading.
+package problem
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/polylog-broker/polylog/gateway/internal/printable"
+)
+
+// GeneralAlert fires for every kind that has no alert of its own.
+const GeneralAlert = "PolylogProblem"
+
+// Kind is a row of the table.
+type Kind struct {
+	Name string
+	// Says is the problem as a sentence. {name}, {vhost} and {detail} stand for those Facts. Any other
+	// words in braces are a plural noun, and get the count before them.
+	Says   string
+	Step   string // that fixes it
+	Manual string // the page below docs/ that explains it
+	Alert  string // empty: GeneralAlert
+	// Acceptable says that an operator may choose to live with it, by problems.accept.
+	Acceptable bool
+	// IsLogged says that its cause writes a line to the log, so that the problem needs none.
+	IsLogged bool
+}
+
+// Facts are what one problem fills into the sentence of its kind.
+type Facts struct {
+	Vhost, Name string // a user's text; it is quoted and cut
+	Detail      string
+	Count       int64
+}
+
+// All returns the table, in the order of the manual.
+func All() []Kind { return slices.Clone(kinds) }
+
+// Find returns the row of a kind. An unknown kind has only its name.
+func Find(name string) Kind {
+	if i := slices.IndexFunc(kinds, func(k Kind) bool { return k.Name == name }); i >= 0 {
+		return kinds[i]
+	}
+	return Kind{Name: name}
+}
+
+// Acceptable returns the names that problems.accept takes.
+func Acceptable() (names []string) {
+	for _, k := range kinds {
+		if k.Acceptable {
+			names = append(names, k.Name)
+		}
+	}
+	return names
+}
+
+var placeholder = regexp.MustCompile(`\{[a-z ]+\}`)
+
+// textMax bounds the bytes of each fact in a sentence.
+const textMax = 300
+
+// Say returns the kind's sentence with the facts filled in.
+func (k Kind) Say(f Facts) string {
+	return placeholder.ReplaceAllStringFunc(k.Says, func(braced string) string {
+		switch words := strings.Trim(braced, "{}"); {
+		case words == "name":
+			return strconv.Quote(printable.Shorten(f.Name, textMax))
+		case words == "vhost":
+			return strconv.Quote(printable.Shorten(f.Vhost, textMax))
+		case words == "detail":
+			return printable.Line(printable.Shorten(f.Detail, textMax))
+		case f.Count == 1:
+			return "1 " + strings.TrimSuffix(words, "s")
+		default:
+			return fmt.Sprintf("%d %s", f.Count, words)
+		}
+	})
+}
+
+// Outline returns the kind's sentence as the manual shows it, without facts.
+func (k Kind) Outline() string {
+	return placeholder.ReplaceAllStringFunc(k.Says, func(braced string) string {
+		switch words := strings.Trim(braced, "{}"); words {
+		case "name", "vhost":
+			return strings.ToUpper(words)
+		case "detail":
+			return "…"
+		default:
+			return "N " + words
+		}
+	})
+}

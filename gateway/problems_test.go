@@ -1,0 +1,372 @@
+package gateway
+
+import (
+	"fmt"
+	"net"
+	"net/http"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/eclipse/paho.golang/paho"
+	amqp091 "github.com/rabbitmq/amqp091-go"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/polylog-broker/polylog/cluster"
+	"github.com/polylog-broker/polylog/gateway/config"
+	"github.com/polylog-broker/polylog/gateway/internal/problem"
+	"github.com/polylog-broker/polylog/logstore/seed"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// launchConnected starts a broker with some settings, and connects to it by AMQP.
+func launchConnected(t *testing.T, s settings) *strictBroker {
+	t.Parallel()
+	b := &strictBroker{registryBroker: registryBroker{launch(t, Options{Config: configure(t, s)})}}
+	b.conn = b.dial("guest:guest")
+	return b
+}
+
+func (b *strictBroker) dial(login string) *amqp091.Connection {
+	conn, err := amqp091.Dial("amqp://" + login + "@" + b.Addresses()["amqp"])
+	b.must(err)
+	b.t.Cleanup(func() { conn.Close() })
+	return conn
+}
+
+// connectMQTT is mqtt5 with the caller's own session and properties.
+func (b *strictBroker) connectMQTT(connect *paho.Connect, filter string) *paho.Client {
+	conn, err := net.Dial("tcp", b.Addresses()["mqtt"])
+	b.must(err)
+	b.t.Cleanup(func() { conn.Close() })
+	c := paho.NewClient(paho.ClientConfig{Conn: conn, PacketTimeout: patience})
+	_, err = c.Connect(b.t.Context(), connect)
+	if b.must(err); filter != "" {
+		_, err = c.Subscribe(b.t.Context(), &paho.Subscribe{Subscriptions: []paho.SubscribeOptions{{Topic: filter, QoS: 1}}})
+		b.must(err)
+	}
+	return c
+}
+
+func (b *strictBroker) publishMQTT(name string, payloads ...string) {
+	c := b.connectMQTT(&paho.Connect{CleanStart: true}, "")
+	for _, payload := range payloads {
+		_, err := c.Publish(b.t.Context(), &paho.Publish{Topic: name, QoS: 1, Payload: []byte(payload)})
+		b.must(err)
+	}
+}
+
+// alter changes a setting of a topic as a Kafka client does. A nil value resets it.
+func (b *strictBroker) alter(name, setting string, value *string) {
+	change := kadm.AlterConfig{Op: kadm.SetConfig, Name: setting, Value: value}
+	if value == nil {
+		change.Op = kadm.DeleteConfig
+	}
+	answers, err := kadm.NewClient(b.kafka()).AlterTopicConfigs(b.t.Context(), []kadm.AlterConfig{change}, name)
+	b.must(err)
+	b.must(answers[0].Err)
+}
+
+// look runs the loops that find problems, ahead of their time.
+func (b *broker) look() {
+	b.survey(b.t.Context())
+	b.collectIncidents(b.t.Context())
+}
+
+// awaitProblem waits for a problem with some words, and for its series in the metrics.
+func (b *broker) awaitProblem(kind, words string) {
+	b.t.Helper()
+	last := ""
+	defer func() {
+		if b.t.Failed() {
+			b.t.Logf("the problem %s says %q", kind, last)
+		}
+	}()
+	seed.Await(b.t, "the problem "+kind+" says "+words, func() bool {
+		b.look()
+		last = b.problem(kind).Problem
+		return strings.Contains(last, words) && b.figure(`polylog_problems_by_kind{kind="`+kind+`"}`) > 0
+	})
+	if problem.Find(kind).Says == "" {
+		b.t.Errorf("the table lacks the kind %s", kind)
+	}
+}
+
+func (b *broker) awaitNoProblems() {
+	b.t.Helper()
+	seed.Await(b.t, "there is no problem", func() bool {
+		b.look()
+		return len(b.problems()) == 0
+	})
+}
+
+func TestBrokerInOrdinaryUseHasNoProblem(t *testing.T) {
+	b := launchStrict(t, amqp091.Table{})
+	b.manage("PUT", "policies/%2F/ttl", `{"pattern":".*","definition":{"message-ttl":600000}}`)
+	b.manage("PUT", "policies/%2F/ha", `{"pattern":"^q","priority":1,"definition":{"ha-mode":"all"}}`)
+	b.declare("quorum", amqp091.Table{"x-queue-type": "quorum"})
+	b.declare("stream", amqp091.Table{"x-queue-type": "stream"})
+	b.connectMQTT(&paho.Connect{CleanStart: true}, "sensors/#")
+	b.publishMQTT("sensors/cellar", "11")
+	b.confirmed("amq.topic", "sensors.cellar", text("12"))
+	b.confirmed("", "strict", text(fitting))
+	b.must(b.produce(&kgo.Record{Topic: "stream"}))
+	if b.look(); len(b.problems()) > 0 || b.figure(`polylog_problems_by_kind{kind="missed"}`) != 0 {
+		t.Errorf("the problems are %+v", b.problems())
+	}
+}
+
+func TestSettingsThatWeakenAGuaranteeAreProblems(t *testing.T) {
+	t.Parallel()
+	const users, everywhere, elsewhere = "[{name: ann, password: ann}]", "0.0.0.0:0", "kafka.invalid:9092"
+	for _, c := range []struct {
+		set         settings
+		kind, words string // no kind: the operator has chosen
+	}{
+		{settings{"sync.policy": "interval"}, "sync", "sync.policy is interval"},
+		{settings{"kafka.producer_retention": "1m"}, "producer-retention", "is 1m"},
+		{settings{"kafka.listen": everywhere, "users": users}, "kafka-open", "although users is set"},
+		{settings{"kafka.listen": everywhere, "users": users, "kafka.anonymous": "all"}, "", ""},
+		{settings{"kafka.listen": everywhere, "users": users, "kafka.anonymous": "local"}, "", ""},
+		{settings{"kafka.advertise": elsewhere}, "proxy", "come by " + elsewhere},
+		{settings{"kafka.advertise": elsewhere, "kafka.anonymous": "none"}, "", ""},
+		{settings{"kafka.advertise": elsewhere, "proxy.from": "127.0.0.2"}, "", ""},
+		{settings{"kafka.advertise": "localhost:9092"}, "", ""},
+	} {
+		t.Run(fmt.Sprint(c.set), func(t *testing.T) {
+			t.Parallel()
+			b := launch(t, Options{Config: configure(t, c.set)})
+			if c.kind == "" {
+				if all, lines := b.problems(), b.logs.FilterFieldKey("problem").All(); len(all)+len(lines) > 0 {
+					t.Errorf("the problems are %+v, and the log has %v", all, lines)
+				}
+				return
+			}
+			if !problem.Find(c.kind).IsLogged && b.logs.FilterMessageSnippet(c.words).Len() != 1 {
+				t.Error("the start has not warned")
+			}
+			if b.awaitProblem(c.kind, c.words); b.logs.FilterMessageSnippet(c.words).Len() > 1 {
+				t.Error("the warning is repeated")
+			}
+		})
+	}
+}
+
+func TestExternalNATSAndMixedReleasesAreProblems(t *testing.T) {
+	t.Parallel()
+	l := &problemList{}
+	findMixedReleases(l, []cluster.Member{{Name: "n1", Version: "0.5.0"}, {Name: "n2", Version: "0.5.0"}})
+	findWeakSettings(l, configure(t, nil))
+	findWeakSettings(l, configure(t, settings{"node": "n1", "cluster.nats": "nats://127.0.0.1:1"}))
+	findMixedReleases(l, []cluster.Member{{Name: "n3", Version: "0.5.0"}, {Name: "n2", Version: "0.4.0"}, {Name: "n1", Version: "0.5.0"}})
+	if len(l.all) != 2 || l.all[0].Kind != "nats-sync" || !strings.Contains(l.all[1].Problem, "(0.4.0 on n2; 0.5.0 on n1, n3)") {
+		t.Errorf("the problems are %+v", l.all)
+	}
+}
+
+func TestAcceptedProblemIsNeitherShownNorAlerted(t *testing.T) {
+	b := launchConnected(t, settings{"sync.policy": "os", "kafka.producer_retention": "1m", "problems.accept": "producer-retention"})
+	overview := b.manage("GET", "overview", "")
+	if strings.Contains(overview, "producer-retention") || b.figure(`polylog_problems_by_kind{kind="producer-retention"}`) != 0 {
+		t.Errorf("the accepted problem is there: %s", overview)
+	}
+	if !strings.Contains(overview, `add sync to problems.accept.","manual":"docs/concepts.md#what-a-confirm-means"`) {
+		t.Errorf("the other problem lacks its step or its page: %s", overview)
+	}
+	for kind, want := range map[string]string{"damage": "no kind of problem that can be accepted", "mised": `did you mean "missed"?`} {
+		_, err := config.Load("", nil, []config.Override{{Key: "problems.accept", Value: kind, From: "test"}})
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("accepting %s gives %v", kind, err)
+		}
+	}
+}
+
+func TestGuestThroughAProxyIsAProblem(t *testing.T) {
+	b := launchConnected(t, nil)
+	b.manage("PUT", "users/ann", `{"password":"ann","tags":"administrator"}`)
+	relay := func(login string) {
+		r, err := http.NewRequest("GET", "http://"+login+"@"+b.Addresses()["http"]+"/api/whoami", nil)
+		b.must(err)
+		r.Header.Set("X-Forwarded-For", "192.0.2.1")
+		answer, err := http.DefaultClient.Do(r)
+		b.must(err)
+		answer.Body.Close()
+	}
+	relay("ann:ann")
+	relay("guest:wrong")
+	b.awaitNoProblems()
+	relay("guest:guest")
+	b.awaitProblem("proxy", `the loopback-only user "guest"`)
+}
+
+func TestConnectionOlderThanItsPasswordIsAProblem(t *testing.T) {
+	b := launchConnected(t, nil)
+	b.manage("PUT", "users/ann", `{"password":"old","tags":""}`)
+	b.manage("PUT", "permissions/%2F/ann", `{"configure":".*","write":".*","read":".*"}`)
+	old := b.dial("ann:old")
+	opened := time.Now().UnixMilli()
+	seed.Await(t, "a millisecond has passed", func() bool { return time.Now().UnixMilli() > opened+1 })
+	ann, _ := b.views.logins.Table().User("ann")
+	b.manage("PUT", "users/ann", `{"password_hash":"`+ann.Hash+`","tags":"management"}`)
+	b.awaitNoProblems()
+	b.manage("PUT", "users/ann", `{"password":"new","tags":""}`)
+	b.dial("ann:new")
+	b.awaitProblem("old-password", `"ann" has a new password, and still has 1 connection from`)
+	old.Close()
+	b.awaitNoProblems()
+}
+
+func TestPolicyThatAQueueSkipsIsAProblem(t *testing.T) {
+	b := launchConnected(t, nil)
+	const limited = `{"pattern":"^jobs","priority":1,"apply-to":"%s","definition":{"max-length":9,"delivery-limit":3}}`
+	b.manage("PUT", "policies/%2F/limited", fmt.Sprintf(limited, "queues"))
+	for _, name := range []string{"jobs.a", "jobs.b", "other"} {
+		b.declare(name, nil)
+	}
+	b.awaitProblem("policy-skipped", `"limited" of vhost "/" gives nothing to 2 matching queues, such as "jobs.a", whose type lacks the key delivery-limit`)
+	b.manage("PUT", "policies/%2F/higher", `{"pattern":"^jobs.a","priority":2,"definition":{"max-length":9}}`)
+	b.awaitProblem("policy-skipped", `1 matching queue, such as "jobs.b"`)
+	b.manage("PUT", "policies/%2F/limited", fmt.Sprintf(limited, "quorum_queues"))
+	b.awaitNoProblems()
+}
+
+func TestWaysAroundASchemaAreProblems(t *testing.T) {
+	b := launchStrict(t, amqp091.Table{})
+	b.declare("strict-invalid", amqp091.Table{"x-schema-validation": "id"})
+	b.awaitProblem("schema-target", `its target "strict-invalid" has a schema itself`)
+	b.alter("strict-invalid", topic.ConfigSchemaValidation, nil)
+	b.awaitProblem("schema-ignored", `"strict-invalid" in vhost "/" was declared with x-schema-validation`)
+	b.alter("strict-invalid", topic.ConfigSchemaValidation, new("none"))
+	b.confirmed("amq.topic", "strict.cellar", text("without a subscriber"))
+	b.awaitNoProblems()
+	b.alter("strict", topic.ConfigMQTT, new("true"))
+	b.connectMQTT(&paho.Connect{CleanStart: true}, "strict/#")
+	b.confirmed("amq.topic", "strict.cellar", text(misfit("exchange")))
+	b.awaitProblem("schema-bypassed", `subscribers of "strict" in vhost "/" were sent 1 message through`)
+}
+
+func TestReaderThatMissesAcknowledgedMessagesIsAProblem(t *testing.T) {
+	b := launchConnected(t, nil)
+	b.declare("orders", nil)
+	for range 3 {
+		b.confirmed("", "orders", text("order"))
+	}
+	reader, ch := kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{"orders": {0: kgo.NewOffset().At(1)}}), b.channel()
+	_, _, err := ch.Get("orders", false)
+	b.must(err)
+	second, _, err := ch.Get("orders", false)
+	b.must(err)
+	b.must(second.Ack(false))
+	b.must(ch.Qos(1, 0, false)) // its reply follows the acknowledgement
+	b.must(b.kafka(reader).PollFetches(t.Context()).Err())
+	b.awaitProblem("missed", `missed 1 message of the queue "orders"`)
+}
+
+func TestSubscriberBeyondItsBacklogIsAProblem(t *testing.T) {
+	b := launchConnected(t, settings{"mqtt.backlog_records": "2"})
+	device := &paho.Connect{ClientID: "device", Properties: &paho.ConnectProperties{SessionExpiryInterval: new(uint32(600))}}
+	b.publishMQTT("sensors/cellar", "before")
+	b.must(b.connectMQTT(device, "sensors/#").Disconnect(&paho.Disconnect{}))
+	seed.Await(t, "the clients are offline", func() bool { return b.figure("polylog_mqtt_subscriptions") == 0 })
+	b.publishMQTT("sensors/cellar", "1", "2", "3", "4", "5")
+	b.connectMQTT(device, "")
+	b.awaitProblem("slow-subscriber", `skipped 3 records of "sensors" in vhost "/". One of them is client "device"`)
+}
+
+func TestMessageOverAClientsPacketSizeIsAProblem(t *testing.T) {
+	b := launchConnected(t, nil)
+	b.connectMQTT(&paho.Connect{ClientID: "tiny", Properties: &paho.ConnectProperties{MaximumPacketSize: new(uint32(200))}}, "updates/#")
+	b.publishMQTT("updates/all", "small", strings.Repeat("x", 200))
+	b.awaitProblem("packet-size", `"tiny" in vhost "/" did not get 1 message above`)
+}
+
+func TestSubscriptionThatLosesItsRightIsAProblem(t *testing.T) {
+	b := launchConnected(t, nil)
+	b.manage("PUT", "users/ann", `{"password":"ann","tags":""}`)
+	b.manage("PUT", "permissions/%2F/ann", `{"configure":".*","write":".*","read":".*"}`)
+	b.connectMQTT(&paho.Connect{ClientID: "device", Username: "ann", UsernameFlag: true, Password: []byte("ann"), PasswordFlag: true}, "sensors/#")
+	b.manage("PUT", "topic-permissions/%2F/ann", `{"exchange":"amq.topic","write":".*","read":"^other"}`)
+	b.awaitProblem("unsubscribed", `"device" in vhost "/" has lost 1 subscription with`)
+}
+
+func TestShareGroupThatGivesUpIsAProblem(t *testing.T) {
+	b := launchConnected(t, nil)
+	b.declare("jobs", amqp091.Table{"x-queue-type": "stream"})
+	worker := b.kafka(kgo.ShareGroup("workers"), kgo.ConsumeTopics("jobs"), kgo.FetchMaxWait(50*time.Millisecond))
+	go func() {
+		for t.Context().Err() == nil {
+			worker.PollFetches(t.Context()).EachRecord(func(r *kgo.Record) { r.Ack(kgo.AckRelease) })
+		}
+	}()
+	seed.Await(t, "a record is given up", func() bool {
+		b.confirmed("", "jobs", text("poison")) // the group begins at the end
+		return b.figure("polylog_queue_over_limit_total") > 0
+	})
+	b.awaitProblem("share-gave-up", `The share group "workers" has given up`)
+}
+
+func TestParkedLettersAndTheirPurgeAreProblems(t *testing.T) {
+	b := launchConnected(t, nil)
+	b.declare("jobs", amqp091.Table{
+		"x-queue-type": "quorum", "x-overflow": "reject-publish", "x-dead-letter-exchange": "missing", "x-dead-letter-strategy": "at-least-once",
+	})
+	ch := b.channel()
+	_, err := ch.QueuePurge("jobs", false)
+	b.must(err)
+	b.awaitNoProblems()
+	b.confirmed("", "jobs", text("job"))
+	job, _, err := ch.Get("jobs", false)
+	b.must(err)
+	b.must(job.Reject(false))
+	b.awaitProblem("parked", `"jobs" in vhost "/" holds 1 dead letter that`)
+	_, err = ch.QueuePurge("jobs", false)
+	b.must(err)
+	b.awaitProblem("parked-purged", "also dropped 1 parked dead letter,")
+	seed.Await(t, "nothing is parked", func() bool { b.look(); return b.problem("parked").Kind == "" })
+}
+
+func TestIDsThatAreForgottenEarlyAreAProblem(t *testing.T) {
+	b := launchConnected(t, nil)
+	b.declare("jobs", amqp091.Table{"x-message-deduplication": true, "x-cache-size": 2, "x-cache-ttl": 600_000})
+	for i := range 3 {
+		b.confirmed("", "jobs", amqp091.Publishing{Headers: amqp091.Table{"x-deduplication-header": strconv.Itoa(i)}})
+	}
+	_, err := b.views.queues.NewIDSweeper().Round(t.Context())
+	b.must(err)
+	b.awaitProblem("ids-forgotten", `"jobs" in vhost "/" has forgotten`)
+}
+
+func TestIncidentsAreBoundedAndEnd(t *testing.T) {
+	t.Parallel()
+	var r recentIncidents
+	began := time.Now()
+	after := func(passed, clockAhead time.Duration, taken ...topic.Incident) (said []string) {
+		r.collect(taken, began.Add(passed), began.Add(passed+clockAhead))
+		l := &problemList{}
+		r.report(l)
+		for _, p := range l.abridged() {
+			said = append(said, p.Problem)
+		}
+		return said
+	}
+	var many []topic.Incident
+	for i := range 2 * topic.IncidentsMax {
+		many = append(many, topic.Incident{Kind: topic.IncidentPacketSize, Name: strconv.Itoa(i), Count: 1})
+	}
+	said := after(0, 0, many...)
+	if len(said) != shownOfAKind || !strings.HasSuffix(said[shownOfAKind-1], "are not shown.") || len(r.byKind[topic.IncidentPacketSize]) != topic.IncidentsMax {
+		t.Errorf("many incidents give %q", said)
+	}
+	after(incidentLife/2, time.Second, many[0])
+	if said := after(incidentLife, 0); len(said) != 1 || !strings.Contains(said[0], "2 messages") {
+		t.Errorf("the incident that was repeated gives %q", said)
+	}
+	if said := after(2*incidentLife, -time.Hour); len(said) != 1 || !strings.Contains(said[0], "has jumped back by 1h,") {
+		t.Errorf("a clock that is put back gives %q", said)
+	}
+	if said := after(3*incidentLife, -time.Hour); said != nil {
+		t.Errorf("in the end there is %q", said)
+	}
+}

@@ -1,0 +1,98 @@
+package gateway
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/polylog-broker/polylog/gateway/internal/problem"
+	"github.com/polylog-broker/polylog/viewlayer/policy"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// Some problems are found only by a walk through all topics or connections. A loop does that, so
+// that a request for the overview or the metrics does not.
+
+// surveyRest is how many times as long as a survey the pause after it is, at least.
+const surveyRest = 200
+
+// survey is the round of that loop.
+func (g *Gateway) survey(ctx context.Context) (time.Duration, error) {
+	began, l := time.Now(), g.newProblemList()
+	g.findOldPasswords(l)
+	if g.leads() {
+		l.node = "" // topics are the cluster's
+		g.surveyTopics(ctx, l)
+	}
+	found := l.abridged()
+	g.surveyed.Store(&found)
+	return max(surveyRest*time.Since(began), problemStep), nil
+}
+
+// findOldPasswords finds the connections that are older than their user's password.
+func (g *Gateway) findOldPasswords(l *problemList) {
+	changes := g.views.logins.Table().PasswordChanges()
+	if len(changes) == 0 {
+		return
+	}
+	// A client has its time from this machine, and a change from the cluster.
+	ahead := time.Now().Round(0).Sub(g.now().Round(0))
+	older := map[string]int64{}
+	for _, c := range g.clients.Clients() {
+		if at, changed := changes[c.User]; changed && c.Since < at.Add(ahead).UnixMilli() {
+			older[c.User]++
+		}
+	}
+	for user, n := range older {
+		l.report("old-password", problem.Facts{Name: user, Count: n})
+	}
+}
+
+func (g *Gateway) surveyTopics(ctx context.Context, l *problemList) {
+	all, _ := g.views.topics.All() // every request that lists topics reports the error
+	skipped := map[*policy.Policy]problem.Facts{}
+	for _, t := range all {
+		if t.Internal || ctx.Err() != nil {
+			continue
+		}
+		about := problem.Facts{Vhost: t.Namespace, Name: t.Name}
+		if queue.IgnoresSchemaArgument(t) {
+			l.report("schema-ignored", about)
+		}
+		if about.Detail = g.whyNoDiversion(t); about.Detail != "" {
+			l.report("schema-target", about)
+		}
+		if about.Count = g.views.queues.ParkedLetters(t); about.Count > 0 {
+			l.report("parked", about)
+		}
+		for _, s := range g.views.queues.SkippedPolicies(t) {
+			earlier := skipped[s.Policy]
+			example := cmp.Or(earlier.Detail, fmt.Sprintf("%q, whose type lacks the key %s", t.Name, s.Key))
+			skipped[s.Policy] = problem.Facts{Vhost: t.Namespace, Name: s.Policy.Name, Detail: example, Count: earlier.Count + 1}
+		}
+	}
+	for _, facts := range skipped {
+		l.report("policy-skipped", facts)
+	}
+}
+
+// whyNoDiversion says why the target of a topic's misfits cannot take them, or returns "".
+func (g *Gateway) whyNoDiversion(t *topic.Topic) string {
+	rule := t.SchemaRule()
+	if rule == nil || rule.Counts {
+		return ""
+	}
+	switch target, err := g.views.topics.Find(t.Namespace, rule.Aside); {
+	case err != nil: // the first misfit creates it
+		return ""
+	case target.Internal:
+		return fmt.Sprintf("its target %q is internal", rule.Aside)
+	case target.Importing:
+		return fmt.Sprintf("its target %q is being imported", rule.Aside)
+	case target.SchemaRule() != nil:
+		return fmt.Sprintf("its target %q has a schema itself", rule.Aside)
+	}
+	return ""
+}

@@ -1,0 +1,75 @@
+package gateway
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/polylog-broker/polylog/cluster"
+	"github.com/polylog-broker/polylog/gateway/config"
+	"github.com/polylog-broker/polylog/gateway/internal/problem"
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/protocols/stream"
+)
+
+// producerRetries is how long librdkafka sends a batch again by default. Java's client stops sooner.
+const producerRetries = 5 * time.Minute
+
+// findWeakSettings finds the settings that weaken a guarantee without a word to any client.
+func findWeakSettings(l *problemList, c *config.Config) {
+	if c.Sync.Policy != logstore.SyncAlways {
+		l.report("sync", problem.Facts{Detail: c.Sync.Policy.String()})
+	}
+	if len(c.Cluster.NATS) > 0 {
+		l.report("nats-sync", problem.Facts{})
+	}
+	if c.Kafka.Producers < producerRetries {
+		l.report("producer-retention", problem.Facts{Detail: config.FormatDuration(c.Kafka.Producers)})
+	}
+}
+
+// findOpenKafka finds the Kafka listeners that admit other machines without a login, unless the
+// operator has chosen that.
+func (g *Gateway) findOpenKafka(l *problemList) {
+	c := g.opts.Config
+	if c.Kafka.Anonymous == "all" || c.Kafka.Anonymous == "none" {
+		return
+	}
+	for _, ln := range g.listeners {
+		if ln.plan.protocol != "kafka" {
+			continue
+		}
+		isLocal, advertised := stream.IsLocal(ln.ln.Addr(), nil), ln.plan.kafka.Advertise
+		if !isLocal && g.isKafkaOpen(ln.plan.tls) {
+			where := ln.ln.Addr().String()
+			if c.Set()["users"] != "" {
+				where += ", although users is set"
+			}
+			l.report("kafka-open", problem.Facts{Detail: where})
+		}
+		// Clients can get from another host's address to the loopback only through a proxy.
+		if isLocal && advertised != "" && len(c.Proxy.From) == 0 {
+			if host, _ := split(advertised); !stream.IsLocalHost(host) {
+				l.report("proxy", problem.Facts{Detail: "Kafka clients come by " + advertised + " and need no login"})
+			}
+		}
+	}
+}
+
+// findMixedReleases compares the releases with which the members have last joined.
+func findMixedReleases(l *problemList, members []cluster.Member) {
+	nodes := map[string][]string{}
+	for _, m := range members {
+		version := cmp.Or(m.Version, "an unknown one")
+		nodes[version] = append(nodes[version], m.Name)
+	}
+	var each []string
+	for _, version := range slices.Sorted(maps.Keys(nodes)) {
+		each = append(each, version+" on "+strings.Join(slices.Sorted(slices.Values(nodes[version])), ", "))
+	}
+	if len(each) > 1 {
+		l.report("releases", problem.Facts{Detail: strings.Join(each, "; ")})
+	}
+}
