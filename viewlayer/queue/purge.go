@@ -166,6 +166,9 @@ func (q *Queue) purgeReturned(ctx context.Context, part int) (n int64, err error
 
 // purgeRecords deletes the messages of the first of some returned records, and says of how many records and how many messages they were.
 func (q *Queue) purgeRecords(ctx context.Context, part int, rs []*returnedRecord) (records int, n int64, err error) {
+	if err := ctx.Err(); err != nil { // the log may order a transaction before it sees that
+		return 0, 0, err
+	}
 	shard, s := q.parts[part].shard, q.v.store
 	var txn logstore.Txn
 	var gone, ranges []logstore.Range
