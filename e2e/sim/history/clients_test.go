@@ -32,12 +32,14 @@ type clientKind struct {
 	resends    bool
 }
 
-func anyFlow(*flow) bool      { return true }
-func oneFlow(f *flow) bool    { return f.name != everyFlow }
-func isQueue(f *flow) bool    { return f.isQueue }
-func hasQueue(f *flow) bool   { return f.isQueue || f.name == everyFlow }
-func isTopic(f *flow) bool    { return !f.isQueue }
-func hasNoLimit(f *flow) bool { return !f.reaches("drop-head", "reject") }
+func anyFlow(*flow) bool    { return true }
+func oneFlow(f *flow) bool  { return f.name != everyFlow }
+func isQueue(f *flow) bool  { return f.isQueue }
+func hasQueue(f *flow) bool { return f.isQueue || f.name == everyFlow }
+func isTopic(f *flow) bool  { return !f.isQueue }
+
+// takesTransactions is false for a queue with a length limit, unless the records are routed to it.
+func takesTransactions(f *flow) bool { return !f.has("drop-head", "reject") }
 
 // keepsDelayed is false where a full queue drops a delayed message that is due.
 func keepsDelayed(f *flow) bool { return !f.reaches("reject") }
@@ -54,7 +56,7 @@ var writers = map[string]clientKind{
 	"mqtt":       {visit: publishMQTT, fits: oneFlow, logsIn: true},
 	"mqtt-qos2":  {visit: publishMQTT, fits: oneFlow, prepare: keepSession, resends: true},
 	"kafka":      {visit: produce, fits: anyFlow, logsIn: true},
-	"kafka-txn":  {visit: transact, fits: hasNoLimit},
+	"kafka-txn":  {visit: transact, fits: takesTransactions},
 	"kafka-delay": {
 		visit: produce, fits: func(f *flow) bool { return f.isQueue && keepsDelayed(f) }, delays: true,
 	},

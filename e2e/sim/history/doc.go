@@ -13,6 +13,7 @@
 //	         offset than before, is in an open or aborted transaction, or breaks its schema.
 //	order    The messages of one connection are stored in their order, as far as a Kafka client
 //	         has seen their offsets.
+//	flushed  No Kafka transaction whose records were all acknowledged is refused at its commit.
 //	early    No delayed message comes before its time.
 //	rights   A user without a right neither writes nor reads.
 //	stuck    Every node confirms writes within resumeLimit of the last fault. Then every writer

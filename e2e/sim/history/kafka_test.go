@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -148,9 +149,15 @@ func (v *visit) transactOnce(c *kgo.Client) error {
 	err := c.EndTransaction(v.ctx, kgo.TryCommit)
 	if err == nil {
 		v.confirm(ms...)
+	} else if slices.ContainsFunc(commitRefusals, func(refusal error) bool { return errors.Is(err, refusal) }) {
+		v.wrong("flushed", "%s cannot commit %d, whose records were all acknowledged: %v", v.name, ms[0].number, err)
 	}
 	return err
 }
+
+// commitRefusals are the answers to a commit that blame the records. After a timeout or a fault a
+// producer gets others.
+var commitRefusals = []error{kerr.PolicyViolation, kerr.MessageTooLarge, kerr.InvalidRecord, kerr.TransactionAbortable}
 
 // poll returns the next records, and none when the visit has ended.
 func (v *visit) poll(from func(context.Context) kgo.Fetches) []*kgo.Record {
