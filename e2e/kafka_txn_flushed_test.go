@@ -201,3 +201,34 @@ func TestOffsetsThatTheCommitCouldNotHoldAreRefused(t *testing.T) {
 	must(t, err)
 	expectFields(t, fmt.Sprint(partitions), len(stored["input"]))
 }
+
+// The records change their partition by their priority, and one exchange delays them.
+func TestAFlushedTransactionCommitsWithPrioritiesAndDelays(t *testing.T) {
+	t.Parallel()
+	harness.SimulateCluster(t)
+	f := newFlusher(t, harness.Start(t, harness.Options{}))
+	declare(t, f.ch, "urgent", amqp.Table{"x-max-priority": 2})
+	declare(t, f.ch, "later", nil)
+	f.bind("limited", "#", amqp.Table{"x-max-priority": 2, "x-max-length": 3, "x-overflow": "reject-publish"})
+	must(t, errors.Join(
+		trySettings(t, f.b, "urgent", "route.exchange=amq.topic"),
+		f.ch.ExchangeDeclare("delayed", "x-delayed-message", true, false, false, false, amqp.Table{"x-delayed-type": "fanout"}),
+		f.ch.ExchangeBind("delayed", "#", "amq.topic", false, nil), f.ch.QueueBind("later", "", "delayed", false, nil),
+	))
+	send := func(priority string) error {
+		headers := []kgo.RecordHeader{{Key: "x-priority", Value: []byte(priority)}}
+		return f.ProduceSync(t.Context(), &kgo.Record{Topic: "urgent", Headers: headers}).FirstErr()
+	}
+	delayed := &kgo.Record{Topic: "results", Headers: []kgo.RecordHeader{{Key: "x-delay", Value: []byte("1")}}}
+	must(t, errors.Join(send("0"), send("2"), f.ProduceSync(t.Context(), delayed).FirstErr()))
+	f.end(kgo.TryCommit)
+	f.expectReady("limited", 3)
+	f.expectReady("urgent", 2)
+	await(t, "the delayed message", func() error {
+		if n := ready(t, f.ch, "later"); n != 3 {
+			return fmt.Errorf("%d messages are ready", n)
+		}
+		return nil
+	})
+	f.expectRefusal(send("1"), "would exceed")
+}
