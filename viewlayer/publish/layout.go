@@ -9,7 +9,7 @@ import (
 )
 
 // layout is how a gathering stores a message for several queues. The size of the layout "mixed"
-// depends on the order of all messages. The sizes of the others can be added up batch by batch, so a
+// depends on the order of all messages. The sizes of the others add up batch by batch, so a
 // Kafka transaction can be promised one of them.
 type layout uint8
 
@@ -28,7 +28,7 @@ func (g *Gathering) reserve(m *message.Published) int {
 	return estimate(m)
 }
 
-// recordGrowth is how much longer a record can be in another batch: its timestamp and its offset are
+// recordGrowth is how much longer a record can be in another batch: its timestamp and offset are
 // varints that count from the batch's first record, and its length is a varint too.
 const recordGrowth = 9 + 3 + 1
 

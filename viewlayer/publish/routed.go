@@ -72,7 +72,7 @@ func (a *Appender) commitRouted(ctx context.Context, txn logstore.Txn, p *Produc
 	return g.result, err
 }
 
-// requireOnce adds the condition that the bindings are unchanged to a batch's first attempt. After a
+// requireOnce adds the condition of unchanged bindings to a batch's first attempt. After a
 // conflict this node has applied all bindings that were confirmed before the request. The second
 // attempt therefore needs no condition, and bindings that keep changing starve nobody.
 func (p *Produced) requireOnce(conditions, unchanged []logstore.Condition) []logstore.Condition {

@@ -13,8 +13,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// These bound the routed messages of a Kafka transaction. They leave the rest of a transaction of the
-// log to the markers and offsets of the largest one.
+// These bound the routed messages of a Kafka transaction. They leave the rest of a transaction of
+// the log to the markers and offsets of the largest one.
 const (
 	routedBytesMax   = logstore.MaxTxn - 1<<20
 	routedAppendsMax = shardsMax / 2
@@ -23,7 +23,7 @@ const (
 
 // routedTotal is an upper bound of what the commit of an open Kafka transaction stores in other
 // topics. Each routed batch replaces it, on the condition that it is unchanged, so it counts the
-// batches of all nodes. It is stored as uvarints: a version, the fields, and then three for each topic.
+// batches of all nodes. It is stored as uvarints: a version, the fields, and three for each topic.
 type routedTotal struct {
 	ids                        int
 	copiedBytes, partitions    int // of the layout "copied"
@@ -124,7 +124,7 @@ func (t *routedTotal) excess() string {
 
 // Expecting is an Admission that can count messages which are not stored yet.
 type Expecting interface {
-	// Expect takes the room of so many messages in a queue that refuses messages, even if it has none.
+	// Expect counts so many messages against the limit of a queue, even if they exceed it.
 	Expect(queue *topic.Topic, messages, bytes int64)
 }
 

@@ -121,7 +121,7 @@ func (g *Gathering) admitTotal(ctx context.Context, p *Produced, total *routedTo
 	return nil
 }
 
-// confirmRefusal returns the refusal, or logstore.ErrConflict if the total was not the newest. A node
+// confirmRefusal returns the refusal, or logstore.ErrConflict if the total was outdated. A node
 // that lags may have read that of the producer's previous transaction.
 func (a *Appender) confirmRefusal(ctx context.Context, refusal error, key string, read []byte) error {
 	if read == nil {

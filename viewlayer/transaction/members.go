@@ -18,7 +18,7 @@ const (
 
 	// membersMax lets the commit of a transaction stay within logstore.MaxOps.
 	membersMax = 10_000
-	// offsetBytesMax does so for the bytes of the commit's keys and values, beside its routed messages.
+	// offsetBytesMax leaves the commit room for its offsets beside its routed messages.
 	offsetBytesMax = 5 << 20
 )
 

@@ -140,7 +140,7 @@ type offsets struct {
 // Announce implements group.Bounded.
 func (o *offsets) Announce(key string, valueBytes int) { o.sizes[key] = valueBytes }
 
-// commitBytes returns the bytes that the transaction's offsets take in its commit, with the request's.
+// commitBytes returns the bytes that the transaction's and the request's offsets take in a commit.
 func (o *offsets) commitBytes() (sum int) {
 	// The commit removes the member and the pending offset, and puts the group's.
 	add := func(key string, valueBytes int) { sum += 3*len(key) + valueBytes }
