@@ -28,7 +28,16 @@ func TestRollingUpgradeFromTheFourthRelease(t *testing.T) {
 	offload(u.Nodes[0])
 	u.rollUnderLoad(func(restarted *harness.Broker) {
 		offload(restarted)
+		if restarted == u.Nodes[0] { // an older node would let every user read the queue
+			keepOneLetter(t, restarted, "early", "dropped")
+			commandSays(t, restarted, "topic show "+undelivered, 1)
+		}
 		u.crossNodesByAMQP10()
+	})
+	await(t, "a dead letter to be kept", func() error {
+		keepOneLetter(t, u.Nodes[0], "late", "kept")
+		_, err := openChannel(t, dialAMQP(t, u.Nodes[2])).QueueDeclarePassive(undelivered, true, false, false, false, nil)
+		return err
 	})
 }
 

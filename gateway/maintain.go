@@ -45,6 +45,7 @@ func (g *Gateway) maintain(ctx context.Context) (failed <-chan error) {
 	g.loop(ctx, "delayed retries", g.ifLeading(g.views.queues.NewRetrier().Round))
 	g.loop(ctx, "moved queues", g.ifLeading(g.views.queues.NewMoveKeeper().Round))
 	g.loop(ctx, "expiry", g.expiry())
+	g.loop(ctx, "bounding undelivered messages", g.ifLeading(g.views.queues.SweepUndelivered))
 	g.loop(ctx, "releasing delayed messages", g.ifLeading(g.releaseDelayed))
 	g.loop(ctx, "forgetting deduplication ids", g.ifLeading(g.views.queues.NewIDSweeper().Round))
 	// Every node sweeps, because during an upgrade the leader may know nothing of bindings.

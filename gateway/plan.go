@@ -148,6 +148,7 @@ func topicDefaults(c *config.Config) topic.Defaults {
 func queueOptions(c *config.Config) queue.Options {
 	o := queue.Options{Node: c.Node, Requeue: queue.Original, AlwaysShowCounters: c.Queue.CounterHeaders == "always"}
 	o.AckPolicy, _ = topic.ParseAckPolicy(c.Queue.AckPolicy) // the configuration has checked it
+	o.Undelivered = queue.Keeping{Time: c.Undelivered.Time, Bytes: c.Undelivered.Bytes}
 	if c.Queue.Requeue == "tail" {
 		o.Requeue = queue.Tail
 	}

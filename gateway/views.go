@@ -74,6 +74,10 @@ func (g *Gateway) openViews(ctx context.Context) (err error) {
 	}
 	q := g.plan.queues
 	q.Router = v.router
+	q.Undelivered.HasVhost = func(name string) bool {
+		_, found := v.logins.Table().Vhost(name)
+		return found
+	}
 	q.Store, q.Topics, q.Now, q.After, q.Go, q.Logger = g.store, v.topics, g.now, time.After, func(f func()) { go f() }, partLogger(g.log, "queues")
 	if g.node != nil {
 		q.Epoch, q.Shared = g.node.Epoch(), true

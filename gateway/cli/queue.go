@@ -26,7 +26,7 @@ func queueCommands() []Command {
 	partition := map[string]string{"partition": "the `NUMBER` of the message's partition, if the queue has several"}
 	letters := map[string]string{
 		"count": "at most `N` letters", "origin": "only the letters from this `QUEUE`",
-		"reason": "only those that died for this `REASON`: rejected, expired, maxlen or delivery_limit",
+		"reason": "only those that died for this `REASON`: rejected, expired, maxlen or delivery_limit, or an x-undelivered-reason",
 		"offset": "only the letter at this `OFFSET`", "partition": partition["partition"],
 	}
 	return []Command{
@@ -41,6 +41,7 @@ func queueCommands() []Command {
 		apiCall{
 			name: "queue redrive", arguments: "QUEUE", summary: "move dead letters back to the queues they came from", print: decoded(printRedriven),
 			about: "Moves the dead letters in QUEUE to the queues in which they died last. Others stay in place.\n" +
+				"The messages in __undelivered go to the place that they have not reached.\n" +
 				"The exit status is 1 if a letter stays because its queue is full or gone.",
 			flags: letters,
 		}.command(),

@@ -16,27 +16,28 @@ type Config struct {
 	// Definitions names a definitions file that each start imports.
 	Definitions string
 
-	Cluster   Cluster
-	Container Container
-	Log       Log
-	Sync      Sync
-	Storage   Storage
-	AMQP      AMQP
-	Kafka     Kafka
-	MQTT      MQTT
-	WebSocket WebSocket
-	HTTP      HTTP
-	Schemas   Schemas
-	TLS       TLS
-	Proxy     Proxy
-	OAuth     OAuth
-	Limits    Limits
-	Queue     Queue
-	Group     Group
-	Retain    Retain
-	Tier      Tier
-	Problems  Problems
-	Shutdown  Shutdown
+	Cluster     Cluster
+	Container   Container
+	Log         Log
+	Sync        Sync
+	Storage     Storage
+	AMQP        AMQP
+	Kafka       Kafka
+	MQTT        MQTT
+	WebSocket   WebSocket
+	HTTP        HTTP
+	Schemas     Schemas
+	TLS         TLS
+	Proxy       Proxy
+	OAuth       OAuth
+	Limits      Limits
+	Queue       Queue
+	Undelivered Undelivered
+	Group       Group
+	Retain      Retain
+	Tier        Tier
+	Problems    Problems
+	Shutdown    Shutdown
 
 	Vhosts []string
 	Users  []User
@@ -203,6 +204,12 @@ type Queue struct {
 	AckPolicy      string // delete, until-read, retain
 }
 
+// Undelivered bounds what the broker keeps of the messages that find no place.
+type Undelivered struct {
+	Time  time.Duration // 0: nothing is kept
+	Bytes int64
+}
+
 // Group are the bounds of Kafka consumer groups.
 type Group struct {
 	SessionTimeoutMin time.Duration
@@ -279,12 +286,13 @@ func Default() *Config {
 			Sessions: 2_000_000, Retained: 1_000_000,
 			InFlight: 256, Subscriptions: 10_000, QoS0Backlog: 100_000, ConnectTimeout: 10 * time.Second, WriteTimeout: time.Minute,
 		},
-		WebSocket: WebSocket{Connections: 10_000},
-		HTTP:      HTTP{Listen: "127.0.0.1:15672"},
-		OAuth:     OAuth{NameClaim: "sub", ScopeClaim: "scope"},
-		TLS:       TLS{NameFrom: "common_name", HandshakeTimeout: 10 * time.Second},
-		Limits:    Limits{Connections: 10_000, StallTimeout: 10 * time.Second},
-		Queue:     Queue{Requeue: "original", CounterHeaders: "auto", AckPolicy: "delete"},
+		WebSocket:   WebSocket{Connections: 10_000},
+		HTTP:        HTTP{Listen: "127.0.0.1:15672"},
+		OAuth:       OAuth{NameClaim: "sub", ScopeClaim: "scope"},
+		TLS:         TLS{NameFrom: "common_name", HandshakeTimeout: 10 * time.Second},
+		Limits:      Limits{Connections: 10_000, StallTimeout: 10 * time.Second},
+		Undelivered: Undelivered{Time: 7 * day, Bytes: 1 << 30},
+		Queue:       Queue{Requeue: "original", CounterHeaders: "auto", AckPolicy: "delete"},
 		Group: Group{
 			SessionTimeoutMin: 6 * time.Second, SessionTimeoutMax: 30 * time.Minute, InitialDelay: 3 * time.Second, GroupsMax: 100_000, MembersMax: 10_000, MetadataMax: 4 << 10,
 			Offsets: 7 * day, HeartbeatInterval: time.Second, SessionTimeout: 45 * time.Second,

@@ -285,6 +285,11 @@ func (c *Config) settings() []setting {
 		{"queue.counter_headers", choice{&c.Queue.CounterHeaders, []string{"auto", "always"}},
 			"Which queues add x-acquired-count to a requeued message: quorum queues and those with a delivery limit or delayed retries (auto), or all (always)."},
 
+		{"undelivered.time", duration{to: &c.Undelivered.Time, min: time.Second, max: century, zero: "nothing is kept"},
+			"How long the queue __undelivered keeps a message that the broker has accepted and has found no place for."},
+		{"undelivered.bytes", size{to: &c.Undelivered.Bytes, min: 64 << 10, max: 1 << 50},
+			"How much the queues __undelivered of all vhosts hold together, and at most a twentieth of the disk. The fullest loses its oldest messages."},
+
 		{"group.session_timeout_min", duration{to: &c.Group.SessionTimeoutMin, min: 10 * time.Millisecond, max: day},
 			"The shortest session timeout that a member of a consumer group may ask for."},
 		{"group.session_timeout_max", duration{to: &c.Group.SessionTimeoutMax, min: 10 * time.Millisecond, max: 30 * day},

@@ -100,7 +100,7 @@ func (g *gathering) place(to *exchange.Route, at int32, nowMillis int64) error {
 		return nil
 	}
 	number := g.messages.Len()
-	g.messages.Diverts = at == noReceipt // a settled message gets no outcome
+	g.messages.Diverts, g.messages.Keeps = at == noReceipt, at == noReceipt // a settled message gets no outcome
 	if err := g.messages.Add(to.Queues, &to.Message, nowMillis); err != nil {
 		return err
 	}

@@ -196,7 +196,7 @@ func (c *call) findWritable(rt *kmsg.ProduceRequestTopic) (*topic.Topic, error) 
 	} else {
 		t, err = c.conn.find(access.Put, rt.Topic)
 	}
-	if err == nil && t.Internal {
+	if err == nil && t.IsReadOnly() {
 		return nil, &readOnlyError{t.Name}
 	}
 	return t, err

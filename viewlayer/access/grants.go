@@ -130,7 +130,7 @@ func (p *Principal) missing(wanted Right, r Resource) Right {
 	switch {
 	case s.ended != nil:
 		return wanted
-	case s.allowsAll && !r.internal && r.Kind != KindCluster && !(r.mqtt && s.limitsMQTT):
+	case s.allowsAll && !r.internal && !r.undelivered && r.Kind != KindCluster && !(r.mqtt && s.limitsMQTT):
 		return 0
 	}
 	last := &s.lastOther
@@ -190,6 +190,9 @@ func (p *Principal) decide(s *state, wanted Right, r Resource) (given Right, err
 		if given = given&^(Read|Take) | acls.byName&Read; hasTag(s.tags, TagMonitoring) {
 			given |= Read | Describe | DescribeConfigs
 		}
+	}
+	if r.undelivered && !hasTag(s.tags, TagAdministrator) { // it has the messages of every queue
+		given = given&(Describe|DescribeConfigs) | acls.byName
 	}
 	return given &^ acls.denied, err
 }

@@ -94,6 +94,22 @@ func TestInternalTopicsNeedATagOrTheirName(t *testing.T) {
 	}
 }
 
+func TestUndeliveredMessagesNeedTheTagOrTheirName(t *testing.T) {
+	t.Parallel()
+	f, kept := newFixture(t), Topic(&topic.Topic{Name: topic.UndeliveredName, Undelivered: true})
+	p := f.permit("app", ".*", ".*", ".*")
+	f.addACL(ACL{Principal: "app", Name: Everyone, Operation: OperationRead})
+	f.has(p, kept, Describe|DescribeConfigs)
+	f.has(p, QueueNamed(topic.UndeliveredName), allRights) // a client's queue with the name
+	if !f.enter(GuestName).May(Consume, kept) {
+		t.Error("an administrator may not consume")
+	}
+	f.addACL(ACL{Principal: "app", Name: topic.UndeliveredName, Operation: OperationRead})
+	if !p.May(Read, kept) {
+		t.Error("an ACL with the name does not allow it")
+	}
+}
+
 func TestAKeyRuleLimitsKeysAndClosesMQTTTopics(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)

@@ -200,7 +200,7 @@ func (p *Principal) AllowKey(right Right, exchange, key string) error {
 }
 
 // IsUnrestricted reports whether the principal may use every topic, exchange and key of its vhost,
-// except internal topics. A hot path can then skip its checks.
+// except the broker's own topics. A hot path can then skip its checks.
 func (p *Principal) IsUnrestricted() bool {
 	s := p.current()
 	return s.ended == nil && s.allowsAll && !s.limitsKeys

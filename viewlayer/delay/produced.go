@@ -26,6 +26,7 @@ func (st *step) openProduced(envelope record.Record, now int64) (released bool, 
 	}
 	t, err := st.opts.Topics.FindID(id)
 	if _, deleted := errors.AsType[*topic.UnknownIDError](err); deleted {
+		st.deleted++
 		return false, nil
 	}
 	if err != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // The bounds of a step keep its transaction as small as a publisher's.
@@ -32,12 +33,14 @@ type step struct {
 	full                  bool // the step has left envelopes for lack of room
 	behind                bool // another step should follow at once
 
-	due      *record.Builder
-	moved    map[string]*record.Builder // by the key of their next shard
-	held     int                        // due envelopes that have to wait for an import
-	messages publish.Gathering
-	route    exchange.Route
-	headers  []record.RecordHeader
+	due   *record.Builder
+	moved map[string]*record.Builder // by the key of their next shard
+	// deleted and unstorable count the due envelopes whose topic is gone, or which have an error.
+	deleted, unstorable int64
+	held                int // due envelopes that have to wait for an import
+	messages            publish.Gathering
+	route               exchange.Route
+	headers             []record.RecordHeader
 }
 
 func newStep(s *Scheduler, limit int) *step {
@@ -72,6 +75,8 @@ func (st *step) run(ctx context.Context, inbox logstore.Shard) error {
 	}
 	st.released.Add(int64(released))
 	st.dropped.Add(int64(st.due.Len() - released - st.held))
+	st.opts.Topics.End(topic.EndDeleted, topic.Dropped, st.deleted)
+	st.opts.Topics.End(topic.EndRefused, topic.Lost, st.unstorable)
 	return nil
 }
 
@@ -231,6 +236,7 @@ func (st *step) openDue(ctx context.Context) (released int, err error) {
 			return 0, err
 		case err != nil: // the message would fail again, and hold up all others
 			logging.To(st.opts.Logger, st.opts.Logf).Errorf("a delayed message cannot be stored and is dropped: %v", err)
+			st.unstorable++
 		case routed:
 			released++
 		}
@@ -246,5 +252,17 @@ func (st *step) open(envelope record.Record, now int64) (routed bool, err error)
 	if err := st.opts.Router.RouteDue(envelope, &st.route); err != nil {
 		return false, err
 	}
-	return len(st.route.Queues) > 0, st.messages.Add(st.route.Queues, &st.route.Message, now)
+	if len(st.route.Queues) > 0 {
+		return true, st.messages.Add(st.route.Queues, &st.route.Message, now)
+	}
+	e, err := publish.OpenEnvelope(envelope)
+	e.Message = st.route.Message
+	if e.Message.WithBCC != nil {
+		e.Message.Properties = e.Message.WithBCC // a redrive routes by those keys too
+	}
+	e.Message.WithBCC, e.Message.Blind = nil, nil
+	if err == nil {
+		st.messages.AddUnrouted(e)
+	}
+	return false, err
 }

@@ -107,7 +107,7 @@ func (r *Router) findDestination(ctx context.Context, b *Binding) (id string, ex
 	if err != nil {
 		return "", exists, err
 	}
-	if t.Internal {
+	if t.IsReadOnly() {
 		return "", exists, &InternalTopicError{t.Name}
 	}
 	return idText(t.ID), t.Exists(), nil

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
@@ -95,19 +96,24 @@ func (r *Router) RouteDue(envelope record.Record, to *Route) error {
 	}
 	m := e.Message
 	m.Properties = to.negated
-	if err := to.begin(&m); err != nil {
+	return r.RouteDelayed(borrow(e.Namespace), borrow(e.Exchange), &m, e.Source, to)
+}
+
+// RouteDelayed routes a message whose delay is over from an exchange on, to all queues but source.
+func (r *Router) RouteDelayed(namespace, exchange string, m *message.Published, source topic.ID, to *Route) (err error) {
+	if err := to.begin(m); err != nil {
 		return err
 	}
 	t := r.table.Load()
-	if len(e.Exchange) == 0 {
-		err = r.routeByName(string(e.Namespace), nil, to)
+	if exchange == "" {
+		err = r.routeByName(strings.Clone(namespace), nil, to)
 		r.keepBCC(to)
-	} else if x := to.lookUp(t, borrow(e.Namespace), e.Exchange); x != nil {
-		if err = r.routeFrom(t, x, to); err == nil && string(e.Exchange) == message.TopicExchange {
-			err = r.routeToSubscribers(string(e.Namespace), to)
+	} else if x := to.lookUp(t, namespace, []byte(exchange)); x != nil {
+		if err = r.routeFrom(t, x, to); err == nil && exchange == message.TopicExchange {
+			err = r.routeToSubscribers(strings.Clone(namespace), to)
 		}
 	}
-	to.Queues = without(to.Queues, e.Source)
+	to.Queues = without(to.Queues, source)
 	return err
 }
 

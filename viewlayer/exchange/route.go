@@ -112,7 +112,7 @@ func (r *Router) routeByName(namespace string, checked *access.Principal, to *Ro
 			to.Missed = true
 		case err != nil:
 			return err
-		case t.Internal:
+		case t.IsReadOnly():
 			return &InternalTopicError{t.Name}
 		default:
 			to.addQueue(t)

@@ -43,7 +43,7 @@ type key struct {
 	operator   bool // an operator policy may have the key
 }
 
-// AlternateExchange is the only key that has an effect on exchanges.
+// AlternateExchange is the only key that has an effect on exchanges alone.
 const AlternateExchange = "alternate-exchange"
 
 var keys = []key{
@@ -65,6 +65,7 @@ var keys = []key{
 	{"max-age", policyWins, Classic | Quorum, false},
 
 	// RabbitMQ does not have these.
+	{"undelivered", argumentWins, 0, false},
 	{"ack-policy", argumentWins, Stream, false},
 	{"retention-ms", argumentWins, Stream, false},
 	{"retention-bytes", argumentWins, Stream, false},

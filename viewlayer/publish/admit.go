@@ -3,6 +3,7 @@ package publish
 import (
 	"context"
 	"fmt"
+	"iter"
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
@@ -85,6 +86,8 @@ type limits struct {
 	candidates []candidate
 	admission  Admission // nil outside an admission
 	refused    []refusal // by ascending number
+	missed     int       // refused candidates that are to be kept
+	unrouted   []Envelope
 
 	keys       int          // candidates with a key
 	ids        *dedup.Check // nil outside an admission, and without keys
@@ -95,22 +98,24 @@ type limits struct {
 // candidate is a message for a queue that may refuse it. Its batch is either that queue's alone or
 // has only this message, so that leaving a message out never makes a transaction larger.
 type candidate struct {
-	queue     *topic.Topic
-	shard     logstore.Shard
-	batch     *batch
-	offset    int64 // in the batch
-	message   int   // its number in the gathering
-	bytes     int
-	key       string // of its id, if the queue deduplicates it
-	duplicate bool
+	queue   *topic.Topic
+	shard   logstore.Shard
+	batch   *batch
+	offset  int64 // in the batch
+	message int   // its number in the gathering
+	bytes   int
+	key     string // of its id, if the queue deduplicates it
+	keeps   bool   // see Gathering.Keeps
+
+	duplicate, kept bool // outcomes of an admission
 }
 
 // areSet reports whether the messages need an admission.
-func (l *limits) areSet() bool { return len(l.queues)+l.keys > 0 }
+func (l *limits) areSet() bool { return len(l.queues)+l.keys+len(l.unrouted) > 0 }
 
 func (l *limits) reset() {
 	clear(l.known)
-	l.keys = 0
+	l.keys, l.unrouted = 0, nil
 	l.queues, l.candidates, l.refused = l.queues[:0], l.candidates[:0], l.refused[:0]
 }
 
@@ -144,7 +149,10 @@ func (g *Gathering) noteLimited(queue *topic.Topic, sh logstore.Shard, bytes int
 	}
 	if refuses(queue) || key != "" {
 		b := g.batches.newest[sh]
-		l.candidates = append(l.candidates, candidate{queue, sh, b, int64(b.records.Len() - 1), g.messages - 1, bytes, key, false})
+		l.candidates = append(l.candidates, candidate{
+			queue: queue, shard: sh, batch: b, offset: int64(b.records.Len() - 1), message: g.messages - 1,
+			bytes: bytes, key: key, keeps: g.Keeps || g.Holds,
+		})
 	}
 }
 
@@ -183,7 +191,7 @@ func (g *Gathering) admitOnce(ctx context.Context) (full *topic.Topic, err error
 	if l.admission, err = g.Gate.Admit(ctx, l.queues); err != nil {
 		return nil, err
 	}
-	l.refused, l.duplicates = l.refused[:0], 0
+	l.refused, l.duplicates, l.missed = l.refused[:0], 0, 0
 	if l.keys > 0 {
 		if l.ids = g.Gate.CheckIDs(); raced != nil {
 			l.ids.Repeat(raced)
@@ -199,6 +207,9 @@ func (g *Gathering) admitOnce(ctx context.Context) (full *topic.Topic, err error
 			c.batch.refused, l.duplicates = append(c.batch.refused, c), l.duplicates+1
 		} else if !stored {
 			full, c.batch.refused = c.queue, append(c.batch.refused, c)
+			if c.keeps {
+				l.missed++
+			}
 			if n := len(l.refused); n == 0 || l.refused[n-1].message != c.message {
 				l.refused = append(l.refused, refusal{c.message, c.queue})
 			}
@@ -228,15 +239,40 @@ func (g *Gathering) endAdmission(ctx context.Context, final bool) {
 }
 
 func (b *batch) reportRefused(ctx context.Context, a Admission) {
-	built, err := b.records.Build()
-	if err != nil {
-		return // a gathering adds no record that its batch cannot take
+	for c, it := range b.refusedRecords() {
+		if !c.duplicate && !c.kept {
+			a.Refuse(ctx, c.queue, it.Record(), it.Timestamp())
+		}
 	}
-	refused := b.refused
-	for it := built.Iter(nil); len(refused) > 0 && it.Next(); {
-		for ; len(refused) > 0 && refused[0].offset == it.Offset(); refused = refused[1:] {
-			if !refused[0].duplicate {
-				a.Refuse(ctx, refused[0].queue, it.Record(), it.Timestamp())
+}
+
+// refusedRecords returns the candidates that the admission has left out, each with its record.
+func (b *batch) refusedRecords() iter.Seq2[*candidate, *record.Iter] {
+	return func(yield func(*candidate, *record.Iter) bool) {
+		if len(b.refused) == 0 {
+			return
+		}
+		built, err := b.records.Build()
+		if err != nil {
+			return // a gathering adds no record that its batch cannot take
+		}
+		refused := b.refused
+		for it := built.Iter(nil); len(refused) > 0 && it.Next(); {
+			for ; len(refused) > 0 && refused[0].offset == it.Offset(); refused = refused[1:] {
+				if !yield(&refused[0], &it) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// endLeftOut counts the messages that the admission has left out: its duplicates, or the others.
+func (g *Gathering) endLeftOut(duplicates bool, why topic.Reason, how topic.EndOutcome) {
+	for _, b := range g.batches.list[:g.batches.n] {
+		for _, c := range b.refused {
+			if c.duplicate == duplicates {
+				c.queue.End(why, how, 1)
 			}
 		}
 	}

@@ -10,8 +10,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// errIDRace means that the admission is outdated, and must be made again.
-var errIDRace = errors.New("the id of a message has changed since the admission")
+// errOutdated means that the admission is outdated, and must be made again.
+var errOutdated = errors.New("the id or the place of a message has changed since the admission")
 
 // hasRoomForIDs reports whether the transaction can take a message's id for these topics.
 func (l *limits) hasRoomForIDs(to []*topic.Topic) bool {
@@ -62,10 +62,11 @@ func (g *Gathering) commitIDs(ctx context.Context, txn logstore.Txn, commit func
 	err := commit(txn)
 	if conflict, ok := errors.AsType[*logstore.ConflictError](err); ok && conflict.Condition >= own {
 		g.limits.raced = ids
-		return errIDRace
+		return errOutdated
 	}
 	if err == nil {
 		g.Gate.CountDuplicates(g.limits.duplicates)
+		g.endLeftOut(true, topic.EndDuplicate, topic.Dropped)
 	}
 	return err
 }

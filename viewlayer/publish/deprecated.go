@@ -34,7 +34,7 @@ func (g *Gathering) CommitIDs(ctx context.Context, txn logstore.Txn, commit func
 // IsIDRace reports whether CommitIDs has failed because the admission is outdated.
 //
 // Deprecated: Store begins again by itself.
-func IsIDRace(err error) bool { return errors.Is(err, errIDRace) }
+func IsIDRace(err error) bool { return errors.Is(err, errOutdated) }
 
 // CommitOr is Store with a transaction and an OnRefusal.
 //

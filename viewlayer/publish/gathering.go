@@ -28,6 +28,9 @@ type Gathering struct {
 	// Diverts says that the publisher cannot be told why it is refused. Its messages that do not fit a
 	// schema are diverted, unless the topic sets schema.invalid (schema.go).
 	Diverts bool
+	// Keeps says that the message which is being added counts as delivered for its publisher, whatever
+	// its queues do. So does every message with Holds. See keeping.go.
+	Keeps bool
 
 	converter message.Converter
 	batches   batches

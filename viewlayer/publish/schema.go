@@ -25,14 +25,36 @@ func (e *SchemaError) Error() string {
 
 // schemas is the part of a gathering that concerns topics with a schema.
 type schemas struct {
-	skips   bool // the message that is being added has been checked, or comes from an import
-	keptOut bool // see KeptOut
-	rule    *topic.SchemaRule
-	check   topic.SchemaCheck // of that rule
-	refused map[int]*SchemaError
-	misfits []topic.Misfit // not reported yet
-	parts   []part
-	adding  message.Published // the part that is being added
+	skips      bool // the message that is being added has been checked, or comes from an import
+	keptOut    bool // see KeptOut
+	rule       *topic.SchemaRule
+	check      topic.SchemaCheck // of that rule
+	refused    map[int]*SchemaError
+	misfits    []notedMisfit     // not reported yet
+	fullAsides map[topic.ID]bool // see isFull
+	parts      []part
+	adding     message.Published // the part that is being added
+}
+
+// notedMisfit is a message that does not fit its topic's schema.
+type notedMisfit struct {
+	topic.Misfit
+	keeps bool // see Gathering.Keeps
+}
+
+// end counts the message, unless its topic has it all the same.
+func (m *notedMisfit) end() {
+	switch t := m.Topic; {
+	case m.Outcome == topic.Diverted:
+		t.End(topic.EndInvalid, topic.DeadLettered, 1)
+	case m.Outcome != topic.Refused:
+	case !m.keeps:
+		t.End(topic.EndInvalid, topic.Told, 1)
+	case t.SchemaRule().Refuses:
+		t.End(topic.EndInvalid, topic.Dropped, 1)
+	default: // the topic for diverted messages cannot be used
+		t.End(topic.EndInvalid, topic.Lost, 1)
+	}
 }
 
 // part is a form of a message, and the topics that get it.
@@ -43,7 +65,7 @@ type part struct {
 }
 
 func (s *schemas) reset() {
-	s.rule, s.check, s.refused, s.misfits = nil, nil, nil, nil
+	s.rule, s.check, s.refused, s.misfits, s.fullAsides = nil, nil, nil, nil, nil
 }
 
 func hasSchema(t *topic.Topic) bool { return t.SchemaRule() != nil }
@@ -76,6 +98,9 @@ func (g *Gathering) judgeSchema(t *topic.Topic, c topic.Contents) (verdict, erro
 		return verdict{misfit: err}, nil
 	}
 	aside, failure := findAside(t, rule.Aside)
+	if failure == nil && g.Holds && g.isFull(aside, len(c.Value)) {
+		failure = fmt.Errorf("the queue '%s' is full", aside.Name)
+	}
 	if failure != nil {
 		if err = fmt.Errorf("%w; it cannot be diverted: %w", err, failure); g.Holds {
 			aside = t // the message was confirmed, and nobody could send it again
@@ -104,7 +129,7 @@ func findAside(of *topic.Topic, name string) (*topic.Topic, error) {
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("the topic '%s' cannot be created", name) // the store's own texts name files
-	case t.Internal || t.Importing || hasSchema(t):
+	case t.IsReadOnly() || t.Importing || hasSchema(t):
 		return nil, fmt.Errorf("the topic '%s' is internal, is being imported, or has a schema itself", name)
 	}
 	return t, nil
@@ -121,7 +146,7 @@ func (g *Gathering) noteMisfit(t *topic.Topic, v verdict, number int, body []byt
 	} else if v.to == nil {
 		outcome = topic.Refused
 	}
-	s.misfits, s.keptOut = append(s.misfits, topic.NewMisfit(t, outcome, v.misfit, body)), s.keptOut || v.to != t
+	s.misfits, s.keptOut = append(s.misfits, notedMisfit{topic.NewMisfit(t, outcome, v.misfit, body), g.Keeps}), s.keptOut || v.to != t
 	if v.to != nil || s.refused[number] != nil {
 		return
 	}
@@ -150,7 +175,8 @@ func (g *Gathering) firstMisfit() error {
 // final end of its admission.
 func (g *Gathering) ReportMisfits() {
 	for _, m := range g.schemas.misfits {
-		m.Topic.Schemas().Note(m)
+		m.Topic.Schemas().Note(m.Misfit)
+		m.end()
 	}
 	g.schemas.misfits = nil
 }
@@ -356,6 +382,9 @@ func (p *Produced) checkSchema(index int64, rec record.Record) error {
 	if index >= p.misfitsFrom { // a batch may be walked twice
 		p.misfitsFrom = index + 1
 		t.Schemas().Note(topic.NewMisfit(t, outcome, misfit, rec.Value))
+		if outcome == topic.Refused {
+			t.End(topic.EndInvalid, topic.Told, 1)
+		}
 	}
 	switch {
 	case outcome == topic.Counted && misfit.IsSlow:

@@ -34,7 +34,7 @@ const (
 	StoreOthers Choice = iota // the other messages are stored, and the refusal is final
 	StoreNone                 // nothing is stored, and the refusal is final
 	TryLater                  // nothing is stored, and the refusal is not counted or dead-lettered
-	RollBack                  // as TryLater, but messages that do not fit a schema are counted
+	RollBack                  // as StoreNone, but no refused message is dead-lettered
 )
 
 // Always is the OnRefusal of a publisher that makes this choice for every refusal.
@@ -49,8 +49,8 @@ func (g *Gathering) Store(ctx context.Context, s *logstore.Store, p Plan) error 
 	if g.limits.areSet() {
 		p.Txn.Wait = logstore.Relaxed
 	}
-	err := errIDRace
-	for errors.Is(err, errIDRace) {
+	err := errOutdated
+	for errors.Is(err, errOutdated) {
 		err = g.attempt(ctx, s, &p)
 	}
 	if err == nil && waitsAfter {
@@ -78,6 +78,8 @@ func (g *Gathering) attempt(ctx context.Context, s *logstore.Store, p *Plan) err
 		choice := p.OnRefusal(refusal)
 		if choice == RollBack && g.firstMisfit() != nil {
 			g.ReportMisfits()
+		} else if choice == RollBack {
+			g.endLeftOut(false, topic.EndFull, topic.Told)
 		}
 		if choice != StoreOthers {
 			g.endAdmission(ctx, choice == StoreNone)
@@ -90,7 +92,14 @@ func (g *Gathering) attempt(ctx context.Context, s *logstore.Store, p *Plan) err
 			return err
 		}
 	}
-	err = g.commitIDs(ctx, p.Txn, func(txn logstore.Txn) error { return g.commit(ctx, s, txn, p.Commit) })
+	txn := p.Txn
+	keeper, err := g.keep(ctx, &txn)
+	if err == nil {
+		err = g.commitIDs(ctx, txn, func(txn logstore.Txn) error { return g.commit(ctx, s, txn, p.Commit) })
+	}
+	if keeper != nil && keeper.EndKeeping(err) {
+		err = errOutdated
+	}
 	g.endAdmission(ctx, err == nil)
 	return err
 }

@@ -23,6 +23,8 @@ const (
 	fateTargetFull
 	fateRefused
 	fateKept
+	fateDiscarded
+	fateNotKept
 	fates
 )
 
@@ -33,9 +35,11 @@ var fateTexts = [fates]string{
 	fateUnroutable: "dropped: the dead-letter exchange does not exist or routes them to no queue",
 	fateCycle:      "dropped: they would close a dead-letter cycle without a rejection",
 	fateTooLarge:   "dropped: their dead letters are too large to store",
-	fateTargetFull: "dropped: the dead-letter queue is full",
+	fateTargetFull: "dropped: the queue that they are meant for is full",
 	fateRefused:    "refused: the queue is full",
 	fateKept:       "kept in __undelivered",
+	fateNotKept:    "dropped: the queue has no dead-letter exchange, and they cannot be kept",
+	fateDiscarded:  "dropped: they have no place, and the queue has undelivered=drop",
 }
 
 var fateOutcomes = [fates]topic.EndOutcome{
@@ -48,6 +52,8 @@ var fateOutcomes = [fates]topic.EndOutcome{
 	fateTargetFull: topic.Lost,
 	fateRefused:    topic.Told,
 	fateKept:       topic.Kept,
+	fateDiscarded:  topic.Dropped,
+	fateNotKept:    topic.Lost,
 }
 
 var deathReasons = [message.Reasons]topic.Reason{
@@ -150,7 +156,7 @@ func (q *Queue) countDeaths(reason message.Reason, f fate, n int64) {
 	v.counts.died[reason].Add(n)
 	total, due := v.accountOf(t).count(reason, f, n, v.now().UnixMilli())
 	// A queue without a dead-letter exchange is meant to drop, but a delivery limit may be a default.
-	if due && (f != fateNoExchange || reason == message.DeliveryLimit) {
+	if due && (f != fateNoExchange && f != fateDiscarded || reason == message.DeliveryLimit) {
 		logf := v.log.Warnf
 		if f == fateSent {
 			logf = v.log.Infof

@@ -64,6 +64,9 @@ type admission struct {
 	queues  []*topic.Topic
 	rooms   map[topic.ID]*room // of the queues whose admitting lock it holds
 	refused deaths
+	// missed and unrouted are the messages of a publish.Keeper, see undelivered.go.
+	missed   deaths
+	unrouted [fates]int64
 }
 
 // Admit implements publish.Gate.
@@ -156,9 +159,13 @@ func (a *admission) Refuse(ctx context.Context, t *topic.Topic, rec record.Recor
 // transaction, because the publisher is told that the messages were not stored.
 func (a *admission) storeRefused(ctx context.Context) {
 	if p := a.refused.post; p != nil && p.letters.Len() > 0 {
-		if err := p.letters.Commit(ctx, a.v.store, logstore.Txn{Wait: logstore.Relaxed}); err != nil {
+		txn := logstore.Txn{Do: p.appendOrigins(nil), Wait: logstore.Relaxed}
+		if err := p.letters.Commit(ctx, a.v.store, txn); err != nil {
 			a.v.log.Errorf("%d refused messages could not be dead-lettered: %v", p.letters.Len(), err)
-			a.refused.reset()
+			for i := range a.refused.runs {
+				a.refused.runs[i].fate = fateRefused
+			}
+			p.refusals.deaths = nil
 		}
 	}
 	a.refused.committed()

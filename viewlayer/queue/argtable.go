@@ -45,13 +45,15 @@ var queueArguments = []queueArgument{
 	{argType, allNodes, readType},
 	{argRequeue, allNodes, readRequeue},
 	{argTimeout, allNodes, whole(0, timeoutMax, func(r *rules, ms int64) { r.timeout = millis(ms) })},
-	{argDeliveryLimit, allNodes, whole(-1, 1<<31-1, func(r *rules, n int64) { r.limit = n })},
+	{argDeliveryLimit, allNodes, whole(-1, 1<<31-1, func(r *rules, n int64) { r.limit, r.hasDefaultLimit = n, false })},
 	// The mode and the version change nothing, because all messages are in the log.
 	{argMode, allNodes, func(a *arguments, name string, _ *rules) { a.word(name, "default", "lazy") }},
 	{argVersion, allNodes, func(a *arguments, name string, _ *rules) { a.number(name, 1, 2) }},
 
 	{argMessageTTL, olderIgnore, whole(0, message.TTLMax, func(r *rules, ms int64) { r.ttl = ms })},
 	{argExpires, olderIgnore, whole(1, message.TTLMax, func(r *rules, ms int64) { r.expires = millis(ms) })},
+
+	{"x-undelivered", allNodes, readUndelivered}, // nothing is kept while a node would ignore it
 
 	{"x-dead-letter-exchange", upgradedNodes, readLetterExchange},
 	{"x-dead-letter-routing-key", upgradedNodes, readLetterKey},
@@ -124,7 +126,7 @@ func millis(ms int64) time.Duration { return time.Duration(ms) * time.Millisecon
 
 func readType(a *arguments, name string, r *rules) {
 	if a.word(name, "classic", "quorum", typeStream) == "quorum" {
-		r.counted, r.limit, r.timeout = true, quorumDeliveryLimit, quorumTimeout
+		r.counted, r.limit, r.hasDefaultLimit, r.timeout = true, quorumDeliveryLimit, true, quorumTimeout
 	}
 }
 

@@ -33,6 +33,9 @@ func isBound(t *topic.Topic) bool { return !t.OutlivesRestart() }
 // Creating implements topic.Dependent: a queue that goes with this node says so.
 func (v *View) Creating(t *topic.Topic) []logstore.Op {
 	ops := v.creatingParked(t)
+	if t.Undelivered {
+		ops = append(ops, logstore.Put(ofTopic(undeliveredPrefix, t.ID), nil))
+	}
 	if isBound(t) {
 		ops = append(ops, logstore.Put(ofTopic(boundPrefix, t.ID), origin{v.node, v.epoch}.value()))
 	}
@@ -54,6 +57,9 @@ func (v *View) Deleting(t *topic.Topic) []logstore.Op {
 	ops = append(ops, logstore.Remove(ofTopic(ticketPrefix, t.ID)), logstore.Remove(ofTopic(pausePrefix, t.ID)))
 	if t.MayHaveHoles() && t.MayHoldSettled() {
 		ops = append(ops, logstore.Remove(ofTopic(replayPrefix, t.ID)))
+	}
+	if t.Undelivered {
+		ops = append(ops, logstore.Remove(ofTopic(undeliveredPrefix, t.ID)))
 	}
 	if hasRules(t) {
 		ops = append(ops, logstore.Remove(ofTopic(usePrefix, t.ID)))

@@ -21,6 +21,8 @@ type deadLettering struct {
 	exchange    []byte // nil: messages that die are dropped
 	routingKey  []byte // nil: they keep their own
 	atLeastOnce bool   // letters that cannot be delivered are parked, see parked.go
+
+	dropsUndelivered bool // see undelivered.go
 }
 
 func readLetterExchange(a *arguments, name string, r *rules) { r.letters.exchange = a.shortText(name) }
@@ -73,7 +75,7 @@ func (d *deaths) add(ctx context.Context, q *Queue, part int, it *item, reason m
 	return d.addBy(ctx, &q.rules().letters, q, part, it, reason)
 }
 
-// addBy is add under rules that the caller has loaded. The message may be nil if they name no exchange.
+// addBy is add under rules that the caller has loaded. The message is nil if no copy of it is due.
 func (d *deaths) addBy(ctx context.Context, letters *deadLettering, q *Queue, part int, it *item, reason message.Reason) (err error) {
 	if d.post != nil && !d.whole && d.post.letters.Bytes() > moveBytes {
 		return errNoRoom
@@ -81,6 +83,8 @@ func (d *deaths) addBy(ctx context.Context, letters *deadLettering, q *Queue, pa
 	f := fateNoExchange
 	if letters.exchange != nil {
 		f, err = d.open(q.v).sendDead(ctx, letters, q, part, it, reason, letters.atLeastOnce)
+	} else if it != nil && reason == message.DeliveryLimit {
+		f, err = d.open(q.v).keepStored(ctx, q, part, it, keptDeliveryLimit, fateNotKept)
 	}
 	if err == nil && letters.atLeastOnce && f != fateSent && f != fateTooLarge {
 		f, err = d.post.park(q)
@@ -95,7 +99,7 @@ func (d *deaths) addBy(ctx context.Context, letters *deadLettering, q *Queue, pa
 // queue would grow without bound.
 func (d *deaths) addRefused(ctx context.Context, q *Queue, it *item) (err error) {
 	f := fateRefused
-	if r := q.rules(); r.length.lettersRefused && r.letters.exchange != nil {
+	if r := q.rules(); r.passesRefusedOn() {
 		f, err = d.open(q.v).sendDead(ctx, &r.letters, q, 0, it, message.MaxLength, false)
 	}
 	if err == nil {
@@ -111,10 +115,10 @@ func (d *deaths) note(q *Queue, reason message.Reason, f fate) {
 	d.runs[len(d.runs)-1].n++
 }
 
-// addHeld is add for a message of a claim. It reads the message only if a letter is due.
+// addHeld is add for a message of a claim. It reads the message only if a copy is due.
 func (d *deaths) addHeld(ctx context.Context, c *claim, offset int64, reason message.Reason) error {
 	q, letters := c.q, &c.q.rules().letters
-	if letters.exchange == nil {
+	if letters.exchange == nil && (reason != message.DeliveryLimit || !q.keepsAtLimit()) {
 		return d.addBy(ctx, letters, q, c.part, nil, reason)
 	}
 	it, err := d.open(q.v).finder.find(q.v.store, c.shard, offset)
@@ -144,14 +148,22 @@ func (d *deaths) appendOps(ops []logstore.Op) ([]logstore.Op, error) {
 	if d.post == nil {
 		return ops, nil
 	}
-	return d.post.letters.AppendOps(ops)
+	return d.post.letters.AppendOps(d.post.appendOrigins(ops))
 }
 
-// lostTarget reports whether a commit has failed because a target was deleted. The caller then
-// collects the deaths again.
-func (d *deaths) lostTarget(err error) bool {
+// mustRepeat reports whether a commit has failed because a target was deleted, or because the disk
+// has no room for undelivered messages. The caller then collects the deaths again.
+func (d *deaths) mustRepeat(err error) bool {
+	p := d.post
+	if p == nil {
+		return false
+	}
+	if isDiskFull(err) && len(p.origins) > 0 {
+		p.v.pauseKeeping()
+		return true
+	}
 	_, unknown := errors.AsType[*logstore.UnknownShardError](err)
-	return unknown && d.post != nil && d.post.letters.DropDeleted(d.post.v.store)
+	return unknown && p.letters.DropDeleted(p.v.store)
 }
 
 // committed counts the deaths, and empties d.

@@ -40,7 +40,7 @@
 // nobody takes from (expirer.go, head.go), and deletes queues that are unused (unused.go).
 // Messages that leave unacknowledged become dead letters (deadletter.go). A length limit drops the
 // oldest messages (maxlength.go) or refuses new ones (admit.go). On a full disk, dead letters wait
-// for room (stalled.go).
+// for room (stalled.go). A message that would be lost unasked and untold is kept (undelivered.go).
 //
 // A take may find its messages in the bucket, and then nobody waits under a lock (cold.go).
 //
@@ -83,6 +83,8 @@
 //	share-began/<share id>   where a share began whose topic may be adopted (sharecarry.go)
 //	share-closing/<share id> an adoption is reading the share's progress (shareclosing.go)
 //	share-id/<share id>      that key, until a sweep has removed the share's other keys
+//	undelivered/<topic id>   the topic is a vhost's queue __undelivered
+//	undelivered-from/<topic id>  messages from the topic are kept: a changing number, and the vhost
 //	topic __claims           the index topic
 //
 // Start with take.go (delivery), then settle.go and requeue.go.

@@ -27,6 +27,9 @@ func readOverflow(a *arguments, name string, r *rules) {
 	r.length.refuses, r.length.lettersRefused = mode != "drop-head", mode == "reject-publish-dlx"
 }
 
+// passesRefusedOn reports whether the queue makes dead letters of the messages that it refuses.
+func (r *rules) passesRefusedOn() bool { return r.length.lettersRefused && r.letters.exchange != nil }
+
 func (l *lengthLimit) overflow() topic.Overflow {
 	switch {
 	case l.most == noLimit:

@@ -103,7 +103,7 @@ func (q *Queue) resendSome(ctx context.Context, sh logstore.Shard, from, end int
 	if txn.Do, err = d.appendOps([]logstore.Op{logstore.Delete(sh, mergeRanges(sent)...)}); err != nil {
 		return 0, err
 	}
-	if _, err = q.v.store.Commit(ctx, txn); errors.Is(err, logstore.ErrConflict) || d.lostTarget(err) {
+	if _, err = q.v.store.Commit(ctx, txn); errors.Is(err, logstore.ErrConflict) || d.mustRepeat(err) {
 		return from, nil
 	}
 	if err == nil {
@@ -114,11 +114,9 @@ func (q *Queue) resendSome(ctx context.Context, sh logstore.Shard, from, end int
 
 // resend adds the parked letters that have targets now, and returns a range for each of them.
 func (p *post) resend(ctx context.Context, q *Queue, sh logstore.Shard, from, end int64) (sent []logstore.Range, next int64, err error) {
-	converter := message.Converter{KeepSections: true}
-	var m message.Delivered
 	for it, err := range p.finder.between(p.v.store, sh, from, end) {
 		if err == nil {
-			err = converter.ToAMQP(it.rec, it.ts, message.Origin{}, &m)
+			p.letter, err = p.converter.Again(it.rec, it.ts, message.Origin{})
 		}
 		if err != nil {
 			return nil, 0, err
@@ -126,9 +124,7 @@ func (p *post) resend(ctx context.Context, q *Queue, sh logstore.Shard, from, en
 		if len(sent) == takeMax || p.letters.Bytes() > moveBytes {
 			return sent, it.offset, nil
 		}
-		p.letter = message.Published{Exchange: m.Exchange, RoutingKey: m.RoutingKey, Properties: m.Properties, Body: m.Body, Addressed: true}
-		p.letter.Chain = message.ChainOf(it.rec)
-		switch f, err := p.send(ctx, q, q.rules().letters.atLeastOnce); {
+		switch f, err := p.send(ctx, q, true); {
 		case errors.Is(err, errNoRoom):
 			return sent, it.offset, nil
 		case err != nil:

@@ -2,7 +2,6 @@ package queue
 
 import (
 	"context"
-	"errors"
 
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/viewlayer/message"
@@ -32,17 +31,56 @@ func (r *refusals) begin(letters int) {
 // undo forgets the deaths of a message that was not sent after all.
 func (r *refusals) undo() { r.deaths = r.deaths[:r.deathsBefore] }
 
-// passOn adds the dead letters that full targets make of the letter in p.route, and reports whether
-// any target makes one. What becomes of such a letter is counted for that target.
-func (p *post) passOn(ctx context.Context, full []*topic.Topic) (passed bool, err error) {
-	r, refused := &p.refusals, (*item)(nil)
+// missTargets handles the full targets of the letter in p.route, and returns the letter's fate. sent
+// says that other targets have it. The letter is kept for each target that does not pass it on. That
+// counts for the target, unless it is all that becomes of the letter.
+func (p *post) missTargets(ctx context.Context, from *Queue, full []*topic.Topic, sent bool) (fate, error) {
+	var passers []*Queue
+	var missed []deathRun
 	for _, t := range full {
 		q, err := p.v.queue(t)
 		if err != nil {
-			return false, err
+			return 0, err
 		}
-		rules := q.rules()
-		if !rules.length.lettersRefused || rules.letters.exchange == nil || r.passers[t.ID] {
+		if q.rules().passesRefusedOn() {
+			passers = append(passers, q)
+			continue
+		}
+		k := keptFrom(from, keptTargetFull, t.Name, fateTargetFull)
+		k.dropped = k.dropped || q.rules().letters.dropsUndelivered
+		f, err := p.unlessBegun(p.keep(ctx, k, &p.route.Message))
+		if err != nil {
+			return 0, err
+		}
+		missed = append(missed, deathRun{q, message.MaxLength, f, 1})
+	}
+	passed, err := p.passOn(ctx, passers)
+	f := fateTargetFull
+	if sent || passed {
+		f = fateSent
+	} else if len(missed) > 0 {
+		f, missed = missed[0].fate, missed[1:]
+	}
+	p.refusals.deaths = append(p.refusals.deaths, missed...)
+	return f, err
+}
+
+// unlessBegun passes on the outcome of a letter. The message cannot wait for the next transaction
+// once this one has a letter of it.
+func (p *post) unlessBegun(f fate, err error) (fate, error) {
+	if p.letters.Len() > p.refusals.lettersBefore {
+		return orTooLarge(f, err)
+	}
+	return f, err
+}
+
+// passOn adds the dead letters that full targets make of the letter in p.route, and reports whether
+// any target makes one. What becomes of such a letter is counted for that target.
+func (p *post) passOn(ctx context.Context, full []*Queue) (passed bool, err error) {
+	r, refused := &p.refusals, (*item)(nil)
+	for _, q := range full {
+		t, rules := q.t, q.rules()
+		if !rules.passesRefusedOn() || r.passers[t.ID] {
 			continue
 		}
 		if refused == nil {
@@ -56,11 +94,7 @@ func (p *post) passOn(ctx context.Context, full []*topic.Topic) (passed bool, er
 		r.passers[t.ID], passed = true, true
 		f := fateTooLarge
 		if p.write(&rules.letters, q, 0, refused, message.MaxLength) {
-			f, err = p.deliver(ctx, q, false)
-		}
-		// The message cannot wait for the next transaction once this one has a letter of it.
-		if errors.Is(err, errNoRoom) && p.letters.Len() > r.lettersBefore {
-			f, err = fateTooLarge, nil
+			f, err = p.unlessBegun(p.deliver(ctx, q, false))
 		}
 		if err != nil {
 			return false, err

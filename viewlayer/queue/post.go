@@ -25,12 +25,18 @@ type post struct {
 	refusals refusals
 
 	annotations message.Table // for each letter
+
+	// These are for undelivered messages.
+	converter   message.Converter
+	undelivered map[string]*topic.Topic // by vhost; see undeliveredIn
+	origins     map[topic.ID]string     // of the messages that are kept, with their vhosts
 }
 
 func (v *View) openPost() *post {
 	p, _ := v.posts.Get().(*post)
 	if p == nil {
 		p = &post{v: v, letters: publish.Gathering{Log: v.store, Holds: true}, rooms: map[topic.ID]*room{}}
+		p.undelivered, p.origins = map[string]*topic.Topic{}, map[topic.ID]string{}
 	}
 	p.now, p.caughtUp = v.now().UnixMilli(), !v.shared
 	return p
@@ -39,6 +45,8 @@ func (v *View) openPost() *post {
 func (p *post) close() {
 	p.letters.Reset()
 	clear(p.rooms)
+	clear(p.undelivered)
+	clear(p.origins)
 	p.refusals, p.annotations = refusals{}, message.Table{}
 	p.finder.memory, p.finder.patient = nil, false
 	if p.finder.size()+p.letters.Cap() <= 2*copyKept {
@@ -71,11 +79,8 @@ func (p *post) write(letters *deadLettering, q *Queue, part int, it *item, reaso
 // send routes p.letter and adds it for its targets. parks says that the caller keeps the letter
 // until all targets take it, so that it is added for all or for none.
 func (p *post) send(ctx context.Context, from *Queue, parks bool) (fate, error) {
-	if !p.caughtUp { // another node may have just answered that a binding or a queue exists
-		if err := p.v.router.CatchUp(ctx); err != nil {
-			return 0, err
-		}
-		p.caughtUp = true
+	if err := p.catchUp(ctx); err != nil {
+		return 0, err
 	}
 	p.refusals.begin(p.letters.Len())
 	f, err := p.deliver(ctx, from, parks)
@@ -85,31 +90,38 @@ func (p *post) send(ctx context.Context, from *Queue, parks bool) (fate, error) 
 	return f, err
 }
 
+// catchUp precedes routing, because another node may have just answered that a binding or a queue exists.
+func (p *post) catchUp(ctx context.Context) (err error) {
+	if !p.caughtUp {
+		err = p.v.router.CatchUp(ctx)
+		p.caughtUp = err == nil
+	}
+	return err
+}
+
 // deliver is send for the first letter of a message, and for those that full targets make of it.
 func (p *post) deliver(ctx context.Context, from *Queue, parks bool) (f fate, err error) {
 	cyclic, err := p.v.router.RouteDeadLetter(from.t.Namespace, &p.letter, &p.route)
 	targets := slices.DeleteFunc(p.route.Queues, p.isDeleted)
 	switch {
-	case err != nil, len(targets) == 0 && !cyclic:
-		return fateUnroutable, nil
-	case len(targets) == 0:
+	case err == nil && len(targets) > 0:
+	case err == nil && cyclic:
 		return fateCycle, nil
+	case parks:
+		return fateUnroutable, nil
+	default:
+		return p.keep(ctx, keptFrom(from, keptUnroutable, string(p.letter.Exchange), fateUnroutable), &p.letter)
 	}
 	open, full, err := p.withRoom(ctx, targets)
 	if err != nil || len(full) > 0 && parks {
 		return fateTargetFull, err
 	}
-	f = fateTargetFull
 	if len(open) > 0 {
-		if f, err = p.add(open, &p.route.Message, fateSent); f != fateSent || err != nil {
+		if f, err = p.add(open, &p.route.Message, fateSent); f != fateSent || err != nil || len(full) == 0 {
 			return f, err
 		}
 	}
-	passed, err := p.passOn(ctx, full)
-	if passed {
-		f = fateSent
-	}
-	return f, err
+	return p.missTargets(ctx, from, full, len(open) > 0)
 }
 
 // isDeleted reports whether a target is gone. Its bindings outlive it for a moment.

@@ -33,7 +33,11 @@ func (v *View) Purge(ctx context.Context, namespace, name, owner string) (int64,
 		return 0, err
 	}
 	q.findMarkers()
-	return q.purge(ctx)
+	n, err := q.purge(ctx)
+	if err == nil {
+		err = v.purgeKept(ctx, q.t)
+	}
+	return n, err
 }
 
 // transactionWait is how long a purge waits for open transactions. Most last a tenth of it.

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -32,8 +33,14 @@ type redrive struct {
 	Redriven
 	Letters
 	drops bool // the letters go nowhere
-	part  int
-	left  logstore.Range // the offsets of the partition that are still to be looked at
+	// chosen, if set, chooses the messages that are dropped, whether or not they are dead letters.
+	chosen func(*item) bool
+	below  int64        // the offset at which it ends; 0: the end of the queue
+	why    topic.Reason // the messages end
+	how    topic.EndOutcome
+
+	part int
+	left logstore.Range // the offsets of the partition that are still to be looked at
 }
 
 // Redrive moves up to limit ready dead letters to the tails of the queues in which they died last.
@@ -47,12 +54,12 @@ func (q *Queue) Redrive(ctx context.Context, origin string, limit int64) (Redriv
 // RedriveLetters is Redrive with a finer choice. The error is an *ArgumentError if no ready message
 // is at the chosen position.
 func (q *Queue) RedriveLetters(ctx context.Context, which Letters) (Redriven, error) {
-	return redrive{Letters: which}.run(ctx, q, "redrive")
+	return redrive{Letters: which, why: topic.EndRedriven, how: topic.Handled}.run(ctx, q, "redrive")
 }
 
 // DropLetters removes the letters that RedriveLetters would look at, and returns their number.
 func (q *Queue) DropLetters(ctx context.Context, which Letters) (int64, error) {
-	done, err := redrive{Letters: which, drops: true}.run(ctx, q, "drop")
+	done, err := redrive{Letters: which, drops: true, why: topic.EndRemoved, how: topic.Dropped}.run(ctx, q, "drop")
 	return done.Moved, err
 }
 
@@ -73,7 +80,8 @@ func (r redrive) run(ctx context.Context, q *Queue, operation string) (Redriven,
 		return Redriven{}, q.goneOr(err)
 	}
 	for _, part := range parts {
-		if r.part, r.left = part, (logstore.Range{To: ends[part]}); r.At != nil {
+		r.part, r.left = part, logstore.Range{To: min(ends[part], cmp.Or(r.below, never))}
+		if r.At != nil {
 			r.left = one(r.At.Offset)
 		}
 		for r.left.From < r.left.To && r.Moved < r.Limit {
@@ -99,6 +107,7 @@ func (r *redrive) step(ctx context.Context, q *Queue) error {
 	defer q.taking.pass()
 	var d deaths
 	defer d.reset()
+	before := r.Moved
 	w, err := r.gather(ctx, q, d.open(q.v))
 	if err != nil || len(w) == 0 {
 		return err
@@ -109,7 +118,8 @@ func (r *redrive) step(ctx context.Context, q *Queue) error {
 	}
 	if err = q.withdraw(ctx, r.part, w, appends); err == nil {
 		d.committed()
-	} else if d.lostTarget(err) {
+		q.end(r.why, r.how, r.Moved-before)
+	} else if d.mustRepeat(err) {
 		return logstore.ErrConflict
 	}
 	return err
@@ -117,8 +127,6 @@ func (r *redrive) step(ctx context.Context, q *Queue) error {
 
 // gather adds the letters of one step to the post, and returns their offsets.
 func (r *redrive) gather(ctx context.Context, q *Queue, p *post) (withdrawal, error) {
-	converter := message.Converter{KeepSections: true}
-	var letter message.Delivered
 	var read length
 	w := withdrawal{}
 	err := q.eachReady(r.part, r.left, func(it *item, of *returnedRecord) error {
@@ -127,10 +135,7 @@ func (r *redrive) gather(ctx context.Context, q *Queue, p *post) (withdrawal, er
 			return errNoRoom
 		}
 		read = read.plus(lengthOf(it))
-		if err := converter.ToAMQP(it.rec, it.ts, message.Origin{}, &letter); err != nil {
-			return err
-		}
-		count, err := r.sendBack(ctx, q, p, &letter)
+		count, err := r.judge(ctx, q, p, it)
 		if err != nil {
 			return err
 		}
@@ -149,6 +154,24 @@ func (r *redrive) gather(ctx context.Context, q *Queue, p *post) (withdrawal, er
 	return w, err
 }
 
+// judge adds a message to the post if it goes somewhere, and returns the counter of its outcome.
+func (r *redrive) judge(ctx context.Context, q *Queue, p *post, it *item) (*int64, error) {
+	switch {
+	case r.chosen != nil && r.chosen(it):
+		return &r.Moved, nil
+	case r.chosen != nil:
+		return &r.OtherOrigin, nil
+	case q.t.Undelivered:
+		return r.offerAgain(ctx, q, p, it)
+	}
+	var letter message.Delivered
+	p.converter.KeepSections = true
+	if err := p.converter.ToAMQP(it.rec, it.ts, message.Origin{}, &letter); err != nil {
+		return nil, err
+	}
+	return r.sendBack(ctx, q, p, &letter)
+}
+
 // sendBack adds a letter to the post if it can go back, and returns the counter of its outcome.
 func (r *redrive) sendBack(ctx context.Context, q *Queue, p *post, letter *message.Delivered) (*int64, error) {
 	death, isLetter := message.LastDeath(letter)
@@ -161,24 +184,38 @@ func (r *redrive) sendBack(ctx context.Context, q *Queue, p *post, letter *messa
 	case r.drops:
 		return &r.Moved, nil
 	}
+	return r.sendTo(ctx, q, p, name, &revived)
+}
+
+// sendTo adds a message for the queue of a name, and returns the counter of its outcome.
+func (r *redrive) sendTo(ctx context.Context, q *Queue, p *post, name string, m *message.Published) (*int64, error) {
 	t, err := q.v.topics.Find(q.t.Namespace, name)
-	if _, unknown := errors.AsType[*topic.UnknownError](err); unknown || err == nil && t.Internal {
-		return &r.OriginGone, nil // any publisher can write an x-death that names an internal topic
-	}
-	// A drop-head queue counts as full too: the letters would push other messages out.
-	if err == nil && t.Overflow != topic.Unlimited && p.rooms[t.ID] == nil {
-		p.rooms[t.ID], err = q.v.roomIn(ctx, q.v.accountOf(t), exactly)
+	if isUnknown(err) || err == nil && t.IsReadOnly() {
+		return &r.OriginGone, nil // any publisher can write an x-death that names the broker's topics
 	}
 	if err != nil {
 		return nil, err
 	}
-	if !p.letters.Conforms(t, &revived) {
-		return &r.Invalid, nil
+	return r.addFor(ctx, p, []*topic.Topic{t}, m)
+}
+
+// addFor adds a message for all of some queues or for none, and returns the counter of its outcome.
+func (r *redrive) addFor(ctx context.Context, p *post, to []*topic.Topic, m *message.Published) (_ *int64, err error) {
+	for _, t := range to {
+		// A drop-head queue counts as full too: the letters would push other messages out.
+		if t.Overflow != topic.Unlimited && p.rooms[t.ID] == nil {
+			if p.rooms[t.ID], err = p.v.roomIn(ctx, p.v.accountOf(t), exactly); err != nil {
+				return nil, err
+			}
+		}
+		if !p.letters.Conforms(t, m) {
+			return &r.Invalid, nil
+		}
+		if room := p.rooms[t.ID]; t.Importing || room != nil && !room.fits(len(m.Body)) {
+			return &r.OriginFull, nil
+		}
 	}
-	if room := p.rooms[t.ID]; t.Importing || room != nil && !room.fits(len(revived.Body)) {
-		return &r.OriginFull, nil
-	}
-	if f, err := p.add([]*topic.Topic{t}, &revived, fateSent); err != nil || f != fateSent {
+	if f, err := p.add(to, m, fateSent); err != nil || f != fateSent {
 		return &r.OriginFull, err
 	}
 	return &r.Moved, nil

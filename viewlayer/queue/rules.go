@@ -23,6 +23,8 @@ type rules struct {
 	letters     deadLettering
 	length      lengthLimit
 
+	hasDefaultLimit bool // no argument or policy has chosen the delivery limit
+
 	priorityMax  uint8 // of a classic queue; 0: it has no priorities
 	singleActive bool  // one consumer at a time is served
 	retry        retryRules

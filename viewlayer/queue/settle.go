@@ -101,6 +101,7 @@ func (h *Holder) endSome(ctx context.Context, claims []*claim, how *settlement) 
 					c.q.stop()
 				}
 			}
+		case isDiskFull(err) && h.deaths.mustRepeat(err):
 		case isDiskFull(err) && h.stall(claims, how, err):
 			claims = stillTouched(claims)
 		default:

@@ -44,7 +44,7 @@ func isDiskFull(err error) bool {
 func (how *settlement) copies(q *Queue, m *held) bool {
 	_, failed := how.why.counters(m.acquired, m.failed)
 	if how.discard || how.requeue && q.rules().isOverLimit(failed) {
-		return q.rules().letters.exchange != nil
+		return q.rules().letters.exchange != nil || !how.discard && q.keepsAtLimit()
 	}
 	return how.requeue && q.requeuesAtTail() && !q.rules().retry.delays(how.why)
 }

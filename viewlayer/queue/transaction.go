@@ -32,15 +32,14 @@ func (h *Holder) Commit(ctx context.Context, settled, discarded []Lease, publish
 	for {
 		err := published.Store(ctx, h.v.store, plan)
 		unknown, isUnknown := errors.AsType[*logstore.UnknownShardError](err)
-		if !errors.Is(err, errClaimLost) && (!isUnknown || unknown.Shard == h.v.index) {
+		if !errors.Is(err, errPlanAgain) && (!isUnknown || unknown.Shard == h.v.index) {
 			return err
 		}
 	}
 }
 
-// errClaimLost means that an attempt to commit has found a claim gone. The next attempt finds out
-// whether it went with its queue.
-var errClaimLost = errors.New("a claim of the transaction is gone")
+// errPlanAgain means that an attempt to commit has learned something, such as that a claim is gone.
+var errPlanAgain = errors.New("the transaction must be planned again")
 
 // settleWith makes one attempt to end leases in the transaction that stores a client's messages.
 func (h *Holder) settleWith(ctx context.Context, leases []Lease, how *settlement, txn logstore.Txn) error {
@@ -58,7 +57,10 @@ func (h *Holder) settleWith(ctx context.Context, leases []Lease, how *settlement
 	err := h.commitClaims(ctx, claims, how, txn)
 	if conflict, ok := errors.AsType[*logstore.ConflictError](err); ok && conflict.Condition >= len(txn.If) {
 		claims[conflict.Condition-len(txn.If)].lose()
-		return errClaimLost
+		return errPlanAgain
+	}
+	if isDiskFull(err) && h.deaths.mustRepeat(err) {
+		return errPlanAgain
 	}
 	for _, c := range claims {
 		if err != nil && c.isOfDeletedQueue() {

@@ -187,7 +187,7 @@ func (q *Queue) proposeTake(ctx context.Context, txn logstore.Txn, part int, ite
 	}
 	if res, err = q.v.propose(ctx, txn); err == nil {
 		deaths.committed()
-	} else if deaths.lostTarget(err) {
+	} else if deaths.mustRepeat(err) {
 		err = &logstore.ConflictError{Condition: len(txn.If), What: "all dead-letter queues exist"}
 	}
 	return res, err

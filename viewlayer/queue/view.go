@@ -39,6 +39,8 @@ type Options struct {
 	AlwaysShowCounters bool
 	// AckPolicy is that of new durable queues whose declarations name none.
 	AckPolicy topic.AckPolicy
+	// Undelivered says what is kept of the messages that find no place.
+	Undelivered Keeping
 	// Logger receives the log lines. Without it Logf does, for all levels. Both may be nil.
 	Logger *logging.Logger
 	Logf   func(format string, args ...any)
@@ -72,6 +74,7 @@ type View struct {
 	countHeldBack      func(context.Context, *topic.Topic) (int64, error) // may be nil
 	defaultType        func(namespace string) string
 
+	keeping    keeper
 	counts     counts
 	groupLocks groupLocks
 	counter    partition.Counter // of the messages behind the cursors
@@ -141,7 +144,7 @@ func Open(ctx context.Context, o Options) (*View, error) {
 	v.finders.New = func() any { return new(finder) }
 	v.log = logging.To(o.Logger, o.Logf)
 	v.logf = v.log.Infof
-	v.ackPolicy = o.AckPolicy
+	v.ackPolicy, v.keeping.Keeping = o.AckPolicy, o.Undelivered
 	v.AttachReaders(v.shareReaders)
 	v.topics.Attach(v)
 	v.router.AttachGate(v)

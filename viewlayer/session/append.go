@@ -52,7 +52,6 @@ func (v *View) append(p *access.Principal, namespace string, packets []Incoming,
 	defer appenders.Put(a)
 	isWill := len(packets) > 0 && packets[0].isWill
 	a.records.Holds, a.writer = isWill, v.writer
-	a.records.Diverts = len(packets) > 0 && packets[0].Mute
 	if isWill {
 		a.writer = 0
 	}
@@ -90,7 +89,7 @@ func (a *appender) commit(packets []Incoming, checkBindings bool) (err error) {
 	for i := range packets {
 		if packets[i].Missed, packets[i].Misfit = false, nil; packets[i].isNew() {
 			a.numbers = append(a.numbers, a.records.Len())
-			if err := a.add(&packets[i].Message, bound); err != nil {
+			if err := a.add(&packets[i], bound); err != nil {
 				return err
 			}
 		}
@@ -119,13 +118,13 @@ func (a *appender) commit(packets []Incoming, checkBindings bool) (err error) {
 }
 
 // judgeRefusal lets subscribers and other queues get the messages if only their copies for queues
-// that are bound to amq.topic are refused.
+// that are bound to amq.topic are refused. A will has no publisher who could repeat it.
 func (a *appender) judgeRefusal(packets []Incoming) publish.Choice {
 	for number := range a.records.Refusals() {
-		if _, isOwn := slices.BinarySearch(a.numbers, number); !isOwn {
+		if _, isOwn := slices.BinarySearch(a.numbers, number); !isOwn || packets[0].isWill {
 			continue
 		}
-		if len(packets) == 1 || packets[0].isWill {
+		if len(packets) == 1 {
 			return publish.StoreNone
 		}
 		return publish.TryLater // Publish tries several packets again in halves
@@ -157,7 +156,8 @@ func (a *appender) noteMissed(packets []Incoming) {
 	}
 }
 
-func (a *appender) add(m *message.MQTT, bound bool) (err error) {
+func (a *appender) add(in *Incoming, bound bool) (err error) {
+	m := &in.Message
 	name, stored := a.placer.place(m)
 	if t := a.replyQueue(m.Topic); t != nil {
 		// Only a client that was told the queue's name reaches it, so mqtt.topic does not close it.
@@ -176,6 +176,7 @@ func (a *appender) add(m *message.MQTT, bound bool) (err error) {
 			return err
 		}
 	}
+	a.records.Diverts, a.records.Keeps = in.Mute, false
 	if err := a.records.AddMQTT(a.home, publish.ShardOfMQTT(a.home, stored), stored, a.now); err != nil {
 		return err
 	}
@@ -185,6 +186,7 @@ func (a *appender) add(m *message.MQTT, bound bool) (err error) {
 		a.retained[string(m.Topic)] = m
 	}
 	a.copies += len(others)
+	a.records.Diverts, a.records.Keeps = !in.learnsOfMiss(), !in.learnsOfMiss() && m.QoS > 0
 	return a.records.Add(others, &a.route.Message, a.now)
 }
 

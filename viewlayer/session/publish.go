@@ -21,7 +21,8 @@ type Incoming struct {
 	// ErrPayloadFormat, ErrQueueFull, ErrRetained, ErrReceiveMaximum, ErrUnknownID, ErrClosed, an
 	// *access.RefusedError or a *publish.SchemaError.
 	Err error
-	// Missed is set by Publish if the message is stored, but a full queue refused its copy.
+	// Missed is set by Publish if the message is stored, but a full queue refused its copy. The copy
+	// is kept as undelivered, unless the client is told or has sent it with QoS 0.
 	Missed bool
 	// Misfit is set with Missed if the cause is the queue's schema.
 	Misfit *publish.SchemaError
@@ -33,6 +34,10 @@ type Incoming struct {
 }
 
 func (in *Incoming) isNew() bool { return !in.Release && !in.repeated && in.Err == nil }
+
+// learnsOfMiss reports whether the client is told if a queue that is bound to amq.topic refuses the
+// message. With QoS 2 it is not, because subscribers would get a repeated message twice.
+func (in *Incoming) learnsOfMiss() bool { return !in.Mute && !in.isWill && in.Message.QoS == 1 }
 
 // Publish stores a series of packets, in one transaction if they fit. When it returns nil, the
 // connection may acknowledge them. After an error the connection must end.

@@ -11,6 +11,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // A will is late if its process has died, or if the log could not take it when it was due. The
@@ -84,7 +85,13 @@ func (v *View) commitWithWill(s *stored, txn logstore.Txn) error {
 	if errors.Is(err, ErrTooLarge) || errors.Is(err, ErrQueueFull) || errors.Is(err, budget.ErrFull) ||
 		errors.Is(err, access.ErrExpired) || isRefusal(err) {
 		v.opts.log.Warnf("the will of client %q is dropped: %q", s.id.client(), err)
-		return v.commit(txn)
+		how := topic.Lost
+		if errors.Is(err, access.ErrExpired) || isRefusal(err) {
+			how = topic.Dropped
+		}
+		if err = v.commit(txn); err == nil {
+			v.topics.End(topic.EndRefused, how, 1)
+		}
 	}
 	return err
 }

@@ -140,7 +140,7 @@ func (c *Catalog) Validate(t *Topic, changes []Change) (map[string]string, error
 	}
 	for _, change := range changes {
 		switch {
-		case t.Internal:
+		case t.IsReadOnly():
 			return nil, &ConfigError{change.Name, change.Value, "the topic is the broker's own"}
 		case t.IsQueue() && !c.store.AllHaveRevision(revision.TopicSettings): // an older node applies no setting to a queue
 			return nil, &ConfigError{change.Name, change.Value, needsUpgrade}

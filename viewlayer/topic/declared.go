@@ -1,7 +1,7 @@
 package topic
 
 // IsDeclared reports whether queue.declare made or adopted the topic, as a queue or as a stream.
-func (t *Topic) IsDeclared() bool { return !t.Internal && (t.IsQueue() || t.Arguments != nil) }
+func (t *Topic) IsDeclared() bool { return !t.IsReadOnly() && (t.IsQueue() || t.Arguments != nil) }
 
 // HasDeclared reports whether a namespace has at least so many declared topics.
 func (c *Catalog) HasDeclared(namespace string, least int64) (bool, error) {

@@ -42,7 +42,7 @@ func (c *Catalog) CheckGrowth(t *Topic, partitions int) error {
 		return &GrowthError{t.Name, len(t.Shards), partitions}
 	case partitions > PartitionsMax:
 		return &PartitionsError{partitions}
-	case t.Internal:
+	case t.IsReadOnly():
 		return fixed("the topic is the broker's own")
 	case t.Priorities != nil:
 		return fixed("its partitions hold message priorities, as in every queue with x-max-priority " +

@@ -55,7 +55,7 @@ func (c *Catalog) CheckImport(t *Topic, source string) error {
 		return nil
 	case earlier != "":
 		return &ImportError{t.Name, fmt.Sprintf("was imported from another source (%s)", earlier)}
-	case t.Internal:
+	case t.IsReadOnly():
 		return &ImportError{t.Name, "has a name of the broker's own"}
 	case t.Hidden || t.IsQueue():
 		return &ImportError{t.Name, "is a queue here"}

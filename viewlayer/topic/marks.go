@@ -8,7 +8,8 @@ const (
 	markImplicit      = ".implicit"
 	markPolicyChanged = ".policy-changed"
 	markMovedTo       = ".moved-to"
-	markImporting     = ".importing" // needs revision 3
+	markImporting     = ".importing"   // needs revision 3
+	markUndelivered   = ".undelivered" // needs revision 5
 )
 
 // marks returns the topic's marks as they are stored.
@@ -30,6 +31,9 @@ func (t *Topic) marks() map[string]string {
 	if t.Importing {
 		marks[markImporting] = ""
 	}
+	if t.Undelivered {
+		marks[markUndelivered] = ""
+	}
 	return marks
 }
 
@@ -46,6 +50,8 @@ func (t *Topic) readMark(name, value string) bool {
 		t.moveTo(value)
 	case markImporting:
 		t.Importing = true
+	case markUndelivered:
+		t.Undelivered = true
 	default:
 		return t.readImposed(name, value)
 	}

@@ -61,7 +61,7 @@ func (c *Catalog) checkCompaction(t *Topic, config map[string]string) error {
 }
 
 func (t *Topic) isRemoteByDefault(d Defaults) bool {
-	return d.RemoteStorage && !t.Internal && !t.Compacts()
+	return d.RemoteStorage && !t.IsReadOnly() && !t.Compacts()
 }
 
 // Tiering reports whether the topic's old records move to the bucket. If the topic asks for that

@@ -69,6 +69,8 @@ type Topic struct {
 	AdoptedAt int64
 	// Importing says that the topic takes only the records of an import (importing.go).
 	Importing bool
+	// Undelivered says that the topic is the broker's queue of undelivered messages.
+	Undelivered bool
 
 	schema  *SchemaRule // nil unless the records are checked
 	imposed *Imposed
@@ -121,7 +123,7 @@ type Spec struct {
 	Overflow                      Overflow
 	DedupWindow                   int64
 	Durable, AutoDelete, Internal bool
-	Hidden                        bool
+	Hidden, Undelivered           bool
 	Owner                         string
 	Arguments                     []byte
 	Config                        map[string]string // see settings.go
@@ -149,7 +151,7 @@ func (s *Spec) topic() *Topic {
 	t := &Topic{
 		Namespace: s.Namespace, Name: s.Name, AckPolicy: s.AckPolicy, Internal: s.Internal, Durable: s.Durable,
 		AutoDelete: s.AutoDelete, Owner: s.Owner, Hidden: s.Hidden, Overflow: s.Overflow, DedupWindow: s.DedupWindow,
-		Arguments: slices.Clone(s.Arguments), Priorities: s.Priorities, imposed: s.Imposed,
+		Arguments: slices.Clone(s.Arguments), Priorities: s.Priorities, imposed: s.Imposed, Undelivered: s.Undelivered,
 	}
 	t.configure(s.Config)
 	return t

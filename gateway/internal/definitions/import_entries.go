@@ -126,7 +126,7 @@ func (im *importing) readQueue(f *api.Fields) (func() error, error) {
 		im.warn("the queue %.255q of vhost %.255q was NOT created: it belongs to a connection or an MQTT session", d.Name, d.Namespace)
 		return nil, nil
 	}
-	if t, err := im.Topics.Find(d.Namespace, d.Name); err == nil && t.Internal {
+	if t, err := im.Topics.Find(d.Namespace, d.Name); err == nil && t.IsReadOnly() {
 		if im.queues[key] = false; im.leaves != nil {
 			return nil, &queue.InternalError{Name: t.Name}
 		}

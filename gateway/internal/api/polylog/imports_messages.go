@@ -66,7 +66,7 @@ func (c *call) importMessages() (any, error) {
 	switch {
 	case len(in.Token) != 16:
 		return nil, api.BadRequest("a token has 16 bytes")
-	case t.Internal:
+	case t.IsReadOnly():
 		return nil, api.BadRequest("'%s' is an internal topic of the broker", t.Name)
 	case t.Owner != "":
 		return nil, api.BadRequest("'%s' is an exclusive queue of a client here", t.Name)

@@ -46,7 +46,7 @@ func countLetters(p *httpcall.Parameters) topicAction {
 		var answer Counted
 		origins := map[[2]string]*Origin{}
 		answer.Scanned, err = s.each(b, func(m *stream.Message) bool {
-			death := deathOf(&b.converter, m)
+			death := deathOf(&b.converter, b.topic, m)
 			if death == nil {
 				answer.Others++
 				return true
@@ -120,7 +120,7 @@ func (c *call) readyIfLetters(t *topic.Topic) (ready int64, bytesRead int, err e
 		s := stream.Search{
 			Store: c.Store, Topic: t, Backward: backward, Passed: func(int) bool { return false },
 			Match: func(m *stream.Message) bool {
-				hasLetters, bytesRead = hasLetters || deathOf(&converter, m) != nil, bytesRead+len(m.Record.Value)
+				hasLetters, bytesRead = hasLetters || deathOf(&converter, t, m) != nil, bytesRead+len(m.Record.Value)
 				return false
 			},
 		}

@@ -61,8 +61,12 @@ func (c *call) browse(t *topic.Topic) (b *browser, err error) {
 	return b, err
 }
 
-// deathOf returns nil for a message that is no dead letter.
-func deathOf(converter *message.Converter, m *stream.Message) *message.DeathSummary {
+// deathOf returns where and why a dead letter or an undelivered message has ended, or nil.
+func deathOf(converter *message.Converter, t *topic.Topic, m *stream.Message) *message.DeathSummary {
+	if t.Undelivered {
+		u := message.UndeliveredOf(m.Record)
+		return &message.DeathSummary{Queue: u.From, Reason: u.Reason, Count: 1, Time: m.Timestamp}
+	}
 	var letter message.Delivered
 	if converter.ToAMQP(m.Record, m.Timestamp, message.Origin{}, &letter) == nil {
 		if death, ok := message.LastDeath(&letter); ok {
@@ -76,7 +80,7 @@ func (b *browser) describe(page *messagePage, m *stream.Message) (*Found, error)
 	shown, err := b.describeMessage(page, b.topic, m)
 	run := b.layouts[m.Partition].At(m.Offset)
 	return &Found{
-		KeyedMessage: shown, State: run.State, Holder: run.Holder, Returns: run.Acquired, Failures: run.Failed, Death: deathOf(&b.converter, m),
+		KeyedMessage: shown, State: run.State, Holder: run.Holder, Returns: run.Acquired, Failures: run.Failed, Death: deathOf(&b.converter, b.topic, m),
 	}, err
 }
 

@@ -39,8 +39,12 @@ func redrive(p *httpcall.Parameters) queueAction {
 }
 
 // allowRedrive asks for put on the origin. Without one it asks for put on all queues, because any
-// publisher can write the header that names a letter's origin.
+// publisher can write the header that names a letter's origin. The broker has noted where an
+// undelivered message goes, when its publisher had the right to send it there.
 func (c *call) allowRedrive(q *queue.Queue, origin string) error {
+	if q.Topic().Undelivered {
+		return nil
+	}
 	if origin != "" {
 		return c.Queues.Allow(c.Principal, access.Put, origin)
 	}

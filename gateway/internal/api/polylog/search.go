@@ -89,7 +89,7 @@ func (w *wanted) matches(b *browser, m *stream.Message) bool {
 	if w.origin == "" && w.reason == "" {
 		return true
 	}
-	death := deathOf(&b.converter, m)
+	death := deathOf(&b.converter, b.topic, m)
 	return death != nil && death.Matches(w.origin, w.reason)
 }
 

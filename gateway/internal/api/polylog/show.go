@@ -106,7 +106,7 @@ func (c *call) listSummaries() (any, error) {
 func (c *call) topics(withHidden bool) ([]*topic.Topic, error) {
 	all, err := c.Topics.List(c.Vhost)
 	return slices.DeleteFunc(all, func(t *topic.Topic) bool {
-		return t.Hidden && !withHidden || t.Internal || !c.Principal.May(access.Describe, access.Topic(t))
+		return t.Hidden && !t.Undelivered && !withHidden || t.Internal || !c.Principal.May(access.Describe, access.Topic(t))
 	}), err
 }
 

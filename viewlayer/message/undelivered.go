@@ -1,0 +1,94 @@
+package message
+
+import (
+	"strings"
+
+	"github.com/polylog-broker/polylog/logstore/record"
+)
+
+// The headers of a message that the broker has accepted, has found no place for, and keeps.
+const (
+	undeliveredPrefix = "x-undelivered-"
+	undeliveredReason = undeliveredPrefix + "reason"
+	undeliveredFrom   = undeliveredPrefix + "from"
+	undeliveredTo     = undeliveredPrefix + "to"
+	undeliveredFromID = undeliveredPrefix + "from-id"
+)
+
+// Undelivered says why a message has not reached its place.
+type Undelivered struct {
+	Reason   string
+	From, To string // names of queues or exchanges, depending on the reason
+	FromID   string // of the topic that it comes from, as text; empty if it comes from none
+}
+
+// Mark returns a message with the headers that tell of u, in place of any that a publisher has
+// written. The error is a *PropertiesError or a *TableError.
+func (u Undelivered) Mark(m Published) (Published, error) {
+	return m.withOwnHeaders(func(b *TableBuilder) {
+		b.Text(undeliveredReason, u.Reason)
+		b.Text(undeliveredFrom, u.From)
+		b.Text(undeliveredTo, u.To)
+		if u.FromID != "" {
+			b.Text(undeliveredFromID, u.FromID)
+		}
+	})
+}
+
+// Unmark returns a message without the headers of Undelivered.Mark.
+func (m Published) Unmark() (Published, error) { return m.withOwnHeaders(func(*TableBuilder) {}) }
+
+// withOwnHeaders replaces the headers of an undelivered message by those that add writes.
+func (m Published) withOwnHeaders(add func(*TableBuilder)) (_ Published, err error) {
+	var props Properties
+	if err := props.Parse(m.Properties); err != nil {
+		return m, err
+	}
+	var b TableBuilder
+	for it := props.Headers.Fields(); props.Has(FlagHeaders) && it.Next(); {
+		if name := string(it.Field().Name); !strings.HasPrefix(name, undeliveredPrefix) {
+			b.Value(name, it.Field().Value)
+		}
+	}
+	add(&b)
+	if props.Headers, err = b.Table(); err != nil {
+		return m, err
+	}
+	props.Flags |= FlagHeaders
+	if props.Headers.IsEmpty() {
+		props.Flags &^= FlagHeaders
+	}
+	m.Properties, err = props.AppendTo(nil)
+	m.Addressed, m.Stamp = true, nil // the message goes to another topic than its own
+	return m, err
+}
+
+// UndeliveredOf reads the headers of Undelivered.Mark from a record. Any publisher can write such
+// headers, so they count only in the queue that the broker alone writes to.
+func UndeliveredOf(rec record.Record) (u Undelivered) {
+	for it := rec.Headers(); it.Next(); {
+		switch h := it.Header(); string(h.Key) {
+		case undeliveredReason:
+			u.Reason = string(h.Value)
+		case undeliveredFrom:
+			u.From = string(h.Value)
+		case undeliveredTo:
+			u.To = string(h.Value)
+		case undeliveredFromID:
+			u.FromID = string(h.Value)
+		}
+	}
+	return u
+}
+
+// Again returns the message that stores a record once more, as an AMQP consumer of the origin would
+// get it. The message is valid until the converter's next call, and no longer than the record.
+func (c *Converter) Again(rec record.Record, ts int64, o Origin) (Published, error) {
+	var d Delivered
+	c.KeepSections = true
+	err := c.ToAMQP(rec, ts, o, &d)
+	return Published{
+		Exchange: d.Exchange, RoutingKey: d.RoutingKey, Properties: d.Properties, Body: d.Body,
+		Addressed: true, Blind: d.blind, Chain: ChainOf(rec),
+	}, err
+}

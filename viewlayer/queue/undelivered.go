@@ -1,0 +1,257 @@
+package queue
+
+import (
+	"context"
+	"encoding/binary"
+	"encoding/hex"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/budget"
+	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/logstore/revision"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/publish"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// A message that the broker has accepted, and that would end although nobody has asked for that and
+// nobody is told, goes to its vhost's queue __undelivered. post.keep is the only way into that queue,
+// and adds the message to the transaction that ends it. undelivered_sweep.go bounds the queue, and
+// undelivered_redrive.go offers its messages again.
+
+// Keeping bounds what the queues __undelivered of all vhosts hold. The zero value keeps nothing.
+type Keeping struct {
+	Time  time.Duration // 0: nothing is kept
+	Bytes int64
+	// HasVhost keeps the queue out of a vhost that is deleted. Nil stands for all vhosts.
+	HasVhost func(name string) bool
+}
+
+// The values of x-undelivered-reason.
+const (
+	keptUnroutable    = "unroutable"     // a dead letter, from its queue to an exchange
+	keptTargetFull    = "target_full"    // a dead letter, from its queue to another
+	keptNoQueue       = "no_queue"       // a delayed message, from and to its exchange
+	keptFull          = "full"           // from and to the queue that has refused it
+	keptDeliveryLimit = "delivery_limit" // from and to the queue whose default limit it has exceeded
+)
+
+const (
+	undeliveredPrefix = "undelivered/"
+	keptFromPrefix    = "undelivered-from/"
+
+	// keepingPause is for how many milliseconds nothing is kept after the disk has had no room.
+	keepingPause = 2000
+	// takenNameLogPause is the least number of milliseconds between two warnings about a client's
+	// topic with the name.
+	takenNameLogPause = 600_000
+)
+
+// keeper is what a view knows about keeping undelivered messages.
+type keeper struct {
+	Keeping
+	pausedUntil atomic.Int64 // Unix ms
+	quietUntil  atomic.Int64 // Unix ms
+}
+
+func readUndelivered(a *arguments, name string, r *rules) {
+	r.letters.dropsUndelivered = a.word(name, "keep", "drop") == "drop"
+}
+
+// kept is a message on its way to __undelivered.
+type kept struct {
+	message.Undelivered
+	namespace string
+	origin    topic.ID // zero if it comes from no topic
+	dropped   bool     // a policy or an argument says that it is not to be kept
+	otherwise fate     // if it cannot be kept
+}
+
+// keptFrom describes a message of q that has not reached a queue or an exchange.
+func keptFrom(q *Queue, reason, to string, otherwise fate) kept {
+	return kept{
+		Undelivered: message.Undelivered{Reason: reason, From: q.t.Name, To: to},
+		namespace:   q.t.Namespace, origin: q.t.ID, dropped: q.rules().letters.dropsUndelivered, otherwise: otherwise,
+	}
+}
+
+// keep adds a message for __undelivered, and returns its fate. The error is errNoRoom or the store's.
+func (p *post) keep(ctx context.Context, k kept, m *message.Published) (fate, error) {
+	if k.dropped {
+		return fateDiscarded, nil
+	}
+	t, err := p.undeliveredIn(ctx, k.namespace)
+	if t == nil {
+		return k.otherwise, err
+	}
+	if k.origin != (topic.ID{}) {
+		k.FromID = hex.EncodeToString(k.origin[:])
+	}
+	marked, err := k.Mark(*m)
+	if err != nil {
+		return fateTooLarge, nil
+	}
+	f, err := p.add([]*topic.Topic{t}, &marked, fateKept)
+	if f == fateKept {
+		p.origins[k.origin] = k.namespace
+	}
+	return f, err
+}
+
+// keepStored is keep for a message that q has stored or was about to store, and is to get again.
+func (p *post) keepStored(ctx context.Context, q *Queue, part int, it *item, reason string, otherwise fate) (fate, error) {
+	m, err := p.converter.Again(it.rec, it.ts, message.Origin{Topic: q.t.Name, Partition: int32(part)})
+	if err != nil {
+		return otherwise, nil
+	}
+	return p.keep(ctx, keptFrom(q, reason, q.t.Name, otherwise), &m)
+}
+
+// keepUnrouted is keep for a delayed message that is due without a queue.
+func (p *post) keepUnrouted(ctx context.Context, e *publish.Envelope) (fate, error) {
+	namespace, exchange := string(e.Namespace), string(e.Exchange)
+	word, _ := p.v.router.AppliedTo(namespace, exchange).Effective().Get("undelivered")
+	text, _ := word.Text()
+	return p.keep(ctx, kept{
+		Undelivered: message.Undelivered{Reason: keptNoQueue, From: exchange, To: exchange},
+		namespace:   namespace, origin: e.Source, otherwise: fateUnroutable,
+		dropped: string(text) == "drop" || !p.v.keeping.hasVhost(namespace),
+	}, &e.Message)
+}
+
+func (k *keeper) hasVhost(name string) bool { return k.HasVhost == nil || k.HasVhost(name) }
+
+// mayKeep reports whether undelivered messages are kept at present.
+func (v *View) mayKeep() bool {
+	return v.keeping.Time > 0 && v.now().UnixMilli() >= v.keeping.pausedUntil.Load() &&
+		v.store.AllHaveRevision(revision.Undelivered) && !v.store.Room().Alarm
+}
+
+// pauseKeeping lets messages end without being kept for a while, so that nothing waits for a full disk.
+func (v *View) pauseKeeping() { v.keeping.pausedUntil.Store(v.now().UnixMilli() + keepingPause) }
+
+// undeliveredIn returns the queue of a vhost, or nil if nothing can be kept there now. A post asks
+// once for each vhost.
+func (p *post) undeliveredIn(ctx context.Context, namespace string) (t *topic.Topic, err error) {
+	t, known := p.undelivered[namespace]
+	if !known && p.v.mayKeep() {
+		t, err = p.v.createUndelivered(ctx, namespace)
+	}
+	if err == nil {
+		p.undelivered[namespace] = t
+	}
+	return t, err
+}
+
+// createUndelivered finds or creates the queue of a vhost. It returns nil if there can be none.
+func (v *View) createUndelivered(ctx context.Context, namespace string) (*topic.Topic, error) {
+	t, err := v.topics.Find(namespace, topic.UndeliveredName)
+	if isUnknown(err) {
+		if !v.keeping.hasVhost(namespace) {
+			return nil, nil
+		}
+		t, err = v.topics.Create(ctx, topic.Spec{
+			Namespace: namespace, Name: topic.UndeliveredName, Partitions: 1, AckPolicy: topic.Delete,
+			Durable: true, Hidden: true, Undelivered: true, Config: map[string]string{topic.ConfigMQTT: "false"},
+		})
+	}
+	if exists, ok := errors.AsType[*topic.ExistsError](err); ok {
+		t, err = exists.Topic, nil
+	}
+	switch {
+	case isDiskFull(err), errors.Is(err, budget.ErrFull):
+		v.pauseKeeping()
+		return nil, nil
+	case err != nil || t.Undelivered:
+		return t, err
+	}
+	if now, quiet := v.now().UnixMilli(), &v.keeping.quietUntil; now >= quiet.Load() {
+		quiet.Store(now + takenNameLogPause)
+		v.log.Warnf("undelivered messages of vhost '%s' are dropped, because a client's topic has the name '%s'", namespace, t.Name)
+	}
+	return nil, nil
+}
+
+// appendOrigins appends the operations that note which topics have messages in __undelivered. The
+// value differs each time, so that the removal of a key conflicts with a message that it has not seen.
+func (p *post) appendOrigins(ops []logstore.Op) []logstore.Op {
+	for id, namespace := range p.origins {
+		if id != (topic.ID{}) {
+			value := binary.BigEndian.AppendUint64(nil, uint64(p.now)<<16+p.v.serial.Add(1))
+			ops = append(ops, logstore.Put(ofTopic(keptFromPrefix, id), append(value, namespace...)))
+		}
+	}
+	return ops
+}
+
+// keepsAtLimit reports whether the queue keeps a message that exceeds its delivery limit. Disconnects
+// alone can use up the default limit, which nobody has asked for. A share leaves the message in its topic.
+func (q *Queue) keepsAtLimit() bool {
+	r := q.rules()
+	return r.hasDefaultLimit && r.letters.exchange == nil && !isShare(q.t) && q.v.keeping.Time > 0
+}
+
+// BeginKeeping implements publish.Keeper.
+func (a *admission) BeginKeeping(taken int) {
+	a.missed.whole = true
+	a.missed.open(a.v).letters.SetAside(taken)
+}
+
+// KeepRefused implements publish.Keeper.
+func (a *admission) KeepRefused(ctx context.Context, t *topic.Topic, rec record.Record, ts int64) error {
+	q, err := a.v.queue(t)
+	if err != nil {
+		return err
+	}
+	var f fate
+	p, it := a.missed.post, &item{rec: rec, ts: ts}
+	if r := q.rules(); r.passesRefusedOn() {
+		f, err = p.sendDead(ctx, &r.letters, q, 0, it, message.MaxLength, false)
+	} else {
+		f, err = p.keepStored(ctx, q, 0, it, keptFull, fateTargetFull)
+	}
+	if f, err = orTooLarge(f, err); err == nil {
+		a.missed.note(q, message.MaxLength, f)
+	}
+	return err
+}
+
+// KeepUnrouted implements publish.Keeper.
+func (a *admission) KeepUnrouted(ctx context.Context, e *publish.Envelope) error {
+	f, err := orTooLarge(a.missed.post.keepUnrouted(ctx, e))
+	if err == nil {
+		a.unrouted[f]++
+	}
+	return err
+}
+
+// orTooLarge is for a message that cannot wait for the next transaction.
+func orTooLarge(f fate, err error) (fate, error) {
+	if errors.Is(err, errNoRoom) {
+		return fateTooLarge, nil
+	}
+	return f, err
+}
+
+// AppendKept implements publish.Keeper.
+func (a *admission) AppendKept(ops []logstore.Op) ([]logstore.Op, error) {
+	return a.missed.appendOps(ops)
+}
+
+// EndKeeping implements publish.Keeper.
+func (a *admission) EndKeeping(outcome error) (again bool) {
+	defer a.missed.reset()
+	if outcome != nil {
+		return a.missed.mustRepeat(outcome)
+	}
+	a.missed.committed()
+	for f, n := range a.unrouted {
+		a.v.topics.End(topic.EndNoQueue, fateOutcomes[f], n)
+	}
+	return false
+}
+
+var _ publish.Keeper = (*admission)(nil)

@@ -1,0 +1,165 @@
+package queue
+
+import (
+	"context"
+	"encoding/hex"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// The bounds of __undelivered are settings of the broker and span all vhosts, so they are no
+// arguments of the queue. A sweep applies them.
+
+const (
+	undeliveredSweepEvery = time.Second
+	// undeliveredDiskParts: all undelivered messages take at most one of so many parts of the disk.
+	undeliveredDiskParts = 20
+)
+
+// SweepUndelivered removes the undelivered messages that are too old or too many, and those of
+// deleted queues. One node of a cluster runs it. It returns when it is due again.
+func (v *View) SweepUndelivered(ctx context.Context) (next time.Duration, err error) {
+	queues := v.Undelivered()
+	sizes := make([]int64, len(queues))
+	for i, t := range queues {
+		if sizes[i], err = v.store.Size(ctx, t.Shards[0]); err != nil && v.exists(t) {
+			return undeliveredSweepEvery, err
+		}
+	}
+	err = v.dropKeptOfDeleted(ctx)
+	if len(queues) == 0 {
+		return undeliveredSweepEvery, err
+	}
+	disk := v.store.Room().Free + v.store.Stats().SegmentBytes
+	most := fairShare(sizes, min(v.keeping.Bytes, disk/undeliveredDiskParts))
+	for i, t := range queues {
+		if v.keeping.Time > 0 {
+			before := v.now().Add(-v.keeping.Time).UnixMilli()
+			err = errors.Join(err, v.trimUndelivered(ctx, t, logstore.Retention{Before: before}, topic.EndExpired, topic.Dropped))
+		}
+		if sizes[i] > most && v.keeping.Bytes > 0 {
+			err = errors.Join(err, v.trimUndelivered(ctx, t, logstore.Retention{MaxBytes: max(most, 1)}, topic.EndMaxLength, topic.Lost))
+		}
+	}
+	return undeliveredSweepEvery, err
+}
+
+// Undelivered returns the queues __undelivered of all vhosts that have one.
+func (v *View) Undelivered() (queues []*topic.Topic) {
+	for id := range v.keysByID(undeliveredPrefix) {
+		if t, err := v.topics.FindID(id); err == nil { // it may just have been deleted
+			queues = append(queues, t)
+		}
+	}
+	return queues
+}
+
+// keysByID returns the values of the keys that consist of a prefix and a topic's id.
+func (v *View) keysByID(prefix string) map[topic.ID][]byte {
+	values := map[topic.ID][]byte{}
+	v.store.Scan(prefix, func(key string, value []byte) bool {
+		var id topic.ID
+		copy(id[:], key[len(prefix):])
+		values[id] = value
+		return true
+	})
+	return values
+}
+
+// fairShare returns the greatest size to which the larger ones must be cut, so that all together are
+// within a total.
+func fairShare(sizes []int64, total int64) int64 {
+	for i, size := range slices.Sorted(slices.Values(sizes)) {
+		if share := total / int64(len(sizes)-i); size > share {
+			return share
+		}
+		total -= size
+	}
+	return never
+}
+
+// trimUndelivered removes the ready messages that a retention would not keep.
+func (v *View) trimUndelivered(ctx context.Context, t *topic.Topic, keep logstore.Retention, why topic.Reason, how topic.EndOutcome) error {
+	first, _, err := v.store.Bounds(t.Shards[0])
+	var cut int64
+	if err == nil {
+		cut, err = v.store.FirstKept(ctx, t.Shards[0], keep)
+	}
+	if err == nil && cut > first {
+		err = v.removeKept(ctx, t, redrive{below: cut, chosen: func(*item) bool { return true }, why: why, how: how})
+	}
+	if !v.exists(t) {
+		return nil
+	}
+	return err
+}
+
+// removeKept removes the ready messages of __undelivered that r chooses.
+func (v *View) removeKept(ctx context.Context, t *topic.Topic, r redrive) error {
+	q, err := v.queue(t)
+	if err == nil {
+		r.drops, r.Limit = true, never
+		_, err = r.run(ctx, q, "drop")
+	}
+	if isDeleted(err) {
+		return nil
+	}
+	return err
+}
+
+// dropKeptOfDeleted removes what was kept from the topics that have been deleted since.
+func (v *View) dropKeptOfDeleted(ctx context.Context) (err error) {
+	byVhost := map[string]map[topic.ID][]byte{}
+	for id, value := range v.keysByID(keptFromPrefix) {
+		if _, unknown := v.topics.FindID(id); errors.As(unknown, new(*topic.UnknownIDError)) {
+			namespace := string(value[min(8, len(value)):])
+			if byVhost[namespace] == nil {
+				byVhost[namespace] = map[topic.ID][]byte{}
+			}
+			byVhost[namespace][id] = value
+		}
+	}
+	for namespace, origins := range byVhost {
+		err = errors.Join(err, v.dropKept(ctx, namespace, origins, topic.EndDeleted))
+	}
+	return err
+}
+
+// purgeKept removes what was kept from a queue.
+func (v *View) purgeKept(ctx context.Context, t *topic.Topic) error {
+	value, has := v.store.Get(ofTopic(keptFromPrefix, t.ID))
+	if !has {
+		return nil
+	}
+	return v.dropKept(ctx, t.Namespace, map[topic.ID][]byte{t.ID: value}, topic.EndPurged)
+}
+
+// dropKept removes the messages from some topics of a vhost, and then the topics' keys if those
+// still have the given values.
+func (v *View) dropKept(ctx context.Context, namespace string, origins map[topic.ID][]byte, why topic.Reason) error {
+	ids := map[string]bool{}
+	for id := range origins {
+		ids[hex.EncodeToString(id[:])] = true
+	}
+	t, err := v.topics.Find(namespace, topic.UndeliveredName)
+	if err == nil && t.Undelivered {
+		chosen := func(it *item) bool { return ids[message.UndeliveredOf(it.rec).FromID] }
+		err = v.removeKept(ctx, t, redrive{chosen: chosen, why: why, how: topic.Dropped})
+	}
+	if err != nil && !isUnknown(err) {
+		return err
+	}
+	for id, value := range origins {
+		key := ofTopic(keptFromPrefix, id)
+		txn := logstore.Txn{If: []logstore.Condition{logstore.KeyIs(key, value)}, Do: []logstore.Op{logstore.Remove(key)}, Wait: logstore.Relaxed}
+		if _, err := v.store.Commit(ctx, txn); err != nil && !errors.Is(err, logstore.ErrConflict) {
+			return err
+		}
+	}
+	return nil
+}
