@@ -327,6 +327,24 @@ func TestParkedLettersAndTheirPurgeAreProblems(t *testing.T) {
 	seed.Await(t, "nothing is parked", func() bool { b.look(); return b.problem("parked").Kind == "" })
 }
 
+func TestUndeliveredMessagesAreAProblem(t *testing.T) {
+	t.Parallel()
+	for kind, words := range map[string]string{"undelivered": "no place for 1 message,", "lost": "lost 1 undelivered message,"} {
+		t.Run(kind, func(t *testing.T) {
+			b := launchConnected(t, nil)
+			if kind == "lost" {
+				b.declare(topic.UndeliveredName, nil)
+			}
+			b.declare("jobs", amqp091.Table{"x-dead-letter-exchange": "missing", "x-message-ttl": 0})
+			b.confirmed("", "jobs", text("job"))
+			b.awaitProblem(kind, words)
+			if b.look(); len(b.problems()) != 1 || !strings.Contains(b.problem(kind).Problem, words) {
+				t.Errorf("the problems are %+v", b.problems())
+			}
+		})
+	}
+}
+
 func TestIDsThatAreForgottenEarlyAreAProblem(t *testing.T) {
 	b := launchConnected(t, nil)
 	b.declare("jobs", amqp091.Table{"x-message-deduplication": true, "x-cache-size": 2, "x-cache-ttl": 600_000})

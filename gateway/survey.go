@@ -87,7 +87,7 @@ func (g *Gateway) whyNoDiversion(t *topic.Topic) string {
 	switch target, err := g.views.topics.Find(t.Namespace, rule.Aside); {
 	case err != nil: // the first misfit creates it
 		return ""
-	case target.Internal:
+	case target.IsReadOnly():
 		return fmt.Sprintf("its target %q is internal", rule.Aside)
 	case target.Importing:
 		return fmt.Sprintf("its target %q is being imported", rule.Aside)

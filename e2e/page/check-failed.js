@@ -32,6 +32,24 @@ scene('dead letters are shown by origin and reason, and redriven or dropped, one
   await tab.sees(/^Died here The queue has no dead-letter exchange/, tab.main.locator('.card'))
 })
 
+scene('undelivered messages are shown with their cause, and offered again', async tab => {
+  const channel = await amqp()
+  await fill(channel, 'hopeful', numbered(2), { 'x-dead-letter-exchange': 'tomorrow' })
+  for (let i = 0; i < 2; i++) channel.reject(await take(channel, 'hopeful'), false)
+  await channel.checkQueue('hopeful')
+  await until('the kept letters', async () => (await depth(channel, '__undelivered')) >= 2)
+  await tab.go('failed')
+  await tab.sees(/hopeful ?unroutable 2 The dead-letter exchange is missing/, tab.card('__undelivered'))
+
+  await channel.assertExchange('tomorrow', 'fanout')
+  await fill(channel, 'arrived', [])
+  await channel.bindQueue('arrived', 'tomorrow', '')
+  await tab.press('Redrive all', tab.row('hopeful'))
+  await tab.submit('Redrive')
+  equal(await depth(channel, 'arrived'), 2, 'the letters that have arrived')
+  await channel.deleteQueue('arrived')
+})
+
 scene('a queue leads to the letters that died in it, whatever their routing key', async tab => {
   const channel = await amqp()
   await channel.assertExchange('burial', 'direct')

@@ -12,7 +12,7 @@ import (
 // alike are the keys that act on what the nodes of a cluster share, each with the value of
 // whichever node leads or is asked. Users are compared by a digest, because the values are published.
 var alike = []string{
-	"queue.counter_headers",
+	"queue.counter_headers", "undelivered.time", "undelivered.bytes",
 	"tier.default", "tier.local_time", "tier.object_min", "tier.keep", "tier.snapshot_interval",
 	"cluster.replicas", "cluster.stream_bytes", "cluster.backlog_bytes", "cluster.gone_after",
 	"queue.ack_policy", "retention.time", "retention.bytes", "retention.tombstones", "group.offsets_retention",

@@ -454,6 +454,15 @@ queue:
   # Allowed: auto, always.
   counter_headers: auto
 
+undelivered:
+  # How long the queue __undelivered keeps a message that the broker has accepted and has found no place for.
+  # Allowed: 1s to 36500d, or 0: nothing is kept.
+  time: 7d
+  # How much the queues __undelivered of all vhosts hold together, and at most a twentieth of the disk. The
+  # fullest loses its oldest messages.
+  # Allowed: 64KiB to 1024TiB.
+  bytes: 1GiB
+
 group:
   # The shortest session timeout that a member of a consumer group may ask for.
   # Allowed: 10ms to 24h.

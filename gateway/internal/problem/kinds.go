@@ -126,6 +126,16 @@ var kinds = []Kind{
 
 	// Messages that did not reach somebody, who was not told.
 	{
+		Name: "undelivered", Acceptable: true, IsLogged: true, Manual: "undelivered.md",
+		Says: "The broker has found no place for {messages}, and keeps them in the queue __undelivered.",
+		Step: "See the cause under Failed on the page, mend it, and run 'polylog queue redrive __undelivered'.",
+	},
+	{
+		Name: "lost", Acceptable: true, Manual: "undelivered.md#limits",
+		Says: "The broker has lost {undelivered messages}, because it could not keep them.",
+		Step: "Make room on the disk, raise undelivered.bytes, or finish the upgrade. The log names their queues.",
+	},
+	{
 		Name: "missed", Acceptable: true, IsLogged: true, Manual: "topics.md#what-a-queue-keeps",
 		Says: "Readers have missed {messages} of the queue {name} in vhost {vhost}, which deletes what is acknowledged. One of them is {detail}.",
 		Step: "Give the queue ack.policy=until-read with 'polylog topic set'.",

@@ -4,7 +4,7 @@ import { address } from '../app/address.js'
 import { get, operate } from '../app/api.js'
 import { h } from '../app/dom.js'
 import { count, number } from '../app/format.js'
-import { badge, button, topicLink, when } from '../parts/blocks.js'
+import { badge, button, exchangeLink, topicLink, when } from '../parts/blocks.js'
 import { ask } from '../parts/dialog.js'
 import { table } from '../parts/table.js'
 import { redriven } from './message-changes.js'
@@ -14,6 +14,18 @@ import { topicPath } from './topic-load.js'
 
 /** A view counts the letters in this many queues, among this many records of each. */
 export const counted = { queues: 8, records: 10_000 }
+
+/** The queue in which the broker keeps the messages that have found no place. */
+const undelivered = '__undelivered'
+
+/** What each reason of an undelivered message means, and what mends it. @type {Record<string, string>} */
+const causes = {
+  unroutable: 'The dead-letter exchange is missing or has no matching binding. Declare and bind it.',
+  target_full: 'A dead-letter queue was full. Consume from it, or raise its limit.',
+  full: 'The queue was full. Consume from it, or raise its limit.',
+  no_queue: 'The delayed message was due without a queue. Declare and bind the exchange.',
+  delivery_limit: 'It has used up the default 20 deliveries. Mend the consumer.',
+}
 
 /**
  * Counts the letters among a queue's oldest ready messages.
@@ -35,15 +47,20 @@ export function originsTable(queue, { origins, done, scanned, remaining }) {
       origin: o.queue,
       reason: o.reason,
     })
+  const isKept = queue.name === undelivered
+  const link = (/** @type {Api.DeathOrigin} */ o) =>
+    (isKept && o.reason === 'no_queue' ? exchangeLink : topicLink)(queue.vhost, o.queue)
   return [
     table(origins, [
-      { title: 'Died in', cell: o => [topicLink(queue.vhost, o.queue), badge(o.reason, 'warn')] },
+      { title: isKept ? 'From' : 'Died in', cell: o => [link(o), badge(o.reason, 'warn')] },
       {
         title: 'Letters',
         look: 'number',
         cell: o => h('a.name', { href: messages(o) }, number(o.messages), !done && '+'),
       },
-      { title: 'Most deaths', look: 'number.wide', cell: o => number(o.deaths_max) },
+      isKept
+        ? { title: 'Cause', cell: o => causes[o.reason] }
+        : { title: 'Most deaths', look: 'number.wide', cell: o => number(o.deaths_max) },
       { title: 'First', look: 'wide.muted.tight', cell: o => when(o.first_ms) },
       { title: 'Last', look: 'wide.muted.tight', cell: o => when(o.last_ms) },
       {
@@ -66,11 +83,13 @@ export function originsTable(queue, { origins, done, scanned, remaining }) {
  */
 const redriveAll = (queue, o, isAll) =>
   ask({
-    title: `Redrive to ${o.queue}?`,
+    title: queue.name === undelivered ? 'Offer them again?' : `Redrive to ${o.queue}?`,
     content: h(
       'p',
       h('strong', isAll ? '' : 'At least ', count(o.messages, 'letter')),
-      ` (${o.reason}) will go from ${queue.name} back to ${o.queue}.`,
+      queue.name === undelivered
+        ? ` (${o.reason}) from ${o.queue} will go to the place that they have not reached.`
+        : ` (${o.reason}) will go from ${queue.name} back to ${o.queue}.`,
     ),
     verb: 'Redrive',
     submit: async () =>

@@ -80,7 +80,7 @@ export async function deadLettersView(visit) {
         'div.card',
         empty(
           'No dead letters',
-          'Messages that are rejected, expire or exceed a limit appear here, if their queue has a dead-letter exchange.',
+          'Messages that are rejected, expire or exceed a limit appear here, if their queue has a dead-letter exchange. So do messages that the broker could not deliver.',
         ),
       ),
     letters.map((l, i) => {

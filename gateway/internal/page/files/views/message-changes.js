@@ -52,7 +52,7 @@ export const redriveOne = (t, m, then) =>
 export function redriven(r) {
   const moved = `${count(r.moved, 'message')} went back.`
   if (r.origin_gone > 0)
-    throw new Error(`${moved} ${count(r.origin_gone, 'message')} stayed, because the queue is gone.`)
+    throw new Error(`${moved} ${count(r.origin_gone, 'message')} stayed, because the queue is gone or not bound.`)
   if (r.invalid)
     throw new Error(`${moved} ${count(r.invalid, 'message')} stayed, because the queue’s schema refuses that.`)
   if (r.origin_full > 0)
