@@ -43,7 +43,7 @@ func (g *Gateway) snapshot() *metrics.Snapshot {
 	problems := g.problems()
 	s := &metrics.Snapshot{
 		Version: g.opts.Version, Ready: g.ready() == nil, Failed: g.store.Failure() != nil, Store: g.store.Stats(), Queues: g.views.queues.Figures(),
-		Deaths: g.views.queues.DeathCounts(), Misses: g.views.topics.Misses(),
+		Deaths: g.views.queues.DeathCounts(), Misses: g.views.topics.Misses(), Ends: g.views.topics.Ends(),
 		Groups: g.views.groups.Figures(), Memory: g.store.Memory().Figures(), Delays: g.views.delays.Figures(),
 		TLS: g.tlsMetrics(), Transactions: g.views.transactions.Metrics(), QuotaPauses: g.views.quotas.Pauses(),
 		Tier: g.tierMetrics(),

@@ -27,6 +27,7 @@ import (
 	"github.com/polylog-broker/polylog/protocols/kafka"
 	"github.com/polylog-broker/polylog/protocols/mqtt"
 	"github.com/polylog-broker/polylog/protocols/stream"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // Options are what a Gateway is made of.
@@ -36,6 +37,8 @@ type Options struct {
 	Log     *zap.Logger
 	// AddressesFile is where the addresses are written once connections are accepted (see addresses.go). Empty: nowhere.
 	AddressesFile string
+	// OnEnd is topic.Options.OnEnd.
+	OnEnd func(*topic.Topic, topic.EndCount)
 
 	fs      vfs.FS        // of the log; nil is the operating system's
 	watched vfs.FS        // of storage.disk_timeout; nil is the operating system's

@@ -54,7 +54,7 @@ func (g *Gateway) openViews(ctx context.Context) (err error) {
 	if v.logins, err = g.openLogins(); err != nil {
 		return fmt.Errorf("users: %w", err)
 	}
-	v.topics = topic.Open(topic.Options{Store: g.store, Now: g.now, NewID: randomID, Logger: partLogger(g.log, "topics")})
+	v.topics = topic.Open(topic.Options{Store: g.store, Now: g.now, NewID: randomID, Logger: partLogger(g.log, "topics"), OnEnd: g.opts.OnEnd})
 	g.openSchemas()
 	if err := g.skipLostSchemaIDs(ctx); err != nil {
 		return fmt.Errorf("schemas: %w", err)

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -10,6 +11,8 @@ import (
 	"strings"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api/polylog"
+	"github.com/polylog-broker/polylog/gateway/internal/stats"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 func topicCommand() Command {
@@ -33,7 +36,7 @@ func topicCommands() []Command {
 		}.command(),
 		apiCall{
 			name: "topic show", arguments: "TOPIC", summary: "show a topic as AMQP, Kafka and MQTT see it",
-			about: "Shows a topic's settings and bindings, its queue, the lag of each group, and its MQTT sessions.",
+			about: "Shows a topic's settings and bindings, its queue, the lag of each group, its MQTT sessions, and how its messages have ended.",
 			print: decoded(printShown),
 		}.command(),
 		apiCall{
@@ -122,7 +125,22 @@ func printShown(w io.Writer, s *polylog.Shown) error {
 		row("Kafka", "no groups")
 	}
 	row("MQTT", counted(s.Sessions, "session"))
+	for _, e := range s.Ends {
+		row("ended", endText(e))
+	}
+	for _, m := range s.Misses {
+		row("missed", counted(m.Messages, "message")+" by "+cmp.Or(readerTexts[m.Reader], word(m.Reader)))
+	}
 	return printRows(w, rows)
+}
+
+var readerTexts = map[string]string{
+	topic.MissKafka: "Kafka consumers", topic.MissGroup: "consumer groups", topic.MissShare: "share groups",
+	topic.MissMQTT: "MQTT sessions", topic.MissStream: "consumers of the stream",
+}
+
+func endText(e stats.End) string {
+	return fmt.Sprintf("%s: %s, %s", counted(e.Messages, "message"), word(e.Reason), word(e.Outcome))
 }
 
 func remoteText(r *polylog.Remote) string {

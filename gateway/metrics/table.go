@@ -38,6 +38,7 @@ type Snapshot struct {
 	Memory    budget.Figures
 	Queues    queue.Figures
 	Deaths    []queue.DeathCount
+	Ends      []topic.EndCount
 	Misses    []topic.MissCount
 	Misfits   []schema.Tally
 	Groups    group.Figures
@@ -258,7 +259,10 @@ var rows = append([]row{
 	counter("polylog_queue_discarded_total", "Messages rejected without going back to their queue.", func(s *Snapshot) int64 { return s.Queues.Discarded }),
 	counter("polylog_queue_over_limit_total", "Messages removed because they came back more often than their queue's delivery limit.", func(s *Snapshot) int64 { return s.Queues.OverLimit }),
 	counter("polylog_queue_expired_total", "Messages removed because their TTL had passed.", func(s *Snapshot) int64 { return s.Queues.Expired }),
-	ofMisses("polylog_topic_missed_messages_total", "Messages that a Kafka consumer or MQTT subscriber passed because a queue had removed them first."),
+	ofMisses("polylog_topic_missed_messages_total", "Messages that a reader passed because they had been removed first.",
+		"protocol", func(c topic.MissCount) string { return c.Protocol }),
+	ofMisses("polylog_reader_missed_messages_total", "The same messages, by the kind of reader.", "reader", func(c topic.MissCount) string { return c.Reader }),
+	endsOfNode,
 	ofMisfits("polylog_topic_invalid_messages_total", "Messages that did not fit their topic's schema, and were refused, diverted or only counted."),
 	ofDeaths("polylog_queue_dead_lettered_total", "Messages that became dead letters, parked ones included.", func(c queue.DeathCount) int64 { return c.DeadLettered }),
 	ofDeaths("polylog_queue_dropped_total", "Messages that a queue removed or refused without a dead letter.", func(c queue.DeathCount) int64 { return c.Dropped }),

@@ -10,6 +10,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/api/polylog"
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
+	"github.com/polylog-broker/polylog/gateway/internal/stats"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
@@ -41,7 +42,7 @@ func ServeFor(caller httpcall.Caller, queues *queue.View, w http.ResponseWriter,
 
 // Perform makes the call of this name.
 func Perform(ctx context.Context, caller httpcall.Caller, queues *queue.View, name string, p *httpcall.Parameters) (any, error) {
-	answer, err := polylog.Perform(ctx, &api.Broker{Options: api.Options{Queues: queues}}, caller, "/queue/"+name, p)
+	answer, err := polylog.Perform(ctx, &stats.Stats{Broker: &api.Broker{Options: api.Options{Queues: queues}}}, caller, "/queue/"+name, p)
 	switch a := answer.(type) {
 	case polylog.Paused:
 		return Paused(a), err

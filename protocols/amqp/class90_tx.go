@@ -10,6 +10,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // transaction is what a channel has published and settled since tx.select, commit or rollback. It
@@ -190,7 +191,7 @@ func (c *connection) countTx(tx *transaction, r *routedTx) {
 	acks, rejects := int64(len(tx.settled[acknowledged])), int64(len(tx.settled[rejected]))
 	counts.acknowledged.Add(acks)
 	counts.rejected.Add(rejects)
-	counts.unroutable.Add(r.dropped)
+	c.s.countUnroutable(topic.Dropped, r.dropped)
 	if acks+rejects > 0 {
 		counts.settleCommits.Add(1)
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/quota"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // content is the message that is being received on a channel: method, header, then as much body as was announced.
@@ -146,6 +147,7 @@ func (ch *channel) published(properties, body []byte) error {
 	c.charge(quota.Produce, len(t.names)+len(properties)+len(body))
 	properties, err := ch.checkProperties(message.WithoutSections(properties))
 	if err != nil {
+		c.s.countRefused(1)
 		return err
 	}
 	m := publication{ch: ch, mandatory: t.mandatory, Published: message.Published{
@@ -154,6 +156,7 @@ func (ch *channel) published(properties, body []byte) error {
 	to := &c.route
 	defer func() { to.Message.Body = nil }() // an idle connection must not hold on to a large body
 	if err := c.findRoute(&m); err != nil {
+		c.s.countRefused(1)
 		return err
 	}
 	c.s.counts.published.Add(1)
@@ -168,7 +171,7 @@ func (ch *channel) published(properties, body []byte) error {
 			return err
 		}
 	case to.Version == nil:
-		c.s.counts.unroutable.Add(1)
+		c.s.countUnroutable(topic.Dropped, 1)
 	}
 	return c.publisher.add(&m, to)
 }
@@ -218,7 +221,7 @@ func (c *connection) findRoute(m *publication) error {
 
 // sendBack returns an unroutable mandatory message. Its confirm, if one is due, comes later.
 func (ch *channel) sendBack(m *message.Published) {
-	ch.c.s.counts.unroutable.Add(1)
+	ch.c.s.countUnroutable(topic.Told, 1)
 	ch.c.s.counts.returned.Add(1)
 	r := wire.BasicReturn{ReplyCode: uint16(wire.NoRoute), ReplyText: []byte(wire.NoRoute.String()), Exchange: m.Exchange, RoutingKey: m.RoutingKey}
 	ch.out.Lock()

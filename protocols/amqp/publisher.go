@@ -13,6 +13,7 @@ import (
 	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // publisher commits what a connection published. The reader fills one gathering while the publisher's goroutine commits the other in one transaction, and then confirms it: the more
@@ -213,7 +214,7 @@ func (p *publisher) run() {
 			refills, unconfirmed = p.committing < refillBytes, unconfirmed+p.filling.count
 			p.mu.Unlock()
 		}
-		p.c.s.counts.unroutable.Add(g.unroutable)
+		p.c.s.countUnroutable(topic.Dropped, g.unroutable)
 		p.c.confirm(g.overflow.split(dues), err == nil, g.began)
 		if isOutOfTouch(err) && !p.c.IsGone() {
 			// Who has confirms knows, and may try again here or elsewhere. To others nothing was promised.
@@ -312,6 +313,9 @@ func (c *connection) confirm(dues []due, safe bool, began timing.Instant) {
 			} else {
 				b = (&wire.BasicNack{DeliveryTag: d.last, Multiple: n > 1}).AppendFrame(b, d.ch.id)
 				c.s.counts.refused.Add(n)
+				if !d.refused {
+					c.s.countRefused(n)
+				}
 			}
 			c.out.End(b)
 		}

@@ -280,8 +280,12 @@ func (c *connection) routeSurely(m *message.Published) error {
 // giveBack releases a message that no queue is for, and returns the reason, which may be nil.
 func (p *producer) giveBack(d *arrival, reason error) error {
 	c := p.l.s.c
-	c.srv.counts.unroutable.Add(1)
 	kind := unroutableOutcome(p.target.isTopic && reason == nil)
+	if kind == wire.Released && !d.settled {
+		c.srv.countUnroutable(1, 1)
+	} else {
+		c.srv.countUnroutable(1, 0)
+	}
 	if !d.settled {
 		c.countOutcomes(kind, 1, c.arrived.Elapsed())
 	}
@@ -302,6 +306,7 @@ func (p *producer) refuse(d *arrival, err error) error {
 		return err
 	}
 	p.l.s.c.countOutcomes(wire.Rejected, 1, 0)
+	p.l.s.c.srv.o.Queues.CountUnstored(topic.EndRefused, topic.Told, 1)
 	p.settle(d, wire.State{Kind: wire.Rejected, Error: e})
 	return nil
 }

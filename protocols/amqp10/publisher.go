@@ -166,7 +166,7 @@ func (p *publisher) storeAndTell(g *gathering) error {
 	}
 	err := p.store(g, wait)
 	if err == nil {
-		c.srv.counts.unroutable.Add(g.unroutable)
+		c.srv.countUnroutable(g.unroutable, g.released())
 		c.tell(g.receipts, g.began.Elapsed())
 	}
 	g.reset()

@@ -244,7 +244,7 @@ func (c *connection) countCommit(published, unroutable, accepts, rejects int) {
 	counts := &c.srv.counts
 	counts.confirmed.Add(int64(published))
 	counts.confirmTimes.Add(c.arrived.Elapsed(), published) // since the discharge
-	counts.unroutable.Add(int64(unroutable))
+	c.srv.countUnroutable(int64(unroutable), 0)
 	counts.acknowledged.Add(int64(accepts))
 	counts.rejected.Add(int64(rejects))
 	if published > unroutable {

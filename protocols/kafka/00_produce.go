@@ -113,7 +113,12 @@ func confirmedRecords(parts []produced) (n int) {
 }
 
 // fail makes err the partition's answer.
-func (p *produced) fail(err error) { failProduced(p.out, err) }
+func (p *produced) fail(err error) {
+	if p.out.ErrorCode == codeNone {
+		p.countRefusal(err)
+	}
+	failProduced(p.out, err)
+}
 
 func failProduced(out *kmsg.ProduceResponseTopicPartition, err error) {
 	if out.ErrorCode == codeNone {

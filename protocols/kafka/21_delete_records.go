@@ -3,7 +3,6 @@ package kafka
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
@@ -51,8 +50,7 @@ func (c *connection) trim(name string, p int32, offset int64) (start int64, err 
 	if err != nil {
 		return -1, err
 	}
-	store := c.server.opts.Store
-	first, next, err := store.Bounds(sh)
+	first, next, err := c.server.opts.Store.Bounds(sh)
 	switch {
 	case err != nil:
 		return -1, err
@@ -63,11 +61,7 @@ func (c *connection) trim(name string, p int32, offset int64) (start int64, err 
 	case offset < 0 || offset > next:
 		return -1, &wishError{codeOffsetOutOfRange, "the partition has no such offset"}
 	}
-	var txn logstore.Txn // without an operation it still waits until an earlier trim is durable
-	if offset > first {
-		txn.Do = []logstore.Op{logstore.TrimBefore(sh, offset)}
-	}
-	if _, err := store.Commit(c.ctx, txn); err != nil {
+	if err := c.server.opts.Topics.Truncate(c.ctx, t, sh, offset); err != nil {
 		return -1, err
 	}
 	return max(first, offset), nil

@@ -98,7 +98,7 @@ func (c *call) noteSkip(name string, t *topic.Topic, stored, told group.Bookmark
 		return
 	}
 	from := max(stored.Offset, c.server.skipped.raise(groupShard{name, t.Shards[told.Partition]}, told.Offset))
-	c.server.opts.Topics.NoteMiss(t, topic.MissKafka, told.Offset-from, func() string {
+	c.server.opts.Topics.NoteMiss(t, topic.MissGroup, told.Offset-from, func() string {
 		return fmt.Sprintf("Kafka group %.128q", name)
 	})
 }

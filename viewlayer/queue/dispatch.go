@@ -11,6 +11,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // Sink is where a consumer's messages go. Its methods are called by the queue's dispatching goroutine, with the queue's taking lock held (Cancelled: by who deletes the
@@ -356,6 +357,8 @@ func (q *Queue) hand(part int, items []item) int {
 		q.v.counts.taken.Add(int64(took))
 		if g.claim == nil {
 			q.v.counts.settled.Add(int64(took))
+			q.end(topic.EndAcknowledged, topic.Handled, int64(took))
+			q.end(topic.EndAcknowledged, topic.Dropped, int64(len(t.deliveries)-took)) // the consumer has just left
 		}
 		if took < len(t.deliveries) && g.claim != nil {
 			q.giveBack(g.claim, t.deliveries[took:])

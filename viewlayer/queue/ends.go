@@ -20,7 +20,25 @@ func (q *Queue) end(why topic.Reason, how topic.EndOutcome, n int64) {
 	}
 }
 
-// CountUnended returns how many of a queue's messages are ready, held or wait for a retry. The
+// CountUnstored counts published messages that a protocol has given to no topic.
+func (v *View) CountUnstored(why topic.Reason, how topic.EndOutcome, n int64) {
+	v.topics.End(why, how, n)
+}
+
+// countBefore returns how many messages lie between a queue's cursors and higher offsets. The group
+// of a moved queue has acknowledged them. Errors leave the count low.
+func (v *View) countBefore(t *topic.Topic, offsets []int64) (n int64) {
+	cursors, _ := v.readCursors(t)
+	for part, c := range cursors {
+		if c.at < offsets[part] {
+			passed, _ := v.counter.Between(v.store, t.Shards[part], c.at, offsets[part], partition.Near)
+			n += passed
+		}
+	}
+	return n
+}
+
+// CountUnended returns how many of a queue's messages are ready, held, parked or wait for a retry. The
 // catalog asks before it deletes the queue, which must not fail for a count, so errors leave it low.
 func (v *View) CountUnended(ctx context.Context, t *topic.Topic) (n int64) {
 	backlog := make([]partitionBacklog, len(t.Shards))
@@ -39,5 +57,5 @@ func (v *View) CountUnended(ctx context.Context, t *topic.Topic) (n int64) {
 			n += live
 		}
 	}
-	return n
+	return n + v.countParked(t)
 }

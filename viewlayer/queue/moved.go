@@ -66,9 +66,15 @@ func (q *Queue) tryReturn(ctx context.Context, m Move) (Moved, error) {
 	}
 	txn := q.v.changePause(p, 0)
 	txn.If, txn.Do = append(append(txn.If, memberless), follow.If...), append(txn.Do, follow.Do...)
+	var offsets []int64
+	for _, p := range done.Partitions {
+		offsets = append(offsets, p.Offset)
+	}
+	passed := q.v.countBefore(t, offsets)
 	if err := q.v.topics.MarkMoved(ctx, t, "", txn); err != nil {
 		return Moved{}, err
 	}
+	t.End(topic.EndAcknowledged, topic.Handled, passed)
 	q.v.logf("queue '%s' in vhost '%s' is moved back from group '%s'", t.Name, t.Namespace, m.Group)
 	return done, nil
 }
@@ -119,13 +125,16 @@ func (v *View) followGroup(ctx context.Context, t *topic.Topic) error {
 	if err != nil {
 		return err
 	}
-	_, txn, err := v.followOffsets(t, committed)
+	offsets, txn, err := v.followOffsets(t, committed)
 	if err != nil || len(txn.Do) == 0 {
 		return err
 	}
 	txn.If, txn.Wait, txn.MakesRoom = append(txn.If, t.Unchanged()), logstore.Relaxed, true
+	passed := v.countBefore(t, offsets)
 	if _, err = v.store.Commit(ctx, txn); errors.Is(err, logstore.ErrConflict) {
 		return nil // another caller was quicker, or the queue has moved back
+	} else if err == nil {
+		t.End(topic.EndAcknowledged, topic.Handled, passed)
 	}
 	return err
 }

@@ -81,6 +81,7 @@ func (q *Queue) purge(ctx context.Context) (int64, error) {
 	q.expireBeforeCount(ctx)
 	q.taker.ahead = q.taker.ahead[:0]
 	n, err := q.purgeDelayed(ctx)
+	defer func() { q.end(topic.EndPurged, topic.Dropped, n) }() // also those before an error
 	if err != nil {
 		return n, err
 	}
@@ -102,6 +103,7 @@ func (q *Queue) purge(ctx context.Context) (int64, error) {
 		return n, err
 	}
 	q.v.topics.NoteIncident(topic.IncidentParkedPurged, q.t.Namespace, q.t.Name, parked, nil)
+	q.v.topics.End(topic.EndPurged, topic.Dropped, parked) // for the queue, they ended when they were parked
 	return n, nil
 }
 

@@ -236,6 +236,7 @@ func (e *ending) done(res *logstore.Result) {
 		} else {
 			counts.settled.Add(n - end.died)
 			q.t.Count(topic.Acknowledged, int(n-end.died))
+			q.end(topic.EndAcknowledged, topic.Handled, n-end.died)
 			if p := c.preclaimer(); p != nil {
 				p.pace.acked.Add(n)
 			}

@@ -31,6 +31,7 @@ type streamFeed struct{ *stream.Reader }
 
 func (f streamFeed) step(st *streamer) (waits, atEnd bool, err error) {
 	messages, atEnd, err := f.Peek(st.ctx)
+	st.q.noteStreamMiss(f.TakeMissed())
 	if err != nil || atEnd || len(messages) == 0 {
 		return atEnd, atEnd, err
 	}

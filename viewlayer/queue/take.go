@@ -236,6 +236,7 @@ func (q *Queue) takeFresh(ctx context.Context, part int, d demand) (int, error) 
 		if err != nil {
 			return 0, q.goneOr(err)
 		}
+		q.noteShareMiss(p.shard, logstore.Range{From: p.cursor.at, To: moved.at}, len(items))
 		p.cursor, p.from = moved, moved.at
 		n := q.hand(part, items)
 		t.ahead = t.ahead[len(items):]

@@ -10,6 +10,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // An operator can withdraw ready messages from anywhere in a queue. Deleting them is not enough,
@@ -103,8 +104,8 @@ func (it *item) countFrom(sp *span) {
 // withdrawal holds ascending offsets of one partition, by readySpan.of.
 type withdrawal map[*returnedRecord][]int64
 
-// withdraw removes ready messages in one transaction with further operations. The error matches
-// logstore.ErrConflict if another node was quicker. The taking lock is held.
+// withdraw removes ready messages in one transaction with the operations that store them elsewhere,
+// if any. The error matches logstore.ErrConflict if another node was quicker. The taking lock is held.
 func (q *Queue) withdraw(ctx context.Context, part int, w withdrawal, with []logstore.Op) error {
 	p := &q.parts[part]
 	txn := logstore.Txn{Wait: logstore.Relaxed, MakesRoom: len(with) == 0}
@@ -122,7 +123,8 @@ func (q *Queue) withdraw(ctx context.Context, part int, w withdrawal, with []log
 		}
 		stay = append(stay, passed...)
 	}
-	removed := rangesOf(slices.Concat(slices.Collect(maps.Values(w))...))
+	all := slices.Concat(slices.Collect(maps.Values(w))...)
+	removed := rangesOf(all)
 	txn.If = append(txn.If, logstore.Live(p.shard, removed[0].From))
 	if !q.retains() {
 		txn.Do = append(txn.Do, logstore.Delete(p.shard, removed...))
@@ -133,6 +135,11 @@ func (q *Queue) withdraw(ctx context.Context, part int, w withdrawal, with []log
 	txn.Do = append(txn.Do, with...)
 	if err := q.commitReturning(ctx, txn, part, stay...); err != nil {
 		return err
+	}
+	if len(with) > 0 {
+		q.end(topic.EndRedriven, topic.Handled, int64(len(all)))
+	} else {
+		q.end(topic.EndRemoved, topic.Dropped, int64(len(all)))
 	}
 	q.mu.Lock()
 	q.returned[part].forget(records)

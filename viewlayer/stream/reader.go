@@ -10,6 +10,7 @@ package stream
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/budget"
@@ -41,6 +42,9 @@ type Reader struct {
 	part    int     // the partition that was read last
 	readAhead
 
+	passed []int64 // for each partition, the highest that its entry in offsets has been
+	missed int64   // removed records below passed, since the last TakeMissed
+
 	loading *budget.Reservation // counts readAhead while the reader is at work
 	kept    *budget.Account     // counts it during a pause
 }
@@ -62,6 +66,7 @@ func Open(ctx context.Context, s *logstore.Store, t *topic.Topic, start Start, f
 			return nil, err
 		}
 	}
+	r.passed = slices.Clone(r.offsets)
 	return r, nil
 }
 
@@ -69,6 +74,7 @@ func Open(ctx context.Context, s *logstore.Store, t *topic.Topic, start Start, f
 func (r *Reader) Grow(t *topic.Topic) {
 	if added := len(t.Shards) - len(r.shards); added > 0 {
 		r.shards, r.offsets = t.Shards, append(r.offsets, make([]int64, added)...)
+		r.passed = append(r.passed, make([]int64, added)...)
 	}
 }
 
@@ -94,6 +100,22 @@ func (r *Reader) Peek(ctx context.Context) (messages []Message, atEnd bool, err 
 
 // Advance consumes the first n messages that Peek has returned.
 func (r *Reader) Advance(n int) { r.ahead = r.ahead[n:] }
+
+// TakeMissed returns how many removed records the reader has skipped since the last call.
+func (r *Reader) TakeMissed() (n int64) {
+	n, r.missed = r.missed, 0
+	return n
+}
+
+// skipTo notes that the current partition has no further message before an offset.
+func (r *Reader) skipTo(offset int64) {
+	if from := r.passed[r.part]; from < offset {
+		if live, err := r.store.LiveBetween(r.shards[r.part], from, offset); err == nil { // markers and aborted records
+			r.missed += offset - from - live
+		}
+		r.passed[r.part] = offset
+	}
+}
 
 // Rest frees the reader's memory. Peek then reads the unconsumed messages again.
 // The owner calls Rest when it is done with the reader.
@@ -131,7 +153,9 @@ func (r *Reader) decode() (n int, err error) {
 			continue
 		}
 		n++
+		r.skipTo(it.Offset())
 		*from = it.Offset() + 1
+		r.passed[r.part] = max(r.passed[r.part], *from)
 		if rec := it.Record(); r.filter.matches(rec) {
 			r.decoded = append(r.decoded, Message{rec, it.Timestamp(), it.Offset(), int32(r.part)})
 			size += len(rec.Value)
@@ -143,6 +167,7 @@ func (r *Reader) decode() (n int, err error) {
 
 // read replaces the finished piece by one of the next partition that has records.
 func (r *Reader) read() (atEnd bool, err error) {
+	r.skipTo(r.records.Resume())
 	r.offsets[r.part] = max(r.offsets[r.part], r.records.Resume())
 	r.records.Memory, r.records.NoWait = r.loading, true
 	size := r.loading.Restart(readBytes)

@@ -63,7 +63,16 @@ func TestReaderReturnsEachLiveRecordOnceInOrder(t *testing.T) {
 		}
 		reader, err := Open(t.Context(), s, top, Start{{}, {atOffset, 100}, {atTime, 200}}, Filter{})
 		must(t, err)
-		for i, got := range readAll(t, reader, r) {
+		var holes int64
+		for i, sh := range top.Shards {
+			next, _ := s.Next(sh)
+			holes += next - reader.offsets[i] - int64(len(want[i]))
+		}
+		all := readAll(t, reader, r)
+		if missed := reader.TakeMissed(); missed != holes {
+			t.Errorf("the reader has missed %d records, want %d", missed, holes)
+		}
+		for i, got := range all {
 			if !slices.Equal(got, want[i]) {
 				t.Errorf("partition %d: got %d offsets that differ from the %d live ones", i, len(got), len(want[i]))
 			}

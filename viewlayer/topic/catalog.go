@@ -24,6 +24,9 @@ type Options struct {
 	NewID func() ID // a random one; two are never equal
 	// Logger receives the log lines. It may be nil.
 	Logger *logging.Logger
+	// OnEnd is told what Topic.End counts, for an account that outlives the node. It may be nil, and
+	// must not wait.
+	OnEnd func(*Topic, EndCount)
 }
 
 // Dependent is a view that keeps something for topics, which shall go with them.
@@ -42,6 +45,7 @@ type Catalog struct {
 	now   func() time.Time
 	newID func() ID
 	log   logging.Printer
+	onEnd func(*Topic, EndCount)
 
 	misses  misses
 	totals  totals
@@ -63,7 +67,7 @@ type place struct{ namespace, name string }
 // Open returns the catalog of a store's topics.
 func Open(o Options) *Catalog {
 	return &Catalog{
-		store: o.Store, now: o.Now, newID: o.NewID, log: logging.To(o.Logger, nil),
+		store: o.Store, now: o.Now, newID: o.NewID, log: logging.To(o.Logger, nil), onEnd: o.OnEnd,
 		known: map[place]*Topic{}, misses: misses{tallies: map[missKey]*missTally{}},
 	}
 }

@@ -21,24 +21,23 @@ const (
 	EndDeleted                     // together with its topic
 	EndRemoved                     // an operator has picked it out
 	EndRedriven                    // an operator has sent it back to where it came from
-	EndSkipped                     // the queue's position was set behind it
 )
 
 // The reasons of messages that the topic never had. Reasons is the number of all reasons.
 const (
-	EndDuplicate  Reason = EndSkipped + 1 + iota // its id was seen before
-	EndUnroutable                                // no binding matches it
-	EndFull                                      // its queue is at its length limit
-	EndNoQueue                                   // it was delayed, and is due without a queue
-	EndInvalid                                   // it does not fit the topic's schema
-	EndRefused                                   // any other refusal, such as of its size or rights
+	EndDuplicate  Reason = EndRedriven + 1 + iota // its id was seen before
+	EndUnroutable                                 // no binding matches it
+	EndFull                                       // its queue is at its length limit
+	EndNoQueue                                    // it was delayed, and is due without a queue
+	EndInvalid                                    // it does not fit the topic's schema
+	EndRefused                                    // any other refusal, such as of its size or rights
 	Reasons
 )
 
 var reasonNames = [Reasons]string{
 	EndAcknowledged: "acknowledged", EndRetention: "retention", EndCompacted: "compacted", EndRejected: "rejected",
 	EndExpired: "expired", EndMaxLength: "maxlen", EndDeliveryLimit: "delivery_limit", EndPurged: "purged",
-	EndDeleted: "deleted", EndRemoved: "removed", EndRedriven: "redriven", EndSkipped: "skipped",
+	EndDeleted: "deleted", EndRemoved: "removed", EndRedriven: "redriven",
 	EndDuplicate: "duplicate", EndUnroutable: "unroutable", EndFull: "full", EndNoQueue: "no_queue",
 	EndInvalid: "invalid", EndRefused: "refused",
 }
@@ -78,6 +77,9 @@ func (t *Topic) End(why Reason, how EndOutcome, n int64) {
 	if v := t.versions; v != nil && n > 0 {
 		v.tally(why, how).Add(n)
 		v.catalog.End(why, how, n)
+		if v.catalog.onEnd != nil {
+			v.catalog.onEnd(t, EndCount{why, how, n})
+		}
 	}
 }
 

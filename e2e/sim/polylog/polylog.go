@@ -11,7 +11,12 @@ import (
 	"github.com/polylog-broker/polylog/e2e/harness"
 	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/gateway/cli"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
+
+// OnEnd is told how messages end on the nodes that start after it is set. It runs in a node's
+// goroutine, which may be killed wherever it waits, so it must take no lock.
+var OnEnd func(*topic.Topic, topic.EndCount)
 
 // Main runs the tests and exits. TestMain calls it.
 func Main(m *testing.M) {
@@ -19,6 +24,6 @@ func Main(m *testing.M) {
 		http.DefaultTransport.(*http.Transport).DisableKeepAlives = true
 	}
 	harness.Main(m, func(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
-		return cli.Run(ctx, cli.Env{Stdin: stdin, Stdout: stdout, Stderr: stderr}, args)
+		return cli.Run(ctx, cli.Env{Stdin: stdin, Stdout: stdout, Stderr: stderr, OnEnd: OnEnd}, args)
 	})
 }

@@ -68,6 +68,8 @@ declare namespace Api {
     has_schema?: boolean
     priorities?: number[]
     remote?: { records: number; bytes: number; objects: number; local_bytes: number; stays_local?: string }
+    ends?: { reason: string; outcome: string; messages: number }[]
+    misses?: { reader: string; messages: number }[]
   }
   type Offsets = { partition_count: number; partitions: Partition[]; holders: Holder[] }
   type Holder = {

@@ -16,6 +16,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 type object = map[string]any
@@ -100,6 +101,7 @@ type Question struct {
 	Close    *CloseQuestion    `json:",omitempty"`
 	Readings *readingsQuestion `json:",omitempty"`
 	Counts   *account          `json:",omitempty"`
+	Account  *topic.ID         `json:",omitempty"`
 
 	DeleteGroup   *GroupName `json:",omitempty"`
 	DescribeGroup *GroupName `json:",omitempty"`
@@ -120,6 +122,7 @@ type Report struct {
 	Readings []placedReading `json:",omitzero"`
 	Closed   int             `json:",omitzero"`
 	Counts   stream.Counts   `json:",omitzero"`
+	Account  Account         `json:",omitzero"`
 
 	AccessVersion *uint64 `json:",omitempty"` // nil from a release that does not tell
 
@@ -154,6 +157,8 @@ func (st *Stats) Report(q Question) Report {
 		r.Closed = st.closeHere(q.Close)
 	case q.Counts != nil:
 		r.Counts = st.Cluster.Clients.Counts(q.Counts.User, q.Counts.Vhost)
+	case q.Account != nil:
+		r.Account = st.ownAccount(*q.Account)
 	case q.Readings != nil:
 		r.Readings = st.answerReadings(q.Readings)
 	default:

@@ -803,6 +803,23 @@ components:
         has_schema: {type: boolean, description: Its records are held to a schema.}
         priorities: {type: array, items: {type: integer, format: int64}, description: "The priority of each partition, in a queue with priorities."}
         remote: {$ref: "#/components/schemas/Remote"}
+        ends: {type: array, items: {$ref: "#/components/schemas/End"}, description: Summed over the running nodes since each started.}
+        misses: {type: array, items: {$ref: "#/components/schemas/Miss"}, description: Summed as the ends are.}
+    End:
+      description: The messages that have ended in one way. monitoring.md lists the reasons and outcomes.
+      type: object
+      required: [reason, outcome, messages]
+      properties:
+        reason: {type: string}
+        outcome: {type: string}
+        messages: {type: integer, format: int64}
+    Miss:
+      description: The records that were removed before one kind of reader came to them.
+      type: object
+      required: [reader, messages]
+      properties:
+        reader: {type: string}
+        messages: {type: integer, format: int64}
     Remote:
       description: The part of a topic that is in the bucket. Only for a topic that has such records or asks for tiered storage.
       type: object

@@ -45,17 +45,15 @@ var ownAnswers = map[string]action{
 	"/group/show":   strict(plain((*call).showGroup)),
 }
 
-// commandRoutes serve the commands. No command asks other nodes, so these routes have no Stats.
-var commandRoutes = Routes(nil)
-
 // ServeCommand answers a command. The gateway has checked the secret or the login.
-func ServeCommand(b *api.Broker, caller httpcall.Caller, w http.ResponseWriter, r *http.Request) {
-	answer, err := Perform(r.Context(), b, caller, r.URL.Path, httpcall.ParametersOf(r, nil, false))
+func ServeCommand(s *stats.Stats, caller httpcall.Caller, w http.ResponseWriter, r *http.Request) {
+	answer, err := Perform(r.Context(), s, caller, r.URL.Path, httpcall.ParametersOf(r, nil, false))
 	api.WriteCommand(w, answer, err)
 }
 
 // Perform runs a command. One below /queue/ needs only the broker's Queues.
-func Perform(ctx context.Context, b *api.Broker, caller httpcall.Caller, command string, p *httpcall.Parameters) (any, error) {
+func Perform(ctx context.Context, s *stats.Stats, caller httpcall.Caller, command string, p *httpcall.Parameters) (any, error) {
+	commandRoutes := Routes(s)
 	method, pattern, _ := strings.Cut(Commands[command], " ")
 	routePath, isQueue := "polylog/"+strings.Replace(pattern, "{queue}", "{topic}", 1), strings.HasPrefix(command, "/queue/")
 	i := slices.IndexFunc(commandRoutes, func(rt api.Route) bool { return rt.Method == method && rt.Path == routePath })
@@ -69,7 +67,7 @@ func Perform(ctx context.Context, b *api.Broker, caller httpcall.Caller, command
 	rt.Needs = slices.Clone(rt.Needs)
 	slices.Reverse(rt.Needs) // a command names a refused topic before a refused group
 	if serve := ownAnswers[command]; serve != nil {
-		rt.Serve = func(c *api.Call) (any, error) { return serve(&call{&stats.Reader{Call: c}}) }
+		rt.Serve = func(c *api.Call) (any, error) { return serve(&call{s.Reader(c)}) }
 	}
 	path := map[string]string{"vhost": p.Vhost()}
 	for _, name := range []string{"queue", "topic", "group"} {
@@ -77,5 +75,5 @@ func Perform(ctx context.Context, b *api.Broker, caller httpcall.Caller, command
 			path[strings.Replace(name, "queue", "topic", 1)] = p.Required(name)
 		}
 	}
-	return b.Command(ctx, caller, &rt, path, p)
+	return s.Command(ctx, caller, &rt, path, p)
 }

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/polylog-broker/polylog/gateway/internal/stats"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -38,6 +39,7 @@ type Shown struct {
 	HasSchema  bool       `json:"has_schema,omitempty"`
 	Priorities []int      `json:"priorities,omitempty"` // of each partition, if they hold priorities
 	Remote     *Remote    `json:"remote,omitempty"`
+	stats.Account
 }
 
 // Binding leads from an exchange to the topic.
@@ -118,7 +120,7 @@ func (c *call) showTopic(t *topic.Topic) (any, error) {
 	}
 	s.HasSchema = t.SchemaRule() != nil
 	s.Arguments, s.Sessions = arguments.Describe(), c.Sessions.Subscribers(t)
-	s.Importing = t.Importing
+	s.Importing, s.Account = t.Importing, c.AccountOf(t)
 	if s.Remote, err = c.remoteOf(t); err != nil {
 		return nil, err
 	}

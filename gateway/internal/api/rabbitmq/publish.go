@@ -12,6 +12,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // publishMax bounds the body of a publish, with the payload in its encoding.
@@ -82,6 +83,9 @@ func (c *call) publish() (any, error) {
 		return nil, err
 	}
 	c.Router.CountPublished(c.Vhost, m.Exchange, 1, len(to.Queues))
+	if len(to.Queues) == 0 {
+		c.Topics.End(topic.EndUnroutable, topic.Told, 1)
+	}
 	g := publish.Gathering{Log: c.Store, Gate: c.Router.Gate()}
 	if err := g.Add(to.Queues, &to.Message, c.Now().UnixMilli()); err != nil {
 		return nil, err

@@ -1,0 +1,64 @@
+// How the messages of a topic have ended, and which readers have missed some.
+
+import { h } from '../app/dom.js'
+import { number } from '../app/format.js'
+import { badge, card } from '../parts/blocks.js'
+import { table } from '../parts/table.js'
+
+/** @type {Record<string, string>} */
+const reasons = {
+  acknowledged: 'Acknowledged',
+  retention: 'Past retention',
+  compacted: 'Compacted',
+  rejected: 'Rejected by a consumer',
+  expired: 'Expired',
+  maxlen: 'Pushed out by the length limit',
+  delivery_limit: 'Over the delivery limit',
+  purged: 'Purged',
+  removed: 'Dropped by an operator',
+  redriven: 'Redriven',
+  duplicate: 'Duplicate',
+  unroutable: 'Matched no binding',
+  full: 'The queue was full',
+  no_queue: 'Due without a queue',
+  invalid: 'Did not fit the schema',
+  refused: 'Refused',
+}
+
+/** @type {Record<string, [string, string]>} */
+const outcomes = {
+  dead_lettered: ['dead-lettered', ''],
+  told: ['publisher told', ''],
+  kept: ['kept in __undelivered', 'warn'],
+  lost: ['lost', 'bad'],
+}
+
+/** @type {Record<string, string>} */
+const readers = {
+  kafka: 'Kafka consumers',
+  kafka_group: 'Consumer groups',
+  kafka_share_group: 'Share groups',
+  mqtt: 'MQTT sessions',
+  amqp_stream: 'Consumers of the stream',
+}
+
+/** @param {Api.Topic} t */
+export const endsCard = ({ ends, misses }) =>
+  (ends || misses) &&
+  card(
+    'Ended messages',
+    [
+      ends &&
+        table(ends, [
+          { title: 'Reason', cell: e => reasons[e.reason] ?? e.reason },
+          { title: 'Outcome', cell: e => badge(...(outcomes[e.outcome] ?? [e.outcome, ''])) },
+          { title: 'Messages', look: 'number', cell: e => number(e.messages) },
+        ]),
+      misses &&
+        table(misses, [
+          { title: 'Missed by', cell: m => readers[m.reader] ?? m.reader },
+          { title: 'Messages', look: 'number', cell: m => number(m.messages) },
+        ]),
+    ],
+    h('span.muted', 'since each node started'),
+  )

@@ -1,0 +1,68 @@
+package stats
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// Account says how a topic's messages have ended, and which readers have missed some. Nodes
+// exchange it with names, so that a release can show a reason that it does not know.
+type Account struct {
+	Ends   []End  `json:"ends,omitempty"`
+	Misses []Miss `json:"misses,omitempty"`
+}
+
+// End counts the messages with one reason and one outcome.
+type End struct {
+	Reason   string `json:"reason"`
+	Outcome  string `json:"outcome"`
+	Messages int64  `json:"messages"`
+}
+
+// Miss counts the removed records that one kind of reader has passed.
+type Miss struct {
+	Reader   string `json:"reader"`
+	Messages int64  `json:"messages"`
+}
+
+// AccountOf sums what the nodes have counted since they started. A node that is silent, or of a
+// release that does not count ends, adds nothing.
+func (c *Reader) AccountOf(t *topic.Topic) (sum Account) {
+	for _, r := range c.Ask(Question{Account: &t.ID}) {
+		for _, e := range r.Account.Ends {
+			isSame := func(o End) bool { return o.Reason == e.Reason && o.Outcome == e.Outcome }
+			if i := slices.IndexFunc(sum.Ends, isSame); i >= 0 {
+				sum.Ends[i].Messages += e.Messages
+			} else {
+				sum.Ends = append(sum.Ends, e)
+			}
+		}
+		for _, m := range r.Account.Misses {
+			if i := slices.IndexFunc(sum.Misses, func(o Miss) bool { return o.Reader == m.Reader }); i >= 0 {
+				sum.Misses[i].Messages += m.Messages
+			} else {
+				sum.Misses = append(sum.Misses, m)
+			}
+		}
+	}
+	// Every node gives the same order.
+	slices.SortFunc(sum.Ends, func(a, b End) int { return cmp.Or(cmp.Compare(a.Reason, b.Reason), cmp.Compare(a.Outcome, b.Outcome)) })
+	slices.SortFunc(sum.Misses, func(a, b Miss) int { return cmp.Compare(a.Reader, b.Reader) })
+	return sum
+}
+
+func (st *Stats) ownAccount(id topic.ID) (a Account) {
+	t, err := st.Topics.FindID(id)
+	if err != nil {
+		return a // this node has counted nothing for a topic that it does not know
+	}
+	for _, e := range t.Ends() {
+		a.Ends = append(a.Ends, End{e.Reason.String(), e.Outcome.String(), e.Messages})
+	}
+	for _, m := range st.Topics.MissesOf(t) {
+		a.Misses = append(a.Misses, Miss{m.Reader, m.Records})
+	}
+	return a
+}

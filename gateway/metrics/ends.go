@@ -1,0 +1,41 @@
+package metrics
+
+import (
+	"slices"
+
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// losable are the reasons whose count of lost messages is served from 0 on. An alert sees no
+// increase in a series that begins with the first loss.
+var losable = []topic.Reason{
+	topic.EndRejected, topic.EndExpired, topic.EndMaxLength, topic.EndDeliveryLimit,
+	topic.EndFull, topic.EndNoQueue, topic.EndInvalid, topic.EndRefused,
+}
+
+// The ends of each queue are in /metrics/per-object, because every queue in use has some.
+
+var endsOfNode = row{
+	Description{"polylog_messages_ended_total", "Messages that ended, by why they did and what became of them.", Counter, []string{"reason", "outcome"}},
+	func(s *Snapshot, out func(float64, ...string)) {
+		for _, e := range s.Ends {
+			out(float64(e.Messages), e.Reason.String(), e.Outcome.String())
+		}
+		for _, why := range losable {
+			if !slices.ContainsFunc(s.Ends, func(e topic.EndCount) bool { return e.Reason == why && e.Outcome == topic.Lost }) {
+				out(0, why.String(), topic.Lost.String())
+			}
+		}
+	},
+}
+
+var endsOfQueues = objectRow{
+	Description{"polylog_queue_messages_ended_total", "Messages that ended, by why they did and what became of them.", Counter, []string{"vhost", "queue", "reason", "outcome"}},
+	func(o *Objects, out func(int64, ...string)) {
+		for _, q := range o.Queues {
+			for _, e := range q.Topic.Ends() {
+				out(e.Messages, q.Topic.Namespace, q.Topic.Name, e.Reason.String(), e.Outcome.String())
+			}
+		}
+	},
+}

@@ -1,0 +1,25 @@
+package kafka
+
+import (
+	"errors"
+
+	"github.com/polylog-broker/polylog/viewlayer/publish"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// countRefusal counts the records of a batch that is answered with an error. A batch that was not
+// read counts as one record. Full queues and schemas count their refusals themselves.
+func (p *produced) countRefusal(err error) {
+	if errors.As(err, new(*publish.OverflowError)) || errors.As(err, new(*publish.SchemaError)) {
+		return
+	}
+	n := int64(1)
+	if p.Batch.Len() > 0 {
+		n = int64(p.Batch.Count())
+	}
+	if p.Topic == nil {
+		p.call.server.opts.Topics.End(topic.EndRefused, topic.Told, n)
+	} else {
+		p.Topic.End(topic.EndRefused, topic.Told, n)
+	}
+}

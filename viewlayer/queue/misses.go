@@ -1,0 +1,36 @@
+package queue
+
+import (
+	"fmt"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// Share groups and the consumers of streams get no error when they pass a removed record, so the
+// broker counts it. A record that compaction has removed is no miss: a later one has its key.
+
+// noteShareMiss counts the removed records in a range that a share has passed to take some messages.
+func (q *Queue) noteShareMiss(sh logstore.Shard, passed logstore.Range, taken int) {
+	offsets := passed.To - passed.From
+	if offsets == int64(taken) || !isShare(q.t) {
+		return
+	}
+	source, group := parseShareKey(q.t.Owner)
+	t, err := q.v.topics.FindID(source)
+	if err != nil || t.Compacts() {
+		return
+	}
+	// Markers and aborted records are live. Taken ones may have been deleted since they were read.
+	if live, err := q.v.store.LiveBetween(sh, passed.From, passed.To); err == nil {
+		q.v.topics.NoteMiss(t, topic.MissShare, offsets-max(live, int64(taken)), func() string {
+			return fmt.Sprintf("Kafka share group %.128q", group)
+		})
+	}
+}
+
+func (q *Queue) noteStreamMiss(records int64) {
+	if records > 0 && !q.Topic().Compacts() {
+		q.v.topics.NoteMiss(q.Topic(), topic.MissStream, records, func() string { return "a consumer of a stream" })
+	}
+}
