@@ -12,7 +12,7 @@ import (
 
 // removal says of a place that deletes records where their ends are counted, or why they are none.
 type removal struct {
-	countedIn string // a function of the same package, which must call one of endCalls
+	countedIn string // functions of the same package, each of which must count ends
 	noEnd     string
 }
 
@@ -22,7 +22,7 @@ var removals = map[string]removal{
 	"viewlayer/queue/settle.go plan":           {countedIn: "done"},
 	"viewlayer/queue/take.go commitTake":       {countedIn: "hand"},
 	"viewlayer/queue/ttl.go proposeTake":       {countedIn: "proposeTake"},
-	"viewlayer/queue/withdraw.go withdraw":     {countedIn: "withdraw"},
+	"viewlayer/queue/withdraw.go withdraw":     {countedIn: "step tryDrop"},
 	"viewlayer/queue/purge.go purgeFresh":      {countedIn: "purge"},
 	"viewlayer/queue/purge.go purgeRecords":    {countedIn: "purge"},
 	"viewlayer/queue/retrier.go purgeRetries":  {countedIn: "purge"},
@@ -42,9 +42,6 @@ var removals = map[string]removal{
 	"viewlayer/transaction/ending.go":          {noEnd: "the records were aborted"},
 }
 
-// endCalls are topic.Topic.End and the two ways to it in package queue.
-var endCalls = []string{"End", "end", "committed"}
-
 // deletesRecords reports whether a call deletes records of a shard other than the index topic's.
 func deletesRecords(call *ast.CallExpr) bool {
 	f, ok := call.Fun.(*ast.SelectorExpr)
@@ -61,9 +58,11 @@ func deletesRecords(call *ast.CallExpr) bool {
 	return name == "Retain" || strings.HasPrefix(name, "CompactKeys")
 }
 
+// countsEnds reports whether a call is topic.Topic.End, or one of the two ways to it in package queue.
 func countsEnds(call *ast.CallExpr) bool {
+	const endArguments = 3
 	f, ok := call.Fun.(*ast.SelectorExpr)
-	return ok && slices.Contains(endCalls, f.Sel.Name)
+	return ok && (strings.EqualFold(f.Sel.Name, "End") && len(call.Args) == endArguments || f.Sel.Name == "committed")
 }
 
 func hasCall(n ast.Node, matches func(*ast.CallExpr) bool) bool {
@@ -103,8 +102,11 @@ func silentEnds(s *source, known map[string]removal) (found []string) {
 	for place, r := range known {
 		if !used[place] {
 			found = append(found, place+" is in removals, and deletes no records")
-		} else if r.countedIn != "" && !counting[path.Dir(place)+" "+r.countedIn] {
-			found = append(found, fmt.Sprintf("%s deletes records, and %s does not count their ends", place, r.countedIn))
+		}
+		for counter := range strings.FieldsSeq(r.countedIn) {
+			if !counting[path.Dir(place)+" "+counter] {
+				found = append(found, fmt.Sprintf("%s deletes records, and %s does not count their ends", place, counter))
+			}
 		}
 	}
 	slices.Sort(found)

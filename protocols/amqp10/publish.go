@@ -302,11 +302,11 @@ func (p *producer) refuse(d *arrival, err error) error {
 		return p.giveBack(d, raise(wire.ResourceDeleted, "%s", explain(err).Description))
 	}
 	e := explain(err)
+	p.l.s.c.srv.o.Queues.CountUnstored(topic.EndRefused, topic.Told, 1)
 	if d.settled || isBrokers(e) {
 		return err
 	}
 	p.l.s.c.countOutcomes(wire.Rejected, 1, 0)
-	p.l.s.c.srv.o.Queues.CountUnstored(topic.EndRefused, topic.Told, 1)
 	p.settle(d, wire.State{Kind: wire.Rejected, Error: e})
 	return nil
 }

@@ -104,8 +104,8 @@ func (it *item) countFrom(sp *span) {
 // withdrawal holds ascending offsets of one partition, by readySpan.of.
 type withdrawal map[*returnedRecord][]int64
 
-// withdraw removes ready messages in one transaction with the operations that store them elsewhere,
-// if any. The error matches logstore.ErrConflict if another node was quicker. The taking lock is held.
+// withdraw removes ready messages in one transaction with further operations. The caller counts
+// their ends. The error matches logstore.ErrConflict if another node was quicker. The taking lock is held.
 func (q *Queue) withdraw(ctx context.Context, part int, w withdrawal, with []logstore.Op) error {
 	p := &q.parts[part]
 	txn := logstore.Txn{Wait: logstore.Relaxed, MakesRoom: len(with) == 0}
@@ -123,8 +123,7 @@ func (q *Queue) withdraw(ctx context.Context, part int, w withdrawal, with []log
 		}
 		stay = append(stay, passed...)
 	}
-	all := slices.Concat(slices.Collect(maps.Values(w))...)
-	removed := rangesOf(all)
+	removed := rangesOf(slices.Concat(slices.Collect(maps.Values(w))...))
 	txn.If = append(txn.If, logstore.Live(p.shard, removed[0].From))
 	if !q.retains() {
 		txn.Do = append(txn.Do, logstore.Delete(p.shard, removed...))
@@ -135,11 +134,6 @@ func (q *Queue) withdraw(ctx context.Context, part int, w withdrawal, with []log
 	txn.Do = append(txn.Do, with...)
 	if err := q.commitReturning(ctx, txn, part, stay...); err != nil {
 		return err
-	}
-	if len(with) > 0 {
-		q.end(topic.EndRedriven, topic.Handled, int64(len(all)))
-	} else {
-		q.end(topic.EndRemoved, topic.Dropped, int64(len(all)))
 	}
 	q.mu.Lock()
 	q.returned[part].forget(records)
@@ -244,7 +238,10 @@ func (q *Queue) tryDrop(ctx context.Context, at Position) error {
 	if err != nil {
 		return err
 	}
-	return q.withdraw(ctx, at.Partition, withdrawal{ready.of: {at.Offset}}, nil)
+	if err = q.withdraw(ctx, at.Partition, withdrawal{ready.of: {at.Offset}}, nil); err == nil {
+		q.end(topic.EndRemoved, topic.Dropped, 1)
+	}
+	return err
 }
 
 // mustBeReady is readyAt with an *ArgumentError for every message that is not ready.
