@@ -275,6 +275,33 @@ func TestSubscriberBeyondItsBacklogIsAProblem(t *testing.T) {
 	b.awaitProblem("slow-subscriber", `skipped 3 records of "sensors" in vhost "/". One of them is client "device"`)
 }
 
+func TestReaderThatTheStartOfTheLogOvertakesIsAProblem(t *testing.T) {
+	t.Parallel()
+	device := paho.Connect{ClientID: "device", Properties: &paho.ConnectProperties{SessionExpiryInterval: new(uint32(600))}}
+	for reader, read := range map[string]func(b *strictBroker){
+		`client "device"`: func(b *strictBroker) { b.connectMQTT(&device, "") },
+		"the Kafka consumer": func(b *strictBroker) {
+			at := map[string]map[int32]kgo.Offset{"sensors": {0: kgo.NewOffset().At(1)}}
+			b.must(b.kafka(kgo.ConsumePartitions(at)).PollFetches(b.t.Context()).Err())
+		},
+	} {
+		t.Run(reader, func(t *testing.T) {
+			b := launchConnected(t, nil)
+			b.publishMQTT("sensors/cellar", "before")
+			b.must(b.connectMQTT(&device, "sensors/#").Disconnect(&paho.Disconnect{}))
+			seed.Await(t, "the clients are offline", func() bool { return b.figure("polylog_mqtt_subscriptions") == 0 })
+			b.publishMQTT("sensors/cellar", "1", "2", "3")
+			var start kadm.Offsets
+			start.AddOffset("sensors", 0, 3, -1)
+			_, err := kadm.NewClient(b.kafka()).DeleteRecords(t.Context(), start)
+			b.must(err)
+			b.awaitNoProblems()
+			read(b)
+			b.awaitProblem("overtaken", `too late for 2 records of "sensors" in vhost "/". One of them is `+reader)
+		})
+	}
+}
+
 func TestMessageOverAClientsPacketSizeIsAProblem(t *testing.T) {
 	b := launchConnected(t, nil)
 	b.connectMQTT(&paho.Connect{ClientID: "tiny", Properties: &paho.ConnectProperties{MaximumPacketSize: new(uint32(200))}}, "updates/#")

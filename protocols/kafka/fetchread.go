@@ -233,6 +233,7 @@ func (r *fetchReader) target(t *fetchTarget, res *fetchResult) {
 			return
 		}
 		if t.offset < b.start || t.offset > b.next {
+			r.noteOvertaken(t.offset, res)
 			res.code = codeOffsetOutOfRange
 			return
 		}

@@ -80,6 +80,18 @@ func (r *fetchReader) noteMisses(results []fetchResult) {
 	}
 }
 
+// noteOvertaken notes an incident if a fetch begins below the start of its partition. The consumer
+// gets an error, but by default its library resets the offset without telling the application.
+func (r *fetchReader) noteOvertaken(offset int64, res *fetchResult) {
+	if offset < 0 || offset >= res.start {
+		return
+	}
+	from := max(offset, r.conn.missed.raise(res.shard, res.start))
+	r.conn.server.opts.Topics.NoteIncident(topic.IncidentOvertaken, res.topic.Namespace, res.topic.Name, res.start-from, func() string {
+		return "the Kafka consumer at " + r.conn.host()
+	})
+}
+
 // groupShard is a partition as one group reads it.
 type groupShard struct {
 	group string

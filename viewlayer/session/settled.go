@@ -78,11 +78,14 @@ func (s *Session) sourceOf(f *flight) source {
 }
 
 // noteMiss counts a loss for the topic too, if a queue's settlements can have caused it.
+// Otherwise retention has overtaken the reader.
 func (v *View) noteMiss(namespace string, l loss, reader func() string) {
 	if l.cause != leftTheLog {
 		return
 	}
 	if t, err := v.topics.Find(namespace, l.topic); err == nil && t.MayHaveHoles() {
 		v.topics.NoteMiss(t, topic.MissMQTT, l.records, func() string { return "MQTT: " + reader() })
+	} else if err == nil {
+		v.topics.NoteIncident(topic.IncidentOvertaken, namespace, l.topic, l.records, reader)
 	}
 }

@@ -141,7 +141,7 @@ var kinds = []Kind{
 		Step: "Give the queue ack.policy=until-read with 'polylog topic set'.",
 	},
 	{
-		Name: "overtaken", Acceptable: true, IsLogged: true, Manual: "topics.md#retention",
+		Name: "overtaken", Acceptable: true, Manual: "topics.md#retention",
 		Says: "Readers came too late for {records} of {name} in vhost {vhost}. One of them is {detail}.",
 		Step: "Raise the topic's retention.ms or retention.bytes, or let its readers keep up.",
 	},
