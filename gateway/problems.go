@@ -118,6 +118,7 @@ func (g *Gateway) problems() []stats.Problem {
 	g.findMemoryProblems(l)
 	g.findListenerProblems(l)
 	g.findBucketProblems(l)
+	g.findLoops(l)
 	if g.node == nil {
 		return l.all
 	}

@@ -76,6 +76,8 @@ type account struct {
 
 	endlessReported atomic.Bool // see reportEndless
 
+	loop atomic.Pointer[loop] // see noteReturn
+
 	mu      sync.Mutex
 	tallies []tally
 }

@@ -55,6 +55,8 @@
 // An operator can look at messages (peek.go), remove them (withdraw.go) and bring them back
 // (redrive.go, replay.go), pause a queue (pause.go) and hand it to a Kafka group (move.go).
 //
+// A node reports messages that its consumers return for minutes (loops.go).
+//
 // A Kafka share group takes from a queue of its own on the same topic (share.go). Its members are
 // holders and consumers like any other (sharesession.go, sharefetch.go).
 //

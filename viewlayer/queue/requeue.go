@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
@@ -127,6 +128,7 @@ messages:
 			}
 		case c.q.rules().retry.delays(why):
 			h.retries.add(c.q, retry{c.part, m.offset, acquired, failed})
+			c.q.noteReturn(Position{c.part, m.offset}, acquired, false)
 		case tail:
 			err := h.mover.move(c.q, c.shard, m.offset, acquired, failed)
 			if partition.IsCold(err) && h.mover.moved.Bytes() > 0 {
@@ -139,6 +141,7 @@ messages:
 			*deleted = append(*deleted, one(m.offset))
 		default:
 			back = appendSpan(back, m.offset, acquired, failed, false)
+			c.q.noteReturn(Position{c.part, m.offset}, acquired, false)
 		}
 	}
 	*deleted = mergeRanges(*deleted)
@@ -190,6 +193,7 @@ func (m *mover) move(q *Queue, sh logstore.Shard, offset int64, acquired, failed
 		moved.First = offset
 	}
 	moved.Acquired, moved.Failed = acquired, failed
+	q.noteReturn(Position{slices.Index(q.Topic().Shards, sh), moved.First}, acquired, true)
 	m.ids = dedup.AppendMoved(m.ids, s, q.Topic(), it.rec, offset)
 	m.moved.Log = s
 	return m.moved.AddMoved(sh, it.rec, it.ts, moved)
