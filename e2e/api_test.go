@@ -129,6 +129,7 @@ func apiShowsStates(t *testing.T, a apiClient, b *harness.Broker) {
 	a.says(200, "GET topics/%2F/orders", `"x-ack-policy":"retain"`, `"x-queue-type":"quorum"`)
 	a.says(200, "GET settings/%2F/orders", `"origin":"argument"`)
 	a.says(200, "GET "+orders+"messages/0/1", `"state":"held","holder":"`)
+	a.says(200, "GET trace/%2F?id=absent&since=7d&topic=orders&header=message-id&bucket=true&count=1&scan=4", `"messages":[]`, `"remaining":1`)
 	a.says(200, "GET topics/%2F?page=1&name=orders", `"ready":2`, `"unacknowledged":1`, `"delayed":1`, `"type":"quorum"`)
 
 	a.says(200, "POST "+orders+"pause", `"paused":true`)

@@ -24,8 +24,8 @@ func (g *Gateway) serveCommand(w http.ResponseWriter, r *http.Request) {
 		api.WriteCommand(w, nil, err)
 		return
 	}
-	// A tail repeats its call at least once a second, so only its first one is logged.
-	if r.URL.Path != "/topic/tail" || !r.URL.Query().Has("next") {
+	// A tail and a trace repeat their call at least once a second, so only the first one is logged.
+	if r.URL.Path != "/topic/tail" && r.URL.Path != "/topic/trace" || !r.URL.Query().Has("next") {
 		g.log.Info("a command was called", zap.String("client", r.RemoteAddr), zap.String("user", caller.Name()), zap.String("call", r.URL.RequestURI()))
 	}
 	polylog.ServeCommand(g.stats, caller, w, r)

@@ -105,10 +105,21 @@ scene('a user without rights sees nothing of others, and changes nothing', async
   await api('PUT', ['users', 'visitor'], { password: 'visitor', tags: 'management' })
 
   const tab = await (await Tab.open()).logIn('visitor', 'visitor')
-  await tab.sees(/^Overview Topics Failed Exchanges Groups Schemas Clients$/, tab.page.locator('.side nav'))
+  await tab.sees(/^Overview Topics Trace Failed Exchanges Groups Schemas Clients$/, tab.page.locator('.side nav'))
   const answers = []
   tab.page.on('response', response => answers.push(response.text().catch(() => '')))
-  for (const list of ['', 'topics', 'failed', 'exchanges', 'groups', 'clients', 'sessions', 'retained', 'users'])
+  for (const list of [
+    '',
+    'topics',
+    'trace',
+    'failed',
+    'exchanges',
+    'groups',
+    'clients',
+    'sessions',
+    'retained',
+    'users',
+  ])
     await tab.go(list)
   await tab.sees('You lack the right')
   equal(

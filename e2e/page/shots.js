@@ -7,6 +7,7 @@ const [folder, ...wanted] = process.argv.slice(2)
 const sizes = { wide: { width: 1280, height: 800 }, narrow: { width: 390, height: 780 } }
 const lists = [
   'topics',
+  'trace',
   'failed',
   'exchanges',
   'groups',
@@ -139,6 +140,7 @@ async function main() {
     ['messages', 'topics', '/', 'orders', 'messages', { from: 1165 }],
     ['message', 'topics', '/', 'dead', 'messages', 0, 33],
     ['letters', 'topics', '/', 'dead', 'failed'],
+    ['traced', 'trace', { id: 'order.paid' }],
     ['retries', 'topics', '/', 'orders', 'failed'],
     ['exchange', 'exchanges', '/', 'shop', { try: 1, key: 'order.paid', headers: 'channel = mail' }],
     ['group', 'groups', '/', 'analytics'],

@@ -11,6 +11,7 @@ func commands() []Command {
 		topicCommand(),
 		groupCommand(),
 		queueCommand(),
+		traceCommand(),
 		moveCommand(),
 		userCommand(),
 		vhostCommand(),

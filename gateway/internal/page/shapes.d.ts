@@ -72,9 +72,9 @@ declare namespace Api {
     misses?: { reader: string; messages: number }[]
   }
   type Offsets = { partition_count: number; partitions: Partition[]; holders: Holder[] }
-  type Holder = {
-    holder: string
+  type Holder = Holding & {
     messages: number
+    deliveries_max: number
     since_ms: number
     ranges: { partition: number; from: number; to: number }[]
   }
@@ -149,7 +149,44 @@ declare namespace Api {
     death?: { queue: string; reason: string; count: number; time_ms: number }
   }
 
+  /** Who holds a message. The connection is absent if it has ended, or is not the user's to see. */
+  interface Holding {
+    holder?: string
+    connection?: string
+    connection_name?: string
+  }
+
+  interface ReaderState extends Holding {
+    kind: 'queue' | 'group' | 'share group' | 'MQTT'
+    name?: string
+    state: string
+    detail: string
+  }
+
+  interface TracedMessage {
+    place: 'topic' | 'delayed' | 'parked'
+    topic?: string
+    exchange?: string
+    partition: number
+    offset: number
+    time_ms: number
+    protocol: string
+    header?: string
+    death?: Found['death']
+    readers: ReaderState[]
+  }
+
+  interface Traced {
+    messages: TracedMessage[]
+    unsearched: { reason: string; text: string }[]
+    scanned: number
+    remaining: number
+    done: boolean
+    next: string
+  }
+
   interface Message extends Found {
+    readers: ReaderState[]
     kafka: {
       topic: string
       partition: number

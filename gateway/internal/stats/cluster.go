@@ -102,6 +102,7 @@ type Question struct {
 	Readings *readingsQuestion `json:",omitempty"`
 	Counts   *account          `json:",omitempty"`
 	Account  *topic.ID         `json:",omitempty"`
+	Holders  *holdersQuestion  `json:",omitempty"`
 
 	DeleteGroup   *GroupName `json:",omitempty"`
 	DescribeGroup *GroupName `json:",omitempty"`
@@ -123,6 +124,8 @@ type Report struct {
 	Closed   int             `json:",omitzero"`
 	Counts   stream.Counts   `json:",omitzero"`
 	Account  Account         `json:",omitzero"`
+
+	Holders []HolderConnection `json:",omitzero"`
 
 	AccessVersion *uint64 `json:",omitempty"` // nil from a release that does not tell
 
@@ -159,6 +162,8 @@ func (st *Stats) Report(q Question) Report {
 		r.Counts = st.Cluster.Clients.Counts(q.Counts.User, q.Counts.Vhost)
 	case q.Account != nil:
 		r.Account = st.ownAccount(*q.Account)
+	case q.Holders != nil:
+		r.Holders = st.holdersHere(q.Holders)
 	case q.Readings != nil:
 		r.Readings = st.answerReadings(q.Readings)
 	default:

@@ -84,15 +84,23 @@ func onMessages(read func(*httpcall.Parameters) topicAction) action {
 	return onTopic(func(p *httpcall.Parameters) topicAction {
 		act := read(p)
 		return func(c *call, t *topic.Topic) (any, error) {
-			if t.Owner != "" {
-				return nil, httpcall.Refuse(http.StatusForbidden, "'%s' is an exclusive queue", t.Name)
-			}
-			if t.Internal && slices.ContainsFunc(c.Table.Vhosts(), func(v access.Vhost) bool { return !c.Principal.MayEnter(v.Name) }) {
-				return nil, httpcall.Refuse(http.StatusForbidden, "'%s' has records of vhosts that the user may not enter", t.Name)
+			if err := c.checkReadable(t); err != nil {
+				return nil, err
 			}
 			return act(c, t)
 		}
 	})
+}
+
+// checkReadable refuses the topics whose messages the right to read does not open.
+func (c *call) checkReadable(t *topic.Topic) error {
+	if t.Owner != "" {
+		return httpcall.Refuse(http.StatusForbidden, "'%s' is an exclusive queue", t.Name)
+	}
+	if t.Internal && slices.ContainsFunc(c.Table.Vhosts(), func(v access.Vhost) bool { return !c.Principal.MayEnter(v.Name) }) {
+		return httpcall.Refuse(http.StatusForbidden, "'%s' has records of vhosts that the user may not enter", t.Name)
+	}
+	return nil
 }
 
 func checkPartition(t *topic.Topic, partition int) error {

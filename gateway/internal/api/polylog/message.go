@@ -5,6 +5,7 @@ import (
 	"math"
 	"net/http"
 
+	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/message"
@@ -109,6 +110,8 @@ type Viewed struct {
 	*Found
 	Kafka KafkaView      `json:"kafka"`
 	MQTT  map[string]any `json:"mqtt"` // nil if subscribers do not get the record
+
+	Readers []*ReaderState `json:"readers"`
 }
 
 // KafkaView is a record as a Kafka consumer gets it.
@@ -138,10 +141,11 @@ func showMessage(p *httpcall.Parameters) topicAction {
 		}
 		var v Viewed
 		var undescribed error
+		var moved uint32
 		within := logstore.Range{From: offset, To: min(offset+1, b.readable[part].To)}
 		_, err = stream.Scan(c.Ctx, c.Store, t, part, within, func(m *stream.Message) bool {
 			v.Found, undescribed = b.describe(page, m)
-			v.Kafka, v.MQTT = kafkaView(t, m), b.mqttView(m)
+			v.Kafka, v.MQTT, moved = kafkaView(t, m), b.mqttView(m), movedReturns(m)
 			return false
 		})
 		if err := cmp.Or(err, undescribed); err != nil {
@@ -150,7 +154,11 @@ func showMessage(p *httpcall.Parameters) topicAction {
 		if v.Found == nil {
 			return nil, httpcall.Refuse(http.StatusNotFound, "'%s' has no message at offset %d of partition %d", t.Name, offset, part)
 		}
-		return v, b.addRetries(v.Found)
+		readers := readerFinder{call: c, topic: t, layouts: map[string][]queue.Layout{"": b.layouts}}
+		all, err := readers.of(t, queue.Position{Partition: part, Offset: offset}, moved)
+		readers.nameHolders()
+		v.Readers = api.OrEmpty(all)
+		return v, cmp.Or(err, b.addRetries(v.Found))
 	}
 }
 

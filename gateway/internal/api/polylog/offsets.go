@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
+	"github.com/polylog-broker/polylog/gateway/internal/stats"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -78,8 +79,10 @@ type SessionPlace struct {
 // Holder is a channel with unacknowledged messages.
 type Holder struct {
 	queue.Holding
-	Since  int64       `json:"since_ms"` // when it took the oldest
-	Ranges []HeldRange `json:"ranges"`
+	stats.HolderConnection
+	Since         int64       `json:"since_ms"`       // when it took the oldest
+	DeliveriesMax uint32      `json:"deliveries_max"` // of the message that was delivered most often
+	Ranges        []HeldRange `json:"ranges"`
 }
 
 // HeldRange is a range of offsets in which a holder has all messages that are in the log.
@@ -157,11 +160,20 @@ func (b *browser) holders() []*Holder {
 	slices.SortFunc(all, func(a, b *Holder) int {
 		return cmp.Or(cmp.Compare(b.Messages, a.Messages), cmp.Compare(a.Holder, b.Holder))
 	})
-	return all[:min(len(all), holdersShown)]
+	all = all[:min(len(all), holdersShown)]
+	names := make([]stats.Holder, len(all))
+	for i, h := range all {
+		names[i] = stats.Holder{Name: h.Holder, Node: h.Node}
+	}
+	for i, conn := range b.ConnectionsOf(names) {
+		all[i].HolderConnection = conn
+	}
+	return all
 }
 
 func (h *Holder) add(part int, run queue.Run, messages int64) {
 	h.Messages, h.Since = h.Messages+messages, min(h.Since, run.Since)
+	h.DeliveriesMax = max(h.DeliveriesMax, run.Acquired+1)
 	if last := len(h.Ranges) - 1; last >= 0 && h.Ranges[last].Partition == part && h.Ranges[last].To == run.From {
 		h.Ranges[last].To = run.To
 	} else if len(h.Ranges) < rangesShown {
@@ -184,9 +196,7 @@ func (b *browser) addGroups(partitions []Partition) error {
 
 func (b *browser) addSessions(partitions []Partition) error {
 	shards := b.topic.Shards[partitions[0].Partition:][:len(partitions)]
-	places, err := b.Sessions.Places(b.topic, shards, func(client string) bool {
-		return b.SeesAll() || b.Sessions.UserOf(b.Vhost, client) == b.Principal.Name()
-	})
+	places, err := b.Sessions.Places(b.topic, shards, b.maySeeSession)
 	for i := range partitions {
 		p := &partitions[i]
 		for _, at := range places {

@@ -202,6 +202,24 @@ paths:
       responses:
         "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/Peeked"}}}}
         default: {$ref: "#/components/responses/Error"}
+  /trace/{vhost}:
+    parameters:
+      - $ref: "#/components/parameters/vhostInPath"
+    get:
+      operationId: trace
+      summary: Find a message by its id in all topics that the user may read, with its state for each reader
+      parameters:
+        - {name: id, in: query, required: true, schema: {type: string}, description: "The whole message id, correlation id, key, or value of a header."}
+        - {name: since, in: query, schema: {type: string, default: 1h}, description: "A duration such as 30m or 7d, or all. Older messages are searched if they still wait."}
+        - {name: topic, in: query, schema: {type: string}, description: "Only this topic, and the messages that exchanges delay."}
+        - {name: header, in: query, schema: {type: string}, description: Only the header of this name.}
+        - {name: bucket, in: query, schema: {type: boolean, default: false}, description: Also download the records that are in the bucket.}
+        - {name: count, in: query, schema: {type: integer, format: int64, minimum: 1, maximum: 100, default: 50}, description: The most messages.}
+        - $ref: "#/components/parameters/scan"
+        - $ref: "#/components/parameters/next"
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/Traced"}}}}
+        default: {$ref: "#/components/responses/Error"}
   /delayed/{vhost}:
     parameters:
       - $ref: "#/components/parameters/vhostInPath"
@@ -927,9 +945,10 @@ components:
         messages: {type: integer, format: int64}
     Holder:
       type: object
-      allOf: [{$ref: "#/components/schemas/Holding"}]
-      required: [since_ms, ranges]
+      allOf: [{$ref: "#/components/schemas/Holding"}, {$ref: "#/components/schemas/HolderConnection"}]
+      required: [since_ms, deliveries_max, ranges]
       properties:
+        deliveries_max: {type: integer, format: int64, description: Of the message that was delivered most often.}
         since_ms: {type: integer, format: int64}
         ranges: {type: array, items: {$ref: "#/components/schemas/HeldRange"}, description: The first 20.}
     HeldRange:
@@ -1006,10 +1025,75 @@ components:
       description: Body and key are the same in all protocols.
       type: object
       allOf: [{$ref: "#/components/schemas/Found"}]
-      required: [kafka, mqtt]
+      required: [kafka, mqtt, readers]
       properties:
+        readers: {type: array, items: {$ref: "#/components/schemas/ReaderState"}}
         kafka: {$ref: "#/components/schemas/KafkaView"}
         mqtt: {allOf: [{$ref: "#/components/schemas/MQTTView"}], nullable: true}
+    Traced:
+      description: Only what this call went through. The field remaining is an upper bound, without delayed and parked messages.
+      type: object
+      allOf: [{$ref: "#/components/schemas/Scanned"}]
+      required: [messages, unsearched, since_ms]
+      properties:
+        messages: {type: array, items: {$ref: "#/components/schemas/TracedMessage"}}
+        unsearched: {type: array, items: {$ref: "#/components/schemas/Unsearched"}}
+        since_ms: {type: integer, format: int64, description: Older messages are searched only if they still wait.}
+    TracedMessage:
+      type: object
+      required: [place, partition, offset, time_ms, protocol, readers]
+      properties:
+        place: {type: string, enum: [topic, delayed, parked], description: "Only a message in a topic has a partition, an offset and readers."}
+        topic: {type: string}
+        exchange: {type: string, description: That delays the message.}
+        partition: {type: integer, format: int64}
+        offset: {type: integer, format: int64}
+        time_ms: {type: integer, format: int64, description: "The record's timestamp, or when a delayed message is due."}
+        protocol: {type: string, description: In whose form the message is stored.}
+        header: {type: string, description: That has the id. Absent if the key has it.}
+        death: {$ref: "#/components/schemas/Death"}
+        readers: {type: array, items: {$ref: "#/components/schemas/ReaderState"}}
+    Unsearched:
+      type: object
+      required: [reason, text]
+      properties:
+        reason: {type: string, enum: [rights, exclusive, bucket, transaction, damage]}
+        topic: {type: string}
+        text: {type: string}
+    ReaderState:
+      type: object
+      allOf: [{$ref: "#/components/schemas/HolderConnection"}]
+      required: [kind, state, detail]
+      properties:
+        kind: {type: string, enum: [queue, group, share group, MQTT]}
+        name: {type: string, description: Of a group.}
+        state: {type: string, enum: [ready, held, retrying, settled, moved, read, not read yet, unknown]}
+        detail: {type: string, description: The other fields in words. It continues the state and the holder's name.}
+        holder: {type: string}
+        node: {type: string}
+        since_ms: {type: integer, format: int64, description: When the holder took the message.}
+        deliveries: {type: integer, format: int64}
+        due_ms: {type: integer, format: int64, description: Of a retry.}
+        behind: {type: integer, format: int64, description: The records that the reader has before this one.}
+        sessions: {$ref: "#/components/schemas/Reception"}
+    HolderConnection:
+      description: Absent if the connection has ended, if its node is silent, or if the user may not see it.
+      type: object
+      properties:
+        connection: {type: string, description: Its name in /api/connections.}
+        connection_name: {type: string, description: What the client calls itself.}
+    Reception:
+      description: The MQTT sessions whose filters match, by what they have last saved. A shared subscription counts as one.
+      type: object
+      required: [past, unacknowledged, waiting, offline, refused, unsaved, more]
+      properties:
+        past: {type: integer, format: int64, description: "They got it, or subscribed later."}
+        unacknowledged: {type: integer, format: int64}
+        waiting: {type: integer, format: int64}
+        offline: {type: integer, format: int64, description: Among the waiting.}
+        refused: {type: integer, format: int64, description: They may not read it.}
+        unsaved: {type: integer, format: int64, description: "They end with their connection, and save no position."}
+        more: {type: boolean, description: Further sessions were not counted.}
     KafkaView:
       type: object
       required: [topic, partition, offset, timestamp_ms, headers, tombstone]

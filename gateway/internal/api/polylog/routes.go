@@ -42,6 +42,7 @@ func Routes(s *stats.Stats) []api.Route {
 		{Method: get, Path: topicPath + "/tail", Tag: anyUser, Needs: api.On("topic", access.Read), Serve: with(onMessages(tail))},
 		{Method: get, Path: topicPath + "/ready", Tag: anyUser, Needs: api.On("topic", access.Read), Serve: with(onQueue(peek))},
 
+		{Method: get, Path: "polylog/trace/{vhost}", Tag: anyUser, Serve: with(strict(trace)), Enters: true},
 		{Method: get, Path: "polylog/delayed/{vhost}", Tag: anyUser, Serve: with(strict(listDelayed)), Enters: true},
 		{Method: get, Path: "polylog/dead-letters/{vhost}", Tag: anyUser, Serve: with(strict(findLetters)), Enters: true},
 		{Method: get, Path: topicPath + "/dead-letters", Tag: anyUser, Needs: api.On("topic", access.Read), Serve: with(onMessages(countLetters))},

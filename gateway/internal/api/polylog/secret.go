@@ -32,6 +32,7 @@ var Commands = map[string]string{
 	"/topic/unbind":       "DELETE topics/{vhost}/{topic}/bindings",
 	"/topic/delete":       "DELETE topics/{vhost}/{topic}",
 	"/topic/tail":         "GET topics/{vhost}/{topic}/tail",
+	"/topic/trace":        "GET trace/{vhost}",
 	"/group/list":         "GET groups/{vhost}",
 	"/group/show":         "GET groups/{vhost}/{group}",
 	"/group/reset":        "POST groups/{vhost}/{group}/reset/{topic}",

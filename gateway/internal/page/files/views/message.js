@@ -7,6 +7,7 @@ import { count, moment, relative } from '../app/format.js'
 import { button, card, facts, heading, none, topicLink, trail } from '../parts/blocks.js'
 import { bodyCard, readable } from '../parts/body.js'
 import { partitionName, stateBadge } from '../parts/offsets.js'
+import { readersTable } from '../parts/readers.js'
 import { dropOne, redriveOne, replay } from './message-changes.js'
 import { canBeTaken } from './topic-head.js'
 import { loadTopic, topicPath } from './topic-load.js'
@@ -32,6 +33,7 @@ export async function messageView({ parts: [, vhost, name, , partition, offset] 
       ],
     }),
     h('p.muted', story(m)),
+    card('Readers', readersTable(vhost, m.readers)),
     bodyCard(m),
     h(
       'div.columns.three',
@@ -66,9 +68,7 @@ export async function messageView({ parts: [, vhost, name, , partition, offset] 
 const story = m =>
   [
     `Written at ${moment(m.time_ms)}.`,
-    m.holder && `Held by ${m.holder}.`,
     m.failures && `Its delivery has failed ${count(m.failures, 'time')}.`,
-    m.due_ms && `The retry is due ${relative(m.due_ms)}.`,
     m.death &&
       `It died ${count(m.death.count, 'time')} in ${m.death.queue} (${m.death.reason}), ${relative(m.death.time_ms)}.`,
   ]

@@ -14,6 +14,7 @@ import { invalidView, subjectsView, subjectView } from './schemas.js'
 import { topicView } from './topic.js'
 import { topicFailuresView } from './topic-failures.js'
 import { topicsView } from './topics.js'
+import { traceView } from './trace.js'
 import { userView } from './user.js'
 import { usersView } from './users.js'
 import { vhostsView } from './vhosts.js'
@@ -33,6 +34,7 @@ export const sections = [
       'topics/*/*/invalid': invalidView,
     },
   },
+  { title: 'Trace', icon: 'lens', views: { trace: traceView } },
   {
     title: 'Failed',
     icon: 'warning',

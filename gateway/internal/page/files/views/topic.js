@@ -6,6 +6,7 @@ import { h } from '../app/dom.js'
 import { bytes, number, plain, rate } from '../app/format.js'
 import { badge, button, card, chips, exchangeLink, figures, groupLink, none, notice, when } from '../parts/blocks.js'
 import { offsetPrefix, offsetsPicture } from '../parts/offsets.js'
+import { holderLink } from '../parts/readers.js'
 import { table } from '../parts/table.js'
 import { bind, unbind } from './bindings.js'
 import { resetGroup } from './group-reset.js'
@@ -167,7 +168,18 @@ function consumersCard(consumers, holders, t) {
         : none(t.queue?.consumers ? 'The consumers are not yours to see.' : 'No AMQP consumer takes from this topic.'),
       holders.length > 0 &&
         table(holders.slice(0, rowsMax), [
-          { title: 'Held by', cell: r => [r.holder, h('small', 'taken ', when(r.since_ms))] },
+          {
+            title: 'Held by',
+            cell: r => [
+              holderLink(r),
+              h(
+                'small',
+                'taken ',
+                when(r.since_ms),
+                r.deliveries_max > 1 && `, delivered up to ${number(r.deliveries_max)} times`,
+              ),
+            ],
+          },
           {
             title: 'Offsets',
             look: 'tight',

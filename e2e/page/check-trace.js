@@ -1,0 +1,32 @@
+const { amqp, commit, fill, kafka, take } = require('./broker')
+const { scene } = require('./scene')
+
+scene('a trace finds a message by its id, and leads to it and to its holder', async tab => {
+  const channel = await amqp('<b>billing-3')
+  await fill(channel, 'lost', [])
+  await fill(channel, 'sought', ['other'], { 'x-dead-letter-exchange': '', 'x-dead-letter-routing-key': 'lost' })
+  await take(channel, 'sought')
+  for (const body of ['first', 'second']) channel.sendToQueue('sought', Buffer.from(body), { messageId: 'order-4711' })
+  await channel.waitForConfirms()
+  await commit(await kafka('admin'), 'auditors', 'sought', 0)
+  channel.reject(await take(channel, 'sought'), false)
+  channel.nack(await take(channel, 'sought'))
+  await take(channel, 'sought')
+
+  await tab.go('trace')
+  await tab.fill({ Id: 'order-4711' }, tab.main)
+  await tab.press('Search')
+  await tab.sees(/2 messages found .*A deleted record leaves no trace/, tab.card('Search'))
+  await tab.sees(/rejected in sought \(message-id\) .*the queue ready no consumer/, tab.card('lost'))
+  const lines = /the queue held by <b>billing-3 for \d+ s, delivered 2 times group auditors not read yet 1 before it/
+  await tab.sees(lines, tab.card('sought'))
+  await tab.press('0:2', tab.card('sought'))
+  await tab.sees(lines, tab.card('Readers'))
+  await tab.press('<b>billing-3')
+  await tab.sees('<b>billing-3', tab.main.locator('h1'))
+
+  await tab.go('topics', '/', 'sought')
+  await tab.sees(/<b>billing-3 ?taken .* delivered up to 2 times/, tab.card('Consumers'))
+  await tab.go('trace', { id: 'order-4711', since: 'never' })
+  await tab.sees("'since' must be all, or a duration", tab.card('Search'))
+})

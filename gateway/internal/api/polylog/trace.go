@@ -1,0 +1,416 @@
+package polylog
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/delay"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
+	"github.com/polylog-broker/polylog/viewlayer/stream"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// A trace finds a message by its id in all topics of a vhost. Like a search it is a series of bounded
+// calls. It begins with the delayed messages, because those move on into topics. Then it goes through
+// the topics by name: through the partitions of each, and then its parked dead letters.
+// trace_ranges.go chooses the offsets, and readers.go says what has become of a message.
+
+// Traced is the answer to trace. It has only what this call has gone through.
+type Traced struct {
+	Messages   []*TracedMessage `json:"messages"`
+	Unsearched []Unsearched     `json:"unsearched"`
+	Since      int64            `json:"since_ms"` // older messages are searched only if they still wait
+	Scanned                     // Remaining is an upper bound
+}
+
+// TracedMessage is a message that has the id.
+type TracedMessage struct {
+	Place     string `json:"place"`              // one of the constants below
+	Topic     string `json:"topic,omitempty"`    // absent if an exchange holds the message back
+	Exchange  string `json:"exchange,omitempty"` // that exchange
+	Partition int    `json:"partition"`          // only the place topic has a partition and an offset
+	Offset    int64  `json:"offset"`
+	Time      int64  `json:"time_ms"` // of the record; when a delayed message is due
+	Protocol  string `json:"protocol"`
+	// Header is the one that has the id. It is absent if the key has.
+	Header  *string               `json:"header,omitempty"`
+	Death   *message.DeathSummary `json:"death,omitempty"`
+	Readers []*ReaderState        `json:"readers"`
+}
+
+// The places of a message.
+const (
+	PlaceTopic   = "topic"
+	PlaceDelayed = "delayed" // it waits for the end of its x-delay
+	PlaceParked  = "parked"  // it is a dead letter that its targets have not taken yet
+)
+
+// Unsearched is something that a trace has left out.
+type Unsearched struct {
+	Reason string `json:"reason"`
+	Topic  string `json:"topic,omitempty"`
+	Text   string `json:"text"`
+}
+
+// unsearchedMax bounds the topics that an answer names for one reason.
+const unsearchedMax = 20
+
+// tracePlace is where a trace goes on. Its text is the parameter next.
+type tracePlace struct {
+	since  int64  // Unix ms; it stays that of the first call
+	topic  string // empty: the delayed messages
+	part   uint64 // a partition, parkedPart, or a shard of delayed messages
+	offset int64
+}
+
+const parkedPart = topic.PartitionsMax
+
+func (p tracePlace) String() string {
+	return fmt.Sprintf("%d,%d,%d,%x", p.since, p.part, p.offset, p.topic) // a name need not be UTF-8
+}
+
+func parseTracePlace(text string) (p tracePlace, ok bool) {
+	_, _ = fmt.Sscanf(text, "%d,%d,%d,%x", &p.since, &p.part, &p.offset, &p.topic) // the comparison finds any error
+	return p, p.String() == text && p.offset >= 0
+}
+
+// tracer is one call of a trace.
+type tracer struct {
+	*call
+	*bound
+	id, uuid     []byte // AMQP 1.0's uuids are stored with a prefix
+	header, only string // if set, the one header and the one topic that are searched
+	withBucket   bool
+	count        int
+
+	at      tracePlace
+	spent   bool // the call has reached one of its bounds
+	answer  Traced
+	reasons map[string]int // counts the entries of answer.Unsearched
+	readers readerFinder
+}
+
+func trace(p *httpcall.Parameters) action {
+	id := p.Required("id")
+	t := &tracer{
+		bound: readBound(p), id: []byte(id), uuid: []byte("urn:uuid:" + strings.ToLower(id)), header: p.Text("header"), only: p.Text("topic"),
+		withBucket: p.Choice("bucket", "true", "false") == "true", count: int(p.Number("count", 1, 100, 50)), reasons: map[string]int{},
+	}
+	age, ok := parseAge(cmp.Or(p.Text("since"), "1h"))
+	if !ok {
+		p.Refuse("since", "must be all, or a duration such as 30m, 12h or 7d")
+	}
+	next := p.Text("next")
+	if t.at, ok = parseTracePlace(next); !ok && next != "" {
+		p.Refuse("next", "must be that of an earlier answer")
+	}
+	return func(c *call) (any, error) {
+		t.call, t.readers.call = c, c
+		if next == "" && age > 0 {
+			t.at.since = max(c.Now().Add(-age).UnixMilli(), 0)
+		}
+		t.answer = Traced{Messages: []*TracedMessage{}, Unsearched: []Unsearched{}, Since: t.at.since}
+		err := t.run()
+		t.readers.nameHolders()
+		return t.answer, err
+	}
+}
+
+// parseAge reads a positive duration, which may be in days. It returns 0 for "all".
+func parseAge(text string) (age time.Duration, ok bool) {
+	if text == "all" {
+		return 0, true
+	}
+	if digits, inDays := strings.CutSuffix(text, "d"); inDays {
+		days, err := strconv.ParseUint(digits, 10, 16)
+		return time.Duration(days) * 24 * time.Hour, err == nil && days > 0
+	}
+	age, err := time.ParseDuration(text)
+	return age, err == nil && age > 0
+}
+
+func (t *tracer) run() error {
+	left, err := t.topicsLeft()
+	if err == nil && t.at.topic == "" {
+		err = t.searchDelayed()
+	}
+	isDone := !t.spent
+	for err == nil && isDone && len(left) > 0 {
+		if left[0].Name != t.at.topic {
+			t.at = tracePlace{since: t.at.since, topic: left[0].Name}
+		}
+		if isDone = !t.spent; isDone {
+			isDone, err = t.searchTopic(left[0])
+		}
+		if isGone(err) {
+			isDone, err = true, nil
+		}
+		if isDone {
+			left = left[1:]
+		}
+	}
+	t.answer.Scanned = Scanned{Scanned: t.bound.records, Done: isDone, Next: t.at.String()}
+	if !isDone {
+		t.answer.Remaining = t.countLeft(left)
+	}
+	return err
+}
+
+func isGone(err error) bool {
+	return api.IsGone(err) || httpcall.IsAny(err, new(*logstore.UnknownShardError), new(*topic.UnknownIDError))
+}
+
+// topicsLeft returns the topics that are still to be searched, by name. The rules are those of the
+// routes that read one topic's messages.
+func (t *tracer) topicsLeft() (all []*topic.Topic, err error) {
+	if t.only != "" {
+		if err := t.Queues.Allow(t.Principal, access.Read, t.only); err != nil {
+			return nil, err
+		}
+		one, err := t.Topics.Find(t.Vhost, t.only)
+		if err != nil {
+			return nil, err
+		}
+		return []*topic.Topic{one}, t.checkReadable(one)
+	}
+	all, err = t.Topics.List(t.Vhost)
+	all = slices.DeleteFunc(all, func(one *topic.Topic) bool {
+		switch {
+		case one.Internal || one.Name < t.at.topic:
+		case !t.Principal.May(access.Read, access.Topic(one)):
+			t.leaveOut("rights", "", "the topics that the user may not read")
+		case one.Owner == "":
+			return false
+		case t.call.records(one) > 0:
+			t.leaveOut("exclusive", "", "exclusive queues, which only their own connection may read")
+		}
+		return true
+	})
+	slices.SortFunc(all, func(a, b *topic.Topic) int { return cmp.Compare(a.Name, b.Name) })
+	return all, err
+}
+
+// countLeft returns how many records further calls would read at most, without delayed and parked ones.
+func (t *tracer) countLeft(left []*topic.Topic) (n int64) {
+	for _, one := range left {
+		for part, sh := range one.Shards {
+			var from int64
+			if one.Name == t.at.topic && uint64(part) < t.at.part {
+				continue
+			} else if one.Name == t.at.topic && uint64(part) == t.at.part {
+				from = t.at.offset
+			}
+			live, _ := t.Store.LiveBetween(sh, from, math.MaxInt64) // a deleted topic has none
+			n += live
+		}
+	}
+	return n
+}
+
+// leaveOut notes something that is not searched, once.
+func (t *tracer) leaveOut(reason, topicName, text string) {
+	if topicName != "" && t.reasons[reason] >= unsearchedMax {
+		topicName, text = "", "parts of further topics ("+reason+")"
+	}
+	if u := (Unsearched{reason, topicName, text}); !slices.Contains(t.answer.Unsearched, u) {
+		t.answer.Unsearched = append(t.answer.Unsearched, u)
+		t.reasons[reason]++
+	}
+}
+
+// survive turns the errors that concern only some records into a note, and reports whether it did.
+func (t *tracer) survive(err error, topicName string) bool {
+	switch {
+	case httpcall.IsAny(err, new(*logstore.BucketError), new(*logstore.NoBucketError)):
+		t.leaveOut("bucket", topicName, fmt.Sprintf("records of '%s' in the bucket, which cannot be read now", topicName))
+	case errors.As(err, new(*logstore.CorruptError)):
+		t.leaveOut("damage", topicName, fmt.Sprintf("records of '%s' from a damaged one on", topicName))
+	default:
+		return false
+	}
+	return true
+}
+
+// match compares the id with a record's key and the values of its headers. The mapping of each protocol
+// stores ids as plain headers, so no record has to be converted, and no body is looked at.
+func (t *tracer) match(rec record.Record) (header *string, ok bool) {
+	for it := rec.Headers(); it.Next(); {
+		h := it.Header()
+		if (bytes.Equal(h.Value, t.id) || bytes.Equal(h.Value, t.uuid)) && (t.header == "" || t.header == string(h.Key)) {
+			return new(string(h.Key[:min(len(h.Key), message.FieldNameMax)])), true
+		}
+	}
+	return nil, t.header == "" && bytes.Equal(rec.Key, t.id)
+}
+
+// judge returns nil for a message that does not have the id.
+func (t *tracer) judge(in *topic.Topic, m *stream.Message) *TracedMessage {
+	header, ok := t.match(m.Record)
+	if !ok {
+		return nil
+	}
+	return &TracedMessage{
+		Time: m.Timestamp, Protocol: protocolOf(m.Record), Header: header, Death: deathOf(new(message.Converter), in, m), Readers: []*ReaderState{},
+	}
+}
+
+// protocolOf returns the protocol in whose form a record is stored.
+func protocolOf(rec record.Record) string {
+	protocol := "Kafka"
+	for it, first := rec.Headers(), true; it.Next(); {
+		switch name := string(it.Header().Key); {
+		case first && name == message.MovedHeader:
+			continue
+		case first && name == message.MQTTHeader:
+			return "MQTT"
+		case first && name == message.ReservedHeader:
+			protocol = "AMQP"
+		case first:
+			return protocol
+		case name == message.SectionsHeader:
+			return "AMQP 1.0"
+		}
+		first = false
+	}
+	return protocol
+}
+
+// scan goes through a range of a shard from t.at.offset on, until the call is spent. It calls found
+// between two reads, because a visit must not block.
+func (t *tracer) scan(sh logstore.Shard, within logstore.Range, judge func(*stream.Message) *TracedMessage, found func(*TracedMessage) error) (err error) {
+	alone := &topic.Topic{Shards: []logstore.Shard{sh}}
+	for within.From = max(within.From, t.at.offset); err == nil && !t.spent && within.From < within.To; {
+		var hit *TracedMessage
+		within.From, err = stream.Scan(t.Ctx, t.Store, alone, 0, within, func(m *stream.Message) bool {
+			hit, t.spent = judge(m), !t.spend(len(m.Record.Value))
+			return hit == nil && !t.spent
+		})
+		if t.at.offset = within.From; hit != nil {
+			t.answer.Messages = append(t.answer.Messages, hit)
+			err = cmp.Or(err, found(hit))
+			t.spent = t.spent || len(t.answer.Messages) >= t.count || !time.Now().Before(t.until)
+		}
+	}
+	return err
+}
+
+// scanWhole is scan for a shard of the broker's own. The shard may have been dropped.
+func (t *tracer) scanWhole(sh logstore.Shard, judge func(*stream.Message) *TracedMessage) error {
+	first, end, err := t.Store.Bounds(sh)
+	if err == nil {
+		err = t.scan(sh, logstore.Range{From: first, To: end}, judge, func(*TracedMessage) error { return nil })
+	}
+	if isGone(err) {
+		return nil
+	}
+	return err
+}
+
+func (t *tracer) searchDelayed() error {
+	shards, err := delay.Shards(t.Store)
+	for _, sh := range shards {
+		if err != nil || t.spent {
+			break
+		}
+		if uint64(sh) > t.at.part {
+			t.at.part, t.at.offset = uint64(sh), 0
+		}
+		if uint64(sh) == t.at.part {
+			err = t.scanWhole(sh, t.judgeDelayed)
+		}
+	}
+	return err
+}
+
+func (t *tracer) judgeDelayed(envelope *stream.Message) *TracedMessage {
+	w := delay.OpenEnvelope(t.Topics, envelope.Record, envelope.Timestamp)
+	if w.Namespace != t.Vhost || t.only != "" && w.Topic != nil && w.Topic.Name != t.only {
+		return nil
+	}
+	if !t.mayRead(w) {
+		t.leaveOut("rights", "", "the delayed messages that the user may not read")
+		return nil
+	}
+	rec, err := w.Record()
+	if err != nil {
+		t.leaveOut("damage", "", "delayed messages that are damaged")
+		return nil
+	}
+	hit := t.judge(new(topic.Topic), &stream.Message{Record: rec, Timestamp: w.Due})
+	if hit != nil {
+		if hit.Place, hit.Exchange = PlaceDelayed, w.Exchange; w.Topic != nil {
+			hit.Topic = w.Topic.Name
+		}
+	}
+	return hit
+}
+
+// searchTopic goes on in a topic, and reports whether it has reached the topic's end.
+func (t *tracer) searchTopic(one *topic.Topic) (isDone bool, err error) {
+	ranges := traceRanges{tracer: t, topic: one}
+	for ; t.at.part < uint64(len(one.Shards)); t.at.part, t.at.offset = t.at.part+1, 0 {
+		if t.spent {
+			return false, nil
+		}
+		if err := t.searchPartition(&ranges, int(t.at.part)); err != nil || t.spent {
+			return false, err
+		}
+		t.spent = !time.Now().Before(t.until) // partitions without a record to read take time too
+	}
+	if t.at.part != parkedPart {
+		t.at.part, t.at.offset = parkedPart, 0
+	}
+	sh, parks := t.Queues.ParkedShard(one)
+	if !parks {
+		return true, nil
+	}
+	err = t.scanWhole(sh, func(m *stream.Message) *TracedMessage {
+		hit := t.judge(one, m)
+		if hit != nil {
+			hit.Place, hit.Topic = PlaceParked, one.Name
+		}
+		return hit
+	})
+	return !t.spent, err
+}
+
+func (t *tracer) searchPartition(ranges *traceRanges, part int) error {
+	one := ranges.topic
+	all, err := ranges.of(part)
+	if t.bound.records == 0 && len(all) > 0 { // however long the choice took, a call must get on
+		t.until = time.Now().Add(scanTime)
+	}
+	var moved uint32
+	judge := func(m *stream.Message) *TracedMessage {
+		hit := t.judge(one, m)
+		if hit != nil {
+			hit.Place, hit.Topic, hit.Partition, hit.Offset = PlaceTopic, one.Name, part, m.Offset
+			moved = movedReturns(m)
+		}
+		return hit
+	}
+	found := func(hit *TracedMessage) error {
+		readers, err := t.readers.of(one, queue.Position{Partition: part, Offset: hit.Offset}, moved)
+		hit.Readers = api.OrEmpty(readers)
+		return err
+	}
+	for i := 0; err == nil && !t.spent && i < len(all); i++ {
+		if err = t.scan(one.Shards[part], all[i], judge, found); t.survive(err, one.Name) {
+			err, t.at.offset, t.spent = nil, max(t.at.offset, all[i].To), !time.Now().Before(t.until)
+		}
+	}
+	return err
+}
