@@ -258,7 +258,7 @@ func TestAMessageThatKeepsComingBackIsAProblem(t *testing.T) {
 		must(t, get(t, ch, "jobs").Nack(false, true))
 		time.Sleep(10 * time.Second)
 	}
-	awaitAPI(t, b, "overview", `"kind":"returned"`, "queue 'jobs' in vhost '/' has been coming back for 2 min, 16 times so far")
+	awaitAPI(t, b, "overview", `"kind":"returned"`, "was returned 16 times, and has been coming back for 2 min. It was stored at offset 0")
 	must(t, get(t, ch, "jobs").Ack(false))
 	awaitAPI(t, b, "overview", `"problems":[]`)
 }

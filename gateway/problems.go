@@ -81,6 +81,7 @@ func (g *Gateway) lastingProblems() []stats.Problem {
 	findWeakSettings(l, g.opts.Config)
 	g.findOpenKafka(l)
 	g.incidents.report(l)
+	g.findLoops(l)
 	if g.node != nil {
 		l.node = ""
 		findMixedReleases(l, g.node.Members())
@@ -118,7 +119,6 @@ func (g *Gateway) problems() []stats.Problem {
 	g.findMemoryProblems(l)
 	g.findListenerProblems(l)
 	g.findBucketProblems(l)
-	g.findLoops(l)
 	if g.node == nil {
 		return l.all
 	}

@@ -166,6 +166,11 @@ var kinds = []Kind{
 		Step: "Find out why its workers fail. The topic keeps these records until its retention ends.",
 	},
 	{
+		Name: "returned", Acceptable: true, Manual: "trace.md#messages-that-keep-coming-back",
+		Says: "A message of the queue {name} in vhost {vhost} was returned {times}, and has been coming back for {detail}.",
+		Step: "Open the message to see who holds it, and fix that consumer. Or let it reject such messages, and set a delivery limit and a dead-letter exchange.",
+	},
+	{
 		Name: "parked", Acceptable: true, IsLogged: true, Manual: "dead-letters.md#undeliverable-dead-letters",
 		Says: "The queue {name} in vhost {vhost} holds {dead letters} that no target takes. A purge of the queue would drop them.",
 		Step: "Declare its dead-letter exchange, bind a queue to it, or make room in that queue.",
