@@ -37,6 +37,8 @@ until-read  3:abcd  3:abcd     3:abcd 3:gone no:d     no:abcd   ok:abcd 3:d     
 paused      3:abcd  3:abcd     3:abcd 3:gone no:abcd  3:gone    ok:gone 3:d     ok:cd   -:abcd     ok:abcd   -:abcde   ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
 moved       3:abcd  no:abcd    3:abcd 3:gone no:abcd  no:abcd   ok:abcd no:abcd ok:cd   -:abcd     ok:abcd   -:abcde   ok:abcd ok:abcd   no:abcd      no:abcd      ok:d        ok:abcd ok:abcd
 shared      3:abcd  3:abcd     3:abcd 3:gone 0:gone   no:abcd   ok:abcd 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
+worked      3:abcd  3:abcd     3:abcd 3:gone 0:gone   3:gone    ok:abcd 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    no:abcd no:abcd   ok:abcd      (share)      no:abcd     ok:abcd ok:abcd
+requeued    3:abcd  (declared) 3:abcd 3:gone no:d     no:abcd   ok:abcd 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
 open-record 1:abcd  1:abcd     1:abcd 2:gone no:bcd   2:gone    ok:gone no:abcd ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
 open-offset 3:bcd   no:bcd     3:bcd  3:gone no:bcd   no:bcd    ok:bcd  no:bcd  ok:cd   -:bcd      ok:bcd    -:bcde    ok:bcd  no:bcd    no:bcd       no:bcd       ok:bcd      ok:bcd  ok:bcd
 markers     3:abcd  3:abcd     3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
@@ -54,6 +56,7 @@ var cannotMeet = map[string]string{
 	"(declared)": "the state needs an argument of a declaration, which ends the time for an adoption",
 	"(explicit)": "an import makes its topic explicit, so a declaration does what it does in the column declare",
 	"(classic)":  "only a quorum queue gains a priority, and it cannot be in this state",
+	"(share)":    "a share group has no offsets that expire",
 	"(closed)":   "an import takes no queue, and its topic takes no other messages",
 }
 

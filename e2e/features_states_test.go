@@ -57,6 +57,24 @@ var featureStates = map[string]func(*meeting){
 		defer cancel()
 		must(m.t, member.PollRecords(ctx, 1).Err())
 	},
+	"worked": func(m *meeting) { // by the share group of its name, whose members have stopped
+		m.make(true, false, nil).bindToTransient()
+		m.send = func(body string) { publishVia(m.t, m.conn, m.queue, "", nil, 1, []string{body}) }
+		member := joinShareGroup(m.t, m.b, m.queue, m.queue)
+		commandSoonSays(m.t, m.b, m.expand("group show Q"), m.expand("Q 0 0 0 0"))
+		m.sendAll("x")
+		acceptNext(m.t, member, "x")
+		member.Close()
+		commandSoonSays(m.t, m.b, "topic show "+m.queue, " 0 consumers")
+		m.sendAll("abc")
+	},
+	"requeued": func(m *meeting) { // a has gone to the tail, and its first record stays for an offline session
+		m.make(true, false, amqp.Table{"x-ack-policy": "until-read", "x-requeue": "tail"})
+		leaveSession(m.t, m.b, m.queue, m.queue+"/#")
+		m.sendAll("a")
+		requeueNext(m.t, m.channel(), m.queue)
+		m.sendAll("bc")
+	},
 	"until-read": func(m *meeting) { // with a group that has read nothing
 		m.make(true, false, amqp.Table{"x-ack-policy": "until-read"}).sendAll("abc")
 		m.mustRun("group reset Q Q -to earliest")

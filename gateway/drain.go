@@ -110,6 +110,9 @@ func (g *Gateway) Close() error {
 	}
 	g.loops.Wait()
 	if v := g.views; v != nil && v.queues != nil && orderly && g.store.Failure() == nil && g.store.Available() == nil && !g.isOver() {
+		if err := v.topics.StoreReliances(ctx); err != nil {
+			g.log.Warn("the next start may remove exchanges or topics that clients have just begun to use", zap.Error(err))
+		}
 		if err := v.queues.Close(ctx); err != nil {
 			g.log.Warn("after the next start, waiting messages will be marked as redelivered", zap.Error(err))
 		}

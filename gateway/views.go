@@ -68,7 +68,9 @@ func (g *Gateway) openViews(ctx context.Context) (err error) {
 	if v.quotas, err = quota.Open(quota.Options{Store: g.store, Now: g.now, AfterFunc: time.AfterFunc}); err != nil {
 		return fmt.Errorf("quotas: %w", err)
 	}
-	v.router, err = exchange.Open(ctx, exchange.Options{Topics: v.topics, NewID: randomID, Logger: partLogger(g.log, "exchanges")})
+	v.router, err = exchange.Open(ctx, exchange.Options{
+		Topics: v.topics, NewID: randomID, DeadLetters: queue.DeadLettersOf, Logger: partLogger(g.log, "exchanges"),
+	})
 	if err != nil {
 		return fmt.Errorf("exchanges: %w", err)
 	}

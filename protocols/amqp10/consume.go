@@ -12,6 +12,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // distributionCopy is the distribution mode of a source whose messages stay in their queue.
@@ -98,6 +99,7 @@ func (to *consumer) subscribe(sel selection, copies bool) (err error) {
 		return raise(wire.PreconditionFailed, "the filter %s needs a stream, or %s on a topic whose ack.policy is retain, and '%s' is read as a queue",
 			sel.streamOnly, filterOffset, t.Name)
 	}
+	q.NoteReliance(topic.OnExchanges) // most clients of AMQP 1.0 cannot declare anything
 	holder := to.s.holder()
 	if to.browses {
 		to.of, err = q.Browse(c.Waits, to)

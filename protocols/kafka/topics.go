@@ -45,6 +45,9 @@ func (c *connection) admit(right access.Right, t *topic.Topic) (*topic.Topic, er
 	if t.Owner != "" {
 		return nil, &privateError{t.Name}
 	}
+	if right == access.Read {
+		c.server.opts.Topics.NoteReliance(t, topic.OnExchanges)
+	}
 	return t, nil
 }
 

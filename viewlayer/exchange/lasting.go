@@ -7,14 +7,31 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// neededAfterRestart returns the ids of the exchanges that no AMQP application can be expected to
-// declare and bind again: those that lead to a topic which keeps its exchanges, also by way of other
-// exchanges, and those that a topic's route.exchange names or leads to.
-func (r *Router) neededAfterRestart() (map[string]bool, error) {
+// DeadLetters returns where a queue sends its dead letters. The exchange is nil if it has none, and
+// the routing key is nil if the letters keep their own.
+type DeadLetters func(*topic.Topic) (exchange, routingKey []byte)
+
+// needs holds the ids of what no AMQP application can be expected to declare and bind again.
+type needs struct {
+	// exchanges lead to a topic that keeps its exchanges, or lie on the way from a route.exchange.
+	exchanges map[string]bool
+	// letters are the exchanges and queues that the dead letters of such a topic can reach.
+	letters map[string]bool
+}
+
+// neededAfterRestart follows bindings, alternate exchanges and dead-letter exchanges.
+func (r *Router) neededAfterRestart() (needs, error) {
 	topics, err := r.topics.All()
 	if err != nil {
-		return nil, err
+		return needs{}, err
 	}
+	targets, sources := links{}, links{}
+	r.inspect(func(m *mirror) {
+		m.eachLink(func(from, to string) {
+			targets[from] = append(targets[from], to)
+			sources[to] = append(sources[to], from)
+		})
+	})
 	var starts, ends []string
 	for _, t := range topics {
 		if t.KeepsExchanges() {
@@ -26,16 +43,48 @@ func (r *Router) neededAfterRestart() (map[string]bool, error) {
 			}
 		}
 	}
-	targets, sources := links{}, links{}
-	r.inspect(func(m *mirror) {
-		m.eachLink(func(from, to string) {
-			targets[from] = append(targets[from], to)
-			sources[to] = append(sources[to], from)
-		})
-	})
-	needed := targets.reachedFrom(starts)
-	maps.Copy(needed, sources.reachedFrom(ends))
-	return needed, nil
+	exchanges := targets.reachedFrom(starts) // before the dead letters: those queues have AMQP consumers
+	for _, t := range topics {
+		to, has := r.deadLetterTarget(t)
+		if has && (t.OutlivesRestart() || !t.Hidden) {
+			targets[idText(t.ID)] = []string{to}
+		}
+		if has && t.OutlivesRestart() {
+			sources[to] = append(sources[to], idText(t.ID))
+		}
+	}
+	maps.Copy(exchanges, sources.reachedFrom(ends))
+	return needs{exchanges, targets.reachedFrom(ends)}, nil
+}
+
+// deadLetterTarget returns the id of a queue's dead-letter exchange. For the default exchange it
+// returns that of the queue which the routing key names.
+func (r *Router) deadLetterTarget(t *topic.Topic) (id string, has bool) {
+	if r.deadLetters == nil {
+		return "", false
+	}
+	switch name, key := r.deadLetters(t); {
+	case len(name) > 0:
+		if x, err := r.find(t.Namespace, string(name)); err == nil {
+			return x.id, x.id != ""
+		}
+	case name != nil:
+		if to, err := r.topics.FindBytes(t.Namespace, key); err == nil {
+			return idText(to.ID), true
+		}
+	}
+	return "", false
+}
+
+// AwaitingLetters returns those of some queues that can get the dead letters of a topic which keeps
+// its exchanges. Its cost follows all topics and bindings.
+func (r *Router) AwaitingLetters(queues []*topic.Topic) ([]*topic.Topic, error) {
+	if len(queues) == 0 {
+		return nil, nil
+	}
+	r.Refresh()
+	needed, err := r.neededAfterRestart()
+	return slices.DeleteFunc(slices.Clone(queues), func(t *topic.Topic) bool { return !needed.letters[idText(t.ID)] }), err
 }
 
 // eachLink calls f with the ids at both ends of every step that a message can take: a binding, or

@@ -115,6 +115,7 @@ func (r *Router) routeByName(namespace string, checked *access.Principal, to *Ro
 		case t.IsReadOnly():
 			return &InternalTopicError{t.Name}
 		default:
+			r.topics.NoteReliance(t, topic.OnTopic)
 			to.addQueue(t)
 		}
 	}

@@ -16,6 +16,8 @@ import (
 type Options struct {
 	Topics *topic.Catalog
 	NewID  func() topic.ID // a random one; two are never equal
+	// DeadLetters lets a restart spare dead-letter exchanges. It may be nil.
+	DeadLetters DeadLetters
 	// Logger receives the log lines. Without it Logf does, for all levels. Both may be nil.
 	Logger *logging.Logger
 	Logf   func(format string, args ...any)
@@ -32,6 +34,7 @@ type Router struct {
 	policies    *policy.Table
 	subscribers Subscribers
 	gate        publish.Gate
+	deadLetters DeadLetters
 
 	table  atomic.Pointer[table]
 	mirror mirror
@@ -45,6 +48,7 @@ type Router struct {
 // transient exchanges, and finishes the deletions that a crash interrupted.
 func Open(ctx context.Context, o Options) (*Router, error) {
 	r := &Router{store: o.Topics.Store(), topics: o.Topics, newID: o.NewID, log: logging.To(o.Logger, o.Logf), seed: o.NewID()}
+	r.deadLetters = o.DeadLetters
 	r.topics.Attach(r)
 	r.policies = policy.Open(policy.Options{Store: r.store, NewID: o.NewID, Logger: o.Logger})
 	r.policies.Attach(r)

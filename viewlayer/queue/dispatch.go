@@ -83,6 +83,7 @@ func (c *Consumer) sink() Sink {
 
 // Consume adds a consumer, to which messages may be delivered before it returns. It returns an *ExclusiveError, *ArgumentError, *StreamError or *GoneError, or the store's error.
 func (q *Queue) Consume(ctx context.Context, s Subscription) (*Consumer, error) {
+	q.NoteReliance(topic.OnTopic)
 	if q.Streams(s.Arguments) {
 		return q.consumeStream(ctx, s)
 	}

@@ -45,6 +45,7 @@ func (q *Queue) Get(ctx context.Context, h *Holder, noAck bool, f func(*Delivery
 	if err := q.noteUse(ctx); err != nil {
 		return 0, false, err
 	}
+	q.NoteReliance(topic.OnTopic)
 	g := &getter{f: f, event: topic.Got}
 	if noAck {
 		g.event = topic.GotNoAck

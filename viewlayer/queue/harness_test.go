@@ -75,7 +75,9 @@ func (s *stand) open(node string, change ...func(*Options)) (*topic.Catalog, *Vi
 
 func routerOf(t testing.TB, topics *topic.Catalog) *exchange.Router {
 	t.Helper()
-	r, err := exchange.Open(context.Background(), exchange.Options{Topics: topics, NewID: func() topic.ID { return topic.ID([]byte(rand.Text())) }})
+	r, err := exchange.Open(context.Background(), exchange.Options{
+		Topics: topics, DeadLetters: DeadLettersOf, NewID: func() topic.ID { return topic.ID([]byte(rand.Text())) },
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -71,9 +71,12 @@ func (v *View) hasRecords(t *topic.Topic) bool {
 }
 
 // RemoveAbandoned deletes the topics that MQTT publishes created and that nobody uses any more:
-// retention has emptied them, and they have no consumer, binding or group. MQTT subscribers do not
-// count, because they do not notice when a topic goes and comes back.
+// retention has emptied them, they have no binding or group, and only MQTT clients have used them.
+// MQTT subscribers do not count, because they do not notice when a topic goes and comes back.
 func (v *View) RemoveAbandoned(ctx context.Context, d topic.Defaults, groups Readers) error {
+	if err := v.topics.StoreReliances(ctx); err != nil {
+		return err
+	}
 	topics, err := v.topics.All()
 	if err != nil {
 		return err
@@ -93,7 +96,7 @@ func (v *View) RemoveAbandoned(ctx context.Context, d topic.Defaults, groups Rea
 		t := topics[i]
 		u := v.takersOf(t)
 		still, abandoned := v.topics.IsAbandoned(t, d)
-		if !abandoned || read[t.ID] || u.some() || v.router.IsBound(t) {
+		if !abandoned || read[t.ID] || u.some() || u.shares || v.router.IsBound(t) {
 			return nil
 		}
 		if err := v.deleteTopic(ctx, t, append(still, u.noneCame...)...); !errors.Is(err, logstore.ErrConflict) {

@@ -127,7 +127,7 @@ func TestAdoptionEndangersNoRecords(t *testing.T) {
 func TestOnlyAbandonedTopicsOfMQTTAreRemoved(t *testing.T) {
 	t.Parallel()
 	s := newStand(t)
-	stay := []string{"recent", "consumed", "bound", "read", "configured", "declared"}
+	stay := []string{"recent", "consumed", "bound", "read", "configured", "declared", "shared"}
 	for _, name := range append(stay, "abandoned") {
 		s.createAs(topic.ImplicitMQTT, name, 2)
 		s.publish(name, "once")
@@ -138,6 +138,9 @@ func TestOnlyAbandonedTopicsOfMQTTAreRemoved(t *testing.T) {
 	s.check(s.v.router.Bind(t.Context(), exchange.Binding{Namespace: "/", Source: "amq.fanout", Destination: "bound"}))
 	s.set("configured", topic.ConfigMaxMessageBytes, "1000")
 	s.declare("declared")
+	share, err := s.v.beginShare(s.find("shared").Topic(), "g", []int64{0, 0}) // as an earlier release left it
+	s.check(err)
+	s.commitOps(share.Do...)
 	d := topic.Defaults{Retention: time.Minute, RetentionBytes: -1}
 	s.clock.Add(2 * d.Retention.Milliseconds())
 	s.publish("recent", "again")

@@ -20,3 +20,9 @@ func (v *View) hasReaders(t *topic.Topic) (found bool, err error) {
 	}
 	return found, nil
 }
+
+// AttachSubscribers lets a requeue at the tail ask whether MQTT sessions read a topic. It is called
+// before the view is used.
+func (v *View) AttachSubscribers(subscribed func(*topic.Topic) bool) { v.subscribed = subscribed }
+
+func (v *View) hasSubscribers(t *topic.Topic) bool { return v.subscribed != nil && v.subscribed(t) }

@@ -139,6 +139,9 @@ func (r *reaping) bound(ctx context.Context) error {
 			return err
 		}
 	}
+	if ts, err = v.spareLetterTargets(ctx, ts); err != nil {
+		return err
+	}
 	if err := cmp.Or(v.deleteTopics(ctx, ts)...); err != nil || !r.opening {
 		return err
 	}

@@ -93,13 +93,16 @@ const returnedSpansMax = 128
 func (r *rules) isOverLimit(failed uint32) bool { return r.limit >= 0 && int64(failed) > r.limit }
 
 // requeuesAtTail is false for topics of Kafka and MQTT, whose order a queue must not change. A
-// message that moves leaves its old offset under every ack policy: readers find the copy.
+// message that moves leaves its old offset, and Kafka's readers find the copy. MQTT sessions skip
+// copies, because they cannot tell whether they had the message. So if the queue keeps records for
+// sessions, the first record stays as a settled one. A message that keeps failing has two at most.
 func (q *Queue) requeuesAtTail() bool { return q.rules().placement == Tail && q.Topic().IsQueue() }
 
 // planRequeue plans how what is touched of a claim comes back. Offsets that leave the queue are added to deleted.
 func (h *Holder) planRequeue(ctx context.Context, end *claimEnd, why Why, deleted *[]logstore.Range) error {
 	c := end.c
 	tail := c.q.requeuesAtTail()
+	keepsFirst := tail && end.retains && h.v.hasSubscribers(c.q.Topic())
 	var back []span
 messages:
 	for k, i := range c.touched {
@@ -130,7 +133,7 @@ messages:
 			h.retries.add(c.q, retry{c.part, m.offset, acquired, failed})
 			c.q.noteReturn(Position{c.part, m.offset}, acquired, false)
 		case tail:
-			err := h.mover.move(c.q, c.shard, m.offset, acquired, failed)
+			wasFirst, err := h.mover.move(c.q, c.shard, m.offset, acquired, failed)
 			if partition.IsCold(err) && h.mover.moved.Bytes() > 0 {
 				c.postpone(k)
 				break messages
@@ -138,7 +141,9 @@ messages:
 			if err != nil {
 				return fmt.Errorf("moving a message of queue '%s' to its tail: %w", c.q.t.Name, err)
 			}
-			*deleted = append(*deleted, one(m.offset))
+			if !wasFirst || !keepsFirst {
+				*deleted = append(*deleted, one(m.offset))
+			}
 		default:
 			back = appendSpan(back, m.offset, acquired, failed, false)
 			c.q.noteReturn(Position{c.part, m.offset}, acquired, false)
@@ -181,12 +186,13 @@ func (m *mover) appendOps(ops []logstore.Op) ([]logstore.Op, error) {
 // moveBytes is how many bytes one transaction moves to the tail, or to dead-letter queues, before the rest is left to the next: far less than a transaction may have.
 const moveBytes = 4 << 20
 
-// move adds a copy of the record at exactly this offset, unless the record was deleted.
-func (m *mover) move(q *Queue, sh logstore.Shard, offset int64, acquired, failed uint32) error {
+// move adds a copy of the record at exactly this offset, unless the record was deleted. It reports
+// whether the record is no copy itself.
+func (m *mover) move(q *Queue, sh logstore.Shard, offset int64, acquired, failed uint32) (wasFirst bool, err error) {
 	s := q.v.store
 	it, err := m.finder.find(s, sh, offset)
 	if it == nil {
-		return err
+		return false, err
 	}
 	moved, ok := message.MovedOf(it.rec)
 	if !ok || moved.First >= offset {
@@ -196,17 +202,21 @@ func (m *mover) move(q *Queue, sh logstore.Shard, offset int64, acquired, failed
 	q.noteReturn(Position{slices.Index(q.Topic().Shards, sh), moved.First}, acquired, true)
 	m.ids = dedup.AppendMoved(m.ids, s, q.Topic(), it.rec, offset)
 	m.moved.Log = s
-	return m.moved.AddMoved(sh, it.rec, it.ts, moved)
+	return moved.First == offset, m.moved.AddMoved(sh, it.rec, it.ts, moved)
 }
 
 // movedCounters returns the counters that a message brought along which was moved to the tail.
-func movedCounters(rec record.Record, offset int64) (acquired, failed uint32) {
+func (q *Queue) movedCounters(rec record.Record, offset int64) (acquired, failed uint32) {
 	if rec.HeaderCount() == 0 {
 		return 0, 0
 	}
 	m, ok := message.MovedOf(rec)
 	if !ok || m.First >= offset {
 		return 0, 0 // a client of Kafka wrote the mark
+	}
+	if isShare(q.t) {
+		// The group may have had the message, but the queue's consumers must not use up its deliveries.
+		return 1, 0
 	}
 	return m.Acquired, m.Failed
 }

@@ -98,6 +98,7 @@ func (s *ShareSession) subscribe(ctx context.Context, t *topic.Topic, start Shar
 			return err
 		}
 	}
+	s.v.topics.Rely(ctx, t, topic.OnExchanges)
 	sink := &shareSink{s: s}
 	sink.consumer, err = q.Consume(ctx, Subscription{Holder: s.h, Sink: sink, wants: sink.wants})
 	if err == nil {

@@ -39,7 +39,7 @@ func (v *View) catchUp(ctx context.Context) error {
 		}
 		all = errors.Join(all, err)
 	}
-	return errors.Join(all, v.sweepOrphans(ctx))
+	return errors.Join(all, v.sweepOrphans(ctx), v.topics.StoreReliances(ctx))
 }
 
 // sweepEvery is how long it takes until the sweep is due again.

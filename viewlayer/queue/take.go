@@ -282,7 +282,7 @@ func (q *Queue) fill(part, piece int) error {
 		// A small compressed batch can hold much, so it may have to wait for the next piece.
 		for size := 0; r.NextBatch(size <= piece); {
 			for r.Next() {
-				t.ahead = append(t.ahead, newItem(r))
+				t.ahead = append(t.ahead, q.newItem(r))
 				size += len(t.ahead[len(t.ahead)-1].rec.Value)
 			}
 		}
@@ -298,10 +298,10 @@ func (q *Queue) fill(part, piece int) error {
 }
 
 // newItem reads a message's counters along: one that went to the tail brought them.
-func newItem(it *partition.Reader) item {
+func (q *Queue) newItem(it *partition.Reader) item {
 	i := item{rec: it.Record(), ts: it.Timestamp(), offset: it.Offset()}
 	if i.unmarked = message.IsUnmarked(&i.rec); !i.unmarked {
-		i.acquired, i.failed = movedCounters(i.rec, i.offset)
+		i.acquired, i.failed = q.movedCounters(i.rec, i.offset)
 	}
 	return i
 }

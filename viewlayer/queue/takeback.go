@@ -128,7 +128,7 @@ func (q *Queue) readBack(sh logstore.Shard, spans []span) (cut int64, err error)
 			}
 			if next < len(spans) && spans[next].first <= o {
 				b.items = append(b.items, item{rec: r.Record(), ts: r.Timestamp(), offset: o})
-				b.items[len(b.items)-1].countFrom(&spans[next])
+				b.items[len(b.items)-1].countFrom(q, &spans[next])
 			}
 		}
 	}

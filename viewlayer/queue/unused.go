@@ -52,7 +52,7 @@ func (e *Expirer) expireUnused(ctx context.Context, w *watch) error {
 	if err != nil {
 		return err
 	}
-	if read := u.others() != ""; read || w.wasRead { // a new consumer breaks the deletion's conditions
+	if read := u.others() != "" || u.workers; read || w.wasRead { // a new consumer breaks the deletion's conditions
 		w.wasRead, w.idleSince = read, e.v.now()
 		return nil
 	}

@@ -2,6 +2,7 @@ package queue
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/polylog-broker/polylog/logstore"
@@ -20,6 +21,11 @@ type users struct {
 	// policy delete promises them nothing.
 	readers bool
 
+	// These are away, and cannot make the topic again when they return. They stop only a deletion that
+	// time alone brings about.
+	shares  bool // a share group has a position in the topic
+	workers bool // the share group that has the queue's name exists
+
 	// noneCame holds while no consumer has come and no move or import has begun.
 	noneCame []logstore.Condition
 }
@@ -28,7 +34,8 @@ type users struct {
 // policy is delete.
 func (v *View) usersOf(t *topic.Topic) (users, error) {
 	u := v.takersOf(t)
-	if t = v.latest(t); t.AckPolicy == topic.Delete || u.some() {
+	t = v.latest(t)
+	if u.workers = v.hasWorkers(t); t.AckPolicy == topic.Delete || u.some() {
 		return u, nil
 	}
 	var err error
@@ -36,7 +43,7 @@ func (v *View) usersOf(t *topic.Topic) (users, error) {
 	return u, err
 }
 
-// takersOf is usersOf without the readers. It costs a few look-ups of keys.
+// takersOf is usersOf without the readers and workers. It costs a few look-ups of keys.
 func (v *View) takersOf(t *topic.Topic) users {
 	t = v.latest(t)
 	noConsumer, _ := v.noneCame(t.ID) // before the count, so that a later consumer breaks it
@@ -47,10 +54,25 @@ func (v *View) takersOf(t *topic.Topic) users {
 	prefix := ofTopic(sharePrefix, t.ID)
 	for key, id, _ := v.store.Seek(prefix); strings.HasPrefix(key, prefix); key, id, _ = v.store.Seek(key + "\x00") {
 		if len(id) == len(t.ID) {
+			u.shares = true
 			u.shareMembers += v.countConsumers(topic.ID(id))
 		}
 	}
 	return u
+}
+
+// shareGroups is the part of Groups that knows of share groups.
+type shareGroups interface {
+	IsShareGroup(namespace, group string) (logstore.Condition, error)
+}
+
+// hasWorkers leaves out the queues that go with their connection or have the broker's name for them.
+func (v *View) hasWorkers(t *topic.Topic) bool {
+	groups, ok := v.groups.(shareGroups)
+	return ok && t.IsQueue() && !t.Hidden && slices.ContainsFunc([]string{t.Name, topic.KafkaName(t.Name)}, func(name string) bool {
+		_, err := groups.IsShareGroup(t.Namespace, name)
+		return err == nil
+	})
 }
 
 func (u users) some() bool { return u.consumers > 0 || u.others() != "" }

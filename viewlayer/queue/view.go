@@ -71,6 +71,7 @@ type View struct {
 	alwaysShowCounters bool
 	ackPolicy          topic.AckPolicy
 	readers            []Readers
+	subscribed         func(*topic.Topic) bool                            // may be nil
 	countHeldBack      func(context.Context, *topic.Topic) (int64, error) // may be nil
 	defaultType        func(namespace string) string
 

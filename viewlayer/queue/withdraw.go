@@ -82,7 +82,7 @@ func (q *Queue) eachReady(part int, within logstore.Range, visit func(*item, *re
 	for _, sp := range ready {
 		for it, err := range f.between(q.v.store, q.parts[part].shard, sp.first, sp.end) {
 			if err == nil {
-				it.countFrom(&sp.span)
+				it.countFrom(q, &sp.span)
 				err = visit(it, sp.of)
 			}
 			if err != nil {
@@ -95,9 +95,9 @@ func (q *Queue) eachReady(part int, within logstore.Range, visit func(*item, *re
 
 // countFrom sets a message's counters from its span. A span that a withdrawal has passed over has
 // none, and a message that was moved to the tail then has them in its record.
-func (it *item) countFrom(sp *span) {
+func (it *item) countFrom(q *Queue, sp *span) {
 	if it.acquired, it.failed = sp.acquired, sp.failed; sp.acquired == 0 {
-		it.acquired, it.failed = movedCounters(it.rec, it.offset)
+		it.acquired, it.failed = q.movedCounters(it.rec, it.offset)
 	}
 }
 

@@ -65,6 +65,18 @@ func (v *View) Subscribers(t *topic.Topic) int {
 	return len(sessions)
 }
 
+// IsSubscribed reports whether any session reads a topic. It is true if that cannot be told.
+func (v *View) IsSubscribed(t *topic.Topic) bool {
+	rs, err := v.rules()
+	if err != nil {
+		return true
+	}
+	for range v.subscriptionsTo(t, rs) {
+		return true
+	}
+	return false
+}
+
 // subscriptionsTo yields the stored subscriptions that read a topic. The members of a shared
 // subscription follow each other.
 func (v *View) subscriptionsTo(t *topic.Topic, rs *ruleSet) iter.Seq2[sessionID, filter] {

@@ -115,7 +115,7 @@ func (v *View) readWithin(r *budget.Reservation, src source, from int64, p *page
 	p.next = min(blockEnd(from), src.pageEnd(from))
 	p.reserve(d.reader.Pending())
 	for p.arena.Size() < pageBytes && d.reader.Resume() < p.next && d.reader.NextBatch(true) {
-		d.decode(src.topic, p)
+		d.decode(src, p)
 	}
 	if err := d.reader.Err(); err != nil {
 		return err
@@ -135,14 +135,33 @@ func (p *page) reserve(bytes, records int64) {
 }
 
 // decode adds the records of the current batch that belong to the page.
-func (d *decoder) decode(topic string, p *page) {
+func (d *decoder) decode(src source, p *page) {
 	for r := &d.reader; r.Next() && r.Offset() < p.next; {
 		last := len(p.entries)
 		p.entries = append(p.entries, entry{offset: r.Offset(), time: r.Timestamp()})
-		if !d.converter.ToMQTT(r.Record(), topic, &p.arena, &p.entries[last].MQTT) {
+		m := &p.entries[last].MQTT
+		if !d.converter.ToMQTT(r.Record(), src.topic, &p.arena, m) && !d.decodeMirrored(src, &p.arena, m) {
 			p.entries, p.foreign = p.entries[:last], append(p.foreign, r.Offset())
 		}
 	}
+}
+
+// decodeMirrored converts the current record if it only looks like a copy from a requeue at the tail,
+// because a Kafka program has brought it from another topic with all its headers.
+func (d *decoder) decodeMirrored(src source, a *message.Arena, m *message.MQTT) bool {
+	rec := d.reader.Record()
+	moved, marked := message.MovedOf(rec)
+	if !marked || src.of == nil || src.of.Latest().IsQueue() && moved.First < d.reader.Offset() {
+		return false
+	}
+	b := record.NewBuilder()
+	b.Append(d.reader.Timestamp(), rec.Key, rec.Value, rec.AppendHeaders(nil)[1:])
+	batch, err := b.Build()
+	if err != nil {
+		return false // the record is too large for any packet
+	}
+	it := batch.Iter(nil)
+	return it.Next() && d.converter.ToMQTT(it.Record(), src.topic, a, m)
 }
 
 // pageAt returns a page that covers an offset, unless the shard ends there. Sessions that are

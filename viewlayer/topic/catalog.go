@@ -51,6 +51,8 @@ type Catalog struct {
 	totals  totals
 	listing atomic.Pointer[[]listed]
 
+	reliances reliances
+
 	mu    sync.RWMutex
 	known map[place]*Topic // decoded topics; one is used only while the store has the very same value
 

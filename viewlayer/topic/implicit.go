@@ -81,10 +81,11 @@ func (p *Priorities) laidOver(partitions int) *Priorities {
 }
 
 // IsAbandoned reports whether an MQTT publish created the topic longer ago than its retention,
-// and retention has left no record in it. A topic with settings of its own is never abandoned.
-// The conditions hold while the topic stays so.
+// and retention has left no record in it. A topic with settings of its own is never abandoned,
+// nor is one that a client of another protocol has used (reliance.go). The conditions hold while
+// the topic stays so.
 func (c *Catalog) IsAbandoned(t *Topic, d Defaults) (still []logstore.Condition, abandoned bool) {
-	if t.Implicit != ImplicitMQTT || len(t.Config) > 0 || t.policyChanged || d.Retention < 0 ||
+	if t.Implicit != ImplicitMQTT || len(t.Config) > 0 || t.policyChanged || t.isLasting() || d.Retention < 0 ||
 		c.now().UnixMilli()-t.Created < d.Retention.Milliseconds() || len(t.Shards) > logstore.MaxConditions/2 {
 		return nil, false
 	}

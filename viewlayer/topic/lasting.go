@@ -11,7 +11,8 @@ import (
 
 // An AMQP application declares its transient queues and exchanges again at each start. Operators and
 // the clients of Kafka and MQTT cannot, so a queue that they rely on is marked as lasting, and stays
-// so (docs/decisions/0111-what-outlives-a-restart.md).
+// so (docs/decisions/0111-what-outlives-a-restart.md). An implicit topic with the mark is never
+// abandoned.
 
 // isLasting reports whether the topic has the mark. It is stored as an adoption, because earlier
 // releases keep an adopted queue too.
@@ -19,14 +20,22 @@ func (t *Topic) isLasting() bool { return t.Adopted }
 
 func (t *Topic) markLasting() { t.Adopted = true }
 
+// putLasting returns the operation that stores the topic with the mark.
+func (t *Topic) putLasting() logstore.Op {
+	marked := *t
+	marked.markLasting()
+	return logstore.Put(t.key, marked.encode(len(t.Shards)))
+}
+
 // OutlivesRestart reports whether the topic stays when the node ends on which it was declared.
 func (t *Topic) OutlivesRestart() bool {
 	return t.Owner == "" && (t.Durable || t.isLasting() || t.MovedTo != "")
 }
 
-// KeepsExchanges reports whether the exchanges that feed the topic must outlive a restart too.
+// KeepsExchanges reports whether the exchanges that feed the topic, and the way of its dead letters,
+// must outlive a restart too. A topic that keeps settled records does so for Kafka or MQTT.
 func (t *Topic) KeepsExchanges() bool {
-	return t.OutlivesRestart() && (!t.IsDeclared() || t.isLasting() || t.MovedTo != "")
+	return t.OutlivesRestart() && (!t.IsDeclared() || t.isLasting() || t.AckPolicy != Delete)
 }
 
 // isTemporary reports whether the queue's application has asked that it goes with its clients. After
@@ -56,10 +65,7 @@ func (c *Catalog) MakeLasting(ctx context.Context, t *Topic) (*Topic, error) {
 		if err != nil || t.isLasting() || !t.IsDeclared() || t.isTemporary() || !c.store.AllHaveRevision(revision.ImplicitTopics) {
 			return t, err
 		}
-		marked := *t
-		marked.markLasting()
-		put := logstore.Put(t.key, marked.encode(len(t.Shards)))
-		_, err = c.store.Commit(ctx, logstore.Txn{If: []logstore.Condition{t.Unchanged()}, Do: []logstore.Op{put}, MakesRoom: true})
+		_, err = c.store.Commit(ctx, logstore.Txn{If: []logstore.Condition{t.Unchanged()}, Do: []logstore.Op{t.putLasting()}, MakesRoom: true})
 		if err != nil && !errors.Is(err, logstore.ErrConflict) {
 			return nil, fmt.Errorf("making queue '%s' outlive a restart: %w", t.Name, err)
 		}

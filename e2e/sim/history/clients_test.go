@@ -44,9 +44,6 @@ func takesTransactions(f *flow) bool { return !f.has("drop-head", "reject") }
 // keepsDelayed is false where a full queue drops a delayed message that is due.
 func keepsDelayed(f *flow) bool { return !f.reaches("reject") }
 
-// keepsOrder is false where a requeue at the tail hides a message from an offline session.
-func keepsOrder(f *flow) bool { return !f.has("tail") }
-
 var writers = map[string]clientKind{
 	"amqp":       {visit: publish, fits: anyFlow, logsIn: true},
 	"amqp-tx":    {visit: publishInTransactions, fits: anyFlow},
@@ -71,12 +68,12 @@ var readers = map[string]clientKind{
 
 	"classic":  {visit: readAsGroup, fits: anyFlow, prepare: startGroup, company: 1},
 	"consumer": {visit: readAsGroup, fits: anyFlow, prepare: startGroup, company: 1},
-	"share":    {visit: share, fits: keepsOrder, prepare: startShareGroup, startsLate: true, company: 1},
+	"share":    {visit: share, fits: anyFlow, prepare: startShareGroup, startsLate: true, company: 1},
 	"copier":   {visit: copyOnce, fits: isTopic, prepare: startCopying, company: 1},
 	"fetch":    {visit: fetch, fits: anyFlow, owedNone: true, logsIn: true},
 
-	"session":    {visit: subscribe, fits: keepsOrder, prepare: startSession},
-	"shared":     {visit: subscribe, fits: keepsOrder, prepare: startSession, company: 1},
+	"session":    {visit: subscribe, fits: anyFlow, prepare: startSession},
+	"shared":     {visit: subscribe, fits: anyFlow, prepare: startSession, company: 1},
 	"subscriber": {visit: subscribe, fits: anyFlow, owedNone: true, logsIn: true},
 }
 

@@ -268,7 +268,8 @@ func share(v *visit) error {
 			if err := c.FlushAcks(v.ctx); err != nil {
 				return err
 			}
-			if !isRefused.Swap(false) {
+			// A group that reads along settles records, and a requeue at the tail gives a message another.
+			if !isRefused.Swap(false) && (v.kind.takes || !v.flow.has("tail")) {
 				v.settle(accepted...)
 			}
 		}

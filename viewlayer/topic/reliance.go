@@ -1,0 +1,115 @@
+package topic
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/revision"
+)
+
+// Producers and plain fetches leave no key behind that says who depends on a topic. So their first
+// use marks the topic as lasting (lasting.go). Most uses lie on paths that must not wait, and are
+// only noted. The mark follows within a second.
+
+// Reliance says what a client depends on without being able to declare it.
+type Reliance uint8
+
+const (
+	// OnTopic is a client of AMQP or Kafka that uses a topic. If the topic is MQTT's, the client could
+	// only replace it by one that is closed to the devices.
+	OnTopic Reliance = iota
+	// OnExchanges is a reader that knows no exchanges, and so also depends on those around its queue.
+	OnExchanges
+)
+
+// lacksMarkFor reports whether the broker would remove by itself what a client relies on. A queue
+// that a restart deletes promises nothing to those who only read along.
+func (t *Topic) lacksMarkFor(r Reliance) bool {
+	if t.Implicit == ImplicitMQTT {
+		return !t.isLasting()
+	}
+	return r == OnExchanges && t.OutlivesRestart() && !t.KeepsExchanges()
+}
+
+// reliances are the topics that wait for their mark.
+type reliances struct {
+	mu    sync.Mutex
+	noted map[ID]*Topic
+}
+
+// NoteReliance has the next StoreReliances mark the topic, if that changes anything. It does not
+// wait, and usually only compares a few fields.
+func (c *Catalog) NoteReliance(t *Topic, r Reliance) {
+	if !t.lacksMarkFor(r) {
+		return
+	}
+	all := &c.reliances
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	if all.noted == nil {
+		all.noted = map[ID]*Topic{}
+	}
+	all.noted[t.ID] = t
+}
+
+// Rely is NoteReliance for a caller that can wait. The mark is then ordered before the caller's next
+// transaction. If that fails, the next StoreReliances tries again.
+func (c *Catalog) Rely(ctx context.Context, t *Topic, r Reliance) {
+	if t.lacksMarkFor(r) && c.storeMarks(ctx, []*Topic{t}) != nil {
+		c.NoteReliance(t, r)
+	}
+}
+
+// marksAtOnce keeps a transaction small enough to be accepted on a full disk.
+const marksAtOnce = 64
+
+// StoreReliances marks the topics that were noted on this node. It does not wait for the disk. What
+// fails stays noted.
+func (c *Catalog) StoreReliances(ctx context.Context) error {
+	all := &c.reliances
+	all.mu.Lock()
+	noted := slices.Collect(maps.Values(all.noted))
+	all.mu.Unlock()
+	for some := range slices.Chunk(noted, marksAtOnce) {
+		if err := c.storeMarks(ctx, some); err != nil {
+			return fmt.Errorf("marking the topics that clients rely on: %w", err)
+		}
+		all.mu.Lock()
+		for _, t := range some {
+			delete(all.noted, t.ID)
+		}
+		all.mu.Unlock()
+	}
+	return nil
+}
+
+// storeMarks leaves out deleted topics, and all while a member of the cluster cannot read the mark.
+func (c *Catalog) storeMarks(ctx context.Context, topics []*Topic) error {
+	for c.store.AllHaveRevision(revision.ImplicitTopics) {
+		txn := logstore.Txn{Wait: logstore.Relaxed, MakesRoom: true}
+		var unmarked []*Topic
+		for _, t := range topics {
+			if t, err := c.Current(t); err == nil && !t.isLasting() {
+				unmarked = append(unmarked, t)
+				txn.If, txn.Do = append(txn.If, t.Unchanged()), append(txn.Do, t.putLasting())
+			}
+		}
+		if len(unmarked) == 0 {
+			return nil
+		}
+		_, err := c.store.Commit(ctx, txn)
+		if errors.Is(err, logstore.ErrConflict) {
+			continue
+		}
+		for _, t := range unmarked {
+			c.changed(t)
+		}
+		return err
+	}
+	return nil
+}
