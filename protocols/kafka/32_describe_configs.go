@@ -157,11 +157,12 @@ func (cf *config) source() kmsg.ConfigSource {
 	return sourceDefault
 }
 
-// describe returns the configuration's entry in the answer. A topic's settings are not marked
-// read-only, because MirrorMaker would leave them out of the topic's copy.
+// describe returns the configuration's entry in the answer. MirrorMaker leaves a read-only setting
+// out of a topic's copy, so only those are marked that a real Kafka would refuse.
 func (cf *config) describe(req *kmsg.DescribeConfigsRequest) kmsg.DescribeConfigsResponseResourceConfig {
 	out := kmsg.NewDescribeConfigsResponseResourceConfig()
 	out.Name, out.Value, out.ReadOnly, out.ConfigType = cf.name, &cf.value, !cf.ofTopic && !cf.ofGroup && cf.name != backoffName, cf.kind
+	out.ReadOnly = out.ReadOnly || cf.ofTopic && topic.IsOwnSetting(cf.name)
 	out.Source, out.IsDefault = cf.source(), cf.source() == sourceDefault
 	if req.IncludeSynonyms && cf.set {
 		out.ConfigSynonyms = append(out.ConfigSynonyms, kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{Name: cf.name, Value: &cf.value, Source: cf.source()})

@@ -19,12 +19,16 @@ func TestToolsGetTheTopicsTheyAskFor(t *testing.T) {
 	for name, config := range map[string]map[string]string{
 		"repartition": {"cleanup.policy": "delete", "segment.bytes": "52428800", "retention.ms": "-1", "message.timestamp.type": "CreateTime"},
 		"changelog":   {"cleanup.policy": "compact,delete", "retention.ms": "172800000"},
+		"own":         {"retention.ms": "-1", "route.exchange": "amq.topic", "record.key": "json:id", "delay.enable": "true"},
 		"source":      {"compression.type": "lz4", "cleanup.policy": "compact", "min.insync.replicas": "2"},
 		"mirrored":    {"segment.ms": "604800000", "min.compaction.lag.ms": "0", "cleanup.policy": "compact, delete"},
 	} {
 		wish, want := wished(name, 3, 1), map[string]string{}
 		for key, value := range config {
 			wish, want[key] = configured(wish, key, &value), strings.ReplaceAll(value, " ", "")
+		}
+		if name == "own" { // a real Kafka would refuse the other settings
+			want = map[string]string{"retention.ms": "-1"}
 		}
 		if out := r.ask(createRequest(7, wish)).(*kmsg.CreateTopicsResponse).Topics[0]; out.ErrorCode != codeNone {
 			t.Fatalf("%s: %s", name, *out.ErrorMessage)

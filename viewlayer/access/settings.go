@@ -66,7 +66,7 @@ func (p *Principal) AllowChanges(topics *topic.Catalog, t *topic.Topic, changes 
 }
 
 // allowRouting checks the setting route.exchange. The producers of the topic need no right on the
-// exchange, and are held only to their own key rules.
+// exchange, and are held only to their own key rules. For the default exchange they need their own rights.
 func (p *Principal) allowRouting(topics *topic.Catalog, source Resource, config map[string]string) error {
 	if exchange := config[topic.ConfigRouteExchange]; exchange != "" {
 		return p.AllowForwarding(topics, source, exchange, nil)

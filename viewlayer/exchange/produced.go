@@ -11,6 +11,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -26,6 +27,7 @@ type recordRouter struct {
 	exchange, name []byte // name is the topic's
 	keyFrom        string // route.key: "key", "topic" or "header"
 	header         string
+	caughtUp       bool   // during this batch
 	text           []byte // the routing key that consumers get of a binary one
 }
 
@@ -51,7 +53,14 @@ func (r *Router) RouteBatch(ctx context.Context, p *publish.Produced, to *publis
 	}
 	it, copies := p.Batch.Iter(&rr.scratch), 0
 	for it.Next() {
-		if err := rr.routeRecord(r, &it); err != nil {
+		err := rr.routeRecord(r, &it)
+		if err == nil && rr.route.Missed && len(rr.exchange) == 0 && !rr.caughtUp {
+			rr.caughtUp = true // another node may have just declared the queue
+			if err = r.CatchUp(ctx); err == nil {
+				err = rr.routeRecord(r, &it)
+			}
+		}
+		if err != nil {
 			return nil, err
 		}
 		if err := to.Add(rr.route.Queues, &rr.route.Message, nowMillis); err != nil {
@@ -70,7 +79,10 @@ func (r *Router) RouteBatch(ctx context.Context, p *publish.Produced, to *publis
 
 func (rr *recordRouter) begin(t *topic.Topic) {
 	rr.topic, rr.name = t, append(rr.name[:0], t.Name...)
-	rr.exchange = append(rr.exchange[:0], t.Config[topic.ConfigRouteExchange]...)
+	rr.exchange, rr.caughtUp = append(rr.exchange[:0], t.Config[topic.ConfigRouteExchange]...), false
+	if string(rr.exchange) == access.DefaultExchange {
+		rr.exchange = rr.exchange[:0]
+	}
 	rr.keyFrom, rr.header, _ = strings.Cut(t.Config[topic.ConfigRouteKey], ":")
 }
 
@@ -80,7 +92,7 @@ func (r *Router) prepare(ctx context.Context, rr *recordRouter) (*Version, error
 	if r.IsOutdated(r.table.Load().version) {
 		r.Refresh()
 	}
-	if rr.route.lookUp(r.table.Load(), rr.topic.Namespace, rr.exchange) == nil {
+	if len(rr.exchange) > 0 && rr.route.lookUp(r.table.Load(), rr.topic.Namespace, rr.exchange) == nil {
 		if err := r.CatchUp(ctx); err != nil {
 			return nil, err
 		}
@@ -97,9 +109,13 @@ func (rr *recordRouter) routeRecord(r *Router, it *record.Iter) error {
 		return &publish.RecordError{Index: it.Offset(), Reason: reason}
 	}
 	isText := utf8.Valid(key)
-	m := rr.converter.ToPublished(rec, it.Timestamp(), !isRecordKey || !isText)
+	m := rr.converter.ToPublished(rec, it.Timestamp(), !isRecordKey || !isText || len(rr.exchange) == 0)
 	m.Exchange, m.RoutingKey = rr.exchange, key
-	if err := r.Route(rr.topic.Namespace, &m, &rr.route); err != nil {
+	err := r.Route(rr.topic.Namespace, &m, &rr.route)
+	if len(rr.exchange) == 0 && errors.As(err, new(*InternalTopicError)) {
+		err, rr.route.Queues = nil, rr.route.Queues[:0] // no caller's reply-to may stop the server's producer
+	}
+	if err != nil {
 		return rr.explain(err, it.Offset())
 	}
 	if !isText { // the bytes have chosen the queues, so that a hash exchange tells all keys apart

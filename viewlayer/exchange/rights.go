@@ -39,6 +39,9 @@ func (r *Router) CheckingKeys(p *access.Principal, t *topic.Topic, check recordC
 		return check
 	}
 	name := t.Config[topic.ConfigRouteExchange]
+	if name == access.DefaultExchange {
+		return r.checkingQueues(p, t, check)
+	}
 	if name == "" || !p.HasKeyRules(name) {
 		return check
 	}
@@ -56,6 +59,25 @@ func (r *Router) CheckingKeys(p *access.Principal, t *topic.Topic, check recordC
 		}
 		if err := allowKeys(p, name, rr.route.keys); err != nil || check == nil {
 			return err
+		}
+		return check(index, timestamp, rec)
+	}
+}
+
+// checkingQueues is CheckingKeys for the default exchange. It reaches every queue, so the producer
+// needs the right that an AMQP publisher needs.
+func (r *Router) checkingQueues(p *access.Principal, t *topic.Topic, check recordCheck) recordCheck {
+	rr := new(recordRouter)
+	rr.begin(t)
+	return func(index, timestamp int64, rec record.Record) error {
+		if key, _ := rr.routingKey(rec); len(key) > 0 && len(key) <= nameMax { // routing refuses a longer one
+			queue, _ := r.topics.FindBytes(t.Namespace, key) // nil if it does not exist
+			if err := allowPut(p, queue, key); err != nil {
+				return err
+			}
+		}
+		if check == nil {
+			return nil
 		}
 		return check(index, timestamp, rec)
 	}

@@ -203,7 +203,12 @@ func (t *Topic) listsUnset(name string) bool {
 	case ConfigAckPolicy:
 		return t.IsQueue()
 	}
-	return !slices.ContainsFunc(ownSettings, func(s Setting) bool { return s.Name == name })
+	return !IsOwnSetting(name)
+}
+
+// IsOwnSetting reports whether a setting is one that Kafka lacks.
+func IsOwnSetting(name string) bool {
+	return name == configDelay || slices.ContainsFunc(ownSettings, func(s Setting) bool { return s.Name == name })
 }
 
 func decimal(n int64) string { return strconv.FormatInt(n, 10) }

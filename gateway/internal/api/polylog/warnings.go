@@ -23,7 +23,7 @@ func (c *call) summarizeWarning(t *topic.Topic) Topic {
 			s.Warnings = append(s.Warnings, fmt.Sprintf("the subject %q has no schema, so no message fits until one is added", rule.Subject))
 		}
 	}
-	if !t.IsRouted() || !c.Principal.May(access.Describe, access.Exchange(name)) {
+	if !t.IsRouted() || name == access.DefaultExchange || !c.Principal.May(access.Describe, access.Exchange(name)) {
 		return s
 	}
 	if _, err := c.Router.Exchange(t.Namespace, name); errors.As(err, new(*exchange.UnknownError)) {
