@@ -360,7 +360,8 @@ func TestUndeliveredMessagesAreAProblem(t *testing.T) {
 		t.Run(kind, func(t *testing.T) {
 			b := launchConnected(t, nil)
 			if kind == "lost" {
-				b.declare(topic.UndeliveredName, nil)
+				_, err := b.views.topics.Create(t.Context(), topic.Spec{Namespace: "/", Name: topic.UndeliveredName, Partitions: 1, Internal: true})
+				b.must(err)
 			}
 			b.declare("jobs", amqp091.Table{"x-dead-letter-exchange": "missing", "x-message-ttl": 0})
 			b.confirmed("", "jobs", text("job"))

@@ -79,7 +79,7 @@ func (ch *channel) recheckConsumers() error {
 // isAllowed reports whether the consumer may still get messages. Any goroutine may call it.
 func (c *consumer) isAllowed() bool {
 	p := c.ch.c.rights()
-	if p.IsUnrestricted() || p.May(c.needs, access.Topic(c.source.Topic())) {
+	if p.MayUse(c.needs, c.source.Topic()) {
 		return true
 	}
 	c.ch.c.rightsChanged() // the queue's settings may have changed, and not the table

@@ -106,7 +106,7 @@ func (to *consumer) isOver() bool { return to.broken || to.l.silent || to.s.sile
 // isAllowed reports whether the link may still get messages. The reader may be too busy to detach it.
 func (to *consumer) isAllowed() bool {
 	p := to.s.c.rights()
-	if p.IsUnrestricted() || p.May(to.needs, access.Topic(to.source.Topic())) {
+	if p.MayUse(to.needs, to.source.Topic()) {
 		return true
 	}
 	to.s.c.rightsChanged() // the queue's settings may have changed, and not the table

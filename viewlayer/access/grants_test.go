@@ -100,6 +100,9 @@ func TestUndeliveredMessagesNeedTheTagOrTheirName(t *testing.T) {
 	p := f.permit("app", ".*", ".*", ".*")
 	f.addACL(ACL{Principal: "app", Name: Everyone, Operation: OperationRead})
 	f.has(p, kept, Describe|DescribeConfigs)
+	if p.MayUse(Read, &topic.Topic{Name: topic.UndeliveredName, Undelivered: true}) {
+		t.Error("a running consumer needs no tag")
+	}
 	f.has(p, QueueNamed(topic.UndeliveredName), allRights) // a client's queue with the name
 	if !f.enter(GuestName).May(Consume, kept) {
 		t.Error("an administrator may not consume")

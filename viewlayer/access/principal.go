@@ -4,6 +4,8 @@ import (
 	"context"
 	"strings"
 	"sync/atomic"
+
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // Principal is an identity inside one vhost. It follows the changes of the table, and needs no
@@ -204,6 +206,11 @@ func (p *Principal) AllowKey(right Right, exchange, key string) error {
 func (p *Principal) IsUnrestricted() bool {
 	s := p.current()
 	return s.ended == nil && s.allowsAll && !s.limitsKeys
+}
+
+// MayUse is May for a topic. It costs an unrestricted principal next to nothing.
+func (p *Principal) MayUse(rights Right, t *topic.Topic) bool {
+	return !t.IsReadOnly() && p.IsUnrestricted() || p.May(rights, Topic(t))
 }
 
 // LimitsMQTT reports whether the principal has a key rule on MQTTExchange. A queue or topic that it

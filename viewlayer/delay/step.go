@@ -69,7 +69,7 @@ func (st *step) run(ctx context.Context, inbox logstore.Shard) error {
 		return err
 	}
 	st.txn.Do = append(st.txn.Do, clock{st.clock.tick, st.clock.steps + 1}.put())
-	st.txn.Moves = true
+	st.txn.Moves, st.messages.Splits = true, st.records > 1
 	if err := st.messages.Commit(ctx, st.store, st.txn); err != nil {
 		return err
 	}

@@ -31,6 +31,8 @@ type Gathering struct {
 	// Keeps says that the message which is being added counts as delivered for its publisher, whatever
 	// its queues do. So does every message with Holds. See keeping.go.
 	Keeps bool
+	// Splits says that the caller tries again with fewer messages if Store returns a *FullError.
+	Splits bool
 
 	converter message.Converter
 	batches   batches

@@ -15,8 +15,9 @@ import (
 
 // Keeper is an Admission that has a place for messages which nobody could send again.
 type Keeper interface {
-	// BeginKeeping says how many bytes of the transaction are taken.
-	BeginKeeping(taken int)
+	// BeginKeeping says how many bytes of the transaction are taken. With splits, a message that the
+	// rest has no room for is a *FullError. Otherwise that message is lost.
+	BeginKeeping(taken int, splits bool)
 	// KeepRefused takes the place of Admission.Refuse.
 	KeepRefused(ctx context.Context, queue *topic.Topic, rec record.Record, ts int64) error
 	// KeepUnrouted takes a delayed message for which its exchange has found no queue.
@@ -47,7 +48,7 @@ func (g *Gathering) keep(ctx context.Context, txn *logstore.Txn) (k Keeper, err 
 	if k, _ = l.admission.(Keeper); k == nil || l.missed+len(l.unrouted) == 0 {
 		return nil, nil
 	}
-	k.BeginKeeping(GatheringMax - g.room())
+	k.BeginKeeping(GatheringMax-g.room()-g.refusedBytes(), g.Splits)
 	for _, b := range g.batches.list[:g.batches.n] {
 		for c, it := range b.refusedRecords() {
 			if c.kept = c.keeps && !c.duplicate; c.kept {
@@ -64,6 +65,20 @@ func (g *Gathering) keep(ctx context.Context, txn *logstore.Txn) (k Keeper, err 
 	}
 	txn.Do, err = k.AppendKept(txn.Do[:len(txn.Do):len(txn.Do)])
 	return k, err
+}
+
+// refusedBytes returns the bytes of the bodies that the transaction leaves out, because all queues of
+// their batch have refused them.
+func (g *Gathering) refusedBytes() (n int) {
+	for _, b := range g.batches.list[:g.batches.n] {
+		if len(b.shards) > 1 && len(b.refused) == len(b.shards) { // such a batch has one message
+			n += b.refused[0].bytes
+		}
+		for i := 0; len(b.shards) == 1 && i < len(b.refused); i++ {
+			n += b.refused[i].bytes
+		}
+	}
+	return n
 }
 
 // isFull reports whether a queue would refuse a body of this size now. A gathering asks once for

@@ -67,6 +67,7 @@ type admission struct {
 	// missed and unrouted are the messages of a publish.Keeper, see undelivered.go.
 	missed   deaths
 	unrouted [fates]int64
+	splits   bool
 }
 
 // Admit implements publish.Gate.

@@ -58,6 +58,7 @@ func (v *View) Deleting(t *topic.Topic) []logstore.Op {
 	if t.MayHaveHoles() && t.MayHoldSettled() {
 		ops = append(ops, logstore.Remove(ofTopic(replayPrefix, t.ID)))
 	}
+	ops = append(ops, v.sparingKept(t)...)
 	if t.Undelivered {
 		ops = append(ops, logstore.Remove(ofTopic(undeliveredPrefix, t.ID)))
 	}

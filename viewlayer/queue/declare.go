@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -94,6 +95,9 @@ func (q *Queue) declared(ctx context.Context) (Status, error) {
 }
 
 func (v *View) create(ctx context.Context, d Declaration) (*topic.Topic, error) {
+	if d.Name == topic.UndeliveredName && v.store.AllHaveRevision(revision.Undelivered) {
+		return v.topics.Create(ctx, undeliveredSpec(d.Namespace)) // a consumer has come before the first message
+	}
 	s, err := v.specOf(d)
 	if err == nil {
 		err = v.govern(&s, d, false)

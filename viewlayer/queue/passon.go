@@ -32,8 +32,8 @@ func (r *refusals) begin(letters int) {
 func (r *refusals) undo() { r.deaths = r.deaths[:r.deathsBefore] }
 
 // missTargets handles the full targets of the letter in p.route, and returns the letter's fate. sent
-// says that other targets have it. The letter is kept for each target that does not pass it on. That
-// counts for the target, unless it is all that becomes of the letter.
+// says that other targets have the letter. It is kept once for each target that does not pass it on.
+// Each such copy is counted for its target, except one that stands for the fate of the whole letter.
 func (p *post) missTargets(ctx context.Context, from *Queue, full []*topic.Topic, sent bool) (fate, error) {
 	var passers []*Queue
 	var missed []deathRun
@@ -55,7 +55,7 @@ func (p *post) missTargets(ctx context.Context, from *Queue, full []*topic.Topic
 		missed = append(missed, deathRun{q, message.MaxLength, f, 1})
 	}
 	passed, err := p.passOn(ctx, passers)
-	f := fateTargetFull
+	f := fateCycle // all targets have passed the message on before
 	if sent || passed {
 		f = fateSent
 	} else if len(missed) > 0 {
@@ -65,8 +65,8 @@ func (p *post) missTargets(ctx context.Context, from *Queue, full []*topic.Topic
 	return f, err
 }
 
-// unlessBegun passes on the outcome of a letter. The message cannot wait for the next transaction
-// once this one has a letter of it.
+// unlessBegun is orTooLarge if the transaction has another letter of the message already. The message
+// cannot be left to the next transaction then.
 func (p *post) unlessBegun(f fate, err error) (fate, error) {
 	if p.letters.Len() > p.refusals.lettersBefore {
 		return orTooLarge(f, err)

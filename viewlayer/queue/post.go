@@ -26,7 +26,7 @@ type post struct {
 
 	annotations message.Table // for each letter
 
-	// These are for undelivered messages.
+	// undelivered.go uses the following fields.
 	converter   message.Converter
 	undelivered map[string]*topic.Topic // by vhost; see undeliveredIn
 	origins     map[topic.ID]string     // of the messages that are kept, with their vhosts

@@ -36,7 +36,7 @@ type redrive struct {
 	// chosen, if set, chooses the messages that are dropped, whether or not they are dead letters.
 	chosen func(*item) bool
 	below  int64        // the offset at which it ends; 0: the end of the queue
-	why    topic.Reason // the messages end
+	why    topic.Reason // for which the messages end
 	how    topic.EndOutcome
 
 	part int

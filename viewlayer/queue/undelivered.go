@@ -13,6 +13,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/policy"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -45,9 +46,6 @@ const (
 
 	// keepingPause is for how many milliseconds nothing is kept after the disk has had no room.
 	keepingPause = 2000
-	// takenNameLogPause is the least number of milliseconds between two warnings about a client's
-	// topic with the name.
-	takenNameLogPause = 600_000
 )
 
 // keeper is what a view knows about keeping undelivered messages.
@@ -101,7 +99,7 @@ func (p *post) keep(ctx context.Context, k kept, m *message.Published) (fate, er
 	return f, err
 }
 
-// keepStored is keep for a message that q has stored or was about to store, and is to get again.
+// keepStored is keep for a record whose place is q itself: q has given it up, or has refused it.
 func (p *post) keepStored(ctx context.Context, q *Queue, part int, it *item, reason string, otherwise fate) (fate, error) {
 	m, err := p.converter.Again(it.rec, it.ts, message.Origin{Topic: q.t.Name, Partition: int32(part)})
 	if err != nil {
@@ -113,16 +111,25 @@ func (p *post) keepStored(ctx context.Context, q *Queue, part int, it *item, rea
 // keepUnrouted is keep for a delayed message that is due without a queue.
 func (p *post) keepUnrouted(ctx context.Context, e *publish.Envelope) (fate, error) {
 	namespace, exchange := string(e.Namespace), string(e.Exchange)
-	word, _ := p.v.router.AppliedTo(namespace, exchange).Effective().Get("undelivered")
+	if exchange == "" || !p.v.keeping.hasVhost(namespace) {
+		return fateDiscarded, nil // its queue or its vhost was deleted
+	}
+	// The exchange may be gone, so the policies are matched by its name.
+	word, _ := p.v.router.Policies().Of(namespace).Match(policy.Exchange, exchange).Effective().Get("undelivered")
 	text, _ := word.Text()
 	return p.keep(ctx, kept{
 		Undelivered: message.Undelivered{Reason: keptNoQueue, From: exchange, To: exchange},
-		namespace:   namespace, origin: e.Source, otherwise: fateUnroutable,
-		dropped: string(text) == "drop" || !p.v.keeping.hasVhost(namespace),
+		namespace:   namespace, origin: e.Source, otherwise: fateUnroutable, dropped: string(text) == "drop",
 	}, &e.Message)
 }
 
 func (k *keeper) hasVhost(name string) bool { return k.HasVhost == nil || k.HasVhost(name) }
+
+// mayWarn reports whether a warning about lost messages is due. now is in Unix milliseconds.
+func (k *keeper) mayWarn(now int64) bool {
+	quiet := k.quietUntil.Load()
+	return now >= quiet && k.quietUntil.CompareAndSwap(quiet, now+deathLogPause)
+}
 
 // mayKeep reports whether undelivered messages are kept at present.
 func (v *View) mayKeep() bool {
@@ -146,6 +153,13 @@ func (p *post) undeliveredIn(ctx context.Context, namespace string) (t *topic.To
 	return t, err
 }
 
+func undeliveredSpec(namespace string) topic.Spec {
+	return topic.Spec{
+		Namespace: namespace, Name: topic.UndeliveredName, Partitions: 1, AckPolicy: topic.Delete,
+		Durable: true, Hidden: true, Undelivered: true, Config: map[string]string{topic.ConfigMQTT: "false"},
+	}
+}
+
 // createUndelivered finds or creates the queue of a vhost. It returns nil if there can be none.
 func (v *View) createUndelivered(ctx context.Context, namespace string) (*topic.Topic, error) {
 	t, err := v.topics.Find(namespace, topic.UndeliveredName)
@@ -153,10 +167,7 @@ func (v *View) createUndelivered(ctx context.Context, namespace string) (*topic.
 		if !v.keeping.hasVhost(namespace) {
 			return nil, nil
 		}
-		t, err = v.topics.Create(ctx, topic.Spec{
-			Namespace: namespace, Name: topic.UndeliveredName, Partitions: 1, AckPolicy: topic.Delete,
-			Durable: true, Hidden: true, Undelivered: true, Config: map[string]string{topic.ConfigMQTT: "false"},
-		})
+		t, err = v.topics.Create(ctx, undeliveredSpec(namespace))
 	}
 	if exists, ok := errors.AsType[*topic.ExistsError](err); ok {
 		t, err = exists.Topic, nil
@@ -168,8 +179,7 @@ func (v *View) createUndelivered(ctx context.Context, namespace string) (*topic.
 	case err != nil || t.Undelivered:
 		return t, err
 	}
-	if now, quiet := v.now().UnixMilli(), &v.keeping.quietUntil; now >= quiet.Load() {
-		quiet.Store(now + takenNameLogPause)
+	if v.keeping.mayWarn(v.now().UnixMilli()) {
 		v.log.Warnf("undelivered messages of vhost '%s' are dropped, because a client's topic has the name '%s'", namespace, t.Name)
 	}
 	return nil, nil
@@ -195,9 +205,17 @@ func (q *Queue) keepsAtLimit() bool {
 }
 
 // BeginKeeping implements publish.Keeper.
-func (a *admission) BeginKeeping(taken int) {
-	a.missed.whole = true
+func (a *admission) BeginKeeping(taken int, splits bool) {
+	a.missed.whole, a.splits = true, splits
 	a.missed.open(a.v).letters.SetAside(taken)
+}
+
+// orSplit is orTooLarge, unless the gathering can be stored in smaller parts.
+func (a *admission) orSplit(f fate, err error) (fate, error) {
+	if a.splits && errors.Is(err, errNoRoom) {
+		return 0, &publish.FullError{Bytes: a.missed.post.letters.Bytes(), Queues: 1}
+	}
+	return orTooLarge(f, err)
 }
 
 // KeepRefused implements publish.Keeper.
@@ -213,7 +231,7 @@ func (a *admission) KeepRefused(ctx context.Context, t *topic.Topic, rec record.
 	} else {
 		f, err = p.keepStored(ctx, q, 0, it, keptFull, fateTargetFull)
 	}
-	if f, err = orTooLarge(f, err); err == nil {
+	if f, err = a.orSplit(f, err); err == nil {
 		a.missed.note(q, message.MaxLength, f)
 	}
 	return err
@@ -221,14 +239,14 @@ func (a *admission) KeepRefused(ctx context.Context, t *topic.Topic, rec record.
 
 // KeepUnrouted implements publish.Keeper.
 func (a *admission) KeepUnrouted(ctx context.Context, e *publish.Envelope) error {
-	f, err := orTooLarge(a.missed.post.keepUnrouted(ctx, e))
+	f, err := a.orSplit(a.missed.post.keepUnrouted(ctx, e))
 	if err == nil {
 		a.unrouted[f]++
 	}
 	return err
 }
 
-// orTooLarge is for a message that cannot wait for the next transaction.
+// orTooLarge turns errNoRoom into fateTooLarge, for a message that no later transaction can take.
 func orTooLarge(f fate, err error) (fate, error) {
 	if errors.Is(err, errNoRoom) {
 		return fateTooLarge, nil
@@ -249,6 +267,9 @@ func (a *admission) EndKeeping(outcome error) (again bool) {
 	}
 	a.missed.committed()
 	for f, n := range a.unrouted {
+		if fateOutcomes[f] == topic.Lost && n > 0 && a.v.keeping.mayWarn(a.v.now().UnixMilli()) {
+			a.v.log.Warnf("%d delayed messages were due without a queue, and could not be kept", n)
+		}
 		a.v.topics.End(topic.EndNoQueue, fateOutcomes[f], n)
 	}
 	return false

@@ -43,6 +43,9 @@ func (v *View) SweepUndelivered(ctx context.Context) (next time.Duration, err er
 			err = errors.Join(err, v.trimUndelivered(ctx, t, logstore.Retention{Before: before}, topic.EndExpired, topic.Dropped))
 		}
 		if sizes[i] > most && v.keeping.Bytes > 0 {
+			if v.keeping.mayWarn(v.now().UnixMilli()) {
+				v.log.Warnf("queue '%s' in vhost '%s' has more than %d bytes, and loses its oldest messages", t.Name, t.Namespace, most)
+			}
 			err = errors.Join(err, v.trimUndelivered(ctx, t, logstore.Retention{MaxBytes: max(most, 1)}, topic.EndMaxLength, topic.Lost))
 		}
 	}
@@ -128,6 +131,19 @@ func (v *View) dropKeptOfDeleted(ctx context.Context) (err error) {
 		err = errors.Join(err, v.dropKept(ctx, namespace, origins, topic.EndDeleted))
 	}
 	return err
+}
+
+// sparingKept returns the operation by which the sweep does not learn of a queue's deletion, if the
+// queue is one that goes by itself. Nobody has asked to lose what was kept from such a queue.
+func (v *View) sparingKept(t *topic.Topic) []logstore.Op {
+	key := ofTopic(keptFromPrefix, t.ID)
+	if _, has := v.store.Get(key); !has {
+		return nil
+	}
+	if r, _ := rulesOf(t, v.requeue); t.OutlivesRestart() && !t.AutoDelete && r.expires == 0 {
+		return nil
+	}
+	return []logstore.Op{logstore.Remove(key)}
 }
 
 // purgeKept removes what was kept from a queue.

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/vfs"
+	"github.com/polylog-broker/polylog/viewlayer/delay"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
@@ -266,16 +268,76 @@ func TestTheFullestVhostLosesFirst(t *testing.T) {
 	}
 }
 
-func TestAClientsTopicWithTheNameStaysItsOwn(t *testing.T) {
+func TestATopicFromAnEarlierReleaseKeepsTheName(t *testing.T) {
+	t.Parallel()
+	s := newStand(t, keepingAnHour)
+	spec := topic.Spec{Namespace: "/", Name: topic.UndeliveredName, Partitions: 1}
+	if _, err := s.topics.Create(t.Context(), spec); !errors.As(err, new(*topic.NameError)) {
+		t.Fatalf("a client takes the name: %v", err)
+	}
+	spec.Internal = true // it stands for such a topic
+	earlier, err := s.topics.Create(t.Context(), spec)
+	s.check(err)
+	s.declare("q", "x-dead-letter-exchange", "dlx")
+	s.publish("q", "a")
+	s.rejectAll("q")
+	if stored, _ := s.store.Live(earlier.Shards[0]); stored > 0 || s.ended(topic.Lost) != 1 {
+		t.Errorf("the topic has got %d messages, and %d are counted as lost", stored, s.ended(topic.Lost))
+	}
+}
+
+func TestAConsumerMayDeclareTheQueueBeforeItsFirstMessage(t *testing.T) {
 	t.Parallel()
 	s := newStand(t, keepingAnHour)
 	s.declare(topic.UndeliveredName)
 	s.declare("q", "x-dead-letter-exchange", "dlx")
 	s.publish("q", "a")
 	s.rejectAll("q")
-	s.expectAll(topic.UndeliveredName)
-	if lost := s.ended(topic.Lost); lost != 1 {
-		t.Errorf("%d are counted as lost", lost)
+	s.expectKept("a unroutable q>dlx")
+}
+
+func TestAQueueThatGoesByItselfLeavesWhatWasKept(t *testing.T) {
+	t.Parallel()
+	s := newStand(t, keepingAnHour)
+	s.declare("timer", "x-dead-letter-exchange", "dlx", argMessageTTL, 1000, argExpires, 5000)
+	s.publish("timer", "a")
+	expirer := s.v.NewExpirer()
+	for range 4 {
+		s.expireAfter(expirer, 5000)
+	}
+	s.expectQueue("timer", false)
+	s.sweepUndelivered()
+	s.expectKept("a unroutable timer>dlx")
+}
+
+func TestDelayedMessagesAreKeptForManyFullQueues(t *testing.T) {
+	t.Parallel()
+	const queues, messages = 24, 60 // their copies exceed one transaction
+	s := newStand(t, keepingAnHour)
+	for _, name := range []string{"later", "private"} {
+		s.check(s.v.router.Declare(t.Context(), exchange.Declaration{
+			Namespace: "/", Name: name, Type: exchange.Delayed, Durable: true, Arguments: table("x-delayed-type", "fanout"),
+		}))
+	}
+	s.put(policyOf("p", "^private$", "undelivered", "drop"))
+	for i := range queues {
+		s.declareFull(fmt.Sprint("full", i))
+		s.check(s.v.router.Bind(t.Context(), exchange.Binding{Namespace: "/", Source: "later", Destination: fmt.Sprint("full", i)}))
+	}
+	properties, err := (&message.Properties{Flags: message.FlagHeaders, Headers: table("x-delay", 10)}).AppendTo(nil)
+	s.check(err)
+	var g publish.Gathering
+	for _, name := range append(slices.Repeat([]string{"later"}, messages), "private") {
+		var to exchange.Route
+		s.check(s.v.router.Route("/", &message.Published{Exchange: []byte(name), Properties: properties, Body: make([]byte, 50<<10)}, &to))
+		s.check(g.Add(to.Queues, &to.Message, s.clock.Load()))
+	}
+	s.check(g.Commit(t.Context(), s.store, logstore.Txn{}))
+	s.check(s.v.router.Delete(t.Context(), "/", "private", false))
+	s.clock.Add(1000)
+	s.check(delay.NewScheduler(delay.Options{Topics: s.topics, Router: s.v.router, Now: s.now, After: time.After, Logf: t.Errorf}).Release(t.Context()))
+	if kept, lost := s.ended(topic.Kept), s.ended(topic.Lost); kept != queues*messages || lost > 0 {
+		t.Errorf("%d are kept and %d lost, want %d and none", kept, lost, queues*messages)
 	}
 }
 

@@ -51,7 +51,7 @@ func (v *View) append(p *access.Principal, namespace string, packets []Incoming,
 	a := appenders.Get().(*appender)
 	defer appenders.Put(a)
 	isWill := len(packets) > 0 && packets[0].isWill
-	a.records.Holds, a.writer = isWill, v.writer
+	a.records.Holds, a.records.Splits, a.writer = isWill, !isWill && len(packets) > 1, v.writer
 	if isWill {
 		a.writer = 0
 	}
@@ -103,8 +103,11 @@ func (a *appender) commit(packets []Incoming, checkBindings bool) (err error) {
 	if a.txn.Wait == logstore.Lazy && (a.forQueue || a.records.Len() > a.messages) {
 		a.txn.Wait = logstore.Relaxed // basic.get does not wait, and would find the queue empty
 	}
-	judge := func(error) publish.Choice { return a.judgeRefusal(packets) }
-	if err := a.records.Store(a.v.ctx, a.v.store, publish.Plan{Txn: a.txn, OnRefusal: judge}); err != nil {
+	plan := publish.Plan{Txn: a.txn}
+	if a.records.MayRefuse() { // the closure is allocated
+		plan.OnRefusal = func(error) publish.Choice { return a.judgeRefusal(packets) }
+	}
+	if err := a.records.Store(a.v.ctx, a.v.store, plan); err != nil {
 		return err
 	}
 	if a.records.MayRefuse() {

@@ -2,6 +2,7 @@ package topic
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/hex"
 	"errors"
@@ -221,7 +222,7 @@ func (c *Catalog) Create(ctx context.Context, s Spec) (*Topic, error) {
 	if err := s.check(); err != nil {
 		return nil, err
 	}
-	if err := c.CheckUpgraded(s.Config); err != nil {
+	if err := cmp.Or(c.checkReserved(&s), c.CheckUpgraded(s.Config)); err != nil {
 		return nil, err
 	}
 	if s.Implicit == ImplicitMQTT {

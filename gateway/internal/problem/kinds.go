@@ -133,7 +133,7 @@ var kinds = []Kind{
 	{
 		Name: "lost", Acceptable: true, Manual: "undelivered.md#limits",
 		Says: "The broker has lost {undelivered messages}, because it could not keep them.",
-		Step: "Make room on the disk, raise undelivered.bytes, or finish the upgrade. The log names their queues.",
+		Step: "Make room on the disk, raise undelivered.bytes, or finish the upgrade. The log has the details.",
 	},
 	{
 		Name: "missed", Acceptable: true, IsLogged: true, Manual: "topics.md#what-a-queue-keeps",
