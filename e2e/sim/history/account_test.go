@@ -49,6 +49,10 @@ type receipt struct {
 	handled bool
 	fresh   int       // deliveries that were marked as the first
 	settled time.Time // when the broker confirmed its acknowledgement
+
+	// These say when a worker last got it from the queue and from the dead-letter queue.
+	taken, lettered time.Time
+	byGroup         bool // the group of a move has got it
 }
 
 func (r *reader) receipt(m *message) *receipt {
@@ -152,6 +156,7 @@ func (v *visit) see(body []byte) *message {
 	}
 	v.checkRight(m.by, m, "wrote")
 	v.checkRight(v, m, "read")
+	v.noteSight(m)
 	if m.seen = true; v.reader.since.IsZero() && v.kind.startsLate {
 		v.reader.since = time.Now()
 	}

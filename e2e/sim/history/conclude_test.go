@@ -127,6 +127,10 @@ func (w *world) conclude() {
 		}
 	}
 	w.await("stuck", patience, "all clients get on", func() error { return w.checkClients(began) })
+	if w.mayHaveForgotten() {
+		w.restartCounts()
+		w.await("stuck", patience, "all clients get on after a rest", func() error { return w.checkClients(w.countedSince) })
+	}
 	w.stopWriting()
 	w.awaitEnd("the writers", &w.writers)
 	for _, f := range w.flows {
@@ -142,6 +146,13 @@ func (w *world) conclude() {
 		w.checkOrder(f)
 	}
 	w.insist("nothing is left", w.checkDrained)
+	for _, f := range w.flows {
+		if f.isQueue {
+			w.await("ends", patience, "the ends of "+f.name+" add up", func() error { return w.checkEnds(f) })
+			w.note("", "the ends of %s are%v", f.name, w.ends[f.name])
+		}
+	}
+	w.checkNoneLost()
 	w.stopReading()
 	w.awaitEnd("the readers", &w.readers)
 	w.awaitEqual()

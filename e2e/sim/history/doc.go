@@ -7,6 +7,8 @@
 //
 //	lost     A confirmed message reaches each reader that was there before it, unless a purge took
 //	         it. For a queue, an acknowledgement of the message or of its dead letter counts.
+//	ends     The nodes have counted one end for each message that entered a queue, and have lost
+//	         none. ends_test.go says how exact that is after a crash.
 //	twice    No message is stored twice. No queue hands out a message whose acknowledgement it has
 //	         confirmed, or hands one out twice without saying so. No producer id is given twice.
 //	forged   Nobody sees a message that was not sent to that topic, is changed, has another

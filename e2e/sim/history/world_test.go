@@ -65,6 +65,9 @@ type world struct {
 
 	producers map[int64]*client // by producer id, under mu
 
+	ends         map[string]*endCounts // by queue; the map itself never changes
+	countedSince time.Time             // zero: ends has the whole history
+
 	journal struct {
 		sync.Mutex
 		hash   hash.Hash64 // of what the clients saw, and when
@@ -88,6 +91,7 @@ func play(seed uint64, nodes int, s script) {
 	if s.has("overtake") {
 		sim.Overtake()
 	}
+	w.followEnds()
 	w.startNodes()
 	w.setUp()
 	w.playFaults()
