@@ -43,6 +43,8 @@ type reader struct {
 	flow     *flow
 	since    time.Time // it is owed what is sent from then on; zero: nothing yet
 	receipts map[*message]*receipt
+
+	subscribes bool // to the MQTT names of the flow, which a bound message does not have
 }
 
 type receipt struct {
@@ -91,7 +93,7 @@ func (v *visit) compose() *message {
 	if v.rand.IntN(40) == 0 {
 		m.size = 30_000 + v.rand.IntN(60_000)
 	}
-	if v.flow.has("schema") && !v.kind.delays && v.rand.IntN(40) == 0 {
+	if v.flow.has("schema") && !v.kind.delays && !v.kind.isBound && v.rand.IntN(40) == 0 {
 		m.misfit, m.hidden = true, &objection{"forged", "it does not fit the schema"}
 	}
 	if v.kind.delays {
@@ -237,8 +239,8 @@ func (w *world) missing(r *reader) (numbers []int) {
 	defer w.mu.Unlock()
 	for _, m := range w.messages {
 		isOwed := m.confirmed && m.hidden == nil && slices.Contains(m.flows, r.flow) && !r.since.IsZero() && !m.sent.Before(r.since)
-		isPurged := r == r.flow.queue && anyOverlaps(r.flow.purges, m.sent, time.Now())
-		if isOwed && !isPurged && !r.receipt(m).handled {
+		isPurged := (r == r.flow.queue || r.flow.mayKeep(m)) && anyOverlaps(r.flow.purges, m.sent, time.Now())
+		if isOwed && !isPurged && !(r.subscribes && m.by.kind.isBound) && !r.receipt(m).handled {
 			numbers = append(numbers, m.number)
 		}
 	}

@@ -30,6 +30,7 @@ type clientKind struct {
 	owedNone   bool // nothing waits for it, so only what it sees is checked
 	delays     bool
 	resends    bool
+	isBound    bool // its messages reach the queue through amq.topic
 }
 
 func anyFlow(*flow) bool    { return true }
@@ -41,22 +42,18 @@ func isTopic(f *flow) bool  { return !f.isQueue }
 // takesTransactions is false for a queue with a length limit, unless the records are routed to it.
 func takesTransactions(f *flow) bool { return !f.has("drop-head", "reject") }
 
-// keepsDelayed is false where a full queue drops a delayed message that is due.
-func keepsDelayed(f *flow) bool { return !f.reaches("reject") }
-
 var writers = map[string]clientKind{
-	"amqp":       {visit: publish, fits: anyFlow, logsIn: true},
-	"amqp-tx":    {visit: publishInTransactions, fits: anyFlow},
-	"amqp-delay": {visit: publish, fits: keepsDelayed, delays: true},
-	"amqp-ids":   {visit: publishWithIDs, fits: func(f *flow) bool { return f.has("dedup", "brief-dedup") }, resends: true},
-	"amqp10":     {visit: send, fits: hasQueue, logsIn: true},
-	"mqtt":       {visit: publishMQTT, fits: oneFlow, logsIn: true},
-	"mqtt-qos2":  {visit: publishMQTT, fits: oneFlow, prepare: keepSession, resends: true},
-	"kafka":      {visit: produce, fits: anyFlow, logsIn: true},
-	"kafka-txn":  {visit: transact, fits: takesTransactions},
-	"kafka-delay": {
-		visit: produce, fits: func(f *flow) bool { return f.isQueue && keepsDelayed(f) }, delays: true,
-	},
+	"amqp":        {visit: publish, fits: anyFlow, logsIn: true},
+	"amqp-tx":     {visit: publishInTransactions, fits: anyFlow},
+	"amqp-delay":  {visit: publish, fits: anyFlow, delays: true},
+	"amqp-ids":    {visit: publishWithIDs, fits: func(f *flow) bool { return f.has("dedup", "brief-dedup") }, resends: true},
+	"amqp10":      {visit: send, fits: hasQueue, logsIn: true},
+	"mqtt":        {visit: publishMQTT, fits: oneFlow, logsIn: true},
+	"mqtt-qos2":   {visit: publishMQTT, fits: oneFlow, prepare: keepSession, resends: true},
+	"mqtt-bound":  {visit: publishMQTT, fits: isQueue, prepare: keepSession, resends: true, isBound: true},
+	"kafka":       {visit: produce, fits: anyFlow, logsIn: true},
+	"kafka-txn":   {visit: transact, fits: takesTransactions},
+	"kafka-delay": {visit: produce, fits: isQueue, delays: true},
 }
 
 var readers = map[string]clientKind{

@@ -133,6 +133,7 @@ func (w *world) conclude() {
 	}
 	w.stopWriting()
 	w.awaitEnd("the writers", &w.writers)
+	w.sendKeptOn()
 	for _, f := range w.flows {
 		for _, r := range f.readers {
 			w.await("lost", patience, r.name+" of "+f.name+" has all its messages", func() error {
@@ -152,6 +153,7 @@ func (w *world) conclude() {
 			w.note("", "the ends of %s are%v", f.name, w.ends[f.name])
 		}
 	}
+	w.await("ends", patience, "the ends of what was kept add up", w.checkKept)
 	w.checkNoneLost()
 	w.stopReading()
 	w.awaitEnd("the readers", &w.readers)

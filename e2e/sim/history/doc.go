@@ -7,6 +7,7 @@
 //
 //	lost     A confirmed message reaches each reader that was there before it, unless a purge took
 //	         it. For a queue, an acknowledgement of the message or of its dead letter counts.
+//	         A message that has found no place is kept, and arrives after a redrive.
 //	ends     The nodes have counted one end for each message that entered a queue, and have lost
 //	         none. ends_test.go says how exact that is after a crash.
 //	twice    No message is stored twice. No queue hands out a message whose acknowledgement it has

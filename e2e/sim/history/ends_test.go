@@ -31,7 +31,7 @@ type endCounts [topic.Reasons][topic.EndOutcomes]atomic.Int64
 
 // followEnds is called before the nodes start.
 func (w *world) followEnds() {
-	w.ends = map[string]*endCounts{}
+	w.ends = map[string]*endCounts{topic.UndeliveredName: new(endCounts)}
 	for _, f := range w.flows {
 		w.ends[f.name], w.ends[f.deadQueue()] = new(endCounts), new(endCounts)
 	}
@@ -122,14 +122,14 @@ func (b *bounds) add(surely bool) {
 
 func (b bounds) check(what string, counted int64, c *endCounts) error {
 	if counted < b.least || counted > b.most {
-		return fmt.Errorf("the clients know of %d to %d %s, and the nodes have counted %d:%v", b.least, b.most, what, counted, c)
+		return fmt.Errorf("there were %d to %d %s, and the nodes have counted %d:%v", b.least, b.most, what, counted, c)
 	}
 	return nil
 }
 
-// expectedEnds returns how many messages have left a queue since countedSince, and how many of them
-// as dead letters.
-func (w *world) expectedEnds(f *flow) (all, letters bounds) {
+// expectedEnds returns how many messages have left a queue since countedSince, how many of them
+// as dead letters, and how many letters have left the dead-letter queue.
+func (w *world) expectedEnds(f *flow) (all, letters, handled bounds) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, m := range w.messages {
@@ -138,30 +138,36 @@ func (w *world) expectedEnds(f *flow) (all, letters bounds) {
 		}
 		r := f.queue.receipt(m)
 		taken := r.taken.After(w.countedSince)
+		// A purge also drops what was parked, and what was kept from the queue.
+		mayBePurged := w.countedSince.IsZero() && m.hidden == nil && anyOverlaps(f.purges, m.sent, time.Now())
+		if mayBePurged && r.lettered.IsZero() && f.has(obstacles...) {
+			letters.add(false)
+		}
 		switch {
 		case r.lettered.After(w.countedSince): // an older message may have died before that time
 			surely := taken || m.sent.After(w.countedSince)
 			all.add(surely)
 			letters.add(surely)
+			handled.add(true)
 		case taken:
 			all.add(true)
-		case w.countedSince.IsZero() && m.hidden == nil && anyOverlaps(f.purges, m.sent, time.Now()):
-			all.add(m.confirmed)
+		case mayBePurged:
+			all.add(m.confirmed && !f.mayKeep(m))
 		}
 		if taken && r.byGroup { // a late commit may set the group back, and the message ends again
 			all.add(false)
 		}
 	}
-	return all, letters
+	return all, letters, handled
 }
 
 // checkEnds returns an error while the ends of a queue do not add up.
 func (w *world) checkEnds(f *flow) error {
-	all, letters := w.expectedEnds(f)
+	all, letters, handled := w.expectedEnds(f)
 	own, dead := w.ends[f.name], w.ends[f.deadQueue()]
 	return errors.Join(
 		all.check("messages", own.sum(), own),
 		letters.check("dead letters", own.sum(topic.DeadLettered, topic.Parked, topic.Kept), own),
-		bounds{letters.most, letters.most}.check("messages of "+f.deadQueue(), dead.sum(), dead),
+		handled.check("messages of "+f.deadQueue(), dead.sum(), dead),
 	)
 }

@@ -63,12 +63,13 @@ func init() {
 		"replace": {most: short, onNode: replace, needsCluster: true, alone: true},
 		"restore": {most: short, onAll: restore, alone: true},
 
-		"move":   {most: long, onFlow: move, fits: isMovable},
-		"purge":  {onFlow: purge, fits: isQueue},
-		"grow":   {onFlow: grow, fits: func(f *flow) bool { return !f.has("priority", "quorum") }},
-		"hold":   {most: short, onFlow: pauseQueue, fits: isQueue},
-		"policy": {most: long, onFlow: applyPolicy, fits: func(f *flow) bool { return f.has("policy") }},
-		"grant":  {most: long, onFlow: grant, fits: anyFlow, rare: true},
+		"move":    {most: long, onFlow: move, fits: isMovable},
+		"purge":   {onFlow: purge, fits: isQueue},
+		"redrive": {onFlow: redrive, fits: keeps},
+		"grow":    {onFlow: grow, fits: func(f *flow) bool { return !f.has("priority", "quorum") }},
+		"hold":    {most: short, onFlow: pauseQueue, fits: isQueue},
+		"policy":  {most: long, onFlow: applyPolicy, fits: func(f *flow) bool { return f.has("policy") }},
+		"grant":   {most: long, onFlow: grant, fits: anyFlow, rare: true},
 	}
 }
 

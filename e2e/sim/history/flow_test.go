@@ -47,6 +47,9 @@ var features = map[string]feature{
 	"single":        {declare: arguments("x-single-active-consumer", true)},
 	"retain":        {declare: arguments("x-ack-policy", "retain")},
 	"dead":          {declare: deadLetters()},
+	"dead-missing":  {excludes: []string{"dead-unbound"}, declare: deadLetters()}, // see kept_test.go
+	"dead-unbound":  {declare: deadLetters()},
+	"dead-full":     {declare: deadLetters()},
 	"at-least-once": {declare: deadLetters("x-dead-letter-strategy", "at-least-once")},
 	"ttl":           {declare: deadLetters("x-message-ttl", 1500)},
 	"deliveries":    {declare: deadLetters("x-delivery-limit", 1)},
@@ -56,7 +59,7 @@ var features = map[string]feature{
 	"dedup":         {writer: "amqp-ids", declare: arguments("x-message-deduplication", true)},
 	// The queue forgets an id as soon as its message has left.
 	"brief-dedup": {
-		excludes: []string{"dedup", "dead", "at-least-once", "ttl", "deliveries", "drop-head", "policy"},
+		excludes: append([]string{"dedup", "dead", "at-least-once", "ttl", "deliveries", "drop-head", "policy"}, obstacles...),
 		writer:   "amqp-ids",
 		declare:  arguments("x-message-deduplication", true, "x-cache-ttl", 1),
 	},
@@ -80,7 +83,7 @@ func arguments(pairs ...any) func(*flow, amqp.Table) {
 func deadLetters(pairs ...any) func(*flow, amqp.Table) {
 	return func(f *flow, args amqp.Table) {
 		arguments(pairs...)(f, args)
-		arguments("x-dead-letter-exchange", "", "x-dead-letter-routing-key", f.deadQueue())(f, args)
+		arguments("x-dead-letter-exchange", f.letterExchange(), "x-dead-letter-routing-key", f.deadQueue())(f, args)
 	}
 }
 

@@ -101,6 +101,28 @@ func TestTheRestrictedUserWorksDuringAGrant(t *testing.T) {
 	}
 }
 
+// The rule about ends would hold for little if no history had ends of each kind.
+func TestEachKindOfEndAddsUp(t *testing.T) {
+	t.Parallel()
+	sim.Needed(t)
+	for steps, want := range map[string]string{
+		"write a amqp; 2s+0s purge a":                               "purged/dropped",
+		"write a amqp; 1s+2s move a":                                "acknowledged/handled",
+		"with a drop-head; write a amqp":                            "maxlen/dead_lettered",
+		"with a ttl; with a dead-missing; write a amqp":             "expired/kept",
+		"with a ttl; with a dead-full; write a amqp":                "expired/kept",
+		"with a drop-head; with a dead-unbound; write a amqp":       "maxlen/kept",
+		"with a reject; write a amqp-delay; write a amqp; for 25s":  "full/kept",
+		"with a reject; write a kafka-delay; write a amqp; for 25s": "full/kept",
+		"with a reject; write a mqtt-bound; write a amqp; for 25s":  "full/kept",
+	} {
+		o := history{1, 1, mustParse(t, "for 10s; queue a; "+steps)}.run(t.Context())
+		if o.rule != "" || !strings.Contains(o.log, " "+want+"=") {
+			t.Errorf("%s has no end %s: %v", steps, want, o)
+		}
+	}
+}
+
 func TestShrinkingKeepsOnlyTheStepsThatBreakTheRule(t *testing.T) {
 	t.Parallel()
 	run := func(h history) outcome {
@@ -120,7 +142,7 @@ func TestShrinkingKeepsOnlyTheStepsThatBreakTheRule(t *testing.T) {
 func TestScriptsAreReadAsTheyAreWrittenAndUseEverything(t *testing.T) {
 	t.Parallel()
 	used := map[string]bool{}
-	for s := range uint64(1000) {
+	for s := uint64(0); s < 1000 || !used["idle"] && s < 100*weekEvery; s++ {
 		drawn := historyOf(s, 0).script
 		if read := mustParse(t, drawn.String()); read.String() != drawn.String() {
 			t.Fatalf("%v becomes %v", drawn, read)

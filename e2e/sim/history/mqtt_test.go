@@ -51,10 +51,14 @@ func publishMQTT(v *visit) error {
 	if v.session != nil {
 		qos = 2
 	}
+	name := v.flow.name + "/" + v.name
+	if v.kind.isBound {
+		name = boundLevel + "/" + name
+	}
 	return v.withMQTT(nil, func(c *paho.Client, _ *paho.Connack) error {
 		for v.goesOn() {
 			m := v.compose()
-			answer, err := c.Publish(v.ctx, &paho.Publish{Topic: v.flow.name + "/" + v.name, QoS: qos, Payload: m.body()})
+			answer, err := c.Publish(v.ctx, &paho.Publish{Topic: name, QoS: qos, Payload: m.body()})
 			switch {
 			case answer == nil:
 				return err
@@ -77,6 +81,7 @@ func (v *visit) addSubscription(c *paho.Client) error {
 
 func startSession(c *client) {
 	keepSession(c)
+	c.reader.subscribes = true
 	c.insist(c.name+" subscribes", func(ctx context.Context) error {
 		v := c.newVisit(ctx)
 		return v.withMQTT(nil, func(c *paho.Client, _ *paho.Connack) error { return v.addSubscription(c) })

@@ -95,6 +95,9 @@ func (w *world) declare(ch *amqp.Channel) (err error) {
 		if f.hasDeadLetters() {
 			queue(f.deadQueue(), nil)
 		}
+		if err == nil && f.isQueue {
+			err = errors.Join(w.obstruct(ch, f), ch.QueueBind(f.name, boundLevel+"."+f.name+".#", "amq.topic", false, nil))
+		}
 		for _, b := range [][2]string{{everyFlow, ""}, {delayedExchange, f.name}, {delayedExchange, everyFlow}} {
 			if err == nil {
 				err = ch.QueueBind(f.name, b[1], b[0], false, nil)
