@@ -7,7 +7,9 @@ import (
 
 	amqp10 "github.com/Azure/go-amqp"
 	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sasl/plain"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
 )
@@ -93,4 +95,27 @@ func TestAKafkaServerNeedsTheRightsOfAnAMQPServer(t *testing.T) {
 		t.Errorf("the queue has got %q", d.Body)
 	}
 	expectEmpty(t, ch, "payroll")
+}
+
+// The commit of a transaction routes records that were produced before the setting was made.
+func TestRoutingToAllQueuesNeedsTheRightToAll(t *testing.T) {
+	t.Parallel()
+	b := harness.Start(t, harness.Options{})
+	createTopic(t, b, "replies", 1)
+	callAPI(t, b.HTTP, "PUT users/app", `{"password":"sesame","tags":""}`)
+	callAPI(t, b.HTTP, "PUT permissions/%2F/app", `{"configure":".*","read":".*","write":".*"}`)
+	admin := kadm.NewClient(kafkaClient(t, b, kgo.SASL(plain.Auth{User: "guest", Pass: "guest"}.AsMechanism())))
+	created, err := admin.CreateACLs(t.Context(),
+		kadm.NewACLs().Deny("User:app").Topics("payroll").Operations(kadm.OpWrite).ResourcePatternType(kadm.ACLPatternLiteral))
+	must(t, err)
+	must(t, created[0].Err)
+	err = rightsClient{t, b, "app"}.byKafka(func(ctx context.Context, c *kgo.Client) error {
+		change := []kadm.AlterConfig{{Op: kadm.SetConfig, Name: "route.exchange", Value: new("amq.default")}}
+		answers, err := kadm.NewClient(c).AlterTopicConfigs(ctx, change, "replies")
+		must(t, err)
+		return answers[0].Err
+	})
+	if !errors.Is(err, errNoRight) {
+		t.Errorf("a user who may not write to one queue sets the route: %v", err)
+	}
 }

@@ -175,7 +175,7 @@ func TestTraceTellsOfEveryReaderOnAnyNode(t *testing.T) {
 		a.says(200, "GET topics/%2F/orders/offsets", `"connection_name":"billing-3"`, `"deliveries_max":2`)
 	}
 	a.says(200, "GET topics/%2F/orders/messages/0/1", `"connection_name":"billing-3"`, `"deliveries":2`, `"name":"audit"`)
-	a.says(200, "GET trace/%2F?id=order-4711", `"place":"parked"`, `"place":"delayed"`, `"unsearched":[]`, `"remaining":0,"done":true`)
+	a.soonSays("GET trace/%2F?id=order-4711", `"place":"parked"`, `"place":"delayed"`, `"unsearched":[]`, `"remaining":0,"done":true`)
 	await(t, "the same messages, one record at a time", func() error {
 		found := 0
 		for next, done := "", false; !done; {

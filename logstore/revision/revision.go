@@ -61,5 +61,7 @@ const (
 
 // Revision 5.
 const (
+	DefaultRouting = 5 // route.exchange names the default exchange
+
 	Undelivered = 5 // the queue __undelivered, and the policy key that turns it off
 )

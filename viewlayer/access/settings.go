@@ -65,10 +65,14 @@ func (p *Principal) AllowChanges(topics *topic.Catalog, t *topic.Topic, changes 
 	return nil
 }
 
-// allowRouting checks the setting route.exchange. The producers of the topic need no right on the
-// exchange, and are held only to their own key rules. For the default exchange they need their own rights.
+// allowRouting checks the setting route.exchange. The topic's producers need no right on a named
+// exchange, and are held only to their own key rules.
 func (p *Principal) allowRouting(topics *topic.Catalog, source Resource, config map[string]string) error {
-	if exchange := config[topic.ConfigRouteExchange]; exchange != "" {
+	switch exchange := config[topic.ConfigRouteExchange]; exchange {
+	case "":
+	case DefaultExchange: // an open transaction's records are routed by the setting that its commit finds
+		return p.AllowForwarding(topics, source, "", nil)
+	default:
 		return p.AllowForwarding(topics, source, exchange, nil)
 	}
 	return nil

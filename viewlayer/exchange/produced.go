@@ -27,7 +27,6 @@ type recordRouter struct {
 	exchange, name []byte // name is the topic's
 	keyFrom        string // route.key: "key", "topic" or "header"
 	header         string
-	caughtUp       bool   // during this batch
 	text           []byte // the routing key that consumers get of a binary one
 }
 
@@ -47,6 +46,7 @@ func (r *Router) RouteBatch(ctx context.Context, p *publish.Produced, to *publis
 		}
 	}()
 	rr.begin(p.Topic)
+	caughtUp := p.IsCounted() // an earlier routing of the batch has caught up
 	version, err := r.prepare(ctx, rr)
 	if err != nil {
 		return nil, err
@@ -54,8 +54,8 @@ func (r *Router) RouteBatch(ctx context.Context, p *publish.Produced, to *publis
 	it, copies := p.Batch.Iter(&rr.scratch), 0
 	for it.Next() {
 		err := rr.routeRecord(r, &it)
-		if err == nil && rr.route.Missed && len(rr.exchange) == 0 && !rr.caughtUp {
-			rr.caughtUp = true // another node may have just declared the queue
+		if err == nil && rr.route.Missed && len(rr.exchange) == 0 && len(rr.route.Message.RoutingKey) > 0 && !caughtUp {
+			caughtUp = true // another node may have just declared the queue
 			if err = r.CatchUp(ctx); err == nil {
 				err = rr.routeRecord(r, &it)
 			}
@@ -79,7 +79,7 @@ func (r *Router) RouteBatch(ctx context.Context, p *publish.Produced, to *publis
 
 func (rr *recordRouter) begin(t *topic.Topic) {
 	rr.topic, rr.name = t, append(rr.name[:0], t.Name...)
-	rr.exchange, rr.caughtUp = append(rr.exchange[:0], t.Config[topic.ConfigRouteExchange]...), false
+	rr.exchange = append(rr.exchange[:0], t.Config[topic.ConfigRouteExchange]...)
 	if string(rr.exchange) == access.DefaultExchange {
 		rr.exchange = rr.exchange[:0]
 	}
@@ -113,7 +113,7 @@ func (rr *recordRouter) routeRecord(r *Router, it *record.Iter) error {
 	m.Exchange, m.RoutingKey = rr.exchange, key
 	err := r.Route(rr.topic.Namespace, &m, &rr.route)
 	if len(rr.exchange) == 0 && errors.As(err, new(*InternalTopicError)) {
-		err, rr.route.Queues = nil, rr.route.Queues[:0] // no caller's reply-to may stop the server's producer
+		err, rr.route.Queues = nil, rr.route.Queues[:0] // a caller's reply-to may name any topic
 	}
 	if err != nil {
 		return rr.explain(err, it.Offset())

@@ -72,8 +72,10 @@ func (r *Router) checkingQueues(p *access.Principal, t *topic.Topic, check recor
 	return func(index, timestamp int64, rec record.Record) error {
 		if key, _ := rr.routingKey(rec); len(key) > 0 && len(key) <= nameMax { // routing refuses a longer one
 			queue, _ := r.topics.FindBytes(t.Namespace, key) // nil if it does not exist
-			if err := allowPut(p, queue, key); err != nil {
-				return err
+			if queue == nil || !queue.IsReadOnly() {         // routing leaves the broker's own topics out
+				if err := allowPut(p, queue, key); err != nil {
+					return err
+				}
 			}
 		}
 		if check == nil {

@@ -15,8 +15,8 @@ import (
 
 // Keeper is an Admission that has a place for messages which nobody could send again.
 type Keeper interface {
-	// BeginKeeping says how many bytes of the transaction are taken. With splits, a message that the
-	// rest has no room for is a *FullError. Otherwise that message is lost.
+	// BeginKeeping says how many bytes of the transaction are taken. If splits is set, a message
+	// that does not fit gives a *FullError. Otherwise that message is lost.
 	BeginKeeping(taken int, splits bool)
 	// KeepRefused takes the place of Admission.Refuse.
 	KeepRefused(ctx context.Context, queue *topic.Topic, rec record.Record, ts int64) error

@@ -2,6 +2,7 @@ package queue
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"time"
 )
@@ -15,8 +16,8 @@ const (
 	loopFollowed = 3
 	loopReturns  = 10
 	loopMillis   = 2 * 60_000
-	// A loop has ended after three times its usual pause, and at least loopQuietMillis. The second
-	// return may take loopSlowMillis.
+	// A loop has ended after three times its usual pause, and at least loopQuietMillis. Until the node
+	// has seen a second return, it knows no usual pause and waits loopSlowMillis.
 	loopQuietMillis = 60_000
 	loopSlowMillis  = 15 * 60_000
 )
@@ -64,8 +65,9 @@ func (q *Queue) noteReturn(first Position, returns uint32, moves bool) {
 func (v *View) Loops() (all []Loop) {
 	now := v.now().UnixMilli()
 	v.mu.Lock()
-	defer v.mu.Unlock()
-	for _, a := range v.accounts {
+	accounts := slices.Collect(maps.Values(v.accounts))
+	v.mu.Unlock()
+	for _, a := range accounts {
 		l := a.loop.Load()
 		if l == nil || l.returns < loopReturns || l.last-l.first < loopMillis || l.hasEnded(now) {
 			continue

@@ -52,7 +52,8 @@ const (
 type keeper struct {
 	Keeping
 	pausedUntil atomic.Int64 // Unix ms
-	quietUntil  atomic.Int64 // Unix ms
+	// Each of three warnings is not repeated before its time, in Unix ms.
+	quietOfName, quietOfBound, quietOfDelayed atomic.Int64
 }
 
 func readUndelivered(a *arguments, name string, r *rules) {
@@ -125,10 +126,10 @@ func (p *post) keepUnrouted(ctx context.Context, e *publish.Envelope) (fate, err
 
 func (k *keeper) hasVhost(name string) bool { return k.HasVhost == nil || k.HasVhost(name) }
 
-// mayWarn reports whether a warning about lost messages is due. now is in Unix milliseconds.
-func (k *keeper) mayWarn(now int64) bool {
-	quiet := k.quietUntil.Load()
-	return now >= quiet && k.quietUntil.CompareAndSwap(quiet, now+deathLogPause)
+// mayWarn reports whether a warning is due, and then keeps it quiet for a while.
+func (v *View) mayWarn(quietUntil *atomic.Int64) bool {
+	now, quiet := v.now().UnixMilli(), quietUntil.Load()
+	return now >= quiet && quietUntil.CompareAndSwap(quiet, now+deathLogPause)
 }
 
 // mayKeep reports whether undelivered messages are kept at present.
@@ -179,7 +180,7 @@ func (v *View) createUndelivered(ctx context.Context, namespace string) (*topic.
 	case err != nil || t.Undelivered:
 		return t, err
 	}
-	if v.keeping.mayWarn(v.now().UnixMilli()) {
+	if v.mayWarn(&v.keeping.quietOfName) {
 		v.log.Warnf("undelivered messages of vhost '%s' are dropped, because a client's topic has the name '%s'", namespace, t.Name)
 	}
 	return nil, nil
@@ -267,7 +268,7 @@ func (a *admission) EndKeeping(outcome error) (again bool) {
 	}
 	a.missed.committed()
 	for f, n := range a.unrouted {
-		if fateOutcomes[f] == topic.Lost && n > 0 && a.v.keeping.mayWarn(a.v.now().UnixMilli()) {
+		if fateOutcomes[f] == topic.Lost && n > 0 && a.v.mayWarn(&a.v.keeping.quietOfDelayed) {
 			a.v.log.Warnf("%d delayed messages were due without a queue, and could not be kept", n)
 		}
 		a.v.topics.End(topic.EndNoQueue, fateOutcomes[f], n)

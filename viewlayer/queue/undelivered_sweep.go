@@ -43,7 +43,7 @@ func (v *View) SweepUndelivered(ctx context.Context) (next time.Duration, err er
 			err = errors.Join(err, v.trimUndelivered(ctx, t, logstore.Retention{Before: before}, topic.EndExpired, topic.Dropped))
 		}
 		if sizes[i] > most && v.keeping.Bytes > 0 {
-			if v.keeping.mayWarn(v.now().UnixMilli()) {
+			if v.mayWarn(&v.keeping.quietOfBound) {
 				v.log.Warnf("queue '%s' in vhost '%s' has more than %d bytes, and loses its oldest messages", t.Name, t.Namespace, most)
 			}
 			err = errors.Join(err, v.trimUndelivered(ctx, t, logstore.Retention{MaxBytes: max(most, 1)}, topic.EndMaxLength, topic.Lost))
@@ -133,17 +133,13 @@ func (v *View) dropKeptOfDeleted(ctx context.Context) (err error) {
 	return err
 }
 
-// sparingKept returns the operation by which the sweep does not learn of a queue's deletion, if the
-// queue is one that goes by itself. Nobody has asked to lose what was kept from such a queue.
+// sparingKept removes the key of a queue that can go by itself, so that the sweep leaves its kept
+// messages. Nobody has asked to lose them.
 func (v *View) sparingKept(t *topic.Topic) []logstore.Op {
-	key := ofTopic(keptFromPrefix, t.ID)
-	if _, has := v.store.Get(key); !has {
-		return nil
+	if r, _ := rulesOf(t, v.requeue); !hasRules(t) || t.OutlivesRestart() && !t.AutoDelete && r.expires == 0 {
+		return nil // a queue without rules has had nothing to keep
 	}
-	if r, _ := rulesOf(t, v.requeue); t.OutlivesRestart() && !t.AutoDelete && r.expires == 0 {
-		return nil
-	}
-	return []logstore.Op{logstore.Remove(key)}
+	return []logstore.Op{logstore.Remove(ofTopic(keptFromPrefix, t.ID))}
 }
 
 // purgeKept removes what was kept from a queue.

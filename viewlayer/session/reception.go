@@ -23,6 +23,9 @@ type Reception struct {
 // receiversMax bounds the matching subscriptions that ReceptionOf looks at.
 const receiversMax = 10_000
 
+// subscriptionsPassedMax bounds all subscriptions that ReceptionOf walks, also those that do not match.
+const subscriptionsPassedMax = 100_000
+
 // progressOf says how far a session, or a shared subscription, has got with one message. Of a shared
 // subscription's members, the highest value counts.
 type progressOf uint8
@@ -43,8 +46,13 @@ func (v *View) ReceptionOf(ctx context.Context, t *topic.Topic, sh logstore.Shar
 		return r, err
 	}
 	var e *entry
-	receivers, looked := map[string]progressOf{}, 0
+	receivers, looked, passed := map[string]progressOf{}, 0, 0
 	for id, f := range v.subscriptionsTo(t, rs) {
+		passed++
+		if passed > subscriptionsPassedMax || ctx.Err() != nil {
+			r.More = true
+			break
+		}
 		if e == nil { // most topics have no subscription, so the message is read only now
 			err = v.store.AwaitRemote(ctx, func() (err error) {
 				e, err = v.entryAt(source{shard: sh, topic: t.Name, of: t}, offset)

@@ -172,6 +172,8 @@ func (c *Catalog) CheckUpgraded(config map[string]string) error {
 			needed = revision.MQTTTopicConfig
 		} else if IsSchemaSetting(s.Name) {
 			needed = revision.Schemas
+		} else if s.Name == ConfigRouteExchange && config[s.Name] == "amq.default" {
+			needed = revision.DefaultRouting
 		}
 		if value, set := config[s.Name]; set && !c.store.AllHaveRevision(needed) {
 			return &ConfigError{s.Name, value, needsUpgrade}

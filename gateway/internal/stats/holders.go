@@ -8,7 +8,7 @@ import (
 // A claim names its holder by protocol and address, as in "amqp 10.0.0.7:40112 channel 1". Only the
 // holder's node knows what the client calls itself.
 
-// Holder is who has unacknowledged messages, as its claims say.
+// Holder names a channel or a member with unacknowledged messages, as its claims do.
 type Holder struct{ Name, Node string }
 
 // HolderConnection is the connection of a Holder. It is empty if the connection has ended, if its

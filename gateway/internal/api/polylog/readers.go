@@ -36,7 +36,7 @@ type ReaderState struct {
 	Sessions   *session.Reception `json:"sessions,omitempty"`
 }
 
-// The states of a ReaderState that are none of a queue's.
+// The states of a ReaderState besides those of queue.State.
 const (
 	stateRead     = "read"
 	stateUnread   = "not read yet"
@@ -55,7 +55,7 @@ type readerFinder struct {
 	held    []*ReaderState
 }
 
-// groupsOf is that of the call, for many topics.
+// groupsOf returns a topic's visible groups. It lists the vhost's groups once for each call.
 func (f *readerFinder) groupsOf(t *topic.Topic) ([]*group.Summary, error) {
 	if f.byTopic == nil {
 		all, err := f.groups()

@@ -45,7 +45,7 @@ type TracedMessage struct {
 	Offset    int64  `json:"offset"`
 	Time      int64  `json:"time_ms"` // of the record; when a delayed message is due
 	Protocol  string `json:"protocol"`
-	// Header is the one that has the id. It is absent if the key has.
+	// Header names the header that matched. It is absent if the key matched.
 	Header  *string               `json:"header,omitempty"`
 	Death   *message.DeathSummary `json:"death,omitempty"`
 	Readers []*ReaderState        `json:"readers"`
@@ -101,6 +101,8 @@ type tracer struct {
 	answer  Traced
 	reasons map[string]int // counts the entries of answer.Unsearched
 	readers readerFinder
+
+	foreign int64 // the delayed messages of other vhosts that were read, whose number is not told
 }
 
 func trace(p *httpcall.Parameters) action {
@@ -162,7 +164,7 @@ func (t *tracer) run() error {
 			left = left[1:]
 		}
 	}
-	t.answer.Scanned = Scanned{Scanned: t.bound.records, Done: isDone, Next: t.at.String()}
+	t.answer.Scanned = Scanned{Scanned: t.bound.records - t.foreign, Done: isDone, Next: t.at.String()}
 	if !isDone {
 		t.answer.Remaining = t.countLeft(left)
 	}
@@ -313,6 +315,10 @@ func (t *tracer) scanWhole(sh logstore.Shard, judge func(*stream.Message) *Trace
 	if err == nil {
 		err = t.scan(sh, logstore.Range{From: first, To: end}, judge, func(*TracedMessage) error { return nil })
 	}
+	if errors.As(err, new(*logstore.CorruptError)) {
+		t.leaveOut("damage", "", "delayed or parked messages from a damaged one on")
+		return nil
+	}
 	if isGone(err) {
 		return nil
 	}
@@ -337,7 +343,11 @@ func (t *tracer) searchDelayed() error {
 
 func (t *tracer) judgeDelayed(envelope *stream.Message) *TracedMessage {
 	w := delay.OpenEnvelope(t.Topics, envelope.Record, envelope.Timestamp)
-	if w.Namespace != t.Vhost || t.only != "" && w.Topic != nil && w.Topic.Name != t.only {
+	if w.Namespace != t.Vhost {
+		t.foreign++
+		return nil
+	}
+	if t.only != "" && w.Topic != nil && w.Topic.Name != t.only {
 		return nil
 	}
 	if !t.mayRead(w) {

@@ -33,7 +33,7 @@ export async function messageView({ parts: [, vhost, name, , partition, offset] 
       ],
     }),
     h('p.muted', story(m)),
-    card('Readers', readersTable(vhost, m.readers)),
+    card('Readers', readersTable(vhost, m.readers ?? [])),
     bodyCard(m),
     h(
       'div.columns.three',
