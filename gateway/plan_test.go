@@ -37,6 +37,8 @@ var others = settings{
 	"kafka.transaction_timeout_max": "76s", "kafka.transactional_id_retention": "77m",
 	"http.listen": ":4", "http.pprof": "true", "limits.connections": "26", "queue.requeue": "tail",
 	"queue.counter_headers":     "always",
+	"undelivered.time":          "1h",
+	"undelivered.bytes":         "1MiB",
 	"queue.ack_policy":          "until-read",
 	"group.session_timeout_min": "27ms", "group.session_timeout_max": "28m", "group.initial_delay": "0s", "group.groups_max": "36", "group.members_max": "29", "group.metadata_max": "30B",
 	"group.heartbeat_interval": "41ms", "group.session_timeout": "42s",
