@@ -37,6 +37,7 @@ type Status struct {
 // *ArgumentError, *LimitError, *InternalError, *topic.NameError (also for reserved names), or the
 // store's.
 func (v *View) Declare(ctx context.Context, d Declaration) (Status, error) {
+	asSent := d
 	d, err := v.withDefaultType(d)
 	if err != nil {
 		return Status{}, err
@@ -71,7 +72,11 @@ func (v *View) Declare(ctx context.Context, d Declaration) (Status, error) {
 			return Status{}, err
 		}
 		if !d.Passive {
-			if err := d.matches(t); err != nil {
+			wanted := &d
+			if !t.IsDeclared() { // the vhost's default type is for queues, and this stays a topic
+				wanted = &asSent
+			}
+			if err := wanted.matches(t); err != nil {
 				return Status{}, err
 			}
 		}
