@@ -120,7 +120,7 @@ func (e *Expirer) findDue(topics []*topic.Topic) (due []*watch) {
 		if !t.IsQueue() {
 			continue // there is nothing to delete, and takes and counts skip what has expired
 		}
-		if t.MovedTo != "" {
+		if t.MovedTo != "" && e.v.countParked(t) == 0 {
 			continue // neither its messages nor the queue itself expire
 		}
 		if !hasRules(t) && !e.v.hasRecords(t) {
@@ -140,7 +140,7 @@ func (e *Expirer) findDue(topics []*topic.Topic) (due []*watch) {
 		}
 		e.pause = min(e.pause, w.pause)
 		w.round, w.unused = e.round, w.expires > 0 && e.idleTime(w) >= w.expires
-		if now >= w.retryAt && (w.unused || e.isHeadDue(w, now) || e.isOverLimit(w) || e.isResendDue(w, now)) {
+		if now >= w.retryAt && (w.unused || e.hasDead(w, now) || e.isResendDue(w, now)) {
 			due = append(due, w)
 		}
 	}
@@ -160,6 +160,12 @@ func (e *Expirer) idleTime(w *watch) time.Duration {
 		w.use, w.idleSince = use, now
 	}
 	return now.Sub(w.idleSince)
+}
+
+// hasDead reports whether a queue may have messages to remove. A moved queue removes none, and is
+// watched only for the dead letters that it parked before the move.
+func (e *Expirer) hasDead(w *watch, now int64) bool {
+	return w.t.MovedTo == "" && (e.isHeadDue(w, now) || e.isOverLimit(w))
 }
 
 // isHeadDue reports whether a queue's heads have expired or have to be read. Heads that have moved
@@ -230,6 +236,9 @@ func (e *Expirer) expireMessages(ctx context.Context, w *watch) error {
 			return err
 		}
 		w.resendAt = e.v.now().UnixMilli() + parkedPause + e.v.countParked(w.t)/parkedPerMilli
+	}
+	if w.t.MovedTo != "" {
+		return nil
 	}
 	if q, err = q.lock(ctx); err != nil {
 		return err
