@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -64,8 +65,7 @@ const (
 	// moveIdle is how long requeued messages lie untouched before a move stops waiting for the queue's
 	// consumers to take them. A consumer of AMQP 1.0 may stay without credit for ever.
 	moveIdle = 2 * time.Second
-	// handedOverMax bounds the records of requeued messages that a move hands to the group. Each is a
-	// condition.
+	// handedOverMax bounds the returned records of one transaction of a move. Each is a condition.
 	handedOverMax = 2000
 )
 
@@ -270,6 +270,9 @@ func (m *moving) planHandover(ctx context.Context, t *topic.Topic, txn *logstore
 	if err != nil {
 		return nil, err
 	}
+	if len(s.returned) > handedOverMax {
+		return nil, cmp.Or(q.mergeReturned(ctx), logstore.ErrConflict) // the next attempt finds fewer
+	}
 	for i := range cursors {
 		move, _ := cursors[i].move(offsets[i])
 		txn.If, txn.Do = append(txn.If, cursors[i].unchanged()), append(txn.Do, move)
@@ -285,7 +288,7 @@ func (m *moving) planHandover(ctx context.Context, t *topic.Topic, txn *logstore
 // message and no settled one, or errUnsettled. Requeued messages go to the group if the queue has
 // no consumer or only idle ones, unless settled messages lie among them in the log.
 func (q *Queue) handoverOffsets(t *topic.Topic, cursors []cursor, s survey, idle bool) ([]int64, error) {
-	if len(s.Held) > 0 || s.Delayed > 0 || len(s.returned) > handedOverMax || s.Requeued > 0 && !idle && q.Consumers() > 0 {
+	if len(s.Held) > 0 || s.Delayed > 0 || s.Requeued > 0 && !idle && q.Consumers() > 0 {
 		return nil, errUnsettled
 	}
 	offsets, requeued := positions(cursors), make([]int64, len(cursors))

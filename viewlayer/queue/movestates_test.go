@@ -1,7 +1,9 @@
 package queue
 
 import (
+	"slices"
 	"testing"
+	"time"
 )
 
 func TestAMovedQueueSendsItsParkedLetters(t *testing.T) {
@@ -20,4 +22,64 @@ func TestAMovedQueueSendsItsParkedLetters(t *testing.T) {
 	s.expireAfter(e, 10_000)
 	s.expectAll("dead", "parked")
 	s.expectWaiting(1, 0)
+}
+
+// requeueSingly takes n messages one at a time, and requeues each in a returned record of its own.
+func (s *stand) requeueSingly(n int) {
+	s.t.Helper()
+	h := s.holder("hanging worker")
+	var leases []Lease
+	for range n {
+		leases = append(leases, s.get("q", h).lease)
+	}
+	for _, l := range leases {
+		s.check(h.Requeue(s.t.Context(), []Lease{l}, Nacked))
+	}
+}
+
+func TestAnyNumberOfRequeuedMessagesGoesToTheGroup(t *testing.T) {
+	t.Parallel()
+	const requeued = handedOverMax + 250
+	c := newCrowd(t, "n1", "n2")
+	a, b := withGroups(c.nodes["n1"]), c.nodes["n2"]
+	a.declare("q")
+	a.produce("q", 0, slices.Repeat([]string{"m"}, requeued+2)...)
+	b.settleNext("q")
+	b.requeueSingly(requeued)
+	c.passed(a.stand)
+	if n := len(a.indexRecords()); n != requeued {
+		t.Fatalf("the index has %d records", n)
+	}
+	done, err := a.find("q").MoveToGroup(t.Context(), Move{Group: "g", DryRun: true, Timeout: time.Minute})
+	if err != nil || done.Partitions[0].Offset != 1 || done.Unsettled.String() != "" {
+		t.Fatalf("the dry run says %+v, %v", done, err)
+	}
+	a.moveAt(1)
+	if left := a.indexRecords(); len(left) > 0 {
+		t.Errorf("%d index records are left", len(left))
+	}
+	a.moveBack()
+	c.passed(b)
+	if n := len(b.drained("q")); n != requeued+1 {
+		t.Errorf("%d messages come back, want %d", n, requeued+1)
+	}
+}
+
+func TestMergedRecordsKeepTheOrderAndTheCounters(t *testing.T) {
+	t.Parallel()
+	s := newStand(t)
+	s.declare("q")
+	s.publish("q", "0", "1", "2", "3", "4")
+	s.requeueSingly(4)
+	s.requeueSingly(2)
+	s.check(s.find("q").mergeReturned(t.Context()))
+	if n := len(s.indexRecords()); n != 1 || s.ready("q") != 5 {
+		t.Fatalf("the index has %d records, and %d messages are ready", n, s.ready("q"))
+	}
+	h := s.holder("h")
+	for offset, acquired := range []uint32{2, 2, 1, 1, 0} {
+		if g := s.get("q", h); g.offset != int64(offset) || g.acquired != acquired {
+			t.Errorf("message %d is %+v", offset, g)
+		}
+	}
 }

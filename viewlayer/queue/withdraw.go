@@ -169,6 +169,11 @@ func (q *Queue) commitReturning(ctx context.Context, txn logstore.Txn, part int,
 		return err
 	}
 	txn.If = append(txn.If, notMoving)
+	return q.commitWithReturned(ctx, txn, part, lists...)
+}
+
+// commitWithReturned is commitReturning for a queue that may be moving.
+func (q *Queue) commitWithReturned(ctx context.Context, txn logstore.Txn, part int, lists ...[]span) error {
 	var w entryWriter
 	var records []*returnedRecord
 	w.reset()

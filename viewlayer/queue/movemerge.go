@@ -1,0 +1,88 @@
+package queue
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/polylog-broker/polylog/logstore"
+)
+
+// Messages that were claimed one at a time come back in a returned record each, and a move cannot
+// have a condition for so many. It first merges the records. That changes no message's state or
+// counters, so a move that fails afterwards has nothing to undo.
+
+// mergeReturned replaces the queue's returned records by fewer ones. The error matches
+// logstore.ErrConflict if a consumer has taken from one of them.
+func (q *Queue) mergeReturned(ctx context.Context) error {
+	q, err := q.lockLatest(ctx)
+	if err != nil {
+		return err
+	}
+	defer q.taking.pass()
+	before, after := 0, 0
+	for part := range q.parts {
+		for records := range slices.Chunk(q.liveReturned(part), handedOverMax) {
+			n, err := q.mergeRecords(ctx, part, records)
+			if err != nil {
+				return err
+			}
+			before, after = before+len(records), after+n
+		}
+	}
+	if after == before && after > handedOverMax {
+		return q.refuseMove(fmt.Sprintf("cannot be moved, because its requeued messages lie in too many separate runs of offsets "+
+			"(a move takes about %d); let a consumer work some off", handedOverMax*returnedSpansMax))
+	}
+	return nil
+}
+
+// liveReturned returns the returned records of a partition, lowest offset first.
+func (q *Queue) liveReturned(part int) []*returnedRecord {
+	q.mu.Lock()
+	records := slices.Clone(q.returned[part].heap)
+	q.mu.Unlock()
+	records = slices.DeleteFunc(records, func(r *returnedRecord) bool { return !q.v.isRecordLive(r.rec) })
+	slices.SortFunc(records, func(a, b *returnedRecord) int { return cmp.Compare(a.spans[0].first, b.spans[0].first) })
+	return records
+}
+
+// mergeRecords rewrites records in one transaction, if that makes fewer, and returns how many there
+// are then. The taking lock is held.
+func (q *Queue) mergeRecords(ctx context.Context, part int, records []*returnedRecord) (int, error) {
+	txn := logstore.Txn{If: []logstore.Condition{q.t.Exists()}, Wait: logstore.Relaxed, MakesRoom: true}
+	var spans []span
+	var gone []int64
+	for _, r := range records {
+		txn.If = append(txn.If, logstore.Live(q.v.index, r.rec))
+		spans, gone = append(spans, r.spans...), append(gone, r.rec)
+	}
+	spans = joinSpans(spans)
+	n := (len(spans) + returnedSpansMax - 1) / returnedSpansMax
+	if n >= len(records) {
+		return len(records), nil
+	}
+	txn.Do = []logstore.Op{logstore.Delete(q.v.index, rangesOf(gone)...)}
+	if err := q.commitWithReturned(ctx, txn, part, spans); err != nil {
+		return 0, err
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.returned[part].forget(gone)
+	return n, nil
+}
+
+// joinSpans sorts spans, and joins the neighbours that have the same counters, in place.
+func joinSpans(spans []span) []span {
+	slices.SortFunc(spans, func(a, b span) int { return cmp.Compare(a.first, b.first) })
+	joined := spans[:1]
+	for _, sp := range spans[1:] {
+		if last := &joined[len(joined)-1]; last.end == sp.first && last.acquired == sp.acquired && last.failed == sp.failed {
+			last.end = sp.end
+		} else {
+			joined = append(joined, sp)
+		}
+	}
+	return joined
+}
