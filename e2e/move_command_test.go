@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -71,14 +72,55 @@ func TestOperatorMovesAQueueToAGroupAndBack(t *testing.T) {
 	if e, ok := errors.AsType[*amqp.Error](err); !ok || e.Code != amqp.PreconditionFailed {
 		t.Errorf("purging a moved queue: %v", err)
 	}
-	declare(t, ch, "other", nil)
-	moveSays(t, b, "other -to-group billing", 1, "has members", `"biller"`)
 	moveSays(t, b, "orders -from-group billing", 1, "has members", `"biller"`)
 	member.Close()
 	moveSays(t, b, "orders -from-group billing -dry-run", 0, "would be moved back", "offset 4, 2 waiting")
 	moveSays(t, b, "orders -from-group billing", 0, "is moved back", "offset 4, 2 waiting")
 	if d := next(t, deliveries); string(d.Body) != "4" || d.Redelivered {
 		t.Errorf("the consumer got %s, redelivered: %v", d.Body, d.Redelivered)
+	}
+}
+
+func TestASecondQueueMovesToARunningGroup(t *testing.T) {
+	t.Parallel()
+	b := harness.Start(t, harness.Options{Env: []string{httpSecretEnv}, Args: []string{"--set", "group.initial_delay=0s"}})
+	conn := dialAMQP(t, b)
+	ch := openChannel(t, conn)
+	for group, balancer := range map[string]kgo.GroupBalancer{"eager": kgo.RangeBalancer(), "cooperative": kgo.CooperativeStickyBalancer()} {
+		first, second := group+"-first", group+"-second"
+		join := func(client, queue string) *kgo.Client {
+			return kafkaClient(t, b, kgo.ConsumerGroup(group), kgo.ConsumeTopics(queue), kgo.ClientID(client), kgo.Balancers(balancer),
+				kgo.ConsumeResetOffset(kgo.NewOffset().AtEnd()), kgo.DisableAutoCommit(), kgo.HeartbeatInterval(100*time.Millisecond))
+		}
+		expect := func(member *kgo.Client, want string) {
+			t.Helper()
+			ctx, cancel := context.WithTimeout(t.Context(), patience)
+			defer cancel()
+			rs := member.PollRecords(ctx, 1).Records()
+			if len(rs) != 1 || string(rs[0].Value) != want {
+				t.Fatalf("%s: the group got %v, want %s", group, rs, want)
+			}
+			await(t, "a commit outside a rebalance", func() error { return member.CommitRecords(ctx, rs...) })
+		}
+		for _, queue := range []string{first, second} {
+			declare(t, ch, queue, nil)
+			publishConfirmed(t, conn, queue, "0", "1", "2")
+			_, _, err := ch.Get(queue, true)
+			must(t, err)
+		}
+		moveSays(t, b, first+" -to-group "+group, 0)
+		running := join("running", first)
+		expect(running, "1")
+		moveSays(t, b, second+" -to-group "+group, 0, "offset 1, 2 waiting")
+		expect(running, "2")
+		joined := join("joined", second)
+		expect(joined, "1")
+		moveSays(t, b, second+" -from-group "+group, 1, "has members", "'"+second+`': "joined" at`)
+		joined.Close()
+		commandSoonSays(t, b, "move "+second+" -from-group "+group, "offset 2, 1 waiting")
+		must(t, b.Settle())
+		expectFields(t, "2", string(get(t, ch, second).Body))
+		moveSays(t, b, first+" -from-group "+group, 1, "has members", `"running"`)
 	}
 }
 

@@ -26,6 +26,7 @@ func moveCommand() Command {
 With -to-group the queue stops delivering new messages. Once its consumers have settled what they
 hold, the group's offsets are set to where they stopped. Start the group's members then.
 With -from-group the AMQP consumers continue at the group's committed offsets. Stop the members first.
+Members that do not subscribe to the queue may run all the time.
 
 ` + needsSecret,
 	}

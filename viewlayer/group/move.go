@@ -2,7 +2,10 @@ package group
 
 import (
 	"fmt"
+	"slices"
 	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -56,6 +59,67 @@ func (c *Coordinator) Memberless(namespace, group string) (logstore.Condition, e
 		names = append(names, fmt.Sprintf("and %d more", h.members-membersNamed))
 	}
 	return unchanged, fmt.Errorf("%w (%s)", &NonEmptyGroupError{group}, strings.Join(names, ", "))
+}
+
+// Unsubscribed is Memberless for a group that may go on reading other topics. The condition holds
+// while the members and their subscriptions stay as they are.
+func (c *Coordinator) Unsubscribed(group string, t *topic.Topic) (logstore.Condition, error) {
+	n := groupName{t.Namespace, group}
+	h, unchanged, err := c.storedHead(n)
+	if err != nil || h.members == 0 || h.protocolType != consumerType { // only consumers name their topics
+		return c.Memberless(t.Namespace, group)
+	}
+	var names []string
+	for i := range h.members {
+		raw, _ := c.opts.Store.Get(n.memberKey(i))
+		m, err := decodeMember(n.memberKey(i), raw)
+		if err != nil && c.headIsStill(n, h) {
+			return unchanged, err
+		}
+		if err == nil && m.reads(t) { // otherwise the member has just left, and the condition fails
+			names = append(names, fmt.Sprintf("%.100q at %s", m.clientID, m.host))
+		}
+	}
+	if len(names) == 0 {
+		return unchanged, nil
+	}
+	if more := len(names) - membersNamed; more > 0 {
+		names = append(names[:membersNamed], fmt.Sprintf("and %d more", more))
+	}
+	return unchanged, fmt.Errorf("%w (only those that subscribe to '%s': %s)", &NonEmptyGroupError{group}, t.Name, strings.Join(names, ", "))
+}
+
+func (c *Coordinator) headIsStill(n groupName, h head) bool {
+	now, _, err := c.storedHead(n)
+	return err != nil || now == h
+}
+
+// reads reports whether a member subscribes to a topic, or has yet to give up partitions of it and
+// may commit as it does so. A member whose subscription is not understood may read any topic.
+func (m *member) reads(t *topic.Topic) bool {
+	name, subscribes := topic.KafkaName(t.Name), false
+	if understood := m.eachTopic(func(s string) { subscribes = subscribes || s == name }); subscribes || !understood {
+		return true
+	}
+	if m.holding != nil {
+		return m.assigned.hasTopic(t.ID) || m.revoking.hasTopic(t.ID)
+	}
+	return slices.ContainsFunc(m.protocols, func(p Protocol) bool {
+		var s kmsg.ConsumerMemberMetadata
+		return s.ReadFrom(p.Metadata) == nil && slices.ContainsFunc(s.OwnedPartitions,
+			func(owned kmsg.ConsumerMemberMetadataOwnedPartition) bool {
+				return owned.Topic == name && len(owned.Partitions) > 0
+			})
+	})
+}
+
+func (s partitions) hasTopic(id topic.ID) bool {
+	for p := range s {
+		if p.Topic == id {
+			return true
+		}
+	}
+	return false
 }
 
 // Committing returns a transaction that commits offsets for the partitions from first on, and

@@ -8,7 +8,9 @@ import (
 
 // The group of a moved queue stands in for the queue's consumers, with or without members. Without
 // its offsets, members that start at the latest one would skip the backlog. So they neither expire
-// nor can be deleted. A move rewrites the group's head, which fences a removal that is under way.
+// nor can be deleted. A move rewrites the head of a group without members, which fences a removal
+// that is under way. In a running group such a removal can succeed, and the queue restores the
+// offsets.
 
 // movedError refuses to remove the offsets of a moved queue. It wraps the error with the nearest
 // meaning that clients know.

@@ -28,6 +28,20 @@ type Groups interface {
 	Committing(group string, t *topic.Topic, first int, offsets []int64) (logstore.Txn, error)
 }
 
+// runningGroups is the part of Groups that knows which topics a group's members subscribe to.
+type runningGroups interface {
+	Unsubscribed(group string, t *topic.Topic) (logstore.Condition, error)
+}
+
+// unreadBy returns the condition that no member of a group reads a topic, or an error that names
+// the members that do.
+func (v *View) unreadBy(group string, t *topic.Topic) (logstore.Condition, error) {
+	if groups, ok := v.groups.(runningGroups); ok {
+		return groups.Unsubscribed(group, t)
+	}
+	return v.groups.Memberless(t.Namespace, group)
+}
+
 // AttachGroups lets queues move to groups. It is called before the view is used.
 func (v *View) AttachGroups(g Groups) { v.groups = g }
 
@@ -158,7 +172,7 @@ func (m *moving) attempt(ctx context.Context) (Moved, error) {
 			return Moved{}, err
 		}
 	}
-	memberless, err := q.v.groups.Memberless(t.Namespace, m.Group)
+	unread, err := q.v.unreadBy(m.Group, t)
 	if err != nil {
 		return Moved{}, err
 	}
@@ -178,7 +192,7 @@ func (m *moving) attempt(ctx context.Context) (Moved, error) {
 		return Moved{}, err
 	}
 	txn := q.v.changePause(p, pausedAsMoved)
-	txn.If = append(txn.If, memberless)
+	txn.If = append(txn.If, unread)
 	offsets, err := m.planHandover(ctx, t, &txn)
 	if err != nil {
 		return Moved{}, err

@@ -45,7 +45,7 @@ func (q *Queue) tryReturn(ctx context.Context, m Move) (Moved, error) {
 	case t.MovedTo != m.Group:
 		return Moved{}, q.refuseMove(fmt.Sprintf("is moved to group %.255q, not to %.255q", t.MovedTo, m.Group))
 	}
-	memberless, err := q.v.groups.Memberless(t.Namespace, m.Group)
+	unread, err := q.v.unreadBy(m.Group, t)
 	if err != nil {
 		return Moved{}, err
 	}
@@ -65,7 +65,7 @@ func (q *Queue) tryReturn(ctx context.Context, m Move) (Moved, error) {
 		return done, nil
 	}
 	txn := q.v.changePause(p, 0)
-	txn.If, txn.Do = append(append(txn.If, memberless), follow.If...), append(txn.Do, follow.Do...)
+	txn.If, txn.Do = append(append(txn.If, unread), follow.If...), append(txn.Do, follow.Do...)
 	var offsets []int64
 	for _, p := range done.Partitions {
 		offsets = append(offsets, p.Offset)
@@ -149,7 +149,7 @@ func (v *View) restoreOffsets(ctx context.Context, t *topic.Topic) error {
 	if err != nil || slices.Max(committed) >= 0 {
 		return err
 	}
-	memberless, err := v.groups.Memberless(t.Namespace, t.MovedTo)
+	unread, err := v.unreadBy(t.MovedTo, t)
 	if err != nil {
 		return nil // its members have chosen their positions already
 	}
@@ -165,7 +165,7 @@ func (v *View) restoreOffsets(ctx context.Context, t *topic.Topic) error {
 	if err != nil {
 		return nil // the name is a share group's now, which has no offsets
 	}
-	txn.If, txn.MakesRoom = append(append(txn.If, unchanged...), memberless, t.Unchanged()), true
+	txn.If, txn.MakesRoom = append(append(txn.If, unchanged...), unread, t.Unchanged()), true
 	if _, err = v.store.Commit(ctx, txn); errors.Is(err, logstore.ErrConflict) {
 		return nil
 	} else if err == nil {

@@ -16,7 +16,7 @@ type pendingGroups interface {
 	HasPending(group string, t *topic.Topic) bool
 }
 
-// hasPending is asked after the group was found without members, and before its offsets are read.
+// hasPending is asked after the group was found without subscribers, and before its offsets are read.
 func (v *View) hasPending(group string, t *topic.Topic) bool {
 	groups, ok := v.groups.(pendingGroups)
 	return ok && groups.HasPending(group, t)

@@ -16,7 +16,7 @@ export function move(t) {
     title: `Move ${t.name} to a Kafka group`,
     content: [
       h('p', 'The group goes on where the AMQP consumers stop. No message is lost or handled on both sides.'),
-      input('Group', 'group', { required: true, hint: 'It must have no members. Start them after the move.' }),
+      input('Group', 'group', { required: true, hint: 'Subscribe its members to this queue after the move.' }),
     ],
     verb: 'Dry run',
     submit: values => dryRun(t, { 'to-group': values.group }, `to the group ${values.group}`),
