@@ -32,6 +32,8 @@ transient   3:abcd  3:abcd     3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     
 auto-delete 3:abcd  no:abcd    3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   a:bcd      ok:abcd   (classic) no:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
 exclusive   3:abcd  no:abcd    3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   no:abcd    no:abcd   (classic) no:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:gone ok:gone
 priorities  3:abcd  3:abcd     3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   a:bcd      no:abcd   a:bcde    no:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
+quorum      3:abcd  3:abcd     3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
+spread      3:abcd  (declared) 3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   a:bcd      ok:abcd   (traded)  ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
 grown       3:abcd  (declared) 3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:ad   a:bcd      no:abcd   e:abcd    no:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
 until-read  3:abcd  3:abcd     3:abcd 3:gone no:d     no:abcd   ok:abcd 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   ok:abcd      ok:abcd      ok:abcd     ok:abcd ok:abcd
 paused      3:abcd  3:abcd     3:abcd 3:gone no:abcd  3:gone    ok:gone 3:d     ok:cd   -:abcd     ok:abcd   -:abcde   ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd
@@ -57,6 +59,7 @@ var cannotMeet = map[string]string{
 	"(explicit)": "an import makes its topic explicit, so a declaration does what it does in the column declare",
 	"(classic)":  "only a quorum queue gains a priority, and it cannot be in this state",
 	"(share)":    "a share group has no offsets that expire",
+	"(traded)":   "the queue has given up its priorities, and its partitions have no order among them",
 	"(closed)":   "an import takes no queue, and its topic takes no other messages",
 }
 

@@ -45,6 +45,11 @@ var featureStates = map[string]func(*meeting){
 	"priorities": func(m *meeting) {
 		m.make(true, false, amqp.Table{"x-max-priority": 2}).sendRanked(map[string]uint8{"a": 2, "b": 1})
 	},
+	"quorum": func(m *meeting) { m.make(true, false, amqp.Table{"x-queue-type": "quorum"}).sendAll("abc") },
+	"spread": func(m *meeting) { // a quorum queue that has given up its priorities for a second partition
+		m.make(true, false, amqp.Table{"x-queue-type": "quorum"}).sendAll("abc")
+		commandSays(m.t, m.b, m.expand("topic set Q -partitions 2"), 0, "ignores message priorities")
+	},
 	"grown": func(m *meeting) { // a quorum queue that has got a second priority
 		m.make(true, false, amqp.Table{"x-queue-type": "quorum"}).sendRanked(map[string]uint8{"a": 9})
 	},

@@ -61,7 +61,7 @@ const (
 
 // Revision 5.
 const (
+	Undelivered    = 5 // the queue __undelivered, and the policy key that turns it off
 	DefaultRouting = 5 // route.exchange names the default exchange
-
-	Undelivered = 5 // the queue __undelivered, and the policy key that turns it off
+	QuorumGrowth   = 5 // a quorum queue gives up its priorities for partitions
 )

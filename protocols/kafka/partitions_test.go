@@ -56,7 +56,9 @@ func TestCreatePartitionsRefusesAndChangesNothing(t *testing.T) {
 	r := b.dial()
 	b.topic("two", func(s *topic.Spec) { s.Partitions = 2 })
 	b.topic("own", func(s *topic.Spec) { s.Internal = true })
-	b.topic("ranked", func(s *topic.Spec) { s.AckPolicy, s.Priorities = topic.Delete, &topic.Priorities{Max: 3} })
+	b.topic("ranked", func(s *topic.Spec) {
+		s.AckPolicy, s.Partitions, s.Priorities = topic.Delete, 2, &topic.Priorities{Max: 1, Of: []uint8{0, 1}}
+	})
 	b.topic("stream", func(s *topic.Spec) { s.Arguments = []byte{0, 0, 0, 0} })
 	self := r.metadataOf("two")[0].Leader
 	type wishes = []kmsg.CreatePartitionsRequestTopic
@@ -86,7 +88,7 @@ func TestCreatePartitionsRefusesAndChangesNothing(t *testing.T) {
 			}
 		}
 	}
-	for name, want := range map[string]int{"two": 2, "ranked": 1, "stream": 1} {
+	for name, want := range map[string]int{"two": 2, "ranked": 2, "stream": 1} {
 		if has := len(r.metadataOf(name)); has != want {
 			t.Errorf("%s has %d partitions", name, has)
 		}

@@ -159,7 +159,8 @@ func (v *View) reimpose(ctx context.Context, c *policy.Change, t *topic.Topic, k
 		}
 		known[s] = im
 	}
-	if im.partitions <= len(t.Shards) || v.topics.CheckGrowth(t, im.partitions) != nil {
+	// A policy matches many queues, so it takes the priorities of none.
+	if im.partitions <= len(t.Shards) || t.Priorities != nil || v.topics.CheckGrowth(t, im.partitions) != nil {
 		return t, im, nil
 	}
 	if err = v.topics.Grow(ctx, t, im.partitions); errors.Is(err, budget.ErrFull) {

@@ -74,6 +74,33 @@ func TestDeclaringPartitions(t *testing.T) {
 	}
 }
 
+func TestAQuorumQueueTradesItsPrioritiesForPartitions(t *testing.T) {
+	t.Parallel()
+	c := newCrowd(t, "n1", "n2")
+	a, b := c.nodes["n1"], c.nodes["n2"]
+	a.declare("q", argType, "quorum")
+	a.setPolicy("partitions", 2)
+	a.publish("q", "held", "waiting")
+	h := b.holder("b")
+	b.body("q", h, "held")
+	stale := b.find("q").Topic()
+	if len(stale.Shards) != 1 {
+		t.Fatal("a policy has taken the priorities away")
+	}
+	a.check(a.topics.Grow(t.Context(), a.find("q").Topic(), 3))
+	a.declare("q", argType, "quorum")
+	a.produce("q", 2, "new")
+	c.passed(b)
+	for priority := range 9 { // by a publisher that has not noticed the growth
+		b.check(b.publishWithPriority(stale, priority, "late"))
+	}
+	if now := stale.Grown(); len(now.Shards) != 3 || now.Priorities != nil {
+		t.Errorf("the queue has %d partitions and the priorities %v", len(now.Shards), now.Priorities)
+	}
+	b.check(h.Close(t.Context(), ChannelClosed))
+	b.expectDrained("q", slices.Concat([]string{"held"}, slices.Repeat([]string{"late"}, 9), []string{"new", "waiting"})...)
+}
+
 func TestGrowthWaitsForTheUpgrade(t *testing.T) {
 	t.Parallel()
 	c := newCrowd(t, "n1")

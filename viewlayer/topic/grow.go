@@ -44,21 +44,23 @@ func (c *Catalog) CheckGrowth(t *Topic, partitions int) error {
 		return &PartitionsError{partitions}
 	case t.IsReadOnly():
 		return fixed("the topic is the broker's own")
-	case t.Priorities != nil:
+	case t.Priorities.areSeveral():
 		return fixed("its partitions hold message priorities, as in every queue with x-max-priority " +
-			"and every quorum queue that was declared without x-partitions")
+			"and every quorum queue that has had messages of several priorities")
 	case !t.IsQueue() && t.Arguments != nil:
 		return fixed("a stream has one partition")
 	case t.MovedTo != "" && partitions > MovedPartitionsMax:
 		return fixed(fmt.Sprintf("a moved queue has at most %d", MovedPartitionsMax))
-	case !c.store.AllHaveRevision(revision.QueuePartitions): // an older node would go on with the partitions that it knows
+	case !c.store.AllHaveRevision(revision.QueuePartitions), // an older node would go on with the partitions that it knows
+		t.Priorities != nil && !c.store.AllHaveRevision(revision.QuorumGrowth):
 		return fixed("that is possible once all members of the cluster have joined and are upgraded")
 	}
 	return nil
 }
 
-// Grow adds empty partitions until the topic has so many, durably. The error is a *GrowthError, a
-// *PartitionsError, a *FixedPartitionsError, an *UnknownError if the topic is gone, or the store's.
+// Grow adds empty partitions until the topic has so many, durably. A quorum queue loses its
+// priorities by that. The error is a *GrowthError, a *PartitionsError, a *FixedPartitionsError, an
+// *UnknownError if the topic is gone, or the store's.
 func (c *Catalog) Grow(ctx context.Context, t *Topic, partitions int) error {
 	for {
 		txn, err := c.growth(t, partitions)
@@ -87,7 +89,9 @@ func (c *Catalog) growth(t *Topic, partitions int) (txn logstore.Txn, err error)
 	}
 	txn.If = append(txn.If, t.Unchanged())
 	err = c.addPartitions(&txn, t, partitions)
-	txn.Do = append(txn.Do, logstore.Put(t.key, t.encode(partitions)))
+	grown := *t
+	grown.Priorities = nil
+	txn.Do = append(txn.Do, logstore.Put(t.key, grown.encode(partitions)))
 	return txn, err
 }
 

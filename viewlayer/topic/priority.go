@@ -31,6 +31,11 @@ func (p *Priorities) level(priority int) uint8 {
 	return uint8(min(priority, int(p.Max)))
 }
 
+// areSeveral reports whether the partitions differ in their priority. p may be nil.
+func (p *Priorities) areSeveral() bool {
+	return p != nil && slices.ContainsFunc(p.Of, func(level uint8) bool { return level != p.Of[0] })
+}
+
 // nearest returns the partition whose priority differs least from level.
 func (p *Priorities) nearest(level uint8) (part int) {
 	distance := func(i int) uint8 { return max(p.Of[i], level) - min(p.Of[i], level) }
@@ -67,10 +72,12 @@ func (t *Topic) Grown() *Topic {
 	}
 	p := t.Priorities
 	now, err := p.catalog.Current(t)
-	if err != nil || now.Priorities == nil { // an older node drops them when it alters a setting
+	if err != nil {
 		return p.latest.Load()
 	}
-	p.latest.Store(now)
+	if now.Priorities != nil { // Grow drops them, and so does an older node that alters a setting
+		p.latest.Store(now)
+	}
 	return now
 }
 
@@ -85,7 +92,9 @@ func (t *Topic) PriorityShard(priority int) logstore.Shard {
 		return now.Shards[part]
 	}
 	_ = t.Priorities.catalog.addPriority(t, level) // nearest copes with every outcome
-	now = t.Grown()
+	if now = t.Grown(); now.Priorities == nil {
+		now = t.Priorities.latest.Load() // the caller's next look at the topic finds no priorities
+	}
 	return now.Shards[now.Priorities.nearest(level)]
 }
 

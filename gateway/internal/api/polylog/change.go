@@ -90,6 +90,7 @@ func set(p *httpcall.Parameters) topicAction {
 		if err == nil && len(changes) > 0 {
 			err = c.Topics.Alter(c.Ctx, t, changes)
 		}
+		losesPriorities := grows && t.Priorities != nil
 		if err == nil && grows {
 			err = c.Topics.Grow(c.Ctx, t, partitions)
 		}
@@ -102,6 +103,9 @@ func set(p *httpcall.Parameters) topicAction {
 		s := c.summarizeWarning(t)
 		if t.AckPolicy == topic.Delete {
 			s.Warnings = append(s.Warnings, missed...)
+		}
+		if losesPriorities {
+			s.Warnings = append(s.Warnings, "the queue ignores message priorities from now on, because keys choose its partitions")
 		}
 		return s, nil
 	}

@@ -112,8 +112,9 @@ export const changeSettings = t =>
         ]
         const reset = changes.filter(name => values[name] === '')
         const save = async () => {
-          await operate('PATCH', topicPath(t), { partitions: values.partitions, setting, reset })
-          return 'The settings are saved.'
+          /** @type {{warnings?: string[]}} */
+          const saved = await operate('PATCH', topicPath(t), { partitions: values.partitions, setting, reset })
+          return ['The settings are saved.', ...(saved.warnings ?? []).map(w => `Warning: ${w}.`)].join(' ')
         }
         const risky = [...changes, ...further].filter(name => removing.test(name))
         const { records } = await loadTopic(t.vhost, t.name)
