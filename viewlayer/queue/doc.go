@@ -68,7 +68,7 @@
 //	q/<topic id><partition>  the cursor: the offset after the last one taken; absent: 0
 //	e/<node>                 the node's epoch, unless its cluster counts epochs
 //	c/<node>                 the last such epoch that shut down cleanly
-//	d/<topic id><partition>  after a crash, the offset below which messages count as redelivered
+//	d/<topic id><partition>  after a crash or a move: below it, messages count as redelivered
 //	b/<topic id>             the node and epoch to which the queue is bound, if any
 //	u/<topic id><epoch><serial><node>  a consumer (standing.go)
 //	n/<topic id>             1 for an auto-delete queue, else 0, then the newest consumer's key

@@ -14,7 +14,7 @@ import (
 //
 // A queue's first take is durable: without a cursor nothing was ever out.
 //
-// In a cluster no transaction that was answered is ever lost, so nothing is in doubt there.
+// In a cluster no transaction that was answered is ever lost, so a crash leaves nothing in doubt there.
 
 func doubtKey(id topic.ID, partition int) string {
 	return doubtPrefix + string(binary.BigEndian.AppendUint32(id[:], uint32(partition)))
@@ -73,6 +73,27 @@ func (v *View) doubtWaiting(ctx context.Context) error {
 		}
 	}
 	return commit()
+}
+
+// appendDoubts keeps the mark "redelivered" of the requeued messages that a move hands to a group.
+// They lie behind the cursor again, and get the mark if the queue moves back before they are read.
+func (v *View) appendDoubts(ops []logstore.Op, t *topic.Topic, returned []surveyedRecord) ([]logstore.Op, error) {
+	ends := make([]int64, len(t.Shards))
+	for _, r := range returned {
+		if r.part < len(ends) && r.live > 0 {
+			ends[r.part] = max(ends[r.part], r.delivered)
+		}
+	}
+	for part, end := range ends {
+		doubt, err := v.readDoubt(t.ID, part)
+		if err != nil {
+			return nil, err
+		}
+		if end > doubt {
+			ops = append(ops, logstore.Put(doubtKey(t.ID, part), number(uint64(end))))
+		}
+	}
+	return ops, nil
 }
 
 // readDoubt reads the offset below which a partition's messages are in doubt; 0: none is.

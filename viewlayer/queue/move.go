@@ -59,8 +59,8 @@ type Moved struct {
 	Unsettled  Unsettled        `json:"unsettled"`  // of a dry run: what the move would wait for
 	Paused     int64            `json:"paused_ms"`  // how long the move held deliveries up
 	Policy     string           `json:"ack_policy"` // the queue's, which applies while it is not moved
-	// Warnings say which messages a move back costs, which an open transaction holds up, and what
-	// else a dry run has found to wait for.
+	// Warnings say what the other side cannot keep, which messages a move back costs, which an open
+	// transaction holds up, and what else a dry run has found to wait for.
 	Warnings []string `json:"warnings,omitempty"`
 }
 
@@ -295,7 +295,8 @@ func (m *moving) planHandover(ctx context.Context, t *topic.Topic, txn *logstore
 		txn.If = append(txn.If, logstore.Live(q.v.index, r.rec))
 		txn.Do = append(txn.Do, logstore.Delete(q.v.index, one(r.rec)))
 	}
-	return offsets, nil
+	txn.Do, err = q.v.appendDoubts(txn.Do, t, s.returned)
+	return offsets, err
 }
 
 // handoverOffsets returns the offset of each partition at which a group would get every unsettled
@@ -335,6 +336,7 @@ func (m *moving) commit(ctx context.Context, t *topic.Topic, offsets []int64, tx
 	if err != nil {
 		return done, err
 	}
+	done.Warnings = append(done.Warnings, stakesOfMove(t, m.returned)...)
 	commit, err := v.groups.Committing(m.Group, t, 0, offsets)
 	if err != nil {
 		return done, err
@@ -378,14 +380,15 @@ func (m *moving) predict(ctx context.Context, t *topic.Topic) (Moved, error) {
 	offsets, err := m.q.handoverOffsets(t, cursors, s, false)
 	if errors.Is(err, errUnsettled) {
 		offsets, err = m.q.handoverOffsets(t, cursors, survey{}, false)
+		s.returned = nil // the consumers may yet take them
 	} else {
-		s = survey{} // the move would wait for nothing
+		s.Unsettled = Unsettled{} // the move would wait for nothing
 	}
 	if err != nil {
 		return Moved{}, err
 	}
 	done, err := m.report(t, offsets)
-	done.Unsettled = s.Unsettled
+	done.Unsettled, done.Warnings = s.Unsettled, append(done.Warnings, stakesOfMove(t, s.returned)...)
 	return done, err
 }
 

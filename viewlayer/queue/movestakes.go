@@ -3,7 +3,9 @@ package queue
 import (
 	"errors"
 	"fmt"
+	"slices"
 
+	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -29,6 +31,18 @@ func (q *Queue) pendingTimeoutError(m Move) error {
 	return q.refuseMove(fmt.Sprintf("stays where it is, because after %v %v; let its producer end it, or wait for its transaction.timeout.ms", m.Timeout, errPending))
 }
 
+// stakesOfMove says what a group cannot keep of a queue's messages.
+func stakesOfMove(t *topic.Topic, returned []surveyedRecord) (warnings []string) {
+	if t.Priorities != nil && len(t.Shards) > 1 {
+		warnings = append(warnings, "a group reads the partitions side by side, so priorities order nothing until the queue moves back")
+	}
+	if slices.ContainsFunc(returned, func(r surveyedRecord) bool { return r.live > 0 && r.delivered > 0 }) {
+		warnings = append(warnings, "the group cannot tell that the requeued messages were delivered before; "+
+			"after a move back they are redelivered, but their counts of deliveries restart")
+	}
+	return warnings
+}
+
 // stakesOfReturn says which of the waiting messages the queue's own rules remove once it is back
 // from its group.
 func (q *Queue) stakesOfReturn(t *topic.Topic, parts []MovedPartition) (warnings []string) {
@@ -44,7 +58,7 @@ func (q *Queue) stakesOfReturn(t *topic.Topic, parts []MovedPartition) (warnings
 	if r.length.overflow() == topic.DropHead {
 		most = r.length.most
 	}
-	waiting, expired, err := q.inspectBacklog(t, &r, parts, most.bytes)
+	waiting, found, err := q.inspectBacklog(t, &r, parts, most.bytes)
 	if err != nil { // a damaged record must not block the way back
 		warnings = append(warnings, fmt.Sprintf("the waiting messages could not be checked against the queue's TTL and limit: %v", err))
 	}
@@ -55,7 +69,10 @@ func (q *Queue) stakesOfReturn(t *topic.Topic, parts []MovedPartition) (warnings
 	if waiting.bytes > most.bytes {
 		warnings = append(warnings, fmt.Sprintf("more than the queue's max-length-bytes of %d wait, so after the move back the oldest messages %s", most.bytes, fate))
 	}
-	if expired {
+	if found.misplaced {
+		warnings = append(warnings, "waiting messages have priorities that the queue has no partition for, so they keep their place in the log")
+	}
+	if found.expired {
 		warnings = append(warnings, "waiting messages are past their TTL, so after the move back they "+fate)
 	}
 	if r.retains() { // the group stays a reader, so the queue neither expires nor removes a record at once
@@ -87,9 +104,15 @@ func (q *Queue) stakesOfOtherReaders(t *topic.Topic, parts []MovedPartition) []s
 // partition. The way back must stay quick whatever the backlog.
 var expirySearch = length{messages: 100_000, bytes: 16 << 20}
 
-// inspectBacklog returns the length of what waits, and whether it has found an expired message.
-// It stops adding bytes once they exceed a limit.
-func (q *Queue) inspectBacklog(t *topic.Topic, r *rules, parts []MovedPartition, bytesMax int64) (waiting length, expired bool, err error) {
+// findings say what kinds of messages a backlog has.
+type findings struct {
+	expired   bool
+	misplaced bool // in the partition of another priority, because a moved queue gains none
+}
+
+// inspectBacklog returns the length of what waits, and what it has found there. It stops adding
+// bytes once they exceed a limit.
+func (q *Queue) inspectBacklog(t *topic.Topic, r *rules, parts []MovedPartition, bytesMax int64) (waiting length, found findings, err error) {
 	f, now := q.v.finders.Get().(*finder), q.v.now().UnixMilli()
 	defer q.v.recycle(f)
 	for _, p := range parts {
@@ -99,16 +122,33 @@ func (q *Queue) inspectBacklog(t *topic.Topic, r *rules, parts []MovedPartition,
 	for i, p := range parts {
 		for it, err := range f.between(q.v.store, t.Shards[i], p.Offset, maxOffset) {
 			if err != nil {
-				return waiting, expired, err
+				return waiting, found, err
 			}
 			seen++
 			waiting.bytes += lengthOf(it).bytes
-			expired = expired || now >= r.deadline(i, it)
-			searched := expired || seen >= expirySearch.messages || waiting.bytes >= expirySearch.bytes
+			found.expired = found.expired || now >= r.deadline(i, it)
+			found.misplaced = found.misplaced || isMisplaced(t, i, it)
+			searched := found.expired || seen >= expirySearch.messages || waiting.bytes >= expirySearch.bytes
 			if searched && (bytesMax == never || waiting.bytes > bytesMax) {
 				break
 			}
 		}
 	}
-	return waiting, expired, nil
+	return waiting, found, nil
+}
+
+// isMisplaced reports whether a message lies in the partition of another priority than its own.
+func isMisplaced(t *topic.Topic, part int, it *item) bool {
+	p := t.Priorities
+	if p == nil {
+		return false
+	}
+	own, has := p.Default, p.Default
+	if priority := message.PriorityOf(it.rec); priority >= 0 {
+		own = uint8(min(priority, int(p.Max)))
+	}
+	if part < len(p.Of) {
+		has = p.Of[part]
+	}
+	return own != has
 }

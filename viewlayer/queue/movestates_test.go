@@ -1,7 +1,9 @@
 package queue
 
 import (
+	"context"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 )
@@ -82,4 +84,58 @@ func TestMergedRecordsKeepTheOrderAndTheCounters(t *testing.T) {
 			t.Errorf("message %d is %+v", offset, g)
 		}
 	}
+}
+
+// expectWarning expects a dry run and the move itself to give one warning.
+func (s movingStand) expectWarning(direction func(*Queue, context.Context, Move) (Moved, error), words string) {
+	s.t.Helper()
+	for _, dry := range []bool{true, false} {
+		done, err := direction(s.find("q"), s.t.Context(), Move{Group: "g", DryRun: dry, Timeout: 2 * time.Minute})
+		if err != nil || len(done.Warnings) != 1 || !strings.Contains(done.Warnings[0], words) {
+			s.t.Fatalf("the move (dry: %v) warns %q, %v; want %q", dry, done.Warnings, err, words)
+		}
+	}
+}
+
+func TestRequeuedMessagesAreRedeliveredAfterTheWayBack(t *testing.T) {
+	t.Parallel()
+	for _, node := range []string{"n1", "n2"} {
+		c := newCrowd(t, "n1", "n2")
+		a, b := withGroups(c.nodes["n1"]), c.nodes[node]
+		a.declare("q")
+		a.publish("q", "read by the group", "requeued", "new")
+		b.requeueSingly(2)
+		a.expectWarning((*Queue).MoveToGroup, "were delivered before")
+		a.commitOffset(1)
+		a.moveBack()
+		h := b.holder("h")
+		if again, fresh := b.body("q", h, "requeued"), b.body("q", h, "new"); !again.redelivered || fresh.redelivered {
+			t.Errorf("%s delivers %+v and %+v", node, again, fresh)
+		}
+		c.passed(b)
+		if n := b.store.Count(doubtPrefix); n > 0 {
+			t.Errorf("%d marks are left", n)
+		}
+	}
+}
+
+func TestAMoveSaysWherePrioritiesDoNotHold(t *testing.T) {
+	t.Parallel()
+	s := withGroups(newStand(t))
+	publishBoth := func() {
+		s.check(s.publishWithPriority(s.find("q").Topic(), 1, "routine"))
+		s.check(s.publishWithPriority(s.find("q").Topic(), 2, "urgent"))
+	}
+	s.declare("q", "x-max-priority", 2)
+	s.expectWarning((*Queue).MoveToGroup, "priorities order nothing")
+	publishBoth()
+	s.moveBack()
+	s.expectAll("q", "urgent", "routine")
+
+	s = withGroups(newStand(t))
+	s.declare("q", argType, "quorum")
+	s.moveAt(0)
+	publishBoth()
+	s.expectWarning((*Queue).MoveFromGroup, "keep their place")
+	s.expectAll("q", "routine", "urgent")
 }

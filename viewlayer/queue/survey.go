@@ -75,6 +75,8 @@ type surveyedRecord struct {
 	part  int
 	first int64 // the lowest offset of its messages
 	live  int64 // how many of them are in the log
+	// delivered is the offset behind the last one that a consumer has had, or 0.
+	delivered int64
 }
 
 // survey finds the queue's unsettled messages as of one point of the log. Its cost follows the
@@ -115,7 +117,7 @@ func (q *Queue) surveyAt(ctx context.Context, m *logstore.Moment) (s survey, err
 		live, err := v.countLive(shard, spans)
 		if e.Kind != kindClaim {
 			s.Requeued += live
-			s.returned = append(s.returned, surveyedRecord{offset, e.Partition, spans[0].first, live})
+			s.returned = append(s.returned, surveyedRecord{offset, e.Partition, spans[0].first, live, deliveredEnd(spans)})
 		} else if live > 0 {
 			held[Holding{Holder: e.Holder, Node: e.Node}] += live
 		}
@@ -128,6 +130,15 @@ func (q *Queue) surveyAt(ctx context.Context, m *logstore.Moment) (s survey, err
 		return cmp.Or(cmp.Compare(b.Messages, a.Messages), cmp.Compare(a.Holder, b.Holder))
 	})
 	return s, err
+}
+
+func deliveredEnd(spans []span) (end int64) {
+	for _, sp := range spans {
+		if sp.acquired > 0 {
+			end = sp.end
+		}
+	}
+	return end
 }
 
 // countLive returns how many messages of the spans are not deleted.

@@ -115,6 +115,11 @@ func (q *Queue) load(part int) error {
 	if err := p.cursor.read(q.v.store); err != nil {
 		return err
 	}
+	doubt, err := q.v.readDoubt(q.t.ID, part) // a move sets it together with the cursor
+	if err != nil {
+		return err
+	}
+	p.doubt = max(p.doubt, doubt)
 	if p.cursor.at < before { // only a move sets a cursor back
 		p.from, t.ahead = 0, t.ahead[:0]
 	}
