@@ -81,7 +81,7 @@ func TestAnAdoptionKeepsWhatAMQPHasTaken(t *testing.T) {
 func TestTheTTLOfAdoptedRecordsDoesNotCountFromTheirEventTime(t *testing.T) {
 	withShares(t, nil, func(t *testing.T, b *broker) {
 		tp, records, hourAgo := b.topic("jobs", implicitly), record.NewBuilder(), time.Now().Add(-time.Hour).UnixMilli()
-		records.Append(hourAgo, nil, []byte("arrived an hour ago"), []record.RecordHeader{{Key: []byte(message.MQTTHeader)}})
+		must(t, new(message.Converter).AppendMQTT(records, hourAgo, &message.MQTT{Payload: []byte("arrived an hour ago")}))
 		records.Append(hourAgo, nil, []byte("of an event an hour ago"), nil)
 		batch, err := records.Build()
 		must(t, err)

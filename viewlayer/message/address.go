@@ -68,9 +68,9 @@ func (c *Converter) valid(text []byte) []byte {
 	return c.text[start:len(c.text):len(c.text)]
 }
 
-// readPlainAddress sets d's exchange and routing key from the last of count headers, and reports
+// readPlainAddress returns the exchange and routing key in the last of count headers, and reports
 // whether those are the headers that the flags announce.
-func readPlainAddress(flags byte, it record.HeaderIter, count int, d *Delivered) bool {
+func readPlainAddress(flags byte, it record.HeaderIter, count int) (exchange, routingKey []byte, ok bool) {
 	for range count - addressHeaders(flags) {
 		it.Next()
 	}
@@ -79,36 +79,32 @@ func readPlainAddress(flags byte, it record.HeaderIter, count int, d *Delivered)
 		h := it.Header()
 		return h.Value, string(h.Key) == name && h.Value != nil && utf8.Valid(h.Value)
 	}
-	ok := true
-	if flags&hasExchange != 0 {
-		d.Exchange, ok = next(HeaderExchange)
+	if ok = true; flags&hasExchange != 0 {
+		exchange, ok = next(HeaderExchange)
 	}
 	if ok {
-		d.RoutingKey, ok = next(HeaderRoutingKey)
+		routingKey, ok = next(HeaderRoutingKey)
 	}
-	return ok
+	return exchange, routingKey, ok
 }
 
-// readAddress sets d's exchange and routing key, and reports whether the record has valid ones.
-// plain walks the count headers after the reserved one, which r reads.
-func (c *Converter) readAddress(r *reader, flags byte, key []byte, plain record.HeaderIter, count int, o *Origin, d *Delivered) bool {
-	d.Exchange = nil
-	if flags&plainAddress != 0 && !readPlainAddress(flags, plain, count, d) {
-		return false
+// hasAddress are the flags of which a reserved header has none if its routing key is the topic's name.
+const hasAddress = hasExchange | hasRoutingKey | plainAddress
+
+// readAddress returns a record's exchange and routing key and the rest of its reserved header, and
+// reports whether they are valid. plain walks the count headers after the reserved one.
+func readAddress(r reader, flags byte, key []byte, plain record.HeaderIter, count int) (exchange, routingKey []byte, rest reader, ok bool) {
+	if ok = true; flags&plainAddress != 0 {
+		exchange, routingKey, ok = readPlainAddress(flags, plain, count)
 	}
 	if storesExchange(flags) {
-		d.Exchange = r.short()
+		exchange = r.short()
 	}
-	switch {
-	case flags&hasRoutingKey != 0:
-		d.RoutingKey = r.short()
-	case flags&plainAddress != 0:
-	case flags&hasExchange != 0:
-		if d.RoutingKey = key; !utf8.Valid(key) {
-			return false // a Kafka client copied the headers to a record with a binary key
-		}
-	default:
-		d.RoutingKey = c.topicKey(o)
+	if flags&hasRoutingKey != 0 {
+		routingKey = r.short()
+	} else if flags&hasAddress == hasExchange {
+		routingKey, ok = key, utf8.Valid(key) // a Kafka client may have copied the headers to a binary key
 	}
-	return (flags&hasExchange != 0) == (len(d.Exchange) > 0) && max(len(d.Exchange), len(d.RoutingKey)) <= shortStringMax
+	ok = ok && (flags&hasExchange != 0) == (len(exchange) > 0) && max(len(exchange), len(routingKey)) <= shortStringMax
+	return exchange, routingKey, r, ok
 }

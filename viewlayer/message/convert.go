@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math/bits"
+	"slices"
 
 	"github.com/polylog-broker/polylog/logstore/record"
 )
@@ -115,7 +116,6 @@ type Converter struct {
 	key                   []byte // the topic's name
 	foreign               foreign
 	decoded               []byte // the layout of the reserved header that is read
-	address               int    // how many of the record's last headers hold its exchange, routing key and stamp
 	omit                  omissions
 }
 
@@ -293,21 +293,22 @@ func (c *Converter) ToAMQP(rec record.Record, ts int64, o Origin, d *Delivered) 
 
 // convert fills d, and leaves out the entries that would make the headers table exceed c.room.
 func (c *Converter) convert(rec record.Record, ts int64, o *Origin, d *Delivered) {
-	headers := rec.Headers()
-	count := rec.HeaderCount()
-	next := headers
-	if next.Next() {
-		if _, moved := parseMoved(next.Header()); moved {
-			headers = next
-			count--
-			next.Next()
-		}
-		if h := next.Header(); string(h.Key) == ReservedHeader && c.home(rec, h.Value, next, count-1, o, d) {
-			return
-		}
+	e := judge(&rec, c.spaceFor(&rec), c, o)
+	if e.source != fromAMQP {
+		c.abroad(rec, &e, ts, o, d)
+		return
 	}
-	d.blind = nil
-	c.abroad(rec, headers, ts, o, d)
+	*d = Delivered{Exchange: e.amqp.exchange, RoutingKey: e.amqp.routingKey, Properties: c.out, Body: rec.Value, blind: e.amqp.blind}
+	if e.amqp.first&hasAddress == 0 {
+		d.RoutingKey = c.topicKey(o)
+	}
+}
+
+// spaceFor returns the converter's memory for judge. A layout is shorter than the headers that hold it.
+func (c *Converter) spaceFor(rec *record.Record) []byte {
+	const most = 16 << 10 // judge allocates for a longer layout
+	c.decoded = slices.Grow(c.decoded[:0], min(rec.CopyLen()-len(rec.Key)-len(rec.Value), most))
+	return c.decoded
 }
 
 // openTable begins the headers table in c.out.

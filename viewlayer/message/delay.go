@@ -49,14 +49,15 @@ func (p *Properties) NegateDelay(b *TableBuilder) (err error) {
 	return err
 }
 
-// DelayOf is Properties.Delay for a Kafka record.
-func DelayOf(rec record.Record) int64 {
+// DelayOf is Properties.Delay for a Kafka record. The last header counts, because a producer adds
+// its own to those that it has copied.
+func DelayOf(rec record.Record) (ms int64) {
 	for it := rec.Headers(); it.Next(); {
 		if h := it.Header(); string(h.Key) == HeaderDelay {
-			return parseDelay(h.Value)
+			ms = parseDelay(h.Value)
 		}
 	}
-	return 0
+	return ms
 }
 
 func parseDelay(text []byte) int64 {

@@ -2,7 +2,6 @@ package message
 
 import (
 	"encoding/binary"
-	"math/bits"
 	"strconv"
 
 	"github.com/polylog-broker/polylog/logstore/record"
@@ -11,7 +10,7 @@ import (
 // TTLMax is the longest time to live in milliseconds: ten years, as in RabbitMQ.
 const TTLMax int64 = 315_360_000_000
 
-// HeaderTTL is the Kafka header that sets a record's expiration. The first valid one counts.
+// HeaderTTL is the Kafka header that sets a record's expiration. The last valid one counts.
 const HeaderTTL = "x-message-ttl"
 
 // ParseExpiration returns the milliseconds of an expiration property. ok is false unless the text
@@ -21,63 +20,72 @@ func ParseExpiration(text []byte) (ms int64, ok bool) {
 	return ms, err == nil && ms >= 0 && ms <= TTLMax
 }
 
-// reservedSpace is room on the stack for the layout of a reserved header, even a dead letter's.
-const reservedSpace = 512
-
-// IsUnmarked reports whether a record is sure to have neither a MovedHeader nor an expiration. It
-// reads one header, and saves a queue the calls of MovedOf and ExpirationOf for most messages.
+// IsUnmarked reports whether a record is sure to have neither a MovedHeader nor an expiration,
+// whether or not its envelope matches. It decodes no layout, and saves a queue the calls of MovedOf
+// and ExpirationOf for most messages.
 func IsUnmarked(rec *record.Record) bool {
 	it := rec.Headers()
 	if !it.Next() {
 		return true
 	}
 	h := it.Header()
-	if string(h.Key) != ReservedHeader {
-		return false
-	}
-	first, at := ownByte(h.Value, 0), 1
-	if !isOwnText(h.Value) {
-		first &^= plainAddress // the bit is part of the version
+	return string(h.Key) == ReservedHeader && peekFlags(h.Value)&FlagExpiration == 0 && ttlAmong(it) == nil
+}
+
+// peekFlags returns the flags of the property list in a reserved header, which may be malformed.
+func peekFlags(reserved []byte) uint16 {
+	first, at := peekFirst(reserved), 1
+	if first&noProperties != 0 {
+		return 0
 	}
 	if storesExchange(first) {
-		at += 1 + int(ownByte(h.Value, at))
+		at += 1 + int(ownByte(reserved, at))
 	}
 	if first&hasRoutingKey != 0 {
-		at += 1 + int(ownByte(h.Value, at))
+		at += 1 + int(ownByte(reserved, at))
 	}
-	return first&noProperties != 0 || uint16(ownByte(h.Value, at))<<8&FlagExpiration == 0
+	return uint16(ownByte(reserved, at))<<8 | uint16(ownByte(reserved, at+1))
+}
+
+// peekFirst returns the first byte of a reserved header, to be tested for flags.
+func peekFirst(reserved []byte) byte {
+	if isOwnText(reserved) {
+		return ownByte(reserved, 0)
+	}
+	return ownByte(reserved, 0) &^ plainAddress // the bit is part of the version
 }
 
 // ExpirationOf returns a stored message's own TTL in milliseconds: AMQP's expiration property,
 // MQTT's message expiry or HeaderTTL. ok is false if the record has no valid one.
 func ExpirationOf(rec record.Record) (ms int64, ok bool) {
-	value := reservedOf(rec)
-	if value == nil {
-		return foreignExpiration(rec.Headers())
-	}
 	var space [reservedSpace]byte
-	r, first := openReserved(value, space[:])
-	flags := r.propertyFlags(first)
-	if flags&FlagExpiration == 0 {
-		return 0, false
-	}
-	if flags&FlagHeaders != 0 {
-		r.skipEntries()
-	}
-	r.take(uint64(bits.OnesCount16(flags & (FlagDeliveryMode | FlagPriority)))) // one byte each
-	return ParseExpiration(r.short())
+	e := judge(&rec, space[:], nil, nil)
+	return e.expiration(&rec)
 }
 
-func foreignExpiration(it record.HeaderIter) (ms int64, ok bool) {
-	for !ok && it.Next() {
-		h := it.Header()
-		if ms, ok = parseTTL(h); string(h.Key) == MQTTHeader {
-			var m MQTT
-			m.parseHeader(h)
-			ms, ok = 1000*int64(m.Expiry), m.Expires
+// expiration is ExpirationOf for a record that has been judged.
+func (e *envelope) expiration(rec *record.Record) (ms int64, ok bool) {
+	text := e.amqp.expiration
+	if e.source != fromAMQP {
+		text = ttlAmong(rec.Headers())
+	}
+	if e.mqtt.expires {
+		return 1000 * int64(e.mqtt.expiry), true
+	}
+	if text == nil {
+		return 0, false
+	}
+	return ParseExpiration(text)
+}
+
+// ttlAmong returns the value of the last valid HeaderTTL, or nil.
+func ttlAmong(it record.HeaderIter) (last []byte) {
+	for it.Next() {
+		if _, ok := parseTTL(it.Header()); ok {
+			last = it.Header().Value
 		}
 	}
-	return ms, ok
+	return last
 }
 
 // parseTTL returns the milliseconds of a valid HeaderTTL.
@@ -86,18 +94,6 @@ func parseTTL(h record.RecordHeader) (ms int64, ok bool) {
 		return 0, false
 	}
 	return ParseExpiration(h.Value)
-}
-
-// reservedOf returns the value of a record's reserved header, or nil.
-func reservedOf(rec record.Record) []byte {
-	it := rec.Headers()
-	if !it.Next() || string(it.Header().Key) == MovedHeader && !it.Next() {
-		return nil
-	}
-	if h := it.Header(); string(h.Key) == ReservedHeader {
-		return h.Value
-	}
-	return nil
 }
 
 // propertyFlags reads a reserved header as far as the flags of its property list, and returns them.

@@ -40,10 +40,10 @@ func TestExpirationIsFoundAmongAnyProperties(t *testing.T) {
 	}
 }
 
-func TestTheFirstValidTTLHeaderIsTheExpirationInEveryProtocol(t *testing.T) {
+func TestTheLastValidTTLHeaderIsTheExpirationInEveryProtocol(t *testing.T) {
 	t.Parallel()
 	var headers []record.RecordHeader
-	for _, value := range []string{"soon", "-1", "", "1500", "9"} {
+	for _, value := range []string{"soon", "-1", "", "9", "1500", "never"} {
 		headers = append(headers, record.RecordHeader{Key: []byte(message.HeaderTTL), Value: []byte(value)})
 	}
 	b := record.NewBuilder()

@@ -35,10 +35,10 @@ func (f *foreign) gather(it record.HeaderIter, set func(name []byte) bool) (prop
 	f.priority, f.expiration = NoPriority, nil
 	for it.Next() {
 		h := it.Header()
-		if f.priority == NoPriority {
-			f.priority = parsePriority(h)
+		if priority := parsePriority(h); priority != NoPriority {
+			f.priority = priority
 		}
-		if _, ok := parseTTL(h); ok && f.expiration == nil {
+		if _, ok := parseTTL(h); ok {
 			f.expiration = h.Value
 		}
 		f.byName = append(f.byName, int32(len(f.headers)))
@@ -86,11 +86,14 @@ func (f *foreign) lastValue(h *foreignHeader) []byte {
 	return h.value
 }
 
-// isTraceContext reports whether tracing libraries read a header. Two of them in one producer each
-// add it. A consumer's library fails on an array, and in Kafka takes the last value.
-func isTraceContext(name []byte) bool {
+// keepsOnlyLast reports whether a repeated header is delivered with its last value, and not as an array.
+func keepsOnlyLast(name []byte) bool {
 	switch string(name) {
 	case "traceparent", "tracestate", "baggage", "b3", "uber-trace-id":
+		// Two tracing libraries in one producer each add these. A consumer's library fails on an
+		// array, and in Kafka takes the last value.
+		return true
+	case HeaderPriority, HeaderTTL, HeaderDelay: // a producer adds its own to those that it has copied
 		return true
 	}
 	return false
@@ -116,12 +119,16 @@ func (f *foreign) fieldName(name []byte) []byte {
 }
 
 // abroad makes d what AMQP sees of a record that did not come from there; it walks the record's headers.
-func (c *Converter) abroad(rec record.Record, it record.HeaderIter, ts int64, o *Origin, d *Delivered) {
-	d.Exchange, d.RoutingKey, d.Body = nil, c.topicKey(o), rec.Value
+func (c *Converter) abroad(rec record.Record, e *envelope, ts int64, o *Origin, d *Delivered) {
+	*d = Delivered{RoutingKey: c.topicKey(o), Body: rec.Value}
 	tombstone, timed := rec.Value == nil, ts != noTime
 	showKey := rec.Key != nil && !c.omit.key
-	deliveryMode, isStamped := c.readMQTTHeader(&it, rec.Key, d)
-	flags := FlagHeaders | c.foreign.gather(it, func(name []byte) bool {
+	var deliveryMode uint8
+	if e.source == fromMQTT {
+		deliveryMode = deliveryModeOf(e.mqtt.qos)
+		c.addressMQTT(e, rec.Key, d)
+	}
+	flags := FlagHeaders | c.foreign.gather(e.plain, func(name []byte) bool {
 		switch string(name) {
 		case HeaderRecordKey:
 			return showKey
@@ -134,7 +141,7 @@ func (c *Converter) abroad(rec record.Record, it record.HeaderIter, ts int64, o 
 		case HeaderTombstone:
 			return tombstone
 		}
-		return isStamped && bytes.Equal(name, stampName)
+		return e.mqtt.stamped && bytes.Equal(name, stampName)
 	})
 	if ts >= 0 && ts/1000 <= lastFormable { // the dates of Python and .NET end with the year 9999
 		flags |= FlagTimestamp
@@ -201,7 +208,7 @@ func (c *Converter) foreignEntries() {
 			continue
 		}
 		mark := len(c.out)
-		if h.next == 0 || isTraceContext(h.name) {
+		if h.next == 0 || keepsOnlyLast(h.name) {
 			c.out = appendForeignField(c.out, h.name, c.foreign.lastValue(h))
 		} else {
 			c.out = append(appendShort(c.out, h.name), byte(TypeArray), 0, 0, 0, 0)

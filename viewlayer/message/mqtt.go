@@ -3,7 +3,6 @@ package message
 import (
 	"encoding/binary"
 	"math"
-	"math/bits"
 	"strconv"
 	"unicode/utf8"
 
@@ -109,14 +108,20 @@ func (c *Converter) AppendMQTT(b *record.Builder, now int64, m *MQTT) error {
 	return appendRecord(b, now, m.Topic, value, c.headers)
 }
 
-// parseHeader sets the fields that MQTTHeader holds, and returns how many of the record's last
-// headers are properties. If h is not that header, m is unchanged.
-func (m *MQTT) parseHeader(h record.RecordHeader) (properties int, ok bool) {
-	if string(h.Key) != MQTTHeader {
-		return 0, false
-	}
+// mqttEnvelope is what an MQTTHeader says. The fields are those of MQTT.
+type mqttEnvelope struct {
+	publisher                      uint64
+	expiry                         uint32
+	qos                            uint8
+	named                          uint8 // a bit for each of mqttNames
+	routed                         Routed
+	expires, retain, utf8, stamped bool
+}
+
+// parseMQTT decodes the value of an MQTTHeader.
+func parseMQTT(value []byte) (e mqttEnvelope, ok bool) {
 	var space [2 + 2*binary.MaxVarintLen64]byte
-	r, version := openOwn(h.Value, space[:])
+	r, version := openOwn(value, space[:])
 	first, has := r.uint8(), r.uint8()
 	var expiry, publisher uint64
 	if has&mqttHasExpiry != 0 {
@@ -127,44 +132,31 @@ func (m *MQTT) parseHeader(h record.RecordHeader) (properties int, ok bool) {
 	}
 	if r.bad || len(r.b) > 0 || first>>4 != version || first&mqttQoSMask > 2 ||
 		expiry > math.MaxUint32 {
-		return 0, false
+		return e, false
 	}
-	m.QoS, m.Retain, m.UTF8 = first&mqttQoSMask, first&mqttRetain != 0, first&mqttUTF8 != 0
-	m.Expires, m.Expiry, m.Publisher = has&mqttHasExpiry != 0, uint32(expiry), publisher
-	if m.Routed = Routed(has &^ mqttStamped >> mqttRoutedShift); has&mqttStamped != 0 {
-		m.Stamp = noFields[:0]
-	}
-	return bits.OnesCount8(has & mqttNamedMask), true
+	return mqttEnvelope{
+		qos: first & mqttQoSMask, retain: first&mqttRetain != 0, utf8: first&mqttUTF8 != 0,
+		expires: has&mqttHasExpiry != 0, expiry: uint32(expiry), publisher: publisher,
+		routed: Routed(has &^ mqttStamped >> mqttRoutedShift), stamped: has&mqttStamped != 0, named: has & mqttNamedMask,
+	}, true
 }
 
-// deliveryMode is transient (1) for QoS 0 and persistent (2) for QoS 1 and 2.
-func (m *MQTT) deliveryMode() uint8 { return min(m.QoS+1, 2) }
+// deliveryModeOf returns transient (1) for QoS 0, and persistent (2) for QoS 1 and 2.
+func deliveryModeOf(qos uint8) uint8 { return min(qos+1, 2) }
 
-// readMQTTHeader moves the iterator past MQTTHeader and returns the message's delivery mode. It
-// gives d the address of a message that TopicExchange has routed. It returns 0 if the next header is
-// another one.
-func (c *Converter) readMQTTHeader(it *record.HeaderIter, key []byte, d *Delivered) (deliveryMode uint8, isStamped bool) {
-	var m MQTT
-	next := *it
-	if !next.Next() {
-		return 0, false
-	}
-	if _, ok := m.parseHeader(next.Header()); !ok {
-		return 0, false
-	}
-	*it = next
+// addressMQTT gives d the address of an MQTT message that TopicExchange has routed.
+func (c *Converter) addressMQTT(e *envelope, key []byte, d *Delivered) {
 	var topic []byte
-	if m.Routed == RoutedByKey {
+	if it := e.plain; e.mqtt.routed == RoutedByKey {
 		topic = key
-	} else if m.Routed == RoutedByFirstProperty && next.Next() {
-		topic = next.Header().Value
+	} else if e.mqtt.routed == RoutedByFirstProperty && it.Next() {
+		topic = it.Header().Value
 	}
 	// A Kafka client may have copied the header to a record with any key.
 	if len(topic) > 0 && len(topic) <= shortStringMax && utf8.Valid(topic) {
 		c.key = AppendSwapped(c.key[:0], topic)
 		d.Exchange, d.RoutingKey = topicExchangeName, c.key
 	}
-	return m.deliveryMode(), m.Stamp != nil
 }
 
 var topicExchangeName = []byte(TopicExchange)
@@ -178,7 +170,7 @@ func (c *Converter) Republish(m *MQTT, p *Published) bool {
 	}
 	c.key = AppendSwapped(c.key[:0], m.Topic)
 	c.headers = append(c.headers[:0], m.User...)
-	props := Properties{Flags: FlagDeliveryMode, DeliveryMode: m.deliveryMode()}
+	props := Properties{Flags: FlagDeliveryMode, DeliveryMode: deliveryModeOf(m.QoS)}
 	for i, value := range m.named() {
 		switch {
 		case *value == nil:

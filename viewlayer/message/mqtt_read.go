@@ -3,6 +3,7 @@ package message
 import (
 	"bytes"
 	"math"
+	"math/bits"
 	"slices"
 
 	"github.com/polylog-broker/polylog/logstore/record"
@@ -49,39 +50,51 @@ func (a *Arena) keep(b []byte) []byte {
 // TopicExchange routed to a queue.
 func (c *Converter) ToMQTT(rec record.Record, topic string, a *Arena, m *MQTT) bool {
 	*m = MQTT{QoS: 2} // the subscription decides the QoS of other protocols' messages
-	key, headers := rec.Key, rec.Headers()
-	userOnly, count, isText := 0, rec.HeaderCount(), isMQTTText
-	if rest := headers; rest.Next() {
-		first := rest.Header()
-		if properties, ok := m.parseHeader(first); ok {
-			headers, userOnly, isText = rest, rec.HeaderCount()-1-properties, isMQTTString
-			if m.Stamp != nil && withoutStamp(rest, count-1) >= 0 {
-				userOnly, count = userOnly-1, count-2
+	e := judge(&rec, c.spaceFor(&rec), nil, nil)
+	if e.moved {
+		return false
+	}
+	key, userOnly, isText := rec.Key, 0, isMQTTText
+	if h := &e.mqtt; e.source == fromMQTT {
+		m.QoS, m.Retain, m.UTF8, m.Publisher, m.Routed = h.qos, h.retain, h.utf8, h.publisher, h.routed
+		m.Expires, m.Expiry, userOnly, isText = h.expires, h.expiry, e.userProperties(), isMQTTString
+	} else if ms, ok := e.expiration(&rec); ok {
+		m.Expires, m.Expiry = true, uint32((ms+999)/1000)
+	}
+	if e.source == fromAMQP {
+		if string(e.amqp.exchange) == TopicExchange {
+			c.key = AppendSwapped(c.key[:0], e.amqp.routingKey)
+			if m.Topic = c.key; topic != BridgeTopic || !IsMQTTTopic(m.Topic) {
+				return false
 			}
-			m.Stamp = nil
-		} else if _, moved := parseMoved(first); moved {
-			return false
-		} else if d, ok := c.asAMQP(rec, rest); ok {
-			headers, count = rest, count-1-c.address
-			m.readExpiry(rec)
-			if string(d.Exchange) == TopicExchange {
-				c.key = AppendSwapped(c.key[:0], d.RoutingKey)
-				if m.Topic = c.key; topic != BridgeTopic || !IsMQTTTopic(m.Topic) {
-					return false
-				}
-			} else if len(d.Exchange) > 0 && bytes.Equal(key, d.RoutingKey) {
-				key = nil // the routing key of another exchange is no part of an MQTT topic
-			}
-		} else {
-			m.readExpiry(rec)
+		} else if len(e.amqp.exchange) > 0 && bytes.Equal(key, e.amqp.routingKey) {
+			key = nil // the routing key of another exchange is no part of an MQTT topic
 		}
 	}
 	if m.Topic == nil {
 		m.Topic = c.mqttTopic(topic, key)
 	}
 	m.Topic, m.Payload = a.keep(m.Topic), a.keep(rec.Value)
-	m.readHeaders(headers, count, userOnly, isText, a)
+	m.readHeaders(e.plain, e.count, userOnly, isText, a)
 	return true
+}
+
+// userProperties returns how many headers of an MQTT message precede its other properties. It is 0
+// if a Kafka program has added headers behind those, which are then known by their names alone.
+func (e *envelope) userProperties() int {
+	n, it := e.count-bits.OnesCount8(e.mqtt.named), e.plain
+	if e.mqtt.named == 0 {
+		return n
+	}
+	for range n {
+		it.Next()
+	}
+	for i, name := range mqttNames {
+		if e.mqtt.named&(1<<i) != 0 && (!it.Next() || !bytes.Equal(it.Header().Key, name)) {
+			return 0
+		}
+	}
+	return n
 }
 
 // readHeaders makes properties of at most count headers. The first userOnly of them can only be user
@@ -97,20 +110,6 @@ func (m *MQTT) readHeaders(headers record.HeaderIter, count, userOnly int, isTex
 		}
 	}
 	m.User = slices.Clip(a.user[start:])
-}
-
-// asAMQP decodes a record that came from AMQP. The iterator stands on its first header.
-func (c *Converter) asAMQP(rec record.Record, it record.HeaderIter) (d Delivered, ok bool) {
-	h := it.Header()
-	ok = string(h.Key) == ReservedHeader && c.home(rec, h.Value, it, rec.HeaderCount()-1, &Origin{}, &d)
-	return d, ok
-}
-
-// readExpiry gives the message the TTL of a record from AMQP or Kafka, rounded up to seconds.
-func (m *MQTT) readExpiry(rec record.Record) {
-	if ms, ok := ExpirationOf(rec); ok {
-		m.Expires, m.Expiry = true, uint32((ms+999)/1000)
-	}
 }
 
 // mqttTopic returns the key if it is an MQTT topic that belongs in this topic of the log, else

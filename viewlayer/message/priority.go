@@ -3,12 +3,13 @@ package message
 import (
 	"encoding/binary"
 	"math"
+	"slices"
 
 	"github.com/polylog-broker/polylog/logstore/record"
 )
 
 // HeaderPriority is the Kafka header and MQTT user property that sets a message's priority, in
-// decimal digits. The first valid one counts.
+// decimal digits. The last valid one counts.
 const HeaderPriority = "x-priority"
 
 // NoPriority is the priority of a message that has none.
@@ -28,7 +29,7 @@ func (m *Published) Priority() int {
 
 // Priority returns the priority that the user properties set.
 func (m *MQTT) Priority() int {
-	for _, h := range m.User {
+	for _, h := range slices.Backward(m.User) {
 		if priority := parsePriority(h); priority != NoPriority {
 			return priority
 		}
@@ -39,32 +40,21 @@ func (m *MQTT) Priority() int {
 // PriorityOf returns the priority of a stored message: its property if it came from AMQP, and
 // otherwise its HeaderPriority.
 func PriorityOf(rec record.Record) int {
-	value := reservedOf(rec)
-	if value == nil {
-		return priorityAmong(rec.Headers())
-	}
 	var space [reservedSpace]byte
-	r, first := openReserved(value, space[:])
-	flags := r.propertyFlags(first)
-	if flags&FlagPriority == 0 {
-		return NoPriority
+	if e := judge(&rec, space[:], nil, nil); e.source == fromAMQP {
+		return e.amqp.priority
 	}
-	if flags&FlagHeaders != 0 {
-		r.skipEntries()
-	}
-	if flags&FlagDeliveryMode != 0 {
-		r.uint8()
-	}
-	return int(r.uint8())
+	return priorityAmong(rec.Headers())
 }
 
 func priorityAmong(it record.HeaderIter) int {
+	last := NoPriority
 	for it.Next() {
 		if priority := parsePriority(it.Header()); priority != NoPriority {
-			return priority
+			last = priority
 		}
 	}
-	return NoPriority
+	return last
 }
 
 // parsePriority returns the priority that a header sets. A number above 255 counts as 255.

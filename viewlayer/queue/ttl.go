@@ -6,7 +6,6 @@ import (
 	"math"
 
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
@@ -70,20 +69,10 @@ func (r *rules) arrival(part int, it *item) (at int64, adopted bool) {
 	if !adopted && it.ts < t.AdoptedAt { // it has come during the adoption
 		at, adopted = t.AdoptedAt, true
 	}
-	if !adopted || !hasProducersTime(it.rec) {
+	if !adopted || !message.IsFromKafka(it.rec) { // the broker stamps the messages of AMQP and MQTT
 		return it.ts, false
 	}
 	return at, true
-}
-
-// hasProducersTime reports whether a record came by Kafka. The broker stamps those of AMQP and MQTT.
-func hasProducersTime(rec record.Record) bool {
-	for it := rec.Headers(); it.Next(); {
-		if key := string(it.Header().Key); key == message.ReservedHeader || key == message.MQTTHeader {
-			return false
-		}
-	}
-	return true
 }
 
 // grace says which messages a take spares during their arrivalGrace.
