@@ -43,6 +43,8 @@ type Published struct {
 	Due int64
 	// Stamp names the schema of the body for Kafka's consumers, if it is set (schema.go).
 	Stamp []byte
+	// Tombstone says that the message was made of a record with a null value (tombstone.go).
+	Tombstone bool
 }
 
 // Delivered is a message as an AMQP client gets it. All of it is valid until the converter's next call, and no longer than the record.
@@ -93,6 +95,9 @@ type Converter struct {
 	// CloudEvents adds the attributes of a CloudEvent from AMQP under Kafka's names. Programs before
 	// revision 4 cannot read such records.
 	CloudEvents bool
+	// Tombstones stores a null value for a message that was made of a tombstone. Programs before
+	// revision 5 take such a record for a Kafka producer's.
+	Tombstones bool
 	// KeepSections leaves SectionsHeader in the headers of a message from AMQP 1.0. It is for a
 	// message that will be stored again.
 	KeepSections bool
@@ -220,7 +225,9 @@ func (c *Converter) AppendAMQP(b *record.Builder, now int64, p *Published) error
 	c.headers[0] = record.RecordHeader{Key: reservedName, Value: c.ownValue()}
 
 	value := p.Body
-	if value == nil {
+	if c.Tombstones && p.IsTombstone() {
+		value = nil
+	} else if value == nil {
 		value = noFields[:0] // an empty body is no tombstone
 	}
 	return p.Chain.mark(b, appendRecord(b, now, key, value, c.headers))

@@ -90,7 +90,7 @@ func (w *LetterWriter) Write(rec record.Record, ts int64, d *Death, p *Published
 	props.Flags = props.Flags&^FlagExpiration | FlagHeaders
 	w.encoded, err = props.AppendTo(w.encoded[:0])
 	*p = Published{Exchange: d.Exchange, RoutingKey: d.RoutingKey, Properties: w.encoded, Body: w.message.Body, Addressed: true}
-	p.Chain = ChainOf(rec).after(d.Reason)
+	p.Chain, p.Tombstone = ChainOf(rec).after(d.Reason), rec.Value == nil
 	if d.RoutingKey == nil {
 		p.RoutingKey = w.message.RoutingKey
 	}

@@ -88,7 +88,7 @@ func matchAMQP(rec *record.Record, reserved, space []byte, plain record.HeaderIt
 	if first&amqpStamped != 0 {
 		count = withoutStamp(plain, count)
 	}
-	if r.bad || count < 0 || rec.Value == nil {
+	if r.bad || count < 0 {
 		return e, -1
 	}
 	var ok bool
@@ -103,7 +103,7 @@ func matchAMQP(rec *record.Record, reserved, space []byte, plain record.HeaderIt
 	}
 	own, e.first, e.priority = count-addressHeaders(first), first, NoPriority
 	entries := own - bits.OnesCount16(flags&readable)
-	if r.bad || entries < 0 || flags&flagContinued != 0 || flags&FlagHeaders == 0 && entries > 0 {
+	if r.bad || entries < 0 || flags&flagContinued != 0 || flags&FlagHeaders == 0 && (entries > 0 || rec.Value == nil) {
 		return e, -1
 	}
 	properties := plain // behind the entries
@@ -176,8 +176,10 @@ func (c *Converter) putShort(text []byte) {
 	}
 }
 
-// matchEntries reports whether the entries of the headers table fit the next count plain headers.
+// matchEntries reports whether the entries of the headers table fit the next count plain headers,
+// and the record's value.
 func matchEntries(r *reader, rec *record.Record, plain record.HeaderIter, count int, c *Converter) bool {
+	valueFits := rec.Value != nil
 	for left := r.uvarint(); left > 0; left-- {
 		letter, details := r.uint8(), byte(0)
 		if letter&hasDetails != 0 {
@@ -201,6 +203,7 @@ func matchEntries(r *reader, rec *record.Record, plain record.HeaderIter, count 
 		if count < 0 || !utf8.Valid(name) { // appendEntry writes no such name
 			return false
 		}
+		valueFits = valueFits || isTombstoneEntry(name, FieldType(letter), text)
 		var exact []byte
 		if details&exactName != 0 {
 			name = r.short()
@@ -224,7 +227,7 @@ func matchEntries(r *reader, rec *record.Record, plain record.HeaderIter, count 
 			c.keepEntry(mark, name)
 		}
 	}
-	return !r.bad && count == 0
+	return !r.bad && count == 0 && valueFits
 }
 
 // appendValue appends the value of an entry: the exact one, or with nil the one that its plain text

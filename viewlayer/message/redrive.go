@@ -11,6 +11,7 @@ func Revive(letter *Delivered) (queue string, p Published, ok bool) {
 	exchange, _ := entry.Get("exchange")
 	name, ok := died.Text()
 	p = Published{RoutingKey: name, Properties: letter.Properties, Body: letter.Body, Addressed: true}
+	p.Tombstone = letter.Body == nil
 	p.Exchange, _ = exchange.Text()
 	if keys := arrayOf(entry, "routing-keys").Values(); keys.Next() {
 		p.RoutingKey, _ = keys.Value().Text()

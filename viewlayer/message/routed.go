@@ -22,7 +22,7 @@ func (c *Converter) ToPublished(rec record.Record, ts int64, withKey bool) Publi
 	c.room, c.omit = 0, omissions{routing: true, key: !withKey}
 	c.convert(rec, ts, &Origin{}, &d)
 	c.omit = omissions{}
-	return Published{Properties: d.Properties, Body: d.Body}
+	return Published{Properties: d.Properties, Body: d.Body, Tombstone: rec.Value == nil}
 }
 
 // AppendRoutingKey appends a key as a routing key that every AMQP client can decode: with U+FFFD

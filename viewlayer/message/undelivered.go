@@ -89,6 +89,6 @@ func (c *Converter) Again(rec record.Record, ts int64, o Origin) (Published, err
 	err := c.ToAMQP(rec, ts, o, &d)
 	return Published{
 		Exchange: d.Exchange, RoutingKey: d.RoutingKey, Properties: d.Properties, Body: d.Body,
-		Addressed: true, Blind: d.blind, Chain: ChainOf(rec),
+		Addressed: true, Blind: d.blind, Chain: ChainOf(rec), Tombstone: rec.Value == nil,
 	}, err
 }

@@ -86,7 +86,7 @@ func (g *Gathering) addDelayed(to []*topic.Topic, m *message.Published, nowMilli
 		if isStandIn(t) {
 			key := appendShort(appendShort(g.envelope[:0], t.Namespace), t.Name)
 			g.envelope = append(appendShort(appendShort(key, m.Exchange), m.RoutingKey), raw...)
-			g.AddRecord(t, t.Shards[0], max(nowMillis+properties.Delay(), m.Due), g.envelope, m.Body, g.source)
+			g.AddRecord(t, t.Shards[0], max(nowMillis+properties.Delay(), m.Due), g.envelope, g.valueOf(m), g.source)
 		}
 	}
 	return nil
@@ -114,7 +114,7 @@ func OpenEnvelope(rec record.Record) (Envelope, error) {
 		end := 1 + int(rest[0])
 		names[i], rest = rest[1:end], rest[end:]
 	}
-	m := message.Published{Exchange: names[2], RoutingKey: names[3], Properties: rest, Body: rec.Value}
+	m := message.Published{Exchange: names[2], RoutingKey: names[3], Properties: rest, Body: rec.Value, Tombstone: rec.Value == nil}
 	e := Envelope{Namespace: names[0], Exchange: names[1], Message: m}
 	if it := rec.Headers(); it.Next() {
 		copy(e.Source[:], it.Header().Value)

@@ -101,7 +101,19 @@ func (g *Gathering) chooseHeaders() {
 		log, ok := g.Log.(interface{ AllHaveRevision(int) bool })
 		g.converter.TextHeaders = ok && log.AllHaveRevision(revision.TextHeaders)
 		g.converter.CloudEvents = ok && log.AllHaveRevision(revision.CloudEvents)
+		g.converter.Tombstones = ok && log.AllHaveRevision(revision.Tombstones)
 	}
+}
+
+// valueOf returns the value that the record of a message will have.
+func (g *Gathering) valueOf(m *message.Published) []byte {
+	switch {
+	case g.converter.Tombstones && m.IsTombstone():
+		return nil
+	case m.Body == nil:
+		return []byte{} // an empty body is no tombstone
+	}
+	return m.Body
 }
 
 // room returns how many more bytes the gathering takes.

@@ -184,10 +184,8 @@ func (g *Gathering) ReportMisfits() {
 var idSuffix = []byte("_schema_id")
 
 // contentsOf returns the value and the headers that the record of an AMQP message will have.
-func contentsOf(m *message.Published) (c topic.Contents, err error) {
-	if c.Value = m.Body; c.Value == nil {
-		c.Value = []byte{} // an empty body is no tombstone
-	}
+func (g *Gathering) contentsOf(m *message.Published) (c topic.Contents, err error) {
+	c.Value = g.valueOf(m)
 	if !bytes.Contains(m.Properties, idSuffix) {
 		return c, nil
 	}
@@ -226,7 +224,8 @@ func (g *Gathering) Conforms(t *topic.Topic, m *message.Published) bool {
 	if rule == nil || rule.Counts {
 		return true
 	}
-	c, err := contentsOf(m)
+	g.chooseHeaders()
+	c, err := g.contentsOf(m)
 	if err == nil {
 		c.Key, err = g.keyFor(t, *m)
 	}
@@ -238,7 +237,7 @@ func (g *Gathering) Conforms(t *topic.Topic, m *message.Published) bool {
 
 // addChecked is Add for topics of which some have a schema.
 func (g *Gathering) addChecked(to []*topic.Topic, m *message.Published, nowMillis int64) error {
-	c, err := contentsOf(m)
+	c, err := g.contentsOf(m)
 	if err != nil {
 		return err
 	}

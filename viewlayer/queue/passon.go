@@ -109,7 +109,7 @@ func (p *post) passOn(ctx context.Context, full []*Queue) (passed bool, err erro
 func asItem(letter *message.Published, now int64) *item {
 	head, b := *letter, record.NewBuilder()
 	head.Body = nil
-	if new(message.Converter).AppendAMQP(b, now, &head) != nil {
+	if (&message.Converter{Tombstones: true}).AppendAMQP(b, now, &head) != nil {
 		return nil
 	}
 	batch, err := b.Build()
