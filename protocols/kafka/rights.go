@@ -10,7 +10,6 @@ import (
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
-	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -88,29 +87,17 @@ func deniedMessage(e *access.RefusedError) string {
 	return fmt.Sprintf("user '%s' lacks the right to %v on the %s", e.User, e.Right, e.Resource.Kind)
 }
 
-// checker returns the check for each record of the batch, or nil if there is nothing to check.
+// checker returns the check for each record of the batch.
 func (p *produced) checker(now int64) func(index, timestamp int64, rec record.Record) error {
-	rules, who := p.Checker(now), p.call.conn.principal()
-	if p.call.server.opts.Logins == nil {
-		return rules
-	}
-	if router, routes := p.call.server.opts.Router.(*exchange.Router); routes {
-		rules = router.CheckingKeys(who, p.Topic, rules)
-	}
-	if who.HasTag(access.TagImpersonator) {
-		return rules
-	}
-	user := who.Name()
-	return func(index, timestamp int64, rec record.Record) error {
-		if rec.HeaderCount() > 0 && message.Impersonates(rec, user) {
-			reason := fmt.Sprintf("has another user's user-id in its header %s, which needs the tag %s", message.ReservedHeader, access.TagImpersonator)
-			return &publish.RecordError{Index: index, Reason: reason}
+	opts, rules, from := &p.call.server.opts, p.Checker(now), publish.Producer{Impersonator: true}
+	if opts.Logins != nil {
+		who := p.call.conn.principal()
+		if router, routes := opts.Router.(*exchange.Router); routes {
+			rules = router.CheckingKeys(who, p.Topic, rules)
 		}
-		if rules == nil {
-			return nil
-		}
-		return rules(index, timestamp, rec)
+		from = publish.Producer{User: who.Name(), Impersonator: who.HasTag(access.TagImpersonator)}
 	}
+	return p.CheckingClaims(from, rules)
 }
 
 // operationRights holds the right that each of Kafka's operations needs.

@@ -1,7 +1,6 @@
 package kafka
 
 import (
-	"net"
 	"reflect"
 	"slices"
 	"strings"
@@ -13,7 +12,6 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/viewlayer/access"
-	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -153,28 +151,6 @@ func TestSettingsHaveRightsOfTheirOwn(t *testing.T) {
 	created := b.as("ann").ask(createRequest(7, wished("new", 1, 1))).(*kmsg.CreateTopicsResponse).Topics[0]
 	if created.ErrorCode != codeNone || created.ConfigErrorCode != codeTopicAuthorizationFailed || len(created.Configs) > 0 {
 		t.Errorf("Create alone: %+v", created)
-	}
-}
-
-func TestAProducerCannotForgeAUserID(t *testing.T) {
-	t.Parallel()
-	b := startBroker(t, func(o *Options) {
-		withLogins(o)
-		o.Anonymous = func(net.Conn) bool { return true }
-	})
-	tp, r := b.topic("orders", nil), b.as("root")
-	for user, want := range map[string]int16{"root": codeNone, "ann": codeInvalidRecord} {
-		properties, err := (&message.Properties{Flags: message.FlagUserID, UserID: []byte(user)}).AppendTo(nil)
-		must(t, err)
-		batch := batchOf(t, func(to *record.Builder) {
-			must(t, new(message.Converter).AppendAMQP(to, 1, &message.Published{Properties: properties, Body: []byte("x")}))
-		})
-		if got := r.produce(tp, 0, batch).ErrorCode; got != want {
-			t.Errorf("user-id %s: error %d", user, got)
-		}
-		if got := b.dial().produce(tp, 0, batch).ErrorCode; got != codeInvalidRecord {
-			t.Errorf("user-id %s without a login: error %d", user, got)
-		}
 	}
 }
 

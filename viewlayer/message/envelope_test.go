@@ -114,3 +114,25 @@ func TestMQTTPropertiesSurviveAnAddedHeader(t *testing.T) {
 		t.Errorf("got %s", got)
 	}
 }
+
+func TestOnlyTheUserIDOfAnotherIsDropped(t *testing.T) {
+	t.Parallel()
+	rng := seed.Rand(t)
+	for i := 0; i < 1000 && !t.Failed(); i++ {
+		m := randomAMQP(rng)
+		m.Properties.Flags, m.Properties.UserID = m.Properties.Flags|message.FlagUserID, []byte("ann")
+		rec, _ := publish(t, &message.Converter{TextHeaders: i%2 == 0}, published(t, m), 1)
+		for _, user := range []string{"ann", "bob"} {
+			if message.Impersonates(rec, user) != (user == "bob") {
+				t.Fatalf("%q from %s is misjudged", spelled(rec), user)
+			}
+			if user == "bob" {
+				m.Properties.Flags &^= message.FlagUserID
+			}
+			headers := headersOf(rec)
+			message.DropOtherUsers(headers, user, nil)
+			d, _ := asAMQP(t, remade(t, rec, headers))
+			sameMessage(t, &d, published(t, m))
+		}
+	}
+}

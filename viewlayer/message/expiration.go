@@ -1,7 +1,6 @@
 package message
 
 import (
-	"encoding/binary"
 	"strconv"
 
 	"github.com/polylog-broker/polylog/logstore/record"
@@ -30,29 +29,6 @@ func IsUnmarked(rec *record.Record) bool {
 	}
 	h := it.Header()
 	return string(h.Key) == ReservedHeader && peekFlags(h.Value)&FlagExpiration == 0 && ttlAmong(it) == nil
-}
-
-// peekFlags returns the flags of the property list in a reserved header, which may be malformed.
-func peekFlags(reserved []byte) uint16 {
-	first, at := peekFirst(reserved), 1
-	if first&noProperties != 0 {
-		return 0
-	}
-	if storesExchange(first) {
-		at += 1 + int(ownByte(reserved, at))
-	}
-	if first&hasRoutingKey != 0 {
-		at += 1 + int(ownByte(reserved, at))
-	}
-	return uint16(ownByte(reserved, at))<<8 | uint16(ownByte(reserved, at+1))
-}
-
-// peekFirst returns the first byte of a reserved header, to be tested for flags.
-func peekFirst(reserved []byte) byte {
-	if isOwnText(reserved) {
-		return ownByte(reserved, 0)
-	}
-	return ownByte(reserved, 0) &^ plainAddress // the bit is part of the version
 }
 
 // ExpirationOf returns a stored message's own TTL in milliseconds: AMQP's expiration property,
@@ -94,37 +70,4 @@ func parseTTL(h record.RecordHeader) (ms int64, ok bool) {
 		return 0, false
 	}
 	return ParseExpiration(h.Value)
-}
-
-// propertyFlags reads a reserved header as far as the flags of its property list, and returns them.
-func (r *reader) propertyFlags(first byte) uint16 {
-	if first&noProperties != 0 {
-		return 0
-	}
-	if storesExchange(first) {
-		r.short()
-	}
-	if first&hasRoutingKey != 0 {
-		r.short()
-	}
-	if b := r.take(2); b != nil {
-		return binary.BigEndian.Uint16(b)
-	}
-	return 0
-}
-
-// skipEntries skips the reserved header's description of the headers table.
-func (r *reader) skipEntries() {
-	for left := r.uvarint(); left > 0 && !r.bad; left-- {
-		if r.uint8()&hasDetails == 0 {
-			continue
-		}
-		details := r.uint8()
-		if details&exactName != 0 {
-			r.short()
-		}
-		if details&exactValue != 0 {
-			r.take(r.uvarint())
-		}
-	}
 }

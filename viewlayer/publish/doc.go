@@ -6,7 +6,7 @@
 //
 //   - A message for several topics is appended to all of them in one transaction.
 //   - Each partition gets the messages of a Gathering in the order in which they were added.
-//   - A Kafka producer's batch is stored without a copy, unless it must be split.
+//   - A Kafka producer's batch is stored without a copy, unless it must be split or rewritten.
 //   - The messages that route.exchange makes of a batch are stored in the batch's transaction.
 //     Those of a Kafka transaction are stored by its commit, and admitted when they are produced.
 //

@@ -29,6 +29,7 @@ type Produced struct {
 	Err      error
 
 	rules        recordRules
+	claims       claims
 	schemaCheck  topic.SchemaCheck // nil unless the topic has a schema
 	misfitsFrom  int64             // the records before this index have been counted if they do not fit
 	delayed      bool              // a record has asked for a delay
@@ -83,7 +84,7 @@ func (a *Appender) Append(ctx context.Context, batches []*Produced) (seq uint64)
 func (p *Produced) isSplit() bool { return p.delayed || p.misplaced }
 
 // isCopied reports whether storing the batch takes copies of its records.
-func (p *Produced) isCopied() bool { return p.isSplit() || p.Topic.IsRouted() }
+func (p *Produced) isCopied() bool { return p.isSplit() || p.isRewritten() || p.Topic.IsRouted() }
 
 // isAlone reports whether the batch needs a transaction of its own, so that it can be refused alone.
 func (p *Produced) isAlone() bool {
@@ -123,8 +124,21 @@ func copyBytes(b record.Batch) int64 {
 	return 4 * SplitMax
 }
 
-// appendCopied stores one batch that is split or routed. The sequence of a split batch stays with
-// the named partition, so a repeated batch is still recognized.
+// copyingBytes returns the memory that appendCopied takes.
+func (p *Produced) copyingBytes() (size int64) {
+	if p.Topic.IsRouted() {
+		size = RoutingBytes(p.Batch)
+	} else if p.isSplit() {
+		size = copyBytes(p.Batch)
+	}
+	if p.isRewritten() {
+		size += p.rewritingBytes()
+	}
+	return size
+}
+
+// appendCopied stores one batch that is rewritten, split or routed. The sequence of a split batch stays
+// with the named partition, so a repeated batch is still recognized.
 func (a *Appender) appendCopied(ctx context.Context, one []*Produced) (seq uint64) {
 	p := one[0]
 	var inbox logstore.Shard
@@ -133,11 +147,14 @@ func (a *Appender) appendCopied(ctx context.Context, one []*Produced) (seq uint6
 			return 0
 		}
 	}
-	size := copyBytes(p.Batch)
-	if p.Topic.IsRouted() {
-		size = RoutingBytes(p.Batch)
+	defer a.Reserve(p.copyingBytes())()
+	if p.isRewritten() {
+		w, sent := rewriters.Get().(*rewriter), p.Batch
+		defer func() { p.Batch = sent; w.giveBack() }()
+		if p.Batch, p.Err = w.rewrite(sent, &p.claims); p.Err != nil {
+			return 0
+		}
 	}
-	defer a.Reserve(size)()
 	if p.isSplit() {
 		defer func() { p.parts = nil }()
 		if p.parts, p.shards, p.Err = split(p.Batch, p.Topic, p.Partition, inbox, a.Now().UnixMilli()); p.Err != nil {

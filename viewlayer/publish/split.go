@@ -74,6 +74,12 @@ func split(b record.Batch, t *topic.Topic, partition int32, inbox logstore.Shard
 // committed or aborted with it. It has no sequence, because sequences count in the named partition.
 func newPart(b record.Batch) *record.Builder {
 	part := record.NewBuilder()
+	beginPart(part, b)
+	return part
+}
+
+// beginPart is newPart with an empty builder.
+func beginPart(part *record.Builder, b record.Batch) {
 	part.SetLogAppendTime(b.LogAppendTime())
 	if c := b.Codec(); c != record.Gzip && c != record.Snappy { // a Builder writes neither
 		part.SetCodec(c)
@@ -82,7 +88,6 @@ func newPart(b record.Batch) *record.Builder {
 		part.SetTransactional(true)
 		part.SetProducer(b.ProducerID(), b.ProducerEpoch(), -1)
 	}
-	return part
 }
 
 func appendBuilt(ops []logstore.Op, sh logstore.Shard, b *record.Builder) ([]logstore.Op, error) {
