@@ -61,8 +61,9 @@ const (
 
 // Revision 5.
 const (
-	Undelivered    = 5 // the queue __undelivered, and the policy key that turns it off
-	DefaultRouting = 5 // route.exchange names the default exchange
-	QuorumGrowth   = 5 // a quorum queue gives up its priorities for partitions
-	Tombstones     = 5 // a tombstone that is routed or dead-lettered keeps its null value
+	Undelivered     = 5 // the queue __undelivered, and the policy key that turns it off
+	DefaultRouting  = 5 // route.exchange names the default exchange
+	QuorumGrowth    = 5 // a quorum queue gives up its priorities for partitions
+	Tombstones      = 5 // a tombstone that is routed or dead-lettered keeps its null value
+	CopiedEnvelopes = 5 // the broker's headers are marked where a Kafka producer has copied them
 )

@@ -97,7 +97,7 @@ func (p *produced) checker(now int64) func(index, timestamp int64, rec record.Re
 		}
 		from = publish.Producer{User: who.Name(), Impersonator: who.HasTag(access.TagImpersonator)}
 	}
-	return p.CheckingClaims(from, rules)
+	return p.CheckingClaims(opts.Store, from, rules)
 }
 
 // operationRights holds the right that each of Kafka's operations needs.

@@ -11,6 +11,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
+	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -45,7 +46,9 @@ func (s *stand) must(err error) {
 
 func (s *stand) appendOf(id string) logstore.Op {
 	b := record.NewBuilder()
-	b.Append(s.now, nil, nil, []record.RecordHeader{{Key: []byte("message-id"), Value: []byte(id)}})
+	properties, err := (&message.Properties{Flags: message.FlagMessageID, MessageID: []byte(id)}).AppendTo(nil)
+	s.must(err)
+	s.must(new(message.Converter).AppendAMQP(b, s.now, &message.Published{Properties: properties}))
 	batch, err := b.Build()
 	s.must(err)
 	return logstore.AppendBatch(s.queue.Shards[0], batch)
@@ -188,6 +191,23 @@ func TestLocateFindsAWaitingMessage(t *testing.T) {
 	s.must(c.Locate(t.Context(), s.queue, key))
 	if duplicate, err := c.IsDuplicate(t.Context(), key); !duplicate || err != nil {
 		t.Errorf("got %v, %v", duplicate, err)
+	}
+}
+
+func TestAKafkaRecordDoesNotFreeTheIDThatItHasCopied(t *testing.T) {
+	t.Parallel()
+	s, b := newStand(t), record.NewBuilder()
+	s.publish("a")
+	b.Append(s.now, nil, []byte("result"), []record.RecordHeader{{Key: []byte("message-id"), Value: []byte("a")}})
+	batch, err := b.Build()
+	s.must(err)
+	res, err := s.store.Commit(t.Context(), logstore.Txn{Do: []logstore.Op{logstore.AppendBatch(s.queue.Shards[0], batch)}})
+	s.must(err)
+	s.now += window
+	s.sweepLeaves(idPrefix, 1) // it locates the message
+	s.remove(res.Base(0))
+	if _, stored := s.publish("a"); stored {
+		t.Error("the duplicate of a waiting message is stored")
 	}
 }
 

@@ -46,9 +46,10 @@ func AppendMoved(ops []logstore.Op, s *logstore.Store, queue *topic.Topic, rec r
 }
 
 // lookUp returns the key of a record's id and its value, which is nil if the queue knows no such id.
+// A Kafka record takes no id, also where it has copied that of a message in the queue.
 func lookUp(s *logstore.Store, queue *topic.Topic, rec record.Record) (key string, raw []byte) {
 	var few [32]record.RecordHeader
-	if id := message.DedupID(rec.AppendHeaders(few[:0])); len(id) > 0 {
+	if id := message.DedupID(rec.AppendHeaders(few[:0])); len(id) > 0 && !message.IsFromKafka(rec) {
 		key = Key(queue, id)
 		raw, _ = s.Get(key)
 	}

@@ -122,6 +122,7 @@ type Converter struct {
 	foreign               foreign
 	decoded               []byte // the layout of the reserved header that is read
 	omit                  omissions
+	dropsKeys             bool // CC and BCC are left out
 }
 
 const (
@@ -301,12 +302,20 @@ func (c *Converter) ToAMQP(rec record.Record, ts int64, o Origin, d *Delivered) 
 // convert fills d, and leaves out the entries that would make the headers table exceed c.room.
 func (c *Converter) convert(rec record.Record, ts int64, o *Origin, d *Delivered) {
 	e := judge(&rec, c.spaceFor(&rec), c, o)
-	if e.source != fromAMQP {
+	if e.source == fromAMQP {
+		*d = Delivered{Exchange: e.amqp.exchange, RoutingKey: e.amqp.routingKey, Properties: c.out, Body: rec.Value, blind: e.amqp.blind}
+	} else {
+		c.dropsKeys = c.omit.routing || c.omit.copiedKeys
 		c.abroad(rec, &e, ts, o, d)
-		return
 	}
-	*d = Delivered{Exchange: e.amqp.exchange, RoutingKey: e.amqp.routingKey, Properties: c.out, Body: rec.Value, blind: e.amqp.blind}
-	if e.amqp.first&hasAddress == 0 {
+	if e.copied && c.KeepSections && hasStaleSections(d) {
+		c.KeepSections = false
+		c.convert(rec, ts, o, d)
+		c.KeepSections = true
+	}
+	if e.copied && c.omit.copiedKeys {
+		d.Exchange, d.RoutingKey, d.blind = nil, c.topicKey(o), nil
+	} else if e.source == fromAMQP && e.amqp.first&hasAddress == 0 {
 		d.RoutingKey = c.topicKey(o)
 	}
 }
@@ -332,7 +341,7 @@ func (c *Converter) keepEntry(mark int, name []byte) {
 	switch {
 	case c.told && string(name) == HeaderAcquiredCount, c.counted && string(name) == HeaderDeliveryCount,
 		c.streamed && string(name) == HeaderStreamOffset, c.partitioned && string(name) == HeaderPartition,
-		c.omit.routing && isRouting(name):
+		c.dropsKeys && isRouting(name):
 		c.out = c.out[:mark]
 	case c.room > 0 && len(c.out)-c.table > c.room:
 		c.out = c.out[:mark]

@@ -74,8 +74,7 @@ type LetterWriter struct {
 // death in its headers and without its expiration. p is valid until the next call, and no longer
 // than the record. The error says that the headers have become too large.
 func (w *LetterWriter) Write(rec record.Record, ts int64, d *Death, p *Published) (err error) {
-	w.converter.KeepSections = true
-	if err := w.converter.ToAMQP(rec, ts, d.Origin, &w.message); err != nil {
+	if err := w.converter.toRepublish(rec, ts, d.Origin, &w.message); err != nil {
 		return err
 	}
 	props := &w.properties

@@ -14,7 +14,8 @@
 // It does not route or store messages. Kafka's consumers read the stored batches without conversion.
 //
 // Start with convert.go (both directions of AMQP) and reserved.go (the layout of the reserved
-// header). envelope.go judges whether such a header matches its record.
+// header). envelope.go judges whether such a header matches its record, and copied.go
+// marks those that Kafka producers have copied.
 // table.go, build.go and equal.go handle AMQP's field tables, and properties.go its
 // property lists. text.go turns field values into text, and mqtt.go converts MQTT's messages. The
 // files amqp10_*.go convert those of AMQP 1.0, through the form of 0-9-1.

@@ -1,6 +1,7 @@
 package message
 
 import (
+	"bytes"
 	"encoding/binary"
 	"math/bits"
 	"unicode/utf8"
@@ -24,6 +25,7 @@ const (
 // envelope is what judge finds. It shares the record's memory and judge's space.
 type envelope struct {
 	source source
+	copied bool              // its ReservedHeader or MQTTHeader is marked as a copy (copied.go)
 	moved  bool              // the record was requeued to the tail
 	plain  record.HeaderIter // the headers behind the envelope
 	count  int               // how many of them belong to the message: not its address and stamp
@@ -51,20 +53,20 @@ func judge(rec *record.Record, space []byte, c *Converter, o *Origin) (e envelop
 	it, count := rec.Headers(), rec.HeaderCount()
 	next := it
 	next.Next()
-	if _, e.moved = parseMoved(next.Header()); e.moved {
-		it, count = next, count-1
+	if _, copied, ok := parseMoved(next.Header()); ok {
+		e.moved, it, count = !copied, next, count-1
 		next.Next()
 	}
 	switch h := next.Header(); string(h.Key) {
 	case ReservedHeader:
 		if e.amqp, e.count = matchAMQP(rec, h.Value, space, next, count-1, c, o); e.count >= 0 {
-			e.source, e.plain = fromAMQP, next
+			e.source, e.copied, e.plain = fromAMQP, e.amqp.first&copiedBit != 0, next
 			return e
 		}
 	case MQTTHeader:
 		var ok bool
 		if e.mqtt, ok = parseMQTT(h.Value); ok {
-			e.source, it, count = fromMQTT, next, count-1
+			e.source, e.copied, it, count = fromMQTT, e.mqtt.copied, next, count-1
 			if e.mqtt.stamped && withoutStamp(it, count) >= 0 {
 				count--
 			}
@@ -74,11 +76,12 @@ func judge(rec *record.Record, space []byte, c *Converter, o *Origin) (e envelop
 	return e
 }
 
-// IsFromKafka reports whether a record is read as a Kafka producer's, and not as a message that
+// IsFromKafka reports whether a record is known to be a Kafka producer's, and not a message that
 // the broker has stored for a client of AMQP or MQTT.
 func IsFromKafka(rec record.Record) bool {
 	var space [reservedSpace]byte
-	return judge(&rec, space[:], nil, nil).source == fromKafka
+	e := judge(&rec, space[:], nil, nil)
+	return e.source == fromKafka || e.copied
 }
 
 // matchAMQP is judge for a ReservedHeader, behind which plain walks count headers. It returns how
@@ -112,8 +115,17 @@ func matchAMQP(rec *record.Record, reserved, space []byte, plain record.HeaderIt
 			properties.Next()
 		}
 	}
-	out := flags
+	out, copied := flags, first&copiedBit != 0
+	if copied { // the producer's own headers win
+		if e.priority = priorityAmong(plain); e.priority != NoPriority {
+			out |= FlagPriority
+		}
+		if e.expiration = ttlAmong(plain); e.expiration != nil {
+			out |= FlagExpiration
+		}
+	}
 	if c != nil {
+		c.dropsKeys = c.omit.routing || c.omit.copiedKeys && (copied || first&hasAddress == 0)
 		if o.told() || o.Streamed {
 			out |= FlagHeaders
 		}
@@ -132,7 +144,7 @@ func matchAMQP(rec *record.Record, reserved, space []byte, plain record.HeaderIt
 			if c != nil {
 				c.openTable(o)
 			}
-			if flags&FlagHeaders != 0 && !matchEntries(&r, rec, plain, entries, c) {
+			if flags&FlagHeaders != 0 && !matchEntries(&r, rec, plain, entries, copied, c) {
 				return e, -1
 			}
 			if c != nil {
@@ -142,10 +154,18 @@ func matchAMQP(rec *record.Record, reserved, space []byte, plain record.HeaderIt
 		case flag == FlagDeliveryMode:
 			c.put(r.uint8())
 		case flag == FlagPriority:
-			e.priority = int(r.uint8())
+			if flags&flag != 0 {
+				if stored := r.uint8(); e.priority == NoPriority {
+					e.priority = int(stored)
+				}
+			}
 			c.put(byte(e.priority))
 		case flag == FlagExpiration:
-			e.expiration = r.short()
+			if flags&flag != 0 {
+				if stored := r.short(); e.expiration == nil {
+					e.expiration = stored
+				}
+			}
 			c.putShort(e.expiration)
 		case flag == FlagTimestamp:
 			c.put(r.take(8)...)
@@ -178,7 +198,7 @@ func (c *Converter) putShort(text []byte) {
 
 // matchEntries reports whether the entries of the headers table fit the next count plain headers,
 // and the record's value.
-func matchEntries(r *reader, rec *record.Record, plain record.HeaderIter, count int, c *Converter) bool {
+func matchEntries(r *reader, rec *record.Record, plain record.HeaderIter, count int, copied bool, c *Converter) bool {
 	valueFits := rec.Value != nil
 	for left := r.uvarint(); left > 0; left-- {
 		letter, details := r.uint8(), byte(0)
@@ -206,7 +226,9 @@ func matchEntries(r *reader, rec *record.Record, plain record.HeaderIter, count 
 		valueFits = valueFits || isTombstoneEntry(name, FieldType(letter), text)
 		var exact []byte
 		if details&exactName != 0 {
-			name = r.short()
+			if stored := r.short(); !copied || bytes.Equal(validText(stored), name) {
+				name = stored
+			}
 		}
 		if details&exactValue != 0 {
 			exact = r.take(r.uvarint())
@@ -223,6 +245,9 @@ func matchEntries(r *reader, rec *record.Record, plain record.HeaderIter, count 
 			mark, ok := len(c.out), false
 			if c.out, ok = appendValue(appendShort(c.out, name), kind, text, exact); !ok {
 				return false
+			}
+			if copied && exact != nil {
+				c.followText(mark+1+len(name), text)
 			}
 			c.keepEntry(mark, name)
 		}

@@ -123,7 +123,8 @@ func TestOnlyTheUserIDOfAnotherIsDropped(t *testing.T) {
 		m.Properties.Flags, m.Properties.UserID = m.Properties.Flags|message.FlagUserID, []byte("ann")
 		rec, _ := publish(t, &message.Converter{TextHeaders: i%2 == 0}, published(t, m), 1)
 		for _, user := range []string{"ann", "bob"} {
-			if message.Impersonates(rec, user) != (user == "bob") {
+			_, otherUser := (&message.Screen{User: user}).Pass(&rec)
+			if otherUser != (user == "bob") || message.Impersonates(rec, user) != otherUser {
 				t.Fatalf("%q from %s is misjudged", spelled(rec), user)
 			}
 			if user == "bob" {

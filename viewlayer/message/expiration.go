@@ -45,7 +45,7 @@ func (e *envelope) expiration(rec *record.Record) (ms int64, ok bool) {
 	if e.source != fromAMQP {
 		text = ttlAmong(rec.Headers())
 	}
-	if e.mqtt.expires {
+	if e.mqtt.expires && (text == nil || !e.copied) {
 		return 1000 * int64(e.mqtt.expiry), true
 	}
 	if text == nil {

@@ -25,7 +25,7 @@ func TestReservedHeaderThatDoesNotFitIsOrdinary(t *testing.T) {
 		plain    []header
 	}{
 		{name: "empty", reserved: ""},
-		{name: "version 0", reserved: "\x04"},
+		{name: "version 0 as text", reserved: "BA"},
 		{name: "version 2", reserved: "\x24"},
 		{name: "BCC without a key", reserved: "\x1c"},
 		{name: "a BCC key that is cut short", reserved: "\x1c\x01a\x02b"},

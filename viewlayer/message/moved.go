@@ -36,7 +36,7 @@ func (c *Converter) AppendMoved(b *record.Builder, rec record.Record, ts int64, 
 	it := rec.Headers()
 	for first := true; it.Next(); first = false {
 		if first {
-			if _, again := parseMoved(it.Header()); again {
+			if _, _, again := parseMoved(it.Header()); again {
 				continue
 			}
 		}
@@ -45,28 +45,31 @@ func (c *Converter) AppendMoved(b *record.Builder, rec record.Record, ts int64, 
 	return ChainOf(rec).mark(b, appendRecord(b, ts, rec.Key, rec.Value, c.headers))
 }
 
-// MovedOf returns the mark of a record that was moved. A client of Kafka can write one too: First at or above the record's own offset tells such a one, the
-// counters do not.
+// MovedOf returns the mark of a record that was moved. One that a Screen has marked does not count. Of a Kafka producer's from before
+// revision 5, First at or above the record's own offset tells, and the counters do not.
 func MovedOf(rec record.Record) (m Moved, ok bool) {
 	it := rec.Headers()
 	if !it.Next() {
 		return Moved{}, false
 	}
-	return parseMoved(it.Header())
+	if m, copied, ok := parseMoved(it.Header()); ok && !copied {
+		return m, true
+	}
+	return Moved{}, false
 }
 
-func parseMoved(h record.RecordHeader) (m Moved, ok bool) {
+func parseMoved(h record.RecordHeader) (m Moved, copied, ok bool) {
 	if string(h.Key) != MovedHeader {
-		return Moved{}, false
+		return Moved{}, false, false
 	}
 	var space [1 + 3*binary.MaxVarintLen64]byte
-	r, version := openOwn(h.Value, space[:])
-	if r.uint8() != version {
-		return Moved{}, false
+	r, version, written, copied := openMarked(h.Value, space[:], movedOne)
+	if written != version {
+		return Moved{}, false, false
 	}
 	first, acquired, failed := r.uvarint(), r.uvarint(), r.uvarint()
 	if r.bad || len(r.b) > 0 || first > math.MaxInt64 || acquired > math.MaxUint32 || failed > math.MaxUint32 {
-		return Moved{}, false
+		return Moved{}, false, false
 	}
-	return Moved{int64(first), uint32(acquired), uint32(failed)}, true
+	return Moved{int64(first), uint32(acquired), uint32(failed)}, copied, true
 }

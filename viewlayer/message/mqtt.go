@@ -116,13 +116,14 @@ type mqttEnvelope struct {
 	named                          uint8 // a bit for each of mqttNames
 	routed                         Routed
 	expires, retain, utf8, stamped bool
+	copied                         bool
 }
 
 // parseMQTT decodes the value of an MQTTHeader.
 func parseMQTT(value []byte) (e mqttEnvelope, ok bool) {
 	var space [2 + 2*binary.MaxVarintLen64]byte
-	r, version := openOwn(value, space[:])
-	first, has := r.uint8(), r.uint8()
+	r, version, first, copied := openMarked(value, space[:], mqttOne)
+	has := r.uint8()
 	var expiry, publisher uint64
 	if has&mqttHasExpiry != 0 {
 		expiry = r.uvarint()
@@ -135,7 +136,7 @@ func parseMQTT(value []byte) (e mqttEnvelope, ok bool) {
 		return e, false
 	}
 	return mqttEnvelope{
-		qos: first & mqttQoSMask, retain: first&mqttRetain != 0, utf8: first&mqttUTF8 != 0,
+		qos: first & mqttQoSMask, retain: first&mqttRetain != 0, utf8: first&mqttUTF8 != 0, copied: copied,
 		expires: has&mqttHasExpiry != 0, expiry: uint32(expiry), publisher: publisher,
 		routed: Routed(has &^ mqttStamped >> mqttRoutedShift), stamped: has&mqttStamped != 0, named: has & mqttNamedMask,
 	}, true

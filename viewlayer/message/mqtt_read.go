@@ -56,12 +56,14 @@ func (c *Converter) ToMQTT(rec record.Record, topic string, a *Arena, m *MQTT) b
 	}
 	key, userOnly, isText := rec.Key, 0, isMQTTText
 	if h := &e.mqtt; e.source == fromMQTT {
-		m.QoS, m.Retain, m.UTF8, m.Publisher, m.Routed = h.qos, h.retain, h.utf8, h.publisher, h.routed
-		m.Expires, m.Expiry, userOnly, isText = h.expires, h.expiry, e.userProperties(), isMQTTString
+		m.QoS, m.UTF8, userOnly, isText = h.qos, h.utf8, e.userProperties(), isMQTTString
+	}
+	if h := &e.mqtt; e.source == fromMQTT && !e.copied {
+		m.Retain, m.Publisher, m.Routed, m.Expires, m.Expiry = h.retain, h.publisher, h.routed, h.expires, h.expiry
 	} else if ms, ok := e.expiration(&rec); ok {
 		m.Expires, m.Expiry = true, uint32((ms+999)/1000)
 	}
-	if e.source == fromAMQP {
+	if e.source == fromAMQP && !e.copied {
 		if string(e.amqp.exchange) == TopicExchange {
 			c.key = AppendSwapped(c.key[:0], e.amqp.routingKey)
 			if m.Topic = c.key; topic != BridgeTopic || !IsMQTTTopic(m.Topic) {

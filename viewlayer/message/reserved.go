@@ -13,7 +13,7 @@ import (
 // record's key, then the readable properties in the order of their flags, then the address (see
 // address.go). The reserved header holds the rest. See ownheader.go for its two versions.
 //
-//	uint8    0001 bpkx in version 1, 0s1a bpkx in version 2
+//	uint8    0001 bpkx in version 1, 0s1a bpkx in version 2; copied.go has the mark of a copy
 //	         s: a stamp (schema.go), a: plain address, b: BCC keys, p: no properties, k: a routing key, x: an exchange
 //	short    if x, unless a without k: the exchange, not empty (short: a uint8 length, and the bytes)
 //	short    if k: the routing key; without a and k it is the record's key (with x; null is the
@@ -150,17 +150,20 @@ func (r *reader) uvarint() uint64 {
 	return n
 }
 
-// openReserved returns the flags in the first byte of a reserved header, and a reader of the rest.
-// The reader uses space if that is large enough, and is bad if the version is unknown.
+// openReserved returns the flags in the first byte of a reserved header, with copiedBit for its mark,
+// and a reader of the rest. The reader uses space if that is large enough, and is bad if the version
+// is unknown.
 func openReserved(value, space []byte) (r reader, flags byte) {
-	r, version := openOwn(value, space)
+	r, version, first, copied := openMarked(value, space, reservedOne)
 	known := byte(hasExchange | hasRoutingKey | noProperties | hasBlindKeys)
 	if version > 1 {
 		known |= plainAddress | amqpStamped
 	}
-	first := r.uint8()
 	r.bad = r.bad || first&^known != version<<4
-	return r, first & known
+	if flags = first & known; copied {
+		flags |= copiedBit
+	}
+	return r, flags
 }
 
 // appendExact appends a value of which body are the exact bytes, and tells whether they are one.
@@ -215,13 +218,15 @@ func (r *reader) propertyFlags(first byte) uint16 {
 	return 0
 }
 
-// skipEntries skips the reserved header's description of the headers table.
-func (r *reader) skipEntries() {
+// skipEntries skips the reserved header's description of the headers table, and returns the
+// details that any entry has.
+func (r *reader) skipEntries() (all byte) {
 	for left := r.uvarint(); left > 0 && !r.bad; left-- {
 		if r.uint8()&hasDetails == 0 {
 			continue
 		}
 		details := r.uint8()
+		all |= details
 		if details&exactName != 0 {
 			r.short()
 		}
@@ -229,4 +234,5 @@ func (r *reader) skipEntries() {
 			r.take(r.uvarint())
 		}
 	}
+	return all
 }

@@ -6,12 +6,15 @@ import (
 	"github.com/polylog-broker/polylog/logstore/record"
 )
 
-// omissions are the headers that ToPublished leaves out, or does not add.
+// omissions are the headers that a conversion leaves out, or does not add.
 type omissions struct {
 	// routing adds no HeaderPartition, and leaves out CC and BCC, which would be taken for routing
 	// keys. Those two go even if an envelope names them, because a producer can copy or forge that.
 	routing bool
 	key     bool // HeaderRecordKey
+	// copiedKeys leaves out every routing key that no publisher's rights were checked for: CC, BCC and
+	// the address of a Kafka record, whatever its envelope says, and CC and BCC from MQTT.
+	copiedKeys bool
 }
 
 // ToPublished returns the properties and body of the AMQP message that an exchange gets of a Kafka
@@ -23,6 +26,14 @@ func (c *Converter) ToPublished(rec record.Record, ts int64, withKey bool) Publi
 	c.convert(rec, ts, &Origin{}, &d)
 	c.omit = omissions{}
 	return Published{Properties: d.Properties, Body: d.Body, Tombstone: rec.Value == nil}
+}
+
+// toRepublish is ToAMQP for a message that the broker will route or store again.
+func (c *Converter) toRepublish(rec record.Record, ts int64, o Origin, d *Delivered) error {
+	c.KeepSections, c.omit = true, omissions{copiedKeys: true}
+	err := c.ToAMQP(rec, ts, o, d)
+	c.omit = omissions{}
+	return err
 }
 
 // AppendRoutingKey appends a key as a routing key that every AMQP client can decode: with U+FFFD

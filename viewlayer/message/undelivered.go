@@ -85,8 +85,7 @@ func UndeliveredOf(rec record.Record) (u Undelivered) {
 // get it. The message is valid until the converter's next call, and no longer than the record.
 func (c *Converter) Again(rec record.Record, ts int64, o Origin) (Published, error) {
 	var d Delivered
-	c.KeepSections = true
-	err := c.ToAMQP(rec, ts, o, &d)
+	err := c.toRepublish(rec, ts, o, &d)
 	return Published{
 		Exchange: d.Exchange, RoutingKey: d.RoutingKey, Properties: d.Properties, Body: d.Body,
 		Addressed: true, Blind: d.blind, Chain: ChainOf(rec), Tombstone: rec.Value == nil,

@@ -3,13 +3,16 @@ package publish
 import (
 	"sync"
 
+	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
 // A Kafka program passes on the broker's headers of the records that it has read, and a reader
-// cannot know who has produced a batch. So what a producer may not claim is taken out of its batch
-// before that is stored. A refusal would stop the program at the same record after each restart.
+// cannot know who has produced a batch. So before a batch is stored, it loses the user-ids that
+// its producer may not send, and its envelopes are marked as copies. A refusal would stop the
+// program at the same record after each restart.
 
 // Producer is who has sent a batch.
 type Producer struct {
@@ -22,19 +25,25 @@ type recordCheck = func(index, timestamp int64, rec record.Record) error
 
 // claims are what the records of a batch claim without the right to it.
 type claims struct {
-	Producer
+	screen    message.Screen
 	otherUser bool
-	bytes     int // of the records, without their framing
+	marked    bool // an envelope was marked in the memory that the check saw
+	bytes     int  // of the records, without their framing
 }
 
 // CheckingClaims adds the search for such claims to the check of the batch's records, which may be
-// nil. It refuses nothing: Append stores the batch without them.
-func (p *Produced) CheckingClaims(from Producer, check recordCheck) recordCheck {
+// nil. It refuses nothing: Append stores the batch without them. The check writes into the batch's
+// memory, and leaves its checksum to Append.
+func (p *Produced) CheckingClaims(s *logstore.Store, from Producer, check recordCheck) recordCheck {
 	c := &p.claims
-	*c = claims{Producer: from}
+	*c = claims{screen: message.Screen{
+		User: from.User, Impersonator: from.Impersonator, Marks: s.AllHaveRevision(revision.CopiedEnvelopes),
+		MarksAll: p.Topic.DedupWindow > 0, // it must tell every Kafka record from the message whose id it has
+	}}
 	return func(index, timestamp int64, rec record.Record) error {
 		if c.bytes += rec.CopyLen(); rec.HeaderCount() > 0 {
-			c.otherUser = c.otherUser || !c.Impersonator && message.Impersonates(rec, c.User)
+			marked, otherUser := c.screen.Pass(&rec)
+			c.marked, c.otherUser = c.marked || marked, c.otherUser || otherUser
 		}
 		if check == nil {
 			return nil
@@ -43,8 +52,18 @@ func (p *Produced) CheckingClaims(from Producer, check recordCheck) recordCheck 
 	}
 }
 
-// isRewritten reports whether another batch is stored in place of the producer's.
-func (p *Produced) isRewritten() bool { return p.claims.otherUser }
+// isRewritten reports whether another batch is stored in place of the producer's. Marks need that
+// only in a compressed batch, where the check has seen a copy of the records.
+func (p *Produced) isRewritten() bool {
+	return p.claims.otherUser || p.claims.marked && p.Batch.Codec() != record.None
+}
+
+// sealMarks corrects the checksum of a batch that was marked in its own memory.
+func (p *Produced) sealMarks() {
+	if p.claims.marked && !p.isRewritten() {
+		record.SetMaxTimestamp(p.Batch.Bytes(), p.Batch.MaxTimestamp())
+	}
+}
 
 // rewritingBytes returns the memory that the records take when they are decompressed, rewritten and
 // compressed again.
@@ -79,8 +98,10 @@ func (w *rewriter) rewrite(b record.Batch, c *claims) (record.Batch, error) {
 	it := b.Iter(&w.scratch)
 	for it.Next() {
 		rec := it.Record()
-		w.headers = rec.AppendHeaders(w.headers[:0])
-		w.values = message.DropOtherUsers(w.headers, c.User, w.values)
+		_, otherUser := c.screen.Pass(&rec)
+		if w.headers = rec.AppendHeaders(w.headers[:0]); otherUser {
+			w.values = message.DropOtherUsers(w.headers, c.screen.User, w.values)
+		}
 		w.records.Append(it.Timestamp(), rec.Key, rec.Value, w.headers)
 		w.records.SetRecordAttributes(rec.Attributes)
 	}

@@ -67,6 +67,9 @@ const appendBytes = 8 << 20
 // Append stores the batches in as few transactions as it can, without waiting for the disk. It
 // returns the number of the last transaction, or 0 if it has stored nothing.
 func (a *Appender) Append(ctx context.Context, batches []*Produced) (seq uint64) {
+	for _, p := range batches {
+		p.sealMarks()
+	}
 	for len(batches) > 0 {
 		n := together(batches)
 		if err := cmp.Or(batches[0].Topic.CheckWritable(), batches[0].checkTransactional()); err != nil { // such a batch is alone

@@ -272,6 +272,9 @@ func (t *tracer) judge(in *topic.Topic, m *stream.Message) *TracedMessage {
 // protocolOf returns the protocol in whose form a record is stored.
 func protocolOf(rec record.Record) string {
 	protocol := "Kafka"
+	if message.IsFromKafka(rec) {
+		return protocol
+	}
 	for it, first := rec.Headers(), true; it.Next(); {
 		switch name := string(it.Header().Key); {
 		case first && name == message.MovedHeader:
