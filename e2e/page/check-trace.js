@@ -3,8 +3,8 @@ const { scene } = require('./scene')
 
 scene('a trace finds a message by its id, and leads to it and to its holder', async tab => {
   const channel = await amqp('<b>billing-3')
-  await fill(channel, 'lost', [])
-  await fill(channel, 'sought', ['other'], { 'x-dead-letter-exchange': '', 'x-dead-letter-routing-key': 'lost' })
+  await fill(channel, 'rejects', [])
+  await fill(channel, 'sought', ['other'], { 'x-dead-letter-exchange': '', 'x-dead-letter-routing-key': 'rejects' })
   await take(channel, 'sought')
   for (const body of ['first', 'second']) channel.sendToQueue('sought', Buffer.from(body), { messageId: 'order-4711' })
   await channel.waitForConfirms()
@@ -17,7 +17,7 @@ scene('a trace finds a message by its id, and leads to it and to its holder', as
   await tab.fill({ Id: 'order-4711' }, tab.main)
   await tab.press('Search')
   await tab.sees(/2 messages found .*A deleted record leaves no trace/, tab.card('Search'))
-  await tab.sees(/rejected in sought \(message-id\) .*the queue ready no consumer/, tab.card('lost'))
+  await tab.sees(/rejected in sought \(message-id\) .*the queue ready no consumer/, tab.card('rejects'))
   const lines = /the queue held by <b>billing-3 for \d+ s, delivered 2 times group auditors not read yet 1 before it/
   await tab.sees(lines, tab.card('sought'))
   await tab.press('0:2', tab.card('sought'))
