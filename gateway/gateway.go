@@ -30,6 +30,12 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
+// EndObserver is told how messages end, as topic.Options.OnEnd is. It is an interface because
+// programs may compare Options, which a field with a function would forbid.
+type EndObserver interface {
+	Ended(*topic.Topic, topic.EndCount)
+}
+
 // Options are what a Gateway is made of.
 type Options struct {
 	Config  *config.Config
@@ -37,8 +43,8 @@ type Options struct {
 	Log     *zap.Logger
 	// AddressesFile is where the addresses are written once connections are accepted (see addresses.go). Empty: nowhere.
 	AddressesFile string
-	// OnEnd is topic.Options.OnEnd.
-	OnEnd func(*topic.Topic, topic.EndCount)
+	// Ends may be nil.
+	Ends EndObserver
 
 	fs      vfs.FS        // of the log; nil is the operating system's
 	watched vfs.FS        // of storage.disk_timeout; nil is the operating system's

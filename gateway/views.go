@@ -54,7 +54,11 @@ func (g *Gateway) openViews(ctx context.Context) (err error) {
 	if v.logins, err = g.openLogins(); err != nil {
 		return fmt.Errorf("users: %w", err)
 	}
-	v.topics = topic.Open(topic.Options{Store: g.store, Now: g.now, NewID: randomID, Logger: partLogger(g.log, "topics"), OnEnd: g.opts.OnEnd})
+	catalog := topic.Options{Store: g.store, Now: g.now, NewID: randomID, Logger: partLogger(g.log, "topics")}
+	if g.opts.Ends != nil {
+		catalog.OnEnd = g.opts.Ends.Ended
+	}
+	v.topics = topic.Open(catalog)
 	g.openSchemas()
 	if err := g.skipLostSchemaIDs(ctx); err != nil {
 		return fmt.Errorf("schemas: %w", err)

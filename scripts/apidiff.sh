@@ -26,8 +26,9 @@ git archive --prefix release/ "$release" -- . ':!e2e' | tar -x -C "$scratch"
 	exit 1
 }
 
-# LatestRevision rises by design. A line whose two sides are equal is about an alias.
-if grep -v -e ': changed from \(.*\) to \1$' -e 'logstore.LatestRevision: value changed' "$scratch/changes" >&2; then
+# The latest revision rises by design. A line whose two sides are equal is about an alias.
+if grep -v -e ': changed from \(.*\) to \1$' -e 'logstore.LatestRevision: value changed' \
+	-e 'logstore/revision.Latest: value changed' "$scratch/changes" >&2; then
 	echo "apidiff: these changes break programs that import release $release" >&2
 	exit 1
 fi

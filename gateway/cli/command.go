@@ -8,8 +8,8 @@ import (
 	"io"
 	"strings"
 
+	"github.com/polylog-broker/polylog/gateway"
 	"github.com/polylog-broker/polylog/gateway/internal/printable"
-	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // Exit statuses of the polylog command.
@@ -35,8 +35,8 @@ type Env struct {
 	Stdin          io.Reader // nil: that of the process
 	Stdout, Stderr io.Writer
 	Version        string // of this build; empty if the build was not told
-	// OnEnd is told how the messages of a broker end. It may be nil; see topic.Options.
-	OnEnd func(*topic.Topic, topic.EndCount)
+	// Ends is told how the messages of a broker end. It may be nil.
+	Ends gateway.EndObserver
 
 	path  string // the words typed so far: "polylog check"
 	usage string // Usage of the command that runs

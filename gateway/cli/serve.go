@@ -59,7 +59,7 @@ func runServe(ctx context.Context, env Env, args []string) int {
 	defer release()
 	end := make(chan error, 1)
 	go func() {
-		end <- gateway.Serve(ctx, gateway.Options{Config: c, Version: buildVersion(env.Version), Log: log, AddressesFile: *addresses, OnEnd: env.OnEnd})
+		end <- gateway.Serve(ctx, gateway.Options{Config: c, Version: buildVersion(env.Version), Log: log, AddressesFile: *addresses, Ends: env.Ends})
 	}()
 	select {
 	case err = <-end:

@@ -18,12 +18,20 @@ import (
 // goroutine, which may be killed wherever it waits, so it must take no lock.
 var OnEnd func(*topic.Topic, topic.EndCount)
 
+type endObserver func(*topic.Topic, topic.EndCount)
+
+func (f endObserver) Ended(t *topic.Topic, e topic.EndCount) {
+	if f != nil {
+		f(t, e)
+	}
+}
+
 // Main runs the tests and exits. TestMain calls it.
 func Main(m *testing.M) {
 	if sim.Running() { // all processes share this pool, and a connection dies with the one that made it
 		http.DefaultTransport.(*http.Transport).DisableKeepAlives = true
 	}
 	harness.Main(m, func(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
-		return cli.Run(ctx, cli.Env{Stdin: stdin, Stdout: stdout, Stderr: stderr, OnEnd: OnEnd}, args)
+		return cli.Run(ctx, cli.Env{Stdin: stdin, Stdout: stdout, Stderr: stderr, Ends: endObserver(OnEnd)}, args)
 	})
 }
