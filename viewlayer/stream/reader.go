@@ -42,8 +42,9 @@ type Reader struct {
 	part    int     // the partition that was read last
 	readAhead
 
-	passed []int64 // for each partition, the highest that its entry in offsets has been
-	missed int64   // removed records below passed, since the last TakeMissed
+	passed []int64 // for each partition, the offset up to which removed records are counted
+	missed int64   // removed records below passed
+	told   int64   // what TakeMissed has returned in all
 
 	loading *budget.Reservation // counts readAhead while the reader is at work
 	kept    *budget.Account     // counts it during a pause
@@ -54,6 +55,8 @@ type readAhead struct {
 	records partition.Reader
 	decoded []Message
 	ahead   []Message // the end of decoded that is not consumed
+
+	missedBefore []int64 // Reader.missed at each message of decoded
 }
 
 // Open returns a reader at a start. Errors are those of logstore.Store.Read.
@@ -103,7 +106,8 @@ func (r *Reader) Advance(n int) { r.ahead = r.ahead[n:] }
 
 // TakeMissed returns how many removed records the reader has skipped since the last call.
 func (r *Reader) TakeMissed() (n int64) {
-	n, r.missed = r.missed, 0
+	n = max(r.missed-r.told, 0)
+	r.told += n
 	return n
 }
 
@@ -135,14 +139,16 @@ func (r *Reader) Pause() {
 func (r *Reader) dropAhead() {
 	r.kept.Set(0)
 	if len(r.ahead) > 0 {
-		r.offsets[r.part] = r.ahead[0].Offset
+		// These messages may be removed before they are read again, so the count goes back too.
+		r.offsets[r.part], r.passed[r.part] = r.ahead[0].Offset, r.ahead[0].Offset
+		r.missed = r.missedBefore[len(r.decoded)-len(r.ahead)]
 	}
 	r.readAhead = readAhead{}
 }
 
 // decode fills r.ahead from the chunk, and returns how many records it has looked at.
 func (r *Reader) decode() (n int, err error) {
-	r.decoded = r.decoded[:0]
+	r.decoded, r.missedBefore = r.decoded[:0], r.missedBefore[:0]
 	it, from := &r.records, &r.offsets[r.part]
 	for size := 0; n < peekMax && size < readBytes; {
 		if !it.Next() {
@@ -157,6 +163,7 @@ func (r *Reader) decode() (n int, err error) {
 		*from = it.Offset() + 1
 		r.passed[r.part] = max(r.passed[r.part], *from)
 		if rec := it.Record(); r.filter.matches(rec) {
+			r.missedBefore = append(r.missedBefore, r.missed)
 			r.decoded = append(r.decoded, Message{rec, it.Timestamp(), it.Offset(), int32(r.part)})
 			size += len(rec.Value)
 		}

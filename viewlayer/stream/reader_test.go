@@ -83,6 +83,28 @@ func TestReaderReturnsEachLiveRecordOnceInOrder(t *testing.T) {
 	}
 }
 
+func TestAMessageThatIsRemovedAfterItWasReadAheadIsMissed(t *testing.T) {
+	r := seed.Rand(t)
+	s := openStore(t, budget.New(1<<30))
+	sh, live := fill(t, s, r, "0")
+	reader, err := Open(t.Context(), s, &topic.Topic{Shards: []logstore.Shard{sh}}, Start{{}}, Filter{})
+	must(t, err)
+	first := reader.offsets[0]
+	for messages := []Message(nil); len(messages) == 0; {
+		messages, _, err = reader.Peek(t.Context())
+		must(t, err)
+	}
+	missed := reader.TakeMissed()
+	reader.Rest()
+	_, err = s.Commit(t.Context(), logstore.Txn{Do: []logstore.Op{logstore.Delete(sh, logstore.Range{From: live[0], To: live[0] + 1})}})
+	must(t, err)
+	got := readAll(t, reader, r)[0]
+	next, _ := s.Next(sh)
+	if missed += reader.TakeMissed(); missed != next-first-int64(len(got)) {
+		t.Errorf("of %d records, the reader has got %d and missed %d", next-first, len(got), missed)
+	}
+}
+
 // readAll returns the offsets of each partition, read in random portions with random breaks.
 func readAll(t *testing.T, reader *Reader, r *rand.Rand) [][]int64 {
 	got := make([][]int64, len(reader.shards))
