@@ -46,8 +46,12 @@ func (u lastUse) equal(o lastUse) bool {
 
 // expireUnused deletes a queue that has been idle for its x-expires, unless it has readers. Those
 // change no key and are dear to find, so they are looked for once a period. The queue goes when two
-// looks in a row have found none.
+// looks in a row have found none. Parked dead letters keep it too, because they must arrive.
 func (e *Expirer) expireUnused(ctx context.Context, w *watch) error {
+	if e.v.countParked(w.t) > 0 {
+		w.idleSince = e.v.now()
+		return nil
+	}
 	u, err := e.v.usersOf(w.t)
 	if err != nil {
 		return err

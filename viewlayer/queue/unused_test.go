@@ -97,3 +97,22 @@ func TestAUseKeyThatAnOlderNodeLeftIsRemoved(t *testing.T) {
 	s.expireAfter(s.v.NewExpirer(), 0)
 	s.expectNoUseKeys()
 }
+
+func TestAQueueDoesNotExpireWithParkedLetters(t *testing.T) {
+	t.Parallel()
+	s := newStand(t)
+	s.declare("timer", lettersTo("dead", "x-dead-letter-strategy", "at-least-once", argExpires, 5000)...)
+	s.publish("timer", "a")
+	s.rejectAll("timer")
+	expirer := s.v.NewExpirer()
+	for range 4 {
+		s.expireAfter(expirer, 5000)
+	}
+	s.expectQueue("timer", true)
+	s.declare("dead")
+	for range 4 {
+		s.expireAfter(expirer, 60_000)
+	}
+	s.expectQueue("timer", false)
+	s.expectAll("dead", "a")
+}
