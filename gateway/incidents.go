@@ -24,7 +24,7 @@ const (
 type recentIncidents struct {
 	mu     sync.Mutex
 	byKind map[topic.IncidentKind]map[incidentName]recentIncident
-	ended  [topic.EndOutcomes]int64 // see appendEnds
+	lost   int64 // see appendLost
 
 	// The moment of the last collection, on the monotonic clock and as the broker's time in Unix ns.
 	collected time.Time
@@ -41,27 +41,26 @@ type recentIncident struct {
 // collectIncidents is the round of a loop.
 func (g *Gateway) collectIncidents(context.Context) (time.Duration, error) {
 	taken := g.views.topics.TakeIncidents()
-	taken = g.incidents.appendEnds(taken, "undelivered", topic.Kept, g.views.topics.Ends())
 	if g.plan.queues.Undelivered.Time > 0 { // otherwise the operator has chosen to lose them
-		taken = g.incidents.appendEnds(taken, "lost", topic.Lost, g.views.topics.Ends())
+		taken = g.incidents.appendLost(taken, g.views.topics.Ends())
 	}
 	g.incidents.collect(taken, time.Now(), g.now())
 	g.logNewProblems()
 	return problemStep, nil
 }
 
-// appendEnds appends an incident for the messages that have ended with an outcome since the last call.
-func (r *recentIncidents) appendEnds(taken []topic.Incident, kind topic.IncidentKind, how topic.EndOutcome, ends []topic.EndCount) []topic.Incident {
+// appendLost appends an incident for the messages that were lost since the last call.
+func (r *recentIncidents) appendLost(taken []topic.Incident, ends []topic.EndCount) []topic.Incident {
 	var total int64
 	for _, e := range ends {
-		if e.Outcome == how {
+		if e.Outcome == topic.Lost {
 			total += e.Messages
 		}
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if total > r.ended[how] {
-		taken, r.ended[how] = append(taken, topic.Incident{Kind: kind, Count: total - r.ended[how]}), total
+	if total > r.lost {
+		taken, r.lost = append(taken, topic.Incident{Kind: "lost", Count: total - r.lost}), total
 	}
 	return taken
 }

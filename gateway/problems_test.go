@@ -302,6 +302,26 @@ func TestReaderThatTheStartOfTheLogOvertakesIsAProblem(t *testing.T) {
 	}
 }
 
+func TestWhatAnOfflineSessionMissesInAnAbandonedTopicIsAProblem(t *testing.T) {
+	b := launchConnected(t, nil)
+	leave := func(client string) {
+		connect := paho.Connect{ClientID: client, Properties: &paho.ConnectProperties{SessionExpiryInterval: new(uint32(600))}}
+		b.must(b.connectMQTT(&connect, "sensors/#").Disconnect(&paho.Disconnect{}))
+		seed.Await(t, "the clients are offline", func() bool { return b.figure("polylog_mqtt_subscriptions") == 0 })
+	}
+	leave("early")
+	b.publishMQTT("sensors/cellar", "1", "2", "3")
+	leave("late")
+	brief := topic.Defaults{Retention: time.Millisecond, RetentionBytes: -1}
+	seed.Await(t, "the topic is deleted", func() bool {
+		b.must(b.views.topics.SweepRetention(t.Context(), brief))
+		b.must(b.views.queues.RemoveAbandoned(t.Context(), brief, b.views.groups.Readers))
+		_, err := b.views.topics.Find("/", "sensors")
+		return err != nil
+	})
+	b.awaitProblem("overtaken", `too late for 3 records of "sensors" in vhost "/". One of them is client "early"`)
+}
+
 func TestMessageOverAClientsPacketSizeIsAProblem(t *testing.T) {
 	b := launchConnected(t, nil)
 	b.connectMQTT(&paho.Connect{ClientID: "tiny", Properties: &paho.ConnectProperties{MaximumPacketSize: new(uint32(200))}}, "updates/#")
@@ -356,7 +376,7 @@ func TestParkedLettersAndTheirPurgeAreProblems(t *testing.T) {
 
 func TestUndeliveredMessagesAreAProblem(t *testing.T) {
 	t.Parallel()
-	for kind, words := range map[string]string{"undelivered": "no place for 1 message,", "lost": "lost 1 undelivered message,"} {
+	for kind, words := range map[string]string{"undelivered": `no place for 1 message in vhost "/",`, "lost": "lost 1 undelivered message,"} {
 		t.Run(kind, func(t *testing.T) {
 			b := launchConnected(t, nil)
 			if kind == "lost" {
@@ -368,6 +388,11 @@ func TestUndeliveredMessagesAreAProblem(t *testing.T) {
 			b.awaitProblem(kind, words)
 			if b.look(); len(b.problems()) != 1 || !strings.Contains(b.problem(kind).Problem, words) {
 				t.Errorf("the problems are %+v", b.problems())
+			}
+			if kind == "undelivered" {
+				_, err := b.views.queues.Purge(t.Context(), "/", topic.UndeliveredName, "")
+				b.must(err)
+				seed.Await(t, "the problem is over", func() bool { b.look(); return b.problem(kind).Kind == "" })
 			}
 		})
 	}

@@ -11,6 +11,7 @@ import (
 // attachReaders tells the queues who reads their topics: Kafka groups and MQTT sessions.
 func (v *views) attachReaders() {
 	v.queues.AttachSubscribers(v.sessions.IsSubscribed)
+	v.queues.AttachOfflineReaders(v.sessions.CountUnread)
 	v.queues.AttachReaders(v.groups.Readers)
 	v.queues.AttachReaders(func(topics []*topic.Topic, need func(*topic.Topic, int, int64)) error {
 		for _, t := range topics {

@@ -25,6 +25,7 @@ func (g *Gateway) survey(ctx context.Context) (time.Duration, error) {
 	if g.leads() {
 		l.node = "" // topics are the cluster's
 		g.surveyTopics(ctx, l)
+		g.findUndelivered(l)
 	}
 	found := l.abridged()
 	g.surveyed.Store(&found)
@@ -47,6 +48,15 @@ func (g *Gateway) findOldPasswords(l *problemList) {
 	}
 	for user, n := range older {
 		l.report("old-password", problem.Facts{Name: user, Count: n})
+	}
+}
+
+// findUndelivered finds the vhosts that keep undelivered messages.
+func (g *Gateway) findUndelivered(l *problemList) {
+	for _, t := range g.views.queues.Undelivered() {
+		if n, _ := g.store.Live(t.Shards[0]); n > 0 { // a deleted queue has none
+			l.report("undelivered", problem.Facts{Vhost: t.Namespace, Name: t.Name, Count: n})
+		}
 	}
 }
 

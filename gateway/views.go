@@ -12,6 +12,7 @@ import (
 
 	"github.com/polylog-broker/polylog/gateway/auth"
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/vfs"
 	"github.com/polylog-broker/polylog/viewlayer/delay"
 	"github.com/polylog-broker/polylog/viewlayer/epoch"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
@@ -43,6 +44,9 @@ type views struct {
 	wake         chan struct{} // has a value when the groups' timers are due earlier than they said
 	cluster      string        // the name of the data, for as long as there is any
 }
+
+// undeliveredDiskParts: all undelivered messages take at most one of so many parts of the disk.
+const undeliveredDiskParts = 20
 
 // openViews opens the views. The views are pure: clock, randomness and goroutines are given to them here.
 func (g *Gateway) openViews(ctx context.Context) (err error) {
@@ -80,6 +84,9 @@ func (g *Gateway) openViews(ctx context.Context) (err error) {
 	}
 	q := g.plan.queues
 	q.Router = v.router
+	if size, err := vfs.DiskSize(g.plan.store.Dir); err == nil && size > 0 { // not every disk tells its size
+		q.Undelivered.Bytes = min(q.Undelivered.Bytes, size/undeliveredDiskParts)
+	}
 	q.Undelivered.HasVhost = func(name string) bool {
 		_, found := v.logins.Table().Vhost(name)
 		return found

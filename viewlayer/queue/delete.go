@@ -59,6 +59,9 @@ func (q *Queue) delete(ctx context.Context, ifUnused, ifEmpty bool) (ready int64
 		if o.some() {
 			return 0, because(&NotEmptyError{q.t.Namespace, q.t.Name}, o.others())
 		}
+		if err := q.v.spareKept(ctx, q.t); err != nil {
+			return 0, err
+		}
 		only = append(only, o.noneCame...)
 	} else if ready, err = q.countDoomed(ctx); err != nil {
 		return 0, err

@@ -70,6 +70,12 @@ func (v *View) hasRecords(t *topic.Topic) bool {
 	})
 }
 
+// AttachOfflineReaders lets RemoveAbandoned report what offline sessions have missed in a topic,
+// which they cannot find out once it is gone. It is called before the view is used.
+func (v *View) AttachOfflineReaders(count func(*topic.Topic) (report func())) {
+	v.unreadOffline = count
+}
+
 // RemoveAbandoned deletes the topics that MQTT publishes created and that nobody uses any more:
 // retention has emptied them, they have no binding or group, and only MQTT clients have used them.
 // MQTT subscribers do not count, because they do not notice when a topic goes and comes back.
@@ -99,7 +105,14 @@ func (v *View) RemoveAbandoned(ctx context.Context, d topic.Defaults, groups Rea
 		if !abandoned || read[t.ID] || u.some() || u.shares || v.router.IsBound(t) {
 			return nil
 		}
-		if err := v.deleteTopic(ctx, t, append(still, u.noneCame...)...); !errors.Is(err, logstore.ErrConflict) {
+		report := func() {}
+		if v.unreadOffline != nil {
+			report = v.unreadOffline(t)
+		}
+		err := v.deleteTopic(ctx, t, append(still, u.noneCame...)...)
+		if err == nil {
+			report()
+		} else if !errors.Is(err, logstore.ErrConflict) {
 			return err
 		}
 		return nil

@@ -32,12 +32,12 @@ func (r *redrive) offerAgain(ctx context.Context, q *Queue, p *post, it *item) (
 	if err := p.catchUp(ctx); err != nil {
 		return nil, err
 	}
-	var origin topic.ID
-	_, _ = hex.Decode(origin[:], []byte(u.FromID)) // the broker has written it
 	if u.Reason == keptUnroutable {
-		q.v.readdress(&m, origin)
+		q.v.readdress(&m, q.t.Namespace, u.From)
 		_, err = q.v.router.RouteDeadLetter(q.t.Namespace, &m, &p.route)
 	} else {
+		var origin topic.ID
+		_, _ = hex.Decode(origin[:], []byte(u.FromID)) // the broker has written it
 		err = q.v.router.RouteDelayed(q.t.Namespace, u.To, &m, origin, &p.route)
 	}
 	targets := slices.DeleteFunc(p.route.Queues, p.isDeleted)
@@ -48,9 +48,10 @@ func (r *redrive) offerAgain(ctx context.Context, q *Queue, p *post, it *item) (
 }
 
 // readdress gives a dead letter the dead-letter exchange and routing key that its queue has now,
-// because a wrong name in a policy is mended there.
-func (v *View) readdress(letter *message.Published, queue topic.ID) {
-	t, err := v.topics.FindID(queue)
+// because a wrong name in a policy is mended there. It goes by the queue's name, because a wrong
+// argument is mended by declaring the queue anew.
+func (v *View) readdress(letter *message.Published, namespace, queue string) {
+	t, err := v.topics.Find(namespace, queue)
 	if err != nil {
 		return
 	}

@@ -15,11 +15,7 @@ import (
 // The bounds of __undelivered are settings of the broker and span all vhosts, so they are no
 // arguments of the queue. A sweep applies them.
 
-const (
-	undeliveredSweepEvery = time.Second
-	// undeliveredDiskParts: all undelivered messages take at most one of so many parts of the disk.
-	undeliveredDiskParts = 20
-)
+const undeliveredSweepEvery = time.Second
 
 // SweepUndelivered removes the undelivered messages that are too old or too many, and those of
 // deleted queues. One node of a cluster runs it. It returns when it is due again.
@@ -35,8 +31,7 @@ func (v *View) SweepUndelivered(ctx context.Context) (next time.Duration, err er
 	if len(queues) == 0 {
 		return undeliveredSweepEvery, err
 	}
-	disk := v.store.Room().Free + v.store.Stats().SegmentBytes
-	most := fairShare(sizes, min(v.keeping.Bytes, disk/undeliveredDiskParts))
+	most := fairShare(sizes, v.keeping.Bytes)
 	for i, t := range queues {
 		if v.keeping.Time > 0 {
 			before := v.now().Add(-v.keeping.Time).UnixMilli()
@@ -94,7 +89,7 @@ func (v *View) trimUndelivered(ctx context.Context, t *topic.Topic, keep logstor
 		cut, err = v.store.FirstKept(ctx, t.Shards[0], keep)
 	}
 	if err == nil && cut > first {
-		err = v.removeKept(ctx, t, redrive{below: cut, chosen: func(*item) bool { return true }, why: why, how: how})
+		_, err = v.removeKept(ctx, t, redrive{below: cut, chosen: func(*item) bool { return true }, why: why, how: how})
 	}
 	if !v.exists(t) {
 		return nil
@@ -103,16 +98,16 @@ func (v *View) trimUndelivered(ctx context.Context, t *topic.Topic, keep logstor
 }
 
 // removeKept removes the ready messages of __undelivered that r chooses.
-func (v *View) removeKept(ctx context.Context, t *topic.Topic, r redrive) error {
+func (v *View) removeKept(ctx context.Context, t *topic.Topic, r redrive) (done Redriven, err error) {
 	q, err := v.queue(t)
 	if err == nil {
 		r.drops, r.Limit = true, never
-		_, err = r.run(ctx, q, "drop")
+		done, err = r.run(ctx, q, "drop")
 	}
 	if isDeleted(err) {
-		return nil
+		err = nil
 	}
-	return err
+	return done, err
 }
 
 // dropKeptOfDeleted removes what was kept from the topics that have been deleted since.
@@ -142,6 +137,16 @@ func (v *View) sparingKept(t *topic.Topic) []logstore.Op {
 	return []logstore.Op{logstore.Remove(ofTopic(keptFromPrefix, t.ID))}
 }
 
+// spareKept does the same for a queue that is about to be deleted if it is empty.
+func (v *View) spareKept(ctx context.Context, t *topic.Topic) error {
+	key := ofTopic(keptFromPrefix, t.ID)
+	if _, has := v.store.Get(key); !has {
+		return nil
+	}
+	_, err := v.store.Commit(ctx, logstore.Txn{Do: []logstore.Op{logstore.Remove(key)}, Wait: logstore.Relaxed, MakesRoom: true})
+	return err
+}
+
 // purgeKept removes what was kept from a queue.
 func (v *View) purgeKept(ctx context.Context, t *topic.Topic) error {
 	value, has := v.store.Get(ofTopic(keptFromPrefix, t.ID))
@@ -161,7 +166,14 @@ func (v *View) dropKept(ctx context.Context, namespace string, origins map[topic
 	t, err := v.topics.Find(namespace, topic.UndeliveredName)
 	if err == nil && t.Undelivered {
 		chosen := func(it *item) bool { return ids[message.UndeliveredOf(it.rec).FromID] }
-		err = v.removeKept(ctx, t, redrive{chosen: chosen, why: why, how: topic.Dropped})
+		var done Redriven
+		done, err = v.removeKept(ctx, t, redrive{chosen: chosen, why: why, how: topic.Dropped})
+		if done.Moved > 0 {
+			v.log.Warnf("%d messages of '%s' in vhost '%s' are dropped, because their queue was %s", done.Moved, t.Name, namespace, why)
+		}
+		if live, _ := v.store.Live(t.Shards[0]); err == nil && why == topic.EndPurged && live > done.OtherOrigin {
+			return nil // a consumer holds some, which a later purge may find ready
+		}
 	}
 	if err != nil && !isUnknown(err) {
 		return err

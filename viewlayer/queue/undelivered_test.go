@@ -377,3 +377,36 @@ func TestNothingWaitsForRoomToKeepAMessage(t *testing.T) {
 		})
 	}
 }
+
+func TestAnArgumentIsMendedWithoutLosingWhatWasKept(t *testing.T) {
+	t.Parallel()
+	s := newStand(t, keepingAnHour)
+	s.declare("q", "x-dead-letter-exchange", "dxl")
+	s.publish("q", "a")
+	s.rejectAll("q")
+	_, err := s.v.Delete(t.Context(), "/", "q", "", false, true)
+	s.check(err)
+	s.sweepUndelivered()
+	s.declare("q", "x-dead-letter-exchange", "dlx")
+	s.declare("dead")
+	s.fanOut("dlx", "dead")
+	s.redriveKept(Letters{}, Redriven{Moved: 1})
+	s.expectAll("dead", "a")
+}
+
+func TestALaterPurgeDropsAKeptMessageThatWasHeld(t *testing.T) {
+	t.Parallel()
+	s := newStand(t, keepingAnHour)
+	s.declare("q", "x-dead-letter-exchange", "dlx")
+	s.publish("q", "a")
+	s.rejectAll("q")
+	h := s.holder("reader")
+	s.holdAll(topic.UndeliveredName, h)
+	_, err := s.v.Purge(t.Context(), "/", "q", "")
+	s.check(err)
+	s.check(h.Close(t.Context(), ChannelClosed))
+	s.expectKept("a unroutable q>dlx")
+	_, err = s.v.Purge(t.Context(), "/", "q", "")
+	s.check(err)
+	s.expectKept()
+}

@@ -72,6 +72,7 @@ type View struct {
 	ackPolicy          topic.AckPolicy
 	readers            []Readers
 	subscribed         func(*topic.Topic) bool                            // may be nil
+	unreadOffline      func(*topic.Topic) (report func())                 // may be nil
 	countHeldBack      func(context.Context, *topic.Topic) (int64, error) // may be nil
 	defaultType        func(namespace string) string
 

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"fmt"
 	"iter"
 	"math"
 	"strings"
@@ -42,6 +43,33 @@ func (v *View) LowestOffset(t *topic.Topic, sh logstore.Shard) (offset int64, su
 		return 0, false
 	}
 	return offset, true
+}
+
+// CountUnread counts the records that offline sessions have not read in a topic that retention has
+// emptied. The caller reports them as overtaken if it deletes the topic.
+func (v *View) CountUnread(t *topic.Topic) (report func()) {
+	var unread int64
+	var example sessionID
+	if rs, err := v.rules(); err == nil {
+		seen := map[sessionID]bool{}
+		for id, f := range v.subscriptionsTo(t, rs) {
+			if s, _ := v.stored(id); s == nil || s.owner != "" || f.share != "" || seen[id] {
+				continue // the saved cursor of a connected session lags
+			}
+			seen[id] = true
+			for _, sh := range t.Shards {
+				next, _ := v.store.Next(sh) // a deleted topic has no records
+				if n := next - v.lowestOfSession(id, sh, rs.startOf(f, t, sh)); n > 0 {
+					unread, example = unread+n, id
+				}
+			}
+		}
+	}
+	return func() {
+		v.topics.NoteIncident(topic.IncidentOvertaken, t.Namespace, t.Name, unread, func() string {
+			return fmt.Sprintf("client %q", example.client())
+		})
+	}
 }
 
 // startOf returns where a subscription without a saved cursor begins in a shard of a topic.

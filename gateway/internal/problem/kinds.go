@@ -127,7 +127,7 @@ var kinds = []Kind{
 	// Messages that did not reach somebody, who was not told.
 	{
 		Name: "undelivered", Acceptable: true, IsLogged: true, Manual: "undelivered.md",
-		Says: "The broker has found no place for {messages}, and keeps them in the queue __undelivered.",
+		Says: "The broker has found no place for {messages} in vhost {vhost}, and keeps them in the queue __undelivered.",
 		Step: "See the cause under Failed on the page, mend it, and run 'polylog queue redrive __undelivered'.",
 	},
 	{
