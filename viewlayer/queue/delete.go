@@ -37,7 +37,7 @@ func (v *View) Delete(ctx context.Context, namespace, name, owner string, ifUnus
 
 // delete returns a conflict if a user or a message has come since it looked.
 func (q *Queue) delete(ctx context.Context, ifUnused, ifEmpty bool) (ready int64, err error) {
-	var only []logstore.Condition
+	var also logstore.Txn
 	if ifUnused {
 		u, err := q.v.usersOf(q.Topic())
 		if err != nil {
@@ -46,7 +46,7 @@ func (q *Queue) delete(ctx context.Context, ifUnused, ifEmpty bool) (ready int64
 		if u.some() {
 			return 0, because(&InUseError{q.t.Namespace, q.t.Name}, u.others())
 		}
-		only = u.noneCame
+		also.If = u.noneCame
 	}
 	if ifEmpty {
 		if err := q.recall(ctx); err != nil {
@@ -59,14 +59,14 @@ func (q *Queue) delete(ctx context.Context, ifUnused, ifEmpty bool) (ready int64
 		if o.some() {
 			return 0, because(&NotEmptyError{q.t.Namespace, q.t.Name}, o.others())
 		}
-		if err := q.v.spareKept(ctx, q.t); err != nil {
-			return 0, err
-		}
-		only = append(only, o.noneCame...)
+		also.If, also.Do = append(also.If, o.noneCame...), spareKept(q.t)
 	} else if ready, err = q.countDoomed(ctx); err != nil {
 		return 0, err
 	}
-	return ready, q.v.deleteTopic(ctx, q.t, only...)
+	if err = q.v.topics.DeleteWith(ctx, q.t, also); errors.As(err, new(*topic.UnknownError)) {
+		err = nil // somebody else has deleted it
+	}
+	return ready, err
 }
 
 // because adds a reason to an error, if there is one.

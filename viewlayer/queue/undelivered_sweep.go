@@ -128,23 +128,17 @@ func (v *View) dropKeptOfDeleted(ctx context.Context) (err error) {
 	return err
 }
 
-// sparingKept removes the key of a queue that can go by itself, so that the sweep leaves its kept
-// messages. Nobody has asked to lose them.
+// spareKept removes a queue's key along with the queue, so that the sweep leaves its kept messages.
+func spareKept(t *topic.Topic) []logstore.Op {
+	return []logstore.Op{logstore.Remove(ofTopic(keptFromPrefix, t.ID))}
+}
+
+// sparingKept is spareKept for a queue that can go by itself. Nobody has asked to lose its messages.
 func (v *View) sparingKept(t *topic.Topic) []logstore.Op {
 	if r, _ := rulesOf(t, v.requeue); !hasRules(t) || t.OutlivesRestart() && !t.AutoDelete && r.expires == 0 {
 		return nil // a queue without rules has had nothing to keep
 	}
-	return []logstore.Op{logstore.Remove(ofTopic(keptFromPrefix, t.ID))}
-}
-
-// spareKept does the same for a queue that is about to be deleted if it is empty.
-func (v *View) spareKept(ctx context.Context, t *topic.Topic) error {
-	key := ofTopic(keptFromPrefix, t.ID)
-	if _, has := v.store.Get(key); !has {
-		return nil
-	}
-	_, err := v.store.Commit(ctx, logstore.Txn{Do: []logstore.Op{logstore.Remove(key)}, Wait: logstore.Relaxed, MakesRoom: true})
-	return err
+	return spareKept(t)
 }
 
 // purgeKept removes what was kept from a queue.

@@ -387,11 +387,14 @@ func TestAnArgumentIsMendedWithoutLosingWhatWasKept(t *testing.T) {
 	_, err := s.v.Delete(t.Context(), "/", "q", "", false, true)
 	s.check(err)
 	s.sweepUndelivered()
-	s.declare("q", "x-dead-letter-exchange", "dlx")
+	s.declare("q", "x-dead-letter-exchange", "dlx", argExpires, 60_000)
 	s.declare("dead")
 	s.fanOut("dlx", "dead")
 	s.redriveKept(Letters{}, Redriven{Moved: 1})
 	s.expectAll("dead", "a")
+	_, err = s.v.Delete(t.Context(), "/", "q", "", false, true) // two reasons spare its key
+	s.check(err)
+	s.expectQueue("q", false)
 }
 
 func TestALaterPurgeDropsAKeptMessageThatWasHeld(t *testing.T) {

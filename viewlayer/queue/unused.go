@@ -50,7 +50,7 @@ func (u lastUse) equal(o lastUse) bool {
 func (e *Expirer) expireUnused(ctx context.Context, w *watch) error {
 	if e.v.countParked(w.t) > 0 {
 		w.idleSince = e.v.now()
-		return nil
+		return e.expireMessages(ctx, w) // every round may find the queue unused
 	}
 	u, err := e.v.usersOf(w.t)
 	if err != nil {

@@ -111,7 +111,9 @@ func TestAQueueDoesNotExpireWithParkedLetters(t *testing.T) {
 	s.expectQueue("timer", true)
 	s.declare("dead")
 	for range 4 {
-		s.expireAfter(expirer, 60_000)
+		s.clock.Add(60_000) // rounds are further apart than x-expires
+		_, err := expirer.Round(t.Context())
+		s.check(err)
 	}
 	s.expectQueue("timer", false)
 	s.expectAll("dead", "a")

@@ -45,14 +45,21 @@ func (v *View) LowestOffset(t *topic.Topic, sh logstore.Shard) (offset int64, su
 	return offset, true
 }
 
+// unreadLooks bounds the subscriptions that CountUnread looks at, because retention waits for it.
+const unreadLooks = 200
+
 // CountUnread counts the records that offline sessions have not read in a topic that retention has
-// emptied. The caller reports them as overtaken if it deletes the topic.
+// emptied. The caller reports them as overtaken if it deletes the topic. With very many
+// subscriptions the count is a lower bound.
 func (v *View) CountUnread(t *topic.Topic) (report func()) {
 	var unread int64
 	var example sessionID
 	if rs, err := v.rules(); err == nil {
-		seen := map[sessionID]bool{}
+		seen, looks := map[sessionID]bool{}, 0
 		for id, f := range v.subscriptionsTo(t, rs) {
+			if looks++; looks > unreadLooks {
+				break
+			}
 			if s, _ := v.stored(id); s == nil || s.owner != "" || f.share != "" || seen[id] {
 				continue // the saved cursor of a connected session lags
 			}

@@ -291,11 +291,17 @@ func (s *Spec) check() (err error) {
 	return checkDivertTarget(s.Name, s.Config)
 }
 
-// Delete deletes the topic with its records, and what views keep for it, durably. also is done in the same transaction, which has no effect and is an error
-// that matches logstore.ErrConflict when a condition of only does not hold. A topic that is gone, or is not this one any more, is an *UnknownError.
+// Delete deletes the topic with its records, and what views keep for it, durably. The error matches
+// logstore.ErrConflict if a condition does not hold. A topic that is gone, or is not this one any
+// more, is an *UnknownError.
 func (c *Catalog) Delete(ctx context.Context, t *Topic, only ...logstore.Condition) error {
+	return c.DeleteWith(ctx, t, logstore.Txn{If: only})
+}
+
+// DeleteWith is Delete in one transaction with the caller's conditions and operations.
+func (c *Catalog) DeleteWith(ctx context.Context, t *Topic, also logstore.Txn) error {
 	for {
-		ops := make([]logstore.Op, 0, 2*len(t.Shards)+4)
+		ops := append(make([]logstore.Op, 0, 2*len(t.Shards)+4), also.Do...)
 		for i, sh := range t.Shards {
 			ops = append(ops, logstore.DropShard(sh), logstore.Remove(shardKey(t.ID, i)))
 		}
@@ -308,7 +314,7 @@ func (c *Catalog) Delete(ctx context.Context, t *Topic, only ...logstore.Conditi
 			ops = append(ops, v.Deleting(t)...)
 		}
 		unended := c.countUnended(ctx, t)
-		_, err := c.store.Commit(ctx, logstore.Txn{If: append([]logstore.Condition{t.Unchanged()}, only...), Do: ops})
+		_, err := c.store.Commit(ctx, logstore.Txn{If: append([]logstore.Condition{t.Unchanged()}, also.If...), Do: ops})
 		if errors.Is(err, logstore.ErrConflict) {
 			now, findErr := c.Find(t.Namespace, t.Name)
 			if findErr != nil {
