@@ -26,7 +26,7 @@ var removals = map[string]removal{
 	"viewlayer/queue/purge.go purgeFresh":      {countedIn: "purge"},
 	"viewlayer/queue/purge.go purgeRecords":    {countedIn: "purge"},
 	"viewlayer/queue/retrier.go purgeRetries":  {countedIn: "purge"},
-	"viewlayer/topic/catalog.go Delete":        {countedIn: "Delete"},
+	"viewlayer/topic/catalog.go DeleteWith":    {countedIn: "DeleteWith"},
 	"viewlayer/topic/removal.go trim":          {countedIn: "trim"},
 	"viewlayer/topic/sweep.go compact":         {countedIn: "compact"},
 	"viewlayer/queue/settled.go deleteSettled": {noEnd: "the messages ended when they were settled"},
