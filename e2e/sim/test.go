@@ -179,6 +179,9 @@ func (c Child) Run(ctx context.Context) (said string, err error) {
 	cmd.ExtraFiles = []*os.File{dir}
 	cmd.Env = append([]string{
 		"TMPDIR=/proc/self/fd/3", "GOMAXPROCS=1", "GOGC=off", "GOMEMLIMIT=off", "TZ=UTC", "GORACE=atexit_sleep_ms=0",
+		// The machine's speed would decide how the collector's goroutines share its work, and so
+		// the heap's addresses and the order of maps whose keys are pointers.
+		"GODEBUG=gcstoptheworld=2",
 		fmt.Sprint(childVar, "=", c.Seed), fmt.Sprint("POLYLOG_SEED=", c.Seed),
 	}, c.Env...)
 	cmd.Cancel, cmd.WaitDelay = func() error { return cmd.Process.Signal(syscall.SIGQUIT) }, quitTime
