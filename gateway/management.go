@@ -58,6 +58,8 @@ func (g *Gateway) openManagement(ctx context.Context) {
 		return
 	}
 	v.logins.Table().AwaitOtherNodes(g.stats.OtherNodes())
+	v.topics.AttachSpread(g.stats.Spread)
+	v.schemas.AttachSpread(g.stats.Spread)
 	stop, err := g.node.Answer(g.stats.Answer)
 	if err != nil {
 		g.log.Warn("other nodes will show this node as not running", zap.Error(err))

@@ -247,6 +247,21 @@ func TestWaysAroundASchemaAreProblems(t *testing.T) {
 	b.awaitProblem("schema-bypassed", `subscribers of "strict" in vhost "/" were sent 1 message through`)
 }
 
+func TestRulesThatTheBrokerDoesNotRunAreAProblem(t *testing.T) {
+	b := launchStrict(t, amqp091.Table{})
+	register := func(subject, rules string) {
+		b.manage("POST", "schemas/subjects/"+subject+"/versions", `{"schemaType":"JSON","ruleSet":`+rules+
+			`,"schema":"{\"type\":\"object\",\"properties\":{\"n\":{\"type\":\"number\"}}}"}`)
+	}
+	const positive = `{"name":"positive","kind":"CONDITION","type":"CEL","mode":"WRITE","expr":"message.n > 0"`
+	register("strict-value", `{"domainRules":[`+positive+`}]}`)
+	b.awaitProblem("schema-rules", `"strict" in vhost "/" takes messages that break the ruleSet of its schema, such as the rule "positive"`)
+	register("unchecked-value", `{"domainRules":[`+positive+`}]}`)
+	b.declare("unchecked", nil)
+	register("strict-value", `{"domainRules":[`+positive+`,"disabled":true},{"name":"r","mode":"READ"}],"migrationRules":[{"name":"m"}]}`)
+	b.awaitNoProblems()
+}
+
 func TestReaderThatMissesAcknowledgedMessagesIsAProblem(t *testing.T) {
 	b := launchConnected(t, nil)
 	b.declare("orders", nil)

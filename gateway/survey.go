@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"strconv"
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/internal/problem"
@@ -73,6 +74,10 @@ func (g *Gateway) surveyTopics(ctx context.Context, l *problemList) {
 		}
 		if about.Detail = g.whyNoDiversion(t); about.Detail != "" {
 			l.report("schema-target", about)
+		}
+		if rule, exists := g.views.schemas.In(t.Namespace).UnappliedRule(t.SchemaRule()); exists {
+			about.Detail = strconv.Quote(rule)
+			l.report("schema-rules", about)
 		}
 		if about.Count = g.views.queues.ParkedLetters(t); about.Count > 0 {
 			l.report("parked", about)

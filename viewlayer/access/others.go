@@ -34,30 +34,36 @@ func (t *Table) Version() (version uint64) {
 // awaitOtherNodes waits until the live nodes have a version. It only logs a node that it has to leave
 // behind: the change is durable, and a failing node must not keep an operator from revoking rights.
 func (t *Table) awaitOtherNodes(ctx context.Context, version uint64) {
-	others := t.others.Load()
-	if others == nil {
-		return
+	if others := t.others.Load(); others != nil {
+		others.Await(ctx, version, t.opts.AfterFunc, func(node string, err error) {
+			t.log.Warnf("node %s has not confirmed a change of users or rights, and follows it late: %v", quote(node), err)
+		})
 	}
+}
+
+// Await waits until the live nodes have a version. It calls late, from any goroutine, for each node
+// that is silent or still behind after spreadLimit. afterFunc is time.AfterFunc.
+func (others OtherNodes) Await(ctx context.Context, version uint64, afterFunc func(time.Duration, func()) *time.Timer, late func(node string, why error)) {
 	ctx, cancel := context.WithTimeout(ctx, spreadLimit)
 	defer cancel()
 	var asking sync.WaitGroup
 	for _, node := range others.Live() {
 		asking.Go(func() {
-			if err := t.awaitNode(ctx, others, node, version); err != nil {
-				t.log.Warnf("node %s has not confirmed a change of users or rights, and follows it late: %v", quote(node), err)
+			if err := others.awaitNode(ctx, node, version, afterFunc); err != nil {
+				late(node, err)
 			}
 		})
 	}
 	asking.Wait()
 }
 
-func (t *Table) awaitNode(ctx context.Context, others *OtherNodes, node string, version uint64) error {
+func (others OtherNodes) awaitNode(ctx context.Context, node string, version uint64, afterFunc func(time.Duration, func()) *time.Timer) error {
 	for pause := time.Millisecond; ctx.Err() == nil; pause = min(2*pause, spreadPauseMax) {
 		if has, err := others.Version(ctx, node); err != nil || has >= version {
 			return err
 		}
 		paused := make(chan struct{})
-		t.opts.AfterFunc(pause, func() { close(paused) })
+		afterFunc(pause, func() { close(paused) })
 		<-paused
 	}
 	return ctx.Err()

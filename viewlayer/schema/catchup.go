@@ -3,10 +3,12 @@ package schema
 import (
 	"context"
 	"time"
+
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // freshFor is how long a catch-up serves later misfits too, so that a flood of them costs few round
-// trips. A registration waits as long before it is answered
+// trips. A change that a node has not confirmed waits as long before it is answered
 // (docs/decisions/0218-a-registration-outwaits-catch-ups.md).
 const freshFor = 100 * time.Millisecond
 
@@ -45,9 +47,13 @@ func (c *contract) noteMissed(marker []byte, began time.Time) {
 	c.missed, c.missedAt = string(marker), began
 }
 
-// outwaitCatchUps returns when no node trusts a catch-up that began before the call.
-func (r *Registry) outwaitCatchUps(ctx context.Context) error {
-	if !r.Store.IsFollowing() {
+// AttachSpread makes each change of the registry wait for the other nodes.
+func (r *Registry) AttachSpread(s topic.Spread) { r.spread.Store(&s) }
+
+// awaitOtherNodes returns when the live nodes have the transaction seq. If one of them has not
+// confirmed that, it waits until no node trusts a catch-up that began before the transaction.
+func (r *Registry) awaitOtherNodes(ctx context.Context, seq uint64) error {
+	if spread := r.spread.Load(); !r.Store.IsFollowing() || spread != nil && (*spread)(ctx, seq, nil) {
 		return nil
 	}
 	select {

@@ -8,7 +8,7 @@
 //   - A schema stays for as long as a version names it, and a version for as long as a schema
 //     refers to it.
 //   - A check sees every change that this node has applied. It catches up with the other nodes
-//     before it calls a record a misfit, as catchup.go describes.
+//     before it calls a record a misfit, and a change waits for the live nodes (catchup.go).
 //
 // The package checks no rights, and leaves the schema languages to package format.
 //

@@ -45,42 +45,47 @@ func (c *change) remove(key string) {
 }
 
 // change calls plan, and commits its operations durably unless the registry has changed meanwhile.
-// In that case it starts again.
+// In that case it starts again. In a cluster it returns once the other nodes have the change too.
 func (v Vhost) change(ctx context.Context, plan func(*change) error) error {
 	if !v.r.Store.AllHaveRevision(revision.Schemas) {
 		return ErrNotUpgraded
 	}
 	for {
-		err := v.try(ctx, plan)
-		if err == nil {
-			return v.r.Store.AwaitDurable(ctx)
-		} else if !errors.Is(err, logstore.ErrConflict) {
+		seq, err := v.try(ctx, plan)
+		if errors.Is(err, logstore.ErrConflict) {
+			continue
+		} else if err != nil {
 			return err
 		}
+		if err := v.r.Store.AwaitDurable(ctx); err != nil || seq == 0 {
+			return err
+		}
+		return v.r.awaitOtherNodes(ctx, seq)
 	}
 }
 
-func (v Vhost) try(ctx context.Context, plan func(*change) error) error {
+// try returns the number of its transaction, or 0 if the plan changes nothing.
+func (v Vhost) try(ctx context.Context, plan func(*change) error) (seq uint64, err error) {
 	select {
 	case v.r.changing <- struct{}{}:
 		defer func() { <-v.r.changing }()
 	case <-ctx.Done():
-		return ctx.Err()
+		return 0, ctx.Err()
 	}
 	head, _ := v.r.Store.Get(v.headKey())
 	before := numberAtEnd(head[:max(len(head)-4, 0)])
 	c := &change{Vhost: v, lastID: numberAtEnd(head), bytes: before}
 	if err := plan(c); err != nil || len(c.ops) == 0 {
-		return err
+		return 0, err
 	}
 	if c.bytes > before && (c.bytes > bytesMax || v.r.Store.Count(v.prefix) > keysMax) {
-		return Refuse(NotPermitted, "the registry of this vhost is full; delete subjects permanently")
+		return 0, Refuse(NotPermitted, "the registry of this vhost is full; delete subjects permanently")
 	}
 	stamp := v.r.NewID()
 	c.ops = append(c.ops, logstore.Put(v.headKey(), []byte(string(stamp[:])+number(c.bytes)+number(c.lastID))))
 	unchanged := []logstore.Condition{logstore.KeyUnchanged(v.headKey(), head)}
-	_, err := v.r.Store.Commit(ctx, logstore.Txn{If: unchanged, Do: c.ops, Wait: logstore.Relaxed})
-	return err
+	res, err := v.r.Store.Commit(ctx, logstore.Txn{If: unchanged, Do: c.ops, Wait: logstore.Relaxed})
+	return res.Seq, err
 }
 
 // CheckSubject refuses a name that no subject can have.
@@ -109,9 +114,6 @@ func (v Vhost) Register(ctx context.Context, subject string, s Schema, number in
 		isNew = len(c.ops) > 0
 		return err
 	})
-	if err == nil && isNew {
-		err = v.r.outwaitCatchUps(ctx)
-	}
 	return x, isNew, err
 }
 

@@ -5,9 +5,11 @@ import (
 	"encoding/json"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // Type names a schema language.
@@ -67,6 +69,7 @@ type Registry struct {
 	parsed    *cache
 	contracts contracts
 	tallies   tallies
+	spread    atomic.Pointer[topic.Spread]
 }
 
 // Open returns the registry that a store holds.

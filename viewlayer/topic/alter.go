@@ -118,9 +118,10 @@ func (c *Catalog) Alter(ctx context.Context, t *Topic, changes []Change) error {
 		altered.configure(config)
 		altered.policyChanged = t.policyChanged || altered.AckPolicy != t.AckPolicy
 		put := logstore.Put(t.key, altered.encode(len(t.Shards)))
-		_, err = c.store.Commit(ctx, logstore.Txn{If: []logstore.Condition{t.Unchanged()}, Do: []logstore.Op{put}, MakesRoom: true})
+		res, err := c.store.Commit(ctx, logstore.Txn{If: []logstore.Condition{t.Unchanged()}, Do: []logstore.Op{put}, MakesRoom: true})
 		if err == nil {
 			c.changed(t)
+			c.spreadRules(ctx, res.Seq, t)
 			return nil
 		}
 		if !errors.Is(err, logstore.ErrConflict) {

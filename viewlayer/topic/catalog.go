@@ -60,6 +60,7 @@ type Catalog struct {
 	incidents incidents
 
 	schemas  Schemas
+	spread   atomic.Pointer[Spread]
 	views    []Dependent
 	watchers []func(*Topic)
 }

@@ -66,10 +66,12 @@ func (c *Catalog) Adopt(ctx context.Context, t *Topic, s Spec) (*Topic, error) {
 	for _, v := range c.views {
 		txn.Do = append(txn.Do, v.Creating(adopted)...)
 	}
-	if _, err := c.store.Commit(ctx, txn); err != nil {
+	res, err := c.store.Commit(ctx, txn)
+	if err != nil {
 		return nil, fmt.Errorf("adopting topic '%s': %w", t.Name, err)
 	}
 	c.changed(t)
+	c.spreadRules(ctx, res.Seq, t)
 	return c.Current(t)
 }
 

@@ -135,11 +135,15 @@ func (c *Catalog) Impose(ctx context.Context, all []Imposition, with logstore.Tx
 		with.If = append(with.If, t.Unchanged())
 		with.Do = append(with.Do, logstore.Put(t.key, next.encode(len(t.Shards))))
 	}
-	if _, err := c.store.Commit(ctx, with); err != nil {
+	res, err := c.store.Commit(ctx, with)
+	if err != nil {
 		return err
 	}
-	for _, im := range all {
+	replaced := make([]*Topic, len(all))
+	for i, im := range all {
 		c.changed(im.Topic)
+		replaced[i] = im.Topic
 	}
+	c.spreadRules(ctx, res.Seq, replaced...)
 	return nil
 }

@@ -23,6 +23,7 @@ const (
 	IncidentParkedPurged   IncidentKind = "parked-purged"
 	IncidentIDsForgotten   IncidentKind = "ids-forgotten"
 	IncidentSchemaBypassed IncidentKind = "schema-bypassed"
+	IncidentSchemaLate     IncidentKind = "schema-late" // of a node
 )
 
 // IncidentsMax bounds the names for which one kind of incident is kept. Further names would tell the

@@ -123,6 +123,16 @@ var kinds = []Kind{
 		Says: "The MQTT subscribers of {name} in vhost {vhost} were sent {messages} through amq.topic, without a check against that topic's schema.",
 		Step: "Let the publisher use MQTT or Kafka, or take these keys from it with a topic permission.",
 	},
+	{
+		Name: "schema-rules", Acceptable: true, Manual: "schemas.md#limits",
+		Says: "The topic {name} in vhost {vhost} takes messages that break the ruleSet of its schema, such as the rule {detail}. The broker runs no rules.",
+		Step: "State the condition in the schema itself, or let only clients write whose serializers run the rules.",
+	},
+	{
+		Name: "schema-late", Acceptable: true, Manual: "schemas.md#in-a-cluster",
+		Says: "The node {name} has not confirmed {changes} of schemas or schema settings in time. It may have checked messages by the earlier ones.",
+		Step: "Look at that node with 'polylog cluster status'. It follows a change as soon as it has caught up.",
+	},
 
 	// Messages that did not reach somebody, who was not told.
 	{

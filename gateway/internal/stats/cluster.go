@@ -103,6 +103,7 @@ type Question struct {
 	Counts   *account          `json:",omitempty"`
 	Account  *topic.ID         `json:",omitempty"`
 	Holders  *holdersQuestion  `json:",omitempty"`
+	Followed *followedQuestion `json:",omitempty"`
 
 	DeleteGroup   *GroupName `json:",omitempty"`
 	DescribeGroup *GroupName `json:",omitempty"`
@@ -128,6 +129,7 @@ type Report struct {
 	Holders []HolderConnection `json:",omitzero"`
 
 	AccessVersion *uint64 `json:",omitempty"` // nil from a release that does not tell
+	Followed      *uint64 `json:",omitempty"` // nil from a release that does not tell
 
 	Deletion *outcome     `json:",omitempty"` // nil unless the node coordinates the group
 	Group    *coordinated `json:",omitempty"` // the same
@@ -150,6 +152,8 @@ func (st *Stats) Report(q Question) Report {
 	switch {
 	case q.AccessVersion:
 		r.AccessVersion = new(st.Table.Version())
+	case q.Followed != nil:
+		r.Followed = new(st.Topics.Followed(q.Followed.Topics))
 	case q.List != nil:
 		r.List = st.answerList(q.List)
 	case q.DeleteGroup != nil:

@@ -22,6 +22,9 @@ func (c *call) summarizeWarning(t *topic.Topic) Topic {
 		if _, err := c.Schemas.In(t.Namespace).Versions(rule.Subject, false); err != nil {
 			s.Warnings = append(s.Warnings, fmt.Sprintf("the subject %q has no schema, so no message fits until one is added", rule.Subject))
 		}
+		if name, exists := c.Schemas.In(t.Namespace).UnappliedRule(rule); exists {
+			s.Warnings = append(s.Warnings, fmt.Sprintf("the subject %q has rules, such as %.100q, which the broker does not run", rule.Subject, name))
+		}
 	}
 	if !t.IsRouted() || name == access.DefaultExchange || !c.Principal.May(access.Describe, access.Exchange(name)) {
 		return s

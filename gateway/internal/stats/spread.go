@@ -1,0 +1,40 @@
+package stats
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// followedQuestion asks for Catalog.Followed.
+type followedQuestion struct{ Topics []topic.ID }
+
+var errNotTold = errors.New("the node's release does not tell which transactions it has")
+
+// Spread is the topic.Spread of a cluster's node. A node that it leaves behind becomes a problem,
+// except one of an older release, which is a problem already.
+func (st *Stats) Spread(ctx context.Context, seq uint64, topics []topic.ID) (isEverywhere bool) {
+	question, _ := json.Marshal(Question{Followed: &followedQuestion{topics}}) // it has only numbers
+	followed := func(ctx context.Context, node string) (uint64, error) {
+		r := Report{Name: node}
+		if err := st.askNode(ctx, question, &r); err != nil {
+			return 0, err
+		} else if r.Followed == nil {
+			return 0, errNotTold
+		}
+		return *r.Followed, nil
+	}
+	var isLate atomic.Bool
+	access.OtherNodes{Live: st.liveOthers, Version: followed}.Await(ctx, seq, time.AfterFunc, func(node string, why error) {
+		isLate.Store(true)
+		if ctx.Err() == nil && !errors.Is(why, errNotTold) { // an author who has left gets no answer
+			st.Topics.NoteIncident(topic.IncidentSchemaLate, "", node, 1, nil)
+		}
+	})
+	return !isLate.Load()
+}

@@ -1,0 +1,38 @@
+package topic
+
+import "context"
+
+// Spread waits until the other nodes of a cluster check messages by what the transaction seq has
+// stored: a change of schemas, or of the schema rules of some topics. It reports whether all live
+// nodes have confirmed that (docs/decisions/0218-a-registration-outwaits-catch-ups.md).
+type Spread func(ctx context.Context, seq uint64, topics []ID) (isEverywhere bool)
+
+// AttachSpread makes each change of a topic's SchemaRule wait for the other nodes.
+func (c *Catalog) AttachSpread(s Spread) { c.spread.Store(&s) }
+
+// Followed returns the last transaction that this node has applied. The Latest of each of the
+// topics is at least as new as that transaction.
+func (c *Catalog) Followed(topics []ID) (seq uint64) {
+	seq, _ = c.store.Following()
+	for _, id := range topics {
+		c.FindID(id) // a topic that is gone takes no messages
+	}
+	return seq
+}
+
+// spreadRules is called after the transaction seq has replaced these versions of topics.
+func (c *Catalog) spreadRules(ctx context.Context, seq uint64, replaced ...*Topic) {
+	spread := c.spread.Load()
+	if spread == nil {
+		return
+	}
+	var changed []ID
+	for _, t := range replaced {
+		if old, now := t.schema, t.SchemaRule(); old != now && (old == nil || now == nil || *old != *now) {
+			changed = append(changed, t.ID)
+		}
+	}
+	if changed != nil {
+		(*spread)(ctx, seq, changed)
+	}
+}
