@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"encoding/binary"
 	"hash"
@@ -51,26 +52,60 @@ func (h *recordHash) raftRecord(rest fields) int {
 	return 4 + len(record)
 }
 
-// isDamagedRaftBlock reports whether a block has damage that no torn write explains. NATS syncs each
-// entry of a Raft log, so only the last record of the last block can be torn. Tombstones share a
-// sync, and a tear among them counts as damage.
-func (r *replica) isDamagedRaftBlock(block string, isLast bool) bool {
-	rest, _ := fs.ReadFile(r.files, block) // NATS reports a block that is unreadable
-	h, before := newRecordHash(block), uint64(0)
+// blockState is what a check has found in a block of a Raft log.
+type blockState int
+
+const (
+	blockSound blockState = iota
+	blockTorn             // the last write has not reached the disk whole, so it was never acknowledged
+	blockDamaged
+)
+
+// checkRaftBlock tells damage from a torn write. NATS syncs each entry of a Raft log, so only the last
+// record of the last block can be torn. Tombstones share a sync, and a tear among them counts as damage.
+func (r *replica) checkRaftBlock(block string, isLast bool) blockState {
+	content, _ := fs.ReadFile(r.files, block) // NATS reports a block that is unreadable
+	h, before, rest := newRecordHash(block), uint64(0), fields(content)
 	for length := h.raftRecord(rest); length > 0; length = h.raftRecord(rest) {
 		before, rest = max(before, sequenceOf(rest)), rest[length:]
 	}
 	if len(rest) == 0 {
-		return false
+		return blockSound
 	}
 	// A torn write may leave zeros, which can only lower a sequence.
-	if !isLast || before > 0 && sequenceOf(rest) > before+1 {
-		return true
+	if !isLast || before > 0 && sequenceOf(rest) > before+1 || !h.looksTorn(rest, len(content)-len(rest)) {
+		return blockDamaged
 	}
 	for h.hashed = 0; len(rest) > 0 && h.hashed < searchBytesMax; rest = rest[1:] {
 		if h.raftRecord(rest) > 0 {
+			return blockDamaged
+		}
+	}
+	return blockTorn
+}
+
+// sectorBytes is the least that a disk writes at once.
+const sectorBytes = 512
+
+// looksTorn reports whether the unsound end of a block, which begins at an offset, lacks some bytes: it
+// is shorter than its length says, or has zeros at its end or in a whole sector. Bytes that have
+// changed in any other way are damage.
+func (h *recordHash) looksTorn(end fields, offset int) bool {
+	record := end
+	length := record.number(4)
+	if len(record) >= recordHeadBytes+hashBytes && h.matches(record) {
+		// Only what the hash leaves out has changed, and a tear can only have zeroed the length.
+		return len(bytes.Trim(end[:min(4, sectorBytes-offset%sectorBytes)], "\x00")) == 0
+	}
+	if len(end) < 4 || length > uint64(len(end)) || end[len(end)-1] == 0 {
+		return true
+	}
+	for size := sectorBytes - offset%sectorBytes; len(end) > 0; size = sectorBytes {
+		size = min(size, len(end))
+		if len(bytes.Trim(end[:size], "\x00")) == 0 {
 			return true
 		}
+		end = end[size:]
 	}
 	return false
 }

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"testing/fstest"
 	"time"
@@ -163,10 +164,11 @@ func soundRaftBlock(t *testing.T) (name string, content []byte, last int) {
 func TestOnlyTheLastRecordOfARaftLogMayBeTorn(t *testing.T) {
 	t.Parallel()
 	name, sound, last := soundRaftBlock(t)
-	isDamaged := func(content []byte, isLast bool) bool {
+	check := func(content []byte, isLast bool) blockState {
 		r := replica{files: fstest.MapFS{name: {Data: content}}}
-		return r.isDamagedRaftBlock(name, isLast)
+		return r.checkRaftBlock(name, isLast)
 	}
+	isDamaged := func(content []byte, isLast bool) bool { return check(content, isLast) == blockDamaged }
 	flipped := func(bit int) []byte {
 		content := bytes.Clone(sound)
 		content[bit/8] ^= 1 << (bit % 8)
@@ -175,6 +177,13 @@ func TestOnlyTheLastRecordOfARaftLogMayBeTorn(t *testing.T) {
 	for bit := range 8 * len(sound) {
 		if !isDamaged(flipped(bit), bit/8 < last) {
 			t.Fatalf("bit %d may flip unnoticed; the last record is at byte %d", bit, last)
+		}
+	}
+	for bit := 8 * last; bit < 8*len(sound); bit++ {
+		// A zero at either end of the record is what a tear can leave too.
+		content := flipped(bit)
+		if got := check(content, true); got == blockSound || got == blockTorn && content[last] != 0 && content[len(content)-1] != 0 {
+			t.Fatalf("with bit %d of the last record flipped, the block is in state %d", bit-8*last, got)
 		}
 	}
 	if !isDamaged(flipped(8*(last+4)+37), true) {
@@ -188,6 +197,49 @@ func TestOnlyTheLastRecordOfARaftLogMayBeTorn(t *testing.T) {
 	}
 }
 
+func TestALongRecordIsTornOnlyIfASectorIsMissing(t *testing.T) {
+	t.Parallel()
+	const offset, length = 500, 1500
+	zeroed := func(from, to int) fields {
+		record := binary.LittleEndian.AppendUint32(nil, length)
+		record = append(record, bytes.Repeat([]byte{7}, length-4)...)
+		clear(record[from-offset : to-offset])
+		return record
+	}
+	for _, c := range []struct {
+		from, to int
+		isTorn   bool
+	}{{500, 512, true}, {512, 1024, true}, {1536, 2000, true}, {600, 1112, false}, {500, 500, false}} {
+		if got := newRecordHash("store/msgs/1.blk").looksTorn(zeroed(c.from, c.to), offset); got != c.isTorn {
+			t.Errorf("zeros from %d to %d count as torn: %v", c.from, c.to, got)
+		}
+	}
+}
+
+func TestANodeWarnsOfATornRaftLog(t *testing.T) {
+	t.Parallel()
+	sim.Test(t)
+	c := newTrio(t)
+	c.start()
+	m := c.nodes[2]
+	m.put("before", nil)
+	was := m.p.b.name
+	m.stop()
+	blocks, _ := filepath.Glob(filepath.Join(OrderDir(m.dir), "*/*/_js_/S-*/msgs/*.blk"))
+	if len(blocks) != 1 {
+		t.Fatalf("the blocks are %q", blocks)
+	}
+	content, err := os.ReadFile(blocks[0])
+	must(t, err)
+	must(t, os.WriteFile(blocks[0], append(content, 200, 0, 0, 0, 0), 0o600))
+	must(t, m.start(limited(t)))
+	if warnings := m.n.SetupWarnings(); !slices.Contains(warnings, tornWarning(m.name)) || m.p.b.name != was {
+		t.Errorf("the server %s has become %s, and warns %q", was, m.p.b.name, warnings)
+	}
+	m.put("after", nil)
+	c.equal()
+}
+
 func TestANodeWithADamagedRaftLogVotesOnlyAsANewVoter(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)
@@ -197,14 +249,14 @@ func TestANodeWithADamagedRaftLogVotesOnlyAsANewVoter(t *testing.T) {
 	m.put("before", nil)
 	was := m.p.b.name
 	m.stop()
-	if block := damagedRaftLog(m.dir); block != "" {
+	if block, state := checkRaftLogs(m.dir); state != blockSound {
 		t.Fatalf("%s is taken for damaged", block)
 	}
 	blocks, _ := filepath.Glob(filepath.Join(OrderDir(m.dir), "*/*/_js_/S-*/msgs/*.blk"))
 	if len(blocks) != 1 {
 		t.Fatalf("the blocks are %q", blocks)
 	}
-	// A clean stop may leave only one record, which would count as torn.
+	// A clean stop may leave only one record, which could count as torn.
 	content, err := os.ReadFile(blocks[0])
 	must(t, err)
 	must(t, os.WriteFile(blocks[0], bytes.Repeat(content, 2), 0o600))

@@ -2,10 +2,12 @@ package cluster
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
+	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 )
@@ -45,20 +47,30 @@ func damagedPeerList(dir string, seeds int) string {
 	return ""
 }
 
-// damagedRaftLog returns a block of a Raft log with damage that no torn write explains, or "". NATS
-// would cut the log there, and then vote as if it had never acknowledged the rest.
-func damagedRaftLog(dir string) string {
+// checkRaftLogs returns the worst block of all Raft logs. NATS would cut a log at damage, and then vote
+// as if it had never acknowledged the rest.
+func checkRaftLogs(dir string) (worst string, state blockState) {
 	r := replica{files: os.DirFS(OrderDir(dir))}
 	groups, _ := fs.Glob(r.files, "*/*/_js_/*") // the pattern is well formed
 	for _, group := range groups {
 		blocks := r.blocks(group)
 		for i, block := range blocks {
-			if r.isDamagedRaftBlock(block, i == len(blocks)-1) {
-				return block
+			if s := r.checkRaftBlock(block, i == len(blocks)-1); s > state {
+				worst, state = block, s
 			}
 		}
 	}
-	return ""
+	return worst, state
+}
+
+// tornWarningLife is how long after its start a node warns of a torn write.
+const tornWarningLife = 15 * time.Minute
+
+// tornWarning is for the operator, who alone knows whether the machine has crashed. A disk that loses
+// what it has synced leaves the same traces.
+func tornWarning(node string) string {
+	return fmt.Sprintf("a Raft log of node '%s' ended in a torn write at its start: "+
+		"check its disk, unless the machine had crashed or the disk was full", node)
 }
 
 // checkStream warns of damage in the stream's store, and removes its index if a sequence is damaged.

@@ -48,6 +48,8 @@ type broker struct {
 
 	joined atomic.Bool // now or earlier, so the server knows the voters
 
+	tornUntil time.Time // see tornWarning; it does not change after the start
+
 	disk *vfs.Watchdog
 	hung atomic.Bool // the disk has hung, and that has ended life
 }
@@ -91,9 +93,13 @@ func (b *broker) startServer(o *Options) (err error) {
 		b.failDamaged(o.Dir, file+" has an impossible number of peers")
 		return context.Cause(b.life)
 	}
-	if file := damagedRaftLog(o.Dir); file != "" {
+	switch file, state := checkRaftLogs(o.Dir); state {
+	case blockDamaged:
 		b.failDamaged(o.Dir, file+" has a wrong checksum")
 		return context.Cause(b.life)
+	case blockTorn:
+		o.log.Warnf("%s (%s)", tornWarning(o.Node), file)
+		b.tornUntil = time.Now().Add(tornWarningLife)
 	}
 	if err := checkStream(o); err != nil {
 		return err

@@ -66,6 +66,9 @@ func (n *Node) SetupWarnings() []string {
 	for _, node := range n.p.clock.wrong() {
 		warnings = append(warnings, n.p.clockWarning(node))
 	}
+	if time.Now().Before(n.p.b.tornUntil) {
+		warnings = append(warnings, tornWarning(n.o.Node))
+	}
 	entries, _ := os.ReadDir(n.o.Dir) // the log reports a directory that cannot be read
 	for _, e := range entries {
 		if e.IsDir() && strings.HasPrefix(e.Name(), asideLog) {
