@@ -43,6 +43,17 @@ func TestThePageShowsTextAsTextAndSendsAgain(t *testing.T) {
 		if strings.Count(page, `&lt;/script&gt;\u202e\x1b`) != 8 || strings.Contains(page, "<script") {
 			f.Fatalf("the page does not show all eight texts as text:\n%s", page)
 		}
+		if !strings.Contains(page, "checks no login") {
+			f.Error("the open page does not say that it is open")
+		}
+		open := handler
+		handler = outboxhttp.Guarded(f.box, func(r *http.Request) bool { return r.Header.Get("User") == "ann" })
+		ask(http.StatusForbidden, "GET", "", "")
+		ask(http.StatusForbidden, "POST", "", "again=given_up", "User", "bob")
+		if strings.Contains(ask(http.StatusOK, "GET", "", "", "User", "ann"), "checks no login") {
+			f.Error("the guarded page says that it is open")
+		}
+		handler = open
 		for _, state := range strings.Fields("waiting delayed failing held sent") {
 			ask(http.StatusOK, "GET", "?state="+state, "")
 		}

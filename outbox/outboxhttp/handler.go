@@ -34,9 +34,12 @@ type giver interface {
 	GiveUp(ctx context.Context, seq int64) error
 }
 
-// Handler returns a handler that works under any path. It shows the beginnings of message bodies
-// and checks no login, so the caller must put it behind one. It refuses writes that a browser
-// makes for another origin.
+// Handler is [Guarded] for everybody. Its page says that it checks no login.
+func Handler(box Outbox) http.Handler { return Guarded(box, nil) }
+
+// Guarded returns a handler that works under any path. It shows the beginnings of message bodies, so
+// it answers 403 unless allow returns true. It also refuses writes that a browser makes for another
+// origin.
 //
 //	GET  ?state=failing&limit=100   the page; with &format=json the same as JSON
 //	POST again=17                   sends the message with this number again
@@ -44,16 +47,20 @@ type giver interface {
 //	POST give_up=17                 gives the failing message with this number up
 //
 // A POST redirects to the page, or with ?format=json answers {"count": N}.
-func Handler(box Outbox) http.Handler {
+func Guarded(box Outbox, allow func(*http.Request) bool) http.Handler {
 	return http.NewCrossOriginProtection().Handler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h := w.Header()
 		h.Set("Content-Security-Policy",
 			"default-src 'none'; style-src 'unsafe-inline'; form-action 'self'; frame-ancestors 'none'")
 		h.Set("X-Content-Type-Options", "nosniff")
 		h.Set("Cache-Control", "no-store")
+		if allow != nil && !allow(r) {
+			http.Error(w, "you may not use the outbox's page", http.StatusForbidden)
+			return
+		}
 		switch r.Method {
 		case http.MethodGet, http.MethodHead:
-			show(box, w, r)
+			show(box, w, r, allow == nil)
 		case http.MethodPost:
 			change(box, w, r)
 		default:
@@ -71,6 +78,7 @@ type view struct {
 	Messages []message       `json:"messages"`
 	Limit    int             `json:"-"`
 	GivesUp  bool            `json:"-"`
+	IsOpen   bool            `json:"-"`
 }
 
 type message struct {
@@ -90,9 +98,9 @@ type message struct {
 
 var states = []outbox.State{outbox.Waiting, outbox.Delayed, outbox.Failing, outbox.Held, outbox.GivenUp, outbox.Sent}
 
-func show(box Outbox, w http.ResponseWriter, r *http.Request) {
+func show(box Outbox, w http.ResponseWriter, r *http.Request, isOpen bool) {
 	query := r.URL.Query()
-	v := view{State: outbox.State(query.Get("state")), Counters: box.Counters(), Messages: []message{}}
+	v := view{State: outbox.State(query.Get("state")), Counters: box.Counters(), Messages: []message{}, IsOpen: isOpen}
 	_, v.GivesUp = box.(giver)
 	var err error
 	if v.Limit, err = strconv.Atoi(cmp.Or(query.Get("limit"), "100")); err != nil || v.Limit < 0 || v.Limit > 1000 {
