@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/polylog-broker/polylog/logstore"
@@ -621,5 +622,33 @@ func TestTheOriginOfAClaimIsReadFromItsEnd(t *testing.T) {
 	}
 	if o, ok := originOf([]byte(`no record`)); ok {
 		t.Errorf("got %+v", o)
+	}
+}
+
+func TestReplaysOnTwoNodesReturnAMessageOnce(t *testing.T) {
+	t.Parallel()
+	c := newCrowd(t, "n1", "n2")
+	first := c.nodes["n1"]
+	first.declare("q", "x-ack-policy", "retain")
+	first.publish("q", "a")
+	for h, round := first.holder("h"), 0; round < 20; round++ {
+		first.check(h.Settle(t.Context(), []Lease{first.body("q", h, "a").lease}))
+		c.passed(first)
+		var replayed atomic.Int32
+		var both sync.WaitGroup
+		for _, s := range c.nodes {
+			c.passed(s)
+			q := s.find("q")
+			both.Go(func() {
+				if err := q.Replay(t.Context(), Position{}); err == nil {
+					replayed.Add(1)
+				} else if !is[*ArgumentError](err) {
+					t.Error(err)
+				}
+			})
+		}
+		if both.Wait(); replayed.Load() != 1 {
+			t.Fatalf("%d replays have succeeded in round %d", replayed.Load(), round)
+		}
 	}
 }

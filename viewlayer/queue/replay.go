@@ -3,6 +3,7 @@ package queue
 import (
 	"cmp"
 	"context"
+	"errors"
 
 	"github.com/polylog-broker/polylog/logstore"
 )
@@ -26,15 +27,30 @@ func (q *Queue) tryReplay(ctx context.Context, at Position) error {
 		return err
 	}
 	defer q.taking.pass()
+	for {
+		if err := q.replayOnce(ctx, at); !errors.Is(err, logstore.ErrConflict) {
+			return q.goneOr(err)
+		}
+		if err := q.v.awaitLatest(ctx); err != nil {
+			return err
+		}
+	}
+}
+
+// replayOnce returns a conflict if the record has gone, or another node has replayed a message of
+// the queue, since the check. The new stamp also stops a SettledSweeper that has found the message
+// settled.
+func (q *Queue) replayOnce(ctx context.Context, at Position) error {
+	key := ofTopic(replayPrefix, q.t.ID)
+	stamp, _ := q.v.store.Get(key)
 	if err := q.checkReplay(ctx, at); err != nil {
-		return q.goneOr(err)
+		return err
 	}
-	txn := logstore.Txn{If: []logstore.Condition{logstore.Live(q.parts[at.Partition].shard, at.Offset)}}
-	if t := q.Topic(); t.MayHaveHoles() { // stop a SettledSweeper that has found the message settled
-		stamp := append(origin{q.v.node, q.v.epoch}.value(), number(q.v.serial.Add(1))...)
-		txn.If, txn.Do = append(txn.If, t.Exists()), append(txn.Do, logstore.Put(ofTopic(replayPrefix, t.ID), stamp))
+	txn := logstore.Txn{
+		If: []logstore.Condition{logstore.Live(q.parts[at.Partition].shard, at.Offset), logstore.KeyUnchanged(key, stamp)},
+		Do: []logstore.Op{logstore.Put(key, q.v.uniqueValue())},
 	}
-	return q.goneOr(q.commitReturning(ctx, txn, at.Partition, []span{{first: at.Offset, end: at.Offset + 1, acquired: 1}}))
+	return q.commitReturning(ctx, txn, at.Partition, []span{{first: at.Offset, end: at.Offset + 1, acquired: 1}})
 }
 
 func (q *Queue) checkReplay(ctx context.Context, at Position) error {
