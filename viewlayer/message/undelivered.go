@@ -22,10 +22,17 @@ type Undelivered struct {
 	FromID   string // of the topic that it comes from, as text; empty if it comes from none
 }
 
+// UndeliveredWriter writes the headers of undelivered messages. A message that it returns is valid
+// until its next call.
+type UndeliveredWriter struct {
+	headers    TableBuilder
+	properties []byte
+}
+
 // Mark returns a message with the headers that tell of u, in place of any that a publisher has
 // written. The error is a *PropertiesError or a *TableError.
-func (u Undelivered) Mark(m Published) (Published, error) {
-	return m.withOwnHeaders(func(b *TableBuilder) {
+func (w *UndeliveredWriter) Mark(m Published, u Undelivered) (Published, error) {
+	return w.withOwnHeaders(m, func(b *TableBuilder) {
 		b.Text(undeliveredReason, u.Reason)
 		b.Text(undeliveredFrom, u.From)
 		b.Text(undeliveredTo, u.To)
@@ -35,22 +42,25 @@ func (u Undelivered) Mark(m Published) (Published, error) {
 	})
 }
 
-// Unmark returns a message without the headers of Undelivered.Mark.
-func (m Published) Unmark() (Published, error) { return m.withOwnHeaders(func(*TableBuilder) {}) }
+// Unmark returns a message without the headers of UndeliveredWriter.Mark.
+func (m Published) Unmark() (Published, error) {
+	return new(UndeliveredWriter).withOwnHeaders(m, func(*TableBuilder) {})
+}
 
 // withOwnHeaders replaces the headers of an undelivered message by those that add writes.
-func (m Published) withOwnHeaders(add func(*TableBuilder)) (_ Published, err error) {
+func (w *UndeliveredWriter) withOwnHeaders(m Published, add func(*TableBuilder)) (_ Published, err error) {
 	var props Properties
 	if err := props.Parse(m.Properties); err != nil {
 		return m, err
 	}
-	var b TableBuilder
+	b := &w.headers
+	b.Reset()
 	for it := props.Headers.Fields(); props.Has(FlagHeaders) && it.Next(); {
 		if name := string(it.Field().Name); !strings.HasPrefix(name, undeliveredPrefix) {
 			b.Value(name, it.Field().Value)
 		}
 	}
-	add(&b)
+	add(b)
 	if props.Headers, err = b.Table(); err != nil {
 		return m, err
 	}
@@ -58,13 +68,14 @@ func (m Published) withOwnHeaders(add func(*TableBuilder)) (_ Published, err err
 	if props.Headers.IsEmpty() {
 		props.Flags &^= FlagHeaders
 	}
-	m.Properties, err = props.AppendTo(nil)
+	w.properties, err = props.AppendTo(w.properties[:0])
+	m.Properties = w.properties
 	m.Addressed, m.Stamp = true, nil // the message goes to another topic than its own
 	return m, err
 }
 
-// UndeliveredOf reads the headers of Undelivered.Mark from a record. Any publisher can write such
-// headers, so they count only in the queue that the broker alone writes to.
+// UndeliveredOf reads the headers of UndeliveredWriter.Mark from a record. Any publisher can write
+// such headers, so they count only in the queue that the broker alone writes to.
 func UndeliveredOf(rec record.Record) (u Undelivered) {
 	for it := rec.Headers(); it.Next(); {
 		switch h := it.Header(); string(h.Key) {

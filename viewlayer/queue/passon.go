@@ -80,7 +80,7 @@ func (p *post) passOn(ctx context.Context, full []*Queue) (passed bool, err erro
 	r, refused := &p.refusals, (*item)(nil)
 	for _, q := range full {
 		t, rules := q.t, q.rules()
-		if !rules.passesRefusedOn() || r.passers[t.ID] {
+		if r.passers[t.ID] {
 			continue
 		}
 		if refused == nil {

@@ -27,9 +27,13 @@ type post struct {
 	annotations message.Table // for each letter
 
 	// undelivered.go uses the following fields.
-	converter   message.Converter
-	undelivered map[string]*topic.Topic // by vhost; see undeliveredIn
-	origins     map[topic.ID]string     // of the messages that are kept, with their vhosts
+	converter      message.Converter
+	marker         message.UndeliveredWriter
+	marked         message.Published
+	lastOrigin     topic.ID // and its id as text, which most messages of a post share
+	lastOriginText string
+	undelivered    map[string]*topic.Topic // by vhost; see undeliveredIn
+	origins        map[topic.ID]string     // of the messages that are kept, with their vhosts
 }
 
 func (v *View) openPost() *post {

@@ -86,14 +86,17 @@ func (p *post) keep(ctx context.Context, k kept, m *message.Published) (fate, er
 	if t == nil {
 		return k.otherwise, err
 	}
-	if k.origin != (topic.ID{}) {
-		k.FromID = hex.EncodeToString(k.origin[:])
+	if k.origin != p.lastOrigin {
+		p.lastOrigin, p.lastOriginText = k.origin, hex.EncodeToString(k.origin[:])
 	}
-	marked, err := k.Mark(*m)
+	if k.origin != (topic.ID{}) {
+		k.FromID = p.lastOriginText
+	}
+	p.marked, err = p.marker.Mark(*m, k.Undelivered)
 	if err != nil {
 		return fateTooLarge, nil
 	}
-	f, err := p.add([]*topic.Topic{t}, &marked, fateKept)
+	f, err := p.add([]*topic.Topic{t}, &p.marked, fateKept)
 	if f == fateKept {
 		p.origins[k.origin] = k.namespace
 	}
