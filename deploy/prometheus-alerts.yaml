@@ -17,12 +17,12 @@ groups:
           summary: "{{ $labels.instance }} cannot write to a majority, and takes no writes."
           description: Start the stopped nodes or mend the network. 'polylog cluster status' names those that are missing.
       - alert: PolylogClockIsWrong
-        expr: abs(polylog_cluster_clock_offset_seconds) > 1
+        expr: abs(polylog_cluster_clock_offset_seconds) > 1 or abs(polylog_time_seconds - timestamp(polylog_time_seconds)) > 60
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "The clock of {{ $labels.instance }} is off by {{ $value | humanizeDuration }}."
-          description: Check the machine's time service.
+          description: Check the time service of the machine, and of the one that Prometheus runs on.
       - alert: PolylogDiskFull
         expr: polylog_log_disk_full == 1 or polylog_disk_alarm == 1
         for: 1m

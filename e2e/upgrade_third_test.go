@@ -8,7 +8,17 @@ import (
 )
 
 func TestRollingUpgradeFromTheThirdRelease(t *testing.T) {
-	startUpgrade(t, harness.ThirdRelease, "a", "b", "crossing").rollUnderLoad(func(*harness.Broker) {})
+	u := startUpgrade(t, harness.ThirdRelease, "a", "b", "crossing")
+	loginSays(t, u.Nodes[0], "user add ann", 0)
+	u.rollUnderLoad(func(*harness.Broker) {})
+	await(t, "the leader to remind of the rights that 0.3.0 has left", func() error {
+		for _, b := range u.Nodes {
+			if n, _ := figureOf(b, `polylog_problems_by_kind{kind="old-rights"}`); n == 1 {
+				return nil
+			}
+		}
+		return errors.New("no node has the problem")
+	})
 }
 
 // rollUnderLoad upgrades nodes that have the queues a, b and crossing. What the release has stored

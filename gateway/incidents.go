@@ -3,6 +3,7 @@ package gateway
 import (
 	"context"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -41,6 +42,9 @@ type recentIncident struct {
 // collectIncidents is the round of a loop.
 func (g *Gateway) collectIncidents(context.Context) (time.Duration, error) {
 	taken := g.views.topics.TakeIncidents()
+	if !g.hasLogins() {
+		taken = slices.DeleteFunc(taken, func(in topic.Incident) bool { return in.Kind == topic.IncidentDeviceMessages })
+	}
 	if g.plan.queues.Undelivered.Time > 0 { // otherwise the operator has chosen to lose them
 		taken = g.incidents.appendLost(taken, g.views.topics.Ends())
 	}

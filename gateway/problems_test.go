@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"encoding/json"
 	"fmt"
 	"net"
 	"net/http"
@@ -166,6 +167,18 @@ func TestExternalNATSAndMixedReleasesAreProblems(t *testing.T) {
 	}
 }
 
+func TestTheCAOfTheNodesIsAProblemUntilItIsAccepted(t *testing.T) {
+	t.Parallel()
+	c := configure(t, nil)
+	c.Cluster.Listen, c.Cluster.TLS.Enabled = "127.0.0.1:0", true
+	shown, accepted := &problemList{}, &problemList{accepted: []string{"node-ca"}}
+	findWeakSettings(shown, c)
+	findWeakSettings(accepted, c)
+	if len(shown.all) != 1 || shown.all[0].Kind != "node-ca" || len(accepted.all) > 0 {
+		t.Errorf("the problems are %+v, and then %+v", shown.all, accepted.all)
+	}
+}
+
 func TestAcceptedProblemIsNeitherShownNorAlerted(t *testing.T) {
 	b := launchConnected(t, settings{"sync.policy": "os", "kafka.producer_retention": "1m", "problems.accept": "producer-retention"})
 	overview := b.manage("GET", "overview", "")
@@ -201,8 +214,71 @@ func TestGuestThroughAProxyIsAProblem(t *testing.T) {
 	b.awaitProblem("proxy", `the loopback-only user "guest"`)
 }
 
-func TestConnectionOlderThanItsPasswordIsAProblem(t *testing.T) {
+func TestLocalLoginBesideOpenDefaultsIsAProblem(t *testing.T) {
+	t.Parallel()
+	const ann = "[{name: ann, password: ann}]"
+	for _, c := range []struct {
+		set  settings
+		ways string // empty: the operator has chosen
+	}{
+		{nil, "can log in as guest, or use MQTT without a login, or use Kafka without a login."},
+		{settings{"mqtt.anonymous": "local", "kafka.anonymous": "none"}, "can log in as guest."},
+		{settings{"users": ann, "mqtt.anonymous": "none"}, "can use Kafka without a login."},
+		{settings{"users": ann, "mqtt.anonymous": "local", "kafka.anonymous": "local"}, ""},
+		{settings{"proxy.from": "127.0.0.2"}, ""},
+	} {
+		t.Run(fmt.Sprint(c.set), func(t *testing.T) {
+			t.Parallel()
+			b := &strictBroker{registryBroker: registryBroker{launch(t, Options{Config: configure(t, c.set)})}}
+			if c.set["users"] == "" {
+				b.manage("PUT", "users/ann", `{"password":"ann","tags":""}`)
+				b.manage("PUT", "permissions/%2F/ann", `{"configure":".*","write":".*","read":".*"}`)
+				b.dial("guest:guest")
+				b.connectMQTT(&paho.Connect{CleanStart: true}, "")
+			}
+			if c.set == nil {
+				b.must(b.kafka().Ping(t.Context()))
+			}
+			b.awaitNoProblems()
+			if b.dial("ann:ann"); c.ways != "" {
+				b.awaitProblem("local-login", c.ways)
+			} else if b.look(); len(b.problems()) > 0 {
+				t.Errorf("the problems are %+v", b.problems())
+			}
+		})
+	}
+}
+
+func TestNamesThatDevicesTookFirstAreProblemsOnceThereAreUsers(t *testing.T) {
 	b := launchConnected(t, nil)
+	for _, name := range []string{"early", "orders", "commands"} {
+		b.publishMQTT(name+"/x", "1", "2")
+	}
+	b.declare("early", nil)
+	b.must(b.produce(&kgo.Record{Topic: "commands"}))
+	b.awaitNoProblems()
+	b.manage("PUT", "users/ann", `{"password":"ann","tags":""}`)
+	b.awaitProblem("device-topic", `created the topic "commands"`)
+	b.alter("commands", topic.ConfigMQTT, new("true"))
+	b.awaitNoProblems()
+	b.declare("orders", nil)
+	b.awaitProblem("device-messages", `"orders" in vhost "/" was declared, it took over 2 messages`)
+}
+
+func TestMetricsAndOverviewTellTheBrokersTime(t *testing.T) {
+	b := launchConnected(t, nil)
+	before := time.Now()
+	var overview struct{ Polylog struct{ Time int64 } }
+	b.must(json.Unmarshal([]byte(b.manage("GET", "overview", "")), &overview))
+	for _, told := range []int64{overview.Polylog.Time / 1000, int64(b.figure("polylog_time_seconds"))} {
+		if told < before.Unix() || told > time.Now().Unix() {
+			t.Errorf("the time is %d, want %d or a little more", told, before.Unix())
+		}
+	}
+}
+
+func TestConnectionOlderThanItsPasswordIsAProblem(t *testing.T) {
+	b := launchConnected(t, settings{"problems.accept": "local-login"})
 	b.manage("PUT", "users/ann", `{"password":"old","tags":""}`)
 	b.manage("PUT", "permissions/%2F/ann", `{"configure":".*","write":".*","read":".*"}`)
 	old := b.dial("ann:old")

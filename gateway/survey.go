@@ -23,33 +23,16 @@ const surveyRest = 200
 func (g *Gateway) survey(ctx context.Context) (time.Duration, error) {
 	began, l := time.Now(), g.newProblemList()
 	g.findOldPasswords(l)
+	g.findLocalLogins(l)
 	if g.leads() {
 		l.node = "" // topics are the cluster's
 		g.surveyTopics(ctx, l)
 		g.findUndelivered(l)
+		g.findOldRights(l)
 	}
 	found := l.abridged()
 	g.surveyed.Store(&found)
 	return max(surveyRest*time.Since(began), problemStep), nil
-}
-
-// findOldPasswords finds the connections that are older than their user's password.
-func (g *Gateway) findOldPasswords(l *problemList) {
-	changes := g.views.logins.Table().PasswordChanges()
-	if len(changes) == 0 {
-		return
-	}
-	// A client has its time from this machine, and a change from the cluster.
-	ahead := time.Now().Round(0).Sub(g.now().Round(0))
-	older := map[string]int64{}
-	for _, c := range g.clients.Clients() {
-		if at, changed := changes[c.User]; changed && c.Since < at.Add(ahead).UnixMilli() {
-			older[c.User]++
-		}
-	}
-	for user, n := range older {
-		l.report("old-password", problem.Facts{Name: user, Count: n})
-	}
 }
 
 // findUndelivered finds the vhosts that keep undelivered messages.
@@ -63,6 +46,7 @@ func (g *Gateway) findUndelivered(l *problemList) {
 
 func (g *Gateway) surveyTopics(ctx context.Context, l *problemList) {
 	all, _ := g.views.topics.All() // every request that lists topics reports the error
+	hasLogins := g.hasLogins()
 	skipped := map[*policy.Policy]problem.Facts{}
 	for _, t := range all {
 		if t.Internal || ctx.Err() != nil {
@@ -71,6 +55,9 @@ func (g *Gateway) surveyTopics(ctx context.Context, l *problemList) {
 		about := problem.Facts{Vhost: t.Namespace, Name: t.Name}
 		if queue.IgnoresSchemaArgument(t) {
 			l.report("schema-ignored", about)
+		}
+		if hasLogins && t.IsSharedWithDevices() {
+			l.report("device-topic", about)
 		}
 		if about.Detail = g.whyNoDiversion(t); about.Detail != "" {
 			l.report("schema-target", about)
@@ -99,15 +86,9 @@ func (g *Gateway) whyNoDiversion(t *topic.Topic) string {
 	if rule == nil || rule.Counts {
 		return ""
 	}
-	switch target, err := g.views.topics.Find(t.Namespace, rule.Aside); {
-	case err != nil: // the first misfit creates it
+	target, err := g.views.topics.Find(t.Namespace, rule.Aside)
+	if err != nil || target.WhyNoMisfits() == "" { // the first misfit creates a missing target
 		return ""
-	case target.IsReadOnly():
-		return fmt.Sprintf("its target %q is internal", rule.Aside)
-	case target.Importing:
-		return fmt.Sprintf("its target %q is being imported", rule.Aside)
-	case target.SchemaRule() != nil:
-		return fmt.Sprintf("its target %q has a schema itself", rule.Aside)
 	}
-	return ""
+	return fmt.Sprintf("its target %q %s", rule.Aside, target.WhyNoMisfits())
 }

@@ -25,6 +25,9 @@ func findWeakSettings(l *problemList, c *config.Config) {
 	if len(c.Cluster.NATS) > 0 {
 		l.report("nats-sync", problem.Facts{})
 	}
+	if c.Cluster.TLS.Enabled && c.Cluster.Listen != "" {
+		l.report("node-ca", problem.Facts{})
+	}
 	if c.Kafka.Producers < producerRetries {
 		l.report("producer-retention", problem.Facts{Detail: config.FormatDuration(c.Kafka.Producers)})
 	}

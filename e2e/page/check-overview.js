@@ -55,6 +55,17 @@ scene('a full disk is named with the next step, refuses a message, and lets a qu
   }
 })
 
+check('the overview warns if the clocks of broker and browser differ', async () => {
+  const tab = await Tab.open()
+  try {
+    await tab.page.clock.setSystemTime(Date.now() + 3_600_000)
+    await tab.logIn()
+    await tab.seesSoon(/time is (59|6\d) min behind this browser/)
+  } finally {
+    await tab.close()
+  }
+})
+
 let cluster
 
 check('the overview says how many failures a cluster can bear', async () => {

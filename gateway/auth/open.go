@@ -74,3 +74,9 @@ func permissionsOf(u config.User) (list []access.Permission) {
 	}
 	return list
 }
+
+// HasDefaultGuest reports whether the built-in guest exists with its well-known password.
+func (l *Logins) HasDefaultGuest() bool {
+	guest, _ := l.Table().User(config.GuestUser)
+	return guest.Hash == guestHash
+}

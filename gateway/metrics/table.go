@@ -30,26 +30,27 @@ const (
 
 // Snapshot is all figures at one time. Of a front-end that is off there are none.
 type Snapshot struct {
-	Version   string
-	Ready     bool
-	Failed    bool // the log takes no more writes
-	Listeners []Listener
-	Store     logstore.Stats
-	Memory    budget.Figures
-	Queues    queue.Figures
-	Deaths    []queue.DeathCount
-	Ends      []topic.EndCount
-	Misses    []topic.MissCount
-	Misfits   []schema.Tally
-	Groups    group.Figures
-	Delays    delay.Figures
-	AMQP      *amqp.Figures // of both versions
-	AMQP10    amqp10.Figures
-	Kafka     *kafka.Figures
-	MQTT      *mqtt.Figures
-	Cluster   *cluster.Figures
-	TLS       TLS
-	Tier      *Tier
+	Version     string
+	UnixSeconds int64 // the broker's time
+	Ready       bool
+	Failed      bool // the log takes no more writes
+	Listeners   []Listener
+	Store       logstore.Stats
+	Memory      budget.Figures
+	Queues      queue.Figures
+	Deaths      []queue.DeathCount
+	Ends        []topic.EndCount
+	Misses      []topic.MissCount
+	Misfits     []schema.Tally
+	Groups      group.Figures
+	Delays      delay.Figures
+	AMQP        *amqp.Figures // of both versions
+	AMQP10      amqp10.Figures
+	Kafka       *kafka.Figures
+	MQTT        *mqtt.Figures
+	Cluster     *cluster.Figures
+	TLS         TLS
+	Tier        *Tier
 
 	Transactions transaction.Metrics
 	QuotaPauses  int64
@@ -167,6 +168,7 @@ func one(b bool) int64 {
 var rows = append([]row{
 	{Description{"polylog_info", "Always 1; the label says which version runs.", Gauge, []string{"version"}},
 		func(s *Snapshot, out func(float64, ...string)) { out(1, s.Version) }},
+	gauge("polylog_time_seconds", "The broker's Unix time, which TTLs, delays and retention follow.", func(s *Snapshot) int64 { return s.UnixSeconds }),
 	{Description{"polylog_ready", "1 while clients are served, as /readyz says.", Gauge, nil},
 		func(s *Snapshot, out func(float64, ...string)) { out(flag(s.Ready)) }},
 	{Description{"polylog_log_failed", "1 when the log takes no more writes because the disk failed; the process ends then.", Gauge, nil},

@@ -18,7 +18,7 @@ func (s *Scheduler) CountFor(ctx context.Context, t *topic.Topic) (n int64, err 
 		return 0, nil
 	}
 	l := lister{topics: s.opts.Topics, visit: func(w *Waiting) bool {
-		if w.Topic != nil && w.Topic.ID == t.ID {
+		if w.target == t.ID || w.Topic != nil && w.Topic.ID == t.ID {
 			n++
 		}
 		return ctx.Err() == nil

@@ -22,6 +22,7 @@ type Waiting struct {
 	// Topic waits for a Kafka record, or for an AMQP message that names it. Otherwise it is nil.
 	Topic *topic.Topic
 
+	target   topic.ID // that a Kafka record names, also if its topic is deleted
 	envelope record.Record
 	message  message.Published
 }
@@ -118,6 +119,7 @@ func (l *lister) open(envelope record.Record, due, floor int64) *Waiting {
 			}
 		}
 	} else if id, _, err := publish.ParseTarget(envelope.AppendHeaders(nil)[0]); err == nil {
+		w.target = id
 		if t, err := l.topics.FindID(id); err == nil {
 			w.Namespace, w.Topic = t.Namespace, t
 		}

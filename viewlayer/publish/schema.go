@@ -129,8 +129,8 @@ func findAside(of *topic.Topic, name string) (*topic.Topic, error) {
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("the topic '%s' cannot be created", name) // the store's own texts name files
-	case t.IsReadOnly() || t.Importing || hasSchema(t):
-		return nil, fmt.Errorf("the topic '%s' is internal, is being imported, or has a schema itself", name)
+	case t.WhyNoMisfits() != "":
+		return nil, fmt.Errorf("the topic '%s' %s", name, t.WhyNoMisfits())
 	}
 	return t, nil
 }

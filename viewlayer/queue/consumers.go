@@ -185,5 +185,9 @@ func (v *View) deleteAfter(ctx context.Context, t *topic.Topic, last []byte) (do
 	case err != nil || u.some():
 		return false, err
 	}
-	return true, v.deleteTopic(ctx, t, u.noneCame...)
+	look := v.lookAgain(t, true, false)
+	if err = v.deleteTopic(ctx, t, u.noneCame...); err == nil {
+		look(ctx)
+	}
+	return true, err
 }

@@ -63,8 +63,9 @@ func (q *Queue) delete(ctx context.Context, ifUnused, ifEmpty bool) (ready int64
 	} else if ready, err = q.countDoomed(ctx); err != nil {
 		return 0, err
 	}
-	if err = q.v.topics.DeleteWith(ctx, q.t, also); errors.As(err, new(*topic.UnknownError)) {
-		err = nil // somebody else has deleted it
+	look := q.v.lookAgain(q.Topic(), ifUnused, ifEmpty)
+	if err = q.v.deleteTopicWith(ctx, q.t, also); err == nil {
+		look(ctx)
 	}
 	return ready, err
 }
@@ -77,14 +78,40 @@ func because(err error, reason string) error {
 	return fmt.Errorf("%w: %s", err, reason)
 }
 
-// deleteTopic deletes a queue's topic, unless that has happened already. It returns an error that matches logstore.ErrConflict if a condition does not hold.
+// deleteTopic deletes a queue's topic, unless that has happened already. The error matches
+// logstore.ErrConflict if a condition does not hold.
 func (v *View) deleteTopic(ctx context.Context, t *topic.Topic, only ...logstore.Condition) error {
-	err := v.topics.Delete(ctx, t, only...)
-	var unknown *topic.UnknownError
-	if errors.As(err, &unknown) {
+	return v.deleteTopicWith(ctx, t, logstore.Txn{If: only})
+}
+
+func (v *View) deleteTopicWith(ctx context.Context, t *topic.Topic, also logstore.Txn) error {
+	err := v.topics.DeleteWith(ctx, t, also)
+	if errors.As(err, new(*topic.UnknownError)) {
 		return nil
 	}
 	return err
+}
+
+// lookAgain returns what is to be called after the deletion of a queue that was found unused or
+// empty. Readers and delayed records change no key of the queue, so no condition can stop the
+// deletion when they come just before it. The second look makes an incident of that.
+func (v *View) lookAgain(t *topic.Topic, wasUnused, wasEmpty bool) func(context.Context) {
+	owesReaders := wasUnused && t.AckPolicy != topic.Delete && v.hasRecords(t)
+	note := func(late string) {
+		v.topics.NoteIncident(topic.IncidentDeletedInUse, t.Namespace, t.Name, 1, func() string { return late })
+	}
+	return func(ctx context.Context) {
+		if owesReaders {
+			if found, _ := v.hasReaders(t); found { // the deletion stands, whatever fails here
+				note("a Kafka group or an MQTT session")
+			}
+		}
+		if wasEmpty && v.countHeldBack != nil {
+			if n, _ := v.countHeldBack(ctx, t); n > 0 {
+				note("a record with x-delay")
+			}
+		}
+	}
 }
 
 // OwnerGone deletes the exclusive queues of a connection that has ended. Connections' names are not used again. What cannot be deleted now, as the error says,

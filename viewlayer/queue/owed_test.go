@@ -2,6 +2,8 @@ package queue
 
 import (
 	"context"
+	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -19,6 +21,19 @@ func (s *stand) commitOps(ops ...logstore.Op) {
 	s.check(err)
 }
 
+// delayRecord gives a queue a Kafka record that is due in a minute.
+func (s *stand) delayRecord(queue string) {
+	inbox, err := publish.CreateInbox(s.t.Context(), s.store)
+	s.check(err)
+	b := record.NewBuilder()
+	b.Append(s.clock.Load(), nil, []byte("a"), []record.RecordHeader{{Key: []byte("x-delay"), Value: []byte("60000")}})
+	batch, err := b.Build()
+	s.check(err)
+	ops, err := publish.Split(batch, s.find(queue).Topic(), 0, inbox, s.clock.Load())
+	s.check(err)
+	s.commitOps(ops...)
+}
+
 func TestADelayedRecordKeepsItsQueueFromBeingEmpty(t *testing.T) {
 	t.Parallel()
 	s := newStand(t)
@@ -26,26 +41,68 @@ func TestADelayedRecordKeepsItsQueueFromBeingEmpty(t *testing.T) {
 	s.declare("other")
 	delays := delay.NewScheduler(delay.Options{Topics: s.topics, Router: s.v.router, Now: s.v.now, After: time.After, Logf: t.Errorf})
 	s.v.AttachDelayed(delays.CountFor)
-	inbox, err := publish.CreateInbox(t.Context(), s.store)
-	s.check(err)
-	b := record.NewBuilder()
-	b.Append(s.clock.Load(), nil, []byte("a"), []record.RecordHeader{{Key: []byte("x-delay"), Value: []byte("60000")}})
-	batch, err := b.Build()
-	s.check(err)
-	ops, err := publish.Split(batch, s.find("q").Topic(), 0, inbox, s.clock.Load())
-	s.check(err)
-	s.commitOps(ops...)
+	s.delayRecord("q")
 	for _, place := range []string{"the inbox", "a bucket"} {
 		if _, err := s.v.Delete(t.Context(), "/", "q", "", false, true); !is[*NotEmptyError](err) || !strings.Contains(err.Error(), "1 held back by x-delay") {
 			t.Fatalf("delete if empty, with a record in %s: %v", place, err)
 		}
 		s.check(delays.Release(t.Context()))
 	}
-	_, err = s.v.Delete(t.Context(), "/", "other", "", false, true)
+	_, err := s.v.Delete(t.Context(), "/", "other", "", false, true)
 	s.check(err)
 	if said := s.v.AtStake(t.Context(), s.find("q").Topic()); len(said) != 1 || !strings.Contains(said[0], "1 held back by x-delay") {
 		t.Errorf("a deletion says %q", said)
 	}
+}
+
+func TestWhatComesDuringADeletionIsAnIncident(t *testing.T) {
+	t.Parallel()
+	s := newStand(t)
+	var afterLook func() // runs once, between the deletion's look and its commit
+	looked := func() {
+		if f := afterLook; f != nil {
+			afterLook = nil
+			f()
+		}
+	}
+	hasReader := false
+	s.v.AttachReaders(func(topics []*topic.Topic, need func(*topic.Topic, int, int64)) error {
+		if hasReader {
+			need(topics[0], 0, 0)
+		}
+		looked()
+		return nil
+	})
+	delays := delay.NewScheduler(delay.Options{Topics: s.topics, Router: s.v.router, Now: s.v.now, After: time.After, Logf: t.Errorf})
+	s.v.AttachDelayed(func(ctx context.Context, t *topic.Topic) (int64, error) {
+		defer looked()
+		return delays.CountFor(ctx, t)
+	})
+	remove := func(name string, ifUnused bool, want ...string) {
+		t.Helper()
+		_, err := s.v.Delete(t.Context(), "/", name, "", ifUnused, !ifUnused)
+		s.check(err)
+		var got []string
+		for _, in := range s.topics.TakeIncidents() {
+			got = append(got, fmt.Sprintf("%s %s: %s", in.Kind, in.Name, in.Detail))
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("the incidents are %q, want %q", got, want)
+		}
+	}
+	for _, name := range []string{"alone", "read"} {
+		s.declare(name, "x-ack-policy", "until-read")
+		s.publish(name, "a")
+	}
+	remove("alone", true)
+	afterLook = func() { hasReader = true }
+	remove("read", true, "deleted-in-use read: a Kafka group or an MQTT session")
+
+	s.declare("empty")
+	s.declare("late")
+	afterLook = func() { s.delayRecord("late") }
+	remove("late", false, "deleted-in-use late: a record with x-delay")
+	remove("empty", false)
 }
 
 // openTransaction gives a queue one record in an open transaction of producer 1.

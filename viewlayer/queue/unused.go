@@ -65,11 +65,13 @@ func (e *Expirer) expireUnused(ctx context.Context, w *watch) error {
 
 // deleteExpired deletes a queue, unless it was used after u, has changed or is deleted already.
 func (v *View) deleteExpired(ctx context.Context, t *topic.Topic, u lastUse) error {
+	look := v.lookAgain(t, true, false)
 	err := v.topics.Delete(ctx, t, t.Unchanged(),
 		logstore.KeyUnchanged(ofTopic(latestPrefix, t.ID), u.consumer),
 		logstore.KeyUnchanged(ofTopic(usePrefix, t.ID), u.other))
 	if err == nil {
 		v.counts.expiredQueues.Add(1)
+		look(ctx)
 	}
 	if _, gone := errors.AsType[*topic.UnknownError](err); gone || errors.Is(err, logstore.ErrConflict) {
 		return nil

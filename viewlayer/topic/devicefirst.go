@@ -62,3 +62,22 @@ func (c *Catalog) CreateOrAdopt(ctx context.Context, s Spec, allow func(*Topic) 
 		}
 	}
 }
+
+// noteDeviceMessages notes the messages that an adoption takes over from MQTT clients, which would
+// have needed a right on the adopted topic.
+func (c *Catalog) noteDeviceMessages(was, adopted *Topic) {
+	if !was.IsMQTT() || adopted.IsMQTT() {
+		return
+	}
+	for _, sh := range was.Shards {
+		live, _ := c.store.Live(sh) // a deleted topic has none
+		c.NoteIncident(IncidentDeviceMessages, was.Namespace, was.Name, live, nil)
+	}
+}
+
+// IsSharedWithDevices reports whether an MQTT publish has created the topic, clients of another
+// protocol use it, and nobody has chosen by mqtt.topic whether devices may do so too.
+func (t *Topic) IsSharedWithDevices() bool {
+	_, isChosen := t.Config[ConfigMQTT]
+	return t.Implicit == ImplicitMQTT && t.isLasting() && !isChosen && t.Name != message.OtherTopic
+}

@@ -72,6 +72,7 @@ func (c *Catalog) Adopt(ctx context.Context, t *Topic, s Spec) (*Topic, error) {
 	}
 	c.changed(t)
 	c.spreadRules(ctx, res.Seq, t)
+	c.noteDeviceMessages(t, adopted)
 	return c.Current(t)
 }
 

@@ -24,6 +24,8 @@ const (
 	IncidentIDsForgotten   IncidentKind = "ids-forgotten"
 	IncidentSchemaBypassed IncidentKind = "schema-bypassed"
 	IncidentSchemaLate     IncidentKind = "schema-late" // of a node
+	IncidentDeletedInUse   IncidentKind = "deleted-in-use"
+	IncidentDeviceMessages IncidentKind = "device-messages"
 )
 
 // IncidentsMax bounds the names for which one kind of incident is kept. Further names would tell the

@@ -208,3 +208,16 @@ func (noSchemas) Check(string, *SchemaRule) SchemaCheck {
 		return nil, &MisfitError{Reason: "this broker has no schema registry"}
 	}
 }
+
+// WhyNoMisfits says why the topic cannot take the messages that another one diverts, or returns "".
+func (t *Topic) WhyNoMisfits() string {
+	switch {
+	case t.IsReadOnly():
+		return "is internal"
+	case t.Importing:
+		return "is being imported"
+	case t.SchemaRule() != nil:
+		return "has a schema itself"
+	}
+	return ""
+}

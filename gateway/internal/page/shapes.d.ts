@@ -33,6 +33,7 @@ declare namespace Api {
     polylog: {
       backlog?: number
       problems: Problem[]
+      time?: number
       protocols?: Partial<Record<Protocol, { connections: number; in_details: Rate; out_details: Rate }>>
       nodes?: Node[]
       tolerates?: { failures: number; reasons: string[] }

@@ -19,7 +19,7 @@ var kinds = []Kind{
 	},
 	{
 		Name: "cluster", Manual: "cluster.md#operate",
-		Says: "The nodes differ in a setting, a link is cut, a clock is wrong, or a log was set aside.",
+		Says: "The nodes differ in a setting, a link is cut, a clock is wrong, a write was torn, or a log was set aside.",
 		Step: "Put it right on one node at a time, and check with 'polylog cluster status'.",
 	},
 	{
@@ -97,6 +97,31 @@ var kinds = []Kind{
 		Step: "Let the proxy speak the PROXY protocol, and name it in proxy.from. Or replace guest, and set kafka.anonymous and mqtt.anonymous to none.",
 	},
 	{
+		Name: "local-login", Acceptable: true, Manual: "tls.md#behind-a-proxy",
+		Says: "The user {name} connects from this machine. If it comes through a proxy, anyone who reaches the proxy can {detail}.",
+		Step: "Replace guest, and set kafka.anonymous and mqtt.anonymous, to local if there is no proxy. Or let the proxy speak the PROXY protocol, and name it in proxy.from.",
+	},
+	{
+		Name: "node-ca", Acceptable: true, Manual: "tls.md#between-nodes",
+		Says: "Any server certificate from cluster.tls_ca passes for that of a node, whatever its host name.",
+		Step: "Check that this CA signs for no other servers.",
+	},
+	{
+		Name: "old-rights", Acceptable: true, Manual: "upgrading.md#after",
+		Says: "The log has {users} from 0.3.0, which may have left some rights wider than they were meant.",
+		Step: "Check the four things that the manual lists.",
+	},
+	{
+		Name: "device-topic", Acceptable: true, Manual: "mqtt-access.md#topics-of-the-log",
+		Says: "An MQTT publish has created the topic {name} in vhost {vhost}, and other protocols use it. MQTT clients need no right on the topic itself.",
+		Step: "Choose with 'polylog topic set': mqtt.topic=true if it is meant for devices, and false if not.",
+	},
+	{
+		Name: "device-messages", Acceptable: true, Manual: "mqtt-access.md#topics-of-the-log",
+		Says: "When {name} in vhost {vhost} was declared, it took over {messages} from MQTT clients that needed no right on it.",
+		Step: "Check these messages with 'polylog queue peek'. Limit the topics of devices, or declare queues before devices connect.",
+	},
+	{
 		Name: "old-password", Acceptable: true, Manual: "security.md#rights",
 		Says: "The user {name} has a new password, and still has {connections} from before the change.",
 		Step: "If the old password is to be withdrawn, close these connections under Clients on the page.",
@@ -154,6 +179,11 @@ var kinds = []Kind{
 		Name: "overtaken", Acceptable: true, Manual: "topics.md#retention",
 		Says: "Readers came too late for {records} of {name} in vhost {vhost}. One of them is {detail}.",
 		Step: "Raise the topic's retention.ms or retention.bytes, or let its readers keep up.",
+	},
+	{
+		Name: "deleted-in-use", Acceptable: true, Manual: "topics.md#what-a-queue-keeps",
+		Says: "The queue {name} in vhost {vhost} was deleted as unused or empty, just as {detail} came to it.",
+		Step: "Declare it again if it is needed, without auto-delete and x-expires.",
 	},
 	{
 		Name: "slow-subscriber", Acceptable: true, Manual: "mqtt.md#slow-and-offline-subscribers",

@@ -14,12 +14,17 @@ import { stateBadges } from './topics.js'
 /** Finding the longest queues costs a look at each, so a broker with more has only the link. */
 const rankedMax = 2000
 
+/** The broker's time may be this many milliseconds from the browser's. */
+const clockTolerance = 60_000
+
 /** @type {View} */
 export async function overviewView() {
+  const asked = Date.now()
   /** @type {Api.Overview} */
   const o = await get('overview', { history: true })
   const { queues = 0, connections, consumers } = o.object_totals
-  const { backlog, problems, protocols, nodes } = o.polylog
+  const { backlog, protocols, nodes } = o.polylog
+  const problems = [...o.polylog.problems, ...clockProblems(o.polylog.time, asked, Date.now())]
   const longest = backlog && queues <= rankedMax ? await longestQueues() : []
   const link = (/** @type {string} */ path, /** @type {number | undefined} */ n, /** @type {Query} */ query = {}) =>
     h('a', { href: address([path], query) }, number(n))
@@ -59,6 +64,26 @@ async function longestQueues() {
     () => undefined,
   )
   return (page?.items ?? []).filter(q => q.type !== 'stream' && q.messages > 0).slice(0, 5)
+}
+
+/**
+ * A broker cannot know that its clock has always been wrong, so the browser's clock checks it.
+ * @param {number | undefined} time of the broker, at some moment between the other two
+ * @param {number} asked
+ * @param {number} answered
+ * @returns {Api.Problem[]}
+ */
+function clockProblems(time, asked, answered) {
+  if (time === undefined || (time > asked - clockTolerance && time < answered + clockTolerance)) return []
+  const minutes = number(Math.round(Math.abs(time - answered) / 60_000))
+  return [
+    {
+      severity: 'warning',
+      problem: `The broker's time is ${minutes} min ${time > answered ? 'ahead of' : 'behind'} this browser's.`,
+      next_step: "Check the time service of both machines. TTLs, delays and retention follow the broker's time.",
+      manual: 'docs/cluster.md#clocks',
+    },
+  ]
 }
 
 /** @param {Api.Problem} p */

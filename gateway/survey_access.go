@@ -1,0 +1,89 @@
+package gateway
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/polylog-broker/polylog/gateway/internal/problem"
+	"github.com/polylog-broker/polylog/protocols/stream"
+	"github.com/polylog-broker/polylog/viewlayer/access"
+)
+
+// These parts of the survey find clients that may do more than the operator expects.
+
+// hasLogins reports whether the operator has begun to tell clients apart. Until then every client
+// has all rights, and none can have too many.
+func (g *Gateway) hasLogins() bool {
+	return g.opts.Config.Set()["users"] != "" || g.views.logins.Tokens != nil || g.views.logins.Table().IsUsed()
+}
+
+// findOldPasswords finds the connections that are older than their user's password.
+func (g *Gateway) findOldPasswords(l *problemList) {
+	changes := g.views.logins.Table().PasswordChanges()
+	if len(changes) == 0 {
+		return
+	}
+	// A client has its time from this machine, and a change from the cluster.
+	ahead := time.Now().Round(0).Sub(g.now().Round(0))
+	older := map[string]int64{}
+	for _, c := range g.clients.Clients() {
+		if at, changed := changes[c.User]; changed && c.Since < at.Add(ahead).UnixMilli() {
+			older[c.User]++
+		}
+	}
+	for user, n := range older {
+		l.report("old-password", problem.Facts{Name: user, Count: n})
+	}
+}
+
+// findLocalLogins finds a client that may have come through a TCP proxy, while local clients need no
+// secret. Nothing in AMQP or MQTT gives such a proxy away. But a client that is really local has no
+// need to log in as a user.
+func (g *Gateway) findLocalLogins(l *problemList) {
+	ways := g.defaultLocalLogins()
+	if len(ways) == 0 || len(g.plan.proxies) > 0 {
+		return
+	}
+	near := g.nearIf(g.plan.guess.guest)
+	for _, c := range g.clients.Clients() {
+		hasSecret := !slices.Contains([]string{"", access.GuestName, access.AnonymousName}, c.User)
+		if hasSecret && stream.IsLocal(c.Conn.RemoteAddr(), near) {
+			l.report("local-login", problem.Facts{Name: c.User, Detail: strings.Join(ways, ", or ")})
+			return
+		}
+	}
+}
+
+// defaultLocalLogins names the ways in which a local client gets in without a secret, although the
+// operator has not chosen that.
+func (g *Gateway) defaultLocalLogins() (ways []string) {
+	c := g.opts.Config
+	serves := func(protocols ...string) bool {
+		return slices.ContainsFunc(g.listeners, func(ln *listener) bool { return slices.Contains(protocols, ln.plan.protocol) })
+	}
+	if g.views.logins.HasDefaultGuest() {
+		ways = append(ways, "log in as guest")
+	}
+	if c.Set()["mqtt.anonymous"] == "" && serves("mqtt", "websocket") {
+		ways = append(ways, "use MQTT without a login")
+	}
+	if c.Kafka.Anonymous == "auto" && serves("kafka") {
+		ways = append(ways, "use Kafka without a login")
+	}
+	return ways
+}
+
+// findOldRights finds the users that 0.3.0 has stored. What that release left open cannot be told
+// from what an operator has chosen, so the users stand for all of it.
+func (g *Gateway) findOldRights(l *problemList) {
+	var n int64
+	for _, u := range g.views.logins.Table().Users() {
+		if u.Serial == 0 && !u.Fixed && u.Name != access.GuestName {
+			n++
+		}
+	}
+	if n > 0 {
+		l.report("old-rights", problem.Facts{Count: n})
+	}
+}
